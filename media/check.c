@@ -12,15 +12,10 @@
 static void check_next_shard(struct media_check *c);
 static void check_next_object(struct media_check *c);
 
-static void query_shard(struct media_check *c, const void *key, size_t n,
-			void (*cb)(struct service_call *, int, const struct result *))
+static void query_shard(struct media_check *c, struct op_call op)
 {
-	struct query q = { .type = QUERY_MEDIA, .account = 1, .key_len = (uint8_t)n };
-
-	memcpy(q.key, key, n);
-	c->call = (struct service_call){ .cb = cb, .arg = c };
 	c->query_pending = true;
-	service_query(node_client(c->media->node), c->shard, &q, &c->call);
+	service_start(node_client(c->media->node), c->shard, op, c, &c->call);
 }
 
 /* ---- Objects ----------------------------------------------------------------------------- */
@@ -87,17 +82,17 @@ static void read_object(struct media_check *c)
 	}
 }
 
-static void on_page(struct service_call *call, int status, const struct result *r)
+static void on_page(void *arg, const struct media_list_response *res)
 {
-	struct media_check *c = call->arg;
+	struct media_check *c = arg;
 
 	c->query_pending = false;
 	buf_clear(&c->page);
 	c->page_offset = 0;
-	if (status || r->status) {
+	if (res->status) {
 		c->failed++;
-	} else if (r->records_len) {
-		buf_put(&c->page, r->records, r->records_len);
+	} else if (res->objects.len) {
+		buf_put(&c->page, res->objects.data, res->objects.len);
 		memcpy(c->last, c->page.data + c->page.len - LIST_ENTRY_SIZE, MEDIA_ID);
 		check_next_object(c);
 		return;
@@ -108,10 +103,10 @@ static void on_page(struct service_call *call, int status, const struct result *
 
 static void request_page(struct media_check *c)
 {
-	uint8_t key[1 + MEDIA_ID] = { MEDIA_QUERY_LIST };
+	struct media_list_request req;
 
-	memcpy(key + 1, c->last, MEDIA_ID);
-	query_shard(c, key, sizeof key, on_page);
+	memcpy(req.after, c->last, MEDIA_ID);
+	query_shard(c, media_list(&req, on_page));
 }
 
 static void check_next_object(struct media_check *c)
@@ -126,20 +121,15 @@ static void check_next_object(struct media_check *c)
 
 /* ---- Shards ------------------------------------------------------------------------------ */
 
-static void on_usage(struct service_call *call, int status, const struct result *r)
+static void on_usage(void *arg, const struct media_get_usage_response *res)
 {
-	struct media_check *c = call->arg;
+	struct media_check *c = arg;
 
 	c->query_pending = false;
-	if (status || r->status || r->records_len < 16) {
-		c->failed++;
-		c->shard++;
-		check_next_shard(c);
-		return;
-	}
-	c->bytes += get_u64(r->records);
-	c->objects += get_u32(r->records + 8);
-	if (c->depth == CHECK_COUNT || !get_u32(r->records + 12)) {
+	c->failed += res->status != ST_OK;
+	c->bytes += res->bytes;
+	c->objects += res->objects;
+	if (c->depth == CHECK_COUNT || !res->rows) {
 		c->shard++;
 		check_next_shard(c);
 		return;
@@ -157,7 +147,7 @@ static void check_next_shard(struct media_check *c)
 		if (!ri.leader)
 			continue;
 		c->shards++;
-		query_shard(c, (uint8_t[]){ MEDIA_QUERY_SHARD_USAGE }, 1, on_usage);
+		query_shard(c, media_get_usage(&(struct media_get_usage_request){ 0 }, on_usage));
 		return;
 	}
 	c->done(c);

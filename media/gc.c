@@ -57,31 +57,10 @@ static void process_orphans(struct media_gc *gc);
 
 /* ---- Requests ---------------------------------------------------------------------------- */
 
-static void propose_batch(struct media_gc *gc, enum media_op op,
-			  void (*cb)(struct service_call *, int, const struct result *))
+static void call_shard(struct media_gc *gc, uint32_t shard, struct op_call op)
 {
-	struct media_cmd args = { .op = op, .ids = gc->ids, .n = gc->n };
-	struct cmd cmd = { .type = CMD_MEDIA, .account = media_routing_key(gc->ids) };
-	struct buf b = BUF_INIT;
-
-	media_encode(&b, &args);
-	cmd.bytes = b.data;
-	cmd.bytes_len = (uint32_t)b.len;
-	gc->call = (struct service_call){ .cb = cb, .arg = gc };
 	gc->call_pending = true;
-	service_propose(node_client(gc->media->node), gc->shard, &cmd, &gc->call);
-	buf_release(&b);
-}
-
-static void query_shard(struct media_gc *gc, uint32_t shard, const void *key, size_t n,
-			void (*cb)(struct service_call *, int, const struct result *))
-{
-	struct query q = { .type = QUERY_MEDIA, .account = 1, .key_len = (uint8_t)n };
-
-	memcpy(q.key, key, n);
-	gc->call = (struct service_call){ .cb = cb, .arg = gc };
-	gc->call_pending = true;
-	service_query(node_client(gc->media->node), shard, &q, &gc->call);
+	service_start(node_client(gc->media->node), shard, op, gc, &gc->call);
 }
 
 static struct media_store *scanned_store(const struct media_gc *gc)
@@ -104,16 +83,16 @@ static void prepare_store_call(struct media_gc *gc, struct media_store *s, const
 
 /* ---- Expired objects --------------------------------------------------------------------- */
 
-static void on_deletion_committed(struct service_call *call, int status, const struct result *r)
+static void on_deletion_committed(void *arg, const struct media_mark_deleted_response *res)
 {
-	struct media_gc *gc = call->arg;
+	struct media_gc *gc = arg;
 
 	gc->call_pending = false;
-	if (!status && !r->status) {
+	if (!res->status) {
 		gc->info.expired += gc->n;
 		metric_add_label(M_MEDIA_GC_DELETED, "expired", gc->n);
 	}
-	if (status || !gc->full)
+	if (res->status || !gc->full)
 		gc->shard++;
 	query_expired(gc);
 }
@@ -145,8 +124,10 @@ static void remove_next(struct media_gc *gc)
 	if (gc->i == gc->n) {
 		/* Deletion from the origin is queued separately, so that an outage of the
 		 * origin does not delay freeing space here. */
-		propose_batch(gc, gc->media->origin_store ? MEDIA_STORE_DELETED : MEDIA_DELETED,
-			      on_deletion_committed);
+		struct media_mark_deleted_request req = { .ids = { gc->ids, gc->n * MEDIA_ID },
+							  .everywhere = !gc->media->origin_store };
+
+		call_shard(gc, gc->shard, media_mark_deleted(&req, on_deletion_committed));
 		return;
 	}
 	media_id_format(name, gc->ids + gc->i * MEDIA_ID);
@@ -154,15 +135,15 @@ static void remove_next(struct media_gc *gc)
 	gc->active_store->ops->del(gc->active_store, &gc->store);
 }
 
-static void on_swept(struct service_call *call, int status, const struct result *r)
+static void on_swept(void *arg, const struct media_sweep_response *res)
 {
-	struct media_gc *gc = call->arg;
+	struct media_gc *gc = arg;
 	unsigned i, n = 0;
 
 	gc->call_pending = false;
-	if (!status && !r->status && r->records_len == gc->n)
+	if (!res->status && res->deletable.len == gc->n)
 		for (i = 0; i < gc->n; i++)
-			if (r->records[i])
+			if (res->deletable.data[i])
 				memmove(gc->ids + n++ * MEDIA_ID, gc->ids + i * MEDIA_ID, MEDIA_ID);
 	gc->n = n;
 	gc->i = 0;
@@ -174,34 +155,34 @@ static void on_swept(struct service_call *call, int status, const struct result 
 	}
 }
 
-static void on_expired_ids(struct service_call *call, int status, const struct result *r)
+static void on_expired_ids(void *arg, const struct media_get_expired_response *res)
 {
-	struct media_gc *gc = call->arg;
+	struct media_gc *gc = arg;
+	struct media_sweep_request req = { res->ids };
 
 	gc->call_pending = false;
-	gc->n = !status && !r->status ? (unsigned)(r->records_len / MEDIA_ID) : 0;
-	if (!gc->n || gc->n > MEDIA_IDS_MAX) {
+	gc->n = (unsigned)(res->ids.len / MEDIA_ID);
+	if (!gc->n) {
 		gc->shard++;
 		query_expired(gc);
 		return;
 	}
-	memcpy(gc->ids, r->records, gc->n * MEDIA_ID);
+	memcpy(gc->ids, res->ids.data, gc->n * MEDIA_ID);
 	gc->full = gc->n == MEDIA_IDS_MAX;
-	propose_batch(gc, MEDIA_SWEEP, on_swept);
+	call_shard(gc, gc->shard, media_sweep(&req, on_swept));
 }
 
 static void start_scan(struct media_gc *gc);
 
 static void query_expired(struct media_gc *gc)
 {
-	uint8_t key[9] = { MEDIA_QUERY_EXPIRED };
+	struct media_get_expired_request req = { clock_expiry_ms(gc->media->clock) };
 
 	while (gc->shard < node_shard_count(gc->media->node) &&
 	       !node_leads(gc->media->node, gc->shard))
 		gc->shard++;
 	if (gc->shard < node_shard_count(gc->media->node)) {
-		put_u64(key + 1, clock_expiry_ms(gc->media->clock));
-		query_shard(gc, gc->shard, key, sizeof key, on_expired_ids);
+		call_shard(gc, gc->shard, media_get_expired(&req, on_expired_ids));
 	} else if (gc->scan_due) {
 		start_scan(gc);
 	} else {
@@ -298,20 +279,20 @@ static char *name_at(struct media_gc *gc, unsigned i)
 	return (char *)gc->names.data + i * MEDIA_NAME_SIZE;
 }
 
-static void on_states(struct service_call *call, int status, const struct result *r)
+static void on_states(void *arg, const struct media_get_states_response *res)
 {
-	struct media_gc *gc = call->arg;
+	struct media_gc *gc = arg;
 	unsigned i;
 
 	gc->call_pending = false;
-	if (status || r->status || r->records_len != gc->n) {
+	if (res->status) {
 		finish_scan(gc, false); /* for example, after a leader change */
 		return;
 	}
 	for (i = 0; i < gc->n; i++) {
 		char *name = name_at(gc, gc->batch[i]);
 
-		if (!is_needed(gc, r->records[i]))
+		if (!is_needed(gc, res->states[i]))
 			AN(media_id_parse(gc->ids + gc->n_orphans++ * MEDIA_ID, name));
 		name[0] = 0;
 	}
@@ -327,7 +308,8 @@ static uint32_t shard_of(const struct media_gc *gc, const uint8_t id[MEDIA_ID])
  * other nodes lead. Returns false at the end of the page. */
 static bool query_next_batch(struct media_gc *gc)
 {
-	uint8_t key[1 + MEDIA_QUERY_IDS_MAX * MEDIA_ID] = { MEDIA_QUERY_STATES }, id[MEDIA_ID];
+	uint8_t ids[MEDIA_QUERY_IDS_MAX * MEDIA_ID], id[MEDIA_ID];
+	struct media_get_states_request req;
 	unsigned i, n = (unsigned)(gc->names.len / MEDIA_NAME_SIZE);
 	uint32_t shard = 0;
 
@@ -347,11 +329,12 @@ static bool query_next_batch(struct media_gc *gc)
 		} else if (shard_of(gc, id) != shard) {
 			continue;
 		}
-		memcpy(key + 1 + gc->n * MEDIA_ID, id, MEDIA_ID);
+		memcpy(ids + gc->n * MEDIA_ID, id, MEDIA_ID);
 		gc->batch[gc->n++] = i;
 	}
+	req.ids = bytes_of(ids, gc->n * MEDIA_ID);
 	if (gc->n)
-		query_shard(gc, shard, key, 1 + gc->n * MEDIA_ID, on_states);
+		call_shard(gc, shard, media_get_states(&req, on_states));
 	return gc->n > 0;
 }
 

@@ -219,7 +219,8 @@ int router_start(struct router *r, struct router_call *c, struct op_call op)
 {
 	c->op = op;
 	c->cmd = operation_cmd(op, &c->body);
-	c->id = c->cmd.account;
+	if (c->cmd.account)
+		c->id = c->cmd.account;
 	r->bytes += c->cmd.bytes_len;
 	/* Queries are small, and must not fail because commands are waiting. */
 	if (r->bytes > ROUTER_BYTES_MAX && !op.op->is_query) {

@@ -113,8 +113,8 @@ void router_free(struct router *r, struct router_call *c);
  * append. Returns ERR_FULL if the router would exceed ROUTER_BYTES_MAX. */
 int router_append_body(struct router *r, struct router_call *c, const void *p, size_t n);
 
-/* Appends an operation to c->body and starts it. Sets c->id; the caller sets c->shard for a SHARD
- * target. Returns like router_propose(). */
+/* Appends an operation to c->body and starts it. For a SHARD target, the caller has set c->shard or
+ * c->id. Returns like router_propose(), but never fails for a query. */
 int router_start(struct router *r, struct router_call *c, struct op_call op);
 
 /* Frees the call, and passes c->arg and the typed response to the operation's callback. This is the

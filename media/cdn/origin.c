@@ -30,6 +30,8 @@
 #define OUTAGE_FAILURES 5      /* consecutive failures that count as an outage */
 #define OUTAGE_BACKOFF_MS 1000 /* first delay between probes during an outage */
 
+enum job_outcome { JOB_UNFINISHED, JOB_UPLOADED, JOB_DELETED, JOB_STUCK };
+
 /* The upload or deletion of one object. */
 struct origin_job {
 	struct list link;	  /* in queue->jobs */
@@ -44,8 +46,8 @@ struct origin_job {
 	uint64_t first_failure_ms;
 	uint32_t attempts;
 	uint8_t id[MEDIA_ID], digest[32];
-	enum media_op outcome; /* the command to commit, or 0 while unfinished */
-	char *reason;	       /* for MEDIA_STUCK */
+	enum job_outcome outcome;
+	char *reason; /* for JOB_STUCK */
 	struct origin_transfer *transfer;
 };
 
@@ -109,7 +111,7 @@ static void move_job(struct origin_job *job, struct list *list)
 	list_append(list, &job->timer.link);
 }
 
-static void finish_job(struct origin_job *job, enum media_op outcome)
+static void finish_job(struct origin_job *job, enum job_outcome outcome)
 {
 	job->outcome = outcome;
 	move_job(job, &job->queue->finished);
@@ -142,7 +144,7 @@ static void add_job(struct origin_queue *queue, enum origin_action kind, const u
 	if (o->cfg.to)
 		move_job(job, &o->consumer.due);
 	else
-		finish_job(job, MEDIA_DELETED);
+		finish_job(job, JOB_DELETED);
 }
 
 static void free_job(struct origin_job *job)
@@ -200,33 +202,31 @@ static void reread_queue(struct origin_queue *queue)
 	}
 }
 
-static void on_page(struct service_call *call, int status, const struct result *r)
+static void on_page(void *arg, const struct media_get_origin_queue_response *res)
 {
-	struct origin *o = call->arg;
+	struct origin *o = arg;
 	struct origin_queue *queue = o->reading;
-	const uint8_t *entries;
-	size_t i, count;
+	const uint8_t *entries = res->entries.data;
+	size_t i, count = res->entries.len / ORIGIN_ENTRY_SIZE;
 
 	o->reading = NULL;
 	consumer_wake(&o->consumer);
-	if (status || r->status || r->records_len < 8)
+	if (res->status)
 		return;
-	entries = r->records + 8;
-	count = (r->records_len - 8) / ORIGIN_ENTRY_SIZE;
 	for (i = 0; i < count; i++)
 		if (needs_job(queue, entries + i * ORIGIN_ENTRY_SIZE))
 			add_job(queue, o->reading_kind, entries + i * ORIGIN_ENTRY_SIZE);
-	/* A partial page reaches the end of the queue, whose last position starts the response. */
+	/* A partial page reaches the end of the queue. */
 	queue->read_position[o->reading_kind] =
-		get_u64(count < MEDIA_IDS_MAX ?
-				r->records :
-				entries + (count - 1) * ORIGIN_ENTRY_SIZE + ORIGIN_ENTRY_POSITION);
+		count < MEDIA_IDS_MAX ?
+			res->last :
+			get_u64(entries + (count - 1) * ORIGIN_ENTRY_SIZE + ORIGIN_ENTRY_POSITION);
 }
 
 /* Requests the next entries of one kind. Returns false if all have been read. */
 static bool request_page(struct origin_queue *queue, enum origin_action kind, uint64_t pending)
 {
-	struct query query = { .type = QUERY_MEDIA, .account = 1, .key_len = 10 };
+	struct media_get_origin_queue_request req = { .action = kind };
 	struct origin *o = queue->origin;
 
 	if (!pending)
@@ -234,13 +234,11 @@ static bool request_page(struct origin_queue *queue, enum origin_action kind, ui
 						     queue->counts.last);
 	if (queue->read_position[kind] >= queue->counts.last)
 		return false;
-	query.key[0] = MEDIA_QUERY_ORIGIN_QUEUE;
-	query.key[1] = (uint8_t)kind;
-	put_u64(query.key + 2, queue->read_position[kind]);
+	req.after = queue->read_position[kind];
 	o->reading = queue;
 	o->reading_kind = kind;
-	o->read_call = (struct service_call){ .cb = on_page, .arg = o };
-	service_query(o->client, queue->task.shard, &query, &o->read_call);
+	service_start(o->client, queue->task.shard, media_get_origin_queue(&req, on_page), o,
+		      &o->read_call);
 	return true;
 }
 
@@ -314,7 +312,7 @@ static void handle_job_failure(struct origin_job *job, bool object_error, uint64
 		free_job(job); /* the orphan scan will delete the object */
 	} else {
 		job->reason = xstrdup(o->info.last_error);
-		finish_job(job, MEDIA_STUCK);
+		finish_job(job, JOB_STUCK);
 	}
 }
 
@@ -340,8 +338,7 @@ static void on_transfer_done(struct object_copy *copy, int status, bool from_sou
 		if (job->rollback)
 			free_job(job);
 		else
-			finish_job(job,
-				   job->kind == ORIGIN_UPLOAD ? MEDIA_UPLOADED : MEDIA_DELETED);
+			finish_job(job, job->kind == ORIGIN_UPLOAD ? JOB_UPLOADED : JOB_DELETED);
 	}
 	free(transfer);
 	consumer_wake(&o->consumer);
@@ -411,42 +408,51 @@ static bool start_due_jobs(struct origin *o)
 
 /* ---- Committing outcomes ----------------------------------------------------------------- */
 
+/* Abandons an upload that has failed too often. */
+static void commit_stuck(struct consumer_task *task, const struct origin_job *job)
+{
+	struct media_mark_stuck_request req = {
+		.attempts = job->attempts, .reason = bytes_of(job->reason, strlen(job->reason))
+	};
+
+	memcpy(req.id, job->id, MEDIA_ID);
+	log_event(LOG_WARN, "origin_stuck", "shard=%u attempts=%u reason=%s", task->shard,
+		  job->attempts, log_quote(job->reason));
+	service_commit(task, media_mark_stuck(&req, NULL));
+}
+
 /* Commits the oldest run of finished jobs that have the same outcome. */
 static bool commit_outcomes(struct consumer_task *task)
 {
 	struct origin_queue *queue = to_queue(task);
-	uint8_t ids[MEDIA_IDS_MAX * MEDIA_ID];
-	struct media_cmd batch = { .ids = ids };
-	struct cmd cmd = { .type = CMD_MEDIA };
-	struct buf body = BUF_INIT;
-	struct origin_job *job;
+	uint8_t storage[MEDIA_IDS_MAX * MEDIA_ID];
+	struct bytes ids = { storage, 0 };
+	const struct origin_job *first;
 
 	if (list_empty(&queue->finished) || !consumer_can_commit(task))
 		return false;
-	job = to_job(queue->finished.next);
-	batch.op = job->outcome;
-	if (batch.op == MEDIA_STUCK) {
-		batch.objects = job->attempts;
-		batch.reason = job->reason;
-		batch.reason_len = (uint32_t)strlen(job->reason);
-		log_event(LOG_WARN, "origin_stuck", "shard=%u attempts=%u reason=%s", task->shard,
-			  job->attempts, log_quote(job->reason));
-	}
+	first = to_job(queue->finished.next);
 	LIST_FOREACH_SAFE(l, &queue->finished) {
-		job = to_job(l);
-		if (job->outcome != batch.op ||
-		    batch.n == (batch.op == MEDIA_STUCK ? 1 : MEDIA_IDS_MAX))
+		struct origin_job *job = to_job(l);
+
+		if (job->outcome != first->outcome ||
+		    ids.len == (first->outcome == JOB_STUCK ? MEDIA_ID : sizeof storage))
 			break;
-		memcpy(ids + batch.n++ * MEDIA_ID, job->id, MEDIA_ID);
+		memcpy(storage + ids.len, job->id, MEDIA_ID);
+		ids.len += MEDIA_ID;
 		move_job(job, &queue->committing);
 	}
-	media_encode(&body, &batch);
-	cmd.account = media_routing_key(ids);
-	cmd.bytes = body.data;
-	cmd.bytes_len = (uint32_t)body.len;
-	cmd_encode(consumer_commit_buffer(task), &cmd);
-	consumer_commit(task);
-	buf_release(&body);
+	if (first->outcome == JOB_UPLOADED) {
+		struct media_mark_uploaded_request req = { ids };
+
+		service_commit(task, media_mark_uploaded(&req, NULL));
+	} else if (first->outcome == JOB_DELETED) {
+		struct media_mark_deleted_request req = { ids, .everywhere = true };
+
+		service_commit(task, media_mark_deleted(&req, NULL));
+	} else {
+		commit_stuck(task, first);
+	}
 	return true;
 }
 
@@ -463,24 +469,23 @@ static void roll_back_upload(struct origin_job *job)
 
 static void on_committed(struct consumer_task *task, const struct fsm_result *result)
 {
-	static const char *const labels[MEDIA_OPS] = {
-		[MEDIA_UPLOADED] = "uploaded", [MEDIA_DELETED] = "removed", [MEDIA_STUCK] = "stuck"
+	static const char *const labels[] = {
+		[JOB_UPLOADED] = "uploaded", [JOB_DELETED] = "removed", [JOB_STUCK] = "stuck"
 	};
 	struct origin_queue *queue = to_queue(task);
 	struct origin *o = queue->origin;
 	struct list *l;
-	struct result r;
+	struct result r = { .records = result->data, .records_len = result->len };
+	struct bytes wanted = media_mark_uploaded_decode(0, &r).wanted;
 	size_t i;
 
-	if (!result_unpack(&r, result))
-		r.records_len = 0;
 	for (i = 0; (l = list_pop(&queue->committing)); i++) {
 		struct origin_job *job = to_job(l);
 
 		metric_add_label(M_MEDIA_ORIGIN, labels[job->outcome], 1);
-		o->info.uploaded += job->outcome == MEDIA_UPLOADED;
-		o->info.removed += job->outcome == MEDIA_DELETED;
-		if (job->outcome == MEDIA_UPLOADED && i < r.records_len && !r.records[i])
+		o->info.uploaded += job->outcome == JOB_UPLOADED;
+		o->info.removed += job->outcome == JOB_DELETED;
+		if (job->outcome == JOB_UPLOADED && i < wanted.len && !wanted.data[i])
 			roll_back_upload(job);
 		else
 			free_job(job);

@@ -1,28 +1,22 @@
-/* Commands and queries of the media service (CMD_MEDIA and QUERY_MEDIA).
+/* The operations of the media service (media.tbl).
  *
  * The log holds one metadata row per object; the bytes are in a media store. The row is created
  * before the first byte is written and removed after the last copy is deleted, so a stored file
  * without a row is an orphan.
  *
- *   CREATE         starts an upload and charges the quota        -> PENDING
- *   FINISH         the object is stored; queues it for the CDN   -> FINAL
- *   DROP           the owner deletes the object                  -> PENDING_DELETE
- *   SWEEP          the object expired or its owner was erased    -> PENDING_DELETE
- *   STORE_DELETED  only the CDN origin may still have a copy     -> ORIGIN_DELETE
- *   DELETED        no copy remains; removes the row
- *
- * UPLOADED, STUCK and REQUEUE track the upload to the CDN origin (media/cdn/origin.h).
+ *   media_create                -> PENDING
+ *   media_finish                -> FINAL
+ *   media_drop, media_sweep     -> PENDING_DELETE
+ *   media_mark_deleted          -> ORIGIN_DELETE, and then no row
  *
  * A row lives in its owner's shard. Object IDs are chosen to hash to the same slot (routing hash
- * bucket) as the owner's account ID, so the ID alone locates the row. Commands that the server
- * issues set cmd.account to the routing key of their first ID. CREATE carries the quota so that
- * all replicas apply the same limits. */
+ * bucket) as the owner's account ID, so the ID alone locates the row. */
 #ifndef QUIPU_MEDIA_METADATA_COMMAND_H
 #define QUIPU_MEDIA_METADATA_COMMAND_H
 
-#include "base/buf.h"
 #include "base/crypto/hash.h"
 #include "media/store/object_id.h"
+#include "services/operation.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -41,76 +35,6 @@ enum media_state {
 	MEDIA_ORIGIN_DELETE = 4, /* deleted from the store, not yet from the origin */
 };
 
-/* The comments list the fields of struct media_cmd that each operation uses. */
-enum media_op {
-	MEDIA_CREATE = 1,	 /* id, digest, size, ttl_s, quota, objects, epoch */
-	MEDIA_FINISH = 2,	 /* id, ttl_s (0: slightly longer than the message TTL) */
-	MEDIA_DROP = 3,		 /* id, epoch */
-	MEDIA_SWEEP = 4,	 /* ids; returns a byte each, 1 if it may be deleted */
-	MEDIA_DELETED = 5,	 /* ids */
-	MEDIA_UPLOADED = 6,	 /* ids; returns a byte each, 0 if it was deleted meanwhile */
-	MEDIA_STORE_DELETED = 7, /* ids */
-	MEDIA_STUCK = 8,	 /* id, reason, and the attempt count in `objects` */
-	MEDIA_REQUEUE = 9,	 /* ids; result.n counts those that were queued */
-	MEDIA_OPS = 10,
-};
-
-struct media_cmd {
-	enum media_op op;
-	uint32_t epoch;	       /* of the requesting device; ST_DEVICE_REMOVED if stale */
-	uint32_t objects;      /* the account's limit of objects */
-	uint32_t n;	       /* number of IDs */
-	uint64_t size;	       /* of the object, in bytes */
-	uint64_t ttl_s;	       /* time until the upload or the object expires */
-	uint64_t quota;	       /* the account's limit of bytes */
-	const uint8_t *digest; /* SHA-256; all pointers are borrowed */
-	const uint8_t *ids;    /* MEDIA_ID bytes each */
-	const char *reason;    /* not NUL-terminated */
-	uint32_t reason_len;
-};
-
-/* Appends the encoding of `cmd`. A varint is an unsigned LEB128 integer, and a string is a length
- * in bytes (varint) followed by that many bytes. The fields are: op (u8), epoch (varint),
- * objects (varint), size (varint), ttl_s (varint), quota (varint), digest (string of 0 or 32
- * bytes), ids (string of 16 bytes per ID) and, only for MEDIA_STUCK, reason (string). */
-void media_encode(struct buf *out, const struct media_cmd *cmd);
-
-/* Decodes and validates a command without copying. Returns false if it is malformed. */
-bool media_decode(struct media_cmd *cmd, const uint8_t *p, size_t n);
-
-/* Returns true if the encoded command starts an upload, and thus needs disk space. */
-bool media_cmd_needs_space(const uint8_t *p, size_t n);
-
-/* The first byte of a QUERY_MEDIA key; the arguments follow it. Responses are little endian.
- * Only ROW and USAGE use the query's account; the others accept any nonzero value. STATES and
- * LOCATIONS fail with ERR_MOVED if one of the objects has moved to another shard. */
-enum media_query_kind {
-	/* Takes an ID. Returns its row, or ST_NOT_FOUND unless the account owns the object. */
-	MEDIA_QUERY_ROW = 'r',
-	/* Returns the account's usage: bytes (u64), objects (u32), rows (u32). */
-	MEDIA_QUERY_USAGE = 'u',
-	/* Returns the usage of the whole shard, in the same format. */
-	MEDIA_QUERY_SHARD_USAGE = 'a',
-	/* Takes a Unix time in ms (u64). Returns up to MEDIA_IDS_MAX IDs that are due for
-	 * deletion. */
-	MEDIA_QUERY_EXPIRED = 'd',
-	/* Takes up to MEDIA_QUERY_IDS_MAX IDs. Returns an enum media_state byte for each. */
-	MEDIA_QUERY_STATES = 'k',
-	/* Takes an ID. Returns the ID and row of up to MEDIA_IDS_MAX objects that follow it. */
-	MEDIA_QUERY_LIST = 'l',
-	/* Takes up to MEDIA_QUERY_IDS_MAX IDs. Returns an enum media_location byte for each. */
-	MEDIA_QUERY_LOCATIONS = 'w',
-	/* Takes an enum origin_action (u8) and a queue position (u64). Returns the queue's last
-	 * position (u64), then up to MEDIA_IDS_MAX later entries. */
-	MEDIA_QUERY_ORIGIN_QUEUE = 't',
-	/* Takes an ID. Returns a page of the stuck objects that follow it. Each has: ID (16 bytes),
-	 * time (u64), attempts (u32), reason length (varint), reason (that many bytes). */
-	MEDIA_QUERY_STUCK = 's',
-	/* Returns: queued uploads (u64), queued deletions (u64), stuck objects (u64), time at which
-	 * the oldest upload was queued (u64, 0 if there is none). */
-	MEDIA_QUERY_ORIGIN_STATUS = 'o',
-};
-
 /* The kinds of entry in a shard's queue of work for the CDN origin. */
 enum origin_action {
 	ORIGIN_UPLOAD = 1,
@@ -121,7 +45,7 @@ struct origin_counts {
 	uint64_t uploads, deletions; /* queued entries */
 	uint64_t stuck;		     /* uploads that were abandoned after too many failures */
 };
-/* Field offsets of an entry in the response to MEDIA_QUERY_ORIGIN_QUEUE. */
+/* Field offsets of an entry in the response to media_get_origin_queue. */
 enum origin_entry {
 	ORIGIN_ENTRY_POSITION = 0, /* u64 */
 	ORIGIN_ENTRY_QUEUED = 8,   /* u64, ms */
@@ -149,5 +73,8 @@ enum media_location {
 	LOCATION_ORIGIN = 1, /* uploaded; for a deleted object, the origin may have a copy */
 	LOCATION_STUCK = 2,  /* the upload failed too often, and waits for an operator */
 };
+
+#define TABLE "media/metadata/media.tbl"
+#include "services/operation_declare.inc"
 
 #endif

@@ -97,14 +97,6 @@ static uint32_t account_flags(struct fsm *m, uint64_t account)
 	return row ? get_u32(row + A_FLAGS) : ACCOUNT_ERASED;
 }
 
-static bool device_is_current(struct fsm *m, uint64_t account, uint32_t device, uint32_t epoch)
-{
-	struct result r = { 0 };
-
-	return account_get_row(m, account) && account_device_active(m, account, device, &r) &&
-	       r.epoch == epoch;
-}
-
 /* Applying a command must not scan tables. Erasing an account therefore only inserts this
  * marker at the front of the expiry index, and the garbage collector's query lists the
  * account's objects. */
@@ -156,64 +148,63 @@ static void index_object(struct fsm *m, const uint8_t *id, int sign)
 	update_usage(m, account, charged * (int64_t)size, charged, sign);
 }
 
-static int apply_create(struct fsm *m, const struct cmd *c, const struct media_cmd *args,
-			struct result *r)
+OP_HANDLER(media_create)
 {
-	uint8_t *row = media_get_row(m, args->ids);
+	uint8_t *row = media_get_row(m, req->id);
 	uint64_t bytes = 0;
 	uint32_t objects = 0;
 
-	if (!args->ttl_s || !media_id_matches_slot(args->ids, c->account))
+	if (!media_id_matches_slot(req->id, req->caller.account))
 		return ST_BAD_REQUEST;
 	if (row) { /* a retry, or an ID collision */
-		r->dup = true;
-		r->time_ms = get_u64(row + MR_EXPIRES);
-		return get_u64(row + MR_ACCOUNT) == c->account &&
-				       get_u64(row + MR_SIZE) == args->size &&
-				       !memcmp(row + MR_DIGEST, args->digest, SHA256_LEN) ?
+		res->dup = true;
+		res->expires_ms = get_u64(row + MR_EXPIRES);
+		return get_u64(row + MR_ACCOUNT) == req->caller.account &&
+				       get_u64(row + MR_SIZE) == req->size &&
+				       !memcmp(row + MR_DIGEST, req->digest, SHA256_LEN) ?
 			       ST_OK :
 			       ST_EXISTS;
 	}
-	row = get_usage_row(m, c->account);
+	row = get_usage_row(m, req->caller.account);
 	if (row) {
 		bytes = get_u64(row + USAGE_BYTES);
 		objects = get_u32(row + USAGE_OBJECTS);
 	}
-	if (bytes > args->quota || args->size > args->quota - bytes || objects >= args->objects) {
-		r->n = args->quota > bytes ? args->quota - bytes : 0;
+	if (bytes > req->quota_bytes || req->size > req->quota_bytes - bytes ||
+	    objects >= req->quota_objects) {
+		res->remaining_bytes = req->quota_bytes > bytes ? req->quota_bytes - bytes : 0;
 		return ST_MEDIA_QUOTA;
 	}
-	row = row_put(m->store, T_MEDIA, args->ids, MEDIA_ID, MEDIA_ROW);
-	put_u64(row + MR_ACCOUNT, c->account);
-	put_u64(row + MR_SIZE, args->size);
+	row = row_put(m->store, T_MEDIA, req->id, MEDIA_ID, MEDIA_ROW);
+	put_u64(row + MR_ACCOUNT, req->caller.account);
+	put_u64(row + MR_SIZE, req->size);
 	put_u64(row + MR_CREATED, m->time_ms);
-	memcpy(row + MR_DIGEST, args->digest, SHA256_LEN);
+	memcpy(row + MR_DIGEST, req->digest, SHA256_LEN);
 	put_u32(row + MR_STATE, MEDIA_PENDING);
-	r->time_ms = m->time_ms + args->ttl_s * 1000;
-	put_u64(row + MR_EXPIRES, r->time_ms);
-	index_object(m, args->ids, 1);
+	res->expires_ms = m->time_ms + req->ttl_s * 1000;
+	put_u64(row + MR_EXPIRES, res->expires_ms);
+	index_object(m, req->id, 1);
 	return ST_OK;
 }
 
-static int apply_finish(struct fsm *m, const struct cmd *c, const struct media_cmd *args,
-			struct result *r)
+OP_HANDLER(media_finish)
 {
-	uint64_t ttl = args->ttl_s ? args->ttl_s * 1000 :
-				     fsm_ttl_ms(m) + fsm_ttl_ms(m) / TTL_MARGIN_DIVISOR;
-	const uint8_t *row = media_get_row(m, args->ids);
+	uint64_t ttl = req->ttl_s ? req->ttl_s * 1000 :
+				    fsm_ttl_ms(m) + fsm_ttl_ms(m) / TTL_MARGIN_DIVISOR;
+	const uint8_t *row = media_get_row(m, req->id);
 
-	if (!row || get_u64(row + MR_ACCOUNT) != c->account)
+	if (!row || get_u64(row + MR_ACCOUNT) != req->account)
 		return ST_NOT_FOUND;
 	switch (get_u32(row + MR_STATE)) {
 	case MEDIA_PENDING:
-		r->time_ms = m->time_ms + ttl;
-		set_state(m, args->ids, MEDIA_FINAL);
-		origin_fsm_enqueue(m, args->ids);
-		update_expiry(m, args->ids, r->time_ms);
+		res->expires_ms = m->time_ms + ttl;
+		set_state(m, req->id, MEDIA_FINAL);
+		origin_fsm_enqueue(m, req->id);
+		update_expiry(m, req->id, res->expires_ms);
 		return ST_OK;
 	case MEDIA_FINAL:
-		r->dup = true;
-		r->time_ms = get_u64(row + MR_EXPIRES);
+		res->dup = true;
+		res->expires_ms = get_u64(row + MR_EXPIRES);
 		return ST_OK;
 	default:
 		return ST_GONE;
@@ -234,18 +225,18 @@ static void mark_for_deletion(struct fsm *m, const uint8_t *id)
 	update_usage(m, account, -(int64_t)size, -1, 0);
 }
 
-static int apply_drop(struct fsm *m, const struct cmd *c, const struct media_cmd *args)
+OP_HANDLER(media_drop)
 {
-	const uint8_t *row = media_get_row(m, args->ids);
+	const uint8_t *row = media_get_row(m, req->id);
 
-	if (!row || get_u64(row + MR_ACCOUNT) != c->account)
+	if (!row || get_u64(row + MR_ACCOUNT) != req->caller.account)
 		return ST_NOT_FOUND;
-	mark_for_deletion(m, args->ids);
+	mark_for_deletion(m, req->id);
 	return ST_OK;
 }
 
 /* Returns true if the object's bytes may be deleted. The object is then marked, so that a
- * delayed FINISH cannot make it available again. */
+ * delayed media_finish cannot make it available again. */
 static bool sweep_object(struct fsm *m, const uint8_t *id)
 {
 	const uint8_t *row = media_get_row(m, id);
@@ -299,81 +290,45 @@ static void apply_deleted(struct fsm *m, const uint8_t *id, bool everywhere)
 	}
 }
 
-static bool names_frozen_object(struct fsm *m, const struct media_cmd *args)
+bool media_any_frozen(struct fsm *m, struct bytes ids)
 {
-	for (uint32_t i = 0; i < args->n; i++)
-		if (fsm_key_state(m, media_routing_key(args->ids + i * MEDIA_ID)) == SLOT_FROZEN)
+	for (size_t at = 0; at < ids.len; at += MEDIA_ID)
+		if (fsm_key_state(m, media_routing_key(ids.data + at)) == SLOT_FROZEN)
 			return true;
 	return false;
 }
 
-static int apply_command(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
-			 struct result *r, struct err *e)
+OP_HANDLER(media_sweep)
 {
-	uint8_t deletable[MEDIA_IDS_MAX];
-	struct media_cmd args;
-	uint32_t i;
+	if (media_any_frozen(m, req->ids))
+		return ST_MOVED;
+	for (size_t at = 0; at < req->ids.len; at += MEDIA_ID)
+		buf_u8(&ctx->scratch, sweep_object(m, req->ids.data + at));
+	res->deletable = buf_bytes(&ctx->scratch);
+	return ST_OK;
+}
 
-	(void)nonce;
-	(void)e;
-	r->status = ST_BAD_REQUEST;
-	if (!media_decode(&args, c->bytes, c->bytes_len))
-		return 0;
-	if ((args.op == MEDIA_CREATE || args.op == MEDIA_DROP) &&
-	    !device_is_current(m, c->account, c->device, args.epoch)) {
-		r->status = ST_DEVICE_REMOVED;
-		return 0;
-	}
-	/* Each change of a frozen row would prolong the pause of the move. The caller retries. */
-	if (names_frozen_object(m, &args)) {
-		r->status = ST_MOVED;
-		return 0;
-	}
-	switch (args.op) {
-	case MEDIA_CREATE:
-		r->status = apply_create(m, c, &args, r);
-		break;
-	case MEDIA_FINISH:
-		r->status = apply_finish(m, c, &args, r);
-		break;
-	case MEDIA_DROP:
-		r->status = apply_drop(m, c, &args);
-		break;
-	case MEDIA_SWEEP:
-		for (i = 0; i < args.n; i++)
-			deletable[i] = sweep_object(m, args.ids + i * MEDIA_ID);
-		service_reply(m, r, deletable, args.n);
-		r->status = ST_OK;
-		break;
-	case MEDIA_DELETED:
-	case MEDIA_STORE_DELETED:
-		for (i = 0; i < args.n; i++)
-			apply_deleted(m, args.ids + i * MEDIA_ID, args.op == MEDIA_DELETED);
-		r->status = ST_OK;
-		break;
-	case MEDIA_UPLOADED:
-	case MEDIA_STUCK:
-	case MEDIA_REQUEUE:
-		origin_fsm_apply(m, &args, r);
-		break;
-	case MEDIA_OPS:
-		break;
-	}
-	return 0;
+OP_HANDLER(media_mark_deleted)
+{
+	if (media_any_frozen(m, req->ids))
+		return ST_MOVED;
+	for (size_t at = 0; at < req->ids.len; at += MEDIA_ID)
+		apply_deleted(m, req->ids.data + at, req->everywhere);
+	return ST_OK;
 }
 
 /* ---- Queries ----------------------------------------------------------------------------- */
 
-static int query_row(struct fsm *m, const struct query *q, struct result *r, struct buf *out)
+OP_HANDLER(media_get)
 {
-	const uint8_t *row;
+	const uint8_t *row = media_get_row(m, req->id);
 
-	if (!account_get_row(m, q->account) || !account_device_active(m, q->account, q->device, r))
-		return ST_DEVICE_REMOVED;
-	row = media_get_row(m, q->key + 1);
-	if (!row || get_u64(row + MR_ACCOUNT) != q->account)
+	if (!row || get_u64(row + MR_ACCOUNT) != req->caller.account)
 		return ST_NOT_FOUND;
-	buf_put(out, row, MEDIA_ROW);
+	res->state = get_u32(row + MR_STATE);
+	res->size = get_u64(row + MR_SIZE);
+	res->expires_ms = get_u64(row + MR_EXPIRES);
+	memcpy(res->digest, row + MR_DIGEST, SHA256_LEN);
 	return ST_OK;
 }
 
@@ -431,99 +386,59 @@ static bool on_owner_row(void *arg, const void *key, unsigned klen, const void *
 	return ++l->n < MEDIA_IDS_MAX;
 }
 
-static int query_expired(struct fsm *m, const struct query *q, struct buf *out, struct err *e)
+OP_HANDLER(media_get_expired)
 {
-	struct listing l = { .fsm = m, .out = out, .now_ms = get_u64(q->key + 1) };
+	struct listing l = { .fsm = m, .out = &ctx->scratch, .now_ms = req->now_ms };
 	uint64_t from;
 	int rv;
 
 	if (!get_usage_row(m, 0)) /* the shard has no objects */
-		return 0;
-	rv = row_walk(m->store, T_MEDIA_BY_EXPIRY, on_expiry_row, &l, e);
-	if (rv || !l.erased)
-		return rv;
-	l.account = l.erased;
-	from = __builtin_bswap64(l.account);
-	return l.n == MEDIA_IDS_MAX ?
-		       0 :
-		       row_walk_from(m->store, T_MEDIA_BY_OWNER, &from, 8, on_owner_row, &l, e);
+		return ST_OK;
+	rv = row_walk(m->store, T_MEDIA_BY_EXPIRY, on_expiry_row, &l, ctx->err);
+	if (!rv && l.erased && l.n < MEDIA_IDS_MAX) {
+		l.account = l.erased;
+		from = __builtin_bswap64(l.account);
+		rv = row_walk_from(m->store, T_MEDIA_BY_OWNER, &from, 8, on_owner_row, &l,
+				   ctx->err);
+	}
+	res->ids = buf_bytes(l.out);
+	return rv;
 }
 
-static int query_objects(struct fsm *m, const struct query *q, struct buf *out)
+OP_HANDLER(media_get_states)
 {
-	bool want_location = q->key[0] == MEDIA_QUERY_LOCATIONS;
-	unsigned i, n = (q->key_len - 1u) / MEDIA_ID;
+	for (size_t i = 0; i < req->ids.len / MEDIA_ID; i++) {
+		const uint8_t *id = req->ids.data + i * MEDIA_ID, *row = media_get_row(m, id);
 
-	if (!n || (q->key_len - 1u) % MEDIA_ID)
-		return ST_BAD_REQUEST;
-	/* The garbage collector would take a row that has moved for one that does not exist. */
-	for (i = 0; i < n; i++)
-		if (!media_is_local(m, q->key + 1 + i * MEDIA_ID))
+		/* The garbage collector would take a moved row for one that does not exist. */
+		if (!media_is_local(m, id))
 			return ST_MOVED;
-	for (i = 0; i < n; i++) {
-		const uint8_t *row = media_get_row(m, q->key + 1 + i * MEDIA_ID);
-		uint32_t state = row ? get_u32(row + MR_STATE) : MEDIA_NONE;
-
-		if (!want_location)
-			buf_u8(out, (uint8_t)state);
-		else
-			buf_u8(out, state == MEDIA_FINAL ? (uint8_t)get_u32(row + MR_LOCATION) :
-							   LOCATION_STORE);
+		res->states[i] = row ? (uint8_t)get_u32(row + MR_STATE) : MEDIA_NONE;
+		if (res->states[i] == MEDIA_FINAL)
+			res->locations[i] = (uint8_t)get_u32(row + MR_LOCATION);
 	}
 	return ST_OK;
 }
 
-static int execute_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
-			 struct err *e)
+OP_HANDLER(media_get_usage)
 {
-	struct listing l = { .fsm = m, .out = out, .after = q->key + 1 };
-	const uint8_t *row;
-	int rv = 0;
+	const uint8_t *row = get_usage_row(m, req->account);
 
-	r->status = ST_BAD_REQUEST;
-	switch (q->key_len ? q->key[0] : 0) {
-	case MEDIA_QUERY_ROW:
-		if (q->key_len == 1 + MEDIA_ID)
-			r->status = query_row(m, q, r, out);
-		break;
-	case MEDIA_QUERY_USAGE:
-	case MEDIA_QUERY_SHARD_USAGE:
-		row = get_usage_row(m, q->key[0] == MEDIA_QUERY_SHARD_USAGE ? 0 : q->account);
-		if (row)
-			buf_put(out, row, USAGE_ROW);
-		else
-			memset(buf_extend(out, USAGE_ROW), 0, USAGE_ROW);
-		r->status = ST_OK;
-		break;
-	case MEDIA_QUERY_EXPIRED:
-		if (q->key_len == 9) {
-			r->status = ST_OK;
-			rv = query_expired(m, q, out, e);
-		}
-		break;
-	case MEDIA_QUERY_STATES:
-	case MEDIA_QUERY_LOCATIONS:
-		r->status = query_objects(m, q, out);
-		break;
-	case MEDIA_QUERY_ORIGIN_QUEUE:
-	case MEDIA_QUERY_STUCK:
-	case MEDIA_QUERY_ORIGIN_STATUS:
-		rv = origin_fsm_query(m, q, r, out, e);
-		break;
-	case MEDIA_QUERY_LIST:
-		if (q->key_len == 1 + MEDIA_ID) {
-			r->status = ST_OK;
-			rv = row_walk_from(m->store, T_MEDIA, q->key + 1, MEDIA_ID, on_row, &l, e);
-		}
-		break;
+	if (row) {
+		res->bytes = get_u64(row + USAGE_BYTES);
+		res->objects = get_u32(row + USAGE_OBJECTS);
+		res->rows = get_u32(row + USAGE_ROWS);
 	}
-	r->n_records = out->len > 0;
-	return rv;
+	return ST_OK;
 }
 
-static void estimate_cost(const struct cmd *c, struct command_cost *cost)
+OP_HANDLER(media_list)
 {
-	cost->needs_space = media_cmd_needs_space(c->bytes, c->bytes_len);
+	struct listing l = { .fsm = m, .out = &ctx->scratch, .after = req->after };
+	int rv = row_walk_from(m->store, T_MEDIA, req->after, MEDIA_ID, on_row, &l, ctx->err);
+
+	res->objects = buf_bytes(l.out);
+	return rv;
 }
 
 static void origin_position(struct fsm *m, struct consumer_state *state)
@@ -542,28 +457,7 @@ static const struct builtin_consumer origin_consumer = {
 	.seek_rule = "it works through a queue of uploads and deletions, which has no offsets",
 };
 
-static bool allows_worker(const struct cmd *c)
-{
-	const uint8_t op = c->bytes[0];
-
-	return op == MEDIA_CREATE || op == MEDIA_FINISH || op == MEDIA_DROP;
-}
-
 /* ---- Slot moves -------------------------------------------------------------------------- */
-
-/* The commands of the garbage collector and of the origin consumer are addressed to a shard, which
- * skips the objects that have moved. */
-static uint64_t command_key(const struct cmd *c)
-{
-	return c->bytes_len && (allows_worker(c) || c->bytes[0] == MEDIA_REQUEUE) ? c->account : 0;
-}
-
-static uint64_t query_key(const struct query *q)
-{
-	uint8_t kind = q->key_len ? q->key[0] : 0;
-
-	return kind == MEDIA_QUERY_ROW || kind == MEDIA_QUERY_USAGE ? q->account : 0;
-}
 
 static uint32_t object_slot(const uint8_t *key, unsigned key_len)
 {
@@ -610,15 +504,12 @@ static const struct table_rule tables[] = {
 	{ 0 },
 };
 
+#define TABLE "media/metadata/media.tbl"
+#include "services/operation_define.inc"
+
 const struct service_ops media_service = {
-	.type = CMD_MEDIA,
-	.apply = apply_command,
-	.query = execute_query,
-	.allows_worker = allows_worker,
+	.operations = operations,
 	.account_erased = on_account_erased,
-	.cost = estimate_cost,
 	.consumer = &origin_consumer,
-	.command_key = command_key,
-	.query_key = query_key,
 	.tables = tables,
 };

@@ -40,11 +40,8 @@ void origin_fsm_delete_entry(struct fsm *m, const uint8_t *id);
 void origin_fsm_import_stuck(struct fsm *m, const struct moved_row *row);
 void origin_fsm_purge_stuck(struct fsm *m, const struct moved_row *row);
 
-/* Applies MEDIA_UPLOADED, MEDIA_STUCK or MEDIA_REQUEUE. */
-void origin_fsm_apply(struct fsm *m, const struct media_cmd *args, struct result *r);
-
-/* Executes a query about the origin. Returns 0 or a store error. */
-int origin_fsm_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
-		     struct err *e);
+/* Returns true if the slot of one of the objects is frozen. A command then fails with ST_MOVED,
+ * because each change of a frozen row would prolong the pause of the move. */
+bool media_any_frozen(struct fsm *m, struct bytes ids);
 
 #endif

@@ -143,20 +143,23 @@ static bool is_final(struct fsm *m, const uint8_t *id)
 	return row && media_is_local(m, id) && get_u32(row + MR_STATE) == MEDIA_FINAL;
 }
 
-static void mark_stuck(struct fsm *m, const struct media_cmd *args)
+OP_HANDLER(media_mark_stuck)
 {
 	uint8_t *row;
 
-	if (!is_final(m, args->ids) || !get_u64(media_get_row(m, args->ids) + MR_QUEUE_POSITION))
-		return;
-	origin_fsm_dequeue(m, args->ids, LOCATION_STUCK);
-	row = row_put(m->store, T_ORIGIN_FAILED_UPLOAD, args->ids, MEDIA_ID,
-		      STUCK_REASON + args->reason_len);
+	if (media_any_frozen(m, bytes_of(req->id, MEDIA_ID)))
+		return ST_MOVED;
+	if (!is_final(m, req->id) || !get_u64(media_get_row(m, req->id) + MR_QUEUE_POSITION))
+		return ST_OK;
+	origin_fsm_dequeue(m, req->id, LOCATION_STUCK);
+	row = row_put(m->store, T_ORIGIN_FAILED_UPLOAD, req->id, MEDIA_ID,
+		      STUCK_REASON + (uint32_t)req->reason.len);
 	put_u64(row + STUCK_AT, m->time_ms);
-	put_u32(row + STUCK_ATTEMPTS, args->objects);
-	if (args->reason_len)
-		memcpy(row + STUCK_REASON, args->reason, args->reason_len);
+	put_u32(row + STUCK_ATTEMPTS, req->attempts);
+	if (req->reason.len)
+		memcpy(row + STUCK_REASON, req->reason.data, req->reason.len);
 	add_to_counter(m, COUNTER_STUCK, 1);
+	return ST_OK;
 }
 
 static bool requeue_upload(struct fsm *m, const uint8_t *id)
@@ -168,29 +171,28 @@ static bool requeue_upload(struct fsm *m, const uint8_t *id)
 	return true;
 }
 
-void origin_fsm_apply(struct fsm *m, const struct media_cmd *args, struct result *r)
+OP_HANDLER(media_requeue)
 {
-	uint8_t wanted[MEDIA_IDS_MAX];
-	uint32_t i;
+	if (media_any_frozen(m, req->ids))
+		return ST_MOVED;
+	for (size_t at = 0; at < req->ids.len; at += MEDIA_ID)
+		res->requeued += requeue_upload(m, req->ids.data + at);
+	return ST_OK;
+}
 
-	for (i = 0; i < args->n; i++) {
-		const uint8_t *id = args->ids + i * MEDIA_ID;
-
-		if (args->op == MEDIA_REQUEUE) {
-			r->n += requeue_upload(m, id);
-		} else if (args->op == MEDIA_UPLOADED) {
-			/* The consumer deletes an unwanted upload, but the object's new shard may
-			 * already serve it. */
-			wanted[i] = is_final(m, id) || !media_is_local(m, id);
-			if (is_final(m, id))
-				origin_fsm_dequeue(m, id, LOCATION_ORIGIN);
-		}
+OP_HANDLER(media_mark_uploaded)
+{
+	if (media_any_frozen(m, req->ids))
+		return ST_MOVED;
+	for (const uint8_t *id = req->ids.data; id < req->ids.data + req->ids.len; id += MEDIA_ID) {
+		/* The consumer deletes an unwanted upload, but the object's new shard may already
+		 * serve it. */
+		buf_u8(&ctx->scratch, is_final(m, id) || !media_is_local(m, id));
+		if (is_final(m, id))
+			origin_fsm_dequeue(m, id, LOCATION_ORIGIN);
 	}
-	if (args->op == MEDIA_UPLOADED)
-		service_reply(m, r, wanted, args->n);
-	if (args->op == MEDIA_STUCK)
-		mark_stuck(m, args);
-	r->status = ST_OK;
+	res->wanted = buf_bytes(&ctx->scratch);
+	return ST_OK;
 }
 
 /* ---- Queries ----------------------------------------------------------------------------- */
@@ -198,7 +200,7 @@ void origin_fsm_apply(struct fsm *m, const struct media_cmd *args, struct result
 struct listing {
 	struct fsm *fsm;
 	struct buf *out;
-	const uint8_t *key; /* the query's key */
+	const uint8_t *key; /* at which the walk starts */
 	unsigned n;
 };
 
@@ -207,7 +209,7 @@ static bool on_queue_row(void *arg, const void *key, unsigned klen, const void *
 	struct listing *l = arg;
 	uint64_t n;
 
-	if (klen != 9 || len != QUEUE_ROW || memcmp(key, l->key + 1, 1))
+	if (klen != 9 || len != QUEUE_ROW || memcmp(key, l->key, 1))
 		return false;
 	memcpy(&n, (const uint8_t *)key + 1, 8);
 	buf_u64(l->out, __builtin_bswap64(n));
@@ -217,26 +219,27 @@ static bool on_queue_row(void *arg, const void *key, unsigned klen, const void *
 	return ++l->n < MEDIA_IDS_MAX;
 }
 
-static int query_queue(struct fsm *m, const struct query *q, struct buf *out, struct err *e)
+OP_HANDLER(media_get_origin_queue)
 {
-	struct listing l = { .fsm = m, .out = out, .key = q->key };
 	struct origin_counts counts;
 	const uint8_t *row;
 	uint8_t key[9], *p;
+	struct listing l = { .fsm = m, .out = &ctx->scratch, .key = key };
 	unsigned i;
 	int rv;
 
 	origin_fsm_counts(m, &counts);
-	buf_u64(out, counts.last);
-	make_queue_key(key, (enum origin_action)q->key[1], get_u64(q->key + 2) + 1);
-	rv = row_walk_from(m->store, T_ORIGIN_QUEUE, key, sizeof key, on_queue_row, &l, e);
+	res->last = counts.last;
+	make_queue_key(key, req->action, req->after + 1);
+	rv = row_walk_from(m->store, T_ORIGIN_QUEUE, key, sizeof key, on_queue_row, &l, ctx->err);
 	/* Add the objects' rows afterwards, because a walk must not access other rows. */
 	for (i = 0; !rv && i < l.n; i++) {
-		p = out->data + 8 + i * ORIGIN_ENTRY_SIZE;
+		p = l.out->data + i * ORIGIN_ENTRY_SIZE;
 		row = media_get_row(m, p + ORIGIN_ENTRY_ID);
 		if (row)
 			memcpy(p + ORIGIN_ENTRY_ROW, row, MEDIA_ROW);
 	}
+	res->entries = buf_bytes(l.out);
 	return rv;
 }
 
@@ -248,49 +251,43 @@ static bool on_oldest_upload(void *arg, const void *key, unsigned klen, const vo
 	return false;
 }
 
-static int query_status(struct fsm *m, struct buf *out, struct err *e)
+OP_HANDLER(media_get_origin_status)
 {
 	struct origin_counts counts;
-	uint64_t since = 0;
 	uint8_t key[9];
-	int rv;
 
 	origin_fsm_counts(m, &counts);
+	res->uploads = counts.uploads;
+	res->deletions = counts.deletions;
+	res->stuck = counts.stuck;
 	make_queue_key(key, ORIGIN_UPLOAD, 0);
-	rv = row_walk_from(m->store, T_ORIGIN_QUEUE, key, sizeof key, on_oldest_upload, &since, e);
-	buf_u64(out, counts.uploads);
-	buf_u64(out, counts.deletions);
-	buf_u64(out, counts.stuck);
-	buf_u64(out, since);
-	return rv;
+	return row_walk_from(m->store, T_ORIGIN_QUEUE, key, sizeof key, on_oldest_upload,
+			     &res->oldest_ms, ctx->err);
 }
 
 static bool on_stuck_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	struct listing *l = arg;
+	const uint8_t *row = val;
+	struct media_stuck stuck;
 
-	if (klen != MEDIA_ID || len < STUCK_REASON || !memcmp(key, l->key + 1, MEDIA_ID) ||
+	if (klen != MEDIA_ID || len < STUCK_REASON || !memcmp(key, l->key, MEDIA_ID) ||
 	    !media_is_local(l->fsm, key))
 		return true;
-	buf_put(l->out, key, MEDIA_ID);
-	buf_put(l->out, val, STUCK_REASON);
-	buf_lv(l->out, (const uint8_t *)val + STUCK_REASON, len - STUCK_REASON);
+	memcpy(stuck.id, key, MEDIA_ID);
+	stuck.since_ms = get_u64(row + STUCK_AT);
+	stuck.attempts = get_u32(row + STUCK_ATTEMPTS);
+	stuck.reason = bytes_of(row + STUCK_REASON, len - STUCK_REASON);
+	media_stuck_put(l->out, &stuck);
 	return l->out->len < QUERY_BYTES_MAX;
 }
 
-int origin_fsm_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
-		     struct err *e)
+OP_HANDLER(media_get_stuck)
 {
-	struct listing l = { .fsm = m, .out = out, .key = q->key };
+	struct listing l = { .fsm = m, .out = &ctx->scratch, .key = req->after };
+	int rv = row_walk_from(m->store, T_ORIGIN_FAILED_UPLOAD, l.key, MEDIA_ID, on_stuck_row, &l,
+			       ctx->err);
 
-	r->status = ST_OK;
-	if (q->key[0] == MEDIA_QUERY_ORIGIN_STATUS)
-		return query_status(m, out, e);
-	if (q->key[0] == MEDIA_QUERY_ORIGIN_QUEUE && q->key_len == 10)
-		return query_queue(m, q, out, e);
-	if (q->key[0] == MEDIA_QUERY_STUCK && q->key_len == 1 + MEDIA_ID)
-		return row_walk_from(m->store, T_ORIGIN_FAILED_UPLOAD, q->key + 1, MEDIA_ID,
-				     on_stuck_row, &l, e);
-	r->status = ST_BAD_REQUEST;
-	return 0;
+	res->objects = buf_bytes(l.out);
+	return rv;
 }

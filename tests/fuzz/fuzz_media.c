@@ -1,8 +1,7 @@
-/* Fuzzes the parsers of HTTP Range values, tus upload headers and media commands. An accepted
- * range must lie within the object, and checksums and commands must survive a round trip. */
+/* Fuzzes the parsers of HTTP Range values and tus upload headers. An accepted
+ * range must lie within the object, and checksums must survive a round trip. */
 #include "base/assert.h"
 #include "base/codec/base64.h"
-#include "media/metadata/command.h"
 #include "media/transfer/range.h"
 #include "media/transfer/tus.h"
 
@@ -45,21 +44,6 @@ static void fuzz_tus_headers(const char *s)
 		AN(n <= 1000);
 }
 
-static void fuzz_command(const uint8_t *data, size_t size)
-{
-	struct buf b = BUF_INIT;
-	struct media_cmd x, y;
-
-	if (media_decode(&x, data, size)) {
-		media_encode(&b, &x);
-		AN(b.len <= size); /* the input may use overlong varints */
-		AN(media_decode(&y, b.data, b.len));
-		AN(x.op == y.op && x.n == y.n && x.size == y.size && x.quota == y.quota &&
-		   !memcmp(x.ids, y.ids, x.n * MEDIA_ID));
-	}
-	buf_release(&b);
-}
-
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	char *s = malloc(size + 1);
@@ -72,7 +56,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	fuzz_range(s, 1000);
 	fuzz_range(s, 0);
 	fuzz_tus_headers(s);
-	fuzz_command(data, size);
 	free(s);
 	return 0;
 }

@@ -45,5 +45,9 @@ static inline const void *decode_request(const struct operation *op, const struc
 
 /* Initializes an array of n equal bytes. */
 #define REPEAT(n, byte) { [0 ...(n) - 1] = (uint8_t)(byte) }
+/* These list the first bytes at `p`, as the initializers of an array. */
+#define BYTES_4(p) (p)[0], (p)[1], (p)[2], (p)[3]
+#define BYTES_16(p) BYTES_4(p), BYTES_4((p) + 4), BYTES_4((p) + 8), BYTES_4((p) + 12)
+#define BYTES_32(p) BYTES_16(p), BYTES_16((p) + 16)
 
 #endif

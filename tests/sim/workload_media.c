@@ -15,6 +15,7 @@
 #include "media/metadata/command.h"
 #include "media/service.h"
 #include "services/service.h"
+#include "tests/lib/fsm_driver.h"
 #include "tests/lib/media_store_sim.h"
 #include "tests/sim/run.h"
 
@@ -42,7 +43,7 @@ struct uploader {
 	uint64_t account;
 	struct file files[FILES];
 	struct file *current; /* target of the current operation, or NULL if idle */
-	enum media_op op;
+	enum { OP_CREATE, OP_FINISH, OP_DROP, OP_SWEEP, OP_REQUEUE } op;
 	bool in_flight;
 	unsigned node, generation;
 };
@@ -69,7 +70,7 @@ static void compute_usage(const struct uploader *u, uint64_t *bytes, uint32_t *o
 		}
 }
 
-/* Stores a file's contents, which must exist before MEDIA_FINISH is proposed. */
+/* Stores a file's contents, which must exist before OP_FINISH is proposed. */
 static void store_contents(struct media_workload *all, const struct file *f)
 {
 	char name[MEDIA_NAME_SIZE];
@@ -85,19 +86,19 @@ static void begin_op(struct media_workload *all, struct uploader *u)
 	u->current = f;
 	switch (f->state) {
 	case MEDIA_NONE:
-		u->op = MEDIA_CREATE;
+		u->op = OP_CREATE;
 		media_id_generate(f->id, u->account, &all->rand);
 		f->size = rand_below(&all->rand, QUOTA_BYTES / 2);
 		break;
 	case MEDIA_PENDING:
-		u->op = rand_below(&all->rand, 4) ? MEDIA_FINISH : MEDIA_DROP;
-		if (u->op == MEDIA_FINISH)
+		u->op = rand_below(&all->rand, 4) ? OP_FINISH : OP_DROP;
+		if (u->op == OP_FINISH)
 			store_contents(all, f);
 		break;
 	case MEDIA_FINAL:
-		u->op = rand_below(&all->rand, 4) ? MEDIA_SWEEP :
-			rand_below(&all->rand, 8) ? MEDIA_DROP :
-						    MEDIA_REQUEUE;
+		u->op = rand_below(&all->rand, 4) ? OP_SWEEP :
+			rand_below(&all->rand, 8) ? OP_DROP :
+						    OP_REQUEUE;
 		break;
 	case MEDIA_PENDING_DELETE: /* garbage collection deletes the object; reuse the slot */
 	case MEDIA_ORIGIN_DELETE:
@@ -133,57 +134,60 @@ static void on_response(struct router_call *call, int status, const struct resul
 	u->in_flight = false;
 	if (status || res->status == ST_DISK_FULL)
 		return;
-	if (u->op == MEDIA_CREATE) {
+	if (u->op == OP_CREATE) {
 		check_create_result(u, res);
-	} else if (u->op == MEDIA_DROP && res->status == ST_NOT_FOUND) {
+	} else if (u->op == OP_DROP && res->status == ST_NOT_FOUND) {
 		/* An earlier attempt succeeded, and the file has already been collected. */
 		f->state = MEDIA_PENDING_DELETE;
 	} else if (res->status) {
 		run_fail(u->run, "media operation %d was rejected: %s", (int)u->op,
 			 status_problem(res->status));
-	} else if (u->op == MEDIA_FINISH) {
+	} else if (u->op == OP_FINISH) {
 		f->state = MEDIA_FINAL;
 		u->run->coverage.seen[COVER_FILE]++;
-	} else if (u->op == MEDIA_DROP) {
+	} else if (u->op == OP_DROP) {
 		f->state = MEDIA_PENDING_DELETE;
-	} else if (u->op == MEDIA_REQUEUE) {
-		if (res->n != 1)
+	} else if (u->op == OP_REQUEUE) {
+		if (RESPONSE_OF(media_requeue, *res).requeued != 1)
 			run_fail(u->run, "a finished file cannot be requeued for the origin");
-	} else if (res->records_len != 1 || res->records[0]) {
+	} else if (!bytes_equal(RESPONSE_OF(media_sweep, *res).deletable, bytes_of("", 1))) {
 		run_fail(u->run, "a sweep reports a finished file as an orphan");
 	}
 	u->run->check.workload_responses++;
 	u->current = NULL;
 }
 
+static struct cmd next_command(const struct uploader *u)
+{
+	const struct caller caller = { u->account, 1, 1 };
+	const uint8_t *id = u->current->id;
+
+	switch (u->op) {
+	case OP_CREATE:
+		return OP_CMD(media_create, caller, { BYTES_16(id) }, u->current->size,
+			      MEDIA_TTL_MAX_S, QUOTA_BYTES, QUOTA_OBJECTS, { BYTES_32(digest) });
+	case OP_FINISH:
+		return OP_CMD(media_finish, u->account, { BYTES_16(id) }, MEDIA_TTL_MAX_S);
+	case OP_DROP:
+		return OP_CMD(media_drop, caller, { BYTES_16(id) });
+	case OP_SWEEP:
+		return OP_CMD(media_sweep, { id, MEDIA_ID });
+	default:
+		return OP_CMD(media_requeue, { id, MEDIA_ID });
+	}
+}
+
 static void send_request(struct uploader *u, struct sim_node *sn)
 {
 	struct router_call *call = router_alloc(&sn->route);
-	struct media_cmd x = { .op = u->op,
-			       .epoch = 1,
-			       .n = 1,
-			       .size = u->current->size,
-			       .ttl_s = u->op <= MEDIA_FINISH ? MEDIA_TTL_MAX_S : 0,
-			       .ids = u->current->id };
-	struct buf b = BUF_INIT;
 
 	if (!call)
 		return;
-	if (u->op == MEDIA_CREATE) {
-		x.digest = digest;
-		x.quota = QUOTA_BYTES;
-		x.objects = QUOTA_OBJECTS;
-	}
-	media_encode(&b, &x);
-	AZ(router_append_body(&sn->route, call, b.data, b.len));
-	buf_release(&b);
+	call->cmd = next_command(u);
+	AZ(router_append_body(&sn->route, call, call->cmd.bytes, call->cmd.bytes_len));
+	call->cmd.bytes = call->body.data;
 	/* Maintenance commands are routed by object ID, as the garbage collector routes them. */
-	call->id = u->op >= MEDIA_SWEEP ? media_routing_key(u->current->id) : u->account;
-	call->cmd = (struct cmd){ .type = CMD_MEDIA,
-				  .account = u->account,
-				  .device = 1,
-				  .bytes = call->body.data,
-				  .bytes_len = (uint32_t)call->body.len };
+	call->id = u->op >= OP_SWEEP ? media_routing_key(u->current->id) : u->account;
 	call->cb = on_response;
 	call->arg = u;
 	u->in_flight = true;
@@ -195,37 +199,21 @@ static void send_request(struct uploader *u, struct sim_node *sn)
 
 /* ---- the origin ------------------------------------------------------------------------ */
 
-static void query_fsm(struct fsm *m, uint64_t account, const uint8_t *key, uint8_t n,
-		      struct buf *out)
-{
-	struct query q = { .type = QUERY_MEDIA, .account = account, .key_len = n };
-	struct result res;
-	struct err e = { 0 };
-
-	memcpy(q.key, key, n);
-	AZ(services_query_local(m, &q, &res, out, &e));
-}
-
 /* Returns true if the shard's leader has stopped retrying the file's copy to the origin. */
 static bool is_stuck(struct run *r, const struct uploader *u, const struct file *f)
 {
-	uint8_t key[1 + MEDIA_ID] = { MEDIA_QUERY_LOCATIONS };
-	struct buf out = BUF_INIT;
 	bool stuck = false;
 	unsigned n;
 
-	memcpy(key + 1, f->id, MEDIA_ID);
 	for (n = 1; n <= r->cluster.cfg.nodes && !stuck; n++) {
 		struct node *node = r->cluster.nodes[n].node;
 		uint32_t shard = node ? node_shard_of(node, u->account) : 0;
 
 		if (!node || !chaos_is_leader(r, n, shard))
 			continue;
-		buf_clear(&out);
-		query_fsm(&node_shard(node, shard)->fsm, u->account, key, sizeof key, &out);
-		stuck = out.len && out.data[0] == LOCATION_STUCK;
+		stuck = READ(&node_shard(node, shard)->fsm, media_get_states, { f->id, MEDIA_ID })
+				.locations[0] == LOCATION_STUCK;
 	}
-	buf_release(&out);
 	return stuck;
 }
 
@@ -237,7 +225,7 @@ static void requeue_stuck_file(struct run *r, struct uploader *u)
 	for (i = 0; i < FILES && !u->current; i++)
 		if (u->files[i].state == MEDIA_FINAL && is_stuck(r, u, &u->files[i])) {
 			u->current = &u->files[i];
-			u->op = MEDIA_REQUEUE;
+			u->op = OP_REQUEUE;
 			r->coverage.seen[COVER_STUCK]++;
 		}
 }
@@ -371,18 +359,15 @@ bool media_workload_idle(const struct run *r)
 }
 
 /* Returns UINT8_MAX if the replica does not own the account. */
-static uint8_t query_file_state(struct fsm *m, uint64_t account, const uint8_t id[MEDIA_ID])
+static uint8_t query_file_state(struct fsm *m, const uint8_t id[MEDIA_ID])
 {
-	uint8_t key[1 + MEDIA_ID] = { MEDIA_QUERY_STATES }, state;
-	struct buf out = BUF_INIT;
+	struct media_get_states_response res;
 
 	if (!media_routing_key(id)) /* the file has no ID yet */
 		return MEDIA_NONE;
-	memcpy(key + 1, id, MEDIA_ID);
-	query_fsm(m, account, key, sizeof key, &out);
-	state = out.len ? out.data[0] : UINT8_MAX;
-	buf_release(&out);
-	return state;
+	res = READ(m, media_get_states, { id, MEDIA_ID });
+	AN(res.status >= 0);
+	return res.status ? UINT8_MAX : res.states[0];
 }
 
 /* Returns true if any healthy replica has a file whose deletion is still in progress. */
@@ -398,7 +383,7 @@ static bool deletion_pending(const struct run *r)
 			uint32_t shard = node ? node_shard_of(node, u->account) : 0;
 
 			if (node && run_replica_healthy(r, n, shard) &&
-			    query_file_state(&node_shard(node, shard)->fsm, u->account,
+			    query_file_state(&node_shard(node, shard)->fsm,
 					     u->files[i % FILES].id) >= MEDIA_PENDING_DELETE)
 				return true;
 		}
@@ -432,15 +417,14 @@ bool media_workload_converged(const struct run *r)
 
 static void check_uploader(struct uploader *u, struct fsm *m)
 {
-	uint8_t key = MEDIA_QUERY_USAGE;
-	struct buf out = BUF_INIT;
+	struct media_get_usage_response usage = READ(m, media_get_usage, u->account);
 	uint64_t bytes;
 	uint32_t objects;
 	unsigned i;
 
 	for (i = 0; i < FILES; i++) {
 		enum media_state expected = u->files[i].state;
-		uint8_t state = query_file_state(m, u->account, u->files[i].id);
+		uint8_t state = query_file_state(m, u->files[i].id);
 
 		/* By now, garbage collection has removed every dropped file. */
 		if (state != (expected == MEDIA_PENDING_DELETE ? MEDIA_NONE : expected))
@@ -448,11 +432,9 @@ static void check_uploader(struct uploader *u, struct fsm *m)
 				 (int)expected, state);
 	}
 	compute_usage(u, &bytes, &objects);
-	query_fsm(m, u->account, &key, 1, &out);
-	if (get_u64(out.data) != bytes || get_u32(out.data + 8) != objects)
+	if (usage.bytes != bytes || usage.objects != objects)
 		run_fail(u->run, "%u files of %" PRIu64 " bytes are counted as %u of %" PRIu64,
-			 objects, bytes, get_u32(out.data + 8), get_u64(out.data));
-	buf_release(&out);
+			 objects, bytes, usage.objects, usage.bytes);
 }
 
 void media_workload_check_end(struct run *r)

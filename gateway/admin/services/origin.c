@@ -1,8 +1,6 @@
 /* Admin commands for uploads to the CDN origin (media/cdn/origin.h). An object is "stuck" when
  * it has used up its upload attempts. Listing and retrying such objects queries every shard in
  * turn. */
-#include "base/assert.h"
-#include "base/cursor.h"
 #include "gateway/admin/commands.h"
 #include "gateway/admin/services/shard_scan.h"
 #include "media/metadata/command.h"
@@ -29,13 +27,14 @@ struct object_scan {
 	bool all;			       /* retry all objects, not only the stuck ones */
 };
 
-static void query_shard(struct admin_req *r, enum media_query_kind kind, router_cb *cb)
+static void query_stuck(struct admin_req *r,
+			void (*cb)(void *, const struct media_get_stuck_response *))
 {
 	struct object_scan *scan = r->state;
-	uint8_t key[1 + MEDIA_ID] = { (uint8_t)kind };
+	struct media_get_stuck_request req;
 
-	memcpy(key + 1, scan->last, MEDIA_ID);
-	shard_scan_query(r, QUERY_MEDIA, key, sizeof key, cb);
+	memcpy(req.after, scan->last, MEDIA_ID);
+	admin_call(r, scan->base.shard, media_get_stuck(&req, cb));
 }
 
 /* Moves to the next shard unless the current one has `more` pages. Returns false after the last
@@ -51,47 +50,29 @@ static bool advance_scan(struct admin_req *r, struct object_scan *scan, bool mor
 
 /* ---- Listing stuck objects --------------------------------------------------------------- */
 
-/* Decodes one stuck object from a query result, also as JSON if `out` is not NULL. Returns the
- * object's ID, or NULL if the entry is malformed. */
-static const uint8_t *decode_stuck_object(struct cursor *in, json_t **out)
+static void on_stuck_page(void *arg, const struct media_get_stuck_response *res)
 {
-	const uint8_t *id = cursor_bytes(in, MEDIA_ID);
-	uint64_t at_ms = cursor_u64(in);
-	uint32_t attempts = cursor_u32(in);
-	size_t len;
-	const char *reason = (const char *)cursor_lv(in, MEDIA_REASON_MAX, &len);
-	char name[2 * MEDIA_ID + 1];
-
-	if (in->bad)
-		return NULL;
-	if (out) {
-		media_id_format(name, id);
-		*out = json_object();
-		admin_set_string(*out, "object", name);
-		admin_set_uint(*out, "at_ms", at_ms);
-		admin_set_uint(*out, "attempts", attempts);
-		admin_set_text(*out, "reason", reason, len);
-	}
-	return id;
-}
-
-static void on_stuck_page(struct router_call *c, int err, const struct result *res)
-{
-	struct admin_req *r = c->arg;
+	struct admin_req *r = arg;
 	struct object_scan *scan = r->state;
-	struct cursor in;
-	const uint8_t *id;
-	json_t *o;
+	struct bytes objects = res->objects;
+	struct media_stuck stuck;
 
-	if (!admin_call_succeeded(r, err, res))
+	if (admin_failed(r, res->status))
 		return;
-	in = cursor_of(res->records, res->records_len);
-	while (cursor_left(&in) && !shard_scan_is_full(r) && (id = decode_stuck_object(&in, &o))) {
+	while (!shard_scan_is_full(r) && media_stuck_next(&objects, &stuck)) {
+		char name[2 * MEDIA_ID + 1];
+		json_t *o = json_object();
+
+		media_id_format(name, stuck.id);
+		admin_set_string(o, "object", name);
+		admin_set_uint(o, "at_ms", stuck.since_ms);
+		admin_set_uint(o, "attempts", stuck.attempts);
+		admin_set_text(o, "reason", (const char *)stuck.reason.data, stuck.reason.len);
 		json_array_append_new(scan->base.list, o);
-		memcpy(scan->last, id, MEDIA_ID);
+		memcpy(scan->last, stuck.id, MEDIA_ID);
 	}
-	if (!shard_scan_is_full(r) && advance_scan(r, scan, res->records_len))
-		query_shard(r, MEDIA_QUERY_STUCK, on_stuck_page);
+	if (!shard_scan_is_full(r) && advance_scan(r, scan, res->objects.len))
+		query_stuck(r, on_stuck_page);
 	else
 		shard_scan_reply_list(r, "stuck");
 }
@@ -101,94 +82,103 @@ void admin_media_stuck(struct admin_req *r)
 	if (!require_origin(r))
 		return;
 	shard_scan_start(r, sizeof(struct object_scan));
-	query_shard(r, MEDIA_QUERY_STUCK, on_stuck_page);
+	query_stuck(r, on_stuck_page);
 }
 
 /* ---- Retrying uploads -------------------------------------------------------------------- */
 
-static void on_retry_page(struct router_call *c, int err, const struct result *res);
+static void query_page_to_retry(struct admin_req *r);
 
 static void continue_retry(struct admin_req *r, bool more)
 {
 	struct object_scan *scan = r->state;
 
 	if (advance_scan(r, scan, more))
-		query_shard(r, scan->all ? MEDIA_QUERY_LIST : MEDIA_QUERY_STUCK, on_retry_page);
+		query_page_to_retry(r);
 	else
 		shard_scan_reply_retried(r);
 }
 
-static void on_page_retried(struct router_call *c, int err, const struct result *res)
+static void on_page_retried(void *arg, const struct media_requeue_response *res)
 {
-	struct admin_req *r = c->arg;
+	struct admin_req *r = arg;
 	struct object_scan *scan = r->state;
 
-	if (!admin_call_succeeded(r, err, res))
+	if (admin_failed(r, res->status))
 		return;
-	scan->base.retried += res->n;
+	scan->base.retried += res->requeued;
 	continue_retry(r, true);
 }
 
-static void propose_retry(struct admin_req *r, router_cb *cb)
+static void propose_retry(struct admin_req *r,
+			  void (*cb)(void *, const struct media_requeue_response *))
 {
 	struct object_scan *scan = r->state;
-	struct media_cmd x = { .op = MEDIA_REQUEUE, .ids = scan->ids, .n = scan->n };
-	struct router_call *c = admin_new_call(r, cb);
-	struct buf b = BUF_INIT;
-	int rv;
+	struct media_requeue_request req = { { scan->ids, scan->n * MEDIA_ID } };
 
-	if (!c)
-		return;
-	media_encode(&b, &x);
-	rv = router_append_body(r->env->router, c, b.data, b.len);
-	buf_release(&b);
-	if (rv) { /* client requests have used up the router's buffer space */
-		admin_finish_call(r, ERR_UNAVAILABLE, NULL);
-		return;
-	}
-	c->id = media_routing_key(scan->ids);
-	memset(&c->cmd, 0, sizeof c->cmd);
-	c->cmd.type = CMD_MEDIA;
-	c->cmd.account = c->id;
-	c->cmd.bytes = c->body.data;
-	c->cmd.bytes_len = (uint32_t)c->body.len;
-	AZ(router_propose(r->env->router, c));
+	admin_call(r, ROUTER_BY_KEY, media_requeue(&req, cb));
 }
 
-static void on_retry_page(struct router_call *c, int err, const struct result *res)
+static void retry_page(struct admin_req *r, int status, bool more)
 {
-	struct admin_req *r = c->arg;
 	struct object_scan *scan = r->state;
-	struct cursor in;
-	const uint8_t *id, *row;
 
-	if (!admin_call_succeeded(r, err, res))
+	if (admin_failed(r, status))
 		return;
-	in = cursor_of(res->records, res->records_len);
-	scan->n = 0;
-	while (cursor_left(&in) && scan->n < MEDIA_IDS_MAX) {
-		id = scan->all ? cursor_bytes(&in, MEDIA_ID) : decode_stuck_object(&in, NULL);
-		row = scan->all ? cursor_bytes(&in, MEDIA_ROW) : NULL;
-		if (in.bad || !id)
-			break;
-		memcpy(scan->last, id, MEDIA_ID);
-		if (!row || get_u32(row + MR_STATE) == MEDIA_FINAL)
-			memcpy(scan->ids + scan->n++ * MEDIA_ID, id, MEDIA_ID);
-	}
 	if (scan->n)
 		propose_retry(r, on_page_retried);
 	else
-		continue_retry(r, res->records_len);
+		continue_retry(r, more);
 }
 
-static void on_object_retried(struct router_call *c, int err, const struct result *res)
+static void on_stuck_to_retry(void *arg, const struct media_get_stuck_response *res)
 {
-	struct admin_req *r = c->arg;
+	struct admin_req *r = arg;
+	struct object_scan *scan = r->state;
+	struct bytes objects = res->objects;
+	struct media_stuck stuck;
+
+	while (scan->n < MEDIA_IDS_MAX && media_stuck_next(&objects, &stuck)) {
+		memcpy(scan->last, stuck.id, MEDIA_ID);
+		memcpy(scan->ids + scan->n++ * MEDIA_ID, stuck.id, MEDIA_ID);
+	}
+	retry_page(r, res->status, res->objects.len);
+}
+
+static void on_objects_to_retry(void *arg, const struct media_list_response *res)
+{
+	struct admin_req *r = arg;
 	struct object_scan *scan = r->state;
 
-	if (!admin_call_succeeded(r, err, res))
+	for (size_t at = 0; at < res->objects.len; at += MEDIA_ID + MEDIA_ROW) {
+		memcpy(scan->last, res->objects.data + at, MEDIA_ID);
+		if (get_u32(res->objects.data + at + MEDIA_ID + MR_STATE) == MEDIA_FINAL)
+			memcpy(scan->ids + scan->n++ * MEDIA_ID, scan->last, MEDIA_ID);
+	}
+	retry_page(r, res->status, res->objects.len);
+}
+
+static void query_page_to_retry(struct admin_req *r)
+{
+	struct object_scan *scan = r->state;
+	struct media_list_request req;
+
+	scan->n = 0;
+	memcpy(req.after, scan->last, MEDIA_ID);
+	if (scan->all)
+		admin_call(r, scan->base.shard, media_list(&req, on_objects_to_retry));
+	else
+		query_stuck(r, on_stuck_to_retry);
+}
+
+static void on_object_retried(void *arg, const struct media_requeue_response *res)
+{
+	struct admin_req *r = arg;
+	struct object_scan *scan = r->state;
+
+	if (admin_failed(r, res->status))
 		return;
-	scan->base.retried = res->n;
+	scan->base.retried = res->requeued;
 	shard_scan_reply_retried(r);
 }
 
@@ -212,6 +202,6 @@ void admin_media_retry(struct admin_req *r)
 	} else if (object) {
 		propose_retry(r, on_object_retried);
 	} else {
-		query_shard(r, scan->all ? MEDIA_QUERY_LIST : MEDIA_QUERY_STUCK, on_retry_page);
+		query_page_to_retry(r);
 	}
 }

@@ -34,20 +34,6 @@ bool shard_scan_is_full(const struct admin_req *r)
 	return json_array_size(scan_of(r)->list) >= SHARD_SCAN_RESULTS_MAX;
 }
 
-void shard_scan_query(struct admin_req *r, enum query_type type, const void *key, uint8_t len,
-		      router_cb *cb)
-{
-	struct router_call *c = admin_new_call(r, cb);
-
-	if (!c)
-		return;
-	c->shard = scan_of(r)->shard;
-	/* The account is unused, but must not be 0. */
-	c->query = (struct query){ .type = type, .account = 1, .key_len = len };
-	memcpy(c->query.key, key, len);
-	router_query(r->env->router, c);
-}
-
 void shard_scan_reply_list(struct admin_req *r, const char *name)
 {
 	admin_ok(r, json_pack("{s:O}", name, scan_of(r)->list));

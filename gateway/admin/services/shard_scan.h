@@ -22,10 +22,6 @@ bool shard_scan_ended(const struct admin_req *r);
 /* Returns true if the list has SHARD_SCAN_RESULTS_MAX entries. */
 bool shard_scan_is_full(const struct admin_req *r);
 
-/* Queries the current shard. Copies the key, which has at most QUERY_KEY_MAX bytes. */
-void shard_scan_query(struct admin_req *r, enum query_type type, const void *key, uint8_t len,
-		      router_cb *cb);
-
 /* Complete the request with the list as the field `name`, or with the field "retried". */
 void shard_scan_reply_list(struct admin_req *r, const char *name);
 void shard_scan_reply_retried(struct admin_req *r);

@@ -8,13 +8,13 @@
  *
  * The gateway validates a list early to give precise errors. The shard enforces its own
  * invariants again. */
+#include "base/alloc.h"
 #include "base/proto/devlist.h"
-#include "gateway/problem.h"
-#include "services/account/auth.h"
-#include "services/keys/keys.h"
+#include "gateway/messaging/problem.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
-#include "base/alloc.h"
+#include "services/account/auth.h"
+#include "services/keys/keys.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -301,7 +301,7 @@ static const char *resolve_cdn_url(struct http_req *r, int err, const struct res
 	struct buf *url = http_buffer(r);
 
 	rest_end_call(r, 0);
-	if (err || res->status || res->records_len != 1 || res->records[0] != LOCATION_ORIGIN ||
+	if (media_get_states_decode(err, res).locations[0] != LOCATION_ORIGIN ||
 	    !media_service_url(api->service, r->param, url_s, url))
 		return NULL;
 	buf_u8(url, 0);
@@ -313,12 +313,14 @@ static const char *resolve_cdn_url(struct http_req *r, int err, const struct res
 static bool query_location(struct http_req *r, router_cb *cb)
 {
 	struct media_api *api = r->context;
-	uint8_t key[1 + MEDIA_ID] = { MEDIA_QUERY_LOCATIONS };
+	uint8_t id[MEDIA_ID];
+	struct media_get_states_request req = { { id, sizeof id } };
 
 	if (!media_service_has_url(api->service, r->param))
 		return false;
-	AN(media_id_parse(key + 1, r->param));
-	rest_query(r, QUERY_MEDIA, media_routing_key(key + 1), 0, key, sizeof key, cb);
+	AN(media_id_parse(id, r->param));
+	if (rest_begin_call(r, media_routing_key(id), cb))
+		AZ(router_start(r->env->router, r->call, media_get_states(&req, NULL)));
 	return true;
 }
 

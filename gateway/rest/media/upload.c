@@ -144,12 +144,12 @@ static void reply_store_error(struct http_req *r, int status, const struct err *
 
 /* ---- finishing an upload ----------------------------------------------------------------- */
 
-static void on_finalized(struct router_call *c, int err, const struct result *res)
+static void on_finalized(void *arg, const struct media_finish_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	struct tus_request *tus = tus_of(r);
 
-	if (!rest_call_succeeded(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
 	upload_end(tus->file, true);
 	tus->file = NULL;
@@ -157,27 +157,15 @@ static void on_finalized(struct router_call *c, int err, const struct result *re
 	reply_success(r, tus->size);
 }
 
-static void propose_media(struct http_req *r, const struct media_cmd *cmd, router_cb *cb)
-{
-	struct buf b = BUF_INIT;
-
-	media_encode(&b, cmd);
-	rest_propose(r, CMD_MEDIA, r->claims.account, r->claims.device, &b, cb);
-	buf_release(&b);
-}
-
 static void on_stored(struct http_req *r)
 {
+	struct media_finish_request req = { .account = r->claims.account };
+
+	memcpy(req.id, tus_of(r)->id, MEDIA_ID);
+	/* Public images do not expire like attachments. */
+	req.ttl_s = tus_of(r)->content.len ? MEDIA_TTL_MAX_S : r->env->conf->media.object_ttl_s;
 	r->write_admitted = true; /* the upload was admitted when it was created */
-	propose_media(r,
-		      &(struct media_cmd){ .op = MEDIA_FINISH,
-					   .ids = tus_of(r)->id,
-					   .n = 1,
-					   /* Public images do not expire like attachments. */
-					   .ttl_s = tus_of(r)->content.len ?
-							    MEDIA_TTL_MAX_S :
-							    r->env->conf->media.object_ttl_s },
-		      on_finalized);
+	rest_call(r, media_finish(&req, on_finalized));
 }
 
 static void finish_upload(struct http_req *r)
@@ -446,14 +434,14 @@ static bool authenticate_uploader(struct http_req *r)
 
 static void load_upload(struct http_req *r);
 
-static void on_created(struct router_call *c, int err, const struct result *res)
+static void on_created(void *arg, const struct media_create_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	struct tus_request *tus = tus_of(r);
 
-	if (!rest_call_succeeded(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
-	tus->expires_ms = res->time_ms;
+	tus->expires_ms = res->expires_ms;
 	if (!tus->content.len)
 		set_location_header(r);
 	if (res->dup) { /* a repeated request: ignore the body and report the current offset */
@@ -472,19 +460,16 @@ static void create_upload(struct http_req *r)
 {
 	const struct conf *conf = r->env->conf;
 	struct tus_request *tus = tus_of(r);
+	struct media_create_request req = { .caller = rest_caller(r),
+					    .size = tus->size,
+					    .ttl_s = conf->media.upload_ttl_s,
+					    .quota_bytes = conf->media.quota,
+					    .quota_objects = (uint32_t)conf->media.objects };
 
 	media_id_format(tus->name, tus->id);
-	propose_media(r,
-		      &(struct media_cmd){ .op = MEDIA_CREATE,
-					   .ids = tus->id,
-					   .n = 1,
-					   .digest = tus->digest,
-					   .size = tus->size,
-					   .ttl_s = conf->media.upload_ttl_s,
-					   .quota = conf->media.quota,
-					   .objects = (uint32_t)conf->media.objects,
-					   .epoch = r->claims.epoch },
-		      on_created);
+	memcpy(req.id, tus->id, MEDIA_ID);
+	memcpy(req.digest, tus->digest, SHA256_LEN);
+	rest_call(r, media_create(&req, on_created));
 }
 
 void rest_store_object(struct http_req *r, const uint8_t id[MEDIA_ID], const void *p, size_t n)
@@ -538,24 +523,17 @@ static void post_media(struct http_req *r)
 }
 
 /* Continues according to the state of the upload in the caller's shard. */
-static void on_upload_loaded(struct router_call *c, int err, const struct result *res)
+static void on_upload_loaded(void *arg, const struct media_get_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	struct tus_request *tus = tus_of(r);
-	struct result removed = { .status = ST_DEVICE_REMOVED };
 
-	if (!err && res->epoch != r->claims.epoch)
-		res = &removed;
-	if (!rest_call_succeeded(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
-	if (res->records_len != MEDIA_ROW) {
-		http_problem_call(r, ERR_UNAVAILABLE);
-		return;
-	}
-	tus->size = get_u64(res->records + MR_SIZE);
-	tus->expires_ms = get_u64(res->records + MR_EXPIRES);
-	memcpy(tus->digest, res->records + MR_DIGEST, SHA256_LEN);
-	switch (get_u32(res->records + MR_STATE)) {
+	tus->size = res->size;
+	tus->expires_ms = res->expires_ms;
+	memcpy(tus->digest, res->digest, SHA256_LEN);
+	switch (res->state) {
 	case MEDIA_PENDING:
 		open_file(r);
 		break;
@@ -575,12 +553,10 @@ static void on_upload_loaded(struct router_call *c, int err, const struct result
 
 static void load_upload(struct http_req *r)
 {
-	struct tus_request *tus = tus_of(r);
-	uint8_t key[1 + MEDIA_ID] = { MEDIA_QUERY_ROW };
+	struct media_get_request req = { .caller = rest_caller(r) };
 
-	memcpy(key + 1, tus->id, MEDIA_ID);
-	rest_query(r, QUERY_MEDIA, r->claims.account, r->claims.device, key, sizeof key,
-		   on_upload_loaded);
+	memcpy(req.id, tus_of(r)->id, MEDIA_ID);
+	rest_call(r, media_get(&req, on_upload_loaded));
 }
 
 /* Parses the ID in the path. Returns false after responding with 404. */
@@ -623,12 +599,12 @@ static void head_media(struct http_req *r)
 	load_upload(r);
 }
 
-static void on_deleted(struct router_call *c, int err, const struct result *res)
+static void on_deleted(void *arg, const struct media_drop_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	struct media_api *api = r->context;
 
-	if (!rest_call_succeeded(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
 	media_gc_trigger(api->service->gc, false);
 	set_version_header(r);
@@ -638,18 +614,14 @@ static void on_deleted(struct router_call *c, int err, const struct result *res)
 static void delete_media(struct http_req *r)
 {
 	struct media_api *api = r->context;
-	uint8_t id[MEDIA_ID];
+	struct media_drop_request req = { .caller = rest_caller(r) };
 
 	if (!api->service)
 		rest_media_disabled(r);
-	else if (strlen(r->param) != MEDIA_NAME_SIZE - 1 || !media_id_parse(id, r->param))
+	else if (strlen(r->param) != MEDIA_NAME_SIZE - 1 || !media_id_parse(req.id, r->param))
 		http_problem_status(r, ST_NOT_FOUND);
 	else
-		propose_media(
-			r,
-			&(struct media_cmd){
-				.op = MEDIA_DROP, .ids = id, .n = 1, .epoch = r->claims.epoch },
-			on_deleted);
+		rest_call(r, media_drop(&req, on_deleted));
 }
 
 static void options_media(struct http_req *r)

@@ -6,104 +6,67 @@
 
 #define DAY_MS 86400000ull
 
-static struct buf response_buf;
 static struct rand rng;
-
-/* Applies a media command as `account`, or as the server if `account` is 0. */
-static struct result apply_media_cmd(uint64_t account, struct media_cmd cmd)
-{
-	struct buf b = BUF_INIT;
-	struct result r;
-
-	cmd.n = cmd.n ? cmd.n : 1;
-	cmd.epoch = cmd.epoch ? cmd.epoch : 1;
-	media_encode(&b, &cmd);
-	r = apply_one((struct cmd){ .type = CMD_MEDIA,
-				    .account = account ? account : media_routing_key(cmd.ids),
-				    .device = 1,
-				    .bytes = b.data,
-				    .bytes_len = (uint32_t)b.len });
-	buf_release(&b);
-	return r;
-}
 
 static uint8_t digest[32] = "placeholder for a SHA-256 value";
 
 /* Starts an upload with a TTL of 60 s, under a quota of 1000 bytes and 3 objects. */
-static struct result create_upload(uint64_t account, const uint8_t id[16], uint64_t size)
+static struct media_create_response create_upload(uint64_t account, const uint8_t id[16],
+						  uint64_t size)
 {
-	return apply_media_cmd(account, (struct media_cmd){ .op = MEDIA_CREATE,
-							    .ids = id,
-							    .size = size,
-							    .digest = digest,
-							    .ttl_s = 60,
-							    .quota = 1000,
-							    .objects = 3 });
+	return RUN(media_create, { account, 1, 1 }, { BYTES_16(id) }, size, 60, 1000, 3,
+		   { BYTES_32(digest) });
 }
 
-static struct result apply_op(uint64_t account, enum media_op op, const uint8_t *ids, uint32_t n)
+static struct media_finish_response finish(uint64_t account, const uint8_t *id)
 {
-	return apply_media_cmd(account, (struct media_cmd){ .op = op, .ids = ids, .n = n });
+	return RUN(media_finish, account, { BYTES_16(id) }, 0);
 }
 
-static struct result media_query(uint64_t account, const void *key, size_t n)
+static struct media_drop_response drop(uint64_t account, const uint8_t *id)
 {
-	struct query q = {
-		.type = QUERY_MEDIA, .account = account, .device = 1, .key_len = (uint8_t)n
-	};
-	struct result r;
-	struct err e;
-
-	memcpy(q.key, key, n);
-	assert_int_equal(run_query(&q, &r, &response_buf, &e), 0);
-	return r;
+	return RUN(media_drop, { account, 1, 1 }, { BYTES_16(id) });
 }
 
-static struct result query_row(uint64_t account, const uint8_t id[16])
+static struct media_mark_deleted_response mark_deleted(const uint8_t *ids, size_t n)
 {
-	uint8_t key[17] = { MEDIA_QUERY_ROW };
+	return RUN(media_mark_deleted, { ids, n * MEDIA_ID }, .everywhere = true);
+}
 
-	memcpy(key + 1, id, 16);
-	return media_query(account, key, 17);
+static struct media_get_response query_row(uint64_t account, const uint8_t id[16])
+{
+	return RUN(media_get, { account, 1, 1 }, { BYTES_16(id) });
 }
 
 /* Checks the usage of an account, or of the entire shard if `account` is 0. */
 static void assert_usage(uint64_t account, uint64_t bytes, uint32_t objects, uint32_t rows)
 {
-	struct result r = media_query(
-		account ? account : 1,
-		(uint8_t[]){ account ? MEDIA_QUERY_USAGE : MEDIA_QUERY_SHARD_USAGE }, 1);
+	struct media_get_usage_response r = RUN(media_get_usage, account);
 
-	assert_int_equal(get_u64(r.records), bytes);
-	assert_int_equal(get_u32(r.records + 8), objects);
-	assert_int_equal(get_u32(r.records + 12), rows);
+	assert_int_equal(r.bytes, bytes);
+	assert_int_equal(r.objects, objects);
+	assert_int_equal(r.rows, rows);
 }
 
 /* Returns the number of objects that have expired by now. */
 static unsigned count_expired(void)
 {
-	uint8_t key[9] = { MEDIA_QUERY_EXPIRED };
-
-	put_u64(key + 1, fx->time_ms);
-	return (unsigned)(media_query(1, key, 9).records_len / 16);
+	return (unsigned)(RUN(media_get_expired, fx->time_ms).ids.len / MEDIA_ID);
 }
 
 /* Applies a sweep command and returns true if the object may be deleted. */
 static bool sweep(const uint8_t id[16])
 {
-	struct result r = apply_op(0, MEDIA_SWEEP, id, 1);
+	struct media_sweep_response r = RUN(media_sweep, { id, MEDIA_ID });
 
 	assert_int_equal(r.status, ST_OK);
-	assert_int_equal(r.records_len, 1);
-	return r.records[0];
+	assert_int_equal(r.deletable.len, 1);
+	return r.deletable.data[0];
 }
 
 static uint32_t state_of(const uint8_t id[16])
 {
-	uint8_t key[17] = { MEDIA_QUERY_STATES };
-
-	memcpy(key + 1, id, 16);
-	return media_query(1, key, 17).records[0];
+	return RUN(media_get_states, { id, MEDIA_ID }).states[0];
 }
 
 static bool count_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
@@ -173,37 +136,39 @@ static void test_object_id_must_match_owner_slot(void **state)
 static void test_object_life_cycle(void **state)
 {
 	uint8_t id[16];
-	struct result r;
+	struct media_create_response created;
+	struct media_finish_response finished;
+	struct media_get_response r;
 
 	(void)state;
 	media_id_generate(id, BOB, &rng);
-	r = create_upload(BOB, id, 700);
-	assert_int_equal(r.status, ST_OK);
-	assert_int_equal(r.time_ms, fx->time_ms + 60000);
+	created = create_upload(BOB, id, 700);
+	assert_int_equal(created.status, ST_OK);
+	assert_int_equal(created.expires_ms, fx->time_ms + 60000);
 	assert_true(create_upload(BOB, id, 700).dup); /* a retry after a lost response */
 	assert_int_equal(create_upload(BOB, id, 701).status, ST_EXISTS);
 	r = query_row(BOB, id);
 	assert_int_equal(r.status, ST_OK);
-	assert_int_equal(r.epoch, 1);
-	assert_int_equal(get_u64(r.records + MR_SIZE), 700);
-	assert_memory_equal(r.records + MR_DIGEST, digest, 32);
-	assert_int_equal(get_u32(r.records + MR_STATE), MEDIA_PENDING);
+	assert_int_equal(RUN(media_get, { BOB, 1, 2 }, { BYTES_16(id) }).status, ST_DEVICE_REMOVED);
+	assert_int_equal(r.size, 700);
+	assert_memory_equal(r.digest, digest, 32);
+	assert_int_equal(r.state, MEDIA_PENDING);
 	assert_int_equal(query_row(ALICE, id).status, ST_NOT_FOUND);
-	assert_int_equal(apply_op(ALICE, MEDIA_FINISH, id, 1).status, ST_NOT_FOUND);
-	r = apply_op(BOB, MEDIA_FINISH, id, 1);
-	assert_int_equal(r.status, ST_OK);
-	assert_int_equal(r.time_ms, fx->time_ms + 31 * DAY_MS);
-	assert_true(apply_op(BOB, MEDIA_FINISH, id, 1).dup);
+	assert_int_equal(finish(ALICE, id).status, ST_NOT_FOUND);
+	finished = finish(BOB, id);
+	assert_int_equal(finished.status, ST_OK);
+	assert_int_equal(finished.expires_ms, fx->time_ms + 31 * DAY_MS);
+	assert_true(finish(BOB, id).dup);
 	assert_int_equal(state_of(id), MEDIA_FINAL);
 	assert_usage(BOB, 700, 1, 1);
-	assert_int_equal(apply_op(ALICE, MEDIA_DROP, id, 1).status, ST_NOT_FOUND);
+	assert_int_equal(drop(ALICE, id).status, ST_NOT_FOUND);
 	assert_int_equal(count_expired(), 0);
-	assert_int_equal(apply_op(BOB, MEDIA_DROP, id, 1).status, ST_OK);
-	assert_int_equal(apply_op(BOB, MEDIA_FINISH, id, 1).status, ST_GONE);
+	assert_int_equal(drop(BOB, id).status, ST_OK);
+	assert_int_equal(finish(BOB, id).status, ST_GONE);
 	assert_usage(BOB, 0, 0, 1);
 	assert_int_equal(count_expired(), 1);
 	assert_true(sweep(id));
-	assert_int_equal(apply_op(0, MEDIA_DELETED, id, 1).status, ST_OK);
+	assert_int_equal(mark_deleted(id, 1).status, ST_OK);
 	assert_int_equal(state_of(id), MEDIA_NONE);
 	assert_tables_empty();
 }
@@ -219,13 +184,13 @@ static void test_byte_and_object_quotas_are_enforced(void **state)
 	assert_int_equal(create_upload(BOB, id[0], 1001).status, ST_MEDIA_QUOTA);
 	assert_int_equal(create_upload(BOB, id[0], 600).status, ST_OK);
 	assert_int_equal(create_upload(BOB, id[1], 401).status, ST_MEDIA_QUOTA);
-	assert_int_equal(create_upload(BOB, id[1], 401).n, 400); /* remaining quota */
+	assert_int_equal(create_upload(BOB, id[1], 401).remaining_bytes, 400); /* remaining quota */
 	assert_int_equal(create_upload(BOB, id[1], 400).status, ST_OK);
 	assert_int_equal(create_upload(BOB, id[2], 0).status, ST_OK);
 	/* The object limit is reached. */
 	assert_int_equal(create_upload(BOB, id[3], 0).status, ST_MEDIA_QUOTA);
 	assert_usage(0, 1000, 3, 3);
-	assert_int_equal(apply_op(BOB, MEDIA_DROP, id[0], 1).status, ST_OK);
+	assert_int_equal(drop(BOB, id[0]).status, ST_OK);
 	assert_int_equal(create_upload(BOB, id[3], 600).status, ST_OK);
 	assert_usage(BOB, 1000, 3, 4);
 }
@@ -238,19 +203,19 @@ static void test_unfinished_upload_expires(void **state)
 	media_id_generate(id, BOB, &rng);
 	create_upload(BOB, id, 10);
 	assert_false(sweep(id));
-	assert_int_equal(apply_op(0, MEDIA_DELETED, id, 1).status, ST_OK);
+	assert_int_equal(mark_deleted(id, 1).status, ST_OK);
 	assert_int_equal(state_of(id), MEDIA_PENDING); /* ignored without a successful sweep */
 	fx->time_ms += 59999;
 	assert_int_equal(count_expired(), 0);
 	fx->time_ms++;
 	assert_int_equal(count_expired(), 1);
 	assert_true(sweep(id));
-	assert_int_equal(apply_op(BOB, MEDIA_FINISH, id, 1).status, ST_GONE);
+	assert_int_equal(finish(BOB, id).status, ST_GONE);
 	restart(true);
 	/* An interrupted deletion resumes after the restart. */
 	assert_int_equal(count_expired(), 1);
 	assert_true(sweep(id));
-	apply_op(0, MEDIA_DELETED, id, 1);
+	mark_deleted(id, 1);
 	assert_tables_empty();
 }
 
@@ -262,7 +227,7 @@ static void test_hold_postpones_deletion(void **state)
 	media_id_generate(id, BOB, &rng);
 	create_upload(BOB, id, 10);
 	apply_retention_op(RETAIN_HOLD, BOB, true);
-	apply_op(BOB, MEDIA_DROP, id, 1);
+	drop(BOB, id);
 	assert_int_equal(count_expired(), 1);
 	assert_false(sweep(id));
 	assert_int_equal(count_expired(), 0); /* postponed by one day */
@@ -282,17 +247,17 @@ static void test_account_erasure_expires_its_objects(void **state)
 		media_id_generate(ids + 16 * i, BOB, &rng);
 		assert_int_equal(create_upload(BOB, ids + 16 * i, i).status, ST_OK);
 	}
-	apply_op(BOB, MEDIA_FINISH, ids, 1);
+	finish(BOB, ids);
 	checkpoint();
 	apply_retention_op(RETAIN_ERASE, BOB, false);
 	assert_int_equal(create_upload(BOB, ids, 1).status, ST_DEVICE_REMOVED);
 	assert_int_equal(count_expired(), 3);
 	for (i = 0; i < 3; i++)
 		assert_true(sweep(ids + 16 * i));
-	assert_int_equal(apply_op(0, MEDIA_DELETED, ids, 2).status, ST_OK);
+	assert_int_equal(mark_deleted(ids, 2).status, ST_OK);
 	/* The last object may be listed twice, for its expiry and for the erasure. */
 	assert_true(count_expired() >= 1);
-	assert_int_equal(apply_op(0, MEDIA_DELETED, ids + 32, 1).status, ST_OK);
+	assert_int_equal(mark_deleted(ids + 32, 1).status, ST_OK);
 	assert_tables_empty();
 }
 
@@ -302,37 +267,31 @@ static void test_account_erasure_expires_its_objects(void **state)
  * stores the first one's position in *after and its object ID in `id`. */
 static unsigned read_origin_queue(enum origin_action action, uint64_t *after, uint8_t id[16])
 {
-	uint8_t key[10] = { MEDIA_QUERY_ORIGIN_QUEUE, (uint8_t)action };
-	struct result r;
+	struct media_get_origin_queue_response r = RUN(media_get_origin_queue, action, *after);
 
-	put_u64(key + 2, *after);
-	r = media_query(1, key, sizeof key);
-	assert_int_equal((r.records_len - 8) % ORIGIN_ENTRY_SIZE, 0);
-	if (r.records_len > 8) {
-		assert_true(get_u64(r.records + 8 + ORIGIN_ENTRY_POSITION) <= get_u64(r.records));
-		*after = get_u64(r.records + 8 + ORIGIN_ENTRY_POSITION);
-		memcpy(id, r.records + 8 + ORIGIN_ENTRY_ID, 16);
-		assert_memory_equal(r.records + 8 + ORIGIN_ENTRY_ROW + MR_DIGEST, digest, 32);
+	assert_int_equal(r.entries.len % ORIGIN_ENTRY_SIZE, 0);
+	if (r.entries.len) {
+		assert_true(get_u64(r.entries.data + ORIGIN_ENTRY_POSITION) <= r.last);
+		*after = get_u64(r.entries.data + ORIGIN_ENTRY_POSITION);
+		memcpy(id, r.entries.data + ORIGIN_ENTRY_ID, 16);
+		assert_memory_equal(r.entries.data + ORIGIN_ENTRY_ROW + MR_DIGEST, digest, 32);
 	}
-	return (unsigned)((r.records_len - 8) / ORIGIN_ENTRY_SIZE);
+	return (unsigned)(r.entries.len / ORIGIN_ENTRY_SIZE);
 }
 
 static void assert_origin_counts(uint64_t uploads, uint64_t deletes, uint64_t stuck)
 {
-	struct result r = media_query(1, (uint8_t[]){ MEDIA_QUERY_ORIGIN_STATUS }, 1);
+	struct media_get_origin_status_response r = RUN(media_get_origin_status);
 
-	assert_int_equal(get_u64(r.records), uploads);
-	assert_int_equal(get_u64(r.records + 8), deletes);
-	assert_int_equal(get_u64(r.records + 16), stuck);
-	assert_int_equal(!get_u64(r.records + 24), !uploads);
+	assert_int_equal(r.uploads, uploads);
+	assert_int_equal(r.deletions, deletes);
+	assert_int_equal(r.stuck, stuck);
+	assert_int_equal(!r.oldest_ms, !uploads);
 }
 
 static enum media_location location_of(const uint8_t id[16])
 {
-	uint8_t key[17] = { MEDIA_QUERY_LOCATIONS };
-
-	memcpy(key + 1, id, 16);
-	return (enum media_location)media_query(1, key, 17).records[0];
+	return RUN(media_get_states, { id, MEDIA_ID }).locations[0];
 }
 
 /* Creates and finishes n uploads. */
@@ -343,14 +302,14 @@ static void create_finished_objects(uint8_t *ids, unsigned n)
 	for (i = 0; i < n; i++) {
 		media_id_generate(ids + 16 * i, BOB, &rng);
 		assert_int_equal(create_upload(BOB, ids + 16 * i, i).status, ST_OK);
-		assert_int_equal(apply_op(BOB, MEDIA_FINISH, ids + 16 * i, 1).status, ST_OK);
+		assert_int_equal(finish(BOB, ids + 16 * i).status, ST_OK);
 	}
 }
 
 static void test_origin_upload_and_deletion_are_queued(void **state)
 {
 	uint8_t ids[2 * 16], id[16];
-	struct result r;
+	struct bytes r;
 	uint64_t position = 0;
 
 	(void)state;
@@ -364,32 +323,32 @@ static void test_origin_upload_and_deletion_are_queued(void **state)
 	assert_memory_equal(id, ids + 16, 16);
 	assert_int_equal(read_origin_queue(ORIGIN_UPLOAD, &position, id), 0);
 	assert_int_equal(location_of(id), LOCATION_STORE);
-	r = apply_op(0, MEDIA_UPLOADED, ids, 2);
-	assert_int_equal(r.records_len, 2);
-	assert_true(r.records[0] && r.records[1]);
+	r = RUN(media_mark_uploaded, { ids, 2 * MEDIA_ID }).wanted;
+	assert_int_equal(r.len, 2);
+	assert_true(r.data[0] && r.data[1]);
 	assert_int_equal(location_of(id), LOCATION_ORIGIN);
 	assert_origin_counts(0, 0, 0);
 
-	apply_op(BOB, MEDIA_DROP, ids, 1);
+	drop(BOB, ids);
 	assert_true(sweep(ids));
-	assert_int_equal(apply_op(0, MEDIA_STORE_DELETED, ids, 1).status, ST_OK);
+	assert_int_equal(RUN(media_mark_deleted, { ids, MEDIA_ID }, false).status, ST_OK);
 	assert_usage(BOB, 1, 1, 1); /* the quota is released without waiting for the origin */
 	assert_int_equal(count_expired(), 0);
 	assert_origin_counts(0, 1, 0);
 	assert_int_equal(state_of(ids), MEDIA_ORIGIN_DELETE);
 	assert_false(sweep(ids));
 	/* An upload that completes after the deletion is rejected, so the uploader must undo it. */
-	assert_false(apply_op(0, MEDIA_UPLOADED, ids, 1).records[0]);
+	assert_false(RUN(media_mark_uploaded, { ids, 1 * MEDIA_ID }).wanted.data[0]);
 	position = 0;
 	assert_int_equal(read_origin_queue(ORIGIN_DELETE, &position, id), 1);
 	assert_memory_equal(id, ids, 16);
-	apply_op(0, MEDIA_DELETED, ids, 1);
+	mark_deleted(ids, 1);
 	assert_int_equal(state_of(ids), MEDIA_NONE);
-	assert_false(apply_op(0, MEDIA_UPLOADED, ids, 1).records[0]);
+	assert_false(RUN(media_mark_uploaded, { ids, 1 * MEDIA_ID }).wanted.data[0]);
 
-	apply_op(BOB, MEDIA_DROP, ids + 16, 1);
+	drop(BOB, ids + 16);
 	sweep(ids + 16);
-	apply_op(0, MEDIA_DELETED, ids + 16, 1); /* as when no origin is configured */
+	mark_deleted(ids + 16, 1); /* as when no origin is configured */
 	assert_origin_counts(0, 0, 0);
 	assert_tables_empty();
 }
@@ -397,47 +356,48 @@ static void test_origin_upload_and_deletion_are_queued(void **state)
 static void test_stuck_origin_upload_can_be_requeued(void **state)
 {
 	static const char reason[] = "object name already exists";
-	uint8_t ids[2 * 16], id[16], key[17] = { MEDIA_QUERY_STUCK };
-	struct media_cmd cmd = { .op = MEDIA_STUCK,
-				 .ids = ids,
-				 .objects = 8,
-				 .reason = reason,
-				 .reason_len = sizeof reason - 1 };
+	uint8_t ids[2 * 16], id[16];
+	struct media_mark_stuck_request req = { .attempts = 8,
+						.reason = bytes_of(reason, sizeof reason - 1) };
 	uint64_t position = 0;
-	struct result r;
+	struct media_stuck stuck;
+	struct bytes list;
 
 	(void)state;
 	create_finished_objects(ids, 2);
-	assert_int_equal(apply_media_cmd(0, cmd).status, ST_OK);
-	apply_media_cmd(0, cmd); /* a retry after a lost response */
+	memcpy(req.id, ids, MEDIA_ID);
+	assert_int_equal(run_operation(encode_call(media_mark_stuck(&req, NULL))).status, ST_OK);
+	run_operation(
+		encode_call(media_mark_stuck(&req, NULL))); /* a retry after a lost response */
 	assert_origin_counts(1, 0, 1);
 	assert_int_equal(location_of(ids), LOCATION_STUCK);
 	restart(true);
-	r = media_query(1, key, sizeof key);
-	assert_int_equal(r.records_len, 16 + 8 + 4 + 1 + sizeof reason - 1);
-	assert_memory_equal(r.records, ids, 16);
-	assert_int_equal(get_u32(r.records + 24), 8);
-	assert_memory_equal(r.records + 29, reason, sizeof reason - 1);
-	assert_int_equal(apply_op(0, MEDIA_REQUEUE, ids, 2).n, 2);
+	list = RUN(media_get_stuck).objects;
+	assert_true(media_stuck_next(&list, &stuck) && !list.len);
+	assert_memory_equal(stuck.id, ids, 16);
+	assert_int_equal(stuck.attempts, 8);
+	assert_true(bytes_equal(stuck.reason, req.reason));
+	assert_int_equal(RUN(media_requeue, { ids, 2 * MEDIA_ID }).requeued, 2);
 	assert_origin_counts(2, 0, 0);
 	assert_int_equal(read_origin_queue(ORIGIN_UPLOAD, &position, id), 2);
 	assert_true(position > 2); /* requeued objects get new positions */
-	apply_media_cmd(0, cmd);
-	apply_op(BOB, MEDIA_DROP, ids, 1);
-	apply_op(BOB, MEDIA_DROP, ids + 16, 1);
+	run_operation(encode_call(media_mark_stuck(&req, NULL)));
+	drop(BOB, ids);
+	drop(BOB, ids + 16);
 	assert_origin_counts(0, 0, 0);
-	assert_int_equal(apply_op(0, MEDIA_REQUEUE, ids, 2).n, 0);
-	apply_media_cmd(0, cmd);
+	assert_int_equal(RUN(media_requeue, { ids, 2 * MEDIA_ID }).requeued, 0);
+	run_operation(encode_call(media_mark_stuck(&req, NULL)));
 	sweep(ids);
 	sweep(ids + 16);
-	apply_op(0, MEDIA_DELETED, ids, 2);
+	mark_deleted(ids, 2);
 	assert_tables_empty();
 }
 
 static void test_listing_pages_in_id_order(void **state)
 {
-	uint8_t id[16], key[17] = { MEDIA_QUERY_LIST };
-	struct result r;
+	uint8_t id[16];
+	struct media_list_request req = { 0 };
+	struct bytes r;
 	unsigned i;
 
 	(void)state;
@@ -447,32 +407,23 @@ static void test_listing_pages_in_id_order(void **state)
 	}
 	checkpoint();
 	for (i = 0; i < 3; i++) {
-		r = media_query(1, key, 17);
-		assert_int_equal(r.records_len, (3 - i) * (16 + MEDIA_ROW));
-		assert_true(memcmp(key + 1, r.records, 16) < 0);
-		memcpy(key + 1, r.records, 16);
+		r = RUN_REQUEST(media_list, &req).objects;
+		assert_int_equal(r.len, (3 - i) * (16 + MEDIA_ROW));
+		assert_true(memcmp(req.after, r.data, 16) < 0);
+		memcpy(req.after, r.data, 16);
 	}
-	assert_int_equal(media_query(1, key, 17).records_len, 0);
+	assert_int_equal(RUN_REQUEST(media_list, &req).objects.len, 0);
 }
 
 static void test_malformed_commands_are_rejected(void **state)
 {
-	static const uint8_t two[32] = { 1, 2, 3 };
-	struct buf b = BUF_INIT;
-	struct media_cmd cmd = { .op = MEDIA_DROP, .ids = two, .n = 2 };
+	static const uint8_t ids[(MEDIA_IDS_MAX + 1) * MEDIA_ID] = { 1, 2, 3 };
 
 	(void)state;
-	media_encode(&b, &cmd);
-	assert_false(media_decode(&cmd, b.data, b.len)); /* DROP takes only one ID */
-	b.data[0] = MEDIA_SWEEP;
-	assert_true(media_decode(&cmd, b.data, b.len));
-	assert_false(media_decode(&cmd, b.data, b.len - 1));
-	b.data[0] = MEDIA_CREATE;
-	assert_false(media_decode(&cmd, b.data, b.len)); /* CREATE requires a digest */
-	b.data[0] = MEDIA_OPS;
-	assert_false(media_decode(&cmd, b.data, b.len));
-	buf_release(&b);
-	assert_int_equal(apply_op(BOB, MEDIA_OPS, two, 1).status, ST_BAD_REQUEST);
+	assert_int_equal(RUN(media_sweep, { ids, 2 * MEDIA_ID }).status, ST_OK);
+	assert_int_equal(RUN(media_sweep, { ids, 2 * MEDIA_ID - 1 }).status, ST_BAD_REQUEST);
+	assert_int_equal(RUN(media_sweep, { ids, 0 }).status, ST_BAD_REQUEST);
+	assert_int_equal(RUN(media_sweep, { ids, sizeof ids }).status, ST_BAD_REQUEST);
 }
 
 #undef T

@@ -5,6 +5,7 @@
 #include "media/metadata/fsm.h"
 #include "media/service.h"
 #include "services/client.h"
+#include "tests/lib/fsm_driver.h"
 #include "tests/lib/media_store_sim.h"
 #include "tests/lib/slot_moves.h"
 
@@ -20,7 +21,7 @@ static uint32_t source, target;
 static struct {
 	bool done;
 	int status;
-	uint8_t first_byte;
+	uint8_t last_byte;
 } response;
 
 static void on_result(struct service_call *call, int status, const struct result *r)
@@ -28,7 +29,7 @@ static void on_result(struct service_call *call, int status, const struct result
 	(void)call;
 	response.done = true;
 	response.status = status ? status : r->status;
-	response.first_byte = !status && r->records_len ? r->records[0] : 0;
+	response.last_byte = !status && r->records_len ? r->records[r->records_len - 1] : 0;
 }
 
 static bool responded(void)
@@ -47,32 +48,18 @@ static int propose(uint32_t shard, const struct cmd *cmd)
 	return response.status;
 }
 
-static int propose_media(uint32_t shard, enum media_op op, const uint8_t *id, uint64_t ttl_s)
+static int propose_media(uint32_t shard, struct cmd cmd)
 {
-	const struct media_cmd args = { .op = op,
-					.epoch = 1,
-					.objects = 10,
-					.n = 1,
-					.size = SIZE,
-					.ttl_s = ttl_s,
-					.quota = QUOTA,
-					.ids = id,
-					.digest = op == MEDIA_CREATE ? digest : NULL };
-	struct cmd cmd = { .type = CMD_MEDIA, .account = OWNER, .device = 1 };
-	struct buf body = BUF_INIT;
-
-	media_encode(&body, &args);
-	cmd.bytes = body.data;
-	cmd.bytes_len = (uint32_t)body.len;
 	propose(shard, &cmd);
-	buf_release(&body);
 	return response.status;
 }
 
 static int create(uint8_t id[MEDIA_ID])
 {
 	media_id_generate(id, OWNER, &rng);
-	return propose_media(owner_of(OWNER), MEDIA_CREATE, id, 3600);
+	return propose_media(owner_of(OWNER),
+			     OP_CMD(media_create, { OWNER, 1, 1 }, { BYTES_16(id) }, SIZE, 3600,
+				    QUOTA, 10, { BYTES_32(digest) }));
 }
 
 static void finish(const uint8_t *id, uint64_t ttl_s)
@@ -81,7 +68,9 @@ static void finish(const uint8_t *id, uint64_t ttl_s)
 
 	media_id_format(name, id);
 	store_sim_put(&store, name, SIZE, digest);
-	assert_int_equal(propose_media(owner_of(OWNER), MEDIA_FINISH, id, ttl_s), ST_OK);
+	assert_int_equal(propose_media(owner_of(OWNER),
+				       OP_CMD(media_finish, OWNER, { BYTES_16(id) }, ttl_s)),
+			 ST_OK);
 }
 
 /* Garbage collection runs only during this call. */
@@ -190,14 +179,7 @@ static void test_uploads_quota_and_expiry_continue_at_the_target(void **state)
 
 static void test_former_shard_never_reports_a_moved_object_as_garbage(void **state)
 {
-	struct query q = { .type = QUERY_MEDIA,
-			   .account = 1,
-			   .key = { MEDIA_QUERY_STATES },
-			   .key_len = 1 + MEDIA_ID };
-	uint8_t *id = q.key + 1;
-	struct buf out = BUF_INIT;
-	struct result r;
-	struct err e;
+	uint8_t id[MEDIA_ID];
 
 	(void)state;
 	assert_int_equal(create(id), ST_OK);
@@ -206,16 +188,15 @@ static void test_former_shard_never_reports_a_moved_object_as_garbage(void **sta
 	start_move(OWNER, target);
 	while (!move_finished()) {
 		assert_true(cluster->sim.now_us < 60 * S);
-		if (propose_media(source, MEDIA_SWEEP, id, 0) != ERR_MOVED)
+		if (propose_media(source, OP_CMD(media_sweep, { id, MEDIA_ID })) != ERR_MOVED)
 			assert_int_equal(response.status, ST_OK);
-		assert_false(response.first_byte);
+		assert_false(response.last_byte);
 	}
-	assert_int_equal(services_query_local(fsm_of(source), &q, &r, &out, &e), 0);
-	assert_int_equal(r.status, ST_MOVED);
+	assert_int_equal(READ(fsm_of(source), media_get_states, { id, MEDIA_ID }).status, ST_MOVED);
 	/* A copy to the origin that ends after the move must not be rolled back. */
-	assert_int_equal(propose_media(source, MEDIA_UPLOADED, id, 0), ST_OK);
-	assert_true(response.first_byte);
-	buf_release(&out);
+	assert_int_equal(propose_media(source, OP_CMD(media_mark_uploaded, { id, MEDIA_ID })),
+			 ST_OK);
+	assert_true(response.last_byte);
 }
 
 static void test_stuck_upload_can_be_retried_at_the_target(void **state)
@@ -227,13 +208,14 @@ static void test_stuck_upload_can_be_retried_at_the_target(void **state)
 	origin.down = true;
 	assert_int_equal(create(id), ST_OK);
 	finish(id, 3600);
-	assert_int_equal(propose_media(source, MEDIA_STUCK, id, 0), ST_OK);
+	assert_int_equal(propose_media(source, OP_CMD(media_mark_stuck, .id = { BYTES_16(id) })),
+			 ST_OK);
 	move_key(OWNER, target);
 	assert_no_media_rows(source);
 	origin_fsm_counts(fsm_of(target), &counts);
 	assert_int_equal(counts.stuck, 1);
 	origin.down = false;
-	assert_int_equal(propose_media(target, MEDIA_REQUEUE, id, 0), ST_OK);
+	assert_int_equal(propose_media(target, OP_CMD(media_requeue, { id, MEDIA_ID })), ST_OK);
 	collect_for(5);
 	assert_int_equal(origin.n, 1);
 	origin_fsm_counts(fsm_of(target), &counts);
@@ -270,7 +252,7 @@ static void test_consumer_commands_do_not_prolong_the_pause(void **state)
 	start_move(OWNER, target);
 	for (start_us = cluster->sim.now_us; !move_switched();) {
 		assert_true(cluster->sim.now_us < start_us + S / 2);
-		propose_media(source, MEDIA_UPLOADED, id, 0);
+		propose_media(source, OP_CMD(media_mark_uploaded, { id, MEDIA_ID }));
 	}
 }
 

@@ -129,7 +129,7 @@ static void test_device_removal_deletes_endpoint_and_retries(void **state)
 	assert_int_equal(device_state(2).notified_seq, 1);
 	assert_int_equal(register_endpoint(BOB, 2, "").status,
 			 ST_OK); /* an empty endpoint unregisters */
-	assert_int_equal(query_push("d\0\0\0\0", 5).records_len, 4);
+	assert_int_equal(RUN(push_get_dead_letters).letters.len, 0);
 	assert_int_equal(apply_progress(1, NULL, 0), ST_OK);
 	assert_int_equal(apply_one(send_seq(2)).status, ST_OK);
 	assert_backlog(1, 1, 0);
@@ -189,7 +189,7 @@ static void test_gone_report_spares_a_newer_endpoint(void **state)
 	assert_int_equal(device_state(1).device, 0);
 	/* A report for a device without an endpoint creates no dead letter. */
 	assert_int_equal(dead_letter(1, 1, "late"), ST_OK);
-	assert_int_equal(query_push("d\0\0\0\0", 5).records_len, 4);
+	assert_int_equal(RUN(push_get_dead_letters).letters.len, 0);
 }
 
 static void copy_retry(void *arg, const struct push_retry *l)

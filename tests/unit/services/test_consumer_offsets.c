@@ -8,8 +8,8 @@
 
 #define DAY_MS 86400000ull
 #define GROUP { "acme", "archive" }
-#define RUN(...) run(&(struct consumer_cmd){ __VA_ARGS__ })
-#define COMMIT(...) RUN(.op = CONSUMER_COMMIT, __VA_ARGS__).status
+#define APPLY(...) run(&(struct consumer_cmd){ __VA_ARGS__ })
+#define COMMIT(...) APPLY(.op = CONSUMER_COMMIT, __VA_ARGS__).status
 
 static struct result run(const struct consumer_cmd *cmd)
 {
@@ -93,7 +93,7 @@ static void test_commit_survives_a_power_loss(void **state)
 				.metadata = cursor_of("note", 4)),
 			 ST_OK);
 	checkpoint();
-	assert_int_equal(RUN(.op = CONSUMER_PAUSE, .id = GROUP).status, ST_OK);
+	assert_int_equal(APPLY(.op = CONSUMER_PAUSE, .id = GROUP).status, ST_OK);
 	restart(true);
 	s = state_of((struct consumer_id)GROUP);
 	assert_true(s.offset == 4 && s.lag == 6 && s.leader_epoch == 3 && s.paused);
@@ -109,7 +109,7 @@ static void test_auditor_cannot_reach_anothers_group(void **state)
 	(void)state;
 	add_records(10);
 	assert_int_equal(COMMIT(.id = GROUP, .offset = 4), ST_OK);
-	assert_int_equal(RUN(.op = CONSUMER_DELETE, .id = { "evil", "archive" }).status,
+	assert_int_equal(APPLY(.op = CONSUMER_DELETE, .id = { "evil", "archive" }).status,
 			 ST_NOT_FOUND);
 	assert_int_equal(COMMIT(.id = { "evil", "archive" }, .offset = 9), ST_OK);
 	assert_int_equal(group_offset(), 4);
@@ -123,27 +123,27 @@ static void test_deposed_coordinator_cannot_overwrite_a_commit_or_a_seek(void **
 
 	(void)state;
 	add_records(10);
-	first = RUN(.op = CONSUMER_CLAIM, .id = GROUP).n;
+	first = APPLY(.op = CONSUMER_CLAIM, .id = GROUP).n;
 	assert_int_equal(COMMIT(.id = GROUP, .fence = first, .sequence = 8, .offset = 3), ST_OK);
 	assert_int_equal(COMMIT(.id = GROUP, .fence = first, .sequence = 7, .offset = 2), ST_OK);
 	assert_int_equal(group_offset(), 3);
 	fx->time_ms = 1; /* tokens do not depend on a correct clock */
-	second = RUN(.op = CONSUMER_CLAIM, .id = GROUP).n;
+	second = APPLY(.op = CONSUMER_CLAIM, .id = GROUP).n;
 	assert_int_equal(COMMIT(.id = GROUP, .fence = second, .sequence = 1, .offset = 6), ST_OK);
 	assert_int_equal(COMMIT(.id = GROUP, .fence = first, .sequence = 9, .offset = 4),
 			 ST_CHANGED);
 	assert_int_equal(group_offset(), 6);
 
-	lock = RUN(.op = CONSUMER_LOCK, .id = GROUP).n;
+	lock = APPLY(.op = CONSUMER_LOCK, .id = GROUP).n;
 	assert_int_equal(COMMIT(.id = GROUP, .fence = lock, .offset = 1), ST_OK);
 	assert_int_equal(COMMIT(.id = GROUP, .fence = second, .sequence = 2, .offset = 7),
 			 ST_CHANGED);
-	assert_int_equal(RUN(.op = CONSUMER_RENEW, .id = GROUP, .fence = second).status,
+	assert_int_equal(APPLY(.op = CONSUMER_RENEW, .id = GROUP, .fence = second).status,
 			 ST_CHANGED);
-	assert_int_equal(RUN(.op = CONSUMER_CLAIM, .id = GROUP).status, ST_WRONG_STATE);
+	assert_int_equal(APPLY(.op = CONSUMER_CLAIM, .id = GROUP).status, ST_WRONG_STATE);
 	assert_int_equal(group_offset(), 1);
 	fx->time_ms = 1000 + CONSUMER_LEASE_MS; /* the operator never released the lock */
-	assert_true(RUN(.op = CONSUMER_CLAIM, .id = GROUP).n > lock);
+	assert_true(APPLY(.op = CONSUMER_CLAIM, .id = GROUP).n > lock);
 }
 
 static void test_number_of_groups_is_limited(void **state)
@@ -170,7 +170,7 @@ static void test_number_of_groups_is_limited(void **state)
 	assert_int_equal(results[CONSUMERS_PER_SHARD_MAX - CONSUMERS_PER_AUDITOR_MAX - 1].status,
 			 ST_OK);
 	assert_int_equal(COMMIT(.id = GROUP), ST_TOO_LARGE);
-	assert_int_equal(RUN(.op = CONSUMER_DELETE, .id = { "a0", "g5" }).status, ST_OK);
+	assert_int_equal(APPLY(.op = CONSUMER_DELETE, .id = { "a0", "g5" }).status, ST_OK);
 	assert_int_equal(COMMIT(.id = GROUP), ST_OK);
 	buf_release(&body);
 }
@@ -184,9 +184,9 @@ static void test_trim_deletes_abandoned_groups(void **state)
 	assert_int_equal(COMMIT(.id = { "acme", "abandoned" }, .offset = 1), ST_OK);
 	assert_int_equal(COMMIT(.id = { "acme", "paused" }, .offset = 2), ST_OK);
 	assert_int_equal(COMMIT(.id = GROUP, .offset = 3), ST_OK);
-	RUN(.op = CONSUMER_PAUSE, .id = { "acme", "paused" });
+	APPLY(.op = CONSUMER_PAUSE, .id = { "acme", "paused" });
 	fx->time_ms += CONSUMER_EXPIRY_MS - 1;
-	assert_int_equal(RUN(.op = CONSUMER_RENEW, .id = GROUP).status, ST_OK);
+	assert_int_equal(APPLY(.op = CONSUMER_RENEW, .id = GROUP).status, ST_OK);
 	fx->time_ms += 1;
 	assert_int_equal(trim(1, fsm_retention_epoch(&fx->m)), ST_OK);
 	assert_int_equal(query((struct consumer_id){ "acme", "abandoned" }, &s), 0);
@@ -199,7 +199,7 @@ static void test_slowest_group_holds_records_up_to_an_age(void **state)
 	(void)state;
 	fx->time_ms = 100 * DAY_MS;
 	add_records(10);
-	RUN(.op = CONSUMER_CLAIM, .id = GROUP);
+	APPLY(.op = CONSUMER_CLAIM, .id = GROUP);
 	assert_false(is_held(9, 0));
 	assert_int_equal(COMMIT(.id = GROUP, .offset = 4), ST_OK);
 	assert_int_equal(COMMIT(.id = { "acme", "fast" }, .offset = 8), ST_OK);
@@ -208,7 +208,7 @@ static void test_slowest_group_holds_records_up_to_an_age(void **state)
 	assert_false(is_held(4, 7 * DAY_MS));
 	assert_int_equal(COMMIT(.id = GROUP, .offset = 6), ST_OK);
 	assert_true(!is_held(5, 0) && is_held(6, 0));
-	assert_int_equal(RUN(.op = CONSUMER_DELETE, .id = GROUP).status, ST_OK);
+	assert_int_equal(APPLY(.op = CONSUMER_DELETE, .id = GROUP).status, ST_OK);
 	assert_true(!is_held(7, 0) && is_held(8, 0));
 }
 
@@ -271,8 +271,8 @@ static void test_only_paused_push_consumer_can_seek(void **state)
 	apply_one(send_seq(2));
 	assert_int_equal(COMMIT(.id = { "", "fanout" }, .offset = 2), ST_FORBIDDEN);
 	assert_int_equal(COMMIT(.id = { "", "push" }, .offset = 1), ST_WRONG_STATE);
-	assert_int_equal(RUN(.op = CONSUMER_PAUSE, .id = { "", "other" }).status, ST_NOT_FOUND);
-	assert_int_equal(RUN(.op = CONSUMER_PAUSE, .id = { "", "push" }).status, ST_OK);
+	assert_int_equal(APPLY(.op = CONSUMER_PAUSE, .id = { "", "other" }).status, ST_NOT_FOUND);
+	assert_int_equal(APPLY(.op = CONSUMER_PAUSE, .id = { "", "push" }).status, ST_OK);
 	assert_false(consumer_fsm_is_paused(&fx->m, "fanout"));
 	assert_int_equal(state_of((struct consumer_id){ "", "push" }).lag, 2);
 	assert_int_equal(COMMIT(.id = { "", "push" }, .offset = 1), ST_OK);
@@ -289,17 +289,17 @@ static void test_added_shard_holds_its_records_for_inherited_groups(void **state
 	add_records(3);
 	assert_true(is_held(0, 0));
 	assert_int_equal(COMMIT(.id = GROUP, .offset = 2), ST_OK);
-	RUN(.op = CONSUMER_INHERIT, .id = GROUP);
+	APPLY(.op = CONSUMER_INHERIT, .id = GROUP);
 	assert_int_equal(group_offset(), 2);
-	RUN(.op = CONSUMER_INHERIT_PAUSED, .id = { "acme", "idle" });
-	RUN(.op = CONSUMER_INHERIT_PAUSED, .id = { "", "push" });
-	assert_int_equal(RUN(.op = CONSUMER_INHERITED).status, ST_OK);
+	APPLY(.op = CONSUMER_INHERIT_PAUSED, .id = { "acme", "idle" });
+	APPLY(.op = CONSUMER_INHERIT_PAUSED, .id = { "", "push" });
+	assert_int_equal(APPLY(.op = CONSUMER_INHERITED).status, ST_OK);
 	s = state_of((struct consumer_id){ "acme", "idle" });
 	assert_true(s.offset == 0 && s.paused && consumer_fsm_is_paused(&fx->m, "push"));
 	assert_true(is_held(0, 0));
 	/* A delayed command must not bring a deleted group back. */
-	RUN(.op = CONSUMER_DELETE, .id = { "acme", "idle" });
-	RUN(.op = CONSUMER_INHERIT, .id = { "acme", "idle" });
+	APPLY(.op = CONSUMER_DELETE, .id = { "acme", "idle" });
+	APPLY(.op = CONSUMER_INHERIT, .id = { "acme", "idle" });
 	assert_false(is_held(0, 0));
 }
 
