@@ -5,6 +5,7 @@
 #include "tools/lib/cli.h"
 
 #include <signal.h>
+#include <stdlib.h>
 
 #define SECONDS_PER_ATTACK 15
 #define CORPUS " messages every seed" /* the options that select the messages of a corpus */
@@ -191,6 +192,7 @@ int main(int argc, char **argv)
 		o.common.seconds = run == bench_abuse ? SECONDS_PER_ATTACK : BENCH_SECONDS_DEFAULT;
 	if (options_validate(&o.common, parts_of(run), &e))
 		return cli_usage_error("%s", e.msg);
+	setenv("no_proxy", "*", 1); /* HTTP requests take the same route as the generated load */
 	signal(SIGPIPE, SIG_IGN);
 	return run(&o);
 }

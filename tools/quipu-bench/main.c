@@ -6,6 +6,7 @@
 #include "tools/quipu-bench/commands.h"
 
 #include <signal.h>
+#include <stdlib.h>
 
 typedef int (*command_fn)(const struct options *o);
 
@@ -144,6 +145,7 @@ int main(int argc, char **argv)
 		o.seconds = BENCH_SECONDS_DEFAULT;
 	if (options_validate(&o, parts_of(run), &e))
 		return cli_usage_error("%s", e.msg);
+	setenv("no_proxy", "*", 1); /* HTTP requests take the same route as the generated load */
 	signal(SIGPIPE, SIG_IGN);
 	return run(&o);
 }

@@ -12,8 +12,6 @@
 
 #include <uv.h>
 
-#define POOL_ACCOUNT_DEVICES_MAX 3
-
 struct pool_device {
 	struct device_pool *pool;
 	struct quipu *q; /* NULL while the device is closed */

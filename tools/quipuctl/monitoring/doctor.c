@@ -5,6 +5,7 @@
 #include "tools/quipuctl/common/module.h"
 #include "tools/quipuctl/monitoring/doctor.h"
 
+#include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -45,6 +46,12 @@ void doctor_report(struct doctor *d, enum doctor_check check, enum doctor_severi
 }
 
 /* Older versions have all roles, and do not report them. */
+const char *doctor_node_name(const struct doctor_node *nd, char out[24])
+{
+	snprintf(out, 24, "node %" PRIu64, ctl_uint(nd->status, "id"));
+	return out;
+}
+
 bool doctor_has_role(const struct doctor_node *nd, const char *role)
 {
 	const char *roles = ctl_string(nd->status, "roles");

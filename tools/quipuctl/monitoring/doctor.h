@@ -41,6 +41,9 @@ void doctor_report(struct doctor *d, enum doctor_check check, enum doctor_severi
 		   const char *location, const char *fmt, ...)
 	__attribute__((format(printf, 5, 6)));
 
+/* Formats the location of a finding on a reachable node, and returns `out`. */
+const char *doctor_node_name(const struct doctor_node *nd, char out[24]);
+
 /* Returns true if the node has a role such as "push". */
 bool doctor_has_role(const struct doctor_node *nd, const char *role);
 

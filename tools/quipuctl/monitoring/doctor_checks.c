@@ -53,12 +53,6 @@ static const char *text_setting(const struct doctor_node *nd, const char *name)
 	return s ? s : "";
 }
 
-static const char *node_name(const struct doctor_node *nd, char out[24])
-{
-	snprintf(out, 24, "node %" PRIu64, ctl_uint(nd->status, "id"));
-	return out;
-}
-
 static const char *id_name(uint64_t id, char out[24])
 {
 	snprintf(out, 24, "node %" PRIu64, id);
@@ -117,7 +111,8 @@ static void check_nodes(struct doctor *d, const struct membership *members)
 
 			if (id < NODE_ID_LIMIT && members->up[id] &&
 			    !json_is_true(json_object_get(n, "up")))
-				doctor_report(d, DOCTOR_NODE_DOWN, DOCTOR_WARN, node_name(nd, name),
+				doctor_report(d, DOCTOR_NODE_DOWN, DOCTOR_WARN,
+					      doctor_node_name(nd, name),
 					      "not connected to node %" PRIu64
 					      ", although other nodes are",
 					      id);
@@ -143,8 +138,8 @@ static void check_rejected_disks(struct doctor *d)
 			continue;
 		if (id < NODE_ID_LIMIT)
 			reported[id] = true;
-		doctor_report(d, DOCTOR_DISK_REJECTED, DOCTOR_ERROR, node_name(nd, name), "%s",
-			      reason ? reason : "?");
+		doctor_report(d, DOCTOR_DISK_REJECTED, DOCTOR_ERROR, doctor_node_name(nd, name),
+			      "%s", reason ? reason : "?");
 	}
 	FOR_EACH_REACHABLE(d, nd) {
 		json_t *id;
@@ -172,7 +167,7 @@ static void check_recovered(struct doctor *d)
 
 		if (r && !json_is_true(json_object_get(r, "acknowledged")))
 			doctor_report(
-				d, DOCTOR_RECOVERED, DOCTOR_WARN, node_name(nd, name),
+				d, DOCTOR_RECOVERED, DOCTOR_WARN, doctor_node_name(nd, name),
 				"%" PRIu64
 				" shards were recovered without nodes %s (cluster epoch %" PRIu64
 				")",
@@ -230,7 +225,7 @@ static void check_corruption(struct doctor *d, const struct membership *members)
 
 			if (json_is_true(json_object_get(s, "faulty")))
 				doctor_report(d, diverged ? DOCTOR_DIVERGED : DOCTOR_FAULTY,
-					      DOCTOR_ERROR, node_name(nd, name),
+					      DOCTOR_ERROR, doctor_node_name(nd, name),
 					      "shard %" PRIu64 ": %s", ctl_uint(s, "shard"),
 					      ctl_string(s, "reason"));
 		}
@@ -238,13 +233,13 @@ static void check_corruption(struct doctor *d, const struct membership *members)
 			if (json_is_true(json_object_get(s, "corrupt")))
 				doctor_report(d, DOCTOR_SCRUB,
 					      members->n_members > 1 ? DOCTOR_WARN : DOCTOR_ERROR,
-					      node_name(nd, name),
+					      doctor_node_name(nd, name),
 					      "shard %" PRIu64 ": the last scrub found corruption",
 					      ctl_uint(s, "shard"));
 		s = json_object_get(nd->scrub, "node");
 		if (json_is_true(json_object_get(s, "corrupt")))
-			doctor_report(d, DOCTOR_SCRUB, DOCTOR_WARN, node_name(nd, name), "%s%s",
-				      ctl_string(s, "reason"),
+			doctor_report(d, DOCTOR_SCRUB, DOCTOR_WARN, doctor_node_name(nd, name),
+				      "%s%s", ctl_string(s, "reason"),
 				      json_is_true(json_object_get(s, "repairing")) ?
 					      "; do not stop the node until the file is repaired" :
 					      "; the file has been repaired");
@@ -305,7 +300,7 @@ static void check_leader_balance(struct doctor *d, const struct membership *memb
 	shards = ctl_uint(busiest->status, "shards");
 	fair_share = (shards + queried - 1) / queried;
 	if (max_led > 2 * fair_share || (min_led == 0 && shards >= 2 * queried))
-		doctor_report(d, DOCTOR_UNEVEN, DOCTOR_WARN, node_name(busiest, name),
+		doctor_report(d, DOCTOR_UNEVEN, DOCTOR_WARN, doctor_node_name(busiest, name),
 			      "leads %" PRIu64 " of %" PRIu64
 			      " shards, while another node leads %" PRIu64,
 			      max_led, shards, min_led);
@@ -336,7 +331,7 @@ static void check_disks(struct doctor *d)
 			reported[id] = true;
 		severity = disk_severity(level ? level : "ok");
 		if (severity)
-			doctor_report(d, DOCTOR_DISK, severity, node_name(nd, name),
+			doctor_report(d, DOCTOR_DISK, severity, doctor_node_name(nd, name),
 				      "disk pressure level %s, %" PRIu64 " of %" PRIu64 " MiB free",
 				      level, nested_uint(nd->status, "disk", "free_bytes") >> 20,
 				      nested_uint(nd->status, "disk", "size_bytes") >> 20);
@@ -584,7 +579,7 @@ static void check_nodes_agree(struct doctor *d)
 		}
 		if (strcmp(ctl_string(nd->status, "version"),
 			   ctl_string(first->status, "version")) != 0)
-			doctor_report(d, DOCTOR_VERSION, DOCTOR_WARN, node_name(nd, name),
+			doctor_report(d, DOCTOR_VERSION, DOCTOR_WARN, doctor_node_name(nd, name),
 				      "runs version %s, but node %" PRIu64 " runs %s",
 				      ctl_string(nd->status, "version"),
 				      ctl_uint(first->status, "id"),
@@ -592,7 +587,8 @@ static void check_nodes_agree(struct doctor *d)
 		for (i = 0; i < sizeof shared_settings / sizeof shared_settings[0]; i++)
 			if (!json_equal(nested_field(nd->config, "config", shared_settings[i]),
 					nested_field(first->config, "config", shared_settings[i])))
-				doctor_report(d, DOCTOR_CONFIG, DOCTOR_ERROR, node_name(nd, name),
+				doctor_report(d, DOCTOR_CONFIG, DOCTOR_ERROR,
+					      doctor_node_name(nd, name),
 					      "%s differs from its value on node %" PRIu64,
 					      shared_settings[i], ctl_uint(first->status, "id"));
 	}
@@ -614,7 +610,7 @@ static void check_keys_agree(struct doctor *d)
 				first++;
 			if (!json_equal(fingerprint, nested_field(first->certs, "keys", file)))
 				doctor_report(d, DOCTOR_KEYS_DIFFER, DOCTOR_ERROR,
-					      node_name(nd, name),
+					      doctor_node_name(nd, name),
 					      "%s differs from that of node %" PRIu64, file,
 					      ctl_uint(first->status, "id"));
 		}
@@ -630,7 +626,7 @@ static const json_t *first_fingerprint(struct doctor *d, json_t *workers, const 
 	size_t i;
 
 	FOR_EACH_REACHABLE(d, nd) {
-		*owner = node_name(nd, name);
+		*owner = doctor_node_name(nd, name);
 		if (nested_field(nd->certs, "keys", file))
 			return nested_field(nd->certs, "keys", file);
 	}
@@ -689,7 +685,7 @@ void doctor_run_checks(struct doctor *d)
 	check_replica_lag(d, &members);
 	check_disks(d);
 	FOR_EACH_REACHABLE(d, nd) {
-		node_name(nd, name);
+		doctor_node_name(nd, name);
 		check_journal(d, nd, name);
 		check_clock(d, nd, name);
 		check_cert(d, nd, name, "peer_expires", "peer");

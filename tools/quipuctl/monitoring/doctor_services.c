@@ -13,12 +13,6 @@
 #define ABANDONED_WARN 100     /* across all shards; a few are normal when users leave */
 #define MISSED_SCANS_WARN 3    /* scan intervals without a completed orphan scan */
 
-static const char *node_name(const struct doctor_node *nd, char out[24])
-{
-	snprintf(out, 24, "node %" PRIu64, ctl_uint(nd->status, "id"));
-	return out;
-}
-
 static uint64_t count_abandoned(const struct doctor_node *nd)
 {
 	uint64_t n = 0;
@@ -43,7 +37,7 @@ void doctor_check_push(struct doctor *d)
 		/* Skip older versions, which do not report a fingerprint of their settings. */
 		if (nd->error[0] || !json_is_string(json_object_get(nd->push, "settings")))
 			continue;
-		node_name(nd, name);
+		doctor_node_name(nd, name);
 		json_array_foreach(json_object_get(nd->push, "open_circuits"), i, c)
 			if (json_is_string(c))
 				doctor_report(
@@ -123,7 +117,7 @@ void doctor_check_media(struct doctor *d)
 
 		if (nd->error[0])
 			continue;
-		check_media_workers(d, nd, node_name(nd, name));
+		check_media_workers(d, nd, doctor_node_name(nd, name));
 		if (!nd->media)
 			continue;
 		bucket = json_object_get(nd->media, "bucket");
