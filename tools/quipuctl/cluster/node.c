@@ -54,8 +54,7 @@ static const json_t *find_node(const json_t *nodes, uint64_t id)
 	return NULL;
 }
 
-/* A single node has no node table, nor has a cluster before its first election. The rows then come
- * from the peer connections. */
+/* A new cluster has no node table before its first election, so the rows then are the peers. */
 static void print_nodes(const json_t *o)
 {
 	const json_t *peers = json_object_get(o, "peers"), *n;
