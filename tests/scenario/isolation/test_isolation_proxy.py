@@ -154,7 +154,7 @@ def test_an_untrusted_peer_cannot_report_an_address(start):
         return [request_code(node, forwarded(f"8.8.8.{n}"), **options) for n in range(LIMIT + 1)]
 
     assert codes() == [202] * LIMIT + [429]
-    assert get(node, PUBLIC_PATH, prefix=proxy_header("8.8.8.8")) == 400
+    assert get(node, PUBLIC_PATH, prefix=proxy_header("8.8.8.8")) == CLOSED
     assert codes(source="127.0.0.3", prefix=proxy_header("10.0.0.2")) == [202] * LIMIT + [429]
     assert codes(source="127.0.0.3", prefix=proxy_header("10.0.0.1")) == [202] * (LIMIT + 1)
 

@@ -324,7 +324,10 @@ def test_a_removed_device_cannot_drain_the_limits_of_its_account(start):
     keys = publish_devices(node, [owner, stolen])
     assert 429 in [put_list(node, stolen, keys.last)[0] for _ in range(21)]
     assert signed_rest(node, owner, keys, "DELETE", f"/v1/devices/{stolen.number}")[0] == 204
-    until(lambda: put_list(node, stolen, keys.last)[0] == 403, "the removal at the gateway")
+    assert put_list(node, stolen, keys.last)[0] == 403
+    # A malformed request reaches no shard, so it shows when the gateway knows of the removal.
+    until(lambda: rest(node, stolen, "PUT", "/v1/profile", {})[0] == 403,
+          "the removal at the gateway")
     for _ in range(40):
         assert rest(node, stolen, "PUT", "/v1/profile", {"profile": b64(BODY[:2000])})[0] == 403
     del keys.devices[stolen.number]
