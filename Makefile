@@ -35,7 +35,7 @@
 #   make test-deploy    package, image, Helm chart and monitoring; needs root (ONLY=package)
 #   make fresh          check `make run` and `make test` on a minimal Debian; needs root
 #   make wasm           compile the client library to WebAssembly and test it under Node
-#   make bench          benchmarks (ARGS=publish)
+#   make bench          benchmarks (ARGS=publish, or ARGS=--help for the list)
 #   make corpus         send generated messages, or those of CORPUS=FILE, through a cluster
 #
 # Maintenance:
@@ -382,10 +382,11 @@ cluster: programs $(WEB)
 	$(Q)B=$(B) tools/dev/cluster start
 cluster-stop:
 	$(Q)B=$(B) tools/dev/cluster stop
+RUN_BENCH = $(Q)QUIPU_BUILD=$(B) PYTHONPATH=tests $(PYTHON) -m bench
 bench: programs $(if $(filter web,$(ARGS)),web-tests)
-	$(Q)B=$(B) tools/dev/bench $(ARGS)
+	$(RUN_BENCH) $(ARGS)
 corpus: programs
-	$(Q)B=$(B) tools/dev/corpus $(ARGS)
+	$(RUN_BENCH) corpus -- $(ARGS)
 upgrade: programs
 	$(Q)B=$(B) tools/dev/upgrade $(FROM)
 fresh: setup-fresh

@@ -31,7 +31,7 @@ static const struct cli_option options[] = {
 	{ "devices", 0, "N",
 	  "Number of offline devices with a pending notification. Default: 100000.",
 	  NUMBER(common.devices, 1, BENCH_MESSAGES_MAX) },
-	{ "tls-dir", 0, "DIR", "Directory with the mock provider's tls.key and ca.pem. Required.",
+	{ "tls-dir", 0, "DIR", "Directory with the mock provider's tls.key and tls.crt. Required.",
 	  STRING(tls_dir) },
 	{ "port", 0, "PORT", "Port of the mock provider. Required.", NUMBER(port, 1, 65535) },
 	{ "grace", 0, "MS",

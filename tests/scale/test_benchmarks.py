@@ -5,10 +5,13 @@ import json
 import os
 import re
 import subprocess
+import sys
+
+import pytest
 
 from support import certs
 from support.server import Node
-from support.testenv import BUILD, ROOT, WAIT_S
+from support.testenv import BUILD, WAIT_S
 
 
 def start_load(node, *args):
@@ -25,8 +28,8 @@ def finish_load(process):
 
 
 def benchmark(work_dir, name, *options):
-    env = dict(os.environ, B=str(BUILD), QUIPU_BENCH_DIR=str(work_dir / "bench"))
-    return subprocess.check_output([ROOT / "tools/dev/bench", name, "--", *map(str, options)],
+    env = dict(os.environ, QUIPU_BENCH_DIR=str(work_dir / "bench"))
+    return subprocess.check_output([sys.executable, "-m", "bench", name, "--", *map(str, options)],
                                    env=env, text=True, timeout=6 * WAIT_S)
 
 
@@ -75,3 +78,13 @@ def test_plot_omits_a_rate_that_most_rounds_did_not_reach(work_dir):
     output = benchmark(work_dir, "compare", "--redraw", "--results", results)
     assert "2,500 (1,500 to 9,000)" in output
     assert results.with_suffix(".svg").read_text().count("<circle") == 4    # p50 and p99
+
+
+@pytest.mark.parametrize("arguments, expected", [
+    ("blocked --destinations 1 --messages 5 --rounds 1", r"^[1-9]\d* messages were waiting"),
+    ("corpus --kill --messages 800 --rate 100", r"^reconnects +[1-9]"),
+    ("corpus --blackout --messages 800 --rate 100", r"^reconnects +[1-9]"),
+    ("tracing --rounds 2 --seconds 1", r"^throughput_ratio +\d"),
+])
+def test_driver_reports_its_result(work_dir, arguments, expected):
+    assert re.search(expected, benchmark(work_dir, *arguments.split()), re.M)

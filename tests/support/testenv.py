@@ -19,6 +19,8 @@ SANITIZED = BUILD.name in ("asan", "tsan")
 SLOW = 6 if SANITIZED else 1
 WAIT_S = 30 * SLOW
 REPORT_EXIT_CODE = 86   # exit code after a sanitizer report; no Quipu program uses it otherwise
+SEND_LIMITS = ["sends.burst", "sends.non_contact_burst", "quota.write_rate", "quota.storage",
+               "quota.upload_rate"]
 
 REPORT_DIR = None
 TEMP_ROOT = None        # parent of temporary directories, or None for the system's default
@@ -50,8 +52,7 @@ def isolate():
 
 def set_server_defaults():
     """Disables the limits on sending, because most tests write to accounts that never reply."""
-    for setting in ("sends.burst", "sends.non_contact_burst", "quota.write_rate", "quota.storage",
-                    "quota.upload_rate"):
+    for setting in SEND_LIMITS:
         os.environ["QUIPU_" + setting.replace(".", "_").upper()] = "0"
     os.environ["QUIPU_NODE_LOOPS"] = os.environ.get("QUIPU_TEST_LOOPS", "1")
 

@@ -11,7 +11,7 @@ from support.testenv import WAIT_S
 POLL_INTERVAL_S = 0.02
 
 
-def until(condition, what, timeout=WAIT_S):
+def until(condition, what, timeout=WAIT_S, interval=POLL_INTERVAL_S):
     """Polls condition() and returns its first true value. `what` describes it on timeout."""
     deadline = time.monotonic() + timeout
     while True:
@@ -20,7 +20,7 @@ def until(condition, what, timeout=WAIT_S):
             return value
         if time.monotonic() > deadline:
             raise AssertionError(f"timed out after {timeout} s waiting for: {what}")
-        time.sleep(POLL_INTERVAL_S)
+        time.sleep(interval)
 
 
 def retry_if_file_vanishes(scan):

@@ -3,7 +3,7 @@
  * By default the loop is closed: devices keep a fixed number of sends in flight. With --rate it is
  * open: each message has a scheduled time, from which its latency counts even if the limit on sends
  * in flight delays it. No message is skipped, so a stall shows in the latency of every message that
- * was due during it. tools/dev/benchmarks/peerload/ applies the same rules to other servers. */
+ * was due during it. tests/bench/compare/peerload/ applies the same rules to other servers. */
 #include "base/alloc.h"
 #include "base/os/file.h"
 #include "services/command.h"

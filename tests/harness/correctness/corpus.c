@@ -6,7 +6,7 @@
  * Every message must appear exactly once, unchanged and in its sender's order, with consecutive
  * inbox numbers and increasing Lamport timestamps.
  *
- * tools/dev/corpus can kill nodes during the run. */
+ * tests/bench/corpus.py can kill nodes during the run. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"

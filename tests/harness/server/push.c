@@ -8,7 +8,7 @@
  * The backlog test kills the node halfway through and again at the end. A repeated notification
  * must keep its ID, and none may be repeated after the second restart.
  *
- * tools/dev/bench generates the keys and the node's configuration. */
+ * tests/bench/single.py generates the keys and the node's configuration. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "tests/harness/common/commands.h"
@@ -105,7 +105,7 @@ static int start_provider(struct push_run *run, size_t n, struct err *e)
 	int rv;
 
 	snprintf(key, sizeof key, "%s/tls.key", run->o->tls_dir);
-	snprintf(cert, sizeof cert, "%s/ca.pem", run->o->tls_dir);
+	snprintf(cert, sizeof cert, "%s/tls.crt", run->o->tls_dir);
 	run->n = n;
 	run->received = xcalloc(n, sizeof *run->received);
 	run->devices = run->requests = run->changed = 0;

@@ -5,15 +5,15 @@ tests run it without faults, while leaders are killed, and while all nodes are k
 """
 
 import json
-import os
 import random
 import subprocess
 
 import pytest
 
+from support.audit.readers import Readers
 from support.corpus_run import BENCH, BenchRun, wait_acks
 from support.server import Cluster
-from support.testenv import BUILD, ROOT, SANITIZED, SLOW, WAIT_S
+from support.testenv import SANITIZED, SLOW, WAIT_S
 
 # The full corpus takes seconds, but minutes with a sanitizer.
 MESSAGES = 3000 if SANITIZED else 55835
@@ -59,10 +59,7 @@ def check_readers(cluster, *acks):
     node, nodes = cluster.any(), cluster.nodes.values()
     (cluster.dir / "auditor.credential").write_text("%s:%s" % node.auditor())
     (cluster.dir / "cluster.trust").write_text(node.admin("audit-trust")["trust"])
-    return subprocess.run(
-        [ROOT / "tools/dev/readers", "check", cluster.dir, ",".join(n.address for n in nodes),
-         cluster.kafka_brokers, *acks],
-        env=os.environ | {"B": str(BUILD)}, capture_output=True, text=True, timeout=4 * WAIT_S)
+    Readers(cluster.dir, [n.address for n in nodes], cluster.kafka_brokers).check(acks)
 
 
 def test_corpus_is_delivered(cluster, bench):
@@ -85,8 +82,7 @@ def test_corpus_is_delivered_while_leaders_are_killed(cluster, bench):
     result = assert_all_read_back(run.result(), RATE_LIMITED_MESSAGES)
     assert result["reconnects"] > 0
     # The log also has the messages of the earlier runs on this cluster.
-    readers = check_readers(cluster, *cluster.dir.glob("*.acks"))
-    assert readers.returncode == 0, readers.stdout + readers.stderr
+    check_readers(cluster, *cluster.dir.glob("*.acks"))
 
 
 def test_corpus_is_delivered_when_all_nodes_are_killed(cluster, bench):

@@ -1,9 +1,12 @@
 """Measures the unit costs from which docs/operations/capacity.md is derived."""
+
 import json
 from pathlib import Path
 
-from harness import Cluster, make_parser, print_table
-from systems import CA, TLS_SETTINGS, create_certificate
+from bench.common.cluster import MANY_REGISTRATIONS, Cluster
+from bench.common.options import make_parser
+from bench.common.results import print_table
+from bench.compare.systems import CA, TLS_SETTINGS, create_certificate
 
 INPUTS = Path("docs/operations/capacity.json")
 COUNTERS = [f"{name}_total" for name in
@@ -18,7 +21,7 @@ def record_costs(seconds):
         report = cluster.bench("chat", "--seconds", seconds)
         records, journal, peer, received, sent = (
             end - start for start, end in zip(before, cluster.metrics(*COUNTERS)))
-        cluster.shell("cluster", "stop")
+        cluster.control("stop")
         return dict(record_cpu_us=report["server_cpu_us_per_message"],
                     journal_bytes=journal / len(cluster.nodes) / records,
                     segment_bytes=cluster.file_bytes("*.seg*") / records,
@@ -26,9 +29,9 @@ def record_costs(seconds):
 
 
 def account_costs():
-    with Cluster("shards.count=1 registration.country_hourly_limit=0", nodes=1) as cluster:
+    with Cluster(f"shards.count=1 {MANY_REGISTRATIONS}", nodes=1) as cluster:
         cluster.bench("keys", "-q", "--connections", ACCOUNTS)
-        cluster.shell("cluster", "stop")
+        cluster.control("stop")
         return dict(account_bytes=cluster.file_bytes("state.mdb") / ACCOUNTS)
 
 
@@ -40,11 +43,11 @@ def connection_costs():
         return dict(connection_bytes=report["bytes_per_connection"])
 
 
-def main():
+def main(options):
     parser = make_parser("costs", __doc__, seconds=(10, "duration of the chat workload"))
     parser.add_argument("--update", action="store_true",
                         help=f"write the results to {INPUTS}; then run `make docs`")
-    args = parser.parse_args()
+    args = parser.parse_args(options)
     costs = record_costs(args.seconds) | account_costs() | connection_costs()
     inputs = json.loads(INPUTS.read_text())
     saved = inputs["measured"]
@@ -54,6 +57,3 @@ def main():
         for name, value in costs.items():
             saved[name]["value"] = round(value)
         INPUTS.write_text(json.dumps(inputs, indent=2, ensure_ascii=False) + "\n")
-
-
-main()

@@ -1,22 +1,20 @@
 """Measures the CPU time, memory and peer traffic of three nodes whose shards are all idle."""
+
 import time
 
-from harness import Cluster, make_parser
+from bench.common.cluster import Cluster
+from bench.common.options import make_parser
 
 
-def cpu_seconds(cluster):
-    # This is the clock ID that clock_getcpuclockid(3) returns on Linux.
-    return [time.clock_gettime(~cluster.pid(n) << 3 | 2) for n in cluster.nodes]
-
-
-def main():
-    args = make_parser("shards", __doc__, shards=(1024, "number of shards"),
-                       seconds=(60, "duration; the default includes a retention pass")).parse_args()
+def main(options):
+    parser = make_parser("shards", __doc__, shards=(1024, "number of shards"),
+                         seconds=(60, "duration; the default includes a retention pass"))
+    args = parser.parse_args(options)
     with Cluster(f"shards.count={args.shards}") as cluster:
         elections = cluster.wait_for_stable_leaders()
-        [sent], before = cluster.metrics("peer_out_bytes_total"), cpu_seconds(cluster)
+        [sent], before = cluster.metrics("peer_out_bytes_total"), cluster.cpu_seconds()
         time.sleep(args.seconds)
-        cpu = max(end - start for start, end in zip(before, cpu_seconds(cluster)))
+        cpu = max(end - start for start, end in zip(before, cluster.cpu_seconds()))
         after = cluster.metrics("peer_out_bytes_total", "process_resident_memory_bytes",
                                 "raft_elections_total")
     nodes = len(cluster.nodes)
@@ -26,6 +24,3 @@ def main():
                         ("node_resident_mib", after[1] / nodes / 2 ** 20),
                         ("elections", after[2] - elections)):
         print(f"{name:28} {round(value, 2):g}")
-
-
-main()

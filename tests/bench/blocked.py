@@ -2,10 +2,16 @@
 
 Two senders take turns, and only one of them has the backlog. It has exhausted its send limit for
 each of the blocked destinations."""
+
+import json
 import subprocess
 import time
 
-from harness import DIR, PROGRAMS, Cluster, Results, interleave, make_parser, print_table, run
+from bench.common.cluster import Cluster
+from bench.common.options import make_parser
+from bench.common.results import Results, interleave, print_table
+from bench.common.workspace import DIR, PROGRAMS, run
+from support.client.users import is_acknowledged
 
 SENDERS = ["free", "blocked"]
 STREAMED = 10   # messages per round that one process sends
@@ -38,16 +44,16 @@ def message_ms(people, sender):
         for number in range(STREAMED + 1):
             start = time.monotonic()
             process.stdin.write("hello\n")
-            next(line for line in process.stdout if '"acked"' in line)
+            next(line for line in process.stdout if is_acknowledged(json.loads(line)))
             if number:  # the first includes the start of the process
                 yield 1000 * (time.monotonic() - start)
         process.communicate()
 
 
-def main():
+def main(options):
     args = make_parser("blocked", __doc__, destinations=(20, "number of blocked destinations"),
                        messages=(1000, "messages waiting for each"),
-                       rounds=(20, "measurements of each sender")).parse_args()
+                       rounds=(20, "measurements of each sender")).parse_args(options)
     burst = args.rounds * (STREAMED + 2) + 10
     with Cluster(f"sends.burst={burst} sends.refill=1h", nodes=1) as cluster:
         people, results = People(cluster), Results(f"{DIR}.blocked.jsonl")
@@ -71,6 +77,3 @@ def main():
                   times[1] / times[0]]
                  for title, field in (("A message from a running process", "message_ms"),
                                       ("One run of `quipu send`", "command_ms"))])
-
-
-main()

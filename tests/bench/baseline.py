@@ -1,20 +1,15 @@
 """Compares this build with an older commit in alternating runs on clusters of three nodes.
 Each build is measured by its own quipu-bench."""
+
 import os
-import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from harness import DIR, Cluster, Results, interleave, make_parser, names_from, print_table, run
-
-RESTART = ["--restart", "tools/dev/cluster restart"]
-# The journals are small, so that a stopped node falls behind them and needs a snapshot.
-CATCHUP_SETTINGS = "journal.file_size=16MiB journal.max=128MiB shards.count=16"
-
-
-def option(cluster, command, name):
-    """Older builds use --messages in place of --rounds and --size."""
-    return name if name in cluster.shell("bench", command, "--help") else "--messages"
+from bench.common.cluster import RESTART, Cluster
+from bench.common.options import make_parser, names_from
+from bench.common.results import Results, interleave, print_table
+from bench.common.workspace import DIR, run
+from bench.single import CATCHUP_SETTINGS, time_restart
 
 
 def latencies(report, name):
@@ -32,36 +27,27 @@ def load(command, throughput, latency):
 
 def steady(cluster, _args):
     """The acks at 1,000 sends per second before a failover, and while the node rejoins."""
-    report = cluster.bench("failover", "-q", *RESTART, "--only", "kill",
-                           option(cluster, "failover", "--rounds"), 1)
-    return latencies(report, "ack_baseline" if "ack_baseline_p50_us" in report else "ack_else")
+    report = cluster.bench("failover", "-q", *RESTART, "--only", "kill", "--rounds", 1)
+    return latencies(report, "ack_baseline")
 
 
 def catchup(cluster, args):
-    report = cluster.bench("catchup", "-q", *RESTART, option(cluster, "catchup", "--size"),
-                           args.catchup_mib)
+    report = cluster.bench("catchup", "-q", *RESTART, "--size", args.catchup_mib)
     return {"MiB per s": report["mib_per_s"], **latencies(report, "ack_during"),
             "% of disk bandwidth": 100 * report["mib_per_s"] / report["disk_write_mib_per_s"]}
 
 
 def restart(cluster, args):
-    size = 0    # Every round writes, so that there are entries to replay.
-    while size < args.restart_mib << 20:
-        cluster.bench("publish", "-q", "--bytes", 4096, "--seconds", 1)
-        size = cluster.file_bytes("*.seg*")
-    cluster.shell("cluster", "kill", 1)
-    time.sleep(1)   # as in `tools/dev/bench restart`
-    begin = time.monotonic()
-    cluster.shell("cluster", "restart", 1)
-    return {"until ready (s)": time.monotonic() - begin, "segments (MiB)": size >> 20}
+    seconds, size = time_restart(cluster, args.restart_mib)
+    return {"until ready (s)": seconds, "segments (MiB)": size >> 20}
 
 
 PARTS = {
     "publish": (load("publish", "acks_per_s", "ack"), ""),
     "chat": (load("chat", "delivered_per_s", "delivery"), ""),
     "steady": (steady, ""),
-    "catchup": (catchup, CATCHUP_SETTINGS),
-    "catchup-unthrottled": (catchup, CATCHUP_SETTINGS + " snapshot.rate=0"),
+    "catchup": (catchup, CATCHUP_SETTINGS + " shards.count=16"),
+    "catchup-unthrottled": (catchup, CATCHUP_SETTINGS + " shards.count=16 snapshot.rate=0"),
     "restart": (restart, ""),
     "fanout": (load("groups", "copies_per_s", "last_member"), ""),
 }
@@ -81,16 +67,16 @@ def clusters_for_rounds(stack, trees, settings, rounds, reuse):
         yield number, build, clusters[build]
 
 
-def main():
+def main(options):
     parser = make_parser("baseline", __doc__, rounds=(5, "runs of each build"),
                          seconds=(10, "duration of publish, chat and fanout"),
                          catchup_mib=(1024, "data that the stopped node misses"),
                          restart_mib=(1200, "minimum size of the segments at the restart"))
-    parser.add_argument("--commit", default="064a7ce",
+    parser.add_argument("--commit", default="HEAD",
                         help="the older commit, or a source tree in which it is already built")
     parser.add_argument("--parts", type=names_from(PARTS), help=f"from {', '.join(PARTS)}",
                         default="steady,catchup,catchup-unthrottled,restart,fanout")
-    args = parser.parse_args()
+    args = parser.parse_args(options)
     old = args.commit if Path(args.commit, "Makefile").exists() else run(
         "tools/dev/build-commit", args.commit, "quipud", "quipuctl", "quipu-bench").strip()
 
@@ -108,6 +94,3 @@ def main():
             [field, *(results.median_and_range(field, build=build) for build in trees),
              results.median(field, build="new") / results.median(field, build="old")]
             for field in figures])
-
-
-main()

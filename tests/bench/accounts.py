@@ -1,10 +1,14 @@
 """Compares the publish throughput of two clusters with the same cache budget, one with 1,000
 accounts and one with millions. The large cluster is measured twice: with messages to 1,000 of its
 accounts, and to all of them at random, which is the worst case for the caches."""
+
 import os
 from array import array
 
-from harness import DIR, Cluster, Results, interleave, log, make_parser, print_table
+from bench.common.cluster import Cluster
+from bench.common.options import make_parser
+from bench.common.results import Results, interleave, print_table
+from bench.common.workspace import DIR, log
 
 FEW = 1000
 ROW_CACHE = ['cache_hits_total{cache="row"}', 'cache_misses_total{cache="row"}']
@@ -19,13 +23,13 @@ def measure(cluster, recipients, seconds):
     return dict(report, hit_percent=100 * hits / (hits + misses))
 
 
-def main():
+def main(options):
     parser = make_parser("accounts", __doc__, accounts=(5_000_000, "size of the large cluster"),
                          nodes=(3, "nodes in each cluster"), rounds=(5, "runs of each case"),
                          seconds=(10, "duration of each run"))
     parser.add_argument("--settings", default="cache.rows=64MiB cache.log=64MiB",
                         help="the cache budget, and any other settings")
-    args = parser.parse_args()
+    args = parser.parse_args(options)
     if args.accounts <= FEW:
         parser.error(f"--accounts must exceed {FEW}")
 
@@ -51,6 +55,3 @@ def main():
                   *(results.median(field, case=case)
                     for field in ("ack_p99_us", "server_cpu_us_per_message", "hit_percent"))]
                  for case in cases])
-
-
-main()

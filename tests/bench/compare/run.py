@@ -1,13 +1,16 @@
 """Compares Quipu with Redis, NATS, etcd and mosquitto. Each round starts every system with no
 data, measures its maximum throughput, and then its latency at each lower offered rate."""
+
 import math
 import os
 import statistics
 from pathlib import Path
 
-import latency_plot
-from harness import DIR, Results, interleave, log, make_parser, names_from, positive, print_table
-from systems import CA, SYSTEMS, Peer, create_certificate, install_peers
+from bench.common.options import make_parser, names_from, positive
+from bench.common.results import Results, interleave, print_table
+from bench.common.workspace import DIR, log
+from bench.compare import latency_plot
+from bench.compare.systems import CA, SYSTEMS, Peer, create_certificate, install_peers
 
 # Title, the report's field for the throughput, and the prefix of its fields for the latency.
 WORKLOADS = {
@@ -86,7 +89,7 @@ def rates(text):
     return [] if text == "none" else [positive(rate) for rate in text.split(",")]
 
 
-def main():
+def main(options):
     parser = make_parser("compare", __doc__, rounds=(5, "runs of each system"),
                          seconds=(10, "duration of each run at maximum throughput"),
                          curve_rounds=(5, "rounds that also measure the offered rates"),
@@ -102,7 +105,7 @@ def main():
                         help="raw results; the plot gets the same name with the suffix .svg")
     parser.add_argument("--redraw", action="store_true",
                         help="measure nothing; print and plot the saved results")
-    args = parser.parse_args()
+    args = parser.parse_args(options)
     if args.redraw and not args.results.exists():
         parser.error(f"cannot redraw {args.results}: the file does not exist")
 
@@ -116,6 +119,3 @@ def main():
     for workload in results.distinct("workload"):
         print_summary(results, workload)
     draw(results, args.results.with_suffix(".svg"))
-
-
-main()

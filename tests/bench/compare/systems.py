@@ -1,4 +1,5 @@
-"""The systems of `tools/dev/bench compare`: how each is installed, configured and loaded."""
+"""The systems of the benchmark `compare`: how each is installed, configured and loaded."""
+
 import os
 import re
 import shutil
@@ -8,11 +9,14 @@ import sys
 from contextlib import contextmanager
 from pathlib import Path
 
-from harness import (BASE_PORT, DIR, PROGRAMS, TIMEOUT_S, Cluster, join, parse_report, run,
-                     wait_until)
+from bench.common.cluster import Cluster
+from bench.common.results import parse_report
+from bench.common.workspace import BASE_PORT, DIR, PROGRAMS, TIMEOUT_S, join, run
+from support.testenv import ROOT
+from support.waiting import until
 
-UNSTABLE = Path("build/deps/unstable/usr").resolve()
-PEERLOAD = Path("build/peerload").resolve()
+UNSTABLE = ROOT / "build/deps/unstable/usr"
+PEERLOAD = ROOT / "build/peerload"
 DATA, PKI = Path(f"{DIR}.peer"), Path(f"{DIR}.pki")
 CA, CERT, KEY = PKI / "bundle.crt", PKI / "gateway.crt", PKI / "gateway.key"
 TLS_SETTINGS = f"gateway.tls_cert={CERT} gateway.tls_key={KEY}"
@@ -96,7 +100,7 @@ class Peer(System):
         try:
             for port in ports:
                 servers.append(self.launch(port, tls))
-            wait_until(ready, f"{self.program} to listen")
+            until(ready, f"{self.program} to listen")
             yield measure
         finally:
             for server in servers:
@@ -120,7 +124,7 @@ class Redis(Peer):
                      "--appendfsync", "always", "--save", "", "--auto-aof-rewrite-percentage", 0,
                      "--repl-diskless-sync", "no", "--client-output-buffer-limit", "replica 0 0 0"]
         if port != PORTS[0]:
-            wait_until(lambda: is_listening(PORTS[0]), "the Redis primary")
+            until(lambda: is_listening(PORTS[0]), "the Redis primary")
             arguments += ["--replicaof", "127.0.0.1", PORTS[0] + offset]
         if tls:
             arguments += ["--tls-port", port, "--tls-cert-file", CERT, "--tls-key-file", KEY,
