@@ -225,12 +225,14 @@ int history_put(struct buf *out, const struct history *s, struct err *e)
 	json_begin_array(&w, "shards");
 	for (i = 0; i < s->n_shards; i++) {
 		json_t *shard = shard_json(&s->shards[i]);
-		char *text = json_dumps(shard, JSON_COMPACT | JSON_ENCODE_ANY);
+		char *text = json_dumps(shard, JSON_COMPACT | JSON_ENCODE_ANY), *line;
 
 		json_decref(shard);
 		if (!text)
 			return err_set(e, ERR_FORMAT, "a note of shard %u is not UTF-8", i);
-		json_put_encoded(&w, NULL, text, strlen(text));
+		line = xasprintf("\n%s", text);
+		json_put_encoded(&w, NULL, line, strlen(line));
+		free(line);
 		free(text);
 	}
 	json_writer_close(&w);
