@@ -26,7 +26,6 @@ static void on_key_response(struct runtime_op *op, const struct runtime_response
 	unsigned request = key_requests_number(q, op);
 
 	if (!r->ok && !sessions_failure_expected(q->sessions, request, r->status) &&
-
 	    (r->status || !q->runtime->want_connection || runtime_caught_up(q)) &&
 	    connection_take_key_warning(q)) {
 		if (r->status)

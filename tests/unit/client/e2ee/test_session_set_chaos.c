@@ -3,7 +3,6 @@
  * Every message that arrives must decrypt exactly once, to the original text.
  *
  *   E2EE_SEED=17 E2EE_STEPS=1000000 build/release/tests/unit/client/e2ee/test_session_set_chaos */
-#include "client/timeline/exchange/receive.h"
 #include "tests/lib/e2ee_device.h"
 
 #include <inttypes.h>
