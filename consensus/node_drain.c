@@ -2,9 +2,9 @@
  * requests, so that clients do not have to wait for elections. It then stops: it writes
  * checkpoints and waits for outstanding disk I/O. */
 #include "base/server/logf.h"
-#include "consensus/cluster/leader_balancer.h"
 #include "consensus/node.h"
 #include "consensus/node_impl.h"
+#include "consensus/placement/leader_balancer.h"
 
 #include <inttypes.h>
 

@@ -3,8 +3,8 @@
 #ifndef QUIPU_CONSENSUS_NODE_IMPL_H
 #define QUIPU_CONSENSUS_NODE_IMPL_H
 
-#include "consensus/node_core.h"
-#include "consensus/node_loop.h"
+#include "consensus/runtime/loop.h"
+#include "consensus/runtime/node_core.h"
 
 struct subsystem {
 	const struct subsystem_ops *ops;

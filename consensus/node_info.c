@@ -1,14 +1,14 @@
 /* Collects the status of the node and its shards for operators. */
 #include "base/cluster/slot.h"
+#include "consensus/client/rpc.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/node_table.h"
 #include "consensus/cluster/slot_table.h"
-#include "consensus/disk_monitor.h"
-#include "consensus/leader_cache.h"
-#include "consensus/node_admin.h"
 #include "consensus/node_impl.h"
+#include "consensus/node_info.h"
 #include "consensus/replica/repair.h"
-#include "consensus/rpc.h"
+#include "consensus/shard/disk_monitor.h"
+#include "consensus/shard/leader_cache.h"
 
 #include <stdio.h>
 #include <string.h>

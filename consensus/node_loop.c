@@ -2,13 +2,13 @@
  *
  * No step visits every shard. A shard is polled when an event has scheduled it, its Raft timer is
  * in a timer wheel, and periodic work covers only the active shards (subsystem.h). */
-#include "consensus/node_loop.h"
 #include "base/minmax.h"
-#include "consensus/disk_monitor.h"
+#include "consensus/client/rpc.h"
 #include "consensus/node_impl.h"
-#include "consensus/rpc.h"
+#include "consensus/retention/retention.h"
+#include "consensus/runtime/loop.h"
+#include "consensus/shard/disk_monitor.h"
 #include "consensus/shard/quiescence.h"
-#include "consensus/shard/retention.h"
 
 #include <string.h>
 

@@ -4,9 +4,9 @@
 #include "consensus/cluster/node_table.h"
 #include "consensus/cluster/time_sync.h"
 #include "consensus/cluster/workers.h"
-#include "consensus/disk_monitor.h"
 #include "consensus/node_impl.h"
 #include "consensus/replica/install.h"
+#include "consensus/shard/disk_monitor.h"
 
 #include <inttypes.h>
 

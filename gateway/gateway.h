@@ -1,4 +1,4 @@
-/* The gateway serves the REST and WebSocket APIs on top of consensus/shard_client.h. It keeps no
+/* The gateway serves the REST and WebSocket APIs on top of consensus/client/shard_client.h. It keeps no
  * durable state. gateway/README.md describes its parts.
  *
  * All functions run on the main event loop (loops.h). Before that loop blocks, the owner calls

@@ -1,8 +1,8 @@
 /* Verifies media objects. For each shard that this node leads, it reads the usage totals, pages
  * through the rows and compares each final object with the store. One request runs at a time. */
-#include "media/check.h"
 #include "base/bytes.h"
-#include "consensus/node_admin.h"
+#include "consensus/node_info.h"
+#include "media/check.h"
 #include "media/service.h"
 
 #include <string.h>

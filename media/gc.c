@@ -7,7 +7,7 @@
 #include "base/server/logf.h"
 #include "base/server/metric.h"
 #include "consensus/cluster/time_sync.h"
-#include "consensus/subsystem.h"
+#include "consensus/runtime/subsystem.h"
 #include "media/cdn/origin.h"
 #include "media/gc.h"
 #include "media/metadata/command.h"

@@ -5,7 +5,7 @@
 #include "base/crypto/hash.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
-#include "consensus/subsystem.h"
+#include "consensus/runtime/subsystem.h"
 #include "media/cdn/origin.h"
 #include "media/cdn/signed_url.h"
 #include "media/gc.h"

@@ -11,7 +11,7 @@
 
 #include "base/clock.h"
 #include "base/server/conf.h"
-#include "consensus/disk_pressure.h"
+#include "consensus/runtime/disk_pressure.h"
 #include "media/store/io_workers.h"
 #include "media/store/store.h"
 

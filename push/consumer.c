@@ -5,7 +5,7 @@
 #include "base/assert.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
-#include "consensus/trace.h"
+#include "consensus/runtime/trace.h"
 #include "push/consumer.h"
 #include "push/consumer_impl.h"
 #include "push/state/fsm.h"

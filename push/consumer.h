@@ -1,4 +1,4 @@
-/* The push consumer (consensus/consumer.h) decides when a device needs a notification.
+/* The push consumer (consensus/client/consumer.h) decides when a device needs a notification.
  *
  * The shard leader reads new records and creates a target for each device that has a push
  * endpoint and has not acknowledged them. When the target is due and the device still has not
@@ -14,7 +14,7 @@
 #ifndef QUIPU_PUSH_CONSUMER_H
 #define QUIPU_PUSH_CONSUMER_H
 
-#include "consensus/node_admin.h"
+#include "consensus/node_info.h"
 #include "push/provider/push.h"
 
 #include <stdbool.h>

@@ -7,7 +7,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/minmax.h"
-#include "consensus/consumer.h"
+#include "consensus/client/consumer.h"
 #include "push/consumer.h"
 #include "push/state/command.h"
 #include "push/state/moved_records.h"

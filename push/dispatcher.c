@@ -3,7 +3,7 @@
 #include "base/assert.h"
 #include "base/server/conf.h"
 #include "consensus/node.h"
-#include "consensus/subsystem.h"
+#include "consensus/runtime/subsystem.h"
 #include "push/consumer.h"
 #include "push/dispatcher.h"
 #include "push/provider/push.h"

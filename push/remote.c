@@ -2,8 +2,8 @@
 #include "base/alloc.h"
 #include "base/map.h"
 #include "base/server/metric.h"
-#include "consensus/subsystem.h"
-#include "consensus/trace.h"
+#include "consensus/runtime/subsystem.h"
+#include "consensus/runtime/trace.h"
 #include "push/remote.h"
 #include "push/state/command.h"
 

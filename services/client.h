@@ -1,11 +1,11 @@
 /* Sends typed commands and queries to a shard's leader.
  *
  * These functions encode the request for shard_client_propose() or shard_client_query() and decode
- * the result. consensus/shard_client.h documents the error codes and when callbacks run. */
+ * the result. consensus/client/shard_client.h documents the error codes and when callbacks run. */
 #ifndef QUIPU_SERVICES_CLIENT_H
 #define QUIPU_SERVICES_CLIENT_H
 
-#include "consensus/shard_client.h"
+#include "consensus/client/shard_client.h"
 #include "services/operation.h"
 
 /* One request. The caller owns the structure, and keeps it at the same address until `cb` has

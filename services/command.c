@@ -1,7 +1,7 @@
 /* Encodes and decodes the commands, queries and results of the services.
  *
  * A command is a type byte followed by these fields ("lv" is a varint length and that many
- * bytes). consensus/cmd.c describes the system commands.
+ * bytes). consensus/fsm/cmd.c describes the system commands.
  *
  *   ACCOUNT_ADD, DEVICE_ADD   account u64
  *   DEVICE_REMOVE             account u64, device varint
@@ -12,10 +12,10 @@
  *                             [part 1: source shard, offset, Lamport timestamp varints],
  *                             headers lv, body lv
  *   types in service.tbl      account u64, device varint, bytes lv */
-#include "services/command.h"
 #include "base/assert.h"
 #include "base/cursor.h"
 #include "base/proto/message_class.h"
+#include "services/command.h"
 #include "services/service.h"
 
 /* The registries of this directory repeat the numbers that the consensus layer reserves. */

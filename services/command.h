@@ -6,7 +6,7 @@
 #ifndef QUIPU_SERVICES_COMMAND_H
 #define QUIPU_SERVICES_COMMAND_H
 
-#include "consensus/cmd.h"
+#include "consensus/fsm/cmd.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -43,7 +43,7 @@ enum cmd_type {
 	CMD_FEATURE = SYSTEM_CMD_FEATURE,
 	CMD_NODE_SET = SYSTEM_CMD_NODE_SET,
 	CMD_RETAIN = SYSTEM_CMD_RETAIN,
-	CMD_MOVE = SYSTEM_CMD_MOVE, /* `bytes` is a command from consensus/reshard/move_queue.h */
+	CMD_MOVE = SYSTEM_CMD_MOVE, /* `bytes` is a command from consensus/fsm/move_queue.h */
 	CMD_OPERATION = 31,	    /* see operation_cmd() */
 #define X(NAME, number, level) CMD_##NAME = number,
 #include "services/service.tbl"

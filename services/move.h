@@ -1,4 +1,4 @@
-/* Connects the services to slot moves (consensus/reshard/slot_fsm.h). */
+/* Connects the services to slot moves (consensus/fsm/slot_fsm.h). */
 #ifndef QUIPU_SERVICES_MOVE_H
 #define QUIPU_SERVICES_MOVE_H
 

@@ -3,12 +3,12 @@
  * services_fsm implements the consensus layer's struct fsm_ops. It decodes commands and queries,
  * executes those for accounts and inboxes itself, and dispatches the others to a list of
  * services. Hooks let a service react to account and inbox changes, so the account and chat
- * code does not depend on it. The determinism rules of consensus/shard/fsm.h apply throughout. */
+ * code does not depend on it. The determinism rules of consensus/fsm/fsm.h apply throughout. */
 #ifndef QUIPU_SERVICES_SERVICE_H
 #define QUIPU_SERVICES_SERVICE_H
 
 #include "base/bytes.h"
-#include "consensus/reshard/slot_fsm.h"
+#include "consensus/fsm/slot_fsm.h"
 #include "services/operation.h"
 
 /* The tables of a shard's store. */
@@ -46,7 +46,7 @@ struct service_ops {
 	/* Runs after device_removed() has run for each of the account's devices. */
 	void (*account_erased)(struct fsm *m, uint64_t account);
 
-	/* Optional members for slot moves (consensus/reshard/slot_fsm.h). */
+	/* Optional members for slot moves (consensus/fsm/slot_fsm.h). */
 
 	/* Return the key that the shard must serve, or 0 if the request is addressed to the shard
 	 * itself. The default is the request's account. Its other fields may be malformed. */

@@ -8,13 +8,13 @@
 #include "base/cursor.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
+#include "consensus/client/rpc.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/node_table.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/cluster/workers.h"
-#include "consensus/node_admin.h"
-#include "consensus/node_core.h"
-#include "consensus/rpc.h"
+#include "consensus/node_info.h"
+#include "consensus/runtime/node_core.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -18,7 +18,7 @@
 #define QUIPU_CONSENSUS_CLUSTER_FEATURE_H
 
 #include "base/cluster/node_set.h"
-#include "consensus/cmd.h"
+#include "consensus/fsm/cmd.h"
 #include "consensus/transport/net.h"
 
 #define FEATURE_MIN 1u /* the lowest level that this program supports */

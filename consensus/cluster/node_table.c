@@ -5,11 +5,11 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/server/logf.h"
+#include "consensus/client/rpc.h"
 #include "consensus/cluster/node_table.h"
 #include "consensus/cluster/slot_table.h"
-#include "consensus/disk_monitor.h"
-#include "consensus/node_core.h"
-#include "consensus/rpc.h"
+#include "consensus/runtime/node_core.h"
+#include "consensus/shard/disk_monitor.h"
 
 #include <inttypes.h>
 #include <stdio.h>

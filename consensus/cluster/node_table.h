@@ -13,7 +13,7 @@
 #define QUIPU_CONSENSUS_CLUSTER_NODE_TABLE_H
 
 #include "base/cursor.h"
-#include "consensus/cluster/node_row.h"
+#include "consensus/fsm/node_row.h"
 #include "log/disk.h"
 
 struct node;

@@ -4,7 +4,7 @@
 #include "base/cluster/slot.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/slot_table.h"
-#include "consensus/node_core.h"
+#include "consensus/runtime/node_core.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -15,8 +15,8 @@
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/node_table.h"
 #include "consensus/cluster/time_sync.h"
-#include "consensus/disk_monitor.h"
-#include "consensus/node_core.h"
+#include "consensus/runtime/node_core.h"
+#include "consensus/shard/disk_monitor.h"
 #include "log/meta/clock_file.h"
 
 #include <inttypes.h>

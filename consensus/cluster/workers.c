@@ -3,7 +3,7 @@
 #include "base/server/metric.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/workers.h"
-#include "consensus/node_core.h"
+#include "consensus/runtime/node_core.h"
 
 #include <stdlib.h>
 

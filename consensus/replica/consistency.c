@@ -6,11 +6,11 @@
 #include "base/assert.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
-#include "consensus/leader_cache.h"
-#include "consensus/node_admin.h"
-#include "consensus/node_core.h"
+#include "consensus/node_info.h"
 #include "consensus/replica/consistency.h"
 #include "consensus/replica/replica.h"
+#include "consensus/runtime/node_core.h"
+#include "consensus/shard/leader_cache.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -16,12 +16,12 @@
 #include "base/cursor.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
-#include "consensus/disk_monitor.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/install_impl.h"
 #include "consensus/replica/repair.h"
 #include "consensus/replica/replica.h"
 #include "consensus/replica/snapshot_sender.h"
+#include "consensus/shard/disk_monitor.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -3,9 +3,9 @@
  * directories of earlier generations, on the disk's helper thread. */
 #include "base/alloc.h"
 #include "base/server/logf.h"
-#include "consensus/node_core.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/install_impl.h"
+#include "consensus/runtime/node_core.h"
 #include "log/store/snapshot.h"
 
 #include <stdio.h>

@@ -2,7 +2,7 @@
 #ifndef QUIPU_CONSENSUS_REPLICA_INSTALL_IMPL_H
 #define QUIPU_CONSENSUS_REPLICA_INSTALL_IMPL_H
 
-#include "consensus/node_core.h"
+#include "consensus/runtime/node_core.h"
 #include "log/store/snapshot.h"
 
 /* The states are described in install.c. */

@@ -5,14 +5,14 @@
 #include "base/alloc.h"
 #include "base/cursor.h"
 #include "base/server/logf.h"
-#include "consensus/cluster/leader_balancer.h"
-#include "consensus/node_admin.h"
-#include "consensus/node_core.h"
+#include "consensus/node_info.h"
+#include "consensus/placement/leader_balancer.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/repair.h"
 #include "consensus/replica/replica.h"
 #include "consensus/replica/scrub.h"
 #include "consensus/replica/snapshot_sender.h"
+#include "consensus/runtime/node_core.h"
 #include "log/store/snapshot.h"
 
 #include <inttypes.h>

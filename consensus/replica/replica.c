@@ -12,10 +12,10 @@
  * opened, and the next start completes its removal. */
 #include "base/alloc.h"
 #include "base/server/logf.h"
-#include "consensus/disk_monitor.h"
-#include "consensus/node_core.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/replica.h"
+#include "consensus/runtime/node_core.h"
+#include "consensus/shard/disk_monitor.h"
 #include "log/meta/replica_meta.h"
 
 #include <inttypes.h>

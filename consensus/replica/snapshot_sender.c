@@ -9,13 +9,13 @@
 #include "base/server/logf.h"
 #include "base/server/metric.h"
 #include "base/token_bucket.h"
-#include "consensus/disk_monitor.h"
-#include "consensus/node_admin.h"
-#include "consensus/node_core.h"
+#include "consensus/node_info.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/repair.h"
 #include "consensus/replica/scrub.h"
 #include "consensus/replica/snapshot_sender.h"
+#include "consensus/runtime/node_core.h"
+#include "consensus/shard/disk_monitor.h"
 #include "log/store/snapshot.h"
 
 #include <inttypes.h>

@@ -9,16 +9,16 @@
 #include "base/server/logf.h"
 #include "base/server/metric.h"
 #include "base/token_bucket.h"
-#include "consensus/cold_read.h"
-#include "consensus/consumer.h"
-#include "consensus/node_admin.h"
-#include "consensus/node_core.h"
-#include "consensus/node_loop.h"
+#include "consensus/client/consumer.h"
+#include "consensus/fsm/former_owner.h"
+#include "consensus/fsm/move_queue.h"
+#include "consensus/node_info.h"
 #include "consensus/reshard/driver.h"
 #include "consensus/reshard/export.h"
-#include "consensus/reshard/former_owner.h"
-#include "consensus/reshard/move_queue.h"
 #include "consensus/reshard/repair.h"
+#include "consensus/runtime/cold_read.h"
+#include "consensus/runtime/loop.h"
+#include "consensus/runtime/node_core.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -1,10 +1,10 @@
 /* Builds the chunks of a slot move from three inputs: one scan of the tables, the change log, and
  * the shard's log of records. A row is always sent with its current value, so the target is up to
  * date when all three inputs are exhausted. */
-#include "consensus/reshard/export.h"
 #include "base/alloc.h"
 #include "base/minmax.h"
-#include "consensus/reshard/former_owner.h"
+#include "consensus/fsm/former_owner.h"
+#include "consensus/reshard/export.h"
 #include "log/segment/frame.h"
 
 #include <stdlib.h>

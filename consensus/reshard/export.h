@@ -4,7 +4,7 @@
 #define QUIPU_CONSENSUS_RESHARD_EXPORT_H
 
 #include "base/map.h"
-#include "consensus/reshard/transfer.h"
+#include "consensus/fsm/transfer.h"
 #include "log/store/row_format.h"
 
 /* The next row of a scan over all tables. Zeros are the start. */
@@ -39,7 +39,7 @@ bool exporter_caught_up(const struct exporter *x, const struct fsm *m);
 unsigned exporter_percent(const struct exporter *x, const struct fsm *m);
 
 /* Appends the data of the next MOVE_OP_CHUNK to `out`. Returns 0, or a store error after which the
- * exporter must be resumed. With ERR_AGAIN (consensus/cold_read.h), the chunk is valid. */
+ * exporter must be resumed. With ERR_AGAIN (consensus/runtime/cold_read.h), the chunk is valid. */
 int exporter_next_chunk(struct exporter *x, struct fsm *m, struct buf *out, struct err *e);
 
 /* Advances an unfinished scan, and appends the names of the moving rows that it finds, if any.

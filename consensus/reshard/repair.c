@@ -2,8 +2,8 @@
  * a move. The state of a shard proves that the other two had taken certain steps, so its leader
  * proposes those again. A shard that has not lost a step ignores the repetition. */
 #include "base/server/logf.h"
+#include "consensus/fsm/move_queue.h"
 #include "consensus/reshard/export.h"
-#include "consensus/reshard/move_queue.h"
 #include "consensus/reshard/repair.h"
 
 #include <inttypes.h>

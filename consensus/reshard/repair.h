@@ -3,7 +3,7 @@
 #ifndef QUIPU_CONSENSUS_RESHARD_REPAIR_H
 #define QUIPU_CONSENSUS_RESHARD_REPAIR_H
 
-#include "consensus/reshard/move_cmd.h"
+#include "consensus/fsm/move_cmd.h"
 
 /* Set the first two fields and zero the rest. Start again when fsm_last_move() changes. */
 struct move_repair {

@@ -1,9 +1,9 @@
 /* Exchanges the messages that suspend and wake idle Raft groups, and monitors the nodes on which
  * those groups rely. See quiescence.h. */
-#include "consensus/shard/quiescence.h"
 #include "base/alloc.h"
 #include "base/minmax.h"
-#include "consensus/node_core.h"
+#include "consensus/runtime/node_core.h"
+#include "consensus/shard/quiescence.h"
 
 #include <stdlib.h>
 

@@ -12,11 +12,11 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/timer_wheel.h"
-#include "consensus/cold_read.h"
-#include "consensus/shard/fsm.h"
+#include "consensus/fsm/fsm.h"
+#include "consensus/leader/stream.h"
 #include "consensus/node.h"
+#include "consensus/runtime/cold_read.h"
 #include "consensus/shard/shard_trace.h"
-#include "consensus/shard/subscription_impl.h"
 
 #define SHARD_INFLIGHT_MAX 32 /* batches submitted but not yet applied */
 /* Bytes that a shard may read (store_read_cost()) per poll for queries, and as many again for

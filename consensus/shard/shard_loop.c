@@ -1,8 +1,8 @@
 /* Builds, runs and completes the jobs of shard loops. See shard_loop.h. */
 #include "base/alloc.h"
 #include "base/server/metric.h"
-#include "consensus/node_core.h"
 #include "consensus/replica/consistency.h"
+#include "consensus/runtime/node_core.h"
 #include "consensus/shard/shard_loop.h"
 
 #include <inttypes.h>

@@ -1,10 +1,10 @@
 /* The spans of a shard's commands (shard_trace.h), and the contexts that a leader remembers for
- * consumers (consensus/trace.h). */
-#include "consensus/shard/shard_trace.h"
+ * consumers (consensus/runtime/trace.h). */
 #include "base/alloc.h"
-#include "consensus/node_core.h"
+#include "consensus/runtime/node_core.h"
+#include "consensus/runtime/trace.h"
 #include "consensus/shard/shard_loop.h"
-#include "consensus/trace.h"
+#include "consensus/shard/shard_trace.h"
 
 #include <stdlib.h>
 

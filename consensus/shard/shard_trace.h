@@ -6,7 +6,7 @@
  *       journal.fsync  the write that made the entry durable, on each replica
  *     shard.apply      the parent of the spans of subscriptions and consumers
  *
- * The leader announces a traced entry to the other replicas, in an envelope (consensus/trace.h):
+ * The leader announces a traced entry to the other replicas, in an envelope (consensus/runtime/trace.h):
  *
  *   TRACE_ENTRY  shard u32, term u64, index u64 */
 #ifndef QUIPU_CONSENSUS_SHARD_SHARD_TRACE_H

@@ -1,9 +1,9 @@
 /* Maps nodes to Kafka brokers, and shards to the leaders of partitions. */
-#include "gateway/kafka/brokers.h"
 #include "base/alloc.h"
-#include "consensus/leader_cache.h"
-#include "consensus/subsystem.h"
+#include "consensus/runtime/subsystem.h"
+#include "consensus/shard/leader_cache.h"
 #include "consensus/transport/message_type.h"
+#include "gateway/kafka/brokers.h"
 #include "gateway/kafka/request.h"
 
 #include <stdio.h>

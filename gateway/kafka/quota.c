@@ -4,7 +4,7 @@
 #include "base/server/conf.h"
 #include "base/server/metric.h"
 #include "base/token_bucket.h"
-#include "consensus/subsystem.h"
+#include "consensus/runtime/subsystem.h"
 #include "gateway/auth/auditor.h"
 #include "gateway/kafka/quota.h"
 

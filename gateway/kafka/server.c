@@ -8,7 +8,7 @@
 #include "base/server/conf.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
-#include "consensus/subsystem.h"
+#include "consensus/runtime/subsystem.h"
 #include "gateway/auth/auditor.h"
 #include "gateway/kafka/group.h"
 #include "gateway/kafka/handlers.h"

@@ -20,7 +20,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/rand.h"
-#include "consensus/shard_client.h"
+#include "consensus/client/shard_client.h"
 #include "gateway/limits/usage_rate.h"
 #include "services/client.h"
 

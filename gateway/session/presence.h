@@ -3,7 +3,7 @@
 #define QUIPU_GATEWAY_SESSION_PRESENCE_H
 
 #include "base/proto/wire.h"
-#include "consensus/shard_client.h"
+#include "consensus/client/shard_client.h"
 
 struct ws_session;
 

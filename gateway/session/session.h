@@ -17,7 +17,7 @@
 #include "base/list.h"
 #include "base/proto/send_lane.h"
 #include "base/proto/wire.h"
-#include "consensus/shard_client.h"
+#include "consensus/client/shard_client.h"
 #include "gateway/auth/token.h"
 #include "gateway/routing/router.h"
 #include "gateway/session/inbox.h"

@@ -6,7 +6,7 @@
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "base/server/metric.h"
-#include "consensus/relay/relay.h"
+#include "consensus/client/relay.h"
 #include "gateway/ws/loops.h"
 
 #include <stdlib.h>

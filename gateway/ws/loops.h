@@ -3,7 +3,7 @@
  * The main loop accepts a connection and serves its HTTP upgrade. It then passes the socket and the
  * TLS state to the loop with the fewest connections, where they stay. Each gateway loop has its own
  * scheduler, router and WebSocket server, and reaches the shards through a relay
- * (consensus/relay/relay.h). Without gateway loops, sessions run on the main loop.
+ * (consensus/client/relay.h). Without gateway loops, sessions run on the main loop.
  *
  * Call all functions from the main loop. */
 #ifndef QUIPU_GATEWAY_WS_LOOPS_H

@@ -1,6 +1,6 @@
 /* Mirrors the media store to a second store, the origin of a CDN.
  *
- * This is a consumer (consensus/consumer.h). The leader of a shard uploads its objects when
+ * This is a consumer (consensus/client/consumer.h). The leader of a shard uploads its objects when
  * they become final, and deletes them from the origin after they have been deleted from the
  * main store. Both operations are idempotent, so a new leader can repeat them.
  *

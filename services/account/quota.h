@@ -7,7 +7,7 @@
 #ifndef QUIPU_SERVICES_ACCOUNT_QUOTA_H
 #define QUIPU_SERVICES_ACCOUNT_QUOTA_H
 
-#include "consensus/shard/fsm.h"
+#include "consensus/fsm/fsm.h"
 
 #include <stdint.h>
 

@@ -10,7 +10,7 @@
 #define QUIPU_SERVICES_AUDIT_AUDIT_FSM_H
 
 #include "base/proto/msglog.h"
-#include "consensus/shard/fsm.h"
+#include "consensus/fsm/fsm.h"
 
 struct audit_state {
 	uint64_t signers_version; /* 0 before the first checkpoint */

@@ -1,11 +1,11 @@
 /* The leader of an added shard lists the consumers of each initial shard, which includes every
  * group's home shard. It commits CONSUMER_INHERIT for each that the added shard lacks, and finally
  * CONSUMER_INHERITED. A new leader starts again from the first shard. */
-#include "services/audit/consumer_inherit.h"
 #include "base/alloc.h"
-#include "consensus/consumer.h"
-#include "consensus/subsystem.h"
+#include "consensus/client/consumer.h"
+#include "consensus/runtime/subsystem.h"
 #include "services/audit/consumer_fsm.h"
+#include "services/audit/consumer_inherit.h"
 #include "services/client.h"
 #include "services/events.h"
 

@@ -1,5 +1,5 @@
 /* The consumer service: the committed offsets of the groups that read the log, and the operator's
- * controls over them and over the built-in consumers (consensus/consumer.h).
+ * controls over them and over the built-in consumers (consensus/client/consumer.h).
  *
  * Each shard stores every group's offset in that shard. An offset holds retention back. A group is
  * identified by its auditor and its name together, so an auditor cannot reach another's groups.

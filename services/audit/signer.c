@@ -5,7 +5,7 @@
 #include "base/server/metric.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/slot_table.h"
-#include "consensus/subsystem.h"
+#include "consensus/runtime/subsystem.h"
 #include "services/audit/audit.h"
 #include "services/audit/audit_fsm.h"
 #include "services/audit/shard_pins.h"

@@ -1,4 +1,4 @@
-/* The client of outside witnesses. It is a consumer (consensus/consumer.h) whose task runs rounds,
+/* The client of outside witnesses. It is a consumer (consensus/client/consumer.h) whose task runs rounds,
  * at most one per witness.interval:
  *
  *   1. Read the shard's latest checkpoint, and the witnessed one.
@@ -17,8 +17,8 @@
 #include "base/server/key_files.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
+#include "consensus/client/consumer.h"
 #include "consensus/cluster/feature.h"
-#include "consensus/consumer.h"
 #include "consensus/node.h"
 #include "services/audit/audit.h"
 #include "services/audit/witness.h"

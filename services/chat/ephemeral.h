@@ -9,7 +9,7 @@
 #ifndef QUIPU_SERVICES_CHAT_EPHEMERAL_H
 #define QUIPU_SERVICES_CHAT_EPHEMERAL_H
 
-#include "consensus/shard_client.h"
+#include "consensus/client/shard_client.h"
 
 #define EPHEMERAL_HEADER_LEN 25
 #define EPHEMERAL_PAYLOAD_MAX 1200

@@ -1,4 +1,4 @@
-/* Group fan-out: a consumer (consensus/consumer.h) that copies each record of a group to the
+/* Group fan-out: a consumer (consensus/client/consumer.h) that copies each record of a group to the
  * inboxes of its members. It also notifies an account's groups when the account loses a device.
  *
  * For each record, the leader proposes commands to the recipients' shards. It commits its offset

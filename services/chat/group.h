@@ -34,7 +34,7 @@
 #ifndef QUIPU_SERVICES_CHAT_GROUP_H
 #define QUIPU_SERVICES_CHAT_GROUP_H
 
-#include "consensus/shard/fsm.h"
+#include "consensus/fsm/fsm.h"
 #include "services/command.h"
 
 #define CHAT_GROUP_BIT (1ull << 63) /* set in group IDs, clear in account IDs */

@@ -2,7 +2,7 @@
  *
  * In a struct shard_subscription, `key` is the account and `reader` is the device. If `from` is 0,
  * delivery resumes after the device's stored cursor. start() receives the result of QUERY_ACCOUNT.
- * Besides the errors in consensus/shard_client.h, end() can report:
+ * Besides the errors in consensus/client/shard_client.h, end() can report:
  *
  *   ERR_NOT_FOUND  the account does not exist
  *   ERR_PERM       the device does not exist or was removed

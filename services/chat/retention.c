@@ -1,6 +1,6 @@
 /* The retention rules for messages, and the commands for audit holds and account erasure.
  *
- * The consensus layer scans, trims and compacts segments (consensus/shard/retention.h). It
+ * The consensus layer scans, trims and compacts segments (consensus/retention/retention.h). It
  * calls chat_retention to classify each record, and to save the acknowledgements that retried
  * sends may still need.
  *

@@ -8,7 +8,7 @@
 #include "base/alloc.h"
 #include "base/codec/big_endian.h"
 #include "base/server/conf.h"
-#include "consensus/subsystem.h"
+#include "consensus/runtime/subsystem.h"
 #include "consensus/transport/message_type.h"
 #include "gateway/auth/auditor.h"
 #include "gateway/kafka/brokers.h"

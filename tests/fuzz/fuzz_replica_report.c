@@ -1,9 +1,9 @@
-/* Fuzzes the merging of a peer's replica report (consensus/cluster/replica_report.h) into the
+/* Fuzzes the merging of a peer's replica report (consensus/placement/replica_report.h) into the
  * cluster view. The first two bytes select the sender and the number of shards. The view must
  * stay valid for the placement planner, and merging the report again must not change it. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "consensus/cluster/replica_report.h"
+#include "consensus/placement/replica_report.h"
 
 #include <stdlib.h>
 #include <string.h>

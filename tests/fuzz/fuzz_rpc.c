@@ -7,11 +7,11 @@
 #include "base/assert.h"
 #include "base/cursor.h"
 #include "base/server/logf.h"
+#include "consensus/client/rpc.h"
 #include "consensus/cluster/feature.h"
-#include "consensus/node_admin.h"
 #include "consensus/node_impl.h"
+#include "consensus/node_info.h"
 #include "consensus/replica/consistency.h"
-#include "consensus/rpc.h"
 #include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 

@@ -5,7 +5,7 @@
 #define QUIPU_TESTS_FUZZ_REPLICA_H
 
 #include "base/assert.h"
-#include "consensus/shard/fsm.h"
+#include "consensus/fsm/fsm.h"
 #include "tests/lib/disk_sim.h"
 #include "tests/lib/fsm_driver.h"
 #include "tests/lib/kv_mem.h"

@@ -7,7 +7,7 @@
 #define QUIPU_TESTS_LIB_NEXT_VERSION_H
 
 #include "consensus/cluster/feature.h"
-#include "consensus/shard/fsm.h"
+#include "consensus/fsm/fsm.h"
 
 #define FEATURE_NEXT (FEATURE_MAX + 1)
 /* The type and only byte of a command that needs FEATURE_NEXT. It only increments the counter. */

@@ -3,7 +3,7 @@
 #include "base/assert.h"
 #include "base/crypto/hash.h"
 #include "consensus/cluster/time_sync.h"
-#include "consensus/node_admin.h"
+#include "consensus/node_info.h"
 #include "tests/lib/kv_mem.h"
 #include "tests/lib/next_version.h"
 #include "tests/lib/sim_cluster.h"

@@ -12,7 +12,7 @@
 
 #include "base/list.h"
 #include "consensus/node.h"
-#include "consensus/node_admin.h"
+#include "consensus/node_info.h"
 #include "consensus/transport/peer_disks.h"
 #include "gateway/session/session.h"
 #include "tests/lib/disk_sim.h"

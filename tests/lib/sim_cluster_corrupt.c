@@ -1,9 +1,9 @@
 /* Injects latent bit flips that the scrubber must repair before the node next starts. Any
  * number of nodes may be affected. If a node goes down before a journal repair, the flip is
  * undone, because recovery could not determine which entries were lost. */
-#include "consensus/node_admin.h"
+#include "consensus/node_info.h"
+#include "consensus/runtime/node_core.h"
 #include "log/journal/journal_impl.h"
-#include "consensus/node_core.h"
 #include "log/meta/replica_meta.h"
 #include "log/mirrored_file.h"
 #include "tests/lib/sim_cluster.h"

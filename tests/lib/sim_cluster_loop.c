@@ -3,7 +3,7 @@
  *
  * The job of a shard loop runs after such a delay too, or when the node waits for it. */
 #include "base/alloc.h"
-#include "consensus/relay/relay.h"
+#include "consensus/client/relay.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <stdlib.h>

@@ -1,8 +1,8 @@
 /* Server faults of the simulated cluster. See sim_faults.h. */
-#include "tests/lib/sim_faults.h"
 #include "base/alloc.h"
-#include "consensus/node_admin.h"
-#include "consensus/node_core.h"
+#include "consensus/node_info.h"
+#include "consensus/runtime/node_core.h"
+#include "tests/lib/sim_faults.h"
 
 #include <stdlib.h>
 

@@ -2,9 +2,9 @@
 #ifndef QUIPU_TESTS_LIB_SLOT_MOVES_H
 #define QUIPU_TESTS_LIB_SLOT_MOVES_H
 
-#include "consensus/node_core.h"
-#include "consensus/reshard/move_queue.h"
-#include "consensus/reshard/slot_fsm.h"
+#include "consensus/fsm/move_queue.h"
+#include "consensus/fsm/slot_fsm.h"
+#include "consensus/runtime/node_core.h"
 #include "tests/lib/three_nodes.h"
 
 static struct {

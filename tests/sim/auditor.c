@@ -3,7 +3,7 @@
  * replica serves. At the end, every record must be under a checkpoint, and shard 0 must have
  * pinned a signer set of every added shard. */
 #include "base/alloc.h"
-#include "consensus/node_core.h"
+#include "consensus/runtime/node_core.h"
 #include "log/segment/frame.h"
 #include "services/audit/audit.h"
 #include "services/audit/audit_fsm.h"

@@ -1,7 +1,7 @@
 /* Adds client faults and membership changes to the server faults of tests/lib/sim_faults.h, and
  * schedules linearizable reads. */
 #include "base/alloc.h"
-#include "consensus/node_core.h"
+#include "consensus/runtime/node_core.h"
 #include "tests/sim/run.h"
 
 #include <stdlib.h>

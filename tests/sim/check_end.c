@@ -4,7 +4,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
-#include "consensus/node_core.h"
+#include "consensus/runtime/node_core.h"
 #include "services/account/account_fsm.h"
 #include "tests/sim/run.h"
 

@@ -10,8 +10,8 @@
 #include "base/cluster/slot.h"
 #include "base/crypto/hash.h"
 #include "consensus/cluster/time_sync.h"
-#include "consensus/node_core.h"
-#include "consensus/reshard/slot_fsm.h"
+#include "consensus/fsm/slot_fsm.h"
+#include "consensus/runtime/node_core.h"
 #include "tests/sim/run.h"
 
 #include <inttypes.h>

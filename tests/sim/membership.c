@@ -1,8 +1,8 @@
 /* Adds, promotes, demotes and removes replicas at random while other faults are active. The
  * requests are not validated here, so the leader must reject the invalid ones. */
 #include "base/alloc.h"
-#include "consensus/node_admin.h"
-#include "consensus/node_core.h"
+#include "consensus/node_info.h"
+#include "consensus/runtime/node_core.h"
 #include "tests/sim/run.h"
 
 #include <stdlib.h>

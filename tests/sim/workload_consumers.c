@@ -10,7 +10,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/minmax.h"
-#include "consensus/subsystem.h"
+#include "consensus/runtime/subsystem.h"
 #include "services/audit/consumer_fsm.h"
 #include "tests/sim/run.h"
 

@@ -8,12 +8,12 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "base/proto/group_rules.h"
 #include "base/crypto/hash.h"
+#include "base/proto/group_rules.h"
+#include "consensus/runtime/node_core.h"
 #include "services/account/auth.h"
 #include "services/chat/chat_fsm.h"
 #include "services/chat/group.h"
-#include "consensus/node_core.h"
 #include "tests/sim/run.h"
 
 #include <inttypes.h>

@@ -11,7 +11,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "consensus/node_core.h"
+#include "consensus/runtime/node_core.h"
 #include "gateway/routing/key_lookup.h"
 #include "services/keys/keylog_impl.h"
 #include "services/keys/keys.h"

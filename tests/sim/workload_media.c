@@ -10,7 +10,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "consensus/cluster/time_sync.h"
-#include "consensus/node_core.h"
+#include "consensus/runtime/node_core.h"
 #include "media/cdn/origin.h"
 #include "media/metadata/command.h"
 #include "media/service.h"

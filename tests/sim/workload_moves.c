@@ -2,11 +2,11 @@
  * workloads check that their guarantees hold meanwhile. This one checks that every move ends, and
  * that each account is then in exactly one shard. */
 #include "base/assert.h"
+#include "consensus/client/rpc.h"
 #include "consensus/cluster/slot_table.h"
-#include "consensus/node_core.h"
-#include "consensus/reshard/former_owner.h"
-#include "consensus/reshard/move_queue.h"
-#include "consensus/rpc.h"
+#include "consensus/fsm/former_owner.h"
+#include "consensus/fsm/move_queue.h"
+#include "consensus/runtime/node_core.h"
 #include "services/account/account_fsm.h"
 #include "tests/sim/run.h"
 

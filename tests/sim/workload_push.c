@@ -8,7 +8,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "consensus/node_core.h"
+#include "consensus/runtime/node_core.h"
 #include "push/state/command.h"
 #include "push/state/fsm.h"
 #include "services/account/account_fsm.h"

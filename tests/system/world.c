@@ -1,8 +1,8 @@
 /* Runs one seed. Each seed has its own configuration, subset of the workloads and pace for each of
  * them (swarm testing), so that frequent actions do not mask rare combinations. */
-#include "tests/system/world.h"
-#include "consensus/node_admin.h"
+#include "consensus/node_info.h"
 #include "services/account/quota.h"
+#include "tests/system/world.h"
 
 #include <stdarg.h>
 #include <stdio.h>

@@ -2,7 +2,7 @@
 #include "base/codec/big_endian.h"
 #include "base/codec/hex.h"
 #include "base/crypto/hash.h"
-#include "consensus/cmd.h"
+#include "consensus/fsm/cmd.h"
 #include "tools/backup/catalog.h"
 #include "tools/backup/cipher.h"
 

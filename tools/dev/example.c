@@ -1,9 +1,9 @@
 /* Prints the encodings of one example message. tools/dev/gen-docs compiles and runs this
  * program and inserts its output into docs/reference/message-format.md. */
 #include "base/buf.h"
-#include "services/command.h"
-#include "consensus/shard/fsm.h"
+#include "consensus/fsm/fsm.h"
 #include "log/segment/frame.h"
+#include "services/command.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -1,12 +1,12 @@
 /* Formats records. Messages take a path without printf() or allocation, because formatting would
  * otherwise cost more than verifying. System records are rare, and have no such constraint. */
-#include "tools/quipu-audit/format.h"
 #include "base/codec/base64.h"
 #include "base/codec/hex.h"
 #include "base/minmax.h"
 #include "base/proto/msglog.h"
-#include "consensus/cmd.h"
+#include "consensus/fsm/cmd.h"
 #include "tools/lib/display.h"
+#include "tools/quipu-audit/format.h"
 
 #include <inttypes.h>
 #include <jansson.h>

@@ -1,14 +1,15 @@
 /* Dumps a node's metadata files and its journal, including the commands inside Raft entries. */
 #include "base/alloc.h"
 #include "base/cursor.h"
-#include "consensus/raft/raft_group.h"
-#include "consensus/shard/fsm.h"
-#include "consensus/transport/peer_disks.h"
 #include "consensus/cluster/node_table.h"
+#include "consensus/fsm/fsm.h"
+#include "consensus/raft/raft_group.h"
+#include "consensus/transport/peer_disks.h"
 #include "log/journal/journal.h"
 #include "log/meta/node_meta.h"
 #include "log/meta/recovery_marker.h"
 #include "log/meta/replica_meta.h"
+#include "services/command.h"
 #include "tools/lib/service_list.h"
 #include "tools/quipu-dump/dump.h"
 

@@ -17,7 +17,7 @@
 #include "base/codec/json_writer.h"
 #include "base/minmax.h"
 #include "base/server/metric.h"
-#include "consensus/node_admin.h"
+#include "consensus/node_info.h"
 #include "gateway/admin/commands.h"
 #include "log/store/snapshot.h"
 

@@ -1,10 +1,10 @@
 /* The admin commands shard-move and leaders-balance. A request is validated here against a
  * fresh view of the cluster. It is then forwarded to the placement controller, which runs on
- * the metadata shard's leader (consensus/cluster/reconcile.h). */
+ * the metadata shard's leader (consensus/placement/reconcile.h). */
 #include "base/alloc.h"
-#include "consensus/cluster/controller.h"
-#include "consensus/cluster/replica_report.h"
-#include "consensus/node_admin.h"
+#include "consensus/node_info.h"
+#include "consensus/placement/controller.h"
+#include "consensus/placement/replica_report.h"
 #include "gateway/admin/cluster/placement.h"
 #include "gateway/admin/commands.h"
 

@@ -1,14 +1,14 @@
 /* Admin commands for cluster membership and replica placement. They edit the node table and
  * preview placement plans. The node table lists the cluster's nodes and is stored in shard 0,
  * the metadata shard. The controller on that shard's leader performs the resulting replica moves
- * (consensus/cluster/reconcile.h). */
+ * (consensus/placement/reconcile.h). */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/hex.h"
-#include "consensus/cluster/controller.h"
-#include "consensus/cluster/leader_balancer.h"
-#include "consensus/cluster/replica_report.h"
-#include "consensus/node_admin.h"
+#include "consensus/node_info.h"
+#include "consensus/placement/controller.h"
+#include "consensus/placement/leader_balancer.h"
+#include "consensus/placement/replica_report.h"
 #include "gateway/admin/cluster/placement.h"
 #include "gateway/admin/commands.h"
 

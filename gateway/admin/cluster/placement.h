@@ -2,7 +2,7 @@
 #ifndef QUIPU_GATEWAY_ADMIN_CLUSTER_PLACEMENT_H
 #define QUIPU_GATEWAY_ADMIN_CLUSTER_PLACEMENT_H
 
-#include "consensus/cluster/reconcile.h"
+#include "consensus/placement/reconcile.h"
 #include "gateway/admin/request.h"
 
 /* Polls all nodes for their replica state and then calls `then`, unless the request has been

@@ -7,12 +7,12 @@
  *
  * Each of them can be repeated safely after an unknown outcome. */
 #include "base/assert.h"
-#include "consensus/cluster/replica_report.h"
-#include "consensus/cluster/shard_table.h"
 #include "consensus/cluster/slot_table.h"
-#include "consensus/disk_monitor.h"
-#include "consensus/reshard/move_queue.h"
-#include "consensus/subsystem.h"
+#include "consensus/fsm/move_queue.h"
+#include "consensus/placement/replica_report.h"
+#include "consensus/placement/shard_table.h"
+#include "consensus/runtime/subsystem.h"
+#include "consensus/shard/disk_monitor.h"
 #include "gateway/admin/cluster/placement.h"
 #include "gateway/admin/commands.h"
 #include "gateway/auth/token.h"

@@ -1,7 +1,7 @@
 /* Admin commands that detect and repair corruption: "scrub" checks local files, "verify"
  * compares a shard's replicas, and "repair" rebuilds the local replica. */
 #include "base/alloc.h"
-#include "consensus/node_admin.h"
+#include "consensus/node_info.h"
 #include "gateway/admin/commands.h"
 
 #include <stdlib.h>

@@ -3,7 +3,7 @@
 #include "base/codec/hex.h"
 #include "base/server/metric.h"
 #include "base/version.h"
-#include "consensus/node_admin.h"
+#include "consensus/node_info.h"
 #include "consensus/transport/peer.h"
 #include "gateway/admin/cluster/clock.h"
 #include "gateway/admin/commands.h"

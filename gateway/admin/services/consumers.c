@@ -1,7 +1,7 @@
 /* Admin commands that list, seek, pause, resume and delete the consumers of the log. A group is
  * named AUDITOR/GROUP, and a built-in consumer has a name without a slash. */
 #include "base/alloc.h"
-#include "consensus/subsystem.h"
+#include "consensus/runtime/subsystem.h"
 #include "gateway/admin/commands.h"
 #include "gateway/routing/consumer_change.h"
 #include "services/audit/audit.h"

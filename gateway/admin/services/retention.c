@@ -1,7 +1,7 @@
 /* Admin commands for retention: status, policies, audit holds and account erasure.
  * An audit hold suspends the deletion of an account's records. */
 #include "base/assert.h"
-#include "consensus/node_admin.h"
+#include "consensus/node_info.h"
 #include "gateway/admin/commands.h"
 
 #include <inttypes.h>

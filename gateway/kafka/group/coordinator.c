@@ -7,7 +7,7 @@
  * A loaded group is renewed in the home shard, which tells operators the number of members, and
  * less often in all shards, so that the offsets of idle partitions do not expire. */
 #include "base/alloc.h"
-#include "consensus/subsystem.h"
+#include "consensus/runtime/subsystem.h"
 #include "gateway/kafka/group/coordinator.h"
 #include "gateway/kafka/quota.h"
 #include "gateway/routing/shard_batch.h"

@@ -11,7 +11,7 @@
 #include "base/minmax.h"
 #include "base/server/conf.h"
 #include "base/server/metric.h"
-#include "consensus/subsystem.h"
+#include "consensus/runtime/subsystem.h"
 #include "gateway/kafka/handlers.h"
 #include "gateway/kafka/quota.h"
 #include "gateway/kafka/topic/record_batch.h"

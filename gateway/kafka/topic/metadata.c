@@ -1,7 +1,7 @@
 /* The Kafka requests that describe the cluster: ApiVersions, Metadata and DescribeConfigs. */
 #include "base/codec/hex.h"
-#include "consensus/node_admin.h"
-#include "consensus/subsystem.h"
+#include "consensus/node_info.h"
+#include "consensus/runtime/subsystem.h"
 #include "gateway/kafka/handlers.h"
 
 #define API_VERSIONS_COMPACT 3 /* the version with compact arrays and tagged fields */

@@ -7,7 +7,7 @@
 #include "base/server/conf.h"
 #include "base/server/logf.h"
 #include "consensus/node.h"
-#include "consensus/node_admin.h"
+#include "consensus/node_info.h"
 #include "log/meta/node_meta.h"
 #include "push/provider/address_key.h"
 #include "push/provider/push.h"

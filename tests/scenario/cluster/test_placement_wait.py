@@ -12,7 +12,7 @@ from support.testenv import BUILD, WAIT_S
 from support.waiting import until
 
 SHARDS = 6
-MIN_UPTIME_S = 3    # MIN_UPTIME_MS in consensus/cluster/controller.c
+MIN_UPTIME_S = 3    # MIN_UPTIME_MS in consensus/placement/controller.c
 
 
 @pytest.fixture

@@ -1,7 +1,7 @@
 /* One shard has no leader, while a user keeps writing to the accounts on it. That user's first
  * message to an account on another shard must not wait for them. */
+#include "consensus/runtime/node_core.h"
 #include "tests/system/world.h"
-#include "consensus/node_core.h"
 
 #define BURST 36 /* exceeds the engine's send window */
 

@@ -1,5 +1,5 @@
 /* Tests the queue between event loops. */
-#include "consensus/relay/batch_queue.h"
+#include "consensus/client/batch_queue.h"
 
 #include <pthread.h>
 #include <semaphore.h>

@@ -2,7 +2,7 @@
  * record, so records are deleted only when their TTL expires. */
 #include "base/alloc.h"
 #include "base/bytes.h"
-#include "consensus/node_core.h"
+#include "consensus/runtime/node_core.h"
 #include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 

@@ -4,9 +4,9 @@
 #include "base/bytes.h"
 #include "base/rand.h"
 #include "base/server/metric.h"
-#include "consensus/node_core.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/snapshot_sender.h"
+#include "consensus/runtime/node_core.h"
 #include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 

@@ -2,9 +2,9 @@
  * hashes, the message encoding, and three simulated nodes whose replicas are made to differ. */
 #include "base/alloc.h"
 #include "base/server/metric.h"
-#include "consensus/node_admin.h"
-#include "consensus/node_core.h"
+#include "consensus/node_info.h"
 #include "consensus/replica/consistency.h"
+#include "consensus/runtime/node_core.h"
 #include "log/store/store_impl.h"
 #include "tests/lib/sim_cluster.h"
 

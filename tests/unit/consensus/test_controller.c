@@ -1,10 +1,10 @@
 /* Tests that the controller moves leaderships according to the node states in the node table, on
  * three simulated nodes. test_reconcile.c tests the same logic against a fake cluster. */
-#include "consensus/cluster/controller.h"
 #include "consensus/cluster/node_table.h"
-#include "consensus/cluster/replica_report.h"
-#include "consensus/node_admin.h"
-#include "consensus/node_core.h"
+#include "consensus/node_info.h"
+#include "consensus/placement/controller.h"
+#include "consensus/placement/replica_report.h"
+#include "consensus/runtime/node_core.h"
 #include "services/client.h"
 #include "tests/lib/three_nodes.h"
 

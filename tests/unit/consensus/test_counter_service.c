@@ -3,10 +3,10 @@
  * The first part of this file is an example of struct fsm_ops. The rest runs it on three
  * simulated nodes. The Makefile links this test with only base/, log/ and consensus/, so it also
  * proves that the consensus layer does not depend on the layers above it. */
+#include "consensus/client/shard_client.h"
+#include "consensus/fsm/fsm.h"
 #include "consensus/node.h"
-#include "consensus/node_admin.h"
-#include "consensus/shard/fsm.h"
-#include "consensus/shard_client.h"
+#include "consensus/node_info.h"
 #include "tests/lib/disk_sim.h"
 #include "tests/lib/kv_mem.h"
 #include "tests/lib/net_sim.h"
@@ -18,7 +18,7 @@
 
 /* ---- The service ---- */
 
-/* These numbers must avoid those that consensus/cmd.h and fsm.h reserve. */
+/* These numbers must avoid those that consensus/fsm/cmd.h and fsm.h reserve. */
 enum { COUNTER_ADD = 100, COUNTER_GET = 101, COUNTER_TABLE = 1 };
 /* Byte offsets of the u64 fields in an add command, after its type byte, and in the row. */
 enum { ADD_SEQ = 1, ADD_AMOUNT = 9, ADD_SIZE = 17 };

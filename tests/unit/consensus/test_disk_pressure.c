@@ -2,9 +2,9 @@
  * clients send messages. */
 #include "base/alloc.h"
 #include "base/bytes.h"
-#include "consensus/disk_pressure.h"
-#include "consensus/node_admin.h"
-#include "consensus/node_core.h"
+#include "consensus/node_info.h"
+#include "consensus/runtime/disk_pressure.h"
+#include "consensus/runtime/node_core.h"
 #include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 

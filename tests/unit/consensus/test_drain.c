@@ -1,7 +1,7 @@
 /* Tests the drain phase of a graceful shutdown on three simulated nodes. A draining node transfers
  * its leaderships to its peers before it starts to reject sends. */
 #include "base/alloc.h"
-#include "consensus/node_core.h"
+#include "consensus/runtime/node_core.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <setjmp.h>

@@ -2,8 +2,8 @@
  * One simulated node runs with a fake network, through which the test plays its peer. */
 #include "base/alloc.h"
 #include "base/cursor.h"
-#include "consensus/node_admin.h"
 #include "consensus/node_impl.h"
+#include "consensus/node_info.h"
 #include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 

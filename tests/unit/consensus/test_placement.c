@@ -1,12 +1,12 @@
-/* Tests the placement planner (consensus/cluster/placement.h) with fixed scenarios and with random
+/* Tests the placement planner (consensus/placement/placement.h) with fixed scenarios and with random
  * clusters that undergo random events. Each step of a plan is checked against the safety rules.
  * When the planner has converged, the placement must be complete and balanced.
  *
  * PLACEMENT_SEED sets the first seed (default 1), and PLACEMENT_RUNS the number of clusters. */
 #include "base/alloc.h"
 #include "base/rand.h"
-#include "consensus/cluster/placement.h"
-#include "consensus/cluster/reconcile.h"
+#include "consensus/placement/placement.h"
+#include "consensus/placement/reconcile.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -343,7 +343,7 @@ static void request_random_move(struct fixture *fx, uint16_t to)
 		s->from = s->to = 0;
 }
 
-/* Clears completed move requests, as consensus/cluster/reconcile.c does, or all if `all` is set. */
+/* Clears completed move requests, as consensus/placement/reconcile.c does, or all if `all` is set. */
 static void clear_move_requests(struct fixture *fx, bool all)
 {
 	uint32_t i;

@@ -1,7 +1,7 @@
-/* Tests the reconciler (consensus/cluster/reconcile.h), which moves replicas and leaderships. It
+/* Tests the reconciler (consensus/placement/reconcile.h), which moves replicas and leaderships. It
  * runs against a fake cluster in which every step succeeds immediately. */
 #include "base/server/logf.h"
-#include "consensus/cluster/reconcile.h"
+#include "consensus/placement/reconcile.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,7 +1,7 @@
 /* Tests the poll with which one node collects the replica reports of all nodes
- * (consensus/cluster/replica_report.h), on three simulated nodes. */
-#include "consensus/cluster/replica_report.h"
+ * (consensus/placement/replica_report.h), on three simulated nodes. */
 #include "consensus/node_impl.h"
+#include "consensus/placement/replica_report.h"
 #include "tests/lib/three_nodes.h"
 
 enum { SHARDS = 6 };

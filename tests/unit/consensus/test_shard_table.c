@@ -1,7 +1,7 @@
 /* Tests adding shards to a simulated cluster of three nodes. */
-#include "consensus/cluster/shard_table.h"
-#include "consensus/node_core.h"
-#include "consensus/rpc.h"
+#include "consensus/client/rpc.h"
+#include "consensus/placement/shard_table.h"
+#include "consensus/runtime/node_core.h"
 #include "tests/lib/three_nodes.h"
 
 enum { INITIAL = 2, MINIMUM_MS = 77000 };

@@ -1,8 +1,8 @@
 /* Golden bytes of the formats that contain node IDs, for high IDs (docs/decisions/0052). */
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
-#include "consensus/cluster/node_row.h"
-#include "consensus/cmd.h"
+#include "consensus/fsm/cmd.h"
+#include "consensus/fsm/node_row.h"
 #include "consensus/replica/consistency.h"
 #include "consensus/transport/peer_disks.h"
 #include "log/meta/recovery_marker.h"

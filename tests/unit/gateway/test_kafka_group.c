@@ -2,9 +2,9 @@
  * operators' actions, failures and the request rate. Clients connect to node 1 of three, which
  * leads both shards. */
 #include "base/server/conf.h"
-#include "consensus/cluster/shard_table.h"
-#include "consensus/rpc.h"
-#include "consensus/subsystem.h"
+#include "consensus/client/rpc.h"
+#include "consensus/placement/shard_table.h"
+#include "consensus/runtime/subsystem.h"
 #include "gateway/auth/auditor.h"
 #include "gateway/kafka/group/coordinator.h"
 #include "gateway/kafka/quota.h"

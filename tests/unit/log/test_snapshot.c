@@ -3,8 +3,8 @@
  * the shard's generation 1 directory to generation 2. */
 #include "base/alloc.h"
 #include "base/bytes.h"
-#include "consensus/shard/fsm.h"
-#include "consensus/replica/restore.h"
+#include "consensus/fsm/fsm.h"
+#include "consensus/recovery/restore.h"
 #include "log/journal/journal.h"
 #include "log/store/snapshot.h"
 #include "log/store/store_impl.h"

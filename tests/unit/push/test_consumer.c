@@ -3,8 +3,8 @@
  * cover delays, coalescing, retries and leader failures. Most of them send to BOB's only device. */
 #include "base/alloc.h"
 #include "base/server/metric.h"
-#include "consensus/node_admin.h"
 #include "consensus/node_impl.h"
+#include "consensus/node_info.h"
 #include "push/state/command.h"
 #include "push/state/fsm.h"
 #include "push/state/moved_records.h"

@@ -3,8 +3,8 @@
  * recipient's devices are subscribed. The tests run on a simulated cluster of three nodes. */
 #include "base/alloc.h"
 #include "base/bytes.h"
+#include "consensus/runtime/node_core.h"
 #include "services/account/contact.h"
-#include "consensus/node_core.h"
 #include "services/chat/ephemeral.h"
 #include "services/client.h"
 #include "tests/lib/operation.h"

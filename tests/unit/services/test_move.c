@@ -1,7 +1,7 @@
 /* Tests slot moves on a simulated cluster of three nodes and three shards. */
-#include "consensus/reshard/move_queue.h"
-#include "consensus/reshard/transfer.h"
-#include "consensus/subsystem.h"
+#include "consensus/fsm/move_queue.h"
+#include "consensus/fsm/transfer.h"
+#include "consensus/runtime/subsystem.h"
 #include "services/account/account_fsm.h"
 #include "services/account/auth.h"
 #include "services/audit/consumer_offsets.h"

@@ -1,6 +1,6 @@
 /* Tests the matching of redacted records with their authorizations, at sizes that exceed each of
  * its buffers. tests/scenario/audit/test_audit_tamper.py covers `quipu-audit verify` as a whole. */
-#include "consensus/cmd.h"
+#include "consensus/fsm/cmd.h"
 #include "log/store/store.h"
 #include "tools/quipu-audit/reader/missing_payloads.h"
 

@@ -7,7 +7,7 @@
 #include "base/map.h"
 #include "base/minmax.h"
 #include "base/os/file.h"
-#include "consensus/cmd.h"
+#include "consensus/fsm/cmd.h"
 #include "log/store/store.h"
 #include "tools/quipu-audit/reader/missing_payloads.h"
 

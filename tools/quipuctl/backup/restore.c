@@ -1,5 +1,5 @@
 /* quipuctl restore: builds the data directory of one bootstrap node from a backup. It runs
- * offline. See consensus/replica/restore.h for the design. */
+ * offline. See consensus/recovery/restore.h for the design. */
 #include "base/alloc.h"
 #include "base/codec/hex.h"
 #include "base/crypto/hash.h"
@@ -7,7 +7,7 @@
 #include "base/server/conf.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/raft/raft_group.h"
-#include "consensus/replica/restore.h"
+#include "consensus/recovery/restore.h"
 #include "consensus/transport/peer_disks.h"
 #include "log/meta/node_meta.h"
 #include "log/meta/replica_meta.h"

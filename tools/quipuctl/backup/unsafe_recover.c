@@ -1,5 +1,5 @@
 /* quipuctl unsafe-recover: makes shards available again after a permanent loss of quorum
- * (consensus/replica/unsafe_recovery.h, docs/decisions/0019). It edits the local data
+ * (consensus/recovery/unsafe_recovery.h, docs/decisions/0019). It edits the local data
  * directories of the surviving nodes, which must be stopped:
  *
  *   1. Write the plan to the file `recovery.meta`.
@@ -13,8 +13,8 @@
 #include "base/alloc.h"
 #include "base/server/conf.h"
 #include "consensus/cluster/node_table.h"
-#include "consensus/replica/restore.h"
-#include "consensus/replica/unsafe_recovery.h"
+#include "consensus/recovery/restore.h"
+#include "consensus/recovery/unsafe_recovery.h"
 #include "tools/quipuctl/backup/journal_sync.h"
 #include "tools/quipuctl/common/module.h"
 

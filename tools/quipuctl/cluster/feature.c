@@ -1,6 +1,6 @@
 /* quipuctl feature: shows and raises the feature level, which gates new data formats during a
  * rolling upgrade. */
-#include "consensus/cmd.h"
+#include "consensus/fsm/cmd.h"
 #include "tools/lib/table.h"
 #include "tools/quipuctl/common/module.h"
 

@@ -1,0 +1,80 @@
+/* Serves the commands and queries that peers forward to this node. */
+#include "consensus/client/rpc.h"
+#include "consensus/runtime/node_core.h"
+#include "consensus/runtime/trace.h"
+#include "consensus/shard/leader_cache.h"
+
+void rpc_respond(struct node *n, const struct waiter *w, int status, const struct fsm_result *r)
+{
+	struct buf *msg;
+
+	if (w->call) {
+		if (status || !r)
+			shard_call_defer(n, w->call, status);
+		else
+			shard_call_complete(n, w->call, r);
+		return;
+	}
+	/* Drop the result of a cancelled request, or of one from an earlier connection. The
+	 * peer may have restarted and reused the request ID. */
+	if (!w->peer || w->connection != node_peer(n, w->peer)->connection)
+		return;
+	/* Large results for a slow peer must not crowd small messages out of its send queue. */
+	if (r && r->len &&
+	    node_env(n)->net->ops->queued(node_env(n)->net, w->peer) > SUB_NET_BACKLOG_MAX)
+		status = ERR_BUSY;
+	msg = node_message_begin(n, MSG_RESULT);
+	buf_u64(msg, w->id);
+	buf_u32(msg, (uint32_t)status);
+	if (!status && r)
+		fsm_result_encode(msg, r);
+	node_message_send(n, w->peer);
+}
+
+/* The peer may have learned of a new shard before this node, and must then try elsewhere. */
+static int rejection_status(const struct shard *s, uint32_t shard)
+{
+	return !s && shard < SHARDS_MAX ? ERR_UNAVAILABLE : ERR_FORMAT;
+}
+
+static void on_propose(void *arg, uint64_t peer, struct cursor *c)
+{
+	struct node *n = arg;
+	struct waiter w = { .peer = peer,
+			    .connection = node_peer(n, peer)->connection,
+			    .id = cursor_u64(c) };
+	uint32_t shard = cursor_u32(c);
+	struct shard *s = node_find_shard(n, shard);
+	int rv = rejection_status(s, shard);
+
+	if (!c->bad && s)
+		rv = shard_propose(s, c->p, cursor_left(c), &w, node_trace_received(n));
+	if (rv == ERR_NOT_LEADER)
+		leader_cache_redirect(n, s, peer);
+	if (rv)
+		rpc_respond(n, &w, rv, NULL);
+}
+
+static void on_query(void *arg, uint64_t peer, struct cursor *c)
+{
+	struct node *n = arg;
+	struct waiter w = { .peer = peer,
+			    .connection = node_peer(n, peer)->connection,
+			    .id = cursor_u64(c) };
+	uint32_t shard = cursor_u32(c);
+	struct shard *s = node_find_shard(n, shard);
+	int rv = rejection_status(s, shard);
+
+	if (!c->bad && s && fsm_validate_query(node_env(n)->fsm, c->p, cursor_left(c)))
+		rv = shard_query(s, c->p, cursor_left(c), &w);
+	if (rv == ERR_NOT_LEADER)
+		leader_cache_redirect(n, s, peer);
+	if (rv)
+		rpc_respond(n, &w, rv, NULL);
+}
+
+void rpc_server_register(struct node *n)
+{
+	node_register_worker_message(n, MSG_PROPOSE, on_propose, n);
+	node_register_worker_message(n, MSG_QUERY, on_query, n);
+}

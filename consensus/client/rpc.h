@@ -1,0 +1,51 @@
+/* Forwarding of commands and queries between nodes. shard_client.c sends the requests, and rpc.c
+ * serves them on the leader's node.
+ *
+ * Peer messages, little-endian, after the type byte:
+ *   PROPOSE  request ID u64, shard u32, command
+ *   QUERY    request ID u64, shard u32, query
+ *   RESULT   request ID u64, status i32, result if the status is 0
+ *
+ * The client chooses the IDs. When a connection is lost, its commands fail with
+ * ERR_UNKNOWN_OUTCOME and its queries with ERR_UNAVAILABLE. */
+#ifndef QUIPU_CONSENSUS_CLIENT_RPC_H
+#define QUIPU_CONSENSUS_CLIENT_RPC_H
+
+#include "consensus/shard/shard.h"
+
+/* ---- Server ---- */
+
+/* Registers the handlers for requests from peers. */
+void rpc_server_register(struct node *n);
+
+/* Delivers the outcome of a request to its local or remote caller. `r` may be NULL on failure. */
+void rpc_respond(struct node *n, const struct waiter *w, int status, const struct fsm_result *r);
+
+/* ---- Client functions for use inside consensus/ ---- */
+
+/* Encodes a system command and proposes it as shard_client_propose() does. */
+void node_propose_system(struct node *n, uint32_t shard, const struct system_cmd *cmd,
+			 struct shard_call *c);
+
+/* Schedules the callback of a local call with `status` and no result. */
+void shard_call_defer(struct node *n, struct shard_call *c, int status);
+
+/* Runs the callback of a successful local call immediately. */
+void shard_call_complete(struct node *n, struct shard_call *c, const struct fsm_result *r);
+
+/* Returns the node that owns the client. */
+struct node *shard_client_node(const struct shard_client *client);
+
+/* Returns the number of pending commands and queries. */
+uint64_t shard_client_in_flight(const struct shard_client *client);
+
+/* Returns true if callbacks are scheduled. */
+bool shard_client_has_callbacks(const struct shard_client *client);
+
+/* Creates the subsystem and registers its handlers. node_close() frees it. */
+struct shard_client *shard_client_create(struct node *n);
+
+/* Returns the request ID of a forwarded call, or 0 for any other call. Used by tests. */
+uint64_t rpc_request_id(struct shard_call *c);
+
+#endif

@@ -1,0 +1,392 @@
+/* Encodes and decodes system commands, results and records.
+ *
+ * A system command is a type byte followed by these fields ("lv" is a varint length and that
+ * many bytes):
+ *
+ *   META_INIT     shards, level varints
+ *   FEATURE       level varint
+ *   NODE_SET      op u8, id varint, state u8, successor and version varints,
+ *                 disk ID 16, address lv, rack lv
+ *   SHARD_ADD     shard, number of voters varints; per voter: node ID varint, disk ID 16
+ *   INHERIT       TTL, minimum retention, consumer hold in milliseconds, varints
+ *   RETAIN        op u8, then:
+ *     TRIM        base, end, epoch varints
+ *     DEAD        base, end, epoch, generation, block varints; bitmap lv
+ *     COMPACT     base, end, epoch, generation varints
+ *     ROLL        nothing
+ *     SUMMARIES   end varint, summaries lv
+ *     POLICY      TTL in milliseconds, varint; likewise MINIMUM and CONSUMER_HOLD
+ *     EXPIRE      as TRIM
+ *   MOVE          see reshard/move_cmd.c
+ *
+ * A result is a varint bit mask followed by the nonzero fields. Bit 0 stands for the status
+ * varint, bit i + 1 for the varint value[i], and bit 31 for the data lv. */
+#include "consensus/fsm/cmd.h"
+#include "consensus/fsm/move_cmd.h"
+
+#define MASK_STATUS 1u
+#define MASK_VALUE(i) (2u << (i))
+#define MASK_DATA (1u << 31)
+#define MASK_VALID (MASK_DATA | (MASK_VALUE(RESULT_VALUES) - 1))
+
+struct system_cmd system_cmd_set_node(enum node_op op, const struct node_row *m)
+{
+	struct system_cmd c = { .type = SYSTEM_CMD_NODE_SET };
+
+	c.node = (struct cmd_node){ .op = op,
+				    .expect = m->version,
+				    .id = m->id,
+				    .successor = m->successor,
+				    .state = m->state,
+				    .disk_id = m->disk_id,
+				    .address = m->address,
+				    .rack = m->rack,
+				    .address_len = (uint32_t)strlen(m->address),
+				    .rack_len = (uint32_t)strlen(m->rack) };
+	return c;
+}
+
+bool cmd_is_system(const uint8_t *p, size_t n)
+{
+	if (!n)
+		return false;
+	if (p[0] == SYSTEM_CMD_RETAIN)
+		return n == 1 || p[1] <= RETAIN_POLICY || p[1] >= RETAIN_MINIMUM;
+	if (p[0] == SYSTEM_CMD_SHARD_ADD || p[0] == SYSTEM_CMD_INHERIT)
+		return true;
+	return p[0] == SYSTEM_CMD_META_INIT || p[0] == SYSTEM_CMD_FEATURE ||
+	       p[0] == SYSTEM_CMD_NODE_SET || p[0] == SYSTEM_CMD_MOVE;
+}
+
+static void retain_encode(struct buf *out, const struct cmd_retain *r)
+{
+
+	buf_u8(out, (uint8_t)r->op);
+	switch (r->op) {
+	case RETAIN_TRIM:
+	case RETAIN_EXPIRE:
+	case RETAIN_DEAD:
+	case RETAIN_COMPACT:
+		buf_varint(out, r->base);
+		buf_varint(out, r->end);
+		buf_varint(out, r->epoch);
+		if (r->op == RETAIN_DEAD || r->op == RETAIN_COMPACT)
+			buf_varint(out, r->gen);
+		if (r->op == RETAIN_DEAD) {
+			buf_varint(out, r->block);
+			buf_lv(out, r->bytes, r->bytes_len);
+		}
+		break;
+	case RETAIN_ROLL:
+		break;
+	case RETAIN_SUMMARIES:
+		buf_varint(out, r->end);
+		buf_lv(out, r->bytes, r->bytes_len);
+		break;
+	case RETAIN_POLICY:
+	case RETAIN_MINIMUM:
+	case RETAIN_CONSUMER_HOLD:
+		buf_varint(out, r->ttl_ms);
+		break;
+	}
+}
+
+static void node_encode(struct buf *out, const struct cmd_node *n)
+{
+	buf_u8(out, (uint8_t)n->op);
+	buf_varint(out, n->id);
+	buf_u8(out, (uint8_t)n->state);
+	buf_varint(out, n->successor);
+	buf_varint(out, n->expect);
+	buf_put(out, n->disk_id, 16);
+	buf_lv(out, n->address, n->address_len);
+	buf_lv(out, n->rack, n->rack_len);
+}
+
+static void shard_encode(struct buf *out, const struct cmd_shard *s)
+{
+	buf_varint(out, s->shard);
+	buf_varint(out, s->n_voters);
+	for (unsigned i = 0; i < s->n_voters; i++) {
+		buf_varint(out, s->voters[i].node);
+		buf_put(out, s->voters[i].disk_id, 16);
+	}
+}
+
+void system_cmd_encode(struct buf *out, const struct system_cmd *c)
+{
+	buf_u8(out, (uint8_t)c->type);
+	switch (c->type) {
+	case SYSTEM_CMD_META_INIT:
+		buf_varint(out, c->shards);
+		buf_varint(out, c->level);
+		break;
+	case SYSTEM_CMD_FEATURE:
+		buf_varint(out, c->level);
+		break;
+	case SYSTEM_CMD_NODE_SET:
+		node_encode(out, &c->node);
+		break;
+	case SYSTEM_CMD_SHARD_ADD:
+		shard_encode(out, &c->added);
+		break;
+	case SYSTEM_CMD_INHERIT:
+		buf_varint(out, c->policies.ttl_ms);
+		buf_varint(out, c->policies.minimum_ms);
+		buf_varint(out, c->policies.consumer_hold_ms);
+		break;
+	case SYSTEM_CMD_RETAIN:
+		retain_encode(out, &c->retain);
+		break;
+	case SYSTEM_CMD_MOVE:
+		buf_put(out, c->bytes + 1, c->bytes_len - 1);
+		break;
+	}
+}
+
+static void retain_decode(struct cmd_retain *r, struct cursor *in)
+{
+	size_t n = 0;
+
+	r->raw = in->p;
+	r->op = cursor_u8(in);
+	switch (r->op) {
+	case RETAIN_TRIM:
+	case RETAIN_EXPIRE:
+	case RETAIN_DEAD:
+	case RETAIN_COMPACT:
+		r->base = cursor_varint_max(in, U53_MAX);
+		r->end = cursor_varint_max(in, U53_MAX);
+		r->epoch = cursor_varint_max(in, U53_MAX);
+		if (r->op == RETAIN_DEAD || r->op == RETAIN_COMPACT)
+			r->gen = (uint32_t)cursor_varint_max(in, INT32_MAX);
+		if (r->op == RETAIN_DEAD) {
+			r->block = (uint32_t)cursor_varint_max(in, INT32_MAX);
+			r->bytes = cursor_lv(in, RETAIN_BITS_MAX, &n);
+			in->bad |= !n;
+		}
+		in->bad |= r->base >= r->end;
+		break;
+	case RETAIN_ROLL:
+		break;
+	case RETAIN_SUMMARIES:
+		r->end = cursor_varint_max(in, U53_MAX);
+		r->bytes = cursor_lv(in, RETAIN_SUMMARIES_MAX, &n);
+		break;
+	case RETAIN_POLICY:
+		r->ttl_ms = cursor_varint_max(in, TTL_MAX_S * 1000ull);
+		in->bad |= r->ttl_ms < RETAIN_TTL_MIN_MS;
+		break;
+	case RETAIN_MINIMUM:
+	case RETAIN_CONSUMER_HOLD:
+		r->ttl_ms = cursor_varint_max(in, RETAIN_KEEP_MAX_S * 1000ull);
+		break;
+	default:
+		in->bad = true;
+	}
+	r->bytes_len = (uint32_t)n;
+	r->raw_len = in->bad ? 0 : (uint32_t)(in->p - r->raw);
+}
+
+static void node_decode(struct cmd_node *n, struct cursor *in)
+{
+	size_t len;
+
+	n->op = (enum node_op)cursor_u8(in);
+	n->id = (uint16_t)cursor_varint_max(in, NODE_ID_MAX);
+	n->state = (enum node_state)cursor_u8(in);
+	n->successor = (uint16_t)cursor_varint_max(in, NODE_ID_MAX);
+	n->expect = cursor_varint_max(in, U53_MAX);
+	n->disk_id = cursor_bytes(in, 16);
+	n->address = (const char *)cursor_lv(in, NODE_ADDRESS_MAX, &len);
+	n->address_len = (uint32_t)len;
+	in->bad |= !node_address_valid(n->address, len);
+	n->rack = (const char *)cursor_lv(in, PLACEMENT_RACK_MAX, &len);
+	n->rack_len = (uint32_t)len;
+	in->bad |= !node_rack_valid(n->rack, len);
+	in->bad |= n->op < NODE_SET || n->op > NODE_REPLACE || !n->id ||
+		   (n->op == NODE_BOOTSTRAP && n->id > BOOTSTRAP_ID_MAX) ||
+		   (unsigned)n->state >= NODE_STATE_COUNT;
+}
+
+static void shard_decode(struct cmd_shard *s, struct cursor *in)
+{
+	s->shard = (uint32_t)cursor_varint_max(in, SHARDS_MAX - 1);
+	s->n_voters = (unsigned)cursor_varint_max(in, SHARD_VOTERS_MAX);
+	in->bad |= !s->n_voters;
+	for (unsigned i = 0; i < s->n_voters && !in->bad; i++) {
+		uint16_t node = (uint16_t)cursor_varint_max(in, NODE_ID_MAX);
+		const uint8_t *disk_id = cursor_bytes(in, 16);
+
+		in->bad |= !node;
+		for (unsigned k = 0; k < i; k++)
+			in->bad |= s->voters[k].node == node;
+		s->voters[i].node = node;
+		if (disk_id)
+			memcpy(s->voters[i].disk_id, disk_id, 16);
+	}
+}
+
+static void policies_decode(struct cmd_policies *p, struct cursor *in)
+{
+	p->ttl_ms = cursor_varint_max(in, TTL_MAX_S * 1000ull);
+	p->minimum_ms = cursor_varint_max(in, RETAIN_KEEP_MAX_S * 1000ull);
+	p->consumer_hold_ms = cursor_varint_max(in, RETAIN_KEEP_MAX_S * 1000ull);
+	in->bad |= p->ttl_ms < RETAIN_TTL_MIN_MS;
+}
+
+int system_cmd_decode(struct system_cmd *c, const uint8_t *p, size_t n, struct err *e)
+{
+	struct cursor in = cursor_of(p, n);
+
+	*c = (struct system_cmd){ .type = (enum system_cmd_type)cursor_u8(&in) };
+	switch (c->type) {
+	case SYSTEM_CMD_META_INIT:
+		c->shards = (uint32_t)cursor_varint_max(&in, SHARDS_MAX);
+		c->level = (uint32_t)cursor_varint_max(&in, FEATURE_LEVEL_MAX);
+		in.bad |= !c->shards || !c->level;
+		break;
+	case SYSTEM_CMD_FEATURE:
+		c->level = (uint32_t)cursor_varint_max(&in, FEATURE_LEVEL_MAX);
+		in.bad |= !c->level;
+		break;
+	case SYSTEM_CMD_NODE_SET:
+		node_decode(&c->node, &in);
+		break;
+	case SYSTEM_CMD_SHARD_ADD:
+		shard_decode(&c->added, &in);
+		break;
+	case SYSTEM_CMD_INHERIT:
+		policies_decode(&c->policies, &in);
+		break;
+	case SYSTEM_CMD_RETAIN:
+		retain_decode(&c->retain, &in);
+		break;
+	case SYSTEM_CMD_MOVE:
+		c->bytes = p;
+		c->bytes_len = (uint32_t)n;
+		if (move_cmd_decode(&(struct move_cmd){ 0 }, p, n))
+			return 0;
+		in.bad = true;
+		break;
+	default:
+		in.bad = true;
+	}
+	if (!cursor_done(&in))
+		return err_set(e, ERR_FORMAT,
+			       "cannot decode command type %d: wrong length or field out of range",
+			       (int)c->type);
+	return 0;
+}
+
+void fsm_result_encode(struct buf *out, const struct fsm_result *r)
+{
+	uint32_t mask = (r->status ? MASK_STATUS : 0) | (r->len ? MASK_DATA : 0), i;
+
+	for (i = 0; i < RESULT_VALUES; i++)
+		mask |= r->value[i] ? MASK_VALUE(i) : 0;
+	buf_varint(out, mask);
+	if (r->status)
+		buf_varint(out, (uint64_t)r->status);
+	for (i = 0; i < RESULT_VALUES; i++)
+		if (r->value[i])
+			buf_varint(out, r->value[i]);
+	if (r->len)
+		buf_lv(out, r->data, r->len);
+}
+
+int fsm_result_decode(struct fsm_result *r, const uint8_t *p, size_t n, struct err *e)
+{
+	struct cursor in = cursor_of(p, n);
+	uint64_t mask = cursor_varint(&in);
+	unsigned i;
+
+	r->status = mask & MASK_STATUS ? (int)cursor_varint_max(&in, INT32_MAX) : 0;
+	for (i = 0; i < RESULT_VALUES; i++)
+		r->value[i] = mask & MASK_VALUE(i) ? cursor_varint(&in) : 0;
+	r->len = 0;
+	r->data = mask & MASK_DATA ? cursor_lv(&in, RESULT_DATA_MAX, &r->len) : NULL;
+	if (!cursor_done(&in) || mask & ~(uint64_t)MASK_VALID)
+		return err_set(e, ERR_FORMAT,
+			       "cannot decode result: wrong length or invalid field");
+	return 0;
+}
+
+void record_put_wire(struct buf *out, const struct record *r)
+{
+	uint8_t *p = buf_extend(out, 20);
+
+	p[0] = r->kind;
+	p[1] = r->flags;
+	p[2] = r->cls;
+	p[3] = r->part;
+	put_u64(p + 4, r->key);
+	put_u64(p + 12, r->sender);
+	buf_varint(out, r->device);
+	buf_varint(out, r->msg_flags);
+	buf_varint(out, r->ttl);
+	buf_varint(out, r->offset);
+	buf_varint(out, r->time_ms);
+	buf_varint(out, r->lamport);
+	buf_varint(out, r->n);
+	buf_varint(out, r->seq);
+	buf_varint(out, r->after);
+	buf_put(out, r->mid, 16);
+	if (r->flags & RECORD_HAS_SOURCE) {
+		buf_varint(out, r->source_shard);
+		buf_varint(out, r->source_offset);
+		buf_varint(out, r->source_lamport);
+	}
+	if (r->flags & RECORD_MOVED) {
+		buf_varint(out, r->first_shard);
+		buf_varint(out, r->first_offset);
+		buf_varint(out, r->first_lamport);
+		buf_varint(out, r->first_time_ms);
+	}
+	buf_lv(out, r->headers, r->headers_len);
+	buf_lv(out, r->payload, r->payload_len);
+}
+
+int record_get_wire(struct record *r, struct cursor *c)
+{
+	const uint8_t *p = cursor_bytes(c, 20), *mid;
+	size_t n;
+
+	memset(r, 0, sizeof *r);
+	if (!p)
+		return ERR_FORMAT;
+	r->kind = p[0];
+	r->flags = p[1];
+	r->cls = p[2];
+	r->part = p[3];
+	r->key = get_u64(p + 4);
+	r->sender = get_u64(p + 12);
+	r->device = (uint32_t)cursor_varint_max(c, UINT32_MAX);
+	r->msg_flags = (uint32_t)cursor_varint_max(c, UINT32_MAX);
+	r->ttl = (uint32_t)cursor_varint_max(c, UINT32_MAX);
+	r->offset = cursor_varint(c);
+	r->time_ms = cursor_varint(c);
+	r->lamport = cursor_varint(c);
+	r->n = cursor_varint(c);
+	r->seq = cursor_varint(c);
+	r->after = cursor_varint(c);
+	mid = cursor_bytes(c, 16);
+	if (mid)
+		memcpy(r->mid, mid, 16);
+	if (r->flags & RECORD_HAS_SOURCE) {
+		r->source_shard = (uint32_t)cursor_varint_max(c, UINT32_MAX);
+		r->source_offset = cursor_varint(c);
+		r->source_lamport = cursor_varint(c);
+	}
+	if (r->flags & RECORD_MOVED) {
+		r->first_shard = (uint32_t)cursor_varint_max(c, UINT32_MAX);
+		r->first_offset = cursor_varint(c);
+		r->first_lamport = cursor_varint(c);
+		r->first_time_ms = cursor_varint(c);
+	}
+	r->headers = cursor_lv(c, RECORD_HEADERS_MAX, &n);
+	r->headers_len = (uint32_t)n;
+	r->payload = cursor_lv(c, RECORD_PAYLOAD_MAX, &n);
+	r->payload_len = (uint32_t)n;
+	return c->bad ? ERR_FORMAT : 0;
+}

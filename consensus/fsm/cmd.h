@@ -1,0 +1,191 @@
+/* Commands, queries and results, as far as the consensus layer interprets them.
+ *
+ * A command or a query is a byte string whose first byte is its type. The consensus layer
+ * reserves a few "system" types for cluster metadata and log retention. It passes all other
+ * types unchanged to the application's state machine (consensus/fsm/fsm.h).
+ *
+ * The same bytes are sent to peers and stored in Raft entries. Integers are little-endian or
+ * varints. Decoded structures point into the decoder's input. */
+#ifndef QUIPU_CONSENSUS_FSM_CMD_H
+#define QUIPU_CONSENSUS_FSM_CMD_H
+
+#include "base/buf.h"
+#include "base/cluster/limits.h"
+#include "base/cursor.h"
+#include "base/err.h"
+#include "consensus/fsm/node_row.h"
+#include "log/record.h"
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#define CMD_MAX (100u << 10)	   /* bytes in an encoded command */
+#define RESULT_DATA_MAX (1u << 20) /* bytes of data in a result */
+#define TTL_MAX_S (30u * 86400)	   /* longest lifetime of a record, and the default */
+#define FEATURE_LEVEL_MAX 65535u   /* limit of the encoding; see also FEATURE_MAX */
+#define U53_MAX ((1ull << 53) - 1) /* largest integer that JSON carries exactly */
+#define LAMPORT_MAX U53_MAX
+/* Growth rate and limit of the Lamport ceiling, the highest Lamport timestamp that a client may
+ * claim to have seen (consensus/cluster/time_sync.h). The limit keeps the last 2^50 timestamps
+ * out of reach, so that a client cannot exhaust a shard's clock. */
+#define LAMPORT_PER_MS 2048
+#define LAMPORT_CEILING_MAX (7ull << 50)
+
+/* Statuses of system commands and queries. The application may use these and add its own. */
+enum fsm_status {
+	FSM_OK = 0,
+	FSM_OBSOLETE = 3, /* the retention policy changed after the command was proposed */
+	FSM_EXISTS = 7,
+	FSM_BAD_REQUEST = 10,
+	FSM_NOT_FOUND = 11,
+	FSM_HELD = 15,	  /* the application still needs the records */
+	FSM_CHANGED = 16, /* a compare-and-set found another version */
+	FSM_WRONG_STATE = 17,
+	FSM_MOVED = 62, /* the shard does not serve the key; the caller receives ERR_MOVED */
+};
+
+#define RESULT_VALUES 17
+
+/* The result of a command or query. Its type defines the meaning of `value` and `data`.
+ * Values that are zero take no space in the encoding. */
+struct fsm_result {
+	int status; /* 0 means success */
+	uint64_t value[RESULT_VALUES];
+	const uint8_t *data;
+	size_t len; /* at most RESULT_DATA_MAX */
+};
+
+/* Indexes into fsm_result.value that system commands and queries use. */
+enum {
+	RESULT_LAMPORT = 1,
+	RESULT_BOOTSTRAP_NODES = 2, /* one bit per node ID */
+	RESULT_OFFSET = 3,
+	RESULT_VERSION = 5,
+	RESULT_SHARD = 6,  /* set in every result, including the application's */
+	RESULT_COUNT = 14, /* number of items in `data` */
+};
+
+/* Appends the encoding of `r` to `out`. */
+void fsm_result_encode(struct buf *out, const struct fsm_result *r);
+/* Decodes a result. Returns 0 or ERR_FORMAT. */
+int fsm_result_decode(struct fsm_result *r, const uint8_t *p, size_t n, struct err *e);
+
+/* Only the metadata shard (shard 0) accepts the first three. */
+enum system_cmd_type {
+	SYSTEM_CMD_META_INIT = 6,  /* creates the slot table of a new cluster */
+	SYSTEM_CMD_FEATURE = 7,	   /* raises the feature level */
+	SYSTEM_CMD_NODE_SET = 16,  /* changes a node's row; returns its RESULT_VERSION */
+	SYSTEM_CMD_RETAIN = 20,	   /* see enum retain_op */
+	SYSTEM_CMD_MOVE = 21,	   /* a step of a slot move (consensus/reshard/) */
+	SYSTEM_CMD_SHARD_ADD = 24, /* adds an empty shard; for the metadata shard only */
+	SYSTEM_CMD_INHERIT = 25, /* sets the retention policies that the shard does not have yet */
+};
+
+/* Operators propose the three policies. The leader's segment scan proposes the others
+ * (consensus/retention/retention.h). Numbers 7 to 15 belong to the application. */
+enum retain_op {
+	RETAIN_TRIM = 1,	   /* deletes the records before `end` */
+	RETAIN_DEAD = 2,	   /* stores one block of a segment's bitmap of dead records */
+	RETAIN_COMPACT = 3,	   /* requests compaction of a segment with that bitmap */
+	RETAIN_ROLL = 4,	   /* seals the open segment */
+	RETAIN_SUMMARIES = 5,	   /* saves summaries of records that are about to be trimmed */
+	RETAIN_POLICY = 6,	   /* sets the shard's TTL */
+	RETAIN_MINIMUM = 16,	   /* sets the policy of fsm_minimum_retention_ms() */
+	RETAIN_CONSUMER_HOLD = 17, /* sets the policy of fsm_consumer_hold_ms() */
+	RETAIN_EXPIRE = 18,	   /* hides the records before `end` from inboxes, but keeps them */
+};
+
+#define RETAIN_BITS_MAX 8192u		 /* bytes in a bitmap block: 65,536 records */
+#define RETAIN_SUMMARIES_MAX (48u << 10) /* bytes of summaries in one command */
+#define RETAIN_TTL_MIN_MS 1000u
+#define RETAIN_KEEP_MAX_S (3660u * 86400) /* limit of RETAIN_MINIMUM and RETAIN_CONSUMER_HOLD */
+
+struct cmd_retain {
+	unsigned op;	      /* enum retain_op */
+	uint64_t base, end;   /* the segment holds offsets [base, end) */
+	uint64_t epoch;	      /* epoch of the retention policy that the scan used */
+	uint32_t gen, block;  /* the segment's next generation; index of the bitmap block */
+	const uint8_t *bytes; /* the bitmap block or the summaries */
+	uint32_t bytes_len;
+	uint64_t ttl_ms;    /* the new value of a policy */
+	const uint8_t *raw; /* set by the decoder: the command without its type byte */
+	uint32_t raw_len;
+};
+
+/* A compare-and-set of a node's row, so that concurrent changes cannot overwrite each other. */
+struct cmd_node {
+	enum node_op op;
+	uint64_t expect;	/* expected version of the row; 0 if it must not exist */
+	uint16_t id, successor; /* node IDs; see struct node_row */
+	enum node_state state;
+	const uint8_t *disk_id;	    /* 16 bytes */
+	const char *address, *rack; /* not NUL-terminated */
+	uint32_t address_len, rack_len;
+};
+
+/* A new shard and its initial voters. The disk ID keeps a node whose disk has been replaced from
+ * creating the same replica again, without its votes and entries. */
+struct cmd_shard {
+	uint32_t shard;
+	unsigned n_voters;
+	struct {
+		uint16_t node;
+		uint8_t disk_id[16];
+	} voters[SHARD_VOTERS_MAX];
+};
+
+/* The values of RETAIN_POLICY, RETAIN_MINIMUM and RETAIN_CONSUMER_HOLD. */
+struct cmd_policies {
+	uint64_t ttl_ms, minimum_ms, consumer_hold_ms;
+};
+
+struct system_cmd {
+	enum system_cmd_type type;
+	uint32_t shards; /* META_INIT: the number of shards */
+	uint32_t level;	 /* FEATURE, META_INIT: the feature level */
+	struct cmd_retain retain;
+	struct cmd_node node;
+	const uint8_t *bytes; /* MOVE: the whole command, including its type byte */
+	uint32_t bytes_len;
+	struct cmd_shard added;
+	struct cmd_policies policies;
+};
+
+/* Returns a command that writes row `m` if the stored row has version m->version. The command
+ * points into `m`. */
+struct system_cmd system_cmd_set_node(enum node_op op, const struct node_row *m);
+/* Returns true if the encoded command belongs to the consensus layer. It may be malformed. */
+bool cmd_is_system(const uint8_t *p, size_t n);
+/* Appends the encoding of `c` to `out`. */
+void system_cmd_encode(struct buf *out, const struct system_cmd *c);
+/* Decodes and validates a system command. Returns 0 or ERR_FORMAT. */
+int system_cmd_decode(struct system_cmd *c, const uint8_t *p, size_t n, struct err *e);
+
+/* A system query is its type byte, padded with zeros to SYSTEM_QUERY_SIZE. */
+enum system_query_type {
+	/* Returns the metadata shard's node table: RESULT_COUNT encoded rows, the table's
+	 * epoch as RESULT_VERSION, and RESULT_BOOTSTRAP_NODES. */
+	SYSTEM_QUERY_NODES = 3,
+	/* Returns a shard's applied index as RESULT_VERSION, its Lamport clock as RESULT_LAMPORT
+	 * and the offset of its next record as RESULT_OFFSET. */
+	SYSTEM_QUERY_READ_INDEX = 4,
+	/* Returns the metadata shard's latest RESULT_COUNT slot moves (reshard/move_queue.h), the
+	 * epoch of the slot table as RESULT_VERSION, and the shard count as RESULT_OFFSET. */
+	SYSTEM_QUERY_MOVES = 21,
+	/* Is followed by a shard u32, a node ID u16 and a disk ID. Returns the first SHARD_ADD
+	 * command from that shard on that has this voter, or FSM_NOT_FOUND. */
+	SYSTEM_QUERY_ADDED_SHARD = 24,
+	/* Returns a shard's retention policies as an INHERIT command, and fsm_has_policies() as
+	 * RESULT_VERSION. */
+	SYSTEM_QUERY_POLICIES = 25,
+};
+#define SYSTEM_QUERY_SIZE 14
+#define SHARD_QUERY_SIZE 23 /* of SYSTEM_QUERY_ADDED_SHARD */
+
+/* Appends a record in the format used for subscribers and in results. The nonce is omitted,
+ * because it only salts the Merkle leaf. */
+void record_put_wire(struct buf *out, const struct record *r);
+/* Reads a record that record_put_wire() wrote. Returns 0 or ERR_FORMAT. */
+int record_get_wire(struct record *r, struct cursor *c);
+
+#endif

@@ -1,0 +1,287 @@
+/* The metadata shard's state machine for slot moves: it validates and queues them, records their
+ * progress, and changes the slot table. The queue is a ring of MOVES_MAX rows. */
+#include "base/minmax.h"
+#include "consensus/fsm/move_cmd.h"
+#include "consensus/fsm/move_queue.h"
+
+#include <inttypes.h>
+
+/* Sets the result's data to the reason for a refusal, and yields `status`. */
+#define REFUSE(m, status, ...) (buf_printf((m)->result_data, __VA_ARGS__), status)
+
+/* Byte offsets in the row of the slot table. */
+enum { TABLE_EPOCH = 0, TABLE_OWNERS = 8 };
+
+const char *move_phase_name(enum move_phase phase)
+{
+	static const char *const names[] = { "queued", "copying", "purging", "done", "cancelled" };
+
+	return names[phase];
+}
+
+void move_encode_add(struct buf *out, uint64_t token, uint32_t source, uint32_t target,
+		     const struct slot_set *slots, bool dry_run)
+{
+	struct move_cmd c = { .op = dry_run ? MOVE_OP_CHECK : MOVE_OP_ADD,
+			      .token = token,
+			      .source = source,
+			      .target = target,
+			      .data = slots->bits,
+			      .len = sizeof slots->bits };
+
+	move_cmd_encode(out, &c);
+}
+
+void move_encode_cancel(struct buf *out, uint64_t id)
+{
+	move_cmd_encode(out, &(struct move_cmd){ .op = MOVE_OP_CANCEL, .id = id });
+}
+
+static void slot_move_encode(struct buf *out, const struct slot_move *move)
+{
+	const uint64_t values[] = { move->id,	      move->token,   move->source,
+				    move->target,     move->phase,   move->cancel_requested,
+				    move->created_ms, move->rows,    move->records,
+				    move->bytes,      move->percent, move->pause_ms };
+
+	for (size_t i = 0; i < sizeof values / sizeof *values; i++)
+		buf_varint(out, values[i]);
+	buf_put(out, move->slots.bits, sizeof move->slots.bits);
+}
+
+bool slot_move_decode(struct slot_move *move, struct cursor *in)
+{
+	const uint8_t *bits;
+
+	move->id = cursor_varint(in);
+	move->token = cursor_varint(in);
+	move->source = (uint32_t)cursor_varint_max(in, SHARDS_MAX - 1);
+	move->target = (uint32_t)cursor_varint_max(in, SHARDS_MAX - 1);
+	move->phase = (enum move_phase)cursor_varint_max(in, MOVE_CANCELLED);
+	move->cancel_requested = cursor_varint_max(in, 1);
+	move->created_ms = cursor_varint(in);
+	move->rows = cursor_varint(in);
+	move->records = cursor_varint(in);
+	move->bytes = cursor_varint(in);
+	move->percent = (uint32_t)cursor_varint_max(in, 100);
+	move->pause_ms = (uint32_t)cursor_varint_max(in, UINT32_MAX);
+	bits = cursor_bytes(in, sizeof move->slots.bits);
+	if (bits)
+		memcpy(move->slots.bits, bits, sizeof move->slots.bits);
+	return bits && !in->bad;
+}
+
+/* ---- Rows -------------------------------------------------------------------------------- */
+
+static uint8_t *slot_table_row(struct fsm *m)
+{
+	uint32_t len;
+
+	return row_get(m->store, SYSTEM_TABLE_META, "slots", 5, &len);
+}
+
+static uint64_t newest_id(struct fsm *m)
+{
+	uint32_t len;
+	const uint8_t *row = row_get(m->store, SYSTEM_TABLE_MOVE_QUEUE, "last", 4, &len);
+
+	return row ? get_u64(row) : 0;
+}
+
+static uint64_t oldest_id(struct fsm *m)
+{
+	return max_u64(newest_id(m), MOVES_MAX) - MOVES_MAX + 1;
+}
+
+static bool load_move(struct fsm *m, uint64_t id, struct slot_move *move)
+{
+	uint8_t key = id % MOVES_MAX;
+	uint32_t len = 0;
+	const uint8_t *row = row_get(m->store, SYSTEM_TABLE_MOVE_QUEUE, &key, 1, &len);
+	struct cursor in = cursor_of(row, len);
+
+	return row && slot_move_decode(move, &in) && move->id == id;
+}
+
+static void save_move(struct fsm *m, const struct slot_move *move)
+{
+	uint8_t key = move->id % MOVES_MAX;
+	struct buf value = BUF_INIT;
+
+	slot_move_encode(&value, move);
+	memcpy(row_put(m->store, SYSTEM_TABLE_MOVE_QUEUE, &key, 1, (uint32_t)value.len), value.data,
+	       value.len);
+	buf_release(&value);
+	m->events |= FSM_EVENT_SLOTS;
+}
+
+/* ---- Reading the queue ------------------------------------------------------------------- */
+
+bool move_queue_next(struct fsm *m, uint64_t after, struct slot_move *move)
+{
+	uint32_t busy[2 * MOVES_MAX];
+	unsigned n_busy = 0;
+
+	for (uint64_t id = oldest_id(m); load_move(m, id, move); id++) {
+		bool may_start = id > after && move->phase == MOVE_QUEUED;
+
+		if (move->phase >= MOVE_DONE)
+			continue;
+		for (unsigned i = 0; i < n_busy; i++)
+			may_start &= busy[i] != move->source && busy[i] != move->target;
+		if (may_start)
+			return true;
+		busy[n_busy++] = move->source;
+		busy[n_busy++] = move->target;
+	}
+	return false;
+}
+
+bool move_queue_next_started(struct fsm *m, uint64_t after, struct slot_move *move)
+{
+	for (uint64_t id = max_u64(after + 1, oldest_id(m)); load_move(m, id, move); id++)
+		if (move->phase != MOVE_QUEUED && move->phase != MOVE_CANCELLED)
+			return true;
+	return false;
+}
+
+void move_queue_query(struct fsm *m, struct fsm_result *r, struct buf *out)
+{
+	const uint8_t *table = slot_table_row(m);
+	struct slot_move move;
+
+	r->value[RESULT_VERSION] = table ? get_u32(table + TABLE_EPOCH) : 0;
+	r->value[RESULT_OFFSET] = fsm_shard_count(m);
+	for (uint64_t id = oldest_id(m); load_move(m, id, &move); id++) {
+		slot_move_encode(out, &move);
+		r->value[RESULT_COUNT]++;
+	}
+}
+
+/* ---- Commands ---------------------------------------------------------------------------- */
+
+static int check_against_table(struct fsm *m, const struct slot_move *move)
+{
+	uint32_t shards = fsm_shard_count(m);
+	const uint8_t *owners = slot_table_row(m) + TABLE_OWNERS;
+
+	if (move->source >= shards || move->target >= shards)
+		return REFUSE(m, FSM_BAD_REQUEST, "shard %u does not exist; the last shard is %u",
+			      move->source >= shards ? move->source : move->target, shards - 1);
+	if (move->source == move->target)
+		return REFUSE(m, FSM_BAD_REQUEST, "shard %u is both the source and the target",
+			      move->source);
+	if (!slot_set_count(&move->slots))
+		return REFUSE(m, FSM_BAD_REQUEST, "no slot is selected");
+	for (uint32_t slot = 0; slot < SLOT_COUNT; slot++)
+		if (slot_set_has(&move->slots, slot) && get_u16(owners + 2 * slot) != move->source)
+			return REFUSE(m, FSM_CHANGED,
+				      "slot %u belongs to shard %u, not to shard %u", slot,
+				      get_u16(owners + 2 * slot), move->source);
+	return FSM_OK;
+}
+
+static int check_against_queue(struct fsm *m, const struct slot_move *move)
+{
+	struct slot_move other;
+
+	for (uint64_t id = oldest_id(m); load_move(m, id, &other); id++) {
+		if (other.phase >= MOVE_DONE)
+			continue;
+		if (id + MOVES_MAX == move->id)
+			return REFUSE(m, FSM_WRONG_STATE,
+				      "the queue of %d moves is full until move %" PRIu64 " ends",
+				      MOVES_MAX, id);
+		if (slot_sets_overlap(&move->slots, &other.slots))
+			return REFUSE(m, FSM_WRONG_STATE,
+				      "some of the slots are part of unfinished move %" PRIu64, id);
+	}
+	return FSM_OK;
+}
+
+static int apply_add(struct fsm *m, const struct move_cmd *c, struct fsm_result *r)
+{
+	struct slot_move move;
+	int status;
+
+	for (uint64_t id = oldest_id(m); load_move(m, id, &move); id++) {
+		if (move.token == c->token && move.source == c->source &&
+		    move.target == c->target && !memcmp(move.slots.bits, c->data, c->len)) {
+			r->value[RESULT_VERSION] = id;
+			return FSM_OK;
+		}
+	}
+	move = (struct slot_move){ .id = newest_id(m) + 1,
+				   .token = c->token,
+				   .source = (uint32_t)c->source,
+				   .target = (uint32_t)c->target,
+				   .created_ms = m->time_ms };
+	memcpy(move.slots.bits, c->data, c->len);
+	status = check_against_table(m, &move);
+	if (!status)
+		status = check_against_queue(m, &move);
+	if (status || c->op == MOVE_OP_CHECK)
+		return status;
+	put_u64(row_put(m->store, SYSTEM_TABLE_MOVE_QUEUE, "last", 4, 8), move.id);
+	save_move(m, &move);
+	r->value[RESULT_VERSION] = move.id;
+	return FSM_OK;
+}
+
+static int apply_cancel(struct fsm *m, uint64_t id)
+{
+	struct slot_move move, next;
+
+	if (!load_move(m, id, &move))
+		return REFUSE(m, FSM_NOT_FOUND, "move %" PRIu64 " is not in the queue", id);
+	if (move.phase == MOVE_PURGING || move.phase == MOVE_DONE)
+		return REFUSE(m, FSM_WRONG_STATE,
+			      "shard %u already serves the slots of move %" PRIu64, move.target,
+			      id);
+	move.cancel_requested = true;
+	/* Only the source can end a move that it may have started. */
+	if (move.phase == MOVE_QUEUED && !(move_queue_next(m, id - 1, &next) && next.id == id))
+		move.phase = MOVE_CANCELLED;
+	save_move(m, &move);
+	return FSM_OK;
+}
+
+static void reassign_slots(struct fsm *m, const struct slot_move *move)
+{
+	uint8_t *table = slot_table_row(m);
+
+	for (uint32_t slot = 0; slot < SLOT_COUNT; slot++)
+		if (slot_set_has(&move->slots, slot))
+			put_u16(table + TABLE_OWNERS + 2 * slot, (uint16_t)move->target);
+	put_u32(table + TABLE_EPOCH, get_u32(table + TABLE_EPOCH) + 1);
+	row_dirty(m->store, table);
+}
+
+static int apply_report(struct fsm *m, const struct move_cmd *c, struct fsm_result *r)
+{
+	struct slot_move move;
+
+	if (!load_move(m, c->id, &move) || move.phase >= MOVE_DONE || c->phase < move.phase)
+		return FSM_OK; /* a late repetition */
+	if (c->phase == MOVE_PURGING && move.phase != MOVE_PURGING) {
+		reassign_slots(m, &move);
+		move.pause_ms = (uint32_t)c->pause_ms;
+	}
+	move.phase = (enum move_phase)c->phase;
+	move.rows = max_u64(move.rows, c->rows);
+	move.records = max_u64(move.records, c->records);
+	move.bytes = max_u64(move.bytes, c->bytes);
+	move.percent = (uint32_t)max_u64(move.percent, c->percent);
+	save_move(m, &move);
+	r->value[RESULT_VERSION] = move.cancel_requested;
+	return FSM_OK;
+}
+
+int move_queue_apply(struct fsm *m, const struct move_cmd *c, struct fsm_result *r)
+{
+	if (!slot_table_row(m))
+		return REFUSE(m, FSM_BAD_REQUEST, "shard %u has no slot table", m->shard);
+	if (c->op == MOVE_OP_REPORT)
+		return apply_report(m, c, r);
+	return c->op == MOVE_OP_CANCEL ? apply_cancel(m, c->id) : apply_add(m, c, r);
+}

@@ -1,0 +1,253 @@
+/* Applies retention commands on every replica.
+ *
+ * This code reads no segment. It trusts the leader's scan (retention.c), provided that the
+ * retention policy has not changed since the scan began. */
+#include "consensus/fsm/fsm_impl.h"
+#include "consensus/fsm/transfer.h"
+
+/* Byte offsets of the u64 fields in the policy row. */
+enum policy_row {
+	POLICY_EPOCH = 0,
+	POLICY_TTL = 8,		    /* milliseconds; 0 means TTL_MAX_S */
+	POLICY_SUMMARIZED_END = 16, /* only records before this offset can have summaries */
+	POLICY_TRIMS = 24,
+	POLICY_ROW = 32,
+};
+
+/* These policies each have their own row, which holds a u64 in milliseconds. */
+#define MINIMUM_ROW "minimum"
+#define CONSUMER_HOLD_ROW "consumer-hold"
+#define CONSUMER_HOLD_DEFAULT_MS (7 * 86400 * 1000ull)
+
+static uint8_t *ensure_policy_row(struct fsm *m)
+{
+	uint32_t len;
+	uint8_t *row = row_get(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, &len);
+
+	return row ? row : row_put(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, POLICY_ROW);
+}
+
+static void set_policy(struct fsm *m, enum policy_row field, uint64_t value)
+{
+	uint8_t *row = ensure_policy_row(m);
+
+	put_u64(row + field, value);
+	row_dirty(m->store, row);
+}
+
+static uint64_t get_policy(struct fsm *m, enum policy_row field)
+{
+	uint32_t len;
+	const uint8_t *row = row_get(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, &len);
+
+	return row ? get_u64(row + field) : 0;
+}
+
+uint64_t fsm_ttl_ms(struct fsm *m)
+{
+	uint64_t ttl = get_policy(m, POLICY_TTL);
+
+	return ttl ? ttl : TTL_MAX_S * 1000ull;
+}
+
+static uint64_t get_duration(struct fsm *m, const char *key, uint64_t default_ms)
+{
+	uint32_t len;
+	const uint8_t *row = row_get(m->store, SYSTEM_TABLE_RETAIN, key, (unsigned)strlen(key),
+				     &len);
+
+	return row ? get_u64(row) : default_ms;
+}
+
+static int apply_duration(struct fsm *m, const char *key, uint64_t ms)
+{
+	put_u64(row_put(m->store, SYSTEM_TABLE_RETAIN, key, (unsigned)strlen(key), 8), ms);
+	fsm_invalidate_scans(m);
+	return FSM_OK;
+}
+
+uint64_t fsm_minimum_retention_ms(struct fsm *m)
+{
+	return get_duration(m, MINIMUM_ROW, 0);
+}
+
+uint64_t fsm_consumer_hold_ms(struct fsm *m)
+{
+	return get_duration(m, CONSUMER_HOLD_ROW, CONSUMER_HOLD_DEFAULT_MS);
+}
+
+uint64_t fsm_record_ttl_ms(const struct record_summary *f, uint64_t ttl_ms)
+{
+	uint64_t record_ttl_ms = f->ttl * 1000ull;
+
+	return record_ttl_ms && record_ttl_ms < ttl_ms ? record_ttl_ms : ttl_ms;
+}
+
+uint64_t fsm_retention_epoch(struct fsm *m)
+{
+	return get_policy(m, POLICY_EPOCH);
+}
+
+void fsm_invalidate_scans(struct fsm *m)
+{
+	set_policy(m, POLICY_EPOCH, get_policy(m, POLICY_EPOCH) + 1);
+}
+
+uint64_t fsm_trim_count(struct fsm *m)
+{
+	return get_policy(m, POLICY_TRIMS);
+}
+
+bool fsm_has_policies(struct fsm *m)
+{
+	return get_policy(m, POLICY_TTL) &&
+	       get_duration(m, MINIMUM_ROW, UINT64_MAX) != UINT64_MAX &&
+	       get_duration(m, CONSUMER_HOLD_ROW, UINT64_MAX) != UINT64_MAX;
+}
+
+/* A policy that an operator has set in the meantime is newer than the inherited one. */
+void retention_fsm_inherit(struct fsm *m, const struct cmd_policies *p)
+{
+	if (!get_policy(m, POLICY_TTL))
+		set_policy(m, POLICY_TTL, p->ttl_ms);
+	apply_duration(m, MINIMUM_ROW, get_duration(m, MINIMUM_ROW, p->minimum_ms));
+	apply_duration(m, CONSUMER_HOLD_ROW,
+		       get_duration(m, CONSUMER_HOLD_ROW, p->consumer_hold_ms));
+}
+
+void retention_fsm_query(struct fsm *m, struct fsm_result *r, struct buf *out)
+{
+	struct system_cmd c = { .type = SYSTEM_CMD_INHERIT };
+
+	c.policies.ttl_ms = fsm_ttl_ms(m);
+	c.policies.minimum_ms = fsm_minimum_retention_ms(m);
+	c.policies.consumer_hold_ms = fsm_consumer_hold_ms(m);
+	system_cmd_encode(out, &c);
+	r->value[RESULT_COUNT] = 1;
+	r->value[RESULT_VERSION] = fsm_has_policies(m);
+}
+
+void retention_fsm_begin_batch(struct fsm *m)
+{
+	m->summarized_end = get_policy(m, POLICY_SUMMARIZED_END);
+}
+
+bool retention_fsm_validate(const struct fsm_ops *ops, const struct cmd_retain *c)
+{
+	struct cursor in;
+
+	if (c->op != RETAIN_SUMMARIES)
+		return true;
+	in = cursor_of(c->bytes, c->bytes_len);
+	while (ops->retention && !in.bad && cursor_left(&in))
+		ops->retention->skip_summary(&in);
+	return cursor_done(&in);
+}
+
+static int apply_summaries(struct fsm *m, const struct cmd_retain *c)
+{
+	struct cursor in = cursor_of(c->bytes, c->bytes_len);
+
+	if (c->end > store_meta(m->store)->next_offset)
+		return FSM_BAD_REQUEST;
+	while (cursor_left(&in))
+		m->ops->retention->save_summary(m, &in);
+	if (c->end > get_policy(m, POLICY_SUMMARIZED_END))
+		set_policy(m, POLICY_SUMMARIZED_END, c->end);
+	m->summarized_end = get_policy(m, POLICY_SUMMARIZED_END);
+	return FSM_OK;
+}
+
+/* Logs the command itself, so that an auditor can see why records or payloads are missing. */
+static void log_deletion(struct fsm *m, enum record_kind kind, const struct cmd_retain *c,
+			 const uint8_t nonce[16])
+{
+	struct record *rec = fsm_add_record(m, kind, nonce);
+
+	rec->payload = c->raw;
+	rec->payload_len = c->raw_len;
+}
+
+static int apply_trim(struct fsm *m, const struct cmd_retain *c, const uint8_t nonce[16])
+{
+	if (!m->ops->retention || !m->ops->retention->may_trim(m, c->end))
+		return FSM_HELD;
+	if (c->base < store_trim_offset(m->store) || c->base >= c->end ||
+	    c->end > store_meta(m->store)->next_offset)
+		return FSM_BAD_REQUEST;
+	store_trim(m->store, c->base, c->end, c->end);
+	set_policy(m, POLICY_TRIMS, get_policy(m, POLICY_TRIMS) + 1);
+	log_deletion(m, RECORD_TRIM, c, nonce);
+	return FSM_OK;
+}
+
+/* For inboxes and their limits, this has the same effect as a trim. */
+static int apply_expire(struct fsm *m, const struct cmd_retain *c)
+{
+	if (c->epoch != get_policy(m, POLICY_EPOCH))
+		return FSM_OBSOLETE;
+	if (c->base > store_inbox_start(m->store) || c->end <= store_inbox_start(m->store) ||
+	    c->end > store_meta(m->store)->next_offset)
+		return FSM_BAD_REQUEST;
+	store_set_inbox_start(m->store, c->end);
+	set_policy(m, POLICY_TRIMS, get_policy(m, POLICY_TRIMS) + 1);
+	return FSM_OK;
+}
+
+static bool is_next_generation(struct fsm *m, const struct cmd_retain *c)
+{
+	return c->base >= store_trim_offset(m->store) && c->base < c->end &&
+	       c->end <= store_meta(m->store)->next_offset &&
+	       c->gen == store_target_generation(m->store, c->base) + 1;
+}
+
+static int apply_dead(struct fsm *m, const struct cmd_retain *c, const uint8_t nonce[16])
+{
+	if (!is_next_generation(m, c) || (uint64_t)c->block * DEAD_BLOCK >= c->end - c->base)
+		return FSM_BAD_REQUEST;
+	store_mark_dead(m->store, c->base, c->gen, c->block, c->bytes, c->bytes_len);
+	log_deletion(m, RECORD_REDACT, c, nonce);
+	return FSM_OK;
+}
+
+static int apply_compact(struct fsm *m, const struct cmd_retain *c)
+{
+	if (!is_next_generation(m, c))
+		return FSM_BAD_REQUEST;
+	store_request_compaction(m->store, c->base, c->end, c->gen);
+	return FSM_OK;
+}
+
+int retention_fsm_apply(struct fsm *m, const struct cmd_retain *c, const uint8_t nonce[16])
+{
+	/* The target of a slot move must receive each inbox without a gap. */
+	if ((c->op == RETAIN_TRIM || c->op == RETAIN_EXPIRE) && transfer_is_copying(m))
+		return FSM_HELD;
+	switch (c->op) {
+	case RETAIN_TRIM:
+	case RETAIN_DEAD:
+	case RETAIN_COMPACT:
+		/* The policy has changed since the scan. */
+		if (c->epoch != get_policy(m, POLICY_EPOCH))
+			return FSM_OBSOLETE;
+		return c->op == RETAIN_TRIM ? apply_trim(m, c, nonce) :
+		       c->op == RETAIN_DEAD ? apply_dead(m, c, nonce) :
+					      apply_compact(m, c);
+	case RETAIN_SUMMARIES:
+		return apply_summaries(m, c);
+	case RETAIN_ROLL:
+		m->roll = true;
+		return FSM_OK;
+	case RETAIN_EXPIRE:
+		return apply_expire(m, c);
+	case RETAIN_MINIMUM:
+		return apply_duration(m, MINIMUM_ROW, c->ttl_ms);
+	case RETAIN_CONSUMER_HOLD:
+		return apply_duration(m, CONSUMER_HOLD_ROW, c->ttl_ms);
+	case RETAIN_POLICY:
+		set_policy(m, POLICY_TTL, c->ttl_ms);
+		fsm_invalidate_scans(m);
+		return FSM_OK;
+	}
+	return FSM_BAD_REQUEST;
+}

@@ -1,0 +1,32 @@
+/* The placement controller. While this node leads the metadata shard, it runs the
+ * reconciliation loop (reconcile.h): it polls the nodes for replica reports and sends the
+ * planned steps to the shard leaders. */
+#ifndef QUIPU_CONSENSUS_PLACEMENT_CONTROLLER_H
+#define QUIPU_CONSENSUS_PLACEMENT_CONTROLLER_H
+
+#include "base/cluster/node_set.h"
+#include "consensus/placement/reconcile.h"
+
+struct node;
+
+/* Returns true if the controller places replicas and leaders, which it does once the cluster
+ * differs from its bootstrap membership. */
+bool controller_manages_placement(const struct node *n);
+
+/* Returns the nodes that should currently neither lead nor receive replicas.
+ * Such a node is short of disk space or is shutting down. */
+struct node_set controller_ineligible_nodes(const struct node *n);
+
+/* Returns the current or most recent plan. It is meaningful only on the controller. */
+const struct placement_plan *controller_plan(const struct node *n);
+
+/* Submit an operator's request to move a replica or to balance the leaders. They return 0,
+ * ERR_NOT_LEADER if this node is not the controller, ERR_INVALID if the controller does not
+ * manage placement, or an error of reconcile_move(). */
+int controller_move(struct node *n, uint32_t shard, uint16_t from, uint16_t to, struct err *e);
+int controller_balance(struct node *n, struct err *e);
+
+/* Creates the subsystem and registers its handlers. node_close() frees it. */
+struct controller *controller_create(struct node *n);
+
+#endif

@@ -1,0 +1,52 @@
+/* Retention deletes the records that the application no longer needs. It has two parts.
+ *
+ * The leader scans one sealed segment at a time and asks the state machine to classify each
+ * record. It then proposes a command (consensus/fsm/cmd.h): RETAIN_TRIM if the oldest segment has
+ * no live records, or RETAIN_DEAD and RETAIN_COMPACT if a segment has few. It also proposes
+ * RETAIN_ROLL to seal an old open segment. A scan has no durable state and can be abandoned at
+ * any time.
+ *
+ * Dead records are kept for readers of the log if they are younger than the minimum retention, or
+ * if a consumer has yet to read them. A segment with such records gets RETAIN_EXPIRE at the time
+ * when it would otherwise be trimmed.
+ *
+ * Every replica compacts the segments that RETAIN_COMPACT names, one at a time per node.
+ *
+ * Both parts share one I/O rate limit. They run in short slices on the disk's helper thread, so
+ * that they do not delay checkpoints. */
+#ifndef QUIPU_CONSENSUS_RETENTION_RETENTION_H
+#define QUIPU_CONSENSUS_RETENTION_RETENTION_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct node;
+struct shard;
+
+#define RETENTION_MIN_LIVE_PERCENT 30 /* of a server; simulations vary it */
+
+struct retention_config {
+	bool enabled;		   /* enables scans; committed compactions always run */
+	uint64_t period_ms;	   /* minimum interval between scans of a segment */
+	uint64_t rate;		   /* I/O limit in bytes per second */
+	uint64_t roll_ms;	   /* an open segment is sealed at this age */
+	uint32_t min_live_percent; /* compact segments with less live content than this */
+};
+
+/* Advances the current scan and compaction, or starts new ones. now_ms is monotonic. */
+void retention_tick(struct node *n, uint64_t now_ms);
+
+/* Abandons any work on the shard. Call it before closing the shard's store. */
+void retention_on_shard_close(struct shard *s);
+
+/* Frees the current scan and compaction. Call it before closing the shards, when no slice can
+ * complete any more. */
+void retention_close(struct node *n);
+
+/* Stops starting segment scans, so that a test can inspect a stable log. */
+void retention_disable(struct node *n);
+
+/* Creates the subsystem and registers its handlers. node_close() frees it. */
+struct retention *retention_create(struct node *n);
+
+#endif

@@ -1,0 +1,57 @@
+/* State shared by the segment scan (retention.c) and compaction (compaction.c). */
+#ifndef QUIPU_CONSENSUS_RETENTION_RETENTION_IMPL_H
+#define QUIPU_CONSENSUS_RETENTION_RETENTION_IMPL_H
+
+#include "consensus/runtime/node_core.h"
+
+struct retention_scan;
+struct compaction_task;
+struct scan_schedule;
+
+/* The leader's scan state for one shard. */
+struct retention_shard {
+	struct scan_schedule *schedules; /* sorted by base offset */
+	uint32_t n_schedules;
+	uint64_t next_ms;	     /* earliest time of the next scan */
+	uint64_t open_base, open_ms; /* the open segment, and when it was first seen */
+	/* The base offset of a segment, and the number of records in it that document a trim. */
+	uint64_t trim_records_base, n_trim_records;
+	uint64_t erased;     /* fsm.erased when the open segment was last sealed */
+	uint64_t term;	     /* the term in which this state was collected */
+	uint64_t minimum_ms; /* the minimum retention at that time */
+	/* Content bytes found by the latest scans: total, live, and under an audit hold. */
+	uint64_t content, live, held;
+};
+
+struct retention {
+	struct retention_config cfg;
+	struct retention_scan *scan; /* NULL if no scan is running */
+	struct compaction_task *compaction;
+	uint32_t next_shard, next_compaction_shard; /* round-robin positions */
+	uint64_t due_ms;
+	uint64_t tokens, tokens_ms; /* I/O budget in bytes, and its last refill */
+	uint64_t compaction_retry_ms;
+	struct retention_shard shards[];
+};
+
+static inline struct retention *retention_of(const struct node *n)
+{
+	return node_modules(n)->retention;
+}
+
+#define RETAIN_SLICE (512u << 10) /* bytes per job of the helper thread */
+/* Takes `bytes` from the I/O budget. Returns false if not enough is available. */
+bool retention_take_budget(struct retention *rn, uint64_t bytes);
+
+/* Starts a compaction, or submits its next slice. */
+void compaction_task_tick(struct node *n, uint64_t now_ms);
+
+/* Returns true if a compaction is waiting to submit a slice. */
+bool compaction_task_is_ready(const struct node *n);
+/* Abandons any compaction of the shard. */
+void compaction_task_cancel(struct shard *s);
+
+/* Frees the current compaction. */
+void compaction_task_close(struct node *n);
+
+#endif

@@ -1,0 +1,85 @@
+/* Resumes suspended readers in groups, each after one after_loads() barrier of the disk. */
+#include "base/server/metric.h"
+#include "consensus/runtime/cold_read.h"
+#include "consensus/runtime/loop.h"
+#include "consensus/runtime/node_core.h"
+
+#define ATTEMPTS_MAX 64
+
+void cold_read_queue_init(struct cold_read_queue *q)
+{
+	list_init(&q->loading);
+	list_init(&q->later);
+}
+
+void cold_read_init(struct cold_read *r, struct node *n, void (*resume)(struct cold_read *r))
+{
+	*r = (struct cold_read){ .node = n, .resume = resume };
+	list_init(&r->link);
+}
+
+static void on_loaded(struct disk_work *w);
+
+static void submit_barrier(struct node *n)
+{
+	struct cold_read_queue *q = &node_loop(n)->cold_reads;
+	struct list *link;
+
+	if (q->submitted || list_empty(&q->later))
+		return;
+	while ((link = list_pop(&q->later)))
+		list_append(&q->loading, link);
+	q->submitted = true;
+	q->barrier = (struct disk_work){ .done = on_loaded, .arg = n };
+	node_loop(n)->helper_jobs++; /* a shutdown waits for it */
+	node_env(n)->disk->ops->after_loads(node_env(n)->disk, &q->barrier);
+}
+
+static void on_loaded(struct disk_work *w)
+{
+	struct node *n = w->arg;
+	struct cold_read_queue *q = &node_loop(n)->cold_reads;
+	struct list *link;
+
+	node_work_finished(n);
+	if (node_is_halted(n))
+		return;
+	while ((link = list_pop(&q->loading))) {
+		struct cold_read *r = container_of(link, struct cold_read, link);
+
+		r->resume(r);
+	}
+	q->submitted = false;
+	submit_barrier(n);
+	node_request_poll(n);
+}
+
+bool cold_read_may_suspend(const struct cold_read *r)
+{
+	return r->attempts < ATTEMPTS_MAX && !node_is_stopping(r->node);
+}
+
+bool cold_read_suspend(struct cold_read *r, int status)
+{
+	if (status != ERR_AGAIN) {
+		r->attempts = 0;
+		return false;
+	}
+	r->attempts++;
+	metric_add(M_DEFERRED_READS, 1);
+	list_remove(&r->link);
+	list_append(&node_loop(r->node)->cold_reads.later, &r->link);
+	submit_barrier(r->node);
+	return true;
+}
+
+void cold_read_begin(struct cold_read *r, struct store *store)
+{
+	store_set_nonblocking(store, cold_read_may_suspend(r));
+}
+
+bool cold_read_end(struct cold_read *r, struct store *store, int status)
+{
+	store_set_nonblocking(store, false);
+	return cold_read_suspend(r, status);
+}

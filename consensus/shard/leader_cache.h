@@ -1,0 +1,44 @@
+/* Tracks the leader of every shard, so that requests can be routed to it.
+ *
+ * A healthy replica learns its leader from Raft. For all other cases, a leader announces itself to
+ * every peer when it is elected and when a peer connects, and a node that receives a misdirected
+ * request responds with a hint. If no leader is known, the peers are tried in turn.
+ *
+ * The LEADERS message repeats (shard u32, leader u64, term u64), little-endian. */
+#ifndef QUIPU_CONSENSUS_SHARD_LEADER_CACHE_H
+#define QUIPU_CONSENSUS_SHARD_LEADER_CACHE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct node;
+struct shard;
+
+/* Returns the connected peer to which a request for `s` should go, or 0 if there is none. */
+uint64_t leader_cache_route(struct node *n, struct shard *s);
+
+/* Returns the last known leader, reachable or not, or 0. Stores its term in *term. */
+uint64_t leader_cache_get(const struct shard *s, uint64_t *term);
+
+/* The same by the number of a shard, which must exist. */
+uint64_t leader_cache_lookup(const struct node *n, uint32_t shard, uint64_t *term);
+
+/* Reports the status of a request to `peer`. ERR_NOT_LEADER and ERR_UNAVAILABLE evict the peer. */
+void leader_cache_on_status(struct node *n, uint32_t shard, uint64_t peer, int status);
+
+/* Sends a leader hint to a peer whose request was misdirected. */
+void leader_cache_redirect(struct node *n, const struct shard *s, uint64_t peer);
+
+/* Announces that this node has become the leader of `s`. */
+void leader_cache_announce(struct shard *s);
+
+/* Caches the leader known to the local replica, before that replica is removed. */
+void leader_cache_remember(const struct shard *s);
+
+/* Restarts the search for an unknown leader at the first peer. */
+void leader_cache_reset_guess(const struct shard *s);
+
+/* Creates the subsystem and registers its handlers. node_close() frees it. */
+struct leader_cache *leader_cache_create(struct node *n);
+
+#endif
