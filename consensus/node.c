@@ -6,133 +6,70 @@
 #include "base/crypto/hash.h"
 #include "base/server/logf.h"
 #include "consensus/client/rpc.h"
+#include "consensus/client/subscription_client.h"
 #include "consensus/cluster/feature.h"
-#include "consensus/cluster/node_table.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/cluster/time_sync.h"
 #include "consensus/cluster/workers.h"
+#include "consensus/leader/proposal.h"
+#include "consensus/leader/query.h"
+#include "consensus/leader/stream.h"
 #include "consensus/metadata/bootstrap.h"
+#include "consensus/metadata/level_raiser.h"
+#include "consensus/metadata/registration.h"
 #include "consensus/node.h"
-#include "consensus/node_impl.h"
+#include "consensus/node_drain.h"
+#include "consensus/node_peers.h"
 #include "consensus/placement/controller.h"
 #include "consensus/placement/leader_balancer.h"
 #include "consensus/placement/membership_change.h"
 #include "consensus/placement/replica_report.h"
 #include "consensus/placement/shard_table.h"
 #include "consensus/recovery/recovery_state.h"
+#include "consensus/replica/checkpoint.h"
 #include "consensus/replica/consistency.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/repair.h"
 #include "consensus/replica/replica.h"
-#include "consensus/replica/scrub.h"
+#include "consensus/replica/runner.h"
 #include "consensus/replica/scrub_node.h"
 #include "consensus/replica/snapshot_sender.h"
 #include "consensus/reshard/driver.h"
 #include "consensus/retention/retention.h"
+#include "consensus/runtime/cold_read.h"
+#include "consensus/runtime/loop.h"
+#include "consensus/runtime/owner.h"
 #include "consensus/shard/disk_monitor.h"
 #include "consensus/shard/leader_cache.h"
 #include "consensus/shard/quiescence.h"
+#include "consensus/shard/schedule.h"
+#include "consensus/shard/shard_trace.h"
 
 #include <stdlib.h>
 
-void node_fatal(struct node *n, const struct err *e)
+/* Creates the subsystems that every other one depends on. They are closed last. */
+static void create_base_modules(struct node *n, struct node_modules *m)
 {
-	if (n->halted)
-		return;
-	n->halted = true;
-	log_event(LOG_ERROR, "fatal", "code=%s reason=%s", err_name(e->code), log_quote(e->msg));
-	n->env.fatal(n->env.fatal_arg, e);
-}
-
-static void on_journal_failure(void *arg, const struct err *e)
-{
-	node_fatal(arg, e);
-}
-
-uint32_t node_shard_count(const struct node *n)
-{
-	return n->n_shards;
-}
-
-uint32_t node_initial_shard_count(const struct node *n)
-{
-	return n->cfg.shards;
-}
-
-static void init_shard(struct node *n, uint32_t id)
-{
-	n->loop.shards[id].node = n;
-	n->loop.shards[id].id = id;
-	n->loop.shards[id].loop = shard_loops_get(n->loop.shard_loops, id);
-}
-
-static void add_absent_shard(struct node *n)
-{
-	uint32_t id = n->n_shards++;
-
-	init_shard(n, id);
-	n->loop.shards[id].absent = true;
-	AZ(shard_open(&n->loop.shards[id], NULL));
-	FOREACH_HANDLER(h, n, shard_added)
-		h->ops->shard_added(h->arg, id);
-}
-
-void node_extend_shards(struct node *n, uint32_t count)
-{
-	AN(count <= SHARDS_MAX);
-	if (count <= n->n_shards)
-		return;
-	while (n->n_shards < count)
-		add_absent_shard(n);
-	shard_table_on_growth(n);
-}
-
-void node_set_initial_shard_count(struct node *n, uint32_t count)
-{
-	AN(node_is_worker(n) && count);
-	n->cfg.shards = count;
-	node_extend_shards(n, count);
-}
-
-uint32_t node_shard_of(const struct node *n, uint64_t id)
-{
-	return slot_table_lookup(n, slot_of_key(id));
-}
-
-void node_load_metadata(struct node *n)
-{
-	struct err e = { 0 };
-
-	if (slot_table_load(n, &e))
-		node_fatal(n, &e);
-	else
-		feature_load(n);
-}
-
-static void init_loop(struct node *n)
-{
-	n->loop.shard_loops = shard_loops_new(n);
-	cold_read_queue_init(&n->loop.cold_reads);
-	n->loop.checkpoint_shard = UINT32_MAX;
-	list_init(&n->loop.ready);
-	list_init(&n->loop.blocked);
-	timer_wheel_init(&n->loop.raft_timers, NODE_TICK_MS, node_now_ms(n));
-	n->loop.shards = xcalloc(SHARDS_MAX, sizeof *n->loop.shards);
-	for (uint32_t i = 0; i < n->n_shards; i++)
-		init_shard(n, i);
+	m->peer_table = peer_table_create(n);
+	m->cold_read_queue = cold_read_queue_create(n);
+	m->shard_set = shard_set_create(n);
+	m->checkpointer = checkpointer_create(n);
+	m->shutdown = shutdown_create(n);
 }
 
 /* Creates the built-in subsystems. Their handlers run in this order. */
-static void create_modules(struct node *n)
+static void create_modules(struct node *n, struct node_modules *m)
 {
-	struct node_modules *m = &n->modules;
-
+	m->proposer = proposer_create(n);
+	m->query_server = query_server_create(n);
 	m->shard_client = shard_client_create(n);
-	m->bootstrap = bootstrap_create(n);
+	bootstrap_start(n);
 	m->feature_gate = feature_gate_create(n);
+	level_raiser_start(n);
 	m->time_sync = time_sync_create(n);
-	n->env.clock = node_clock(n); /* Everything else uses cluster time. */
+	node_set_clock(n, node_clock(n)); /* Everything else uses cluster time. */
 	m->node_table_cache = node_table_cache_create(n);
+	registration_start(n);
 	m->shard_table = shard_table_create(n);
 	m->replica_poller = replica_poller_create(n);
 	m->replica_manager = replica_manager_create(n);
@@ -159,18 +96,12 @@ static void create_modules(struct node *n)
 }
 
 /* A worker has only the subsystems that route requests, and all of its shards are absent. */
-static void open_worker(struct node *n)
+static void open_worker(struct node *n, struct node_modules *m)
 {
-	struct node_modules *m = &n->modules;
-
-	n->n_shards = n->cfg.shards = 1;
-	n->cfg.meta = (struct nodemeta){ .joined = true };
-	n->cfg.joined = true;
-	init_loop(n);
 	m->shard_client = shard_client_create(n);
 	m->feature_gate = feature_gate_create(n);
 	m->time_sync = time_sync_create(n);
-	n->env.clock = node_clock(n);
+	node_set_clock(n, node_clock(n));
 	m->node_table_cache = node_table_cache_create(n);
 	m->shard_table = shard_table_create(n);
 	m->leader_cache = leader_cache_create(n);
@@ -178,8 +109,6 @@ static void open_worker(struct node *n)
 	m->subscription_client = subscription_client_create(n);
 	node_attach_network(n);
 	AZ(feature_open(n, NULL));
-	n->loop.shards[0].absent = true;
-	AZ(shard_open(&n->loop.shards[0], NULL));
 }
 
 static int open_shards(struct node *n, struct err *e)
@@ -187,63 +116,65 @@ static int open_shards(struct node *n, struct err *e)
 	uint32_t i;
 	int rv;
 
-	rv = n->env.disk->ops->mkdir(n->env.disk, "shards", e);
+	rv = node_env(n)->disk->ops->mkdir(node_env(n)->disk, "shards", e);
 	if (rv)
 		return rv;
 	rv = replica_manager_load(n, e);
-	if (rv)
-		n->n_shards = 0;
-	for (i = 0; i < n->n_shards && !rv; i++) {
-		rv = shard_open(&n->loop.shards[i], e);
+	for (i = 0; i < node_shard_count(n) && !rv; i++) {
+		if (!node_shard(n, i)->absent)
+			rv = shard_open(node_shard(n, i), e);
 		/* Validate the shard count before any further shard is created. */
-		if (!rv && i == 0 && shard_is_healthy(&n->loop.shards[0]))
+		if (!rv && i == 0 && shard_is_healthy(node_shard(n, 0)))
 			rv = slot_table_load(n, e);
-		if (!rv && i == 0 && shard_is_healthy(&n->loop.shards[0]))
+		if (!rv && i == 0 && shard_is_healthy(node_shard(n, 0)))
 			feature_load(n);
-		if (rv) {
-			n->n_shards = i + 1;
-			return rv;
-		}
 	}
 	return rv ? rv : replica_manager_flush(n, e);
+}
+
+/* Replaces the zeros that select a default. Returns 0 or ERR_CONFIG. */
+static int complete_config(struct node_config *cfg, struct err *e)
+{
+	if (!cfg->election_ms)
+		cfg->election_ms = RAFT_GROUP_ELECTION_MS;
+	if (!cfg->heartbeat_ms)
+		cfg->heartbeat_ms = RAFT_GROUP_HEARTBEAT_MS;
+	if (!cfg->id) { /* a worker */
+		cfg->shards = 1;
+		cfg->meta = (struct nodemeta){ .joined = true };
+		cfg->joined = true;
+	}
+	if (!cfg->shards)
+		cfg->shards = cfg->n_bootstrap_nodes > 1 || cfg->joined ? 64 : 16;
+	if ((uint64_t)cfg->shards + cfg->meta.added_shards > SHARDS_MAX)
+		return err_set(
+			e, ERR_CONFIG,
+			"%u initial and %u added shards exceed the limit of %u; check shards.count",
+			cfg->shards, cfg->meta.added_shards, SHARDS_MAX);
+	cfg->journal.shards = cfg->shards + cfg->meta.added_shards;
+	return 0;
 }
 
 int node_open(struct node **out, const struct node_config *cfg, const struct node_env *env,
 	      struct err *e)
 {
-	struct node *n = xcalloc(1, sizeof *n);
+	struct node_config complete = *cfg;
+	struct node_modules *modules;
+	struct node *n;
 	uint32_t i;
-	int rv;
+	int rv = complete_config(&complete, e);
 
 	*out = NULL;
-	n->cfg = *cfg;
-	n->env = *env;
-	if (!cfg->election_ms)
-		n->cfg.election_ms = RAFT_GROUP_ELECTION_MS;
-	if (!cfg->heartbeat_ms)
-		n->cfg.heartbeat_ms = RAFT_GROUP_HEARTBEAT_MS;
+	if (rv)
+		return rv;
+	n = node_new(&complete, env, &modules);
+	create_base_modules(n, modules);
 	if (node_is_worker(n)) {
-		open_worker(n);
+		open_worker(n, modules);
 		*out = n;
 		return 0;
 	}
-	if (!cfg->shards)
-		n->cfg.shards = cfg->n_bootstrap_nodes > 1 || cfg->joined ? 64 : 16;
-	if ((uint64_t)n->cfg.shards + cfg->meta.added_shards > SHARDS_MAX) {
-		free(n);
-		return err_set(
-			e, ERR_CONFIG,
-			"%u initial and %u added shards exceed the limit of %u; check shards.count",
-			cfg->shards, cfg->meta.added_shards, SHARDS_MAX);
-	}
-	n->n_shards = n->cfg.journal.shards = n->cfg.shards + cfg->meta.added_shards;
-	AN(cfg->batch_inflight <= SHARD_INFLIGHT_MAX);
-	/* Every replica must be able to apply this node's batches. A record is slightly larger
-	 * than its command, and the records of a batch must fit into one frame. */
-	AN(cfg->batch_records <= BATCH_COMMANDS_MAX);
-	AN(cfg->batch_bytes <= FRAME_RAW_MAX / 2);
-	init_loop(n);
-	create_modules(n);
+	create_modules(n, modules);
 	node_attach_network(n);
 	rv = feature_open(n, e);
 	if (!rv)
@@ -251,11 +182,8 @@ int node_open(struct node **out, const struct node_config *cfg, const struct nod
 	if (!rv)
 		rv = node_table_open(n, e);
 	if (!rv)
-		rv = journal_open(&n->loop.journal, env->disk, env->clock, &n->cfg.journal,
-				  on_journal_failure, n, e);
-	if (rv)
-		n->n_shards = 0;
-	else
+		rv = node_open_journal(n, e);
+	if (!rv)
 		rv = open_shards(n, e);
 	if (rv) {
 		node_close(n);
@@ -263,13 +191,13 @@ int node_open(struct node **out, const struct node_config *cfg, const struct nod
 	}
 	time_sync_load(n);
 	move_driver_start(n);
-	n->loop.next_tick_ms = clock_ms(env->clock);
+	node_loop(n)->next_tick_ms = clock_ms(env->clock);
 	/* The disk may already be full, so poll it before accepting any entry. */
-	disk_monitor_tick(n, n->loop.next_tick_ms);
+	disk_monitor_tick(n, node_loop(n)->next_tick_ms);
 	/* Retain all journal entries until the leaders report which ones are still needed. */
-	for (i = 0; i < n->n_shards; i++)
-		if (!n->loop.shards[i].absent)
-			journal_hold(n->loop.journal, i, 0);
+	for (i = 0; i < node_shard_count(n); i++)
+		if (!node_shard(n, i)->absent)
+			journal_hold(node_journal(n), i, 0);
 	*out = n;
 	return 0;
 }
@@ -280,24 +208,18 @@ static void close_storage(struct node *n)
 	scrub_close(n);
 	/* Close the journal first: after a simulated crash it still refers to requests of the
 	 * shards. */
-	if (n->loop.journal)
-		journal_close(n->loop.journal);
-	for (uint32_t i = 0; i < n->n_shards; i++)
-		shard_close(&n->loop.shards[i]);
+	if (node_journal(n))
+		journal_close(node_journal(n));
+	for (uint32_t i = 0; i < node_shard_count(n); i++)
+		shard_close(node_shard(n, i));
 }
 
 void node_close(struct node *n)
 {
-	n->halted = true;
-	shard_loops_abandon(n->loop.shard_loops);
+	node_halt(n);
+	cold_read_cancel_all(n);
+	shard_loops_abandon(shard_set_loops(n));
 	if (!node_is_worker(n))
 		close_storage(n);
-	for (unsigned i = n->n_subsystems; i-- > 0;)
-		if (n->subsystems[i].ops->close)
-			n->subsystems[i].ops->close(n->subsystems[i].arg);
-	buf_release(&n->loop.message);
-	buf_release(&n->loop.page);
-	shard_loops_free(n->loop.shard_loops);
-	free(n->loop.shards);
-	free(n);
+	node_free(n);
 }

@@ -1,14 +1,17 @@
 /* Collects the status of the node and its shards for operators. */
 #include "base/cluster/slot.h"
 #include "consensus/client/rpc.h"
-#include "consensus/cluster/feature.h"
+#include "consensus/client/subscription_client.h"
 #include "consensus/cluster/node_table.h"
 #include "consensus/cluster/slot_table.h"
-#include "consensus/node_impl.h"
+#include "consensus/node.h"
 #include "consensus/node_info.h"
 #include "consensus/replica/repair.h"
+#include "consensus/runtime/node_core.h"
 #include "consensus/shard/disk_monitor.h"
 #include "consensus/shard/leader_cache.h"
+#include "consensus/shard/schedule.h"
+#include "consensus/shard/shard_loop.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -89,7 +92,7 @@ void node_shard_info(struct node *n, uint32_t shard, struct node_shard_info *out
 		store_root(shard_store(s), out->root);
 	}
 	out->durable_index = s->durable_index;
-	out->subs = s->streams.count;
+	out->subs = s->subscribers;
 }
 
 static void add_node(const struct node *n, struct node_info *out, uint64_t id)
@@ -149,17 +152,5 @@ void node_info(struct node *n, struct node_info *out)
 	out->disk_free = disk_monitor_usage(n)->free_bytes;
 	out->disk_total = disk_monitor_usage(n)->total_bytes;
 	journal_stats(node_journal(n), &out->journal);
-	out->cache_bytes = shard_loops_cache_usage(n->loop.shard_loops);
-}
-
-uint32_t node_epoch(const struct node *n)
-{
-	return feature_epoch(n) ? feature_epoch(n) : 1;
-}
-
-int node_transfer(struct node *n, uint32_t shard, uint64_t to)
-{
-	if (shard >= node_shard_count(n) || !shard_is_healthy(node_shard(n, shard)))
-		return ERR_NOT_FOUND;
-	return raft_group_transfer(node_shard(n, shard)->group, to);
+	out->cache_bytes = shard_loops_cache_usage(shard_set_loops(n));
 }

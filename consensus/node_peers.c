@@ -1,12 +1,14 @@
-/* Tracks peer connections, and dispatches connection events and messages to the subsystems. */
+/* Passes the transport's connection events and messages to the Raft groups and subsystems. */
 #include "base/server/logf.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/node_table.h"
 #include "consensus/cluster/time_sync.h"
 #include "consensus/cluster/workers.h"
-#include "consensus/node_impl.h"
+#include "consensus/node_peers.h"
 #include "consensus/replica/install.h"
+#include "consensus/runtime/owner.h"
 #include "consensus/shard/disk_monitor.h"
+#include "consensus/shard/shard_set.h"
 
 #include <inttypes.h>
 
@@ -23,14 +25,6 @@ static void on_raft_message(void *arg, uint64_t peer, struct cursor *c)
 			  peer, s->id, log_quote(e.msg));
 }
 
-static void on_draining(void *arg, uint64_t peer, struct cursor *c)
-{
-	struct node *n = arg;
-
-	(void)c;
-	n->peers[peer].draining = true;
-}
-
 static void on_features(void *arg, uint64_t peer, struct cursor *c)
 {
 	feature_on_announcement(arg, peer, c);
@@ -41,24 +35,12 @@ void node_dispatch_message(void *arg, uint64_t peer, const uint8_t *p, size_t le
 {
 	struct node *n = arg;
 	struct cursor c = cursor_of(p, len);
-	uint8_t type = cursor_u8(&c);
 
-	if (n->halted || n->detached)
+	if (node_is_halted(n) || node_is_detached(n))
 		return;
-	if (peer >= NODE_ID_LIMIT && !n->message_handlers[type].from_workers) {
-		log_event(LOG_WARN, "peer_message_invalid",
-			  "peer=%" PRIu64 " type=%u reason=\"not allowed from a worker\"", peer,
-			  type);
+	if (peer < NODE_ID_LIMIT && feature_peer_fenced(n, peer) && (!len || p[0] != MSG_FEATURES))
 		return;
-	}
-	if (peer < NODE_ID_LIMIT && feature_peer_fenced(n, peer) && type != MSG_FEATURES)
-		return;
-	if (n->message_handlers[type].fn) {
-		n->message_handlers[type].fn(n->message_handlers[type].arg, peer, &c);
-		return;
-	}
-	log_event(LOG_WARN, "peer_message_invalid",
-		  "peer=%" PRIu64 " type=%u reason=\"unknown type\"", peer, type);
+	peer_table_dispatch(n, peer, &c);
 }
 
 void node_announce_draining(struct node *n, uint64_t to)
@@ -66,7 +48,7 @@ void node_announce_draining(struct node *n, uint64_t to)
 	uint64_t peer;
 
 	for (peer = 1; peer < NODE_ID_LIMIT && !node_is_worker(n); peer++) {
-		if (!n->peers[peer].connected_ms || (to && peer != to))
+		if (!node_peer(n, peer)->connected_ms || (to && peer != to))
 			continue;
 		node_message_begin(n, MSG_DRAINING);
 		node_message_send(n, peer);
@@ -95,29 +77,27 @@ static void on_peer_up(void *arg, uint64_t peer)
 	struct node *n = arg;
 	uint32_t i;
 
-	if (n->halted)
+	if (node_is_halted(n))
 		return;
-	n->peers[peer].connected_ms = clock_ms(n->env.clock);
+	peer_table_connect(n, peer);
 	if (peer >= NODE_ID_LIMIT) {
 		on_worker_up(n, peer);
 		return;
 	}
-	node_set_add(&n->connected, peer);
 	log_event(LOG_INFO, "peer_up", "peer=%" PRIu64, peer);
 	if (node_is_worker(n)) {
 		on_node_up(n, peer);
 		return;
 	}
-	n->peers[peer].draining = false;
 	/* The order of these calls is the order of the first messages on the connection. The
 	 * peer needs the feature level and epoch before anything that depends on them. */
 	feature_peer_up(n, peer);
-	if (n->draining)
+	if (node_is_draining(n))
 		node_announce_draining(n, peer);
 	disk_monitor_peer_up(n, peer);
 	node_table_peer_up(n, peer);
-	for (i = 0; i < n->n_shards; i++) {
-		struct shard *s = &n->loop.shards[i];
+	for (i = 0; i < node_shard_count(n); i++) {
+		struct shard *s = node_shard(n, i);
 
 		if (!shard_is_healthy(s))
 			continue;
@@ -133,24 +113,22 @@ static void on_peer_down(void *arg, uint64_t peer)
 	struct node *n = arg;
 	uint32_t i;
 
-	if (n->halted)
+	if (node_is_halted(n))
 		return;
-	n->peers[peer].connected_ms = 0;
-	n->peers[peer].connection++;
+	peer_table_disconnect(n, peer);
 	if (peer >= NODE_ID_LIMIT) {
 		FOREACH_HANDLER(h, n, worker_down)
 			h->ops->worker_down(h->arg, peer);
 		return;
 	}
-	node_set_remove(&n->connected, peer);
 	log_event(LOG_INFO, "peer_down", "peer=%" PRIu64, peer);
 	feature_peer_down(n, peer);
 	if (!node_is_worker(n))
 		disk_monitor_update_shards(n);
 	FOREACH_HANDLER(h, n, peer_down)
 		h->ops->peer_down(h->arg, peer);
-	for (i = 0; i < n->n_shards; i++) {
-		struct shard *s = &n->loop.shards[i];
+	for (i = 0; i < node_shard_count(n); i++) {
+		struct shard *s = node_shard(n, i);
 
 		if (!shard_is_healthy(s))
 			continue;
@@ -160,42 +138,14 @@ static void on_peer_down(void *arg, uint64_t peer)
 
 void node_attach_network(struct node *n)
 {
-	struct net *net = n->env.net;
+	struct net *net = node_env(n)->net;
 
 	node_register_message(n, MSG_RAFT, on_raft_message, n);
-	node_register_message(n, MSG_DRAINING, on_draining, n);
 	node_register_message(n, MSG_FEATURES, on_features, n);
-	node_register_worker_message(n, MSG_TRACED, node_on_traced_message, n);
 	if (!net)
 		return;
 	net->on_up = on_peer_up;
 	net->on_down = on_peer_down;
 	net->on_message = node_dispatch_message;
 	net->arg = n;
-}
-
-const struct node_peer *node_peer(const struct node *n, uint64_t id)
-{
-	return &n->peers[id];
-}
-
-bool node_can_send(const struct node *n, uint64_t peer)
-{
-	return n->env.net && peer && peer != n->cfg.id && n->env.net->ops->is_up(n->env.net, peer);
-}
-
-bool node_has_connection(const struct node *n)
-{
-	return !node_set_is_empty(n->connected);
-}
-
-const struct node_set *node_connected_nodes(const struct node *n)
-{
-	return &n->connected;
-}
-
-void node_log_malformed(uint64_t peer, enum peer_message_type type)
-{
-	log_event(LOG_WARN, "peer_message_invalid", "peer=%" PRIu64 " type=%u reason=\"malformed\"",
-		  peer, (unsigned)type);
 }

@@ -1,5 +1,5 @@
-/* The gateway serves the REST and WebSocket APIs on top of consensus/client/shard_client.h. It keeps no
- * durable state. gateway/README.md describes its parts.
+/* The gateway serves the REST and WebSocket APIs on top of consensus/client/shard_client.h. It
+ * keeps no durable state. gateway/README.md describes its parts.
  *
  * All functions run on the main event loop (loops.h). Before that loop blocks, the owner calls
  * gateway_resume(), runs the node, and calls gateway_flush(). All output of an iteration

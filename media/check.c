@@ -2,6 +2,7 @@
  * through the rows and compares each final object with the store. One request runs at a time. */
 #include "base/bytes.h"
 #include "consensus/node_info.h"
+#include "consensus/retention/retention.h"
 #include "media/check.h"
 #include "media/service.h"
 

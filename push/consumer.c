@@ -6,6 +6,7 @@
 #include "base/server/logf.h"
 #include "base/server/metric.h"
 #include "consensus/runtime/trace.h"
+#include "consensus/shard/shard_trace.h"
 #include "push/consumer.h"
 #include "push/consumer_impl.h"
 #include "push/state/fsm.h"

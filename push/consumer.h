@@ -14,6 +14,7 @@
 #ifndef QUIPU_PUSH_CONSUMER_H
 #define QUIPU_PUSH_CONSUMER_H
 
+#include "base/trace/trace.h"
 #include "consensus/node_info.h"
 #include "push/provider/push.h"
 

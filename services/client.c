@@ -1,6 +1,6 @@
 /* Converts between typed requests and the byte strings that the consensus layer carries. */
+#include "consensus/client/consumer.h"
 #include "services/client.h"
-#include "consensus/consumer.h"
 
 static void on_result(struct shard_call *raw, int status, const struct fsm_result *packed)
 {

@@ -7,9 +7,13 @@
 #include "base/minmax.h"
 #include "base/server/logf.h"
 #include "consensus/client/consumer.h"
+#include "consensus/client/shard_client.h"
 #include "consensus/cluster/feature.h"
+#include "consensus/runtime/cold_read.h"
 #include "consensus/runtime/loop.h"
-#include "consensus/runtime/node_core.h"
+#include "consensus/runtime/subsystem.h"
+#include "consensus/shard/shard_loop.h"
+#include "consensus/shard/shard_set.h"
 
 #include <stdlib.h>
 

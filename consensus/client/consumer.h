@@ -21,7 +21,6 @@
 #include "base/clock.h"
 #include "base/rand.h"
 #include "base/timer_wheel.h"
-#include "consensus/client/shard_client.h"
 #include "consensus/fsm/fsm.h"
 
 struct consumer;

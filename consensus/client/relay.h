@@ -12,6 +12,7 @@
 #ifndef QUIPU_CONSENSUS_CLIENT_RELAY_H
 #define QUIPU_CONSENSUS_CLIENT_RELAY_H
 
+#include "base/clock.h"
 #include "consensus/client/batch_queue.h"
 #include "consensus/client/shard_client.h"
 

@@ -10,6 +10,7 @@
 #define QUIPU_CONSENSUS_CLIENT_RELAY_IMPL_H
 
 #include "consensus/client/relay.h"
+#include "consensus/client/shard_client.h"
 
 /* The comments give the head of each message, and then its data. */
 enum relay_request_type {

@@ -1,23 +1,20 @@
 /* Serves the commands and queries that peers forward to this node. */
 #include "consensus/client/rpc.h"
+#include "consensus/leader/proposal.h"
+#include "consensus/leader/query.h"
+#include "consensus/leader/stream.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/runtime/trace.h"
 #include "consensus/shard/leader_cache.h"
 
-void rpc_respond(struct node *n, const struct waiter *w, int status, const struct fsm_result *r)
+static void rpc_respond(struct node *n, const struct waiter *w, int status,
+			const struct fsm_result *r)
 {
 	struct buf *msg;
 
-	if (w->call) {
-		if (status || !r)
-			shard_call_defer(n, w->call, status);
-		else
-			shard_call_complete(n, w->call, r);
-		return;
-	}
-	/* Drop the result of a cancelled request, or of one from an earlier connection. The
+	/* Drop the result of a request from an earlier connection. The
 	 * peer may have restarted and reused the request ID. */
-	if (!w->peer || w->connection != node_peer(n, w->peer)->connection)
+	if (w->connection != node_peer(n, w->peer)->connection)
 		return;
 	/* Large results for a slow peer must not crowd small messages out of its send queue. */
 	if (r && r->len &&
@@ -40,7 +37,8 @@ static int rejection_status(const struct shard *s, uint32_t shard)
 static void on_propose(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct node *n = arg;
-	struct waiter w = { .peer = peer,
+	struct waiter w = { .respond = rpc_respond,
+			    .peer = (uint32_t)peer,
 			    .connection = node_peer(n, peer)->connection,
 			    .id = cursor_u64(c) };
 	uint32_t shard = cursor_u32(c);
@@ -58,7 +56,8 @@ static void on_propose(void *arg, uint64_t peer, struct cursor *c)
 static void on_query(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct node *n = arg;
-	struct waiter w = { .peer = peer,
+	struct waiter w = { .respond = rpc_respond,
+			    .peer = (uint32_t)peer,
 			    .connection = node_peer(n, peer)->connection,
 			    .id = cursor_u64(c) };
 	uint32_t shard = cursor_u32(c);

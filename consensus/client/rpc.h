@@ -11,27 +11,18 @@
 #ifndef QUIPU_CONSENSUS_CLIENT_RPC_H
 #define QUIPU_CONSENSUS_CLIENT_RPC_H
 
-#include "consensus/shard/shard.h"
+#include "consensus/client/shard_client.h"
 
 /* ---- Server ---- */
 
 /* Registers the handlers for requests from peers. */
 void rpc_server_register(struct node *n);
 
-/* Delivers the outcome of a request to its local or remote caller. `r` may be NULL on failure. */
-void rpc_respond(struct node *n, const struct waiter *w, int status, const struct fsm_result *r);
-
 /* ---- Client functions for use inside consensus/ ---- */
 
 /* Encodes a system command and proposes it as shard_client_propose() does. */
 void node_propose_system(struct node *n, uint32_t shard, const struct system_cmd *cmd,
 			 struct shard_call *c);
-
-/* Schedules the callback of a local call with `status` and no result. */
-void shard_call_defer(struct node *n, struct shard_call *c, int status);
-
-/* Runs the callback of a successful local call immediately. */
-void shard_call_complete(struct node *n, struct shard_call *c, const struct fsm_result *r);
 
 /* Returns the node that owns the client. */
 struct node *shard_client_node(const struct shard_client *client);

@@ -6,9 +6,12 @@
 #include "consensus/client/shard_client.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/slot_table.h"
+#include "consensus/leader/proposal.h"
+#include "consensus/leader/query.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/runtime/trace.h"
 #include "consensus/shard/leader_cache.h"
+#include "consensus/shard/shard_set.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -125,7 +128,8 @@ static void end_span(struct shard_call *c, const char *error)
 	TRACE_END(&cp->span, cp->span_type, .number = cp->shard, .error = error);
 }
 
-void shard_call_defer(struct node *n, struct shard_call *c, int status)
+/* Schedules the callback with `status` and no result. */
+static void shard_call_defer(struct node *n, struct shard_call *c, int status)
 {
 	struct call_priv *cp = call_priv(c);
 
@@ -136,7 +140,7 @@ void shard_call_defer(struct node *n, struct shard_call *c, int status)
 	node_client(n)->done_tail = &cp->next;
 }
 
-void shard_call_complete(struct node *n, struct shard_call *c, const struct fsm_result *r)
+static void shard_call_complete(struct node *n, struct shard_call *c, const struct fsm_result *r)
 {
 	if (r->status == FSM_MOVED) {
 		slot_table_refresh(n);
@@ -147,6 +151,17 @@ void shard_call_complete(struct node *n, struct shard_call *c, const struct fsm_
 	end_span(c, NULL);
 	node_client(n)->calls--;
 	c->cb(c, 0, r);
+}
+
+static void on_local_result(struct node *n, const struct waiter *w, int status,
+			    const struct fsm_result *r)
+{
+	if (!w->call)
+		return;
+	if (status)
+		shard_call_defer(n, w->call, status);
+	else
+		shard_call_complete(n, w->call, r);
 }
 
 static bool on_poll(void *arg)
@@ -274,7 +289,7 @@ void shard_client_propose(struct shard_client *client, uint32_t shard, const voi
 	if (fsm_command_level(node_env(n)->fsm, node_env(n)->fsm_arg, cmd, len) > feature_level(n))
 		rv = ERR_BUSY;
 	else if (s->role == RAFT_GROUP_LEADER)
-		rv = shard_propose(s, cmd, len, &(struct waiter){ .call = c },
+		rv = shard_propose(s, cmd, len, &(struct waiter){ on_local_result, .call = c },
 				   &call_priv(c)->span.context);
 	else
 		rv = forward_to_leader(s, MSG_PROPOSE, cmd, len, c);
@@ -315,7 +330,7 @@ void shard_client_query(struct shard_client *client, uint32_t shard, const void 
 	if (!s)
 		return;
 	if (s->role == RAFT_GROUP_LEADER)
-		rv = shard_query(s, query, len, &(struct waiter){ .call = c });
+		rv = shard_query(s, query, len, &(struct waiter){ on_local_result, .call = c });
 	else
 		rv = forward_to_leader(s, MSG_QUERY, query, len, c);
 	if (rv)
@@ -327,7 +342,6 @@ void shard_client_cancel(struct shard_client *client, struct shard_call *c)
 {
 	struct node *n = client->node;
 	struct shard_call **pp = &client->done_head;
-	uint32_t i;
 
 	if (client->relay) {
 		relay_cancel(client->relay, c);
@@ -347,8 +361,8 @@ void shard_client_cancel(struct shard_client *client, struct shard_call *c)
 			return;
 		}
 	}
-	for (i = 0; i < node_shard_count(n); i++)
-		shard_cancel_call(node_shard(n, i), c);
+	proposal_cancel(node_shard(n, call_priv(c)->shard), c);
+	shard_cancel_query(node_shard(n, call_priv(c)->shard), c);
 }
 
 /* ---- Accessors and lifecycle ---- */

@@ -10,18 +10,11 @@
 #define QUIPU_CONSENSUS_CLIENT_SHARD_CLIENT_H
 
 #include "base/trace/trace.h"
-#include "consensus/fsm/cmd.h"
+#include "consensus/leader/shard_subscription.h"
 
 #define SHARD_CLIENT_CALLS_MAX 65536 /* requests in flight per client */
-#define SUBSCRIPTIONS_MAX (1u << 24) /* of a process, and those that it serves to peers */
 
-/* A subscription with this `reader` is an observer. It bypasses the policy and receives no records.
- * Instead, it receives an empty datagram after the flags of the key's subscribers have changed, or
- * a command has raised an event for the key (fsm_raise()). These datagrams may be merged, but none
- * is lost while the subscription lasts. It ends with ERR_FULL if the leader serves half of
- * SUBSCRIPTIONS_MAX. */
-#define SUBSCRIPTION_OBSERVER UINT32_MAX
-
+struct node;
 struct shard_client;
 
 /* Returns the number of shards in the cluster. */
@@ -82,35 +75,6 @@ void shard_client_query(struct shard_client *client, uint32_t shard, const void 
 /* Abandons a pending request. Its callback will not run, but a command may still be applied. */
 void shard_client_cancel(struct shard_client *client, struct shard_call *call);
 
-/* A subscription to the records of one key, served by the leader of the key's shard. The caller
- * owns the struct and keeps it at the same address until end() or shard_client_unsubscribe().
- *
- * start() runs first, once the leader's policy (consensus/leader/subscription.h) has admitted the reader.
- * record() then receives the records in sequence order, and flush() follows each page of them.
- * end() is the last callback. It reports an error of the policy or the store, or one of these:
- *   ERR_NOT_LEADER, ERR_UNAVAILABLE  subscribe again, from the next sequence number
- *   ERR_MOVED                        likewise, after looking up the key's shard again
- *   ERR_TRUNCATED                    retention has deleted the next record */
-struct shard_subscription {
-	uint64_t key;
-	uint64_t from;	 /* first sequence number, or 0 to let the policy choose */
-	uint32_t window; /* limit of unacknowledged records */
-
-	/* Only the policy interprets these fields. */
-	uint32_t reader;     /* distinguishes the readers of a key */
-	uint64_t session_ms; /* orders the reader's sessions; the reader may choose it */
-	bool yields;	     /* must not replace a session that began later */
-
-	void (*start)(struct shard_subscription *sub, const struct fsm_result *result);
-	void (*record)(struct shard_subscription *sub, const struct record *record);
-	void (*flush)(struct shard_subscription *sub);
-	void (*end)(struct shard_subscription *sub, int status);
-	/* Receives a datagram from the policy, between start() and end(). May be NULL. */
-	void (*datagram)(struct shard_subscription *sub, const uint8_t *data, size_t len);
-	void *arg;
-	void *priv[8];
-};
-
 /* Starts a subscription on the shard that owns sub->key. Errors are reported through end(). */
 void shard_client_subscribe(struct shard_client *client, uint32_t shard,
 			    struct shard_subscription *sub);
@@ -133,5 +97,8 @@ void shard_client_set_flags(struct shard_client *client, struct shard_subscripti
  * log. The datagram is silently dropped if the leader is unknown or a queue is full. */
 void shard_client_send_datagram(struct shard_client *client, uint32_t shard, const uint8_t *data,
 				size_t len);
+
+/* Returns the node's shard client, which is valid until node_close(). */
+struct shard_client *node_client(struct node *n);
 
 #endif

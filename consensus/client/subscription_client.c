@@ -5,10 +5,14 @@
 #include "base/alloc.h"
 #include "consensus/client/relay_impl.h"
 #include "consensus/client/rpc.h"
+#include "consensus/client/subscription_client.h"
 #include "consensus/cluster/slot_table.h"
+#include "consensus/leader/stream.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/runtime/trace.h"
 #include "consensus/shard/leader_cache.h"
+#include "consensus/shard/shard.h"
+#include "consensus/shard/shard_set.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -72,7 +76,8 @@ static void detach_from_leader(struct node *n, struct sub_state *state)
 	node_request_poll(n);
 }
 
-void subscription_client_end(struct node *n, struct shard_subscription *sub, int status)
+/* Detaches `sub` from its leader and schedules its end() callback. */
+static void subscription_client_end(struct node *n, struct shard_subscription *sub, int status)
 {
 	struct sub_state *state = state_of(sub);
 
@@ -81,16 +86,6 @@ void subscription_client_end(struct node *n, struct shard_subscription *sub, int
 	list_append(&node_modules(n)->subscription_client->ended, &state->link);
 	if (status == ERR_MOVED)
 		slot_table_refresh(n);
-}
-
-void subscription_deliver(struct shard_subscription *sub, const struct record *record,
-			  const struct trace_context *trace)
-{
-	struct trace_span span;
-
-	trace_start(&span, trace);
-	sub->record(sub, record);
-	TRACE_END(&span, SPAN_DELIVER);
 }
 
 uint64_t subscription_client_count(const struct node *n)
@@ -151,7 +146,8 @@ void shard_client_subscribe(struct shard_client *client, uint32_t shard,
 	if (subscriptions_of(client)->count++ >= SUBSCRIPTIONS_MAX)
 		rv = ERR_UNAVAILABLE;
 	else if (node_shard(n, shard)->role == RAFT_GROUP_LEADER)
-		state->stream = stream_open_local(node_shard(n, shard), sub);
+		state->stream = stream_open_local(node_shard(n, shard), sub,
+						  subscription_client_end);
 	else
 		rv = subscribe_remote(subscriptions_of(client), sub);
 	if (rv)

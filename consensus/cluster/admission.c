@@ -4,7 +4,6 @@
 #include "base/server/logf.h"
 #include "consensus/cluster/admission.h"
 #include "consensus/cluster/node_table.h"
-#include "consensus/node_info.h"
 #include "consensus/runtime/subsystem.h"
 
 #include <inttypes.h>

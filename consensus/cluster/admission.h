@@ -3,9 +3,8 @@
 #ifndef QUIPU_CONSENSUS_CLUSTER_ADMISSION_H
 #define QUIPU_CONSENSUS_CLUSTER_ADMISSION_H
 
+#include "base/cluster/node_set.h"
 #include "consensus/transport/peer_disks.h"
-#include "consensus/transport/peer.h"
-#include "consensus/node.h"
 
 struct peers {
 	struct peer_disks *disks; /* NULL on a worker */

@@ -8,13 +8,11 @@
 #include "base/cursor.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
-#include "consensus/client/rpc.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/node_table.h"
-#include "consensus/cluster/slot_table.h"
 #include "consensus/cluster/workers.h"
-#include "consensus/node_info.h"
 #include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -28,8 +26,6 @@ struct feature_gate {
 	struct node_set fenced; /* peers not known to share the epoch */
 	uint32_t max;		/* highest level that this node supports */
 	uint64_t opened_ms;
-	bool raising;
-	struct shard_call call;
 	/* Highest level of each peer, or 0 if it has announced none on this connection. */
 	uint32_t peer_max[NODE_ID_LIMIT];
 	uint32_t announced[PEER_ID_LIMIT]; /* level last sent to each peer, or 0 */
@@ -263,22 +259,9 @@ uint32_t feature_common_level(struct node *n, struct node_set *lacking)
 	return workers < nodes ? workers : nodes;
 }
 
-static void on_raise_done(struct shard_call *c, int status, const struct fsm_result *r)
-{
-	struct node *n = c->arg;
-
-	(void)status; /* The next tick retries if the level has not risen. */
-	(void)r;
-	state_of(n)->raising = false;
-}
-
 static void on_tick(void *arg, uint64_t now_ms)
 {
 	struct node *n = arg;
-	struct feature_gate *f = state_of(n);
-	struct shard *s = node_shard(n, 0);
-	struct system_cmd cmd = { .type = SYSTEM_CMD_FEATURE };
-	struct node_set lacking;
 	uint64_t peer;
 
 	(void)now_ms;
@@ -286,16 +269,6 @@ static void on_tick(void *arg, uint64_t now_ms)
 		for (peer = 1; peer < PEER_ID_LIMIT; peer++)
 			if (node_peer(n, peer)->connected_ms)
 				feature_update_peer(n, peer);
-	if (f->raising || f->level == f->max || !node_config(n)->feature_auto ||
-	    node_is_stopping(n) || !shard_is_healthy(s) || s->role != RAFT_GROUP_LEADER ||
-	    !slot_table_epoch(n))
-		return;
-	cmd.level = feature_common_level(n, &lacking);
-	if (cmd.level <= f->level)
-		return;
-	f->raising = true;
-	f->call = (struct shard_call){ .cb = on_raise_done, .arg = n };
-	node_propose_system(n, 0, &cmd, &f->call);
 }
 
 uint32_t feature_level(const struct node *n)
@@ -316,6 +289,11 @@ uint32_t feature_peer_supported(const struct node *n, uint64_t peer)
 uint32_t feature_epoch(const struct node *n)
 {
 	return state_of(n)->epoch;
+}
+
+uint32_t node_epoch(const struct node *n)
+{
+	return feature_epoch(n) ? feature_epoch(n) : 1;
 }
 
 void feature_override_epoch(struct node *n, uint32_t epoch)

@@ -18,11 +18,7 @@
 #define QUIPU_CONSENSUS_CLUSTER_FEATURE_H
 
 #include "base/cluster/node_set.h"
-#include "consensus/fsm/cmd.h"
-#include "consensus/transport/net.h"
-
-#define FEATURE_MIN 1u /* the lowest level that this program supports */
-#define FEATURE_MAX 1u /* the highest one */
+#include "base/err.h"
 
 struct node;
 struct cursor;
@@ -65,11 +61,25 @@ uint32_t feature_peer_supported(const struct node *n, uint64_t peer);
 /* Returns the cluster epoch, or 0 if this node has joined and not yet learned it. */
 uint32_t feature_epoch(const struct node *n);
 
+/* Like feature_epoch(), but returns 1 instead of 0. */
+uint32_t node_epoch(const struct node *n);
+
 /* Changes the cluster epoch in memory only, so that tests can simulate a restore. */
 void feature_override_epoch(struct node *n, uint32_t epoch);
 
 /* Returns true if `peer` may have another cluster epoch. Its messages are then dropped. */
 bool feature_peer_fenced(const struct node *n, uint64_t peer);
+
+struct node_feature_info {
+	uint32_t level;			  /* active level */
+	uint32_t max;			  /* highest level that this node supports */
+	uint32_t possible;		  /* highest level that all nodes support */
+	uint32_t epoch;			  /* cluster epoch */
+	bool automatic;			  /* the level is raised automatically */
+	struct node_set lacking;	  /* disconnected or older nodes */
+	uint32_t peer_max[NODE_ID_LIMIT]; /* 0 if the peer has announced no level */
+};
+void node_feature_info(struct node *n, struct node_feature_info *out);
 
 /* Creates the subsystem and registers its handlers. node_close() frees it. */
 struct feature_gate *feature_gate_create(struct node *n);

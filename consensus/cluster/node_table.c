@@ -5,11 +5,10 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/server/logf.h"
-#include "consensus/client/rpc.h"
 #include "consensus/cluster/node_table.h"
-#include "consensus/cluster/slot_table.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/disk_monitor.h"
+#include "consensus/shard/shard.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -40,11 +39,6 @@ struct node_table_cache {
 	uint64_t due_ms, changed_ms; /* monotonic times of the next refresh and last change */
 	unsigned sources;	     /* peers that were asked for that table since sources_ms */
 	uint64_t sources_ms;
-	/* Addresses of the bootstrap nodes. NULL disables their registration. */
-	char *address[RAFT_GROUP_VOTERS_MAX];
-	struct shard_call query;	/* reads the table */
-	struct shard_call registration; /* registers a bootstrap node or the local disk */
-	bool querying, registering;
 	struct save_job save;
 	uint8_t rejected_disk[NODE_ID_LIMIT][16];
 	struct node_set rejected; /* nodes with an entry in rejected_disk */
@@ -223,9 +217,9 @@ static void on_table_request(void *arg, uint64_t peer, struct cursor *c)
 		send_table_message(arg, peer, MSG_NODE_TABLE_RESPONSE);
 }
 
-static void on_query_done(struct shard_call *call, int status, const struct fsm_result *r)
+void node_table_on_query_result(struct node *n, int status, const struct fsm_result *r)
 {
-	struct node_table_cache *cache = call->arg;
+	struct node_table_cache *cache = state_of(n);
 	struct node_table *t;
 	struct cursor c;
 	uint64_t now_ms = node_now_ms(cache->n);
@@ -233,7 +227,6 @@ static void on_query_done(struct shard_call *call, int status, const struct fsm_
 	uint64_t stretch = 1 + node_set_count(*node_connected_nodes(cache->n)) / 32;
 	uint32_t i;
 
-	cache->querying = false;
 	cache->due_ms = now_ms + stretch * REFRESH_FAST_MS;
 	if (status || r->status)
 		return;
@@ -257,74 +250,9 @@ static void on_query_done(struct shard_call *call, int status, const struct fsm_
 	free(t);
 }
 
-static void refresh_if_due(struct node_table_cache *cache, uint64_t now_ms)
+bool node_table_refresh_is_due(const struct node *n)
 {
-	static const uint8_t query[SYSTEM_QUERY_SIZE] = { SYSTEM_QUERY_NODES };
-
-	if (cache->querying || now_ms < cache->due_ms)
-		return;
-	cache->querying = true;
-	cache->query = (struct shard_call){ .cb = on_query_done, .arg = cache };
-	shard_client_query(node_client(cache->n), 0, query, sizeof query, &cache->query);
-}
-
-/* ---- Automatic registration -------------------------------------------------------------- */
-
-static void on_registered(struct shard_call *call, int status, const struct fsm_result *r)
-{
-	struct node_table_cache *cache = call->arg;
-
-	(void)status; /* The next tick retries if necessary. */
-	(void)r;
-	cache->registering = false;
-	cache->due_ms = 0;
-}
-
-static void propose_row(struct node_table_cache *cache, enum node_op op, const struct node_row *m)
-{
-	struct system_cmd c = system_cmd_set_node(op, m);
-
-	cache->registering = true;
-	cache->registration = (struct shard_call){ .cb = on_registered, .arg = cache };
-	node_propose_system(cache->n, 0, &c, &cache->registration);
-}
-
-static void register_bootstrap_nodes(struct node_table_cache *cache)
-{
-	struct node *n = cache->n;
-	struct shard *s = node_shard(n, 0);
-	struct node_row m = { .state = NODE_STATE_ACTIVE };
-	uint64_t registered;
-	unsigned i;
-
-	if (cache->registering || !s->store || s->faulty || s->role != RAFT_GROUP_LEADER ||
-	    !cache->address[0] || !slot_table_epoch(n))
-		return;
-	fsm_node_table_epoch(shard_fsm(s), &registered);
-	for (i = 0; i < node_config(n)->n_bootstrap_nodes; i++)
-		if (!(registered >> node_config(n)->bootstrap_nodes[i] & 1))
-			break;
-	if (i == node_config(n)->n_bootstrap_nodes)
-		return;
-	m.id = (uint16_t)node_config(n)->bootstrap_nodes[i];
-	if (cache->address[i])
-		snprintf(m.address, sizeof m.address, "%s", cache->address[i]);
-	propose_row(cache, NODE_BOOTSTRAP, &m);
-}
-
-/* Registers the local disk ID if the row has none. Only an operator may replace an existing
- * one. */
-static void register_disk(struct node_table_cache *cache)
-{
-	struct node_row m = cache->table.rows[node_id(cache->n)];
-	static const uint8_t zero_id[16];
-
-	if (cache->registering || m.state == NODE_STATE_NONE || node_row_has_disk(&m) ||
-	    memcmp(node_config(cache->n)->disk_id, zero_id, 16) == 0 ||
-	    !node_transition_allowed(m.state, m.state))
-		return;
-	memcpy(m.disk_id, node_config(cache->n)->disk_id, 16);
-	propose_row(cache, NODE_SET, &m);
+	return node_now_ms(n) >= state_of(n)->due_ms;
 }
 
 /* ---- Saving the table -------------------------------------------------------------------- */
@@ -383,28 +311,15 @@ static void on_tick(void *arg, uint64_t now_ms)
 		shard_fsm(s)->nodes_changed = false;
 		cache->due_ms = 0;
 	}
-	/* A worker relies on announcements, so that hundreds of them do not poll shard 0. */
-	if (node_is_worker(n))
-		return;
-	save_if_changed(cache, now_ms);
-	if (node_is_draining(n))
-		return;
-	register_bootstrap_nodes(cache);
-	register_disk(cache);
-	refresh_if_due(cache, now_ms);
+	if (!node_is_worker(n))
+		save_if_changed(cache, now_ms);
 }
 
 int node_table_open(struct node *n, struct err *e)
 {
 	struct node_table_cache *cache = state_of(n);
-	unsigned i;
-	int rv;
+	int rv = node_table_load(&cache->table, node_env(n)->disk, node_config(n)->cluster_id, e);
 
-	for (i = 0; i < node_config(n)->n_bootstrap_nodes; i++) {
-		if (node_config(n)->addresses[i])
-			cache->address[i] = xstrdup(node_config(n)->addresses[i]);
-	}
-	rv = node_table_load(&cache->table, node_env(n)->disk, node_config(n)->cluster_id, e);
 	cache->saved_epoch = cache->announced_epoch = cache->table.epoch;
 	return rv;
 }
@@ -421,8 +336,6 @@ static void on_close(void *arg)
 {
 	struct node_table_cache *state = state_of(arg);
 
-	for (unsigned i = 0; i < RAFT_GROUP_VOTERS_MAX; i++)
-		free(state->address[i]);
 	buf_release(&state->save.bytes);
 	free(state);
 }

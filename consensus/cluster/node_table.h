@@ -13,7 +13,7 @@
 #define QUIPU_CONSENSUS_CLUSTER_NODE_TABLE_H
 
 #include "base/cursor.h"
-#include "consensus/fsm/node_row.h"
+#include "consensus/fsm/cmd.h"
 #include "log/disk.h"
 
 struct node;
@@ -57,6 +57,11 @@ const uint8_t *node_rejected_disk(const struct node *n, uint64_t id);
 
 /* Schedules a refresh for the next tick. */
 void node_table_refresh(struct node *n);
+
+/* Returns true if the caller should send SYSTEM_QUERY_NODES to the metadata shard, and pass the
+ * outcome to the second function. */
+bool node_table_refresh_is_due(const struct node *n);
+void node_table_on_query_result(struct node *n, int status, const struct fsm_result *r);
 
 /* Loads the saved table during node_open(). Fails like node_table_load(). */
 int node_table_open(struct node *n, struct err *e);

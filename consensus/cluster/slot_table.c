@@ -5,6 +5,8 @@
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
+#include "consensus/shard/shard_set.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -87,6 +89,21 @@ int slot_table_load(struct node *n, struct err *e)
 			       get_u32(row + 4), node_initial_shard_count(n));
 	adopt_table(n, get_u32(row), row + 8);
 	return 0;
+}
+
+uint32_t node_shard_of(const struct node *n, uint64_t id)
+{
+	return slot_table_lookup(n, slot_of_key(id));
+}
+
+void node_load_metadata(struct node *n)
+{
+	struct err e = { 0 };
+
+	if (slot_table_load(n, &e))
+		node_fatal(n, &e);
+	else
+		feature_load(n);
 }
 
 /* Requests a missing or outdated table from the peers in turn. */

@@ -31,6 +31,12 @@ void slot_table_refresh(struct node *n);
  * ERR_CONFIG if the configured shard count differs from the cluster's. */
 int slot_table_load(struct node *n, struct err *e);
 
+/* Returns the shard that owns the key `id`. */
+uint32_t node_shard_of(const struct node *n, uint64_t id);
+
+/* Loads the slot table and the feature level from the local metadata shard. Errors are fatal. */
+void node_load_metadata(struct node *n);
+
 /* Creates the subsystem and registers its handlers. node_close() frees it. */
 struct slot_table *slot_table_create(struct node *n);
 

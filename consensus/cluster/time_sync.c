@@ -17,6 +17,8 @@
 #include "consensus/cluster/time_sync.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/disk_monitor.h"
+#include "consensus/shard/shard.h"
+#include "consensus/shard/shard_set.h"
 #include "log/meta/clock_file.h"
 
 #include <inttypes.h>

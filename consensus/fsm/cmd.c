@@ -17,12 +17,14 @@
  *     SUMMARIES   end varint, summaries lv
  *     POLICY      TTL in milliseconds, varint; likewise MINIMUM and CONSUMER_HOLD
  *     EXPIRE      as TRIM
- *   MOVE          see reshard/move_cmd.c
+ *   MOVE          see move_cmd.c
  *
  * A result is a varint bit mask followed by the nonzero fields. Bit 0 stands for the status
  * varint, bit i + 1 for the varint value[i], and bit 31 for the data lv. */
 #include "consensus/fsm/cmd.h"
 #include "consensus/fsm/move_cmd.h"
+
+#include <string.h>
 
 #define MASK_STATUS 1u
 #define MASK_VALUE(i) (2u << (i))
@@ -201,7 +203,7 @@ static void node_decode(struct cmd_node *n, struct cursor *in)
 	n->address = (const char *)cursor_lv(in, NODE_ADDRESS_MAX, &len);
 	n->address_len = (uint32_t)len;
 	in->bad |= !node_address_valid(n->address, len);
-	n->rack = (const char *)cursor_lv(in, PLACEMENT_RACK_MAX, &len);
+	n->rack = (const char *)cursor_lv(in, NODE_RACK_MAX, &len);
 	n->rack_len = (uint32_t)len;
 	in->bad |= !node_rack_valid(n->rack, len);
 	in->bad |= n->op < NODE_SET || n->op > NODE_REPLACE || !n->id ||

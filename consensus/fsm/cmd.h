@@ -22,7 +22,9 @@
 #define CMD_MAX (100u << 10)	   /* bytes in an encoded command */
 #define RESULT_DATA_MAX (1u << 20) /* bytes of data in a result */
 #define TTL_MAX_S (30u * 86400)	   /* longest lifetime of a record, and the default */
-#define FEATURE_LEVEL_MAX 65535u   /* limit of the encoding; see also FEATURE_MAX */
+#define FEATURE_MIN 1u		   /* lowest feature level that this program supports */
+#define FEATURE_MAX 1u		   /* highest one; see consensus/cluster/feature.h */
+#define FEATURE_LEVEL_MAX 65535u   /* limit of its encoding */
 #define U53_MAX ((1ull << 53) - 1) /* largest integer that JSON carries exactly */
 #define LAMPORT_MAX U53_MAX
 /* Growth rate and limit of the Lamport ceiling, the highest Lamport timestamp that a client may
@@ -169,7 +171,7 @@ enum system_query_type {
 	/* Returns a shard's applied index as RESULT_VERSION, its Lamport clock as RESULT_LAMPORT
 	 * and the offset of its next record as RESULT_OFFSET. */
 	SYSTEM_QUERY_READ_INDEX = 4,
-	/* Returns the metadata shard's latest RESULT_COUNT slot moves (reshard/move_queue.h), the
+	/* Returns the metadata shard's latest RESULT_COUNT slot moves (move_queue.h), the
 	 * epoch of the slot table as RESULT_VERSION, and the shard count as RESULT_OFFSET. */
 	SYSTEM_QUERY_MOVES = 21,
 	/* Is followed by a shard u32, a node ID u16 and a disk ID. Returns the first SHARD_ADD

@@ -8,6 +8,8 @@
 #include "consensus/fsm/former_owner.h"
 #include "log/meta/recovery_marker.h"
 
+#include <string.h>
+
 /* Byte offsets. A row of SYSTEM_TABLE_VERDICT_QUEUE ends before DEPARTED_END. */
 enum { OWNERS_VERSION = 0, OWNERS_SHARDS = 8 };
 enum {

@@ -5,10 +5,13 @@
 #include "base/cluster/slot.h"
 #include "base/cursor.h"
 #include "base/minmax.h"
-#include "consensus/cluster/feature.h"
+#include "consensus/fsm/fsm.h"
 #include "consensus/fsm/fsm_impl.h"
+#include "consensus/fsm/move_cmd.h"
 #include "consensus/fsm/transfer.h"
 #include "consensus/raft/raft_group.h"
+
+#include <string.h>
 
 static void store_feature_level(struct fsm *m, uint32_t level)
 {

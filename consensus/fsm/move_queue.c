@@ -5,6 +5,7 @@
 #include "consensus/fsm/move_queue.h"
 
 #include <inttypes.h>
+#include <string.h>
 
 /* Sets the result's data to the reason for a refusal, and yields `status`. */
 #define REFUSE(m, status, ...) (buf_printf((m)->result_data, __VA_ARGS__), status)

@@ -4,6 +4,8 @@
  * which every change increments, so versions are never reused. Row 0 holds that epoch. */
 #include "consensus/fsm/fsm_impl.h"
 
+#include <string.h>
+
 /* Byte offsets of the fields in a node's row. NODE_ROW is the size of the row. */
 enum node_row_layout {
 	N_VERSION = 0,	      /* u64 */
@@ -17,7 +19,7 @@ enum node_row_layout {
 	N_ADDRESS = 88,	      /* 304 bytes, zero-padded */
 	NODE_ROW = 392,
 };
-_Static_assert(N_ADDRESS - N_RACK >= PLACEMENT_RACK_MAX,
+_Static_assert(N_ADDRESS - N_RACK >= NODE_RACK_MAX,
 	       "the longest rack name must fit into its field");
 _Static_assert(NODE_ROW - N_ADDRESS >= NODE_ADDRESS_MAX,
 	       "the longest address must fit into its field");
@@ -66,7 +68,7 @@ bool fsm_get_node(struct fsm *m, uint16_t id, struct node_row *out)
 	out->replaced = row[N_REPLACED];
 	out->version = get_u64(row + N_VERSION);
 	out->since_ms = get_u64(row + N_SINCE);
-	memcpy(out->rack, row + N_RACK, PLACEMENT_RACK_MAX);
+	memcpy(out->rack, row + N_RACK, NODE_RACK_MAX);
 	memcpy(out->address, row + N_ADDRESS, NODE_ADDRESS_MAX);
 	return true;
 }

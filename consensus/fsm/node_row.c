@@ -27,7 +27,7 @@ bool node_rack_valid(const char *p, size_t n)
 {
 	size_t i;
 
-	if (n > PLACEMENT_RACK_MAX)
+	if (n > NODE_RACK_MAX)
 		return false;
 	for (i = 0; i < n; i++)
 		if (!is_rack_char(p[i]))
@@ -101,11 +101,20 @@ int node_row_decode(struct node_row *row, struct cursor *c)
 	c->bad |= !node_address_valid((const char *)p, n);
 	if (n && !c->bad)
 		memcpy(row->address, p, n);
-	p = cursor_lv(c, PLACEMENT_RACK_MAX, &n);
+	p = cursor_lv(c, NODE_RACK_MAX, &n);
 	c->bad |= !node_rack_valid((const char *)p, n);
 	if (n && !c->bad)
 		memcpy(row->rack, p, n);
 	c->bad |= !row->id || row->state == NODE_STATE_NONE ||
 		  (unsigned)row->state >= NODE_STATE_COUNT || replaced > 1 || !row->version;
 	return c->bad ? ERR_FORMAT : 0;
+}
+
+const char *node_state_name(enum node_state s)
+{
+	static const char *const names[NODE_STATE_COUNT] = {
+		"none", "active", "cordoned", "draining", "leaving", "gone",
+	};
+
+	return (unsigned)s < NODE_STATE_COUNT ? names[s] : "?";
 }

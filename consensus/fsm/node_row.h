@@ -8,9 +8,22 @@
 #include "base/cluster/node_set.h"
 #include "base/cursor.h"
 #include "base/err.h"
-#include "consensus/placement/placement.h"
 
 #define NODE_ADDRESS_MAX 300 /* length of host:port */
+#define NODE_RACK_MAX 32     /* length of a rack label */
+
+enum node_state {
+	NODE_STATE_NONE, /* no such node */
+	NODE_STATE_ACTIVE,
+	NODE_STATE_CORDONED, /* keeps its replicas, but receives no new ones */
+	NODE_STATE_DRAINING, /* cordoned, and also gives up leadership */
+	NODE_STATE_LEAVING,  /* being decommissioned or replaced; its replicas move away */
+	NODE_STATE_GONE,     /* permanently lost */
+	NODE_STATE_COUNT
+};
+
+/* Returns a static name, or "?" for an invalid state. */
+const char *node_state_name(enum node_state s);
 
 /* Operations of SYSTEM_CMD_NODE_SET. */
 enum node_op {
@@ -28,7 +41,7 @@ struct node_row {
 	uint64_t since_ms;   /* Unix time at which the node entered `state` */
 	bool replaced;	     /* the node's original disk has been replaced */
 	char address[NODE_ADDRESS_MAX + 1]; /* host:port, or empty if unknown */
-	char rack[PLACEMENT_RACK_MAX + 1];  /* empty if the node shares no rack */
+	char rack[NODE_RACK_MAX + 1];	    /* empty if the node shares no rack */
 };
 
 /* Validates an address: printable ASCII without spaces, double quotes or backslashes. It may be

@@ -5,6 +5,7 @@
 #include "consensus/fsm/fsm_impl.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #define KEY_MAX 20
 

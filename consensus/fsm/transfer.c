@@ -9,6 +9,7 @@
 #include "consensus/fsm/transfer.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #define TRIM_PAGES_MAX 1024	    /* pages of the change log that one command deletes */
 #define STEPS_PER_OPEN (1ull << 32) /* far more than the chunks that can be in flight */

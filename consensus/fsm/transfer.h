@@ -2,7 +2,7 @@
 #ifndef QUIPU_CONSENSUS_FSM_TRANSFER_H
 #define QUIPU_CONSENSUS_FSM_TRANSFER_H
 
-#include "consensus/fsm/move_cmd.h"
+#include "consensus/fsm/slot_fsm.h"
 
 /* While slots are copied, the source lists the name of each changed row in its change log. The log
  * is stored in pages, and a position in it is page number * CHANGE_PAGE + byte offset. */

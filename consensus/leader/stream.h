@@ -1,4 +1,4 @@
-/* The interface between the two ends of a subscription, and their entry points for the node.
+/* A stream is the leader's end of a subscription.
  *
  * subscription_client.c runs on the subscriber's node and subscription.c on the shard's leader. On
  * the same node they call each other. Otherwise they exchange these little-endian messages:
@@ -25,7 +25,11 @@
 
 #include "base/list.h"
 #include "base/map.h"
-#include "consensus/client/shard_client.h"
+#include "base/trace/trace.h"
+#include "consensus/leader/shard_subscription.h"
+
+/* Delivery to a peer's subscribers pauses while its send queue exceeds this many bytes. */
+#define SUB_NET_BACKLOG_MAX (4u << 20)
 
 enum stream_pause { STREAM_RESUME = 0, STREAM_PAUSE = 1, STREAM_UNCHANGED = 2 };
 
@@ -33,31 +37,21 @@ struct node;
 struct shard;
 struct stream; /* the leader's state of one subscription */
 
-/* ---- The leader's end (subscription.c) --------------------------------------------------- */
-
-/* The streams of one shard. */
-struct shard_streams {
-	struct map by_key;     /* key -> chain of struct stream */
-	struct list ready;     /* streams that may have records to send */
-	struct buf event_keys; /* written while entries are applied */
-	struct buf datagrams;  /* for the policy, each preceded by its length */
-	unsigned count;
-};
-
 /* Registers the subsystem, which node_close() frees. */
 struct subscription_server *subscription_server_create(struct node *n);
 
-void shard_streams_init(struct shard *s);
 /* Wakes the streams of keys that have new records. */
 void shard_streams_notify(struct shard *s, const uint64_t *keys, size_t n_keys);
 /* Passes the queued datagrams to the policy, and sends one page to each ready stream, within the
  * read budget. Returns false if there was nothing to do. */
 bool shard_streams_serve(struct shard *s);
-/* Frees all streams without notifying their clients. */
-void shard_streams_release(struct shard *s);
 
-/* Equivalents of SUB, CREDIT, SUB_FLAGS, UNSUB and DATAGRAM for a local client. */
-struct stream *stream_open_local(struct shard *s, struct shard_subscription *sub);
+typedef void stream_end_fn(struct node *n, struct shard_subscription *sub, int status);
+
+/* Equivalents of SUB, CREDIT, SUB_FLAGS, UNSUB and DATAGRAM for a local client. Instead of END,
+ * the leader calls end(), which must close the stream. */
+struct stream *stream_open_local(struct shard *s, struct shard_subscription *sub,
+				 stream_end_fn *end);
 void stream_credit(struct stream *st, uint64_t acked, uint32_t window, enum stream_pause pause);
 void stream_set_flags(struct stream *st, uint8_t flags);
 void stream_close(struct stream *st);
@@ -68,18 +62,8 @@ bool subscription_peer_congested(struct node *n, uint64_t peer);
 /* Returns true if it is so long that a wave of subscriptions could crowd out Raft messages. */
 bool subscription_peer_overloaded(struct node *n, uint64_t peer);
 
-/* ---- The client's end (subscription_client.c) -------------------------------------------- */
-
-/* Registers the subsystem, which node_close() frees. */
-struct subscription_client *subscription_client_create(struct node *n);
-/* Detaches `sub` from its leader and schedules its end() callback. */
-void subscription_client_end(struct node *n, struct shard_subscription *sub, int status);
 /* Passes a record to sub->record(), in a span if `trace` is sampled. */
 void subscription_deliver(struct shard_subscription *sub, const struct record *record,
 			  const struct trace_context *trace);
-/* Returns the number of subscriptions of local clients. */
-uint64_t subscription_client_count(const struct node *n);
-/* Returns the ID of a subscription that a peer serves, or 0. */
-uint64_t subscription_client_id(struct shard_subscription *sub);
 
 #endif

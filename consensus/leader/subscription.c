@@ -9,11 +9,16 @@
 #include "base/minmax.h"
 #include "base/server/logf.h"
 #include "consensus/fsm/slot_fsm.h"
+#include "consensus/leader/stream.h"
 #include "consensus/leader/subscription.h"
+#include "consensus/runtime/cold_read.h"
 #include "consensus/runtime/loop.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/runtime/trace.h"
 #include "consensus/shard/leader_cache.h"
+#include "consensus/shard/shard.h"
+#include "consensus/shard/shard_set.h"
+#include "consensus/shard/shard_trace.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -28,7 +33,8 @@ struct stream {
 	struct stream *next; /* with the same key */
 	struct shard *shard;
 	struct shard_subscription *local; /* NULL for a remote client */
-	uint64_t peer, id;		  /* of a remote client */
+	stream_end_fn *end_local;
+	uint64_t peer, id; /* of a remote client */
 	struct cold_read cold;
 	uint64_t acked;
 	uint32_t window;
@@ -44,6 +50,20 @@ struct deferred_end {
 	int status;
 };
 
+/* A new stream that waits for Raft to confirm a linearizable read. */
+struct read_wait {
+	struct raft_group_read read;
+	struct list link; /* in subscription_server.reads */
+	struct stream *stream;
+};
+
+/* The streams of one shard. */
+struct shard_streams {
+	struct map by_key;    /* key -> chain of struct stream */
+	struct list ready;    /* streams that may have records to send */
+	struct buf datagrams; /* for the policy, each preceded by its length */
+};
+
 struct subscription_server {
 	struct node *node;
 	const struct subscription_policy *policy;
@@ -51,11 +71,18 @@ struct subscription_server {
 	struct buf deferred_ends; /* at most SUBSCRIPTIONS_MAX of struct deferred_end */
 	struct map remote;	  /* remote_key() -> struct stream */
 	struct list congested;	  /* streams that wait for a peer's send queue to drain */
+	struct list reads;
+	struct shard_streams shards[SHARDS_MAX];
 };
 
 static struct subscription_server *server_of(const struct node *n)
 {
 	return node_modules(n)->subscription_server;
+}
+
+static struct shard_streams *streams_of(const struct shard *s)
+{
+	return &server_of(s->node)->shards[s->id];
 }
 
 static uint64_t remote_key(uint64_t peer, uint64_t id)
@@ -81,6 +108,16 @@ bool subscription_peer_overloaded(struct node *n, uint64_t peer)
 	return node_env(n)->net->ops->queued(node_env(n)->net, peer) > NET_QUEUE_MAX / 2;
 }
 
+void subscription_deliver(struct shard_subscription *sub, const struct record *record,
+			  const struct trace_context *trace)
+{
+	struct trace_span span;
+
+	trace_start(&span, trace);
+	sub->record(sub, record);
+	TRACE_END(&span, SPAN_DELIVER);
+}
+
 /* ---- Stream lifecycle -------------------------------------------------------------------- */
 
 static void stream_wake(struct stream *st)
@@ -90,7 +127,7 @@ static void stream_wake(struct stream *st)
 	st->congested = false;
 	if (!st->confirmed || st->closed || !list_empty(&st->link))
 		return;
-	list_append(&st->shard->streams.ready, &st->link);
+	list_append(&streams_of(st->shard)->ready, &st->link);
 	shard_schedule(st->shard);
 }
 
@@ -121,7 +158,7 @@ static bool is_observer(const struct stream *st)
 
 static void wake_observers(struct shard *s, uint64_t key)
 {
-	for (struct stream *st = map_get(&s->streams.by_key, key); st; st = st->next) {
+	for (struct stream *st = map_get(&streams_of(s)->by_key, key); st; st = st->next) {
 		if (is_observer(st)) {
 			st->changed = true;
 			stream_wake(st);
@@ -141,7 +178,7 @@ static bool stream_unpin(struct stream *st)
 
 void stream_close(struct stream *st)
 {
-	struct shard_streams *streams = &st->shard->streams;
+	struct shard_streams *streams = streams_of(st->shard);
 	struct stream *head = map_get(&streams->by_key, st->subscriber.key), **pp = &head;
 
 	while (*pp != st)
@@ -151,7 +188,7 @@ void stream_close(struct stream *st)
 		map_put(&streams->by_key, st->subscriber.key, head);
 	else
 		map_del(&streams->by_key, st->subscriber.key);
-	streams->count--;
+	st->shard->subscribers--;
 	stream_set_flags(st, 0);
 	list_remove(&st->link);
 	cold_read_cancel(&st->cold);
@@ -193,7 +230,7 @@ static void send_deferred_ends(struct subscription_server *server)
 static void stream_end(struct stream *st, int status)
 {
 	if (st->local) {
-		subscription_client_end(st->shard->node, st->local, status); /* closes the stream */
+		st->end_local(st->shard->node, st->local, status); /* closes the stream */
 		return;
 	}
 	send_end(st->shard->node, st->peer, st->id, status);
@@ -208,7 +245,7 @@ static int admit_observer(struct node *n)
 /* Returns true if a newer stream of the same reader has been admitted. */
 static bool is_overtaken(const struct stream *st)
 {
-	const struct stream *newer = map_get(&st->shard->streams.by_key, st->subscriber.key);
+	const struct stream *newer = map_get(&streams_of(st->shard)->by_key, st->subscriber.key);
 
 	for (; newer != st; newer = newer->next)
 		if (newer->admitted && newer->subscriber.reader == st->subscriber.reader)
@@ -271,6 +308,7 @@ static void on_read_index(struct raft_group_read *read, int status, uint64_t ind
 	(void)index;
 	list_remove(&wait->link);
 	free(wait);
+	st->shard->pending_reads--;
 	try_admission(st, status);
 }
 
@@ -284,18 +322,19 @@ static struct stream *stream_open(struct shard *s, const struct stream *request)
 	st->pinned = true;
 	list_init(&st->link);
 	cold_read_init(&st->cold, s->node, resume_stream);
-	st->next = map_put(&s->streams.by_key, st->subscriber.key, st);
-	s->streams.count++;
-	wait->shard = s;
+	st->next = map_put(&streams_of(s)->by_key, st->subscriber.key, st);
+	s->subscribers++;
+	s->pending_reads++;
 	wait->stream = st;
 	wait->read.cb = on_read_index;
 	wait->read.arg = wait;
-	list_append(&s->reads, &wait->link);
+	list_append(&server_of(s->node)->reads, &wait->link);
 	raft_group_read_index(s->group, &wait->read);
 	return st;
 }
 
-struct stream *stream_open_local(struct shard *s, struct shard_subscription *sub)
+struct stream *stream_open_local(struct shard *s, struct shard_subscription *sub,
+				 stream_end_fn *end)
 {
 	struct stream request = { .subscriber = { .key = sub->key,
 						  .reader = sub->reader,
@@ -303,7 +342,8 @@ struct stream *stream_open_local(struct shard *s, struct shard_subscription *sub
 						  .session_ms = sub->session_ms,
 						  .yields = sub->yields },
 				  .window = sub->window,
-				  .local = sub };
+				  .local = sub,
+				  .end_local = end };
 
 	return stream_open(s, &request);
 }
@@ -433,10 +473,10 @@ static void notify_observer(struct stream *st)
 /* Datagrams that the callbacks send wait for the next poll. */
 static void deliver_datagrams(struct shard *s)
 {
-	struct buf batch = s->streams.datagrams;
+	struct buf batch = streams_of(s)->datagrams;
 	struct cursor in = cursor_of(batch.data, batch.len);
 
-	buf_init(&s->streams.datagrams);
+	buf_init(&streams_of(s)->datagrams);
 	while (cursor_left(&in) && node_leads(s->node, s->id)) {
 		size_t len;
 		const uint8_t *data = cursor_lv(&in, NET_MESSAGE_MAX, &len);
@@ -448,10 +488,10 @@ static void deliver_datagrams(struct shard *s)
 
 bool shard_streams_serve(struct shard *s)
 {
-	struct list end, *ready = &s->streams.ready;
+	struct list end, *ready = &streams_of(s)->ready;
 	uint64_t before, cost = 0;
 
-	if (s->streams.datagrams.len)
+	if (streams_of(s)->datagrams.len)
 		deliver_datagrams(s);
 	else if (list_empty(ready))
 		return false;
@@ -479,7 +519,8 @@ bool shard_streams_serve(struct shard *s)
 void shard_streams_notify(struct shard *s, const uint64_t *keys, size_t n_keys)
 {
 	for (size_t i = 0; i < n_keys; i++)
-		for (struct stream *st = map_get(&s->streams.by_key, keys[i]); st; st = st->next)
+		for (struct stream *st = map_get(&streams_of(s)->by_key, keys[i]); st;
+		     st = st->next)
 			if (!is_observer(st))
 				stream_wake(st);
 }
@@ -500,7 +541,7 @@ static struct subscriber *first_admitted(struct stream *st)
 
 struct subscriber *subscriber_first(struct node *n, uint32_t shard, uint64_t key)
 {
-	return first_admitted(map_get(&node_shard(n, shard)->streams.by_key, key));
+	return first_admitted(map_get(&streams_of(node_shard(n, shard))->by_key, key));
 }
 
 struct subscriber *subscriber_next(struct subscriber *subscriber)
@@ -534,9 +575,9 @@ void shard_receive_datagram(struct shard *s, const uint8_t *data, size_t len)
 	const struct subscription_policy *policy = server_of(s->node)->policy;
 
 	if (!node_leads(s->node, s->id) || !policy || !policy->datagram ||
-	    s->streams.datagrams.len > DATAGRAM_QUEUE_MAX)
+	    streams_of(s)->datagrams.len > DATAGRAM_QUEUE_MAX)
 		return;
-	buf_lv(&s->streams.datagrams, data, len);
+	buf_lv(&streams_of(s)->datagrams, data, len);
 	shard_schedule(s);
 }
 
@@ -639,11 +680,11 @@ static void end_moved_streams(struct shard *s)
 	if (!transfer || transfer->phase != TRANSFER_RELEASED)
 		return;
 	/* Collect the keys first, because ending a stream rearranges the map. */
-	MAP_FOREACH(slot, &s->streams.by_key)
+	MAP_FOREACH(slot, &streams_of(s)->by_key)
 		if (!fsm_key_readable(shard_fsm(s), slot->key))
 			buf_u64(&keys, slot->key);
 	for (size_t at = 0; at < keys.len; at += 8)
-		while ((st = map_get(&s->streams.by_key, get_u64(keys.data + at))))
+		while ((st = map_get(&streams_of(s)->by_key, get_u64(keys.data + at))))
 			stream_end(st, ERR_MOVED);
 	buf_release(&keys);
 }
@@ -652,7 +693,7 @@ static void on_fsm_events(void *arg, uint32_t shard, uint32_t events)
 {
 	struct subscription_server *server = arg;
 	struct shard *s = node_shard(server->node, shard);
-	struct buf *keys = &s->streams.event_keys;
+	struct buf *keys = &s->event_keys;
 
 	if (events & FSM_EVENT_SLOTS)
 		end_moved_streams(s);
@@ -671,9 +712,9 @@ static void on_leadership(void *arg, uint32_t shard, bool leading)
 
 	if (leading)
 		return;
-	buf_release(&node_shard(server->node, shard)->streams.datagrams);
+	buf_release(&streams_of(node_shard(server->node, shard))->datagrams);
 	list_init(&all);
-	MAP_FOREACH(slot, &node_shard(server->node, shard)->streams.by_key)
+	MAP_FOREACH(slot, &streams_of(node_shard(server->node, shard))->by_key)
 		for (struct stream *st = slot->val; st; st = st->next)
 			collect_stream(&all, st);
 	while ((l = list_pop(&all)))
@@ -708,10 +749,46 @@ static void on_peer_down(void *arg, uint64_t peer)
 		stream_close(container_of(l, struct stream, link));
 }
 
-static void on_close(void *arg)
+static void on_shard_added(void *arg, uint32_t shard)
 {
 	struct subscription_server *server = arg;
 
+	map_init(&server->shards[shard].by_key);
+	list_init(&server->shards[shard].ready);
+}
+
+/* Frees the streams without notifying their clients. */
+static void release_streams(struct shard *s)
+{
+	struct stream *st, *next;
+
+	MAP_FOREACH(slot, &streams_of(s)->by_key) {
+		for (st = slot->val; st; st = next) {
+			next = st->next;
+			cold_read_cancel(&st->cold);
+			list_remove(&st->link);
+			free(st);
+		}
+	}
+	map_release(&streams_of(s)->by_key);
+	buf_release(&s->event_keys);
+	buf_release(&streams_of(s)->datagrams);
+}
+
+static void on_close(void *arg)
+{
+	struct subscription_server *server = arg;
+	struct list *l;
+
+	while ((l = list_pop(&server->reads))) {
+		struct read_wait *wait = container_of(l, struct read_wait, link);
+
+		if (wait->stream->closed) /* it is in no other list */
+			free(wait->stream);
+		free(wait);
+	}
+	for (uint32_t i = 0; i < node_shard_count(server->node); i++)
+		release_streams(node_shard(server->node, i));
 	map_release(&server->remote);
 	buf_release(&server->start_data);
 	buf_release(&server->deferred_ends);
@@ -723,6 +800,7 @@ struct subscription_server *subscription_server_create(struct node *n)
 	static const struct subsystem_ops ops = {
 		.tick = on_tick,
 		.leadership = on_leadership,
+		.shard_added = on_shard_added,
 		.fsm_events = on_fsm_events,
 		.peer_down = on_peer_down,
 		.worker_down = on_peer_down,
@@ -733,6 +811,9 @@ struct subscription_server *subscription_server_create(struct node *n)
 	server->node = n;
 	map_init(&server->remote);
 	list_init(&server->congested);
+	list_init(&server->reads);
+	for (uint32_t i = 0; i < node_shard_count(n); i++)
+		on_shard_added(server, i);
 	node_register(n, &ops, server);
 	node_register_worker_message(n, MSG_SUB, on_subscribe, server);
 	node_register_worker_message(n, MSG_CREDIT, on_credit, server);
@@ -740,33 +821,4 @@ struct subscription_server *subscription_server_create(struct node *n)
 	node_register_worker_message(n, MSG_UNSUB, on_unsubscribe, server);
 	node_register_worker_message(n, MSG_DATAGRAM, on_datagram, server);
 	return server;
-}
-
-void shard_streams_init(struct shard *s)
-{
-	map_init(&s->streams.by_key);
-	list_init(&s->streams.ready);
-}
-
-void shard_streams_release(struct shard *s)
-{
-	struct stream *st, *next;
-
-	/* A closed stream is reachable only through its pending ReadIndex. */
-	LIST_FOREACH(l, &s->reads) {
-		st = container_of(l, struct read_wait, link)->stream;
-		if (st && st->closed)
-			free(st);
-	}
-	MAP_FOREACH(slot, &s->streams.by_key) {
-		for (st = slot->val; st; st = next) {
-			next = st->next;
-			cold_read_cancel(&st->cold);
-			list_remove(&st->link);
-			free(st);
-		}
-	}
-	map_release(&s->streams.by_key);
-	buf_release(&s->streams.event_keys);
-	buf_release(&s->streams.datagrams);
 }

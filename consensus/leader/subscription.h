@@ -1,7 +1,7 @@
 /* The leader's side of subscriptions, as seen by the application.
  *
  * consensus/ streams the records of a key to its subscribers, with flow control and across nodes
- * (see struct shard_subscription in shard_client.h). The application's policy decides which
+ * (see shard_subscription.h). The application's policy decides which
  * readers may subscribe, where they start and what datagrams mean.
  *
  * Call every function from the node's event loop. */

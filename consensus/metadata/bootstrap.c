@@ -5,39 +5,38 @@
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/metadata/bootstrap.h"
-#include "consensus/runtime/node_core.h"
+#include "consensus/runtime/subsystem.h"
+#include "consensus/shard/shard.h"
+#include "consensus/shard/shard_set.h"
 
 #include <stdlib.h>
 
 struct bootstrap {
+	struct node *node;
 	struct shard_call call;
 	bool proposing;
 };
 
-static struct bootstrap *state_of(const struct node *n)
-{
-	return node_modules(n)->bootstrap;
-}
-
 static void on_proposed(struct shard_call *c, int status, const struct fsm_result *r)
 {
-	struct node *n = c->arg;
+	struct bootstrap *state = c->arg;
 
 	(void)status; /* The next tick retries while the slot table is missing. */
 	(void)r;
-	state_of(n)->proposing = false;
+	state->proposing = false;
 }
 
 static void on_tick(void *arg, uint64_t now_ms)
 {
-	struct node *n = arg;
+	struct bootstrap *state = arg;
+	struct node *n = state->node;
 	struct shard *s = node_shard(n, 0);
 	struct system_cmd cmd = { .type = SYSTEM_CMD_META_INIT,
 				  .shards = node_initial_shard_count(n) };
 	struct raft_group_info raft;
 
-	if (!shard_is_healthy(s) || slot_table_epoch(n) || state_of(n)->proposing ||
-	    s->role != RAFT_GROUP_LEADER || s->n_inflight || s->open_batch.n)
+	if (!shard_is_healthy(s) || slot_table_epoch(n) || state->proposing ||
+	    s->role != RAFT_GROUP_LEADER || shard_has_proposals(s))
 		return;
 	/* An unapplied entry may already create the cluster. A second one, with a level
 	 * chosen while an older node is down, would stop that node. */
@@ -47,25 +46,20 @@ static void on_tick(void *arg, uint64_t now_ms)
 	cmd.level = feature_initial_level(n, now_ms);
 	if (!cmd.level)
 		return;
-	state_of(n)->proposing = true;
-	state_of(n)->call = (struct shard_call){ .cb = on_proposed, .arg = n };
-	node_propose_system(n, 0, &cmd, &state_of(n)->call);
-}
-
-static void on_close(void *arg)
-{
-	free(state_of(arg));
+	state->proposing = true;
+	state->call = (struct shard_call){ .cb = on_proposed, .arg = state };
+	node_propose_system(n, 0, &cmd, &state->call);
 }
 
 static const struct subsystem_ops handlers = {
 	.tick = on_tick,
-	.close = on_close,
+	.close = free,
 };
 
-struct bootstrap *bootstrap_create(struct node *n)
+void bootstrap_start(struct node *n)
 {
 	struct bootstrap *state = xcalloc(1, sizeof *state);
 
-	node_register(n, &handlers, n);
-	return state;
+	state->node = n;
+	node_register(n, &handlers, state);
 }

@@ -6,6 +6,6 @@
 struct node;
 
 /* Creates the subsystem and registers its handlers. node_close() frees it. */
-struct bootstrap *bootstrap_create(struct node *n);
+void bootstrap_start(struct node *n);
 
 #endif

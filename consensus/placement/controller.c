@@ -2,13 +2,14 @@
  * (shard 0). This file performs the I/O for its reconciliation loop (reconcile.c): it collects each
  * node's report of its replicas, and sends the planned membership changes to the shard leaders. */
 #include "base/alloc.h"
-#include "consensus/cluster/node_table.h"
-#include "consensus/node_info.h"
 #include "consensus/placement/controller.h"
+#include "consensus/placement/membership_change.h"
 #include "consensus/placement/replica_report.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/disk_monitor.h"
 #include "consensus/shard/leader_cache.h"
+#include "consensus/shard/shard.h"
+#include "consensus/shard/shard_set.h"
 
 #include <stdlib.h>
 

@@ -5,7 +5,8 @@
 #define QUIPU_CONSENSUS_PLACEMENT_CONTROLLER_H
 
 #include "base/cluster/node_set.h"
-#include "consensus/placement/reconcile.h"
+#include "base/err.h"
+#include "consensus/placement/placement.h"
 
 struct node;
 

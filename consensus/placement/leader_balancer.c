@@ -6,6 +6,8 @@
 #include "consensus/replica/snapshot_sender.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/disk_monitor.h"
+#include "consensus/shard/shard.h"
+#include "consensus/shard/shard_set.h"
 
 #include <stdlib.h>
 
@@ -25,22 +27,6 @@ struct leader_balancer {
 static struct leader_balancer *state_of(const struct node *n)
 {
 	return node_modules(n)->leader_balancer;
-}
-
-bool node_peer_can_lead(struct node *n, struct shard *s, uint64_t peer, uint64_t now_ms,
-			uint64_t up_ms)
-{
-	struct raft_group_info gi;
-	unsigned i;
-
-	if (!node_peer(n, peer)->connected_ms || node_peer(n, peer)->draining ||
-	    now_ms - node_peer(n, peer)->connected_ms < up_ms)
-		return false;
-	raft_group_info(s->group, &gi);
-	for (i = 0; i < gi.n_voters; i++)
-		if (gi.voters[i] == peer)
-			return gi.match[i] + RAFT_GROUP_INFLIGHT_MAX >= gi.last_index;
-	return false;
 }
 
 /* Returns the peer that should lead the shard, or 0 to keep the leadership. The preferred voter

@@ -11,11 +11,6 @@ struct placement_cluster;
 struct placement_step;
 struct shard;
 
-/* Returns true if `peer` can take over `s`, which this node leads: it is a caught-up voter, is not
- * draining, and has been connected for at least up_ms. */
-bool node_peer_can_lead(struct node *n, struct shard *s, uint64_t peer, uint64_t now_ms,
-			uint64_t up_ms);
-
 /* Passes to `cb` each transfer that the balancers of all nodes have yet to make in `cluster`. */
 void leader_balancer_dry_run(const struct placement_cluster *cluster,
 			     void (*cb)(void *arg, const struct placement_step *s), void *arg);

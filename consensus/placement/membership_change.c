@@ -1,12 +1,13 @@
 /* Routes membership changes to the shard's leader, executes them there and returns the outcome. */
 #include "base/alloc.h"
 #include "base/server/logf.h"
-#include "consensus/node_info.h"
 #include "consensus/placement/controller.h"
 #include "consensus/placement/membership_change.h"
 #include "consensus/replica/replica.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/leader_cache.h"
+#include "consensus/shard/shard.h"
+#include "consensus/shard/shard_set.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -137,6 +138,14 @@ static int submit_to_controller(struct node *n, const struct change *change, str
 			       (uint16_t)(change->raft.id >> 16), e);
 }
 
+static bool subsystem_delays_change(struct node *n, uint32_t shard)
+{
+	FOREACH_HANDLER(h, n, delays_membership_change)
+		if (h->ops->delays_membership_change(h->arg, shard))
+			return true;
+	return false;
+}
+
 static void execute_change(struct node *n, struct change *change)
 {
 	struct shard *s = change->shard;
@@ -155,7 +164,7 @@ static void execute_change(struct node *n, struct change *change)
 		finish_change(n, change, transfer_leadership(s, change->raft.id, &e), e.msg);
 		return;
 	}
-	if (change->op != RAFT_GROUP_ADD && node_delays_membership_change(n, s->id)) {
+	if (change->op != RAFT_GROUP_ADD && subsystem_delays_change(n, s->id)) {
 		finish_change(n, change, ERR_BUSY, "the previous change is still being recorded");
 		return;
 	}
@@ -268,6 +277,13 @@ void node_change(struct node *n, uint32_t shard, enum raft_group_change_op op, u
 	submit_change(n, shard, (uint8_t)op, id, allow_single_voter, c);
 }
 
+int node_transfer(struct node *n, uint32_t shard, uint64_t to)
+{
+	if (shard >= node_shard_count(n) || !shard_is_healthy(node_shard(n, shard)))
+		return ERR_NOT_FOUND;
+	return raft_group_transfer(node_shard(n, shard)->group, to);
+}
+
 void node_transfer_to(struct node *n, uint32_t shard, uint64_t to, struct node_change_call *c)
 {
 	submit_change(n, shard, OP_TRANSFER, to, false, c);
@@ -370,9 +386,10 @@ static void fail_changes(struct node *n, const struct shard *s, uint64_t peer, c
 	}
 }
 
-void change_router_abort(struct shard *s)
+static void on_replica_stopped(void *arg, uint32_t shard)
 {
-	fail_changes(s->node, s, 0, "the leader's replica stopped during the change");
+	fail_changes(arg, node_shard(arg, shard), 0,
+		     "the leader's replica stopped during the change");
 }
 
 static void on_peer_down(void *arg, uint64_t peer)
@@ -395,6 +412,8 @@ static void on_close(void *arg)
 static const struct subsystem_ops handlers = {
 	.poll = on_poll,
 	.peer_down = on_peer_down,
+	.replica_failed = on_replica_stopped,
+	.replica_closing = on_replica_stopped,
 	.close = on_close,
 };
 

@@ -1,5 +1,5 @@
 /* Forwards membership changes and leadership transfers to the leader of a shard, and placement
- * requests to the controller. The entry points are in consensus/node_info.h.
+ * requests to the controller. Call it from the node's event loop.
  *
  * Peer messages, little-endian, after the type byte:
  *   CHANGE_REQUEST   request ID u64, shard u32, operation u8, node u64, allow_single_voter u8
@@ -9,11 +9,42 @@
 #ifndef QUIPU_CONSENSUS_PLACEMENT_MEMBERSHIP_CHANGE_H
 #define QUIPU_CONSENSUS_PLACEMENT_MEMBERSHIP_CHANGE_H
 
+#include "consensus/raft/raft_group.h"
+
 struct node;
 struct shard;
 
-/* Fails the running changes of a stopped Raft group with ERR_UNKNOWN_OUTCOME. */
-void change_router_abort(struct shard *s);
+/* A request that any node can submit and that is forwarded to the shard's leader.
+ * The caller keeps it valid until its callback has run, once, from node_poll(). Status:
+ *   0                    the change is complete, or the leadership transfer has started
+ *   ERR_BUSY             retry later, for example once the new replica has been created
+ *   ERR_UNKNOWN_OUTCOME  check the current configuration before continuing
+ *   ERR_UNAVAILABLE      the leader is unreachable
+ * Other errors come from raft_group_change(). Repeating a completed change is safe and gives
+ * ERR_EXISTS or ERR_NOT_FOUND. `reason` is empty on success and valid during the callback. */
+struct node_change_call {
+	void (*cb)(struct node_change_call *c, int status, const char *reason);
+	void *arg;
+};
+
+/* Changes the membership of node `id` in a shard. A removed replica deletes its own files. */
+void node_change(struct node *n, uint32_t shard, enum raft_group_change_op op, uint64_t id,
+		 bool allow_single_voter, struct node_change_call *c);
+
+/* Transfers the leadership of a shard to the voter `to`. */
+void node_transfer_to(struct node *n, uint32_t shard, uint64_t to, struct node_change_call *c);
+
+/* Ask the controller to move a replica or to balance the leaders. Status 0 means only that the
+ * request was accepted; it is lost if the controller changes. ERR_BUSY means that another move
+ * of the shard is pending, and ERR_INVALID that the cluster still has its bootstrap membership.
+ * Check a move with reconcile_validate_move() first. */
+void node_move(struct node *n, uint32_t shard, uint16_t from, uint16_t to,
+	       struct node_change_call *c);
+void node_balance(struct node *n, struct node_change_call *c);
+
+/* Starts a leadership transfer from this node to node `to`. Returns 0, ERR_NOT_FOUND if there
+ * is no healthy local replica, or the Raft group's error. */
+int node_transfer(struct node *n, uint32_t shard, uint64_t to);
 
 /* Creates the subsystem and registers its handlers. node_close() frees it. */
 struct change_router *change_router_create(struct node *n);

@@ -26,26 +26,14 @@
 #define QUIPU_CONSENSUS_PLACEMENT_PLACEMENT_H
 
 #include "base/cluster/limits.h"
+#include "consensus/fsm/node_row.h"
 
 #include <stdbool.h>
 #include <stdint.h>
 
 #define PLACEMENT_REPLICAS_MAX 9 /* replicas per shard */
-#define PLACEMENT_RACK_MAX 32	 /* length of a rack label */
 #define PLACEMENT_STEPS_MAX 32	 /* steps per plan */
 #define PLACEMENT_REASON_MAX 120
-
-enum node_state {
-	NODE_STATE_NONE, /* no such node */
-	NODE_STATE_ACTIVE,
-	NODE_STATE_CORDONED, /* keeps its replicas, but receives no new ones */
-	NODE_STATE_DRAINING, /* cordoned, and also gives up leadership */
-	NODE_STATE_LEAVING,  /* being decommissioned or replaced; its replicas move away */
-	NODE_STATE_GONE,     /* permanently lost */
-	NODE_STATE_COUNT
-};
-/* Returns a static name, or "?" for an invalid state. */
-const char *node_state_name(enum node_state s);
 
 struct placement_node {
 	enum node_state state;
@@ -53,7 +41,7 @@ struct placement_node {
 	/* Preferred target for the replicas of a leaving or gone node, or 0 to let the planner
 	 * choose. */
 	uint16_t successor;
-	char rack[PLACEMENT_RACK_MAX + 1]; /* empty if the node shares no rack */
+	char rack[NODE_RACK_MAX + 1]; /* empty if the node shares no rack */
 };
 
 struct placement_replica {

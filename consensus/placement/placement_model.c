@@ -8,15 +8,6 @@ const struct placement_limits placement_default_limits = {
 	.moves_max = 4, .transfers_max = 4, .replica_slack = 2, .leader_slack = 2
 };
 
-const char *node_state_name(enum node_state s)
-{
-	static const char *const names[NODE_STATE_COUNT] = {
-		"none", "active", "cordoned", "draining", "leaving", "gone",
-	};
-
-	return (unsigned)s < NODE_STATE_COUNT ? names[s] : "?";
-}
-
 const char *placement_op_name(enum placement_op op)
 {
 	static const char *const names[] = { "add", "promote", "remove", "transfer" };

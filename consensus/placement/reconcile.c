@@ -6,6 +6,7 @@
 #include "base/server/logf.h"
 #include "base/server/metric.h"
 #include "consensus/placement/reconcile.h"
+#include "consensus/runtime/subsystem.h"
 
 #include <inttypes.h>
 #include <stdio.h>

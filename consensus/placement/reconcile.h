@@ -19,6 +19,8 @@
 #define QUIPU_CONSENSUS_PLACEMENT_RECONCILE_H
 
 #include "consensus/cluster/node_table.h"
+#include "consensus/placement/placement.h"
+#include "consensus/runtime/config.h"
 
 #define RECONCILE_ACT_MS 1000	     /* pause between rounds while there is work */
 #define RECONCILE_IDLE_MS 5000	     /* pause between rounds otherwise */
@@ -55,12 +57,6 @@ struct reconcile_ops {
 	/* Returns true if node `id` reported in the last poll that it has no replica of
 	 * `shard`. */
 	bool (*replica_missing)(void *arg, uint16_t id, uint32_t shard);
-};
-
-struct reconcile_config {
-	/* Voters per shard. 0 selects the number of bootstrap nodes, or 3 if there is only one. */
-	unsigned replicas;
-	bool automatic; /* balance replicas and leaders automatically */
 };
 
 /* The progress of a shard's standby, tracked to detect a stall. */

@@ -3,11 +3,12 @@
  * and merges them into the view of the cluster from which replica placement is planned. */
 #include "base/alloc.h"
 #include "base/server/logf.h"
-#include "consensus/cluster/node_table.h"
 #include "consensus/placement/replica_report.h"
 #include "consensus/placement/shard_table.h"
 #include "consensus/replica/replica.h"
 #include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
+#include "consensus/shard/shard_set.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -1,13 +1,14 @@
 /* Chooses the voters of added shards, spreads the shard count, and starts the new replicas. */
 #include "base/alloc.h"
 #include "base/server/logf.h"
-#include "consensus/client/rpc.h"
-#include "consensus/cluster/node_table.h"
+#include "consensus/client/shard_client.h"
 #include "consensus/placement/reconcile.h"
 #include "consensus/placement/shard_table.h"
 #include "consensus/replica/replica.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/disk_monitor.h"
+#include "consensus/shard/shard.h"
+#include "consensus/shard/shard_set.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -139,20 +140,11 @@ static void broadcast_count(struct node *n)
 			announce_count(n, peer);
 }
 
-/* The count is durable before a replica is created, so that the next start opens the replica. */
-void shard_table_on_growth(struct node *n)
+static void on_shard_added(void *arg, uint32_t shard)
 {
-	struct nodemeta *m = node_stored_meta(n);
-	struct err e = { 0 };
-
-	log_event(LOG_INFO, "shard_count", "shards=%u", node_shard_count(n));
-	if (node_is_worker(n))
-		return;
-	m->added_shards = node_shard_count(n) - node_initial_shard_count(n);
-	if (m->node_id && nodemeta_save(node_env(n)->disk, m, &e))
-		node_fatal(n, &e);
-	else
-		broadcast_count(n);
+	(void)shard;
+	state_of(arg)->announcement_due = true;
+	node_request_tick(arg);
 }
 
 static void on_count(void *arg, uint64_t peer, struct cursor *c)
@@ -289,6 +281,7 @@ static const struct subsystem_ops handlers = {
 	.leadership = on_leadership,
 	.peer_up = announce_count,
 	.worker_up = announce_count,
+	.shard_added = on_shard_added,
 	.close = on_close,
 };
 

@@ -28,9 +28,6 @@ uint32_t shard_table_replicas_per_node(const struct node *n, uint32_t shards);
 /* Returns true until this node has checked whether it is an initial voter of `shard`. */
 bool shard_table_is_unchecked(const struct node *n, uint32_t shard);
 
-/* Saves and announces the shard count after it has grown. Only node_extend_shards() calls this. */
-void shard_table_on_growth(struct node *n);
-
 /* Creates the subsystem and registers its handlers. node_close() frees it. */
 struct shard_table *shard_table_create(struct node *n);
 

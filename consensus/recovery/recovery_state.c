@@ -6,9 +6,9 @@
 #include "base/server/logf.h"
 #include "consensus/client/rpc.h"
 #include "consensus/cluster/node_table.h"
-#include "consensus/node_info.h"
 #include "consensus/recovery/recovery_state.h"
 #include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

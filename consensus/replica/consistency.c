@@ -6,11 +6,12 @@
 #include "base/assert.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
-#include "consensus/node_info.h"
 #include "consensus/replica/consistency.h"
 #include "consensus/replica/replica.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/leader_cache.h"
+#include "consensus/shard/shard.h"
+#include "consensus/shard/shard_set.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -44,8 +45,8 @@ struct verify_request {
 struct shard_check {
 	struct check_run *run; /* the check that this leader runs, or NULL */
 	uint64_t next_ms;      /* time of the next periodic check */
-	/* The request to respond to once pending_index has been applied. */
-	uint64_t pending_index, pending_run, pending_peer;
+	/* The request to respond to once shard.pause_index has been applied. */
+	uint64_t pending_run, pending_peer;
 	/* The last request to which this replica responded. */
 	uint64_t reported_run, reported_peer;
 };
@@ -94,26 +95,21 @@ static void report_at_index(struct shard *s, uint64_t peer, uint64_t run, uint64
 {
 	uint64_t applied = store_meta(shard_store(s))->applied_index;
 
-	shard_state(s)->pending_index = 0;
+	s->pause_index = 0;
 	if (applied >= index) {
 		report_hashes(s, peer, run, applied > index);
 		return;
 	}
-	shard_state(s)->pending_index = index;
+	s->pause_index = index;
 	shard_state(s)->pending_run = run;
 	shard_state(s)->pending_peer = peer;
 }
 
-bool consistency_needs_state_at(struct shard *s, uint64_t index)
-{
-	return shard_state(s)->pending_index == index;
-}
-
 void consistency_on_applied(struct shard *s, uint64_t index)
 {
-	if (!consistency_needs_state_at(s, index))
+	if (index != s->pause_index)
 		return;
-	shard_state(s)->pending_index = 0;
+	s->pause_index = 0;
 	report_hashes(s, shard_state(s)->pending_peer, shard_state(s)->pending_run, false);
 }
 
@@ -210,7 +206,7 @@ static void finish_run(struct shard *s, int status, const struct consistency_res
 
 void consistency_cancel(struct shard *s)
 {
-	shard_state(s)->pending_index = shard_state(s)->reported_run = 0;
+	s->pause_index = shard_state(s)->reported_run = 0;
 	if (shard_state(s)->run)
 		finish_run(s, ERR_NOT_LEADER, NULL);
 }

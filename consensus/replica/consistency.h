@@ -77,9 +77,6 @@ struct shard;
 /* Call after each applied entry. Sends the hashes if a check waits for `index`. */
 void consistency_on_applied(struct shard *s, uint64_t index);
 
-/* Returns true if no later entry may be applied before consistency_on_applied() for `index`. */
-bool consistency_needs_state_at(struct shard *s, uint64_t index);
-
 /* Abandons the shard's check because its Raft group is closing. */
 void consistency_cancel(struct shard *s);
 
@@ -88,6 +85,21 @@ uint64_t consistency_last_started(const struct node *n);
 
 /* Returns the ID of the last check to which the replica responded. Used by tests. */
 uint64_t consistency_last_reported(const struct shard *s);
+
+/* A request for an immediate consistency check of a shard, which any node can submit.
+ * The caller keeps it valid until its callback has run, once, from node_poll(). Status:
+ *   0              `r` has the result; replicas that differ are being stopped
+ *   ERR_NOT_LEADER, ERR_UNAVAILABLE, ERR_BUSY
+ *                  the check did not complete; retry soon
+ *   ERR_TIMEOUT    the leader did not respond
+ *   ERR_NOT_FOUND  the shard does not exist */
+struct node_verify {
+	void (*cb)(struct node_verify *v, int status, const struct consistency_result *r);
+	void *arg;
+	void *priv;
+};
+void node_verify(struct node *n, uint32_t shard, struct node_verify *v);
+void node_verify_cancel(struct node *n, struct node_verify *v);
 
 /* Creates the subsystem and registers its handlers. node_close() frees it. */
 struct consistency_checker *consistency_checker_create(struct node *n);

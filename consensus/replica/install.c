@@ -16,12 +16,15 @@
 #include "base/cursor.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
+#include "consensus/cluster/slot_table.h"
+#include "consensus/replica/checkpoint.h"
 #include "consensus/replica/install.h"
-#include "consensus/replica/install_impl.h"
 #include "consensus/replica/repair.h"
 #include "consensus/replica/replica.h"
+#include "consensus/replica/runner.h"
 #include "consensus/replica/snapshot_sender.h"
 #include "consensus/shard/disk_monitor.h"
+#include "consensus/shard/shard_set.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -317,7 +320,7 @@ static void swap_directories(struct install *in)
 	}
 	/* Complete the requests that still wait for the old Raft group. */
 	shard_run_callbacks(s);
-	if (node_is_halted(n) || s->absent || !list_empty(&s->reads) || s->recording_ckpt ||
+	if (node_is_halted(n) || s->absent || s->pending_reads || checkpoint_is_recording(s) ||
 	    !raft_group_is_idle(s->group) || s->role == RAFT_GROUP_LEADER)
 		return;
 	log_event(LOG_INFO, "snapshot_installed",

@@ -4,8 +4,6 @@
 #include "base/alloc.h"
 #include "base/server/logf.h"
 #include "consensus/replica/install.h"
-#include "consensus/replica/install_impl.h"
-#include "consensus/runtime/node_core.h"
 #include "log/store/snapshot.h"
 
 #include <stdio.h>

@@ -3,6 +3,7 @@
 #define QUIPU_CONSENSUS_REPLICA_INSTALL_IMPL_H
 
 #include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
 #include "log/store/snapshot.h"
 
 /* The states are described in install.c. */

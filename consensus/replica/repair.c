@@ -5,14 +5,14 @@
 #include "base/alloc.h"
 #include "base/cursor.h"
 #include "base/server/logf.h"
-#include "consensus/node_info.h"
-#include "consensus/placement/leader_balancer.h"
+#include "consensus/replica/checkpoint.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/repair.h"
 #include "consensus/replica/replica.h"
+#include "consensus/replica/runner.h"
 #include "consensus/replica/scrub.h"
 #include "consensus/replica/snapshot_sender.h"
-#include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard_set.h"
 #include "log/store/snapshot.h"
 
 #include <inttypes.h>
@@ -58,8 +58,8 @@ static bool try_close_replica(struct shard *s)
 		if (!raft_group_is_idle(s->group))
 			return false;
 	}
-	if (snapshot_sender_has_export(s) || s->recording_ckpt || scrub_busy(s) ||
-	    !list_empty(&s->reads) || (s->store && store_checkpoint_running(shard_store(s))))
+	if (snapshot_sender_has_export(s) || checkpoint_is_recording(s) || scrub_busy(s) ||
+	    s->pending_reads || (s->store && store_checkpoint_running(shard_store(s))))
 		return false;
 	shard_close_replica(s);
 	return true;

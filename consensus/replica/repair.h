@@ -67,6 +67,17 @@ uint64_t repair_min_index(const struct shard *s);
 /* Removes `peer` from the waiting peers. */
 void repair_on_offer_sent(struct shard *s, uint64_t peer);
 
+/* Treats the local replica as corrupt and rebuilds it from a peer. Returns:
+ *   0              the repair has started or was already running
+ *   ERR_BUSY       the replica is giving up leadership or is otherwise busy; retry soon
+ *   ERR_NOT_FOUND  there is no local replica
+ *   ERR_INVALID    no peer is reachable, or the journal is corrupt */
+int node_repair(struct node *n, uint32_t shard, struct err *e);
+
+/* Declares a diverged local replica authoritative and restarts it (replica/consistency.h).
+ * Returns 0, ERR_NOT_FOUND if there is no local replica, or ERR_INVALID if it has not diverged. */
+int node_trust_replica(struct node *n, uint32_t shard, struct err *e);
+
 /* Creates the subsystem and registers its handlers. node_close() frees it. */
 struct repairer *repairer_create(struct node *n);
 

@@ -12,10 +12,12 @@
  * opened, and the next start completes its removal. */
 #include "base/alloc.h"
 #include "base/server/logf.h"
+#include "consensus/replica/checkpoint.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/replica.h"
-#include "consensus/runtime/node_core.h"
+#include "consensus/replica/runner.h"
 #include "consensus/shard/disk_monitor.h"
+#include "consensus/shard/shard_set.h"
 #include "log/meta/replica_meta.h"
 
 #include <inttypes.h>
@@ -172,7 +174,7 @@ static void quiesce_replica(struct shard *s)
 	if (s->group) {
 		raft_group_freeze(s->group, true);
 	}
-	if (!install_abort_transfers(s) || s->recording_ckpt ||
+	if (!install_abort_transfers(s) || checkpoint_is_recording(s) ||
 	    (s->store && store_checkpoint_running(shard_store(s))))
 		return;
 	shard_state(s)->phase = RETIRE_SAVING;
@@ -185,7 +187,7 @@ static void close_replica(struct shard *s)
 
 	if (s->group) {
 		shard_run_callbacks(s);
-		if (node_is_halted(n) || !list_empty(&s->reads) || !raft_group_is_idle(s->group) ||
+		if (node_is_halted(n) || s->pending_reads || !raft_group_is_idle(s->group) ||
 		    s->role == RAFT_GROUP_LEADER)
 			return;
 	}
@@ -342,11 +344,12 @@ static uint32_t current_generation(const struct shard *s)
 	return i ? i : 1;
 }
 
-void replica_mark_corrupt(struct shard *s)
+static void on_replica_failed(void *arg, uint32_t shard)
 {
+	struct shard *s = node_shard(arg, shard);
 	struct replicameta *m = &state_of(s->node)->meta;
 
-	if (replica_is_marked_corrupt(s))
+	if (s->fault != FAULT_STATE || replica_is_marked_corrupt(s))
 		return;
 	m->shard[s->id].corrupt_generation = current_generation(s);
 	m->seq++;
@@ -520,6 +523,7 @@ static void on_close(void *arg)
 static const struct subsystem_ops handlers = {
 	.tick = on_tick,
 	.shard_added = on_shard_added,
+	.replica_failed = on_replica_failed,
 	.close = on_close,
 };
 

@@ -43,9 +43,8 @@ void replica_mark_state_lost(struct shard *s);
 /* Returns true once that loss is durable in replicas.meta, and may therefore be reported. */
 bool replica_loss_is_durable(const struct shard *s);
 
-/* Record and test that the replica's current directory is corrupt. The record is saved, so that a
+/* Returns true if the replica's current directory was found corrupt. This is saved, so that a
  * restart does not serve the corrupt data again. */
-void replica_mark_corrupt(struct shard *s);
 bool replica_is_marked_corrupt(const struct shard *s);
 
 /* Returns true if the replica may have lost Raft state, even if that is not saved yet. */

@@ -5,14 +5,14 @@
 #include "base/assert.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
-#include "consensus/node_info.h"
+#include "consensus/replica/checkpoint.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/replica.h"
 #include "consensus/replica/scrub.h"
 #include "consensus/replica/scrub_node.h"
 #include "consensus/replica/snapshot_sender.h"
-#include "consensus/runtime/loop.h"
-#include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard_loop.h"
+#include "consensus/shard/shard_set.h"
 #include "log/store/scrub.h"
 
 #include <inttypes.h>

@@ -10,16 +10,13 @@
 #ifndef QUIPU_CONSENSUS_REPLICA_SCRUB_H
 #define QUIPU_CONSENSUS_REPLICA_SCRUB_H
 
+#include "base/err.h"
+
 #include <stdbool.h>
 #include <stdint.h>
 
 struct node;
 struct shard;
-
-struct scrub_config {
-	uint64_t interval_ms; /* 0 disables periodic passes */
-	uint64_t rate;	      /* bytes per second; 0 selects the maximum */
-};
 
 /* Returns true while the helper thread reads the shard's store, which must then stay open. */
 bool scrub_busy(const struct shard *s);
@@ -35,6 +32,20 @@ void scrub_mark_suspect(struct shard *s);
 
 /* Returns true until that scrub has finished. A suspect replica offers no snapshots. */
 bool scrub_is_suspect(const struct shard *s);
+
+/* Schedules a scrub of the local replica. Returns 0, ERR_NOT_FOUND if there
+ * is no local replica, or ERR_INVALID if it is already faulty. */
+int node_scrub(struct node *n, uint32_t shard, struct err *e);
+struct node_scrub_info {
+	bool requested; /* a requested pass has not finished yet */
+	bool running;
+	uint64_t bytes;			 /* read by the running pass, or else by the last one */
+	uint64_t ms;			 /* duration of the running pass */
+	uint64_t records, total_records; /* records verified and in total; 0 while unavailable */
+	uint64_t ended_s;		 /* Unix time at which the last pass ended, or 0 */
+	bool corrupt;			 /* the last pass found corruption */
+};
+void node_scrub_info(struct node *n, uint32_t shard, struct node_scrub_info *out);
 
 /* Creates the subsystem and registers its handlers. node_close() frees it. */
 struct scrubber *scrubber_create(struct node *n);

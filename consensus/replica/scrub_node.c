@@ -7,16 +7,16 @@
 #include "base/alloc.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
-#include "consensus/node_info.h"
 #include "consensus/recovery/recovery_state.h"
+#include "consensus/replica/checkpoint.h"
 #include "consensus/replica/replica.h"
 #include "consensus/replica/scrub_node.h"
 #include "consensus/runtime/node_core.h"
-#include "consensus/transport/peer_disks.h"
 #include "log/meta/replica_meta.h"
 #include "log/mirrored_file.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #define SLICE_MIN (64u << 10)

@@ -9,13 +9,14 @@
 #include "base/server/logf.h"
 #include "base/server/metric.h"
 #include "base/token_bucket.h"
-#include "consensus/node_info.h"
+#include "consensus/replica/checkpoint.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/repair.h"
 #include "consensus/replica/scrub.h"
 #include "consensus/replica/snapshot_sender.h"
-#include "consensus/runtime/node_core.h"
+#include "consensus/runtime/cold_read.h"
 #include "consensus/shard/disk_monitor.h"
+#include "consensus/shard/shard_set.h"
 #include "log/store/snapshot.h"
 
 #include <inttypes.h>
@@ -355,8 +356,7 @@ int node_backup(struct node *n, uint32_t shard, uint64_t index, struct node_back
 	}
 	snapshot_sender_discard(s); /* A peer that is downloading it will be offered the new one. */
 	if (s->durable_index < index) {
-		if (s->backup_index < index)
-			s->backup_index = index;
+		checkpoint_request(s, index);
 		return ERR_AGAIN;
 	}
 	if (disk_monitor_level(n) >= PRESSURE_READONLY)

@@ -2,6 +2,8 @@
 #ifndef QUIPU_CONSENSUS_REPLICA_SNAPSHOT_SENDER_H
 #define QUIPU_CONSENSUS_REPLICA_SNAPSHOT_SENDER_H
 
+#include "base/err.h"
+
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -31,6 +33,32 @@ bool snapshot_sender_has_requests(const struct node *n);
 
 /* Returns true if the node has neither exported snapshots nor queued requests. */
 bool snapshot_sender_idle(const struct node *n);
+
+struct snap_manifest;
+struct node_backup_info {
+	uint32_t generation; /* of the shard directory that holds the files */
+	/* The pointers are valid until control returns to the event loop. */
+	const struct snap_manifest *manifest;
+	const uint8_t *bytes; /* the encoded manifest */
+	size_t len;
+};
+/* Exports a snapshot of the local replica that includes log index `index`, so that the caller
+ * can copy its files. They stay in place until node_backup_end(), until 30 seconds after the last
+ * call of this function or of node_backup_pinned(), or until a replica needs a newer snapshot.
+ *
+ * Returns 0, ERR_AGAIN while the snapshot is being prepared, ERR_NOT_FOUND if there is no healthy
+ * local replica, ERR_NOSPACE, ERR_UNAVAILABLE during shutdown, or the error of an export that
+ * failed within the last second. */
+int node_backup(struct node *n, uint32_t shard, uint64_t index, struct node_backup_info *out,
+		struct err *e);
+void node_backup_end(struct node *n, uint32_t shard);
+
+/* Describes the shard's snapshot if it has the manifest ID `id` and is pinned by node_backup(). */
+bool node_backup_pinned(struct node *n, uint32_t shard, uint64_t id, struct node_backup_info *out);
+
+/* Charges a read of `bytes` to the rate limit that all backups of this node share. Returns false,
+ * and charges nothing, if the caller must wait. */
+bool node_backup_admit(struct node *n, uint32_t bytes);
 
 /* Creates the subsystem and registers its handlers. node_close() frees it. */
 struct snapshot_sender *snapshot_sender_create(struct node *n);

@@ -10,15 +10,18 @@
 #include "base/server/metric.h"
 #include "base/token_bucket.h"
 #include "consensus/client/consumer.h"
+#include "consensus/client/shard_client.h"
 #include "consensus/fsm/former_owner.h"
 #include "consensus/fsm/move_queue.h"
-#include "consensus/node_info.h"
+#include "consensus/fsm/transfer.h"
+#include "consensus/recovery/recovery_state.h"
 #include "consensus/reshard/driver.h"
 #include "consensus/reshard/export.h"
 #include "consensus/reshard/repair.h"
 #include "consensus/runtime/cold_read.h"
 #include "consensus/runtime/loop.h"
-#include "consensus/runtime/node_core.h"
+#include "consensus/runtime/subsystem.h"
+#include "consensus/shard/shard.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -4,10 +4,12 @@
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "consensus/fsm/former_owner.h"
+#include "consensus/fsm/transfer.h"
 #include "consensus/reshard/export.h"
 #include "log/segment/frame.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 /* Limits on the work of one call. */
 #define SCAN_ROWS_MAX 4096

@@ -4,7 +4,7 @@
 #define QUIPU_CONSENSUS_RESHARD_EXPORT_H
 
 #include "base/map.h"
-#include "consensus/fsm/transfer.h"
+#include "consensus/fsm/fsm.h"
 #include "log/store/row_format.h"
 
 /* The next row of a scan over all tables. Zeros are the start. */

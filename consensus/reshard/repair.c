@@ -3,10 +3,12 @@
  * proposes those again. A shard that has not lost a step ignores the repetition. */
 #include "base/server/logf.h"
 #include "consensus/fsm/move_queue.h"
+#include "consensus/fsm/transfer.h"
 #include "consensus/reshard/export.h"
 #include "consensus/reshard/repair.h"
 
 #include <inttypes.h>
+#include <string.h>
 
 /* A list of steps ends with op 0. If a step is refused, the repair starts again. */
 struct repair_step {

@@ -9,12 +9,10 @@
 #include "base/server/metric.h"
 #include "consensus/client/rpc.h"
 #include "consensus/fsm/transfer.h"
-#include "consensus/node_info.h"
 #include "consensus/retention/retention.h"
-#include "consensus/retention/retention_impl.h"
-#include "consensus/runtime/loop.h"
-#include "consensus/runtime/node_core.h"
 #include "consensus/shard/disk_monitor.h"
+#include "consensus/shard/shard_loop.h"
+#include "consensus/shard/shard_set.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -703,8 +701,9 @@ static uint64_t next_deadline_ms(void *arg)
 	return UINT64_MAX;
 }
 
-void retention_on_shard_close(struct shard *s)
+static void on_replica_closing(void *arg, uint32_t shard)
 {
+	struct shard *s = node_shard(arg, shard);
 	struct retention *rn = retention_of(s->node);
 
 	if (rn->scan && rn->scan->shard == s)
@@ -774,6 +773,7 @@ static void on_close(void *arg)
 
 static const struct subsystem_ops handlers = {
 	.deadline_ms = next_deadline_ms,
+	.replica_closing = on_replica_closing,
 	.close = on_close,
 };
 

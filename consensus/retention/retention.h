@@ -17,6 +17,8 @@
 #ifndef QUIPU_CONSENSUS_RETENTION_RETENTION_H
 #define QUIPU_CONSENSUS_RETENTION_RETENTION_H
 
+#include "consensus/retention/retention_impl.h"
+
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -25,19 +27,8 @@ struct shard;
 
 #define RETENTION_MIN_LIVE_PERCENT 30 /* of a server; simulations vary it */
 
-struct retention_config {
-	bool enabled;		   /* enables scans; committed compactions always run */
-	uint64_t period_ms;	   /* minimum interval between scans of a segment */
-	uint64_t rate;		   /* I/O limit in bytes per second */
-	uint64_t roll_ms;	   /* an open segment is sealed at this age */
-	uint32_t min_live_percent; /* compact segments with less live content than this */
-};
-
 /* Advances the current scan and compaction, or starts new ones. now_ms is monotonic. */
 void retention_tick(struct node *n, uint64_t now_ms);
-
-/* Abandons any work on the shard. Call it before closing the shard's store. */
-void retention_on_shard_close(struct shard *s);
 
 /* Frees the current scan and compaction. Call it before closing the shards, when no slice can
  * complete any more. */
@@ -45,6 +36,21 @@ void retention_close(struct node *n);
 
 /* Stops starting segment scans, so that a test can inspect a stable log. */
 void retention_disable(struct node *n);
+
+/* Retention status of a replica. */
+struct node_retention_info {
+	bool enabled, leader;
+	uint64_t trimmed;		   /* offset of the first retained record */
+	uint64_t records, segments, bytes; /* currently retained */
+	/* Bytes of record content that the latest segment scans found: all, still needed, and kept
+	 * regardless of their TTL. All are 0 on followers. */
+	uint64_t content, live, held;
+	uint64_t pending_delete;     /* files that await deletion */
+	uint64_t pending_compaction; /* segments that await compaction */
+	uint64_t freed;		     /* bytes freed since the replica was opened */
+	uint64_t ttl_ms, minimum_ms, consumer_hold_ms; /* the policy (fsm/fsm.h) */
+};
+void node_retention_info(struct node *n, uint32_t shard, struct node_retention_info *out);
 
 /* Creates the subsystem and registers its handlers. node_close() frees it. */
 struct retention *retention_create(struct node *n);

@@ -3,6 +3,7 @@
 #define QUIPU_CONSENSUS_RETENTION_RETENTION_IMPL_H
 
 #include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
 
 struct retention_scan;
 struct compaction_task;

@@ -1,15 +1,31 @@
 /* Resumes suspended readers in groups, each after one after_loads() barrier of the disk. */
+#include "base/alloc.h"
 #include "base/server/metric.h"
 #include "consensus/runtime/cold_read.h"
 #include "consensus/runtime/loop.h"
 #include "consensus/runtime/node_core.h"
 
+#include <stdlib.h>
+
 #define ATTEMPTS_MAX 64
 
-void cold_read_queue_init(struct cold_read_queue *q)
+/* The suspended readers of an event loop. */
+struct cold_read_queue {
+	struct list loading; /* resumed when `barrier` completes */
+	struct list later;   /* suspended after `barrier` was submitted */
+	struct disk_work barrier;
+	bool submitted;
+};
+
+struct cold_read_queue *cold_read_queue_create(struct node *n)
 {
+	static const struct subsystem_ops ops = { .close = free };
+	struct cold_read_queue *q = xcalloc(1, sizeof *q);
+
 	list_init(&q->loading);
 	list_init(&q->later);
+	node_register(n, &ops, q);
+	return q;
 }
 
 void cold_read_init(struct cold_read *r, struct node *n, void (*resume)(struct cold_read *r))
@@ -22,7 +38,7 @@ static void on_loaded(struct disk_work *w);
 
 static void submit_barrier(struct node *n)
 {
-	struct cold_read_queue *q = &node_loop(n)->cold_reads;
+	struct cold_read_queue *q = node_modules(n)->cold_read_queue;
 	struct list *link;
 
 	if (q->submitted || list_empty(&q->later))
@@ -38,7 +54,7 @@ static void submit_barrier(struct node *n)
 static void on_loaded(struct disk_work *w)
 {
 	struct node *n = w->arg;
-	struct cold_read_queue *q = &node_loop(n)->cold_reads;
+	struct cold_read_queue *q = node_modules(n)->cold_read_queue;
 	struct list *link;
 
 	node_work_finished(n);
@@ -68,7 +84,7 @@ bool cold_read_suspend(struct cold_read *r, int status)
 	r->attempts++;
 	metric_add(M_DEFERRED_READS, 1);
 	list_remove(&r->link);
-	list_append(&node_loop(r->node)->cold_reads.later, &r->link);
+	list_append(&node_modules(r->node)->cold_read_queue->later, &r->link);
 	submit_barrier(r->node);
 	return true;
 }
@@ -82,4 +98,12 @@ bool cold_read_end(struct cold_read *r, struct store *store, int status)
 {
 	store_set_nonblocking(store, false);
 	return cold_read_suspend(r, status);
+}
+
+void cold_read_cancel_all(struct node *n)
+{
+	struct cold_read_queue *q = node_modules(n)->cold_read_queue;
+
+	while (list_pop(&q->loading) || list_pop(&q->later))
+		;
 }

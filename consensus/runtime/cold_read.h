@@ -21,15 +21,9 @@ struct cold_read {
 	unsigned attempts; /* consecutive reads that were suspended */
 };
 
-/* The suspended readers of an event loop. */
-struct cold_read_queue {
-	struct list loading; /* resumed when `barrier` completes */
-	struct list later;   /* suspended after `barrier` was submitted */
-	struct disk_work barrier;
-	bool submitted;
-};
+/* Creates the subsystem and registers its handlers. node_close() frees it. */
+struct cold_read_queue *cold_read_queue_create(struct node *n);
 
-void cold_read_queue_init(struct cold_read_queue *q);
 void cold_read_init(struct cold_read *r, struct node *n, void (*resume)(struct cold_read *r));
 
 /* Enclose the reads of one attempt. cold_read_end() returns true, and suspends the reader, if
@@ -52,5 +46,8 @@ static inline void cold_read_cancel(struct cold_read *r)
 {
 	list_remove(&r->link);
 }
+
+/* Cancels all readers, so that node_close() can free them in any order. */
+void cold_read_cancel_all(struct node *n);
 
 #endif

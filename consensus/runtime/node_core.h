@@ -1,10 +1,9 @@
 /* Interface between the node and its built-in subsystems. It extends subsystem.h with access to the
- * shards, the journal and the peers, and is not for use outside consensus/. */
+ * other subsystems, the journal and the peers, and is not for use outside consensus/. */
 #ifndef QUIPU_CONSENSUS_RUNTIME_NODE_CORE_H
 #define QUIPU_CONSENSUS_RUNTIME_NODE_CORE_H
 
 #include "consensus/runtime/subsystem.h"
-#include "consensus/shard/shard.h"
 #include "consensus/transport/message_type.h"
 
 /* Shards that a round-robin search for background work examines in one tick. */
@@ -12,8 +11,14 @@
 
 /* Handles of the built-in subsystems. Each type is private to the module that implements it. */
 struct node_modules {
+	struct peer_table *peer_table;
+	struct cold_read_queue *cold_read_queue;
+	struct shard_set *shard_set;
+	struct proposer *proposer;
+	struct query_server *query_server;
+	struct checkpointer *checkpointer;
+	struct shutdown *shutdown;
 	struct shard_client *shard_client;
-	struct bootstrap *bootstrap;
 	struct feature_gate *feature_gate;
 	struct time_sync *time_sync;
 	struct node_table_cache *node_table_cache;
@@ -40,6 +45,19 @@ struct node_modules {
 	struct worker_list *worker_list;
 };
 
+struct subsystem {
+	const struct subsystem_ops *ops;
+	void *arg;
+};
+
+/* Returns the registered subsystems, followed by one whose `ops` is NULL. */
+const struct subsystem *node_subsystems(const struct node *n);
+
+/* Iterates over the subsystems of node `n` that have a handler for `event`. */
+#define FOREACH_HANDLER(it, n, event)                                        \
+	for (const struct subsystem *it = node_subsystems(n); it->ops; it++) \
+		if (it->ops->event)
+
 struct node_peer {
 	uint64_t connected_ms; /* monotonic time of the connection, or 0 while disconnected */
 	uint32_t connection;   /* incremented at each disconnection, to detect stale requests */
@@ -48,9 +66,6 @@ struct node_peer {
 
 /* Returns the connection state of the node or worker with the given valid peer ID. */
 const struct node_peer *node_peer(const struct node *n, uint64_t id);
-
-/* Sets the initial shard count of a worker, which is 1 until then. */
-void node_set_initial_shard_count(struct node *n, uint32_t count);
 
 /* Returns true if any other node is connected. */
 bool node_has_connection(const struct node *n);
@@ -62,18 +77,6 @@ void node_log_malformed(uint64_t peer, enum peer_message_type type);
  * function returns; see node_is_halted(). */
 void node_fatal(struct node *n, const struct err *e);
 
-/* Loads the slot table and the feature level from the local metadata shard. Errors are fatal. */
-void node_load_metadata(struct node *n);
-
-/* Runs the leadership() handlers of all subsystems. */
-void node_notify_leadership(struct node *n, uint32_t shard, bool leading);
-
-/* Runs the fsm_events() handlers of all subsystems. */
-void node_notify_events(struct node *n, uint32_t shard, uint32_t events);
-
-/* Returns true if the delays_membership_change() handler of a subsystem does. */
-bool node_delays_membership_change(struct node *n, uint32_t shard);
-
 /* Returns true in the last phase of shutdown, when the node ignores its peers. */
 bool node_is_detached(const struct node *n);
 
@@ -81,22 +84,16 @@ bool node_is_detached(const struct node *n);
 bool node_is_halted(const struct node *n);
 
 /* Returns the subsystem handles, which do not change after node_open(). */
-const struct node_modules *node_modules(const struct node *n);
-
-/* Returns a shard, whether or not it has a local replica. `id` must be valid. */
-struct shard *node_shard(const struct node *n, uint32_t id);
-
-/* Like node_shard(), but returns NULL for an invalid `id`. */
-struct shard *node_find_shard(const struct node *n, uint32_t id);
+static inline const struct node_modules *node_modules(const struct node *n)
+{
+	return (const struct node_modules *)n; /* its first member */
+}
 
 /* Returns the write-ahead log that the shards share. */
 struct journal *node_journal(const struct node *n);
 
 /* Returns the in-memory copy of node.meta. A caller that changes it must save it. */
 struct nodemeta *node_stored_meta(struct node *n);
-
-/* Returns true while any shard writes a checkpoint. */
-bool node_checkpoint_running(const struct node *n);
 
 /* Makes the tick() handlers due immediately. */
 void node_request_tick(struct node *n);

@@ -8,10 +8,12 @@
 #include "base/buf.h"
 #include "base/cluster/node_set.h"
 #include "base/cursor.h"
-#include "consensus/node.h"
+#include "consensus/runtime/config.h"
 #include "consensus/transport/message_type.h"
 
-#define NODE_SUBSYSTEMS_MAX 48
+#define NODE_SUBSYSTEMS_MAX 64
+
+struct node;
 
 /* Event handlers of a subsystem. Any of them may be NULL. For each event, handlers run in the
  * order of registration. All times are monotonic. */
@@ -29,6 +31,10 @@ struct subsystem_ops {
 	/* This node became the leader of `shard`, or no longer leads it. The handler also runs with
 	 * `leading` false when a follower replica fails or is removed. */
 	void (*leadership)(void *arg, uint32_t shard, bool leading);
+	/* The local replica has become faulty, and its Raft group has stopped. */
+	void (*replica_failed)(void *arg, uint32_t shard);
+	/* The store and Raft group of the local replica are about to close, while the node runs. */
+	void (*replica_closing)(void *arg, uint32_t shard);
 	/* The cluster has a new shard, which has no local replica yet. */
 	void (*shard_added)(void *arg, uint32_t shard);
 	/* A local replica applied a batch that raised `events` (consensus/fsm/fsm.h). */
@@ -90,46 +96,9 @@ int node_message_send(struct node *n, uint64_t peer);
 /* Schedules another round of poll() handlers before the event loop blocks. */
 void node_request_poll(struct node *n);
 
-/* Iterates over the active shards in ascending order, until the node halts. Handlers use this
- * instead of visiting every shard, so that idle shards cost nothing. A shard is active:
- *   - while its Raft group has a timer, its replica is faulty or it has files to delete;
- *   - for at least two ticks after a request, a Raft event or node_activate_shard();
- *   - every 5 to 15 seconds, so that work which depends only on time is found. */
-#define FOREACH_ACTIVE_SHARD(shard, n) \
-	for (uint32_t shard = 0; (shard = node_next_active_shard(n, shard)) != UINT32_MAX; shard++)
-
-/* Returns the first active shard whose number is at least `from`, or UINT32_MAX. */
-uint32_t node_next_active_shard(const struct node *n, uint32_t from);
-
-/* Makes `shard` active. A subsystem calls this when work arrives for the shard, and in every tick
- * until that work is finished. */
-void node_activate_shard(struct node *n, uint32_t shard);
-
 /* Return the node's copies of the arguments of node_open(). */
 const struct node_config *node_config(const struct node *n);
 const struct node_env *node_env(const struct node *n);
-
-/* Returns the applied state of the local replica of `shard`, whether it leads or follows, or NULL
- * if there is no healthy one. Do not modify the state or keep the pointer. May block while
- * node_shard_is_busy() is true. */
-struct fsm *node_local_fsm(const struct node *n, uint32_t shard);
-
-/* Returns true while a shard loop (shard/shard_loop.h) owns the state of `shard`. The poll()
- * handlers run again when that ends, so they should skip the shard. */
-bool node_shard_is_busy(const struct node *n, uint32_t shard);
-
-/* Returns true if this node has a replica of `shard` that is not faulty. */
-bool node_has_replica(const struct node *n, uint32_t shard);
-
-/* Returns the offset after the last record of that replica, or 0 without one. Never blocks. */
-uint64_t node_log_end(const struct node *n, uint32_t shard);
-
-/* Returns true if the local replica of `shard` is its leader. */
-bool node_leads(const struct node *n, uint32_t shard);
-
-/* Returns the voters in the configuration that the local replica applied last. The set is empty
- * if there is no healthy replica. */
-struct node_set node_shard_voters(const struct node *n, uint32_t shard);
 
 /* Returns true once node_stop() has been called. */
 bool node_is_stopping(const struct node *n);

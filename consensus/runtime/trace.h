@@ -6,16 +6,14 @@
  *
  *   TRACED  trace ID 2 x u64, span ID u64, another message with its type byte
  *
- * For consumers, a leader remembers the contexts of its recently applied commands. They are lost
- * with the process, and the next leader continues without them. */
+ * For consumers, a leader remembers the contexts of its recently applied commands
+ * (consensus/shard/shard_trace.h). They are lost with the process, and the next leader continues
+ * without them. */
 #ifndef QUIPU_CONSENSUS_RUNTIME_TRACE_H
 #define QUIPU_CONSENSUS_RUNTIME_TRACE_H
 
 #include "base/buf.h"
 #include "base/trace/trace.h"
-
-#define TRACE_APPLIED_MAX 1024	 /* commands that a leader remembers per shard */
-#define TRACE_APPLIED_MS 300000u /* for at most this long */
 
 struct node;
 
@@ -25,12 +23,5 @@ void node_trace_wrap(struct buf *message, const struct trace_context *context);
 
 /* Returns the context of the peer message that is being handled, which may be unsampled. */
 const struct trace_context *node_trace_received(const struct node *n);
-
-/* Return the context of the command that appended the record at `offset`, or that set fsm.job to
- * `job`. The result is unsampled if the command is not remembered. It is valid until the shard
- * applies another entry. */
-const struct trace_context *node_trace_of_record(const struct node *n, uint32_t shard,
-						 uint64_t offset);
-const struct trace_context *node_trace_of_job(const struct node *n, uint32_t shard, uint64_t job);
 
 #endif

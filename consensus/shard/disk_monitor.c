@@ -7,6 +7,8 @@
 #include "base/server/metric.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/disk_monitor.h"
+#include "consensus/shard/shard.h"
+#include "consensus/shard/shard_set.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -4,6 +4,8 @@
 #include "base/server/logf.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/leader_cache.h"
+#include "consensus/shard/shard.h"
+#include "consensus/shard/shard_set.h"
 
 #include <stdlib.h>
 #include <string.h>

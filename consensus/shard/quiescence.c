@@ -4,6 +4,8 @@
 #include "base/minmax.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/quiescence.h"
+#include "consensus/shard/shard.h"
+#include "consensus/shard/shard_set.h"
 
 #include <stdlib.h>
 
@@ -52,7 +54,7 @@ void quiescence_try(struct shard *s)
 	bool failed = false;
 	struct buf *msg;
 
-	if (s->open_batch.n || !raft_group_quiesce_leader(s->group))
+	if (shard_has_open_batch(s) || !raft_group_quiesce_leader(s->group))
 		return;
 	raft_group_info(s->group, &info);
 	msg = node_message_begin(s->node, MSG_QUIESCE);

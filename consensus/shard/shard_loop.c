@@ -1,9 +1,10 @@
 /* Builds, runs and completes the jobs of shard loops. See shard_loop.h. */
 #include "base/alloc.h"
 #include "base/server/metric.h"
-#include "consensus/replica/consistency.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/shard_loop.h"
+#include "consensus/shard/shard_threads.h"
+#include "consensus/shard/shard_trace.h"
 
 #include <inttypes.h>
 #include <stdatomic.h>
@@ -61,7 +62,7 @@ static int apply_commands(struct shard_loop *l, struct job_entry *j, struct err 
 	m->outputs = (void *)(l->outputs.data + l->outputs.len);
 	m->recs = l->records;
 	m->result_data = &l->result_data;
-	m->event_keys = j->needs_keys ? &j->shard->streams.event_keys : NULL;
+	m->event_keys = j->needs_keys ? &j->shard->event_keys : NULL;
 	rv = fsm_apply(m, j->entry, &j->n_commands, err);
 	if (rv)
 		return rv;
@@ -160,8 +161,8 @@ static void add_entry(struct shard *s, struct entry *e)
 
 	j->shard = s;
 	j->entry = e;
-	j->needs_results = s->n_inflight > 0;
-	j->needs_keys = s->streams.count > 0;
+	j->needs_results = shard_has_proposals(s);
+	j->needs_keys = s->subscribers > 0;
 	if (s->traces)
 		shard_trace_committed(s, e);
 }
@@ -182,7 +183,7 @@ static bool add_committed_entries(struct shard *s, uint64_t *bytes)
 		add_entry(s, e);
 		count++;
 		*bytes += e->len;
-		if (consistency_needs_state_at(s, e->index))
+		if (e->index == s->pause_index)
 			break;
 	}
 	return count > 0;

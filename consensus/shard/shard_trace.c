@@ -125,12 +125,12 @@ void shard_trace_register(struct node *n)
 
 void shard_trace_command(struct shard *s, const struct trace_context *parent)
 {
-	struct command_trace t = { .position = s->open_batch.n - 1 };
+	struct command_trace t = { .position = s->batches->open.n - 1 };
 
 	trace_start(&t.command, parent);
 	trace_start(&t.step, &t.command.context);
 	if (trace_is_active(&t.command))
-		buf_put(&s->open_batch.traces, &t, sizeof t);
+		buf_put(&s->batches->open.traces, &t, sizeof t);
 }
 
 void shard_trace_submitted(struct shard *s, struct batch *b)
@@ -149,8 +149,8 @@ void shard_trace_submitted(struct shard *s, struct batch *b)
 
 void shard_trace_committed(struct shard *s, const struct entry *e)
 {
-	for (unsigned i = 0; i < s->n_inflight; i++) {
-		struct batch *b = &s->inflight[(s->inflight_head + i) % SHARD_INFLIGHT_MAX];
+	for (unsigned i = 0; s->batches && i < s->batches->n_inflight; i++) {
+		struct batch *b = batch_inflight(s->batches, i);
 
 		if (b->entry->index != e->index || b->entry->term != e->term || !b->traces.len)
 			continue;

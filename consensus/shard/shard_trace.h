@@ -6,13 +6,17 @@
  *       journal.fsync  the write that made the entry durable, on each replica
  *     shard.apply      the parent of the spans of subscriptions and consumers
  *
- * The leader announces a traced entry to the other replicas, in an envelope (consensus/runtime/trace.h):
+ * The leader announces a traced entry to the other replicas, in an envelope
+ * (consensus/runtime/trace.h):
  *
  *   TRACE_ENTRY  shard u32, term u64, index u64 */
 #ifndef QUIPU_CONSENSUS_SHARD_SHARD_TRACE_H
 #define QUIPU_CONSENSUS_SHARD_SHARD_TRACE_H
 
 #include "base/trace/trace.h"
+
+#define TRACE_APPLIED_MAX 1024	 /* commands that a leader remembers per shard */
+#define TRACE_APPLIED_MS 300000u /* for at most this long */
 
 struct applied_entry;
 struct batch;
@@ -39,5 +43,12 @@ void shard_trace_poll(struct shard *s);
 
 /* Frees s->traces, which forgets all contexts. */
 void shard_trace_release(struct shard *s);
+
+/* Return the context of the command that appended the record at `offset`, or that set fsm.job to
+ * `job`. The result is unsampled if the command is not remembered. It is valid until the shard
+ * applies another entry. */
+const struct trace_context *node_trace_of_record(const struct node *n, uint32_t shard,
+						 uint64_t offset);
+const struct trace_context *node_trace_of_job(const struct node *n, uint32_t shard, uint64_t job);
 
 #endif

@@ -7,11 +7,11 @@
 enum peer_message_type {
 	/* raft/message.c */
 	MSG_RAFT = 1,
-	/* rpc.h */
+	/* consensus/client/rpc.h */
 	MSG_PROPOSE = 16,
 	MSG_QUERY = 17,
 	MSG_RESULT = 18,
-	/* shard/subscription_impl.h */
+	/* leader/stream.h */
 	MSG_SUB = 19,
 	MSG_CREDIT = 20,
 	MSG_UNSUB = 21,
@@ -20,7 +20,7 @@ enum peer_message_type {
 	MSG_END = 24,
 	/* node_peers.c; the body is empty */
 	MSG_DRAINING = 25,
-	/* disk_monitor.h */
+	/* shard/disk_monitor.h */
 	MSG_DISK_PRESSURE = 26,
 	/* replica/install.h */
 	MSG_SNAPSHOT_OFFER = 32,
@@ -28,18 +28,18 @@ enum peer_message_type {
 	MSG_SNAPSHOT_DATA = 34,
 	MSG_SNAPSHOT_GONE = 35,
 	MSG_SNAPSHOT_CORRUPT = 36,
-	/* leader_cache.h */
+	/* shard/leader_cache.h */
 	MSG_LEADERS = 40,
 	/* replica/replica.h */
 	MSG_REPLICA_CREATE = 41,
-	/* cluster/membership_change.h */
+	/* placement/membership_change.h */
 	MSG_CHANGE_REQUEST = 42,
 	MSG_CHANGE_RESPONSE = 43,
 	/* cluster/slot_table.h */
 	MSG_SLOT_TABLE_REQUEST = 46,
 	MSG_SLOT_TABLE_RESPONSE = 47,
 	MSG_SLOT_TABLE_EPOCH = 130,
-	/* cluster/shard_table.h */
+	/* placement/shard_table.h */
 	MSG_SHARD_COUNT = 140,
 	/* replica/repair.h */
 	MSG_REPAIR_REQUEST = 52,
@@ -51,16 +51,16 @@ enum peer_message_type {
 	MSG_VERIFY_RESPONSE = 57,
 	/* cluster/feature.h */
 	MSG_FEATURES = 60,
-	/* cluster/node_table.h and cluster/replica_report.h */
+	/* cluster/node_table.h and placement/replica_report.h */
 	MSG_NODE_TABLE_EPOCH = 70,
 	MSG_REPORT_REQUEST = 71,
 	MSG_REPORT_RESPONSE = 72,
 	MSG_NODE_TABLE_REQUEST = 73,
 	MSG_NODE_TABLE_RESPONSE = 74,
-	/* trace.h and shard/shard_trace.h */
+	/* runtime/trace.h and shard/shard_trace.h */
 	MSG_TRACED = 76,
 	MSG_TRACE_ENTRY = 77,
-	/* shard/subscription_impl.h */
+	/* leader/stream.h */
 	MSG_DATAGRAM = 80,
 	MSG_SUB_DATAGRAM = 81,
 	MSG_SUB_FLAGS = 82,

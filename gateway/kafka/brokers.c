@@ -2,6 +2,7 @@
 #include "base/alloc.h"
 #include "consensus/runtime/subsystem.h"
 #include "consensus/shard/leader_cache.h"
+#include "consensus/shard/shard_set.h"
 #include "consensus/transport/message_type.h"
 #include "gateway/kafka/brokers.h"
 #include "gateway/kafka/request.h"

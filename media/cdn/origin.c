@@ -12,6 +12,7 @@
 #include "consensus/client/consumer.h"
 #include "consensus/node.h"
 #include "consensus/runtime/trace.h"
+#include "consensus/shard/shard_trace.h"
 #include "media/cdn/object_copy.h"
 #include "media/cdn/origin.h"
 #include "media/metadata/command.h"

@@ -6,6 +6,7 @@
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/runtime/subsystem.h"
+#include "consensus/shard/shard_set.h"
 #include "services/audit/audit.h"
 #include "services/audit/audit_fsm.h"
 #include "services/audit/shard_pins.h"

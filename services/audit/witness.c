@@ -1,5 +1,5 @@
-/* The client of outside witnesses. It is a consumer (consensus/client/consumer.h) whose task runs rounds,
- * at most one per witness.interval:
+/* The client of outside witnesses. It is a consumer (consensus/client/consumer.h) whose task runs
+ * rounds, at most one per witness.interval:
  *
  *   1. Read the shard's latest checkpoint, and the witnessed one.
  *   2. For each witness that has not cosigned the former, read a consistency proof from the size

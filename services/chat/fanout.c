@@ -13,6 +13,7 @@
 #include "consensus/client/consumer.h"
 #include "consensus/node.h"
 #include "consensus/runtime/trace.h"
+#include "consensus/shard/shard_trace.h"
 #include "services/audit/consumer_fsm.h"
 #include "services/chat/chat_fsm.h"
 #include "services/chat/fanout.h"

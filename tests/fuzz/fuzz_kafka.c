@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "base/codec/big_endian.h"
 #include "base/server/conf.h"
+#include "consensus/placement/membership_change.h"
 #include "consensus/runtime/subsystem.h"
 #include "consensus/transport/message_type.h"
 #include "gateway/auth/auditor.h"

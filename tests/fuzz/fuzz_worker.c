@@ -7,7 +7,7 @@
 #include "base/server/conf.h"
 #include "base/server/logf.h"
 #include "consensus/cluster/feature.h"
-#include "consensus/node_impl.h"
+#include "consensus/runtime/node_core.h"
 #include "push/remote.h"
 #include "tests/lib/sim_cluster.h"
 
@@ -144,7 +144,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	/* A single simulated node has no network. Its callbacks are those of the worker. */
 	node_net = worker_net;
 	node_net.arg = node;
-	node->env.net = &node_net;
+	((struct node_env *)node_env(node))->net = &node_net;
 	conf_init(&conf);
 	AZ(uv_loop_init(&loop));
 	AZ(push_open(&push, &loop, &conf, env.clock, env.rand, NULL));

@@ -13,6 +13,7 @@
 #include "base/list.h"
 #include "consensus/node.h"
 #include "consensus/node_info.h"
+#include "consensus/shard/shard_threads.h"
 #include "consensus/transport/peer_disks.h"
 #include "gateway/session/session.h"
 #include "tests/lib/disk_sim.h"

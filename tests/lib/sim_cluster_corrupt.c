@@ -2,6 +2,7 @@
  * number of nodes may be affected. If a node goes down before a journal repair, the flip is
  * undone, because recovery could not determine which entries were lost. */
 #include "consensus/node_info.h"
+#include "consensus/replica/scrub_node.h"
 #include "consensus/runtime/node_core.h"
 #include "log/journal/journal_impl.h"
 #include "log/meta/replica_meta.h"

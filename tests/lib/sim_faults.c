@@ -1,7 +1,9 @@
 /* Server faults of the simulated cluster. See sim_faults.h. */
 #include "base/alloc.h"
 #include "consensus/node_info.h"
+#include "consensus/placement/membership_change.h"
 #include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
 #include "tests/lib/sim_faults.h"
 
 #include <stdlib.h>

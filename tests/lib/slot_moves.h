@@ -2,9 +2,11 @@
 #ifndef QUIPU_TESTS_LIB_SLOT_MOVES_H
 #define QUIPU_TESTS_LIB_SLOT_MOVES_H
 
+#include "consensus/cluster/slot_table.h"
 #include "consensus/fsm/move_queue.h"
 #include "consensus/fsm/slot_fsm.h"
 #include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
 #include "tests/lib/three_nodes.h"
 
 static struct {

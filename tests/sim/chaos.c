@@ -1,7 +1,9 @@
 /* Adds client faults and membership changes to the server faults of tests/lib/sim_faults.h, and
  * schedules linearizable reads. */
 #include "base/alloc.h"
+#include "consensus/cluster/slot_table.h"
 #include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
 #include "tests/sim/run.h"
 
 #include <stdlib.h>

@@ -4,7 +4,9 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
+#include "consensus/cluster/slot_table.h"
 #include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
 #include "services/account/account_fsm.h"
 #include "tests/sim/run.h"
 

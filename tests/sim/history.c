@@ -12,6 +12,7 @@
 #include "consensus/cluster/time_sync.h"
 #include "consensus/fsm/slot_fsm.h"
 #include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
 #include "tests/sim/run.h"
 
 #include <inttypes.h>

@@ -1,6 +1,7 @@
 /* Checks quiescent Raft groups (consensus/shard/quiescence.h). A quiescent replica has no timer, so
  * a missed wake-up would leave a shard without a leader, or a leader without a quorum. */
 #include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
 #include "tests/sim/run.h"
 
 static bool is_quiescent(const struct run *r, unsigned node, uint32_t shard)

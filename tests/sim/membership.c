@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "consensus/node_info.h"
 #include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
 #include "tests/sim/run.h"
 
 #include <stdlib.h>

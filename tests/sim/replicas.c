@@ -9,6 +9,7 @@
 #include "consensus/replica/replica.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/disk_monitor.h"
+#include "consensus/transport/message_type.h"
 #include "services/account/account_fsm.h"
 #include "tests/sim/run.h"
 

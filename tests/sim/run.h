@@ -27,6 +27,7 @@
 
 #include "base/map.h"
 #include "client/delivery/engine.h"
+#include "consensus/placement/membership_change.h"
 #include "tests/lib/sim_faults.h"
 #include "tests/lib/store_mem.h"
 

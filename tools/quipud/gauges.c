@@ -9,6 +9,7 @@
 #include "consensus/node_info.h"
 #include "consensus/placement/replica_report.h"
 #include "consensus/runtime/subsystem.h"
+#include "consensus/shard/shard_set.h"
 #include "services/audit/consumer_fsm.h"
 #include "tools/lib/service_list.h"
 #include "tools/quipud/gauges.h"

@@ -19,6 +19,8 @@
 #include "consensus/cluster/workers.h"
 #include "consensus/node.h"
 #include "consensus/node_info.h"
+#include "consensus/retention/retention.h"
+#include "consensus/shard/shard_threads.h"
 #include "consensus/transport/peer.h"
 #include "gateway/gateway.h"
 #include "gateway/net/io.h"

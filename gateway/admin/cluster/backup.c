@@ -17,7 +17,9 @@
 #include "base/codec/json_writer.h"
 #include "base/minmax.h"
 #include "base/server/metric.h"
+#include "consensus/cluster/feature.h"
 #include "consensus/node_info.h"
+#include "consensus/replica/snapshot_sender.h"
 #include "gateway/admin/commands.h"
 #include "log/store/snapshot.h"
 

@@ -1,6 +1,7 @@
 /* Admin commands that show and raise the feature level: the cluster-wide version that enables
  * new formats once all nodes support them (consensus/cluster/feature.h). */
 #include "base/assert.h"
+#include "consensus/cluster/feature.h"
 #include "consensus/node_info.h"
 #include "gateway/admin/commands.h"
 

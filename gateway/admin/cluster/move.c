@@ -4,6 +4,7 @@
 #include "base/alloc.h"
 #include "consensus/node_info.h"
 #include "consensus/placement/controller.h"
+#include "consensus/placement/membership_change.h"
 #include "consensus/placement/replica_report.h"
 #include "gateway/admin/cluster/placement.h"
 #include "gateway/admin/commands.h"

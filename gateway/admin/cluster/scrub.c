@@ -2,6 +2,9 @@
  * compares a shard's replicas, and "repair" rebuilds the local replica. */
 #include "base/alloc.h"
 #include "consensus/node_info.h"
+#include "consensus/replica/consistency.h"
+#include "consensus/replica/repair.h"
+#include "consensus/replica/scrub_node.h"
 #include "gateway/admin/commands.h"
 
 #include <stdlib.h>

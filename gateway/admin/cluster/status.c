@@ -4,6 +4,8 @@
 #include "base/server/metric.h"
 #include "base/version.h"
 #include "consensus/node_info.h"
+#include "consensus/placement/membership_change.h"
+#include "consensus/recovery/recovery_state.h"
 #include "consensus/transport/peer.h"
 #include "gateway/admin/cluster/clock.h"
 #include "gateway/admin/commands.h"

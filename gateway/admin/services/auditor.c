@@ -2,6 +2,7 @@
 #include "base/assert.h"
 #include "base/codec/hex.h"
 #include "consensus/node_info.h"
+#include "consensus/retention/retention.h"
 #include "gateway/admin/commands.h"
 #include "gateway/admin/operator_log.h"
 #include "services/audit/auditors.h"

@@ -2,6 +2,7 @@
  * An audit hold suspends the deletion of an account's records. */
 #include "base/assert.h"
 #include "consensus/node_info.h"
+#include "consensus/retention/retention.h"
 #include "gateway/admin/commands.h"
 
 #include <inttypes.h>

@@ -8,6 +8,7 @@
  * less often in all shards, so that the offsets of idle partitions do not expire. */
 #include "base/alloc.h"
 #include "consensus/runtime/subsystem.h"
+#include "consensus/shard/shard_set.h"
 #include "gateway/kafka/group/coordinator.h"
 #include "gateway/kafka/quota.h"
 #include "gateway/routing/shard_batch.h"

@@ -12,6 +12,7 @@
 #include "base/server/conf.h"
 #include "base/server/metric.h"
 #include "consensus/runtime/subsystem.h"
+#include "consensus/shard/shard_set.h"
 #include "gateway/kafka/handlers.h"
 #include "gateway/kafka/quota.h"
 #include "gateway/kafka/topic/record_batch.h"

@@ -2,6 +2,7 @@
 #include "base/codec/hex.h"
 #include "consensus/node_info.h"
 #include "consensus/runtime/subsystem.h"
+#include "consensus/shard/shard_set.h"
 #include "gateway/kafka/handlers.h"
 
 #define API_VERSIONS_COMPACT 3 /* the version with compact arrays and tagged fields */

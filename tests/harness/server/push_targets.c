@@ -6,6 +6,7 @@
 #include "base/proto/message_class.h"
 #include "base/server/conf.h"
 #include "base/server/logf.h"
+#include "consensus/cluster/slot_table.h"
 #include "consensus/node.h"
 #include "consensus/node_info.h"
 #include "log/meta/node_meta.h"

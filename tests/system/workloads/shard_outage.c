@@ -1,5 +1,6 @@
 /* One shard has no leader, while a user keeps writing to the accounts on it. That user's first
  * message to an account on another shard must not wait for them. */
+#include "consensus/cluster/slot_table.h"
 #include "consensus/runtime/node_core.h"
 #include "tests/system/world.h"
 

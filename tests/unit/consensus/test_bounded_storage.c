@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
 #include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 

@@ -4,6 +4,7 @@
 #include "base/bytes.h"
 #include "base/rand.h"
 #include "base/server/metric.h"
+#include "consensus/cluster/slot_table.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/snapshot_sender.h"
 #include "consensus/runtime/node_core.h"

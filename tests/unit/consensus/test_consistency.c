@@ -4,7 +4,9 @@
 #include "base/server/metric.h"
 #include "consensus/node_info.h"
 #include "consensus/replica/consistency.h"
+#include "consensus/replica/repair.h"
 #include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
 #include "log/store/store_impl.h"
 #include "tests/lib/sim_cluster.h"
 

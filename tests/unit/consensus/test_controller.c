@@ -5,6 +5,7 @@
 #include "consensus/placement/controller.h"
 #include "consensus/placement/replica_report.h"
 #include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
 #include "services/client.h"
 #include "tests/lib/three_nodes.h"
 

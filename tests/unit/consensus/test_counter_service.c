@@ -7,6 +7,7 @@
 #include "consensus/fsm/fsm.h"
 #include "consensus/node.h"
 #include "consensus/node_info.h"
+#include "consensus/placement/membership_change.h"
 #include "tests/lib/disk_sim.h"
 #include "tests/lib/kv_mem.h"
 #include "tests/lib/net_sim.h"

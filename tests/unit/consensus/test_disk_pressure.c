@@ -2,6 +2,7 @@
  * clients send messages. */
 #include "base/alloc.h"
 #include "base/bytes.h"
+#include "consensus/cluster/slot_table.h"
 #include "consensus/node_info.h"
 #include "consensus/runtime/disk_pressure.h"
 #include "consensus/runtime/node_core.h"

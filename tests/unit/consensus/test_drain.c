@@ -2,6 +2,7 @@
  * its leaderships to its peers before it starts to reject sends. */
 #include "base/alloc.h"
 #include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <setjmp.h>

@@ -1,8 +1,10 @@
 /* Tests the cluster's feature level (consensus/cluster/feature.h) on three simulated nodes. The
  * newer release is that of tests/lib/next_version.h. */
 #include "base/alloc.h"
-#include "consensus/node_impl.h"
 #include "consensus/node_info.h"
+#include "consensus/node_peers.h"
+#include "consensus/runtime/node_core.h"
+#include "consensus/transport/message_type.h"
 #include "tests/lib/next_version.h"
 #include "tests/lib/sim_cluster.h"
 

@@ -304,8 +304,8 @@ static void test_address_and_rack_are_validated(void **state)
 	assert_false(node_address_valid("a\"", 2));
 	assert_true(node_address_valid(line, NODE_ADDRESS_MAX));
 	assert_false(node_address_valid(line, NODE_ADDRESS_MAX + 1));
-	assert_true(node_rack_valid(line, PLACEMENT_RACK_MAX));
-	assert_false(node_rack_valid(line, PLACEMENT_RACK_MAX + 1));
+	assert_true(node_rack_valid(line, NODE_RACK_MAX));
+	assert_false(node_rack_valid(line, NODE_RACK_MAX + 1));
 	assert_false(node_rack_valid("a:b", 3));
 }
 

@@ -2,8 +2,10 @@
  * One simulated node runs with a fake network, through which the test plays its peer. */
 #include "base/alloc.h"
 #include "base/cursor.h"
-#include "consensus/node_impl.h"
+#include "consensus/leader/stream.h"
 #include "consensus/node_info.h"
+#include "consensus/node_peers.h"
+#include "consensus/runtime/node_core.h"
 #include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 
@@ -194,7 +196,7 @@ static int setup(void **state)
 	assert_true(sim_cluster_start(&fx->cluster, 1));
 	fx->node = fx->cluster.nodes[1].node;
 	fx->net.ops = &ops;
-	fx->node->env.net = &fx->net;
+	((struct node_env *)node_env(fx->node))->net = &fx->net;
 	for (tries = 0; !node_ready(fx->node) && tries < 100; tries++)
 		run_for(100000); /* time advances only if the next tick is within this span */
 	assert_true(node_ready(fx->node));

@@ -1,6 +1,6 @@
-/* Tests the placement planner (consensus/placement/placement.h) with fixed scenarios and with random
- * clusters that undergo random events. Each step of a plan is checked against the safety rules.
- * When the planner has converged, the placement must be complete and balanced.
+/* Tests the placement planner (consensus/placement/placement.h) with fixed scenarios and with
+ * random clusters that undergo random events. Each step of a plan is checked against the safety
+ * rules. When the planner has converged, the placement must be complete and balanced.
  *
  * PLACEMENT_SEED sets the first seed (default 1), and PLACEMENT_RUNS the number of clusters. */
 #include "base/alloc.h"
@@ -343,7 +343,8 @@ static void request_random_move(struct fixture *fx, uint16_t to)
 		s->from = s->to = 0;
 }
 
-/* Clears completed move requests, as consensus/placement/reconcile.c does, or all if `all` is set. */
+/* Clears completed move requests, as consensus/placement/reconcile.c does, or all if `all` is
+ * set. */
 static void clear_move_requests(struct fixture *fx, bool all)
 {
 	uint32_t i;

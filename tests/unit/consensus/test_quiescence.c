@@ -1,6 +1,8 @@
 /* Tests that idle Raft groups stop their heartbeats, and that they still detect failures within the
  * usual timeouts. Three nodes run in simulated time. */
 #include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
+#include "consensus/transport/message_type.h"
 #include "tests/lib/three_nodes.h"
 
 enum { SHARDS = 6, SHARD = 1, LEADER = 2, ELECTION_US = 300000, HEARTBEAT_US = 60000 };

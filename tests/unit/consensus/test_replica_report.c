@@ -1,7 +1,8 @@
 /* Tests the poll with which one node collects the replica reports of all nodes
  * (consensus/placement/replica_report.h), on three simulated nodes. */
-#include "consensus/node_impl.h"
 #include "consensus/placement/replica_report.h"
+#include "consensus/runtime/node_core.h"
+#include "consensus/transport/message_type.h"
 #include "tests/lib/three_nodes.h"
 
 enum { SHARDS = 6 };
@@ -126,7 +127,7 @@ static void test_hung_node_delays_only_one_poll(void **state)
 {
 	struct replica_poll_request req = { .cb = on_poll_done };
 	struct node *n = cluster->nodes[2].node;
-	struct net *net = cluster->nodes[3].node->env.net;
+	struct net *net = node_env(cluster->nodes[3].node)->net;
 	uint32_t i, known = 0;
 
 	(void)state;

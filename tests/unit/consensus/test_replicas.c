@@ -7,8 +7,10 @@
 #include "consensus/client/rpc.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/node_info.h"
+#include "consensus/placement/membership_change.h"
 #include "consensus/replica/replica.h"
 #include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
 #include "services/client.h"
 #include "tests/lib/sim_cluster.h"
 

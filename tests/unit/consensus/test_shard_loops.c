@@ -1,8 +1,10 @@
 /* Tests what the main loop does while a shard loop has a job. Three nodes run in simulated time,
  * and each test starts when the leader has handed over a command. */
 #include "consensus/client/rpc.h"
+#include "consensus/cluster/slot_table.h"
 #include "consensus/leader/subscription.h"
 #include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
 #include "tests/lib/three_nodes.h"
 
 enum { SHARDS = 6, SHARD = 1, LEADER = 2 };

@@ -2,6 +2,7 @@
 #include "consensus/client/rpc.h"
 #include "consensus/placement/shard_table.h"
 #include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
 #include "tests/lib/three_nodes.h"
 
 enum { INITIAL = 2, MINIMUM_MS = 77000 };

@@ -1,5 +1,6 @@
 /* Fills the structures that grow with a gateway's connections. CAPACITY_CLIENTS sets their number;
  * tests/scale/test_gateway_capacity.py uses two million. */
+#include "consensus/placement/membership_change.h"
 #include "consensus/runtime/subsystem.h"
 #include "gateway/limits/rate_limit.h"
 #include "gateway/limits/scheduler.h"

@@ -3,6 +3,7 @@
  * leads both shards. */
 #include "base/server/conf.h"
 #include "consensus/client/rpc.h"
+#include "consensus/placement/membership_change.h"
 #include "consensus/placement/shard_table.h"
 #include "consensus/runtime/subsystem.h"
 #include "gateway/auth/auditor.h"

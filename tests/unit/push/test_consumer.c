@@ -3,8 +3,9 @@
  * cover delays, coalescing, retries and leader failures. Most of them send to BOB's only device. */
 #include "base/alloc.h"
 #include "base/server/metric.h"
-#include "consensus/node_impl.h"
 #include "consensus/node_info.h"
+#include "consensus/placement/membership_change.h"
+#include "consensus/runtime/node_core.h"
 #include "push/state/command.h"
 #include "push/state/fsm.h"
 #include "push/state/moved_records.h"
@@ -345,7 +346,7 @@ static void test_retries_survive_provider_outage_and_leader_change(void **state)
 	assert_int_equal(retries, 1);
 	assert_int_equal(committed, end);
 	node_transfer(n, node_shard_of(n, BOB), 1 + leader() % 3);
-	sim_cluster_poll(cluster, (unsigned)n->cfg.id);
+	sim_cluster_poll(cluster, (unsigned)node_id(n));
 	run_for(3000 * S);
 	provider.down = false;
 	run_for(460 * S);

@@ -3,6 +3,7 @@
  * recipient's devices are subscribed. The tests run on a simulated cluster of three nodes. */
 #include "base/alloc.h"
 #include "base/bytes.h"
+#include "consensus/cluster/slot_table.h"
 #include "consensus/runtime/node_core.h"
 #include "services/account/contact.h"
 #include "services/chat/ephemeral.h"

@@ -5,7 +5,9 @@
  * The environment variable KEYS_CLAIMS sets the number of claims, and KEYS_SEED the seed. */
 #include "base/alloc.h"
 #include "base/server/logf.h"
+#include "consensus/cluster/slot_table.h"
 #include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
 #include "services/client.h"
 #include "services/keys/keys.h"
 #include "tests/lib/keychain.h"

@@ -1,4 +1,6 @@
 /* Tests slot moves on a simulated cluster of three nodes and three shards. */
+#include "consensus/cluster/slot_table.h"
+#include "consensus/fsm/move_cmd.h"
 #include "consensus/fsm/move_queue.h"
 #include "consensus/fsm/transfer.h"
 #include "consensus/runtime/subsystem.h"

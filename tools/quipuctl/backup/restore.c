@@ -6,6 +6,7 @@
 #include "base/os/file.h"
 #include "base/server/conf.h"
 #include "consensus/cluster/feature.h"
+#include "consensus/fsm/cmd.h"
 #include "consensus/raft/raft_group.h"
 #include "consensus/recovery/restore.h"
 #include "consensus/transport/peer_disks.h"

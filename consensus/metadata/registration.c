@@ -1,0 +1,130 @@
+/* Writes and reads the node table of the metadata shard. See registration.h. */
+#include "base/alloc.h"
+#include "consensus/client/rpc.h"
+#include "consensus/cluster/node_table.h"
+#include "consensus/cluster/slot_table.h"
+#include "consensus/metadata/registration.h"
+#include "consensus/runtime/subsystem.h"
+#include "consensus/shard/shard.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+struct registration {
+	struct node *n;
+	/* Addresses of the bootstrap nodes. NULL disables their registration. */
+	char *address[RAFT_GROUP_VOTERS_MAX];
+	struct shard_call query;	/* reads the table */
+	struct shard_call registration; /* registers a bootstrap node or the local disk */
+	bool querying, registering;
+};
+
+static void on_registered(struct shard_call *call, int status, const struct fsm_result *r)
+{
+	struct registration *state = call->arg;
+
+	(void)status; /* The next tick retries if necessary. */
+	(void)r;
+	state->registering = false;
+	node_table_refresh(state->n);
+}
+
+static void propose_row(struct registration *state, enum node_op op, const struct node_row *m)
+{
+	struct system_cmd c = system_cmd_set_node(op, m);
+
+	state->registering = true;
+	state->registration = (struct shard_call){ .cb = on_registered, .arg = state };
+	node_propose_system(state->n, 0, &c, &state->registration);
+}
+
+static void register_bootstrap_nodes(struct registration *state)
+{
+	struct node *n = state->n;
+	struct shard *s = node_shard(n, 0);
+	struct node_row m = { .state = NODE_STATE_ACTIVE };
+	uint64_t registered;
+	unsigned i;
+
+	if (state->registering || !s->store || s->faulty || s->role != RAFT_GROUP_LEADER ||
+	    !state->address[0] || !slot_table_epoch(n))
+		return;
+	fsm_node_table_epoch(shard_fsm(s), &registered);
+	for (i = 0; i < node_config(n)->n_bootstrap_nodes; i++)
+		if (!(registered >> node_config(n)->bootstrap_nodes[i] & 1))
+			break;
+	if (i == node_config(n)->n_bootstrap_nodes)
+		return;
+	m.id = (uint16_t)node_config(n)->bootstrap_nodes[i];
+	if (state->address[i])
+		snprintf(m.address, sizeof m.address, "%s", state->address[i]);
+	propose_row(state, NODE_BOOTSTRAP, &m);
+}
+
+/* Registers the local disk ID if the row has none. Only an operator may replace an existing
+ * one. */
+static void register_disk(struct registration *state)
+{
+	struct node_row m = node_table_get(state->n)->rows[node_id(state->n)];
+	static const uint8_t zero_id[16];
+
+	if (state->registering || m.state == NODE_STATE_NONE || node_row_has_disk(&m) ||
+	    memcmp(node_config(state->n)->disk_id, zero_id, 16) == 0 ||
+	    !node_transition_allowed(m.state, m.state))
+		return;
+	memcpy(m.disk_id, node_config(state->n)->disk_id, 16);
+	propose_row(state, NODE_SET, &m);
+}
+
+static void on_query_done(struct shard_call *call, int status, const struct fsm_result *r)
+{
+	struct registration *state = call->arg;
+
+	state->querying = false;
+	node_table_on_query_result(state->n, status, r);
+}
+
+static void refresh_if_due(struct registration *state)
+{
+	static const uint8_t query[SYSTEM_QUERY_SIZE] = { SYSTEM_QUERY_NODES };
+
+	if (state->querying || !node_table_refresh_is_due(state->n))
+		return;
+	state->querying = true;
+	state->query = (struct shard_call){ .cb = on_query_done, .arg = state };
+	shard_client_query(node_client(state->n), 0, query, sizeof query, &state->query);
+}
+
+static void on_tick(void *arg, uint64_t now_ms)
+{
+	struct registration *state = arg;
+
+	(void)now_ms;
+	if (node_is_draining(state->n))
+		return;
+	register_bootstrap_nodes(state);
+	register_disk(state);
+	refresh_if_due(state);
+}
+
+static void on_close(void *arg)
+{
+	struct registration *state = arg;
+
+	for (unsigned i = 0; i < RAFT_GROUP_VOTERS_MAX; i++)
+		free(state->address[i]);
+	free(state);
+}
+
+void registration_start(struct node *n)
+{
+	static const struct subsystem_ops ops = { .tick = on_tick, .close = on_close };
+	struct registration *state = xcalloc(1, sizeof *state);
+
+	state->n = n;
+	for (unsigned i = 0; i < node_config(n)->n_bootstrap_nodes; i++)
+		if (node_config(n)->addresses[i])
+			state->address[i] = xstrdup(node_config(n)->addresses[i]);
+	node_register(n, &ops, state);
+}
