@@ -18,9 +18,9 @@
 #include "consensus/shard/shard_set.h"
 #include "log/disk.h"
 #include "log/journal/journal.h"
+#include "log/kv/kv.h"
 #include "log/meta/node_meta.h"
 #include "log/meta/recovery_marker.h"
-#include "log/store/kv.h"
 #include "log/store/store.h"
 
 /* The batch limits of a server. Simulations vary them. */

@@ -16,8 +16,8 @@
 
 #include "base/clock.h"
 #include "log/journal/journal.h"
-#include "log/store/kv.h"
-#include "log/store/snapshot.h"
+#include "log/kv/kv.h"
+#include "log/snapshot/snapshot.h"
 
 #define RESTORE_ROWS "rows.in"
 #define RESTORE_GENERATION 1u

@@ -12,7 +12,7 @@
 #define QUIPU_CONSENSUS_RECOVERY_UNSAFE_RECOVERY_H
 
 #include "consensus/raft/raft_group.h"
-#include "log/store/kv.h"
+#include "log/kv/kv.h"
 #include "log/meta/node_meta.h"
 #include "log/meta/recovery_marker.h"
 #include "log/meta/replica_meta.h"

@@ -1,5 +1,5 @@
 /* Snapshot transfer, for a replica that needs entries which the leader's journal no longer
- * holds. log/store/snapshot.h defines the snapshot format.
+ * holds. log/snapshot/snapshot.h defines the snapshot format.
  *
  *   1. The leader exports a snapshot and offers its manifest.
  *   2. The follower creates a new shard directory, with the next generation number in its name,

@@ -4,7 +4,7 @@
 #include "base/alloc.h"
 #include "base/server/logf.h"
 #include "consensus/replica/install.h"
-#include "log/store/snapshot.h"
+#include "log/snapshot/snapshot.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -4,7 +4,7 @@
 
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/shard.h"
-#include "log/store/snapshot.h"
+#include "log/snapshot/snapshot.h"
 
 /* The states are described in install.c. */
 enum install_state { PREPARE, FETCH, CHECK, FREEZE, RECORD, SWAP, QUARANTINE };

@@ -13,7 +13,7 @@
 #include "consensus/replica/scrub.h"
 #include "consensus/replica/snapshot_sender.h"
 #include "consensus/shard/shard_set.h"
-#include "log/store/snapshot.h"
+#include "log/snapshot/snapshot.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -17,7 +17,7 @@
 #include "consensus/runtime/cold_read.h"
 #include "consensus/shard/disk_monitor.h"
 #include "consensus/shard/shard_set.h"
-#include "log/store/snapshot.h"
+#include "log/snapshot/snapshot.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -18,10 +18,10 @@
 
 #include "base/clock.h"
 #include "log/disk.h"
-#include "log/store/cache.h"
-#include "log/store/kv.h"
+#include "log/kv/kv.h"
 #include "log/record.h"
 #include "log/segment/compact.h"
+#include "log/store/cache.h"
 #include "log/store/tree.h"
 
 #include <stdbool.h>

@@ -3,7 +3,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
-#include "log/store/snapshot.h"
+#include "log/snapshot/snapshot.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -4,7 +4,7 @@
 #ifndef QUIPU_TESTS_LIB_KV_LOSSY_H
 #define QUIPU_TESTS_LIB_KV_LOSSY_H
 
-#include "log/store/kv.h"
+#include "log/kv/kv.h"
 
 #include <stdbool.h>
 

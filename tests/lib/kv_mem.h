@@ -6,7 +6,7 @@
 #ifndef QUIPU_TESTS_LIB_KV_MEM_H
 #define QUIPU_TESTS_LIB_KV_MEM_H
 
-#include "log/store/kv.h"
+#include "log/kv/kv.h"
 
 extern const struct kv_ops kv_mem;
 

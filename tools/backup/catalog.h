@@ -4,7 +4,7 @@
 #define QUIPU_TOOLS_BACKUP_CATALOG_H
 
 #include "base/err.h"
-#include "log/store/snapshot.h"
+#include "log/snapshot/snapshot.h"
 
 #include <jansson.h>
 
@@ -15,7 +15,7 @@
 #define BACKUP_PATH_MAX 128	     /* buffer size for a path relative to the backup */
 #define BACKUP_SHA 65		     /* buffer size for a SHA-256 hash in hexadecimal */
 
-/* Builds the relative path for file number `file` of a snapshot (log/store/snapshot.h). The path
+/* Builds the relative path for file number `file` of a snapshot (log/snapshot/snapshot.h). The path
  * identifies the contents: an unchanged file has the same path in every backup, which makes
  * backups incremental, and a changed file never replaces one that an earlier catalog lists. */
 void backup_name(const struct snap_manifest *m, uint32_t file, char out[BACKUP_PATH_MAX]);

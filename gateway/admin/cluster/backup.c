@@ -21,7 +21,7 @@
 #include "consensus/node_info.h"
 #include "consensus/replica/snapshot_sender.h"
 #include "gateway/admin/commands.h"
-#include "log/store/snapshot.h"
+#include "log/snapshot/snapshot.h"
 
 #include <errno.h>
 #include <fcntl.h>

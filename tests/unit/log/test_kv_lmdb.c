@@ -2,7 +2,7 @@
 #include "base/alloc.h"
 #include "base/os/file.h"
 #include "base/rand.h"
-#include "log/store/kv.h"
+#include "log/kv/kv.h"
 
 #include <fcntl.h>
 #include <setjmp.h>

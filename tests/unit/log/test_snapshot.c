@@ -6,7 +6,7 @@
 #include "consensus/fsm/fsm.h"
 #include "consensus/recovery/restore.h"
 #include "log/journal/journal.h"
-#include "log/store/snapshot.h"
+#include "log/snapshot/snapshot.h"
 #include "log/store/store_impl.h"
 #include "tests/lib/disk_fixture.h"
 #include "tests/lib/kv_mem.h"

@@ -1,8 +1,8 @@
 /* The file name and header of a snapshot's row stream. Private to log/store/. */
-#ifndef QUIPU_LOG_STORE_SNAPSHOT_IMPL_H
-#define QUIPU_LOG_STORE_SNAPSHOT_IMPL_H
+#ifndef QUIPU_LOG_SNAPSHOT_SNAPSHOT_IMPL_H
+#define QUIPU_LOG_SNAPSHOT_SNAPSHOT_IMPL_H
 
-#include "log/store/snapshot.h"
+#include "log/snapshot/snapshot.h"
 #include "log/store/store_impl.h"
 
 #define SNAP_ROWS "rows.snap"

@@ -4,8 +4,8 @@
  *
  * The receiver must verify all files against the manifest with snap_check_step() before using
  * them. This detects corruption; it does not protect against a malicious peer. */
-#ifndef QUIPU_LOG_STORE_SNAPSHOT_H
-#define QUIPU_LOG_STORE_SNAPSHOT_H
+#ifndef QUIPU_LOG_SNAPSHOT_SNAPSHOT_H
+#define QUIPU_LOG_SNAPSHOT_SNAPSHOT_H
 
 #include "base/buf.h"
 #include "log/segment/frame.h"

@@ -3,8 +3,8 @@
  * LMDB trusts the structure of its pages. A corrupt page makes it fail an assertion or follow a
  * bad pointer, and a truncated file or an unreadable sector raises SIGBUS. Without this guard, one
  * such page would terminate a node with all of its healthy shards, again after every restart. */
-#ifndef QUIPU_LOG_STORE_FAULT_GUARD_H
-#define QUIPU_LOG_STORE_FAULT_GUARD_H
+#ifndef QUIPU_LOG_KV_FAULT_GUARD_H
+#define QUIPU_LOG_KV_FAULT_GUARD_H
 
 /* Installs process-wide handlers for SIGSEGV, SIGBUS, SIGFPE and SIGABRT, unless they are
  * installed. A signal outside of fault_guard_run() still gets the previous action. Thread-safe. */

@@ -1,5 +1,5 @@
 /* Recovers from faults in guarded code by jumping out of the signal handler. */
-#include "log/store/fault_guard.h"
+#include "log/kv/fault_guard.h"
 
 #include <fcntl.h>
 #include <setjmp.h>

@@ -1,8 +1,8 @@
 /* The key-value interface beneath a shard's state rows. The server uses LMDB (kv_lmdb.c) and
  * the simulator an in-memory implementation. There is one write transaction at a time, and a
  * commit is atomic and durable. The store adds its own checksum to each value. */
-#ifndef QUIPU_LOG_STORE_KV_H
-#define QUIPU_LOG_STORE_KV_H
+#ifndef QUIPU_LOG_KV_KV_H
+#define QUIPU_LOG_KV_KV_H
 
 #include "base/err.h"
 #include "log/disk.h"

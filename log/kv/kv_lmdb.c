@@ -11,8 +11,8 @@
  * marker file, so that the next start repairs the replica instead of repeating the write. */
 #include "base/alloc.h"
 #include "base/minmax.h"
-#include "log/store/fault_guard.h"
-#include "log/store/kv.h"
+#include "log/kv/fault_guard.h"
+#include "log/kv/kv.h"
 
 #include <errno.h>
 #include <fcntl.h>

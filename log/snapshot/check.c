@@ -12,7 +12,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "log/segment/frame_reader.h"
-#include "log/store/snapshot_impl.h"
+#include "log/snapshot/snapshot_impl.h"
 
 #include <inttypes.h>
 #include <stdio.h>

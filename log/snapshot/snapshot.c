@@ -7,12 +7,12 @@
  *   segment     base, end, bytes, index bytes (u64 each), generation u32, sealed u32, chain[32]
  *   row stream  magic QUIPURS1, then for each row, starting with the metadata row:
  *               key length u32, value length u32, key, value including its checksum */
-#include "log/store/snapshot.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/big_endian.h"
 #include "base/cursor.h"
-#include "log/store/snapshot_impl.h"
+#include "log/snapshot/snapshot.h"
+#include "log/snapshot/snapshot_impl.h"
 
 #include <inttypes.h>
 #include <stdio.h>

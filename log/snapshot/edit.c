@@ -3,7 +3,7 @@
  * other rows, so it is patched in place after the single pass. */
 #include "base/alloc.h"
 #include "base/bytes.h"
-#include "log/store/snapshot_impl.h"
+#include "log/snapshot/snapshot_impl.h"
 
 #include <inttypes.h>
 #include <stdio.h>
