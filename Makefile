@@ -315,6 +315,8 @@ MESSAGES ?= 2000
 test-web-soak: export QUIPU_SOAK_MESSAGES = $(MESSAGES)
 test-web-soak: web-tests
 	$(RUN_TESTS) web-soak
+# These four seeds have many faults but few messages, so they are short.
+check: export FIRST_SEED = 26
 check: SEEDS = 4
 check: export BACKGROUND = static sim
 check: export REUSE = 1

@@ -12,7 +12,7 @@ MEMORY_FREE_MIN = 6 << 30
 # The subjects whose tests depend on the page cache, or on the time that fsync takes.
 ON_DISK = {"storage", "load", "media"}
 # These subjects have the longest files. If they came last, one worker would finish alone.
-FIRST = {"tooling", "load", "cluster"}
+FIRST = {"tooling", "load", "cluster", "storage", "audit"}
 
 testenv.isolate()
 testenv.set_server_defaults()
