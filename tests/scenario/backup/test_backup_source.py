@@ -150,8 +150,8 @@ def test_history_is_compared_after_records_and_leaf_hashes_have_expired(start, w
     def leaves_are_pruned():
         back_up(node, work_dir / "probe")
         rows = next(work_dir.glob("probe/0000/rows-*")).read_bytes()
-        start_row = rows.split(bytes([TREE]) + b"start")[1]
-        return int.from_bytes(start_row[8:16], "little") >= 32
+        pruned_row = rows.partition(bytes([TREE]) + b"pruned")[2]   # absent at first
+        return int.from_bytes(pruned_row[:8], "little") >= 32
 
     until(leaves_are_pruned, "the leaf hashes to expire")
     assert_refused(node, work_dir / "unrelated")
