@@ -100,13 +100,21 @@ bool message_workload_setup(struct run *r)
 			return false;
 		r->n_created = i + 1;
 		for (k = 0; k < r->p.devices[i]; k++) {
-			struct device *d = device_new(r, i, k + 1);
+			struct device *d;
 
-			r->devices[i][k] = d;
-			r->n_devices++;
 			cmd.type = CMD_DEVICE_ADD;
-			if (!run_command(r, &cmd, ROUTER_BY_KEY, &res) || res.status)
+			if (!run_command(r, &cmd, ROUTER_BY_KEY, &res))
 				return false;
+			/* Each retry after an election can add a device, up to the limit. */
+			if (res.status == ST_TOO_MANY_DEVICES && k > 0) {
+				r->p.devices[i] = k;
+				r->n_registered[i] = DEVICES_MAX;
+				break;
+			}
+			if (res.status)
+				return false;
+			d = r->devices[i][k] = device_new(r, i, k + 1);
+			r->n_devices++;
 			d->device = res.device;
 			d->epoch = res.epoch;
 			r->n_registered[i] = res.device; /* device IDs are consecutive from 1 */
