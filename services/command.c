@@ -10,6 +10,7 @@
  *   SEND                      to u64, from u64, device varint, part u8, class u8;
  *                             flags, ttl, seq, after, seen varints; message ID 16,
  *                             [part 1: source shard, offset, Lamport timestamp varints],
+ *                             [to a group: its epoch varint],
  *                             headers lv, body lv
  *   types in service.tbl      account u64, device varint, bytes lv */
 #include "base/assert.h"
@@ -83,6 +84,8 @@ static void send_encode(struct buf *out, const struct cmd_send *s)
 		buf_varint(out, s->origin_offset);
 		buf_varint(out, s->origin_lamport);
 	}
+	if (chat_is_group(s->to))
+		buf_varint(out, s->group_epoch);
 	buf_lv(out, s->headers, s->headers_len);
 	buf_lv(out, s->body, s->body_len);
 }
@@ -222,6 +225,8 @@ static int send_decode(struct cmd_send *s, struct cursor *c, struct err *e)
 		s->origin_offset = cursor_varint_max(c, U53_MAX);
 		s->origin_lamport = cursor_varint_max(c, U53_MAX);
 	}
+	if (chat_is_group(s->to))
+		s->group_epoch = (uint32_t)cursor_varint_max(c, UINT32_MAX);
 	s->headers = cursor_lv(c, RECORD_HEADERS_MAX, &n);
 	s->headers_len = (uint32_t)n;
 	s->body = cursor_lv(c, BODY_MAX, &n);
@@ -234,6 +239,10 @@ static int send_decode(struct cmd_send *s, struct cursor *c, struct err *e)
 		return err_set(e, ERR_FORMAT,
 			       "cannot decode send: invalid to, from, device, seq, after, "
 			       "part or class");
+	if (chat_is_group(s->to) &&
+	    (chat_is_group(s->from) || s->headers_len || s->cls > CLASS_CALL))
+		return err_set(e, ERR_FORMAT,
+			       "cannot decode group send: invalid sender, keys or class");
 	return 0;
 }
 

@@ -18,6 +18,13 @@
 #define DEDUPE_SET_MAX 64	   /* recent sends remembered per lane of a device */
 #define DISK_FULL_RETRY_MS 2000	   /* retry delay for clients after ST_DISK_FULL */
 
+#define CHAT_GROUP_BIT (1ull << 63) /* set in group IDs, clear in account IDs */
+
+static inline bool chat_is_group(uint64_t id)
+{
+	return id & CHAT_GROUP_BIT;
+}
+
 enum status {
 #define X(name, num, http, problem, title) name = num,
 #include "services/status.tbl"
@@ -66,6 +73,7 @@ struct cmd_send {
 	uint8_t mid[16]; /* message ID, chosen by the client */
 	uint64_t origin_offset, origin_lamport; /* for part 1: the record that part 0 produced */
 	uint32_t origin_shard;			/* and that record's shard */
+	uint32_t group_epoch;			/* if `to` is a group: its current epoch */
 	const uint8_t *headers, *body;		/* per-device encrypted keys; the ciphertext */
 	uint32_t headers_len, body_len;
 };

@@ -37,6 +37,8 @@ enum operation_flag {
 	/* Counts against a write rate of the device instead of the account, so that a stolen device
 	 * cannot block the commands that secure the account. */
 	DEVICE_PAYS = 4,
+	/* Appends no record, which lets a batch hold more of these commands. */
+	NO_RECORDS = 8,
 };
 
 struct op_context {

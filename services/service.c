@@ -86,6 +86,10 @@ static bool validate_operation(const void *services, const uint8_t *cmd, size_t 
 		return false;
 	cost->needs_space = d.op->flags & NEEDS_SPACE;
 	cost->allows_worker = d.op->flags & ALLOWS_WORKER;
+	if (d.op->flags & NO_RECORDS)
+		cost->records = cost->extra_bytes = 0;
+	if (d.service->cost)
+		d.service->cost(d.op, &d.request, cost);
 	return true;
 }
 
@@ -196,8 +200,6 @@ static bool validate_command(const void *services, const uint8_t *cmd, size_t le
 		return true;
 	default:
 		service = find_service(services, c.type);
-		if (service && service->cost)
-			service->cost(&c, cost);
 		return service != NULL;
 	}
 }
@@ -215,7 +217,7 @@ static int dispatch_command(struct fsm *m, const struct cmd *c, const uint8_t no
 
 	switch (c->type) {
 	case CMD_SEND:
-		return chat_apply_send(m, &c->send, NULL, nonce, r, e, &r->status);
+		return chat_apply_send(m, &c->send, nonce, r, e, &r->status);
 	case CMD_CURSOR:
 		r->status = account_advance_cursor(m, c);
 		return 0;

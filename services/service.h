@@ -29,8 +29,8 @@ struct service_ops {
 	 * r->n_records. Returns 0 or a store error. */
 	int (*query)(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
 		     struct err *e);
-	/* Optional: adjusts the default cost of a command. c->bytes may be malformed. */
-	void (*cost)(const struct cmd *c, struct command_cost *cost);
+	/* Optional: adjusts the default cost of a command, whose request is valid. */
+	void (*cost)(const struct operation *op, const void *request, struct command_cost *cost);
 	/* Returns true if a worker may propose the command. Allow only what clients can request,
 	 * not the commands of operators or consumers. c->bytes is not empty, but may be malformed.
 	 * If NULL, only nodes may use the service's commands. */

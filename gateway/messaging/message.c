@@ -42,19 +42,14 @@ static int copy_direct_send(struct router_call *c, const struct wire *w)
 	return 0;
 }
 
-/* Encodes the group command into c->body.  cmd.send remains set for the callbacks. */
+/* A group message has no per-device keys. */
 static int copy_group_send(struct router_call *c, const struct wire *w)
 {
-	struct cmd_send m = c->cmd.send;
-	struct buf b = BUF_INIT;
-	int rv;
+	struct cmd_send *m = &c->cmd.send;
+	int rv = router_append_body(c->router, c, m->body, m->body_len);
 
-	chat_send_cmd(&c->cmd, &m, (uint32_t)wire_u(w, W_GEPOCH), &b);
-	rv = router_append_body(c->router, c, b.data, b.len);
-	buf_release(&b);
-	c->cmd.bytes = c->body.data;
-	c->cmd.send = m;
-	c->cmd.send.body = NULL;
+	m->body = c->body.data;
+	m->group_epoch = (uint32_t)wire_u(w, W_GEPOCH);
 	return rv;
 }
 

@@ -277,25 +277,6 @@ bool rest_submit(struct http_req *r)
 	return false;
 }
 
-void rest_propose(struct http_req *r, enum cmd_type type, uint64_t account, uint32_t device,
-		  const struct buf *bytes, router_cb *cb)
-{
-	struct router_call *c = rest_begin_call(r, account, cb);
-
-	if (!c)
-		return;
-	c->cmd.type = type;
-	c->cmd.account = account;
-	c->cmd.device = device;
-	if (router_append_body(r->env->router, c, bytes->data, bytes->len)) {
-		rest_end_call(r, ERR_UNAVAILABLE);
-		return;
-	}
-	c->cmd.bytes = c->body.data;
-	c->cmd.bytes_len = (uint32_t)c->body.len;
-	rest_submit(r);
-}
-
 void rest_query(struct http_req *r, enum query_type type, uint64_t account, uint32_t device,
 		const void *key, size_t key_len, router_cb *cb)
 {

@@ -79,12 +79,7 @@ bool rest_device_is_active(struct http_req *r, int err, const struct result *res
  * first command of a request) or 503 `busy`; the call is released in that case. */
 bool rest_submit(struct http_req *r);
 
-/* Proposes a service command to the shard of `account`, and copies `bytes`. If the call cannot
- * be started, `cb` does not run. */
-void rest_propose(struct http_req *r, enum cmd_type type, uint64_t account, uint32_t device,
-		  const struct buf *bytes, router_cb *cb);
-
-/* Like rest_propose(), for a query. key_len must not exceed QUERY_KEY_MAX. */
+/* Starts a query. key_len must not exceed QUERY_KEY_MAX. */
 void rest_query(struct http_req *r, enum query_type type, uint64_t account, uint32_t device,
 		const void *key, size_t key_len, router_cb *cb);
 

@@ -4,6 +4,7 @@
 #include "consensus/cluster/time_sync.h"
 #include "gateway/limits/scheduler.h"
 #include "gateway/routing/router.h"
+#include "services/chat/group.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -314,6 +315,23 @@ static void fail_call(struct router_call *c)
 	c->cb(c, c->outcome_unknown ? ERR_UNKNOWN_OUTCOME : ERR_UNAVAILABLE, NULL);
 }
 
+/* The next three functions treat a group change like a send. */
+static bool writes_to_group(const struct router_call *c)
+{
+	return c->cmd.type == CMD_SEND ? chat_is_group(c->cmd.send.to) :
+					 c->cmd.op == &chat_change_group_op;
+}
+
+static uint64_t copy_bytes(const struct router_call *c, const struct result *res)
+{
+	return c->cmd.type == CMD_SEND ? res->next : chat_change_group_decode(0, res).copy_bytes;
+}
+
+static uint64_t clock_wait_ms(const struct router_call *c, const struct result *res)
+{
+	return c->cmd.type == CMD_SEND ? res->n : chat_change_group_decode(0, res).retry_ms;
+}
+
 /* Most of a query's cost is the encoding of its response, which the callback does. */
 static void deliver_result(struct router *r, struct router_call *c, int status,
 			   const struct result *res)
@@ -333,7 +351,7 @@ static void on_response(struct service_call *call, int status, const struct resu
 	uint64_t now_ms;
 
 	end_attempt(r, c);
-	if (!status && res->status == ST_CLOCK && wait_for_ceiling(r, c, res->n))
+	if (!status && res->status == ST_CLOCK && wait_for_ceiling(r, c, clock_wait_ms(c, res)))
 		return;
 	/* The send was stored before its recipient moved. That shard has the acknowledgement. */
 	if (!status && res->status == ST_ELSEWHERE) {
@@ -363,9 +381,8 @@ static void on_response(struct service_call *call, int status, const struct resu
 		c->cb(c, 0, &(struct result){ .status = ST_DISK_FULL });
 		return;
 	default:
-		/* For a group command, res->next is the total size of the members' copies. */
-		if (!status && c->payer && c->cmd.type == CMD_GROUP)
-			usage_rate_charge(&r->writes, c->payer, (uint32_t)res->next,
+		if (!status && c->payer && writes_to_group(c))
+			usage_rate_charge(&r->writes, c->payer, (uint32_t)copy_bytes(c, res),
 					  clock_ms(r->clock));
 		deliver_result(r, c, status, res);
 		return;
@@ -388,7 +405,7 @@ void router_cancel(struct router *r, struct router_call *c)
 {
 	/* Only the result gives the cost of a group's copies. The call stays open, or a
 	 * client could avoid that charge by disconnecting. */
-	if (c->in_flight && c->payer && c->cmd.type == CMD_GROUP && r->writes.units_per_s &&
+	if (c->in_flight && c->payer && writes_to_group(c) && r->writes.units_per_s &&
 	    c->cb != discard_result) {
 		c->cb = discard_result;
 		c->at_most_once = true;

@@ -77,13 +77,13 @@ static inline void quota_row_key(uint8_t key[9], uint64_t id, unsigned kind)
 
 /* ---- invitations ---- */
 
-struct chat_copy;
+struct chat_copy_request;
 struct groupchange;
 
 /* A group's record on its way into one member's mailbox. */
 struct group_delivery {
 	uint64_t group, account; /* the group, and the member that receives the record */
-	const struct chat_copy *copy;
+	const struct chat_copy_request *copy;
 	const struct groupchange *change; /* NULL unless the record is a group change */
 	bool leaves;			  /* the member leaves the group with this record */
 };
@@ -95,7 +95,7 @@ bool invitation_filter(struct fsm *m, const struct group_delivery *d, uint64_t *
 /* Accepts or declines an invitation. Has no effect on an accepted group.
  * Returns ST_OK, or ST_NOT_FOUND if the group is neither pending nor accepted. */
 int invitation_resolve(struct fsm *m, uint64_t account, uint64_t group, bool accept);
-/* Appends the pending invitations to `out` (CONTACT_QUERY_INVITATIONS). Changes no row. */
+/* Appends the pending invitations to `out` (contact_get_invitations). Changes no row. */
 void invitation_list(struct fsm *m, uint64_t account, struct buf *out);
 
 #endif

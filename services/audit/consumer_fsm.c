@@ -471,12 +471,6 @@ static int execute_query(struct fsm *m, const struct query *q, struct result *r,
 	return 0;
 }
 
-static void estimate_cost(const struct cmd *c, struct command_cost *cost)
-{
-	(void)c;
-	cost->records = cost->extra_bytes = 0;
-}
-
 static bool allows_worker(const struct cmd *c)
 {
 	struct consumer_cmd cmd;
@@ -490,5 +484,4 @@ const struct service_ops consumer_service = {
 	.apply = apply_command,
 	.query = execute_query,
 	.allows_worker = allows_worker,
-	.cost = estimate_cost,
 };

@@ -7,6 +7,7 @@
 
 #include "services/account/account_fsm.h"
 #include "services/chat/chat_fsm.h"
+#include "services/chat/group.h"
 
 /* T_DEDUPE: the recent sends in one lane of a device. Each has a send ID, seq << 1 | part. `seq` is
  * the sequence number. `part` is 0 for the message to the recipient, and 1 for the copy in the
@@ -57,14 +58,14 @@ unsigned dedupe_key(uint8_t key[DEDUPE_KEY], uint64_t account, uint32_t device, 
 bool dedupe_row_find(const uint8_t *row, uint64_t id, uint64_t *offset);
 /* Computes the Lamport timestamp of the next record. `seen` comes from the client; `origin`
  * is the timestamp that another shard gave the same message, or 0.
- * Returns ST_OK, or ST_CLOCK if `seen` is too high. The limit rises with time, and r->n is then
- * the milliseconds until it reaches `seen` (0 if it never will). */
+ * Returns ST_OK, or ST_CLOCK if `seen` is too high. The limit rises with time, and *retry_ms is
+ * then the milliseconds until it reaches `seen` (0 if it never will). */
 int chat_next_timestamp(struct fsm *m, uint64_t seen, uint64_t origin, uint64_t *stamp,
-			struct result *r);
+			uint64_t *retry_ms);
 
-/* Applies a send and stores its status in *st. group_epoch is NULL for a direct message. */
-int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint32_t *group_epoch,
-		    const uint8_t nonce[16], struct result *r, struct err *e, int *st);
+/* Applies a send and stores its status in *st. */
+int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint8_t nonce[16],
+		    struct result *r, struct err *e, int *st);
 
 /* Applies a command whose key the shard does not serve. The status is ST_MOVED, unless the command
  * repeats a send that the shard remembers. */
@@ -77,26 +78,17 @@ uint32_t chat_initial_shard(struct fsm *m, uint64_t key);
 bool chat_group_exists(struct fsm *m, uint64_t group);
 
 /* Checks the sender's membership, role and group epoch, and returns the status. */
-int chat_group_check_send(struct fsm *m, const struct cmd_send *s, uint32_t group_epoch,
-			  struct result *r);
+int chat_group_check_send(struct fsm *m, const struct cmd_send *s, struct result *r);
 
 /* Allocates the next sequence number of an existing group. */
 uint64_t chat_group_next_sequence(struct fsm *m, uint64_t group);
 /* Estimates the bytes of all copies of a record with a body of `body_len` bytes. */
 uint64_t chat_group_copy_bytes(struct fsm *m, uint64_t group, size_t body_len);
 
-/* Appends the group change that a CHAT_ACCOUNT_NOTICE reports about a member: its devices
+/* Appends the group change that a chat_notice reports about a member: its devices
  * changed, it was re-registered, or it was erased. Fails only if the group's row is corrupt. */
-struct chat_copy;
-int chat_group_apply_notice(struct fsm *m, uint64_t group, uint64_t account,
-			    const struct chat_copy *notice, const uint8_t nonce[16], struct err *e);
-
-/* Applies CHAT_COPY or CHAT_ACCOUNT_NOTICE. */
-int chat_apply_copy(struct fsm *m, const struct cmd *c, const uint8_t nonce[16], struct err *e,
-		    int *st);
-
-/* Applies CHAT_FANOUT_OFFSET and returns the status. */
-int chat_apply_fanout_offset(struct fsm *m, const struct cmd *c);
+int chat_group_apply_notice(struct fsm *m, uint64_t group, const struct chat_notice_request *notice,
+			    const uint8_t nonce[16], struct err *e);
 
 /* Implement service_ops.may_freeze and service_ops.drained. */
 bool chat_fanout_keeps_up(struct fsm *m, uint64_t lag_ms);

@@ -29,7 +29,7 @@ enum fanin_row {
  * duplicate copies but never drops one. */
 static struct chat_position read_position(const struct fanin *in, const uint8_t *row)
 {
-	if (!row || get_u32(row + FI_EPOCH) != in->copy->epoch)
+	if (!row || get_u32(row + FI_EPOCH) != in->source->cluster_epoch)
 		return (struct chat_position){ 0, 0 };
 	return (struct chat_position){ get_u64(row + FI_OFFSET), get_u64(row + FI_MEMBER) };
 }
@@ -38,7 +38,7 @@ static void write_position(const struct fanin *in, uint8_t *row, struct chat_pos
 {
 	put_u64(row + FI_OFFSET, position.offset);
 	put_u64(row + FI_MEMBER, position.member);
-	put_u32(row + FI_EPOCH, in->copy->epoch);
+	put_u32(row + FI_EPOCH, in->source->cluster_epoch);
 	row_dirty(in->fsm->store, row);
 }
 
@@ -47,18 +47,18 @@ static unsigned stream_table(const struct fanin *in)
 	return in->by_slot ? T_FANIN_STREAM : T_FANIN_POSITION;
 }
 
-bool fanin_begin(struct fanin *in, struct fsm *m, const struct chat_copy *copy)
+bool fanin_begin(struct fanin *in, struct fsm *m, const struct chat_source *source)
 {
-	uint32_t key = __builtin_bswap32(copy->source), len;
+	uint32_t key = __builtin_bswap32(source->shard), len;
 	const uint8_t *row;
 
-	*in = (struct fanin){ .fsm = m, .copy = copy, .by_slot = fsm_last_move(m) != 0 };
+	*in = (struct fanin){ .fsm = m, .source = source, .by_slot = fsm_last_move(m) != 0 };
 	row = row_get(m->store, stream_table(in), &key, 4, &len);
-	if (row && get_u32(row + FI_EPOCH) > copy->epoch)
+	if (row && get_u32(row + FI_EPOCH) > source->cluster_epoch)
 		return false;
-	if (row && (!in->by_slot || get_u32(row + FI_SLOT_EPOCH) == copy->slot_epoch))
+	if (row && (!in->by_slot || get_u32(row + FI_SLOT_EPOCH) == source->slot_epoch))
 		in->applied = read_position(in, row);
-	return !chat_position_before(in->applied, copy->prev);
+	return !chat_position_before(in->applied, source->prev);
 }
 
 /* Returns the position that the recipient's initial shard had reached before its first move. */
@@ -67,7 +67,7 @@ static struct chat_position initial_position(const struct fanin *in, uint64_t re
 	uint32_t shard = chat_initial_shard(in->fsm, recipient), len;
 	uint8_t key[8];
 
-	put_be32(key, in->copy->source);
+	put_be32(key, in->source->shard);
 	put_be32(key + 4, shard);
 	return read_position(in, row_get(in->fsm->store, T_FANIN_POSITION, key,
 					 shard == in->fsm->shard ? 4 : 8, &len));
@@ -81,7 +81,7 @@ static bool advance_slot(const struct fanin *in, struct chat_position position)
 	uint32_t len;
 
 	put_be32(key, slot_of_key(position.member));
-	put_be32(key + 4, in->copy->source);
+	put_be32(key + 4, in->source->shard);
 	row = row_get(in->fsm->store, T_FANIN_SLOT, key, 8, &len);
 	applied = row ? read_position(in, row) : initial_position(in, position.member);
 	if (!chat_position_before(applied, position))
@@ -94,7 +94,7 @@ static bool advance_slot(const struct fanin *in, struct chat_position position)
 
 bool fanin_accept(struct fanin *in, uint64_t recipient)
 {
-	const struct chat_position position = { in->copy->offset, recipient };
+	const struct chat_position position = { in->source->offset, recipient };
 
 	if (!chat_position_before(in->applied, position))
 		return false;
@@ -104,10 +104,10 @@ bool fanin_accept(struct fanin *in, uint64_t recipient)
 
 void fanin_end(struct fanin *in)
 {
-	uint32_t key = __builtin_bswap32(in->copy->source);
+	uint32_t key = __builtin_bswap32(in->source->shard);
 	uint8_t *row = row_put(in->fsm->store, stream_table(in), &key, 4, FANIN_ROW);
 
-	put_u32(row + FI_SLOT_EPOCH, in->by_slot ? in->copy->slot_epoch : 0);
+	put_u32(row + FI_SLOT_EPOCH, in->by_slot ? in->source->slot_epoch : 0);
 	write_position(in, row, in->applied);
 }
 

@@ -6,17 +6,17 @@
 #include "services/chat/group.h"
 #include "services/service.h"
 
-/* The state of one CHAT_COPY or CHAT_ACCOUNT_NOTICE. */
+/* The state of one chat_copy or chat_notice. */
 struct fanin {
 	struct fsm *fsm;
-	const struct chat_copy *copy;
+	const struct chat_source *source;
 	bool by_slot;		      /* the shard has taken part in a slot move */
 	struct chat_position applied; /* of the stream from the source shard */
 };
 
-/* Starts a command. `copy` must outlive `in`. Returns false if the command's predecessor has not
+/* Starts a command. `source` must outlive `in`. Returns false if the command's predecessor has not
  * been applied, or if its cluster epoch is outdated. */
-bool fanin_begin(struct fanin *in, struct fsm *m, const struct chat_copy *copy);
+bool fanin_begin(struct fanin *in, struct fsm *m, const struct chat_source *source);
 
 /* Records the delivery to `recipient`, whose slot the shard must own. Call it for each recipient in
  * ascending order. Returns false for a duplicate. */

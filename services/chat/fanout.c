@@ -37,7 +37,7 @@ struct fanout_item {
 	unsigned pending_jobs; /* unfinished jobs */
 	bool is_notice;	       /* goes to the groups of an account, not the members of a group */
 	uint64_t key;	       /* the group, or the account of a notice */
-	struct chat_copy copy; /* points into `body` and `headers` */
+	struct chat_copy_request copy; /* points into `body` and `headers` */
 	struct buf body;
 	uint8_t headers[CHAT_HEADERS];
 	struct trace_span span;
@@ -92,7 +92,6 @@ struct fanout {
 	struct shard_client *client;
 	struct list orphans; /* jobs of stopped tasks that still await a response */
 	uint64_t log_dropped_ms, log_stalled_ms; /* earliest time to log these events again */
-	struct buf scratch;
 };
 
 static struct fanout_task *to_fanout_task(struct consumer_task *task)
@@ -173,9 +172,9 @@ static void follow_slot_table(struct fanout_task *source)
 	if (epoch == source->slot_epoch)
 		return;
 	if (!list_empty(&source->items))
-		consumer_rewind(
-			&source->task,
-			container_of(source->items.next, struct fanout_item, link)->copy.offset);
+		consumer_rewind(&source->task,
+				container_of(source->items.next, struct fanout_item, link)
+					->copy.source.offset);
 	discard_work(source);
 	source->slot_epoch = epoch;
 	source->waiting = false;
@@ -212,7 +211,8 @@ static void job_new(struct fanout_task *source, struct fanout_item *item,
 	job->item = item;
 	job->target = target;
 	job->n_members = n_members;
-	job->copy_bytes = n_members * (item->copy.body_len + CHAT_HEADERS + CHAT_RECORD_OVERHEAD);
+	job->copy_bytes = n_members *
+			  ((uint32_t)item->body.len + CHAT_HEADERS + CHAT_RECORD_OVERHEAD);
 	for (i = 0; i < n_members; i++)
 		put_u64(job->members + 8 * i, members[i]);
 	item->pending_jobs++;
@@ -229,7 +229,7 @@ static void item_split(struct fanout_task *source, struct fanout_item *item,
 		       const uint64_t *members, unsigned n_members)
 {
 	uint32_t per_job = CHAT_COPY_BYTES_MAX /
-			   (item->copy.body_len + CHAT_HEADERS + CHAT_RECORD_OVERHEAD);
+			   ((uint32_t)item->body.len + CHAT_HEADERS + CHAT_RECORD_OVERHEAD);
 	/* The top bit is a flag in a member's ID (CHAT_LEAVES), but part of a group's ID. */
 	uint64_t sorted[CHAT_RECIPIENTS_MAX], id_mask = item->is_notice ? UINT64_MAX : ~CHAT_LEAVES;
 	struct fanout_target *targets[CHAT_RECIPIENTS_MAX], *distinct[CHAT_RECIPIENTS_MAX];
@@ -263,7 +263,7 @@ static void item_new(struct fanout_task *source, const struct record *rec, enum 
 {
 	uint64_t members[CHAT_RECIPIENTS_MAX];
 	struct fanout_item *item = xcalloc(1, sizeof *item);
-	struct chat_copy *copy = &item->copy;
+	struct chat_copy_request *copy = &item->copy;
 	unsigned n_members = 0;
 
 	trace_start(&item->span, node_trace_of_record(source->task.consumer->node,
@@ -273,22 +273,19 @@ static void item_new(struct fanout_task *source, const struct record *rec, enum 
 	chat_headers(item->headers, rec->key, rec->time_ms);
 	if (!(rec->flags & RECORD_REDACTED))
 		buf_put(&item->body, rec->payload, rec->payload_len);
-	*copy = (struct chat_copy){ .source = source->task.shard,
-				    .offset = rec->offset,
-				    .lamport = rec->lamport,
-				    .sender = rec->sender,
-				    .seq = rec->seq,
-				    .after = rec->after,
-				    .device = rec->device,
-				    .flags = rec->msg_flags,
-				    .ttl = rec->ttl,
-				    .cls = rec->cls,
-				    .kind = rec->kind,
-				    .list_epoch = (uint32_t)rec->after,
-				    .headers = item->headers,
-				    .headers_len = CHAT_HEADERS,
-				    .body = item->body.data,
-				    .body_len = (uint32_t)item->body.len };
+	*copy = (struct chat_copy_request){ .group = rec->key,
+					    .source = { source->task.shard, .offset = rec->offset },
+					    .lamport = rec->lamport,
+					    .sender = rec->sender,
+					    .seq = rec->seq,
+					    .after = rec->after,
+					    .device = rec->device,
+					    .flags = rec->msg_flags,
+					    .ttl = rec->ttl,
+					    .cls = rec->cls,
+					    .kind = rec->kind,
+					    .headers = { item->headers, CHAT_HEADERS },
+					    .body = buf_bytes(&item->body) };
 	memcpy(copy->mid, rec->mid, 16);
 	list_append(&source->items, &item->link);
 	source->item_bytes += sizeof *item + item->body.len;
@@ -357,7 +354,7 @@ static void retire_items(struct fanout_task *source)
 
 		if (item->pending_jobs)
 			break;
-		source->delivered = item->copy.offset + 1;
+		source->delivered = item->copy.source.offset + 1;
 		AN(list_pop(&source->items));
 		item_free(source, item);
 	}
@@ -393,7 +390,7 @@ static void report_dropped_job(struct fanout_task *source, const struct fanout_j
 			  "shard=%u to=%u key=%016" PRIx64 " offset=%" PRIu64
 			  " members=%u status=%d",
 			  source->task.shard, job->target->shard, job->item->key,
-			  job->item->copy.offset, job->n_members, status);
+			  job->item->copy.source.offset, job->n_members, status);
 }
 
 static void complete_job(struct fanout_task *source, struct fanout_job *job)
@@ -419,9 +416,8 @@ static void schedule_retry(struct fanout_task *source, struct fanout_target *tar
 		container_of(l, struct fanout_job, link)->sent = false;
 }
 
-static void on_job_result(struct service_call *c, int status, const struct result *r)
+static void on_job_result(struct fanout_job *job, int status)
 {
-	struct fanout_job *job = c->arg;
 	struct fanout_target *target = job->target;
 	struct fanout_task *source = job->source;
 
@@ -432,12 +428,10 @@ static void on_job_result(struct service_call *c, int status, const struct resul
 	}
 	target->in_flight--;
 	target->in_flight_bytes -= job->copy_bytes;
-	if (!status)
-		status = r->status;
 	if (!status) {
 		target->attempts = target->moved_attempts = 0;
 		complete_job(source, job);
-	} else if (status == ERR_FORMAT || (status > 0 && status != ST_COPY_GAP)) {
+	} else if (status > 0 && status != ST_COPY_GAP) {
 		report_dropped_job(source, job, status);
 		complete_job(source, job);
 	} else {
@@ -455,11 +449,21 @@ static void on_job_result(struct service_call *c, int status, const struct resul
 	mark_target_ready(source, target);
 }
 
+static void on_copied(void *job, const struct chat_copy_response *res)
+{
+	on_job_result(job, res->status);
+}
+
+static void on_notified(void *job, const struct chat_notice_response *res)
+{
+	on_job_result(job, res->status);
+}
+
 /* Returns the job's place in the stream to its target shard: the record's offset and the last
  * recipient. The target uses it to detect duplicates and gaps. */
 static struct chat_position job_position(const struct fanout_job *job)
 {
-	return (struct chat_position){ job->item->copy.offset,
+	return (struct chat_position){ job->item->copy.source.offset,
 				       get_u64(job->members + 8 * (job->n_members - 1)) &
 					       (job->item->is_notice ? UINT64_MAX : ~CHAT_LEAVES) };
 }
@@ -467,24 +471,27 @@ static struct chat_position job_position(const struct fanout_job *job)
 static void job_send(struct fanout_task *source, struct fanout_job *job,
 		     const struct fanout_job *previous)
 {
-	struct chat_copy copy = job->item->copy;
-	struct cmd cmd;
+	struct chat_copy_request copy = job->item->copy;
+	struct chat_notice_request notice;
 
-	copy.epoch = shard_client_epoch(source->fanout->client);
-	copy.slot_epoch = source->slot_epoch > 1 ? source->slot_epoch : 0;
-	copy.prev = previous ? job_position(previous) : (struct chat_position){ 0, 0 };
-	copy.members = job->members;
-	copy.n_members = job->n_members;
-	if (job->item->is_notice)
-		chat_notice_cmd(&cmd, job->item->key, &copy, &source->fanout->scratch);
-	else
-		chat_copy_cmd(&cmd, job->item->key, &copy, &source->fanout->scratch);
+	copy.source.cluster_epoch = shard_client_epoch(source->fanout->client);
+	copy.source.slot_epoch = source->slot_epoch > 1 ? source->slot_epoch : 0;
+	copy.source.prev = previous ? job_position(previous) : (struct chat_position){ 0, 0 };
+	copy.members = bytes_of(job->members, 8 * (size_t)job->n_members);
+	notice = (struct chat_notice_request){ .account = job->item->key,
+					       .source = copy.source,
+					       .groups = copy.members,
+					       .list_epoch = (uint32_t)copy.after,
+					       .reregistered = copy.flags &
+							       CHAT_FLAG_REREGISTERED };
 	job->sent = true;
 	job->target->in_flight++;
 	job->target->in_flight_bytes += job->copy_bytes;
-	job->call = (struct service_call){ .cb = on_job_result, .arg = job };
 	job->call.raw.trace = job->item->span.context;
-	service_propose(source->fanout->client, job->target->shard, &cmd, &job->call);
+	service_start(source->fanout->client, job->target->shard,
+		      job->item->is_notice ? chat_notice(&notice, on_notified) :
+					     chat_copy(&copy, on_copied),
+		      job, &job->call);
 }
 
 /* Sends the target's unsent jobs in order, up to the in-flight limits. Returns true if it sent
@@ -517,16 +524,14 @@ static bool target_send(struct fanout_task *source, struct fanout_target *target
 /* A slot move waits for the committed offset, so commits are not deferred during one. */
 static bool commit_offset(struct fanout_task *source)
 {
-	struct cmd cmd;
+	struct chat_commit_fanout_request req;
 
 	if (!consumer_can_commit(&source->task) || source->delivered == source->committed ||
 	    (!list_empty(&source->items) && !fsm_transfer(consumer_fsm(&source->task)) &&
 	     source->delivered - source->committed < COMMIT_INTERVAL))
 		return false;
-	source->proposed = source->delivered;
-	chat_fanout_offset_cmd(&cmd, source->proposed, &source->fanout->scratch);
-	cmd_encode(consumer_commit_buffer(&source->task), &cmd);
-	consumer_commit(&source->task);
+	req.offset = source->proposed = source->delivered;
+	service_commit(&source->task, chat_commit_fanout(&req, NULL));
 	return true;
 }
 
@@ -584,7 +589,6 @@ static void on_closed(struct consumer *consumer)
 
 	while ((l = list_pop(&fanout->orphans)))
 		free(container_of(l, struct fanout_job, link));
-	buf_release(&fanout->scratch);
 	free(fanout);
 }
 

@@ -32,15 +32,14 @@ void chat_schedule_fanout(struct fsm *m, uint64_t offset)
 	m->events |= EVENT_FANOUT_DUE;
 }
 
-int chat_apply_fanout_offset(struct fsm *m, const struct cmd *c)
+OP_HANDLER(chat_commit_fanout)
 {
 	uint8_t *row = fanout_row(m);
-	uint64_t offset;
 
-	if (!chat_fanout_offset_get(&offset, c) || !row || offset > get_u64(row + FANOUT_END))
+	if (!row || req->offset > get_u64(row + FANOUT_END))
 		return ST_BAD_REQUEST;
-	if (offset > get_u64(row + FANOUT_COMMITTED)) {
-		put_u64(row + FANOUT_COMMITTED, offset);
+	if (req->offset > get_u64(row + FANOUT_COMMITTED)) {
+		put_u64(row + FANOUT_COMMITTED, req->offset);
 		row_dirty(m->store, row);
 	}
 	return ST_OK;
@@ -130,7 +129,7 @@ unsigned chat_account_groups(struct fsm *m, uint64_t account, uint64_t *groups)
 static int admit_copy(struct fsm *m, const struct group_delivery *delivery, uint64_t inviter,
 		      uint64_t *inbox_seq, bool *full, struct err *e)
 {
-	const struct chat_copy *copy = delivery->copy;
+	const struct chat_copy_request *copy = delivery->copy;
 	enum send_limit limit = class_is_visible(copy->cls) ? SEND_LIMIT_INVITATION :
 							      SEND_LIMIT_INVITATION_QUIET;
 	enum mailbox_pool pool = inviter ? non_contact_pool(copy->cls) : POOL_GROUPS;
@@ -138,7 +137,7 @@ static int admit_copy(struct fsm *m, const struct group_delivery *delivery, uint
 	int rv;
 
 	*full = false;
-	*inbox_seq = inviter ? 0 : mailbox_try_append_copy(m, account, copy->body_len);
+	*inbox_seq = inviter ? 0 : mailbox_try_append_copy(m, account, (uint32_t)copy->body.len);
 	if (*inbox_seq)
 		return 0;
 	rv = mailbox_check(m, account, pool, full, e);
@@ -146,16 +145,17 @@ static int admit_copy(struct fsm *m, const struct group_delivery *delivery, uint
 		rv = mailbox_check(m, account, POOL_CONTACTS, full, e);
 	if (rv)
 		return rv;
-	if (inviter && (*full || send_limit_take(m, limit, account, inviter, copy->body_len)))
+	if (inviter &&
+	    (*full || send_limit_take(m, limit, account, inviter, (uint32_t)copy->body.len)))
 		return 0;
-	*inbox_seq = mailbox_append(m, account, pool, *full ? 0 : copy->body_len);
+	*inbox_seq = mailbox_append(m, account, pool, *full ? 0 : (uint32_t)copy->body.len);
 	return 0;
 }
 
 static int append_copy(struct fsm *m, const struct group_delivery *delivery,
 		       const uint8_t nonce[16], struct err *e)
 {
-	const struct chat_copy *copy = delivery->copy;
+	const struct chat_copy_request *copy = delivery->copy;
 	uint64_t account = delivery->account, inviter;
 	uint64_t lamport_clock = fsm_lamport(m), inbox_seq;
 	struct record *rec;
@@ -185,13 +185,13 @@ static int append_copy(struct fsm *m, const struct group_delivery *delivery,
 		.device = copy->device,
 		.seq = copy->seq,
 		.after = copy->after,
-		.source_shard = copy->source,
-		.source_offset = copy->offset,
+		.source_shard = copy->source.shard,
+		.source_offset = copy->source.offset,
 		.source_lamport = copy->lamport,
-		.headers = copy->headers,
-		.headers_len = copy->headers_len,
-		.payload = full ? NULL : copy->body,
-		.payload_len = full ? 0 : copy->body_len,
+		.headers = copy->headers.data,
+		.headers_len = (uint32_t)copy->headers.len,
+		.payload = full ? NULL : copy->body.data,
+		.payload_len = full ? 0 : (uint32_t)copy->body.len,
 	};
 	memcpy(rec->mid, copy->mid, 16);
 	memcpy(rec->nonce, nonce, 16);
@@ -199,63 +199,65 @@ static int append_copy(struct fsm *m, const struct group_delivery *delivery,
 	return 0;
 }
 
-/* Returns the ID of the i-th account or group to which the command is addressed. */
-static uint64_t recipient_at(const struct chat_copy *copy, bool is_notice, uint32_t i)
+/* Checks a copy or a notice for the IDs in `recipients`, and starts it. After ST_MOVED and
+ * ST_COPY_GAP, nothing has changed and the source resends. An error fails the batch. */
+static int begin_delivery(struct fanin *fanin, struct fsm *m, const struct chat_source *source,
+			  struct bytes recipients, uint64_t id_mask, struct err *e)
 {
-	return get_u64(copy->members + 8 * i) & (is_notice ? UINT64_MAX : ~CHAT_LEAVES);
-}
+	uint64_t last = 0;
 
-static bool owns_recipients(struct fsm *m, const struct chat_copy *copy, bool is_notice)
-{
-	for (uint32_t i = 0; i < copy->n_members; i++)
-		if (!fsm_key_writable(m, recipient_at(copy, is_notice, i)))
-			return false;
-	return true;
-}
+	for (size_t at = 0; at < recipients.len; at += 8) {
+		uint64_t id = get_u64(recipients.data + at) & id_mask;
 
-/* Applies CHAT_COPY or CHAT_ACCOUNT_NOTICE to each recipient that has not received it. *st is
- * ST_MOVED if a recipient's slot is frozen or has moved, and ST_COPY_GAP if the preceding command
- * has not been applied or the cluster epoch is outdated. In both cases nothing changes, and the
- * source resends. Returns 0, or an error that fails the batch. */
-int chat_apply_copy(struct fsm *m, const struct cmd *c, const uint8_t nonce[16], struct err *e,
-		    int *st)
-{
-	const bool is_notice = chat_op(c) == CHAT_ACCOUNT_NOTICE;
-	struct fanin fanin;
-	struct chat_copy copy;
-	struct group_delivery delivery = { .group = c->account, .copy = &copy };
-	struct groupchange change;
-	uint32_t i;
-	int rv = 0;
-
-	*st = ST_BAD_REQUEST;
-	if (!chat_copy_get(&copy, c))
-		return 0;
-	*st = ST_MOVED;
-	if (!owns_recipients(m, &copy, is_notice))
-		return 0;
-	*st = ST_COPY_GAP;
-	if (!fanin_begin(&fanin, m, &copy))
-		return 0;
-	*st = ST_OK;
-	if (m->n_recs + copy.n_members > FSM_RECORDS_MAX)
+		if (id <= last) /* no recipient may appear twice */
+			return ST_BAD_REQUEST;
+		if (!fsm_key_writable(m, id))
+			return ST_MOVED;
+		last = id;
+	}
+	if (!fanin_begin(fanin, m, source))
+		return ST_COPY_GAP;
+	if (m->n_recs + recipients.len / 8 > FSM_RECORDS_MAX)
 		return err_set(e, ERR_FORMAT,
-			       "cannot apply copies for %u members: the batch has too many records",
-			       copy.n_members);
-	if (copy.cls == CLASS_EVENT && !groupchange_decode(&change, copy.body, copy.body_len, NULL))
-		delivery.change = &change;
-	for (i = 0; i < copy.n_members && !rv; i++) {
-		uint64_t recipient = recipient_at(&copy, is_notice, i);
+			       "cannot apply %zu copies: the batch has too many records",
+			       recipients.len / 8);
+	return ST_OK;
+}
 
-		if (!fanin_accept(&fanin, recipient))
-			continue;
-		if (is_notice) {
-			rv = chat_group_apply_notice(m, recipient, c->account, &copy, nonce, e);
-			continue;
-		}
-		delivery.account = recipient;
-		delivery.leaves = get_u64(copy.members + 8 * i) & CHAT_LEAVES;
-		rv = append_copy(m, &delivery, nonce, e);
+OP_HANDLER(chat_copy)
+{
+	struct group_delivery delivery = { .group = req->group, .copy = req };
+	struct groupchange change;
+	struct fanin fanin;
+	int rv = begin_delivery(&fanin, m, &req->source, req->members, ~CHAT_LEAVES, ctx->err);
+
+	if (rv)
+		return rv;
+	if (req->cls == CLASS_EVENT &&
+	    !groupchange_decode(&change, req->body.data, req->body.len, NULL))
+		delivery.change = &change;
+	for (size_t at = 0; at < req->members.len && !rv; at += 8) {
+		delivery.account = get_u64(req->members.data + at) & ~CHAT_LEAVES;
+		delivery.leaves = get_u64(req->members.data + at) & CHAT_LEAVES;
+		if (fanin_accept(&fanin, delivery.account))
+			rv = append_copy(m, &delivery, ctx->nonce, ctx->err);
+	}
+	fanin_end(&fanin);
+	return rv;
+}
+
+OP_HANDLER(chat_notice)
+{
+	struct fanin fanin;
+	int rv = begin_delivery(&fanin, m, &req->source, req->groups, UINT64_MAX, ctx->err);
+
+	if (rv)
+		return rv;
+	for (size_t at = 0; at < req->groups.len && !rv; at += 8) {
+		uint64_t group = get_u64(req->groups.data + at);
+
+		if (fanin_accept(&fanin, group))
+			rv = chat_group_apply_notice(m, group, req, ctx->nonce, ctx->err);
 	}
 	fanin_end(&fanin);
 	return rv;

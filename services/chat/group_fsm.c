@@ -35,8 +35,7 @@ bool chat_group_exists(struct fsm *m, uint64_t group)
 	return group_row(m, group) != NULL;
 }
 
-int chat_group_check_send(struct fsm *m, const struct cmd_send *s, uint32_t group_epoch,
-			  struct result *r)
+int chat_group_check_send(struct fsm *m, const struct cmd_send *s, struct result *r)
 {
 	unsigned role = group_member_role(m, s->to, s->from);
 	const uint8_t *row;
@@ -51,7 +50,7 @@ int chat_group_check_send(struct fsm *m, const struct cmd_send *s, uint32_t grou
 	if (s->cls == CLASS_MESSAGE && role < GROUP_ROLE_ADMIN &&
 	    get_u32(row + G_RULES) & GROUPRULES_SEND)
 		return ST_ROLE;
-	if (group_epoch != get_u32(row + G_EPOCH)) {
+	if (s->group_epoch != get_u32(row + G_EPOCH)) {
 		r->epoch = get_u32(row + G_EPOCH);
 		return ST_GROUP_EPOCH;
 	}
@@ -157,8 +156,7 @@ static void save_state(struct fsm *m, const struct groupstate *s)
 /* Stores an accepted change and appends its record. The record's payload points into the new
  * row, which is safe because dirty rows are not evicted. */
 static int commit_change(struct fsm *m, const struct groupstate *s, const struct groupchange *c,
-			 const uint8_t *bytes, size_t len, uint64_t stamp, const uint8_t nonce[16],
-			 struct result *r)
+			 const uint8_t *bytes, size_t len, uint64_t stamp, const uint8_t nonce[16])
 {
 	uint64_t offset = store_meta(m->store)->next_offset + m->n_recs;
 	uint8_t key[12], *row;
@@ -174,161 +172,131 @@ static int commit_change(struct fsm *m, const struct groupstate *s, const struct
 	append_change_record(m, c, stamp, nonce, row, (uint32_t)len);
 	if (c->action != GROUPCHANGE_ERASED)
 		storage_quota_charge_permanent(m, c->actor, (uint32_t)len);
-	r->next = chat_group_copy_bytes(m, s->group, len);
-	r->epoch = s->epoch;
-	r->lamport = r->stamp = stamp;
-	r->offset = offset;
-	r->time_ms = m->time_ms;
 	return ST_OK;
 }
 
 /* Detects a retry after a lost response. */
 static bool change_already_applied(struct fsm *m, const struct groupstate *s,
-				   const struct groupchange *c, const struct chat_change *request)
+				   const struct groupchange *c, struct bytes encoded)
 {
 	uint32_t len = 0;
 	const uint8_t *stored = s->group && c->epoch <= s->epoch ?
 					change_row(m, s->group, c->epoch, &len) :
 					NULL;
 
-	return stored && len == request->len && !memcmp(stored, request->bytes, len);
+	return stored && bytes_equal(bytes_of(stored, len), encoded);
 }
 
-static int apply_change(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
-			struct result *r, struct err *e)
+OP_HANDLER(chat_change_group)
 {
-	struct chat_change request;
 	struct groupchange change;
 	struct groupstate state;
 	enum group_verdict verdict;
 	uint64_t stamp;
 	struct err ignored;
 
-	r->status = ST_BAD_REQUEST;
-	if (!chat_change_get(&request, c) ||
-	    groupchange_decode(&change, request.bytes, request.len, &ignored) ||
-	    change.group != c->account || change.device != c->device)
-		return 0;
-	r->status = ST_SIGNATURE;
-	if (groupchange_verify(&change, request.key, &ignored))
-		return 0;
-	if (load_state(m, c->account, &state, e))
-		return e->code;
-	if (change_already_applied(m, &state, &change, &request)) {
-		r->status = ST_OK;
-		r->dup = true;
-		r->epoch = change.epoch;
-		return 0;
+	if (groupchange_decode(&change, req->change.data, req->change.len, &ignored) ||
+	    change.group != req->group || change.device != req->device)
+		return ST_BAD_REQUEST;
+	if (groupchange_verify(&change, req->key.data, &ignored))
+		return ST_SIGNATURE;
+	if (load_state(m, req->group, &state, ctx->err))
+		return ctx->err->code;
+	if (change_already_applied(m, &state, &change, req->change)) {
+		res->dup = true;
+		res->epoch = change.epoch;
+		return ST_OK;
 	}
 	verdict = groupstate_apply(&state, &change);
-	r->status = statuses[verdict];
 	if (verdict == GROUP_STALE || verdict == GROUP_FORKED) {
 		/* Only members and holders of the invite link may learn the current epoch. */
 		if (groupstate_role(&state, change.actor) == GROUP_ROLE_NONE &&
-		    !groupchange_verify_invite(&change, state.invite_key)) {
-			r->status = ST_NOT_FOUND;
-			return 0;
-		}
-		r->epoch = state.epoch;
-		service_reply(m, r, state.hash, sizeof state.hash);
+		    !groupchange_verify_invite(&change, state.invite_key))
+			return ST_NOT_FOUND;
+		res->epoch = state.epoch;
+		memcpy(res->hash, state.hash, sizeof state.hash);
 	}
+	if (verdict != GROUP_ACCEPTED)
+		return statuses[verdict];
 	/* Leaving and removal are exempt from the quota: each needs an earlier, charged add. */
-	if (!r->status && change.action != GROUPCHANGE_LEAVE &&
-	    change.action != GROUPCHANGE_REMOVE && storage_quota_exhausted(m, change.actor, false))
-		r->status = ST_STORAGE_QUOTA;
-	if (!r->status)
-		r->status = chat_next_timestamp(m, request.seen, 0, &stamp, r);
-	if (!r->status)
-		r->status = commit_change(m, &state, &change, request.bytes, request.len, stamp,
-					  nonce, r);
-	return 0;
+	if (change.action != GROUPCHANGE_LEAVE && change.action != GROUPCHANGE_REMOVE &&
+	    storage_quota_exhausted(m, change.actor, false))
+		return ST_STORAGE_QUOTA;
+	if (chat_next_timestamp(m, req->seen, 0, &stamp, &res->retry_ms))
+		return ST_CLOCK;
+	if (commit_change(m, &state, &change, req->change.data, req->change.len, stamp, ctx->nonce))
+		return ST_GROUP_BUSY;
+	res->epoch = state.epoch;
+	res->copy_bytes = chat_group_copy_bytes(m, req->group, req->change.len);
+	return ST_OK;
 }
 
 /* Records in the group's chain that a member's devices changed, or that it was re-registered or
  * erased (list_epoch is 0). The server writes this change in the member's name, as device 0. */
-int chat_group_apply_notice(struct fsm *m, uint64_t group, uint64_t account,
-			    const struct chat_copy *notice, const uint8_t nonce[16], struct err *e)
+int chat_group_apply_notice(struct fsm *m, uint64_t group, const struct chat_notice_request *notice,
+			    const uint8_t nonce[16], struct err *e)
 {
 	enum groupchange_action action = notice->list_epoch ? GROUPCHANGE_DEVICE :
 							      GROUPCHANGE_ERASED;
-	struct result unused = { 0 };
 	struct groupchange change;
 	struct groupstate state;
 	struct buf b = BUF_INIT;
-	uint64_t stamp;
+	uint64_t stamp, retry_ms;
 
 	if (load_state(m, group, &state, e))
 		return e->code;
-	if (groupstate_role(&state, account) == GROUP_ROLE_NONE)
+	if (groupstate_role(&state, notice->account) == GROUP_ROLE_NONE)
 		return 0;
-	if (notice->flags & CHAT_FLAG_REREGISTERED)
+	if (notice->reregistered)
 		action = GROUPCHANGE_REREGISTERED;
-	groupstate_init_change(&state, &change, action, account, 0);
+	groupstate_init_change(&state, &change, action, notice->account, 0);
 	change.number = notice->list_epoch;
 	groupchange_sign(&change, NULL, NULL);
 	groupchange_encode(&b, &change);
 	if (groupstate_apply(&state, &change) == GROUP_ACCEPTED &&
-	    !chat_next_timestamp(m, 0, 0, &stamp, &unused))
-		commit_change(m, &state, &change, b.data, b.len, stamp, nonce, &unused);
+	    !chat_next_timestamp(m, 0, 0, &stamp, &retry_ms))
+		commit_change(m, &state, &change, b.data, b.len, stamp, nonce);
 	buf_release(&b);
 	return 0;
 }
 
-static int apply_command(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
-			 struct result *r, struct err *e)
+/* A non-member must not learn that the group exists. A corrupt store may lack the group's row. */
+static bool is_visible(struct fsm *m, uint64_t group, uint64_t account)
 {
-	struct cmd_send s;
-	uint32_t group_epoch;
-
-	r->status = ST_BAD_REQUEST;
-	switch (chat_op(c)) {
-	case CHAT_SEND:
-		return chat_send_get(&s, &group_epoch, c) ?
-			       chat_apply_send(m, &s, &group_epoch, nonce, r, e, &r->status) :
-			       0;
-	case CHAT_CHANGE:
-		return apply_change(m, c, nonce, r, e);
-	case CHAT_COPY:
-	case CHAT_ACCOUNT_NOTICE:
-		return chat_apply_copy(m, c, nonce, e, &r->status);
-	case CHAT_FANOUT_OFFSET:
-		r->status = chat_apply_fanout_offset(m, c);
-		return 0;
-	}
-	return 0;
+	return group_member_role(m, group, account) && chat_group_exists(m, group);
 }
 
-static void query_state(struct fsm *m, uint64_t group, struct result *r, struct buf *out)
+OP_HANDLER(chat_get_group)
 {
-	uint64_t key = __builtin_bswap64(group);
+	uint64_t key = __builtin_bswap64(req->group);
+	const uint8_t *row;
 	uint32_t len;
-	const uint8_t *row = row_get(m->store, T_GROUP, &key, 8, &len);
 
-	r->epoch = get_u32(row + G_EPOCH);
-	r->n = get_u64(row + G_LAST_N);
-	r->time_ms = get_u64(row + G_CREATED);
-	buf_put(out, row + GROUP_ROW, len - GROUP_ROW);
-	r->n_records = 1;
+	if (!is_visible(m, req->group, req->requester))
+		return ST_NOT_FOUND;
+	row = row_get(m->store, T_GROUP, &key, 8, &len);
+	res->state = bytes_of(row + GROUP_ROW, len - GROUP_ROW);
+	return ST_OK;
 }
 
-/* Returns the changes from epoch q->from. r->next is the first epoch that was not returned. */
-static void query_changes(struct fsm *m, uint64_t group, const struct query *q, struct result *r,
-			  struct buf *out)
+OP_HANDLER(chat_get_changes)
 {
-	uint64_t epoch = q->from ? q->from : 1, last_epoch = get_u32(group_row(m, group) + G_EPOCH);
-	uint32_t limit = q->limit ? q->limit : 100;
-	uint32_t max_bytes = q->max_bytes ? q->max_bytes : QUERY_BYTES_MAX;
+	uint64_t epoch = req->from, limit = req->limit, last_epoch;
+	struct buf *out = &ctx->scratch;
 
-	r->epoch = (uint32_t)last_epoch;
-	for (; epoch <= last_epoch && limit && out->len < max_bytes; epoch++, limit--) {
+	if (!is_visible(m, req->group, req->requester))
+		return ST_NOT_FOUND;
+	last_epoch = get_u32(group_row(m, req->group) + G_EPOCH);
+	for (; epoch <= last_epoch && limit && out->len < QUERY_BYTES_MAX; epoch++, limit--) {
 		uint32_t len = 0;
-		const uint8_t *change = change_row(m, group, (uint32_t)epoch, &len);
+		const uint8_t *change = change_row(m, req->group, (uint32_t)epoch, &len);
 
-		buf_lv(out, change, len);
-		r->n_records = 1;
+		chat_signed_change_put(out, &(struct chat_signed_change){ { change, len } });
 	}
-	r->next = epoch;
-	r->complete = epoch > last_epoch;
+	res->changes = buf_bytes(out);
+	res->next = epoch;
+	res->complete = epoch > last_epoch;
+	return ST_OK;
 }
 
 struct record_lookup {
@@ -370,69 +338,44 @@ static int search_by_lamport(struct fsm *m, struct record_lookup *lookup, struct
 	return 0;
 }
 
-/* Returns a record only if the account was a member when it was appended. */
-static int query_record(struct fsm *m, uint64_t group, uint64_t account, const struct query *q,
-			struct result *r, struct buf *out, struct err *e)
+OP_HANDLER(chat_get_record)
 {
-	struct record_lookup lookup = { .group = group, .out = out };
+	struct buf *out = &ctx->scratch;
+	struct record_lookup lookup = { .group = req->group, .lamport = req->lamport, .out = out };
 	int rv = 0;
 
-	if (q->key_len > CHAT_QUERY_KEY_LEN)
-		lookup.lamport = get_u64(q->key + CHAT_QUERY_KEY_LEN);
-	if (q->from >= store_inbox_start(m->store))
-		rv = store_read(m->store, q->from, 1, on_record, &lookup, e);
+	if (!is_visible(m, req->group, req->requester))
+		return ST_NOT_FOUND;
+	if (req->offset >= store_inbox_start(m->store))
+		rv = store_read(m->store, req->offset, 1, on_record, &lookup, ctx->err);
 	/* The offset may refer to another shard's log. If the group has left and returned, it may
 	 * also refer to an original that was redacted in the meantime. */
 	if (!rv && fsm_last_move(m) &&
 	    (!out->len || lookup.seen.flags & (RECORD_MOVED | RECORD_REDACTED))) {
 		buf_clear(out);
 		if (lookup.lamport)
-			rv = search_by_lamport(m, &lookup, e);
+			rv = search_by_lamport(m, &lookup, ctx->err);
 	}
-	if (out->len && !group_member_received(m, account, &lookup.seen))
-		buf_clear(out);
-	r->n_records = out->len > 0;
-	r->status = r->n_records ? ST_OK : ST_NOT_FOUND;
-	return rv;
+	if (rv || !out->len || !group_member_received(m, req->requester, &lookup.seen))
+		return rv ? rv : ST_NOT_FOUND;
+	res->record = buf_bytes(out);
+	return ST_OK;
 }
 
-static int execute_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
-			 struct err *e)
+static void estimate_cost(const struct operation *op, const void *request,
+			  struct command_cost *cost)
 {
-	bool well_formed = q->key_len == CHAT_QUERY_KEY_LEN || q->key_len == CHAT_QUERY_KEY_LEN + 8;
-	uint64_t account = well_formed ? get_u64(q->key + 1) : 0;
+	const struct chat_notice_request *notice = request;
+	const struct chat_copy_request *copy = request;
+	size_t record_bytes = CHAT_RECORD_OVERHEAD;
 
-	r->status = ST_BAD_REQUEST;
-	if (!account || !chat_is_group(q->account))
-		return 0;
-	/* Do not reveal to a non-member that the group exists. */
-	r->status = ST_NOT_FOUND;
-	if (!group_member_role(m, q->account, account) ||
-	    !chat_group_exists(m, q->account)) /* a corrupt store may lack the row */
-		return 0;
-	r->status = ST_OK;
-	switch (q->key[0]) {
-	case CHAT_STATE:
-		query_state(m, q->account, r, out);
-		return 0;
-	case CHAT_CHANGES:
-		query_changes(m, q->account, q, r, out);
-		return 0;
-	case CHAT_RECORD:
-		return query_record(m, q->account, account, q, r, out, e);
+	if (op == &chat_copy_op) {
+		cost->records = (unsigned)(copy->members.len / 8);
+		record_bytes += copy->headers.len + copy->body.len;
+	} else if (op == &chat_notice_op) {
+		cost->records = (unsigned)(notice->groups.len / 8);
 	}
-	r->status = ST_BAD_REQUEST;
-	return 0;
-}
-
-static void estimate_cost(const struct cmd *c, struct command_cost *cost)
-{
-	unsigned records;
-
-	chat_copy_cost(c, &records, &cost->extra_bytes);
-	if (records)
-		cost->records = records;
-	cost->needs_space = chat_op(c) != CHAT_FANOUT_OFFSET;
+	cost->extra_bytes = (uint32_t)(cost->records * record_bytes);
 }
 
 static void fanout_position(struct fsm *m, struct consumer_state *state)
@@ -453,17 +396,6 @@ static const struct builtin_consumer fanout_consumer = {
 		     "discard repeated ones",
 };
 
-static bool allows_worker(const struct cmd *c)
-{
-	return chat_op(c) == CHAT_SEND || chat_op(c) == CHAT_CHANGE;
-}
-
-/* The commands of the fan-out are addressed to a shard. */
-static uint64_t command_key(const struct cmd *c)
-{
-	return allows_worker(c) ? c->account : 0;
-}
-
 static const struct table_rule tables[] = {
 	{ .table = T_GROUP_MEMBERS, .slot = row_slot_by_id, .export_row = group_members_export },
 	{ .table = T_FANIN_POSITION, .shared = true, .import_row = fanin_import_position },
@@ -471,14 +403,13 @@ static const struct table_rule tables[] = {
 	{ 0 },
 };
 
+#define TABLE "services/chat/group.tbl"
+#include "services/operation_define.inc"
+
 const struct service_ops group_service = {
-	.type = CMD_GROUP,
-	.apply = apply_command,
-	.query = execute_query,
-	.allows_worker = allows_worker,
+	.operations = operations,
 	.cost = estimate_cost,
 	.consumer = &fanout_consumer,
-	.command_key = command_key,
 	.tables = tables,
 	.may_freeze = chat_fanout_keeps_up,
 	.drained = chat_fanout_drained,

@@ -210,7 +210,7 @@ static bool adds_member(const struct group_delivery *delivery)
  * change. Changes that the server writes in the member's name (device 0) do not count. */
 static bool is_own_action(const struct group_delivery *delivery)
 {
-	const struct chat_copy *copy = delivery->copy;
+	const struct chat_copy_request *copy = delivery->copy;
 
 	return copy->sender == delivery->account && copy->device &&
 	       (copy->cls == CLASS_EVENT || copy->flags & CHAT_FLAG_ACCEPT);

@@ -206,10 +206,10 @@ static struct record *append_message(struct fsm *m, const struct cmd_send *s,
  * client's clock `seen`, and `origin`, the timestamp that another shard gave the message (or 0).
  *
  * Returns ST_OK, or ST_CLOCK if `seen` is too high. The limit, m->lamport_ceiling, rises with time
- * and keeps a client from exhausting the timestamps. r->n is then the milliseconds until the
+ * and keeps a client from exhausting the timestamps. *retry_ms is then the milliseconds until the
  * ceiling reaches `seen`, or 0 if it never will. */
 int chat_next_timestamp(struct fsm *m, uint64_t seen, uint64_t origin, uint64_t *stamp,
-			struct result *r)
+			uint64_t *retry_ms)
 {
 	uint64_t issued = max_u64(fsm_lamport(m), origin);
 
@@ -220,7 +220,7 @@ int chat_next_timestamp(struct fsm *m, uint64_t seen, uint64_t origin, uint64_t 
 	if (seen <= max_u64(m->lamport_ceiling, issued + 1))
 		return ST_OK;
 	if (seen <= LAMPORT_CEILING_MAX)
-		r->n = (seen - m->lamport_ceiling) / LAMPORT_PER_MS + 1;
+		*retry_ms = (seen - m->lamport_ceiling) / LAMPORT_PER_MS + 1;
 	return ST_CLOCK;
 }
 
@@ -267,10 +267,10 @@ static int check_send_limit(struct fsm *m, const struct cmd_send *s, enum send_l
 
 /* Checks the sender's permission and rate limit, and allocates the group's next sequence number.
  * r->next returns the estimated bytes of all members' copies. */
-static int admit_to_group(struct fsm *m, const struct cmd_send *s, uint32_t group_epoch,
-			  uint64_t *group_seq, struct result *r)
+static int admit_to_group(struct fsm *m, const struct cmd_send *s, uint64_t *group_seq,
+			  struct result *r)
 {
-	int st = chat_group_check_send(m, s, group_epoch, r);
+	int st = chat_group_check_send(m, s, r);
 
 	if (!st)
 		st = check_send_limit(m, s, SEND_LIMIT_CONTACT, r);
@@ -284,9 +284,8 @@ static int admit_to_group(struct fsm *m, const struct cmd_send *s, uint32_t grou
 /* Checks the quota, device list, mailbox capacity and rate limit. Sets *inbox_seq to the record's
  * sequence number, or 0 for a dropped message or a cancellation (CLASS_VOID, which only uses up
  * its seq). Sets *flags to additional message flags. */
-static int admit_to_mailbox(struct fsm *m, const struct cmd_send *s, const uint32_t *group_epoch,
-			    uint64_t *inbox_seq, uint32_t *flags, struct result *r, struct err *e,
-			    int *st)
+static int admit_to_mailbox(struct fsm *m, const struct cmd_send *s, uint64_t *inbox_seq,
+			    uint32_t *flags, struct result *r, struct err *e, int *st)
 {
 	struct treatment treatment = { POOL_CONTACTS, SEND_LIMIT_CONTACT, false };
 	uint32_t account_flags;
@@ -299,8 +298,8 @@ static int admit_to_mailbox(struct fsm *m, const struct cmd_send *s, const uint3
 		      ST_OK;
 	if (*st || s->cls == CLASS_VOID)
 		return 0;
-	if (group_epoch) {
-		*st = admit_to_group(m, s, *group_epoch, inbox_seq, r);
+	if (chat_is_group(s->to)) {
+		*st = admit_to_group(m, s, inbox_seq, r);
 		return 0;
 	}
 	account_flags = get_u32(account_get_row(m, s->to) + A_FLAGS);
@@ -326,10 +325,10 @@ static int admit_to_mailbox(struct fsm *m, const struct cmd_send *s, const uint3
 	return 0;
 }
 
-/* Applies a send and stores its status in *st. group_epoch is NULL for a direct message. Returns 0,
+/* Applies a send and stores its status in *st. Returns 0,
  * even for a rejected send, or a store error. */
-int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint32_t *group_epoch,
-		    const uint8_t nonce[16], struct result *r, struct err *e, int *st)
+int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint8_t nonce[16],
+		    struct result *r, struct err *e, int *st)
 {
 	uint64_t id = s->seq << 1 | s->part, offset, stamp, n;
 	uint8_t key[DEDUPE_KEY], *row;
@@ -339,7 +338,7 @@ int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint32_t *gro
 	int rv;
 
 	/* An unknown group is rejected later, with ST_NOT_MEMBER. */
-	if (!group_epoch) {
+	if (!chat_is_group(s->to)) {
 		row = account_get_row(m, s->to);
 		recipient_exists = row && !(get_u32(row + A_FLAGS) & ACCOUNT_ERASED);
 	}
@@ -369,10 +368,10 @@ int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint32_t *gro
 		*st = ST_GAP;
 		return 0;
 	}
-	*st = chat_next_timestamp(m, s->seen, s->part ? s->origin_lamport : 0, &stamp, r);
+	*st = chat_next_timestamp(m, s->seen, s->part ? s->origin_lamport : 0, &stamp, &r->n);
 	if (*st)
 		return 0;
-	rv = admit_to_mailbox(m, s, group_epoch, &n, &flags, r, e, st);
+	rv = admit_to_mailbox(m, s, &n, &flags, r, e, st);
 	if (rv || *st)
 		return rv;
 	rec = append_message(m, s, nonce, n, stamp);
@@ -391,7 +390,7 @@ int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint32_t *gro
 	dedupe_insert(m, s, row, len, key, id, rec->offset);
 	if (fsm_key_state(m, s->to) == SLOT_COPYING)
 		fsm_resend_row(m, T_DEDUPE, key, DEDUPE_KEY);
-	if (group_epoch && n)
+	if (chat_is_group(s->to) && n)
 		chat_schedule_fanout(m, rec->offset);
 	r->lamport = s->part ? s->origin_lamport : stamp;
 	r->stamp = stamp;
@@ -414,14 +413,13 @@ int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint32_t *gro
 int chat_apply_moved(struct fsm *m, const struct cmd *c, struct result *r, struct err *e)
 {
 	struct cmd_send s = c->send;
-	uint32_t len, group_epoch;
+	uint32_t len;
 	const uint8_t *row;
 	uint8_t key[DEDUPE_KEY];
 	uint64_t offset;
 
 	r->status = ST_MOVED;
-	if (c->type != CMD_SEND && !(c->type == CMD_GROUP && chat_op(c) == CHAT_SEND &&
-				     chat_send_get(&s, &group_epoch, c)))
+	if (c->type != CMD_SEND)
 		return 0;
 	row = row_get(m->store, T_DEDUPE, key, dedupe_key(key, s.from, s.device, s.seq), &len);
 	if (row && dedupe_row_find(row, s.seq << 1 | s.part, &offset))

@@ -3,6 +3,7 @@
  * must re-encode to exactly the input bytes. */
 #include "base/assert.h"
 #include "base/cursor.h"
+#include "services/chat/group.h"
 #include "services/command.h"
 
 #include <string.h>
@@ -80,5 +81,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		return 0;
 	decoders[data[0] % 4](data + 1, size - 1, &out);
 	buf_release(&out);
+	chat_headers_group(data, size);
 	return 0;
 }

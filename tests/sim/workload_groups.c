@@ -16,6 +16,8 @@
 #include "services/account/auth.h"
 #include "services/chat/chat_fsm.h"
 #include "services/chat/group.h"
+#include "tests/lib/fsm_driver.h"
+#include "tests/lib/operation.h"
 #include "tests/sim/run.h"
 
 #include <inttypes.h>
@@ -233,13 +235,14 @@ static void on_state(struct router_call *call, int status, const struct result *
 {
 	struct writer *w = call->arg;
 	struct groupstate *s = &w->run->groups->states[w->group], now;
+	struct bytes state = chat_get_group_decode(status, res).state;
 	struct err e;
 
 	router_free(call->router, call);
 	w->in_flight = false;
 	if (status)
 		return;
-	if (!res->status && groupstate_decode(&now, res->records, res->records_len, &e))
+	if (!res->status && groupstate_decode(&now, state.data, state.len, &e))
 		run_fail(w->run, "the state of group %u is malformed: %s", w->group, e.msg);
 	else if (!res->status && now.epoch > s->epoch)
 		*s = now;
@@ -303,9 +306,6 @@ static void send_request(struct group_workload *c, struct writer *w, struct sim_
 {
 	static const uint8_t body[700] = "to all";
 	uint64_t group = group_id(w->run, w->group);
-	struct chat_change ch = { .key = c->key.public,
-				  .bytes = w->bytes.data,
-				  .len = w->bytes.len };
 	struct cmd_send s = { .to = group,
 			      .from = w->id,
 			      .device = 1,
@@ -324,9 +324,10 @@ static void send_request(struct group_workload *c, struct writer *w, struct sim_
 	w->node = sn->id;
 	w->generation = sn->generation;
 	if (w->op == OP_FETCH_STATE) {
-		chat_query(&call->query, CHAT_STATE, group, w->id);
+		struct chat_get_group_request req = { group, w->id };
+
 		call->cb = on_state;
-		router_query(&sn->route, call);
+		AZ(router_start(&sn->route, call, chat_get_group(&req, NULL)));
 		sim_cluster_poll(&w->run->cluster, sn->id);
 		return;
 	}
@@ -337,9 +338,11 @@ static void send_request(struct group_workload *c, struct writer *w, struct sim_
 		call->id = w->id;
 		call->cmd = auth_step_cmd(c, w->id, &b);
 	} else if (w->op == OP_CHANGE) {
-		chat_change_cmd(&call->cmd, group, 1, &ch, &b);
+		call->cmd = OP_CMD_IN(&b, chat_change_group, group, 1, { c->key.public, 32 },
+				      buf_bytes(&w->bytes), 0);
 	} else {
-		chat_send_cmd(&call->cmd, &s, c->states[w->group].epoch, &b);
+		s.group_epoch = c->states[w->group].epoch;
+		call->cmd = (struct cmd){ .type = CMD_SEND, .send = s };
 	}
 	AZ(router_append_body(&sn->route, call, b.data, b.len));
 	buf_release(&b);
@@ -560,21 +563,18 @@ static void check_demotion(struct run *r, unsigned g)
 	uint64_t account = r->groups->writers[REGISTRANT].id;
 	struct node *n = r->cluster.nodes[1].node;
 	uint32_t shard = node_shard_of(n, group_id(r, g));
-	struct buf out = BUF_INIT;
+
 	struct groupstate s;
-	struct result res;
-	struct query q;
+	struct bytes state;
 	struct err e;
 
 	if (!r->groups->must_be_demoted[g] || !run_replica_healthy(r, 1, shard))
 		return;
-	chat_query(&q, CHAT_STATE, group_id(r, g), account);
-	if (services_query_local(&node_shard(n, shard)->fsm, &q, &res, &out, &e) ||
-	    groupstate_decode(&s, out.data, out.len, &e) ||
+	state = READ(&node_shard(n, shard)->fsm, chat_get_group, group_id(r, g), account).state;
+	if (groupstate_decode(&s, state.data, state.len, &e) ||
 	    groupstate_role(&s, account) != GROUP_ROLE_MEMBER)
 		run_fail(r, "the re-registered admin of group %u is not a plain member", g);
 	r->coverage.seen[COVER_DEMOTED]++;
-	buf_release(&out);
 }
 
 void group_workload_check_end(struct run *r)

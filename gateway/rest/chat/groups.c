@@ -46,16 +46,14 @@ struct change_request {
 	unsigned checked; /* targets that are known not to have blocked the caller */
 };
 
-static void on_change_applied(struct router_call *c, int err, const struct result *res)
+static void on_change_applied(void *arg, const struct chat_change_group_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 
-	if (!rest_end_call(r, err))
-		return;
-	if (res->status && res->records_len == SHA256_LEN) {
+	if (res->status == ST_GROUP_EPOCH || res->status == ST_GROUP_HISTORY) {
 		http_begin_json(r);
 		json_put_u64(&r->json, "gepoch", res->epoch);
-		json_put_base64url(&r->json, "hash", res->records, res->records_len);
+		json_put_base64url(&r->json, "hash", res->hash, sizeof res->hash);
 		http_problem_extended(r, res->status);
 	} else if (res->status) {
 		http_problem_status(r, res->status);
@@ -72,13 +70,12 @@ static void on_device_list_loaded(void *arg, const struct keys_get_lists_respons
 {
 	struct http_req *r = arg;
 	const struct change_request *request = HTTP_STATE(r, change_request);
-	struct chat_change ch = { .seen = request->seen,
-				  .bytes = request->encoded->data,
-				  .len = request->encoded->len };
+	struct chat_change_group_request req = { .group = request->change.group,
+						 .device = r->claims.device,
+						 .change = buf_bytes(request->encoded),
+						 .seen = request->seen };
 	const struct devlist_device *d = NULL;
-	struct buf b = BUF_INIT;
 	struct devlist l;
-	struct cmd cmd;
 
 	if (keys_first_list(res, &l))
 		d = devlist_device(&l, r->claims.device);
@@ -87,10 +84,8 @@ static void on_device_list_loaded(void *arg, const struct keys_get_lists_respons
 			     "the device is not in the signed device list of its account");
 		return;
 	}
-	ch.key = d->identity;
-	chat_change_cmd(&cmd, request->change.group, r->claims.device, &ch, &b);
-	rest_propose(r, CMD_GROUP, request->change.group, r->claims.device, &b, on_change_applied);
-	buf_release(&b);
+	req.key = bytes_of(d->identity, sizeof d->identity);
+	rest_call(r, chat_change_group(&req, on_change_applied));
 }
 
 static void on_target_checked(void *arg, const struct contact_may_add_response *res);
@@ -180,34 +175,16 @@ static void post_change(struct http_req *r)
 
 /* ---- group state ------------------------------------------------------------------------- */
 
-struct group_read {
-	uint64_t group;
-};
-
-/* Prepares a query of the group in the path, which the caller completes and starts. Returns NULL
- * after responding with an error. */
-static struct router_call *begin_read(struct http_req *r, enum chat_query_kind kind, router_cb *cb)
-{
-	uint64_t *group = &HTTP_STATE(r, group_read)->group;
-	struct router_call *c = parse_group_id(r, group) ? rest_begin_call(r, *group, cb) : NULL;
-
-	if (c)
-		chat_query(&c->query, kind, *group, r->claims.account);
-	return c;
-}
-
-static void on_state_loaded(struct router_call *c, int err, const struct result *res)
+static void on_state_loaded(void *arg, const struct chat_get_group_response *res)
 {
 	static const char *const roles[] = { "", "member", "admin", "owner" };
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	struct json_writer *w;
 	struct groupstate gs;
 	struct err e;
 	uint32_t i;
 
-	if (!rest_end_call(r, err))
-		return;
-	if (res->status || groupstate_decode(&gs, res->records, res->records_len, &e)) {
+	if (res->status || groupstate_decode(&gs, res->state.data, res->state.len, &e)) {
 		http_problem_status(r, res->status ? res->status : -1);
 		return;
 	}
@@ -232,88 +209,78 @@ static void on_state_loaded(struct router_call *c, int err, const struct result 
 
 static void get_group(struct http_req *r)
 {
-	if (begin_read(r, CHAT_STATE, on_state_loaded))
-		router_query(r->env->router, r->call);
+	struct chat_get_group_request req = { .requester = r->claims.account };
+
+	if (parse_group_id(r, &req.group))
+		rest_call(r, chat_get_group(&req, on_state_loaded));
 }
 
 /* ---- change history ---------------------------------------------------------------------- */
 
-static void on_changes_loaded(struct router_call *c, int err, const struct result *res)
+static void on_changes_loaded(void *arg, const struct chat_get_changes_response *res)
 {
-	struct http_req *r = c->arg;
-	struct cursor in;
+	struct http_req *r = arg;
+	struct chat_signed_change item;
 	struct json_writer *w;
 
-	if (!rest_call_succeeded(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
-	in = cursor_of(res->records, res->records_len);
 	w = http_begin_json(r);
 	json_put_u64(w, "next", res->next);
 	json_put_bool(w, "complete", res->complete);
 	json_begin_array(w, "changes");
-	while (cursor_left(&in) && !in.bad) {
-		size_t n;
-		const uint8_t *p = cursor_lv(&in, GROUPCHANGE_BYTES_MAX, &n);
-
-		json_put_base64url(w, NULL, p, n);
-	}
+	for (struct bytes changes = res->changes; chat_signed_change_next(&changes, &item);)
+		json_put_base64url(w, NULL, item.change.data, item.change.len);
 	http_reply_json(r, 200);
 }
 
 static void get_changes(struct http_req *r)
 {
-	uint64_t from = 1, limit = 100;
+	struct chat_get_changes_request req = { .requester = r->claims.account,
+						.from = 1,
+						.limit = 100 };
 	bool invalid = false;
 
-	http_query_u64(r, "from", UINT32_MAX, &from, &invalid);
-	http_query_u64(r, "limit", QUERY_LIMIT_MAX, &limit, &invalid);
-	if (invalid || !from || !limit) {
+	http_query_u64(r, "from", UINT32_MAX, &req.from, &invalid);
+	http_query_u64(r, "limit", QUERY_LIMIT_MAX, &req.limit, &invalid);
+	if (invalid || !req.from || !req.limit)
 		rest_bad_request(r,
 				 "from must be a positive group epoch, and limit must be 1 to 500");
-	} else if (begin_read(r, CHAT_CHANGES, on_changes_loaded)) {
-		r->call->query.from = from;
-		r->call->query.limit = (uint32_t)limit;
-		router_query(r->env->router, r->call);
-	}
+	else if (parse_group_id(r, &req.group))
+		rest_call(r, chat_get_changes(&req, on_changes_loaded));
 }
 
 /* ---- messages by offset ------------------------------------------------------------------ */
 
-static void on_record_loaded(struct router_call *c, int err, const struct result *res)
+static void on_record_loaded(void *arg, const struct chat_get_record_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	struct buf keys = BUF_INIT;
 	struct record rec;
 	struct cursor in;
 	struct wire w;
 
-	if (!rest_end_call(r, err))
-		return;
-	in = cursor_of(res->records, res->records_len);
+	in = cursor_of(res->record.data, res->record.len);
 	if (res->status || record_get_wire(&rec, &in)) {
 		http_problem_status(r, res->status ? res->status : -1);
 		return;
 	}
 	deliver_build_frame(&w, &rec, r->claims.device, clock_expiry_ms(r->env->io->clock), &keys);
-	wire_set(&w, W_GROUP, HTTP_STATE(r, group_read)->group);
+	wire_set(&w, W_GROUP, rec.key);
 	rest_reply_frame(r, &w);
 	buf_release(&keys);
 }
 
 static void get_record(struct http_req *r)
 {
-	uint64_t offset = 0, lamport = 0;
+	struct chat_get_record_request req = { .requester = r->claims.account };
 	bool invalid = false;
 
-	http_query_u64(r, "lamport", WIRE_U_MAX, &lamport, &invalid);
-	if (!http_query_u64(r, "offset", WIRE_U_MAX, &offset, &invalid) || invalid) {
+	http_query_u64(r, "lamport", WIRE_U_MAX, &req.lamport, &invalid);
+	if (!http_query_u64(r, "offset", WIRE_U_MAX, &req.offset, &invalid) || invalid)
 		rest_bad_request(r, "offset and lamport must be the values from a pointer record");
-	} else if (begin_read(r, CHAT_RECORD, on_record_loaded)) {
-		r->call->query.from = offset;
-		if (lamport)
-			chat_query_set_lamport(&r->call->query, lamport);
-		router_query(r->env->router, r->call);
-	}
+	else if (parse_group_id(r, &req.group))
+		rest_call(r, chat_get_record(&req, on_record_loaded));
 }
 
 static const struct http_route routes[] = {

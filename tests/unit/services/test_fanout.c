@@ -10,6 +10,7 @@
 #include "services/chat/chat_fsm.h"
 #include "services/chat/fanout.h"
 #include "services/chat/group.h"
+#include "tests/lib/operation.h"
 #include "tests/lib/slot_moves.h"
 
 enum { MEMBERS = 40, MESSAGES = 60 };
@@ -30,6 +31,7 @@ static void on_result(struct router_call *c, int status, const struct result *re
 	if (!status) {
 		last_response.res = *res;
 		buf_put(&last_response.records, res->records, res->records_len);
+		last_response.res.records = last_response.records.data;
 	}
 	router_free(c->router, c);
 }
@@ -65,7 +67,6 @@ static struct buf bytes;
 
 static void change_group(enum groupchange_action action, const uint64_t *targets, unsigned n)
 {
-	struct chat_change ch = { .key = identity_key.public };
 	struct groupchange c;
 	struct buf encoded = BUF_INIT;
 	struct cmd cmd;
@@ -77,9 +78,8 @@ static void change_group(enum groupchange_action action, const uint64_t *targets
 	groupchange_sign(&c, &identity_key, NULL);
 	groupchange_encode(&encoded, &c);
 	assert_int_equal(groupstate_apply(&group_state, &c), GROUP_ACCEPTED);
-	ch.bytes = encoded.data;
-	ch.len = encoded.len;
-	chat_change_cmd(&cmd, GROUP, 1, &ch, &bytes);
+	cmd = OP_CMD_IN(&bytes, chat_change_group, GROUP, 1, { identity_key.public, 32 },
+			buf_bytes(&encoded), 0);
 	assert_int_equal(request(GROUP, &cmd, NULL)->status, ST_OK);
 	buf_release(&encoded);
 }
@@ -98,7 +98,8 @@ static void send_to_group(uint64_t seq)
 	struct cmd c;
 
 	put_u64(s.mid, seq);
-	chat_send_cmd(&c, &s, group_state.epoch, &bytes);
+	s.group_epoch = group_state.epoch;
+	c = (struct cmd){ .type = CMD_SEND, .send = s };
 	assert_int_equal(request(GROUP, &c, NULL)->status, ST_OK);
 }
 
@@ -492,14 +493,13 @@ static uint64_t fetch_message(uint64_t account, const struct result *ack)
 {
 	struct record rec;
 	struct cursor in;
-	struct query q;
+	struct cmd c = OP_CMD(chat_get_record, GROUP, account, ack->offset, ack->lamport);
+	struct chat_get_record_response res = RESPONSE_OF(chat_get_record,
+							  *request(GROUP, &c, NULL));
 
-	chat_query(&q, CHAT_RECORD, GROUP, account);
-	chat_query_set_lamport(&q, ack->lamport);
-	q.from = ack->offset;
-	if (request(GROUP, NULL, &q)->status == ST_NOT_FOUND)
+	if (res.status == ST_NOT_FOUND)
 		return 0;
-	in = cursor_of(last_response.records.data, last_response.records.len);
+	in = cursor_of(res.record.data, res.record.len);
 	assert_int_equal(record_get_wire(&rec, &in), 0);
 	return rec.seq;
 }

@@ -14,7 +14,7 @@ static const uint64_t GROUP = CHAT_GROUP_BIT | GROUP_N;
 
 static struct sign_key identity_key;
 static struct groupstate client_state; /* the group state as a client would compute it */
-static struct buf signed_change, bytes;
+static struct buf signed_change;
 
 static void reset_client(void)
 {
@@ -25,14 +25,23 @@ static void reset_client(void)
 	sign_key_from_seed(&identity_key, seed);
 }
 
+static struct cmd submit_cmd(void)
+{
+	return OP_CMD(chat_change_group, GROUP, 1, { identity_key.public, 32 },
+		      buf_bytes(&signed_change), 0);
+}
+
+static struct chat_change_group_response apply_change(struct cmd c)
+{
+	return RESPONSE_OF(chat_change_group, apply_one(c));
+}
+
 /* Builds the next change, signed by ALICE's device 1. Its encoding remains in `signed_change`. */
 static struct cmd change_cmd(enum groupchange_action action, const uint64_t *targets, unsigned n,
 			     unsigned role)
 {
-	struct chat_change ch = { .key = identity_key.public };
 	struct groupchange c;
 	struct groupstate after = client_state;
-	struct cmd cmd;
 
 	groupstate_init_change(&client_state, &c, action, ALICE, 1);
 	c.group = GROUP;
@@ -45,19 +54,16 @@ static struct cmd change_cmd(enum groupchange_action action, const uint64_t *tar
 	groupchange_encode(&signed_change, &c);
 	if (groupstate_apply(&after, &c) == GROUP_ACCEPTED)
 		client_state = after;
-	ch.bytes = signed_change.data;
-	ch.len = signed_change.len;
-	chat_change_cmd(&cmd, GROUP, 1, &ch, &bytes);
-	return cmd;
+	return submit_cmd();
 }
 
 static void create_group(void)
 {
 	static const uint64_t others[] = { BOB, CAROL };
-	struct result r;
+	struct chat_change_group_response r;
 
 	reset_client();
-	r = apply_one(change_cmd(GROUPCHANGE_CREATE, others, 2, 0));
+	r = apply_change(change_cmd(GROUPCHANGE_CREATE, others, 2, 0));
 	assert_int_equal(r.status, ST_OK);
 	assert_int_equal(r.epoch, 1);
 }
@@ -77,7 +83,8 @@ static struct cmd send_cmd(uint64_t from, uint64_t seq, uint32_t gepoch)
 
 	memset(s.mid, 0x50, 16);
 	put_u64(s.mid, seq);
-	chat_send_cmd(&c, &s, gepoch, &bytes);
+	s.group_epoch = gepoch;
+	c = (struct cmd){ .type = CMD_SEND, .send = s };
 	return c;
 }
 
@@ -91,7 +98,7 @@ static unsigned get_recipients(uint64_t offset, uint64_t *recipients)
 static void test_changes_determine_members_and_recipients(void **state)
 {
 	uint64_t recipients[CHAT_RECIPIENTS_MAX], committed, end, dave = DAVE, bob = BOB;
-	struct result r;
+	struct chat_change_group_response r;
 	struct record rec;
 
 	(void)state;
@@ -105,20 +112,16 @@ static void test_changes_determine_members_and_recipients(void **state)
 	assert_int_equal(get_recipients(0, recipients), 3);
 
 	/* Repeating the change is reported as a duplicate and appends nothing. */
-	r = apply_one((struct cmd){ .type = CMD_GROUP,
-				    .account = GROUP,
-				    .device = 1,
-				    .bytes = bytes.data,
-				    .bytes_len = (uint32_t)bytes.len });
+	r = apply_change(submit_cmd());
 	assert_int_equal(r.status, ST_OK);
 	assert_true(r.dup);
 	assert_int_equal(n_records(), 1);
 
-	r = apply_one(change_cmd(GROUPCHANGE_ADD, &dave, 1, 0));
+	r = apply_change(change_cmd(GROUPCHANGE_ADD, &dave, 1, 0));
 	assert_int_equal(r.epoch, 2);
-	r = apply_one(change_cmd(GROUPCHANGE_REMOVE, &bob, 1, 0));
+	r = apply_change(change_cmd(GROUPCHANGE_REMOVE, &bob, 1, 0));
 	assert_int_equal(r.epoch, 3);
-	r = apply_one(change_cmd(GROUPCHANGE_ADD, &bob, 1, 0));
+	r = apply_change(change_cmd(GROUPCHANGE_ADD, &bob, 1, 0));
 	assert_int_equal(r.epoch, 4);
 
 	/* Each record goes to the accounts that were members when it was appended. */
@@ -138,29 +141,30 @@ static void test_invalid_changes_are_rejected(void **state)
 	uint64_t dave = DAVE;
 	struct cmd c;
 	struct groupstate saved;
-	struct result r;
+	struct chat_change_group_response r;
 
 	(void)state;
 	create_group();
 	/* A corrupt signing key. */
 	saved = client_state;
-	c = change_cmd(GROUPCHANGE_ADD, &dave, 1, 0);
-	bytes.data[3] ^= 1;
+	change_cmd(GROUPCHANGE_ADD, &dave, 1, 0);
+	identity_key.public[1] ^= 1;
+	c = submit_cmd();
+	identity_key.public[1] ^= 1;
 	assert_int_equal(apply_one(c).status, ST_SIGNATURE);
 	client_state = saved;
 	/* A change for the wrong epoch. The result contains the current epoch and its hash. */
 	client_state.epoch = 7;
-	r = apply_one(change_cmd(GROUPCHANGE_ADD, &dave, 1, 0));
+	r = apply_change(change_cmd(GROUPCHANGE_ADD, &dave, 1, 0));
 	assert_int_equal(r.status, ST_GROUP_EPOCH);
 	assert_int_equal(r.epoch, 1);
-	assert_int_equal(r.records_len, 32);
-	assert_memory_equal(r.records, saved.hash, 32);
+	assert_memory_equal(r.hash, saved.hash, 32);
 	client_state = saved;
 	client_state.hash[0] ^= 1;
-	assert_int_equal(apply_one(change_cmd(GROUPCHANGE_ADD, &dave, 1, 0)).status,
+	assert_int_equal(apply_change(change_cmd(GROUPCHANGE_ADD, &dave, 1, 0)).status,
 			 ST_GROUP_HISTORY);
 	client_state = saved;
-	assert_int_equal(apply_one(change_cmd(GROUPCHANGE_REMOVE, &dave, 1, 0)).status,
+	assert_int_equal(apply_change(change_cmd(GROUPCHANGE_REMOVE, &dave, 1, 0)).status,
 			 ST_NO_TARGET);
 	assert_int_equal(n_records(), 1);
 }
@@ -185,7 +189,7 @@ static void test_sends_require_membership_order_and_current_epoch(void **state)
 	assert_int_equal(r.status, ST_GROUP_EPOCH);
 	assert_int_equal(r.epoch, 1);
 	assert_int_equal(apply_one(send_cmd(BOB, 1, 1)).status, ST_OK);
-	assert_int_equal(apply_one(change_cmd(GROUPCHANGE_REMOVE, &bob, 1, 0)).status, ST_OK);
+	assert_int_equal(apply_change(change_cmd(GROUPCHANGE_REMOVE, &bob, 1, 0)).status, ST_OK);
 	assert_int_equal(apply_one(send_cmd(BOB, 2, 2)).status, ST_NOT_MEMBER);
 	/* A retry of a send from before the removal is still acknowledged. */
 	assert_true(apply_one(send_cmd(BOB, 1, 1)).dup);
@@ -203,29 +207,24 @@ static struct cmd copy_cmd(uint64_t offset, struct chat_position prev, const uin
 			   unsigned n, uint8_t cls)
 {
 	static uint8_t list[8 * 16], headers[CHAT_HEADERS];
-	struct chat_copy k = { .source = 3,
-			       .epoch = cluster_epoch,
-			       .offset = offset,
-			       .lamport = 1000 + offset,
-			       .prev = prev,
-			       .sender = ALICE,
-			       .device = 1,
-			       .seq = offset,
-			       .cls = cls,
-			       .kind = RECORD_MESSAGE,
-			       .members = list,
-			       .n_members = n,
-			       .headers = headers,
-			       .headers_len = CHAT_HEADERS,
-			       .body = (const uint8_t *)"hi",
-			       .body_len = 2 };
+	struct chat_copy_request k = { .group = GROUP,
+				       .source = { 3, cluster_epoch, offset, .prev = prev },
+				       .lamport = 1000 + offset,
+				       .sender = ALICE,
+				       .device = 1,
+				       .seq = offset,
+				       .cls = cls,
+				       .kind = RECORD_MESSAGE,
+				       .members = { list, 8 * n },
+				       .headers = { headers, CHAT_HEADERS },
+				       .body = bytes_of("hi", 2) };
 	struct cmd c;
 	unsigned i;
 
 	chat_headers(headers, GROUP, 0);
 	for (i = 0; i < n; i++)
 		put_u64(list + 8 * i, members[i]);
-	chat_copy_cmd(&c, GROUP, &k, &bytes);
+	c = encode_call(chat_copy(&k, NULL));
 	return c;
 }
 
@@ -319,9 +318,6 @@ static void test_device_removal_increments_the_group_epoch(void **state)
 {
 	uint64_t leaves = ALICE | CHAT_LEAVES, alice = ALICE, committed, end;
 	uint8_t groups[8];
-	struct chat_copy k = {
-		.source = 2, .offset = 70, .list_epoch = 4, .members = groups, .n_members = 1
-	};
 	struct result r;
 	struct cmd c;
 
@@ -345,7 +341,7 @@ static void test_device_removal_increments_the_group_epoch(void **state)
 	/* The group's shard receives the notice. */
 	create_group();
 	put_u64(groups, GROUP);
-	chat_notice_cmd(&c, BOB, &k, &bytes);
+	c = OP_CMD(chat_notice, BOB, { 2, .offset = 70 }, { groups, 8 }, .list_epoch = 4);
 	assert_int_equal(apply_one(c).status, ST_OK);
 	assert_int_equal(apply_one(c).status,
 			 ST_OK); /* a duplicate does not increment the epoch again */
@@ -381,7 +377,7 @@ static void test_reregistered_account_cannot_publish_keys_until_groups_are_notif
 	a.pin_hash[0] = 9;
 	assert_int_equal(RUN_REQUEST(auth_register, &a).status, ST_OK);
 	for (; committed <= end; committed++) {
-		chat_fanout_offset_cmd(&c, committed, &bytes);
+		c = OP_CMD(chat_commit_fanout, committed);
 		assert_int_equal(apply_one(c).status, ST_OK);
 		assert_int_equal(RUN(keys_store_list, ALICE, 3, buf_bytes(&signed_change)).status,
 				 committed < end ? ST_GROUP_BUSY : ST_OK);
@@ -390,58 +386,41 @@ static void test_reregistered_account_cannot_publish_keys_until_groups_are_notif
 
 /* ---- Queries -------------------------------------------------------------------------------- */
 
-static struct result query_group(enum chat_query_kind kind, uint64_t account, uint64_t from,
-				 struct buf *out)
-{
-	struct query q;
-	struct result r;
-	struct err e;
-
-	chat_query(&q, kind, GROUP, account);
-	q.from = from;
-	assert_int_equal(run_query(&q, &r, out, &e), 0);
-	return r;
-}
-
 static void test_only_members_can_query_the_group(void **state)
 {
-	struct buf out = BUF_INIT;
 	struct groupstate gs;
 	uint64_t bob = BOB;
-	struct cursor in;
-	struct result r;
+	struct chat_get_changes_response r;
+	struct chat_signed_change item;
+	struct bytes encoded;
 	struct err e;
-	size_t len;
 
 	(void)state;
 	create_group();
 	apply_one(send_cmd(ALICE, 1, 1));
-	apply_one(change_cmd(GROUPCHANGE_REMOVE, &bob, 1, 0));
-	assert_int_equal(query_group(CHAT_STATE, BOB, 0, &out).status, ST_NOT_FOUND);
-	r = query_group(CHAT_STATE, CAROL, 0, &out);
-	assert_int_equal(r.epoch, 2);
-	assert_int_equal(groupstate_decode(&gs, r.records, r.records_len, &e), 0);
+	apply_change(change_cmd(GROUPCHANGE_REMOVE, &bob, 1, 0));
+	assert_int_equal(RUN(chat_get_group, GROUP, BOB).status, ST_NOT_FOUND);
+	encoded = RUN(chat_get_group, GROUP, CAROL).state;
+	assert_int_equal(groupstate_decode(&gs, encoded.data, encoded.len, &e), 0);
+	assert_int_equal(gs.epoch, 2);
 	assert_memory_equal(&gs, &client_state, sizeof gs);
-	r = query_group(CHAT_CHANGES, CAROL, 2, &out);
+	r = RUN(chat_get_changes, GROUP, CAROL, 2, 100);
 	assert_true(r.complete);
-	in = cursor_of(r.records, r.records_len);
-	assert_memory_equal(cursor_lv(&in, 4096, &len), signed_change.data, signed_change.len);
-	assert_true(cursor_done(&in));
-	assert_int_equal(query_group(CHAT_RECORD, CAROL, 1, &out).n_records, 1);
-	assert_int_equal(query_group(CHAT_RECORD, CAROL, 99, &out).status, ST_NOT_FOUND);
-	assert_int_equal(query_group(CHAT_RECORD, DAVE, 1, &out).status, ST_NOT_FOUND);
+	assert_true(chat_signed_change_next(&r.changes, &item) && !r.changes.len);
+	assert_true(bytes_equal(item.change, buf_bytes(&signed_change)));
+	assert_true(RUN(chat_get_record, GROUP, CAROL, 1, 0).record.len > 0);
+	assert_int_equal(RUN(chat_get_record, GROUP, CAROL, 99, 0).status, ST_NOT_FOUND);
+	assert_int_equal(RUN(chat_get_record, GROUP, DAVE, 1, 0).status, ST_NOT_FOUND);
 	/* A missing group row must not crash the node. */
 	row_del(fx->m.store, T_GROUP, &(uint64_t){ __builtin_bswap64(GROUP) }, 8);
-	assert_int_equal(query_group(CHAT_STATE, CAROL, 0, &out).status, ST_NOT_FOUND);
-	assert_int_equal(query_group(CHAT_CHANGES, CAROL, 1, &out).status, ST_NOT_FOUND);
-	buf_release(&out);
+	assert_int_equal(RUN(chat_get_group, GROUP, CAROL).status, ST_NOT_FOUND);
+	assert_int_equal(RUN(chat_get_changes, GROUP, CAROL, 1, 100).status, ST_NOT_FOUND);
 }
 
 static int release_buffers(void **state)
 {
 	(void)state;
 	buf_release(&signed_change);
-	buf_release(&bytes);
 	buf_release(&reply);
 	return 0;
 }

@@ -183,13 +183,13 @@ static void test_list_is_accepted_after_many_copies_in_one_batch(void **state)
 	uint64_t before;
 	uint8_t both[16];
 	struct buf b = BUF_INIT;
-	struct chat_copy k = { .source = 3,
-			       .sender = ALICE,
-			       .device = 1,
-			       .cls = 1,
-			       .kind = RECORD_MESSAGE,
-			       .members = both,
-			       .n_members = 2 };
+	struct chat_copy_request k = { .group = CHAT_GROUP_BIT | 5,
+				       .source.shard = 3,
+				       .sender = ALICE,
+				       .device = 1,
+				       .cls = 1,
+				       .kind = RECORD_MESSAGE,
+				       .members = { both, sizeof both } };
 	struct cmd c;
 
 	(void)state;
@@ -197,8 +197,8 @@ static void test_list_is_accepted_after_many_copies_in_one_batch(void **state)
 	before = n_records();
 	put_u64(both, ALICE);
 	put_u64(both + 8, BOB);
-	for (k.offset = 1; k.offset <= COPIES; k.offset++) {
-		chat_copy_cmd(&c, CHAT_GROUP_BIT | 5, &k, &b);
+	for (k.source.offset = 1; k.source.offset <= COPIES; k.source.offset++) {
+		c = operation_cmd(chat_copy(&k, NULL), &b);
 		batch_add(&c);
 	}
 	publish_list(&bob, 1);

@@ -44,23 +44,19 @@ static struct cmd message(uint64_t from, uint8_t cls, uint32_t bytes)
 static void queue_copy(uint64_t group, uint64_t sender, uint8_t cls, const uint8_t *p, size_t n)
 {
 	static const uint8_t member[8] = { BOB };
-	struct chat_copy k = { .offset = ++serial,
-			       .sender = sender,
-			       .device = 1,
-			       .flags = sender == BOB && cls == CLASS_MESSAGE ? CHAT_FLAG_ACCEPT :
-										0,
-			       .cls = cls,
-			       .kind = RECORD_MESSAGE,
-			       .members = member,
-			       .n_members = 1,
-			       .body = p,
-			       .body_len = (uint32_t)n };
-	struct buf b = BUF_INIT;
-	struct cmd c;
+	struct chat_copy_request k = { .group = group,
+				       .source.offset = ++serial,
+				       .sender = sender,
+				       .device = 1,
+				       .flags = sender == BOB && cls == CLASS_MESSAGE ?
+							CHAT_FLAG_ACCEPT :
+							0,
+				       .cls = cls,
+				       .kind = RECORD_MESSAGE,
+				       .members = { member, 8 },
+				       .body = { p, n } };
 
-	chat_copy_cmd(&c, group, &k, &b);
-	batch_add(&c);
-	buf_release(&b);
+	queue_cmd(encode_call(chat_copy(&k, NULL)));
 }
 
 /* The next two functions return whether BOB received the record. */
