@@ -192,13 +192,6 @@ void cmd_encode(struct buf *out, const struct cmd *c)
 		if (c->retain.op == RETAIN_HOLD)
 			buf_u8(out, c->hold);
 		break;
-#define X(NAME, number, level) case CMD_##NAME:
-#include "services/service.tbl"
-#undef X
-		buf_u64(out, c->account);
-		buf_varint(out, c->device);
-		buf_lv(out, c->bytes, c->bytes_len);
-		break;
 	}
 }
 
@@ -276,21 +269,6 @@ static void account_retention_decode(struct cmd *c, struct cursor *in)
 	in->bad |= c->retain.op > RETAIN_ERASE || hold > 1;
 }
 
-static void service_cmd_decode(struct cmd *c, struct cursor *in)
-{
-	size_t n;
-
-	c->account = cursor_u64(in);
-	c->device = (uint32_t)cursor_varint_max(in, UINT32_MAX);
-	c->bytes = cursor_lv(in, CMD_BYTES_MAX, &n);
-	c->bytes_len = (uint32_t)n;
-}
-
-bool cmd_is_about_shard(unsigned type)
-{
-	return type == CMD_AUDIT || type == CMD_AUDITOR || type == CMD_CONSUMER;
-}
-
 int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e)
 {
 	struct cursor in = cursor_of(p, n);
@@ -324,11 +302,6 @@ int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e)
 	case CMD_RETAIN:
 		account_retention_decode(c, &in);
 		break;
-#define X(NAME, number, level) case CMD_##NAME:
-#include "services/service.tbl"
-#undef X
-		service_cmd_decode(c, &in);
-		break;
 	default:
 		return err_set(e, ERR_FORMAT, "unknown command type %d", (int)c->type);
 	}
@@ -338,7 +311,7 @@ int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e)
 		return err_set(e, ERR_FORMAT,
 			       "cannot decode command type %d: wrong length or field out of range",
 			       (int)c->type);
-	if (c->type != CMD_SEND && !cmd_is_about_shard(c->type) && !c->account)
+	if (c->type != CMD_SEND && !c->account)
 		return err_set(e, ERR_FORMAT, "cannot decode command: the account ID is 0");
 	return 0;
 }
@@ -403,8 +376,7 @@ int query_decode(struct query *q, const uint8_t *p, size_t n, struct err *e)
 {
 	if (!query_parse(q, p, n) || q->from > U53_MAX || q->limit > QUERY_LIMIT_MAX ||
 	    q->max_bytes > QUERY_BYTES_MAX || (q->key_len && q->type <= QUERY_READ_INDEX) ||
-	    (!cmd_is_about_shard(q->type) &&
-	     !q->account != (q->type == QUERY_NODES || q->type == QUERY_READ_INDEX ||
+	    (!q->account != (q->type == QUERY_NODES || q->type == QUERY_READ_INDEX ||
 			     q->type == QUERY_MOVES || q->type == QUERY_POLICIES)))
 		return err_set(e, ERR_FORMAT, "cannot decode query: wrong length or invalid field");
 	return 0;

@@ -116,8 +116,6 @@ struct cmd {
 
 /* Returns a CMD_NODE_SET command; see system_cmd_set_node(). */
 struct cmd cmd_set_node(enum node_op op, const struct node_row *m);
-/* Returns true for the services whose commands and queries need no account. */
-bool cmd_is_about_shard(unsigned type);
 void cmd_encode(struct buf *out, const struct cmd *c);
 int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e);
 

@@ -252,7 +252,7 @@ static bool serves_command(const struct fsm *m, const struct cmd *c)
 		return fsm_key_writable(m, c->send.to);
 	service = find_service(m->arg, c->type);
 	key = service && service->command_key ? service->command_key(c) : c->account;
-	return !key || cmd_is_about_shard(c->type) || fsm_key_writable(m, key);
+	return !key || fsm_key_writable(m, key);
 }
 
 static bool serves_query(const struct fsm *m, const struct query *q)
@@ -260,7 +260,7 @@ static bool serves_query(const struct fsm *m, const struct query *q)
 	const struct service_ops *service = find_service(m->arg, q->type);
 	uint64_t key = service && service->query_key ? service->query_key(q) : q->account;
 
-	return !key || cmd_is_about_shard(q->type) || fsm_key_readable(m, key);
+	return !key || fsm_key_readable(m, key);
 }
 
 static int apply_command(struct fsm *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],

@@ -63,23 +63,6 @@ static json_t *action_payload(const struct admin_req *r)
 
 /* ---- Appending --------------------------------------------------------------------------- */
 
-int admin_propose_auditor(struct router_call *c, const struct auditor_cmd *cmd)
-{
-	struct buf bytes = BUF_INIT;
-	int rv;
-
-	auditor_cmd_encode(&bytes, cmd);
-	rv = router_append_body(c->router, c, bytes.data, bytes.len);
-	buf_release(&bytes);
-	if (rv)
-		return rv;
-	c->shard = 0;
-	c->cmd = (struct cmd){ .type = CMD_AUDITOR,
-			       .bytes = c->body.data,
-			       .bytes_len = (uint32_t)c->body.len };
-	return router_propose(c->router, c);
-}
-
 static void log_missing_record(const char *action, const char *reason)
 {
 	log_event(LOG_WARN, "operator_action_not_recorded", "action=%s reason=%s", action,
@@ -101,13 +84,13 @@ static int propose_record(struct router_call **out, const struct admin_env *env,
 			  json_t *payload)
 {
 	char *text = json_dumps(payload, JSON_COMPACT);
-	struct auditor_cmd cmd = { .op = AUDITOR_RECORD };
+	struct auditor_record_action_request req;
 	struct router_call *c = NULL;
 	int rv = ERR_TOO_LARGE;
 
 	AN(text);
 	json_decref(payload);
-	cmd.payload = cursor_of(text, strlen(text));
+	req.payload = bytes_of(text, strlen(text));
 	if (strlen(text) <= OPERATOR_RECORD_MAX) {
 		c = router_alloc(env->router);
 		rv = ERR_FULL;
@@ -115,7 +98,8 @@ static int propose_record(struct router_call **out, const struct admin_env *env,
 	if (c) {
 		c->cb = on_detached_result;
 		c->priv[0] = (uintptr_t)action;
-		rv = admin_propose_auditor(c, &cmd);
+		c->shard = 0;
+		rv = router_start(env->router, c, auditor_record_action(&req, NULL));
 		if (rv)
 			router_free(env->router, c);
 	}

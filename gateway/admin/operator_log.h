@@ -11,7 +11,4 @@ void operator_log_run(struct admin_req *r);
 void operator_log_failure(struct admin_req *r, const char *error);
 void operator_log_release(struct admin_req *r);
 
-/* Proposes `cmd` to shard 0 through a new call that has its callback. Returns 0 or ERR_FULL. */
-int admin_propose_auditor(struct router_call *c, const struct auditor_cmd *cmd);
-
 #endif

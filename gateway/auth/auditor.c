@@ -1,5 +1,6 @@
 /* Checks auditor credentials against a cached copy of shard 0's table, and limits read rates. */
 #include "base/alloc.h"
+#include "base/assert.h"
 #include "base/server/conf.h"
 #include "base/server/metric.h"
 #include "gateway/auth/auditor.h"
@@ -94,13 +95,11 @@ static void complete_checks(struct auditor_gate *gate, bool refreshed)
 	}
 }
 
-static void on_table(struct router_call *call, int err, const struct result *res)
+static void on_table(void *arg, const struct auditor_list_response *res)
 {
-	struct auditor_gate *gate = call->arg;
-	bool refreshed = !err && !res->status &&
-			 !auditor_table_get(&gate->table, res->records, res->records_len);
+	struct auditor_gate *gate = arg;
+	bool refreshed = !res->status && !auditor_table_get(&gate->table, res->credentials);
 
-	router_free(gate->router, call);
 	gate->query = NULL;
 	if (refreshed)
 		gate->table_ms = gate->query_ms;
@@ -131,10 +130,8 @@ void auditor_gate_tick(struct auditor_gate *gate)
 		return;
 	}
 	gate->query->shard = 0;
-	gate->query->cb = on_table;
 	gate->query->arg = gate;
-	gate->query->query = (struct query){ .type = QUERY_AUDITOR };
-	router_query(gate->router, gate->query);
+	AZ(router_start(gate->router, gate->query, auditor_list(NULL, on_table)));
 }
 
 /* ---- Read rates -------------------------------------------------------------------------- */

@@ -61,18 +61,6 @@ bool rest_audit_limit_survey(struct http_req *r)
 	return reader->queue || limit_anonymous(r, &per_address, &per_gateway);
 }
 
-void rest_audit_query(struct http_req *r, uint32_t shard, const struct audit_request *request,
-		      router_cb *cb)
-{
-	struct router_call *c = rest_begin_call(r, 0, cb);
-
-	if (!c)
-		return;
-	c->shard = shard;
-	audit_query(&c->query, request);
-	router_query(r->env->router, c);
-}
-
 /* ---- Pacing ------------------------------------------------------------------------------ */
 
 /* The open requests of one auditor. */

@@ -25,8 +25,4 @@ void rest_audit_charge(struct http_req *r, size_t bytes);
 /* Applies the limits for an anonymous request that queries every shard. */
 bool rest_audit_limit_survey(struct http_req *r);
 
-/* Sends an audit query to an existing shard. If the call cannot be started, `cb` does not run. */
-void rest_audit_query(struct http_req *r, uint32_t shard, const struct audit_request *request,
-		      router_cb *cb);
-
 #endif

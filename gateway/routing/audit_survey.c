@@ -16,11 +16,11 @@ static struct audit_survey *survey_of(struct shard_batch *batch)
 	return container_of(batch, struct audit_survey, batch);
 }
 
-static void record_outcome(struct audit_survey *s, uint32_t shard, int err)
+static void record_outcome(struct audit_survey *s, int status)
 {
-	s->shards[shard].responded = !err;
+	s->shards[s->batch.shard].responded = !status;
 	if (!s->error)
-		s->error = err;
+		s->error = status > 0 ? ERR_UNAVAILABLE : status;
 }
 
 static void finish(struct shard_batch *batch)
@@ -28,86 +28,78 @@ static void finish(struct shard_batch *batch)
 	survey_of(batch)->done(survey_of(batch));
 }
 
-static bool prepare_close(struct shard_batch *batch, uint32_t shard, struct shard_request *request)
-{
-	const struct audit_survey *s = survey_of(batch);
-
-	if (shard >= s->n_shards || s->shards[shard].lamport == s->lamport)
-		return false;
-	audit_cmd_encode(&request->body,
-			 &(struct audit_cmd){ .op = AUDIT_CLOSE, .value = s->lamport });
-	request->cmd.type = CMD_AUDIT;
-	request->cmd.bytes_len = (uint32_t)request->body.len;
-	return true;
-}
-
-static void on_closed(struct shard_batch *batch, uint32_t shard, int err, const struct result *res)
+static void on_closed(void *batch, const struct audit_raise_clock_response *res)
 {
 	struct audit_survey *s = survey_of(batch);
 
-	record_outcome(s, shard, !err && res->status ? ERR_UNAVAILABLE : err);
-	if (s->shards[shard].responded) {
-		s->shards[shard].end = res->offset;
-		s->shards[shard].lamport = s->lamport;
+	record_outcome(s, res->status);
+	if (!res->status) {
+		s->shards[s->batch.shard].end = res->end;
+		s->shards[s->batch.shard].lamport = s->lamport;
 	}
 }
 
-static bool prepare_count(struct shard_batch *batch, uint32_t shard, struct shard_request *request)
+static void close_shard(struct shard_batch *batch, uint32_t shard)
 {
-	(void)batch;
-	audit_query(&request->query, &(struct audit_request){ .op = AUDIT_Q_BOUNDS });
-	return shard == 0;
+	const struct audit_survey *s = survey_of(batch);
+	struct audit_raise_clock_request req = { s->lamport };
+
+	if (shard < s->n_shards && s->shards[shard].lamport != s->lamport)
+		shard_batch_call(batch, audit_raise_clock(&req, on_closed));
 }
 
-static void on_count(struct shard_batch *batch, uint32_t shard, int err, const struct result *res)
+static void on_count(void *batch, const struct audit_read_bounds_response *res)
 {
 	struct audit_survey *s = survey_of(batch);
 
-	record_outcome(s, shard, !err && res->stamp > s->n_shards ? ERR_UNAVAILABLE : err);
+	record_outcome(s, res->log.shard_count > s->n_shards ? ERR_UNAVAILABLE : res->status);
+}
+
+static void read_count(struct shard_batch *batch, uint32_t shard)
+{
+	if (shard == 0)
+		shard_batch_call(batch, audit_read_bounds(NULL, on_count));
 }
 
 /* A shard that the survey has missed could hold messages before the cut. One that is added after
  * this check takes its clock from a shard that has been closed. */
 static void check_shard_count(struct shard_batch *batch)
 {
-	static const struct shard_batch_ops ops = { prepare_count, on_count, finish };
+	static const struct shard_batch_ops ops = { read_count, .done = finish };
 
 	shard_batch_start(batch, &ops, survey_of(batch)->router);
 }
 
-static bool prepare_pending_record(struct shard_batch *batch, uint32_t shard,
-				   struct shard_request *request)
+static void on_pending_record(void *batch, const struct audit_read_records_response *res)
 {
-	const struct audit_survey *s = survey_of(batch);
-	const struct audit_shard_state *state;
-	uint64_t from;
-
-	if (shard >= s->n_shards)
-		return false;
-	state = &s->shards[shard];
-	from = max_u64(state->start,
-		       s->needs_witnesses ? state->witnessed_size : state->signed_size);
-	audit_query(&request->query,
-		    &(struct audit_request){ .op = AUDIT_Q_RECORDS, .from = from, .count = 1 });
-	return state->responded && from < state->end;
-}
-
-static void on_pending_record(struct shard_batch *batch, uint32_t shard, int err,
-			      const struct result *res)
-{
+	struct audit_survey *s = survey_of(batch);
 	struct audit_page page;
 	struct record record;
 
-	if (!err && !res->status && !audit_page_get(&page, res->records, res->records_len, NULL) &&
+	if (!res->status && !audit_page_get(&page, res->page.data, res->page.len, NULL) &&
 	    audit_page_next(&page, &record) == 1)
-		survey_of(batch)->shards[shard].pending_ms = record.time_ms;
+		s->shards[s->batch.shard].pending_ms = record.time_ms;
+}
+
+static void read_pending_record(struct shard_batch *batch, uint32_t shard)
+{
+	const struct audit_survey *s = survey_of(batch);
+	struct audit_read_records_request req = { .count = 1 };
+	const struct audit_shard_state *state;
+
+	if (shard >= s->n_shards)
+		return;
+	state = &s->shards[shard];
+	req.from = max_u64(state->start,
+			   s->needs_witnesses ? state->witnessed_size : state->signed_size);
+	if (state->responded && req.from < state->end)
+		shard_batch_call(batch, audit_read_records(&req, on_pending_record));
 }
 
 static void start_second_batch(struct shard_batch *batch)
 {
-	static const struct shard_batch_ops cut = { prepare_close, on_closed, check_shard_count };
-	static const struct shard_batch_ops health = { prepare_pending_record, on_pending_record,
-						       finish };
+	static const struct shard_batch_ops cut = { close_shard, .done = check_shard_count };
+	static const struct shard_batch_ops health = { read_pending_record, .done = finish };
 	struct audit_survey *s = survey_of(batch);
 
 	if (s->kind == AUDIT_SURVEY_CUT && !s->error)
@@ -134,12 +126,12 @@ static void find_cosigners(struct audit_shard_state *state, const struct note *c
 	}
 }
 
-static int parse_head(struct audit_shard_state *state, const struct result *res, bool verify)
+static int parse_head(struct audit_shard_state *state, struct bytes encoded, bool verify)
 {
 	struct audit_head head;
 	struct note note;
 
-	if (audit_head_get(&head, res->records, res->records_len, NULL) ||
+	if (audit_head_get(&head, encoded.data, encoded.len, NULL) ||
 	    msglog_signers_parse(&state->signers, head.signers.p, cursor_left(&head.signers),
 				 NULL) ||
 	    note_parse(&note, head.checkpoint.p, cursor_left(&head.checkpoint), NULL))
@@ -153,45 +145,53 @@ static int parse_head(struct audit_shard_state *state, const struct result *res,
 	return 0;
 }
 
-static bool reads_heads(const struct audit_survey *s)
+static void record_bounds(struct audit_survey *s, int status, const struct audit_bounds *log)
 {
-	return s->kind == AUDIT_SURVEY_TRUST || s->kind == AUDIT_SURVEY_HEALTH;
+	struct audit_shard_state *state = &s->shards[s->batch.shard];
+
+	/* This gateway has yet to learn of an added shard. */
+	if (log->shard_count > s->n_shards && s->kind != AUDIT_SURVEY_HEALTH)
+		status = ERR_UNAVAILABLE;
+	record_outcome(s, status);
+	if (status)
+		return;
+	state->start = log->start;
+	state->end = log->end;
+	state->signed_size = log->signed_size;
+	state->lamport = log->lamport;
+	s->lamport = max_u64(s->lamport, log->lamport);
 }
 
-static bool prepare_state(struct shard_batch *batch, uint32_t shard, struct shard_request *request)
+static void on_bounds(void *batch, const struct audit_read_bounds_response *res)
 {
-	enum audit_query_op op = reads_heads(survey_of(batch)) ? AUDIT_Q_HEAD : AUDIT_Q_BOUNDS;
-
-	(void)shard;
-	audit_query(&request->query, &(struct audit_request){ .op = op });
-	return true;
+	record_bounds(survey_of(batch), res->status, &res->log);
 }
 
-static void on_state(struct shard_batch *batch, uint32_t shard, int err, const struct result *res)
+static void on_head(void *batch, const struct audit_read_head_response *res)
 {
 	struct audit_survey *s = survey_of(batch);
-	struct audit_shard_state *state = &s->shards[shard];
+	int status = res->status;
 
-	if (!err && res->status && res->status != ST_NOT_FOUND)
-		err = ERR_UNAVAILABLE;
-	/* This gateway has yet to learn of an added shard. */
-	if (!err && res->stamp > s->n_shards && s->kind != AUDIT_SURVEY_HEALTH)
-		err = ERR_UNAVAILABLE;
-	if (!err && !res->status && reads_heads(s))
-		err = parse_head(state, res, s->kind == AUDIT_SURVEY_HEALTH);
-	record_outcome(s, shard, err);
-	if (err)
-		return;
-	state->start = res->inbox_oldest;
-	state->end = res->offset;
-	state->signed_size = res->n;
-	state->lamport = res->lamport;
-	s->lamport = max_u64(s->lamport, res->lamport);
+	if (!status)
+		status = parse_head(&s->shards[s->batch.shard], res->head,
+				    s->kind == AUDIT_SURVEY_HEALTH);
+	record_bounds(s, status == ST_NOT_FOUND ? ST_OK : status, &res->log);
+}
+
+static void read_state(struct shard_batch *batch, uint32_t shard)
+{
+	const struct audit_survey *s = survey_of(batch);
+
+	(void)shard;
+	if (s->kind == AUDIT_SURVEY_TRUST || s->kind == AUDIT_SURVEY_HEALTH)
+		shard_batch_call(batch, audit_read_head(NULL, on_head));
+	else
+		shard_batch_call(batch, audit_read_bounds(NULL, on_bounds));
 }
 
 void audit_survey_start(struct audit_survey *s)
 {
-	static const struct shard_batch_ops ops = { prepare_state, on_state, start_second_batch };
+	static const struct shard_batch_ops ops = { read_state, .done = start_second_batch };
 
 	s->n_shards = shard_client_shard_count(s->router->shards);
 	s->shards = xcalloc(s->n_shards, sizeof *s->shards);

@@ -11,10 +11,13 @@
 #include "gateway/routing/shard_batch.h"
 #include "services/audit/consumer_offsets.h"
 
+enum consumer_action { CONSUMER_SEEK, CONSUMER_PAUSE, CONSUMER_RESUME, CONSUMER_DELETE };
+
 struct consumer_change {
-	/* The caller sets these fields. cmd.op is CONSUMER_COMMIT (a seek), CONSUMER_PAUSE,
-	 * CONSUMER_RESUME or CONSUMER_DELETE. Only a coordinator sets cmd.fence. */
-	struct consumer_cmd cmd;
+	/* The caller sets these fields. */
+	enum consumer_action action;
+	struct consumer_id id;
+	uint64_t fence; /* 0, unless the caller is the group's coordinator */
 	/* For a seek, the offset for each shard. CONSUMER_NO_OFFSET leaves a shard unchanged. */
 	const uint64_t *offsets;
 	/* Runs once, possibly before consumer_change_start() returns. May free the change. */

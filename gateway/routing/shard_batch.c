@@ -2,75 +2,62 @@
  * router, which also carries all messages. */
 #include "gateway/routing/shard_batch.h"
 
-enum { PRIV_SHARD, PRIV_SLOT }; /* indexes into router_call.priv */
-
 static router_cb on_result;
 
-/* Returns the call in flight, or NULL if the router cannot take the request. */
-static struct router_call *send_request(struct shard_batch *batch, uint32_t shard,
-					const struct shard_request *request)
+/* Returns the place of `call` in the window, or NULL. A NULL `call` finds a free place. */
+static struct router_call **find_place(struct shard_batch *batch, const struct router_call *call)
+{
+	for (unsigned i = 0; i < SHARD_BATCH_WINDOW; i++)
+		if (batch->calls[i] == call)
+			return &batch->calls[i];
+	return NULL;
+}
+
+static void deliver(struct shard_batch *batch, struct op_call op, int err, const struct result *res)
+{
+	if (op.cb)
+		operation_complete(op, batch, err, res);
+	else
+		batch->ops->status(batch, err ? err : res->status);
+}
+
+void shard_batch_call(struct shard_batch *batch, struct op_call op)
 {
 	struct router *router = batch->router;
 	struct router_call *call;
 
-	if (clock_ms(router->clock) >= batch->deadline_ms || !(call = router_alloc(router)))
-		return NULL;
-	if (router_append_body(router, call, request->body.data, request->body.len)) {
+	if (clock_ms(router->clock) < batch->deadline_ms && (call = router_alloc(router))) {
+		call->shard = batch->shard;
+		call->cb = on_result;
+		call->arg = batch;
+		if (!router_start(router, call, op)) {
+			*find_place(batch, NULL) = call;
+			return;
+		}
 		router_free(router, call);
-		return NULL;
 	}
-	call->shard = shard;
-	call->cb = on_result;
-	call->arg = batch;
-	call->priv[PRIV_SHARD] = shard;
-	call->cmd = request->cmd;
-	call->cmd.bytes = call->body.data;
-	call->query = request->query;
-	if (call->cmd.type)
-		AZ(router_propose(router, call));
-	else
-		router_query(router, call);
-	return call;
-}
-
-/* Returns the call in flight, or NULL if the shard was skipped or has failed. */
-static struct router_call *start_call(struct shard_batch *batch, uint32_t shard)
-{
-	struct shard_request request = { 0 };
-	struct router_call *call = NULL;
-
-	if (batch->ops->prepare(batch, shard, &request)) {
-		call = send_request(batch, shard, &request);
-		if (!call)
-			batch->ops->result(batch, shard, ERR_UNAVAILABLE, NULL);
-	}
-	buf_release(&request.body);
-	return call;
+	deliver(batch, op, ERR_UNAVAILABLE, NULL);
 }
 
 static void fill_window(struct shard_batch *batch)
 {
-	bool in_flight = false;
-	unsigned slot;
-
-	for (slot = 0; slot < SHARD_BATCH_WINDOW; slot++) {
-		while (!batch->calls[slot] && batch->next_shard < batch->n_shards)
-			batch->calls[slot] = start_call(batch, batch->next_shard++);
-		if (batch->calls[slot]) {
-			batch->calls[slot]->priv[PRIV_SLOT] = slot;
-			in_flight = true;
-		}
+	while (batch->next_shard < batch->n_shards && find_place(batch, NULL)) {
+		batch->shard = batch->next_shard++;
+		batch->ops->visit(batch, batch->shard);
 	}
-	if (!in_flight)
-		batch->ops->done(batch);
+	for (unsigned i = 0; i < SHARD_BATCH_WINDOW; i++)
+		if (batch->calls[i])
+			return;
+	batch->ops->done(batch);
 }
 
 static void on_result(struct router_call *call, int err, const struct result *res)
 {
 	struct shard_batch *batch = call->arg;
 
-	batch->calls[call->priv[PRIV_SLOT]] = NULL;
-	batch->ops->result(batch, (uint32_t)call->priv[PRIV_SHARD], err, res);
+	*find_place(batch, call) = NULL;
+	batch->shard = call->shard;
+	deliver(batch, call->op, err, res);
 	router_free(batch->router, call);
 	fill_window(batch);
 }

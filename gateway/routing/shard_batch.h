@@ -8,27 +8,20 @@
 
 struct shard_batch;
 
-/* A command if cmd.type is set, and otherwise a query. */
-struct shard_request {
-	struct cmd cmd;
-	struct buf body; /* holds cmd.bytes; the batch frees it */
-	struct query query;
-};
-
 struct shard_batch_ops {
-	/* Fills in a zeroed request. Returns false to skip the shard. */
-	bool (*prepare)(struct shard_batch *batch, uint32_t shard, struct shard_request *request);
-	/* Receives the outcome for a shard that was not skipped, as a router_cb does. `err` is also
-	 * ERR_UNAVAILABLE if the router is full or other shards have used up its timeout.
-	 * Must not cancel the batch. */
-	void (*result)(struct shard_batch *batch, uint32_t shard, int err,
-		       const struct result *res);
+	/* Calls shard_batch_call() once, or not at all to skip the shard. */
+	void (*visit)(struct shard_batch *batch, uint32_t shard);
+	/* Optional. Receives the status of an operation that has no callback. */
+	void (*status)(struct shard_batch *batch, int status);
 	/* Runs last, possibly before shard_batch_start() returns. May free or restart the batch. */
 	void (*done)(struct shard_batch *batch);
 };
 
-/* The caller embeds this structure in its own state. The fields are private. */
+/* The caller embeds this structure in its own state. */
 struct shard_batch {
+	uint32_t shard; /* during a callback: the shard that has responded */
+
+	/* Private. */
 	const struct shard_batch_ops *ops;
 	struct router *router;
 	struct router_call *calls[SHARD_BATCH_WINDOW];
@@ -39,6 +32,11 @@ struct shard_batch {
 /* Starts visiting the shards that exist now, in ascending order. `ops` is not copied. */
 void shard_batch_start(struct shard_batch *batch, const struct shard_batch_ops *ops,
 		       struct router *router);
+
+/* Sends an operation to the shard that is being visited. Its callback receives `batch`, and must
+ * not cancel it. It runs at once, with ERR_UNAVAILABLE, if the router is full or other shards have
+ * used up its timeout. */
+void shard_batch_call(struct shard_batch *batch, struct op_call op);
 
 /* Cancels the requests in flight without any callback. Does nothing to a batch that is zeroed or
  * done. */

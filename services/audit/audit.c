@@ -1,11 +1,9 @@
-/* Encodes and decodes the requests and responses of the audit service. */
+/* Encodes and decodes the heads and pages that auditors download. */
 #include "services/audit/audit.h"
 #include "base/proto/msglog.h"
 #include "log/segment/frame.h"
 
 #include <string.h>
-
-#define REQUEST_LEN 26
 
 void audit_put_note(struct buf *out, struct cursor note)
 {
@@ -18,30 +16,6 @@ static struct cursor get_note(struct cursor *in)
 	const uint8_t *p = cursor_lv(in, NOTE_MAX, &len);
 
 	return cursor_of(p, len);
-}
-
-void audit_query(struct query *q, const struct audit_request *request)
-{
-	*q = (struct query){ .type = QUERY_AUDIT, .key_len = REQUEST_LEN };
-	q->key[0] = (uint8_t)request->op;
-	q->key[1] = request->level;
-	put_u64(q->key + 2, request->from);
-	put_u64(q->key + 10, request->size);
-	put_u32(q->key + 18, request->count);
-	put_u32(q->key + 22, request->max_bytes);
-}
-
-bool audit_request_decode(struct audit_request *request, const struct query *q)
-{
-	struct cursor in = cursor_of(q->key, q->key_len);
-
-	request->op = cursor_u8(&in);
-	request->level = cursor_u8(&in);
-	request->from = cursor_u64(&in);
-	request->size = cursor_u64(&in);
-	request->count = cursor_u32(&in);
-	request->max_bytes = cursor_u32(&in);
-	return cursor_done(&in);
 }
 
 int audit_head_get(struct audit_head *head, const void *p, size_t n, struct err *e)
@@ -102,25 +76,4 @@ int audit_page_next(struct audit_page *page, struct record *r)
 		return ERR_FORMAT;
 	r->offset = page->first + page->n_read++;
 	return 1;
-}
-
-void audit_cmd_encode(struct buf *out, const struct audit_cmd *cmd)
-{
-	buf_u8(out, (uint8_t)cmd->op);
-	buf_varint(out, cmd->value);
-	buf_varint(out, cmd->signers_version);
-	audit_put_note(out, cmd->checkpoint);
-	audit_put_note(out, cmd->signers);
-}
-
-bool audit_cmd_decode(struct audit_cmd *cmd, const void *p, size_t n)
-{
-	struct cursor in = cursor_of(p, n);
-
-	cmd->op = cursor_u8(&in);
-	cmd->value = cursor_varint(&in);
-	cmd->signers_version = cursor_varint(&in);
-	cmd->checkpoint = get_note(&in);
-	cmd->signers = get_note(&in);
-	return cursor_done(&in);
 }

@@ -22,11 +22,11 @@ static struct cursor get_row(struct fsm *m, const void *key, size_t klen)
 	return cursor_of(row, row ? len : 0);
 }
 
-static void put_row(struct fsm *m, const void *key, size_t klen, struct cursor value)
+static void put_row(struct fsm *m, const void *key, size_t klen, struct bytes value)
 {
-	uint32_t len = (uint32_t)cursor_left(&value);
+	uint32_t len = (uint32_t)value.len;
 
-	memcpy(row_put(m->store, T_CHECKPOINT, key, (unsigned)klen, len), value.p, len);
+	memcpy(row_put(m->store, T_CHECKPOINT, key, (unsigned)klen, len), value.data, len);
 }
 
 static const uint8_t *signers_key(uint8_t key[SIGNERS_KEY_LEN], uint64_t version)
@@ -61,7 +61,7 @@ static void put_state(struct fsm *m, const struct audit_state *state)
 	put_u64(row, state->signers_version);
 	put_u64(row + 8, state->size);
 	put_u64(row + 16, state->witnessed_size);
-	put_row(m, "head", 4, cursor_of(row, sizeof row));
+	put_row(m, "head", 4, bytes_of(row, sizeof row));
 }
 
 struct cursor audit_get_checkpoint(struct fsm *m)
@@ -101,26 +101,24 @@ bool audit_compute_root(struct fsm *m, uint64_t size, tlog_hash root)
 
 /* ---- Commands ---------------------------------------------------------------------------- */
 
-static bool parse_checkpoint(struct fsm *m, const struct audit_cmd *cmd,
-			     struct msglog_checkpoint *c)
+static bool parse_checkpoint(struct fsm *m, struct bytes note, struct msglog_checkpoint *c)
 {
-	return !msglog_checkpoint_parse(c, cmd->checkpoint.p, cursor_left(&cmd->checkpoint),
-					NULL) &&
-	       c->id.shard == m->shard && c->size <= log_size(m);
+	return !msglog_checkpoint_parse(c, note.data, note.len, NULL) && c->id.shard == m->shard &&
+	       c->size <= log_size(m);
 }
 
-static int change_signers(struct fsm *m, const struct audit_cmd *cmd, struct audit_state *state,
+static int change_signers(struct fsm *m, struct bytes note, struct audit_state *state,
 			  const uint8_t nonce[16])
 {
 	struct msglog_signers current, next;
 	uint8_t key[SIGNERS_KEY_LEN];
 
-	if (msglog_signers_parse(&next, cmd->signers.p, cursor_left(&cmd->signers), NULL))
+	if (msglog_signers_parse(&next, note.data, note.len, NULL))
 		return ST_BAD_REQUEST;
 	audit_get_signers(m, &current);
 	if (next.version != current.version + 1 || memcmp(next.previous, current.hash, SHA256_LEN))
 		return ST_CHANGED;
-	put_row(m, signers_key(key, next.version), sizeof key, cmd->signers);
+	put_row(m, signers_key(key, next.version), sizeof key, note);
 	state->signers_version = next.version;
 	if (next.id.epoch != current.id.epoch) {
 		row_del(m->store, T_CHECKPOINT, "witnessed", 9);
@@ -130,164 +128,189 @@ static int change_signers(struct fsm *m, const struct audit_cmd *cmd, struct aud
 	if (current.version) {
 		struct record *rec = fsm_add_record(m, RECORD_SIGNERS, nonce);
 
-		rec->payload = cmd->signers.p;
-		rec->payload_len = (uint32_t)cursor_left(&cmd->signers);
+		rec->payload = note.data;
+		rec->payload_len = (uint32_t)note.len;
 	}
 	return ST_OK;
 }
 
-static int apply_checkpoint(struct fsm *m, const struct audit_cmd *cmd, const uint8_t nonce[16])
+OP_HANDLER(audit_store_checkpoint)
 {
 	struct audit_state state = audit_get_state(m);
 	struct msglog_checkpoint c;
 	int status = ST_OK;
 
-	if (!parse_checkpoint(m, cmd, &c))
+	if (!parse_checkpoint(m, req->checkpoint, &c))
 		return ST_BAD_REQUEST;
 	/* A new leader may have started its round before it applied its predecessor's. */
-	if (cmd->signers_version != state.signers_version || c.size < state.size)
+	if (req->signers_version != state.signers_version || c.size < state.size)
 		return ST_CHANGED;
-	if (cursor_left(&cmd->signers))
-		status = change_signers(m, cmd, &state, nonce);
+	if (req->signers.len)
+		status = change_signers(m, req->signers, &state, ctx->nonce);
 	else if (!state.signers_version)
 		status = ST_BAD_REQUEST;
 	if (status)
 		return status;
 	state.size = c.size;
 	put_state(m, &state);
-	put_row(m, "checkpoint", 10, cmd->checkpoint);
-	if (cmd->value && m->expiry_ms > cmd->value)
-		store_prune_leaves(m->store, m->expiry_ms - cmd->value);
+	put_row(m, "checkpoint", 10, req->checkpoint);
+	if (req->hash_retention_ms && m->expiry_ms > req->hash_retention_ms)
+		store_prune_leaves(m->store, m->expiry_ms - req->hash_retention_ms);
 	m->events |= EVENT_CHECKPOINT;
 	return ST_OK;
 }
 
-static int apply_witnessed(struct fsm *m, const struct audit_cmd *cmd)
+OP_HANDLER(audit_store_witnessed)
 {
 	struct audit_state state = audit_get_state(m);
 	struct msglog_signers set;
 	struct msglog_checkpoint c;
 
-	if (!parse_checkpoint(m, cmd, &c) || !audit_get_signers(m, &set) || c.size > state.size)
+	if (!parse_checkpoint(m, req->checkpoint, &c) || !audit_get_signers(m, &set) ||
+	    c.size > state.size)
 		return ST_BAD_REQUEST;
 	if (c.id.epoch != set.id.epoch || c.size < state.witnessed_size)
 		return ST_CHANGED;
 	state.witnessed_size = c.size;
 	put_state(m, &state);
-	put_row(m, "witnessed", 9, cmd->checkpoint);
+	put_row(m, "witnessed", 9, req->checkpoint);
 	return ST_OK;
 }
 
-static int apply(struct fsm *m, const struct cmd *c, const uint8_t nonce[16], struct result *r,
-		 struct err *e)
+OP_HANDLER(audit_raise_clock)
 {
-	struct audit_cmd cmd;
-
-	(void)e;
-	r->status = ST_BAD_REQUEST;
-	if (!audit_cmd_decode(&cmd, c->bytes, c->bytes_len))
-		return 0;
-	if (cmd.op == AUDIT_CHECKPOINT) {
-		r->status = apply_checkpoint(m, &cmd, nonce);
-	} else if (cmd.op == AUDIT_WITNESSED) {
-		r->status = apply_witnessed(m, &cmd);
-	} else if (cmd.op == AUDIT_CLOSE && cmd.value < LAMPORT_MAX) {
-		store_raise_clock(m->store, cmd.value);
-		r->status = ST_OK;
-	}
-	r->offset = log_size(m) + m->n_recs;
-	r->lamport = fsm_lamport(m);
-	return 0;
+	store_raise_clock(m->store, req->lamport);
+	res->end = log_size(m) + m->n_recs;
+	return ST_OK;
 }
 
 /* ---- Queries ----------------------------------------------------------------------------- */
 
-static int query_head(struct fsm *m, struct buf *out)
+static struct audit_bounds log_bounds(struct fsm *m)
 {
-	uint64_t version = audit_get_state(m).signers_version;
+	return (struct audit_bounds){ .start = store_trim_offset(m->store),
+				      .end = log_size(m),
+				      .signed_size = audit_get_state(m).size,
+				      .lamport = store_meta(m->store)->clock,
+				      .shard_count = m->shard ? 0 : fsm_shard_count(m) };
+}
 
-	if (!version)
-		return ST_NOT_FOUND;
-	audit_put_note(out, get_signers_note(m, version));
-	audit_put_note(out, audit_get_checkpoint(m));
-	audit_put_note(out, get_row(m, "witnessed", 9));
+OP_HANDLER(audit_read_bounds)
+{
+	res->log = log_bounds(m);
 	return ST_OK;
 }
 
-static int query_signers(struct fsm *m, uint64_t version, struct buf *out)
+OP_HANDLER(audit_read_head)
 {
-	struct cursor note = get_signers_note(m, version);
+	uint64_t version = audit_get_state(m).signers_version;
 
-	buf_put(out, note.p, cursor_left(&note));
-	return cursor_left(&note) ? ST_OK : ST_NOT_FOUND;
+	res->log = log_bounds(m);
+	if (!version)
+		return ST_NOT_FOUND;
+	audit_put_note(&ctx->scratch, get_signers_note(m, version));
+	audit_put_note(&ctx->scratch, audit_get_checkpoint(m));
+	audit_put_note(&ctx->scratch, get_row(m, "witnessed", 9));
+	res->head = buf_bytes(&ctx->scratch);
+	return ST_OK;
 }
 
-static int query_records(struct fsm *m, const struct audit_request *q, struct result *r,
-			 struct buf *out, struct err *e)
+OP_HANDLER(audit_read_signers)
 {
-	struct audit_page page = { .first = q->from, .size = q->size };
+	struct cursor note;
+
+	res->log = log_bounds(m);
+	note = get_signers_note(m, req->version);
+	res->note = bytes_of(note.p, cursor_left(&note));
+	return res->note.len ? ST_OK : ST_NOT_FOUND;
+}
+
+/* Returns the contents of ctx->scratch in `out`, unless they depend on an expired hash. */
+static int finish_read(const struct tree_reader *tree, struct op_context *ctx, struct bytes *out)
+{
+	if (tree->missing)
+		return ST_TRUNCATED;
+	*out = buf_bytes(&ctx->scratch);
+	return ST_OK;
+}
+
+OP_HANDLER(audit_read_records)
+{
+	struct audit_page page = { .first = req->from, .size = req->size };
 	struct tree_reader tree = store_tree_reader(m->store);
-	uint64_t end = q->size ? q->size : log_size(m);
-	size_t max_bytes = q->max_bytes ? min_u64(q->max_bytes, AUDIT_PAGE_BYTES_MAX) :
-					  AUDIT_PAGE_BYTES_MAX;
+	uint64_t end = req->size ? req->size : log_size(m);
+	size_t max_bytes = req->max_bytes ? min_u64(req->max_bytes, AUDIT_PAGE_BYTES_MAX) :
+					    AUDIT_PAGE_BYTES_MAX;
 	tlog_hash proof[TLOG_RANGE_PROOF_MAX];
+	struct buf *out = &ctx->scratch;
 	int rv;
 
-	if (q->from < store_trim_offset(m->store))
-		r->status = ST_TRUNCATED;
-	else if (end > log_size(m) || q->from > log_size(m))
-		r->status = ST_NOT_FOUND;
-	else if (q->from > end)
-		r->status = ST_BAD_REQUEST;
-	if (r->status)
-		return 0;
-	if (q->count)
-		end = min_u64(end, q->from + q->count);
+	res->log = log_bounds(m);
+	if (req->from < store_trim_offset(m->store))
+		return ST_TRUNCATED;
+	if (end > log_size(m) || req->from > log_size(m))
+		return ST_NOT_FOUND;
+	if (req->from > end)
+		return ST_BAD_REQUEST;
+	if (req->count)
+		end = min_u64(end, req->from + req->count);
 	buf_extend(out, AUDIT_PAGE_HEADER);
-	rv = store_read_encoded(m->store, q->from, end, max_bytes, out, &page.count, e);
+	rv = store_read_encoded(m->store, req->from, end, max_bytes, out, &page.count, ctx->err);
 	if (rv)
 		return rv;
-	if (q->size && page.count)
-		page.n_proof = tlog_prove_range(q->from, q->from + page.count, q->size, tree_read,
-						&tree, proof);
+	if (req->size && page.count)
+		page.n_proof = tlog_prove_range(req->from, req->from + page.count, req->size,
+						tree_read, &tree, proof);
 	page.records = cursor_of(out->data + AUDIT_PAGE_HEADER, out->len - AUDIT_PAGE_HEADER);
 	audit_page_put_header(out->data, &page);
 	buf_put(out, proof, page.n_proof * sizeof *proof);
-	r->status = tree.missing ? ST_TRUNCATED : ST_OK;
-	return 0;
+	return finish_read(&tree, ctx, &res->page);
 }
 
-static int query_hashes(struct fsm *m, const struct audit_request *q, struct buf *out)
+OP_HANDLER(audit_read_hashes)
 {
 	struct tree_reader tree = store_tree_reader(m->store);
-	uint64_t available;
+	uint64_t available = log_size(m) >> req->level;
 
-	if (q->level > 62 || !q->count || q->count > AUDIT_TILE_WIDTH)
-		return ST_BAD_REQUEST;
-	available = log_size(m) >> q->level;
-	if (q->from >= available || q->count > available - q->from)
+	res->log = log_bounds(m);
+	if (req->from >= available || req->count > available - req->from)
 		return ST_NOT_FOUND;
-	for (uint32_t i = 0; i < q->count && !tree.missing; i++)
-		tree_read(&tree, q->level, q->from + i, buf_extend(out, SHA256_LEN));
-	return tree.missing ? ST_TRUNCATED : ST_OK;
+	for (uint32_t i = 0; i < req->count && !tree.missing; i++)
+		tree_read(&tree, req->level, req->from + i, buf_extend(&ctx->scratch, SHA256_LEN));
+	return finish_read(&tree, ctx, &res->hashes);
 }
 
-static int query_proof(struct fsm *m, const struct audit_request *q, struct buf *out)
+OP_HANDLER(audit_prove_inclusion)
+{
+	struct tree_reader tree = store_tree_reader(m->store);
+	tlog_hash proof[TLOG_PROOF_MAX];
+	unsigned n;
+
+	res->log = log_bounds(m);
+	if (req->offset >= req->size)
+		return ST_BAD_REQUEST;
+	if (req->size > log_size(m))
+		return ST_NOT_FOUND;
+	n = tlog_prove_inclusion(req->offset, req->size, tree_read, &tree, proof);
+	buf_put(&ctx->scratch, proof, n * sizeof *proof);
+	return finish_read(&tree, ctx, &res->proof);
+}
+
+OP_HANDLER(audit_prove_consistency)
 {
 	struct tree_reader tree = store_tree_reader(m->store);
 	tlog_hash proof[TLOG_PROOF_MAX];
 	unsigned n = 0;
 
-	if (q->op == AUDIT_Q_INCLUSION ? q->from >= q->size : q->from > q->size)
+	res->log = log_bounds(m);
+	if (req->old_size > req->size)
 		return ST_BAD_REQUEST;
-	if (q->size > log_size(m))
+	if (req->size > log_size(m))
 		return ST_NOT_FOUND;
-	if (q->op == AUDIT_Q_INCLUSION)
-		n = tlog_prove_inclusion(q->from, q->size, tree_read, &tree, proof);
-	else if (q->from)
-		n = tlog_prove_consistency(q->from, q->size, tree_read, &tree, proof);
-	buf_put(out, proof, n * sizeof *proof);
-	return tree.missing ? ST_TRUNCATED : ST_OK;
+	if (req->old_size)
+		n = tlog_prove_consistency(req->old_size, req->size, tree_read, &tree, proof);
+	buf_put(&ctx->scratch, proof, n * sizeof *proof);
+	return finish_read(&tree, ctx, &res->proof);
 }
 
 static bool copy_time(void *time_ms, const struct record *r)
@@ -297,78 +320,30 @@ static bool copy_time(void *time_ms, const struct record *r)
 }
 
 /* The times of a shard's records decrease only when a clock step is corrected. The binary search
- * then finds one of the places at which the time passes `wanted_ms`. */
-static int query_time(struct fsm *m, uint64_t wanted_ms, struct result *r, struct err *e)
+ * then finds one of the places at which the time passes the requested one. */
+OP_HANDLER(audit_find_time)
 {
 	uint64_t low = store_trim_offset(m->store), high = log_size(m);
 
 	while (low < high) {
 		uint64_t middle = low + (high - low) / 2, time_ms = 0;
-		int rv = store_read(m->store, middle, 1, copy_time, &time_ms, e);
+		int rv = store_read(m->store, middle, 1, copy_time, &time_ms, ctx->err);
 
 		if (rv)
 			return rv;
-		if (time_ms < wanted_ms) {
+		if (time_ms < req->time_ms) {
 			low = middle + 1;
 		} else {
 			high = middle;
-			r->time_ms = time_ms;
+			res->time_ms = time_ms;
 		}
 	}
-	r->next = low;
-	return 0;
+	res->log = log_bounds(m);
+	res->offset = low;
+	return ST_OK;
 }
 
-static int query(struct fsm *m, const struct query *raw, struct result *r, struct buf *out,
-		 struct err *e)
-{
-	struct audit_request q;
-	int rv = 0;
+#define TABLE "services/audit/audit.tbl"
+#include "services/operation_define.inc"
 
-	r->inbox_oldest = store_trim_offset(m->store);
-	r->offset = log_size(m);
-	r->lamport = store_meta(m->store)->clock;
-	r->n = audit_get_state(m).size;
-	r->stamp = m->shard ? 0 : fsm_shard_count(m);
-	switch (audit_request_decode(&q, raw) ? q.op : 0) {
-	case AUDIT_Q_BOUNDS:
-		break;
-	case AUDIT_Q_HEAD:
-		r->status = query_head(m, out);
-		break;
-	case AUDIT_Q_SIGNERS:
-		r->status = query_signers(m, q.from, out);
-		break;
-	case AUDIT_Q_RECORDS:
-		rv = query_records(m, &q, r, out, e);
-		break;
-	case AUDIT_Q_HASHES:
-		r->status = query_hashes(m, &q, out);
-		break;
-	case AUDIT_Q_INCLUSION:
-	case AUDIT_Q_CONSISTENCY:
-		r->status = query_proof(m, &q, out);
-		break;
-	case AUDIT_Q_FIND_TIME:
-		rv = query_time(m, q.from, r, e);
-		break;
-	default:
-		r->status = ST_BAD_REQUEST;
-	}
-	if (r->status)
-		buf_clear(out);
-	r->n_records = out->len > 0;
-	return rv;
-}
-
-static bool allows_worker(const struct cmd *c)
-{
-	return c->bytes[0] == AUDIT_CLOSE;
-}
-
-const struct service_ops audit_service = {
-	.type = CMD_AUDIT,
-	.apply = apply,
-	.query = query,
-	.allows_worker = allows_worker,
-};
+const struct service_ops audit_service = { .operations = operations };

@@ -80,9 +80,8 @@ static bool read_group(struct fsm *m, const uint8_t key[KEY_LEN], struct consume
 {
 	uint32_t len;
 	const uint8_t *row = row_get(m->store, T_CONSUMER, key, KEY_LEN, &len);
-	struct cursor in = cursor_of(row, row ? len : 0);
 
-	return consumer_state_next(&in, state) == 1;
+	return row && consumer_state_get(state, row, len);
 }
 
 /* Reads the group at position `i` of the index. Returns false at the end, or if the store is
@@ -233,183 +232,209 @@ static void read_builtin(struct fsm *m, const struct builtin_consumer *consumer,
 	consumer->position(m, state);
 }
 
-static int apply_builtin(struct fsm *m, const struct consumer_cmd *cmd)
+OP_HANDLER(consumer_skip)
 {
-	const struct builtin_consumer *consumer = consumer_find_builtin(m->arg, cmd->id.name);
-	uint64_t paused = get_control(m, CONTROL_PAUSED);
-	struct consumer_state state;
+	const struct builtin_consumer *consumer = consumer_find_builtin(m->arg, req->id.name);
+
+	if (!consumer || req->id.auditor[0])
+		return ST_NOT_FOUND;
+	if (!consumer->skip)
+		return ST_FORBIDDEN;
+	/* A running task would still process the records that it has already read. */
+	if (!consumer_fsm_is_paused(m, consumer->name))
+		return ST_WRONG_STATE;
+	if (req->offset > store_meta(m->store)->next_offset + m->n_recs)
+		return ST_AHEAD;
+	consumer->skip(m, req->offset);
+	return ST_OK;
+}
+
+static int pause_builtin(struct fsm *m, const char *name, bool paused)
+{
+	const struct builtin_consumer *consumer = consumer_find_builtin(m->arg, name);
+	uint64_t all = get_control(m, CONTROL_PAUSED);
 
 	if (!consumer)
 		return ST_NOT_FOUND;
-	switch (cmd->op) {
-	case CONSUMER_COMMIT:
-		read_builtin(m, consumer, &state);
-		if (!consumer->skip)
-			return ST_FORBIDDEN;
-		/* A running task would still process the records that it has already read. */
-		if (!state.paused)
-			return ST_WRONG_STATE;
-		if (cmd->offset > store_meta(m->store)->next_offset + m->n_recs)
-			return ST_AHEAD;
-		consumer->skip(m, cmd->offset);
-		return ST_OK;
-	case CONSUMER_PAUSE:
-	case CONSUMER_RESUME:
-		set_control(m, CONTROL_PAUSED,
-			    cmd->op == CONSUMER_PAUSE ? paused | consumer->event :
-							paused & ~(uint64_t)consumer->event);
-		m->events |= consumer->event;
-		return ST_OK;
-	default:
-		return ST_FORBIDDEN;
-	}
+	set_control(m, CONTROL_PAUSED,
+		    paused ? all | consumer->event : all & ~(uint64_t)consumer->event);
+	m->events |= consumer->event;
+	return ST_OK;
 }
 
 /* ---- Commands ---------------------------------------------------------------------------- */
 
-/* Tokens follow the time so that they also grow across a restore, which can leave the home shard
- * with an older state than the other shards. */
-static int issue_token(struct fsm *m, const struct consumer_cmd *cmd, struct consumer_state *state)
-{
-	enum consumer_op op = cmd->op;
+/* A copy of a group's row, which a command changes and then saves. */
+struct group_edit {
+	struct consumer_state state;
+	uint8_t key[KEY_LEN], metadata[CONSUMER_METADATA_MAX];
+	uint64_t old_offset;
+	bool exists;
+};
 
-	if (op == CONSUMER_CLAIM && consumer_lease_valid(state->locked_ms, m->time_ms))
-		return ST_WRONG_STATE;
-	if (op == CONSUMER_LOCK_EMPTY && state->members && !cmd->fence &&
-	    consumer_lease_valid(state->renewed_ms, m->time_ms))
-		return ST_HELD;
-	state->fence = max_u64(max_u64(get_control(m, CONTROL_FENCE), state->fence) + 1,
-			       m->time_ms);
-	state->sequence = 0;
-	state->members = 0;
-	state->locked_ms = op == CONSUMER_CLAIM ? 0 : m->time_ms;
-	return ST_OK;
-}
-
-/* Applies a command to `state` without changing any row. */
-static int update_state(struct fsm *m, const struct consumer_cmd *cmd, struct consumer_state *state)
+/* Loads a group and checks the fencing token. Returns an enum status. */
+static int begin_edit(struct fsm *m, struct group_edit *edit, const struct consumer_id *id,
+		      uint64_t fence, bool may_create)
 {
-	if (cmd->fence && cmd->fence < state->fence)
+	struct consumer_state *state = &edit->state;
+
+	if (!id->auditor[0] || !id->name[0])
+		return ST_BAD_REQUEST;
+	group_key(edit->key, id);
+	edit->exists = read_group(m, edit->key, state);
+	if (!edit->exists && !may_create)
+		return ST_NOT_FOUND;
+	if (!edit->exists) {
+		*state = (struct consumer_state){ .id = *id, .offset = CONSUMER_NO_OFFSET };
+		consumer_fsm_expire(m);
+	} else if (state->metadata.len) { /* it must outlive the row pointer */
+		memcpy(edit->metadata, state->metadata.data, state->metadata.len);
+		state->metadata.data = edit->metadata;
+	}
+	if (fence && fence < state->fence)
 		return ST_CHANGED;
-	if (cmd->fence > state->fence) {
-		state->fence = cmd->fence;
+	if (fence > state->fence) {
+		state->fence = fence;
 		state->sequence = 0;
 	}
 	state->used_ms = m->time_ms;
-	switch (cmd->op) {
-	case CONSUMER_COMMIT:
-		if (cmd->offset > store_meta(m->store)->next_offset + m->n_recs)
-			return ST_AHEAD;
-		if (cmd->fence && cmd->sequence < state->sequence)
-			return ST_OK;
-		if (cmd->fence)
-			state->sequence = cmd->sequence;
-		state->offset = cmd->offset;
-		state->leader_epoch = cmd->leader_epoch;
-		state->metadata = cmd->metadata;
-		state->commit_ms = m->time_ms;
-		return ST_OK;
-	case CONSUMER_CLAIM:
-	case CONSUMER_LOCK:
-	case CONSUMER_LOCK_EMPTY:
-		return issue_token(m, cmd, state);
-	case CONSUMER_RENEW:
-		state->members = cmd->members;
-		state->renewed_ms = m->time_ms;
-		state->locked_ms = 0;
-		return ST_OK;
-	case CONSUMER_PAUSE:
-	case CONSUMER_RESUME:
-		state->paused = cmd->op == CONSUMER_PAUSE;
-		return ST_OK;
-	case CONSUMER_DELETE:
-		return ST_OK;
-	default:
-		return ST_BAD_REQUEST;
-	}
+	edit->old_offset = state->offset;
+	return ST_OK;
 }
 
-static void write_group(struct fsm *m, const uint8_t key[KEY_LEN],
-			const struct consumer_state *state)
+static int save_edit(struct fsm *m, const struct group_edit *edit)
 {
+	uint64_t lowest = consumer_fsm_lowest_offset(m);
 	struct buf row = BUF_INIT;
 
-	consumer_state_put(&row, state);
-	memcpy(row_put(m->store, T_CONSUMER, key, KEY_LEN, (uint32_t)row.len), row.data, row.len);
-	buf_release(&row);
-}
-
-static int apply_group(struct fsm *m, const struct consumer_cmd *cmd, struct result *r)
-{
-	bool issues_token = cmd->op >= CONSUMER_CLAIM && cmd->op <= CONSUMER_LOCK_EMPTY, exists;
-	uint8_t key[KEY_LEN], metadata[CONSUMER_METADATA_MAX];
-	uint64_t old_offset, lowest;
-	struct consumer_state state;
-	int status;
-
-	group_key(key, &cmd->id);
-	exists = read_group(m, key, &state);
-	if (!exists && cmd->op > CONSUMER_LOCK)
-		return ST_NOT_FOUND;
-	if (!exists) {
-		state = (struct consumer_state){ .id = cmd->id, .offset = CONSUMER_NO_OFFSET };
-		consumer_fsm_expire(m);
-	} else if (cursor_left(&state.metadata)) { /* it must outlive the row pointer */
-		memcpy(metadata, state.metadata.p, cursor_left(&state.metadata));
-		state.metadata = cursor_of(metadata, cursor_left(&state.metadata));
-	}
-	old_offset = state.offset;
-	status = update_state(m, cmd, &state);
-	if (status)
-		return status;
-	if (!exists && !index_group(m, key))
+	if (!edit->exists && !index_group(m, edit->key))
 		return ST_TOO_LARGE;
-	if (cmd->op == CONSUMER_DELETE)
-		delete_group(m, key);
-	else
-		write_group(m, key, &state);
-	if (issues_token)
-		set_control(m, CONTROL_FENCE, r->n = state.fence);
-	lowest = consumer_fsm_lowest_offset(m);
-	if (old_offset == lowest || state.offset < lowest)
+	consumer_state_put(&row, &edit->state);
+	memcpy(row_put(m->store, T_CONSUMER, edit->key, KEY_LEN, (uint32_t)row.len), row.data,
+	       row.len);
+	buf_release(&row);
+	if (edit->old_offset == lowest || edit->state.offset < lowest)
 		consumer_fsm_expire(m);
 	return ST_OK;
 }
 
-static int apply_consumer(struct fsm *m, const struct consumer_cmd *cmd, struct result *r)
+OP_HANDLER(consumer_commit_offset)
 {
-	return cmd->id.auditor[0] ? apply_group(m, cmd, r) : apply_builtin(m, cmd);
+	struct group_edit edit;
+	int status = begin_edit(m, &edit, &req->id, req->fence, true);
+
+	if (status)
+		return status;
+	if (req->offset > store_meta(m->store)->next_offset + m->n_recs)
+		return ST_AHEAD;
+	if (req->fence && req->sequence < edit.state.sequence)
+		return save_edit(m, &edit); /* a later commit has overtaken this one */
+	if (req->fence)
+		edit.state.sequence = req->sequence;
+	edit.state.offset = req->offset;
+	edit.state.leader_epoch = req->leader_epoch;
+	edit.state.metadata = req->metadata;
+	edit.state.commit_ms = m->time_ms;
+	return save_edit(m, &edit);
 }
 
-static void apply_inherit(struct fsm *m, const struct consumer_cmd *cmd, struct result *r)
+/* Tokens follow the time so that they also grow across a restore, which can leave the home shard
+ * with an older state than the other shards. */
+static int issue_token(struct fsm *m, struct group_edit *edit, uint64_t locked_ms, uint64_t *fence)
 {
-	struct consumer_state state;
+	*fence = max_u64(max_u64(get_control(m, CONTROL_FENCE), edit->state.fence) + 1, m->time_ms);
+	set_control(m, CONTROL_FENCE, *fence);
+	edit->state.fence = *fence;
+	edit->state.sequence = edit->state.members = 0;
+	edit->state.locked_ms = locked_ms;
+	return save_edit(m, edit);
+}
 
-	if (cmd->op == CONSUMER_INHERITED) {
+OP_HANDLER(consumer_claim)
+{
+	struct group_edit edit;
+	int status = begin_edit(m, &edit, &req->id, 0, true);
+
+	if (!status && consumer_lease_valid(edit.state.locked_ms, m->time_ms))
+		return ST_WRONG_STATE;
+	return status ? status : issue_token(m, &edit, 0, &res->fence);
+}
+
+OP_HANDLER(consumer_lock)
+{
+	struct group_edit edit;
+	int status = begin_edit(m, &edit, &req->id, req->fence, !req->if_empty);
+
+	if (!status && req->if_empty && edit.state.members && !req->fence &&
+	    consumer_lease_valid(edit.state.renewed_ms, m->time_ms))
+		return ST_HELD;
+	return status ? status : issue_token(m, &edit, m->time_ms, &res->fence);
+}
+
+OP_HANDLER(consumer_renew)
+{
+	struct group_edit edit;
+	int status = begin_edit(m, &edit, &req->id, req->fence, false);
+
+	edit.state.members = req->members;
+	edit.state.renewed_ms = m->time_ms;
+	edit.state.locked_ms = 0;
+	return status ? status : save_edit(m, &edit);
+}
+
+static int set_paused(struct fsm *m, const struct consumer_id *id, bool paused)
+{
+	struct group_edit edit;
+	int status;
+
+	if (!id->auditor[0])
+		return pause_builtin(m, id->name, paused);
+	status = begin_edit(m, &edit, id, 0, false);
+	edit.state.paused = paused;
+	return status ? status : save_edit(m, &edit);
+}
+
+OP_HANDLER(consumer_set_paused)
+{
+	return set_paused(m, &req->id, req->paused);
+}
+
+OP_HANDLER(consumer_delete)
+{
+	struct group_edit edit;
+	int status = begin_edit(m, &edit, &req->id, req->fence, false);
+
+	if (status)
+		return status;
+	delete_group(m, edit.key);
+	if (edit.old_offset == consumer_fsm_lowest_offset(m))
+		consumer_fsm_expire(m);
+	return ST_OK;
+}
+
+OP_HANDLER(consumer_inherit)
+{
+	struct group_edit edit;
+
+	if (!consumer_fsm_is_inheriting(m))
+		return ST_OK;
+	if (!begin_edit(m, &edit, &req->id, 0, true) && !edit.exists) {
+		edit.state.offset = 0;
+		edit.state.commit_ms = m->time_ms;
+		save_edit(m, &edit);
+	}
+	if (req->paused)
+		set_paused(m, &req->id, true);
+	return ST_OK;
+}
+
+OP_HANDLER(consumer_end_inheritance)
+{
+	if (consumer_fsm_is_inheriting(m)) {
 		row_put(m->store, T_CONSUMER_INDEX, "inherited", 9, 1);
 		m->events |= EVENT_CONSUMERS_INHERITED;
-		return;
 	}
-	if (cmd->id.auditor[0] && !consumer_fsm_get(m, &cmd->id, &state))
-		apply_group(m, &(struct consumer_cmd){ .op = CONSUMER_COMMIT, .id = cmd->id }, r);
-	if (cmd->op == CONSUMER_INHERIT_PAUSED)
-		apply_consumer(m, &(struct consumer_cmd){ .op = CONSUMER_PAUSE, .id = cmd->id }, r);
-}
-
-static int apply_command(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
-			 struct result *r, struct err *e)
-{
-	struct consumer_cmd cmd;
-
-	(void)nonce;
-	(void)e;
-	if (!consumer_cmd_decode(&cmd, c))
-		r->status = ST_BAD_REQUEST;
-	else if (cmd.op < CONSUMER_INHERIT)
-		r->status = apply_consumer(m, &cmd, r);
-	else if (consumer_fsm_is_inheriting(m))
-		apply_inherit(m, &cmd, r);
-	return 0;
+	return ST_OK;
 }
 
 /* ---- Queries ----------------------------------------------------------------------------- */
@@ -435,53 +460,37 @@ static void list_builtins(struct fsm *m, const char *name, struct buf *out)
 	}
 }
 
-static void list_groups(struct fsm *m, const char *auditor, struct buf *out)
+void consumer_fsm_list(struct fsm *m, const char *auditor, struct buf *out)
 {
 	struct consumer_state state;
 	uint8_t key[KEY_LEN];
 	uint32_t i;
 
 	for (i = 0; read_group_at(m, i, key, &state); i++) {
-		state.metadata = cursor_of(NULL, 0);
+		state.metadata.len = 0;
 		if (!*auditor || !strcmp(auditor, state.id.auditor))
 			put_group(m, &state, out);
 	}
 }
 
-static int execute_query(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
-			 struct err *e)
+OP_HANDLER(consumer_list)
 {
 	struct consumer_state state;
-	struct consumer_id id;
+	struct buf *out = &ctx->scratch;
 
-	(void)e;
-	if (!consumer_query_decode(&id, q)) {
-		r->status = ST_BAD_REQUEST;
-		return 0;
-	}
-	if (!id.auditor[0])
-		list_builtins(m, id.name, out);
-	if (!id.name[0])
-		list_groups(m, id.auditor, out);
-	else if (consumer_fsm_get(m, &id, &state))
+	if (!req->id.auditor[0])
+		list_builtins(m, req->id.name, out);
+	if (!req->id.name[0])
+		consumer_fsm_list(m, req->id.auditor, out);
+	else if (consumer_fsm_get(m, &req->id, &state))
 		put_group(m, &state, out);
-	r->offset = store_meta(m->store)->next_offset;
-	r->next = consumer_fsm_is_inheriting(m);
-	r->n_records = out->len > 0;
-	return 0;
+	res->log_end = store_meta(m->store)->next_offset;
+	res->inheriting = consumer_fsm_is_inheriting(m);
+	res->states = buf_bytes(out);
+	return ST_OK;
 }
 
-static bool allows_worker(const struct cmd *c)
-{
-	struct consumer_cmd cmd;
+#define TABLE "services/audit/consumer_offsets.tbl"
+#include "services/operation_define.inc"
 
-	/* Without an auditor, a commit would move a built-in consumer. */
-	return consumer_cmd_decode(&cmd, c) && cmd.op == CONSUMER_COMMIT && cmd.id.auditor[0];
-}
-
-const struct service_ops consumer_service = {
-	.type = CMD_CONSUMER,
-	.apply = apply_command,
-	.query = execute_query,
-	.allows_worker = allows_worker,
-};
+const struct service_ops consumer_service = { .operations = operations };

@@ -28,7 +28,10 @@ bool consumer_fsm_is_paused(struct fsm *m, const char *name);
  * the next access to a row. */
 bool consumer_fsm_get(struct fsm *m, const struct consumer_id *id, struct consumer_state *state);
 
-/* Returns true if this is an added shard that has not applied CONSUMER_INHERITED yet. */
+/* Appends a consumer_state without metadata for each group of `auditor`, or of all if it is "". */
+void consumer_fsm_list(struct fsm *m, const char *auditor, struct buf *out);
+
+/* Returns true if this is an added shard that has not applied consumer_end_inheritance yet. */
 bool consumer_fsm_is_inheriting(struct fsm *m);
 
 /* Returns the lowest committed offset of all groups, or CONSUMER_NO_OFFSET. */
@@ -39,11 +42,5 @@ bool consumer_fsm_holds(struct fsm *m, const struct record_summary *record, uint
 
 /* Deletes the groups that have expired. Call it only while a command is applied. */
 void consumer_fsm_expire(struct fsm *m);
-
-/* The counterparts of the codecs in consumer_offsets.h. The decoders return false if the input is
- * malformed. */
-bool consumer_cmd_decode(struct consumer_cmd *cmd, const struct cmd *c);
-bool consumer_query_decode(struct consumer_id *id, const struct query *q);
-void consumer_state_put(struct buf *out, const struct consumer_state *state);
 
 #endif

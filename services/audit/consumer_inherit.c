@@ -1,6 +1,6 @@
 /* The leader of an added shard lists the consumers of each initial shard, which includes every
- * group's home shard. It commits CONSUMER_INHERIT for each that the added shard lacks, and finally
- * CONSUMER_INHERITED. A new leader starts again from the first shard. */
+ * group's home shard. It commits consumer_inherit for each that the added shard lacks, and finally
+ * consumer_end_inheritance. A new leader starts again from the first shard. */
 #include "base/alloc.h"
 #include "consensus/client/consumer.h"
 #include "consensus/runtime/subsystem.h"
@@ -20,44 +20,32 @@ struct inherit_task {
 	bool querying;
 	uint64_t retry_ms;
 	struct buf listing;
-	struct cursor unread; /* the rest of `listing` */
+	struct bytes unread; /* the rest of `listing` */
 };
 
-static void on_listing(struct service_call *call, int status, const struct result *res)
+static void on_listing(void *arg, const struct consumer_list_response *res)
 {
-	struct inherit_task *t = call->arg;
+	struct inherit_task *t = arg;
 
 	t->querying = false;
 	consumer_wake(t->task.consumer);
-	if (status || res->status) {
+	if (res->status) {
 		t->retry_ms = clock_ms(t->task.consumer->clock) + RETRY_MS;
 		return;
 	}
 	buf_clear(&t->listing);
-	buf_put(&t->listing, res->records, res->records_len);
-	t->unread = cursor_of(t->listing.data, t->listing.len);
+	buf_put(&t->listing, res->states.data, res->states.len);
+	t->unread = buf_bytes(&t->listing);
 	t->source++;
 }
 
 static void list_consumers(struct inherit_task *t)
 {
-	struct query q;
+	const struct consumer_list_request all = { 0 };
 
-	consumer_query(&q, &(struct consumer_id){ 0 });
-	t->call = (struct service_call){ .cb = on_listing, .arg = t };
 	t->querying = true;
-	service_query(node_client(t->task.consumer->node), t->source, &q, &t->call);
-}
-
-static void commit(struct consumer_task *task, const struct consumer_cmd *cmd)
-{
-	struct buf body = BUF_INIT;
-	struct cmd c;
-
-	consumer_cmd_encode(&c, &body, cmd);
-	cmd_encode(consumer_commit_buffer(task), &c);
-	consumer_commit(task);
-	buf_release(&body);
+	service_start(node_client(t->task.consumer->node), t->source,
+		      consumer_list(&all, on_listing), t, &t->call);
 }
 
 /* Finds the next consumer in the listing that needs a command. */
@@ -66,7 +54,7 @@ static bool next_missing(struct inherit_task *t, struct consumer_state *state)
 	struct fsm *m = consumer_fsm(&t->task);
 	struct consumer_state own;
 
-	while (consumer_state_next(&t->unread, state) == 1)
+	while (consumer_state_next(&t->unread, state))
 		if (state->id.auditor[0] ?
 			    !consumer_fsm_get(m, &state->id, &own) :
 			    state->paused && !consumer_fsm_is_paused(m, state->id.name))
@@ -87,14 +75,15 @@ static bool poll_task(struct consumer_task *task)
 	if (t->querying || !consumer_can_commit(task) || is_idle(task) ||
 	    consumer_must_wait(task->consumer, t->retry_ms))
 		return false;
-	if (next_missing(t, &state))
-		commit(task, &(struct consumer_cmd){ .op = state.paused ? CONSUMER_INHERIT_PAUSED :
-									  CONSUMER_INHERIT,
-						     .id = state.id });
-	else if (t->source < consumer_fsm(task)->initial_shards)
+	if (next_missing(t, &state)) {
+		struct consumer_inherit_request req = { state.id, state.paused };
+
+		service_commit(task, consumer_inherit(&req, NULL));
+	} else if (t->source < consumer_fsm(task)->initial_shards) {
 		list_consumers(t);
-	else
-		commit(task, &(struct consumer_cmd){ .op = CONSUMER_INHERITED });
+	} else {
+		service_commit(task, consumer_end_inheritance(NULL, NULL));
+	}
 	return true;
 }
 

@@ -12,14 +12,14 @@
 
 static void query_next(struct shard_pins *p);
 
-static void on_head(struct service_call *call, int status, const struct result *res)
+static void on_head(void *arg, const struct audit_read_head_response *res)
 {
-	struct shard_pins *p = call->arg;
+	struct shard_pins *p = arg;
 	struct msglog_signers set;
 	struct audit_head head;
 
 	p->querying = false;
-	if (status || res->status || audit_head_get(&head, res->records, res->records_len, NULL) ||
+	if (res->status || audit_head_get(&head, res->head.data, res->head.len, NULL) ||
 	    msglog_signers_parse(&set, head.signers.p, cursor_left(&head.signers), NULL) ||
 	    set.id.shard != p->first + p->next || !p->is_genuine(p, &set))
 		return;
@@ -32,14 +32,11 @@ static void on_head(struct service_call *call, int status, const struct result *
 
 static void query_next(struct shard_pins *p)
 {
-	struct query q;
-
 	if (p->next == MSGLOG_PINS_MAX || p->first + p->next >= node_shard_count(p->node))
 		return;
-	audit_query(&q, &(struct audit_request){ .op = AUDIT_Q_HEAD });
-	p->call = (struct service_call){ .cb = on_head, .arg = p };
 	p->querying = true;
-	service_query(node_client(p->node), p->first + p->next, &q, &p->call);
+	service_start(node_client(p->node), p->first + p->next, audit_read_head(NULL, on_head), p,
+		      &p->call);
 }
 
 void shard_pins_tick(struct shard_pins *p, uint64_t now_ms)

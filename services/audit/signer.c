@@ -406,44 +406,29 @@ static void add_signatures(struct leadership *l, uint64_t node, struct cursor in
 		add_to_tally(l, &r->by_current, &l->current, node, &r->checkpoint_text, lines);
 }
 
-static void on_proposed(struct service_call *call, int status, const struct result *result)
+static void on_proposed(void *arg, const struct audit_store_checkpoint_response *res)
 {
-	struct leadership *l = call->arg;
+	struct leadership *l = arg;
 
 	l->proposing = false;
-	if (status || result->status)
+	if (res->status)
 		l->retry_ms = node_now_ms(l->signer->node) + RETRY_MS;
 }
 
-static void propose(struct leadership *l, const struct audit_cmd *cmd)
-{
-	struct buf bytes = BUF_INIT;
-	struct cmd c = { .type = CMD_AUDIT };
-
-	audit_cmd_encode(&bytes, cmd);
-	c.bytes = bytes.data;
-	c.bytes_len = (uint32_t)bytes.len;
-	l->call = (struct service_call){ .cb = on_proposed, .arg = l };
-	l->proposing = true;
-	service_propose(node_client(l->signer->node), l->shard, &c, &l->call);
-	buf_release(&bytes);
-}
-
 /* Turns a text into a note by appending the empty line and the signatures. */
-static struct cursor complete_note(struct buf *text, const struct buf *lines)
+static struct bytes complete_note(struct buf *text, const struct buf *lines)
 {
 	buf_u8(text, '\n');
 	buf_put(text, lines->data, lines->len);
-	return cursor_of(text->data, text->len);
+	return buf_bytes(text);
 }
 
 static void propose_checkpoint(struct leadership *l, struct tally *cosignatures, bool with_set)
 {
 	const struct audit_signer_config *cfg = &l->signer->cfg;
 	struct round *r = l->round;
-	struct audit_cmd cmd = { .op = AUDIT_CHECKPOINT,
-				 .value = cfg->hash_retention_ms,
-				 .signers_version = l->current.version };
+	struct audit_store_checkpoint_request req = { .hash_retention_ms = cfg->hash_retention_ms,
+						      .signers_version = l->current.version };
 
 	if (cfg->has_log_key) {
 		struct note_key key = msglog_log_key(&r->next.id, cfg->log_key.public);
@@ -452,11 +437,13 @@ static void propose_checkpoint(struct leadership *l, struct tally *cosignatures,
 			  cursor_of(r->checkpoint_text.data, r->checkpoint_text.len), &key,
 			  &cfg->log_key, 0);
 	}
-	cmd.checkpoint = complete_note(&r->checkpoint_text, &cosignatures->lines);
+	req.checkpoint = complete_note(&r->checkpoint_text, &cosignatures->lines);
 	if (with_set)
-		cmd.signers = complete_note(&r->set_text, &r->endorsements.lines);
+		req.signers = complete_note(&r->set_text, &r->endorsements.lines);
 	metric_add(M_AUDIT_CHECKPOINTS, 1);
-	propose(l, &cmd);
+	l->proposing = true;
+	service_start(node_client(l->signer->node), l->shard,
+		      audit_store_checkpoint(&req, on_proposed), l, &l->call);
 }
 
 static unsigned count(const struct tally *t)

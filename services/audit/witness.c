@@ -318,13 +318,13 @@ static void send_checkpoint(struct submission *s, const uint8_t *proof, size_t n
 		finish_submission(s);
 }
 
-static void on_proof(struct service_call *call, int err, const struct result *res)
+static void on_proof(void *arg, const struct audit_prove_consistency_response *res)
 {
-	struct submission *s = call->arg;
+	struct submission *s = arg;
 
-	if (!err && !res->status)
-		send_checkpoint(s, res->records, res->records_len / SHA256_LEN);
-	else if (!err && res->status == ST_TRUNCATED)
+	if (!res->status)
+		send_checkpoint(s, res->proof.data, res->proof.len / SHA256_LEN);
+	else if (res->status == ST_TRUNCATED)
 		fail_rejected(s, "the hashes for a proof from the witness's size have expired");
 	else
 		finish_submission(s);
@@ -333,18 +333,15 @@ static void on_proof(struct service_call *call, int err, const struct result *re
 static void prove_consistency(struct submission *s)
 {
 	const struct witness_task *t = s->task;
-	struct query q;
+	struct audit_prove_consistency_request req = { s->old_size, t->note.size };
 
 	if (s->old_size == 0 || s->old_size == t->note.size) {
 		send_checkpoint(s, NULL, 0);
 		return;
 	}
-	audit_query(&q, &(struct audit_request){ .op = AUDIT_Q_CONSISTENCY,
-						 .from = s->old_size,
-						 .size = t->note.size });
 	s->state = SUBMISSION_PROVING;
-	s->call = (struct service_call){ .cb = on_proof, .arg = s };
-	service_query(node_client(t->client->consumer.node), t->task.shard, &q, &s->call);
+	service_start(node_client(t->client->consumer.node), t->task.shard,
+		      audit_prove_consistency(&req, on_proof), s, &s->call);
 }
 
 /* Starts queued submissions, or drops them if their witness is backing off. */
@@ -423,15 +420,15 @@ static bool predates_restore(const struct witness_task *t, const struct audit_he
 	       c.id.epoch < feature_epoch(t->client->consumer.node);
 }
 
-static void on_head(struct service_call *call, int err, const struct result *res)
+static void on_head(void *arg, const struct audit_read_head_response *res)
 {
-	struct witness_task *t = call->arg;
+	struct witness_task *t = arg;
 	struct audit_head head;
 
-	if (err || res->status || audit_head_get(&head, res->records, res->records_len, NULL) ||
+	if (res->status || audit_head_get(&head, res->head.data, res->head.len, NULL) ||
 	    predates_restore(t, &head) || !adopt_checkpoint(t, &head)) {
 		/* Without a checkpoint there is nothing to do until the first one is stored. */
-		if (!err && res->status == ST_NOT_FOUND)
+		if (res->status == ST_NOT_FOUND)
 			t->next_round_ms = 0;
 		else
 			t->dirty = true;
@@ -454,14 +451,12 @@ static void on_head(struct service_call *call, int err, const struct result *res
 static void start_round(struct witness_task *t)
 {
 	struct consumer *consumer = &t->client->consumer;
-	struct query q;
 
 	t->state = ROUND_READING;
 	t->dirty = false;
 	t->next_round_ms = clock_ms(consumer->clock) + t->client->conf->witness.interval_ms;
-	t->call = (struct service_call){ .cb = on_head, .arg = t };
-	audit_query(&q, &(struct audit_request){ .op = AUDIT_Q_HEAD });
-	service_query(node_client(consumer->node), t->task.shard, &q, &t->call);
+	service_start(node_client(consumer->node), t->task.shard, audit_read_head(NULL, on_head), t,
+		      &t->call);
 }
 
 static unsigned count_cosignatures(const struct witness_task *t)
@@ -473,11 +468,11 @@ static unsigned count_cosignatures(const struct witness_task *t)
 	return count;
 }
 
-static void on_stored(struct service_call *call, int err, const struct result *res)
+static void on_stored(void *arg, const struct audit_store_witnessed_response *res)
 {
-	struct witness_task *t = call->arg;
+	struct witness_task *t = arg;
 
-	if (!err && !res->status) {
+	if (!res->status) {
 		t->stored = count_cosignatures(t);
 		metric_add(M_CHECKPOINTS_WITNESSED, 1);
 	}
@@ -486,7 +481,8 @@ static void on_stored(struct service_call *call, int err, const struct result *r
 
 static void store_cosignatures(struct witness_task *t)
 {
-	struct buf note = BUF_INIT, bytes = BUF_INIT;
+	struct buf note = BUF_INIT;
+	struct audit_store_witnessed_request req;
 	unsigned count = count_cosignatures(t);
 
 	if (count <= t->stored || count < t->client->conf->witness.quorum) {
@@ -496,18 +492,11 @@ static void store_cosignatures(struct witness_task *t)
 	buf_put(&note, t->checkpoint.data, t->checkpoint.len);
 	for (unsigned i = 0; i < t->client->config.n; i++)
 		buf_put(&note, t->submission[i].cosignature.data, t->submission[i].cosignature.len);
-	audit_cmd_encode(&bytes,
-			 &(struct audit_cmd){ .op = AUDIT_WITNESSED,
-					      .checkpoint = cursor_of(note.data, note.len) });
+	req.checkpoint = buf_bytes(&note);
 	t->state = ROUND_STORING;
-	t->call = (struct service_call){ .cb = on_stored, .arg = t };
-	service_propose(node_client(t->client->consumer.node), t->task.shard,
-			&(struct cmd){ .type = CMD_AUDIT,
-				       .bytes = bytes.data,
-				       .bytes_len = (uint32_t)bytes.len },
-			&t->call);
+	service_start(node_client(t->client->consumer.node), t->task.shard,
+		      audit_store_witnessed(&req, on_stored), t, &t->call);
 	buf_release(&note);
-	buf_release(&bytes);
 }
 
 static bool poll_task(struct consumer_task *task)

@@ -10,16 +10,33 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 enum { STEPS_MAX = 200 };
 
+/* Runs the command that the first byte selects. A name and the fields of a grant follow it. */
+static void run_command(struct cursor in)
+{
+	struct auditor_revoke_request revoke = { 0 };
+	struct auditor_credential c = { 0 };
+	uint8_t kind = cursor_u8(&in);
+	struct bytes text;
+	const uint8_t *hash;
+
+	text.data = cursor_lv(&in, SIZE_MAX, &text.len);
+	for (size_t i = 0; i < text.len && i < AUDITOR_NAME_MAX; i++)
+		revoke.name[i] = c.name[i] = (char)text.data[i];
+	hash = cursor_bytes(&in, SHA256_LEN);
+	c.secret_hash[0] = hash ? hash[0] : 0;
+	c.granted_ms = cursor_varint(&in);
+	c.expires_ms = cursor_varint(&in);
+	c.epoch = (uint32_t)cursor_varint(&in);
+	run_operation(kind == 1 ? OP_CMD(auditor_grant, c) :
+		      kind == 2 ? encode_call(auditor_revoke(&revoke, NULL)) :
+				  OP_CMD(auditor_record_action, text));
+}
+
 static void check_table(void)
 {
-	const struct query q = { .type = QUERY_AUDITOR, .account = 1 };
 	struct auditor_table table;
-	struct buf out = BUF_INIT;
-	struct result r;
-	struct err e;
 
-	AZ(services_query_local(&fx->m, &q, &r, &out, &e));
-	AZ(auditor_table_get(&table, r.records, r.records_len));
+	AZ(auditor_table_get(&table, RUN(auditor_list).credentials));
 	for (unsigned i = 0; i < table.count; i++) {
 		const char *name = table.credentials[i].name;
 
@@ -27,7 +44,6 @@ static void check_table(void)
 		for (unsigned k = 0; k < i; k++)
 			AN(strcmp(name, table.credentials[k].name));
 	}
-	buf_release(&out);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -35,7 +51,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct cursor in = cursor_of(data, size);
 	struct auditor_table table;
 
-	if (auditor_table_get(&table, data, size))
+	if (auditor_table_get(&table, bytes_of(data, size)))
 		AZ(table.count);
 	fsm_fixture_new(0);
 	for (unsigned i = 0; i < STEPS_MAX && cursor_left(&in); i++) {
@@ -45,10 +61,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		if (in.bad)
 			break;
 		if (len)
-			apply_one((struct cmd){ .type = CMD_AUDITOR,
-						.account = 1,
-						.bytes = bytes,
-						.bytes_len = (uint32_t)len });
+			run_command(cursor_of(bytes, len));
 		else
 			restart(true);
 		check_table();

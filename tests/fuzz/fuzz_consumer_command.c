@@ -17,46 +17,41 @@ static const struct consumer_id ids[] = { { "a", "x" },	  { "a", "y" },	    { "b
 
 static void apply_valid_command(struct cursor *in)
 {
-	struct consumer_cmd cmd = { .op = (enum consumer_op)(1 + cursor_u8(in) % CONSUMER_DELETE) };
+	uint8_t kind = cursor_u8(in) % 8;
+	struct consumer_id id = ids[cursor_u8(in) % (sizeof ids / sizeof *ids)];
+	uint8_t offset = cursor_u8(in) % 16, n = cursor_u8(in) % 4, token = cursor_u8(in) % 4;
 	struct consumer_state before = { 0 };
-	struct buf body = BUF_INIT;
-	uint8_t token;
+	uint64_t fence = 0;
 	struct cmd c;
 
-	cmd.id = ids[cursor_u8(in) % (sizeof ids / sizeof *ids)];
-	cmd.offset = cursor_u8(in) % 16;
-	cmd.sequence = cmd.members = cursor_u8(in) % 4;
-	token = cursor_u8(in) % 4;
-	consumer_fsm_get(&fx->m, &cmd.id, &before);
-	if (token && before.fence > 1)
-		cmd.fence = before.fence + token - 2;
-	consumer_cmd_encode(&c, &body, &cmd);
-	assert_int_equal(apply_one(c).status == ST_CHANGED, cmd.fence && cmd.fence < before.fence);
-	buf_release(&body);
+	consumer_fsm_get(&fx->m, &id, &before);
+	if (token && before.fence > 1 && kind != 1 && kind != 5 && kind != 6)
+		fence = before.fence + token - 2;
+	if (kind == 0)
+		c = id.auditor[0] ? OP_CMD(consumer_commit_offset, id, fence, n, .offset = offset) :
+				    OP_CMD(consumer_skip, id, offset);
+	else if (kind == 1)
+		c = OP_CMD(consumer_claim, id);
+	else if (kind <= 3)
+		c = OP_CMD(consumer_lock, id, fence, kind == 3);
+	else if (kind == 4)
+		c = OP_CMD(consumer_renew, id, fence, n);
+	else if (kind <= 6)
+		c = OP_CMD(consumer_set_paused, id, kind == 5);
+	else
+		c = OP_CMD(consumer_delete, id, fence);
+	assert_int_equal(run_operation(c).status == ST_CHANGED, fence && fence < before.fence);
 }
 
-/* Uses the same bytes as a command, as a query and as a response. */
+/* Uses the same bytes as a commit's metadata and as a list of states. */
 static void use_raw_bytes(struct cursor *in)
 {
-	struct query q = { .type = QUERY_CONSUMER, .account = 1 };
-	struct cmd c = { .type = CMD_CONSUMER, .account = 1 };
 	struct consumer_state state;
-	struct buf out = BUF_INIT;
-	struct cursor response;
-	struct result r;
-	size_t len;
+	struct bytes raw;
 
-	c.bytes = cursor_lv(in, 2 * CONSUMER_METADATA_MAX, &len);
-	c.bytes_len = (uint32_t)len;
-	if (!len)
-		return;
-	apply_one(c);
-	q.key_len = (uint8_t)min_u64(len, QUERY_KEY_MAX);
-	memcpy(q.key, c.bytes, q.key_len);
-	assert_int_equal(run_query(&q, &r, &out, NULL), 0);
-	buf_release(&out);
-	response = cursor_of(c.bytes, len);
-	while (consumer_state_next(&response, &state) == 1)
+	raw.data = cursor_lv(in, 2 * CONSUMER_METADATA_MAX, &raw.len);
+	run_operation(OP_CMD(consumer_commit_offset, ids[0], .metadata = raw));
+	while (consumer_state_next(&raw, &state))
 		;
 }
 
@@ -64,20 +59,12 @@ static void check_hold(void)
 {
 	uint64_t lowest = CONSUMER_NO_OFFSET;
 	struct consumer_state state;
-	struct buf out = BUF_INIT;
-	struct cursor in;
-	struct result r;
-	struct query q;
+	struct bytes states = RUN(consumer_list).states;
 
-	consumer_query(&q, &(struct consumer_id){ 0 });
-	assert_int_equal(run_query(&q, &r, &out, NULL), 0);
-	in = cursor_of(r.records, r.records_len);
-	while (consumer_state_next(&in, &state) == 1)
+	while (consumer_state_next(&states, &state))
 		if (state.id.auditor[0])
 			lowest = min_u64(lowest, state.offset);
-	assert_true(cursor_done(&in));
 	assert_int_equal(consumer_fsm_lowest_offset(&fx->m), lowest);
-	buf_release(&out);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

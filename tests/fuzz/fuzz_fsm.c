@@ -201,9 +201,7 @@ static void model_apply(struct model *m, const struct cmd *c, struct result *r)
 		break;
 	case CMD_RETAIN:
 		break; /* covered by tests/unit/services/test_retention.c */
-#define X(NAME, number, level) case CMD_##NAME:
-#include "services/service.tbl"
-#undef X
+	case CMD_OPERATION:
 		break; /* the other services have their own tests */
 	}
 }

@@ -157,31 +157,22 @@ static void on_applied(struct router_call *c, int status, const struct result *r
 	router_free(c->router, c);
 }
 
-static void propose(struct script *s, uint32_t shard, const struct auditor_cmd *cmd)
+static void propose(struct script *s, uint32_t shard, struct op_call op)
 {
 	struct router *router = &s->cluster.nodes[s->nodes].route;
 	struct router_call *c = router_alloc(router);
-	struct buf bytes = BUF_INIT;
 
-	auditor_cmd_encode(&bytes, cmd);
-	AZ(router_append_body(router, c, bytes.data, bytes.len));
-	buf_release(&bytes);
 	c->shard = shard;
 	c->cb = on_applied;
-	c->cmd = (struct cmd){ .type = CMD_AUDITOR,
-			       .account = c->id,
-			       .bytes = c->body.data,
-			       .bytes_len = (uint32_t)c->body.len };
-	AZ(router_propose(router, c));
+	AZ(router_start(router, c, op));
 }
 
 static void append_record(struct script *s, uint8_t units)
 {
 	static char payload[OPERATOR_RECORD_MAX] = PAYLOAD;
+	struct auditor_record_action_request req = { bytes_of(payload, 64 * (units + 1u)) };
 
-	propose(s, 0,
-		&(struct auditor_cmd){ AUDITOR_RECORD,
-				       .payload = cursor_of(payload, 64 * (units + 1u)) });
+	propose(s, 0, auditor_record_action(&req, NULL));
 }
 
 static void transfer(struct script *s, uint32_t shard, unsigned to)
@@ -205,7 +196,7 @@ static bool take_leadership(struct script *s)
 static void start(struct script *s)
 {
 	struct sim_cluster_config cfg = { .seed = 1, .nodes = s->nodes };
-	struct auditor_cmd grant = { AUDITOR_GRANT, .credential = { .name = "a", .epoch = 1 } };
+	struct auditor_grant_request grant = { .credential = { .name = "a", .epoch = 1 } };
 	struct sim_node *first = &s->cluster.nodes[1];
 
 	cfg.net.delay_min_us = cfg.net.delay_max_us = 100;
@@ -226,7 +217,7 @@ static void start(struct script *s)
 	sha256("s", 1, grant.credential.secret_hash);
 	grant.credential.granted_ms = clock_wall_ms(&first->clock);
 	grant.credential.expires_ms = grant.credential.granted_ms + CREDENTIAL_MS;
-	propose(s, 0, &grant);
+	propose(s, 0, auditor_grant(&grant, NULL));
 	append_record(s, 0);
 	run_for(s, 100000);
 
@@ -315,8 +306,7 @@ static void run_step(struct script *s, struct cursor *in)
 			forge_address(s, bytes);
 		break;
 	default:
-		propose(s, 0,
-			&(struct auditor_cmd){ AUDITOR_REVOKE, .credential = { .name = "a" } });
+		propose(s, 0, auditor_revoke(&(struct auditor_revoke_request){ "a" }, NULL));
 	}
 	run_for(s, 0);
 }

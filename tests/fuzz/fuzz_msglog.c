@@ -66,7 +66,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct buf out = BUF_INIT;
 	struct audit_page page;
 	struct audit_head head;
-	struct audit_cmd cmd;
 	struct record r;
 
 	fuzz_notes(&out, data, size);
@@ -76,10 +75,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		audit_put_note(&out, head.signers);
 		audit_put_note(&out, head.checkpoint);
 		audit_put_note(&out, head.witnessed);
-		assert_prefix(&out, data, size);
-	}
-	if (audit_cmd_decode(&cmd, data, size)) {
-		audit_cmd_encode(&out, &cmd);
 		assert_prefix(&out, data, size);
 	}
 	if (!record_get_entry(&r, data, size)) {

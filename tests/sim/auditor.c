@@ -9,6 +9,7 @@
 #include "services/audit/audit_fsm.h"
 #include "services/audit/signer.h"
 #include "services/service.h"
+#include "tests/lib/fsm_driver.h"
 #include "tests/sim/run.h"
 
 #include <inttypes.h>
@@ -73,22 +74,21 @@ void auditor_node_started(struct run *r, unsigned node)
 	r->auditor->signers[node] = audit_signer_start(r->cluster.nodes[node].node, &cfg);
 }
 
-static int ask(struct fsm *m, struct audit_request request, struct buf *out, struct err *e)
+/* Replaces `out` with the data of a response, unless the query has failed. */
+static int take_data(int status, struct bytes data, struct buf *out, struct err *e)
 {
-	struct result result;
-	struct query q;
-	int rv;
-
-	audit_query(&q, &request);
-	rv = services_query_local(m, &q, &result, out, e);
-	if (!rv && result.status)
-		return err_set(e, ERR_INVALID, "query %d has status %d", request.op, result.status);
-	return rv;
+	buf_clear(out);
+	buf_put(out, data.data, data.len);
+	return status ? err_set(e, status < 0 ? status : ERR_INVALID, "a query has status %d",
+				status) :
+			0;
 }
 
 static int fetch_signers(void *m, uint64_t version, struct buf *out, struct err *e)
 {
-	return ask(m, (struct audit_request){ .op = AUDIT_Q_SIGNERS, .from = version }, out, e);
+	struct audit_read_signers_response res = READ(m, audit_read_signers, version);
+
+	return take_data(res.status, res.note, out, e);
 }
 
 static void pin_set(struct msglog_pin *pin, const struct msglog_signers *set)
@@ -127,8 +127,9 @@ static int verify_records(struct auditor *a, struct fsm *m, uint64_t from,
 	struct record record;
 
 	for (; from < c->size; from += page.count) {
-		struct audit_request q = { AUDIT_Q_RECORDS, from, c->size, .count = 64 };
-		int rv = ask(m, q, &a->response, e);
+		struct audit_read_records_response res = READ(m, audit_read_records, from, c->size,
+							      .count = 64);
+		int rv = take_data(res.status, res.page, &a->response, e);
 
 		if (rv || audit_page_get(&page, a->response.data, a->response.len, e))
 			return e->code;
@@ -148,11 +149,12 @@ static int verify_shard(struct run *r, struct fsm *m, struct err *e)
 	uint64_t first = store_trim_offset(m->store);
 	int rv = verify_signatures(r, m, &c, e);
 
-	if (!rv)
-		rv = ask(m,
-			 (struct audit_request){ AUDIT_Q_CONSISTENCY, old->size, c.size,
-						 .count = 0 },
-			 &a->response, e);
+	if (!rv) {
+		struct audit_prove_consistency_response res = READ(m, audit_prove_consistency,
+								   old->size, c.size);
+
+		rv = take_data(res.status, res.proof, &a->response, e);
+	}
 	if (rv)
 		return rv;
 	if (!tlog_verify_consistency(old->size, old->root, c.size, c.root,

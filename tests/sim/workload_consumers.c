@@ -75,26 +75,20 @@ static void check_state(struct run *r, const struct group *g, uint32_t shard,
 
 /* ---- requests ----------------------------------------------------------------------- */
 
-static void propose(struct router_call *c, const struct consumer_cmd *cmd, router_cb *cb)
+static void start(struct router_call *c, struct op_call op, router_cb *cb)
 {
-	struct buf body = BUF_INIT;
-
-	consumer_cmd_encode(&c->cmd, &body, cmd);
-	AZ(router_append_body(c->router, c, body.data, body.len));
-	buf_release(&body);
-	c->cmd.bytes = c->body.data;
 	c->cb = cb;
-	AZ(router_propose(c->router, c));
+	AZ(router_start(c->router, c, op));
 }
 
 static void on_claimed(struct router_call *c, int status, const struct result *res)
 {
 	struct group *g = group_of(c);
 
-	if (!status && res->status == ST_OK && res->n > g->fence) {
+	if (!status && res->status == ST_OK && consumer_claim_decode(0, res).fence > g->fence) {
 		if (!g->fence)
 			g->first_inherited = ((const struct run *)c->arg)->shards;
-		g->fence = res->n;
+		g->fence = consumer_claim_decode(0, res).fence;
 		g->sequence = 0;
 	}
 	router_free(c->router, c);
@@ -102,11 +96,11 @@ static void on_claimed(struct router_call *c, int status, const struct result *r
 
 static void claim(struct router_call *c)
 {
-	struct consumer_cmd cmd = { .op = CONSUMER_CLAIM, .id = group_of(c)->id };
+	struct consumer_claim_request cmd = { .id = group_of(c)->id };
 
 	c->shard = consumer_home_shard(&cmd.id,
 				       shard_client_initial_shard_count(c->router->shards));
-	propose(c, &cmd, on_claimed);
+	start(c, consumer_claim(&cmd, NULL), on_claimed);
 }
 
 static void on_committed(struct router_call *c, int status, const struct result *res)
@@ -130,15 +124,14 @@ static void on_committed(struct router_call *c, int status, const struct result 
 static void send_commit(struct router_call *c, uint32_t number)
 {
 	const struct partition *p = partition_of(c);
-	struct consumer_cmd cmd = { .op = CONSUMER_COMMIT,
-				    .id = group_of(c)->id,
-				    .fence = p->commits[number].fence,
-				    .sequence = p->commits[number].sequence,
-				    .offset = p->commits[number].offset,
-				    .leader_epoch = number };
+	struct consumer_commit_offset_request cmd = { .id = group_of(c)->id,
+						      .fence = p->commits[number].fence,
+						      .sequence = p->commits[number].sequence,
+						      .offset = p->commits[number].offset,
+						      .leader_epoch = number };
 
 	c->priv[CALL_NUMBER] = number;
-	propose(c, &cmd, on_committed);
+	start(c, consumer_commit_offset(&cmd, NULL), on_committed);
 }
 
 /* Creates a commit between the previous one and the end of the log, or else a rewind. */
@@ -166,10 +159,11 @@ static void on_read(struct router_call *c, int status, const struct result *res)
 	struct consumer_state state = { 0 };
 
 	if (!status) {
-		struct cursor in = cursor_of(res->records, res->records_len);
+		struct consumer_list_response list = consumer_list_decode(0, res);
 
-		if (res->status || consumer_state_next(&in, &state) < 0)
-			run_fail(c->arg, "a read of an offset failed with status %d", res->status);
+		consumer_state_next(&list.states, &state);
+		if (list.status)
+			run_fail(c->arg, "a read of an offset failed with status %d", list.status);
 		check_state(c->arg, group_of(c), (uint32_t)c->priv[CALL_SHARD], &state,
 			    (uint32_t)c->priv[CALL_NUMBER]);
 		p->confirmed = (uint32_t)max_u64(p->confirmed, state.leader_epoch);
@@ -179,10 +173,8 @@ static void on_read(struct router_call *c, int status, const struct result *res)
 
 static void read_offset(struct router_call *c)
 {
-	consumer_query(&c->query, &group_of(c)->id);
 	c->priv[CALL_NUMBER] = partition_of(c)->confirmed;
-	c->cb = on_read;
-	router_query(c->router, c);
+	start(c, consumer_list(&(struct consumer_list_request){ group_of(c)->id }, NULL), on_read);
 }
 
 static void send_request(struct run *r, struct router_call *c)

@@ -11,7 +11,7 @@
 
 #define SECRET_BYTES 24 /* random; the secret is their hexadecimal form */
 
-static bool require_name(struct admin_req *r, struct auditor_credential *credential)
+static bool require_name(struct admin_req *r, char out[AUDITOR_NAME_MAX + 1])
 {
 	const json_t *name = json_object_get(r->in, "name");
 
@@ -21,16 +21,8 @@ static bool require_name(struct admin_req *r, struct auditor_credential *credent
 			   AUDITOR_NAME_MAX);
 		return false;
 	}
-	memcpy(credential->name, json_string_value(name), json_string_length(name));
+	memcpy(out, json_string_value(name), json_string_length(name));
 	return true;
-}
-
-static void propose_change(struct admin_req *r, const struct auditor_cmd *cmd, router_cb *cb)
-{
-	struct router_call *c = admin_new_call(r, cb);
-
-	if (c && admin_propose_auditor(c, cmd))
-		admin_fail(r, "busy", "too many shard requests are in flight");
 }
 
 static void release_response(struct admin_req *r)
@@ -38,34 +30,30 @@ static void release_response(struct admin_req *r)
 	json_decref(r->state);
 }
 
-static void on_granted(struct router_call *c, int err, const struct result *res)
+static void on_granted(void *arg, const struct auditor_grant_response *res)
 {
-	struct admin_req *r = c->arg;
+	struct admin_req *r = arg;
 
-	if (!admin_finish_call(r, err, res))
-		return;
 	if (res->status == ST_EXISTS)
 		admin_fail(r, "exists", "auditor \"%s\" already has a credential; revoke it first",
 			   json_string_value(json_object_get(r->in, "name")));
 	else if (res->status == ST_TOO_LARGE)
 		admin_fail(r, "rejected", "cannot grant a credential: the limit is %d auditors",
 			   AUDITORS_MAX);
-	else if (res->status)
-		admin_fail_status(r, res->status);
-	else
+	else if (!admin_failed(r, res->status))
 		admin_ok(r, json_incref(r->state));
 }
 
 void admin_auditor_grant(struct admin_req *r)
 {
-	struct auditor_cmd cmd = { .op = AUDITOR_GRANT };
-	struct auditor_credential *credential = &cmd.credential;
+	struct auditor_grant_request req = { 0 };
+	struct auditor_credential *credential = &req.credential;
 	uint64_t seconds = AUDITOR_LIFETIME_S;
 	struct node_retention_info retention;
 	uint8_t random[SECRET_BYTES];
 	char secret[2 * SECRET_BYTES + 1];
 
-	if (!require_name(r, credential) ||
+	if (!require_name(r, credential->name) ||
 	    (json_object_get(r->in, "seconds") &&
 	     !admin_require_uint(r, "seconds", 1, AUDITOR_LIFETIME_MAX_S, &seconds)))
 		return;
@@ -81,7 +69,7 @@ void admin_auditor_grant(struct admin_req *r)
 	node_retention_info(r->env->node, 0, &retention);
 	if (retention.ttl_ms) /* this node has a replica of the shard */
 		admin_set_uint(r->state, "minimum_retention_s", retention.minimum_ms / 1000);
-	propose_change(r, &cmd, on_granted);
+	admin_call(r, 0, auditor_grant(&req, on_granted));
 }
 
 static void on_revoked(struct router_call *c, int err, const struct result *res)
@@ -102,10 +90,10 @@ static void on_revoked(struct router_call *c, int err, const struct result *res)
 
 void admin_auditor_revoke(struct admin_req *r)
 {
-	struct auditor_cmd cmd = { .op = AUDITOR_REVOKE };
+	struct auditor_revoke_request req = { 0 };
 
-	if (require_name(r, &cmd.credential))
-		propose_change(r, &cmd, on_revoked);
+	if (require_name(r, req.name) && admin_call(r, 0, auditor_revoke(&req, NULL)))
+		r->call->cb = on_revoked;
 }
 
 static json_t *credential_json(const struct admin_env *env, const struct auditor_credential *c)
@@ -120,15 +108,15 @@ static json_t *credential_json(const struct admin_env *env, const struct auditor
 			 (json_int_t)(c->expires_ms / 1000));
 }
 
-static void on_listed(struct router_call *c, int err, const struct result *res)
+static void on_listed(void *arg, const struct auditor_list_response *res)
 {
-	struct admin_req *r = c->arg;
+	struct admin_req *r = arg;
 	struct auditor_table table;
 	json_t *list;
 
-	if (!admin_finish_call(r, err, res))
+	if (admin_failed(r, res->status))
 		return;
-	if (res->status || auditor_table_get(&table, res->records, res->records_len)) {
+	if (auditor_table_get(&table, res->credentials)) {
 		admin_fail(r, "internal", "cannot list auditors: shard 0 sent an invalid response");
 		return;
 	}
@@ -140,12 +128,5 @@ static void on_listed(struct router_call *c, int err, const struct result *res)
 
 void admin_auditor_list(struct admin_req *r)
 {
-	struct router_call *c;
-
-	c = admin_new_call(r, on_listed);
-	if (!c)
-		return;
-	c->shard = 0;
-	c->query = (struct query){ .type = QUERY_AUDITOR };
-	router_query(r->env->router, c);
+	admin_call(r, 0, auditor_list(NULL, on_listed));
 }

@@ -51,7 +51,7 @@ static void free_job(struct admin_req *r)
 
 static bool parse_name(struct job *job)
 {
-	struct consumer_id *id = &job->change.cmd.id;
+	struct consumer_id *id = &job->change.id;
 	const char *slash = strchr(job->name, '/');
 	char *auditor;
 	bool valid;
@@ -94,13 +94,6 @@ static void fail_not_found(const struct job *job)
 }
 
 /* ---- Listing ----------------------------------------------------------------------------- */
-
-static bool prepare_list(struct shard_batch *batch, uint32_t shard, struct shard_request *request)
-{
-	(void)shard;
-	consumer_query(&request->query, &to_job(batch)->change.cmd.id);
-	return true;
-}
 
 static json_t *consumer_entry(struct job *job, const struct consumer_id *id)
 {
@@ -146,25 +139,31 @@ static void add_state(struct job *job, uint32_t shard, uint64_t end,
 	json_array_insert_new(shards, at, o);
 }
 
-static void on_list_result(struct shard_batch *batch, uint32_t shard, int err,
-			   const struct result *res)
+static void on_list_result(void *arg, const struct consumer_list_response *res)
 {
+	struct shard_batch *batch = arg;
 	struct job *job = to_job(batch);
 	struct consumer_state state;
-	struct cursor in;
 
-	if (err || res->status) {
-		json_array_append_new(job->unavailable, json_integer(shard));
+	if (res->status) {
+		json_array_append_new(job->unavailable, json_integer(batch->shard));
 		return;
 	}
-	in = cursor_of(res->records, res->records_len);
-	while (consumer_state_next(&in, &state) == 1) {
+	for (struct bytes states = res->states; consumer_state_next(&states, &state);) {
 		/* Uploads are queued even without a CDN, in case one is added later. */
 		if (!job->r->env->conf->media.origin[0] && !state.id.auditor[0] &&
 		    strcmp(state.id.name, "origin") == 0)
 			state.lag = 0;
-		add_state(job, shard, res->offset, &state);
+		add_state(job, batch->shard, res->log_end, &state);
 	}
+}
+
+static void list_shard(struct shard_batch *batch, uint32_t shard)
+{
+	struct consumer_list_request req = { to_job(batch)->change.id };
+
+	(void)shard;
+	shard_batch_call(batch, consumer_list(&req, on_list_result));
 }
 
 static bool is_known_missing(const struct job *job)
@@ -191,8 +190,7 @@ static void respond_with_list(struct shard_batch *batch)
 
 void admin_consumers(struct admin_req *r)
 {
-	static const struct shard_batch_ops ops = { prepare_list, on_list_result,
-						    respond_with_list };
+	static const struct shard_batch_ops ops = { list_shard, .done = respond_with_list };
 	struct job *job = new_job(r, false);
 
 	if (job)
@@ -237,14 +235,14 @@ static void on_changed(struct consumer_change *change)
 	else if (change->status)
 		admin_fail_status(r, change->status);
 	else
-		admin_ok(r, change->cmd.op == CONSUMER_COMMIT ? new_offsets_json(job) : NULL);
+		admin_ok(r, change->action == CONSUMER_SEEK ? new_offsets_json(job) : NULL);
 }
 
-static void start_change(struct job *job, enum consumer_op op)
+static void start_change(struct job *job, enum consumer_action action)
 {
 	if (!job)
 		return;
-	job->change.cmd.op = op;
+	job->change.action = action;
 	job->change.offsets = job->offsets;
 	job->change.done = on_changed;
 	consumer_change_start(&job->change, job->r->env->router);
@@ -272,47 +270,55 @@ void admin_consumer_delete(struct admin_req *r)
 
 /* ---- Seeking: read the current offsets, find the new ones, and only then change any ------ */
 
-static bool prepare_target(struct shard_batch *batch, uint32_t shard, struct shard_request *request)
+static void set_target(struct shard_batch *batch, int status, const struct audit_bounds *log,
+		       uint64_t offset)
 {
 	struct job *job = to_job(batch);
+	uint32_t shard = batch->shard;
 
-	if (job->shard != ALL_SHARDS && job->shard != shard) {
-		job->offsets[shard] = CONSUMER_NO_OFFSET;
-		return false;
-	}
-	if (job->target == SEEK_TIME)
-		audit_query(&request->query,
-			    &(struct audit_request){ .op = AUDIT_Q_FIND_TIME, .from = job->value });
-	else
-		audit_query(&request->query, &(struct audit_request){ .op = AUDIT_Q_BOUNDS });
-	return true;
-}
-
-static void on_target_result(struct shard_batch *batch, uint32_t shard, int err,
-			     const struct result *res)
-{
-	struct job *job = to_job(batch);
-	uint64_t offset;
-
-	if (err || res->status) {
+	if (status) {
 		json_array_append_new(job->unavailable, json_integer(shard));
 		return;
 	}
-	offset = job->target == SEEK_EARLIEST ? res->inbox_oldest :
-		 job->target == SEEK_LATEST   ? res->offset :
-		 job->target == SEEK_TIME     ? res->next :
-						job->value;
 	if (job->refusal)
 		return;
-	if (offset < res->inbox_oldest || offset > res->offset)
+	if (offset < log->start || offset > log->end)
 		job->refusal = xasprintf("the offset in shard %u must be from %" PRIu64
 					 " to %" PRIu64,
-					 shard, res->inbox_oldest, res->offset);
+					 shard, log->start, log->end);
 	/* A time may precede the backlog in some shards, which then stay where they are. */
 	else if (job->builtin && offset < job->offsets[shard] && job->target != SEEK_TIME)
 		job->refusal = xstrdup(job->builtin->seek_rule);
 	else if (!job->builtin || offset > job->offsets[shard])
 		job->offsets[shard] = offset;
+}
+
+static void on_bounds(void *batch, const struct audit_read_bounds_response *res)
+{
+	const struct job *job = to_job(batch);
+
+	set_target(batch, res->status, &res->log,
+		   job->target == SEEK_EARLIEST ? res->log.start :
+		   job->target == SEEK_LATEST	? res->log.end :
+						  job->value);
+}
+
+static void on_time_found(void *batch, const struct audit_find_time_response *res)
+{
+	set_target(batch, res->status, &res->log, res->offset);
+}
+
+static void find_target(struct shard_batch *batch, uint32_t shard)
+{
+	struct job *job = to_job(batch);
+	struct audit_find_time_request req = { job->value };
+
+	if (job->shard != ALL_SHARDS && job->shard != shard)
+		job->offsets[shard] = CONSUMER_NO_OFFSET;
+	else if (job->target == SEEK_TIME)
+		shard_batch_call(batch, audit_find_time(&req, on_time_found));
+	else
+		shard_batch_call(batch, audit_read_bounds(NULL, on_bounds));
 }
 
 static void on_targets_found(struct shard_batch *batch)
@@ -326,13 +332,12 @@ static void on_targets_found(struct shard_batch *batch)
 		admin_fail(job->r, "bad-request", "cannot seek \"%s\": %s", job->name,
 			   job->refusal);
 	else
-		start_change(job, CONSUMER_COMMIT);
+		start_change(job, CONSUMER_SEEK);
 }
 
 static void find_targets(struct shard_batch *batch)
 {
-	static const struct shard_batch_ops ops = { prepare_target, on_target_result,
-						    on_targets_found };
+	static const struct shard_batch_ops ops = { find_target, .done = on_targets_found };
 	const struct job *job = to_job(batch);
 
 	if (is_known_missing(job))
@@ -372,7 +377,7 @@ static bool parse_target(struct job *job)
 
 void admin_consumer_seek(struct admin_req *r)
 {
-	static const struct shard_batch_ops ops = { prepare_list, on_list_result, find_targets };
+	static const struct shard_batch_ops ops = { list_shard, .done = find_targets };
 	struct job *job = new_job(r, true);
 
 	if (!job || !parse_target(job))

@@ -23,29 +23,26 @@ static int32_t get_names(struct kafka_request *r, struct cursor *names)
 /* ---- ListGroups -------------------------------------------------------------------------- */
 
 /* Appends the caller's groups that have `shard` as their home, and returns their number. */
-static int32_t list_shard(struct kafka_request *r, uint32_t shard, const struct query *query)
+static int32_t list_shard(struct kafka_request *r, uint32_t shard,
+			  const struct consumer_id *auditor)
 {
 	struct fsm *fsm = group_leader_fsm(r->env, shard, NULL);
 	struct consumer_state state;
 	struct buf states = BUF_INIT;
-	struct result result;
 	int32_t count = 0;
 
 	if (!fsm)
 		return 0;
 	/* The query scans the groups of all auditors. */
 	kafka_charge(r, (size_t)4 * KAFKA_COST_STEP);
-	if (!services_query_local(fsm, query, &result, &states, NULL)) {
-		struct cursor in = cursor_of(states.data, states.len);
-
-		while (consumer_state_next(&in, &state) == 1) {
-			if (group_home(r->env, &state.id) != shard)
-				continue;
-			kafka_put_string(&r->out, state.id.name);
-			kafka_put_string(&r->out, group_protocol_type(
-							  group_lookup(r->env->groups, &state.id)));
-			count++;
-		}
+	consumer_fsm_list(fsm, auditor->auditor, &states);
+	for (struct bytes rest = buf_bytes(&states); consumer_state_next(&rest, &state);) {
+		if (group_home(r->env, &state.id) != shard)
+			continue;
+		kafka_put_string(&r->out, state.id.name);
+		kafka_put_string(&r->out,
+				 group_protocol_type(group_lookup(r->env->groups, &state.id)));
+		count++;
 	}
 	buf_release(&states);
 	return count;
@@ -54,7 +51,6 @@ static int32_t list_shard(struct kafka_request *r, uint32_t shard, const struct 
 void kafka_list_groups(struct kafka_request *r)
 {
 	struct consumer_id id;
-	struct query query;
 	int32_t count = 0;
 	uint32_t shard;
 	size_t count_at;
@@ -63,13 +59,12 @@ void kafka_list_groups(struct kafka_request *r)
 		return;
 	consumer_id_set(&id, r->principal, "*", 1);
 	id.name[0] = 0;
-	consumer_query(&query, &id);
 	group_put_throttle(r, 1);
 	kafka_put_i16(&r->out, KAFKA_NONE);
 	count_at = r->out.len;
 	kafka_put_i32(&r->out, 0);
 	for (shard = 0; id.auditor[0] && shard < node_shard_count(r->env->node); shard++)
-		count += list_shard(r, shard, &query);
+		count += list_shard(r, shard, &id);
 	kafka_set_i32(&r->out, count_at, count);
 	kafka_respond(r);
 }
@@ -161,12 +156,11 @@ static void delete_next(struct kafka_request *r)
 	while (cursor_left(&d->names)) {
 		struct kafka_str name = kafka_get_string(&d->names);
 		struct kafka_group *group;
-		enum kafka_error error = group_find(r, name, &d->change.cmd.id, &group);
+		enum kafka_error error = group_find(r, name, &d->change.id, &group);
 
 		kafka_put_str(&r->out, name);
 		if (!error && !(group && group_member_count(group))) {
-			d->change.cmd.fence =
-				group ? group_fence(r->env->groups, &d->change.cmd.id) : 0;
+			d->change.fence = group ? group_fence(r->env->groups, &d->change.id) : 0;
 			kafka_charge(r, cost);
 			consumer_change_start(&d->change, r->env->router);
 			return;
@@ -196,7 +190,7 @@ void kafka_delete_groups(struct kafka_request *r)
 	group_put_throttle(r, 0);
 	kafka_put_i32(&r->out, count);
 	d = xcalloc(1, sizeof *d);
-	d->change.cmd.op = CONSUMER_DELETE;
+	d->change.action = CONSUMER_DELETE;
 	d->change.done = on_deleted;
 	d->r = r;
 	d->names = names;

@@ -216,31 +216,26 @@ enum kafka_error group_find(struct kafka_request *r, struct kafka_str name, stru
 
 /* ---- Loading ----------------------------------------------------------------------------- */
 
-static bool prepare_claim(struct shard_batch *batch, uint32_t shard, struct shard_request *request)
+static void on_claim_result(void *arg, const struct consumer_claim_response *res)
 {
-	const struct group_lease *group = batch_group(batch);
+	struct group_lease *group = batch_group(arg);
 
-	if (shard != group->home)
-		return false;
-	consumer_cmd_encode(&request->cmd, &request->body,
-			    &(struct consumer_cmd){ .op = CONSUMER_CLAIM, .id = group->id });
-	return true;
-}
-
-static void on_claim_result(struct shard_batch *batch, uint32_t shard, int err,
-			    const struct result *res)
-{
-	struct group_lease *group = batch_group(batch);
-
-	(void)shard;
-	if (err)
+	if (res->status < 0)
 		group->load_error = KAFKA_COORDINATOR_NOT_AVAILABLE;
 	else if (res->status == ST_TOO_LARGE)
 		group->load_error = KAFKA_POLICY_VIOLATION;
 	else if (res->status)
 		group->load_error = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
 	else
-		group->fence = res->n;
+		group->fence = res->fence;
+}
+
+static void claim_group(struct shard_batch *batch, uint32_t shard)
+{
+	struct consumer_claim_request req = { batch_group(batch)->id };
+
+	if (shard == batch_group(batch)->home)
+		shard_batch_call(batch, consumer_claim(&req, on_claim_result));
 }
 
 /* A handler may unload the group, so the waiting requests are taken from it first. */
@@ -292,8 +287,7 @@ static struct group_lease *new_group(struct kafka_groups *groups, const struct c
 enum kafka_error group_load(struct kafka_request *r, const struct consumer_id *id,
 			    kafka_handler *handler, struct cursor body)
 {
-	static const struct shard_batch_ops claim_ops = { prepare_claim, on_claim_result,
-							  on_claim_done };
+	static const struct shard_batch_ops claim_ops = { claim_group, .done = on_claim_done };
 	struct group_lease *group = find_lease(r->env->groups, id);
 	struct usage usage = count_usage(r->env->groups, id->auditor);
 	struct loader *loader;
@@ -322,28 +316,24 @@ enum kafka_error group_load(struct kafka_request *r, const struct consumer_id *i
 
 /* ---- Renewing ---------------------------------------------------------------------------- */
 
-static bool prepare_renewal(struct shard_batch *batch, uint32_t shard,
-			    struct shard_request *request)
+static void renew_in_shard(struct shard_batch *batch, uint32_t shard)
 {
 	const struct group_lease *group = batch_group(batch);
-	struct consumer_cmd cmd = { .op = CONSUMER_RENEW, .id = group->id, .fence = group->fence };
+	struct consumer_renew_request req = { .id = group->id, .fence = group->fence };
 
 	if (shard == group->home)
-		cmd.members = group->reported_members;
+		req.members = group->reported_members;
 	else if (!group->renewing_all)
-		return false;
-	consumer_cmd_encode(&request->cmd, &request->body, &cmd);
-	return true;
+		return;
+	shard_batch_call(batch, consumer_renew(&req, NULL));
 }
 
 /* A failed renewal is repeated with the next regular one. */
-static void on_renewal_result(struct shard_batch *batch, uint32_t shard, int err,
-			      const struct result *res)
+static void on_renewal_result(struct shard_batch *batch, int status)
 {
 	struct group_lease *group = batch_group(batch);
 
-	(void)res;
-	if (err && shard != group->home)
+	if (status < 0 && batch->shard != group->home)
 		group->renew_all_ms = 0;
 }
 
@@ -354,7 +344,7 @@ static void on_renewal_done(struct shard_batch *batch)
 
 static void renew_if_due(struct group_lease *group, uint64_t now)
 {
-	static const struct shard_batch_ops renewal_ops = { prepare_renewal, on_renewal_result,
+	static const struct shard_batch_ops renewal_ops = { renew_in_shard, on_renewal_result,
 							    on_renewal_done };
 
 	if (group->renewing || (now < group->renew_ms &&

@@ -6,6 +6,7 @@
 #include "gateway/kafka/group/coordinator.h"
 #include "gateway/kafka/quota.h"
 #include "gateway/routing/shard_batch.h"
+#include "services/audit/audit.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -204,35 +205,31 @@ static void respond(struct shard_batch *batch)
 
 /* ---- OffsetCommit ------------------------------------------------------------------------ */
 
-static bool prepare_commit(struct shard_batch *batch, uint32_t shard, struct shard_request *request)
+static void commit_partition(struct shard_batch *batch, uint32_t shard)
 {
 	struct offsets_request *o = to_request(batch);
 	const struct partition *p = &o->partitions[shard];
+	struct consumer_commit_offset_request req = {
+		.id = o->id,
+		.fence = o->fence,
+		.sequence = o->sequence,
+		.offset = (uint64_t)p->offset,
+		.leader_epoch = p->leader_epoch < 0 ? 0 : (uint32_t)p->leader_epoch + 1,
+		.metadata = bytes_of(p->metadata.p, p->metadata.len),
+	};
 
 	if (!p->requested || p->error)
-		return false;
+		return;
 	kafka_charge(o->r, KAFKA_COST_WRITE);
-	consumer_cmd_encode(
-		&request->cmd, &request->body,
-		&(struct consumer_cmd){
-			.op = CONSUMER_COMMIT,
-			.id = o->id,
-			.fence = o->fence,
-			.sequence = o->sequence,
-			.offset = (uint64_t)p->offset,
-			.leader_epoch = p->leader_epoch < 0 ? 0 : (uint32_t)p->leader_epoch + 1,
-			.metadata = cursor_of(p->metadata.p, p->metadata.len),
-		});
-	return true;
+	shard_batch_call(batch, consumer_commit_offset(&req, NULL));
 }
 
-static void on_commit_result(struct shard_batch *batch, uint32_t shard, int err,
-			     const struct result *res)
+static void on_commit_result(struct shard_batch *batch, int status)
 {
 	struct offsets_request *o = to_request(batch);
-	enum kafka_error *error = &o->partitions[shard].error;
+	enum kafka_error *error = &o->partitions[batch->shard].error;
 
-	switch (err ? -1 : res->status) {
+	switch (status) {
 	case ST_OK:
 		break;
 	case ST_CHANGED: /* another coordinator or an operator has taken over */
@@ -252,7 +249,7 @@ static void on_commit_result(struct shard_batch *batch, uint32_t shard, int err,
 
 void kafka_offset_commit(struct kafka_request *r)
 {
-	static const struct shard_batch_ops ops = { prepare_commit, on_commit_result, respond };
+	static const struct shard_batch_ops ops = { commit_partition, on_commit_result, respond };
 	struct cursor body = r->in;
 	struct kafka_str name = kafka_get_string(&r->in);
 	struct member_ref ref = group_get_member_ref(r, 7);
@@ -283,43 +280,38 @@ void kafka_offset_commit(struct kafka_request *r)
 
 /* ---- OffsetFetch ------------------------------------------------------------------------- */
 
-static bool prepare_fetch(struct shard_batch *batch, uint32_t shard, struct shard_request *request)
-{
-	struct offsets_request *o = to_request(batch);
-
-	if (shard >= o->n_shards || !o->partitions[shard].requested || o->error)
-		return false;
-	kafka_charge(o->r, KAFKA_COST_STEP);
-	consumer_query(&request->query, &o->id);
-	return true;
-}
-
 /* A failure of any shard fails the whole request, because a client that receives no offset would
  * reset its position. */
-static void on_fetch_result(struct shard_batch *batch, uint32_t shard, int err,
-			    const struct result *res)
+static void on_fetch_result(void *arg, const struct consumer_list_response *res)
 {
-	struct offsets_request *o = to_request(batch);
-	struct partition *p = &o->partitions[shard];
+	struct offsets_request *o = to_request(arg);
+	struct partition *p = &o->partitions[o->batch.shard];
 	struct consumer_state state;
-	struct cursor in;
-	int found = ERR_UNAVAILABLE;
+	struct bytes states = res->states;
+	bool found = consumer_state_next(&states, &state);
 
-	if (!err && res->status == ST_OK) {
-		in = cursor_of(res->records, res->records_len);
-		found = consumer_state_next(&in, &state);
-	}
 	/* An added shard may be about to inherit the group. */
-	if (found < 0 || (!found && res->next))
+	if (res->status || (!found && res->inheriting))
 		o->error = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
-	if (found <= 0 || state.offset == CONSUMER_NO_OFFSET)
+	if (!found || state.offset == CONSUMER_NO_OFFSET)
 		return;
 	p->offset = (int64_t)state.offset;
 	p->leader_epoch = (int32_t)((int64_t)state.leader_epoch - 1);
-	p->metadata.len = cursor_left(&state.metadata);
+	p->metadata.len = state.metadata.len;
 	if (p->metadata.len)
 		p->metadata.p = p->fetched_metadata = memcpy(xmalloc(p->metadata.len),
-							     state.metadata.p, p->metadata.len);
+							     state.metadata.data, p->metadata.len);
+}
+
+static void fetch_partition(struct shard_batch *batch, uint32_t shard)
+{
+	struct offsets_request *o = to_request(batch);
+	struct consumer_list_request req = { o->id };
+
+	if (shard >= o->n_shards || !o->partitions[shard].requested || o->error)
+		return;
+	kafka_charge(o->r, KAFKA_COST_STEP);
+	shard_batch_call(batch, consumer_list(&req, on_fetch_result));
 }
 
 /* Some clients repeat a failed OffsetFetch only when they receive a new assignment. */
@@ -335,27 +327,24 @@ static void on_fetch_done(struct shard_batch *batch)
 	respond(batch);
 }
 
-static const struct shard_batch_ops fetch_ops = { prepare_fetch, on_fetch_result, on_fetch_done };
+static const struct shard_batch_ops fetch_ops = { fetch_partition, .done = on_fetch_done };
+
+static void on_count_result(void *arg, const struct audit_read_bounds_response *res)
+{
+	struct offsets_request *o = to_request(arg);
+
+	if (res->status || res->log.shard_count > o->n_shards)
+		o->error = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
+}
 
 /* Another broker may have announced an added shard first. Only the metadata shard can confirm that
  * a partition does not exist, and therefore has no offset. */
-static bool prepare_count(struct shard_batch *batch, uint32_t shard, struct shard_request *request)
+static void count_shards(struct shard_batch *batch, uint32_t shard)
 {
 	if (shard)
-		return false;
+		return;
 	kafka_charge(to_request(batch)->r, KAFKA_COST_WRITE);
-	request->query = (struct query){ .type = QUERY_MOVES };
-	return true;
-}
-
-static void on_count_result(struct shard_batch *batch, uint32_t shard, int err,
-			    const struct result *res)
-{
-	struct offsets_request *o = to_request(batch);
-
-	(void)shard;
-	if (err || res->status || res->offset > o->n_shards)
-		o->error = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
+	shard_batch_call(batch, audit_read_bounds(NULL, on_count_result));
 }
 
 static void on_count_done(struct shard_batch *batch)
@@ -365,8 +354,7 @@ static void on_count_done(struct shard_batch *batch)
 
 void kafka_offset_fetch(struct kafka_request *r)
 {
-	static const struct shard_batch_ops count_ops = { prepare_count, on_count_result,
-							  on_count_done };
+	static const struct shard_batch_ops count_ops = { count_shards, .done = on_count_done };
 	struct kafka_str name = kafka_get_string(&r->in);
 	struct offsets_request *o = decode_topics(r);
 	struct kafka_group *group;

@@ -186,7 +186,7 @@ static size_t room(size_t max, size_t used)
 
 /* Converts as much of a page as fits. The first record of a response may exceed the limits, so
  * that the consumer always makes progress (KIP-74). Returns false if the page is malformed. */
-static bool append_page(struct partition *p, const struct result *res)
+static bool append_page(struct partition *p, const struct audit_read_records_response *res)
 {
 	struct fetch *f = p->fetch;
 	struct kafka_batch batch = { .out = &p->records, .epoch = p->epoch };
@@ -196,7 +196,7 @@ static bool append_page(struct partition *p, const struct result *res)
 	struct record record;
 	int rv;
 
-	if (audit_page_get(&page, res->records, res->records_len, NULL))
+	if (audit_page_get(&page, res->page.data, res->page.len, NULL))
 		return false;
 	while ((rv = audit_page_next(&page, &record)) == 1) {
 		if (!kafka_batch_add(&batch, &record, f->bytes || batch.count ? limit : SIZE_MAX)) {
@@ -209,29 +209,30 @@ static bool append_page(struct partition *p, const struct result *res)
 	f->bytes += p->records.len - before;
 	kafka_hold(f->request, p->records.len - before);
 	p->next += batch.count;
-	p->caught_up = p->next >= res->offset;
+	p->caught_up = p->next >= res->log.end;
 	return rv >= 0;
 }
 
-static void on_page(struct router_call *c, int status, const struct result *res)
+static void on_page(struct router_call *c, int status, const struct result *result)
 {
+	const struct audit_read_records_response res = audit_read_records_decode(status, result);
 	struct partition *p = c->arg;
 	struct fetch *f = p->fetch;
 	struct shard_state *shard = &f->fetcher->shards[p->index];
 	size_t before = p->records.len;
 	enum kafka_error error = KAFKA_NONE;
 
-	if (status)
+	if (res.status < 0)
 		error = KAFKA_NOT_LEADER_OR_FOLLOWER;
-	else if (p->next < res->inbox_oldest || p->next > res->offset)
+	else if (p->next < res.log.start || p->next > res.log.end)
 		error = KAFKA_OFFSET_OUT_OF_RANGE;
-	else if (res->status || !append_page(p, res))
+	else if (res.status || !append_page(p, &res))
 		error = KAFKA_UNKNOWN_SERVER_ERROR;
 	if (!error) {
 		shard->confirmed_epoch = p->epoch;
-		shard->start = res->inbox_oldest;
+		shard->start = res.log.start;
 	}
-	end_read(p, max_u64(p->records.len - before, status ? 0 : res->records_len));
+	end_read(p, max_u64(p->records.len - before, res.page.len));
 	if (error)
 		fail_partition(p, error);
 	else
@@ -265,7 +266,7 @@ static void start_read(struct partition *p)
 {
 	struct fetch *f = p->fetch;
 	struct router *router = f->request->env->router;
-	struct audit_request query = { .op = AUDIT_Q_RECORDS, .from = p->next };
+	struct audit_read_records_request query = { .from = p->next };
 
 	p->call = router_alloc(router);
 	if (!p->call) {
@@ -283,8 +284,7 @@ static void start_read(struct partition *p)
 	p->call->shard = (uint32_t)p->index;
 	p->call->cb = on_page;
 	p->call->arg = p;
-	audit_query(&p->call->query, &query);
-	router_query(router, p->call);
+	AZ(router_start(router, p->call, audit_read_records(&query, NULL)));
 }
 
 /* Until the response has a record, one query runs at a time. Otherwise a partition whose next

@@ -21,15 +21,16 @@ struct lookup {
 	int64_t wanted; /* a timestamp, or the epoch whose end the client needs */
 };
 
-static void put_offset(struct lookup *l, enum kafka_error error, const struct result *res)
+static void put_offset(struct lookup *l, enum kafka_error error,
+		       const struct audit_find_time_response *res)
 {
 	struct buf *out = &l->request->out;
 	int64_t offset = -1, timestamp = -1;
 
 	if (!error && l->wanted < 0) {
-		offset = (int64_t)(l->wanted == TIMESTAMP_LATEST ? res->offset : res->inbox_oldest);
-	} else if (!error && res->next < res->offset) {
-		offset = (int64_t)res->next;
+		offset = (int64_t)(l->wanted == TIMESTAMP_LATEST ? res->log.end : res->log.start);
+	} else if (!error && res->offset < res->log.end) {
+		offset = (int64_t)res->offset;
 		timestamp = (int64_t)res->time_ms;
 	}
 	kafka_put_i32(out, l->partition);
@@ -42,7 +43,8 @@ static void put_offset(struct lookup *l, enum kafka_error error, const struct re
 
 /* A consumer asks where an epoch ended to detect that it has read records that a new leader
  * discarded. Only committed records are served, so every epoch extends to the end of the log. */
-static void put_epoch_end(struct lookup *l, enum kafka_error error, const struct result *res)
+static void put_epoch_end(struct lookup *l, enum kafka_error error,
+			  const struct audit_find_time_response *res)
 {
 	struct buf *out = &l->request->out;
 	bool known = !error && l->wanted >= 0 && l->wanted <= l->epoch;
@@ -50,10 +52,11 @@ static void put_epoch_end(struct lookup *l, enum kafka_error error, const struct
 	kafka_put_i16(out, error);
 	kafka_put_i32(out, l->partition);
 	kafka_put_i32(out, known ? (int32_t)l->wanted : -1);
-	kafka_put_i64(out, known ? (int64_t)res->offset : -1);
+	kafka_put_i64(out, known ? (int64_t)res->log.end : -1);
 }
 
-static void put_partition(struct lookup *l, enum kafka_error error, const struct result *res)
+static void put_partition(struct lookup *l, enum kafka_error error,
+			  const struct audit_find_time_response *res)
 {
 	if (l->request->api == KAFKA_LIST_OFFSETS)
 		put_offset(l, error, res);
@@ -82,12 +85,14 @@ static bool next_partition(struct lookup *l)
 	return !r->in.bad;
 }
 
-static void on_result(struct router_call *c, int status, const struct result *res);
+static void on_time_found(void *arg, const struct audit_find_time_response *res);
+static void on_bounds(void *arg, const struct audit_read_bounds_response *res);
 
 static enum kafka_error start_query(struct lookup *l)
 {
 	const struct kafka_env *env = l->request->env;
-	struct audit_request query = { .op = AUDIT_Q_BOUNDS };
+	struct audit_find_time_request search = { (uint64_t)l->wanted };
+	bool by_time = l->request->api == KAFKA_LIST_OFFSETS && l->wanted >= 0;
 	enum kafka_error error = kafka_check_partition(env, l->topic, l->partition, l->epoch,
 						       &l->epoch);
 
@@ -95,18 +100,15 @@ static enum kafka_error start_query(struct lookup *l)
 		return error;
 	if (l->request->api == KAFKA_LIST_OFFSETS && l->wanted < TIMESTAMP_EARLIEST)
 		return KAFKA_UNSUPPORTED_VERSION; /* later versions define these values */
-	if (l->request->api == KAFKA_LIST_OFFSETS && l->wanted >= 0)
-		query = (struct audit_request){ AUDIT_Q_FIND_TIME, .from = (uint64_t)l->wanted };
 	l->call = router_alloc(env->router);
 	if (!l->call)
 		return KAFKA_LEADER_NOT_AVAILABLE;
-	kafka_charge(l->request,
-		     query.op == AUDIT_Q_FIND_TIME ? KAFKA_COST_TIME_SEARCH : KAFKA_COST_STEP);
+	kafka_charge(l->request, by_time ? KAFKA_COST_TIME_SEARCH : KAFKA_COST_STEP);
 	l->call->shard = (uint32_t)l->partition;
-	l->call->cb = on_result;
 	l->call->arg = l;
-	audit_query(&l->call->query, &query);
-	router_query(env->router, l->call);
+	AZ(router_start(env->router, l->call,
+			by_time ? audit_find_time(&search, on_time_found) :
+				  audit_read_bounds(NULL, on_bounds)));
 	return KAFKA_NONE;
 }
 
@@ -128,14 +130,18 @@ static void continue_lookup(struct kafka_request *r)
 		kafka_respond(r);
 }
 
-static void on_result(struct router_call *c, int status, const struct result *res)
+static void on_time_found(void *arg, const struct audit_find_time_response *res)
 {
-	struct lookup *l = c->arg;
+	struct lookup *l = arg;
 
-	put_partition(l, status || res->status ? KAFKA_NOT_LEADER_OR_FOLLOWER : KAFKA_NONE, res);
-	router_free(c->router, c);
+	put_partition(l, res->status ? KAFKA_NOT_LEADER_OR_FOLLOWER : KAFKA_NONE, res);
 	l->call = NULL;
 	continue_lookup(l->request);
+}
+
+static void on_bounds(void *arg, const struct audit_read_bounds_response *res)
+{
+	on_time_found(arg, &(struct audit_find_time_response){ res->status, .log = res->log });
 }
 
 static void cancel_lookup(struct kafka_request *r)

@@ -27,7 +27,7 @@
 
 struct shard_reader {
 	uint32_t shard;
-	struct audit_request request;
+	struct audit_read_hashes_request tile; /* the range of a tile or of its entries */
 	uint64_t covered; /* the response requires a signed checkpoint of at least this size */
 	bool is_tile;
 };
@@ -88,7 +88,7 @@ static uint64_t get_three_digits(struct cursor *in)
 }
 
 /* Parses the N[.p/W] of a tile's path, in which index 1234067 is written x001/x234/067. Sets the
- * range of hashes in reader->request, and reader->covered. */
+ * range of hashes in reader->tile, and reader->covered. */
 static bool parse_tile(struct http_req *r, struct cursor in, unsigned tile_level)
 {
 	struct shard_reader *reader = HTTP_STATE(r, shard_reader);
@@ -107,65 +107,89 @@ static bool parse_tile(struct http_req *r, struct cursor in, unsigned tile_level
 		reply_not_found(r, "the path does not name a tile");
 		return false;
 	}
-	reader->request.level = (uint8_t)level;
-	reader->request.from = end - width;
-	reader->request.count = (uint32_t)width;
+	reader->tile.level = (uint8_t)level;
+	reader->tile.from = end - width;
+	reader->tile.count = (uint32_t)width;
 	reader->covered = end << level;
 	return true;
 }
 
 /* ---- Queries of one shard ---------------------------------------------------------------- */
 
-static void query_shard(struct http_req *r, enum audit_query_op op, router_cb *cb)
+static void call_shard(struct http_req *r, struct op_call op)
 {
-	struct shard_reader *reader = HTTP_STATE(r, shard_reader);
-
-	reader->request.op = op;
-	rest_audit_query(r, reader->shard, &reader->request, cb);
+	rest_call_shard(r, HTTP_STATE(r, shard_reader)->shard, op);
 }
 
-/* Ends and charges the call. Fails unless the shard has returned the object, and a signed
+/* Charges the read. Fails unless the shard has returned the object, and a signed
  * checkpoint covers as much as the route requires. */
-static bool query_succeeded(struct http_req *r, int err, const struct result *res)
+static bool query_succeeded(struct http_req *r, int status, const struct audit_bounds *log,
+			    size_t bytes)
 {
 	const struct shard_reader *reader = HTTP_STATE(r, shard_reader);
 
-	rest_audit_charge(r, err ? 0 : res->records_len);
-	if (!rest_end_call(r, err))
-		return false;
-	if (reader->covered > res->n) {
+	rest_audit_charge(r, bytes);
+	if (reader->covered > log->signed_size) {
 		reply_not_found(r, "no signed checkpoint covers the requested range yet");
-	} else if (res->status == ST_TRUNCATED && rest_auditor_name(r)) {
-		json_put_u64(http_begin_json(r), "start", res->inbox_oldest);
+	} else if (status == ST_TRUNCATED && rest_auditor_name(r)) {
+		json_put_u64(http_begin_json(r), "start", log->start);
 		http_problem_extended(r, ST_TRUNCATED);
-	} else if (res->status) {
-		http_problem_status(r, res->status);
+	} else if (status) {
+		http_problem_status(r, status);
 	}
 	return !r->status;
 }
 
-/* Responds with the data of the result. */
-static void on_data(struct router_call *c, int err, const struct result *res)
+/* Responds with the data of a query, unless it has failed. */
+static void reply_with(struct http_req *r, int status, const struct audit_bounds *log,
+		       struct bytes data, const char *type)
 {
-	struct http_req *r = c->arg;
-	const struct shard_reader *reader = HTTP_STATE(r, shard_reader);
-
-	if (!query_succeeded(r, err, res))
+	if (!query_succeeded(r, status, log, data.len))
 		return;
-	if (reader->is_tile)
+	if (HTTP_STATE(r, shard_reader)->is_tile)
 		http_set_header(r, "Cache-Control", "public, max-age=%d", TILE_MAX_AGE_S);
-	buf_put(&r->reply, res->records, res->records_len);
-	http_reply(r, 200, reader->request.op == AUDIT_Q_SIGNERS ? REST_TYPE_TEXT : TYPE_BINARY);
+	buf_put(&r->reply, data.data, data.len);
+	http_reply(r, 200, type);
 }
 
-static void on_checkpoint(struct router_call *c, int err, const struct result *res)
+static void on_head(void *r, const struct audit_read_head_response *res)
 {
-	struct http_req *r = c->arg;
+	reply_with(r, res->status, &res->log, res->head, TYPE_BINARY);
+}
+
+static void on_signers(void *r, const struct audit_read_signers_response *res)
+{
+	reply_with(r, res->status, &res->log, res->note, REST_TYPE_TEXT);
+}
+
+static void on_hashes(void *r, const struct audit_read_hashes_response *res)
+{
+	reply_with(r, res->status, &res->log, res->hashes, TYPE_BINARY);
+}
+
+static void on_consistency(void *r, const struct audit_prove_consistency_response *res)
+{
+	reply_with(r, res->status, &res->log, res->proof, TYPE_BINARY);
+}
+
+static void on_inclusion(void *r, const struct audit_prove_inclusion_response *res)
+{
+	reply_with(r, res->status, &res->log, res->proof, TYPE_BINARY);
+}
+
+static void on_records(void *r, const struct audit_read_records_response *res)
+{
+	reply_with(r, res->status, &res->log, res->page, TYPE_BINARY);
+}
+
+static void on_checkpoint(void *arg, const struct audit_read_head_response *res)
+{
+	struct http_req *r = arg;
 	struct audit_head head;
 
-	if (!query_succeeded(r, err, res))
+	if (!query_succeeded(r, res->status, &res->log, res->head.len))
 		return;
-	if (audit_head_get(&head, res->records, res->records_len, NULL)) {
+	if (audit_head_get(&head, res->head.data, res->head.len, NULL)) {
 		http_problem_call(r, ERR_FORMAT);
 		return;
 	}
@@ -176,25 +200,25 @@ static void on_checkpoint(struct router_call *c, int err, const struct result *r
 static void get_checkpoint(struct http_req *r)
 {
 	if (parse_shard(r, NULL))
-		query_shard(r, AUDIT_Q_HEAD, on_checkpoint);
+		call_shard(r, audit_read_head(NULL, on_checkpoint));
 }
 
 static void get_head(struct http_req *r)
 {
 	if (parse_shard(r, NULL))
-		query_shard(r, AUDIT_Q_HEAD, on_data);
+		call_shard(r, audit_read_head(NULL, on_head));
 }
 
 static void get_signers(struct http_req *r)
 {
-	struct shard_reader *reader = HTTP_STATE(r, shard_reader);
+	struct audit_read_signers_request req;
 	struct cursor version = cursor_of(r->param, strlen(r->param));
 
 	if (!parse_shard(r, NULL))
 		return;
-	reader->request.from = note_get_number(&version, NUMBER_MAX);
-	if (cursor_done(&version) && reader->request.from)
-		query_shard(r, AUDIT_Q_SIGNERS, on_data);
+	req.version = note_get_number(&version, NUMBER_MAX);
+	if (cursor_done(&version) && req.version)
+		call_shard(r, audit_read_signers(&req, on_signers));
 	else
 		reply_not_found(r, "the version of a signer set is a positive number");
 }
@@ -212,77 +236,76 @@ static void get_tile(struct http_req *r)
 	path.bad |= !note_skip(&path, "/");
 	reader->is_tile = true;
 	if (parse_tile(r, path, path.bad ? 0 : level))
-		query_shard(r, AUDIT_Q_HASHES, on_data);
+		call_shard(r, audit_read_hashes(&reader->tile, on_hashes));
 }
 
 static void get_consistency(struct http_req *r)
 {
 	struct shard_reader *reader = HTTP_STATE(r, shard_reader);
-	struct audit_request *q = &reader->request;
+	struct audit_prove_consistency_request req = { 0 };
 
-	if (!parse_shard(r, NULL) || !parse_param(r, "size", 1, NUMBER_MAX, &q->size) ||
-	    !parse_param(r, "from", 0, q->size, &q->from))
+	if (!parse_shard(r, NULL) || !parse_param(r, "size", 1, NUMBER_MAX, &req.size) ||
+	    !parse_param(r, "from", 0, req.size, &req.old_size))
 		return;
-	reader->covered = q->size;
-	/* The proof for the empty tree has no hashes, which is also the data of AUDIT_Q_BOUNDS. */
-	query_shard(r, q->from ? AUDIT_Q_CONSISTENCY : AUDIT_Q_BOUNDS, on_data);
+	reader->covered = req.size;
+	call_shard(r, audit_prove_consistency(&req, on_consistency));
 }
 
 static void get_inclusion(struct http_req *r)
 {
 	struct shard_reader *reader = HTTP_STATE(r, shard_reader);
-	struct audit_request *q = &reader->request;
+	struct audit_prove_inclusion_request req = { 0 };
 
-	if (!parse_shard(r, NULL) || !parse_param(r, "size", 1, NUMBER_MAX, &q->size) ||
-	    !parse_param(r, "offset", 0, q->size - 1, &q->from))
+	if (!parse_shard(r, NULL) || !parse_param(r, "size", 1, NUMBER_MAX, &req.size) ||
+	    !parse_param(r, "offset", 0, req.size - 1, &req.offset))
 		return;
-	reader->covered = q->size;
-	query_shard(r, AUDIT_Q_INCLUSION, on_data);
+	reader->covered = req.size;
+	call_shard(r, audit_prove_inclusion(&req, on_inclusion));
 }
 
 static void get_records(struct http_req *r)
 {
-	struct audit_request *q = &HTTP_STATE(r, shard_reader)->request;
+	struct audit_read_records_request req = { 0 };
 	uint64_t count;
 
-	if (!parse_shard(r, NULL) || !parse_param(r, "from", 0, NUMBER_MAX, &q->from) ||
-	    !parse_param(r, "size", 0, NUMBER_MAX, &q->size) ||
+	if (!parse_shard(r, NULL) || !parse_param(r, "from", 0, NUMBER_MAX, &req.from) ||
+	    !parse_param(r, "size", 0, NUMBER_MAX, &req.size) ||
 	    !parse_param(r, "count", 0, UINT32_MAX, &count))
 		return;
-	q->count = (uint32_t)count;
-	query_shard(r, AUDIT_Q_RECORDS, on_data);
+	req.count = (uint32_t)count;
+	call_shard(r, audit_read_records(&req, on_records));
 }
 
 static void get_hashes(struct http_req *r)
 {
-	struct audit_request *q = &HTTP_STATE(r, shard_reader)->request;
+	struct audit_read_hashes_request req = { 0 };
 	uint64_t level, count;
 
 	if (!parse_shard(r, NULL) || !parse_param(r, "level", 0, HASH_LEVEL_MAX, &level) ||
-	    !parse_param(r, "from", 0, NUMBER_MAX >> level, &q->from) ||
+	    !parse_param(r, "from", 0, NUMBER_MAX >> level, &req.from) ||
 	    !parse_param(r, "count", 1, AUDIT_TILE_WIDTH, &count))
 		return;
-	q->level = (uint8_t)level;
-	q->count = (uint32_t)count;
-	query_shard(r, AUDIT_Q_HASHES, on_data);
+	req.level = (uint8_t)level;
+	req.count = (uint32_t)count;
+	call_shard(r, audit_read_hashes(&req, on_hashes));
 }
 
-static void on_offset(struct router_call *c, int err, const struct result *res)
+static void on_offset(void *arg, const struct audit_find_time_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 
-	if (!query_succeeded(r, err, res))
+	if (!query_succeeded(r, res->status, &res->log, 0))
 		return;
-	json_put_u64(http_begin_json(r), "offset", res->next);
+	json_put_u64(http_begin_json(r), "offset", res->offset);
 	http_reply_json(r, 200);
 }
 
 static void get_offset(struct http_req *r)
 {
-	struct shard_reader *reader = HTTP_STATE(r, shard_reader);
+	struct audit_find_time_request req = { 0 };
 
-	if (parse_shard(r, NULL) && parse_param(r, "time", 0, NUMBER_MAX, &reader->request.from))
-		query_shard(r, AUDIT_Q_FIND_TIME, on_offset);
+	if (parse_shard(r, NULL) && parse_param(r, "time", 0, NUMBER_MAX, &req.time_ms))
+		call_shard(r, audit_find_time(&req, on_offset));
 }
 
 /* ---- Entry bundles ----------------------------------------------------------------------- */
@@ -308,15 +331,15 @@ static bool put_entries(struct buf *out, struct audit_page *page)
 }
 
 /* A bundle of large records takes several pages. */
-static void on_entries(struct router_call *c, int err, const struct result *res)
+static void on_entries(void *arg, const struct audit_read_records_response *res)
 {
-	struct http_req *r = c->arg;
-	struct audit_request *q = &HTTP_STATE(r, shard_reader)->request;
+	struct http_req *r = arg;
+	struct audit_read_hashes_request *q = &HTTP_STATE(r, shard_reader)->tile;
 	struct audit_page page;
 
-	if (!query_succeeded(r, err, res))
+	if (!query_succeeded(r, res->status, &res->log, res->page.len))
 		return;
-	if (audit_page_get(&page, res->records, res->records_len, NULL) || !page.count ||
+	if (audit_page_get(&page, res->page.data, res->page.len, NULL) || !page.count ||
 	    page.count > q->count || !put_entries(&r->reply, &page)) {
 		http_problem_call(r, ERR_FORMAT);
 		return;
@@ -331,7 +354,10 @@ static void on_entries(struct router_call *c, int err, const struct result *res)
 
 static void load_entries(struct http_req *r)
 {
-	query_shard(r, AUDIT_Q_RECORDS, on_entries);
+	const struct audit_read_hashes_request *tile = &HTTP_STATE(r, shard_reader)->tile;
+	struct audit_read_records_request req = { .from = tile->from, .count = tile->count };
+
+	call_shard(r, audit_read_records(&req, on_entries));
 }
 
 static void get_entries(struct http_req *r)
@@ -347,14 +373,6 @@ static void get_entries(struct http_req *r)
 
 /* ---- Consumer offsets -------------------------------------------------------------------- */
 
-static void on_offset_committed(struct router_call *c, int err, const struct result *res)
-{
-	struct http_req *r = c->arg;
-
-	if (rest_call_succeeded(r, err, res))
-		http_reply(r, 204, NULL);
-}
-
 static bool parse_offset(struct http_req *r, uint64_t *offset)
 {
 	json_t *body = rest_parse_body(r);
@@ -369,11 +387,8 @@ static bool parse_offset(struct http_req *r, uint64_t *offset)
 
 static void put_consumer(struct http_req *r)
 {
-	const struct shard_reader *reader = HTTP_STATE(r, shard_reader);
 	const char *group = strrchr(r->url, '/') + 1; /* may be longer than r->param */
-	struct consumer_cmd commit = { .op = CONSUMER_COMMIT };
-	struct router_call *c;
-	struct cmd cmd;
+	struct consumer_commit_offset_request commit = { 0 };
 
 	if (!parse_offset(r, &commit.offset) || !parse_shard(r, NULL))
 		return;
@@ -382,13 +397,7 @@ static void put_consumer(struct http_req *r)
 		return;
 	}
 	rest_audit_charge(r, 0);
-	c = rest_begin_call(r, 0, on_offset_committed);
-	if (!c)
-		return;
-	c->shard = reader->shard;
-	consumer_cmd_encode(&cmd, http_buffer(r), &commit);
-	c->cmd = cmd;
-	rest_submit(r);
+	call_shard(r, consumer_commit_offset(&commit, NULL));
 }
 
 /* ---- Surveys of all shards --------------------------------------------------------------- */

@@ -22,9 +22,9 @@ struct proof_request {
 	uint64_t deadline_ms; /* of the wait for a checkpoint */
 };
 
-static void on_hashes_loaded(struct router_call *c, int err, const struct result *res)
+static void on_hashes_loaded(void *arg, const struct audit_prove_inclusion_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	struct proof_request *p = HTTP_STATE(r, proof_request);
 	struct msglog_proof proof = {
 		.entry = cursor_of(p->entry->data, p->entry->len),
@@ -32,29 +32,29 @@ static void on_hashes_loaded(struct router_call *c, int err, const struct result
 		.checkpoint = cursor_of(p->checkpoint->data, p->checkpoint->len),
 	};
 
-	if (!rest_call_succeeded(r, err, res))
+	if (rest_failed(r, res->status))
 		return;
-	if (res->records_len > sizeof proof.hashes) {
+	if (res->proof.len > sizeof proof.hashes) {
 		http_problem_call(r, ERR_FORMAT);
 		return;
 	}
-	proof.n_hashes = (unsigned)(res->records_len / SHA256_LEN);
+	proof.n_hashes = (unsigned)(res->proof.len / SHA256_LEN);
 	if (proof.n_hashes)
-		memcpy(proof.hashes, res->records, res->records_len);
+		memcpy(proof.hashes, res->proof.data, res->proof.len);
 	msglog_proof_put(&r->reply, &proof);
 	http_reply(r, 200, REST_TYPE_TEXT);
 }
 
 /* Saves the checkpoint and returns its size, or returns 0 if it does not cover the record. If the
  * trust file requires witnesses, only a witnessed checkpoint is of use to the sender. */
-static uint64_t save_checkpoint(struct http_req *r, const struct result *res)
+static uint64_t save_checkpoint(struct http_req *r, const struct audit_read_head_response *res)
 {
 	struct proof_request *p = HTTP_STATE(r, proof_request);
 	struct audit_head head;
 	struct cursor text;
 	struct note note;
 
-	if (res->status || audit_head_get(&head, res->records, res->records_len, NULL))
+	if (res->status || audit_head_get(&head, res->head.data, res->head.len, NULL))
 		return 0;
 	text = r->env->conf->witness.quorum ? head.witnessed : head.checkpoint;
 	if (note_parse(&note, text.p, cursor_left(&text), NULL) || note.size <= p->offset)
@@ -66,17 +66,15 @@ static uint64_t save_checkpoint(struct http_req *r, const struct result *res)
 
 static void load_head(struct http_req *r);
 
-static void on_head_loaded(struct router_call *c, int err, const struct result *res)
+static void on_head_loaded(void *arg, const struct audit_read_head_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	struct proof_request *p = HTTP_STATE(r, proof_request);
-	struct audit_request request = { .op = AUDIT_Q_INCLUSION, .from = p->offset };
+	struct audit_prove_inclusion_request request = { .offset = p->offset };
 
-	if (!rest_end_call(r, err))
-		return;
 	request.size = save_checkpoint(r, res);
 	if (request.size) {
-		rest_audit_query(r, p->shard, &request, on_hashes_loaded);
+		rest_call_shard(r, p->shard, audit_prove_inclusion(&request, on_hashes_loaded));
 	} else if (http_may_wait(r, p->deadline_ms)) {
 		http_set_timer(r, CHECKPOINT_POLL_MS, load_head);
 	} else {
@@ -95,8 +93,8 @@ static void on_head_loaded(struct router_call *c, int err, const struct result *
 
 static void load_head(struct http_req *r)
 {
-	rest_audit_query(r, HTTP_STATE(r, proof_request)->shard,
-			 &(struct audit_request){ .op = AUDIT_Q_HEAD }, on_head_loaded);
+	rest_call_shard(r, HTTP_STATE(r, proof_request)->shard,
+			audit_read_head(NULL, on_head_loaded));
 }
 
 /* The copies of a message also name its sender, but they describe other accounts' inboxes. */
@@ -106,18 +104,16 @@ static bool is_sent_by(const struct record *record, uint64_t account)
 	       record->sender == account && record->part == 0 && !(record->flags & RECORD_MOVED);
 }
 
-static void on_record_loaded(struct router_call *c, int err, const struct result *res)
+static void on_record_loaded(void *arg, const struct audit_read_records_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	struct proof_request *p = HTTP_STATE(r, proof_request);
 	struct audit_page page;
 	struct record record;
 
-	if (!rest_end_call(r, err))
-		return;
 	if (res->status == ST_TRUNCATED) {
 		http_problem_status(r, ST_TRUNCATED);
-	} else if (res->status || audit_page_get(&page, res->records, res->records_len, NULL) ||
+	} else if (res->status || audit_page_get(&page, res->page.data, res->page.len, NULL) ||
 		   audit_page_next(&page, &record) != 1 ||
 		   !is_sent_by(&record, r->claims.account)) {
 		http_problem(r, 404, "not-found", "Not found",
@@ -134,6 +130,7 @@ static void get_proof(struct http_req *r)
 {
 	static const struct rate_limit limit = { "message-proofs", 100, 200 };
 	struct proof_request *p = HTTP_STATE(r, proof_request);
+	struct audit_read_records_request req = { .count = 1 };
 	uint64_t shard, last_shard = shard_client_shard_count(r->env->router->shards) - 1;
 	bool invalid = false;
 
@@ -144,11 +141,9 @@ static void get_proof(struct http_req *r)
 		return;
 	}
 	p->shard = (uint32_t)shard;
+	req.from = p->offset;
 	if (rest_limit_device(r, &limit))
-		rest_audit_query(r, p->shard,
-				 &(struct audit_request){
-					 .op = AUDIT_Q_RECORDS, .from = p->offset, .count = 1 },
-				 on_record_loaded);
+		rest_call_shard(r, p->shard, audit_read_records(&req, on_record_loaded));
 }
 
 static const struct http_route routes[] = {

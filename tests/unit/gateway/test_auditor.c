@@ -31,20 +31,20 @@ void service_query(struct shard_client *client, uint32_t shard, const struct que
 		   struct service_call *call)
 {
 	(void)client;
-	assert_int_equal(shard, 0);
-	assert_int_equal(q->type, QUERY_AUDITOR);
-	assert_null(fx.query);
-	fx.query = call;
-	fx.n_queries++;
+	(void)q;
+	(void)call;
+	fail_msg("the gate sent an untyped query to shard %u", shard);
 }
 
 void service_propose(struct shard_client *client, uint32_t shard, const struct cmd *cmd,
 		     struct service_call *call)
 {
 	(void)client;
-	(void)cmd;
-	(void)call;
-	fail_msg("the gate proposed a command to shard %u", shard);
+	assert_int_equal(shard, 0);
+	assert_ptr_equal(cmd->op, &auditor_list_op);
+	assert_null(fx.query);
+	fx.query = call;
+	fx.n_queries++;
 }
 
 void service_cancel(struct shard_client *client, struct service_call *call)
@@ -97,17 +97,13 @@ static void open_gate(uint64_t read_rate, uint64_t node_read_rate)
 
 static void grant(const char *name, const char *secret)
 {
-	struct auditor_cmd cmd = { .op = AUDITOR_GRANT,
-				   .credential = { .granted_ms = fx.now_ms,
-						   .expires_ms = fx.now_ms + LIFETIME_MS,
-						   .epoch = fx.epoch } };
-	struct buf bytes = BUF_INIT;
+	struct auditor_grant_request cmd = { .credential = { .granted_ms = fx.now_ms,
+							     .expires_ms = fx.now_ms + LIFETIME_MS,
+							     .epoch = fx.epoch } };
 
 	memcpy(cmd.credential.name, name, strlen(name));
 	sha256(secret, strlen(secret), cmd.credential.secret_hash);
-	auditor_cmd_encode(&bytes, &cmd);
-	buf_put(&fx.table, bytes.data + 1, bytes.len - 1); /* without the operation */
-	buf_release(&bytes);
+	auditor_credential_put(&fx.table, &cmd.credential);
 }
 
 static int setup(void **state)
@@ -141,11 +137,14 @@ static void advance(uint64_t ms)
 static void respond(void)
 {
 	struct service_call *call = fx.query;
+	struct auditor_list_response list = { .credentials = buf_bytes(&fx.table) };
+	static struct buf encoded;
 
+	buf_clear(&encoded);
+	schema_encode(&encoded, auditor_list_response_schema(), &list);
 	assert_non_null(call);
 	fx.query = NULL;
-	call->cb(call, 0,
-		 &(struct result){ .records = fx.table.data, .records_len = fx.table.len });
+	call->cb(call, 0, &(struct result){ .records = encoded.data, .records_len = encoded.len });
 }
 
 struct attempt {

@@ -12,6 +12,7 @@
 #include "gateway/kafka/server.h"
 #include "gateway/routing/consumer_change.h"
 #include "services/audit/auditors.h"
+#include "tests/lib/operation.h"
 #include "tests/lib/three_nodes.h"
 
 #include <stdio.h>
@@ -80,18 +81,13 @@ static void on_proposed(struct router_call *call, int err, const struct result *
 	router_free(call->router, call);
 }
 
-static void propose(const struct auditor_cmd *cmd)
+static void propose(struct cmd cmd)
 {
 	struct router_call *call = router_alloc(router_of(1));
 
-	buf_clear(&request);
-	auditor_cmd_encode(&request, cmd);
 	call->shard = 0;
 	call->cb = on_proposed;
-	call->cmd = (struct cmd){ .type = CMD_AUDITOR,
-				  .account = 1,
-				  .bytes = request.data,
-				  .bytes_len = (uint32_t)request.len };
+	call->cmd = cmd;
 	assert_int_equal(router_propose(router_of(1), call), 0);
 	while (router_of(1)->n_open)
 		step();
@@ -103,9 +99,10 @@ static void on_changed(struct consumer_change *change)
 }
 
 /* Acts as an operator on node 3, and returns the status. A seek moves shard 0 to offset 1. */
-static int operate(enum consumer_op op)
+static int operate(enum consumer_action op)
 {
-	struct consumer_change change = { .cmd = { .op = op, .id = group },
+	struct consumer_change change = { .action = op,
+					  .id = group,
 					  .offsets = (const uint64_t[]){ 1, CONSUMER_NO_OFFSET },
 					  .done = on_changed };
 
@@ -302,7 +299,7 @@ static void connect_client(struct client *client)
 static int setup(void **state)
 {
 	static struct conf conf = { .kafka.auditor_connections = CLIENTS };
-	struct auditor_cmd grant = { AUDITOR_GRANT, .credential = { .name = "a", .epoch = 1 } };
+	struct auditor_grant_request grant = { .credential = { .name = "a", .epoch = 1 } };
 	struct sim_node *first;
 
 	(void)state;
@@ -313,9 +310,9 @@ static int setup(void **state)
 	sha256("s", 1, grant.credential.secret_hash);
 	grant.credential.granted_ms = clock_wall_ms(&first->clock);
 	grant.credential.expires_ms = grant.credential.granted_ms + AUDITOR_LIFETIME_S * 1000ull;
-	propose(&grant);
+	propose(OP_CMD(auditor_grant, grant.credential));
 	for (unsigned i = 0; i < 5; i++)
-		propose(&(struct auditor_cmd){ AUDITOR_RECORD, .payload = cursor_of("{}", 2) });
+		propose(OP_CMD(auditor_record_action, bytes_of("{}", 2)));
 	group = (struct consumer_id){ "a", "a" };
 	while (consumer_home_shard(&group, node_initial_shard_count(first->node)) != 0)
 		group.name[0]++;
@@ -487,7 +484,7 @@ static void test_seek_removes_the_members_and_rejects_their_commits(void **state
 	assert_int_equal(commit(a, 4), KAFKA_NONE);
 	run_for_ms(500);
 	assert_int_equal(operate(CONSUMER_DELETE), ST_HELD);
-	assert_int_equal(operate(CONSUMER_COMMIT), ST_OK);
+	assert_int_equal(operate(CONSUMER_SEEK), ST_OK);
 	assert_int_equal(commit(a, 5), KAFKA_UNKNOWN_MEMBER_ID);
 	assert_int_equal(join(c), KAFKA_NONE);
 	assert_int_equal(fetch(c, 0), 1);
@@ -553,7 +550,8 @@ static void test_offsets_of_an_active_group_are_renewed(void **state)
 {
 	struct consumer_state before, after;
 	struct fsm *fsm = node_local_fsm(cluster->nodes[1].node, 1);
-	struct consumer_change seek = { .cmd = { .op = CONSUMER_COMMIT, .id = group },
+	struct consumer_change seek = { .action = CONSUMER_SEEK,
+					.id = group,
 					.offsets = (const uint64_t[]){ 0, 0 },
 					.done = on_changed };
 

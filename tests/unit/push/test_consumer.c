@@ -561,14 +561,11 @@ static void test_connected_device_is_notified_only_without_ack(void **state)
 	shard_client_unsubscribe(node_client(n), &sub);
 }
 
-static void control_consumer(enum consumer_op op)
+static void set_paused(bool paused)
 {
-	struct buf body = BUF_INIT;
-	struct cmd c;
+	struct cmd c = OP_CMD(consumer_set_paused, { "", "push" }, paused);
 
-	consumer_cmd_encode(&c, &body, &(struct consumer_cmd){ .op = op, .id.name = "push" });
 	assert_int_equal(propose(&c)->status, ST_OK);
-	buf_release(&body);
 }
 
 static void test_pause_stops_a_running_task_and_survives_a_leader_change(void **state)
@@ -577,7 +574,7 @@ static void test_pause_stops_a_running_task_and_survives_a_leader_change(void **
 	start_cluster();
 	send_message(1);
 	run_for(1 * S);
-	control_consumer(CONSUMER_PAUSE);
+	set_paused(true);
 	run_for(30 * S);
 	old_leader = leader();
 	sim_cluster_crash(cluster, old_leader, SIM_CRASH_KILL);
@@ -585,7 +582,7 @@ static void test_pause_stops_a_running_task_and_survives_a_leader_change(void **
 	assert_true(sim_cluster_start(cluster, old_leader));
 	run_for(60 * S);
 	assert_int_equal(n_received, 0);
-	control_consumer(CONSUMER_RESUME);
+	set_paused(false);
 	run_for(15 * S);
 	assert_int_equal(n_received, 1);
 	assert_idle();

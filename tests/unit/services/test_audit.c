@@ -8,20 +8,8 @@
 #define RECORDS 700
 
 static tlog_hash roots[RECORDS + 8]; /* indexed by tree size; zeros inside a batch */
-static struct buf response;
 
 /* ---- Pages and proofs -------------------------------------------------------------------- */
-
-static struct result ask(struct audit_request request)
-{
-	struct result r;
-	struct query q;
-	struct err e;
-
-	audit_query(&q, &request);
-	assert_int_equal(fsm_driver_query(&fx->m, &q, &r, &response, &e), 0);
-	return r;
-}
 
 /* Sends messages in batches of varying sizes, one millisecond apart, and remembers the roots. */
 static void grow_to(uint64_t size)
@@ -52,7 +40,6 @@ static int setup_users(void **state)
 
 static int teardown_users(void **state)
 {
-	buf_release(&response);
 	return teardown(state);
 }
 
@@ -63,12 +50,12 @@ static bool is_known_root(uint64_t size)
 
 static bool extends(uint64_t from, uint64_t size)
 {
-	struct result r =
-		ask((struct audit_request){ AUDIT_Q_CONSISTENCY, from, size, .count = 0 });
+	struct audit_prove_consistency_response r = READ(&fx->m, audit_prove_consistency, from,
+							 size);
 
 	return !r.status && tlog_verify_consistency(from, roots[from], size, roots[size],
-						    (const void *)response.data,
-						    (unsigned)(response.len / SHA256_LEN));
+						    (const void *)r.proof.data,
+						    (unsigned)(r.proof.len / SHA256_LEN));
 }
 
 /* Verifies one page against the latest root, and that no single change of it verifies. */
@@ -77,12 +64,12 @@ static void check_page(uint64_t from, uint32_t count)
 	static tlog_hash leaves[RECORDS];
 	uint64_t size = n_records();
 	struct audit_page page;
+	struct audit_read_records_response res = READ(&fx->m, audit_read_records, from, size, count,
+						      0);
 	struct record r;
 
-	assert_int_equal(
-		ask((struct audit_request){ AUDIT_Q_RECORDS, from, size, .count = count }).status,
-		0);
-	assert_int_equal(audit_page_get(&page, response.data, response.len, NULL), 0);
+	assert_int_equal(res.status, 0);
+	assert_int_equal(audit_page_get(&page, res.page.data, res.page.len, NULL), 0);
 	assert_in_range(page.count, 1, count);
 	while (audit_page_next(&page, &r) == 1)
 		record_leaf_hash(&r, leaves[r.offset - from]);
@@ -134,8 +121,7 @@ static void proofs_outlive_records_until_their_hashes_expire(void **state)
 	retain(RETAIN_DEAD, 100);
 	assert_int_equal(record_at(200).kind, RECORD_REDACT);
 	retain(RETAIN_TRIM, 100);
-	assert_int_equal(ask((struct audit_request){ .op = AUDIT_Q_RECORDS, .from = 99 }).status,
-			 ST_TRUNCATED);
+	assert_int_equal(READ(&fx->m, audit_read_records, .from = 99).status, ST_TRUNCATED);
 	assert_true(extends(3, 202));
 	store_prune_leaves(fx->m.store, fx->time_ms - 1000);
 	assert_true(extends(3, 202));
@@ -152,32 +138,26 @@ static void a_time_is_mapped_to_its_first_record(void **state)
 	grow_to(200);
 	for (uint64_t i = 0; i < 200; i++) {
 		uint64_t time_ms = record_at(i).time_ms;
-		struct result r =
-			ask((struct audit_request){ .op = AUDIT_Q_FIND_TIME, .from = time_ms });
+		struct audit_find_time_response r = READ(&fx->m, audit_find_time, time_ms);
 
 		assert_int_equal(r.time_ms, time_ms);
-		assert_true(!r.next || record_at(r.next - 1).time_ms < time_ms);
+		assert_true(!r.offset || record_at(r.offset - 1).time_ms < time_ms);
 	}
-	assert_int_equal(
-		ask((struct audit_request){ .op = AUDIT_Q_FIND_TIME, .from = UINT64_MAX }).next,
-		200);
+	assert_int_equal(READ(&fx->m, audit_find_time, UINT64_MAX).offset, 200);
 }
 
 static void closing_raises_the_clock_inside_a_batch(void **state)
 {
-	struct cmd first = send_seq(1), close = { .type = CMD_AUDIT }, second = send_seq(2);
+	struct cmd first = send_seq(1), close = OP_CMD(audit_raise_clock, 5000),
+		   second = send_seq(2);
 
 	(void)state;
 	add_users();
-	buf_clear(&response);
-	audit_cmd_encode(&response, &(struct audit_cmd){ .op = AUDIT_CLOSE, .value = 5000 });
-	close.bytes = response.data;
-	close.bytes_len = (uint32_t)response.len;
 	batch_add(&first);
 	batch_add(&close);
 	batch_add(&second);
 	apply_batch();
-	assert_int_equal(results[1].offset, 1);
+	assert_int_equal(RESPONSE_OF(audit_raise_clock, results[1]).end, 1);
 	assert_int_equal(record_at(1).lamport, 5001);
 }
 

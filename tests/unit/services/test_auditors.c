@@ -13,51 +13,30 @@ static int setup_shard_0(void **state)
 	return 0;
 }
 
-static struct result apply_auditor(struct auditor_cmd cmd)
-{
-	struct buf bytes = BUF_INIT;
-	struct result r;
-
-	auditor_cmd_encode(&bytes, &cmd);
-	r = apply_one((struct cmd){ .type = CMD_AUDITOR,
-				    .account = 1,
-				    .bytes = bytes.data,
-				    .bytes_len = (uint32_t)bytes.len });
-	buf_release(&bytes);
-	return r;
-}
-
 static int grant(unsigned number, uint8_t secret, uint64_t now_ms, uint32_t epoch)
 {
-	struct auditor_cmd cmd = { .op = AUDITOR_GRANT,
-				   .credential = { .secret_hash = { secret },
-						   .granted_ms = now_ms,
-						   .expires_ms = now_ms + LIFETIME_MS,
-						   .epoch = epoch } };
+	struct auditor_grant_request cmd = { .credential = { .secret_hash = { secret },
+							     .granted_ms = now_ms,
+							     .expires_ms = now_ms + LIFETIME_MS,
+							     .epoch = epoch } };
 
 	snprintf(cmd.credential.name, sizeof cmd.credential.name, "auditor-%u", number);
-	return apply_auditor(cmd).status;
+	return RUN_REQUEST(auditor_grant, &cmd).status;
 }
 
 static int revoke_credential(unsigned number)
 {
-	struct auditor_cmd cmd = { .op = AUDITOR_REVOKE };
+	struct auditor_revoke_request cmd;
 
-	snprintf(cmd.credential.name, sizeof cmd.credential.name, "auditor-%u", number);
-	return apply_auditor(cmd).status;
+	snprintf(cmd.name, sizeof cmd.name, "auditor-%u", number);
+	return RUN_REQUEST(auditor_revoke, &cmd).status;
 }
 
 static const struct auditor_table *stored(void)
 {
 	static struct auditor_table table;
-	struct buf out = BUF_INIT;
-	struct result r;
-	struct err e;
 
-	assert_int_equal(
-		run_query(&(struct query){ .type = QUERY_AUDITOR, .account = 1 }, &r, &out, &e), 0);
-	assert_int_equal(auditor_table_get(&table, r.records, r.records_len), 0);
-	buf_release(&out);
+	assert_int_equal(auditor_table_get(&table, RUN(auditor_list).credentials), 0);
 	return &table;
 }
 
@@ -93,18 +72,18 @@ static void test_inactive_credentials_make_room_in_a_full_table(void **state)
 
 static void test_operator_record_belongs_to_no_inbox(void **state)
 {
-	struct auditor_cmd cmd = { .op = AUDITOR_RECORD, .payload = cursor_of("{}", 2) };
+	struct auditor_record_action_request cmd = { .payload = bytes_of("{}", 2) };
 	struct record record;
 
 	(void)state;
-	apply_auditor(cmd);
-	record = record_at(apply_auditor(cmd).offset);
+	assert_int_equal(RUN_REQUEST(auditor_record_action, &cmd).status, ST_OK);
+	record = record_at(RUN_REQUEST(auditor_record_action, &cmd).offset);
 	assert_int_equal(record.offset, 1);
 	assert_int_equal(record.kind, RECORD_OPERATOR);
 	assert_int_equal(record.key | record.n, 0);
 	assert_int_equal(record.payload_len, 2);
-	cmd.payload = cursor_of("", 0);
-	assert_int_equal(apply_auditor(cmd).status, ST_BAD_REQUEST);
+	cmd.payload = bytes_of("", 0);
+	assert_int_equal(RUN_REQUEST(auditor_record_action, &cmd).status, ST_BAD_REQUEST);
 }
 
 static void test_other_shards_reject_grants(void **state)

@@ -8,38 +8,17 @@
 
 #define DAY_MS 86400000ull
 #define GROUP { "acme", "archive" }
-#define APPLY(...) run(&(struct consumer_cmd){ __VA_ARGS__ })
-#define COMMIT(...) APPLY(.op = CONSUMER_COMMIT, __VA_ARGS__).status
-
-static struct result run(const struct consumer_cmd *cmd)
-{
-	struct buf body = BUF_INIT;
-	struct result r;
-	struct cmd c;
-
-	consumer_cmd_encode(&c, &body, cmd);
-	r = apply_one(c);
-	buf_release(&body);
-	return r;
-}
+#define COMMIT(...) RUN(consumer_commit_offset, __VA_ARGS__).status
 
 /* Returns the number of matches. *last is the last of them, and is valid until the next call. */
 static unsigned query(struct consumer_id id, struct consumer_state *last)
 {
-	static struct buf out;
-	struct result r;
-	struct cursor in;
-	struct query q;
+	struct consumer_list_response r = RUN(consumer_list, id);
 	unsigned n = 0;
-	int rv;
 
-	consumer_query(&q, &id);
-	assert_int_equal(run_query(&q, &r, &out, NULL), 0);
 	assert_int_equal(r.status, ST_OK);
-	in = cursor_of(r.records, r.records_len);
-	while ((rv = consumer_state_next(&in, last)) == 1)
+	while (consumer_state_next(&r.states, last))
 		n++;
-	assert_int_equal(rv, 0);
 	return n;
 }
 
@@ -90,16 +69,16 @@ static void test_commit_survives_a_power_loss(void **state)
 	assert_int_equal(COMMIT(.id = GROUP, .offset = 11), ST_AHEAD);
 	assert_int_equal(query((struct consumer_id)GROUP, &s), 0);
 	assert_int_equal(COMMIT(.id = GROUP, .offset = 4, .leader_epoch = 3,
-				.metadata = cursor_of("note", 4)),
+				.metadata = bytes_of("note", 4)),
 			 ST_OK);
 	checkpoint();
-	assert_int_equal(APPLY(.op = CONSUMER_PAUSE, .id = GROUP).status, ST_OK);
+	assert_int_equal(RUN(consumer_set_paused, .paused = true, .id = GROUP).status, ST_OK);
 	restart(true);
 	s = state_of((struct consumer_id)GROUP);
 	assert_true(s.offset == 4 && s.lag == 6 && s.leader_epoch == 3 && s.paused);
 	assert_int_equal(s.commit_ms, fx->time_ms);
-	assert_int_equal(cursor_left(&s.metadata), 4);
-	assert_memory_equal(s.metadata.p, "note", 4);
+	assert_int_equal(s.metadata.len, 4);
+	assert_memory_equal(s.metadata.data, "note", 4);
 }
 
 static void test_auditor_cannot_reach_anothers_group(void **state)
@@ -109,8 +88,7 @@ static void test_auditor_cannot_reach_anothers_group(void **state)
 	(void)state;
 	add_records(10);
 	assert_int_equal(COMMIT(.id = GROUP, .offset = 4), ST_OK);
-	assert_int_equal(APPLY(.op = CONSUMER_DELETE, .id = { "evil", "archive" }).status,
-			 ST_NOT_FOUND);
+	assert_int_equal(RUN(consumer_delete, .id = { "evil", "archive" }).status, ST_NOT_FOUND);
 	assert_int_equal(COMMIT(.id = { "evil", "archive" }, .offset = 9), ST_OK);
 	assert_int_equal(group_offset(), 4);
 	assert_int_equal(query((struct consumer_id){ "evil", "" }, &s), 1);
@@ -123,32 +101,31 @@ static void test_deposed_coordinator_cannot_overwrite_a_commit_or_a_seek(void **
 
 	(void)state;
 	add_records(10);
-	first = APPLY(.op = CONSUMER_CLAIM, .id = GROUP).n;
+	first = RUN(consumer_claim, .id = GROUP).fence;
 	assert_int_equal(COMMIT(.id = GROUP, .fence = first, .sequence = 8, .offset = 3), ST_OK);
 	assert_int_equal(COMMIT(.id = GROUP, .fence = first, .sequence = 7, .offset = 2), ST_OK);
 	assert_int_equal(group_offset(), 3);
 	fx->time_ms = 1; /* tokens do not depend on a correct clock */
-	second = APPLY(.op = CONSUMER_CLAIM, .id = GROUP).n;
+	second = RUN(consumer_claim, .id = GROUP).fence;
 	assert_int_equal(COMMIT(.id = GROUP, .fence = second, .sequence = 1, .offset = 6), ST_OK);
 	assert_int_equal(COMMIT(.id = GROUP, .fence = first, .sequence = 9, .offset = 4),
 			 ST_CHANGED);
 	assert_int_equal(group_offset(), 6);
 
-	lock = APPLY(.op = CONSUMER_LOCK, .id = GROUP).n;
+	lock = RUN(consumer_lock, .id = GROUP).fence;
 	assert_int_equal(COMMIT(.id = GROUP, .fence = lock, .offset = 1), ST_OK);
 	assert_int_equal(COMMIT(.id = GROUP, .fence = second, .sequence = 2, .offset = 7),
 			 ST_CHANGED);
-	assert_int_equal(APPLY(.op = CONSUMER_RENEW, .id = GROUP, .fence = second).status,
-			 ST_CHANGED);
-	assert_int_equal(APPLY(.op = CONSUMER_CLAIM, .id = GROUP).status, ST_WRONG_STATE);
+	assert_int_equal(RUN(consumer_renew, .id = GROUP, .fence = second).status, ST_CHANGED);
+	assert_int_equal(RUN(consumer_claim, .id = GROUP).status, ST_WRONG_STATE);
 	assert_int_equal(group_offset(), 1);
 	fx->time_ms = 1000 + CONSUMER_LEASE_MS; /* the operator never released the lock */
-	assert_true(APPLY(.op = CONSUMER_CLAIM, .id = GROUP).n > lock);
+	assert_true(RUN(consumer_claim, .id = GROUP).fence > lock);
 }
 
 static void test_number_of_groups_is_limited(void **state)
 {
-	struct consumer_cmd cmd = { .op = CONSUMER_COMMIT };
+	struct consumer_commit_offset_request cmd = { 0 };
 	struct buf body = BUF_INIT;
 	struct cmd c;
 	unsigned i;
@@ -159,7 +136,7 @@ static void test_number_of_groups_is_limited(void **state)
 		snprintf(cmd.id.auditor, sizeof cmd.id.auditor, "a%u",
 			 i / CONSUMERS_PER_AUDITOR_MAX);
 		snprintf(cmd.id.name, sizeof cmd.id.name, "g%u", i);
-		consumer_cmd_encode(&c, &body, &cmd);
+		c = operation_cmd(consumer_commit_offset(&cmd, NULL), &body);
 		batch_add(&c);
 		if (i + 1 != CONSUMERS_PER_AUDITOR_MAX)
 			continue;
@@ -170,7 +147,7 @@ static void test_number_of_groups_is_limited(void **state)
 	assert_int_equal(results[CONSUMERS_PER_SHARD_MAX - CONSUMERS_PER_AUDITOR_MAX - 1].status,
 			 ST_OK);
 	assert_int_equal(COMMIT(.id = GROUP), ST_TOO_LARGE);
-	assert_int_equal(APPLY(.op = CONSUMER_DELETE, .id = { "a0", "g5" }).status, ST_OK);
+	assert_int_equal(RUN(consumer_delete, .id = { "a0", "g5" }).status, ST_OK);
 	assert_int_equal(COMMIT(.id = GROUP), ST_OK);
 	buf_release(&body);
 }
@@ -184,9 +161,10 @@ static void test_trim_deletes_abandoned_groups(void **state)
 	assert_int_equal(COMMIT(.id = { "acme", "abandoned" }, .offset = 1), ST_OK);
 	assert_int_equal(COMMIT(.id = { "acme", "paused" }, .offset = 2), ST_OK);
 	assert_int_equal(COMMIT(.id = GROUP, .offset = 3), ST_OK);
-	APPLY(.op = CONSUMER_PAUSE, .id = { "acme", "paused" });
+	assert_int_equal(
+		RUN(consumer_set_paused, .paused = true, .id = { "acme", "paused" }).status, ST_OK);
 	fx->time_ms += CONSUMER_EXPIRY_MS - 1;
-	assert_int_equal(APPLY(.op = CONSUMER_RENEW, .id = GROUP).status, ST_OK);
+	assert_int_equal(RUN(consumer_renew, .id = GROUP).status, ST_OK);
 	fx->time_ms += 1;
 	assert_int_equal(trim(1, fsm_retention_epoch(&fx->m)), ST_OK);
 	assert_int_equal(query((struct consumer_id){ "acme", "abandoned" }, &s), 0);
@@ -199,7 +177,7 @@ static void test_slowest_group_holds_records_up_to_an_age(void **state)
 	(void)state;
 	fx->time_ms = 100 * DAY_MS;
 	add_records(10);
-	APPLY(.op = CONSUMER_CLAIM, .id = GROUP);
+	assert_int_equal(RUN(consumer_claim, .id = GROUP).status, ST_OK);
 	assert_false(is_held(9, 0));
 	assert_int_equal(COMMIT(.id = GROUP, .offset = 4), ST_OK);
 	assert_int_equal(COMMIT(.id = { "acme", "fast" }, .offset = 8), ST_OK);
@@ -208,7 +186,7 @@ static void test_slowest_group_holds_records_up_to_an_age(void **state)
 	assert_false(is_held(4, 7 * DAY_MS));
 	assert_int_equal(COMMIT(.id = GROUP, .offset = 6), ST_OK);
 	assert_true(!is_held(5, 0) && is_held(6, 0));
-	assert_int_equal(APPLY(.op = CONSUMER_DELETE, .id = GROUP).status, ST_OK);
+	assert_int_equal(RUN(consumer_delete, .id = GROUP).status, ST_OK);
 	assert_true(!is_held(7, 0) && is_held(8, 0));
 }
 
@@ -269,14 +247,20 @@ static void test_only_paused_push_consumer_can_seek(void **state)
 	buf_release(&body);
 	apply_one(send_seq(1));
 	apply_one(send_seq(2));
-	assert_int_equal(COMMIT(.id = { "", "fanout" }, .offset = 2), ST_FORBIDDEN);
-	assert_int_equal(COMMIT(.id = { "", "push" }, .offset = 1), ST_WRONG_STATE);
-	assert_int_equal(APPLY(.op = CONSUMER_PAUSE, .id = { "", "other" }).status, ST_NOT_FOUND);
-	assert_int_equal(APPLY(.op = CONSUMER_PAUSE, .id = { "", "push" }).status, ST_OK);
+	assert_int_equal(RUN(consumer_skip, .id = { "", "fanout" }, .offset = 2).status,
+			 ST_FORBIDDEN);
+	assert_int_equal(RUN(consumer_skip, .id = { "", "push" }, .offset = 1).status,
+			 ST_WRONG_STATE);
+	assert_int_equal(RUN(consumer_set_paused, .paused = true, .id = { "", "other" }).status,
+			 ST_NOT_FOUND);
+	assert_int_equal(RUN(consumer_set_paused, .paused = true, .id = { "", "push" }).status,
+			 ST_OK);
+	/* Workers may commit, so a commit must not reach a built-in consumer. */
+	assert_int_equal(COMMIT(.id = { "", "push" }, .offset = 1), ST_BAD_REQUEST);
 	assert_false(consumer_fsm_is_paused(&fx->m, "fanout"));
 	assert_int_equal(state_of((struct consumer_id){ "", "push" }).lag, 2);
-	assert_int_equal(COMMIT(.id = { "", "push" }, .offset = 1), ST_OK);
-	assert_int_equal(COMMIT(.id = { "", "push" }, .offset = 0), ST_OK);
+	assert_int_equal(RUN(consumer_skip, .id = { "", "push" }, .offset = 1).status, ST_OK);
+	assert_int_equal(RUN(consumer_skip, .id = { "", "push" }, .offset = 0).status, ST_OK);
 	assert_int_equal(state_of((struct consumer_id){ "", "push" }).lag, 1);
 }
 
@@ -289,17 +273,18 @@ static void test_added_shard_holds_its_records_for_inherited_groups(void **state
 	add_records(3);
 	assert_true(is_held(0, 0));
 	assert_int_equal(COMMIT(.id = GROUP, .offset = 2), ST_OK);
-	APPLY(.op = CONSUMER_INHERIT, .id = GROUP);
+	assert_int_equal(RUN(consumer_inherit, .id = GROUP).status, ST_OK);
 	assert_int_equal(group_offset(), 2);
-	APPLY(.op = CONSUMER_INHERIT_PAUSED, .id = { "acme", "idle" });
-	APPLY(.op = CONSUMER_INHERIT_PAUSED, .id = { "", "push" });
-	assert_int_equal(APPLY(.op = CONSUMER_INHERITED).status, ST_OK);
+	assert_int_equal(RUN(consumer_inherit, .paused = true, .id = { "acme", "idle" }).status,
+			 ST_OK);
+	assert_int_equal(RUN(consumer_inherit, .paused = true, .id = { "", "push" }).status, ST_OK);
+	assert_int_equal(RUN(consumer_end_inheritance).status, ST_OK);
 	s = state_of((struct consumer_id){ "acme", "idle" });
 	assert_true(s.offset == 0 && s.paused && consumer_fsm_is_paused(&fx->m, "push"));
 	assert_true(is_held(0, 0));
 	/* A delayed command must not bring a deleted group back. */
-	APPLY(.op = CONSUMER_DELETE, .id = { "acme", "idle" });
-	APPLY(.op = CONSUMER_INHERIT, .id = { "acme", "idle" });
+	assert_int_equal(RUN(consumer_delete, .id = { "acme", "idle" }).status, ST_OK);
+	assert_int_equal(RUN(consumer_inherit, .id = { "acme", "idle" }).status, ST_OK);
 	assert_false(is_held(0, 0));
 }
 

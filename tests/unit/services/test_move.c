@@ -335,23 +335,19 @@ static void freeze_is_abandoned_when_the_target_stalls(void **state)
 	assert_in_range(cluster->sim.now_us - start_us, S / 4, S);
 }
 
-static void control_fanout(enum consumer_op op)
+static void pause_fanout(bool paused)
 {
-	struct cmd c;
-
-	consumer_cmd_encode(&c, &request, &(struct consumer_cmd){ .op = op, .id.name = "fanout" });
-	assert_int_equal(call(1, &c, NULL), ST_OK);
-	buf_clear(&request);
+	assert_int_equal(RUN_IN(1, consumer_set_paused, { "", "fanout" }, paused).status, ST_OK);
 }
 
 static void slots_are_not_released_to_a_target_that_failed_after_the_copy(void **state)
 {
 	(void)state;
-	control_fanout(CONSUMER_PAUSE); /* delays the freeze */
+	pause_fanout(true); /* delays the freeze */
 	start_move(2);
 	run_for(S);
 	stall_target();
-	control_fanout(CONSUMER_RESUME);
+	pause_fanout(false);
 	AWAIT(in_phase(1, TRANSFER_FROZEN));
 	assert_int_equal(send_message(1, 10).shard, 1);
 }
@@ -370,7 +366,7 @@ static void stalled_move_is_cancelled_when_its_change_log_is_full(void **state)
 static void move_is_cancelled_if_the_fanout_stays_paused(void **state)
 {
 	(void)state;
-	control_fanout(CONSUMER_PAUSE);
+	pause_fanout(true);
 	start_move(2);
 	run_for(599 * S);
 	assert_int_equal(latest_move().phase, MOVE_COPYING);
@@ -450,7 +446,7 @@ static void recovery_releases_slots_that_the_target_serves(void **state)
 {
 	(void)state;
 	send_message(1, 10);
-	control_fanout(CONSUMER_PAUSE);
+	pause_fanout(true);
 	start_move(2);
 	run_for(S);
 	force_phase(2, 1, TRANSFER_SETTLING);
@@ -462,11 +458,11 @@ static void recovery_restarts_a_move_that_the_source_lost(void **state)
 {
 	(void)state;
 	send_message(1, 10);
-	control_fanout(CONSUMER_PAUSE);
+	pause_fanout(true);
 	assert_int_equal(add_move(1, 0, 1, false), ST_OK); /* keeps move 2 from starting */
 	start_move(2);
 	propose_step(0, (struct move_cmd){ MOVE_OP_REPORT, 2, .phase = MOVE_COPYING });
-	control_fanout(CONSUMER_RESUME);
+	pause_fanout(false);
 	run_for(S);
 	assert_int_equal(fsm_last_move(fsm_of(1)), 1);
 	restart_as_recovered();
@@ -477,7 +473,7 @@ static void recovery_cancels_a_partial_copy(void **state)
 {
 	(void)state;
 	send_message(1, 10);
-	control_fanout(CONSUMER_PAUSE);
+	pause_fanout(true);
 	start_move(2);
 	run_for(S);
 	restart_as_recovered();

@@ -63,7 +63,24 @@ int source_open_bundle(struct source **out, const char *path, struct err *e);
 /* Accepts NULL. */
 void source_close(struct source *s);
 
-/* Replaces `out` with the response to a query. AUDIT_Q_BOUNDS is not supported, the response to
+/* A read from a source. services/audit/audit.tbl describes the responses. */
+struct audit_request {
+	enum {
+		AUDIT_Q_HEAD,
+		AUDIT_Q_SIGNERS,
+		AUDIT_Q_RECORDS,
+		AUDIT_Q_HASHES,
+		AUDIT_Q_INCLUSION,
+		AUDIT_Q_CONSISTENCY,
+		AUDIT_Q_FIND_TIME,
+	} op;
+	uint64_t from; /* where the read starts: a version, an offset, a subtree or a time */
+	uint64_t size; /* of the tree to which a proof refers */
+	uint32_t count, max_bytes;
+	uint8_t level;
+};
+
+/* Replaces `out` with the response to a query. The response to
  * AUDIT_Q_FIND_TIME is the offset as a u64, and a page may exceed max_bytes. A live source retries
  * on all servers while they are unreachable, busy or without a leader. */
 int source_query(struct source *s, uint32_t shard, const struct audit_request *request,

@@ -154,7 +154,6 @@ static void query_to_request(struct request *r, uint32_t shard, const struct aud
 
 	buf_printf(&b, "%u/", shard);
 	switch (q->op) {
-	case AUDIT_Q_BOUNDS:
 	case AUDIT_Q_HEAD:
 		buf_puts(&b, "head");
 		break;
