@@ -374,12 +374,11 @@ int raft_group_open(struct raft_group **out, const struct raft_group_config *cfg
 	g->rand = rand;
 	g->ops = ops;
 	g->arg = arg;
-	list_init(&g->reqs);
-	list_init(&g->held);
-	reads_init(&g->reads_new);
-	reads_init(&g->reads_probing);
-	reads_init(&g->reads_ok);
-	reads_init(&g->reads_failed);
+	g->disk = disk_state_new();
+	g->held = msg_held_new();
+	g->reads = reads_new();
+	g->transfer = transfer_new();
+	g->membership = membership_new();
 	group_now(g);
 	AZ(raft_init(&g->raft, NULL, NULL, cfg->self, raft_addr(addr, cfg->self)));
 	g->raft.tracer = NULL; /* tracing is slow and uses a static buffer */
@@ -407,5 +406,8 @@ void raft_group_close(struct raft_group *g)
 	msg_release(g);
 	raft_cache_release(&g->cache);
 	free(g->changes);
+	free(g->reads);
+	free(g->transfer);
+	free(g->membership);
 	free(g);
 }

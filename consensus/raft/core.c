@@ -5,6 +5,7 @@
  * then stops until the node restarts. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/minmax.h"
 #include "base/server/logf.h"
 #include "consensus/raft/raft_impl.h"
 
@@ -29,9 +30,7 @@ static void stop_serving(struct raft_group *g)
 	raft_group_wake(g);
 	g->stopped = true;
 	group_notify(g);
-	reads_fail(g, &g->reads_new, ERR_UNAVAILABLE);
-	reads_fail(g, &g->reads_probing, ERR_UNAVAILABLE);
-	reads_fail(g, &g->reads_ok, ERR_UNAVAILABLE);
+	reads_fail_all(g, ERR_UNAVAILABLE);
 }
 
 void group_fail(struct raft_group *g, const char *reason)
@@ -46,7 +45,7 @@ void raft_group_stop(struct raft_group *g)
 {
 	stop_serving(g);
 	g->frozen = true;
-	g->chg = g->chg_superseded = NULL;
+	change_abandon(g);
 }
 
 /* ---- Stepping libraft -------------------------------------------------------------------- */
@@ -131,9 +130,8 @@ void update_role(struct raft_group *g)
 	if (g->raft.state == RAFT_CANDIDATE && !leads)
 		g->elections++;
 	if (!leads && g->was_leader) {
-		reads_fail(g, &g->reads_new, ERR_NOT_LEADER);
-		reads_fail(g, &g->reads_probing, ERR_NOT_LEADER);
-		g->xfer_to = 0;
+		reads_fail_unconfirmed(g, ERR_NOT_LEADER);
+		transfer_cancel(g);
 	}
 	g->was_leader = leads;
 }
@@ -226,8 +224,8 @@ unsigned raft_group_capacity(const struct raft_group *g)
 {
 	uint64_t out;
 
-	if (!group_is_leader(g) || g->xfer_to || g->raft.leader_state.transferee || g->n_waiting ||
-	    journal_nearly_full(g->journal))
+	if (!group_is_leader(g) || transfer_is_running(g) || g->raft.leader_state.transferee ||
+	    disk_is_full(g) || journal_nearly_full(g->journal))
 		return 0;
 	/* Keep the uncommitted entries below the in-flight window. Otherwise libraft sends an
 	 * empty message for each submit (B15). */
@@ -293,16 +291,12 @@ uint64_t raft_group_deadline_ms(const struct raft_group *g)
 	if (g->frozen)
 		return UINT64_MAX;
 	if (g->quiescent) /* the round trip of a read may exceed the heartbeat interval */
-		return g->reads_probing.head ? g->probe_ms + g->cfg.election_ms / 2 : UINT64_MAX;
+		return reads_probe_deadline_ms(g, g->cfg.election_ms / 2);
 	/* libraft's deadline can stay in the past (B6), so allow one timeout per millisecond. */
 	t = raft_timeout(&g->raft);
 	if (t <= g->last_timeout_ms)
 		t = g->last_timeout_ms + 1;
-	if (g->xfer_to && g->xfer_deadline_ms < t)
-		t = g->xfer_deadline_ms;
-	if (g->n_waiting && g->retry_ms < t)
-		t = g->retry_ms;
-	return t;
+	return min_u64(t, min_u64(transfer_deadline_ms(g), disk_deadline_ms(g)));
 }
 
 /* Clears a non-voter's leader after an election timeout without contact. libraft never does,
@@ -367,7 +361,7 @@ void raft_group_timeout(struct raft_group *g)
 	}
 	disk_retry(g);
 	transfer_poll(g);
-	if (g->reads_probing.head && group_is_leader(g) && now - g->probe_ms >= g->cfg.heartbeat_ms)
+	if (group_is_leader(g) && now >= reads_probe_deadline_ms(g, g->cfg.heartbeat_ms))
 		reads_resend(g, 0);
 }
 
@@ -544,7 +538,8 @@ void raft_group_info(const struct raft_group *g, struct raft_group_info *out)
 	out->last_index = g->cache.last;
 	out->commit_index = g->commit;
 	out->applied_index = g->applied;
-	out->transferring = g->xfer_to || (group_is_leader(g) && raft_transferee(&g->raft));
+	out->transferring = transfer_is_running(g) ||
+			    (group_is_leader(g) && raft_transferee(&g->raft));
 	conf_view(&out->conf, conf_newest_index(g), c);
 	for (i = 0; i < c->n; i++) {
 		raft_index match = 0;
@@ -563,7 +558,7 @@ void raft_group_info(const struct raft_group *g, struct raft_group_info *out)
 	for (struct group_peer *p = g->peers; p; p = p->next)
 		if (p->joining)
 			node_set_add(&out->joiners, p->id);
-	out->changing = g->chg || !out->conf_committed;
+	out->changing = change_is_running(g) || !out->conf_committed;
 	out->quiescent = g->quiescent;
 	out->removed = raft_group_is_removed(g);
 	out->elections = g->elections;

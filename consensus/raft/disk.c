@@ -16,6 +16,28 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define GROUP_DISK_RETRY_MS 10 /* retry delay when the journal is full */
+
+/* A journal request that persists the output of one step. */
+struct disk_req {
+	struct list link; /* in group_disk.reqs, oldest first */
+	struct journal_req jr;
+	struct raft_group *g;
+	bool submitted; /* false while it waits for space in the journal */
+	bool holds;	/* counts in votes_pending although it has no vote */
+	uint64_t first; /* index of entries[0] */
+	unsigned count; /* entries that no later truncation has removed */
+	unsigned n;	/* length of `entries` */
+	struct entry *entries[];
+};
+
+struct group_disk {
+	struct list reqs;	/* unfinished struct disk_req */
+	unsigned votes_pending; /* requests that contain a vote */
+	unsigned n_waiting;	/* requests that wait for space in the journal */
+	uint64_t retry_ms;	/* when to resubmit the waiting requests */
+};
+
 static void req_free(struct disk_req *d)
 {
 	unsigned i;
@@ -47,11 +69,11 @@ static void on_disk(struct journal_req *r)
 	list_remove(&d->link);
 	group_notify(g);
 	if (r->has_vote || d->holds)
-		g->votes_pending--;
+		g->disk->votes_pending--;
 	if (!g->discarded && d->count && d->first + d->count - 1 > g->durable)
 		g->durable = d->first + d->count - 1;
 	req_free(d);
-	if (!g->votes_pending)
+	if (!g->disk->votes_pending)
 		msg_held_flush(g);
 	report_persisted(g);
 	disk_retry(g);
@@ -81,14 +103,14 @@ static void req_vote(struct raft_group *g, struct disk_req *d)
 	d->jr.has_vote = true;
 	d->jr.term = raft_current_term(&g->raft);
 	d->jr.vote = raft_voted_for(&g->raft);
-	g->votes_pending++;
+	g->disk->votes_pending++;
 }
 
 /* A vote without entries is accepted even by a full journal, so an error here is fatal. */
 static void vote_submit(struct raft_group *g, struct disk_req *d)
 {
 	d->submitted = true;
-	list_prepend(&g->reqs, &d->link);
+	list_prepend(&g->disk->reqs, &d->link);
 	if (journal_submit(g->journal, &d->jr))
 		group_fail(g, "cannot write a vote to the journal");
 }
@@ -102,7 +124,7 @@ static void truncation_submit(struct raft_group *g, struct disk_req *d)
 	t->jr.truncate_from = d->jr.truncate_from;
 	d->jr.truncate_from = 0;
 	t->submitted = true;
-	list_prepend(&g->reqs, &t->link);
+	list_prepend(&g->disk->reqs, &t->link);
 	if (journal_submit(g->journal, &t->jr))
 		group_fail(g, "cannot write a truncation to the journal");
 }
@@ -110,10 +132,10 @@ static void truncation_submit(struct raft_group *g, struct disk_req *d)
 void disk_retry(struct raft_group *g)
 {
 	/* A frozen group starts no writes. */
-	while (g->n_waiting && !g->frozen) {
+	while (g->disk->n_waiting && !g->frozen) {
 		struct disk_req *d = NULL;
 
-		LIST_FOREACH(it, &g->reqs) {
+		LIST_FOREACH(it, &g->disk->reqs) {
 			d = container_of(it, struct disk_req, link);
 			if (!d->submitted)
 				break;
@@ -124,11 +146,11 @@ void disk_retry(struct raft_group *g)
 				truncation_submit(g, d);
 			/* Store an absolute deadline, so that incoming messages cannot postpone
 			 * it. */
-			g->retry_ms = g->now_ms + GROUP_DISK_RETRY_MS;
+			g->disk->retry_ms = g->now_ms + GROUP_DISK_RETRY_MS;
 			return;
 		}
 		d->submitted = true;
-		g->n_waiting--;
+		g->disk->n_waiting--;
 	}
 }
 
@@ -153,7 +175,7 @@ void disk_write(struct raft_group *g, bool vote, uint64_t truncate_from,
 	unsigned at, k;
 
 	if (truncate_from) {
-		LIST_FOREACH(it, &g->reqs) {
+		LIST_FOREACH(it, &g->disk->reqs) {
 			d = container_of(it, struct disk_req, link);
 			if (d->count && d->first + d->count > truncate_from)
 				d->count = d->first >= truncate_from ?
@@ -164,7 +186,7 @@ void disk_write(struct raft_group *g, bool vote, uint64_t truncate_from,
 			g->durable = truncate_from - 1;
 	}
 	/* A vote must not wait behind entries for which the journal has no space. */
-	if (vote && g->n_waiting) {
+	if (vote && g->disk->n_waiting) {
 		d = req_new(g, NULL, 0);
 		req_vote(g, d);
 		vote_submit(g, d);
@@ -177,15 +199,15 @@ void disk_write(struct raft_group *g, bool vote, uint64_t truncate_from,
 	if (vote)
 		req_vote(g, d);
 	d->jr.truncate_from = truncate_from;
-	list_append(&g->reqs, &d->link);
-	g->n_waiting++;
+	list_append(&g->disk->reqs, &d->link);
+	g->disk->n_waiting++;
 	for (at = k; at < n; at += k) {
 		struct disk_req *next;
 
 		k = req_fit(g, entries + at, n - at);
 		next = req_new(g, entries + at, k);
-		list_append(&g->reqs, &next->link);
-		g->n_waiting++;
+		list_append(&g->disk->reqs, &next->link);
+		g->disk->n_waiting++;
 	}
 	disk_retry(g);
 	if (!d->submitted && vote) {
@@ -198,7 +220,7 @@ void disk_write(struct raft_group *g, bool vote, uint64_t truncate_from,
 		d->jr.has_vote = false;
 		/* libraft takes the initial configuration for durable, and would acknowledge it. */
 		d->holds = d->first == 1 && !g->cfg.replica_id;
-		g->votes_pending += d->holds;
+		g->disk->votes_pending += d->holds;
 		vote_submit(g, v);
 	}
 }
@@ -208,10 +230,47 @@ uint64_t raft_group_durable_index(const struct raft_group *g)
 	return g->durable;
 }
 
+bool raft_group_is_idle(const struct raft_group *g)
+{
+	LIST_FOREACH(it, &g->disk->reqs)
+		if (container_of(it, struct disk_req, link)->submitted)
+			return false;
+	return true;
+}
+
+uint64_t disk_deadline_ms(const struct raft_group *g)
+{
+	return g->disk->n_waiting ? g->disk->retry_ms : UINT64_MAX;
+}
+
+bool disk_is_full(const struct raft_group *g)
+{
+	return g->disk->n_waiting > 0;
+}
+
+bool disk_is_writing_vote(const struct raft_group *g)
+{
+	return g->disk->votes_pending > 0;
+}
+
+bool disk_is_idle(const struct raft_group *g)
+{
+	return list_empty(&g->disk->reqs);
+}
+
+struct group_disk *disk_state_new(void)
+{
+	struct group_disk *disk = xcalloc(1, sizeof *disk);
+
+	list_init(&disk->reqs);
+	return disk;
+}
+
 void disk_release(struct raft_group *g)
 {
 	struct list *it;
 
-	while ((it = list_pop(&g->reqs)))
+	while ((it = list_pop(&g->disk->reqs)))
 		req_free(container_of(it, struct disk_req, link));
+	free(g->disk);
 }

@@ -11,12 +11,29 @@
  *
  * Members are identified by node ID and replica ID, so a recreated replica is never mistaken
  * for its predecessor (docs/decisions/0010). */
+#include "base/alloc.h"
 #include "base/assert.h"
 #include "base/server/logf.h"
 #include "consensus/raft/raft_impl.h"
 
 #include <inttypes.h>
 #include <string.h>
+
+struct group_membership {
+	/* The applied position of a peer that reported this replica as removed. */
+	uint64_t removed_at, removed_term;
+	/* The running membership change, and a promotion that it has superseded. */
+	struct raft_group_change *change, *superseded;
+	uint64_t index, term; /* index is 0 until the change is submitted */
+	bool applied;	      /* a promotion is applied, but the new voter lacks the entry */
+	bool ended;	      /* the change has failed with `status` */
+	int status;
+};
+
+struct group_membership *membership_new(void)
+{
+	return xcalloc(1, sizeof(struct group_membership));
+}
 
 static const char *const op_names[] = { "add", "promote", "demote", "remove" };
 
@@ -158,8 +175,8 @@ static bool own_term_committed(const struct raft_group *g)
 
 static void change_end(struct raft_group *g, int status)
 {
-	g->chg_ended = true;
-	g->chg_status = status;
+	g->membership->ended = true;
+	g->membership->status = status;
 }
 
 static int barrier_submit(struct raft_group *g)
@@ -211,7 +228,7 @@ static int conf_submit(struct raft_group *g, const struct raft_group_conf *next)
 
 static void change_submit(struct raft_group *g)
 {
-	struct raft_group_change *c = g->chg;
+	struct raft_group_change *c = g->membership->change;
 	struct raft_group_conf next;
 	struct err e = { 0 };
 	int rv = change_plan(g, c, &next, &e);
@@ -228,18 +245,19 @@ static void change_submit(struct raft_group *g)
 		peer_get(g, c->id)->lag_reported = false;
 		peer_get(g, c->id)->joining = 0;
 	}
-	g->chg_index = g->cache.last + 1;
+	g->membership->index = g->cache.last + 1;
 	rv = conf_submit(g, &next);
 	if (rv) {
 		change_end(g, rv == RAFT_NOTLEADER ? ERR_NOT_LEADER : ERR_BUSY);
 		return;
 	}
 	log_event(LOG_INFO, "membership_change", "shard=%u op=%s node=%" PRIu64 " index=%" PRIu64,
-		  g->cfg.shard, op_names[c->op], c->id, g->chg_index);
+		  g->cfg.shard, op_names[c->op], c->id, g->membership->index);
 }
 
 int raft_group_change(struct raft_group *g, struct raft_group_change *c, struct err *e)
 {
+	struct group_membership *m = g->membership;
 	struct raft_group_conf next;
 	int rv;
 
@@ -249,13 +267,13 @@ int raft_group_change(struct raft_group *g, struct raft_group_change *c, struct 
 	raft_group_wake(g);
 	/* A promotion that the new voter never confirms can be superseded by its demotion or
 	 * removal. */
-	if (g->chg && !(g->chg_applied && g->chg->id == c->id && c->op >= RAFT_GROUP_DEMOTE))
-		return err_set(e, ERR_BUSY, "node %" PRIu64 " is being %s", g->chg->id,
-			       g->chg->op == RAFT_GROUP_ADD	? "added" :
-			       g->chg->op == RAFT_GROUP_PROMOTE ? "promoted" :
-			       g->chg->op == RAFT_GROUP_DEMOTE	? "demoted" :
-								  "removed");
-	if (g->chg_ended)
+	if (m->change && !(m->applied && m->change->id == c->id && c->op >= RAFT_GROUP_DEMOTE))
+		return err_set(e, ERR_BUSY, "node %" PRIu64 " is being %s", m->change->id,
+			       m->change->op == RAFT_GROUP_ADD	   ? "added" :
+			       m->change->op == RAFT_GROUP_PROMOTE ? "promoted" :
+			       m->change->op == RAFT_GROUP_DEMOTE  ? "demoted" :
+								     "removed");
+	if (m->ended)
 		return err_set(e, ERR_BUSY, "the previous membership change is still completing");
 	if (g->raft.configuration_uncommitted_index)
 		return err_set(e, ERR_BUSY, "the previous membership change is not committed yet");
@@ -267,15 +285,15 @@ int raft_group_change(struct raft_group *g, struct raft_group_change *c, struct 
 	if (!own_term_committed(g) && log_term(g, g->cache.last) != raft_current_term(&g->raft) &&
 	    barrier_submit(g))
 		return err_set(e, ERR_BUSY, "the Raft group cannot accept entries at the moment");
-	if (g->chg) {
-		g->chg_superseded = g->chg;
-		g->chg = NULL;
+	if (m->change) {
+		m->superseded = m->change;
+		m->change = NULL;
 	}
-	g->chg = c;
+	m->change = c;
 	group_notify(g);
-	g->chg_term = raft_current_term(&g->raft);
-	g->chg_index = 0;
-	g->chg_applied = false;
+	m->term = raft_current_term(&g->raft);
+	m->index = 0;
+	m->applied = false;
 	return 0;
 }
 
@@ -284,46 +302,49 @@ enum change_step { CHG_WAIT, CHG_SUBMIT, CHG_APPLIED, CHG_DONE, CHG_LOST };
 
 static enum change_step change_next(const struct raft_group *g)
 {
+	struct group_membership *m = g->membership;
+
 	raft_index match = 0;
 
-	if (!g->chg)
+	if (!m->change)
 		return CHG_WAIT;
-	if (g->chg_ended)
+	if (m->ended)
 		return CHG_DONE;
-	if (!group_is_leader(g) || raft_current_term(&g->raft) != g->chg_term)
+	if (!group_is_leader(g) || raft_current_term(&g->raft) != m->term)
 		return CHG_LOST;
-	if (!g->chg_index)
+	if (!m->index)
 		return own_term_committed(g) && raft_group_capacity(g) ? CHG_SUBMIT : CHG_WAIT;
-	if (g->applied < g->chg_index)
+	if (g->applied < m->index)
 		return CHG_WAIT;
-	if (g->chg->op != RAFT_GROUP_PROMOTE)
+	if (m->change->op != RAFT_GROUP_PROMOTE)
 		return CHG_DONE;
-	raft_match_index(&g->raft, g->chg->id, &match);
-	if (match >= g->chg_index)
+	raft_match_index(&g->raft, m->change->id, &match);
+	if (match >= m->index)
 		return CHG_DONE;
-	return g->chg_applied ? CHG_WAIT : CHG_APPLIED;
+	return m->applied ? CHG_WAIT : CHG_APPLIED;
 }
 
 bool change_wants_run(const struct raft_group *g)
 {
-	return g->chg_superseded || change_next(g) != CHG_WAIT;
+	return g->membership->superseded || change_next(g) != CHG_WAIT;
 }
 
 static void complete_change(struct raft_group *g, int status)
 {
-	struct raft_group_change *c = g->chg;
+	struct raft_group_change *c = g->membership->change;
 
-	g->chg = NULL;
-	g->chg_ended = g->chg_applied = false;
+	g->membership->change = NULL;
+	g->membership->ended = g->membership->applied = false;
 	c->cb(c, status);
 }
 
 void change_run(struct raft_group *g)
 {
-	struct raft_group_change *superseded = g->chg_superseded;
+	struct group_membership *m = g->membership;
+	struct raft_group_change *superseded = m->superseded;
 
 	if (superseded) {
-		g->chg_superseded = NULL;
+		m->superseded = NULL;
 		superseded->cb(superseded, ERR_TIMEOUT);
 	}
 	switch (change_next(g)) {
@@ -333,15 +354,15 @@ void change_run(struct raft_group *g)
 		change_submit(g);
 		break;
 	case CHG_APPLIED:
-		g->chg_applied = true;
+		m->applied = true;
 		break;
 	case CHG_DONE:
-		complete_change(g, g->chg_ended ? g->chg_status : 0);
+		complete_change(g, m->ended ? m->status : 0);
 		break;
 	case CHG_LOST:
-		complete_change(g, g->stopped	? ERR_UNAVAILABLE :
-				   g->chg_index ? ERR_UNKNOWN_OUTCOME :
-						  ERR_NOT_LEADER);
+		complete_change(g, g->stopped ? ERR_UNAVAILABLE :
+				   m->index   ? ERR_UNKNOWN_OUTCOME :
+						ERR_NOT_LEADER);
 		break;
 	}
 }
@@ -410,10 +431,10 @@ static bool proves_removal(const struct membership_start *s, uint64_t index, uin
  * counts toward no quorum before that change, and all earlier entries, are committed. */
 bool raft_group_is_removed(const struct raft_group *g)
 {
-	if (g->removed_at) {
+	if (g->membership->removed_at) {
 		struct membership_start s = member_since(g);
 
-		if (proves_removal(&s, g->removed_at, g->removed_term))
+		if (proves_removal(&s, g->membership->removed_at, g->membership->removed_term))
 			return true;
 	}
 	return g->was_member && !self_is_member(g) &&
@@ -488,12 +509,27 @@ void handle_removal_notice(struct raft_group *g, uint64_t replica_id, uint64_t i
 	if (!raft_group_is_removed(g))
 		log_event(LOG_INFO, "replica_removed", "shard=%u index=%" PRIu64, g->cfg.shard,
 			  index);
-	g->removed_at = index;
-	g->removed_term = term;
+	g->membership->removed_at = index;
+	g->membership->removed_term = term;
 }
 
 uint64_t conf_newest_index(const struct raft_group *g)
 {
 	return g->raft.configuration_uncommitted_index ? g->raft.configuration_uncommitted_index :
 							 g->raft.configuration_committed_index;
+}
+
+bool change_is_running(const struct raft_group *g)
+{
+	return g->membership->change != NULL;
+}
+
+bool change_is_unapplied(const struct raft_group *g)
+{
+	return g->membership->change && !g->membership->applied;
+}
+
+void change_abandon(struct raft_group *g)
+{
+	g->membership->change = g->membership->superseded = NULL;
 }

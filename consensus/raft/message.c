@@ -26,7 +26,22 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define APPEND_ROW 12 /* bytes per entry in an APPEND's table */
+#define APPEND_ROW 12	    /* bytes per entry in an APPEND's table */
+#define GROUP_HELD_MAX 1024 /* messages waiting for a vote's fsync */
+
+/* An outgoing message that waits until the term and vote are durable. */
+struct held_msg {
+	struct list link;
+	uint64_t peer;
+	struct buf header;
+	unsigned n;
+	struct entry *entries[];
+};
+
+struct group_held {
+	struct list messages;
+	unsigned count;
+};
 
 const struct group_peer *peer_view(const struct raft_group *g, uint64_t id)
 {
@@ -70,9 +85,9 @@ bool msg_post(struct raft_group *g, uint64_t peer, struct entry *const *es, unsi
 
 	if (!g->net)
 		return false;
-	if (!g->votes_pending)
+	if (!disk_is_writing_vote(g))
 		return !g->net->ops->send(g->net, peer, g->out.data, g->out.len, es, n);
-	if (g->n_held >= GROUP_HELD_MAX)
+	if (g->held->count >= GROUP_HELD_MAX)
 		return false;
 	h = xcalloc(1, sizeof *h + n * sizeof(struct entry *));
 	h->peer = peer;
@@ -80,9 +95,17 @@ bool msg_post(struct raft_group *g, uint64_t peer, struct entry *const *es, unsi
 	h->n = n;
 	for (i = 0; i < n; i++)
 		h->entries[i] = entry_ref(es[i]);
-	list_append(&g->held, &h->link);
-	g->n_held++;
+	list_append(&g->held->messages, &h->link);
+	g->held->count++;
 	return true;
+}
+
+struct group_held *msg_held_new(void)
+{
+	struct group_held *held = xcalloc(1, sizeof *held);
+
+	list_init(&held->messages);
+	return held;
 }
 
 static void held_free(struct held_msg *h)
@@ -99,7 +122,7 @@ void msg_held_flush(struct raft_group *g)
 {
 	struct list *it;
 
-	while ((it = list_pop(&g->held))) {
+	while ((it = list_pop(&g->held->messages))) {
 		struct held_msg *h = container_of(it, struct held_msg, link);
 
 		if (!g->stopped)
@@ -107,15 +130,16 @@ void msg_held_flush(struct raft_group *g)
 					  h->entries, h->n);
 		held_free(h);
 	}
-	g->n_held = 0;
+	g->held->count = 0;
 }
 
 void msg_release(struct raft_group *g)
 {
 	struct list *it;
 
-	while ((it = list_pop(&g->held)))
+	while ((it = list_pop(&g->held->messages)))
 		held_free(container_of(it, struct held_msg, link));
+	free(g->held);
 	for (struct group_peer *next; g->peers; g->peers = next) {
 		next = g->peers->next;
 		free(g->peers);
@@ -294,10 +318,10 @@ void msg_send(struct raft_group *g, const struct raft_message *m)
 	msg_post(g, peer, NULL, 0);
 }
 
-void msg_send_probe(struct raft_group *g, uint64_t peer)
+void msg_send_probe(struct raft_group *g, uint64_t peer, uint64_t seq)
 {
 	msg_begin(g, GM_PROBE);
-	buf_u64(&g->out, g->probe_seq);
+	buf_u64(&g->out, seq);
 	msg_post(g, peer, NULL, 0);
 }
 
@@ -425,7 +449,7 @@ static void append_trim(struct raft_group *g, struct append *a)
 	       log_term(g, a->prev + 1) == get_u64(a->table))
 		append_drop_first(a);
 	/* If the journal is full, treat the message as a heartbeat. */
-	if (g->n_waiting)
+	if (disk_is_full(g))
 		a->n = 0;
 }
 

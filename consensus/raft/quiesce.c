@@ -10,7 +10,7 @@
 static bool is_settled(const struct raft_group *g, uint64_t index)
 {
 	return !g->stopped && !g->frozen && g->commit == index && g->applied == index &&
-	       list_empty(&g->reqs) && !g->chg && !g->xfer_to;
+	       disk_is_idle(g) && !change_is_running(g) && !transfer_is_running(g);
 }
 
 /* Collects the connected members. Returns true if all of them respond and have the whole log, and

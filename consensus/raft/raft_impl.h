@@ -26,12 +26,10 @@
 
 #define GROUP_AE_BYTES_MAX (1u << 20) /* per AppendEntries; a single entry may exceed it */
 #define GROUP_AE_ENTRIES_MAX 1024     /* per AppendEntries */
-#define GROUP_HELD_MAX 1024	      /* messages waiting for a vote's fsync */
 #define GROUP_SUBMIT_MAX 64	      /* entries of one raft_group_submit() */
 #define GROUP_RUN_APPLY_MAX 16	      /* entries applied per raft_group_run(); 2 MiB */
 /* Minimum number of entries before a snapshot whose terms libraft keeps. */
 #define GROUP_TRAILING_MIN (2 * RAFT_GROUP_INFLIGHT_MAX)
-#define GROUP_DISK_RETRY_MS 10	/* retry delay when the journal is full */
 #define GROUP_CHANGE_LAG_MAX 64 /* maximum lag, in entries, for a promotion */
 
 /* The kind of a group message (GM), which follows the message header. message.c has the
@@ -57,28 +55,6 @@ struct raft_cache {
 	size_t bytes, max_bytes;
 };
 
-/* A journal request that persists the output of one step. */
-struct disk_req {
-	struct list link; /* group->reqs, oldest first */
-	struct journal_req jr;
-	struct raft_group *g;
-	bool submitted; /* false while it waits for space in the journal */
-	bool holds;	/* counts in votes_pending although it has no vote */
-	uint64_t first; /* index of entries[0] */
-	unsigned count; /* entries that no later truncation has removed */
-	unsigned n;	/* length of `entries` */
-	struct entry *entries[];
-};
-
-/* An outgoing message that waits until the term and vote are durable. */
-struct held_msg {
-	struct list link;
-	uint64_t peer;
-	struct buf header;
-	unsigned n;
-	struct entry *entries[];
-};
-
 struct group_peer {
 	struct group_peer *next;
 	uint64_t id;
@@ -94,10 +70,6 @@ struct group_peer {
 	uint64_t prevote_ms;	/* when it was sent a pre-vote that is unanswered, or 0 */
 	uint64_t lost_since_ms; /* when it first reported missing acknowledged entries */
 	uint64_t joining;	/* ID of the empty replica that asks to be added, or 0 */
-};
-
-struct group_reads {
-	struct raft_group_read *head, **tail;
 };
 
 struct raft_group {
@@ -120,9 +92,17 @@ struct raft_group {
 	bool early_election; /* the election timeout is short: the leader disconnected */
 	uint64_t leader_contact_ms;
 
+	/* Each of these is private to one file. */
+	struct group_disk *disk;
+	struct group_held *held; /* message.c */
+	struct group_reads *reads;
+	struct group_transfer *transfer;
+	struct group_membership *membership;
+
 	/* Entries */
 	struct raft_cache cache;
 	uint64_t trail_first; /* lowest index whose term libraft knows */
+	uint64_t durable;     /* highest index that is durable in the local journal */
 	uint64_t snap_index, snap_term;
 	uint64_t *changes; /* indexes of the uncommitted configuration entries */
 	unsigned n_changes, cap_changes;
@@ -132,15 +112,6 @@ struct raft_group {
 	unsigned in_n;
 	/* They have a batch allocation, which this module frees if they are stored. */
 	bool in_batch;
-
-	/* Disk */
-	struct list reqs;	/* unfinished struct disk_req */
-	unsigned votes_pending; /* requests that contain a vote */
-	unsigned n_waiting;	/* requests that wait for space in the journal */
-	uint64_t retry_ms;	/* when to resubmit the waiting requests */
-	uint64_t durable;	/* highest index that is durable in the local journal */
-	struct list held;	/* struct held_msg */
-	unsigned n_held;
 
 	/* Messages */
 	struct buf out;
@@ -154,11 +125,6 @@ struct raft_group {
 	uint64_t election_index; /* last log index at the time of the election */
 	bool was_leader;
 
-	/* Reads */
-	struct group_reads reads_new, reads_probing, reads_ok, reads_failed;
-	/* The current probe round: its number, its read index, and when it was last sent. */
-	uint64_t probe_seq, probe_index, probe_ms;
-
 	uint64_t needed; /* the needed index that the leader last sent, or 0 */
 
 	/* Quiescence */
@@ -166,21 +132,9 @@ struct raft_group {
 	struct node_set quiescent_peers;
 	uint64_t active_ms; /* time of the last election, new entry or wake-up */
 
-	/* Leadership transfer */
-	uint64_t xfer_to, xfer_deadline_ms; /* xfer_to is the target node, or 0 */
-	bool xfer_sent;			    /* the transfer has been passed to libraft */
-
 	/* Membership */
 	struct raft_group_conf conf; /* the last applied one */
 	bool was_member;	     /* an applied configuration contained this replica */
-	/* The applied position of a peer that reported this replica as removed. */
-	uint64_t removed_at, removed_term;
-	/* The running membership change, and a promotion that it has superseded. */
-	struct raft_group_change *chg, *chg_superseded;
-	uint64_t chg_index, chg_term; /* chg_index is 0 until the change is submitted */
-	bool chg_applied; /* a promotion is applied, but the new voter lacks the entry */
-	bool chg_ended;	  /* the change has failed with chg_status */
-	int chg_status;
 
 	/* Counters; see struct raft_group_info. */
 	uint64_t elections, terms_led, dropped_stale, dropped_rejections, resent;
@@ -231,6 +185,10 @@ struct membership_start {     /* the entry that made a replica a member */
 	uint64_t index, term; /* term is 0 if unknown */
 };
 uint64_t conf_newest_index(const struct raft_group *g);
+struct group_membership *membership_new(void);
+bool change_is_running(const struct raft_group *g);
+bool change_is_unapplied(const struct raft_group *g);
+void change_abandon(struct raft_group *g); /* no callback runs */
 bool change_wants_run(const struct raft_group *g);
 void change_run(struct raft_group *g);
 bool peer_is_member(const struct raft_group *g, uint64_t id, uint64_t replica_id);
@@ -248,6 +206,12 @@ void handle_removal_notice(struct raft_group *g, uint64_t replica_id, uint64_t i
 void disk_write(struct raft_group *g, bool vote, uint64_t truncate_from,
 		struct entry *const *entries, unsigned n);
 void disk_retry(struct raft_group *g);
+/* Returns the time at which disk_retry() is due, or UINT64_MAX. */
+uint64_t disk_deadline_ms(const struct raft_group *g);
+bool disk_is_full(const struct raft_group *g); /* entries wait for space in the journal */
+bool disk_is_writing_vote(const struct raft_group *g);
+bool disk_is_idle(const struct raft_group *g); /* nothing is being written or waiting */
+struct group_disk *disk_state_new(void);
 void disk_release(struct raft_group *g);
 
 /* message.c */
@@ -256,7 +220,8 @@ struct group_peer *peer_get(struct raft_group *g, uint64_t id);
 /* Returns the state of node `id`, or a zeroed state if it has none. */
 const struct group_peer *peer_view(const struct raft_group *g, uint64_t id);
 void msg_send(struct raft_group *g, const struct raft_message *m);
-void msg_send_probe(struct raft_group *g, uint64_t peer);
+void msg_send_probe(struct raft_group *g, uint64_t peer, uint64_t seq);
+struct group_held *msg_held_new(void);
 void msg_held_flush(struct raft_group *g);
 void msg_release(struct raft_group *g);
 void msg_begin(struct raft_group *g, enum group_msg kind);
@@ -288,12 +253,22 @@ uint64_t log_term(const struct raft_group *g, uint64_t index); /* 0: unknown */
 void log_evict(struct raft_group *g);
 
 /* read.c */
-void reads_init(struct group_reads *q);
-void reads_fail(struct raft_group *g, struct group_reads *q, int status);
+struct group_reads *reads_new(void);
+/* Fail the reads that a majority has not confirmed yet, and all reads. */
+void reads_fail_unconfirmed(struct raft_group *g, int status);
+void reads_fail_all(struct raft_group *g, int status);
 void reads_on_probe_result(struct raft_group *g, uint64_t from, uint64_t term, uint64_t seq);
 bool reads_want_run(const struct raft_group *g);
 void reads_run(struct raft_group *g);
 void reads_resend(struct raft_group *g, uint64_t peer); /* peer 0 means all */
+/* Returns the time at which the current probe is age_ms old, or UINT64_MAX without one. */
+uint64_t reads_probe_deadline_ms(const struct raft_group *g, uint64_t age_ms);
+
+/* transfer.c */
+struct group_transfer *transfer_new(void);
 void transfer_poll(struct raft_group *g);
+void transfer_cancel(struct raft_group *g);
+bool transfer_is_running(const struct raft_group *g);
+uint64_t transfer_deadline_ms(const struct raft_group *g); /* UINT64_MAX unless it is running */
 
 #endif

@@ -66,11 +66,3 @@ void raft_group_discard(struct raft_group *g)
 	g->frozen = g->discarded = true;
 	group_notify(g);
 }
-
-bool raft_group_is_idle(const struct raft_group *g)
-{
-	LIST_FOREACH(it, &g->reqs)
-		if (container_of(it, struct disk_req, link)->submitted)
-			return false;
-	return true;
-}

@@ -207,16 +207,6 @@ static unsigned bootstrap_count(const struct raft_cluster *cluster)
 	return cluster->cfg.bootstrap_nodes ? cluster->cfg.bootstrap_nodes : cluster->cfg.nodes;
 }
 
-static void free_reads(struct group_reads *q)
-{
-	struct raft_group_read *r, *next;
-
-	for (r = q->head; r; r = next) {
-		next = r->next;
-		free(r); /* r is the first member of a struct pending_read */
-	}
-}
-
 /* ---- Simulated snapshot installs ----
  *
  * No data is transferred. The follower writes an install record for the leader's checkpoint to
@@ -233,10 +223,8 @@ static void install_reopen(void *arg)
 	free(arg);
 	if (!n->alive || n->boot_count != c.boot_count)
 		return;
-	free_reads(&n->group->reads_new);
-	free_reads(&n->group->reads_probing);
-	free_reads(&n->group->reads_ok);
-	free_reads(&n->group->reads_failed);
+	reads_fail_all(g, ERR_UNAVAILABLE);
+	reads_run(g); /* the callbacks free the reads */
 	raft_group_close(n->group);
 	n->ckpt_index = n->recorded_index = c.index;
 	n->ckpt_term = c.term;

@@ -29,7 +29,7 @@ static void dump_nodes(const struct raft_cluster *cluster)
 			" applied %" PRIu64 " snap %" PRIu64 " waiting %u votes %u\n",
 			i, g->raft.state, (uint64_t)g->raft.current_term, g->trail_first,
 			g->cache.last, (uint64_t)g->raft.last_stored, g->durable, g->commit,
-			g->applied, g->snap_index, g->n_waiting, g->votes_pending);
+			g->applied, g->snap_index, disk_is_full(g), disk_is_writing_vote(g));
 	}
 }
 
