@@ -16,8 +16,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define GROUP_DISK_RETRY_MS 10 /* retry delay when the journal is full */
-
 /* A journal request that persists the output of one step. */
 struct disk_req {
 	struct list link; /* in group_disk.reqs, oldest first */

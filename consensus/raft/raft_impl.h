@@ -31,6 +31,7 @@
 /* Minimum number of entries before a snapshot whose terms libraft keeps. */
 #define GROUP_TRAILING_MIN (2 * RAFT_GROUP_INFLIGHT_MAX)
 #define GROUP_CHANGE_LAG_MAX 64 /* maximum lag, in entries, for a promotion */
+#define GROUP_DISK_RETRY_MS 10	/* retry delay when the journal is full */
 
 /* The kind of a group message (GM), which follows the message header. message.c has the
  * layouts. */

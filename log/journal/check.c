@@ -1,7 +1,9 @@
 /* Scrubs the journal: re-reads its durable contents in the background to detect corruption.
  * Unlike recovery (scan.c), the scrubber knows each file's sequence number and durable length,
  * so an invalid batch is always corruption and never a torn write. */
-#include "log/journal/journal_impl.h"
+#include "base/buf.h"
+#include "log/journal/format.h"
+#include "log/journal/parts.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -11,7 +13,7 @@
 void journal_check_begin(const struct journal *j, struct journal_check *c)
 {
 	memset(c, 0, sizeof *c);
-	c->last_file_seq = j->next_file_seq - 1;
+	c->last_file_seq = journal_ring(j)->next_file_seq - 1;
 }
 
 /* Returns the oldest non-empty file whose sequence number exceeds file_seq, or NULL. */
@@ -20,8 +22,8 @@ static const struct jfile *file_after(const struct journal *j, uint64_t file_seq
 	const struct jfile *next = NULL;
 	uint32_t i;
 
-	for (i = 0; i < j->n_files; i++) {
-		const struct jfile *f = &j->files[i];
+	for (i = 0; i < journal_ring(j)->n_files; i++) {
+		const struct jfile *f = &journal_ring(j)->files[i];
 
 		if (f->file_seq > file_seq && f->end && (!next || f->file_seq < next->file_seq))
 			next = f;
@@ -159,7 +161,7 @@ bool journal_check_result(struct journal *j, struct journal_check *c)
 	if (!corrupt)
 		return false;
 	c->offset = c->end; /* Skip the rest of this file. */
-	if (c->file_seq > j->recycle_through)
-		j->recycle_through = c->file_seq;
+	if (c->file_seq > journal_ring(j)->recycle_through)
+		journal_ring(j)->recycle_through = c->file_seq;
 	return true;
 }

@@ -1,6 +1,6 @@
 /* The in-memory index that maps a shard's Raft log indexes to locations in the journal files. */
 #include "base/alloc.h"
-#include "log/journal/journal_impl.h"
+#include "log/journal/index.h"
 
 #include <string.h>
 

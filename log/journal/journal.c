@@ -6,9 +6,13 @@
  * of a batch and ring.c selects the file. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/list.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
-#include "log/journal/journal_impl.h"
+#include "log/journal/format.h"
+#include "log/journal/journal.h"
+#include "log/journal/parts.h"
+#include "log/journal/scan.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -18,25 +22,40 @@
 #define NONE JOURNAL_NO_FILE
 #define IDLE_US 100000	  /* Idle time before an empty batch is written; see journal_tick(). */
 #define STALLED_US 100000 /* Retry interval while the ring is full. */
+#define RECENT_REJECTION_US 200000 /* Longer than the retry interval of a rejected caller. */
 
 static const uint8_t zeros[JF_BLOCK];
 
-void journal_fail(struct journal *j, const struct err *e)
-{
-	if (j->failed)
-		return;
-	j->failed = true;
-	j->fatal(j->fatal_arg, e);
-}
+struct journal {
+	struct jring ring;
+	struct jqueue queue;
+	journal_fatal_cb fatal;
+	void *fatal_arg;
 
-struct jindex *journal_use_shard(struct journal *j, uint32_t shard)
+	/* The batch that is being written. */
+	bool writing;
+	struct journal_req *w_head;
+	struct disk_write write;
+	struct iovec *iov;
+	unsigned iov_cap;
+	struct buf scratch; /* Its headers and control records. */
+	uint64_t write_start_us;
+	uint64_t *entry_offsets; /* File offsets of its entries. */
+	unsigned n_entry_offsets, cap_entry_offsets;
+
+	uint64_t idle_at_us;  /* When to write an empty batch, or UINT64_MAX. */
+	uint64_t rejected_us; /* When entries were last rejected for lack of space. */
+	bool no_entries;      /* Reject new entries because of disk pressure. */
+	struct journal_stats stats;
+};
+
+/* Stops all further writes and calls the fatal error callback, once. */
+static void journal_fail(struct journal *j, const struct err *e)
 {
-	AN(shard < SHARDS_MAX);
-	for (; j->n_shards <= shard; j->n_shards++) {
-		j->shards[j->n_shards].hold = UINT64_MAX;
-		j->shards[j->n_shards].s.first_index = 1;
-	}
-	return &j->shards[shard];
+	if (j->ring.failed)
+		return;
+	j->ring.failed = true;
+	j->fatal(j->fatal_arg, e);
 }
 
 /* ---- Writing a batch --------------------------------------------------------------------- */
@@ -48,7 +67,7 @@ static uint32_t put_summary_rows(struct journal *j, uint64_t batch)
 	uint32_t n = 0;
 
 	for (struct journal_req *r = j->w_head; r; r = jreq_priv(r)->next) {
-		struct jindex *x = &j->shards[r->shard];
+		struct jindex *x = &j->ring.shards[r->shard];
 
 		if (x->batch == batch)
 			continue;
@@ -66,8 +85,8 @@ static uint32_t count_present_shards(const struct journal *j)
 {
 	uint32_t n = 0;
 
-	for (uint32_t s = 0; s < j->n_shards; s++)
-		n += j->shards[s].s.present;
+	for (uint32_t s = 0; s < j->ring.n_shards; s++)
+		n += j->ring.shards[s].s.present;
 	return n;
 }
 
@@ -83,19 +102,19 @@ static void iov_add(struct journal *j, unsigned *n, const void *p, size_t len)
 
 static void put_file_header(struct journal *j, uint8_t *p)
 {
-	struct jf_header h = { .file_seq = j->files[j->cur].file_seq,
-			       .node_id = j->cfg.node_id,
-			       .first_batch = j->next_batch - 1 };
+	struct jf_header h = { .file_seq = j->ring.files[j->ring.cur].file_seq,
+			       .node_id = j->ring.cfg.node_id,
+			       .first_batch = j->ring.next_batch - 1 };
 	uint32_t s;
 
-	memcpy(h.cluster_id, j->cfg.cluster_id, 16);
+	memcpy(h.cluster_id, j->ring.cfg.cluster_id, 16);
 	h.n_shards = count_present_shards(j);
 	jf_put_header(p, &h);
 	p += JF_SHARDS_AT;
-	for (s = 0; s < j->n_shards; s++) {
-		if (!j->shards[s].s.present)
+	for (s = 0; s < j->ring.n_shards; s++) {
+		if (!j->ring.shards[s].s.present)
 			continue;
-		jf_put_shard(p, s, &j->shards[s].s);
+		jf_put_shard(p, s, &j->ring.shards[s].s);
 		p += JF_SHARD;
 	}
 }
@@ -108,8 +127,8 @@ static void put_control_record(struct journal *j, unsigned *n, uint8_t type, uin
 
 	if (len)
 		memcpy(p + JOURNAL_RECORD_HEADER, payload, len);
-	jr_put(p, type, j->files[j->cur].file_seq, shard, term, index, p + JOURNAL_RECORD_HEADER,
-	       len);
+	jr_put(p, type, j->ring.files[j->ring.cur].file_seq, shard, term, index,
+	       p + JOURNAL_RECORD_HEADER, len);
 	iov_add(j, n, p, JOURNAL_RECORD_HEADER + len);
 }
 
@@ -117,7 +136,7 @@ static void put_request(struct journal *j, struct journal_req *r, unsigned *n, u
 			uint8_t *rows)
 {
 	struct jreq_priv *rp = jreq_priv(r);
-	uint8_t *row = rows + j->shards[r->shard].row * JB_ROW;
+	uint8_t *row = rows + j->ring.shards[r->shard].row * JB_ROW;
 	uint8_t vote[8];
 	unsigned i;
 
@@ -134,8 +153,8 @@ static void put_request(struct journal *j, struct journal_req *r, unsigned *n, u
 	for (i = 0; i < r->n_entries; i++) {
 		struct entry *e = rp->entries[i];
 
-		jr_put(e->rec, JR_ENTRY, j->files[j->cur].file_seq, r->shard, e->term, e->index,
-		       entry_payload(e), e->len);
+		jr_put(e->rec, JR_ENTRY, j->ring.files[j->ring.cur].file_seq, r->shard, e->term,
+		       e->index, entry_payload(e), e->len);
 		iov_add(j, n, e->rec, e->rec_len);
 		if (j->n_entry_offsets == j->cap_entry_offsets) {
 			j->cap_entry_offsets = j->cap_entry_offsets ? 2 * j->cap_entry_offsets :
@@ -170,10 +189,10 @@ static void on_written(struct disk_write *w, int status, const struct err *e);
 
 static void write_batch(struct journal *j, unsigned records, unsigned n_control)
 {
-	bool first = j->cur_off == 0;
+	bool first = j->ring.cur_off == 0;
 	uint32_t header_len = first ? jf_header_size(count_present_shards(j)) : 0, n_rows;
-	struct jb_header batch = { .file_seq = j->files[j->cur].file_seq,
-				   .number = j->next_batch++,
+	struct jb_header batch = { .file_seq = j->ring.files[j->ring.cur].file_seq,
+				   .number = j->ring.next_batch++,
 				   .records = (uint16_t)records };
 	struct journal_req *r;
 	uint64_t off, end;
@@ -189,43 +208,44 @@ static void write_batch(struct journal *j, unsigned records, unsigned n_control)
 	if (first)
 		put_file_header(j, base);
 	iov_add(j, &n, base, header_len + JB_HEADER + (size_t)n_rows * JB_ROW);
-	off = j->cur_off + header_len + JB_HEADER + (uint64_t)n_rows * JB_ROW;
+	off = j->ring.cur_off + header_len + JB_HEADER + (uint64_t)n_rows * JB_ROW;
 	j->n_entry_offsets = 0;
 	for (r = j->w_head; r; r = jreq_priv(r)->next)
 		put_request(j, r, &n, &off, base + header_len + JB_HEADER);
 	if (first)
 		jf_put_checksum(base);
-	batch.length = (uint32_t)(off - j->cur_off - header_len);
+	batch.length = (uint32_t)(off - j->ring.cur_off - header_len);
 	batch.rows = (uint16_t)n_rows;
 	jb_put(base + header_len, &batch);
 	end = jf_round(off);
 	if (end > off)
 		iov_add(j, &n, zeros, end - off);
 	j->writing = true;
-	j->write = (struct disk_write){ .file = j->files[j->cur].file,
+	j->write = (struct disk_write){ .file = j->ring.files[j->ring.cur].file,
 					.iov = j->iov,
 					.iovcnt = (int)n,
-					.offset = j->cur_off,
+					.offset = j->ring.cur_off,
 					.cb = on_written,
 					.arg = j };
-	j->cur_off = end;
-	j->write_start_us = clock_us(j->clock);
+	j->ring.cur_off = end;
+	j->write_start_us = clock_us(j->ring.clock);
 	j->idle_at_us = UINT64_MAX;
 	j->stats.batches++;
 	metric_add(M_JOURNAL_BATCHES, 1);
 	j->stats.bytes += end - j->write.offset;
 	metric_add(M_JOURNAL_BYTES, end - j->write.offset);
-	j->disk->ops->write_sync(j->disk, &j->write);
+	j->ring.disk->ops->write_sync(j->ring.disk, &j->write);
 }
 
 /* Returns an upper bound on the header size of the next batch. The bound is kept tight because
  * the last page of a full ring may have to hold the checkpoint record that frees a file. */
 static uint64_t batch_header_size(const struct journal *j)
 {
-	const struct journal_req *r = j->q_head;
+	const struct journal_req *r = j->queue.head;
 	uint32_t rows = 0;
 
-	for (; r && rows < j->n_shards; r = jreq_priv((struct journal_req *)(uintptr_t)r)->next)
+	for (; r && rows < j->ring.n_shards;
+	     r = jreq_priv((struct journal_req *)(uintptr_t)r)->next)
 		rows++;
 	return JB_HEADER + (uint64_t)rows * JB_ROW;
 }
@@ -236,17 +256,17 @@ static bool ensure_space(struct journal *j, uint64_t bytes)
 	uint64_t need = jf_round(bytes + batch_header_size(j));
 	uint32_t next;
 
-	if (j->cur != NONE && j->cur_off + need <= j->cfg.file_size) {
+	if (j->ring.cur != NONE && j->ring.cur_off + need <= j->ring.cfg.file_size) {
 		/* The last quarter of the last available file is reserved for control records. */
-		return j->cur_off + need <= j->cfg.file_size / 4 * 3 || jring_may_grow(j) ||
-		       jring_next(j) != NONE;
+		return j->ring.cur_off + need <= j->ring.cfg.file_size / 4 * 3 ||
+		       jring_may_grow(&j->ring) || jring_next(&j->ring) != NONE;
 	}
-	next = jring_next(j);
+	next = jring_next(&j->ring);
 	if (next == NONE) {
-		jring_grow(j, true);
+		jring_grow(&j->ring, true);
 		return false;
 	}
-	jring_switch_file(j, next);
+	jring_switch_file(&j->ring, next);
 	return true;
 }
 
@@ -254,46 +274,45 @@ static bool ensure_space(struct journal *j, uint64_t bytes)
  * partial batch there may let a shard commit, checkpoint and free a file. */
 static uint64_t space_before_reserve(const struct journal *j)
 {
-	uint64_t end = (j->cfg.file_size / 4 * 3) & ~(uint64_t)(JF_BLOCK - 1);
-	uint64_t begin = j->cur_off + batch_header_size(j);
+	uint64_t end = (j->ring.cfg.file_size / 4 * 3) & ~(uint64_t)(JF_BLOCK - 1);
+	uint64_t begin = j->ring.cur_off + batch_header_size(j);
 
-	return j->cur != NONE && begin < end ? end - begin : 0;
+	return j->ring.cur != NONE && begin < end ? end - begin : 0;
 }
 
 static void start_batch(struct journal *j)
 {
-	unsigned records = 0, n_control = 0;
-	uint64_t bytes = 0, space;
+	struct jbatch batch = { 0 };
+	uint64_t space;
 	bool fits;
 
-	if (j->writing || j->failed || !j->q_head)
+	if (j->writing || j->ring.failed || !j->queue.head)
 		return;
-	j->w_head = NULL;
-	jring_recycle_corrupt(j);
-	if (ensure_space(j, jqueue_batch_bytes(j))) {
-		bytes = jqueue_take(j, UINT64_MAX, &records, &n_control);
+	jring_recycle_corrupt(&j->ring);
+	if (ensure_space(j, jqueue_batch_bytes(&j->queue))) {
+		batch = jqueue_take(&j->queue, UINT64_MAX);
 	} else {
 		/* Give priority to requests that can unpin the oldest file. */
 		space = space_before_reserve(j);
-		fits = space && space >= jreq_priv(j->q_head)->bytes;
-		if (!fits || jqueue_has_pinning_shard(j))
-			bytes = jqueue_take_priority(j, &records, &n_control);
-		if (!j->w_head && fits)
-			bytes = jqueue_take(j, space, &records, &n_control);
+		fits = space && space >= jreq_priv(j->queue.head)->bytes;
+		if (!fits || jqueue_has_pinning_shard(&j->queue))
+			batch = jqueue_take_priority(&j->queue);
+		if (!batch.head && fits)
+			batch = jqueue_take(&j->queue, space);
 	}
-	if (!j->w_head)
+	if (!batch.head)
 		return;
-	j->q_bytes -= bytes;
-	write_batch(j, records, n_control);
+	j->w_head = batch.head;
+	write_batch(j, batch.records, batch.n_control);
 	/* Preallocate the next file once the current one is half full. */
-	if (j->cur_off * 2 > j->cfg.file_size && jring_next(j) == NONE)
-		jring_grow(j, j->cur_off > j->cfg.file_size / 8 * 5);
+	if (j->ring.cur_off * 2 > j->ring.cfg.file_size && jring_next(&j->ring) == NONE)
+		jring_grow(&j->ring, j->ring.cur_off > j->ring.cfg.file_size / 8 * 5);
 }
 
 /* Applies a request that has become durable to the in-memory state. */
 static void apply_durable_request(struct journal *j, struct journal_req *r, unsigned *at)
 {
-	struct jindex *x = &j->shards[r->shard];
+	struct jindex *x = &j->ring.shards[r->shard];
 	struct jreq_priv *rp = jreq_priv(r);
 	unsigned i;
 
@@ -301,44 +320,39 @@ static void apply_durable_request(struct journal *j, struct journal_req *r, unsi
 	if (r->has_vote)
 		jindex_vote(x, r->term, r->vote);
 	if (r->truncate_from) {
-		journal_apply_truncate(j, r->shard, r->truncate_from);
-		jring_count_free(j);
+		jring_apply_truncate(&j->ring, r->shard, r->truncate_from);
+		jring_count_free(&j->ring);
 	}
 	for (i = 0; i < r->n_entries; i++) {
 		struct entry *e = rp->entries[i];
-		struct jlocation p = { e->term, j->entry_offsets[(*at)++], j->cur, e->len };
+		struct jlocation p = { e->term, j->entry_offsets[(*at)++], j->ring.cur, e->len };
 
 		jindex_append(x, e->index, &p);
-		if (e->index > j->files[j->cur].last_index[r->shard])
-			j->files[j->cur].last_index[r->shard] = e->index;
-		entry_unref(e);
+		if (e->index > j->ring.files[j->ring.cur].last_index[r->shard])
+			j->ring.files[j->ring.cur].last_index[r->shard] = e->index;
 	}
-	free(rp->entries);
-	rp->entries = NULL;
+	jreq_release(r);
 	j->stats.entries += r->n_entries;
 	if (r->install_generation) {
-		(r->install_keeps_log ? journal_apply_repair : journal_apply_install)(
-			j, r->shard, r->install_generation, r->install_index, r->install_term);
+		(r->install_keeps_log ? jring_apply_repair : jring_apply_install)(
+			&j->ring, r->shard, r->install_generation, r->install_index,
+			r->install_term);
 		/* The replica was removed, so corruption of its old state no longer matters. */
 		if (!r->install_keeps_log && !r->install_index) {
 			x->s.faulty = false;
 			x->s.fault_reason[0] = 0;
 		}
-		jring_count_free(j);
+		jring_count_free(&j->ring);
 	}
-	if (r->has_checkpoint && r->checkpoint_index >= x->s.checkpoint_index) {
-		x->s.checkpoint_index = r->checkpoint_index;
-		x->s.checkpoint_term = r->checkpoint_term;
-		j->checkpointed = true;
-		jring_count_free(j);
-	}
+	if (r->has_checkpoint)
+		jring_apply_checkpoint(&j->ring, r->shard, r->checkpoint_index, r->checkpoint_term);
 }
 
 static void on_written(struct disk_write *w, int status, const struct err *e)
 {
 	struct journal *j = w->arg;
 	struct journal_req *r = j->w_head, *next;
-	uint64_t us = clock_us(j->clock) - j->write_start_us;
+	uint64_t us = clock_us(j->ring.clock) - j->write_start_us;
 	unsigned at = 0, b = 0;
 
 	j->writing = false;
@@ -347,7 +361,7 @@ static void on_written(struct disk_write *w, int status, const struct err *e)
 		journal_fail(j, e);
 		return;
 	}
-	j->files[j->cur].end = j->cur_off;
+	j->ring.files[j->ring.cur].end = j->ring.cur_off;
 	j->stats.syncs++;
 	j->stats.sync_us_last = us;
 	j->stats.sync_end_us = j->write_start_us + us;
@@ -357,15 +371,15 @@ static void on_written(struct disk_write *w, int status, const struct err *e)
 	j->stats.sync_us_hist[b]++;
 	j->w_head = NULL;
 	if (r)
-		j->idle_at_us = clock_us(j->clock) + IDLE_US;
+		j->idle_at_us = clock_us(j->ring.clock) + IDLE_US;
 	for (next = r; next; next = jreq_priv(next)->next)
 		apply_durable_request(j, next, &at);
 	for (; r; r = next) {
 		next = jreq_priv(r)->next;
 		r->cb(r);
 	}
-	jring_shrink(j);
-	if (j->q_head)
+	jring_shrink(&j->ring);
+	if (j->queue.head)
 		start_batch(j);
 }
 
@@ -374,46 +388,34 @@ static void on_written(struct disk_write *w, int status, const struct err *e)
 /* Returns true if only the quarter file that is reserved for control records remains. */
 static bool ring_full(const struct journal *j)
 {
-	if (j->cur == NONE || jring_may_grow(j) || jring_next(j) != NONE)
+	if (j->ring.cur == NONE || jring_may_grow(&j->ring) || jring_next(&j->ring) != NONE)
 		return false;
-	return j->cur_off + j->q_bytes + j->cfg.file_size / 4 > j->cfg.file_size;
+	return j->ring.cur_off + j->queue.bytes + j->ring.cfg.file_size / 4 > j->ring.cfg.file_size;
 }
 
 int journal_submit(struct journal *j, struct journal_req *r)
 {
-	struct jreq_priv *rp = jreq_priv(r);
-	unsigned i;
-
-	journal_use_shard(j, r->shard);
+	jring_use_shard(&j->ring, r->shard);
 	AN(r->n_entries <= JOURNAL_REQ_ENTRIES_MAX);
 	AN(!r->install_generation || !r->n_entries);
 	if (r->install_generation && !r->install_keeps_log)
-		jqueue_discard_entries(j, r->shard);
+		jqueue_discard_entries(&j->queue, r->shard);
 	if (r->n_entries && !jqueue_is_barrier(r->entries, r->n_entries)) {
-		if (j->no_entries || j->q_bytes >= j->cfg.queue_bytes)
+		if (j->no_entries || j->queue.bytes >= j->ring.cfg.queue_bytes)
 			return ERR_FULL;
-		if (ring_full(j) && !jqueue_fits_reserve(j, r)) {
-			j->rejected_us = clock_us(j->clock);
+		if (ring_full(j) && !jqueue_fits_reserve(&j->queue, r)) {
+			j->rejected_us = clock_us(j->ring.clock);
 			return ERR_FULL;
 		}
 	}
-	memset(r->priv, 0, sizeof r->priv);
-	if (r->n_entries) {
-		rp->entries = xmalloc(r->n_entries * sizeof *rp->entries);
-		for (i = 0; i < r->n_entries; i++)
-			rp->entries[i] = entry_ref(r->entries[i]);
-	}
-	rp->bytes = jqueue_bytes(r);
-	*j->q_tail = r;
-	j->q_tail = &rp->next;
-	j->q_bytes += rp->bytes;
+	jqueue_push(&j->queue, r);
 	j->stats.requests++;
 	return 0;
 }
 
 uint64_t journal_request_max(const struct journal *j)
 {
-	return (j->cfg.file_size - JF_HEADER) / 4;
+	return (j->ring.cfg.file_size - JF_HEADER) / 4;
 }
 
 void journal_flush(struct journal *j)
@@ -423,15 +425,19 @@ void journal_flush(struct journal *j)
 
 uint64_t journal_tick(struct journal *j, uint64_t now_us)
 {
-	if (j->failed)
+	bool full;
+
+	if (j->ring.failed)
 		return UINT64_MAX;
-	if (!j->writing && j->q_head)
+	if (!j->writing && j->queue.head)
 		start_batch(j);
-	jring_grow_if_stuck(j, now_us);
-	if (j->full_us && !j->writing)
+	full = journal_stalled(j) ||
+	       (j->rejected_us && now_us - j->rejected_us < RECENT_REJECTION_US);
+	jring_grow_if_stuck(&j->ring, full, now_us);
+	if (full && !j->writing)
 		return now_us + STALLED_US;
-	if (j->writing || j->q_head || j->idle_at_us == UINT64_MAX)
-		return j->q_head && !j->writing ? now_us + STALLED_US : UINT64_MAX;
+	if (j->writing || j->queue.head || j->idle_at_us == UINT64_MAX)
+		return j->queue.head && !j->writing ? now_us + STALLED_US : UINT64_MAX;
 	if (now_us < j->idle_at_us)
 		return j->idle_at_us;
 	/* Write an empty batch, so that recovery cannot mistake corruption of the last
@@ -447,7 +453,7 @@ uint64_t journal_tick(struct journal *j, uint64_t now_us)
 
 void journal_recycle_corrupt(struct journal *j)
 {
-	if (j->writing || j->failed || j->closing || j->q_head || !jring_recycle_corrupt(j))
+	if (j->writing || j->ring.failed || j->queue.head || !jring_recycle_corrupt(&j->ring))
 		return;
 	/* A file's new sequence number takes effect only when a batch is written to it. */
 	j->w_head = NULL;
@@ -456,12 +462,12 @@ void journal_recycle_corrupt(struct journal *j)
 
 bool journal_idle(const struct journal *j)
 {
-	return !j->writing && !j->q_head && !j->growing && !j->shrinking;
+	return !j->writing && !j->queue.head && !jring_is_resizing(&j->ring);
 }
 
 bool journal_stalled(const struct journal *j)
 {
-	return !j->writing && !j->growing && !j->shrinking && j->q_head;
+	return !j->writing && !jring_is_resizing(&j->ring) && j->queue.head;
 }
 
 const struct journal_shard *journal_shard(const struct journal *j, uint32_t shard)
@@ -469,12 +475,12 @@ const struct journal_shard *journal_shard(const struct journal *j, uint32_t shar
 	static const struct journal_shard unused = { .first_index = 1 };
 
 	AN(shard < SHARDS_MAX);
-	return shard < j->n_shards ? &j->shards[shard].s : &unused;
+	return shard < j->ring.n_shards ? &j->ring.shards[shard].s : &unused;
 }
 
 uint64_t journal_term(const struct journal *j, uint32_t shard, uint64_t index)
 {
-	const struct jlocation *p = jindex_lookup(&j->shards[shard], index);
+	const struct jlocation *p = jindex_lookup(&j->ring.shards[shard], index);
 
 	return p ? p->term : 0;
 }
@@ -482,7 +488,7 @@ uint64_t journal_term(const struct journal *j, uint32_t shard, uint64_t index)
 int journal_read(struct journal *j, uint32_t shard, uint64_t index, struct entry **out,
 		 struct err *e)
 {
-	const struct jlocation *p = jindex_lookup(&j->shards[shard], index);
+	const struct jlocation *p = jindex_lookup(&j->ring.shards[shard], index);
 	struct entry *en;
 	struct journal_record r;
 	size_t n_read;
@@ -494,13 +500,14 @@ int journal_read(struct journal *j, uint32_t shard, uint64_t index, struct entry
 			       "journal",
 			       shard, index);
 	en = entry_new(shard, p->len);
-	rv = j->disk->ops->pread(j->files[p->file].file, en->rec, en->rec_len, p->off, &n_read, e);
+	rv = j->ring.disk->ops->pread(j->ring.files[p->file].file, en->rec, en->rec_len, p->off,
+				      &n_read, e);
 	if (!rv && (n_read != en->rec_len || jr_get(&r, en->rec, n_read) || r.shard != shard ||
 		    r.index != index || r.term != p->term || r.len != p->len))
 		rv = err_set(e, ERR_CORRUPT,
 			     "journal file %08u at offset %" PRIu64 ": entry %" PRIu64
 			     " of shard %u is corrupt",
-			     j->files[p->file].number, p->off, index, shard);
+			     j->ring.files[p->file].number, p->off, index, shard);
 	if (rv) {
 		entry_unref(en);
 		return rv;
@@ -513,7 +520,7 @@ int journal_read(struct journal *j, uint32_t shard, uint64_t index, struct entry
 
 void journal_hold(struct journal *j, uint32_t shard, uint64_t index)
 {
-	journal_use_shard(j, shard)->hold = index;
+	jring_use_shard(&j->ring, shard)->hold = index;
 }
 
 uint64_t journal_position(const struct journal *j)
@@ -526,11 +533,57 @@ void journal_stats(const struct journal *j, struct journal_stats *out)
 	uint32_t i;
 
 	*out = j->stats;
-	out->files = j->n_files;
-	out->queued_bytes = j->q_bytes;
+	out->files = j->ring.n_files;
+	out->queued_bytes = j->queue.bytes;
 	out->files_used = 0;
-	for (i = 0; i < j->n_files; i++)
-		out->files_used += j->files[i].file_seq != 0;
+	for (i = 0; i < j->ring.n_files; i++)
+		out->files_used += j->ring.files[i].file_seq != 0;
+}
+
+bool journal_recycle_pending(const struct journal *j)
+{
+	return jring_recycle_pending(&j->ring);
+}
+
+bool journal_nearly_full(const struct journal *j)
+{
+	return jring_nearly_full(&j->ring);
+}
+
+uint32_t journal_pinned_by(const struct journal *j)
+{
+	return jring_pinned_by(&j->ring);
+}
+
+uint64_t journal_grown_bytes(const struct journal *j)
+{
+	return jring_grown_bytes(&j->ring);
+}
+
+void journal_set_disk_limits(struct journal *j, uint64_t grow_bytes, bool accept_entries)
+{
+	jring_set_disk_limits(&j->ring, grow_bytes);
+	j->no_entries = !accept_entries;
+}
+
+struct jring *journal_ring(const struct journal *j)
+{
+	return (struct jring *)&j->ring;
+}
+
+const struct jqueue *journal_queue(const struct journal *j)
+{
+	return &j->queue;
+}
+
+static void on_resized(struct jring *ring, const struct err *fatal)
+{
+	struct journal *j = container_of(ring, struct journal, ring);
+
+	if (fatal)
+		journal_fail(j, fatal);
+	else
+		start_batch(j);
 }
 
 int journal_open(struct journal **out, struct disk *disk, struct clock *clock,
@@ -541,24 +594,22 @@ int journal_open(struct journal **out, struct disk *disk, struct clock *clock,
 	int rv;
 
 	AN(cfg->file_size % JF_BLOCK == 0 && cfg->file_size >= 8 * JF_HEADER);
-	j->disk = disk;
-	j->clock = clock;
-	j->cfg = *cfg;
+	j->ring.disk = disk;
+	j->ring.clock = clock;
+	j->ring.cfg = *cfg;
 	j->fatal = fatal_cb;
 	j->fatal_arg = fatal_arg;
-	j->q_tail = &j->q_head;
-	j->cur = NONE;
+	j->queue.tail = &j->queue.head;
 	j->idle_at_us = UINT64_MAX;
-	j->grow_left = UINT64_MAX;
-	j->next_batch = 1;
-	if (cfg->shards)
-		journal_use_shard(j, cfg->shards - 1);
+	j->queue.ring = &j->ring;
+	j->ring.resized = on_resized;
+	jring_init(&j->ring);
 	rv = disk->ops->mkdir(disk, JOURNAL_DIR, e);
 	if (!rv)
-		rv = journal_scan(j, e);
-	jring_count_free(j);
-	if (!rv && !j->n_files)
-		rv = jring_create_first(j, e);
+		rv = journal_scan(&j->ring, &j->stats, e);
+	jring_count_free(&j->ring);
+	if (!rv && !j->ring.n_files)
+		rv = jring_create_first(&j->ring, e);
 	if (rv) {
 		journal_close(j);
 		return rv;
@@ -569,39 +620,12 @@ int journal_open(struct journal **out, struct disk *disk, struct clock *clock,
 
 void journal_close(struct journal *j)
 {
-	uint32_t i;
-
-	j->closing = true;
-	while (j->q_head) { /* Requests remain after a stall or a simulated crash. */
-		struct journal_req *r = j->q_head;
-		unsigned k;
-
-		j->q_head = jreq_priv(r)->next;
-		for (k = 0; k < r->n_entries; k++)
-			entry_unref(jreq_priv(r)->entries[k]);
-		free(jreq_priv(r)->entries);
-	}
-	while (j->w_head) {
-		struct journal_req *r = j->w_head;
-		unsigned k;
-
-		j->w_head = jreq_priv(r)->next;
-		for (k = 0; k < r->n_entries; k++)
-			entry_unref(jreq_priv(r)->entries[k]);
-		free(jreq_priv(r)->entries);
-	}
-	if (j->new_file)
-		j->disk->ops->close(j->new_file);
-	if (j->removed_file.file)
-		j->disk->ops->close(j->removed_file.file);
-	free(j->removed_file.last_index);
-	for (i = 0; i < j->n_files; i++) {
-		if (j->files[i].file)
-			j->disk->ops->close(j->files[i].file);
-		free(j->files[i].last_index);
-	}
-	for (i = 0; i < j->n_shards; i++)
-		free(j->shards[i].locations);
+	/* Requests remain after a stall or a simulated crash. */
+	for (struct journal_req *r = j->queue.head; r; r = jreq_priv(r)->next)
+		jreq_release(r);
+	for (struct journal_req *r = j->w_head; r; r = jreq_priv(r)->next)
+		jreq_release(r);
+	jring_release(&j->ring);
 	buf_release(&j->scratch);
 	free(j->iov);
 	free(j->entry_offsets);

@@ -1,8 +1,11 @@
 /* Selects the queued journal requests that form the next commit batch. Requests are normally
  * taken in FIFO order. When the ring of files is full, those that help to free a file go first. */
-#include "log/journal/journal_impl.h"
+#include "base/alloc.h"
+#include "log/journal/format.h"
+#include "log/journal/queue.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #define BATCH_BYTES_MAX (8u << 20)
 
@@ -13,7 +16,8 @@ static unsigned count_control_records(const struct journal_req *r)
 	       (r->install_generation != 0);
 }
 
-uint64_t jqueue_bytes(struct journal_req *r)
+/* Returns an upper bound on the size of a request's records. */
+static uint64_t jqueue_bytes(struct journal_req *r)
 {
 	uint64_t n = count_control_records(r) * 64;
 	unsigned i;
@@ -29,98 +33,112 @@ bool jqueue_is_barrier(struct entry *const *entries, unsigned n)
 	return n == 1 && entries[0]->len == 1;
 }
 
-void jqueue_discard_entries(struct journal *j, uint32_t shard)
+void jqueue_push(struct jqueue *queue, struct journal_req *r)
 {
-	struct journal_req *r;
+	struct jreq_priv *rp = jreq_priv(r);
 	unsigned i;
 
-	for (r = j->q_head; r; r = jreq_priv(r)->next) {
+	memset(r->priv, 0, sizeof r->priv);
+	if (r->n_entries) {
+		rp->entries = xmalloc(r->n_entries * sizeof *rp->entries);
+		for (i = 0; i < r->n_entries; i++)
+			rp->entries[i] = entry_ref(r->entries[i]);
+	}
+	rp->bytes = jqueue_bytes(r);
+	*queue->tail = r;
+	queue->tail = &rp->next;
+	queue->bytes += rp->bytes;
+}
+
+void jreq_release(struct journal_req *r)
+{
+	struct jreq_priv *rp = jreq_priv(r);
+
+	for (unsigned i = 0; i < r->n_entries; i++)
+		entry_unref(rp->entries[i]);
+	free(rp->entries);
+	rp->entries = NULL;
+}
+
+void jqueue_discard_entries(struct jqueue *queue, uint32_t shard)
+{
+	struct journal_req *r;
+
+	for (r = queue->head; r; r = jreq_priv(r)->next) {
 		struct jreq_priv *rp = jreq_priv(r);
 
 		if (r->shard != shard)
 			continue;
-		for (i = 0; i < r->n_entries; i++)
-			entry_unref(rp->entries[i]);
-		free(rp->entries);
-		rp->entries = NULL;
+		jreq_release(r);
 		r->n_entries = 0;
 		r->truncate_from = 0;
-		j->q_bytes -= rp->bytes;
+		queue->bytes -= rp->bytes;
 		rp->bytes = jqueue_bytes(r);
-		j->q_bytes += rp->bytes;
+		queue->bytes += rp->bytes;
 	}
 }
 
-static uint64_t max_batch_bytes(const struct journal *j)
+static uint64_t max_batch_bytes(const struct jring *ring)
 {
-	uint64_t half = (j->cfg.file_size - JF_HEADER) / 2;
+	uint64_t half = (ring->cfg.file_size - JF_HEADER) / 2;
 
 	return half < BATCH_BYTES_MAX ? half : BATCH_BYTES_MAX;
 }
 
-uint64_t jqueue_batch_bytes(const struct journal *j)
+uint64_t jqueue_batch_bytes(const struct jqueue *queue)
 {
-	uint64_t first = jreq_priv(j->q_head)->bytes, max = max_batch_bytes(j);
-	uint64_t n = j->q_bytes < max ? j->q_bytes : max;
+	uint64_t first = jreq_priv(queue->head)->bytes, max = max_batch_bytes(queue->ring);
+	uint64_t n = queue->bytes < max ? queue->bytes : max;
 
 	return n > first ? n : first;
 }
 
-struct batch_builder {
-	struct journal_req **tail;
-	unsigned *records, *n_control;
-	uint64_t bytes;
-};
-
-static struct batch_builder begin_batch(struct journal *j, unsigned *records, unsigned *n_control)
-{
-	*records = *n_control = 0;
-	j->w_head = NULL;
-	return (struct batch_builder){ &j->w_head, records, n_control, 0 };
-}
-
 /* Moves the request at *pp from the queue to the batch. */
-static void move_to_batch(struct journal *j, struct batch_builder *t, struct journal_req **pp)
+static void move_to_batch(struct jqueue *queue, struct jbatch *batch, struct journal_req **pp)
 {
 	struct journal_req *r = *pp;
 	struct jreq_priv *rp = jreq_priv(r);
 
 	*pp = rp->next;
-	if (j->q_tail == &rp->next)
-		j->q_tail = pp;
+	if (queue->tail == &rp->next)
+		queue->tail = pp;
 	rp->next = NULL;
-	*t->tail = r;
-	t->tail = &rp->next;
-	t->bytes += rp->bytes;
-	*t->records += r->n_entries + count_control_records(r);
-	*t->n_control += count_control_records(r);
+	if (batch->last)
+		jreq_priv(batch->last)->next = r;
+	else
+		batch->head = r;
+	batch->last = r;
+	queue->bytes -= rp->bytes;
+	batch->bytes += rp->bytes;
+	batch->records += r->n_entries + count_control_records(r);
+	batch->n_control += count_control_records(r);
 }
 
-uint64_t jqueue_take(struct journal *j, uint64_t space, unsigned *records, unsigned *n_control)
+struct jbatch jqueue_take(struct jqueue *queue, uint64_t space)
 {
-	struct batch_builder t = begin_batch(j, records, n_control);
-	uint64_t max = max_batch_bytes(j);
+	struct jbatch batch = { 0 };
+	uint64_t max = max_batch_bytes(queue->ring);
 
 	if (space < max)
 		max = space;
 
-	while (j->q_head) {
-		const struct journal_req *r = j->q_head;
+	while (queue->head) {
+		const struct journal_req *r = queue->head;
 		unsigned n = r->n_entries + count_control_records(r);
 
-		if (j->w_head &&
-		    (t.bytes + jreq_priv(j->q_head)->bytes > max || *records + n > JB_RECORDS_MAX))
+		if (batch.head && (batch.bytes + jreq_priv(queue->head)->bytes > max ||
+				   batch.records + n > JB_RECORDS_MAX))
 			break;
-		move_to_batch(j, &t, &j->q_head);
+		move_to_batch(queue, &batch, &queue->head);
 	}
-	return t.bytes;
+	return batch;
 }
 
 /* Returns true if the oldest file holds entries above the shard's checkpoint index. */
-static bool shard_pins_file(const struct journal *j, uint32_t oldest, uint32_t shard)
+static bool shard_pins_file(const struct jring *ring, uint32_t oldest, uint32_t shard)
 {
 	return oldest != JOURNAL_NO_FILE &&
-	       j->files[oldest].last_index[shard] > j->shards[shard].s.checkpoint_index;
+	       ring->files[oldest].last_index[shard] > ring->shards[shard].s.checkpoint_index;
 }
 
 /* Returns how many bytes of a full ring's last file a request may use. Other shards can write
@@ -134,59 +152,59 @@ static bool shard_pins_file(const struct journal *j, uint32_t oldest, uint32_t s
  *
  * The pinning shard's votes take priority because a replica with an unwritten vote cannot
  * respond to the leader, and so would never receive the snapshot that frees the file. */
-static uint64_t usable_reserve(const struct journal *j, uint32_t oldest,
+static uint64_t usable_reserve(const struct jring *ring, uint32_t oldest,
 			       const struct journal_req *r, bool entries)
 {
 	uint64_t space, reserved;
 
-	if (j->cur == JOURNAL_NO_FILE)
+	if (ring->cur == JOURNAL_NO_FILE)
 		return 0;
-	space = j->cfg.file_size - j->cur_off;
+	space = ring->cfg.file_size - ring->cur_off;
 	if (entries)
-		reserved = j->cfg.file_size / 16 * 3;
+		reserved = ring->cfg.file_size / 16 * 3;
 	else if (r->has_checkpoint || r->install_generation || r->truncate_from)
-		reserved = shard_pins_file(j, oldest, r->shard) ? 0 : j->cfg.file_size / 16;
+		reserved = shard_pins_file(ring, oldest, r->shard) ? 0 : ring->cfg.file_size / 16;
 	else
-		reserved = shard_pins_file(j, oldest, r->shard) ? j->cfg.file_size / 16 :
-								  j->cfg.file_size / 8;
+		reserved = shard_pins_file(ring, oldest, r->shard) ? ring->cfg.file_size / 16 :
+								     ring->cfg.file_size / 8;
 	return space > reserved ? space - reserved : 0;
 }
 
-bool jqueue_fits_reserve(const struct journal *j, const struct journal_req *r)
+bool jqueue_fits_reserve(const struct jqueue *queue, const struct journal_req *r)
 {
 	uint64_t bytes = JB_HEADER + 2 * JB_ROW + count_control_records(r) * 64;
-	uint32_t oldest = jring_oldest(j);
+	uint32_t oldest = jring_oldest(queue->ring);
 	struct journal_req *q;
 	unsigned i;
 
-	if (!shard_pins_file(j, oldest, r->shard))
+	if (!shard_pins_file(queue->ring, oldest, r->shard))
 		return false;
 	for (i = 0; i < r->n_entries; i++)
 		bytes += r->entries[i]->rec_len;
-	for (q = j->q_head; q; q = jreq_priv(q)->next)
+	for (q = queue->head; q; q = jreq_priv(q)->next)
 		if (q->shard == r->shard)
 			bytes += jreq_priv(q)->bytes;
-	return bytes <= usable_reserve(j, oldest, r, true);
+	return bytes <= usable_reserve(queue->ring, oldest, r, true);
 }
 
-bool jqueue_has_pinning_shard(const struct journal *j)
+bool jqueue_has_pinning_shard(const struct jqueue *queue)
 {
-	uint32_t oldest = jring_oldest(j);
+	uint32_t oldest = jring_oldest(queue->ring);
 	struct journal_req *r;
 
-	for (r = j->q_head; r; r = jreq_priv(r)->next)
-		if (r->n_entries && shard_pins_file(j, oldest, r->shard))
+	for (r = queue->head; r; r = jreq_priv(r)->next)
+		if (r->n_entries && shard_pins_file(queue->ring, oldest, r->shard))
 			return true;
 	return false;
 }
 
-uint64_t jqueue_take_priority(struct journal *j, unsigned *records, unsigned *n_control)
+struct jbatch jqueue_take_priority(struct jqueue *queue)
 {
-	struct batch_builder t = begin_batch(j, records, n_control);
-	struct journal_req **pp = &j->q_head;
+	struct jbatch batch = { 0 };
+	struct journal_req **pp = &queue->head;
 	/* Bitmap of shards with a skipped request. */
 	uint64_t blocked[SHARDS_MAX / 64] = { 0 };
-	uint32_t oldest = jring_oldest(j);
+	uint32_t oldest = jring_oldest(queue->ring);
 	unsigned rows = 2;
 
 	while (*pp) {
@@ -194,21 +212,21 @@ uint64_t jqueue_take_priority(struct journal *j, unsigned *records, unsigned *n_
 		uint64_t bit = 1ull << (r->shard & 63);
 		bool barrier = jqueue_is_barrier(jreq_priv(*pp)->entries, r->n_entries);
 		bool entries = r->n_entries && (!barrier || r->truncate_from);
-		bool must_wait = (entries && !shard_pins_file(j, oldest, r->shard)) ||
+		bool must_wait = (entries && !shard_pins_file(queue->ring, oldest, r->shard)) ||
 				 ((r->n_entries || r->truncate_from) &&
 				  blocked[r->shard / 64] & bit);
 
 		/* Assume the worst case of one summary row per request. */
 		if (must_wait ||
-		    *records + r->n_entries + count_control_records(r) > JB_RECORDS_MAX ||
-		    JB_HEADER + t.bytes + jreq_priv(*pp)->bytes + rows * JB_ROW >
-			    usable_reserve(j, oldest, r, entries)) {
+		    batch.records + r->n_entries + count_control_records(r) > JB_RECORDS_MAX ||
+		    JB_HEADER + batch.bytes + jreq_priv(*pp)->bytes + rows * JB_ROW >
+			    usable_reserve(queue->ring, oldest, r, entries)) {
 			blocked[r->shard / 64] |= bit;
 			pp = &jreq_priv(*pp)->next;
 		} else {
-			move_to_batch(j, &t, pp);
+			move_to_batch(queue, &batch, pp);
 			rows++;
 		}
 	}
-	return t.bytes;
+	return batch;
 }

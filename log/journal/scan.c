@@ -13,9 +13,11 @@
  * but it syncs the end of the log. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/buf.h"
 #include "base/minmax.h"
 #include "base/server/logf.h"
-#include "log/journal/journal_impl.h"
+#include "log/journal/format.h"
+#include "log/journal/scan.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -44,7 +46,8 @@ struct scanned_record {
 };
 
 struct scan {
-	struct journal *j;
+	struct jring *ring;
+	struct journal_stats *stats;
 	struct scanned_batch *batches;
 	struct scanned_record *recs;
 	size_t n, cap, n_recs, cap_recs;
@@ -72,7 +75,7 @@ static void add_batch(struct scan *sc, struct scanned_batch f)
 
 static void add_record(struct scan *sc, const struct journal_record *r, uint64_t off)
 {
-	journal_use_shard(sc->j, r->shard);
+	jring_use_shard(sc->ring, r->shard);
 	if (sc->n_recs == sc->cap_recs) {
 		sc->cap_recs = sc->cap_recs ? 2 * sc->cap_recs : 1024;
 		sc->recs = xrealloc(sc->recs, sc->cap_recs * sizeof *sc->recs);
@@ -116,7 +119,7 @@ static bool scan_records(struct scan *sc, const uint8_t *p, const struct jb_head
 static int read_window(struct scan *sc, uint32_t file, uint64_t off, uint64_t len,
 		       const uint8_t **p)
 {
-	const struct jfile *f = &sc->j->files[file];
+	const struct jfile *f = &sc->ring->files[file];
 	uint64_t end = sc->window_off + sc->window.len - WINDOW_SKEW;
 
 	if (end < min_u64(off + len, sc->file_size)) {
@@ -126,8 +129,8 @@ static int read_window(struct scan *sc, uint32_t file, uint64_t off, uint64_t le
 
 		buf_consume(&sc->window, min_u64(end, off) - sc->window_off);
 		sc->window_off = off;
-		rv = sc->j->disk->ops->pread(f->file, buf_extend(&sc->window, n), n, from, &n_read,
-					     sc->e);
+		rv = sc->ring->disk->ops->pread(f->file, buf_extend(&sc->window, n), n, from,
+						&n_read, sc->e);
 		if (!rv && n_read != n)
 			rv = err_set(sc->e, ERR_IO, "unexpected end of file");
 		if (rv)
@@ -187,7 +190,7 @@ static int scan_batches(struct scan *sc, uint32_t file, uint64_t off, uint64_t f
 	return 0;
 }
 
-static void load_header_shards(struct journal *j, const uint8_t *p, uint32_t n)
+static void load_header_shards(struct jring *ring, const uint8_t *p, uint32_t n)
 {
 	uint32_t i;
 
@@ -198,7 +201,7 @@ static void load_header_shards(struct journal *j, const uint8_t *p, uint32_t n)
 
 		if (id >= SHARDS_MAX)
 			continue;
-		s = &journal_use_shard(j, id)->s;
+		s = &jring_use_shard(ring, id)->s;
 		s->present = true;
 		/* Files are read in name order, so keep the highest term. */
 		if (get_u64(q + 8) > s->term || (get_u64(q + 8) == s->term && get_u64(q + 16))) {
@@ -219,7 +222,7 @@ static void load_header_shards(struct journal *j, const uint8_t *p, uint32_t n)
 
 static int read_file_header(struct scan *sc, uint32_t file, const uint8_t **p)
 {
-	int rv = sc->j->disk->ops->size(sc->j->files[file].file, &sc->file_size, sc->e);
+	int rv = sc->ring->disk->ops->size(sc->ring->files[file].file, &sc->file_size, sc->e);
 
 	if (rv)
 		return rv;
@@ -235,8 +238,8 @@ static int read_file_header(struct scan *sc, uint32_t file, const uint8_t **p)
 
 static int scan_file(struct scan *sc, uint32_t i)
 {
-	struct journal *j = sc->j;
-	struct jfile *f = &j->files[i];
+	struct jring *ring = sc->ring;
+	struct jfile *f = &ring->files[i];
 	struct jf_header h = { 0 };
 	size_t before = sc->n;
 	const uint8_t *p;
@@ -254,23 +257,24 @@ static int scan_file(struct scan *sc, uint32_t i)
 			       f->number, version, JF_VERSION);
 	}
 	if (!rv) {
-		if (memcmp(h.cluster_id, j->cfg.cluster_id, 16) || h.node_id != j->cfg.node_id) {
+		if (memcmp(h.cluster_id, ring->cfg.cluster_id, 16) ||
+		    h.node_id != ring->cfg.node_id) {
 			return err_set(sc->e, ERR_CONFIG,
 				       "journal file %08u belongs to another cluster or node "
 				       "(its node ID is %" PRIu64 ")",
 				       f->number, h.node_id);
 		}
-		load_header_shards(j, p, h.n_shards);
+		load_header_shards(ring, p, h.n_shards);
 	}
 	if (scan_batches(sc, i, jf_header_length(p), h.file_seq))
 		return err_wrap(sc->e, "journal file %08u", f->number);
 	/* A file is in use only if it has a batch; the first one is written together with the
 	 * header. */
 	f->file_seq = sc->n > before ? sc->batches[sc->n - 1].file_seq : 0;
-	if (h.file_seq >= j->next_file_seq)
-		j->next_file_seq = h.file_seq + 1;
-	if (f->file_seq >= j->next_file_seq)
-		j->next_file_seq = f->file_seq + 1;
+	if (h.file_seq >= ring->next_file_seq)
+		ring->next_file_seq = h.file_seq + 1;
+	if (f->file_seq >= ring->next_file_seq)
+		ring->next_file_seq = f->file_seq + 1;
 	if (!rv || !f->file_seq)
 		return 0;
 	log_event(LOG_WARN, "journal_header_corrupt", "file=%08u", f->number);
@@ -302,7 +306,7 @@ static int compare_batches(const void *a, const void *b)
 static void mark_faulty(struct scan *sc, uint32_t shard, uint64_t last, const char *reason,
 			uint64_t batch)
 {
-	struct journal_shard *s = &journal_use_shard(sc->j, shard)->s;
+	struct journal_shard *s = &jring_use_shard(sc->ring, shard)->s;
 
 	if (batch && batch < sc->removed_at_batch[shard])
 		return;
@@ -325,7 +329,7 @@ static void mark_all_faulty(struct scan *sc, const char *reason, uint64_t batch)
 {
 	uint32_t i;
 
-	for (i = 0; i < sc->j->n_shards; i++)
+	for (i = 0; i < sc->ring->n_shards; i++)
 		mark_faulty(sc, i, 0, reason, batch);
 }
 
@@ -349,8 +353,8 @@ static void mark_batch_shards_faulty(struct scan *sc, const uint8_t *p,
 static void replay_record(struct scan *sc, const struct scanned_record *r,
 			  const struct scanned_batch *f)
 {
-	struct journal *j = sc->j;
-	struct jindex *x = &j->shards[r->shard];
+	struct jring *ring = sc->ring;
+	struct jindex *x = &ring->shards[r->shard];
 	bool newest = f->file_seq == sc->newest_file_seq;
 	struct jlocation at = { r->term, r->off, f->file, r->len };
 
@@ -360,15 +364,15 @@ static void replay_record(struct scan *sc, const struct scanned_record *r,
 		jindex_append(x, r->index, &at);
 		if (newest)
 			sc->expected_last[r->shard] = r->index;
-		if (r->index > j->files[f->file].last_index[r->shard])
-			j->files[f->file].last_index[r->shard] = r->index;
+		if (r->index > ring->files[f->file].last_index[r->shard])
+			ring->files[f->file].last_index[r->shard] = r->index;
 		break;
 	case JR_VOTE:
 		if (r->len == 8)
 			jindex_vote(x, r->term, r->value);
 		break;
 	case JR_TRUNCATE:
-		journal_apply_truncate(j, r->shard, r->index);
+		jring_apply_truncate(ring, r->shard, r->index);
 		if (newest && sc->expected_last[r->shard] >= r->index)
 			sc->expected_last[r->shard] = r->index - 1;
 		break;
@@ -384,31 +388,31 @@ static void replay_record(struct scan *sc, const struct scanned_record *r,
 		/* Skip an install that a later generation has superseded. */
 		if (r->len != 8 || r->value < x->s.generation || r->value > UINT32_MAX)
 			break;
-		journal_apply_install(j, r->shard, (uint32_t)r->value, r->index, r->term);
+		jring_apply_install(ring, r->shard, (uint32_t)r->value, r->index, r->term);
 		if (newest)
 			sc->expected_last[r->shard] = r->index;
 		break;
 	case JR_REPAIR:
 		if (r->len == 8 && r->value >= x->s.generation && r->value <= UINT32_MAX)
-			journal_apply_repair(j, r->shard, (uint32_t)r->value, r->index, r->term);
+			jring_apply_repair(ring, r->shard, (uint32_t)r->value, r->index, r->term);
 		break;
 	default:
 		break;
 	}
 }
 
-static int read_batch(struct journal *j, const struct scanned_batch *f, struct buf *b,
+static int read_batch(struct jring *ring, const struct scanned_batch *f, struct buf *b,
 		      struct err *e)
 {
 	size_t n_read;
 	int rv;
 
 	buf_clear(b);
-	rv = j->disk->ops->pread(j->files[f->file].file, buf_extend(b, f->length), f->length,
-				 f->off, &n_read, e);
+	rv = ring->disk->ops->pread(ring->files[f->file].file, buf_extend(b, f->length), f->length,
+				    f->off, &n_read, e);
 	if (!rv && n_read != f->length)
 		rv = err_set(e, ERR_IO, "cannot read journal file %08u: unexpected end of file",
-			     j->files[f->file].number);
+			     ring->files[f->file].number);
 	return rv;
 }
 
@@ -416,7 +420,7 @@ static int read_batch(struct journal *j, const struct scanned_batch *f, struct b
  * checkpoint indexes, which determine whether corruption is harmless. */
 static int replay_batches(struct scan *sc, size_t n, bool checkpoints_only)
 {
-	struct journal *j = sc->j;
+	struct jring *ring = sc->ring;
 	struct buf b = BUF_INIT;
 	size_t i, k;
 	int rv = 0;
@@ -432,7 +436,7 @@ static int replay_batches(struct scan *sc, size_t n, bool checkpoints_only)
 				replay_record(sc, &sc->recs[f->rec + k], f);
 		if (checkpoints_only || !f->bad_record)
 			continue;
-		rv = read_batch(j, f, &b, sc->e);
+		rv = read_batch(ring, f, &b, sc->e);
 		if (!rv && !jb_get(&header, b.data, b.len))
 			mark_batch_shards_faulty(sc, b.data, &header);
 	}
@@ -486,18 +490,19 @@ static void release_torn_files(struct scan *sc, size_t end)
 			if (sc->batches[k].file == sc->batches[i].file)
 				break;
 		if (k == end)
-			sc->j->files[sc->batches[i].file].file_seq = 0;
+			sc->ring->files[sc->batches[i].file].file_seq = 0;
 	}
 }
 
 /* Sets last[shard] for each shard that the file's header lists, if the header is valid. */
 static int read_last_indexes(struct scan *sc, uint32_t file, uint64_t last[SHARDS_MAX])
 {
-	struct journal *j = sc->j;
+	struct jring *ring = sc->ring;
 	uint8_t *p = xmalloc(JF_HEADER_MAX);
 	struct jf_header h;
 	size_t n_read;
-	int rv = j->disk->ops->pread(j->files[file].file, p, JF_HEADER_MAX, 0, &n_read, sc->e);
+	int rv = ring->disk->ops->pread(ring->files[file].file, p, JF_HEADER_MAX, 0, &n_read,
+					sc->e);
 
 	if (!rv && n_read >= JF_HEADER && n_read >= jf_header_length(p) && !jf_get_header(&h, p))
 		for (uint32_t i = 0; i < h.n_shards; i++) {
@@ -541,7 +546,7 @@ static int find_kept_entries(struct scan *sc, uint32_t file, size_t end)
 static bool batch_is_checkpointed(const struct scan *sc, const uint8_t *p,
 				  const struct jb_header *header)
 {
-	const struct journal *j = sc->j;
+	const struct jring *ring = sc->ring;
 	unsigned i;
 
 	for (i = 0; i < header->rows; i++) {
@@ -551,7 +556,7 @@ static bool batch_is_checkpointed(const struct scan *sc, const uint8_t *p,
 		if (shard < SHARDS_MAX && get_u32(row + 4) &&
 		    header->number >= sc->removed_at_batch[shard] &&
 		    min_u64(get_u64(row + 8), sc->kept_through[shard]) >
-			    j->shards[shard].s.checkpoint_index)
+			    ring->shards[shard].s.checkpoint_index)
 			return false;
 	}
 	return true;
@@ -568,7 +573,7 @@ static void drop_file(struct scan *sc, uint32_t file, size_t *end)
 	}
 	sc->n = n;
 	*end -= cut;
-	sc->j->files[file].file_seq = 0;
+	sc->ring->files[file].file_seq = 0;
 }
 
 /* Determines whether torn writes explain the invalid data in the oldest file. There are two
@@ -584,7 +589,7 @@ static void drop_file(struct scan *sc, uint32_t file, size_t *end)
  * as a gap before the entries in later files, or by check_last_indexes(). */
 static int oldest_is_torn(struct scan *sc, size_t end, bool *torn)
 {
-	struct journal *j = sc->j;
+	struct jring *ring = sc->ring;
 	uint32_t file = sc->batches[0].file;
 	bool any_invalid = false, checkpointed = true, any_valid = false, later_header = false;
 	struct buf b = BUF_INIT;
@@ -608,7 +613,7 @@ static int oldest_is_torn(struct scan *sc, size_t end, bool *torn)
 		any_valid |= batch_is_valid(f);
 		if (f->unreadable || !checkpointed)
 			continue;
-		rv = read_batch(j, f, &b, sc->e);
+		rv = read_batch(ring, f, &b, sc->e);
 		checkpointed = !rv && !jb_get(&header, b.data, b.len) &&
 			       batch_is_checkpointed(sc, b.data, &header);
 	}
@@ -628,7 +633,8 @@ static int drop_torn_oldest_files(struct scan *sc, size_t *end)
 			return rv;
 		if (!torn)
 			break;
-		log_event(LOG_WARN, "journal_torn_reuse", "file=%08u", sc->j->files[file].number);
+		log_event(LOG_WARN, "journal_torn_reuse", "file=%08u",
+			  sc->ring->files[file].number);
 		drop_file(sc, file, end);
 	}
 	return 0;
@@ -637,7 +643,7 @@ static int drop_torn_oldest_files(struct scan *sc, size_t *end)
 /* Classifies the scanned batches, replays them, and sets the write position. */
 static int recover_log(struct scan *sc)
 {
-	struct journal *j = sc->j;
+	struct jring *ring = sc->ring;
 	size_t i, end = 0;
 	int rv;
 
@@ -647,10 +653,10 @@ static int recover_log(struct scan *sc)
 	end = find_end(sc);
 	if (end < sc->n) {
 		release_torn_files(sc, end);
-		j->stats.torn_tails++;
+		sc->stats->torn_tails++;
 		log_event(LOG_WARN, "journal_torn_tail",
 			  "batch=%" PRIu64 " file=%08u offset=%" PRIu64, sc->batches[end].number,
-			  j->files[sc->batches[end].file].number, sc->batches[end].off);
+			  ring->files[sc->batches[end].file].number, sc->batches[end].off);
 	}
 	rv = replay_batches(sc, end, true);
 	if (!rv)
@@ -671,20 +677,20 @@ static int recover_log(struct scan *sc)
 		const struct scanned_batch *f = &sc->batches[i];
 		uint64_t to = f->off + jf_round(f->length);
 
-		if (to > j->files[f->file].end)
-			j->files[f->file].end = to;
+		if (to > ring->files[f->file].end)
+			ring->files[f->file].end = to;
 	}
 	/* Resume at the end of the log, reusing the position and number of any torn batch. */
-	j->next_batch = 1;
+	ring->next_batch = 1;
 	if (end) {
 		const struct scanned_batch *f = &sc->batches[end - 1];
 
-		j->next_batch = f->number + 1;
-		j->cur = f->file;
-		j->cur_off = f->off + jf_round(f->length);
+		ring->next_batch = f->number + 1;
+		ring->cur = f->file;
+		ring->cur_off = f->off + jf_round(f->length);
 		/* The previous process may have crashed between write and sync. Its data is now
 		 * treated as part of the log, so make it durable. */
-		rv = j->disk->ops->fdatasync(j->files[j->cur].file, sc->e);
+		rv = ring->disk->ops->fdatasync(ring->files[ring->cur].file, sc->e);
 	}
 	return rv;
 }
@@ -692,21 +698,21 @@ static int recover_log(struct scan *sc)
 /* Checks that each shard's expected last entry was either recovered or checkpointed. */
 static void check_last_indexes(struct scan *sc)
 {
-	struct journal *j = sc->j;
+	struct jring *ring = sc->ring;
 	uint32_t i;
 
-	for (i = 0; i < j->n_shards; i++) {
-		struct journal_shard *s = &j->shards[i].s;
+	for (i = 0; i < ring->n_shards; i++) {
+		struct journal_shard *s = &ring->shards[i].s;
 
 		/* A truncation sets last_index even if the preceding entries were not found. */
-		if ((sc->expected_last[i] > s->last_index || !j->shards[i].n) &&
+		if ((sc->expected_last[i] > s->last_index || !ring->shards[i].n) &&
 		    sc->expected_last[i] > s->checkpoint_index)
 			mark_faulty(sc, i, 0, "entries listed in a file header are missing", 0);
 	}
 }
 
 struct listing {
-	struct journal *j;
+	struct jring *ring;
 	struct err *e;
 	int rv;
 };
@@ -714,7 +720,7 @@ struct listing {
 static void on_dir_entry(void *arg, const char *name, bool is_dir)
 {
 	struct listing *l = arg;
-	struct journal *j = l->j;
+	struct jring *ring = l->ring;
 	struct jfile *f;
 	char path[64];
 	unsigned number;
@@ -723,55 +729,55 @@ static void on_dir_entry(void *arg, const char *name, bool is_dir)
 	if (l->rv)
 		return;
 	if (is_dir || sscanf(name, "%8u.jnl%n", &number, &end) != 1 || name[end] ||
-	    j->n_files == JOURNAL_FILES_MAX) {
+	    ring->n_files == JOURNAL_FILES_MAX) {
 		log_event(LOG_WARN, "journal_unknown_file", "name=%s", log_quote(name));
 		return;
 	}
-	f = &j->files[j->n_files++];
+	f = &ring->files[ring->n_files++];
 	f->number = number;
 	f->last_index = xcalloc(SHARDS_MAX, sizeof *f->last_index);
-	if (number >= j->next_number)
-		j->next_number = number + 1;
+	if (number >= ring->next_number)
+		ring->next_number = number + 1;
 	snprintf(path, sizeof path, JOURNAL_DIR "/%08u.jnl", number);
-	l->rv = j->disk->ops->open(j->disk, path, DISK_WRITE, &f->file, l->e);
+	l->rv = ring->disk->ops->open(ring->disk, path, DISK_WRITE, &f->file, l->e);
 }
 
 /* Loads the expected last indexes from the newest file header. Older headers may list entries
  * that were truncated later. */
 static int load_expected_indexes(struct scan *sc)
 {
-	struct journal *j = sc->j;
+	struct jring *ring = sc->ring;
 	uint32_t i, best = UINT32_MAX;
 
-	for (i = 0; i < j->n_files; i++)
-		if (j->files[i].file_seq &&
-		    (best == UINT32_MAX || j->files[i].file_seq > j->files[best].file_seq))
+	for (i = 0; i < ring->n_files; i++)
+		if (ring->files[i].file_seq &&
+		    (best == UINT32_MAX || ring->files[i].file_seq > ring->files[best].file_seq))
 			best = i;
 	if (best == UINT32_MAX)
 		return 0;
-	sc->newest_file_seq = j->files[best].file_seq;
+	sc->newest_file_seq = ring->files[best].file_seq;
 	return read_last_indexes(sc, best, sc->expected_last);
 }
 
-int journal_scan(struct journal *j, struct err *e)
+int journal_scan(struct jring *ring, struct journal_stats *stats, struct err *e)
 {
-	struct listing l = { j, e, 0 };
-	struct scan sc = { .j = j, .e = e };
+	struct listing l = { ring, e, 0 };
+	struct scan sc = { .ring = ring, .stats = stats, .e = e };
 	uint32_t i;
 	int rv;
 
-	j->next_file_seq = 1;
-	rv = j->disk->ops->list(j->disk, JOURNAL_DIR, on_dir_entry, &l, e);
+	ring->next_file_seq = 1;
+	rv = ring->disk->ops->list(ring->disk, JOURNAL_DIR, on_dir_entry, &l, e);
 	if (rv || l.rv)
 		return rv ? rv : l.rv;
 	/* The previous process may have crashed before syncing a new file's directory entry. */
-	rv = j->disk->ops->fsync_dir(j->disk, JOURNAL_DIR, e);
-	for (i = 0; i < j->n_files && !rv; i++) {
+	rv = ring->disk->ops->fsync_dir(ring->disk, JOURNAL_DIR, e);
+	for (i = 0; i < ring->n_files && !rv; i++) {
 		rv = scan_file(&sc, i);
-		if (j->files[i].file_seq >= j->next_file_seq)
-			j->next_file_seq = j->files[i].file_seq + 1;
+		if (ring->files[i].file_seq >= ring->next_file_seq)
+			ring->next_file_seq = ring->files[i].file_seq + 1;
 	}
-	if (!rv && sc.bad_headers && sc.bad_headers == j->n_files)
+	if (!rv && sc.bad_headers && sc.bad_headers == ring->n_files)
 		rv = err_set(e, ERR_CORRUPT, "all %u journal file headers are corrupt",
 			     sc.bad_headers);
 	if (!rv)

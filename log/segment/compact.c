@@ -152,8 +152,7 @@ void compaction_result(const struct compaction *c, struct compaction_result *out
 static void format_path(const struct compaction *c, uint32_t generation, const char *ext,
 			char path[96])
 {
-	snprintf(path, 96, "%s/seg/%016" PRIx64 ".%u.%s", c->plan.dir, c->plan.base, generation,
-		 ext);
+	segment_file_path(c->plan.dir, c->plan.base, generation, ext, path, 96);
 }
 
 void compaction_discard(struct compaction *c)

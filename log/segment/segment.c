@@ -4,6 +4,8 @@
 #include "base/bytes.h"
 #include "base/cursor.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 static void put_page_checksum(uint8_t *p)
@@ -224,4 +226,10 @@ int index_next_key(struct index_reader *r, struct key_index *k, const uint8_t **
 	r->p += (size_t)k->n * INDEX_FRAME;
 	r->left--;
 	return 1;
+}
+
+void segment_file_path(const char *dir, uint64_t base, uint32_t generation, const char *ext,
+		       char *path, size_t size)
+{
+	snprintf(path, size, "%s/seg/%016" PRIx64 ".%u.%s", dir, base, generation, ext);
 }

@@ -94,4 +94,9 @@ void index_read_location(const struct index_reader *r, uint32_t i, struct frame_
  * at the end, or ERR_CORRUPT. */
 int index_next_key(struct index_reader *r, struct key_index *k, const uint8_t **frames);
 
+/* Formats the path of a segment file or its index in the store directory `dir`. `ext` is "seg" or
+ * "idx". */
+void segment_file_path(const char *dir, uint64_t base, uint32_t generation, const char *ext,
+		       char *path, size_t size);
+
 #endif

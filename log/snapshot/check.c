@@ -13,6 +13,9 @@
 #include "base/bytes.h"
 #include "log/segment/frame_reader.h"
 #include "log/snapshot/snapshot_impl.h"
+#include "log/store/files.h"
+#include "log/store/meta_row.h"
+#include "log/store/row_format.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -29,9 +32,9 @@ struct snap_check {
 	void *kv_arg;
 	const struct snap_manifest *m;
 	struct snap_stream *stream; /* Set if a file is only verified. */
-	struct store *s;	    /* Accumulates the Merkle tree of the verified segments. */
-	struct store *meta;	    /* Holds the decoded metadata row. */
-	struct open_segment open;
+	char dir[32];
+	struct frontier tree; /* Of the verified segments. */
+	struct meta_row row;
 	uint32_t segment;	    /* The next segment to verify. */
 	struct disk_file *file;	    /* Of that segment, once it is open. */
 	struct frame_reader reader; /* Has a file once the segment's header is verified. */
@@ -63,14 +66,7 @@ struct snap_check *snap_check_new(struct disk *disk, const struct kv_ops *kv, vo
 	c->kv_ops = kv;
 	c->kv_arg = kv_arg;
 	c->m = m;
-	c->s = xcalloc(1, sizeof *c->s);
-	c->s->disk = disk;
-	c->s->cfg.shard = m->shard;
-	c->s->cfg.generation = generation;
-	memcpy(c->s->cfg.cluster_id, m->cluster_id, 16);
-	store_dir_path(c->s->dir, m->shard, generation);
-	c->meta = xcalloc(1, sizeof *c->meta);
-	c->meta->cfg = c->s->cfg;
+	store_dir_path(c->dir, m->shard, generation);
 	put_u32(shard, m->shard);
 	sha256_parts(parts, 2, c->chain);
 	c->next = m->base;
@@ -93,8 +89,6 @@ void snap_check_free(struct snap_check *c)
 	if (!c)
 		return;
 	close_segment(c);
-	free(c->s);
-	free(c->meta);
 	if (c->kv)
 		c->kv_ops->close(c->kv);
 	if (c->rows)
@@ -132,7 +126,7 @@ static int check_frame(struct snap_check *c, const struct frame *f, uint32_t off
 	if (memcmp(root, f->root, 32))
 		goto corrupt;
 	for (i = 0; i < f->count && !c->first_error.code; i++)
-		frontier_add(&c->s->tree, c->leaves + 32 * (size_t)i);
+		frontier_add(&c->tree, c->leaves + 32 * (size_t)i);
 	c->next += f->count;
 	return 0;
 corrupt:
@@ -207,11 +201,11 @@ static int check_header(struct snap_check *c, const struct snap_segment *g, stru
 	if (!rv && g == c->m->segments && g->base)
 		memcpy(c->chain, h.chain, 32);
 	if (!rv && tree_from_header)
-		c->s->tree = h.tree;
+		c->tree = h.tree;
 	if (!rv &&
 	    (memcmp(h.cluster_id, c->m->cluster_id, 16) || h.shard != c->m->shard ||
 	     h.base != g->base || h.generation != g->generation || memcmp(h.chain, c->chain, 32) ||
-	     (!c->first_error.code && memcmp(h.tree.peak, c->s->tree.peak, 32 * (size_t)h.tree.n))))
+	     (!c->first_error.code && memcmp(h.tree.peak, c->tree.peak, 32 * (size_t)h.tree.n))))
 		rv = ERR_CORRUPT;
 	if (!rv)
 		frame_reader_init(&c->reader, c->disk, file, g->bytes);
@@ -236,7 +230,7 @@ static int verify_segment(struct snap_check *c, const struct snap_segment *g,
 		rv = ERR_CORRUPT;
 	if (!rv && g->sealed) {
 		rv = ops->pread(file, bytes, sizeof bytes, g->bytes, &n_read, e);
-		frontier_root(&c->s->tree, root);
+		frontier_root(&c->tree, root);
 		if (!rv && (n_read != sizeof bytes || segment_footer_decode(f, bytes, NULL) ||
 			    f->shard != c->m->shard || f->base != g->base || f->end != g->end ||
 			    f->bytes != g->bytes || memcmp(f->chain, g->chain, 32) ||
@@ -251,11 +245,6 @@ static int check_segment(struct snap_check *c, uint32_t k, bool complete, struct
 {
 	const struct snap_segment *g = &c->m->segments[k];
 	const struct disk_ops *ops = c->disk->ops;
-	struct segment seg = { .number = k,
-			       .base = g->base,
-			       .end = g->end,
-			       .bytes = g->bytes,
-			       .generation = g->generation };
 	struct segment_footer f = { 0 };
 	char path[96];
 	int rv;
@@ -265,7 +254,7 @@ static int check_segment(struct snap_check *c, uint32_t k, bool complete, struct
 		c->next = g->base;
 		memcpy(c->chain, g[-1].chain, 32);
 	}
-	segment_path(c->s, &seg, "seg", path, sizeof path);
+	segment_file_path(c->dir, g->base, g->generation, "seg", path, sizeof path);
 	rv = c->file ? 0 : ops->open(c->disk, path, DISK_WRITE, &c->file, e);
 	if (rv)
 		return rv;
@@ -282,7 +271,7 @@ static int check_segment(struct snap_check *c, uint32_t k, bool complete, struct
 	}
 	if (rv || !g->sealed)
 		return rv;
-	segment_path(c->s, &seg, "idx", path, sizeof path);
+	segment_file_path(c->dir, g->base, g->generation, "idx", path, sizeof path);
 	return check_index(c, k, f.index_checksum, path, e);
 }
 
@@ -306,17 +295,17 @@ static int rows_begin(struct snap_check *c, struct err *e)
 	char path[64];
 	int rv;
 
-	snprintf(path, sizeof path, "%s/" SNAP_ROWS, c->s->dir);
+	snprintf(path, sizeof path, "%s/" SNAP_ROWS, c->dir);
 	rv = ops->open(c->disk, path, DISK_READ, &c->rows, e);
 	if (!rv)
 		rv = read_rows_header(c, e);
 	if (rv)
 		return rv;
-	snprintf(path, sizeof path, "%s/state.mdb", c->s->dir);
+	snprintf(path, sizeof path, "%s/state.mdb", c->dir);
 	rv = c->kv_ops->open(c->kv_arg, c->disk, path, &c->kv, e);
 	if (rv)
 		return rv;
-	return ops->fsync_dir(c->disk, c->s->dir, e);
+	return ops->fsync_dir(c->disk, c->dir, e);
 }
 
 /* Imports the row at `p` and sets *used to its size. Returns ERR_AGAIN if the row is
@@ -342,7 +331,7 @@ static int row_import(struct snap_check *c, const uint8_t *p, size_t n, size_t *
 		goto corrupt;
 	if (k[0] == T_STORE_META) {
 		if (klen != 5 || memcmp(k + 1, "meta", 4) || c->meta_seen ||
-		    meta_decode(c->meta, v, vlen - 8, &c->open, e))
+		    meta_row_decode(&c->row, c->m->shard, v, vlen - 8, e))
 			goto corrupt;
 		c->meta_seen = true;
 	} else if (k[0] != T_STORE_SEGMENT && k[0] != T_STORE_PENDING_DELETE) {
@@ -429,7 +418,7 @@ static int rows_step(struct snap_check *c, struct err *e)
 static bool rows_match_manifest(const struct snap_check *c)
 {
 	const struct snap_manifest *m = c->m;
-	const struct store_meta *sm = &c->meta->meta;
+	const struct store_meta *sm = &c->row.meta;
 
 	return c->meta_seen && c->n_rows == m->rows && sm->applied_index == m->index &&
 	       sm->applied_term == m->term && sm->next_offset == m->leaves &&
@@ -444,7 +433,7 @@ static bool records_match_manifest(const struct snap_check *c)
 {
 	uint8_t root[32];
 
-	frontier_root(c->m->n_segments ? &c->s->tree : &c->meta->tree, root);
+	frontier_root(c->m->n_segments ? &c->tree : &c->row.tree, root);
 	return !memcmp(c->chain, c->m->chain, 32) && !memcmp(root, c->m->root, 32);
 }
 
@@ -462,10 +451,10 @@ static int finish_import(struct snap_check *c, struct err *e)
 	c->kv = NULL;
 	c->disk->ops->close(c->rows);
 	c->rows = NULL;
-	snprintf(path, sizeof path, "%s/" SNAP_ROWS, c->s->dir);
+	snprintf(path, sizeof path, "%s/" SNAP_ROWS, c->dir);
 	rv = c->disk->ops->unlink(c->disk, path, e);
 	for (i = 0; i < 2 && !rv; i++) {
-		snprintf(path, sizeof path, "%s%s", c->s->dir, dirs[i]);
+		snprintf(path, sizeof path, "%s%s", c->dir, dirs[i]);
 		rv = c->disk->ops->fsync_dir(c->disk, path, e);
 	}
 	return rv;
@@ -547,14 +536,14 @@ static int verify_streamed_segment(struct snap_check *c, uint32_t k, struct err 
 	int rv;
 
 	c->next = g->base;
-	c->s->tree = c->stream->tree;
+	c->tree = c->stream->tree;
 	if (k)
 		memcpy(c->chain, g[-1].chain, 32);
-	rv = verify_segment(c, g, (void *)c->stream, c->s->tree.size != g->base, &footer, e);
+	rv = verify_segment(c, g, (void *)c->stream, c->tree.size != g->base, &footer, e);
 	if (!rv && k + 1 == c->m->n_segments && !records_match_manifest(c))
 		rv = ERR_CORRUPT;
 	if (!rv)
-		c->stream->tree = c->s->tree;
+		c->stream->tree = c->tree;
 	return rv;
 }
 

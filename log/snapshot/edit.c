@@ -4,6 +4,8 @@
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "log/snapshot/snapshot_impl.h"
+#include "log/store/files.h"
+#include "log/store/row_format.h"
 
 #include <inttypes.h>
 #include <stdio.h>

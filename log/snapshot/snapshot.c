@@ -13,6 +13,9 @@
 #include "base/cursor.h"
 #include "log/snapshot/snapshot.h"
 #include "log/snapshot/snapshot_impl.h"
+#include "log/store/files.h"
+#include "log/store/meta_row.h"
+#include "log/store/row_format.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -179,17 +182,15 @@ void snap_file_path(const struct snap_manifest *m, uint32_t file, uint32_t gener
 		return;
 	}
 	g = &m->segments[(file - 1) / 2];
-	snprintf(path, size, "%s/seg/%016" PRIx64 ".%u.%s", dir, g->base, g->generation,
-		 file % 2 ? "seg" : "idx");
+	segment_file_path(dir, g->base, g->generation, file % 2 ? "seg" : "idx", path, size);
 }
 
 /* ---- Export ------------------------------------------------------------------------------ */
 
 struct export_state {
-	struct store *s;
+	struct disk *disk;
 	struct snap_manifest *m;
-	struct store *meta; /* Holds the decoded metadata row. */
-	struct open_segment open;
+	struct meta_row row;
 	struct disk_file *file;
 	struct buf out;
 	uint64_t digest; /* Of the rows that were visited. */
@@ -203,7 +204,7 @@ static int export_flush(struct export_state *x)
 {
 	struct iovec iov = { x->out.data, x->out.len };
 
-	x->rv = x->s->disk->ops->pwritev(x->file, &iov, 1, x->m->rows_bytes, x->e);
+	x->rv = x->disk->ops->pwritev(x->file, &iov, 1, x->m->rows_bytes, x->e);
 	x->m->rows_bytes += x->out.len;
 	buf_clear(&x->out);
 	return x->rv;
@@ -240,7 +241,7 @@ static bool export_row(void *arg, const void *key, size_t klen, const void *val,
 	}
 	if (k[0] == T_STORE_META && klen == 5 && !memcmp(k + 1, "meta", 4)) {
 		x->has_meta = true;
-		x->rv = meta_decode(x->meta, v, vlen - 8, &x->open, x->e);
+		x->rv = meta_row_decode(&x->row, x->m->shard, v, vlen - 8, x->e);
 	} else if (k[0] == T_STORE_SEGMENT && klen == 9 && vlen >= 48) {
 		export_segment(x, k, v);
 	} else if (k[0] == T_STORE_PENDING_DELETE) {
@@ -264,7 +265,7 @@ static bool export_row(void *arg, const void *key, size_t klen, const void *val,
  * from their files, and the open segment from the metadata row. */
 static int export_chains(struct export_state *x, uint32_t generation)
 {
-	const struct disk_ops *ops = x->s->disk->ops;
+	const struct disk_ops *ops = x->disk->ops;
 	struct snap_manifest *m = x->m;
 	uint32_t i;
 	int rv = 0;
@@ -278,13 +279,13 @@ static int export_chains(struct export_state *x, uint32_t generation)
 		size_t n_read;
 
 		if (!g->sealed) {
-			g->bytes = x->open.bytes;
+			g->bytes = x->row.open.bytes;
 			g->end = m->leaves;
 			memcpy(g->chain, m->chain, 32);
 			continue;
 		}
 		snap_file_path(m, 1 + 2 * i, generation, path, sizeof path);
-		rv = ops->open(x->s->disk, path, DISK_READ, &file, x->e);
+		rv = ops->open(x->disk, path, DISK_READ, &file, x->e);
 		if (rv)
 			break;
 		rv = ops->pread(file, bytes, sizeof bytes, g->bytes, &n_read, x->e);
@@ -296,7 +297,7 @@ static int export_chains(struct export_state *x, uint32_t generation)
 		if (!rv)
 			memcpy(g->chain, f.chain, 32);
 		snap_file_path(m, 2 + 2 * i, generation, path, sizeof path);
-		if (rv || ops->open(x->s->disk, path, DISK_READ, &file, NULL))
+		if (rv || ops->open(x->disk, path, DISK_READ, &file, NULL))
 			continue;
 		rv = ops->size(file, &g->idx_bytes, x->e);
 		ops->close(file);
@@ -308,39 +309,38 @@ static int export_chains(struct export_state *x, uint32_t generation)
 
 int snap_export(struct store *s, struct snap_manifest *m, struct err *e)
 {
-	struct export_state x = { .s = s, .m = m, .e = e };
-	uint32_t generation = s->cfg.generation ? s->cfg.generation : 1;
+	struct store_files files = store_files(s);
+	struct export_state x = { .disk = files.disk, .m = m, .e = e };
+	uint32_t generation = files.cfg->generation ? files.cfg->generation : 1;
 	char path[96];
 	int rv;
 
 	memset(m, 0, sizeof *m);
 	memset(e, 0, sizeof *e);
-	m->shard = s->cfg.shard;
-	memcpy(m->cluster_id, s->cfg.cluster_id, 16);
-	x.meta = xcalloc(1, sizeof *x.meta);
-	x.meta->cfg = s->cfg;
+	m->shard = files.cfg->shard;
+	memcpy(m->cluster_id, files.cfg->cluster_id, 16);
 	snap_file_path(m, 0, generation, path, sizeof path);
-	rv = s->disk->ops->open(s->disk, path, DISK_WRITE | DISK_CREATE, &x.file, e);
+	rv = files.disk->ops->open(files.disk, path, DISK_WRITE | DISK_CREATE, &x.file, e);
 	if (!rv)
-		rv = s->disk->ops->truncate(x.file, 0, e);
+		rv = files.disk->ops->truncate(x.file, 0, e);
 	if (!rv) {
 		buf_put(&x.out, SNAP_ROWS_MAGIC, SNAP_ROWS_HEADER);
-		rv = s->kv_ops->walk_all(s->kv, export_row, &x, e);
+		rv = files.kv_ops->walk_all(files.kv, export_row, &x, e);
 	}
 	if (!rv)
 		rv = x.rv;
 	if (!rv)
 		rv = export_flush(&x);
 	/* A damaged page can hide rows, although all remaining rows have valid checksums. */
-	if (!rv && x.digest != x.meta->meta.digest)
+	if (!rv && x.digest != x.row.meta.digest)
 		rv = err_set(e, ERR_CORRUPT,
 			     "cannot export a snapshot: the rows do not match the checkpoint's "
 			     "digest");
-	if (!rv && (!x.has_meta || !x.meta->meta.applied_index))
+	if (!rv && (!x.has_meta || !x.row.meta.applied_index))
 		rv = err_set(e, ERR_NOT_FOUND,
 			     "cannot export a snapshot: the shard has no checkpoint yet");
 	if (!rv) {
-		const struct store_meta *sm = &x.meta->meta;
+		const struct store_meta *sm = &x.row.meta;
 
 		m->index = sm->applied_index;
 		m->term = sm->applied_term;
@@ -359,12 +359,11 @@ int snap_export(struct store *s, struct snap_manifest *m, struct err *e)
 		rv = err_set(e, ERR_CORRUPT,
 			     "cannot export a snapshot: the segment list is inconsistent");
 	if (x.file)
-		s->disk->ops->close(x.file);
+		files.disk->ops->close(x.file);
 	buf_release(&x.out);
-	free(x.meta);
 	if (rv) {
 		snap_release(m);
-		snap_export_drop(s->disk, s->cfg.shard, generation);
+		snap_export_drop(files.disk, files.cfg->shard, generation);
 	}
 	return rv;
 }

@@ -10,7 +10,8 @@
 #include "base/codec/big_endian.h"
 #include "base/minmax.h"
 #include "base/server/metric.h"
-#include "log/store/store_impl.h"
+#include "log/store/index.h"
+#include "log/store/segments.h"
 
 #include <inttypes.h>
 #include <stdio.h>

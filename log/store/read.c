@@ -3,7 +3,9 @@
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/minmax.h"
-#include "log/store/store_impl.h"
+#include "log/store/frame_cache.h"
+#include "log/store/index.h"
+#include "log/store/segments.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -3,25 +3,23 @@
  * The trim offset is the offset of the first retained record. A later record is dead if it no
  * longer needs to be retained, and compaction deletes its payload. The trim offset and the bitmaps
  * of dead records are replicated rows, but each replica manages its own files.
- *
- * An obsolete file is first recorded as a pending delete. It is unlinked only after a checkpoint
- * has made that durable, because the previous checkpoint still refers to it, and never during a
- * store_hold().
- *
  * The rows, with big-endian integers in their keys:
  *
  *   table                   key                                  value
  *   T_STORE_LOG_START       "trim"                               offset u64
  *                           "inbox"                              offset u64
  *   T_STORE_COMPACTION      base u64                             target generation u32, 0, end u64
- *                           base u64, generation u32, block u32  bitmap of DEAD_BLOCK records
- *   T_STORE_PENDING_DELETE  base u64, generation u32             bytes to be freed u64
- *                           "number"                             next segment number u64 */
+ *                           base u64, generation u32, block u32  bitmap of DEAD_BLOCK records */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/codec/big_endian.h"
-#include "log/store/store_impl.h"
+#include "log/store/checkpoint.h"
+#include "log/store/frame_cache.h"
+#include "log/store/index.h"
+#include "log/store/pending_deletes.h"
+#include "log/store/retention.h"
+#include "log/store/segments.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -37,80 +35,20 @@ static unsigned segment_key(uint8_t key[16], uint64_t base)
 	return 8;
 }
 
-static unsigned generation_key(uint8_t key[16], uint64_t base, uint32_t gen)
+static unsigned bitmap_key(uint8_t key[16], uint64_t base, uint32_t gen, uint32_t block)
 {
 	segment_key(key, base);
 	put_be32(key + 8, gen);
-	return 12;
-}
-
-static unsigned bitmap_key(uint8_t key[16], uint64_t base, uint32_t gen, uint32_t block)
-{
-	generation_key(key, base, gen);
 	put_be32(key + 12, block);
 	return 16;
-}
-
-/* ---- Pending deletes --------------------------------------------------------------------- */
-
-static void add_pending_delete(struct store *s, uint64_t base, uint32_t gen, uint64_t bytes)
-{
-	if (s->n_pending_deletes == s->cap_pending_deletes) {
-		s->cap_pending_deletes = s->cap_pending_deletes ? 2 * s->cap_pending_deletes : 8;
-		s->pending_deletes = xrealloc(s->pending_deletes,
-					      s->cap_pending_deletes * sizeof *s->pending_deletes);
-	}
-	s->pending_deletes[s->n_pending_deletes++] = (struct pending_delete){ base, bytes, gen };
-}
-
-static void schedule_delete(struct store *s, uint64_t base, uint32_t gen, uint64_t bytes)
-{
-	uint8_t key[16];
-	uint8_t *row = row_put(s, T_STORE_PENDING_DELETE, key, generation_key(key, base, gen), 8);
-
-	put_u64(row, bytes);
-	add_pending_delete(s, base, gen, bytes);
-}
-
-void pending_delete_complete(struct store *s, uint64_t base, uint32_t gen)
-{
-	uint8_t key[16];
-	uint32_t i;
-
-	for (i = 0; i < s->n_pending_deletes; i++) {
-		if (s->pending_deletes[i].base != base || s->pending_deletes[i].gen != gen)
-			continue;
-		s->stats.freed_bytes += s->pending_deletes[i].bytes;
-		s->pending_deletes[i] = s->pending_deletes[--s->n_pending_deletes];
-		break;
-	}
-	row_del(s, T_STORE_PENDING_DELETE, key, generation_key(key, base, gen));
-}
-
-/* Defers the close while a checkpoint is running, because it may be syncing the file. */
-static void file_close(struct store *s, struct segment *seg)
-{
-	if (seg->file && s->ckpt) {
-		s->closing = xrealloc(s->closing, (s->n_closing + 1) * sizeof *s->closing);
-		s->closing[s->n_closing++] = seg->file;
-	} else if (seg->file) {
-		s->disk->ops->close(seg->file);
-	}
-	seg->file = NULL;
-}
-
-void close_deferred_files(struct store *s)
-{
-	while (s->n_closing)
-		s->disk->ops->close(s->closing[--s->n_closing]);
-	free(s->closing);
-	s->closing = NULL;
 }
 
 /* Releases a segment's file, index and cached frames. */
 static void unload_segment(struct store *s, struct segment *seg)
 {
-	file_close(s, seg);
+	if (seg->file)
+		checkpoint_close_file(s, seg->file);
+	seg->file = NULL;
 	sindex_free(seg->index);
 	seg->index = NULL;
 	frame_cache_evict(s, seg->base, seg->end);
@@ -119,22 +57,6 @@ static void unload_segment(struct store *s, struct segment *seg)
 static uint64_t file_bytes(const struct segment *seg)
 {
 	return seg->bytes + SEGMENT_FOOTER;
-}
-
-uint32_t store_pending_deletes(const struct store *s)
-{
-	return s->hold ? 0 : s->n_pending_deletes;
-}
-
-uint32_t store_failed_deletes(const struct store *s)
-{
-	return s->n_failed_deletes;
-}
-
-void store_hold(struct store *s, bool on)
-{
-	AN(on || s->hold);
-	s->hold += on ? 1 : -1u;
 }
 
 /* ---- Trimming ---------------------------------------------------------------------------- */
@@ -159,10 +81,10 @@ static void drop_first_segment(struct store *s)
 	struct segment *seg = &s->segs[0];
 	uint8_t key[16], *row;
 
-	schedule_delete(s, seg->base, seg->generation, file_bytes(seg));
+	pending_delete_add(s, seg->base, seg->generation, file_bytes(seg));
 	if (seg->target_generation >
 	    seg->generation) /* A compaction may have left a partial file. */
-		schedule_delete(s, seg->base, seg->target_generation, 0);
+		pending_delete_add(s, seg->base, seg->target_generation, 0);
 	row_del(s, T_STORE_SEGMENT, key, segment_key(key, seg->base));
 	if (s->n_segs == 1) {
 		row = row_put(s, T_STORE_PENDING_DELETE, "number", 6, 8);
@@ -272,7 +194,7 @@ static struct segment *next_segment_to_compact(struct store *s)
 
 struct compaction *store_compaction_begin(struct store *s)
 {
-	struct segment *seg = s->ckpt || s->corruption.code ? NULL : next_segment_to_compact(s);
+	struct segment *seg = s->ckpt || store_check(s, NULL) ? NULL : next_segment_to_compact(s);
 	struct compaction_plan p = { .shard = s->cfg.shard };
 	struct compaction *c;
 	uint64_t n, i;
@@ -330,8 +252,8 @@ bool store_compaction_commit(struct store *s, struct compaction *c)
 		return false;
 	}
 	compaction_result(c, &res);
-	schedule_delete(s, seg->base, seg->generation,
-			seg->bytes > res.bytes ? seg->bytes - res.bytes : 0);
+	pending_delete_add(s, seg->base, seg->generation,
+			   seg->bytes > res.bytes ? seg->bytes - res.bytes : 0);
 	s->stats.compacted_segments++;
 	unload_segment(s, seg);
 	seg->generation = compaction_plan(c)->to;
@@ -400,35 +322,20 @@ static bool load_compaction_target(void *arg, const void *key, unsigned klen, co
 	return true;
 }
 
-static bool load_pending_delete(void *arg, const void *key, unsigned klen, const void *val,
-				uint32_t len)
-{
-	struct load *l = arg;
-
-	if (len != 8 || (klen != 12 && klen != 6))
-		return !(l->bad = true);
-	if (klen == 6) {
-		l->s->next_number = get_u64(val);
-		return true;
-	}
-	add_pending_delete(l->s, get_be64(key), get_be32((const uint8_t *)key + 8), get_u64(val));
-	return true;
-}
-
 static int load_offset(struct store *s, const char *key, uint64_t *offset)
 {
 	uint32_t len;
 	const uint8_t *row = row_get(s, T_STORE_LOG_START, key, (unsigned)strlen(key), &len);
 
 	if (!row)
-		return s->corruption.code;
+		return store_check(s, NULL);
 	if (len != 8)
 		return ERR_CORRUPT;
 	*offset = get_u64(row);
 	return 0;
 }
 
-int trim_load(struct store *s)
+int trim_load(struct store *s, struct err *e)
 {
 	int rv = load_offset(s, "trim", &s->trim);
 
@@ -436,16 +343,16 @@ int trim_load(struct store *s)
 		rv = load_offset(s, "inbox", &s->inbox_start);
 	if (s->inbox_start < s->trim)
 		s->inbox_start = s->trim;
-	return rv;
+	return rv ? err_set(e, ERR_CORRUPT, "shard %u: the trim offset row is corrupt",
+			    s->cfg.shard) :
+		    0;
 }
 
-int retention_state_load(struct store *s, struct err *e)
+int compaction_targets_load(struct store *s, struct err *e)
 {
 	struct load l = { .s = s };
 	int rv = row_walk(s, T_STORE_COMPACTION, load_compaction_target, &l, e);
 
-	if (!rv)
-		rv = row_walk(s, T_STORE_PENDING_DELETE, load_pending_delete, &l, e);
 	if (!rv && l.bad)
 		rv = err_set(e, ERR_CORRUPT, "shard %u: a retention state row is corrupt",
 			     s->cfg.shard);

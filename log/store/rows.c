@@ -1,21 +1,55 @@
-/* The write-back cache of state rows, and the checkpoints that make them durable.
+/* The write-back cache of state rows.
  *
  * Rows are modified in place and added to a dirty list. A checkpoint copies the dirty rows into
- * a buffer on the event loop, and pins them in the cache until the key-value store has them.
- * The helper thread then syncs the segment files, and commits the rows together with the
- * applied index in one transaction. */
+ * a buffer on the event loop, and pins them in the cache until the key-value store has them. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/cursor.h"
 #include "base/server/metric.h"
+#include "log/store/files.h"
+#include "log/store/rows.h"
 #include "log/store/store_impl.h"
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #define VALUE_MAX (60u << 10)
 #define ROW_OVERHEAD 128u /* Bytes counted for each dirty row in addition to its value. */
 #define SHORT_VALUE_MAX 256
+
+/* Determines the list that a row is in. */
+enum row_state {
+	ROW_CLEAN,  /* The shared cache: the key-value store has the same value. */
+	ROW_DIRTY,  /* row_cache.dirty: modified since the last checkpoint began. */
+	ROW_PINNED, /* row_cache.pinned: the running checkpoint writes it. */
+};
+
+/* A state row in memory. */
+struct row {
+	struct cache_item item;
+	struct row *next;	 /* The next row with the same hash. */
+	uint64_t hash, checksum; /* `checksum` is the row's contribution to the digest, or 0. */
+	uint16_t len, cap;
+	uint8_t table, klen, state;
+	bool absent;				   /* The row does not exist. */
+	uint8_t val[] __attribute__((aligned(8))); /* `cap` bytes, followed by the key. */
+};
+
+static inline const uint8_t *key_of_row(const struct row *r)
+{
+	return r->val + r->cap;
+}
+
+struct row_cache {
+	struct map by_hash; /* Maps a hash to a chain of struct row. */
+	struct list dirty[ROW_TABLES], pinned[ROW_TABLES];
+	uint64_t n_rows, dirty_bytes;
+	uint64_t pinned_bytes; /* Size of the rows in the running checkpoint. */
+	struct err corruption; /* Set when a corrupt row is first encountered. */
+	row_observer_fn *observer;
+	void *observer_arg;
+};
 
 uint64_t row_checksum(uint8_t table, const void *key, unsigned klen, const void *val, uint32_t len)
 {
@@ -42,7 +76,7 @@ static uint64_t row_hash(unsigned table, const void *key, unsigned klen)
 static struct row *row_find(const struct store *s, uint64_t hash, unsigned table, const void *key,
 			    unsigned klen)
 {
-	struct row *r = map_get(&s->rows, hash);
+	struct row *r = map_get(&s->rows->by_hash, hash);
 
 	while (r && (r->table != table || r->klen != klen || memcmp(key_of_row(r), key, klen)))
 		r = r->next;
@@ -66,15 +100,15 @@ static void row_detach(struct store *s, struct row *r)
 static void row_free(struct row *r)
 {
 	struct store *s = r->item.store;
-	struct row *head = map_del(&s->rows, r->hash), **pp = &head;
+	struct row *head = map_del(&s->rows->by_hash, r->hash), **pp = &head;
 
 	while (*pp != r)
 		pp = &(*pp)->next;
 	*pp = r->next;
 	if (head)
-		map_put(&s->rows, r->hash, head);
+		map_put(&s->rows->by_hash, r->hash, head);
 	row_detach(s, r);
-	s->n_rows--;
+	s->rows->n_rows--;
 	free(r);
 }
 
@@ -101,14 +135,14 @@ static struct row *row_new(struct store *s, uint64_t hash, unsigned table, const
 			   .table = (uint8_t)table,
 			   .klen = (uint8_t)klen };
 	memcpy(r->val + len, key, klen);
-	r->next = map_put(&s->rows, hash, r);
+	r->next = map_put(&s->rows->by_hash, hash, r);
 	cache_add(&s->caches->rows, &r->item);
-	s->n_rows++;
+	s->rows->n_rows++;
 	return r;
 }
 
 /* Loads a row into the cache, or returns NULL if it does not exist. A corrupt row is also
- * reported as absent, but sets s->corruption. store_check() and store_append() then fail before
+ * reported as absent, but is recorded. store_check() and store_append() then fail before
  * any result is returned to a client, and no further checkpoint is written. */
 static struct row *row_load(struct store *s, uint64_t hash, unsigned table, const void *key,
 			    unsigned klen)
@@ -128,8 +162,8 @@ static struct row *row_load(struct store *s, uint64_t hash, unsigned table, cons
 	if (rv || len < 8 || len - 8 > VALUE_MAX ||
 	    get_u64((const uint8_t *)val + len - 8) !=
 		    row_checksum((uint8_t)table, key, klen, val, (uint32_t)len - 8)) {
-		if (!s->corruption.code)
-			err_set(&s->corruption, ERR_CORRUPT,
+		if (!s->rows->corruption.code)
+			err_set(&s->rows->corruption, ERR_CORRUPT,
 				"shard %u: a row of table %u is corrupt%s%s", s->cfg.shard, table,
 				rv ? ": " : "", rv ? e.msg : "");
 		return NULL;
@@ -175,21 +209,21 @@ static void mark_dirty(struct store *s, struct row *r)
 		return;
 	row_detach(s, r);
 	r->state = ROW_DIRTY;
-	list_append(&s->dirty[r->table], &r->item.link);
-	s->dirty_bytes += r->len + ROW_OVERHEAD;
+	list_append(&s->rows->dirty[r->table], &r->item.link);
+	s->rows->dirty_bytes += r->len + ROW_OVERHEAD;
 }
 
 void store_observe_rows(struct store *s, row_observer_fn *cb, void *arg)
 {
-	s->observer = cb;
-	s->observer_arg = arg;
+	s->rows->observer = cb;
+	s->rows->observer_arg = arg;
 }
 
 static void mark_changed(struct store *s, struct row *r)
 {
 	mark_dirty(s, r);
-	if (s->observer)
-		s->observer(s->observer_arg, r->table, key_of_row(r), r->klen);
+	if (s->rows->observer)
+		s->rows->observer(s->rows->observer_arg, r->table, key_of_row(r), r->klen);
 }
 
 void *row_put(struct store *s, unsigned table, const void *key, unsigned klen, uint32_t len)
@@ -198,7 +232,7 @@ void *row_put(struct store *s, unsigned table, const void *key, unsigned klen, u
 	uint32_t kept = r->absent ? 0 : r->len;
 
 	mark_changed(s, r);
-	s->dirty_bytes -= r->len + ROW_OVERHEAD;
+	s->rows->dirty_bytes -= r->len + ROW_OVERHEAD;
 	if (len > r->cap) {
 		struct row *old = r;
 
@@ -210,7 +244,7 @@ void *row_put(struct store *s, unsigned table, const void *key, unsigned klen, u
 	} else {
 		r->len = (uint16_t)len;
 		r->absent = false;
-		s->dirty_bytes += len + ROW_OVERHEAD;
+		s->rows->dirty_bytes += len + ROW_OVERHEAD;
 	}
 	if (len > kept)
 		memset(r->val + kept, 0, len - kept);
@@ -234,29 +268,51 @@ void row_del(struct store *s, unsigned table, const void *key, unsigned klen)
 
 int store_check(const struct store *s, struct err *e)
 {
-	return s->corruption.code ? err_set(e, s->corruption.code, "%s", s->corruption.msg) : 0;
+	return s->rows->corruption.code ?
+		       err_set(e, s->rows->corruption.code, "%s", s->rows->corruption.msg) :
+		       0;
 }
 
 void store_report_missing_row(struct store *s, unsigned table)
 {
-	if (!s->corruption.code)
-		err_set(&s->corruption, ERR_CORRUPT, "shard %u: a row of table %u is missing",
+	if (!s->rows->corruption.code)
+		err_set(&s->rows->corruption, ERR_CORRUPT, "shard %u: a row of table %u is missing",
 			s->cfg.shard, table);
 }
 
 bool store_full(const struct store *s)
 {
-	return s->dirty_bytes + s->pinned_bytes > 2 * s->cfg.dirty_max_bytes;
+	return s->rows->dirty_bytes + s->rows->pinned_bytes > 2 * s->cfg.dirty_max_bytes;
 }
 
 uint64_t store_dirty_bytes(const struct store *s)
 {
-	return s->dirty_bytes;
+	return s->rows->dirty_bytes;
 }
 
-bool store_checkpoint_running(const struct store *s)
+uint64_t rows_digest(const struct store *s)
 {
-	return s->ckpt != NULL;
+	uint64_t digest = s->meta.digest;
+
+	for (uint8_t table = 0; table < ROW_TABLES; table++) {
+		if (row_is_local(table))
+			continue;
+		LIST_FOREACH(it, &s->rows->dirty[table]) {
+			const struct row *r = container_of(it, struct row, item.link);
+
+			if (!r->absent)
+				digest += row_checksum(table, key_of_row(r), r->klen, r->val,
+						       r->len);
+			digest -= r->checksum;
+		}
+	}
+	return digest;
+}
+
+void rows_stats(const struct store *s, struct store_stats *out)
+{
+	out->cached_rows = s->rows->n_rows;
+	out->dirty_bytes = s->rows->dirty_bytes + s->rows->pinned_bytes;
 }
 
 /* ---- Iteration: merges cached and stored rows -------------------------------------------- */
@@ -345,8 +401,8 @@ int row_walk_from(struct store *s, unsigned table, const void *from, unsigned fl
 	AN(table < ROW_TABLES && flen <= ROW_KEY_MAX);
 	if (flen)
 		memcpy(first + 1, from, flen);
-	collect_rows(&modified, &s->dirty[table], first + 1, flen);
-	collect_rows(&modified, &s->pinned[table], first + 1, flen);
+	collect_rows(&modified, &s->rows->dirty[table], first + 1, flen);
+	collect_rows(&modified, &s->rows->pinned[table], first + 1, flen);
 	w.cached = (struct row **)(void *)modified.data;
 	w.n = modified.len / sizeof *w.cached;
 	if (w.n)
@@ -373,9 +429,9 @@ int row_walk(struct store *s, unsigned table,
 
 /* Updates the digest and appends a row to the checkpoint buffer, as: table u8, key length u8,
  * deleted u8, zero u8, value length u32, key, value, checksum u64. */
-static void checkpoint_add_row(struct store *s, struct checkpoint *c, struct row *r)
+static void copy_row(struct store *s, struct buf *batch, struct row *r)
 {
-	uint8_t *p = buf_extend(&c->rows, 8);
+	uint8_t *p = buf_extend(batch, 8);
 	uint64_t checksum = r->absent ?
 				    0 :
 				    row_checksum(r->table, key_of_row(r), r->klen, r->val, r->len);
@@ -385,20 +441,45 @@ static void checkpoint_add_row(struct store *s, struct checkpoint *c, struct row
 	p[2] = r->absent;
 	p[3] = 0;
 	put_u32(p + 4, r->absent ? 0 : r->len);
-	buf_put(&c->rows, key_of_row(r), r->klen);
+	buf_put(batch, key_of_row(r), r->klen);
 	if (!r->absent)
-		buf_put(&c->rows, r->val, r->len);
-	buf_u64(&c->rows, checksum);
+		buf_put(batch, r->val, r->len);
+	buf_u64(batch, checksum);
 	if (!row_is_local(r->table))
 		s->meta.digest += checksum - r->checksum;
 	r->checksum = checksum;
 }
 
-static int checkpoint_commit_rows(struct store *s, struct checkpoint *c)
+void rows_pin_dirty(struct store *s, struct buf *batch)
 {
-	struct cursor in = cursor_of(c->rows.data, c->rows.len);
+	struct list *it;
+
+	buf_reserve(batch, s->rows->dirty_bytes);
+	for (unsigned i = 0; i < ROW_TABLES; i++) {
+		while ((it = list_pop(&s->rows->dirty[i]))) {
+			copy_row(s, batch, row_of(it));
+			row_of(it)->state = ROW_PINNED;
+			list_append(&s->rows->pinned[i], it);
+		}
+	}
+	s->rows->pinned_bytes = s->rows->dirty_bytes;
+	s->rows->dirty_bytes = 0;
+}
+
+void rows_add_meta(struct buf *batch, const struct buf *meta)
+{
+	buf_put(batch, (const uint8_t[]){ T_STORE_META, 4, false, 0 }, 4);
+	buf_u32(batch, (uint32_t)meta->len);
+	buf_put(batch, "meta", 4);
+	buf_put(batch, meta->data, meta->len);
+	buf_u64(batch, row_checksum(T_STORE_META, "meta", 4, meta->data, (uint32_t)meta->len));
+}
+
+int rows_commit(struct store *s, const struct buf *batch, struct err *e)
+{
+	struct cursor in = cursor_of(batch->data, batch->len);
 	uint8_t key[1 + ROW_KEY_MAX];
-	int rv = s->kv_ops->begin(s->kv, &c->err);
+	int rv = s->kv_ops->begin(s->kv, e);
 
 	if (rv)
 		return rv;
@@ -411,80 +492,15 @@ static int checkpoint_commit_rows(struct store *s, struct checkpoint *c)
 		key[0] = h[0];
 		memcpy(key + 1, k, h[1]);
 		if (h[2])
-			rv = s->kv_ops->del(s->kv, key, 1u + h[1], &c->err);
+			rv = s->kv_ops->del(s->kv, key, 1u + h[1], e);
 		else
-			rv = s->kv_ops->put(s->kv, key, 1u + h[1], v, len + 8, &c->err);
+			rv = s->kv_ops->put(s->kv, key, 1u + h[1], v, len + 8, e);
 	}
 	if (rv) {
 		s->kv_ops->abort(s->kv);
 		return rv;
 	}
-	return s->kv_ops->commit(s->kv, &c->err);
-}
-
-/* Unlinks the files whose pending deletes have just been committed. The next checkpoint retries
- * any that fail. */
-static void checkpoint_delete_files(struct store *s, struct checkpoint *c)
-{
-	static const char *const ext[] = { "seg", "idx" };
-	char path[96];
-	uint32_t i, k, n = 0;
-
-	for (i = 0; i < c->n_deletes; i++) {
-		struct segment g = { .base = c->deletes[i].base, .generation = c->deletes[i].gen };
-		int rv = 0;
-
-		for (k = 0; k < 2 && !rv; k++) {
-			segment_path(s, &g, ext[k], path, sizeof path);
-			rv = s->disk->ops->unlink(s->disk, path, NULL);
-			if (rv == ERR_NOT_FOUND)
-				rv = 0;
-		}
-		if (!rv)
-			c->deletes[n++] = c->deletes[i];
-	}
-	c->n_failed_deletes = c->n_deletes - n;
-	c->n_deletes = n;
-	snprintf(path, sizeof path, "%s/seg", s->dir);
-	if (n)
-		c->status = s->disk->ops->fsync_dir(s->disk, path, &c->err);
-}
-
-static void checkpoint_run(struct disk_work *w)
-{
-	struct store *s = w->arg;
-	struct checkpoint *c = container_of(w, struct checkpoint, work);
-	char path[48];
-	unsigned i;
-
-	for (i = 0; i < c->n_sync && !c->status; i++)
-		c->status = s->disk->ops->fdatasync(c->sync[i], &c->err);
-	if (!c->status && c->new_files) {
-		snprintf(path, sizeof path, "%s/seg", s->dir);
-		c->status = s->disk->ops->fsync_dir(s->disk, path, &c->err);
-	}
-	/* The caller retries after ERR_NOSPACE, but a failed sync must be fatal. */
-	if (c->status == ERR_NOSPACE)
-		c->status = ERR_IO;
-	if (!c->status)
-		c->status = checkpoint_commit_rows(s, c);
-	if (!c->status && c->n_deletes)
-		checkpoint_delete_files(s, c);
-}
-
-static void checkpoint_free(struct checkpoint *c)
-{
-	free(c->deletes);
-	buf_release(&c->rows);
-	free(c->sync);
-	free(c);
-}
-
-void checkpoint_abandon(struct store *s)
-{
-	if (s->ckpt)
-		checkpoint_free(s->ckpt);
-	s->ckpt = NULL;
+	return s->kv_ops->commit(s->kv, e);
 }
 
 static void unpin_row(struct store *s, struct row *r, bool durable)
@@ -500,111 +516,25 @@ static void unpin_row(struct store *s, struct row *r, bool durable)
 	}
 }
 
-static void on_checkpoint_done(struct disk_work *w)
+void rows_unpin(struct store *s, bool durable)
 {
-	struct store *s = w->arg;
-	struct checkpoint *c = container_of(w, struct checkpoint, work);
-	uint32_t i;
-
-	if (s->caches->acquire)
-		s->caches->acquire(s->caches->acquire_arg);
 	s->kv_ops->renew(s->kv);
-	if (!c->status)
-		s->stats.checkpoints++;
-	for (i = 0; i < ROW_TABLES; i++)
-		LIST_FOREACH_SAFE(it, &s->pinned[i])
-			unpin_row(s, row_of(it), !c->status);
+	for (unsigned i = 0; i < ROW_TABLES; i++)
+		LIST_FOREACH_SAFE(it, &s->rows->pinned[i])
+			unpin_row(s, row_of(it), durable);
 	evict_rows(s, NULL);
-	/* The segment files stay marked as synced, because only the later transaction can fail
-	 * without being fatal. */
-	if (c->status)
-		s->new_files |= c->new_files;
-	if (!c->status)
-		s->n_failed_deletes = c->n_failed_deletes;
-	for (i = 0; i < c->n_deletes && !c->status; i++)
-		pending_delete_complete(s, c->deletes[i].base, c->deletes[i].gen);
-	s->pinned_bytes = 0;
-	s->ckpt = NULL;
-	close_deferred_files(s);
-	segments_close_idle(s);
-	c->done(c->arg, c->status, c->index, c->term, c->status ? &c->err : NULL);
-	checkpoint_free(c);
-}
-
-static void checkpoint_add_file(struct checkpoint *c, struct disk_file *f)
-{
-	c->sync = xrealloc(c->sync, (c->n_sync + 1) * sizeof *c->sync);
-	c->sync[c->n_sync++] = f;
-}
-
-int store_checkpoint(struct store *s,
-		     void (*done)(void *arg, int status, uint64_t index, uint64_t term,
-				  const struct err *e),
-		     void *arg)
-{
-	struct checkpoint *c;
-	struct buf meta = BUF_INIT;
-	struct list *it;
-	uint8_t *p;
-	uint32_t i;
-
-	if (s->ckpt)
-		return ERR_BUSY;
-	if (s->corruption.code)
-		return s->corruption.code;
-	c = s->ckpt = xcalloc(1, sizeof *c);
-	c->index = s->meta.applied_index;
-	c->term = s->meta.applied_term;
-	c->done = done;
-	c->arg = arg;
-	buf_reserve(&c->rows, s->dirty_bytes);
-	for (i = 0; i < ROW_TABLES; i++) {
-		while ((it = list_pop(&s->dirty[i]))) {
-			checkpoint_add_row(s, c, row_of(it));
-			row_of(it)->state = ROW_PINNED;
-			list_append(&s->pinned[i], it);
-		}
-	}
-	s->pinned_bytes = s->dirty_bytes;
-	s->dirty_bytes = 0;
-	meta_encode(s, &meta);
-	p = buf_extend(&c->rows, 8);
-	memset(p, 0, 8);
-	p[0] = T_STORE_META;
-	p[1] = 4;
-	put_u32(p + 4, (uint32_t)meta.len);
-	buf_put(&c->rows, "meta", 4);
-	buf_put(&c->rows, meta.data, meta.len);
-	buf_u64(&c->rows, row_checksum(T_STORE_META, "meta", 4, meta.data, (uint32_t)meta.len));
-	buf_release(&meta);
-	for (i = 0; i < s->n_segs; i++) {
-		struct segment *g = &s->segs[i];
-
-		if (g->synced || !g->file)
-			continue;
-		checkpoint_add_file(c, g->file);
-		g->synced = g->sealed;
-	}
-	c->new_files = s->new_files;
-	s->new_files = false;
-	if (store_pending_deletes(s)) {
-		c->n_deletes = s->n_pending_deletes;
-		c->deletes = xmalloc(c->n_deletes * sizeof *c->deletes);
-		memcpy(c->deletes, s->pending_deletes, c->n_deletes * sizeof *c->deletes);
-	}
-	c->work = (struct disk_work){ .run = checkpoint_run, .done = on_checkpoint_done, .arg = s };
-	s->disk->ops->work(s->disk, &c->work);
-	return 0;
+	s->rows->pinned_bytes = 0;
 }
 
 /* ---- Opening and closing ----------------------------------------------------------------- */
 
 void rows_init(struct store *s)
 {
-	map_init(&s->rows);
+	s->rows = xcalloc(1, sizeof *s->rows);
+	map_init(&s->rows->by_hash);
 	for (unsigned i = 0; i < ROW_TABLES; i++) {
-		list_init(&s->dirty[i]);
-		list_init(&s->pinned[i]);
+		list_init(&s->rows->dirty[i]);
+		list_init(&s->rows->pinned[i]);
 	}
 }
 
@@ -641,10 +571,11 @@ int rows_open(struct store *s, void *kv_arg, struct buf *meta, struct err *e)
 
 void rows_close(struct store *s)
 {
-	MAP_FOREACH(slot, &s->rows)
+	MAP_FOREACH(slot, &s->rows->by_hash)
 		while (slot->val)
 			row_free(slot->val); /* NOLINT(*.Malloc): it updates the slot */
-	map_release(&s->rows);
+	map_release(&s->rows->by_hash);
+	free(s->rows);
 	if (s->kv)
 		s->kv_ops->close(s->kv);
 }

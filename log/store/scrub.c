@@ -1,10 +1,12 @@
 /* Verifies a shard's checkpointed rows and then each of its segments, in steps. See scrub.h. */
-#include "log/store/scrub.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "log/store/store_impl.h"
 #include "log/segment/frame_reader.h"
+#include "log/store/files.h"
+#include "log/store/meta_row.h"
+#include "log/store/row_format.h"
+#include "log/store/scrub.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -13,12 +15,8 @@
 
 struct scrub {
 	struct store *store; /* Accessed only on the event loop. */
-	struct disk *disk;
-	const struct kv_ops *kv_ops;
-	struct kv *kv;
-	char dir[32];
-	struct store *meta; /* Holds the decoded metadata row. */
-	struct open_segment open;
+	struct store_files files;
+	struct meta_row row;
 	bool rows_done, has_meta, held;
 	uint64_t digest;
 	struct scrub_progress progress;
@@ -47,12 +45,7 @@ struct scrub *scrub_new(struct store *s)
 	struct scrub *sc = xcalloc(1, sizeof *sc);
 
 	sc->store = s;
-	sc->disk = s->disk;
-	sc->kv_ops = s->kv_ops;
-	sc->kv = s->kv;
-	memcpy(sc->dir, s->dir, sizeof sc->dir);
-	sc->meta = xcalloc(1, sizeof *sc->meta);
-	sc->meta->cfg = s->cfg;
+	sc->files = store_files(s);
 	return sc;
 }
 
@@ -60,7 +53,7 @@ static void close_segment(struct scrub *sc)
 {
 	if (sc->file) {
 		frame_reader_release(&sc->reader);
-		sc->disk->ops->close(sc->file);
+		sc->files.disk->ops->close(sc->file);
 	}
 	sc->file = NULL;
 	sc->in_segment = false;
@@ -74,7 +67,6 @@ void scrub_free(struct scrub *sc)
 	buf_release(&sc->raw);
 	free(sc->recs);
 	free(sc->leaves);
-	free(sc->meta);
 	free(sc);
 }
 
@@ -82,13 +74,13 @@ void scrub_progress(const struct scrub *sc, struct scrub_progress *out)
 {
 	*out = sc->progress;
 	out->records = sc->next;
-	out->total_records = sc->meta->meta.next_offset;
+	out->total_records = sc->row.meta.next_offset;
 }
 
 static int corruption_error(const struct scrub *sc, const char *path, uint64_t at,
 			    const char *reason, struct err *e)
 {
-	return err_set(e, ERR_CORRUPT, "shard %u: %s at byte %" PRIu64 ": %s", sc->meta->cfg.shard,
+	return err_set(e, ERR_CORRUPT, "shard %u: %s at byte %" PRIu64 ": %s", sc->files.cfg->shard,
 		       path, at, reason);
 }
 
@@ -98,10 +90,10 @@ static int read_error(const struct scrub *sc, const char *path, int rv, struct e
 	struct err reason = *e;
 
 	if (rv == ERR_NOT_FOUND)
-		return err_set(e, ERR_CORRUPT, "shard %u: %s is missing", sc->meta->cfg.shard,
+		return err_set(e, ERR_CORRUPT, "shard %u: %s is missing", sc->files.cfg->shard,
 			       path);
-	return err_set(e, ERR_CORRUPT, "shard %u: %s cannot be read: %s", sc->meta->cfg.shard, path,
-		       reason.msg);
+	return err_set(e, ERR_CORRUPT, "shard %u: %s cannot be read: %s", sc->files.cfg->shard,
+		       path, reason.msg);
 }
 
 /* ---- Rows -------------------------------------------------------------------------------- */
@@ -125,12 +117,12 @@ static bool verify_row(void *arg, const void *key, size_t klen, const void *val,
 		    row_checksum(k[0], k + 1, (unsigned)klen - 1, v, (uint32_t)vlen - 8)) {
 		r->rv = err_set(r->e, ERR_CORRUPT,
 				"shard %u: %s/state.mdb: a row of table %u is corrupt",
-				sc->meta->cfg.shard, sc->dir, klen ? k[0] : 0u);
+				sc->files.cfg->shard, sc->files.dir, klen ? k[0] : 0u);
 		return false;
 	}
 	if (k[0] == T_STORE_META) {
 		sc->has_meta = true;
-		r->rv = meta_decode(sc->meta, v, vlen - 8, &sc->open, r->e);
+		r->rv = meta_row_decode(&sc->row, sc->files.cfg->shard, v, vlen - 8, r->e);
 	} else if (!row_is_local(k[0])) {
 		sc->digest += checksum;
 	}
@@ -142,18 +134,18 @@ static int rows_step(struct scrub *sc, struct err *e)
 	struct row_scan r = { .sc = sc, .e = e };
 	int rv;
 
-	sc->open.base = UINT64_MAX;
-	rv = sc->kv_ops->walk_all(sc->kv, verify_row, &r, e);
+	sc->row.open.base = UINT64_MAX;
+	rv = sc->files.kv_ops->walk_all(sc->files.kv, verify_row, &r, e);
 	sc->rows_done = true;
 	if (rv) {
 		e->code = ERR_CORRUPT;
-		return err_wrap(e, "shard %u: cannot read the state rows", sc->meta->cfg.shard);
+		return err_wrap(e, "shard %u: cannot read the state rows", sc->files.cfg->shard);
 	}
-	if (!r.rv && sc->has_meta && sc->digest != sc->meta->meta.digest)
+	if (!r.rv && sc->has_meta && sc->digest != sc->row.meta.digest)
 		r.rv = err_set(e, ERR_CORRUPT,
 			       "shard %u: %s/state.mdb: the rows do not match the "
 			       "checkpoint's digest",
-			       sc->meta->cfg.shard, sc->dir);
+			       sc->files.cfg->shard, sc->files.dir);
 	return r.rv;
 }
 
@@ -164,17 +156,18 @@ static int start_segment(struct scrub *sc, struct err *e)
 	uint8_t page[SEGMENT_HEADER];
 	struct segment_header h;
 	size_t n_read = 0;
-	int rv = sc->disk->ops->open(sc->disk, sc->path, DISK_READ, &sc->file, e);
+	int rv = sc->files.disk->ops->open(sc->files.disk, sc->path, DISK_READ, &sc->file, e);
 
 	if (rv)
 		return read_error(sc, sc->path, rv, e);
-	frame_reader_init(&sc->reader, sc->disk, sc->file, sc->seg.bytes);
-	rv = sc->disk->ops->pread(sc->file, page, sizeof page, 0, &n_read, e);
+	frame_reader_init(&sc->reader, sc->files.disk, sc->file, sc->seg.bytes);
+	rv = sc->files.disk->ops->pread(sc->file, page, sizeof page, 0, &n_read, e);
 	if (rv)
 		return read_error(sc, sc->path, rv, e);
 	if (n_read != sizeof page || segment_header_decode(&h, page, NULL) ||
-	    memcmp(h.cluster_id, sc->meta->cfg.cluster_id, 16) || h.shard != sc->meta->cfg.shard ||
-	    h.base != sc->seg.base || h.generation != sc->seg.generation ||
+	    memcmp(h.cluster_id, sc->files.cfg->cluster_id, 16) ||
+	    h.shard != sc->files.cfg->shard || h.base != sc->seg.base ||
+	    h.generation != sc->seg.generation ||
 	    (sc->chained && (memcmp(h.chain, sc->chain, 32) ||
 			     memcmp(h.tree.peak, sc->tree.peak, 32 * (size_t)h.tree.n))))
 		return corruption_error(sc, sc->path, 0, "the header is corrupt", e);
@@ -228,7 +221,7 @@ static int verify_frame(struct scrub *sc, const struct frame *f, const uint8_t *
 /* Deletes the segment's index file if it is invalid. */
 static int verify_index(struct scrub *sc, struct err *e)
 {
-	const struct disk_ops *ops = sc->disk->ops;
+	const struct disk_ops *ops = sc->files.disk->ops;
 	size_t len = strlen(sc->path), n_read = 0;
 	struct index_reader r;
 	struct disk_file *f;
@@ -239,25 +232,25 @@ static int verify_index(struct scrub *sc, struct err *e)
 
 	memcpy(path, sc->path, len + 1);
 	memcpy(path + len - 3, "idx", 3);
-	if (ops->open(sc->disk, path, DISK_READ, &f, NULL))
+	if (ops->open(sc->files.disk, path, DISK_READ, &f, NULL))
 		return 0; /* Readers rebuild a missing index in memory. */
 	valid = !ops->size(f, &size, NULL) && size <= 1u << 30;
 	p = valid ? xmalloc((size_t)size + 1) : NULL;
 	valid = valid && !ops->pread(f, p, (size_t)size, 0, &n_read, NULL) && n_read == size &&
 		!index_open(&r, p, n_read, NULL) && r.base == sc->seg.base &&
-		r.end == sc->seg.end && r.shard == sc->meta->cfg.shard;
+		r.end == sc->seg.end && r.shard == sc->files.cfg->shard;
 	ops->close(f);
 	free(p);
 	sc->progress.bytes += n_read;
 	if (valid)
 		return 0;
 	sc->progress.deleted_indexes++;
-	return ops->unlink(sc->disk, path, e);
+	return ops->unlink(sc->files.disk, path, e);
 }
 
 static int finish_segment(struct scrub *sc, struct err *e)
 {
-	const struct store_meta *m = &sc->meta->meta;
+	const struct store_meta *m = &sc->row.meta;
 	uint8_t page[SEGMENT_FOOTER], root[32];
 	struct segment_footer f;
 	size_t n_read = 0;
@@ -273,11 +266,11 @@ static int finish_segment(struct scrub *sc, struct err *e)
 			"the chain hash or Merkle root does not match the checkpoint", e);
 	if (!sc->sealed)
 		return 0;
-	rv = sc->disk->ops->pread(sc->file, page, sizeof page, sc->seg.bytes, &n_read, e);
+	rv = sc->files.disk->ops->pread(sc->file, page, sizeof page, sc->seg.bytes, &n_read, e);
 	if (rv)
 		return read_error(sc, sc->path, rv, e);
 	if (n_read != sizeof page || segment_footer_decode(&f, page, NULL) ||
-	    f.shard != sc->meta->cfg.shard || f.base != sc->seg.base || f.end != sc->seg.end ||
+	    f.shard != sc->files.cfg->shard || f.base != sc->seg.base || f.end != sc->seg.end ||
 	    f.bytes != sc->seg.bytes || memcmp(f.chain, sc->chain, 32) || memcmp(f.root, root, 32))
 		return corruption_error(sc, sc->path, sc->seg.bytes, "the footer is corrupt", e);
 	sc->progress.bytes += n_read;
@@ -328,26 +321,26 @@ bool scrub_next(struct scrub *sc)
 	if (sc->held)
 		store_hold(s, false);
 	sc->held = false;
-	if (!sc->has_meta || sc->next >= sc->meta->meta.next_offset)
+	if (!sc->has_meta || sc->next >= sc->row.meta.next_offset)
 		return false;
 	for (i = 0; i < n; i++) {
 		store_segment_info(s, i, &sc->seg);
 		if (sc->seg.end > sc->next)
 			break;
 	}
-	if (i == n || sc->seg.base >= sc->meta->meta.next_offset)
+	if (i == n || sc->seg.base >= sc->row.meta.next_offset)
 		return false; /* The remaining records were trimmed. */
 	if (sc->seg.base > sc->next) {
 		sc->next = sc->seg.base;
 		sc->chained = false;
 	}
 	sc->sealed = sc->seg.sealed && sc->seg.durable;
-	if (sc->seg.base != sc->next || (!sc->sealed && sc->seg.base != sc->open.base))
+	if (sc->seg.base != sc->next || (!sc->sealed && sc->seg.base != sc->row.open.base))
 		return false; /* Sealed during this pass and not yet durable. */
 	sc->until = sc->seg.end;
 	if (!sc->sealed) {
-		sc->seg.bytes = sc->open.bytes;
-		sc->until = sc->meta->meta.next_offset;
+		sc->seg.bytes = sc->row.open.bytes;
+		sc->until = sc->row.meta.next_offset;
 	}
 	store_segment_path(s, i, sc->path, sizeof sc->path);
 	store_hold(s, true);

@@ -1,25 +1,26 @@
-/* Creates, seals and opens the segment files of a shard, and caches their decoded frames. */
+/* Creates, seals and opens the segment files of a shard. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/codec/big_endian.h"
 #include "base/server/metric.h"
 #include "log/segment/frame_reader.h"
-#include "log/store/store_impl.h"
+#include "log/store/index.h"
+#include "log/store/segments.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#define SEGMENT_ROW 48u	     /* Size of a T_STORE_SEGMENT row; see segment_save_row(). */
-#define FRAMES_AFTER_READ 64 /* New frames that are cached after each read. */
+#define SEGMENT_ROW 48u /* Size of a T_STORE_SEGMENT row; see segment_save_row(). */
+/* Sealed segment files that are kept open. Thousands of stores may share one descriptor limit. */
+#define SEALED_FILES_MAX 2
 
 void segment_path(const struct store *s, const struct segment *seg, const char *ext, char *path,
 		  size_t size)
 {
-	snprintf(path, size, "%s/seg/%016" PRIx64 ".%u.%s", s->dir, seg->base, seg->generation,
-		 ext);
+	segment_file_path(s->dir, seg->base, seg->generation, ext, path, size);
 }
 
 /* ---- The segment list -------------------------------------------------------------------- */
@@ -265,8 +266,7 @@ static int verify_segment_identity(struct store *s, struct segment *seg, struct 
 	return rv;
 }
 
-int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes, uint64_t open_raw_bytes,
-		  struct err *e)
+int segments_open(struct store *s, const struct open_segment *open, struct err *e)
 {
 	struct list_arg a = { .s = s };
 	struct segment *seg;
@@ -274,9 +274,6 @@ int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes, uint
 	uint32_t i;
 	int rv = row_walk(s, T_STORE_SEGMENT, load_segment_row, &a, e);
 
-	if (!rv && trim_load(s))
-		rv = err_set(e, ERR_CORRUPT, "shard %u: the trim offset row is corrupt",
-			     s->cfg.shard);
 	if (rv)
 		return rv;
 	/* The segments must be contiguous, starting at or before the trim offset. */
@@ -286,9 +283,9 @@ int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes, uint
 		if (seg->base != next || (!seg->sealed && i + 1 < s->n_segs))
 			a.bad = true;
 		if (!seg->sealed) {
-			a.bad |= seg->base != open_base;
-			seg->bytes = open_bytes;
-			seg->raw_bytes = open_raw_bytes;
+			a.bad |= seg->base != open->base;
+			seg->bytes = open->bytes;
+			seg->raw_bytes = open->raw_bytes;
 			seg->end = s->meta.next_offset;
 		}
 		next = seg->end;
@@ -305,11 +302,6 @@ int segments_open(struct store *s, uint64_t open_base, uint64_t open_bytes, uint
 		segments_close_idle(s);
 	}
 	s->stats.segments = s->n_segs;
-	rv = retention_state_load(s, e);
-	if (rv)
-		return rv;
-	if (s->n_segs && !s->segs[s->n_segs - 1].sealed)
-		return sindex_recover(s, &s->segs[s->n_segs - 1], e);
 	return 0;
 }
 
@@ -323,10 +315,6 @@ void segments_close(struct store *s)
 		sindex_free(s->segs[i].index);
 	}
 	free(s->segs);
-	free(s->pending_deletes);
-	close_deferred_files(s);
-	frame_cache_evict(s, 0, UINT64_MAX);
-	map_release(&s->frames);
 }
 
 void store_set_nonblocking(struct store *s, bool on)
@@ -339,124 +327,6 @@ int store_pread(struct store *s, struct disk_file *file, void *p, size_t n, uint
 {
 	return (s->nonblocking ? s->disk->ops->try_pread : s->disk->ops->pread)(file, p, n, off,
 										n_read, e);
-}
-
-/* ---- The frame cache --------------------------------------------------------------------- */
-
-static void cache_drop(struct cached_frame *c)
-{
-	map_del(&c->item.store->frames, c->f.base);
-	cache_remove(&c->item.store->caches->log, &c->item);
-	free(c);
-}
-
-/* Records the position and key of each record. Returns false if the body is corrupt. */
-static bool fill_slots(struct cached_frame *c)
-{
-	struct frame_iter it;
-	struct record r;
-	uint32_t i;
-
-	frame_iter_init(&it, &c->f, &c->raw);
-	for (i = 0; i < c->f.count; i++) {
-		struct rec_slot *sl = &c->slots[i];
-
-		sl->off = (uint32_t)(it.p - c->raw.data);
-		if (frame_next(&it, &r) != 1)
-			return false;
-		sl->key = r.key;
-	}
-	return frame_next(&it, &r) == 0;
-}
-
-/* Returns NULL if the frame is corrupt. */
-static struct cached_frame *cache_fill(struct store *s, const struct frame *f,
-				       const struct buf *raw)
-{
-	size_t size = sizeof(struct cached_frame) + f->count * sizeof(struct rec_slot) + raw->len;
-	struct cache_item *victim;
-	struct cached_frame *c;
-
-	if (f->count >= raw->len)
-		return NULL;
-	c = xmalloc(size);
-	c->item = (struct cache_item){ .store = s, .bytes = (uint32_t)size + CACHE_OVERHEAD };
-	c->f = *f;
-	c->raw = (struct buf){ .data = (uint8_t *)(c->slots + f->count), .len = raw->len };
-	memcpy(c->raw.data, raw->data, raw->len);
-	if (!fill_slots(c)) {
-		free(c);
-		return NULL;
-	}
-	AZ(map_put(&s->frames, f->base, c));
-	cache_add(&s->caches->log, &c->item);
-	while ((victim = cache_victim(&s->caches->log, &c->item)))
-		cache_drop(container_of(victim, struct cached_frame, item));
-	return c;
-}
-
-void frame_cache_evict(struct store *s, uint64_t base, uint64_t end)
-{
-	/* A deletion may move a later entry into the same slot. */
-	MAP_FOREACH(slot, &s->frames)
-		while (slot->val && slot->key >= base && slot->key < end)
-			cache_drop(slot->val); /* NOLINT(*.Malloc): it updates the slot */
-}
-
-void frame_cache_put(struct store *s, const struct frame *f, const struct buf *raw)
-{
-	if (!s->frames_to_cache)
-		return;
-	s->frames_to_cache--;
-	AN(cache_fill(s, f, raw));
-}
-
-int segment_read_frame(struct store *s, struct segment *seg, const struct frame_location *location,
-		       uint64_t next, const struct cached_frame **out, struct err *e)
-{
-	struct cached_frame *c = map_get(&s->frames, location->base);
-	struct frame f;
-	size_t n, n_read;
-	uint8_t *p;
-	int rv;
-
-	s->frames_to_cache = FRAMES_AFTER_READ;
-	if (c) {
-		c->item.referenced = true;
-		s->stats.tail_hits++;
-		metric_add(M_LOG_CACHE_HITS, 1);
-		*out = c;
-		return 0;
-	}
-	s->stats.tail_misses++;
-	metric_add(M_LOG_CACHE_MISSES, 1);
-	rv = segment_open_file(s, seg, e);
-	if (rv)
-		return rv;
-	if (next <= location->off || next > seg->bytes || next - location->off > 2u << 20)
-		return err_set(e, ERR_CORRUPT,
-			       "shard %u: the index of segment %016" PRIx64 " is corrupt",
-			       s->cfg.shard, seg->base);
-	n = next - location->off;
-	buf_clear(&s->io);
-	p = buf_extend(&s->io, n);
-	rv = store_pread(s, seg->file, p, n, location->off, &n_read, e);
-	if (rv)
-		return rv;
-	rv = n_read == n ? frame_decode_header(&f, p, n) : ERR_CHECKSUM;
-	if (!rv && (f.length != n || f.base != location->base || f.count != location->count))
-		rv = ERR_CHECKSUM;
-	if (!rv)
-		rv = frame_unpack(&f, p, &s->raw);
-	c = rv ? NULL : cache_fill(s, &f, &s->raw);
-	if (!c)
-		return err_set(e, ERR_CORRUPT,
-			       "shard %u: segment %016" PRIx64
-			       " is corrupt at byte %u (record offset %" PRIu64 ")",
-			       s->cfg.shard, seg->base, location->off, location->base);
-	s->stats.read_cost += c->raw.len;
-	*out = c;
-	return 0;
 }
 
 int segment_scan(struct store *s, struct segment *seg, uint64_t end, uint8_t *chain,

@@ -44,4 +44,9 @@ void tree_prefix_add_row(struct tree_prefix *p, const void *key, unsigned klen, 
 /* Returns false if a required hash is not stored, or if the prefix is empty. */
 bool tree_prefix_root(struct tree_prefix *p, tlog_hash out);
 
+struct store;
+
+/* Extends the tree of a store by n leaf hashes, and stores the new hashes. For store_append(). */
+void tree_append(struct store *s, const uint8_t *leaves, unsigned n);
+
 #endif

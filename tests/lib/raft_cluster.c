@@ -207,6 +207,12 @@ static unsigned bootstrap_count(const struct raft_cluster *cluster)
 	return cluster->cfg.bootstrap_nodes ? cluster->cfg.bootstrap_nodes : cluster->cfg.nodes;
 }
 
+static void drop_reads(struct raft_group *g)
+{
+	reads_fail_all(g, ERR_UNAVAILABLE);
+	reads_run(g); /* the callbacks free the reads */
+}
+
 /* ---- Simulated snapshot installs ----
  *
  * No data is transferred. The follower writes an install record for the leader's checkpoint to
@@ -223,8 +229,7 @@ static void install_reopen(void *arg)
 	free(arg);
 	if (!n->alive || n->boot_count != c.boot_count)
 		return;
-	reads_fail_all(g, ERR_UNAVAILABLE);
-	reads_run(g); /* the callbacks free the reads */
+	drop_reads(n->group);
 	raft_group_close(n->group);
 	n->ckpt_index = n->recorded_index = c.index;
 	n->ckpt_term = c.term;
@@ -431,13 +436,8 @@ void raft_cluster_start_all(struct raft_cluster *cluster)
 
 static void node_stop(struct raft_node *n)
 {
-	struct raft_group *g = n->group;
-
 	n->alive = false;
-	free_reads(&g->reads_new);
-	free_reads(&g->reads_probing);
-	free_reads(&g->reads_ok);
-	free_reads(&g->reads_failed);
+	drop_reads(n->group);
 	journal_close(n->journal); /* drops the requests in flight */
 	raft_group_close(n->group);
 	n->journal = NULL;

@@ -4,7 +4,8 @@
 #include "consensus/node_info.h"
 #include "consensus/replica/scrub_node.h"
 #include "consensus/runtime/node_core.h"
-#include "log/journal/journal_impl.h"
+#include "log/journal/format.h"
+#include "log/journal/parts.h"
 #include "log/meta/replica_meta.h"
 #include "log/mirrored_file.h"
 #include "tests/lib/sim_cluster.h"
@@ -27,15 +28,16 @@ static uint64_t random_below(struct sim_node *sn, uint64_t n)
 static const struct jfile *pick_journal_offset(struct sim_node *sn, uint64_t *off)
 {
 	const struct journal *j = node_journal(sn->node);
-	const struct jindex *x = &j->shards[random_below(sn, node_shard_count(sn->node))];
-	const struct jfile *f = &j->files[random_below(sn, j->n_files)];
+	const struct jindex *x =
+		&journal_ring(j)->shards[random_below(sn, node_shard_count(sn->node))];
+	const struct jfile *f = &journal_ring(j)->files[random_below(sn, journal_ring(j)->n_files)];
 
 	if (x->n && random_below(sn, 2)) {
 		const struct jlocation *p =
 			jindex_lookup(x, x->s.first_index + random_below(sn, x->n));
 
 		*off = p->off + random_below(sn, JOURNAL_RECORD_HEADER + p->len);
-		return &j->files[p->file];
+		return &journal_ring(j)->files[p->file];
 	}
 	*off = random_below(sn, JF_HEADER + JB_HEADER);
 	return f->end ? f : NULL;
@@ -87,8 +89,8 @@ bool sim_cluster_has_journal_flip(const struct sim_cluster *cluster, unsigned no
 
 	if (!sn->node || !d->file_seq)
 		return false;
-	for (i = 0; i < node_journal(sn->node)->n_files; i++)
-		if (node_journal(sn->node)->files[i].file_seq == d->file_seq)
+	for (i = 0; i < journal_ring(node_journal(sn->node))->n_files; i++)
+		if (journal_ring(node_journal(sn->node))->files[i].file_seq == d->file_seq)
 			return true;
 	return false;
 }

@@ -9,6 +9,7 @@
 #include "consensus/replica/repair.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/shard.h"
+#include "log/store/files.h"
 #include "log/store/store_impl.h"
 #include "services/client.h"
 #include "tests/lib/sim_cluster.h"

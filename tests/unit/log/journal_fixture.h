@@ -5,7 +5,8 @@
 
 #include "base/alloc.h"
 #include "base/bytes.h"
-#include "log/journal/journal_impl.h"
+#include "log/journal/format.h"
+#include "log/journal/parts.h"
 #include "tests/lib/disk_sim.h"
 
 #include <inttypes.h>

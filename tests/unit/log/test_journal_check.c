@@ -44,7 +44,7 @@ static void fill_journal(struct fixture *fx)
 		submit(fx, &r);
 		entry_unref(e);
 	}
-	assert_true(fx->j->n_files > 1 && fx->j->cur_off > JF_HEADER);
+	assert_true(journal_ring(fx->j)->n_files > 1 && journal_ring(fx->j)->cur_off > JF_HEADER);
 }
 
 /* Runs a full scrub pass. Returns the first corruption found, or an error with code 0. */
@@ -113,8 +113,8 @@ static void test_scrub_reads_every_durable_byte(void **state)
 		assert_int_equal(scrub(fx, 0, &bytes).code, 0);
 		assert_int_equal(bytes, 0);
 		fill_journal(fx);
-		for (i = 0, want = 0; i < fx->j->n_files; i++)
-			want += fx->j->files[i].end;
+		for (i = 0, want = 0; i < journal_ring(fx->j)->n_files; i++)
+			want += journal_ring(fx->j)->files[i].end;
 		assert_int_equal(scrub(fx, seed % 2 ? 0 : 1 << 20, &bytes).code, 0);
 		assert_int_equal(bytes, want);
 		/* Recovery finds the same end offset for each file. */
@@ -131,11 +131,11 @@ static void test_scrub_reads_every_durable_byte(void **state)
 static uint64_t pick_random_byte(struct fixture *fx, const struct jfile **f)
 {
 	uint32_t s = (uint32_t)rand_below(&fx->rand, SHARDS);
-	const struct jindex *x = &fx->j->shards[s];
+	const struct jindex *x = &journal_ring(fx->j)->shards[s];
 	const struct jlocation *p = jindex_lookup(x,
 						  x->s.first_index + rand_below(&fx->rand, x->n));
 
-	*f = &fx->j->files[p->file];
+	*f = &journal_ring(fx->j)->files[p->file];
 	switch (rand_below(&fx->rand, 4)) {
 	case 0:
 		return rand_below(&fx->rand, JF_HEADER);
@@ -258,7 +258,8 @@ static void test_file_header_preserves_votes_of_all_shards(void **state)
 	for (s = 0; s < SHARDS_MAX; s++)
 		submit(fx, &(struct journal_req){
 				   .shard = s, .has_vote = true, .term = s + 1, .vote = 2 });
-	assert_true(fx->j->next_file_seq > 4); /* The files with the early votes were recycled. */
+	assert_true(journal_ring(fx->j)->next_file_seq >
+		    4); /* The files with the early votes were recycled. */
 	assert_int_equal(scrub(fx, 0, NULL).code, 0);
 	assert_int_equal(restart(fx).code, 0);
 	for (s = 0; s < SHARDS_MAX; s++) {

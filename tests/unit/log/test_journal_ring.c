@@ -30,7 +30,7 @@ static void test_journal_stalls_only_when_next_request_does_not_fit(void **state
 		for (;;) {
 			uint32_t len = 500 + (uint32_t)rand_below(&fx->rand, LEN_MAX);
 			/* Only shard 0 writes to the first file, and so pins it. */
-			uint32_t shard = fx->j->cur && fx->j->cur < 8;
+			uint32_t shard = journal_ring(fx->j)->cur && journal_ring(fx->j)->cur < 8;
 			struct entry *e = entry_new(shard, len);
 			int rv;
 
@@ -51,15 +51,16 @@ static void test_journal_stalls_only_when_next_request_does_not_fit(void **state
 			journal_flush(fx->j);
 			while (sim_step(&fx->sim, &(int){ 0 }))
 				;
-			if (rv && fx->j->q_head)
+			if (rv && journal_queue(fx->j)->head)
 				break;
 		}
 		assert_true(journal_stalled(fx->j));
-		first = jreq_priv(fx->j->q_head);
-		if (fx->j->cur_off + jf_round(first->bytes + JB_HEADER + JB_ROW) <= end)
+		first = jreq_priv(journal_queue(fx->j)->head);
+		if (journal_ring(fx->j)->cur_off + jf_round(first->bytes + JB_HEADER + JB_ROW) <=
+		    end)
 			fail_msg("seed %" PRIu64 ": %" PRIu64
 				 " queued bytes would fit at offset %" PRIu64 " of %" PRIu64,
-				 seed, first->bytes, fx->j->cur_off, end);
+				 seed, first->bytes, journal_ring(fx->j)->cur_off, end);
 		fixture_free(fx);
 		free(reqs);
 		free(fx);
@@ -82,9 +83,11 @@ static void test_truncation_frees_space_in_full_ring(void **state)
 
 	(void)state;
 	fixture_init(fx, 3);
-	while (!fx->j->q_head) {
+	while (!journal_queue(fx->j)->head) {
 		struct entry *e;
-		uint32_t shard = fx->j->n_files == 8 && fx->j->cur == 7 && fx->j->cur_off > 150000 ?
+		uint32_t shard = journal_ring(fx->j)->n_files == 8 &&
+						 journal_ring(fx->j)->cur == 7 &&
+						 journal_ring(fx->j)->cur_off > 150000 ?
 					 0 :
 					 1;
 
@@ -177,13 +180,13 @@ static void test_pinning_shard_has_priority(void **state)
 	assert_int_equal(submit_entry(fx, &pinned[0], 0, 1, LEN, &done), 0);
 	run_until_idle(fx);
 	assert_int_equal(done, 1);
-	while (!fx->j->q_head) {
+	while (!journal_queue(fx->j)->head) {
 		assert_true(n < REQS);
-		assert_int_equal(
-			submit_entry(fx, &reqs[n++], 1, ++last, fx->j->cur == 7 ? BIG : LEN, NULL),
-			0);
+		assert_int_equal(submit_entry(fx, &reqs[n++], 1, ++last,
+					      journal_ring(fx->j)->cur == 7 ? BIG : LEN, NULL),
+				 0);
 		run_until_idle(fx);
-		if (fx->j->cur != 7 || checkpoint[1].checkpoint_index)
+		if (journal_ring(fx->j)->cur != 7 || checkpoint[1].checkpoint_index)
 			continue;
 		checkpoint[1].checkpoint_index = last - 1;
 		assert_int_equal(journal_submit(fx->j, &checkpoint[1]), 0);
@@ -199,7 +202,7 @@ static void test_pinning_shard_has_priority(void **state)
 		assert_true(k < 15);
 	}
 	assert_true(k > 1);
-	assert_true(fx->j->cur_off <= fx->cfg.file_size / 16 * 13);
+	assert_true(journal_ring(fx->j)->cur_off <= fx->cfg.file_size / 16 * 13);
 	assert_int_equal(journal_shard(fx->j, 0)->last_index, k);
 	assert_int_equal(journal_shard(fx->j, 1)->last_index, last - 1);
 	/* Votes of other shards eventually stall, but a vote of shard 0 is still written. */
@@ -255,7 +258,7 @@ static void test_priority_entries_are_split_into_batches(void **state)
 	/* Shard 0 writes the first entry, then shard 1 fills the ring into its second file. */
 	assert_int_equal(submit_entry(fx, &reqs[n++], 0, 1, 9, NULL), 0);
 	run_until_idle(fx);
-	while (fx->j->cur != 1 || fx->j->cur_off < 5 * MIB) {
+	while (journal_ring(fx->j)->cur != 1 || journal_ring(fx->j)->cur_off < 5 * MIB) {
 		assert_int_equal(submit_entry(fx, &reqs[n++], 1, ++last, MIB, NULL), 0);
 		run_until_idle(fx);
 	}
@@ -381,12 +384,16 @@ static void test_growing_ring_is_not_idle(void **state)
 			break;
 		journal_flush(fx->j);
 		do {
-			if (fx->j->growing || fx->j->shrinking) {
+			if (jring_is_resizing(journal_ring(fx->j))) {
+				struct journal_stats stats;
+
+				journal_stats(fx->j, &stats);
 				assert_false(journal_idle(fx->j));
-				grows += !fx->j->writing && !fx->j->q_head;
+				grows += stats.syncs == stats.batches &&
+					 !journal_queue(fx->j)->head;
 			}
 		} while (sim_step(&fx->sim, &(int){ 0 }));
-		assert_true(journal_idle(fx->j) || fx->j->q_head);
+		assert_true(journal_idle(fx->j) || journal_queue(fx->j)->head);
 	}
 	assert_true(grows);
 	fixture_free(fx);
@@ -426,7 +433,7 @@ static void test_checkpoints_are_requested_before_the_ring_is_nearly_full(void *
 
 	(void)state;
 	fixture_init(fx, 1);
-	while (fx->j->n_files < 8)
+	while (journal_ring(fx->j)->n_files < 8)
 		write_entry(fx, 0);
 	write_checkpoint(fx, 0);
 	for (unsigned i = 0; i < 2000; i++) {
@@ -451,7 +458,7 @@ static bool torn_reuse_causes_fault(struct journal_req discard, bool in_same_fil
 	write_entry(fx, 0);
 	if (in_same_file)
 		write_control(fx, discard);
-	while (fx->j->cur == 0)
+	while (journal_ring(fx->j)->cur == 0)
 		write_entry(fx, 1);
 	if (!in_same_file)
 		write_control(fx, discard);
@@ -521,11 +528,13 @@ static void test_corruption_of_the_oldest_file_loses_nothing_silently(void **sta
 		uint64_t block;
 
 		fixture_init_sized(fx, seed, 8 * JF_HEADER, 8, 1u << 20);
-		while (fx->j->cur != 1 || fx->j->cur_off < JF_HEADER + 8 * JF_BLOCK)
+		while (journal_ring(fx->j)->cur != 1 ||
+		       journal_ring(fx->j)->cur_off < JF_HEADER + 8 * JF_BLOCK)
 			write_random_request(fx);
 		for (uint32_t i = 0; i < 2; i++)
 			before[i] = *journal_shard(fx->j, i);
-		block = rand_below(&fx->rand, (fx->j->files[0].end - JF_HEADER) / JF_BLOCK);
+		block = rand_below(&fx->rand,
+				   (journal_ring(fx->j)->files[0].end - JF_HEADER) / JF_BLOCK);
 		assert_true(disk_sim_flip(fx->ds, "journal/00000000.jnl",
 					  JF_HEADER + block * JF_BLOCK + 8, 0));
 		if (seed % 4 == 0)
@@ -534,8 +543,8 @@ static void test_corruption_of_the_oldest_file_loses_nothing_silently(void **sta
 		for (uint32_t i = 0; i < 2; i++) {
 			const struct journal_shard *s = journal_shard(fx->j, i);
 
-			if (s->faulty ||
-			    (fx->j->shards[i].n && s->first_index > before[i].checkpoint_index + 1))
+			if (s->faulty || (journal_ring(fx->j)->shards[i].n &&
+					  s->first_index > before[i].checkpoint_index + 1))
 				continue;
 			assert_int_equal(s->term, before[i].term);
 			assert_true(s->last_index <= before[i].last_index);
@@ -556,10 +565,10 @@ static uint64_t count_syncs_of_growth(bool becomes_urgent)
 
 	fixture_init_sized(fx, 1, 8u << 20, 4, 1u << 20);
 	disk_sim_stats(fx->ds, &before);
-	jring_grow(fx->j, false);
-	jring_grow(fx->j, becomes_urgent);
+	jring_grow(journal_ring(fx->j), false);
+	jring_grow(journal_ring(fx->j), becomes_urgent);
 	run_until_idle(fx);
-	assert_int_equal(fx->j->n_files, 2);
+	assert_int_equal(journal_ring(fx->j)->n_files, 2);
 	disk_sim_stats(fx->ds, &after);
 	fixture_free(fx);
 	free(fx);

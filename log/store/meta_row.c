@@ -1,0 +1,90 @@
+/* Encodes and decodes the metadata row of a store. */
+#include "log/store/meta_row.h"
+
+#include <string.h>
+
+#define STATE_VERSION 1
+
+/* The row contains, in order:
+ *
+ *   u32  version, configuration length
+ *   u64  applied index, applied term, Lamport clock, next offset, last time, digest,
+ *        configuration index
+ *   u64  the open segment's base (UINT64_MAX if none), size and uncompressed size
+ *        chain hash[32], Merkle root[32], n u32, n frontier hashes, Raft configuration */
+void meta_row_encode(const struct meta_row *row, struct buf *b)
+{
+	const struct store_meta *m = &row->meta;
+	uint8_t root[32];
+	unsigned i;
+
+	buf_u32(b, STATE_VERSION);
+	buf_u32(b, m->conf_len);
+	buf_u64(b, m->applied_index);
+	buf_u64(b, m->applied_term);
+	buf_u64(b, m->clock);
+	buf_u64(b, m->next_offset);
+	buf_u64(b, m->last_time_ms);
+	buf_u64(b, m->digest);
+	buf_u64(b, m->conf_index);
+	buf_u64(b, row->open.base);
+	buf_u64(b, row->open.bytes);
+	buf_u64(b, row->open.raw_bytes);
+	buf_put(b, m->chain, 32);
+	frontier_root(&row->tree, root);
+	buf_put(b, root, 32);
+	buf_u32(b, row->tree.n);
+	for (i = 0; i < row->tree.n; i++)
+		buf_put(b, row->tree.peak[i], 32);
+	buf_put(b, m->conf, m->conf_len);
+}
+
+int meta_row_decode(struct meta_row *row, uint32_t shard, const void *p, size_t n, struct err *e)
+{
+	struct store_meta *m = &row->meta;
+	struct cursor c = cursor_of(p, n);
+	uint32_t version = cursor_u32(&c), peaks, i;
+	const uint8_t *q;
+	uint8_t root[32];
+
+	if (version != STATE_VERSION)
+		return err_set(e, ERR_VERSION,
+			       "shard %u: unsupported state format version %u (expected %d)", shard,
+			       version, STATE_VERSION);
+	m->conf_len = cursor_u32(&c);
+	m->applied_index = cursor_u64(&c);
+	m->applied_term = cursor_u64(&c);
+	m->clock = cursor_u64(&c);
+	m->next_offset = cursor_u64(&c);
+	m->last_time_ms = cursor_u64(&c);
+	m->digest = cursor_u64(&c);
+	m->conf_index = cursor_u64(&c);
+	row->open.base = cursor_u64(&c);
+	row->open.bytes = cursor_u64(&c);
+	row->open.raw_bytes = cursor_u64(&c);
+	q = cursor_bytes(&c, 64);
+	if (q) {
+		memcpy(m->chain, q, 32);
+		memcpy(m->root, q + 32, 32);
+	}
+	peaks = cursor_u32(&c);
+	if (peaks > 64 || m->conf_len > sizeof m->conf)
+		goto corrupt;
+	for (i = 0; i < peaks; i++) {
+		q = cursor_bytes(&c, 32);
+		if (q)
+			memcpy(row->tree.peak[i], q, 32);
+	}
+	row->tree.n = peaks;
+	row->tree.size = m->next_offset;
+	q = cursor_bytes(&c, m->conf_len);
+	if (!cursor_done(&c))
+		goto corrupt;
+	memcpy(m->conf, q, m->conf_len);
+	frontier_root(&row->tree, root);
+	if (peaks != (unsigned)__builtin_popcountll(m->next_offset) || memcmp(root, m->root, 32))
+		goto corrupt;
+	return 0;
+corrupt:
+	return err_set(e, ERR_CORRUPT, "shard %u: the metadata row is corrupt", shard);
+}

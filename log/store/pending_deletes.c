@@ -1,0 +1,121 @@
+/* Keeps the list of obsolete segment files in memory and in T_STORE_PENDING_DELETE. The key of a
+ * row is the base (u64) and generation (u32), big-endian, and its value is the size (u64). The
+ * row "number" holds the number of the next segment (u64). */
+#include "base/alloc.h"
+#include "base/codec/big_endian.h"
+#include "log/store/pending_deletes.h"
+#include "log/store/store_impl.h"
+
+#include <stdlib.h>
+
+#define KEY_LEN 12
+
+struct pending_deletes {
+	struct pending_delete *list;
+	uint32_t n, cap;
+	uint32_t n_failed; /* In the last checkpoint. */
+	unsigned holds;	   /* Number of store_hold() holders. */
+	bool corrupt;	   /* Set while loading. */
+};
+
+static const uint8_t *row_key(uint8_t key[KEY_LEN], uint64_t base, uint32_t gen)
+{
+	put_be64(key, base);
+	put_be32(key + 8, gen);
+	return key;
+}
+
+static void append(struct pending_deletes *d, uint64_t base, uint32_t gen, uint64_t bytes)
+{
+	if (d->n == d->cap) {
+		d->cap = d->cap ? 2 * d->cap : 8;
+		d->list = xrealloc(d->list, d->cap * sizeof *d->list);
+	}
+	d->list[d->n++] = (struct pending_delete){ base, bytes, gen };
+}
+
+void pending_delete_add(struct store *s, uint64_t base, uint32_t gen, uint64_t bytes)
+{
+	uint8_t key[KEY_LEN];
+
+	put_u64(row_put(s, T_STORE_PENDING_DELETE, row_key(key, base, gen), KEY_LEN, 8), bytes);
+	append(s->deletes, base, gen, bytes);
+}
+
+static void forget(struct store *s, uint64_t base, uint32_t gen)
+{
+	struct pending_deletes *d = s->deletes;
+	uint8_t key[KEY_LEN];
+
+	for (uint32_t i = 0; i < d->n; i++) {
+		if (d->list[i].base != base || d->list[i].gen != gen)
+			continue;
+		s->stats.freed_bytes += d->list[i].bytes;
+		d->list[i] = d->list[--d->n];
+		break;
+	}
+	row_del(s, T_STORE_PENDING_DELETE, row_key(key, base, gen), KEY_LEN);
+}
+
+void pending_deletes_complete(struct store *s, const struct pending_delete *done, uint32_t n,
+			      uint32_t n_failed)
+{
+	for (uint32_t i = 0; i < n; i++)
+		forget(s, done[i].base, done[i].gen);
+	s->deletes->n_failed = n_failed;
+}
+
+const struct pending_delete *pending_deletes_list(const struct store *s)
+{
+	return s->deletes->list;
+}
+
+uint32_t store_pending_deletes(const struct store *s)
+{
+	return s->deletes->holds ? 0 : s->deletes->n;
+}
+
+uint32_t store_failed_deletes(const struct store *s)
+{
+	return s->deletes->n_failed;
+}
+
+void store_hold(struct store *s, bool on)
+{
+	AN(on || s->deletes->holds);
+	s->deletes->holds += on ? 1 : -1u;
+}
+
+static bool load_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
+{
+	struct store *s = arg;
+
+	if (len == 8 && klen == KEY_LEN)
+		append(s->deletes, get_be64(key), get_be32((const uint8_t *)key + 8), get_u64(val));
+	else if (len == 8 && klen == 6)
+		s->next_number = get_u64(val);
+	else
+		s->deletes->corrupt = true;
+	return !s->deletes->corrupt;
+}
+
+int pending_deletes_load(struct store *s, struct err *e)
+{
+	int rv = row_walk(s, T_STORE_PENDING_DELETE, load_row, s, e);
+
+	if (!rv && s->deletes->corrupt)
+		rv = err_set(e, ERR_CORRUPT, "shard %u: a retention state row is corrupt",
+			     s->cfg.shard);
+	return rv;
+}
+
+void pending_deletes_init(struct store *s)
+{
+	s->deletes = xcalloc(1, sizeof *s->deletes);
+}
+
+void pending_deletes_close(struct store *s)
+{
+	free(s->deletes->list);
+	free(s->deletes);
+}
