@@ -250,15 +250,31 @@ static unsigned shards_led_by_lagging_node(void)
 	return led;
 }
 
+static bool is_downloading_from(uint64_t sender)
+{
+	for (uint32_t s = 0; s < fx->shards; s++) {
+		const struct shard *replica = node_shard(fx->cluster.nodes[LAGGING_NODE].node, s);
+
+		if (replica->leader == sender && install_running(replica))
+			return true;
+	}
+	return false;
+}
+
 static void test_node_receives_leaderships_after_its_downloads(void **state)
 {
 	struct sim_cluster_config cfg = { .seed = 11, .nodes = NODES };
+	uint64_t sender[SHARDS];
 
 	(void)state;
 	start_catchup(&cfg, SHARDS, 192 << 10);
-	/* Each sender waits only for its own snapshots, so the last ones are not checked. */
-	for (unsigned i = 0; i < 600 && shards_caught_up() < SHARDS * 2 / 3; i++) {
-		assert_int_equal(shards_led_by_lagging_node(), 0);
+	for (uint32_t s = 0; s < SHARDS; s++)
+		sender[s] = node_shard(fx->cluster.nodes[1].node, s)->leader;
+	/* Each sender waits only for its own snapshots. */
+	for (unsigned i = 0; i < 600 && shards_caught_up() < SHARDS; i++) {
+		for (uint32_t s = 0; s < SHARDS; s++)
+			if (node_leads(fx->cluster.nodes[LAGGING_NODE].node, s))
+				assert_false(is_downloading_from(sender[s]));
 		run_for(SECOND / 10);
 	}
 	run_for(60 * SECOND);
