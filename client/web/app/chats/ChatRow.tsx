@@ -57,7 +57,7 @@ function Preview({ chat, open }: { chat: Conversation; open: boolean }) {
     );
   }
   if (!last) return <span className="truncate">{t('chats.noMessages')}</span>;
-  const written = last.kind === 'text' && !last.deletedBy;
+  const written = last.composed && !last.deletedBy;
   const incoming = last.delivery === 'incoming';
   return (
     <>

@@ -139,8 +139,8 @@ const TICKS = {
 
 /** The delivery state of an outgoing message. */
 export function Ticks({ message }: { message: Message }) {
-  const { delivery, kind, deletedBy } = message;
-  if (delivery === 'incoming' || kind !== 'text' || deletedBy) return null;
+  const { delivery, composed, deletedBy } = message;
+  if (delivery === 'incoming' || !composed || deletedBy) return null;
   const Icon = TICKS[delivery];
   const label = t(`timeline.delivery.${delivery}`);
   return (

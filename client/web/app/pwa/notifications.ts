@@ -89,10 +89,10 @@ async function onMessages(added: Message[], updated: Message[]) {
   const ended = updated.filter((m) => m.call?.outcome !== 'ringing' && ringing.delete(m.id));
   const obsolete = [...ended, ...updated.filter((m) => m.deletedBy)];
   const news = [...added, ...ended].filter(
-    ({ delivery, kind, call, deletedBy }) =>
+    ({ delivery, composed, call, deletedBy }) =>
       delivery === 'incoming' &&
       !deletedBy &&
-      (kind === 'text' || NOTIFIED_OUTCOMES.includes(call?.outcome ?? '')),
+      (composed || NOTIFIED_OUTCOMES.includes(call?.outcome ?? '')),
   );
   for (const m of news) if (m.call?.outcome === 'ringing') ringing.add(m.id);
   if (obsolete.length) await closeWhere(({ message }) => obsolete.some((m) => m.id === message));

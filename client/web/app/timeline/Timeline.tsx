@@ -29,7 +29,7 @@ function Announcement({ message }: { message: Message }) {
   const name = useName(message.author);
   const text = useSummary(message);
   if (!name) return null;
-  return message.kind === 'text' ? t('timeline.announce', { name: isolate(name), text }) : text;
+  return message.composed ? t('timeline.announce', { name: isolate(name), text }) : text;
 }
 
 /** Reads new messages to screen readers. The list cannot, because scrolling also adds rows. */
