@@ -39,7 +39,6 @@ export default defineConfig({
   base: './',
   plugins: [emojiData, about(), serviceWorkers()],
   worker: { format: 'es' },
-  cacheDir: '../../build/web-cache/vite',
   server: {
     host: '127.0.0.1',
     fs: { allow: ['.', '../../build/wasm'] },
