@@ -144,8 +144,10 @@ static void test_controller_can_drain_its_own_node(void **state)
 
 static unsigned n_leader_changes;
 static unsigned last_leader[SHARDS];
+static uint64_t last_term[SHARDS];
 
-/* Adds the leader changes since the previous call to n_leader_changes. */
+/* Adds the leader changes since the previous call to n_leader_changes. A deposed leader that has
+ * not yet heard of the new term does not count. */
 static void count_leader_changes(void)
 {
 	unsigned id;
@@ -156,10 +158,11 @@ static void count_leader_changes(void)
 			struct node *n = cluster->nodes[id].node;
 
 			if (!n || node_shard(n, i)->role != RAFT_GROUP_LEADER ||
-			    last_leader[i] == id)
+			    last_leader[i] == id || node_shard(n, i)->term < last_term[i])
 				continue;
 			n_leader_changes += last_leader[i] != 0;
 			last_leader[i] = id;
+			last_term[i] = node_shard(n, i)->term;
 		}
 }
 
@@ -182,6 +185,7 @@ static bool node3_drained(void)
 static void test_leaderships_do_not_oscillate(void **state)
 {
 	(void)state;
+	memset(last_term, 0, sizeof last_term);
 	assert_true(run_until(cluster_settled, 60 * S));
 	/* The planner avoids nodes that have only just connected. */
 	assert_false(run_until(never, 30 * S));
@@ -210,6 +214,7 @@ static void test_leaderships_do_not_oscillate(void **state)
 static void test_recently_connected_leader_keeps_its_shards(void **state)
 {
 	(void)state;
+	memset(last_term, 0, sizeof last_term);
 	assert_true(run_until(cluster_settled, 60 * S));
 	set_state(1, NODE_STATE_CORDONED);
 	assert_false(run_until(keep_counting, 30 * S));
