@@ -1,20 +1,17 @@
 /* Converts between typed requests and the byte strings that the consensus layer carries. */
-#include "consensus/client/consumer.h"
 #include "services/client.h"
 
-static void on_result(struct shard_call *raw, int status, const struct fsm_result *packed)
+static void on_result(struct shard_call *raw, int status, const struct fsm_result *r)
 {
 	struct service_call *call = raw->arg;
-	struct result r;
 
-	if (!status && !result_unpack(&r, packed))
-		status = ERR_UNKNOWN_OUTCOME;
-	call->cb(call, status, status ? NULL : &r);
+	call->cb(call, status, status ? NULL : r);
 }
 
 static void send_request(struct shard_client *client, uint32_t shard, const struct buf *request,
 			 bool is_query, struct service_call *call)
 {
+	call->shard = shard;
 	call->raw.cb = on_result;
 	call->raw.arg = call;
 	if (is_query)
@@ -23,7 +20,7 @@ static void send_request(struct shard_client *client, uint32_t shard, const stru
 		shard_client_propose(client, shard, request->data, request->len, &call->raw);
 }
 
-static void on_operation_result(struct service_call *call, int status, const struct result *r)
+static void on_operation_result(struct service_call *call, int status, const struct fsm_result *r)
 {
 	operation_complete(call->op, call->arg, status, r);
 }
@@ -49,12 +46,12 @@ void service_propose(struct shard_client *client, uint32_t shard, const struct c
 	send_request(client, shard, request, cmd->op && cmd->op->is_query, call);
 }
 
-void service_query(struct shard_client *client, uint32_t shard, const struct query *q,
+void service_query(struct shard_client *client, uint32_t shard, enum system_query_type type,
 		   struct service_call *call)
 {
 	struct buf *request = shard_client_request_buffer(client);
 
-	query_encode(request, q);
+	buf_u8(request, (uint8_t)type);
 	send_request(client, shard, request, true, call);
 }
 

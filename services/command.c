@@ -1,18 +1,10 @@
-/* Encodes and decodes the commands, queries and results of the services.
+/* Encodes and decodes commands, and the result of a send.
  *
- * A command is a type byte followed by these fields ("lv" is a varint length and that many
- * bytes). consensus/fsm/cmd.c describes the system commands.
+ * A send is the byte CMD_SEND and these fields ("lv" is a varint length and that many bytes):
  *
- *   ACCOUNT_ADD, DEVICE_ADD   account u64
- *   DEVICE_REMOVE             account u64, device varint
- *   CURSOR                    account u64, device varint, cursor varint
- *   RETAIN (HOLD, ERASE)      op u8, account u64, [HOLD: enabled u8]
- *   SEND                      to u64, from u64, device varint, part u8, class u8;
- *                             flags, ttl, seq, after, seen varints; message ID 16,
- *                             [part 1: source shard, offset, Lamport timestamp varints],
- *                             [to a group: its epoch varint],
- *                             headers lv, body lv
- *   types in service.tbl      account u64, device varint, bytes lv */
+ *   to u64, from u64, device varint, part u8, class u8; flags, ttl, seq, after, seen varints;
+ *   message ID 16, [part 1: source shard, offset, Lamport timestamp varints],
+ *   [to a group: its epoch varint], headers lv, body lv */
 #include "base/assert.h"
 #include "base/cursor.h"
 #include "base/proto/message_class.h"
@@ -158,40 +150,13 @@ void dedupe_result_put(struct buf *out, const struct dedupe_result *r)
 
 void cmd_encode(struct buf *out, const struct cmd *c)
 {
-	const uint8_t prefix[2] = { (uint8_t)c->type, (uint8_t)c->retain.op };
-
-	if (c->type == CMD_OPERATION) {
-		buf_put(out, c->bytes, c->bytes_len);
-		return;
-	}
-	if (cmd_is_system(prefix, sizeof prefix)) {
-		encode_system_cmd(out, c);
-		return;
-	}
-	buf_u8(out, (uint8_t)c->type);
-	switch ((int)c->type) {
-	case CMD_ACCOUNT_ADD:
-	case CMD_DEVICE_ADD:
-		buf_u64(out, c->account);
-		break;
-	case CMD_DEVICE_REMOVE:
-		buf_u64(out, c->account);
-		buf_varint(out, c->device);
-		break;
-	case CMD_CURSOR:
-		buf_u64(out, c->account);
-		buf_varint(out, c->device);
-		buf_varint(out, c->cursor);
-		break;
-	case CMD_SEND:
+	if (c->type == CMD_SEND) {
+		buf_u8(out, CMD_SEND);
 		send_encode(out, &c->send);
-		break;
-	case CMD_RETAIN:
-		buf_u8(out, (uint8_t)c->retain.op);
-		buf_u64(out, c->account);
-		if (c->retain.op == RETAIN_HOLD)
-			buf_u8(out, c->hold);
-		break;
+	} else if (c->type == CMD_OPERATION) {
+		buf_put(out, c->bytes, c->bytes_len);
+	} else {
+		encode_system_cmd(out, c);
 	}
 }
 
@@ -257,18 +222,6 @@ int dedupe_result_get(struct dedupe_result *r, struct cursor *c)
 	return c->bad ? ERR_FORMAT : 0;
 }
 
-static void account_retention_decode(struct cmd *c, struct cursor *in)
-{
-	uint8_t hold = 0;
-
-	c->retain.op = cursor_u8(in);
-	c->account = cursor_u64(in);
-	if (c->retain.op == RETAIN_HOLD)
-		hold = cursor_u8(in);
-	c->hold = hold;
-	in->bad |= c->retain.op > RETAIN_ERASE || hold > 1;
-}
-
 int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e)
 {
 	struct cursor in = cursor_of(p, n);
@@ -283,24 +236,8 @@ int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e)
 		c->bytes = p;
 		c->bytes_len = (uint32_t)n;
 		return 0;
-	case CMD_ACCOUNT_ADD:
-	case CMD_DEVICE_ADD:
-		c->account = cursor_u64(&in);
-		break;
-	case CMD_DEVICE_REMOVE:
-		c->account = cursor_u64(&in);
-		c->device = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
-		break;
-	case CMD_CURSOR:
-		c->account = cursor_u64(&in);
-		c->device = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
-		c->cursor = cursor_varint_max(&in, U53_MAX);
-		break;
 	case CMD_SEND:
 		rv = send_decode(&c->send, &in, e);
-		break;
-	case CMD_RETAIN:
-		account_retention_decode(c, &in);
 		break;
 	default:
 		return err_set(e, ERR_FORMAT, "unknown command type %d", (int)c->type);
@@ -311,186 +248,50 @@ int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e)
 		return err_set(e, ERR_FORMAT,
 			       "cannot decode command type %d: wrong length or field out of range",
 			       (int)c->type);
-	if (c->type != CMD_SEND && !c->account)
-		return err_set(e, ERR_FORMAT, "cannot decode command: the account ID is 0");
 	return 0;
 }
 
-void query_encode(struct buf *out, const struct query *q)
+void send_result_encode(struct buf *out, const struct send_result *r)
 {
-	buf_u8(out, (uint8_t)q->type);
-	buf_u64(out, q->account);
-	buf_varint(out, q->device);
-	buf_varint(out, q->from);
-	buf_u8(out, q->back);
-	buf_varint(out, q->limit);
-	buf_varint(out, q->max_bytes);
-	if (q->key_len)
-		buf_lv(out, q->key, q->key_len);
-}
-
-static bool query_known(enum query_type type)
-{
-	switch ((int)type) {
-	case QUERY_ACCOUNT:
-	case QUERY_PAGE:
-	case QUERY_NODES:
-	case QUERY_READ_INDEX:
-	case QUERY_MOVES:
-	case QUERY_POLICIES:
-#define X(NAME, number, level) case QUERY_##NAME:
-#include "services/service.tbl"
-#undef X
-		return true;
+	if (r->status == ST_OK) {
+		buf_u8(out, r->dup);
+		buf_varint(out, r->shard);
+		buf_varint(out, r->lamport);
+		buf_varint(out, r->stamp);
+		buf_varint(out, r->offset);
+		buf_varint(out, r->time_ms);
+		buf_varint(out, r->n);
+		buf_varint(out, r->copy_bytes);
+	} else if (r->status != ST_DEVICE_MISMATCH && r->status != ST_DEVICE_STALE) {
+		buf_varint(out, r->retry_ms);
+		buf_varint(out, r->limit);
+		buf_varint(out, r->group_epoch);
+		buf_varint(out, r->ack_shard);
 	}
-	return false;
 }
 
-bool query_parse(struct query *q, const uint8_t *p, size_t n)
+struct send_result send_result_decode(int err, const struct fsm_result *result)
 {
-	struct cursor in = cursor_of(p, n);
-	const uint8_t *key;
-	size_t key_len;
-	uint8_t back;
+	struct send_result r = { .status = err ? err : result->status };
+	struct cursor in;
 
-	memset(q, 0, sizeof *q);
-	q->type = (enum query_type)cursor_u8(&in);
-	q->account = cursor_u64(&in);
-	q->device = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
-	q->from = cursor_varint(&in);
-	back = cursor_u8(&in);
-	q->back = back;
-	q->limit = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
-	q->max_bytes = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
-	if (cursor_left(&in)) {
-		key = cursor_lv(&in, QUERY_KEY_MAX, &key_len);
-		in.bad |= !key_len;
-		if (!in.bad)
-			memcpy(q->key, key, key_len);
-		q->key_len = (uint8_t)key_len;
+	if (err || r.status == ST_DEVICE_MISMATCH || r.status == ST_DEVICE_STALE)
+		return r;
+	in = cursor_of(result->data, result->len);
+	if (r.status == ST_OK) {
+		r.dup = cursor_u8(&in);
+		r.shard = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
+		r.lamport = cursor_varint(&in);
+		r.stamp = cursor_varint(&in);
+		r.offset = cursor_varint(&in);
+		r.time_ms = cursor_varint(&in);
+		r.n = cursor_varint(&in);
+		r.copy_bytes = cursor_varint(&in);
+	} else if (result->len) { /* a send that did not reach the shard has only a status */
+		r.retry_ms = cursor_varint(&in);
+		r.limit = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
+		r.group_epoch = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
+		r.ack_shard = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
 	}
-	return cursor_done(&in) && back <= 1 && query_known(q->type);
-}
-
-int query_decode(struct query *q, const uint8_t *p, size_t n, struct err *e)
-{
-	if (!query_parse(q, p, n) || q->from > U53_MAX || q->limit > QUERY_LIMIT_MAX ||
-	    q->max_bytes > QUERY_BYTES_MAX || (q->key_len && q->type <= QUERY_READ_INDEX) ||
-	    (!q->account != (q->type == QUERY_NODES || q->type == QUERY_READ_INDEX ||
-			     q->type == QUERY_MOVES || q->type == QUERY_POLICIES)))
-		return err_set(e, ERR_FORMAT, "cannot decode query: wrong length or invalid field");
-	return 0;
-}
-
-/* A result carries device numbers up to this one as a bit mask. */
-#define DEVICE_BITS 32
-
-static uint32_t device_mask(const struct result *r)
-{
-	uint32_t bits = 0, i;
-
-	for (i = 0; i < DEVICES_MAX; i++)
-		if (r->devices[i] && r->devices[i] <= DEVICE_BITS)
-			bits |= 1u << (r->devices[i] - 1);
-	return bits;
-}
-
-/* Higher device numbers go into the result's data, as u32 each. Older versions ignore the data
- * when n_records is 0. */
-static void append_high_devices(struct buf *out, const struct result *r)
-{
-	uint32_t i;
-
-	for (i = 0; i < DEVICES_MAX; i++)
-		if (r->devices[i] > DEVICE_BITS)
-			buf_u32(out, r->devices[i]);
-}
-
-static bool devices_decode(struct result *r, uint64_t bits)
-{
-	struct cursor in = cursor_of(r->records, r->records_len);
-	uint32_t n = 0, i, d, last = DEVICE_BITS;
-
-	for (i = 0; bits >> i; i++) {
-		if (!(bits >> i & 1))
-			continue;
-		if (n == DEVICES_MAX)
-			return false;
-		r->devices[n++] = i + 1;
-	}
-	if (!r->n_devices || r->n_records || !r->records_len)
-		return true;
-	while (cursor_left(&in)) {
-		d = cursor_u32(&in);
-		if (in.bad || d <= last || n == DEVICES_MAX)
-			return false;
-		r->devices[n++] = last = d;
-	}
-	r->records = NULL;
-	r->records_len = 0;
-	return true;
-}
-
-void result_pack(struct fsm_result *out, const struct result *r, struct buf *data)
-{
-	const uint64_t values[RESULT_VALUES] = {
-		r->dup,		r->lamport,   r->stamp,	    r->offset,	     r->time_ms, r->n,
-		r->shard,	r->device,    r->inbox_end, r->inbox_oldest, r->cursor,	 r->epoch,
-		device_mask(r), r->n_devices, r->n_records, r->complete,     r->next,
-	};
-
-	out->status = r->status;
-	memcpy(out->value, values, sizeof values);
-	if (!r->records_len)
-		append_high_devices(data, r);
-}
-
-bool result_unpack(struct result *r, const struct fsm_result *in)
-{
-	const uint64_t *v = in->value;
-
-	*r = (struct result){
-		.status = in->status,
-		.dup = v[0],
-		.lamport = v[1],
-		.stamp = v[2],
-		.offset = v[3],
-		.time_ms = v[4],
-		.n = v[5],
-		.shard = (uint32_t)v[6],
-		.device = (uint32_t)v[7],
-		.inbox_end = v[8],
-		.inbox_oldest = v[9],
-		.cursor = v[10],
-		.epoch = (uint32_t)v[11],
-		.n_devices = (uint32_t)v[13],
-		.n_records = (uint32_t)v[14],
-		.complete = v[15],
-		.next = v[16],
-		.records = in->data,
-		.records_len = in->len,
-	};
-	return v[12] <= UINT32_MAX && devices_decode(r, v[12]);
-}
-
-void result_encode(struct buf *out, const struct result *r)
-{
-	struct buf devices = BUF_INIT;
-	struct fsm_result packed;
-
-	result_pack(&packed, r, &devices);
-	packed.data = devices.len ? devices.data : r->records;
-	packed.len = devices.len ? devices.len : r->records_len;
-	fsm_result_encode(out, &packed);
-	buf_release(&devices);
-}
-
-int result_decode(struct result *r, const uint8_t *p, size_t n, struct err *e)
-{
-	struct fsm_result packed;
-	int rv = fsm_result_decode(&packed, p, n, e);
-
-	if (!rv && !result_unpack(r, &packed))
-		return err_set(e, ERR_FORMAT, "cannot decode result: invalid device list");
-	return rv;
+	return in.bad ? (struct send_result){ .status = ERR_UNKNOWN_OUTCOME } : r;
 }

@@ -18,7 +18,7 @@ struct cmd operation_cmd(struct op_call call, struct buf *out)
 			     .bytes_len = (uint32_t)(out->len - start) };
 }
 
-int operation_response(const struct operation *op, int err, const struct result *result,
+int operation_response(const struct operation *op, int err, const struct fsm_result *result,
 		       void *response)
 {
 	int status = err == ERR_FORMAT ? ST_BAD_REQUEST : err ? err : result->status;
@@ -26,8 +26,8 @@ int operation_response(const struct operation *op, int err, const struct result 
 	bool decoded = false;
 
 	/* A request that is rejected before it reaches its handler has only a status. */
-	if (!err && result->records_len) {
-		reader.in = cursor_of(result->records, result->records_len);
+	if (!err && result->len) {
+		reader.in = cursor_of(result->data, result->len);
 		decoded = !schema_read_all(&reader, op->response(), response);
 		if (!decoded)
 			status = ERR_UNKNOWN_OUTCOME;
@@ -38,7 +38,7 @@ int operation_response(const struct operation *op, int err, const struct result 
 	return status;
 }
 
-void operation_complete(struct op_call call, void *arg, int err, const struct result *result)
+void operation_complete(struct op_call call, void *arg, int err, const struct fsm_result *result)
 {
 	union schema_storage response;
 

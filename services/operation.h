@@ -90,10 +90,10 @@ struct cmd operation_cmd(struct op_call call, struct buf *out);
 /* Fills in the response struct of `op` from the outcome of a request: an error, or else `result`,
  * into which the response then points. Fields of a newer version are ignored. name_decode() is the
  * typed form of this function. Returns the response's status. */
-int operation_response(const struct operation *op, int err, const struct result *result,
+int operation_response(const struct operation *op, int err, const struct fsm_result *result,
 		       void *response);
 
 /* Passes that response to the call's callback. */
-void operation_complete(struct op_call call, void *arg, int err, const struct result *result);
+void operation_complete(struct op_call call, void *arg, int err, const struct fsm_result *result);
 
 #endif

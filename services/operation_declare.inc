@@ -10,7 +10,7 @@
 	const struct schema *name##_request_schema(void), *name##_response_schema(void); \
 	extern const struct operation name##_op; \
 	OP_HANDLER(name); \
-	static inline struct name##_response name##_decode(int err, const struct result *result) \
+	static inline struct name##_response name##_decode(int err, const struct fsm_result *result) \
 	{ \
 		struct name##_response res; \
 		operation_response(&name##_op, err, result, &res); \

@@ -5,13 +5,6 @@
 #include "services/chat/chat_impl.h"
 #include "services/move.h"
 
-static const struct service_ops *find_service(const struct service_ops *const *list, unsigned type)
-{
-	while (*list && (*list)->type != type)
-		list++;
-	return *list;
-}
-
 void services_record_appended(struct fsm *m, uint32_t account_flags, uint64_t offset)
 {
 	const struct service_ops *const *s;
@@ -43,8 +36,8 @@ static bool find_operation(const struct service_ops *const *services, uint64_t n
 			   struct decoded_operation *out)
 {
 	for (; (out->service = *services); services++)
-		for (const struct operation *const *op = out->service->operations;
-		     op && (out->op = *op); op++)
+		for (const struct operation *const *op = out->service->operations; (out->op = *op);
+		     op++)
 			if (out->op->number == number)
 				return true;
 	return false;
@@ -146,198 +139,48 @@ static int query_operation(struct fsm *m, const uint8_t *query, size_t len, stru
 	return run_operation(m, &d, NULL, r, out, e);
 }
 
-void service_reply(struct fsm *m, struct result *r, const void *p, size_t n)
-{
-	AN(!r->records_len);
-	buf_put(m->result_data, p, n);
-	r->records_len = n;
-	r->n_records = n > 0;
-}
-
-static bool allows_worker(const void *services, const struct cmd *c)
-{
-	const struct service_ops *service;
-
-	switch (c->type) {
-	case CMD_SEND:
-	case CMD_CURSOR:
-	case CMD_DEVICE_REMOVE:
-		return true;
-	case CMD_RETAIN: /* Users can delete their accounts, unless an operator has set a hold. */
-		return c->retain.op == RETAIN_ERASE;
-	default:
-		service = find_service(services, c->type);
-		return service && service->allows_worker && c->bytes_len &&
-		       service->allows_worker(c);
-	}
-}
-
 static bool validate_command(const void *services, const uint8_t *cmd, size_t len,
 			     struct command_cost *cost)
 {
-	const struct service_ops *service;
 	struct cmd c;
 
 	if (cmd[0] == CMD_OPERATION)
 		return validate_operation(services, cmd, len, cost);
 	if (cmd_decode(&c, cmd, len, NULL))
 		return false;
-	cost->allows_worker = allows_worker(services, &c);
-	switch (c.type) {
-	case CMD_SEND:
-		cost->extra_bytes = 0;
-		cost->needs_space = true;
-		return true;
-	case CMD_CURSOR:
-		cost->extra_bytes = 0;
-		return true;
-	case CMD_ACCOUNT_ADD:
-	case CMD_DEVICE_ADD:
-		cost->needs_space = true;
-		return true;
-	case CMD_DEVICE_REMOVE:
-	case CMD_RETAIN:
-		return true;
-	default:
-		service = find_service(services, c.type);
-		return service != NULL;
-	}
-}
-
-bool service_allows_all(const struct cmd *c)
-{
-	(void)c;
+	cost->allows_worker = cost->needs_space = true;
+	cost->extra_bytes = 0;
 	return true;
 }
 
-static int dispatch_command(struct fsm *m, const struct cmd *c, const uint8_t nonce[16],
-			    struct result *r, struct err *e)
-{
-	const struct service_ops *service;
-
-	switch (c->type) {
-	case CMD_SEND:
-		return chat_apply_send(m, &c->send, nonce, r, e, &r->status);
-	case CMD_CURSOR:
-		r->status = account_advance_cursor(m, c);
-		return 0;
-	case CMD_ACCOUNT_ADD:
-		r->status = account_create(m, c->account);
-		return 0;
-	case CMD_DEVICE_ADD:
-		r->status = account_add_device(m, c->account, &r->device);
-		r->epoch = r->status ? 0 : DEVICE_FIRST_EPOCH;
-		return 0;
-	case CMD_DEVICE_REMOVE:
-		r->status = account_remove_device(m, c->account, c->device);
-		return 0;
-	case CMD_RETAIN:
-		r->status = chat_apply_retention(m, c, nonce);
-		return 0;
-	default:
-		service = find_service(m->arg, c->type);
-		if (!service)
-			return err_set(e, ERR_FORMAT, "no service handles command type %u",
-				       c->type);
-		return service->apply(m, c, nonce, r, e);
-	}
-}
-
-static bool serves_command(const struct fsm *m, const struct cmd *c)
-{
-	const struct service_ops *service;
-	uint64_t key;
-
-	if (c->type == CMD_SEND)
-		return fsm_key_writable(m, c->send.to);
-	service = find_service(m->arg, c->type);
-	key = service && service->command_key ? service->command_key(c) : c->account;
-	return !key || fsm_key_writable(m, key);
-}
-
-static bool serves_query(const struct fsm *m, const struct query *q)
-{
-	const struct service_ops *service = find_service(m->arg, q->type);
-	uint64_t key = service && service->query_key ? service->query_key(q) : q->account;
-
-	return !key || fsm_key_readable(m, key);
-}
-
 static int apply_command(struct fsm *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],
-			 struct fsm_result *packed, struct err *e)
+			 struct fsm_result *result, struct err *e)
 {
-	struct result r = { .shard = m->shard };
+	struct send_result r = { .shard = m->shard };
 	struct cmd c;
 	int rv;
 
 	if (cmd[0] == CMD_OPERATION)
-		return apply_operation(m, cmd, len, nonce, packed, e);
+		return apply_operation(m, cmd, len, nonce, result, e);
 	rv = cmd_decode(&c, cmd, len, e);
 	if (!rv)
-		rv = serves_command(m, &c) ? dispatch_command(m, &c, nonce, &r, e) :
-					     chat_apply_moved(m, &c, &r, e);
-	result_pack(packed, &r, m->result_data);
+		rv = chat_apply_send(m, &c.send, nonce, &r, e);
+	result->status = r.status;
+	send_result_encode(m->result_data, &r);
 	return rv;
-}
-
-int services_query_local(struct fsm *m, const struct query *q, struct result *r, struct buf *out,
-			 struct err *e)
-{
-	const struct service_ops *service = find_service(m->arg, q->type);
-	int rv;
-
-	*r = (struct result){ .shard = m->shard };
-	buf_clear(out);
-	if (q->type == QUERY_ACCOUNT || q->type == QUERY_PAGE)
-		rv = inbox_query(m, q, r, out, e);
-	else if (service)
-		rv = service->query(m, q, r, out, e);
-	else
-		rv = err_set(e, ERR_FORMAT, "no service handles query type %u", q->type);
-	r->records = out->data;
-	r->records_len = out->len;
-	return rv ? rv : store_check(m->store, e);
-}
-
-static int execute_query(struct fsm *m, const uint8_t *query, size_t len, struct fsm_result *packed,
-			 struct buf *out, struct err *e)
-{
-	struct result r;
-	struct query q;
-	int rv;
-
-	if (query[0] == CMD_OPERATION)
-		return query_operation(m, query, len, packed, out, e);
-	if (!query_parse(&q, query, len))
-		return err_set(e, ERR_FORMAT, "cannot decode query: wrong length or invalid field");
-	if (!serves_query(m, &q)) {
-		packed->status = ST_MOVED;
-		return 0;
-	}
-	rv = services_query_local(m, &q, &r, out, e);
-	result_pack(packed, &r, out);
-	return rv;
-}
-
-static bool validate_query(const uint8_t *query, size_t len)
-{
-	struct query q;
-
-	return query[0] == CMD_OPERATION || !query_decode(&q, query, len, NULL);
 }
 
 /* Sends depend on account lookups, so these must not wait behind pages of messages. */
-static bool query_is_cheap(unsigned type)
+static bool query_is_cheap(const uint8_t *query, size_t len)
 {
-	return type == QUERY_ACCOUNT;
+	return len > 1 && query[0] == CMD_OPERATION && query[1] == account_get_op.number;
 }
 
 const struct fsm_ops services_fsm = {
 	.validate = validate_command,
 	.apply = apply_command,
-	.query = execute_query,
+	.query = query_operation,
 	.command_level = command_level,
-	.validate_query = validate_query,
 	.query_is_cheap = query_is_cheap,
 	.validate_settings = quota_settings_valid,
 	.retention = &chat_retention,

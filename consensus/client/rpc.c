@@ -64,7 +64,7 @@ static void on_query(void *arg, uint64_t peer, struct cursor *c)
 	struct shard *s = node_find_shard(n, shard);
 	int rv = rejection_status(s, shard);
 
-	if (!c->bad && s && fsm_validate_query(node_env(n)->fsm, c->p, cursor_left(c)))
+	if (!c->bad && s && cursor_left(c) && cursor_left(c) <= CMD_MAX)
 		rv = shard_query(s, c->p, cursor_left(c), &w);
 	if (rv == ERR_NOT_LEADER)
 		leader_cache_redirect(n, s, peer);

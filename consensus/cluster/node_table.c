@@ -225,16 +225,16 @@ void node_table_on_query_result(struct node *n, int status, const struct fsm_res
 	uint64_t now_ms = node_now_ms(cache->n);
 	/* In a large cluster, these queries must not overload the metadata shard. */
 	uint64_t stretch = 1 + node_set_count(*node_connected_nodes(cache->n)) / 32;
-	uint32_t i;
+	struct nodes_result nodes;
 
 	cache->due_ms = now_ms + stretch * REFRESH_FAST_MS;
-	if (status || r->status)
+	if (status || r->status || !nodes_result_get(&nodes, r->data, r->len))
 		return;
 	t = xcalloc(1, sizeof *t);
-	t->epoch = r->value[RESULT_VERSION];
-	t->bootstrap_nodes = r->value[RESULT_BOOTSTRAP_NODES];
-	c = cursor_of(r->data, r->len);
-	for (i = 0; i < r->value[RESULT_COUNT]; i++) {
+	t->epoch = nodes.epoch;
+	t->bootstrap_nodes = nodes.bootstrap_nodes;
+	c = cursor_of(nodes.rows.data, nodes.rows.len);
+	while (cursor_left(&c)) {
 		struct node_row m;
 
 		if (node_row_decode(&m, &c))

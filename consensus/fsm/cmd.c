@@ -19,17 +19,14 @@
  *     EXPIRE      as TRIM
  *   MOVE          see move_cmd.c
  *
- * A result is a varint bit mask followed by the nonzero fields. Bit 0 stands for the status
- * varint, bit i + 1 for the varint value[i], and bit 31 for the data lv. */
+ * A result is a status varint and the data lv. */
 #include "consensus/fsm/cmd.h"
 #include "consensus/fsm/move_cmd.h"
 
 #include <string.h>
 
-#define MASK_STATUS 1u
-#define MASK_VALUE(i) (2u << (i))
-#define MASK_DATA (1u << 31)
-#define MASK_VALID (MASK_DATA | (MASK_VALUE(RESULT_VALUES) - 1))
+#define TABLE "consensus/fsm/cmd.tbl"
+#include "base/codec/schema_define.inc"
 
 struct system_cmd system_cmd_set_node(enum node_op op, const struct node_row *m)
 {
@@ -52,9 +49,7 @@ bool cmd_is_system(const uint8_t *p, size_t n)
 {
 	if (!n)
 		return false;
-	if (p[0] == SYSTEM_CMD_RETAIN)
-		return n == 1 || p[1] <= RETAIN_POLICY || p[1] >= RETAIN_MINIMUM;
-	if (p[0] == SYSTEM_CMD_SHARD_ADD || p[0] == SYSTEM_CMD_INHERIT)
+	if (p[0] == SYSTEM_CMD_RETAIN || p[0] == SYSTEM_CMD_SHARD_ADD || p[0] == SYSTEM_CMD_INHERIT)
 		return true;
 	return p[0] == SYSTEM_CMD_META_INIT || p[0] == SYSTEM_CMD_FEATURE ||
 	       p[0] == SYSTEM_CMD_NODE_SET || p[0] == SYSTEM_CMD_MOVE;
@@ -283,32 +278,17 @@ int system_cmd_decode(struct system_cmd *c, const uint8_t *p, size_t n, struct e
 
 void fsm_result_encode(struct buf *out, const struct fsm_result *r)
 {
-	uint32_t mask = (r->status ? MASK_STATUS : 0) | (r->len ? MASK_DATA : 0), i;
-
-	for (i = 0; i < RESULT_VALUES; i++)
-		mask |= r->value[i] ? MASK_VALUE(i) : 0;
-	buf_varint(out, mask);
-	if (r->status)
-		buf_varint(out, (uint64_t)r->status);
-	for (i = 0; i < RESULT_VALUES; i++)
-		if (r->value[i])
-			buf_varint(out, r->value[i]);
-	if (r->len)
-		buf_lv(out, r->data, r->len);
+	buf_varint(out, (uint64_t)r->status);
+	buf_lv(out, r->data, r->len);
 }
 
 int fsm_result_decode(struct fsm_result *r, const uint8_t *p, size_t n, struct err *e)
 {
 	struct cursor in = cursor_of(p, n);
-	uint64_t mask = cursor_varint(&in);
-	unsigned i;
 
-	r->status = mask & MASK_STATUS ? (int)cursor_varint_max(&in, INT32_MAX) : 0;
-	for (i = 0; i < RESULT_VALUES; i++)
-		r->value[i] = mask & MASK_VALUE(i) ? cursor_varint(&in) : 0;
-	r->len = 0;
-	r->data = mask & MASK_DATA ? cursor_lv(&in, RESULT_DATA_MAX, &r->len) : NULL;
-	if (!cursor_done(&in) || mask & ~(uint64_t)MASK_VALID)
+	r->status = (int)cursor_varint_max(&in, INT32_MAX);
+	r->data = cursor_lv(&in, RESULT_DATA_MAX, &r->len);
+	if (!cursor_done(&in))
 		return err_set(e, ERR_FORMAT,
 			       "cannot decode result: wrong length or invalid field");
 	return 0;

@@ -11,6 +11,7 @@
 
 #include "base/buf.h"
 #include "base/cluster/limits.h"
+#include "base/codec/schema.h"
 #include "base/cursor.h"
 #include "base/err.h"
 #include "consensus/fsm/node_row.h"
@@ -46,26 +47,15 @@ enum fsm_status {
 	FSM_MOVED = 62, /* the shard does not serve the key; the caller receives ERR_MOVED */
 };
 
-#define RESULT_VALUES 17
-
-/* The result of a command or query. Its type defines the meaning of `value` and `data`.
- * Values that are zero take no space in the encoding. */
+/* The result of a command or query, whose type defines the encoding of `data`. */
 struct fsm_result {
 	int status; /* 0 means success */
-	uint64_t value[RESULT_VALUES];
 	const uint8_t *data;
 	size_t len; /* at most RESULT_DATA_MAX */
 };
 
-/* Indexes into fsm_result.value that system commands and queries use. */
-enum {
-	RESULT_LAMPORT = 1,
-	RESULT_BOOTSTRAP_NODES = 2, /* one bit per node ID */
-	RESULT_OFFSET = 3,
-	RESULT_VERSION = 5,
-	RESULT_SHARD = 6,  /* set in every result, including the application's */
-	RESULT_COUNT = 14, /* number of items in `data` */
-};
+#define TABLE "consensus/fsm/cmd.tbl"
+#include "base/codec/schema_declare.inc"
 
 /* Appends the encoding of `r` to `out`. */
 void fsm_result_encode(struct buf *out, const struct fsm_result *r);
@@ -76,7 +66,7 @@ int fsm_result_decode(struct fsm_result *r, const uint8_t *p, size_t n, struct e
 enum system_cmd_type {
 	SYSTEM_CMD_META_INIT = 6,  /* creates the slot table of a new cluster */
 	SYSTEM_CMD_FEATURE = 7,	   /* raises the feature level */
-	SYSTEM_CMD_NODE_SET = 16,  /* changes a node's row; returns its RESULT_VERSION */
+	SYSTEM_CMD_NODE_SET = 16,  /* changes a node's row */
 	SYSTEM_CMD_RETAIN = 20,	   /* see enum retain_op */
 	SYSTEM_CMD_MOVE = 21,	   /* a step of a slot move (consensus/reshard/) */
 	SYSTEM_CMD_SHARD_ADD = 24, /* adds an empty shard; for the metadata shard only */
@@ -84,7 +74,7 @@ enum system_cmd_type {
 };
 
 /* Operators propose the three policies. The leader's segment scan proposes the others
- * (consensus/retention/retention.h). Numbers 7 to 15 belong to the application. */
+ * (consensus/retention/retention.h). */
 enum retain_op {
 	RETAIN_TRIM = 1,	   /* deletes the records before `end` */
 	RETAIN_DEAD = 2,	   /* stores one block of a segment's bitmap of dead records */
@@ -163,25 +153,16 @@ void system_cmd_encode(struct buf *out, const struct system_cmd *c);
 /* Decodes and validates a system command. Returns 0 or ERR_FORMAT. */
 int system_cmd_decode(struct system_cmd *c, const uint8_t *p, size_t n, struct err *e);
 
-/* A system query is its type byte, padded with zeros to SYSTEM_QUERY_SIZE. */
+/* A system query is its type byte. cmd.tbl declares the results. */
 enum system_query_type {
-	/* Returns the metadata shard's node table: RESULT_COUNT encoded rows, the table's
-	 * epoch as RESULT_VERSION, and RESULT_BOOTSTRAP_NODES. */
-	SYSTEM_QUERY_NODES = 3,
-	/* Returns a shard's applied index as RESULT_VERSION, its Lamport clock as RESULT_LAMPORT
-	 * and the offset of its next record as RESULT_OFFSET. */
-	SYSTEM_QUERY_READ_INDEX = 4,
-	/* Returns the metadata shard's latest RESULT_COUNT slot moves (move_queue.h), the
-	 * epoch of the slot table as RESULT_VERSION, and the shard count as RESULT_OFFSET. */
-	SYSTEM_QUERY_MOVES = 21,
+	SYSTEM_QUERY_NODES = 3,	     /* the metadata shard's node table */
+	SYSTEM_QUERY_READ_INDEX = 4, /* how far a shard has applied its log */
+	SYSTEM_QUERY_MOVES = 21,     /* the metadata shard's latest slot moves */
 	/* Is followed by a shard u32, a node ID u16 and a disk ID. Returns the first SHARD_ADD
 	 * command from that shard on that has this voter, or FSM_NOT_FOUND. */
 	SYSTEM_QUERY_ADDED_SHARD = 24,
-	/* Returns a shard's retention policies as an INHERIT command, and fsm_has_policies() as
-	 * RESULT_VERSION. */
-	SYSTEM_QUERY_POLICIES = 25,
+	SYSTEM_QUERY_POLICIES = 25, /* a shard's retention policies */
 };
-#define SYSTEM_QUERY_SIZE 14
 #define SHARD_QUERY_SIZE 23 /* of SYSTEM_QUERY_ADDED_SHARD */
 
 /* Appends a record in the format used for subscribers and in results. The nonce is omitted,

@@ -107,28 +107,29 @@ static int check_command_level(const struct fsm *m, unsigned type, uint32_t leve
 		       type, level);
 }
 
-static int apply_move(struct fsm *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],
-		      struct fsm_result *r)
+static int apply_move(struct fsm *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16])
 {
-	size_t data_start = m->result_data->len;
+	struct move_result result = { 0 };
 	struct move_cmd c;
 	int status;
 
 	if (!m->ops->move || !move_cmd_decode(&c, cmd, len))
 		return FSM_BAD_REQUEST;
 	if (c.op <= MOVE_OP_REPORT)
-		status = move_queue_apply(m, &c, r);
+		status = move_queue_apply(m, &c, &result);
 	else if (c.op < MOVE_OP_VERDICT)
-		status = transfer_apply(m, &c, r);
+		status = transfer_apply(m, &c, &result);
 	else
 		status = former_owner_apply(m, &c, nonce);
-	r->value[RESULT_COUNT] = m->result_data->len > data_start;
+	if (!status)
+		move_result_put(m->result_data, &result);
 	return status;
 }
 
 static int apply_system_cmd(struct fsm *m, const uint8_t *cmd, size_t len, const uint8_t nonce[16],
 			    struct fsm_result *r, struct err *e)
 {
+	struct node_set_result node = { 0 };
 	struct system_cmd c;
 	int rv = decode_system_cmd(m->ops, &c, cmd, len, e);
 
@@ -150,13 +151,14 @@ static int apply_system_cmd(struct fsm *m, const uint8_t *cmd, size_t len, const
 		retention_fsm_inherit(m, &c.policies);
 		break;
 	case SYSTEM_CMD_NODE_SET:
-		r->status = node_fsm_apply(m, &c.node, r);
+		r->status = node_fsm_apply(m, &c.node, &node);
+		node_set_result_put(m->result_data, &node);
 		break;
 	case SYSTEM_CMD_RETAIN:
 		r->status = retention_fsm_apply(m, &c.retain, nonce);
 		break;
 	case SYSTEM_CMD_MOVE:
-		r->status = apply_move(m, cmd, len, nonce, r);
+		r->status = apply_move(m, cmd, len, nonce);
 		break;
 	}
 	return 0;
@@ -179,7 +181,6 @@ static int apply_command(struct fsm *m, const uint8_t *cmd, size_t len, const ui
 		rv = apply_system_cmd(m, cmd, len, nonce, r, e);
 	else
 		rv = m->ops->apply(m, cmd, len, nonce, r, e);
-	r->value[RESULT_SHARD] = m->shard;
 	r->len = m->result_data->len - data_start;
 	return rv;
 }
@@ -316,20 +317,6 @@ int fsm_apply(struct fsm *m, struct entry *e, unsigned *n, struct err *err)
 	return rv || !m->roll ? rv : store_roll(m->store, err);
 }
 
-bool fsm_validate_query(const struct fsm_ops *ops, const uint8_t *query, size_t len)
-{
-	if (!len || len > CMD_MAX)
-		return false;
-	if (query[0] == SYSTEM_QUERY_NODES || query[0] == SYSTEM_QUERY_READ_INDEX ||
-	    query[0] == SYSTEM_QUERY_MOVES)
-		return len >= SYSTEM_QUERY_SIZE;
-	if (query[0] == SYSTEM_QUERY_ADDED_SHARD)
-		return len == SHARD_QUERY_SIZE;
-	if (query[0] == SYSTEM_QUERY_POLICIES)
-		return true;
-	return !ops->validate_query || ops->validate_query(query, len);
-}
-
 int fsm_query(struct fsm *m, const uint8_t *query, size_t len, struct fsm_result *r,
 	      struct buf *out, struct err *e)
 {
@@ -343,23 +330,22 @@ int fsm_query(struct fsm *m, const uint8_t *query, size_t len, struct fsm_result
 						      FSM_BAD_REQUEST;
 		break;
 	case SYSTEM_QUERY_POLICIES:
-		retention_fsm_query(m, r, out);
+		retention_fsm_query(m, out);
 		break;
 	case SYSTEM_QUERY_NODES:
-		node_fsm_query(m, r, out);
+		r->status = node_fsm_query(m, out);
 		break;
 	case SYSTEM_QUERY_MOVES:
-		move_queue_query(m, r, out);
+		move_queue_query(m, out);
 		break;
 	case SYSTEM_QUERY_READ_INDEX:
-		r->value[RESULT_VERSION] = store_meta(m->store)->applied_index;
-		r->value[RESULT_LAMPORT] = store_meta(m->store)->clock;
-		r->value[RESULT_OFFSET] = store_meta(m->store)->next_offset;
+		read_index_result_put(
+			out, &(struct read_index_result){ store_meta(m->store)->applied_index,
+							  store_meta(m->store)->clock });
 		break;
 	default:
 		rv = m->ops->query(m, query, len, r, out, e);
 	}
-	r->value[RESULT_SHARD] = m->shard;
 	r->data = out->data;
 	r->len = out->len;
 	return rv ? rv : store_check(m->store, e);

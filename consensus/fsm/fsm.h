@@ -165,10 +165,8 @@ struct fsm_ops {
 
 	/* Returns the feature level that a command needs. It may be malformed. The default is 1. */
 	uint32_t (*command_level)(const void *arg, const uint8_t *cmd, size_t len);
-	/* Returns false to reject a peer's query with ERR_FORMAT. */
-	bool (*validate_query)(const uint8_t *query, size_t len);
-	/* Returns true if queries of this type bypass the shard's read budget. */
-	bool (*query_is_cheap)(unsigned type);
+	/* Returns true if the query bypasses the shard's read budget. */
+	bool (*query_is_cheap)(const uint8_t *query, size_t len);
 	/* Returns false if a batch's settings are out of range, which stops the node. */
 	bool (*validate_settings)(const struct fsm_settings *settings);
 	/* If NULL, records are kept forever. */
@@ -228,8 +226,6 @@ uint32_t fsm_command_level(const struct fsm_ops *ops, const void *arg, const uin
 /* Returns true, and fills in `cost`, if a node that supports feature_max can apply the command. */
 bool fsm_validate(const struct fsm_ops *ops, const void *arg, uint32_t feature_max,
 		  const uint8_t *cmd, size_t len, struct command_cost *cost);
-/* Returns true if a query from a peer is well formed. */
-bool fsm_validate_query(const struct fsm_ops *ops, const uint8_t *query, size_t len);
 
 /* Applies a batch entry and appends its records to the store.
  *

@@ -5,9 +5,9 @@
 #include "consensus/fsm/fsm.h"
 
 /* Applies SYSTEM_CMD_NODE_SET and returns an enum fsm_status. */
-int node_fsm_apply(struct fsm *m, const struct cmd_node *c, struct fsm_result *r);
-/* Executes SYSTEM_QUERY_NODES, appending the rows to `out`. */
-void node_fsm_query(struct fsm *m, struct fsm_result *r, struct buf *out);
+int node_fsm_apply(struct fsm *m, const struct cmd_node *c, struct node_set_result *r);
+/* Executes SYSTEM_QUERY_NODES and returns an enum fsm_status. */
+int node_fsm_query(struct fsm *m, struct buf *out);
 
 /* Applies the encoded SYSTEM_CMD_SHARD_ADD for `shard` and returns an enum fsm_status. */
 int shard_table_fsm_add(struct fsm *m, uint32_t shard, const uint8_t *cmd, size_t len);
@@ -17,7 +17,7 @@ int shard_table_fsm_query(struct fsm *m, const uint8_t query[SHARD_QUERY_SIZE], 
 /* Applies SYSTEM_CMD_INHERIT. */
 void retention_fsm_inherit(struct fsm *m, const struct cmd_policies *p);
 /* Executes SYSTEM_QUERY_POLICIES. */
-void retention_fsm_query(struct fsm *m, struct fsm_result *r, struct buf *out);
+void retention_fsm_query(struct fsm *m, struct buf *out);
 /* Returns false if `c` carries summaries that the application cannot decode. */
 bool retention_fsm_validate(const struct fsm_ops *ops, const struct cmd_retain *c);
 /* Loads the part of the retention policy that `m` caches during a batch. */

@@ -16,13 +16,13 @@ enum move_op {
 	MOVE_OP_CHECK,	 /* the same, but only validates */
 	MOVE_OP_CANCEL,	 /* id */
 	/* id, phase (enum move_phase) and the progress. MOVE_PURGING changes the slot table.
-	 * RESULT_VERSION is 1 if the move should be cancelled. */
+	 * The result says whether the move should be cancelled. */
 	MOVE_OP_REPORT,
 
 	/* For the source and the target: */
 	MOVE_OP_START, /* id, source, target; data is the slot set */
 	/* The same, and term. Starts or resumes the import, and invalidates all chunks in flight.
-	 * Returns the next step as RESULT_VERSION, and the position of the last chunk as data. */
+	 * Returns the next step and the position of the last chunk. */
 	MOVE_OP_OPEN,
 	MOVE_OP_CHUNK, /* id, step; data is the position after the chunk (lv), then items */
 	/* id, phase (enum transfer_phase); for RELEASED offset and change, for SETTLING lamport */
@@ -75,12 +75,12 @@ bool row_name_next(struct moved_row *row, struct cursor *in);
 bool chunk_item_next(struct chunk_item *item, struct cursor *in);
 
 /* The handlers of the operations. Each returns an enum fsm_status. */
-int move_queue_apply(struct fsm *m, const struct move_cmd *c, struct fsm_result *r);
-int transfer_apply(struct fsm *m, const struct move_cmd *c, struct fsm_result *r);
+int move_queue_apply(struct fsm *m, const struct move_cmd *c, struct move_result *r);
+int transfer_apply(struct fsm *m, const struct move_cmd *c, struct move_result *r);
 int former_owner_apply(struct fsm *m, const struct move_cmd *c, const uint8_t nonce[16]);
 
 /* Executes SYSTEM_QUERY_MOVES. */
-void move_queue_query(struct fsm *m, struct fsm_result *r, struct buf *out);
+void move_queue_query(struct fsm *m, struct buf *out);
 
 /* Finds the first move with an ID above `after` that may start and has not reported yet. */
 struct slot_move;

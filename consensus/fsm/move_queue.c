@@ -146,17 +146,19 @@ bool move_queue_next_started(struct fsm *m, uint64_t after, struct slot_move *mo
 	return false;
 }
 
-void move_queue_query(struct fsm *m, struct fsm_result *r, struct buf *out)
+void move_queue_query(struct fsm *m, struct buf *out)
 {
 	const uint8_t *table = slot_table_row(m);
+	struct moves_result r = { .epoch = table ? get_u32(table + TABLE_EPOCH) : 0 };
+	struct buf moves = BUF_INIT;
 	struct slot_move move;
 
-	r->value[RESULT_VERSION] = table ? get_u32(table + TABLE_EPOCH) : 0;
-	r->value[RESULT_OFFSET] = fsm_shard_count(m);
-	for (uint64_t id = oldest_id(m); load_move(m, id, &move); id++) {
-		slot_move_encode(out, &move);
-		r->value[RESULT_COUNT]++;
-	}
+	r.shards = fsm_shard_count(m);
+	for (uint64_t id = oldest_id(m); load_move(m, id, &move); id++)
+		slot_move_encode(&moves, &move);
+	r.moves = buf_bytes(&moves);
+	moves_result_put(out, &r);
+	buf_release(&moves);
 }
 
 /* ---- Commands ---------------------------------------------------------------------------- */
@@ -200,7 +202,7 @@ static int check_against_queue(struct fsm *m, const struct slot_move *move)
 	return FSM_OK;
 }
 
-static int apply_add(struct fsm *m, const struct move_cmd *c, struct fsm_result *r)
+static int apply_add(struct fsm *m, const struct move_cmd *c, struct move_result *r)
 {
 	struct slot_move move;
 	int status;
@@ -208,7 +210,7 @@ static int apply_add(struct fsm *m, const struct move_cmd *c, struct fsm_result 
 	for (uint64_t id = oldest_id(m); load_move(m, id, &move); id++) {
 		if (move.token == c->token && move.source == c->source &&
 		    move.target == c->target && !memcmp(move.slots.bits, c->data, c->len)) {
-			r->value[RESULT_VERSION] = id;
+			r->id = id;
 			return FSM_OK;
 		}
 	}
@@ -225,7 +227,7 @@ static int apply_add(struct fsm *m, const struct move_cmd *c, struct fsm_result 
 		return status;
 	put_u64(row_put(m->store, SYSTEM_TABLE_MOVE_QUEUE, "last", 4, 8), move.id);
 	save_move(m, &move);
-	r->value[RESULT_VERSION] = move.id;
+	r->id = move.id;
 	return FSM_OK;
 }
 
@@ -258,7 +260,7 @@ static void reassign_slots(struct fsm *m, const struct slot_move *move)
 	row_dirty(m->store, table);
 }
 
-static int apply_report(struct fsm *m, const struct move_cmd *c, struct fsm_result *r)
+static int apply_report(struct fsm *m, const struct move_cmd *c, struct move_result *r)
 {
 	struct slot_move move;
 
@@ -274,11 +276,11 @@ static int apply_report(struct fsm *m, const struct move_cmd *c, struct fsm_resu
 	move.bytes = max_u64(move.bytes, c->bytes);
 	move.percent = (uint32_t)max_u64(move.percent, c->percent);
 	save_move(m, &move);
-	r->value[RESULT_VERSION] = move.cancel_requested;
+	r->cancel = move.cancel_requested;
 	return FSM_OK;
 }
 
-int move_queue_apply(struct fsm *m, const struct move_cmd *c, struct fsm_result *r)
+int move_queue_apply(struct fsm *m, const struct move_cmd *c, struct move_result *r)
 {
 	if (!slot_table_row(m))
 		return REFUSE(m, FSM_BAD_REQUEST, "shard %u has no slot table", m->shard);

@@ -39,7 +39,7 @@ const char *move_phase_name(enum move_phase phase);
 /* These two append a command for shard 0 to `out`. If the command is refused, nothing changes, and
  * the result's data is the reason as text.
  *
- * move_encode_add() queues a move, whose ID is the result's RESULT_VERSION. `token` is a random
+ * move_encode_add() queues a move, whose ID is in the struct move_result. `token` is a random
  * number by which a retry is recognized. With dry_run, the move is only validated.
  *
  * move_encode_cancel() requests that the source keep the slots. The move still completes if the

@@ -144,7 +144,7 @@ static void write_node_row(struct fsm *m, const struct cmd_node *c, uint64_t ver
 	row_dirty(m->store, row);
 }
 
-int node_fsm_apply(struct fsm *m, const struct cmd_node *c, struct fsm_result *r)
+int node_fsm_apply(struct fsm *m, const struct cmd_node *c, struct node_set_result *r)
 {
 	uint8_t *row;
 	enum node_state old_state;
@@ -155,7 +155,7 @@ int node_fsm_apply(struct fsm *m, const struct cmd_node *c, struct fsm_result *r
 	row = node_row(m, c->id);
 	old_state = row ? (enum node_state)row[N_STATE] : NODE_STATE_NONE;
 	version = row ? get_u64(row + N_VERSION) : 0;
-	r->value[RESULT_VERSION] = version;
+	r->version = version;
 	if (c->op == NODE_BOOTSTRAP) {
 		/* A bootstrap node is added only once, even if it is removed later. */
 		fsm_node_table_epoch(m, &bootstrap_nodes);
@@ -180,33 +180,33 @@ int node_fsm_apply(struct fsm *m, const struct cmd_node *c, struct fsm_result *r
 	if (c->state == NODE_STATE_NONE) {
 		raise_epoch(m, 0);
 		row_del(m->store, SYSTEM_TABLE_NODE, &key, 8);
-		r->value[RESULT_VERSION] = 0;
+		r->version = 0;
 		m->nodes_changed = true;
 		return FSM_OK;
 	}
 	row = node_row(m, c->id);
 	if (!disk_allowed(c, row) || !successor_allowed(m, c))
 		return FSM_WRONG_STATE;
-	r->value[RESULT_VERSION] = raise_epoch(m, c->op == NODE_BOOTSTRAP ? c->id : 0);
-	write_node_row(m, c, r->value[RESULT_VERSION]);
+	r->version = raise_epoch(m, c->op == NODE_BOOTSTRAP ? c->id : 0);
+	write_node_row(m, c, r->version);
 	m->nodes_changed = true;
 	return FSM_OK;
 }
 
-void node_fsm_query(struct fsm *m, struct fsm_result *r, struct buf *out)
+int node_fsm_query(struct fsm *m, struct buf *out)
 {
+	struct buf rows = BUF_INIT;
+	struct nodes_result r;
 	struct node_row node;
-	uint16_t id;
 
-	if (m->shard != 0) {
-		r->status = FSM_BAD_REQUEST;
-		return;
-	}
-	r->value[RESULT_VERSION] = fsm_node_table_epoch(m, &r->value[RESULT_BOOTSTRAP_NODES]);
-	for (id = 1; id <= NODE_ID_MAX; id++) {
-		if (!fsm_get_node(m, id, &node))
-			continue;
-		node_row_encode(out, &node);
-		r->value[RESULT_COUNT]++;
-	}
+	if (m->shard != 0)
+		return FSM_BAD_REQUEST;
+	r.epoch = fsm_node_table_epoch(m, &r.bootstrap_nodes);
+	for (uint16_t id = 1; id <= NODE_ID_MAX; id++)
+		if (fsm_get_node(m, id, &node))
+			node_row_encode(&rows, &node);
+	r.rows = buf_bytes(&rows);
+	nodes_result_put(out, &r);
+	buf_release(&rows);
+	return FSM_OK;
 }

@@ -115,16 +115,18 @@ void retention_fsm_inherit(struct fsm *m, const struct cmd_policies *p)
 		       get_duration(m, CONSUMER_HOLD_ROW, p->consumer_hold_ms));
 }
 
-void retention_fsm_query(struct fsm *m, struct fsm_result *r, struct buf *out)
+void retention_fsm_query(struct fsm *m, struct buf *out)
 {
 	struct system_cmd c = { .type = SYSTEM_CMD_INHERIT };
+	struct buf command = BUF_INIT;
 
 	c.policies.ttl_ms = fsm_ttl_ms(m);
 	c.policies.minimum_ms = fsm_minimum_retention_ms(m);
 	c.policies.consumer_hold_ms = fsm_consumer_hold_ms(m);
-	system_cmd_encode(out, &c);
-	r->value[RESULT_COUNT] = 1;
-	r->value[RESULT_VERSION] = fsm_has_policies(m);
+	system_cmd_encode(&command, &c);
+	policies_result_put(out,
+			    &(struct policies_result){ fsm_has_policies(m), buf_bytes(&command) });
+	buf_release(&command);
 }
 
 void retention_fsm_begin_batch(struct fsm *m)

@@ -278,7 +278,7 @@ static int apply_start(struct fsm *m, const struct move_cmd *c)
 	return FSM_OK;
 }
 
-static int apply_open(struct fsm *m, const struct move_cmd *c, struct fsm_result *r)
+static int apply_open(struct fsm *m, const struct move_cmd *c, struct move_result *r)
 {
 	struct cursor position;
 
@@ -294,9 +294,9 @@ static int apply_open(struct fsm *m, const struct move_cmd *c, struct fsm_result
 	m->slots->term = c->term;
 	m->slots->step += STEPS_PER_OPEN;
 	save_state(m);
-	r->value[RESULT_VERSION] = m->slots->step;
+	r->step = m->slots->step;
 	position = get_state_row(m, "copied");
-	buf_put(m->result_data, position.p, cursor_left(&position));
+	r->position = bytes_of(position.p, cursor_left(&position));
 	return FSM_OK;
 }
 
@@ -437,7 +437,7 @@ static int apply_purge(struct fsm *m, const struct move_cmd *c)
 	return FSM_OK;
 }
 
-int transfer_apply(struct fsm *m, const struct move_cmd *c, struct fsm_result *r)
+int transfer_apply(struct fsm *m, const struct move_cmd *c, struct move_result *r)
 {
 	transfer_log_changes(m);
 	if (c->op == MOVE_OP_START)

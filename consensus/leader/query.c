@@ -87,7 +87,7 @@ static void on_read(struct raft_group_read *r, int status, uint64_t index)
 	(void)index;
 	if (!status && s->role != RAFT_GROUP_LEADER)
 		status = ERR_NOT_LEADER;
-	if (status || (ops->query_is_cheap && ops->query_is_cheap(w->query[0])))
+	if (status || (ops->query_is_cheap && ops->query_is_cheap(w->query, w->query_len)))
 		finish_query(w, status);
 	else
 		list_append(&queries_of(s)->confirmed, &w->confirmed);

@@ -87,7 +87,7 @@ static void on_query_done(struct shard_call *call, int status, const struct fsm_
 
 static void refresh_if_due(struct registration *state)
 {
-	static const uint8_t query[SYSTEM_QUERY_SIZE] = { SYSTEM_QUERY_NODES };
+	static const uint8_t query[] = { SYSTEM_QUERY_NODES };
 
 	if (state->querying || !node_table_refresh_is_due(state->n))
 		return;

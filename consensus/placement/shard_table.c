@@ -218,18 +218,21 @@ static void on_policies(struct shard_call *call, int status, const struct fsm_re
 {
 	struct node *n = call->arg;
 	struct shard_table *t = state_of(n);
+	struct policies_result policies;
 
-	if (status || r->status || !r->len || r->data[0] != SYSTEM_CMD_INHERIT) {
+	if (status || r->status || !policies_result_get(&policies, r->data, r->len) ||
+	    policies.command.data[0] != SYSTEM_CMD_INHERIT) {
 		t->copying = false;
 		return;
 	}
 	t->policy_call = (struct shard_call){ .cb = on_inherited, .arg = n };
-	shard_client_propose(node_client(n), t->policy_shard, r->data, r->len, &t->policy_call);
+	shard_client_propose(node_client(n), t->policy_shard, policies.command.data,
+			     policies.command.len, &t->policy_call);
 }
 
 static void copy_policies(struct node *n)
 {
-	static const uint8_t query[SYSTEM_QUERY_SIZE] = { SYSTEM_QUERY_POLICIES };
+	static const uint8_t query[] = { SYSTEM_QUERY_POLICIES };
 	struct shard_table *t = state_of(n);
 
 	for (uint32_t i = node_initial_shard_count(n); i < node_shard_count(n); i++) {

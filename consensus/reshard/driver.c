@@ -125,7 +125,7 @@ static void on_result(struct shard_call *call, int status, const struct fsm_resu
 static void propose(struct task *t, unsigned index, uint64_t shard, const struct move_cmd *c,
 		    request_fn *done)
 {
-	static const uint8_t query[SYSTEM_QUERY_SIZE] = { SYSTEM_QUERY_MOVES };
+	static const uint8_t query[] = { SYSTEM_QUERY_MOVES };
 	struct shard_client *client = node_client(node_of(t));
 	struct buf *encoded = shard_client_request_buffer(client);
 	struct request *r = &t->requests[index];
@@ -249,18 +249,23 @@ static void trim_change_log(struct task *t)
 
 static void on_reported(struct task *t, struct request *r, const struct fsm_result *result)
 {
-	t->move.reported = result != NULL;
-	if (!result)
+	struct move_result reported;
+
+	t->move.reported = result && move_result_get(&reported, result->data, result->len);
+	if (!t->move.reported)
 		return;
-	t->move.cancel = result->value[RESULT_VERSION];
+	t->move.cancel = reported.cancel;
 	r->due_ms = now_ms(t) + REPORT_INTERVAL_MS;
 }
 
 static void on_opened(struct task *t, struct request *r, const struct fsm_result *result)
 {
+	struct move_result opened;
+
 	(void)r;
-	if (result && exporter_resume(&t->move.exporter, result->data, result->len))
-		t->move.chunk_step = result->value[RESULT_VERSION];
+	if (result && move_result_get(&opened, result->data, result->len) &&
+	    exporter_resume(&t->move.exporter, opened.position.data, opened.position.len))
+		t->move.chunk_step = opened.step;
 }
 
 static void open_import(struct task *t, const struct slot_transfer *transfer)

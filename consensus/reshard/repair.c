@@ -79,12 +79,17 @@ static void report_unrepaired(const struct slot_transfer *t, const char *reason)
 
 /* Returns the steps that follow from the queue of moves, or NULL to wait. */
 static const struct repair_step *plan_from_queue(struct move_repair *r, const struct fsm *m,
-						 struct cursor queue)
+						 const struct fsm_result *result)
 {
 	const struct slot_transfer *t = &m->slots->transfer;
 	bool has_slots = !slot_sets_overlap(&m->slots->absent, &t->slots);
 	struct slot_move move = { 0 };
+	struct moves_result listing;
+	struct cursor queue;
 
+	if (!moves_result_get(&listing, result->data, result->len))
+		return NULL;
+	queue = cursor_of(listing.moves.data, listing.moves.len);
 	while (move.id < t->id && cursor_left(&queue))
 		if (!slot_move_decode(&move, &queue))
 			return NULL;
@@ -114,11 +119,15 @@ static const struct repair_step *plan_from_copy(struct move_repair *r, const str
 						const struct fsm_result *opened)
 {
 	const struct slot_transfer *t = &m->slots->transfer;
+	struct move_result open = { 0 };
 	bool importing = !opened->status;
 	struct exporter copy = { 0 };
 
+	if (importing && !move_result_get(&open, opened->data, opened->len))
+		return NULL;
 	if (transfer_is_copying(m)) {
-		if (!importing || !opened->len || (r->table_changed && t->phase == TRANSFER_FROZEN))
+		if (!importing || !open.position.len ||
+		    (r->table_changed && t->phase == TRANSFER_FROZEN))
 			return nothing;
 		if (r->table_changed)
 			report_unrepaired(t, "the slot table names a target that lacks the slots");
@@ -130,8 +139,8 @@ static const struct repair_step *plan_from_copy(struct move_repair *r, const str
 	}
 	if (!slot_sets_overlap(&m->slots->absent, &t->slots))
 		return cancel;
-	if (!importing ||
-	    (exporter_resume(&copy, opened->data, opened->len) && exporter_caught_up(&copy, m)))
+	if (!importing || (exporter_resume(&copy, open.position.data, open.position.len) &&
+			   exporter_caught_up(&copy, m)))
 		return after_purge;
 	report_unrepaired(t, "the target has lost rows that the source has deleted");
 	return nothing;
@@ -144,7 +153,7 @@ bool move_repair_response(struct move_repair *r, struct fsm *m, const struct fsm
 	else if (result->status || r->step == &requeue)
 		r->step = NULL;
 	else if (!r->step)
-		r->step = plan_from_queue(r, m, cursor_of(result->data, result->len));
+		r->step = plan_from_queue(r, m, result);
 	else
 		r->step++;
 	r->done = r->step && !r->step->op;

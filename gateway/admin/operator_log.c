@@ -70,7 +70,7 @@ static void log_missing_record(const char *action, const char *reason)
 }
 
 /* Completes a call for which no request waits. c->priv[0] is the static name of the action. */
-static void on_detached_result(struct router_call *c, int err, const struct result *res)
+static void on_detached_result(struct router_call *c, int err, const struct fsm_result *res)
 {
 	if (err || res->status)
 		log_missing_record((const char *)(uintptr_t)c->priv[0],
@@ -150,7 +150,7 @@ static void refuse_action(struct admin_req *r, const char *error, const char *ca
 		   cause);
 }
 
-static void on_recorded(struct router_call *c, int err, const struct result *res)
+static void on_recorded(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
 	int status = err ? 0 : res->status;

@@ -136,7 +136,7 @@ void admin_fail_status(struct admin_req *r, int status)
 	admin_fail(r, error, "%s", status_title(status));
 }
 
-bool admin_finish_call(struct admin_req *r, int err, const struct result *res)
+bool admin_finish_call(struct admin_req *r, int err, const struct fsm_result *res)
 {
 	router_free(r->env->router, r->call);
 	r->call = NULL;
@@ -145,7 +145,14 @@ bool admin_finish_call(struct admin_req *r, int err, const struct result *res)
 	return !err && res;
 }
 
-bool admin_call_succeeded(struct admin_req *r, int err, const struct result *res)
+bool admin_decoded(struct admin_req *r, bool decoded)
+{
+	if (!decoded)
+		fail_unavailable(r, ERR_UNKNOWN_OUTCOME);
+	return decoded;
+}
+
+bool admin_call_succeeded(struct admin_req *r, int err, const struct fsm_result *res)
 {
 	if (!admin_finish_call(r, err, res))
 		return false;
@@ -163,7 +170,7 @@ bool admin_failed(struct admin_req *r, int status)
 	return status != ST_OK;
 }
 
-static void on_operation_done(struct router_call *c, int err, const struct result *res)
+static void on_operation_done(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
 

@@ -104,10 +104,13 @@ struct router_call *admin_new_call(struct admin_req *r, router_cb *cb);
 
 /* Releases r->call from its callback. Returns true if the shard responded; the caller must
  * still check res->status. */
-bool admin_finish_call(struct admin_req *r, int err, const struct result *res);
+bool admin_finish_call(struct admin_req *r, int err, const struct fsm_result *res);
 
 /* Like admin_finish_call(), but also fails if the shard returned an error status. */
-bool admin_call_succeeded(struct admin_req *r, int err, const struct result *res);
+bool admin_call_succeeded(struct admin_req *r, int err, const struct fsm_result *res);
+
+/* Returns `decoded`, the outcome of decoding a shard's result. Fails the request if it is false. */
+bool admin_decoded(struct admin_req *r, bool decoded);
 
 /* Completes the request with the error that corresponds to an ST_* status. */
 void admin_fail_status(struct admin_req *r, int status);

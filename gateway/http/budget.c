@@ -11,6 +11,7 @@
 #include "gateway/http/budget.h"
 #include "gateway/http/parts.h"
 #include "gateway/http/state.h"
+#include "services/account/account.h"
 
 #include <stdlib.h>
 
@@ -118,9 +119,9 @@ void http_report_buffers(struct http_req *r)
 				   r->reply.cap + (held->delayed ? HTTP_CONN_MEMORY : 0));
 }
 
-static void on_device_checked(struct router_call *c, int err, const struct result *res)
+static void on_device_checked(struct router_call *c, int err, const struct fsm_result *res)
 {
-	const uint64_t device[] = { c->query.account, c->query.device };
+	const uint64_t device[] = { c->id, c->priv[0] };
 	struct http *h = c->arg;
 
 	if (!err && res->status == ST_DEVICE_REMOVED)
@@ -144,13 +145,13 @@ static bool device_is_known_removed(struct http *h, const struct token_claims *c
 		return false;
 	c = router_alloc(h->env->router);
 	if (c) {
-		c->id = claims->account;
+		struct account_get_request req = { .account = claims->account,
+						   .device = claims->device };
+
+		c->priv[0] = claims->device;
 		c->cb = on_device_checked;
 		c->arg = h;
-		c->query = (struct query){ .type = QUERY_ACCOUNT,
-					   .account = claims->account,
-					   .device = claims->device };
-		router_query(h->env->router, c);
+		AZ(router_start(h->env->router, c, account_get(&req, NULL)));
 	}
 	return false;
 }

@@ -146,7 +146,7 @@ void http_problem_status(struct http_req *r, int status);
 
 /* Responds with the problem for a shard result, including extension fields such as the current
  * devices. */
-void http_problem_result(struct http_req *r, const struct result *res);
+void http_problem_result(struct http_req *r, const struct fsm_result *res);
 
 /* Like http_problem_status(), for a problem whose extension fields the caller has written since
  * http_begin_json(). */

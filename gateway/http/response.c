@@ -222,7 +222,7 @@ void http_problem(struct http_req *r, unsigned status, const char *name, const c
 	http_reply_problem(r, problem);
 }
 
-static void reply_shard_problem(struct http_req *r, const struct result *res)
+static void reply_shard_problem(struct http_req *r, const struct fsm_result *res)
 {
 	struct shard_problem f;
 
@@ -236,10 +236,10 @@ static void reply_shard_problem(struct http_req *r, const struct result *res)
 
 void http_problem_extended(struct http_req *r, int status)
 {
-	reply_shard_problem(r, &(struct result){ .status = status });
+	reply_shard_problem(r, &(struct fsm_result){ .status = status });
 }
 
-void http_problem_result(struct http_req *r, const struct result *res)
+void http_problem_result(struct http_req *r, const struct fsm_result *res)
 {
 	http_begin_json(r);
 	reply_shard_problem(r, res);
@@ -247,7 +247,7 @@ void http_problem_result(struct http_req *r, const struct result *res)
 
 void http_problem_status(struct http_req *r, int status)
 {
-	http_problem_result(r, &(struct result){ .status = status });
+	http_problem_result(r, &(struct fsm_result){ .status = status });
 }
 
 void http_problem_call(struct http_req *r, int err)

@@ -69,7 +69,7 @@ void auto_accept_invalidate(struct auto_accept *cache, uint64_t account, uint64_
 		p->expires_ms = 0;
 }
 
-static void on_applied(struct router_call *c, int status, const struct result *res)
+static void on_applied(struct router_call *c, int status, const struct fsm_result *res)
 {
 	struct auto_accept *cache = c->arg;
 

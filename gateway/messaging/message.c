@@ -76,7 +76,7 @@ int send_build_command(struct router_call *c, const struct wire *send, uint64_t 
 	return chat_is_group(m->to) ? copy_group_send(c, send) : copy_direct_send(c, send);
 }
 
-struct send_position send_position_of(const struct result *res)
+struct send_position send_position_of(const struct send_result *res)
 {
 	return (struct send_position){ .lamport = res->lamport,
 				       .stamp = res->stamp,
@@ -132,8 +132,8 @@ void send_build_ack(struct wire *ack, uint64_t id, uint64_t seq,
 
 /* ---- sync ------------------------------------------------------------------------ */
 
-const char *sync_build_query(struct query *q, const struct wire *sync, uint64_t account,
-			     uint32_t device)
+const char *sync_build_query(struct inbox_read_request *q, const struct wire *sync,
+			     uint64_t account, uint32_t device)
 {
 	bool backward = wire_has(sync, W_BEFORE);
 	uint64_t limit = wire_u(sync, W_LIMIT);
@@ -147,21 +147,21 @@ const char *sync_build_query(struct query *q, const struct wire *sync, uint64_t 
 		return "cursor must be less than 2^53 - 1";
 	if (wire_u(sync, W_BEFORE) > WIRE_U_MAX)
 		return "before must be less than 2^53";
-	*q = (struct query){ .type = QUERY_PAGE,
-			     .account = account,
-			     .device = device,
-			     .from = backward ? sync->u[W_BEFORE] : sync->u[W_CURSOR] + 1,
-			     .back = backward,
-			     .limit = (uint32_t)limit,
-			     .max_bytes = QUERY_BYTES_MAX };
+	*q = (struct inbox_read_request){ .account = account,
+					  .device = device,
+					  .from = backward ? sync->u[W_BEFORE] :
+							     sync->u[W_CURSOR] + 1,
+					  .back = backward,
+					  .limit = (uint32_t)limit,
+					  .max_bytes = QUERY_BYTES_MAX };
 	return NULL;
 }
 
 /* Counts the leading records that fit into the page.  A malformed record is left for the
  * caller to detect. */
-static uint32_t count_fitting(const struct result *res, const struct page_options *o)
+static uint32_t count_fitting(const struct inbox_read_response *res, const struct page_options *o)
 {
-	struct cursor in = cursor_of(res->records, res->records_len);
+	struct cursor in = cursor_of(res->records.data, res->records.len);
 	size_t bytes = 0;
 	struct record r;
 	uint32_t n;
@@ -177,10 +177,10 @@ static uint32_t count_fitting(const struct result *res, const struct page_option
 	return res->n_records;
 }
 
-int sync_build_page(struct wire *page, struct buf *items, const struct query *q,
-		    const struct result *res, const struct page_options *o)
+int sync_build_page(struct wire *page, struct buf *items, const struct inbox_read_request *q,
+		    const struct inbox_read_response *res, const struct page_options *o)
 {
-	struct cursor in = cursor_of(res->records, res->records_len);
+	struct cursor in = cursor_of(res->records.data, res->records.len);
 	uint32_t n = count_fitting(res, o), i;
 	struct buf keys = BUF_INIT;
 	uint64_t next = res->next;

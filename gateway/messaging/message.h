@@ -8,6 +8,7 @@
 
 #include "base/proto/wire.h"
 #include "gateway/routing/router.h"
+#include "services/account/account.h"
 
 /* A send whose predecessor (`after`) is missing is retried this often before the client
  * gets 409 gap, because the predecessor may be in flight on another connection. */
@@ -22,7 +23,7 @@ struct send_position {
 	uint32_t shard;
 	bool dup; /* the send was a retry, and the record already existed */
 };
-struct send_position send_position_of(const struct result *res);
+struct send_position send_position_of(const struct send_result *res);
 
 /* Fills the unused call `c` with the command for a send frame that passed send_validate(). The
  * call owns copies of all bytes, so router_propose() cannot fail for it.
@@ -42,8 +43,8 @@ void send_build_ack(struct wire *ack, uint64_t id, uint64_t seq,
 
 /* Validates a sync frame, whose numbers may have any value, and builds its query.
  * Returns NULL, or a static description of the error for a 400 response. */
-const char *sync_build_query(struct query *q, const struct wire *sync, uint64_t account,
-			     uint32_t device);
+const char *sync_build_query(struct inbox_read_request *q, const struct wire *sync,
+			     uint64_t account, uint32_t device);
 
 struct page_options {
 	uint64_t id; /* of the request */
@@ -53,7 +54,7 @@ struct page_options {
 };
 /* Builds the page frame for the result of `q`.  The frame borrows from `items`, which is
  * cleared first.  Returns 0, or ERR_FORMAT if the result is malformed. */
-int sync_build_page(struct wire *page, struct buf *items, const struct query *q,
-		    const struct result *res, const struct page_options *o);
+int sync_build_page(struct wire *page, struct buf *items, const struct inbox_read_request *q,
+		    const struct inbox_read_response *res, const struct page_options *o);
 
 #endif

@@ -24,14 +24,14 @@ struct wire_problem mismatch_to_problem(int status, const struct keys_mismatch *
 	return p;
 }
 
-void shard_problem_init(struct shard_problem *out, const struct result *res)
+void shard_problem_init(struct shard_problem *out, const struct fsm_result *res)
 {
 	out->problem = status_to_problem(res->status);
 	if ((res->status == ST_DEVICE_MISMATCH || res->status == ST_DEVICE_STALE) &&
-	    keys_mismatch_get(&out->devices, res->records, res->records_len))
+	    keys_mismatch_get(&out->devices, res->data, res->len))
 		out->problem = mismatch_to_problem(res->status, &out->devices);
 	if (res->status == ST_GROUP_EPOCH)
-		out->problem.gepoch = res->epoch;
+		out->problem.gepoch = send_result_decode(0, res).group_epoch;
 }
 
 bool problem_is_failure(unsigned status, const char *name)

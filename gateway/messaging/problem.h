@@ -18,7 +18,7 @@ struct wire_problem mismatch_to_problem(int status, const struct keys_mismatch *
 
 /* Fills `out` from res->status, and adds the fields that the client needs to correct its
  * request, such as missing devices or the current epoch. */
-void shard_problem_init(struct shard_problem *out, const struct result *res);
+void shard_problem_init(struct shard_problem *out, const struct fsm_result *res);
 
 /* Returns true if an error response counts against the availability objective. `name` is the
  * problem type without its /problems/ prefix. */

@@ -121,11 +121,11 @@ static void verify_signature(struct http_req *r)
 	rest_call(r, auth_get_signer(&req, on_signer_loaded));
 }
 
-static void on_device_checked(struct router_call *c, int err, const struct result *res)
+static void on_device_checked(void *arg, const struct account_get_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 
-	if (rest_device_is_active(r, err, res))
+	if (rest_device_is_active(r, res->status, res->epoch))
 		r->route->handle(r);
 }
 

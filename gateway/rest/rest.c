@@ -175,27 +175,17 @@ bool rest_end_call(struct http_req *r, int err)
 	return !err;
 }
 
-bool rest_call_succeeded(struct http_req *r, int err, const struct result *res)
+void rest_check_device(struct http_req *r, void (*cb)(void *, const struct account_get_response *))
 {
-	if (!rest_end_call(r, err))
-		return false;
-	if (res->status)
-		http_problem_result(r, res);
-	return !res->status;
+	struct account_get_request req = { .account = r->claims.account,
+					   .device = r->claims.device };
+
+	rest_call(r, account_get(&req, cb));
 }
 
-void rest_check_device(struct http_req *r, router_cb *cb)
+bool rest_device_is_active(struct http_req *r, int status, uint32_t epoch)
 {
-	rest_query(r, QUERY_ACCOUNT, r->claims.account, r->claims.device, NULL, 0, cb);
-}
-
-bool rest_device_is_active(struct http_req *r, int err, const struct result *res)
-{
-	struct result removed = { .status = ST_DEVICE_REMOVED };
-
-	if (!err && (res->status || res->epoch != r->claims.epoch))
-		res = &removed;
-	return rest_call_succeeded(r, err, res);
+	return !rest_failed(r, status || epoch != r->claims.epoch ? ST_DEVICE_REMOVED : ST_OK);
 }
 
 /* Sets the write rate bucket that r->call is charged to. If it is empty, ends the call and fails.
@@ -233,7 +223,7 @@ bool rest_failed(struct http_req *r, int status)
 	return status != ST_OK;
 }
 
-void rest_complete(struct router_call *c, int err, const struct result *res)
+void rest_complete(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct http_req *r = c->arg;
 	struct op_call op = c->op;
@@ -265,9 +255,7 @@ void rest_call(struct http_req *r, struct op_call op)
 
 bool rest_submit(struct http_req *r)
 {
-	enum cmd_type type = r->call->cmd.type;
-
-	if (!admit_write(r, type == CMD_CURSOR || type == CMD_DEVICE_REMOVE || type == CMD_RETAIN))
+	if (!admit_write(r, false))
 		return false;
 	if (!router_propose(r->env->router, r->call))
 		return true;
@@ -275,24 +263,6 @@ bool rest_submit(struct http_req *r)
 	r->retry_s = 1;
 	http_problem(r, 503, "busy", "The server is busy", NULL);
 	return false;
-}
-
-void rest_query(struct http_req *r, enum query_type type, uint64_t account, uint32_t device,
-		const void *key, size_t key_len, router_cb *cb)
-{
-	struct router_call *c = rest_begin_call(r, account, cb);
-
-	if (!c)
-		return;
-	AN(key_len <= QUERY_KEY_MAX);
-	memset(&c->query, 0, sizeof c->query);
-	c->query.type = type;
-	c->query.account = account;
-	c->query.device = device;
-	c->query.key_len = (uint8_t)key_len;
-	if (key_len)
-		memcpy(c->query.key, key, key_len);
-	router_query(r->env->router, c);
 }
 
 /* ---- rate limits and tokens -------------------------------------------------------------- */

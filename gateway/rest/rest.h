@@ -5,6 +5,7 @@
 
 #include "gateway/http/http.h"
 #include "gateway/limits/rate_limit.h"
+#include "services/account/account.h"
 
 #include <jansson.h>
 
@@ -64,24 +65,17 @@ struct router_call *rest_begin_call(struct http_req *r, uint64_t id, router_cb *
  * Fails if `err` is nonzero. */
 bool rest_end_call(struct http_req *r, int err);
 
-/* Like rest_end_call(), but also fails if the shard returned an error status. */
-bool rest_call_succeeded(struct http_req *r, int err, const struct result *res);
-
 /* Queries whether the device in the access token is still active. `cb` passes its result to
  * rest_device_is_active(). */
-void rest_check_device(struct http_req *r, router_cb *cb);
+void rest_check_device(struct http_req *r, void (*cb)(void *, const struct account_get_response *));
 
-/* Like rest_end_call(), but also fails if the device was removed or its epoch has changed. */
-bool rest_device_is_active(struct http_req *r, int err, const struct result *res);
+/* Fails unless a response has ST_OK and the device epoch of the access token. */
+bool rest_device_is_active(struct http_req *r, int status, uint32_t epoch);
 
-/* Proposes the command in r->call and charges it to the caller's write rate. Handlers use this
+/* Proposes the send in r->call and charges it to the caller's write rate. Handlers use this
  * instead of router_propose(). Returns false after responding with 429 `rate` (only for the
  * first command of a request) or 503 `busy`; the call is released in that case. */
 bool rest_submit(struct http_req *r);
-
-/* Starts a query. key_len must not exceed QUERY_KEY_MAX. */
-void rest_query(struct http_req *r, enum query_type type, uint64_t account, uint32_t device,
-		const void *key, size_t key_len, router_cb *cb);
 
 /* Takes a token from the bucket of the n-byte `key`. If the bucket is empty, responds with 429
  * and Retry-After and returns false. */

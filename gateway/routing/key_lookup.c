@@ -36,7 +36,7 @@ static uint32_t log_shard(struct router_call *c)
 			    shard_client_initial_shard_count(c->router->shards));
 }
 
-static void finish(struct router_call *c, int err, const struct result *result)
+static void finish(struct router_call *c, int err, const struct fsm_result *result)
 {
 	c->op = lookup_of(c)->op;
 	lookup_of(c)->done(c, err, result);
@@ -61,11 +61,11 @@ static void finish_with_list(struct router_call *c, struct bytes list)
 	struct buf data = BUF_INIT;
 
 	schema_encode(&data, keys_log_prove_response_schema(), &res);
-	finish(c, 0, &(struct result){ .records = data.data, .records_len = data.len });
+	finish(c, 0, &(struct fsm_result){ .data = data.data, .len = data.len });
 	buf_release(&data);
 }
 
-static void on_queued(struct router_call *c, int err, const struct result *result)
+static void on_queued(struct router_call *c, int err, const struct fsm_result *result)
 {
 	struct keys_log_enqueue_response res = keys_log_enqueue_decode(err, result);
 
@@ -79,7 +79,7 @@ static void on_queued(struct router_call *c, int err, const struct result *resul
 }
 
 /* The log can be ahead of the list only after a restore. The client then rejects the response. */
-static void on_list(struct router_call *c, int err, const struct result *result)
+static void on_list(struct router_call *c, int err, const struct fsm_result *result)
 {
 	struct keys_get_lists_response res = keys_get_lists_decode(err, result);
 	struct lookup *l = lookup_of(c);
@@ -97,7 +97,7 @@ static void on_list(struct router_call *c, int err, const struct result *result)
 		start_step(c, ROUTER_BY_KEY, keys_log_enqueue(&enqueue, NULL), on_queued);
 }
 
-static void on_proof(struct router_call *c, int err, const struct result *result)
+static void on_proof(struct router_call *c, int err, const struct fsm_result *result)
 {
 	struct keys_log_prove_response res = keys_log_prove_decode(err, result);
 	struct lookup *l = lookup_of(c);

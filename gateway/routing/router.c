@@ -70,7 +70,7 @@ static void add_slab(struct router *r)
 		list_append(&r->free, &s->calls[i].link);
 }
 
-static void on_response(struct service_call *call, int status, const struct result *res);
+static void on_response(struct service_call *call, int status, const struct fsm_result *res);
 
 struct router_call *router_alloc(struct router *r)
 {
@@ -142,7 +142,7 @@ static void start_attempt(struct router *r, struct router_call *c)
 		return;
 	c->in_flight = true;
 	if (c->is_query && !c->cmd.op)
-		service_query(r->shards, shard, &c->query, &c->call);
+		service_query(r->shards, shard, c->query, &c->call);
 	else
 		service_propose(r->shards, shard, &c->cmd, &c->call);
 }
@@ -231,7 +231,7 @@ int router_start(struct router *r, struct router_call *c, struct op_call op)
 	return router_propose(r, c);
 }
 
-void router_complete(struct router_call *c, int status, const struct result *res)
+void router_complete(struct router_call *c, int status, const struct fsm_result *res)
 {
 	struct op_call op = c->op;
 	void *arg = c->arg;
@@ -240,11 +240,12 @@ void router_complete(struct router_call *c, int status, const struct result *res
 	operation_complete(op, arg, status, res);
 }
 
-void router_query(struct router *r, struct router_call *c)
+void router_query(struct router *r, struct router_call *c, enum system_query_type type)
 {
 	AN(!c->in_flight);
 	c->is_query = true;
 	c->cmd.op = NULL;
+	c->query = type;
 	start_call(r, c);
 }
 
@@ -322,19 +323,21 @@ static bool writes_to_group(const struct router_call *c)
 					 c->cmd.op == &chat_change_group_op;
 }
 
-static uint64_t copy_bytes(const struct router_call *c, const struct result *res)
+static uint64_t copy_bytes(const struct router_call *c, const struct fsm_result *res)
 {
-	return c->cmd.type == CMD_SEND ? res->next : chat_change_group_decode(0, res).copy_bytes;
+	return c->cmd.type == CMD_SEND ? send_result_decode(0, res).copy_bytes :
+					 chat_change_group_decode(0, res).copy_bytes;
 }
 
-static uint64_t clock_wait_ms(const struct router_call *c, const struct result *res)
+static uint64_t clock_wait_ms(const struct router_call *c, const struct fsm_result *res)
 {
-	return c->cmd.type == CMD_SEND ? res->n : chat_change_group_decode(0, res).retry_ms;
+	return c->cmd.type == CMD_SEND ? send_result_decode(0, res).retry_ms :
+					 chat_change_group_decode(0, res).retry_ms;
 }
 
 /* Most of a query's cost is the encoding of its response, which the callback does. */
 static void deliver_result(struct router *r, struct router_call *c, int status,
-			   const struct result *res)
+			   const struct fsm_result *res)
 {
 	uint64_t client = r->sched && c->is_query ? c->client : 0;
 	uint64_t start_us = client ? clock_us(r->clock) : 0;
@@ -344,7 +347,7 @@ static void deliver_result(struct router *r, struct router_call *c, int status,
 		sched_charge_quota(r->sched, client, start_us);
 }
 
-static void on_response(struct service_call *call, int status, const struct result *res)
+static void on_response(struct service_call *call, int status, const struct fsm_result *res)
 {
 	struct router_call *c = call->arg;
 	struct router *r = c->router;
@@ -355,10 +358,12 @@ static void on_response(struct service_call *call, int status, const struct resu
 		return;
 	/* The send was stored before its recipient moved. That shard has the acknowledgement. */
 	if (!status && res->status == ST_ELSEWHERE) {
+		uint32_t shard = send_result_decode(0, res).ack_shard;
+
 		c->outcome_unknown = true;
-		if (res->n < shard_client_shard_count(r->shards) && res->n != res->shard) {
+		if (shard < shard_client_shard_count(r->shards) && shard != call->shard) {
 			c->in_flight = true;
-			service_propose(r->shards, (uint32_t)res->n, &c->cmd, &c->call);
+			service_propose(r->shards, shard, &c->cmd, &c->call);
 			return;
 		}
 		status = ERR_MOVED;
@@ -378,7 +383,7 @@ static void on_response(struct service_call *call, int status, const struct resu
 	case ERR_UNAVAILABLE:
 		break;
 	case ERR_NOSPACE: /* reported like a rejection by the shard */
-		c->cb(c, 0, &(struct result){ .status = ST_DISK_FULL });
+		c->cb(c, 0, &(struct fsm_result){ .status = ST_DISK_FULL });
 		return;
 	default:
 		if (!status && c->payer && writes_to_group(c))
@@ -394,7 +399,7 @@ static void on_response(struct service_call *call, int status, const struct resu
 		retry_with_backoff(r, c, now_ms);
 }
 
-static void discard_result(struct router_call *c, int status, const struct result *res)
+static void discard_result(struct router_call *c, int status, const struct fsm_result *res)
 {
 	(void)status;
 	(void)res;

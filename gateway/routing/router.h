@@ -3,8 +3,8 @@
  * simulator can run it.
  *
  * The caller obtains a call from router_alloc(), sets `arg`, and starts an operation with
- * router_start(). For other requests it also sets `id` or `shard`, `cb` and either `cmd` or
- * `query`, and uses router_propose() or router_query(). After `cb`, it frees, retries or reuses the
+ * router_start(). For other requests it also sets `id` or `shard`, `cb` and `cmd`,
+ * and uses router_propose() or router_query(). After `cb`, it frees, retries or reuses the
  * call.
  *
  * After an unknown outcome, the router repeats the identical command, and the shard
@@ -44,7 +44,7 @@ struct router_call;
  *   ERR_UNAVAILABLE      no leader responded in time, and the command was not applied
  *   ERR_UNKNOWN_OUTCOME  the command may have been applied
  *   ERR_FORMAT           the request was malformed, which is a bug in the gateway */
-typedef void router_cb(struct router_call *c, int status, const struct result *res);
+typedef void router_cb(struct router_call *c, int status, const struct fsm_result *res);
 
 struct router_call {
 	struct service_call call;
@@ -56,9 +56,9 @@ struct router_call {
 	uint64_t payer;			/* key whose write rate the command counts against, or 0 */
 	uint64_t client; /* scheduler key for ROUTER_CLIENT_QUERIES_MAX; 0 for no limit */
 	struct cmd cmd;
-	struct query query;
-	struct op_call op; /* set by router_start() */
-	struct buf body;   /* owns the bytes that `cmd` points to */
+	enum system_query_type query; /* set by router_query() */
+	struct op_call op;	      /* set by router_start() */
+	struct buf body;	      /* owns the bytes that `cmd` points to */
 	struct router *router;
 	router_cb *cb;
 	void *arg;
@@ -126,8 +126,8 @@ router_cb router_complete;
  * caller still owns the call. */
 int router_propose(struct router *r, struct router_call *c);
 
-/* Starts c->query. The callback never runs before this function returns. */
-void router_query(struct router *r, struct router_call *c);
+/* Starts a system query. The callback never runs before this function returns. */
+void router_query(struct router *r, struct router_call *c, enum system_query_type type);
 
 /* Retries the call from its callback, after a backoff. Returns false if the original deadline
  * has passed. */

@@ -13,7 +13,8 @@ static struct router_call **find_place(struct shard_batch *batch, const struct r
 	return NULL;
 }
 
-static void deliver(struct shard_batch *batch, struct op_call op, int err, const struct result *res)
+static void deliver(struct shard_batch *batch, struct op_call op, int err,
+		    const struct fsm_result *res)
 {
 	if (op.cb)
 		operation_complete(op, batch, err, res);
@@ -51,7 +52,7 @@ static void fill_window(struct shard_batch *batch)
 	batch->ops->done(batch);
 }
 
-static void on_result(struct router_call *call, int err, const struct result *res)
+static void on_result(struct router_call *call, int err, const struct fsm_result *res)
 {
 	struct shard_batch *batch = call->arg;
 

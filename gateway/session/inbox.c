@@ -169,7 +169,7 @@ static void check_caught_up(struct ws_session *s)
 
 /* Sets the position from which delivery starts. Returns NULL if the client's cursor is
  * accepted, or else the `reason` field of the welcome frame. */
-static const char *choose_start(struct ws_session *s, const struct result *r)
+static const char *choose_start(struct ws_session *s, const struct account_get_response *r)
 {
 	if (same_epoch(s)) {
 		s->inbox.acked = s->inbox.client_cursor = s->inbox.hello_cursor;
@@ -208,7 +208,7 @@ static void put_limits(struct wire *w, struct buf *scratch)
 	wire_put(w, W_LIMITS, scratch->data, scratch->len);
 }
 
-static void send_welcome(struct ws_session *s, const struct result *r)
+static void send_welcome(struct ws_session *s, const struct account_get_response *r)
 {
 	const char *reason = choose_start(s, r);
 	uint8_t session_id[16];
@@ -266,9 +266,9 @@ static void send_welcome(struct ws_session *s, const struct result *r)
 static void on_start(struct shard_subscription *sub, const struct fsm_result *result)
 {
 	struct ws_session *s = sub->arg;
-	struct result account, *r = &account;
+	const struct account_get_response account = account_get_decode(0, result), *r = &account;
 
-	if (!result_unpack(r, result)) {
+	if (r->status < 0) {
 		shard_client_unsubscribe(s->env->shards, sub);
 		on_end(sub, ERR_UNAVAILABLE);
 		return;
@@ -420,10 +420,10 @@ void session_on_credit(struct ws_session *s, const struct wire *w)
 
 /* ---- persisting the cursor --------------------------------------------------------------- */
 
-static void on_cursor_stored(struct router_call *c, int status, const struct result *res)
+static void on_cursor_stored(struct router_call *c, int status, const struct fsm_result *res)
 {
 	struct ws_session *s = c->arg;
-	uint64_t cursor = c->cmd.cursor;
+	uint64_t cursor = s->inbox.cursor_in_flight;
 
 	s->inbox.cursor_call = NULL;
 	router_free(s->env->router, c);
@@ -446,7 +446,7 @@ static void on_cursor_stored(struct router_call *c, int status, const struct res
 		session_arm_timer(s, s->inbox.cursor_ms);
 }
 
-static void on_final_cursor_stored(struct router_call *c, int status, const struct result *res)
+static void on_final_cursor_stored(struct router_call *c, int status, const struct fsm_result *res)
 {
 	(void)status; /* after a failure, the next hello supplies the cursor again */
 	(void)res;
@@ -455,18 +455,19 @@ static void on_final_cursor_stored(struct router_call *c, int status, const stru
 
 static struct router_call *propose_cursor(struct ws_session *s, router_cb *cb)
 {
+	struct inbox_acknowledge_request req = { s->account, s->device, s->inbox.client_cursor };
 	struct router_call *c = router_alloc(s->env->router);
 
 	if (!c)
 		return NULL;
-	c->id = c->payer = s->account;
+	c->payer = s->account;
 	c->cb = cb;
 	c->arg = s;
-	c->cmd.type = CMD_CURSOR;
-	c->cmd.account = s->account;
-	c->cmd.device = s->device;
-	c->cmd.cursor = s->inbox.client_cursor;
-	AZ(router_propose(s->env->router, c));
+	s->inbox.cursor_in_flight = req.cursor;
+	if (router_start(s->env->router, c, inbox_acknowledge(&req, NULL))) {
+		router_free(s->env->router, c);
+		return NULL;
+	}
 	return c;
 }
 
@@ -490,7 +491,7 @@ void session_flush_cursor(struct ws_session *s)
 			s->inbox.cursor_rejected;
 
 	if (s->inbox.cursor_call) {
-		reported |= s->inbox.cursor_call->cmd.cursor == s->inbox.client_cursor;
+		reported |= s->inbox.cursor_in_flight == s->inbox.client_cursor;
 		s->inbox.cursor_call->cb = on_final_cursor_stored;
 		s->inbox.cursor_call = NULL;
 	}

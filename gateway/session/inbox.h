@@ -10,6 +10,7 @@ struct ws_session;
 struct session_inbox {
 	struct shard_subscription sub;	 /* to the account's inbox */
 	struct router_call *cursor_call; /* persists client_cursor; NULL if not in flight */
+	uint64_t cursor_in_flight;	 /* the value that cursor_call persists */
 	uint64_t hello_cursor;		 /* of the `hello` frame */
 	/* Positions in the inbox, whose records are numbered consecutively from 1. */
 	uint64_t next_n;	     /* next inbox sequence number to deliver */

@@ -3,6 +3,7 @@
 #define QUIPU_GATEWAY_SESSION_OUTPUT_H
 
 #include "gateway/session/session.h"
+#include "services/account/account.h"
 
 #define SESSION_NO_ID UINT64_MAX
 
@@ -62,7 +63,7 @@ void session_error_rate(struct ws_session *s, const char *bucket, uint64_t wait_
 			uint64_t seq);
 
 /* Sends the error frame for a shard result, including its extension fields. */
-void session_error_result(struct ws_session *s, const struct result *res, uint64_t id,
+void session_error_result(struct ws_session *s, const struct fsm_result *res, uint64_t id,
 			  uint64_t seq);
 
 /* Sends an error frame and closes the session with `code`. */
@@ -75,6 +76,6 @@ void session_close_if_drained(struct ws_session *s);
 
 /* Compares the token's device epoch with a shard result. On a mismatch, closes the session and
  * returns false. */
-bool session_check_device(struct ws_session *s, const struct result *r);
+bool session_check_device(struct ws_session *s, const struct account_get_response *r);
 
 #endif

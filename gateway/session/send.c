@@ -116,13 +116,14 @@ static void retry_parked(struct ws_session *s, uint64_t to)
 	}
 }
 
-static void reject_send(struct ws_session *s, struct router_call *c, const struct result *res)
+static void reject_send(struct ws_session *s, struct router_call *c, const struct fsm_result *res)
 {
+	const struct send_result sent = send_result_decode(0, res);
 	uint64_t to = c->cmd.send.to;
 
 	TRACE_END(&send_of(c)->span, SPAN_WEBSOCKET_SEND, .text = { status_problem(res->status) });
 	if (res->status == ST_RATE)
-		session_error_rate(s, send_limit_name(res->device), (uint32_t)res->n,
+		session_error_rate(s, send_limit_name(sent.limit), (uint32_t)sent.retry_ms,
 				   send_of(c)->id, c->cmd.send.seq);
 	else
 		session_error_result(s, res, send_of(c)->id, c->cmd.send.seq);
@@ -183,25 +184,23 @@ void session_set_device_count(struct ws_session *s, uint32_t n_devices)
 	s->sends.info_ms = session_now(s);
 }
 
-static void on_account_loaded(struct router_call *c, int status, const struct result *res)
+static void on_account_loaded(void *arg, const struct account_get_response *res)
 {
-	struct ws_session *s = c->arg;
+	struct ws_session *s = arg;
+	int err = res->status < 0 ? res->status : 0;
 
 	s->sends.info_call = NULL;
-	if (status == 0 && !session_check_device(s, res)) {
-		router_free(c->router, c);
+	if (!err && !session_check_device(s, res))
 		return;
-	}
-	if (status == 0)
+	if (!err)
 		session_set_device_count(s, res->n_devices);
-	router_free(c->router, c);
 	LIST_FOREACH_SAFE(l, &s->sends.list) {
 		struct router_call *call = call_of(l);
 
 		if (!send_of(call)->awaits_info)
 			continue;
-		if (status)
-			fail_send(s, call, status);
+		if (err)
+			fail_send(s, call, err);
 		else
 			propose_own_copy(s, call);
 		if (s->state == SESSION_CLOSED)
@@ -211,6 +210,7 @@ static void on_account_loaded(struct router_call *c, int status, const struct re
 
 static void load_account(struct ws_session *s)
 {
+	struct account_get_request req = { .account = s->account, .device = s->device };
 	struct router_call *c;
 
 	if (s->sends.info_call)
@@ -218,15 +218,9 @@ static void load_account(struct ws_session *s)
 	c = router_alloc(s->env->router);
 	if (!c)
 		return;
-	memset(&c->query, 0, sizeof c->query);
-	c->id = s->account;
-	c->cb = on_account_loaded;
 	c->arg = s;
-	c->query.type = QUERY_ACCOUNT;
-	c->query.account = s->account;
-	c->query.device = s->device;
 	s->sends.info_call = c;
-	router_query(s->env->router, c);
+	AZ(router_start(s->env->router, c, account_get(&req, on_account_loaded)));
 }
 
 /* ---- part 0: the recipient's record ------------------------------------------------------ */
@@ -242,16 +236,17 @@ static bool predecessor_in_flight(struct ws_session *s, const struct cmd_send *m
 	return false;
 }
 
-static void on_part_done(struct router_call *c, int status, const struct result *res)
+static void on_part_done(struct router_call *c, int status, const struct fsm_result *res)
 {
+	const struct send_result sent = send_result_decode(status, res);
 	struct ws_session *s = c->arg;
 	struct pending_send *send = send_of(c);
 
-	if (status) {
-		fail_send(s, c, status);
+	if (sent.status < 0) {
+		fail_send(s, c, sent.status);
 		return;
 	}
-	if (res->status == ST_GAP && send->part == 0) {
+	if (sent.status == ST_GAP && send->part == 0) {
 		if (predecessor_in_flight(s, &c->cmd.send)) {
 			send->parked = true; /* the router still enforces the deadline */
 			s->sends.n_parked++;
@@ -260,18 +255,18 @@ static void on_part_done(struct router_call *c, int status, const struct result 
 		if (send->gaps++ < SEND_GAP_RETRIES && router_retry(s->env->router, c))
 			return;
 	}
-	if (res->status != ST_OK) {
+	if (sent.status != ST_OK) {
 		reject_send(s, c, res);
 		return;
 	}
 	if (send->part) {
-		acknowledge_send(s, c, res->n);
+		acknowledge_send(s, c, sent.n);
 		return;
 	}
 	retry_parked(s, c->cmd.send.to);
-	send->position = send_position_of(res);
+	send->position = send_position_of(&sent);
 	if (!send->needs_copy) {
-		acknowledge_send(s, c, c->cmd.send.to == s->account ? res->n : 0);
+		acknowledge_send(s, c, c->cmd.send.to == s->account ? sent.n : 0);
 	} else if (info_is_stale(s, c)) {
 		send->awaits_info = true;
 		load_account(s);

@@ -133,7 +133,8 @@ void session_error(struct ws_session *s, enum session_problem p, uint64_t id, ui
 	put_problem(s, &wp, id, seq, 0, 0);
 }
 
-void session_error_result(struct ws_session *s, const struct result *res, uint64_t id, uint64_t seq)
+void session_error_result(struct ws_session *s, const struct fsm_result *res, uint64_t id,
+			  uint64_t seq)
 {
 	struct shard_problem f;
 
@@ -160,7 +161,7 @@ void session_error_rate(struct ws_session *s, const char *bucket, uint64_t wait_
 
 void session_error_status(struct ws_session *s, int status, uint64_t id, uint64_t seq)
 {
-	session_error_result(s, &(struct result){ .status = status }, id, seq);
+	session_error_result(s, &(struct fsm_result){ .status = status }, id, seq);
 }
 
 /* ---- closing ----------------------------------------------------------------------------- */
@@ -305,7 +306,7 @@ static void notify_token_expiry(struct ws_session *s, uint64_t now_ms)
 	session_send_frame(s, &w);
 }
 
-bool session_check_device(struct ws_session *s, const struct result *r)
+bool session_check_device(struct ws_session *s, const struct account_get_response *r)
 {
 	if (r->status || r->epoch > s->epoch) {
 		session_fail(s, P_DEVICE_REMOVED, SESSION_NO_ID, CLOSE_REMOVED, NULL);

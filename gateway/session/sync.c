@@ -9,6 +9,7 @@
 struct page {
 	struct list link; /* session->pages.list */
 	uint64_t id;
+	struct inbox_read_request request;
 };
 
 static struct page *page_of(struct router_call *c)
@@ -39,8 +40,8 @@ void session_cancel_syncs(struct ws_session *s)
 	}
 }
 
-static void put_page(struct ws_session *s, const struct router_call *c, uint64_t id,
-		     const struct result *res)
+static void put_page(struct ws_session *s, struct router_call *c, uint64_t id,
+		     const struct inbox_read_response *res)
 {
 	const struct page_options o = { .id = id,
 					.format = (enum wire_format)s->format,
@@ -48,27 +49,28 @@ static void put_page(struct ws_session *s, const struct router_call *c, uint64_t
 					.expiry_ms = clock_expiry_ms(s->env->clock) };
 	struct wire w;
 
-	if (sync_build_page(&w, &s->env->scratch, &c->query, res, &o))
+	if (sync_build_page(&w, &s->env->scratch, &page_of(c)->request, res, &o))
 		session_error(s, P_INTERNAL, id, SESSION_NO_ID, NULL, NULL);
 	else
 		session_send_frame(s, &w);
 }
 
-static void on_page(struct router_call *c, int status, const struct result *res)
+static void on_page(struct router_call *c, int status, const struct fsm_result *res)
 {
+	const struct inbox_read_response page = inbox_read_decode(status, res);
 	struct ws_session *s = c->arg;
 	uint64_t id = page_of(c)->id;
 
 	untrack_page(s, c);
 	if (status == ERR_FORMAT) {
 		session_error(s, P_INTERNAL, id, SESSION_NO_ID, NULL, NULL);
-	} else if (status) {
+	} else if (page.status < 0) {
 		session_error(s, P_UNAVAILABLE, id, SESSION_NO_ID, NULL, "none");
-	} else if (res->status) {
-		session_error_status(s, res->status, id, SESSION_NO_ID);
+	} else if (page.status) {
+		session_error_status(s, page.status, id, SESSION_NO_ID);
 	} else {
-		session_inbox_extend(s, res->inbox_end);
-		put_page(s, c, id, res);
+		session_inbox_extend(s, page.inbox_end);
+		put_page(s, c, id, &page);
 	}
 	router_free(s->env->router, c);
 }
@@ -77,7 +79,7 @@ void session_on_sync(struct ws_session *s, const struct wire *w)
 {
 	uint64_t id = w->u[W_ID];
 	struct router_call *c;
-	struct query q;
+	struct inbox_read_request q;
 	const char *error = sync_build_query(&q, w, s->account, s->device);
 
 	if (error) {
@@ -93,12 +95,12 @@ void session_on_sync(struct ws_session *s, const struct wire *w)
 		session_error(s, P_BUSY, id, SESSION_NO_ID, NULL, NULL);
 		return;
 	}
-	c->id = c->client = s->account;
+	c->client = s->account;
 	c->cb = on_page;
 	c->arg = s;
-	c->query = q;
+	page_of(c)->request = q;
 	page_of(c)->id = id;
 	list_append(&s->pages.list, &page_of(c)->link);
 	s->pages.count++;
-	router_query(s->env->router, c);
+	AZ(router_start(s->env->router, c, inbox_read(&q, NULL)));
 }

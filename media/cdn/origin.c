@@ -476,8 +476,7 @@ static void on_committed(struct consumer_task *task, const struct fsm_result *re
 	struct origin_queue *queue = to_queue(task);
 	struct origin *o = queue->origin;
 	struct list *l;
-	struct result r = { .records = result->data, .records_len = result->len };
-	struct bytes wanted = media_mark_uploaded_decode(0, &r).wanted;
+	struct bytes wanted = media_mark_uploaded_decode(0, result).wanted;
 	size_t i;
 
 	for (i = 0; (l = list_pop(&queue->committing)); i++) {

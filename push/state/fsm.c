@@ -147,12 +147,8 @@ unsigned push_fsm_devices(struct fsm *m, uint64_t account, struct push_device ou
 		};
 	for (i = 0; i < n; i++)
 		memcpy(out[i].salt, row + i * DEVICE_ENTRY_SIZE + ENTRY_SALT, 16);
-	for (i = 0; i < n; i++) {
-		struct result r = { 0 };
-
-		account_device_active(m, account, out[i].device, &r);
-		out[i].cursor = r.cursor;
-	}
+	for (i = 0; i < n; i++)
+		out[i].cursor = account_device_cursor(m, account, out[i].device);
 	return n;
 }
 

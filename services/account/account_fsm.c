@@ -59,6 +59,13 @@ uint32_t account_device_epoch(struct fsm *m, uint64_t account, uint32_t device)
 	return row && !(get_u32(row + D_FLAGS) & DEVICE_REMOVED) ? get_u32(row + D_EPOCH) : 0;
 }
 
+uint64_t account_device_cursor(struct fsm *m, uint64_t account, uint32_t device)
+{
+	const uint8_t *row = account_get_device_row(m, account, device);
+
+	return row ? get_u64(row + D_CURSOR) : 0;
+}
+
 bool account_caller_active(struct fsm *m, const struct caller *caller)
 {
 	return caller->epoch &&
@@ -172,23 +179,41 @@ int account_remove_device(struct fsm *m, uint64_t account, uint32_t device)
 	return ST_OK;
 }
 
-int account_advance_cursor(struct fsm *m, const struct cmd *c)
+OP_HANDLER(account_add)
 {
-	uint8_t *row = account_get_row(m, c->account), *d;
+	return account_create(m, req->account);
+}
+
+OP_HANDLER(device_add)
+{
+	int status = account_add_device(m, req->account, &res->device);
+
+	res->epoch = status ? 0 : DEVICE_FIRST_EPOCH;
+	return status;
+}
+
+OP_HANDLER(device_remove)
+{
+	return account_remove_device(m, req->account, req->device);
+}
+
+OP_HANDLER(inbox_acknowledge)
+{
+	uint8_t *row = account_get_row(m, req->account), *d;
 
 	if (!row)
 		return ST_NOT_FOUND;
-	if (c->cursor > get_u64(row + A_LAST_N))
+	if (req->cursor > get_u64(row + A_LAST_N))
 		return ST_AHEAD;
-	d = account_get_device_row(m, c->account, c->device);
+	d = account_get_device_row(m, req->account, req->device);
 	if (!d)
 		return ST_NOT_FOUND;
 	if (get_u32(d + D_FLAGS) & DEVICE_REMOVED)
 		return ST_DEVICE_REMOVED;
-	if (c->cursor > get_u64(d + D_CURSOR)) {
-		put_u64(d + D_CURSOR, c->cursor);
+	if (req->cursor > get_u64(d + D_CURSOR)) {
+		put_u64(d + D_CURSOR, req->cursor);
 		row_dirty(m->store, d);
-		account_update_floor(m, c->account);
+		account_update_floor(m, req->account);
 	}
 	return ST_OK;
 }
@@ -213,3 +238,8 @@ const struct table_rule account_table_rule = {
 	.slot = row_slot_by_id,
 	.import_row = import_account,
 };
+
+#define TABLE "services/account/account.tbl"
+#include "services/operation_define.inc"
+
+const struct service_ops account_service = { .operations = operations };

@@ -5,6 +5,7 @@
 #ifndef QUIPU_SERVICES_ACCOUNT_ACCOUNT_FSM_H
 #define QUIPU_SERVICES_ACCOUNT_ACCOUNT_FSM_H
 
+#include "services/account/account.h"
 #include "services/service.h"
 
 enum account_row {
@@ -61,10 +62,6 @@ int account_add_device(struct fsm *m, uint64_t account, uint32_t *device);
  * ST_NOT_FOUND. */
 int account_remove_device(struct fsm *m, uint64_t account, uint32_t device);
 
-/* Advances a device's cursor. Returns ST_OK, ST_NOT_FOUND, ST_DEVICE_REMOVED, or ST_AHEAD if
- * the cursor is past the end of the inbox. */
-int account_advance_cursor(struct fsm *m, const struct cmd *c);
-
 /* Raises A_FLOOR of an existing account to the lowest cursor of its devices, if it has any. */
 void account_update_floor(struct fsm *m, uint64_t account);
 
@@ -77,8 +74,7 @@ uint32_t account_device_epoch(struct fsm *m, uint64_t account, uint32_t device);
 /* Returns true if the device exists and its access token has not been revoked. */
 bool account_caller_active(struct fsm *m, const struct caller *caller);
 
-/* Sets r->cursor and r->epoch if the device has a row. Returns false if the device does not
- * exist or was removed. */
-bool account_device_active(struct fsm *m, uint64_t account, uint32_t device, struct result *r);
+/* Returns the device's cursor, or 0 if the device is unknown. */
+uint64_t account_device_cursor(struct fsm *m, uint64_t account, uint32_t device);
 
 #endif

@@ -63,13 +63,9 @@ bool dedupe_row_find(const uint8_t *row, uint64_t id, uint64_t *offset);
 int chat_next_timestamp(struct fsm *m, uint64_t seen, uint64_t origin, uint64_t *stamp,
 			uint64_t *retry_ms);
 
-/* Applies a send and stores its status in *st. */
+/* Applies a send. *r starts as zeros. */
 int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint8_t nonce[16],
-		    struct result *r, struct err *e, int *st);
-
-/* Applies a command whose key the shard does not serve. The status is ST_MOVED, unless the command
- * repeats a send that the shard remembers. */
-int chat_apply_moved(struct fsm *m, const struct cmd *c, struct result *r, struct err *e);
+		    struct send_result *r, struct err *e);
 
 /* Returns the shard that owned `key` when the cluster was created. The key's rows must be in this
  * shard. */
@@ -78,7 +74,7 @@ uint32_t chat_initial_shard(struct fsm *m, uint64_t key);
 bool chat_group_exists(struct fsm *m, uint64_t group);
 
 /* Checks the sender's membership, role and group epoch, and returns the status. */
-int chat_group_check_send(struct fsm *m, const struct cmd_send *s, struct result *r);
+int chat_group_check_send(struct fsm *m, const struct cmd_send *s, struct send_result *r);
 
 /* Allocates the next sequence number of an existing group. */
 uint64_t chat_group_next_sequence(struct fsm *m, uint64_t group);
@@ -108,14 +104,7 @@ bool contact_is_blocked(struct fsm *m, uint64_t account, uint64_t other);
 /* Resets the accepted contacts, profile and state of an account after a registration. */
 void contact_reset_account(struct fsm *m, uint64_t account);
 
-/* Executes QUERY_ACCOUNT or QUERY_PAGE, with the contract of service_ops.query. */
-int inbox_query(struct fsm *m, const struct query *q, struct result *r, struct buf *records,
-		struct err *e);
-
 extern const struct fsm_retention_ops chat_retention;
-
-/* Applies RETAIN_HOLD or RETAIN_ERASE and returns the status. */
-int chat_apply_retention(struct fsm *m, const struct cmd *c, const uint8_t nonce[16]);
 
 /* Returns the saved acknowledgement of a send whose record was trimmed, or NULL. */
 const uint8_t *dedupe_result_find(struct fsm *m, uint64_t account, uint32_t device, uint64_t id);
@@ -132,6 +121,6 @@ void chat_append_event(struct fsm *m, uint64_t account, uint32_t device, const c
 uint32_t device_list_epoch(struct fsm *m, uint64_t account); /* 0 if there is no list */
 /* Checks that a send carries keys for exactly the recipient's listed devices, and returns the
  * status. On a mismatch, the result's data is a struct keys_mismatch. */
-int device_list_check_send(struct fsm *m, const struct cmd_send *s, struct result *r);
+int device_list_check_send(struct fsm *m, const struct cmd_send *s);
 
 #endif

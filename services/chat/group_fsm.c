@@ -35,7 +35,7 @@ bool chat_group_exists(struct fsm *m, uint64_t group)
 	return group_row(m, group) != NULL;
 }
 
-int chat_group_check_send(struct fsm *m, const struct cmd_send *s, struct result *r)
+int chat_group_check_send(struct fsm *m, const struct cmd_send *s, struct send_result *r)
 {
 	unsigned role = group_member_role(m, s->to, s->from);
 	const uint8_t *row;
@@ -51,7 +51,7 @@ int chat_group_check_send(struct fsm *m, const struct cmd_send *s, struct result
 	    get_u32(row + G_RULES) & GROUPRULES_SEND)
 		return ST_ROLE;
 	if (s->group_epoch != get_u32(row + G_EPOCH)) {
-		r->epoch = get_u32(row + G_EPOCH);
+		r->group_epoch = get_u32(row + G_EPOCH);
 		return ST_GROUP_EPOCH;
 	}
 	return ST_OK;

@@ -46,23 +46,21 @@ static int replace_previous_session(struct node *node, uint32_t shard, const str
 }
 
 /* Checks that the device is active, and chooses where delivery starts: after its cursor, unless it
- * requested a position. `start` and `data` receive the result of QUERY_ACCOUNT. */
+ * requested a position. `start` and `data` receive the result of account_get. */
 static int admit_device(struct node *node, struct fsm *fsm, struct subscriber *sub,
 			struct fsm_result *start, struct buf *data)
 {
-	struct query query = { .type = QUERY_ACCOUNT,
-			       .account = sub->key,
-			       .device = sub->reader,
-			       .from = sub->next_seq };
-	struct result account;
+	struct account_get_request request = { sub->key, sub->reader, sub->next_seq };
+	struct account_get_response account;
 	struct buf encoded = BUF_INIT;
 	struct err e = { 0 };
 	int rv;
 
-	query_encode(&encoded, &query);
+	operation_cmd(account_get(&request, NULL), &encoded);
 	rv = fsm_query(fsm, encoded.data, encoded.len, start, data, &e);
 	buf_release(&encoded);
-	if (rv || !result_unpack(&account, start))
+	account = account_get_decode(rv, start);
+	if (rv || account.status < 0)
 		return rv == ERR_AGAIN ? rv : ERR_UNAVAILABLE;
 	if (account.status)
 		return account.status == ST_NOT_FOUND && !account.n_devices ? ERR_NOT_FOUND :
@@ -77,9 +75,7 @@ static int admit_device(struct node *node, struct fsm *fsm, struct subscriber *s
 
 static bool device_is_removed(struct fsm *fsm, const struct subscriber *sub)
 {
-	struct result unused = { 0 };
-
-	return !account_device_active(fsm, sub->key, sub->reader, &unused);
+	return !account_device_epoch(fsm, sub->key, sub->reader);
 }
 
 /* ---- Ephemeral signals ------------------------------------------------------------------- */

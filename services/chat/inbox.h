@@ -1,7 +1,7 @@
 /* The rules for devices that subscribe to their account's inbox.
  *
  * In a struct shard_subscription, `key` is the account and `reader` is the device. If `from` is 0,
- * delivery resumes after the device's stored cursor. start() receives the result of QUERY_ACCOUNT.
+ * delivery resumes after the device's stored cursor. start() receives the result of account_get.
  * Besides the errors in consensus/client/shard_client.h, end() can report:
  *
  *   ERR_NOT_FOUND  the account does not exist

@@ -12,28 +12,14 @@ uint64_t account_inbox_end(struct fsm *m, uint64_t account)
 	return row ? get_u64(row + A_LAST_N) : 0;
 }
 
-/* Returns false if the device is unknown or removed. Unless it is unknown, sets r->cursor and
- * r->epoch, which is never 0. */
-bool account_device_active(struct fsm *m, uint64_t account, uint32_t device, struct result *r)
+static int read_account(struct fsm *m, uint64_t account, uint32_t reader,
+			struct account_get_response *r)
 {
-	uint8_t *device_row = account_get_device_row(m, account, device);
-
-	if (!device_row)
-		return false;
-	r->cursor = get_u64(device_row + D_CURSOR);
-	r->epoch = get_u32(device_row + D_EPOCH);
-	return !(get_u32(device_row + D_FLAGS) & DEVICE_REMOVED);
-}
-
-static void query_account(struct fsm *m, const struct query *q, struct result *r)
-{
-	uint8_t *row = account_get_row(m, q->account);
+	uint8_t *row = account_get_row(m, account);
 	unsigned i, at, count = 0;
 
-	if (!row || (get_u32(row + A_FLAGS) & ACCOUNT_ERASED && !q->device)) {
-		r->status = ST_NOT_FOUND;
-		return;
-	}
+	if (!row || (get_u32(row + A_FLAGS) & ACCOUNT_ERASED && !reader))
+		return ST_NOT_FOUND;
 	r->inbox_end = get_u64(row + A_LAST_N);
 	r->inbox_oldest = 1;
 	r->n_devices = get_u32(row + A_N_DEVICES);
@@ -48,12 +34,31 @@ static void query_account(struct fsm *m, const struct query *q, struct result *r
 			count++;
 		}
 	}
-	if (q->device && !account_device_active(m, q->account, q->device, r))
-		r->status = r->epoch ? ST_DEVICE_REMOVED : ST_NOT_FOUND;
+	if (!reader)
+		return ST_OK;
+	row = account_get_device_row(m, account, reader);
+	if (!row)
+		return ST_NOT_FOUND;
+	r->cursor = get_u64(row + D_CURSOR);
+	r->epoch = get_u32(row + D_EPOCH);
+	return get_u32(row + D_FLAGS) & DEVICE_REMOVED ? ST_DEVICE_REMOVED : ST_OK;
+}
+
+OP_HANDLER(account_get)
+{
+	int status = read_account(m, req->account, req->device, res);
+	uint64_t from = req->from ? req->from : req->device ? res->cursor + 1 : 0;
+
+	res->shard = m->shard;
+	if (!status)
+		status = store_check(m->store, ctx->err);
+	return status ?
+		       status :
+		       store_key_oldest(m->store, req->account, from, &res->inbox_oldest, ctx->err);
 }
 
 struct page {
-	struct result *r;
+	struct inbox_read_response *res;
 	struct buf *out;
 	uint64_t last_hidden; /* see auth_previous_owner_end() */
 };
@@ -66,66 +71,56 @@ static bool add_to_page(void *arg, const struct record *rec)
 
 	/* The new owner of a phone number must not learn the previous owner's senders. */
 	record_put_wire(page->out, hidden ? &redacted : rec);
-	page->r->n_records++;
-	page->r->next = rec->n;
+	page->res->n_records++;
+	page->res->next = rec->n;
 	return page->out->len < RESULT_DATA_MAX - 2 * RECORD_PAYLOAD_MAX;
 }
 
-/* Finds the oldest retained sequence number. The value is exact only if it is past the reader's
- * position, which is the only case in which the reader needs it. */
-static int query_oldest(struct fsm *m, const struct query *q, struct result *r, struct err *e)
+OP_HANDLER(inbox_read)
 {
-	uint64_t from = q->from ? q->from : q->device ? r->cursor + 1 : 0;
-
-	return r->status ? 0 : store_key_oldest(m->store, q->account, from, &r->inbox_oldest, e);
-}
-
-/* Executes QUERY_ACCOUNT, or QUERY_PAGE, which appends a page of the inbox to `records` (newest
- * first if q->back is set). r->next is the q->from of the following page. Returns 0 or a store
- * error; a rejection is reported in r->status. */
-int inbox_query(struct fsm *m, const struct query *q, struct result *r, struct buf *records,
-		struct err *e)
-{
-	struct page page = { .r = r, .out = records };
-	uint32_t limit = q->limit ? q->limit : 100;
-	size_t max_bytes = q->max_bytes ? q->max_bytes : QUERY_BYTES_MAX;
+	struct page page = { .res = res, .out = &ctx->scratch };
+	uint32_t limit = req->limit ? req->limit : 100;
+	size_t max_bytes = req->max_bytes ? req->max_bytes : QUERY_BYTES_MAX;
 	uint64_t oldest = 1;
-	int rv;
+	struct account_get_response account = { 0 };
+	int rv = read_account(m, req->account, req->device, &account);
 
-	query_account(m, q, r);
-	rv = store_check(m->store, e);
-	if (!rv && q->type == QUERY_ACCOUNT)
-		rv = query_oldest(m, q, r, e);
-	if (rv || q->type == QUERY_ACCOUNT || r->status)
+	if (!rv)
+		rv = store_check(m->store, ctx->err);
+	if (rv)
 		return rv;
-	if (q->device) /* operators query without a device and see all records */
-		page.last_hidden = auth_previous_owner_end(m, q->account);
-	if (!q->back) {
-		uint64_t from = q->from ? q->from : 1;
+	res->epoch = account.epoch;
+	res->inbox_end = account.inbox_end;
+	res->inbox_oldest = 1;
+	if (req->device) /* operators query without a device and see all records */
+		page.last_hidden = auth_previous_owner_end(m, req->account);
+	if (!req->back) {
+		uint64_t from = req->from ? req->from : 1;
 
 		/* If the start was trimmed, report that and begin at the oldest record. */
-		if (from <= r->inbox_end)
-			rv = store_read_key(m->store, q->account, from, limit, max_bytes,
-					    add_to_page, &page, &oldest, e);
+		if (from <= res->inbox_end)
+			rv = store_read_key(m->store, req->account, from, limit, max_bytes,
+					    add_to_page, &page, &oldest, ctx->err);
 		if (rv == ERR_TRUNCATED) {
-			r->inbox_oldest = from = oldest;
-			rv = from <= r->inbox_end ?
-				     store_read_key(m->store, q->account, from, limit, max_bytes,
-						    add_to_page, &page, &oldest, e) :
+			res->inbox_oldest = from = oldest;
+			rv = from <= res->inbox_end ?
+				     store_read_key(m->store, req->account, from, limit, max_bytes,
+						    add_to_page, &page, &oldest, ctx->err) :
 				     0;
 		}
-		if (!r->n_records)
-			r->next = from - 1;
-		r->next++;
-		r->complete = r->next > r->inbox_end;
+		if (!res->n_records)
+			res->next = from - 1;
+		res->next++;
+		res->complete = res->next > res->inbox_end;
 	} else {
-		rv = store_read_key_back(m->store, q->account, q->from, limit, max_bytes,
-					 add_to_page, &page, &oldest, e);
+		rv = store_read_key_back(m->store, req->account, req->from, limit, max_bytes,
+					 add_to_page, &page, &oldest, ctx->err);
 		if (rv == ERR_TRUNCATED) {
-			r->inbox_oldest = oldest;
+			res->inbox_oldest = oldest;
 			rv = 0;
 		}
-		r->complete = r->n_records == 0 || r->next <= oldest;
+		res->complete = res->n_records == 0 || res->next <= oldest;
 	}
+	res->records = buf_bytes(&ctx->scratch);
 	return rv;
 }

@@ -110,28 +110,28 @@ static void save_summary(struct fsm *m, struct cursor *in)
 	put_u64(row + R_N, ack.n);
 }
 
-/* Sets or releases the account's audit hold. */
-static int apply_hold(struct fsm *m, uint64_t account, bool held)
+OP_HANDLER(account_hold)
 {
-	uint8_t *row = account_get_row(m, account);
+	uint8_t *row = account_get_row(m, req->account);
 	uint32_t flags;
 
 	if (!row || get_u32(row + A_FLAGS) & ACCOUNT_ERASED)
 		return ST_NOT_FOUND;
 	flags = get_u32(row + A_FLAGS) & ~ACCOUNT_HELD;
-	put_u32(row + A_FLAGS, held ? flags | ACCOUNT_HELD : flags);
+	put_u32(row + A_FLAGS, req->held ? flags | ACCOUNT_HELD : flags);
 	row_dirty(m->store, row);
 	/* A scan that began before this change may have classified held records as dead. */
 	fsm_invalidate_scans(m);
-	fsm_key_verdict_changed(m, account);
+	fsm_key_verdict_changed(m, req->account);
 	return ST_OK;
 }
 
 /* Erases an account permanently: removes its devices, deletes its data in all services and notifies
  * its groups. The account row remains, marked ACCOUNT_ERASED, so that compaction deletes the
  * content of the account's records. */
-static int apply_erase(struct fsm *m, uint64_t account, const uint8_t nonce[16])
+OP_HANDLER(account_erase)
 {
+	uint64_t account = req->account;
 	uint8_t *row = account_get_row(m, account);
 	uint32_t devices[DEVICES_MAX];
 	unsigned i;
@@ -166,16 +166,9 @@ static int apply_erase(struct fsm *m, uint64_t account, const uint8_t nonce[16])
 	fsm_raise(m, EVENT_DEVICE_REMOVED, account);
 	m->erased++;
 	fsm_key_verdict_changed(m, account);
-	fsm_add_record(m, RECORD_ERASE, nonce)->key = account;
+	fsm_add_record(m, RECORD_ERASE, ctx->nonce)->key = account;
 	chat_notify_groups(m, account, 0); /* device list epoch 0 announces an erasure */
 	return ST_OK;
-}
-
-int chat_apply_retention(struct fsm *m, const struct cmd *c, const uint8_t nonce[16])
-{
-	if (c->retain.op == RETAIN_HOLD)
-		return apply_hold(m, c->account, c->hold);
-	return apply_erase(m, c->account, nonce);
 }
 
 /* Raises the inbox floor of an existing account past its trimmed records. No device can acknowledge

@@ -25,7 +25,7 @@
 #define RETRY_AFTER_MAX_MS 60000
 
 struct dup_search {
-	struct result *r;
+	struct send_result *r;
 	const struct cmd_send *s;
 	bool found; /* the original record exists */
 	bool same;  /* it has the same message ID as the retry */
@@ -52,15 +52,15 @@ static bool on_original_record(void *arg, const struct record *rec)
 /* Returns the original acknowledgement, or ST_SEQ_CONFLICT if the sequence number was used for
  * another message. The original record may be trimmed, in this batch, or in the log. */
 static int acknowledge_duplicate(struct fsm *m, const struct cmd_send *s, uint64_t offset,
-				 struct result *r, struct err *e, int *st)
+				 struct send_result *r, struct err *e)
 {
 	struct dup_search search = { r, s, false, false };
 	uint64_t batch_offset = store_meta(m->store)->next_offset;
 	int rv;
 
 	if (offset & DEDUPE_ELSEWHERE) {
-		r->n = offset & ~DEDUPE_ELSEWHERE;
-		*st = ST_ELSEWHERE;
+		r->ack_shard = (uint32_t)offset;
+		r->status = ST_ELSEWHERE;
 		return 0;
 	}
 	if (offset < store_trim_offset(m->store)) {
@@ -68,7 +68,7 @@ static int acknowledge_duplicate(struct fsm *m, const struct cmd_send *s, uint64
 							  s->seq << 1 | s->part);
 
 		if (!saved) {
-			*st = ST_SETTLED; /* too old to retry */
+			r->status = ST_SETTLED; /* too old to retry */
 			return 0;
 		}
 		search.same = memcmp(saved + R_MID, s->mid, 16) == 0;
@@ -91,7 +91,7 @@ static int acknowledge_duplicate(struct fsm *m, const struct cmd_send *s, uint64
 				       "missing",
 				       (unsigned long long)offset);
 	}
-	*st = search.same ? ST_OK : ST_SEQ_CONFLICT;
+	r->status = search.same ? ST_OK : ST_SEQ_CONFLICT;
 	return 0;
 }
 
@@ -249,26 +249,24 @@ static struct treatment treatment_of(struct fsm *m, const struct cmd_send *s)
 	return treatment;
 }
 
-/* ST_RATE reuses two result fields: `device` names the limit, and `n` is the wait in ms. */
-static int reject_rate_limited(struct result *r, enum send_limit limit, uint64_t wait_ms)
+static int reject_rate_limited(struct send_result *r, enum send_limit limit, uint64_t wait_ms)
 {
-	r->device = limit;
-	r->n = wait_ms < RETRY_AFTER_MAX_MS ? wait_ms : RETRY_AFTER_MAX_MS;
+	r->limit = limit;
+	r->retry_ms = wait_ms < RETRY_AFTER_MAX_MS ? wait_ms : RETRY_AFTER_MAX_MS;
 	return ST_RATE;
 }
 
 static int check_send_limit(struct fsm *m, const struct cmd_send *s, enum send_limit limit,
-			    struct result *r)
+			    struct send_result *r)
 {
 	uint64_t wait_ms = send_limit_take(m, limit, s->to, s->from, s->headers_len + s->body_len);
 
 	return wait_ms ? reject_rate_limited(r, limit, wait_ms) : ST_OK;
 }
 
-/* Checks the sender's permission and rate limit, and allocates the group's next sequence number.
- * r->next returns the estimated bytes of all members' copies. */
+/* Checks the sender's permission and rate limit, and allocates the group's next sequence number. */
 static int admit_to_group(struct fsm *m, const struct cmd_send *s, uint64_t *group_seq,
-			  struct result *r)
+			  struct send_result *r)
 {
 	int st = chat_group_check_send(m, s, r);
 
@@ -277,7 +275,7 @@ static int admit_to_group(struct fsm *m, const struct cmd_send *s, uint64_t *gro
 	if (st)
 		return st;
 	*group_seq = chat_group_next_sequence(m, s->to);
-	r->next = chat_group_copy_bytes(m, s->to, s->body_len);
+	r->copy_bytes = chat_group_copy_bytes(m, s->to, s->body_len);
 	return ST_OK;
 }
 
@@ -285,7 +283,7 @@ static int admit_to_group(struct fsm *m, const struct cmd_send *s, uint64_t *gro
  * sequence number, or 0 for a dropped message or a cancellation (CLASS_VOID, which only uses up
  * its seq). Sets *flags to additional message flags. */
 static int admit_to_mailbox(struct fsm *m, const struct cmd_send *s, uint64_t *inbox_seq,
-			    uint32_t *flags, struct result *r, struct err *e, int *st)
+			    uint32_t *flags, struct send_result *r, struct err *e)
 {
 	struct treatment treatment = { POOL_CONTACTS, SEND_LIMIT_CONTACT, false };
 	uint32_t account_flags;
@@ -293,19 +291,19 @@ static int admit_to_mailbox(struct fsm *m, const struct cmd_send *s, uint64_t *i
 	int rv;
 
 	*inbox_seq = *flags = 0;
-	*st = storage_quota_exhausted(m, s->from, s->cls == CLASS_VOID || s->part) ?
-		      ST_STORAGE_QUOTA :
-		      ST_OK;
-	if (*st || s->cls == CLASS_VOID)
+	r->status = storage_quota_exhausted(m, s->from, s->cls == CLASS_VOID || s->part) ?
+			    ST_STORAGE_QUOTA :
+			    ST_OK;
+	if (r->status || s->cls == CLASS_VOID)
 		return 0;
 	if (chat_is_group(s->to)) {
-		*st = admit_to_group(m, s, inbox_seq, r);
+		r->status = admit_to_group(m, s, inbox_seq, r);
 		return 0;
 	}
 	account_flags = get_u32(account_get_row(m, s->to) + A_FLAGS);
 	if (account_flags & ACCOUNT_HAS_DEVICE_LIST)
-		*st = device_list_check_send(m, s, r);
-	if (*st)
+		r->status = device_list_check_send(m, s);
+	if (r->status)
 		return 0;
 	if (account_flags & ACCOUNT_HAS_CONTACTS && s->from != s->to)
 		treatment = treatment_of(m, s);
@@ -313,22 +311,36 @@ static int admit_to_mailbox(struct fsm *m, const struct cmd_send *s, uint64_t *i
 	if (rv)
 		return rv;
 	if (full && treatment.pool == POOL_CONTACTS)
-		*st = ST_MAILBOX_FULL;
+		r->status = ST_MAILBOX_FULL;
 	else if (full)
-		*st = reject_rate_limited(r, SEND_LIMIT_POOL, RETRY_AFTER_MAX_MS);
+		r->status = reject_rate_limited(r, SEND_LIMIT_POOL, RETRY_AFTER_MAX_MS);
 	else if (s->from != s->to)
-		*st = check_send_limit(m, s, treatment.limit, r);
-	if (*st || treatment.dropped)
+		r->status = check_send_limit(m, s, treatment.limit, r);
+	if (r->status || treatment.dropped)
 		return 0;
 	*flags = treatment.limit == SEND_LIMIT_CONTACT ? 0 : CONTACT_REQUEST;
 	*inbox_seq = mailbox_append(m, s->to, treatment.pool, s->headers_len + s->body_len);
 	return 0;
 }
 
-/* Applies a send and stores its status in *st. Returns 0,
- * even for a rejected send, or a store error. */
+/* The recipient has moved away. The status is ST_MOVED, unless the shard remembers the send. */
+static int apply_moved_send(struct fsm *m, const struct cmd_send *s, struct send_result *r,
+			    struct err *e)
+{
+	uint8_t key[DEDUPE_KEY];
+	const uint8_t *row;
+	uint64_t offset;
+	uint32_t len;
+
+	row = row_get(m->store, T_DEDUPE, key, dedupe_key(key, s->from, s->device, s->seq), &len);
+	if (row && dedupe_row_find(row, s->seq << 1 | s->part, &offset))
+		return acknowledge_duplicate(m, s, offset, r, e);
+	r->status = row && s->seq <= get_u64(row + DEDUPE_FLOOR) ? ST_SETTLED : ST_MOVED;
+	return 0;
+}
+
 int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint8_t nonce[16],
-		    struct result *r, struct err *e, int *st)
+		    struct send_result *r, struct err *e)
 {
 	uint64_t id = s->seq << 1 | s->part, offset, stamp, n;
 	uint8_t key[DEDUPE_KEY], *row;
@@ -337,6 +349,8 @@ int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint8_t nonce
 	bool recipient_exists = true;
 	int rv;
 
+	if (!fsm_key_writable(m, s->to))
+		return apply_moved_send(m, s, r, e);
 	/* An unknown group is rejected later, with ST_NOT_MEMBER. */
 	if (!chat_is_group(s->to)) {
 		row = account_get_row(m, s->to);
@@ -345,34 +359,35 @@ int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint8_t nonce
 	dedupe_key(key, s->from, s->device, s->seq);
 	row = row_get(m->store, T_DEDUPE, key, DEDUPE_KEY, &len);
 	if (row && dedupe_row_find(row, id, &offset))
-		return acknowledge_duplicate(m, s, offset, r, e, st);
+		return acknowledge_duplicate(m, s, offset, r, e);
 	/* This check precedes the one for gaps. Earlier sends to an unknown recipient were
 	 * rejected too, so the gap would never close. */
 	if (!recipient_exists) {
-		*st = ST_UNKNOWN_RECIPIENT;
+		r->status = ST_UNKNOWN_RECIPIENT;
 		return 0;
 	}
 	if (row) {
 		uint64_t floor = get_u64(row + DEDUPE_FLOOR);
 
 		if (s->seq <= floor) {
-			*st = ST_SETTLED;
+			r->status = ST_SETTLED;
 			return 0;
 		}
 		if (s->part == 0 && s->after > floor &&
 		    !dedupe_row_find(row, s->after << 1, &offset)) {
-			*st = ST_GAP;
+			r->status = ST_GAP;
 			return 0;
 		}
 	} else if (s->part == 0 && s->after) {
-		*st = ST_GAP;
+		r->status = ST_GAP;
 		return 0;
 	}
-	*st = chat_next_timestamp(m, s->seen, s->part ? s->origin_lamport : 0, &stamp, &r->n);
-	if (*st)
+	r->status = chat_next_timestamp(m, s->seen, s->part ? s->origin_lamport : 0, &stamp,
+					&r->retry_ms);
+	if (r->status)
 		return 0;
-	rv = admit_to_mailbox(m, s, &n, &flags, r, e, st);
-	if (rv || *st)
+	rv = admit_to_mailbox(m, s, &n, &flags, r, e);
+	if (rv || r->status)
 		return rv;
 	rec = append_message(m, s, nonce, n, stamp);
 	if (n)
@@ -397,7 +412,7 @@ int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint8_t nonce
 	r->offset = rec->offset;
 	r->time_ms = m->time_ms;
 	r->n = n;
-	*st = ST_OK;
+	r->status = ST_OK;
 	return 0;
 }
 
@@ -409,25 +424,6 @@ int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint8_t nonce
  *
  * A full set spans more than a client's window (SEND_WINDOW). Evicted sends have therefore been
  * acknowledged, and one shard's floor is valid in every shard. */
-
-int chat_apply_moved(struct fsm *m, const struct cmd *c, struct result *r, struct err *e)
-{
-	struct cmd_send s = c->send;
-	uint32_t len;
-	const uint8_t *row;
-	uint8_t key[DEDUPE_KEY];
-	uint64_t offset;
-
-	r->status = ST_MOVED;
-	if (c->type != CMD_SEND)
-		return 0;
-	row = row_get(m->store, T_DEDUPE, key, dedupe_key(key, s.from, s.device, s.seq), &len);
-	if (row && dedupe_row_find(row, s.seq << 1 | s.part, &offset))
-		return acknowledge_duplicate(m, &s, offset, r, e, &r->status);
-	if (row && s.seq <= get_u64(row + DEDUPE_FLOOR))
-		r->status = ST_SETTLED;
-	return 0;
-}
 
 /* Writes varints: the floor, and for each send the increase of the ID and the shard. */
 static void export_dedupe_set(struct fsm *m, const struct moved_row *row, struct buf *value)

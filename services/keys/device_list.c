@@ -289,11 +289,10 @@ static bool remove_extra_device(struct keys_mismatch *mismatch, uint32_t device)
 	return false;
 }
 
-int device_list_check_send(struct fsm *m, const struct cmd_send *s, struct result *r)
+int device_list_check_send(struct fsm *m, const struct cmd_send *s)
 {
 	const uint8_t *row = device_list_summary(m, s->to);
 	struct keys_mismatch mismatch = { 0 };
-	struct buf out = BUF_INIT;
 	uint32_t stale = 0, i;
 
 	if (!row)
@@ -319,9 +318,7 @@ int device_list_check_send(struct fsm *m, const struct cmd_send *s, struct resul
 	}
 	if (!mismatch.n_missing && !mismatch.n_extra)
 		return ST_OK;
-	keys_mismatch_put(&out, &mismatch);
-	service_reply(m, r, out.data, out.len);
-	buf_release(&out);
+	keys_mismatch_put(m->result_data, &mismatch);
 	return mismatch.n_missing || mismatch.n_extra > stale ? ST_DEVICE_MISMATCH :
 								ST_DEVICE_STALE;
 }

@@ -111,8 +111,8 @@ static void apply(struct replica *r, const struct cmd *c, uint64_t index, uint64
 static void check_same_result(const struct result *a, const struct result *b)
 {
 	AN(a->status == b->status);
-	AN(a->records_len == b->records_len);
-	AN(!a->records_len || !memcmp(a->records, b->records, a->records_len));
+	AN(a->len == b->len);
+	AN(!a->len || !memcmp(a->data, b->data, a->len));
 }
 
 /* Builds the next command. Each field has few possible values, so that commands interact. */
@@ -127,9 +127,8 @@ static struct cmd next_command(struct cursor *in)
 
 	switch (op % 16) {
 	case 0:
-		return (struct cmd){ .type = op & 16 ? CMD_DEVICE_REMOVE : CMD_DEVICE_ADD,
-				     .account = account,
-				     .device = device };
+		return op & 16 ? OP_CMD(device_remove, account, device) :
+				 OP_CMD(device_add, account);
 	case 1:
 		return OP_CMD(auth_store_code, { tag }, { id }, { y }, n, m);
 	case 2:
@@ -160,9 +159,7 @@ static struct cmd next_command(struct cursor *in)
 		return OP_CMD(auth_set_discoverable, { tag }, n, m > 1);
 	}
 	if (fields & 1)
-		return (struct cmd){ .type = CMD_RETAIN,
-				     .account = account,
-				     .retain.op = RETAIN_ERASE };
+		return OP_CMD(account_erase, account);
 	return OP_CMD(auth_count_signed, account, device, n, m);
 }
 

@@ -27,29 +27,31 @@ static void try_cmd(const uint8_t *p, size_t n, struct buf *out)
 	}
 }
 
-static void try_query(const uint8_t *p, size_t n, struct buf *out)
+static void try_send_result(const uint8_t *p, size_t n, struct buf *out)
 {
-	struct query q;
-	struct err e;
+	struct send_result r;
 
-	if (query_decode(&q, p, n, &e) == 0) {
-		query_encode(out, &q);
-		check_equal(out, p, n);
-	}
+	if (n < 2)
+		return;
+	r = send_result_decode(0, &(struct fsm_result){ p[0], p + 1, n - 1 });
+	if (r.status < 0)
+		return;
+	send_result_encode(out, &r);
+	AN(out->len < n);
 }
 
 static void try_result(const uint8_t *p, size_t n, struct buf *out)
 {
 	struct buf reencoded = BUF_INIT;
-	struct result r, s;
+	struct fsm_result r, s;
 	struct err e;
 
-	if (result_decode(&r, p, n, &e))
+	if (fsm_result_decode(&r, p, n, &e))
 		return;
 	AN(status_problem(r.status) && status_title(r.status));
-	result_encode(out, &r);
-	AZ(result_decode(&s, out->data, out->len, &e));
-	result_encode(&reencoded, &s);
+	fsm_result_encode(out, &r);
+	AZ(fsm_result_decode(&s, out->data, out->len, &e));
+	fsm_result_encode(&reencoded, &s);
 	check_equal(out, reencoded.data, reencoded.len);
 	buf_release(&reencoded);
 }
@@ -73,7 +75,7 @@ static void try_records(const uint8_t *p, size_t n, struct buf *out)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	static void (*const decoders[])(const uint8_t *, size_t,
-					struct buf *) = { try_cmd, try_query, try_result,
+					struct buf *) = { try_cmd, try_send_result, try_result,
 							  try_records };
 	struct buf out = BUF_INIT;
 

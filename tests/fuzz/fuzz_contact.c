@@ -72,10 +72,10 @@ static void apply_send(struct model *m, uint8_t peer, uint8_t cls)
 	assert_int_equal(r.status, ST_OK);
 	m->seq[peer]++;
 	hidden = !cls || flags & CONTACT_BLOCKED || (cls == 2 && m->settings & SETTING_NO_RECEIPTS);
-	assert_int_equal(r.n, hidden ? 0 : ++m->n);
+	assert_int_equal(r.send.n, hidden ? 0 : ++m->n);
 	if (m->filtering && !hidden && !(flags & CONTACT_ACCEPTED) && !(m->settings & SETTING_OPEN))
 		expected_flags = CONTACT_REQUEST;
-	assert_int_equal(record_at(r.offset).msg_flags, expected_flags);
+	assert_int_equal(record_at(r.send.offset).msg_flags, expected_flags);
 }
 
 static void check_contacts(const struct model *m)

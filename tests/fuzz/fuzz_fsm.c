@@ -76,7 +76,7 @@ static struct model_dedupe_entry *dedupe_add(struct model_sender *s, uint64_t id
 	return x;
 }
 
-static int model_send(struct model *m, const struct cmd_send *c, struct result *r)
+static int model_send(struct model *m, const struct cmd_send *c, struct send_result *r)
 {
 	struct model_sender *s = &m->sender[c->from][c->device];
 	struct model_account *a = &m->account[c->to];
@@ -85,6 +85,8 @@ static int model_send(struct model *m, const struct cmd_send *c, struct result *
 
 	if (!a->exists)
 		return ST_UNKNOWN_RECIPIENT;
+	if (x && memcmp(x->mid, c->mid, 16))
+		return ST_SEQ_CONFLICT;
 	if (x) {
 		r->dup = true;
 		r->lamport = x->lamport;
@@ -92,7 +94,7 @@ static int model_send(struct model *m, const struct cmd_send *c, struct result *
 		r->offset = x->offset;
 		r->n = x->n;
 		r->time_ms = x->time_ms;
-		return memcmp(x->mid, c->mid, 16) ? ST_SEQ_CONFLICT : ST_OK;
+		return ST_OK;
 	}
 	if (c->seq <= s->floor)
 		return ST_SETTLED;
@@ -100,7 +102,7 @@ static int model_send(struct model *m, const struct cmd_send *c, struct result *
 		return ST_GAP;
 	if (c->seen > m->ceiling && c->seen > m->clock + 1 &&
 	    !(c->part && c->seen <= c->origin_lamport + 1)) {
-		r->n = (c->seen - m->ceiling) / LAMPORT_PER_MS + 1;
+		r->retry_ms = (c->seen - m->ceiling) / LAMPORT_PER_MS + 1;
 		return ST_CLOCK;
 	}
 	if (c->seen > m->clock)
@@ -118,7 +120,7 @@ static int model_send(struct model *m, const struct cmd_send *c, struct result *
 	return ST_OK;
 }
 
-static int model_device_add(struct model_account *a, struct result *r)
+static int model_device_add(struct model_account *a, struct device_add_response *r)
 {
 	unsigned i;
 
@@ -169,40 +171,32 @@ static int model_cursor(struct model_account *a, uint32_t device, uint64_t curso
 	return ST_OK;
 }
 
-static void model_apply(struct model *m, const struct cmd *c, struct result *r)
+struct expected {
+	int status;
+	struct send_result send;
+	struct device_add_response added;
+};
+
+static void model_apply(struct model *m, const struct cmd *c, struct expected *r)
 {
 	struct model_account *a = &m->account[c->account];
 
 	memset(r, 0, sizeof *r);
-	switch (c->type) {
-	case CMD_ACCOUNT_ADD:
+	if (c->type == CMD_SEND) {
+		r->status = model_send(m, &c->send, &r->send);
+	} else if (c->op == &account_add_op) {
 		r->status = a->exists ? ST_EXISTS : ST_OK;
 		a->exists = true;
-		break;
-	case CMD_DEVICE_ADD:
-		r->status = model_device_add(a, r);
-		break;
-	case CMD_DEVICE_REMOVE:
-		r->status = model_device_remove(a, c->device);
-		break;
-	case CMD_CURSOR:
-		r->status = model_cursor(a, c->device, c->cursor);
-		break;
-	case CMD_SEND:
-		r->status = model_send(m, &c->send, r);
-		break;
-	case CMD_META_INIT:
-	case CMD_FEATURE:
+	} else if (c->op == &device_add_op) {
+		r->status = model_device_add(a, &r->added);
+	} else if (c->op == &device_remove_op) {
+		r->status = model_device_remove(a, REQUEST_OF(device_remove, c)->device);
+	} else if (c->op == &inbox_acknowledge_op) {
+		const struct inbox_acknowledge_request *req = REQUEST_OF(inbox_acknowledge, c);
+
+		r->status = model_cursor(a, req->device, req->cursor);
+	} else {
 		r->status = ST_BAD_REQUEST; /* valid only on the metadata shard */
-		break;
-	case CMD_NODE_SET:
-	case CMD_MOVE:
-		r->status = ST_BAD_REQUEST; /* valid only on the metadata shard */
-		break;
-	case CMD_RETAIN:
-		break; /* covered by tests/unit/services/test_retention.c */
-	case CMD_OPERATION:
-		break; /* the other services have their own tests */
 	}
 }
 
@@ -238,19 +232,29 @@ static void check_same_root(struct script *s)
 	AN(store_meta(s->r[1].m.store)->next_offset == s->model.offset);
 }
 
-static void check_result(const struct result *got, const struct result *want)
+static void check_send(const struct send_result *got, const struct send_result *want)
 {
-	AN(got->status == want->status);
 	AN(got->dup == want->dup && got->offset == want->offset);
 	AN(got->lamport == want->lamport && got->stamp == want->stamp);
 	AN(got->n == want->n && got->time_ms == want->time_ms);
-	AN(got->device == want->device && got->epoch == want->epoch);
+	AN(got->retry_ms == want->retry_ms);
+}
+
+static void check_result(const struct cmd *c, const struct result *got, const struct expected *want)
+{
+	AN(got->status == want->status);
+	if (c->type == CMD_SEND)
+		check_send(&got->send, &want->send);
+	if (c->op == &device_add_op) {
+		AN(RESPONSE_OF(device_add, *got).device == want->added.device);
+		AN(RESPONSE_OF(device_add, *got).epoch == want->added.epoch);
+	}
 }
 
 static void apply_batch(struct script *s)
 {
 	struct buf b = BUF_INIT, item = BUF_INIT;
-	struct result want[BATCH_MAX];
+	struct expected want[BATCH_MAX];
 	unsigned i, k, n;
 	struct entry *e;
 
@@ -277,7 +281,7 @@ static void apply_batch(struct script *s)
 		apply(s, &s->r[k], s->last, &n);
 		AN(n == s->n);
 		for (i = 0; i < n; i++)
-			check_result(&results[i], &want[i]);
+			check_result(&s->batch[i], &results[i], &want[i]);
 	}
 	check_same_root(s);
 out:
@@ -338,7 +342,9 @@ static void add_node(struct script *s, uint8_t arg)
 
 static void add_other(struct script *s, uint8_t kind, uint8_t arg)
 {
-	uint64_t account = 1 + arg % ACCOUNTS;
+	static struct buf encoded[BATCH_MAX];
+	uint64_t account = 1 + arg % ACCOUNTS, cursor;
+	struct buf *b;
 	struct cmd *c;
 
 	if (kind >= 252) {
@@ -348,77 +354,73 @@ static void add_other(struct script *s, uint8_t kind, uint8_t arg)
 	if (kind % 4 == 1 && s->model.account[account].next + BATCH_MAX + 2 >= DEVICE_IDS)
 		return;
 	c = next_cmd(s);
-	c->account = account;
+	b = &encoded[s->n - 1];
 	switch (kind % 4) {
 	case 0:
-		c->type = CMD_ACCOUNT_ADD;
+		*c = OP_CMD_IN(b, account_add, account);
 		break;
 	case 1:
-		c->type = CMD_DEVICE_ADD;
+		*c = OP_CMD_IN(b, device_add, account);
 		break;
 	case 2:
-		c->type = CMD_DEVICE_REMOVE;
-		c->device = arg >> 4;
+		*c = OP_CMD_IN(b, device_remove, account, arg >> 4);
 		break;
 	default:
-		c->type = CMD_CURSOR;
-		c->device = arg >> 2 & 7;
-		c->cursor = arg >> 5 ? s->model.account[account].last_n - (arg >> 5) + 2 :
-				       (uint64_t)arg;
-		if (c->cursor >> 53)
-			c->cursor = 0;
+		cursor = arg >> 5 ? s->model.account[account].last_n - (arg >> 5) + 2 :
+				    (uint64_t)arg;
+		*c = OP_CMD_IN(b, inbox_acknowledge, account, arg >> 2 & 7,
+			       cursor >> 53 ? 0 : cursor);
 	}
 }
 
 static void check_query(struct script *s, uint8_t kind, uint8_t arg)
 {
-	struct query q = { .type = kind & 1 ? QUERY_PAGE : QUERY_ACCOUNT,
-			   .account = 1 + arg % ACCOUNTS,
-			   .device = kind >> 5,
-			   .from = arg >> 2,
-			   .back = kind & 2,
-			   .limit = 1 + (arg & 15),
-			   .max_bytes = kind & 4 ? 1 : 4096 };
+	struct inbox_read_request q = { .account = 1 + arg % ACCOUNTS,
+					.device = kind >> 5,
+					.from = arg >> 2,
+					.back = kind & 2,
+					.limit = 1 + (arg & 15),
+					.max_bytes = kind & 4 ? 1 : 4096 };
 	struct model_account *a = &s->model.account[q.account];
-	struct buf rec[2] = { BUF_INIT, BUF_INIT }, out[2] = { BUF_INIT, BUF_INIT };
-	struct result r[2];
-	struct err e;
+	struct buf out[2] = { BUF_INIT, BUF_INIT };
+	struct result r;
+	struct cmd cmd = kind & 1 ? encode_call(inbox_read(&q, NULL)) :
+				    OP_CMD(account_get, q.account, q.device, q.from);
 	unsigned k;
 
 	for (k = 0; k < 2; k++) {
-		memset(&r[k], 0, sizeof r[k]);
-		AZ(services_query_local(&s->r[k].m, &q, &r[k], &rec[k], &e));
-		result_encode(&out[k], &r[k]);
+		r = fsm_driver_read(&s->r[k].m, cmd);
+		AN(r.status >= 0);
+		result_encode(&out[k], &r);
 	}
 	AN(out[0].len == out[1].len);
 	AZ(memcmp(out[0].data, out[1].data, out[0].len));
 	if (!a->exists)
-		AN(r[0].status == ST_NOT_FOUND);
-	else
-		AN(r[0].inbox_end == a->last_n && r[0].n_devices == a->n_devices);
-	if (a->exists && q.type == QUERY_ACCOUNT && a->dev[q.device].epoch) {
-		AN(r[0].cursor == a->dev[q.device].cursor);
-		AN(r[0].epoch == a->dev[q.device].epoch);
-		AN(!r[0].status == !a->dev[q.device].removed);
-	}
-	if (r[0].n_records) {
-		struct cursor c = cursor_of(r[0].records, r[0].records_len);
+		AN(r.status == ST_NOT_FOUND);
+	else if (a->dev[q.device].epoch)
+		AN(!r.status == !a->dev[q.device].removed);
+	if (cmd.op == &account_get_op) {
+		struct account_get_response got = RESPONSE_OF(account_get, r);
+
+		AN(got.inbox_end == a->last_n && got.n_devices == a->n_devices);
+		AN(got.cursor == a->dev[q.device].cursor && got.epoch == a->dev[q.device].epoch);
+	} else if (!r.status) {
+		struct inbox_read_response page = RESPONSE_OF(inbox_read, r);
+		struct cursor c = cursor_of(page.records.data, page.records.len);
 		struct record item;
 		uint64_t last = 0;
 
-		for (k = 0; k < r[0].n_records; k++) {
+		for (k = 0; k < page.n_records; k++) {
 			AZ(record_get_wire(&item, &c));
 			AN(item.key == q.account && item.n >= 1 && item.n <= a->last_n);
 			AN(!last || item.n == (q.back ? last - 1 : last + 1));
 			AN(q.back || item.n >= q.from);
 			last = item.n;
 		}
-		AN(cursor_done(&c));
+		AN(cursor_done(&c) && page.inbox_end == a->last_n);
 	}
-	for (k = 0; k < 2; k++) {
-		buf_release(&rec[k]);
+	for (k = 0; k < 2; k++)
 		buf_release(&out[k]);
-	}
 }
 
 static void step(struct script *s, struct cursor *c)

@@ -238,11 +238,10 @@ static void step(struct cursor *c)
 		add_device_list(a, &b);
 		break;
 	case 4:
-		add_command(&(struct cmd){
-			.type = CMD_DEVICE_REMOVE, .account = BOB, .device = a & 15 });
+		add_command((struct cmd[]){ OP_CMD(device_remove, BOB, .device = a & 15) });
 		if (!(x & 1) || s->next == DEVICES || s->bob.n == DEVLIST_DEVICES_MAX)
 			break;
-		add_command(&(struct cmd){ .type = CMD_DEVICE_ADD, .account = BOB });
+		add_command((struct cmd[]){ OP_CMD(device_add, BOB) });
 		keychain_add(&s->bob, s->next++, x & 2);
 		break;
 	case 5:
@@ -275,7 +274,7 @@ static void step(struct cursor *c)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct cursor c = cursor_of(data, size);
-	struct cmd erase = { .type = CMD_RETAIN, .account = BOB };
+	struct cmd erase;
 	struct buf b = BUF_INIT;
 	unsigned i;
 
@@ -286,8 +285,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		replica_open(&s->r[i], i);
 	keychain_init(&s->bob, BOB);
 	for (i = 1; i <= 2; i++) {
-		add_command(&(struct cmd){ .type = CMD_ACCOUNT_ADD, .account = i });
-		add_command(&(struct cmd){ .type = CMD_DEVICE_ADD, .account = BOB });
+		add_command((struct cmd[]){ OP_CMD(account_add, i) });
+		add_command((struct cmd[]){ OP_CMD(device_add, BOB) });
 		keychain_add(&s->bob, i, i == 1);
 	}
 	s->next = 3;
@@ -295,7 +294,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	apply_batch();
 	for (i = 0; i < STEPS_MAX && cursor_left(&c); i++)
 		step(&c);
-	erase.retain.op = RETAIN_ERASE;
+	erase = OP_CMD(account_erase, BOB);
 	add_command(&erase);
 	apply_batch();
 	for (i = 0; i < 2; i++)

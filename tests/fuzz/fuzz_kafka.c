@@ -150,7 +150,7 @@ static void run_for(struct script *s, uint64_t us)
 		WRONG(s->cluster.failure);
 }
 
-static void on_applied(struct router_call *c, int status, const struct result *res)
+static void on_applied(struct router_call *c, int status, const struct fsm_result *res)
 {
 	AN(status != ERR_FORMAT);
 	AN(status || !res->status || res->status == ST_NOT_FOUND); /* a repeated revocation */

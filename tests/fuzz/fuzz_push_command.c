@@ -100,7 +100,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	fsm_fixture_new(7);
 	add_users();
 	for (i = 2; i <= DEVICES; i++)
-		assert_int_equal(apply_one(device_add(BOB)).device, i);
+		assert_int_equal(RUN(device_add, BOB).device, i);
 	for (i = 0; i < STEPS_MAX && cursor_left(&in); i++) {
 		uint8_t op = cursor_u8(&in);
 		uint32_t device = 1 + (op >> 4) % DEVICES;
@@ -113,7 +113,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		} else if (op % 8 == 5) {
 			assert_int_equal(apply_one(send_seq(++m.seq)).status, ST_OK);
 		} else if (op % 16 == 6) {
-			assert_int_equal(apply_one(device_remove(BOB, device)).status,
+			assert_int_equal(RUN(device_remove, BOB, device).status,
 					 m.active[device] ? ST_OK : ST_NOT_FOUND);
 			m.active[device] = m.has_endpoint[device] = false;
 		} else if (op % 16 == 14) {

@@ -18,6 +18,7 @@
 #include "consensus/shard/shard.h"
 #include "consensus/transport/message_type.h"
 #include "services/client.h"
+#include "tests/lib/operation.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <string.h>
@@ -69,7 +70,7 @@ static void no_log(void *arg, const char *line)
 	(void)line;
 }
 
-static void on_result(struct service_call *c, int status, const struct result *r)
+static void on_result(struct service_call *c, int status, const struct fsm_result *r)
 {
 	struct tracked_call *x = c->arg;
 
@@ -162,6 +163,7 @@ static void start_call(struct script *s, struct cursor *c)
 	uint8_t bits = cursor_u8(c);
 	struct tracked_call *x;
 	struct node *n;
+	struct cmd cmd;
 
 	if (s->n_calls == CALLS_MAX)
 		return;
@@ -170,20 +172,12 @@ static void start_call(struct script *s, struct cursor *c)
 	x->call.cb = on_result;
 	x->call.arg = x;
 	n = s->cluster.nodes[x->node].node;
-	if (bits & 2) {
-		struct query q = { .type = bits & 4 ? QUERY_PAGE : QUERY_ACCOUNT,
-				   .account = 7,
-				   .from = 1,
-				   .limit = 10,
-				   .max_bytes = 1000 };
-
-		service_query(node_client(n), 0, &q, &x->call);
-	} else {
-		struct cmd cmd = { .type = bits & 4 ? CMD_DEVICE_ADD : CMD_ACCOUNT_ADD,
-				   .account = 7 };
-
-		service_propose(node_client(n), 0, &cmd, &x->call);
-	}
+	if (bits & 2)
+		cmd = bits & 4 ? OP_CMD(inbox_read, 7, .from = 1, .limit = 10, .max_bytes = 1000) :
+				 OP_CMD(account_get, 7, .from = 1);
+	else
+		cmd = bits & 4 ? OP_CMD(device_add, 7) : OP_CMD(account_add, 7);
+	service_propose(node_client(n), 0, &cmd, &x->call);
 	if (rpc_request_id(&x->call.raw))
 		s->ids[x->node] = rpc_request_id(&x->call.raw);
 }

@@ -129,29 +129,41 @@ static void send_scripted_frame(struct session_fixture *d, struct cursor *in)
 static void complete_scripted_call(struct session_fixture *d, struct cursor *in)
 {
 	uint8_t which = cursor_u8(in), bits = cursor_u8(in);
-	struct result r = { .inbox_end = cursor_u8(in),
-			    .inbox_oldest = 1,
-			    .epoch = 1,
-			    .n_devices = bits >> 6,
-			    .n = 5,
-			    .dup = bits & 32 };
+	struct account_get_response r = {
+		.inbox_end = cursor_u8(in), .inbox_oldest = 1, .epoch = 1, .n_devices = bits >> 6
+	};
+	struct inbox_read_response page = { .epoch = 1,
+					    .inbox_end = r.inbox_end,
+					    .inbox_oldest = 1 };
+	struct send_result sent = { .n = 5, .dup = bits & 32 };
+	const void *response = &sent;
+	const struct operation *op;
 	int status = outcomes[bits % 5];
 
 	if (!d->n_calls)
 		return;
 	if (bits & 16)
-		r.status = which % 14;
-	complete_call(d, which % d->n_calls, status, status ? NULL : &r);
+		r.status = page.status = sent.status = which % 14;
+	op = d->calls[which % d->n_calls].cmd.op;
+	if (op == &account_get_op)
+		response = &r;
+	else if (op == &inbox_read_op)
+		response = &page;
+	else if (op && !status) {
+		complete_call_with_status(d, which % d->n_calls, r.status);
+		return;
+	}
+	complete_call(d, which % d->n_calls, status, status ? NULL : response);
 }
 
 static void drive_subscription(struct session_fixture *d, struct cursor *in)
 {
 	uint8_t bits = cursor_u8(in), n = cursor_u8(in);
-	struct result r = { .inbox_end = n,
-			    .inbox_oldest = 1 + (bits & 3),
-			    .cursor = bits >> 4,
-			    .epoch = 1,
-			    .n_devices = 2 };
+	struct account_get_response r = { .inbox_end = n,
+					  .inbox_oldest = 1 + (bits & 3),
+					  .cursor = bits >> 4,
+					  .epoch = 1,
+					  .n_devices = 2 };
 
 	if (!d->sub)
 		return;

@@ -26,7 +26,7 @@ static inline int fsm_driver_apply(struct fsm *m, struct entry *entry, struct re
 	unsigned i;
 
 	for (i = 0; i < *n; i++)
-		AN(result_unpack(&decoded[i], &m->results[i]));
+		decoded[i] = result_of(&m->results[i]);
 	return rv;
 }
 
@@ -49,32 +49,15 @@ static inline struct result fsm_driver_read(struct fsm *m, struct cmd c)
 {
 	static struct buf out;
 	struct fsm_result packed;
-	struct result r;
 	int rv = fsm_query(m, c.bytes, c.bytes_len, &packed, &out, &(struct err){ 0 });
 
 	if (rv)
 		return (struct result){ .status = rv };
-	AN(result_unpack(&r, &packed));
-	return r;
+	return result_of(&packed);
 }
 
 /* Executes the query `name` on the state machine `m`, and yields its response. */
 #define READ(m, name, ...) RESPONSE_OF(name, fsm_driver_read(m, OP_CMD(name, __VA_ARGS__)))
-
-/* Encodes and executes a query of any type, and decodes its result. */
-static inline int fsm_driver_query(struct fsm *m, const struct query *q, struct result *r,
-				   struct buf *out, struct err *e)
-{
-	struct buf request = BUF_INIT;
-	struct fsm_result packed;
-	int rv;
-
-	query_encode(&request, q);
-	rv = fsm_query(m, request.data, request.len, &packed, out, e);
-	AN(result_unpack(r, &packed) || rv);
-	buf_release(&request);
-	return rv;
-}
 
 /* Appends the header of a batch of `count` commands, which are subject to no quota. */
 static inline void fsm_driver_begin_batch(struct buf *out, uint64_t time_ms, unsigned count)

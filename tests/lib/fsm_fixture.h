@@ -172,15 +172,6 @@ static inline bool fork_with_lost_rows(void)
 	return true;
 }
 
-static inline int run_query(const struct query *q, struct result *r, struct buf *out, struct err *e)
-{
-	if (fork_with_lost_rows()) {
-		fsm_driver_query(&fx->m, q, r, out, e);
-		_exit(0);
-	}
-	return fsm_driver_query(&fx->m, q, r, out, e);
-}
-
 static inline int apply_bytes(const struct buf *b, unsigned *n, struct err *e)
 {
 	struct entry *x = entry_new(fx->cfg.shard, (uint32_t)b->len);
@@ -266,26 +257,9 @@ static inline uint64_t shard_clock(void)
 
 /* ---- Commands ------------------------------------------------------------------------------- */
 
-static inline struct cmd account_add(uint64_t account)
-{
-	return (struct cmd){ .type = CMD_ACCOUNT_ADD, .account = account };
-}
-
-static inline struct cmd device_add(uint64_t account)
-{
-	return (struct cmd){ .type = CMD_DEVICE_ADD, .account = account };
-}
-
-static inline struct cmd device_remove(uint64_t account, uint32_t device)
-{
-	return (struct cmd){ .type = CMD_DEVICE_REMOVE, .account = account, .device = device };
-}
-
 static inline struct cmd cursor_to(uint64_t account, uint32_t device, uint64_t n)
 {
-	return (struct cmd){
-		.type = CMD_CURSOR, .account = account, .device = device, .cursor = n
-	};
+	return OP_CMD(inbox_acknowledge, account, device, n);
 }
 
 /* A message from ALICE's device 1 to BOB, which must follow her message number `after` (0 for
@@ -329,22 +303,15 @@ static inline struct cmd own_copy(uint64_t seq, uint64_t origin_lamport)
 /* Creates ALICE and BOB with one device each. */
 static inline void add_users(void)
 {
-	assert_int_equal(apply_one(account_add(ALICE)).status, ST_OK);
-	assert_int_equal(apply_one(device_add(ALICE)).status, ST_OK);
-	assert_int_equal(apply_one(account_add(BOB)).status, ST_OK);
-	assert_int_equal(apply_one(device_add(BOB)).status, ST_OK);
+	assert_int_equal(RUN(account_add, ALICE).status, ST_OK);
+	assert_int_equal(RUN(device_add, ALICE).status, ST_OK);
+	assert_int_equal(RUN(account_add, BOB).status, ST_OK);
+	assert_int_equal(RUN(device_add, BOB).status, ST_OK);
 }
 
-static inline struct result query_account(uint64_t account, uint32_t device)
+static inline struct account_get_response query_account(uint64_t account, uint32_t device)
 {
-	struct query q = { .type = QUERY_ACCOUNT, .account = account, .device = device };
-	struct buf out = BUF_INIT;
-	struct result r;
-	struct err e;
-
-	assert_int_equal(run_query(&q, &r, &out, &e), 0);
-	buf_release(&out);
-	return r;
+	return RUN(account_get, account, .device = device);
 }
 
 static inline bool copy_record(void *arg, const struct record *r)
@@ -366,12 +333,12 @@ static inline struct record record_at(uint64_t offset)
 static inline void assert_same_ack(const struct result *retry, const struct result *first)
 {
 	assert_int_equal(retry->status, ST_OK);
-	assert_true(retry->dup);
-	assert_int_equal(retry->offset, first->offset);
-	assert_int_equal(retry->lamport, first->lamport);
-	assert_int_equal(retry->stamp, first->stamp);
-	assert_int_equal(retry->time_ms, first->time_ms);
-	assert_int_equal(retry->n, first->n);
+	assert_true(retry->send.dup);
+	assert_int_equal(retry->send.offset, first->send.offset);
+	assert_int_equal(retry->send.lamport, first->send.lamport);
+	assert_int_equal(retry->send.stamp, first->send.stamp);
+	assert_int_equal(retry->send.time_ms, first->send.time_ms);
+	assert_int_equal(retry->send.n, first->send.n);
 }
 
 static inline void on_checkpoint(void *arg, int status, uint64_t index, uint64_t term,

@@ -3,21 +3,50 @@
 #define QUIPU_TESTS_LIB_OPERATION_H
 
 #include "base/assert.h"
-#include "services/operation.h"
+#include "services/account/account.h"
 
-/* Encodes a call. The command stays valid while the next seven are encoded. */
+/* A struct fsm_result. If it belongs to a send, `send` stays valid when `data` no longer is. */
+struct result {
+	int status;
+	const uint8_t *data;
+	size_t len;
+	struct send_result send;
+};
+
+static inline struct result result_of(const struct fsm_result *r)
+{
+	return (struct result){ r->status, r->data, r->len, send_result_decode(0, r) };
+}
+
+/* Like result_of(), but copies the data, which stays valid until the next call. */
+static inline struct result result_kept(const struct fsm_result *r)
+{
+	static struct buf data;
+
+	buf_clear(&data);
+	buf_put(&data, r->data, r->len);
+	return result_of(&(struct fsm_result){ r->status, data.data, data.len });
+}
+
+static inline void result_encode(struct buf *out, const struct result *r)
+{
+	fsm_result_encode(out, &(struct fsm_result){ r->status, r->data, r->len });
+}
+
+/* Encodes a call. The command stays valid while the next 63 are encoded. */
 static inline struct cmd encode_call(struct op_call call)
 {
-	static struct buf buffers[8];
+	static struct buf buffers[64];
 	static unsigned next;
 
-	buf_clear(&buffers[++next % 8]);
-	return operation_cmd(call, &buffers[next % 8]);
+	buf_clear(&buffers[++next % 64]);
+	return operation_cmd(call, &buffers[next % 64]);
 }
 
 static inline void *decode_response(const struct operation *op, struct result result, void *out)
 {
-	operation_response(op, 0, &result, out);
+	operation_response(op, 0, &(struct fsm_result){ result.status, result.data, result.len },
+			   out);
 	AN(*(int *)out == result.status);
 	return out;
 }

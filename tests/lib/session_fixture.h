@@ -7,6 +7,7 @@
 
 #include "base/server/metric.h"
 #include "gateway/session/session.h"
+#include "tests/lib/operation.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -41,7 +42,6 @@ struct pending_call {
 	bool is_query;
 	uint32_t shard;
 	struct cmd cmd;
-	struct query query;
 	uint8_t body[256], headers[256]; /* copies of cmd.send.body and cmd.send.headers */
 };
 
@@ -100,6 +100,7 @@ void service_propose(struct shard_client *n, uint32_t shard, const struct cmd *c
 
 	(void)n;
 	a->cmd = *cmd;
+	a->is_query = cmd->op && cmd->op->is_query;
 	if (cmd->type != CMD_SEND)
 		return;
 	if (cmd->send.body_len && cmd->send.body_len <= sizeof a->body)
@@ -108,14 +109,12 @@ void service_propose(struct shard_client *n, uint32_t shard, const struct cmd *c
 		memcpy(a->headers, cmd->send.headers, cmd->send.headers_len);
 }
 
-void service_query(struct shard_client *n, uint32_t shard, const struct query *q,
+void service_query(struct shard_client *n, uint32_t shard, enum system_query_type type,
 		   struct service_call *c)
 {
-	struct pending_call *a = record_call(c, shard);
-
 	(void)n;
-	a->is_query = true;
-	a->query = *q;
+	(void)type;
+	record_call(c, shard)->is_query = true;
 }
 
 static void remove_call(struct session_fixture *d, unsigned i)
@@ -177,15 +176,13 @@ void shard_client_set_flags(struct shard_client *n, struct shard_subscription *s
 	current_fixture->online = flags & SUBSCRIBER_ONLINE;
 }
 
-static inline void start_subscription(struct shard_subscription *sub, const struct result *r)
+static inline void start_subscription(struct shard_subscription *sub,
+				      const struct account_get_response *r)
 {
 	struct buf data = BUF_INIT;
-	struct fsm_result packed;
 
-	result_pack(&packed, r, &data);
-	packed.data = data.data;
-	packed.len = data.len;
-	sub->start(sub, &packed);
+	schema_encode(&data, account_get_response_schema(), r);
+	sub->start(sub, &(struct fsm_result){ r->status, data.data, data.len });
 	buf_release(&data);
 }
 
@@ -235,21 +232,31 @@ void shard_client_unsubscribe(struct shard_client *n, struct shard_subscription 
 	current_fixture->unsubs++;
 }
 
-/* Removes pending call `i` and invokes its callback. */
-static void complete_call(struct session_fixture *d, unsigned i, int status, struct result *r)
+/* Removes pending call `i` and invokes its callback. `response` is a struct send_result, the
+ * response of the call's operation, or NULL with an error. */
+static void complete_call(struct session_fixture *d, unsigned i, int err, const void *response)
 {
 	struct service_call *c = d->calls[i].call;
+	struct buf data = BUF_INIT;
 
 	assert_true(i < d->n_calls);
+	if (response && d->calls[i].cmd.op)
+		schema_encode(&data, d->calls[i].cmd.op->response(), response);
+	else if (response)
+		send_result_encode(&data, response);
 	remove_call(d, i);
-	c->cb(c, status, r);
+	c->cb(c, err,
+	      response ? &(struct fsm_result){ *(const int *)response, data.data, data.len } :
+			 NULL);
+	buf_release(&data);
 }
 
 static inline void complete_call_with_status(struct session_fixture *d, unsigned i, int st)
 {
-	struct result r = { .status = st };
+	static union schema_storage response;
 
-	complete_call(d, i, 0, &r);
+	memcpy(&response, &st, sizeof st);
+	complete_call(d, i, 0, &response);
 }
 
 static inline void end_subscription(struct session_fixture *d, int reason)

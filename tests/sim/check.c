@@ -5,6 +5,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
+#include "tests/lib/operation.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -312,8 +313,9 @@ void check_crashed(struct check *c, struct device *d)
 
 /* ---- linearizable reads ------------------------------------------------------------------ */
 
-static void on_read(struct router_call *call, int status, const struct result *res)
+static void on_read(struct router_call *call, int status, const struct fsm_result *result)
 {
+	const struct account_get_response res = account_get_decode(status, result);
 	struct run *r = call->arg;
 	unsigned i = (unsigned)call->priv[1] % ACCOUNTS_MAX;
 	unsigned k = (unsigned)call->priv[1] / ACCOUNTS_MAX;
@@ -324,28 +326,27 @@ static void on_read(struct router_call *call, int status, const struct result *r
 		struct device *d = r->devices[i][k];
 
 		r->check.reads_done++;
-		if (is_erased &&
-		    (res->status == ST_NOT_FOUND || res->status == ST_DEVICE_REMOVED)) {
+		if (is_erased && (res.status == ST_NOT_FOUND || res.status == ST_DEVICE_REMOVED)) {
 			router_free(call->router, call);
 			return;
 		}
 		if (call->priv[4])
 			run_fail(r, "a read returned an erased account");
-		else if (res->status || res->inbox_end < min_end)
+		else if (res.status || res.inbox_end < min_end)
 			run_fail(r,
 				 "a read of account %u through node %" PRIu64
 				 " expected an inbox end of at least %" PRIu64
 				 " but returned %" PRIu64 " (status %d)",
-				 i, call->priv[2], min_end, res->inbox_end, res->status);
-		else if (res->cursor < call->priv[3])
+				 i, call->priv[2], min_end, res.inbox_end, res.status);
+		else if (res.cursor < call->priv[3])
 			run_fail(r,
 				 "a read of device %u.%u through node %" PRIu64
 				 " returned cursor %" PRIu64
 				 ", but an earlier read returned %" PRIu64,
-				 i, k + 1, call->priv[2], res->cursor, call->priv[3]);
-		r->check.read_end[i] = max_u64(r->check.read_end[i], res->inbox_end);
+				 i, k + 1, call->priv[2], res.cursor, call->priv[3]);
+		r->check.read_end[i] = max_u64(r->check.read_end[i], res.inbox_end);
 		if (d)
-			d->cursor_read = max_u64(d->cursor_read, res->cursor);
+			d->cursor_read = max_u64(d->cursor_read, res.cursor);
 	} else {
 		r->coverage.seen[COVER_READ_FAILED]++;
 	}
@@ -356,6 +357,7 @@ void check_read(struct run *r, unsigned node, unsigned account_i)
 {
 	struct sim_node *sn = &r->cluster.nodes[node];
 	struct router_call *call;
+	struct account_get_request req = { 0 };
 	struct device *d;
 	unsigned k = 0;
 
@@ -370,12 +372,8 @@ void check_read(struct run *r, unsigned node, unsigned account_i)
 	if (r->p.devices[account_i])
 		k = (unsigned)rand_below(&r->rand, r->p.devices[account_i]);
 	d = r->devices[account_i][k];
-	call->id = r->ids[account_i];
-	call->query = (struct query){
-		.type = QUERY_ACCOUNT,
-		.account = r->ids[account_i],
-		.device = d ? d->device : 0,
-	};
+	call->id = req.account = r->ids[account_i];
+	req.device = d ? d->device : 0;
 	call->cb = on_read;
 	call->arg = r;
 	/* For on_read(): the minimum inbox end, the account and device, the node, the minimum
@@ -385,6 +383,6 @@ void check_read(struct run *r, unsigned node, unsigned account_i)
 	call->priv[2] = node;
 	call->priv[3] = d ? d->cursor_read : 0;
 	call->priv[4] = r->erasure_acked && call->id == r->erased;
-	router_query(&sn->route, call);
+	AZ(router_start(&sn->route, call, account_get(&req, NULL)));
 	sim_cluster_poll(&r->cluster, node);
 }

@@ -231,15 +231,14 @@ static void check_cursors(struct check *c)
 
 		for (k = 0; k < r->p.devices[i]; k++) {
 			struct device *d = r->devices[i][k];
-			struct result res = { 0 };
+			uint64_t cursor = account_device_cursor(m, d->account, d->device);
 
-			account_device_active(m, d->account, d->device, &res);
-			if (res.cursor != account_inbox_end(m, d->account) ||
-			    res.cursor != d->store.state.meta.cursor)
+			if (cursor != account_inbox_end(m, d->account) ||
+			    cursor != d->store.state.meta.cursor)
 				run_fail(r,
 					 "device %u.%u: cursor %" PRIu64 " in the shard, %" PRIu64
 					 " stored, inbox end %" PRIu64,
-					 i, k + 1, res.cursor, d->store.state.meta.cursor,
+					 i, k + 1, cursor, d->store.state.meta.cursor,
 					 account_inbox_end(m, d->account));
 		}
 	}

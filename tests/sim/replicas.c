@@ -222,16 +222,17 @@ static void check_cursors(struct run *r, struct shard *s, unsigned node)
 			continue;
 		for (k = 0; k < r->p.devices[i]; k++) {
 			struct device *d = r->devices[i][k];
-			struct result res = { 0 };
+			uint64_t cursor;
 
 			if (!d || !d->device ||
-			    !account_device_active(&s->fsm, d->account, d->device, &res))
+			    !account_device_epoch(&s->fsm, d->account, d->device))
 				continue;
-			if (res.cursor > d->store.state.meta.cursor)
+			cursor = account_device_cursor(&s->fsm, d->account, d->device);
+			if (cursor > d->store.state.meta.cursor)
 				run_fail(r,
 					 "node %u has cursor %" PRIu64
 					 " of device %u.%u, which stored %" PRIu64,
-					 node, res.cursor, i, k + 1, d->store.state.meta.cursor);
+					 node, cursor, i, k + 1, d->store.state.meta.cursor);
 		}
 	}
 }

@@ -90,13 +90,12 @@ static bool device_converged(struct run *r, const struct device *d)
 	uint32_t shard = node_shard_of(r->cluster.nodes[1].node, d->account);
 	struct fsm *m = &node_shard(r->cluster.nodes[1].node, shard)->fsm;
 	uint64_t end;
-	struct result res = { 0 };
 
 	if (!run_replica_healthy(r, 1, shard) || !fsm_key_readable(m, d->account))
 		return false;
 	end = account_inbox_end(m, d->account);
-	account_device_active(m, d->account, d->device, &res);
-	return device_settled(d) && d->store.state.meta.cursor == end && res.cursor == end;
+	return device_settled(d) && d->store.state.meta.cursor == end &&
+	       account_device_cursor(m, d->account, d->device) == end;
 }
 
 /* All nodes are upgraded by now, so the feature level must rise unless a node is corrupt. */

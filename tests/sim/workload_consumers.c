@@ -81,7 +81,7 @@ static void start(struct router_call *c, struct op_call op, router_cb *cb)
 	AZ(router_start(c->router, c, op));
 }
 
-static void on_claimed(struct router_call *c, int status, const struct result *res)
+static void on_claimed(struct router_call *c, int status, const struct fsm_result *res)
 {
 	struct group *g = group_of(c);
 
@@ -103,7 +103,7 @@ static void claim(struct router_call *c)
 	start(c, consumer_claim(&cmd, NULL), on_claimed);
 }
 
-static void on_committed(struct router_call *c, int status, const struct result *res)
+static void on_committed(struct router_call *c, int status, const struct fsm_result *res)
 {
 	struct partition *p = partition_of(c);
 	struct run *r = c->arg;
@@ -153,7 +153,7 @@ static uint32_t create_commit(struct run *r, struct group *g, uint32_t shard)
 	return number;
 }
 
-static void on_read(struct router_call *c, int status, const struct result *res)
+static void on_read(struct router_call *c, int status, const struct fsm_result *res)
 {
 	struct partition *p = partition_of(c);
 	struct consumer_state state = { 0 };

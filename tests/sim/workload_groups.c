@@ -231,7 +231,7 @@ static void handle_rejection(struct group_workload *c, struct writer *w, int sta
 }
 
 /* Ignores a rejection of the query. The retried send of a non-member is rejected as well. */
-static void on_state(struct router_call *call, int status, const struct result *res)
+static void on_state(struct router_call *call, int status, const struct fsm_result *res)
 {
 	struct writer *w = call->arg;
 	struct groupstate *s = &w->run->groups->states[w->group], now;
@@ -249,11 +249,12 @@ static void on_state(struct router_call *call, int status, const struct result *
 	w->op = w->next_op;
 }
 
-static void on_response(struct router_call *call, int status, const struct result *res)
+static void on_response(struct router_call *call, int status, const struct fsm_result *res)
 {
 	struct writer *w = call->arg;
 	struct group_workload *c = w->run->groups;
 	struct submission *s = find_submission(c, w->mid);
+	struct send_result sent = send_result_decode(status, res); /* unused for OP_CHANGE */
 
 	router_free(call->router, call);
 	w->in_flight = false;
@@ -273,16 +274,16 @@ static void on_response(struct router_call *call, int status, const struct resul
 		w->after[w->group] = w->seq;
 	/* If the voided send was appended after all, the response repeats its ack. A duplicate of
 	 * the void itself has no record number. */
-	s->acked = w->op != OP_VOID || (res->dup && res->n);
+	s->acked = w->op != OP_VOID || (sent.dup && sent.n);
 	if (w->op != OP_CHANGE) {
-		s->offset = res->offset;
-		s->lamport = res->lamport;
+		s->offset = sent.offset;
+		s->lamport = sent.lamport;
 	}
 	w->run->check.workload_responses += s->acked;
 	finish_op(w);
 }
 
-static void on_auth_result(struct router_call *call, int status, const struct result *res)
+static void on_auth_result(struct router_call *call, int status, const struct fsm_result *res)
 {
 	struct writer *w = call->arg;
 	struct run *r = w->run;

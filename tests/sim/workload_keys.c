@@ -147,9 +147,9 @@ static void check_key_unclaimed(struct key_account *h, uint32_t kind, uint32_t d
 	}
 }
 
-static void check_claim(struct key_account *h, const struct result *res)
+static void check_claim(struct key_account *h, const struct fsm_result *res)
 {
-	struct keys_claim_response all = RESPONSE_OF(keys_claim, *res);
+	struct keys_claim_response all = keys_claim_decode(0, res);
 	struct keys_bundle item;
 	struct prekey_bundle b;
 	struct err e = { 0 };
@@ -174,9 +174,9 @@ static void check_claim(struct key_account *h, const struct result *res)
 			 mask, all.list_epoch, h->since);
 }
 
-static void check_lookup(struct key_account *h, const struct result *res)
+static void check_lookup(struct key_account *h, const struct fsm_result *res)
 {
-	struct keys_log_prove_response found = RESPONSE_OF(keys_log_prove, *res);
+	struct keys_log_prove_response found = keys_log_prove_decode(0, res);
 	struct keylog_head head = { .shard = found.shard, .shards = h->run->p.cluster.node.shards };
 	struct keylog_head *known = pinned_head(h);
 	uint8_t hash[SHA256_LEN];
@@ -203,7 +203,7 @@ static void check_lookup(struct key_account *h, const struct result *res)
 	*known = head;
 }
 
-static void on_response(struct router_call *call, int status, const struct result *res)
+static void on_response(struct router_call *call, int status, const struct fsm_result *res)
 {
 	struct key_account *h = call->arg;
 

@@ -110,7 +110,7 @@ static void begin_op(struct media_workload *all, struct uploader *u)
 	}
 }
 
-static void check_create_result(struct uploader *u, const struct result *res)
+static void check_create_result(struct uploader *u, const struct fsm_result *res)
 {
 	uint64_t bytes;
 	uint32_t objects;
@@ -127,7 +127,7 @@ static void check_create_result(struct uploader *u, const struct result *res)
 		u->current->state = MEDIA_PENDING;
 }
 
-static void on_response(struct router_call *call, int status, const struct result *res)
+static void on_response(struct router_call *call, int status, const struct fsm_result *res)
 {
 	struct uploader *u = call->arg;
 	struct file *f = u->current;
@@ -150,9 +150,9 @@ static void on_response(struct router_call *call, int status, const struct resul
 	} else if (u->op == OP_DROP) {
 		f->state = MEDIA_PENDING_DELETE;
 	} else if (u->op == OP_REQUEUE) {
-		if (RESPONSE_OF(media_requeue, *res).requeued != 1)
+		if (media_requeue_decode(0, res).requeued != 1)
 			run_fail(u->run, "a finished file cannot be requeued for the origin");
-	} else if (!bytes_equal(RESPONSE_OF(media_sweep, *res).deletable, bytes_of("", 1))) {
+	} else if (!bytes_equal(media_sweep_decode(0, res).deletable, bytes_of("", 1))) {
 		run_fail(u->run, "a sweep reports a finished file as an orphan");
 	}
 	u->run->check.workload_responses++;

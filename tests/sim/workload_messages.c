@@ -20,14 +20,14 @@ struct command_outcome {
 	struct result res;
 };
 
-static void on_command_done(struct router_call *c, int status, const struct result *res)
+static void on_command_done(struct router_call *c, int status, const struct fsm_result *res)
 {
 	struct command_outcome *s = c->arg;
 
 	s->done = true;
 	s->status = status;
 	if (!status)
-		s->res = *res;
+		s->res = result_kept(res);
 	router_free(c->router, c);
 }
 
@@ -61,12 +61,13 @@ static bool run_command(struct run *r, const struct cmd *cmd, uint32_t shard, st
 /* Gives an account the default settings, so that group adds become invitations. */
 static bool protect_account(struct run *r, uint64_t account)
 {
-	struct cmd cmd = { .type = CMD_DEVICE_ADD, .account = account };
+	struct cmd cmd = OP_CMD(device_add, account);
 	struct result res;
 
 	if (!run_command(r, &cmd, ROUTER_BY_KEY, &res) || res.status)
 		return false;
-	cmd = OP_CMD(contact_set_settings, .caller = { account, res.device, res.epoch });
+	cmd = OP_CMD(contact_set_settings, .caller = { account, RESPONSE_OF(device_add, res).device,
+						       RESPONSE_OF(device_add, res).epoch });
 	return run_command(r, &cmd, ROUTER_BY_KEY, &res) && !res.status;
 }
 
@@ -88,13 +89,13 @@ bool message_workload_setup(struct run *r)
 	unsigned i, k;
 
 	for (i = 0; i < r->p.accounts; i++) {
-		struct cmd cmd = { .type = CMD_ACCOUNT_ADD };
+		struct cmd cmd;
 		struct result res;
 
 		do
 			r->ids[i] = rand_u64(&r->rand) >> 1;
 		while (account_index(r, r->ids[i]) != (int)i);
-		cmd.account = r->ids[i];
+		cmd = OP_CMD(account_add, r->ids[i]);
 		if (!run_command(r, &cmd, ROUTER_BY_KEY, &res) ||
 		    (res.status && res.status != ST_EXISTS))
 			return false;
@@ -102,7 +103,7 @@ bool message_workload_setup(struct run *r)
 		for (k = 0; k < r->p.devices[i]; k++) {
 			struct device *d;
 
-			cmd.type = CMD_DEVICE_ADD;
+			cmd = OP_CMD(device_add, r->ids[i]);
 			if (!run_command(r, &cmd, ROUTER_BY_KEY, &res))
 				return false;
 			/* Each retry after an election can add a device, up to the limit. */
@@ -115,18 +116,18 @@ bool message_workload_setup(struct run *r)
 				return false;
 			d = r->devices[i][k] = device_new(r, i, k + 1);
 			r->n_devices++;
-			d->device = res.device;
-			d->epoch = res.epoch;
-			r->n_registered[i] = res.device; /* device IDs are consecutive from 1 */
+			d->device = RESPONSE_OF(device_add, res).device;
+			d->epoch = RESPONSE_OF(device_add, res).epoch;
+			r->n_registered[i] = d->device; /* device IDs are consecutive from 1 */
 		}
 	}
 	if (r->p.groups)
 		group_workload_init(r);
 	for (i = 0; group_workload_account(r, i); i++) {
-		struct cmd cmd = { .type = CMD_ACCOUNT_ADD };
+		struct cmd cmd;
 		struct result res;
 
-		cmd.account = group_workload_account(r, i);
+		cmd = OP_CMD(account_add, group_workload_account(r, i));
 		if (!run_command(r, &cmd, ROUTER_BY_KEY, &res) ||
 		    (res.status && res.status != ST_EXISTS))
 			return false;
@@ -137,11 +138,11 @@ bool message_workload_setup(struct run *r)
 		key_workload_init(r);
 	/* Device IDs are consecutive, and a retried request may add an extra device. */
 	for (i = 0; key_workload_account(r, i); i++) {
-		struct cmd cmd = { .type = CMD_DEVICE_ADD };
+		struct cmd cmd;
 		struct result res = { 0 };
 
-		cmd.account = key_workload_account(r, i);
-		while (res.device < KEY_WORKLOAD_DEVICES)
+		cmd = OP_CMD(device_add, key_workload_account(r, i));
+		while (RESPONSE_OF(device_add, res).device < KEY_WORKLOAD_DEVICES)
 			if (!run_command(r, &cmd, ROUTER_BY_KEY, &res) || res.status)
 				return false;
 	}
@@ -175,7 +176,7 @@ struct device *device_of(struct run *r, uint64_t account, uint32_t device)
 /* ---- erasure ------------------------------------------------------------------------ */
 
 /* An erasure may be rejected only while the shard is read-only because its disks are full. */
-static void on_erased(struct router_call *c, int status, const struct result *res)
+static void on_erased(struct router_call *c, int status, const struct fsm_result *res)
 {
 	struct run *r = c->arg;
 	bool full = r->readonly_us &&
@@ -209,14 +210,10 @@ void message_workload_erase(struct run *r)
 	if (!c)
 		return;
 	r->erased = r->ids[r->p.accounts - 1];
-	memset(&c->cmd, 0, sizeof c->cmd);
-	c->cmd.type = CMD_RETAIN;
-	c->cmd.account = r->erased;
-	c->cmd.retain.op = RETAIN_ERASE;
-	c->id = r->erased;
 	c->cb = on_erased;
 	c->arg = r;
-	AZ(router_propose(&sn->route, c));
+	AZ(router_start(&sn->route, c,
+			account_erase(&(struct account_erase_request){ r->erased }, NULL)));
 	sim_cluster_poll(&r->cluster, node);
 }
 

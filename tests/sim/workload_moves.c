@@ -8,6 +8,7 @@
 #include "consensus/fsm/move_queue.h"
 #include "consensus/runtime/node_core.h"
 #include "services/account/account_fsm.h"
+#include "tests/lib/operation.h"
 #include "tests/sim/run.h"
 
 #include <inttypes.h>
@@ -15,27 +16,29 @@
 #define CANCEL_ODDS 5
 #define UNFINISHED_MAX 3 /* more would only prolong the run after its faults have ended */
 
-static void on_result(struct router_call *c, int status, const struct result *res)
+static void on_result(struct router_call *c, int status, const struct fsm_result *res)
 {
 	struct run *r = c->arg;
+	struct move_result move;
 
 	if (!status && res->status)
 		r->coverage.seen[COVER_MOVE_REFUSED]++;
-	else if (!status && res->n > r->last_move)
-		r->last_move = res->n;
+	else if (!status && move_result_get(&move, res->data, res->len) && move.id > r->last_move)
+		r->last_move = move.id;
 	router_free(c->router, c);
 }
 
 /* Counts the moves in each phase, according to a replica of the metadata shard. */
 static unsigned count_unfinished(struct fsm *m, unsigned phases[MOVE_CANCELLED + 1])
 {
-	struct fsm_result result = { 0 };
+	struct moves_result queue;
 	struct buf rows = BUF_INIT;
 	struct slot_move move;
 	struct cursor in;
 
-	move_queue_query(m, &result, &rows);
-	in = cursor_of(rows.data, rows.len);
+	move_queue_query(m, &rows);
+	AN(moves_result_get(&queue, rows.data, rows.len));
+	in = cursor_of(queue.moves.data, queue.moves.len);
 	while (slot_move_decode(&move, &in))
 		phases[move.phase]++;
 	buf_release(&rows);

@@ -153,7 +153,7 @@ void push_workload_node_started(void *arg, unsigned node)
 
 /* ---- device requests ----------------------------------------------------------------- */
 
-static void on_response(struct router_call *call, int status, const struct result *res)
+static void on_response(struct router_call *call, int status, const struct fsm_result *res)
 {
 	struct target *a = call->arg;
 
@@ -169,11 +169,12 @@ static void on_response(struct router_call *call, int status, const struct resul
 	if (a->op == OP_REGISTER) {
 		/* Records from before the endpoint existed need no notification. */
 		if (!a->registered || a->gone_count)
-			a->since = RESPONSE_OF(push_register, *res).inbox_end;
+			a->since = push_register_decode(0, res).inbox_end;
 		a->registered = true;
 		a->gone_count = 0;
 	}
-	a->cursor = res->inbox_end;
+	if (a->op == OP_QUERY_INBOX)
+		a->cursor = account_get_decode(0, res).inbox_end;
 	a->op = a->op == OP_QUERY_INBOX ? OP_ACK : OP_NONE;
 }
 
@@ -191,23 +192,17 @@ static void send_request(struct target *a, struct sim_node *sn)
 	a->node = sn->id;
 	a->generation = sn->generation;
 	if (a->op == OP_QUERY_INBOX) {
-		memset(&call->query, 0, sizeof call->query);
-		call->query.type = QUERY_ACCOUNT;
-		call->query.account = a->account;
-		router_query(&sn->route, call);
+		call->cmd = OP_CMD_IN(&a->bytes, account_get, .account = a->account);
 	} else if (a->op == OP_ACK) {
-		call->cmd = (struct cmd){ .type = CMD_CURSOR,
-					  .account = a->account,
-					  .device = a->device,
-					  .cursor = a->cursor };
-		AZ(router_propose(&sn->route, call));
+		call->cmd = OP_CMD_IN(&a->bytes, inbox_acknowledge, a->account, a->device,
+				      a->cursor);
 	} else {
 		put_u64(endpoint, a->account);
 		put_u32(endpoint + 8, a->device);
 		call->cmd = OP_CMD_IN(&a->bytes, push_register, { a->account, a->device, a->epoch },
 				      { endpoint, ENDPOINT_LEN });
-		AZ(router_propose(&sn->route, call));
 	}
+	AZ(router_propose(&sn->route, call));
 	sim_cluster_poll(&a->run->cluster, sn->id);
 }
 
@@ -349,7 +344,7 @@ static void check_target(struct run *r, const struct target *a, uint64_t newest)
 	uint32_t shard = node_shard_of(n, a->account);
 	struct fsm *m = &node_shard(n, shard)->fsm;
 	struct push_device s;
-	struct result res = { 0 };
+	uint64_t cursor;
 	uint8_t id[16];
 
 	if (!a->registered || !run_replica_healthy(r, 1, shard) || a->account == r->erased)
@@ -360,8 +355,8 @@ static void check_target(struct run *r, const struct target *a, uint64_t newest)
 				 a->device);
 		return;
 	}
-	account_device_active(m, a->account, a->device, &res);
-	if (res.cursor >= newest)
+	cursor = account_device_cursor(m, a->account, a->device);
+	if (cursor >= newest)
 		return;
 	push_notification_id(s.salt, a->account, a->device, s.notified_seq, id);
 	if (s.notified_seq < newest || !map_get(&r->push->outcomes, get_u64(id)))
@@ -369,8 +364,8 @@ static void check_target(struct run *r, const struct target *a, uint64_t newest)
 			 "device %016" PRIx64 ".%u missed a notification: notified %" PRIu64
 			 " (%s), acknowledged %" PRIu64 ", newest %" PRIu64,
 			 a->account, a->device, s.notified_seq,
-			 map_get(&r->push->outcomes, get_u64(id)) ? "sent" : "never sent",
-			 res.cursor, newest);
+			 map_get(&r->push->outcomes, get_u64(id)) ? "sent" : "never sent", cursor,
+			 newest);
 	r->coverage.seen[COVER_STILL_OFFLINE]++;
 }
 

@@ -202,7 +202,7 @@ struct command {
 	int status; /* -1 if the outcome is unknown */
 };
 
-static void on_command_done(struct router_call *call, int err, const struct result *res)
+static void on_command_done(struct router_call *call, int err, const struct fsm_result *res)
 {
 	struct command *c = call->arg;
 

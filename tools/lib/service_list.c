@@ -1,6 +1,7 @@
 /* Defines the list of services that run on every shard. */
 #include "media/metadata/fsm.h"
 #include "push/state/fsm.h"
+#include "services/account/account.h"
 #include "services/audit/audit.h"
 #include "services/audit/auditors.h"
 #include "services/audit/consumer_inherit.h"
@@ -12,8 +13,9 @@
 
 /* Hooks run in this order, which must be the same on every replica. */
 const struct service_ops *const quipu_services[] = {
-	&auth_service,	&keys_service,	&group_service,	  &contact_service,  &push_service,
-	&media_service, &audit_service, &auditor_service, &consumer_service, NULL,
+	&account_service, &auth_service,     &keys_service,  &group_service,
+	&contact_service, &push_service,     &media_service, &audit_service,
+	&auditor_service, &consumer_service, NULL,
 };
 
 void quipu_services_start(struct node *node)

@@ -220,14 +220,13 @@ int dump_peer_disks(struct dump *d, const char *path, struct err *e)
 
 static const char *cmd_name(enum cmd_type t)
 {
-	static const char *const names[] = { "?",    "account-add", "device-add", "device-remove",
-					     "send", "cursor",	    "meta-init",  "feature" };
+	static const char *const names[] = {
+		[CMD_SEND] = "send",	   [CMD_META_INIT] = "meta-init",
+		[CMD_FEATURE] = "feature", [CMD_NODE_SET] = "node-set",
+		[CMD_RETAIN] = "retain",   [CMD_MOVE] = "move"
+	};
 
-	if (t == CMD_NODE_SET)
-		return "node-set";
-	if (t == CMD_RETAIN)
-		return "retain";
-	return t < sizeof names / sizeof *names ? names[t] : "?";
+	return t < sizeof names / sizeof *names && names[t] ? names[t] : "?";
 }
 
 /* Prints the fields of a struct, except its secrets. */
@@ -312,25 +311,16 @@ static void dump_command(struct dump *d, const char *file, uint64_t at, const ui
 						   "roll",
 						   "receipts",
 						   "policy",
-						   "hold",
-						   "erase",
 						   [RETAIN_MINIMUM] = "minimum",
 						   "consumer-hold",
 						   "expire" };
 
 		out_string(d, "op", ops[c.retain.op]);
-		if (c.account)
-			out_id(d, "account", c.account);
 		out_uint(d, "base", c.retain.base);
 		out_uint(d, "end", c.retain.end);
 		out_uint(d, "epoch", c.retain.epoch);
 		out_uint(d, "generation", c.retain.gen);
 		out_uint(d, "bytes", c.retain.bytes_len);
-	} else {
-		out_id(d, "account", c.account);
-		out_uint(d, "device", c.device);
-		if (c.type == CMD_CURSOR)
-			out_uint(d, "cursor", c.cursor);
 	}
 	out_end(d);
 }

@@ -72,13 +72,15 @@ void admin_backup(struct admin_req *r)
 	admin_ok(r, o);
 }
 
-static void on_read_index(struct router_call *c, int err, const struct result *res)
+static void on_read_index(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
+	struct read_index_result read;
 
-	if (admin_call_succeeded(r, err, res))
-		admin_ok(r, json_pack("{s:I,s:I}", "index", (json_int_t)res->n, "clock",
-				      (json_int_t)res->lamport));
+	if (admin_call_succeeded(r, err, res) &&
+	    admin_decoded(r, read_index_result_get(&read, res->data, res->len)))
+		admin_ok(r, json_pack("{s:I,s:I}", "index", (json_int_t)read.applied_index, "clock",
+				      (json_int_t)read.lamport));
 }
 
 void admin_backup_index(struct admin_req *r)
@@ -92,9 +94,7 @@ void admin_backup_index(struct admin_req *r)
 	if (!c)
 		return;
 	c->shard = shard;
-	memset(&c->query, 0, sizeof c->query);
-	c->query.type = QUERY_READ_INDEX;
-	router_query(r->env->router, c);
+	router_query(r->env->router, c, SYSTEM_QUERY_READ_INDEX);
 }
 
 void admin_backup_shard(struct admin_req *r)

@@ -38,7 +38,7 @@ void admin_feature(struct admin_req *r)
 	admin_ok(r, o);
 }
 
-static void on_level_raised(struct router_call *c, int err, const struct result *res)
+static void on_level_raised(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
 	uint32_t level = c->cmd.level;

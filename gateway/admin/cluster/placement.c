@@ -282,9 +282,10 @@ static bool apply_request_to_row(struct admin_req *r, struct node_row *row, enum
 	       read_disk_id(r, row, replace);
 }
 
-static void on_row_written(struct router_call *c, int err, const struct result *res)
+static void on_row_written(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
+	struct node_set_result written;
 
 	if (!admin_finish_call(r, err, res))
 		return;
@@ -296,27 +297,28 @@ static void on_row_written(struct router_call *c, int err, const struct result *
 			   (uint64_t)json_integer_value(json_object_get(r->in, "id")));
 	else if (res->status)
 		admin_fail_status(r, res->status);
-	else
-		admin_ok(r, json_pack("{s:I}", "version", (json_int_t)res->n));
+	else if (admin_decoded(r, node_set_result_get(&written, res->data, res->len)))
+		admin_ok(r, json_pack("{s:I}", "version", (json_int_t)written.version));
 }
 
-static void on_table_read(struct router_call *c, int err, const struct result *res)
+static void on_table_read(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
 	struct node_row *row = r->state, stored;
 	enum node_op op;
 	struct cursor in;
-	uint32_t i;
+	struct nodes_result table;
 
-	if (!admin_call_succeeded(r, err, res))
+	if (!admin_call_succeeded(r, err, res) ||
+	    !admin_decoded(r, nodes_result_get(&table, res->data, res->len)))
 		return;
-	if (!res->n) {
+	if (!table.epoch) {
 		admin_fail(r, "unavailable",
 			   "the cluster's node table has not been created yet; retry");
 		return;
 	}
-	in = cursor_of(res->records, res->records_len);
-	for (i = 0; i < res->n_records && !node_row_decode(&stored, &in); i++)
+	in = cursor_of(table.rows.data, table.rows.len);
+	while (cursor_left(&in) && !node_row_decode(&stored, &in))
 		if (stored.id == row->id)
 			*row = stored;
 	if (!apply_request_to_row(r, row, &op))
@@ -341,9 +343,7 @@ static void update_node(struct admin_req *r, uint64_t id)
 	row = admin_state(r, sizeof *row); /* the proposed command points into it */
 	row->id = (uint16_t)id;
 	c->shard = 0;
-	memset(&c->query, 0, sizeof c->query);
-	c->query.type = QUERY_NODES;
-	router_query(r->env->router, c);
+	router_query(r->env->router, c, SYSTEM_QUERY_NODES);
 }
 
 /* Removes a node from the table only if every shard is known to have no replica on it. */

@@ -44,15 +44,15 @@ static bool require_slot_table(struct admin_req *r)
 	return false;
 }
 
-static void query_shard(struct admin_req *r, uint32_t shard, enum query_type type, router_cb *cb)
+static void query_shard(struct admin_req *r, uint32_t shard, enum system_query_type type,
+			router_cb *cb)
 {
 	struct router_call *c = admin_new_call(r, cb);
 
 	if (!c)
 		return;
 	c->shard = shard;
-	c->query = (struct query){ .type = type };
-	router_query(r->env->router, c);
+	router_query(r->env->router, c, type);
 }
 
 /* Proposes an encoded command to the metadata shard, and releases `cmd`. */
@@ -72,17 +72,19 @@ static void propose(struct admin_req *r, struct buf *cmd, router_cb *cb)
 	buf_release(cmd);
 }
 
-/* Handles the result of QUERY_MOVES. Returns true if this node's slot table and shard count are
- * those of the result. */
-static bool finish_moves_query(struct admin_req *r, int err, const struct result *res)
+/* Handles the result of SYSTEM_QUERY_MOVES. Returns true if this node's slot table and shard count
+ * are those of the result. */
+static bool finish_moves_query(struct admin_req *r, int err, const struct fsm_result *res,
+			       struct moves_result *queue)
 {
 	if (!admin_finish_call(r, err, res))
 		return false;
-	if (res->status || res->n != slot_table_epoch(r->env->node) || res->offset > SHARDS_MAX) {
+	if (res->status || !moves_result_get(queue, res->data, res->len) ||
+	    queue->epoch != slot_table_epoch(r->env->node)) {
 		admin_fail(r, "unavailable", "the slot table is changing; try again");
 		return false;
 	}
-	node_extend_shards(r->env->node, (uint32_t)res->offset);
+	node_extend_shards(r->env->node, queue->shards);
 	return true;
 }
 
@@ -122,24 +124,25 @@ static json_t *owners_json(const struct node *n)
 	return owners;
 }
 
-static void on_listing(struct router_call *c, int err, const struct result *res)
+static void on_listing(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
+	struct moves_result queue;
 	struct slot_move move = { 0 };
 	struct cursor in;
 	json_t *o, *moves;
 	uint64_t unfinished = 0;
 
-	if (!finish_moves_query(r, err, res))
+	if (!finish_moves_query(r, err, res, &queue))
 		return;
 	moves = json_array();
-	in = cursor_of(res->records, res->records_len);
+	in = cursor_of(queue.moves.data, queue.moves.len);
 	while (cursor_left(&in) && slot_move_decode(&move, &in)) {
 		json_array_append_new(moves, move_json(&move));
 		unfinished += move.phase < MOVE_DONE;
 	}
 	o = json_pack("{s:o}", "moves", moves);
-	admin_set_uint(o, "epoch", res->n);
+	admin_set_uint(o, "epoch", queue.epoch);
 	admin_set_uint(o, "shards", node_shard_count(r->env->node));
 	admin_set_uint(o, "initial_shards", node_initial_shard_count(r->env->node));
 	admin_set_uint(o, "last_move", move.id);
@@ -152,12 +155,12 @@ static void on_listing(struct router_call *c, int err, const struct result *res)
 void admin_slots(struct admin_req *r)
 {
 	if (require_slot_table(r))
-		query_shard(r, 0, QUERY_MOVES, on_listing);
+		query_shard(r, 0, SYSTEM_QUERY_MOVES, on_listing);
 }
 
 /* ---- Adding a shard ---------------------------------------------------------------------- */
 
-static void on_shard_added(struct router_call *c, int err, const struct result *res)
+static void on_shard_added(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
 
@@ -188,15 +191,16 @@ static int check_descriptors(const struct node *n, uint32_t shards, struct err *
 		       shards, needed, (uint64_t)limit.rlim_cur);
 }
 
-static void on_count_known(struct router_call *c, int err, const struct result *res)
+static void on_count_known(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
+	struct moves_result queue;
 	struct buf encoded = BUF_INIT;
 	struct system_cmd cmd;
 	uint64_t shard, count;
 	struct err e;
 
-	if (!finish_moves_query(r, err, res) ||
+	if (!finish_moves_query(r, err, res, &queue) ||
 	    !admin_require_uint(r, "shard", 0, node_shard_count(r->env->node), &shard))
 		return;
 	count = shard + 1;
@@ -219,7 +223,7 @@ static void on_count_known(struct router_call *c, int err, const struct result *
 void admin_shard_add(struct admin_req *r)
 {
 	if (require_slot_table(r))
-		query_shard(r, 0, QUERY_MOVES, on_count_known);
+		query_shard(r, 0, SYSTEM_QUERY_MOVES, on_count_known);
 }
 
 /* ---- Moving slots; the steps run from the bottom up -------------------------------------- */
@@ -229,32 +233,34 @@ static void respond_with_id(struct admin_req *r, uint64_t id)
 	admin_ok(r, id ? json_pack("{s:I}", "id", (json_int_t)id) : NULL);
 }
 
-static void on_queue_changed(struct router_call *c, int err, const struct result *res)
+static void on_queue_changed(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
+	struct move_result move;
 
 	if (!admin_finish_call(r, err, res))
 		return;
-	if (!res->status)
-		respond_with_id(r, res->n);
-	else if (res->records_len)
-		admin_fail(r, "rejected", "%.*s", (int)res->records_len,
-			   (const char *)res->records);
-	else
+	if (res->status && res->len)
+		admin_fail(r, "rejected", "%.*s", (int)res->len, (const char *)res->data);
+	else if (res->status)
 		admin_fail_status(r, res->status);
+	else if (admin_decoded(r, move_result_get(&move, res->data, res->len)))
+		respond_with_id(r, move.id);
 }
 
-static void on_target_policies(struct router_call *c, int err, const struct result *res)
+static void on_target_policies(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
+	struct policies_result policies;
 	uint32_t source = field(r, "source"), target = field(r, "target"), last = field(r, "last");
 	struct slot_set slots = { { 0 } };
 	struct buf cmd = BUF_INIT;
 
-	if (!admin_finish_call(r, err, res))
+	if (!admin_finish_call(r, err, res) ||
+	    !admin_decoded(r, policies_result_get(&policies, res->data, res->len)))
 		return;
 	/* Without its policies, the target could delete records before the minimum retention. */
-	if (target >= node_initial_shard_count(r->env->node) && !res->n) {
+	if (target >= node_initial_shard_count(r->env->node) && !policies.complete) {
 		admin_fail(r, "unavailable", "cannot move slots: shard %u is still starting",
 			   target);
 		return;
@@ -309,19 +315,20 @@ static void check_replicas(struct admin_req *r)
 	if (is_dry_run(r) && json_is_true(json_object_get(r->in, "new_target")))
 		admin_ok(r, NULL);
 	else if (require_leader(r, target) && require_disk_space(r, target))
-		query_shard(r, target, QUERY_POLICIES, on_target_policies);
+		query_shard(r, target, SYSTEM_QUERY_POLICIES, on_target_policies);
 }
 
 /* The source no longer owns the slots of a finished move, so only the token identifies a retry. */
-static void on_queue_known(struct router_call *c, int err, const struct result *res)
+static void on_queue_known(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
+	struct moves_result queue;
 	struct slot_move move;
 	struct cursor in;
 
-	if (!finish_moves_query(r, err, res))
+	if (!finish_moves_query(r, err, res, &queue))
 		return;
-	in = cursor_of(res->records, res->records_len);
+	in = cursor_of(queue.moves.data, queue.moves.len);
 	while (cursor_left(&in) && slot_move_decode(&move, &in)) {
 		if (move.token == token_of(r)) {
 			respond_with_id(r, move.id);
@@ -340,7 +347,7 @@ void admin_slots_move(struct admin_req *r)
 	    admin_require_uint(r, "first", 0, SLOT_COUNT - 1, &first) &&
 	    admin_require_uint(r, "last", first, SLOT_COUNT - 1, &unused) &&
 	    admin_require_uint(r, "token", 1, U53_MAX, &unused))
-		query_shard(r, 0, QUERY_MOVES, on_queue_known);
+		query_shard(r, 0, SYSTEM_QUERY_MOVES, on_queue_known);
 }
 
 void admin_slots_cancel(struct admin_req *r)

@@ -3,6 +3,7 @@
 #include "gateway/admin/commands.h"
 #include "gateway/auth/token.h"
 #include "gateway/gateway.h"
+#include "services/account/account.h"
 
 #include <string.h>
 
@@ -16,34 +17,25 @@ static struct account_request *request_of(struct admin_req *r)
 	return admin_state(r, sizeof(struct account_request));
 }
 
-static void propose_command(struct admin_req *r, enum cmd_type type, router_cb *cb)
+/* Only the creation of an account with a generated ID is safe to retry. */
+static struct router_call *propose_command(struct admin_req *r, struct op_call op)
 {
-	struct router_call *c = admin_new_call(r, cb);
+	struct router_call *c = admin_call(r, ROUTER_BY_KEY, op);
 
-	if (!c)
-		return;
-	c->cmd.type = type;
-	c->cmd.account = r->account;
-	c->cmd.device = request_of(r)->device;
-	/* Only the creation of an account with a generated ID is safe to retry. */
-	c->at_most_once = !request_of(r)->generated_id;
-	AZ(router_propose(r->env->router, c));
+	if (c)
+		c->at_most_once = !request_of(r)->generated_id;
+	return c;
 }
 
-static void query_account(struct admin_req *r, router_cb *cb)
+static void query_account(struct admin_req *r,
+			  void (*cb)(void *, const struct account_get_response *))
 {
-	struct router_call *c = admin_new_call(r, cb);
+	struct account_get_request req = { .account = r->account, .device = request_of(r)->device };
 
-	if (!c)
-		return;
-	memset(&c->query, 0, sizeof c->query);
-	c->query.type = QUERY_ACCOUNT;
-	c->query.account = r->account;
-	c->query.device = request_of(r)->device;
-	router_query(r->env->router, c);
+	admin_call(r, ROUTER_BY_KEY, account_get(&req, cb));
 }
 
-static void on_account_added(struct router_call *c, int err, const struct result *res)
+static void on_account_added(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
 	/* After a retry, ST_EXISTS means that an earlier attempt succeeded: a collision of 63
@@ -77,15 +69,15 @@ void admin_account_add(struct admin_req *r)
 	if (r->account >> 63)
 		admin_fail(r, "bad-request",
 			   "account IDs with the top bit set are reserved for groups");
-	else
-		propose_command(r, CMD_ACCOUNT_ADD, on_account_added);
+	else if (propose_command(r, account_add(&(struct account_add_request){ r->account }, NULL)))
+		r->call->cb = on_account_added;
 }
 
-static void on_device_added(struct router_call *c, int err, const struct result *res)
+static void on_device_added(void *arg, const struct device_add_response *res)
 {
-	struct admin_req *r = c->arg;
+	struct admin_req *r = arg;
 
-	if (admin_call_succeeded(r, err, res))
+	if (!admin_failed(r, res->status))
 		admin_ok(r,
 			 json_pack("{s:o,s:I,s:I}", "account", admin_id_json(r->account), "device",
 				   (json_int_t)res->device, "epoch", (json_int_t)res->epoch));
@@ -94,14 +86,15 @@ static void on_device_added(struct router_call *c, int err, const struct result 
 void admin_device_add(struct admin_req *r)
 {
 	if (admin_require_account(r))
-		propose_command(r, CMD_DEVICE_ADD, on_device_added);
+		propose_command(
+			r, device_add(&(struct device_add_request){ r->account }, on_device_added));
 }
 
-static void on_device_removed(struct router_call *c, int err, const struct result *res)
+static void on_device_removed(void *arg, const struct device_remove_response *res)
 {
-	struct admin_req *r = c->arg;
+	struct admin_req *r = arg;
 
-	if (admin_call_succeeded(r, err, res))
+	if (!admin_failed(r, res->status))
 		admin_ok(r, json_pack("{s:o,s:I}", "account", admin_id_json(r->account), "device",
 				      (json_int_t)request_of(r)->device));
 }
@@ -118,17 +111,21 @@ static bool require_device(struct admin_req *r)
 
 void admin_device_remove(struct admin_req *r)
 {
-	if (require_device(r))
-		propose_command(r, CMD_DEVICE_REMOVE, on_device_removed);
+	struct device_remove_request req;
+
+	if (!require_device(r))
+		return;
+	req = (struct device_remove_request){ r->account, request_of(r)->device };
+	propose_command(r, device_remove(&req, on_device_removed));
 }
 
-static void on_account_read(struct router_call *c, int err, const struct result *res)
+static void on_account_read(void *arg, const struct account_get_response *res)
 {
-	struct admin_req *r = c->arg;
+	struct admin_req *r = arg;
 	json_t *o, *devices;
 	unsigned i;
 
-	if (!admin_call_succeeded(r, err, res))
+	if (admin_failed(r, res->status))
 		return;
 	o = json_object();
 	devices = json_array();
@@ -168,11 +165,11 @@ static void respond_with_token(struct admin_req *r, uint32_t epoch)
 	buf_release(&b);
 }
 
-static void on_device_epoch(struct router_call *c, int err, const struct result *res)
+static void on_device_epoch(void *arg, const struct account_get_response *res)
 {
-	struct admin_req *r = c->arg;
+	struct admin_req *r = arg;
 
-	if (admin_call_succeeded(r, err, res))
+	if (!admin_failed(r, res->status))
 		respond_with_token(r, res->epoch);
 }
 

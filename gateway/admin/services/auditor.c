@@ -72,7 +72,7 @@ void admin_auditor_grant(struct admin_req *r)
 	admin_call(r, 0, auditor_grant(&req, on_granted));
 }
 
-static void on_revoked(struct router_call *c, int err, const struct result *res)
+static void on_revoked(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
 	bool maybe_revoked = c->outcome_unknown; /* by an earlier attempt */

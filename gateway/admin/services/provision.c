@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "gateway/admin/commands.h"
+#include "services/account/account.h"
 
 #include <stdlib.h>
 
@@ -33,30 +34,32 @@ static void respond_if_done(struct admin_req *r)
 		admin_ok(r, json_pack("{s:O}", "created", p->created));
 }
 
-static void on_result(struct router_call *c, int err, const struct result *res);
+static void on_result(struct router_call *c, int err, const struct fsm_result *res);
 
-static void propose(struct admin_req *r, size_t i, uint64_t account, enum cmd_type type)
+static void propose(struct admin_req *r, size_t i, struct op_call op)
 {
 	struct provision *p = r->state;
 	struct router_call *c = p->calls[i] = router_alloc(r->env->router);
 
 	if (!c)
 		return;
-	c->id = c->cmd.account = account;
-	c->cmd.type = type;
 	c->cb = on_result;
 	c->arg = r;
 	c->priv[0] = i;
 	c->at_most_once = true;
-	p->pending++;
-	AZ(router_propose(r->env->router, c));
+	if (router_start(r->env->router, c, op)) {
+		router_free(r->env->router, c);
+		p->calls[i] = NULL;
+	} else {
+		p->pending++;
+	}
 }
 
-static void on_result(struct router_call *c, int err, const struct result *res)
+static void on_result(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
 	struct provision *p = r->state;
-	bool ok = !err && !res->status, needs_device = c->cmd.type == CMD_ACCOUNT_ADD;
+	bool ok = !err && !res->status, needs_device = c->op.op == &account_add_op;
 	uint64_t account = c->id;
 	size_t i = c->priv[0];
 
@@ -64,7 +67,7 @@ static void on_result(struct router_call *c, int err, const struct result *res)
 	p->calls[i] = NULL;
 	p->pending--;
 	if (ok && needs_device)
-		propose(r, i, account, CMD_DEVICE_ADD);
+		propose(r, i, device_add(&(struct device_add_request){ account }, NULL));
 	else if (ok)
 		json_array_append(p->created, json_array_get(json_object_get(r->in, "ids"), i));
 	respond_if_done(r);
@@ -89,6 +92,6 @@ void admin_accounts_provision(struct admin_req *r)
 	r->cleanup = cancel_calls;
 	p->created = json_array();
 	for (size_t i = 0; i < n; i++)
-		propose(r, i, ids[i], CMD_ACCOUNT_ADD);
+		propose(r, i, account_add(&(struct account_add_request){ ids[i] }, NULL));
 	respond_if_done(r);
 }

@@ -4,6 +4,7 @@
 #include "consensus/node_info.h"
 #include "consensus/retention/retention.h"
 #include "gateway/admin/commands.h"
+#include "services/account/account.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -52,29 +53,25 @@ void admin_retention(struct admin_req *r)
 	admin_ok(r, o);
 }
 
-static void propose_retention(struct admin_req *r, unsigned op, bool hold, uint64_t ttl_s,
-			      uint32_t shard, router_cb *cb)
+static void propose_retention(struct admin_req *r, unsigned op, uint64_t ttl_s, uint32_t shard,
+			      router_cb *cb)
 {
 	struct router_call *c = admin_new_call(r, cb);
 
 	if (!c)
 		return;
-	c->id = r->account;
 	c->shard = shard;
-	memset(&c->cmd, 0, sizeof c->cmd);
 	c->cmd.type = CMD_RETAIN;
-	c->cmd.account = r->account;
 	c->cmd.retain.op = op;
-	c->cmd.hold = hold;
 	c->cmd.retain.ttl_ms = ttl_s * 1000;
 	AZ(router_propose(r->env->router, c));
 }
 
 /* After a retried erasure, ST_EXISTS means that an earlier attempt succeeded. */
-static void on_account_updated(struct router_call *c, int err, const struct result *res)
+static void on_account_updated(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
-	bool retried_erase = c->cmd.retain.op == RETAIN_ERASE && c->attempts > 0;
+	bool retried_erase = c->op.op == &account_erase_op && c->attempts > 0;
 
 	if (!admin_finish_call(r, err, res))
 		return;
@@ -84,10 +81,17 @@ static void on_account_updated(struct router_call *c, int err, const struct resu
 		admin_ok(r, NULL);
 }
 
+static void update_account(struct admin_req *r, struct op_call op)
+{
+	if (admin_call(r, ROUTER_BY_KEY, op))
+		r->call->cb = on_account_updated;
+}
+
 void admin_account_erase(struct admin_req *r)
 {
 	if (require_retention(r) && admin_require_account(r))
-		propose_retention(r, RETAIN_ERASE, false, 0, ROUTER_BY_KEY, on_account_updated);
+		update_account(r,
+			       account_erase(&(struct account_erase_request){ r->account }, NULL));
 }
 
 void admin_account_hold(struct admin_req *r)
@@ -99,15 +103,16 @@ void admin_account_hold(struct admin_req *r)
 	if (!json_is_boolean(on))
 		admin_fail(r, "bad-request", "\"on\" must be true or false");
 	else
-		propose_retention(r, RETAIN_HOLD, json_is_true(on), 0, ROUTER_BY_KEY,
-				  on_account_updated);
+		update_account(r, account_hold(&(struct account_hold_request){ r->account,
+									       json_is_true(on) },
+					       NULL));
 }
 
 /* ---- Setting a policy, one shard at a time ---------------------------------------------- */
 
 static void set_policy_from(struct admin_req *r, unsigned op, uint32_t shard);
 
-static void on_policy_set(struct router_call *c, int err, const struct result *res)
+static void on_policy_set(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
 	unsigned op = c->cmd.retain.op;
@@ -124,7 +129,7 @@ static void set_policy_from(struct admin_req *r, unsigned op, uint32_t shard)
 	if (shard >= node_shard_count(r->env->node))
 		admin_ok(r, NULL);
 	else
-		propose_retention(r, op, false, seconds, shard, on_policy_set);
+		propose_retention(r, op, seconds, shard, on_policy_set);
 }
 
 void admin_retention_ttl(struct admin_req *r)

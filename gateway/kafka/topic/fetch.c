@@ -213,7 +213,7 @@ static bool append_page(struct partition *p, const struct audit_read_records_res
 	return rv >= 0;
 }
 
-static void on_page(struct router_call *c, int status, const struct result *result)
+static void on_page(struct router_call *c, int status, const struct fsm_result *result)
 {
 	const struct audit_read_records_response res = audit_read_records_decode(status, result);
 	struct partition *p = c->arg;

@@ -19,12 +19,12 @@
 
 #include <string.h>
 
-static void on_account_loaded(struct router_call *c, int err, const struct result *res)
+static void on_account_loaded(void *arg, const struct account_get_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 	struct json_writer *w;
 
-	if (!rest_device_is_active(r, err, res))
+	if (!rest_device_is_active(r, res->status, res->epoch))
 		return;
 	w = http_begin_json(r);
 	json_put_id(w, "account", r->claims.account);
@@ -176,12 +176,10 @@ struct erasure {
 	uint8_t number_tag[16];
 };
 
-static void on_erased(struct router_call *c, int err, const struct result *res)
+static void on_erased(void *arg, const struct account_erase_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 
-	if (!rest_end_call(r, err))
-		return;
 	if (res->status && res->status != ST_EXISTS)
 		http_problem_status(r, res->status);
 	else
@@ -191,18 +189,12 @@ static void on_erased(struct router_call *c, int err, const struct result *res)
 static void on_account_for_erase(void *arg, const struct auth_get_account_response *res)
 {
 	struct http_req *r = arg;
-	struct router_call *c;
+	struct account_erase_request req = { r->claims.account };
 
 	if (!require_primary_device(r, res))
 		return;
 	memcpy(HTTP_STATE(r, erasure)->number_tag, res->tag, 16);
-	c = rest_begin_call(r, r->claims.account, on_erased);
-	if (!c)
-		return;
-	c->cmd.type = CMD_RETAIN;
-	c->cmd.account = r->claims.account;
-	c->cmd.retain.op = RETAIN_ERASE;
-	rest_submit(r);
+	rest_call(r, account_erase(&req, on_erased));
 }
 
 static void delete_account(struct http_req *r)

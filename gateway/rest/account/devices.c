@@ -160,12 +160,11 @@ struct device_removal {
 
 /* ST_NOT_FOUND counts as success, because a retried command may find the device already
  * removed. */
-static void on_device_removed(struct router_call *c, int err, const struct result *res)
+static void on_device_removed(void *arg, const struct device_remove_response *res)
 {
-	struct http_req *r = c->arg;
-	struct result success = { .status = ST_OK };
+	struct http_req *r = arg;
 
-	if (rest_call_succeeded(r, err, !err && res->status == ST_NOT_FOUND ? &success : res))
+	if (res->status == ST_NOT_FOUND || !rest_failed(r, res->status))
 		http_reply(r, 204, NULL);
 }
 
@@ -190,7 +189,7 @@ static void on_devices_for_removal(void *arg, const struct keys_get_devices_resp
 	struct http_req *r = arg;
 	uint32_t device = HTTP_STATE(r, device_removal)->device;
 	struct keys_device d = { 0 };
-	struct router_call *c;
+	struct device_remove_request req = { r->claims.account, device };
 
 	if (rest_failed(r, res->status))
 		return;
@@ -202,11 +201,8 @@ static void on_devices_for_removal(void *arg, const struct keys_get_devices_resp
 	} else if (device != r->claims.device && !is_primary(r, res->list.data, res->list.len)) {
 		http_problem(r, 403, "forbidden", status_title(ST_FORBIDDEN),
 			     "only a primary device may remove another device");
-	} else if ((c = rest_begin_call(r, r->claims.account, on_device_removed)) != NULL) {
-		c->cmd.type = CMD_DEVICE_REMOVE;
-		c->cmd.account = r->claims.account;
-		c->cmd.device = device;
-		rest_submit(r);
+	} else {
+		rest_call(r, device_remove(&req, on_device_removed));
 	}
 }
 

@@ -107,12 +107,10 @@ static void post_refresh(struct http_req *r)
 	json_decref(o);
 }
 
-static void on_device_removed(struct router_call *c, int err, const struct result *res)
+static void on_device_removed(void *arg, const struct device_remove_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 
-	if (!rest_end_call(r, err))
-		return;
 	/* ST_NOT_FOUND counts as success, because this may be a retry. */
 	if (res->status && res->status != ST_NOT_FOUND)
 		http_problem_status(r, res->status);
@@ -122,14 +120,9 @@ static void on_device_removed(struct router_call *c, int err, const struct resul
 
 static void delete_tokens(struct http_req *r)
 {
-	struct router_call *c = rest_begin_call(r, r->claims.account, on_device_removed);
+	struct device_remove_request req = { r->claims.account, r->claims.device };
 
-	if (!c)
-		return;
-	c->cmd.type = CMD_DEVICE_REMOVE;
-	c->cmd.account = r->claims.account;
-	c->cmd.device = r->claims.device;
-	rest_submit(r);
+	rest_call(r, device_remove(&req, on_device_removed));
 }
 
 static const struct http_route routes[] = {

@@ -78,7 +78,7 @@ struct send_request {
 	struct send_position position; /* of the recipient's record, once it exists */
 };
 
-static void on_send_applied(struct router_call *c, int err, const struct result *res);
+static void on_send_applied(struct router_call *c, int err, const struct fsm_result *res);
 
 /* Decodes the body again, so that no decoded copy is held during the query for the sender. */
 static void propose_send(struct http_req *r)
@@ -128,42 +128,43 @@ static void reply_with_ack(struct http_req *r, uint64_t seq, uint64_t own_n)
 	rest_reply_frame(r, &w);
 }
 
-static void on_send_applied(struct router_call *c, int err, const struct result *res)
+static void on_send_applied(struct router_call *c, int err, const struct fsm_result *res)
 {
+	const struct send_result sent = send_result_decode(err, res);
 	struct http_req *r = c->arg;
 	const struct cmd_send *s = &c->cmd.send;
 	struct send_request *send = HTTP_STATE(r, send_request);
 
-	if (!err && res->status == ST_GAP && send->gaps++ < SEND_GAP_RETRIES &&
+	if (sent.status == ST_GAP && send->gaps++ < SEND_GAP_RETRIES &&
 	    router_retry(r->env->router, c))
 		return;
-	if (err) {
-		http_problem_call(r, err);
-	} else if (res->status) {
-		metric_add_label(M_SENDS_REJECTED, status_problem(res->status), 1);
-		if (res->status == ST_RATE)
-			http_rate_limited(r, send_limit_name(res->device), res->n);
+	if (sent.status < 0) {
+		http_problem_call(r, sent.status);
+	} else if (sent.status) {
+		metric_add_label(M_SENDS_REJECTED, status_problem(sent.status), 1);
+		if (sent.status == ST_RATE)
+			http_rate_limited(r, send_limit_name(sent.limit), sent.retry_ms);
 		else
 			http_problem_result(r, res);
 	} else if (s->part) {
-		reply_with_ack(r, s->seq, res->n);
+		reply_with_ack(r, s->seq, sent.n);
 	} else {
-		send->position = send_position_of(res);
+		send->position = send_position_of(&sent);
 		if (send->has_other_devices && send_needs_own_copy(s)) {
 			send_build_own_copy(c, &send->position);
 			AZ(router_propose(r->env->router, c));
 			return;
 		}
-		reply_with_ack(r, s->seq, s->to == s->from ? res->n : 0);
+		reply_with_ack(r, s->seq, s->to == s->from ? sent.n : 0);
 	}
 	rest_end_call(r, 0);
 }
 
-static void on_sender_loaded(struct router_call *c, int err, const struct result *res)
+static void on_sender_loaded(void *arg, const struct account_get_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 
-	if (rest_device_is_active(r, err, res)) {
+	if (rest_device_is_active(r, res->status, res->epoch)) {
 		HTTP_STATE(r, send_request)->has_other_devices = res->n_devices > 1;
 		propose_send(r);
 	}
@@ -208,13 +209,13 @@ static void put_group_message(struct http_req *r)
 /* ---- sync ------------------------------------------------------------------- */
 
 struct sync_request {
-	struct query query; /* a long poll repeats it */
+	struct inbox_read_request query; /* a long poll repeats it */
 	uint64_t deadline_ms;
 };
 
 static void load_page(struct http_req *r);
 
-static void reply_with_page(struct http_req *r, const struct result *res)
+static void reply_with_page(struct http_req *r, const struct inbox_read_response *res)
 {
 	const struct page_options o = { .format = WIRE_JSON,
 					.max_bytes = SIZE_MAX,
@@ -229,11 +230,11 @@ static void reply_with_page(struct http_req *r, const struct result *res)
 	buf_release(&items);
 }
 
-static void on_page_loaded(struct router_call *c, int err, const struct result *res)
+static void on_page_loaded(void *arg, const struct inbox_read_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 
-	if (!rest_device_is_active(r, err, res))
+	if (!rest_device_is_active(r, res->status, res->epoch))
 		return;
 	if (!res->n_records && http_may_wait(r, HTTP_STATE(r, sync_request)->deadline_ms) &&
 	    !http_client_disconnected(r))
@@ -244,12 +245,7 @@ static void on_page_loaded(struct router_call *c, int err, const struct result *
 
 static void load_page(struct http_req *r)
 {
-	struct router_call *c = rest_begin_call(r, r->claims.account, on_page_loaded);
-
-	if (!c)
-		return;
-	c->query = HTTP_STATE(r, sync_request)->query;
-	router_query(r->env->router, c);
+	rest_call(r, inbox_read(&HTTP_STATE(r, sync_request)->query, on_page_loaded));
 }
 
 static void get_sync(struct http_req *r)
@@ -282,30 +278,17 @@ static void get_sync(struct http_req *r)
 
 /* ---- recv ------------------------------------------------------------------- */
 
-static void on_cursor_stored(struct router_call *c, int err, const struct result *res)
-{
-	struct http_req *r = c->arg;
-
-	if (rest_call_succeeded(r, err, res))
-		http_reply(r, 204, NULL);
-}
-
 static void post_ack(struct http_req *r)
 {
 	struct buf scratch = BUF_INIT;
-	struct router_call *c;
 	struct wire w;
 
 	if (decode_body(r, WIRE_RECV, 0, &w, &scratch)) {
-		c = rest_begin_call(r, r->claims.account, on_cursor_stored);
-		if (c) {
-			c->cmd.type = CMD_CURSOR;
-			c->cmd.account = r->claims.account;
-			c->cmd.device = r->claims.device;
-			c->cmd.cursor = w.u[W_CURSOR];
-			rest_submit(r);
-			metric_add(M_DEVICE_ACKS, 1);
-		}
+		struct inbox_acknowledge_request req = { r->claims.account, r->claims.device,
+							 w.u[W_CURSOR] };
+
+		rest_call(r, inbox_acknowledge(&req, NULL));
+		metric_add(M_DEVICE_ACKS, 1);
 	}
 	buf_release(&scratch);
 }

@@ -294,7 +294,7 @@ static void open_object(struct http_req *r)
 
 /* Ends the location query. If the object is at the CDN origin, returns its URL, which the request
  * owns. Otherwise, and after a failed query, returns NULL: the gateway then serves the object. */
-static const char *resolve_cdn_url(struct http_req *r, int err, const struct result *res)
+static const char *resolve_cdn_url(struct http_req *r, int err, const struct fsm_result *res)
 {
 	struct media_api *api = r->context;
 	uint32_t url_s = (uint32_t)r->env->conf->media.url_ttl_s;
@@ -333,7 +333,7 @@ static void redirect_to_cdn(struct http_req *r, const char *url)
 	http_reply(r, 302, NULL);
 }
 
-static void on_object_located(struct router_call *c, int err, const struct result *res)
+static void on_object_located(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct http_req *r = c->arg;
 	const char *url = resolve_cdn_url(r, err, res);
@@ -399,11 +399,11 @@ static bool check_media_id(struct http_req *r)
 	return !r->status;
 }
 
-static void on_download_authorized(struct router_call *c, int err, const struct result *res)
+static void on_download_authorized(void *arg, const struct account_get_response *res)
 {
-	struct http_req *r = c->arg;
+	struct http_req *r = arg;
 
-	if (rest_device_is_active(r, err, res))
+	if (rest_device_is_active(r, res->status, res->epoch))
 		serve_object(r);
 }
 
@@ -451,7 +451,7 @@ static void reply_with_url(struct http_req *r, const char *cdn_url)
 	http_reply_json(r, 200);
 }
 
-static void on_url_located(struct router_call *c, int err, const struct result *res)
+static void on_url_located(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct http_req *r = c->arg;
 

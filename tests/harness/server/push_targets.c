@@ -81,7 +81,7 @@ static void start_next_target(struct target_job *job)
 }
 
 /* The node rejects proposals until it is ready to lead the shard. on_timer() retries them. */
-static void on_done(struct service_call *c, int status, const struct result *r)
+static void on_done(struct service_call *c, int status, const struct fsm_result *r)
 {
 	struct target_job *job = c->arg;
 	struct populator *pop = job->owner;
@@ -93,8 +93,8 @@ static void on_done(struct service_call *c, int status, const struct result *r)
 	}
 	pop->progress_us = bench_now_us();
 	if (job->step == DEVICE) {
-		job->device = r->device;
-		job->epoch = r->epoch;
+		job->device = device_add_decode(0, r).device;
+		job->epoch = device_add_decode(0, r).epoch;
 	}
 	if (job->step++ < MESSAGE) {
 		propose_step(job);
@@ -127,10 +127,10 @@ static void propose_step(struct target_job *job)
 
 	switch (job->step) {
 	case ACCOUNT:
-		c.type = CMD_ACCOUNT_ADD;
+		c = OP_CMD_IN(&out, account_add, job->account);
 		break;
 	case DEVICE:
-		c.type = CMD_DEVICE_ADD;
+		c = OP_CMD_IN(&out, device_add, job->account);
 		break;
 	case ENDPOINT:
 		build_endpoint_command(job, &c, &b, &out);

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import hashlib
+import json
 import os
 import select
 import signal
@@ -23,6 +24,7 @@ from support.api.traffic import chat
 from support.mocks import push_service
 from support.presets import log_nodes
 from support.server import QUIPUD, QUIPUD_NEXT, Process, remove_dir
+from support.testenv import ROOT
 from support.testenv import BUILD, WAIT_S
 from support.waiting import until
 
@@ -316,27 +318,15 @@ def test_a_worker_cannot_send_raft_messages_or_system_commands(cluster):
 
 def test_a_worker_can_propose_only_what_clients_can_request(cluster):
     cluster.worker("gateway")
-    account = struct.pack("<Q", 1)
+    samples = json.loads((ROOT / "tests/golden/format/operations.json").read_text())
     with PeerConnection(cluster, "worker") as peer:
-        def allowed(command):
-            return peer.propose(command) != ERR_FORMAT
-
-        def allowed_ops(service, arguments=b""):
-            header = bytes([service]) + account + bytes([0, 1 + len(arguments)])
-            return [op for op in range(12) if allowed(header + bytes([op]) + arguments)]
-
-        # The numbers are from services/command.h and services/service.tbl.
-        assert not allowed(b"\x01" + account)                   # add an account
-        assert not allowed(b"\x02" + account)                   # add a device
-        assert not allowed(b"\x14\x07" + account + b"\0")       # release an audit hold
-        assert allowed(b"\x14\x08" + account)                   # delete an account
-        assert allowed_ops(34) == [1, 2]                        # groups: send, change
-        assert allowed_ops(36) == [1]                           # push: register
-        assert allowed_ops(37) == [1, 2, 3]                     # media: create, finish, drop
-        assert allowed_ops(38) == [3]                           # audit: raise the Lamport clock
-        assert allowed_ops(39) == []                            # auditors and the operator log
-        assert allowed_ops(40, b"\1a\1g" + bytes(6)) == [1]     # an auditor's consumer: commit
-        assert allowed_ops(40, b"\0\4push" + bytes(6)) == []    # a built-in consumer
+        allowed = {name for name, sample in samples.items()
+                   if not name.startswith(("auth_", "contact_"))
+                   and peer.propose(bytes.fromhex(sample["request"])) != ERR_FORMAT}
+    assert allowed == {
+        "inbox_acknowledge", "device_remove", "account_erase", "keys_store_list", "keys_publish",
+        "keys_claim", "keys_log_enqueue", "chat_change_group", "push_register", "media_create",
+        "media_finish", "media_drop", "audit_raise_clock", "consumer_commit_offset"}
 
 
 @pytest.mark.parametrize("args, message", [

@@ -1,6 +1,7 @@
 /* The operator erases an account, to which the other users keep writing. */
 #include "tests/system/world.h"
 #include "services/command.h"
+#include "tests/lib/operation.h"
 
 #include <string.h>
 
@@ -8,7 +9,7 @@ static void step(void)
 {
 	static bool done;
 	struct user *u = done ? NULL : account_pick_expendable();
-	struct cmd erase = { .type = CMD_RETAIN, .retain.op = RETAIN_ERASE };
+	struct cmd erase;
 	int status;
 
 	if (!u)
@@ -25,7 +26,7 @@ static void step(void)
 	FOR_DEVICES(d)
 		if (d->user == u)
 			device_retire(d);
-	erase.account = u->id;
+	erase = OP_CMD(account_erase, u->id);
 	status = server_command(u->id, &erase);
 	if (status != ST_OK && status != ST_EXISTS)
 		violation("cannot erase the account of %s", u->primary->name);

@@ -12,7 +12,7 @@
 static struct user *stuck;
 static unsigned in_flight, overtaken;
 
-static void on_filler_stored(struct router_call *call, int err, const struct result *res)
+static void on_filler_stored(struct router_call *call, int err, const struct fsm_result *res)
 {
 	/* The fillers exceed the send window, so a change of the leader can make some too old. */
 	if (!err && res->status == ST_SETTLED)

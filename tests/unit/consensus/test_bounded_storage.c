@@ -5,6 +5,7 @@
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/shard.h"
 #include "services/client.h"
+#include "tests/lib/operation.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <setjmp.h>
@@ -42,12 +43,12 @@ static struct node *node(void)
 	return fx->cluster.nodes[1].node;
 }
 
-static void on_result(struct service_call *c, int status, const struct result *r)
+static void on_result(struct service_call *c, int status, const struct fsm_result *r)
 {
 	(void)c;
 	assert_int_equal(status, 0);
 	fx->done = true;
-	fx->res = *r;
+	fx->res = result_kept(r);
 }
 
 static void propose(void)
@@ -71,9 +72,9 @@ static void set_retention(uint64_t ttl_ms)
 
 static void add_account(uint64_t id)
 {
-	fx->cmd = (struct cmd){ .type = CMD_ACCOUNT_ADD, .account = id };
+	fx->cmd = OP_CMD(account_add, id);
 	propose();
-	fx->cmd.type = CMD_DEVICE_ADD;
+	fx->cmd = OP_CMD(device_add, fx->cmd.account);
 	propose();
 }
 

@@ -9,6 +9,7 @@
 #include "consensus/replica/snapshot_sender.h"
 #include "consensus/runtime/node_core.h"
 #include "services/client.h"
+#include "tests/lib/operation.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <setjmp.h>
@@ -45,7 +46,7 @@ static void run_for(uint64_t us)
 		fail_msg("%s", fx->cluster.failure);
 }
 
-static void on_result(struct service_call *c, int status, const struct result *r)
+static void on_result(struct service_call *c, int status, const struct fsm_result *r)
 {
 	(void)c;
 	fx->n_results++;
@@ -115,7 +116,7 @@ static unsigned shards_caught_up(void)
 /* Writes to all shards while one node is down, then restarts that node. */
 static void start_catchup(struct sim_cluster_config *cfg, unsigned shards, uint64_t rate)
 {
-	struct cmd add = { .type = CMD_ACCOUNT_ADD };
+	struct cmd add;
 	unsigned i, n = 0;
 	uint64_t account, seq;
 	uint32_t s;
@@ -140,7 +141,8 @@ static void start_catchup(struct sim_cluster_config *cfg, unsigned shards, uint6
 		s = node_shard_of(fx->cluster.nodes[1].node, account);
 		if (fx->account[s])
 			continue;
-		fx->account[s] = add.account = account;
+		fx->account[s] = account;
+		add = OP_CMD(account_add, account);
 		propose(&add, s);
 		n++;
 	}

@@ -67,7 +67,7 @@ static struct {
 	int status;
 } proposal;
 
-static void on_set(struct service_call *c, int status, const struct result *r)
+static void on_set(struct service_call *c, int status, const struct fsm_result *r)
 {
 	(void)c;
 	proposal.done = true;

@@ -12,6 +12,7 @@
 #include "log/store/files.h"
 #include "log/store/store_impl.h"
 #include "services/client.h"
+#include "tests/lib/operation.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <setjmp.h>
@@ -75,7 +76,7 @@ static void run_until(bool (*done)(void), unsigned seconds)
 	assert_true(done());
 }
 
-static void on_written(struct service_call *c, int status, const struct result *r)
+static void on_written(struct service_call *c, int status, const struct fsm_result *r)
 {
 	(void)c;
 	(void)r;
@@ -140,7 +141,7 @@ static bool all_durable(void)
 static void start_cluster(void)
 {
 	struct sim_cluster_config cfg = { .seed = 5, .nodes = NODES };
-	struct cmd c = { .type = CMD_ACCOUNT_ADD };
+	struct cmd c;
 	unsigned i;
 
 	log_set_sink(no_log, NULL);
@@ -159,7 +160,7 @@ static void start_cluster(void)
 	run_until(all_healthy, 30);
 	for (fx->account = 100; node_shard_of(node_at(1), fx->account) != 1;)
 		fx->account++;
-	c.account = fx->account;
+	c = OP_CMD(account_add, fx->account);
 	propose(&c);
 	write_messages(20);
 	run_until(all_durable, 30);

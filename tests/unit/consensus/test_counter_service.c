@@ -50,7 +50,8 @@ static int counter_apply(struct fsm *m, const uint8_t *cmd, size_t len, const ui
 		put_u64(row + COUNTER_TOTAL,
 			get_u64(row + COUNTER_TOTAL) + get_u64(cmd + ADD_AMOUNT));
 	}
-	r->value[0] = get_u64(row + COUNTER_TOTAL);
+	r->status = FSM_OK;
+	buf_put(m->result_data, row + COUNTER_TOTAL, 8);
 	return 0;
 }
 
@@ -60,12 +61,11 @@ static int counter_query(struct fsm *m, const uint8_t *query, size_t len, struct
 	uint32_t row_len;
 	const uint8_t *row = row_get(m->store, COUNTER_TABLE, "total", 5, &row_len);
 
-	(void)out;
 	(void)e;
 	if (len != 1 || query[0] != COUNTER_GET)
 		r->status = FSM_BAD_REQUEST;
 	else if (row)
-		r->value[0] = get_u64(row + COUNTER_TOTAL);
+		buf_put(out, row + COUNTER_TOTAL, 8);
 	return 0;
 }
 
@@ -223,8 +223,9 @@ static void on_response(struct shard_call *call, int error, const struct fsm_res
 	struct response *response = call->arg;
 
 	assert_true(error || r->status == FSM_OK);
-	*response =
-		(struct response){ .done = true, .error = error, .total = error ? 0 : r->value[0] };
+	*response = (struct response){ .done = true,
+				       .error = error,
+				       .total = error || r->len != 8 ? 0 : get_u64(r->data) };
 }
 
 /* Sends a request through node `id`, and retries until it succeeds or is rejected as malformed. */

@@ -7,6 +7,7 @@
 #include "consensus/runtime/disk_pressure.h"
 #include "consensus/runtime/node_core.h"
 #include "services/client.h"
+#include "tests/lib/operation.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <setjmp.h>
@@ -138,13 +139,13 @@ static void run_for(uint64_t us)
 		fail_msg("%s", fx->cluster.failure);
 }
 
-static void on_result(struct service_call *c, int status, const struct result *r)
+static void on_result(struct service_call *c, int status, const struct fsm_result *r)
 {
 	(void)c;
 	fx->n_results++;
 	fx->status = status;
 	if (r)
-		fx->result = *r;
+		fx->result = result_kept(r);
 }
 
 /* Proposes a command, retrying until it succeeds or fails with ERR_NOSPACE. */
@@ -192,7 +193,7 @@ static int send_to(unsigned node, unsigned a)
 	rv = propose(node, &c);
 	if (!rv) {
 		assert_int_equal(fx->result.status, ST_OK);
-		assert_int_equal(fx->result.n, seq);
+		assert_int_equal(fx->result.send.n, seq);
 		fx->sent[a]++;
 	}
 	return rv;
@@ -200,7 +201,7 @@ static int send_to(unsigned node, unsigned a)
 
 static int advance_cursor(unsigned node, unsigned a)
 {
-	struct cmd c = { .type = CMD_CURSOR, .account = a + 1, .device = 1, .cursor = fx->sent[a] };
+	struct cmd c = OP_CMD(inbox_acknowledge, a + 1, .device = 1, .cursor = fx->sent[a]);
 	int rv = propose(node, &c);
 
 	if (!rv)
@@ -264,10 +265,10 @@ static void start_cluster(unsigned nodes)
 		assert_true(sim_cluster_start(&fx->cluster, i));
 	wait_ready();
 	for (i = 0; i < ACCOUNTS; i++) {
-		struct cmd c = { .type = CMD_ACCOUNT_ADD, .account = i + 1 };
+		struct cmd c = OP_CMD(account_add, i + 1);
 
 		assert_int_equal(propose(1, &c), 0);
-		c.type = CMD_DEVICE_ADD;
+		c = OP_CMD(device_add, c.account);
 		assert_int_equal(propose(1, &c), 0);
 	}
 }

@@ -2,6 +2,14 @@
  * checks, disk IDs and encoding. Commands are applied directly, without Raft. */
 #include "tests/lib/fsm_fixture.h"
 
+static uint64_t version_of(struct result r)
+{
+	struct node_set_result set;
+
+	assert_true(node_set_result_get(&set, r.data, r.len));
+	return set.version;
+}
+
 static int setup_meta(void **state)
 {
 	(void)state;
@@ -51,7 +59,7 @@ static void test_row_is_stored_and_survives_restart(void **state)
 	assert_int_equal(epoch(), 0);
 	r = apply_row(NODE_SET, &m);
 	assert_int_equal(r.status, ST_OK);
-	assert_int_equal(r.n, 1);
+	assert_int_equal(version_of(r), 1);
 	m = row_of(4);
 	assert_int_equal(m.version, 1);
 	assert_int_equal(m.since_ms, 1000);
@@ -62,7 +70,7 @@ static void test_row_is_stored_and_survives_restart(void **state)
 	fx->time_ms = 2000;
 	memcpy(m.address, "n4:1", 5);
 	m.rack[0] = 0;
-	assert_int_equal(apply_row(NODE_SET, &m).n, 2);
+	assert_int_equal(version_of(apply_row(NODE_SET, &m)), 2);
 	checkpoint();
 	restart(true);
 	m = row_of(4);
@@ -84,7 +92,7 @@ static void test_stale_version_is_rejected(void **state)
 	assert_int_equal(apply_row(NODE_SET, &a).status, ST_OK);
 	r = apply_row(NODE_SET, &a); /* a second attempt to create the row */
 	assert_int_equal(r.status, ST_CHANGED);
-	assert_int_equal(r.n, 1);
+	assert_int_equal(version_of(r), 1);
 	a = b = row_of(2);
 	a.state = NODE_STATE_DRAINING;
 	assert_int_equal(apply_row(NODE_SET, &a).status, ST_OK);
@@ -210,24 +218,26 @@ static void test_bootstrap_node_registers_only_once(void **state)
 
 static void test_query_lists_rows_in_id_order(void **state)
 {
-	struct query q = { .type = QUERY_NODES };
+	const uint8_t query = SYSTEM_QUERY_NODES;
 	struct buf bytes = BUF_INIT;
 	struct cursor in;
-	struct result r;
+	struct fsm_result r;
+	struct nodes_result nodes;
 	struct node_row m;
 	struct err e;
 
 	(void)state;
-	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
-	assert_int_equal(r.n_records, 0);
-	assert_int_equal(r.n, 0);
+	assert_int_equal(fsm_query(&fx->m, &query, 1, &r, &bytes, &e), 0);
+	assert_true(nodes_result_get(&nodes, r.data, r.len));
+	assert_int_equal(nodes.rows.len, 0);
+	assert_int_equal(nodes.epoch, 0);
 	assert_int_equal(set_state(NODE_ID_MAX, NODE_STATE_ACTIVE), ST_OK);
 	assert_int_equal(set_state(5, NODE_STATE_CORDONED), ST_OK);
-	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
-	assert_int_equal(r.n_records, 2);
-	assert_int_equal(r.n, 2);
-	assert_int_equal(r.stamp, 0);
-	in = cursor_of(r.records, r.records_len);
+	assert_int_equal(fsm_query(&fx->m, &query, 1, &r, &bytes, &e), 0);
+	assert_true(nodes_result_get(&nodes, r.data, r.len));
+	assert_int_equal(nodes.epoch, 2);
+	assert_int_equal(nodes.bootstrap_nodes, 0);
+	in = cursor_of(nodes.rows.data, nodes.rows.len);
 	assert_int_equal(node_row_decode(&m, &in), 0);
 	assert_int_equal(m.id, 5);
 	assert_int_equal(m.state, NODE_STATE_CORDONED);
@@ -239,15 +249,15 @@ static void test_query_lists_rows_in_id_order(void **state)
 
 static void test_other_shards_reject_node_commands(void **state)
 {
-	struct query q = { .type = QUERY_NODES };
+	const uint8_t query = SYSTEM_QUERY_NODES;
 	struct node_row m = { .id = 1, .state = NODE_STATE_ACTIVE };
 	struct buf bytes = BUF_INIT;
-	struct result r;
+	struct fsm_result r;
 	struct err e;
 
 	(void)state;
 	assert_int_equal(apply_row(NODE_SET, &m).status, ST_BAD_REQUEST);
-	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
+	assert_int_equal(fsm_query(&fx->m, &query, 1, &r, &bytes, &e), 0);
 	assert_int_equal(r.status, ST_BAD_REQUEST);
 	buf_release(&bytes);
 }

@@ -7,6 +7,7 @@
 #include "consensus/node_peers.h"
 #include "consensus/runtime/node_core.h"
 #include "services/client.h"
+#include "tests/lib/operation.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <setjmp.h>
@@ -104,13 +105,13 @@ static void run_for(uint64_t us)
 		fail_msg("%s", fx->cluster.failure);
 }
 
-static void on_result(struct service_call *c, int status, const struct result *r)
+static void on_result(struct service_call *c, int status, const struct fsm_result *r)
 {
 	(void)c;
 	fx->n_results++;
 	fx->status = status;
 	if (r)
-		fx->result = *r;
+		fx->result = result_kept(r);
 }
 
 static int propose(const struct cmd *cmd)
@@ -150,7 +151,7 @@ static void send_one(uint64_t seq)
 
 	assert_int_equal(propose(&c), 0);
 	assert_int_equal(fx->result.status, ST_OK);
-	assert_int_equal(fx->result.n, seq);
+	assert_int_equal(fx->result.send.n, seq);
 }
 
 static void inject_from_peer(struct buf *b)
@@ -180,7 +181,7 @@ static void subscribe(uint32_t window)
 static int setup(void **state)
 {
 	struct sim_cluster_config cfg = { .seed = 1, .nodes = 1 };
-	struct cmd c = { .type = CMD_ACCOUNT_ADD, .account = ACCOUNT };
+	struct cmd c = OP_CMD(account_add, ACCOUNT);
 	struct node_config *n = &cfg.node;
 	unsigned tries;
 
@@ -201,9 +202,9 @@ static int setup(void **state)
 		run_for(100000); /* time advances only if the next tick is within this span */
 	assert_true(node_ready(fx->node));
 	assert_int_equal(propose(&c), 0);
-	c.type = CMD_DEVICE_ADD;
+	c = OP_CMD(device_add, c.account);
 	assert_int_equal(propose(&c), 0);
-	assert_int_equal(fx->result.device, 1);
+	assert_int_equal(RESPONSE_OF(device_add, fx->result).device, 1);
 	return 0;
 }
 
@@ -278,13 +279,13 @@ static void test_window_is_respected_after_send_failure(void **state)
 
 static void query_page(void)
 {
-	struct query q = { .type = QUERY_PAGE, .account = ACCOUNT, .from = 1 };
+	struct cmd q = OP_CMD(inbox_read, ACCOUNT, .from = 1);
 	struct buf b = BUF_INIT;
 
 	buf_u8(&b, QUERY);
 	buf_u64(&b, 77);
 	buf_u32(&b, 0);
-	query_encode(&b, &q);
+	cmd_encode(&b, &q);
 	inject_from_peer(&b);
 }
 
@@ -313,7 +314,7 @@ static void test_malformed_command_is_not_proposed(void **state)
 	c.send.body = xcalloc(1, BODY_MAX + 1);
 	assert_int_equal(propose(&c), ERR_FORMAT);
 	free((void *)(uintptr_t)c.send.body);
-	c = (struct cmd){ .type = CMD_CURSOR, .account = 0 };
+	c = OP_CMD(inbox_acknowledge, 0);
 	assert_int_equal(propose(&c), ERR_FORMAT);
 	/* The node still works, and sequence number 1 is still unused. */
 	send_one(1);
@@ -322,7 +323,7 @@ static void test_malformed_command_is_not_proposed(void **state)
 static void test_nearly_full_disk_rejects_sends(void **state)
 {
 	struct cmd c = make_send(2),
-		   cursor = { .type = CMD_CURSOR, .account = ACCOUNT, .device = 1, .cursor = 1 };
+		   cursor = OP_CMD(inbox_acknowledge, ACCOUNT, .device = 1, .cursor = 1);
 	struct disk_sim *disk = fx->cluster.nodes[1].disk_sim;
 	struct disk_sim_stats st;
 

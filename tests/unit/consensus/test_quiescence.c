@@ -62,7 +62,7 @@ static void on_query(struct shard_call *call, int status, const struct fsm_resul
 
 static int read_at_leader(void)
 {
-	static const uint8_t bytes[SYSTEM_QUERY_SIZE] = { SYSTEM_QUERY_READ_INDEX };
+	static const uint8_t bytes[] = { SYSTEM_QUERY_READ_INDEX };
 
 	query.done = false;
 	query.call = (struct shard_call){ .cb = on_query };

@@ -12,6 +12,7 @@
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/shard.h"
 #include "services/client.h"
+#include "tests/lib/operation.h"
 #include "tests/lib/sim_cluster.h"
 
 #include <setjmp.h>
@@ -133,7 +134,7 @@ static void stop_cluster(void)
 
 /* ---- Writers ---- */
 
-static void on_written(struct service_call *c, int status, const struct result *r)
+static void on_written(struct service_call *c, int status, const struct fsm_result *r)
 {
 	struct writer *x = c->arg;
 
@@ -146,8 +147,8 @@ static void on_written(struct service_call *c, int status, const struct result *
 	}
 	assert_int_equal(r->status, ST_OK);
 	x->acked = x->seq++;
-	assert_true(r->n > x->n);
-	x->n = r->n;
+	assert_true(send_result_decode(0, r).n > x->n);
+	x->n = send_result_decode(0, r).n;
 }
 
 /* Returns a random running node, or 0 if there is none. */
@@ -166,7 +167,7 @@ static void write_next(struct writer *x)
 	static const uint8_t body[200] = "a body";
 	unsigned via = random_node();
 	struct node *n = node_at(via);
-	struct cmd c = { .type = CMD_ACCOUNT_ADD, .account = x->account };
+	struct cmd c = OP_CMD(account_add, x->account);
 
 	if (!n || x->busy)
 		return;
@@ -282,7 +283,7 @@ static void test_node_without_replicas_forwards_requests(void **state)
 {
 	struct node_shard_info si;
 	struct node_info ni;
-	struct cmd add = { .type = CMD_DEVICE_ADD, .account = 100 };
+	struct cmd add;
 	struct writer *x;
 	struct node *n;
 	unsigned i, led;
@@ -310,6 +311,7 @@ static void test_node_without_replicas_forwards_requests(void **state)
 	x->account_created = false;
 	x->via = 4;
 	x->call = (struct service_call){ .cb = on_written, .arg = x };
+	add = OP_CMD(device_add, 100);
 	service_propose(node_client(n), node_shard_of(n, x->account), &add, &x->call);
 	run_for(SECOND);
 	assert_true(x->account_created && !x->busy);
@@ -526,9 +528,10 @@ static void move_all(unsigned first, bool power_cuts)
 
 /* next[0] is the next expected sequence number. next[1] is 0 while the query is pending, 1 if
  * another query is needed, and 2 at the end of the inbox. */
-static void on_page(struct service_call *c, int status, const struct result *r)
+static void on_page(struct service_call *c, int status, const struct fsm_result *r)
 {
 	uint64_t *next = c->arg;
+	struct inbox_read_response page = inbox_read_decode(status, r);
 	struct cursor in;
 	struct record rec;
 	uint32_t i;
@@ -537,15 +540,15 @@ static void on_page(struct service_call *c, int status, const struct result *r)
 		next[1] = 1; /* retry */
 		return;
 	}
-	assert_int_equal(r->status, ST_OK);
-	in = cursor_of(r->records, r->records_len);
-	for (i = 0; i < r->n_records; i++) {
+	assert_int_equal(page.status, ST_OK);
+	in = cursor_of(page.records.data, page.records.len);
+	for (i = 0; i < page.n_records; i++) {
 		assert_int_equal(record_get_wire(&rec, &in), 0);
 		assert_int_equal(rec.n, next[0]);
 		assert_int_equal(rec.seq, next[0]);
 		next[0]++;
 	}
-	next[1] = r->n_records ? 1 : 2;
+	next[1] = page.n_records ? 1 : 2;
 }
 
 /* Checks that every acknowledged message is stored exactly once, in order. */
@@ -568,17 +571,14 @@ static void check_no_messages_lost(void)
 
 		for (tries = 0; next[1] != 2; tries++) {
 			struct service_call call = { .cb = on_page, .arg = next };
-			struct query q = { .type = QUERY_PAGE,
-					   .account = x->account,
-					   .from = next[0],
-					   .limit = 100,
-					   .max_bytes = 100000 };
+			struct cmd q = OP_CMD(inbox_read, x->account, .from = next[0], .limit = 100,
+					      .max_bytes = 100000);
 			struct node *n = node_at(random_node());
 			unsigned k;
 
 			assert_true(tries < 2000);
 			next[1] = 0;
-			service_query(node_client(n), node_shard_of(n, x->account), &q, &call);
+			service_propose(node_client(n), node_shard_of(n, x->account), &q, &call);
 			for (k = 0; k < 1000 && !next[1]; k++)
 				run_for(5000);
 			assert_true(next[1] != 0);

@@ -25,12 +25,15 @@ static struct shard *leader(void)
 
 static void on_result(struct shard_call *call, int status, const struct fsm_result *result)
 {
+	struct read_index_result read;
 	struct request *r = container_of(call, struct request, call);
 
 	assert_int_equal(r->order, 0);
 	r->order = ++callbacks;
 	r->status = status;
-	r->version = result ? result->value[RESULT_VERSION] : 0;
+	r->version = result && read_index_result_get(&read, result->data, result->len) ?
+			     read.applied_index :
+			     0;
 }
 
 /* Any command that enters the log will do. This one changes nothing. */
@@ -108,7 +111,7 @@ static void proposals_are_replicated_without_waiting_for_the_job(void **state)
 
 static void a_query_is_postponed_and_sees_the_job(void **state)
 {
-	static const uint8_t query[SYSTEM_QUERY_SIZE] = { SYSTEM_QUERY_READ_INDEX };
+	static const uint8_t query[] = { SYSTEM_QUERY_READ_INDEX };
 
 	(void)state;
 	shard_client_query(node_client(leader()->node), SHARD, query, sizeof query, &second.call);

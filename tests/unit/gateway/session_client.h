@@ -104,11 +104,11 @@ static inline void send_hello(struct session_fixture *d, uint64_t window, uint64
 static inline void confirm_subscription(struct session_fixture *d, uint64_t end, uint64_t cursor,
 					uint32_t devices)
 {
-	struct result r = { .inbox_end = end,
-			    .inbox_oldest = 1,
-			    .cursor = cursor,
-			    .epoch = 1,
-			    .n_devices = devices };
+	struct account_get_response r = { .inbox_end = end,
+					  .inbox_oldest = 1,
+					  .cursor = cursor,
+					  .epoch = 1,
+					  .n_devices = devices };
 
 	assert_non_null(d->sub);
 	start_subscription(d->sub, &r);
@@ -168,12 +168,12 @@ static inline void send_ping(struct session_fixture *d)
 /* Completes pending call `i` as a send that was appended at `offset` with inbox number `n`. */
 static inline void complete_send(struct session_fixture *d, unsigned i, uint64_t offset, uint64_t n)
 {
-	struct result r = { .lamport = 1000 + offset,
-			    .stamp = 1001 + offset,
-			    .offset = offset,
-			    .time_ms = 123456,
-			    .n = n,
-			    .shard = d->calls[i].shard };
+	struct send_result r = { .lamport = 1000 + offset,
+				 .stamp = 1001 + offset,
+				 .offset = offset,
+				 .time_ms = 123456,
+				 .n = n,
+				 .shard = d->calls[i].shard };
 
 	complete_call(d, i, 0, &r);
 }

@@ -27,13 +27,13 @@ static struct fixture {
 
 /* ---- Fake shard client ------------------------------------------------------------------- */
 
-void service_query(struct shard_client *client, uint32_t shard, const struct query *q,
+void service_query(struct shard_client *client, uint32_t shard, enum system_query_type q,
 		   struct service_call *call)
 {
 	(void)client;
 	(void)q;
 	(void)call;
-	fail_msg("the gate sent an untyped query to shard %u", shard);
+	fail_msg("the gate sent a system query to shard %u", shard);
 }
 
 void service_propose(struct shard_client *client, uint32_t shard, const struct cmd *cmd,
@@ -144,7 +144,7 @@ static void respond(void)
 	schema_encode(&encoded, auditor_list_response_schema(), &list);
 	assert_non_null(call);
 	fx.query = NULL;
-	call->cb(call, 0, &(struct result){ .records = encoded.data, .records_len = encoded.len });
+	call->cb(call, 0, &(struct fsm_result){ .data = encoded.data, .len = encoded.len });
 }
 
 struct attempt {

@@ -246,7 +246,9 @@ static void write_hello(struct conn_fixture *b)
 
 static void sub_start(struct conn_fixture *b, uint64_t end)
 {
-	struct result r = { .inbox_end = end, .inbox_oldest = 1, .epoch = 1, .n_devices = 1 };
+	struct account_get_response r = {
+		.inbox_end = end, .inbox_oldest = 1, .epoch = 1, .n_devices = 1
+	};
 
 	assert_non_null(b->w.sub);
 	start_subscription(b->w.sub, &r);

@@ -75,7 +75,7 @@ static void move_leader(uint32_t shard, unsigned to)
 	}
 }
 
-static void on_proposed(struct router_call *call, int err, const struct result *res)
+static void on_proposed(struct router_call *call, int err, const struct fsm_result *res)
 {
 	assert_true(!err && !res->status);
 	router_free(call->router, call);

@@ -111,7 +111,7 @@ static void removed_device_closes_4403(void **state)
 static void stale_device_epoch_closes_4403(void **state)
 {
 	struct session_fixture *d = *state;
-	struct result r = { .inbox_oldest = 1, .epoch = 2, .n_devices = 1 };
+	struct account_get_response r = { .inbox_oldest = 1, .epoch = 2, .n_devices = 1 };
 
 	send_hello(d, 256, NONE);
 	start_subscription(d->sub, &r);
@@ -188,14 +188,14 @@ static void same_epoch_resumes_after_client_cursor(void **state)
 	expect(d, WIRE_CAUGHT_UP);
 	/* The cursor in the hello counts as an ack and is committed to the shard. */
 	advance_ms(d, 1000);
-	assert_int_equal(d->calls[0].cmd.type, CMD_CURSOR);
-	assert_int_equal(d->calls[0].cmd.cursor, 8);
+	assert_ptr_equal(d->calls[0].cmd.op, &inbox_acknowledge_op);
+	assert_int_equal(REQUEST_OF(inbox_acknowledge, &d->calls[0].cmd)->cursor, 8);
 }
 
 static void welcome_reports_start_of_trimmed_inbox(void **state)
 {
 	struct session_fixture *d = *state;
-	struct result r = {
+	struct account_get_response r = {
 		.inbox_end = 5000, .inbox_oldest = 4000, .cursor = 3, .epoch = 1, .n_devices = 1
 	};
 
@@ -413,7 +413,8 @@ static void drain_waits_for_pending_sends(void **state)
 	complete_send(d, 0, 50, 3);
 	assert_int_equal(expect(d, WIRE_ACK)->u[W_SEQ], 1);
 	expect_close(d, 1012);
-	assert_int_equal(d->calls[0].cmd.cursor, 2); /* committed when the session closes */
+	assert_int_equal(REQUEST_OF(inbox_acknowledge, &d->calls[0].cmd)->cursor,
+			 2); /* committed when the session closes */
 }
 
 static void drain_ends_when_pending_send_times_out(void **state)

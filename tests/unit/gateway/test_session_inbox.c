@@ -135,9 +135,9 @@ static void cursor_is_committed_once_per_second(void **state)
 	assert_int_equal(d->n_calls, 0);
 	advance_ms(d, 1000);
 	assert_int_equal(d->n_calls, 1);
-	assert_int_equal(d->calls[0].cmd.cursor, 4);
+	assert_int_equal(REQUEST_OF(inbox_acknowledge, &d->calls[0].cmd)->cursor, 4);
 	assert_int_equal(d->calls[0].cmd.account, ALICE);
-	assert_int_equal(d->calls[0].cmd.device, 1);
+	assert_int_equal(REQUEST_OF(inbox_acknowledge, &d->calls[0].cmd)->device, 1);
 	ack_up_to(d, 5);
 	advance_ms(d, 5000); /* only one cursor command is in flight at a time */
 	assert_int_equal(d->n_calls, 1);
@@ -145,7 +145,7 @@ static void cursor_is_committed_once_per_second(void **state)
 	advance_ms(d, 999);
 	assert_int_equal(d->n_calls, 0);
 	advance_ms(d, 1);
-	assert_int_equal(d->calls[0].cmd.cursor, 5);
+	assert_int_equal(REQUEST_OF(inbox_acknowledge, &d->calls[0].cmd)->cursor, 5);
 	complete_call_with_status(d, 0, ST_OK);
 	advance_ms(d, 5000);
 	assert_int_equal(d->n_calls, 0);
@@ -162,7 +162,7 @@ static void cursor_is_committed_immediately_after_1000_records(void **state)
 	assert_int_equal(d->n_calls, 0);
 	ack_up_to(d, 1000);
 	assert_int_equal(d->n_calls, 1);
-	assert_int_equal(d->calls[0].cmd.cursor, 1000);
+	assert_int_equal(REQUEST_OF(inbox_acknowledge, &d->calls[0].cmd)->cursor, 1000);
 }
 
 static void cursor_is_committed_on_disconnect(void **state)
@@ -174,7 +174,7 @@ static void cursor_is_committed_on_disconnect(void **state)
 	ack_up_to(d, 3);
 	session_release(&d->s);
 	assert_int_equal(d->n_calls, 1);
-	assert_int_equal(d->calls[0].cmd.cursor, 3);
+	assert_int_equal(REQUEST_OF(inbox_acknowledge, &d->calls[0].cmd)->cursor, 3);
 	/* teardown() completes the call without a session and checks that it is freed. */
 }
 
@@ -337,7 +337,9 @@ static void complete_page_query(struct session_fixture *d, uint64_t from, uint64
 {
 	static uint8_t body[BODY_MAX];
 	struct buf b = BUF_INIT;
-	struct result r = { .inbox_end = 900, .inbox_oldest = 1, .complete = true, .next = to + 1 };
+	struct inbox_read_response r = {
+		.inbox_end = 900, .inbox_oldest = 1, .complete = true, .next = to + 1
+	};
 
 	for (; back ? from >= to : from <= to; back ? from-- : from++) {
 		struct record rec = record_of(from);
@@ -349,8 +351,7 @@ static void complete_page_query(struct session_fixture *d, uint64_t from, uint64
 	}
 	if (back)
 		r.next = to;
-	r.records = b.data;
-	r.records_len = b.len;
+	r.records = buf_bytes(&b);
 	complete_call(d, 0, 0, &r);
 	buf_release(&b);
 }
@@ -365,10 +366,10 @@ static void paging_does_not_move_the_cursor(void **state)
 
 	establish_session(d, 1);
 	send_sync(d, 5, 10, NONE, 100);
-	assert_int_equal(d->calls[0].query.type, QUERY_PAGE);
-	assert_int_equal(d->calls[0].query.from, 11);
-	assert_int_equal(d->calls[0].query.limit, 100);
-	assert_false(d->calls[0].query.back);
+	assert_ptr_equal(d->calls[0].cmd.op, &inbox_read_op);
+	assert_int_equal(REQUEST_OF(inbox_read, &d->calls[0].cmd)->from, 11);
+	assert_int_equal(REQUEST_OF(inbox_read, &d->calls[0].cmd)->limit, 100);
+	assert_false(REQUEST_OF(inbox_read, &d->calls[0].cmd)->back);
 	complete_page_query(d, 11, 14, 5, false);
 	w = expect(d, WIRE_PAGE);
 	assert_int_equal(w->u[W_ID], 5);
@@ -381,8 +382,8 @@ static void paging_does_not_move_the_cursor(void **state)
 	}
 	assert_false(wire_iter_item(&it, &item));
 	send_sync(d, 6, NONE, 14, 2);
-	assert_true(d->calls[0].query.back);
-	assert_int_equal(d->calls[0].query.from, 14);
+	assert_true(REQUEST_OF(inbox_read, &d->calls[0].cmd)->back);
+	assert_int_equal(REQUEST_OF(inbox_read, &d->calls[0].cmd)->from, 14);
 	complete_page_query(d, 13, 12, 5, true);
 	assert_int_equal(expect(d, WIRE_PAGE)->u[W_NEXT], 12);
 	assert_int_equal(d->s.inbox.acked, 0);

@@ -120,15 +120,15 @@ static void receipts_and_notes_to_self_have_no_copy(void **state)
 static void device_changes_are_detected_within_5_s(void **state)
 {
 	struct session_fixture *d = *state;
-	struct result info = { .epoch = 1, .n_devices = 2 };
+	struct account_get_response info = { .epoch = 1, .n_devices = 2 };
 
 	establish_session(d, 1);
 	advance_ms(d, 5001);
 	send_one(d, 2, 1, 0);
 	assert_int_equal(d->n_calls, 2);
 	assert_true(d->calls[1].is_query);
-	assert_int_equal(d->calls[1].query.type, QUERY_ACCOUNT);
-	assert_int_equal(d->calls[1].query.device, 1);
+	assert_ptr_equal(d->calls[1].cmd.op, &account_get_op);
+	assert_int_equal(REQUEST_OF(account_get, &d->calls[1].cmd)->device, 1);
 	complete_send(d, 0, 50, 3);
 	expect_nothing(d); /* the device count decides whether a copy is needed */
 	complete_call(d, 0, 0, &info);
@@ -147,7 +147,7 @@ static void device_changes_are_detected_within_5_s(void **state)
 static void duplicate_send_is_acked_with_dup_flag(void **state)
 {
 	struct session_fixture *d = *state;
-	struct result r = { .lamport = 5, .stamp = 5, .offset = 1, .time_ms = 9, .dup = true };
+	struct send_result r = { .lamport = 5, .stamp = 5, .offset = 1, .time_ms = 9, .dup = true };
 
 	establish_session(d, 1);
 	send_one(d, 2, 1, 0);

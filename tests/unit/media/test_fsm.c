@@ -97,15 +97,6 @@ static void assert_tables_empty(void)
 	assert_int_equal(n_rows(T_ORIGIN_FAILED_UPLOAD), 0);
 }
 
-static void apply_retention_op(unsigned op, uint64_t account, bool on)
-{
-	struct cmd c = { .type = CMD_RETAIN, .account = account };
-
-	c.retain = (struct cmd_retain){ .op = op };
-	c.hold = on;
-	assert_int_equal(apply_one(c).status, ST_OK);
-}
-
 static int media_setup(void **state)
 {
 	setup(state);
@@ -226,12 +217,12 @@ static void test_hold_postpones_deletion(void **state)
 	(void)state;
 	media_id_generate(id, BOB, &rng);
 	create_upload(BOB, id, 10);
-	apply_retention_op(RETAIN_HOLD, BOB, true);
+	assert_int_equal(RUN(account_hold, BOB, true).status, ST_OK);
 	drop(BOB, id);
 	assert_int_equal(count_expired(), 1);
 	assert_false(sweep(id));
 	assert_int_equal(count_expired(), 0); /* postponed by one day */
-	apply_retention_op(RETAIN_HOLD, BOB, false);
+	assert_int_equal(RUN(account_hold, BOB, false).status, ST_OK);
 	fx->time_ms += DAY_MS;
 	assert_int_equal(count_expired(), 1);
 	assert_true(sweep(id));
@@ -249,7 +240,7 @@ static void test_account_erasure_expires_its_objects(void **state)
 	}
 	finish(BOB, ids);
 	checkpoint();
-	apply_retention_op(RETAIN_ERASE, BOB, false);
+	assert_int_equal(RUN(account_erase, BOB).status, ST_OK);
 	assert_int_equal(create_upload(BOB, ids, 1).status, ST_DEVICE_REMOVED);
 	assert_int_equal(count_expired(), 3);
 	for (i = 0; i < 3; i++)

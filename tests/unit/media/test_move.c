@@ -24,12 +24,12 @@ static struct {
 	uint8_t last_byte;
 } response;
 
-static void on_result(struct service_call *call, int status, const struct result *r)
+static void on_result(struct service_call *call, int status, const struct fsm_result *r)
 {
 	(void)call;
 	response.done = true;
 	response.status = status ? status : r->status;
-	response.last_byte = !status && r->records_len ? r->records[r->records_len - 1] : 0;
+	response.last_byte = !status && r->len ? r->data[r->len - 1] : 0;
 }
 
 static bool responded(void)
@@ -135,10 +135,8 @@ static int start_cluster(void **state)
 	}
 	source = owner_of(OWNER);
 	target = 1 - source;
-	assert_int_equal(
-		propose(source, &(struct cmd){ .type = CMD_ACCOUNT_ADD, .account = OWNER }), 0);
-	assert_int_equal(propose(source, &(struct cmd){ .type = CMD_DEVICE_ADD, .account = OWNER }),
-			 0);
+	assert_int_equal(propose(source, (struct cmd[]){ OP_CMD(account_add, OWNER) }), 0);
+	assert_int_equal(propose(source, (struct cmd[]){ OP_CMD(device_add, OWNER) }), 0);
 	return 0;
 }
 
@@ -224,9 +222,7 @@ static void test_stuck_upload_can_be_retried_at_the_target(void **state)
 
 static void test_target_deletes_the_objects_of_an_account_erased_before_the_move(void **state)
 {
-	const struct cmd erase = { .type = CMD_RETAIN,
-				   .account = OWNER,
-				   .retain.op = RETAIN_ERASE };
+	const struct cmd erase = OP_CMD(account_erase, OWNER);
 	uint8_t id[MEDIA_ID];
 
 	(void)state;

@@ -78,12 +78,12 @@ static struct response {
 	struct result res;
 } response;
 
-static void on_result(struct router_call *c, int status, const struct result *res)
+static void on_result(struct router_call *c, int status, const struct fsm_result *res)
 {
 	response.done = true;
 	response.status = status;
 	if (!status)
-		response.res = *res;
+		response.res = result_kept(res);
 	router_free(c->router, c);
 }
 
@@ -137,7 +137,7 @@ static uint64_t send_message(uint64_t seq)
 
 static void ack_up_to(uint64_t n)
 {
-	struct cmd c = { .type = CMD_CURSOR, .account = BOB, .device = 1, .cursor = n };
+	struct cmd c = OP_CMD(inbox_acknowledge, BOB, .device = 1, .cursor = n);
 
 	assert_int_equal(propose(&c)->status, ST_OK);
 }
@@ -163,7 +163,7 @@ static bool ready(void)
 
 static void start_cluster(void)
 {
-	struct cmd c = { .type = CMD_ACCOUNT_ADD, .account = BOB };
+	struct cmd c = OP_CMD(account_add, BOB);
 	struct buf b = BUF_INIT;
 	unsigned i;
 
@@ -176,8 +176,8 @@ static void start_cluster(void)
 		on_started(NULL, i);
 	assert_true(run_until(ready, 20 * S));
 	propose(&c);
-	c.type = CMD_DEVICE_ADD;
-	assert_int_equal(propose(&c)->device, 1);
+	c = OP_CMD(device_add, c.account);
+	assert_int_equal(RESPONSE_OF(device_add, *propose(&c)).device, 1);
 	c = OP_CMD_IN(&b, push_register, { BOB, 1, 1 }, bytes_of("here", 4));
 	assert_int_equal(propose(&c)->status, ST_OK);
 	buf_release(&b);
@@ -438,7 +438,7 @@ static void add_load_account(unsigned i)
 {
 	static uint64_t last;
 	const struct node *n = cluster->nodes[3].node;
-	struct cmd c = { .type = CMD_ACCOUNT_ADD };
+	struct cmd c;
 	struct buf b = BUF_INIT;
 	uint8_t endpoint[4];
 	uint64_t id;
@@ -446,9 +446,10 @@ static void add_load_account(unsigned i)
 	last = i ? last : FIRST_LOAD_ACCOUNT;
 	while (node_shard_of(n, ++last) != node_shard_of(n, BOB))
 		;
-	c.account = id = last;
+	id = last;
+	c = OP_CMD(account_add, id);
 	propose_for(id, &c);
-	c.type = CMD_DEVICE_ADD;
+	c = OP_CMD(device_add, c.account);
 	propose_for(id, &c);
 	put_u32(endpoint, i);
 	c = OP_CMD_IN(&b, push_register, { id, 1, 1 }, bytes_of(endpoint, 4));

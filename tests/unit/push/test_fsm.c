@@ -112,7 +112,7 @@ static void test_device_removal_deletes_endpoint_and_retries(void **state)
 
 	(void)state;
 	add_users();
-	assert_int_equal(apply_one(device_add(BOB)).status, ST_OK);
+	assert_int_equal(RUN(device_add, BOB).status, ST_OK);
 	assert_int_equal(register_endpoint(BOB, 1, "one").status, ST_OK);
 	assert_int_equal(register_endpoint(BOB, 2, "two").status, ST_OK);
 	assert_int_equal(apply_one(send_seq(1)).status, ST_OK);
@@ -122,7 +122,7 @@ static void test_device_removal_deletes_endpoint_and_retries(void **state)
 		ST_OK);
 	assert_backlog(0, 1, 1);
 	assert_int_equal(dead_letter(2, 1, "refused"), ST_OK);
-	assert_int_equal(apply_one(device_remove(BOB, 1)).status, ST_OK);
+	assert_int_equal(RUN(device_remove, BOB, 1).status, ST_OK);
 	assert_backlog(0, 1, 0);
 	assert_null(push_fsm_endpoint(&fx->m, BOB, 1, &len));
 	assert_int_equal(device_state(1).device, 0);
@@ -134,11 +134,7 @@ static void test_device_removal_deletes_endpoint_and_retries(void **state)
 	assert_int_equal(apply_one(send_seq(2)).status, ST_OK);
 	assert_backlog(1, 1, 0);
 	assert_int_equal(register_endpoint(BOB, 2, "again").status, ST_OK);
-	assert_int_equal(apply_one((struct cmd){ .type = CMD_RETAIN,
-						 .account = BOB,
-						 .retain = { .op = RETAIN_ERASE } })
-				 .status,
-			 ST_OK);
+	assert_int_equal(apply_one(OP_CMD(account_erase, BOB)).status, ST_OK);
 	assert_null(push_fsm_endpoint(&fx->m, BOB, 2, &len));
 	assert_int_equal(device_state(2).device, 0);
 }
@@ -205,7 +201,7 @@ static void test_dead_letters_are_bounded_and_can_be_requeued(void **state)
 
 	(void)state;
 	add_users();
-	assert_int_equal(apply_one(device_add(BOB)).status, ST_OK);
+	assert_int_equal(RUN(device_add, BOB).status, ST_OK);
 	assert_int_equal(register_endpoint(BOB, 1, "one").status, ST_OK);
 	assert_int_equal(register_endpoint(BOB, 2, "two").status, ST_OK);
 	assert_int_equal(apply_one(send_seq(1)).status, ST_OK);

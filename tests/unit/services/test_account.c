@@ -11,9 +11,9 @@
 static void test_account_is_created_only_once(void **state)
 {
 	(void)state;
-	assert_int_equal(apply_one(account_add(BOB)).status, ST_OK);
-	assert_int_equal(apply_one(device_add(BOB)).status, ST_OK);
-	assert_int_equal(apply_one(account_add(BOB)).status, ST_EXISTS);
+	assert_int_equal(RUN(account_add, BOB).status, ST_OK);
+	assert_int_equal(RUN(device_add, BOB).status, ST_OK);
+	assert_int_equal(RUN(account_add, BOB).status, ST_EXISTS);
 	assert_int_equal(query_account(BOB, 0).n_devices, 1); /* the account was not reset */
 	assert_int_equal(query_account(UNKNOWN_ACCOUNT, 0).status, ST_NOT_FOUND);
 	assert_int_equal(n_records(), 0);
@@ -26,9 +26,9 @@ static void test_a_missing_device_row_fails_the_store(void **state)
 	struct err e;
 
 	for (removed = 1; removed <= 2; removed++) {
-		apply_one(account_add(BOB));
-		apply_one(device_add(BOB));
-		apply_one(device_add(BOB));
+		apply_one(OP_CMD(account_add, BOB));
+		apply_one(OP_CMD(device_add, BOB));
+		apply_one(OP_CMD(device_add, BOB));
 		row_del(fx->m.store, T_DEVICE, key, account_device_key(key, BOB, 1));
 		account_remove_device(&fx->m, BOB, removed);
 		assert_int_equal(store_check(fx->m.store, &e), ERR_CORRUPT);
@@ -54,61 +54,50 @@ static void test_device_numbers_are_never_reused(void **state)
 	unsigned i;
 
 	(void)state;
-	assert_int_equal(apply_one(device_add(BOB)).status, ST_NOT_FOUND);
-	assert_int_equal(apply_one(account_add(BOB)).status, ST_OK);
+	assert_int_equal(RUN(device_add, BOB).status, ST_NOT_FOUND);
+	assert_int_equal(RUN(account_add, BOB).status, ST_OK);
 	for (i = 1; i <= DEVICES_MAX; i++) {
-		struct result r = apply_one(device_add(BOB));
+		struct device_add_response r = RUN(device_add, BOB);
 
 		assert_int_equal(r.status, ST_OK);
 		assert_int_equal(r.device, i);
 		assert_int_equal(r.epoch, 1);
 	}
-	assert_int_equal(apply_one(device_add(BOB)).status, ST_TOO_MANY_DEVICES);
-	assert_int_equal(apply_one(device_remove(BOB, 2)).status, ST_OK);
-	assert_int_equal(apply_one(device_add(BOB)).device, DEVICES_MAX + 1);
+	assert_int_equal(RUN(device_add, BOB).status, ST_TOO_MANY_DEVICES);
+	assert_int_equal(RUN(device_remove, BOB, 2).status, ST_OK);
+	assert_int_equal(RUN(device_add, BOB).device, DEVICES_MAX + 1);
 	assert_int_equal(query_account(BOB, 0).n_devices, DEVICES_MAX);
 }
 
-static void assert_devices(const struct result *r, const uint32_t want[DEVICES_MAX])
+static void assert_devices(const struct account_get_response *r, const uint32_t want[DEVICES_MAX])
 {
-	struct buf b = BUF_INIT;
-	struct result decoded;
-	struct err e;
-
 	assert_memory_equal(r->devices, want, sizeof r->devices);
-	/* The list must survive the encoding that is used between nodes. */
-	result_encode(&b, r);
-	assert_int_equal(result_decode(&decoded, b.data, b.len, &e), 0);
-	assert_memory_equal(decoded.devices, want, sizeof decoded.devices);
-	assert_null(decoded.records);
-	buf_release(&b);
 }
 
 static void test_low_and_high_device_numbers_are_listed(void **state)
 {
 	static const uint32_t low[DEVICES_MAX] = { 1, 2, 3, 31, 32, 33 },
 			      high[DEVICES_MAX] = { 1, 2, 33, 70, 71 };
-	struct result r;
+	struct account_get_response r;
 	uint32_t d = 0;
 
 	(void)state;
-	assert_int_equal(apply_one(account_add(BOB)).status, ST_OK);
+	assert_int_equal(RUN(account_add, BOB).status, ST_OK);
 	while (d < 71) {
-		r = apply_one(device_add(BOB));
-		assert_int_equal(r.status, ST_OK);
-		d = r.device;
+		d++;
+		assert_int_equal(RUN(device_add, BOB).device, d);
 		if (d == 33) {
 			r = query_account(BOB, 0);
 			assert_devices(&r, low);
 		}
 		/* Keep devices 1-3 and 31-33 at first, then replace some with higher numbers. */
 		if ((d > 3 && d < 31) || (d > 33 && d < 70))
-			assert_int_equal(apply_one(device_remove(BOB, d)).status, ST_OK);
+			assert_int_equal(RUN(device_remove, BOB, d).status, ST_OK);
 		if (d == 33)
-			assert_int_equal(apply_one(device_remove(BOB, 3)).status, ST_OK);
+			assert_int_equal(RUN(device_remove, BOB, 3).status, ST_OK);
 		if (d == 69) {
-			assert_int_equal(apply_one(device_remove(BOB, 31)).status, ST_OK);
-			assert_int_equal(apply_one(device_remove(BOB, 32)).status, ST_OK);
+			assert_int_equal(RUN(device_remove, BOB, 31).status, ST_OK);
+			assert_int_equal(RUN(device_remove, BOB, 32).status, ST_OK);
 		}
 	}
 	r = query_account(BOB, 0);
@@ -116,56 +105,24 @@ static void test_low_and_high_device_numbers_are_listed(void **state)
 	assert_devices(&r, high);
 }
 
-/* Device numbers above 32 are encoded as a list of u32. The decoder must reject a list that is too
- * long, unordered or truncated, or that contains a low number. */
-static void test_invalid_device_lists_fail_to_decode(void **state)
-{
-	static const uint32_t seven[] = { 33, 34, 35, 36, 37, 38, 39 };
-	struct buf b = BUF_INIT;
-	struct result r = { .n_devices = 1 }, decoded;
-	struct err e;
-	size_t n;
-
-	(void)state;
-	for (n = 1; n <= sizeof seven; n++) {
-		r.records = (const uint8_t *)seven;
-		r.records_len = n;
-		buf_clear(&b);
-		result_encode(&b, &r);
-		assert_int_equal(result_decode(&decoded, b.data, b.len, &e),
-				 n % 4 || n > 24 ? ERR_FORMAT : 0);
-	}
-	r.records = (const uint8_t *)(const uint32_t[]){ 34, 33 };
-	r.records_len = 8;
-	buf_clear(&b);
-	result_encode(&b, &r);
-	assert_int_equal(result_decode(&decoded, b.data, b.len, &e), ERR_FORMAT);
-	r.records = (const uint8_t *)(const uint32_t[]){ 32 };
-	r.records_len = 4;
-	buf_clear(&b);
-	result_encode(&b, &r);
-	assert_int_equal(result_decode(&decoded, b.data, b.len, &e), ERR_FORMAT);
-	buf_release(&b);
-}
-
 static void test_device_removal_increments_device_epoch(void **state)
 {
-	struct result r;
+	struct account_get_response r;
 
 	(void)state;
 	add_users();
 	assert_int_equal(query_account(BOB, 1).epoch, 1);
 	assert_int_equal(query_account(BOB, 1).status, ST_OK);
-	assert_int_equal(apply_one(device_remove(BOB, 9)).status, ST_NOT_FOUND);
-	assert_int_equal(apply_one(device_remove(BOB, 0)).status, ST_NOT_FOUND);
-	assert_int_equal(apply_one(device_remove(UNKNOWN_ACCOUNT, 1)).status, ST_NOT_FOUND);
+	assert_int_equal(RUN(device_remove, BOB, 9).status, ST_NOT_FOUND);
+	assert_int_equal(RUN(device_remove, BOB, 0).status, ST_NOT_FOUND);
+	assert_int_equal(RUN(device_remove, UNKNOWN_ACCOUNT, 1).status, ST_NOT_FOUND);
 	assert_false(fx->m.events & EVENT_DEVICE_REMOVED);
-	assert_int_equal(apply_one(device_remove(BOB, 1)).status, ST_OK);
+	assert_int_equal(RUN(device_remove, BOB, 1).status, ST_OK);
 	assert_true(fx->m.events & EVENT_DEVICE_REMOVED);
 	r = query_account(BOB, 1);
 	assert_int_equal(r.status, ST_DEVICE_REMOVED);
 	assert_int_equal(r.epoch, 2);
-	assert_int_equal(apply_one(device_remove(BOB, 1)).status, ST_NOT_FOUND);
+	assert_int_equal(RUN(device_remove, BOB, 1).status, ST_NOT_FOUND);
 	assert_int_equal(query_account(BOB, 1).epoch, 2);
 	assert_int_equal(query_account(BOB, 7).status, ST_NOT_FOUND);
 }
@@ -174,10 +131,10 @@ static void test_cursor_only_advances_within_the_inbox(void **state)
 {
 	(void)state;
 	add_users();
-	assert_int_equal(apply_one(send_seq(1)).n, 1);
-	assert_int_equal(apply_one(send_seq(2)).n, 2);
+	assert_int_equal(apply_one(send_seq(1)).send.n, 1);
+	assert_int_equal(apply_one(send_seq(2)).send.n, 2);
 	/* A new device starts at the end of the inbox; another device sends it the history. */
-	assert_int_equal(apply_one(device_add(BOB)).device, 2);
+	assert_int_equal(RUN(device_add, BOB).device, 2);
 	assert_int_equal(query_account(BOB, 1).cursor, 0);
 	assert_int_equal(query_account(BOB, 2).cursor, 2);
 
@@ -189,7 +146,7 @@ static void test_cursor_only_advances_within_the_inbox(void **state)
 	assert_int_equal(query_account(BOB, 1).cursor, 2);
 	assert_int_equal(apply_one(cursor_to(BOB, 9, 1)).status, ST_NOT_FOUND);
 	assert_int_equal(apply_one(cursor_to(UNKNOWN_ACCOUNT, 1, 0)).status, ST_NOT_FOUND);
-	assert_int_equal(apply_one(device_remove(BOB, 1)).status, ST_OK);
+	assert_int_equal(RUN(device_remove, BOB, 1).status, ST_OK);
 	assert_int_equal(apply_one(cursor_to(BOB, 1, 2)).status, ST_DEVICE_REMOVED);
 	assert_int_equal(n_records(), 2); /* only the two sends appended records */
 	assert_int_equal(shard_clock(), 2);
@@ -260,23 +217,21 @@ static void test_meta_init_creates_the_slot_table_once(void **state)
 
 static void test_inbox_is_paged_in_both_directions(void **state)
 {
-	struct query q = { .type = QUERY_PAGE, .account = BOB, .from = 3, .limit = 4 };
-	struct buf bytes = BUF_INIT;
+	struct inbox_read_request q = { .account = BOB, .from = 3, .limit = 4 };
 	struct cursor in;
 	struct record rec;
-	struct result r;
-	struct err e;
+	struct inbox_read_response r;
 	uint64_t i;
 
 	(void)state;
 	add_users();
 	for (i = 1; i <= 10; i++)
-		assert_int_equal(apply_one(send_seq(i)).n, i);
-	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
+		assert_int_equal(apply_one(send_seq(i)).send.n, i);
+	r = RUN_REQUEST(inbox_read, &q);
 	assert_int_equal(r.n_records, 4);
 	assert_int_equal(r.next, 7);
 	assert_false(r.complete);
-	in = cursor_of(r.records, r.records_len);
+	in = cursor_of(r.records.data, r.records.len);
 	for (i = 3; i < 7; i++) {
 		assert_int_equal(record_get_wire(&rec, &in), 0);
 		assert_int_equal(rec.n, i);
@@ -287,23 +242,22 @@ static void test_inbox_is_paged_in_both_directions(void **state)
 	}
 	assert_true(cursor_done(&in));
 	q.from = 9;
-	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
+	r = RUN_REQUEST(inbox_read, &q);
 	assert_int_equal(r.n_records, 2);
 	assert_true(r.complete);
 	q.from = 11; /* past the end of the inbox */
-	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
+	r = RUN_REQUEST(inbox_read, &q);
 	assert_int_equal(r.n_records, 0);
 	assert_int_equal(r.next, 11);
 	assert_true(r.complete);
 	q.back = true;
 	q.from = 3;
-	assert_int_equal(run_query(&q, &r, &bytes, &e), 0);
+	r = RUN_REQUEST(inbox_read, &q);
 	assert_int_equal(r.n_records, 2);
-	in = cursor_of(r.records, r.records_len);
+	in = cursor_of(r.records.data, r.records.len);
 	assert_int_equal(record_get_wire(&rec, &in), 0);
 	assert_int_equal(rec.n, 2);
 	assert_true(r.complete);
-	buf_release(&bytes);
 }
 
 /* ---- Malformed batches ---------------------------------------------------------------------- */
@@ -338,7 +292,7 @@ static void batch_of_bytes(struct buf *b, const void *p, size_t n)
 
 static void test_malformed_batches_are_rejected(void **state)
 {
-	struct cmd good = account_add(UNKNOWN_ACCOUNT), c;
+	struct cmd good = OP_CMD(account_add, UNKNOWN_ACCOUNT), c;
 	struct buf b = BUF_INIT, one_cmd = BUF_INIT;
 	size_t header_len, full_len, n;
 
@@ -362,10 +316,10 @@ static void test_malformed_batches_are_rejected(void **state)
 	batch_of_bytes(&b, "", 0);
 	assert_batch_rejected(&b, "it is empty");
 	batch_of_bytes(&b, one_cmd.data, one_cmd.len - 1);
-	assert_batch_rejected(&b, "wrong length");
-	memset(one_cmd.data + 1, 0, 8);
+	assert_batch_rejected(&b, "account is malformed");
+	OP_CMD_IN(&one_cmd, account_add, 0);
 	batch_of_bytes(&b, one_cmd.data, one_cmd.len);
-	assert_batch_rejected(&b, "the account ID is 0");
+	assert_batch_rejected(&b, "account is");
 	/* A valid command that precedes an invalid one appends no record either. */
 	begin_batch(&b, 2);
 	memset(buf_extend(&b, 16), 0, 16);
@@ -504,7 +458,6 @@ int main(void)
 		T(records_of_a_missing_account_row_do_not_expire),
 		T(device_numbers_are_never_reused),
 		T(low_and_high_device_numbers_are_listed),
-		T(invalid_device_lists_fail_to_decode),
 		T(device_removal_increments_device_epoch),
 		T(cursor_only_advances_within_the_inbox),
 		T(feature_level_is_stored_in_metadata_shard),

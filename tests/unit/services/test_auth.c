@@ -171,8 +171,8 @@ static void test_reregistration_replaces_all_devices(void **state)
 	assert_int_equal(register_account(ALICE, 20, 1).status, ST_EXISTS);
 	/* The number gets a new owner. The account remains, but its devices are removed, and the
 	 * new device does not receive their unread records. */
-	assert_int_equal(apply_one(device_add(ALICE)).device, 2);
-	assert_int_equal(apply_one(account_add(BOB)).status, ST_OK);
+	assert_int_equal(RUN(device_add, ALICE).device, 2);
+	assert_int_equal(RUN(account_add, BOB).status, ST_OK);
 	assert_int_equal(apply_one(own_copy(1, 5)).status, ST_OK);
 	r = register_account(ALICE, 30, 2);
 	assert_int_equal(r.status, ST_OK);
@@ -338,9 +338,7 @@ static void test_only_the_primary_device_links_devices(void **state)
 
 static void test_erased_account_releases_its_number(void **state)
 {
-	struct cmd erase = { .type = CMD_RETAIN,
-			     .account = ALICE,
-			     .retain = { .op = RETAIN_ERASE } };
+	struct cmd erase = OP_CMD(account_erase, ALICE);
 	struct auth_release_number_request a = { .tag = REPEAT(16, 1) };
 	struct auth_claim_number_response r;
 

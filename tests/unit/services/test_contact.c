@@ -25,9 +25,9 @@ static void assert_send(uint64_t seq, uint8_t cls, uint64_t n, uint32_t flags)
 	c.send.cls = cls;
 	r = apply_one(c);
 	assert_int_equal(r.status, ST_OK);
-	assert_int_equal(r.n, n);
-	assert_int_equal(record_at(r.offset).msg_flags, flags);
-	assert_int_equal(record_at(r.offset).n, n);
+	assert_int_equal(r.send.n, n);
+	assert_int_equal(record_at(r.send.offset).msg_flags, flags);
+	assert_int_equal(record_at(r.send.offset).n, n);
 }
 
 static void test_account_without_contact_list_accepts_all_senders(void **state)
@@ -68,17 +68,17 @@ static void test_blocked_sender_is_acked_but_not_delivered(void **state)
 	assert_int_equal(set_contact(ALICE, CONTACT_BLOCKED).status, ST_OK);
 	first = apply_one(send_seq(2));
 	assert_int_equal(first.status, ST_OK);
-	assert_int_equal(first.n, 0);
+	assert_int_equal(first.send.n, 0);
 	assert_int_equal(n_records(), 2);
 	retry = apply_one(send_seq(2));
 	assert_same_ack(&retry, &first);
 	assert_int_equal(query_account(BOB, 1).inbox_end, 1);
 	/* Sending a message to a blocked account does not unblock it. */
 	assert_int_equal(RUN(contact_auto_accept, bob, ALICE).status, ST_OK);
-	assert_int_equal(apply_one(send_seq(3)).n, 0);
+	assert_int_equal(apply_one(send_seq(3)).send.n, 0);
 	checkpoint();
 	restart(true);
-	assert_int_equal(apply_one(send_seq(4)).n, 0);
+	assert_int_equal(apply_one(send_seq(4)).send.n, 0);
 	assert_int_equal(set_contact(ALICE, CONTACT_ACCEPTED).status, ST_OK);
 	assert_send(5, 1, 2, 0); /* inbox numbers remain consecutive */
 	assert_int_equal(RUN(contact_set_settings, bob, SETTING_NO_RECEIPTS, 0).status, ST_OK);
@@ -96,7 +96,7 @@ static void test_notes_to_self_cannot_be_blocked(void **state)
 	assert_int_equal(set_contact(BOB, CONTACT_BLOCKED).status, ST_BAD_REQUEST);
 	assert_int_equal(set_contact(0, CONTACT_BLOCKED).status, ST_BAD_REQUEST);
 	c.send.from = BOB;
-	assert_int_equal(apply_one(c).n, 1);
+	assert_int_equal(apply_one(c).send.n, 1);
 	assert_int_equal(record_at(0).msg_flags, 0);
 }
 
@@ -172,7 +172,7 @@ static void test_only_current_devices_have_access(void **state)
 			 ST_DEVICE_REMOVED);
 	assert_int_equal(RUN(contact_set_settings, .caller = { BOB, 1, 2 }).status,
 			 ST_DEVICE_REMOVED);
-	assert_int_equal(apply_one(device_remove(BOB, 1)).status, ST_OK);
+	assert_int_equal(RUN(device_remove, BOB, 1).status, ST_OK);
 	assert_int_equal(RUN(contact_set_settings, .caller = { BOB, 1, 1 }).status,
 			 ST_DEVICE_REMOVED);
 	assert_int_equal(RUN(contact_get_settings, bob).status, ST_DEVICE_REMOVED);
@@ -356,8 +356,7 @@ static void test_erasure_deletes_all_contact_rows(void **state)
 	assert_int_equal(set_contact(ALICE, CONTACT_BLOCKED).status, ST_OK);
 	assert_int_equal(set_profile("one", 1).version, 1);
 	assert_int_equal(upload_state(5, 70000, 1).version, 1);
-	c.retain = (struct cmd_retain){ .op = RETAIN_ERASE };
-	c.account = BOB;
+	c = OP_CMD(account_erase, BOB);
 	assert_int_equal(apply_one(c).status, ST_OK);
 	assert_int_equal(n_rows(T_CONTACTS), 0);
 	assert_int_equal(n_rows(T_PROFILE), 0);

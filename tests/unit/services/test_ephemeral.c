@@ -85,7 +85,7 @@ static void wait_until_ready(void)
 	fail_msg("the cluster did not become ready");
 }
 
-static void on_result(struct service_call *c, int status, const struct result *r)
+static void on_result(struct service_call *c, int status, const struct fsm_result *r)
 {
 	(void)c;
 	t->completed = true;
@@ -230,10 +230,10 @@ static int setup(void **state)
 		assert_true(sim_cluster_start(&t->w, i));
 	wait_until_ready();
 	for (account = ALICE; account <= CAROL; account++) {
-		propose_until_ok((struct cmd){ .type = CMD_ACCOUNT_ADD, .account = account });
-		propose_until_ok((struct cmd){ .type = CMD_DEVICE_ADD, .account = account });
+		propose_until_ok(OP_CMD(account_add, account));
+		propose_until_ok(OP_CMD(device_add, account));
 	}
-	propose_until_ok((struct cmd){ .type = CMD_DEVICE_ADD, .account = BOB });
+	propose_until_ok(OP_CMD(device_add, BOB));
 	return 0;
 }
 

@@ -23,21 +23,21 @@ static struct response {
 	struct buf records;
 } last_response;
 
-static void on_result(struct router_call *c, int status, const struct result *res)
+static void on_result(struct router_call *c, int status, const struct fsm_result *res)
 {
 	last_response.done = true;
 	last_response.status = status;
 	buf_clear(&last_response.records);
 	if (!status) {
-		last_response.res = *res;
-		buf_put(&last_response.records, res->records, res->records_len);
-		last_response.res.records = last_response.records.data;
+		last_response.res = result_kept(res);
+		buf_put(&last_response.records, res->data, res->len);
+		last_response.res.data = last_response.records.data;
 	}
 	router_free(c->router, c);
 }
 
 /* Runs a command or a query through node 3, which never crashes. Retries until it completes. */
-static const struct result *request(uint64_t id, const struct cmd *cmd, const struct query *q)
+static const struct result *request(uint64_t id, const struct cmd *cmd)
 {
 	do {
 		struct router_call *c = router_alloc(&cluster->nodes[3].route);
@@ -45,13 +45,8 @@ static const struct result *request(uint64_t id, const struct cmd *cmd, const st
 		last_response.done = false;
 		c->id = id;
 		c->cb = on_result;
-		if (cmd) {
-			c->cmd = *cmd;
-			router_propose(&cluster->nodes[3].route, c);
-		} else {
-			c->query = *q;
-			router_query(&cluster->nodes[3].route, c);
-		}
+		c->cmd = *cmd;
+		router_propose(&cluster->nodes[3].route, c);
 		sim_cluster_poll(cluster, 3);
 		while (!last_response.done && sim_cluster_step(cluster))
 			;
@@ -80,7 +75,7 @@ static void change_group(enum groupchange_action action, const uint64_t *targets
 	assert_int_equal(groupstate_apply(&group_state, &c), GROUP_ACCEPTED);
 	cmd = OP_CMD_IN(&bytes, chat_change_group, GROUP, 1, { identity_key.public, 32 },
 			buf_bytes(&encoded), 0);
-	assert_int_equal(request(GROUP, &cmd, NULL)->status, ST_OK);
+	assert_int_equal(request(GROUP, &cmd)->status, ST_OK);
 	buf_release(&encoded);
 }
 
@@ -100,21 +95,22 @@ static void send_to_group(uint64_t seq)
 	put_u64(s.mid, seq);
 	s.group_epoch = group_state.epoch;
 	c = (struct cmd){ .type = CMD_SEND, .send = s };
-	assert_int_equal(request(GROUP, &c, NULL)->status, ST_OK);
+	assert_int_equal(request(GROUP, &c)->status, ST_OK);
 }
 
 static uint64_t inbox_end(uint64_t account)
 {
-	struct query q = { .type = QUERY_ACCOUNT, .account = account };
+	struct cmd q = OP_CMD(account_get, .account = account);
 
-	return request(account, NULL, &q)->inbox_end;
+	return RESPONSE_OF(account_get, *request(account, &q)).inbox_end;
 }
 
 /* Waits for the inbox to hold `n` records, and checks that they are in the group's order and that
  * the last one has sequence number `last_seq`. */
 static void assert_inbox(uint64_t account, unsigned n, uint64_t last_seq)
 {
-	struct query q = { .type = QUERY_PAGE, .account = account, .limit = 500 };
+	struct inbox_read_response page;
+	struct cmd q;
 	uint64_t lamport = 0, end = cluster->sim.now_us + 20 * S;
 	struct record r = { 0 };
 	struct cursor in;
@@ -122,8 +118,10 @@ static void assert_inbox(uint64_t account, unsigned n, uint64_t last_seq)
 
 	while (inbox_end(account) < n && cluster->sim.now_us < end)
 		;
-	assert_int_equal(request(account, NULL, &q)->n_records, n);
-	in = cursor_of(last_response.records.data, last_response.records.len);
+	q = OP_CMD(inbox_read, account, .limit = 500);
+	page = RESPONSE_OF(inbox_read, *request(account, &q));
+	assert_int_equal(page.n_records, n);
+	in = cursor_of(page.records.data, page.records.len);
 	for (i = 0; i < n; i++) {
 		assert_int_equal(record_get_wire(&r, &in), 0);
 		assert_true(r.source_lamport > lamport);
@@ -145,9 +143,9 @@ static void create_accounts(void)
 
 	assert_true(run_until(all_nodes_ready, 20 * S));
 	for (i = 0; i <= MEMBERS; i++) {
-		struct cmd c = { .type = CMD_ACCOUNT_ADD, .account = FIRST_ACCOUNT + i };
+		struct cmd c = OP_CMD(account_add, FIRST_ACCOUNT + i);
 
-		request(FIRST_ACCOUNT + i, &c, NULL);
+		request(FIRST_ACCOUNT + i, &c);
 	}
 }
 
@@ -474,16 +472,16 @@ static void test_fanout_is_exactly_once_across_moves_and_crashes(void **state)
 
 static void test_removed_device_is_reported_once_after_member_and_group_moved(void **state)
 {
-	struct cmd c = { .type = CMD_DEVICE_ADD };
+	struct cmd c;
 
 	(void)state;
 	start_group(3);
-	c.account = residents[1];
-	c.device = request(c.account, &c, NULL)->device;
+	c = OP_CMD(device_add, residents[1]);
+	c = OP_CMD(device_remove, c.account,
+		   RESPONSE_OF(device_add, *request(c.account, &c)).device);
 	move_key(c.account, shards[2]);
 	move_key(GROUP, shards[3]);
-	c.type = CMD_DEVICE_REMOVE;
-	assert_int_equal(request(c.account, &c, NULL)->status, ST_OK);
+	assert_int_equal(request(c.account, &c)->status, ST_OK);
 	move_key(c.account, shards[1]);
 	assert_inbox(FIRST_ACCOUNT, 2, 0);
 }
@@ -493,9 +491,8 @@ static uint64_t fetch_message(uint64_t account, const struct result *ack)
 {
 	struct record rec;
 	struct cursor in;
-	struct cmd c = OP_CMD(chat_get_record, GROUP, account, ack->offset, ack->lamport);
-	struct chat_get_record_response res = RESPONSE_OF(chat_get_record,
-							  *request(GROUP, &c, NULL));
+	struct cmd c = OP_CMD(chat_get_record, GROUP, account, ack->send.offset, ack->send.lamport);
+	struct chat_get_record_response res = RESPONSE_OF(chat_get_record, *request(GROUP, &c));
 
 	if (res.status == ST_NOT_FOUND)
 		return 0;

@@ -180,19 +180,19 @@ static void test_sends_require_membership_order_and_current_epoch(void **state)
 	create_group();
 	first = apply_one(send_cmd(ALICE, 1, 1));
 	assert_int_equal(first.status, ST_OK);
-	assert_int_equal(first.n, 2);
+	assert_int_equal(first.send.n, 2);
 	r = apply_one(send_cmd(ALICE, 1, 1));
 	assert_same_ack(&r, &first);
 	assert_int_equal(apply_one(send_cmd(ALICE, 3, 1)).status, ST_GAP);
 	assert_int_equal(apply_one(send_cmd(DAVE, 1, 1)).status, ST_NOT_MEMBER);
 	r = apply_one(send_cmd(ALICE, 2, 9));
 	assert_int_equal(r.status, ST_GROUP_EPOCH);
-	assert_int_equal(r.epoch, 1);
+	assert_int_equal(r.send.group_epoch, 1);
 	assert_int_equal(apply_one(send_cmd(BOB, 1, 1)).status, ST_OK);
 	assert_int_equal(apply_change(change_cmd(GROUPCHANGE_REMOVE, &bob, 1, 0)).status, ST_OK);
 	assert_int_equal(apply_one(send_cmd(BOB, 2, 2)).status, ST_NOT_MEMBER);
 	/* A retry of a send from before the removal is still acknowledged. */
-	assert_true(apply_one(send_cmd(BOB, 1, 1)).dup);
+	assert_true(apply_one(send_cmd(BOB, 1, 1)).send.dup);
 	assert_int_equal(apply_one(send_cmd(ALICE, 2, 2)).status, ST_OK);
 	restart(true);
 	assert_int_equal(apply_one(send_cmd(ALICE, 3, 2)).status, ST_OK);
@@ -324,17 +324,17 @@ static void test_device_removal_increments_the_group_epoch(void **state)
 	(void)state;
 	add_users();
 	/* No notice is needed while the account is in no group. */
-	apply_one(device_remove(ALICE, 1));
+	apply_one(OP_CMD(device_remove, ALICE, 1));
 	assert_false(chat_fanout_pending(&fx->m, &committed, &end));
-	apply_one(device_add(ALICE));
+	apply_one(OP_CMD(device_add, ALICE));
 	apply_one(copy_cmd(1, no_predecessor, &alice, 1, 7));
-	apply_one(device_remove(ALICE, 2));
+	apply_one(OP_CMD(device_remove, ALICE, 2));
 	assert_true(chat_fanout_pending(&fx->m, &committed, &end));
 	assert_int_equal(record_at(committed).msg_flags, CHAT_FLAG_NOTICE);
 	assert_int_equal(record_at(committed).n, 0);
 	apply_one(copy_cmd(2, no_predecessor, &leaves, 1, 7));
-	apply_one(device_add(ALICE));
-	apply_one(device_remove(ALICE, 3));
+	apply_one(OP_CMD(device_add, ALICE));
+	apply_one(OP_CMD(device_remove, ALICE, 3));
 	assert_true(chat_fanout_pending(&fx->m, &committed, &end));
 	assert_int_equal(end, committed + 1);
 
@@ -347,7 +347,7 @@ static void test_device_removal_increments_the_group_epoch(void **state)
 			 ST_OK); /* a duplicate does not increment the epoch again */
 	r = apply_one(send_cmd(ALICE, 1, 1));
 	assert_int_equal(r.status, ST_GROUP_EPOCH);
-	assert_int_equal(r.epoch, 2);
+	assert_int_equal(r.send.group_epoch, 2);
 }
 
 static void test_reregistered_account_cannot_publish_keys_until_groups_are_notified(void **state)

@@ -269,7 +269,7 @@ static void test_any_flipped_bit_fails_verification(void **state)
 static void test_device_lists_and_erasure_are_logged(void **state)
 {
 	struct buf list = BUF_INIT, proof = BUF_INIT, returned_list = BUF_INIT;
-	struct cmd erase = { .type = CMD_RETAIN, .account = BOB };
+	struct cmd erase;
 	static const uint8_t zero_hash[SHA256_LEN];
 	struct keymap_leaf l;
 	struct keychain bob;
@@ -294,7 +294,7 @@ static void test_device_lists_and_erasure_are_logged(void **state)
 	assert_int_equal(devlist_decode(&d, returned_list.data, returned_list.len, NULL), 0);
 	assert_int_equal(l.epoch, 3);
 	assert_memory_equal(l.list, d.hash, sizeof l.list);
-	erase.retain.op = RETAIN_ERASE;
+	erase = OP_CMD(account_erase, BOB);
 	assert_int_equal(apply_one(erase).status, ST_OK);
 	query_proof(BOB, 2, &proof, &returned_list);
 	assert_int_equal(returned_list.len, 0);

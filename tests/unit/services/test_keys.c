@@ -115,7 +115,7 @@ static struct keys_counts counts(uint32_t device)
 static void setup_bob(void)
 {
 	add_users();
-	assert_int_equal(apply_one(device_add(BOB)).device, 2);
+	assert_int_equal(RUN(device_add, BOB).device, 2);
 	keychain_init(&bob, BOB);
 	keychain_add(&bob, 1, true);
 	keychain_add(&bob, 2, true);
@@ -224,10 +224,10 @@ static void test_only_devices_of_the_account_are_listed(void **state)
 	assert_int_equal(r.status, ST_DEVICE_MISMATCH);
 	assert_int_equal(r.mismatch.n_extra, 1);
 	assert_int_equal(r.mismatch.extra[0], 3);
-	assert_int_equal(apply_one(device_add(BOB)).device, 3);
+	assert_int_equal(RUN(device_add, BOB).device, 3);
 	assert_int_equal(put_list(&k, 1, &list).status, ST_OK);
 	bob = k;
-	assert_int_equal(apply_one(device_remove(BOB, 2)).status, ST_OK);
+	assert_int_equal(RUN(device_remove, BOB, 2).status, ST_OK);
 	assert_int_equal(publish_list(&k, 1), ST_DEVICE_MISMATCH);
 	keychain_remove(&bob, 2);
 	assert_int_equal(publish_list(&bob, 2), ST_DEVICE_REMOVED);
@@ -244,16 +244,16 @@ static void test_new_identity_requires_removal_of_old_devices(void **state)
 
 	(void)state;
 	setup_bob();
-	assert_int_equal(apply_one(device_add(BOB)).device, 3);
+	assert_int_equal(RUN(device_add, BOB).device, 3);
 	keychain_init(&new_identity, BOB);
 	sign_key_generate(&new_identity.aik, &new_identity.rand);
 	new_identity.list = bob.list;
 	keychain_add(&new_identity, 3, true);
 	assert_int_equal(publish_list(&new_identity, 3), ST_IDENTITY);
-	assert_int_equal(apply_one(device_remove(BOB, 1)).status, ST_OK);
+	assert_int_equal(RUN(device_remove, BOB, 1).status, ST_OK);
 	new_identity.list = bob.list;
 	assert_int_equal(publish_list(&new_identity, 3), ST_IDENTITY);
-	assert_int_equal(apply_one(device_remove(BOB, 2)).status, ST_OK);
+	assert_int_equal(RUN(device_remove, BOB, 2).status, ST_OK);
 	new_identity.list = bob.list;
 	assert_int_equal(publish_list(&new_identity, 3), ST_OK);
 }
@@ -328,8 +328,8 @@ static void test_a_retry_gets_the_same_keys(void **state)
 	queue_claim(&(struct keys_claim_request){
 		.account = BOB, .from = ALICE, .from_device = 1, .suites = 4, .token = { 2 } });
 	apply_batch();
-	assert_int_equal(results[0].records_len, results[1].records_len);
-	assert_memory_equal(results[0].records, results[1].records, results[0].records_len);
+	assert_int_equal(results[0].len, results[1].len);
+	assert_memory_equal(results[0].data, results[1].data, results[0].len);
 	checkpoint();
 	restart(true);
 	for (i = 3; i <= KEYS_CLAIMS_KEPT; i++) {
@@ -378,7 +378,7 @@ static void test_publishing_requires_a_listed_device_and_is_limited(void **state
 
 	(void)state;
 	setup_bob();
-	assert_int_equal(apply_one(device_add(BOB)).device, 3);
+	assert_int_equal(RUN(device_add, BOB).device, 3);
 	keychain_prekeys(&bob, 1, 10, 1, &keys);
 	id = bytes_of(keychain_identity(&bob, 2), 32);
 	p = buf_bytes(&keys);
@@ -502,7 +502,7 @@ static unsigned count_key_rows(void)
 static void test_device_removal_deletes_its_prekeys(void **state)
 {
 	struct keys_claim_request t = make_claim(1);
-	struct cmd erase = { .type = CMD_RETAIN, .account = BOB };
+	struct cmd erase;
 	unsigned before;
 
 	(void)state;
@@ -510,7 +510,7 @@ static void test_device_removal_deletes_its_prekeys(void **state)
 	before = count_key_rows();
 	assert_int_equal(publish(&bob, 2, 90, 20), ST_OK);
 	claim(make_claim(1));
-	assert_int_equal(apply_one(device_remove(BOB, 2)).status, ST_OK);
+	assert_int_equal(RUN(device_remove, BOB, 2).status, ST_OK);
 	assert_int_equal(count_key_rows(), before);
 	assert_int_equal(publish(&bob, 2, 10, 1), ST_NOT_LISTED);
 	t.n_devices = 1;
@@ -521,7 +521,7 @@ static void test_device_removal_deletes_its_prekeys(void **state)
 	t = make_claim(3);
 	t.per_requester = (struct keys_limit){ 6, 600000 };
 	claim(t);
-	erase.retain.op = RETAIN_ERASE;
+	erase = OP_CMD(account_erase, BOB);
 	assert_int_equal(apply_one(erase).status, ST_OK);
 	assert_int_equal(count_key_rows(), 0);
 	assert_int_equal(claim(make_claim(4)).status, ST_UNKNOWN_RECIPIENT);
@@ -557,7 +557,7 @@ static struct keys_mismatch mismatch(const struct result *r)
 {
 	struct keys_mismatch x;
 
-	assert_true(keys_mismatch_get(&x, r->records, r->records_len));
+	assert_true(keys_mismatch_get(&x, r->data, r->len));
 	return x;
 }
 
@@ -591,7 +591,7 @@ static void test_send_must_address_exactly_the_listed_devices(void **state)
 	assert_int_equal(send_to(1, BOB, twice, 3).status, ST_DEVICE_MISMATCH);
 	/* The corrected send reuses the sequence number. */
 	assert_int_equal(send_to(1, BOB, both, 2).status, ST_OK);
-	assert_true(send_to(1, BOB, other, 2).dup);
+	assert_true(send_to(1, BOB, other, 2).send.dup);
 	plain = send_after(2, 0);
 	plain.send.cls = 0;
 	assert_int_equal(apply_one(plain).status, ST_OK);
@@ -600,7 +600,7 @@ static void test_send_must_address_exactly_the_listed_devices(void **state)
 	plain.send.headers_len = 2;
 	assert_int_equal(apply_one(plain).status, ST_BAD_REQUEST);
 	/* A removed device that is still on the list is reported as stale. */
-	assert_int_equal(apply_one(device_remove(BOB, 2)).status, ST_OK);
+	assert_int_equal(RUN(device_remove, BOB, 2).status, ST_OK);
 	r = send_to(3, BOB, both, 2);
 	assert_int_equal(r.status, ST_DEVICE_STALE);
 	x = mismatch(&r);
@@ -618,7 +618,7 @@ static void test_own_copies_are_for_the_other_devices(void **state)
 
 	(void)state;
 	add_users();
-	assert_int_equal(apply_one(device_add(ALICE)).device, 2);
+	assert_int_equal(RUN(device_add, ALICE).device, 2);
 	keychain_init(&alice, ALICE);
 	keychain_add(&alice, 1, true);
 	keychain_add(&alice, 2, true);

@@ -115,7 +115,7 @@ static bool propose(uint64_t account, const struct cmd *c, struct service_call *
 
 /* ---- Accounts that publish prekeys ---------------------------------------------------------- */
 
-static void on_target(struct service_call *c, int status, const struct result *r)
+static void on_target(struct service_call *c, int status, const struct fsm_result *r)
 {
 	struct target *x = c->arg;
 
@@ -125,15 +125,14 @@ static void on_target(struct service_call *c, int status, const struct result *r
 	if (r->status != ST_OK)
 		fail_msg("a target's command was rejected: %s", status_problem(r->status));
 	if (x->keys.one_id)
-		x->left = RESPONSE_OF(keys_publish, *r).counts.one_time;
+		x->left = keys_publish_decode(0, r).counts.one_time;
 	x->done = true;
 }
 
-static void submit_command(struct target *x, enum cmd_type type)
+static void submit_command(struct target *x)
 {
-	struct cmd c = { .type = type,
+	struct cmd c = { .type = CMD_OPERATION,
 			 .account = x->keys.account,
-			 .device = 1,
 			 .bytes = x->bytes.data,
 			 .bytes_len = (uint32_t)x->bytes.len };
 
@@ -156,10 +155,10 @@ static void refill(struct target *x)
 		buf_release(&keys);
 		x->done = false;
 	}
-	submit_command(x, CMD_OPERATION);
+	submit_command(x);
 }
 
-static void run_on_all_targets(enum cmd_type type)
+static void run_on_all_targets(void)
 {
 	unsigned i, left;
 
@@ -167,7 +166,7 @@ static void run_on_all_targets(enum cmd_type type)
 		t->targets[i].done = false;
 	do {
 		for (i = left = 0; i < TARGETS; i++) {
-			submit_command(&t->targets[i], type);
+			submit_command(&t->targets[i]);
 			left += !t->targets[i].done;
 		}
 		run(20000);
@@ -189,15 +188,19 @@ static void create_targets(void)
 		x->one_time_owner = xcalloc(x->ids, sizeof *x->one_time_owner);
 		x->kem = xcalloc(x->ids, sizeof *x->kem);
 	}
-	run_on_all_targets(CMD_ACCOUNT_ADD);
-	run_on_all_targets(CMD_DEVICE_ADD);
+	for (i = 0; i < TARGETS; i++)
+		OP_CMD_IN(&t->targets[i].bytes, account_add, t->targets[i].keys.account);
+	run_on_all_targets();
+	for (i = 0; i < TARGETS; i++)
+		OP_CMD_IN(&t->targets[i].bytes, device_add, t->targets[i].keys.account);
+	run_on_all_targets();
 	for (i = 0; i < TARGETS; i++) {
 		buf_clear(&list);
 		keychain_list(&t->targets[i].keys, &list);
 		OP_CMD_IN(&t->targets[i].bytes, keys_store_list, t->targets[i].keys.account, 1,
 			  buf_bytes(&list));
 	}
-	run_on_all_targets(CMD_OPERATION);
+	run_on_all_targets();
 	while (stocked < TARGETS) {
 		for (i = stocked = 0; i < TARGETS; i++) {
 			refill(&t->targets[i]);
@@ -222,7 +225,7 @@ static void record_owner(uint32_t *owner, uint32_t id, const struct claimant *x,
 	owner[id] = x->token;
 }
 
-static void on_claimed(struct service_call *c, int status, const struct result *r)
+static void on_claimed(struct service_call *c, int status, const struct fsm_result *r)
 {
 	struct claimant *x = c->arg;
 	struct prekey_bundle b;
@@ -236,7 +239,7 @@ static void on_claimed(struct service_call *c, int status, const struct result *
 		return;
 	}
 	assert_int_equal(r->status, ST_OK);
-	all = RESPONSE_OF(keys_claim, *r).bundles;
+	all = keys_claim_decode(0, r).bundles;
 	assert_true(keys_bundle_next(&all, &first) && !all.len);
 	assert_int_equal(prekey_bundle_decode(&b, first.bundle.data, first.bundle.len, &e), 0);
 	if (b.has_one_time) {

@@ -21,48 +21,50 @@
 static uint64_t account; /* starts in shard 1 */
 static uint64_t token;
 static struct result result;
+static struct inbox_read_response page;
+static struct moves_result queue;
+static struct move_result queued;
 static struct buf data, request;
 
 /* ---- Requests ---------------------------------------------------------------------------- */
 
-static void on_result(struct router_call *c, int status, const struct result *res)
+static void on_result(struct router_call *c, int status, const struct fsm_result *res)
 {
 	assert_int_equal(status, 0);
-	result = *res;
+	result = result_kept(res);
 	buf_clear(&data);
-	buf_put(&data, res->records, res->records_len);
+	buf_put(&data, res->data, res->len);
 	*buf_reserve(&data, 1) = 0;
-	result.records = data.data;
+	result.data = data.data;
 	router_free(c->router, c);
 }
 
-/* Runs a command or a query, and returns its status. The rest is in `result` and `data`. */
-static int call(uint32_t shard, const struct cmd *cmd, const struct query *query)
+/* Runs `cmd`, or else SYSTEM_QUERY_MOVES, and returns its status. The rest is in `result` and
+ * `data`. */
+static int call(uint32_t shard, const struct cmd *cmd)
 {
 	struct router *router = &cluster->nodes[1].route;
 	struct router_call *c = router_alloc(router);
 
 	c->shard = shard;
-	c->id = cmd ? cmd->account : query->account;
+	c->id = cmd ? cmd->account : 0;
 	c->cb = on_result;
 	if (cmd) {
 		c->cmd = *cmd;
 		assert_int_equal(router_propose(router, c), 0);
 	} else {
-		c->query = *query;
-		router_query(router, c);
+		router_query(router, c, SYSTEM_QUERY_MOVES);
 	}
 	sim_cluster_poll(cluster, 1);
 	AWAIT(!router->n_open);
 	return result.status;
 }
 
-#define COMMAND(...) call(ROUTER_BY_KEY, &(struct cmd){ .account = account, __VA_ARGS__ }, NULL)
-#define QUERY(...) call(ROUTER_BY_KEY, NULL, &(struct query){ .account = account, __VA_ARGS__ })
+#define COMMAND(...) call(ROUTER_BY_KEY, &(struct cmd){ .account = account, __VA_ARGS__ })
 
 static struct result run_in(uint32_t shard, struct cmd cmd)
 {
-	call(shard, &cmd, NULL);
+	call(shard, &cmd);
 	return result;
 }
 
@@ -76,7 +78,7 @@ static int propose(uint32_t shard, enum cmd_type type)
 			   .bytes_len = (uint32_t)request.len };
 
 	buf_clear(&request);
-	return call(shard, &cmd, NULL);
+	return call(shard, &cmd);
 }
 
 static struct result send_message(uint64_t seq, uint32_t len)
@@ -100,14 +102,16 @@ static uint64_t inbox_hash(uint64_t count)
 		struct cursor in;
 		struct record r;
 
-		assert_int_equal(QUERY(.type = QUERY_PAGE, .from = n + 1), ST_OK);
-		for (in = cursor_of(data.data, data.len); !record_get_wire(&r, &in);) {
+		page = RUN(inbox_read, account, .from = n + 1);
+		assert_int_equal(page.status, ST_OK);
+		for (in = cursor_of(page.records.data, page.records.len);
+		     !record_get_wire(&r, &in);) {
 			uint64_t fields[] = { hash, r.seq, r.lamport, r.time_ms, r.payload_len };
 
 			assert_int_equal(r.n, ++n);
 			hash = xxh3(fields, sizeof fields);
 		}
-	} while (!result.complete);
+	} while (!page.complete);
 	assert_int_equal(n, count);
 	return hash;
 }
@@ -151,8 +155,9 @@ static struct slot_move latest_move(void)
 	struct slot_move move = { 0 };
 	struct cursor in;
 
-	call(0, NULL, &(struct query){ .type = QUERY_MOVES });
-	for (in = cursor_of(data.data, data.len); cursor_left(&in);)
+	call(0, NULL);
+	assert_true(moves_result_get(&queue, data.data, data.len));
+	for (in = cursor_of(queue.moves.data, queue.moves.len); cursor_left(&in);)
 		assert_true(slot_move_decode(&move, &in));
 	return move;
 }
@@ -215,8 +220,8 @@ static int setup(void **state)
 	AWAIT(node_ready(cluster->nodes[1].node));
 	for (account = 100; owner() != 1;)
 		account++;
-	assert_int_equal(COMMAND(.type = CMD_ACCOUNT_ADD), ST_OK);
-	assert_int_equal(COMMAND(.type = CMD_DEVICE_ADD), ST_OK);
+	assert_int_equal(RUN(account_add, account).status, ST_OK);
+	assert_int_equal(RUN(device_add, account).status, ST_OK);
 	return 0;
 }
 
@@ -245,7 +250,8 @@ static void queue_is_bounded_and_recognizes_retries(void **state)
 	start_stalled_move();
 	token--;
 	start_move(2);
-	assert_int_equal(result.n, 1);
+	assert_true(move_result_get(&queued, data.data, data.len));
+	assert_int_equal(queued.id, 1);
 	assert_refused(add_move(1, 0, slot_of_key(account), false),
 		       "some of the slots are part of unfinished move 1");
 	for (uint32_t i = 1; i < MOVES_MAX; i++)
@@ -268,18 +274,18 @@ static void inbox_cursor_and_acknowledgements_survive_repeated_moves(void **stat
 		uint64_t hash;
 
 		acks[n] = send_message(n, 100);
-		assert_true(acks[n].lamport > acks[n - 1].lamport);
-		assert_int_equal(COMMAND(.type = CMD_CURSOR, .device = 1, .cursor = n), ST_OK);
+		assert_true(acks[n].send.lamport > acks[n - 1].send.lamport);
+		assert_int_equal(RUN(inbox_acknowledge, account, .device = 1, .cursor = n).status,
+				 ST_OK);
 		hash = inbox_hash(n);
 		move_to(targets[n - 1]);
 		assert_int_equal(inbox_hash(n), hash);
-		QUERY(.type = QUERY_ACCOUNT, .device = 1);
-		assert_int_equal(result.cursor, n);
+		assert_int_equal(RUN(account_get, account, .device = 1).cursor, n);
 		for (uint64_t seq = 1; seq <= n; seq++) {
-			assert_true(send_message(seq, 100).dup);
-			assert_int_equal(result.shard, acks[seq].shard);
-			assert_int_equal(result.offset, acks[seq].offset);
-			assert_int_equal(result.lamport, acks[seq].lamport);
+			assert_true(send_message(seq, 100).send.dup);
+			assert_int_equal(result.send.shard, acks[seq].send.shard);
+			assert_int_equal(result.send.offset, acks[seq].send.offset);
+			assert_int_equal(result.send.lamport, acks[seq].send.lamport);
 		}
 	}
 }
@@ -315,7 +321,7 @@ static void cancelled_move_is_discarded_and_can_be_repeated(void **state)
 	assert_int_equal(propose(0, CMD_MOVE), ST_OK);
 	await_end(MOVE_CANCELLED);
 	assert_int_equal(store_key_last(fsm_of(2)->store, account), 0);
-	assert_int_equal(send_message(41, 10).shard, 1);
+	assert_int_equal(send_message(41, 10).send.shard, 1);
 	move_to(2);
 	inbox_hash(41);
 }
@@ -331,7 +337,7 @@ static void freeze_is_abandoned_when_the_target_stalls(void **state)
 	assert_int_equal(propose_step(1, advance), ST_OK);
 	advance.phase = TRANSFER_RELEASED;
 	assert_int_equal(propose_step(1, advance), ST_WRONG_STATE);
-	assert_int_equal(send_message(41, 10).shard, 1);
+	assert_int_equal(send_message(41, 10).send.shard, 1);
 	assert_in_range(cluster->sim.now_us - start_us, S / 4, S);
 }
 
@@ -349,7 +355,7 @@ static void slots_are_not_released_to_a_target_that_failed_after_the_copy(void *
 	stall_target();
 	pause_fanout(false);
 	AWAIT(in_phase(1, TRANSFER_FROZEN));
-	assert_int_equal(send_message(1, 10).shard, 1);
+	assert_int_equal(send_message(1, 10).send.shard, 1);
 }
 
 static void stalled_move_is_cancelled_when_its_change_log_is_full(void **state)
@@ -425,7 +431,7 @@ static void force_phase(uint32_t shard, uint64_t id, enum transfer_phase phase)
 static void assert_repaired(void)
 {
 	await_end(MOVE_DONE);
-	assert_int_equal(send_message(2, 10).shard, 2);
+	assert_int_equal(send_message(2, 10).send.shard, 2);
 	assert_null(account_get_row(fsm_of(1), account));
 	move_to(1);
 	inbox_hash(2);
@@ -520,24 +526,26 @@ static void request_for_another_slot_does_not_expire_a_frozen_row(void **state)
 
 static void trimmed_inbox_reports_its_gap_after_a_move(void **state)
 {
-	struct cmd_retain trim = { .op = RETAIN_TRIM, .end = send_message(1, 10).offset + 1 };
+	struct cmd_retain trim = { .op = RETAIN_TRIM, .end = send_message(1, 10).send.offset + 1 };
 
 	(void)state;
 	assert_int_equal(COMMAND(.type = CMD_RETAIN, .retain = trim), ST_OK);
 	move_to(2);
 	move_to(0);
-	QUERY(.type = QUERY_PAGE, .from = 1);
-	assert_true(result.inbox_oldest == 2 && !result.n_records);
+	page = RUN(inbox_read, account, .from = 1);
+	assert_true(page.inbox_oldest == 2 && !page.n_records);
 	send_message(2, 10);
-	QUERY(.type = QUERY_PAGE, .back = true);
-	assert_true(result.inbox_oldest == 2 && result.n_records == 1);
+	page = RUN(inbox_read, account, .back = true);
+	assert_true(page.inbox_oldest == 2 && page.n_records == 1);
 }
 
 static enum retain_verdict verdict_of(const struct result *ack, uint64_t now_ms)
 {
-	struct record_summary record = { .offset = ack->offset, .key = account, .n = ack->n };
+	struct record_summary record = { .offset = ack->send.offset,
+					 .key = account,
+					 .n = ack->send.n };
 
-	return services_fsm.retention->classify(fsm_of(ack->shard), &record, now_ms, 1000);
+	return services_fsm.retention->classify(fsm_of(ack->send.shard), &record, now_ms, 1000);
 }
 
 static void holds_and_erasure_reach_all_former_owners(void **state)
@@ -545,16 +553,16 @@ static void holds_and_erasure_reach_all_former_owners(void **state)
 	struct result delivered = send_message(1, 10), pending;
 
 	(void)state;
-	COMMAND(.type = CMD_CURSOR, .device = 1, .cursor = 1);
-	COMMAND(.type = CMD_RETAIN, .retain.op = RETAIN_HOLD, .hold = true);
+	assert_int_equal(RUN(inbox_acknowledge, account, .device = 1, .cursor = 1).status, ST_OK);
+	assert_int_equal(RUN(account_hold, account, .held = true).status, ST_OK);
 	move_to(2);
 	assert_int_equal(verdict_of(&delivered, 0), VERDICT_HELD);
 	pending = send_message(2, 10);
 	move_to(0);
-	COMMAND(.type = CMD_RETAIN, .retain.op = RETAIN_HOLD);
+	assert_int_equal(RUN(account_hold, account, false).status, ST_OK);
 	AWAIT(verdict_of(&delivered, 0) == VERDICT_DEAD && verdict_of(&pending, 0) == VERDICT_LIVE);
 	assert_int_equal(verdict_of(&pending, 1000), VERDICT_DEAD);
-	COMMAND(.type = CMD_RETAIN, .retain.op = RETAIN_ERASE);
+	assert_int_equal(RUN(account_erase, account).status, ST_OK);
 	AWAIT(verdict_of(&delivered, 0) == VERDICT_ERASED &&
 	      verdict_of(&pending, 0) == VERDICT_ERASED);
 }
@@ -572,7 +580,7 @@ static void unavailable_former_owner_does_not_block_erasure_at_the_others(void *
 	for (unsigned i = 1; i <= 3; i++)
 		row_put(node_local_fsm(cluster->nodes[i].node, 2)->store,
 			SYSTEM_TABLE_VERDICT_QUEUE, key, sizeof key, 9);
-	COMMAND(.type = CMD_RETAIN, .retain.op = RETAIN_ERASE);
+	assert_int_equal(RUN(account_erase, account).status, ST_OK);
 	AWAIT(verdict_of(&ack, 0) == VERDICT_ERASED);
 	assert_non_null(
 		row_get(fsm_of(2)->store, SYSTEM_TABLE_VERDICT_QUEUE, key, sizeof key, &len));

@@ -86,8 +86,7 @@ static void test_every_response_may_be_zero(void **state)
 		struct buf b = BUF_INIT;
 
 		schema_encode(&b, op->response(), &value);
-		decode_response(op, (struct result){ .records = b.data, .records_len = b.len },
-				&value);
+		decode_response(op, (struct result){ .data = b.data, .len = b.len }, &value);
 		buf_release(&b);
 	}
 }

@@ -135,7 +135,7 @@ static void test_non_contacts_share_a_byte_limit(void **state)
 	assert_int_equal(flood(STRANGERS, 1, BODY_MAX, ST_RATE),
 			 MAILBOX_POOL_BYTES_MAX / BODY_MAX + 1);
 	set_contact(EVE, CONTACT_BLOCKED);
-	assert_int_equal(apply_one(message(EVE, 1, 4)).device, SEND_LIMIT_POOL);
+	assert_int_equal(apply_one(message(EVE, 1, 4)).send.limit, SEND_LIMIT_POOL);
 	assert_int_equal(apply_one(message(ALICE, 1, BODY_MAX)).status, ST_OK);
 }
 
@@ -162,7 +162,7 @@ static void test_a_dropped_message_is_charged_but_not_stored(void **state)
 	set_contact(EVE, CONTACT_BLOCKED);
 	fx->quota.storage_bytes = 16000;
 	first = apply_one(c);
-	assert_int_equal(record_at(first.offset).payload_len, 0);
+	assert_int_equal(record_at(first.send.offset).payload_len, 0);
 	assert_int_equal(apply_one(message(EVE, 1, 4)).status, ST_STORAGE_QUOTA);
 	retry = apply_one(c);
 	assert_same_ack(&retry, &first);

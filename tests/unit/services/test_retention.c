@@ -17,19 +17,12 @@ static struct cmd retain(unsigned op, uint64_t base, uint64_t end)
 
 static struct cmd hold(uint64_t account, bool on)
 {
-	struct cmd c = { .type = CMD_RETAIN, .account = account };
-
-	c.retain.op = RETAIN_HOLD;
-	c.hold = on;
-	return c;
+	return OP_CMD(account_hold, account, on);
 }
 
 static struct cmd erase(uint64_t account)
 {
-	struct cmd c = { .type = CMD_RETAIN, .account = account };
-
-	c.retain.op = RETAIN_ERASE;
-	return c;
+	return OP_CMD(account_erase, account);
 }
 
 static struct record_summary summary_at(uint64_t offset)
@@ -70,7 +63,7 @@ static void test_records_expire_by_ttl_or_ack_unless_held(void **state)
 
 	(void)state;
 	add_users();
-	offset = apply_one(send_seq(1)).offset;
+	offset = apply_one(send_seq(1)).send.offset;
 	sent_ms = record_at(offset).time_ms;
 	assert_int_equal(classify(offset, sent_ms), VERDICT_LIVE);
 	assert_int_equal(classify(offset, sent_ms + 59999), VERDICT_LIVE);
@@ -88,8 +81,8 @@ static void test_records_expire_by_ttl_or_ack_unless_held(void **state)
 	assert_int_equal(apply_status(hold(BOB, false)), ST_OK);
 	assert_int_equal(classify(offset, sent_ms), VERDICT_LIVE);
 	/* A record becomes deletable once every device has acknowledged it. */
-	assert_int_equal(apply_status(device_add(BOB)), ST_OK);
-	offset = apply_one(send_seq(2)).offset;
+	assert_int_equal(apply_status(OP_CMD(device_add, BOB)), ST_OK);
+	offset = apply_one(send_seq(2)).send.offset;
 	assert_int_equal(apply_status(cursor_to(BOB, 1, 2)), ST_OK);
 	assert_int_equal(classify(offset, sent_ms), VERDICT_LIVE);
 	assert_int_equal(apply_status(cursor_to(BOB, 2, 2)), ST_OK);
@@ -135,7 +128,7 @@ static void test_retry_after_trim_gets_the_original_ack(void **state)
 		first[i] = apply_one(send_seq(i + 1));
 	n = n_records();
 	for (i = 0; i < 2; i++) {
-		struct record_summary f = summary_at(first[i].offset);
+		struct record_summary f = summary_at(first[i].send.offset);
 
 		assert_true(dedupe_contains(&fx->m, ALICE, 1, f.seq << 1, f.offset));
 		rc.id = f.seq << 1;
@@ -180,7 +173,7 @@ static void test_erased_account_rejects_new_commands(void **state)
 
 	(void)state;
 	add_users();
-	offset = apply_one(send_seq(1)).offset;
+	offset = apply_one(send_seq(1)).send.offset;
 	assert_int_equal(apply_status(erase(BOB)), ST_OK);
 	assert_int_equal(classify(offset, 0), VERDICT_ERASED);
 	assert_int_equal(record_at(n_records() - 1).kind, RECORD_ERASE);
@@ -191,9 +184,9 @@ static void test_erased_account_rejects_new_commands(void **state)
 	/* A retry of a send from before the erasure is still acknowledged. */
 	r = apply_one(send_seq(1));
 	assert_int_equal(r.status, ST_OK);
-	assert_true(r.dup);
-	assert_int_equal(apply_status(device_add(BOB)), ST_NOT_FOUND);
-	assert_int_equal(apply_status(account_add(BOB)), ST_EXISTS);
+	assert_true(r.send.dup);
+	assert_int_equal(apply_status(OP_CMD(device_add, BOB)), ST_NOT_FOUND);
+	assert_int_equal(apply_status(OP_CMD(account_add, BOB)), ST_EXISTS);
 	assert_int_equal(query_account(BOB, 0).status, ST_NOT_FOUND);
 	assert_int_equal(query_account(BOB, 1).status, ST_DEVICE_REMOVED);
 }
@@ -215,10 +208,8 @@ static void test_roll_seals_the_active_segment(void **state)
 
 static void test_page_reports_oldest_record_after_trim(void **state)
 {
-	struct query q = { .type = QUERY_PAGE, .account = BOB, .from = 1, .limit = 10 };
-	struct buf b = BUF_INIT;
-	struct result r;
-	struct err e;
+	struct inbox_read_request q = { .account = BOB, .from = 1, .limit = 10 };
+	struct inbox_read_response r;
 	uint64_t i, n;
 
 	(void)state;
@@ -230,14 +221,14 @@ static void test_page_reports_oldest_record_after_trim(void **state)
 	for (i = 4; i <= 6; i++)
 		apply_one(send_seq(i));
 	assert_int_equal(apply_status(retain(RETAIN_TRIM, 0, n)), ST_OK);
-	assert_int_equal(run_query(&q, &r, &b, &e), 0);
+	r = RUN_REQUEST(inbox_read, &q);
 	assert_int_equal(r.inbox_oldest, 4);
 	assert_int_equal(r.n_records, 3);
 	assert_int_equal(r.next, 7);
 	assert_true(r.complete);
 	q.back = true;
 	q.from = 0;
-	assert_int_equal(run_query(&q, &r, &b, &e), 0);
+	r = RUN_REQUEST(inbox_read, &q);
 	assert_int_equal(r.inbox_oldest, 4);
 	assert_int_equal(r.n_records, 3);
 	assert_true(r.complete);
@@ -246,22 +237,20 @@ static void test_page_reports_oldest_record_after_trim(void **state)
 	assert_int_equal(apply_status(retain(RETAIN_TRIM, n, n_records())), ST_OK);
 	q.back = false;
 	q.from = 2;
-	assert_int_equal(run_query(&q, &r, &b, &e), 0);
+	r = RUN_REQUEST(inbox_read, &q);
 	assert_int_equal(r.inbox_oldest, 7);
 	assert_int_equal(r.n_records, 0);
 	assert_int_equal(r.next, 7);
 	assert_true(r.complete);
 	assert_int_equal(query_account(BOB, 1).inbox_oldest, 7);
-	buf_release(&b);
 }
 
 static void test_expired_records_leave_the_inbox_but_stay_in_the_log(void **state)
 {
-	struct query q = { .type = QUERY_PAGE, .account = BOB, .from = 1, .limit = 10 };
+	struct inbox_read_request q = { .account = BOB, .from = 1, .limit = 10 };
 	struct cmd minimum = retain(RETAIN_MINIMUM, 0, 0), stale;
 	uint64_t i, n, trims;
-	struct buf b = BUF_INIT;
-	struct result r;
+	struct inbox_read_response r;
 	struct err e;
 
 	(void)state;
@@ -286,16 +275,15 @@ static void test_expired_records_leave_the_inbox_but_stay_in_the_log(void **stat
 	for (i = 0; i < 2; i++) {
 		q.back = i;
 		q.from = !i;
-		assert_int_equal(run_query(&q, &r, &b, &e), 0);
+		r = RUN_REQUEST(inbox_read, &q);
 		assert_int_equal(r.inbox_oldest, 4);
 		assert_int_equal(r.n_records, 1);
 	}
 	assert_int_equal(record_at(n - 1).n, 3);
-	assert_true(apply_one(send_seq(3)).dup);
+	assert_true(apply_one(send_seq(3)).send.dup);
 	/* They no longer count toward the mailbox limits. */
 	assert_int_equal(account_skip_trimmed(&fx->m, BOB, &e), 0);
 	assert_int_equal(get_u64(account_get_row(&fx->m, BOB) + A_FLOOR), 3);
-	buf_release(&b);
 }
 
 int main(void)

@@ -20,7 +20,7 @@ static void test_unknown_recipient_is_rejected(void **state)
 	add_users();
 	r = apply_one(send_seq(1));
 	assert_int_equal(r.status, ST_OK);
-	assert_false(r.dup);
+	assert_false(r.send.dup);
 }
 
 static void test_retry_gets_the_original_ack(void **state)
@@ -33,10 +33,10 @@ static void test_retry_gets_the_original_ack(void **state)
 	fx->time_ms = 5000;
 	first = apply_one(c);
 	assert_int_equal(first.status, ST_OK);
-	assert_false(first.dup);
-	assert_int_equal(first.n, 1);
-	assert_int_equal(first.time_ms, 5000);
-	assert_int_equal(first.shard, 7);
+	assert_false(first.send.dup);
+	assert_int_equal(first.send.n, 1);
+	assert_int_equal(first.send.time_ms, 5000);
+	assert_int_equal(first.send.shard, 7);
 	fx->time_ms = 6000;
 	/* Only the sequence number and message ID must match. `seen` can change between retries. */
 	c.send.seen = 77;
@@ -44,7 +44,7 @@ static void test_retry_gets_the_original_ack(void **state)
 	r = apply_one(c);
 	assert_same_ack(&r, &first);
 	assert_int_equal(n_records(), 1);
-	assert_int_equal(shard_clock(), first.stamp);
+	assert_int_equal(shard_clock(), first.send.stamp);
 	/* The ack is the same after a restart, when it is rebuilt from disk. */
 	checkpoint();
 	restart(true);
@@ -64,7 +64,7 @@ static void test_retry_within_one_batch_is_deduplicated(void **state)
 	batch_add(&c);
 	apply_batch();
 	assert_same_ack(&results[2], &results[0]);
-	assert_int_equal(results[1].n, 2);
+	assert_int_equal(results[1].send.n, 2);
 	assert_int_equal(n_records(), 2);
 }
 
@@ -108,20 +108,20 @@ static void test_seq_below_the_window_is_settled(void **state)
 	for (seq = 1; seq <= DEDUPE_SET_MAX; seq++)
 		assert_int_equal(apply_one(send_seq(seq)).status, ST_OK);
 	r = apply_one(send_seq(1)); /* the window is full but still contains 1 */
-	assert_true(r.dup);
+	assert_true(r.send.dup);
 	assert_int_equal(apply_one(send_seq(seq)).status, ST_OK); /* evicts 1 */
 	r = apply_one(send_seq(1));
 	assert_int_equal(r.status, ST_SETTLED);
-	assert_false(r.dup);
+	assert_false(r.send.dup);
 	r = apply_one(send_seq(2));
-	assert_true(r.dup);
+	assert_true(r.send.dup);
 	assert_int_equal(n_records(), DEDUPE_SET_MAX + 1);
 	/* A settled number is reported as settled, not as a gap. */
 	assert_int_equal(apply_one(send_after(1, 0)).status, ST_SETTLED);
 	checkpoint();
 	restart(false);
 	assert_int_equal(apply_one(send_seq(1)).status, ST_SETTLED);
-	assert_true(apply_one(send_seq(2)).dup);
+	assert_true(apply_one(send_seq(2)).send.dup);
 }
 
 static void test_window_survives_time_and_device_removal(void **state)
@@ -133,9 +133,9 @@ static void test_window_survives_time_and_device_removal(void **state)
 	for (seq = 1; seq <= DEDUPE_SET_MAX + 5; seq++)
 		assert_int_equal(apply_one(send_seq(seq)).status, ST_OK);
 	fx->time_ms += 365ull * 86400 * 1000; /* the window does not expire */
-	assert_int_equal(apply_one(device_remove(ALICE, 1)).status, ST_OK);
+	assert_int_equal(RUN(device_remove, ALICE, 1).status, ST_OK);
 	assert_int_equal(apply_one(send_seq(5)).status, ST_SETTLED);
-	assert_true(apply_one(send_seq(6)).dup);
+	assert_true(apply_one(send_seq(6)).send.dup);
 }
 
 static void test_window_keeps_highest_seqs_in_any_arrival_order(void **state)
@@ -154,13 +154,13 @@ static void test_window_keeps_highest_seqs_in_any_arrival_order(void **state)
 
 		/* Each even number is still above the floor, the highest evicted number. */
 		assert_int_equal(r.status, seq <= floor ? ST_SETTLED : ST_OK);
-		assert_false(r.dup);
+		assert_false(r.send.dup);
 		r = apply_one(send_after(seq / 2, 0));
 		assert_int_equal(r.status, ST_SETTLED);
 		if (seq > 2)
-			assert_true(apply_one(send_after(seq, 0)).dup);
+			assert_true(apply_one(send_after(seq, 0)).send.dup);
 	}
-	assert_true(apply_one(send_after(2 * DEDUPE_SET_MAX - 1, 0)).dup);
+	assert_true(apply_one(send_after(2 * DEDUPE_SET_MAX - 1, 0)).send.dup);
 }
 
 static void test_message_and_own_copy_are_deduplicated_separately(void **state)
@@ -175,9 +175,9 @@ static void test_message_and_own_copy_are_deduplicated_separately(void **state)
 	assert_int_equal(first.status, ST_OK);
 	r = apply_one(own);
 	assert_int_equal(r.status, ST_OK);
-	assert_false(r.dup);
+	assert_false(r.send.dup);
 	assert_int_equal(n_records(), 2);
-	assert_int_equal(r.n, 2);
+	assert_int_equal(r.send.n, 2);
 	r = apply_one(c);
 	assert_same_ack(&r, &first);
 }
@@ -231,7 +231,7 @@ static void test_predecessor_may_be_in_the_same_batch(void **state)
 	assert_int_equal(results[1].status, ST_OK);
 	assert_int_equal(results[2].status, ST_GAP);
 	assert_int_equal(n_records(), 2);
-	assert_int_equal(results[1].offset, results[0].offset + 1);
+	assert_int_equal(results[1].send.offset, results[0].send.offset + 1);
 }
 
 static void fill_mailbox(void)
@@ -266,9 +266,9 @@ static void test_full_mailbox_rejects_new_messages(void **state)
 	 * account. */
 	r = apply_one(send_seq(LAST));
 	assert_int_equal(r.status, ST_OK);
-	assert_true(r.dup);
+	assert_true(r.send.dup);
 	own.send.to = own.send.from = BOB;
-	assert_int_equal(apply_one(own).n, LAST + 1);
+	assert_int_equal(apply_one(own).send.n, LAST + 1);
 	c.send.cls = 0;
 	assert_int_equal(apply_one(c).status, ST_OK);
 	c = send_after(LAST + 2, 0);
@@ -279,7 +279,7 @@ static void test_full_mailbox_rejects_new_messages(void **state)
 	assert_int_equal(apply_one(send_after(LAST + 3, 0)).status, ST_OK);
 	assert_int_equal(apply_one(send_after(LAST + 4, 0)).status, ST_MAILBOX_FULL);
 	/* With two devices, the lower cursor determines the free space. */
-	assert_int_equal(apply_one(device_add(BOB)).device, 2);
+	assert_int_equal(RUN(device_add, BOB).device, 2);
 	assert_int_equal(apply_one(cursor_to(BOB, 1, 50)).status, ST_OK);
 	assert_int_equal(apply_one(send_after(LAST + 5, 0)).status, ST_OK);
 	assert_int_equal(apply_one(cursor_to(BOB, 1, LAST + 1)).status, ST_OK);
@@ -297,7 +297,7 @@ static void test_rejected_send_has_no_effect(void **state)
 	(void)state;
 	add_users();
 	assert_int_equal(apply_one(send_seq(1)).status, ST_OK);
-	r = query_account(BOB, 1);
+	r = run_operation(OP_CMD(account_get, BOB, .device = 1));
 	result_encode(&before, &r);
 	clock = shard_clock();
 	c[0].send.to = UNKNOWN_ACCOUNT;
@@ -313,7 +313,7 @@ static void test_rejected_send_has_no_effect(void **state)
 	assert_int_equal(n_records(), 1);
 	assert_int_equal(shard_clock(), clock);
 	assert_int_equal(fx->m.n_recs, 0);
-	r = query_account(BOB, 1);
+	r = run_operation(OP_CMD(account_get, BOB, .device = 1));
 	result_encode(&after, &r);
 	assert_int_equal(before.len, after.len);
 	assert_memory_equal(before.data, after.data, after.len);
@@ -335,19 +335,19 @@ static void test_void_uses_up_the_sequence_number(void **state)
 	void_send.send.body_len = 0;
 	r = apply_one(void_send);
 	assert_int_equal(r.status, ST_OK);
-	assert_false(r.dup);
-	assert_int_equal(r.n, 0);
+	assert_false(r.send.dup);
+	assert_int_equal(r.send.n, 0);
 	assert_int_equal(query_account(BOB, 0).inbox_end, 0);
 	assert_int_equal(n_records(), 1); /* the void is still logged */
 	assert_int_equal(record_at(0).cls, 0);
 	/* A late copy of the voided message is treated as a duplicate. */
 	r = apply_one(c);
 	assert_int_equal(r.status, ST_OK);
-	assert_true(r.dup);
-	assert_int_equal(r.n, 0);
+	assert_true(r.send.dup);
+	assert_int_equal(r.send.n, 0);
 	assert_int_equal(query_account(BOB, 0).inbox_end, 0);
 	/* The void counts as a predecessor. */
-	assert_int_equal(apply_one(send_seq(2)).n, 1);
+	assert_int_equal(apply_one(send_seq(2)).send.n, 1);
 }
 
 static void test_void_after_the_message_gets_the_original_ack(void **state)
@@ -382,16 +382,16 @@ static void test_stamp_exceeds_shard_clock_and_seen(void **state)
 	(void)state;
 	add_users();
 	r = apply_one(c);
-	assert_int_equal(r.stamp, 1);
-	assert_int_equal(r.lamport, 1);
+	assert_int_equal(r.send.stamp, 1);
+	assert_int_equal(r.send.lamport, 1);
 	c = send_seq(2);
 	c.send.seen = 500;
 	r = apply_one(c);
-	assert_int_equal(r.stamp, 501);
-	assert_int_equal(r.lamport, 501);
+	assert_int_equal(r.send.stamp, 501);
+	assert_int_equal(r.send.lamport, 501);
 	c = send_seq(3);
 	c.send.seen = 20; /* older than the shard's clock */
-	assert_int_equal(apply_one(c).stamp, 502);
+	assert_int_equal(apply_one(c).send.stamp, 502);
 	assert_int_equal(shard_clock(), 502);
 	assert_int_equal(record_at(2).lamport, 502);
 }
@@ -407,12 +407,12 @@ static void test_stamps_increase_within_a_batch(void **state)
 	for (i = 0; i < 3; i++)
 		batch_add(&c[i]);
 	apply_batch();
-	assert_int_equal(results[0].stamp, 1);
-	assert_int_equal(results[1].stamp, 101);
-	assert_int_equal(results[2].stamp, 102);
+	assert_int_equal(results[0].send.stamp, 1);
+	assert_int_equal(results[1].send.stamp, 101);
+	assert_int_equal(results[2].send.stamp, 102);
 	checkpoint();
 	restart(true);
-	assert_int_equal(apply_one(send_seq(4)).stamp, 103);
+	assert_int_equal(apply_one(send_seq(4)).send.stamp, 103);
 }
 
 static void test_own_copy_keeps_its_source_position(void **state)
@@ -426,10 +426,10 @@ static void test_own_copy_keeps_its_source_position(void **state)
 	own.send.seen = 30;
 	r = apply_one(own);
 	assert_int_equal(r.status, ST_OK);
-	assert_int_equal(r.lamport, 700); /* assigned by the recipient's shard */
-	assert_int_equal(r.stamp, 701);
-	assert_int_equal(r.n, 1);
-	rec = record_at(r.offset);
+	assert_int_equal(r.send.lamport, 700); /* assigned by the recipient's shard */
+	assert_int_equal(r.send.stamp, 701);
+	assert_int_equal(r.send.n, 1);
+	rec = record_at(r.send.offset);
 	assert_int_equal(rec.key, ALICE);
 	assert_int_equal(rec.part, 1);
 	assert_true(rec.flags & RECORD_HAS_SOURCE);
@@ -443,8 +443,8 @@ static void test_own_copy_keeps_its_source_position(void **state)
 	own = own_copy(2, 5);
 	own.send.seen = 900;
 	r = apply_one(own);
-	assert_int_equal(r.lamport, 5);
-	assert_int_equal(r.stamp, 901);
+	assert_int_equal(r.send.lamport, 5);
+	assert_int_equal(r.send.stamp, 901);
 	assert_int_equal(query_account(ALICE, 0).inbox_end, 2);
 }
 
@@ -453,16 +453,16 @@ static void test_record_time_never_decreases(void **state)
 	(void)state;
 	add_users();
 	fx->time_ms = 9000;
-	assert_int_equal(apply_one(send_seq(1)).time_ms, 9000);
+	assert_int_equal(apply_one(send_seq(1)).send.time_ms, 9000);
 	fx->time_ms = 4000; /* the next leader's clock is behind */
-	assert_int_equal(apply_one(send_seq(2)).time_ms, 9000);
+	assert_int_equal(apply_one(send_seq(2)).send.time_ms, 9000);
 	checkpoint();
 	restart(false);
 	fx->time_ms = 8999;
-	assert_int_equal(apply_one(send_seq(3)).time_ms, 9000);
+	assert_int_equal(apply_one(send_seq(3)).send.time_ms, 9000);
 	assert_int_equal(record_at(2).time_ms, 9000);
 	fx->time_ms = 9001;
-	assert_int_equal(apply_one(send_seq(4)).time_ms, 9001);
+	assert_int_equal(apply_one(send_seq(4)).send.time_ms, 9001);
 }
 
 static void test_seen_is_bounded_by_the_ceiling(void **state)
@@ -476,11 +476,11 @@ static void test_seen_is_bounded_by_the_ceiling(void **state)
 	c.send.seen = ceiling + 5 * LAMPORT_PER_MS - 1;
 	r = apply_one(c);
 	assert_int_equal(r.status, ST_CLOCK);
-	assert_int_equal(r.n, 5);
-	fx->time_ms += r.n;
-	assert_int_equal(apply_one(c).stamp, c.send.seen + 1);
+	assert_int_equal(r.send.retry_ms, 5);
+	fx->time_ms += r.send.retry_ms;
+	assert_int_equal(apply_one(c).send.stamp, c.send.seen + 1);
 	/* A copy from a shard that is far ahead is accepted, and so is the reply to it. */
-	assert_int_equal(apply_one(own_copy(2, 9 * ceiling)).stamp, 9 * ceiling + 1);
+	assert_int_equal(apply_one(own_copy(2, 9 * ceiling)).send.stamp, 9 * ceiling + 1);
 	c = send_after(3, 1);
 	c.send.seen = 9 * ceiling + 3;
 	assert_int_equal(apply_one(c).status, ST_CLOCK);

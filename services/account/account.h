@@ -1,0 +1,12 @@
+/* The operations on accounts, their devices and their inboxes. */
+#ifndef QUIPU_SERVICES_ACCOUNT_ACCOUNT_H
+#define QUIPU_SERVICES_ACCOUNT_ACCOUNT_H
+
+#include "services/operation.h"
+
+#define TABLE "services/account/account.tbl"
+#include "services/operation_declare.inc"
+
+extern const struct service_ops account_service;
+
+#endif
