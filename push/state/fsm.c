@@ -596,6 +596,12 @@ static const struct builtin_consumer push_consumer = {
 
 /* ---- Slot moves -------------------------------------------------------------------------- */
 
+/* The table also holds the shard's progress row, which stays. */
+static uint32_t retry_slot(const uint8_t *key, unsigned key_len)
+{
+	return key_len == 12 ? row_slot_by_id(key, key_len) : SLOT_NONE;
+}
+
 static void purge_retry(struct fsm *m, const struct moved_row *row)
 {
 	uint32_t len;
@@ -675,7 +681,7 @@ static const struct table_rule tables[] = {
 	  .import_row = import_devices,
 	  .purge_row = purge_devices },
 	{ .table = T_PUSH_PROGRESS,
-	  .slot = row_slot_by_id,
+	  .slot = retry_slot,
 	  .import_row = import_retry,
 	  .purge_row = purge_retry },
 	{ .table = T_PUSH_MOVED,
