@@ -445,7 +445,7 @@ def test_scrubber_repairs_node_level_files():
         status, response = ctl_json(broken, "scrub", "node", "--wait")
         assert status == 5 and journal.name[:8] in response["node"]["reason"]
         broken.process.wait_line("event=scrub_mirror_repaired file=node.meta ")
-        broken.process.wait_line("event=scrub_mirror_repaired file=known ")
+        broken.process.wait_line("event=scrub_mirror_repaired file=peers.meta ")
         broken.process.wait_line(f"event=scrub_journal_corrupt reason=.*{journal.name[:8]}")
         broken.process.wait_line("event=journal_repaired")
         assert [p.read_bytes() for p in metas] == originals
