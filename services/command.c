@@ -5,10 +5,10 @@
  *   to u64, from u64, device varint, part u8, class u8; flags, ttl, seq, after, seen varints;
  *   message ID 16, [part 1: source shard, offset, Lamport timestamp varints],
  *   [to a group: its epoch varint], headers lv, body lv */
+#include "services/command.h"
 #include "base/assert.h"
 #include "base/cursor.h"
 #include "base/proto/message_class.h"
-#include "services/command.h"
 #include "services/service.h"
 
 /* The registries of this directory repeat the numbers that the consensus layer reserves. */

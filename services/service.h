@@ -1,6 +1,6 @@
 /* The interface of a service: a table of operations, and hooks.
  *
- * services_fsm implements the consensus layer's struct fsm_ops with a list of services. Hooks let a
+ * application/ combines the services into a state machine. Hooks let a
  * service react to account and inbox changes, so the account and chat code does not depend on it.
  * The determinism rules of consensus/fsm/fsm.h apply throughout. */
 #ifndef QUIPU_SERVICES_SERVICE_H
@@ -43,24 +43,6 @@ struct service_ops {
 	bool (*may_freeze)(struct fsm *m, uint64_t lag_ms);
 	bool (*drained)(struct fsm *m);
 };
-
-/* The state machine for node_env.fsm. Its fsm_arg is a NULL-terminated array of pointers to
- * struct service_ops, which must be the same on every node. */
-extern const struct fsm_ops services_fsm;
-
-extern const struct service_ops auth_service, keys_service, group_service, contact_service;
-
-struct decoded_operation {
-	const struct operation *op;
-	const struct service_ops *service;
-	uint32_t level; /* the feature level that the operation and its present fields need */
-	union schema_storage request;
-};
-
-/* Decodes the output of operation_cmd() for one of `services`, and checks its ranges. The request
- * points into the input. Returns 0 or ERR_FORMAT. */
-int services_decode(const struct service_ops *const *services, struct decoded_operation *out,
-		    const uint8_t *p, size_t n, struct err *e);
 
 /* These functions call the corresponding hook of every service. */
 void services_record_appended(struct fsm *m, uint32_t account_flags, uint64_t offset);

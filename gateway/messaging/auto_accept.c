@@ -8,7 +8,7 @@
 #include "base/minmax.h"
 #include "base/server/metric.h"
 #include "gateway/messaging/auto_accept.h"
-#include "services/account/contact.h"
+#include "services/contact/contact.h"
 
 struct auto_accept {
 	uint64_t seed, n_entries;

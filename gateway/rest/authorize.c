@@ -16,7 +16,7 @@
 #include "gateway/rest/audit_admission.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
-#include "services/account/auth.h"
+#include "services/auth/auth.h"
 
 #include <string.h>
 

@@ -9,7 +9,7 @@
 #include "base/token_bucket.h"
 #include "gateway/messaging/auto_accept.h"
 #include "gateway/session/output.h"
-#include "services/account/contact.h"
+#include "services/contact/contact.h"
 
 #include <string.h>
 

@@ -7,11 +7,12 @@
  * A cursor is the highest inbox sequence number that a device has acknowledged, and A_LAST_N is the
  * number of the latest inbox record. A device's epoch (D_EPOCH) is incremented to revoke its access
  * tokens. A_LIST_EPOCH counts the changes to the account's set of devices. */
-#include "services/chat/chat_impl.h"
+#include "services/account/account_fsm.h"
 #include "base/assert.h"
-#include "services/events.h"
 #include "base/codec/big_endian.h"
-#include "services/move.h"
+#include "services/account/device_list_rows.h"
+#include "services/account/fanout_queue.h"
+#include "services/events.h"
 
 unsigned account_device_key(uint8_t key[12], uint64_t account, uint32_t device)
 {
@@ -70,6 +71,15 @@ bool account_caller_active(struct fsm *m, const struct caller *caller)
 {
 	return caller->epoch &&
 	       account_device_epoch(m, caller->account, caller->device) == caller->epoch;
+}
+
+uint64_t account_previous_owner_end(struct fsm *m, uint64_t account)
+{
+	uint64_t key = __builtin_bswap64(account);
+	uint32_t len;
+	const uint8_t *row = row_get(m->store, T_INBOX_START, &key, 8, &len);
+
+	return row ? get_u64(row) : 0;
 }
 
 int account_create(struct fsm *m, uint64_t account)

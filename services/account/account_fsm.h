@@ -77,4 +77,16 @@ bool account_caller_active(struct fsm *m, const struct caller *caller);
 /* Returns the device's cursor, or 0 if the device is unknown. */
 uint64_t account_device_cursor(struct fsm *m, uint64_t account, uint32_t device);
 
+/* Returns the number of the last inbox record before the latest registration, or 0. Records up to
+ * that number may belong to a previous owner of the account's phone number. */
+uint64_t account_previous_owner_end(struct fsm *m, uint64_t account);
+
+/* Appends a server event about `device` (or 0) to the inbox of an existing account. `kind`
+ * becomes the record's headers. Both `kind` and `payload` must outlive the batch. */
+void account_append_event(struct fsm *m, uint64_t account, uint32_t device, const char *kind,
+			  const uint8_t nonce[16], const uint8_t *payload, uint32_t len);
+
+/* How T_ACCOUNT follows a slot move. */
+extern const struct table_rule account_table_rule;
+
 #endif

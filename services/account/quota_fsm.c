@@ -12,7 +12,6 @@
  * being applied. Neither mechanism stays locked when that time moves backward. */
 #include "services/account/quota_fsm.h"
 #include "base/codec/big_endian.h"
-#include "services/move.h"
 
 #define DRAIN_STEP_MS 3600000ull
 #define DRAIN_STEPS (TTL_MAX_S * 1000ull / DRAIN_STEP_MS)

@@ -5,8 +5,8 @@
 #ifndef QUIPU_SERVICES_AUDIT_AUDIT_H
 #define QUIPU_SERVICES_AUDIT_AUDIT_H
 
-#include "base/crypto/tlog.h"
 #include "base/crypto/note.h"
+#include "base/crypto/tlog.h"
 #include "services/operation.h"
 
 #define AUDIT_PAGE_BYTES_MAX (256u << 10) /* A page ends with the record that reaches this. */

@@ -7,8 +7,8 @@
 #ifndef QUIPU_SERVICES_AUDIT_AUDITORS_H
 #define QUIPU_SERVICES_AUDIT_AUDITORS_H
 
-#include "base/crypto/hash.h"
 #include "base/clock.h"
+#include "base/crypto/hash.h"
 #include "services/operation.h"
 
 #define AUDITORS_MAX 64

@@ -1,11 +1,11 @@
 /* The leader of an added shard lists the consumers of each initial shard, which includes every
  * group's home shard. It commits consumer_inherit for each that the added shard lacks, and finally
  * consumer_end_inheritance. A new leader starts again from the first shard. */
+#include "services/audit/consumer_inherit.h"
 #include "base/alloc.h"
 #include "consensus/client/consumer.h"
 #include "consensus/runtime/subsystem.h"
 #include "services/audit/consumer_fsm.h"
-#include "services/audit/consumer_inherit.h"
 #include "services/client.h"
 #include "services/events.h"
 

@@ -1,7 +1,7 @@
 /* The names, home shards and leases of consumer groups. */
+#include "services/audit/consumer_offsets.h"
 #include "base/cluster/slot.h"
 #include "base/crypto/hash.h"
-#include "services/audit/consumer_offsets.h"
 
 #include <string.h>
 

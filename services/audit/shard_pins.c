@@ -1,10 +1,10 @@
 /* Reads the signer sets of the shards that shard 0 has not pinned, one after the other. The reads
  * are repeated until then, because the replicas must agree on a set that may change meanwhile. */
+#include "services/audit/shard_pins.h"
 #include "consensus/runtime/subsystem.h"
 #include "consensus/shard/shard_set.h"
 #include "services/audit/audit.h"
 #include "services/audit/audit_fsm.h"
-#include "services/audit/shard_pins.h"
 
 #include <string.h>
 

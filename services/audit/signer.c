@@ -1,4 +1,5 @@
 /* Collects and gives the cosignatures of checkpoints and signer sets. See signer.h. */
+#include "services/audit/signer.h"
 #include "base/alloc.h"
 #include "base/list.h"
 #include "base/server/logf.h"
@@ -10,7 +11,6 @@
 #include "services/audit/audit.h"
 #include "services/audit/audit_fsm.h"
 #include "services/audit/shard_pins.h"
-#include "services/audit/signer.h"
 #include "services/client.h"
 #include "services/events.h"
 

@@ -8,6 +8,7 @@
  *
  * The task ends when a round finds nothing to submit. Each witness has its own queue and its own
  * backoff, so one that is down delays the others by at most one timeout per backoff period. */
+#include "services/audit/witness.h"
 #include "base/alloc.h"
 #include "base/backoff.h"
 #include "base/codec/base64.h"
@@ -21,7 +22,6 @@
 #include "consensus/cluster/feature.h"
 #include "consensus/node.h"
 #include "services/audit/audit.h"
-#include "services/audit/witness.h"
 #include "services/client.h"
 #include "services/events.h"
 

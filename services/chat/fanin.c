@@ -11,10 +11,9 @@
  *
  * T_FANIN_STREAM then takes over the detection of gaps. Its position means that all earlier copies
  * have been applied to the slots that one epoch of the slot table assigns to this shard. */
+#include "services/chat/fanin.h"
 #include "base/cluster/slot.h"
 #include "base/codec/big_endian.h"
-#include "services/chat/chat_impl.h"
-#include "services/chat/fanin.h"
 
 enum fanin_row {
 	FI_OFFSET = 0,	    /* u64, offset of the source record */
@@ -126,4 +125,10 @@ void fanin_import_position(struct fsm *m, const struct moved_row *row)
 	put_be64(key, fsm_transfer(m)->source);
 	memcpy(key, row->key, row->key_len);
 	memcpy(row_put(m->store, T_FANIN_POSITION, key, 8, FANIN_ROW), row->value, FANIN_ROW);
+}
+
+uint32_t chat_initial_shard(struct fsm *m, uint64_t key)
+{
+	return fsm_last_move(m) ? slot_initial_shard(slot_of_key(key), m->initial_shards) :
+				  m->shard;
 }

@@ -29,4 +29,8 @@ void fanin_end(struct fanin *in);
 uint32_t fanin_row_slot(const uint8_t *key, unsigned key_len);
 void fanin_import_position(struct fsm *m, const struct moved_row *row);
 
+/* Returns the shard that owned `key` when the cluster was created. The key's rows must be in this
+ * shard. */
+uint32_t chat_initial_shard(struct fsm *m, uint64_t key);
+
 #endif

@@ -4,6 +4,7 @@
  *
  * Fan-out also carries notices in the opposite direction. A notice informs an account's groups that
  * its devices changed or that it was erased. The "members" of its jobs are then group IDs. */
+#include "services/chat/fanout.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/map.h"
@@ -15,9 +16,8 @@
 #include "consensus/runtime/trace.h"
 #include "consensus/shard/shard_trace.h"
 #include "services/audit/consumer_fsm.h"
-#include "services/chat/chat_fsm.h"
-#include "services/chat/fanout.h"
 #include "services/chat/group.h"
+#include "services/chat/group_members.h"
 #include "services/client.h"
 #include "services/events.h"
 

@@ -8,26 +8,18 @@
 #define QUIPU_SERVICES_CHAT_GROUP_H
 
 #include "consensus/fsm/fsm.h"
+#include "services/account/fanout_queue.h"
 #include "services/operation.h"
 
 /* Fan-out sets this bit in a recipient's account ID if the record being copied is the last one that
  * the recipient receives as a member, because the record ends its membership. */
 #define CHAT_LEAVES (1ull << 63)
 #define CHAT_MEMBERS_MAX 1024
-#define CHAT_GROUPS_MAX 4096		    /* groups tracked per account */
-#define CHAT_IGNORED_MAX 256		    /* of those, groups whose records the account drops */
 #define CHAT_RECIPIENTS_MAX CHAT_GROUPS_MAX /* fan-out recipients of one record */
 /* Message flags that the state machine sets on copies (gateway/messaging/deliver.h). */
 #define CHAT_FLAG_OWN 1u      /* the recipient is the sender */
 #define CHAT_FLAG_POINTER 32u /* the body was left out; fetch it with chat_get_record */
 #define CHAT_FLAG_ACCEPT 64u  /* set by the sender, whose user consents to the conversation */
-/* Marks a record that is in no inbox, and that fan-out turns into chat_notice commands.
- * Its `after` field holds the device list epoch. */
-#define CHAT_FLAG_NOTICE (1u << 16)
-/* With CHAT_FLAG_NOTICE: the account was re-registered without its PIN. */
-#define CHAT_FLAG_REREGISTERED (1u << 20)
-/* With CHAT_FLAG_NOTICE: notify only the group whose ID is in the first 8 bytes of `mid`. */
-#define CHAT_FLAG_ONE_GROUP (1u << 21)
 /* Limit on the total size of the records that one chat_copy produces. */
 #define CHAT_COPY_BYTES_MAX BATCH_EXTRA_BYTES_MAX
 #define CHAT_RECORD_OVERHEAD FSM_RECORD_OVERHEAD /* bytes per copy, besides its body */
@@ -47,5 +39,7 @@ static inline bool chat_position_before(struct chat_position a, struct chat_posi
 void chat_headers(uint8_t out[CHAT_HEADERS], uint64_t group, uint64_t time_ms);
 /* Returns the group ID, or 0 if these are not the headers of a copy. */
 uint64_t chat_headers_group(const uint8_t *p, size_t n);
+
+extern const struct service_ops group_service;
 
 #endif

@@ -5,6 +5,7 @@
  * sender knew the current members.
  *
  * A `stamp` is the Lamport timestamp of a new record. */
+#include "services/chat/group_fsm.h"
 #include "base/assert.h"
 #include "base/cluster/slot.h"
 #include "base/codec/big_endian.h"
@@ -13,7 +14,9 @@
 #include "services/account/quota_fsm.h"
 #include "services/audit/consumer_fsm.h"
 #include "services/chat/fanin.h"
+#include "services/chat/group_copy.h"
 #include "services/chat/group_members.h"
+#include "services/chat/send.h"
 #include "services/events.h"
 
 static uint8_t *group_row(struct fsm *m, uint64_t group)
@@ -22,12 +25,6 @@ static uint8_t *group_row(struct fsm *m, uint64_t group)
 	uint32_t len;
 
 	return row_get(m->store, T_GROUP, &key, 8, &len);
-}
-
-uint32_t chat_initial_shard(struct fsm *m, uint64_t key)
-{
-	return fsm_last_move(m) ? slot_initial_shard(slot_of_key(key), m->initial_shards) :
-				  m->shard;
 }
 
 bool chat_group_exists(struct fsm *m, uint64_t group)

@@ -8,8 +8,9 @@
  * shard, because ended memberships do not move. */
 #include "services/chat/group_members.h"
 #include "base/assert.h"
-#include "services/chat/chat_impl.h"
+#include "services/chat/fanin.h"
 #include "services/chat/group.h"
+#include "services/chat/group_fsm.h"
 
 enum member_entry {
 	GM_ACCOUNT = 0, /* u64 */

@@ -22,4 +22,13 @@ bool group_members_update(struct fsm *m, const struct groupstate *state, uint64_
 /* Implements table_rule.export_row for T_GROUP_MEMBERS. */
 void group_members_export(struct fsm *m, const struct moved_row *row, struct buf *value);
 
+/* Writes the account IDs of the recipients of the group record `rec` to `members`, in
+ * ascending order, and returns their number. If the record ends a recipient's membership, the bit
+ * CHAT_LEAVES (group.h) is set in that recipient's ID. `members` must have room for 2 *
+ * CHAT_MEMBERS_MAX entries. The list is complete only until fan-out passes the record. */
+unsigned chat_group_recipients(struct fsm *m, const struct record *rec, uint64_t *members);
+
+/* Estimates the bytes of all copies of a record with a body of `body_len` bytes. */
+uint64_t chat_group_copy_bytes(struct fsm *m, uint64_t group, size_t body_len);
+
 #endif

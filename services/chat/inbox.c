@@ -4,13 +4,13 @@
  * In a struct subscriber, `key` is the account, `reader` is the device, and `next_seq` is the inbox
  * sequence number to deliver next. A device's cursor is the highest number that it has
  * acknowledged. */
+#include "services/chat/inbox.h"
 #include "consensus/leader/subscription.h"
 #include "consensus/node.h"
 #include "services/account/account_fsm.h"
-#include "services/account/contact.h"
-#include "services/chat/chat_fsm.h"
 #include "services/chat/ephemeral.h"
-#include "services/chat/inbox.h"
+#include "services/contact/contact.h"
+#include "services/contact/contact_fsm.h"
 #include "services/events.h"
 
 /* ---- Admission --------------------------------------------------------------------------- */

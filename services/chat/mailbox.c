@@ -13,6 +13,8 @@
  *
  * Records are pooled by origin: POOL_CONTACTS, POOL_GROUPS (accepted groups), POOL_REQUESTS (what
  * non-contacts send for the user to see) and POOL_QUIET (their receipts, keys and group events). */
+#include "services/chat/mailbox.h"
+#include "services/account/account_fsm.h"
 #include "services/account/quota_fsm.h"
 
 #define RUNS_PER_LIMIT 16 /* a run ends at this fraction of a limit */
@@ -173,4 +175,34 @@ uint64_t mailbox_try_append_copy(struct fsm *m, uint64_t account, uint32_t bytes
 	}
 	set_last_number(m, row, n);
 	return n;
+}
+
+/* Raises the inbox floor of an existing account past its trimmed records. No device can acknowledge
+ * them any more, so they would otherwise count toward the mailbox limits. Returns 0 or a store
+ * error.
+ *
+ * Finding the oldest retained record may read from disk, so it is done at most once per trim. For
+ * this, the bits of A_FLAGS from ACCOUNT_TRIMS_SHIFT upward hold the shard's trim count at the
+ * previous call. The bits below are the ACCOUNT_* flags. */
+int account_skip_trimmed(struct fsm *m, uint64_t account, struct err *e)
+{
+	uint32_t shifted_trims = (uint32_t)fsm_trim_count(m) << ACCOUNT_TRIMS_SHIFT, flags;
+	uint64_t oldest_retained, inbox_floor;
+	uint8_t *row;
+	int rv;
+
+	row = account_get_row(m, account);
+	flags = get_u32(row + A_FLAGS);
+	inbox_floor = get_u64(row + A_FLOOR);
+	if (flags >> ACCOUNT_TRIMS_SHIFT == shifted_trims >> ACCOUNT_TRIMS_SHIFT)
+		return 0; /* no trim since the previous call */
+	rv = store_key_oldest(m->store, account, inbox_floor + 1, &oldest_retained, e);
+	if (rv)
+		return rv;
+	row = account_get_row(m, account);
+	put_u32(row + A_FLAGS, (flags & ((1u << ACCOUNT_TRIMS_SHIFT) - 1)) | shifted_trims);
+	if (oldest_retained - 1 > inbox_floor)
+		put_u64(row + A_FLOOR, oldest_retained - 1);
+	row_dirty(m->store, row);
+	return 0;
 }

@@ -11,14 +11,22 @@
  * An acknowledgement has two Lamport timestamps. `stamp` is the one that this shard gave the
  * record. `lamport` is that of part 0, so it is the same for both parts. `time_ms` is Unix time,
  * and `n` is the record's sequence number in its inbox or group. */
+#include "services/chat/send.h"
 #include "base/assert.h"
 #include "base/codec/big_endian.h"
+#include "base/minmax.h"
 #include "base/proto/message_class.h"
 #include "base/proto/send_lane.h"
-#include "services/account/contact.h"
-#include "services/chat/group.h"
+#include "services/account/account_fsm.h"
 #include "services/account/quota_fsm.h"
-#include "services/move.h"
+#include "services/chat/dedupe.h"
+#include "services/chat/group.h"
+#include "services/chat/group_fsm.h"
+#include "services/chat/group_members.h"
+#include "services/chat/mailbox.h"
+#include "services/contact/contact.h"
+#include "services/contact/contact_fsm.h"
+#include "services/keys/device_list.h"
 
 /* Limits the retry delay for a rate-limited send, because the recipient may accept the sender at
  * any moment, which lifts the limit. */
@@ -93,77 +101,6 @@ static int acknowledge_duplicate(struct fsm *m, const struct cmd_send *s, uint64
 	}
 	r->status = search.same ? ST_OK : ST_SEQ_CONFLICT;
 	return 0;
-}
-
-/* Returns the index of the first slot whose ID is at least `id`. */
-static uint32_t dedupe_search(const uint8_t *set, uint32_t count, uint64_t id)
-{
-	/* Search backward, because a send usually has the highest ID so far. */
-	uint32_t i = count;
-
-	while (i > 0 && get_u64(set + (i - 1) * DEDUPE_SLOT_SIZE) >= id)
-		i--;
-	return i;
-}
-
-unsigned dedupe_key(uint8_t key[DEDUPE_KEY], uint64_t account, uint32_t device, uint64_t seq)
-{
-	put_be32(key + account_device_key(key, account, device), seq_lane(seq));
-	return DEDUPE_KEY;
-}
-
-bool dedupe_row_find(const uint8_t *row, uint64_t id, uint64_t *offset)
-{
-	uint32_t count = get_u32(row + DEDUPE_COUNT);
-	const uint8_t *set = row + DEDUPE_SLOTS;
-	uint32_t i = dedupe_search(set, count, id);
-
-	if (i == count || get_u64(set + i * DEDUPE_SLOT_SIZE) != id)
-		return false;
-	*offset = get_u64(set + i * DEDUPE_SLOT_SIZE + 8);
-	return true;
-}
-
-/* Inserts (id, offset). The row doubles up to DEDUPE_SET_MAX slots. After that the smallest ID is
- * evicted, and its seq becomes the dedupe floor. A send at or below that floor might be a forgotten
- * duplicate, so it is rejected with ST_SETTLED. */
-static void dedupe_insert(struct fsm *m, const struct cmd_send *s, uint8_t *row, uint32_t len,
-			  const uint8_t key[DEDUPE_KEY], uint64_t id, uint64_t offset)
-{
-	uint32_t count = get_u32(row + DEDUPE_COUNT), i;
-	uint64_t evicted_id = 0;
-	uint8_t *set;
-
-	if (count == DEDUPE_SET_MAX) {
-		uint64_t seq = get_u64(row + DEDUPE_SLOTS) >> 1;
-
-		/* Retention may have saved the evicted send's acknowledgement. */
-		if (get_u64(row + DEDUPE_SLOTS + 8) < m->summarized_end)
-			evicted_id = get_u64(row + DEDUPE_SLOTS);
-		if (seq > get_u64(row + DEDUPE_FLOOR))
-			put_u64(row + DEDUPE_FLOOR, seq);
-		memmove(row + DEDUPE_SLOTS, row + DEDUPE_SLOTS + DEDUPE_SLOT_SIZE,
-			(count - 1) * DEDUPE_SLOT_SIZE);
-		count--;
-	} else if (DEDUPE_SLOTS + (count + 1) * DEDUPE_SLOT_SIZE > len) {
-		row = row_put(m->store, T_DEDUPE, key, DEDUPE_KEY,
-			      DEDUPE_SLOTS + 2 * count * DEDUPE_SLOT_SIZE);
-	}
-	set = row + DEDUPE_SLOTS;
-	i = dedupe_search(set, count, id);
-	memmove(set + (i + 1) * DEDUPE_SLOT_SIZE, set + i * DEDUPE_SLOT_SIZE,
-		(count - i) * DEDUPE_SLOT_SIZE);
-	put_u64(set + i * DEDUPE_SLOT_SIZE, id);
-	put_u64(set + i * DEDUPE_SLOT_SIZE + 8, offset);
-	put_u32(row + DEDUPE_COUNT, count + 1);
-	row_dirty(m->store, row);
-	if (evicted_id)
-		dedupe_result_delete(m, s->from, s->device, evicted_id);
-}
-
-static uint64_t max_u64(uint64_t a, uint64_t b)
-{
-	return a > b ? a : b;
 }
 
 static struct record *append_message(struct fsm *m, const struct cmd_send *s,
@@ -415,75 +352,3 @@ int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint8_t nonce
 	r->status = ST_OK;
 	return 0;
 }
-
-/* ---- Slot moves -------------------------------------------------------------------------- */
-
-/* A dedupe set covers a lane's sends to all recipients in the shard, so it cannot be divided. The
- * source keeps the set and the acknowledgements. The target merges the send IDs into its own set,
- * and refers a retry to the shard that stored the send.
- *
- * A full set spans more than a client's window (SEND_WINDOW). Evicted sends have therefore been
- * acknowledged, and one shard's floor is valid in every shard. */
-
-/* Writes varints: the floor, and for each send the increase of the ID and the shard. */
-static void export_dedupe_set(struct fsm *m, const struct moved_row *row, struct buf *value)
-{
-	const uint8_t *slot = row->value + DEDUPE_SLOTS;
-	uint64_t previous_id = 0;
-
-	buf_varint(value, get_u64(row->value + DEDUPE_FLOOR));
-	for (uint32_t i = get_u32(row->value + DEDUPE_COUNT); i > 0;
-	     i--, slot += DEDUPE_SLOT_SIZE) {
-		uint64_t offset = get_u64(slot + 8);
-
-		buf_varint(value, get_u64(slot) - previous_id);
-		buf_varint(value,
-			   offset & DEDUPE_ELSEWHERE ? offset & ~DEDUPE_ELSEWHERE : m->shard);
-		previous_id = get_u64(slot);
-	}
-}
-
-static void raise_dedupe_floor(struct fsm *m, uint8_t *row, uint64_t seq)
-{
-	put_u64(row + DEDUPE_FLOOR, max_u64(get_u64(row + DEDUPE_FLOOR), seq));
-	row_dirty(m->store, row);
-}
-
-static void merge_dedupe_set(struct fsm *m, const struct moved_row *moved)
-{
-	struct cursor in = cursor_of(moved->value, moved->len);
-	uint32_t len = DEDUPE_SLOTS + 2 * DEDUPE_SLOT_SIZE;
-	struct cmd_send s = { 0 };
-	uint64_t id = 0, offset;
-	uint8_t *row;
-
-	if (moved->key_len != DEDUPE_KEY || !moved->value)
-		return;
-	s.from = get_be64(moved->key);
-	s.device = get_be32(moved->key + 8);
-	row = row_get(m->store, T_DEDUPE, moved->key, DEDUPE_KEY, &len);
-	if (!row)
-		row = row_put(m->store, T_DEDUPE, moved->key, DEDUPE_KEY, len);
-	raise_dedupe_floor(m, row, cursor_varint(&in));
-	while (!in.bad && cursor_left(&in)) {
-		uint64_t shard;
-
-		id += cursor_varint(&in);
-		shard = cursor_varint(&in);
-		if (id >> 1 <= get_u64(row + DEDUPE_FLOOR) || dedupe_row_find(row, id, &offset))
-			continue;
-		if (get_u32(row + DEDUPE_COUNT) == DEDUPE_SET_MAX &&
-		    id < get_u64(row + DEDUPE_SLOTS))
-			raise_dedupe_floor(m, row, id >> 1);
-		else
-			dedupe_insert(m, &s, row, len, moved->key, id, DEDUPE_ELSEWHERE | shard);
-		row = row_get(m->store, T_DEDUPE, moved->key, DEDUPE_KEY, &len);
-	}
-}
-
-const struct table_rule dedupe_table_rule = {
-	.table = T_DEDUPE,
-	.shared = true,
-	.export_row = export_dedupe_set,
-	.import_row = merge_dedupe_set,
-};

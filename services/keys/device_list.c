@@ -5,59 +5,20 @@
  * of its predecessor. A new list may name only active devices. A removed device stays on the
  * latest list until the account signs another; a send that still includes it fails with
  * ST_DEVICE_STALE. */
+#include "services/keys/device_list.h"
 #include "base/codec/big_endian.h"
+#include "services/account/account_fsm.h"
+#include "services/account/device_list_rows.h"
+#include "services/account/fanout_queue.h"
 #include "services/account/quota_fsm.h"
-#include "services/chat/group.h"
-#include "services/keys/keylog_impl.h"
-#include "services/keys/keys_impl.h"
-
-static unsigned list_key(uint8_t key[12], uint64_t account, uint32_t epoch)
-{
-	put_be64(key, account);
-	put_be32(key + 8, epoch);
-	return 12;
-}
-
-static uint8_t *summary_row(struct fsm *m, uint64_t account)
-{
-	const uint8_t *row = account_get_row(m, account);
-	uint64_t key = __builtin_bswap64(account);
-	uint32_t len;
-
-	if (!row || !(get_u32(row + A_FLAGS) & ACCOUNT_HAS_DEVICE_LIST))
-		return NULL;
-	return row_get(m->store, T_DEVICE_LIST_SUMMARY, &key, 8, &len);
-}
-
-const uint8_t *device_list_summary(struct fsm *m, uint64_t account)
-{
-	return summary_row(m, account);
-}
-
-static const uint8_t *list_row(struct fsm *m, uint64_t account, uint32_t epoch, uint32_t *len)
-{
-	uint8_t key[12];
-
-	return row_get(m->store, T_DEVICE_LIST, key, list_key(key, account, epoch), len);
-}
-
-const uint8_t *device_list_latest(struct fsm *m, uint64_t account, uint32_t *len)
-{
-	const uint8_t *row = device_list_summary(m, account);
-
-	return row ? list_row(m, account, get_u32(row + L_EPOCH), len) : NULL;
-}
+#include "services/auth/auth_fsm.h"
+#include "services/keys/keylog.h"
+#include "services/keys/keylog_queue.h"
+#include "services/keys/prekey_pool.h"
 
 static bool device_is_active(struct fsm *m, uint64_t account, uint32_t device)
 {
 	return account_device_epoch(m, account, device) != 0;
-}
-
-uint32_t device_list_epoch(struct fsm *m, uint64_t account)
-{
-	const uint8_t *row = device_list_summary(m, account);
-
-	return row ? get_u32(row + L_EPOCH) : 0;
 }
 
 /* An identity key may be replaced without its own signature only after a re-registration, which
@@ -82,7 +43,7 @@ static int check_new_identity(struct fsm *m, const struct devlist *l)
 static int check_list_succession(struct fsm *m, const struct devlist *l)
 {
 	uint32_t len, epoch = device_list_epoch(m, l->account);
-	const uint8_t *row = epoch ? list_row(m, l->account, epoch, &len) : NULL;
+	const uint8_t *row = epoch ? device_list_row(m, l->account, epoch, &len) : NULL;
 	struct devlist old;
 	struct err e;
 
@@ -127,7 +88,7 @@ static void store_list(struct fsm *m, const struct devlist *l, const uint8_t *p,
 	uint8_t key[12], *row;
 	uint32_t i, s;
 
-	row = row_put(m->store, T_DEVICE_LIST, key, list_key(key, l->account, l->epoch), n);
+	row = row_put(m->store, T_DEVICE_LIST, key, device_list_key(key, l->account, l->epoch), n);
 	memcpy(row, p, n);
 	row = row_put(m->store, T_DEVICE_LIST_SUMMARY, &account, 8, LIST_SUMMARY_ROW);
 	memset(row, 0, LIST_SUMMARY_ROW);
@@ -153,7 +114,7 @@ static void store_list(struct fsm *m, const struct devlist *l, const uint8_t *p,
 /* The first list, and one that revokes a device, must succeed even over the storage quota. */
 static bool list_is_essential(struct fsm *m, const struct devlist *l)
 {
-	const uint8_t *row = summary_row(m, l->account);
+	const uint8_t *row = device_list_summary(m, l->account);
 	uint32_t i;
 
 	for (i = 0; row && i < get_u32(row + L_N); i++)
@@ -209,7 +170,7 @@ OP_HANDLER(keys_store_list)
 	res->groups = charge_list(m, req->account, n);
 	keylog_publish(m, l.account, l.epoch, l.hash);
 	/* The event notifies the account's devices and commits the list to the Merkle log. */
-	chat_append_event(m, req->account, req->device, "devices-changed", ctx->nonce, p, n);
+	account_append_event(m, req->account, req->device, "devices-changed", ctx->nonce, p, n);
 	/* The other members of its groups must encrypt for the new set of devices. */
 	chat_notify_groups(m, req->account, l.epoch);
 	return ST_OK;
@@ -221,7 +182,7 @@ static void on_device_removed(struct fsm *m, uint64_t account, uint32_t device)
 	unsigned i;
 
 	prekey_pool_delete(m, account, device);
-	row = summary_row(m, account);
+	row = device_list_summary(m, account);
 	for (i = 0; row && i < get_u32(row + L_N); i++) {
 		uint8_t *d = row + L_DEVICES + i * LISTED_DEVICE_SIZE;
 
@@ -241,7 +202,7 @@ static void on_account_erased(struct fsm *m, uint64_t account)
 	if (epoch)
 		keylog_publish(m, account, KEYS_EPOCH_ERASED, NULL);
 	for (; epoch; epoch--)
-		row_del(m->store, T_DEVICE_LIST, key, list_key(key, account, epoch));
+		row_del(m->store, T_DEVICE_LIST, key, device_list_key(key, account, epoch));
 	row_del(m->store, T_DEVICE_LIST_SUMMARY, &id, 8);
 	row_del(m->store, T_PREKEY_CLAIM_LIMIT, &id, 8);
 	row = account_get_row(m, account);
@@ -331,7 +292,7 @@ OP_HANDLER(keys_get_lists)
 	if (!res->epoch)
 		return ST_UNKNOWN_RECIPIENT;
 	for (res->next = req->from ? req->from : res->epoch; res->next <= res->epoch; res->next++) {
-		const uint8_t *row = list_row(m, req->account, (uint32_t)res->next, &len);
+		const uint8_t *row = device_list_row(m, req->account, (uint32_t)res->next, &len);
 
 		if (!row || ctx->scratch.len + len > QUERY_BYTES_MAX)
 			break;

@@ -1,7 +1,8 @@
 /* Stores the shard's key transparency log (base/proto/keylog.h), a Merkle tree as in RFC 9162
  * with one entry per published device list. keylog_impl.h describes the rows. */
-#include "services/keys/keylog_impl.h"
+#include "services/keys/keylog.h"
 #include "base/codec/big_endian.h"
+#include "services/keys/keymap.h"
 
 static unsigned row_key(uint8_t key[9], unsigned level, uint64_t i)
 {

@@ -3,10 +3,12 @@
  *
  * T_KEYLOG_QUEUE maps an account to the epoch that its key log must reach. It has at most one row
  * per account. The row "length" counts them. */
+#include "services/keys/keylog_queue.h"
 #include "base/codec/big_endian.h"
 #include "base/minmax.h"
 #include "services/events.h"
-#include "services/keys/keylog_impl.h"
+#include "services/keys/keylog.h"
+#include "services/keys/keymap.h"
 #include "services/keys/keys.h"
 
 uint32_t keylog_epoch(struct fsm *m, uint64_t account)

@@ -7,6 +7,7 @@
  *
  * The relay cycles through the queue in rounds. An account that fails stays queued for the next
  * cycle, so an unavailable shard does not block the logs of the others. */
+#include "services/keys/keylog_relay.h"
 #include "base/alloc.h"
 #include "base/codec/big_endian.h"
 #include "base/proto/devlist.h"
@@ -14,8 +15,8 @@
 #include "consensus/runtime/subsystem.h"
 #include "services/client.h"
 #include "services/events.h"
-#include "services/keys/keylog_impl.h"
-#include "services/keys/keylog_relay.h"
+#include "services/keys/keylog.h"
+#include "services/keys/keylog_queue.h"
 #include "services/keys/keys.h"
 
 #include <stdlib.h>

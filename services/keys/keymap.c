@@ -2,8 +2,9 @@
  * account to its latest device list, so that a client can verify that a list is current. Each row
  * holds 16 subtrees. An update descends to the account's leaf and rehashes the rows up to the root,
  * so it touches about log16(accounts) rows. */
+#include "services/keys/keymap.h"
 #include "base/assert.h"
-#include "services/keys/keylog_impl.h"
+#include "services/keys/keylog.h"
 
 /* An empty subtree is all zeros. For a single leaf, entry_ref is the index of its log entry +
  * 1. */

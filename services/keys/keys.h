@@ -7,8 +7,8 @@
 #ifndef QUIPU_SERVICES_KEYS_KEYS_H
 #define QUIPU_SERVICES_KEYS_KEYS_H
 
-#include "base/proto/keylog.h"
 #include "base/proto/devlist.h"
+#include "base/proto/keylog.h"
 #include "services/operation.h"
 
 #define KEYS_TOKEN_LEN 16
@@ -36,5 +36,7 @@ static inline bool keys_first_list(const struct keys_get_lists_response *res, st
 	return keys_signed_list_next(&lists, &first) &&
 	       !devlist_decode(out, first.list.data, first.list.len, NULL);
 }
+
+extern const struct service_ops keys_service;
 
 #endif

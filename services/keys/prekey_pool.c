@@ -8,8 +8,11 @@
  * draining the pools. Their limits come from the gateway, inside the command. Without a token
  * or a one-time key, the hybrid suite falls back to the signed prekey and the last-resort KEM
  * key. The classic suite has no fallback. */
-#include "services/keys/keys_impl.h"
+#include "services/keys/prekey_pool.h"
 #include "base/codec/big_endian.h"
+#include "services/account/account_fsm.h"
+#include "services/account/device_list_rows.h"
+#include "services/contact/contact_fsm.h"
 
 #define REQUESTERS_MAX 128 /* buckets stored per account */
 #define REQUESTER_SIZE 16  /* account u64, time at which its bucket is full u64 */
@@ -514,8 +517,8 @@ OP_HANDLER(keys_claim)
 	found = encode_bundles(m, req->account, req->suites, &k, &ctx->scratch);
 	res->bundles = buf_bytes(&ctx->scratch);
 	if (k.low_device)
-		chat_append_event(m, req->account, k.low_device, "prekeys-low", ctx->nonce, NULL,
-				  0);
+		account_append_event(m, req->account, k.low_device, "prekeys-low", ctx->nonce, NULL,
+				     0);
 	return found ? ST_OK : ST_PREKEYS_EMPTY;
 }
 

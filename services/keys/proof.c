@@ -1,6 +1,9 @@
 /* Executes queries on the key transparency log: proofs for clients and entries for auditors. */
-#include "services/keys/keylog_impl.h"
-#include "services/keys/keys_impl.h"
+#include "services/account/device_list_rows.h"
+#include "services/keys/keylog.h"
+#include "services/keys/keylog_queue.h"
+#include "services/keys/keymap.h"
+#include "services/keys/keys.h"
 
 #define HISTORY_MAX 32 /* entries per keys_log_history response */
 

@@ -1,4 +1,4 @@
-/* Fuzzes the authentication service (services/account/auth.h). The input drives a script of
+/* Fuzzes the authentication service (services/auth/auth.h). The input drives a script of
  * commands on two replicas, one of which caches only a single row in order to expose stale row
  * pointers.
  *
@@ -11,7 +11,7 @@
 #include "consensus/fsm/fsm.h"
 #include "consensus/raft/raft_group.h"
 #include "services/account/account_fsm.h"
-#include "services/account/auth.h"
+#include "services/auth/auth.h"
 #include "tests/lib/disk_sim.h"
 #include "tests/lib/fsm_driver.h"
 #include "tests/lib/kv_mem.h"

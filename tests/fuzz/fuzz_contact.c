@@ -4,8 +4,8 @@
  * Messages from blocked senders must get no inbox number, and those from non-contacts must be
  * flagged as message requests. Inbox numbers must be consecutive and the contact list sorted. */
 #define FSM_FIXTURE_NO_CMOCKA
-#include "services/account/contact.h"
-#include "services/chat/chat_impl.h"
+#include "services/contact/contact.h"
+#include "services/contact/contact_fsm.h"
 #include "tests/lib/fsm_fixture.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

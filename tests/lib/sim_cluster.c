@@ -1,4 +1,5 @@
 /* Node lifecycle, clocks and disk faults of the simulated cluster. See sim_cluster.h. */
+#include "application/service_list.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/crypto/hash.h"
@@ -7,7 +8,6 @@
 #include "tests/lib/kv_mem.h"
 #include "tests/lib/next_version.h"
 #include "tests/lib/sim_cluster.h"
-#include "tools/lib/service_list.h"
 
 #include <inttypes.h>
 #include <stdarg.h>

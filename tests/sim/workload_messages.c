@@ -2,7 +2,7 @@
  * device send messages and fetch history at random, and erases one account. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "services/account/contact.h"
+#include "services/contact/contact.h"
 #include "tests/lib/operation.h"
 #include "tests/sim/run.h"
 

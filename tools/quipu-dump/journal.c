@@ -1,4 +1,5 @@
 /* Dumps a node's metadata files and its journal, including the commands inside Raft entries. */
+#include "application/service_list.h"
 #include "base/alloc.h"
 #include "base/cursor.h"
 #include "consensus/cluster/node_table.h"
@@ -10,7 +11,6 @@
 #include "log/meta/recovery_marker.h"
 #include "log/meta/replica_meta.h"
 #include "services/command.h"
-#include "tools/lib/service_list.h"
 #include "tools/quipu-dump/dump.h"
 
 #include <stdio.h>

@@ -1,5 +1,6 @@
 /* Computes gauges when metrics are read. Only the leader of a shard reports the state of that
  * shard, so a sum over all nodes counts each shard once. */
+#include "application/service_list.h"
 #include "base/minmax.h"
 #include "base/server/metric.h"
 #include "base/server/process_metrics.h"
@@ -11,7 +12,6 @@
 #include "consensus/runtime/subsystem.h"
 #include "consensus/shard/shard_set.h"
 #include "services/audit/consumer_fsm.h"
-#include "tools/lib/service_list.h"
 #include "tools/quipud/gauges.h"
 
 static const struct {

@@ -9,6 +9,7 @@
  *
  * A graceful shutdown waits for the load balancers, transfers leadership, drains the clients, and
  * then checkpoints the node. */
+#include "application/service_list.h"
 #include "base/alloc.h"
 #include "base/os/addr.h"
 #include "base/os/process.h"
@@ -26,7 +27,6 @@
 #include "gateway/net/io.h"
 #include "log/meta/node_meta.h"
 #include "services/account/quota.h"
-#include "tools/lib/service_list.h"
 #include "tools/quipud/options.h"
 #include "tools/quipud/platform.h"
 #include "tools/quipud/roles.h"

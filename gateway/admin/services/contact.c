@@ -4,7 +4,7 @@
 #include "base/assert.h"
 #include "gateway/admin/commands.h"
 #include "gateway/gateway.h"
-#include "services/account/contact.h"
+#include "services/contact/contact.h"
 
 static void on_protected(void *arg, const struct contact_set_settings_response *res)
 {

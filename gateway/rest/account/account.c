@@ -10,12 +10,12 @@
  * device. */
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
-#include "services/account/auth.h"
-#include "services/account/contact.h"
-#include "gateway/rest/rest.h"
-#include "gateway/auth/verification_token.h"
-#include "gateway/rest/routes.h"
 #include "gateway/auth/registration.h"
+#include "gateway/auth/verification_token.h"
+#include "gateway/rest/rest.h"
+#include "gateway/rest/routes.h"
+#include "services/auth/auth.h"
+#include "services/contact/contact.h"
 
 #include <string.h>
 

@@ -13,7 +13,7 @@
 #include "gateway/messaging/problem.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
-#include "services/account/auth.h"
+#include "services/auth/auth.h"
 #include "services/keys/keys.h"
 
 #include <stdlib.h>

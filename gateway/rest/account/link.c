@@ -13,12 +13,12 @@
  *
  * A PUT without `sealed` only allocates the device ID, so that a second PUT can include the ID
  * in the encrypted data. */
-#include "base/codec/base64.h"
 #include "base/bytes.h"
+#include "base/codec/base64.h"
 #include "base/crypto/sign.h"
-#include "services/account/auth.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
+#include "services/auth/auth.h"
 
 #include <string.h>
 

@@ -13,12 +13,12 @@
 #include "base/codec/hex.h"
 #include "base/crypto/hash.h"
 #include "base/crypto/sign.h"
-#include "services/account/auth.h"
-#include "gateway/rest/rest.h"
+#include "gateway/auth/registration.h"
 #include "gateway/auth/sms.h"
 #include "gateway/auth/verification_token.h"
+#include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
-#include "gateway/auth/registration.h"
+#include "services/auth/auth.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -14,9 +14,9 @@
  *   "quipu/1 refresh", 0, account u64, device u32 (big endian), present 32, next 32 */
 #include "base/crypto/hash.h"
 #include "base/crypto/sign.h"
-#include "services/account/auth.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
+#include "services/auth/auth.h"
 
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* Routes for an account's contacts, settings and encrypted data (services/account/contact.h).
+/* Routes for an account's contacts, settings and encrypted data (services/contact/contact.h).
  *
  *   GET         /v1/contacts             {contacts: [{account, accepted, blocked}]}
  *   PUT, DELETE /v1/contacts/{account}   {accepted, blocked}
@@ -19,7 +19,7 @@
 #include "gateway/messaging/auto_accept.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
-#include "services/account/contact.h"
+#include "services/contact/contact.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -2,7 +2,7 @@
  * address book (base/crypto/oprf.h).
  *
  *   POST /v1/discovery/evaluate   Evaluates the OPRF on blinded numbers.
- *   GET  /v1/discovery/{prefix}   Returns one bucket of the directory (services/account/auth.h).
+ *   GET  /v1/discovery/{prefix}   Returns one bucket of the directory (services/auth/auth.h).
  *
  * The client unblinds the results to obtain a pseudorandom tag for each number. The directory
  * maps tags to accounts, and a bucket is the part of it whose tags share a prefix. The client
@@ -15,11 +15,11 @@
 #include "base/assert.h"
 #include "base/codec/base64.h"
 #include "base/crypto/oprf.h"
-#include "services/account/auth.h"
-#include "gateway/rest/rest.h"
-#include "gateway/auth/verification_token.h"
-#include "gateway/rest/routes.h"
 #include "gateway/auth/registration.h"
+#include "gateway/auth/verification_token.h"
+#include "gateway/rest/rest.h"
+#include "gateway/rest/routes.h"
+#include "services/auth/auth.h"
 
 #include <stdlib.h>
 #include <string.h>

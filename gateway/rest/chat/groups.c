@@ -20,8 +20,8 @@
 #include "gateway/messaging/deliver.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
-#include "services/account/contact.h"
 #include "services/chat/group.h"
+#include "services/contact/contact.h"
 #include "services/keys/keys.h"
 
 #include <string.h>

@@ -1,6 +1,7 @@
 /* Creates push targets, which are offline devices with a pending notification, through an
  * in-process node. Each target takes four commands, which add an account, a device, a push
  * endpoint and an undelivered message. */
+#include "application/service_list.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/proto/message_class.h"
@@ -16,7 +17,6 @@
 #include "services/client.h"
 #include "tests/harness/server/push_targets.h"
 #include "tests/lib/operation.h"
-#include "tools/lib/service_list.h"
 #include "tools/quipu-bench/generator/fleet.h"
 
 #include <inttypes.h>

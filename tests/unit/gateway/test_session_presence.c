@@ -4,7 +4,7 @@
 #include "base/cursor.h"
 #include "gateway/messaging/auto_accept.h"
 #include "gateway/messaging/deliver.h"
-#include "services/account/contact.h"
+#include "services/contact/contact.h"
 #include "tests/lib/operation.h"
 #include "tests/unit/gateway/session_client.h"
 

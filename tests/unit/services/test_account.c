@@ -1,8 +1,8 @@
 /* Tests accounts, devices and cursors in the state machine, the rejection of malformed batches, and
  * deterministic replay. The fixture (fsm_fixture.h) is one shard without Raft. Sends are tested in
  * test_send.c. */
-#include "services/chat/chat_fsm.h"
-#include "services/chat/chat_impl.h"
+#include "services/account/account_fsm.h"
+#include "services/chat/retention.h"
 #include "services/events.h"
 #include "tests/lib/fsm_fixture.h"
 

@@ -1,7 +1,7 @@
 /* Tests the authentication service in the state machine: phone number verification, registration,
  * refresh tokens and device linking. Phone number tags, IDs and hashes are written as one byte that
  * is repeated to the required length. */
-#include "services/account/auth.h"
+#include "services/auth/auth.h"
 #include "services/events.h"
 #include "tests/lib/fsm_fixture.h"
 

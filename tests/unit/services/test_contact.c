@@ -1,8 +1,8 @@
 /* Tests the contact service in the state machine: how accepting or blocking a sender affects its
  * messages, and the versioned settings, profile and account state. BOB owns the contact list, and
  * ALICE sends to him. An `expect` argument is the expected version plus 1, or 0 for any version. */
-#include "services/account/contact.h"
-#include "services/chat/chat_fsm.h"
+#include "services/contact/contact.h"
+#include "services/contact/contact_fsm.h"
 #include "tests/lib/fsm_fixture.h"
 
 enum { CAROL = 33, REQUEST = 2 /* record flag: a message request from a non-contact */ };

@@ -1,7 +1,7 @@
 /* Tests contact discovery in the state machine. The directory maps the tag of a phone number to a
  * masked account ID, and clients fetch it in buckets selected by a tag prefix. The tests identify
  * each phone number by an index, from which its tag, mask and account ID are derived. */
-#include "services/account/auth.h"
+#include "services/auth/auth.h"
 #include "tests/lib/fsm_fixture.h"
 
 enum { NUMBERS = 3000 };

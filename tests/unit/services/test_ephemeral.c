@@ -5,9 +5,9 @@
 #include "base/bytes.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/runtime/node_core.h"
-#include "services/account/contact.h"
 #include "services/chat/ephemeral.h"
 #include "services/client.h"
+#include "services/contact/contact.h"
 #include "tests/lib/operation.h"
 #include "tests/lib/sim_cluster.h"
 

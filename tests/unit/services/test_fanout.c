@@ -7,7 +7,6 @@
 #include "consensus/cluster/feature.h"
 #include "consensus/node_info.h"
 #include "consensus/runtime/node_core.h"
-#include "services/chat/chat_fsm.h"
 #include "services/chat/fanout.h"
 #include "services/chat/group.h"
 #include "tests/lib/operation.h"

@@ -2,9 +2,9 @@
  * fan-out delivers to the members. One shard (fsm_fixture.h) holds both the group and its members,
  * and the tests apply the copy commands themselves. */
 #include "base/proto/group_rules.h"
-#include "services/account/auth.h"
-#include "services/chat/chat_fsm.h"
+#include "services/auth/auth.h"
 #include "services/chat/group.h"
+#include "services/chat/group_members.h"
 #include "services/keys/keys.h"
 #include "tests/lib/fsm_fixture.h"
 #include "tests/lib/keychain.h"

@@ -2,7 +2,8 @@
  * recomputes from all entries, and its inclusion, absence and consistency proofs are verified as a
  * client would verify them. */
 #include "base/proto/keylog.h"
-#include "services/keys/keylog_impl.h"
+#include "services/keys/keylog.h"
+#include "services/keys/keylog_queue.h"
 #include "services/keys/keys.h"
 #include "tests/lib/fsm_fixture.h"
 #include "tests/lib/keychain.h"

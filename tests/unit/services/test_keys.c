@@ -1,8 +1,8 @@
 /* Tests the key service in the state machine: publishing signed device lists and prekeys, claiming
  * prekey bundles, and checking the per-device keys of a send. BOB publishes and ALICE claims. A
  * keychain (tests/lib/keychain.h) generates and signs an account's keys. */
-#include "services/account/contact.h"
 #include "services/chat/group.h"
+#include "services/contact/contact.h"
 #include "services/keys/keys.h"
 #include "tests/lib/fsm_fixture.h"
 #include "tests/lib/keychain.h"

@@ -1,12 +1,13 @@
 /* Tests slot moves on a simulated cluster of three nodes and three shards. */
+#include "application/dispatch.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/fsm/move_cmd.h"
 #include "consensus/fsm/move_queue.h"
 #include "consensus/fsm/transfer.h"
 #include "consensus/runtime/subsystem.h"
 #include "services/account/account_fsm.h"
-#include "services/account/auth.h"
 #include "services/audit/consumer_offsets.h"
+#include "services/auth/auth.h"
 #include "tests/lib/operation.h"
 #include "tests/lib/three_nodes.h"
 

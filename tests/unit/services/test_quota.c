@@ -4,10 +4,9 @@
 #include "base/proto/group_change.h"
 #include "base/proto/message_class.h"
 #include "services/account/account_fsm.h"
-#include "services/account/contact.h"
 #include "services/account/quota.h"
-#include "services/chat/chat_fsm.h"
 #include "services/chat/group.h"
+#include "services/contact/contact.h"
 #include "tests/lib/fsm_fixture.h"
 
 enum { EVE = 33, STRANGERS = 1000, HOUR_MS = 3600000, FLAG_REQUEST = 2 };

@@ -1,7 +1,10 @@
 /* Tests retention in the state machine: which records may be deleted, audit holds, account erasure,
  * and how retries and queries behave after a trim. The fixture (fsm_fixture.h) is one shard without
  * Raft. */
-#include "services/chat/chat_impl.h"
+#include "services/account/account_fsm.h"
+#include "services/chat/dedupe.h"
+#include "services/chat/mailbox.h"
+#include "services/chat/retention.h"
 #include "tests/lib/fsm_fixture.h"
 
 static struct cmd retain(unsigned op, uint64_t base, uint64_t end)

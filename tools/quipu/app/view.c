@@ -1,9 +1,9 @@
 /* Text output of messages, attachments and group changes. */
+#include "tools/quipu/app/view.h"
 #include "base/clock.h"
 #include "client/quipu_calls.h"
 #include "tools/lib/display.h"
 #include "tools/lib/duration.h"
-#include "tools/quipu/app/view.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

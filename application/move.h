@@ -1,0 +1,9 @@
+/* Connects the services to slot moves (consensus/fsm/slot_fsm.h). */
+#ifndef QUIPU_APPLICATION_MOVE_H
+#define QUIPU_APPLICATION_MOVE_H
+
+#include "services/service.h"
+
+extern const struct fsm_move_ops services_move_ops;
+
+#endif

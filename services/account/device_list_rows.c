@@ -1,0 +1,43 @@
+/* Finds the rows of an account's signed device lists. */
+#include "services/account/device_list_rows.h"
+#include "base/codec/big_endian.h"
+#include "services/account/account_fsm.h"
+
+unsigned device_list_key(uint8_t key[12], uint64_t account, uint32_t epoch)
+{
+	put_be64(key, account);
+	put_be32(key + 8, epoch);
+	return 12;
+}
+
+uint8_t *device_list_summary(struct fsm *m, uint64_t account)
+{
+	const uint8_t *row = account_get_row(m, account);
+	uint64_t key = __builtin_bswap64(account);
+	uint32_t len;
+
+	if (!row || !(get_u32(row + A_FLAGS) & ACCOUNT_HAS_DEVICE_LIST))
+		return NULL;
+	return row_get(m->store, T_DEVICE_LIST_SUMMARY, &key, 8, &len);
+}
+
+const uint8_t *device_list_row(struct fsm *m, uint64_t account, uint32_t epoch, uint32_t *len)
+{
+	uint8_t key[12];
+
+	return row_get(m->store, T_DEVICE_LIST, key, device_list_key(key, account, epoch), len);
+}
+
+const uint8_t *device_list_latest(struct fsm *m, uint64_t account, uint32_t *len)
+{
+	const uint8_t *row = device_list_summary(m, account);
+
+	return row ? device_list_row(m, account, get_u32(row + L_EPOCH), len) : NULL;
+}
+
+uint32_t device_list_epoch(struct fsm *m, uint64_t account)
+{
+	const uint8_t *row = device_list_summary(m, account);
+
+	return row ? get_u32(row + L_EPOCH) : 0;
+}

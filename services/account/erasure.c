@@ -1,0 +1,69 @@
+/* Applies audit holds and the erasure of accounts.
+ *
+ * An audit hold is a flag that an operator sets on an account. While it is set, the account's
+ * records are kept even after their TTL, and the account cannot be erased. */
+#include "services/account/account_fsm.h"
+#include "services/account/fanout_queue.h"
+#include "services/account/quota_fsm.h"
+#include "services/events.h"
+
+OP_HANDLER(account_hold)
+{
+	uint8_t *row = account_get_row(m, req->account);
+	uint32_t flags;
+
+	if (!row || get_u32(row + A_FLAGS) & ACCOUNT_ERASED)
+		return ST_NOT_FOUND;
+	flags = get_u32(row + A_FLAGS) & ~ACCOUNT_HELD;
+	put_u32(row + A_FLAGS, req->held ? flags | ACCOUNT_HELD : flags);
+	row_dirty(m->store, row);
+	/* A scan that began before this change may have classified held records as dead. */
+	fsm_invalidate_scans(m);
+	fsm_key_verdict_changed(m, req->account);
+	return ST_OK;
+}
+
+/* Erases an account permanently: removes its devices, deletes its data in all services and notifies
+ * its groups. The account row remains, marked ACCOUNT_ERASED, so that compaction deletes the
+ * content of the account's records. */
+OP_HANDLER(account_erase)
+{
+	uint64_t account = req->account;
+	uint8_t *row = account_get_row(m, account);
+	uint32_t devices[DEVICES_MAX];
+	unsigned i;
+
+	if (!row)
+		return ST_NOT_FOUND;
+	if (get_u32(row + A_FLAGS) & ACCOUNT_ERASED)
+		return ST_EXISTS;
+	if (get_u32(row + A_FLAGS) & ACCOUNT_HELD)
+		return ST_HELD;
+	for (i = 0; i < DEVICES_MAX; i++) {
+		devices[i] = get_u32(row + A_DEVICES + 4 * i);
+		put_u32(row + A_DEVICES + 4 * i, 0);
+	}
+	put_u32(row + A_N_DEVICES, 0);
+	put_u32(row + A_LIST_EPOCH, get_u32(row + A_LIST_EPOCH) + 1);
+	put_u32(row + A_FLAGS, get_u32(row + A_FLAGS) | ACCOUNT_ERASED);
+	row_dirty(m->store, row);
+	for (i = 0; i < DEVICES_MAX; i++) {
+		uint8_t *device_row = devices[i] ? account_get_device_row(m, account, devices[i]) :
+						   NULL;
+
+		if (!device_row)
+			continue;
+		put_u32(device_row + D_EPOCH, get_u32(device_row + D_EPOCH) + 1);
+		put_u32(device_row + D_FLAGS, get_u32(device_row + D_FLAGS) | DEVICE_REMOVED);
+		row_dirty(m->store, device_row);
+		services_device_removed(m, account, devices[i]);
+	}
+	services_account_erased(m, account);
+	quota_erase_account(m, account);
+	fsm_raise(m, EVENT_DEVICE_REMOVED, account);
+	m->erased++;
+	fsm_key_verdict_changed(m, account);
+	fsm_add_record(m, RECORD_ERASE, ctx->nonce)->key = account;
+	chat_notify_groups(m, account, 0); /* device list epoch 0 announces an erasure */
+	return ST_OK;
+}

@@ -1,0 +1,93 @@
+/* Tracks the records that await fan-out in one row per shard. */
+#include "services/account/fanout_queue.h"
+#include "base/proto/message_class.h"
+#include "services/events.h"
+
+enum fanout_row {
+	FANOUT_COMMITTED = 0, /* u64, all records before this offset have been copied */
+	FANOUT_END = 8,	      /* u64, offset after the last record that needs copies */
+	FANOUT_ROW = 16,
+};
+
+/* Returns the shard's only fan-out row, or NULL. The records at offsets from FANOUT_COMMITTED up
+ * to, but excluding, FANOUT_END may still need copies. */
+static uint8_t *fanout_row(struct fsm *m)
+{
+	uint32_t len;
+
+	return row_get(m->store, T_FANOUT_POSITION, "position", 8, &len);
+}
+
+void chat_schedule_fanout(struct fsm *m, uint64_t offset)
+{
+	uint8_t *row = fanout_row(m);
+
+	if (!row)
+		row = row_put(m->store, T_FANOUT_POSITION, "position", 8, FANOUT_ROW);
+	/* If nothing is pending, the consumer can skip ahead to this record. */
+	if (get_u64(row + FANOUT_COMMITTED) == get_u64(row + FANOUT_END))
+		put_u64(row + FANOUT_COMMITTED, offset);
+	put_u64(row + FANOUT_END, offset + 1);
+	row_dirty(m->store, row);
+	m->events |= EVENT_FANOUT_DUE;
+}
+
+int chat_fanout_advance(struct fsm *m, uint64_t offset)
+{
+	uint8_t *row = fanout_row(m);
+
+	if (!row || offset > get_u64(row + FANOUT_END))
+		return ST_BAD_REQUEST;
+	if (offset > get_u64(row + FANOUT_COMMITTED)) {
+		put_u64(row + FANOUT_COMMITTED, offset);
+		row_dirty(m->store, row);
+	}
+	return ST_OK;
+}
+
+bool chat_fanout_pending(struct fsm *m, uint64_t *committed, uint64_t *end)
+{
+	const uint8_t *row = fanout_row(m);
+
+	*committed = row ? get_u64(row + FANOUT_COMMITTED) : 0;
+	*end = row ? get_u64(row + FANOUT_END) : 0;
+	return *committed < *end;
+}
+
+/* Appends a notice, which fan-out delivers to the account's groups. list_epoch is the version of
+ * the account's new device list, or 0 if the account was erased; it travels in the `after` field.
+ * Returns the record, or NULL if the account is in no group. */
+struct record *chat_notify_groups(struct fsm *m, uint64_t account, uint32_t list_epoch)
+{
+	uint64_t key = __builtin_bswap64(account);
+	uint32_t len;
+	struct record *rec = &m->recs[m->n_recs];
+
+	if (!row_get(m->store, T_ACCOUNT_GROUPS, &key, 8, &len))
+		return NULL;
+	*rec = (struct record){
+		.kind = RECORD_DIRECTORY,
+		.cls = CLASS_EVENT,
+		.msg_flags = CHAT_FLAG_NOTICE,
+		.offset = store_meta(m->store)->next_offset + m->n_recs,
+		.time_ms = m->time_ms,
+		.lamport = fsm_lamport(m) + 1,
+		.key = account,
+		.sender = account,
+		.after = list_epoch,
+	}; /* A record without a payload needs no nonce. */
+	m->n_recs++;
+	chat_schedule_fanout(m, rec->offset);
+	return rec;
+}
+
+unsigned chat_account_groups(struct fsm *m, uint64_t account, uint64_t *groups)
+{
+	uint64_t key = __builtin_bswap64(account);
+	uint32_t len = 0, i;
+	const uint8_t *row = row_get(m->store, T_ACCOUNT_GROUPS, &key, 8, &len);
+
+	for (i = 0; i < len / 8; i++)
+		groups[i] = get_u64(row + 8 * i) | CHAT_GROUP_BIT; /* ignored groups lack the bit */
+	return i;
+}

@@ -1,0 +1,17 @@
+/* What other services need to know about an account's registration. */
+#ifndef QUIPU_SERVICES_AUTH_AUTH_FSM_H
+#define QUIPU_SERVICES_AUTH_AUTH_FSM_H
+
+#include "base/proto/devlist.h"
+#include "services/service.h"
+
+/* Returns true if the identity key given at registration signs `list`, or signs the registering
+ * device's proof in it. Also returns true if the account has no such device. The caller
+ * verifies the signatures. */
+bool auth_endorses_list(struct fsm *m, const struct devlist *list);
+
+/* Returns whether the account was re-registered without its PIN and one of its groups may
+ * not have applied that yet. */
+bool auth_demotion_pending(struct fsm *m, uint64_t account);
+
+#endif

@@ -1,0 +1,186 @@
+/* Link requests, through which a new device joins an account.
+ *
+ * The new device posts its public keys under a random ID. The account's primary device claims
+ * the request and stores an encrypted response. This file treats both as opaque bytes. It also
+ * holds the queue that expires link requests and phone number verifications.
+ *
+ * fsm_checked_deadline() returns a stored time, or 0 (long past) if it lies so far in the future
+ * that the clock must have been wrong when it was written. */
+#include "services/auth/link_request.h"
+#include "services/auth/rows.h"
+
+/* T_LINK_REQUEST: byte offsets of the fields. */
+enum link_row {
+	AL_EXPIRES = 0,	     /* u64, Unix ms */
+	AL_ACCOUNT = 8,	     /* u64, 0 until claimed */
+	AL_DEVICE = 16,	     /* u32, 0 until the device is added */
+	AL_REQUEST_LEN = 20, /* u32; the keys follow, then the encrypted response */
+	LINK_ROW = 24,
+};
+
+static bool request_expired(const struct fsm *m, const uint8_t *row)
+{
+	return fsm_checked_deadline(m, get_u64(row + AL_EXPIRES), AUTH_LINK_MS) <= m->time_ms;
+}
+
+/* Returns true if a link request or verification row can be deleted. A verification row must stay
+ * until its rate limit has refilled (V_FULL_MS) and all of its codes have expired. */
+static bool row_expired(struct fsm *m, uint32_t table, const uint8_t key[16])
+{
+	uint32_t len;
+	const uint8_t *row = row_get(m->store, table, key, 16, &len);
+	unsigned i;
+
+	if (!row || table == T_LINK_REQUEST)
+		return !row || request_expired(m, row);
+	if (get_u64(row + V_FULL_MS) > m->time_ms)
+		return false;
+	for (i = 0; i < AUTH_SESSIONS; i++)
+		if (get_u64(row + V_SLOTS + i * VERIFY_SLOT + VS_EXPIRES) > m->time_ms)
+			return false;
+	return true;
+}
+
+/* Deleting a frozen row would let requests for other slots prolong the pause of a slot move. */
+static bool row_is_frozen(const struct fsm *m, uint32_t table, const uint8_t key[16])
+{
+	uint64_t routing_key = table == T_LINK_REQUEST ? auth_link_shard_key(key) :
+							 auth_number_shard_key(key);
+
+	return fsm_key_state(m, routing_key) == SLOT_FROZEN;
+}
+
+static void put_expiry_entry(struct fsm *m, uint64_t position, uint32_t table,
+			     const uint8_t key[16], uint64_t time_ms)
+{
+	uint64_t entry_key = __builtin_bswap64(position);
+	uint8_t *row = row_put(m->store, T_AUTH_EXPIRY, &entry_key, 8, EXPIRY_ROW);
+
+	put_u64(row + EXPIRY_TIME, time_ms);
+	put_u32(row + EXPIRY_TABLE, table);
+	memcpy(row + EXPIRY_KEY, key, 16);
+}
+
+/* Queues a row for an expiry check at time_ms, and processes up to two due entries, so that expired
+ * rows are deleted without a timer. A row that is still in use is queued again.
+ *
+ * The queue's entries are keyed by position, from 1. Key 0 holds the first and the end position. A
+ * FIFO is sufficient: lifetimes are similar, so an entry is delayed by at most AUTH_CODE_MS. */
+void auth_schedule_expiry(struct fsm *m, uint32_t table, const uint8_t key[16], uint64_t time_ms)
+{
+	uint64_t bounds_key = 0, first, end;
+	uint8_t *bounds, due_key[16];
+	uint32_t len, due_table;
+	unsigned i;
+
+	bounds = row_get(m->store, T_AUTH_EXPIRY, &bounds_key, 8, &len);
+	first = bounds ? get_u64(bounds) : 1;
+	end = bounds ? get_u64(bounds + 8) : 1;
+	put_expiry_entry(m, end++, table, key, time_ms);
+	for (i = 0; i < 2; i++) {
+		uint64_t entry_key = __builtin_bswap64(first);
+		uint8_t *row = row_get(m->store, T_AUTH_EXPIRY, &entry_key, 8, &len);
+
+		/* The row can be missing only if the store is corrupt. */
+		if (!row ||
+		    fsm_checked_deadline(m, get_u64(row + EXPIRY_TIME), AUTH_CODE_MS) > m->time_ms)
+			break;
+		due_table = get_u32(row + EXPIRY_TABLE);
+		memcpy(due_key, row + EXPIRY_KEY, 16);
+		row_del(m->store, T_AUTH_EXPIRY, &entry_key, 8);
+		first++;
+		if (row_expired(m, due_table, due_key) && !row_is_frozen(m, due_table, due_key))
+			row_del(m->store, due_table, due_key, 16);
+		else
+			put_expiry_entry(m, end++, due_table, due_key, m->time_ms + AUTH_CODE_MS);
+	}
+	bounds = row_put(m->store, T_AUTH_EXPIRY, &bounds_key, 8, 16);
+	put_u64(bounds, first);
+	put_u64(bounds + 8, end);
+	row_dirty(m->store, bounds);
+}
+
+/* Returns NULL if the request does not exist or has expired. */
+static uint8_t *get_live_request(struct fsm *m, const uint8_t id[16], uint32_t *len)
+{
+	uint8_t *row = row_get(m->store, T_LINK_REQUEST, id, 16, len);
+
+	return row && !request_expired(m, row) ? row : NULL;
+}
+
+static struct bytes stored_keys(const uint8_t *row)
+{
+	return bytes_of(row + LINK_ROW, get_u32(row + AL_REQUEST_LEN));
+}
+
+static struct bytes stored_response(const uint8_t *row, uint32_t len)
+{
+	uint32_t offset = LINK_ROW + get_u32(row + AL_REQUEST_LEN);
+
+	return bytes_of(row + offset, len - offset);
+}
+
+OP_HANDLER(auth_create_link)
+{
+	uint32_t len;
+	uint8_t *row = row_get(m->store, T_LINK_REQUEST, req->link_id, 16, &len);
+
+	/* IDs are random, so this is either a retry or an attempt to overwrite the request. */
+	if (row)
+		return bytes_equal(stored_keys(row), req->keys) ? ST_OK : ST_EXISTS;
+	auth_schedule_expiry(m, T_LINK_REQUEST, req->link_id, m->time_ms + AUTH_LINK_MS);
+	row = row_put(m->store, T_LINK_REQUEST, req->link_id, 16,
+		      LINK_ROW + (uint32_t)req->keys.len);
+	put_u64(row + AL_EXPIRES, m->time_ms + AUTH_LINK_MS);
+	put_u32(row + AL_REQUEST_LEN, (uint32_t)req->keys.len);
+	memcpy(row + LINK_ROW, req->keys.data, req->keys.len);
+	return ST_OK;
+}
+
+OP_HANDLER(auth_claim_link)
+{
+	uint32_t len;
+	uint8_t *row = get_live_request(m, req->link_id, &len);
+
+	/* Do not reveal that another account has claimed the request. */
+	if (!row || (get_u64(row + AL_ACCOUNT) && get_u64(row + AL_ACCOUNT) != req->account))
+		return ST_NOT_FOUND;
+	put_u64(row + AL_ACCOUNT, req->account);
+	row_dirty(m->store, row);
+	res->keys = stored_keys(row);
+	return ST_OK;
+}
+
+OP_HANDLER(auth_answer_link)
+{
+	uint32_t len;
+	uint8_t *row = get_live_request(m, req->link_id, &len);
+
+	if (!row || get_u64(row + AL_ACCOUNT) != req->account)
+		return ST_NOT_FOUND;
+	if (stored_response(row, len).len)
+		return bytes_equal(stored_response(row, len), req->sealed) ? ST_OK : ST_EXISTS;
+	if (req->sealed.len) {
+		row = row_put(m->store, T_LINK_REQUEST, req->link_id, 16,
+			      len + (uint32_t)req->sealed.len);
+		memcpy(row + len, req->sealed.data, req->sealed.len);
+	}
+	put_u32(row + AL_DEVICE, req->device);
+	row_dirty(m->store, row);
+	return ST_OK;
+}
+
+OP_HANDLER(auth_get_link)
+{
+	uint32_t len;
+	const uint8_t *row = row_get(m->store, T_LINK_REQUEST, req->link_id, 16, &len);
+
+	if (!row)
+		return ST_NOT_FOUND;
+	res->expires_ms = get_u64(row + AL_EXPIRES);
+	res->account = get_u64(row + AL_ACCOUNT);
+	res->device = get_u32(row + AL_DEVICE);
+	res->keys = stored_keys(row);
+	res->sealed = stored_response(row, len);
+	return ST_OK;
+}

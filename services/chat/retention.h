@@ -1,0 +1,14 @@
+/* The retention rules for messages. */
+#ifndef QUIPU_SERVICES_CHAT_RETENTION_H
+#define QUIPU_SERVICES_CHAT_RETENTION_H
+
+#include "services/service.h"
+
+extern const struct fsm_retention_ops chat_retention;
+
+/* Implements fsm_retention_ops.classify. A record is dead once it has expired or all devices
+ * have acknowledged it, unless it awaits fan-out or its account is on audit hold. */
+enum retain_verdict chat_classify_record(struct fsm *m, const struct record_summary *f,
+					 uint64_t now_ms, uint64_t ttl_ms);
+
+#endif
