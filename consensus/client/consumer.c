@@ -164,7 +164,7 @@ void consumer_reload(struct consumer_task *task, uint32_t events)
 static void start_task(struct consumer *c, struct consumer_shard *cs, uint64_t committed)
 {
 	cold_read_init(&cs->cold, c->node, resume_reading);
-	cs->task = c->ops->start(c, committed);
+	cs->task = c->ops->start ? c->ops->start(c, committed) : xcalloc(1, c->ops->task_size);
 	*cs->task = (struct consumer_task){ .consumer = c,
 					    .shard = cs->shard->id,
 					    .leader_since_ms = cs->shard->leader_since_ms,
@@ -265,6 +265,13 @@ static void fetch_work(struct consumer *c, struct consumer_shard *cs)
 		shard_fail(s, FAULT_STATE, &e);
 }
 
+static bool is_idle(struct consumer *c, struct consumer_task *task)
+{
+	if (c->ops->is_idle)
+		return c->ops->is_idle(task);
+	return !c->ops->has_work(c, consumer_fsm(task), &(struct consumer_backlog){ 0 });
+}
+
 static bool poll_shard(struct consumer *c, struct consumer_shard *cs)
 {
 	unsigned read_before = c->records_read;
@@ -285,7 +292,7 @@ static bool poll_shard(struct consumer *c, struct consumer_shard *cs)
 	if (cs->commit == COMMIT_BACKOFF && !consumer_must_wait(c, cs->retry_at_ms))
 		propose_commit(c, cs);
 	if (cs->commit == COMMIT_NONE && cs->task->read_offset >= cs->read_end &&
-	    c->ops->is_idle(cs->task))
+	    is_idle(c, cs->task))
 		deactivate_shard(c, cs);
 	return progress;
 }
@@ -395,7 +402,9 @@ static void on_close(void *arg)
 
 	c->node = NULL; /* the node has already dropped its requests, so do not cancel them */
 	release_shards(c);
-	if (c->ops->closed)
+	if (c->spawned)
+		free(c);
+	else if (c->ops->closed)
 		c->ops->closed(c);
 }
 
@@ -427,6 +436,14 @@ void consumer_start(struct consumer *c, const struct consumer_ops *ops, struct n
 		on_shard_added(c, i);
 	node_register(node, &consumer_subsystem, c);
 	consumer_wake(c);
+}
+
+void consumer_spawn(const struct consumer_ops *ops, struct node *node)
+{
+	struct consumer *c = xcalloc(1, sizeof *c);
+
+	consumer_start(c, ops, node);
+	c->spawned = true;
 }
 
 void consumer_stop(struct consumer *c)

@@ -53,8 +53,10 @@ struct consumer_ops {
 	/* Optional. Returns true if an operator has paused the consumer `name` on this shard, which
 	 * stops its task. The state machine raises one of `events` when that changes. */
 	bool (*is_paused)(struct fsm *fsm, const char *name);
-	/* Allocates a task that resumes at offset `committed`. */
+	/* Allocates a task that resumes at offset `committed`. If NULL, a task is task_size zeroed
+\t * bytes that begin with struct consumer_task. */
 	struct consumer_task *(*start)(struct consumer *consumer, uint64_t committed);
+	size_t task_size;
 	/* Optional. Loads work that is kept in rows. Runs when the state machine has raised
 	 * `events`, and after start() with all of the consumer's event bits set. Returns 0 or a
 	 * store error. */
@@ -63,7 +65,8 @@ struct consumer_ops {
 	bool (*poll)(struct consumer_task *task);
 	/* Optional. The command passed to consumer_commit() has been applied. */
 	void (*committed)(struct consumer_task *task, const struct fsm_result *result);
-	/* Returns true if all work that the task has loaded or read is done and committed. */
+	/* Returns true if all work that the task has loaded or read is done and committed. If NULL,
+\t * has_work() alone decides when the task stops. */
 	bool (*is_idle)(struct consumer_task *task);
 	/* Abandons the task's work items and frees it. Must not call consumer_fsm(). */
 	void (*stop)(struct consumer_task *task);
@@ -96,10 +99,14 @@ struct consumer {
 	uint64_t wake_ms;   /* earliest time passed to consumer_must_wait() */
 	uint64_t iteration; /* the loop iteration that records_read refers to */
 	unsigned records_read;
+	bool spawned;
 };
 
 /* Starts a consumer. `ops` is not copied. */
 void consumer_start(struct consumer *consumer, const struct consumer_ops *ops, struct node *node);
+
+/* Like consumer_start(), for a consumer with no state outside its tasks. The node frees it. */
+void consumer_spawn(const struct consumer_ops *ops, struct node *node);
 
 /* Stops all tasks and detaches the consumer, which the caller may then free. Does nothing if the
  * node has already been closed. Must not be called from a callback of the node. */

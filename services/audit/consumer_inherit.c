@@ -2,7 +2,6 @@
  * group's home shard. It commits consumer_inherit for each that the added shard lacks, and finally
  * consumer_end_inheritance. A new leader starts again from the first shard. */
 #include "services/audit/consumer_inherit.h"
-#include "base/alloc.h"
 #include "consensus/client/consumer.h"
 #include "consensus/runtime/subsystem.h"
 #include "services/audit/consumer_fsm.h"
@@ -62,17 +61,13 @@ static bool next_missing(struct inherit_task *t, struct consumer_state *state)
 	return false;
 }
 
-static bool is_idle(struct consumer_task *task)
-{
-	return !consumer_fsm_is_inheriting(consumer_fsm(task));
-}
-
 static bool poll_task(struct consumer_task *task)
 {
 	struct inherit_task *t = (struct inherit_task *)task;
 	struct consumer_state state;
 
-	if (t->querying || !consumer_can_commit(task) || is_idle(task) ||
+	if (t->querying || !consumer_can_commit(task) ||
+	    !consumer_fsm_is_inheriting(consumer_fsm(task)) ||
 	    consumer_must_wait(task->consumer, t->retry_ms))
 		return false;
 	if (next_missing(t, &state)) {
@@ -94,13 +89,6 @@ static bool has_work(struct consumer *consumer, struct fsm *m, struct consumer_b
 	return consumer_fsm_is_inheriting(m);
 }
 
-static struct consumer_task *start_task(struct consumer *consumer, uint64_t committed)
-{
-	(void)consumer;
-	(void)committed;
-	return xcalloc(1, sizeof(struct inherit_task));
-}
-
 static void stop_task(struct consumer_task *task)
 {
 	struct inherit_task *t = (struct inherit_task *)task;
@@ -111,23 +99,16 @@ static void stop_task(struct consumer_task *task)
 	free(t);
 }
 
-static void on_closed(struct consumer *consumer)
-{
-	free(consumer);
-}
-
 void consumer_inherit_start(struct node *node)
 {
 	static const struct consumer_ops ops = {
 		.name = "inherit",
 		.events = EVENT_CONSUMERS_INHERITED,
 		.has_work = has_work,
-		.start = start_task,
+		.task_size = sizeof(struct inherit_task),
 		.poll = poll_task,
-		.is_idle = is_idle,
 		.stop = stop_task,
-		.closed = on_closed,
 	};
 
-	consumer_start(xcalloc(1, sizeof(struct consumer)), &ops, node);
+	consumer_spawn(&ops, node);
 }

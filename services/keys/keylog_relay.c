@@ -8,7 +8,6 @@
  * The relay cycles through the queue in rounds. An account that fails stays queued for the next
  * cycle, so an unavailable shard does not block the logs of the others. */
 #include "services/keys/keylog_relay.h"
-#include "base/alloc.h"
 #include "base/codec/big_endian.h"
 #include "base/proto/devlist.h"
 #include "consensus/client/consumer.h"
@@ -177,17 +176,12 @@ static void end_round(struct relay_task *t)
 
 /* ---- The consumer ------------------------------------------------------------------------ */
 
-static bool is_idle(struct consumer_task *task)
-{
-	return !keylog_queue_length(consumer_fsm(task));
-}
-
 static bool poll_task(struct consumer_task *task)
 {
 	struct relay_task *t = (struct relay_task *)task;
 	bool round_finished = t->n_items && !t->n_running;
 
-	if (!consumer_can_commit(task) || is_idle(task) ||
+	if (!consumer_can_commit(task) || !keylog_queue_length(consumer_fsm(task)) ||
 	    (!round_finished && consumer_must_wait(task->consumer, t->due_ms)))
 		return false;
 	if (t->n_items)
@@ -205,23 +199,11 @@ static bool has_work(struct consumer *consumer, struct fsm *m, struct consumer_b
 	return keylog_queue_length(m) > 0;
 }
 
-static struct consumer_task *start_task(struct consumer *consumer, uint64_t committed)
-{
-	(void)consumer;
-	(void)committed;
-	return xcalloc(1, sizeof(struct relay_task));
-}
-
 static void stop_task(struct consumer_task *task)
 {
 	if (task->consumer->node)
 		cancel_items((struct relay_task *)task);
 	free(task);
-}
-
-static void on_closed(struct consumer *consumer)
-{
-	free(consumer);
 }
 
 void keylog_relay_start(struct node *node)
@@ -230,12 +212,10 @@ void keylog_relay_start(struct node *node)
 		.name = "key-log",
 		.events = EVENT_KEYLOG_QUEUED,
 		.has_work = has_work,
-		.start = start_task,
+		.task_size = sizeof(struct relay_task),
 		.poll = poll_task,
-		.is_idle = is_idle,
 		.stop = stop_task,
-		.closed = on_closed,
 	};
 
-	consumer_start(xcalloc(1, sizeof(struct consumer)), &ops, node);
+	consumer_spawn(&ops, node);
 }
