@@ -135,19 +135,6 @@ struct cmd cmd_set_node(enum node_op op, const struct node_row *m)
 	return from_system_cmd(&s);
 }
 
-void dedupe_result_put(struct buf *out, const struct dedupe_result *r)
-{
-	buf_u64(out, r->from);
-	buf_varint(out, r->device);
-	buf_varint(out, r->id);
-	buf_varint(out, r->offset);
-	buf_put(out, r->mid, 16);
-	buf_varint(out, r->lamport);
-	buf_varint(out, r->stamp);
-	buf_varint(out, r->time_ms);
-	buf_varint(out, r->n);
-}
-
 void cmd_encode(struct buf *out, const struct cmd *c)
 {
 	if (c->type == CMD_SEND) {
@@ -202,24 +189,6 @@ static int send_decode(struct cmd_send *s, struct cursor *c, struct err *e)
 		return err_set(e, ERR_FORMAT,
 			       "cannot decode group send: invalid sender, keys or class");
 	return 0;
-}
-
-int dedupe_result_get(struct dedupe_result *r, struct cursor *c)
-{
-	const uint8_t *p;
-
-	r->from = cursor_u64(c);
-	r->device = (uint32_t)cursor_varint_max(c, UINT32_MAX);
-	r->id = cursor_varint(c);
-	r->offset = cursor_varint(c);
-	p = cursor_bytes(c, 16);
-	if (p)
-		memcpy(r->mid, p, 16);
-	r->lamport = cursor_varint_max(c, U53_MAX);
-	r->stamp = cursor_varint_max(c, U53_MAX);
-	r->time_ms = cursor_varint(c);
-	r->n = cursor_varint_max(c, U53_MAX);
-	return c->bad ? ERR_FORMAT : 0;
 }
 
 int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e)

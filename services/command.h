@@ -70,19 +70,6 @@ struct cmd_send {
 	uint32_t headers_len, body_len;
 };
 
-/* The acknowledgement of a send, saved so that a retry succeeds after its record is trimmed. */
-struct dedupe_result {
-	uint64_t from;				     /* the sending account */
-	uint64_t id;				     /* cmd_send.seq << 1 | cmd_send.part */
-	uint64_t offset, lamport, stamp, time_ms, n; /* as in struct send_result */
-	uint32_t device;			     /* the sending device */
-	uint8_t mid[16];			     /* message ID */
-};
-
-/* These two write and read one dedupe result. Reading returns 0 or ERR_FORMAT. */
-void dedupe_result_put(struct buf *out, const struct dedupe_result *r);
-int dedupe_result_get(struct dedupe_result *r, struct cursor *c);
-
 /* A decoded command. `type` determines which of the other fields are used. */
 struct cmd {
 	enum cmd_type type;

@@ -80,13 +80,15 @@ uint32_t fsm_command_level(const struct fsm_ops *ops, const void *arg, const uin
 bool fsm_validate(const struct fsm_ops *ops, const void *arg, uint32_t feature_max,
 		  const uint8_t *cmd, size_t len, struct command_cost *cost)
 {
+	struct move_cmd move;
 	struct system_cmd c;
 
 	*cost = (struct command_cost){ .records = COMMAND_RECORDS_MAX,
 				       .extra_bytes = COMMAND_RECORDS_MAX * FSM_RECORD_OVERHEAD };
 	if (!len || len > CMD_MAX || fsm_command_level(ops, arg, cmd, len) > feature_max)
 		return false;
-	if (cmd[0] == SYSTEM_CMD_MOVE && len > 1 && cmd[1] == MOVE_OP_CHUNK)
+	if (cmd[0] == SYSTEM_CMD_MOVE && move_cmd_get(&move, cmd + 1, len - 1) &&
+	    move.op == MOVE_OP_CHUNK)
 		/* Only the time and the Lamport timestamp of an imported record can grow. */
 		*cost = (struct command_cost){ .records = CHUNK_RECORDS_MAX,
 					       .extra_bytes = CHUNK_RECORDS_MAX * 20,

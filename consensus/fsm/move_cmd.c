@@ -1,44 +1,18 @@
-/* Encodes and decodes SYSTEM_CMD_MOVE. All operations have the same layout: the type byte, the
- * operation (u8), a varint for each entry of `fields`, and the length-prefixed data. */
+/* Encodes and decodes SYSTEM_CMD_MOVE: the type byte, followed by a struct move_cmd. */
 #include "consensus/fsm/move_cmd.h"
 #include "consensus/fsm/move_queue.h"
 #include "log/segment/frame.h"
 #include "log/store/row_format.h"
 
 #define ROW_VALUE_BYTES_MAX (60u << 10)
-#define FIELD(name, max) { offsetof(struct move_cmd, name), max }
 
-static const struct {
-	size_t at;
-	uint64_t max;
-} fields[] = {
-	FIELD(id, U53_MAX),
-	FIELD(token, UINT64_MAX),
-	FIELD(source, UINT32_MAX),
-	FIELD(target, UINT32_MAX),
-	FIELD(phase, TRANSFER_PHASES - 1),
-	FIELD(term, UINT64_MAX),
-	FIELD(step, UINT64_MAX),
-	FIELD(offset, U53_MAX),
-	FIELD(change, UINT64_MAX),
-	FIELD(lamport, LAMPORT_MAX),
-	FIELD(rows, UINT64_MAX),
-	FIELD(records, UINT64_MAX),
-	FIELD(bytes, UINT64_MAX),
-	FIELD(percent, 100),
-	FIELD(pause_ms, UINT32_MAX),
-	FIELD(key, UINT64_MAX),
-	FIELD(version, UINT64_MAX),
-	FIELD(verdict, VERDICT_ERASED),
-};
+#define TABLE "consensus/fsm/move_cmd.tbl"
+#include "base/codec/schema_define.inc"
 
 void move_cmd_encode(struct buf *out, const struct move_cmd *c)
 {
 	buf_u8(out, SYSTEM_CMD_MOVE);
-	buf_u8(out, (uint8_t)c->op);
-	for (size_t i = 0; i < sizeof fields / sizeof *fields; i++)
-		buf_varint(out, *(const uint64_t *)((const char *)c + fields[i].at));
-	buf_lv(out, c->data, c->len);
+	move_cmd_put(out, c);
 }
 
 void row_name_put(struct buf *out, unsigned table, const void *key, unsigned key_len)
@@ -96,19 +70,19 @@ bool chunk_item_next(struct chunk_item *item, struct cursor *in)
 
 static bool operation_is_valid(const struct move_cmd *c)
 {
-	struct cursor in = cursor_of(c->data, c->len);
+	struct cursor in = cursor_of(c->data.data, c->data.len);
 	struct chunk_item item;
 	unsigned records = 0;
 	size_t len;
 
-	switch (c->op) {
+	switch ((enum move_op)c->op) {
 	case MOVE_OP_START:
 	case MOVE_OP_OPEN:
-		return c->len == sizeof(struct slot_set) && c->source < SHARDS_MAX &&
+		return c->data.len == sizeof(struct slot_set) && c->source < SHARDS_MAX &&
 		       c->target < SHARDS_MAX && c->source != c->target;
 	case MOVE_OP_ADD:
 	case MOVE_OP_CHECK:
-		return c->len == sizeof(struct slot_set);
+		return c->data.len == sizeof(struct slot_set);
 	case MOVE_OP_CHUNK:
 		cursor_lv(&in, COPY_POSITION_MAX, &len);
 		while (chunk_item_next(&item, &in))
@@ -119,26 +93,19 @@ static bool operation_is_valid(const struct move_cmd *c)
 			continue;
 		return !in.bad;
 	case MOVE_OP_REPORT:
-		return !c->len && c->phase <= MOVE_CANCELLED;
+		return !c->data.len && c->phase <= MOVE_CANCELLED;
 	case MOVE_OP_CANCEL:
 	case MOVE_OP_ADVANCE:
 	case MOVE_OP_TRIM_CHANGES:
 	case MOVE_OP_VERDICT:
 	case MOVE_OP_VERDICT_SENT:
-		return !c->len;
+		return !c->data.len;
 	}
 	return false;
 }
 
 bool move_cmd_decode(struct move_cmd *c, const uint8_t *p, size_t n)
 {
-	struct cursor in = cursor_of(p, n);
-
-	if (cursor_u8(&in) != SYSTEM_CMD_MOVE)
-		return false;
-	c->op = (enum move_op)cursor_u8(&in);
-	for (size_t i = 0; i < sizeof fields / sizeof *fields; i++)
-		*(uint64_t *)((char *)c + fields[i].at) = cursor_varint_max(&in, fields[i].max);
-	c->data = cursor_lv(&in, CMD_MAX, &c->len);
-	return cursor_done(&in) && operation_is_valid(c);
+	return n && p[0] == SYSTEM_CMD_MOVE && move_cmd_get(c, p + 1, n - 1) &&
+	       operation_is_valid(c);
 }

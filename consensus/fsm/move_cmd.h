@@ -35,18 +35,8 @@ enum move_op {
 	MOVE_OP_VERDICT_SENT, /* key, version, target */
 };
 
-struct move_cmd {
-	enum move_op op;
-	uint64_t id, token, source, target, phase;
-	uint64_t term;		 /* the Raft term of the source's leader */
-	uint64_t step;		 /* the number of a chunk */
-	uint64_t offset, change; /* the target has the log and the change log up to here */
-	uint64_t lamport;	 /* the source's clock */
-	uint64_t rows, records, bytes, percent, pause_ms; /* see struct slot_move */
-	uint64_t key, version, verdict;
-	const uint8_t *data;
-	size_t len;
-};
+#define TABLE "consensus/fsm/move_cmd.tbl"
+#include "base/codec/schema_declare.inc"
 
 /* An item of a chunk is one of these bytes, followed by its fields. */
 enum chunk_item_type {

@@ -27,8 +27,7 @@ void move_encode_add(struct buf *out, uint64_t token, uint32_t source, uint32_t 
 			      .token = token,
 			      .source = source,
 			      .target = target,
-			      .data = slots->bits,
-			      .len = sizeof slots->bits };
+			      .data = { slots->bits, sizeof slots->bits } };
 
 	move_cmd_encode(out, &c);
 }
@@ -209,7 +208,8 @@ static int apply_add(struct fsm *m, const struct move_cmd *c, struct move_result
 
 	for (uint64_t id = oldest_id(m); load_move(m, id, &move); id++) {
 		if (move.token == c->token && move.source == c->source &&
-		    move.target == c->target && !memcmp(move.slots.bits, c->data, c->len)) {
+		    move.target == c->target &&
+		    !memcmp(move.slots.bits, c->data.data, c->data.len)) {
 			r->id = id;
 			return FSM_OK;
 		}
@@ -219,7 +219,7 @@ static int apply_add(struct fsm *m, const struct move_cmd *c, struct move_result
 				   .source = (uint32_t)c->source,
 				   .target = (uint32_t)c->target,
 				   .created_ms = m->time_ms };
-	memcpy(move.slots.bits, c->data, c->len);
+	memcpy(move.slots.bits, c->data.data, c->data.len);
 	status = check_against_table(m, &move);
 	if (!status)
 		status = check_against_queue(m, &move);

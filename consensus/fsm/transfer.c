@@ -260,7 +260,7 @@ static void begin_move(struct fsm *m, const struct move_cmd *c, enum transfer_ph
 	s->transfer = (struct slot_transfer){ .id = c->id,
 					      .source = (uint32_t)c->source,
 					      .target = (uint32_t)c->target };
-	memcpy(s->transfer.slots.bits, c->data, c->len);
+	memcpy(s->transfer.slots.bits, c->data.data, c->data.len);
 	s->records_end = log_end(m);
 	s->changes_start = s->changes_end = s->term = 0;
 	row_del(m->store, SYSTEM_TABLE_TRANSFER, "copied", 6);
@@ -272,7 +272,8 @@ static int apply_start(struct fsm *m, const struct move_cmd *c)
 	if (c->id <= fsm_last_move(m))
 		return FSM_OK;
 	if (c->source != m->shard || fsm_transfer(m) ||
-	    (m->slots && slot_sets_overlap(&m->slots->absent, (const struct slot_set *)c->data)))
+	    (m->slots &&
+	     slot_sets_overlap(&m->slots->absent, (const struct slot_set *)c->data.data)))
 		return FSM_WRONG_STATE;
 	begin_move(m, c, TRANSFER_COPYING);
 	return FSM_OK;
@@ -396,7 +397,7 @@ static void import_record(struct fsm *m, struct record *copy, bool pending)
 
 static int apply_chunk(struct fsm *m, const struct move_cmd *c)
 {
-	struct cursor in = cursor_of(c->data, c->len);
+	struct cursor in = cursor_of(c->data.data, c->data.len);
 	struct chunk_item item;
 	size_t len;
 	const uint8_t *position = cursor_lv(&in, COPY_POSITION_MAX, &len);
@@ -418,7 +419,7 @@ static int apply_chunk(struct fsm *m, const struct move_cmd *c)
 static int apply_purge(struct fsm *m, const struct move_cmd *c)
 {
 	enum transfer_phase phase = m->slots->transfer.phase;
-	struct cursor in = cursor_of(c->data, c->len);
+	struct cursor in = cursor_of(c->data.data, c->data.len);
 	struct moved_row row;
 	uint32_t len;
 

@@ -275,8 +275,7 @@ static void open_import(struct task *t, const struct slot_transfer *transfer)
 			      .source = transfer->source,
 			      .target = transfer->target,
 			      .term = node_shard(node_of(t), t->base.shard)->term,
-			      .data = transfer->slots.bits,
-			      .len = sizeof transfer->slots.bits };
+			      .data = { transfer->slots.bits, sizeof transfer->slots.bits } };
 
 	cancel_requests(t, FIRST_CHUNK, REQUESTS);
 	propose(t, FIRST_CHUNK, transfer->target, &c, on_opened);
@@ -303,13 +302,12 @@ static void send_chunk(struct task *t, unsigned index, uint32_t target)
 		t->move.chunk_step = 0;
 		return;
 	}
-	c.data = t->data.data;
-	c.len = t->data.len;
+	c.data = buf_bytes(&t->data);
 	t->move.probe_due = false;
 	if (rate)
 		token_bucket_charge(&t->move.bucket_full_us, 1000 * now_ms(t),
-				    c.len * 1000000 / rate);
-	metric_add(M_SLOT_MOVE_BYTES, c.len);
+				    c.data.len * 1000000 / rate);
+	metric_add(M_SLOT_MOVE_BYTES, c.data.len);
 	propose(t, index, target, &c, on_chunk_done);
 }
 
@@ -472,8 +470,7 @@ static void purge_rows(struct task *t)
 	if (!take_read_turn(t) ||
 	    row_scan_next(&t->move.purging, consumer_fsm(&t->base), false, &t->data, &t->error))
 		return;
-	c.data = t->data.data;
-	c.len = t->data.len;
+	c.data = buf_bytes(&t->data);
 	propose(t, STEP, t->base.shard, &c, on_purged);
 }
 
@@ -601,9 +598,7 @@ static void on_started(struct task *t, struct request *r, const struct fsm_resul
 static void start_queued_move(struct task *t)
 {
 	struct slot_move move;
-	struct move_cmd c = { .op = MOVE_OP_START,
-			      .data = move.slots.bits,
-			      .len = sizeof move.slots };
+	struct move_cmd c = { .op = MOVE_OP_START, .data = { move.slots.bits, sizeof move.slots } };
 	bool again = is_recovering(t) &&
 		     move_queue_next_started(consumer_fsm(&t->base), t->restarted_id, &move);
 

@@ -64,8 +64,7 @@ uint32_t move_repair_request(const struct move_repair *r, struct fsm *m, struct 
 	c->op = r->step->op;
 	c->phase = r->step->phase;
 	if (c->op == MOVE_OP_ADD || c->op == MOVE_OP_OPEN) {
-		c->data = t->slots.bits;
-		c->len = sizeof t->slots.bits;
+		c->data = bytes_of(t->slots.bits, sizeof t->slots.bits);
 	}
 	return r->step->shard == SOURCE ? t->source : r->step->shard == TARGET ? t->target : 0;
 }

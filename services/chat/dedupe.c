@@ -5,6 +5,9 @@
 #include "base/proto/send_lane.h"
 #include "services/account/account_fsm.h"
 
+#define TABLE "services/chat/dedupe.tbl"
+#include "base/codec/schema_define.inc"
+
 void dedupe_result_key(uint8_t key[20], uint64_t account, uint32_t device, uint64_t send_id)
 {
 	put_be64(key, account);

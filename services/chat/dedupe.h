@@ -5,6 +5,9 @@
 
 #include "services/service.h"
 
+#define TABLE "services/chat/dedupe.tbl"
+#include "base/codec/schema_declare.inc"
+
 /* T_DEDUPE: the recent sends in one lane of a device. Each has a send ID, seq << 1 | part. `seq` is
  * the sequence number. `part` is 0 for the message to the recipient, and 1 for the copy in the
  * sender's own inbox. */

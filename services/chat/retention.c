@@ -46,12 +46,19 @@ static void summarize_record(struct fsm *m, const struct record_summary *record,
 	dedupe_result_put(out, &ack);
 }
 
-/* Reads past one output of summarize_record(), and sets in->bad if it is malformed. */
+/* Reads one output of summarize_record(), and sets in->bad if it is malformed. */
+static void read_summary(struct cursor *in, struct dedupe_result *ack)
+{
+	struct schema_reader reader = { .in = *in };
+	int rv = schema_read(&reader, dedupe_result_schema(), ack);
+
+	*in = reader.in;
+	in->bad |= rv != 0;
+}
+
 static void skip_summary(struct cursor *in)
 {
-	struct dedupe_result ack;
-
-	dedupe_result_get(&ack, in);
+	read_summary(in, &(struct dedupe_result){ 0 });
 }
 
 /* Stores one output of summarize_record(). Runs on every replica before the trim. */
@@ -60,7 +67,8 @@ static void save_summary(struct fsm *m, struct cursor *in)
 	struct dedupe_result ack;
 	uint8_t key[20], *row;
 
-	AZ(dedupe_result_get(&ack, in));
+	read_summary(in, &ack);
+	AZ(in->bad);
 	if (!dedupe_contains(m, ack.from, ack.device, ack.id, ack.offset))
 		return;
 	dedupe_result_key(key, ack.from, ack.device, ack.id);

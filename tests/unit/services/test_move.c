@@ -193,8 +193,7 @@ static void stall_target(void)
 	struct move_cmd open = { MOVE_OP_OPEN, 1, .source = 1, .target = 2, .term = 1000 };
 	struct slot_set slots = { 0 };
 
-	open.data = slots.bits;
-	open.len = sizeof slots;
+	open.data = bytes_of(slots.bits, sizeof slots);
 	assert_int_equal(propose_step(2, open), ST_OK);
 }
 
@@ -415,8 +414,8 @@ static void restart_as_recovered(void)
 static void begin_unqueued(uint64_t id)
 {
 	struct slot_set slots = { 0 };
-	struct move_cmd c = { MOVE_OP_START,	  id, .source = 1, .target = 2, .data = slots.bits,
-			      .len = sizeof slots };
+	struct move_cmd c = { MOVE_OP_START, id, .source = 1, .target = 2,
+			      .data = { slots.bits, sizeof slots } };
 
 	slot_set_add(&slots, slot_of_key(account));
 	assert_int_equal(propose_step(1, c), ST_OK);
@@ -622,8 +621,9 @@ static void every_moving_table_has_a_rule(void **state)
 
 static void command_matches_its_golden_bytes(void **state)
 {
-	static const uint8_t golden[] = { 21, 7,  1,  2,  3,  4, 5, 6, 7, 8, 9, 10,  11, 12,
-					  13, 14, 15, 16, 17, 3, 7, 0, 1, 2, 1, 'k', 1,	 'v' };
+	static const uint8_t golden[] = { 21, 0xff, 0xff, 0x3f, 7,  1,	2,   3,	 4,  5,	 6,
+					  7,  8,    9,	  10,	11, 12, 13,  14, 15, 16, 17,
+					  3,  7,    0,	  1,	2,  1,	'k', 1,	 'v' };
 	struct chunk_item item;
 	struct move_cmd c;
 	struct cursor in;
@@ -632,7 +632,7 @@ static void command_matches_its_golden_bytes(void **state)
 	for (size_t len = 0; len <= sizeof golden; len++)
 		assert_int_equal(move_cmd_decode(&c, golden, len), len == sizeof golden);
 	assert_true(c.op == MOVE_OP_CHUNK && c.id == 1 && c.step == 7 && c.version == 17);
-	in = cursor_of(c.data + 1, c.len - 1);
+	in = cursor_of(c.data.data + 1, c.data.len - 1);
 	assert_true(chunk_item_next(&item, &in));
 	assert_true(item.row.table == 2 && *item.row.key == 'k' && *item.row.value == 'v');
 	move_cmd_encode(&request, &c);
