@@ -17,7 +17,7 @@ from support.api.phones import Phone, SmsProvider, code_reader
 from support.host.terminal import Terminal
 from support.server import Cluster, Node
 from support.testenv import BUILD
-from support.waiting import run
+from support.waiting import WAIT_S, run
 
 NUMBERS = iter(f"+46 70 {n:03} {n % 97:02} 00" for n in range(1000))
 
@@ -53,6 +53,15 @@ async def connect(address, phone):
     device = Device(phone.account, phone.device, phone.token)
     await device.connect(address)
     return device
+
+
+def test_dump_prints_operations_without_their_secrets(node, new_phone):
+    new_phone().register(node.address)
+    dump = subprocess.run([BUILD / "quipu-dump", "--payload", node.data / "journal"], text=True,
+                          capture_output=True, timeout=WAIT_S).stdout
+    line = next(line for line in dump.splitlines() if "cmd=auth_store_code " in line)
+    fields = [word.split("=")[0] for word in line.split() if word.startswith("req.")]
+    assert fields == ["req.burst", "req.refill_ms"]
 
 
 def test_register_and_send_a_message(node, provider, new_phone):

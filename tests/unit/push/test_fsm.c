@@ -288,6 +288,16 @@ static void test_priority_depends_on_class_flags_and_sender(void **state)
 	assert_int_equal(push_priority_of(&r), PUSH_PRIORITY_NONE);
 }
 
+static void test_only_retry_rows_leave_the_progress_table(void **state)
+{
+	const struct table_rule *rule = services_fsm.move->table_rule(&fx->m, T_PUSH_PROGRESS);
+	const uint8_t retry[12] = { [7] = 9, [11] = 1 };
+
+	(void)state;
+	assert_int_equal(rule->slot(retry, sizeof retry), slot_of_key(9));
+	assert_int_equal(rule->slot((const uint8_t *)"position", 8), SLOT_NONE);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -299,6 +309,7 @@ int main(void)
 		T(dead_letters_are_bounded_and_can_be_requeued),
 		T(malformed_commands_are_rejected),
 		T(priority_depends_on_class_flags_and_sender),
+		T(only_retry_rows_leave_the_progress_table),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
