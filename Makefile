@@ -297,9 +297,9 @@ $(SETUPS): setup-%:
 .PHONY: check test unit sim system-sim scenario sanitize fuzz fuzz-api fuzz-smoke mutants interop replays torture
 MEDIA_TESTS = $(if $(MEDIA_TOOLS),setup-media-tests)
 RUN_TESTS = $(Q)B=$(B) ONLY='$(ONLY)' SEEDS='$(SEEDS)' SEED='$(SEED)' ARGS='$(ARGS)' \
-	PYTHON=$(PYTHON) tools/dev/tests
+	PYTHON=$(PYTHON) tools/dev/suites/tests
 
-# tools/dev/tests builds these with MODE=asan.
+# tools/dev/suites/tests builds these with MODE=asan.
 replays: $(FUZZERS:%=$(B)/replay/%)
 
 # The scenario tests mostly wait, so the deterministic suites run alongside them.
@@ -335,7 +335,7 @@ test-scale: programs $(B)/torture-shim.so $(B)/tests/unit/gateway/test_capacity
 	$(RUN_TESTS) scale
 .PHONY: verify
 verify:
-	$(Q)tools/dev/verify $(ONLY)
+	$(Q)tools/dev/suites/verify $(ONLY)
 # Runs both modes even if the first one fails.
 sanitize:
 	$(Q)rc=0; for mode in asan tsan; do \
@@ -349,13 +349,13 @@ tested: programs $(MEDIA_TESTS) $(UNITS:%=$(B)/%) $(B)/quipu-sim $(B)/quipu-syst
 fuzz-smoke: | build/.setup build/deps/.done
 	$(RUN_TESTS) fuzz-smoke
 fuzz: $(FUZZERS:%=build/fuzz/fuzz_%)
-	$(Q)ONLY='$(ONLY)' FUZZ_SECONDS=$(FUZZ_SECONDS) tools/dev/fuzz
+	$(Q)ONLY='$(ONLY)' FUZZ_SECONDS=$(FUZZ_SECONDS) tools/dev/suites/fuzz
 fuzz-api: | build/.setup build/deps/.done
 	$(Q)$(MAKE) --no-print-directory MODE=asan build/asan/quipud $(MEDIA_TOOLS:%=build/asan/%)
 	$(Q)QUIPU_BUILD=$(CURDIR)/build/asan PYTHONPATH=tests $(PYTHON) -m apifuzz.run \
 		--minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
 mutants: $(B)/quipu-sim $(B)/quipu-system-sim
-	$(Q)B=$(B) tools/dev/mutants
+	$(Q)B=$(B) tools/dev/suites/mutants
 interop: programs $(PEERS:%=$(B)/%) setup-interop
 	$(RUN_TESTS) interop
 .PHONY: test-deploy
@@ -363,7 +363,7 @@ test-deploy: programs $(WEB:%=%-tests) setup-deploy
 	$(RUN_TESTS) deploy
 MINUTES ?= 30
 torture: programs $(B)/torture-shim.so setup-torture
-	$(Q)B=$(B) PYTHON=$(PYTHON) tools/dev/torture --minutes $(MINUTES) \
+	$(Q)B=$(B) PYTHON=$(PYTHON) tools/dev/suites/torture --minutes $(MINUTES) \
 		$(if $(SEED),--seed $(SEED)) $(ARGS)
 KILLS ?= 500
 .PHONY: client-crash
@@ -390,20 +390,20 @@ bench: programs $(if $(filter web,$(ARGS)),web-tests)
 corpus: programs
 	$(RUN_BENCH) corpus -- $(ARGS)
 upgrade: programs
-	$(Q)B=$(B) tools/dev/upgrade $(FROM)
+	$(Q)B=$(B) tools/dev/suites/upgrade $(FROM)
 fresh: setup-fresh
-	$(Q)tools/dev/fresh
+	$(Q)tools/dev/suites/fresh
 
 # ---- Maintenance -------------------------------------------------------------------------
 
 .PHONY: tidy fmt docs install install-library clean help
 tidy: programs setup-format setup-tidy $(WEB:%=%-modules) | build/.setup build/deps/.done
-	$(Q)tools/dev/tidy
+	$(Q)tools/dev/lint/tidy
 fmt: setup-format $(WEB:%=%-modules)
-	$(Q)tools/dev/format
+	$(Q)tools/dev/lint/format
 	$(if $(WEB),$(Q)cd client/web && npm run -s format)
 docs: programs
-	$(Q)B=$(B) tools/dev/gen-docs
+	$(Q)B=$(B) tools/dev/generate/gen-docs
 INSTALL_ROOT = $(DESTDIR)$(PREFIX)
 install: programs install-library $(WEB:%=install-%) \
 		$(PROGRAMS:%=$(B)/man/%.1) $(PROGRAMS:%=$(B)/completions/%)

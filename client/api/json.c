@@ -64,7 +64,8 @@ const char *quipu_call_outcome_name(enum quipu_call_outcome outcome)
 	return json_name_of_call_outcome(outcome);
 }
 
-/* ---- The types that no table declares. tools/dev/json_types.py lists them too. ----------- */
+/* ---- The types that no table declares. tools/dev/generate/json_types.py lists them too.
+ * ----------- */
 
 #define json_from_boolean json_boolean
 #define json_from_id json_id

@@ -1,6 +1,6 @@
 /* The one mapping of libquipu's values to JSON. json_enums.tbl, json_objects.tbl and
- * json_events.tbl declare it, and tools/dev/json_types.py derives TypeScript types from them.
- * Applications get it as text, from client/quipu_json.h.
+ * json_events.tbl declare it, and tools/dev/generate/json_types.py derives TypeScript types from
+ * them. Applications get it as text, from client/quipu_json.h.
  *
  * Each json_from_TYPE() borrows its arguments, and returns a new reference. */
 #ifndef QUIPU_CLIENT_API_JSON_H

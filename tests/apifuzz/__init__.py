@@ -1,7 +1,7 @@
-"""The API fuzzer. It takes its schemas from tools/dev/apidoc.py, as the reference pages do."""
+"""The API fuzzer. It takes its schemas from tools/dev/generate/apidoc.py."""
 
 import sys
 
 from support.testenv import ROOT
 
-sys.path.append(str(ROOT / "tools/dev"))
+sys.path.append(str(ROOT / "tools/dev/generate"))

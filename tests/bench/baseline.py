@@ -78,7 +78,7 @@ def main(options):
                         default="steady,catchup,catchup-unthrottled,restart,fanout")
     args = parser.parse_args(options)
     old = args.commit if Path(args.commit, "Makefile").exists() else run(
-        "tools/dev/build-commit", args.commit, "quipud", "quipuctl", "quipu-bench").strip()
+        "tools/dev/suites/build-commit", args.commit, "quipud", "quipuctl", "quipu-bench").strip()
 
     trees = {"old": old, "new": None}
     for part in args.parts:

@@ -22,8 +22,8 @@ Size options, each followed by a number:
     --account-workers, --upload-workers, --push-workers
                              client threads of the account, upload and push workloads
 
-tools/dev/torture runs this script in private namespaces. Exit status: 0 if all guarantees held,
-1 on a violation, 2 on a usage error, 77 if the machine lacks a prerequisite.
+tools/dev/suites/torture runs this script in private namespaces. Exit status: 0 if all guarantees
+held, 1 on a violation, 2 on a usage error, 77 if the machine lacks a prerequisite.
 """
 
 import argparse

@@ -1,8 +1,8 @@
 """Network and disk setup: each node gets a network namespace, connected to a bridge by a veth
 pair, and a loop-mounted ext4 file system.
 
-tools/dev/torture runs the harness in private mount, network and PID namespaces. Nothing created
-here is visible outside them, and the kernel removes it all when the harness exits.
+tools/dev/suites/torture runs the harness in private mount, network and PID namespaces. Nothing
+created here is visible outside them, and the kernel removes it all when the harness exits.
 """
 
 import fcntl

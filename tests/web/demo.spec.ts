@@ -24,7 +24,7 @@ async function chat(alice: Page, bob: Page, text: string): Promise<void> {
   await expect(message(alice, `${text}!`)).toBeVisible();
 }
 
-// tools/dev/fresh starts `make run` itself, and passes the file with its output.
+// tools/dev/suites/fresh starts `make run` itself, and passes the file with its output.
 const { QUIPU_RUN_OUTPUT } = process.env;
 
 if (QUIPU_RUN_OUTPUT) {

@@ -64,7 +64,7 @@ def check_auditor_commands(output):
 
 
 def test_run_serves_two_users_and_keeps_data_across_restarts(work_dir):
-    chat = [sys.executable, ROOT / "tools/dev/chat-check", BUILD / "quipu",
+    chat = [sys.executable, ROOT / "tools/dev/suites/chat-check", BUILD / "quipu",
             work_dir / "users/alice", "bob", work_dir / "users/bob", "alice"]
     with DevServer(work_dir) as run:
         output = run.text()

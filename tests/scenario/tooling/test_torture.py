@@ -199,7 +199,7 @@ def test_detects_server_cursor_that_decreases_or_is_ahead(kept):
 def test_short_torture_run_has_no_violations(tmp_path):
     work_dir = tmp_path / "torture"
     result = subprocess.run(
-        [ROOT / "tools/dev/torture", "--minutes", "0.6", "--rate", "120",
+        [ROOT / "tools/dev/suites/torture", "--minutes", "0.6", "--rate", "120",
          "--accounts", "12", "--seed", "1", "--directory", work_dir],
         capture_output=True, text=True, timeout=600,
         env={"B": str(BUILD), "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"})

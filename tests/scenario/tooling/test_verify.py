@@ -1,4 +1,4 @@
-"""Tests tools/dev/verify in a repository whose make targets only pretend to be checks."""
+"""Tests tools/dev/suites/verify in a repository whose make targets only pretend to be checks."""
 
 import os
 import shutil
@@ -15,8 +15,8 @@ MAKEFILE = 'tidy wasm interop unit:\n\t@echo $@$(ONLY) >>build/calls; eval "$$$@
 
 @pytest.fixture
 def tree(work_dir):
-    (work_dir / "tools/dev").mkdir(parents=True)
-    shutil.copy(ROOT / "tools/dev/verify", work_dir / "tools/dev")
+    (work_dir / "tools/dev/suites").mkdir(parents=True)
+    shutil.copy(ROOT / "tools/dev/suites/verify", work_dir / "tools/dev/suites")
     (work_dir / "Makefile").write_text(MAKEFILE)
     (work_dir / ".gitignore").write_text("build\n")
     subprocess.run(["git", "init", "-q", work_dir], check=True, env={"PATH": os.environ["PATH"]})
@@ -25,7 +25,7 @@ def tree(work_dir):
 
 def verify(tree, *checks, **environment):
     """Returns the exit status, and the outcome of each check."""
-    result = subprocess.run([sys.executable, tree / "tools/dev/verify", *checks], text=True,
+    result = subprocess.run([sys.executable, tree / "tools/dev/suites/verify", *checks], text=True,
                             env={"PATH": os.environ["PATH"], **environment},
                             capture_output=True, timeout=WAIT_S)
     return result.returncode, [line[14:26].strip() for line in result.stdout.splitlines()[:-1]]

@@ -1,4 +1,4 @@
-/* Prints the encodings of one example message. tools/dev/gen-docs compiles and runs this
+/* Prints the encodings of one example message. tools/dev/generate/gen-docs compiles and runs this
  * program and inserts its output into docs/reference/message-format.md. */
 #include "base/buf.h"
 #include "consensus/fsm/fsm.h"

@@ -7,7 +7,7 @@ from math import ceil
 from pathlib import Path
 from types import SimpleNamespace
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 INPUTS = json.loads((ROOT / "docs/operations/capacity.json").read_text())
 SIZES = {"1 million users": 1e6, "100 million": 1e8, "2 billion": 2e9}
 REPLICAS = 3
