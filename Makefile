@@ -120,7 +120,10 @@ ifeq ($(CFLAGS_$(MODE)),)
 $(error MODE is one of release, debug, asan, tsan)
 endif
 LANGUAGE := -std=gnu11 -D_GNU_SOURCE -I. -isystem build/deps/include -MMD -MP
-ALL_CFLAGS = $(LANGUAGE) $(WARN) -g -fPIE $(CFLAGS_$(MODE)) $(CFLAGS)
+# Line numbers are enough for stack traces, and compile faster. MODE=debug always has variables too.
+SYMBOLS := $(if $(filter asan tsan,$(MODE)),-g1,-g)
+build/release/obj/tests/%.o: SYMBOLS := -g1
+ALL_CFLAGS = $(LANGUAGE) $(WARN) $(SYMBOLS) -fPIE $(CFLAGS_$(MODE)) $(CFLAGS)
 ALL_LDFLAGS = -Wl,-z,relro,-z,now,-z,noexecstack,-z,separate-code \
 	-Wl,--as-needed $(filter -fsanitize=%,$(CFLAGS_$(MODE))) $(LDFLAGS)
 # The same objects go into the programs and into libquipu.so.
