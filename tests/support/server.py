@@ -248,7 +248,7 @@ class Worker(Node):
 
 
 def make_temp_dir():
-    return Path(tempfile.mkdtemp(prefix="quipu-test-", dir=testenv.TEMP_ROOT))
+    return Path(tempfile.mkdtemp(prefix="quipu-test-"))
 
 
 def remove_dir(path):

@@ -23,7 +23,6 @@ SEND_LIMITS = ["sends.burst", "sends.non_contact_burst", "quota.write_rate", "qu
                "quota.upload_rate"]
 
 REPORT_DIR = None
-TEMP_ROOT = None        # parent of temporary directories, or None for the system's default
 
 # Lets the Python programs that a test starts import this package.
 os.environ["PYTHONPATH"] = str(ROOT / "tests")
