@@ -74,7 +74,7 @@ MAKEFLAGS += --no-builtin-rules
 
 # ---- Sources -----------------------------------------------------------------------------
 
-MODULES := base log consensus services push media application gateway client
+MODULES := base log consensus services push media gateway client
 # MODULE/ becomes libMODULE.a, tools/NAME/ becomes the program NAME, and each C file under
 # tests/unit/ becomes a test program.
 #
@@ -94,7 +94,7 @@ objects = $(patsubst %.c,$(2)/obj/%.o,$(1))
 
 # libtools.a has the code that programs share, and the parts of programs that tests link.
 TOOLS := $(foreach d,lib backup quipu-audit/reader,$(call sources,tools/$(d))) \
-	tools/quipu-image/blurhash.c tools/quipu-video/xiph.c
+	tools/quipud/service_list.c tools/quipu-image/blurhash.c tools/quipu-video/xiph.c
 
 # ---- Flags -------------------------------------------------------------------------------
 
@@ -139,7 +139,7 @@ LIBS := $(DEPS_LIBS) -luv -llmdb -llz4 -lxxhash -lssl -lcrypto -ljansson \
 # ---- Libraries, programs and tests -------------------------------------------------------
 
 # In link order: each library precedes its dependencies.
-MODULE_LIBS := $(foreach m,client gateway application push media services consensus log base,$(B)/lib$(m).a)
+MODULE_LIBS := $(foreach m,client gateway push media services consensus log base,$(B)/lib$(m).a)
 
 VERSION := $(shell sed -n 's/^.define QUIPU_VERSION "\(.*\)"/\1/p' base/version.h)
 # Increase the number with each incompatible change to client/quipu.h.

@@ -1,6 +1,6 @@
 /* The interface of a service: a table of operations, and hooks.
  *
- * application/ combines the services into a state machine. Hooks let a
+ * services/dispatch/ combines the services into a state machine. Hooks let a
  * service react to account and inbox changes, so the account and chat code does not depend on it.
  * The determinism rules of consensus/fsm/fsm.h apply throughout. */
 #ifndef QUIPU_SERVICES_SERVICE_H

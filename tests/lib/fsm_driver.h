@@ -3,10 +3,10 @@
 #ifndef QUIPU_TESTS_LIB_FSM_DRIVER_H
 #define QUIPU_TESTS_LIB_FSM_DRIVER_H
 
-#include "application/service_list.h"
 #include "base/assert.h"
 #include "consensus/cluster/feature.h"
 #include "tests/lib/operation.h"
+#include "tools/quipud/service_list.h"
 
 /* Installs the services. The caller must set m->store, m->recs and m->result_data. */
 static inline void fsm_driver_init(struct fsm *m)

@@ -1,8 +1,8 @@
 /* Wraps services_fsm to add a feature level. See next_version.h. */
-#include "tests/lib/next_version.h"
-#include "application/dispatch.h"
 #include "base/bytes.h"
+#include "services/dispatch/dispatch.h"
 #include "services/service.h"
+#include "tests/lib/next_version.h"
 
 static const char counter_key[] = "next-version";
 

@@ -1,5 +1,4 @@
 /* Node lifecycle, clocks and disk faults of the simulated cluster. See sim_cluster.h. */
-#include "application/service_list.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/crypto/hash.h"
@@ -8,6 +7,7 @@
 #include "tests/lib/kv_mem.h"
 #include "tests/lib/next_version.h"
 #include "tests/lib/sim_cluster.h"
+#include "tools/quipud/service_list.h"
 
 #include <inttypes.h>
 #include <stdarg.h>

@@ -1,5 +1,4 @@
 /* Dumps a node's metadata files and its journal, including the commands inside Raft entries. */
-#include "application/service_list.h"
 #include "base/alloc.h"
 #include "base/cursor.h"
 #include "consensus/cluster/node_table.h"
@@ -12,6 +11,7 @@
 #include "log/meta/replica_meta.h"
 #include "services/command.h"
 #include "tools/quipu-dump/dump.h"
+#include "tools/quipud/service_list.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,6 +1,5 @@
 /* Computes gauges when metrics are read. Only the leader of a shard reports the state of that
  * shard, so a sum over all nodes counts each shard once. */
-#include "application/service_list.h"
 #include "base/minmax.h"
 #include "base/server/metric.h"
 #include "base/server/process_metrics.h"
@@ -13,6 +12,7 @@
 #include "consensus/shard/shard_set.h"
 #include "services/audit/consumer_fsm.h"
 #include "tools/quipud/gauges.h"
+#include "tools/quipud/service_list.h"
 
 static const struct {
 	const char *builtin; /* NULL for the consumer groups of auditors */

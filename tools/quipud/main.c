@@ -9,7 +9,6 @@
  *
  * A graceful shutdown waits for the load balancers, transfers leadership, drains the clients, and
  * then checkpoints the node. */
-#include "application/service_list.h"
 #include "base/alloc.h"
 #include "base/os/addr.h"
 #include "base/os/process.h"
@@ -30,6 +29,7 @@
 #include "tools/quipud/options.h"
 #include "tools/quipud/platform.h"
 #include "tools/quipud/roles.h"
+#include "tools/quipud/service_list.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -1,7 +1,6 @@
 /* Creates push targets, which are offline devices with a pending notification, through an
  * in-process node. Each target takes four commands, which add an account, a device, a push
  * endpoint and an undelivered message. */
-#include "application/service_list.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/proto/message_class.h"
@@ -18,6 +17,7 @@
 #include "tests/harness/server/push_targets.h"
 #include "tests/lib/operation.h"
 #include "tools/quipu-bench/generator/fleet.h"
+#include "tools/quipud/service_list.h"
 
 #include <inttypes.h>
 #include <stdio.h>

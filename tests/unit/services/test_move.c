@@ -1,5 +1,4 @@
 /* Tests slot moves on a simulated cluster of three nodes and three shards. */
-#include "application/dispatch.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/fsm/move_cmd.h"
 #include "consensus/fsm/move_queue.h"
@@ -8,6 +7,7 @@
 #include "services/account/account_fsm.h"
 #include "services/audit/consumer_offsets.h"
 #include "services/auth/auth.h"
+#include "services/dispatch/dispatch.h"
 #include "tests/lib/operation.h"
 #include "tests/lib/three_nodes.h"
 

@@ -1,5 +1,4 @@
 /* Defines the list of services that run on every shard. */
-#include "application/service_list.h"
 #include "media/metadata/fsm.h"
 #include "push/state/fsm.h"
 #include "services/account/account.h"
@@ -14,6 +13,7 @@
 #include "services/contact/contact.h"
 #include "services/keys/keylog_relay.h"
 #include "services/keys/keys.h"
+#include "tools/quipud/service_list.h"
 
 /* Hooks run in this order, which must be the same on every replica. */
 const struct service_ops *const quipu_services[] = {

@@ -1,6 +1,6 @@
 /* Connects the services to slot moves (consensus/fsm/slot_fsm.h). */
-#ifndef QUIPU_APPLICATION_MOVE_H
-#define QUIPU_APPLICATION_MOVE_H
+#ifndef QUIPU_SERVICES_DISPATCH_MOVE_H
+#define QUIPU_SERVICES_DISPATCH_MOVE_H
 
 #include "services/service.h"
 

@@ -1,8 +1,8 @@
 /* Finds the rule by which each table moves, and passes the events of a move to the services. */
-#include "application/move.h"
 #include "services/account/account_fsm.h"
 #include "services/account/quota_fsm.h"
 #include "services/chat/dedupe.h"
+#include "services/dispatch/move.h"
 
 static const enum {
 	STAYS,

@@ -1,8 +1,8 @@
 /* The services of a Quipu cluster. The server, the tools and the tests share this list. */
-#ifndef QUIPU_APPLICATION_SERVICE_LIST_H
-#define QUIPU_APPLICATION_SERVICE_LIST_H
+#ifndef QUIPU_TOOLS_QUIPUD_SERVICE_LIST_H
+#define QUIPU_TOOLS_QUIPUD_SERVICE_LIST_H
 
-#include "application/dispatch.h"
+#include "services/dispatch/dispatch.h"
 
 /* The NULL-terminated list of services that make up a shard's state machine. Pass it as the
  * argument (fsm_arg) of services_fsm. */

@@ -1,6 +1,6 @@
 /* Implements the consensus layer's state machine interface with a list of services. */
-#ifndef QUIPU_APPLICATION_DISPATCH_H
-#define QUIPU_APPLICATION_DISPATCH_H
+#ifndef QUIPU_SERVICES_DISPATCH_DISPATCH_H
+#define QUIPU_SERVICES_DISPATCH_DISPATCH_H
 
 #include "services/service.h"
 

@@ -1,11 +1,11 @@
 /* Decodes the commands and queries of a shard and dispatches them to the services. */
-#include "application/dispatch.h"
-#include "application/move.h"
 #include "base/assert.h"
 #include "services/account/account_fsm.h"
 #include "services/account/quota.h"
 #include "services/chat/retention.h"
 #include "services/chat/send.h"
+#include "services/dispatch/dispatch.h"
+#include "services/dispatch/move.h"
 
 static bool find_operation(const struct service_ops *const *services, uint64_t number,
 			   struct decoded_operation *out)
