@@ -38,14 +38,4 @@ static inline void put_u64(void *p, uint64_t v)
 	memcpy(p, &v, 8);
 }
 
-/* ZigZag encoding, as in Protocol Buffers: small negative numbers become small unsigned ones. */
-static inline uint64_t zigzag(int64_t v)
-{
-	return ((uint64_t)v << 1) ^ (uint64_t)(v >> 63);
-}
-static inline int64_t unzigzag(uint64_t v)
-{
-	return (int64_t)(v >> 1) ^ -(int64_t)(v & 1);
-}
-
 #endif

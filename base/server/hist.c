@@ -86,13 +86,6 @@ uint64_t hist_percentile(const struct hist *h, double p)
 	return max;
 }
 
-double hist_mean(const struct hist *h)
-{
-	uint64_t count = GET(&h->count);
-
-	return count ? (double)GET(&h->sum) / (double)count : 0;
-}
-
 uint64_t hist_below_pow2(const struct hist *h, unsigned bits)
 {
 	unsigned i, end = bits >= 64 ? HIST_BUCKETS : bucket_index(1ull << bits);

@@ -26,7 +26,6 @@ void hist_merge(struct hist *h, const struct hist *from);
 /* Returns the p-quantile (0 <= p <= 1), rounded up to the end of its bucket and capped at the
  * largest sample. Returns 0 if the histogram is empty. */
 uint64_t hist_percentile(const struct hist *h, double p);
-double hist_mean(const struct hist *h);
 
 /* Returns the number of samples below 2^bits. */
 uint64_t hist_below_pow2(const struct hist *h, unsigned bits);

@@ -426,11 +426,6 @@ bool client_rest_stream(struct client_rest *r, const struct client_request *q,
 	return true;
 }
 
-bool client_rest_busy(const struct client_rest *r)
-{
-	return r->call;
-}
-
 void client_rest_discard_connections(struct client_rest *r)
 {
 	r->server->discarded_ms = clock_ms(&clock_real);

@@ -50,7 +50,6 @@ bool client_rest_stream(struct client_rest *r, const struct client_request *requ
 			void (*done)(void *arg, const struct client_response *response,
 				     const char *error),
 			void *arg);
-bool client_rest_busy(const struct client_rest *r);
 
 /* Keeps the later requests of this client, and of those that share its state, off the connections
  * that exist now. */

@@ -78,11 +78,6 @@ static struct node_set recently_connected_nodes(const struct node *n, uint64_t n
 	return node_set_difference(recent, reconcile_successors(node_table_get(n)));
 }
 
-const struct placement_plan *controller_plan(const struct node *n)
-{
-	return &state_of(n)->reconciler.plan;
-}
-
 static void on_poll_done(struct replica_poll_request *l)
 {
 	struct controller *controller = l->arg;

@@ -18,9 +18,6 @@ bool controller_manages_placement(const struct node *n);
  * Such a node is short of disk space or is shutting down. */
 struct node_set controller_ineligible_nodes(const struct node *n);
 
-/* Returns the current or most recent plan. It is meaningful only on the controller. */
-const struct placement_plan *controller_plan(const struct node *n);
-
 /* Submit an operator's request to move a replica or to balance the leaders. They return 0,
  * ERR_NOT_LEADER if this node is not the controller, ERR_INVALID if the controller does not
  * manage placement, or an error of reconcile_move(). */

@@ -108,17 +108,7 @@ void kafka_put_bytes(struct buf *out, const void *p, size_t n)
 	buf_put(out, p, n);
 }
 
-void kafka_set_i16(struct buf *out, size_t at, int v)
-{
-	put_u16(out->data + at, __builtin_bswap16((uint16_t)v));
-}
-
 void kafka_set_i32(struct buf *out, size_t at, int32_t v)
 {
 	put_be32(out->data + at, (uint32_t)v);
-}
-
-void kafka_set_i64(struct buf *out, size_t at, int64_t v)
-{
-	put_be64(out->data + at, (uint64_t)v);
 }

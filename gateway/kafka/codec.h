@@ -112,9 +112,7 @@ void kafka_put_string(struct buf *out, const char *text);
 void kafka_put_str(struct buf *out, struct kafka_str s);
 /* Appends BYTES, which are never null. */
 void kafka_put_bytes(struct buf *out, const void *p, size_t n);
-/* Overwrite a field that was appended when out->len was `at`. */
-void kafka_set_i16(struct buf *out, size_t at, int v);
+/* Overwrites a field that was appended when out->len was `at`. */
 void kafka_set_i32(struct buf *out, size_t at, int32_t v);
-void kafka_set_i64(struct buf *out, size_t at, int64_t v);
 
 #endif

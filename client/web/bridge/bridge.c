@@ -86,11 +86,6 @@ struct quipu_op *bridge_op(struct bridge_call *c)
 	return &c->op;
 }
 
-struct bridge_call *bridge_find_call(const struct quipu_op *op)
-{
-	return op && op->done == on_done ? op->arg : NULL;
-}
-
 static const struct bridge_method *find_method(const char *name)
 {
 	FOR_EACH_MODULE(m)

@@ -65,8 +65,6 @@ extern const struct bridge_module bridge_attachments, bridge_calls;
 
 /* Returns the argument for the one operation that run() may start. The call ends with it. */
 struct quipu_op *bridge_op(struct bridge_call *c);
-/* Returns the call that owns the `op` of an event, or NULL. */
-struct bridge_call *bridge_find_call(const struct quipu_op *op);
 
 /* Fetches the block list in the background, if the device is online. */
 void bridge_refresh_blocks(struct quipu *q);
@@ -101,9 +99,8 @@ const struct quipu_draft *param_draft(struct bridge_call *c);
 json_t *json_status(struct quipu *q);
 json_t *json_peer(struct quipu *q, uint64_t id, bool with_picture);
 
-/* Implementations of result(): c->out as a string, and c->value as a number or an ID. */
+/* Implementations of result(): c->out as a string, and c->value as an ID. */
 json_t *bridge_out_string(struct bridge_call *c);
-json_t *bridge_value_uint(struct bridge_call *c);
 json_t *bridge_value_id(struct bridge_call *c);
 /* Likewise, bridge_out_TYPE() converts a struct at c->out. */
 #define X(type, c_struct, fields)                                      \

@@ -10,11 +10,6 @@ json_t *bridge_out_string(struct bridge_call *c)
 	return json_from_string(c->out);
 }
 
-json_t *bridge_value_uint(struct bridge_call *c)
-{
-	return json_from_number(c->value);
-}
-
 json_t *bridge_value_id(struct bridge_call *c)
 {
 	return json_id(c->value);
