@@ -10,6 +10,7 @@ enum stream_phase { STREAM_NONE, STREAM_HEADER, STREAM_BODY, STREAM_COMPLETE };
 struct http_flow {
 	bool checked;	     /* the header has been processed */
 	bool body_started;   /* the header phase has ended */
+	bool authorized;     /* the next step is the handler: see http_schedule_handler() */
 	bool suspended;	     /* the transport ignores the connection until http_resume() */
 	bool queued;	     /* the response has been handed over for sending */
 	bool aborted;	     /* the response must be cut off */

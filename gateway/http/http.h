@@ -109,6 +109,10 @@ struct buf *http_buffer(struct http_req *r);
  * is freed. The function that was added last runs first. */
 void http_add_cleanup(struct http_req *r, void (*cleanup)(struct http_req *r));
 
+/* Runs the route's handler within the client's fair share of the event loop, now or later. Call it
+ * from the callback that completes http_env.authorize. */
+void http_schedule_handler(struct http_req *r);
+
 /* Returns the monotonic time. */
 static inline uint64_t http_now_ms(const struct http_req *r)
 {

@@ -237,10 +237,14 @@ static void identify_address(struct http_req *r, struct http_conn *conn)
 	conn->address = key;
 }
 
-/* Runs the next step of the request: first the check of its header, then its handler. */
+/* Runs the next step of the request: the check of its header, its authorization or its handler. */
 static void run_step(struct http_req *r, struct http_conn *conn)
 {
 	sched_charge(&r->env->io->sched, STEP_COST_US);
+	if (r->flow->authorized) {
+		r->route->handle(r);
+		return;
+	}
 	if (r->flow->checked) {
 		r->env->authorize(r);
 		return;
@@ -273,6 +277,15 @@ static bool schedule_step(struct http_req *r, struct http_conn *conn)
 	run_step(r, conn);
 	sched_end(&r->env->io->sched);
 	return true;
+}
+
+void http_schedule_handler(struct http_req *r)
+{
+	r->flow->authorized = true;
+	if (r->env->io->sched.running) /* calls of sched_begin() do not nest */
+		sched_defer(&r->env->io->sched, &r->conn->sched);
+	else
+		schedule_step(r, r->conn);
 }
 
 bool http_request_step(struct http_req *r, const char *data, size_t *size)

@@ -125,7 +125,12 @@ static void on_device_checked(void *arg, const struct account_get_response *res)
 {
 	struct http_req *r = arg;
 
-	if (rest_device_is_active(r, res->status, res->epoch))
+	if (!rest_device_is_active(r, res->status, res->epoch))
+		return;
+	/* The client determines the cost of parsing a body, so that work must wait for its turn. */
+	if (r->length)
+		http_schedule_handler(r);
+	else
 		r->route->handle(r);
 }
 
