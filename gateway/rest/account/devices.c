@@ -81,7 +81,8 @@ static void on_list_stored(void *arg, const struct keys_store_list_response *res
 	if (res->status == ST_LIST_EPOCH || res->status == ST_DEVICE_MISMATCH) {
 		struct wire_problem problem = mismatch_to_problem(res->status, &res->mismatch);
 
-		problem.list = res->epoch;
+		if (res->status == ST_LIST_EPOCH)
+			problem.list = res->epoch;
 		http_begin_json(r);
 		http_reply_problem(r, problem);
 		return;

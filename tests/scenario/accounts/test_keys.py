@@ -48,6 +48,15 @@ def test_device_list_is_published_and_fetched(node):
     assert [(d["device"], d["listed"]) for d in response["devices"]] == [(1, True), (2, True)]
 
 
+def test_list_with_unknown_device_reports_the_current_epoch(node):
+    [[alice]] = new_accounts(node, 1)
+    keys = publish_keys(node, [alice])
+    keys.add(2)
+    status, problem = rest(node, alice, "PUT", "/v1/devices/list", {"list": b64(keys.list())})
+    assert (status, problem_name(problem)) == (409, "device-mismatch")
+    assert (problem["extra"], problem["list"]) == ([2], 1)
+
+
 def test_malformed_key_requests_are_rejected(node):
     [alice], [bob] = new_accounts(node, 2)
     keys = Keyring(alice.account, [1])
