@@ -5,6 +5,7 @@
  * sequence number to deliver next. A device's cursor is the highest number that it has
  * acknowledged. */
 #include "services/chat/inbox.h"
+#include "base/minmax.h"
 #include "consensus/leader/subscription.h"
 #include "consensus/node.h"
 #include "services/account/account_fsm.h"
@@ -50,7 +51,9 @@ static int replace_previous_session(struct node *node, uint32_t shard, const str
 static int admit_device(struct node *node, struct fsm *fsm, struct subscriber *sub,
 			struct fsm_result *start, struct buf *data)
 {
-	struct account_get_request request = { sub->key, sub->reader, sub->next_seq };
+	/* The position after the highest possible cursor is outside the range of the query. */
+	struct account_get_request request = { sub->key, sub->reader,
+					       min_u64(sub->next_seq, U53_MAX) };
 	struct account_get_response account;
 	struct buf encoded = BUF_INIT;
 	struct err e = { 0 };

@@ -392,7 +392,7 @@ def test_excess_in_flight_sends_are_rejected_and_can_be_retried(node):
 
 
 @pytest.mark.parametrize("cursor, epoch, reason", [
-    (7, 1, "ahead"), (0, 2, "epoch")])
+    (7, 1, "ahead"), (2**53 - 1, 1, "ahead"), (0, 2, "epoch")])
 def test_failed_resume_reports_its_reason(node, cursor, epoch, reason):
     async def scenario():
         (a,), = new_accounts(node, 1)
