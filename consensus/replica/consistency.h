@@ -29,9 +29,8 @@
  *                    layout as u64; Merkle root and chain hash, 32 bytes each
  *   HASH_MISMATCH    shard u32, run u64, verdict u8 (below)
  *   VERIFY_REQUEST   request ID u64, shard u32; asks the leader to run a check
- *   VERIFY_RESPONSE  request ID u64, status i32; index, same, differ and unresponsive
- *                    (node_set_encode()); diverged u8
- *                    needs one (base/cluster/node_set.h) */
+ *   VERIFY_RESPONSE  request ID u64, status i32; index u64; same, differ and unresponsive
+ *                    (node_set_encode()); diverged u8 */
 enum consistency_verdict {
 	CONSISTENCY_DIFFERS = 1,  /* the replica differs from the majority */
 	CONSISTENCY_DIVERGED = 2, /* no majority agrees */

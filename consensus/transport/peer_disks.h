@@ -40,8 +40,7 @@ struct peer_disks {
 	struct peer_disk peers[NODE_ID_LIMIT];
 };
 
-/* Loads the file and repairs a corrupt copy. Creates the file if the directory has no data yet
- *.
+/* Loads the file and repairs a corrupt copy. Creates the file if the directory has no data yet.
  * Returns 0, ERR_CORRUPT if both copies are unusable, ERR_CONFIG if they belong
  * to another node, or a disk error. */
 int peer_disks_open(struct peer_disks *disks, struct disk *disk, const struct nodemeta *m,

@@ -2,9 +2,7 @@
  *
  * An obsolete file is first recorded as a pending delete. It is unlinked only after a checkpoint
  * has made that durable, because the previous checkpoint still refers to it, and never during a
- * store_hold().
- *
- *  */
+ * store_hold(). */
 #ifndef QUIPU_LOG_STORE_PENDING_DELETES_H
 #define QUIPU_LOG_STORE_PENDING_DELETES_H
 
