@@ -1,6 +1,7 @@
 /* Escapes and measures text for terminals, with utf8proc. */
 #include "tools/lib/display.h"
 
+#include <stdio.h>
 #include <utf8proc.h>
 
 #define EMOJI_PRESENTATION 0xfe0f
@@ -124,4 +125,31 @@ void plain_printable(struct buf *b, const void *text, size_t n, bool multiline)
 	close_directions(b, &directions);
 	buf_u8(b, 0);
 	b->len--;
+}
+
+/* DEL, the C1 controls, line separators and directional formatting. Jansson escapes only C0. */
+static bool affects_terminal(int32_t c)
+{
+	return (c >= 0x7f && c <= 0x9f) || (c >= 0x2028 && c <= RLO) || (c >= LRI && c <= PDI);
+}
+
+/* Jansson never splits a character between pieces. */
+int display_write_json(const char *text, size_t size, void *file)
+{
+	size_t printed = 0;
+
+	for (size_t at = 0, len; at < size; at += len) {
+		int32_t c;
+		utf8proc_ssize_t decoded = utf8proc_iterate((const uint8_t *)text + at,
+							    (utf8proc_ssize_t)(size - at), &c);
+
+		len = decoded > 0 ? (size_t)decoded : 1;
+		if (!affects_terminal(c))
+			continue;
+		fwrite(text + printed, 1, at - printed, file);
+		fprintf(file, "\\u%04X", (unsigned)c);
+		printed = at + len;
+	}
+	fwrite(text + printed, 1, size - printed, file);
+	return 0;
 }

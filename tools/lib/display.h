@@ -28,4 +28,8 @@ size_t display_width(const char *text, size_t n);
 /* Returns the length in bytes of the longest prefix that fits in `columns`. */
 size_t display_prefix(const char *text, size_t n, size_t columns);
 
+/* A callback for json_dump_callback() that writes to the FILE `file`. Characters that could control
+ * a terminal become JSON escapes, so the decoded values do not change. Returns 0. */
+int display_write_json(const char *text, size_t size, void *file);
+
 #endif

@@ -299,6 +299,14 @@ def test_transfer_over_tls(work_dir):
         node.kill()
 
 
+def test_json_escapes_terminal_controls(users, work_dir):
+    controls = "\x7f\x9b\u2028\u202e\u2066"
+    path = make_file(work_dir / "a\x9bb.bin", 100)
+    output = users.run("alice", "--json", "--file", path, "send", "bob", f"é{controls}z").stdout
+    assert not set(controls) & set(output)
+    assert f"é{controls}z" in [json.loads(line).get("text") for line in output.splitlines()]
+
+
 def test_errors_name_their_cause(users, work_dir):
     result = users.run("alice", "--file", work_dir / "none", "send", "bob", want=1)
     assert "No such file" in result.stderr or "no such file" in result.stderr

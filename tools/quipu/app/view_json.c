@@ -1,5 +1,6 @@
 /* Prints the lines of --json. The library converts its own values, and this file adds names. */
 #include "base/codec/hex.h"
+#include "tools/lib/display.h"
 #include "tools/quipu/app/view.h"
 
 #include <inttypes.h>
@@ -37,7 +38,7 @@ void view_print_event(const char *event, json_t *fields)
 	json_object_update_new(o, fields);
 	if (event_cursor)
 		json_object_set_new(o, "cursor", json_integer((json_int_t)event_cursor));
-	json_dumpf(o, stdout, JSON_COMPACT);
+	json_dump_callback(o, display_write_json, stdout, JSON_COMPACT);
 	putchar('\n');
 	fflush(stdout);
 	json_decref(o);
