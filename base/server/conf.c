@@ -491,7 +491,7 @@ static int set_from_variable(struct conf *c, const char *section, const char *ke
 	return rv;
 }
 
-/* Applies variables named QUIPT_SECONDSECTION_KEY. Variables that do not name a section, such as
+/* Applies variables named QUIPU_SECTION_KEY. Variables that do not name a section, such as
  * QUIPU_TOKEN, belong to other programs and are ignored. */
 static int load_env(struct conf *c, struct err *e)
 {
@@ -704,7 +704,7 @@ void conf_doc(FILE *f)
 		   "Generated from base/server/conf.tbl by `make docs`; do not edit.\n\n"
 		   "quipud reads its settings from an INI file (`quipud --config FILE`), the "
 		   "environment\n"
-		   "(`QUIPT_SECONDSECTION_KEY`) and the command line (`--set section.key=value`). "
+		   "(`QUIPU_SECTION_KEY`) and the command line (`--set section.key=value`). "
 		   "Later sources override\n"
 		   "earlier ones. An unknown section or key is an error.\n\n"
 		   "Sizes accept the units B, KiB, MiB, GiB and TiB, and default to bytes. "
