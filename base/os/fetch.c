@@ -253,6 +253,8 @@ static CURL *create_handle(struct fetch_req *r)
 	transfer_set_default_trust(c);
 	if (r->ca)
 		set_string(c, CURLOPT_CAINFO, r->ca);
+	if (r->ca && r->ca_only)
+		curl_easy_setopt(c, CURLOPT_CAPATH, NULL); /* Not every TLS backend has it. */
 	for (i = 0; i < FETCH_HEADERS_MAX && r->headers[i]; i++)
 		header_list = curl_slist_append(header_list, r->headers[i]);
 	/* Allow "Expect: 100-continue" only for streamed uploads. */

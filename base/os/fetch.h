@@ -48,6 +48,7 @@ struct fetch_req {
 	const char *user;   /* "name:password" for Basic authentication, or NULL. */
 	const char *method; /* NULL means POST if there is a body, otherwise GET. */
 	const char *ca;	    /* PEM file of trusted CA certificates, or NULL for the default. */
+	bool ca_only;	    /* With `ca`, do not also trust the system's CA directory. */
 	const void *body;
 	size_t body_len;
 	/* Alternative to `body` that streams body_len bytes. Copies up to n bytes to `to` and

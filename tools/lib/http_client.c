@@ -142,6 +142,7 @@ int http_client_call(struct http_client *client, const struct http_client_reques
 		.method = q->method,
 		.user = q->user,
 		.ca = client->ca,
+		.ca_only = true,
 		.body = q->json,
 		.body_len = q->json ? strlen(q->json) : q->upload_len,
 		.read_body = q->pattern ? read_pattern : NULL,

@@ -354,7 +354,7 @@ def test_deleted_records_are_reported_and_consistency_survives(single, work_dir)
     assert "offsets 0 to" in auditor.run(source=bundle).stderr
 
 
-def test_https_server_is_verified_with_the_given_ca(single, work_dir):
+def test_https_server_is_verified_with_the_given_ca(single, work_dir, monkeypatch):
     certs.ca(work_dir)
     certs.leaf(work_dir, "web", "localhost", addresses=["127.0.0.1"])
     node, auditor = single("shards.count=2", f"gateway.tls_cert={work_dir}/web.crt",
@@ -362,6 +362,13 @@ def test_https_server_is_verified_with_the_given_ca(single, work_dir):
     source = [f"--server=https://{node.address}", "--credential", auditor.credential]
     assert "certificate" in auditor.run(source=source, status=UNAVAILABLE).stderr
     assert auditor.replay("--ca", work_dir / "ca.crt", source=source)
+
+    # The given CA replaces those of the system.
+    subprocess.run(["openssl", "rehash", work_dir], check=True)
+    monkeypatch.setenv("SSL_CERT_DIR", str(work_dir))
+    certs.leaf(work_dir, "other", "other.example")
+    assert "certificate" in run_program("quipu-audit", "keys", "--ca", work_dir / "other.crt",
+                                        f"wss://{node.address}", status=UNAVAILABLE).stderr
 
 
 def test_unsigned_records_are_not_printed(single, work_dir):
