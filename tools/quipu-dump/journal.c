@@ -68,7 +68,7 @@ int dump_replicameta(struct dump *d, const char *path, struct err *e)
 			if (m->shard[i].state == REPLICA_INITIAL &&
 			    !m->shard[i].corrupt_generation && !m->shard[i].voters[0])
 				continue;
-			out_begin(d, "replica", path, 64 + (get_u32(p + 8) < 3 ? 16 : 36) * i);
+			out_begin(d, "replica", path, 64 + 36 * i);
 			out_uint(d, "shard", i);
 			out_string(d, "state",
 				   m->shard[i].state == REPLICA_PRESENT	   ? "present" :
