@@ -14,4 +14,15 @@ void *xrealloc(void *p, size_t n);
 char *xstrdup(const char *s);
 char *xasprintf(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 
+/* Makes room for one more element in the heap array `items`, which holds `n` of `cap` elements.
+ * The capacity starts at `first_cap` and then doubles. The array may move, and the old memory is
+ * not wiped. `items` and `cap` are assigned to, and evaluated more than once. */
+#define ARRAY_MAKE_ROOM(items, n, cap, first_cap)                           \
+	do {                                                                \
+		if ((n) == (cap)) {                                         \
+			(cap) = (cap) ? 2 * (cap) : (first_cap);            \
+			(items) = xrealloc(items, (cap) * sizeof *(items)); \
+		}                                                           \
+	} while (0)
+
 #endif

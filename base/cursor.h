@@ -42,6 +42,16 @@ static inline const uint8_t *cursor_bytes(struct cursor *c, size_t n)
 	c->p += n;
 	return p;
 }
+/* Consumes n bytes and copies them to `out`. If the read fails, fills `out` with n zeros. */
+static inline void cursor_copy(struct cursor *c, void *out, size_t n)
+{
+	const uint8_t *p = cursor_bytes(c, n);
+
+	if (p)
+		memcpy(out, p, n);
+	else
+		memset(out, 0, n);
+}
 static inline uint8_t cursor_u8(struct cursor *c)
 {
 	const uint8_t *p = cursor_bytes(c, 1);
@@ -107,6 +117,12 @@ static inline uint64_t cursor_varint_max(struct cursor *c, uint64_t max)
 		return 0;
 	}
 	return v;
+}
+
+/* Reads a varint of at most UINT32_MAX. */
+static inline uint32_t cursor_varint32(struct cursor *c)
+{
+	return (uint32_t)cursor_varint_max(c, UINT32_MAX);
 }
 
 /* Consumes the rest of the input as text for logs and operators. Stores at most size - 1 bytes

@@ -24,9 +24,13 @@ void hex_append(struct buf *out, const void *p, size_t n)
 	out->len += 2 * n;
 }
 
-static int digit_value(char c)
+int hex_digit(int c)
 {
-	return c <= '9' ? c - '0' : c - 'a' + 10;
+	if (c >= '0' && c <= '9')
+		return c - '0';
+	if (c >= 'a' && c <= 'f')
+		return c - 'a' + 10;
+	return c >= 'A' && c <= 'F' ? c - 'A' + 10 : -1;
 }
 
 bool hex_decode(void *out, size_t n, const char *text)
@@ -37,6 +41,6 @@ bool hex_decode(void *out, size_t n, const char *text)
 	if (strspn(text, digits) != 2 * n || text[2 * n])
 		return false;
 	for (i = 0; i < n; i++)
-		bytes[i] = (uint8_t)(digit_value(text[2 * i]) << 4 | digit_value(text[2 * i + 1]));
+		bytes[i] = (uint8_t)(hex_digit(text[2 * i]) << 4 | hex_digit(text[2 * i + 1]));
 	return true;
 }
