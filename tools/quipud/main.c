@@ -10,6 +10,7 @@
  * A graceful shutdown waits for the load balancers, transfers leadership, drains the clients, and
  * then checkpoints the node. */
 #include "base/alloc.h"
+#include "base/minmax.h"
 #include "base/os/addr.h"
 #include "base/os/process.h"
 #include "base/server/conf.h"
@@ -300,8 +301,7 @@ static struct transport_config common_transport_config(const struct conf *c)
 		.ca = c->tls.ca[0] ? c->tls.ca : NULL,
 		.cert = c->tls.cert[0] ? c->tls.cert : NULL,
 		.key = c->tls.key[0] ? c->tls.key : NULL,
-		.keepalive_ms = (unsigned)c->peers.timeout_ms /
-				(PEER_TIMEOUT_MS / PEER_KEEPALIVE_MS),
+		.keepalive_ms = (unsigned)min_u64(PEER_KEEPALIVE_MS, c->peers.timeout_ms / 4),
 		.timeout_ms = (unsigned)c->peers.timeout_ms,
 	};
 

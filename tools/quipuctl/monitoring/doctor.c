@@ -45,7 +45,6 @@ void doctor_report(struct doctor *d, enum doctor_check check, enum doctor_severi
 		d->worst = severity;
 }
 
-/* Older versions have all roles, and do not report them. */
 const char *doctor_node_name(const struct doctor_node *nd, char out[24])
 {
 	snprintf(out, 24, "node %" PRIu64, ctl_uint(nd->status, "id"));
