@@ -223,8 +223,10 @@ int router_start(struct router *r, struct router_call *c, struct op_call op)
 	if (c->cmd.account)
 		c->id = c->cmd.account;
 	r->bytes += c->cmd.bytes_len;
-	/* Queries are small, and must not fail because commands are waiting. */
-	if (r->bytes > ROUTER_BYTES_MAX && !op.op->is_query) {
+	/* Queries and small commands, such as the removal of a device, must not fail because large
+	 * messages are waiting. ROUTER_CALLS_MAX limits them. */
+	if (r->bytes > ROUTER_BYTES_MAX && !op.op->is_query &&
+	    c->cmd.bytes_len > ROUTER_SMALL_BYTES) {
 		r->full++;
 		return ERR_FULL;
 	}

@@ -29,6 +29,7 @@
 
 #define ROUTER_CALLS_MAX 32768	      /* allocated calls */
 #define ROUTER_BYTES_MAX (128u << 20) /* total size of their bodies */
+#define ROUTER_SMALL_BYTES 64	      /* a command up to this size is exempt from that limit */
 #define ROUTER_TIMEOUT_MS 10000	      /* default for timeout_ms */
 #define ROUTER_BACKOFF_MIN_MS 10
 #define ROUTER_BACKOFF_MAX_MS 200
@@ -114,7 +115,7 @@ void router_free(struct router *r, struct router_call *c);
 int router_append_body(struct router *r, struct router_call *c, const void *p, size_t n);
 
 /* Appends an operation to c->body and starts it. For a SHARD target, the caller has set c->shard or
- * c->id. Returns like router_propose(), but never fails for a query. */
+ * c->id. Returns like router_propose(), but never fails for a query or a small command. */
 int router_start(struct router *r, struct router_call *c, struct op_call op);
 
 /* Frees the call, and passes c->arg and the typed response to the operation's callback. This is the
