@@ -67,6 +67,17 @@ static bool leader_info(const struct run *r, uint32_t shard, struct raft_group_i
 	return found;
 }
 
+/* An empty replica that is removed and added again may still delete itself (check_promote() in
+ * consensus/raft/membership.c). Like the controller, remove a standby whose replica is missing. */
+static enum raft_group_change_op change_for_standby(const struct run *r, uint32_t shard,
+						    unsigned id)
+{
+	const struct node *n = r->cluster.nodes[id].node;
+	bool missing = n && shard < node_shard_count(n) && node_shard(n, shard)->absent;
+
+	return missing ? RAFT_GROUP_REMOVE : RAFT_GROUP_PROMOTE;
+}
+
 /* Requests the next change toward making every node a voter. Returns false if all are voters. */
 static bool add_next_voter(struct run *r, uint32_t shard)
 {
@@ -82,8 +93,9 @@ static bool add_next_voter(struct run *r, uint32_t shard)
 			;
 		if (i < gi.conf.n && gi.conf.members[i].voter)
 			continue;
-		request_change(r, shard, i < gi.conf.n ? RAFT_GROUP_PROMOTE : RAFT_GROUP_ADD, id,
-			       false);
+		request_change(r, shard,
+			       i < gi.conf.n ? change_for_standby(r, shard, id) : RAFT_GROUP_ADD,
+			       id, false);
 		return true;
 	}
 	return false;
