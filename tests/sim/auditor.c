@@ -223,9 +223,24 @@ static bool is_trusted(struct run *r, struct fsm *m)
 				       audit_get_state(m).signers_version, fetch_signers, m, &e));
 }
 
+/* Shard 0 pins the added shards in order, each once all of its signers have connected
+ * (docs/decisions/0049). A wiped node never connects again, so an operator has to replace it. */
+static bool blocks_pinning(const struct run *r, struct fsm *m)
+{
+	struct msglog_signers set;
+
+	if (m->shard != r->auditor->trust.shards || !audit_get_signers(m, &set))
+		return false;
+	for (unsigned node = 1; node <= r->cluster.cfg.nodes; node++)
+		for (unsigned i = 0; r->cluster.nodes[node].wiped && i < set.n; i++)
+			if (set.signer[i].node == net_sim_id(r->cluster.net, node))
+				return true;
+	return false;
+}
+
 bool auditor_converged(struct run *r)
 {
-	bool trusted = true;
+	bool trusted = true, unpinned = false, blocked = false;
 
 	for (unsigned node = 1; node <= r->cluster.cfg.nodes; node++) {
 		struct node *n = r->cluster.nodes[node].node;
@@ -235,11 +250,16 @@ bool auditor_converged(struct run *r)
 		for (uint32_t shard = 0; shard < node_shard_count(n); shard++) {
 			struct fsm *m = node_local_fsm(n, shard);
 
-			if (node_leads(n, shard) &&
-			    audit_get_state(m).size < store_meta(m->store)->next_offset)
+			if (!node_leads(n, shard))
+				continue;
+			if (audit_get_state(m).size < store_meta(m->store)->next_offset)
 				return false;
-			trusted &= !node_leads(n, shard) || is_trusted(r, m);
+			if (shard < r->auditor->trust.shards)
+				trusted &= is_trusted(r, m);
+			else
+				unpinned = true;
+			blocked |= blocks_pinning(r, m);
 		}
 	}
-	return trusted;
+	return trusted && (!unpinned || blocked);
 }
