@@ -334,9 +334,11 @@ int http_open(struct http **out, const struct http_env *env, struct err *e)
 	h->env = env;
 	h->daemon = xcalloc(1, sizeof *h->daemon);
 	h->daemon->deadline_ms = UINT64_MAX;
+	/* With thread safety, the library reports an added connection only in its next run, so a
+	 * burst of connections could exceed the limit. */
 	h->daemon->mhd = MHD_start_daemon(
 		MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_UPGRADE |
-			MHD_ALLOW_SUSPEND_RESUME | MHD_USE_ERROR_LOG,
+			MHD_ALLOW_SUSPEND_RESUME | MHD_USE_ERROR_LOG | MHD_USE_NO_THREAD_SAFETY,
 		0, NULL, NULL, on_request, h, MHD_OPTION_EXTERNAL_LOGGER, on_log, h,
 		MHD_OPTION_CLIENT_DISCIPLINE_LVL, 1, MHD_OPTION_URI_LOG_CALLBACK, on_target, h,
 		MHD_OPTION_NOTIFY_COMPLETED, on_completed, h, MHD_OPTION_NOTIFY_CONNECTION,
