@@ -19,6 +19,14 @@ typedef int (*command_fn)(const struct harness_options *o);
 
 static const struct cli_option options[] = {
 #include "tools/quipu-bench/generator/options.tbl"
+	{ "rounds", 0, "N", "Number of node restarts in each part. Default: 10.",
+	  NUMBER(rounds, 1, 100000) },
+	{ "rate", 0, "N", "Messages to send per second.", NUMBER(common.rate, 0, 10000000) },
+	{ "restart", 0, "COMMAND",
+	  "Shell command that starts a node. The node ID is appended. Required.",
+	  STRING(common.restart) },
+	{ "size", 0, "MIB", "Amount of data to write, in MiB. Default: 1024.",
+	  NUMBER(size_mib, 1, 1u << 20) },
 	{ "stored", 0, "N", "Number of messages in the large history. Default: 1000000.",
 	  NUMBER(stored, 1, BENCH_MESSAGES_MAX) },
 	{ "seed", 0, "N", "Seed for generated data. Default: 1.", NUMBER(seed, 0, UINT32_MAX) },
@@ -115,6 +123,21 @@ static const struct cli_command commands[] = {
 		  "pending notifications and measures nothing. Requires nghttpd.",
 	  .example = "quipu-harness push --tls-dir tls --port 8443 --restart ./start quipud.conf" },
 
+	{ "failover", "", "Measure recovery after a node is killed or stopped", RUN(bench_failover),
+	  .section = "Resilience",
+	  .options = "restart only rounds rate connections window" CLUSTER_OPTIONS,
+	  .description = "Runs two parts, which --only can select: \"kill\" sends SIGKILL to one "
+			 "node after another, and \"stop\" sends SIGTERM. By default, 96 devices "
+			 "send a total of 1,000 messages per second. Requires at least three "
+			 "nodes.",
+	  .example = "quipu-harness failover -g $GATEWAYS -a $SOCKETS --restart ./start" },
+	{ "catchup", "", "Measure how fast a lagging node catches up", RUN(bench_catchup),
+	  .options = "restart size rate connections stall window" CLUSTER_OPTIONS,
+	  .description = "Kills the last node, writes data, and then restarts that node. By "
+			 "default, 64 devices send a total of 400 messages per second meanwhile. "
+			 "Requires at least three nodes.",
+	  .example = "quipu-harness catchup -g $GATEWAYS -a $SOCKETS --restart ./start" },
+
 	{ "client", "[CORPUS]", "Measure the client library against its targets", RUN(bench_client),
 	  .section = "Client library",
 	  .options = "messages stored seconds stall seed" CLUSTER_OPTIONS,
@@ -169,7 +192,10 @@ static const char *const *parts_of(command_fn run)
 {
 	static const char *const media[] = { "large", "parallel", "memory", NULL };
 	static const char *const push[] = { "latency", "backlog", "populate", NULL };
+	static const char *const failover[] = { "kill", "stop", NULL };
 
+	if (run == bench_failover)
+		return failover;
 	if (run == bench_media)
 		return media;
 	if (run == bench_push)

@@ -11,7 +11,5 @@ int bench_chat(const struct options *o);
 int bench_groups(const struct options *o);
 int bench_sync(const struct options *o);
 int bench_idle(const struct options *o);
-int bench_failover(const struct options *o);
-int bench_catchup(const struct options *o);
 
 #endif

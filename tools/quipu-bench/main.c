@@ -24,7 +24,7 @@ static const struct cli_option options[] = {
 	{ "rate", 0, "N",
 	  "Send N messages per second on a fixed schedule, and measure latency from the scheduled "
 	  "time. Default: send as fast as acks arrive.",
-	  NUMBER(rate, 1, 10000000), .id = "offered-rate" },
+	  NUMBER(rate, 1, 10000000) },
 	{ "recipients", 0, "FILE",
 	  "Send to random accounts from FILE, which the populate command wrote.",
 	  STRING(recipients) },
@@ -33,22 +33,19 @@ static const struct cli_option options[] = {
 	{ "restart", 0, "COMMAND",
 	  "Finally run this shell command, which must restart all gateways, and measure the time "
 	  "until every device has reconnected.",
-	  STRING(restart), .id = "restart-gateways" },
+	  STRING(restart) },
 	{ "inbox-file", 0, "FILE",
 	  "Save the description of the filled inbox in FILE, or load it from there.",
 	  STRING(inbox_file) },
 	{ "procs", 0, "N",
 	  "Use at least N client processes. Default: as the open file limit requires.",
 	  NUMBER(procs, 1, 64) },
-	{ "rounds", 0, "N", "Number of node restarts in each part. Default: 10.",
-	  NUMBER(rounds, 1, 100000) },
 	{ 0 },
 };
 
 static const struct cli_command commands[] = {
 	{ "publish", "", "Measure the throughput and latency of durable acks", RUN(bench_publish),
-	  .section = "Performance",
-	  .options = "seconds warmup inflight offered-rate bytes connections recipients "
+	  .options = "seconds warmup inflight rate bytes connections recipients "
 		     "window ca" CLUSTER_OPTIONS,
 	  .description = "The recipients are offline. Without --inflight, --rate and "
 			 "--bytes, runs with 1 and 1,024 messages in flight, and with bodies of "
@@ -65,7 +62,7 @@ static const struct cli_command commands[] = {
 			 "with 100 pairs.",
 	  .example = "quipu-bench delivery --connections 20" },
 	{ "chat", "", "Measure many online users messaging each other", RUN(bench_chat),
-	  .options = "seconds warmup offered-rate bytes accounts window ca" CLUSTER_OPTIONS,
+	  .options = "seconds warmup rate bytes accounts window ca" CLUSTER_OPTIONS,
 	  .description = "Each user has one message in flight. The default is 1,000 users.",
 	  .example = "quipu-bench chat --connections 5000" },
 	{ "groups", "", "Measure fan-out in a large group", RUN(bench_groups),
@@ -81,32 +78,17 @@ static const struct cli_command commands[] = {
 			 "\"page\" fetches them with sync requests.",
 	  .example = "quipu-bench sync --messages 20000" },
 	{ "idle", "", "Measure the memory and CPU cost of idle connections", RUN(bench_idle),
-	  .options = "seconds connections procs restart-gateways window ca" CLUSTER_OPTIONS,
+	  .options = "seconds connections procs restart window ca" CLUSTER_OPTIONS,
 	  .description = "Use freshly started servers. The default is 15,000 connections.",
 	  .example = "quipu-bench idle --connections 5000" },
-
-	{ "failover", "", "Measure recovery after a node is killed or stopped", RUN(bench_failover),
-	  .section = "Resilience",
-	  .options = "restart only rounds rate connections window" CLUSTER_OPTIONS,
-	  .description = "Runs two parts, which --only can select: \"kill\" sends SIGKILL to one "
-			 "node after another, and \"stop\" sends SIGTERM. By default, 96 devices "
-			 "send a total of 1,000 messages per second. Requires at least three "
-			 "nodes.",
-	  .example = "quipu-bench failover -g $GATEWAYS -a $SOCKETS --restart ./start" },
-	{ "catchup", "", "Measure how fast a lagging node catches up", RUN(bench_catchup),
-	  .options = "restart size rate connections stall window" CLUSTER_OPTIONS,
-	  .description = "Kills the last node, writes data, and then restarts that node. By "
-			 "default, 64 devices send a total of 400 messages per second meanwhile. "
-			 "Requires at least three nodes.",
-	  .example = "quipu-bench catchup -g $GATEWAYS -a $SOCKETS --restart ./start" },
 	{ 0 },
 };
 
 static const struct cli_program program = {
 	.name = "quipu-bench",
 	.summary = "Benchmark a running Quipu cluster",
-	.description = "The commands create accounts, and some of them kill nodes, so use a "
-		       "disposable cluster. \"make bench\" starts one and supplies the options.",
+	.description = "The commands create accounts, so use a disposable cluster. "
+		       "\"make bench\" starts one and supplies the options.",
 	.exit_status = "0 The run succeeded.\n"
 		       "1 The run failed, or one of its checks did.\n"
 		       "2 The command line is invalid.",
@@ -119,14 +101,11 @@ static const char *const *parts_of(command_fn run)
 {
 	static const char *const groups[] = { "append", NULL };
 	static const char *const sync[] = { "fill", "stream", "page", NULL };
-	static const char *const failover[] = { "kill", "stop", NULL };
 
 	if (run == bench_groups)
 		return groups;
 	if (run == bench_sync)
 		return sync;
-	if (run == bench_failover)
-		return failover;
 	return NULL;
 }
 

@@ -19,6 +19,8 @@ struct harness_options {
 	unsigned groups;	 /* corpus --encrypted: number of groups */
 	unsigned stored;	 /* client: size of the large history */
 	unsigned every;		 /* corpus: use every Nth message */
+	unsigned rounds;	 /* failover: number of node restarts */
+	unsigned size_mib;	 /* amount of data to write */
 };
 
 /* Each command returns an exit status. */
@@ -30,6 +32,8 @@ int bench_soak(const struct harness_options *o);
 int bench_flood(const struct harness_options *o);
 int bench_media(const struct harness_options *o);
 int bench_push(const struct harness_options *o);
+int bench_failover(const struct harness_options *o);
+int bench_catchup(const struct harness_options *o);
 int bench_client(const struct harness_options *o);
 int bench_open(const struct harness_options *o);
 int bench_history(const struct harness_options *o);

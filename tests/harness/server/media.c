@@ -409,8 +409,8 @@ int bench_media(const struct harness_options *o)
 		rv = report_end(&r);
 	} else {
 		if (!only || !strcmp(only, "large"))
-			rv |= measure_throughput(
-				m, "large", 1, o->common.size_mib ? o->common.size_mib : LARGE_MIB);
+			rv |= measure_throughput(m, "large", 1,
+						 o->size_mib ? o->size_mib : LARGE_MIB);
 		if (!only || !strcmp(only, "parallel"))
 			rv |= measure_throughput(m, "parallel", PARALLEL_FILES, PARALLEL_MIB);
 		if (!only || !strcmp(only, "memory"))

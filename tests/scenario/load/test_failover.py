@@ -1,4 +1,4 @@
-"""Runs a short `quipu-bench failover` against a three-node cluster.
+"""Runs a short `quipu-harness failover` against a three-node cluster.
 
 One node is killed or stopped under load, and every device's sends must be acknowledged again.
 """
@@ -16,7 +16,7 @@ from support.waiting import until
 @pytest.fixture(scope="module")
 def cluster():
     with Cluster() as instance:
-        # Keep each node's port across restarts, because quipu-bench has fixed addresses.
+        # Keep each node's port across restarts, because quipu-harness has fixed addresses.
         for node in instance.nodes.values():
             node.args[node.args.index("127.0.0.1:0")] = node.address
         yield instance
@@ -26,9 +26,9 @@ def cluster():
 def test_sends_resume_after_a_node_goes_down(cluster, work_dir, how, metric):
     nodes = cluster.nodes.values()
     bench = subprocess.Popen(
-        [BUILD / "quipu-bench", "failover", "--json", "--quiet", "--only", how,
+        [BUILD / "quipu-harness", "failover", "--json", "--quiet", "--only", how,
          "--rounds", "1", "--connections", "24", "--rate", str(200 // SLOW),
-         # quipu-bench appends the node ID, so this creates a file that requests the restart.
+         # quipu-harness appends the node ID, so this creates a file that requests the restart.
          "--restart", f"cd {work_dir} && touch",
          "--gateway", ",".join(n.address for n in nodes),
          "--admin", ",".join(f"{n.data}/admin.sock" for n in nodes),

@@ -34,12 +34,10 @@ struct options {
 	unsigned bytes;		/* size of a message body */
 	unsigned window;	/* each device's receive window, in messages */
 	unsigned connections, messages;
-	unsigned stall_s;  /* fail after this long without progress */
-	unsigned rate;	   /* messages per second */
-	unsigned procs;	   /* idle: minimum number of client processes */
-	unsigned rounds;   /* failover: number of node restarts */
-	unsigned size_mib; /* amount of data to write */
-	unsigned devices;  /* number of offline devices */
+	unsigned stall_s; /* fail after this long without progress */
+	unsigned rate;	  /* messages per second */
+	unsigned procs;	  /* idle: minimum number of client processes */
+	unsigned devices; /* number of offline devices */
 	bool json, quiet;
 };
 

@@ -1,4 +1,4 @@
-/* `quipu-bench catchup`: measures how fast a lagging node recovers from snapshots, and how that
+/* `quipu-harness catchup`: measures how fast a lagging node recovers from snapshots, and how that
  * affects the latency of concurrent writes.
  *
  * The last node is killed, and the others receive enough data to truncate their journals past
@@ -7,7 +7,7 @@
  * measures sequential disk writes and loopback throughput. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "tools/quipu-bench/commands.h"
+#include "tests/harness/common/commands.h"
 #include "tools/quipu-bench/generator/bodies.h"
 #include "tools/quipu-bench/generator/fleet.h"
 #include "tools/quipu-bench/generator/report.h"
@@ -40,6 +40,7 @@
 
 struct catchup {
 	const struct options *o;
+	unsigned size_mib;
 	struct fleet fleet;
 	struct servers servers;
 	struct user *users;
@@ -357,7 +358,7 @@ static int prepare(struct catchup *catchup, struct err *e)
 
 static int run(struct catchup *catchup, struct report *r, struct err *e)
 {
-	uint64_t mib = catchup->o->size_mib ? catchup->o->size_mib : FILL_MIB, bytes, us = 0;
+	uint64_t mib = catchup->size_mib ? catchup->size_mib : FILL_MIB, bytes, us = 0;
 	struct hist *before = xcalloc(1, sizeof *before), *during = xcalloc(1, sizeof *during);
 	double disk = 0, loopback = 0, rate, bottleneck;
 	int rv = prepare(catchup, e);
@@ -402,16 +403,17 @@ out:
 	return rv;
 }
 
-int bench_catchup(const struct options *o)
+int bench_catchup(const struct harness_options *o)
 {
 	struct catchup *catchup = xcalloc(1, sizeof *catchup);
 	struct err e = { 0 };
 	struct report r;
 	size_t i;
 
-	catchup->o = o;
-	catchup->n = o->connections ? o->connections : SENDERS;
-	report_init(&r, o, "catchup");
+	catchup->o = &o->common;
+	catchup->size_mib = o->size_mib;
+	catchup->n = o->common.connections ? o->common.connections : SENDERS;
+	report_init(&r, &o->common, "catchup");
 	if (run(catchup, &r, &e))
 		report_fail(&r, "%s", e.msg);
 	else

@@ -1,11 +1,11 @@
-/* `quipu-bench failover`: stops and restarts one node after another under load.
+/* `quipu-harness failover`: stops and restarts one node after another under load.
  *
  * After SIGKILL it measures the time until every device receives acks again. After SIGTERM,
  * when the node transfers its leaderships first, it measures ack latency during the shutdown.
  * Both are measured at the devices and include reconnecting to another gateway. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "tools/quipu-bench/commands.h"
+#include "tests/harness/common/commands.h"
 #include "tools/quipu-bench/generator/bodies.h"
 #include "tools/quipu-bench/generator/fleet.h"
 #include "tools/quipu-bench/generator/report.h"
@@ -31,6 +31,7 @@
 
 struct failover {
 	const struct options *o;
+	unsigned rounds;
 	struct fleet fleet;
 	struct servers servers;
 	struct user *users;
@@ -221,7 +222,7 @@ static int prepare(struct failover *failover, struct err *e)
 
 static int run(struct failover *failover, struct report *r, struct err *e)
 {
-	unsigned n = failover->o->rounds ? failover->o->rounds : 10, i;
+	unsigned n = failover->rounds ? failover->rounds : 10, i;
 	bool kills = !failover->o->only || strcmp(failover->o->only, "kill") == 0,
 	     stops = !failover->o->only || strcmp(failover->o->only, "stop") == 0;
 	int rv = prepare(failover, e);
@@ -245,16 +246,17 @@ static int run(struct failover *failover, struct report *r, struct err *e)
 	return rv;
 }
 
-int bench_failover(const struct options *o)
+int bench_failover(const struct harness_options *o)
 {
 	struct failover *failover = xcalloc(1, sizeof *failover);
 	struct err e = { 0 };
 	struct report r;
 	size_t i;
 
-	failover->o = o;
-	failover->n = o->connections ? o->connections : SENDERS;
-	report_init(&r, o, "failover");
+	failover->o = &o->common;
+	failover->rounds = o->rounds;
+	failover->n = o->common.connections ? o->common.connections : SENDERS;
+	report_init(&r, &o->common, "failover");
 	report_u64(&r, "connections", failover->n);
 	if (run(failover, &r, &e))
 		report_fail(&r, "%s", e.msg);
