@@ -1,4 +1,5 @@
 /* Parses and classifies numeric IP addresses, and matches them against CIDR ranges. */
+#include "base/decimal.h"
 #include "base/ipaddr.h"
 
 #include <arpa/inet.h>
@@ -45,26 +46,14 @@ static int parse_address(struct in6_addr *out, const char *p, const char *end)
 	return inet_pton(AF_INET6, text, out) == 1 ? AF_INET6 : AF_UNSPEC;
 }
 
-static bool parse_decimal(unsigned *out, const char *p, const char *end, unsigned max)
-{
-	if (p == end)
-		return false;
-	for (*out = 0; p < end; p++) {
-		*out = *out * 10 + (unsigned)(*p - '0');
-		if (*p < '0' || *p > '9' || *out > max)
-			return false;
-	}
-	return true;
-}
-
 bool ipaddr_parse(struct in6_addr *out, const char *text, size_t len)
 {
 	const char *end = text + len, *colon = memrchr(text, ':', len);
-	unsigned port;
+	uint64_t port;
 
 	if (parse_address(out, text, end) != AF_UNSPEC)
 		return true;
-	if (colon && parse_decimal(&port, colon + 1, end, UINT16_MAX))
+	if (colon && decimal_parse(colon + 1, end - colon - 1, UINT16_MAX, &port))
 		end = colon;
 	if (end - text >= 2 && text[0] == '[' && end[-1] == ']')
 		return parse_address(out, text + 1, end - 1) == AF_INET6;
@@ -93,11 +82,12 @@ static bool parse_range(struct cidr *range, const char *text, size_t len)
 {
 	const char *end = text + len, *slash = memchr(text, '/', len);
 	int family = parse_address(&range->network, text, slash ? slash : end);
-	unsigned implied = family == AF_INET ? V4_PREFIX_BITS : 0, bits = 128 - implied;
+	uint64_t implied = family == AF_INET ? V4_PREFIX_BITS : 0, bits = 128 - implied;
 
-	if (family == AF_UNSPEC || (slash && !parse_decimal(&bits, slash + 1, end, bits)))
+	if (family == AF_UNSPEC ||
+	    (slash && !decimal_parse(slash + 1, end - slash - 1, bits, &bits)))
 		return false;
-	range->bits = implied + bits;
+	range->bits = (unsigned)(implied + bits);
 	return true;
 }
 

@@ -2,6 +2,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/crypto/sign.h"
+#include "base/minmax.h"
 #include "base/server/key_files.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
@@ -335,11 +336,6 @@ void gateway_flush(struct gateway *g)
 	http_flush(g->http);
 	gateway_loops_flush(g->loops);
 	ws_server_flush(g->ws);
-}
-
-static uint64_t min_u64(uint64_t a, uint64_t b)
-{
-	return a < b ? a : b;
 }
 
 uint64_t gateway_deadline_us(const struct gateway *g)

@@ -363,10 +363,7 @@ static int uv_list(struct disk *d, const char *dir,
 	while ((void)(errno = 0), (de = readdir(dp))) {
 		if (!strcmp(de->d_name, ".") || !strcmp(de->d_name, ".."))
 			continue;
-		if (n == cap) {
-			cap = cap ? 2 * cap : 32;
-			names = xrealloc(names, cap * sizeof *names);
-		}
+		ARRAY_MAKE_ROOM(names, n, cap, 32);
 		names[n++] = xstrdup(de->d_name);
 	}
 	if (errno)

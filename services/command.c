@@ -149,29 +149,26 @@ void cmd_encode(struct buf *out, const struct cmd *c)
 
 static int send_decode(struct cmd_send *s, struct cursor *c, struct err *e)
 {
-	const uint8_t *mid;
 	size_t n;
 
 	s->to = cursor_u64(c);
 	s->from = cursor_u64(c);
-	s->device = (uint32_t)cursor_varint_max(c, UINT32_MAX);
+	s->device = cursor_varint32(c);
 	s->part = cursor_u8(c);
 	s->cls = cursor_u8(c);
-	s->flags = (uint32_t)cursor_varint_max(c, UINT32_MAX);
+	s->flags = cursor_varint32(c);
 	s->ttl = (uint32_t)cursor_varint_max(c, TTL_MAX_S);
 	s->seq = cursor_varint_max(c, U53_MAX);
 	s->after = cursor_varint_max(c, U53_MAX);
 	s->seen = cursor_varint_max(c, U53_MAX);
-	mid = cursor_bytes(c, 16);
-	if (mid)
-		memcpy(s->mid, mid, 16);
+	cursor_copy(c, s->mid, 16);
 	if (s->part) {
-		s->origin_shard = (uint32_t)cursor_varint_max(c, UINT32_MAX);
+		s->origin_shard = cursor_varint32(c);
 		s->origin_offset = cursor_varint_max(c, U53_MAX);
 		s->origin_lamport = cursor_varint_max(c, U53_MAX);
 	}
 	if (chat_is_group(s->to))
-		s->group_epoch = (uint32_t)cursor_varint_max(c, UINT32_MAX);
+		s->group_epoch = cursor_varint32(c);
 	s->headers = cursor_lv(c, RECORD_HEADERS_MAX, &n);
 	s->headers_len = (uint32_t)n;
 	s->body = cursor_lv(c, BODY_MAX, &n);
@@ -249,7 +246,7 @@ struct send_result send_result_decode(int err, const struct fsm_result *result)
 	in = cursor_of(result->data, result->len);
 	if (r.status == ST_OK) {
 		r.dup = cursor_u8(&in);
-		r.shard = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
+		r.shard = cursor_varint32(&in);
 		r.lamport = cursor_varint(&in);
 		r.stamp = cursor_varint(&in);
 		r.offset = cursor_varint(&in);
@@ -258,9 +255,9 @@ struct send_result send_result_decode(int err, const struct fsm_result *result)
 		r.copy_bytes = cursor_varint(&in);
 	} else if (result->len) { /* a send that did not reach the shard has only a status */
 		r.retry_ms = cursor_varint(&in);
-		r.limit = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
-		r.group_epoch = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
-		r.ack_shard = (uint32_t)cursor_varint_max(&in, UINT32_MAX);
+		r.limit = cursor_varint32(&in);
+		r.group_epoch = cursor_varint32(&in);
+		r.ack_shard = cursor_varint32(&in);
 	}
 	return in.bad ? (struct send_result){ .status = ERR_UNKNOWN_OUTCOME } : r;
 }

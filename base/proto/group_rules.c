@@ -344,14 +344,6 @@ void groupstate_encode(struct buf *out, const struct groupstate *s)
 	}
 }
 
-static void read_bytes(struct cursor *c, void *out, size_t n)
-{
-	const uint8_t *p = cursor_bytes(c, n);
-
-	if (p)
-		memcpy(out, p, n);
-}
-
 static void get_members(struct cursor *c, struct groupstate *s)
 {
 	uint64_t n = cursor_varint(c), i;
@@ -385,10 +377,10 @@ int groupstate_decode(struct groupstate *s, const void *p, size_t n, struct err 
 	memset(s, 0, sizeof *s);
 	s->group = cursor_u64(&c);
 	s->epoch = cursor_u32(&c);
-	read_bytes(&c, s->hash, sizeof s->hash);
+	cursor_copy(&c, s->hash, sizeof s->hash);
 	s->rules = cursor_u32(&c);
 	s->timer = cursor_u32(&c);
-	read_bytes(&c, s->invite_key, sizeof s->invite_key);
+	cursor_copy(&c, s->invite_key, sizeof s->invite_key);
 	title = cursor_lv(&c, sizeof s->title, &len);
 	if (len)
 		memcpy(s->title, title, len);

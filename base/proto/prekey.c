@@ -51,16 +51,6 @@ bool prekey_kem_key_ok(const uint8_t key[PREKEY_KEM_LEN])
 
 /* ---- Encoding and decoding --------------------------------------------------------------- */
 
-static void read_bytes(struct cursor *c, void *out, size_t n)
-{
-	const uint8_t *p = cursor_bytes(c, n);
-
-	if (p)
-		memcpy(out, p, n);
-	else
-		memset(out, 0, n);
-}
-
 void prekey_signed_put(struct buf *out, const struct prekey_signed *k)
 {
 	buf_u8(out, k->suite);
@@ -73,8 +63,8 @@ void prekey_signed_get(struct cursor *c, struct prekey_signed *k)
 {
 	k->suite = cursor_u8(c);
 	k->id = cursor_u32(c);
-	read_bytes(c, k->key, sizeof k->key);
-	read_bytes(c, k->signature, sizeof k->signature);
+	cursor_copy(c, k->key, sizeof k->key);
+	cursor_copy(c, k->signature, sizeof k->signature);
 	if (k->id == 0 || !prekey_dh_key_ok(k->key) ||
 	    (k->suite != PREKEY_SUITE_CLASSIC && k->suite != PREKEY_SUITE_HYBRID))
 		c->bad = true;
@@ -89,7 +79,7 @@ void prekey_one_time_put(struct buf *out, const struct prekey_one_time *k)
 void prekey_one_time_get(struct cursor *c, struct prekey_one_time *k)
 {
 	k->id = cursor_u32(c);
-	read_bytes(c, k->key, sizeof k->key);
+	cursor_copy(c, k->key, sizeof k->key);
 	if (k->id == 0 || !prekey_dh_key_ok(k->key))
 		c->bad = true;
 }
@@ -106,8 +96,8 @@ void prekey_kem_get(struct cursor *c, struct prekey_kem *k)
 {
 	k->kind = cursor_u8(c);
 	k->id = cursor_u32(c);
-	read_bytes(c, k->key, sizeof k->key);
-	read_bytes(c, k->signature, sizeof k->signature);
+	cursor_copy(c, k->key, sizeof k->key);
+	cursor_copy(c, k->signature, sizeof k->signature);
 	if (k->id == 0 || !prekey_kem_key_ok(k->key) ||
 	    (k->kind != PREKEY_ONE_TIME && k->kind != PREKEY_LAST_RESORT))
 		c->bad = true;
@@ -186,7 +176,7 @@ int prekey_bundle_decode(struct prekey_bundle *b, const void *p, size_t n, struc
 	memset(b, 0, sizeof *b);
 	b->device = cursor_u32(&c);
 	b->list_epoch = cursor_u32(&c);
-	read_bytes(&c, b->identity, sizeof b->identity);
+	cursor_copy(&c, b->identity, sizeof b->identity);
 	prekey_signed_get(&c, &b->signed_key);
 	flags = cursor_u8(&c);
 	b->has_one_time = flags & HAS_ONE_TIME;

@@ -7,6 +7,7 @@
  * WIRE_DEPTH_MAX limit the size of objects. */
 #include "base/assert.h"
 #include "base/codec/base64.h"
+#include "base/codec/hex.h"
 #include "base/codec/utf8.h"
 #include "base/proto/wire_impl.h"
 
@@ -78,14 +79,11 @@ static int parse_hex4(struct json_parser *j, uint32_t *out)
 	if (j->end - j->p < 4)
 		return syntax_error(j, "truncated escape sequence");
 	for (i = 0; i < 4; i++) {
-		char ch = *j->p++, low = (char)(ch | 0x20);
+		int digit = hex_digit(*j->p++);
 
-		if (ch >= '0' && ch <= '9')
-			*out = *out << 4 | (uint32_t)(ch - '0');
-		else if (low >= 'a' && low <= 'f')
-			*out = *out << 4 | (uint32_t)(low - 'a' + 10);
-		else
+		if (digit < 0)
 			return syntax_error(j, "invalid escape sequence");
+		*out = *out << 4 | (uint32_t)digit;
 	}
 	return 0;
 }

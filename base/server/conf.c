@@ -1,6 +1,7 @@
 /* Parses, validates and prints the server configuration. The settings are declared in conf.tbl. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/decimal.h"
 #include "base/os/addr.h"
 #include "base/server/conf.h"
 
@@ -265,15 +266,9 @@ static int set_value(struct conf *c, const struct setting *setting, const char *
 /* Parses the N of a [peers] entry `N = host:port`. Returns 0 if it is not a valid node ID. */
 static uint64_t parse_node_id(const char *key)
 {
-	uint64_t id = 0;
-	const char *p;
+	uint64_t id;
 
-	if (*key < '1' || *key > '9')
-		return 0;
-	for (p = key; isdigit((unsigned char)*p); p++)
-		if ((id = id * 10 + (uint64_t)(*p - '0')) > NODE_ID_MAX)
-			return 0;
-	return *p ? 0 : id;
+	return *key != '0' && decimal_parse(key, strlen(key), NODE_ID_MAX, &id) ? id : 0;
 }
 
 static int set_peer(struct conf *c, uint64_t id, const char *value, struct err *e)

@@ -1,10 +1,10 @@
 /* Builds the requests of a tus resumable upload and interprets the responses. See tus.h. */
-#include "client/attachments/tus.h"
 #include "base/assert.h"
 #include "base/backoff.h"
 #include "base/codec/base64.h"
 #include "base/codec/hex.h"
 #include "base/minmax.h"
+#include "client/attachments/tus.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -143,27 +143,17 @@ static void retry_request(struct tus *t, const struct client_response *response)
 	schedule_retry(t, response ? response->retry_s : 0);
 }
 
-static int parse_hex_digit(char c)
-{
-	return c >= '0' && c <= '9' ? c - '0' : c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 /* Extracts only the object ID from Location, so that the upload cannot be redirected. */
 static bool parse_location(struct tus *t, const struct client_response *response)
 {
-	size_t n, i;
+	char id[33] = "";
+	size_t n;
 	const char *p = client_response_header(response, "Location", &n);
 
 	if (!p || n < 33 || p[n - 33] != '/')
 		return false;
-	p += n - 32;
-	for (i = 0; i < 32; i++)
-		if (parse_hex_digit(p[i]) < 0)
-			return false;
-	for (i = 0; i < 16; i++)
-		t->object[i] = (uint8_t)(parse_hex_digit(p[2 * i]) << 4 |
-					 parse_hex_digit(p[2 * i + 1]));
-	return true;
+	memcpy(id, p + n - 32, 32);
+	return hex_decode(t->object, 16, id);
 }
 
 static void on_created(struct tus *t, const struct client_response *response)

@@ -214,10 +214,7 @@ static void merge_entry(struct crdt *d, const struct crdt_entry *entry)
 		}
 		return;
 	}
-	if (d->n == d->cap) {
-		d->cap = d->cap ? 2 * d->cap : 16;
-		d->entries = xrealloc(d->entries, d->cap * sizeof *d->entries);
-	}
+	ARRAY_MAKE_ROOM(d->entries, d->n, d->cap, 16);
 	memmove(d->entries + at + 1, d->entries + at, (d->n - at) * sizeof *d->entries);
 	d->entries[at] = entry_copy(entry);
 	toggle_checksum(d, d->entries[at]);

@@ -2,6 +2,7 @@
  * headers (RFC 9112). */
 #include "base/alloc.h"
 #include "base/codec/base64.h"
+#include "base/decimal.h"
 #include "base/proto/wsframe.h"
 #include "client/delivery/upgrade.h"
 
@@ -98,15 +99,7 @@ static bool next_line(const char **p, const char *end, struct line *l)
 
 static bool parse_number(struct line l, uint64_t max, uint64_t *v)
 {
-	*v = 0;
-	if (l.n == 0 || l.n > 9)
-		return false;
-	for (; l.n; l.p++, l.n--) {
-		if (*l.p < '0' || *l.p > '9')
-			return false;
-		*v = *v * 10 + (uint64_t)(*l.p - '0');
-	}
-	return *v <= max;
+	return l.n <= 9 && decimal_parse(l.p, l.n, max, v);
 }
 
 /* Parses a line such as "HTTP/1.1 101 Switching Protocols". */

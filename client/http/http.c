@@ -1,5 +1,6 @@
 /* Collects an HTTP response from the host's HTTP client, and signs requests. */
 #include "base/codec/base64.h"
+#include "base/decimal.h"
 #include "base/proto/signed_request.h"
 #include "client/e2ee/pairwise/identity.h"
 #include "client/http/http.h"
@@ -33,12 +34,8 @@ static const char *trim(const char *p, size_t *n)
 /* Parses a decimal number with optional surrounding whitespace. */
 static bool parse_number(const char *p, size_t n, uint64_t *v)
 {
-	size_t digits = 0;
-
 	p = trim(p, &n);
-	for (*v = 0; n && *p >= '0' && *p <= '9' && digits < 13; p++, n--, digits++)
-		*v = *v * 10 + (uint64_t)(*p - '0');
-	return digits && n == 0;
+	return n <= 13 && decimal_parse(p, n, UINT64_MAX, v);
 }
 
 static bool has_header_name(const char *line, size_t n, const char *name)

@@ -153,10 +153,7 @@ int shard_propose(struct shard *s, const void *cmd, size_t len, const struct wai
 		if (!batch_has_room(s, len, &cost))
 			return ERR_BUSY;
 	}
-	if (b->n == b->cap) {
-		b->cap = b->cap ? 2 * b->cap : 16;
-		b->waiters = xrealloc(b->waiters, b->cap * sizeof *b->waiters);
-	}
+	ARRAY_MAKE_ROOM(b->waiters, b->n, b->cap, 16);
 	b->waiters[b->n++] = *w;
 	shard_schedule(s);
 	b->records += cost.records;

@@ -52,10 +52,7 @@ void raft_group_stop(struct raft_group *g)
 
 void changes_add(struct raft_group *g, uint64_t index)
 {
-	if (g->n_changes == g->cap_changes) {
-		g->cap_changes = g->cap_changes ? 2 * g->cap_changes : 4;
-		g->changes = xrealloc(g->changes, g->cap_changes * sizeof *g->changes);
-	}
+	ARRAY_MAKE_ROOM(g->changes, g->n_changes, g->cap_changes, 4);
 	g->changes[g->n_changes++] = index;
 }
 

@@ -16,10 +16,7 @@ static void batch_add(struct peer_batch *b, struct entry *entry, size_t len)
 		b->pieces[b->n - 1].len += len;
 		return;
 	}
-	if (b->n == b->cap) {
-		b->cap = b->cap ? 2 * b->cap : 16;
-		b->pieces = xrealloc(b->pieces, b->cap * sizeof *b->pieces);
-	}
+	ARRAY_MAKE_ROOM(b->pieces, b->n, b->cap, 16);
 	b->pieces[b->n].entry = entry;
 	b->pieces[b->n].len = len;
 	b->n++;

@@ -10,6 +10,7 @@
  * connection then ends as well. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/timestamp.h"
 #include "gateway/http/flow.h"
 #include "gateway/http/response.h"
 
@@ -18,7 +19,6 @@
 #include <microhttpd.h>
 #include <stdlib.h>
 #include <sys/socket.h>
-#include <time.h>
 
 #define READ_LOW_WATER (16u << 10) /* bytes that must be readable before the poll fires */
 
@@ -44,17 +44,6 @@ bool http_direct_begin(struct http_req *r)
 	return rv;
 }
 
-static void put_date(struct buf *out, uint64_t wall_ms)
-{
-	time_t t = (time_t)(wall_ms / 1000);
-	char text[64];
-	struct tm tm;
-
-	gmtime_r(&t, &tm);
-	strftime(text, sizeof text, "%a, %d %b %Y %H:%M:%S GMT", &tm);
-	buf_printf(out, "Date: %s\r\n", text);
-}
-
 static void put_field(void *out, const char *name, const char *value)
 {
 	buf_printf(out, "%s: %s\r\n", name, value);
@@ -64,9 +53,11 @@ static void put_field(void *out, const char *name, const char *value)
  * they are added explicitly here. */
 static void serialize_response(struct http_req *r, struct buf *out)
 {
+	char date[TIMESTAMP_SIZE];
+
 	r->conn->close = true;
 	buf_printf(out, "HTTP/1.1 %u %s\r\n", r->status, MHD_get_reason_phrase_for(r->status));
-	put_date(out, http_wall_ms(r));
+	buf_printf(out, "Date: %s\r\n", timestamp_format_http(date, http_wall_ms(r)));
 	http_response_fields(r, put_field, out);
 	if (r->status != 204) /* a 204 response must not have a Content-Length */
 		buf_printf(out, "Content-Length: %" PRIu64 "\r\n", http_response_length(r));

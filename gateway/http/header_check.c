@@ -1,4 +1,5 @@
 /* Validates HTTP request headers against a strict subset of RFC 9110 and RFC 9112. */
+#include "base/codec/hex.h"
 #include "gateway/http/header_check.h"
 
 #include <stdint.h>
@@ -22,17 +23,6 @@ static bool is_token(const char *p, size_t n)
 		if (!is_tchar(p[i]))
 			return false;
 	return n > 0;
-}
-
-static int hex_digit_value(char c)
-{
-	if (c >= '0' && c <= '9')
-		return c - '0';
-	if (c >= 'a' && c <= 'f')
-		return c - 'a' + 10;
-	if (c >= 'A' && c <= 'F')
-		return c - 'A' + 10;
-	return -1;
 }
 
 /* `dots` is the number of dots in a path segment, or UINT32_MAX if it has other characters. */
@@ -59,8 +49,8 @@ static const char *check_target(const char *p, size_t n)
 		if (c <= 0x20 || c >= 0x7f || strchr("\"<>\\^`{|}#", c))
 			return "the request target contains an illegal character";
 		if (c == '%') {
-			int hi = i + 2 < n ? hex_digit_value(p[i + 1]) : -1;
-			int lo = i + 2 < n ? hex_digit_value(p[i + 2]) : -1;
+			int hi = i + 2 < n ? hex_digit(p[i + 1]) : -1;
+			int lo = i + 2 < n ? hex_digit(p[i + 2]) : -1;
 
 			if (hi < 0 || lo < 0)
 				return "the request target contains a malformed percent escape";

@@ -2,6 +2,7 @@
  * provides access to request headers and query parameters. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/decimal.h"
 #include "base/server/metric.h"
 #include "gateway/http/metrics.h"
 #include "gateway/http/request.h"
@@ -295,24 +296,11 @@ const char *http_query_param(struct http_req *r, const char *name)
 bool http_query_u64(struct http_req *r, const char *name, uint64_t max, uint64_t *v, bool *invalid)
 {
 	const char *s = http_query_param(r, name);
-	uint64_t n = 0;
 
-	if (!s)
+	if (!s || *invalid)
 		return false;
-	if (!*s || strlen(s) > 16)
-		*invalid = true;
-	for (; *s && !*invalid; s++) {
-		if (*s < '0' || *s > '9')
-			*invalid = true;
-		else
-			n = n * 10 + (uint64_t)(*s - '0');
-	}
-	if (n > max)
-		*invalid = true;
-	if (*invalid)
-		return false;
-	*v = n;
-	return true;
+	*invalid = strlen(s) > 16 || !decimal_parse(s, strlen(s), max, v);
+	return !*invalid;
 }
 
 void http_rate_limited(struct http_req *r, const char *bucket, uint64_t ms)

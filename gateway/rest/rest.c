@@ -5,12 +5,12 @@
 #include "base/codec/hex.h"
 #include "base/crypto/hash.h"
 #include "base/server/logf.h"
+#include "base/timestamp.h"
 #include "gateway/rest/rest.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 #define IDEMPOTENCY_KEY_MAX 64
 #define JSON_VALUES_MAX 2048
@@ -101,13 +101,9 @@ const struct buf *rest_parse_bytes(struct http_req *r, const char *name)
 
 void rest_put_time(struct json_writer *w, const char *name, uint64_t wall_ms)
 {
-	time_t seconds = (time_t)(wall_ms / 1000);
-	char text[32];
-	struct tm tm;
+	char text[TIMESTAMP_SIZE];
 
-	gmtime_r(&seconds, &tm);
-	strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%SZ", &tm);
-	json_put_string(w, name, text);
+	json_put_string(w, name, timestamp_format(text, wall_ms));
 }
 
 void rest_reply_frame(struct http_req *r, const struct wire *w)

@@ -73,10 +73,7 @@ void jindex_append(struct jindex *x, uint64_t index, const struct jlocation *p)
 		x->head = x->n = 0;
 		x->s.first_index = index;
 	}
-	if (x->head + x->n == x->cap) {
-		x->cap = x->cap ? 2 * x->cap : 64;
-		x->locations = xrealloc(x->locations, x->cap * sizeof *x->locations);
-	}
+	ARRAY_MAKE_ROOM(x->locations, x->head + x->n, x->cap, 64);
 	x->locations[x->head + x->n++] = *p;
 	x->s.last_index = index;
 	x->s.last_term = p->term;

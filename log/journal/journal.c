@@ -92,10 +92,7 @@ static uint32_t count_present_shards(const struct journal *j)
 
 static void iov_add(struct journal *j, unsigned *n, const void *p, size_t len)
 {
-	if (*n == j->iov_cap) {
-		j->iov_cap = j->iov_cap ? 2 * j->iov_cap : 256;
-		j->iov = xrealloc(j->iov, j->iov_cap * sizeof *j->iov);
-	}
+	ARRAY_MAKE_ROOM(j->iov, *n, j->iov_cap, 256);
 	j->iov[*n].iov_base = (void *)(uintptr_t)p;
 	j->iov[(*n)++].iov_len = len;
 }
@@ -156,12 +153,7 @@ static void put_request(struct journal *j, struct journal_req *r, unsigned *n, u
 		jr_put(e->rec, JR_ENTRY, j->ring.files[j->ring.cur].file_seq, r->shard, e->term,
 		       e->index, entry_payload(e), e->len);
 		iov_add(j, n, e->rec, e->rec_len);
-		if (j->n_entry_offsets == j->cap_entry_offsets) {
-			j->cap_entry_offsets = j->cap_entry_offsets ? 2 * j->cap_entry_offsets :
-								      256;
-			j->entry_offsets = xrealloc(j->entry_offsets,
-						    j->cap_entry_offsets * sizeof(uint64_t));
-		}
+		ARRAY_MAKE_ROOM(j->entry_offsets, j->n_entry_offsets, j->cap_entry_offsets, 256);
 		j->entry_offsets[j->n_entry_offsets++] = *off;
 		*off += e->rec_len;
 		put_u32(row + 4, get_u32(row + 4) + 1);

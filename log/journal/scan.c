@@ -66,20 +66,14 @@ struct scan {
 
 static void add_batch(struct scan *sc, struct scanned_batch f)
 {
-	if (sc->n == sc->cap) {
-		sc->cap = sc->cap ? 2 * sc->cap : 256;
-		sc->batches = xrealloc(sc->batches, sc->cap * sizeof *sc->batches);
-	}
+	ARRAY_MAKE_ROOM(sc->batches, sc->n, sc->cap, 256);
 	sc->batches[sc->n++] = f;
 }
 
 static void add_record(struct scan *sc, const struct journal_record *r, uint64_t off)
 {
 	jring_use_shard(sc->ring, r->shard);
-	if (sc->n_recs == sc->cap_recs) {
-		sc->cap_recs = sc->cap_recs ? 2 * sc->cap_recs : 1024;
-		sc->recs = xrealloc(sc->recs, sc->cap_recs * sizeof *sc->recs);
-	}
+	ARRAY_MAKE_ROOM(sc->recs, sc->n_recs, sc->cap_recs, 1024);
 	sc->recs[sc->n_recs++] = (struct scanned_record){
 		.term = r->term,
 		.index = r->index,

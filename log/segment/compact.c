@@ -250,10 +250,7 @@ static int open_files(struct compaction *c, struct err *e)
 
 static void add_location(struct compaction *c, const struct frame *f)
 {
-	if (c->n_locations == c->cap_locations) {
-		c->cap_locations = c->cap_locations ? 2 * c->cap_locations : 256;
-		c->locations = xrealloc(c->locations, c->cap_locations * sizeof *c->locations);
-	}
+	ARRAY_MAKE_ROOM(c->locations, c->n_locations, c->cap_locations, 256);
 	c->locations[c->n_locations++] = (struct frame_location){ f->base, (uint32_t)c->res.bytes,
 								  f->count };
 }

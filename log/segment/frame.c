@@ -208,19 +208,8 @@ void frame_iter_init(struct frame_iter *it, const struct frame *f, const struct 
 	it->i = 0;
 }
 
-/* Rejects values above 32 bits, which would otherwise give a number several encodings. */
-static uint32_t read_varint32(struct cursor *c)
-{
-	uint64_t v = cursor_varint(c);
-
-	if (v > UINT32_MAX)
-		c->bad = true;
-	return (uint32_t)v;
-}
-
 static void get_canonical(struct cursor *c, struct record *r)
 {
-	const uint8_t *p;
 	size_t n;
 
 	r->kind = cursor_u8(c);
@@ -232,25 +221,23 @@ static void get_canonical(struct cursor *c, struct record *r)
 	r->key = cursor_u64(c);
 	r->n = cursor_varint(c);
 	r->sender = cursor_u64(c);
-	r->device = read_varint32(c);
+	r->device = cursor_varint32(c);
 	r->seq = cursor_varint(c);
 	r->after = cursor_varint(c);
-	p = cursor_bytes(c, 16);
-	if (p)
-		memcpy(r->mid, p, 16);
-	r->msg_flags = read_varint32(c);
-	r->ttl = read_varint32(c);
+	cursor_copy(c, r->mid, 16);
+	r->msg_flags = cursor_varint32(c);
+	r->ttl = cursor_varint32(c);
 	r->source_shard = 0;
 	r->offset = r->source_offset = r->source_lamport = 0;
 	if (r->flags & RECORD_HAS_SOURCE) {
-		r->source_shard = read_varint32(c);
+		r->source_shard = cursor_varint32(c);
 		r->source_offset = cursor_varint(c);
 		r->source_lamport = cursor_varint(c);
 	}
 	r->first_shard = 0;
 	r->first_offset = r->first_lamport = r->first_time_ms = 0;
 	if (r->flags & RECORD_MOVED) {
-		r->first_shard = read_varint32(c);
+		r->first_shard = cursor_varint32(c);
 		r->first_offset = cursor_varint(c);
 		r->first_lamport = cursor_varint(c);
 		r->first_time_ms = cursor_varint(c);
@@ -261,7 +248,6 @@ static void get_canonical(struct cursor *c, struct record *r)
 
 static void get_content(struct cursor *c, struct record *r)
 {
-	const uint8_t *p;
 	size_t n;
 
 	if (r->flags & RECORD_REDACTED) {
@@ -272,9 +258,7 @@ static void get_content(struct cursor *c, struct record *r)
 		return;
 	}
 	r->content_hash = NULL;
-	p = cursor_bytes(c, 16);
-	if (p)
-		memcpy(r->nonce, p, 16);
+	cursor_copy(c, r->nonce, 16);
 	r->payload = cursor_lv(c, RECORD_PAYLOAD_MAX, &n);
 	r->payload_len = (uint32_t)n;
 }

@@ -46,10 +46,7 @@ static void add_summary(struct segment_scanner *s, const struct record *r)
 {
 	struct record_summary *f;
 
-	if (s->n == s->cap) {
-		s->cap = s->cap ? 2 * s->cap : 1024;
-		s->summaries = xrealloc(s->summaries, s->cap * sizeof *s->summaries);
-	}
+	ARRAY_MAKE_ROOM(s->summaries, s->n, s->cap, 1024);
 	f = &s->summaries[s->n++];
 	*f = (struct record_summary){
 		.offset = r->offset,

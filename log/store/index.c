@@ -78,10 +78,7 @@ void sindex_cache(struct store *s, struct segment *seg)
 
 static uint32_t add_location(struct sindex *x, uint64_t base, uint32_t off, uint32_t count)
 {
-	if (x->n_locations == x->cap_locations) {
-		x->cap_locations = x->cap_locations ? 2 * x->cap_locations : 64;
-		x->locations = xrealloc(x->locations, x->cap_locations * sizeof *x->locations);
-	}
+	ARRAY_MAKE_ROOM(x->locations, x->n_locations, x->cap_locations, 64);
 	x->locations[x->n_locations] = (struct frame_location){ base, off, count };
 	return x->n_locations++;
 }

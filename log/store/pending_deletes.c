@@ -27,10 +27,7 @@ static const uint8_t *row_key(uint8_t key[KEY_LEN], uint64_t base, uint32_t gen)
 
 static void append(struct pending_deletes *d, uint64_t base, uint32_t gen, uint64_t bytes)
 {
-	if (d->n == d->cap) {
-		d->cap = d->cap ? 2 * d->cap : 8;
-		d->list = xrealloc(d->list, d->cap * sizeof *d->list);
-	}
+	ARRAY_MAKE_ROOM(d->list, d->n, d->cap, 8);
 	d->list[d->n++] = (struct pending_delete){ base, bytes, gen };
 }
 

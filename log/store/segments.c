@@ -59,10 +59,7 @@ static struct segment *append_segment(struct store *s)
 {
 	struct segment *seg;
 
-	if (s->n_segs == s->cap_segs) {
-		s->cap_segs = s->cap_segs ? 2 * s->cap_segs : 8;
-		s->segs = xrealloc(s->segs, s->cap_segs * sizeof *s->segs);
-	}
+	ARRAY_MAKE_ROOM(s->segs, s->n_segs, s->cap_segs, 8);
 	seg = &s->segs[s->n_segs++];
 	memset(seg, 0, sizeof *seg);
 	return seg;

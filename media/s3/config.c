@@ -1,6 +1,7 @@
 /* Parsers for s3:// URLs and AWS credentials files. s3_config.h describes both formats. */
 #include "base/assert.h"
 #include "base/crypto/secret.h"
+#include "base/decimal.h"
 #include "media/s3/config.h"
 
 #include <stdio.h>
@@ -31,12 +32,7 @@ static bool copy_string(char *to, size_t size, const char *s, size_t n, const ch
 
 static bool parse_number(uint64_t *to, const char *s, size_t n, uint64_t min, uint64_t max)
 {
-	char text[8];
-
-	if (!n || !copy_string(text, sizeof text, s, n, "0123456789"))
-		return false;
-	*to = strtoull(text, NULL, 10);
-	return *to >= min && *to <= max;
+	return n <= 7 && decimal_parse(s, n, max, to) && *to >= min;
 }
 
 static bool parse_choice(bool *to, const char *s, size_t n, const char *yes, const char *no)

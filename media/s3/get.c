@@ -1,11 +1,13 @@
 /* Reads the metadata (HEAD) or a byte range (GET) of an object in an S3 bucket. After a failure,
  * a download continues from the first byte that it has not received. */
 #include "base/codec/hex.h"
+#include "base/decimal.h"
 #include "media/s3/operations.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #define READ_AHEAD_MAX (S3_CHUNK - (16u << 10)) /* leaves room for one more libcurl write */
 
@@ -19,12 +21,7 @@ struct download {
 
 static bool parse_number(const char *s, uint64_t *v)
 {
-	char *end;
-
-	if (!s || *s < '0' || *s > '9')
-		return false;
-	*v = strtoull(s, &end, 10);
-	return !*end && *v < 1ull << 63;
+	return s && decimal_parse(s, strlen(s), INT64_MAX, v);
 }
 
 static bool parse_digest(const struct s3_job *job, uint8_t digest[32])

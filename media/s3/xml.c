@@ -1,5 +1,6 @@
 /* Extracts errors, listings and upload IDs from S3 responses, using Expat. */
 #include "base/assert.h"
+#include "base/codec/hex.h"
 #include "media/s3/xml.h"
 
 #include <expat.h>
@@ -121,20 +122,11 @@ void s3_parse_error(const void *p, size_t n, struct s3_error *f)
 		s3_parse_xml(p, n, on_error_element, f, NULL);
 }
 
-static int hex_digit_value(char c)
-{
-	if (c >= '0' && c <= '9')
-		return c - '0';
-	c |= 0x20;
-	return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 /* Decodes a URL-encoded key. %00 stays encoded, because NUL separates the keys in `out`. */
 static void decode_key(struct buf *out, const char *s)
 {
 	for (; *s; s++) {
-		int high = *s == '%' ? hex_digit_value(s[1]) : -1,
-		    low = high < 0 ? -1 : hex_digit_value(s[2]);
+		int high = *s == '%' ? hex_digit(s[1]) : -1, low = high < 0 ? -1 : hex_digit(s[2]);
 
 		if (low >= 0 && (high || low)) {
 			buf_u8(out, (uint8_t)(high << 4 | low));

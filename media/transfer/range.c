@@ -1,7 +1,9 @@
 /* Parses a single byte range of an HTTP Range header. */
+#include "base/decimal.h"
 #include "media/transfer/range.h"
 
 #include <stdbool.h>
+#include <string.h>
 #include <strings.h>
 
 #define DIGITS_MAX 19 /* numbers must be shorter than this, so that they cannot overflow */
@@ -9,16 +11,11 @@
 /* Parses a decimal number and advances *s. Returns false if it is missing or too long. */
 static bool parse_number(const char **s, uint64_t *v)
 {
-	const char *p = *s;
+	size_t n = strspn(*s, "0123456789");
 
-	for (*v = 0; *p >= '0' && *p <= '9'; p++) {
-		if (p - *s == DIGITS_MAX - 1)
-			return false;
-		*v = *v * 10 + (uint64_t)(*p - '0');
-	}
-	if (p == *s)
+	if (n >= DIGITS_MAX || !decimal_parse(*s, n, UINT64_MAX, v))
 		return false;
-	*s = p;
+	*s += n;
 	return true;
 }
 

@@ -1,30 +1,15 @@
-/* Parses and formats the header values of the tus resumable upload protocol. */
+/* Parses the header values of the tus resumable upload protocol. */
 #include "base/codec/base64.h"
+#include "base/codec/hex.h"
+#include "base/decimal.h"
 #include "media/transfer/tus.h"
 
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 bool tus_parse_number(const char *s, uint64_t max, uint64_t *v)
 {
-	*v = 0;
-	if (!*s || strlen(s) > 15)
-		return false;
-	for (; *s; s++) {
-		if (*s < '0' || *s > '9')
-			return false;
-		*v = *v * 10 + (uint64_t)(*s - '0');
-	}
-	return *v <= max;
-}
-
-static int hex_digit_value(uint8_t c)
-{
-	return c >= '0' && c <= '9' ? c - '0' :
-	       c >= 'a' && c <= 'f' ? c - 'a' + 10 :
-	       c >= 'A' && c <= 'F' ? c - 'A' + 10 :
-				      -1;
+	return strlen(s) <= 15 && decimal_parse(s, strlen(s), max, v);
 }
 
 static bool parse_digest(const struct buf *b, uint8_t digest[SHA256_LEN])
@@ -38,7 +23,7 @@ static bool parse_digest(const struct buf *b, uint8_t digest[SHA256_LEN])
 	if (b->len != 2 * SHA256_LEN)
 		return false;
 	for (i = 0; i < SHA256_LEN; i++) {
-		int hi = hex_digit_value(b->data[2 * i]), lo = hex_digit_value(b->data[2 * i + 1]);
+		int hi = hex_digit(b->data[2 * i]), lo = hex_digit(b->data[2 * i + 1]);
 
 		if (hi < 0 || lo < 0)
 			return false;
@@ -121,13 +106,4 @@ bool tus_parse_checksum(const char *s, struct tus_checksum *c)
 	}
 	buf_release(&b);
 	return valid;
-}
-
-void tus_format_date(char out[32], uint64_t unix_ms)
-{
-	time_t t = (time_t)(unix_ms / 1000);
-	struct tm tm;
-
-	gmtime_r(&t, &tm);
-	strftime(out, 32, "%a, %d %b %Y %H:%M:%S GMT", &tm);
 }

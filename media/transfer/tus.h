@@ -30,7 +30,4 @@ struct tus_checksum {
 };
 bool tus_parse_checksum(const char *s, struct tus_checksum *c);
 
-/* Formats an HTTP date for Upload-Expires (RFC 9110, section 5.6.7). */
-void tus_format_date(char out[32], uint64_t unix_ms);
-
 #endif

@@ -11,10 +11,7 @@
 
 static void append_cell(struct table *t, char *text)
 {
-	if (t->n == t->cap) {
-		t->cap = t->cap ? 2 * t->cap : 64;
-		t->cell = xrealloc(t->cell, t->cap * sizeof *t->cell);
-	}
+	ARRAY_MAKE_ROOM(t->cell, t->n, t->cap, 64);
 	t->cell[t->n++] = text;
 }
 

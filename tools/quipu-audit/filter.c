@@ -1,11 +1,11 @@
 /* Parses and applies the filters of `quipu-audit replay`. */
-#include "tools/quipu-audit/filter.h"
 #include "base/clock.h"
 #include "base/codec/big_endian.h"
 #include "base/codec/hex.h"
 #include "base/minmax.h"
 #include "base/proto/group_change.h"
-#include "tools/lib/timestamp.h"
+#include "base/timestamp.h"
+#include "tools/quipu-audit/filter.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -64,10 +64,7 @@ static struct key_dist_recipient *insert_recipient(struct key_dist *dist, uint64
 		dist->checkpoint[dist->n_checkpoints].iteration = dist->key.iteration;
 		memcpy(dist->checkpoint[dist->n_checkpoints++].chain, dist->key.chain, PRIM_KEY);
 	}
-	if (dist->n == dist->cap) {
-		dist->cap = dist->cap ? 2 * dist->cap : 16;
-		dist->recipients = xrealloc(dist->recipients, dist->cap * sizeof *dist->recipients);
-	}
+	ARRAY_MAKE_ROOM(dist->recipients, dist->n, dist->cap, 16);
 	memmove(&dist->recipients[i + 1], &dist->recipients[i],
 		(dist->n++ - i) * sizeof *dist->recipients);
 	dist->recipients[i] = (struct key_dist_recipient){

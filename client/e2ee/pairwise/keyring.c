@@ -403,32 +403,20 @@ void keyring_encode(const struct keyring *keyring, struct buf *out)
 	}
 }
 
-static uint32_t decode_id(struct cursor *c)
-{
-	uint64_t v = cursor_varint(c);
-
-	if (v > UINT32_MAX)
-		c->bad = true;
-	return c->bad ? 0 : (uint32_t)v;
-}
-
 static void decode_key(struct keyring *keyring, struct cursor *c)
 {
 	struct keyring_key *k = add_key(keyring);
 	uint8_t flags;
-	const uint8_t *secret;
 
 	k->kind = cursor_u8(c);
 	flags = cursor_u8(c);
 	k->published = flags & PUBLISHED;
 	k->used = flags & USED;
-	k->id = decode_id(c);
+	k->id = cursor_varint32(c);
 	k->created_ms = cursor_varint(c);
 	if (flags & RETIRED)
 		k->retired_ms = cursor_varint(c);
-	secret = cursor_bytes(c, secret_len(k->kind));
-	if (secret)
-		memcpy(k->secret, secret, secret_len(k->kind));
+	cursor_copy(c, k->secret, secret_len(k->kind));
 	if (k->kind < KEYRING_SIGNED_CLASSIC || k->kind > KEYRING_KEM_LAST_RESORT ||
 	    flags & ~(PUBLISHED | USED | RETIRED) || !(flags & RETIRED) != !k->retired_ms ||
 	    k->id >= keyring->next_id || k->id <= (keyring->n > 1 ? k[-1].id : 0))
@@ -438,15 +426,12 @@ static void decode_key(struct keyring *keyring, struct cursor *c)
 static void decode_handshake(struct keyring *keyring, struct cursor *c)
 {
 	struct keyring_handshake *handshake = add_handshake(keyring);
-	const uint8_t *ek = cursor_bytes(c, PRIM_KEY);
-
 	memset(handshake, 0, sizeof *handshake);
-	if (ek)
-		memcpy(handshake->ek, ek, PRIM_KEY);
+	cursor_copy(c, handshake->ek, PRIM_KEY);
 	handshake->suite = cursor_u8(c);
-	handshake->spk_id = decode_id(c);
-	handshake->opk_id = decode_id(c);
-	handshake->kem_id = decode_id(c);
+	handshake->spk_id = cursor_varint32(c);
+	handshake->opk_id = cursor_varint32(c);
+	handshake->kem_id = cursor_varint32(c);
 	if (handshake->suite != SUITE_CLASSIC && handshake->suite != SUITE_HYBRID)
 		c->bad = true;
 }
@@ -461,7 +446,7 @@ int keyring_decode(struct keyring *keyring, const void *in, size_t len, struct e
 	if (!c.bad && version != VERSION)
 		return err_set(e, ERR_VERSION, "cannot load prekeys: unsupported version %u",
 			       version);
-	keyring->next_id = decode_id(&c);
+	keyring->next_id = cursor_varint32(&c);
 	for (n = cursor_varint(&c); n > 0 && !c.bad; n--)
 		decode_key(keyring, &c);
 	n = cursor_varint(&c);

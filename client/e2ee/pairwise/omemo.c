@@ -20,14 +20,9 @@ static void put_bytes(struct buf *out, unsigned field, const void *p, size_t n)
 
 static uint32_t get_uint32(struct cursor *c, unsigned field)
 {
-	uint64_t v;
-
 	if (cursor_u8(c) != (field << 3 | VARINT))
 		c->bad = true;
-	v = cursor_varint(c);
-	if (v > UINT32_MAX)
-		c->bad = true;
-	return c->bad ? 0 : (uint32_t)v;
+	return cursor_varint32(c);
 }
 
 static const uint8_t *get_bytes(struct cursor *c, unsigned field, size_t max, size_t *n)

@@ -408,23 +408,6 @@ void ratchet_encode(const struct ratchet *r, struct buf *out)
 	}
 }
 
-static void get_key(struct cursor *c, uint8_t out[PRIM_KEY])
-{
-	const uint8_t *p = cursor_bytes(c, PRIM_KEY);
-
-	if (p)
-		memcpy(out, p, PRIM_KEY);
-}
-
-static uint32_t get_count(struct cursor *c, uint64_t max)
-{
-	uint64_t v = cursor_varint(c);
-
-	if (v > max)
-		c->bad = true;
-	return c->bad ? 0 : (uint32_t)v;
-}
-
 /* Reads a byte that must be either 0 or `flag`. */
 static bool get_flag(struct cursor *c, uint8_t flag)
 {
@@ -445,12 +428,12 @@ static void decode_chains(struct ratchet *r, struct cursor *c)
 		struct ratchet_chain *chain = &r->chains[r->n_chains++];
 
 		chain->closed = get_flag(c, FLAG_CLOSED);
-		get_key(c, chain->pk);
+		cursor_copy(c, chain->pk, PRIM_KEY);
 		if (find_chain(r, chain->pk) != (int)i)
 			c->bad = true;
 		if (!chain->closed)
-			get_key(c, chain->key);
-		chain->n = get_count(c, COUNTER_MAX);
+			cursor_copy(c, chain->key, PRIM_KEY);
+		chain->n = (uint32_t)cursor_varint_max(c, COUNTER_MAX);
 		if (chain->closed != (i > 0)) /* only the newest chain is open */
 			c->bad = true;
 	}
@@ -458,7 +441,7 @@ static void decode_chains(struct ratchet *r, struct cursor *c)
 
 static void decode_skipped(struct ratchet *r, struct cursor *c)
 {
-	uint32_t i, n = get_count(c, RATCHET_SKIPPED_MAX);
+	uint32_t i, n = (uint32_t)cursor_varint_max(c, RATCHET_SKIPPED_MAX);
 
 	if (n)
 		reserve_skipped(r, n);
@@ -470,8 +453,8 @@ static void decode_skipped(struct ratchet *r, struct cursor *c)
 			break;
 		}
 		memcpy(r->skipped[i].pk, r->chains[chain].pk, PRIM_KEY);
-		r->skipped[i].n = get_count(c, COUNTER_MAX);
-		get_key(c, r->skipped[i].key);
+		r->skipped[i].n = (uint32_t)cursor_varint_max(c, COUNTER_MAX);
+		cursor_copy(c, r->skipped[i].key, PRIM_KEY);
 		if (r->skipped[i].n >= r->chains[chain].n)
 			c->bad = true;
 		r->n_skipped++;
@@ -482,15 +465,15 @@ int ratchet_decode(struct ratchet *r, struct cursor *c)
 {
 	memset(r, 0, sizeof *r);
 	r->dh_step_pending = get_flag(c, FLAG_DH_STEP_PENDING);
-	get_key(c, r->root_key);
-	get_key(c, r->remote_pk);
+	cursor_copy(c, r->root_key, PRIM_KEY);
+	cursor_copy(c, r->remote_pk, PRIM_KEY);
 	if (!r->dh_step_pending) {
-		get_key(c, r->pk);
-		get_key(c, r->sk);
-		get_key(c, r->send_chain_key);
+		cursor_copy(c, r->pk, PRIM_KEY);
+		cursor_copy(c, r->sk, PRIM_KEY);
+		cursor_copy(c, r->send_chain_key, PRIM_KEY);
 	}
-	r->send_n = get_count(c, COUNTER_MAX);
-	r->pn = get_count(c, COUNTER_MAX);
+	r->send_n = (uint32_t)cursor_varint_max(c, COUNTER_MAX);
+	r->pn = (uint32_t)cursor_varint_max(c, COUNTER_MAX);
 	decode_chains(r, c);
 	decode_skipped(r, c);
 	if (!c->bad)

@@ -155,23 +155,6 @@ void e2ee_session_encode(const struct e2ee_session *s, struct buf *out)
 	ratchet_encode(&s->ratchet, out);
 }
 
-static void read_bytes(struct cursor *c, uint8_t *out, size_t n)
-{
-	const uint8_t *p = cursor_bytes(c, n);
-
-	if (p)
-		memcpy(out, p, n);
-}
-
-static uint32_t get_u32_varint(struct cursor *c)
-{
-	uint64_t v = cursor_varint(c);
-
-	if (v > UINT32_MAX)
-		c->bad = true;
-	return c->bad ? 0 : (uint32_t)v;
-}
-
 struct e2ee_session *e2ee_session_decode(struct cursor *c)
 {
 	struct e2ee_session *s = xcalloc(1, sizeof *s);
@@ -185,15 +168,15 @@ struct e2ee_session *e2ee_session_decode(struct cursor *c)
 	    flags & ~(INITIATOR | CONFIRMED))
 		c->bad = true;
 	s->created_ms = cursor_varint(c);
-	s->sent = get_u32_varint(c);
-	read_bytes(c, s->ek, PRIM_KEY);
-	read_bytes(c, s->ad, handshake_ad_len(s->suite));
+	s->sent = cursor_varint32(c);
+	cursor_copy(c, s->ek, PRIM_KEY);
+	cursor_copy(c, s->ad, handshake_ad_len(s->suite));
 	if (!s->confirmed) {
-		s->spk_id = get_u32_varint(c);
-		s->opk_id = get_u32_varint(c);
-		s->kem_id = get_u32_varint(c);
+		s->spk_id = cursor_varint32(c);
+		s->opk_id = cursor_varint32(c);
+		s->kem_id = cursor_varint32(c);
 		if (s->suite == SUITE_HYBRID)
-			read_bytes(c, s->kem_ct, PRIM_KEM_CT);
+			cursor_copy(c, s->kem_ct, PRIM_KEM_CT);
 	}
 	if (c->bad || ratchet_decode(&s->ratchet, c)) {
 		e2ee_session_free(s);

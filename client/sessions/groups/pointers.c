@@ -32,10 +32,7 @@ void group_pointers_add(struct group_pointers *p, const struct delivery_in_envel
 	/* Deferred envelopes are retried repeatedly, so ignore those already queued. */
 	if (p->n && envelope->record.n <= p->entries[p->n - 1].n)
 		return;
-	if (p->n == p->cap) {
-		p->cap = p->cap ? 2 * p->cap : 16;
-		p->entries = xrealloc(p->entries, p->cap * sizeof *p->entries);
-	}
+	ARRAY_MAKE_ROOM(p->entries, p->n, p->cap, 16);
 	p->entries[p->n].n = envelope->record.n;
 	p->entries[p->n].lamport = envelope->record.lamport;
 	p->entries[p->n++].offset = envelope->offset;

@@ -19,6 +19,7 @@
 #include "base/media/image_job.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
+#include "base/timestamp.h"
 #include "gateway/rest/media/media.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
@@ -104,13 +105,13 @@ static void reject_upload(struct http_req *r, unsigned status, const char *name,
 static void set_offset_headers(struct http_req *r, uint64_t offset)
 {
 	struct tus_request *tus = tus_of(r);
-	char date[32];
+	char date[TIMESTAMP_SIZE];
 
 	set_version_header(r);
 	http_set_header(r, "Upload-Offset", "%" PRIu64, offset);
 	if (offset == tus->size)
 		return;
-	tus_format_date(date, tus->expires_ms);
+	timestamp_format_http(date, tus->expires_ms);
 	http_set_header(r, "Upload-Expires", "%s", date);
 }
 

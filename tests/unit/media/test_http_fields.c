@@ -1,6 +1,7 @@
 /* Tests the parsing of HTTP headers for media transfers: Range for downloads, and the metadata and
  * checksum headers of the tus resumable upload protocol. */
 #include "base/codec/base64.h"
+#include "base/timestamp.h"
 #include "media/transfer/range.h"
 #include "media/transfer/tus.h"
 
@@ -132,7 +133,7 @@ static void test_tus_metadata_parsing(void **state)
 static void test_tus_checksums_numbers_and_dates(void **state)
 {
 	struct tus_checksum c;
-	char date[32];
+	char date[TIMESTAMP_SIZE];
 	uint64_t v;
 
 	(void)state;
@@ -150,7 +151,7 @@ static void test_tus_checksums_numbers_and_dates(void **state)
 	assert_false(tus_parse_number("-1", 10, &v));
 	assert_false(tus_parse_number("1e3", 10, &v));
 	assert_false(tus_parse_number("1000000000000000", UINT64_MAX, &v)); /* 16 digits */
-	tus_format_date(date, 784111777000);
+	timestamp_format_http(date, 784111777000);
 	assert_string_equal(date, "Sun, 06 Nov 1994 08:49:37 GMT");
 }
 

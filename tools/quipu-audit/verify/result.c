@@ -1,18 +1,18 @@
 /* Collects the result of `quipu-audit verify`, and converts it to JSON and text. */
-#include "tools/quipu-audit/verify/result.h"
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/codec/base64.h"
 #include "base/codec/hex.h"
 #include "base/minmax.h"
+#include "base/timestamp.h"
 #include "tools/lib/display.h"
 #include "tools/lib/table.h"
+#include "tools/quipu-audit/verify/result.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #define TEXT_MAX 1024	   /* bytes of one text from the log */
 #define SHARD_LIST_MAX 400 /* bytes; leaves room for the message within TEXT_MAX */
@@ -45,12 +45,10 @@ static __attribute__((format(printf, 1, 2))) json_t *text(const char *fmt, ...)
 
 json_t *result_time(uint64_t unix_s)
 {
-	time_t t = (time_t)min_u64(unix_s, CLOCK_UNIX_MAX_MS / 1000);
-	char formatted[32];
-	struct tm tm;
+	char text[TIMESTAMP_SIZE];
 
-	strftime(formatted, sizeof formatted, "%Y-%m-%dT%H:%M:%SZ", gmtime_r(&t, &tm));
-	return json_string(formatted);
+	timestamp_format(text, min_u64(unix_s, CLOCK_UNIX_MAX_MS / 1000) * 1000);
+	return json_string(text);
 }
 
 static void set_number(json_t *o, const char *key, uint64_t n)

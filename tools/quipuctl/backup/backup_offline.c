@@ -1,8 +1,8 @@
 /* The backup commands that need no running node: backup verify, download and keygen. */
 #include "base/crypto/secret.h"
+#include "base/timestamp.h"
 #include "media/s3/config.h"
 #include "tools/backup/store.h"
-#include "tools/lib/timestamp.h"
 #include "tools/quipuctl/backup/backup.h"
 #include "tools/quipuctl/common/module.h"
 

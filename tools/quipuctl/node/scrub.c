@@ -1,6 +1,6 @@
 /* quipuctl scrub: checks a node's files against their checksums. */
+#include "base/timestamp.h"
 #include "tools/lib/table.h"
-#include "tools/lib/timestamp.h"
 #include "tools/quipuctl/common/module.h"
 
 #include <inttypes.h>

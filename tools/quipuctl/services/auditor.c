@@ -1,9 +1,9 @@
 /* Commands that grant, revoke and list auditor credentials. */
 #include "base/alloc.h"
 #include "base/crypto/secret.h"
+#include "base/timestamp.h"
 #include "tools/lib/duration.h"
 #include "tools/lib/table.h"
-#include "tools/lib/timestamp.h"
 #include "tools/quipuctl/common/module.h"
 
 #include <stdio.h>

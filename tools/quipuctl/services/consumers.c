@@ -1,8 +1,8 @@
 /* Commands that list, seek, pause, resume and delete the consumers of the log. */
 #include "base/minmax.h"
+#include "base/timestamp.h"
 #include "consensus/fsm/cmd.h"
 #include "tools/lib/table.h"
-#include "tools/lib/timestamp.h"
 #include "tools/quipuctl/common/fields.h"
 #include "tools/quipuctl/common/module.h"
 

@@ -1,11 +1,11 @@
 /* quipuctl push: inspects, retries and tests push notifications. */
+#include "base/timestamp.h"
 #include "tools/lib/table.h"
 #include "tools/quipuctl/common/module.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 static void show_status(const json_t *o)
 {
@@ -41,13 +41,9 @@ static void show_status(const json_t *o)
 
 static void add_time_cell(struct table *t, uint64_t ms)
 {
-	time_t s = (time_t)(ms / 1000);
-	struct tm tm;
-	char text[32];
+	char text[TIMESTAMP_SIZE];
 
-	gmtime_r(&s, &tm);
-	strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%SZ", &tm);
-	table_cell(t, "%s", text);
+	table_cell(t, "%s", timestamp_format(text, ms));
 }
 
 static void show_abandoned(const json_t *o)

@@ -1,5 +1,5 @@
-/* Parses and formats RFC 3339 times. */
-#include "tools/lib/timestamp.h"
+/* Parses and formats RFC 3339 times, and formats HTTP dates. */
+#include "base/timestamp.h"
 
 #include <ctype.h>
 #include <stdio.h>
@@ -28,11 +28,23 @@ bool timestamp_parse(const char *text, uint64_t *unix_ms)
 	return p && !*p && tm.tm_mday == day; /* timegm() turns February 30 into March 2 */
 }
 
-void timestamp_format(char out[TIMESTAMP_SIZE], uint64_t unix_ms)
+char *timestamp_format(char out[TIMESTAMP_SIZE], uint64_t unix_ms)
 {
 	time_t seconds = (time_t)(unix_ms / 1000);
 	struct tm tm;
 
 	if (!gmtime_r(&seconds, &tm) || !strftime(out, TIMESTAMP_SIZE, "%Y-%m-%dT%H:%M:%SZ", &tm))
 		snprintf(out, TIMESTAMP_SIZE, "?");
+	return out;
+}
+
+char *timestamp_format_http(char out[TIMESTAMP_SIZE], uint64_t unix_ms)
+{
+	time_t seconds = (time_t)(unix_ms / 1000);
+	struct tm tm;
+
+	if (!gmtime_r(&seconds, &tm) ||
+	    !strftime(out, TIMESTAMP_SIZE, "%a, %d %b %Y %H:%M:%S GMT", &tm))
+		snprintf(out, TIMESTAMP_SIZE, "?");
+	return out;
 }
