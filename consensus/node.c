@@ -1,10 +1,5 @@
 /* Opens and closes a node: its built-in subsystems, its journal and its shards. */
-#include "base/alloc.h"
 #include "base/assert.h"
-#include "base/bytes.h"
-#include "base/cluster/slot.h"
-#include "base/crypto/hash.h"
-#include "base/server/logf.h"
 #include "consensus/client/rpc.h"
 #include "consensus/client/subscription_client.h"
 #include "consensus/cluster/feature.h"

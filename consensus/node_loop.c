@@ -11,8 +11,6 @@
 #include "consensus/shard/schedule.h"
 #include "consensus/shard/shard_loop.h"
 
-#include <string.h>
-
 #define POLL_ROUNDS_MAX 16
 #define POLL_READ_MAX (512u << 10) /* read cost after which no further round starts */
 /* After applying this many bytes, the loop yields to sockets and timers. */

@@ -1,7 +1,6 @@
 /* Verifies media objects. For each shard that this node leads, it reads the usage totals, pages
  * through the rows and compares each final object with the store. One request runs at a time. */
 #include "base/bytes.h"
-#include "consensus/node_info.h"
 #include "consensus/retention/retention.h"
 #include "media/check.h"
 #include "media/service.h"

@@ -3,21 +3,18 @@
  * over. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/bytes.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/cluster/time_sync.h"
 #include "consensus/runtime/subsystem.h"
 #include "consensus/shard/shard_set.h"
-#include "media/cdn/origin.h"
 #include "media/gc.h"
 #include "media/metadata/command.h"
 #include "media/service.h"
 #include "media/transfer/upload.h"
 #include "services/client.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,7 +1,6 @@
 /* Opens the media stores, starts the garbage collector and the CDN origin consumer, and
  * monitors the free space of the media directory. */
 #include "base/alloc.h"
-#include "base/assert.h"
 #include "base/crypto/hash.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"

@@ -3,9 +3,7 @@
  * offset. delivery.c sends the notifications. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/server/logf.h"
 #include "base/server/metric.h"
-#include "consensus/runtime/trace.h"
 #include "consensus/shard/shard_trace.h"
 #include "push/consumer.h"
 #include "push/consumer_impl.h"
@@ -17,7 +15,6 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
-#include <string.h>
 
 #define READ_BATCH 256
 #define READ_BUDGET 1024	/* per loop iteration; a new leader may face millions of records */

@@ -1,6 +1,5 @@
 /* Converts the push consumer's jobs to provider requests, and reports their outcomes. */
 #include "base/alloc.h"
-#include "base/assert.h"
 #include "base/server/conf.h"
 #include "consensus/node.h"
 #include "consensus/runtime/subsystem.h"

@@ -1,12 +1,10 @@
 /* Reads and atomically writes files that contain keys or credentials. */
 #include "base/crypto/secret.h"
-#include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "base/os/file.h"
 
 #include <errno.h>
 #include <fcntl.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>

@@ -1,7 +1,6 @@
 /* Encodes, signs and verifies device lists. The format is described in devlist.h. */
 #include "base/proto/devlist.h"
 #include "base/assert.h"
-#include "base/bytes.h"
 #include "base/codec/cbor.h"
 
 /* ---- Encoding and decoding --------------------------------------------------------------- */

@@ -2,7 +2,6 @@
  * group_change.h. */
 #include "base/proto/group_change.h"
 #include "base/assert.h"
-#include "base/bytes.h"
 #include "base/codec/cbor.h"
 
 /* The fields that each action allows. */

@@ -5,7 +5,6 @@
 #include "base/crypto/note.h"
 #include "base/proto/keylog.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 

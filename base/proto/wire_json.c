@@ -11,8 +11,6 @@
 #include "base/codec/utf8.h"
 #include "base/proto/wire_impl.h"
 
-#include <stdlib.h>
-
 enum { FIELDS_MAX = 64, NAME_MAX_BYTES = 64 };
 
 struct json_parser {

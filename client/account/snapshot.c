@@ -1,7 +1,6 @@
 /* Synchronizes the snapshot of the account state (client/sessions/account_state.h) with the
  * server, using ETags for optimistic concurrency control. This happens once a day and during
  * linking. */
-#include "base/codec/base64.h"
 #include "client/account/account.h"
 #include "client/sessions/account_state.h"
 

@@ -1,6 +1,5 @@
 /* Uploads one file: performs the requests that tus.c asks for, one at a time. */
 #include "client/attachments/files.h"
-#include "client/attachments/module.h"
 #include "client/attachments/put.h"
 #include "client/attachments/transfers.h"
 #include "client/attachments/tus.h"

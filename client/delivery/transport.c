@@ -3,8 +3,6 @@
 #include "base/assert.h"
 #include "client/delivery/link_impl.h"
 
-#include <string.h>
-
 #define DELIVERY_MESSAGE_MAX (256u << 10) /* largest message accepted from the gateway */
 
 static void start_upgrade(struct delivery_engine *eng)

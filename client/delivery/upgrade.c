@@ -1,13 +1,11 @@
 /* The WebSocket opening handshake (RFC 6455, 4.1), with a minimal parser for HTTP/1.1 response
  * headers (RFC 9112). */
-#include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "base/decimal.h"
 #include "base/proto/wsframe.h"
 #include "client/delivery/upgrade.h"
 
 #include <arpa/inet.h>
-#include <stdio.h>
 #include <string.h>
 #include <strings.h>
 

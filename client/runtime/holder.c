@@ -8,8 +8,6 @@
 #include "base/minmax.h"
 #include "client/runtime/runtime_impl.h"
 
-#include <string.h>
-
 #define STANDBY_POLL_MS 50 /* interval at which a waiting process checks the lock and database */
 #define IDLE_POLL_MS 500   /* the same for a process that only listens for events */
 /* How long a holder with interruptible work keeps the device from a process that asks for it. */

@@ -5,7 +5,6 @@
 #include "client/runtime/runtime_impl.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 #define SCRUB_DELAY_MS 2000 /* how long a deleted secret may stay in the write-ahead log */
 

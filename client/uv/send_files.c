@@ -1,6 +1,5 @@
 /* Implements quipu_send_files(): opens the files, has child processes sanitize them one at a time,
  * and then lets the runtime read them (client/attachments/sending.h). */
-#include "base/alloc.h"
 #include "client/attachments/media_type.h"
 #include "client/attachments/sending.h"
 #include "client/uv/host.h"

@@ -14,7 +14,6 @@
 #include "consensus/shard/shard_set.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 /* Forwarded calls occupy slots in a table. A request ID is slot | generation << 20. */
 #define REMOTE_SLOTS_MAX (1u << 20)

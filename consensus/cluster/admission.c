@@ -6,7 +6,6 @@
 #include "consensus/cluster/node_table.h"
 #include "consensus/runtime/subsystem.h"
 
-#include <inttypes.h>
 #include <string.h>
 
 /* ---- admission --------------------------------------------------------------------------- */

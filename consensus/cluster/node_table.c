@@ -3,7 +3,6 @@
  * its epoch grows with each change. The copy is saved to disk, so that the node can find and admit
  * its peers after a restart. */
 #include "base/alloc.h"
-#include "base/assert.h"
 #include "base/server/logf.h"
 #include "consensus/cluster/node_table.h"
 #include "consensus/runtime/node_core.h"
@@ -11,7 +10,6 @@
 #include "consensus/shard/shard.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,6 +1,5 @@
 /* Routes membership changes to the shard's leader, executes them there and returns the outcome. */
 #include "base/alloc.h"
-#include "base/server/logf.h"
 #include "consensus/placement/controller.h"
 #include "consensus/placement/membership_change.h"
 #include "consensus/replica/replica.h"

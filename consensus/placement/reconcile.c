@@ -8,7 +8,6 @@
 #include "consensus/placement/reconcile.h"
 #include "consensus/runtime/subsystem.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 

@@ -10,7 +10,6 @@
 #include "consensus/shard/shard.h"
 #include "consensus/shard/shard_set.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,6 +1,5 @@
 /* Chooses the voters of added shards, spreads the shard count, and starts the new replicas. */
 #include "base/alloc.h"
-#include "base/server/logf.h"
 #include "consensus/client/shard_client.h"
 #include "consensus/placement/reconcile.h"
 #include "consensus/placement/shard_table.h"

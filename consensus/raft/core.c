@@ -9,7 +9,6 @@
 #include "base/server/logf.h"
 #include "consensus/raft/raft_impl.h"
 
-#include <inttypes.h>
 #include <string.h>
 
 _Static_assert((int)RAFT_GROUP_COMMAND == RAFT_COMMAND && (int)RAFT_GROUP_BARRIER == RAFT_BARRIER &&

@@ -9,12 +9,9 @@
  *   group accepts no more of them. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/server/logf.h"
 #include "consensus/raft/raft_impl.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
-#include <string.h>
 
 /* A journal request that persists the output of one step. */
 struct disk_req {

@@ -5,7 +5,6 @@
  * began, and the read completes once that index is applied. Reads that arrive during a probe
  * round share the next round. A read's priv[0] holds its read index, or its error status. */
 #include "base/alloc.h"
-#include "base/assert.h"
 #include "consensus/raft/raft_impl.h"
 
 struct read_queue {

@@ -14,7 +14,6 @@
 #include "consensus/shard/shard_set.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 #define CKPT_RETRY_MS 1000	   /* delay after a checkpoint found the disk full */
 #define CKPT_DELETE_MS 2000	   /* minimum interval of checkpoints that only delete files */

@@ -3,7 +3,6 @@
  * replica that differs from a majority of the voters is repaired. If no majority can agree, the
  * replicas stop until an operator chooses the authoritative one. */
 #include "base/alloc.h"
-#include "base/assert.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
 #include "consensus/replica/consistency.h"
@@ -14,7 +13,6 @@
 #include "consensus/shard/shard_set.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

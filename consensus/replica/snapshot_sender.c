@@ -4,7 +4,6 @@
  * An export is kept while it is in use. It is replaced once the journal no longer has the
  * entries that follow it, because a follower that installed it could not catch up. */
 #include "base/alloc.h"
-#include "base/assert.h"
 #include "base/cursor.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"

@@ -1,7 +1,5 @@
 /* Caches and announces the leaders of shards. */
 #include "base/alloc.h"
-#include "base/cluster/slot.h"
-#include "base/server/logf.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/leader_cache.h"
 #include "consensus/shard/shard.h"

@@ -1,6 +1,5 @@
 /* Encodes and decodes the handshake frames and the message framing of peer connections. */
 #include "consensus/transport/peer_impl.h"
-#include "base/assert.h"
 #include "base/bytes.h"
 #include "base/cursor.h"
 

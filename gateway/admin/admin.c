@@ -4,7 +4,6 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/os/unix_socket.h"
-#include "base/server/logf.h"
 #include "gateway/admin/access.h"
 #include "gateway/admin/admin.h"
 #include "gateway/admin/commands.h"

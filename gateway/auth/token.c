@@ -13,7 +13,6 @@
 #include "gateway/auth/token.h"
 
 #include <jansson.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -3,7 +3,6 @@
  * on a best-effort basis. A direct-mapped cache of recent (sender, recipient) pairs avoids one
  * update per message. */
 #include "base/alloc.h"
-#include "base/assert.h"
 #include "base/crypto/hash.h"
 #include "base/minmax.h"
 #include "base/server/metric.h"

@@ -4,7 +4,6 @@
 #include "base/proto/message_class.h"
 #include "gateway/messaging/deliver.h"
 #include "gateway/messaging/message.h"
-#include "gateway/messaging/send_validation.h"
 #include "services/chat/group.h"
 
 #include <string.h>

@@ -10,7 +10,6 @@
 #include "base/codec/base64.h"
 #include "base/crypto/hash.h"
 #include "gateway/rest/audit_admission.h"
-#include "gateway/rest/routes.h"
 
 #include <stdlib.h>
 #include <string.h>

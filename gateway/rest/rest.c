@@ -1,5 +1,4 @@
 /* Helpers for REST handlers: JSON parsing, shard calls and rate limits. */
-#include "base/assert.h"
 #include "base/codec/base64.h"
 #include "base/codec/big_endian.h"
 #include "base/codec/hex.h"

@@ -4,10 +4,7 @@
  *
  * It also queues the account for the relay (services/keys/keylog_relay.h). Normally the account is
  * queued already, but a restore can have lost that row. */
-#include "base/assert.h"
 #include "gateway/routing/key_lookup.h"
-
-#include <string.h>
 
 #define ROUNDS_MAX 8
 

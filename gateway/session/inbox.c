@@ -9,7 +9,6 @@
  * After a leader change, the session resubscribes from the next record. A new subscription
  * treats all earlier records as acknowledged, so it is given only the unused part of the
  * window. */
-#include "base/assert.h"
 #include "base/minmax.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
@@ -17,7 +16,6 @@
 #include "gateway/session/output.h"
 
 #include <inttypes.h>
-#include <string.h>
 
 #define RESUB_MIN_MS 10
 #define RESUB_MAX_MS 200

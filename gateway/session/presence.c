@@ -11,8 +11,6 @@
 #include "gateway/session/output.h"
 #include "services/contact/contact.h"
 
-#include <string.h>
-
 #define SIGNAL_MAX 1024 /* bytes of a body */
 #define SIGNAL_TTL_MAX_S 60
 #define SIGNAL_BURST 60

@@ -7,7 +7,6 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/list.h"
-#include "base/server/logf.h"
 #include "base/server/metric.h"
 #include "log/journal/format.h"
 #include "log/journal/journal.h"
@@ -15,7 +14,6 @@
 #include "log/journal/scan.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -12,7 +12,6 @@
  * Finally, the records of the valid batches are replayed in order. Recovery modifies no file,
  * but it syncs the end of the log. */
 #include "base/alloc.h"
-#include "base/assert.h"
 #include "base/buf.h"
 #include "base/minmax.h"
 #include "base/server/logf.h"

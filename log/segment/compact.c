@@ -3,7 +3,6 @@
 #include "log/segment/compact.h"
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/bytes.h"
 #include "log/segment/frame_reader.h"
 
 #include <inttypes.h>

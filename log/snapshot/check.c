@@ -9,7 +9,6 @@
  *
  * Backups run the same checks on one file at a time, without importing it. */
 #include "base/alloc.h"
-#include "base/assert.h"
 #include "base/bytes.h"
 #include "log/segment/frame_reader.h"
 #include "log/snapshot/snapshot_impl.h"

@@ -7,7 +7,6 @@
 #include "log/store/files.h"
 #include "log/store/row_format.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -21,7 +21,6 @@
 #include "log/store/retention.h"
 #include "log/store/segments.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 

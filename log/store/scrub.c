@@ -1,6 +1,5 @@
 /* Verifies a shard's checkpointed rows and then each of its segments, in steps. See scrub.h. */
 #include "base/alloc.h"
-#include "base/assert.h"
 #include "base/bytes.h"
 #include "log/segment/frame_reader.h"
 #include "log/store/files.h"
@@ -9,7 +8,6 @@
 #include "log/store/scrub.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

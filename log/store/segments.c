@@ -1,6 +1,5 @@
 /* Creates, seals and opens the segment files of a shard. */
 #include "base/alloc.h"
-#include "base/assert.h"
 #include "base/bytes.h"
 #include "base/codec/big_endian.h"
 #include "base/server/metric.h"
@@ -9,7 +8,6 @@
 #include "log/store/segments.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,7 +1,6 @@
 /* Opens a shard's store, and appends records to it. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/cursor.h"
 #include "log/store/checkpoint.h"
 #include "log/store/files.h"
 #include "log/store/frame_cache.h"
@@ -12,7 +11,6 @@
 #include "log/store/segments.h"
 #include "log/store/store.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -11,7 +11,6 @@
 #include "base/server/metric.h"
 #include "consensus/client/consumer.h"
 #include "consensus/node.h"
-#include "consensus/runtime/trace.h"
 #include "consensus/shard/shard_trace.h"
 #include "media/cdn/object_copy.h"
 #include "media/cdn/origin.h"

@@ -8,7 +8,6 @@
  * the caller. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/bytes.h"
 #include "base/codec/hex.h"
 #include "media/s3/s3.h"
 #include "media/s3/operations.h"

@@ -6,7 +6,6 @@
 #include <expat.h>
 #include <limits.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #define ELEMENT_PATH_MAX 256

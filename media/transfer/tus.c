@@ -4,7 +4,6 @@
 #include "base/decimal.h"
 #include "media/transfer/tus.h"
 
-#include <stdio.h>
 #include <string.h>
 
 bool tus_parse_number(const char *s, uint64_t max, uint64_t *v)

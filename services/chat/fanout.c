@@ -12,8 +12,6 @@
 #include "base/server/logf.h"
 #include "base/server/metric.h"
 #include "consensus/client/consumer.h"
-#include "consensus/node.h"
-#include "consensus/runtime/trace.h"
 #include "consensus/shard/shard_trace.h"
 #include "services/audit/consumer_fsm.h"
 #include "services/chat/group.h"

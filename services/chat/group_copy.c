@@ -2,7 +2,6 @@
  * that still have to be copied. The destination shard appends the copies to inboxes and
  * discards duplicates (fanin.c). */
 #include "services/chat/group_copy.h"
-#include "base/assert.h"
 #include "base/proto/group_change.h"
 #include "base/proto/message_class.h"
 #include "services/account/quota_fsm.h"

@@ -7,7 +7,6 @@
 #include "services/chat/inbox.h"
 #include "base/minmax.h"
 #include "consensus/leader/subscription.h"
-#include "consensus/node.h"
 #include "services/account/account_fsm.h"
 #include "services/chat/ephemeral.h"
 #include "services/contact/contact.h"

@@ -14,7 +14,6 @@
  * record is trimmed, its acknowledgement is saved in T_DEDUPE_RESULT. */
 #include "services/chat/retention.h"
 #include "base/assert.h"
-#include "base/codec/big_endian.h"
 #include "base/cursor.h"
 #include "services/account/account_fsm.h"
 #include "services/account/fanout_queue.h"

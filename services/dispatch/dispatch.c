@@ -1,5 +1,4 @@
 /* Decodes the commands and queries of a shard and dispatches them to the services. */
-#include "base/assert.h"
 #include "services/account/account_fsm.h"
 #include "services/account/quota.h"
 #include "services/chat/retention.h"

@@ -14,7 +14,6 @@
 #include "consensus/runtime/subsystem.h"
 #include "services/client.h"
 #include "services/events.h"
-#include "services/keys/keylog.h"
 #include "services/keys/keylog_queue.h"
 #include "services/keys/keys.h"
 

@@ -1,6 +1,5 @@
 /* quipu-audit keys: downloads a cluster's public key transparency logs, replays them and checks the
  * result against the signed tree heads. */
-#include "base/alloc.h"
 #include "base/codec/base64.h"
 #include "base/codec/json_writer.h"
 #include "client/delivery/upgrade.h"

@@ -1,7 +1,6 @@
 /* quipu-bench: benchmarks for a running Quipu cluster. This file defines the command line. The
  * other files in this directory are the commands, and generator/ has the load generator. */
 #include "base/os/process.h"
-#include "client/delivery/upgrade.h"
 #include "tools/lib/cli.h"
 #include "tools/quipu-bench/commands.h"
 

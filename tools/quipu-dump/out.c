@@ -5,7 +5,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
 void out_begin(struct dump *d, const char *type, const char *file, uint64_t offset)
 {

@@ -1,11 +1,8 @@
 /* Dumps segment files and their indexes, verifying checksums and the hash chain. */
-#include "base/alloc.h"
 #include "log/segment/frame.h"
 #include "log/segment/segment.h"
 #include "tools/quipu-dump/dump.h"
 
-#include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -6,12 +6,10 @@
 #include "tools/quipu-dump/dump.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <limits.h>
 #include <lmdb.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <sys/wait.h>
 #include <unistd.h>
 

@@ -6,11 +6,9 @@
 #include "tools/quipu-video/frame.h"
 #include "tools/quipu-video/remux.h"
 
-#include <errno.h>
 #include <malloc.h>
 #include <signal.h>
 #include <stdio.h>
-#include <string.h>
 #include <unistd.h>
 
 #define OUTPUT_GROWTH_MAX (64u << 20) /* bytes by which a new index may enlarge the copy */

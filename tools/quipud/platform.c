@@ -5,7 +5,6 @@
 #include "base/os/fetch.h"
 #include "base/os/process.h"
 #include "base/server/logf.h"
-#include "consensus/cluster/workers.h"
 #include "consensus/transport/peer.h"
 #include "tools/quipud/platform.h"
 

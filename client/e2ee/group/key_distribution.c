@@ -1,6 +1,5 @@
 /* Tracks which group members received this device's sender key, and from which iteration. */
 #include "base/alloc.h"
-#include "base/assert.h"
 #include "client/e2ee/group/key_distribution.h"
 
 #include <stdlib.h>

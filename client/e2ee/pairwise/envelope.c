@@ -1,5 +1,4 @@
 /* Combines one encrypted payload with a copy of its key for each device, as in OMEMO 2. */
-#include "base/assert.h"
 #include "client/e2ee/pairwise/envelope.h"
 #include "client/e2ee/pairwise/payload.h"
 

@@ -1,5 +1,4 @@
 /* Pads and encrypts message bodies as OMEMO 2 payloads (XEP-0384). */
-#include "base/assert.h"
 #include "base/err.h"
 #include "client/e2ee/pairwise/payload.h"
 

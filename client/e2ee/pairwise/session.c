@@ -1,6 +1,5 @@
 /* Creates, encrypts with and serializes one pairwise Double Ratchet session. See session.h. */
 #include "base/alloc.h"
-#include "base/assert.h"
 #include "client/e2ee/pairwise/session.h"
 
 #include <stdlib.h>

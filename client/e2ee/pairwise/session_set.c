@@ -1,5 +1,4 @@
 /* Selects among the sessions with one remote device (Sesame). See session_set.h. */
-#include "base/assert.h"
 #include "base/cursor.h"
 #include "client/e2ee/pairwise/session_set.h"
 

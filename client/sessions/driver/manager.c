@@ -17,7 +17,6 @@
 #include "client/sessions/peers.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 /* ---- startup and shutdown ---------------------------------------------------------------- */
 

@@ -2,16 +2,12 @@
  * fresh view of the cluster. It is then forwarded to the placement controller, which runs on
  * the metadata shard's leader (consensus/placement/reconcile.h). */
 #include "base/alloc.h"
-#include "consensus/node_info.h"
-#include "consensus/placement/controller.h"
 #include "consensus/placement/membership_change.h"
 #include "consensus/placement/replica_report.h"
 #include "gateway/admin/cluster/placement.h"
 #include "gateway/admin/commands.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
-#include <string.h>
 
 #define STEPS_SHOWN 500
 

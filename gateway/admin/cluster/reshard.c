@@ -15,7 +15,6 @@
 #include "consensus/shard/disk_monitor.h"
 #include "gateway/admin/cluster/placement.h"
 #include "gateway/admin/commands.h"
-#include "gateway/auth/token.h"
 
 #include <inttypes.h>
 #include <sys/resource.h>

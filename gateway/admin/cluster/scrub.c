@@ -1,7 +1,6 @@
 /* Admin commands that detect and repair corruption: "scrub" checks local files, "verify"
  * compares a shard's replicas, and "repair" rebuilds the local replica. */
 #include "base/alloc.h"
-#include "consensus/node_info.h"
 #include "consensus/replica/consistency.h"
 #include "consensus/replica/repair.h"
 #include "consensus/replica/scrub_node.h"

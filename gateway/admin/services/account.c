@@ -1,11 +1,8 @@
 /* Admin commands that create accounts, add and remove their devices, and issue access tokens. */
-#include "base/assert.h"
 #include "gateway/admin/commands.h"
 #include "gateway/auth/token.h"
 #include "gateway/gateway.h"
 #include "services/account/account.h"
-
-#include <string.h>
 
 struct account_request {
 	uint32_t device;   /* of r->account, or 0 */

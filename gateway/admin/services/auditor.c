@@ -1,10 +1,7 @@
 /* Admin commands that grant, revoke and list auditor credentials (services/audit/auditors.h). */
-#include "base/assert.h"
 #include "base/codec/hex.h"
-#include "consensus/node_info.h"
 #include "consensus/retention/retention.h"
 #include "gateway/admin/commands.h"
-#include "gateway/admin/operator_log.h"
 #include "services/audit/auditors.h"
 
 #include <string.h>

@@ -1,7 +1,6 @@
 /* The admin command account-protect gives an account the default privacy settings, unless it
  * already has settings. An account that account-add created has none, and accepts messages from
  * all senders alike. With settings, messages from non-contacts arrive as message requests. */
-#include "base/assert.h"
 #include "gateway/admin/commands.h"
 #include "gateway/gateway.h"
 #include "services/contact/contact.h"

@@ -1,7 +1,6 @@
 /* The admin command "accounts-provision": creates many accounts with one device each. The whole
  * request is one operator action, which makes it several times cheaper than single commands. */
 #include "base/alloc.h"
-#include "base/assert.h"
 #include "gateway/admin/commands.h"
 #include "services/account/account.h"
 

@@ -3,7 +3,6 @@
  * have run out; push/state/command.h calls it a dead letter. Cluster-wide commands query every
  * shard in turn. */
 #include "base/alloc.h"
-#include "base/assert.h"
 #include "base/crypto/hash.h"
 #include "gateway/admin/commands.h"
 #include "gateway/admin/services/shard_scan.h"

@@ -1,13 +1,9 @@
 /* Admin commands for retention: status, policies, audit holds and account erasure.
  * An audit hold suspends the deletion of an account's records. */
 #include "base/assert.h"
-#include "consensus/node_info.h"
 #include "consensus/retention/retention.h"
 #include "gateway/admin/commands.h"
 #include "services/account/account.h"
-
-#include <inttypes.h>
-#include <string.h>
 
 /* Fails the request if retention is disabled, because the change would have no effect. */
 static bool require_retention(struct admin_req *r)

@@ -2,7 +2,6 @@
 #include "gateway/admin/services/shard_scan.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 static struct shard_scan *scan_of(const struct admin_req *r)
 {

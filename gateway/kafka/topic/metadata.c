@@ -1,6 +1,5 @@
 /* The Kafka requests that describe the cluster: ApiVersions, Metadata and DescribeConfigs. */
 #include "base/codec/hex.h"
-#include "consensus/node_info.h"
 #include "consensus/runtime/subsystem.h"
 #include "consensus/shard/shard_set.h"
 #include "gateway/kafka/handlers.h"

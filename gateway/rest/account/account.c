@@ -8,7 +8,6 @@
  * The registration lock must be presented to register the number again. The device derives it
  * from a PIN with Argon2id, and the shard stores only its hash. The PIN never leaves the
  * device. */
-#include "base/bytes.h"
 #include "base/crypto/hash.h"
 #include "gateway/auth/registration.h"
 #include "gateway/auth/verification_token.h"

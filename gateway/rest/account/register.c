@@ -9,7 +9,6 @@
  * The ID is a token that contains the encrypted number (gateway/auth/verification_token.h), so
  * nothing is stored until a code is requested. No response reveals whether a number has an
  * account before the number has been verified. */
-#include "base/assert.h"
 #include "base/codec/hex.h"
 #include "base/crypto/hash.h"
 #include "base/crypto/sign.h"

@@ -13,7 +13,6 @@
  *
  * The shard's leader supplies the root and the proofs, and the gateway signs the tree head.
  * Verifying the proofs is left to the client. */
-#include "base/alloc.h"
 #include "base/proto/keylog.h"
 #include "base/server/key_files.h"
 #include "gateway/rest/rest.h"
@@ -21,7 +20,6 @@
 #include "gateway/routing/key_lookup.h"
 #include "services/keys/keys.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #define SIZE_ARG_MAX ((1ull << 53) - 1)

@@ -3,7 +3,6 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/base64.h"
-#include "base/crypto/hash.h"
 #include "base/os/addr.h"
 #include "tools/quipu-bench/generator/fleet.h"
 

@@ -1,6 +1,5 @@
 /* The messaging protocol of one simulated device: encodes its frames, and handles acks, errors
  * and deliveries. */
-#include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "tools/quipu-bench/generator/fleet.h"

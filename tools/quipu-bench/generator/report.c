@@ -2,7 +2,6 @@
 #include "tools/quipu-bench/generator/fleet.h"
 #include "tools/quipu-bench/generator/report.h"
 
-#include <inttypes.h>
 #include <stdarg.h>
 #include <string.h>
 #include <time.h>

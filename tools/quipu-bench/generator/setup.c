@@ -1,6 +1,5 @@
 /* Prepares contacts, identities and groups through the REST API. */
 #include "base/alloc.h"
-#include "base/codec/base64.h"
 #include "base/codec/json_writer.h"
 #include "base/proto/devlist.h"
 #include "tools/lib/http_client.h"

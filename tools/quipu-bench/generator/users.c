@@ -1,6 +1,5 @@
 /* Creates thousands of accounts quickly, by pipelining requests on the admin sockets. */
 #include "base/alloc.h"
-#include "base/assert.h"
 #include "base/clock.h"
 #include "base/codec/json_writer.h"
 #include "base/os/file.h"

@@ -5,7 +5,6 @@
 #include "tools/quipu/commands/commands.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
 #include <string.h>
 
 const char *contacts_name(struct app *a, uint64_t account)

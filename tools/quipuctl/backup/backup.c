@@ -12,7 +12,6 @@
  *
  * The snapshots are taken at different times, so a slot that moved in between would be in two of
  * them or in none. The catalog is therefore written only if no move overlapped the backup. */
-#include "base/alloc.h"
 #include "base/clock.h"
 #include "base/codec/base64.h"
 #include "base/codec/hex.h"
@@ -26,7 +25,6 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 

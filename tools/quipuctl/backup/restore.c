@@ -2,7 +2,6 @@
  * offline. See consensus/recovery/restore.h for the design. */
 #include "base/alloc.h"
 #include "base/codec/hex.h"
-#include "base/crypto/hash.h"
 #include "base/os/file.h"
 #include "base/server/conf.h"
 #include "consensus/cluster/feature.h"

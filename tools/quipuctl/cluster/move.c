@@ -6,7 +6,6 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 
 /* The controller runs on the leader of the metadata shard, and loses pending requests when that
  * leader changes. Requests are therefore repeated while waiting. */

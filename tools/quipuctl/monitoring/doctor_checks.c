@@ -4,7 +4,6 @@
 #include "base/crypto/secret.h"
 #include "base/server/conf.h"
 #include "base/server/key_files.h"
-#include "consensus/node.h"
 #include "gateway/routing/router.h"
 #include "tools/quipuctl/common/ctl.h"
 #include "tools/quipuctl/monitoring/doctor.h"

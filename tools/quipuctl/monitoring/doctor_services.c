@@ -4,7 +4,6 @@
 #include "tools/quipuctl/monitoring/doctor.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #define PUSH_LAG_WARN_MS 60000

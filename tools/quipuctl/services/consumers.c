@@ -6,7 +6,6 @@
 #include "tools/quipuctl/common/fields.h"
 #include "tools/quipuctl/common/module.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 

@@ -1,5 +1,4 @@
 /* X.509 certificate and key handling for quipuctl ca, implemented with OpenSSL. */
-#include "base/alloc.h"
 #include "base/assert.h"
 #include "base/os/file.h"
 #include "base/rand.h"
@@ -14,7 +13,6 @@
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <time.h>
