@@ -319,14 +319,3 @@ const struct devlist_device *devlist_device(const struct devlist *l, uint32_t de
 			return &l->devices[i];
 	return NULL;
 }
-
-unsigned devlist_common_suite(const struct devlist_device *a, const struct devlist_device *b)
-{
-	unsigned best = 0, i, k;
-
-	for (i = 0; i < DEVLIST_SUITES_MAX; i++)
-		for (k = 0; k < DEVLIST_SUITES_MAX; k++)
-			if (a->suites[i] == b->suites[k] && a->suites[i] > best)
-				best = a->suites[i];
-	return best;
-}

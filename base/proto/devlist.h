@@ -105,8 +105,4 @@ const char *devlist_step_name(enum devlist_step s);
 /* Returns the entry for `device`, or NULL if it is not listed. */
 const struct devlist_device *devlist_device(const struct devlist *l, uint32_t device);
 
-/* Returns the highest cipher suite that both devices list, or 0 if there is none. Deriving it
- * from signed lists prevents downgrade attacks. */
-unsigned devlist_common_suite(const struct devlist_device *a, const struct devlist_device *b);
-
 #endif

@@ -279,27 +279,3 @@ int prekeys_verify(const struct prekeys *k, const uint8_t identity[SIGN_PUBLIC_L
 				       k->kem[i].id);
 	return 0;
 }
-
-int prekey_bundle_verify(const struct prekey_bundle *b, const struct devlist *l,
-			 const struct devlist_device *local, struct err *e)
-{
-	const struct devlist_device *d = devlist_device(l, b->device);
-	unsigned suite = d ? devlist_common_suite(d, local) : 0;
-
-	if (!d)
-		return err_set(e, ERR_NOT_FOUND,
-			       "invalid prekey bundle: device %u is not in the device list",
-			       b->device);
-	if (b->signed_key.suite != suite)
-		return err_set(e, ERR_VERSION,
-			       "invalid prekey bundle: it uses suite %u instead of %u",
-			       b->signed_key.suite, suite);
-	if (memcmp(d->identity, b->identity, SIGN_PUBLIC_LEN) ||
-	    !prekey_signed_verify(&b->signed_key, d->identity) ||
-	    (b->has_kem && !prekey_kem_verify(&b->kem, d->identity)))
-		return err_set(e, ERR_SIGNATURE,
-			       "invalid prekey bundle: the identity key or a signature does not "
-			       "match device %u",
-			       b->device);
-	return 0;
-}

@@ -115,14 +115,6 @@ bool prekey_kem_verify(const struct prekey_kem *k, const uint8_t identity[SIGN_P
 /* Verifies all signatures in an upload. Returns 0 or ERR_SIGNATURE. */
 int prekeys_verify(const struct prekeys *k, const uint8_t identity[SIGN_PUBLIC_LEN], struct err *e);
 
-/* Verifies a bundle before starting a session. `l` is the recipient's verified device list and
- * `local` is the sender's entry in its own list. They determine the identity key and suite, so
- * the server can choose neither.
- *
- * Returns 0, ERR_NOT_FOUND (device not listed), ERR_VERSION (wrong suite) or ERR_SIGNATURE. */
-int prekey_bundle_verify(const struct prekey_bundle *b, const struct devlist *l,
-			 const struct devlist_device *local, struct err *e);
-
 /* ---- Key validation ---------------------------------------------------------------------- */
 
 /* Returns true for a canonical X25519 key that is not of small order (RFC 7748, section 6.1). */

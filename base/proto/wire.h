@@ -133,7 +133,6 @@ bool wire_iter_item(struct wire_iter *it, struct wire *item);
 void wire_make_array(struct buf *b, uint32_t n); /* The caller then appends n elements. */
 void wire_make_key(struct buf *b, const struct wire_key *key);
 void wire_make_id(struct buf *b, uint64_t id);
-void wire_make_word(struct buf *b, const char *s);
 /* Returns 0, or ERR_FORMAT with `b` unchanged if the frame is invalid. */
 int wire_make_item(struct buf *b, const struct wire *deliver);
 struct wire_limit {
@@ -172,9 +171,6 @@ void wire_problem_name(const struct wire *w, char *name, size_t size, unsigned *
 
 /* Returns a text field of the problem, such as "detail". The result is empty if it is absent. */
 struct wire_bytes wire_problem_text(const struct wire *w, const char *name);
-
-/* Returns an integer field of the problem, or 0 if it is absent. */
-uint64_t wire_problem_number(const struct wire *w, const char *name);
 
 /* Copies up to `max` elements of an integer array field to `v`, and returns their count. */
 uint32_t wire_problem_numbers(const struct wire *w, const char *name, uint32_t *v, uint32_t max);

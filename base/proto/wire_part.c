@@ -125,12 +125,6 @@ void wire_make_id(struct buf *b, uint64_t id)
 	cbor_put_head(b, CBOR_UINT, id);
 }
 
-void wire_make_word(struct buf *b, const char *s)
-{
-	AN(strlen(s) <= WORD_MAX);
-	cbor_put_text(b, s);
-}
-
 int wire_make_item(struct buf *b, const struct wire *deliver)
 {
 	AN(deliver->u[W_T] == WIRE_DELIVER);
@@ -261,17 +255,6 @@ struct wire_bytes wire_problem_text(const struct wire *w, const char *name)
 		text.n = (uint32_t)n;
 	}
 	return text;
-}
-
-uint64_t wire_problem_number(const struct wire *w, const char *name)
-{
-	struct cursor c;
-	uint64_t v;
-
-	if (!find_problem_field(w, name, &c))
-		return 0;
-	v = cbor_expect(&c, CBOR_UINT);
-	return c.bad ? 0 : v;
 }
 
 uint32_t wire_problem_numbers(const struct wire *w, const char *name, uint32_t *v, uint32_t max)

@@ -108,7 +108,6 @@ struct sessions_config {
 /* Message counters since sessions_open(). */
 struct sessions_counts {
 	uint64_t decrypted, unreadable, duplicates, invalid; /* received messages, by result */
-	uint64_t reencrypted; /* messages encrypted again after a device mismatch */
 };
 
 /* Loads the session manager from the store. The vault, store, clock and generator must outlive it.

@@ -111,10 +111,6 @@ void placement_plan(const struct placement_cluster *cluster, const struct placem
 /* Applies a step to the model, for dry runs and tests. A new standby is not ready. */
 void placement_apply(struct placement_cluster *cluster, const struct placement_step *s);
 
-/* Return the number of replicas that node `id` holds, and the number of shards that it leads. */
-unsigned placement_count_replicas(const struct placement_cluster *cluster, uint16_t id);
-unsigned placement_count_leaders(const struct placement_cluster *cluster, uint16_t id);
-
 /* Returns the position in s->replica of the replica on node `id`, or -1. */
 int placement_find_replica(const struct placement_shard *s, uint16_t id);
 

@@ -57,23 +57,3 @@ void placement_apply(struct placement_cluster *cluster, const struct placement_s
 		break;
 	}
 }
-
-unsigned placement_count_replicas(const struct placement_cluster *cluster, uint16_t id)
-{
-	unsigned n = 0;
-	uint32_t i;
-
-	for (i = 0; i < cluster->n_shards; i++)
-		n += placement_find_replica(&cluster->shard[i], id) >= 0;
-	return n;
-}
-
-unsigned placement_count_leaders(const struct placement_cluster *cluster, uint16_t id)
-{
-	unsigned n = 0;
-	uint32_t i;
-
-	for (i = 0; i < cluster->n_shards; i++)
-		n += cluster->shard[i].leader == id;
-	return n;
-}

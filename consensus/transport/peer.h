@@ -75,7 +75,7 @@ struct peer_stats {
 	uint32_t shards;       /* shard count in the peer's last hello, or 0 */
 	uint64_t up_since_ms;  /* monotonic */
 	uint64_t connects;     /* connections established */
-	uint64_t bytes_in, bytes_out, messages_in, messages_out;
+	uint64_t bytes_out, messages_out;
 	uint64_t writes;      /* socket writes */
 	char address[64];     /* of the established connection */
 	char last_error[160]; /* reason for the last failure; empty while up */

@@ -648,8 +648,6 @@ static void deliver(struct peer_conn *c)
 		} else if (c->state == AWAIT_WELCOME) {
 			on_welcome(c, msg, len);
 		} else if (len) {
-			c->peer->stats.messages_in++;
-			c->peer->stats.bytes_in += len;
 			metric_add(M_PEER_IN_MESSAGES, 1);
 			metric_add(M_PEER_IN_BYTES, len);
 			if (t->net.on_message)

@@ -95,12 +95,10 @@ int segment_read_frame(struct store *s, struct segment *seg, const struct frame_
 	s->frames->to_cache = FRAMES_AFTER_READ;
 	if (c) {
 		c->item.referenced = true;
-		s->stats.tail_hits++;
 		metric_add(M_LOG_CACHE_HITS, 1);
 		*out = c;
 		return 0;
 	}
-	s->stats.tail_misses++;
 	metric_add(M_LOG_CACHE_MISSES, 1);
 	rv = segment_open_file(s, seg, e);
 	if (rv)

@@ -92,7 +92,6 @@ static void drop_first_segment(struct store *s)
 	}
 	unload_segment(s, seg);
 	memmove(s->segs, s->segs + 1, --s->n_segs * sizeof *s->segs);
-	s->stats.trimmed_segments++;
 }
 
 void store_trim(struct store *s, uint64_t base, uint64_t end, uint64_t offset)

@@ -282,10 +282,9 @@ int store_key_oldest(struct store *s, uint64_t key, uint64_t from, uint64_t *old
 struct store_stats {
 	uint64_t segments, frames, records, raw_bytes, stored_bytes;
 	uint64_t dirty_bytes, cached_rows, checkpoints;
-	uint64_t tail_hits, tail_misses; /* Of the cache of decoded frames. */
-	uint64_t read_cost;		 /* See store_read_cost(). */
+	uint64_t read_cost; /* See store_read_cost(). */
 	/* Since the store was opened: */
-	uint64_t trimmed_segments, compacted_segments, freed_bytes;
+	uint64_t compacted_segments, freed_bytes;
 };
 void store_stats(const struct store *s, struct store_stats *out);
 

@@ -1,4 +1,4 @@
-/* Fuzzes the decoders of device linking QR codes, group invitation links and link requests.
+/* Fuzzes the decoders of device linking QR codes and group invitation links.
  * Accepted input must re-encode to the same bytes. The input must never decrypt as a grant. */
 #include "base/assert.h"
 #include "client/account/link_text.h"
@@ -48,11 +48,9 @@ static void check_link_text(const uint8_t *data, size_t size)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct buf out = BUF_INIT;
-	struct linking_request o;
 	struct linking_code c;
 	struct invitation i;
 	char qr[LINKING_QR + 1];
-	struct err e;
 
 	if (linking_qr_parse(&c, (const char *)data, size) == 0) {
 		linking_qr_format(qr, &c);
@@ -60,11 +58,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	}
 	if (invitation_parse_link(&i, (const char *)data, size) == 0) {
 		invitation_format_link(&i, &out);
-		AN(out.len == size && memcmp(out.data, data, size) == 0);
-		buf_clear(&out);
-	}
-	if (linking_request_decode(&o, data, size, &e) == 0) {
-		linking_request_encode(&o, &out);
 		AN(out.len == size && memcmp(out.data, data, size) == 0);
 	}
 	check_grant_rejected(data, size);

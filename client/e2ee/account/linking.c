@@ -34,34 +34,6 @@ void linking_start(struct linking_request *request, uint8_t seed[LINKING_KEM_SEE
 	prim_wipe(sk, sizeof sk);
 }
 
-void linking_request_encode(const struct linking_request *request, struct buf *out)
-{
-	cbor_put_head(out, CBOR_MAP, 4);
-	fields_put_bytes(out, 1, request->id, sizeof request->id);
-	fields_put_bytes(out, 2, request->kem, sizeof request->kem);
-	fields_put_bytes(out, 3, request->ik, sizeof request->ik);
-	fields_put_bytes(out, 4, request->auth, sizeof request->auth);
-}
-
-int linking_request_decode(struct linking_request *request, const void *p, size_t n, struct err *e)
-{
-	struct cursor c = cursor_of(p, n);
-	struct fields f = fields_begin(&c);
-
-	fields_require(&f, 1);
-	fields_exact(&f, request->id, sizeof request->id);
-	fields_require(&f, 2);
-	fields_exact(&f, request->kem, sizeof request->kem);
-	fields_require(&f, 3);
-	fields_exact(&f, request->ik, sizeof request->ik);
-	fields_require(&f, 4);
-	fields_exact(&f, request->auth, sizeof request->auth);
-	fields_skip_rest(&f, 4);
-	return cursor_done(&c) ?
-		       0 :
-		       err_set(e, ERR_FORMAT, "cannot link device: the link request is malformed");
-}
-
 /* ---- the QR code */
 
 #define QR_PREFIX "quipu:link?v="

@@ -33,7 +33,7 @@ enum {
 	LINKING_LIST_MAX = 8192 /* device list bytes; keeps a grant within the server's 16 KiB */
 };
 
-/* A link request: CBOR {1 ID b16, 2 KEM key b1216, 3 identity key b32, 4 auth key b32}. */
+/* The new device's public keys: for the KEM, for its identity and for authentication. */
 struct linking_request {
 	uint8_t id[LINKING_ID]; /* assigned by the server */
 	uint8_t kem[LINKING_KEM_PK];
@@ -41,8 +41,6 @@ struct linking_request {
 };
 /* Clears the request and generates its KEM key pair. The caller fills in the other fields. */
 void linking_start(struct linking_request *request, uint8_t seed[LINKING_KEM_SEED], struct rand *r);
-void linking_request_encode(const struct linking_request *request, struct buf *out);
-int linking_request_decode(struct linking_request *request, const void *p, size_t n, struct err *e);
 
 /* ---- the QR code */
 

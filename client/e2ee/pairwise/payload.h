@@ -10,12 +10,6 @@
 
 enum { PAYLOAD_PAD = 128, PAYLOAD_KEY = PRIM_KEY + PRIM_MAC };
 
-/* Returns the size of the body for `len` bytes of content. */
-static inline size_t payload_body_len(size_t len)
-{
-	return (len / PAYLOAD_PAD + 1) * PAYLOAD_PAD + PRIM_AES_BLOCK;
-}
-
 /* Appends the ciphertext to `body`, and writes the 32-byte random key and the MAC to `key`. */
 void payload_encrypt(const void *content, size_t len, struct rand *rand, struct buf *body,
 		     uint8_t key[PAYLOAD_KEY]);

@@ -329,7 +329,6 @@ static void on_mismatch(struct delivery_cipher *c, const struct client_entry *e,
 	struct sessions_peer *peer;
 	unsigned i;
 
-	m->counts.reencrypted++;
 	if (is_group_id(e->to)) {
 		groups_request_changes(groups_find_or_add(m, e->to));
 		return;

@@ -225,19 +225,6 @@ static void test_compare_classifies_list_transitions(void **state)
 	assert_int_equal(devlist_compare(&a, &x), DEVLIST_FOREIGN);
 }
 
-static void test_strongest_common_suite_is_chosen(void **state)
-{
-	static const struct devlist_device both = { .suites = { 1, 2 } },
-					   classic = { .suites = { 1 } },
-					   hybrid = { .suites = { 2 } };
-
-	(void)state;
-	assert_int_equal(devlist_common_suite(&both, &both), 2);
-	assert_int_equal(devlist_common_suite(&both, &classic), 1);
-	assert_int_equal(devlist_common_suite(&hybrid, &both), 2);
-	assert_int_equal(devlist_common_suite(&hybrid, &classic), 0);
-}
-
 /* ---- forged lists ---------------------------------------------------------------- */
 
 /* Signs `l` with AIK 1 and encodes it. Returns the result of decoding and verifying it. */
@@ -361,7 +348,6 @@ int main(void)
 		cmocka_unit_test(test_encoding_matches_golden_file),
 		cmocka_unit_test(test_golden_lists_decode_and_detect_tampering),
 		cmocka_unit_test(test_compare_classifies_list_transitions),
-		cmocka_unit_test(test_strongest_common_suite_is_chosen),
 		cmocka_unit_test(test_forged_lists_are_rejected),
 		cmocka_unit_test(test_noncanonical_encoding_is_rejected),
 		cmocka_unit_test(test_largest_list_matches_size_limit),

@@ -447,7 +447,7 @@ static void array_lengths_are_limited(void **state)
 			if (k == W_ACCOUNTS)
 				wire_make_id(&part, j * 0x0101010101010101ull);
 			else if (k == W_FEATURES)
-				wire_make_word(&part, "word");
+				cbor_put_text(&part, "word");
 			else
 				wire_make_key(&part, &key);
 		}
@@ -685,8 +685,7 @@ static void device_mismatch_problem_lists_devices(void **state)
 	wire_put(&w, W_PROBLEM, part.data, part.len);
 	/* Decoding also checks the canonical key order. */
 	AZ(encode_and_decode(&in, WIRE_SERVER, &w, &bytes, &e));
-	assert_int_equal(wire_problem_number(&in, "list"), 7);
-	assert_int_equal(wire_problem_number(&in, "title"), 0);
+	assert_non_null(memmem(in.b[W_PROBLEM].p, in.b[W_PROBLEM].n, "\x64list\x07", 6));
 	assert_int_equal(wire_problem_numbers(&in, "missing", got, 2), 2);
 	assert_int_equal(got[1], 70000);
 	assert_int_equal(wire_problem_numbers(&in, "missing", got, 1), 1);

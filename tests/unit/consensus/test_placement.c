@@ -7,6 +7,7 @@
 #include "base/rand.h"
 #include "consensus/placement/placement.h"
 #include "consensus/placement/reconcile.h"
+#include "tests/unit/consensus/placement_counts.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

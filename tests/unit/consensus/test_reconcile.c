@@ -2,6 +2,7 @@
  * runs against a fake cluster in which every step succeeds immediately. */
 #include "base/server/logf.h"
 #include "consensus/placement/reconcile.h"
+#include "tests/unit/consensus/placement_counts.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -64,10 +64,20 @@ struct claim_result {
 	struct prekey_bundle bundles[DEVICES_MAX];
 };
 
+static void assert_is_bobs_bundle(const struct prekey_bundle *b)
+{
+	const struct devlist_device *d = devlist_device(&bob.list, b->device);
+
+	assert_non_null(d);
+	assert_int_equal(b->signed_key.suite, memchr(d->suites, 2, sizeof d->suites) ? 2 : 1);
+	assert_memory_equal(b->identity, d->identity, SIGN_PUBLIC_LEN);
+	assert_true(prekey_signed_verify(&b->signed_key, d->identity));
+	assert_true(!b->has_kem || prekey_kem_verify(&b->kem, d->identity));
+}
+
 /* Verifies the bundles and copies them, because the next batch invalidates the result's data. */
 static void read_claim_result(struct claim_result *g, const struct result *r)
 {
-	static struct devlist_device requester = { .suites = { 2, 1 } };
 	struct keys_claim_response all = RESPONSE_OF(keys_claim, *r);
 	struct keys_bundle b;
 	struct err e = { 0 };
@@ -79,9 +89,9 @@ static void read_claim_result(struct claim_result *g, const struct result *r)
 	while (keys_bundle_next(&all.bundles, &b)) {
 		if (!b.bundle.len)
 			continue;
-		if (prekey_bundle_decode(&g->bundles[g->n], b.bundle.data, b.bundle.len, &e) ||
-		    prekey_bundle_verify(&g->bundles[g->n], &bob.list, &requester, &e))
+		if (prekey_bundle_decode(&g->bundles[g->n], b.bundle.data, b.bundle.len, &e))
 			fail_msg("%s", e.msg);
+		assert_is_bobs_bundle(&g->bundles[g->n]);
 		assert_int_equal(g->bundles[g->n].device, b.device);
 		assert_int_equal(g->bundles[g->n].list_epoch, all.list_epoch);
 		g->n++;

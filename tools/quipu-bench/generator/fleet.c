@@ -338,7 +338,6 @@ static void on_readable(struct fleet_device *dev)
 		return;
 	}
 	f->stats.reads++;
-	f->stats.bytes_in += (size_t)n;
 	left = (size_t)n;
 	if (dev->tls && !decrypt_input(dev, &at, &left))
 		return;

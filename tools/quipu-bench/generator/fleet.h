@@ -99,7 +99,7 @@ struct fleet_stats {
 	uint64_t acks, dups, retries, reconnects, delivered, redelivered;
 	uint64_t rejected; /* permanent errors and undecodable frames */
 	uint64_t gaps;	   /* deliveries that skipped an inbox number */
-	uint64_t bytes_in, bytes_out, reads, writes;
+	uint64_t bytes_out, reads, writes;
 	char last_error[200]; /* the latest error or disconnect */
 };
 

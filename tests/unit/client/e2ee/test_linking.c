@@ -21,24 +21,16 @@ static void make_request(struct linking_request *request, uint8_t seed[LINKING_K
 	rand_fill(&rng, request->auth, sizeof request->auth);
 }
 
-static void test_request_and_qr_code_round_trip(void **state)
+static void test_qr_code_round_trip(void **state)
 {
-	struct linking_request request, decoded;
+	struct linking_request request;
 	struct linking_code c, d;
 	uint8_t seed[32];
 	char qr[LINKING_QR + 1];
-	struct buf b = BUF_INIT;
-	struct err e;
 	size_t n;
 
 	(void)state;
 	make_request(&request, seed);
-	linking_request_encode(&request, &b);
-	assert_int_equal(linking_request_decode(&decoded, b.data, b.len, &e), 0);
-	assert_memory_equal(&decoded, &request, sizeof request);
-	assert_int_equal(linking_request_decode(&decoded, b.data, b.len - 1, &e), ERR_FORMAT);
-	buf_release(&b);
-
 	linking_code_from_request(&c, &request);
 	linking_qr_format(qr, &c);
 	assert_int_equal(strlen(qr), LINKING_QR);
@@ -119,7 +111,7 @@ static void test_only_the_scanned_device_can_decrypt_the_grant(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(test_request_and_qr_code_round_trip),
+		cmocka_unit_test(test_qr_code_round_trip),
 		cmocka_unit_test(test_only_the_scanned_device_can_decrypt_the_grant),
 	};
 

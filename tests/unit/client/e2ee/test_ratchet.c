@@ -273,7 +273,8 @@ static void payloads_are_padded_and_authenticated(void **state)
 		buf_clear(&body);
 		buf_clear(&got);
 		payload_encrypt(text, lens[i], &rng, &body, key);
-		assert_int_equal(body.len, payload_body_len(lens[i]));
+		assert_int_equal(body.len,
+				 (lens[i] / PAYLOAD_PAD + 1) * PAYLOAD_PAD + PRIM_AES_BLOCK);
 		assert_int_equal(body.len % PAYLOAD_PAD, PRIM_AES_BLOCK);
 		assert_int_equal(payload_decrypt(body.data, body.len, key, &got), 0);
 		assert_int_equal(got.len, lens[i]);

@@ -306,6 +306,17 @@ static void suite_downgrade_is_rejected(void **state)
 	release_devices();
 }
 
+static void strongest_common_suite_is_chosen(void **state)
+{
+	const unsigned classic = 1u << SUITE_CLASSIC, hybrid = 1u << SUITE_HYBRID;
+
+	(void)state;
+	assert_int_equal(suite_negotiate(SUITES_ALL, SUITES_ALL), SUITE_HYBRID);
+	assert_int_equal(suite_negotiate(SUITES_ALL, classic), SUITE_CLASSIC);
+	assert_int_equal(suite_negotiate(hybrid, SUITES_ALL), SUITE_HYBRID);
+	assert_int_equal(suite_negotiate(hybrid, classic), 0);
+}
+
 static void modified_prekey_bundles_are_rejected(void **state)
 {
 	struct prekey_bundle good, b;
@@ -337,6 +348,10 @@ static void modified_prekey_bundles_are_rejected(void **state)
 	b = good;
 	b.device++;
 	assert_int_equal(INITIATE(), ERR_IDENTITY);
+	b = good;
+	ann.self.suites = 1u << SUITE_CLASSIC; /* the server cannot upgrade the suite either */
+	assert_int_equal(INITIATE(), ERR_DOWNGRADE);
+	ann.self.suites = SUITES_ALL;
 	b = good;
 	memset(b.one_time.key, 0, PRIM_KEY); /* a point of small order */
 	assert_int_equal(INITIATE(), ERR_INVALID);
@@ -486,6 +501,7 @@ int main(void)
 		cmocka_unit_test(every_bit_is_authenticated),
 		cmocka_unit_test(swapped_or_truncated_body_is_rejected),
 		cmocka_unit_test(suite_downgrade_is_rejected),
+		cmocka_unit_test(strongest_common_suite_is_chosen),
 		cmocka_unit_test(modified_prekey_bundles_are_rejected),
 		cmocka_unit_test(identity_must_match_the_device_list),
 		cmocka_unit_test(sessions_expire_by_age_and_message_count),
