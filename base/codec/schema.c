@@ -127,8 +127,10 @@ static uint64_t read_field(struct schema_reader *reader, const struct schema_fie
 	case SCHEMA_TEXT:
 		contents.data = cursor_lv(in, field->size - 1, &contents.len);
 		for (size_t i = 0; i < contents.len; i++) {
-			in->bad |= contents.data[i] < ' ' || contents.data[i] > '~';
-			member[i] = (char)contents.data[i];
+			uint8_t c = contents.data[i];
+
+			in->bad |= field->any_bytes ? !c : c < ' ' || c > '~';
+			member[i] = (char)c;
 		}
 		return contents.len;
 	case SCHEMA_BYTES:

@@ -74,6 +74,7 @@ struct schema_field {
 	 * a minimum of 1 excludes all zeros. A maximum of 0 leaves only the limit of the type. */
 	uint64_t min, max;
 	uint32_t since; /* the feature level that added the field; 0 if it has always existed */
+	bool any_bytes; /* a TEXT may hold any byte but 0 */
 	bool secret;	/* must never be printed */
 };
 

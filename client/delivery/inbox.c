@@ -69,8 +69,7 @@ static void decode_record(const struct delivery_engine *eng, const struct wire *
 	if (wire_has(w, W_MID) && w->b[W_MID].n == sizeof r->mid)
 		memcpy(r->mid, w->b[W_MID].p, sizeof r->mid);
 	if (wire_has(w, W_BODY)) {
-		r->body = w->b[W_BODY].p;
-		r->body_len = w->b[W_BODY].n;
+		r->body = bytes_of(w->b[W_BODY].p, w->b[W_BODY].n);
 	}
 }
 
@@ -190,8 +189,7 @@ static void decrypt_and_store(struct delivery_engine *eng,
 	result = eng->cfg.cipher->ops->decrypt(eng->cfg.cipher, envelope, &content);
 	if (result == DELIVERY_DECRYPT_OK || result == DELIVERY_DECRYPT_FAILED) {
 		r.form = result == DELIVERY_DECRYPT_OK ? CLIENT_ENCRYPTED : CLIENT_UNREADABLE;
-		r.body = NULL; /* the plaintext must not reach the store */
-		r.body_len = 0;
+		r.body = bytes_of(NULL, 0); /* the plaintext must not reach the store */
 		rv = store->ops->record(store, &r, &e);
 		stored = rv == 0;
 	} else {
@@ -202,8 +200,7 @@ static void decrypt_and_store(struct delivery_engine *eng,
 		if (!eng->err.code)
 			delivery_store_failed(eng, &e);
 	} else if (result == DELIVERY_DECRYPT_OK || result == DELIVERY_DECRYPT_FAILED) {
-		r.body = content.data;
-		r.body_len = (uint32_t)content.len;
+		r.body = buf_bytes(&content);
 		delivery_emit(eng, &ev);
 	}
 	if (content.data)
@@ -390,7 +387,7 @@ void inbox_on_page(struct delivery_engine *eng, const struct wire *w)
 		 * decrypted again. */
 		if (eng->cfg.cipher && is_encrypted(item)) {
 			recs[n].form = CLIENT_UNREADABLE;
-			recs[n].body_len = 0;
+			recs[n].body.len = 0;
 		}
 		if (recs[n].lamport > max_lamport)
 			max_lamport = recs[n].lamport;

@@ -48,7 +48,7 @@ struct outbox_item *outbox_next_item(const struct outbox_destination *d)
 
 bool outbox_needs_encryption(const struct outbox_item *item)
 {
-	return item->e.encrypted && item->e.cls != CLASS_VOID && !item->e.envelope.body;
+	return item->e.encrypted && item->e.cls != CLASS_VOID && !item->e.envelope.body.data;
 }
 
 void outbox_schedule(struct delivery_outbox *o, struct outbox_destination *d)
@@ -99,7 +99,7 @@ void outbox_open(struct delivery_engine *eng)
 static void free_item(struct outbox_item *item)
 {
 	client_out_envelope_release(&item->e.envelope);
-	free((void *)(uintptr_t)item->e.body);
+	free((void *)(uintptr_t)item->e.body.data);
 	free(item);
 }
 
@@ -149,7 +149,8 @@ static struct outbox_item *add_item(struct delivery_engine *eng, const struct cl
 	struct outbox_item *item = xcalloc(1, sizeof *item);
 
 	item->e = *e;
-	item->e.body = e->body_len ? memcpy(xmalloc(e->body_len), e->body, e->body_len) : NULL;
+	item->e.body.data = e->body.len ? memcpy(xmalloc(e->body.len), e->body.data, e->body.len) :
+					  NULL;
 	client_out_envelope_copy(&item->e.envelope, &e->envelope);
 	item->destination = d;
 	list_append(&d->items, &item->link);
@@ -164,7 +165,7 @@ static struct outbox_item *add_item(struct delivery_engine *eng, const struct cl
 	d->n_automatic += e->automatic;
 	o->n++;
 	o->n_blocked += d->blocked;
-	o->bytes += e->body_len;
+	o->bytes += e->body.len;
 	o->meta->id = max_u64(o->meta->id, e->id);
 	/* A destination that is listed keeps its place, unless it now has priority. */
 	if (list_empty(&d->link) || (!e->automatic && d->n - d->n_automatic == 1))
@@ -186,7 +187,7 @@ static void unlink_item(struct delivery_outbox *o, struct outbox_item *item)
 	d->n_automatic -= item->e.automatic;
 	o->n--;
 	o->n_blocked -= d->blocked;
-	o->bytes -= item->e.body_len;
+	o->bytes -= item->e.body.len;
 	if (!d->n) {
 		d->awaits_keys = false;
 		d->failures = 0;
@@ -208,7 +209,7 @@ void outbox_store(struct delivery_engine *eng, struct outbox_item *item)
 /* Stored values go into frames unchanged, and the encoder asserts their ranges. */
 static bool is_encodable(const struct delivery_outbox *o, const struct client_entry *e)
 {
-	if (e->envelope.body && !e->envelope.keys_len && !is_group_id(e->to))
+	if (e->envelope.body.data && !e->envelope.keys.len && !is_group_id(e->to))
 		return false;
 	return e->seq <= WIRE_U_MAX && e->after <= WIRE_U_MAX && e->seen <= WIRE_U_MAX &&
 	       e->cls <= CLASS_STATE && !map_get(&o->by_seq, e->seq);
@@ -316,8 +317,7 @@ static void enqueue(struct delivery_engine *eng, const struct delivery_draft *dr
 				      .flags = draft->flags,
 				      .encrypted = draft->encrypted,
 				      .automatic = draft->automatic,
-				      .body = draft->body,
-				      .body_len = (uint32_t)draft->body_len };
+				      .body = bytes_of(draft->body, draft->body_len) };
 
 	if (draft->mid)
 		memcpy(entry.mid, draft->mid, sizeof entry.mid);

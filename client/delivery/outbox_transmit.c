@@ -188,7 +188,7 @@ static void prepare(struct delivery_engine *eng, struct outbox_item *item)
 					     0 :
 				     item->e.encrypted ?
 					     client_out_envelope_size(&item->e.envelope) :
-					     item->e.body_len;
+					     item->e.body.len;
 		list_append(&o->prepared, &item->state_link);
 		o->n_active++;
 		o->active_bytes += item->active_bytes;
@@ -273,17 +273,17 @@ static void prepare_batch(struct delivery_engine *eng)
 
 static void put_envelope_fields(struct wire *w, const struct client_out_envelope *p, bool group)
 {
-	if (p->body_len)
-		wire_put(w, W_BODY, p->body, p->body_len);
+	if (p->body.len)
+		wire_put(w, W_BODY, p->body.data, p->body.len);
 	if (group) {
 		wire_set(w, W_GEPOCH, p->list_epoch);
 		return;
 	}
-	wire_put(w, W_KEYS, p->keys, p->keys_len);
+	wire_put(w, W_KEYS, p->keys.data, p->keys.len);
 	wire_set(w, W_LIST, p->list_epoch);
-	if (!p->own_keys_len)
+	if (!p->own_keys.len)
 		return;
-	wire_put(w, W_OWN, p->own_keys, p->own_keys_len);
+	wire_put(w, W_OWN, p->own_keys.data, p->own_keys.len);
 	wire_set(w, W_OWNLIST, p->own_list_epoch);
 }
 
@@ -309,7 +309,7 @@ static void build_send_frame(struct delivery_engine *eng, const struct outbox_it
 	if (item->e.encrypted)
 		put_envelope_fields(w, &item->e.envelope, is_group_id(item->e.to));
 	else
-		wire_put(w, W_BODY, item->e.body, item->e.body_len);
+		wire_put(w, W_BODY, item->e.body.data, item->e.body.len);
 	if (item->e.ttl)
 		wire_set(w, W_TTL, item->e.ttl);
 	if (item->e.flags)

@@ -9,7 +9,7 @@ void dispatch_delivery_event(void *arg, const struct delivery_event *ev)
 	struct content content;
 
 	if (r && r->form == CLIENT_ENCRYPTED &&
-	    content_read(&content, &q->format, span_of(r->body, r->body_len)))
+	    content_read(&content, &q->format, span_of(r->body.data, r->body.len)))
 		decoded = &content;
 	q->runtime->depth++;
 	connection_on_delivery(q, ev);
@@ -17,7 +17,7 @@ void dispatch_delivery_event(void *arg, const struct delivery_event *ev)
 	/* A server event means that a group or this account's device list has changed, or that
 	 * this device's prekeys are running low. */
 	if (r && r->cls == CLASS_EVENT && r->group)
-		sessions_on_group_notice(q->sessions, r->group, r->body, r->body_len);
+		sessions_on_group_notice(q->sessions, r->group, r->body.data, r->body.len);
 	else if (r && r->cls == CLASS_EVENT)
 		sessions_refresh(q->sessions);
 	ops_on_delivery(q, ev);

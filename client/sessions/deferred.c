@@ -3,7 +3,7 @@
  * lost: it is reported as undecryptable, and its message is requested again. See inbound.h.
  *
  * A row holds origin u8, since_ms u64, kind u8, list epoch u32, offset u64, the length-prefixed
- * key, and the record encoded as a store operation. */
+ * key, and a struct client_record. */
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "base/proto/wire.h"
@@ -12,7 +12,6 @@
 #include "client/sessions/inbound.h"
 #include "client/sessions/peers.h"
 #include "client/sessions/unreadable.h"
-#include "client/store/store_op.h"
 
 #include <stdlib.h>
 
@@ -37,14 +36,13 @@ static void encode_row(struct buf *b, const struct deferred_entry *entry,
 	buf_u32(b, envelope->list_epoch);
 	buf_u64(b, envelope->offset);
 	buf_lv(b, envelope->key, envelope->key_len);
-	store_encode(b, &(struct store_op){ STORE_RECORD, .record = envelope->record });
+	client_record_put(b, &envelope->record);
 }
 
 static bool decode_row(const struct buf *b, struct deferred_entry *entry,
 		       struct delivery_in_envelope *envelope)
 {
 	struct cursor c = cursor_of(b->data, b->len);
-	struct store_op op;
 	size_t n;
 
 	*entry = (struct deferred_entry){ .origin = cursor_u8(&c),
@@ -56,13 +54,12 @@ static bool decode_row(const struct buf *b, struct deferred_entry *entry,
 	envelope->offset = cursor_u64(&c);
 	envelope->key = cursor_lv(&c, WIRE_KEY_BYTES_MAX, &n);
 	envelope->key_len = (uint32_t)n;
-	if (c.bad || !store_decode(&op, c.p, cursor_left(&c)) || op.kind != STORE_RECORD)
+	if (c.bad || !client_record_get(&envelope->record, c.p, cursor_left(&c)))
 		return false;
-	envelope->record = op.record;
 	envelope->record.form = CLIENT_ENCRYPTED;
-	entry->n = op.record.n;
-	entry->from = op.record.from;
-	entry->group = op.record.group;
+	entry->n = envelope->record.n;
+	entry->from = envelope->record.from;
+	entry->group = envelope->record.group;
 	return entry->n && entry->origin < ORIGINS;
 }
 
@@ -239,8 +236,7 @@ static void retry_entry(struct session_manager *m, struct deferred_entry *entry,
 	} else {
 		if (body) {
 			envelope.offset = 0;
-			envelope.record.body = body->data;
-			envelope.record.body_len = (uint32_t)body->len;
+			envelope.record.body = buf_bytes(body);
 		}
 		delivery_decrypt_deferred(m->engine, &envelope);
 	}

@@ -1,12 +1,11 @@
 /* The engine's store (store.h) in the device database.
  *
- * Outbox entries, envelopes and the counters are stored as encoded operations (store_op.h),
+ * Outbox entries, envelopes and the counters are stored in the encodings of store.tbl,
  * each followed by its XXH3-64, because SQLite does not detect corrupt values. The counters are
  * stored twice, since the device cannot work without them. */
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
 #include "client/store/db_impl.h"
-#include "client/store/store_op.h"
 
 #define CHECKSUM_LEN 8
 
@@ -15,22 +14,23 @@ static struct db *as_db(struct client_store *s)
 	return (struct db *)s;
 }
 
-static struct buf encode_column(const struct store_op *op)
+static struct buf encode_column(const struct schema *schema, const void *value)
 {
 	struct buf b = BUF_INIT;
 
-	store_encode(&b, op);
+	schema_encode(&b, schema, value);
 	buf_u64(&b, xxh3(b.data, b.len));
 	return b;
 }
 
-static bool decode_column(struct span column, enum store_op_kind kind, struct store_op *op)
+static bool decode_column(struct span column, const struct schema *schema, void *value)
 {
-	const uint8_t *p = column.p;
 	size_t n = column.n - CHECKSUM_LEN;
 
-	return column.n > CHECKSUM_LEN && get_u64(p + n) == xxh3(p, n) && store_decode(op, p, n) &&
-	       op->kind == kind;
+	if (column.n <= CHECKSUM_LEN || get_u64(column.p + n) != xxh3(column.p, n))
+		return false;
+	return !schema_read_all(&(struct schema_reader){ .in = cursor_of(column.p, n) }, schema,
+				value);
 }
 
 /* ---- Buffered writes --------------------------------------------------------------------- */
@@ -38,14 +38,14 @@ static bool decode_column(struct span column, enum store_op_kind kind, struct st
 static void read_meta(struct db *db, struct client_meta *m)
 {
 	sqlite3_stmt *s = db_query(db, "SELECT data FROM counters", "");
-	struct store_op op;
+	struct client_meta copy;
 	bool corrupt = false;
 
 	*m = (struct client_meta){ 0 };
 	while (db_step(db, s)) {
-		corrupt = !decode_column(db_blob(s, 0), STORE_META, &op);
+		corrupt = !decode_column(db_blob(s, 0), client_meta_schema(), &copy);
 		if (!corrupt) {
-			*m = op.meta;
+			*m = copy;
 			break;
 		}
 	}
@@ -55,19 +55,19 @@ static void read_meta(struct db *db, struct client_meta *m)
 			"cannot read %s: both copies of its counters are corrupt", db->name);
 }
 
-static int update_meta(struct db *db, const struct store_op *op, struct err *e)
+/* Returns the counters, which the next flush writes. */
+static struct client_meta *edit_meta(struct db *db)
 {
 	if (db_write(db) && !db->buffered.has_meta) {
 		read_meta(db, &db->buffered.meta);
 		db->buffered.has_meta = true;
 	}
-	store_update_meta(&db->buffered.meta, op);
-	return db_status(db, e);
+	return &db->buffered.meta;
 }
 
 static void write_meta(struct db *db)
 {
-	struct buf b = encode_column(&(struct store_op){ STORE_META, .meta = db->buffered.meta });
+	struct buf b = encode_column(client_meta_schema(), &db->buffered.meta);
 
 	db_exec(db, "REPLACE INTO counters (copy, data) VALUES (0, ?1), (1, ?1)", "b", b.data,
 		b.len);
@@ -105,14 +105,18 @@ void db_store_flush(struct db *db)
 /* Decodes a row of the outbox. The engine rebuilds a corrupt envelope from the entry's body. */
 static struct client_entry decode_entry(sqlite3_stmt *s)
 {
-	struct client_entry entry = { .id = db_u64(s, 0), .corrupt = true };
-	struct store_op op;
+	uint64_t id = db_u64(s, 0);
+	struct stored_envelope stored;
+	struct client_entry entry;
 
-	if (!decode_column(db_blob(s, 1), STORE_PUT, &op) || op.put.id != entry.id)
-		return entry;
-	entry = op.put;
-	if (decode_column(db_blob(s, 2), STORE_ENVELOPE, &op) && op.envelope.id == entry.id)
-		entry.envelope = op.envelope.p;
+	if (!decode_column(db_blob(s, 1), client_entry_schema(), &entry) || entry.id != id ||
+	    (!entry.encrypted && entry.body.len > CLIENT_BODY_MAX))
+		return (struct client_entry){ .id = id, .corrupt = true };
+	if (decode_column(db_blob(s, 2), stored_envelope_schema(), &stored) && stored.id == id) {
+		entry.envelope = stored.envelope;
+		if (!entry.envelope.body.len)
+			entry.envelope.body = bytes_of("", 0); /* NULL would mean no envelope */
+	}
 	return entry;
 }
 
@@ -221,34 +225,41 @@ void db_store_rows(struct db *db, uint8_t table, uint64_t id,
 
 static int store_put(struct client_store *s, const struct client_entry *entry, struct err *e)
 {
-	const struct store_op op = { STORE_PUT, .put = *entry };
-	struct buf b = encode_column(&op), envelope = BUF_INIT;
+	const struct stored_envelope stored = { entry->id, entry->envelope };
+	struct client_entry bare = *entry;
+	struct buf b, envelope = BUF_INIT;
 
-	if (entry->envelope.body)
-		envelope = encode_column(&(struct store_op){
-			STORE_ENVELOPE, .envelope = { entry->id, entry->envelope } });
+	bare.corrupt = false;
+	bare.envelope = (struct client_out_envelope){ 0 };
+	b = encode_column(client_entry_schema(), &bare);
+	if (entry->envelope.body.data)
+		envelope = encode_column(stored_envelope_schema(), &stored);
 	db_exec(as_db(s), "REPLACE INTO outbox VALUES (?, ?, ?)", "ibb", entry->id, b.data, b.len,
 		envelope.data, envelope.len);
 	buf_release(&b);
 	buf_release(&envelope);
-	return update_meta(as_db(s), &op, e);
+	client_meta_on_put(edit_meta(as_db(s)), entry);
+	return db_status(as_db(s), e);
 }
 
 static int store_settle(struct client_store *s, const struct client_settled *d, struct err *e)
 {
 	db_exec(as_db(s), "DELETE FROM outbox WHERE id = ?", "i", d->id);
 	db_mark_scrub(as_db(s));
-	return update_meta(as_db(s), &(struct store_op){ STORE_SETTLE, .settle = *d }, e);
+	client_meta_on_settle(edit_meta(as_db(s)), d);
+	return db_status(as_db(s), e);
 }
 
 static int store_record(struct client_store *s, const struct client_record *r, struct err *e)
 {
-	return update_meta(as_db(s), &(struct store_op){ STORE_RECORD, .record = *r }, e);
+	client_meta_on_record(edit_meta(as_db(s)), r);
+	return db_status(as_db(s), e);
 }
 
 static int store_meta(struct client_store *s, const struct client_meta *m, struct err *e)
 {
-	return update_meta(as_db(s), &(struct store_op){ STORE_META, .meta = *m }, e);
+	*edit_meta(as_db(s)) = *m;
+	return db_status(as_db(s), e);
 }
 
 static int store_row(struct client_store *s, const struct client_row *r, struct err *e)

@@ -8,40 +8,25 @@
 #ifndef QUIPU_CLIENT_STORE_STORE_H
 #define QUIPU_CLIENT_STORE_STORE_H
 
-#include "base/buf.h"
-#include "base/err.h"
+#include "base/codec/schema.h"
 #include "base/proto/message_class.h"
-#include "client/store/outgoing_envelope.h"
-
-#include <stdbool.h>
-#include <stdint.h>
 
 #define CLIENT_BODY_MAX (60u << 10)
 #define CLIENT_ENCRYPTED_MAX (CLIENT_BODY_MAX + 256) /* a body encrypted for the store */
 #define CLIENT_ROW_MAX (512u << 10)		     /* fits the largest session set */
+#define CLIENT_KEYS_MAX (8 * 2100u)		     /* bytes in each key array of an envelope */
 
-/* An outgoing message that is not yet settled (acknowledged or permanently rejected). */
-struct client_entry {
-	uint64_t id;	      /* local; increases in the order of queuing */
-	uint64_t seq;	      /* its sequence number; 0 until it is about to be transmitted */
-	uint64_t after;	      /* seq of the previous message to the same destination, or 0 */
-	uint64_t to;	      /* account or group */
-	uint64_t seen;	      /* the device's Lamport clock when the message was composed */
-	uint64_t composed_ms; /* Unix time, for display */
-	uint8_t mid[16];      /* message ID */
-	uint8_t cls; /* enum message_class; becomes CLASS_VOID if the message is given up */
-	uint8_t original_cls; /* the class before that */
-	char problem[32];     /* the reason for that; otherwise empty */
-	bool automatic;	      /* see struct delivery_draft */
-	uint32_t ttl, flags;  /* retention on the server in seconds, and record flags */
-	/* If set, `body` is encrypted with the device's vault key. It serves as local history
-	 * and as the source of `envelope`, which is transmitted instead. */
-	bool encrypted;
-	bool corrupt; /* set by load() if the stored entry is unreadable; only `id` is valid */
-	const uint8_t *body;
-	uint32_t body_len;
-	struct client_out_envelope envelope; /* its body is NULL until it is built */
-};
+#define TABLE "client/store/store.tbl"
+#include "base/codec/schema_declare.inc"
+
+/* Makes a deep copy in one allocation, which client_out_envelope_release() frees. */
+void client_out_envelope_copy(struct client_out_envelope *to,
+			      const struct client_out_envelope *from);
+void client_out_envelope_release(struct client_out_envelope *p);
+static inline size_t client_out_envelope_size(const struct client_out_envelope *p)
+{
+	return p->body.len + p->keys.len + p->own_keys.len;
+}
 
 enum client_outcome {
 	CLIENT_ACKED = 1, /* durably stored by the server */
@@ -75,24 +60,6 @@ enum client_form {
 #define CLIENT_RECORD_POINTER 32u /* a group message whose body must be fetched separately */
 #define CLIENT_RECORD_ACCEPT 64u  /* set by the sender, whose user consents to the conversation */
 
-/* A record of the inbox. */
-struct client_record {
-	uint64_t n;	     /* number in the inbox, from 1 */
-	uint64_t from, seq;  /* sending account, and its device's sequence number */
-	uint64_t lamport;    /* Lamport timestamp of the message, equal in all its copies */
-	uint64_t stamp;	     /* Lamport timestamp of this copy, in the shard that stores it */
-	uint64_t time_ms;    /* the server's Unix time */
-	uint64_t group;	     /* 0 unless the record belongs to a group */
-	uint32_t device;     /* sending device */
-	uint32_t flags, ttl; /* see docs/reference/protocol.md; ttl is in seconds */
-	uint8_t mid[16];     /* message ID */
-	uint8_t cls;	     /* enum message_class */
-	enum client_form form;
-	bool replayed; /* its content arrived or was understood later; not stored */
-	const uint8_t *body;
-	uint32_t body_len;
-};
-
 /* A row of the key store, with an encrypted value. Writing an empty value deletes the row. */
 struct client_row {
 	uint8_t table;
@@ -100,17 +67,6 @@ struct client_row {
 	uint32_t sub; /* second key part, such as a device ID */
 	const uint8_t *value;
 	uint32_t len; /* <= CLIENT_ROW_MAX */
-};
-
-struct client_meta {
-	uint64_t cursor;     /* all records <= cursor are stored */
-	uint64_t lamport;    /* the device's Lamport clock */
-	uint64_t id;	     /* highest entry ID assigned */
-	uint64_t counter;    /* highest send counter assigned (base/proto/send_lane.h) */
-	uint64_t session_ms; /* `time` of the latest hello frame */
-	uint32_t epoch;	     /* the cluster epoch, within which the cursor is valid */
-	bool has_cursor;     /* false before the first session */
-	bool probe_due;	     /* the next sequence number is for a rollback probe (engine.h) */
 };
 
 struct client_store;
@@ -146,5 +102,10 @@ struct client_store_ops {
 struct client_store {
 	const struct client_store_ops *ops;
 };
+
+/* For implementations: apply the effects of put(), settle() and record() on the counters. */
+void client_meta_on_put(struct client_meta *m, const struct client_entry *entry);
+void client_meta_on_settle(struct client_meta *m, const struct client_settled *d);
+void client_meta_on_record(struct client_meta *m, const struct client_record *r);
 
 #endif

@@ -340,8 +340,7 @@ void runtime_fixture_deliver_encoded(struct runtime_fixture *f, struct client_re
 	const struct delivery_event ev = { .type = DELIVERY_EV_RECORD, .record = &r };
 	struct content decoded, *c = NULL;
 
-	r.body = body.p;
-	r.body_len = (uint32_t)body.n;
+	r.body = bytes_of(body.p, body.n);
 	if (r.form == CLIENT_ENCRYPTED && content_read(&decoded, &f->format, body))
 		c = &decoded;
 	delivery_advance_clock(f->q->engine, r.lamport);
@@ -363,7 +362,7 @@ void runtime_fixture_deliver(struct runtime_fixture *f, struct client_record r, 
 		AZ(content_encode(c, &body, NULL));
 	}
 	runtime_fixture_deliver_encoded(
-		f, r, c ? span_of(body.data, body.len) : span_of(r.body, r.body_len));
+		f, r, c ? span_of(body.data, body.len) : span_of(r.body.data, r.body.len));
 	buf_release(&body);
 }
 

@@ -38,8 +38,8 @@ static void on_client_event(void *arg, const struct delivery_event *ev)
 	if (ev->type != DELIVERY_EV_RECORD)
 		return;
 	if (ev->record->cls == 7) { /* server event */
-		sessions_on_group_notice(p->sessions, ev->record->group, ev->record->body,
-					 ev->record->body_len);
+		sessions_on_group_notice(p->sessions, ev->record->group, ev->record->body.data,
+					 ev->record->body.len);
 		return;
 	}
 	if (ev->record->form == CLIENT_UNREADABLE) {
@@ -47,7 +47,7 @@ static void on_client_event(void *arg, const struct delivery_event *ev)
 		return;
 	}
 	AN(ev->record->form == CLIENT_ENCRYPTED);
-	if (content_decode(&c, ev->record->body, ev->record->body_len, NULL))
+	if (content_decode(&c, ev->record->body.data, ev->record->body.len, NULL))
 		buf_puts(&p->received, "!\n");
 	else if (c.kind == CONTENT_TEXT) {
 		buf_put(&p->received, c.text.p, c.text.n);

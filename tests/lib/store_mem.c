@@ -7,6 +7,70 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* ---- unsynced operations ----------------------------------------------------------------- */
+
+/* Writes the kind and the argument. Those that the database does not encode are copied as they are,
+ * followed by the bytes that they point to. */
+static void encode_op(struct buf *b, const struct store_op *op)
+{
+	buf_u8(b, (uint8_t)op->kind);
+	switch (op->kind) {
+	case STORE_PUT:
+		client_entry_put(b, &op->put);
+		break;
+	case STORE_RECORD:
+		client_record_put(b, &op->record);
+		break;
+	case STORE_META:
+		client_meta_put(b, &op->meta);
+		break;
+	case STORE_ENVELOPE:
+		stored_envelope_put(b, &op->envelope);
+		break;
+	case STORE_SETTLE:
+		buf_put(b, &op->settle, sizeof op->settle);
+		buf_puts(b, op->settle.problem ? op->settle.problem : "");
+		buf_u8(b, 0);
+		break;
+	case STORE_ROW:
+		buf_put(b, &op->row, sizeof op->row);
+		buf_put(b, op->row.value, op->row.len);
+		break;
+	}
+}
+
+/* Returns false if the argument exceeds a limit. */
+static bool decode_op(struct store_op *op, const uint8_t *p, size_t n)
+{
+	op->kind = *p++;
+	n--;
+	switch (op->kind) {
+	case STORE_PUT:
+		return client_entry_get(&op->put, p, n) &&
+		       (op->put.encrypted || op->put.body.len <= CLIENT_BODY_MAX);
+	case STORE_RECORD:
+		return client_record_get(&op->record, p, n);
+	case STORE_META:
+		return client_meta_get(&op->meta, p, n);
+	case STORE_ENVELOPE:
+		if (!stored_envelope_get(&op->envelope, p, n))
+			return false;
+		if (!op->envelope.envelope.body.len)
+			op->envelope.envelope.body = bytes_of("", 0);
+		return true;
+	case STORE_SETTLE:
+		memcpy(&op->settle, p, sizeof op->settle);
+		p += sizeof op->settle;
+		op->settle.problem = *p ? (const char *)p : NULL;
+		return op->settle.outcome == CLIENT_ACKED || op->settle.outcome == CLIENT_REJECTED;
+	case STORE_ROW:
+		memcpy(&op->row, p, sizeof op->row);
+		op->row.value = p + sizeof op->row;
+		return op->row.len <= CLIENT_ROW_MAX;
+	}
+	return false;
+}
+
 /* ---- the durable state ------------------------------------------------------------------- */
 
 struct store_entry {
@@ -27,12 +91,14 @@ static void entry_free(struct store_entry *n)
 /* A replacement keeps the position of the old entry, which preserves the order of IDs. */
 static void apply_put(struct store_state *s, const struct client_entry *e)
 {
-	struct store_entry *n = xmalloc(sizeof *n + e->body_len), *old;
+	struct store_entry *n = xmalloc(sizeof *n + e->body.len), *old;
 
 	n->e = *e;
-	n->e.body = n->body;
-	if (e->body_len)
-		memcpy(n->body, e->body, e->body_len);
+	n->e.corrupt = false;
+	n->e.envelope = (struct client_out_envelope){ 0 }; /* STORE_ENVELOPE follows */
+	n->e.body.data = n->body;
+	if (e->body.len)
+		memcpy(n->body, e->body.data, e->body.len);
 	old = map_put(&s->entries, e->id, n);
 	list_append(old ? &old->link : &s->order, &n->link);
 	entry_free(old);
@@ -42,16 +108,21 @@ static void apply_op(struct store_state *s, const struct store_op *op)
 {
 	struct store_entry *n;
 
-	store_update_meta(&s->meta, op);
 	if (op->kind == STORE_PUT) {
+		client_meta_on_put(&s->meta, &op->put);
 		apply_put(s, &op->put);
 	} else if (op->kind == STORE_SETTLE) {
+		client_meta_on_settle(&s->meta, &op->settle);
 		entry_free(map_del(&s->entries, op->settle.id));
+	} else if (op->kind == STORE_RECORD) {
+		client_meta_on_record(&s->meta, &op->record);
+	} else if (op->kind == STORE_META) {
+		s->meta = op->meta;
 	} else if (op->kind == STORE_ROW) {
 		key_rows_put(&s->rows, &op->row);
 	} else if (op->kind == STORE_ENVELOPE && (n = map_get(&s->entries, op->envelope.id))) {
 		client_out_envelope_release(&n->e.envelope);
-		client_out_envelope_copy(&n->e.envelope, &op->envelope.p);
+		client_out_envelope_copy(&n->e.envelope, &op->envelope.envelope);
 	}
 }
 
@@ -65,7 +136,7 @@ static void apply_pending(struct store_mem *m, size_t n)
 		if (len == 0) {
 			n--;
 		} else {
-			AN(store_decode(&op, p + 4, len));
+			AN(decode_op(&op, p + 4, len));
 			apply_op(&m->state, &op);
 			if (m->durable)
 				m->durable(m->arg, &op);
@@ -97,7 +168,7 @@ static int append_op(struct client_store *s, const struct store_op *op, struct e
 
 	(void)e;
 	buf_u32(&m->pending, 0);
-	store_encode(&m->pending, op);
+	encode_op(&m->pending, op);
 	put_u32(m->pending.data + offset, (uint32_t)(m->pending.len - offset - 4));
 	if (!m->in_transaction)
 		end_transaction(m);
@@ -143,7 +214,7 @@ static int mem_put(struct client_store *s, const struct client_entry *entry, str
 {
 	int rv = append_op(s, &(struct store_op){ STORE_PUT, .put = *entry }, e);
 
-	if (rv || !entry->envelope.body)
+	if (rv || !entry->envelope.body.data)
 		return rv;
 	return append_op(
 		s, &(struct store_op){ STORE_ENVELOPE, .envelope = { entry->id, entry->envelope } },
@@ -180,9 +251,8 @@ static bool mem_get_row(struct client_store *s, uint8_t table, uint64_t id, uint
 
 	for (size_t at = 0, len; at < m->pending.len; at += 4 + len) {
 		len = get_u32(m->pending.data + at);
-		if (len && store_decode(&op, m->pending.data + at + 4, len) &&
-		    op.kind == STORE_ROW && op.row.table == table && op.row.id == id &&
-		    op.row.sub == sub)
+		if (len && decode_op(&op, m->pending.data + at + 4, len) && op.kind == STORE_ROW &&
+		    op.row.table == table && op.row.id == id && op.row.sub == sub)
 			latest = op.row;
 	}
 	if (latest.len)

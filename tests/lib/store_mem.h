@@ -6,7 +6,27 @@
 
 #include "base/list.h"
 #include "client/store/key_rows.h"
-#include "client/store/store_op.h"
+#include "client/store/store.h"
+
+/* A write to the store, with its argument. */
+struct store_op {
+	enum {
+		STORE_PUT = 1,
+		STORE_SETTLE,
+		STORE_RECORD,
+		STORE_META,
+		STORE_ENVELOPE,
+		STORE_ROW
+	} kind;
+	union {
+		struct client_entry put;
+		struct client_settled settle;
+		struct client_record record;
+		struct client_meta meta;
+		struct stored_envelope envelope;
+		struct client_row row;
+	};
+};
 
 /* The state that results from applying operations in order. */
 struct store_state {

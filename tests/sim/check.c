@@ -188,7 +188,7 @@ void check_page(struct check *c, struct device *d, const struct delivery_event *
 			run_fail(c->run, "a page has inbox number %" PRIu64 " after %" PRIu64,
 				 rec->n, rec[-1].n);
 		if (!(rec->flags & DELIVERY_REDACTED) &&
-		    xxh3(rec->body, rec->body_len) != s->body_hash)
+		    xxh3(rec->body.data, rec->body.len) != s->body_hash)
 			run_fail(c->run, "message %" PRIu64 " has a different body in a page",
 				 s->number);
 		d->seen_lamport = max_u64(d->seen_lamport, rec->lamport);
@@ -245,7 +245,7 @@ void check_record(struct check *c, struct device *d, const struct client_record 
 	memcpy(current.mid, rec->mid, 16);
 	/* A redacted record has no body to compare. */
 	current.body_hash = rec->flags & DELIVERY_REDACTED ? s->body_hash :
-							     xxh3(rec->body, rec->body_len);
+							     xxh3(rec->body.data, rec->body.len);
 	if (rec->flags & DELIVERY_REDACTED && !was_redacted(r, d, rec->n))
 		run_fail(r,
 			 "device %u.%u received inbox number %" PRIu64

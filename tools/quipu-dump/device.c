@@ -43,7 +43,7 @@ static void print_entry(void *arg, const struct client_entry *entry)
 	out_uint(d, "flags", entry->flags);
 	out_uint(d, "encrypted", entry->encrypted);
 	out_uint(d, "envelope", client_out_envelope_size(&entry->envelope));
-	print_body(d, entry->body, entry->body_len);
+	print_body(d, entry->body.data, entry->body.len);
 	out_end(d);
 }
 

@@ -144,7 +144,7 @@ static int encrypt_for_targets(struct session_manager *m, struct targets *t,
 {
 	struct buf plain = BUF_INIT;
 	unsigned i, failed;
-	int rv = sessions_decrypt_stored(m->cfg.vault, e->mid, e->body, e->body_len, &plain);
+	int rv = sessions_decrypt_stored(m->cfg.vault, e->mid, e->body.data, e->body.len, &plain);
 
 	buf_clear(&m->ciphertext);
 	if (!rv)
@@ -291,12 +291,9 @@ static enum delivery_encrypt_result on_encrypt(struct delivery_cipher *c,
 		out->list_epoch = peer->list.epoch;
 		out->own_list_epoch = me->list.epoch;
 		/* An empty message needs a non-NULL body, because NULL means "no envelope". */
-		out->body = m->ciphertext.len ? m->ciphertext.data : (const uint8_t *)"";
-		out->body_len = (uint32_t)m->ciphertext.len;
-		out->keys = m->keys.data;
-		out->keys_len = (uint32_t)m->keys.len;
-		out->own_keys = m->own_keys.data;
-		out->own_keys_len = (uint32_t)m->own_keys.len;
+		out->body = m->ciphertext.len ? buf_bytes(&m->ciphertext) : bytes_of("", 0);
+		out->keys = buf_bytes(&m->keys);
+		out->own_keys = buf_bytes(&m->own_keys);
 	}
 	free_targets(t);
 	return result;
@@ -432,7 +429,7 @@ static enum delivery_decrypt_result decrypt_from_device(struct session_manager *
 		session_set_init(&s);
 	rv = envelope_decrypt(&m->own->self, &m->own->keyring, &remote, &s,
 			      (enum e2ee_message_kind)envelope->kind, envelope->key,
-			      envelope->key_len, r->body, r->body_len, sessions_now_ms(m),
+			      envelope->key_len, r->body.data, r->body.len, sessions_now_ms(m),
 			      &decrypted, &e);
 	if (rv) {
 		session_set_release(&s);

@@ -421,7 +421,7 @@ enum delivery_encrypt_result groups_encrypt(struct session_manager *m, const str
 		start_distribution(m, g);
 		return DELIVERY_ENCRYPT_DEFERRED;
 	}
-	rv = sessions_decrypt_stored(m->cfg.vault, e->mid, e->body, e->body_len, &plain);
+	rv = sessions_decrypt_stored(m->cfg.vault, e->mid, e->body.data, e->body.len, &plain);
 	buf_clear(&m->ciphertext);
 	if (!rv)
 		rv = sender_key_encrypt(&g->sender_key.key, &from, plain.data, plain.len,
@@ -434,8 +434,7 @@ enum delivery_encrypt_result groups_encrypt(struct session_manager *m, const str
 	groups_store_sender_key(m, g);
 	memset(out, 0, sizeof *out);
 	out->list_epoch = g->state.epoch;
-	out->body = m->ciphertext.data;
-	out->body_len = (uint32_t)m->ciphertext.len;
+	out->body = buf_bytes(&m->ciphertext);
 	return DELIVERY_ENCRYPT_OK;
 }
 
@@ -470,7 +469,7 @@ static void keep_early_key(struct session_manager *m, uint64_t account, uint32_t
 static bool adopt_early_key(struct session_manager *m, const struct client_record *r,
 			    struct sender_key_record *s)
 {
-	uint32_t id = sender_key_message_id(r->body, r->body_len);
+	uint32_t id = sender_key_message_id(r->body.data, r->body.len);
 	struct sender_key_distribution key;
 	struct buf b = BUF_INIT;
 	bool found = false;
@@ -597,7 +596,7 @@ static enum delivery_decrypt_result await_key(struct session_manager *m, struct 
 	else if (!g->key_request_us || (!g->key_requests && !m->deferred->retrying &&
 					g->key_request_us > now + KEY_DELAY_US))
 		g->key_request_us = now + KEY_DELAY_US;
-	return deferred_keep(m, envelope, sender_key_message_id(r->body, r->body_len));
+	return deferred_keep(m, envelope, sender_key_message_id(r->body.data, r->body.len));
 }
 
 /* A pending invitation gets no requests, and is checked often only until its messages have been
@@ -700,7 +699,7 @@ enum delivery_decrypt_result groups_decrypt(struct session_manager *m,
 			group_pointers_add(&g->pointers, envelope);
 		return result;
 	}
-	from.gepoch = sender_key_message_epoch(rec->body, rec->body_len);
+	from.gepoch = sender_key_message_epoch(rec->body.data, rec->body.len);
 	if (from.gepoch == 0)
 		return sessions_on_unreadable(m, rec, err_text(ERR_FORMAT));
 	if (from.gepoch > g->state.epoch)
@@ -715,9 +714,9 @@ enum delivery_decrypt_result groups_decrypt(struct session_manager *m,
 		return DELIVERY_DECRYPT_SILENT;
 	}
 	load_remote_keys(m, rec->group, rec->from, rec->device, &s);
-	rv = sender_key_decrypt(&s, &from, rec->body, rec->body_len, content);
+	rv = sender_key_decrypt(&s, &from, rec->body.data, rec->body.len, content);
 	if (rv == ERR_NO_SESSION && adopt_early_key(m, rec, &s))
-		rv = sender_key_decrypt(&s, &from, rec->body, rec->body_len, content);
+		rv = sender_key_decrypt(&s, &from, rec->body.data, rec->body.len, content);
 	if (!rv)
 		store_remote_keys(m, rec->group, rec->from, rec->device, &s);
 	sender_key_record_release(&s);

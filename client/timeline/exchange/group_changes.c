@@ -174,8 +174,8 @@ void group_changes_on_notice(struct quipu *q, const struct client_record *r)
 	struct msgrow row;
 	bool valid;
 
-	valid = is_group_id(r->group) && r->body_len &&
-		!groupchange_decode(&c, r->body, r->body_len, NULL) && c.group == r->group;
+	valid = is_group_id(r->group) && r->body.len &&
+		!groupchange_decode(&c, r->body.data, r->body.len, NULL) && c.group == r->group;
 	if (r->flags & CLIENT_RECORD_REQUEST && valid && adds_this_account(q, &c))
 		invitations_on_added(q, c.group, r->lamport, c.actor);
 	else if (r->flags & CLIENT_RECORD_REQUEST)

@@ -250,7 +250,7 @@ static bool set_content(struct quipu *q, const struct client_record *r, const st
 {
 	if (!row->conversation)
 		row->conversation = c->conversation;
-	if (!msgrow_set_received(q, row, c, span_of(r->body, r->body_len), r->cls, body))
+	if (!msgrow_set_received(q, row, c, span_of(r->body.data, r->body.len), r->cls, body))
 		return false;
 	/* The duration comes from the authenticated content, never from the server's TTL. No client
 	 * sends a call with a TTL, which would let it ring and then disappear unread. */

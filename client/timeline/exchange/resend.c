@@ -284,7 +284,6 @@ void resend_on_answer(struct quipu *q, const struct client_record *r, const stru
 	original.ttl = (uint32_t)(ttl - 1);
 	original.n = r->n;
 	original.lamport = r->lamport;
-	original.body = c->data.p;
-	original.body_len = (uint32_t)c->data.n;
+	original.body = bytes_of(c->data.p, c->data.n);
 	runtime_replay(q, &original, &resent);
 }

@@ -76,8 +76,7 @@ void unsupported_replay(struct quipu *q)
 		bool known = read_known(q, &row, &body, &c);
 
 		r = receive_record_of(&row);
-		r.body = body.data;
-		r.body_len = (uint32_t)body.len;
+		r.body = buf_bytes(&body);
 		row.task = TASK_NONE;
 		/* The timeline would not have stored this kind. */
 		if (known && row.flags & ROW_KEPT)

@@ -2,6 +2,8 @@
  * its files, and its behaviour with a full disk, crashes, corrupt rows and several processes. */
 #include "base/bytes.h"
 #include "client/store/db.h"
+#include "tests/lib/golden.h"
+#include "tests/lib/sample_struct.h"
 
 #include <setjmp.h>
 #include <signal.h>
@@ -107,9 +109,7 @@ static void put_row(uint8_t table, uint64_t id, const void *p, size_t n)
 
 static void put_entry(uint64_t seq, const void *p, size_t n)
 {
-	struct client_entry e = {
-		.id = seq, .seq = seq, .to = 7, .body = p, .body_len = (uint32_t)n
-	};
+	struct client_entry e = { .id = seq, .seq = seq, .to = 7, .body = bytes_of(p, n) };
 
 	t.store->ops->put(t.store, &e, NULL);
 }
@@ -130,7 +130,7 @@ static void count_entry(void *arg, const struct client_entry *e)
 
 	l->entries++;
 	l->corrupt += e->corrupt;
-	l->envelopes += e->envelope.body != NULL;
+	l->envelopes += e->envelope.body.data != NULL;
 }
 
 static struct loaded load(void)
@@ -191,7 +191,7 @@ static void wrong_keys_and_formats_are_rejected(void **state)
 	db_exec(t.db, "PRAGMA user_version = 99", "");
 	commit();
 	assert_int_equal(try_open(t.vault), ERR_VERSION);
-	db_exec(t.db, "PRAGMA user_version = 3", "");
+	db_exec(t.db, "PRAGMA user_version = 4", "");
 	db_exec(t.db, "PRAGMA application_id = 5", "");
 	commit();
 	assert_int_equal(try_open(t.vault), ERR_VERSION);
@@ -279,7 +279,7 @@ static void reset_keeps_only_the_named_tables(void **state)
 
 static void corrupt_rows_do_not_prevent_loading(void **state)
 {
-	const struct client_out_envelope envelope = { .body = (const uint8_t *)"x", .body_len = 1 };
+	const struct client_out_envelope envelope = { .body = bytes_of("x", 1) };
 	struct loaded l;
 
 	(void)state;
@@ -287,8 +287,7 @@ static void corrupt_rows_do_not_prevent_loading(void **state)
 		const struct client_entry e = { .id = seq,
 						.seq = seq,
 						.to = 7,
-						.body = (const uint8_t *)"body",
-						.body_len = 4,
+						.body = bytes_of("body", 4),
 						.envelope = envelope };
 
 		t.store->ops->put(t.store, &e, NULL);
@@ -305,6 +304,40 @@ static void corrupt_rows_do_not_prevent_loading(void **state)
 	assert_int_equal(l.entries, 3);
 	assert_int_equal(l.corrupt, 1);
 	assert_int_equal(l.envelopes, 1);
+}
+
+static void empty_envelope_and_foreign_problem_name_are_loaded(void **state)
+{
+	const struct client_entry e = { .id = 1,
+					.problem = "gr\xc3\xbcn\n",
+					.envelope.body = bytes_of("", 0) };
+
+	(void)state;
+	t.store->ops->put(t.store, &e, NULL);
+	commit();
+	assert_int_equal(load().corrupt, 0);
+	assert_int_equal(load().envelopes, 1);
+}
+
+static void encodings_match_golden(void **state)
+{
+	const struct schema *schemas[] = { client_entry_schema(), stored_envelope_schema(),
+					   client_record_schema(), client_meta_schema(), NULL };
+	json_t *all = json_object();
+
+	(void)state;
+	for (const struct schema **s = schemas; *s; s++) {
+		struct buf memory = BUF_INIT, out = BUF_INIT;
+		union schema_storage value;
+
+		buf_reserve(&memory, 1024);
+		sample_struct(*s, &value, &(struct cursor){ 0 }, &memory);
+		schema_encode(&out, *s, &value);
+		json_object_set_new(all, (*s)->name, golden_hex(out.data, out.len));
+		buf_release(&memory);
+		buf_release(&out);
+	}
+	assert_true(golden_matches("tests/golden/format/device_store.json", all));
 }
 
 /* ---- Scrubbing --------------------------------------------------------------------------- */
@@ -554,6 +587,8 @@ int main(void)
 		TEST(rollback_discards_buffered_rows_and_counters),
 		TEST(reset_keeps_only_the_named_tables),
 		TEST(corrupt_rows_do_not_prevent_loading),
+		TEST(empty_envelope_and_foreign_problem_name_are_loaded),
+		TEST(encodings_match_golden),
 		TEST(replaced_and_deleted_values_leave_both_files),
 		TEST(scrub_stays_due_while_another_connection_reads),
 		TEST(full_disk_fails_whole_transactions),

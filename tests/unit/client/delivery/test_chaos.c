@@ -289,7 +289,7 @@ static void on_durable(void *arg, const struct store_op *op)
 		uint32_t number;
 
 		AN(op->put.id < 2 * MESSAGES);
-		memcpy(&number, op->put.body, sizeof number);
+		memcpy(&number, op->put.body.data, sizeof number);
 		sim->stored[op->put.id] = number;
 		if (number > sim->last_durable_message)
 			sim->last_durable_message = number;

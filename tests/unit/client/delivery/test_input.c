@@ -22,7 +22,7 @@ static const struct stored_case {
 	{ ERR_CORRUPT, { 0 }, { .id = 1, .seq = 1, .after = WIRE_U_MAX + 1 } },
 	{ ERR_CORRUPT, { 0 }, { .id = 1, .seq = 1, .seen = WIRE_U_MAX + 1 } },
 	{ ERR_CORRUPT, { 0 }, { .id = 1, .seq = 1, .cls = 8 } },
-	{ ERR_CORRUPT, { 0 }, { .id = 1, .seq = 1, .envelope.body = (const uint8_t *)"" } },
+	{ ERR_CORRUPT, { 0 }, { .id = 1, .seq = 1, .envelope.body.data = (const uint8_t *)"" } },
 }, *current;
 
 static int load_case(struct client_store *store, struct client_meta *meta,

@@ -72,8 +72,7 @@ static void notify(struct runtime_fixture *f, struct change c)
 	groupchange_encode(&b, &c.change);
 	c.notice.cls = CLASS_EVENT;
 	c.notice.form = CLIENT_PLAIN;
-	c.notice.body = b.data;
-	c.notice.body_len = (uint32_t)b.len;
+	c.notice.body = buf_bytes(&b);
 	runtime_fixture_deliver(f, c.notice, NULL);
 	buf_release(&b);
 }

@@ -498,8 +498,7 @@ static void unencrypted_record_is_dropped_and_does_not_displace_the_original(voi
 	struct client_record forged = a.record;
 
 	forged.form = CLIENT_PLAIN;
-	forged.body = (const uint8_t *)"forged";
-	forged.body_len = 6;
+	forged.body = bytes_of("forged", 6);
 	deliver(f, make(f, BOB, BOB, CONTENT_REACTION, "x", &a));
 	runtime_fixture_deliver(f, forged, NULL);
 	deliver(f, make(f, ME, BOB, CONTENT_REACTION, "y", &a));
@@ -516,8 +515,7 @@ static void reply_does_not_quote_a_forged_unencrypted_copy(void **state)
 	struct client_record forged = a.record;
 
 	forged.form = CLIENT_PLAIN;
-	forged.body = (const uint8_t *)"forged";
-	forged.body_len = 6;
+	forged.body = bytes_of("forged", 6);
 	runtime_fixture_deliver(f, forged, NULL);
 	deliver(f, make(f, BOB, BOB, CONTENT_REPLY, "yes", &a));
 	assert_string_equal(newest(f)->target.excerpt, "");
@@ -698,8 +696,7 @@ static void only_the_recipient_can_confirm_a_message(void **state)
 	runtime_fixture_deliver(f, runtime_fixture_record(f, CAROL, CAROL), &c);
 	forged.cls = CLASS_RECEIPT;
 	forged.form = CLIENT_PLAIN;
-	forged.body = plain;
-	forged.body_len = sizeof plain;
+	forged.body = bytes_of(plain, sizeof plain);
 	runtime_fixture_deliver(f, forged, NULL);
 	assert_int_equal(newest(f)->delivery, QUIPU_DELIVERY_SENT);
 	runtime_fixture_deliver(f, runtime_fixture_record(f, BOB, BOB), &c);
