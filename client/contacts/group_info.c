@@ -31,10 +31,7 @@ static struct group_info *insert(struct group_table *t, uint64_t group)
 {
 	size_t at = find_index(t, group);
 
-	if (t->n == t->cap) {
-		t->cap = t->cap ? 2 * t->cap : 8;
-		t->items = xrealloc(t->items, t->cap * sizeof *t->items);
-	}
+	ARRAY_MAKE_ROOM(t->items, t->n, t->cap, 8);
 	memmove(t->items + at + 1, t->items + at, (t->n++ - at) * sizeof *t->items);
 	t->items[at] = xcalloc(1, sizeof **t->items);
 	t->items[at]->id = group;
@@ -74,8 +71,8 @@ static void load_record(void *arg, uint64_t id, struct span value)
 	info->query_ms = cursor_u64(&c);
 	info->source = cursor_u64(&c);
 	info->author = cursor_u64(&c);
-	memcpy(info->key, c.p, PRIM_KEY);
-	memcpy(info->picture_hash, c.p + PRIM_KEY, SHA256_LEN);
+	cursor_copy(&c, info->key, sizeof info->key);
+	cursor_copy(&c, info->picture_hash, sizeof info->picture_hash);
 	set_title(info, span_of(value.p + FIXED_LEN, value.n - FIXED_LEN));
 }
 

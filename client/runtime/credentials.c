@@ -109,17 +109,9 @@ void credentials_store(struct quipu *q)
 	q->runtime->sync_due = true;
 }
 
-static void read_bytes(struct cursor *c, void *out, size_t n)
-{
-	const uint8_t *p = cursor_bytes(c, n);
-
-	if (!c->bad)
-		memcpy(out, p, n);
-}
-
 static void read_string(struct cursor *c, char *out, size_t size)
 {
-	read_bytes(c, out, (size_t)cursor_varint_max(c, size - 1));
+	cursor_copy(c, out, (size_t)cursor_varint_max(c, size - 1));
 }
 
 static bool read_copy(struct quipu *q, unsigned copy, struct credentials *k)
@@ -137,8 +129,8 @@ static bool read_copy(struct quipu *q, unsigned copy, struct credentials *k)
 	flags = cursor_u8(&c);
 	k->renewable = flags & 1;
 	k->has_next = flags & 2;
-	read_bytes(&c, k->refresh, sizeof k->refresh);
-	read_bytes(&c, k->next, sizeof k->next);
+	cursor_copy(&c, k->refresh, sizeof k->refresh);
+	cursor_copy(&c, k->next, sizeof k->next);
 	k->issued_ms = cursor_u64(&c);
 	k->lifetime_s = cursor_u32(&c);
 	read_string(&c, k->name, sizeof k->name);

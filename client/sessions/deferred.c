@@ -91,10 +91,7 @@ static void set_bytes(struct deferred *d, struct deferred_entry *entry, uint32_t
 static struct deferred_entry *append(struct deferred_queue *queue,
 				     const struct deferred_entry *entry)
 {
-	if (queue->n == queue->cap) {
-		queue->cap = queue->cap ? 2 * queue->cap : 4;
-		queue->entries = xrealloc(queue->entries, queue->cap * sizeof *entry);
-	}
+	ARRAY_MAKE_ROOM(queue->entries, queue->n, queue->cap, 4);
 	queue->entries[queue->n] = *entry;
 	return &queue->entries[queue->n++];
 }

@@ -63,39 +63,38 @@ void key_log_on_row_lost(struct session_manager *m, uint64_t id)
 		sessions_row_put(m, KEYSTORE_KEY_LOG, PIN_LOST_ROW, 0, "", 1);
 }
 
-int key_log_load(struct session_manager *m, uint64_t shard)
+static int load_head(struct session_manager *m, uint32_t shard, const struct buf *row)
 {
-	struct keylog_head *h = xcalloc(1, sizeof *h);
-	struct buf b = BUF_INIT;
-	int rv = sessions_row_get(m, KEYSTORE_KEY_LOG, shard, 0, &b);
-	struct cursor c;
+	struct cursor c = cursor_of(row->data, row->len);
+	struct keylog_head *h;
 
-	if (!rv && shard >= MONITOR_ROW) {
-		if (shard == MONITOR_ROW && b.len == 8)
-			m->log->monitored_day = get_u64(b.data);
-		m->log->pin_lost |= shard == PIN_LOST_ROW;
-		free(h);
-		buf_release(&b);
-		return 0;
-	}
-	if (!rv && (b.len != ROW_LEN || b.data[0] != ROW_VERSION))
-		rv = ERR_VERSION;
-	if (rv) {
-		free(h);
-		buf_release(&b);
-		return rv;
-	}
-	c = cursor_of(b.data + 1, b.len - 1);
-	memcpy(m->log->key, cursor_bytes(&c, SIGN_PUBLIC_LEN), SIGN_PUBLIC_LEN);
-	memcpy(h->cluster, cursor_bytes(&c, 16), 16);
-	h->shard = (uint32_t)shard;
+	if (row->len != ROW_LEN || cursor_u8(&c) != ROW_VERSION)
+		return ERR_VERSION;
+	h = xcalloc(1, sizeof *h);
+	cursor_copy(&c, m->log->key, sizeof m->log->key);
+	cursor_copy(&c, h->cluster, sizeof h->cluster);
+	h->shard = shard;
 	m->log->shards = h->shards = cursor_u32(&c);
 	h->size = cursor_u64(&c);
-	memcpy(h->root, cursor_bytes(&c, SHA256_LEN), SHA256_LEN);
+	cursor_copy(&c, h->root, sizeof h->root);
 	h->time_s = cursor_u64(&c);
-	map_put(&m->log->heads, 1 + shard, h);
-	buf_release(&b);
+	map_put(&m->log->heads, 1ull + shard, h);
 	return 0;
+}
+
+int key_log_load(struct session_manager *m, uint64_t shard)
+{
+	struct buf b = BUF_INIT;
+	int rv = sessions_row_get(m, KEYSTORE_KEY_LOG, shard, 0, &b);
+
+	if (!rv && shard < MONITOR_ROW)
+		rv = load_head(m, (uint32_t)shard, &b);
+	else if (!rv && shard == MONITOR_ROW && b.len == 8)
+		m->log->monitored_day = get_u64(b.data);
+	else if (!rv && shard == PIN_LOST_ROW)
+		m->log->pin_lost = true;
+	buf_release(&b);
+	return rv;
 }
 
 void key_log_free(struct session_manager *m)
