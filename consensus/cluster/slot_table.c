@@ -75,9 +75,8 @@ void slot_table_refresh(struct node *n)
 
 int slot_table_load(struct node *n, struct err *e)
 {
-	uint32_t len;
 	const uint8_t *row = row_get(shard_store(node_shard(n, 0)), SYSTEM_TABLE_META, "slots", 5,
-				     &len);
+				     NULL);
 
 	if (!row)
 		return 0;

@@ -24,18 +24,7 @@ enum {
 
 static uint8_t *get_key_row(struct fsm *m, unsigned table, uint64_t key, uint32_t *len)
 {
-	uint8_t name[8];
-
-	put_be64(name, key);
-	return m->slots ? row_get(m->store, table, name, 8, len) : NULL;
-}
-
-static uint8_t *put_key_row(struct fsm *m, unsigned table, uint64_t key, uint32_t len)
-{
-	uint8_t name[8];
-
-	put_be64(name, key);
-	return row_put(m->store, table, name, 8, len);
+	return m->slots ? row_get_id(m->store, table, key, len) : NULL;
 }
 
 /* ---- Moving a key ------------------------------------------------------------------------ */
@@ -49,7 +38,8 @@ void former_owner_add_source(struct fsm *m, uint64_t key)
 	for (uint32_t at = OWNERS_SHARDS; at < len; at += 2)
 		if (get_u16(row + at) == source)
 			return;
-	put_u16(put_key_row(m, SYSTEM_TABLE_FORMER_OWNERS, key, len + 2) + len, source);
+	put_u16((uint8_t *)row_put_id(m->store, SYSTEM_TABLE_FORMER_OWNERS, key, len + 2) + len,
+		source);
 }
 
 static void import_owners(struct fsm *m, const struct moved_row *row)
@@ -85,10 +75,9 @@ static void purge_inbox(struct fsm *m, const struct moved_row *row)
 	uint64_t key = get_be64(row->key);
 	enum retain_verdict verdict = was_owner ? m->ops->move->key_verdict(m, key) : VERDICT_DEAD;
 	uint64_t floor = was_owner ? m->ops->move->key_floor(m, key) : 0;
-	uint32_t len;
-	const uint8_t *owners = get_key_row(m, SYSTEM_TABLE_FORMER_OWNERS, key, &len);
+	const uint8_t *owners = get_key_row(m, SYSTEM_TABLE_FORMER_OWNERS, key, NULL);
 	uint64_t version = owners ? get_u64(owners + OWNERS_VERSION) : 0;
-	uint8_t *departed = put_key_row(m, SYSTEM_TABLE_DEPARTED, key, DEPARTED_ROW);
+	uint8_t *departed = row_put_id(m->store, SYSTEM_TABLE_DEPARTED, key, DEPARTED_ROW);
 
 	put_u64(departed + DEPARTED_END, store_meta(m->store)->next_offset);
 	if (was_owner)
@@ -117,8 +106,7 @@ const struct table_rule *former_owner_rule(unsigned table)
 
 uint64_t former_owner_end(struct fsm *m, uint64_t key)
 {
-	uint32_t len;
-	const uint8_t *row = get_key_row(m, SYSTEM_TABLE_DEPARTED, key, &len);
+	const uint8_t *row = get_key_row(m, SYSTEM_TABLE_DEPARTED, key, NULL);
 
 	return row ? get_u64(row + DEPARTED_END) : 0;
 }
@@ -126,8 +114,7 @@ uint64_t former_owner_end(struct fsm *m, uint64_t key)
 bool fsm_classify_moved(struct fsm *m, const struct record_summary *record, bool expired,
 			enum retain_verdict *verdict)
 {
-	uint32_t len;
-	const uint8_t *row = get_key_row(m, SYSTEM_TABLE_DEPARTED, record->key, &len);
+	const uint8_t *row = get_key_row(m, SYSTEM_TABLE_DEPARTED, record->key, NULL);
 
 	if (row && record->offset < get_u64(row + DEPARTED_END)) {
 		/* No reader needs a copy that has been copied again or was never served. */
@@ -166,8 +153,7 @@ void fsm_key_verdict_changed(struct fsm *m, uint64_t key)
 	for (uint32_t at = OWNERS_SHARDS; at < len; at += 2) {
 		owners = get_key_row(m, SYSTEM_TABLE_FORMER_OWNERS, key, &len);
 		make_queue_key(name, key, get_u16(owners + at));
-		memcpy(row_put(m->store, SYSTEM_TABLE_VERDICT_QUEUE, name, QUEUE_KEY, sizeof value),
-		       value, sizeof value);
+		row_set(m->store, SYSTEM_TABLE_VERDICT_QUEUE, name, QUEUE_KEY, value, sizeof value);
 	}
 	m->events |= FSM_EVENT_SLOTS;
 }
@@ -217,7 +203,7 @@ int former_owner_next_verdict(struct fsm *m, struct verdict_scan *scan, struct m
 
 static void apply_verdict(struct fsm *m, const struct move_cmd *c, const uint8_t nonce[16])
 {
-	uint8_t *row = put_key_row(m, SYSTEM_TABLE_DEPARTED, c->key, DEPARTED_ROW);
+	uint8_t *row = row_put_id(m->store, SYSTEM_TABLE_DEPARTED, c->key, DEPARTED_ROW);
 	struct record *record;
 
 	if (c->version <= get_u64(row + DEPARTED_VERSION))
@@ -238,14 +224,13 @@ int former_owner_apply(struct fsm *m, const struct move_cmd *c, const uint8_t no
 {
 	uint8_t name[QUEUE_KEY];
 	const uint8_t *row;
-	uint32_t len;
 
 	if (c->op == MOVE_OP_VERDICT) {
 		apply_verdict(m, c, nonce);
 		return FSM_OK;
 	}
 	make_queue_key(name, c->key, (uint32_t)c->target);
-	row = row_get(m->store, SYSTEM_TABLE_VERDICT_QUEUE, name, QUEUE_KEY, &len);
+	row = row_get(m->store, SYSTEM_TABLE_VERDICT_QUEUE, name, QUEUE_KEY, NULL);
 	if (row && get_u64(row + DEPARTED_VERSION) == c->version)
 		row_del(m->store, SYSTEM_TABLE_VERDICT_QUEUE, name, QUEUE_KEY);
 	return FSM_OK;

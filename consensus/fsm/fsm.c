@@ -15,24 +15,17 @@
 
 static void store_feature_level(struct fsm *m, uint32_t level)
 {
-	uint32_t len;
-	uint8_t *row = row_get(m->store, SYSTEM_TABLE_META, "feature", 7, &len);
-
-	if (!row)
-		row = row_put(m->store, SYSTEM_TABLE_META, "feature", 7, 8);
-	put_u32(row, level);
-	row_dirty(m->store, row);
+	put_u32(row_put(m->store, SYSTEM_TABLE_META, "feature", 7, 8), level);
 	m->feature_raised = true;
 }
 
 static int apply_feature(struct fsm *m, const struct system_cmd *c)
 {
-	uint32_t len;
 	const uint8_t *row;
 
 	if (m->shard != 0)
 		return FSM_BAD_REQUEST;
-	row = row_get(m->store, SYSTEM_TABLE_META, "feature", 7, &len);
+	row = row_get(m->store, SYSTEM_TABLE_META, "feature", 7, NULL);
 	if (row && get_u32(row) >= c->level)
 		return FSM_EXISTS;
 	store_feature_level(m, c->level);
@@ -41,12 +34,12 @@ static int apply_feature(struct fsm *m, const struct system_cmd *c)
 
 static int apply_meta_init(struct fsm *m, const struct system_cmd *c)
 {
-	uint32_t len, i;
+	uint32_t i;
 	uint8_t *row;
 
 	if (m->shard != 0)
 		return FSM_BAD_REQUEST;
-	if (row_get(m->store, SYSTEM_TABLE_META, "slots", 5, &len))
+	if (row_get(m->store, SYSTEM_TABLE_META, "slots", 5, NULL))
 		return FSM_EXISTS;
 	/* The slot table: epoch u32, shard count u32, then a u16 shard for each slot. */
 	row = row_put(m->store, SYSTEM_TABLE_META, "slots", 5, 8 + 2 * SLOT_COUNT);

@@ -21,8 +21,7 @@ enum policy_row {
 
 static uint8_t *ensure_policy_row(struct fsm *m)
 {
-	uint32_t len;
-	uint8_t *row = row_get(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, &len);
+	uint8_t *row = row_get(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, NULL);
 
 	return row ? row : row_put(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, POLICY_ROW);
 }
@@ -37,8 +36,7 @@ static void set_policy(struct fsm *m, enum policy_row field, uint64_t value)
 
 static uint64_t get_policy(struct fsm *m, enum policy_row field)
 {
-	uint32_t len;
-	const uint8_t *row = row_get(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, &len);
+	const uint8_t *row = row_get(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, NULL);
 
 	return row ? get_u64(row + field) : 0;
 }
@@ -52,9 +50,8 @@ uint64_t fsm_ttl_ms(struct fsm *m)
 
 static uint64_t get_duration(struct fsm *m, const char *key, uint64_t default_ms)
 {
-	uint32_t len;
 	const uint8_t *row = row_get(m->store, SYSTEM_TABLE_RETAIN, key, (unsigned)strlen(key),
-				     &len);
+				     NULL);
 
 	return row ? get_u64(row) : default_ms;
 }

@@ -16,12 +16,11 @@ static unsigned format_key(char key[KEY_MAX], uint32_t shard)
 
 uint32_t fsm_shard_count(struct fsm *m)
 {
-	uint32_t len;
-	const uint8_t *row = row_get(m->store, SYSTEM_TABLE_META, "shards", 6, &len);
+	const uint8_t *row = row_get(m->store, SYSTEM_TABLE_META, "shards", 6, NULL);
 
 	if (row)
 		return get_u32(row);
-	row = row_get(m->store, SYSTEM_TABLE_META, "slots", 5, &len);
+	row = row_get(m->store, SYSTEM_TABLE_META, "slots", 5, NULL);
 	return row ? get_u32(row + 4) : 0;
 }
 

@@ -112,13 +112,11 @@ static void add_key_frame(struct key_index *k, uint32_t frame, uint64_t first)
 
 void store_start_key(struct store *s, uint64_t key, uint64_t first)
 {
-	uint8_t name[8], *row;
-	uint32_t len;
+	uint8_t *row;
 
-	put_be64(name, key);
-	if (row_get(s, T_STORE_INBOX_INDEX, name, 8, &len))
+	if (row_get_id(s, T_STORE_INBOX_INDEX, key, NULL))
 		return;
-	row = row_put(s, T_STORE_INBOX_INDEX, name, 8, KEY_ROW + 8);
+	row = row_put_id(s, T_STORE_INBOX_INDEX, key, KEY_ROW + 8);
 	put_u64(row, first - 1);
 	put_u64(row + 16, KEY_INDEX_NO_PREV);
 	put_u64(row + 24, KEY_INDEX_NO_PREV);
@@ -128,13 +126,11 @@ void store_start_key(struct store *s, uint64_t key, uint64_t first)
 /* Records `r` as the latest record of its key. Returns the base of the key's previous segment. */
 static uint64_t update_key_row(struct store *s, uint64_t base, const struct record *r)
 {
-	uint8_t key[8], *row;
 	uint32_t len;
+	uint8_t *row = row_get_id(s, T_STORE_INBOX_INDEX, r->key, &len);
 
-	put_be64(key, r->key);
-	row = row_get(s, T_STORE_INBOX_INDEX, key, 8, &len);
 	if (!row) {
-		row = row_put(s, T_STORE_INBOX_INDEX, key, 8, KEY_ROW);
+		row = row_put_id(s, T_STORE_INBOX_INDEX, r->key, KEY_ROW);
 		put_u64(row + 16, base);
 		put_u64(row + 24, KEY_INDEX_NO_PREV);
 	} else {

@@ -185,9 +185,8 @@ int store_read_encoded(struct store *s, uint64_t from, uint64_t end, size_t max_
  * from an earlier stay of the key, and a rebuilt index can lead to them. */
 static const uint8_t *key_row(struct store *s, uint64_t key, uint64_t *start)
 {
-	uint64_t be = __builtin_bswap64(key);
 	uint32_t len;
-	const uint8_t *row = row_get(s, T_STORE_INBOX_INDEX, &be, 8, &len);
+	const uint8_t *row = row_get_id(s, T_STORE_INBOX_INDEX, key, &len);
 
 	*start = row && len >= 40 ? get_u64(row + 32) : 1;
 	return row;

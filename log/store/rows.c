@@ -199,7 +199,8 @@ void *row_get(struct store *s, unsigned table, const void *key, unsigned klen, u
 
 	if (r->absent)
 		return NULL;
-	*len = r->len;
+	if (len)
+		*len = r->len;
 	return r->val;
 }
 
@@ -264,6 +265,27 @@ void row_del(struct store *s, unsigned table, const void *key, unsigned klen)
 		return;
 	mark_changed(s, r);
 	r->absent = true;
+}
+
+void row_set(struct store *s, unsigned table, const void *key, unsigned klen, const void *value,
+	     size_t len)
+{
+	memcpy(row_put(s, table, key, klen, (uint32_t)len), value, len);
+}
+
+void *row_get_id(struct store *s, unsigned table, uint64_t id, uint32_t *len)
+{
+	return row_get(s, table, &(uint64_t){ __builtin_bswap64(id) }, 8, len);
+}
+
+void *row_put_id(struct store *s, unsigned table, uint64_t id, uint32_t len)
+{
+	return row_put(s, table, &(uint64_t){ __builtin_bswap64(id) }, 8, len);
+}
+
+void row_del_id(struct store *s, unsigned table, uint64_t id)
+{
+	row_del(s, table, &(uint64_t){ __builtin_bswap64(id) }, 8);
 }
 
 int store_check(const struct store *s, struct err *e)

@@ -65,17 +65,14 @@ static struct segment *append_segment(struct store *s)
 
 void segment_save_row(struct store *s, const struct segment *seg)
 {
-	uint8_t key[8], *row;
+	uint8_t *row = row_put_id(s, T_STORE_SEGMENT, seg->base, SEGMENT_ROW);
 
-	put_be64(key, seg->base);
-	row = row_put(s, T_STORE_SEGMENT, key, 8, SEGMENT_ROW);
 	put_u64(row, seg->number);
 	put_u64(row + 8, seg->end);
 	put_u64(row + 16, seg->bytes);
 	put_u64(row + 24, seg->raw_bytes);
 	put_u32(row + 32, seg->generation);
 	put_u32(row + 36, seg->sealed);
-	row_dirty(s, row);
 }
 
 /* ---- Segment files ----------------------------------------------------------------------- */

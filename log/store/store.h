@@ -173,7 +173,8 @@ void store_segment_path(const struct store *s, uint32_t i, char *path, size_t si
 /* ---- State rows -------------------------------------------------------------------------- */
 
 /* Returns the value of a state row, or NULL if it does not exist. `table` is below ROW_TABLES,
- * keys are at most 64 bytes, and values at most 60 KiB.
+ * keys are at most 64 bytes, and values at most 60 KiB. If the row exists and `len` is not NULL,
+ * *len is set to the size of the value.
  *
  * The pointer is valid until the next call that accesses a row of any store with the same caches.
  * The caller may modify the value in place, and must then call row_dirty(). */
@@ -183,6 +184,14 @@ void *row_get(struct store *s, unsigned table, const void *key, unsigned klen, u
 void *row_put(struct store *s, unsigned table, const void *key, unsigned klen, uint32_t len);
 void row_dirty(struct store *s, void *value);
 void row_del(struct store *s, unsigned table, const void *key, unsigned klen);
+/* Replaces the value of a row with a copy of `value`, which must not point into a row. */
+void row_set(struct store *s, unsigned table, const void *key, unsigned klen, const void *value,
+	     size_t len);
+
+/* row_get(), row_put() and row_del() for a row whose key is `id` as a big-endian u64. */
+void *row_get_id(struct store *s, unsigned table, uint64_t id, uint32_t *len);
+void *row_put_id(struct store *s, unsigned table, uint64_t id, uint32_t len);
+void row_del_id(struct store *s, unsigned table, uint64_t id);
 
 /* Calls `cb`, which must not access rows, in every later row_put(), row_dirty() and row_del() of an
  * existing row. The calls do not depend on the state of the cache. NULL removes the observer. */

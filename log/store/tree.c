@@ -48,13 +48,12 @@ void tree_append(struct store *s, const uint8_t *leaves, unsigned n)
 
 void store_prune_leaves(struct store *s, uint64_t before_ms)
 {
-	uint32_t len;
-	uint8_t key[KEY_LEN], *row = row_get(s, T_STORE_TREE, "pruned", 6, &len);
+	uint8_t key[KEY_LEN], *row = row_get(s, T_STORE_TREE, "pruned", 6, NULL);
 	uint64_t first = row ? get_u64(row) : 0, next = first;
 
 	for (unsigned i = 0; i < PRUNE_ROWS_MAX && next + TREE_ROW_HASHES <= s->trim; i++) {
 		row_key(key, 0, next);
-		row = row_get(s, T_STORE_TREE, key, KEY_LEN, &len);
+		row = row_get(s, T_STORE_TREE, key, KEY_LEN, NULL);
 		if (row && get_u64(row + ROW_TIME) >= before_ms)
 			break;
 		row_del(s, T_STORE_TREE, key, KEY_LEN);

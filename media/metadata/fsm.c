@@ -2,6 +2,7 @@
  * usage totals per account and per shard, for quotas, and indexes by owner and by expiry time,
  * for the garbage collector. When a slot moves, the target rebuilds these from the object rows. */
 #include "base/assert.h"
+#include "base/codec/big_endian.h"
 #include "base/cluster/slot.h"
 #include "media/metadata/command.h"
 #include "media/metadata/fsm.h"
@@ -21,26 +22,19 @@ enum usage_row {
 
 static uint8_t *get_usage_row(struct fsm *m, uint64_t account)
 {
-	uint64_t key = __builtin_bswap64(account);
-	uint32_t len;
-
-	return row_get(m->store, T_MEDIA_USAGE, &key, 8, &len);
+	return row_get_id(m->store, T_MEDIA_USAGE, account, NULL);
 }
 
 /* Updates the usage of the account and the shard's total, which is stored as account 0. */
 static void update_usage(struct fsm *m, uint64_t account, int64_t bytes, int objects, int rows)
 {
-	uint64_t key = __builtin_bswap64(account);
-	uint8_t *row = get_usage_row(m, account);
+	uint8_t *row = row_put_id(m->store, T_MEDIA_USAGE, account, USAGE_ROW);
 
-	if (!row)
-		row = row_put(m->store, T_MEDIA_USAGE, &key, 8, USAGE_ROW);
 	put_u64(row + USAGE_BYTES, get_u64(row + USAGE_BYTES) + (uint64_t)bytes);
 	put_u32(row + USAGE_OBJECTS, get_u32(row + USAGE_OBJECTS) + (uint32_t)objects);
 	put_u32(row + USAGE_ROWS, get_u32(row + USAGE_ROWS) + (uint32_t)rows);
-	row_dirty(m->store, row);
 	if (!get_u32(row + USAGE_ROWS))
-		row_del(m->store, T_MEDIA_USAGE, &key, 8);
+		row_del_id(m->store, T_MEDIA_USAGE, account);
 	if (account)
 		update_usage(m, 0, bytes, objects, rows);
 }
@@ -49,9 +43,7 @@ static void update_usage(struct fsm *m, uint64_t account, int64_t bytes, int obj
 
 static void make_expiry_key(uint8_t key[8 + MEDIA_ID], uint64_t due_ms, const uint8_t *id)
 {
-	uint64_t due = __builtin_bswap64(due_ms);
-
-	memcpy(key, &due, 8);
+	put_be64(key, due_ms);
 	memcpy(key + 8, id, MEDIA_ID);
 }
 
@@ -102,9 +94,8 @@ static uint32_t account_flags(struct fsm *m, uint64_t account)
  * account's objects. */
 static void make_erasure_key(uint8_t key[16], uint64_t account)
 {
-	account = __builtin_bswap64(account);
-	memset(key, 0, 8);
-	memcpy(key + 8, &account, 8);
+	put_be64(key, 0);
+	put_be64(key + 8, account);
 }
 
 static void on_account_erased(struct fsm *m, uint64_t account)
@@ -121,8 +112,7 @@ static void on_account_erased(struct fsm *m, uint64_t account)
 
 static void make_owner_key(uint8_t key[8 + MEDIA_ID], uint64_t account, const uint8_t *id)
 {
-	account = __builtin_bswap64(account);
-	memcpy(key, &account, 8);
+	put_be64(key, account);
 	memcpy(key + 8, id, MEDIA_ID);
 }
 
@@ -356,11 +346,9 @@ static bool on_row(void *arg, const void *key, unsigned klen, const void *val, u
 static bool on_expiry_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	struct listing *l = arg;
-	uint64_t due;
 
 	(void)len;
-	memcpy(&due, key, 8);
-	if (__builtin_bswap64(due) > l->now_ms)
+	if (get_be64(key) > l->now_ms)
 		return false;
 	if (!fsm_key_readable(l->fsm, get_u64(val)))
 		return true;
@@ -375,12 +363,10 @@ static bool on_expiry_row(void *arg, const void *key, unsigned klen, const void 
 static bool on_owner_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	struct listing *l = arg;
-	uint64_t account;
 
 	(void)val;
 	(void)len;
-	memcpy(&account, key, 8);
-	if (klen != 8 + MEDIA_ID || __builtin_bswap64(account) != l->account)
+	if (klen != 8 + MEDIA_ID || get_be64(key) != l->account)
 		return false;
 	buf_put(l->out, (const uint8_t *)key + 8, MEDIA_ID);
 	return ++l->n < MEDIA_IDS_MAX;

@@ -3,6 +3,7 @@
  *
  *   key    enum origin_action u8, position (big-endian u64)
  *   value  object ID, time at which it was queued (u64) */
+#include "base/codec/big_endian.h"
 #include "media/metadata/command.h"
 #include "media/metadata/fsm.h"
 #include "services/account/account_fsm.h"
@@ -20,29 +21,23 @@ enum stuck_row { STUCK_AT = 0 /* u64 */, STUCK_ATTEMPTS = 8 /* u32 */, STUCK_REA
 
 static uint8_t *get_counters(struct fsm *m)
 {
-	uint32_t len;
-
-	return row_get(m->store, T_ORIGIN_QUEUE, "", 1, &len);
+	return row_get(m->store, T_ORIGIN_QUEUE, "", 1, NULL);
 }
 
 /* Returns the counter's new value. The sum wraps around, so adding UINT64_MAX subtracts 1. */
 static uint64_t add_to_counter(struct fsm *m, unsigned field, uint64_t n)
 {
-	uint8_t *row = get_counters(m);
+	uint8_t *row = row_put(m->store, T_ORIGIN_QUEUE, "", 1, COUNTERS_ROW);
 
-	if (!row)
-		row = row_put(m->store, T_ORIGIN_QUEUE, "", 1, COUNTERS_ROW);
 	put_u64(row + field, get_u64(row + field) + n);
-	row_dirty(m->store, row);
 	m->events |= EVENT_ORIGIN_QUEUE;
 	return get_u64(row + field);
 }
 
 static void make_queue_key(uint8_t key[9], enum origin_action action, uint64_t n)
 {
-	n = __builtin_bswap64(n);
 	key[0] = (uint8_t)action;
-	memcpy(key + 1, &n, 8);
+	put_be64(key + 1, n);
 }
 
 static enum origin_action action_for_row(const uint8_t *media_row)
@@ -98,9 +93,7 @@ void origin_fsm_dequeue(struct fsm *m, const uint8_t *id, enum media_location lo
 
 void origin_fsm_purge_stuck(struct fsm *m, const struct moved_row *row)
 {
-	uint32_t len;
-
-	if (row_get(m->store, T_ORIGIN_FAILED_UPLOAD, row->key, row->key_len, &len))
+	if (row_get(m->store, T_ORIGIN_FAILED_UPLOAD, row->key, row->key_len, NULL))
 		add_to_counter(m, COUNTER_STUCK, UINT64_MAX);
 }
 
@@ -128,10 +121,9 @@ void origin_fsm_counts(struct fsm *m, struct origin_counts *out)
 bool origin_fsm_is_queued(struct fsm *m, enum origin_action action, uint64_t position)
 {
 	uint8_t key[9];
-	uint32_t len;
 
 	make_queue_key(key, action, position);
-	return row_get(m->store, T_ORIGIN_QUEUE, key, sizeof key, &len);
+	return row_get(m->store, T_ORIGIN_QUEUE, key, sizeof key, NULL);
 }
 
 /* ---- Commands ---------------------------------------------------------------------------- */
@@ -207,12 +199,10 @@ struct listing {
 static bool on_queue_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	struct listing *l = arg;
-	uint64_t n;
 
 	if (klen != 9 || len != QUEUE_ROW || memcmp(key, l->key, 1))
 		return false;
-	memcpy(&n, (const uint8_t *)key + 1, 8);
-	buf_u64(l->out, __builtin_bswap64(n));
+	buf_u64(l->out, get_be64((const uint8_t *)key + 1));
 	buf_put(l->out, (const uint8_t *)val + QUEUE_SINCE, 8);
 	buf_put(l->out, (const uint8_t *)val + QUEUE_ID, MEDIA_ID);
 	memset(buf_extend(l->out, MEDIA_ROW), 0, MEDIA_ROW);

@@ -59,8 +59,7 @@ enum dead_letter_row {
 
 static uint8_t *get_progress_row(struct fsm *m, bool create)
 {
-	uint32_t len;
-	uint8_t *row = row_get(m->store, T_PUSH_PROGRESS, "position", 8, &len);
+	uint8_t *row = row_get(m->store, T_PUSH_PROGRESS, "position", 8, NULL);
 
 	return row || !create ? row :
 				row_put(m->store, T_PUSH_PROGRESS, "position", 8, PROGRESS_ROW);
@@ -95,10 +94,8 @@ bool push_fsm_backlog(struct fsm *m, uint64_t *committed, uint64_t *end, uint64_
 
 static uint8_t *get_devices_row(struct fsm *m, uint64_t account, uint32_t *len)
 {
-	uint64_t key = __builtin_bswap64(account);
-
 	*len = 0;
-	return row_get(m->store, T_PUSH_DEVICE_STATE, &key, 8, len);
+	return row_get_id(m->store, T_PUSH_DEVICE_STATE, account, len);
 }
 
 static uint8_t *find_device_entry(struct fsm *m, uint64_t account, uint32_t device)
@@ -114,9 +111,7 @@ static uint8_t *find_device_entry(struct fsm *m, uint64_t account, uint32_t devi
 
 static void mark_devices_dirty(struct fsm *m, uint64_t account)
 {
-	uint32_t len;
-
-	row_dirty(m->store, get_devices_row(m, account, &len));
+	row_dirty(m->store, row_get_id(m->store, T_PUSH_DEVICE_STATE, account, NULL));
 }
 
 static void set_push_flag(struct fsm *m, uint64_t account, bool on)
@@ -173,11 +168,10 @@ static void add_retry_count(struct fsm *m, int delta)
 static void put_retry(struct fsm *m, const struct push_report *report)
 {
 	uint8_t key[12], *row;
-	uint32_t len;
 	bool existed;
 
 	account_device_key(key, report->account, report->device);
-	existed = row_get(m->store, T_PUSH_PROGRESS, key, 12, &len);
+	existed = row_get(m->store, T_PUSH_PROGRESS, key, 12, NULL);
 	row = row_put(m->store, T_PUSH_PROGRESS, key, 12, RETRY_ROW);
 	put_u64(row + RETRY_SEQ, report->seq);
 	put_u64(row + RETRY_SINCE, report->since_ms);
@@ -191,10 +185,9 @@ static void put_retry(struct fsm *m, const struct push_report *report)
 static void delete_retry(struct fsm *m, uint64_t account, uint32_t device)
 {
 	uint8_t key[12];
-	uint32_t len;
 
 	account_device_key(key, account, device);
-	if (!row_get(m->store, T_PUSH_PROGRESS, key, 12, &len))
+	if (!row_get(m->store, T_PUSH_PROGRESS, key, 12, NULL))
 		return;
 	row_del(m->store, T_PUSH_PROGRESS, key, 12);
 	add_retry_count(m, -1);
@@ -204,10 +197,9 @@ static void delete_retry(struct fsm *m, uint64_t account, uint32_t device)
 static void resolve_retry(struct fsm *m, const struct push_report *report)
 {
 	uint8_t key[12], *row;
-	uint32_t len;
 
 	account_device_key(key, report->account, report->device);
-	row = row_get(m->store, T_PUSH_PROGRESS, key, 12, &len);
+	row = row_get(m->store, T_PUSH_PROGRESS, key, 12, NULL);
 	if (!row || get_u64(row + RETRY_NEWEST) <= report->seq) {
 		delete_retry(m, report->account, report->device);
 		return;
@@ -288,7 +280,6 @@ static uint32_t put_dead_letter(struct fsm *m, const struct push_report *report)
 
 static void remove_endpoint(struct fsm *m, uint64_t account, uint32_t device)
 {
-	uint64_t key = __builtin_bswap64(account);
 	uint8_t device_key[12], *row = account_get_row(m, account), *entry;
 	uint32_t len;
 
@@ -308,12 +299,12 @@ static void remove_endpoint(struct fsm *m, uint64_t account, uint32_t device)
 	row = get_devices_row(m, account, &len);
 	entry = find_device_entry(m, account, device);
 	if (len == DEVICE_ENTRY_SIZE) {
-		row_del(m->store, T_PUSH_DEVICE_STATE, &key, 8);
+		row_del_id(m->store, T_PUSH_DEVICE_STATE, account);
 		set_push_flag(m, account, false);
 		return;
 	}
 	memmove(entry, entry + DEVICE_ENTRY_SIZE, (size_t)(row + len - entry) - DEVICE_ENTRY_SIZE);
-	row_put(m->store, T_PUSH_DEVICE_STATE, &key, 8, len - DEVICE_ENTRY_SIZE);
+	row_put_id(m->store, T_PUSH_DEVICE_STATE, account, len - DEVICE_ENTRY_SIZE);
 }
 
 /* Registering the same endpoint again updates its timestamp, so that a GONE report about the
@@ -321,7 +312,6 @@ static void remove_endpoint(struct fsm *m, uint64_t account, uint32_t device)
 OP_HANDLER(push_register)
 {
 	const struct caller *c = &req->caller;
-	uint64_t key = __builtin_bswap64(c->account);
 	uint8_t device_key[12], *entry;
 	uint32_t len;
 
@@ -329,14 +319,14 @@ OP_HANDLER(push_register)
 		remove_endpoint(m, c->account, c->device);
 		return ST_OK;
 	}
-	entry = row_put(m->store, T_PUSH_ENDPOINT, device_key,
-			account_device_key(device_key, c->account, c->device),
-			(uint32_t)req->endpoint.len);
-	memcpy(entry, req->endpoint.data, req->endpoint.len);
+	row_set(m->store, T_PUSH_ENDPOINT, device_key,
+		account_device_key(device_key, c->account, c->device), req->endpoint.data,
+		req->endpoint.len);
 	entry = find_device_entry(m, c->account, c->device);
 	if (!entry) {
 		get_devices_row(m, c->account, &len);
-		entry = row_put(m->store, T_PUSH_DEVICE_STATE, &key, 8, len + DEVICE_ENTRY_SIZE);
+		entry = row_put_id(m->store, T_PUSH_DEVICE_STATE, c->account,
+				   len + DEVICE_ENTRY_SIZE);
 		entry += len;
 		put_u32(entry + ENTRY_DEVICE, c->device);
 		memcpy(entry + ENTRY_SALT, ctx->nonce, 16);
@@ -604,9 +594,7 @@ static uint32_t retry_slot(const uint8_t *key, unsigned key_len)
 
 static void purge_retry(struct fsm *m, const struct moved_row *row)
 {
-	uint32_t len;
-
-	if (row_get(m->store, T_PUSH_PROGRESS, row->key, row->key_len, &len))
+	if (row_get(m->store, T_PUSH_PROGRESS, row->key, row->key_len, NULL))
 		add_retry_count(m, -1);
 }
 

@@ -21,8 +21,7 @@ static void make_key(uint8_t key[KEY_LEN], uint64_t account, uint64_t n)
 
 uint64_t push_moved_count(struct fsm *m)
 {
-	uint32_t len;
-	const uint8_t *row = fsm_last_move(m) ? row_get(m->store, T_PUSH_MOVED, "", 1, &len) : NULL;
+	const uint8_t *row = fsm_last_move(m) ? row_get(m->store, T_PUSH_MOVED, "", 1, NULL) : NULL;
 
 	return row ? get_u64(row) : 0;
 }
@@ -36,9 +35,7 @@ static void add_to_count(struct fsm *m, int delta)
 
 void push_moved_purge(struct fsm *m, const struct moved_row *row)
 {
-	uint32_t len;
-
-	if (row_get(m->store, T_PUSH_MOVED, row->key, row->key_len, &len))
+	if (row_get(m->store, T_PUSH_MOVED, row->key, row->key_len, NULL))
 		add_to_count(m, -1);
 }
 

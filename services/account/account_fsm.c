@@ -24,10 +24,7 @@ unsigned account_device_key(uint8_t key[12], uint64_t account, uint32_t device)
 
 uint8_t *account_get_row(struct fsm *m, uint64_t account)
 {
-	uint64_t key = __builtin_bswap64(account);
-	uint32_t len;
-
-	return row_get(m->store, T_ACCOUNT, &key, 8, &len);
+	return row_get_id(m->store, T_ACCOUNT, account, NULL);
 }
 
 bool account_exists(struct fsm *m, uint64_t account)
@@ -42,9 +39,8 @@ uint8_t *account_get_device_row(struct fsm *m, uint64_t account, uint32_t device
 {
 	bool has_account = account_get_row(m, account) != NULL;
 	uint8_t key[12], *row;
-	uint32_t len;
 
-	row = row_get(m->store, T_DEVICE, key, account_device_key(key, account, device), &len);
+	row = row_get(m->store, T_DEVICE, key, account_device_key(key, account, device), NULL);
 	/* Account rows are never deleted, and callers that find a device rely on that. */
 	if (row && !has_account) {
 		store_report_missing_row(m->store, T_ACCOUNT);
@@ -75,21 +71,18 @@ bool account_caller_active(struct fsm *m, const struct caller *caller)
 
 uint64_t account_previous_owner_end(struct fsm *m, uint64_t account)
 {
-	uint64_t key = __builtin_bswap64(account);
-	uint32_t len;
-	const uint8_t *row = row_get(m->store, T_INBOX_START, &key, 8, &len);
+	const uint8_t *row = row_get_id(m->store, T_INBOX_START, account, NULL);
 
 	return row ? get_u64(row) : 0;
 }
 
 int account_create(struct fsm *m, uint64_t account)
 {
-	uint64_t key = __builtin_bswap64(account);
 	uint8_t *row = account_get_row(m, account);
 
 	if (row)
 		return ST_EXISTS;
-	row = row_put(m->store, T_ACCOUNT, &key, 8, ACCOUNT_ROW);
+	row = row_put_id(m->store, T_ACCOUNT, account, ACCOUNT_ROW);
 	put_u32(row + A_NEXT_DEVICE, 1);
 	put_u64(row + A_CREATED, m->time_ms);
 	return ST_OK;

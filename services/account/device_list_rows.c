@@ -13,12 +13,10 @@ unsigned device_list_key(uint8_t key[12], uint64_t account, uint32_t epoch)
 uint8_t *device_list_summary(struct fsm *m, uint64_t account)
 {
 	const uint8_t *row = account_get_row(m, account);
-	uint64_t key = __builtin_bswap64(account);
-	uint32_t len;
 
 	if (!row || !(get_u32(row + A_FLAGS) & ACCOUNT_HAS_DEVICE_LIST))
 		return NULL;
-	return row_get(m->store, T_DEVICE_LIST_SUMMARY, &key, 8, &len);
+	return row_get_id(m->store, T_DEVICE_LIST_SUMMARY, account, NULL);
 }
 
 const uint8_t *device_list_row(struct fsm *m, uint64_t account, uint32_t epoch, uint32_t *len)

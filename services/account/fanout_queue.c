@@ -13,22 +13,17 @@ enum fanout_row {
  * to, but excluding, FANOUT_END may still need copies. */
 static uint8_t *fanout_row(struct fsm *m)
 {
-	uint32_t len;
-
-	return row_get(m->store, T_FANOUT_POSITION, "position", 8, &len);
+	return row_get(m->store, T_FANOUT_POSITION, "position", 8, NULL);
 }
 
 void chat_schedule_fanout(struct fsm *m, uint64_t offset)
 {
-	uint8_t *row = fanout_row(m);
+	uint8_t *row = row_put(m->store, T_FANOUT_POSITION, "position", 8, FANOUT_ROW);
 
-	if (!row)
-		row = row_put(m->store, T_FANOUT_POSITION, "position", 8, FANOUT_ROW);
 	/* If nothing is pending, the consumer can skip ahead to this record. */
 	if (get_u64(row + FANOUT_COMMITTED) == get_u64(row + FANOUT_END))
 		put_u64(row + FANOUT_COMMITTED, offset);
 	put_u64(row + FANOUT_END, offset + 1);
-	row_dirty(m->store, row);
 	m->events |= EVENT_FANOUT_DUE;
 }
 
@@ -59,11 +54,9 @@ bool chat_fanout_pending(struct fsm *m, uint64_t *committed, uint64_t *end)
  * Returns the record, or NULL if the account is in no group. */
 struct record *chat_notify_groups(struct fsm *m, uint64_t account, uint32_t list_epoch)
 {
-	uint64_t key = __builtin_bswap64(account);
-	uint32_t len;
 	struct record *rec = &m->recs[m->n_recs];
 
-	if (!row_get(m->store, T_ACCOUNT_GROUPS, &key, 8, &len))
+	if (!row_get_id(m->store, T_ACCOUNT_GROUPS, account, NULL))
 		return NULL;
 	*rec = (struct record){
 		.kind = RECORD_DIRECTORY,
@@ -83,9 +76,8 @@ struct record *chat_notify_groups(struct fsm *m, uint64_t account, uint32_t list
 
 unsigned chat_account_groups(struct fsm *m, uint64_t account, uint64_t *groups)
 {
-	uint64_t key = __builtin_bswap64(account);
 	uint32_t len = 0, i;
-	const uint8_t *row = row_get(m->store, T_ACCOUNT_GROUPS, &key, 8, &len);
+	const uint8_t *row = row_get_id(m->store, T_ACCOUNT_GROUPS, account, &len);
 
 	for (i = 0; i < len / 8; i++)
 		groups[i] = get_u64(row + 8 * i) | CHAT_GROUP_BIT; /* ignored groups lack the bit */

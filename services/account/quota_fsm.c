@@ -31,9 +31,8 @@ enum bucket_entry { BUCKET_SENDER = 0, BUCKET_FULL_MS = 8, BUCKET_SIZE = 16 };
 /* Returns the account's row, drained up to the batch time, or NULL. */
 static uint8_t *drained_storage_row(struct fsm *m, uint64_t account)
 {
-	uint64_t key = __builtin_bswap64(account), since_ms, steps, used, drained;
-	uint32_t len;
-	uint8_t *row = row_get(m->store, T_STORAGE_QUOTA, &key, 8, &len);
+	uint64_t since_ms, steps, used, drained;
+	uint8_t *row = row_get_id(m->store, T_STORAGE_QUOTA, account, NULL);
 
 	if (!row)
 		return NULL;
@@ -64,14 +63,13 @@ bool storage_quota_exhausted(struct fsm *m, uint64_t account, bool reserve)
 
 void storage_quota_charge(struct fsm *m, uint64_t account, uint32_t bytes)
 {
-	uint64_t key = __builtin_bswap64(account);
 	uint8_t *row;
 
 	if (!quota_of_batch(m).storage_bytes)
 		return;
 	row = drained_storage_row(m, account);
 	if (!row) {
-		row = row_put(m->store, T_STORAGE_QUOTA, &key, 8, STORAGE_ROW);
+		row = row_put_id(m->store, T_STORAGE_QUOTA, account, STORAGE_ROW);
 		put_u64(row + STORAGE_DRAINED_MS, m->time_ms);
 	}
 	put_u64(row + STORAGE_USED, get_u64(row + STORAGE_USED) + bytes + QUOTA_RECORD_OVERHEAD);
@@ -156,14 +154,6 @@ uint64_t send_limit_take(struct fsm *m, enum send_limit limit, uint64_t recipien
 	return next_ms <= empty_ms ? 0 : next_ms - empty_ms;
 }
 
-static void delete_if_present(struct fsm *m, unsigned table, const void *key, unsigned key_len)
-{
-	uint32_t len;
-
-	if (row_get(m->store, table, key, key_len, &len))
-		row_del(m->store, table, key, key_len);
-}
-
 void quota_erase_account(struct fsm *m, uint64_t account)
 {
 	uint8_t key[9];
@@ -173,9 +163,9 @@ void quota_erase_account(struct fsm *m, uint64_t account)
 	 * both. The last two tables are keyed by the account alone. */
 	for (kind = 1; kind <= SEND_LIMIT_INVITATION_QUIET; kind++) {
 		quota_row_key(key, account, kind);
-		delete_if_present(m, T_SEND_LIMIT, key, 9);
-		delete_if_present(m, T_MAILBOX_POOL, key, 9);
+		row_del(m->store, T_SEND_LIMIT, key, 9);
+		row_del(m->store, T_MAILBOX_POOL, key, 9);
 	}
-	delete_if_present(m, T_STORAGE_QUOTA, key, 8);
-	delete_if_present(m, T_INVITATIONS, key, 8);
+	row_del(m->store, T_STORAGE_QUOTA, key, 8);
+	row_del(m->store, T_INVITATIONS, key, 8);
 }

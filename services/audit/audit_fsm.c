@@ -24,9 +24,7 @@ static struct cursor get_row(struct fsm *m, const void *key, size_t klen)
 
 static void put_row(struct fsm *m, const void *key, size_t klen, struct bytes value)
 {
-	uint32_t len = (uint32_t)value.len;
-
-	memcpy(row_put(m->store, T_CHECKPOINT, key, (unsigned)klen, len), value.data, len);
+	row_set(m->store, T_CHECKPOINT, key, (unsigned)klen, value.data, value.len);
 }
 
 static const uint8_t *signers_key(uint8_t key[SIGNERS_KEY_LEN], uint64_t version)
@@ -56,12 +54,11 @@ struct audit_state audit_get_state(struct fsm *m)
 
 static void put_state(struct fsm *m, const struct audit_state *state)
 {
-	uint8_t row[24];
+	uint8_t *row = row_put(m->store, T_CHECKPOINT, "head", 4, 24);
 
 	put_u64(row, state->signers_version);
 	put_u64(row + 8, state->size);
 	put_u64(row + 16, state->witnessed_size);
-	put_row(m, "head", 4, bytes_of(row, sizeof row));
 }
 
 struct cursor audit_get_checkpoint(struct fsm *m)

@@ -71,8 +71,7 @@ static void save_table(struct fsm *m, const struct auditor_table *table)
 	for (unsigned i = 0; i < table->count; i++)
 		auditor_credential_put(&row, &table->credentials[i]);
 	if (row.len)
-		memcpy(row_put(m->store, T_AUDITOR, ROW_KEY, ROW_KEY_LEN, (uint32_t)row.len),
-		       row.data, row.len);
+		row_set(m->store, T_AUDITOR, ROW_KEY, ROW_KEY_LEN, row.data, row.len);
 	else
 		row_del(m->store, T_AUDITOR, ROW_KEY, ROW_KEY_LEN);
 	buf_release(&row);

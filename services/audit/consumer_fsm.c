@@ -33,8 +33,7 @@ enum control_row {
 
 static uint64_t get_control(struct fsm *m, enum control_row field)
 {
-	uint32_t len;
-	const uint8_t *row = row_get(m->store, T_CONSUMER_INDEX, "control", 7, &len);
+	const uint8_t *row = row_get(m->store, T_CONSUMER_INDEX, "control", 7, NULL);
 
 	return row ? get_u64(row + field) : 0;
 }
@@ -48,10 +47,8 @@ static void set_control(struct fsm *m, enum control_row field, uint64_t value)
 
 bool consumer_fsm_is_inheriting(struct fsm *m)
 {
-	uint32_t len;
-
 	return m->initial_shards && m->shard >= m->initial_shards &&
-	       !row_get(m->store, T_CONSUMER_INDEX, "inherited", 9, &len);
+	       !row_get(m->store, T_CONSUMER_INDEX, "inherited", 9, NULL);
 }
 
 /* ---- Rows of groups ---------------------------------------------------------------------- */
@@ -310,8 +307,7 @@ static int save_edit(struct fsm *m, const struct group_edit *edit)
 	if (!edit->exists && !index_group(m, edit->key))
 		return ST_TOO_LARGE;
 	consumer_state_put(&row, &edit->state);
-	memcpy(row_put(m->store, T_CONSUMER, edit->key, KEY_LEN, (uint32_t)row.len), row.data,
-	       row.len);
+	row_set(m->store, T_CONSUMER, edit->key, KEY_LEN, row.data, row.len);
 	buf_release(&row);
 	if (edit->old_offset == lowest || edit->state.offset < lowest)
 		consumer_fsm_expire(m);

@@ -21,28 +21,23 @@
 
 static uint8_t *auth_row(struct fsm *m, uint64_t account)
 {
-	uint64_t key = __builtin_bswap64(account);
-	uint32_t len;
-
-	return row_get(m->store, T_REGISTRATION, &key, 8, &len);
+	return row_get_id(m->store, T_REGISTRATION, account, NULL);
 }
 
 /* Creates the row if needed. An existing row keeps its optional fields. */
 static uint8_t *ensure_auth_row(struct fsm *m, uint64_t account)
 {
-	uint64_t key = __builtin_bswap64(account);
 	uint8_t *row = auth_row(m, account);
 
-	return row ? row : row_put(m->store, T_REGISTRATION, &key, 8, AUTH_ROW);
+	return row ? row : row_put_id(m->store, T_REGISTRATION, account, AUTH_ROW);
 }
 
 static uint8_t *credentials_row(struct fsm *m, uint64_t account, uint32_t device)
 {
 	uint8_t key[12];
-	uint32_t len;
 
 	account_device_key(key, account, device);
-	return row_get(m->store, T_DEVICE_CREDENTIALS, key, 12, &len);
+	return row_get(m->store, T_DEVICE_CREDENTIALS, key, 12, NULL);
 }
 
 static void store_credentials(struct fsm *m, uint64_t account, uint32_t device,
@@ -68,11 +63,9 @@ static void on_device_removed(struct fsm *m, uint64_t account, uint32_t device)
 
 static void on_account_erased(struct fsm *m, uint64_t account)
 {
-	uint64_t key = __builtin_bswap64(account);
-
-	row_del(m->store, T_REGISTRATION, &key, 8);
-	row_del(m->store, T_DISCOVERY_LIMIT, &key, 8);
-	row_del(m->store, T_INBOX_START, &key, 8);
+	row_del_id(m->store, T_REGISTRATION, account);
+	row_del_id(m->store, T_DISCOVERY_LIMIT, account);
+	row_del_id(m->store, T_INBOX_START, account);
 }
 
 /* Returns how long the account is known to have been unused, in milliseconds. */
@@ -149,21 +142,20 @@ _Static_assert(DEVICES_MAX + 1 <= COMMAND_RECORDS_MAX,
  * account's groups, which then take away the account's privileges. */
 static void demote_in_groups(struct fsm *m, uint64_t account)
 {
-	uint64_t key = __builtin_bswap64(account);
 	struct record *rec = chat_notify_groups(m, account, device_list_epoch(m, account) + 1);
 	uint8_t *row;
 
 	if (!rec)
 		return;
 	rec->msg_flags |= CHAT_FLAG_REREGISTERED;
-	row = row_put(m->store, T_REGISTRATION, &key, 8, AUTH_ROW_DEMOTED);
+	row = row_put_id(m->store, T_REGISTRATION, account, AUTH_ROW_DEMOTED);
 	put_u64(row + AR_DEMOTION, rec->offset);
 }
 
 /* Returns true while the notice from demote_in_groups() may not have reached all groups. */
 bool auth_demotion_pending(struct fsm *m, uint64_t account)
 {
-	uint64_t key = __builtin_bswap64(account), delivered, end;
+	uint64_t delivered, end;
 	/* The previous shard delivers its notices before the slot has settled. */
 	bool settling = fsm_key_state(m, account) == SLOT_SETTLING;
 	const uint8_t *row;
@@ -171,7 +163,7 @@ bool auth_demotion_pending(struct fsm *m, uint64_t account)
 
 	if (!chat_fanout_pending(m, &delivered, &end) && !settling)
 		return false;
-	row = row_get(m->store, T_REGISTRATION, &key, 8, &len);
+	row = row_get_id(m->store, T_REGISTRATION, account, &len);
 	if (!row || len < AUTH_ROW_DEMOTED)
 		return false;
 	return get_u64(row + AR_DEMOTION) == DEMOTED_ELSEWHERE ?
@@ -182,7 +174,7 @@ bool auth_demotion_pending(struct fsm *m, uint64_t account)
 OP_HANDLER(auth_register)
 {
 	static const uint8_t no_link_id[16];
-	uint64_t account = req->account, key = __builtin_bswap64(account), inbox_end;
+	uint64_t account = req->account, inbox_end;
 	bool lock_expired = false, without_pin = false;
 	uint8_t *row, *d;
 	int st;
@@ -212,7 +204,7 @@ OP_HANDLER(auth_register)
 	AZ(account_add_device(m, account, &res->device));
 	res->epoch = DEVICE_FIRST_EPOCH;
 	inbox_end = account_inbox_end(m, account);
-	put_u64(row_put(m->store, T_INBOX_START, &key, 8, 8), inbox_end);
+	put_u64(row_put_id(m->store, T_INBOX_START, account, 8), inbox_end);
 	d = account_get_device_row(m, account, res->device);
 	put_u64(d + D_CURSOR, inbox_end);
 	row_dirty(m->store, d);
@@ -274,20 +266,16 @@ OP_HANDLER(auth_change_number)
 
 OP_HANDLER(auth_charge_lookups)
 {
-	uint64_t key = __builtin_bswap64(req->caller.account), full_ms;
-	uint32_t len;
+	uint64_t full_ms;
 	uint8_t *row;
 
-	row = row_get(m->store, T_DISCOVERY_LIMIT, &key, 8, &len);
+	row = row_get_id(m->store, T_DISCOVERY_LIMIT, req->caller.account, NULL);
 	full_ms = row ? fsm_checked_deadline(m, get_u64(row), DAY_MS) : 0;
 	res->retry_ms = auth_bucket_take(&full_ms, m->time_ms, AUTH_LOOKUPS_PER_DAY,
 					 DAY_MS / AUTH_LOOKUPS_PER_DAY, req->lookups);
 	if (res->retry_ms)
 		return ST_RATE;
-	if (!row)
-		row = row_put(m->store, T_DISCOVERY_LIMIT, &key, 8, 8);
-	put_u64(row, full_ms);
-	row_dirty(m->store, row);
+	put_u64(row_put_id(m->store, T_DISCOVERY_LIMIT, req->caller.account, 8), full_ms);
 	return ST_OK;
 }
 
@@ -381,7 +369,6 @@ OP_HANDLER(auth_count_signed)
 		      SIGNING_DEVICE_ROW);
 	put_u64(row + D_SIGNED_COUNT, ++res->counter);
 	put_u64(row + D_SIGNED_ID, req->attempt_id);
-	row_dirty(m->store, row);
 	return ST_OK;
 }
 

@@ -20,9 +20,7 @@ static uint32_t slot_by_link_id(const uint8_t *key, unsigned key_len)
 /* Each shard has its own expiry queue. */
 static void import_expiring_row(struct fsm *m, const struct moved_row *row)
 {
-	uint32_t len;
-
-	if (row->value && !row_get(m->store, row->table, row->key, row->key_len, &len))
+	if (row->value && !row_get(m->store, row->table, row->key, row->key_len, NULL))
 		auth_schedule_expiry(m, row->table, row->key, m->time_ms + AUTH_CODE_MS);
 	fsm_store_row(m, row);
 }

@@ -68,7 +68,7 @@ static uint32_t search_bucket(const struct trie_node *node, const uint8_t tag[16
 /* Turns a leaf into an inner node, and divides its entries by the next bit of their tags. */
 static void split_bucket(struct fsm *m, const struct trie_node *node)
 {
-	uint8_t entries[(AUTH_BUCKET_MAX + 1) * ENTRY], key[5], *row;
+	uint8_t entries[(AUTH_BUCKET_MAX + 1) * ENTRY], key[5];
 	unsigned bits = node->key[0], half;
 	uint32_t len = node->len, at = 0, from;
 
@@ -81,9 +81,7 @@ static void split_bucket(struct fsm *m, const struct trie_node *node)
 		if (at == from)
 			continue;
 		make_node_key(key, entries + from, bits + 1);
-		row = row_put(m->store, T_DISCOVERY, key, sizeof key, at - from);
-		memcpy(row, entries + from, at - from);
-		row_dirty(m->store, row);
+		row_set(m->store, T_DISCOVERY, key, sizeof key, entries + from, at - from);
 	}
 }
 

@@ -27,8 +27,7 @@ static bool request_expired(const struct fsm *m, const uint8_t *row)
  * until its rate limit has refilled (V_FULL_MS) and all of its codes have expired. */
 static bool row_expired(struct fsm *m, uint32_t table, const uint8_t key[16])
 {
-	uint32_t len;
-	const uint8_t *row = row_get(m->store, table, key, 16, &len);
+	const uint8_t *row = row_get(m->store, table, key, 16, NULL);
 	unsigned i;
 
 	if (!row || table == T_LINK_REQUEST)
@@ -53,8 +52,7 @@ static bool row_is_frozen(const struct fsm *m, uint32_t table, const uint8_t key
 static void put_expiry_entry(struct fsm *m, uint64_t position, uint32_t table,
 			     const uint8_t key[16], uint64_t time_ms)
 {
-	uint64_t entry_key = __builtin_bswap64(position);
-	uint8_t *row = row_put(m->store, T_AUTH_EXPIRY, &entry_key, 8, EXPIRY_ROW);
+	uint8_t *row = row_put_id(m->store, T_AUTH_EXPIRY, position, EXPIRY_ROW);
 
 	put_u64(row + EXPIRY_TIME, time_ms);
 	put_u32(row + EXPIRY_TABLE, table);
@@ -70,16 +68,15 @@ void auth_schedule_expiry(struct fsm *m, uint32_t table, const uint8_t key[16], 
 {
 	uint64_t bounds_key = 0, first, end;
 	uint8_t *bounds, due_key[16];
-	uint32_t len, due_table;
+	uint32_t due_table;
 	unsigned i;
 
-	bounds = row_get(m->store, T_AUTH_EXPIRY, &bounds_key, 8, &len);
+	bounds = row_get(m->store, T_AUTH_EXPIRY, &bounds_key, 8, NULL);
 	first = bounds ? get_u64(bounds) : 1;
 	end = bounds ? get_u64(bounds + 8) : 1;
 	put_expiry_entry(m, end++, table, key, time_ms);
 	for (i = 0; i < 2; i++) {
-		uint64_t entry_key = __builtin_bswap64(first);
-		uint8_t *row = row_get(m->store, T_AUTH_EXPIRY, &entry_key, 8, &len);
+		uint8_t *row = row_get_id(m->store, T_AUTH_EXPIRY, first, NULL);
 
 		/* The row can be missing only if the store is corrupt. */
 		if (!row ||
@@ -87,7 +84,7 @@ void auth_schedule_expiry(struct fsm *m, uint32_t table, const uint8_t key[16], 
 			break;
 		due_table = get_u32(row + EXPIRY_TABLE);
 		memcpy(due_key, row + EXPIRY_KEY, 16);
-		row_del(m->store, T_AUTH_EXPIRY, &entry_key, 8);
+		row_del_id(m->store, T_AUTH_EXPIRY, first);
 		first++;
 		if (row_expired(m, due_table, due_key) && !row_is_frozen(m, due_table, due_key))
 			row_del(m->store, due_table, due_key, 16);
@@ -97,7 +94,6 @@ void auth_schedule_expiry(struct fsm *m, uint32_t table, const uint8_t key[16], 
 	bounds = row_put(m->store, T_AUTH_EXPIRY, &bounds_key, 8, 16);
 	put_u64(bounds, first);
 	put_u64(bounds + 8, end);
-	row_dirty(m->store, bounds);
 }
 
 /* Returns NULL if the request does not exist or has expired. */
@@ -122,8 +118,7 @@ static struct bytes stored_response(const uint8_t *row, uint32_t len)
 
 OP_HANDLER(auth_create_link)
 {
-	uint32_t len;
-	uint8_t *row = row_get(m->store, T_LINK_REQUEST, req->link_id, 16, &len);
+	uint8_t *row = row_get(m->store, T_LINK_REQUEST, req->link_id, 16, NULL);
 
 	/* IDs are random, so this is either a retry or an attempt to overwrite the request. */
 	if (row)

@@ -58,9 +58,7 @@ static uint8_t *oldest_slot(const struct fsm *m, uint8_t *row)
 
 static uint8_t *get_verification_row(struct fsm *m, const uint8_t tag[16])
 {
-	uint32_t len;
-
-	return row_get(m->store, T_VERIFICATION, tag, 16, &len);
+	return row_get(m->store, T_VERIFICATION, tag, 16, NULL);
 }
 
 OP_HANDLER(auth_store_code)
@@ -131,14 +129,13 @@ OP_HANDLER(auth_claim_number)
 {
 	uint8_t *row = get_verification_row(m, req->tag), *slot, *number;
 	uint64_t account, generation;
-	uint32_t len;
 
 	slot = find_slot(m, row, req->verification_id);
 	if (!slot || !get_u32(slot + VS_VERIFIED))
 		return slot ? ST_NOT_VERIFIED : ST_NOT_FOUND;
 	account = get_u64(slot + VS_ACCOUNT);
 	generation = get_u64(slot + VS_GEN);
-	number = row_get(m->store, T_PHONE_NUMBER, req->tag, 16, &len);
+	number = row_get(m->store, T_PHONE_NUMBER, req->tag, 16, NULL);
 	if (!number || get_u64(number + NR_ACCOUNT) != account) {
 		/* This is the verification's first claim, or the number was released since. */
 		if (!number) {
@@ -147,7 +144,7 @@ OP_HANDLER(auth_claim_number)
 			memcpy(number + NR_MASK, req->mask, 8);
 			if (!req->undiscoverable)
 				add_to_directory(m, req->tag, number);
-			number = row_get(m->store, T_PHONE_NUMBER, req->tag, 16, &len);
+			number = row_get(m->store, T_PHONE_NUMBER, req->tag, 16, NULL);
 		}
 		account = get_u64(number + NR_ACCOUNT);
 		generation = get_u64(number + NR_GEN) + 1;
@@ -166,8 +163,7 @@ OP_HANDLER(auth_claim_number)
 
 OP_HANDLER(auth_release_number)
 {
-	uint32_t len;
-	uint8_t *number = row_get(m->store, T_PHONE_NUMBER, req->tag, 16, &len);
+	uint8_t *number = row_get(m->store, T_PHONE_NUMBER, req->tag, 16, NULL);
 
 	if (number && get_u64(number + NR_ACCOUNT) == req->account) {
 		row_del(m->store, T_PHONE_NUMBER, req->tag, 16);
@@ -178,8 +174,7 @@ OP_HANDLER(auth_release_number)
 
 OP_HANDLER(auth_set_discoverable)
 {
-	uint32_t len;
-	uint8_t *number = row_get(m->store, T_PHONE_NUMBER, req->tag, 16, &len);
+	uint8_t *number = row_get(m->store, T_PHONE_NUMBER, req->tag, 16, NULL);
 
 	if (!number || get_u64(number + NR_ACCOUNT) != req->account)
 		return ST_NOT_FOUND;

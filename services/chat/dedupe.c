@@ -20,10 +20,9 @@ const uint8_t *dedupe_result_find(struct fsm *m, uint64_t account, uint32_t devi
 				  uint64_t send_id)
 {
 	uint8_t key[20];
-	uint32_t len;
 
 	dedupe_result_key(key, account, device, send_id);
-	return row_get(m->store, T_DEDUPE_RESULT, key, 20, &len);
+	return row_get(m->store, T_DEDUPE_RESULT, key, 20, NULL);
 }
 
 void dedupe_result_delete(struct fsm *m, uint64_t account, uint32_t device, uint64_t send_id)
@@ -69,9 +68,8 @@ bool dedupe_contains(struct fsm *m, uint64_t account, uint32_t device, uint64_t 
 {
 	uint8_t key[DEDUPE_KEY];
 	uint64_t stored_offset;
-	uint32_t len;
 	const uint8_t *row = row_get(m->store, T_DEDUPE, key,
-				     dedupe_key(key, account, device, send_id >> 1), &len);
+				     dedupe_key(key, account, device, send_id >> 1), NULL);
 
 	return row && dedupe_row_find(row, send_id, &stored_offset) && stored_offset == offset;
 }

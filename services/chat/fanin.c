@@ -48,11 +48,11 @@ static unsigned stream_table(const struct fanin *in)
 
 bool fanin_begin(struct fanin *in, struct fsm *m, const struct chat_source *source)
 {
-	uint32_t key = __builtin_bswap32(source->shard), len;
+	uint32_t key = __builtin_bswap32(source->shard);
 	const uint8_t *row;
 
 	*in = (struct fanin){ .fsm = m, .source = source, .by_slot = fsm_last_move(m) != 0 };
-	row = row_get(m->store, stream_table(in), &key, 4, &len);
+	row = row_get(m->store, stream_table(in), &key, 4, NULL);
 	if (row && get_u32(row + FI_EPOCH) > source->cluster_epoch)
 		return false;
 	if (row && (!in->by_slot || get_u32(row + FI_SLOT_EPOCH) == source->slot_epoch))
@@ -63,13 +63,13 @@ bool fanin_begin(struct fanin *in, struct fsm *m, const struct chat_source *sour
 /* Returns the position that the recipient's initial shard had reached before its first move. */
 static struct chat_position initial_position(const struct fanin *in, uint64_t recipient)
 {
-	uint32_t shard = chat_initial_shard(in->fsm, recipient), len;
+	uint32_t shard = chat_initial_shard(in->fsm, recipient);
 	uint8_t key[8];
 
 	put_be32(key, in->source->shard);
 	put_be32(key + 4, shard);
 	return read_position(in, row_get(in->fsm->store, T_FANIN_POSITION, key,
-					 shard == in->fsm->shard ? 4 : 8, &len));
+					 shard == in->fsm->shard ? 4 : 8, NULL));
 }
 
 /* Advances the recipient's slot to `position`. Returns false if it has already reached it. */
@@ -77,11 +77,10 @@ static bool advance_slot(const struct fanin *in, struct chat_position position)
 {
 	struct chat_position applied;
 	uint8_t key[8], *row;
-	uint32_t len;
 
 	put_be32(key, slot_of_key(position.member));
 	put_be32(key + 4, in->source->shard);
-	row = row_get(in->fsm->store, T_FANIN_SLOT, key, 8, &len);
+	row = row_get(in->fsm->store, T_FANIN_SLOT, key, 8, NULL);
 	applied = row ? read_position(in, row) : initial_position(in, position.member);
 	if (!chat_position_before(applied, position))
 		return false;
@@ -124,7 +123,7 @@ void fanin_import_position(struct fsm *m, const struct moved_row *row)
 	/* The key of a shard's own row lacks the shard's number. */
 	put_be64(key, fsm_transfer(m)->source);
 	memcpy(key, row->key, row->key_len);
-	memcpy(row_put(m->store, T_FANIN_POSITION, key, 8, FANIN_ROW), row->value, FANIN_ROW);
+	row_set(m->store, T_FANIN_POSITION, key, 8, row->value, FANIN_ROW);
 }
 
 uint32_t chat_initial_shard(struct fsm *m, uint64_t key)

@@ -21,10 +21,7 @@
 
 static uint8_t *group_row(struct fsm *m, uint64_t group)
 {
-	uint64_t key = __builtin_bswap64(group);
-	uint32_t len;
-
-	return row_get(m->store, T_GROUP, &key, 8, &len);
+	return row_get_id(m->store, T_GROUP, group, NULL);
 }
 
 bool chat_group_exists(struct fsm *m, uint64_t group)
@@ -122,9 +119,8 @@ static const int statuses[] = {
 /* Loads the group's state, or zeros if the group does not exist. */
 static int load_state(struct fsm *m, uint64_t group, struct groupstate *s, struct err *e)
 {
-	uint64_t key = __builtin_bswap64(group);
 	uint32_t len;
-	const uint8_t *row = row_get(m->store, T_GROUP, &key, 8, &len);
+	const uint8_t *row = row_get_id(m->store, T_GROUP, group, &len);
 
 	memset(s, 0, sizeof *s);
 	return row && groupstate_decode(s, row + GROUP_ROW, len - GROUP_ROW, e) ?
@@ -134,19 +130,17 @@ static int load_state(struct fsm *m, uint64_t group, struct groupstate *s, struc
 
 static void save_state(struct fsm *m, const struct groupstate *s)
 {
-	uint64_t key = __builtin_bswap64(s->group);
 	bool first = !group_row(m, s->group);
 	struct buf b = BUF_INIT;
 	uint8_t *row;
 
 	groupstate_encode(&b, s);
-	row = row_put(m->store, T_GROUP, &key, 8, GROUP_ROW + (uint32_t)b.len);
+	row = row_put_id(m->store, T_GROUP, s->group, GROUP_ROW + (uint32_t)b.len);
 	memcpy(row + GROUP_ROW, b.data, b.len);
 	put_u32(row + G_EPOCH, s->epoch);
 	put_u32(row + G_RULES, s->rules);
 	if (first)
 		put_u64(row + G_CREATED, m->time_ms);
-	row_dirty(m->store, row);
 	buf_release(&b);
 }
 
@@ -165,7 +159,6 @@ static int commit_change(struct fsm *m, const struct groupstate *s, const struct
 	row = row_put(m->store, T_GROUP_CHANGE, key, change_key(key, s->group, s->epoch),
 		      (uint32_t)len);
 	memcpy(row, bytes, len);
-	row_dirty(m->store, row);
 	append_change_record(m, c, stamp, nonce, row, (uint32_t)len);
 	if (c->action != GROUPCHANGE_ERASED)
 		storage_quota_charge_permanent(m, c->actor, (uint32_t)len);
@@ -265,13 +258,12 @@ static bool is_visible(struct fsm *m, uint64_t group, uint64_t account)
 
 OP_HANDLER(chat_get_group)
 {
-	uint64_t key = __builtin_bswap64(req->group);
 	const uint8_t *row;
 	uint32_t len;
 
 	if (!is_visible(m, req->group, req->requester))
 		return ST_NOT_FOUND;
-	row = row_get(m->store, T_GROUP, &key, 8, &len);
+	row = row_get_id(m->store, T_GROUP, req->group, &len);
 	res->state = bytes_of(row + GROUP_ROW, len - GROUP_ROW);
 	return ST_OK;
 }

@@ -22,9 +22,8 @@ enum member_entry {
 
 static uint8_t *members_row(struct fsm *m, uint64_t group, uint32_t *n_entries)
 {
-	uint64_t key = __builtin_bswap64(group);
 	uint32_t len = 0;
-	uint8_t *row = row_get(m->store, T_GROUP_MEMBERS, &key, 8, &len);
+	uint8_t *row = row_get_id(m->store, T_GROUP_MEMBERS, group, &len);
 
 	*n_entries = len / MEMBER_SIZE;
 	return row;
@@ -151,7 +150,7 @@ bool group_members_update(struct fsm *m, const struct groupstate *state, uint64_
 			  uint64_t n)
 {
 	const uint64_t start = fsm_last_move(m) ? START_IS_SEQUENCE | n : offset;
-	uint64_t key = __builtin_bswap64(state->group), fanout_done = fanout_completed_offset(m);
+	uint64_t fanout_done = fanout_completed_offset(m);
 	struct buf b = BUF_INIT;
 	uint32_t old_n, old_i = 0;
 	const uint8_t *old = members_row(m, state->group, &old_n);
@@ -185,11 +184,10 @@ bool group_members_update(struct fsm *m, const struct groupstate *state, uint64_
 	}
 	fits = b.len <= 2 * CHAT_MEMBERS_MAX * MEMBER_SIZE;
 	if (fits) {
-		uint8_t *row = row_put(m->store, T_GROUP_MEMBERS, &key, 8, (uint32_t)b.len);
+		uint8_t *row = row_put_id(m->store, T_GROUP_MEMBERS, state->group, (uint32_t)b.len);
 
 		if (b.len)
 			memcpy(row, b.data, b.len);
-		row_dirty(m->store, row);
 	}
 	buf_release(&b);
 	return fits;

@@ -267,9 +267,8 @@ static int apply_moved_send(struct fsm *m, const struct cmd_send *s, struct send
 	uint8_t key[DEDUPE_KEY];
 	const uint8_t *row;
 	uint64_t offset;
-	uint32_t len;
 
-	row = row_get(m->store, T_DEDUPE, key, dedupe_key(key, s->from, s->device, s->seq), &len);
+	row = row_get(m->store, T_DEDUPE, key, dedupe_key(key, s->from, s->device, s->seq), NULL);
 	if (row && dedupe_row_find(row, s->seq << 1 | s->part, &offset))
 		return acknowledge_duplicate(m, s, offset, r, e);
 	r->status = row && s->seq <= get_u64(row + DEDUPE_FLOOR) ? ST_SETTLED : ST_MOVED;

@@ -15,9 +15,7 @@
 
 static uint8_t *get_contacts_row(struct fsm *m, uint64_t account, uint32_t *len)
 {
-	uint64_t key = __builtin_bswap64(account);
-
-	return row_get(m->store, T_CONTACTS, &key, 8, len);
+	return row_get_id(m->store, T_CONTACTS, account, len);
 }
 
 /* Returns the index at which `other` is stored or would be inserted. */
@@ -73,7 +71,6 @@ uint32_t contact_lookup(struct fsm *m, uint64_t account, uint64_t other, uint32_
 
 uint8_t *contact_ensure_row(struct fsm *m, uint64_t account, uint32_t *len)
 {
-	uint64_t key = __builtin_bswap64(account);
 	uint8_t *row = get_contacts_row(m, account, len);
 
 	if (row)
@@ -82,7 +79,7 @@ uint8_t *contact_ensure_row(struct fsm *m, uint64_t account, uint32_t *len)
 	put_u32(row + A_FLAGS, get_u32(row + A_FLAGS) | ACCOUNT_HAS_CONTACTS);
 	row_dirty(m->store, row);
 	*len = CONTACTS_ROW + 4 * CONTACT_SIZE;
-	row = row_put(m->store, T_CONTACTS, &key, 8, *len);
+	row = row_put_id(m->store, T_CONTACTS, account, *len);
 	put_u64(row + CR_VERSION, 1);
 	put_u64(row + CR_SETTINGS_VERSION, 1);
 	return row;
@@ -91,7 +88,6 @@ uint8_t *contact_ensure_row(struct fsm *m, uint64_t account, uint32_t *len)
 /* Sets the flags of `other`. Flags of 0 remove the entry. */
 static int set_contact_flags(struct fsm *m, uint64_t account, uint64_t other, uint32_t flags)
 {
-	uint64_t key = __builtin_bswap64(account);
 	uint32_t len, count, accepted, i;
 	uint8_t *row = contact_ensure_row(m, account, &len), *entry;
 	bool found;
@@ -110,8 +106,8 @@ static int set_contact_flags(struct fsm *m, uint64_t account, uint64_t other, ui
 	if (!found && flags) {
 		if (CONTACTS_ROW + (count + 1) * CONTACT_SIZE > len) {
 			len = count * 2 < CONTACTS_MAX ? count * 2 : CONTACTS_MAX;
-			row = row_put(m->store, T_CONTACTS, &key, 8,
-				      CONTACTS_ROW + len * CONTACT_SIZE);
+			row = row_put_id(m->store, T_CONTACTS, account,
+					 CONTACTS_ROW + len * CONTACT_SIZE);
 			entry = row + CONTACTS_ROW + i * CONTACT_SIZE;
 		}
 		memmove(entry + CONTACT_SIZE, entry, (count - i) * CONTACT_SIZE);
@@ -159,15 +155,14 @@ void contact_reset_account(struct fsm *m, uint64_t account)
 
 static void on_account_erased(struct fsm *m, uint64_t account)
 {
-	uint64_t key = __builtin_bswap64(account);
 	uint32_t len;
 
 	if (!get_contacts_row(m, account, &len))
 		return; /* no profile or state exists without this row */
 	encrypted_state_clear(m, account);
-	row_del(m->store, T_CONTACTS, &key, 8);
-	row_del(m->store, T_PROFILE, &key, 8);
-	row_del(m->store, T_ACCOUNT_STATE, &key, 8);
+	row_del_id(m->store, T_CONTACTS, account);
+	row_del_id(m->store, T_PROFILE, account);
+	row_del_id(m->store, T_ACCOUNT_STATE, account);
 }
 
 OP_HANDLER(contact_auto_accept)

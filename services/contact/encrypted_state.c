@@ -23,14 +23,6 @@ enum state_row {
 	STATE_ROW = 32,
 };
 
-static uint8_t *get_account_keyed_row(struct fsm *m, unsigned table, uint64_t account,
-				      uint32_t *len)
-{
-	uint64_t key = __builtin_bswap64(account);
-
-	return row_get(m->store, table, &key, 8, len);
-}
-
 static int finish_change(struct fsm *m, uint64_t account)
 {
 	uint32_t len;
@@ -43,9 +35,9 @@ static int finish_change(struct fsm *m, uint64_t account)
 
 OP_HANDLER(contact_set_profile)
 {
-	uint64_t account = req->caller.account, key = __builtin_bswap64(account);
+	uint64_t account = req->caller.account;
 	uint32_t len;
-	uint8_t *row = get_account_keyed_row(m, T_PROFILE, account, &len);
+	uint8_t *row = row_get_id(m->store, T_PROFILE, account, &len);
 
 	if (!row)
 		len = 8;
@@ -56,11 +48,10 @@ OP_HANDLER(contact_set_profile)
 		return finish_change(m, account); /* a retry must not fail the version check */
 	if (!contact_version_matches(req->expect, res->version, len > 8))
 		return ST_IF_MATCH;
-	row = row_put(m->store, T_PROFILE, &key, 8, 8 + (uint32_t)req->profile.len);
+	row = row_put_id(m->store, T_PROFILE, account, 8 + (uint32_t)req->profile.len);
 	put_u64(row, ++res->version);
 	if (req->profile.len)
 		memcpy(row + 8, req->profile.data, req->profile.len);
-	row_dirty(m->store, row);
 	return finish_change(m, account);
 }
 
@@ -68,7 +59,7 @@ OP_HANDLER(contact_get_profile)
 {
 	bool blocked = contact_is_blocked(m, req->account, req->requester);
 	uint32_t len;
-	const uint8_t *row = get_account_keyed_row(m, T_PROFILE, req->account, &len);
+	const uint8_t *row = row_get_id(m->store, T_PROFILE, req->account, &len);
 
 	if (blocked || !row || len == 8)
 		return ST_NOT_FOUND;
@@ -109,13 +100,13 @@ static void delete_parts(struct fsm *m, uint64_t account, uint32_t slot, uint64_
 
 OP_HANDLER(contact_upload_state)
 {
-	uint64_t account = req->caller.account, account_key = __builtin_bswap64(account);
+	uint64_t account = req->caller.account;
 	uint8_t *row, key[10];
-	uint32_t len, unused_slot;
+	uint32_t unused_slot;
 
-	row = get_account_keyed_row(m, T_ACCOUNT_STATE, account, &len);
+	row = row_get_id(m->store, T_ACCOUNT_STATE, account, NULL);
 	if (!row)
-		row = row_put(m->store, T_ACCOUNT_STATE, &account_key, 8, STATE_ROW);
+		row = row_put_id(m->store, T_ACCOUNT_STATE, account, STATE_ROW);
 	if (get_u64(row + SR_UPLOAD) == req->upload)
 		return ST_OK; /* a late retry of a committed upload */
 	unused_slot = !get_u32(row + SR_SLOT);
@@ -127,9 +118,7 @@ OP_HANDLER(contact_upload_state)
 		delete_parts(m, account, unused_slot, 0);
 	}
 	part_key(key, account, unused_slot, req->index);
-	row = row_put(m->store, T_ACCOUNT_STATE_PART, key, 10, (uint32_t)req->part.len);
-	memcpy(row, req->part.data, req->part.len);
-	row_dirty(m->store, row);
+	row_set(m->store, T_ACCOUNT_STATE_PART, key, 10, req->part.data, req->part.len);
 	return finish_change(m, account);
 }
 
@@ -152,14 +141,14 @@ static bool parts_complete(struct fsm *m, uint64_t account, uint32_t slot, uint6
 
 OP_HANDLER(contact_commit_state)
 {
-	uint64_t account = req->caller.account, account_key = __builtin_bswap64(account);
-	uint32_t len, old_slot;
-	uint8_t *row = get_account_keyed_row(m, T_ACCOUNT_STATE, account, &len);
+	uint64_t account = req->caller.account;
+	uint32_t old_slot;
+	uint8_t *row = row_get_id(m->store, T_ACCOUNT_STATE, account, NULL);
 
 	if (req->size > CONTACT_STATE_MAX)
 		return ST_TOO_LARGE;
 	if (!row)
-		row = row_put(m->store, T_ACCOUNT_STATE, &account_key, 8, STATE_ROW);
+		row = row_put_id(m->store, T_ACCOUNT_STATE, account, STATE_ROW);
 	res->version = get_u64(row + SR_VERSION);
 	if (get_u64(row + SR_UPLOAD) == req->upload)
 		return ST_OK; /* a retry */
@@ -172,7 +161,7 @@ OP_HANDLER(contact_commit_state)
 		return ST_BAD_REQUEST;
 	delete_parts(m, account, old_slot, 0);
 	delete_parts(m, account, !old_slot, (req->size + CONTACT_PART_MAX - 1) / CONTACT_PART_MAX);
-	row = get_account_keyed_row(m, T_ACCOUNT_STATE, account, &len);
+	row = row_get_id(m->store, T_ACCOUNT_STATE, account, NULL);
 	put_u64(row + SR_VERSION, ++res->version);
 	put_u64(row + SR_UPLOAD, req->upload);
 	put_u64(row + SR_NEXT, 0);
@@ -185,7 +174,7 @@ OP_HANDLER(contact_commit_state)
 OP_HANDLER(contact_get_state)
 {
 	uint32_t len, slot;
-	const uint8_t *row = get_account_keyed_row(m, T_ACCOUNT_STATE, req->caller.account, &len);
+	const uint8_t *row = row_get_id(m->store, T_ACCOUNT_STATE, req->caller.account, &len);
 
 	res->size = row ? get_u32(row + SR_BYTES) : 0;
 	if (!res->size || req->index >= (res->size + CONTACT_PART_MAX - 1) / CONTACT_PART_MAX)
@@ -203,18 +192,14 @@ OP_HANDLER(contact_get_state)
  * delayed update fails its version check. */
 void encrypted_state_clear(struct fsm *m, uint64_t account)
 {
-	uint64_t key = __builtin_bswap64(account);
-	uint32_t len;
-	uint8_t *row = get_account_keyed_row(m, T_PROFILE, account, &len);
+	uint8_t *row = row_get_id(m->store, T_PROFILE, account, NULL);
 
 	if (row) {
 		uint64_t version = get_u64(row) + 1;
 
-		row = row_put(m->store, T_PROFILE, &key, 8, 8);
-		put_u64(row, version);
-		row_dirty(m->store, row);
+		put_u64(row_put_id(m->store, T_PROFILE, account, 8), version);
 	}
-	row = get_account_keyed_row(m, T_ACCOUNT_STATE, account, &len);
+	row = row_get_id(m->store, T_ACCOUNT_STATE, account, NULL);
 	if (!row)
 		return;
 	put_u64(row + SR_VERSION, get_u64(row + SR_VERSION) + 1);

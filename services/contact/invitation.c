@@ -38,10 +38,8 @@ static enum trust trust_in(struct fsm *m, uint64_t account, uint64_t other)
 
 static uint8_t *account_row(struct fsm *m, unsigned table, uint64_t account, uint32_t *len)
 {
-	uint64_t key = __builtin_bswap64(account);
-
 	*len = 0;
-	return row_get(m->store, table, &key, 8, len);
+	return row_get_id(m->store, table, account, len);
 }
 
 /* Both tables are arrays of entries that begin with a group id. Returns the entry or NULL. */
@@ -58,7 +56,6 @@ static uint8_t *find_entry(uint8_t *row, uint32_t len, uint32_t size, uint64_t g
 static void remove_entry(struct fsm *m, unsigned table, uint32_t size, uint64_t account,
 			 uint64_t group)
 {
-	uint64_t key = __builtin_bswap64(account);
 	uint32_t len;
 	uint8_t *row = account_row(m, table, account, &len);
 	uint8_t *entry = find_entry(row, len, size, group);
@@ -66,18 +63,17 @@ static void remove_entry(struct fsm *m, unsigned table, uint32_t size, uint64_t 
 	if (!entry)
 		return;
 	if (len == size) {
-		row_del(m->store, table, &key, 8);
+		row_del_id(m->store, table, account);
 		return;
 	}
 	memmove(entry, entry + size, len - size - (size_t)(entry - row));
-	row_put(m->store, table, &key, 8, len - size);
+	row_put_id(m->store, table, account, len - size);
 }
 
 /* Adds a group to T_ACCOUNT_GROUPS. CHAT_GROUP_BIT is clear in an ignored group's ID, and does not
  * affect the sort order. */
 static void list_group(struct fsm *m, uint64_t account, uint64_t group)
 {
-	uint64_t key = __builtin_bswap64(account);
 	uint32_t len, at = 0;
 	uint8_t *row = account_row(m, T_ACCOUNT_GROUPS, account, &len);
 
@@ -85,7 +81,7 @@ static void list_group(struct fsm *m, uint64_t account, uint64_t group)
 		at += 8;
 	if ((at < len && get_u64(row + at) == group) || len / 8 >= CHAT_GROUPS_MAX)
 		return;
-	row = row_put(m->store, T_ACCOUNT_GROUPS, &key, 8, len + 8);
+	row = row_put_id(m->store, T_ACCOUNT_GROUPS, account, len + 8);
 	memmove(row + at + 8, row + at, len - at);
 	put_u64(row + at, group);
 }
@@ -177,7 +173,6 @@ static bool resolve_decided_invitation(struct fsm *m, uint64_t account)
  * false if that limit is reached or the list is full. */
 static bool add_invitation(struct fsm *m, uint64_t account, uint64_t group, uint64_t inviter)
 {
-	uint64_t key = __builtin_bswap64(account);
 	uint32_t len, at, pending = 0;
 	uint8_t *row = account_row(m, T_INVITATIONS, account, &len);
 
@@ -190,7 +185,7 @@ static bool add_invitation(struct fsm *m, uint64_t account, uint64_t group, uint
 			return false;
 		len -= INVITATION_SIZE;
 	}
-	row = row_put(m->store, T_INVITATIONS, &key, 8, len + INVITATION_SIZE);
+	row = row_put_id(m->store, T_INVITATIONS, account, len + INVITATION_SIZE);
 	put_u64(row + len, group);
 	put_u64(row + len + 8, inviter);
 	list_group(m, account, group);

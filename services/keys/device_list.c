@@ -84,13 +84,11 @@ static int check_devices_active(struct fsm *m, const struct devlist *l,
 
 static void store_list(struct fsm *m, const struct devlist *l, const uint8_t *p, uint32_t n)
 {
-	uint64_t account = __builtin_bswap64(l->account);
 	uint8_t key[12], *row;
 	uint32_t i, s;
 
-	row = row_put(m->store, T_DEVICE_LIST, key, device_list_key(key, l->account, l->epoch), n);
-	memcpy(row, p, n);
-	row = row_put(m->store, T_DEVICE_LIST_SUMMARY, &account, 8, LIST_SUMMARY_ROW);
+	row_set(m->store, T_DEVICE_LIST, key, device_list_key(key, l->account, l->epoch), p, n);
+	row = row_put_id(m->store, T_DEVICE_LIST_SUMMARY, l->account, LIST_SUMMARY_ROW);
 	memset(row, 0, LIST_SUMMARY_ROW);
 	put_u32(row + L_EPOCH, l->epoch);
 	put_u32(row + L_N, l->n);
@@ -195,7 +193,6 @@ static void on_device_removed(struct fsm *m, uint64_t account, uint32_t device)
 
 static void on_account_erased(struct fsm *m, uint64_t account)
 {
-	uint64_t id = __builtin_bswap64(account);
 	uint32_t epoch = device_list_epoch(m, account);
 	uint8_t key[12], *row;
 
@@ -203,8 +200,8 @@ static void on_account_erased(struct fsm *m, uint64_t account)
 		keylog_publish(m, account, KEYS_EPOCH_ERASED, NULL);
 	for (; epoch; epoch--)
 		row_del(m->store, T_DEVICE_LIST, key, device_list_key(key, account, epoch));
-	row_del(m->store, T_DEVICE_LIST_SUMMARY, &id, 8);
-	row_del(m->store, T_PREKEY_CLAIM_LIMIT, &id, 8);
+	row_del_id(m->store, T_DEVICE_LIST_SUMMARY, account);
+	row_del_id(m->store, T_PREKEY_CLAIM_LIMIT, account);
 	row = account_get_row(m, account);
 	put_u32(row + A_FLAGS, get_u32(row + A_FLAGS) & ~ACCOUNT_HAS_DEVICE_LIST);
 	row_dirty(m->store, row);

@@ -13,8 +13,7 @@ static unsigned row_key(uint8_t key[9], unsigned level, uint64_t i)
 
 uint64_t keylog_store_size(struct fsm *m)
 {
-	uint32_t len;
-	const uint8_t *row = row_get(m->store, T_KEYLOG, "size", 4, &len);
+	const uint8_t *row = row_get(m->store, T_KEYLOG, "size", 4, NULL);
 
 	return row ? get_u64(row) : 0;
 }

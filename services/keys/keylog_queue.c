@@ -41,8 +41,7 @@ static bool holds_log(const struct fsm *m, uint64_t account)
 
 uint64_t keylog_queue_length(struct fsm *m)
 {
-	uint32_t len;
-	const uint8_t *row = row_get(m->store, T_KEYLOG_QUEUE, "length", 6, &len);
+	const uint8_t *row = row_get(m->store, T_KEYLOG_QUEUE, "length", 6, NULL);
 
 	return row ? get_u64(row) : 0;
 }
@@ -88,11 +87,10 @@ OP_HANDLER(keys_log_dequeue)
 
 	for (struct bytes list = req->accounts; keys_logged_next(&list, &logged);) {
 		const uint8_t *row;
-		uint32_t len;
 		uint8_t key[8];
 
 		put_be64(key, logged.account);
-		row = row_get(m->store, T_KEYLOG_QUEUE, key, sizeof key, &len);
+		row = row_get(m->store, T_KEYLOG_QUEUE, key, sizeof key, NULL);
 		if (!row || get_u32(row) > logged.epoch)
 			continue;
 		row_del(m->store, T_KEYLOG_QUEUE, key, sizeof key);

@@ -27,9 +27,8 @@ static unsigned row_key(uint8_t key[33], const uint8_t *path, unsigned depth)
 static uint8_t *get_row(struct fsm *m, const uint8_t *path, unsigned depth)
 {
 	uint8_t key[33];
-	uint32_t len;
 
-	return row_get(m->store, T_KEYMAP, key, row_key(key, path, depth), &len);
+	return row_get(m->store, T_KEYMAP, key, row_key(key, path, depth), NULL);
 }
 
 static uint8_t *create_row(struct fsm *m, const uint8_t *path, unsigned depth)

@@ -63,8 +63,7 @@ static void save_prekeys(struct device_prekeys *c)
 {
 	uint8_t key[12];
 
-	memcpy(row_put(c->m->store, T_PREKEY, key, prekey_row_key(key, c), PREKEY_ROW), c->row,
-	       PREKEY_ROW);
+	row_set(c->m->store, T_PREKEY, key, prekey_row_key(key, c), c->row, PREKEY_ROW);
 	c->found = true;
 }
 
@@ -204,8 +203,7 @@ static void store_last_resort_key(struct device_prekeys *c, uint32_t id, const s
 	if (old && id < get_u32(old + 1))
 		return;
 	pool_key(key, c, POOL_LAST_RESORT, 0);
-	memcpy(row_put(c->m->store, T_ONE_TIME_PREKEY, key, POOL_KEY, PREKEY_KEM_BYTES),
-	       bytes->data, PREKEY_KEM_BYTES);
+	row_set(c->m->store, T_ONE_TIME_PREKEY, key, POOL_KEY, bytes->data, PREKEY_KEM_BYTES);
 }
 
 static void store_keys(struct device_prekeys *c, const struct prekeys *k, uint32_t n_curve,
@@ -312,12 +310,12 @@ static bool take_claim_token(struct fsm *m, uint64_t account,
 			     const struct keys_claim_request *claim)
 {
 	uint8_t row[8 + REQUESTERS_MAX * REQUESTER_SIZE] = { 0 }, *old;
-	uint64_t key = __builtin_bswap64(account), requester_ms = 0, total_ms;
+	uint64_t requester_ms = 0, total_ms;
 	uint32_t len, n = 8, i;
 
 	if (!claim->per_requester.burst && !claim->total.burst)
 		return true;
-	old = row_get(m->store, T_PREKEY_CLAIM_LIMIT, &key, 8, &len);
+	old = row_get_id(m->store, T_PREKEY_CLAIM_LIMIT, account, &len);
 	total_ms = old ? bucket_load(m, old, &claim->total) : 0;
 	for (i = 8; old && i < len; i += REQUESTER_SIZE) {
 		if (get_u64(old + i) == claim->from) {
@@ -336,7 +334,7 @@ static bool take_claim_token(struct fsm *m, uint64_t account,
 		put_u64(row + n + 8, bucket_spend(requester_ms, &claim->per_requester, m->time_ms));
 		n += REQUESTER_SIZE;
 	}
-	memcpy(row_put(m->store, T_PREKEY_CLAIM_LIMIT, &key, 8, n), row, n);
+	memcpy(row_put_id(m->store, T_PREKEY_CLAIM_LIMIT, account, n), row, n);
 	return true;
 }
 
