@@ -305,7 +305,7 @@ static void report_handled(struct buf *body, const struct push_moved_page *page)
 
 /* ---- Resuming committed retries ---------------------------------------------------------- */
 
-static void on_retry_row(void *arg, const struct push_retry *retry)
+static void on_retry_row(void *arg, const struct push_report *retry)
 {
 	struct push_task *pt = arg;
 	struct push_target *target = find_target(pt, retry->account, retry->device);

@@ -36,25 +36,6 @@ enum progress_row {
 	PROGRESS_ROW = 32,
 };
 
-enum retry_row {
-	RETRY_SEQ = 0,	     /* u64, inbox sequence number that the failed attempt covered */
-	RETRY_SINCE = 8,     /* u64, Unix ms of the first failure */
-	RETRY_NEWEST = 16,   /* u64, sequence number of the newest pending record */
-	RETRY_ATTEMPTS = 24, /* u32 */
-	RETRY_UNREAD = 28,   /* u32, messages not yet announced */
-	RETRY_ROW = 32,
-};
-
-enum dead_letter_row {
-	DL_ACCOUNT = 0,	      /* u64 */
-	DL_SEQ = 8,	      /* u64, inbox sequence number */
-	DL_SINCE = 16,	      /* u64, Unix ms of the first failure */
-	DL_AT = 24,	      /* u64, Unix ms of abandonment */
-	DL_DEVICE = 32,	      /* u32 */
-	DL_ATTEMPTS = 36,     /* u32 */
-	DEAD_LETTER_ROW = 40, /* the reason follows */
-};
-
 /* ---- Consumer offset --------------------------------------------------------------------- */
 
 static uint8_t *get_progress_row(struct fsm *m, bool create)
@@ -165,21 +146,19 @@ static void add_retry_count(struct fsm *m, int delta)
 	row_dirty(m->store, row);
 }
 
-static void put_retry(struct fsm *m, const struct push_report *report)
+/* The row of a pending retry holds the report that requested it. */
+static void put_retry(struct fsm *m, struct push_report retry)
 {
-	uint8_t key[12], *row;
-	bool existed;
+	struct buf row = BUF_INIT;
+	uint8_t key[12];
 
-	account_device_key(key, report->account, report->device);
-	existed = row_get(m->store, T_PUSH_PROGRESS, key, 12, NULL);
-	row = row_put(m->store, T_PUSH_PROGRESS, key, 12, RETRY_ROW);
-	put_u64(row + RETRY_SEQ, report->seq);
-	put_u64(row + RETRY_SINCE, report->since_ms);
-	put_u64(row + RETRY_NEWEST, report->newest);
-	put_u32(row + RETRY_ATTEMPTS, report->attempts);
-	put_u32(row + RETRY_UNREAD, report->unread);
-	if (!existed)
+	retry.reason.len = 0;
+	account_device_key(key, retry.account, retry.device);
+	if (!row_get(m->store, T_PUSH_PROGRESS, key, 12, NULL))
 		add_retry_count(m, 1);
+	push_report_put(&row, &retry);
+	row_set(m->store, T_PUSH_PROGRESS, key, 12, row.data, row.len);
+	buf_release(&row);
 }
 
 static void delete_retry(struct fsm *m, uint64_t account, uint32_t device)
@@ -197,83 +176,78 @@ static void delete_retry(struct fsm *m, uint64_t account, uint32_t device)
 static void resolve_retry(struct fsm *m, const struct push_report *report)
 {
 	uint8_t key[12], *row;
+	struct push_report retry;
+	uint32_t len;
 
 	account_device_key(key, report->account, report->device);
-	row = row_get(m->store, T_PUSH_PROGRESS, key, 12, NULL);
-	if (!row || get_u64(row + RETRY_NEWEST) <= report->seq) {
+	row = row_get(m->store, T_PUSH_PROGRESS, key, 12, &len);
+	if (!row || !push_report_get(&retry, row, len) || retry.newest <= report->seq) {
 		delete_retry(m, report->account, report->device);
 		return;
 	}
-	put_u64(row + RETRY_SEQ, get_u64(row + RETRY_NEWEST));
-	put_u64(row + RETRY_SINCE, m->time_ms);
-	put_u32(row + RETRY_ATTEMPTS, 0);
-	row_dirty(m->store, row);
+	retry.seq = retry.newest;
+	retry.since_ms = m->time_ms;
+	retry.attempts = 0;
+	put_retry(m, retry);
 }
 
-static uint8_t *get_dead_letter(struct fsm *m, uint32_t slot, uint32_t *len)
+/* Returns false if the slot is empty. The reason is valid until the next row access. */
+static bool get_dead_letter(struct fsm *m, uint32_t slot, struct push_dead_letter *letter)
 {
-	uint32_t key = __builtin_bswap32(slot);
+	uint32_t len;
+	const void *row = row_get_id(m->store, T_PUSH_DEAD_LETTER, slot, &len);
 
-	return row_get(m->store, T_PUSH_DEAD_LETTER, &key, 4, len);
+	return row && push_dead_letter_get(letter, row, len);
 }
 
 /* Like get_dead_letter(), but hides the dead letters of accounts that the shard does not own. */
-static const uint8_t *get_local_dead_letter(struct fsm *m, uint32_t slot, uint32_t *len)
+static bool get_local_dead_letter(struct fsm *m, uint32_t slot, struct push_dead_letter *letter)
 {
-	const uint8_t *row = get_dead_letter(m, slot, len);
-
-	return row && fsm_key_readable(m, get_u64(row + DL_ACCOUNT)) ? row : NULL;
+	return get_dead_letter(m, slot, letter) && fsm_key_readable(m, letter->account);
 }
 
-/* Returns the device's dead letter, unless its slot has been reused. `dead` is the slot plus 1. */
-static const uint8_t *find_dead_letter(struct fsm *m, uint64_t account, uint32_t device,
-				       uint32_t dead, uint32_t *len)
+/* Reads the device's dead letter, unless its slot has been reused. `dead` is the slot plus 1. */
+static bool find_dead_letter(struct fsm *m, uint64_t account, uint32_t device, uint32_t dead,
+			     struct push_dead_letter *letter)
 {
-	const uint8_t *row = dead ? get_dead_letter(m, dead - 1, len) : NULL;
-
-	if (row && get_u64(row + DL_ACCOUNT) == account && get_u32(row + DL_DEVICE) == device)
-		return row;
-	*len = 0;
-	return NULL;
+	return dead && get_dead_letter(m, dead - 1, letter) && letter->account == account &&
+	       letter->device == device;
 }
 
 static void delete_dead_letter(struct fsm *m, uint64_t account, uint32_t device, uint32_t dead)
 {
-	uint32_t len, key = __builtin_bswap32(dead - 1);
+	struct push_dead_letter letter;
 
-	if (find_dead_letter(m, account, device, dead, &len))
-		row_del(m->store, T_PUSH_DEAD_LETTER, &key, 4);
+	if (find_dead_letter(m, account, device, dead, &letter))
+		row_del_id(m->store, T_PUSH_DEAD_LETTER, dead - 1);
 }
 
-/* Returns a row of `len` bytes in the next slot of the ring, and sets *slot. */
-static uint8_t *allocate_dead_letter(struct fsm *m, uint32_t len, uint32_t *slot)
+/* Stores a dead letter in the next slot of the ring, and returns the slot plus 1. */
+static uint32_t put_dead_letter(struct fsm *m, const struct push_dead_letter *letter)
 {
-	uint8_t *row = get_progress_row(m, true);
-	uint64_t n = get_u64(row + PROGRESS_DEAD_LETTERS);
-	uint32_t key;
+	uint8_t *progress = get_progress_row(m, true);
+	uint64_t n = get_u64(progress + PROGRESS_DEAD_LETTERS);
+	uint32_t slot = (uint32_t)(n % PUSH_DEAD_LETTERS_MAX);
+	struct buf row = BUF_INIT;
 
-	put_u64(row + PROGRESS_DEAD_LETTERS, n + 1);
-	row_dirty(m->store, row);
-	*slot = (uint32_t)(n % PUSH_DEAD_LETTERS_MAX);
-	key = __builtin_bswap32(*slot);
-	return row_put(m->store, T_PUSH_DEAD_LETTER, &key, 4, len);
-}
-
-static uint32_t put_dead_letter(struct fsm *m, const struct push_report *report)
-{
-	uint32_t slot;
-	uint8_t *row = allocate_dead_letter(m, DEAD_LETTER_ROW + (uint32_t)report->reason.len,
-					    &slot);
-
-	put_u64(row + DL_ACCOUNT, report->account);
-	put_u64(row + DL_SEQ, report->seq);
-	put_u64(row + DL_SINCE, report->since_ms);
-	put_u64(row + DL_AT, m->time_ms);
-	put_u32(row + DL_DEVICE, report->device);
-	put_u32(row + DL_ATTEMPTS, report->attempts);
-	if (report->reason.len)
-		memcpy(row + DEAD_LETTER_ROW, report->reason.data, report->reason.len);
+	put_u64(progress + PROGRESS_DEAD_LETTERS, n + 1);
+	row_dirty(m->store, progress);
+	push_dead_letter_put(&row, letter);
+	memcpy(row_put_id(m->store, T_PUSH_DEAD_LETTER, slot, (uint32_t)row.len), row.data,
+	       row.len);
+	buf_release(&row);
 	return slot + 1;
+}
+
+static uint32_t abandon_notification(struct fsm *m, const struct push_report *report)
+{
+	return put_dead_letter(m, &(struct push_dead_letter){ .account = report->account,
+							      .device = report->device,
+							      .seq = report->seq,
+							      .attempts = report->attempts,
+							      .since_ms = report->since_ms,
+							      .abandoned_ms = m->time_ms,
+							      .reason = report->reason });
 }
 
 /* ---- Endpoints --------------------------------------------------------------------------- */
@@ -369,7 +343,7 @@ static void apply_report(struct fsm *m, const struct push_report *report)
 		return;
 	}
 	if (report->outcome == PUSH_REPORT_RETRY) {
-		put_retry(m, report);
+		put_retry(m, *report);
 		return;
 	}
 	if (report->outcome == PUSH_REPORT_CANCELLED) {
@@ -379,7 +353,8 @@ static void apply_report(struct fsm *m, const struct push_report *report)
 	delete_dead_letter(m, report->account, report->device, get_u32(entry + ENTRY_DEAD_LETTER));
 	resolve_retry(m, report);
 	record_outcome(m, report,
-		       report->outcome == PUSH_REPORT_ABANDONED ? put_dead_letter(m, report) : 0);
+		       report->outcome == PUSH_REPORT_ABANDONED ? abandon_notification(m, report) :
+								  0);
 }
 
 static bool reports_frozen_account(struct fsm *m, struct bytes reports)
@@ -418,12 +393,13 @@ OP_HANDLER(push_progress)
 	return ST_OK;
 }
 
-static void requeue_dead_letter(struct fsm *m, uint32_t slot, const uint8_t *row)
+static void requeue_dead_letter(struct fsm *m, uint32_t slot, const struct push_dead_letter *letter)
 {
-	struct push_report report = { .account = get_u64(row + DL_ACCOUNT),
-				      .device = get_u32(row + DL_DEVICE),
-				      .seq = get_u64(row + DL_SEQ),
-				      .newest = get_u64(row + DL_SEQ),
+	struct push_report report = { .account = letter->account,
+				      .device = letter->device,
+				      .outcome = PUSH_REPORT_RETRY,
+				      .seq = letter->seq,
+				      .newest = letter->seq,
 				      .unread = 1, /* a lower bound */
 				      .since_ms = m->time_ms };
 	uint8_t *entry;
@@ -437,19 +413,18 @@ static void requeue_dead_letter(struct fsm *m, uint32_t slot, const uint8_t *row
 	if (get_u64(entry + ENTRY_NOTIFIED_SEQ) == report.seq)
 		put_u64(entry + ENTRY_NOTIFIED_SEQ, report.seq - 1);
 	mark_devices_dirty(m, report.account);
-	put_retry(m, &report);
+	put_retry(m, report);
 }
 
 OP_HANDLER(push_requeue)
 {
-	uint32_t slot, len;
+	struct push_dead_letter letter;
 
-	for (slot = 0; slot < PUSH_DEAD_LETTERS_MAX; slot++) {
-		const uint8_t *row = get_local_dead_letter(m, slot, &len);
-
-		if (!row || (req->account && get_u64(row + DL_ACCOUNT) != req->account))
+	for (uint32_t slot = 0; slot < PUSH_DEAD_LETTERS_MAX; slot++) {
+		if (!get_local_dead_letter(m, slot, &letter) ||
+		    (req->account && letter.account != req->account))
 			continue;
-		requeue_dead_letter(m, slot, row);
+		requeue_dead_letter(m, slot, &letter);
 		res->requeued++;
 	}
 	if (res->requeued)
@@ -460,34 +435,22 @@ OP_HANDLER(push_requeue)
 /* ---- Listing retries --------------------------------------------------------------------- */
 
 struct retry_walk {
-	void (*cb)(void *arg, const struct push_retry *retry);
+	void (*cb)(void *arg, const struct push_report *retry);
 	void *arg;
 };
 
 static bool on_retry_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	const struct retry_walk *w = arg;
-	const uint8_t *k = key, *v = val;
-	struct push_retry retry;
-	uint64_t account;
-	uint32_t device;
+	struct push_report retry;
 
-	if (klen != 12 || len != RETRY_ROW)
-		return true;
-	memcpy(&account, k, 8);
-	memcpy(&device, k + 8, 4);
-	retry = (struct push_retry){ .account = __builtin_bswap64(account),
-				     .device = __builtin_bswap32(device),
-				     .seq = get_u64(v + RETRY_SEQ),
-				     .since_ms = get_u64(v + RETRY_SINCE),
-				     .newest = get_u64(v + RETRY_NEWEST),
-				     .attempts = get_u32(v + RETRY_ATTEMPTS),
-				     .unread = get_u32(v + RETRY_UNREAD) };
-	w->cb(w->arg, &retry);
+	(void)key;
+	if (klen == 12 && push_report_get(&retry, val, len))
+		w->cb(w->arg, &retry);
 	return true;
 }
 
-int push_fsm_list_retries(struct fsm *m, void (*cb)(void *arg, const struct push_retry *retry),
+int push_fsm_list_retries(struct fsm *m, void (*cb)(void *arg, const struct push_report *retry),
 			  void *arg, struct err *e)
 {
 	struct retry_walk w = { cb, arg };
@@ -519,36 +482,23 @@ OP_HANDLER(push_get_endpoint)
 
 OP_HANDLER(push_get_status)
 {
-	uint32_t slot, len;
+	struct push_dead_letter letter;
 
 	push_fsm_backlog(m, &res->committed, &res->end, &res->retries);
-	for (slot = 0; slot < PUSH_DEAD_LETTERS_MAX; slot++)
-		res->dead_letters += get_local_dead_letter(m, slot, &len) != NULL;
+	for (uint32_t slot = 0; slot < PUSH_DEAD_LETTERS_MAX; slot++)
+		res->dead_letters += get_local_dead_letter(m, slot, &letter);
 	return ST_OK;
 }
 
 OP_HANDLER(push_get_dead_letters)
 {
 	struct buf *out = &ctx->scratch;
-	uint32_t slot = req->from, len;
+	uint32_t slot = req->from;
 	struct push_dead_letter letter;
 
-	for (; slot < PUSH_DEAD_LETTERS_MAX && out->len < QUERY_BYTES_MAX; slot++) {
-		const uint8_t *row = get_local_dead_letter(m, slot, &len);
-
-		if (!row)
-			continue;
-		letter = (struct push_dead_letter){
-			.account = get_u64(row + DL_ACCOUNT),
-			.device = get_u32(row + DL_DEVICE),
-			.seq = get_u64(row + DL_SEQ),
-			.attempts = get_u32(row + DL_ATTEMPTS),
-			.since_ms = get_u64(row + DL_SINCE),
-			.abandoned_ms = get_u64(row + DL_AT),
-			.reason = { row + DEAD_LETTER_ROW, len - DEAD_LETTER_ROW },
-		};
-		push_dead_letter_put(out, &letter);
-	}
+	for (; slot < PUSH_DEAD_LETTERS_MAX && out->len < QUERY_BYTES_MAX; slot++)
+		if (get_local_dead_letter(m, slot, &letter))
+			push_dead_letter_put(out, &letter);
 	res->letters = buf_bytes(out);
 	res->next = slot < PUSH_DEAD_LETTERS_MAX ? slot : 0;
 	return ST_OK;
@@ -607,20 +557,22 @@ static void import_retry(struct fsm *m, const struct moved_row *row)
 }
 
 /* Dead letters are keyed by their place in the shard's ring, so they travel with the device state:
- * each entry is followed by its length-prefixed dead letter, which may be empty. */
+ * each entry is followed by its dead letter, whose account is 0 if there is none. */
 static void export_devices(struct fsm *m, const struct moved_row *row, struct buf *value)
 {
 	uint8_t entries[DEVICES_MAX * DEVICE_ENTRY_SIZE];
-	uint32_t size = (uint32_t)min_u64(row->len, sizeof entries), len;
+	uint32_t size = (uint32_t)min_u64(row->len, sizeof entries);
 	uint64_t account = get_be64(row->key);
 
 	memcpy(entries, row->value, size);
 	for (const uint8_t *entry = entries; entry < entries + size; entry += DEVICE_ENTRY_SIZE) {
-		const uint8_t *letter = find_dead_letter(m, account, get_u32(entry + ENTRY_DEVICE),
-							 get_u32(entry + ENTRY_DEAD_LETTER), &len);
+		struct push_dead_letter letter;
 
+		if (!find_dead_letter(m, account, get_u32(entry + ENTRY_DEVICE),
+				      get_u32(entry + ENTRY_DEAD_LETTER), &letter))
+			letter = (struct push_dead_letter){ 0 };
 		buf_put(value, entry, DEVICE_ENTRY_SIZE);
-		buf_lv(value, letter, len);
+		push_dead_letter_put(value, &letter);
 	}
 }
 
@@ -638,26 +590,24 @@ static void purge_devices(struct fsm *m, const struct moved_row *row)
 
 static void import_devices(struct fsm *m, const struct moved_row *row)
 {
-	struct cursor in = cursor_of(row->value, row->len);
+	struct schema_reader reader = { .in = cursor_of(row->value, row->len) };
 	uint32_t size = 0;
 
 	purge_devices(m, row);
 	row_del(m->store, T_PUSH_DEVICE_STATE, row->key, 8);
-	while (cursor_left(&in) && size < DEVICES_MAX * DEVICE_ENTRY_SIZE) {
-		size_t len;
-		const uint8_t *entry = cursor_bytes(&in, DEVICE_ENTRY_SIZE);
-		const uint8_t *letter = cursor_lv(&in, DEAD_LETTER_ROW + PUSH_REASON_MAX, &len);
-		uint32_t slot = 0;
+	while (cursor_left(&reader.in) && size < DEVICES_MAX * DEVICE_ENTRY_SIZE) {
+		const uint8_t *entry = cursor_bytes(&reader.in, DEVICE_ENTRY_SIZE);
+		struct push_dead_letter letter;
+		uint32_t dead;
 		uint8_t *entries;
 
-		if (in.bad || (len && len < DEAD_LETTER_ROW))
+		if (!entry || schema_read(&reader, push_dead_letter_schema(), &letter))
 			return;
-		if (len)
-			memcpy(allocate_dead_letter(m, (uint32_t)len, &slot), letter, len);
+		dead = letter.account ? put_dead_letter(m, &letter) : 0;
 		entries = row_put(m->store, T_PUSH_DEVICE_STATE, row->key, 8,
 				  size + DEVICE_ENTRY_SIZE);
 		memcpy(entries + size, entry, DEVICE_ENTRY_SIZE);
-		put_u32(entries + size + ENTRY_DEAD_LETTER, len ? slot + 1 : 0);
+		put_u32(entries + size + ENTRY_DEAD_LETTER, dead);
 		size += DEVICE_ENTRY_SIZE;
 	}
 }

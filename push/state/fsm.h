@@ -2,6 +2,7 @@
 #ifndef QUIPU_PUSH_STATE_FSM_H
 #define QUIPU_PUSH_STATE_FSM_H
 
+#include "push/state/command.h"
 #include "services/service.h"
 
 extern const struct service_ops push_service;
@@ -27,13 +28,8 @@ unsigned push_fsm_devices(struct fsm *m, uint64_t account, struct push_device ou
  * access. */
 const uint8_t *push_fsm_endpoint(struct fsm *m, uint64_t account, uint32_t device, uint32_t *len);
 
-/* A notification that failed temporarily and awaits another attempt. */
-struct push_retry {
-	uint64_t account, seq, newest, since_ms; /* as in struct push_report */
-	uint32_t device, attempts, unread;
-};
 /* Calls `cb`, which must not access rows, for each pending retry. Returns 0 or a store error. */
-int push_fsm_list_retries(struct fsm *m, void (*cb)(void *arg, const struct push_retry *retry),
+int push_fsm_list_retries(struct fsm *m, void (*cb)(void *arg, const struct push_report *retry),
 			  void *arg, struct err *e);
 
 #endif

@@ -63,7 +63,7 @@ static void report_progress(struct model *m, struct cursor *in)
 		m->has_endpoint[t.device] = false;
 }
 
-static void count_retry(void *arg, const struct push_retry *l)
+static void count_retry(void *arg, const struct push_report *l)
 {
 	assert_int_equal(l->account, BOB);
 	++*(unsigned *)arg;

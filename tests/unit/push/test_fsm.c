@@ -188,14 +188,14 @@ static void test_gone_report_spares_a_newer_endpoint(void **state)
 	assert_int_equal(RUN(push_get_dead_letters).letters.len, 0);
 }
 
-static void copy_retry(void *arg, const struct push_retry *l)
+static void copy_retry(void *arg, const struct push_report *l)
 {
-	*(struct push_retry *)arg = *l;
+	*(struct push_report *)arg = *l;
 }
 
 static void test_dead_letters_are_bounded_and_can_be_requeued(void **state)
 {
-	struct push_retry l = { 0 };
+	struct push_report l = { 0 };
 	struct err e;
 	unsigned i;
 
