@@ -157,7 +157,8 @@ static const char *check_and_read_field(struct schema_reader *reader,
 	quantity = read_field(reader, field, value);
 	if (!quantity || reader->in.bad)
 		return "malformed";
-	if (quantity < field->min || (field->max && quantity > field->max))
+	if (quantity < field->min ||
+	    (field->max && quantity > field->max && !(field->or_none && quantity == UINT64_MAX)))
 		return "out of range";
 	return NULL;
 }

@@ -75,6 +75,7 @@ struct schema_field {
 	uint64_t min, max;
 	uint32_t since; /* the feature level that added the field; 0 if it has always existed */
 	bool any_bytes; /* a TEXT may hold any byte but 0 */
+	bool or_none;	/* UINT64_MAX, which means "none", is valid despite `max` */
 	bool secret;	/* must never be printed */
 };
 

@@ -357,6 +357,16 @@ static void apply_report(struct fsm *m, const struct push_report *report)
 								  0);
 }
 
+static bool reports_are_valid(struct bytes reports)
+{
+	struct push_report report;
+
+	while (push_report_next(&reports, &report))
+		if ((report.outcome == PUSH_REPORT_HANDLED) != (report.device == 0))
+			return false;
+	return true;
+}
+
 static bool reports_frozen_account(struct fsm *m, struct bytes reports)
 {
 	struct push_report report;
@@ -373,7 +383,7 @@ OP_HANDLER(push_progress)
 	struct push_report report;
 	uint8_t *row = get_progress_row(m, true);
 
-	if (req->offset > get_u64(row + PROGRESS_END))
+	if (req->offset > get_u64(row + PROGRESS_END) || !reports_are_valid(reports))
 		return ST_BAD_REQUEST;
 	/* Each change of a frozen row would prolong the pause of the move. The consumer retries. */
 	if (reports_frozen_account(m, reports))

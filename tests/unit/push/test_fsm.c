@@ -248,6 +248,8 @@ static void test_malformed_commands_are_rejected(void **state)
 		{ .account = BOB, .device = 1 },
 		{ .account = BOB, .device = 1, .outcome = PUSH_REPORT_HANDLED + 1 },
 		{ .device = 1, .outcome = PUSH_REPORT_SENT },
+		{ .account = BOB, .outcome = PUSH_REPORT_SENT },
+		{ .account = BOB, .device = 1, .outcome = PUSH_REPORT_HANDLED },
 	};
 
 	(void)state;

@@ -288,12 +288,34 @@ static void test_added_shard_holds_its_records_for_inherited_groups(void **state
 	assert_false(is_held(0, 0));
 }
 
+static bool offset_decodes(uint64_t offset)
+{
+	struct consumer_state s = { .id = { "acme", "idle" }, .offset = offset };
+	struct buf b = BUF_INIT;
+	bool ok;
+
+	consumer_state_put(&b, &s);
+	ok = consumer_state_get(&s, b.data, b.len);
+	buf_release(&b);
+	return ok;
+}
+
+static void test_offset_is_below_2_to_the_53_or_absent(void **state)
+{
+	(void)state;
+	assert_true(offset_decodes(U53_MAX));
+	assert_true(offset_decodes(CONSUMER_NO_OFFSET));
+	assert_false(offset_decodes(U53_MAX + 1));
+	assert_false(offset_decodes(CONSUMER_NO_OFFSET - 1));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		T(commit_survives_a_power_loss),
 		T(auditor_cannot_reach_anothers_group),
 		T(deposed_coordinator_cannot_overwrite_a_commit_or_a_seek),
+		T(offset_is_below_2_to_the_53_or_absent),
 		T(number_of_groups_is_limited),
 		T(trim_deletes_abandoned_groups),
 		T(slowest_group_holds_records_up_to_an_age),
