@@ -29,18 +29,16 @@ void out_end(struct dump *d);
 /* Prints and counts a corruption report. */
 void out_corruption(struct dump *d, const char *file, uint64_t offset, const char *reason);
 
-/* Each function dumps one file, whose path is relative to d->disk. It returns an error only if
- * the file cannot be read; corruption is reported through out_corruption(). */
-int dump_replicameta(struct dump *d, const char *path, struct err *e);
-int dump_recovered(struct dump *d, const char *path, struct err *e);
-int dump_nodemeta(struct dump *d, const char *path, struct err *e);
-int dump_node_table(struct dump *d, const char *path, struct err *e);
-int dump_peer_disks(struct dump *d, const char *path, struct err *e);
+/* Prints the n bytes of a node's metadata file. Returns an error if they are corrupt. */
+typedef int dump_meta_fn(struct dump *d, const char *path, const uint8_t *p, size_t n,
+			 struct err *e);
+dump_meta_fn dump_nodemeta, dump_replicameta, dump_recovered, dump_node_table, dump_peer_disks;
 
 /* Dumps the journal in `dir`, restricted to the file named `only` unless that is NULL. */
 int dump_journal(struct dump *d, const char *dir, const char *only, struct err *e);
 
-/* Like the first group of functions, these dump one file each. */
+/* Each function dumps one file, whose path is relative to d->disk. It returns an error only if
+ * the file cannot be read; corruption is reported through out_corruption(). */
 int dump_segment(struct dump *d, const char *path, struct err *e);
 int dump_index(struct dump *d, const char *path, struct err *e);
 int dump_state(struct dump *d, const char *path, struct err *e);

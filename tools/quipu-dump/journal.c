@@ -17,49 +17,33 @@
 #include <stdlib.h>
 #include <string.h>
 
-int dump_nodemeta(struct dump *d, const char *path, struct err *e)
+int dump_nodemeta(struct dump *d, const char *path, const uint8_t *p, size_t n, struct err *e)
 {
 	struct nodemeta m;
-	uint8_t *p;
-	size_t n;
-	int rv = dump_read(d, path, 65536, &p, &n, e);
+	int rv = nodemeta_decode(&m, p, n, e);
 
-	if (rv)
+	if (rv || d->quiet)
 		return rv;
-	rv = nodemeta_decode(&m, p, n, e);
-	if (rv) {
-		out_corruption(d, path, 0, e->msg);
-	} else if (!d->quiet) {
-		out_begin(d, "node", path, 0);
-		out_uint(d, "node", m.node_id);
-		out_hex(d, "cluster", m.cluster_id, 16);
-		out_hex(d, "disk", m.disk_id, 16);
-		out_uint(d, "joined", m.joined);
-		out_uint(d, "level", m.feature_level);
-		out_uint(d, "epoch", m.cluster_epoch);
-		out_uint(d, "bootstrap_nodes", m.bootstrap_nodes);
-		out_uint(d, "shards", m.shards);
-		out_end(d);
-	}
-	free(p);
+	out_begin(d, "node", path, 0);
+	out_uint(d, "node", m.node_id);
+	out_hex(d, "cluster", m.cluster_id, 16);
+	out_hex(d, "disk", m.disk_id, 16);
+	out_uint(d, "joined", m.joined);
+	out_uint(d, "level", m.feature_level);
+	out_uint(d, "epoch", m.cluster_epoch);
+	out_uint(d, "bootstrap_nodes", m.bootstrap_nodes);
+	out_uint(d, "shards", m.shards);
+	out_end(d);
 	return 0;
 }
 
-int dump_replicameta(struct dump *d, const char *path, struct err *e)
+int dump_replicameta(struct dump *d, const char *path, const uint8_t *p, size_t n, struct err *e)
 {
 	struct replicameta *m = xcalloc(1, sizeof *m);
-	uint8_t *p;
-	size_t n;
 	uint32_t i;
-	int rv = dump_read(d, path, REPLICAMETA_SIZE_MAX + 1, &p, &n, e);
+	int rv = replicameta_decode(m, p, n, e);
 
-	if (rv) {
-		free(m);
-		return rv;
-	}
-	if (replicameta_decode(m, p, n, e)) {
-		out_corruption(d, path, 0, e->msg);
-	} else if (!d->quiet) {
+	if (!rv && !d->quiet) {
 		out_begin(d, "replicas", path, 0);
 		out_uint(d, "node", m->node_id);
 		out_uint(d, "generation", m->seq);
@@ -82,9 +66,8 @@ int dump_replicameta(struct dump *d, const char *path, struct err *e)
 			out_end(d);
 		}
 	}
-	free(p);
 	free(m);
-	return 0;
+	return rv;
 }
 
 static void out_shards(struct dump *d, const char *name, const uint8_t *bits)
@@ -101,51 +84,36 @@ static void out_shards(struct dump *d, const char *name, const uint8_t *bits)
 		out_string(d, name, list);
 }
 
-int dump_recovered(struct dump *d, const char *path, struct err *e)
+int dump_recovered(struct dump *d, const char *path, const uint8_t *p, size_t n, struct err *e)
 {
 	static const char *const phases[] = { "none", "started", "done", "acknowledged" };
 	struct recovery_marker r;
 	char ids[NODE_SET_TEXT_MAX];
-	uint8_t *p;
-	size_t n;
-	int rv = dump_read(d, path, 65536, &p, &n, e);
+	int rv = recovery_marker_decode(&r, p, n, e);
 
-	if (rv)
+	if (rv || d->quiet)
 		return rv;
-	if (recovery_marker_decode(&r, p, n, e)) {
-		out_corruption(d, path, 0, e->msg);
-	} else if (!d->quiet) {
-		out_begin(d, "recovered", path, 0);
-		out_uint(d, "node", r.node_id);
-		out_uint(d, "seq", r.seq);
-		out_string(d, "phase", phases[r.phase]);
-		out_uint(d, "epoch", r.epoch);
-		out_string(d, "dead", node_set_format(r.dead, ids, sizeof ids));
-		out_string(d, "survivors", node_set_format(r.survivors, ids, sizeof ids));
-		out_string(d, "marked", node_set_format(r.marked, ids, sizeof ids));
-		out_uint(d, "time", r.time_ms);
-		out_shards(d, "kept", r.kept);
-		out_shards(d, "discarded", r.discarded);
-		out_end(d);
-	}
-	free(p);
+	out_begin(d, "recovered", path, 0);
+	out_uint(d, "node", r.node_id);
+	out_uint(d, "seq", r.seq);
+	out_string(d, "phase", phases[r.phase]);
+	out_uint(d, "epoch", r.epoch);
+	out_string(d, "dead", node_set_format(r.dead, ids, sizeof ids));
+	out_string(d, "survivors", node_set_format(r.survivors, ids, sizeof ids));
+	out_string(d, "marked", node_set_format(r.marked, ids, sizeof ids));
+	out_uint(d, "time", r.time_ms);
+	out_shards(d, "kept", r.kept);
+	out_shards(d, "discarded", r.discarded);
+	out_end(d);
 	return 0;
 }
 
-int dump_node_table(struct dump *d, const char *path, struct err *e)
+int dump_node_table(struct dump *d, const char *path, const uint8_t *p, size_t n, struct err *e)
 {
 	struct node_table *t = xcalloc(1, sizeof *t);
-	uint8_t *p;
-	size_t n;
 	unsigned id;
-	int rv = dump_read(d, path, NODE_TABLE_FILE_MAX, &p, &n, e);
+	int rv = node_table_decode(t, NULL, p, n, e);
 
-	if (rv) {
-		free(t);
-		return rv;
-	}
-	if (node_table_decode(t, NULL, p, n, e))
-		out_corruption(d, path, 0, e->msg);
 	for (id = 1; id < NODE_ID_LIMIT && !d->quiet; id++) {
 		const struct node_row *m = &t->rows[id];
 
@@ -168,28 +136,17 @@ int dump_node_table(struct dump *d, const char *path, struct err *e)
 		out_end(d);
 	}
 	free(t);
-	free(p);
-	return 0;
+	return rv;
 }
 
-int dump_peer_disks(struct dump *d, const char *path, struct err *e)
+int dump_peer_disks(struct dump *d, const char *path, const uint8_t *p, size_t n, struct err *e)
 {
 	struct peer_disks disks = { 0 };
-	uint8_t *p;
-	size_t n;
 	unsigned i;
-	int rv = dump_read(d, path, 65536, &p, &n, e);
+	int rv = peer_disks_decode(&disks, p, n, e);
 
-	if (rv)
+	if (rv || d->quiet)
 		return rv;
-	rv = peer_disks_decode(&disks, p, n, e);
-	free(p);
-	if (rv) {
-		out_corruption(d, path, 0, e->msg);
-		return 0;
-	}
-	if (d->quiet)
-		return 0;
 	out_begin(d, "peer_disks", path, 0);
 	out_uint(d, "seq", disks.seq);
 	out_uint(d, "node", disks.self);

@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/os/file.h"
 #include "base/os/process.h"
+#include "consensus/cluster/node_table.h"
 #include "tools/lib/cli.h"
 #include "tools/quipu-dump/dump.h"
 
@@ -65,18 +66,30 @@ static void on_name(void *arg, const char *name, bool is_dir)
 	listing->names[listing->n++] = xasprintf("%c%s", is_dir ? 'd' : 'f', name);
 }
 
+static int dump_meta(struct dump *d, const char *path, dump_meta_fn *print, struct err *e)
+{
+	uint8_t *p;
+	size_t n;
+	int rv = dump_read(d, path, NODE_TABLE_FILE_MAX, &p, &n, e); /* the largest of the files */
+
+	if (!rv && print(d, path, p, n, e))
+		out_corruption(d, path, 0, e->msg);
+	free(p);
+	return rv;
+}
+
 static int dump_file(struct dump *d, const char *path, const char *name, struct err *e)
 {
 	if (!strncmp(name, "node.meta", 9))
-		return dump_nodemeta(d, path, e);
+		return dump_meta(d, path, dump_nodemeta, e);
 	if (!strncmp(name, "replicas.meta", 13))
-		return dump_replicameta(d, path, e);
+		return dump_meta(d, path, dump_replicameta, e);
 	if (!strncmp(name, "recovery.meta", 13))
-		return dump_recovered(d, path, e);
+		return dump_meta(d, path, dump_recovered, e);
 	if (!strcmp(name, "members"))
-		return dump_node_table(d, path, e);
+		return dump_meta(d, path, dump_node_table, e);
 	if (!strncmp(name, "peers.meta", 10))
-		return dump_peer_disks(d, path, e);
+		return dump_meta(d, path, dump_peer_disks, e);
 	if (has_suffix(name, ".seg"))
 		return dump_segment(d, path, e);
 	if (has_suffix(name, ".idx"))
