@@ -88,14 +88,6 @@ static bool manifest_is_consistent(const struct snap_manifest *m)
 	       (!m->n_segments || !memcmp(m->segments[m->n_segments - 1].chain, m->chain, 32));
 }
 
-static void read_bytes(struct cursor *c, uint8_t *to, size_t n)
-{
-	const uint8_t *p = cursor_bytes(c, n);
-
-	if (p && n)
-		memcpy(to, p, n);
-}
-
 int snap_decode(struct snap_manifest *m, const void *p, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
@@ -111,13 +103,13 @@ int snap_decode(struct snap_manifest *m, const void *p, size_t n, struct err *e)
 	if (n < 16 || get_u64((const uint8_t *)p + n - 8) != xxh3(p, n - 8))
 		return err_set(e, ERR_CHECKSUM, "checksum mismatch in the snapshot manifest");
 	m->shard = cursor_u32(&c);
-	read_bytes(&c, m->cluster_id, 16);
+	cursor_copy(&c, m->cluster_id, 16);
 	m->index = cursor_u64(&c);
 	m->term = cursor_u64(&c);
 	m->conf_index = cursor_u64(&c);
 	m->leaves = cursor_u64(&c);
-	read_bytes(&c, m->chain, 32);
-	read_bytes(&c, m->root, 32);
+	cursor_copy(&c, m->chain, 32);
+	cursor_copy(&c, m->root, 32);
 	m->digest = cursor_u64(&c);
 	m->rows = cursor_u64(&c);
 	m->rows_bytes = cursor_u64(&c);
@@ -126,7 +118,7 @@ int snap_decode(struct snap_manifest *m, const void *p, size_t n, struct err *e)
 	if (c.bad || m->conf_len > sizeof m->conf || m->n_segments > SNAP_SEGMENTS_MAX ||
 	    cursor_left(&c) != m->conf_len + 8 + (size_t)m->n_segments * SNAP_SEGMENT + 8)
 		return err_set(e, ERR_FORMAT, "the snapshot manifest has invalid length fields");
-	read_bytes(&c, m->conf, m->conf_len);
+	cursor_copy(&c, m->conf, m->conf_len);
 	m->base = cursor_u64(&c);
 	m->segments = xcalloc(m->n_segments + 1, sizeof *m->segments);
 	for (i = 0; i < m->n_segments; i++) {
@@ -140,7 +132,7 @@ int snap_decode(struct snap_manifest *m, const void *p, size_t n, struct err *e)
 		g->generation = cursor_u32(&c);
 		flags = cursor_u32(&c);
 		g->sealed = flags & 1;
-		read_bytes(&c, g->chain, 32);
+		cursor_copy(&c, g->chain, 32);
 		c.bad |= flags > 1;
 	}
 	m->id = cursor_u64(&c);

@@ -16,7 +16,6 @@ void meta_row_encode(const struct meta_row *row, struct buf *b)
 {
 	const struct store_meta *m = &row->meta;
 	uint8_t root[32];
-	unsigned i;
 
 	buf_u32(b, STATE_VERSION);
 	buf_u32(b, m->conf_len);
@@ -34,8 +33,7 @@ void meta_row_encode(const struct meta_row *row, struct buf *b)
 	frontier_root(&row->tree, root);
 	buf_put(b, root, 32);
 	buf_u32(b, row->tree.n);
-	for (i = 0; i < row->tree.n; i++)
-		buf_put(b, row->tree.peak[i], 32);
+	buf_put(b, row->tree.peak, row->tree.n * sizeof row->tree.peak[0]);
 	buf_put(b, m->conf, m->conf_len);
 }
 
@@ -43,8 +41,7 @@ int meta_row_decode(struct meta_row *row, uint32_t shard, const void *p, size_t 
 {
 	struct store_meta *m = &row->meta;
 	struct cursor c = cursor_of(p, n);
-	uint32_t version = cursor_u32(&c), peaks, i;
-	const uint8_t *q;
+	uint32_t version = cursor_u32(&c), peaks;
 	uint8_t root[32];
 
 	if (version != STATE_VERSION)
@@ -62,25 +59,17 @@ int meta_row_decode(struct meta_row *row, uint32_t shard, const void *p, size_t 
 	row->open.base = cursor_u64(&c);
 	row->open.bytes = cursor_u64(&c);
 	row->open.raw_bytes = cursor_u64(&c);
-	q = cursor_bytes(&c, 64);
-	if (q) {
-		memcpy(m->chain, q, 32);
-		memcpy(m->root, q + 32, 32);
-	}
+	cursor_copy(&c, m->chain, 32);
+	cursor_copy(&c, m->root, 32);
 	peaks = cursor_u32(&c);
 	if (peaks > 64 || m->conf_len > sizeof m->conf)
 		goto corrupt;
-	for (i = 0; i < peaks; i++) {
-		q = cursor_bytes(&c, 32);
-		if (q)
-			memcpy(row->tree.peak[i], q, 32);
-	}
+	cursor_copy(&c, row->tree.peak, peaks * sizeof row->tree.peak[0]);
 	row->tree.n = peaks;
 	row->tree.size = m->next_offset;
-	q = cursor_bytes(&c, m->conf_len);
+	cursor_copy(&c, m->conf, m->conf_len);
 	if (!cursor_done(&c))
 		goto corrupt;
-	memcpy(m->conf, q, m->conf_len);
 	frontier_root(&row->tree, root);
 	if (peaks != (unsigned)__builtin_popcountll(m->next_offset) || memcmp(root, m->root, 32))
 		goto corrupt;
