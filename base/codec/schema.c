@@ -1,6 +1,7 @@
 /* Encodes and decodes structs by interpreting their field descriptors. Integers of all widths are
  * copied as their low bytes, which base/bytes.h guarantees to come first. */
 #include "base/codec/schema.h"
+#include "base/assert.h"
 
 uint64_t schema_uint(const struct schema_field *field, const void *value)
 {
@@ -95,6 +96,7 @@ static uint64_t count_items(struct schema_reader *reader, const struct schema_fi
 		return contents.len % field->item_size ? 0 : contents.len / field->item_size;
 	if (!field->schema)
 		return contents.len;
+	AN(field->schema()->size <= sizeof item);
 	for (; cursor_left(&in) && !in.bad; count++)
 		read_inner(reader, &in, field->schema(), &item);
 	return in.bad ? 0 : count;

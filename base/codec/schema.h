@@ -6,10 +6,12 @@
  *
  *   declaration         C type           encoding
  *   BOOL(f)             bool             none
- *   U8, U32, U64(f)     uintN_t          varint (unsigned LEB128)
+ *   U8 to U64(f)        uintN_t          varint (unsigned LEB128)
+ *   ENUM(f, name, max)  enum name        varint
  *   ID(f)               uint64_t         varint; printed in hexadecimal
  *   FIXED(f, n)         uint8_t[n]       n bytes
  *   U32S(f, n)          uint32_t[n]      4 * n bytes, little-endian
+ *   RAW(f, name)        struct name      its memory; only for integers without padding
  *   TEXT(f, n)          char[n + 1]      varint length, printable ASCII
  *   BYTES(f)            struct bytes     varint length, bytes
  *   ARRAY(f, size)      struct bytes     like BYTES; holds items of `size` bytes
@@ -86,7 +88,7 @@ struct schema {
 	size_t n_fields;
 };
 
-/* Memory for any declared struct. */
+/* Memory for a struct of unknown type. The items of a LIST must fit into it. */
 union schema_storage {
 	max_align_t alignment;
 	uint8_t bytes[512];

@@ -5,11 +5,14 @@
  *   name_next()  removes the first value from a list, and returns false at the end */
 #define BOOL(f, ...) bool f;
 #define U8(f, ...) uint8_t f;
+#define U16(f, ...) uint16_t f;
 #define U32(f, ...) uint32_t f;
 #define U64(f, ...) uint64_t f;
+#define ENUM(f, name, ...) enum name f;
 #define ID(f, ...) uint64_t f;
 #define FIXED(f, n, ...) uint8_t f[n];
 #define U32S(f, n, ...) uint32_t f[n];
+#define RAW(f, name) struct name f;
 #define TEXT(f, n, ...) char f[(n) + 1];
 #define BYTES(f, ...) struct bytes f;
 #define ARRAY(f, ...) struct bytes f;
@@ -37,11 +40,14 @@
 
 #undef BOOL
 #undef U8
+#undef U16
 #undef U32
 #undef U64
+#undef ENUM
 #undef ID
 #undef FIXED
 #undef U32S
+#undef RAW
 #undef TEXT
 #undef BYTES
 #undef ARRAY

@@ -4,11 +4,14 @@
 	  .size = sizeof((self *)0)->f, __VA_ARGS__ },
 #define BOOL(f, ...) FIELD(f, BOOL, __VA_ARGS__)
 #define U8(f, ...) FIELD(f, UINT, __VA_ARGS__)
+#define U16(f, ...) FIELD(f, UINT, __VA_ARGS__)
 #define U32(f, ...) FIELD(f, UINT, __VA_ARGS__)
 #define U64(f, ...) FIELD(f, UINT, __VA_ARGS__)
+#define ENUM(f, type, last, ...) FIELD(f, UINT, .max = last, __VA_ARGS__)
 #define ID(f, ...) FIELD(f, ID, __VA_ARGS__)
 #define FIXED(f, n, ...) FIELD(f, FIXED, __VA_ARGS__)
 #define U32S(f, n, ...) FIELD(f, FIXED, __VA_ARGS__)
+#define RAW(f, type) FIELD(f, FIXED, )
 #define TEXT(f, n, ...) FIELD(f, TEXT, __VA_ARGS__)
 #define BYTES(f, ...) FIELD(f, BYTES, __VA_ARGS__)
 #define ARRAY(f, n, ...) FIELD(f, BYTES, .item_size = n, __VA_ARGS__)
@@ -26,7 +29,6 @@
 		enum { COUNT = sizeof fields / sizeof(struct schema_field) }; \
 		static const struct schema schema = { #type, sizeof(self), fields, COUNT }; \
 		_Static_assert(COUNT <= SCHEMA_FIELDS_MAX, #type " has too many fields"); \
-		_Static_assert(sizeof(self) <= sizeof(union schema_storage), #type " is too large"); \
 		return &schema; \
 	}
 

@@ -10,7 +10,7 @@ stored in the journal, where `quipu-dump` shows them. `services/operation.h` exp
 and flags, and `base/codec/schema.h` the types and their encoding. Times are Unix milliseconds.
 """
 COMMENT = r"/\*((?:(?!\*/).)*)\*/"
-FIELD = r"\b(BOOL|U8|U32|U64|ID|FIXED|U32S|TEXT|BYTES|ARRAY|LIST|NESTED)\((\w+),? ?([^()]*)\)"
+FIELD = r"\b(BOOL|U\d+|ENUM|ID|FIXED|U32S|RAW|TEXT|BYTES|ARRAY|LIST|NESTED)\((\w+),? ?([^()]*)\)"
 
 
 def prose(comment):
