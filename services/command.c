@@ -82,68 +82,21 @@ static void send_encode(struct buf *out, const struct cmd_send *s)
 	buf_lv(out, s->body, s->body_len);
 }
 
-/* Returns true for the system commands that struct cmd carries in encoded form, in `bytes`. */
-static bool is_opaque(enum system_cmd_type type)
-{
-	return type == SYSTEM_CMD_SHARD_ADD || type == SYSTEM_CMD_INHERIT;
-}
-
-static struct cmd from_system_cmd(const struct system_cmd *s)
-{
-	return (struct cmd){ .type = (enum cmd_type)s->type,
-			     .shards = s->shards,
-			     .level = s->level,
-			     .retain = s->retain,
-			     .node = s->node,
-			     .bytes = s->bytes,
-			     .bytes_len = s->bytes_len };
-}
-
-static void encode_system_cmd(struct buf *out, const struct cmd *c)
-{
-	struct system_cmd s = { .type = (enum system_cmd_type)c->type,
-				.shards = c->shards,
-				.level = c->level,
-				.retain = c->retain,
-				.node = c->node,
-				.bytes = c->bytes,
-				.bytes_len = c->bytes_len };
-
-	if (is_opaque(s.type))
-		buf_put(out, c->bytes, c->bytes_len);
-	else
-		system_cmd_encode(out, &s);
-}
-
-static int decode_system_cmd(struct cmd *c, const uint8_t *p, size_t n, struct err *e)
-{
-	struct system_cmd s;
-	int rv = system_cmd_decode(&s, p, n, e);
-
-	*c = from_system_cmd(&s);
-	if (is_opaque(s.type)) {
-		c->bytes = p;
-		c->bytes_len = (uint32_t)n;
-	}
-	return rv;
-}
-
-struct cmd cmd_set_node(enum node_op op, const struct node_row *m)
-{
-	struct system_cmd s = system_cmd_set_node(op, m);
-
-	return from_system_cmd(&s);
-}
-
 void cmd_encode(struct buf *out, const struct cmd *c)
 {
 	if (c->type == CMD_SEND) {
 		buf_u8(out, CMD_SEND);
 		send_encode(out, &c->send);
-	} else if (c->type == CMD_OPERATION) {
-		buf_put(out, c->bytes, c->bytes_len);
+	} else if (c->type == CMD_NODE_SET) {
+		buf_u8(out, CMD_NODE_SET);
+		cmd_node_put(out, &(struct cmd_node){ c->node_op, *c->node });
+	} else if (c->type == CMD_META_INIT || c->type == CMD_FEATURE || c->type == CMD_RETAIN) {
+		system_cmd_encode(out, &(struct system_cmd){ .type = (enum system_cmd_type)c->type,
+							     .shards = c->shards,
+							     .level = c->level,
+							     .retain = c->retain });
 	} else {
-		encode_system_cmd(out, c);
+		buf_put(out, c->bytes, c->bytes_len);
 	}
 }
 
@@ -193,8 +146,6 @@ int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e)
 	struct cursor in = cursor_of(p, n);
 	int rv = 0;
 
-	if (cmd_is_system(p, n))
-		return decode_system_cmd(c, p, n, e);
 	memset(c, 0, sizeof *c);
 	c->type = (enum cmd_type)cursor_u8(&in);
 	switch (c->type) {

@@ -78,15 +78,15 @@ struct cmd {
 	uint32_t level;	  /* FEATURE and META_INIT */
 	struct cmd_send send;
 	struct cmd_retain retain;
-	struct cmd_node node;
-	const struct operation *op; /* CMD_OPERATION; not set by cmd_decode() */
-	const uint8_t *bytes;	    /* the whole command, if it is carried in encoded form */
+	enum node_op node_op;	     /* NODE_SET; see struct cmd_node */
+	const struct node_row *node; /* likewise; borrowed */
+	const struct operation *op;  /* CMD_OPERATION; not set by cmd_decode() */
+	const uint8_t *bytes;	     /* the whole command, if it is carried in encoded form */
 	uint32_t bytes_len;
 };
 
-/* Returns a CMD_NODE_SET command; see system_cmd_set_node(). */
-struct cmd cmd_set_node(enum node_op op, const struct node_row *m);
 void cmd_encode(struct buf *out, const struct cmd *c);
+/* Rejects system commands, which system_cmd_decode() reads. */
 int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e);
 
 /* The result of a send. Fields that do not belong to its status are zero. */

@@ -219,27 +219,15 @@ void node_table_on_query_result(struct node *n, int status, const struct fsm_res
 {
 	struct node_table_cache *cache = state_of(n);
 	struct node_table *t;
-	struct cursor c;
 	uint64_t now_ms = node_now_ms(cache->n);
 	/* In a large cluster, these queries must not overload the metadata shard. */
 	uint64_t stretch = 1 + node_set_count(*node_connected_nodes(cache->n)) / 32;
-	struct nodes_result nodes;
 
 	cache->due_ms = now_ms + stretch * REFRESH_FAST_MS;
-	if (status || r->status || !nodes_result_get(&nodes, r->data, r->len))
+	if (status || r->status)
 		return;
 	t = xcalloc(1, sizeof *t);
-	t->epoch = nodes.epoch;
-	t->bootstrap_nodes = nodes.bootstrap_nodes;
-	c = cursor_of(nodes.rows.data, nodes.rows.len);
-	while (cursor_left(&c)) {
-		struct node_row m;
-
-		if (node_row_decode(&m, &c))
-			break;
-		t->rows[m.id] = m;
-	}
-	if (cursor_done(&c)) {
+	if (node_table_fill(t, r->data, r->len)) {
 		adopt_table(cache, t);
 		if (cache->announced_epoch <= cache->table.epoch &&
 		    now_ms - cache->changed_ms >= RECENT_CHANGE_MS)

@@ -31,6 +31,9 @@ struct node_table {
 void node_table_encode(struct buf *out, const struct node_table *table,
 		       const uint8_t cluster_id[16]);
 
+/* Fills an empty table from an encoded struct nodes_result. Returns false if it is malformed. */
+bool node_table_fill(struct node_table *table, const uint8_t *p, size_t n);
+
 /* Decodes a table. A NULL cluster_id accepts any cluster. Returns 0, ERR_FORMAT, ERR_CHECKSUM,
  * ERR_CONFIG for another cluster's table, or ERR_VERSION. */
 int node_table_decode(struct node_table *table, const uint8_t cluster_id[16], const uint8_t *p,

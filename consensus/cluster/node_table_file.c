@@ -5,21 +5,18 @@
  *        8     4  format version
  *       12     4  total length
  *       16    16  cluster ID
- *       32     8  table epoch
- *       40     8  bootstrap nodes, one bit per node ID
- *       48     4  number of rows
- *       52     4  zero
- *       56        rows (node_row_encode()), in ascending order of node ID
+ *       32        struct nodes_result (consensus/fsm/cmd.tbl)
  *    end-8     8  XXH3-64 of all preceding bytes */
 #include "base/alloc.h"
 #include "base/server/logf.h"
 #include "consensus/cluster/node_table.h"
+#include "consensus/fsm/cmd.h"
 #include "log/checked_header.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-#define HEADER_SIZE 56
+#define HEADER_SIZE 32
 
 static const struct checked_format file_format = { "QUIPUMB1", "members file", NODE_TABLE_VERSION };
 
@@ -27,34 +24,42 @@ void node_table_encode(struct buf *out, const struct node_table *table,
 		       const uint8_t cluster_id[16])
 {
 	size_t start = out->len;
-	uint32_t rows = 0;
-	uint8_t *p;
-	unsigned id;
+	struct buf rows = BUF_INIT;
+	uint8_t *p = buf_extend(out, HEADER_SIZE);
 
-	p = buf_extend(out, HEADER_SIZE);
 	checked_header_init(&file_format, p, HEADER_SIZE);
 	memcpy(p + 16, cluster_id, 16);
-	put_u64(p + 32, table->epoch);
-	put_u64(p + 40, table->bootstrap_nodes);
-	for (id = 1; id < NODE_ID_LIMIT; id++) {
-		if (table->rows[id].state == NODE_STATE_NONE)
-			continue;
-		node_row_encode(out, &table->rows[id]);
-		rows++;
-	}
-	p = out->data + start;
-	put_u32(p + 12, (uint32_t)(out->len - start + 8));
-	put_u32(p + 48, rows);
+	for (unsigned id = 1; id < NODE_ID_LIMIT; id++)
+		if (table->rows[id].state != NODE_STATE_NONE)
+			node_row_put(&rows, &table->rows[id]);
+	nodes_result_put(out, &(struct nodes_result){ table->epoch, table->bootstrap_nodes,
+						      buf_bytes(&rows) });
+	buf_release(&rows);
+	put_u32(out->data + start + 12, (uint32_t)(out->len - start + 8));
 	buf_u64(out, 0);
 	checked_header_finish(out->data + start, (uint32_t)(out->len - start));
+}
+
+bool node_table_fill(struct node_table *table, const uint8_t *p, size_t n)
+{
+	struct nodes_result nodes;
+	struct node_row row;
+
+	if (!nodes_result_get(&nodes, p, n))
+		return false;
+	table->epoch = nodes.epoch;
+	table->bootstrap_nodes = nodes.bootstrap_nodes;
+	for (uint16_t last = 0; node_row_next(&nodes.rows, &row); last = row.id) {
+		if (row.id <= last || !row.state || !row.version || !node_row_valid(&row))
+			return false;
+		table->rows[row.id] = row;
+	}
+	return true;
 }
 
 int node_table_decode(struct node_table *table, const uint8_t cluster_id[16], const uint8_t *p,
 		      size_t n, struct err *e)
 {
-	struct cursor c;
-	uint32_t rows;
-	uint16_t last = 0;
 	int rv;
 
 	memset(table, 0, sizeof *table);
@@ -65,20 +70,7 @@ int node_table_decode(struct node_table *table, const uint8_t cluster_id[16], co
 	if (cluster_id && memcmp(p + 16, cluster_id, 16))
 		return err_set(e, ERR_CONFIG,
 			       "cannot decode the node table: it belongs to another cluster");
-	table->epoch = get_u64(p + 32);
-	table->bootstrap_nodes = get_u64(p + 40);
-	c = cursor_of(p + HEADER_SIZE, n - HEADER_SIZE - 8);
-	for (rows = get_u32(p + 48); rows && !c.bad; rows--) {
-		struct node_row m;
-
-		if (node_row_decode(&m, &c) || m.id <= last) {
-			c.bad = true;
-			break;
-		}
-		last = m.id;
-		table->rows[m.id] = m;
-	}
-	if (!cursor_done(&c) || !table->epoch) {
+	if (!node_table_fill(table, p + HEADER_SIZE, n - HEADER_SIZE - 8) || !table->epoch) {
 		memset(table, 0, sizeof *table);
 		return err_set(e, ERR_FORMAT, "cannot decode the node table: a row is malformed");
 	}

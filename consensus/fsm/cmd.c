@@ -5,10 +5,9 @@
  *
  *   META_INIT     shards, level varints
  *   FEATURE       level varint
- *   NODE_SET      op u8, id varint, state u8, successor and version varints,
- *                 disk ID 16, address lv, rack lv
+ *   NODE_SET      struct cmd_node (node_row.tbl)
  *   SHARD_ADD     shard, number of voters varints; per voter: node ID varint, disk ID 16
- *   INHERIT       TTL, minimum retention, consumer hold in milliseconds, varints
+ *   INHERIT       struct cmd_policies (cmd.tbl)
  *   RETAIN        op u8, then:
  *     TRIM        base, end, epoch varints
  *     DEAD        base, end, epoch, generation, block varints; bitmap lv
@@ -28,23 +27,6 @@
 #define TABLE "consensus/fsm/cmd.tbl"
 #include "base/codec/schema_define.inc"
 
-struct system_cmd system_cmd_set_node(enum node_op op, const struct node_row *m)
-{
-	struct system_cmd c = { .type = SYSTEM_CMD_NODE_SET };
-
-	c.node = (struct cmd_node){ .op = op,
-				    .expect = m->version,
-				    .id = m->id,
-				    .successor = m->successor,
-				    .state = m->state,
-				    .disk_id = m->disk_id,
-				    .address = m->address,
-				    .rack = m->rack,
-				    .address_len = (uint32_t)strlen(m->address),
-				    .rack_len = (uint32_t)strlen(m->rack) };
-	return c;
-}
-
 bool cmd_is_system(const uint8_t *p, size_t n)
 {
 	if (!n)
@@ -57,7 +39,6 @@ bool cmd_is_system(const uint8_t *p, size_t n)
 
 static void retain_encode(struct buf *out, const struct cmd_retain *r)
 {
-
 	buf_u8(out, (uint8_t)r->op);
 	switch (r->op) {
 	case RETAIN_TRIM:
@@ -88,18 +69,6 @@ static void retain_encode(struct buf *out, const struct cmd_retain *r)
 	}
 }
 
-static void node_encode(struct buf *out, const struct cmd_node *n)
-{
-	buf_u8(out, (uint8_t)n->op);
-	buf_varint(out, n->id);
-	buf_u8(out, (uint8_t)n->state);
-	buf_varint(out, n->successor);
-	buf_varint(out, n->expect);
-	buf_put(out, n->disk_id, 16);
-	buf_lv(out, n->address, n->address_len);
-	buf_lv(out, n->rack, n->rack_len);
-}
-
 static void shard_encode(struct buf *out, const struct cmd_shard *s)
 {
 	buf_varint(out, s->shard);
@@ -122,15 +91,13 @@ void system_cmd_encode(struct buf *out, const struct system_cmd *c)
 		buf_varint(out, c->level);
 		break;
 	case SYSTEM_CMD_NODE_SET:
-		node_encode(out, &c->node);
+		cmd_node_put(out, &c->node);
 		break;
 	case SYSTEM_CMD_SHARD_ADD:
 		shard_encode(out, &c->added);
 		break;
 	case SYSTEM_CMD_INHERIT:
-		buf_varint(out, c->policies.ttl_ms);
-		buf_varint(out, c->policies.minimum_ms);
-		buf_varint(out, c->policies.consumer_hold_ms);
+		cmd_policies_put(out, &c->policies);
 		break;
 	case SYSTEM_CMD_RETAIN:
 		retain_encode(out, &c->retain);
@@ -185,27 +152,6 @@ static void retain_decode(struct cmd_retain *r, struct cursor *in)
 	r->raw_len = in->bad ? 0 : (uint32_t)(in->p - r->raw);
 }
 
-static void node_decode(struct cmd_node *n, struct cursor *in)
-{
-	size_t len;
-
-	n->op = (enum node_op)cursor_u8(in);
-	n->id = (uint16_t)cursor_varint_max(in, NODE_ID_MAX);
-	n->state = (enum node_state)cursor_u8(in);
-	n->successor = (uint16_t)cursor_varint_max(in, NODE_ID_MAX);
-	n->expect = cursor_varint_max(in, U53_MAX);
-	n->disk_id = cursor_bytes(in, 16);
-	n->address = (const char *)cursor_lv(in, NODE_ADDRESS_MAX, &len);
-	n->address_len = (uint32_t)len;
-	in->bad |= !node_address_valid(n->address, len);
-	n->rack = (const char *)cursor_lv(in, NODE_RACK_MAX, &len);
-	n->rack_len = (uint32_t)len;
-	in->bad |= !node_rack_valid(n->rack, len);
-	in->bad |= n->op < NODE_SET || n->op > NODE_REPLACE || !n->id ||
-		   (n->op == NODE_BOOTSTRAP && n->id > BOOTSTRAP_ID_MAX) ||
-		   (unsigned)n->state >= NODE_STATE_COUNT;
-}
-
 static void shard_decode(struct cmd_shard *s, struct cursor *in)
 {
 	s->shard = (uint32_t)cursor_varint_max(in, SHARDS_MAX - 1);
@@ -224,14 +170,6 @@ static void shard_decode(struct cmd_shard *s, struct cursor *in)
 	}
 }
 
-static void policies_decode(struct cmd_policies *p, struct cursor *in)
-{
-	p->ttl_ms = cursor_varint_max(in, TTL_MAX_S * 1000ull);
-	p->minimum_ms = cursor_varint_max(in, RETAIN_KEEP_MAX_S * 1000ull);
-	p->consumer_hold_ms = cursor_varint_max(in, RETAIN_KEEP_MAX_S * 1000ull);
-	in->bad |= p->ttl_ms < RETAIN_TTL_MIN_MS;
-}
-
 int system_cmd_decode(struct system_cmd *c, const uint8_t *p, size_t n, struct err *e)
 {
 	struct cursor in = cursor_of(p, n);
@@ -248,13 +186,16 @@ int system_cmd_decode(struct system_cmd *c, const uint8_t *p, size_t n, struct e
 		in.bad |= !c->level;
 		break;
 	case SYSTEM_CMD_NODE_SET:
-		node_decode(&c->node, &in);
+		in.bad = !cmd_node_get(&c->node, p + 1, n - 1) || !node_row_valid(&c->node.row) ||
+			 (c->node.op == NODE_BOOTSTRAP && c->node.row.id > BOOTSTRAP_ID_MAX);
+		in.p = in.end;
 		break;
 	case SYSTEM_CMD_SHARD_ADD:
 		shard_decode(&c->added, &in);
 		break;
 	case SYSTEM_CMD_INHERIT:
-		policies_decode(&c->policies, &in);
+		in.bad = !cmd_policies_get(&c->policies, p + 1, n - 1);
+		in.p = in.end;
 		break;
 	case SYSTEM_CMD_RETAIN:
 		retain_decode(&c->retain, &in);

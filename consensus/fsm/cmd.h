@@ -104,17 +104,6 @@ struct cmd_retain {
 	uint32_t raw_len;
 };
 
-/* A compare-and-set of a node's row, so that concurrent changes cannot overwrite each other. */
-struct cmd_node {
-	enum node_op op;
-	uint64_t expect;	/* expected version of the row; 0 if it must not exist */
-	uint16_t id, successor; /* node IDs; see struct node_row */
-	enum node_state state;
-	const uint8_t *disk_id;	    /* 16 bytes */
-	const char *address, *rack; /* not NUL-terminated */
-	uint32_t address_len, rack_len;
-};
-
 /* A new shard and its initial voters. The disk ID keeps a node whose disk has been replaced from
  * creating the same replica again, without its votes and entries. */
 struct cmd_shard {
@@ -124,11 +113,6 @@ struct cmd_shard {
 		uint16_t node;
 		uint8_t disk_id[16];
 	} voters[SHARD_VOTERS_MAX];
-};
-
-/* The values of RETAIN_POLICY, RETAIN_MINIMUM and RETAIN_CONSUMER_HOLD. */
-struct cmd_policies {
-	uint64_t ttl_ms, minimum_ms, consumer_hold_ms;
 };
 
 struct system_cmd {
@@ -143,9 +127,6 @@ struct system_cmd {
 	struct cmd_policies policies;
 };
 
-/* Returns a command that writes row `m` if the stored row has version m->version. The command
- * points into `m`. */
-struct system_cmd system_cmd_set_node(enum node_op op, const struct node_row *m);
 /* Returns true if the encoded command belongs to the consensus layer. It may be malformed. */
 bool cmd_is_system(const uint8_t *p, size_t n);
 /* Appends the encoding of `c` to `out`. */

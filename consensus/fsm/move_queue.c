@@ -7,6 +7,9 @@
 #include <inttypes.h>
 #include <string.h>
 
+#define TABLE "consensus/fsm/move_queue.tbl"
+#include "base/codec/schema_define.inc"
+
 /* Sets the result's data to the reason for a refusal, and yields `status`. */
 #define REFUSE(m, status, ...) (buf_printf((m)->result_data, __VA_ARGS__), status)
 
@@ -37,53 +40,16 @@ void move_encode_cancel(struct buf *out, uint64_t id)
 	move_cmd_encode(out, &(struct move_cmd){ .op = MOVE_OP_CANCEL, .id = id });
 }
 
-static void slot_move_encode(struct buf *out, const struct slot_move *move)
-{
-	const uint64_t values[] = { move->id,	      move->token,   move->source,
-				    move->target,     move->phase,   move->cancel_requested,
-				    move->created_ms, move->rows,    move->records,
-				    move->bytes,      move->percent, move->pause_ms };
-
-	for (size_t i = 0; i < sizeof values / sizeof *values; i++)
-		buf_varint(out, values[i]);
-	buf_put(out, move->slots.bits, sizeof move->slots.bits);
-}
-
-bool slot_move_decode(struct slot_move *move, struct cursor *in)
-{
-	const uint8_t *bits;
-
-	move->id = cursor_varint(in);
-	move->token = cursor_varint(in);
-	move->source = (uint32_t)cursor_varint_max(in, SHARDS_MAX - 1);
-	move->target = (uint32_t)cursor_varint_max(in, SHARDS_MAX - 1);
-	move->phase = (enum move_phase)cursor_varint_max(in, MOVE_CANCELLED);
-	move->cancel_requested = cursor_varint_max(in, 1);
-	move->created_ms = cursor_varint(in);
-	move->rows = cursor_varint(in);
-	move->records = cursor_varint(in);
-	move->bytes = cursor_varint(in);
-	move->percent = (uint32_t)cursor_varint_max(in, 100);
-	move->pause_ms = (uint32_t)cursor_varint_max(in, UINT32_MAX);
-	bits = cursor_bytes(in, sizeof move->slots.bits);
-	if (bits)
-		memcpy(move->slots.bits, bits, sizeof move->slots.bits);
-	return bits && !in->bad;
-}
-
 /* ---- Rows -------------------------------------------------------------------------------- */
 
 static uint8_t *slot_table_row(struct fsm *m)
 {
-	uint32_t len;
-
-	return row_get(m->store, SYSTEM_TABLE_META, "slots", 5, &len);
+	return row_get(m->store, SYSTEM_TABLE_META, "slots", 5, NULL);
 }
 
 static uint64_t newest_id(struct fsm *m)
 {
-	uint32_t len;
-	const uint8_t *row = row_get(m->store, SYSTEM_TABLE_MOVE_QUEUE, "last", 4, &len);
+	const uint8_t *row = row_get(m->store, SYSTEM_TABLE_MOVE_QUEUE, "last", 4, NULL);
 
 	return row ? get_u64(row) : 0;
 }
@@ -98,9 +64,8 @@ static bool load_move(struct fsm *m, uint64_t id, struct slot_move *move)
 	uint8_t key = id % MOVES_MAX;
 	uint32_t len = 0;
 	const uint8_t *row = row_get(m->store, SYSTEM_TABLE_MOVE_QUEUE, &key, 1, &len);
-	struct cursor in = cursor_of(row, len);
 
-	return row && slot_move_decode(move, &in) && move->id == id;
+	return row && slot_move_get(move, row, len) && move->id == id;
 }
 
 static void save_move(struct fsm *m, const struct slot_move *move)
@@ -108,9 +73,8 @@ static void save_move(struct fsm *m, const struct slot_move *move)
 	uint8_t key = move->id % MOVES_MAX;
 	struct buf value = BUF_INIT;
 
-	slot_move_encode(&value, move);
-	memcpy(row_put(m->store, SYSTEM_TABLE_MOVE_QUEUE, &key, 1, (uint32_t)value.len), value.data,
-	       value.len);
+	slot_move_put(&value, move);
+	row_set(m->store, SYSTEM_TABLE_MOVE_QUEUE, &key, 1, value.data, value.len);
 	buf_release(&value);
 	m->events |= FSM_EVENT_SLOTS;
 }
@@ -154,7 +118,7 @@ void move_queue_query(struct fsm *m, struct buf *out)
 
 	r.shards = fsm_shard_count(m);
 	for (uint64_t id = oldest_id(m); load_move(m, id, &move); id++)
-		slot_move_encode(&moves, &move);
+		slot_move_put(&moves, &move);
 	r.moves = buf_bytes(&moves);
 	moves_result_put(out, &r);
 	buf_release(&moves);

@@ -5,9 +5,8 @@
 #ifndef QUIPU_CONSENSUS_FSM_MOVE_QUEUE_H
 #define QUIPU_CONSENSUS_FSM_MOVE_QUEUE_H
 
-#include "base/buf.h"
 #include "base/cluster/slot.h"
-#include "base/cursor.h"
+#include "base/codec/schema.h"
 
 #define MOVES_MAX 64 /* length of the queue, including finished moves */
 
@@ -20,19 +19,8 @@ enum move_phase {
 	MOVE_CANCELLED,
 };
 
-struct slot_move {
-	uint64_t id; /* consecutive from 1 */
-	uint64_t token;
-	uint32_t source, target;
-	enum move_phase phase;
-	bool cancel_requested;
-	uint64_t created_ms; /* Unix time */
-	/* The source reports these about once per second. */
-	uint64_t rows, records, bytes; /* copied so far; a row counts each time that it is sent */
-	uint32_t percent;	       /* an estimate */
-	uint32_t pause_ms;	       /* from the last freeze until the target served the slots */
-	struct slot_set slots;
-};
+#define TABLE "consensus/fsm/move_queue.tbl"
+#include "base/codec/schema_declare.inc"
 
 const char *move_phase_name(enum move_phase phase);
 
@@ -47,8 +35,5 @@ const char *move_phase_name(enum move_phase phase);
 void move_encode_add(struct buf *out, uint64_t token, uint32_t source, uint32_t target,
 		     const struct slot_set *slots, bool dry_run);
 void move_encode_cancel(struct buf *out, uint64_t id);
-
-/* Reads one move from the result of SYSTEM_QUERY_MOVES. Returns false if it is malformed. */
-bool slot_move_decode(struct slot_move *move, struct cursor *in);
 
 #endif

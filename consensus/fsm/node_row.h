@@ -3,11 +3,9 @@
 #ifndef QUIPU_CONSENSUS_FSM_NODE_ROW_H
 #define QUIPU_CONSENSUS_FSM_NODE_ROW_H
 
-#include "base/buf.h"
 #include "base/cluster/limits.h"
 #include "base/cluster/node_set.h"
-#include "base/cursor.h"
-#include "base/err.h"
+#include "base/codec/schema.h"
 
 #define NODE_ADDRESS_MAX 300 /* length of host:port */
 #define NODE_RACK_MAX 32     /* length of a rack label */
@@ -32,17 +30,8 @@ enum node_op {
 	NODE_REPLACE = 3,   /* let the node rejoin with a new, empty disk */
 };
 
-struct node_row {
-	uint16_t id; /* 1..NODE_ID_MAX */
-	enum node_state state;
-	uint16_t successor;  /* preferred target for a departing node's replicas, or 0 */
-	uint8_t disk_id[16]; /* from node.meta; zeros until the node registers it */
-	uint64_t version;    /* table epoch of the row's last change */
-	uint64_t since_ms;   /* Unix time at which the node entered `state` */
-	bool replaced;	     /* the node's original disk has been replaced */
-	char address[NODE_ADDRESS_MAX + 1]; /* host:port, or empty if unknown */
-	char rack[NODE_RACK_MAX + 1];	    /* empty if the node shares no rack */
-};
+#define TABLE "consensus/fsm/node_row.tbl"
+#include "base/codec/schema_declare.inc"
 
 /* Validates an address: printable ASCII without spaces, double quotes or backslashes. It may be
  * empty. */
@@ -57,14 +46,7 @@ bool node_row_has_disk(const struct node_row *row);
 /* Returns true if NODE_SET permits this state transition. NODE_STATE_NONE stands for no row. */
 bool node_transition_allowed(enum node_state from, enum node_state to);
 
-/* Appends a row in the format of query results, peer messages and the `members` file:
- *   id, state, successor, replaced  varint, u8, varint, u8
- *   disk_id                         16 bytes
- *   version, since_ms               varints
- *   address, rack                   length-prefixed strings */
-void node_row_encode(struct buf *out, const struct node_row *row);
-
-/* Decodes a row. Returns 0, or ERR_FORMAT if it is truncated or a value is out of range. */
-int node_row_decode(struct node_row *row, struct cursor *c);
+/* Validates the address and the rack label, which decoding does not. */
+bool node_row_valid(const struct node_row *row);
 
 #endif

@@ -32,7 +32,7 @@ static void on_registered(struct shard_call *call, int status, const struct fsm_
 
 static void propose_row(struct registration *state, enum node_op op, const struct node_row *m)
 {
-	struct system_cmd c = system_cmd_set_node(op, m);
+	struct system_cmd c = { .type = SYSTEM_CMD_NODE_SET, .node = { op, *m } };
 
 	state->registering = true;
 	state->registration = (struct shard_call){ .cb = on_registered, .arg = state };

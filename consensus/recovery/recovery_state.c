@@ -61,7 +61,7 @@ static void propose_node_gone(struct node *n, const struct node_row *m)
 
 	gone.state = NODE_STATE_GONE;
 	gone.successor = 0;
-	cmd = system_cmd_set_node(NODE_SET, &gone);
+	cmd = (struct system_cmd){ .type = SYSTEM_CMD_NODE_SET, .node = { NODE_SET, gone } };
 	state_of(n)->proposing = true;
 	state_of(n)->call = (struct shard_call){ .cb = on_proposed, .arg = n };
 	node_propose_system(n, 0, &cmd, &state_of(n)->call);

@@ -84,7 +84,7 @@ static void report_hashes(struct shard *s, uint64_t peer, uint64_t run, bool ind
 		return;
 	}
 	msg = node_message_begin(n, MSG_HASH_RESPONSE);
-	consistency_hashes_encode(msg, &r);
+	consistency_hashes_put(msg, &r);
 	node_message_send(n, peer);
 }
 
@@ -186,7 +186,7 @@ static void deliver_result(struct node *n, const struct requester *requester, in
 	msg = node_message_begin(n, MSG_VERIFY_RESPONSE);
 	buf_u64(msg, requester->id);
 	buf_u32(msg, (uint32_t)status);
-	consistency_result_encode(msg, res);
+	consistency_result_put(msg, res);
 	node_message_send(n, requester->peer);
 }
 
@@ -364,7 +364,7 @@ static void on_hash_response(void *arg, uint64_t peer, struct cursor *c)
 	struct node *n = arg;
 	struct consistency_hashes r;
 
-	if (!consistency_hashes_decode(&r, c) || r.shard >= node_shard_count(n)) {
+	if (!consistency_hashes_get(&r, c->p, cursor_left(c)) || r.shard >= node_shard_count(n)) {
 		node_log_malformed(peer, MSG_HASH_RESPONSE);
 		return;
 	}
@@ -401,7 +401,7 @@ static void on_verify_response(void *arg, uint64_t peer, struct cursor *c)
 	int status = (int)cursor_u32(c);
 	struct consistency_result res;
 
-	if (!consistency_result_decode(&res, c) || status > 0) {
+	if (c->bad || !consistency_result_get(&res, c->p, cursor_left(c)) || status > 0) {
 		node_log_malformed(peer, MSG_VERIFY_RESPONSE);
 		return;
 	}

@@ -12,8 +12,7 @@
 #ifndef QUIPU_CONSENSUS_REPLICA_CONSISTENCY_H
 #define QUIPU_CONSENSUS_REPLICA_CONSISTENCY_H
 
-#include "base/buf.h"
-#include "base/cursor.h"
+#include "base/codec/schema.h"
 #include "base/list.h"
 #include "consensus/raft/raft_group.h"
 #include "log/store/store.h"
@@ -22,25 +21,19 @@
 #define CONSISTENCY_ATTEMPTS 4	     /* attempts if a replica has already passed the index */
 #define CONSISTENCY_REQUESTERS_MAX 8 /* requests that can share one check */
 
-/* Peer messages, little-endian, after the type byte. `run` is the ID of the check, and the hashes
- * are the fields of struct store_roots (log/store/store.h).
+/* Peer messages, little-endian, after the type byte. `run` is the ID of the check.
  *   HASH_REQUEST     shard u32, run u64, index u64
- *   HASH_RESPONSE    shard u32, run u64, index_passed u8; index, leaves, digest and
- *                    layout as u64; Merkle root and chain hash, 32 bytes each
+ *   HASH_RESPONSE    struct consistency_hashes
  *   HASH_MISMATCH    shard u32, run u64, verdict u8 (below)
  *   VERIFY_REQUEST   request ID u64, shard u32; asks the leader to run a check
- *   VERIFY_RESPONSE  request ID u64, status i32; index u64; same, differ and unresponsive
- *                    (node_set_encode()); diverged u8 */
+ *   VERIFY_RESPONSE  request ID u64, status i32, struct consistency_result */
 enum consistency_verdict {
 	CONSISTENCY_DIFFERS = 1,  /* the replica differs from the majority */
 	CONSISTENCY_DIVERGED = 2, /* no majority agrees */
 };
 
-struct consistency_result {
-	uint64_t index; /* Raft index at which the replicas were compared */
-	struct node_set same, differ, unresponsive;
-	bool diverged; /* no majority agrees */
-};
+#define TABLE "consensus/replica/consistency.tbl"
+#include "base/codec/schema_declare.inc"
 
 /* The responses collected during one check. */
 struct consistency_poll {
@@ -55,20 +48,6 @@ struct consistency_poll {
 /* Determines which replicas agree with the majority. Has no side effects, and leaves out->index
  * 0. */
 void consistency_evaluate(const struct consistency_poll *p, struct consistency_result *out);
-
-/* The body of a HASH_RESPONSE. */
-struct consistency_hashes {
-	uint32_t shard;
-	uint64_t run;	   /* ID of the check */
-	bool index_passed; /* the replica had already applied a later index */
-	struct store_roots roots;
-};
-
-/* Encoders and decoders of message bodies. A decoder returns false for malformed input. */
-void consistency_hashes_encode(struct buf *b, const struct consistency_hashes *r);
-bool consistency_hashes_decode(struct consistency_hashes *r, struct cursor *c);
-void consistency_result_encode(struct buf *b, const struct consistency_result *r);
-bool consistency_result_decode(struct consistency_result *r, struct cursor *c);
 
 struct node;
 struct shard;

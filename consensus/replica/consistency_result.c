@@ -5,7 +5,8 @@
 
 #include <string.h>
 
-/* ---- Evaluation -------------------------------------------------------------------------- */
+#define TABLE "consensus/replica/consistency.tbl"
+#include "base/codec/schema_define.inc"
 
 static bool same_log(const struct store_roots *a, const struct store_roots *b)
 {
@@ -104,68 +105,4 @@ void consistency_evaluate(const struct consistency_poll *p, struct consistency_r
 		else
 			node_set_add(&out->same, p->replicas[i].id);
 	}
-}
-
-/* ---- Encoding ---------------------------------------------------------------------------- */
-
-void consistency_hashes_encode(struct buf *b, const struct consistency_hashes *r)
-{
-	buf_u32(b, r->shard);
-	buf_u64(b, r->run);
-	buf_u8(b, r->index_passed);
-	buf_u64(b, r->roots.index);
-	buf_u64(b, r->roots.leaves);
-	buf_u64(b, r->roots.digest);
-	buf_u64(b, r->roots.layout);
-	buf_put(b, r->roots.root, 32);
-	buf_put(b, r->roots.chain, 32);
-}
-
-bool consistency_hashes_decode(struct consistency_hashes *r, struct cursor *c)
-{
-	const uint8_t *p;
-	uint8_t index_passed;
-
-	memset(r, 0, sizeof *r);
-	r->shard = cursor_u32(c);
-	r->run = cursor_u64(c);
-	index_passed = cursor_u8(c);
-	r->index_passed = index_passed;
-	r->roots.index = cursor_u64(c);
-	r->roots.leaves = cursor_u64(c);
-	r->roots.digest = cursor_u64(c);
-	r->roots.layout = cursor_u64(c);
-	p = cursor_bytes(c, 64);
-	if (!cursor_done(c) || index_passed > 1)
-		return false;
-	memcpy(r->roots.root, p, 32);
-	memcpy(r->roots.chain, p + 32, 32);
-	return true;
-}
-
-void consistency_result_encode(struct buf *b, const struct consistency_result *r)
-{
-	buf_u64(b, r->index);
-	node_set_encode(&r->same, buf_extend(b, NODE_SET_SIZE));
-	node_set_encode(&r->differ, buf_extend(b, NODE_SET_SIZE));
-	node_set_encode(&r->unresponsive, buf_extend(b, NODE_SET_SIZE));
-	buf_u8(b, r->diverged);
-}
-
-bool consistency_result_decode(struct consistency_result *r, struct cursor *c)
-{
-	const uint8_t *sets;
-	uint8_t diverged;
-
-	memset(r, 0, sizeof *r);
-	r->index = cursor_u64(c);
-	sets = cursor_bytes(c, 3 * NODE_SET_SIZE);
-	diverged = cursor_u8(c);
-	if (!cursor_done(c) || diverged > 1)
-		return false;
-	node_set_decode(&r->same, sets);
-	node_set_decode(&r->differ, sets + NODE_SET_SIZE);
-	node_set_decode(&r->unresponsive, sets + 2 * NODE_SET_SIZE);
-	r->diverged = diverged;
-	return true;
 }

@@ -84,13 +84,11 @@ static const struct repair_step *plan_from_queue(struct move_repair *r, const st
 	bool has_slots = !slot_sets_overlap(&m->slots->absent, &t->slots);
 	struct slot_move move = { 0 };
 	struct moves_result listing;
-	struct cursor queue;
 
 	if (!moves_result_get(&listing, result->data, result->len))
 		return NULL;
-	queue = cursor_of(listing.moves.data, listing.moves.len);
-	while (move.id < t->id && cursor_left(&queue))
-		if (!slot_move_decode(&move, &queue))
+	while (move.id < t->id && listing.moves.len)
+		if (!slot_move_next(&listing.moves, &move))
 			return NULL;
 	if (move.id > t->id || t->source == t->target)
 		return nothing; /* ended long ago, or was cancelled before it reached this shard */

@@ -18,10 +18,14 @@ static void check_equal(const struct buf *b, const uint8_t *p, size_t n)
 
 static void try_cmd(const uint8_t *p, size_t n, struct buf *out)
 {
+	struct system_cmd sys;
 	struct cmd c;
 	struct err e;
 
-	if (cmd_decode(&c, p, n, &e) == 0) {
+	if (system_cmd_decode(&sys, p, n, &e) == 0) {
+		system_cmd_encode(out, &sys);
+		check_equal(out, p, n);
+	} else if (cmd_decode(&c, p, n, &e) == 0) {
 		cmd_encode(out, &c);
 		check_equal(out, p, n);
 	}

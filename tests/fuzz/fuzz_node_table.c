@@ -18,11 +18,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct err e;
 
 	memcpy(p, data, size);
-	if (size >= 64) {
+	if (size >= 40) {
 		if (get_u32(p + 8) < NODE_TABLE_VERSION)
 			put_u32(p + 8, NODE_TABLE_VERSION);
 		put_u32(p + 12, (uint32_t)size);
-		put_u32(p + 52, 0); /* the decoder ignores this field */
 		put_u64(p + size - 8, xxh3(p, size - 8));
 	}
 	if (!node_table_decode(t, NULL, p, size, &e)) {

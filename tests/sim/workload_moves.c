@@ -34,12 +34,10 @@ static unsigned count_unfinished(struct fsm *m, unsigned phases[MOVE_CANCELLED +
 	struct moves_result queue;
 	struct buf rows = BUF_INIT;
 	struct slot_move move;
-	struct cursor in;
 
 	move_queue_query(m, &rows);
 	AN(moves_result_get(&queue, rows.data, rows.len));
-	in = cursor_of(queue.moves.data, queue.moves.len);
-	while (slot_move_decode(&move, &in))
+	while (slot_move_next(&queue.moves, &move))
 		phases[move.phase]++;
 	buf_release(&rows);
 	return phases[MOVE_QUEUED] + phases[MOVE_COPYING] + phases[MOVE_PURGING];

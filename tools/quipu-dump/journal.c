@@ -230,15 +230,16 @@ static void dump_operation(struct dump *d, const char *file, uint64_t at, const 
 
 static void dump_command(struct dump *d, const char *file, uint64_t at, const uint8_t *p, size_t n)
 {
+	struct system_cmd sys = { 0 };
 	struct cmd c = { 0 };
 	struct err e;
 
-	if (cmd_decode(&c, p, n, &e)) {
+	if (cmd_is_system(p, n) ? system_cmd_decode(&sys, p, n, &e) : cmd_decode(&c, p, n, &e)) {
 		out_corruption(d, file, at, e.msg);
 		return;
 	}
 	out_begin(d, "command", file, at);
-	out_string(d, "cmd", cmd_name(c.type));
+	out_string(d, "cmd", cmd_name(p[0]));
 	if (c.type == CMD_SEND) {
 		out_id(d, "to", c.send.to);
 		out_id(d, "from", c.send.from);
@@ -251,16 +252,16 @@ static void dump_command(struct dump *d, const char *file, uint64_t at, const ui
 		out_uint(d, "body_len", c.send.body_len);
 		if (d->payload)
 			out_hex(d, "body", c.send.body, c.send.body_len);
-	} else if (c.type == CMD_NODE_SET) {
+	} else if (sys.type == SYSTEM_CMD_NODE_SET) {
 		static const char *const ops[] = { "?", "set", "bootstrap", "replace" };
 
-		out_string(d, "op", ops[c.node.op]);
-		out_uint(d, "node", c.node.id);
-		out_string(d, "state", node_state_name(c.node.state));
-		out_uint(d, "version", c.node.expect);
-		out_uint(d, "successor", c.node.successor);
-		out_hex(d, "disk", c.node.disk_id, 16);
-	} else if (c.type == CMD_RETAIN) {
+		out_string(d, "op", ops[sys.node.op]);
+		out_uint(d, "node", sys.node.row.id);
+		out_string(d, "state", node_state_name(sys.node.row.state));
+		out_uint(d, "version", sys.node.row.version);
+		out_uint(d, "successor", sys.node.row.successor);
+		out_hex(d, "disk", sys.node.row.disk_id, 16);
+	} else if (sys.type == SYSTEM_CMD_RETAIN) {
 		static const char *const ops[] = { "?",
 						   "trim",
 						   "dead",
@@ -272,12 +273,12 @@ static void dump_command(struct dump *d, const char *file, uint64_t at, const ui
 						   "consumer-hold",
 						   "expire" };
 
-		out_string(d, "op", ops[c.retain.op]);
-		out_uint(d, "base", c.retain.base);
-		out_uint(d, "end", c.retain.end);
-		out_uint(d, "epoch", c.retain.epoch);
-		out_uint(d, "generation", c.retain.gen);
-		out_uint(d, "bytes", c.retain.bytes_len);
+		out_string(d, "op", ops[sys.retain.op]);
+		out_uint(d, "base", sys.retain.base);
+		out_uint(d, "end", sys.retain.end);
+		out_uint(d, "epoch", sys.retain.epoch);
+		out_uint(d, "generation", sys.retain.gen);
+		out_uint(d, "bytes", sys.retain.bytes_len);
 	}
 	out_end(d);
 }

@@ -306,7 +306,6 @@ static void on_table_read(struct router_call *c, int err, const struct fsm_resul
 	struct admin_req *r = c->arg;
 	struct node_row *row = r->state, stored;
 	enum node_op op;
-	struct cursor in;
 	struct nodes_result table;
 
 	if (!admin_call_succeeded(r, err, res) ||
@@ -317,9 +316,8 @@ static void on_table_read(struct router_call *c, int err, const struct fsm_resul
 			   "the cluster's node table has not been created yet; retry");
 		return;
 	}
-	in = cursor_of(table.rows.data, table.rows.len);
-	while (cursor_left(&in) && !node_row_decode(&stored, &in))
-		if (stored.id == row->id)
+	while (node_row_next(&table.rows, &stored))
+		if (stored.id == row->id && node_row_valid(&stored))
 			*row = stored;
 	if (!apply_request_to_row(r, row, &op))
 		return;
@@ -328,7 +326,7 @@ static void on_table_read(struct router_call *c, int err, const struct fsm_resul
 		return;
 	c->shard = 0;
 	c->at_most_once = true; /* a retry would fail the version check */
-	c->cmd = cmd_set_node(op, row);
+	c->cmd = (struct cmd){ .type = CMD_NODE_SET, .node_op = op, .node = row };
 	AZ(router_propose(r->env->router, c));
 }
 

@@ -128,15 +128,13 @@ static void on_listing(struct router_call *c, int err, const struct fsm_result *
 	struct admin_req *r = c->arg;
 	struct moves_result queue;
 	struct slot_move move = { 0 };
-	struct cursor in;
 	json_t *o, *moves;
 	uint64_t unfinished = 0;
 
 	if (!finish_moves_query(r, err, res, &queue))
 		return;
 	moves = json_array();
-	in = cursor_of(queue.moves.data, queue.moves.len);
-	while (cursor_left(&in) && slot_move_decode(&move, &in)) {
+	while (slot_move_next(&queue.moves, &move)) {
 		json_array_append_new(moves, move_json(&move));
 		unfinished += move.phase < MOVE_DONE;
 	}
@@ -323,12 +321,10 @@ static void on_queue_known(struct router_call *c, int err, const struct fsm_resu
 	struct admin_req *r = c->arg;
 	struct moves_result queue;
 	struct slot_move move;
-	struct cursor in;
 
 	if (!finish_moves_query(r, err, res, &queue))
 		return;
-	in = cursor_of(queue.moves.data, queue.moves.len);
-	while (cursor_left(&in) && slot_move_decode(&move, &in)) {
+	while (slot_move_next(&queue.moves, &move)) {
 		if (move.token == token_of(r)) {
 			respond_with_id(r, move.id);
 			return;

@@ -97,10 +97,10 @@ static void test_majority_decides_which_replicas_differ(void **state)
 static void test_messages_match_golden_bytes(void **state)
 {
 	static const uint8_t roots_golden[] = {
-		5, 0, 0, 0, 2, 1, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 4, 0,
-		0, 0, 0, 0, 0, 0, 6, 0, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0,
+		0x0b, 5,	0x82,	 2, 3, [12] = 4, [20 ... 51] = 0xaa, [52 ... 83] = 0xbb,
+		6,    [92] = 7, [99] = 0
 	};
-	static const uint8_t result_golden[] = { 9, [8] = 2, [136] = 4, [264] = 8, [392] = 1 };
+	static const uint8_t result_golden[386] = { 0x1f, 9, 2, [130] = 4, [258] = 8 };
 	struct consistency_hashes in = { .shard = 5,
 					 .run = 258,
 					 .roots = { .index = 3,
@@ -115,36 +115,29 @@ static void test_messages_match_golden_bytes(void **state)
 					  .diverged = true },
 				  rout;
 	struct buf b = BUF_INIT;
-	struct cursor c;
 	size_t n;
 
 	(void)state;
 	memset(in.roots.root, 0xaa, 32);
 	memset(in.roots.chain, 0xbb, 32);
-	consistency_hashes_encode(&b, &in);
-	assert_int_equal(b.len, sizeof roots_golden + 64);
+	consistency_hashes_put(&b, &in);
+	assert_int_equal(b.len, sizeof roots_golden);
 	assert_memory_equal(b.data, roots_golden, sizeof roots_golden);
-	assert_int_equal(b.data[sizeof roots_golden], 0xaa);
-	assert_int_equal(b.data[b.len - 1], 0xbb);
-	c = cursor_of(b.data, b.len);
-	assert_true(consistency_hashes_decode(&out, &c));
+	assert_true(consistency_hashes_get(&out, b.data, b.len));
 	assert_memory_equal(&out.roots, &in.roots, sizeof in.roots);
 	for (n = 0; n < b.len; n++) {
-		c = cursor_of(b.data, n);
-		assert_false(consistency_hashes_decode(&out, &c));
+		assert_false(consistency_hashes_get(&out, b.data, n));
 	}
 	buf_clear(&b);
-	consistency_result_encode(&b, &rin);
+	consistency_result_put(&b, &rin);
 	assert_int_equal(b.len, sizeof result_golden);
 	assert_memory_equal(b.data, result_golden, b.len);
-	c = cursor_of(b.data, b.len);
-	assert_true(consistency_result_decode(&rout, &c));
+	assert_true(consistency_result_get(&rout, b.data, b.len));
 	assert_true(rout.index == 9 && node_set_mask(rout.same) == 2 &&
 		    node_set_mask(rout.differ) == 4 && node_set_mask(rout.unresponsive) == 8 &&
 		    rout.diverged);
-	b.data[b.len - 1] = 2;
-	c = cursor_of(b.data, b.len);
-	assert_false(consistency_result_decode(&rout, &c));
+	b.data[0] |= 0x20; /* an unknown field */
+	assert_false(consistency_result_get(&rout, b.data, b.len));
 	buf_release(&b);
 }
 

@@ -86,7 +86,7 @@ static void set_state(unsigned id, enum node_state s)
 	struct cmd c;
 
 	m.state = s;
-	c = cmd_set_node(NODE_SET, &m);
+	c = (struct cmd){ .type = CMD_NODE_SET, .node_op = NODE_SET, .node = &m };
 	call = (struct service_call){ .cb = on_set };
 	proposal.done = false;
 	service_propose(node_client(cluster->nodes[1].node), 0, &c, &call);

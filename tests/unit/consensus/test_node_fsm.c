@@ -35,7 +35,7 @@ static uint64_t epoch(void)
 
 static struct result apply_row(enum node_op op, const struct node_row *m)
 {
-	struct cmd c = cmd_set_node(op, m);
+	struct cmd c = { .type = CMD_NODE_SET, .node_op = op, .node = m };
 
 	return apply_one(c);
 }
@@ -220,7 +220,6 @@ static void test_query_lists_rows_in_id_order(void **state)
 {
 	const uint8_t query = SYSTEM_QUERY_NODES;
 	struct buf bytes = BUF_INIT;
-	struct cursor in;
 	struct fsm_result r;
 	struct nodes_result nodes;
 	struct node_row m;
@@ -237,13 +236,12 @@ static void test_query_lists_rows_in_id_order(void **state)
 	assert_true(nodes_result_get(&nodes, r.data, r.len));
 	assert_int_equal(nodes.epoch, 2);
 	assert_int_equal(nodes.bootstrap_nodes, 0);
-	in = cursor_of(nodes.rows.data, nodes.rows.len);
-	assert_int_equal(node_row_decode(&m, &in), 0);
+	assert_true(node_row_next(&nodes.rows, &m));
 	assert_int_equal(m.id, 5);
 	assert_int_equal(m.state, NODE_STATE_CORDONED);
-	assert_int_equal(node_row_decode(&m, &in), 0);
+	assert_true(node_row_next(&nodes.rows, &m));
 	assert_int_equal(m.id, NODE_ID_MAX);
-	assert_true(cursor_done(&in));
+	assert_int_equal(nodes.rows.len, 0);
 	buf_release(&bytes);
 }
 
@@ -265,17 +263,16 @@ static void test_other_shards_reject_node_commands(void **state)
 /* The encoding is specified in docs/reference/message-format.md. */
 static void test_command_matches_golden_bytes(void **state)
 {
-	static const uint8_t want[] = {
-		16,  1,	  4,   2,   0,	 0xac, 2, /* set node 4 to cordoned if its version is 300 */
-		'd', 'd', 'd', 'd', 'd', 'd',  'd', 'd', 'd', 'd', 'd', 'd',
-		'd', 'd', 'd', 'd', 4,	 'n',  '4', ':', '1', 2,   'r', '1',
-	};
+	static const uint8_t want[] = { 16,   3,  1, 0x9b, 3,	4,   2,	  [7 ... 22] = 'd',
+					0xac, 2,  4, 'n',  '4', ':', '1', 2,
+					'r',  '1' };
 	struct node_row m = { .id = 4,
 			      .state = NODE_STATE_CORDONED,
 			      .version = 300,
 			      .address = "n4:1",
 			      .rack = "r1" };
-	struct cmd c = cmd_set_node(NODE_SET, &m), got;
+	struct cmd c = { .type = CMD_NODE_SET, .node_op = NODE_SET, .node = &m };
+	struct system_cmd got;
 	struct buf b = BUF_INIT;
 	struct err e;
 	size_t i;
@@ -285,20 +282,20 @@ static void test_command_matches_golden_bytes(void **state)
 	cmd_encode(&b, &c);
 	assert_int_equal(b.len, sizeof want);
 	assert_memory_equal(b.data, want, sizeof want);
-	assert_int_equal(cmd_decode(&got, b.data, b.len, &e), 0);
-	assert_int_equal(got.node.expect, 300);
-	assert_int_equal(got.node.state, NODE_STATE_CORDONED);
+	assert_int_equal(system_cmd_decode(&got, b.data, b.len, &e), 0);
+	assert_int_equal(got.node.row.version, 300);
+	assert_int_equal(got.node.row.state, NODE_STATE_CORDONED);
 	for (i = 0; i < b.len; i++)
-		assert_int_equal(cmd_decode(&got, b.data, i, &e), ERR_FORMAT);
-	for (i = 1; i < 5; i++) {
+		assert_int_equal(system_cmd_decode(&got, b.data, i, &e), ERR_FORMAT);
+	for (i = 1; i < 7; i++) {
 		uint8_t was = b.data[i];
 
 		b.data[i] = 0xff;
-		assert_int_equal(cmd_decode(&got, b.data, b.len, &e), ERR_FORMAT);
+		assert_int_equal(system_cmd_decode(&got, b.data, b.len, &e), ERR_FORMAT);
 		b.data[i] = was;
 	}
-	b.data[24] = ' ';
-	assert_int_equal(cmd_decode(&got, b.data, b.len, &e), ERR_FORMAT);
+	b.data[26] = ' ';
+	assert_int_equal(system_cmd_decode(&got, b.data, b.len, &e), ERR_FORMAT);
 	buf_release(&b);
 }
 

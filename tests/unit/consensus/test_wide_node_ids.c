@@ -40,25 +40,41 @@ static void complete_file(uint8_t *golden, uint32_t size, const char *magic)
 
 static void node_row_has_varint_ids(void **state)
 {
-	static const uint8_t golden[] = { 0xff, 7, 4,	0x80, 1,   0, 7,  [22] = 5,
-					  6,	3, 'a', ':',  '1', 1, 'r' };
-	struct cursor in = cursor_of(golden, sizeof golden);
+	static const uint8_t golden[] = {
+		0xbf, 3, 0xff, 7, 4, 0x80, 1, 7, [23] = 5, 6, 3, 'a', ':', '1', 1, 'r'
+	};
 	struct buf out = BUF_INIT;
 	struct node_row got;
 
 	(void)state;
-	node_row_encode(&out, &row);
+	node_row_put(&out, &row);
 	assert_and_release(&out, golden, sizeof golden);
-	assert_int_equal(node_row_decode(&got, &in), 0);
+	assert_true(node_row_get(&got, golden, sizeof golden));
 	assert_true(got.id == 1023 && got.successor == 128);
 }
 
 static void node_command_has_varint_ids(void **state)
 {
-	static const uint8_t golden[] = {
-		SYSTEM_CMD_NODE_SET, 1, 0xff, 7, 4, 0x80, 1, 5, 7, [24] = 3, 'a', ':', '1', 1, 'r'
-	};
-	struct system_cmd cmd = system_cmd_set_node(NODE_SET, &row), got;
+	static const uint8_t golden[] = { SYSTEM_CMD_NODE_SET,
+					  3,
+					  1,
+					  0xbf,
+					  3,
+					  0xff,
+					  7,
+					  4,
+					  0x80,
+					  1,
+					  7,
+					  [26] = 5,
+					  6,
+					  3,
+					  'a',
+					  ':',
+					  '1',
+					  1,
+					  'r' };
+	struct system_cmd cmd = { .type = SYSTEM_CMD_NODE_SET, .node = { NODE_SET, row } }, got;
 	struct buf out = BUF_INIT;
 	struct err e;
 
@@ -66,21 +82,22 @@ static void node_command_has_varint_ids(void **state)
 	system_cmd_encode(&out, &cmd);
 	assert_and_release(&out, golden, sizeof golden);
 	assert_int_equal(system_cmd_decode(&got, golden, sizeof golden, &e), 0);
-	assert_true(got.node.id == 1023 && got.node.successor == 128);
+	assert_true(got.node.row.id == 1023 && got.node.row.successor == 128);
 }
 
 static void consistency_result_has_three_bitmaps(void **state)
 {
-	static const uint8_t golden[393] = { 9, [15] = 0x80, [16] = 1, [168] = 2, [391] = 0x80 };
-	struct cursor in = cursor_of(golden, sizeof golden);
+	static const uint8_t golden[386] = {
+		0x0f, 9, [9] = 0x80, [10] = 1, [162] = 2, [385] = 0x80
+	};
 	struct consistency_result got;
 	struct buf out = BUF_INIT;
 
 	(void)state;
-	assert_true(consistency_result_decode(&got, &in));
+	assert_true(consistency_result_get(&got, golden, sizeof golden));
 	assert_true(node_set_has(&got.same, 63) && node_set_has(&got.same, 64));
 	assert_true(node_set_has(&got.differ, 257) && node_set_has(&got.unresponsive, 1023));
-	consistency_result_encode(&out, &got);
+	consistency_result_put(&out, &got);
 	assert_and_release(&out, golden, sizeof golden);
 }
 

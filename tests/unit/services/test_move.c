@@ -154,12 +154,11 @@ static int add_move(uint32_t source, uint32_t target, uint32_t slot, bool dry_ru
 static struct slot_move latest_move(void)
 {
 	struct slot_move move = { 0 };
-	struct cursor in;
 
 	call(0, NULL);
 	assert_true(moves_result_get(&queue, data.data, data.len));
-	for (in = cursor_of(queue.moves.data, queue.moves.len); cursor_left(&in);)
-		assert_true(slot_move_decode(&move, &in));
+	for (struct bytes list = queue.moves; list.len;)
+		assert_true(slot_move_next(&list, &move));
 	return move;
 }
 
