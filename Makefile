@@ -244,7 +244,7 @@ build/fuzz/fuzz_%: build/fuzz/obj/tests/fuzz/fuzz_%.o build/fuzz/libproduct.a $(
 		$(filter %.o,$^) build/fuzz/libproduct.a $(LIBS) -lcmocka
 
 # Preloaded into quipud by tests/torture: it makes disks fail and clocks jump.
-$(B)/torture-shim.so: tests/torture/shim.c
+$(B)/torture-shim.so: tests/torture/shim.c | build/.setup
 	@echo "  LINK    $@"
 	$(Q)mkdir -p $(@D) && $(CC) $(LANGUAGE) $(WARN) -g -O2 -fPIC -shared -MF $@.d \
 		-MT $@ -o $@ $<
@@ -337,7 +337,7 @@ scenario: programs $(MEDIA_TESTS) $(B)/torture-shim.so
 test-scale: programs $(B)/torture-shim.so $(B)/tests/unit/gateway/test_capacity
 	$(RUN_TESTS) scale
 .PHONY: verify
-verify:
+verify: | build/.setup
 	$(Q)tools/dev/suites/verify $(ONLY)
 # Runs both modes even if the first one fails.
 sanitize:

@@ -7,8 +7,8 @@ WEB_SOURCES := $(shell find $(filter-out %/node_modules %/wasm %/bridge,$(wildca
 web-modules: build/web-types.ts
 web-modules: client/web/node_modules/.package-lock.json tests/web/node_modules/.package-lock.json
 
-build/web-types.ts: tools/dev/generate/json_types.py $(wildcard client/api/*.tbl) client/timeline/model/kinds.tbl \
-		$(wildcard client/web/bridge/*)
+build/web-types.ts: tools/dev/generate/json_types.py client/timeline/model/kinds.tbl \
+		$(wildcard client/api/*.tbl client/web/bridge/*) | build/.setup
 	@echo "  GEN     $@"
 	$(Q)$(PYTHON) $< >$@
 
