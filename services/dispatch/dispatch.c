@@ -37,11 +37,13 @@ int services_decode(const struct service_ops *const *services, struct decoded_op
 
 static uint32_t command_level(const void *services, const uint8_t *cmd, size_t len)
 {
-	struct decoded_operation d;
+	if (cmd[0] == CMD_OPERATION) {
+		struct decoded_operation d; /* declared here, so that a send does not zero it */
 
-	if (cmd[0] != CMD_OPERATION || services_decode(services, &d, cmd, len, NULL))
-		return 1;
-	return d.level;
+		if (!services_decode(services, &d, cmd, len, NULL))
+			return d.level;
+	}
+	return 1;
 }
 
 static bool validate_operation(const void *services, const uint8_t *cmd, size_t len,
