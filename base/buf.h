@@ -5,6 +5,8 @@
 #ifndef QUIPU_BASE_BUF_H
 #define QUIPU_BASE_BUF_H
 
+#include "base/bytes.h"
+
 #include <stddef.h>
 #include <stdint.h>
 
@@ -26,6 +28,12 @@ static inline void buf_clear(struct buf *b)
 	b->len = 0;
 }
 void buf_release(struct buf *b);
+
+/* The contents, which are valid until the buffer changes. */
+static inline struct bytes buf_bytes(const struct buf *b)
+{
+	return bytes_of(b->data, b->len);
+}
 
 /* Ensures capacity for n more bytes and returns a pointer to that space. Does not change len. */
 uint8_t *buf_reserve(struct buf *b, size_t n);

@@ -33,28 +33,6 @@
 
 #define SCHEMA_FIELDS_MAX 63
 
-/* Borrowed bytes. `data` may be NULL if `len` is 0. */
-struct bytes {
-	const uint8_t *data;
-	size_t len;
-};
-
-static inline struct bytes bytes_of(const void *data, size_t len)
-{
-	return (struct bytes){ data, len };
-}
-
-static inline struct bytes buf_bytes(const struct buf *b)
-{
-	return bytes_of(b->data, b->len);
-}
-
-/* Does not run in constant time. */
-static inline bool bytes_equal(struct bytes a, struct bytes b)
-{
-	return a.len == b.len && (!a.len || memcmp(a.data, b.data, a.len) == 0);
-}
-
 enum schema_kind {
 	SCHEMA_BOOL,
 	SCHEMA_UINT,

@@ -18,7 +18,7 @@ int account_copy_name(struct quipu *q, char out[QUIPU_NAME_MAX + 1], const char 
 {
 	struct buf b = BUF_INIT;
 	struct err e;
-	int rv = text_normalize_name(&b, span_text(name ? name : quipu_account(q)->name),
+	int rv = text_normalize_name(&b, bytes_text(name ? name : quipu_account(q)->name),
 				     QUIPU_NAME_MAX, &e);
 
 	if (rv)

@@ -317,7 +317,7 @@ static void upload_grant(struct account_op *base)
 	sessions_get_peer(q->sessions, q->account, &own);
 	memcpy(g.aik, own.aik, sizeof g.aik);
 	sessions_encode_own_list(q->sessions, &list);
-	g.list = span_of(list.data, list.len);
+	g.list = buf_bytes(&list);
 	sessions_state_key(q->sessions, g.state_key);
 	if (linking_encrypt_grant(&op->request, &op->code.qr, &g, q->rand, &sealed, op->out->digits,
 				  &e)) {

@@ -157,7 +157,7 @@ static void install_device(struct link_op *op, const struct linking_grant *g)
 	static const struct runtime_op_type type = { .size = sizeof(struct account_op),
 						     .needs = RUNTIME_DEVICE,
 						     .poll = account_op_poll };
-	const struct sessions_grant grant = { g->list.p, g->list.n, g->state_key };
+	const struct sessions_grant grant = { g->list.data, g->list.len, g->state_key };
 	const struct runtime_new_device d = { .account = g->account,
 					      .device = op->out->device,
 					      .name = op->link.name,

@@ -197,7 +197,7 @@ static bool add_lock(struct runtime_op *op, json_t *body, const char *pin,
 	uint8_t lock[PRIM_KEY];
 	struct err e;
 
-	if (key_wrap_hash_pin(lock, span_text(pin), salt, &e)) {
+	if (key_wrap_hash_pin(lock, bytes_text(pin), salt, &e)) {
 		runtime_op_fail_err(op, &e);
 		return false;
 	}

@@ -66,10 +66,10 @@ static void on_response(struct runtime_op *op, const struct runtime_response *r)
 static bool first_object(struct quipu *q, uint8_t object[16])
 {
 	sqlite3_stmt *s = db_query(q->db, "SELECT object FROM abandoned_objects", "");
-	bool found = db_step(q->db, s) && db_blob(s, 0).n == 16;
+	bool found = db_step(q->db, s) && db_blob(s, 0).len == 16;
 
 	if (found)
-		memcpy(object, db_blob(s, 0).p, 16);
+		memcpy(object, db_blob(s, 0).data, 16);
 	db_done(s);
 	return found;
 }

@@ -20,7 +20,7 @@ bool catalog_get(struct quipu *q, uint64_t id, struct attachment_row *row)
 				   " wanted, answers, due_ms, size, stored FROM attachments"
 				   " JOIN files ON files.id = file WHERE attachments.id = ?",
 				   "i", id);
-	struct span object;
+	struct bytes object;
 	int i = 0;
 
 	if (!db_step(q->db, s))
@@ -31,8 +31,8 @@ bool catalog_get(struct quipu *q, uint64_t id, struct attachment_row *row)
 	row->author = db_u64(s, i++);
 	row->file = db_u64(s, i++);
 	object = db_blob(s, i++);
-	if (object.n == sizeof row->object)
-		memcpy(row->object, object.p, object.n);
+	if (object.len == sizeof row->object)
+		memcpy(row->object, object.data, object.len);
 	row->step = (enum fetch_step)db_u64(s, i++);
 	row->wanted = db_u64(s, i++);
 	row->answers = (unsigned)db_u64(s, i++);
@@ -115,7 +115,7 @@ static void add_one(struct quipu *q, const struct msgrow *row, uint64_t id,
 	recovery_on_forward(q, row, a);
 }
 
-static void attachments_add(struct quipu *q, const struct msgrow *row, struct span body)
+static void attachments_add(struct quipu *q, const struct msgrow *row, struct bytes body)
 {
 	struct content c;
 

@@ -253,7 +253,7 @@ static bool on_body(void *arg, const struct client_response *response, const voi
 	stream_on_received(d->op.q, &d->request);
 	d->tries = 0;
 	d->warned = false;
-	attachments_report(d->op.q, &d->meter, span_text(d->name),
+	attachments_report(d->op.q, &d->meter, bytes_text(d->name),
 			   (struct quipu_event){ .op = reading_find_op(d->op.q, d->row.file),
 						 .id = d->row.id,
 						 .phase = QUIPU_PHASE_DOWNLOAD,
@@ -519,8 +519,8 @@ static struct download *start(struct quipu *q, const struct attachment_row *row,
 		d->automatic = automatic;
 		d->file = local_file_open(q, row->file, true);
 		memcpy(d->digest, a.digest, sizeof d->digest);
-		a.name = a.name.n ? a.name : span_text("a file");
-		memcpy(d->name, a.name.p, a.name.n);
+		a.name = a.name.len ? a.name : bytes_text("a file");
+		memcpy(d->name, a.name.data, a.name.len);
 		runtime_emit_change(q, QUIPU_EVENT_ATTACHMENT, row->message);
 	}
 	prim_wipe(&a, sizeof a);

@@ -50,7 +50,7 @@ void limits_pause_downloads(struct quipu *q, uint64_t ms)
 
 static bool has_type(const struct attachment *a, const char *prefix)
 {
-	return a->type.n >= strlen(prefix) && memcmp(a->type.p, prefix, strlen(prefix)) == 0;
+	return a->type.len >= strlen(prefix) && memcmp(a->type.data, prefix, strlen(prefix)) == 0;
 }
 
 bool limits_is_automatic(const struct attachment *a)

@@ -84,7 +84,7 @@ static void reference_of(struct reference *ref, const struct msgrow *message,
 	files_fingerprint(ref->fingerprint, a);
 }
 
-/* Reads a pointer without its spans. Returns false if its message was deleted or has expired. */
+/* Reads a pointer without its ranges. Returns false if its message was deleted or has expired. */
 static bool load_pointer(struct quipu *q, uint64_t attachment, struct attachment *a)
 {
 	struct buf storage = BUF_INIT;
@@ -113,8 +113,8 @@ static bool send_about(struct quipu *q, enum content_kind kind, uint64_t to,
 {
 	struct content c = { .kind = kind,
 			     .ref.sender = ref->author,
-			     .hash = span_of(ref->fingerprint, sizeof ref->fingerprint),
-			     .data = span_of(object, object ? 16 : 0) };
+			     .hash = bytes_of(ref->fingerprint, sizeof ref->fingerprint),
+			     .data = bytes_of(object, object ? 16 : 0) };
 	uint64_t id;
 
 	memcpy(c.ref.mid, ref->mid, sizeof c.ref.mid);
@@ -223,22 +223,22 @@ static void poll_queries(struct quipu *q)
 }
 
 static void on_answer(struct quipu *q, const struct client_record *r, const struct reference *ref,
-		      struct span object)
+		      struct bytes object)
 {
 	struct attachment_row row;
 	struct msgrow message;
 
 	if ((r->from != ref->author && r->from != q->account) || !resolve(q, ref, &message, &row))
 		return;
-	if (object.n == sizeof row.object) {
+	if (object.len == sizeof row.object) {
 		bool own = r->from == q->account;
 
 		if ((row.stored && !own) ||
-		    (row.step < FETCH_EXPIRED && !memcmp(row.object, object.p, object.n)) ||
+		    (row.step < FETCH_EXPIRED && !memcmp(row.object, object.data, object.len)) ||
 		    row.answers >= (own ? ANSWERS_MAX : AUTHOR_ANSWERS_MAX))
 			return;
 		row.answers += !row.stored;
-		memcpy(row.object, object.p, sizeof row.object);
+		memcpy(row.object, object.data, sizeof row.object);
 		catalog_set_step(q, &row, row.step == FETCH_NONE ? FETCH_NONE : FETCH_QUEUED, 0);
 	} else if (row.step == FETCH_QUERIED && r->from == message.author &&
 		   r->device == message.device) {
@@ -315,10 +315,10 @@ void recovery_on_record(struct quipu *q, const struct client_record *r, const st
 
 	if ((c->kind != CONTENT_ATTACHMENT_QUERY && c->kind != CONTENT_ATTACHMENT_ANSWER &&
 	     c->kind != CONTENT_ATTACHMENT_MOVED) ||
-	    c->hash.n != sizeof ref.fingerprint || !r->from || !db_write(q->db))
+	    c->hash.len != sizeof ref.fingerprint || !r->from || !db_write(q->db))
 		return;
 	memcpy(ref.mid, c->ref.mid, sizeof ref.mid);
-	memcpy(ref.fingerprint, c->hash.p, sizeof ref.fingerprint);
+	memcpy(ref.fingerprint, c->hash.data, sizeof ref.fingerprint);
 	if (c->kind != CONTENT_ATTACHMENT_QUERY)
 		on_answer(q, r, &ref, c->data);
 	else if (may_ask(q, r->from, &ref))
@@ -526,7 +526,7 @@ static void start(struct quipu *q, sqlite3_stmt *s)
 						     .poll = poll_resend,
 						     .release = stop };
 	struct resend *r = runtime_op_start(q, &type, NULL);
-	struct span mid = db_blob(s, 3), fingerprint = db_blob(s, 4);
+	struct bytes mid = db_blob(s, 3), fingerprint = db_blob(s, 4);
 
 	if (r) {
 		list_append(&q->attachments->recovery->active, &r->link);
@@ -535,9 +535,9 @@ static void start(struct quipu *q, sqlite3_stmt *s)
 		r->account = db_u64(s, 1);
 		r->reference.author = db_u64(s, 2);
 		r->expires_ms = db_u64(s, 5);
-		if (mid.n == CONTENT_MID_LEN && fingerprint.n == SHA256_LEN) {
-			memcpy(r->reference.mid, mid.p, mid.n);
-			memcpy(r->reference.fingerprint, fingerprint.p, fingerprint.n);
+		if (mid.len == CONTENT_MID_LEN && fingerprint.len == SHA256_LEN) {
+			memcpy(r->reference.mid, mid.data, mid.len);
+			memcpy(r->reference.fingerprint, fingerprint.data, fingerprint.len);
 		}
 	}
 	db_done(s);

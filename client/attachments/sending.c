@@ -41,7 +41,7 @@ struct sending {
 	enum sending_step step;
 	bool keyed; /* the draft has an idempotency key */
 	struct pending_upload upload;
-	struct buf storage; /* for the spans of `upload` */
+	struct buf storage; /* for the ranges of `upload` */
 	struct {
 		long (*read)(void *arg, void *data, size_t size);
 		void *arg;
@@ -219,14 +219,14 @@ static void store_upload(struct sending *s)
 
 static void fail_file(struct sending *s, struct err *e)
 {
-	struct span name = s->upload.file[s->file].attachment.name;
+	struct bytes name = s->upload.file[s->file].attachment.name;
 
 	if (e->code == ERR_FORMAT) {
-		runtime_op_fail(s->op, QUIPU_ERR_DENIED, "metadata", "%.*s: %s", (int)name.n,
-				(const char *)name.p, e->msg);
+		runtime_op_fail(s->op, QUIPU_ERR_DENIED, "metadata", "%.*s: %s", (int)name.len,
+				(const char *)name.data, e->msg);
 		return;
 	}
-	err_wrap(e, "cannot attach %.*s", (int)name.n, name.n ? (const char *)name.p : "");
+	err_wrap(e, "cannot attach %.*s", (int)name.len, name.len ? (const char *)name.data : "");
 	runtime_op_fail_err(s->op, e);
 }
 
@@ -385,11 +385,11 @@ static void set_draft(struct sending *s, uint64_t to, const struct content *c,
 					     .detached = draft->flags & QUIPU_SEND_DETACHED };
 	memcpy(s->upload.mid, c->mid, sizeof c->mid);
 	memcpy(s->upload.reply_mid, c->ref.mid, sizeof c->ref.mid);
-	buf_reserve(&s->storage, c->text.n + c->mentions.n + 1);
-	buf_put(&s->storage, c->text.p, c->text.n);
-	buf_put(&s->storage, c->mentions.p, c->mentions.n);
-	s->upload.text = span_of(s->storage.data, c->text.n);
-	s->upload.mentions = span_of(s->storage.data + c->text.n, c->mentions.n);
+	buf_reserve(&s->storage, c->text.len + c->mentions.len + 1);
+	buf_put(&s->storage, c->text.data, c->text.len);
+	buf_put(&s->storage, c->mentions.data, c->mentions.len);
+	s->upload.text = bytes_of(s->storage.data, c->text.len);
+	s->upload.mentions = bytes_of(s->storage.data + c->text.len, c->mentions.len);
 }
 
 struct sending *sending_new(struct runtime_op *op, uint64_t to, const struct quipu_draft *draft,
@@ -434,14 +434,14 @@ void sending_set_sources(struct sending *s, const struct pending_upload_file *fi
 static struct attachment describe(const struct quipu_file *f)
 {
 	return (struct attachment){
-		.name = span_text(f->name ? f->name : ""),
-		.type = span_text(f->media_type ? f->media_type : "application/octet-stream"),
+		.name = bytes_text(f->name ? f->name : ""),
+		.type = bytes_text(f->media_type ? f->media_type : "application/octet-stream"),
 		.width = f->width,
 		.height = f->height,
 		.duration_ms = f->duration_ms,
-		.blurhash = span_text(f->blurhash ? f->blurhash : ""),
-		.thumb = f->thumbnail ? span_of(f->thumbnail->data, f->thumbnail->size) :
-					span_of(NULL, 0),
+		.blurhash = bytes_text(f->blurhash ? f->blurhash : ""),
+		.thumb = f->thumbnail ? bytes_of(f->thumbnail->data, f->thumbnail->size) :
+					bytes_of(NULL, 0),
 	};
 }
 

@@ -122,7 +122,7 @@ bool stream_cancel_if_dead(struct quipu *q, struct stream *s)
 	return true;
 }
 
-void attachments_report(struct quipu *q, struct progress_meter *meter, struct span name,
+void attachments_report(struct quipu *q, struct progress_meter *meter, struct bytes name,
 			struct quipu_event event)
 {
 	uint64_t now = clock_us(q->clock);
@@ -134,7 +134,7 @@ void attachments_report(struct quipu *q, struct progress_meter *meter, struct sp
 				event.done != event.total)))
 		return;
 	*meter = (struct progress_meter){ event.done, now };
-	snprintf(text, sizeof text, "%.*s", (int)name.n, name.n ? (const char *)name.p : "");
+	snprintf(text, sizeof text, "%.*s", (int)name.len, name.len ? (const char *)name.data : "");
 	event.type = QUIPU_EVENT_PROGRESS;
 	event.name = text;
 	runtime_emit(q, &event);

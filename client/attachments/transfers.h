@@ -52,7 +52,7 @@ struct progress_meter {
 	uint64_t done, time_us; /* of the last event */
 };
 /* Emits a QUIPU_EVENT_PROGRESS with the other fields of `event`, unless the last one is recent. */
-void attachments_report(struct quipu *q, struct progress_meter *meter, struct span name,
+void attachments_report(struct quipu *q, struct progress_meter *meter, struct bytes name,
 			struct quipu_event event);
 
 #endif

@@ -12,8 +12,8 @@ static void encode_options(struct buf *out, const struct pending_upload *upload)
 		fields_put_uint(out, 5, upload->reply_author);
 		fields_put_bytes(out, 6, upload->reply_mid, sizeof upload->reply_mid);
 	}
-	if (upload->mentions.n)
-		fields_put_bytes(out, 7, upload->mentions.p, upload->mentions.n);
+	if (upload->mentions.len)
+		fields_put_bytes(out, 7, upload->mentions.data, upload->mentions.len);
 	if (upload->timer_s)
 		fields_put_uint(out, 8, upload->timer_s);
 	if (upload->ttl_s)
@@ -31,7 +31,7 @@ void pending_upload_encode(struct buf *out, const struct pending_upload *upload)
 	unsigned i;
 
 	cbor_put_head(out, CBOR_MAP,
-		      4 + 2 * !!upload->reply_author + !!upload->mentions.n + !!upload->timer_s +
+		      4 + 2 * !!upload->reply_author + !!upload->mentions.len + !!upload->timer_s +
 			      !!upload->ttl_s + upload->original + upload->detached +
 			      !!upload->after);
 	fields_put_uint(out, 1, upload->to);
@@ -46,7 +46,7 @@ void pending_upload_encode(struct buf *out, const struct pending_upload *upload)
 		cbor_put_head(out, CBOR_UINT, 1);
 		attachment_encode(out, &f->attachment);
 		fields_put_uint(out, 2, f->created);
-		fields_put_bytes(out, 3, f->source.p, f->source.n);
+		fields_put_bytes(out, 3, f->source.data, f->source.len);
 		fields_put_uint(out, 4, f->size);
 		fields_put_uint(out, 5, f->mtime_ns);
 	}
@@ -91,7 +91,7 @@ static void decode_options(struct fields *m, struct pending_upload *upload)
 	}
 	if (fields_take(m, 7)) {
 		upload->mentions = fields_bytes(m, 8 * CONTENT_MENTIONS_MAX);
-		m->c->bad |= upload->mentions.n == 0 || upload->mentions.n % 8;
+		m->c->bad |= upload->mentions.len == 0 || upload->mentions.len % 8;
 	}
 	upload->timer_s = (uint32_t)decode_option(m, 8, UINT32_MAX);
 	upload->ttl_s = (uint32_t)decode_option(m, 9, UINT32_MAX);
@@ -160,9 +160,9 @@ int pending_upload_check(const struct pending_upload *upload, struct err *e)
 	return rv;
 }
 
-static bool same_bytes(struct span a, struct span b)
+static bool same_bytes(struct bytes a, struct bytes b)
 {
-	return a.n == b.n && (a.n == 0 || memcmp(a.p, b.p, a.n) == 0);
+	return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
 }
 
 bool pending_upload_same(const struct pending_upload *a, const struct pending_upload *b)
@@ -176,7 +176,7 @@ bool pending_upload_same(const struct pending_upload *a, const struct pending_up
 		const struct pending_upload_file *x = &a->file[i], *y = &b->file[i];
 
 		/* A pipe has no source path, and never delivers the same data twice. */
-		if (!x->source.n || !same_bytes(x->source, y->source) || x->size != y->size ||
+		if (!x->source.len || !same_bytes(x->source, y->source) || x->size != y->size ||
 		    x->mtime_ns != y->mtime_ns)
 			return false;
 	}

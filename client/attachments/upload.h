@@ -25,8 +25,8 @@
 
 struct pending_upload_file {
 	struct attachment attachment;
-	bool created;	    /* the server has assigned the object ID */
-	struct span source; /* source path; with size and mtime, detects a repeated send */
+	bool created;	     /* the server has assigned the object ID */
+	struct bytes source; /* source path; with size and mtime, detects a repeated send */
 	uint64_t size, mtime_ns;
 };
 
@@ -35,7 +35,7 @@ struct pending_upload {
 	uint64_t after;		      /* see struct quipu_upload */
 	uint64_t to;		      /* account or group */
 	uint8_t mid[CONTENT_MID_LEN]; /* message ID */
-	struct span text, mentions;   /* as in struct content */
+	struct bytes text, mentions;  /* as in struct content */
 	uint64_t reply_author;	      /* 0 unless the message is a reply */
 	uint8_t reply_mid[CONTENT_MID_LEN];
 	uint32_t timer_s, ttl_s;
@@ -47,7 +47,7 @@ struct pending_upload {
 
 void pending_upload_encode(struct buf *out, const struct pending_upload *upload);
 
-/* Decodes a row. The spans point into the input. Returns 0 or ERR_FORMAT. */
+/* Decodes a row. The ranges point into the input. Returns 0 or ERR_FORMAT. */
 int pending_upload_decode(struct pending_upload *upload, uint64_t id, const void *p, size_t n);
 
 /* Builds the message content, which borrows from the upload. */
@@ -66,7 +66,7 @@ uint64_t pending_upload_next(struct db *db, uint64_t after);
 uint64_t pending_upload_count(struct db *db);
 bool pending_upload_exists(struct db *db, uint64_t id);
 
-/* Reads a row. The spans point into `storage`, which the caller wipes. Returns ERR_CHECKSUM or
+/* Reads a row. The ranges point into `storage`, which the caller wipes. Returns ERR_CHECKSUM or
  * ERR_FORMAT if the row is missing or corrupt. */
 int pending_upload_load(struct db *db, const struct vault *v, uint64_t id,
 			struct pending_upload *upload, struct buf *storage);

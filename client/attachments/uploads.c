@@ -23,7 +23,7 @@ struct uploader {
 	struct runtime_op op;
 	struct list link; /* in attachments.uploads, until it has ended */
 	struct pending_upload upload;
-	struct buf storage; /* for the spans of `upload` */
+	struct buf storage; /* for the ranges of `upload` */
 	unsigned file;	    /* index of the current file */
 	struct put put;
 	struct progress_meter meter;
@@ -236,7 +236,7 @@ static void queue_message(struct uploader *u)
 static void poll_uploader(struct runtime_op *op)
 {
 	struct uploader *u = (struct uploader *)op;
-	struct span name = u->upload.file[u->file].attachment.name;
+	struct bytes name = u->upload.file[u->file].attachment.name;
 	struct quipu_error cause, error;
 	int rv;
 
@@ -249,9 +249,9 @@ static void poll_uploader(struct runtime_op *op)
 		start_file(u);
 		runtime_wake(op->q);
 	} else if (rv != QUIPU_ERR_BUSY && !db_error(op->q->db)) {
-		name = name.n ? name : span_text("a file");
-		runtime_fail(&error, rv, cause.name, "cannot upload %.*s: %s", (int)name.n,
-			     (const char *)name.p, cause.message);
+		name = name.len ? name : bytes_text("a file");
+		runtime_fail(&error, rv, cause.name, "cannot upload %.*s: %s", (int)name.len,
+			     (const char *)name.data, cause.message);
 		fail(u, &error);
 	}
 }

@@ -92,10 +92,10 @@ static void publish(struct calls *c)
 	runtime_emit(c->q, &(struct quipu_event){ .type = QUIPU_EVENT_CALL, .id = call->id });
 }
 
-static void on_data(struct call_machine *m, struct span text)
+static void on_data(struct call_machine *m, struct bytes text)
 {
 	struct calls *c = (struct calls *)m;
-	char *copy = memcpy(xcalloc(1, text.n + 1), text.p, text.n);
+	char *copy = memcpy(xcalloc(1, text.len + 1), text.data, text.len);
 
 	publish(c);
 	runtime_emit(c->q, &(struct quipu_event){
@@ -165,7 +165,7 @@ static int send_signal(struct quipu *q, enum content_kind kind, const char *text
 	struct content c = call_machine_content(&q->calls->machine, kind);
 	uint64_t seq;
 
-	c.text = span_text(text);
+	c.text = bytes_text(text);
 	return sessions_send(q->sessions, q->calls->machine.call.peer, &c, SIGNAL_TTL_S, &seq, e);
 }
 

@@ -223,9 +223,9 @@ static void on_peer_outcome(struct call_machine *m, enum quipu_call_outcome outc
 		end_silently(m, outcome, outcome != QUIPU_OUTCOME_MISSED);
 }
 
-static void on_data(struct call_machine *m, struct span text, uint64_t now_us)
+static void on_data(struct call_machine *m, struct bytes text, uint64_t now_us)
 {
-	m->data_bytes += text.n;
+	m->data_bytes += text.len;
 	if (++m->n_data > CALL_DATA_COUNT_MAX || m->data_bytes > CALL_DATA_BYTES_MAX)
 		end_and_report(m, QUIPU_OUTCOME_FAILED, now_us);
 	else

@@ -30,7 +30,7 @@ struct call_machine_ops {
 	/* Queues a CONTENT_CALL_STATUS durably. */
 	void (*send_status)(struct call_machine *m, uint64_t to, struct content *status);
 	void (*on_state)(struct call_machine *m);
-	void (*on_data)(struct call_machine *m, struct span text);
+	void (*on_data)(struct call_machine *m, struct bytes text);
 };
 
 /* The owner zeroes it and sets the first three fields. */

@@ -60,11 +60,11 @@ struct selection {
 	struct buf *ids;
 };
 
-static void select_account(void *arg, uint64_t id, struct span value)
+static void select_account(void *arg, uint64_t id, struct bytes value)
 {
 	const struct selection *s = arg;
 
-	if (value.n == 1 && value.p[0] & s->mask)
+	if (value.len == 1 && value.data[0] & s->mask)
 		buf_u64(s->ids, id);
 }
 
@@ -207,7 +207,7 @@ int quipu_refresh_contacts(struct quipu *q, struct quipu_op *user)
 static void share_status(struct quipu *q, uint64_t account, uint8_t status)
 {
 	uint8_t data[9] = { [8] = status };
-	struct content c = { .kind = CONTENT_CONTACT_STATUS, .data = span_of(data, sizeof data) };
+	struct content c = { .kind = CONTENT_CONTACT_STATUS, .data = bytes_of(data, sizeof data) };
 	uint64_t seq;
 
 	put_be64(data, account);
@@ -218,10 +218,10 @@ static void share_status(struct quipu *q, uint64_t account, uint8_t status)
 /* The message may be outdated, so it counts only until the list has been fetched. */
 static void on_record(struct quipu *q, const struct client_record *r, const struct content *c)
 {
-	if (c->kind != CONTENT_CONTACT_STATUS || r->from != q->account || c->data.n < 9 ||
-	    !get_be64(c->data.p))
+	if (c->kind != CONTENT_CONTACT_STATUS || r->from != q->account || c->data.len < 9 ||
+	    !get_be64(c->data.data))
 		return;
-	set_status(q, get_be64(c->data.p), c->data.p[8] & (STATUS_ACCEPTED | STATUS_BLOCKED));
+	set_status(q, get_be64(c->data.data), c->data.data[8] & (STATUS_ACCEPTED | STATUS_BLOCKED));
 	q->contact_list->outdated = true;
 }
 
@@ -271,8 +271,8 @@ static uint64_t next_to_accept(struct quipu *q, uint64_t after)
 
 		if (entry->table != CRDT_NAME)
 			break;
-		id = get_be64(entry->key.p);
-		if (entry->value.n && id > after && !is_group_id(id) && id != q->account &&
+		id = get_be64(entry->key.data);
+		if (entry->value.len && id > after && !is_group_id(id) && id != q->account &&
 		    !get_status(q, id))
 			return id;
 	}

@@ -61,9 +61,10 @@ static int write_name(struct quipu *q, uint64_t account, const char *name,
 
 	crdt_init(&delta);
 	if (previous && contacts_is_named(q, previous))
-		crdt_write(&delta, CRDT_NAME, crdt_conversation_key(key, previous), span_text(""));
+		crdt_write(&delta, CRDT_NAME, crdt_conversation_key(key, previous), bytes_text(""));
 	if (*name || contacts_is_named(q, account))
-		crdt_write(&delta, CRDT_NAME, crdt_conversation_key(key, account), span_text(name));
+		crdt_write(&delta, CRDT_NAME, crdt_conversation_key(key, account),
+			   bytes_text(name));
 	rv = account_state_update(q->sessions, &delta, &e);
 	crdt_release(&delta);
 	if (rv)
@@ -84,7 +85,7 @@ int quipu_set_contact(struct quipu *q, uint64_t account, const char *name,
 	if (!account || account == q->account)
 		rv = runtime_fail(error, QUIPU_ERR_INVALID, "name", "cannot name %s",
 				  account ? "your own account" : "the account ID 0");
-	else if (name && text_normalize_name(&text, span_text(name), QUIPU_NAME_MAX, &e))
+	else if (name && text_normalize_name(&text, bytes_text(name), QUIPU_NAME_MAX, &e))
 		rv = runtime_fail(error, QUIPU_ERR_INVALID, "name", "invalid contact name: %s",
 				  e.msg);
 	else if (name && name_is_reserved((const char *)text.data))
@@ -111,8 +112,8 @@ static void append_named(struct quipu *q, struct buf *ids)
 
 		if (entry->table != CRDT_NAME)
 			break;
-		if (entry->value.n && !is_group_id(get_be64(entry->key.p)))
-			buf_u64(ids, get_be64(entry->key.p));
+		if (entry->value.len && !is_group_id(get_be64(entry->key.data)))
+			buf_u64(ids, get_be64(entry->key.data));
 	}
 }
 
@@ -125,8 +126,8 @@ static int compare_contacts(const void *left, const void *right)
 
 	if (!*a->name != !*b->name)
 		return *a->name ? -1 : 1;
-	text_fold(&x, span_text(a->name));
-	text_fold(&y, span_text(b->name));
+	text_fold(&x, bytes_text(a->name));
+	text_fold(&y, bytes_text(b->name));
 	order = strcmp((const char *)x.data, (const char *)y.data);
 	prim_wipe_buf(&x);
 	prim_wipe_buf(&y);

@@ -38,7 +38,7 @@ static struct group_info *insert(struct group_table *t, uint64_t group)
 	return t->items[at];
 }
 
-void group_title_normalize(char title[QUIPU_NAME_MAX + 1], struct span text)
+void group_title_normalize(char title[QUIPU_NAME_MAX + 1], struct bytes text)
 {
 	struct buf b = BUF_INIT;
 
@@ -48,21 +48,21 @@ void group_title_normalize(char title[QUIPU_NAME_MAX + 1], struct span text)
 	prim_wipe_buf(&b);
 }
 
-static void set_title(struct group_info *info, struct span text)
+static void set_title(struct group_info *info, struct bytes text)
 {
-	info->signed_len = text.n;
-	if (text.n)
-		memmove(info->signed_title, text.p, text.n);
-	group_title_normalize(info->title, span_of(info->signed_title, text.n));
+	info->signed_len = text.len;
+	if (text.len)
+		memmove(info->signed_title, text.data, text.len);
+	group_title_normalize(info->title, bytes_of(info->signed_title, text.len));
 }
 
-static void load_record(void *arg, uint64_t id, struct span value)
+static void load_record(void *arg, uint64_t id, struct bytes value)
 {
 	enum { FIXED_LEN = 3 + 3 * 8 + PRIM_KEY + SHA256_LEN };
-	struct cursor c = cursor_of(value.p, value.n);
+	struct cursor c = cursor_of(value.data, value.len);
 	struct group_info *info;
 
-	if (!is_group_id(id) || value.n < FIXED_LEN || value.n > FIXED_LEN + CONTENT_TITLE_MAX)
+	if (!is_group_id(id) || value.len < FIXED_LEN || value.len > FIXED_LEN + CONTENT_TITLE_MAX)
 		return;
 	info = insert(arg, id);
 	info->flags = cursor_u8(&c);
@@ -73,7 +73,7 @@ static void load_record(void *arg, uint64_t id, struct span value)
 	info->author = cursor_u64(&c);
 	cursor_copy(&c, info->key, sizeof info->key);
 	cursor_copy(&c, info->picture_hash, sizeof info->picture_hash);
-	set_title(info, span_of(value.p + FIXED_LEN, value.n - FIXED_LEN));
+	set_title(info, bytes_of(value.data + FIXED_LEN, value.len - FIXED_LEN));
 }
 
 void group_info_save(struct quipu *q, struct group_info *info)
@@ -159,20 +159,20 @@ bool group_info_is_joined(struct quipu *q, const struct group_info *info)
 
 /* ---- Title and picture ------------------------------------------------------------------- */
 
-static const uint8_t *hash_picture(uint8_t hash[SHA256_LEN], struct span picture)
+static const uint8_t *hash_picture(uint8_t hash[SHA256_LEN], struct bytes picture)
 {
-	if (!picture.n)
+	if (!picture.len)
 		return NULL;
-	sha256(picture.p, picture.n, hash);
+	sha256(picture.data, picture.len, hash);
 	return hash;
 }
 
 bool group_info_is_current(const struct group_info *info, const struct groupstate *s)
 {
-	const struct span key = span_of(info->key, info->flags & GROUP_HAS_KEY ? PRIM_KEY : 0);
+	const struct bytes key = bytes_of(info->key, info->flags & GROUP_HAS_KEY ? PRIM_KEY : 0);
 
 	return title_matches(s->title, s->title_len, &key, info->id,
-			     span_of(info->signed_title, info->signed_len),
+			     bytes_of(info->signed_title, info->signed_len),
 			     info->flags & GROUP_HAS_PICTURE ? info->picture_hash : NULL);
 }
 
@@ -188,7 +188,7 @@ void group_details_encrypt(const struct group_details *d, uint64_t group, struct
 {
 	uint8_t hash[SHA256_LEN];
 
-	title_encrypt(d->key.p, group, d->title, hash_picture(hash, d->picture), out);
+	title_encrypt(d->key.data, group, d->title, hash_picture(hash, d->picture), out);
 }
 
 void group_info_replace(struct quipu *q, struct group_info *info, const struct group_details *d)
@@ -196,13 +196,13 @@ void group_info_replace(struct quipu *q, struct group_info *info, const struct g
 	set_title(info, d->title);
 	group_table(q)->generation++;
 	info->flags &= (uint8_t)~(GROUP_HAS_KEY | GROUP_HAS_PICTURE);
-	if (d->key.n == PRIM_KEY) {
+	if (d->key.len == PRIM_KEY) {
 		info->flags |= GROUP_HAS_KEY;
-		memcpy(info->key, d->key.p, PRIM_KEY);
+		memcpy(info->key, d->key.data, PRIM_KEY);
 	}
 	if (hash_picture(info->picture_hash, d->picture))
 		info->flags |= GROUP_HAS_PICTURE;
-	db_value_put(q->db, DB_VALUE_GROUP_PICTURE, info->id, d->picture.p, d->picture.n);
+	db_value_put(q->db, DB_VALUE_GROUP_PICTURE, info->id, d->picture.data, d->picture.len);
 	group_info_save(q, info);
 	runtime_emit_change(q, QUIPU_EVENT_PROFILE, info->id);
 }
@@ -212,26 +212,26 @@ void group_info_get(struct quipu *q, const struct group_info *info, struct group
 {
 	memset(d, 0, sizeof *d);
 	if (info->flags & GROUP_HAS_KEY)
-		d->key = span_of(info->key, PRIM_KEY);
-	d->title = span_of(info->signed_title, info->signed_len);
+		d->key = bytes_of(info->key, PRIM_KEY);
+	d->title = bytes_of(info->signed_title, info->signed_len);
 	if (info->flags & GROUP_HAS_PICTURE &&
 	    db_value_get(q->db, DB_VALUE_GROUP_PICTURE, info->id, picture) == 0)
-		d->picture = span_of(picture->data, picture->len);
+		d->picture = bytes_of(picture->data, picture->len);
 }
 
 void group_details_encode(const struct group_details *d, struct buf *out)
 {
-	buf_lv(out, d->key.p, d->key.n);
-	buf_lv(out, d->title.p, d->title.n);
-	buf_lv(out, d->picture.p, d->picture.n);
+	buf_lv(out, d->key.data, d->key.len);
+	buf_lv(out, d->title.data, d->title.len);
+	buf_lv(out, d->picture.data, d->picture.len);
 }
 
-bool group_details_decode(struct group_details *d, struct span bytes)
+bool group_details_decode(struct group_details *d, struct bytes bytes)
 {
-	struct cursor c = cursor_of(bytes.p, bytes.n);
+	struct cursor c = cursor_of(bytes.data, bytes.len);
 
-	d->key.p = cursor_lv(&c, PRIM_KEY, &d->key.n);
-	d->title.p = cursor_lv(&c, CONTENT_TITLE_MAX, &d->title.n);
-	d->picture.p = cursor_lv(&c, CONTENT_PICTURE_MAX, &d->picture.n);
-	return !c.bad && (d->key.n == 0 || d->key.n == PRIM_KEY);
+	d->key.data = cursor_lv(&c, PRIM_KEY, &d->key.len);
+	d->title.data = cursor_lv(&c, CONTENT_TITLE_MAX, &d->title.len);
+	d->picture.data = cursor_lv(&c, CONTENT_PICTURE_MAX, &d->picture.len);
+	return !c.bad && (d->key.len == 0 || d->key.len == PRIM_KEY);
 }

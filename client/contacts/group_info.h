@@ -9,10 +9,10 @@
 
 #include "client/runtime/runtime.h"
 
-/* Info as it is sent. The spans are borrowed. */
+/* Info as it is sent. The ranges are borrowed. */
 struct group_details {
-	struct span key; /* PRIM_KEY bytes, or empty for the title of an invitation */
-	struct span title, picture;
+	struct bytes key; /* PRIM_KEY bytes, or empty for the title of an invitation */
+	struct bytes title, picture;
 };
 
 enum group_info_flags {
@@ -71,15 +71,15 @@ void group_details_encrypt(const struct group_details *d, uint64_t group, struct
 /* Replaces and stores the info, and emits QUIPU_EVENT_PROFILE. It keeps the suffix. */
 void group_info_replace(struct quipu *q, struct group_info *info, const struct group_details *d);
 /* Yields an empty title if the text is not a valid name. */
-void group_title_normalize(char title[QUIPU_NAME_MAX + 1], struct span text);
-/* The spans of *d point into `info` and into `picture`, which the caller wipes. */
+void group_title_normalize(char title[QUIPU_NAME_MAX + 1], struct bytes text);
+/* The ranges of *d point into `info` and into `picture`, which the caller wipes. */
 void group_info_get(struct quipu *q, const struct group_info *info, struct group_details *d,
 		    struct buf *picture);
 
-/* The encoding is the three spans, each with a varint length. The decoder ignores anything after
+/* The encoding is the three ranges, each with a varint length. The decoder ignores anything after
  * them, and returns false if the input is malformed or exceeds a limit. */
 void group_details_encode(const struct group_details *d, struct buf *out);
-bool group_details_decode(struct group_details *d, struct span bytes);
+bool group_details_decode(struct group_details *d, struct bytes bytes);
 
 /* Returns true if this account is a member, or is assumed to be until the changes are fetched. */
 bool group_info_is_joined(struct quipu *q, const struct group_info *info);

@@ -73,7 +73,7 @@ static uint64_t name_key(const char *name)
 	const char *text;
 	bool reserved;
 
-	text_fold(&folded, span_text(name));
+	text_fold(&folded, bytes_text(name));
 	text = (const char *)folded.data;
 	reserved = strcmp(text, "me") == 0 ||
 		   (folded.len == 16 && strspn(text, "0123456789abcdef") == 16);
@@ -97,7 +97,7 @@ static void add_chosen(struct name_table *t, const struct crdt_entry *entry, con
 		return;
 	if (other)
 		free(map_del(&t->by_id, other->id));
-	table_add(t, key, get_be64(entry->key.p), text)->lamport = entry->number;
+	table_add(t, key, get_be64(entry->key.data), text)->lamport = entry->number;
 }
 
 static void update_chosen(struct quipu *q, struct names *names)
@@ -200,7 +200,7 @@ static uint64_t resolve_reserved(const struct quipu *q, const char *text)
 	struct buf folded = BUF_INIT;
 	uint64_t id;
 
-	text_fold(&folded, span_text(text));
+	text_fold(&folded, bytes_text(text));
 	if (!runtime_parse_id((const char *)folded.data, &id))
 		id = strcmp((const char *)folded.data, "me") == 0 ? q->account : 0;
 	buf_release(&folded);
@@ -244,7 +244,7 @@ bool contacts_is_named(struct quipu *q, uint64_t account)
 	const struct crdt_entry *entry = crdt_find(runtime_account_state(q), CRDT_NAME,
 						   crdt_conversation_key(key, account));
 
-	return entry && entry->value.n;
+	return entry && entry->value.len;
 }
 
 void names_set_group_info(struct quipu *q, struct group_info *info, const struct group_details *d,

@@ -3,14 +3,14 @@
 
 enum { KEY_VALUE_LEN = PROFILE_KEY_LEN + 8 + 1 };
 
-void profile_key_decode(struct profile_key *k, struct span value)
+void profile_key_decode(struct profile_key *k, struct bytes value)
 {
 	memset(k, 0, sizeof *k);
-	if (value.n != KEY_VALUE_LEN)
+	if (value.len != KEY_VALUE_LEN)
 		return;
-	memcpy(k->key, value.p, sizeof k->key);
-	k->version = get_u64(value.p + PROFILE_KEY_LEN);
-	k->pending = value.p[KEY_VALUE_LEN - 1];
+	memcpy(k->key, value.data, sizeof k->key);
+	k->version = get_u64(value.data + PROFILE_KEY_LEN);
+	k->pending = value.data[KEY_VALUE_LEN - 1];
 }
 
 void profile_key_get(struct quipu *q, uint64_t account, struct profile_key *k)
@@ -18,7 +18,7 @@ void profile_key_get(struct quipu *q, uint64_t account, struct profile_key *k)
 	struct buf b = BUF_INIT;
 	int rv = db_value_get(q->db, DB_VALUE_PROFILE_KEY, account, &b);
 
-	profile_key_decode(k, span_of(b.data, rv ? 0 : b.len));
+	profile_key_decode(k, bytes_of(b.data, rv ? 0 : b.len));
 	prim_wipe_buf(&b);
 }
 
@@ -37,7 +37,7 @@ void profile_get(struct quipu *q, uint64_t account, struct user_profile *p, stru
 {
 	memset(p, 0, sizeof *p);
 	if (db_value_get(q->db, DB_VALUE_PROFILE, account, storage) == 0)
-		profile_decode(p, span_of(storage->data, storage->len));
+		profile_decode(p, bytes_of(storage->data, storage->len));
 }
 
 uint64_t profile_version(struct quipu *q, uint64_t account)

@@ -14,7 +14,7 @@ struct profile_key {
 };
 
 /* The getters yield zeros if there is no valid value. The caller wipes *k and `storage`. */
-void profile_key_decode(struct profile_key *k, struct span value);
+void profile_key_decode(struct profile_key *k, struct bytes value);
 void profile_key_get(struct quipu *q, uint64_t account, struct profile_key *k);
 void profile_key_put(struct quipu *q, uint64_t account, const struct profile_key *k);
 

@@ -100,7 +100,7 @@ void profiles_set_initial_name(struct quipu *q, const char *name)
 	struct buf text = BUF_INIT;
 
 	if (name && !profile_version(q, q->account) &&
-	    text_normalize_name(&text, span_text(name), QUIPU_NAME_MAX, NULL) == 0)
+	    text_normalize_name(&text, bytes_text(name), QUIPU_NAME_MAX, NULL) == 0)
 		profile_put(
 			q, q->account,
 			&(struct user_profile){ .version = 1, .name = { text.data, text.len } });
@@ -152,7 +152,7 @@ static uint64_t merge_response(const struct profile_op *o, const struct runtime_
 	struct quipu *q = o->op.q;
 
 	if (r->ok && json_get_buf(json_object_get(r->json, "profile"), &blob) &&
-	    !profile_decrypt(o->key, o->account, span_of(blob.data, blob.len), &remote, &storage) &&
+	    !profile_decrypt(o->key, o->account, buf_bytes(&blob), &remote, &storage) &&
 	    remote.version > profile_version(q, o->account))
 		profile_put(q, o->account, &remote);
 	q->profiles->backoff = (struct backoff){ 0 };
@@ -187,7 +187,7 @@ static void on_published(struct runtime_op *op, const struct runtime_response *r
 	} else if (!r->ok) {
 		fail_request(op, r, "cannot publish the profile");
 	} else {
-		profile_decode(&p, span_of(o->sent.data, o->sent.len));
+		profile_decode(&p, buf_bytes(&o->sent));
 		if (p.version > profile_version(op->q, o->account))
 			profile_put(op->q, o->account, &p);
 		finish_own(o, p.version);
@@ -204,9 +204,9 @@ static void publish(struct profile_op *o, struct user_profile *p, const struct r
 
 	p->version = next_version(o->op.q, p->version);
 	if (o->set_name)
-		p->name = span_of(o->name.data, o->name.len);
+		p->name = buf_bytes(&o->name);
 	if (o->set_picture)
-		p->picture = span_of(o->picture.data, o->picture.len);
+		p->picture = buf_bytes(&o->picture);
 	prim_wipe_buf(&o->sent);
 	profile_encode(p, &o->sent);
 	profile_encrypt(o->key, o->account, p, o->op.q->rand, &blob);
@@ -344,7 +344,7 @@ int quipu_set_profile(struct quipu *q, const char *name, const struct quipu_pict
 	struct profile_op *o = NULL;
 	struct err e;
 
-	if (name && text_normalize_name(&text, span_text(name), QUIPU_NAME_MAX, &e))
+	if (name && text_normalize_name(&text, bytes_text(name), QUIPU_NAME_MAX, &e))
 		runtime_op_reject(user, QUIPU_ERR_INVALID, "name", "invalid profile name: %s",
 				  e.msg);
 	else if (picture && picture->size > QUIPU_PICTURE_MAX)
@@ -389,9 +389,9 @@ int quipu_get_profile(struct quipu *q, uint64_t account, struct quipu_profile **
 		result->name = text_normalize_name(&name, p.name, QUIPU_NAME_MAX, NULL) ?
 				       "" :
 				       result_copy(result, name.data, name.len);
-		if (p.picture.n)
+		if (p.picture.len)
 			result->picture = (struct quipu_picture){
-				result_copy(result, p.picture.p, p.picture.n), p.picture.n
+				result_copy(result, p.picture.data, p.picture.len), p.picture.len
 			};
 	}
 	prim_wipe_buf(&storage);
@@ -571,7 +571,7 @@ static void check_own(struct quipu *q)
 		      (shared > p->own.version && shared > p->own.fetched));
 }
 
-static void scan_key(void *arg, uint64_t account, struct span value)
+static void scan_key(void *arg, uint64_t account, struct bytes value)
 {
 	struct profile_key k;
 

@@ -76,9 +76,9 @@ static bool has_room(const struct archive_writer *w, size_t n)
 	return w->flushed_out + unflushed + unflushed / 7 + 64 <= w->limit;
 }
 
-bool archive_add(struct archive_writer *w, enum archive_kind kind, struct span data)
+bool archive_add(struct archive_writer *w, enum archive_kind kind, struct bytes data)
 {
-	size_t n = RECORD_HEAD_MAX + data.n;
+	size_t n = RECORD_HEAD_MAX + data.len;
 
 	if (w->z.total_in + n > ARCHIVE_RAW_MAX)
 		return false;
@@ -91,9 +91,9 @@ bool archive_add(struct archive_writer *w, enum archive_kind kind, struct span d
 		return false;
 	buf_clear(&w->head);
 	buf_u8(&w->head, (uint8_t)kind);
-	buf_varint(&w->head, data.n);
+	buf_varint(&w->head, data.len);
 	compress_bytes(w, w->head.data, w->head.len, Z_NO_FLUSH);
-	compress_bytes(w, data.p, data.n, Z_NO_FLUSH);
+	compress_bytes(w, data.data, data.len, Z_NO_FLUSH);
 	return true;
 }
 
@@ -109,7 +109,7 @@ void archive_finish(struct archive_writer *w, struct buf *out)
 
 /* ---- Reading ----------------------------------------------------------------------------- */
 
-int archive_unpack(struct span block, struct buf *records)
+int archive_unpack(struct bytes block, struct buf *records)
 {
 	z_stream z = { .zalloc = allocate, .zfree = wipe_and_free };
 	struct archive_record r;
@@ -118,8 +118,8 @@ int archive_unpack(struct span block, struct buf *records)
 
 	buf_clear(records);
 	AZ(inflateInit2(&z, -MAX_WBITS));
-	z.next_in = block.p;
-	z.avail_in = (unsigned)block.n;
+	z.next_in = block.data;
+	z.avail_in = (unsigned)block.len;
 	z.next_out = buf_reserve(records, ARCHIVE_RAW_MAX);
 	z.avail_out = ARCHIVE_RAW_MAX;
 	complete = inflate(&z, Z_FINISH) == Z_STREAM_END && z.avail_in == 0;
@@ -135,7 +135,7 @@ bool archive_next(struct cursor *c, struct archive_record *r)
 	if (c->bad || cursor_left(c) == 0)
 		return false;
 	r->kind = cursor_u8(c);
-	r->data.p = cursor_lv(c, ARCHIVE_RAW_MAX, &r->data.n);
+	r->data.data = cursor_lv(c, ARCHIVE_RAW_MAX, &r->data.len);
 	return !c->bad;
 }
 

@@ -31,7 +31,7 @@ enum archive_kind {
 
 struct archive_record {
 	uint8_t kind; /* enum archive_kind */
-	struct span data;
+	struct bytes data;
 };
 
 /* ---- Blocks ------------------------------------------------------------------------------ */
@@ -41,13 +41,13 @@ struct archive_writer;
 /* Starts a block that will have at most `limit` bytes, which must be at least 1024. */
 struct archive_writer *archive_begin(size_t limit);
 /* Adds a record. Returns false, without adding it, if it might not fit. */
-bool archive_add(struct archive_writer *w, enum archive_kind kind, struct span data);
+bool archive_add(struct archive_writer *w, enum archive_kind kind, struct bytes data);
 /* Appends the block to `out`, which the caller wipes, and frees the writer. */
 void archive_finish(struct archive_writer *w, struct buf *out);
 
 /* Replaces the content of `records`, which the caller wipes, with the decompressed block. Returns
  * ERR_FORMAT if the block or the framing of its records is malformed, or if it is too large. */
-int archive_unpack(struct span block, struct buf *records);
+int archive_unpack(struct bytes block, struct buf *records);
 /* Decodes the next record of an unpacked block. Returns false at the end. */
 bool archive_next(struct cursor *c, struct archive_record *r);
 

@@ -7,14 +7,14 @@
 
 /* ---- attachment pointers ----------------------------------------------------------------- */
 
-static bool is_printable(struct span s)
+static bool is_printable(struct bytes s)
 {
 	size_t i;
 
-	for (i = 0; i < s.n; i++)
-		if (s.p[i] < 0x20 || s.p[i] == 0x7f)
+	for (i = 0; i < s.len; i++)
+		if (s.data[i] < 0x20 || s.data[i] == 0x7f)
 			return false;
-	return utf8_valid(s.p, s.n);
+	return utf8_valid(s.data, s.len);
 }
 
 /* Returns a description of the first invalid field, or NULL if the pointer is valid. */
@@ -22,15 +22,15 @@ static const char *validation_error(const struct attachment *a)
 {
 	if (a->len > ATTACHMENT_LEN_MAX)
 		return "the file is too large";
-	if (a->type.n == 0 || a->type.n > ATTACHMENT_TYPE_MAX || !is_printable(a->type))
+	if (a->type.len == 0 || a->type.len > ATTACHMENT_TYPE_MAX || !is_printable(a->type))
 		return "the media type is missing or malformed";
 	/* The recipient may save the file under this name. */
-	if (a->name.n > ATTACHMENT_NAME_MAX || !is_printable(a->name) ||
-	    (a->name.n && memchr(a->name.p, '/', a->name.n)))
+	if (a->name.len > ATTACHMENT_NAME_MAX || !is_printable(a->name) ||
+	    (a->name.len && memchr(a->name.data, '/', a->name.len)))
 		return "the file name is too long or contains forbidden characters";
-	if (a->blurhash.n > ATTACHMENT_BLURHASH_MAX || !is_printable(a->blurhash))
+	if (a->blurhash.len > ATTACHMENT_BLURHASH_MAX || !is_printable(a->blurhash))
 		return "the blurhash is malformed";
-	if (a->thumb.n > ATTACHMENT_THUMB_MAX)
+	if (a->thumb.len > ATTACHMENT_THUMB_MAX)
 		return "the thumbnail is too large";
 	return NULL;
 }
@@ -46,14 +46,14 @@ void attachment_encode(struct buf *b, const struct attachment *a)
 {
 	AZ(validation_error(a));
 	cbor_put_head(b, CBOR_MAP,
-		      5u + (a->name.n > 0) + (a->width > 0) + (a->height > 0) +
-			      (a->duration_ms > 0) + (a->blurhash.n > 0) + (a->thumb.n > 0));
+		      5u + (a->name.len > 0) + (a->width > 0) + (a->height > 0) +
+			      (a->duration_ms > 0) + (a->blurhash.len > 0) + (a->thumb.len > 0));
 	fields_put_bytes(b, 1, a->object, sizeof a->object);
 	fields_put_bytes(b, 2, a->key, sizeof a->key);
 	fields_put_uint(b, 3, a->len);
 	fields_put_bytes(b, 4, a->digest, sizeof a->digest);
 	fields_put_text(b, 5, a->type);
-	if (a->name.n)
+	if (a->name.len)
 		fields_put_text(b, 6, a->name);
 	if (a->width)
 		fields_put_uint(b, 7, a->width);
@@ -61,16 +61,16 @@ void attachment_encode(struct buf *b, const struct attachment *a)
 		fields_put_uint(b, 8, a->height);
 	if (a->duration_ms)
 		fields_put_uint(b, 9, a->duration_ms);
-	if (a->blurhash.n)
+	if (a->blurhash.len)
 		fields_put_text(b, 10, a->blurhash);
-	if (a->thumb.n)
-		fields_put_bytes(b, 11, a->thumb.p, a->thumb.n);
+	if (a->thumb.len)
+		fields_put_bytes(b, 11, a->thumb.data, a->thumb.len);
 }
 
 /* The canonical encoding omits empty optional fields, so an empty value is an error. */
-static struct span require_nonempty(struct fields *f, struct span s)
+static struct bytes require_nonempty(struct fields *f, struct bytes s)
 {
-	if (s.n == 0)
+	if (s.len == 0)
 		f->c->bad = true;
 	return s;
 }

@@ -38,10 +38,10 @@ struct attachment {
 	uint8_t key[PRIM_KEY];
 	uint8_t digest[SHA256_LEN]; /* of the encrypted object */
 	uint64_t len;		    /* file size in bytes, without padding */
-	struct span type, name;	    /* UTF-8 without control characters; no slash in the name */
+	struct bytes type, name;    /* UTF-8 without control characters; no slash in the name */
 	uint32_t width, height;	    /* pixels */
 	uint32_t duration_ms;
-	struct span blurhash, thumb;
+	struct bytes blurhash, thumb;
 };
 
 /* Returns ERR_INVALID if a field exceeds the limits above or contains invalid characters. */
@@ -50,7 +50,7 @@ int attachment_check(const struct attachment *a, struct err *e);
 /* Appends the encoded pointer. `a` must have passed attachment_check(). */
 void attachment_encode(struct buf *b, const struct attachment *a);
 
-/* Decodes a pointer, whose spans then point into the input. Sets c->bad if it is invalid. */
+/* Decodes a pointer, whose ranges then point into the input. Sets c->bad if it is invalid. */
 void attachment_decode(struct cursor *c, struct attachment *a);
 
 /* ---- sizes */

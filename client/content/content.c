@@ -57,14 +57,15 @@ bool content_matches_envelope(const struct content *c, uint64_t to,
 /* Returns the bit mask of the nonempty fields. */
 static uint64_t nonempty_fields(const struct content *c)
 {
-	return (c->text.n ? F(TEXT) : 0) | (c->ref.sender ? F(REF) : 0) |
+	return (c->text.len ? F(TEXT) : 0) | (c->ref.sender ? F(REF) : 0) |
 	       (c->attachments_n ? F(ATTACHMENTS) : 0) | (c->timer_s ? F(TIMER) : 0) |
-	       (c->mentions.n ? F(MENTIONS) : 0) | (c->messages.n ? F(MESSAGES) : 0) |
-	       (c->data.n ? F(DATA) : 0) | (c->reason ? F(REASON) : 0) | (c->flags ? F(FLAGS) : 0) |
-	       (c->forwarded ? F(FORWARDED) : 0) | (c->head_size ? F(HEAD) : 0) |
-	       (c->profile_version ? F(PROFILE) : 0) | (c->group ? F(GROUP) : 0) |
-	       (c->picture.n ? F(PICTURE) : 0) | (c->version ? F(VERSION) : 0) |
-	       (c->hash.n ? F(HASH) : 0) | (c->call.outcome ? F(CALL) : 0);
+	       (c->mentions.len ? F(MENTIONS) : 0) | (c->messages.len ? F(MESSAGES) : 0) |
+	       (c->data.len ? F(DATA) : 0) | (c->reason ? F(REASON) : 0) |
+	       (c->flags ? F(FLAGS) : 0) | (c->forwarded ? F(FORWARDED) : 0) |
+	       (c->head_size ? F(HEAD) : 0) | (c->profile_version ? F(PROFILE) : 0) |
+	       (c->group ? F(GROUP) : 0) | (c->picture.len ? F(PICTURE) : 0) |
+	       (c->version ? F(VERSION) : 0) | (c->hash.len ? F(HASH) : 0) |
+	       (c->call.outcome ? F(CALL) : 0);
 }
 
 static size_t text_max(enum content_kind kind)
@@ -97,17 +98,17 @@ static const char *validation_error(const struct content *c)
 	if (r->class == CLASS_MESSAGE && c->kind != CONTENT_CALL &&
 	    !(present & (F(TEXT) | F(ATTACHMENTS))))
 		return "the message has neither text nor an attachment";
-	if (c->text.n > text_max(c->kind))
+	if (c->text.len > text_max(c->kind))
 		return "the text is too long";
 	if (c->attachments_n > CONTENT_ATTACHMENTS_MAX)
 		return "too many attachments";
-	if (c->picture.n > CONTENT_PICTURE_MAX)
+	if (c->picture.len > CONTENT_PICTURE_MAX)
 		return "the picture is too large";
-	if (c->hash.n && c->hash.n != SHA256_LEN)
+	if (c->hash.len && c->hash.len != SHA256_LEN)
 		return "the hash has the wrong length";
-	if (c->mentions.n % 8 || content_mention_count(c) > CONTENT_MENTIONS_MAX)
+	if (c->mentions.len % 8 || content_mention_count(c) > CONTENT_MENTIONS_MAX)
 		return "too many mentions";
-	if (c->messages.n % CONTENT_MID_LEN || content_message_count(c) > CONTENT_MESSAGES_MAX)
+	if (c->messages.len % CONTENT_MID_LEN || content_message_count(c) > CONTENT_MESSAGES_MAX)
 		return "too many message IDs";
 	if (c->flags & ~allowed_flags(c->kind))
 		return "an unknown flag is set";
@@ -148,11 +149,11 @@ static void encode_fields(struct buf *b, const struct content *c, uint64_t prese
 	if (present & F(TIMER))
 		fields_put_uint(b, CONTENT_F_TIMER, c->timer_s);
 	if (present & F(MENTIONS))
-		fields_put_bytes(b, CONTENT_F_MENTIONS, c->mentions.p, c->mentions.n);
+		fields_put_bytes(b, CONTENT_F_MENTIONS, c->mentions.data, c->mentions.len);
 	if (present & F(MESSAGES))
-		fields_put_bytes(b, CONTENT_F_MESSAGES, c->messages.p, c->messages.n);
+		fields_put_bytes(b, CONTENT_F_MESSAGES, c->messages.data, c->messages.len);
 	if (present & F(DATA))
-		fields_put_bytes(b, CONTENT_F_DATA, c->data.p, c->data.n);
+		fields_put_bytes(b, CONTENT_F_DATA, c->data.data, c->data.len);
 	if (present & F(REASON))
 		fields_put_uint(b, CONTENT_F_REASON, c->reason);
 	if (present & F(FLAGS))
@@ -174,11 +175,11 @@ static void encode_fields(struct buf *b, const struct content *c, uint64_t prese
 	if (present & F(GROUP))
 		fields_put_uint(b, CONTENT_F_GROUP, c->group);
 	if (present & F(PICTURE))
-		fields_put_bytes(b, CONTENT_F_PICTURE, c->picture.p, c->picture.n);
+		fields_put_bytes(b, CONTENT_F_PICTURE, c->picture.data, c->picture.len);
 	if (present & F(VERSION))
 		fields_put_uint(b, CONTENT_F_VERSION, c->version);
 	if (present & F(HASH))
-		fields_put_bytes(b, CONTENT_F_HASH, c->hash.p, c->hash.n);
+		fields_put_bytes(b, CONTENT_F_HASH, c->hash.data, c->hash.len);
 }
 
 int content_encode(const struct content *c, struct buf *out, struct err *e)
@@ -190,7 +191,7 @@ int content_encode(const struct content *c, struct buf *out, struct err *e)
 
 	AN(c->kind > 0 && c->kind < CONTENT_KINDS);
 	error = validation_error(c);
-	if (!error && !utf8_valid(c->text.p, c->text.n))
+	if (!error && !utf8_valid(c->text.data, c->text.len))
 		error = "the text is not valid UTF-8";
 	if (error)
 		return err_set(e, ERR_INVALID, "cannot encode message: %s", error);
@@ -306,19 +307,20 @@ static uint64_t decode_fields(struct fields *f, struct content *c, uint64_t know
 	return present;
 }
 
-static int decode_as(struct content *c, const struct content_format *format, struct span encoded,
+static int decode_as(struct content *c, const struct content_format *format, struct bytes encoded,
 		     struct err *e)
 {
-	struct cursor cur = cursor_of(encoded.p, encoded.n);
+	struct cursor cur = cursor_of(encoded.data, encoded.len);
 	uint64_t kind, required, present;
 	const struct rule *r;
 	const char *error;
 	struct fields f;
 
 	memset(c, 0, sizeof *c);
-	if (encoded.n > CONTENT_MAX)
+	if (encoded.len > CONTENT_MAX)
 		return err_set(e, ERR_FORMAT,
-			       "cannot decode message: %zu bytes exceed the size limit", encoded.n);
+			       "cannot decode message: %zu bytes exceed the size limit",
+			       encoded.len);
 	f = fields_begin(&cur);
 	fields_require(&f, CONTENT_F_KIND);
 	kind = fields_uint(&f, UINT64_MAX);
@@ -348,10 +350,10 @@ static int decode_as(struct content *c, const struct content_format *format, str
 
 int content_decode(struct content *c, const void *p, size_t n, struct err *e)
 {
-	return decode_as(c, &(struct content_format){ 0 }, span_of(p, n), e);
+	return decode_as(c, &(struct content_format){ 0 }, bytes_of(p, n), e);
 }
 
-bool content_read(struct content *c, const struct content_format *format, struct span encoded)
+bool content_read(struct content *c, const struct content_format *format, struct bytes encoded)
 {
 	const struct content_format no_kinds = { UINT64_MAX, format->missing_fields };
 	int rv = decode_as(c, format, encoded, NULL);
@@ -364,29 +366,29 @@ bool content_read(struct content *c, const struct content_format *format, struct
 /* ---- storage ----------------------------------------------------------------------------- */
 
 /* Consumes the next field, and returns its encoding unless it is to be omitted or replaced. */
-static struct span next_copied_field(struct fields *f)
+static struct bytes next_copied_field(struct fields *f)
 {
 	const uint8_t *start = f->c->p;
 	uint64_t key = fields_next_key(f);
 	bool copied = key >= CONTENT_FIELDS || !((ALWAYS_REQUIRED | TRANSMISSION_ONLY) >> key & 1);
 
 	fields_skip_value(f);
-	return span_of(start, copied ? (size_t)(f->c->p - start) : 0);
+	return bytes_of(start, copied ? (size_t)(f->c->p - start) : 0);
 }
 
-void content_encode_for_storage(struct span encoded, uint64_t conversation,
+void content_encode_for_storage(struct bytes encoded, uint64_t conversation,
 				const uint8_t mid[CONTENT_MID_LEN], struct buf *out)
 {
-	struct cursor cur = cursor_of(encoded.p, encoded.n);
+	struct cursor cur = cursor_of(encoded.data, encoded.len);
 	struct fields f = fields_begin(&cur);
 	uint64_t n = (uint64_t)__builtin_popcountll(ALWAYS_REQUIRED);
 
 	while (f.left && !cur.bad)
-		n += next_copied_field(&f).n > 0;
+		n += next_copied_field(&f).len > 0;
 	/* Growing the buffer would leave copies of the plaintext in freed memory. */
-	buf_reserve(out, encoded.n + 4 * CBOR_HEAD_MAX);
+	buf_reserve(out, encoded.len + 4 * CBOR_HEAD_MAX);
 	cbor_put_head(out, CBOR_MAP, n);
-	cur = cursor_of(encoded.p, encoded.n);
+	cur = cursor_of(encoded.data, encoded.len);
 	f = fields_begin(&cur);
 	fields_require(&f, CONTENT_F_KIND);
 	fields_put_uint(out, CONTENT_F_KIND, fields_uint(&f, UINT64_MAX));
@@ -394,8 +396,8 @@ void content_encode_for_storage(struct span encoded, uint64_t conversation,
 	fields_put_bytes(out, CONTENT_F_MID, mid, CONTENT_MID_LEN);
 	fields_put_uint(out, CONTENT_F_SENT, 0);
 	while (f.left && !cur.bad) {
-		struct span field = next_copied_field(&f);
+		struct bytes field = next_copied_field(&f);
 
-		buf_put(out, field.p, field.n);
+		buf_put(out, field.data, field.len);
 	}
 }

@@ -99,13 +99,13 @@ enum { CONTENT_VIEW_ONCE = 1, CONTENT_VIDEO = 2, CONTENT_WITHDRAWN = 4 };
 enum content_reason { CONTENT_UNDECRYPTABLE = 1, CONTENT_NO_SENDER_KEY };
 
 /* Decoded content, with the fields listed at the top of this file. Absent fields are zero or
- * empty. The struct does not own its spans; after decoding they point into the input. */
+ * empty. The struct does not own its ranges; after decoding they point into the input. */
 struct content {
 	enum content_kind kind;
 	uint64_t conversation;
 	uint8_t mid[CONTENT_MID_LEN];
 	uint64_t sent_ms;
-	struct span text;
+	struct bytes text;
 	struct {
 		uint64_t sender; /* 0 if there is no reference */
 		uint8_t mid[CONTENT_MID_LEN];
@@ -113,16 +113,16 @@ struct content {
 	unsigned attachments_n;
 	struct attachment attachments[CONTENT_ATTACHMENTS_MAX];
 	uint32_t timer_s;
-	struct span mentions; /* read with content_mention() */
-	struct span messages; /* read with content_message() */
-	struct span data;
+	struct bytes mentions; /* read with content_mention() */
+	struct bytes messages; /* read with content_message() */
+	struct bytes data;
 	uint32_t reason, flags, forwarded;
 	uint64_t head_size; /* 0 if there is no tree head */
 	uint8_t head_root[SHA256_LEN];
 	uint64_t profile_version; /* 0 if there is no profile */
 	uint8_t profile_key[CONTENT_PROFILE_KEY_LEN];
 	uint64_t group, version;
-	struct span picture, hash;
+	struct bytes picture, hash;
 	struct {
 		uint32_t outcome; /* 0 if the field is absent */
 		uint32_t device, duration_ms;
@@ -151,12 +151,12 @@ int content_decode(struct content *c, const void *p, size_t n, struct err *e);
 /* Decodes content from another device. Content that content_decode() rejects may be valid in a
  * later version, so it yields CONTENT_UNKNOWN with only the fields that all kinds share. Returns
  * false if even those are malformed. */
-bool content_read(struct content *c, const struct content_format *format, struct span encoded);
+bool content_read(struct content *c, const struct content_format *format, struct bytes encoded);
 
 /* Appends the form in which a device stores content that content_read() has accepted. It has the
  * given conversation and message ID, and lacks the fields that concern only the transmission.
  * Everything else is copied, including unknown fields. */
-void content_encode_for_storage(struct span encoded, uint64_t conversation,
+void content_encode_for_storage(struct bytes encoded, uint64_t conversation,
 				const uint8_t mid[CONTENT_MID_LEN], struct buf *out);
 
 /* Returns true if the envelope's destination and message ID match the authenticated content. */
@@ -171,19 +171,19 @@ const char *content_kind_name(enum content_kind kind); /* for example "TEXT" */
 
 static inline size_t content_mention_count(const struct content *c)
 {
-	return c->mentions.n / 8;
+	return c->mentions.len / 8;
 }
 static inline uint64_t content_mention(const struct content *c, size_t i)
 {
-	return get_be64(c->mentions.p + 8 * i);
+	return get_be64(c->mentions.data + 8 * i);
 }
 static inline size_t content_message_count(const struct content *c)
 {
-	return c->messages.n / CONTENT_MID_LEN;
+	return c->messages.len / CONTENT_MID_LEN;
 }
 static inline const uint8_t *content_message(const struct content *c, size_t i)
 {
-	return c->messages.p + CONTENT_MID_LEN * i;
+	return c->messages.data + CONTENT_MID_LEN * i;
 }
 
 #endif

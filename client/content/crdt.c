@@ -25,7 +25,7 @@ void crdt_init(struct crdt *d)
 
 static void entry_free(struct crdt_entry *entry)
 {
-	prim_wipe((uint8_t *)(entry + 1), entry->key.n + entry->value.n);
+	prim_wipe((uint8_t *)(entry + 1), entry->key.len + entry->value.len);
 	free(entry);
 }
 
@@ -39,11 +39,11 @@ void crdt_release(struct crdt *d)
 
 /* ---- lookup; entries are sorted like their CBOR keys ------------------------------------- */
 
-static int compare_bytes(struct span a, struct span b)
+static int compare_bytes(struct bytes a, struct bytes b)
 {
-	if (a.n != b.n)
-		return a.n < b.n ? -1 : 1;
-	return a.n ? memcmp(a.p, b.p, a.n) : 0;
+	if (a.len != b.len)
+		return a.len < b.len ? -1 : 1;
+	return a.len ? memcmp(a.data, b.data, a.len) : 0;
 }
 
 static int compare_entries(const struct crdt_entry *a, const struct crdt_entry *b)
@@ -72,14 +72,14 @@ static size_t lower_bound(const struct crdt *d, const struct crdt_entry *target)
 }
 
 /* Returns the index of the first entry with this key, or its insertion point. */
-static size_t find_index(const struct crdt *d, unsigned table, struct span key)
+static size_t find_index(const struct crdt *d, unsigned table, struct bytes key)
 {
 	struct crdt_entry target = { .table = (uint8_t)table, .key = key };
 
 	return lower_bound(d, &target);
 }
 
-static bool entry_has_key(const struct crdt *d, size_t i, unsigned table, struct span key)
+static bool entry_has_key(const struct crdt *d, size_t i, unsigned table, struct bytes key)
 {
 	return i < d->n && d->entries[i]->table == table &&
 	       compare_bytes(d->entries[i]->key, key) == 0;
@@ -87,10 +87,10 @@ static bool entry_has_key(const struct crdt *d, size_t i, unsigned table, struct
 
 size_t crdt_first(const struct crdt *d, enum crdt_table table)
 {
-	return find_index(d, table, span_of(NULL, 0));
+	return find_index(d, table, bytes_of(NULL, 0));
 }
 
-const struct crdt_entry *crdt_find(const struct crdt *d, enum crdt_table table, struct span key)
+const struct crdt_entry *crdt_find(const struct crdt *d, enum crdt_table table, struct bytes key)
 {
 	size_t i = find_index(d, table, key);
 
@@ -98,7 +98,7 @@ const struct crdt_entry *crdt_find(const struct crdt *d, enum crdt_table table, 
 	return entry_has_key(d, i, table, key) ? d->entries[i] : NULL;
 }
 
-bool crdt_has(const struct crdt *d, enum crdt_table table, struct span key)
+bool crdt_has(const struct crdt *d, enum crdt_table table, struct bytes key)
 {
 	size_t i;
 
@@ -123,16 +123,16 @@ uint64_t crdt_max_lamport(const struct crdt *d)
 
 static struct crdt_entry *entry_copy(const struct crdt_entry *from)
 {
-	struct crdt_entry *entry = xmalloc(sizeof *entry + from->key.n + from->value.n);
+	struct crdt_entry *entry = xmalloc(sizeof *entry + from->key.len + from->value.len);
 	uint8_t *p = (uint8_t *)(entry + 1);
 
 	*entry = *from;
-	entry->key.p = p;
-	if (from->key.n)
-		memcpy(p, from->key.p, from->key.n);
-	entry->value.p = p + from->key.n;
-	if (from->value.n)
-		memcpy(p + from->key.n, from->value.p, from->value.n);
+	entry->key.data = p;
+	if (from->key.len)
+		memcpy(p, from->key.data, from->key.len);
+	entry->value.data = p + from->key.len;
+	if (from->value.len)
+		memcpy(p + from->key.len, from->value.data, from->value.len);
 	return entry;
 }
 
@@ -153,17 +153,15 @@ static bool supersedes(const struct crdt_entry *a, const struct crdt_entry *b)
 static void toggle_checksum(struct crdt *d, const struct crdt_entry *entry)
 {
 	const struct hash_part parts[] = {
-		{ entry->key.p, entry->key.n },
-		{ entry->value.p, entry->value.n },
-		{ &entry->number, sizeof entry->number },
-		{ entry->tag, CRDT_TAG },
+		{ entry->key.data, entry->key.len },	    { entry->value.data, entry->value.len },
+		{ &entry->number, sizeof entry->number },   { entry->tag, CRDT_TAG },
 		{ &entry->removed, sizeof entry->removed },
 	};
 
 	d->checksums[entry->table] ^= xxh3_parts(parts, sizeof parts / sizeof *parts);
 }
 
-static void remove_key(struct crdt *d, unsigned table, struct span key)
+static void remove_key(struct crdt *d, unsigned table, struct bytes key)
 {
 	size_t from = find_index(d, table, key), to = from;
 
@@ -231,16 +229,16 @@ void crdt_merge(struct crdt *d, const struct crdt *other)
 
 /* ---- deltas ------------------------------------------------------------------------------ */
 
-static struct crdt_entry make_entry(enum crdt_table table, struct span key)
+static struct crdt_entry make_entry(enum crdt_table table, struct bytes key)
 {
 	const struct rule *r = &rules[table];
 	struct crdt_entry entry = { .table = (uint8_t)table, .type = r->type, .key = key };
 
-	AN(r->known && key.n <= CRDT_KEY_MAX && (r->key_len == 0 || r->key_len == key.n));
+	AN(r->known && key.len <= CRDT_KEY_MAX && (r->key_len == 0 || r->key_len == key.len));
 	return entry;
 }
 
-void crdt_raise(struct crdt *d, enum crdt_table table, struct span key, uint64_t number)
+void crdt_raise(struct crdt *d, enum crdt_table table, struct bytes key, uint64_t number)
 {
 	struct crdt_entry entry = make_entry(table, key);
 
@@ -249,17 +247,17 @@ void crdt_raise(struct crdt *d, enum crdt_table table, struct span key, uint64_t
 	merge_entry(d, &entry);
 }
 
-void crdt_write(struct crdt *d, enum crdt_table table, struct span key, struct span value)
+void crdt_write(struct crdt *d, enum crdt_table table, struct bytes key, struct bytes value)
 {
 	struct crdt_entry entry = make_entry(table, key);
 
-	AN(entry.type == CRDT_TYPE_LWW && value.n <= CRDT_VALUE_MAX);
+	AN(entry.type == CRDT_TYPE_LWW && value.len <= CRDT_VALUE_MAX);
 	entry.value = value;
 	remove_key(d, table, key); /* the last write within a delta wins */
 	merge_entry(d, &entry);
 }
 
-void crdt_add(struct crdt *d, enum crdt_table table, struct span key)
+void crdt_add(struct crdt *d, enum crdt_table table, struct bytes key)
 {
 	struct crdt_entry entry = make_entry(table, key);
 
@@ -267,7 +265,7 @@ void crdt_add(struct crdt *d, enum crdt_table table, struct span key)
 	merge_entry(d, &entry);
 }
 
-void crdt_remove(struct crdt *d, enum crdt_table table, struct span key,
+void crdt_remove(struct crdt *d, enum crdt_table table, struct bytes key,
 		 const struct crdt *observed)
 {
 	struct crdt_entry entry = make_entry(table, key);
@@ -309,7 +307,7 @@ static void encode_value(const struct crdt *d, size_t from, size_t to, struct bu
 		cbor_put_head(out, CBOR_ARRAY, 3);
 		cbor_put_head(out, CBOR_UINT, entry->number);
 		cbor_put_head(out, CBOR_UINT, entry->device);
-		cbor_put_bytes(out, CBOR_BYTES, entry->value.p, entry->value.n);
+		cbor_put_bytes(out, CBOR_BYTES, entry->value.data, entry->value.len);
 		break;
 	case CRDT_TYPE_ORSET:
 		cbor_put_head(out, CBOR_MAP, to - from);
@@ -341,7 +339,8 @@ void crdt_encode(const struct crdt *d, struct buf *out)
 		cbor_put_head(out, CBOR_MAP, count);
 		for (k = i; k < end; k = next) {
 			next = run_end(d, k, true);
-			cbor_put_bytes(out, CBOR_BYTES, d->entries[k]->key.p, d->entries[k]->key.n);
+			cbor_put_bytes(out, CBOR_BYTES, d->entries[k]->key.data,
+				       d->entries[k]->key.len);
 			encode_value(d, k, next, out);
 		}
 	}
@@ -447,7 +446,7 @@ static void decode_table(struct reader *r, unsigned table)
 {
 	uint64_t n = cbor_expect(&r->c, CBOR_MAP);
 	struct fields f = { .c = &r->c };
-	struct span last = { NULL, 0 };
+	struct bytes last = { NULL, 0 };
 	bool first = true;
 
 	if (n == 0)
@@ -458,7 +457,7 @@ static void decode_table(struct reader *r, unsigned table)
 		entry.key = fields_bytes(&f, CRDT_KEY_MAX);
 		if (!first && compare_bytes(entry.key, last) <= 0)
 			r->c.bad = true;
-		if (rules[table].key_len && rules[table].key_len != entry.key.n)
+		if (rules[table].key_len && rules[table].key_len != entry.key.len)
 			r->c.bad = true;
 		last = entry.key;
 		decode_value(r, &entry);

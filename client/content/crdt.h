@@ -47,14 +47,14 @@ enum crdt_table { /* CRDT_READ and the others come from crdt.tbl */
 		  CRDT_TABLES
 };
 
-/* One value, or one tag of an ORSET element. The document owns the spans. */
+/* One value, or one tag of an ORSET element. The document owns the ranges. */
 struct crdt_entry {
 	uint8_t table, type;
 	bool removed;	       /* ORSET */
 	uint32_t device;       /* LWW */
 	uint64_t number;       /* MAX: the value; LWW: the Lamport timestamp */
 	uint8_t tag[CRDT_TAG]; /* ORSET */
-	struct span key, value;
+	struct bytes key, value;
 };
 
 /* A document. Entries are sorted by table, key length, key and tag. */
@@ -70,26 +70,26 @@ void crdt_release(struct crdt *d);
 
 /* ---- keys */
 
-static inline struct span crdt_conversation_key(uint8_t key[8], uint64_t id)
+static inline struct bytes crdt_conversation_key(uint8_t key[8], uint64_t id)
 {
 	put_be64(key, id);
-	return span_of(key, 8);
+	return bytes_of(key, 8);
 }
-static inline struct span crdt_message_key(uint8_t key[24], uint64_t sender,
-					   const uint8_t mid[CRDT_TAG])
+static inline struct bytes crdt_message_key(uint8_t key[24], uint64_t sender,
+					    const uint8_t mid[CRDT_TAG])
 {
 	put_be64(key, sender);
 	memcpy(key + 8, mid, CRDT_TAG);
-	return span_of(key, 24);
+	return bytes_of(key, 24);
 }
 
 /* ---- reading */
 
 /* Returns the entry for `key`, or NULL. The table must not be an ORSET. */
-const struct crdt_entry *crdt_find(const struct crdt *d, enum crdt_table table, struct span key);
+const struct crdt_entry *crdt_find(const struct crdt *d, enum crdt_table table, struct bytes key);
 
 /* Returns true if `key` is an element of an ORSET or GSET table. */
-bool crdt_has(const struct crdt *d, enum crdt_table table, struct span key);
+bool crdt_has(const struct crdt *d, enum crdt_table table, struct bytes key);
 
 /* Returns the index at which a table's entries start in d->entries. To iterate, continue while
  * the index is below d->n and the table matches, and skip removed entries. */
@@ -101,12 +101,12 @@ uint64_t crdt_max_lamport(const struct crdt *d);
 /* ---- building a delta in `d`, which starts empty ----------------------------------------- */
 
 /* Raises a MAX value to at least `number`. */
-void crdt_raise(struct crdt *d, enum crdt_table table, struct span key, uint64_t number);
+void crdt_raise(struct crdt *d, enum crdt_table table, struct bytes key, uint64_t number);
 /* Sets an LWW register to a value of at most CRDT_VALUE_MAX bytes. */
-void crdt_write(struct crdt *d, enum crdt_table table, struct span key, struct span value);
-void crdt_add(struct crdt *d, enum crdt_table table, struct span key); /* ORSET or GSET */
+void crdt_write(struct crdt *d, enum crdt_table table, struct bytes key, struct bytes value);
+void crdt_add(struct crdt *d, enum crdt_table table, struct bytes key); /* ORSET or GSET */
 /* Removes an ORSET element by marking the tags that it has in `observed`, the current document. */
-void crdt_remove(struct crdt *d, enum crdt_table table, struct span key,
+void crdt_remove(struct crdt *d, enum crdt_table table, struct bytes key,
 		 const struct crdt *observed);
 
 /* ---- merging */

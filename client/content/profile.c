@@ -8,19 +8,20 @@ enum { FIELD_VERSION = 1, FIELD_NAME, FIELD_PICTURE };
 
 void profile_encode(const struct user_profile *p, struct buf *out)
 {
-	cbor_put_head(out, CBOR_MAP, 1u + (p->name.n != 0) + (p->picture.n != 0) + p->n_unknown);
+	cbor_put_head(out, CBOR_MAP,
+		      1u + (p->name.len != 0) + (p->picture.len != 0) + p->n_unknown);
 	fields_put_uint(out, FIELD_VERSION, p->version);
-	if (p->name.n)
+	if (p->name.len)
 		fields_put_text(out, FIELD_NAME, p->name);
-	if (p->picture.n)
-		fields_put_bytes(out, FIELD_PICTURE, p->picture.p, p->picture.n);
+	if (p->picture.len)
+		fields_put_bytes(out, FIELD_PICTURE, p->picture.data, p->picture.len);
 	if (p->n_unknown)
-		buf_put(out, p->unknown.p, p->unknown.n);
+		buf_put(out, p->unknown.data, p->unknown.len);
 }
 
-int profile_decode(struct user_profile *p, struct span bytes)
+int profile_decode(struct user_profile *p, struct bytes bytes)
 {
-	struct cursor c = cursor_of(bytes.p, bytes.n);
+	struct cursor c = cursor_of(bytes.data, bytes.len);
 	struct fields f = fields_begin(&c);
 
 	memset(p, 0, sizeof *p);
@@ -28,11 +29,11 @@ int profile_decode(struct user_profile *p, struct span bytes)
 	p->version = fields_uint(&f, VERSION_MAX);
 	if (fields_take(&f, FIELD_NAME)) {
 		p->name = fields_text(&f, PROFILE_NAME_LEN_MAX);
-		c.bad |= p->name.n == 0;
+		c.bad |= p->name.len == 0;
 	}
 	if (fields_take(&f, FIELD_PICTURE)) {
 		p->picture = fields_bytes(&f, CONTENT_PICTURE_MAX);
-		c.bad |= p->picture.n == 0;
+		c.bad |= p->picture.len == 0;
 	}
 	p->n_unknown = f.left;
 	p->unknown = fields_skip_rest(&f, FIELD_PICTURE);
@@ -69,7 +70,7 @@ void profile_encrypt(const uint8_t key[PROFILE_KEY_LEN], uint64_t account,
 	prim_wipe_buf(&plain);
 }
 
-int profile_decrypt(const uint8_t key[PROFILE_KEY_LEN], uint64_t account, struct span blob,
+int profile_decrypt(const uint8_t key[PROFILE_KEY_LEN], uint64_t account, struct bytes blob,
 		    struct user_profile *p, struct buf *storage)
 {
 	uint8_t blob_key[PRIM_KEY];
@@ -77,7 +78,7 @@ int profile_decrypt(const uint8_t key[PROFILE_KEY_LEN], uint64_t account, struct
 
 	memset(p, 0, sizeof *p);
 	derive_blob_key(blob_key, key);
-	rv = blob_decrypt(blob_key, account, blob.p, blob.n, storage);
+	rv = blob_decrypt(blob_key, account, blob.data, blob.len, storage);
 	prim_wipe(blob_key, sizeof blob_key);
-	return rv ? rv : profile_decode(p, span_of(storage->data, storage->len));
+	return rv ? rv : profile_decode(p, bytes_of(storage->data, storage->len));
 }

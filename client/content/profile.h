@@ -16,19 +16,19 @@
 
 enum { PROFILE_KEY_LEN = CONTENT_PROFILE_KEY_LEN, PROFILE_NAME_LEN_MAX = 128 };
 
-/* The struct does not own its spans; after decoding they point into the input. */
+/* The struct does not own its ranges; after decoding they point into the input. */
 struct user_profile {
 	uint64_t version; /* not 0 */
-	struct span name, picture;
+	struct bytes name, picture;
 	/* The encoded fields of a later version. They are kept, so that changing the name on an
 	 * older device does not remove them. */
-	struct span unknown;
+	struct bytes unknown;
 	uint64_t n_unknown;
 };
 
 void profile_encode(const struct user_profile *p, struct buf *out);
 /* Returns 0, or ERR_FORMAT after zeroing *p. */
-int profile_decode(struct user_profile *p, struct span bytes);
+int profile_decode(struct user_profile *p, struct bytes bytes);
 
 void profile_derive_key(uint8_t key[PROFILE_KEY_LEN], const uint8_t state_key[PRIM_KEY]);
 
@@ -37,7 +37,7 @@ void profile_encrypt(const uint8_t key[PROFILE_KEY_LEN], uint64_t account,
 		     const struct user_profile *p, struct rand *r, struct buf *out);
 /* Decrypts a blob into the empty `storage`, which the caller wipes, and decodes it. Returns 0,
  * ERR_CHECKSUM or ERR_FORMAT. */
-int profile_decrypt(const uint8_t key[PROFILE_KEY_LEN], uint64_t account, struct span blob,
+int profile_decrypt(const uint8_t key[PROFILE_KEY_LEN], uint64_t account, struct bytes blob,
 		    struct user_profile *p, struct buf *storage);
 
 #endif

@@ -126,14 +126,14 @@ static bool is_independent(int32_t previous, int32_t c)
 	return utf8proc_normalize_utf32(pair, 2, NFC) == 2;
 }
 
-void text_fold(struct buf *out, struct span text)
+void text_fold(struct buf *out, struct bytes text)
 {
-	const uint8_t *p = text.p, *end = text.n ? p + text.n : p, *segment = p;
+	const uint8_t *p = text.data, *end = text.len ? p + text.len : p, *segment = p;
 	size_t segment_out = 0; /* where the folded form of `segment` starts */
 	int32_t previous = 0;	/* the last folded character, or 0 if unknown */
 
 	buf_clear(out);
-	buf_reserve(out, text.n + 4);
+	buf_reserve(out, text.len + 4);
 	while (p < end) {
 		size_t len, room = (size_t)(end - p) + 4;
 		uint32_t fold;
@@ -178,7 +178,7 @@ void text_fold(struct buf *out, struct span text)
 	terminate(out);
 }
 
-bool text_contains(struct span text, const struct buf *needle, struct buf *scratch)
+bool text_contains(struct bytes text, const struct buf *needle, struct buf *scratch)
 {
 	if (!needle->len)
 		return true;
@@ -193,20 +193,20 @@ static bool is_space(int32_t c)
 	return (c >= '\t' && c <= '\r') || utf8proc_category(c) == UTF8PROC_CATEGORY_ZS;
 }
 
-static struct span trim(struct span s)
+static struct bytes trim(struct bytes s)
 {
-	size_t start = s.n, end = s.n, len;
+	size_t start = s.len, end = s.len, len;
 	int32_t c;
 
-	for (size_t i = 0; i < s.n; i += len) {
-		len = decode(s.p + i, s.n - i, &c);
+	for (size_t i = 0; i < s.len; i += len) {
+		len = decode(s.data + i, s.len - i, &c);
 		if (is_space(c))
 			continue;
-		if (start == s.n)
+		if (start == s.len)
 			start = i;
 		end = i + len;
 	}
-	return start == s.n ? span_of(NULL, 0) : span_of(s.p + start, end - start);
+	return start == s.len ? bytes_of(NULL, 0) : bytes_of(s.data + start, end - start);
 }
 
 /* The Hangul fillers are letters and the blank Braille pattern is a symbol, but all are blank. */
@@ -219,13 +219,13 @@ static bool is_visible(int32_t c)
 	       c != 0xffa0 && c != 0x2800;
 }
 
-static int check_name(struct span name, struct err *e)
+static int check_name(struct bytes name, struct err *e)
 {
 	bool visible = false;
 	int32_t c;
 
-	for (size_t i = 0; i < name.n;) {
-		i += decode(name.p + i, name.n - i, &c);
+	for (size_t i = 0; i < name.len;) {
+		i += decode(name.data + i, name.len - i, &c);
 		if (utf8proc_category(c) == UTF8PROC_CATEGORY_CC || c == 0x2028 || c == 0x2029)
 			return err_set(e, ERR_INVALID,
 				       "the name contains a control character or line break");
@@ -237,26 +237,26 @@ static int check_name(struct span name, struct err *e)
 	return visible ? 0 : err_set(e, ERR_INVALID, "the name is empty or invisible");
 }
 
-int text_normalize_name(struct buf *out, struct span name, size_t max, struct err *e)
+int text_normalize_name(struct buf *out, struct bytes name, size_t max, struct err *e)
 {
 	size_t len;
 	int rv;
 
 	buf_clear(out);
 	terminate(out);
-	if (!utf8_valid(name.p, name.n))
+	if (!utf8_valid(name.data, name.len))
 		return err_set(e, ERR_INVALID, "the name is not valid UTF-8");
 	name = trim(name);
 	rv = check_name(name, e);
 	if (rv)
 		return rv;
-	len = name.n;
+	len = name.len;
 	/* NFC shrinks text by less than a factor of 4, and no code point decomposes canonically
 	 * into more than twice as many code points as it has bytes. */
 	if (len / 4 <= max) {
 		int32_t *work = (void *)buf_reserve(out, (2 * len + 1) * sizeof *work);
 		utf8proc_ssize_t size = (utf8proc_ssize_t)len;
-		utf8proc_ssize_t n = utf8proc_decompose(name.p, size, work, 2 * size, NFC);
+		utf8proc_ssize_t n = utf8proc_decompose(name.data, size, work, 2 * size, NFC);
 
 		AN(n > 0 && n <= 2 * size);
 		len = (size_t)utf8proc_reencode(work, n, NFC);
@@ -269,15 +269,15 @@ int text_normalize_name(struct buf *out, struct span name, size_t max, struct er
 	return 0;
 }
 
-size_t text_prefix(struct span text, size_t max)
+size_t text_prefix(struct bytes text, size_t max)
 {
 	int32_t previous = 0, state = 0, c;
 	size_t boundary = 0, len;
 
-	if (text.n <= max)
-		return text.n;
+	if (text.len <= max)
+		return text.len;
 	for (size_t i = 0; i <= max; i += len) {
-		len = decode(text.p + i, text.n - i, &c);
+		len = decode(text.data + i, text.len - i, &c);
 		if (c < 0)
 			c = REPLACEMENT;
 		if (i && utf8proc_grapheme_break_stateful(previous, c, &state))
@@ -287,17 +287,18 @@ size_t text_prefix(struct span text, size_t max)
 	return boundary;
 }
 
-void text_compose(struct buf *out, struct span text)
+void text_compose(struct buf *out, struct bytes text)
 {
-	utf8proc_ssize_t n = utf8proc_decompose(text.p, (utf8proc_ssize_t)text.n, NULL, 0, NFC);
+	utf8proc_ssize_t n = utf8proc_decompose(text.data, (utf8proc_ssize_t)text.len, NULL, 0,
+						NFC);
 	int32_t *points;
 
 	buf_clear(out);
 	if (n <= 0) {
-		buf_put(out, text.p, text.n);
+		buf_put(out, text.data, text.len);
 		return;
 	}
 	points = (void *)buf_reserve(out, ((size_t)n + 1) * sizeof *points);
-	utf8proc_decompose(text.p, (utf8proc_ssize_t)text.n, points, n, NFC);
+	utf8proc_decompose(text.data, (utf8proc_ssize_t)text.len, points, n, NFC);
 	out->len = (size_t)utf8proc_reencode(points, n, NFC);
 }

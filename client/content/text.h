@@ -11,24 +11,24 @@
 /* Replaces the content of `out` with the form of `text` in which it is searched: NFKC_Casefold
  * (Unicode Standard Annex #44). Invalid bytes become U+FFFD. The result is NUL-terminated, which
  * out->len excludes. */
-void text_fold(struct buf *out, struct span text);
+void text_fold(struct buf *out, struct bytes text);
 
 /* Returns true if `text` contains `needle`, a result of text_fold(). `scratch` is reused between
  * calls, and the caller wipes it. */
-bool text_contains(struct span text, const struct buf *needle, struct buf *scratch);
+bool text_contains(struct bytes text, const struct buf *needle, struct buf *scratch);
 
 /* Replaces the content of `out` with the NUL-terminated canonical form of the name of a contact,
  * profile or group: NFC, without surrounding white space. Returns ERR_INVALID, with the cause, if
  * it is empty, invisible, longer than `max` bytes, not UTF-8, or has control characters, line
  * breaks or bidirectional overrides. */
-int text_normalize_name(struct buf *out, struct span name, size_t max, struct err *e);
+int text_normalize_name(struct buf *out, struct bytes name, size_t max, struct err *e);
 
 /* Replaces the content of `out` with `text` in NFC, or with a copy if it is not UTF-8. Leaves no
  * other copy in memory, so it suits passphrases. */
-void text_compose(struct buf *out, struct span text);
+void text_compose(struct buf *out, struct bytes text);
 
 /* Returns the length of the longest prefix of at most `max` bytes that ends between two grapheme
  * clusters (Unicode Standard Annex #29). */
-size_t text_prefix(struct span text, size_t max);
+size_t text_prefix(struct bytes text, size_t max);
 
 #endif

@@ -19,21 +19,6 @@
 
 #include <string.h>
 
-/* A borrowed byte range. p may be NULL if n is 0. */
-struct span {
-	const uint8_t *p;
-	size_t n;
-};
-
-static inline struct span span_of(const void *p, size_t n)
-{
-	return (struct span){ p, n };
-}
-static inline struct span span_text(const char *s)
-{
-	return (struct span){ (const uint8_t *)s, strlen(s) };
-}
-
 enum { FIELDS_DEPTH_MAX = 8 }; /* nesting of arrays and maps in the value of an unknown field */
 
 struct fields {
@@ -90,7 +75,7 @@ static inline void fields_skip_value(struct fields *f)
 }
 /* Skips the fields that a later version has added after the last known key. Returns their
  * encoding. */
-static inline struct span fields_skip_rest(struct fields *f, unsigned last_known)
+static inline struct bytes fields_skip_rest(struct fields *f, unsigned last_known)
 {
 	const uint8_t *start = f->c->p;
 
@@ -99,7 +84,7 @@ static inline struct span fields_skip_rest(struct fields *f, unsigned last_known
 		fields_next_key(f);
 		fields_skip_value(f);
 	}
-	return span_of(start, (size_t)(f->c->p - start));
+	return bytes_of(start, (size_t)(f->c->p - start));
 }
 /* These functions read a value: exactly n bytes, up to `max` bytes, up to `max` bytes of UTF-8,
  * or an integer up to `max`. */
@@ -113,18 +98,18 @@ static inline void fields_exact(struct fields *f, void *out, size_t n)
 	else
 		f->c->bad = true;
 }
-static inline struct span fields_bytes(struct fields *f, size_t max)
+static inline struct bytes fields_bytes(struct fields *f, size_t max)
 {
-	struct span s;
+	struct bytes s;
 
-	s.p = cbor_string(f->c, CBOR_BYTES, max, &s.n);
+	s.data = cbor_string(f->c, CBOR_BYTES, max, &s.len);
 	return s;
 }
-static inline struct span fields_text(struct fields *f, size_t max)
+static inline struct bytes fields_text(struct fields *f, size_t max)
 {
-	struct span s;
+	struct bytes s;
 
-	s.p = cbor_string(f->c, CBOR_TEXT, max, &s.n);
+	s.data = cbor_string(f->c, CBOR_TEXT, max, &s.len);
 	return s;
 }
 static inline uint64_t fields_uint(struct fields *f, uint64_t max)
@@ -147,10 +132,10 @@ static inline void fields_put_bytes(struct buf *b, unsigned key, const void *p, 
 	cbor_put_head(b, CBOR_UINT, key);
 	cbor_put_bytes(b, CBOR_BYTES, p, n);
 }
-static inline void fields_put_text(struct buf *b, unsigned key, struct span s)
+static inline void fields_put_text(struct buf *b, unsigned key, struct bytes s)
 {
 	cbor_put_head(b, CBOR_UINT, key);
-	cbor_put_bytes(b, CBOR_TEXT, s.p, s.n);
+	cbor_put_bytes(b, CBOR_TEXT, s.data, s.len);
 }
 
 #endif

@@ -14,10 +14,10 @@ const struct key_wrap_cost key_wrap_moderate = { crypto_pwhash_OPSLIMIT_MODERATE
 const struct key_wrap_cost key_wrap_sensitive = { crypto_pwhash_OPSLIMIT_SENSITIVE,
 						  crypto_pwhash_MEMLIMIT_SENSITIVE / 1024 };
 
-static int derive_key(uint8_t key[PRIM_KEY], struct span pass, struct key_wrap_cost cost,
+static int derive_key(uint8_t key[PRIM_KEY], struct bytes pass, struct key_wrap_cost cost,
 		      const uint8_t salt[SALT_LEN], struct err *e)
 {
-	if (crypto_pwhash(key, PRIM_KEY, (const char *)pass.p, pass.n, salt, cost.passes,
+	if (crypto_pwhash(key, PRIM_KEY, (const char *)pass.data, pass.len, salt, cost.passes,
 			  (size_t)cost.memory_kib * 1024, crypto_pwhash_ALG_ARGON2ID13))
 		return err_set(e, ERR_NOMEM,
 			       "cannot derive a key from the passphrase: cannot allocate %u MiB",
@@ -25,7 +25,7 @@ static int derive_key(uint8_t key[PRIM_KEY], struct span pass, struct key_wrap_c
 	return 0;
 }
 
-int key_wrap_encrypt(struct buf *out, const char *purpose, struct span passphrase,
+int key_wrap_encrypt(struct buf *out, const char *purpose, struct bytes passphrase,
 		     struct key_wrap_cost cost, const void *secret, size_t n, struct rand *r,
 		     struct err *e)
 {
@@ -33,7 +33,7 @@ int key_wrap_encrypt(struct buf *out, const char *purpose, struct span passphras
 	uint8_t ciphertext[KEY_WRAP_SECRET_MAX + PRIM_AEAD_TAG];
 
 	AN(n <= KEY_WRAP_SECRET_MAX);
-	if (passphrase.n == 0)
+	if (passphrase.len == 0)
 		return err_set(e, ERR_INVALID, "cannot encrypt key: the passphrase is empty");
 	rand_fill(r, salt, sizeof salt);
 	rand_fill(r, nonce, sizeof nonce);
@@ -51,13 +51,13 @@ int key_wrap_encrypt(struct buf *out, const char *purpose, struct span passphras
 	return 0;
 }
 
-int key_wrap_decrypt(struct cursor *c, const char *purpose, struct span passphrase, void *secret,
+int key_wrap_decrypt(struct cursor *c, const char *purpose, struct bytes passphrase, void *secret,
 		     size_t max, size_t *n, struct err *e)
 {
 	uint8_t key[PRIM_KEY], salt[SALT_LEN], nonce[PRIM_AEAD_NONCE];
 	struct fields f = fields_begin(c);
 	struct key_wrap_cost cost;
-	struct span ciphertext;
+	struct bytes ciphertext;
 	uint64_t version;
 	int rv;
 
@@ -80,7 +80,7 @@ int key_wrap_decrypt(struct cursor *c, const char *purpose, struct span passphra
 	fields_require(&f, 6);
 	ciphertext = fields_bytes(&f, max + PRIM_AEAD_TAG);
 	fields_end(&f);
-	if (c->bad || ciphertext.n < PRIM_AEAD_TAG || cost.passes < crypto_pwhash_OPSLIMIT_MIN ||
+	if (c->bad || ciphertext.len < PRIM_AEAD_TAG || cost.passes < crypto_pwhash_OPSLIMIT_MIN ||
 	    cost.memory_kib < crypto_pwhash_MEMLIMIT_MIN / 1024)
 		return err_set(e, ERR_FORMAT, "cannot decrypt key: the data is corrupt");
 	if (cost.passes > key_wrap_sensitive.passes ||
@@ -91,16 +91,16 @@ int key_wrap_decrypt(struct cursor *c, const char *purpose, struct span passphra
 			       cost.memory_kib / 1024);
 	if (derive_key(key, passphrase, cost, salt, e))
 		return ERR_NOMEM;
-	rv = prim_aead_decrypt(secret, key, nonce, purpose, strlen(purpose) + 1, ciphertext.p,
-			       ciphertext.n);
+	rv = prim_aead_decrypt(secret, key, nonce, purpose, strlen(purpose) + 1, ciphertext.data,
+			       ciphertext.len);
 	prim_wipe(key, sizeof key);
 	if (rv)
 		return err_set(e, ERR_PERM, "cannot decrypt key: wrong passphrase");
-	*n = ciphertext.n - PRIM_AEAD_TAG;
+	*n = ciphertext.len - PRIM_AEAD_TAG;
 	return 0;
 }
 
-int key_wrap_hash_pin(uint8_t lock[PRIM_KEY], struct span pin, const uint8_t salt[16],
+int key_wrap_hash_pin(uint8_t lock[PRIM_KEY], struct bytes pin, const uint8_t salt[16],
 		      struct err *e)
 {
 	return derive_key(lock, pin, (struct key_wrap_cost){ 3, 64 * 1024 }, salt, e);

@@ -25,19 +25,19 @@ enum { KEY_WRAP_SECRET_MAX = 1024 };
 /* Wraps n <= KEY_WRAP_SECRET_MAX bytes and appends the result. The passphrase must be UTF-8 in
  * NFC, so that all input methods produce the same bytes. Returns ERR_INVALID if it is empty, or
  * ERR_NOMEM if Argon2id cannot allocate its memory. */
-int key_wrap_encrypt(struct buf *out, const char *purpose, struct span passphrase,
+int key_wrap_encrypt(struct buf *out, const char *purpose, struct bytes passphrase,
 		     struct key_wrap_cost cost, const void *secret, size_t n, struct rand *r,
 		     struct err *e);
 
 /* Unwraps a secret of at most `max` bytes. Returns ERR_PERM if the passphrase or purpose is
  * wrong or the ciphertext is corrupt, ERR_TOO_LARGE if the cost exceeds key_wrap_sensitive, or
  * ERR_FORMAT, ERR_VERSION or ERR_NOMEM. */
-int key_wrap_decrypt(struct cursor *c, const char *purpose, struct span passphrase, void *secret,
+int key_wrap_decrypt(struct cursor *c, const char *purpose, struct bytes passphrase, void *secret,
 		     size_t max, size_t *n, struct err *e);
 
 /* Hashes a registration lock PIN for the server, using Argon2id with 3 passes over 64 MiB.
  * Returns 0 or ERR_NOMEM. */
-int key_wrap_hash_pin(uint8_t lock[PRIM_KEY], struct span pin, const uint8_t salt[16],
+int key_wrap_hash_pin(uint8_t lock[PRIM_KEY], struct bytes pin, const uint8_t salt[16],
 		      struct err *e);
 
 #endif

@@ -53,13 +53,13 @@ static void build_ad(struct ad *ad, const struct vault_context *context)
 {
 	uint8_t *p = ad->bytes + sizeof AD_LABEL;
 
-	AN(context->row.n <= VAULT_ROW_KEY_MAX);
+	AN(context->row.len <= VAULT_ROW_KEY_MAX);
 	memcpy(ad->bytes, AD_LABEL, sizeof AD_LABEL);
 	put_be32(p, context->table);
 	p += 4;
-	if (context->row.n)
-		memcpy(p, context->row.p, context->row.n);
-	p += context->row.n;
+	if (context->row.len)
+		memcpy(p, context->row.data, context->row.len);
+	p += context->row.len;
 	put_be64(p, context->version);
 	ad->n = (size_t)(p + 8 - ad->bytes);
 }
@@ -93,7 +93,7 @@ int vault_decrypt(const struct vault *v, const struct vault_context *context, co
 
 /* ---- the key file */
 
-int vault_export_key(const struct vault *v, const struct span *passphrase,
+int vault_export_key(const struct vault *v, const struct bytes *passphrase,
 		     struct key_wrap_cost cost, struct rand *r, struct buf *out, struct err *e)
 {
 	uint8_t sum[SHA256_LEN];
@@ -117,7 +117,7 @@ int vault_export_key(const struct vault *v, const struct span *passphrase,
 	return 0;
 }
 
-static int decode_key(struct fields *f, uint8_t key[PRIM_KEY], const struct span *passphrase,
+static int decode_key(struct fields *f, uint8_t key[PRIM_KEY], const struct bytes *passphrase,
 		      struct err *e)
 {
 	uint8_t sum[SHA256_LEN], check[CHECKSUM_LEN];
@@ -143,7 +143,7 @@ static int decode_key(struct fields *f, uint8_t key[PRIM_KEY], const struct span
 	return 0;
 }
 
-int vault_import_key(struct vault **out, const void *file, size_t n, const struct span *passphrase,
+int vault_import_key(struct vault **out, const void *file, size_t n, const struct bytes *passphrase,
 		     struct err *e)
 {
 	struct cursor c = cursor_of(file, n);

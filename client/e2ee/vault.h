@@ -27,7 +27,7 @@ void vault_free(struct vault *v);
 
 struct vault_context {
 	uint32_t table;
-	struct span row; /* row key, at most VAULT_ROW_KEY_MAX bytes */
+	struct bytes row; /* row key, at most VAULT_ROW_KEY_MAX bytes */
 	uint64_t version;
 };
 /* Encrypts a row and appends n + VAULT_OVERHEAD bytes to `out`. */
@@ -45,12 +45,12 @@ void vault_derive(const struct vault *v, const char *label, uint8_t *out, size_t
 /* Appends the contents of the key file (CBOR, notation in fields.h). With a passphrase this is
  * {1 version u = 1, 4 wrapped key (key_wrap.h)}. If `passphrase` is NULL it is {1 version u =
  * 1, 2 key b32, 3 truncated SHA-256 of the key b8}, and `out` must be wiped. */
-int vault_export_key(const struct vault *v, const struct span *passphrase,
+int vault_export_key(const struct vault *v, const struct bytes *passphrase,
 		     struct key_wrap_cost cost, struct rand *r, struct buf *out, struct err *e);
 
 /* Creates a vault from the contents of a key file. Returns ERR_PERM if the passphrase is wrong
  * or missing, or another error of key_wrap_decrypt(). */
-int vault_import_key(struct vault **out, const void *file, size_t n, const struct span *passphrase,
+int vault_import_key(struct vault **out, const void *file, size_t n, const struct bytes *passphrase,
 		     struct err *e);
 
 #endif

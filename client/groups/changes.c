@@ -30,9 +30,10 @@ static void describe_group(struct quipu *q, void *result, struct quipu_group *g,
 	g->title = info ? result_copy(result, info->title, strlen(info->title)) : "";
 	if (info)
 		group_info_get(q, info, &d, &picture);
-	if (d.picture.n)
-		g->picture = (struct quipu_picture){ result_copy(result, d.picture.p, d.picture.n),
-						     d.picture.n };
+	if (d.picture.len)
+		g->picture = (struct quipu_picture){
+			result_copy(result, d.picture.data, d.picture.len), d.picture.len
+		};
 	prim_wipe_buf(&picture);
 	if (!s)
 		return;
@@ -185,7 +186,7 @@ static void poll_change(struct runtime_op *op)
 	/* The title in an invitation is unverified, and serves until a member supplies one. */
 	if (*c->title && info && !*info->title)
 		names_set_group_info(op->q, info,
-				     &(struct group_details){ .title = span_text(c->title) }, 1);
+				     &(struct group_details){ .title = bytes_text(c->title) }, 1);
 	if (c->code)
 		return_invitation(c, info);
 	/* The server takes any change by a member as its consent. An account that is a member after
@@ -270,7 +271,7 @@ static int check_info(const char *title, const struct quipu_picture *picture, st
 {
 	struct err e;
 
-	if (title && text_normalize_name(text, span_text(title), QUIPU_NAME_MAX, &e))
+	if (title && text_normalize_name(text, bytes_text(title), QUIPU_NAME_MAX, &e))
 		return runtime_op_reject(user, QUIPU_ERR_INVALID, "name", "invalid group name: %s",
 					 e.msg);
 	if (picture && picture->size > QUIPU_PICTURE_MAX)
@@ -289,9 +290,9 @@ static void submit_info(struct change_op *c, struct sessions_group_request reque
 	uint8_t key[PRIM_KEY];
 
 	rand_fill(c->op.q->rand, key, sizeof key);
-	d.key = span_of(key, sizeof key);
+	d.key = bytes_of(key, sizeof key);
 	group_details_encrypt(&d, c->group, &ciphertext);
-	request.data = span_of(ciphertext.data, ciphertext.len);
+	request.data = buf_bytes(&ciphertext);
 	submit(c, &request);
 	if (c->submitted)
 		groups_save_draft(c->op.q, c->group, &d);
@@ -314,7 +315,7 @@ int quipu_group_create(struct quipu *q, const char *title, const struct quipu_pi
 		struct group_details d = { .title = { text.data, text.len } };
 
 		if (picture)
-			d.picture = span_of(picture->data, picture->size);
+			d.picture = bytes_of(picture->data, picture->size);
 		*group = c->group;
 		submit_info(c, request, d);
 	}
@@ -342,9 +343,9 @@ int quipu_group_set_info(struct quipu *q, uint64_t group, const char *title,
 	if (info)
 		group_info_get(q, info, &d, &old_picture);
 	if (title)
-		d.title = span_of(text.data, text.len);
+		d.title = buf_bytes(&text);
 	if (picture)
-		d.picture = span_of(picture->data, picture->size);
+		d.picture = bytes_of(picture->data, picture->size);
 	if (!title && !(info && s && (!s->title_len || group_info_is_current(info, s))))
 		runtime_op_fail(
 			&c->op, QUIPU_ERR_BUSY, "group-info",

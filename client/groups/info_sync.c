@@ -109,7 +109,7 @@ static void apply_draft(struct quipu *q, struct group_info *info, const struct g
 	struct group_details d;
 
 	if (db_value_get(q->db, DB_VALUE_GROUP_DRAFT, info->id, &b) == 0 &&
-	    group_details_decode(&d, span_of(b.data, b.len)) && group_details_match(&d, s)) {
+	    group_details_decode(&d, buf_bytes(&b)) && group_details_match(&d, s)) {
 		info->flags |= GROUP_ANNOUNCE;
 		names_set_group_info(q, info, &d, 0);
 		db_value_put(q->db, DB_VALUE_GROUP_DRAFT, info->id, NULL, 0);
@@ -279,7 +279,7 @@ static void on_answer(struct quipu *q, uint64_t from, const struct content *c)
 	confirmation = xmalloc(sizeof *confirmation);
 	confirmation->account = from;
 	confirmation->epoch = (uint32_t)c->version;
-	memcpy(confirmation->hash, c->hash.p, SHA256_LEN);
+	memcpy(confirmation->hash, c->hash.data, SHA256_LEN);
 	free(map_put(&q->groups->confirmations, c->group, confirmation));
 }
 
@@ -329,7 +329,7 @@ static void send_answer(struct quipu *q, const struct query *query, const struct
 	struct content c = { .kind = CONTENT_GROUP_ANSWER,
 			     .group = s->group,
 			     .version = s->epoch,
-			     .hash = span_of(s->hash, sizeof s->hash) };
+			     .hash = bytes_of(s->hash, sizeof s->hash) };
 	struct buf picture = BUF_INIT;
 	uint64_t seq;
 

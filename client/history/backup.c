@@ -28,7 +28,7 @@ static int normalize_passphrase(struct buf *out, const char *passphrase, struct 
 {
 	if (!passphrase || !*passphrase)
 		return err_set(e, ERR_PERM, "the passphrase is empty");
-	text_compose(out, span_text(passphrase));
+	text_compose(out, bytes_text(passphrase));
 	return 0;
 }
 
@@ -47,14 +47,14 @@ struct saving {
 	uint64_t messages;
 };
 
-static void add_record(struct saving *s, enum archive_kind kind, struct span data)
+static void add_record(struct saving *s, enum archive_kind kind, struct bytes data)
 {
 	if (!s->err.code)
 		backup_stream_add(&s->stream, kind, data, &s->err);
 	s->messages += kind == ARCHIVE_MESSAGE;
 }
 
-static void add_contact(void *arg, struct span record)
+static void add_contact(void *arg, struct bytes record)
 {
 	add_record(arg, ARCHIVE_CONTACT, record);
 }
@@ -67,11 +67,11 @@ static void add_all(struct quipu *q, struct saving *s)
 
 	buf_reserve(&b, ARCHIVE_RAW_MAX);
 	crdt_encode(runtime_account_state(q), &b);
-	add_record(s, ARCHIVE_STATE, span_of(b.data, b.len));
+	add_record(s, ARCHIVE_STATE, buf_bytes(&b));
 	contacts_export(q, add_contact, s);
 	while (!s->err.code && (type = timeline_export(q, &cursor, 0, &b)) != TIMELINE_RECORD_NONE)
 		add_record(s, type == TIMELINE_RECORD_MESSAGE ? ARCHIVE_MESSAGE : ARCHIVE_TIMELINE,
-			   span_of(b.data, b.len));
+			   buf_bytes(&b));
 	prim_wipe_buf(&b);
 }
 
@@ -99,8 +99,8 @@ int history_backup(struct quipu *q, const struct backup_file *file, const char *
 	if (rv)
 		return rv;
 	if (!normalize_passphrase(&secret, passphrase, &s.err) &&
-	    !backup_stream_create(&s.stream, q->account, span_of(secret.data, secret.len),
-				  key_wrap_moderate, q->rand, &s.err))
+	    !backup_stream_create(&s.stream, q->account, buf_bytes(&secret), key_wrap_moderate,
+				  q->rand, &s.err))
 		rv = add_snapshot(q, &s, error);
 	if (!rv && (s.err.code || backup_stream_finish(&s.stream, &s.err)))
 		rv = fail(error, "write the backup", name, &s.err);
@@ -122,9 +122,9 @@ static bool has_key(const struct crdt *state, const struct crdt_entry *entry)
 		return crdt_find(state, entry->table, entry->key);
 	for (i = crdt_first(state, entry->table);
 	     i < state->n && state->entries[i]->table == entry->table; i++) {
-		struct span key = state->entries[i]->key;
+		struct bytes key = state->entries[i]->key;
 
-		if (key.n == entry->key.n && memcmp(key.p, entry->key.p, key.n) == 0)
+		if (key.len == entry->key.len && memcmp(key.data, entry->key.data, key.len) == 0)
 			return true;
 	}
 	return false;
@@ -144,7 +144,7 @@ static bool add_if_missing(struct crdt *delta, const struct crdt *state,
 		if (current && current->number >= entry->number)
 			return false;
 		crdt_raise(delta, entry->table, entry->key, entry->number);
-	} else if (has_key(state, entry) || (entry->type == CRDT_TYPE_LWW && !entry->value.n)) {
+	} else if (has_key(state, entry) || (entry->type == CRDT_TYPE_LWW && !entry->value.len)) {
 		return false;
 	} else if (entry->type == CRDT_TYPE_LWW) {
 		crdt_write(delta, entry->table, entry->key, entry->value);
@@ -171,7 +171,8 @@ static int restore_state(struct quipu *q, const struct crdt *saved, struct quipu
 		crdt_init(&delta);
 		for (; i < saved->n && size < DELTA_MAX; i++)
 			if (add_if_missing(&delta, state, saved->entries[i]))
-				size += 32 + saved->entries[i]->key.n + saved->entries[i]->value.n;
+				size += 32 + saved->entries[i]->key.len +
+					saved->entries[i]->value.len;
 		if (account_state_update(q->sessions, &delta, &e))
 			rv = runtime_fail_err(error, &e);
 		crdt_release(&delta);
@@ -200,7 +201,7 @@ static int verify_file(struct restoring *r, struct err *e)
 
 		while (!rv && archive_next(&c, &record))
 			if (record.kind == ARCHIVE_STATE && !r->state.n)
-				rv = crdt_decode(&r->state, record.data.p, record.data.n, e);
+				rv = crdt_decode(&r->state, record.data.data, record.data.len, e);
 	}
 	return rv == ERR_FORMAT ? err_set(e, ERR_CORRUPT, "its settings are malformed") : rv;
 }
@@ -265,7 +266,7 @@ int history_restore(struct quipu *q, const struct backup_file *file, const char 
 		return rv;
 	crdt_init(&r.state);
 	if (normalize_passphrase(&secret, passphrase, &e) ||
-	    backup_stream_open(&r.stream, span_of(secret.data, secret.len), &e))
+	    backup_stream_open(&r.stream, buf_bytes(&secret), &e))
 		rv = fail(error, "restore", name, &e);
 	else
 		rv = restore_file(q, &r, name, error);

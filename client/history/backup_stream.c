@@ -60,7 +60,7 @@ static int write_frame(struct backup_stream *s, struct err *e)
 	return write_sized(s, e);
 }
 
-int backup_stream_create(struct backup_stream *s, uint64_t account, struct span passphrase,
+int backup_stream_create(struct backup_stream *s, uint64_t account, struct bytes passphrase,
 			 struct key_wrap_cost cost, struct rand *r, struct err *e)
 {
 	uint8_t head[MAGIC_SIZE + 4] = MAGIC, secret[SECRET_SIZE];
@@ -79,7 +79,7 @@ int backup_stream_create(struct backup_stream *s, uint64_t account, struct span 
 	return rv ? rv : write_sized(s, e);
 }
 
-int backup_stream_add(struct backup_stream *s, enum archive_kind kind, struct span data,
+int backup_stream_add(struct backup_stream *s, enum archive_kind kind, struct bytes data,
 		      struct err *e)
 {
 	int rv;
@@ -134,7 +134,7 @@ static int read_sized(struct backup_stream *s, size_t max, struct err *e)
 	return read_exactly(s, buf_extend(&s->frame, n), n, e);
 }
 
-static int unwrap_secret(struct backup_stream *s, struct span passphrase, struct err *e)
+static int unwrap_secret(struct backup_stream *s, struct bytes passphrase, struct err *e)
 {
 	struct cursor c = cursor_of(s->frame.data, s->frame.len);
 	uint8_t secret[SECRET_SIZE];
@@ -155,7 +155,7 @@ static int unwrap_secret(struct backup_stream *s, struct span passphrase, struct
 	return rv;
 }
 
-int backup_stream_open(struct backup_stream *s, struct span passphrase, struct err *e)
+int backup_stream_open(struct backup_stream *s, struct bytes passphrase, struct err *e)
 {
 	uint8_t head[MAGIC_SIZE + 4];
 	int rv = read_exactly(s, head, sizeof head, e);
@@ -188,7 +188,7 @@ int backup_stream_next(struct backup_stream *s, struct buf *records, bool *end, 
 		return fail_damaged(s, e);
 	n = s->frame.len - PRIM_AEAD_TAG;
 	if (n)
-		return archive_unpack(span_of(s->frame.data, n), records) ? fail_damaged(s, e) : 0;
+		return archive_unpack(bytes_of(s->frame.data, n), records) ? fail_damaged(s, e) : 0;
 	rv = s->file->read(s->file->arg, s->offset, &byte, 1, &n, e);
 	if (!rv && n)
 		rv = err_set(e, ERR_CORRUPT, "the file has extra data after byte %" PRIu64,

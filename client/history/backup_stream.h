@@ -36,16 +36,16 @@ struct backup_stream {
 void backup_stream_release(struct backup_stream *s);
 
 /* Writes the header. The passphrase is as in key_wrap_encrypt(), whose errors this returns. */
-int backup_stream_create(struct backup_stream *s, uint64_t account, struct span passphrase,
+int backup_stream_create(struct backup_stream *s, uint64_t account, struct bytes passphrase,
 			 struct key_wrap_cost cost, struct rand *r, struct err *e);
 /* Adds a record of at most ARCHIVE_RAW_MAX - 16 bytes. */
-int backup_stream_add(struct backup_stream *s, enum archive_kind kind, struct span data,
+int backup_stream_add(struct backup_stream *s, enum archive_kind kind, struct bytes data,
 		      struct err *e);
 int backup_stream_finish(struct backup_stream *s, struct err *e);
 
 /* Reads the header and sets s->account. Returns ERR_VERSION if the file is not a backup of a
  * supported version, ERR_PERM for a wrong passphrase, ERR_CORRUPT or ERR_NOMEM. */
-int backup_stream_open(struct backup_stream *s, struct span passphrase, struct err *e);
+int backup_stream_open(struct backup_stream *s, struct bytes passphrase, struct err *e);
 /* Unpacks the next block as archive_unpack() does, or sets *end after the last one and returns
  * to the first. Returns ERR_CORRUPT if the file is damaged, truncated or extended. */
 int backup_stream_next(struct backup_stream *s, struct buf *records, bool *end, struct err *e);

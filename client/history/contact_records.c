@@ -5,7 +5,7 @@
 #include "client/history/contact_records.h"
 #include "client/runtime/runtime.h"
 
-static void collect_id(void *arg, uint64_t id, struct span value)
+static void collect_id(void *arg, uint64_t id, struct bytes value)
 {
 	(void)value;
 	buf_u64(arg, id);
@@ -42,7 +42,7 @@ static bool encode_group(struct quipu *q, uint64_t group, struct buf *out)
 	return true;
 }
 
-void contacts_export(struct quipu *q, void (*put)(void *arg, struct span record), void *arg)
+void contacts_export(struct quipu *q, void (*put)(void *arg, struct bytes record), void *arg)
 {
 	struct buf ids = BUF_INIT;
 	size_t at;
@@ -54,15 +54,15 @@ void contacts_export(struct quipu *q, void (*put)(void *arg, struct span record)
 		struct buf b = BUF_INIT;
 
 		if (is_group_id(id) ? encode_group(q, id, &b) : encode_profile(q, id, &b))
-			put(arg, span_of(b.data, b.len));
+			put(arg, buf_bytes(&b));
 		prim_wipe_buf(&b);
 	}
 	buf_release(&ids);
 }
 
-bool exported_record_decode(struct exported_record *r, struct span bytes)
+bool exported_record_decode(struct exported_record *r, struct bytes bytes)
 {
-	struct cursor c = cursor_of(bytes.p, bytes.n);
+	struct cursor c = cursor_of(bytes.data, bytes.len);
 	uint8_t type = cursor_u8(&c);
 
 	memset(r, 0, sizeof *r);
@@ -72,13 +72,13 @@ bool exported_record_decode(struct exported_record *r, struct span bytes)
 		r->suffix = cursor_u8(&c);
 		r->member = cursor_u8(&c);
 		return !c.bad && is_group_id(r->id) &&
-		       group_details_decode(&r->details, span_of(c.p, cursor_left(&c)));
+		       group_details_decode(&r->details, bytes_of(c.p, cursor_left(&c)));
 	}
 	r->type = EXPORTED_PROFILE;
-	r->profile_key.p = cursor_lv(&c, PROFILE_KEY_LEN, &r->profile_key.n);
+	r->profile_key.data = cursor_lv(&c, PROFILE_KEY_LEN, &r->profile_key.len);
 	return !c.bad && type == EXPORTED_PROFILE && r->id && !is_group_id(r->id) &&
-	       (r->profile_key.n == 0 || r->profile_key.n == PROFILE_KEY_LEN) &&
-	       profile_decode(&r->profile, span_of(c.p, cursor_left(&c))) == 0;
+	       (r->profile_key.len == 0 || r->profile_key.len == PROFILE_KEY_LEN) &&
+	       profile_decode(&r->profile, bytes_of(c.p, cursor_left(&c))) == 0;
 }
 
 /* The record's info may be outdated, so it replaces existing info only if it is current. */
@@ -96,7 +96,7 @@ static void import_group(struct quipu *q, const struct exported_record *r)
 		group_info_save(q, info);
 }
 
-void contacts_import(struct quipu *q, struct span record)
+void contacts_import(struct quipu *q, struct bytes record)
 {
 	struct exported_record r;
 
@@ -105,5 +105,5 @@ void contacts_import(struct quipu *q, struct span record)
 	if (r.type == EXPORTED_GROUP)
 		import_group(q, &r);
 	else
-		profiles_import(q, r.id, &r.profile, r.profile_key.n ? r.profile_key.p : NULL);
+		profiles_import(q, r.id, &r.profile, r.profile_key.len ? r.profile_key.data : NULL);
 }

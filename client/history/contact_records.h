@@ -9,11 +9,11 @@
 #include "client/contacts/group_info.h"
 #include "client/content/profile.h"
 
-/* The spans point into the input. */
+/* The ranges point into the input. */
 struct exported_record {
 	enum { EXPORTED_PROFILE = 1, EXPORTED_GROUP } type;
 	uint64_t id;
-	struct span profile_key;
+	struct bytes profile_key;
 	struct user_profile profile;
 	uint8_t suffix;
 	bool member; /* this account belonged to the group at the time */
@@ -21,11 +21,11 @@ struct exported_record {
 };
 
 /* Returns false if the record is malformed or has an unknown type. */
-bool exported_record_decode(struct exported_record *r, struct span bytes);
+bool exported_record_decode(struct exported_record *r, struct bytes bytes);
 
 /* Append and merge the group titles and the profiles that this device knows, for a backup or a
  * linked device. Each record passed to `put` is at most 32 KiB, and is merged on its own. */
-void contacts_export(struct quipu *q, void (*put)(void *arg, struct span record), void *arg);
-void contacts_import(struct quipu *q, struct span record);
+void contacts_export(struct quipu *q, void (*put)(void *arg, struct bytes record), void *arg);
+void contacts_import(struct quipu *q, struct bytes record);
 
 #endif

@@ -146,10 +146,10 @@ static void store_sender(struct quipu *q, const struct sender *s)
 	buf_release(&b);
 }
 
-static void load_sender(void *arg, uint64_t id, struct span value)
+static void load_sender(void *arg, uint64_t id, struct bytes value)
 {
 	struct history_transfer *t = arg;
-	struct cursor c = cursor_of(value.p, value.n);
+	struct cursor c = cursor_of(value.data, value.len);
 	struct sender s = { .device = (uint32_t)id, .transfer = cursor_u64(&c) };
 	unsigned i;
 
@@ -239,7 +239,7 @@ static bool send_chunk(struct quipu *q, struct sender *s, struct archive_writer 
 	chunk->resume = *resume;
 	archive_encode_header(&h, &b);
 	archive_finish(w, &b);
-	c.data = span_of(b.data, b.len);
+	c.data = buf_bytes(&b);
 	rv = sessions_send(q->sessions, q->account, &c, CHUNK_TTL_S, &chunk->seq, &e);
 	prim_wipe_buf(&b);
 	if (rv) {
@@ -255,7 +255,7 @@ struct contact_chunk {
 	uint64_t seen;
 };
 
-static void add_contact(void *arg, struct span record)
+static void add_contact(void *arg, struct bytes record)
 {
 	struct contact_chunk *chunk = arg;
 
@@ -294,17 +294,17 @@ static void send_messages(struct quipu *q, struct sender *s)
 		enum archive_kind kind = type == TIMELINE_RECORD_MESSAGE ? ARCHIVE_MESSAGE :
 									   ARCHIVE_TIMELINE;
 
-		if (!archive_add(w, kind, span_of(record.data, record.len))) {
+		if (!archive_add(w, kind, buf_bytes(&record))) {
 			if (!empty)
 				break;
-			archive_add(w, ARCHIVE_CONTINUED, span_of(record.data, SPLIT_AT));
+			archive_add(w, ARCHIVE_CONTINUED, bytes_of(record.data, SPLIT_AT));
 			if (!send_chunk(q, s, w, &resume)) {
 				prim_wipe_buf(&record);
 				return;
 			}
 			w = archive_begin(ARCHIVE_CHUNK_BLOCK_MAX);
 			archive_add(w, kind,
-				    span_of(record.data + SPLIT_AT, record.len - SPLIT_AT));
+				    bytes_of(record.data + SPLIT_AT, record.len - SPLIT_AT));
 		}
 		empty = false;
 		s->next.cursor = cursor;
@@ -547,7 +547,7 @@ static void send_query(struct quipu *q)
 	if (db_value_get(q->db, DB_VALUE_HISTORY_TRANSFER, EXPECTED_ID, &since) == 0 ||
 	    db_value_get(q->db, DB_VALUE_HISTORY_TRANSFER, QUERY_ID, &since) == 0) {
 		db_value_put(q->db, DB_VALUE_HISTORY_TRANSFER, EXPECTED_ID, since.data, since.len);
-		c.data = span_of(since.data, since.len);
+		c.data = buf_bytes(&since);
 		sessions_send(q->sessions, q->account, &c, 0, &id, NULL);
 	}
 	db_value_put(q->db, DB_VALUE_HISTORY_TRANSFER, QUERY_ID, NULL, 0);
@@ -555,14 +555,14 @@ static void send_query(struct quipu *q)
 	buf_release(&since);
 }
 
-static void on_query(struct quipu *q, uint32_t device, struct span data)
+static void on_query(struct quipu *q, uint32_t device, struct bytes data)
 {
 	struct sender next = { .device = device, .transfer = rand_u64(q->rand) };
 	struct history_transfer *t = load_senders(q);
 
-	if (data.n < 8)
+	if (data.len < 8)
 		return;
-	next.since_ms = get_be64(data.p);
+	next.since_ms = get_be64(data.data);
 	/* A transfer that is in progress continues, and a complete one follows it. */
 	for (const struct sender *s = t->senders; s < t->senders + t->n; s++) {
 		if (s->device == device && (!is_finished(s) || s->late)) {
@@ -624,9 +624,9 @@ static void import_records(struct quipu *q, struct receiver *r, const struct buf
 		if (record.kind == ARCHIVE_CONTINUED)
 			buf_clear(&r->continued);
 		if ((record.kind == ARCHIVE_CONTINUED || r->continued.len) &&
-		    record.data.n <= SPLIT_AT) {
-			buf_put(&r->continued, record.data.p, record.data.n);
-			record.data = span_of(r->continued.data, r->continued.len);
+		    record.data.len <= SPLIT_AT) {
+			buf_put(&r->continued, record.data.data, record.data.len);
+			record.data = buf_bytes(&r->continued);
 		}
 		if (record.kind == ARCHIVE_CONTINUED)
 			continue;
@@ -641,18 +641,18 @@ static void import_records(struct quipu *q, struct receiver *r, const struct buf
 	}
 }
 
-static void on_chunk(struct quipu *q, uint32_t device, struct span chunk)
+static void on_chunk(struct quipu *q, uint32_t device, struct bytes chunk)
 {
 	struct buf records = BUF_INIT;
 	struct archive_header h;
 	struct receiver r;
 	struct cursor c;
 
-	if (archive_open(&c, &h, chunk.p, chunk.n) || h.device != q->device)
+	if (archive_open(&c, &h, chunk.data, chunk.len) || h.device != q->device)
 		return;
 	load_receiver(q, device, h.transfer, &r);
 	/* After a missing chunk, keep what arrives but count nothing: the sender may repeat it. */
-	if (archive_unpack(span_of(c.p, cursor_left(&c)), &records) == 0) {
+	if (archive_unpack(bytes_of(c.p, cursor_left(&c)), &records) == 0) {
 		struct receiver ignored = { 0 };
 
 		import_records(q, h.index == r.index ? &r : &ignored, &records);

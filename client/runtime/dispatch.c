@@ -8,8 +8,7 @@ void dispatch_delivery_event(void *arg, const struct delivery_event *ev)
 	struct quipu *q = arg;
 	struct content content;
 
-	if (r && r->form == CLIENT_ENCRYPTED &&
-	    content_read(&content, &q->format, span_of(r->body.data, r->body.len)))
+	if (r && r->form == CLIENT_ENCRYPTED && content_read(&content, &q->format, r->body))
 		decoded = &content;
 	q->runtime->depth++;
 	connection_on_delivery(q, ev);

@@ -25,7 +25,7 @@ static int set_name(struct credentials *k, const char *name, struct quipu_error 
 {
 	struct buf b = BUF_INIT;
 	struct err e;
-	int rv = text_normalize_name(&b, span_text(name), QUIPU_NAME_MAX, &e);
+	int rv = text_normalize_name(&b, bytes_text(name), QUIPU_NAME_MAX, &e);
 
 	if (!rv)
 		memcpy(k->name, b.data, b.len + 1);

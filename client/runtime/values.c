@@ -54,18 +54,18 @@ struct selection {
 	struct buf items;
 };
 
-static void select_value(void *arg, uint64_t id, struct span plain)
+static void select_value(void *arg, uint64_t id, struct bytes plain)
 {
-	size_t n = strnlen((const char *)plain.p, plain.n);
+	size_t n = strnlen((const char *)plain.data, plain.len);
 	struct selection *s = arg;
 	struct quipu_value value;
 
 	(void)id;
-	if (n == plain.n || strncmp((const char *)plain.p, s->prefix, strlen(s->prefix)) != 0)
+	if (n == plain.len || strncmp((const char *)plain.data, s->prefix, strlen(s->prefix)) != 0)
 		return;
-	value.key = result_copy(s->result, plain.p, plain.n);
+	value.key = result_copy(s->result, plain.data, plain.len);
 	value.data = value.key + n + 1;
-	value.size = plain.n - n - 1;
+	value.size = plain.len - n - 1;
 	buf_put(&s->items, &value, sizeof value);
 	s->result->n++;
 }

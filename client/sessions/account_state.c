@@ -178,19 +178,19 @@ static int store_or_revert(struct session_manager *m, struct err *e)
 	return rv;
 }
 
-static int merge_delta(struct session_manager *m, struct span delta, uint64_t lamport,
+static int merge_delta(struct session_manager *m, struct bytes delta, uint64_t lamport,
 		       uint32_t device, const uint8_t mid[CRDT_TAG], struct err *e)
 {
 	int rv;
 
 	lamport += lamport == 0; /* the decoder rejects a timestamp of 0 */
-	rv = crdt_apply(&m->account->merged, delta.p, delta.n, lamport, device, mid, e);
+	rv = crdt_apply(&m->account->merged, delta.data, delta.len, lamport, device, mid, e);
 	return rv ? rv : store_or_revert(m, e);
 }
 
 /* Merges a delta that has no server timestamp, using the local Lamport clock. The caller must
  * hold a store transaction, because the document can span several rows. */
-static int merge_local_delta(struct session_manager *m, struct span delta,
+static int merge_local_delta(struct session_manager *m, struct bytes delta,
 			     const uint8_t mid[CRDT_TAG], struct err *e)
 {
 	uint64_t now = delivery_lamport(m->engine);
@@ -218,13 +218,13 @@ static void report_read_markers(struct session_manager *m, uint64_t time_ms)
 		m->cfg.event(m->cfg.arg, &ev);
 }
 
-static bool is_notice(struct span data)
+static bool is_notice(struct bytes data)
 {
 	struct crdt delta;
 	bool empty;
 
 	crdt_init(&delta);
-	empty = crdt_decode(&delta, data.p, data.n, NULL) == 0 && !delta.n;
+	empty = crdt_decode(&delta, data.data, data.len, NULL) == 0 && !delta.n;
 	crdt_release(&delta);
 	return empty;
 }
@@ -245,7 +245,7 @@ void account_state_on_settled(struct session_manager *m, const struct client_set
 	struct buf b = BUF_INIT;
 
 	if (sessions_row_get(m, KEYSTORE_PENDING_DELTA, d->id, 0, &b) == 0 && b.len > CRDT_TAG) {
-		const struct span delta = span_of(b.data + CRDT_TAG, b.len - CRDT_TAG);
+		const struct bytes delta = bytes_of(b.data + CRDT_TAG, b.len - CRDT_TAG);
 
 		if (d->outcome == CLIENT_ACKED)
 			merge_delta(m, delta, d->lamport, m->cfg.device, b.data, NULL);
@@ -267,7 +267,7 @@ static bool is_only_device(const struct session_manager *m)
 }
 
 /* Sends a message and stores its pending delta in one transaction. */
-static int send_delta(struct session_manager *m, uint64_t to, struct content *c, struct span delta,
+static int send_delta(struct session_manager *m, uint64_t to, struct content *c, struct bytes delta,
 		      uint64_t *seq, struct err *e)
 {
 	struct client_store *store = m->cfg.store;
@@ -277,9 +277,9 @@ static int send_delta(struct session_manager *m, uint64_t to, struct content *c,
 	store->ops->begin(store);
 	rv = outgoing_add(m, to, c, 0, seq, e);
 	if (!rv) {
-		buf_reserve(&row, CRDT_TAG + delta.n);
+		buf_reserve(&row, CRDT_TAG + delta.len);
 		buf_put(&row, c->mid, CRDT_TAG);
-		buf_put(&row, delta.p, delta.n);
+		buf_put(&row, delta.data, delta.len);
 		sessions_row_put(m, KEYSTORE_PENDING_DELTA, *seq, 0, row.data, row.len);
 		m->account->view_stale = true;
 	}
@@ -304,11 +304,11 @@ int account_state_update(struct session_manager *m, const struct crdt *delta, st
 	if (is_only_device(m)) {
 		rand_fill(m->cfg.rand, mid, sizeof mid);
 		store->ops->begin(store);
-		rv = merge_local_delta(m, span_of(b.data, b.len), mid, e);
+		rv = merge_local_delta(m, buf_bytes(&b), mid, e);
 		commit_rv = store->ops->commit(store, rv ? NULL : e);
 		rv = rv ? rv : commit_rv;
 	} else {
-		c.data = span_of(b.data, b.len);
+		c.data = buf_bytes(&b);
 		rv = send_delta(m, m->cfg.account, &c, c.data, &seq, e);
 	}
 	if (!rv)
@@ -325,7 +325,7 @@ uint32_t account_state_timer(const struct crdt *state, uint64_t account)
 	const struct crdt_entry *en = crdt_find(state, CRDT_TIMER,
 						crdt_conversation_key(key, account));
 
-	return en && en->value.n == 4 ? get_be32(en->value.p) : 0;
+	return en && en->value.len == 4 ? get_be32(en->value.data) : 0;
 }
 
 static void encode_timer_delta(struct buf *b, uint64_t conversation, uint32_t seconds)
@@ -336,7 +336,7 @@ static void encode_timer_delta(struct buf *b, uint64_t conversation, uint32_t se
 	crdt_init(&delta);
 	put_be32(value, seconds);
 	crdt_write(&delta, CRDT_TIMER, crdt_conversation_key(key, conversation),
-		   span_of(value, seconds ? sizeof value : 0));
+		   bytes_of(value, seconds ? sizeof value : 0));
 	crdt_encode(&delta, b);
 	crdt_release(&delta);
 }
@@ -348,7 +348,7 @@ int account_state_send_timer(struct session_manager *m, uint64_t account, struct
 	int rv;
 
 	encode_timer_delta(&b, account, c->timer_s);
-	rv = send_delta(m, account, c, span_of(b.data, b.len), seq, e);
+	rv = send_delta(m, account, c, buf_bytes(&b), seq, e);
 	buf_release(&b);
 	return rv;
 }
@@ -362,7 +362,7 @@ void account_state_on_timer(struct session_manager *m, const struct client_recor
 	if (!sessions_may_respond(m, r))
 		return;
 	encode_timer_delta(&b, r->from == m->cfg.account ? c->conversation : r->from, c->timer_s);
-	merge_delta(m, span_of(b.data, b.len), r->lamport, r->device, r->mid, NULL);
+	merge_delta(m, buf_bytes(&b), r->lamport, r->device, r->mid, NULL);
 	buf_release(&b);
 }
 
@@ -519,7 +519,7 @@ static void send_notice(struct session_manager *m)
 	m->account->snapshot_notices++;
 	crdt_init(&empty);
 	crdt_encode(&empty, &b);
-	c.data = span_of(b.data, b.len);
+	c.data = buf_bytes(&b);
 	outgoing_send(m, m->cfg.account, &c, 0, &id, NULL);
 	buf_release(&b);
 }

@@ -71,7 +71,7 @@ struct vault_context sessions_row_context(uint8_t key[12], enum sessions_table t
 {
 	put_be64(key, id);
 	put_be32(key + 8, sub);
-	return (struct vault_context){ .table = t, .row = span_of(key, 12) };
+	return (struct vault_context){ .table = t, .row = bytes_of(key, 12) };
 }
 
 int sessions_row_put(struct session_manager *m, enum sessions_table t, uint64_t id, uint32_t sub,
@@ -135,7 +135,7 @@ int sessions_row_get(const struct session_manager *m, enum sessions_table t, uin
 
 static struct vault_context content_context(const uint8_t mid[16])
 {
-	return (struct vault_context){ .table = KEYSTORE_CONTENT, .row = span_of(mid, 16) };
+	return (struct vault_context){ .table = KEYSTORE_CONTENT, .row = bytes_of(mid, 16) };
 }
 
 void sessions_encrypt_stored(struct session_manager *m, const uint8_t mid[16], const void *p,

@@ -257,7 +257,7 @@ struct sessions_group_request {
 	enum group_member_role role;
 	uint32_t number;	 /* the timer in seconds, or the GROUPRULES_* bits */
 	uint32_t preserve_rules; /* for rules: bits to preserve, which must be clear in `number` */
-	struct span data;	 /* the encrypted title (client/e2ee/group/title.h) */
+	struct bytes data;	 /* the encrypted title (client/e2ee/group/title.h) */
 	/* To create an invite: an invitation with a new random seed, or NULL to revoke the
 	 * invite. To join: the invitation received. */
 	const struct invitation *invite;

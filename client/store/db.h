@@ -90,11 +90,11 @@ static inline uint64_t db_u64(sqlite3_stmt *s, int column)
 	return (uint64_t)sqlite3_column_int64(s, column);
 }
 /* The result is valid until the next step. */
-static inline struct span db_blob(sqlite3_stmt *s, int column)
+static inline struct bytes db_blob(sqlite3_stmt *s, int column)
 {
 	const void *p = sqlite3_column_blob(s, column);
 
-	return span_of(p, (size_t)sqlite3_column_bytes(s, column));
+	return bytes_of(p, (size_t)sqlite3_column_bytes(s, column));
 }
 
 /* ---- Encrypted values -------------------------------------------------------------------- */
@@ -124,7 +124,7 @@ void db_value_put(struct db *db, enum db_value_kind kind, uint64_t id, const voi
 /* Passes the values of one kind to `each` in the order of their IDs, skipping corrupt ones. The
  * callback must not write values. */
 void db_value_each(struct db *db, enum db_value_kind kind,
-		   void (*each)(void *arg, uint64_t id, struct span value), void *arg);
+		   void (*each)(void *arg, uint64_t id, struct bytes value), void *arg);
 
 /* ---- The engine's store ------------------------------------------------------------------ */
 

@@ -23,13 +23,13 @@ static struct buf encode_column(const struct schema *schema, const void *value)
 	return b;
 }
 
-static bool decode_column(struct span column, const struct schema *schema, void *value)
+static bool decode_column(struct bytes column, const struct schema *schema, void *value)
 {
-	size_t n = column.n - CHECKSUM_LEN;
+	size_t n = column.len - CHECKSUM_LEN;
 
-	if (column.n <= CHECKSUM_LEN || get_u64(column.p + n) != xxh3(column.p, n))
+	if (column.len <= CHECKSUM_LEN || get_u64(column.data + n) != xxh3(column.data, n))
 		return false;
-	return !schema_read_all(&(struct schema_reader){ .in = cursor_of(column.p, n) }, schema,
+	return !schema_read_all(&(struct schema_reader){ .in = cursor_of(column.data, n) }, schema,
 				value);
 }
 
@@ -156,15 +156,15 @@ static void pass_rows(struct db *db, sqlite3_stmt *s,
 		      void (*row)(void *arg, const struct client_row *r), void *arg)
 {
 	while (db_step(db, s)) {
-		struct span value = db_blob(s, 3);
+		struct bytes value = db_blob(s, 3);
 		struct client_row r = { .table = (uint8_t)db_u64(s, 0),
 					.id = db_u64(s, 1),
 					.sub = (uint32_t)db_u64(s, 2),
-					.value = value.p,
-					.len = (uint32_t)value.n };
+					.value = value.data,
+					.len = (uint32_t)value.len };
 
 		/* A value of impossible size must fail to decrypt, rather than seem absent. */
-		if (value.n == 0 || value.n > CLIENT_ROW_MAX) {
+		if (value.len == 0 || value.len > CLIENT_ROW_MAX) {
 			r.value = (const uint8_t *)"";
 			r.len = 1;
 		}

@@ -10,17 +10,17 @@ static struct vault_context value_context(uint8_t key[12], enum db_value_kind ki
 {
 	put_be32(key, kind);
 	put_be64(key + 4, id);
-	return (struct vault_context){ .table = CONTEXT_TABLE, .row = span_of(key, 12) };
+	return (struct vault_context){ .table = CONTEXT_TABLE, .row = bytes_of(key, 12) };
 }
 
 static int decrypt_value(const struct db *db, enum db_value_kind kind, uint64_t id,
-			 struct span stored, struct buf *out)
+			 struct bytes stored, struct buf *out)
 {
 	uint8_t key[12];
 	const struct vault_context context = value_context(key, kind, id);
 
-	buf_reserve(out, stored.n);
-	return vault_decrypt(db->vault, &context, stored.p, stored.n, out);
+	buf_reserve(out, stored.len);
+	return vault_decrypt(db->vault, &context, stored.data, stored.len, out);
 }
 
 int db_value_get(struct db *db, enum db_value_kind kind, uint64_t id, struct buf *out)
@@ -53,7 +53,7 @@ void db_value_put(struct db *db, enum db_value_kind kind, uint64_t id, const voi
 }
 
 void db_value_each(struct db *db, enum db_value_kind kind,
-		   void (*each)(void *arg, uint64_t id, struct span value), void *arg)
+		   void (*each)(void *arg, uint64_t id, struct bytes value), void *arg)
 {
 	/* IDs with the top bit set are stored as negative numbers. */
 	sqlite3_stmt *s = db_query(
@@ -64,7 +64,7 @@ void db_value_each(struct db *db, enum db_value_kind kind,
 		uint64_t id = db_u64(s, 0);
 
 		if (decrypt_value(db, kind, id, db_blob(s, 1), &plain) == 0)
-			each(arg, id, span_of(plain.data, plain.len));
+			each(arg, id, buf_bytes(&plain));
 		prim_wipe_buf(&plain);
 	}
 }

@@ -170,9 +170,9 @@ static void adopt_markers(struct quipu *q, uint64_t at_ms)
 
 		if (entry->table != CRDT_READ)
 			break;
-		if (entry->key.n != 8)
+		if (entry->key.len != 8)
 			continue;
-		summary_get(q, get_be64(entry->key.p), &s);
+		summary_get(q, get_be64(entry->key.data), &s);
 		if (lamport <= s.shared || !db_write(q->db))
 			continue;
 		summary_get(q, s.id, &s); /* another process may have written meanwhile */
@@ -239,7 +239,7 @@ static int leave_settings(struct quipu *q, struct crdt *delta, struct quipu_erro
 }
 
 static int write_setting(struct quipu *q, uint64_t conversation, enum crdt_table table,
-			 struct span value, struct quipu_error *error)
+			 struct bytes value, struct quipu_error *error)
 {
 	struct crdt delta;
 	uint8_t key[8];
@@ -258,17 +258,17 @@ int quipu_set_muted(struct quipu *q, uint64_t conversation, uint64_t until_ms,
 	uint8_t value[8];
 
 	put_be64(value, until_ms);
-	return write_setting(q, conversation, CRDT_MUTE, span_of(value, until_ms ? 8 : 0), error);
+	return write_setting(q, conversation, CRDT_MUTE, bytes_of(value, until_ms ? 8 : 0), error);
 }
 
 int quipu_set_pinned(struct quipu *q, uint64_t conversation, bool on, struct quipu_error *error)
 {
-	return write_setting(q, conversation, CRDT_PIN, span_of("\1", on), error);
+	return write_setting(q, conversation, CRDT_PIN, bytes_of("\1", on), error);
 }
 
 int quipu_set_archived(struct quipu *q, uint64_t conversation, bool on, struct quipu_error *error)
 {
-	return write_setting(q, conversation, CRDT_ARCHIVE, span_of("\1", on), error);
+	return write_setting(q, conversation, CRDT_ARCHIVE, bytes_of("\1", on), error);
 }
 
 int quipu_set_label(struct quipu *q, uint64_t conversation, const char *label, bool on,
@@ -276,7 +276,7 @@ int quipu_set_label(struct quipu *q, uint64_t conversation, const char *label, b
 {
 	size_t n = label ? strlen(label) : 0;
 	uint8_t bytes[8 + QUIPU_LABEL_MAX];
-	struct span key = span_of(bytes, 8 + n);
+	struct bytes key = bytes_of(bytes, 8 + n);
 	struct crdt delta;
 	int rv;
 
@@ -310,18 +310,18 @@ static void fill_labels(void *result, const struct crdt *state, struct quipu_con
 
 	for (i = crdt_first(state, CRDT_LABEL); i < state->n; i++) {
 		const struct crdt_entry *entry = state->entries[i];
-		struct span text;
+		struct bytes text;
 
 		if (entry->table != CRDT_LABEL)
 			break;
-		if (entry->removed || entry->key.n <= 8 || get_be64(entry->key.p) != c->id)
+		if (entry->removed || entry->key.len <= 8 || get_be64(entry->key.data) != c->id)
 			continue;
-		text = span_of(entry->key.p + 8, entry->key.n - 8);
+		text = bytes_of(entry->key.data + 8, entry->key.len - 8);
 		/* A label that two devices added has two adjacent entries. */
-		if (!utf8_valid(text.p, text.n) ||
-		    (label && strlen(label) == text.n && memcmp(label, text.p, text.n) == 0))
+		if (!utf8_valid(text.data, text.len) ||
+		    (label && strlen(label) == text.len && memcmp(label, text.data, text.len) == 0))
 			continue;
-		label = result_copy(result, text.p, text.n);
+		label = result_copy(result, text.data, text.len);
 		buf_put(&all, &label, sizeof label);
 		c->n_labels++;
 	}
@@ -330,23 +330,23 @@ static void fill_labels(void *result, const struct crdt *state, struct quipu_con
 	buf_release(&all);
 }
 
-static struct span read_setting(const struct crdt *state, enum crdt_table table, uint64_t id)
+static struct bytes read_setting(const struct crdt *state, enum crdt_table table, uint64_t id)
 {
 	uint8_t key[8];
 	const struct crdt_entry *entry = crdt_find(state, table, crdt_conversation_key(key, id));
 
-	return entry ? entry->value : span_of(NULL, 0);
+	return entry ? entry->value : bytes_of(NULL, 0);
 }
 
 static void fill_settings(struct quipu *q, void *result, struct quipu_conversation *c)
 {
 	const struct crdt *state = runtime_account_state(q);
-	struct span mute = read_setting(state, CRDT_MUTE, c->id);
+	struct bytes mute = read_setting(state, CRDT_MUTE, c->id);
 
-	c->pinned = read_setting(state, CRDT_PIN, c->id).n;
-	c->archived = read_setting(state, CRDT_ARCHIVE, c->id).n;
-	if (mute.n == 8 && get_be64(mute.p) > clock_wall_ms(q->clock))
-		c->muted_until_ms = get_be64(mute.p);
+	c->pinned = read_setting(state, CRDT_PIN, c->id).len;
+	c->archived = read_setting(state, CRDT_ARCHIVE, c->id).len;
+	if (mute.len == 8 && get_be64(mute.data) > clock_wall_ms(q->clock))
+		c->muted_until_ms = get_be64(mute.data);
 	fill_labels(result, state, c);
 }
 

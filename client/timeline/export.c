@@ -127,12 +127,12 @@ enum timeline_record timeline_export(struct quipu *q, struct timeline_cursor *cu
 struct record {
 	enum record_type type;
 	struct msgrow row;
-	struct span receipts, body;
+	struct bytes receipts, body;
 };
 
-static bool decode_record(struct span bytes, struct record *r)
+static bool decode_record(struct bytes bytes, struct record *r)
 {
-	struct cursor c = cursor_of(bytes.p, bytes.n);
+	struct cursor c = cursor_of(bytes.data, bytes.len);
 	struct msgrow *row = &r->row;
 	uint64_t device, n_receipts;
 	const uint8_t *mid;
@@ -149,10 +149,10 @@ static bool decode_record(struct span bytes, struct record *r)
 	row->time_ms = cursor_varint(&c);
 	row->deleted_by = cursor_varint(&c);
 	n_receipts = cursor_varint(&c);
-	if (c.bad || n_receipts > RECEIPTS_MAX || bytes.n > TIMELINE_RECORD_MAX)
+	if (c.bad || n_receipts > RECEIPTS_MAX || bytes.len > TIMELINE_RECORD_MAX)
 		return false;
-	r->receipts = span_of(cursor_bytes(&c, 9 * (size_t)n_receipts), 9 * (size_t)n_receipts);
-	r->body.p = cursor_lv(&c, TIMELINE_RECORD_MAX, &r->body.n);
+	r->receipts = bytes_of(cursor_bytes(&c, 9 * (size_t)n_receipts), 9 * (size_t)n_receipts);
+	r->body.data = cursor_lv(&c, TIMELINE_RECORD_MAX, &r->body.len);
 	if (c.bad)
 		return false;
 	memcpy(row->mid, mid, sizeof row->mid);
@@ -168,8 +168,8 @@ static enum timeline_record import_change(struct quipu *q, const struct record *
 {
 	struct groupchange c;
 
-	if (groupchange_decode(&c, r->body.p, r->body.n, NULL) || c.group != r->row.conversation ||
-	    !is_group_id(c.group) || c.actor != r->row.author)
+	if (groupchange_decode(&c, r->body.data, r->body.len, NULL) ||
+	    c.group != r->row.conversation || !is_group_id(c.group) || c.actor != r->row.author)
 		return TIMELINE_RECORD_INVALID;
 	return group_changes_import(q, &c, r->row.lamport, r->row.time_ms) ? TIMELINE_RECORD_OTHER :
 									     TIMELINE_RECORD_NONE;
@@ -181,8 +181,8 @@ static bool set_body(struct quipu *q, struct record *r, struct buf *encoded)
 	struct content c;
 
 	if (r->type == RECORD_DELETED) {
-		r->body.p = NULL;
-		return r->body.n == 0;
+		r->body.data = NULL;
+		return r->body.len == 0;
 	}
 	if (!r->type || !content_read(&c, &q->format, r->body) ||
 	    !content_matches_envelope(&c, r->row.conversation, r->row.mid) ||
@@ -191,7 +191,7 @@ static bool set_body(struct quipu *q, struct record *r, struct buf *encoded)
 				 r->type == RECORD_CHAT ? CLASS_MESSAGE : CLASS_CONTROL, encoded) ||
 	    !is_exported_kind(&r->row) || (r->row.timer_s && c.kind != CONTENT_TIMER))
 		return false;
-	r->body = span_of(encoded->data, encoded->len);
+	r->body = bytes_of(encoded->data, encoded->len);
 	return true;
 }
 
@@ -202,8 +202,9 @@ static void merge_state(struct quipu *q, const struct record *r, struct msgrow *
 	size_t i;
 
 	if (row->author == q->account && is_group_id(row->conversation))
-		for (i = 0; i < r->receipts.n; i += 9)
-			receipts_add(q, row, get_u64(r->receipts.p + i), r->receipts.p[i + 8]);
+		for (i = 0; i < r->receipts.len; i += 9)
+			receipts_add(q, row, get_u64(r->receipts.data + i),
+				     r->receipts.data[i + 8]);
 	row->flags |= r->row.flags & (ROW_DELIVERED | ROW_READ);
 	if (r->row.deleted_by)
 		controls_delete(q, row, r->row.deleted_by);
@@ -226,13 +227,13 @@ static enum timeline_record import_message(struct quipu *q, const struct record 
 	return msgrow_is_chat(&row) ? TIMELINE_RECORD_MESSAGE : TIMELINE_RECORD_OTHER;
 }
 
-enum timeline_record timeline_import(struct quipu *q, struct span record)
+enum timeline_record timeline_import(struct quipu *q, struct bytes record)
 {
 	enum timeline_record result = TIMELINE_RECORD_INVALID;
 	struct buf encoded = BUF_INIT;
 	struct record r;
 
-	if (record.n && record.p[0] >= RECORD_TYPES)
+	if (record.len && record.data[0] >= RECORD_TYPES)
 		return TIMELINE_RECORD_NONE;
 	if (!decode_record(record, &r))
 		return result;

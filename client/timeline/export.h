@@ -29,6 +29,6 @@ enum timeline_record timeline_export(struct quipu *q, struct timeline_cursor *cu
 
 /* Validates a record and merges it in the open transaction, without causing message events. It
  * replaces an undecryptable or corrupt copy of the message, and never restores a deleted one. */
-enum timeline_record timeline_import(struct quipu *q, struct span record);
+enum timeline_record timeline_import(struct quipu *q, struct bytes record);
 
 #endif

@@ -103,10 +103,10 @@ static bool content_matches(struct filter *f, const struct content *c)
 
 	if (f->flags & QUIPU_QUERY_ATTACHMENTS && !c->attachments_n)
 		return false;
-	if (!f->needle.len || (c->text.n && text_contains(c->text, &f->needle, &f->scratch)))
+	if (!f->needle.len || (c->text.len && text_contains(c->text, &f->needle, &f->scratch)))
 		return true;
 	for (i = 0; i < c->attachments_n; i++)
-		if (c->attachments[i].name.n &&
+		if (c->attachments[i].name.len &&
 		    text_contains(c->attachments[i].name, &f->needle, &f->scratch))
 			return true;
 	return false;
@@ -130,7 +130,7 @@ static bool current_matches(struct quipu *q, struct filter *f, uint64_t id)
 static bool body_matches(struct scan *s, struct filter *f, const struct timeline_cursor *at)
 {
 	sqlite3_stmt *st = s->lanes[s->current];
-	struct span mid = db_blob(st, COL_MID);
+	struct bytes mid = db_blob(st, COL_MID);
 	struct content c;
 	struct msgrow *row = &f->row;
 
@@ -140,9 +140,9 @@ static bool body_matches(struct scan *s, struct filter *f, const struct timeline
 	row->conversation = db_u64(st, COL_CONVERSATION);
 	row->author = at->author;
 	row->flags = (unsigned)db_u64(st, COL_FLAGS);
-	if (row->flags & ROW_TARGETED || s->current != LANE_VISIBLE || mid.n != sizeof row->mid)
+	if (row->flags & ROW_TARGETED || s->current != LANE_VISIBLE || mid.len != sizeof row->mid)
 		return current_matches(s->q, f, at->id);
-	memcpy(row->mid, mid.p, sizeof row->mid);
+	memcpy(row->mid, mid.data, sizeof row->mid);
 	buf_clear(&f->body);
 	return msgrow_decrypt_body(s->q, row, db_blob(st, COL_BODY), &f->body) &&
 	       msgrow_decode_body(s->q, row, &f->body, &c) && content_matches(f, &c);
@@ -243,7 +243,7 @@ static void read_page(struct quipu *q, const struct quipu_query *query, const st
 	page->items = r.items = result_alloc(page, (limit + 1) * sizeof *r.items);
 	f->flags = query->flags;
 	if (query->search)
-		text_fold(&f->needle, span_text(query->search));
+		text_fold(&f->needle, bytes_text(query->search));
 	if (query->search || query->flags & QUIPU_QUERY_ATTACHMENTS)
 		buf_reserve(&f->body, 2 * CONTENT_MAX);
 	read_sides(&r, row, limit);

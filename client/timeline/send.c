@@ -20,13 +20,13 @@ _Static_assert(QUIPU_TEXT_MAX == CONTENT_TEXT_MAX && QUIPU_REACTION_MAX == CONTE
 
 /* ---- Validation -------------------------------------------------------------------------- */
 
-static int check_text(const char *what, struct span text, size_t max, struct quipu_error *error)
+static int check_text(const char *what, struct bytes text, size_t max, struct quipu_error *error)
 {
-	if (text.n > max)
+	if (text.len > max)
 		return runtime_fail(error, QUIPU_ERR_INVALID, "too-long",
 				    "cannot send: the %s is %zu bytes, the limit is %zu", what,
-				    text.n, max);
-	if (!utf8_valid(text.p, text.n))
+				    text.len, max);
+	if (!utf8_valid(text.data, text.len))
 		return runtime_fail(error, QUIPU_ERR_INVALID, "not-utf8",
 				    "cannot send: the %s is not valid UTF-8", what);
 	return QUIPU_OK;
@@ -51,12 +51,12 @@ static int set_mentions(const struct quipu_draft *draft, struct content *c, stru
 				    "cannot send: the message has %zu mentions, the limit is %d",
 				    draft->n_mentions, QUIPU_MENTIONS_MAX);
 	p = buf_extend(storage, 8 * draft->n_mentions);
-	c->mentions = span_of(p, 8 * draft->n_mentions);
+	c->mentions = bytes_of(p, 8 * draft->n_mentions);
 	for (i = 0; i < draft->n_mentions; i++) {
 		snprintf(token, sizeof token, "@%016" PRIx64, draft->mentions[i]);
 		if (!draft->mentions[i] || is_group_id(draft->mentions[i]))
 			return reject(error, "only accounts can be mentioned");
-		if (!memmem(c->text.p, c->text.n, token, sizeof token - 1))
+		if (!memmem(c->text.data, c->text.len, token, sizeof token - 1))
 			return runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
 					    "cannot send: the text does not contain the mention %s",
 					    token);
@@ -70,8 +70,8 @@ static int set_text(const struct quipu_draft *draft, bool has_files, struct cont
 {
 	const char *text = draft->text ? draft->text : "";
 
-	c->text = span_of(text, draft->text && draft->text_size ? draft->text_size : strlen(text));
-	if (!c->text.n && !has_files)
+	c->text = bytes_of(text, draft->text && draft->text_size ? draft->text_size : strlen(text));
+	if (!c->text.len && !has_files)
 		return runtime_fail(error, QUIPU_ERR_INVALID, "empty",
 				    "cannot send: the message is empty");
 	if (check_text("message", c->text, QUIPU_TEXT_MAX, error))
@@ -385,7 +385,7 @@ int quipu_react(struct quipu *q, uint64_t message, const char *emoji, struct qui
 
 	if (rv)
 		return rv;
-	a.content.text = span_text(emoji ? emoji : "");
+	a.content.text = bytes_text(emoji ? emoji : "");
 	rv = begin_control(&a, CONTENT_REACTION, error);
 	if (!rv)
 		rv = check_text("reaction", a.content.text, QUIPU_REACTION_MAX, error);

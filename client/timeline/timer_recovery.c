@@ -39,7 +39,8 @@ static struct timer own_timer(struct quipu *q, uint64_t account)
 
 	if (!entry)
 		return (struct timer){ 0 };
-	return (struct timer){ entry->value.n == 4 ? get_be32(entry->value.p) : 0, entry->number };
+	return (struct timer){ entry->value.len == 4 ? get_be32(entry->value.data) : 0,
+			       entry->number };
 }
 
 static void forget_peers(struct quipu *q)

@@ -57,14 +57,14 @@ static size_t extension_len(const char *s, size_t n)
 	return 0;
 }
 
-void download_sanitize_name(char out[DOWNLOAD_NAME_MAX + 1], struct span name)
+void download_sanitize_name(char out[DOWNLOAD_NAME_MAX + 1], struct bytes name)
 {
 	char clean[ATTACHMENT_NAME_MAX + 1];
 	size_t i, n = 0, ext_len;
 
-	for (i = 0; i < name.n && n < ATTACHMENT_NAME_MAX; i++) {
-		unsigned bad = unsafe_char_len(name.p + i, name.n - i);
-		uint8_t c = name.p[i];
+	for (i = 0; i < name.len && n < ATTACHMENT_NAME_MAX; i++) {
+		unsigned bad = unsafe_char_len(name.data + i, name.len - i);
+		uint8_t c = name.data[i];
 
 		if (bad)
 			i += bad - 1;

@@ -26,6 +26,6 @@ void download_file_close(struct download_file *file);
 
 /* Makes a sender's file name safe to use. Path separators, control and bidirectional formatting
  * characters, and a leading dot, dash or space are replaced by '_'. */
-void download_sanitize_name(char out[DOWNLOAD_NAME_MAX + 1], struct span name);
+void download_sanitize_name(char out[DOWNLOAD_NAME_MAX + 1], struct bytes name);
 
 #endif

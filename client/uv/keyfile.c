@@ -7,7 +7,7 @@
 
 #define FILE_MAX 4096
 
-static int read_key(struct vault **out, const char *path, const struct span *passphrase,
+static int read_key(struct vault **out, const char *path, const struct bytes *passphrase,
 		    struct err *e)
 {
 	struct buf b = BUF_INIT;
@@ -27,7 +27,7 @@ static int read_key(struct vault **out, const char *path, const struct span *pas
 
 /* The key must be durable before it is used, because data encrypted with a lost key is
  * unrecoverable. */
-static int write_key(const struct vault *v, const char *path, const struct span *passphrase,
+static int write_key(const struct vault *v, const char *path, const struct bytes *passphrase,
 		     struct err *e)
 {
 	struct buf b = BUF_INIT;
@@ -42,13 +42,13 @@ static int write_key(const struct vault *v, const char *path, const struct span 
 int keyfile_open(struct vault **out, const char *directory, const char *passphrase, bool create,
 		 struct err *e)
 {
-	const struct span text = span_text(passphrase ? passphrase : "");
+	const struct bytes text = bytes_text(passphrase ? passphrase : "");
 	char *path = xasprintf("%s/master.key", directory);
-	int rv = read_key(out, path, text.n ? &text : NULL, e);
+	int rv = read_key(out, path, text.len ? &text : NULL, e);
 
 	if (rv == ERR_NOT_FOUND && create) {
 		*out = vault_new(&rand_real);
-		rv = write_key(*out, path, text.n ? &text : NULL, e);
+		rv = write_key(*out, path, text.len ? &text : NULL, e);
 		if (rv) {
 			vault_free(*out);
 			*out = NULL;

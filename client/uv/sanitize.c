@@ -38,11 +38,11 @@ static void convert_type(struct source_file *f, const char *type)
 	size_t n = dot && dot > f->name ? (size_t)(dot - f->name) : strlen(f->name);
 
 	snprintf(f->type, sizeof f->type, "%s", type);
-	f->metadata.type = span_text(f->type);
+	f->metadata.type = bytes_text(f->type);
 	if (!extension || is_named_as(f, type) || n + strlen(extension) + 1 > ATTACHMENT_NAME_MAX)
 		return;
 	snprintf(f->name + n, sizeof f->name - n, ".%s", extension);
-	f->metadata.name = span_text(f->name);
+	f->metadata.name = bytes_text(f->name);
 }
 
 static void close_temp_file(struct sanitizer *s)
@@ -71,10 +71,10 @@ static void finish(struct sanitizer *s, int status, const struct err *e)
 static void set_thumbnail(struct source_file *f, const struct image_job *job)
 {
 	snprintf(f->blurhash, sizeof f->blurhash, "%s", job->blurhash);
-	f->metadata.blurhash = span_text(f->blurhash);
+	f->metadata.blurhash = bytes_text(f->blurhash);
 	if (job->thumbnail_len && job->thumbnail_len <= sizeof f->thumb) {
 		memcpy(f->thumb, job->thumbnail, job->thumbnail_len);
-		f->metadata.thumb = span_of(f->thumb, job->thumbnail_len);
+		f->metadata.thumb = bytes_of(f->thumb, job->thumbnail_len);
 	}
 }
 
@@ -227,7 +227,7 @@ static void on_video_copied(struct video_job *video, int status, const struct er
 	if (strcmp(type, "video/ogg") == 0 || is_named_as(f, "video/ogg"))
 		convert_type(f, "video/x-matroska"); /* the helper converts Ogg */
 	else if (!is_named_as(f, "video/") && !is_named_as(f, "audio/"))
-		f->metadata.type = span_text(type);
+		f->metadata.type = bytes_text(type);
 	if (run_video_helper(s, on_video_probed))
 		finish_without_thumbnail(s, TOO_MANY);
 }

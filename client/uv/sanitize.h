@@ -13,7 +13,7 @@
 struct source_file {
 	int fd;
 	bool inspected;		    /* a helper has produced or approved the content of `fd` */
-	struct attachment metadata; /* its spans point to static strings or to the fields below */
+	struct attachment metadata; /* its ranges point to static strings or to the fields below */
 	char name[ATTACHMENT_NAME_MAX + 1];
 	char type[32], blurhash[ATTACHMENT_BLURHASH_MAX + 1];
 	uint8_t thumb[ATTACHMENT_THUMB_MAX];

@@ -49,9 +49,9 @@ static long read_source(void *arg, void *data, size_t size)
 	return QUIPU_ERR_STORAGE;
 }
 
-static const char *terminate(char *out, size_t size, struct span text)
+static const char *terminate(char *out, size_t size, struct bytes text)
 {
-	snprintf(out, size, "%.*s", (int)text.n, text.n ? (const char *)text.p : "");
+	snprintf(out, size, "%.*s", (int)text.len, text.len ? (const char *)text.data : "");
 	return out;
 }
 
@@ -70,7 +70,7 @@ static void stage(struct send_op *op)
 		const struct source_file *f = &op->sources[i].file;
 		const struct attachment *a = &f->metadata;
 
-		copies[i].thumbnail = (struct quipu_picture){ a->thumb.p, a->thumb.n };
+		copies[i].thumbnail = (struct quipu_picture){ a->thumb.data, a->thumb.len };
 		files[i] = (struct quipu_file){
 			.name = terminate(copies[i].name, sizeof copies[i].name, a->name),
 			.media_type = terminate(copies[i].type, sizeof copies[i].type, a->type),
@@ -146,8 +146,8 @@ static void set_name(struct source_file *source, const char *path)
 	struct attachment *a = &source->metadata;
 
 	snprintf(source->name, sizeof source->name, "%s", slash ? slash + 1 : path);
-	a->name = span_text(source->name);
-	a->type = span_text(media_type_for_name(source->name));
+	a->name = bytes_text(source->name);
+	a->type = bytes_text(media_type_for_name(source->name));
 	for (char *c = source->name; *c && attachment_check(a, NULL); c++)
 		if ((uint8_t)*c < 0x20 || (uint8_t)*c >= 0x7f)
 			*c = '_';
@@ -174,7 +174,7 @@ static void add_source(struct send_op *op, const char *path, struct pending_uplo
 	set_name(&source->file, path);
 	source->path = S_ISREG(st.st_mode) ? realpath(path, NULL) : NULL;
 	if (source->path && strlen(source->path) <= UPLOAD_SOURCE_PATH_MAX)
-		identity->source = span_text(source->path);
+		identity->source = bytes_text(source->path);
 	identity->size = (uint64_t)st.st_size;
 	identity->mtime_ns = (uint64_t)st.st_mtim.tv_sec * 1000000000 +
 			     (uint64_t)st.st_mtim.tv_nsec;

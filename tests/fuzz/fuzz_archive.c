@@ -18,7 +18,7 @@ static void check_repacking(const struct buf *records)
 	buf_clear(&block);
 	archive_finish(w, &block);
 	AN(!c.bad && block.len <= 1024);
-	AZ(archive_unpack(span_of(block.data, block.len), &again));
+	AZ(archive_unpack(bytes_of(block.data, block.len), &again));
 	AN(again.len == added && memcmp(again.data, records->data, added) == 0);
 }
 
@@ -33,7 +33,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	buf_clear(&header);
 	archive_encode_header(&h, &header);
 	AN(header.len == size - cursor_left(&c) && memcmp(header.data, data, header.len) == 0);
-	if (archive_unpack(span_of(c.p, cursor_left(&c)), &records) == 0)
+	if (archive_unpack(bytes_of(c.p, cursor_left(&c)), &records) == 0)
 		check_repacking(&records);
 	return 0;
 }

@@ -30,7 +30,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (is_expensive(data, size))
 		return 0;
 	prim_init();
-	if (backup_stream_open(&s, span_text("correct horse"), NULL) == 0)
+	if (backup_stream_open(&s, bytes_text("correct horse"), NULL) == 0)
 		for (; backup_stream_next(&s, &records, &end, NULL) == 0 && !end; blocks++)
 			AN(records.len == sizeof expected - 1 &&
 			   memcmp(records.data, expected, records.len) == 0);

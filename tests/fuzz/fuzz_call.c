@@ -25,7 +25,7 @@ static void on_state(struct call_machine *m)
 		AN(m->call.peer == consented);
 }
 
-static void on_data(struct call_machine *m, struct span text)
+static void on_data(struct call_machine *m, struct bytes text)
 {
 	(void)text;
 	AN(m->call.state == QUIPU_CALL_ACTIVE);

@@ -11,14 +11,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct buf out = BUF_INIT;
 	struct exported_record r;
 
-	if (!exported_record_decode(&r, span_of(data, size)))
+	if (!exported_record_decode(&r, bytes_of(data, size)))
 		return 0;
 	if (r.type == EXPORTED_PROFILE) {
 		profile_encode(&r.profile, &out);
 		AN(out.len < size && memcmp(out.data, data + size - out.len, out.len) == 0);
 	} else {
-		AN(r.details.title.n <= CONTENT_TITLE_MAX &&
-		   r.details.picture.n <= CONTENT_PICTURE_MAX);
+		AN(r.details.title.len <= CONTENT_TITLE_MAX &&
+		   r.details.picture.len <= CONTENT_PICTURE_MAX);
 	}
 	buf_release(&out);
 	return 0;

@@ -29,11 +29,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	AN(rv == 0 || rv == ERR_FORMAT || rv == ERR_VERSION);
 	if (rv == 0)
 		check_reencoding(&c, size);
-	if (!content_read(&c, &format, span_of(data, size)))
+	if (!content_read(&c, &format, bytes_of(data, size)))
 		return 0;
-	content_encode_for_storage(span_of(data, size), c.conversation, c.mid, &stored);
-	AN(content_read(&d, &format, span_of(stored.data, stored.len)));
-	AN(rv || (d.kind == c.kind && d.text.n == c.text.n));
+	content_encode_for_storage(bytes_of(data, size), c.conversation, c.mid, &stored);
+	AN(content_read(&d, &format, bytes_of(stored.data, stored.len)));
+	AN(rv || (d.kind == c.kind && d.text.len == c.text.len));
 	AN(d.timer_s == c.timer_s || rv);
 	buf_release(&stored);
 	return 0;

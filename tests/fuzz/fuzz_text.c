@@ -12,24 +12,24 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void check_folding(struct buf *b, struct span text)
+static void check_folding(struct buf *b, struct bytes text)
 {
 	char input[UNSPLIT_MAX + 1] = "";
 	uint8_t *want;
 
 	text_fold(b, text);
 	AN(utf8_valid(b->data, b->len) && b->data[b->len] == 0);
-	if (!text.n || text.n > UNSPLIT_MAX || memchr(text.p, 0, text.n) ||
-	    !utf8_valid(text.p, text.n))
+	if (!text.len || text.len > UNSPLIT_MAX || memchr(text.data, 0, text.len) ||
+	    !utf8_valid(text.data, text.len))
 		return;
-	want = utf8proc_NFKC_Casefold(memcpy(input, text.p, text.n));
+	want = utf8proc_NFKC_Casefold(memcpy(input, text.data, text.len));
 	AZ(strcmp((char *)want, (char *)b->data));
 	free(want);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	struct span text = span_of(data, size);
+	struct bytes text = bytes_of(data, size);
 	struct buf b = BUF_INIT;
 
 	check_folding(&b, text);

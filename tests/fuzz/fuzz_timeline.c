@@ -20,7 +20,7 @@ static void check_history(struct quipu *q)
 		AN(page->items[i].kind != QUIPU_MESSAGE_CORRUPT);
 	quipu_free(page);
 	while (timeline_export(q, &cursor, 0, &record))
-		AN(timeline_import(q, span_of(record.data, record.len)) == TIMELINE_RECORD_NONE);
+		AN(timeline_import(q, bytes_of(record.data, record.len)) == TIMELINE_RECORD_NONE);
 	buf_release(&record);
 }
 
@@ -28,12 +28,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	static struct runtime_fixture f;
 	struct cursor c = cursor_of(data, size);
-	struct span record;
+	struct bytes record;
 
 	if (!f.q)
 		runtime_fixture_init(&f, 1);
 	AZ(runtime_enter(f.q, RUNTIME_ACCOUNT, NULL));
-	while (cursor_left(&c) && (record.p = cursor_lv(&c, size, &record.n))) {
+	while (cursor_left(&c) && (record.data = cursor_lv(&c, size, &record.len))) {
 		if (timeline_import(f.q, record) != TIMELINE_RECORD_INVALID)
 			AN(timeline_import(f.q, record) == TIMELINE_RECORD_NONE);
 	}

@@ -9,7 +9,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void check_sanitized_name(struct span s)
+static void check_sanitized_name(struct bytes s)
 {
 	char out[DOWNLOAD_NAME_MAX + 1];
 
@@ -32,7 +32,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 			check_sanitized_name(s->file[i].attachment.name);
 	}
 	if (size <= ATTACHMENT_NAME_MAX && utf8_valid(data, size))
-		check_sanitized_name(span_of(data, size));
+		check_sanitized_name(bytes_of(data, size));
 	buf_release(&b);
 	free(s);
 	return 0;

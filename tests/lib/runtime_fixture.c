@@ -63,7 +63,7 @@ static void cancel_transfer(struct runtime_host *h, void *transfer)
 	*((struct runtime_transfer *)transfer)->path = 0;
 }
 
-void runtime_fixture_respond(struct runtime_transfer *t, unsigned status, struct span body)
+void runtime_fixture_respond(struct runtime_transfer *t, unsigned status, struct bytes body)
 {
 	struct client_response response;
 	char header[80];
@@ -74,7 +74,7 @@ void runtime_fixture_respond(struct runtime_transfer *t, unsigned status, struct
 	client_response_init(&response);
 	response.on_body = t->stream.on_body;
 	response.arg = t->stream.arg;
-	rv = client_response_parse(&response, header, body.p, body.n, NULL);
+	rv = client_response_parse(&response, header, body.data, body.len, NULL);
 	*t->path = 0;
 	t->stream.done(t->stream.arg, rv ? NULL : &response, rv ? "aborted" : "");
 	client_response_release(&response);
@@ -335,12 +335,12 @@ static void check_database(struct runtime_fixture *f)
 }
 
 void runtime_fixture_deliver_encoded(struct runtime_fixture *f, struct client_record r,
-				     struct span body)
+				     struct bytes body)
 {
 	const struct delivery_event ev = { .type = DELIVERY_EV_RECORD, .record = &r };
 	struct content decoded, *c = NULL;
 
-	r.body = bytes_of(body.p, body.n);
+	r.body = bytes_of(body.data, body.len);
 	if (r.form == CLIENT_ENCRYPTED && content_read(&decoded, &f->format, body))
 		c = &decoded;
 	delivery_advance_clock(f->q->engine, r.lamport);
@@ -362,7 +362,7 @@ void runtime_fixture_deliver(struct runtime_fixture *f, struct client_record r, 
 		AZ(content_encode(c, &body, NULL));
 	}
 	runtime_fixture_deliver_encoded(
-		f, r, c ? span_of(body.data, body.len) : span_of(r.body.data, r.body.len));
+		f, r, c ? bytes_of(body.data, body.len) : bytes_of(r.body.data, r.body.len));
 	buf_release(&body);
 }
 

@@ -76,7 +76,7 @@ struct client_record runtime_fixture_record(struct runtime_fixture *f, uint64_t 
 void runtime_fixture_deliver(struct runtime_fixture *f, struct client_record r, struct content *c);
 /* Like that, with a decrypted body that need not be valid. */
 void runtime_fixture_deliver_encoded(struct runtime_fixture *f, struct client_record r,
-				     struct span body);
+				     struct bytes body);
 void runtime_fixture_engine_event(struct runtime_fixture *f, const struct delivery_event *ev);
 /* Reports the outcome of a queued message: accepted now if `problem` is NULL, or else rejected
  * without a timestamp. The engine's own outbox keeps the entry. */
@@ -85,7 +85,7 @@ void runtime_fixture_settle(struct runtime_fixture *f, uint64_t id, const char *
 void runtime_fixture_accept_at(struct runtime_fixture *f, uint64_t id, uint64_t server_ms);
 
 /* Completes a transfer with a status and a body, without running the runtime. */
-void runtime_fixture_respond(struct runtime_transfer *t, unsigned status, struct span body);
+void runtime_fixture_respond(struct runtime_transfer *t, unsigned status, struct bytes body);
 
 /* Queues a text, and returns its ID. */
 uint64_t runtime_fixture_send(struct runtime_fixture *f, uint64_t to, const char *text);

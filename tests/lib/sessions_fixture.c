@@ -50,7 +50,7 @@ static void on_client_event(void *arg, const struct delivery_event *ev)
 	if (content_decode(&c, ev->record->body.data, ev->record->body.len, NULL))
 		buf_puts(&p->received, "!\n");
 	else if (c.kind == CONTENT_TEXT) {
-		buf_put(&p->received, c.text.p, c.text.n);
+		buf_put(&p->received, c.text.data, c.text.len);
 		buf_puts(&p->received, "\n");
 	}
 }
@@ -224,7 +224,7 @@ void fixture_remove_device(struct sessions_fixture *f, unsigned i)
 
 void fixture_send_text(struct sessions_fixture *f, unsigned from, unsigned to, const char *text)
 {
-	struct content c = { .kind = CONTENT_TEXT, .text = span_text(text) };
+	struct content c = { .kind = CONTENT_TEXT, .text = bytes_text(text) };
 	uint64_t seq;
 
 	AZ(sessions_send(f->devices[from].sessions, f->devices[to].account, &c, 0, &seq, NULL));
@@ -246,7 +246,7 @@ void fixture_change_group(struct sessions_fixture *f, unsigned from, uint64_t gr
 void fixture_send_group_text(struct sessions_fixture *f, unsigned from, uint64_t group,
 			     const char *text)
 {
-	struct content c = { .kind = CONTENT_TEXT, .text = span_text(text) };
+	struct content c = { .kind = CONTENT_TEXT, .text = bytes_text(text) };
 	uint64_t seq;
 
 	AZ(sessions_send(f->devices[from].sessions, group, &c, 0, &seq, NULL));

@@ -56,13 +56,13 @@ static void print_rows(const struct walk *w, struct db *db)
 			 "");
 
 	while (db_step(db, s)) {
-		struct span data = db_blob(s, 4);
+		struct bytes data = db_blob(s, 4);
 
 		out_begin(w->d, (const char *)sqlite3_column_text(s, 0), w->path, 0);
 		out_uint(w->d, "table", db_u64(s, 1));
 		out_id(w->d, "id", db_u64(s, 2));
 		out_uint(w->d, "sub", db_u64(s, 3));
-		print_body(w->d, data.p, data.n);
+		print_body(w->d, data.data, data.len);
 		out_end(w->d);
 	}
 }

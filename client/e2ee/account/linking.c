@@ -110,11 +110,11 @@ int linking_qr_parse(struct linking_code *c, const char *text, size_t n)
 
 static void encode_grant(const struct linking_grant *g, struct buf *out)
 {
-	buf_reserve(out, 1024 + g->list.n);
+	buf_reserve(out, 1024 + g->list.len);
 	cbor_put_head(out, CBOR_MAP, 4);
 	fields_put_uint(out, 1, g->account);
 	fields_put_bytes(out, 2, g->aik, sizeof g->aik);
-	fields_put_bytes(out, 3, g->list.p, g->list.n);
+	fields_put_bytes(out, 3, g->list.data, g->list.len);
 	fields_put_bytes(out, 4, g->state_key, sizeof g->state_key);
 }
 
@@ -158,7 +158,7 @@ int linking_encrypt_grant(const struct linking_request *request, const struct li
 	struct buf plaintext = BUF_INIT;
 	int rv;
 
-	AN(g->list.n <= LINKING_LIST_MAX);
+	AN(g->list.len <= LINKING_LIST_MAX);
 	linking_code_from_request(&code, request);
 	if (!prim_equal(&code, scanned, sizeof code))
 		return err_set(e, ERR_CHECKSUM,

@@ -58,7 +58,7 @@ int linking_qr_parse(struct linking_code *c, const char *text, size_t n);
 struct linking_grant {
 	uint64_t account;
 	uint8_t aik[PRIM_KEY];
-	struct span list;
+	struct bytes list;
 	uint8_t state_key[PRIM_KEY];
 };
 /* Encrypts a grant on the primary device and appends it to `out`. Returns ERR_CHECKSUM if the
@@ -67,7 +67,7 @@ int linking_encrypt_grant(const struct linking_request *request, const struct li
 			  const struct linking_grant *g, struct rand *r, struct buf *out,
 			  char digits[LINKING_DIGITS + 1], struct err *e);
 
-/* Decrypts a grant on the new device. The spans of `g` point into `plaintext`, which the caller
+/* Decrypts a grant on the new device. The ranges of `g` point into `plaintext`, which the caller
  * must wipe. Returns ERR_CHECKSUM if the grant is not for this request, or ERR_FORMAT. */
 int linking_decrypt_grant(const struct linking_request *request,
 			  const uint8_t seed[LINKING_KEM_SEED], const void *encrypted, size_t n,

@@ -5,7 +5,7 @@
 
 enum { PLAINTEXT_MAX = 1 + 10 + 2 * (1 + 2 + PRIM_KEY) };
 
-int recovery_encrypt(const struct recovery *secrets, struct span passphrase,
+int recovery_encrypt(const struct recovery *secrets, struct bytes passphrase,
 		     struct key_wrap_cost cost, struct rand *r, struct buf *out, struct err *e)
 {
 	struct buf plaintext = BUF_INIT;
@@ -21,7 +21,7 @@ int recovery_encrypt(const struct recovery *secrets, struct span passphrase,
 	return rv;
 }
 
-int recovery_decrypt(struct recovery *secrets, const void *p, size_t n, struct span passphrase,
+int recovery_decrypt(struct recovery *secrets, const void *p, size_t n, struct bytes passphrase,
 		     struct err *e)
 {
 	struct cursor wrapped = cursor_of(p, n), c;

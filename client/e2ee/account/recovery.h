@@ -15,11 +15,11 @@ struct recovery {
 
 /* Appends the encrypted backup. Except in tests, `cost` is key_wrap_sensitive. Returns the
  * errors of key_wrap_encrypt(). */
-int recovery_encrypt(const struct recovery *secrets, struct span passphrase,
+int recovery_encrypt(const struct recovery *secrets, struct bytes passphrase,
 		     struct key_wrap_cost cost, struct rand *r, struct buf *out, struct err *e);
 
 /* Decrypts a backup. Returns the errors of key_wrap_decrypt(). */
-int recovery_decrypt(struct recovery *secrets, const void *p, size_t n, struct span passphrase,
+int recovery_decrypt(struct recovery *secrets, const void *p, size_t n, struct bytes passphrase,
 		     struct err *e);
 
 #endif

@@ -482,7 +482,7 @@ void sender_key_record_encode(const struct sender_key_record *record, struct buf
 static void decode_chain(struct cursor *cur, struct sender_key_chain *c)
 {
 	struct fields f = fields_begin(cur);
-	struct span skipped;
+	struct bytes skipped;
 	size_t offset;
 
 	fields_require(&f, 1);
@@ -497,17 +497,17 @@ static void decode_chain(struct cursor *cur, struct sender_key_chain *c)
 	skipped = fields_bytes(&f, SENDER_KEY_SKIPPED_MAX * SKIPPED_ENTRY_LEN);
 	fields_end(&f);
 	buf_init(&c->skipped);
-	if (skipped.n % SKIPPED_ENTRY_LEN)
+	if (skipped.len % SKIPPED_ENTRY_LEN)
 		cur->bad = true;
-	for (offset = 0; !cur->bad && offset < skipped.n; offset += SKIPPED_ENTRY_LEN) {
-		uint32_t i = get_be32(skipped.p + offset);
+	for (offset = 0; !cur->bad && offset < skipped.len; offset += SKIPPED_ENTRY_LEN) {
+		uint32_t i = get_be32(skipped.data + offset);
 
 		if (i >= c->iteration ||
-		    (offset && i <= get_be32(skipped.p + offset - SKIPPED_ENTRY_LEN)))
+		    (offset && i <= get_be32(skipped.data + offset - SKIPPED_ENTRY_LEN)))
 			cur->bad = true;
 	}
-	if (!cur->bad && skipped.n)
-		buf_put(&c->skipped, skipped.p, skipped.n);
+	if (!cur->bad && skipped.len)
+		buf_put(&c->skipped, skipped.data, skipped.len);
 }
 
 int sender_key_record_decode(struct sender_key_record *record, const void *p, size_t n,

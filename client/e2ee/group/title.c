@@ -11,18 +11,18 @@ _Static_assert(TITLE_MAX / PAD_BLOCK * PAD_BLOCK + PAD_BLOCK + PRIM_AEAD_TAG <=
 		       GROUPCHANGE_DATA_MAX,
 	       "an encrypted title must fit in a group change");
 
-void title_encrypt(const uint8_t key[PRIM_KEY], uint64_t group, struct span text,
+void title_encrypt(const uint8_t key[PRIM_KEY], uint64_t group, struct bytes text,
 		   const uint8_t *picture_hash, struct buf *out)
 {
 	static const uint8_t nonce[PRIM_AEAD_NONCE];
-	size_t padded = text.n / PAD_BLOCK * PAD_BLOCK + PAD_BLOCK;
+	size_t padded = text.len / PAD_BLOCK * PAD_BLOCK + PAD_BLOCK;
 	uint8_t ad[AD_LEN + SHA256_LEN], *data = buf_extend(out, padded + PRIM_AEAD_TAG);
 
-	AN(text.n <= TITLE_MAX);
+	AN(text.len <= TITLE_MAX);
 	memset(data, 0, padded);
-	if (text.n)
-		memcpy(data, text.p, text.n);
-	data[text.n] = 0x80;
+	if (text.len)
+		memcpy(data, text.data, text.len);
+	data[text.len] = 0x80;
 	memcpy(ad, AD_LABEL, sizeof AD_LABEL);
 	put_be64(ad + sizeof AD_LABEL, group);
 	if (picture_hash)
@@ -31,15 +31,15 @@ void title_encrypt(const uint8_t key[PRIM_KEY], uint64_t group, struct span text
 }
 
 /* Encryption is deterministic, so comparing ciphertexts is sufficient. */
-bool title_matches(const void *ciphertext, size_t n, const struct span *key, uint64_t group,
-		   struct span text, const uint8_t *picture_hash)
+bool title_matches(const void *ciphertext, size_t n, const struct bytes *key, uint64_t group,
+		   struct bytes text, const uint8_t *picture_hash)
 {
 	struct buf b = BUF_INIT;
 	bool same;
 
-	if (key->n != PRIM_KEY || text.n > TITLE_MAX)
+	if (key->len != PRIM_KEY || text.len > TITLE_MAX)
 		return false;
-	title_encrypt(key->p, group, text, picture_hash, &b);
+	title_encrypt(key->data, group, text, picture_hash, &b);
 	same = b.len == n && memcmp(b.data, ciphertext, n) == 0;
 	buf_release(&b);
 	return same;

@@ -18,11 +18,11 @@
 
 /* Appends the ciphertext of a title of at most TITLE_MAX bytes. `picture_hash` is NULL
  * if there is no picture. */
-void title_encrypt(const uint8_t key[PRIM_KEY], uint64_t group, struct span text,
+void title_encrypt(const uint8_t key[PRIM_KEY], uint64_t group, struct bytes text,
 		   const uint8_t *picture_hash, struct buf *out);
 
 /* Returns true if `ciphertext` is the encryption of `text` under `key`. */
-bool title_matches(const void *ciphertext, size_t n, const struct span *key, uint64_t group,
-		   struct span text, const uint8_t *picture_hash);
+bool title_matches(const void *ciphertext, size_t n, const struct bytes *key, uint64_t group,
+		   struct bytes text, const uint8_t *picture_hash);
 
 #endif

@@ -349,7 +349,8 @@ static bool history_is_for_this_device(const struct session_manager *m, const st
 	struct archive_header h;
 	struct cursor cursor;
 
-	return archive_open(&cursor, &h, c->data.p, c->data.n) == 0 && h.device == m->cfg.device;
+	return archive_open(&cursor, &h, c->data.data, c->data.len) == 0 &&
+	       h.device == m->cfg.device;
 }
 
 void sessions_replay(struct session_manager *m, const struct client_record *r,
@@ -400,7 +401,7 @@ static enum delivery_decrypt_result validate_content(struct session_manager *m,
 {
 	struct content c;
 
-	if (!content_read(&c, &m->cfg.format, span_of(content->data, content->len)) ||
+	if (!content_read(&c, &m->cfg.format, bytes_of(content->data, content->len)) ||
 	    !matches_envelope(m, envelope, &c) || !content_fits_class(&c, envelope->record.cls) ||
 	    (envelope->record.cls == CLASS_STATE && envelope->record.from != m->cfg.account))
 		return sessions_on_invalid_content(m, envelope, content);

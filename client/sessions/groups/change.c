@@ -226,7 +226,7 @@ int sessions_group_change(struct session_manager *m, uint64_t group,
 	struct groupchange *c;
 
 	if (!is_group_id(group) || request->n > GROUPCHANGE_TARGETS_MAX ||
-	    request->data.n > GROUPCHANGE_DATA_MAX)
+	    request->data.len > GROUPCHANGE_DATA_MAX)
 		return err_set(e, ERR_INVALID,
 			       "cannot change group: invalid group ID, too much data, or more than "
 			       "%u accounts",
@@ -243,9 +243,9 @@ int sessions_group_change(struct session_manager *m, uint64_t group,
 	c->device = m->cfg.device;
 	c->role = (uint8_t)request->role;
 	c->number = request->number;
-	c->data_len = (uint16_t)request->data.n;
-	if (request->data.n)
-		memcpy(c->data, request->data.p, request->data.n);
+	c->data_len = (uint16_t)request->data.len;
+	if (request->data.len)
+		memcpy(c->data, request->data.data, request->data.len);
 	add_targets(c, request->accounts, request->n);
 	if (request->action == GROUPCHANGE_INVITE && request->invite) {
 		g->pending->invite = *request->invite;

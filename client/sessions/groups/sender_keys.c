@@ -307,7 +307,7 @@ static bool send_key_to(struct session_manager *m, uint64_t group, struct key_di
 		sender_key_retire(&dist->key);
 		return false;
 	}
-	c.data = span_of(message.data, message.len);
+	c.data = buf_bytes(&message);
 	if (peer->account != m->cfg.account || peers_has_other_devices(m, peer))
 		rv = outgoing_send(m, peer->account, &c, 0, &seq, NULL);
 	prim_wipe_buf(&message);
@@ -446,16 +446,16 @@ enum delivery_encrypt_result groups_encrypt(struct session_manager *m, const str
 #define EARLY_KEYS_BYTES_MAX (16 << 10)
 
 static void keep_early_key(struct session_manager *m, uint64_t account, uint32_t device,
-			   struct span data)
+			   struct bytes data)
 {
 	struct buf b = BUF_INIT;
 	struct cursor c;
 	size_t n;
 
-	buf_reserve(&b, EARLY_KEYS_BYTES_MAX + data.n + 256);
+	buf_reserve(&b, EARLY_KEYS_BYTES_MAX + data.len + 256);
 	sessions_row_get(m, KEYSTORE_EARLY_KEYS, account, 0, &b);
 	buf_u32(&b, device);
-	buf_lv(&b, data.p, data.n);
+	buf_lv(&b, data.data, data.len);
 	for (c = cursor_of(b.data, b.len); !c.bad && cursor_left(&c) > EARLY_KEYS_BYTES_MAX;) {
 		cursor_u32(&c);
 		cursor_lv(&c, CONTENT_MAX, &n);
@@ -513,13 +513,13 @@ static void wake_messages(struct sessions_group *g, uint64_t account, uint32_t k
 }
 
 void groups_on_sender_key(struct session_manager *m, uint64_t account, uint32_t device,
-			  const struct span *data)
+			  const struct bytes *data)
 {
 	struct sender_key_distribution received;
 	struct sender_key_record s;
 	struct sessions_group *g;
 
-	if (sender_key_decode_distribution(&received, data->p, data->n, NULL) ||
+	if (sender_key_decode_distribution(&received, data->data, data->len, NULL) ||
 	    !is_group_id(received.group)) {
 		m->counts.invalid++;
 		return;
@@ -650,7 +650,7 @@ static enum delivery_decrypt_result validate_content(struct session_manager *m,
 	struct content c;
 
 	if (is_pairwise_only(envelope->record.cls) ||
-	    !content_read(&c, &m->cfg.format, span_of(content->data, content->len)) ||
+	    !content_read(&c, &m->cfg.format, bytes_of(content->data, content->len)) ||
 	    !content_matches_envelope(&c, envelope->record.group, envelope->record.mid) ||
 	    !content_fits_class(&c, envelope->record.cls))
 		return sessions_on_invalid_content(m, envelope, content);

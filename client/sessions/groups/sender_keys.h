@@ -14,7 +14,7 @@ enum delivery_decrypt_result groups_decrypt(struct session_manager *m,
 void groups_delete_remote_keys(struct session_manager *m, const struct sessions_group *g);
 /* Stores a sender key received from a member's device. */
 void groups_on_sender_key(struct session_manager *m, uint64_t account, uint32_t device,
-			  const struct span *data);
+			  const struct bytes *data);
 /* Resends the current and recent sender keys to a member that requested them. */
 void groups_resend_keys(struct session_manager *m, struct sessions_group *g,
 			const struct sessions_peer *peer);

@@ -51,7 +51,7 @@ static void insert_change(struct quipu *q, const struct groupchange *c, struct m
 	if (!timeline_is_accepted(q, c->group))
 		row->flags |= ROW_REQUEST;
 	groupchange_encode(&body, c);
-	msgrow_insert(q, row, span_of(body.data, body.len));
+	msgrow_insert(q, row, buf_bytes(&body));
 	buf_release(&body);
 	pools_trim(q, row->pool, row->author);
 }

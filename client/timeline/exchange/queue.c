@@ -54,7 +54,7 @@ int queue_content(struct quipu *q, uint64_t to, struct content *c, uint32_t ttl_
 	if (!rv) {
 		if (row.flags & ROW_AS_ADMIN)
 			row.effect = EFFECT_DELETE;
-		msgrow_insert(q, &row, span_of(body.data, body.len));
+		msgrow_insert(q, &row, buf_bytes(&body));
 		controls_apply(q, &row, true);
 		*id = row.id;
 	}

@@ -55,8 +55,8 @@ void read_times_on_received(struct quipu *q, const struct client_record *r, cons
 		return;
 	db_exec(q->db, "DELETE FROM read_times WHERE time_ms < ?", "i",
 		(uint64_t)(sent_ms - HIDDEN_ROW_MS));
-	for (size_t at = 0; at + ENTRY_LEN <= c->data.n; at += ENTRY_LEN) {
-		const uint8_t *entry = c->data.p + at;
+	for (size_t at = 0; at + ENTRY_LEN <= c->data.len; at += ENTRY_LEN) {
+		const uint8_t *entry = c->data.data + at;
 
 		receive_entry(q, get_be64(entry), entry + 8,
 			      sent_ms - min_u64(sent_ms, get_be64(entry + 8 + CONTENT_MID_LEN)));
@@ -80,18 +80,18 @@ static void send_batch(struct quipu *q)
 	struct buf data = BUF_INIT;
 
 	while (db_step(q->db, s)) {
-		struct span mid = db_blob(s, 2);
+		struct bytes mid = db_blob(s, 2);
 		uint8_t entry[ENTRY_LEN];
 
 		last = db_u64(s, 0);
-		if (mid.n != CONTENT_MID_LEN)
+		if (mid.len != CONTENT_MID_LEN)
 			continue;
 		put_be64(entry, db_u64(s, 1));
-		memcpy(entry + 8, mid.p, mid.n);
-		put_be64(entry + 8 + mid.n, now_ms - min_u64(now_ms, db_u64(s, 3)));
+		memcpy(entry + 8, mid.data, mid.len);
+		put_be64(entry + 8 + mid.len, now_ms - min_u64(now_ms, db_u64(s, 3)));
 		buf_put(&data, entry, sizeof entry);
 	}
-	c.data = span_of(data.data, data.len);
+	c.data = buf_bytes(&data);
 	/* If this fails, the read marker still starts the timers. */
 	if (sessions_has_other_devices(q->sessions))
 		sessions_send(q->sessions, q->account, &c, 0, &seq, NULL);

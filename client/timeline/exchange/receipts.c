@@ -226,7 +226,7 @@ uint64_t receipts_deadline_us(struct quipu *q)
 }
 
 /* Errors are ignored, because they only lose the receipts. */
-static void send_batch(struct quipu *q, uint64_t to, bool read, struct span mids)
+static void send_batch(struct quipu *q, uint64_t to, bool read, struct bytes mids)
 {
 	struct content c = { .kind = read ? CONTENT_READ : CONTENT_DELIVERED, .messages = mids };
 	uint64_t seq;
@@ -263,15 +263,15 @@ void receipts_send(struct quipu *q)
 		     "");
 	while (db_step(q->db, s)) {
 		if (n && (n == sizeof mids || to != db_u64(s, 0) || read != db_u64(s, 1))) {
-			send_batch(q, to, read, span_of(mids, n));
+			send_batch(q, to, read, bytes_of(mids, n));
 			n = 0;
 		}
 		to = db_u64(s, 0);
 		read = db_u64(s, 1);
-		memcpy(mids + n, db_blob(s, 2).p, CONTENT_MID_LEN);
+		memcpy(mids + n, db_blob(s, 2).data, CONTENT_MID_LEN);
 		n += CONTENT_MID_LEN;
 	}
 	if (n)
-		send_batch(q, to, read, span_of(mids, n));
+		send_batch(q, to, read, bytes_of(mids, n));
 	db_exec(q->db, "DELETE FROM due_receipts", "");
 }

@@ -111,7 +111,7 @@ static void locate_deleted_copy(struct quipu *q, const struct msgrow *deletion)
 		return;
 	msgrow_delete(q, &copy);
 	copy.conversation = deletion->conversation;
-	msgrow_insert(q, &copy, span_of(NULL, 0));
+	msgrow_insert(q, &copy, bytes_of(NULL, 0));
 }
 
 /* Imports are exempt, because they bring the control messages before their targets. */
@@ -133,7 +133,7 @@ static void record_format_level(struct quipu *q)
 		counter_set(q, COUNTER_FORMAT, own);
 }
 
-static void insert_and_apply(struct quipu *q, struct msgrow *row, struct span body, bool announce)
+static void insert_and_apply(struct quipu *q, struct msgrow *row, struct bytes body, bool announce)
 {
 	set_read_state(q, row, !announce);
 	limit_orphaned_edit(q, row);
@@ -155,7 +155,7 @@ static void insert_and_apply(struct quipu *q, struct msgrow *row, struct span bo
 	pools_trim(q, row->pool, row->author);
 }
 
-void receive_insert(struct quipu *q, struct msgrow *row, struct span body)
+void receive_insert(struct quipu *q, struct msgrow *row, struct bytes body)
 {
 	insert_and_apply(q, row, body, true);
 }
@@ -167,7 +167,7 @@ static void announce_import(struct quipu *q, const struct msgrow *row)
 		counter_add(q, COUNTER_CHANGES, 1), row->id);
 }
 
-bool receive_row(struct quipu *q, struct msgrow *row, struct span body)
+bool receive_row(struct quipu *q, struct msgrow *row, struct bytes body)
 {
 	bool announce = !(row->flags & ROW_IMPORTED);
 	struct msgrow stored;
@@ -250,7 +250,7 @@ static bool set_content(struct quipu *q, const struct client_record *r, const st
 {
 	if (!row->conversation)
 		row->conversation = c->conversation;
-	if (!msgrow_set_received(q, row, c, span_of(r->body.data, r->body.len), r->cls, body))
+	if (!msgrow_set_received(q, row, c, r->body, r->cls, body))
 		return false;
 	/* The duration comes from the authenticated content, never from the server's TTL. No client
 	 * sends a call with a TTL, which would let it ring and then disappear unread. */
@@ -263,7 +263,7 @@ static bool set_content(struct quipu *q, const struct client_record *r, const st
 void receive_message(struct quipu *q, const struct client_record *r, const struct content *c)
 {
 	struct buf encoded = BUF_INIT;
-	struct span body = { 0 };
+	struct bytes body = { 0 };
 	struct msgrow row;
 
 	if (!receive_describe(q, r, &row))
@@ -273,7 +273,7 @@ void receive_message(struct quipu *q, const struct client_record *r, const struc
 			prim_wipe_buf(&encoded);
 			return;
 		}
-		body = span_of(encoded.data, encoded.len);
+		body = buf_bytes(&encoded);
 	}
 	if (receive_row(q, &row, body) && q->send_receipts)
 		receipts_enqueue(q, &row, false);
@@ -287,7 +287,7 @@ bool receive_placeholder(struct quipu *q, const struct client_record *r, const c
 		return false;
 	row->kind = QUIPU_MESSAGE_UNDECRYPTABLE;
 	snprintf(row->problem, sizeof row->problem, "%s", problem);
-	receive_row(q, row, span_of(NULL, 0));
+	receive_row(q, row, bytes_of(NULL, 0));
 	return row->kind == QUIPU_MESSAGE_UNDECRYPTABLE && row->lane != LANE_HIDDEN;
 }
 
@@ -318,7 +318,7 @@ void receive_gap(struct quipu *q, uint64_t from, uint64_t to)
 			       .inbox = from,
 			       .seq = to };
 	rand_fill(q->rand, row.mid, sizeof row.mid);
-	msgrow_insert(q, &row, span_of(NULL, 0));
+	msgrow_insert(q, &row, bytes_of(NULL, 0));
 }
 
 /* A stranger or a fellow group member gets no conversation only for this notice. */
@@ -337,5 +337,5 @@ void receive_identity_change(struct quipu *q, uint64_t account)
 	row.position = position_end(row.position);
 	row.lamport = row.position >> 8;
 	rand_fill(q->rand, row.mid, sizeof row.mid);
-	msgrow_insert(q, &row, span_of(NULL, 0));
+	msgrow_insert(q, &row, bytes_of(NULL, 0));
 }

@@ -12,13 +12,13 @@ void receive_identity_change(struct quipu *q, uint64_t account);
 bool receive_describe(struct quipu *q, const struct client_record *r, struct msgrow *row);
 /* Stores a received or imported row, or lets it replace an unreadable copy, and applies it.
  * Returns false, having replaced *row with the stored one, if the message is known. */
-bool receive_row(struct quipu *q, struct msgrow *row, struct span body);
+bool receive_row(struct quipu *q, struct msgrow *row, struct bytes body);
 /* Stores an undecryptable record as *row, unless its message is stored. Returns true if *row is
  * then a placeholder. `problem` may be empty. */
 bool receive_placeholder(struct quipu *q, const struct client_record *r, const char *problem,
 			 struct msgrow *row);
 /* Inserts a received row that is not stored, and applies it. */
-void receive_insert(struct quipu *q, struct msgrow *row, struct span body);
+void receive_insert(struct quipu *q, struct msgrow *row, struct bytes body);
 /* Returns a record like the one from which a row was made, without its body. */
 struct client_record receive_record_of(const struct msgrow *row);
 

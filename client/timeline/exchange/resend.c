@@ -109,7 +109,7 @@ static struct content request_for(const struct batch *b)
 {
 	return (struct content){ .kind = CONTENT_RETRY,
 				 .reason = CONTENT_UNDECRYPTABLE,
-				 .messages = span_of(b->mids, b->n * CONTENT_MID_LEN) };
+				 .messages = bytes_of(b->mids, b->n * CONTENT_MID_LEN) };
 }
 
 /* If the outbox refuses the request, the next round repeats it. */
@@ -284,6 +284,6 @@ void resend_on_answer(struct quipu *q, const struct client_record *r, const stru
 	original.ttl = (uint32_t)(ttl - 1);
 	original.n = r->n;
 	original.lamport = r->lamport;
-	original.body = bytes_of(c->data.p, c->data.n);
+	original.body = bytes_of(c->data.data, c->data.len);
 	runtime_replay(q, &original, &resent);
 }

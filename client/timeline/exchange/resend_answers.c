@@ -241,13 +241,13 @@ static bool send_answer(struct quipu *q, uint64_t account, const struct msgrow *
 
 	memcpy(answer.ref.mid, row->mid, sizeof row->mid);
 	if (msgrow_read_body(q, row, &body) && msgrow_decode_body(q, row, &body, &c)) {
-		answer.data = span_of(body.data, body.len);
+		answer.data = buf_bytes(&body);
 		/* The conversation's timer was added after the body had been stored. */
 		if (c.timer_s != row->timer_s && c.kind != CONTENT_UNKNOWN) {
 			c.timer_s = row->timer_s;
 			buf_reserve(&timed, body.len + 16);
 			content_encode(&c, &timed, NULL);
-			answer.data = span_of(timed.data, timed.len);
+			answer.data = buf_bytes(&timed);
 		}
 		rv = sessions_send(q->sessions, account, &answer, answer_ttl_s(q, row), entry,
 				   NULL);

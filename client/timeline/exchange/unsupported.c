@@ -19,7 +19,7 @@ static bool read_known(struct quipu *q, const struct msgrow *row, struct buf *bo
 		       struct content *c)
 {
 	return msgrow_read_body(q, row, body) &&
-	       content_read(c, &q->format, span_of(body->data, body->len)) &&
+	       content_read(c, &q->format, bytes_of(body->data, body->len)) &&
 	       c->kind != CONTENT_UNKNOWN && content_fits_class(c, msgrow_class(row));
 }
 
@@ -30,12 +30,12 @@ static void decode_row(struct quipu *q, struct msgrow *kept)
 	struct content c;
 
 	if (read_known(q, kept, &body, &c)) {
-		if (msgrow_set_received(q, &row, &c, span_of(body.data, body.len),
-					msgrow_class(kept), &stored)) {
+		if (msgrow_set_received(q, &row, &c, buf_bytes(&body), msgrow_class(kept),
+					&stored)) {
 			row.flags |= ROW_UPGRADED;
 			row.updated = counter_add(q, COUNTER_CHANGES, 1);
 			msgrow_delete(q, kept);
-			receive_insert(q, &row, span_of(stored.data, stored.len));
+			receive_insert(q, &row, buf_bytes(&stored));
 		}
 		/* An import has no effects outside the timeline, and neither has a deletion. */
 		if (!(row.flags & ROW_IMPORTED) && c.kind != CONTENT_DELETE)

@@ -11,9 +11,9 @@
 
 /* ---- Parts of a message ------------------------------------------------------------------ */
 
-static const char *copy_text(void *result, struct span text)
+static const char *copy_text(void *result, struct bytes text)
 {
-	return text.n ? result_copy(result, text.p, text.n) : "";
+	return text.len ? result_copy(result, text.data, text.len) : "";
 }
 
 static void fill_attachments(struct quipu *q, void *result, const struct msgrow *row,
@@ -36,7 +36,7 @@ static void fill_attachments(struct quipu *q, void *result, const struct msgrow 
 			.height = a->height,
 			.duration_ms = a->duration_ms,
 			.blurhash = copy_text(result, a->blurhash),
-			.thumbnail = { (const uint8_t *)copy_text(result, a->thumb), a->thumb.n },
+			.thumbnail = { (const uint8_t *)copy_text(result, a->thumb), a->thumb.len },
 		};
 		memcpy(all[i].object, a->object, sizeof a->object);
 	}
@@ -47,7 +47,7 @@ static void fill_attachments(struct quipu *q, void *result, const struct msgrow 
 static void fill_mentions(struct quipu *q, void *result, const struct content *c,
 			  struct quipu_message *m)
 {
-	uint64_t *all = result_alloc(result, c->mentions.n);
+	uint64_t *all = result_alloc(result, c->mentions.len);
 	size_t i;
 
 	for (i = 0; i < content_mention_count(c); i++) {
@@ -62,7 +62,7 @@ static void fill_target(struct quipu *q, void *result, const struct content *c,
 			struct quipu_message *m)
 {
 	struct current current;
-	struct span text;
+	struct bytes text;
 	struct msgrow target;
 
 	m->target.author = c->ref.sender;
@@ -72,9 +72,10 @@ static void fill_target(struct quipu *q, void *result, const struct content *c,
 		return;
 	m->target.id = target.id;
 	current_load(q, &target, &current);
-	text = current.content.text.n ? current.content.text : current.content.attachments[0].name;
-	if (text.n > EXCERPT_MAX)
-		text.n = text_prefix(text, EXCERPT_MAX);
+	text = current.content.text.len ? current.content.text :
+					  current.content.attachments[0].name;
+	if (text.len > EXCERPT_MAX)
+		text.len = text_prefix(text, EXCERPT_MAX);
 	m->target.excerpt = copy_text(result, text);
 	current_release(&current);
 }
@@ -205,13 +206,13 @@ static void fill_content(struct quipu *q, void *result, const struct msgrow *row
 			 const struct content *c, struct quipu_message *m)
 {
 	m->text = copy_text(result, c->text);
-	m->text_size = c->text.n;
+	m->text_size = c->text.len;
 	m->forwarded = c->forwarded > 0;
 	if (c->kind == CONTENT_CALL)
 		call_records_fill(q, result, row, c, m);
 	if (c->attachments_n)
 		fill_attachments(q, result, row, c, m);
-	if (c->mentions.n)
+	if (c->mentions.len)
 		fill_mentions(q, result, c, m);
 	if (c->ref.sender)
 		fill_target(q, result, c, m);
@@ -225,10 +226,10 @@ void message_fill(struct quipu *q, void *result, const struct msgrow *row, struc
 	struct summary s;
 
 	message_fill_metadata(q, row, m);
-	m->problem = copy_text(result, span_text(row->problem));
+	m->problem = copy_text(result, bytes_text(row->problem));
 	if (msgrow_is_pending(row)) {
 		summary_get(q, row->conversation, &s);
-		m->waiting = copy_text(result, span_text(s.waiting));
+		m->waiting = copy_text(result, bytes_text(s.waiting));
 	}
 	if (m->request) {
 		summary_get(q, row->conversation, &s);

@@ -7,7 +7,7 @@
 /* Fills *m with memory of `result`. message_fill_metadata() reads nothing from the database. */
 void message_fill(struct quipu *q, void *result, const struct msgrow *row, struct quipu_message *m);
 void message_fill_metadata(struct quipu *q, const struct msgrow *row, struct quipu_message *m);
-/* Decodes an attachment's pointer, whose spans then point into `storage`, which the caller wipes.
+/* Decodes an attachment's pointer, whose ranges then point into `storage`, which the caller wipes.
  * Returns false if there is no such attachment. */
 bool timeline_get_attachment(struct quipu *q, uint64_t id, struct attachment *a,
 			     struct buf *storage);

@@ -10,10 +10,10 @@
 #define VAULT_TABLE_MESSAGES 0x6d736773u
 #define CONTROL_BYTES_MAX (ROW_OVERHEAD_BYTES + 1024) /* see pool_of() */
 
-static void copy_blob(void *out, size_t size, struct span blob)
+static void copy_blob(void *out, size_t size, struct bytes blob)
 {
-	if (blob.n && blob.n <= size)
-		memcpy(out, blob.p, blob.n);
+	if (blob.len && blob.len <= size)
+		memcpy(out, blob.data, blob.len);
 }
 
 /* ---- Counters and conversations ---------------------------------------------------------- */
@@ -347,17 +347,17 @@ static struct vault_context body_context(uint8_t identity[32], const struct msgr
 	put_be64(identity + 8, r->author);
 	memcpy(identity + 16, r->mid, 16);
 	return (struct vault_context){ .table = VAULT_TABLE_MESSAGES,
-				       .row = span_of(identity, 32) };
+				       .row = bytes_of(identity, 32) };
 }
 
-bool msgrow_decrypt_body(struct quipu *q, const struct msgrow *r, struct span stored,
+bool msgrow_decrypt_body(struct quipu *q, const struct msgrow *r, struct bytes stored,
 			 struct buf *out)
 {
 	uint8_t identity[32];
 	const struct vault_context context = body_context(identity, r);
 
-	buf_reserve(out, stored.n + 1);
-	return vault_decrypt(q->vault, &context, stored.p, stored.n, out) == 0;
+	buf_reserve(out, stored.len + 1);
+	return vault_decrypt(q->vault, &context, stored.data, stored.len, out) == 0;
 }
 
 bool msgrow_read_body(struct quipu *q, const struct msgrow *r, struct buf *out)
@@ -377,7 +377,7 @@ bool msgrow_decode_body(const struct quipu *q, const struct msgrow *r, const str
 {
 	enum quipu_message_kind kind;
 
-	return content_read(c, &q->format, span_of(body->data, body->len)) &&
+	return content_read(c, &q->format, bytes_of(body->data, body->len)) &&
 	       message_kind_of_content(c->kind, &kind) && kind == r->kind;
 }
 
@@ -435,7 +435,7 @@ unsigned msgrow_class(const struct msgrow *r)
 }
 
 bool msgrow_set_received(const struct quipu *q, struct msgrow *r, const struct content *c,
-			 struct span encoded, unsigned cls, struct buf *body)
+			 struct bytes encoded, unsigned cls, struct buf *body)
 {
 	if (!describe_content(q, r, c, cls))
 		return false;
@@ -456,7 +456,7 @@ int msgrow_set_content(const struct quipu *q, struct msgrow *r, const struct con
 	/* The fields that concern only the transmission are not stored. */
 	stored.head_size = stored.profile_version = 0;
 	/* Growing the buffer would leave copies of the plaintext in freed memory. */
-	buf_reserve(body, c->attachments_n ? 2 * CONTENT_MAX : c->text.n + c->mentions.n + 256);
+	buf_reserve(body, c->attachments_n ? 2 * CONTENT_MAX : c->text.len + c->mentions.len + 256);
 	return content_encode(&stored, body, e);
 }
 
@@ -470,7 +470,7 @@ int msgrow_set_content(const struct quipu *q, struct msgrow *r, const struct con
 		(r)->expires_ms, (r)->deleted_by, (r)->attachment, (r)->target, (r)->effect,      \
 		(r)->settled, (r)->updated, (r)->problem, strlen((r)->problem), (r)->pool
 
-void msgrow_insert(struct quipu *q, struct msgrow *r, struct span body)
+void msgrow_insert(struct quipu *q, struct msgrow *r, struct bytes body)
 {
 	struct buf stored = BUF_INIT;
 	uint8_t identity[32];
@@ -485,8 +485,8 @@ void msgrow_insert(struct quipu *q, struct msgrow *r, struct span body)
 	if (r->n_attachments)
 		r->attachment = counter_add(q, COUNTER_ATTACHMENTS, (int)r->n_attachments) + 1 -
 				r->n_attachments;
-	if (body.p)
-		vault_encrypt(q->vault, &context, body.p, body.n, q->rand, &stored);
+	if (body.data)
+		vault_encrypt(q->vault, &context, body.data, body.len, q->rand, &stored);
 	r->bytes = (uint32_t)stored.len + ROW_OVERHEAD_BYTES;
 	r->pool = POOL_NONE;
 	set_pool(q, r, pool_of(q, r));

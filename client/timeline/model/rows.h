@@ -170,12 +170,12 @@ int msgrow_set_content(const struct quipu *q, struct msgrow *r, const struct con
 /* Like msgrow_set_content(), for content from another device, whose encoding is kept. `cls` is its
  * record class. Returns false if the timeline does not store such content. */
 bool msgrow_set_received(const struct quipu *q, struct msgrow *r, const struct content *c,
-			 struct span encoded, unsigned cls, struct buf *body);
+			 struct bytes encoded, unsigned cls, struct buf *body);
 /* Returns the record class of a row that has content. */
 unsigned msgrow_class(const struct msgrow *r);
 
 /* Inserts a row, assigning its ID and its key unless they are set. body.p may be NULL. */
-void msgrow_insert(struct quipu *q, struct msgrow *r, struct span body);
+void msgrow_insert(struct quipu *q, struct msgrow *r, struct bytes body);
 /* Writes everything except the identity and the body. */
 void msgrow_update(struct quipu *q, struct msgrow *r);
 void msgrow_delete(struct quipu *q, struct msgrow *r);
@@ -190,7 +190,7 @@ void msgrow_make_tombstone(struct quipu *q, struct msgrow *r);
 /* These append the plaintext to `out`, which the caller wipes. They return false if the body is
  * missing or corrupt. */
 bool msgrow_read_body(struct quipu *q, const struct msgrow *r, struct buf *out);
-bool msgrow_decrypt_body(struct quipu *q, const struct msgrow *r, struct span stored,
+bool msgrow_decrypt_body(struct quipu *q, const struct msgrow *r, struct bytes stored,
 			 struct buf *out);
 /* Decodes a body other than a group change. */
 bool msgrow_decode_body(const struct quipu *q, const struct msgrow *r, const struct buf *body,
@@ -202,7 +202,7 @@ bool msgrow_is_older_than(struct quipu *q, const struct msgrow *r, uint64_t age_
 /* Set by the attachments module, whose files live as long as the rows that refer to them. */
 struct attachment_hooks {
 	/* A row with attachments was inserted with this body, or has lost it. */
-	void (*add)(struct quipu *q, const struct msgrow *row, struct span body);
+	void (*add)(struct quipu *q, const struct msgrow *row, struct bytes body);
 	void (*remove)(struct quipu *q, const struct msgrow *row);
 	enum quipu_attachment_state (*state)(struct quipu *q, uint64_t attachment);
 };

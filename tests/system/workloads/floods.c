@@ -34,11 +34,11 @@ static void step(void)
 		struct content c = { .kind = kind };
 
 		if (kind == CONTENT_EDIT) { /* of a message that never arrives */
-			c.text = span_of(text, sizeof text);
+			c.text = bytes_of(text, sizeof text);
 			c.ref.sender = attacker->user->id;
 			rand_fill(&world.rand, c.ref.mid, sizeof c.ref.mid);
 		} else {
-			c.data = span_of(text, sizeof text);
+			c.data = bytes_of(text, sizeof text);
 		}
 		device_send_content(attacker, victim->id, &c);
 	}

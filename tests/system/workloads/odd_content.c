@@ -21,16 +21,16 @@ static void set_field(struct content *c, enum content_field field, const struct 
 
 	rand_fill(&world.rand, junk, sizeof junk);
 	if (field == CONTENT_F_TEXT) {
-		c->text = span_text("?");
+		c->text = bytes_text("?");
 	} else if (field == CONTENT_F_REF) {
 		c->ref.sender = one_in(3) ? attacker->user->id : m->from->user->id;
 		memcpy(c->ref.mid, m->mid, sizeof m->mid);
 	} else if (field == CONTENT_F_TIMER) {
 		c->timer_s = (uint32_t)PICK(1, 86400);
 	} else if (field == CONTENT_F_MESSAGES) {
-		c->messages = span_of(m->mid, sizeof m->mid);
+		c->messages = bytes_of(m->mid, sizeof m->mid);
 	} else if (field == CONTENT_F_DATA) {
-		c->data = span_of(junk, 1 + random_below(sizeof junk));
+		c->data = bytes_of(junk, 1 + random_below(sizeof junk));
 	} else if (field == CONTENT_F_REASON) {
 		c->reason = (uint32_t)(CONTENT_UNDECRYPTABLE + random_below(3));
 	} else if (field == CONTENT_F_GROUP) {
@@ -38,7 +38,7 @@ static void set_field(struct content *c, enum content_field field, const struct 
 	} else if (field == CONTENT_F_VERSION) {
 		c->version = PICK(1, 3, UINT32_MAX);
 	} else if (field == CONTENT_F_HASH) {
-		c->hash = span_of(junk, SHA256_LEN);
+		c->hash = bytes_of(junk, SHA256_LEN);
 	} else if (field == CONTENT_F_CALL) {
 		c->call.outcome = 1 + (uint32_t)random_below(CONTENT_OUTCOME_MAX);
 	} else if (field == CONTENT_F_PROFILE) {

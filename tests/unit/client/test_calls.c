@@ -295,7 +295,7 @@ static void test_history_transfer_keeps_the_outcome(void **state)
 	runtime_fixture_init(&other, 2);
 	assert_int_equal(runtime_enter(other.q, 0, NULL), QUIPU_OK);
 	while (timeline_export(f.q, &cursor, 0, &record))
-		assert_int_not_equal(timeline_import(other.q, span_of(record.data, record.len)),
+		assert_int_not_equal(timeline_import(other.q, bytes_of(record.data, record.len)),
 				     TIMELINE_RECORD_INVALID);
 	assert_int_equal(runtime_leave(other.q, QUIPU_OK, NULL), QUIPU_OK);
 	assert_string_equal(describe(other.q), "answered 0s, 0 unread");
@@ -345,9 +345,10 @@ static void test_encoding_matches_expected_bytes(void **state)
 			"a50116" HEADER "068207" ZERO_ID);
 	assert_encoding((struct content){ .kind = CONTENT_CALL_ANSWER, .ref = { 7 } },
 			"a50117" HEADER "068207" ZERO_ID);
-	assert_encoding(
-		(struct content){ .kind = CONTENT_CALL_DATA, .ref = { 7 }, .text = span_text("x") },
-		"a6011818" HEADER "056178068207" ZERO_ID);
+	assert_encoding((struct content){ .kind = CONTENT_CALL_DATA,
+					  .ref = { 7 },
+					  .text = bytes_text("x") },
+			"a6011818" HEADER "056178068207" ZERO_ID);
 }
 
 int main(void)

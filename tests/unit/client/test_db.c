@@ -204,13 +204,13 @@ static void wrong_keys_and_formats_are_rejected(void **state)
 
 /* ---- Statements and transactions --------------------------------------------------------- */
 
-static void list_id(void *arg, uint64_t id, struct span value)
+static void list_id(void *arg, uint64_t id, struct bytes value)
 {
 	(void)value;
 	buf_printf(arg, "%llx ", (unsigned long long)id);
 }
 
-static void list_ids_twice(void *arg, uint64_t id, struct span value)
+static void list_ids_twice(void *arg, uint64_t id, struct bytes value)
 {
 	list_id(arg, id, value);
 	db_value_each(t.db, DB_VALUE_SETTINGS, list_id, arg);

@@ -35,7 +35,7 @@ static void on_state(struct call_machine *m)
 	(void)m;
 }
 
-static void on_data(struct call_machine *m, struct span text)
+static void on_data(struct call_machine *m, struct bytes text)
 {
 	(void)text;
 	((struct device *)m)->n_data++;

@@ -109,8 +109,9 @@ static json_t *event(const char *type)
 
 static void receive(const char *text)
 {
-	runtime_fixture_deliver(&f, runtime_fixture_record(&f, BOB, BOB),
-				&(struct content){ .kind = CONTENT_TEXT, .text = span_text(text) });
+	runtime_fixture_deliver(
+		&f, runtime_fixture_record(&f, BOB, BOB),
+		&(struct content){ .kind = CONTENT_TEXT, .text = bytes_text(text) });
 }
 
 static void malformed_calls_fail_as_invalid(void **state)
@@ -150,7 +151,7 @@ static void canceled_operation_responds_once(void **state)
 static void nul_in_a_message_becomes_valid_json(void **state)
 {
 	struct client_record r = runtime_fixture_record(&f, BOB, BOB);
-	struct content c = { .kind = CONTENT_TEXT, .text = span_of("a\0\xc3\xa9", 4) };
+	struct content c = { .kind = CONTENT_TEXT, .text = bytes_of("a\0\xc3\xa9", 4) };
 
 	(void)state;
 	runtime_fixture_deliver(&f, r, &c);

@@ -114,13 +114,13 @@ static void file_names_are_sanitized(void **state)
 
 	(void)state;
 	for (i = 0; i < sizeof names / sizeof names[0]; i++) {
-		download_sanitize_name(out, span_text(names[i][0]));
+		download_sanitize_name(out, bytes_text(names[i][0]));
 		assert_string_equal(out, names[i][1]);
 	}
 	for (i = 0; i < 125; i++)
 		memcpy(long_name + 2 * i, "ü", 2);
 	snprintf(long_name + 250, 6, ".jpeg");
-	download_sanitize_name(out, span_text(long_name));
+	download_sanitize_name(out, bytes_text(long_name));
 	assert_int_equal(strlen(out), DOWNLOAD_NAME_MAX - 1); /* cut at a UTF-8 boundary */
 	assert_string_equal(out + strlen(out) - 5, ".jpeg");
 }

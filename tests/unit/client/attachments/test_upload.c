@@ -30,20 +30,20 @@ static void make_upload(struct pending_upload *upload, uint64_t to)
 	upload->id = 1;
 	upload->to = to;
 	memset(upload->mid, 7, sizeof upload->mid);
-	upload->text = span_text("the secret trip");
+	upload->text = bytes_text("the secret trip");
 	upload->reply_author = 3;
 	upload->reply_mid[0] = 4;
-	upload->mentions = span_of("\0\0\0\0\0\0\0\3", 8);
+	upload->mentions = bytes_of("\0\0\0\0\0\0\0\3", 8);
 	upload->ttl_s = 60;
 	upload->original = true;
 	upload->n = 2;
-	upload->file[0].attachment.type = span_text("image/png");
-	upload->file[0].attachment.name = span_text("secret.png");
+	upload->file[0].attachment.type = bytes_text("image/png");
+	upload->file[0].attachment.name = bytes_text("secret.png");
 	upload->file[0].attachment.len = 5;
-	upload->file[0].source = span_text("/home/a/secret.png");
+	upload->file[0].source = bytes_text("/home/a/secret.png");
 	upload->file[0].size = 5;
 	upload->file[0].mtime_ns = 1800000000000000000;
-	upload->file[1].attachment.type = span_text("text/plain");
+	upload->file[1].attachment.type = bytes_text("text/plain");
 	upload->file[1].created = true;
 }
 
@@ -142,8 +142,8 @@ static void oversized_message_is_rejected_before_the_upload(void **state)
 	(void)state;
 	make_upload(&upload, 9);
 	assert_int_equal(pending_upload_check(&upload, NULL), 0);
-	upload.text = span_of(memset(text, 'x', sizeof text), sizeof text);
-	upload.file[0].attachment.thumb = span_of(thumb, sizeof thumb);
+	upload.text = bytes_of(memset(text, 'x', sizeof text), sizeof text);
+	upload.file[0].attachment.thumb = bytes_of(thumb, sizeof thumb);
 	for (upload.n = 1; upload.n < CONTENT_ATTACHMENTS_MAX; upload.n++)
 		upload.file[upload.n] = upload.file[0];
 	assert_int_not_equal(pending_upload_check(&upload, NULL), 0);

@@ -11,7 +11,7 @@
 #include <cmocka.h>
 
 #define ACCOUNT 0x4f0c9a1be2d37715u
-#define PASSPHRASE span_text("correct horse")
+#define PASSPHRASE bytes_text("correct horse")
 
 static const struct key_wrap_cost cheap = { 1, 8 };
 
@@ -31,19 +31,19 @@ static size_t fill_block(size_t limit, size_t max, bool compressible)
 	for (;;) {
 		n = rand_below(&r, max + 1);
 		rand_fill(&r, data, compressible ? 0 : n);
-		if (!archive_add(w, ARCHIVE_MESSAGE, span_of(data, n)))
+		if (!archive_add(w, ARCHIVE_MESSAGE, bytes_of(data, n)))
 			break;
 		buf_u8(&expected, ARCHIVE_MESSAGE);
 		buf_lv(&expected, data, n);
 	}
 	archive_finish(w, &block);
-	assert_int_equal(archive_unpack(span_of(block.data, block.len), &records), 0);
+	assert_int_equal(archive_unpack(bytes_of(block.data, block.len), &records), 0);
 	assert_int_equal(records.len, expected.len);
 	assert_memory_equal(records.data, expected.data, expected.len);
-	assert_int_equal(archive_unpack(span_of(block.data, block.len - 1), &records), ERR_FORMAT);
+	assert_int_equal(archive_unpack(bytes_of(block.data, block.len - 1), &records), ERR_FORMAT);
 	n = block.len;
 	buf_u8(&block, 0);
-	assert_int_equal(archive_unpack(span_of(block.data, block.len), &records), ERR_FORMAT);
+	assert_int_equal(archive_unpack(bytes_of(block.data, block.len), &records), ERR_FORMAT);
 	buf_release(&block);
 	buf_release(&records);
 	buf_release(&expected);
@@ -77,9 +77,9 @@ static void test_block_with_a_cut_record_is_rejected(void **state)
 	struct buf records = BUF_INIT;
 
 	(void)state;
-	assert_int_equal(archive_unpack(span_of(good, sizeof good), &records), 0);
-	assert_int_equal(archive_unpack(span_of(cut, sizeof cut), &records), ERR_FORMAT);
-	assert_int_equal(archive_unpack(span_of(NULL, 0), &records), ERR_FORMAT);
+	assert_int_equal(archive_unpack(bytes_of(good, sizeof good), &records), 0);
+	assert_int_equal(archive_unpack(bytes_of(cut, sizeof cut), &records), ERR_FORMAT);
+	assert_int_equal(archive_unpack(bytes_of(NULL, 0), &records), ERR_FORMAT);
 	buf_release(&records);
 }
 
@@ -100,7 +100,7 @@ static void test_chunk_header_matches_expected_bytes(void **state)
 
 /* ---- Backups ----------------------------------------------------------------------------- */
 
-static void write_backup(struct buf *bytes, struct span record, unsigned n)
+static void write_backup(struct buf *bytes, struct bytes record, unsigned n)
 {
 	const struct backup_file file = memory_file(bytes);
 	struct backup_stream s = { .file = &file };
@@ -115,7 +115,7 @@ static void write_backup(struct buf *bytes, struct span record, unsigned n)
 }
 
 /* Returns the error, or appends all unpacked blocks to `all`, which may be NULL. */
-static int read_backup(struct buf *bytes, struct span passphrase, struct buf *all)
+static int read_backup(struct buf *bytes, struct bytes passphrase, struct buf *all)
 {
 	const struct backup_file file = memory_file(bytes);
 	struct backup_stream s = { .file = &file };
@@ -145,7 +145,7 @@ static void test_golden_backup_is_readable(void **state)
 			"5a910c8c99c1a234098337da561a0000001046c9d101bc6db505bfd9b22ea3c8d6d4");
 	assert_int_equal(read_backup(&bytes, PASSPHRASE, &all), 0);
 	assert_true(hex_equals(all.data, all.len, "010548656c6c6f010548656c6c6f"));
-	assert_int_equal(read_backup(&bytes, span_text("correct house"), NULL), ERR_PERM);
+	assert_int_equal(read_backup(&bytes, bytes_text("correct house"), NULL), ERR_PERM);
 	buf_release(&bytes);
 	buf_release(&all);
 }
@@ -156,7 +156,7 @@ static void test_any_damage_to_a_backup_is_detected(void **state)
 	size_t i, size;
 
 	(void)state;
-	write_backup(&bytes, span_text("Hello"), 2);
+	write_backup(&bytes, bytes_text("Hello"), 2);
 	size = bytes.len;
 	for (i = 0; i < size; i++) {
 		bytes.data[i] ^= 1;
@@ -184,7 +184,7 @@ static void test_frames_cannot_be_reordered_repeated_or_dropped(void **state)
 
 	(void)state;
 	rand_fill(&rand_real, largest, size);
-	write_backup(&bytes, span_of(largest, size), 2);
+	write_backup(&bytes, bytes_of(largest, size), 2);
 	for (i = 0; i < 4; i++)
 		at[i + 1] = at[i] + 4 + get_be32(bytes.data + at[i]);
 	assert_int_equal(at[4], bytes.len);

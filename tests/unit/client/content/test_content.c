@@ -27,12 +27,12 @@ static struct content minimal_content(enum content_kind kind)
 
 	switch (kind) {
 	case CONTENT_TEXT:
-		c.text = span_text("Hallo");
+		c.text = bytes_text("Hallo");
 		break;
 	case CONTENT_REPLY:
 	case CONTENT_EDIT:
 	case CONTENT_REACTION:
-		c.text = span_text("\xf0\x9f\x91\x8d");
+		c.text = bytes_text("\xf0\x9f\x91\x8d");
 		/* fall through */
 	case CONTENT_DELETE:
 		c.ref.sender = 7;
@@ -51,7 +51,7 @@ static struct content minimal_content(enum content_kind kind)
 	case CONTENT_DELIVERED:
 	case CONTENT_READ:
 	case CONTENT_PLAYED:
-		c.messages = span_of(three_ids, sizeof three_ids);
+		c.messages = bytes_of(three_ids, sizeof three_ids);
 		break;
 	case CONTENT_RESEND:
 		c.ref.sender = 7;
@@ -62,18 +62,18 @@ static struct content minimal_content(enum content_kind kind)
 	case CONTENT_HISTORY_QUERY:
 	case CONTENT_READ_TIMES:
 	case CONTENT_CONTACT_STATUS:
-		c.data = span_of("\x01\x02", 2);
+		c.data = bytes_of("\x01\x02", 2);
 		break;
 	case CONTENT_ATTACHMENT_MOVED:
-		c.data = span_of(three_ids, 16);
+		c.data = bytes_of(three_ids, 16);
 		/* fall through */
 	case CONTENT_ATTACHMENT_QUERY:
 	case CONTENT_ATTACHMENT_ANSWER:
 		c.ref.sender = 7;
-		c.hash = span_of(three_ids, SHA256_LEN);
+		c.hash = bytes_of(three_ids, SHA256_LEN);
 		break;
 	case CONTENT_GROUP_ANSWER:
-		c.hash = span_of(three_ids, SHA256_LEN);
+		c.hash = bytes_of(three_ids, SHA256_LEN);
 		/* fall through */
 	case CONTENT_GROUP_QUERY:
 		c.group = 1ull << 63;
@@ -94,15 +94,10 @@ static struct attachment image_attachment(void)
 				.width = 640,
 				.height = 480 };
 
-	a.type = span_text("image/jpeg");
-	a.name = span_text("Urlaub.jpg");
-	a.thumb = span_text("not really a picture");
+	a.type = bytes_text("image/jpeg");
+	a.name = bytes_text("Urlaub.jpg");
+	a.thumb = bytes_text("not really a picture");
 	return a;
-}
-
-static bool span_equals(struct span a, struct span b)
-{
-	return a.n == b.n && (a.n == 0 || memcmp(a.p, b.p, a.n) == 0);
 }
 
 /* Checks that decoding restores the fields and that encoding again yields the same bytes. */
@@ -120,8 +115,8 @@ static void assert_round_trip(const struct content *c)
 	assert_int_equal(d.kind, c->kind);
 	assert_true(content_matches_envelope(&d, c->conversation, c->mid));
 	assert_true(d.sent_ms == c->sent_ms && d.timer_s == c->timer_s);
-	assert_true(span_equals(d.text, c->text) && span_equals(d.data, c->data));
-	assert_true(span_equals(d.messages, c->messages) && span_equals(d.mentions, c->mentions));
+	assert_true(bytes_equal(d.text, c->text) && bytes_equal(d.data, c->data));
+	assert_true(bytes_equal(d.messages, c->messages) && bytes_equal(d.mentions, c->mentions));
 	assert_true(d.ref.sender == c->ref.sender && d.reason == c->reason);
 	assert_int_equal(d.attachments_n, c->attachments_n);
 	assert_int_equal(content_encode(&d, &twice, &e), 0);
@@ -161,11 +156,11 @@ static void test_optional_fields_round_trip(void **state)
 
 	(void)state;
 	c.attachments[0] = c.attachments[1] = image_attachment();
-	c.attachments[1].name = c.attachments[1].thumb = span_of(NULL, 0);
+	c.attachments[1].name = c.attachments[1].thumb = bytes_of(NULL, 0);
 	c.attachments[1].duration_ms = 1500;
-	c.attachments[1].blurhash = span_text("LEHV6nWB2yk8pyo0adR*.7kCMdnj");
+	c.attachments[1].blurhash = bytes_text("LEHV6nWB2yk8pyo0adR*.7kCMdnj");
 	c.attachments_n = 2;
-	c.mentions = span_of(two_accounts, sizeof two_accounts);
+	c.mentions = bytes_of(two_accounts, sizeof two_accounts);
 	c.timer_s = 86400;
 	c.flags = CONTENT_VIEW_ONCE;
 	c.forwarded = 3;
@@ -214,23 +209,23 @@ static void test_encoder_rejects_invalid_content(void **state)
 
 	(void)state;
 	memset(filler, 'x', sizeof filler);
-	c.text = span_of(filler, CONTENT_TEXT_MAX + 1);
+	c.text = bytes_of(filler, CONTENT_TEXT_MAX + 1);
 	assert_encode_fails(&c, "the text is too long");
-	c.text = span_text("\xff");
+	c.text = bytes_text("\xff");
 	assert_encode_fails(&c, "not valid UTF-8");
-	c.text.n = 0;
+	c.text.len = 0;
 	assert_encode_fails(&c, "neither text nor an attachment");
 	c = minimal_content(CONTENT_REACTION);
-	c.text = span_of(filler, CONTENT_REACTION_MAX + 1);
+	c.text = bytes_of(filler, CONTENT_REACTION_MAX + 1);
 	assert_encode_fails(&c, "the text is too long");
 	c = minimal_content(CONTENT_DELETE);
 	c.ref.sender = 0;
 	assert_encode_fails(&c, "missing");
 	c = minimal_content(CONTENT_DELETE);
-	c.text = span_text("why");
+	c.text = bytes_text("why");
 	assert_encode_fails(&c, "not allowed");
 	c = minimal_content(CONTENT_READ);
-	c.messages.n = 47;
+	c.messages.len = 47;
 	assert_encode_fails(&c, "message IDs");
 	c = minimal_content(CONTENT_TEXT);
 	c.flags = 2;
@@ -238,17 +233,17 @@ static void test_encoder_rejects_invalid_content(void **state)
 	c = minimal_content(CONTENT_TEXT);
 	c.attachments[0] = image_attachment();
 	c.attachments_n = 1;
-	c.attachments[0].name = span_text("../etc/passwd");
+	c.attachments[0].name = bytes_text("../etc/passwd");
 	assert_encode_fails(&c, "name");
-	c.attachments[0].name = span_text("two\nlines");
+	c.attachments[0].name = bytes_text("two\nlines");
 	assert_encode_fails(&c, "name");
 
 	/* Each field is within its limit, but the total is too large. */
 	c = minimal_content(CONTENT_TEXT);
-	c.text = span_of(filler, CONTENT_TEXT_MAX);
+	c.text = bytes_of(filler, CONTENT_TEXT_MAX);
 	for (i = 0; i < CONTENT_ATTACHMENTS_MAX; i++) {
 		c.attachments[i] = image_attachment();
-		c.attachments[i].thumb = span_of(filler, ATTACHMENT_THUMB_MAX);
+		c.attachments[i].thumb = bytes_of(filler, ATTACHMENT_THUMB_MAX);
 	}
 	c.attachments_n = i;
 	assert_encode_fails(&c, "exceeds the limit");
@@ -263,22 +258,22 @@ static void test_largest_profile_fits_the_server_and_needs_its_key(void **state)
 	struct buf blob = BUF_INIT, storage = BUF_INIT;
 	uint8_t key[PROFILE_KEY_LEN] = { 1 };
 	struct user_profile out;
-	struct span bytes;
+	struct bytes bytes;
 
 	(void)state;
 	prim_init();
 	profile_encode(&(struct user_profile){ .version = 1,
-					       .name = span_text("A"),
-					       .picture = span_text("p") },
+					       .name = bytes_text("A"),
+					       .picture = bytes_text("p") },
 		       &blob);
 	assert_true(hex_equals(blob.data, blob.len, "a30101026141034170"));
 	buf_clear(&blob);
 	profile_encrypt(key, 7, &in, &rand_real, &blob);
 	assert_true(blob.len <= 16384);
-	bytes = span_of(blob.data, blob.len);
+	bytes = bytes_of(blob.data, blob.len);
 	assert_int_equal(profile_decrypt(key, 8, bytes, &out, &storage), ERR_CHECKSUM);
 	assert_int_equal(profile_decrypt(key, 7, bytes, &out, &storage), 0);
-	assert_true(out.version == in.version && span_equals(out.picture, in.picture));
+	assert_true(out.version == in.version && bytes_equal(out.picture, in.picture));
 	buf_clear(&storage);
 	key[15] ^= 1;
 	assert_int_equal(profile_decrypt(key, 7, bytes, &out, &storage), ERR_CHECKSUM);
@@ -353,7 +348,7 @@ static struct content read_hex(const char *hex, struct content_format format, st
 
 	buf_clear(b);
 	hex_put(b, hex);
-	assert_true(content_read(&c, &format, span_of(b->data, b->len)));
+	assert_true(content_read(&c, &format, bytes_of(b->data, b->len)));
 	return c;
 }
 
@@ -367,7 +362,7 @@ static void test_unknown_fields_and_flags_are_skipped(void **state)
 	/* A field of other kinds (12), flags 1 and 64, and the keys 60 and 1000. */
 	c = read_hex("a90101" COMMON_FIELDS "0561410c010d1841183c82a10102401903e8f5", all, &b);
 	assert_int_equal(c.kind, CONTENT_TEXT);
-	assert_true(span_equals(c.text, span_text("A")));
+	assert_true(bytes_equal(c.text, bytes_text("A")));
 	assert_int_equal(c.flags, CONTENT_VIEW_ONCE);
 	assert_int_equal(c.reason, 0);
 	/* Unknown keys must ascend too, and cannot hide a known one. */
@@ -393,7 +388,7 @@ static void test_content_of_a_later_version_yields_the_common_fields(void **stat
 	assert_true(c.kind == CONTENT_UNKNOWN && c.timer_s == 60);
 	buf_clear(&b);
 	hex_put(&b, "a20118630201");
-	assert_false(content_read(&c, &all, span_of(b.data, b.len)));
+	assert_false(content_read(&c, &all, bytes_of(b.data, b.len)));
 	buf_release(&b);
 }
 
@@ -406,7 +401,7 @@ static void test_stored_form_keeps_unknown_fields(void **state)
 				    (struct content_format){ 0 }, &b);
 
 	(void)state;
-	content_encode_for_storage(span_of(b.data, b.len), 2, c.mid, &stored);
+	content_encode_for_storage(bytes_of(b.data, b.len), 2, c.mid, &stored);
 	assert_true(hex_equals(stored.data, stored.len,
 			       "a6010102020350000000000000000000000000000000000400056141183cf5"));
 	buf_release(&b);
@@ -445,8 +440,8 @@ static void test_nested_formats_skip_unknown_fields(void **state)
 	buf_clear(&b);
 	profile_encode(&p, &b);
 	add_unknown_field(&b);
-	assert_int_equal(profile_decode(&p, span_of(b.data, b.len)), 0);
-	p.name = span_text("A");
+	assert_int_equal(profile_decode(&p, bytes_of(b.data, b.len)), 0);
+	p.name = bytes_text("A");
 	profile_encode(&p, &again);
 	assert_true(hex_equals(again.data, again.len, "a30101026141183c81f5"));
 	buf_release(&b);

@@ -49,7 +49,7 @@ static bool is_keyed_by_message(unsigned table)
 	return table >= CRDT_SAVED && table <= CRDT_ERASED;
 }
 
-static struct span key_of(uint8_t key_buf[24], unsigned table, unsigned key)
+static struct bytes key_of(uint8_t key_buf[24], unsigned table, unsigned key)
 {
 	uint8_t mid[CRDT_TAG] = { (uint8_t)key };
 
@@ -77,7 +77,7 @@ static void random_operation(struct crdt *change, const struct crdt *own, unsign
 {
 	struct operation *d = &operations[n_operations++];
 	uint8_t key_buf[24];
-	struct span key;
+	struct bytes key;
 	size_t i;
 
 	memset(d, 0, sizeof *d);
@@ -93,7 +93,7 @@ static void random_operation(struct crdt *change, const struct crdt *own, unsign
 	} else if (is_grow_only_set(d->table)) {
 		crdt_add(change, d->table, key);
 	} else if (!is_or_set(d->table)) {
-		crdt_write(change, d->table, key, span_of(&d->number, 8));
+		crdt_write(change, d->table, key, bytes_of(&d->number, 8));
 	} else if (rand_below(r, 2)) {
 		crdt_add(change, d->table, key);
 	} else {
@@ -101,8 +101,8 @@ static void random_operation(struct crdt *change, const struct crdt *own, unsign
 		for (i = crdt_first(own, d->table); i < own->n; i++) {
 			struct crdt_entry *entry = own->entries[i];
 
-			if (entry->table == d->table && entry->key.n == key.n &&
-			    memcmp(entry->key.p, key.p, key.n) == 0 && !entry->removed)
+			if (entry->table == d->table && entry->key.len == key.len &&
+			    memcmp(entry->key.data, key.data, key.len) == 0 && !entry->removed)
 				memcpy(d->seen[d->seen_n++], entry->tag, CRDT_TAG);
 		}
 		crdt_remove(change, d->table, key, own);
@@ -131,7 +131,7 @@ static void check_against_model(const struct crdt *doc, const struct sent *sent)
 
 	for (table = 1; table < CRDT_TABLES; table++)
 		for (key = 0; key < KEYS; key++) {
-			struct span at = key_of(key_buf, table, key);
+			struct bytes at = key_of(key_buf, table, key);
 			const struct operation *last = NULL;
 			const struct crdt_entry *entry;
 			bool deleted = false, present = false;
@@ -161,7 +161,7 @@ static void check_against_model(const struct crdt *doc, const struct sent *sent)
 				if (entry && is_maximum(table))
 					assert_int_equal(entry->number, max_number);
 				else if (entry)
-					assert_int_equal(get_u64(entry->value.p), last->number);
+					assert_int_equal(get_u64(entry->value.data), last->number);
 			}
 		}
 }

@@ -14,8 +14,8 @@ static bool finds(const char *query, const char *text)
 	struct buf needle = BUF_INIT, scratch = BUF_INIT;
 	bool found;
 
-	text_fold(&needle, span_text(query));
-	found = text_contains(span_text(text), &needle, &scratch);
+	text_fold(&needle, bytes_text(query));
+	found = text_contains(bytes_text(text), &needle, &scratch);
 	buf_release(&needle);
 	buf_release(&scratch);
 	return found;
@@ -47,11 +47,11 @@ static void names_are_trimmed_composed_and_validated(void **state)
 	struct buf out = BUF_INIT;
 
 	(void)state;
-	assert_int_equal(text_normalize_name(&out, span_text(" Zoe\u0308 Lee\u00a0"), 8, NULL), 0);
+	assert_int_equal(text_normalize_name(&out, bytes_text(" Zoe\u0308 Lee\u00a0"), 8, NULL), 0);
 	assert_string_equal((char *)out.data, "Zoë Lee");
 	assert_int_equal(out.len, 8);
 	for (size_t i = 0; i < sizeof invalid / sizeof invalid[0]; i++)
-		assert_int_equal(text_normalize_name(&out, span_text(invalid[i]), 8, NULL),
+		assert_int_equal(text_normalize_name(&out, bytes_text(invalid[i]), 8, NULL),
 				 ERR_INVALID);
 	buf_release(&out);
 }
@@ -59,11 +59,11 @@ static void names_are_trimmed_composed_and_validated(void **state)
 static void prefix_ends_between_grapheme_clusters(void **state)
 {
 	(void)state;
-	assert_int_equal(text_prefix(span_text("abc"), 2), 2);
-	assert_int_equal(text_prefix(span_text("abc"), 3), 3);
-	assert_int_equal(text_prefix(span_text("ae\u0301"), 3), 1);
-	assert_int_equal(text_prefix(span_text("🇸🇪🇩🇪"), 15), 8);
-	assert_int_equal(text_prefix(span_text("👩\u200d💻"), 10), 0);
+	assert_int_equal(text_prefix(bytes_text("abc"), 2), 2);
+	assert_int_equal(text_prefix(bytes_text("abc"), 3), 3);
+	assert_int_equal(text_prefix(bytes_text("ae\u0301"), 3), 1);
+	assert_int_equal(text_prefix(bytes_text("🇸🇪🇩🇪"), 15), 8);
+	assert_int_equal(text_prefix(bytes_text("👩\u200d💻"), 10), 0);
 }
 
 int main(void)

@@ -52,13 +52,13 @@ static json_t *hex(const void *p, size_t n)
 	free(s);
 	return j;
 }
-static json_t *span(struct span s)
+static json_t *span(struct bytes s)
 {
-	return hex(s.p, s.n);
+	return hex(s.data, s.len);
 }
-static json_t *text(struct span s)
+static json_t *text(struct bytes s)
 {
-	return json_stringn((const char *)s.p, s.n);
+	return json_stringn((const char *)s.data, s.len);
 }
 static json_t *id(uint64_t v)
 {
@@ -125,7 +125,7 @@ static json_t *attachment_json(const struct attachment *a)
 	SET(o, "length", number(a->len));
 	SET(o, "digest", hex(a->digest, 32));
 	SET(o, "type", text(a->type));
-	if (a->name.n)
+	if (a->name.len)
 		SET(o, "name", text(a->name));
 	if (a->width)
 		SET(o, "width", json_integer(a->width));
@@ -133,9 +133,9 @@ static json_t *attachment_json(const struct attachment *a)
 		SET(o, "height", json_integer(a->height));
 	if (a->duration_ms)
 		SET(o, "duration", json_integer(a->duration_ms));
-	if (a->blurhash.n)
+	if (a->blurhash.len)
 		SET(o, "blurhash", text(a->blurhash));
-	if (a->thumb.n)
+	if (a->thumb.len)
 		SET(o, "thumbnail", span(a->thumb));
 	return o;
 }
@@ -151,7 +151,7 @@ static json_t *content_json(const struct content *c)
 	SET(o, "conversation", id(c->conversation));
 	SET(o, "mid", hex(c->mid, 16));
 	SET(o, "sent", number(c->sent_ms));
-	if (c->text.p)
+	if (c->text.data)
 		SET(o, "text", text(c->text));
 	if (c->ref.sender)
 		SET(o, "reference", json_pack("[oo]", id(c->ref.sender), hex(c->ref.mid, 16)));
@@ -162,17 +162,17 @@ static json_t *content_json(const struct content *c)
 	}
 	if (c->timer_s || c->kind == CONTENT_TIMER)
 		SET(o, "timer", json_integer(c->timer_s));
-	if (c->mentions.n) {
+	if (c->mentions.len) {
 		SET(o, "mentions", list = json_array());
 		for (i = 0; i < content_mention_count(c); i++)
 			json_array_append_new(list, id(content_mention(c, i)));
 	}
-	if (c->messages.n) {
+	if (c->messages.len) {
 		SET(o, "messages", list = json_array());
 		for (i = 0; i < content_message_count(c); i++)
 			json_array_append_new(list, hex(content_message(c, i), 16));
 	}
-	if (c->data.n)
+	if (c->data.len)
 		SET(o, "data", span(c->data));
 	if (c->reason)
 		SET(o, "reason", json_integer(c->reason));
@@ -204,8 +204,8 @@ static void test_content_matches_golden(void **state)
 		c.kind = (enum content_kind)kind;
 		switch (kind) {
 		case CONTENT_TEXT:
-			c.text = span_text("Hallo @4f0c9a1be2d37715 \xe2\x98\x95");
-			c.mentions = span_of(mentions, sizeof mentions);
+			c.text = bytes_text("Hallo @4f0c9a1be2d37715 \xe2\x98\x95");
+			c.mentions = bytes_of(mentions, sizeof mentions);
 			c.timer_s = 604800;
 			c.flags = CONTENT_VIEW_ONCE;
 			c.forwarded = 1;
@@ -218,29 +218,29 @@ static void test_content_matches_golden(void **state)
 				.key = { 2 },
 				.digest = { 3 },
 				.len = 4000000000,
-				.type = span_text("video/mp4"),
-				.name = span_text("Ausflug.mp4"),
+				.type = bytes_text("video/mp4"),
+				.name = bytes_text("Ausflug.mp4"),
 				.width = 1280,
 				.height = 720,
 				.duration_ms = 61500,
-				.blurhash = span_text("LEHV6nWB2yk8pyo0adR*.7kCMdnj"),
-				.thumb = span_text("thumbnail")
+				.blurhash = bytes_text("LEHV6nWB2yk8pyo0adR*.7kCMdnj"),
+				.thumb = bytes_text("thumbnail")
 			};
 			break;
 		case CONTENT_EDIT:
-			c.text = span_text("Hallo!");
+			c.text = bytes_text("Hallo!");
 			c.ref.sender = 7;
 			break;
 		case CONTENT_REACTION:
-			c.text = span_text(""); /* an empty reaction withdraws the previous one */
+			c.text = bytes_text(""); /* an empty reaction withdraws the previous one */
 			c.ref.sender = 7;
 			break;
 		case CONTENT_RETRY:
 			c.reason = CONTENT_UNDECRYPTABLE;
-			c.messages = span_of(mids, sizeof mids);
+			c.messages = bytes_of(mids, sizeof mids);
 			break;
 		case CONTENT_RESEND:
-			c.data = span_text("data");
+			c.data = bytes_text("data");
 			/* fall through */
 		case CONTENT_DELETE:
 			c.ref.sender = 7;
@@ -248,16 +248,16 @@ static void test_content_matches_golden(void **state)
 		case CONTENT_DELIVERED:
 		case CONTENT_READ:
 		case CONTENT_PLAYED:
-			c.messages = span_of(mids, sizeof mids);
+			c.messages = bytes_of(mids, sizeof mids);
 			break;
 		case CONTENT_GROUP:
-			c.text = span_text("Familie");
+			c.text = bytes_text("Familie");
 			c.head_size = 1u << 20;
 			break;
 		case CONTENT_SENDER_KEY:
 		case CONTENT_STATE:
 		case CONTENT_HISTORY:
-			c.data = span_text("data");
+			c.data = bytes_text("data");
 			break;
 		default:
 			break;
@@ -279,7 +279,7 @@ static void test_attachment_matches_golden(void **state)
 	for (i = 0; i < 140000; i++)
 		file[i] = (uint8_t)(i * 7 % 251);
 	for (i = 0; i < sizeof lens / sizeof *lens; i++) {
-		struct attachment a = { .type = span_text("application/octet-stream") };
+		struct attachment a = { .type = bytes_text("application/octet-stream") };
 		json_t *o = json_object();
 		struct buf out = BUF_INIT;
 
@@ -394,7 +394,7 @@ static void test_linking_matches_golden(void **state)
 {
 	struct linking_grant g = { .account = 0x4f0c9a1be2d37715,
 				   .aik = { 1 },
-				   .list = span_text("signed list"),
+				   .list = bytes_text("signed list"),
 				   .state_key = { 2 } };
 	char qr[LINKING_QR + 1], digits[LINKING_DIGITS + 1];
 	uint8_t link[LINKING_ID], seed[LINKING_KEM_SEED];
@@ -432,7 +432,7 @@ static void test_invitation_matches_golden(void **state)
 	struct invitation i = {
 		.group = group, .seed = { 1 }, .change_hash = { 2 }, .title = "Caf\xc3\xa9"
 	};
-	struct span title = span_text(i.title);
+	struct bytes title = bytes_text(i.title);
 	json_t *o = json_object();
 	uint8_t key[32] = { 3 };
 	struct buf b = BUF_INIT;
@@ -443,7 +443,7 @@ static void test_invitation_matches_golden(void **state)
 	SET(o, "made", hex(i.change_hash, sizeof i.change_hash));
 	SET(o, "title", text(title));
 	invitation_format_link(&i, &b);
-	SET(o, "invitation", text(span_of(b.data, b.len)));
+	SET(o, "invitation", text(bytes_of(b.data, b.len)));
 	buf_clear(&b);
 	SET(o, "titleKey", hex(key, sizeof key));
 	title_encrypt(key, group, title, NULL, &b);
@@ -453,10 +453,10 @@ static void test_invitation_matches_golden(void **state)
 
 static void test_vault_matches_golden(void **state)
 {
-	struct vault_context at = { 3, span_text("row"), 7 };
+	struct vault_context at = { 3, bytes_text("row"), 7 };
 	struct recovery r = { 0x4f0c9a1be2d37715, { 1 }, { 2 } };
 	static const struct key_wrap_cost min_cost = { 1, 8 };
-	struct span passphrase = span_text("korrekt Pferd Batterie \xc3\xbc");
+	struct bytes passphrase = bytes_text("korrekt Pferd Batterie \xc3\xbc");
 	struct vault *v = vault_new(&recorder.r);
 	json_t *o = json_object();
 	struct buf b = BUF_INIT;
@@ -486,11 +486,11 @@ static void test_crdt_matches_golden(void **state)
 {
 	json_t *o = json_object(), *list = json_array(), *item;
 	uint8_t conversation_buf[8], message[24], mid[CRDT_TAG] = { 5 };
-	struct span conversation_key = crdt_conversation_key(conversation_buf, 0x4f0c9a1be2d37715);
-	struct span message_key = crdt_message_key(message, 7, mid);
-	struct span label = span_of("\x4f\x0c\x9a\x1b\xe2\xd3\x77\x15"
-				    "Familie",
-				    15);
+	struct bytes conversation_key = crdt_conversation_key(conversation_buf, 0x4f0c9a1be2d37715);
+	struct bytes message_key = crdt_message_key(message, 7, mid);
+	struct bytes label = bytes_of("\x4f\x0c\x9a\x1b\xe2\xd3\x77\x15"
+				      "Familie",
+				      15);
 	struct buf b = BUF_INIT;
 	struct crdt doc, change;
 	struct err e;
@@ -502,13 +502,13 @@ static void test_crdt_matches_golden(void **state)
 		crdt_init(&change);
 		if (i == 0) {
 			crdt_raise(&change, CRDT_READ, conversation_key, 12345);
-			crdt_write(&change, CRDT_DRAFT, conversation_key, span_text("Ich wollte"));
+			crdt_write(&change, CRDT_DRAFT, conversation_key, bytes_text("Ich wollte"));
 		} else if (i == 1) {
-			crdt_write(&change, CRDT_DRAFT, conversation_key, span_text(""));
+			crdt_write(&change, CRDT_DRAFT, conversation_key, bytes_text(""));
 			crdt_add(&change, CRDT_SAVED, message_key);
 		} else if (i == 2) {
 			crdt_add(&change, CRDT_LABEL, label);
-			crdt_write(&change, CRDT_REACTION, message_key, span_text("+"));
+			crdt_write(&change, CRDT_REACTION, message_key, bytes_text("+"));
 		} else if (i == 3) {
 			crdt_add(&change, CRDT_LABEL, label); /* a second tag */
 		} else if (i == 4) {

@@ -60,7 +60,7 @@ static void test_only_the_scanned_device_can_decrypt_the_grant(void **state)
 	(void)state;
 	make_request(&request, seed);
 	linking_code_from_request(&scanned, &request);
-	g.list = span_text("a signed list");
+	g.list = bytes_text("a signed list");
 	assert_int_equal(
 		linking_encrypt_grant(&request, &scanned, &g, &rng, &ciphertext, digits[0], &e), 0);
 	assert_int_equal(linking_decrypt_grant(&request, seed, ciphertext.data, ciphertext.len,
@@ -71,8 +71,8 @@ static void test_only_the_scanned_device_can_decrypt_the_grant(void **state)
 	assert_int_equal(got.account, 77);
 	assert_memory_equal(got.aik, g.aik, 32);
 	assert_memory_equal(got.state_key, g.state_key, 32);
-	assert_int_equal(got.list.n, g.list.n);
-	assert_memory_equal(got.list.p, g.list.p, g.list.n);
+	assert_int_equal(got.list.len, g.list.len);
+	assert_memory_equal(got.list.data, g.list.data, g.list.len);
 
 	/* Wrong link ID, wrong device key, corrupt ciphertext and truncated ciphertext. */
 	request.id[0] ^= 1;

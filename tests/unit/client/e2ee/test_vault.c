@@ -20,7 +20,7 @@ static void test_rows_are_bound_to_key_and_context(void **state)
 {
 	static const size_t lens[] = { 0, 1, 65535, 65536, 65537 };
 	struct vault *v = vault_new(&rng), *other = vault_new(&rng);
-	struct vault_context context = { 3, span_of("row", 3), 7 }, wrong[5];
+	struct vault_context context = { 3, bytes_of("row", 3), 7 }, wrong[5];
 	uint8_t *data = calloc(1, 65537);
 	struct buf row = BUF_INIT, restored = BUF_INIT;
 	size_t i;
@@ -31,9 +31,9 @@ static void test_rows_are_bound_to_key_and_context(void **state)
 		wrong[i] = context;
 	wrong[0].table++;
 	wrong[1].version++;
-	wrong[2].row = span_of("rox", 3);
-	wrong[3].row = span_of("ro", 2);
-	wrong[4].row = span_of(NULL, 0);
+	wrong[2].row = bytes_of("rox", 3);
+	wrong[3].row = bytes_of("ro", 2);
+	wrong[4].row = bytes_of(NULL, 0);
 	for (i = 0; i < sizeof lens / sizeof *lens; i++) {
 		buf_clear(&row);
 		buf_clear(&restored);
@@ -78,8 +78,8 @@ static void assert_same_key(struct vault *a, struct vault *b)
 static void test_master_key_export_and_import(void **state)
 {
 	struct vault *v = vault_new(&rng), *restored;
-	struct span passphrase = span_text("korrekt Pferd Batterie"), wrong = span_text("k"),
-		    none = span_of(NULL, 0);
+	struct bytes passphrase = bytes_text("korrekt Pferd Batterie"), wrong = bytes_text("k"),
+		     none = bytes_of(NULL, 0);
 	struct buf plain = BUF_INIT, locked = BUF_INIT;
 	struct err e;
 	size_t n;
@@ -116,7 +116,7 @@ static void test_master_key_export_and_import(void **state)
 static void test_recovery_requires_passphrase_and_bounded_cost(void **state)
 {
 	struct recovery r = { 0x4f0c9a1be2d37715, { 1, 2 }, { 3, 4 } }, restored;
-	struct span passphrase = span_text("tausend Sterne sind ein Dom");
+	struct bytes passphrase = bytes_text("tausend Sterne sind ein Dom");
 	struct buf wrapped = BUF_INIT, expensive = BUF_INIT;
 	struct cursor c;
 	uint8_t secret[32];
@@ -127,8 +127,9 @@ static void test_recovery_requires_passphrase_and_bounded_cost(void **state)
 	assert_int_equal(recovery_encrypt(&r, passphrase, min_cost, &rng, &wrapped, &e), 0);
 	assert_int_equal(recovery_decrypt(&restored, wrapped.data, wrapped.len, passphrase, &e), 0);
 	assert_memory_equal(&restored, &r, sizeof r);
-	assert_int_equal(recovery_decrypt(&restored, wrapped.data, wrapped.len, span_text("t"), &e),
-			 ERR_PERM);
+	assert_int_equal(
+		recovery_decrypt(&restored, wrapped.data, wrapped.len, bytes_text("t"), &e),
+		ERR_PERM);
 	assert_true(prim_is_zero(&restored, sizeof restored));
 	buf_u8(&wrapped, 0);
 	assert_int_equal(recovery_decrypt(&restored, wrapped.data, wrapped.len, passphrase, &e),

@@ -35,7 +35,7 @@ static int teardown(void **state)
 	return 0;
 }
 
-static struct span bob_conversation_key(uint8_t key[8])
+static struct bytes bob_conversation_key(uint8_t key[8])
 {
 	return crdt_conversation_key(key, BOB);
 }
@@ -56,13 +56,13 @@ static void set_value(struct sessions_fixture *f, unsigned i, enum crdt_table ta
 	uint8_t key[8];
 
 	crdt_init(&c);
-	crdt_write(&c, table, bob_conversation_key(key), span_text(value));
+	crdt_write(&c, table, bob_conversation_key(key), bytes_text(value));
 	apply_change(f, i, &c);
 }
 
 static void set_label(struct sessions_fixture *f, unsigned i, const char *text, bool on)
 {
-	struct span key = span_text(text);
+	struct bytes key = bytes_text(text);
 	struct crdt c;
 
 	crdt_init(&c);
@@ -81,8 +81,8 @@ static const char *get_value(struct sessions_fixture *f, unsigned i, enum crdt_t
 	const struct crdt_entry *entry = crdt_find(account_state_get(f->devices[i].sessions), table,
 						   bob_conversation_key(key));
 
-	snprintf(text, sizeof text, "%.*s", entry ? (int)entry->value.n : 1,
-		 entry ? (const char *)entry->value.p : "-");
+	snprintf(text, sizeof text, "%.*s", entry ? (int)entry->value.len : 1,
+		 entry ? (const char *)entry->value.data : "-");
 	return text;
 }
 
@@ -120,12 +120,12 @@ static void offline_changes_converge(void **state)
 	/* The write that reached the server last wins. */
 	assert_string_equal(get_value(f, 0, CRDT_MUTE), "second");
 	assert_string_equal(get_value(f, 1, CRDT_PIN), "1");
-	assert_true(
-		crdt_has(account_state_get(f->devices[0].sessions), CRDT_LABEL, span_text("work")));
+	assert_true(crdt_has(account_state_get(f->devices[0].sessions), CRDT_LABEL,
+			     bytes_text("work")));
 	set_label(f, 0, "work", false);
 	fixture_run(f);
-	assert_false(
-		crdt_has(account_state_get(f->devices[1].sessions), CRDT_LABEL, span_text("work")));
+	assert_false(crdt_has(account_state_get(f->devices[1].sessions), CRDT_LABEL,
+			      bytes_text("work")));
 	assert_null(memmem(f->traffic.data, f->traffic.len, "second", 6));
 	assert_int_equal(f->devices[0].rejected + f->devices[1].rejected, 0);
 }
@@ -184,7 +184,7 @@ static void large_document_is_written_atomically(void **state)
 	crdt_init(&c);
 	for (i = 0; i < 2500; i++) {
 		snprintf(text, sizeof text, "%0*u", CRDT_KEY_MAX, i);
-		crdt_add(&c, CRDT_LABEL, span_text(text));
+		crdt_add(&c, CRDT_LABEL, bytes_text(text));
 	}
 	apply_change(f, 2, &c);
 	assert_int_equal(store->ops->sync(store, NULL), 0);

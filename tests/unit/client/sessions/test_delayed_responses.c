@@ -56,7 +56,7 @@ static void end_delay(struct sessions_fixture *f, unsigned device)
 static void check_gossip_during_lookup(struct sessions_fixture *f, unsigned looked_up)
 {
 	struct test_device *alice = &f->devices[ALICE];
-	struct content c = { .kind = CONTENT_TEXT, .text = span_text("hi"), .head_size = 1 };
+	struct content c = { .kind = CONTENT_TEXT, .text = bytes_text("hi"), .head_size = 1 };
 	struct sessions_peer_info info;
 	uint64_t seq;
 

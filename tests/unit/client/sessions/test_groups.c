@@ -133,21 +133,21 @@ static void concurrent_rule_changes_both_apply(void **state)
 static void title_is_encrypted_and_verifiable(void **state)
 {
 	static const uint8_t key[PRIM_KEY] = { 1 };
-	const struct span k = span_of(key, sizeof key), text = span_text("the secret place");
+	const struct bytes k = bytes_of(key, sizeof key), text = bytes_text("the secret place");
 	struct sessions_fixture *f = *state;
 	const struct groupstate *s;
 	struct buf b = BUF_INIT;
 	struct sessions_group_request request = { .action = GROUPCHANGE_TITLE };
 
 	title_encrypt(key, group, text, NULL, &b);
-	request.data = span_of(b.data, b.len);
+	request.data = bytes_of(b.data, b.len);
 	assert_string_equal(request_change(f, 1, &request), "");
 	buf_release(&b);
 	s = group_state_on(f, 2);
 	assert_true(title_matches(s->title, s->title_len, &k, group, text, NULL));
 	assert_false(title_matches(s->title, s->title_len, &k, group + 1, text, NULL));
 	assert_false(title_matches(s->title, s->title_len, &k, group, text, key));
-	assert_false(title_matches(s->title, s->title_len, &k, group, span_text("the secret plac"),
+	assert_false(title_matches(s->title, s->title_len, &k, group, bytes_text("the secret plac"),
 				   NULL));
 	assert_null(memmem(f->traffic.data, f->traffic.len, "secret", 6));
 	request = (struct sessions_group_request){ .action = GROUPCHANGE_TIMER, .number = 3600 };
@@ -179,7 +179,7 @@ static void change_is_applied_once_when_the_response_is_lost(void **state)
  * forge messages from any sender in any conversation. */
 static void history_from_a_group_member_is_rejected(void **state)
 {
-	struct content c = { .kind = CONTENT_HISTORY, .data = span_text("forged old history") };
+	struct content c = { .kind = CONTENT_HISTORY, .data = bytes_text("forged old history") };
 	struct sessions_fixture *f = *state;
 	uint64_t seq;
 

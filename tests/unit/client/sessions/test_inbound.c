@@ -228,7 +228,7 @@ static void keys_for_unknown_groups_take_one_row(void **state)
 		buf_clear(&b);
 		assert_true(key_dist_add_recipient(&dist, alice->account, 1, GROUP + i, &b));
 		groups_on_sender_key(alice->sessions, STRANGERS, 1,
-				     &(struct span){ b.data, b.len });
+				     &(struct bytes){ b.data, b.len });
 		assert_int_equal(alice->mem.store.ops->sync(&alice->mem.store, NULL), 0);
 	}
 	assert_in_range(alice->mem.state.rows.bytes - before, 15 << 10, 17 << 10);
@@ -253,7 +253,7 @@ static void keys_of_removed_devices_are_limited_and_deleted_with_their_group(voi
 	assert_true(key_dist_add_recipient(&dist, bob->account, 1, GROUP, &b));
 	for (uint32_t device = 2; device <= 600; device++) {
 		groups_on_sender_key(bob->sessions, f->devices[EVE].account, device,
-				     &(struct span){ b.data, b.len });
+				     &(struct bytes){ b.data, b.len });
 		assert_int_equal(bob->mem.store.ops->sync(&bob->mem.store, NULL), 0);
 		if (device == 300)
 			full = bob->mem.state.rows.bytes;

@@ -366,7 +366,7 @@ static void message_queued_during_registration_is_sent(void **state)
 static void waiting_automatic_message_is_not_sent_to_a_new_identity(void **state)
 {
 	struct sessions_fixture *f = *state;
-	struct content key = { .kind = CONTENT_SENDER_KEY, .data = span_text("key") };
+	struct content key = { .kind = CONTENT_SENDER_KEY, .data = bytes_text("key") };
 	struct test_device *alice = &f->devices[0];
 	uint64_t id;
 
@@ -402,7 +402,7 @@ static void account_that_had_no_keys_is_looked_up_again(void **state)
 static void send_to_account_without_keys_is_rejected(void **state)
 {
 	struct sessions_fixture *f = *state;
-	struct content c = { .kind = CONTENT_TEXT, .text = span_text("hello?") };
+	struct content c = { .kind = CONTENT_TEXT, .text = bytes_text("hello?") };
 	uint64_t seq;
 
 	assert_int_equal(sessions_send(f->devices[0].sessions, 0x999, &c, 0, &seq, NULL), 0);
@@ -417,7 +417,7 @@ static void send_to_account_without_keys_is_rejected(void **state)
 static void account_that_had_no_devices_for_a_cancelled_message_is_looked_up_again(void **state)
 {
 	struct sessions_fixture *f = *state;
-	struct content c = { .kind = CONTENT_TEXT, .text = span_text("two") };
+	struct content c = { .kind = CONTENT_TEXT, .text = bytes_text("two") };
 	struct test_device *alice = &f->devices[0], *bob = &f->devices[1];
 	uint64_t id;
 

@@ -61,7 +61,7 @@ static int teardown(void **state)
 static struct file new_file(uint64_t len)
 {
 	static const uint8_t content[32];
-	struct file file = { .pointer = { .type = span_text("image/png"), .len = len } };
+	struct file file = { .pointer = { .type = bytes_text("image/png"), .len = len } };
 	struct attachment_keys keys;
 
 	rand_fill(&f.rand, file.pointer.object, sizeof file.pointer.object);
@@ -103,7 +103,7 @@ static void serve(const struct file *file, unsigned status)
 {
 	assert_non_null(transfer_of(file));
 	runtime_fixture_respond(transfer_of(file), status,
-				span_of(file->object, attachment_encrypted_len(32)));
+				bytes_of(file->object, attachment_encrypted_len(32)));
 	run();
 }
 
@@ -133,8 +133,8 @@ static void deliver_about(uint64_t from, enum content_kind kind, uint64_t author
 	uint8_t fingerprint[SHA256_LEN];
 	struct content c = { .kind = kind,
 			     .ref.sender = author,
-			     .hash = span_of(fingerprint, sizeof fingerprint),
-			     .data = span_of(object, object ? 16 : 0) };
+			     .hash = bytes_of(fingerprint, sizeof fingerprint),
+			     .data = bytes_of(object, object ? 16 : 0) };
 
 	files_fingerprint(fingerprint, &file->pointer);
 	memcpy(c.ref.mid, file->mid, sizeof c.ref.mid);
@@ -370,7 +370,7 @@ static void unknown_field_of_a_pointer_is_harmless_at_any_depth(void **state)
 	for (unsigned depth = 0; depth <= FIELDS_DEPTH_MAX + 1; depth++) {
 		struct client_record r = runtime_fixture_record(&f, BOB, BOB);
 		struct content c = { .kind = CONTENT_TEXT,
-				     .text = span_text("x"),
+				     .text = bytes_text("x"),
 				     .attachments_n = 1,
 				     .attachments = { new_file(32).pointer } };
 		struct buf b = BUF_INIT, pointer = BUF_INIT;
@@ -382,7 +382,7 @@ static void unknown_field_of_a_pointer_is_harmless_at_any_depth(void **state)
 		for (unsigned i = 0; i < depth; i++)
 			cbor_put_head(&b, CBOR_ARRAY, 1);
 		cbor_put_head(&b, CBOR_UINT, 0);
-		runtime_fixture_deliver_encoded(&f, r, span_of(b.data, b.len));
+		runtime_fixture_deliver_encoded(&f, r, bytes_of(b.data, b.len));
 		buf_release(&b);
 		buf_release(&pointer);
 	}

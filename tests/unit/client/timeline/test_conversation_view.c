@@ -56,8 +56,8 @@ static uint64_t receive_record_as(struct client_record r, const char *text)
 {
 	uint64_t id;
 
-	runtime_fixture_deliver(&f, r,
-				&(struct content){ .kind = CONTENT_TEXT, .text = span_text(text) });
+	runtime_fixture_deliver(
+		&f, r, &(struct content){ .kind = CONTENT_TEXT, .text = bytes_text(text) });
 	with_bob(&id);
 	return id;
 }
@@ -139,7 +139,7 @@ static void locally_deleted_message_does_not_return(void **state)
 	assert_int_equal(quipu_delete_locally(f.q, id, NULL), QUIPU_ERR_NOT_FOUND);
 	assert_string_equal(runtime_fixture_events(&f.main), "expired\n");
 	receive_record_as(r, "secret");
-	assert_int_equal(timeline_import(f.q, span_of(record.data, record.len)),
+	assert_int_equal(timeline_import(f.q, bytes_of(record.data, record.len)),
 			 TIMELINE_RECORD_NONE);
 	assert_page("kept", .conversation = BOB);
 	buf_release(&record);

@@ -53,7 +53,7 @@ static void deliver_text(struct runtime_fixture *f, struct client_record r, uint
 {
 	struct content c = { .kind = CONTENT_TEXT,
 			     .conversation = BOB,
-			     .text = span_text("secret"),
+			     .text = bytes_text("secret"),
 			     .sent_ms = f->now_ms,
 			     .timer_s = timer_s };
 
@@ -62,7 +62,7 @@ static void deliver_text(struct runtime_fixture *f, struct client_record r, uint
 
 static void deliver_edit(struct runtime_fixture *f, const struct client_record *target)
 {
-	struct content c = { .kind = CONTENT_EDIT, .text = span_text("x"), .ref.sender = BOB };
+	struct content c = { .kind = CONTENT_EDIT, .text = bytes_text("x"), .ref.sender = BOB };
 
 	memcpy(c.ref.mid, target->mid, sizeof c.ref.mid);
 	runtime_fixture_deliver(f, runtime_fixture_record(f, BOB, BOB), &c);
@@ -80,7 +80,7 @@ static void deliver_read_marker(struct runtime_fixture *f, uint64_t at_ms)
 	crdt_init(&delta);
 	crdt_raise(&delta, CRDT_READ, crdt_conversation_key(key, BOB), f->lamport);
 	crdt_encode(&delta, &b);
-	c.data = span_of(b.data, b.len);
+	c.data = bytes_of(b.data, b.len);
 	r.time_ms = at_ms;
 	account_state_on_received(f->q->sessions, &r, &c);
 	crdt_release(&delta);
@@ -275,7 +275,7 @@ static void read_time_applies_whether_it_arrives_before_or_after_its_message(voi
 	deliver_read_marker(f, f->now_ms);
 	runtime_fixture_deliver(f, runtime_fixture_record(f, ME, ME),
 				&(struct content){ .kind = CONTENT_READ_TIMES,
-						   .data = span_of(entries, sizeof entries) });
+						   .data = bytes_of(entries, sizeof entries) });
 	deliver_text(f, r[1], 600);
 	assert_erased_after(f, 3 * MINUTE, 2);
 }

@@ -98,8 +98,8 @@ static void apply(struct runtime_fixture *f, struct change c)
 static struct client_record post(struct runtime_fixture *f, struct client_record r,
 				 const char *text)
 {
-	runtime_fixture_deliver(f, r,
-				&(struct content){ .kind = CONTENT_TEXT, .text = span_text(text) });
+	runtime_fixture_deliver(
+		f, r, &(struct content){ .kind = CONTENT_TEXT, .text = bytes_text(text) });
 	return r;
 }
 
@@ -255,7 +255,7 @@ static void only_members_confirm_a_group_message(void **state)
 	id = runtime_fixture_send(f, GROUP, "a");
 	runtime_fixture_settle(f, id, NULL);
 	assert_int_equal(quipu_get_message(f->q, id, &m, NULL), 0);
-	c.messages = span_of(m->mid, sizeof m->mid);
+	c.messages = bytes_of(m->mid, sizeof m->mid);
 	runtime_fixture_deliver(f, runtime_fixture_record(f, 0x999, ME), &c);
 	runtime_fixture_deliver(f, runtime_fixture_record(f, MEMBER, ME), &c);
 	quipu_free(m);

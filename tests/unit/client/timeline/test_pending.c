@@ -184,7 +184,7 @@ static void history_resolves_an_unknown_outcome(void **state)
 	msgrow_update(f.q, &row);
 	queue_on_new_device(f.q);
 	assert_page("arrived/outcome-unknown", 0);
-	timeline_import(f.q, span_of(record.data, record.len));
+	timeline_import(f.q, bytes_of(record.data, record.len));
 	assert_page("arrived", 0);
 	assert_true(msgrow_get(f.q, id, &row));
 	assert_int_equal(row.position, sent.position);

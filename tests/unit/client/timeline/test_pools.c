@@ -38,11 +38,11 @@ static int teardown(void **state)
 	return 0;
 }
 
-static struct span long_text(void)
+static struct bytes long_text(void)
 {
 	static char text[CONTENT_TEXT_MAX];
 
-	return span_of(memset(text, 'x', sizeof text), sizeof text);
+	return bytes_of(memset(text, 'x', sizeof text), sizeof text);
 }
 
 static void receive(struct runtime_fixture *f, uint64_t from, uint32_t flags, struct content *c)
@@ -57,7 +57,7 @@ static void flood(struct runtime_fixture *f, uint64_t from, uint32_t flags, stru
 		  size_t bytes)
 {
 	c.text = long_text();
-	for (size_t n = 0; n < bytes; n += c.text.n) {
+	for (size_t n = 0; n < bytes; n += c.text.len) {
 		if (c.ref.sender)
 			rand_fill(&f->rand, c.ref.mid, sizeof c.ref.mid);
 		receive(f, from, flags, &c);
@@ -77,7 +77,7 @@ static void flood_of_requests_spares_other_requests(void **state)
 	struct runtime_fixture *f = *state;
 
 	receive(f, CAROL, CLIENT_RECORD_REQUEST,
-		&(struct content){ .kind = CONTENT_TEXT, .text = span_text("hello") });
+		&(struct content){ .kind = CONTENT_TEXT, .text = bytes_text("hello") });
 	flood(f, EVE, CLIENT_RECORD_REQUEST, text, 18 * MIB);
 	assert_in_range(stored_bytes(f, EVE, EVE), 15 * MIB, 16 * MIB);
 	for (uint64_t i = 1; i <= 10; i++)
@@ -99,8 +99,8 @@ static void accepted_request_is_never_discarded(void **state)
 
 static void edits_without_a_target_are_limited_per_sender(void **state)
 {
-	struct content early = { .kind = CONTENT_REACTION, .text = span_text("y") };
-	struct content text = { .kind = CONTENT_TEXT, .text = span_text("late") };
+	struct content early = { .kind = CONTENT_REACTION, .text = bytes_text("y") };
+	struct content text = { .kind = CONTENT_TEXT, .text = bytes_text("late") };
 	struct runtime_fixture *f = *state;
 	struct client_record late = runtime_fixture_record(f, BOB, BOB);
 
@@ -120,7 +120,7 @@ static void edits_without_a_target_are_limited_per_sender(void **state)
 
 static void only_the_latest_edits_of_a_message_are_kept(void **state)
 {
-	struct content text = { .kind = CONTENT_TEXT, .text = span_text("first") };
+	struct content text = { .kind = CONTENT_TEXT, .text = bytes_text("first") };
 	struct content edit = { .kind = CONTENT_EDIT, .ref.sender = BOB, .text = long_text() };
 	struct runtime_fixture *f = *state;
 
@@ -128,7 +128,7 @@ static void only_the_latest_edits_of_a_message_are_kept(void **state)
 	memcpy(edit.ref.mid, text.mid, sizeof text.mid);
 	for (int i = 0; i < 100; i++)
 		receive(f, BOB, 0, &edit);
-	edit.text = span_text("last");
+	edit.text = bytes_text("last");
 	receive(f, BOB, 0, &edit);
 	assert_page(f, "last*", .conversation = BOB);
 	assert_in_range(stored_bytes(f, BOB, BOB), 1, MIB);
@@ -139,11 +139,11 @@ static void reactions_that_are_padded_with_unknown_fields_are_limited(void **sta
 	struct runtime_fixture *f = *state;
 
 	for (int i = 0; i < 200; i++) {
-		struct content text = { .kind = CONTENT_TEXT, .text = span_text("x") };
+		struct content text = { .kind = CONTENT_TEXT, .text = bytes_text("x") };
 		struct content reaction = { .kind = CONTENT_REACTION,
 					    .conversation = BOB,
 					    .ref.sender = BOB,
-					    .text = span_text("y") };
+					    .text = bytes_text("y") };
 		struct client_record r;
 		struct buf b = BUF_INIT;
 
@@ -155,8 +155,8 @@ static void reactions_that_are_padded_with_unknown_fields_are_limited(void **sta
 		assert_int_equal(content_encode(&reaction, &b, NULL), 0);
 		b.data[0]++; /* the size of the map */
 		cbor_put_head(&b, CBOR_UINT, 60);
-		cbor_put_bytes(&b, CBOR_BYTES, long_text().p, long_text().n);
-		runtime_fixture_deliver_encoded(f, r, span_of(b.data, b.len));
+		cbor_put_bytes(&b, CBOR_BYTES, long_text().data, long_text().len);
+		runtime_fixture_deliver_encoded(f, r, bytes_of(b.data, b.len));
 		buf_release(&b);
 	}
 	assert_page(f, "x+y", .conversation = BOB, .limit = 1);
@@ -165,7 +165,7 @@ static void reactions_that_are_padded_with_unknown_fields_are_limited(void **sta
 
 static void reactions_to_an_erased_message_leave_limited_tombstones(void **state)
 {
-	struct content text = { .kind = CONTENT_TEXT, .text = span_text("gone") };
+	struct content text = { .kind = CONTENT_TEXT, .text = bytes_text("gone") };
 	struct content reaction = { .kind = CONTENT_REACTION, .ref.sender = BOB };
 	struct runtime_fixture *f = *state;
 
@@ -182,7 +182,7 @@ static void reactions_to_an_erased_message_leave_limited_tombstones(void **state
 
 static void request_whose_messages_are_gone_leaves_nothing(void **state)
 {
-	struct content c = { .kind = CONTENT_TEXT, .text = span_text("hello"), .timer_s = 60 };
+	struct content c = { .kind = CONTENT_TEXT, .text = bytes_text("hello"), .timer_s = 60 };
 	struct runtime_fixture *f = *state;
 	struct client_record r = runtime_fixture_record(f, EVE, EVE);
 
@@ -214,7 +214,7 @@ static void change_group(struct runtime_fixture *f, uint64_t actor, uint64_t gro
 	notice.cls = CLASS_EVENT;
 	notice.form = CLIENT_PLAIN;
 	notice.flags = actor == BOB ? 0 : CLIENT_RECORD_REQUEST;
-	runtime_fixture_deliver_encoded(f, notice, span_of(b.data, b.len));
+	runtime_fixture_deliver_encoded(f, notice, bytes_of(b.data, b.len));
 	buf_release(&b);
 	assert_int_equal(groupstate_apply(&g->state, &c), GROUP_ACCEPTED);
 	groups_store(f->q->sessions, g);
@@ -340,7 +340,7 @@ static void invitation_closes_when_the_server_refuses_the_changes_of_its_group(v
 static void edits_that_are_never_shown_are_limited(void **state)
 {
 	struct content edit = { .kind = CONTENT_EDIT, .ref.sender = BOB };
-	struct content text = { .kind = CONTENT_TEXT, .text = span_text("first") };
+	struct content text = { .kind = CONTENT_TEXT, .text = bytes_text("first") };
 	struct runtime_fixture *f = *state;
 
 	for (int i = 0; i < 20; i++) {
@@ -350,7 +350,7 @@ static void edits_that_are_never_shown_are_limited(void **state)
 		if (i % 2)
 			runtime_fixture_deliver(f, target, &text);
 		for (int j = 0; j <= 40; j++) {
-			edit.text = j < 40 ? long_text() : span_text("last");
+			edit.text = j < 40 ? long_text() : bytes_text("last");
 			runtime_fixture_deliver(
 				f, runtime_fixture_record(f, j % 2 ? EVE : BOB, GROUP), &edit);
 		}

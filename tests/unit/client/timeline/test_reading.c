@@ -36,7 +36,7 @@ static struct client_record from_bob(void)
 /* Returns the ID of the newest row. */
 static uint64_t receive(struct client_record r, const char *text, uint32_t timer_s)
 {
-	struct content c = { .kind = CONTENT_TEXT, .text = span_text(text), .timer_s = timer_s };
+	struct content c = { .kind = CONTENT_TEXT, .text = bytes_text(text), .timer_s = timer_s };
 
 	runtime_fixture_deliver(&f, r, r.form == CLIENT_UNREADABLE ? NULL : &c);
 	return db_scalar(f.db, "SELECT max(id) FROM messages", "");

@@ -88,7 +88,7 @@ static bool request(uint64_t from, uint64_t id)
 	runtime_fixture_deliver(&f, r,
 				&(struct content){ .kind = CONTENT_RETRY,
 						   .reason = CONTENT_UNDECRYPTABLE,
-						   .messages = span_of(row.mid, sizeof row.mid) });
+						   .messages = bytes_of(row.mid, sizeof row.mid) });
 	runtime_fixture_advance(&f, 0);
 	return delivery_backlog(f.q->engine, from) > backlog;
 }
@@ -168,7 +168,9 @@ static void greedy_members_leave_a_share_of_the_budget_for_others(void **state)
 
 static void request_for_the_message_of_a_removed_device_is_shown_to_the_user(void **state)
 {
-	struct content copy = { .kind = CONTENT_TEXT, .conversation = BOB, .text = span_text("x") };
+	struct content copy = { .kind = CONTENT_TEXT,
+				.conversation = BOB,
+				.text = bytes_text("x") };
 	struct msgrow row;
 
 	(void)state;

@@ -52,7 +52,7 @@ static struct input make(struct runtime_fixture *f, uint64_t from, uint64_t conv
 {
 	struct input in = {
 		runtime_fixture_record(f, from, conversation),
-		{ .kind = kind, .conversation = conversation, .text = span_text(text) }
+		{ .kind = kind, .conversation = conversation, .text = bytes_text(text) }
 	};
 
 	if (target) {
@@ -400,7 +400,7 @@ static void deletion_applies_to_an_undecryptable_own_copy(void **state)
 static struct input with_file(struct input in, const char *name)
 {
 	in.content.attachments[in.content.attachments_n++] = (struct attachment){
-		.type = span_text("text/plain"), .name = span_text(name), .key = { 9 }, .len = 5
+		.type = bytes_text("text/plain"), .name = bytes_text(name), .key = { 9 }, .len = 5
 	};
 	return in;
 }
@@ -414,7 +414,7 @@ static void forwarding_copies_the_edited_text_and_the_files(void **state)
 	struct quipu_message *m;
 	struct attachment a;
 
-	edit.content.mentions = span_of("\0\0\0\0\0\0\1\0", 8);
+	edit.content.mentions = bytes_of("\0\0\0\0\0\0\1\0", 8);
 	deliver(f, with_file(in, "b.txt"));
 	deliver(f, edit);
 	assert_true(newest(f)->mentions_me);
@@ -423,7 +423,7 @@ static void forwarding_copies_the_edited_text_and_the_files(void **state)
 	assert_false(timeline_get_attachment(f->q, 2, &a, &storage));
 	assert_false(timeline_get_attachment(f->q, 5, &a, &storage));
 	assert_true(timeline_get_attachment(f->q, 4, &a, &storage));
-	assert_true(a.key[0] == 9 && memcmp(a.name.p, "b.txt", 5) == 0);
+	assert_true(a.key[0] == 9 && memcmp(a.name.data, "b.txt", 5) == 0);
 	assert_int_equal(quipu_get_attachment_message(f->q, 3, &m, NULL), 0);
 	assert_true(m->forwarded && m->conversation == CAROL && m->n_mentions == 0);
 	assert_string_equal(m->text, "@0000000000000100");
@@ -688,7 +688,7 @@ static void only_the_recipient_can_confirm_a_message(void **state)
 {
 	struct runtime_fixture *f = *state;
 	uint8_t plain[17] = { 2 };
-	struct content c = { .kind = CONTENT_READ, .messages = span_of(plain + 1, 16) };
+	struct content c = { .kind = CONTENT_READ, .messages = bytes_of(plain + 1, 16) };
 	struct client_record forged = runtime_fixture_record(f, BOB, BOB);
 
 	runtime_fixture_settle(f, runtime_fixture_send(f, BOB, "x"), NULL);
@@ -716,7 +716,7 @@ static unsigned copy_history(struct runtime_fixture *from, struct runtime_fixtur
 
 	while (timeline_export(from->q, &cursor, 0, &record)) {
 		enum timeline_record result = timeline_import(to->q,
-							      span_of(record.data, record.len));
+							      bytes_of(record.data, record.len));
 
 		assert_int_not_equal(result, TIMELINE_RECORD_INVALID);
 		n += result == TIMELINE_RECORD_MESSAGE;
@@ -739,7 +739,7 @@ static void import_restores_the_final_state_without_new_message_events(void **st
 	deliver(f, make(f, ME, BOB, CONTENT_REACTION, "x", &a));
 	deliver(f, make(f, BOB, BOB, CONTENT_DELETE, "", &b));
 	runtime_fixture_settle(f, runtime_fixture_send(f, GROUP, "mine"), NULL);
-	receipt.messages = span_of(newest(f)->mid, 16);
+	receipt.messages = bytes_of(newest(f)->mid, 16);
 	runtime_fixture_deliver(f, runtime_fixture_record(f, CAROL, CAROL), &receipt);
 	runtime_fixture_send(f, BOB, "pending");
 
@@ -838,7 +838,7 @@ static void receipts_for_a_steady_stream_leave_most_of_the_rate_limit(void **sta
 
 static void message_causes_its_event_although_the_history_overtakes_it(void **state)
 {
-	struct content c = { .kind = CONTENT_TEXT, .text = span_text("new") };
+	struct content c = { .kind = CONTENT_TEXT, .text = bytes_text("new") };
 	struct runtime_fixture *f = *state, primary;
 	struct client_record r = runtime_fixture_record(f, BOB, BOB);
 	struct timeline_cursor cursor = { 0 };
@@ -847,7 +847,7 @@ static void message_causes_its_event_although_the_history_overtakes_it(void **st
 	runtime_fixture_init(&primary, 2);
 	runtime_fixture_deliver(&primary, r, &c);
 	assert_int_equal(timeline_export(primary.q, &cursor, 0, &record), TIMELINE_RECORD_MESSAGE);
-	assert_int_equal(timeline_import(f->q, span_of(record.data, record.len)),
+	assert_int_equal(timeline_import(f->q, bytes_of(record.data, record.len)),
 			 TIMELINE_RECORD_MESSAGE);
 	assert_string_equal(runtime_fixture_events(&f->main), "");
 	runtime_fixture_deliver(f, r, &c);

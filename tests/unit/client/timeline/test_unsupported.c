@@ -52,7 +52,7 @@ static struct content receive(struct runtime_fixture *f, uint64_t conversation,
 			      enum content_kind kind, const char *text,
 			      const struct content *target, uint32_t timer_s)
 {
-	struct content c = { .kind = kind, .text = span_text(text), .timer_s = timer_s };
+	struct content c = { .kind = kind, .text = bytes_text(text), .timer_s = timer_s };
 
 	if (target) {
 		c.ref.sender = BOB;
@@ -132,7 +132,7 @@ static void upgrade_applies_effects_outside_the_timeline(void **state)
 
 static void upgrade_shows_a_field_that_was_skipped(void **state)
 {
-	struct content c = { .kind = CONTENT_TEXT, .text = span_text("news"), .forwarded = 1 };
+	struct content c = { .kind = CONTENT_TEXT, .text = bytes_text("news"), .forwarded = 1 };
 	struct runtime_fixture *f = *state;
 	struct quipu_conversation *bob;
 
@@ -171,7 +171,7 @@ static void transfer(struct runtime_fixture *from, struct runtime_fixture *to)
 	while (timeline_export(from->q, &cursor, 0, &record)) {
 		record.data[1] |= 0x80; /* a later version's flag, and its appended field */
 		buf_u32(&record, 1);
-		assert_int_not_equal(timeline_import(to->q, span_of(record.data, record.len)),
+		assert_int_not_equal(timeline_import(to->q, bytes_of(record.data, record.len)),
 				     TIMELINE_RECORD_INVALID);
 	}
 	assert_int_equal(runtime_leave(to->q, 0, NULL), 0);
