@@ -194,14 +194,13 @@ static void on_result(void *arg, uint64_t peer, struct cursor *c)
 	struct forwarded_call *entry = call_table_find(&node_client(n)->forwarded, peer, id);
 	struct shard_call *call;
 	struct fsm_result r;
-	struct err e;
 
 	if (!entry || c->bad)
 		return;
 	call = entry->call;
 	leader_cache_on_status(n, entry->shard, peer, status);
 	release_slot(n, call);
-	if (!status && fsm_result_decode(&r, c->p, cursor_left(c), &e))
+	if (!status && fsm_result_decode(&r, c->p, cursor_left(c), NULL))
 		status = ERR_UNKNOWN_OUTCOME;
 	if (status)
 		shard_call_defer(n, call, status);
