@@ -1,6 +1,5 @@
 /* Writes and verifies the header and checksum of small metadata files. */
 #include "log/checked_header.h"
-#include "base/bytes.h"
 #include "base/crypto/hash.h"
 
 #include <string.h>
@@ -33,6 +32,24 @@ int checked_header_verify(const struct checked_format *s, const uint8_t *p, size
 			       "release or a development build; nothing was changed",
 			       get_u32(p + 8), s->version);
 	if (n < 24 || n != size || get_u32(p + 12) != size || get_u64(p + n - 8) != xxh3(p, n - 8))
-		return err_set(e, ERR_CHECKSUM, "checksum mismatch");
+		return err_set(e, ERR_CHECKSUM, "checksum mismatch in the %s", s->description);
 	return 0;
+}
+
+void checked_encode(const struct checked_format *s, uint8_t *p, uint32_t size, const void *body,
+		    size_t body_len)
+{
+	checked_header_init(s, p, size);
+	memcpy(p + CHECKED_HEADER, body, body_len);
+	checked_header_finish(p, size);
+}
+
+int checked_decode(const struct checked_format *s, struct bytes file, size_t size, void *body,
+		   size_t body_len, struct err *e)
+{
+	int rv = checked_header_verify(s, file.data, file.len, size, e);
+
+	if (!rv)
+		memcpy(body, file.data + CHECKED_HEADER, body_len);
+	return rv;
 }

@@ -1,4 +1,5 @@
-/* The header and trailing checksum shared by the small metadata files.
+/* The header and trailing checksum shared by the small metadata files, and by the headers and
+ * footers of segments.
  *
  *   offset  size  field
  *        0     8  magic
@@ -8,10 +9,10 @@
 #ifndef QUIPU_LOG_CHECKED_HEADER_H
 #define QUIPU_LOG_CHECKED_HEADER_H
 
+#include "base/bytes.h"
 #include "base/err.h"
 
-#include <stddef.h>
-#include <stdint.h>
+#define CHECKED_HEADER 16u
 
 struct checked_format {
 	const char *magic;	 /* Exactly 8 characters. */
@@ -29,5 +30,13 @@ void checked_header_finish(uint8_t *p, uint32_t size);
  * ERR_CHECKSUM, or ERR_VERSION for another version, which the caller must not modify. */
 int checked_header_verify(const struct checked_format *s, const uint8_t *p, size_t n, size_t size,
 			  struct err *e);
+
+/* Writes a file of `size` bytes, in which `body` follows the header. */
+void checked_encode(const struct checked_format *s, uint8_t *p, uint32_t size, const void *body,
+		    size_t body_len);
+
+/* Calls checked_header_verify(), and copies the body if the file is valid. */
+int checked_decode(const struct checked_format *s, struct bytes file, size_t size, void *body,
+		   size_t body_len, struct err *e);
 
 #endif

@@ -1,5 +1,4 @@
 /* Sets of node IDs, stored as bitmaps. */
-#include "base/bytes.h"
 #include "base/cluster/node_set.h"
 
 #include <stdio.h>
@@ -65,17 +64,4 @@ const char *node_set_format(struct node_set set, char *out, size_t size)
 		if (len < size)
 			len += (size_t)snprintf(out + len, size - len, "%s%u", len ? "," : "", id);
 	return out;
-}
-
-void node_set_encode(const struct node_set *set, uint8_t out[NODE_SET_SIZE])
-{
-	for (size_t i = 0; i < NODE_SET_WORDS; i++)
-		put_u64(out + i * 8, set->words[i]);
-}
-
-void node_set_decode(struct node_set *set, const uint8_t in[NODE_SET_SIZE])
-{
-	for (size_t i = 0; i < NODE_SET_WORDS; i++)
-		set->words[i] = get_u64(in + i * 8);
-	node_set_remove(set, 0);
 }

@@ -10,7 +10,6 @@
 #include <stdint.h>
 
 #define NODE_SET_WORDS (NODE_ID_LIMIT / 64)
-#define NODE_SET_SIZE (NODE_ID_LIMIT / 8)     /* bytes of an encoded set */
 #define NODE_SET_TEXT_MAX (5 * NODE_ID_LIMIT) /* bytes that hold any formatted set */
 
 struct node_set {
@@ -67,9 +66,5 @@ static inline bool node_mask_has(uint64_t mask, uint64_t id)
 {
 	return id <= BOOTSTRAP_ID_MAX && mask >> id & 1;
 }
-
-/* Files and messages store a set as a little-endian bitmap. Decoding ignores bit 0. */
-void node_set_encode(const struct node_set *set, uint8_t out[NODE_SET_SIZE]);
-void node_set_decode(struct node_set *set, const uint8_t in[NODE_SET_SIZE]);
 
 #endif

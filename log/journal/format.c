@@ -6,15 +6,14 @@ static const char file_magic[8] = { 'Q', 'U', 'I', 'P', 'U', 'J', 'N', '1' };
 
 void jf_put_shard(uint8_t *p, uint32_t id, const struct journal_shard *s)
 {
-	put_u32(p, id);
-	put_u32(p + 4, s->generation);
-	put_u64(p + 8, s->term);
-	put_u64(p + 16, s->vote);
-	put_u64(p + 24, s->last_index);
-	put_u64(p + 32, s->last_term);
-	put_u64(p + 40, s->checkpoint_index);
-	put_u64(p + 48, s->checkpoint_term);
-	put_u64(p + 56, 0);
+	*(struct jf_shard *)p = (struct jf_shard){ .id = id,
+						   .generation = s->generation,
+						   .term = s->term,
+						   .vote = s->vote,
+						   .last_index = s->last_index,
+						   .last_term = s->last_term,
+						   .checkpoint_index = s->checkpoint_index,
+						   .checkpoint_term = s->checkpoint_term };
 }
 
 uint32_t jf_header_size(uint32_t n_shards)
@@ -24,22 +23,20 @@ uint32_t jf_header_size(uint32_t n_shards)
 
 uint32_t jf_header_length(const uint8_t *p)
 {
-	uint32_t len = get_u32(p + 12), n_shards = get_u32(p + 56);
+	const struct jf_header *h = (const void *)p;
 
-	return n_shards <= SHARDS_MAX && len == jf_header_size(n_shards) ? len : JF_HEADER;
+	return h->n_shards <= SHARDS_MAX && h->length == jf_header_size(h->n_shards) ? h->length :
+										       JF_HEADER;
 }
 
 void jf_put_header(uint8_t *p, const struct jf_header *h)
 {
-	memset(p, 0, jf_header_size(h->n_shards));
-	memcpy(p, file_magic, 8);
-	put_u32(p + 8, JF_VERSION);
-	put_u32(p + 12, jf_header_size(h->n_shards));
-	put_u64(p + 16, h->file_seq);
-	memcpy(p + 24, h->cluster_id, 16);
-	put_u64(p + 40, h->node_id);
-	put_u64(p + 48, h->first_batch);
-	put_u32(p + 56, h->n_shards);
+	struct jf_header *out = memset(p, 0, jf_header_size(h->n_shards));
+
+	*out = *h;
+	memcpy(out->magic, file_magic, 8);
+	out->version = JF_VERSION;
+	out->length = jf_header_size(h->n_shards);
 }
 
 void jf_put_checksum(uint8_t *p)
@@ -61,27 +58,19 @@ int jf_get_header(struct jf_header *h, const uint8_t *p)
 		return ERR_VERSION;
 	if (get_u64(p + len - 8) != xxh3(p, len - 8))
 		return ERR_CHECKSUM;
-	h->file_seq = get_u64(p + 16);
-	memcpy(h->cluster_id, p + 24, 16);
-	h->node_id = get_u64(p + 40);
-	h->first_batch = get_u64(p + 48);
-	h->n_shards = get_u32(p + 56);
-	if (get_u32(p + 12) != len || h->n_shards > SHARDS_MAX ||
-	    jf_header_size(h->n_shards) != len)
+	memcpy(h, p, sizeof *h);
+	if (h->length != len || h->n_shards > SHARDS_MAX || jf_header_size(h->n_shards) != len)
 		return ERR_CHECKSUM;
 	return 0;
 }
 
 void jb_put(uint8_t *p, const struct jb_header *h)
 {
-	memcpy(p, "QJG1", 4);
-	put_u64(p + 8, h->file_seq);
-	put_u64(p + 16, h->number);
-	put_u32(p + 24, h->length);
-	put_u16(p + 28, h->records);
-	put_u16(p + 30, h->rows);
-	put_u64(p + 32, xxh3(p + JB_HEADER, (size_t)h->rows * JB_ROW));
-	put_u32(p + 4, (uint32_t)xxh3(p + 8, JB_HEADER - 8));
+	struct jb_header *out = memcpy(p, h, JB_HEADER);
+
+	memcpy(out->magic, "QJG1", 4);
+	out->rows_checksum = xxh3(p + JB_HEADER, (size_t)h->rows * JB_ROW);
+	out->checksum = (uint32_t)xxh3(p + 8, JB_HEADER - 8);
 }
 
 uint32_t jb_length(const uint8_t *p)
@@ -97,15 +86,11 @@ int jb_get(struct jb_header *h, const uint8_t *p, size_t avail)
 		return ERR_FORMAT;
 	if (get_u32(p + 4) != (uint32_t)xxh3(p + 8, JB_HEADER - 8))
 		return ERR_CHECKSUM;
-	h->file_seq = get_u64(p + 8);
-	h->number = get_u64(p + 16);
-	h->length = get_u32(p + 24);
-	h->records = get_u16(p + 28);
-	h->rows = get_u16(p + 30);
+	memcpy(h, p, JB_HEADER);
 	if (h->length > avail || h->length < JB_HEADER + (uint32_t)h->rows * JB_ROW ||
 	    h->rows > SHARDS_MAX)
 		return ERR_CHECKSUM;
-	if (get_u64(p + 32) != xxh3(p + JB_HEADER, (size_t)h->rows * JB_ROW))
+	if (h->rows_checksum != xxh3(p + JB_HEADER, (size_t)h->rows * JB_ROW))
 		return ERR_CHECKSUM;
 	return 0;
 }

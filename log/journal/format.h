@@ -1,25 +1,8 @@
 /* The on-disk format of the journal (docs/reference/disk-format.md). The prefixes jf_, jb_ and
  * jr_ stand for journal file, batch and record. A batch starts with one summary row per shard,
- * from which recovery can tell which shards a corrupt batch affects. Each field below is given as
- * offset, size and name.
+ * from which recovery can tell which shards a corrupt batch affects.
  *
- * File header, in whole blocks. It has at least JF_HEADER bytes, so that recovery usually finds the
- * first batch even if the header is corrupt:
- *    0   8  magic QUIPUJN1        8   4  version       12  4  header length
- *   16   8  file sequence number 24  16  cluster ID    40  8  node ID
- *   48   8  first batch number   56   4  shard count   60  4  zero
- *   64  64  per shard: ID u32, generation u32, then as u64: term, vote, last index, last term,
- *           checkpoint index, checkpoint term, zero
- *   end-8   XXH3-64 of all preceding bytes
- *
- * Commit batch, aligned to JF_BLOCK and followed by its records:
- *    0   4  magic QJG1            4   4  low 32 bits of XXH3-64 of bytes 8..39
- *    8   8  file sequence number 16   8  batch number
- *   24   4  total length         28   2  record count  30  2  summary row count
- *   32   8  XXH3-64 of the summary rows
- *   40  24  per summary row: shard u32, entry count u32, last index u64, last term u64
- *
- * Record header, followed by the payload and padding to a multiple of 8:
+ * A record header, as offset, size and field. The payload follows, padded to a multiple of 8:
  *    0   4  magic QJR1            4   4  low 32 bits of XXH3-64 of bytes 8..55
  *    8   4  payload length       12   1  type          13  1  zero
  *   14   2  header length        16   8  file sequence number
@@ -42,17 +25,37 @@
 #define JB_ROW 24u /* Size of a summary row. */
 #define JB_RECORDS_MAX 16384u
 
-struct jf_header {
-	uint64_t file_seq, node_id, first_batch;
-	uint8_t cluster_id[16];
-	uint32_t n_shards;
-};
+/* The state of a shard at the start of a file. */
+struct jf_shard {
+	uint32_t id, generation;
+	uint64_t term, vote, last_index, last_term, checkpoint_index, checkpoint_term, zero;
+} PACKED;
 
+/* A file header fills whole blocks, and ends with the XXH3-64 of all preceding bytes. It has at
+ * least JF_HEADER bytes, so that recovery usually finds the first batch even if it is corrupt. */
+struct jf_header {
+	uint8_t magic[8]; /* QUIPUJN1 */
+	uint32_t version, length;
+	uint64_t file_seq;
+	uint8_t cluster_id[16];
+	uint64_t node_id, first_batch;
+	uint32_t n_shards, zero; /* A struct jf_shard follows for each. */
+} PACKED;
+
+/* A batch starts at a multiple of JF_BLOCK. Its summary rows and its records follow the header. */
 struct jb_header {
+	uint8_t magic[4];  /* QJG1 */
+	uint32_t checksum; /* The low bits of the XXH3-64 of the remaining fields. */
 	uint64_t file_seq, number;
 	uint32_t length;
 	uint16_t records, rows;
-};
+	uint64_t rows_checksum; /* XXH3-64 */
+} PACKED;
+
+struct jb_row {
+	uint32_t shard, entries;
+	uint64_t last_index, last_term;
+} PACKED;
 
 /* Rounds n up to a multiple of JF_BLOCK. */
 static inline uint64_t jf_round(uint64_t n)

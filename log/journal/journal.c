@@ -71,10 +71,8 @@ static uint32_t put_summary_rows(struct journal *j, uint64_t batch)
 			continue;
 		x->batch = batch;
 		x->row = n++;
-		buf_u32(&j->scratch, r->shard);
-		buf_u32(&j->scratch, 0);
-		buf_u64(&j->scratch, x->s.last_index);
-		buf_u64(&j->scratch, x->s.last_term);
+		*(struct jb_row *)buf_extend(&j->scratch, JB_ROW) =
+			(struct jb_row){ r->shard, 0, x->s.last_index, x->s.last_term };
 	}
 	return n;
 }
@@ -131,7 +129,7 @@ static void put_request(struct journal *j, struct journal_req *r, unsigned *n, u
 			uint8_t *rows)
 {
 	struct jreq_priv *rp = jreq_priv(r);
-	uint8_t *row = rows + j->ring.shards[r->shard].row * JB_ROW;
+	struct jb_row *row = (struct jb_row *)rows + j->ring.shards[r->shard].row;
 	uint8_t vote[8];
 	unsigned i;
 
@@ -143,7 +141,7 @@ static void put_request(struct journal *j, struct journal_req *r, unsigned *n, u
 	if (r->truncate_from) {
 		put_control_record(j, n, JR_TRUNCATE, r->shard, 0, r->truncate_from, NULL, 0);
 		*off += 56;
-		put_u64(row + 8, r->truncate_from - 1);
+		row->last_index = r->truncate_from - 1;
 	}
 	for (i = 0; i < r->n_entries; i++) {
 		struct entry *e = rp->entries[i];
@@ -154,9 +152,9 @@ static void put_request(struct journal *j, struct journal_req *r, unsigned *n, u
 		ARRAY_MAKE_ROOM(j->entry_offsets, j->n_entry_offsets, j->cap_entry_offsets, 256);
 		j->entry_offsets[j->n_entry_offsets++] = *off;
 		*off += e->rec_len;
-		put_u32(row + 4, get_u32(row + 4) + 1);
-		put_u64(row + 8, e->index);
-		put_u64(row + 16, e->term);
+		row->entries++;
+		row->last_index = e->index;
+		row->last_term = e->term;
 	}
 	if (r->install_generation) {
 		put_u64(vote, r->install_generation);
@@ -164,8 +162,8 @@ static void put_request(struct journal *j, struct journal_req *r, unsigned *n, u
 				   r->install_term, r->install_index, vote, 8);
 		*off += 64;
 		if (!r->install_keeps_log) {
-			put_u64(row + 8, r->install_index);
-			put_u64(row + 16, r->install_term);
+			row->last_index = r->install_index;
+			row->last_term = r->install_term;
 		}
 	}
 	if (r->has_checkpoint) {

@@ -188,8 +188,8 @@ static void load_header_shards(struct jring *ring, const uint8_t *p, uint32_t n)
 	uint32_t i;
 
 	for (i = 0; i < n; i++) {
-		const uint8_t *q = p + JF_SHARDS_AT + (size_t)i * JF_SHARD;
-		uint32_t id = get_u32(q);
+		const struct jf_shard *q = (const void *)(p + JF_SHARDS_AT + (size_t)i * JF_SHARD);
+		uint32_t id = q->id;
 		struct journal_shard *s;
 
 		if (id >= SHARDS_MAX)
@@ -197,18 +197,18 @@ static void load_header_shards(struct jring *ring, const uint8_t *p, uint32_t n)
 		s = &jring_use_shard(ring, id)->s;
 		s->present = true;
 		/* Files are read in name order, so keep the highest term. */
-		if (get_u64(q + 8) > s->term || (get_u64(q + 8) == s->term && get_u64(q + 16))) {
-			s->term = get_u64(q + 8);
-			s->vote = get_u64(q + 16);
+		if (q->term > s->term || (q->term == s->term && q->vote)) {
+			s->term = q->term;
+			s->vote = q->vote;
 		}
 		/* Compare generations first, because a new replica restarts at checkpoint index
 		 * 0. */
-		if (get_u32(q + 4) < s->generation)
+		if (q->generation < s->generation)
 			continue;
-		if (get_u32(q + 4) > s->generation || get_u64(q + 40) > s->checkpoint_index) {
-			s->generation = get_u32(q + 4);
-			s->checkpoint_index = get_u64(q + 40);
-			s->checkpoint_term = get_u64(q + 48);
+		if (q->generation > s->generation || q->checkpoint_index > s->checkpoint_index) {
+			s->generation = q->generation;
+			s->checkpoint_index = q->checkpoint_index;
+			s->checkpoint_term = q->checkpoint_term;
 		}
 	}
 }
@@ -333,10 +333,10 @@ static void mark_batch_shards_faulty(struct scan *sc, const uint8_t *p,
 	unsigned i;
 
 	for (i = 0; i < header->rows; i++) {
-		const uint8_t *row = p + JB_HEADER + i * JB_ROW;
+		const struct jb_row *row = (const void *)(p + JB_HEADER + i * JB_ROW);
 
-		if (get_u32(row) < SHARDS_MAX)
-			mark_faulty(sc, get_u32(row), get_u32(row + 4) ? get_u64(row + 8) : 0,
+		if (row->shard < SHARDS_MAX)
+			mark_faulty(sc, row->shard, row->entries ? row->last_index : 0,
 				    "corrupt record", header->number);
 	}
 }
@@ -499,10 +499,10 @@ static int read_last_indexes(struct scan *sc, uint32_t file, uint64_t last[SHARD
 
 	if (!rv && n_read >= JF_HEADER && n_read >= jf_header_length(p) && !jf_get_header(&h, p))
 		for (uint32_t i = 0; i < h.n_shards; i++) {
-			const uint8_t *q = p + JF_SHARDS_AT + i * JF_SHARD;
+			const struct jf_shard *q = (const void *)(p + JF_SHARDS_AT + i * JF_SHARD);
 
-			if (get_u32(q) < SHARDS_MAX)
-				last[get_u32(q)] = get_u64(q + 24);
+			if (q->id < SHARDS_MAX)
+				last[q->id] = q->last_index;
 		}
 	free(p);
 	return rv;
@@ -543,12 +543,12 @@ static bool batch_is_checkpointed(const struct scan *sc, const uint8_t *p,
 	unsigned i;
 
 	for (i = 0; i < header->rows; i++) {
-		const uint8_t *row = p + JB_HEADER + i * JB_ROW;
-		uint32_t shard = get_u32(row);
+		const struct jb_row *row = (const void *)(p + JB_HEADER + i * JB_ROW);
+		uint32_t shard = row->shard;
 
-		if (shard < SHARDS_MAX && get_u32(row + 4) &&
+		if (shard < SHARDS_MAX && row->entries &&
 		    header->number >= sc->removed_at_batch[shard] &&
-		    min_u64(get_u64(row + 8), sc->kept_through[shard]) >
+		    min_u64(row->last_index, sc->kept_through[shard]) >
 			    ring->shards[shard].s.checkpoint_index)
 			return false;
 	}

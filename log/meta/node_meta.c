@@ -1,57 +1,26 @@
-/* Reads and writes node.meta. Layout, as offset, size and field:
- *
- *     0  8 magic QUIPUNM1       8  4 version         12  4 file size (512)
- *    16  8 node ID             24 16 cluster ID      40 16 disk ID
- *    56  4 flags (1: joined)   60  4 feature level   64  8 cluster epoch
- *    72  8 bootstrap nodes     80  4 initial shards  84  4 added shards
- *   504  8 XXH3-64 of bytes 0..503 */
+/* Reads and writes node.meta, which is a struct nodemeta behind a checked header. */
 #include "log/meta/node_meta.h"
 #include "base/assert.h"
-#include "base/bytes.h"
 #include "log/checked_header.h"
 #include "log/mirrored_file.h"
 
 #include <inttypes.h>
 #include <string.h>
 
-#define JOINED 1u
-
 static const struct checked_format format = { "QUIPUNM1", "node.meta file", 1 };
 
 void nodemeta_encode(const struct nodemeta *m, uint8_t out[NODEMETA_SIZE])
 {
-	checked_header_init(&format, out, NODEMETA_SIZE);
-	put_u64(out + 16, m->node_id);
-	memcpy(out + 24, m->cluster_id, 16);
-	memcpy(out + 40, m->disk_id, 16);
-	put_u32(out + 56, m->joined ? JOINED : 0);
-	put_u32(out + 60, m->feature_level);
-	put_u64(out + 64, m->cluster_epoch);
-	put_u64(out + 72, m->bootstrap_nodes);
-	put_u32(out + 80, m->shards);
-	put_u32(out + 84, m->added_shards);
-	checked_header_finish(out, NODEMETA_SIZE);
+	checked_encode(&format, out, NODEMETA_SIZE, m, sizeof *m);
 }
 
 int nodemeta_decode(struct nodemeta *m, const uint8_t *p, size_t n, struct err *e)
 {
-	int rv = checked_header_verify(&format, p, n, NODEMETA_SIZE, e);
+	int rv = checked_decode(&format, bytes_of(p, n), NODEMETA_SIZE, m, sizeof *m, e);
 
-	if (rv)
-		return rv;
-	memset(m, 0, sizeof *m);
-	m->node_id = get_u64(p + 16);
-	memcpy(m->cluster_id, p + 24, 16);
-	memcpy(m->disk_id, p + 40, 16);
-	if (get_u32(p + 56) & ~JOINED)
-		return err_set(e, ERR_FORMAT, "unknown flags 0x%x", get_u32(p + 56));
-	m->joined = get_u32(p + 56) & JOINED;
-	m->feature_level = get_u32(p + 60);
-	m->cluster_epoch = get_u64(p + 64);
-	m->bootstrap_nodes = get_u64(p + 72);
-	m->shards = get_u32(p + 80);
-	m->added_shards = get_u32(p + 84);
-	return 0;
+	if (!rv && m->joined > 1)
+		return err_set(e, ERR_FORMAT, "unknown flags 0x%x", m->joined);
+	return rv;
 }
 
 static int validate_copy(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)

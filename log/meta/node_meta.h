@@ -12,13 +12,14 @@ struct nodemeta {
 	uint64_t node_id;
 	uint8_t cluster_id[16];
 	uint8_t disk_id[16];	  /* Random; generated when the directory is initialized. */
-	bool joined;		  /* The node joined an existing cluster. */
+	uint32_t joined;	  /* 1 if the node joined an existing cluster. */
 	uint32_t feature_level;	  /* The cluster-wide version that enables new formats. */
 	uint64_t cluster_epoch;	  /* Changes after a restore or an unsafe recovery. */
 	uint64_t bootstrap_nodes; /* Bitmap of the initial node IDs; 0 if `joined`. */
 	uint32_t shards;	  /* Initial number of shards; 0 if unknown. */
 	uint32_t added_shards;	  /* Shards added since then, as far as this node knows. */
 };
+_Static_assert(sizeof(struct nodemeta) == 72, "the struct is stored as it is");
 
 extern const struct mirrored_format nodemeta_format;
 

@@ -1,21 +1,11 @@
-/* Reads and writes the unsafe-recovery marker. Layout, as offset, size and field:
- *
- *     0  8 magic QUIPURC1       8  4 version         12  4 file size (1536)
- *    16  8 sequence number     24 16 cluster ID      40  8 node ID
- *    48  4 phase               52  4 cluster epoch   56  8 time
- *    64 128 dead nodes        192 128 survivors     320 128 marked nodes
- *   448 512 kept shards       960 512 discarded shards
- *  1528  8 XXH3-64 of bytes 0..1527 */
+/* Reads and writes recovery.meta, which is a struct recovery_marker behind a checked header. */
 #include "log/meta/recovery_marker.h"
 #include "base/assert.h"
-#include "base/bytes.h"
 #include "log/checked_header.h"
 #include "log/mirrored_file.h"
 
 #include <inttypes.h>
 #include <string.h>
-
-enum { DEAD_AT = 64, SURVIVORS_AT = 192, MARKED_AT = 320, KEPT_AT = 448, DISCARDED_AT = 960 };
 
 static const struct checked_format format = { "QUIPURC1", "recovery marker file", 1 };
 
@@ -30,49 +20,26 @@ unsigned shard_bitmap_count(const uint8_t *bits)
 
 void recovery_marker_encode(const struct recovery_marker *r, uint8_t out[RECOVERY_MARKER_SIZE])
 {
-	checked_header_init(&format, out, RECOVERY_MARKER_SIZE);
-	put_u64(out + 16, r->seq);
-	memcpy(out + 24, r->cluster_id, 16);
-	put_u64(out + 40, r->node_id);
-	put_u32(out + 48, (uint32_t)r->phase);
-	put_u32(out + 52, r->epoch);
-	put_u64(out + 56, r->time_ms);
-	node_set_encode(&r->dead, out + DEAD_AT);
-	node_set_encode(&r->survivors, out + SURVIVORS_AT);
-	node_set_encode(&r->marked, out + MARKED_AT);
-	memcpy(out + KEPT_AT, r->kept, SHARD_BITMAP_BYTES);
-	memcpy(out + DISCARDED_AT, r->discarded, SHARD_BITMAP_BYTES);
-	checked_header_finish(out, RECOVERY_MARKER_SIZE);
+	checked_encode(&format, out, RECOVERY_MARKER_SIZE, r, sizeof *r);
 }
 
 int recovery_marker_decode(struct recovery_marker *r, const uint8_t *p, size_t n, struct err *e)
 {
-	uint32_t phase, i;
-	int rv = checked_header_verify(&format, p, n, RECOVERY_MARKER_SIZE, e);
+	int rv = checked_decode(&format, bytes_of(p, n), RECOVERY_MARKER_SIZE, r, sizeof *r, e);
 
-	memset(r, 0, sizeof *r);
 	if (rv)
 		return rv;
-	phase = get_u32(p + 48);
-	if (phase < RECOVERY_STARTED || phase > RECOVERY_ACKNOWLEDGED)
-		return err_set(e, ERR_FORMAT, "invalid recovery phase %u", phase);
-	r->phase = (enum recovery_phase)phase;
-	r->seq = get_u64(p + 16);
-	memcpy(r->cluster_id, p + 24, 16);
-	r->node_id = get_u64(p + 40);
-	r->epoch = get_u32(p + 52);
-	r->time_ms = get_u64(p + 56);
-	node_set_decode(&r->dead, p + DEAD_AT);
-	node_set_decode(&r->survivors, p + SURVIVORS_AT);
-	node_set_decode(&r->marked, p + MARKED_AT);
-	memcpy(r->kept, p + KEPT_AT, SHARD_BITMAP_BYTES);
-	memcpy(r->discarded, p + DISCARDED_AT, SHARD_BITMAP_BYTES);
+	if (r->phase < RECOVERY_STARTED || r->phase > RECOVERY_ACKNOWLEDGED)
+		return err_set(e, ERR_FORMAT, "invalid recovery phase %u", r->phase);
+	node_set_remove(&r->dead, 0);
+	node_set_remove(&r->survivors, 0);
+	node_set_remove(&r->marked, 0);
 	if (!r->seq || r->epoch < 2 || node_set_is_empty(r->dead) ||
 	    !node_set_is_empty(node_set_intersection(r->dead, r->survivors)) ||
 	    !node_set_is_empty(node_set_difference(r->marked, r->dead)) ||
 	    !node_set_has(&r->survivors, r->node_id))
 		return err_set(e, ERR_FORMAT, "invalid sequence number, cluster epoch or node set");
-	for (i = 0; i < SHARD_BITMAP_BYTES; i++)
+	for (unsigned i = 0; i < SHARD_BITMAP_BYTES; i++)
 		if (r->kept[i] & r->discarded[i])
 			return err_set(e, ERR_FORMAT,
 				       "a shard is marked as both kept and discarded");
@@ -81,7 +48,7 @@ int recovery_marker_decode(struct recovery_marker *r, const uint8_t *p, size_t n
 
 static int validate_copy(const uint8_t *p, size_t n, uint64_t *seq, struct err *e)
 {
-	struct recovery_marker r;
+	struct recovery_marker r = { 0 };
 	int rv = recovery_marker_decode(&r, p, n, e);
 
 	*seq = r.seq;

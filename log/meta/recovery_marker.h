@@ -26,18 +26,19 @@ enum recovery_phase {
 
 struct recovery_marker {
 	uint64_t seq; /* Incremented by each save; the newer copy wins. */
-	uint64_t node_id;
 	uint8_t cluster_id[16];
+	uint64_t node_id;
 	enum recovery_phase phase;
 	uint32_t epoch;		   /* The new cluster epoch. */
+	uint64_t time_ms;	   /* Unix time of the recovery. */
 	struct node_set dead;	   /* The lost nodes. */
 	struct node_set survivors; /* The nodes that took part. */
 	struct node_set marked;	   /* Lost nodes already marked as gone in the node table. */
-	uint64_t time_ms;	   /* Unix time of the recovery. */
 	/* Shard bitmaps. kept: this node's replica becomes the only member of the Raft group.
 	 * discarded: another survivor has a longer log. */
 	uint8_t kept[SHARD_BITMAP_BYTES], discarded[SHARD_BITMAP_BYTES];
 };
+_Static_assert(sizeof(struct recovery_marker) == 1456, "the struct is stored as it is");
 
 static inline bool shard_bitmap_test(const uint8_t *bits, uint32_t shard)
 {

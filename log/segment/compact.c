@@ -313,7 +313,6 @@ static int write_index(struct compaction *c, struct err *e)
 	char path[96];
 	uint64_t size = 0;
 	size_t n_read = 0;
-	uint32_t i;
 	int rv;
 
 	c->footer.index_checksum = 0;
@@ -329,8 +328,7 @@ static int write_index(struct compaction *c, struct err *e)
 	    ir.n_locations != c->n_locations)
 		goto out;
 	index_header_put(&out, ir.shard, ir.base, ir.end, ir.n_locations, ir.n_keys);
-	for (i = 0; i < c->n_locations; i++)
-		index_location_put(&out, &c->locations[i]);
+	buf_put(&out, c->locations, c->n_locations * sizeof *c->locations);
 	/* The key entries refer to frames by number, so they are copied unchanged. */
 	buf_put(&out, ir.p, (size_t)(ir.limit - ir.p));
 	c->footer.index_checksum = index_checksum_put(&out);

@@ -336,22 +336,12 @@ static bool may_compress(const struct record *recs, unsigned n, size_t raw_len)
 	return raw_len >= 128 && random_bytes < raw_len / 4 * 3;
 }
 
-/* The frame header, as offset, size and field:
- *
- *     0  4 magic QFR1           4  4 low 32 bits of XXH3-64 of bytes 8..151
- *     8  4 frame length        12  2 header length    14  2 flags
- *    16  4 raw body length     20  4 stored length    24  8 XXH3-64 of the stored body
- *    32  8 Raft term           40  8 Raft index       48  8 base offset
- *    56  4 record count        60  4 kind (0)         64  8 first Lamport timestamp
- *    72  8 last Lamport        80  8 time             88 32 Merkle root
- *   120 32 chain hash: SHA-256(previous chain hash | bytes 32..119) */
 void frame_encode(struct buf *out, struct frame *f, const struct buf *raw,
 		  const struct record *recs, unsigned n, const uint8_t *leaves,
 		  const uint8_t chain[SHA256_LEN])
 {
 	size_t start = out->len;
-	uint8_t *p = buf_extend(out, FRAME_HEADER);
-	struct hash_part chain_input[] = { { chain, 32 }, { NULL, 88 } };
+	struct hash_part chain_input[] = { { chain, 32 }, { (const uint8_t *)f + 32, 88 } };
 	uint16_t flags = 0;
 	int packed = 0;
 	unsigned i;
@@ -360,7 +350,10 @@ void frame_encode(struct buf *out, struct frame *f, const struct buf *raw,
 	for (i = 0; i < n; i++)
 		if (recs[i].flags & RECORD_REDACTED)
 			flags = FRAME_HAS_REDACTED;
-	memset(p, 0, FRAME_HEADER);
+	buf_extend(out, FRAME_HEADER);
+	memcpy(f->magic, "QFR1", 4);
+	f->header_len = FRAME_HEADER;
+	f->kind = 0;
 	f->raw_len = f->stored_len = (uint32_t)raw->len;
 	f->flags = flags;
 	f->count = n;
@@ -384,28 +377,12 @@ void frame_encode(struct buf *out, struct frame *f, const struct buf *raw,
 	}
 	while (out->len % 8)
 		buf_u8(out, 0);
-	p = out->data + start;
 	f->length = (uint32_t)(out->len - start);
 	merkle_root(leaves, n, f->root);
-	memcpy(p, "QFR1", 4);
-	put_u32(p + 8, f->length);
-	put_u16(p + 12, FRAME_HEADER);
-	put_u16(p + 14, f->flags);
-	put_u32(p + 16, f->raw_len);
-	put_u32(p + 20, f->stored_len);
-	put_u64(p + 24, xxh3(p + FRAME_HEADER, f->stored_len));
-	put_u64(p + 32, f->term);
-	put_u64(p + 40, f->index);
-	put_u64(p + 48, f->base);
-	put_u32(p + 56, f->count);
-	put_u64(p + 64, f->lamport_first);
-	put_u64(p + 72, f->lamport_last);
-	put_u64(p + 80, f->time_ms);
-	memcpy(p + 88, f->root, 32);
-	chain_input[1].p = p + 32;
+	f->body_checksum = xxh3(out->data + start + FRAME_HEADER, f->stored_len);
 	sha256_parts(chain_input, 2, f->chain);
-	memcpy(p + 120, f->chain, 32);
-	put_u32(p + 4, (uint32_t)xxh3(p + 8, FRAME_HEADER - 8));
+	f->checksum = (uint32_t)xxh3((const uint8_t *)f + 8, FRAME_HEADER - 8);
+	memcpy(out->data + start, f, FRAME_HEADER);
 }
 
 int frame_decode_header(struct frame *f, const uint8_t *p, size_t avail)
@@ -414,20 +391,8 @@ int frame_decode_header(struct frame *f, const uint8_t *p, size_t avail)
 		return ERR_FORMAT;
 	if (get_u32(p + 4) != (uint32_t)xxh3(p + 8, FRAME_HEADER - 8))
 		return ERR_CHECKSUM;
-	f->length = get_u32(p + 8);
-	f->flags = get_u16(p + 14);
-	f->raw_len = get_u32(p + 16);
-	f->stored_len = get_u32(p + 20);
-	f->term = get_u64(p + 32);
-	f->index = get_u64(p + 40);
-	f->base = get_u64(p + 48);
-	f->count = get_u32(p + 56);
-	f->lamport_first = get_u64(p + 64);
-	f->lamport_last = get_u64(p + 72);
-	f->time_ms = get_u64(p + 80);
-	memcpy(f->root, p + 88, 32);
-	memcpy(f->chain, p + 120, 32);
-	if (get_u16(p + 12) != FRAME_HEADER || f->raw_len > FRAME_RAW_MAX ||
+	memcpy(f, p, FRAME_HEADER);
+	if (f->header_len != FRAME_HEADER || f->raw_len > FRAME_RAW_MAX ||
 	    f->stored_len > f->raw_len || (f->flags & ~(FRAME_LZ4 | FRAME_HAS_REDACTED)) ||
 	    f->length != ((FRAME_HEADER + f->stored_len + 7) & ~7u))
 		return ERR_CHECKSUM;
@@ -439,7 +404,7 @@ int frame_unpack(const struct frame *f, const uint8_t *p, struct buf *raw)
 	const uint8_t *body = p + FRAME_HEADER;
 
 	buf_clear(raw);
-	if (get_u64(p + 24) != xxh3(body, f->stored_len))
+	if (f->body_checksum != xxh3(body, f->stored_len))
 		return ERR_CHECKSUM;
 	if (!(f->flags & FRAME_LZ4)) {
 		if (f->raw_len != f->stored_len)

@@ -16,17 +16,23 @@
 #define FRAME_LZ4 1u	      /* Flag: the body is LZ4-compressed. */
 #define FRAME_HAS_REDACTED 2u /* Flag: some records are redacted. */
 
+/* The header of a frame, as it is stored. */
 struct frame {
-	uint32_t length; /* Size on disk: header, body and padding to a multiple of 8. */
-	uint32_t raw_len, stored_len; /* Body size before and after compression. */
-	uint32_t count;		      /* Number of records. */
-	uint16_t flags;
+	uint8_t magic[4];  /* QFR1 */
+	uint32_t checksum; /* The low bits of the XXH3-64 of the remaining fields. */
+	uint32_t length;   /* Size on disk: header, body and padding to a multiple of 8. */
+	uint16_t header_len, flags;
+	uint32_t raw_len, stored_len;	      /* Body size before and after compression. */
+	uint64_t body_checksum;		      /* XXH3-64 of the stored body. */
 	uint64_t term, index, base;	      /* Raft term and index; offset of the first record. */
+	uint32_t count;			      /* Number of records. */
+	uint32_t kind;			      /* 0 */
 	uint64_t lamport_first, lamport_last; /* Of the first and the last record. */
 	uint64_t time_ms;		      /* Unix time of the first record. */
 	uint8_t root[SHA256_LEN];	      /* Merkle root of this frame's records. */
-	uint8_t chain[SHA256_LEN];	      /* Chain hash including this frame. */
+	uint8_t chain[SHA256_LEN];	      /* SHA-256(previous chain hash | `term` to `root`). */
 };
+_Static_assert(sizeof(struct frame) == FRAME_HEADER, "the struct is stored as it is");
 
 /* Computes SHA-256(nonce | payload), or copies the stored hash of a redacted record. */
 void record_content_hash(const struct record *r, uint8_t out[SHA256_LEN]);

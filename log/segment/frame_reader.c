@@ -3,7 +3,6 @@
 #include "base/bytes.h"
 #include "log/segment/segment.h"
 
-#define BODY_CHECKSUM_AT 24	/* in the frame header; see frame_encode() */
 #define READ_CHUNK (128u << 10) /* stays in the CPU's cache until it is verified */
 
 void frame_reader_init(struct frame_reader *r, struct disk *disk, struct disk_file *file,
@@ -51,8 +50,7 @@ static bool load_body(struct frame_reader *r, const struct frame *f, uint8_t *p)
 		return !rv;
 	}
 	r->raw = (struct buf){ .data = p + FRAME_HEADER, .len = f->stored_len };
-	return f->raw_len == f->stored_len &&
-	       get_u64(p + BODY_CHECKSUM_AT) == xxh3(r->raw.data, r->raw.len);
+	return f->raw_len == f->stored_len && f->body_checksum == xxh3(r->raw.data, r->raw.len);
 }
 
 int frame_reader_next(struct frame_reader *r, struct frame *f, const uint8_t **header,

@@ -3,68 +3,34 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/cursor.h"
+#include "log/checked_header.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
-static void put_page_checksum(uint8_t *p)
-{
-	put_u64(p + 4088, xxh3(p, 4088));
-}
+static const struct checked_format header_format = { "QUIPUSG1", "segment header", 1 };
+static const struct checked_format footer_format = { "QUIPUSF1", "segment footer", 1 };
 
-static int verify_page(const uint8_t *p, const char *magic, const char *page_name, struct err *e)
-{
-	if (memcmp(p, magic, 8))
-		return err_set(e, ERR_FORMAT, "not a segment %s", page_name);
-	if (get_u32(p + 8) != SEGMENT_VERSION)
-		return err_set(e, ERR_VERSION,
-			       "unsupported segment format version %u (expected %d)",
-			       get_u32(p + 8), SEGMENT_VERSION);
-	if (get_u64(p + 4088) != xxh3(p, 4088) || get_u32(p + 12) != 4096)
-		return err_set(e, ERR_CHECKSUM, "checksum mismatch in the %s", page_name);
-	return 0;
-}
-
+#define HEADER_FIELDS offsetof(struct segment_header, tree)
 #define HEADER_TREE_OFFSET 136u /* Bytes 120 to 135 are reserved for encryption at rest. */
 
 void segment_header_encode(const struct segment_header *h, uint8_t out[SEGMENT_HEADER])
 {
-	memset(out, 0, SEGMENT_HEADER);
-	memcpy(out, "QUIPUSG1", 8);
-	put_u32(out + 8, SEGMENT_VERSION);
-	put_u32(out + 12, SEGMENT_HEADER);
-	memcpy(out + 16, h->cluster_id, 16);
-	put_u32(out + 32, h->shard);
-	put_u32(out + 36, h->generation);
-	put_u64(out + 40, h->number);
-	put_u64(out + 48, h->base);
-	put_u64(out + 56, h->clock);
-	put_u64(out + 64, h->time_ms);
-	put_u64(out + 72, h->index);
-	put_u64(out + 80, h->term);
-	memcpy(out + 88, h->chain, 32);
+	checked_header_init(&header_format, out, SEGMENT_HEADER);
+	memcpy(out + CHECKED_HEADER, h, HEADER_FIELDS);
 	AN(h->tree.size == h->base);
 	memcpy(out + HEADER_TREE_OFFSET, h->tree.peak, 32 * (size_t)h->tree.n);
-	put_page_checksum(out);
+	checked_header_finish(out, SEGMENT_HEADER);
 }
 
 int segment_header_decode(struct segment_header *h, const uint8_t p[SEGMENT_HEADER], struct err *e)
 {
-	int rv = verify_page(p, "QUIPUSG1", "header", e);
+	int rv = checked_decode(&header_format, bytes_of(p, SEGMENT_HEADER), SEGMENT_HEADER, h,
+				HEADER_FIELDS, e);
 
 	if (rv)
 		return rv;
-	memcpy(h->cluster_id, p + 16, 16);
-	h->shard = get_u32(p + 32);
-	h->generation = get_u32(p + 36);
-	h->number = get_u64(p + 40);
-	h->base = get_u64(p + 48);
-	h->clock = get_u64(p + 56);
-	h->time_ms = get_u64(p + 64);
-	h->index = get_u64(p + 72);
-	h->term = get_u64(p + 80);
-	memcpy(h->chain, p + 88, 32);
 	h->tree.size = h->base;
 	h->tree.n = (unsigned)__builtin_popcountll(h->base);
 	memcpy(h->tree.peak, p + HEADER_TREE_OFFSET, 32 * (size_t)h->tree.n);
@@ -73,52 +39,18 @@ int segment_header_decode(struct segment_header *h, const uint8_t p[SEGMENT_HEAD
 
 void segment_footer_encode(const struct segment_footer *f, uint8_t out[SEGMENT_FOOTER])
 {
-	memset(out, 0, SEGMENT_FOOTER);
-	memcpy(out, "QUIPUSF1", 8);
-	put_u32(out + 8, SEGMENT_VERSION);
-	put_u32(out + 12, SEGMENT_FOOTER);
-	put_u32(out + 16, f->shard);
-	put_u32(out + 20, f->generation);
-	put_u64(out + 24, f->number);
-	put_u64(out + 32, f->base);
-	put_u64(out + 40, f->end);
-	put_u64(out + 48, f->bytes);
-	put_u64(out + 56, f->raw_bytes);
-	put_u64(out + 64, f->frames);
-	put_u64(out + 72, f->lamport);
-	put_u64(out + 80, f->time_ms);
-	memcpy(out + 88, f->chain, 32);
-	memcpy(out + 120, f->root, 32);
-	put_u64(out + 152, f->index_checksum);
-	put_page_checksum(out);
+	checked_encode(&footer_format, out, SEGMENT_FOOTER, f, sizeof *f);
 }
 
 int segment_footer_decode(struct segment_footer *f, const uint8_t p[SEGMENT_FOOTER], struct err *e)
 {
-	int rv = verify_page(p, "QUIPUSF1", "footer", e);
-
-	if (rv)
-		return rv;
-	f->shard = get_u32(p + 16);
-	f->generation = get_u32(p + 20);
-	f->number = get_u64(p + 24);
-	f->base = get_u64(p + 32);
-	f->end = get_u64(p + 40);
-	f->bytes = get_u64(p + 48);
-	f->raw_bytes = get_u64(p + 56);
-	f->frames = get_u64(p + 64);
-	f->lamport = get_u64(p + 72);
-	f->time_ms = get_u64(p + 80);
-	memcpy(f->chain, p + 88, 32);
-	memcpy(f->root, p + 120, 32);
-	f->index_checksum = get_u64(p + 152);
-	return 0;
+	return checked_decode(&footer_format, bytes_of(p, SEGMENT_FOOTER), SEGMENT_FOOTER, f,
+			      sizeof *f, e);
 }
 
 /* ---- Index files ------------------------------------------------------------------------- */
 
 #define INDEX_HEADER 40u
-#define INDEX_LOCATION 16u
 #define INDEX_KEY 40u
 #define INDEX_FRAME 12u
 
@@ -132,13 +64,6 @@ void index_header_put(struct buf *b, uint32_t shard, uint64_t base, uint64_t end
 	buf_u64(b, end);
 	buf_u32(b, n_frames);
 	buf_u32(b, keys);
-}
-
-void index_location_put(struct buf *b, const struct frame_location *p)
-{
-	buf_u64(b, p->base);
-	buf_u32(b, p->off);
-	buf_u32(b, p->count);
 }
 
 void index_key_put(struct buf *b, const struct key_index *k)
@@ -184,23 +109,14 @@ int index_open(struct index_reader *r, const uint8_t *p, size_t n, struct err *e
 	r->n_locations = get_u32(p + 32);
 	r->n_keys = r->left = get_u32(p + 36);
 	left = n - INDEX_HEADER - 8;
-	if ((uint64_t)r->n_locations * INDEX_LOCATION > left)
+	if ((uint64_t)r->n_locations * sizeof *r->locations > left)
 		return err_set(e, ERR_CORRUPT, "the index file is too short for its frame count");
-	r->locations = p + INDEX_HEADER;
-	r->p = r->locations + (size_t)r->n_locations * INDEX_LOCATION;
+	r->locations = (const void *)(p + INDEX_HEADER);
+	r->p = (const uint8_t *)(r->locations + r->n_locations);
 	r->limit = p + n - 8;
 	if ((uint64_t)r->n_keys * INDEX_KEY > (uint64_t)(r->limit - r->p))
 		return err_set(e, ERR_CORRUPT, "the index file is too short for its key count");
 	return 0;
-}
-
-void index_read_location(const struct index_reader *r, uint32_t i, struct frame_location *out)
-{
-	const uint8_t *p = r->locations + (size_t)i * INDEX_LOCATION;
-
-	out->base = get_u64(p);
-	out->off = get_u32(p + 8);
-	out->count = get_u32(p + 12);
 }
 
 int index_next_key(struct index_reader *r, struct key_index *k, const uint8_t **frames)

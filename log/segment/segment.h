@@ -16,9 +16,9 @@
 
 #define SEGMENT_HEADER 4096u
 #define SEGMENT_FOOTER 4096u
-#define SEGMENT_VERSION 1
 #define INDEX_VERSION 1
 
+/* The fields before `tree` are stored as they are. */
 struct segment_header {
 	uint8_t cluster_id[16];
 	uint32_t shard, generation;
@@ -44,6 +44,7 @@ struct segment_footer {
 	uint8_t chain[SHA256_LEN], root[SHA256_LEN]; /* After the last record. */
 	uint64_t index_checksum;		     /* Checksum of the .idx file. */
 };
+_Static_assert(sizeof(struct segment_footer) == 144, "the struct is stored as it is");
 void segment_footer_encode(const struct segment_footer *f, uint8_t out[SEGMENT_FOOTER]);
 int segment_footer_decode(struct segment_footer *f, const uint8_t p[SEGMENT_FOOTER], struct err *e);
 
@@ -53,7 +54,7 @@ int segment_footer_decode(struct segment_footer *f, const uint8_t p[SEGMENT_FOOT
 struct frame_location {
 	uint64_t base;	     /* Offset of its first record. */
 	uint32_t off, count; /* Byte position in the file; number of records. */
-};
+} PACKED;
 /* The frames of one segment that hold the records of a key (an account or group), with inbox
  * sequence numbers first_n to last_n. */
 struct key_index {
@@ -68,27 +69,25 @@ struct key_index {
 /* Append the parts of an index file, in this order:
  *
  *   header     magic QUIPUIX1, version u32, shard u32, base u64, end u64, frames u32, keys u32
- *   locations  per frame: base u64, byte position u32, record count u32
+ *   locations  a struct frame_location per frame, which the caller appends
  *   keys       ascending: key, first_n, last_n, prev (u64 each), n u32, zero u32,
  *              n x { first sequence number u64, frame number u32 }
  *   checksum   XXH3-64 of all preceding bytes */
 void index_header_put(struct buf *b, uint32_t shard, uint64_t base, uint64_t end, uint32_t n_frames,
 		      uint32_t keys);
-void index_location_put(struct buf *b, const struct frame_location *p);
 void index_key_put(struct buf *b, const struct key_index *k);
 uint64_t index_checksum_put(struct buf *b); /* Returns the checksum. */
 
 struct index_reader {
 	uint32_t shard, n_locations, n_keys;
 	uint64_t base, end, checksum;
-	const uint8_t *locations; /* The encoded frame locations. */
+	const struct frame_location *locations;
 	const uint8_t *p, *limit; /* The encoded keys that have not been read. */
 	uint32_t left;		  /* Their number. */
 };
 /* Validates an index file in memory and initializes `r` to point into it. Returns 0,
  * ERR_FORMAT, ERR_VERSION, ERR_CHECKSUM or ERR_CORRUPT. */
 int index_open(struct index_reader *r, const uint8_t *p, size_t n, struct err *e);
-void index_read_location(const struct index_reader *r, uint32_t i, struct frame_location *out);
 
 /* Reads the next key and points *frames at its k->n encoded 12-byte frame entries. Returns 1, 0
  * at the end, or ERR_CORRUPT. */

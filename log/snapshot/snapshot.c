@@ -1,10 +1,6 @@
 /* Encodes and decodes snapshot manifests, and exports a snapshot. snapshot_check.c imports one.
  *
- *   manifest    magic QUIPUSM1, version u32, shard u32, cluster ID[16], index u64, term u64,
- *               configuration index u64, leaves u64, chain[32], root[32], digest u64, rows u64,
- *               row bytes u64, configuration length u32, segment count u32, configuration,
- *               base u64, segments, XXH3-64 of all preceding bytes
- *   segment     base, end, bytes, index bytes (u64 each), generation u32, sealed u32, chain[32]
+ *   manifest    the fields of struct snap_manifest, with only the used part of `conf`
  *   row stream  magic QUIPURS1, then for each row, starting with the metadata row:
  *               key length u32, value length u32, key, value including its checksum */
 #include "base/alloc.h"
@@ -25,7 +21,7 @@
 static const uint8_t magic[8] = { 'Q', 'U', 'I', 'P', 'U', 'S', 'M', '1' };
 
 #define SNAP_VERSION 1
-#define SNAP_SEGMENT 72u /* Encoded size of a segment entry. */
+#define FIXED_FIELDS offsetof(struct snap_manifest, conf)
 #define EXPORT_CHUNK (256u << 10)
 
 /* ---- Manifests --------------------------------------------------------------------------- */
@@ -33,36 +29,12 @@ static const uint8_t magic[8] = { 'Q', 'U', 'I', 'P', 'U', 'S', 'M', '1' };
 void snap_encode(struct snap_manifest *m, struct buf *b)
 {
 	size_t start = b->len;
-	uint32_t i;
 
-	buf_put(b, magic, 8);
-	buf_u32(b, SNAP_VERSION);
-	buf_u32(b, m->shard);
-	buf_put(b, m->cluster_id, 16);
-	buf_u64(b, m->index);
-	buf_u64(b, m->term);
-	buf_u64(b, m->conf_index);
-	buf_u64(b, m->leaves);
-	buf_put(b, m->chain, 32);
-	buf_put(b, m->root, 32);
-	buf_u64(b, m->digest);
-	buf_u64(b, m->rows);
-	buf_u64(b, m->rows_bytes);
-	buf_u32(b, m->conf_len);
-	buf_u32(b, m->n_segments);
-	buf_put(b, m->conf, m->conf_len);
+	memcpy(m->magic, magic, 8);
+	m->version = SNAP_VERSION;
+	buf_put(b, m, FIXED_FIELDS + m->conf_len);
 	buf_u64(b, m->base);
-	for (i = 0; i < m->n_segments; i++) {
-		const struct snap_segment *g = &m->segments[i];
-
-		buf_u64(b, g->base);
-		buf_u64(b, g->end);
-		buf_u64(b, g->bytes);
-		buf_u64(b, g->idx_bytes);
-		buf_u32(b, g->generation);
-		buf_u32(b, g->sealed);
-		buf_put(b, g->chain, 32);
-	}
+	buf_put(b, m->segments, m->n_segments * sizeof *m->segments);
 	m->id = xxh3(b->data + start, b->len - start);
 	buf_u64(b, m->id);
 }
@@ -78,7 +50,7 @@ static bool manifest_is_consistent(const struct snap_manifest *m)
 		const struct snap_segment *g = &m->segments[i];
 
 		if (g->base != next || g->end < g->base || g->bytes < SEGMENT_HEADER ||
-		    g->bytes >= UINT32_MAX || g->idx_bytes > 1u << 30 ||
+		    g->bytes >= UINT32_MAX || g->idx_bytes > 1u << 30 || g->sealed > 1 ||
 		    (!g->sealed && (g->idx_bytes || i + 1 < m->n_segments)))
 			return false;
 		next = g->end;
@@ -92,7 +64,7 @@ int snap_decode(struct snap_manifest *m, const void *p, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
 	const uint8_t *q = cursor_bytes(&c, 8);
-	uint32_t version, i;
+	uint32_t version;
 
 	memset(m, 0, sizeof *m);
 	if (!q || memcmp(q, magic, 8))
@@ -102,39 +74,15 @@ int snap_decode(struct snap_manifest *m, const void *p, size_t n, struct err *e)
 		return err_set(e, ERR_VERSION, "unsupported snapshot manifest version %u", version);
 	if (n < 16 || get_u64((const uint8_t *)p + n - 8) != xxh3(p, n - 8))
 		return err_set(e, ERR_CHECKSUM, "checksum mismatch in the snapshot manifest");
-	m->shard = cursor_u32(&c);
-	cursor_copy(&c, m->cluster_id, 16);
-	m->index = cursor_u64(&c);
-	m->term = cursor_u64(&c);
-	m->conf_index = cursor_u64(&c);
-	m->leaves = cursor_u64(&c);
-	cursor_copy(&c, m->chain, 32);
-	cursor_copy(&c, m->root, 32);
-	m->digest = cursor_u64(&c);
-	m->rows = cursor_u64(&c);
-	m->rows_bytes = cursor_u64(&c);
-	m->conf_len = cursor_u32(&c);
-	m->n_segments = cursor_u32(&c);
+	c = cursor_of(p, n);
+	cursor_copy(&c, m, FIXED_FIELDS);
 	if (c.bad || m->conf_len > sizeof m->conf || m->n_segments > SNAP_SEGMENTS_MAX ||
-	    cursor_left(&c) != m->conf_len + 8 + (size_t)m->n_segments * SNAP_SEGMENT + 8)
+	    cursor_left(&c) != m->conf_len + 8 + m->n_segments * sizeof *m->segments + 8)
 		return err_set(e, ERR_FORMAT, "the snapshot manifest has invalid length fields");
 	cursor_copy(&c, m->conf, m->conf_len);
 	m->base = cursor_u64(&c);
 	m->segments = xcalloc(m->n_segments + 1, sizeof *m->segments);
-	for (i = 0; i < m->n_segments; i++) {
-		struct snap_segment *g = &m->segments[i];
-		uint32_t flags;
-
-		g->base = cursor_u64(&c);
-		g->end = cursor_u64(&c);
-		g->bytes = cursor_u64(&c);
-		g->idx_bytes = cursor_u64(&c);
-		g->generation = cursor_u32(&c);
-		flags = cursor_u32(&c);
-		g->sealed = flags & 1;
-		cursor_copy(&c, g->chain, 32);
-		c.bad |= flags > 1;
-	}
+	cursor_copy(&c, m->segments, m->n_segments * sizeof *m->segments);
 	m->id = cursor_u64(&c);
 	if (!cursor_done(&c) || !manifest_is_consistent(m)) {
 		snap_release(m);

@@ -19,25 +19,28 @@ struct snap_segment {
 	uint64_t bytes;	    /* File size without the footer. */
 	uint64_t idx_bytes; /* Size of the index file, or 0 if there is none. */
 	uint32_t generation;
-	bool sealed;
+	uint32_t sealed;   /* 0 or 1. */
 	uint8_t chain[32]; /* Chain hash after the last frame. */
 };
+_Static_assert(sizeof(struct snap_segment) == 72, "the struct is stored as it is");
 
+/* The fields before `conf` are stored as they are. */
 struct snap_manifest {
-	uint64_t id; /* XXH3-64 of the encoded manifest. */
+	uint8_t magic[8]; /* snap_encode() sets this and the version. */
+	uint32_t version, shard;
 	uint8_t cluster_id[16];
-	uint32_t shard;
-	uint64_t index, term; /* The last applied Raft entry. */
-	uint64_t conf_index;  /* Raft index of `conf`. */
-	uint32_t conf_len;
-	uint8_t conf[4096];	     /* The encoded Raft configuration. */
+	uint64_t index, term;	     /* The last applied Raft entry. */
+	uint64_t conf_index;	     /* Raft index of `conf`. */
 	uint64_t leaves;	     /* Number of records, including trimmed ones. */
-	uint64_t base;		     /* Offset of the first record of the first segment. */
 	uint8_t chain[32], root[32]; /* Chain hash and Merkle root of all records. */
 	uint64_t digest;	     /* Sum of the row checksums. */
 	uint64_t rows, rows_bytes;   /* Row count and size of the row stream. */
+	uint32_t conf_len;
 	uint32_t n_segments;
+	uint8_t conf[4096]; /* The encoded Raft configuration. */
+	uint64_t base;	    /* Offset of the first record of the first segment. */
 	struct snap_segment *segments;
+	uint64_t id; /* XXH3-64 of the encoding of all other fields. */
 };
 
 /* Appends the encoded manifest to `out` and sets m->id. */

@@ -210,8 +210,7 @@ int sindex_write(struct store *s, struct segment *seg, uint64_t *checksum, struc
 		keys[n++] = *slot;
 	qsort(keys, n, sizeof *keys, compare_keys);
 	index_header_put(&b, s->cfg.shard, seg->base, seg->end, x->n_locations, n);
-	for (i = 0; i < x->n_locations; i++)
-		index_location_put(&b, &x->locations[i]);
+	buf_put(&b, x->locations, x->n_locations * sizeof *x->locations);
 	for (i = 0; i < n; i++)
 		index_key_put(&b, keys[i].val);
 	free(keys);
@@ -237,9 +236,8 @@ static int index_fill(struct sindex *x, struct index_reader *r)
 	int rv;
 
 	for (i = 0; i < r->n_locations; i++) {
-		struct frame_location location;
+		struct frame_location location = r->locations[i];
 
-		index_read_location(r, i, &location);
 		add_location(x, location.base, location.off, location.count);
 	}
 	while ((rv = index_next_key(r, &k, &p)) == 1) {

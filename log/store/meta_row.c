@@ -4,6 +4,7 @@
 #include <string.h>
 
 #define STATE_VERSION 1
+#define META_INTEGERS offsetof(struct store_meta, chain)
 
 /* The row contains, in order:
  *
@@ -19,16 +20,8 @@ void meta_row_encode(const struct meta_row *row, struct buf *b)
 
 	buf_u32(b, STATE_VERSION);
 	buf_u32(b, m->conf_len);
-	buf_u64(b, m->applied_index);
-	buf_u64(b, m->applied_term);
-	buf_u64(b, m->clock);
-	buf_u64(b, m->next_offset);
-	buf_u64(b, m->last_time_ms);
-	buf_u64(b, m->digest);
-	buf_u64(b, m->conf_index);
-	buf_u64(b, row->open.base);
-	buf_u64(b, row->open.bytes);
-	buf_u64(b, row->open.raw_bytes);
+	buf_put(b, m, META_INTEGERS);
+	buf_put(b, &row->open, sizeof row->open);
 	buf_put(b, m->chain, 32);
 	frontier_root(&row->tree, root);
 	buf_put(b, root, 32);
@@ -49,16 +42,8 @@ int meta_row_decode(struct meta_row *row, uint32_t shard, const void *p, size_t 
 			       "shard %u: unsupported state format version %u (expected %d)", shard,
 			       version, STATE_VERSION);
 	m->conf_len = cursor_u32(&c);
-	m->applied_index = cursor_u64(&c);
-	m->applied_term = cursor_u64(&c);
-	m->clock = cursor_u64(&c);
-	m->next_offset = cursor_u64(&c);
-	m->last_time_ms = cursor_u64(&c);
-	m->digest = cursor_u64(&c);
-	m->conf_index = cursor_u64(&c);
-	row->open.base = cursor_u64(&c);
-	row->open.bytes = cursor_u64(&c);
-	row->open.raw_bytes = cursor_u64(&c);
+	cursor_copy(&c, m, META_INTEGERS);
+	cursor_copy(&c, &row->open, sizeof row->open);
 	cursor_copy(&c, m->chain, 32);
 	cursor_copy(&c, m->root, 32);
 	peaks = cursor_u32(&c);

@@ -40,16 +40,17 @@ struct store_config {
 	struct store_caches *shared; /* If NULL, the store has its own caches, sized by `cache`. */
 };
 
-/* The store's position and hashes. Every checkpoint saves them in the metadata row. */
+/* The store's position and hashes. Every checkpoint saves them in the metadata row, which
+ * stores the fields before `chain` as they are. */
 struct store_meta {
 	uint64_t applied_index, applied_term;
 	uint64_t clock;	       /* The highest Lamport timestamp assigned. */
 	uint64_t next_offset;  /* Of the next record; also the size of the Merkle tree. */
 	uint64_t last_time_ms; /* Unix time of the newest record. */
-	uint8_t chain[32];     /* Hash chain over all frames (log/segment/frame.h). */
-	uint8_t root[32];      /* Merkle root when opened; store_root() is current. */
 	uint64_t digest;       /* Sum of the row checksums at the last checkpoint. */
 	uint64_t conf_index;   /* Index of the last applied Raft configuration. */
+	uint8_t chain[32];     /* Hash chain over all frames (log/segment/frame.h). */
+	uint8_t root[32];      /* Merkle root when opened; store_root() is current. */
 	uint8_t conf[4096];    /* That configuration, opaque to the store. */
 	uint32_t conf_len;
 };

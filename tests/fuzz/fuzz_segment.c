@@ -65,15 +65,13 @@ static void try_index(const uint8_t *p, size_t n, bool fix)
 	uint8_t *b = padded_copy(p, n, n ? n : 1, fix && n);
 	struct index_reader r;
 	const uint8_t *frames;
-	struct frame_location location;
 	struct key_index k;
 	struct err e;
 	uint32_t i;
 	int rv;
 
 	if (index_open(&r, b, n, &e) == 0) {
-		for (i = 0; i < r.n_locations; i++)
-			index_read_location(&r, i, &location);
+		AN((const uint8_t *)(r.locations + r.n_locations) <= b + n);
 		while ((rv = index_next_key(&r, &k, &frames)) == 1)
 			for (i = 0; i < k.n; i++)
 				AN(get_u32(frames + (size_t)i * 12 + 8) < r.n_locations);

@@ -247,7 +247,7 @@ int dump_index(struct dump *d, const char *path, struct err *e)
 	for (i = 0; i < r.n_locations && !d->quiet; i++) {
 		struct frame_location location;
 
-		index_read_location(&r, i, &location);
+		location = r.locations[i];
 		out_begin(d, "position", path, i);
 		out_uint(d, "base", location.base);
 		out_uint(d, "off", location.off);
