@@ -7,7 +7,7 @@
 
 #include <string.h>
 
-#define LIST_ENTRY_SIZE (MEDIA_ID + MEDIA_ROW)
+#define LIST_ENTRY_SIZE (MEDIA_ID + sizeof(struct media_row))
 
 static void check_next_shard(struct media_check *c);
 static void check_next_object(struct media_check *c);
@@ -26,9 +26,9 @@ static void record_bad_object(struct media_check *c, const char *name)
 		buf_put(&c->bad, name, MEDIA_NAME_SIZE);
 }
 
-static const uint8_t *current_row(const struct media_check *c)
+static const struct media_row *current_row(const struct media_check *c)
 {
-	return c->page.data + c->page_offset + MEDIA_ID;
+	return (const void *)(c->page.data + c->page_offset + MEDIA_ID);
 }
 
 static bool on_part(struct media_store_call *sc, const void *p, size_t n)
@@ -42,17 +42,17 @@ static bool on_part(struct media_store_call *sc, const void *p, size_t n)
 static void on_object(struct media_store_call *sc, int status, const struct err *e)
 {
 	struct media_check *c = sc->arg;
-	const uint8_t *row = current_row(c);
+	const struct media_row *row = current_row(c);
 	uint8_t actual[DIGEST_LEN];
-	bool intact = !status && sc->size == get_u64(row + MR_SIZE) &&
-		      !memcmp(sc->digest, row + MR_DIGEST, SHA256_LEN);
+	bool intact = !status && sc->size == row->size &&
+		      !memcmp(sc->digest, row->digest, SHA256_LEN);
 
 	(void)e;
 	c->store_pending = false;
 	if (c->hash) {
 		digest_end(c->hash, actual);
 		c->hash = NULL;
-		intact = intact && !memcmp(actual, row + MR_DIGEST, SHA256_LEN);
+		intact = intact && !memcmp(actual, row->digest, SHA256_LEN);
 	}
 	c->seen++;
 	c->missing += status == ERR_NOT_FOUND;
@@ -72,7 +72,7 @@ static void read_object(struct media_check *c)
 	c->store.part = on_part;
 	c->store.done = on_object;
 	c->store.arg = c;
-	c->store.len = get_u64(current_row(c) + MR_SIZE);
+	c->store.len = current_row(c)->size;
 	c->store_pending = true;
 	if (c->depth == CHECK_BYTES) {
 		c->hash = digest_new(DIGEST_SHA256);
@@ -111,7 +111,7 @@ static void request_page(struct media_check *c)
 
 static void check_next_object(struct media_check *c)
 {
-	while (c->page_offset < c->page.len && get_u32(current_row(c) + MR_STATE) != MEDIA_FINAL)
+	while (c->page_offset < c->page.len && current_row(c)->state != MEDIA_FINAL)
 		c->page_offset += LIST_ENTRY_SIZE;
 	if (c->page_offset < c->page.len)
 		read_object(c);

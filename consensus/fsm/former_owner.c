@@ -10,19 +10,27 @@
 
 #include <string.h>
 
-/* Byte offsets. A row of SYSTEM_TABLE_VERDICT_QUEUE ends before DEPARTED_END. */
-enum { OWNERS_VERSION = 0, OWNERS_SHARDS = 8 };
-enum {
-	DEPARTED_VERSION = 0,
-	DEPARTED_VERDICT = 8,
-	DEPARTED_END = 9,
-	DEPARTED_FLOOR = 17,
-	DEPARTED_ROW = 25,
-};
+struct owners_row {
+	uint64_t version;
+	uint16_t shards[];
+} PACKED;
+
+struct queued_verdict {
+	uint64_t version;
+	uint8_t verdict;
+} PACKED;
+
+struct departed_row {
+	uint64_t version;
+	uint8_t verdict; /* enum retain_verdict */
+	uint64_t end;	 /* the key's records are before this offset */
+	uint64_t floor;	 /* of its inbox */
+} PACKED;
+
 #define QUEUE_KEY 12
 #define SCAN_ROWS_MAX 4096 /* rows of the queue that one call skips */
 
-static uint8_t *get_key_row(struct fsm *m, unsigned table, uint64_t key, uint32_t *len)
+static void *get_key_row(struct fsm *m, unsigned table, uint64_t key, uint32_t *len)
 {
 	return m->slots ? row_get_id(m->store, table, key, len) : NULL;
 }
@@ -32,19 +40,20 @@ static uint8_t *get_key_row(struct fsm *m, unsigned table, uint64_t key, uint32_
 void former_owner_add_source(struct fsm *m, uint64_t key)
 {
 	uint16_t source = (uint16_t)fsm_transfer(m)->source;
-	uint32_t len = OWNERS_SHARDS;
-	const uint8_t *row = get_key_row(m, SYSTEM_TABLE_FORMER_OWNERS, key, &len);
+	uint32_t len = sizeof(struct owners_row), i;
+	struct owners_row *row = get_key_row(m, SYSTEM_TABLE_FORMER_OWNERS, key, &len);
 
-	for (uint32_t at = OWNERS_SHARDS; at < len; at += 2)
-		if (get_u16(row + at) == source)
+	for (i = 0; i < (len - sizeof *row) / 2; i++)
+		if (row->shards[i] == source)
 			return;
-	put_u16((uint8_t *)row_put_id(m->store, SYSTEM_TABLE_FORMER_OWNERS, key, len + 2) + len,
-		source);
+	row = row_put_id(m->store, SYSTEM_TABLE_FORMER_OWNERS, key, len + 2);
+	row->shards[i] = source;
 }
 
 static void import_owners(struct fsm *m, const struct moved_row *row)
 {
-	if (row->len < OWNERS_SHARDS || row->len > OWNERS_SHARDS + 2 * SHARDS_MAX || row->len % 2)
+	if (row->len < sizeof(struct owners_row) ||
+	    row->len > sizeof(struct owners_row) + 2 * SHARDS_MAX || row->len % 2)
 		return;
 	fsm_store_row(m, row);
 	former_owner_add_source(m, get_be64(row->key));
@@ -75,16 +84,17 @@ static void purge_inbox(struct fsm *m, const struct moved_row *row)
 	uint64_t key = get_be64(row->key);
 	enum retain_verdict verdict = was_owner ? m->ops->move->key_verdict(m, key) : VERDICT_DEAD;
 	uint64_t floor = was_owner ? m->ops->move->key_floor(m, key) : 0;
-	const uint8_t *owners = get_key_row(m, SYSTEM_TABLE_FORMER_OWNERS, key, NULL);
-	uint64_t version = owners ? get_u64(owners + OWNERS_VERSION) : 0;
-	uint8_t *departed = row_put_id(m->store, SYSTEM_TABLE_DEPARTED, key, DEPARTED_ROW);
+	const struct owners_row *owners = get_key_row(m, SYSTEM_TABLE_FORMER_OWNERS, key, NULL);
+	uint64_t version = owners ? owners->version : 0;
+	struct departed_row *departed = row_put_id(m->store, SYSTEM_TABLE_DEPARTED, key,
+						   sizeof *departed);
 
-	put_u64(departed + DEPARTED_END, store_meta(m->store)->next_offset);
+	departed->end = store_meta(m->store)->next_offset;
 	if (was_owner)
-		put_u64(departed + DEPARTED_FLOOR, floor);
-	if (was_owner && version >= get_u64(departed + DEPARTED_VERSION)) {
-		put_u64(departed + DEPARTED_VERSION, version);
-		departed[DEPARTED_VERDICT] = (uint8_t)verdict;
+		departed->floor = floor;
+	if (was_owner && version >= departed->version) {
+		departed->version = version;
+		departed->verdict = (uint8_t)verdict;
 	}
 }
 
@@ -106,23 +116,21 @@ const struct table_rule *former_owner_rule(unsigned table)
 
 uint64_t former_owner_end(struct fsm *m, uint64_t key)
 {
-	const uint8_t *row = get_key_row(m, SYSTEM_TABLE_DEPARTED, key, NULL);
+	const struct departed_row *row = get_key_row(m, SYSTEM_TABLE_DEPARTED, key, NULL);
 
-	return row ? get_u64(row + DEPARTED_END) : 0;
+	return row ? row->end : 0;
 }
 
 bool fsm_classify_moved(struct fsm *m, const struct record_summary *record, bool expired,
 			enum retain_verdict *verdict)
 {
-	const uint8_t *row = get_key_row(m, SYSTEM_TABLE_DEPARTED, record->key, NULL);
+	const struct departed_row *row = get_key_row(m, SYSTEM_TABLE_DEPARTED, record->key, NULL);
 
-	if (row && record->offset < get_u64(row + DEPARTED_END)) {
+	if (row && record->offset < row->end) {
 		/* No reader needs a copy that has been copied again or was never served. */
-		*verdict = record->moved ? VERDICT_ERASED :
-					   (enum retain_verdict)row[DEPARTED_VERDICT];
+		*verdict = record->moved ? VERDICT_ERASED : (enum retain_verdict)row->verdict;
 		/* Readers of the log skip copies, so an original must outlast its copy. */
-		if (*verdict == VERDICT_DEAD && !expired &&
-		    record->n > get_u64(row + DEPARTED_FLOOR))
+		if (*verdict == VERDICT_DEAD && !expired && record->n > row->floor)
 			*verdict = VERDICT_LIVE;
 		return true;
 	}
@@ -140,20 +148,22 @@ static void make_queue_key(uint8_t name[QUEUE_KEY], uint64_t key, uint32_t shard
 
 void fsm_key_verdict_changed(struct fsm *m, uint64_t key)
 {
-	uint8_t name[QUEUE_KEY], value[DEPARTED_END];
+	uint8_t name[QUEUE_KEY];
+	struct queued_verdict value;
 	uint32_t len;
-	uint8_t *owners = get_key_row(m, SYSTEM_TABLE_FORMER_OWNERS, key, &len);
+	struct owners_row *owners = get_key_row(m, SYSTEM_TABLE_FORMER_OWNERS, key, &len);
 
 	if (!owners)
 		return;
-	put_u64(owners + OWNERS_VERSION, get_u64(owners + OWNERS_VERSION) + 1);
+	owners->version++;
 	row_dirty(m->store, owners);
-	put_u64(value + DEPARTED_VERSION, get_u64(owners + OWNERS_VERSION));
-	value[DEPARTED_VERDICT] = (uint8_t)m->ops->move->key_verdict(m, key);
-	for (uint32_t at = OWNERS_SHARDS; at < len; at += 2) {
+	value.version = owners->version;
+	value.verdict = (uint8_t)m->ops->move->key_verdict(m, key);
+	for (uint32_t i = 0; i < (len - sizeof *owners) / 2; i++) {
 		owners = get_key_row(m, SYSTEM_TABLE_FORMER_OWNERS, key, &len);
-		make_queue_key(name, key, get_u16(owners + at));
-		row_set(m->store, SYSTEM_TABLE_VERDICT_QUEUE, name, QUEUE_KEY, value, sizeof value);
+		make_queue_key(name, key, owners->shards[i]);
+		row_set(m->store, SYSTEM_TABLE_VERDICT_QUEUE, name, QUEUE_KEY, &value,
+			sizeof value);
 	}
 	m->events |= FSM_EVENT_SLOTS;
 }
@@ -167,11 +177,12 @@ struct queue_walk {
 static bool on_queue_row(void *arg, const void *key, unsigned key_len, const void *value,
 			 uint32_t len)
 {
-	const uint8_t *name = key, *row = value;
+	const uint8_t *name = key;
+	const struct queued_verdict *row = value;
 	struct queue_walk *w = arg;
 	uint32_t shard = key_len == QUEUE_KEY ? get_be32(name + 8) : SHARDS_MAX;
 
-	if (shard >= SHARDS_MAX || len != DEPARTED_END)
+	if (shard >= SHARDS_MAX || len != sizeof *row)
 		return true;
 	w->scan->found = true;
 	w->scan->key = get_be64(name);
@@ -181,8 +192,8 @@ static bool on_queue_row(void *arg, const void *key, unsigned key_len, const voi
 	*w->cmd = (struct move_cmd){ .op = MOVE_OP_VERDICT,
 				     .key = w->scan->key,
 				     .target = shard,
-				     .version = get_u64(row + DEPARTED_VERSION),
-				     .verdict = row[DEPARTED_VERDICT] };
+				     .version = row->version,
+				     .verdict = row->verdict };
 	return false;
 }
 
@@ -203,13 +214,13 @@ int former_owner_next_verdict(struct fsm *m, struct verdict_scan *scan, struct m
 
 static void apply_verdict(struct fsm *m, const struct move_cmd *c, const uint8_t nonce[16])
 {
-	uint8_t *row = row_put_id(m->store, SYSTEM_TABLE_DEPARTED, c->key, DEPARTED_ROW);
+	struct departed_row *row = row_put_id(m->store, SYSTEM_TABLE_DEPARTED, c->key, sizeof *row);
 	struct record *record;
 
-	if (c->version <= get_u64(row + DEPARTED_VERSION))
+	if (c->version <= row->version)
 		return;
-	put_u64(row + DEPARTED_VERSION, c->version);
-	row[DEPARTED_VERDICT] = (uint8_t)c->verdict;
+	row->version = c->version;
+	row->verdict = (uint8_t)c->verdict;
 	fsm_invalidate_scans(m);
 	if (c->verdict != VERDICT_ERASED)
 		return;
@@ -223,7 +234,7 @@ static void apply_verdict(struct fsm *m, const struct move_cmd *c, const uint8_t
 int former_owner_apply(struct fsm *m, const struct move_cmd *c, const uint8_t nonce[16])
 {
 	uint8_t name[QUEUE_KEY];
-	const uint8_t *row;
+	const struct queued_verdict *row;
 
 	if (c->op == MOVE_OP_VERDICT) {
 		apply_verdict(m, c, nonce);
@@ -231,7 +242,7 @@ int former_owner_apply(struct fsm *m, const struct move_cmd *c, const uint8_t no
 	}
 	make_queue_key(name, c->key, (uint32_t)c->target);
 	row = row_get(m->store, SYSTEM_TABLE_VERDICT_QUEUE, name, QUEUE_KEY, NULL);
-	if (row && get_u64(row + DEPARTED_VERSION) == c->version)
+	if (row && row->version == c->version)
 		row_del(m->store, SYSTEM_TABLE_VERDICT_QUEUE, name, QUEUE_KEY);
 	return FSM_OK;
 }

@@ -6,19 +6,18 @@
 
 #include <string.h>
 
-/* Byte offsets of the fields in row 0. NODES_ROW is the size of the row. */
-enum nodes_row {
-	NS_EPOCH = 0,		/* u64 */
-	NS_BOOTSTRAP_NODES = 8, /* u64, one bit per node ID */
-	NODES_ROW = 16,
-};
+/* Row 0 of the table. */
+struct nodes_row {
+	uint64_t epoch;
+	uint64_t bootstrap_nodes; /* one bit per node ID */
+} PACKED;
 
 uint64_t fsm_node_table_epoch(struct fsm *m, uint64_t *bootstrap_nodes)
 {
-	uint8_t *header = row_get_id(m->store, SYSTEM_TABLE_NODE, 0, NULL);
+	struct nodes_row *header = row_get_id(m->store, SYSTEM_TABLE_NODE, 0, NULL);
 
-	*bootstrap_nodes = header ? get_u64(header + NS_BOOTSTRAP_NODES) : 0;
-	return header ? get_u64(header + NS_EPOCH) : 0;
+	*bootstrap_nodes = header ? header->bootstrap_nodes : 0;
+	return header ? header->epoch : 0;
 }
 
 /* Yields zeros, and thus NODE_STATE_NONE, if the node has no row. */
@@ -60,15 +59,12 @@ static bool successor_allowed(struct fsm *m, const struct node_row *row)
 /* Increments and returns the table's epoch. Also records bootstrap_id, unless it is 0. */
 static uint64_t raise_epoch(struct fsm *m, uint64_t bootstrap_id)
 {
-	uint8_t *header = row_put_id(m->store, SYSTEM_TABLE_NODE, 0, NODES_ROW);
-	uint64_t epoch = get_u64(header + NS_EPOCH) + 1;
+	struct nodes_row *header = row_put_id(m->store, SYSTEM_TABLE_NODE, 0, sizeof *header);
 
-	put_u64(header + NS_EPOCH, epoch);
 	if (bootstrap_id)
-		put_u64(header + NS_BOOTSTRAP_NODES,
-			get_u64(header + NS_BOOTSTRAP_NODES) | 1ull << bootstrap_id);
+		header->bootstrap_nodes |= 1ull << bootstrap_id;
 	m->nodes_changed = true;
-	return epoch;
+	return ++header->epoch;
 }
 
 static void save_node(struct fsm *m, const struct cmd_node *c, const struct stored_node *old,

@@ -1447,7 +1447,6 @@ paths:
             example:
               suites:
               - 2
-              - 1
       responses:
         '200':
           description: Success

@@ -225,7 +225,7 @@ routes:
     summary: Claim prekey bundles with one-time keys
     retry: key
     body: {"devices?": [u32], "suites?": [u32]}
-    example: {suites: [2, 1]}
+    example: {suites: [2]}
     response: {epoch: u32, bundles: [bytes], empty: [u32]}
     errors: [unknown-recipient, prekeys-empty]
 

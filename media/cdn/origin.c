@@ -125,19 +125,19 @@ static void delay_job(struct origin_job *job, uint64_t delay_ms)
 	consumer_schedule(consumer, &job->timer, clock_ms(consumer->clock) + delay_ms);
 }
 
-static void add_job(struct origin_queue *queue, enum origin_action kind, const uint8_t *entry)
+static void add_job(struct origin_queue *queue, enum origin_action kind,
+		    const struct origin_entry *entry)
 {
 	struct origin_job *job = xcalloc(1, sizeof *job);
-	const uint8_t *row = entry + ORIGIN_ENTRY_ROW;
 	struct origin *o = queue->origin;
 
 	job->queue = queue;
 	job->kind = kind;
-	job->position = get_u64(entry + ORIGIN_ENTRY_POSITION);
-	job->queued_ms = get_u64(entry + ORIGIN_ENTRY_QUEUED);
-	job->size = get_u64(row + MR_SIZE);
-	memcpy(job->id, entry + ORIGIN_ENTRY_ID, MEDIA_ID);
-	memcpy(job->digest, row + MR_DIGEST, sizeof job->digest);
+	job->position = entry->position;
+	job->queued_ms = entry->queued_ms;
+	job->size = entry->row.size;
+	memcpy(job->id, entry->id, MEDIA_ID);
+	memcpy(job->digest, entry->row.digest, sizeof job->digest);
 	list_init(&job->timer.link);
 	list_append(&queue->jobs, &job->link);
 	o->n_jobs++;
@@ -165,9 +165,9 @@ static void free_job(struct origin_job *job)
 
 /* ---- Reading the durable queues ---------------------------------------------------------- */
 
-static bool needs_job(const struct origin_queue *queue, const uint8_t *entry)
+static bool needs_job(const struct origin_queue *queue, const struct origin_entry *entry)
 {
-	uint64_t position = get_u64(entry + ORIGIN_ENTRY_POSITION);
+	uint64_t position = entry->position;
 
 	if (position > queue->reread_end)
 		return true;
@@ -206,21 +206,19 @@ static void on_page(void *arg, const struct media_get_origin_queue_response *res
 {
 	struct origin *o = arg;
 	struct origin_queue *queue = o->reading;
-	const uint8_t *entries = res->entries.data;
-	size_t i, count = res->entries.len / ORIGIN_ENTRY_SIZE;
+	const struct origin_entry *entries = (const void *)res->entries.data;
+	size_t i, count = res->entries.len / sizeof *entries;
 
 	o->reading = NULL;
 	consumer_wake(&o->consumer);
 	if (res->status)
 		return;
 	for (i = 0; i < count; i++)
-		if (needs_job(queue, entries + i * ORIGIN_ENTRY_SIZE))
-			add_job(queue, o->reading_kind, entries + i * ORIGIN_ENTRY_SIZE);
+		if (needs_job(queue, &entries[i]))
+			add_job(queue, o->reading_kind, &entries[i]);
 	/* A partial page reaches the end of the queue. */
-	queue->read_position[o->reading_kind] =
-		count < MEDIA_IDS_MAX ?
-			res->last :
-			get_u64(entries + (count - 1) * ORIGIN_ENTRY_SIZE + ORIGIN_ENTRY_POSITION);
+	queue->read_position[o->reading_kind] = count < MEDIA_IDS_MAX ? res->last :
+									entries[count - 1].position;
 }
 
 /* Requests the next entries of one kind. Returns false if all have been read. */

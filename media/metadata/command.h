@@ -40,32 +40,31 @@ enum origin_action {
 	ORIGIN_UPLOAD = 1,
 	ORIGIN_DELETE = 2,
 };
+/* The row of the queue whose key is a single zero byte. */
 struct origin_counts {
 	uint64_t last;		     /* the last position that was assigned */
 	uint64_t uploads, deletions; /* queued entries */
 	uint64_t stuck;		     /* uploads that were abandoned after too many failures */
-};
-/* Field offsets of an entry in the response to media_get_origin_queue. */
-enum origin_entry {
-	ORIGIN_ENTRY_POSITION = 0, /* u64 */
-	ORIGIN_ENTRY_QUEUED = 8,   /* u64, ms */
-	ORIGIN_ENTRY_ID = 16,	   /* MEDIA_ID bytes */
-	ORIGIN_ENTRY_ROW = 32,	   /* the object's row */
-};
+} PACKED;
+/* An object's row, as stored and as returned by queries. */
+struct media_row {
+	uint64_t account;
+	uint64_t size;
+	uint64_t created_ms;
+	uint64_t expires_ms; /* 0 means immediately */
+	uint8_t digest[SHA256_LEN];
+	uint32_t state;		 /* enum media_state */
+	uint32_t location;	 /* enum media_location */
+	uint64_t queue_position; /* in the origin queue, or 0 */
+} PACKED;
 
-/* Field offsets of an object's row, as stored and as returned by queries. */
-enum media_row {
-	MR_ACCOUNT = 0,		/* u64 */
-	MR_SIZE = 8,		/* u64 */
-	MR_CREATED = 16,	/* u64, ms */
-	MR_EXPIRES = 24,	/* u64, expiry time in ms; 0 means immediately */
-	MR_DIGEST = 32,		/* SHA-256 */
-	MR_STATE = 64,		/* u32, enum media_state */
-	MR_LOCATION = 68,	/* u32, enum media_location */
-	MR_QUEUE_POSITION = 72, /* u64, position in the origin queue, or 0 */
-	MEDIA_ROW = 80,
-};
-#define ORIGIN_ENTRY_SIZE (ORIGIN_ENTRY_ROW + MEDIA_ROW)
+/* An entry in the response to media_get_origin_queue. */
+struct origin_entry {
+	uint64_t position;
+	uint64_t queued_ms;
+	uint8_t id[MEDIA_ID];
+	struct media_row row;
+} PACKED;
 
 /* Whether a final object has been uploaded to the CDN origin. */
 enum media_location {

@@ -13,14 +13,13 @@
 #define HOLD_RECHECK_MS 86400000ull /* recheck interval for objects under an audit hold */
 #define TTL_MARGIN_DIVISOR 30	    /* by default, objects outlive messages by 1/30 of the TTL */
 
-enum usage_row {
-	USAGE_BYTES = 0,   /* u64, excluding deleted objects */
-	USAGE_OBJECTS = 8, /* u32, excluding deleted objects */
-	USAGE_ROWS = 12,   /* u32, including objects that await garbage collection */
-	USAGE_ROW = 16,
-};
+struct usage_row {
+	uint64_t bytes;	  /* excluding deleted objects */
+	uint32_t objects; /* likewise */
+	uint32_t rows;	  /* including objects that await garbage collection */
+} PACKED;
 
-static uint8_t *get_usage_row(struct fsm *m, uint64_t account)
+static struct usage_row *get_usage_row(struct fsm *m, uint64_t account)
 {
 	return row_get_id(m->store, T_MEDIA_USAGE, account, NULL);
 }
@@ -28,12 +27,12 @@ static uint8_t *get_usage_row(struct fsm *m, uint64_t account)
 /* Updates the usage of the account and the shard's total, which is stored as account 0. */
 static void update_usage(struct fsm *m, uint64_t account, int64_t bytes, int objects, int rows)
 {
-	uint8_t *row = row_put_id(m->store, T_MEDIA_USAGE, account, USAGE_ROW);
+	struct usage_row *row = row_put_id(m->store, T_MEDIA_USAGE, account, sizeof *row);
 
-	put_u64(row + USAGE_BYTES, get_u64(row + USAGE_BYTES) + (uint64_t)bytes);
-	put_u32(row + USAGE_OBJECTS, get_u32(row + USAGE_OBJECTS) + (uint32_t)objects);
-	put_u32(row + USAGE_ROWS, get_u32(row + USAGE_ROWS) + (uint32_t)rows);
-	if (!get_u32(row + USAGE_ROWS))
+	row->bytes += (uint64_t)bytes;
+	row->objects += (uint32_t)objects;
+	row->rows += (uint32_t)rows;
+	if (!row->rows)
 		row_del_id(m->store, T_MEDIA_USAGE, account);
 	if (account)
 		update_usage(m, 0, bytes, objects, rows);
@@ -49,10 +48,11 @@ static void make_expiry_key(uint8_t key[8 + MEDIA_ID], uint64_t due_ms, const ui
 
 static void insert_expiry(struct fsm *m, const uint8_t *id, uint64_t due_ms)
 {
-	uint8_t *row = media_get_row(m, id), key[8 + MEDIA_ID];
-	uint64_t account = get_u64(row + MR_ACCOUNT);
+	struct media_row *row = media_get_row(m, id);
+	uint8_t key[8 + MEDIA_ID];
+	uint64_t account = row->account;
 
-	put_u64(row + MR_EXPIRES, due_ms);
+	row->expires_ms = due_ms;
 	row_dirty(m->store, row);
 	make_expiry_key(key, due_ms, id);
 	put_u64(row_put(m->store, T_MEDIA_BY_EXPIRY, key, sizeof key, 8), account);
@@ -62,7 +62,7 @@ static void remove_expiry(struct fsm *m, const uint8_t *id)
 {
 	uint8_t key[8 + MEDIA_ID];
 
-	make_expiry_key(key, get_u64(media_get_row(m, id) + MR_EXPIRES), id);
+	make_expiry_key(key, media_get_row(m, id)->expires_ms, id);
 	row_del(m->store, T_MEDIA_BY_EXPIRY, key, sizeof key);
 }
 
@@ -74,9 +74,9 @@ static void update_expiry(struct fsm *m, const uint8_t *id, uint64_t due_ms)
 
 static void set_state(struct fsm *m, const uint8_t *id, enum media_state state)
 {
-	uint8_t *row = media_get_row(m, id);
+	struct media_row *row = media_get_row(m, id);
 
-	put_u32(row + MR_STATE, state);
+	row->state = state;
 	row_dirty(m->store, row);
 }
 
@@ -84,9 +84,9 @@ static void set_state(struct fsm *m, const uint8_t *id, enum media_state state)
 
 static uint32_t account_flags(struct fsm *m, uint64_t account)
 {
-	const uint8_t *row = account_get_row(m, account);
+	const struct account_row *row = account_get_row(m, account);
 
-	return row ? get_u32(row + A_FLAGS) : ACCOUNT_ERASED;
+	return row ? row->flags : ACCOUNT_ERASED;
 }
 
 /* Applying a command must not scan tables. Erasing an account therefore only inserts this
@@ -119,9 +119,9 @@ static void make_owner_key(uint8_t key[8 + MEDIA_ID], uint64_t account, const ui
 /* Adds the object's row to the indexes and usage totals (sign 1), or removes it (sign -1). */
 static void index_object(struct fsm *m, const uint8_t *id, int sign)
 {
-	const uint8_t *row = media_get_row(m, id);
-	uint64_t account = get_u64(row + MR_ACCOUNT), size = get_u64(row + MR_SIZE);
-	uint32_t state = get_u32(row + MR_STATE);
+	const struct media_row *row = media_get_row(m, id);
+	uint64_t account = row->account, size = row->size;
+	uint32_t state = row->state;
 	int charged = state < MEDIA_PENDING_DELETE ? sign : 0;
 	uint8_t key[8 + MEDIA_ID];
 
@@ -129,7 +129,7 @@ static void index_object(struct fsm *m, const uint8_t *id, int sign)
 		return;
 	make_owner_key(key, account, id);
 	if (sign > 0) {
-		insert_expiry(m, id, get_u64(row + MR_EXPIRES));
+		insert_expiry(m, id, row->expires_ms);
 		put_u64(row_put(m->store, T_MEDIA_BY_OWNER, key, sizeof key, 8), size);
 	} else {
 		remove_expiry(m, id);
@@ -140,39 +140,35 @@ static void index_object(struct fsm *m, const uint8_t *id, int sign)
 
 OP_HANDLER(media_create)
 {
-	uint8_t *row = media_get_row(m, req->id);
-	uint64_t bytes = 0;
-	uint32_t objects = 0;
+	struct media_row *row = media_get_row(m, req->id);
+	const struct usage_row *usage;
+	uint64_t bytes;
 
 	if (!media_id_matches_slot(req->id, req->caller.account))
 		return ST_BAD_REQUEST;
 	if (row) { /* a retry, or an ID collision */
 		res->dup = true;
-		res->expires_ms = get_u64(row + MR_EXPIRES);
-		return get_u64(row + MR_ACCOUNT) == req->caller.account &&
-				       get_u64(row + MR_SIZE) == req->size &&
-				       !memcmp(row + MR_DIGEST, req->digest, SHA256_LEN) ?
+		res->expires_ms = row->expires_ms;
+		return row->account == req->caller.account && row->size == req->size &&
+				       !memcmp(row->digest, req->digest, SHA256_LEN) ?
 			       ST_OK :
 			       ST_EXISTS;
 	}
-	row = get_usage_row(m, req->caller.account);
-	if (row) {
-		bytes = get_u64(row + USAGE_BYTES);
-		objects = get_u32(row + USAGE_OBJECTS);
-	}
+	usage = get_usage_row(m, req->caller.account);
+	bytes = usage ? usage->bytes : 0;
 	if (bytes > req->quota_bytes || req->size > req->quota_bytes - bytes ||
-	    objects >= req->quota_objects) {
+	    (usage ? usage->objects : 0) >= req->quota_objects) {
 		res->remaining_bytes = req->quota_bytes > bytes ? req->quota_bytes - bytes : 0;
 		return ST_MEDIA_QUOTA;
 	}
-	row = row_put(m->store, T_MEDIA, req->id, MEDIA_ID, MEDIA_ROW);
-	put_u64(row + MR_ACCOUNT, req->caller.account);
-	put_u64(row + MR_SIZE, req->size);
-	put_u64(row + MR_CREATED, m->time_ms);
-	memcpy(row + MR_DIGEST, req->digest, SHA256_LEN);
-	put_u32(row + MR_STATE, MEDIA_PENDING);
+	row = row_put(m->store, T_MEDIA, req->id, MEDIA_ID, sizeof *row);
+	row->account = req->caller.account;
+	row->size = req->size;
+	row->created_ms = m->time_ms;
+	memcpy(row->digest, req->digest, SHA256_LEN);
+	row->state = MEDIA_PENDING;
 	res->expires_ms = m->time_ms + req->ttl_s * 1000;
-	put_u64(row + MR_EXPIRES, res->expires_ms);
+	row->expires_ms = res->expires_ms;
 	index_object(m, req->id, 1);
 	return ST_OK;
 }
@@ -181,11 +177,11 @@ OP_HANDLER(media_finish)
 {
 	uint64_t ttl = req->ttl_s ? req->ttl_s * 1000 :
 				    fsm_ttl_ms(m) + fsm_ttl_ms(m) / TTL_MARGIN_DIVISOR;
-	const uint8_t *row = media_get_row(m, req->id);
+	const struct media_row *row = media_get_row(m, req->id);
 
-	if (!row || get_u64(row + MR_ACCOUNT) != req->account)
+	if (!row || row->account != req->account)
 		return ST_NOT_FOUND;
-	switch (get_u32(row + MR_STATE)) {
+	switch (row->state) {
 	case MEDIA_PENDING:
 		res->expires_ms = m->time_ms + ttl;
 		set_state(m, req->id, MEDIA_FINAL);
@@ -194,7 +190,7 @@ OP_HANDLER(media_finish)
 		return ST_OK;
 	case MEDIA_FINAL:
 		res->dup = true;
-		res->expires_ms = get_u64(row + MR_EXPIRES);
+		res->expires_ms = row->expires_ms;
 		return ST_OK;
 	default:
 		return ST_GONE;
@@ -203,9 +199,9 @@ OP_HANDLER(media_finish)
 
 static void mark_for_deletion(struct fsm *m, const uint8_t *id)
 {
-	const uint8_t *row = media_get_row(m, id);
-	uint64_t account = get_u64(row + MR_ACCOUNT), size = get_u64(row + MR_SIZE);
-	uint32_t state = get_u32(row + MR_STATE);
+	const struct media_row *row = media_get_row(m, id);
+	uint64_t account = row->account, size = row->size;
+	uint32_t state = row->state;
 
 	if (state >= MEDIA_PENDING_DELETE)
 		return;
@@ -217,9 +213,9 @@ static void mark_for_deletion(struct fsm *m, const uint8_t *id)
 
 OP_HANDLER(media_drop)
 {
-	const uint8_t *row = media_get_row(m, req->id);
+	const struct media_row *row = media_get_row(m, req->id);
 
-	if (!row || get_u64(row + MR_ACCOUNT) != req->caller.account)
+	if (!row || row->account != req->caller.account)
 		return ST_NOT_FOUND;
 	mark_for_deletion(m, req->id);
 	return ST_OK;
@@ -229,14 +225,14 @@ OP_HANDLER(media_drop)
  * delayed media_finish cannot make it available again. */
 static bool sweep_object(struct fsm *m, const uint8_t *id)
 {
-	const uint8_t *row = media_get_row(m, id);
+	const struct media_row *row = media_get_row(m, id);
 	uint64_t due, account;
 	uint32_t flags;
 
-	if (!row || !media_is_local(m, id) || get_u32(row + MR_STATE) == MEDIA_ORIGIN_DELETE)
+	if (!row || !media_is_local(m, id) || row->state == MEDIA_ORIGIN_DELETE)
 		return false;
-	due = get_u64(row + MR_EXPIRES);
-	account = get_u64(row + MR_ACCOUNT);
+	due = row->expires_ms;
+	account = row->account;
 	flags = account_flags(m, account);
 	if (due > m->expiry_ms && !(flags & ACCOUNT_ERASED))
 		return false;
@@ -251,7 +247,7 @@ static bool sweep_object(struct fsm *m, const uint8_t *id)
 /* Removes the index entries of an object that has been deleted from the main store. */
 static void unindex_object(struct fsm *m, const uint8_t *id)
 {
-	uint64_t account = get_u64(media_get_row(m, id) + MR_ACCOUNT);
+	uint64_t account = media_get_row(m, id)->account;
 	uint8_t key[16];
 
 	index_object(m, id, -1);
@@ -263,12 +259,12 @@ static void unindex_object(struct fsm *m, const uint8_t *id)
 
 static void apply_deleted(struct fsm *m, const uint8_t *id, bool everywhere)
 {
-	const uint8_t *row = media_get_row(m, id);
-	uint32_t state = row ? get_u32(row + MR_STATE) : MEDIA_NONE;
+	const struct media_row *row = media_get_row(m, id);
+	uint32_t state = row ? row->state : MEDIA_NONE;
 
 	if (state < MEDIA_PENDING_DELETE || !media_is_local(m, id))
 		return;
-	everywhere |= get_u32(row + MR_LOCATION) == LOCATION_STORE && state == MEDIA_PENDING_DELETE;
+	everywhere |= row->location == LOCATION_STORE && state == MEDIA_PENDING_DELETE;
 	if (state == MEDIA_PENDING_DELETE)
 		unindex_object(m, id);
 	if (everywhere) {
@@ -311,14 +307,14 @@ OP_HANDLER(media_mark_deleted)
 
 OP_HANDLER(media_get)
 {
-	const uint8_t *row = media_get_row(m, req->id);
+	const struct media_row *row = media_get_row(m, req->id);
 
-	if (!row || get_u64(row + MR_ACCOUNT) != req->caller.account)
+	if (!row || row->account != req->caller.account)
 		return ST_NOT_FOUND;
-	res->state = get_u32(row + MR_STATE);
-	res->size = get_u64(row + MR_SIZE);
-	res->expires_ms = get_u64(row + MR_EXPIRES);
-	memcpy(res->digest, row + MR_DIGEST, SHA256_LEN);
+	res->state = row->state;
+	res->size = row->size;
+	res->expires_ms = row->expires_ms;
+	memcpy(res->digest, row->digest, SHA256_LEN);
 	return ST_OK;
 }
 
@@ -335,11 +331,11 @@ static bool on_row(void *arg, const void *key, unsigned klen, const void *val, u
 {
 	struct listing *l = arg;
 
-	if (klen != MEDIA_ID || len != MEDIA_ROW || !memcmp(key, l->after, MEDIA_ID) ||
-	    !media_is_local(l->fsm, key))
+	if (klen != MEDIA_ID || len != sizeof(struct media_row) ||
+	    !memcmp(key, l->after, MEDIA_ID) || !media_is_local(l->fsm, key))
 		return true;
 	buf_put(l->out, key, MEDIA_ID);
-	buf_put(l->out, val, MEDIA_ROW);
+	buf_put(l->out, val, sizeof(struct media_row));
 	return ++l->n < MEDIA_IDS_MAX;
 }
 
@@ -394,26 +390,27 @@ OP_HANDLER(media_get_expired)
 OP_HANDLER(media_get_states)
 {
 	for (size_t i = 0; i < req->ids.len / MEDIA_ID; i++) {
-		const uint8_t *id = req->ids.data + i * MEDIA_ID, *row = media_get_row(m, id);
+		const uint8_t *id = req->ids.data + i * MEDIA_ID;
+		const struct media_row *row = media_get_row(m, id);
 
 		/* The garbage collector would take a moved row for one that does not exist. */
 		if (!media_is_local(m, id))
 			return ST_MOVED;
-		res->states[i] = row ? (uint8_t)get_u32(row + MR_STATE) : MEDIA_NONE;
+		res->states[i] = row ? (uint8_t)row->state : MEDIA_NONE;
 		if (res->states[i] == MEDIA_FINAL)
-			res->locations[i] = (uint8_t)get_u32(row + MR_LOCATION);
+			res->locations[i] = (uint8_t)row->location;
 	}
 	return ST_OK;
 }
 
 OP_HANDLER(media_get_usage)
 {
-	const uint8_t *row = get_usage_row(m, req->account);
+	const struct usage_row *row = get_usage_row(m, req->account);
 
 	if (row) {
-		res->bytes = get_u64(row + USAGE_BYTES);
-		res->objects = get_u32(row + USAGE_OBJECTS);
-		res->rows = get_u32(row + USAGE_ROWS);
+		res->bytes = row->bytes;
+		res->objects = row->objects;
+		res->rows = row->rows;
 	}
 	return ST_OK;
 }
@@ -466,14 +463,14 @@ static void purge_object(struct fsm *m, const struct moved_row *row)
 
 static void import_object(struct fsm *m, const struct moved_row *row)
 {
-	if (row->value && row->len != MEDIA_ROW)
+	if (row->value && row->len != sizeof(struct media_row))
 		return;
 	purge_object(m, row);
 	fsm_store_row(m, row);
 	if (!row->value)
 		return;
 	index_object(m, row->key, 1);
-	if (get_u64(row->value + MR_QUEUE_POSITION))
+	if (media_get_row(m, row->key)->queue_position)
 		origin_fsm_enqueue(m, row->key);
 }
 

@@ -21,11 +21,9 @@ static inline bool media_is_local(struct fsm *m, const uint8_t *id)
 }
 
 /* The remaining functions are shared by media/metadata/fsm.c and media/metadata/origin_fsm.c. */
-static inline uint8_t *media_get_row(struct fsm *m, const uint8_t *id)
+static inline struct media_row *media_get_row(struct fsm *m, const uint8_t *id)
 {
-	uint32_t len;
-
-	return row_get(m->store, T_MEDIA, id, MEDIA_ID, &len);
+	return row_get(m->store, T_MEDIA, id, MEDIA_ID, NULL);
 }
 /* Queues an existing object for upload or deletion, according to its state. */
 void origin_fsm_enqueue(struct fsm *m, const uint8_t *id);

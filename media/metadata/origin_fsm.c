@@ -9,29 +9,30 @@
 #include "services/account/account_fsm.h"
 #include "services/events.h"
 
-enum queue_row { QUEUE_ID = 0, QUEUE_SINCE = 16, QUEUE_ROW = 24 };
-/* The u64 counters of the queue. Their key is a single zero byte. */
-enum counters_row {
-	COUNTER_LAST = 0,   /* the last position that was assigned */
-	COUNTER_QUEUED = 0, /* base offset: an action's queue length is at 8 * enum origin_action */
-	COUNTER_STUCK = 24, /* uploads that were abandoned after too many failures */
-	COUNTERS_ROW = 32,
-};
-enum stuck_row { STUCK_AT = 0 /* u64 */, STUCK_ATTEMPTS = 8 /* u32 */, STUCK_REASON = 12 };
+struct queue_row {
+	uint8_t id[MEDIA_ID];
+	uint64_t since_ms;
+} PACKED;
 
-static uint8_t *get_counters(struct fsm *m)
+struct stuck_row {
+	uint64_t since_ms;
+	uint32_t attempts;
+	uint8_t reason[];
+} PACKED;
+
+/* Returns the counters for a change, and wakes the queue's consumer. */
+static struct origin_counts *edit_counts(struct fsm *m)
 {
-	return row_get(m->store, T_ORIGIN_QUEUE, "", 1, NULL);
+	m->events |= EVENT_ORIGIN_QUEUE;
+	return row_put(m->store, T_ORIGIN_QUEUE, "", 1, sizeof(struct origin_counts));
 }
 
-/* Returns the counter's new value. The sum wraps around, so adding UINT64_MAX subtracts 1. */
-static uint64_t add_to_counter(struct fsm *m, unsigned field, uint64_t n)
+static void count_queued(struct fsm *m, enum origin_action action, int delta)
 {
-	uint8_t *row = row_put(m->store, T_ORIGIN_QUEUE, "", 1, COUNTERS_ROW);
-
-	put_u64(row + field, get_u64(row + field) + n);
-	m->events |= EVENT_ORIGIN_QUEUE;
-	return get_u64(row + field);
+	if (action == ORIGIN_UPLOAD)
+		edit_counts(m)->uploads += (uint64_t)delta;
+	else
+		edit_counts(m)->deletions += (uint64_t)delta;
 }
 
 static void make_queue_key(uint8_t key[9], enum origin_action action, uint64_t n)
@@ -40,61 +41,64 @@ static void make_queue_key(uint8_t key[9], enum origin_action action, uint64_t n
 	put_be64(key + 1, n);
 }
 
-static enum origin_action action_for_row(const uint8_t *media_row)
+static enum origin_action action_for_row(const struct media_row *media_row)
 {
-	return get_u32(media_row + MR_STATE) == MEDIA_ORIGIN_DELETE ? ORIGIN_DELETE : ORIGIN_UPLOAD;
+	return media_row->state == MEDIA_ORIGIN_DELETE ? ORIGIN_DELETE : ORIGIN_UPLOAD;
 }
 
 void origin_fsm_enqueue(struct fsm *m, const uint8_t *id)
 {
-	uint64_t n = add_to_counter(m, COUNTER_LAST, 1);
-	uint8_t *row = media_get_row(m, id), key[9];
+	uint64_t n = ++edit_counts(m)->last;
+	struct media_row *row = media_get_row(m, id);
+	uint8_t key[9];
+	struct queue_row *entry;
 	enum origin_action action = action_for_row(row);
 
 	m->job = n;
-	put_u64(row + MR_QUEUE_POSITION, n);
+	row->queue_position = n;
 	row_dirty(m->store, row);
 	make_queue_key(key, action, n);
-	row = row_put(m->store, T_ORIGIN_QUEUE, key, sizeof key, QUEUE_ROW);
-	memcpy(row + QUEUE_ID, id, MEDIA_ID);
-	put_u64(row + QUEUE_SINCE, m->time_ms);
-	add_to_counter(m, COUNTER_QUEUED + 8 * action, 1);
+	entry = row_put(m->store, T_ORIGIN_QUEUE, key, sizeof key, sizeof *entry);
+	memcpy(entry->id, id, MEDIA_ID);
+	entry->since_ms = m->time_ms;
+	count_queued(m, action, 1);
 }
 
 void origin_fsm_delete_entry(struct fsm *m, const uint8_t *id)
 {
-	uint8_t *row = media_get_row(m, id), key[9];
+	struct media_row *row = media_get_row(m, id);
+	uint8_t key[9];
 	enum origin_action action = action_for_row(row);
-	uint64_t n = get_u64(row + MR_QUEUE_POSITION);
+	uint64_t n = row->queue_position;
 
 	if (!n)
 		return;
 	make_queue_key(key, action, n);
 	row_del(m->store, T_ORIGIN_QUEUE, key, sizeof key);
-	add_to_counter(m, COUNTER_QUEUED + 8 * action, UINT64_MAX);
+	count_queued(m, action, -1);
 }
 
 void origin_fsm_dequeue(struct fsm *m, const uint8_t *id, enum media_location location)
 {
-	uint8_t *row;
+	struct media_row *row;
 	bool was_stuck;
 
 	origin_fsm_delete_entry(m, id);
 	row = media_get_row(m, id);
-	was_stuck = get_u32(row + MR_LOCATION) == LOCATION_STUCK;
-	put_u64(row + MR_QUEUE_POSITION, 0);
-	put_u32(row + MR_LOCATION, location);
+	was_stuck = row->location == LOCATION_STUCK;
+	row->queue_position = 0;
+	row->location = location;
 	row_dirty(m->store, row);
 	if (was_stuck) {
 		row_del(m->store, T_ORIGIN_FAILED_UPLOAD, id, MEDIA_ID);
-		add_to_counter(m, COUNTER_STUCK, UINT64_MAX);
+		edit_counts(m)->stuck--;
 	}
 }
 
 void origin_fsm_purge_stuck(struct fsm *m, const struct moved_row *row)
 {
 	if (row_get(m->store, T_ORIGIN_FAILED_UPLOAD, row->key, row->key_len, NULL))
-		add_to_counter(m, COUNTER_STUCK, UINT64_MAX);
+		edit_counts(m)->stuck--;
 }
 
 void origin_fsm_import_stuck(struct fsm *m, const struct moved_row *row)
@@ -102,20 +106,14 @@ void origin_fsm_import_stuck(struct fsm *m, const struct moved_row *row)
 	origin_fsm_purge_stuck(m, row);
 	fsm_store_row(m, row);
 	if (row->value)
-		add_to_counter(m, COUNTER_STUCK, 1);
+		edit_counts(m)->stuck++;
 }
 
 void origin_fsm_counts(struct fsm *m, struct origin_counts *out)
 {
-	const uint8_t *row = get_counters(m);
+	const struct origin_counts *row = row_get(m->store, T_ORIGIN_QUEUE, "", 1, NULL);
 
-	*out = (struct origin_counts){ 0 };
-	if (!row)
-		return;
-	out->last = get_u64(row + COUNTER_LAST);
-	out->uploads = get_u64(row + COUNTER_QUEUED + 8 * ORIGIN_UPLOAD);
-	out->deletions = get_u64(row + COUNTER_QUEUED + 8 * ORIGIN_DELETE);
-	out->stuck = get_u64(row + COUNTER_STUCK);
+	*out = row ? *row : (struct origin_counts){ 0 };
 }
 
 bool origin_fsm_is_queued(struct fsm *m, enum origin_action action, uint64_t position)
@@ -130,27 +128,27 @@ bool origin_fsm_is_queued(struct fsm *m, enum origin_action action, uint64_t pos
 
 static bool is_final(struct fsm *m, const uint8_t *id)
 {
-	const uint8_t *row = media_get_row(m, id);
+	const struct media_row *row = media_get_row(m, id);
 
-	return row && media_is_local(m, id) && get_u32(row + MR_STATE) == MEDIA_FINAL;
+	return row && media_is_local(m, id) && row->state == MEDIA_FINAL;
 }
 
 OP_HANDLER(media_mark_stuck)
 {
-	uint8_t *row;
+	struct stuck_row *row;
 
 	if (media_any_frozen(m, bytes_of(req->id, MEDIA_ID)))
 		return ST_MOVED;
-	if (!is_final(m, req->id) || !get_u64(media_get_row(m, req->id) + MR_QUEUE_POSITION))
+	if (!is_final(m, req->id) || !media_get_row(m, req->id)->queue_position)
 		return ST_OK;
 	origin_fsm_dequeue(m, req->id, LOCATION_STUCK);
 	row = row_put(m->store, T_ORIGIN_FAILED_UPLOAD, req->id, MEDIA_ID,
-		      STUCK_REASON + (uint32_t)req->reason.len);
-	put_u64(row + STUCK_AT, m->time_ms);
-	put_u32(row + STUCK_ATTEMPTS, req->attempts);
+		      sizeof *row + (uint32_t)req->reason.len);
+	row->since_ms = m->time_ms;
+	row->attempts = req->attempts;
 	if (req->reason.len)
-		memcpy(row + STUCK_REASON, req->reason.data, req->reason.len);
-	add_to_counter(m, COUNTER_STUCK, 1);
+		memcpy(row->reason, req->reason.data, req->reason.len);
+	edit_counts(m)->stuck++;
 	return ST_OK;
 }
 
@@ -199,21 +197,22 @@ struct listing {
 static bool on_queue_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	struct listing *l = arg;
+	const struct queue_row *row = val;
+	struct origin_entry entry;
 
-	if (klen != 9 || len != QUEUE_ROW || memcmp(key, l->key, 1))
+	if (klen != 9 || len != sizeof *row || memcmp(key, l->key, 1))
 		return false;
-	buf_u64(l->out, get_be64((const uint8_t *)key + 1));
-	buf_put(l->out, (const uint8_t *)val + QUEUE_SINCE, 8);
-	buf_put(l->out, (const uint8_t *)val + QUEUE_ID, MEDIA_ID);
-	memset(buf_extend(l->out, MEDIA_ROW), 0, MEDIA_ROW);
+	entry = (struct origin_entry){ .position = get_be64((const uint8_t *)key + 1),
+				       .queued_ms = row->since_ms };
+	memcpy(entry.id, row->id, MEDIA_ID);
+	buf_put(l->out, &entry, sizeof entry);
 	return ++l->n < MEDIA_IDS_MAX;
 }
 
 OP_HANDLER(media_get_origin_queue)
 {
 	struct origin_counts counts;
-	const uint8_t *row;
-	uint8_t key[9], *p;
+	uint8_t key[9];
 	struct listing l = { .fsm = m, .out = &ctx->scratch, .key = key };
 	unsigned i;
 	int rv;
@@ -224,10 +223,11 @@ OP_HANDLER(media_get_origin_queue)
 	rv = row_walk_from(m->store, T_ORIGIN_QUEUE, key, sizeof key, on_queue_row, &l, ctx->err);
 	/* Add the objects' rows afterwards, because a walk must not access other rows. */
 	for (i = 0; !rv && i < l.n; i++) {
-		p = l.out->data + i * ORIGIN_ENTRY_SIZE;
-		row = media_get_row(m, p + ORIGIN_ENTRY_ID);
+		struct origin_entry *entry = (struct origin_entry *)l.out->data + i;
+		const struct media_row *row = media_get_row(m, entry->id);
+
 		if (row)
-			memcpy(p + ORIGIN_ENTRY_ROW, row, MEDIA_ROW);
+			entry->row = *row;
 	}
 	res->entries = buf_bytes(l.out);
 	return rv;
@@ -236,8 +236,8 @@ OP_HANDLER(media_get_origin_queue)
 static bool on_oldest_upload(void *arg, const void *key, unsigned klen, const void *val,
 			     uint32_t len)
 {
-	if (klen == 9 && len == QUEUE_ROW && *(const uint8_t *)key == ORIGIN_UPLOAD)
-		*(uint64_t *)arg = get_u64((const uint8_t *)val + QUEUE_SINCE);
+	if (klen == 9 && len == sizeof(struct queue_row) && *(const uint8_t *)key == ORIGIN_UPLOAD)
+		*(uint64_t *)arg = ((const struct queue_row *)val)->since_ms;
 	return false;
 }
 
@@ -258,16 +258,16 @@ OP_HANDLER(media_get_origin_status)
 static bool on_stuck_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	struct listing *l = arg;
-	const uint8_t *row = val;
+	const struct stuck_row *row = val;
 	struct media_stuck stuck;
 
-	if (klen != MEDIA_ID || len < STUCK_REASON || !memcmp(key, l->key, MEDIA_ID) ||
+	if (klen != MEDIA_ID || len < sizeof *row || !memcmp(key, l->key, MEDIA_ID) ||
 	    !media_is_local(l->fsm, key))
 		return true;
 	memcpy(stuck.id, key, MEDIA_ID);
-	stuck.since_ms = get_u64(row + STUCK_AT);
-	stuck.attempts = get_u32(row + STUCK_ATTEMPTS);
-	stuck.reason = bytes_of(row + STUCK_REASON, len - STUCK_REASON);
+	stuck.since_ms = row->since_ms;
+	stuck.attempts = row->attempts;
+	stuck.reason = bytes_of(row->reason, len - sizeof *row);
 	media_stuck_put(l->out, &stuck);
 	return l->out->len < QUERY_BYTES_MAX;
 }

@@ -16,77 +16,78 @@
 #include "services/events.h"
 
 /* The row of an account has one such entry per device. */
-enum device_entry {
-	ENTRY_DEVICE = 0,	  /* u32 */
-	ENTRY_UNREAD = 4,	  /* u32, badge of the last notification */
-	ENTRY_DEAD_LETTER = 8,	  /* u32, slot of its dead letter plus 1, or 0 */
-	ENTRY_REGISTERED_MS = 16, /* u64, ms */
-	ENTRY_NOTIFIED_SEQ = 24,  /* u64, last sequence number notified or abandoned */
-	ENTRY_NOTIFIED_MS = 32,	  /* u64, ms */
-	ENTRY_SALT = 40,	  /* 16 bytes that make notification IDs unlinkable */
-	DEVICE_ENTRY_SIZE = 56,
-};
+struct device_entry {
+	uint32_t device;
+	uint32_t unread;      /* badge of the last notification */
+	uint32_t dead_letter; /* its slot plus 1, or 0 */
+	uint32_t zero;
+	uint64_t registered_ms;
+	uint64_t notified_seq; /* last sequence number notified or abandoned */
+	uint64_t notified_ms;
+	uint8_t salt[16]; /* makes notification IDs unlinkable */
+} PACKED;
 
 /* Each shard has one progress row, under the key "position". */
-enum progress_row {
-	PROGRESS_COMMITTED = 0,	    /* u64, all earlier records have been handled */
-	PROGRESS_END = 8,	    /* u64, offset after the last record that needs work */
-	PROGRESS_RETRIES = 16,	    /* u64, number of retry rows */
-	PROGRESS_DEAD_LETTERS = 24, /* u64, dead letters ever written; selects the next slot */
-	PROGRESS_ROW = 32,
-};
+struct progress_row {
+	uint64_t committed;    /* all earlier records have been handled */
+	uint64_t end;	       /* offset after the last record that needs work */
+	uint64_t retries;      /* number of retry rows */
+	uint64_t dead_letters; /* ever written; selects the next slot */
+} PACKED;
 
 /* ---- Consumer offset --------------------------------------------------------------------- */
 
-static uint8_t *get_progress_row(struct fsm *m, bool create)
+static struct progress_row *get_progress_row(struct fsm *m, bool create)
 {
-	uint8_t *row = row_get(m->store, T_PUSH_PROGRESS, "position", 8, NULL);
+	struct progress_row *row = row_get(m->store, T_PUSH_PROGRESS, "position", 8, NULL);
 
 	return row || !create ? row :
-				row_put(m->store, T_PUSH_PROGRESS, "position", 8, PROGRESS_ROW);
+				row_put(m->store, T_PUSH_PROGRESS, "position", 8, sizeof *row);
 }
 
 static void on_record_appended(struct fsm *m, uint32_t account_flags, uint64_t offset)
 {
-	uint8_t *row;
+	struct progress_row *row;
 
 	if (!(account_flags & ACCOUNT_PUSH))
 		return;
 	row = get_progress_row(m, true);
 	/* If the consumer has caught up, skip the records in between: none of them needs work. */
-	if (get_u64(row + PROGRESS_COMMITTED) == get_u64(row + PROGRESS_END))
-		put_u64(row + PROGRESS_COMMITTED, offset);
-	put_u64(row + PROGRESS_END, offset + 1);
+	if (row->committed == row->end)
+		row->committed = offset;
+	row->end = offset + 1;
 	row_dirty(m->store, row);
 	m->events |= EVENT_PUSH_DUE;
 }
 
 bool push_fsm_backlog(struct fsm *m, uint64_t *committed, uint64_t *end, uint64_t *retries)
 {
-	const uint8_t *row = get_progress_row(m, false);
+	const struct progress_row *row = get_progress_row(m, false);
 
-	*committed = row ? get_u64(row + PROGRESS_COMMITTED) : 0;
-	*end = row ? get_u64(row + PROGRESS_END) : 0;
-	*retries = row ? get_u64(row + PROGRESS_RETRIES) : 0;
+	*committed = row ? row->committed : 0;
+	*end = row ? row->end : 0;
+	*retries = row ? row->retries : 0;
 	return *committed < *end || *retries || push_moved_count(m);
 }
 
 /* ---- Device state ------------------------------------------------------------------------ */
 
-static uint8_t *get_devices_row(struct fsm *m, uint64_t account, uint32_t *len)
+static struct device_entry *get_devices_row(struct fsm *m, uint64_t account, uint32_t *count)
 {
-	*len = 0;
-	return row_get_id(m->store, T_PUSH_DEVICE_STATE, account, len);
+	struct device_entry *row = row_get_id(m->store, T_PUSH_DEVICE_STATE, account, count);
+
+	*count = row ? *count / sizeof *row : 0;
+	return row;
 }
 
-static uint8_t *find_device_entry(struct fsm *m, uint64_t account, uint32_t device)
+static struct device_entry *find_device_entry(struct fsm *m, uint64_t account, uint32_t device)
 {
-	uint32_t len, i;
-	uint8_t *row = get_devices_row(m, account, &len);
+	uint32_t n;
+	struct device_entry *row = get_devices_row(m, account, &n);
 
-	for (i = 0; i < len; i += DEVICE_ENTRY_SIZE)
-		if (get_u32(row + i + ENTRY_DEVICE) == device)
-			return row + i;
+	for (uint32_t i = 0; i < n; i++)
+		if (row[i].device == device)
+			return &row[i];
 	return NULL;
 }
 
@@ -95,34 +96,24 @@ static void mark_devices_dirty(struct fsm *m, uint64_t account)
 	row_dirty(m->store, row_get_id(m->store, T_PUSH_DEVICE_STATE, account, NULL));
 }
 
-static void set_push_flag(struct fsm *m, uint64_t account, bool on)
-{
-	uint8_t *row = account_get_row(m, account);
-	uint32_t flags = get_u32(row + A_FLAGS) & ~ACCOUNT_PUSH;
-
-	put_u32(row + A_FLAGS, on ? flags | ACCOUNT_PUSH : flags);
-	row_dirty(m->store, row);
-}
-
 unsigned push_fsm_devices(struct fsm *m, uint64_t account, struct push_device out[DEVICES_MAX])
 {
-	uint32_t len, i;
-	const uint8_t *row = fsm_key_readable(m, account) ? account_get_row(m, account) : NULL;
-	unsigned n = 0;
+	const struct account_row *row = fsm_key_readable(m, account) ? account_get_row(m, account) :
+								       NULL;
+	const struct device_entry *entry;
+	uint32_t n, i;
 
-	if (!row || !(get_u32(row + A_FLAGS) & ACCOUNT_PUSH))
+	if (!row || !(row->flags & ACCOUNT_PUSH))
 		return 0;
-	row = get_devices_row(m, account, &len);
-	for (i = 0; i < len; i += DEVICE_ENTRY_SIZE)
-		out[n++] = (struct push_device){
-			.device = get_u32(row + i + ENTRY_DEVICE),
-			.unread = get_u32(row + i + ENTRY_UNREAD),
-			.registered_ms = get_u64(row + i + ENTRY_REGISTERED_MS),
-			.notified_seq = get_u64(row + i + ENTRY_NOTIFIED_SEQ),
-			.notified_ms = get_u64(row + i + ENTRY_NOTIFIED_MS),
-		};
-	for (i = 0; i < n; i++)
-		memcpy(out[i].salt, row + i * DEVICE_ENTRY_SIZE + ENTRY_SALT, 16);
+	entry = get_devices_row(m, account, &n);
+	for (i = 0; i < n; i++, entry++) {
+		out[i] = (struct push_device){ .device = entry->device,
+					       .unread = entry->unread,
+					       .registered_ms = entry->registered_ms,
+					       .notified_seq = entry->notified_seq,
+					       .notified_ms = entry->notified_ms };
+		memcpy(out[i].salt, entry->salt, 16);
+	}
 	for (i = 0; i < n; i++)
 		out[i].cursor = account_device_cursor(m, account, out[i].device);
 	return n;
@@ -140,9 +131,9 @@ const uint8_t *push_fsm_endpoint(struct fsm *m, uint64_t account, uint32_t devic
 
 static void add_retry_count(struct fsm *m, int delta)
 {
-	uint8_t *row = get_progress_row(m, true);
+	struct progress_row *row = get_progress_row(m, true);
 
-	put_u64(row + PROGRESS_RETRIES, get_u64(row + PROGRESS_RETRIES) + (uint64_t)delta);
+	row->retries += (uint64_t)delta;
 	row_dirty(m->store, row);
 }
 
@@ -225,12 +216,12 @@ static void delete_dead_letter(struct fsm *m, uint64_t account, uint32_t device,
 /* Stores a dead letter in the next slot of the ring, and returns the slot plus 1. */
 static uint32_t put_dead_letter(struct fsm *m, const struct push_dead_letter *letter)
 {
-	uint8_t *progress = get_progress_row(m, true);
-	uint64_t n = get_u64(progress + PROGRESS_DEAD_LETTERS);
+	struct progress_row *progress = get_progress_row(m, true);
+	uint64_t n = progress->dead_letters;
 	uint32_t slot = (uint32_t)(n % PUSH_DEAD_LETTERS_MAX);
 	struct buf row = BUF_INIT;
 
-	put_u64(progress + PROGRESS_DEAD_LETTERS, n + 1);
+	progress->dead_letters = n + 1;
 	row_dirty(m->store, progress);
 	push_dead_letter_put(&row, letter);
 	memcpy(row_put_id(m->store, T_PUSH_DEAD_LETTER, slot, (uint32_t)row.len), row.data,
@@ -254,31 +245,32 @@ static uint32_t abandon_notification(struct fsm *m, const struct push_report *re
 
 static void remove_endpoint(struct fsm *m, uint64_t account, uint32_t device)
 {
-	uint8_t device_key[12], *row = account_get_row(m, account), *entry;
-	uint32_t len;
+	uint8_t device_key[12];
+	struct account_row *row = account_get_row(m, account);
+	struct device_entry *entries, *entry;
+	uint32_t n;
 
 	if (!row) {
 		store_report_missing_row(m->store, T_ACCOUNT);
 		return;
 	}
-	entry = get_u32(row + A_FLAGS) & ACCOUNT_PUSH ? find_device_entry(m, account, device) :
-							NULL;
+	entry = row->flags & ACCOUNT_PUSH ? find_device_entry(m, account, device) : NULL;
 	if (!entry)
 		return;
 	delete_retry(m, account, device);
 	entry = find_device_entry(m, account, device); /* changing a row invalidates row pointers */
-	delete_dead_letter(m, account, device, get_u32(entry + ENTRY_DEAD_LETTER));
+	delete_dead_letter(m, account, device, entry->dead_letter);
 	row_del(m->store, T_PUSH_ENDPOINT, device_key,
 		account_device_key(device_key, account, device));
-	row = get_devices_row(m, account, &len);
+	entries = get_devices_row(m, account, &n);
 	entry = find_device_entry(m, account, device);
-	if (len == DEVICE_ENTRY_SIZE) {
+	if (--n == 0) {
 		row_del_id(m->store, T_PUSH_DEVICE_STATE, account);
-		set_push_flag(m, account, false);
+		account_set_flag(m, account, ACCOUNT_PUSH, false);
 		return;
 	}
-	memmove(entry, entry + DEVICE_ENTRY_SIZE, (size_t)(row + len - entry) - DEVICE_ENTRY_SIZE);
-	row_put_id(m->store, T_PUSH_DEVICE_STATE, account, len - DEVICE_ENTRY_SIZE);
+	memmove(entry, entry + 1, (size_t)(entries + n - entry) * sizeof *entry);
+	row_put_id(m->store, T_PUSH_DEVICE_STATE, account, n * sizeof *entry);
 }
 
 /* Registering the same endpoint again updates its timestamp, so that a GONE report about the
@@ -286,8 +278,9 @@ static void remove_endpoint(struct fsm *m, uint64_t account, uint32_t device)
 OP_HANDLER(push_register)
 {
 	const struct caller *c = &req->caller;
-	uint8_t device_key[12], *entry;
-	uint32_t len;
+	uint8_t device_key[12];
+	struct device_entry *entry;
+	uint32_t n;
 
 	if (!req->endpoint.len) {
 		remove_endpoint(m, c->account, c->device);
@@ -298,16 +291,16 @@ OP_HANDLER(push_register)
 		req->endpoint.len);
 	entry = find_device_entry(m, c->account, c->device);
 	if (!entry) {
-		get_devices_row(m, c->account, &len);
+		get_devices_row(m, c->account, &n);
 		entry = row_put_id(m->store, T_PUSH_DEVICE_STATE, c->account,
-				   len + DEVICE_ENTRY_SIZE);
-		entry += len;
-		put_u32(entry + ENTRY_DEVICE, c->device);
-		memcpy(entry + ENTRY_SALT, ctx->nonce, 16);
-		set_push_flag(m, c->account, true);
+				   (n + 1) * sizeof *entry);
+		entry += n;
+		entry->device = c->device;
+		memcpy(entry->salt, ctx->nonce, 16);
+		account_set_flag(m, c->account, ACCOUNT_PUSH, true);
 		entry = find_device_entry(m, c->account, c->device);
 	}
-	put_u64(entry + ENTRY_REGISTERED_MS, m->time_ms);
+	entry->registered_ms = m->time_ms;
 	mark_devices_dirty(m, c->account);
 	res->inbox_end = account_inbox_end(m, c->account);
 	return ST_OK;
@@ -319,26 +312,26 @@ OP_HANDLER(push_register)
  * it. */
 static void record_outcome(struct fsm *m, const struct push_report *report, uint32_t dead)
 {
-	uint8_t *entry = find_device_entry(m, report->account, report->device);
+	struct device_entry *entry = find_device_entry(m, report->account, report->device);
 
-	if (report->seq > get_u64(entry + ENTRY_NOTIFIED_SEQ))
-		put_u64(entry + ENTRY_NOTIFIED_SEQ, report->seq);
+	if (report->seq > entry->notified_seq)
+		entry->notified_seq = report->seq;
 	if (report->outcome == PUSH_REPORT_SENT) {
-		put_u64(entry + ENTRY_NOTIFIED_MS, m->time_ms);
-		put_u32(entry + ENTRY_UNREAD, report->badge);
+		entry->notified_ms = m->time_ms;
+		entry->unread = report->badge;
 	}
-	put_u32(entry + ENTRY_DEAD_LETTER, dead);
+	entry->dead_letter = dead;
 	mark_devices_dirty(m, report->account);
 }
 
 static void apply_report(struct fsm *m, const struct push_report *report)
 {
-	const uint8_t *entry = find_device_entry(m, report->account, report->device);
+	const struct device_entry *entry = find_device_entry(m, report->account, report->device);
 
 	if (!entry) /* the endpoint has been removed since */
 		return;
 	if (report->outcome == PUSH_REPORT_GONE) {
-		if (get_u64(entry + ENTRY_REGISTERED_MS) <= report->registered_ms)
+		if (entry->registered_ms <= report->registered_ms)
 			remove_endpoint(m, report->account, report->device);
 		return;
 	}
@@ -350,7 +343,7 @@ static void apply_report(struct fsm *m, const struct push_report *report)
 		delete_retry(m, report->account, report->device);
 		return;
 	}
-	delete_dead_letter(m, report->account, report->device, get_u32(entry + ENTRY_DEAD_LETTER));
+	delete_dead_letter(m, report->account, report->device, entry->dead_letter);
 	resolve_retry(m, report);
 	record_outcome(m, report,
 		       report->outcome == PUSH_REPORT_ABANDONED ? abandon_notification(m, report) :
@@ -381,15 +374,15 @@ OP_HANDLER(push_progress)
 {
 	struct bytes reports = req->reports;
 	struct push_report report;
-	uint8_t *row = get_progress_row(m, true);
+	struct progress_row *row = get_progress_row(m, true);
 
-	if (req->offset > get_u64(row + PROGRESS_END) || !reports_are_valid(reports))
+	if (req->offset > row->end || !reports_are_valid(reports))
 		return ST_BAD_REQUEST;
 	/* Each change of a frozen row would prolong the pause of the move. The consumer retries. */
 	if (reports_frozen_account(m, reports))
 		return ST_MOVED;
-	if (req->offset > get_u64(row + PROGRESS_COMMITTED)) {
-		put_u64(row + PROGRESS_COMMITTED, req->offset);
+	if (req->offset > row->committed) {
+		row->committed = req->offset;
 		row_dirty(m->store, row);
 	}
 	while (push_report_next(&reports, &report)) {
@@ -412,16 +405,16 @@ static void requeue_dead_letter(struct fsm *m, uint32_t slot, const struct push_
 				      .newest = letter->seq,
 				      .unread = 1, /* a lower bound */
 				      .since_ms = m->time_ms };
-	uint8_t *entry;
+	struct device_entry *entry;
 
 	delete_dead_letter(m, report.account, report.device, slot + 1);
 	entry = find_device_entry(m, report.account, report.device);
-	if (!entry || get_u32(entry + ENTRY_DEAD_LETTER) != slot + 1)
+	if (!entry || entry->dead_letter != slot + 1)
 		return; /* superseded by a newer outcome */
-	put_u32(entry + ENTRY_DEAD_LETTER, 0);
+	entry->dead_letter = 0;
 	/* Make the record eligible for a notification again. */
-	if (get_u64(entry + ENTRY_NOTIFIED_SEQ) == report.seq)
-		put_u64(entry + ENTRY_NOTIFIED_SEQ, report.seq - 1);
+	if (entry->notified_seq == report.seq)
+		entry->notified_seq = report.seq - 1;
 	mark_devices_dirty(m, report.account);
 	put_retry(m, report);
 }
@@ -472,7 +465,8 @@ int push_fsm_list_retries(struct fsm *m, void (*cb)(void *arg, const struct push
 
 OP_HANDLER(push_get_endpoint)
 {
-	const uint8_t *entry, *p;
+	const struct device_entry *entry;
+	const uint8_t *p;
 	uint32_t len;
 
 	res->device_epoch = account_device_epoch(m, req->account, req->device);
@@ -481,9 +475,9 @@ OP_HANDLER(push_get_endpoint)
 	entry = find_device_entry(m, req->account, req->device);
 	if (!entry)
 		return ST_NOT_FOUND;
-	res->registered_ms = get_u64(entry + ENTRY_REGISTERED_MS);
-	res->notified_ms = get_u64(entry + ENTRY_NOTIFIED_MS);
-	res->notified_seq = get_u64(entry + ENTRY_NOTIFIED_SEQ);
+	res->registered_ms = entry->registered_ms;
+	res->notified_ms = entry->notified_ms;
+	res->notified_seq = entry->notified_seq;
 	p = push_fsm_endpoint(m, req->account, req->device, &len);
 	if (p)
 		res->endpoint = bytes_of(p, len);
@@ -527,11 +521,11 @@ static void consumer_position(struct fsm *m, struct consumer_state *state)
 
 static void skip_records(struct fsm *m, uint64_t offset)
 {
-	uint8_t *row = get_progress_row(m, false);
+	struct progress_row *row = get_progress_row(m, false);
 
-	if (!row || offset <= get_u64(row + PROGRESS_COMMITTED))
+	if (!row || offset <= row->committed)
 		return;
-	put_u64(row + PROGRESS_COMMITTED, min_u64(offset, get_u64(row + PROGRESS_END)));
+	row->committed = min_u64(offset, row->end);
 	row_dirty(m->store, row);
 }
 
@@ -570,18 +564,18 @@ static void import_retry(struct fsm *m, const struct moved_row *row)
  * each entry is followed by its dead letter, whose account is 0 if there is none. */
 static void export_devices(struct fsm *m, const struct moved_row *row, struct buf *value)
 {
-	uint8_t entries[DEVICES_MAX * DEVICE_ENTRY_SIZE];
+	struct device_entry entries[DEVICES_MAX];
 	uint32_t size = (uint32_t)min_u64(row->len, sizeof entries);
 	uint64_t account = get_be64(row->key);
 
 	memcpy(entries, row->value, size);
-	for (const uint8_t *entry = entries; entry < entries + size; entry += DEVICE_ENTRY_SIZE) {
+	for (struct device_entry *entry = entries; entry < entries + size / sizeof *entry;
+	     entry++) {
 		struct push_dead_letter letter;
 
-		if (!find_dead_letter(m, account, get_u32(entry + ENTRY_DEVICE),
-				      get_u32(entry + ENTRY_DEAD_LETTER), &letter))
+		if (!find_dead_letter(m, account, entry->device, entry->dead_letter, &letter))
 			letter = (struct push_dead_letter){ 0 };
-		buf_put(value, entry, DEVICE_ENTRY_SIZE);
+		buf_put(value, entry, sizeof *entry);
 		push_dead_letter_put(value, &letter);
 	}
 }
@@ -589,36 +583,29 @@ static void export_devices(struct fsm *m, const struct moved_row *row, struct bu
 static void purge_devices(struct fsm *m, const struct moved_row *row)
 {
 	uint64_t account = get_be64(row->key);
-	const uint8_t *entries;
-	uint32_t at, len;
+	const struct device_entry *entries;
 
-	for (at = 0; (entries = get_devices_row(m, account, &len)) && at < len;
-	     at += DEVICE_ENTRY_SIZE)
-		delete_dead_letter(m, account, get_u32(entries + at + ENTRY_DEVICE),
-				   get_u32(entries + at + ENTRY_DEAD_LETTER));
+	for (uint32_t i = 0, n; (entries = get_devices_row(m, account, &n)) && i < n; i++)
+		delete_dead_letter(m, account, entries[i].device, entries[i].dead_letter);
 }
 
 static void import_devices(struct fsm *m, const struct moved_row *row)
 {
 	struct schema_reader reader = { .in = cursor_of(row->value, row->len) };
-	uint32_t size = 0;
 
 	purge_devices(m, row);
 	row_del(m->store, T_PUSH_DEVICE_STATE, row->key, 8);
-	while (cursor_left(&reader.in) && size < DEVICES_MAX * DEVICE_ENTRY_SIZE) {
-		const uint8_t *entry = cursor_bytes(&reader.in, DEVICE_ENTRY_SIZE);
+	for (uint32_t i = 0; cursor_left(&reader.in) && i < DEVICES_MAX; i++) {
+		struct device_entry entry, *entries;
 		struct push_dead_letter letter;
-		uint32_t dead;
-		uint8_t *entries;
 
-		if (!entry || schema_read(&reader, push_dead_letter_schema(), &letter))
+		cursor_copy(&reader.in, &entry, sizeof entry);
+		if (schema_read(&reader, push_dead_letter_schema(), &letter))
 			return;
-		dead = letter.account ? put_dead_letter(m, &letter) : 0;
+		entry.dead_letter = letter.account ? put_dead_letter(m, &letter) : 0;
 		entries = row_put(m->store, T_PUSH_DEVICE_STATE, row->key, 8,
-				  size + DEVICE_ENTRY_SIZE);
-		memcpy(entries + size, entry, DEVICE_ENTRY_SIZE);
-		put_u32(entries + size + ENTRY_DEAD_LETTER, dead);
-		size += DEVICE_ENTRY_SIZE;
+				  (i + 1) * sizeof entry);
+		entries[i] = entry;
 	}
 }
 

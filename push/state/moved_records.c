@@ -6,12 +6,11 @@
 
 #define KEY_LEN 16
 
-enum moved_record_row {
-	MOVED_TIME = 0,	     /* u64, Unix ms */
-	MOVED_TTL = 8,	     /* u32, seconds */
-	MOVED_PRIORITY = 12, /* u32, enum push_priority */
-	MOVED_RECORD_ROW = 16,
-};
+struct moved_record_row {
+	uint64_t time_ms;  /* Unix time */
+	uint32_t ttl;	   /* seconds */
+	uint32_t priority; /* enum push_priority */
+} PACKED;
 
 static void make_key(uint8_t key[KEY_LEN], uint64_t account, uint64_t n)
 {
@@ -48,16 +47,17 @@ void push_moved_import(struct fsm *m, const struct moved_row *row)
 }
 
 /* Writes a row, or deletes it if `value` is NULL. */
-static void set_row(struct fsm *m, uint64_t account, uint64_t n, const uint8_t *value)
+static void set_row(struct fsm *m, uint64_t account, uint64_t n, const void *value)
 {
 	uint8_t key[KEY_LEN];
 
 	make_key(key, account, n);
-	push_moved_import(m, &(struct moved_row){ .table = T_PUSH_MOVED,
-						  .key = key,
-						  .key_len = KEY_LEN,
-						  .value = value,
-						  .len = value ? MOVED_RECORD_ROW : 0 });
+	push_moved_import(
+		m, &(struct moved_row){ .table = T_PUSH_MOVED,
+					.key = key,
+					.key_len = KEY_LEN,
+					.value = value,
+					.len = value ? sizeof(struct moved_record_row) : 0 });
 }
 
 void push_moved_delete(struct fsm *m, uint64_t account, uint64_t n)
@@ -84,29 +84,26 @@ bool push_record_pending(struct fsm *m, const struct record *record)
 
 void push_record_imported(struct fsm *m, const struct record *record, bool pending)
 {
-	uint8_t value[MOVED_RECORD_ROW];
+	struct moved_record_row row = { record->first_time_ms, record->ttl,
+					push_priority_of(record) };
 
-	if (!pending)
-		return;
-	put_u64(value + MOVED_TIME, record->first_time_ms);
-	put_u32(value + MOVED_TTL, record->ttl);
-	put_u32(value + MOVED_PRIORITY, push_priority_of(record));
-	set_row(m, record->key, record->n, value);
+	if (pending)
+		set_row(m, record->key, record->n, &row);
 }
 
 static bool on_row(void *arg, const void *key, unsigned klen, const void *val, uint32_t len)
 {
 	struct push_moved_page *page = arg;
-	const uint8_t *row = val;
+	const struct moved_record_row *row = val;
 
-	if (klen != KEY_LEN || len != MOVED_RECORD_ROW)
+	if (klen != KEY_LEN || len != sizeof *row)
 		return true;
 	page->records[page->n++] = (struct push_record){
 		.account = get_be64(key),
 		.n = get_be64((const uint8_t *)key + 8),
-		.time_ms = get_u64(row + MOVED_TIME),
-		.ttl = get_u32(row + MOVED_TTL),
-		.priority = (enum push_priority)get_u32(row + MOVED_PRIORITY),
+		.time_ms = row->time_ms,
+		.ttl = row->ttl,
+		.priority = (enum push_priority)row->priority,
 	};
 	return page->n < PUSH_MOVED_PAGE;
 }

@@ -1,24 +1,22 @@
 /* The rows of accounts and devices, which all services read.
  *
- * The enums give the byte offsets of little-endian fields, followed by the row size. A returned
- * row pointer is valid only until the next access to the store. */
+ * A returned row pointer is valid only until the next access to the store. */
 #ifndef QUIPU_SERVICES_ACCOUNT_ACCOUNT_FSM_H
 #define QUIPU_SERVICES_ACCOUNT_ACCOUNT_FSM_H
 
 #include "services/account/account.h"
 #include "services/service.h"
 
-enum account_row {
-	A_NEXT_DEVICE = 0, /* u32, number of the next new device */
-	A_N_DEVICES = 4,   /* u32 */
-	A_LAST_N = 8,	   /* u64, sequence number of the latest inbox record */
-	A_FLOOR = 16,	   /* u64, inbox records up to this number are acknowledged or deleted */
-	A_CREATED = 24,	   /* u64, Unix ms */
-	A_LIST_EPOCH = 32, /* u32, device list epoch */
-	A_FLAGS = 36,	   /* u32, ACCOUNT_* bits */
-	A_DEVICES = 40,	   /* DEVICES_MAX x u32 device number; 0 is a free slot */
-	ACCOUNT_ROW = 64,
-};
+struct account_row {
+	uint32_t next_device; /* number of the next new device */
+	uint32_t n_devices;
+	uint64_t last_n;     /* sequence number of the latest inbox record */
+	uint64_t floor;	     /* inbox records up to this number are acknowledged or deleted */
+	uint64_t created_ms; /* Unix time */
+	uint32_t list_epoch; /* device list epoch */
+	uint32_t flags;	     /* ACCOUNT_* bits */
+	uint32_t devices[DEVICES_MAX]; /* device numbers; 0 is a free slot */
+} PACKED;
 #define ACCOUNT_HELD 1u		   /* an audit hold prevents deletion */
 #define ACCOUNT_ERASED 2u	   /* permanently erased */
 #define ACCOUNT_HAS_DEVICE_LIST 4u /* has a signed device list */
@@ -28,13 +26,13 @@ enum account_row {
  * account_skip_trimmed() last ran for the account. */
 #define ACCOUNT_TRIMS_SHIFT 8
 
-enum device_row {
-	D_CURSOR = 0,  /* u64, highest acknowledged inbox sequence number */
-	D_CREATED = 8, /* u64, Unix ms */
-	D_EPOCH = 16,  /* u32, incremented to revoke access tokens */
-	D_FLAGS = 20,  /* u32, DEVICE_REMOVED */
-	DEVICE_ROW = 24,
-};
+struct device_row {
+	uint64_t cursor;		  /* highest acknowledged inbox sequence number */
+	uint64_t created_ms;		  /* Unix time */
+	uint32_t epoch;			  /* incremented to revoke access tokens */
+	uint32_t flags;			  /* DEVICE_REMOVED */
+	uint64_t signed_count, signed_id; /* signed requests so far; ID of the latest one */
+} PACKED;
 #define DEVICE_REMOVED 1u
 #define DEVICE_FIRST_EPOCH 1
 
@@ -43,13 +41,13 @@ enum device_row {
 unsigned account_device_key(uint8_t key[12], uint64_t account, uint32_t device);
 
 /* Returns the account's row, or NULL. Erased accounts keep their row. */
-uint8_t *account_get_row(struct fsm *m, uint64_t account);
+struct account_row *account_get_row(struct fsm *m, uint64_t account);
 
 /* Returns true if the account exists and has not been erased. */
 bool account_exists(struct fsm *m, uint64_t account);
 
 /* Returns the device's row, or NULL. Removed devices keep their row. */
-uint8_t *account_get_device_row(struct fsm *m, uint64_t account, uint32_t device);
+struct device_row *account_get_device_row(struct fsm *m, uint64_t account, uint32_t device);
 
 /* Creates an account without devices. Returns ST_OK or ST_EXISTS. */
 int account_create(struct fsm *m, uint64_t account);
@@ -62,7 +60,10 @@ int account_add_device(struct fsm *m, uint64_t account, uint32_t *device);
  * ST_NOT_FOUND. */
 int account_remove_device(struct fsm *m, uint64_t account, uint32_t device);
 
-/* Raises A_FLOOR of an existing account to the lowest cursor of its devices, if it has any. */
+/* Sets or clears an ACCOUNT_* bit of an existing account. */
+void account_set_flag(struct fsm *m, uint64_t account, uint32_t flag, bool on);
+
+/* Raises `floor` of an existing account to the lowest cursor of its devices, if it has any. */
 void account_update_floor(struct fsm *m, uint64_t account);
 
 /* Returns the sequence number of the account's latest inbox record, or 0. */

@@ -10,11 +10,11 @@ unsigned device_list_key(uint8_t key[12], uint64_t account, uint32_t epoch)
 	return 12;
 }
 
-uint8_t *device_list_summary(struct fsm *m, uint64_t account)
+struct list_summary *device_list_summary(struct fsm *m, uint64_t account)
 {
-	const uint8_t *row = account_get_row(m, account);
+	const struct account_row *row = account_get_row(m, account);
 
-	if (!row || !(get_u32(row + A_FLAGS) & ACCOUNT_HAS_DEVICE_LIST))
+	if (!row || !(row->flags & ACCOUNT_HAS_DEVICE_LIST))
 		return NULL;
 	return row_get_id(m->store, T_DEVICE_LIST_SUMMARY, account, NULL);
 }
@@ -28,14 +28,14 @@ const uint8_t *device_list_row(struct fsm *m, uint64_t account, uint32_t epoch, 
 
 const uint8_t *device_list_latest(struct fsm *m, uint64_t account, uint32_t *len)
 {
-	const uint8_t *row = device_list_summary(m, account);
+	const struct list_summary *row = device_list_summary(m, account);
 
-	return row ? device_list_row(m, account, get_u32(row + L_EPOCH), len) : NULL;
+	return row ? device_list_row(m, account, row->epoch, len) : NULL;
 }
 
 uint32_t device_list_epoch(struct fsm *m, uint64_t account)
 {
-	const uint8_t *row = device_list_summary(m, account);
+	const struct list_summary *row = device_list_summary(m, account);
 
-	return row ? get_u32(row + L_EPOCH) : 0;
+	return row ? row->epoch : 0;
 }

@@ -4,21 +4,23 @@
 
 #include "services/service.h"
 
-enum list_summary_row {
-	L_EPOCH = 0,	 /* u32, epoch of the latest device list */
-	L_N = 4,	 /* u32, number of devices */
-	L_HASH = 8,	 /* 32 bytes, hash of the signed list */
-	L_DEVICES = 40,	 /* DEVICES_MAX entries with the LD_* fields */
-	LD_NUMBER = 0,	 /* u32 */
-	LD_SUITES = 4,	 /* u8, bit mask of cipher suites */
-	LD_REMOVED = 5,	 /* u8, 1 if removed after the list was signed */
-	LD_IDENTITY = 8, /* 32 bytes, identity key */
-	LISTED_DEVICE_SIZE = 40,
-	LIST_SUMMARY_ROW = L_DEVICES + DEVICES_MAX * LISTED_DEVICE_SIZE,
-};
+struct listed_device {
+	uint32_t number;
+	uint8_t suites;	 /* bit mask of cipher suites */
+	uint8_t removed; /* 1 if removed after the list was signed */
+	uint16_t zero;
+	uint8_t identity[32];
+} PACKED;
+
+struct list_summary {
+	uint32_t epoch; /* of the latest device list */
+	uint32_t n_devices;
+	uint8_t hash[32]; /* of the signed list */
+	struct listed_device devices[DEVICES_MAX];
+} PACKED;
 
 /* Returns the summary row of the account's latest device list, or NULL. */
-uint8_t *device_list_summary(struct fsm *m, uint64_t account);
+struct list_summary *device_list_summary(struct fsm *m, uint64_t account);
 
 /* Builds the key of a T_DEVICE_LIST row, and returns its length. */
 unsigned device_list_key(uint8_t key[12], uint64_t account, uint32_t epoch);

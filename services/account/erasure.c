@@ -9,13 +9,13 @@
 
 OP_HANDLER(account_hold)
 {
-	uint8_t *row = account_get_row(m, req->account);
+	struct account_row *row = account_get_row(m, req->account);
 	uint32_t flags;
 
-	if (!row || get_u32(row + A_FLAGS) & ACCOUNT_ERASED)
+	if (!row || row->flags & ACCOUNT_ERASED)
 		return ST_NOT_FOUND;
-	flags = get_u32(row + A_FLAGS) & ~ACCOUNT_HELD;
-	put_u32(row + A_FLAGS, req->held ? flags | ACCOUNT_HELD : flags);
+	flags = row->flags & ~ACCOUNT_HELD;
+	row->flags = req->held ? flags | ACCOUNT_HELD : flags;
 	row_dirty(m->store, row);
 	/* A scan that began before this change may have classified held records as dead. */
 	fsm_invalidate_scans(m);
@@ -29,32 +29,32 @@ OP_HANDLER(account_hold)
 OP_HANDLER(account_erase)
 {
 	uint64_t account = req->account;
-	uint8_t *row = account_get_row(m, account);
+	struct account_row *row = account_get_row(m, account);
 	uint32_t devices[DEVICES_MAX];
 	unsigned i;
 
 	if (!row)
 		return ST_NOT_FOUND;
-	if (get_u32(row + A_FLAGS) & ACCOUNT_ERASED)
+	if (row->flags & ACCOUNT_ERASED)
 		return ST_EXISTS;
-	if (get_u32(row + A_FLAGS) & ACCOUNT_HELD)
+	if (row->flags & ACCOUNT_HELD)
 		return ST_HELD;
 	for (i = 0; i < DEVICES_MAX; i++) {
-		devices[i] = get_u32(row + A_DEVICES + 4 * i);
-		put_u32(row + A_DEVICES + 4 * i, 0);
+		devices[i] = row->devices[i];
+		row->devices[i] = 0;
 	}
-	put_u32(row + A_N_DEVICES, 0);
-	put_u32(row + A_LIST_EPOCH, get_u32(row + A_LIST_EPOCH) + 1);
-	put_u32(row + A_FLAGS, get_u32(row + A_FLAGS) | ACCOUNT_ERASED);
+	row->n_devices = 0;
+	row->list_epoch++;
+	row->flags |= ACCOUNT_ERASED;
 	row_dirty(m->store, row);
 	for (i = 0; i < DEVICES_MAX; i++) {
-		uint8_t *device_row = devices[i] ? account_get_device_row(m, account, devices[i]) :
-						   NULL;
+		struct device_row *device_row =
+			devices[i] ? account_get_device_row(m, account, devices[i]) : NULL;
 
 		if (!device_row)
 			continue;
-		put_u32(device_row + D_EPOCH, get_u32(device_row + D_EPOCH) + 1);
-		put_u32(device_row + D_FLAGS, get_u32(device_row + D_FLAGS) | DEVICE_REMOVED);
+		device_row->epoch++;
+		device_row->flags |= DEVICE_REMOVED;
 		row_dirty(m->store, device_row);
 		services_device_removed(m, account, devices[i]);
 	}

@@ -3,38 +3,37 @@
 #include "base/proto/message_class.h"
 #include "services/events.h"
 
-enum fanout_row {
-	FANOUT_COMMITTED = 0, /* u64, all records before this offset have been copied */
-	FANOUT_END = 8,	      /* u64, offset after the last record that needs copies */
-	FANOUT_ROW = 16,
-};
+struct fanout_row {
+	uint64_t committed; /* all records before this offset have been copied */
+	uint64_t end;	    /* offset after the last record that needs copies */
+} PACKED;
 
-/* Returns the shard's only fan-out row, or NULL. The records at offsets from FANOUT_COMMITTED up
- * to, but excluding, FANOUT_END may still need copies. */
-static uint8_t *fanout_row(struct fsm *m)
+/* Returns the shard's only fan-out row, or NULL. The records at offsets from `committed` up
+ * to, but excluding, `end` may still need copies. */
+static struct fanout_row *fanout_row(struct fsm *m)
 {
 	return row_get(m->store, T_FANOUT_POSITION, "position", 8, NULL);
 }
 
 void chat_schedule_fanout(struct fsm *m, uint64_t offset)
 {
-	uint8_t *row = row_put(m->store, T_FANOUT_POSITION, "position", 8, FANOUT_ROW);
+	struct fanout_row *row = row_put(m->store, T_FANOUT_POSITION, "position", 8, sizeof *row);
 
 	/* If nothing is pending, the consumer can skip ahead to this record. */
-	if (get_u64(row + FANOUT_COMMITTED) == get_u64(row + FANOUT_END))
-		put_u64(row + FANOUT_COMMITTED, offset);
-	put_u64(row + FANOUT_END, offset + 1);
+	if (row->committed == row->end)
+		row->committed = offset;
+	row->end = offset + 1;
 	m->events |= EVENT_FANOUT_DUE;
 }
 
 int chat_fanout_advance(struct fsm *m, uint64_t offset)
 {
-	uint8_t *row = fanout_row(m);
+	struct fanout_row *row = fanout_row(m);
 
-	if (!row || offset > get_u64(row + FANOUT_END))
+	if (!row || offset > row->end)
 		return ST_BAD_REQUEST;
-	if (offset > get_u64(row + FANOUT_COMMITTED)) {
-		put_u64(row + FANOUT_COMMITTED, offset);
+	if (offset > row->committed) {
+		row->committed = offset;
 		row_dirty(m->store, row);
 	}
 	return ST_OK;
@@ -42,10 +41,10 @@ int chat_fanout_advance(struct fsm *m, uint64_t offset)
 
 bool chat_fanout_pending(struct fsm *m, uint64_t *committed, uint64_t *end)
 {
-	const uint8_t *row = fanout_row(m);
+	const struct fanout_row *row = fanout_row(m);
 
-	*committed = row ? get_u64(row + FANOUT_COMMITTED) : 0;
-	*end = row ? get_u64(row + FANOUT_END) : 0;
+	*committed = row ? row->committed : 0;
+	*end = row ? row->end : 0;
 	return *committed < *end;
 }
 

@@ -7,24 +7,25 @@
 /* Returns the number of the account's latest inbox record, or 0. */
 uint64_t account_inbox_end(struct fsm *m, uint64_t account)
 {
-	uint8_t *row = account_get_row(m, account);
+	struct account_row *row = account_get_row(m, account);
 
-	return row ? get_u64(row + A_LAST_N) : 0;
+	return row ? row->last_n : 0;
 }
 
 static int read_account(struct fsm *m, uint64_t account, uint32_t reader,
 			struct account_get_response *r)
 {
-	uint8_t *row = account_get_row(m, account);
+	struct account_row *row = account_get_row(m, account);
+	const struct device_row *reading;
 	unsigned i, at, count = 0;
 
-	if (!row || (get_u32(row + A_FLAGS) & ACCOUNT_ERASED && !reader))
+	if (!row || (row->flags & ACCOUNT_ERASED && !reader))
 		return ST_NOT_FOUND;
-	r->inbox_end = get_u64(row + A_LAST_N);
+	r->inbox_end = row->last_n;
 	r->inbox_oldest = 1;
-	r->n_devices = get_u32(row + A_N_DEVICES);
+	r->n_devices = row->n_devices;
 	for (i = 0; i < DEVICES_MAX; i++) {
-		uint32_t device = get_u32(row + A_DEVICES + 4 * i);
+		uint32_t device = row->devices[i];
 
 		/* Slots are reused, so the numbers need an insertion sort. */
 		for (at = count; device && at && r->devices[at - 1] > device; at--)
@@ -36,12 +37,12 @@ static int read_account(struct fsm *m, uint64_t account, uint32_t reader,
 	}
 	if (!reader)
 		return ST_OK;
-	row = account_get_device_row(m, account, reader);
-	if (!row)
+	reading = account_get_device_row(m, account, reader);
+	if (!reading)
 		return ST_NOT_FOUND;
-	r->cursor = get_u64(row + D_CURSOR);
-	r->epoch = get_u32(row + D_EPOCH);
-	return get_u32(row + D_FLAGS) & DEVICE_REMOVED ? ST_DEVICE_REMOVED : ST_OK;
+	r->cursor = reading->cursor;
+	r->epoch = reading->epoch;
+	return reading->flags & DEVICE_REMOVED ? ST_DEVICE_REMOVED : ST_OK;
 }
 
 OP_HANDLER(account_get)

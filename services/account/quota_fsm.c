@@ -24,29 +24,35 @@
 #define QUIET_RATE_FACTOR 120
 #define QUIET_TOKEN_BYTES 2048
 
-/* Byte offsets of u64 fields, followed by the size of the row or entry. */
-enum storage_row { STORAGE_USED = 0, STORAGE_DRAINED_MS = 8, STORAGE_ROW = 16 };
-enum bucket_entry { BUCKET_SENDER = 0, BUCKET_FULL_MS = 8, BUCKET_SIZE = 16 };
+struct storage_row {
+	uint64_t used; /* bytes */
+	uint64_t drained_ms;
+} PACKED;
+
+struct bucket {
+	uint64_t sender;
+	uint64_t full_ms;
+} PACKED;
 
 /* Returns the account's row, drained up to the batch time, or NULL. */
-static uint8_t *drained_storage_row(struct fsm *m, uint64_t account)
+static struct storage_row *drained_storage_row(struct fsm *m, uint64_t account)
 {
 	uint64_t since_ms, steps, used, drained;
-	uint8_t *row = row_get_id(m->store, T_STORAGE_QUOTA, account, NULL);
+	struct storage_row *row = row_get_id(m->store, T_STORAGE_QUOTA, account, NULL);
 
 	if (!row)
 		return NULL;
-	since_ms = get_u64(row + STORAGE_DRAINED_MS);
+	since_ms = row->drained_ms;
 	if (since_ms > m->time_ms)
 		since_ms = m->time_ms;
 	else if (m->time_ms - since_ms < DRAIN_STEP_MS)
 		return row;
 	steps = (m->time_ms - since_ms) / DRAIN_STEP_MS;
-	used = get_u64(row + STORAGE_USED);
+	used = row->used;
 	drained = steps < DRAIN_STEPS ? steps * quota_of_batch(m).storage_bytes / DRAIN_STEPS :
 					used;
-	put_u64(row + STORAGE_USED, used > drained ? used - drained : 0);
-	put_u64(row + STORAGE_DRAINED_MS, since_ms + steps * DRAIN_STEP_MS);
+	row->used = used > drained ? used - drained : 0;
+	row->drained_ms = since_ms + steps * DRAIN_STEP_MS;
 	row_dirty(m->store, row);
 	return row;
 }
@@ -56,23 +62,23 @@ static uint8_t *drained_storage_row(struct fsm *m, uint64_t account)
 bool storage_quota_exhausted(struct fsm *m, uint64_t account, bool reserve)
 {
 	uint64_t limit = quota_of_batch(m).storage_bytes;
-	const uint8_t *row = limit ? drained_storage_row(m, account) : NULL;
+	const struct storage_row *row = limit ? drained_storage_row(m, account) : NULL;
 
-	return row && get_u64(row + STORAGE_USED) >= limit + (reserve ? limit / 16 : 0);
+	return row && row->used >= limit + (reserve ? limit / 16 : 0);
 }
 
 void storage_quota_charge(struct fsm *m, uint64_t account, uint32_t bytes)
 {
-	uint8_t *row;
+	struct storage_row *row;
 
 	if (!quota_of_batch(m).storage_bytes)
 		return;
 	row = drained_storage_row(m, account);
 	if (!row) {
-		row = row_put_id(m->store, T_STORAGE_QUOTA, account, STORAGE_ROW);
-		put_u64(row + STORAGE_DRAINED_MS, m->time_ms);
+		row = row_put_id(m->store, T_STORAGE_QUOTA, account, sizeof *row);
+		row->drained_ms = m->time_ms;
 	}
-	put_u64(row + STORAGE_USED, get_u64(row + STORAGE_USED) + bytes + QUOTA_RECORD_OVERHEAD);
+	row->used = row->used + bytes + QUOTA_RECORD_OVERHEAD;
 	row_dirty(m->store, row);
 }
 
@@ -85,12 +91,12 @@ void storage_quota_charge_permanent(struct fsm *m, uint64_t account, uint32_t by
  * higher of the two counts, so that a move neither resets a quota nor exhausts it. */
 static void merge_storage_row(struct fsm *m, const struct moved_row *moved)
 {
-	const uint8_t *row;
+	const struct storage_row *row;
 
-	if (moved->key_len != 8 || moved->len != STORAGE_ROW)
+	if (moved->key_len != 8 || moved->len != sizeof *row)
 		return;
 	row = drained_storage_row(m, get_be64(moved->key));
-	if (!row || get_u64(row + STORAGE_USED) < get_u64(moved->value + STORAGE_USED))
+	if (!row || row->used < ((const struct storage_row *)moved->value)->used)
 		fsm_store_row(m, moved);
 }
 
@@ -101,24 +107,24 @@ const struct table_rule storage_quota_table_rule = {
 };
 
 /* Returns the sender's bucket, in a row that is marked dirty. A new bucket is full. */
-static uint8_t *find_bucket(struct fsm *m, const uint8_t key[9], uint64_t sender)
+static struct bucket *find_bucket(struct fsm *m, const uint8_t key[9], uint64_t sender)
 {
-	uint32_t len = 0, at;
-	uint8_t *row = row_get(m->store, T_SEND_LIMIT, key, 9, &len), *slot = row;
+	uint32_t len = 0;
+	struct bucket *row = row_get(m->store, T_SEND_LIMIT, key, 9, &len), *slot = row;
+	uint32_t n = len / sizeof *row;
 
 	if (row)
 		row_dirty(m->store, row);
-	for (at = 0; row && at < len; at += BUCKET_SIZE) {
-		if (get_u64(row + at + BUCKET_SENDER) == sender)
-			return row + at;
-		if (get_u64(row + at + BUCKET_FULL_MS) < get_u64(slot + BUCKET_FULL_MS))
-			slot = row + at;
+	for (uint32_t i = 0; row && i < n; i++) {
+		if (row[i].sender == sender)
+			return &row[i];
+		if (row[i].full_ms < slot->full_ms)
+			slot = &row[i];
 	}
-	if (!slot ||
-	    (get_u64(slot + BUCKET_FULL_MS) > m->time_ms && len < SENDERS_MAX * BUCKET_SIZE))
-		slot = (uint8_t *)row_put(m->store, T_SEND_LIMIT, key, 9, len + BUCKET_SIZE) + len;
-	put_u64(slot + BUCKET_SENDER, sender);
-	put_u64(slot + BUCKET_FULL_MS, 0);
+	if (!slot || (slot->full_ms > m->time_ms && n < SENDERS_MAX))
+		slot = (struct bucket *)row_put(m->store, T_SEND_LIMIT, key, 9, len + sizeof *row) +
+		       n;
+	*slot = (struct bucket){ .sender = sender };
 	return slot;
 }
 
@@ -130,7 +136,8 @@ uint64_t send_limit_take(struct fsm *m, enum send_limit limit, uint64_t recipien
 	struct quota_rate rate = limit == SEND_LIMIT_CONTACT ? quota_of_batch(m).sends :
 							       quota_of_batch(m).non_contact;
 	uint64_t tokens = 1, full_ms, empty_ms, next_ms;
-	uint8_t key[9], *bucket;
+	uint8_t key[9];
+	struct bucket *bucket;
 
 	if (!rate.burst)
 		return 0;
@@ -144,13 +151,13 @@ uint64_t send_limit_take(struct fsm *m, enum send_limit limit, uint64_t recipien
 	/* The fewer tokens a bucket has, the later it is full. That time is full_ms now, would be
 	 * next_ms after this send, and is empty_ms for a bucket without any tokens. */
 	empty_ms = m->time_ms + (uint64_t)rate.burst * rate.interval_ms;
-	full_ms = fsm_checked_deadline(m, get_u64(bucket + BUCKET_FULL_MS), empty_ms - m->time_ms);
+	full_ms = fsm_checked_deadline(m, bucket->full_ms, empty_ms - m->time_ms);
 	if (full_ms < m->time_ms)
 		full_ms = m->time_ms;
 	if (full_ms > empty_ms) /* the clock or the settings changed */
 		full_ms = empty_ms;
 	next_ms = full_ms + tokens * rate.interval_ms;
-	put_u64(bucket + BUCKET_FULL_MS, next_ms <= empty_ms ? next_ms : full_ms);
+	bucket->full_ms = next_ms <= empty_ms ? next_ms : full_ms;
 	return next_ms <= empty_ms ? 0 : next_ms - empty_ms;
 }
 

@@ -25,13 +25,13 @@ static void import_expiring_row(struct fsm *m, const struct moved_row *row)
 	fsm_store_row(m, row);
 }
 
-/* AR_DEMOTION is an offset in the source's log; see auth_demotion_pending(). */
+/* `demotion` is an offset in the source's log; see auth_demotion_pending(). */
 static void export_registration(struct fsm *m, const struct moved_row *row, struct buf *value)
 {
 	(void)m;
 	buf_put(value, row->value, row->len);
-	if (row->len >= AUTH_ROW_DEMOTED)
-		put_u64(value->data + AR_DEMOTION, DEMOTED_ELSEWHERE);
+	if (row->len == sizeof(struct auth_row) && ((struct auth_row *)value->data)->demoted)
+		((struct auth_row *)value->data)->demotion = DEMOTED_ELSEWHERE;
 }
 
 const struct table_rule auth_table_rules[] = {

@@ -9,33 +9,34 @@
 #include "services/auth/link_request.h"
 #include "services/auth/rows.h"
 
-/* T_LINK_REQUEST: byte offsets of the fields. */
-enum link_row {
-	AL_EXPIRES = 0,	     /* u64, Unix ms */
-	AL_ACCOUNT = 8,	     /* u64, 0 until claimed */
-	AL_DEVICE = 16,	     /* u32, 0 until the device is added */
-	AL_REQUEST_LEN = 20, /* u32; the keys follow, then the encrypted response */
-	LINK_ROW = 24,
-};
+/* A row of T_LINK_REQUEST. */
+struct link_row {
+	uint64_t expires_ms; /* Unix time */
+	uint64_t account;    /* 0 until claimed */
+	uint32_t device;     /* 0 until the device is added */
+	uint32_t keys_len;
+	uint8_t data[]; /* the keys, then the encrypted response */
+} PACKED;
 
-static bool request_expired(const struct fsm *m, const uint8_t *row)
+static bool request_expired(const struct fsm *m, const struct link_row *row)
 {
-	return fsm_checked_deadline(m, get_u64(row + AL_EXPIRES), AUTH_LINK_MS) <= m->time_ms;
+	return fsm_checked_deadline(m, row->expires_ms, AUTH_LINK_MS) <= m->time_ms;
 }
 
 /* Returns true if a link request or verification row can be deleted. A verification row must stay
- * until its rate limit has refilled (V_FULL_MS) and all of its codes have expired. */
+ * until its rate limit has refilled (`full_ms`) and all of its codes have expired. */
 static bool row_expired(struct fsm *m, uint32_t table, const uint8_t key[16])
 {
-	const uint8_t *row = row_get(m->store, table, key, 16, NULL);
+	const void *row = row_get(m->store, table, key, 16, NULL);
+	const struct verify_row *verify = row;
 	unsigned i;
 
 	if (!row || table == T_LINK_REQUEST)
 		return !row || request_expired(m, row);
-	if (get_u64(row + V_FULL_MS) > m->time_ms)
+	if (verify->full_ms > m->time_ms)
 		return false;
 	for (i = 0; i < AUTH_SESSIONS; i++)
-		if (get_u64(row + V_SLOTS + i * VERIFY_SLOT + VS_EXPIRES) > m->time_ms)
+		if (verify->slots[i].expires_ms > m->time_ms)
 			return false;
 	return true;
 }
@@ -52,11 +53,11 @@ static bool row_is_frozen(const struct fsm *m, uint32_t table, const uint8_t key
 static void put_expiry_entry(struct fsm *m, uint64_t position, uint32_t table,
 			     const uint8_t key[16], uint64_t time_ms)
 {
-	uint8_t *row = row_put_id(m->store, T_AUTH_EXPIRY, position, EXPIRY_ROW);
+	struct expiry_row *row = row_put_id(m->store, T_AUTH_EXPIRY, position, sizeof *row);
 
-	put_u64(row + EXPIRY_TIME, time_ms);
-	put_u32(row + EXPIRY_TABLE, table);
-	memcpy(row + EXPIRY_KEY, key, 16);
+	row->time_ms = time_ms;
+	row->table = table;
+	memcpy(row->key, key, 16);
 }
 
 /* Queues a row for an expiry check at time_ms, and processes up to two due entries, so that expired
@@ -76,14 +77,13 @@ void auth_schedule_expiry(struct fsm *m, uint32_t table, const uint8_t key[16], 
 	end = bounds ? get_u64(bounds + 8) : 1;
 	put_expiry_entry(m, end++, table, key, time_ms);
 	for (i = 0; i < 2; i++) {
-		uint8_t *row = row_get_id(m->store, T_AUTH_EXPIRY, first, NULL);
+		struct expiry_row *row = row_get_id(m->store, T_AUTH_EXPIRY, first, NULL);
 
 		/* The row can be missing only if the store is corrupt. */
-		if (!row ||
-		    fsm_checked_deadline(m, get_u64(row + EXPIRY_TIME), AUTH_CODE_MS) > m->time_ms)
+		if (!row || fsm_checked_deadline(m, row->time_ms, AUTH_CODE_MS) > m->time_ms)
 			break;
-		due_table = get_u32(row + EXPIRY_TABLE);
-		memcpy(due_key, row + EXPIRY_KEY, 16);
+		due_table = row->table;
+		memcpy(due_key, row->key, 16);
 		row_del_id(m->store, T_AUTH_EXPIRY, first);
 		first++;
 		if (row_expired(m, due_table, due_key) && !row_is_frozen(m, due_table, due_key))
@@ -97,50 +97,48 @@ void auth_schedule_expiry(struct fsm *m, uint32_t table, const uint8_t key[16], 
 }
 
 /* Returns NULL if the request does not exist or has expired. */
-static uint8_t *get_live_request(struct fsm *m, const uint8_t id[16], uint32_t *len)
+static struct link_row *get_live_request(struct fsm *m, const uint8_t id[16], uint32_t *len)
 {
-	uint8_t *row = row_get(m->store, T_LINK_REQUEST, id, 16, len);
+	struct link_row *row = row_get(m->store, T_LINK_REQUEST, id, 16, len);
 
 	return row && !request_expired(m, row) ? row : NULL;
 }
 
-static struct bytes stored_keys(const uint8_t *row)
+static struct bytes stored_keys(const struct link_row *row)
 {
-	return bytes_of(row + LINK_ROW, get_u32(row + AL_REQUEST_LEN));
+	return bytes_of(row->data, row->keys_len);
 }
 
-static struct bytes stored_response(const uint8_t *row, uint32_t len)
+static struct bytes stored_response(const struct link_row *row, uint32_t len)
 {
-	uint32_t offset = LINK_ROW + get_u32(row + AL_REQUEST_LEN);
-
-	return bytes_of(row + offset, len - offset);
+	return bytes_of(row->data + row->keys_len, len - sizeof *row - row->keys_len);
 }
 
 OP_HANDLER(auth_create_link)
 {
-	uint8_t *row = row_get(m->store, T_LINK_REQUEST, req->link_id, 16, NULL);
+	struct link_row *row = row_get(m->store, T_LINK_REQUEST, req->link_id, 16, NULL);
 
 	/* IDs are random, so this is either a retry or an attempt to overwrite the request. */
 	if (row)
 		return bytes_equal(stored_keys(row), req->keys) ? ST_OK : ST_EXISTS;
 	auth_schedule_expiry(m, T_LINK_REQUEST, req->link_id, m->time_ms + AUTH_LINK_MS);
 	row = row_put(m->store, T_LINK_REQUEST, req->link_id, 16,
-		      LINK_ROW + (uint32_t)req->keys.len);
-	put_u64(row + AL_EXPIRES, m->time_ms + AUTH_LINK_MS);
-	put_u32(row + AL_REQUEST_LEN, (uint32_t)req->keys.len);
-	memcpy(row + LINK_ROW, req->keys.data, req->keys.len);
+		      sizeof *row + (uint32_t)req->keys.len);
+	row->expires_ms = m->time_ms + AUTH_LINK_MS;
+	row->keys_len = (uint32_t)req->keys.len;
+	memcpy(row->data, req->keys.data, req->keys.len);
 	return ST_OK;
 }
 
 OP_HANDLER(auth_claim_link)
 {
 	uint32_t len;
-	uint8_t *row = get_live_request(m, req->link_id, &len);
+	struct link_row *row = get_live_request(m, req->link_id, &len);
 
 	/* Do not reveal that another account has claimed the request. */
-	if (!row || (get_u64(row + AL_ACCOUNT) && get_u64(row + AL_ACCOUNT) != req->account))
+	if (!row || (row->account && row->account != req->account))
 		return ST_NOT_FOUND;
-	put_u64(row + AL_ACCOUNT, req->account);
+	row->account = req->account;
 	row_dirty(m->store, row);
 	res->keys = stored_keys(row);
 	return ST_OK;
@@ -149,18 +147,18 @@ OP_HANDLER(auth_claim_link)
 OP_HANDLER(auth_answer_link)
 {
 	uint32_t len;
-	uint8_t *row = get_live_request(m, req->link_id, &len);
+	struct link_row *row = get_live_request(m, req->link_id, &len);
 
-	if (!row || get_u64(row + AL_ACCOUNT) != req->account)
+	if (!row || row->account != req->account)
 		return ST_NOT_FOUND;
 	if (stored_response(row, len).len)
 		return bytes_equal(stored_response(row, len), req->sealed) ? ST_OK : ST_EXISTS;
 	if (req->sealed.len) {
 		row = row_put(m->store, T_LINK_REQUEST, req->link_id, 16,
 			      len + (uint32_t)req->sealed.len);
-		memcpy(row + len, req->sealed.data, req->sealed.len);
+		memcpy(row->data + row->keys_len, req->sealed.data, req->sealed.len);
 	}
-	put_u32(row + AL_DEVICE, req->device);
+	row->device = req->device;
 	row_dirty(m->store, row);
 	return ST_OK;
 }
@@ -168,13 +166,13 @@ OP_HANDLER(auth_answer_link)
 OP_HANDLER(auth_get_link)
 {
 	uint32_t len;
-	const uint8_t *row = row_get(m->store, T_LINK_REQUEST, req->link_id, 16, &len);
+	const struct link_row *row = row_get(m->store, T_LINK_REQUEST, req->link_id, 16, &len);
 
 	if (!row)
 		return ST_NOT_FOUND;
-	res->expires_ms = get_u64(row + AL_EXPIRES);
-	res->account = get_u64(row + AL_ACCOUNT);
-	res->device = get_u32(row + AL_DEVICE);
+	res->expires_ms = row->expires_ms;
+	res->account = row->account;
+	res->device = row->device;
 	res->keys = stored_keys(row);
 	res->sealed = stored_response(row, len);
 	return ST_OK;

@@ -15,29 +15,29 @@
 #include "base/cluster/slot.h"
 #include "base/codec/big_endian.h"
 
-enum fanin_row {
-	FI_OFFSET = 0,	    /* u64, offset of the source record */
-	FI_MEMBER = 8,	    /* u64, ID of the last recipient processed for that record */
-	FI_EPOCH = 16,	    /* u32, the cluster epoch to which the offset belongs */
-	FI_SLOT_EPOCH = 20, /* u32, the epoch of the slot table in T_FANIN_STREAM, otherwise 0 */
-	FANIN_ROW = 24,
-};
+struct fanin_row {
+	uint64_t offset;	/* of the source record */
+	uint64_t member;	/* ID of the last recipient processed for that record */
+	uint32_t cluster_epoch; /* to which the offset belongs */
+	uint32_t slot_epoch;	/* of the slot table in T_FANIN_STREAM, otherwise 0 */
+} PACKED;
 
 /* `row` may be NULL. After a restore or an unsafe recovery (decisions 16 and 19), the source reuses
  * offsets for different records. The position therefore restarts in each cluster epoch, which can
  * duplicate copies but never drops one. */
-static struct chat_position read_position(const struct fanin *in, const uint8_t *row)
+static struct chat_position read_position(const struct fanin *in, const struct fanin_row *row)
 {
-	if (!row || get_u32(row + FI_EPOCH) != in->source->cluster_epoch)
+	if (!row || row->cluster_epoch != in->source->cluster_epoch)
 		return (struct chat_position){ 0, 0 };
-	return (struct chat_position){ get_u64(row + FI_OFFSET), get_u64(row + FI_MEMBER) };
+	return (struct chat_position){ row->offset, row->member };
 }
 
-static void write_position(const struct fanin *in, uint8_t *row, struct chat_position position)
+static void write_position(const struct fanin *in, struct fanin_row *row,
+			   struct chat_position position)
 {
-	put_u64(row + FI_OFFSET, position.offset);
-	put_u64(row + FI_MEMBER, position.member);
-	put_u32(row + FI_EPOCH, in->source->cluster_epoch);
+	row->offset = position.offset;
+	row->member = position.member;
+	row->cluster_epoch = in->source->cluster_epoch;
 	row_dirty(in->fsm->store, row);
 }
 
@@ -49,13 +49,13 @@ static unsigned stream_table(const struct fanin *in)
 bool fanin_begin(struct fanin *in, struct fsm *m, const struct chat_source *source)
 {
 	uint32_t key = __builtin_bswap32(source->shard);
-	const uint8_t *row;
+	const struct fanin_row *row;
 
 	*in = (struct fanin){ .fsm = m, .source = source, .by_slot = fsm_last_move(m) != 0 };
 	row = row_get(m->store, stream_table(in), &key, 4, NULL);
-	if (row && get_u32(row + FI_EPOCH) > source->cluster_epoch)
+	if (row && row->cluster_epoch > source->cluster_epoch)
 		return false;
-	if (row && (!in->by_slot || get_u32(row + FI_SLOT_EPOCH) == source->slot_epoch))
+	if (row && (!in->by_slot || row->slot_epoch == source->slot_epoch))
 		in->applied = read_position(in, row);
 	return !chat_position_before(in->applied, source->prev);
 }
@@ -76,7 +76,8 @@ static struct chat_position initial_position(const struct fanin *in, uint64_t re
 static bool advance_slot(const struct fanin *in, struct chat_position position)
 {
 	struct chat_position applied;
-	uint8_t key[8], *row;
+	struct fanin_row *row;
+	uint8_t key[8];
 
 	put_be32(key, slot_of_key(position.member));
 	put_be32(key + 4, in->source->shard);
@@ -85,7 +86,7 @@ static bool advance_slot(const struct fanin *in, struct chat_position position)
 	if (!chat_position_before(applied, position))
 		return false;
 	if (!row)
-		row = row_put(in->fsm->store, T_FANIN_SLOT, key, 8, FANIN_ROW);
+		row = row_put(in->fsm->store, T_FANIN_SLOT, key, 8, sizeof *row);
 	write_position(in, row, position);
 	return true;
 }
@@ -103,9 +104,9 @@ bool fanin_accept(struct fanin *in, uint64_t recipient)
 void fanin_end(struct fanin *in)
 {
 	uint32_t key = __builtin_bswap32(in->source->shard);
-	uint8_t *row = row_put(in->fsm->store, stream_table(in), &key, 4, FANIN_ROW);
+	struct fanin_row *row = row_put(in->fsm->store, stream_table(in), &key, 4, sizeof *row);
 
-	put_u32(row + FI_SLOT_EPOCH, in->by_slot ? in->source->slot_epoch : 0);
+	row->slot_epoch = in->by_slot ? in->source->slot_epoch : 0;
 	write_position(in, row, in->applied);
 }
 
@@ -118,12 +119,12 @@ void fanin_import_position(struct fsm *m, const struct moved_row *row)
 {
 	uint8_t key[8];
 
-	if (!row->value || row->len != FANIN_ROW || row->key_len > sizeof key)
+	if (!row->value || row->len != sizeof(struct fanin_row) || row->key_len > sizeof key)
 		return;
 	/* The key of a shard's own row lacks the shard's number. */
 	put_be64(key, fsm_transfer(m)->source);
 	memcpy(key, row->key, row->key_len);
-	row_set(m->store, T_FANIN_POSITION, key, 8, row->value, FANIN_ROW);
+	row_set(m->store, T_FANIN_POSITION, key, 8, row->value, sizeof(struct fanin_row));
 }
 
 uint32_t chat_initial_shard(struct fsm *m, uint64_t key)

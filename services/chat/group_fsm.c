@@ -19,7 +19,7 @@
 #include "services/chat/send.h"
 #include "services/events.h"
 
-static uint8_t *group_row(struct fsm *m, uint64_t group)
+static struct group_row *group_row(struct fsm *m, uint64_t group)
 {
 	return row_get_id(m->store, T_GROUP, group, NULL);
 }
@@ -32,7 +32,7 @@ bool chat_group_exists(struct fsm *m, uint64_t group)
 int chat_group_check_send(struct fsm *m, const struct cmd_send *s, struct send_result *r)
 {
 	unsigned role = group_member_role(m, s->to, s->from);
-	const uint8_t *row;
+	const struct group_row *row;
 
 	if (!role)
 		return ST_NOT_MEMBER;
@@ -41,11 +41,10 @@ int chat_group_check_send(struct fsm *m, const struct cmd_send *s, struct send_r
 		store_report_missing_row(m->store, T_GROUP);
 		return ST_NOT_MEMBER; /* the batch fails, and the replica is repaired */
 	}
-	if (s->cls == CLASS_MESSAGE && role < GROUP_ROLE_ADMIN &&
-	    get_u32(row + G_RULES) & GROUPRULES_SEND)
+	if (s->cls == CLASS_MESSAGE && role < GROUP_ROLE_ADMIN && row->rules & GROUPRULES_SEND)
 		return ST_ROLE;
-	if (s->group_epoch != get_u32(row + G_EPOCH)) {
-		r->group_epoch = get_u32(row + G_EPOCH);
+	if (s->group_epoch != row->epoch) {
+		r->group_epoch = row->epoch;
 		return ST_GROUP_EPOCH;
 	}
 	return ST_OK;
@@ -53,10 +52,9 @@ int chat_group_check_send(struct fsm *m, const struct cmd_send *s, struct send_r
 
 uint64_t chat_group_next_sequence(struct fsm *m, uint64_t group)
 {
-	uint8_t *row = group_row(m, group);
-	uint64_t n = get_u64(row + G_LAST_N) + 1;
+	struct group_row *row = group_row(m, group);
+	uint64_t n = ++row->last_n;
 
-	put_u64(row + G_LAST_N, n);
 	row_dirty(m->store, row);
 	return n;
 }
@@ -120,10 +118,10 @@ static const int statuses[] = {
 static int load_state(struct fsm *m, uint64_t group, struct groupstate *s, struct err *e)
 {
 	uint32_t len;
-	const uint8_t *row = row_get_id(m->store, T_GROUP, group, &len);
+	const struct group_row *row = row_get_id(m->store, T_GROUP, group, &len);
 
 	memset(s, 0, sizeof *s);
-	return row && groupstate_decode(s, row + GROUP_ROW, len - GROUP_ROW, e) ?
+	return row && groupstate_decode(s, row->state, len - sizeof *row, e) ?
 		       err_wrap(e, "shard %u", m->shard) :
 		       0;
 }
@@ -132,15 +130,15 @@ static void save_state(struct fsm *m, const struct groupstate *s)
 {
 	bool first = !group_row(m, s->group);
 	struct buf b = BUF_INIT;
-	uint8_t *row;
+	struct group_row *row;
 
 	groupstate_encode(&b, s);
-	row = row_put_id(m->store, T_GROUP, s->group, GROUP_ROW + (uint32_t)b.len);
-	memcpy(row + GROUP_ROW, b.data, b.len);
-	put_u32(row + G_EPOCH, s->epoch);
-	put_u32(row + G_RULES, s->rules);
+	row = row_put_id(m->store, T_GROUP, s->group, sizeof *row + (uint32_t)b.len);
+	memcpy(row->state, b.data, b.len);
+	row->epoch = s->epoch;
+	row->rules = s->rules;
 	if (first)
-		put_u64(row + G_CREATED, m->time_ms);
+		row->created_ms = m->time_ms;
 	buf_release(&b);
 }
 
@@ -151,9 +149,9 @@ static int commit_change(struct fsm *m, const struct groupstate *s, const struct
 {
 	uint64_t offset = store_meta(m->store)->next_offset + m->n_recs;
 	uint8_t key[12], *row;
+	const struct group_row *group = group_row(m, s->group);
 
-	row = group_row(m, s->group);
-	if (!group_members_update(m, s, offset, row ? get_u64(row + G_LAST_N) + 1 : 1))
+	if (!group_members_update(m, s, offset, group ? group->last_n + 1 : 1))
 		return ST_GROUP_BUSY;
 	save_state(m, s);
 	row = row_put(m->store, T_GROUP_CHANGE, key, change_key(key, s->group, s->epoch),
@@ -258,13 +256,13 @@ static bool is_visible(struct fsm *m, uint64_t group, uint64_t account)
 
 OP_HANDLER(chat_get_group)
 {
-	const uint8_t *row;
+	const struct group_row *row;
 	uint32_t len;
 
 	if (!is_visible(m, req->group, req->requester))
 		return ST_NOT_FOUND;
 	row = row_get_id(m->store, T_GROUP, req->group, &len);
-	res->state = bytes_of(row + GROUP_ROW, len - GROUP_ROW);
+	res->state = bytes_of(row->state, len - sizeof *row);
 	return ST_OK;
 }
 
@@ -275,7 +273,7 @@ OP_HANDLER(chat_get_changes)
 
 	if (!is_visible(m, req->group, req->requester))
 		return ST_NOT_FOUND;
-	last_epoch = get_u32(group_row(m, req->group) + G_EPOCH);
+	last_epoch = group_row(m, req->group)->epoch;
 	for (; epoch <= last_epoch && limit && out->len < QUERY_BYTES_MAX; epoch++, limit--) {
 		uint32_t len = 0;
 		const uint8_t *change = change_row(m, req->group, (uint32_t)epoch, &len);

@@ -5,13 +5,13 @@
 #include "services/chat/group.h"
 #include "services/service.h"
 
-enum group_row {
-	G_EPOCH = 0,	/* u32, group epoch */
-	G_RULES = 4,	/* u32, GROUPRULES_* */
-	G_LAST_N = 8,	/* u64, sequence number of the group's latest record */
-	G_CREATED = 16, /* u64, Unix ms */
-	GROUP_ROW = 24,
-};
+struct group_row {
+	uint32_t epoch;
+	uint32_t rules;	     /* GROUPRULES_* */
+	uint64_t last_n;     /* sequence number of the group's latest record */
+	uint64_t created_ms; /* Unix time */
+	uint8_t state[];     /* see groupstate_encode() */
+} PACKED;
 
 bool chat_group_exists(struct fsm *m, uint64_t group);
 

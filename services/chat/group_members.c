@@ -12,32 +12,31 @@
 #include "services/chat/group.h"
 #include "services/chat/group_fsm.h"
 
-enum member_entry {
-	GM_ACCOUNT = 0, /* u64 */
-	GM_SINCE = 8,	/* u64, start << 8 | role */
-	GM_UNTIL = 16,	/* u64, exclusive end offset; 0 for a current member */
-	MEMBER_SIZE = 24,
-};
+struct member_entry {
+	uint64_t account;
+	uint64_t since; /* start << 8 | role */
+	uint64_t until; /* exclusive end offset; 0 for a current member */
+} PACKED;
 #define START_IS_SEQUENCE (1ull << 55) /* the start is a sequence number, not an offset */
 
-static uint8_t *members_row(struct fsm *m, uint64_t group, uint32_t *n_entries)
+static struct member_entry *members_row(struct fsm *m, uint64_t group, uint32_t *n_entries)
 {
 	uint32_t len = 0;
-	uint8_t *row = row_get_id(m->store, T_GROUP_MEMBERS, group, &len);
+	struct member_entry *row = row_get_id(m->store, T_GROUP_MEMBERS, group, &len);
 
-	*n_entries = len / MEMBER_SIZE;
+	*n_entries = len / sizeof *row;
 	return row;
 }
 
 /* Returns the index of the account's first entry, or the index at which it would be inserted. */
-static uint32_t search_members(const uint8_t *row, uint32_t n_entries, uint64_t account)
+static uint32_t search_members(const struct member_entry *row, uint32_t n_entries, uint64_t account)
 {
 	uint32_t lo = 0, hi = n_entries;
 
 	while (lo < hi) {
 		uint32_t mid = (lo + hi) / 2;
 
-		if (get_u64(row + mid * MEMBER_SIZE + GM_ACCOUNT) < account)
+		if (row[mid].account < account)
 			lo = mid + 1;
 		else
 			hi = mid;
@@ -48,16 +47,12 @@ static uint32_t search_members(const uint8_t *row, uint32_t n_entries, uint64_t 
 unsigned group_member_role(struct fsm *m, uint64_t group, uint64_t account)
 {
 	uint32_t n_entries, i;
-	const uint8_t *row = members_row(m, group, &n_entries);
+	const struct member_entry *row = members_row(m, group, &n_entries);
 
-	for (i = search_members(row, n_entries, account); i < n_entries; i++) {
-		const uint8_t *entry = row + i * MEMBER_SIZE;
-
-		if (get_u64(entry + GM_ACCOUNT) != account)
-			break;
-		if (!get_u64(entry + GM_UNTIL))
-			return (unsigned)(get_u64(entry + GM_SINCE) & 0xff);
-	}
+	for (i = search_members(row, n_entries, account);
+	     i < n_entries && row[i].account == account; i++)
+		if (!row[i].until)
+			return (unsigned)(row[i].since & 0xff);
 	return 0;
 }
 
@@ -82,9 +77,10 @@ static uint64_t initial_offset(struct fsm *m, const struct record *rec)
 }
 
 /* `initial` is the result of initial_offset(). */
-static bool entry_covers(const uint8_t *entry, const struct record *rec, uint64_t initial)
+static bool entry_covers(const struct member_entry *entry, const struct record *rec,
+			 uint64_t initial)
 {
-	uint64_t start = get_u64(entry + GM_SINCE) >> 8, until = get_u64(entry + GM_UNTIL);
+	uint64_t start = entry->since >> 8, until = entry->until;
 
 	if (start & START_IS_SEQUENCE ? rec->n < start - START_IS_SEQUENCE : initial < start)
 		return false;
@@ -96,16 +92,12 @@ bool group_member_received(struct fsm *m, uint64_t account, const struct record 
 {
 	uint64_t initial = initial_offset(m, rec);
 	uint32_t n_entries, i;
-	const uint8_t *row = members_row(m, rec->key, &n_entries);
+	const struct member_entry *row = members_row(m, rec->key, &n_entries);
 
-	for (i = search_members(row, n_entries, account); i < n_entries; i++) {
-		const uint8_t *entry = row + i * MEMBER_SIZE;
-
-		if (get_u64(entry + GM_ACCOUNT) != account)
-			break;
-		if (entry_covers(entry, rec, initial))
+	for (i = search_members(row, n_entries, account);
+	     i < n_entries && row[i].account == account; i++)
+		if (entry_covers(&row[i], rec, initial))
 			return true;
-	}
 	return false;
 }
 
@@ -113,19 +105,19 @@ unsigned chat_group_recipients(struct fsm *m, const struct record *rec, uint64_t
 {
 	uint64_t initial = initial_offset(m, rec);
 	uint32_t n_entries, i;
-	const uint8_t *row = members_row(m, rec->key, &n_entries);
+	const struct member_entry *row = members_row(m, rec->key, &n_entries);
 	unsigned n_recipients = 0;
 
 	if (!row && chat_group_exists(m, rec->key)) /* even an empty group has the row */
 		store_report_missing_row(m->store, T_GROUP_MEMBERS);
 	for (i = 0; row && i < n_entries; i++) {
-		const uint8_t *entry = row + i * MEMBER_SIZE;
-		uint64_t until = get_u64(entry + GM_UNTIL);
+		const struct member_entry *entry = &row[i];
+		uint64_t until = entry->until;
 
 		if (!entry_covers(entry, rec, initial))
 			continue;
 		AN(n_recipients < 2 * CHAT_MEMBERS_MAX);
-		members[n_recipients++] = get_u64(entry + GM_ACCOUNT) |
+		members[n_recipients++] = entry->account |
 					  (until == rec->offset + 1 ? CHAT_LEAVES : 0);
 	}
 	return n_recipients;
@@ -153,13 +145,13 @@ bool group_members_update(struct fsm *m, const struct groupstate *state, uint64_
 	uint64_t fanout_done = fanout_completed_offset(m);
 	struct buf b = BUF_INIT;
 	uint32_t old_n, old_i = 0;
-	const uint8_t *old = members_row(m, state->group, &old_n);
+	const struct member_entry *old = members_row(m, state->group, &old_n);
 	unsigned new_i = 0;
 	bool fits;
 
 	while (old_i < old_n || new_i < state->n) {
-		const uint8_t *entry = old_i < old_n ? old + old_i * MEMBER_SIZE : NULL;
-		uint64_t account = entry ? get_u64(entry + GM_ACCOUNT) : UINT64_MAX;
+		const struct member_entry *entry = old_i < old_n ? &old[old_i] : NULL;
+		uint64_t account = entry ? entry->account : UINT64_MAX;
 		uint64_t since, until;
 
 		if (!entry ||
@@ -169,8 +161,8 @@ bool group_members_update(struct fsm *m, const struct groupstate *state, uint64_
 			new_i++;
 			continue;
 		}
-		since = get_u64(entry + GM_SINCE);
-		until = get_u64(entry + GM_UNTIL);
+		since = entry->since;
+		until = entry->until;
 		old_i++;
 		if (until) { /* a former membership */
 			if (until > fanout_done)
@@ -182,7 +174,7 @@ bool group_members_update(struct fsm *m, const struct groupstate *state, uint64_
 			write_member(&b, account, since, offset + 1);
 		}
 	}
-	fits = b.len <= 2 * CHAT_MEMBERS_MAX * MEMBER_SIZE;
+	fits = b.len <= 2 * CHAT_MEMBERS_MAX * sizeof *old;
 	if (fits) {
 		uint8_t *row = row_put_id(m->store, T_GROUP_MEMBERS, state->group, (uint32_t)b.len);
 
@@ -196,8 +188,10 @@ bool group_members_update(struct fsm *m, const struct groupstate *state, uint64_
 /* This shard fans out all records that former members still have to receive. */
 void group_members_export(struct fsm *m, const struct moved_row *row, struct buf *value)
 {
+	const struct member_entry *entries = (const void *)row->value;
+
 	(void)m;
-	for (uint32_t at = 0; at < row->len; at += MEMBER_SIZE)
-		if (!get_u64(row->value + at + GM_UNTIL))
-			buf_put(value, row->value + at, MEMBER_SIZE);
+	for (uint32_t i = 0; i < row->len / sizeof *entries; i++)
+		if (!entries[i].until)
+			buf_put(value, &entries[i], sizeof *entries);
 }

@@ -73,8 +73,8 @@ static bool reaches_limit(struct usage used, enum mailbox_pool pool)
 
 static bool pool_is_full(struct fsm *m, uint64_t account, enum mailbox_pool pool)
 {
-	const uint8_t *row = account_get_row(m, account);
-	uint64_t floor = get_u64(row + A_FLOOR), total = get_u64(row + A_LAST_N) - floor;
+	const struct account_row *row = account_get_row(m, account);
+	uint64_t floor = row->floor, total = row->last_n - floor;
 	uint64_t limit = MAILBOX_RECORDS_MAX;
 	unsigned other;
 
@@ -134,19 +134,18 @@ static void extend_run(uint8_t *run, uint64_t n, uint32_t bytes)
 }
 
 /* `row` is the account's row. */
-static void set_last_number(struct fsm *m, uint8_t *row, uint64_t n)
+static void set_last_number(struct fsm *m, struct account_row *row, uint64_t n)
 {
-	put_u64(row + A_LAST_N, n);
+	row->last_n = n;
 	row_dirty(m->store, row);
-	services_record_appended(m, get_u32(row + A_FLAGS),
-				 store_meta(m->store)->next_offset + m->n_recs);
+	services_record_appended(m, row->flags, store_meta(m->store)->next_offset + m->n_recs);
 }
 
 /* Counts the record that the caller is about to append, and returns its inbox number. */
 uint64_t mailbox_append(struct fsm *m, uint64_t account, enum mailbox_pool pool, uint32_t bytes)
 {
-	uint8_t *row = account_get_row(m, account);
-	uint64_t n = get_u64(row + A_LAST_N) + 1, floor = get_u64(row + A_FLOOR);
+	struct account_row *row = account_get_row(m, account);
+	uint64_t n = row->last_n + 1, floor = row->floor;
 
 	set_last_number(m, row, n);
 	if (pool != POOL_CONTACTS)
@@ -156,8 +155,9 @@ uint64_t mailbox_append(struct fsm *m, uint64_t account, enum mailbox_pool pool,
 
 uint64_t mailbox_try_append_copy(struct fsm *m, uint64_t account, uint32_t bytes)
 {
-	uint8_t *row = account_get_row(m, account), *runs;
-	uint64_t n = get_u64(row + A_LAST_N) + 1, floor = get_u64(row + A_FLOOR);
+	struct account_row *row = account_get_row(m, account);
+	uint8_t *runs;
+	uint64_t n = row->last_n + 1, floor = row->floor;
 	uint32_t len;
 
 	if (n - floor > MAILBOX_RECORDS_MAX)
@@ -182,27 +182,27 @@ uint64_t mailbox_try_append_copy(struct fsm *m, uint64_t account, uint32_t bytes
  * error.
  *
  * Finding the oldest retained record may read from disk, so it is done at most once per trim. For
- * this, the bits of A_FLAGS from ACCOUNT_TRIMS_SHIFT upward hold the shard's trim count at the
+ * this, the bits of `flags` from ACCOUNT_TRIMS_SHIFT upward hold the shard's trim count at the
  * previous call. The bits below are the ACCOUNT_* flags. */
 int account_skip_trimmed(struct fsm *m, uint64_t account, struct err *e)
 {
 	uint32_t shifted_trims = (uint32_t)fsm_trim_count(m) << ACCOUNT_TRIMS_SHIFT, flags;
 	uint64_t oldest_retained, inbox_floor;
-	uint8_t *row;
+	struct account_row *row;
 	int rv;
 
 	row = account_get_row(m, account);
-	flags = get_u32(row + A_FLAGS);
-	inbox_floor = get_u64(row + A_FLOOR);
+	flags = row->flags;
+	inbox_floor = row->floor;
 	if (flags >> ACCOUNT_TRIMS_SHIFT == shifted_trims >> ACCOUNT_TRIMS_SHIFT)
 		return 0; /* no trim since the previous call */
 	rv = store_key_oldest(m->store, account, inbox_floor + 1, &oldest_retained, e);
 	if (rv)
 		return rv;
 	row = account_get_row(m, account);
-	put_u32(row + A_FLAGS, (flags & ((1u << ACCOUNT_TRIMS_SHIFT) - 1)) | shifted_trims);
+	row->flags = (flags & ((1u << ACCOUNT_TRIMS_SHIFT) - 1)) | shifted_trims;
 	if (oldest_retained - 1 > inbox_floor)
-		put_u64(row + A_FLOOR, oldest_retained - 1);
+		row->floor = oldest_retained - 1;
 	row_dirty(m->store, row);
 	return 0;
 }

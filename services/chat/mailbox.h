@@ -40,7 +40,7 @@ uint64_t mailbox_append(struct fsm *m, uint64_t account, enum mailbox_pool pool,
  * full. */
 uint64_t mailbox_try_append_copy(struct fsm *m, uint64_t account, uint32_t bytes);
 
-/* Raises A_FLOOR past trimmed records, so that they no longer count as unacknowledged. */
+/* Raises `floor` past trimmed records, so that they no longer count as unacknowledged. */
 int account_skip_trimmed(struct fsm *m, uint64_t account, struct err *e);
 
 #endif

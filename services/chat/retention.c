@@ -4,7 +4,7 @@
  * calls chat_retention to classify each record, and to save the acknowledgements that retried
  * sends may still need.
  *
- * An account's inbox numbers its records from 1 (the field `n`). The inbox floor (A_FLOOR) is the
+ * An account's inbox numbers its records from 1 (the field `n`). The inbox floor (`floor`) is the
  * number up to which every record has been acknowledged by all of the account's devices, or
  * trimmed. Records up to the floor may be deleted before their TTL expires.
  *
@@ -85,7 +85,7 @@ enum retain_verdict chat_classify_record(struct fsm *m, const struct record_summ
 					 uint64_t now_ms, uint64_t ttl_ms)
 {
 	uint64_t fanout_start, fanout_end;
-	const uint8_t *row;
+	const struct account_row *row;
 	enum retain_verdict verdict;
 	bool expired;
 
@@ -110,11 +110,11 @@ enum retain_verdict chat_classify_record(struct fsm *m, const struct record_summ
 		account_get_device_row(m, record->key, 1);
 		return expired && !store_check(m->store, NULL) ? VERDICT_DEAD : VERDICT_LIVE;
 	}
-	if (get_u32(row + A_FLAGS) & ACCOUNT_HELD)
+	if (row->flags & ACCOUNT_HELD)
 		return VERDICT_HELD;
-	if (get_u32(row + A_FLAGS) & ACCOUNT_ERASED)
+	if (row->flags & ACCOUNT_ERASED)
 		return VERDICT_ERASED;
-	return expired || record->n <= get_u64(row + A_FLOOR) ? VERDICT_DEAD : VERDICT_LIVE;
+	return expired || record->n <= row->floor ? VERDICT_DEAD : VERDICT_LIVE;
 }
 
 /* Records that still await fan-out must stay in the log. */

@@ -237,7 +237,7 @@ static int admit_to_mailbox(struct fsm *m, const struct cmd_send *s, uint64_t *i
 		r->status = admit_to_group(m, s, inbox_seq, r);
 		return 0;
 	}
-	account_flags = get_u32(account_get_row(m, s->to) + A_FLAGS);
+	account_flags = account_get_row(m, s->to)->flags;
 	if (account_flags & ACCOUNT_HAS_DEVICE_LIST)
 		r->status = device_list_check_send(m, s);
 	if (r->status)
@@ -289,8 +289,9 @@ int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint8_t nonce
 		return apply_moved_send(m, s, r, e);
 	/* An unknown group is rejected later, with ST_NOT_MEMBER. */
 	if (!chat_is_group(s->to)) {
-		row = account_get_row(m, s->to);
-		recipient_exists = row && !(get_u32(row + A_FLAGS) & ACCOUNT_ERASED);
+		const struct account_row *account = account_get_row(m, s->to);
+
+		recipient_exists = account && !(account->flags & ACCOUNT_ERASED);
 	}
 	dedupe_key(key, s->from, s->device, s->seq);
 	row = row_get(m->store, T_DEDUPE, key, DEDUPE_KEY, &len);

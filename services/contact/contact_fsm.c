@@ -3,8 +3,7 @@
  * Every send checks the recipient's contacts, so they are kept sorted in a single row. The
  * profile and the account state are handled in encrypted_state.c.
  *
- * The row is a header of CONTACTS_ROW bytes, followed by entries of (account u64, flags u32). The
- * list and the settings each have a version, which a change can require (as with If-Match).
+ * The list and the settings each have a version, which a change can require (as with If-Match).
  * An account without the row accepts every sender (SETTING_OPEN). */
 #include "services/contact/contact_fsm.h"
 #include "base/assert.h"
@@ -13,19 +12,19 @@
 #include "services/contact/invitation.h"
 #include "services/events.h"
 
-static uint8_t *get_contacts_row(struct fsm *m, uint64_t account, uint32_t *len)
+static struct contacts_row *get_contacts_row(struct fsm *m, uint64_t account, uint32_t *len)
 {
 	return row_get_id(m->store, T_CONTACTS, account, len);
 }
 
 /* Returns the index at which `other` is stored or would be inserted. */
-static uint32_t search_contacts(const uint8_t *row, uint64_t other, bool *found)
+static uint32_t search_contacts(const struct contacts_row *row, uint64_t other, bool *found)
 {
-	uint32_t low = 0, high = get_u32(row + CR_COUNT);
+	uint32_t low = 0, high = row->count;
 
 	while (low < high) {
 		uint32_t mid = (low + high) / 2;
-		uint64_t account = get_u64(row + CONTACTS_ROW + mid * CONTACT_SIZE);
+		uint64_t account = row->entries[mid].account;
 
 		if (account == other) {
 			*found = true;
@@ -40,18 +39,18 @@ static uint32_t search_contacts(const uint8_t *row, uint64_t other, bool *found)
 	return low;
 }
 
-static uint32_t contact_flags(const uint8_t *row, uint64_t other)
+static uint32_t contact_flags(const struct contacts_row *row, uint64_t other)
 {
 	bool found;
 	uint32_t i = search_contacts(row, other, &found);
 
-	return found ? get_u32(row + CONTACTS_ROW + i * CONTACT_SIZE + 8) : 0;
+	return found ? row->entries[i].flags : 0;
 }
 
 bool contact_is_blocked(struct fsm *m, uint64_t account, uint64_t other)
 {
 	uint32_t len;
-	const uint8_t *row = get_contacts_row(m, account, &len);
+	const struct contacts_row *row = get_contacts_row(m, account, &len);
 
 	return row && contact_flags(row, other) & CONTACT_BLOCKED;
 }
@@ -62,26 +61,24 @@ uint32_t contact_lookup(struct fsm *m, uint64_t account, uint64_t other, uint32_
 			uint64_t *seen_ms)
 {
 	uint32_t len;
-	const uint8_t *row = get_contacts_row(m, account, &len);
+	const struct contacts_row *row = get_contacts_row(m, account, &len);
 
-	*settings = row ? get_u32(row + CR_SETTINGS) : SETTING_OPEN;
-	*seen_ms = row ? get_u64(row + CR_SEEN) : 0;
+	*settings = row ? row->settings : SETTING_OPEN;
+	*seen_ms = row ? row->seen_ms : 0;
 	return row ? contact_flags(row, other) : 0;
 }
 
-uint8_t *contact_ensure_row(struct fsm *m, uint64_t account, uint32_t *len)
+struct contacts_row *contact_ensure_row(struct fsm *m, uint64_t account, uint32_t *len)
 {
-	uint8_t *row = get_contacts_row(m, account, len);
+	struct contacts_row *row = get_contacts_row(m, account, len);
 
 	if (row)
 		return row;
-	row = account_get_row(m, account);
-	put_u32(row + A_FLAGS, get_u32(row + A_FLAGS) | ACCOUNT_HAS_CONTACTS);
-	row_dirty(m->store, row);
-	*len = CONTACTS_ROW + 4 * CONTACT_SIZE;
+	account_set_flag(m, account, ACCOUNT_HAS_CONTACTS, true);
+	*len = sizeof *row + 4 * CONTACT_SIZE;
 	row = row_put_id(m->store, T_CONTACTS, account, *len);
-	put_u64(row + CR_VERSION, 1);
-	put_u64(row + CR_SETTINGS_VERSION, 1);
+	row->version = 1;
+	row->settings_version = 1;
 	return row;
 }
 
@@ -89,14 +86,15 @@ uint8_t *contact_ensure_row(struct fsm *m, uint64_t account, uint32_t *len)
 static int set_contact_flags(struct fsm *m, uint64_t account, uint64_t other, uint32_t flags)
 {
 	uint32_t len, count, accepted, i;
-	uint8_t *row = contact_ensure_row(m, account, &len), *entry;
+	struct contacts_row *row = contact_ensure_row(m, account, &len);
+	struct contact_entry *entry;
 	bool found;
 
-	count = get_u32(row + CR_COUNT);
-	accepted = get_u32(row + CR_ACCEPTED);
+	count = row->count;
+	accepted = row->accepted;
 	i = search_contacts(row, other, &found);
-	entry = row + CONTACTS_ROW + i * CONTACT_SIZE;
-	if (found && get_u32(entry + 8) & CONTACT_ACCEPTED)
+	entry = &row->entries[i];
+	if (found && entry->flags & CONTACT_ACCEPTED)
 		accepted--;
 	if (flags & CONTACT_ACCEPTED)
 		accepted++;
@@ -104,25 +102,24 @@ static int set_contact_flags(struct fsm *m, uint64_t account, uint64_t other, ui
 		      (flags & CONTACT_ACCEPTED && accepted > CONTACTS_ACCEPTED_MAX)))
 		return ST_CONTACTS_FULL;
 	if (!found && flags) {
-		if (CONTACTS_ROW + (count + 1) * CONTACT_SIZE > len) {
+		if (sizeof *row + (count + 1) * CONTACT_SIZE > len) {
 			len = count * 2 < CONTACTS_MAX ? count * 2 : CONTACTS_MAX;
 			row = row_put_id(m->store, T_CONTACTS, account,
-					 CONTACTS_ROW + len * CONTACT_SIZE);
-			entry = row + CONTACTS_ROW + i * CONTACT_SIZE;
+					 sizeof *row + len * CONTACT_SIZE);
+			entry = &row->entries[i];
 		}
-		memmove(entry + CONTACT_SIZE, entry, (count - i) * CONTACT_SIZE);
-		put_u64(entry, other);
+		memmove(entry + 1, entry, (count - i) * CONTACT_SIZE);
 		count++;
 	} else if (found && !flags) {
 		count--;
-		memmove(entry, entry + CONTACT_SIZE, (count - i) * CONTACT_SIZE);
+		memmove(entry, entry + 1, (count - i) * CONTACT_SIZE);
 	}
 	if (flags)
-		put_u32(entry + 8, flags);
-	put_u32(row + CR_COUNT, count);
-	put_u32(row + CR_ACCEPTED, accepted);
+		*entry = (struct contact_entry){ other, flags };
+	row->count = count;
+	row->accepted = accepted;
 	fsm_raise(m, EVENT_PRESENCE, account);
-	put_u64(row + CR_VERSION, get_u64(row + CR_VERSION) + 1);
+	row->version++;
 	row_dirty(m->store, row);
 	return ST_OK;
 }
@@ -133,22 +130,18 @@ static int set_contact_flags(struct fsm *m, uint64_t account, uint64_t other, ui
 void contact_reset_account(struct fsm *m, uint64_t account)
 {
 	uint32_t len, i, kept = 0, count;
-	uint8_t *row = contact_ensure_row(m, account, &len);
+	struct contacts_row *row = contact_ensure_row(m, account, &len);
 
-	count = get_u32(row + CR_COUNT);
-	for (i = 0; i < count; i++) {
-		uint8_t *entry = row + CONTACTS_ROW + i * CONTACT_SIZE;
-
-		if (get_u32(entry + 8) & CONTACT_BLOCKED) {
-			memmove(row + CONTACTS_ROW + kept * CONTACT_SIZE, entry, CONTACT_SIZE);
-			put_u32(row + CONTACTS_ROW + kept++ * CONTACT_SIZE + 8, CONTACT_BLOCKED);
-		}
-	}
-	put_u32(row + CR_COUNT, kept);
-	put_u32(row + CR_ACCEPTED, 0);
-	put_u64(row + CR_SEEN, 0);
+	count = row->count;
+	for (i = 0; i < count; i++)
+		if (row->entries[i].flags & CONTACT_BLOCKED)
+			row->entries[kept++] = (struct contact_entry){ row->entries[i].account,
+								       CONTACT_BLOCKED };
+	row->count = kept;
+	row->accepted = 0;
+	row->seen_ms = 0;
 	fsm_raise(m, EVENT_PRESENCE, account);
-	put_u64(row + CR_VERSION, get_u64(row + CR_VERSION) + (count > 0));
+	row->version += (count > 0);
 	row_dirty(m->store, row);
 	encrypted_state_clear(m, account);
 }
@@ -168,7 +161,7 @@ static void on_account_erased(struct fsm *m, uint64_t account)
 OP_HANDLER(contact_auto_accept)
 {
 	uint32_t len;
-	const uint8_t *row = get_contacts_row(m, req->caller.account, &len);
+	const struct contacts_row *row = get_contacts_row(m, req->caller.account, &len);
 
 	if (req->other == req->caller.account)
 		return ST_BAD_REQUEST;
@@ -184,12 +177,12 @@ OP_HANDLER(contact_auto_accept)
 OP_HANDLER(contact_set)
 {
 	uint32_t len;
-	const uint8_t *row = get_contacts_row(m, req->caller.account, &len);
+	const struct contacts_row *row = get_contacts_row(m, req->caller.account, &len);
 	int st = ST_OK;
 
 	if (req->other == req->caller.account)
 		return ST_BAD_REQUEST;
-	res->version = row ? get_u64(row + CR_VERSION) : 0;
+	res->version = row ? row->version : 0;
 	if ((row ? contact_flags(row, req->other) : 0) == req->flags)
 		res->dup = true; /* a retry must not fail the version check */
 	else if (!contact_version_matches(req->expect, res->version, row != NULL))
@@ -197,24 +190,24 @@ OP_HANDLER(contact_set)
 	else
 		st = set_contact_flags(m, req->caller.account, req->other, req->flags);
 	row = get_contacts_row(m, req->caller.account, &len);
-	res->version = row ? get_u64(row + CR_VERSION) : 0;
+	res->version = row ? row->version : 0;
 	return st;
 }
 
 OP_HANDLER(contact_set_settings)
 {
 	uint32_t len;
-	uint8_t *row = get_contacts_row(m, req->caller.account, &len);
+	struct contacts_row *row = get_contacts_row(m, req->caller.account, &len);
 
-	res->version = row ? get_u64(row + CR_SETTINGS_VERSION) : 0;
-	if (row && get_u32(row + CR_SETTINGS) == req->settings)
+	res->version = row ? row->settings_version : 0;
+	if (row && row->settings == req->settings)
 		return ST_OK;
 	if (!contact_version_matches(req->expect, res->version, row != NULL))
 		return ST_IF_MATCH;
 	row = contact_ensure_row(m, req->caller.account, &len);
-	res->version = get_u64(row + CR_SETTINGS_VERSION) + 1;
-	put_u32(row + CR_SETTINGS, req->settings);
-	put_u64(row + CR_SETTINGS_VERSION, res->version);
+	res->version = row->settings_version + 1;
+	row->settings = req->settings;
+	row->settings_version = res->version;
 	fsm_raise(m, EVENT_PRESENCE, req->caller.account);
 	row_dirty(m->store, row);
 	return ST_OK;
@@ -223,11 +216,11 @@ OP_HANDLER(contact_set_settings)
 OP_HANDLER(contact_mark_seen)
 {
 	uint32_t len;
-	uint8_t *row = get_contacts_row(m, req->caller.account, &len);
+	struct contacts_row *row = get_contacts_row(m, req->caller.account, &len);
 
 	if (!row)
 		return ST_NOT_FOUND;
-	put_u64(row + CR_SEEN, get_u32(row + CR_SETTINGS) & SETTING_HIDE_PRESENCE ? 0 : m->time_ms);
+	row->seen_ms = row->settings & SETTING_HIDE_PRESENCE ? 0 : m->time_ms;
 	fsm_raise(m, EVENT_PRESENCE, req->caller.account);
 	row_dirty(m->store, row);
 	return ST_OK;
@@ -236,22 +229,21 @@ OP_HANDLER(contact_mark_seen)
 OP_HANDLER(contact_get_settings)
 {
 	uint32_t len;
-	const uint8_t *row = get_contacts_row(m, req->caller.account, &len);
+	const struct contacts_row *row = get_contacts_row(m, req->caller.account, &len);
 
-	res->version = row ? get_u64(row + CR_SETTINGS_VERSION) : 0;
-	res->settings = row ? get_u32(row + CR_SETTINGS) : SETTING_OPEN;
+	res->version = row ? row->settings_version : 0;
+	res->settings = row ? row->settings : SETTING_OPEN;
 	return ST_OK;
 }
 
 OP_HANDLER(contact_get_all)
 {
 	uint32_t len;
-	const uint8_t *row = get_contacts_row(m, req->caller.account, &len);
+	const struct contacts_row *row = get_contacts_row(m, req->caller.account, &len);
 
 	if (row) {
-		res->version = get_u64(row + CR_VERSION);
-		res->contacts = bytes_of(row + CONTACTS_ROW,
-					 get_u32(row + CR_COUNT) * CONTACT_SIZE);
+		res->version = row->version;
+		res->contacts = bytes_of(row->entries, row->count * CONTACT_SIZE);
 	}
 	return ST_OK;
 }

@@ -1,20 +1,25 @@
-/* An account's contacts and settings in the state machine. The enum gives byte offsets,
- * followed by the size of the fixed part. */
+/* An account's contacts and settings in the state machine. */
 #ifndef QUIPU_SERVICES_CONTACT_CONTACT_FSM_H
 #define QUIPU_SERVICES_CONTACT_CONTACT_FSM_H
 
 #include "services/contact/contact.h"
 
-enum contacts_row {
-	CR_VERSION = 0,		 /* u64, version of the contact list */
-	CR_SETTINGS_VERSION = 8, /* u64 */
-	CR_SEEN = 16,		 /* u64, last-seen time in Unix ms; 0 if unknown or hidden */
-	CR_SETTINGS = 24,	 /* u32, enum contact_setting */
-	CR_COUNT = 28,		 /* u32, number of contacts; they follow, sorted by ID */
-	CR_ACCEPTED = 32,	 /* u32, number of accepted contacts */
-	CONTACTS_ROW = 40,
-};
-_Static_assert(CONTACTS_ROW + CONTACTS_MAX * CONTACT_SIZE <= 60u << 10,
+struct contact_entry {
+	uint64_t account;
+	uint32_t flags; /* CONTACT_* */
+} PACKED;
+
+struct contacts_row {
+	uint64_t version; /* of the contact list */
+	uint64_t settings_version;
+	uint64_t seen_ms;  /* Unix time; 0 if unknown or hidden */
+	uint32_t settings; /* enum contact_setting */
+	uint32_t count;
+	uint32_t accepted; /* number of accepted contacts */
+	uint32_t zero;
+	struct contact_entry entries[]; /* sorted by account */
+} PACKED;
+_Static_assert(sizeof(struct contacts_row) + CONTACTS_MAX * CONTACT_SIZE <= 60u << 10,
 	       "the largest contact list must fit into one row");
 
 /* Returns true if the request's precondition holds for an object with the given version.
@@ -29,7 +34,7 @@ static inline bool contact_version_matches(uint64_t expect, uint64_t version, bo
 
 /* Returns the T_CONTACTS row of an existing account, and creates it if necessary. An account with a
  * profile or a state must have this row, or its erasure would skip them. */
-uint8_t *contact_ensure_row(struct fsm *m, uint64_t account, uint32_t *len);
+struct contacts_row *contact_ensure_row(struct fsm *m, uint64_t account, uint32_t *len);
 
 /* Returns the CONTACT_* flags (services/contact/contact.h) that `account` has set for `other`.
  * Also returns the account's settings and its last-seen time, in Unix milliseconds or 0. */

@@ -5,8 +5,8 @@
  * commit makes that slot the current one.
  *
  * A part is a chunk of at most CONTACT_PART_MAX bytes, which fits into one command. The client
- * identifies each upload by a random ID: SR_UPLOAD is the committed one, and SR_NEXT is the one in
- * progress. Both objects have a version, which a change can require. */
+ * identifies each upload by a random ID. Both objects have a version, which a change can
+ * require. */
 #include "services/contact/encrypted_state.h"
 #include "base/assert.h"
 #include "base/codec/big_endian.h"
@@ -14,14 +14,13 @@
 
 /* The account state is double-buffered: one slot holds the current parts while an upload fills
  * the other. */
-enum state_row {
-	SR_VERSION = 0, /* u64 */
-	SR_UPLOAD = 8,	/* u64, ID of the upload that produced the current state */
-	SR_NEXT = 16,	/* u64, ID of the upload in progress, or 0 */
-	SR_BYTES = 24,	/* u32, size of the current state; 0 if there is none */
-	SR_SLOT = 28,	/* u32, the current slot: 0 or 1 */
-	STATE_ROW = 32,
-};
+struct state_row {
+	uint64_t version;
+	uint64_t upload;      /* ID of the upload that produced the current state */
+	uint64_t next_upload; /* ID of the upload in progress, or 0 */
+	uint32_t size;	      /* of the current state; 0 if there is none */
+	uint32_t slot;	      /* the current slot: 0 or 1 */
+} PACKED;
 
 static int finish_change(struct fsm *m, uint64_t account)
 {
@@ -101,19 +100,20 @@ static void delete_parts(struct fsm *m, uint64_t account, uint32_t slot, uint64_
 OP_HANDLER(contact_upload_state)
 {
 	uint64_t account = req->caller.account;
-	uint8_t *row, key[10];
+	struct state_row *row;
+	uint8_t key[10];
 	uint32_t unused_slot;
 
 	row = row_get_id(m->store, T_ACCOUNT_STATE, account, NULL);
 	if (!row)
-		row = row_put_id(m->store, T_ACCOUNT_STATE, account, STATE_ROW);
-	if (get_u64(row + SR_UPLOAD) == req->upload)
+		row = row_put_id(m->store, T_ACCOUNT_STATE, account, sizeof *row);
+	if (row->upload == req->upload)
 		return ST_OK; /* a late retry of a committed upload */
-	unused_slot = !get_u32(row + SR_SLOT);
-	if (get_u64(row + SR_NEXT) != req->upload) {
+	unused_slot = !row->slot;
+	if (row->next_upload != req->upload) {
 		if (req->index)
 			return ST_CHANGED; /* another upload has started since */
-		put_u64(row + SR_NEXT, req->upload);
+		row->next_upload = req->upload;
 		row_dirty(m->store, row);
 		delete_parts(m, account, unused_slot, 0);
 	}
@@ -143,48 +143,49 @@ OP_HANDLER(contact_commit_state)
 {
 	uint64_t account = req->caller.account;
 	uint32_t old_slot;
-	uint8_t *row = row_get_id(m->store, T_ACCOUNT_STATE, account, NULL);
+	struct state_row *row = row_get_id(m->store, T_ACCOUNT_STATE, account, NULL);
 
 	if (req->size > CONTACT_STATE_MAX)
 		return ST_TOO_LARGE;
 	if (!row)
-		row = row_put_id(m->store, T_ACCOUNT_STATE, account, STATE_ROW);
-	res->version = get_u64(row + SR_VERSION);
-	if (get_u64(row + SR_UPLOAD) == req->upload)
+		row = row_put_id(m->store, T_ACCOUNT_STATE, account, sizeof *row);
+	res->version = row->version;
+	if (row->upload == req->upload)
 		return ST_OK; /* a retry */
-	if (!contact_version_matches(req->expect, res->version, get_u32(row + SR_BYTES)))
+	if (!contact_version_matches(req->expect, res->version, row->size))
 		return ST_IF_MATCH;
-	old_slot = get_u32(row + SR_SLOT);
-	if (req->size && get_u64(row + SR_NEXT) != req->upload)
+	old_slot = row->slot;
+	if (req->size && row->next_upload != req->upload)
 		return ST_CHANGED;
 	if (!parts_complete(m, account, !old_slot, req->size))
 		return ST_BAD_REQUEST;
 	delete_parts(m, account, old_slot, 0);
 	delete_parts(m, account, !old_slot, (req->size + CONTACT_PART_MAX - 1) / CONTACT_PART_MAX);
 	row = row_get_id(m->store, T_ACCOUNT_STATE, account, NULL);
-	put_u64(row + SR_VERSION, ++res->version);
-	put_u64(row + SR_UPLOAD, req->upload);
-	put_u64(row + SR_NEXT, 0);
-	put_u32(row + SR_BYTES, (uint32_t)req->size);
-	put_u32(row + SR_SLOT, !old_slot);
+	row->version = ++res->version;
+	row->upload = req->upload;
+	row->next_upload = 0;
+	row->size = (uint32_t)req->size;
+	row->slot = !old_slot;
 	row_dirty(m->store, row);
 	return finish_change(m, account);
 }
 
 OP_HANDLER(contact_get_state)
 {
-	uint32_t len, slot;
-	const uint8_t *row = row_get_id(m->store, T_ACCOUNT_STATE, req->caller.account, &len);
+	const uint8_t *part;
+	uint32_t len;
+	const struct state_row *row = row_get_id(m->store, T_ACCOUNT_STATE, req->caller.account,
+						 &len);
 
-	res->size = row ? get_u32(row + SR_BYTES) : 0;
+	res->size = row ? row->size : 0;
 	if (!res->size || req->index >= (res->size + CONTACT_PART_MAX - 1) / CONTACT_PART_MAX)
 		return ST_NOT_FOUND;
-	res->version = get_u64(row + SR_VERSION);
-	slot = get_u32(row + SR_SLOT);
-	row = part_row(m, req->caller.account, slot, req->index, &len);
-	if (!row) /* the store is corrupt */
+	res->version = row->version;
+	part = part_row(m, req->caller.account, row->slot, req->index, &len);
+	if (!part) /* the store is corrupt */
 		return ST_NOT_FOUND;
-	res->part = bytes_of(row, len);
+	res->part = bytes_of(part, len);
 	return ST_OK;
 }
 
@@ -192,20 +193,21 @@ OP_HANDLER(contact_get_state)
  * delayed update fails its version check. */
 void encrypted_state_clear(struct fsm *m, uint64_t account)
 {
-	uint8_t *row = row_get_id(m->store, T_PROFILE, account, NULL);
+	const uint8_t *profile = row_get_id(m->store, T_PROFILE, account, NULL);
+	struct state_row *row;
 
-	if (row) {
-		uint64_t version = get_u64(row) + 1;
+	if (profile) {
+		uint64_t version = get_u64(profile) + 1;
 
 		put_u64(row_put_id(m->store, T_PROFILE, account, 8), version);
 	}
 	row = row_get_id(m->store, T_ACCOUNT_STATE, account, NULL);
 	if (!row)
 		return;
-	put_u64(row + SR_VERSION, get_u64(row + SR_VERSION) + 1);
-	put_u64(row + SR_UPLOAD, 0);
-	put_u64(row + SR_NEXT, 0);
-	put_u32(row + SR_BYTES, 0);
+	row->version++;
+	row->upload = 0;
+	row->next_upload = 0;
+	row->size = 0;
 	row_dirty(m->store, row);
 	delete_parts(m, account, 0, 0);
 	delete_parts(m, account, 1, 0);

@@ -250,12 +250,12 @@ static bool filter_by_consent(struct fsm *m, const struct group_delivery *delive
  * account without a contact list accepts every group. */
 bool invitation_filter(struct fsm *m, const struct group_delivery *delivery, uint64_t *inviter)
 {
-	const uint8_t *row = account_get_row(m, delivery->account);
-	bool deliver = row && !(get_u32(row + A_FLAGS) & ACCOUNT_ERASED);
+	const struct account_row *row = account_get_row(m, delivery->account);
+	bool deliver = row && !(row->flags & ACCOUNT_ERASED);
 	size_t n_recs_before = m->n_recs;
 
 	*inviter = 0;
-	if (deliver && get_u32(row + A_FLAGS) & ACCOUNT_HAS_CONTACTS)
+	if (deliver && row->flags & ACCOUNT_HAS_CONTACTS)
 		deliver = filter_by_consent(m, delivery, inviter);
 	else if (delivery->is_event && !delivery->leaves)
 		accept_group(m, delivery->account, delivery->group);

@@ -34,8 +34,8 @@ static const struct table_rule *find_table_rule(const struct fsm *m, unsigned ta
 
 static enum retain_verdict key_verdict(struct fsm *m, uint64_t key)
 {
-	const uint8_t *row = account_get_row(m, key);
-	uint32_t flags = row ? get_u32(row + A_FLAGS) : 0;
+	const struct account_row *row = account_get_row(m, key);
+	uint32_t flags = row ? row->flags : 0;
 
 	if (flags & ACCOUNT_HELD)
 		return VERDICT_HELD;
@@ -44,9 +44,9 @@ static enum retain_verdict key_verdict(struct fsm *m, uint64_t key)
 
 static uint64_t key_floor(struct fsm *m, uint64_t key)
 {
-	const uint8_t *row = account_get_row(m, key);
+	const struct account_row *row = account_get_row(m, key);
 
-	return row ? get_u64(row + A_FLOOR) : 0;
+	return row ? row->floor : 0;
 }
 
 static void slots_changed(struct fsm *m, const struct slot_transfer *t)

@@ -84,41 +84,40 @@ static int check_devices_active(struct fsm *m, const struct devlist *l,
 
 static void store_list(struct fsm *m, const struct devlist *l, const uint8_t *p, uint32_t n)
 {
-	uint8_t key[12], *row;
+	uint8_t key[12];
+	struct list_summary *row;
 	uint32_t i, s;
 
 	row_set(m->store, T_DEVICE_LIST, key, device_list_key(key, l->account, l->epoch), p, n);
-	row = row_put_id(m->store, T_DEVICE_LIST_SUMMARY, l->account, LIST_SUMMARY_ROW);
-	memset(row, 0, LIST_SUMMARY_ROW);
-	put_u32(row + L_EPOCH, l->epoch);
-	put_u32(row + L_N, l->n);
-	memcpy(row + L_HASH, l->hash, SHA256_LEN);
+	row = row_put_id(m->store, T_DEVICE_LIST_SUMMARY, l->account, sizeof *row);
+	memset(row, 0, sizeof *row);
+	row->epoch = l->epoch;
+	row->n_devices = l->n;
+	memcpy(row->hash, l->hash, SHA256_LEN);
 	for (i = 0; i < l->n; i++) {
 		const struct devlist_device *d = &l->devices[i];
-		uint8_t *to = row + L_DEVICES + i * LISTED_DEVICE_SIZE;
+		struct listed_device *to = &row->devices[i];
 
-		put_u32(to + LD_NUMBER, d->device);
+		to->number = d->device;
 		for (s = 0; s < DEVLIST_SUITES_MAX; s++)
 			if (d->suites[s] < 8)
-				to[LD_SUITES] |= (uint8_t)(1u << d->suites[s]);
-		to[LD_SUITES] &= (uint8_t)~1u;
-		memcpy(to + LD_IDENTITY, d->identity, SIGN_PUBLIC_LEN);
+				to->suites |= (uint8_t)(1u << d->suites[s]);
+		to->suites &= (uint8_t)~1u;
+		memcpy(to->identity, d->identity, SIGN_PUBLIC_LEN);
 	}
-	row = account_get_row(m, l->account);
-	put_u32(row + A_FLAGS, get_u32(row + A_FLAGS) | ACCOUNT_HAS_DEVICE_LIST);
-	row_dirty(m->store, row);
+	account_set_flag(m, l->account, ACCOUNT_HAS_DEVICE_LIST, true);
 }
 
 /* The first list, and one that revokes a device, must succeed even over the storage quota. */
 static bool list_is_essential(struct fsm *m, const struct devlist *l)
 {
-	const uint8_t *row = device_list_summary(m, l->account);
+	const struct list_summary *row = device_list_summary(m, l->account);
 	uint32_t i;
 
-	for (i = 0; row && i < get_u32(row + L_N); i++)
-		if (row[L_DEVICES + i * LISTED_DEVICE_SIZE + LD_REMOVED])
+	for (i = 0; row && i < row->n_devices; i++)
+		if (row->devices[i].removed)
 			return true;
-	return !row || l->n < get_u32(row + L_N);
+	return !row || l->n < row->n_devices;
 }
 
 /* Charges a new list to the storage quota, including the permanent change that it causes in each
@@ -176,17 +175,17 @@ OP_HANDLER(keys_store_list)
 
 static void on_device_removed(struct fsm *m, uint64_t account, uint32_t device)
 {
-	uint8_t *row;
+	struct list_summary *row;
 	unsigned i;
 
 	prekey_pool_delete(m, account, device);
 	row = device_list_summary(m, account);
-	for (i = 0; row && i < get_u32(row + L_N); i++) {
-		uint8_t *d = row + L_DEVICES + i * LISTED_DEVICE_SIZE;
+	for (i = 0; row && i < row->n_devices; i++) {
+		struct listed_device *d = &row->devices[i];
 
-		if (get_u32(d + LD_NUMBER) != device)
+		if (d->number != device)
 			continue;
-		d[LD_REMOVED] = 1;
+		d->removed = 1;
 		row_dirty(m->store, row);
 	}
 }
@@ -194,7 +193,8 @@ static void on_device_removed(struct fsm *m, uint64_t account, uint32_t device)
 static void on_account_erased(struct fsm *m, uint64_t account)
 {
 	uint32_t epoch = device_list_epoch(m, account);
-	uint8_t key[12], *row;
+	uint8_t key[12];
+	struct account_row *row;
 
 	if (epoch)
 		keylog_publish(m, account, KEYS_EPOCH_ERASED, NULL);
@@ -203,7 +203,7 @@ static void on_account_erased(struct fsm *m, uint64_t account)
 	row_del_id(m->store, T_DEVICE_LIST_SUMMARY, account);
 	row_del_id(m->store, T_PREKEY_CLAIM_LIMIT, account);
 	row = account_get_row(m, account);
-	put_u32(row + A_FLAGS, get_u32(row + A_FLAGS) & ~ACCOUNT_HAS_DEVICE_LIST);
+	row->flags = row->flags & ~ACCOUNT_HAS_DEVICE_LIST;
 	row_dirty(m->store, row);
 }
 
@@ -249,7 +249,7 @@ static bool remove_extra_device(struct keys_mismatch *mismatch, uint32_t device)
 
 int device_list_check_send(struct fsm *m, const struct cmd_send *s)
 {
-	const uint8_t *row = device_list_summary(m, s->to);
+	const struct list_summary *row = device_list_summary(m, s->to);
 	struct keys_mismatch mismatch = { 0 };
 	uint32_t stale = 0, i;
 
@@ -257,13 +257,13 @@ int device_list_check_send(struct fsm *m, const struct cmd_send *s)
 		return ST_OK;
 	if (!read_addressed_devices(&mismatch, s))
 		return ST_BAD_REQUEST;
-	mismatch.list_epoch = get_u32(row + L_EPOCH);
+	mismatch.list_epoch = row->epoch;
 	mismatch.own = s->part;
-	for (i = 0; i < get_u32(row + L_N); i++) {
-		const uint8_t *d = row + L_DEVICES + i * LISTED_DEVICE_SIZE;
-		uint32_t device = get_u32(d + LD_NUMBER), k;
+	for (i = 0; i < row->n_devices; i++) {
+		const struct listed_device *d = &row->devices[i];
+		uint32_t device = d->number, k;
 
-		if (d[LD_REMOVED]) {
+		if (d->removed) {
 			for (k = 0; k < mismatch.n_extra; k++)
 				stale += mismatch.extra[k] == device;
 			continue;
@@ -303,7 +303,7 @@ OP_HANDLER(keys_check)
 {
 	for (size_t at = 0; at < req->known.len; at += KEYS_KNOWN_LEN) {
 		struct keys_changed latest = { .account = get_u64(req->known.data + at) };
-		const uint8_t *row;
+		const struct list_summary *row;
 
 		if (!fsm_key_readable(m, latest.account)) {
 			res->unchecked = (req->known.len - at) / KEYS_KNOWN_LEN;
@@ -311,8 +311,8 @@ OP_HANDLER(keys_check)
 		}
 		row = device_list_summary(m, latest.account);
 		if (row) {
-			latest.epoch = get_u32(row + L_EPOCH);
-			memcpy(latest.hash, row + L_HASH, SHA256_LEN);
+			latest.epoch = row->epoch;
+			memcpy(latest.hash, row->hash, SHA256_LEN);
 		}
 		if (!row || memcmp(latest.hash, req->known.data + at + 8, KEYS_KNOWN_LEN - 8))
 			keys_changed_put(&ctx->scratch, &latest);
@@ -323,26 +323,27 @@ OP_HANDLER(keys_check)
 
 static bool is_listed(struct fsm *m, uint64_t account, uint32_t device)
 {
-	const uint8_t *row = device_list_summary(m, account);
+	const struct list_summary *row = device_list_summary(m, account);
 	uint32_t i;
 
-	for (i = 0; row && i < get_u32(row + L_N); i++)
-		if (get_u32(row + L_DEVICES + i * LISTED_DEVICE_SIZE + LD_NUMBER) == device)
+	for (i = 0; row && i < row->n_devices; i++)
+		if (row->devices[i].number == device)
 			return true;
 	return false;
 }
 
 OP_HANDLER(keys_get_devices)
 {
-	const uint8_t *row = account_get_row(m, req->account), *list;
+	const struct account_row *row = account_get_row(m, req->account);
+	const uint8_t *list;
 	uint32_t numbers[DEVICES_MAX], len = 0, i;
 
-	if (!row || get_u32(row + A_FLAGS) & ACCOUNT_ERASED)
+	if (!row || row->flags & ACCOUNT_ERASED)
 		return ST_NOT_FOUND;
-	memcpy(numbers, row + A_DEVICES, sizeof numbers);
+	memcpy(numbers, row->devices, sizeof numbers);
 	for (i = 0; i < DEVICES_MAX; i++) {
 		struct keys_device d = { .device = numbers[i] };
-		const uint8_t *device_row;
+		const struct device_row *device_row;
 
 		if (!d.device)
 			continue;
@@ -350,8 +351,8 @@ OP_HANDLER(keys_get_devices)
 		device_row = account_get_device_row(m, req->account, d.device);
 		if (!device_row)
 			continue;
-		d.created_ms = get_u64(device_row + D_CREATED);
-		d.cursor = get_u64(device_row + D_CURSOR);
+		d.created_ms = device_row->created_ms;
+		d.cursor = device_row->cursor;
 		keys_device_put(&ctx->scratch, &d);
 	}
 	res->devices = buf_bytes(&ctx->scratch);
@@ -363,11 +364,10 @@ OP_HANDLER(keys_get_devices)
 
 OP_HANDLER(keys_log_enqueue)
 {
-	const uint8_t *row = account_get_row(m, req->account);
+	const struct account_row *row = account_get_row(m, req->account);
 
-	res->epoch = row && get_u32(row + A_FLAGS) & ACCOUNT_ERASED ?
-			     KEYS_EPOCH_ERASED :
-			     device_list_epoch(m, req->account);
+	res->epoch = row && row->flags & ACCOUNT_ERASED ? KEYS_EPOCH_ERASED :
+							  device_list_epoch(m, req->account);
 	if (res->epoch)
 		keylog_enqueue(m, req->account, res->epoch);
 	return ST_OK;

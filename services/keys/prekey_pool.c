@@ -1,13 +1,12 @@
 /* Stores the prekeys that a device publishes, and hands them out to senders.
  *
  * A device has two queues ("pools") of one-time prekeys: elliptic-curve keys, and post-quantum
- * KEM keys, which only the hybrid cipher suite uses. A claim consumes the oldest keys of each
- * device. The last KEYS_CLAIMS_KEPT claims are recorded, so a retry receives the same keys.
+ * KEM keys. A claim consumes the oldest keys of each device. The last KEYS_CLAIMS_KEPT claims are
+ * recorded, so a retry receives the same keys.
  *
  * Two token buckets, one per requester and one for all requesters, keep an attacker from
  * draining the pools. Their limits come from the gateway, inside the command. Without a token
- * or a one-time key, the hybrid suite falls back to the signed prekey and the last-resort KEM
- * key. The classic suite has no fallback. */
+ * or a one-time key, a claim falls back to the signed prekey and the last-resort KEM key. */
 #include "services/keys/prekey_pool.h"
 #include "base/codec/big_endian.h"
 #include "services/account/account_fsm.h"
@@ -16,6 +15,26 @@
 
 #define REQUESTERS_MAX 128 /* buckets stored per account */
 #define REQUESTER_SIZE 16  /* account u64, time at which its bucket is full u64 */
+
+/* The last-resort KEM key is stored like a third pool, but has no positions in the prekey row. */
+enum pool { POOL_CURVE = 0, POOL_KEM = 1, POOLS = 2, POOL_LAST_RESORT = 2 };
+
+struct recent_claim {
+	uint8_t token[KEYS_TOKEN_LEN]; /* the idempotency key */
+	uint64_t position[POOLS];      /* of the key, or POSITION_NONE */
+} PACKED;
+
+struct prekey_row {
+	uint32_t last_id[POOLS]; /* the highest ID ever published */
+	uint64_t notified_low;	 /* 1 if the device was notified that its prekeys are running out */
+	uint64_t first[POOLS];	 /* position of the next unclaimed key */
+	uint64_t end[POOLS];	 /* position after the last key */
+	uint64_t kept[POOLS];	 /* first position that is still stored */
+	uint64_t n_claims;	 /* that received a one-time key */
+	uint8_t signed_key[PREKEY_SIGNED_BYTES];      /* zeros if absent */
+	struct recent_claim claims[KEYS_CLAIMS_KEPT]; /* a ring */
+} PACKED;
+#define POSITION_NONE UINT64_MAX
 
 static const struct {
 	uint16_t len, per_row; /* len is the size of a key in bytes */
@@ -31,55 +50,36 @@ struct device_prekeys {
 	uint64_t account;
 	uint32_t device;
 	bool found;
-	uint8_t row[PREKEY_ROW];
+	struct prekey_row row;
 };
-
-static unsigned prekey_row_key(uint8_t key[12], const struct device_prekeys *c)
-{
-
-	put_be64(key, c->account);
-	put_be32(key + 8, c->device);
-	return 12;
-}
 
 static void load_prekeys(struct device_prekeys *c, struct fsm *m, uint64_t account, uint32_t device)
 {
 	uint8_t key[12];
-	const uint8_t *row;
+	const struct prekey_row *row;
 	uint32_t len;
 
 	c->m = m;
 	c->account = account;
 	c->device = device;
-	row = row_get(m->store, T_PREKEY, key, prekey_row_key(key, c), &len);
-	c->found = row && len == PREKEY_ROW;
-	if (c->found)
-		memcpy(c->row, row, PREKEY_ROW);
-	else
-		memset(c->row, 0, PREKEY_ROW);
+	row = row_get(m->store, T_PREKEY, key, account_device_key(key, c->account, c->device),
+		      &len);
+	c->found = row && len == sizeof c->row;
+	c->row = c->found ? *row : (struct prekey_row){ 0 };
 }
 
 static void save_prekeys(struct device_prekeys *c)
 {
 	uint8_t key[12];
 
-	row_set(c->m->store, T_PREKEY, key, prekey_row_key(key, c), c->row, PREKEY_ROW);
+	row_set(c->m->store, T_PREKEY, key, account_device_key(key, c->account, c->device), &c->row,
+		sizeof c->row);
 	c->found = true;
-}
-
-static uint64_t get_position(const struct device_prekeys *c, enum prekey_row field, unsigned pool)
-{
-	return get_u64(c->row + field + 8 * pool);
-}
-
-static void set_position(struct device_prekeys *c, enum prekey_row field, unsigned pool, uint64_t v)
-{
-	put_u64(c->row + field + 8 * pool, v);
 }
 
 static uint32_t pool_available(const struct device_prekeys *c, unsigned pool)
 {
-	return (uint32_t)(get_position(c, K_END, pool) - get_position(c, K_FIRST, pool));
+	return (uint32_t)(c->row.end[pool] - c->row.first[pool]);
 }
 
 #define POOL_KEY 21 /* length of a T_ONE_TIME_PREKEY row key */
@@ -87,7 +87,7 @@ static uint32_t pool_available(const struct device_prekeys *c, unsigned pool)
 static void pool_key(uint8_t key[POOL_KEY], const struct device_prekeys *c, unsigned pool,
 		     uint64_t row)
 {
-	prekey_row_key(key, c);
+	account_device_key(key, c->account, c->device);
 	key[12] = (uint8_t)pool;
 	put_be64(key + 13, row);
 }
@@ -112,7 +112,7 @@ static void pool_add(struct device_prekeys *c, unsigned pool, const struct buf *
 		     uint32_t more)
 {
 	unsigned per_row = pools[pool].per_row, len = pools[pool].len;
-	uint64_t position = get_position(c, K_END, pool);
+	uint64_t position = c->row.end[pool];
 	unsigned at = (unsigned)(position % per_row);
 	uint8_t key[POOL_KEY];
 
@@ -121,20 +121,20 @@ static void pool_add(struct device_prekeys *c, unsigned pool, const struct buf *
 	memcpy((uint8_t *)row_put(c->m->store, T_ONE_TIME_PREKEY, key, POOL_KEY, (more + 1) * len) +
 		       at * len,
 	       bytes->data, len);
-	set_position(c, K_END, pool, position + 1);
+	c->row.end[pool] = position + 1;
 }
 
 /* Deletes the rows that hold only keys before `position`. */
 static void pool_trim(struct device_prekeys *c, unsigned pool, uint64_t position)
 {
-	uint64_t row = get_position(c, K_KEPT, pool) / pools[pool].per_row;
+	uint64_t row = c->row.kept[pool] / pools[pool].per_row;
 	uint8_t key[POOL_KEY];
 
 	for (; row < position / pools[pool].per_row; row++) {
 		pool_key(key, c, pool, row);
 		row_del(c->m->store, T_ONE_TIME_PREKEY, key, POOL_KEY);
 	}
-	set_position(c, K_KEPT, pool, position);
+	c->row.kept[pool] = position;
 }
 
 void prekey_pool_delete(struct fsm *m, uint64_t account, uint32_t device)
@@ -148,38 +148,37 @@ void prekey_pool_delete(struct fsm *m, uint64_t account, uint32_t device)
 		return;
 	for (pool = 0; pool < POOLS; pool++) {
 		/* Round up to include the partly filled last row. */
-		pool_trim(&c, pool, get_position(&c, K_END, pool) + pools[pool].per_row - 1);
+		pool_trim(&c, pool, c.row.end[pool] + pools[pool].per_row - 1);
 	}
 	pool_key(key, &c, POOL_LAST_RESORT, 0);
 	row_del(m->store, T_ONE_TIME_PREKEY, key, POOL_KEY);
-	row_del(m->store, T_PREKEY, key, prekey_row_key(key, &c));
+	row_del(m->store, T_PREKEY, key, account_device_key(key, account, device));
 }
 
-static const uint8_t *listed_device(struct fsm *m, uint64_t account, uint32_t device)
+static const struct listed_device *listed_device(struct fsm *m, uint64_t account, uint32_t device)
 {
-	const uint8_t *row = device_list_summary(m, account);
+	const struct list_summary *row = device_list_summary(m, account);
 	uint32_t i;
 
-	for (i = 0; row && i < get_u32(row + L_N); i++) {
-		const uint8_t *d = row + L_DEVICES + i * LISTED_DEVICE_SIZE;
+	for (i = 0; row && i < row->n_devices; i++) {
+		const struct listed_device *d = &row->devices[i];
 
-		if (get_u32(d + LD_NUMBER) == device && !d[LD_REMOVED])
+		if (d->number == device && !d->removed)
 			return d;
 	}
 	return NULL;
 }
 
-/* KEM keys matter only if the device supports the hybrid suite. */
-static bool is_low(const struct device_prekeys *c, uint8_t suites)
+static bool is_low(const struct device_prekeys *c)
 {
 	return pool_available(c, POOL_CURVE) < KEYS_ONE_TIME_LOW ||
-	       (suites >> PREKEY_SUITE_HYBRID & 1 && pool_available(c, POOL_KEM) < KEYS_KEM_LOW);
+	       pool_available(c, POOL_KEM) < KEYS_KEM_LOW;
 }
 
 /* Keys at or below the highest known ID come from a repeated upload and are not counted. */
 static uint32_t count_new_curve_keys(const struct device_prekeys *c, const struct prekeys *k)
 {
-	uint32_t last = get_u32(c->row + K_ID), n = 0, i;
+	uint32_t last = c->row.last_id[POOL_CURVE], n = 0, i;
 
 	for (i = 0; i < k->n_one_time; i++)
 		n += k->one_time[i].id > last;
@@ -188,7 +187,7 @@ static uint32_t count_new_curve_keys(const struct device_prekeys *c, const struc
 
 static uint32_t count_new_kem_keys(const struct device_prekeys *c, const struct prekeys *k)
 {
-	uint32_t last = get_u32(c->row + K_ID + 4), n = 0, i;
+	uint32_t last = c->row.last_id[POOL_KEM], n = 0, i;
 
 	for (i = 0; i < k->n_kem; i++)
 		n += k->kem[i].kind == PREKEY_ONE_TIME && k->kem[i].id > last;
@@ -213,29 +212,26 @@ static void store_keys(struct device_prekeys *c, const struct prekeys *k, uint32
 	uint32_t i;
 
 	for (i = 0; i < k->n_signed; i++) {
-		uint8_t *to = c->row + K_SIGNED +
-			      (k->signed_keys[i].suite - 1u) * PREKEY_SIGNED_BYTES;
-
-		if (k->signed_keys[i].id < get_u32(to + 1))
+		if (k->signed_keys[i].id < get_u32(c->row.signed_key + 1))
 			continue; /* a delayed retry */
 		buf_clear(&b);
 		prekey_signed_put(&b, &k->signed_keys[i]);
-		memcpy(to, b.data, PREKEY_SIGNED_BYTES);
+		memcpy(c->row.signed_key, b.data, PREKEY_SIGNED_BYTES);
 	}
 	for (i = k->n_one_time - n_curve; i < k->n_one_time; i++) {
 		buf_clear(&b);
 		prekey_one_time_put(&b, &k->one_time[i]);
 		pool_add(c, POOL_CURVE, &b, k->n_one_time - i - 1);
-		put_u32(c->row + K_ID, k->one_time[i].id);
+		c->row.last_id[POOL_CURVE] = k->one_time[i].id;
 	}
 	for (i = 0; i < k->n_kem; i++) {
 		buf_clear(&b);
 		prekey_kem_put(&b, &k->kem[i]);
 		if (k->kem[i].kind == PREKEY_LAST_RESORT) {
 			store_last_resort_key(c, k->kem[i].id, &b);
-		} else if (k->kem[i].id > get_u32(c->row + K_ID + 4)) {
+		} else if (k->kem[i].id > c->row.last_id[POOL_KEM]) {
 			pool_add(c, POOL_KEM, &b, --n_kem);
-			put_u32(c->row + K_ID + 4, k->kem[i].id);
+			c->row.last_id[POOL_KEM] = k->kem[i].id;
 		}
 	}
 	buf_release(&b);
@@ -248,30 +244,30 @@ static struct keys_counts count_prekeys(struct device_prekeys *c)
 	return (struct keys_counts){
 		.one_time = pool_available(c, POOL_CURVE),
 		.kem = pool_available(c, POOL_KEM),
-		.one_time_id = get_u32(c->row + K_ID),
-		.kem_id = get_u32(c->row + K_ID + 4),
-		.classic = get_u32(c->row + K_SIGNED + 1),
-		.hybrid = get_u32(c->row + K_SIGNED + PREKEY_SIGNED_BYTES + 1),
+		.one_time_id = c->row.last_id[POOL_CURVE],
+		.kem_id = c->row.last_id[POOL_KEM],
+		.signed_id = get_u32(c->row.signed_key + 1),
 		.last_resort = last ? get_u32(last + 1) : 0,
 	};
 }
 
 OP_HANDLER(keys_publish)
 {
-	const uint8_t *listed = listed_device(m, req->account, req->device);
+	const struct listed_device *listed = listed_device(m, req->account, req->device);
 	struct prekeys k;
 	struct device_prekeys c;
 	uint32_t n_curve, n_kem;
-	uint8_t suites;
 	struct err e;
 
 	if (prekeys_decode(&k, req->prekeys.data, req->prekeys.len, &e))
 		return ST_BAD_REQUEST;
+	/* The signed prekeys are sorted by suite, so this also rejects a second one. */
+	if (k.n_signed && k.signed_keys[0].suite != PREKEY_SUITE_HYBRID)
+		return ST_BAD_REQUEST;
 	if (!listed)
 		return account_exists(m, req->account) ? ST_NOT_LISTED : ST_UNKNOWN_RECIPIENT;
-	if (memcmp(listed + LD_IDENTITY, req->identity.data, SIGN_PUBLIC_LEN))
+	if (memcmp(listed->identity, req->identity.data, SIGN_PUBLIC_LEN))
 		return ST_SIGNATURE;
-	suites = listed[LD_SUITES];
 	load_prekeys(&c, m, req->account, req->device);
 	n_curve = count_new_curve_keys(&c, &k);
 	n_kem = count_new_kem_keys(&c, &k);
@@ -279,8 +275,8 @@ OP_HANDLER(keys_publish)
 	    pool_available(&c, POOL_KEM) + n_kem > KEYS_KEM_MAX)
 		return ST_TOO_LARGE;
 	store_keys(&c, &k, n_curve, n_kem);
-	if (!is_low(&c, suites))
-		put_u32(c.row + K_FLAGS, 0);
+	if (!is_low(&c))
+		c.row.notified_low = 0;
 	save_prekeys(&c);
 	res->counts = count_prekeys(&c);
 	return ST_OK;
@@ -348,15 +344,14 @@ struct claim_context {
 static bool find_recent_claim(const struct device_prekeys *c,
 			      const struct keys_claim_request *claim, uint64_t position[POOLS])
 {
-	uint64_t n = get_u64(c->row + K_CLAIM_COUNT), i;
+	uint64_t n = c->row.n_claims, i;
 
 	for (i = 0; i < KEYS_CLAIMS_KEPT && i < n; i++) {
-		const uint8_t *x = c->row + K_CLAIMS + i * CLAIM_SIZE;
+		const struct recent_claim *x = &c->row.claims[i];
 
-		if (memcmp(x + KT_TOKEN, claim->token, KEYS_TOKEN_LEN))
+		if (memcmp(x->token, claim->token, KEYS_TOKEN_LEN))
 			continue;
-		position[POOL_CURVE] = get_u64(x + KT_POSITION);
-		position[POOL_KEM] = get_u64(x + KT_POSITION + 8);
+		memcpy(position, x->position, sizeof x->position);
 		return true;
 	}
 	return false;
@@ -366,82 +361,63 @@ static bool find_recent_claim(const struct device_prekeys *c,
 static void record_claim(struct device_prekeys *c, const struct keys_claim_request *claim,
 			 const uint64_t position[POOLS])
 {
-	uint64_t n = get_u64(c->row + K_CLAIM_COUNT), old;
-	uint8_t *x = c->row + K_CLAIMS + n % KEYS_CLAIMS_KEPT * CLAIM_SIZE;
+	uint64_t n = c->row.n_claims, old;
+	struct recent_claim *x = &c->row.claims[n % KEYS_CLAIMS_KEPT];
 	unsigned pool;
 
 	for (pool = 0; pool < POOLS; pool++) {
-		old = get_u64(x + KT_POSITION + 8 * pool);
+		old = x->position[pool];
 		if (n >= KEYS_CLAIMS_KEPT && old != POSITION_NONE)
 			pool_trim(c, pool, old + 1);
-		put_u64(x + KT_POSITION + 8 * pool, position[pool]);
+		x->position[pool] = position[pool];
 	}
-	memcpy(x + KT_TOKEN, claim->token, KEYS_TOKEN_LEN);
-	put_u64(c->row + K_CLAIM_COUNT, n + 1);
+	memcpy(x->token, claim->token, KEYS_TOKEN_LEN);
+	c->row.n_claims = n + 1;
 }
 
-/* Consumes the oldest key of each pool that the suite uses, if the rate limits allow it. */
-static void claim_keys(struct device_prekeys *c, struct claim_context *k, uint8_t suites,
-		       unsigned suite, uint64_t position[POOLS])
+/* Consumes the oldest key of each pool, if the rate limits allow it. */
+static void claim_keys(struct device_prekeys *c, struct claim_context *k, uint64_t position[POOLS])
 {
-	unsigned pool, last = suite == PREKEY_SUITE_HYBRID ? POOL_KEM : POOL_CURVE, n = 0;
-
-	for (pool = 0; pool <= last; pool++)
-		n += pool_available(c, pool) > 0;
-	if (!n)
+	if (!pool_available(c, POOL_CURVE) && !pool_available(c, POOL_KEM))
 		return;
 	if (k->rate_limit == UNCHECKED)
 		k->rate_limit = take_claim_token(c->m, c->account, k->claim) ? GRANTED : DENIED;
 	if (k->rate_limit == DENIED)
 		return;
-	for (pool = 0; pool <= last; pool++) {
-		if (!pool_available(c, pool))
-			continue;
-		position[pool] = get_position(c, K_FIRST, pool);
-		set_position(c, K_FIRST, pool, position[pool] + 1);
-	}
+	for (unsigned pool = 0; pool < POOLS; pool++)
+		if (pool_available(c, pool))
+			position[pool] = c->row.first[pool]++;
 	record_claim(c, k->claim, position);
 	/* A command emits at most one event. A later claim notifies the next device. */
-	if (!k->low_device && !(get_u32(c->row + K_FLAGS) & PREKEY_LOW) && is_low(c, suites)) {
-		put_u32(c->row + K_FLAGS, PREKEY_LOW);
+	if (!k->low_device && !c->row.notified_low && is_low(c)) {
+		c->row.notified_low = 1;
 		k->low_device = c->device;
 	}
 	save_prekeys(c);
 }
 
-static unsigned common_suite(uint8_t a, uint8_t b)
-{
-	return (a & b) >> PREKEY_SUITE_HYBRID & 1  ? PREKEY_SUITE_HYBRID :
-	       (a & b) >> PREKEY_SUITE_CLASSIC & 1 ? PREKEY_SUITE_CLASSIC :
-						     0;
-}
-
 /* Appends a device's bundle (base/proto/prekey.h), if one is available. `listed` must not point
  * into the store. */
 static void encode_bundle(struct fsm *m, uint64_t account, uint32_t epoch,
-			  const uint8_t listed[LISTED_DEVICE_SIZE], uint8_t suites,
+			  const struct listed_device *listed, uint8_t suites,
 			  struct claim_context *k, struct buf *out)
 {
-	unsigned suite = common_suite(listed[LD_SUITES], suites);
 	uint64_t position[POOLS] = { POSITION_NONE, POSITION_NONE };
-	const uint8_t *signed_key, *one_time, *kem;
+	const uint8_t *one_time, *kem;
 	size_t flags_offset;
 	struct device_prekeys c;
 
-	if (!suite)
+	if (!(listed->suites & suites & 1u << PREKEY_SUITE_HYBRID))
 		return;
-	load_prekeys(&c, m, account, get_u32(listed + LD_NUMBER));
-	signed_key = c.row + K_SIGNED + (suite - 1) * PREKEY_SIGNED_BYTES;
-	if (!signed_key[0] || (suite == PREKEY_SUITE_HYBRID && !pool_at(&c, POOL_LAST_RESORT, 0)))
+	load_prekeys(&c, m, account, listed->number);
+	if (!c.row.signed_key[0] || !pool_at(&c, POOL_LAST_RESORT, 0))
 		return;
 	if (k && !find_recent_claim(&c, k->claim, position))
-		claim_keys(&c, k, listed[LD_SUITES], suite, position);
-	if (suite == PREKEY_SUITE_CLASSIC && position[POOL_CURVE] == POSITION_NONE)
-		return;
+		claim_keys(&c, k, position);
 	buf_u32(out, c.device);
 	buf_u32(out, epoch);
-	buf_put(out, listed + LD_IDENTITY, SIGN_PUBLIC_LEN);
-	buf_put(out, signed_key, PREKEY_SIGNED_BYTES);
+	buf_put(out, listed->identity, SIGN_PUBLIC_LEN);
+	buf_put(out, c.row.signed_key, PREKEY_SIGNED_BYTES);
 	flags_offset = out->len;
 	buf_u8(out, 0);
 	one_time = pool_at(&c, POOL_CURVE, position[POOL_CURVE]);
@@ -449,8 +425,6 @@ static void encode_bundle(struct fsm *m, uint64_t account, uint32_t epoch,
 		out->data[flags_offset] |= 1; /* the bundle has a one-time prekey */
 		buf_put(out, one_time, PREKEY_ONE_TIME_BYTES);
 	}
-	if (suite == PREKEY_SUITE_CLASSIC)
-		return;
 	kem = position[POOL_KEM] == POSITION_NONE ? pool_at(&c, POOL_LAST_RESORT, 0) :
 						    pool_at(&c, POOL_KEM, position[POOL_KEM]);
 	if (kem) {
@@ -479,22 +453,18 @@ static bool claim_selects_device(const struct keys_claim_request *claim, uint64_
 static bool encode_bundles(struct fsm *m, uint64_t account, uint8_t suites, struct claim_context *k,
 			   struct buf *out)
 {
-	const uint8_t *row = device_list_summary(m, account);
-	uint8_t listed[LIST_SUMMARY_ROW];
+	const struct list_summary list = *device_list_summary(m, account);
 	struct buf encoded = BUF_INIT;
 	unsigned i, n = 0;
 
-	memcpy(listed, row, LIST_SUMMARY_ROW);
-	for (i = 0; i < get_u32(listed + L_N); i++) {
-		const uint8_t *d = listed + L_DEVICES + i * LISTED_DEVICE_SIZE;
+	for (i = 0; i < list.n_devices; i++) {
+		const struct listed_device *d = &list.devices[i];
 
-		if (d[LD_REMOVED] ||
-		    !claim_selects_device(k ? k->claim : NULL, account, get_u32(d + LD_NUMBER)))
+		if (d->removed || !claim_selects_device(k ? k->claim : NULL, account, d->number))
 			continue;
 		buf_clear(&encoded);
-		encode_bundle(m, account, get_u32(listed + L_EPOCH), d, suites, k, &encoded);
-		keys_bundle_put(
-			out, &(struct keys_bundle){ get_u32(d + LD_NUMBER), buf_bytes(&encoded) });
+		encode_bundle(m, account, list.epoch, d, suites, k, &encoded);
+		keys_bundle_put(out, &(struct keys_bundle){ d->number, buf_bytes(&encoded) });
 		n += encoded.len > 0;
 	}
 	buf_release(&encoded);

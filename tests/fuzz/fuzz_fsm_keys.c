@@ -242,7 +242,7 @@ static void step(struct cursor *c)
 		if (!(x & 1) || s->next == DEVICES || s->bob.n == DEVLIST_DEVICES_MAX)
 			break;
 		add_command((struct cmd[]){ OP_CMD(device_add, BOB) });
-		keychain_add(&s->bob, s->next++, x & 2);
+		keychain_add(&s->bob, s->next++);
 		break;
 	case 5:
 		s->time_ms += x * 10u;
@@ -287,7 +287,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	for (i = 1; i <= 2; i++) {
 		add_command((struct cmd[]){ OP_CMD(account_add, i) });
 		add_command((struct cmd[]){ OP_CMD(device_add, BOB) });
-		keychain_add(&s->bob, i, i == 1);
+		keychain_add(&s->bob, i);
 	}
 	s->next = 3;
 	add_device_list(0, &b);

@@ -22,12 +22,11 @@ static unsigned device_index(const struct keychain *k, uint32_t number)
 	return i;
 }
 
-void keychain_add(struct keychain *k, uint32_t number, bool hybrid)
+void keychain_add(struct keychain *k, uint32_t number)
 {
 	AN(k->n < DEVLIST_DEVICES_MAX);
 	k->devices[k->n].number = number;
-	k->devices[k->n].suites[0] = hybrid ? 2 : 1;
-	k->devices[k->n].suites[1] = hybrid;
+	k->devices[k->n].suites[0] = PREKEY_SUITE_HYBRID;
 	sign_key_generate(&k->devices[k->n].identity, &k->rand);
 	sign_key_generate(&k->devices[k->n].auth, &k->rand);
 	k->n++;
@@ -94,23 +93,18 @@ void keychain_prekeys(struct keychain *k, uint32_t number, unsigned n_one_time, 
 {
 	unsigned index = device_index(k, number), i;
 	const struct sign_key *identity = &k->devices[index].identity;
-	bool hybrid = k->devices[index].suites[0] == PREKEY_SUITE_HYBRID;
 	static struct prekeys p;
 
 	memset(&p, 0, sizeof p);
 	k->signed_id++;
-	for (i = 1; i <= (hybrid ? 2u : 1u); i++) {
-		struct prekey_signed *s = &p.signed_keys[p.n_signed++];
-
-		s->suite = (uint8_t)i;
-		s->id = k->signed_id;
-		generate_dh_key(k, s->key);
-		prekey_signed_sign(s, identity);
-	}
+	p.n_signed = 1;
+	p.signed_keys[0].suite = k->devices[index].suites[0];
+	p.signed_keys[0].id = k->signed_id;
+	generate_dh_key(k, p.signed_keys[0].key);
+	prekey_signed_sign(&p.signed_keys[0], identity);
 	for (i = 0; i < n_kem; i++)
 		generate_kem_key(k, &p.kem[p.n_kem++], PREKEY_ONE_TIME, identity);
-	if (hybrid)
-		generate_kem_key(k, &p.kem[p.n_kem++], PREKEY_LAST_RESORT, identity);
+	generate_kem_key(k, &p.kem[p.n_kem++], PREKEY_LAST_RESORT, identity);
 	for (i = 0; i < n_one_time; i++) {
 		p.one_time[p.n_one_time].id = ++k->one_id;
 		generate_dh_key(k, p.one_time[p.n_one_time++].key);

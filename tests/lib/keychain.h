@@ -21,12 +21,12 @@ struct keychain {
 };
 
 void keychain_init(struct keychain *k, uint64_t account);
-/* Adds a device that supports suites 2 and 1 if `hybrid` is set, and otherwise only suite 1. */
-void keychain_add(struct keychain *k, uint32_t number, bool hybrid);
+/* Adds a device that supports cipher suite 2. */
+void keychain_add(struct keychain *k, uint32_t number);
 void keychain_remove(struct keychain *k, uint32_t number);
 /* Signs the successor of k->list and appends its encoding to `out`. */
 void keychain_list(struct keychain *k, struct buf *out);
-/* Appends a prekey upload for one device: a signed prekey per suite, n_one_time one-time
+/* Appends a prekey upload for one device: a signed prekey, n_one_time one-time
  * prekeys, n_kem one-time KEM prekeys and, for a hybrid device, a last-resort KEM prekey. */
 void keychain_prekeys(struct keychain *k, uint32_t number, unsigned n_one_time, unsigned n_kem,
 		      struct buf *out);

@@ -294,7 +294,7 @@ void key_workload_init(struct run *r)
 		map_init(&h->claimed);
 		keychain_init(&h->all, group_workload_account(r, i + 1));
 		for (k = 1; k <= KEY_WORKLOAD_DEVICES; k++)
-			keychain_add(&h->all, k, k != 2);
+			keychain_add(&h->all, k);
 		h->keys = h->all;
 	}
 }

@@ -150,9 +150,11 @@ static void on_objects_to_retry(void *arg, const struct media_list_response *res
 	struct admin_req *r = arg;
 	struct object_scan *scan = r->state;
 
-	for (size_t at = 0; at < res->objects.len; at += MEDIA_ID + MEDIA_ROW) {
+	for (size_t at = 0; at < res->objects.len; at += MEDIA_ID + sizeof(struct media_row)) {
+		const struct media_row *row = (const void *)(res->objects.data + at + MEDIA_ID);
+
 		memcpy(scan->last, res->objects.data + at, MEDIA_ID);
-		if (get_u32(res->objects.data + at + MEDIA_ID + MR_STATE) == MEDIA_FINAL)
+		if (row->state == MEDIA_FINAL)
 			memcpy(scan->ids + scan->n++ * MEDIA_ID, scan->last, MEDIA_ID);
 	}
 	retry_page(r, res->status, res->objects.len);

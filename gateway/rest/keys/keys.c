@@ -22,7 +22,7 @@
 #include <string.h>
 
 #define CHECK_MAX 1000 /* contacts per request to /v1/keys/check */
-#define SUITES (1u << PREKEY_SUITE_CLASSIC | 1u << PREKEY_SUITE_HYBRID)
+#define SUITES (1u << PREKEY_SUITE_HYBRID)
 
 /* ---- publishing prekeys ------------------------------------------------------------------ */
 
@@ -40,8 +40,7 @@ static void reply_with_counts(struct http_req *r, const struct keys_counts *k)
 	json_put_u64(w, "kem_id", k->kem_id);
 	json_put_u64(w, "last_resort", k->last_resort);
 	json_begin_object(w, "signed");
-	json_put_u64(w, "1", k->classic);
-	json_put_u64(w, "2", k->hybrid);
+	json_put_u64(w, "2", k->signed_id);
 	http_reply_json(r, 200);
 }
 
@@ -348,7 +347,7 @@ static const char *parse_claim(struct keys_claim_request *claim, json_t *o)
 			claim->suites |= (uint8_t)(1u << s);
 	}
 	return claim->suites ? NULL :
-			       "suites must list the cipher suites that the device supports (1, 2)";
+			       "suites must list the cipher suites that the device supports (2)";
 }
 
 /* Sets the token by which the shard recognizes a repeated claim. Without an Idempotency-Key, it

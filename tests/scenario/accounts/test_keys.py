@@ -110,9 +110,9 @@ def test_one_time_prekeys_are_claimed_only_once(node):
     assert [(b.device, b.suite, b.onetime, b.kem_kind) for b in bundles(response)] == \
         [(1, 2, 1, 1), (2, 2, 101, 1)]
     assert claim(node, alice, bob, Idempotency_Key="first") == (status, response)
-    _, response = claim(node, alice, bob, {"devices": [2], "suites": [1]})
-    assert [(b.device, b.suite, b.onetime, b.kem) for b in bundles(response)] == \
-        [(2, 1, 102, None)]
+    _, response = claim(node, alice, bob, {"devices": [2], "suites": [2]})
+    assert [(b.device, b.suite, b.onetime, b.kem_kind) for b in bundles(response)] == \
+        [(2, 2, 102, 1)]
     assert rest(node, phone, "GET", "/v1/keys/count")[1]["onetime"] == 98
     # A requester that exceeds its rate limit gets only the last-resort key.
     for i in range(5):

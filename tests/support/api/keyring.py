@@ -41,7 +41,7 @@ def sign(key, label, body):
 class Keyring:
     """The keys of one account: its identity key (AIK) and two keys per device."""
 
-    def __init__(self, account, numbers, suites=(2, 1)):
+    def __init__(self, account, numbers, suites=(2,)):
         self.account = account
         self.aik = Ed25519PrivateKey.generate()
         self.devices = {}

@@ -260,14 +260,16 @@ static unsigned read_origin_queue(enum origin_action action, uint64_t *after, ui
 {
 	struct media_get_origin_queue_response r = RUN(media_get_origin_queue, action, *after);
 
-	assert_int_equal(r.entries.len % ORIGIN_ENTRY_SIZE, 0);
+	assert_int_equal(r.entries.len % sizeof(struct origin_entry), 0);
 	if (r.entries.len) {
-		assert_true(get_u64(r.entries.data + ORIGIN_ENTRY_POSITION) <= r.last);
-		*after = get_u64(r.entries.data + ORIGIN_ENTRY_POSITION);
-		memcpy(id, r.entries.data + ORIGIN_ENTRY_ID, 16);
-		assert_memory_equal(r.entries.data + ORIGIN_ENTRY_ROW + MR_DIGEST, digest, 32);
+		const struct origin_entry *entry = (const void *)r.entries.data;
+
+		assert_true(entry->position <= r.last);
+		*after = entry->position;
+		memcpy(id, entry->id, 16);
+		assert_memory_equal(entry->row.digest, digest, 32);
 	}
-	return (unsigned)(r.entries.len / ORIGIN_ENTRY_SIZE);
+	return (unsigned)(r.entries.len / sizeof(struct origin_entry));
 }
 
 static void assert_origin_counts(uint64_t uploads, uint64_t deletes, uint64_t stuck)
@@ -399,7 +401,7 @@ static void test_listing_pages_in_id_order(void **state)
 	checkpoint();
 	for (i = 0; i < 3; i++) {
 		r = RUN_REQUEST(media_list, &req).objects;
-		assert_int_equal(r.len, (3 - i) * (16 + MEDIA_ROW));
+		assert_int_equal(r.len, (3 - i) * (16 + sizeof(struct media_row)));
 		assert_true(memcmp(req.after, r.data, 16) < 0);
 		memcpy(req.after, r.data, 16);
 	}

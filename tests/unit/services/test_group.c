@@ -360,7 +360,7 @@ static void test_reregistered_account_cannot_publish_keys_until_groups_are_notif
 
 	(void)state;
 	keychain_init(&keys, ALICE);
-	keychain_add(&keys, 3, true);
+	keychain_add(&keys, 3);
 	buf_clear(&signed_change);
 	keychain_list(&keys, &signed_change);
 	memcpy(a.identity, keys.aik.public, 32);

@@ -281,7 +281,7 @@ static void test_device_lists_and_erasure_are_logged(void **state)
 	generate_signing_key();
 	add_users();
 	keychain_init(&bob, BOB);
-	keychain_add(&bob, 1, true);
+	keychain_add(&bob, 1);
 	for (i = 1; i <= 3; i++) {
 		buf_clear(&list);
 		keychain_list(&bob, &list);
@@ -362,7 +362,7 @@ static void test_moved_account_stays_queued_until_its_latest_list_is_logged(void
 	generate_signing_key();
 	add_users();
 	keychain_init(&bob, BOB);
-	keychain_add(&bob, 1, true);
+	keychain_add(&bob, 1);
 	fx->m.initial_shards = 1; /* The log is in another shard. */
 	publish_list(&bob);
 	assert_int_equal(relay_entry(1).status, ST_BAD_REQUEST);

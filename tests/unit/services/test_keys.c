@@ -69,7 +69,7 @@ static void assert_is_bobs_bundle(const struct prekey_bundle *b)
 	const struct devlist_device *d = devlist_device(&bob.list, b->device);
 
 	assert_non_null(d);
-	assert_int_equal(b->signed_key.suite, memchr(d->suites, 2, sizeof d->suites) ? 2 : 1);
+	assert_int_equal(b->signed_key.suite, PREKEY_SUITE_HYBRID);
 	assert_memory_equal(b->identity, d->identity, SIGN_PUBLIC_LEN);
 	assert_true(prekey_signed_verify(&b->signed_key, d->identity));
 	assert_true(!b->has_kem || prekey_kem_verify(&b->kem, d->identity));
@@ -127,8 +127,8 @@ static void setup_bob(void)
 	add_users();
 	assert_int_equal(RUN(device_add, BOB).device, 2);
 	keychain_init(&bob, BOB);
-	keychain_add(&bob, 1, true);
-	keychain_add(&bob, 2, true);
+	keychain_add(&bob, 1);
+	keychain_add(&bob, 2);
 	assert_int_equal(publish_list(&bob, 1), ST_OK);
 }
 
@@ -164,7 +164,7 @@ static void test_only_the_next_signed_list_is_accepted(void **state)
 	keychain_init(&attacker, BOB + 1);
 	attacker.account = BOB;
 	attacker.list = bob.list;
-	keychain_add(&attacker, 1, true);
+	keychain_add(&attacker, 1);
 	assert_int_equal(publish_list(&attacker, 1), ST_IDENTITY);
 	/* A corrupt signature, then a truncated list. */
 	buf_clear(&other_list);
@@ -228,7 +228,7 @@ static void test_only_devices_of_the_account_are_listed(void **state)
 	(void)state;
 	setup_bob();
 	k = bob;
-	keychain_add(&k, 3, true); /* the account has no device 3 yet */
+	keychain_add(&k, 3); /* the account has no device 3 yet */
 	keychain_list(&k, &list);
 	r = put_list(&k, 1, &list);
 	assert_int_equal(r.status, ST_DEVICE_MISMATCH);
@@ -258,7 +258,7 @@ static void test_new_identity_requires_removal_of_old_devices(void **state)
 	keychain_init(&new_identity, BOB);
 	sign_key_generate(&new_identity.aik, &new_identity.rand);
 	new_identity.list = bob.list;
-	keychain_add(&new_identity, 3, true);
+	keychain_add(&new_identity, 3);
 	assert_int_equal(publish_list(&new_identity, 3), ST_IDENTITY);
 	assert_int_equal(RUN(device_remove, BOB, 1).status, ST_OK);
 	new_identity.list = bob.list;
@@ -405,28 +405,21 @@ static void test_publishing_requires_a_listed_device_and_is_limited(void **state
 	buf_release(&keys);
 }
 
-static void test_classic_suite_requires_a_one_time_prekey(void **state)
+static void test_only_the_hybrid_suite_is_served(void **state)
 {
 	struct keys_claim_request t = make_claim(1);
-	struct claim_result g;
 
 	(void)state;
 	add_users();
 	keychain_init(&bob, BOB);
-	keychain_add(&bob, 1, false);
+	keychain_add(&bob, 1);
 	assert_int_equal(publish_list(&bob, 1), ST_OK);
 	assert_int_equal(publish(&bob, 1, 2, 0), ST_OK);
-	g = claim(t);
-	assert_int_equal(g.n, 1);
-	assert_int_equal(g.bundles[0].signed_key.suite, 1);
-	assert_false(g.bundles[0].has_kem);
-	t.token[0] = 2;
-	t.suites = 1 << 2; /* no common cipher suite */
-	assert_int_equal(claim(t).status, ST_PREKEYS_EMPTY);
-	t.suites = 1 << 1;
 	assert_int_equal(claim(t).n, 1);
-	t.token[0] = 3;
+	t.suites = 1 << PREKEY_SUITE_CLASSIC;
 	assert_int_equal(claim(t).status, ST_PREKEYS_EMPTY);
+	bob.devices[0].suites[0] = PREKEY_SUITE_CLASSIC;
+	assert_int_equal(publish(&bob, 1, 2, 0), ST_BAD_REQUEST);
 }
 
 static void test_one_time_prekey_claims_are_rate_limited(void **state)
@@ -630,8 +623,8 @@ static void test_own_copies_are_for_the_other_devices(void **state)
 	add_users();
 	assert_int_equal(RUN(device_add, ALICE).device, 2);
 	keychain_init(&alice, ALICE);
-	keychain_add(&alice, 1, true);
-	keychain_add(&alice, 2, true);
+	keychain_add(&alice, 1);
+	keychain_add(&alice, 2);
 	assert_int_equal(publish_list(&alice, 1), ST_OK);
 	c = own_copy(1, 5);
 	r = apply_one(c);
@@ -732,7 +725,7 @@ int main(void)
 		T(a_retry_gets_the_same_keys),
 		T(republishing_does_not_restore_claimed_prekeys),
 		T(publishing_requires_a_listed_device_and_is_limited),
-		T(classic_suite_requires_a_one_time_prekey),
+		T(only_the_hybrid_suite_is_served),
 		T(one_time_prekey_claims_are_rate_limited),
 		T(low_prekey_event_is_sent_once_per_device),
 		T(device_removal_deletes_its_prekeys),

@@ -183,7 +183,7 @@ static void create_targets(void)
 		struct target *x = &t->targets[i];
 
 		keychain_init(&x->keys, 1000 + i);
-		keychain_add(&x->keys, 1, true);
+		keychain_add(&x->keys, 1);
 		x->ids = (uint32_t)(t->goal / TARGETS * 3 + 20000);
 		x->one_time_owner = xcalloc(x->ids, sizeof *x->one_time_owner);
 		x->kem = xcalloc(x->ids, sizeof *x->kem);

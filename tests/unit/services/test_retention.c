@@ -286,7 +286,7 @@ static void test_expired_records_leave_the_inbox_but_stay_in_the_log(void **stat
 	assert_true(apply_one(send_seq(3)).send.dup);
 	/* They no longer count toward the mailbox limits. */
 	assert_int_equal(account_skip_trimmed(&fx->m, BOB, &e), 0);
-	assert_int_equal(get_u64(account_get_row(&fx->m, BOB) + A_FLOOR), 3);
+	assert_int_equal(account_get_row(&fx->m, BOB)->floor, 3);
 }
 
 int main(void)
