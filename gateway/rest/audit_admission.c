@@ -157,7 +157,10 @@ static void leave_queue(struct http_req *r)
 {
 	struct audit_reader *reader = HTTP_STATE(r, audit_reader);
 
-	end_turn(reader);
+	/* A read that failed or was abandoned still has its turn, and may have loaded a shard. */
+	if (reader->has_turn)
+		rest_audit_charge(r, 0);
+	list_remove(&reader->link);
 	if (!--reader->queue->open)
 		free(map_del(r->context, queue_key(reader)));
 }

@@ -160,6 +160,16 @@ def test_concurrent_requests_cannot_exceed_the_rate_limit_together(node, log):
     assert total > pages * (200 << 10)
 
 
+def test_failed_request_is_charged(work_dir):
+    node = Node(work_dir / "data", ["shards.count=1", "audit.read_rate=10"]).start()
+    try:
+        auditor = node.auditor()
+        assert request(node, "/v1/audit/1/records", auditor).status == 404
+        until(lambda: request(node, "/v1/audit/1/records", auditor).status == 429, "the limit")
+    finally:
+        node.finish()
+
+
 def test_anonymous_limits_do_not_apply_to_auditors(node, log):
     for path, attempts in ("/v1/audit/trust", 20), (f"{log.path}/checkpoint", 100000):
         assert any(request(node, path, headers=FAR_AWAY).status == 429 for _ in range(attempts))
