@@ -60,8 +60,7 @@ static void on_counter_advanced(void *arg, const struct auth_count_signed_respon
 
 static void advance_counter(struct http_req *r, uint64_t counter)
 {
-	struct auth_count_signed_request req = { .account = r->claims.account,
-						 .device = r->claims.device,
+	struct auth_count_signed_request req = { .caller = rest_caller(r),
 						 .counter = counter,
 						 .attempt_id = rand_u64(r->env->io->rand) | 1 };
 

@@ -334,11 +334,8 @@ OP_HANDLER(auth_link_device)
 
 OP_HANDLER(auth_count_signed)
 {
-	struct device_row *row;
+	struct device_row *row = account_get_device_row(m, req->caller.account, req->caller.device);
 
-	if (!account_device_epoch(m, req->account, req->device))
-		return ST_DEVICE_REMOVED;
-	row = account_get_device_row(m, req->account, req->device);
 	res->counter = row->signed_count;
 	if (res->counter == req->counter + 1 && row->signed_id == req->attempt_id)
 		return ST_OK; /* a retry */

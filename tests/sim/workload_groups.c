@@ -13,6 +13,7 @@
 #include "consensus/cluster/slot_table.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/shard.h"
+#include "services/account/account_fsm.h"
 #include "services/auth/auth.h"
 #include "services/chat/group.h"
 #include "tests/lib/fsm_driver.h"
@@ -180,7 +181,8 @@ static struct cmd auth_step_cmd(const struct group_workload *c, uint64_t account
 	uint32_t round = c->auth_steps / AUTH_STEPS + 1;
 	struct auth_register_request registration = { account, .generation = round,
 						      .auth_key = { 1 }, .refresh_hash = { 1 } };
-	struct auth_count_signed_request use = { account, round, .attempt_id = c->auth_steps };
+	struct auth_count_signed_request use = { { account, round, DEVICE_FIRST_EPOCH },
+						 .attempt_id = c->auth_steps };
 
 	if (c->auth_steps % AUTH_STEPS == STEP_REGISTER)
 		return operation_cmd(auth_register(&registration, NULL), out);

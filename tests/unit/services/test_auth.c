@@ -409,7 +409,7 @@ static void test_malformed_commands_are_rejected(void **state)
 
 static int use_counter(uint32_t device, uint64_t counter, uint64_t id)
 {
-	return RUN(auth_count_signed, ALICE, device, counter, id).status;
+	return RUN(auth_count_signed, { ALICE, device, 1 }, counter, id).status;
 }
 
 static void test_signed_request_counter_is_single_use(void **state)
@@ -417,6 +417,8 @@ static void test_signed_request_counter_is_single_use(void **state)
 	(void)state;
 	assert_int_equal(register_account(ALICE, 10, 1).status, ST_OK);
 	assert_int_equal(use_counter(2, 0, 7), ST_DEVICE_REMOVED);
+	/* The token belongs to another epoch of the device. */
+	assert_int_equal(RUN(auth_count_signed, { ALICE, 1, 2 }, 0, 7).status, ST_DEVICE_REMOVED);
 	assert_int_equal(use_counter(1, UINT64_MAX, 7), ST_CHANGED);
 	assert_int_equal(use_counter(1, 0, 7), ST_OK);
 	checkpoint();
