@@ -108,8 +108,7 @@ static bool is_wanted(struct quipu *q, const struct change *c, const struct msgr
 	/* An outcome is reported even if the message has disappeared since. */
 	if (c->type == QUIPU_EVENT_SETTLED)
 		return true;
-	if (row->lane == LANE_HIDDEN ||
-	    (row->expires_ms && row->expires_ms <= clock_wall_ms(q->clock)))
+	if (row->lane == LANE_HIDDEN || msgrow_has_expired(q, row))
 		return false;
 	if (c->type == QUIPU_EVENT_MESSAGE)
 		return true;
@@ -128,6 +127,8 @@ static struct quipu_message *load_message(struct quipu *q, const struct change *
 	struct quipu_message *m = NULL;
 
 	if (msgrow_get(q, c->id, row) && is_wanted(q, c, row, start)) {
+		if (msgrow_has_expired(q, row))
+			row->lane = LANE_HIDDEN; /* omits the content */
 		m = result_new(sizeof *m);
 		message_fill(q, m, row, m);
 	}

@@ -68,7 +68,7 @@ static void fill_target(struct quipu *q, void *result, const struct content *c,
 	m->target.author = c->ref.sender;
 	memcpy(m->target.mid, c->ref.mid, sizeof m->target.mid);
 	if (!msgrow_find(q, c->ref.sender, c->ref.mid, &target) || !msgrow_is_chat(&target) ||
-	    target.conversation != m->conversation)
+	    target.conversation != m->conversation || msgrow_has_expired(q, &target))
 		return;
 	m->target.id = target.id;
 	current_load(q, &target, &current);
@@ -282,7 +282,7 @@ bool message_find_attachment(struct quipu *q, uint64_t id, struct msgrow *row,
 			      " WHERE attachment <> 0 AND attachment <= ? ORDER BY attachment DESC",
 			      "i", id),
 		    row) ||
-	    (row->expires_ms && row->expires_ms <= clock_wall_ms(q->clock)))
+	    msgrow_has_expired(q, row))
 		return false;
 	current_load(q, row, current);
 	if (id - row->attachment < current->content.attachments_n)

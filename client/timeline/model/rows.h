@@ -133,6 +133,12 @@ static inline bool msgrow_has_known_timer(const struct msgrow *r)
 	return r->flags & ROW_KEPT ? r->lane == LANE_VISIBLE : message_kind(r->kind).composed;
 }
 
+/* An expired row keeps its body until the next batch of erasures, or longer on a full disk. */
+static inline bool msgrow_has_expired(const struct quipu *q, const struct msgrow *r)
+{
+	return r->expires_ms && r->expires_ms <= clock_wall_ms(q->clock);
+}
+
 /* Returns true for the rows that users count as messages. */
 static inline bool msgrow_is_chat(const struct msgrow *r)
 {

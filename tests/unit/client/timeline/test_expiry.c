@@ -207,6 +207,34 @@ static void queued_message_does_not_expire_before_it_is_sent(void **state)
 	runtime_process_close(&other);
 }
 
+static void assert_no_excerpt(struct quipu *q, const struct quipu_event *event, void *arg)
+{
+	(void)q;
+	(void)arg;
+	if (event->message)
+		assert_string_equal(event->message->target.excerpt, "");
+}
+
+static void events_omit_expired_text_that_is_not_erased_yet(void **state)
+{
+	struct runtime_fixture *f = *state;
+	struct quipu_draft reply = { .text = "reply" };
+
+	set_timer(f, 60);
+	runtime_fixture_settle(f, runtime_fixture_send(f, BOB, "first"), NULL);
+	runtime_fixture_advance(f, 10);
+	reply.reply_to = runtime_fixture_send(f, BOB, "secret");
+	runtime_fixture_events(&f->main);
+	quipu_defer_messages(f->q);
+	runtime_fixture_settle(f, reply.reply_to, NULL);
+	assert_int_equal(quipu_send(f->q, BOB, &reply, NULL, NULL), 0);
+	runtime_fixture_advance(f, MINUTE - 10); /* this erasure postpones the next one */
+	runtime_fixture_advance(f, 10);
+	f->main.on_event = assert_no_excerpt;
+	quipu_resume_messages(f->q);
+	assert_string_equal(runtime_fixture_events(&f->main), "settled \nmessage reply\nexpired\n");
+}
+
 /* The server's timestamp is clamped between the time of writing and the current time. Otherwise
  * the server could erase a message early or keep it from expiring. */
 static void false_server_time_does_not_affect_expiry(void **state)
@@ -292,6 +320,7 @@ int main(void)
 		T(message_with_ttl_expires_unread),
 		T(edits_and_late_copies_expire_with_the_message),
 		T(queued_message_does_not_expire_before_it_is_sent),
+		T(events_omit_expired_text_that_is_not_erased_yet),
 		T(false_server_time_does_not_affect_expiry),
 		T(large_backlog_expires_after_one_read_marker),
 		T(edit_of_a_missing_message_is_erased),
