@@ -125,25 +125,43 @@ def test_one_survivor_of_three_recovers_and_the_cluster_grows_again(cluster):
 
 
 def test_returning_lost_nodes_do_not_disturb_the_survivor():
+    """The lost nodes have the lower IDs, so they open the connections."""
     with Cluster(shards=SHARDS) as cluster:
-        one, two, three = cluster.nodes.values()
-        (a,), (b,) = new_accounts(one, 2)
-        run(send_all(one, a, b, [b"before"]))
+        one, two, survivor = cluster.nodes.values()
+        (a,), (b,) = new_accounts(survivor, 2)
+        run(send_all(survivor, a, b, [b"before"]))
         for node in cluster.nodes.values():
             node.stop()
-        recover(one, dead="2,3")
-        one.start()
-        run(send_all(one, a, b, [b"after"]))
-        terms = [s["term"] for s in one.admin("shards")["shards"]]
+        recover(survivor, dead="1,2")
+        survivor.start()
+        run(send_all(survivor, a, b, [b"after"]))
+        terms = [s["term"] for s in survivor.admin("shards")["shards"]]
         # Together, the two lost nodes are a majority of their old configuration.
-        for node in (two, three):
+        for node in (one, two):
             node.start(wait=False)
-        until(lambda: any(s["role"] == "leader" for node in (two, three)
+        until(lambda: any(s["role"] == "leader" for node in (one, two)
                           for s in node.admin("shards")["shards"]), "an election among them")
-        assert one.admin("feature")["epoch"] > two.admin("feature")["epoch"]
-        until(lambda: leads_all(one), "the survivor to lead every shard")
-        assert terms == [s["term"] for s in one.admin("shards")["shards"]]
-        run(assert_inbox(one, b, [b"before", b"after"]))
+        survivor.process.wait_line("event=peer_rejected .*node [12] is not one of the peers")
+        assert survivor.admin("feature")["epoch"] > two.admin("feature")["epoch"]
+        until(lambda: leads_all(survivor), "the survivor to lead every shard")
+        assert terms == [s["term"] for s in survivor.admin("shards")["shards"]]
+        run(assert_inbox(survivor, b, [b"before", b"after"]))
+
+
+def test_cluster_epoch_fences_a_survivor_whose_disk_predates_the_recovery():
+    """The node table keeps the lost nodes out, but this node is still a member."""
+    with Cluster(4, shards=SHARDS) as cluster:
+        one, two = cluster.nodes[1], cluster.nodes[2]
+        for node in cluster.nodes.values():
+            node.stop()
+        shutil.copytree(two.data, cluster.dir / "copy")
+        recover(one, two, dead="3,4")
+        shutil.rmtree(two.data)
+        (cluster.dir / "copy").rename(two.data)
+        for node in (one, two):
+            node.start(wait=False)
+        one.process.wait_line("event=peer_epoch_mismatch peer=2")
+        two.process.wait_line("event=peer_epoch_mismatch peer=1")
 
 
 def other_cluster(work_dir):

@@ -293,6 +293,13 @@ def test_commands_find_the_right_nodes(site):
     assert "data directory" in site.run("unsafe-recover", "--context", "prod", status=2).stderr
 
 
+def test_node_stop_reaches_the_named_node(site):
+    site.run("node", "stop", 2)
+    assert site.processes[2].end() == 0
+    site.start(2)
+    until(lambda: set(site.states().values()) == {"ready"}, "all nodes")
+
+
 def test_hung_node_is_reported_and_avoided(site):
     site.processes[1].process.send_signal(signal.SIGSTOP)
     try:

@@ -367,8 +367,11 @@ static void test_divergence_without_majority_needs_operator(void **state)
 	assert_int_equal(node_repair(fx->cluster.nodes[1].node, 1, &e), 0);
 	assert_int_equal(node_repair(fx->cluster.nodes[3].node, 1, &e), 0);
 	run_until(all_healthy, 30);
-	run_for(5 * SECOND); /* a check fails during a change of leader */
 	verify(3);
+	/* The repairs cause a change of leader, during which the caller has to retry. */
+	for (i = 0; i < 50 && fx->status == ERR_NOT_LEADER; i++)
+		verify(3);
+	assert_int_equal(fx->status, 0);
 	assert_int_equal(node_set_mask(fx->result.same), 14);
 	/* All replicas now have the trusted replica's row. */
 	for (i = 1; i <= NODES; i++) {

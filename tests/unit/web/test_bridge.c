@@ -159,6 +159,18 @@ static void nul_in_a_message_becomes_valid_json(void **state)
 	assert_json(event("messages"), "added.0.text", "\"a\\u0000\\u00E9\"");
 }
 
+/* The content decoder rejects such bytes in a text, but the server names the problem. */
+static void invalid_utf8_becomes_valid_json(void **state)
+{
+	uint64_t id = runtime_fixture_send(&f, BOB, "x");
+
+	(void)state;
+	flush();
+	runtime_fixture_settle(&f, id, "a\xff\xc3\xa9\xe2");
+	flush();
+	assert_json(event("messages"), "updated.0.problem", "\"a\\uFFFD\\u00E9\\uFFFD\"");
+}
+
 static void sent_message_is_added_and_then_updated(void **state)
 {
 	uint64_t id =
@@ -285,6 +297,7 @@ int main(void)
 		T(malformed_calls_fail_as_invalid),
 		T(canceled_operation_responds_once),
 		T(nul_in_a_message_becomes_valid_json),
+		T(invalid_utf8_becomes_valid_json),
 		T(sent_message_is_added_and_then_updated),
 		T(long_sync_becomes_a_timeline_event),
 		T(gap_becomes_a_security_event),
