@@ -1,13 +1,14 @@
 /* The stored account of a device, its access token, and the causes for which it stops.
  *
- * The credentials are stored twice, because they cannot be replaced if their row is damaged. The
- * value is: account u64, device u32, flags u8 (1 renewable, 2 has_next), refresh (32), next (32),
- * issued_ms u64, lifetime_s u32, and then name, token and stop, each after its length. */
+ * The credentials are stored twice, because they cannot be replaced if their row is damaged. */
 #include "base/minmax.h"
 #include "client/runtime/credentials_impl.h"
 
 #include <stdio.h>
 #include <string.h>
+
+#define TABLE "client/runtime/credentials.tbl"
+#include "base/codec/schema_define.inc"
 
 #define COPIES 2
 #define RENEW_MARGIN_S 90 /* renew this long before the token expires */
@@ -92,52 +93,22 @@ void credentials_store(struct quipu *q)
 	struct buf b = BUF_INIT;
 	unsigned i;
 
-	buf_reserve(&b, sizeof *k + 16);
-	buf_u64(&b, k->account);
-	buf_u32(&b, k->device);
-	buf_u8(&b, (uint8_t)(k->renewable | k->has_next << 1));
-	buf_put(&b, k->refresh, sizeof k->refresh);
-	buf_put(&b, k->next, sizeof k->next);
-	buf_u64(&b, k->issued_ms);
-	buf_u32(&b, k->lifetime_s);
-	buf_lv(&b, k->name, strlen(k->name));
-	buf_lv(&b, k->token, strlen(k->token));
-	buf_lv(&b, k->stop, strlen(k->stop));
+	buf_reserve(&b, 2 * sizeof *k); /* growing would leave a copy of the secrets behind */
+	credentials_put(&b, k);
 	for (i = 0; i < COPIES; i++)
 		db_value_put(q->db, DB_VALUE_CREDENTIALS, i, b.data, b.len);
 	prim_wipe_buf(&b);
 	q->runtime->sync_due = true;
 }
 
-static void read_string(struct cursor *c, char *out, size_t size)
-{
-	cursor_copy(c, out, (size_t)cursor_varint_max(c, size - 1));
-}
-
 static bool read_copy(struct quipu *q, unsigned copy, struct credentials *k)
 {
 	struct buf b = BUF_INIT;
-	struct cursor c;
-	uint8_t flags;
+	bool valid = !db_value_get(q->db, DB_VALUE_CREDENTIALS, copy, &b) &&
+		     credentials_get(k, b.data, b.len);
 
-	memset(k, 0, sizeof *k);
-	if (db_value_get(q->db, DB_VALUE_CREDENTIALS, copy, &b))
-		buf_clear(&b);
-	c = cursor_of(b.data, b.len);
-	k->account = cursor_u64(&c);
-	k->device = cursor_u32(&c);
-	flags = cursor_u8(&c);
-	k->renewable = flags & 1;
-	k->has_next = flags & 2;
-	cursor_copy(&c, k->refresh, sizeof k->refresh);
-	cursor_copy(&c, k->next, sizeof k->next);
-	k->issued_ms = cursor_u64(&c);
-	k->lifetime_s = cursor_u32(&c);
-	read_string(&c, k->name, sizeof k->name);
-	read_string(&c, k->token, sizeof k->token);
-	read_string(&c, k->stop, sizeof k->stop);
 	prim_wipe_buf(&b);
-	return !c.bad;
+	return valid;
 }
 
 void credentials_on_new_token(struct quipu *q)

@@ -6,19 +6,8 @@
 
 #define DEFAULT_LIFETIME_S 600
 
-/* The stored identity of this device. */
-struct credentials {
-	uint64_t account;
-	uint32_t device;
-	char name[QUIPU_NAME_MAX + 1];
-	char token[DELIVERY_TOKEN_MAX + 1];
-	bool renewable; /* `refresh` is set; otherwise the operator issued the token */
-	bool has_next;	/* a renewal has begun, and must be repeated with the same `next` */
-	uint8_t refresh[32], next[32];
-	uint64_t issued_ms;  /* Unix time, by the local clock, at which the token arrived */
-	uint32_t lifetime_s; /* of the token */
-	char stop[32];	     /* why the device last stopped; empty once it connects again */
-};
+#define TABLE "client/runtime/credentials.tbl"
+#include "base/codec/schema_declare.inc"
 
 struct authentication {
 	struct credentials credentials;

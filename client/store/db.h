@@ -102,7 +102,7 @@ static inline struct bytes db_blob(sqlite3_stmt *s, int column)
 /* Small records, keyed by kind and ID. The numbers are stored, so they must not change. */
 enum db_value_kind {
 	DB_VALUE_KEY_CHECK = 0,	  /* private to the database */
-	DB_VALUE_CREDENTIALS = 1, /* ID 0: see client/runtime/credentials.c */
+	DB_VALUE_CREDENTIALS = 1, /* IDs 0 and 1: see client/runtime/credentials.tbl */
 	DB_VALUE_SECURITY = 2,	  /* see client/runtime/security.c */
 	DB_VALUE_STEADY_TIME = 3, /* ID 0: see client/runtime/steady_time.c */
 	DB_VALUE_CONTACT = 10,

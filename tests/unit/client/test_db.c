@@ -1,6 +1,7 @@
 /* Tests the device database: its format, transactions and syncs, the removal of deleted data from
  * its files, and its behaviour with a full disk, crashes, corrupt rows and several processes. */
 #include "base/bytes.h"
+#include "client/runtime/credentials_impl.h"
 #include "client/store/db.h"
 #include "tests/lib/golden.h"
 #include "tests/lib/sample_struct.h"
@@ -191,7 +192,7 @@ static void wrong_keys_and_formats_are_rejected(void **state)
 	db_exec(t.db, "PRAGMA user_version = 99", "");
 	commit();
 	assert_int_equal(try_open(t.vault), ERR_VERSION);
-	db_exec(t.db, "PRAGMA user_version = 4", "");
+	db_exec(t.db, "PRAGMA user_version = 5", "");
 	db_exec(t.db, "PRAGMA application_id = 5", "");
 	commit();
 	assert_int_equal(try_open(t.vault), ERR_VERSION);
@@ -321,14 +322,18 @@ static void empty_envelope_and_foreign_problem_name_are_loaded(void **state)
 
 static void encodings_match_golden(void **state)
 {
-	const struct schema *schemas[] = { client_entry_schema(), stored_envelope_schema(),
-					   client_record_schema(), client_meta_schema(), NULL };
+	const struct schema *schemas[] = { client_entry_schema(),  stored_envelope_schema(),
+					   client_record_schema(), client_meta_schema(),
+					   credentials_schema(),   NULL };
 	json_t *all = json_object();
 
 	(void)state;
 	for (const struct schema **s = schemas; *s; s++) {
 		struct buf memory = BUF_INIT, out = BUF_INIT;
-		union schema_storage value;
+		union {
+			union schema_storage any;
+			struct credentials credentials;
+		} value;
 
 		buf_reserve(&memory, 1024);
 		sample_struct(*s, &value, &(struct cursor){ 0 }, &memory);
