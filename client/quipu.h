@@ -604,7 +604,7 @@ enum quipu_attachment_state {
 	QUIPU_ATTACHMENT_DOWNLOADING, /* or waiting for its turn, or for a connection */
 	QUIPU_ATTACHMENT_STORED,      /* on this device, until its message is deleted or expires */
 	QUIPU_ATTACHMENT_REQUESTED,   /* gone from the server; other devices were asked for it */
-	QUIPU_ATTACHMENT_UNAVAILABLE, /* nobody has supplied it; reading it tries again */
+	QUIPU_ATTACHMENT_UNAVAILABLE, /* no device has supplied it; reading it tries again */
 };
 const char *quipu_attachment_state_name(enum quipu_attachment_state state);
 

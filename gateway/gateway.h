@@ -29,7 +29,7 @@ int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct r
 /* Returns the HTTP server, on which the owner may register more routes (rest/routes.h). */
 struct http *gateway_http(struct gateway *g);
 /* Returns the environment in which the owner may run sessions on a transport of its own
- * (ws/session.h). It must release them before gateway_close(). */
+ * (session/session.h). It must release them before gateway_close(). */
 struct session_env *gateway_session_env(struct gateway *g);
 /* Binds gateway.listen and starts accepting clients. */
 int gateway_listen(struct gateway *g, struct err *e);

@@ -126,7 +126,7 @@ static void await_answer(struct reading *r, const struct attachment_row *row)
 		attachments_reached(q, attachments_after_ms(q, OTHER_PROCESS_POLL_MS));
 }
 
-/* The server is asked first whatever the row says, because the user may know better. */
+/* Tries the server first, even if the stored state is a failure, which may be out of date. */
 static void obtain(struct reading *r, const struct attachment_row *row)
 {
 	struct quipu *q = r->op->q;

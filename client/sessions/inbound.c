@@ -22,10 +22,10 @@ static const struct rate origin_rates[ORIGINS] = {
 };
 static const struct rate account_rate = { 10, 60 * SECOND_US };
 
-static const struct rate duty_rates[DUTIES] = {
-	[DUTY_HEARTBEAT] = { 10, 60 * SECOND_US },
-	[DUTY_REQUEST_KEYS] = { 10, 3600 * SECOND_US },
-	[DUTY_RESEND_KEYS] = { 10, 3600 * SECOND_US },
+static const struct rate auto_message_rates[AUTO_MESSAGE_KINDS] = {
+	[AUTO_HEARTBEAT] = { 10, 60 * SECOND_US },
+	[AUTO_REQUEST_KEYS] = { 10, 3600 * SECOND_US },
+	[AUTO_RESEND_KEYS] = { 10, 3600 * SECOND_US },
 };
 
 /* Returns the time from which the bucket has a token, or 0 if it has one. */
@@ -117,27 +117,29 @@ void inbound_charge(struct session_manager *m, enum origin origin, struct sessio
 
 /* ---- Automatic messages ------------------------------------------------------------------ */
 
-void inbound_schedule_duties(struct session_manager *m, uint64_t at_us)
+void inbound_schedule_auto_messages(struct session_manager *m, uint64_t at_us)
 {
-	if (!m->inbound->duties_us || at_us < m->inbound->duties_us)
-		m->inbound->duties_us = max_u64(at_us, 1);
+	if (!m->inbound->auto_messages_us || at_us < m->inbound->auto_messages_us)
+		m->inbound->auto_messages_us = max_u64(at_us, 1);
 }
 
-uint64_t inbound_duty_us(const struct session_manager *m, const struct sessions_peer *peer,
-			 enum duty duty)
+uint64_t inbound_auto_message_us(const struct session_manager *m, const struct sessions_peer *peer,
+				 enum auto_message kind)
 {
-	return available_us(m, peer->inbound.duties_us[duty], duty_rates[duty]);
+	return available_us(m, peer->inbound.auto_messages_us[kind], auto_message_rates[kind]);
 }
 
-void inbound_finish_duty(struct session_manager *m, struct sessions_peer *peer, enum duty duty)
+void inbound_finish_auto_message(struct session_manager *m, struct sessions_peer *peer,
+				 enum auto_message kind)
 {
-	token_bucket_charge(&peer->inbound.duties_us[duty], clock_us(m->cfg.clock),
-			    duty_rates[duty].interval_us);
-	peer->inbound.due &= ~(1u << duty);
+	token_bucket_charge(&peer->inbound.auto_messages_us[kind], clock_us(m->cfg.clock),
+			    auto_message_rates[kind].interval_us);
+	peer->inbound.due &= ~(1u << kind);
 }
 
-void inbound_add_duty(struct session_manager *m, struct sessions_peer *peer, enum duty duty)
+void inbound_add_auto_message(struct session_manager *m, struct sessions_peer *peer,
+			      enum auto_message kind)
 {
-	peer->inbound.due |= 1u << duty;
-	inbound_schedule_duties(m, inbound_duty_us(m, peer, duty));
+	peer->inbound.due |= 1u << kind;
+	inbound_schedule_auto_messages(m, inbound_auto_message_us(m, peer, kind));
 }

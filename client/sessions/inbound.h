@@ -12,7 +12,7 @@
 
 struct inbound {
 	uint64_t requests_us[ORIGINS]; /* token buckets of background requests */
-	uint64_t duties_us;	       /* when the next duty is due, or 0 if there is none */
+	uint64_t auto_messages_us;     /* when the next automatic message is due; 0 if none */
 };
 
 enum origin inbound_origin(const struct session_manager *m, const struct client_record *r);
@@ -23,18 +23,22 @@ bool inbound_group_is_accepted(const struct session_manager *m, uint64_t group);
 void inbound_lookup(struct session_manager *m, uint64_t account, enum origin origin);
 /* Exempts such a lookup, if one is scheduled, from the budgets, and makes sends wait for it. */
 void inbound_expedite_lookup(struct sessions_peer *peer);
-/* Return the time from which the origin's budget, or that and the account's, allow a request. */
+/* Return the time from which the origin's budget, or that and the account's, allow a request.
+ * It is monotonic, or 0 if they already do. */
 uint64_t inbound_budget_us(const struct session_manager *m, enum origin origin);
 uint64_t inbound_lookup_us(const struct session_manager *m, const struct sessions_peer *peer);
 /* Charges a request to an origin, and to `peer` unless that is NULL. */
 void inbound_charge(struct session_manager *m, enum origin origin, struct sessions_peer *peer);
-/* Schedules a duty. The caller has checked that the account may get automatic messages. */
-void inbound_add_duty(struct session_manager *m, struct sessions_peer *peer, enum duty duty);
-/* Returns the time from which the duty's rate limit allows it, or 0 for now. */
-uint64_t inbound_duty_us(const struct session_manager *m, const struct sessions_peer *peer,
-			 enum duty duty);
-void inbound_finish_duty(struct session_manager *m, struct sessions_peer *peer, enum duty duty);
-/* Makes sessions_poll() check the duties at this time at the latest. */
-void inbound_schedule_duties(struct session_manager *m, uint64_t at_us);
+/* Schedules an automatic message. The caller has checked that the account may get one. */
+void inbound_add_auto_message(struct session_manager *m, struct sessions_peer *peer,
+			      enum auto_message kind);
+/* Returns when the rate limit will allow the message (monotonic), or 0 if it already does. */
+uint64_t inbound_auto_message_us(const struct session_manager *m, const struct sessions_peer *peer,
+				 enum auto_message kind);
+/* Marks the message as sent, and charges it to that limit. */
+void inbound_finish_auto_message(struct session_manager *m, struct sessions_peer *peer,
+				 enum auto_message kind);
+/* Makes sessions_poll() send the due automatic messages at this time at the latest. */
+void inbound_schedule_auto_messages(struct session_manager *m, uint64_t at_us);
 
 #endif

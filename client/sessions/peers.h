@@ -16,7 +16,7 @@ enum origin {
 
 /* The messages that the session manager sends by itself. Each is idempotent, so a flag replaces a
  * queue. They are not stored, because the peer or the missing key causes them again. */
-enum duty { DUTY_HEARTBEAT, DUTY_REQUEST_KEYS, DUTY_RESEND_KEYS, DUTIES };
+enum auto_message { AUTO_HEARTBEAT, AUTO_REQUEST_KEYS, AUTO_RESEND_KEYS, AUTO_MESSAGE_KINDS };
 
 /* The envelopes of one account or group, by ascending inbox number (deferred.h). */
 struct deferred_queue {
@@ -25,11 +25,11 @@ struct deferred_queue {
 };
 
 struct inbound_peer {
-	enum origin origin;	    /* of its pending background lookup */
-	uint64_t lookups_us;	    /* token bucket of those lookups */
-	uint64_t active_us;	    /* time of its latest record; 0 after a restart */
-	unsigned due;		    /* bit 1 << enum duty */
-	uint64_t duties_us[DUTIES]; /* token buckets */
+	enum origin origin;  /* of its pending background lookup */
+	uint64_t lookups_us; /* token bucket of those lookups */
+	uint64_t active_us;  /* time of its latest record; 0 after a restart */
+	unsigned due;	     /* bit 1 << enum auto_message */
+	uint64_t auto_messages_us[AUTO_MESSAGE_KINDS]; /* token buckets */
 	struct deferred_queue deferred;
 };
 

@@ -33,10 +33,10 @@ enum delivery_decrypt_result sessions_on_unreadable(struct session_manager *m,
 	if (r->cls == CLASS_GROUP_KEY && !r->group &&
 	    (r->from == m->cfg.account || groups_share_accepted(m, r->from))) {
 		sessions_renew_session(m, r->from, r->device);
-		inbound_add_duty(m, peers_find(m, r->from), DUTY_REQUEST_KEYS);
+		inbound_add_auto_message(m, peers_find(m, r->from), AUTO_REQUEST_KEYS);
 	} else if (r->cls == CLASS_GROUP_KEY && !r->group && sessions_may_respond(m, r)) {
 		sessions_renew_session(m, r->from, r->device);
-		inbound_add_duty(m, peers_find(m, r->from), DUTY_HEARTBEAT);
+		inbound_add_auto_message(m, peers_find(m, r->from), AUTO_HEARTBEAT);
 	}
 	return sessions_report_unreadable(m, SESSIONS_EV_UNREADABLE, r, reason);
 }

@@ -16,7 +16,7 @@
 /* It starts as zeros. Nothing is stored, because the next message repeats a lost comparison. */
 struct timer_recovery {
 	struct map peers; /* the accounts whose timers have differed */
-	bool pending;	  /* one of them awaits timer_recovery_poll() */
+	bool pending;	  /* one of them awaits on_poll() */
 };
 
 struct timer {

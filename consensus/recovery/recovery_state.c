@@ -38,7 +38,7 @@ int recovery_state_load(struct node *n, struct err *e)
 			       "this data directory; run it again");
 	state_of(n)->marker = *r;
 	if (r->phase == RECOVERY_DONE)
-		log_event(LOG_WARN, "unsafe_recovered", "epoch=%u dead=%s shards=%u yielded=%u",
+		log_event(LOG_WARN, "unsafe_recovered", "epoch=%u dead=%s shards=%u discarded=%u",
 			  r->epoch, node_set_format(r->dead, dead, sizeof dead),
 			  shard_bitmap_count(r->kept), shard_bitmap_count(r->discarded));
 	return 0;

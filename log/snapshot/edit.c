@@ -12,7 +12,7 @@
 #include <string.h>
 
 #define CHUNK (256u << 10)
-#define META_DIGEST 48u /* Offset of the digest in the metadata row; see meta_encode(). */
+#define META_DIGEST 48u /* Offset of the digest in the metadata row; see meta_row_encode(). */
 
 struct edit {
 	struct disk *disk;

@@ -1,4 +1,4 @@
-/* Encodes and decodes snapshot manifests, and exports a snapshot. snapshot_check.c imports one.
+/* Encodes and decodes snapshot manifests, and exports a snapshot. check.c imports one.
  *
  *   manifest    the fields of struct snap_manifest, with only the used part of `conf`
  *   row stream  magic QUIPURS1, then for each row, starting with the metadata row:

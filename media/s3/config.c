@@ -1,4 +1,4 @@
-/* Parsers for s3:// URLs and AWS credentials files. s3_config.h describes both formats. */
+/* Parsers for s3:// URLs and AWS credentials files. config.h describes both formats. */
 #include "base/assert.h"
 #include "base/crypto/secret.h"
 #include "base/decimal.h"

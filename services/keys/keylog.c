@@ -1,5 +1,5 @@
 /* Stores the shard's key transparency log (base/proto/keylog.h), a Merkle tree as in RFC 9162
- * with one entry per published device list. keylog_impl.h describes the rows. */
+ * with one entry per published device list. keylog.h describes the rows. */
 #include "services/keys/keylog.h"
 #include "base/codec/big_endian.h"
 #include "services/keys/keymap.h"

@@ -1,6 +1,6 @@
-/* The backup that restores an account after all its devices are lost. It holds the private
- * account identity key (AIK) and the state key, encrypted under a passphrase (key_wrap.h). The
- * server stores the backup and rate-limits its retrieval.
+/* A format for the private account identity key (AIK) and the state key, encrypted under a
+ * passphrase (key_wrap.h). No client writes it, and the server has no route that stores it: an
+ * account that has lost all its devices registers again, and gets a new identity key.
  *
  * The plaintext is CBOR {1 account u, 2 AIK seed b32, 3 state key b32} (notation in fields.h). */
 #ifndef QUIPU_CLIENT_E2EE_ACCOUNT_RECOVERY_H

@@ -380,7 +380,7 @@ static bool handle_control_message(struct session_manager *m, struct sessions_pe
 	if (c->kind != CONTENT_RETRY || c->reason != CONTENT_NO_SENDER_KEY)
 		return false;
 	/* Only keys that the account has been sent before are resent, so this needs no consent. */
-	inbound_add_duty(m, peer, DUTY_RESEND_KEYS);
+	inbound_add_auto_message(m, peer, AUTO_RESEND_KEYS);
 	return true;
 }
 
@@ -446,7 +446,7 @@ static enum delivery_decrypt_result decrypt_from_device(struct session_manager *
 	if (decrypted.keyring_changed)
 		sessions_store_keyring(m);
 	if (decrypted.heartbeat && sessions_may_respond(m, r))
-		inbound_add_duty(m, peer, DUTY_HEARTBEAT);
+		inbound_add_auto_message(m, peer, AUTO_HEARTBEAT);
 	m->counts.decrypted++;
 	if (decrypted.empty && r->cls != CLASS_MESSAGE)
 		return DELIVERY_DECRYPT_SILENT;

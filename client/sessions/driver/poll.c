@@ -6,40 +6,41 @@
 #include "client/sessions/outgoing.h"
 #include "client/sessions/peers.h"
 
-#define DUTY_RETRY_US 60000000ull /* after the outbox has refused a message */
+#define AUTO_RETRY_US 60000000ull /* after the outbox has refused a message */
 
-static int perform_duty(struct session_manager *m, const struct sessions_peer *peer, enum duty duty)
+static int send_auto_message(struct session_manager *m, const struct sessions_peer *peer,
+			     enum auto_message kind)
 {
 	struct content request = { .kind = CONTENT_RETRY, .reason = CONTENT_NO_SENDER_KEY };
 	uint64_t seq;
 
 	if (inbound_is_blocked(m, peer->account))
 		return 0;
-	if (duty == DUTY_HEARTBEAT)
+	if (kind == AUTO_HEARTBEAT)
 		return sessions_send_heartbeat(m, peer->account);
-	if (duty == DUTY_REQUEST_KEYS)
+	if (kind == AUTO_REQUEST_KEYS)
 		return outgoing_send(m, peer->account, &request, 0, &seq, NULL);
 	MAP_FOREACH(slot, &m->groups)
 		groups_resend_keys(m, slot->val, peer);
 	return 0;
 }
 
-static void perform_duties(struct session_manager *m, struct sessions_peer *peer)
+static void send_due_auto_messages(struct session_manager *m, struct sessions_peer *peer)
 {
 	struct inbound_peer *in = &peer->inbound;
 	uint64_t now = clock_us(m->cfg.clock);
 
-	for (enum duty duty = 0; duty < DUTIES; duty++) {
-		uint64_t at_us = inbound_duty_us(m, peer, duty);
+	for (enum auto_message kind = 0; kind < AUTO_MESSAGE_KINDS; kind++) {
+		uint64_t at_us = inbound_auto_message_us(m, peer, kind);
 
-		if (!(in->due >> duty & 1))
+		if (!(in->due >> kind & 1))
 			continue;
 		if (at_us) {
-			inbound_schedule_duties(m, at_us);
-		} else if (perform_duty(m, peer, duty)) {
-			inbound_schedule_duties(m, now + DUTY_RETRY_US);
+			inbound_schedule_auto_messages(m, at_us);
+		} else if (send_auto_message(m, peer, kind)) {
+			inbound_schedule_auto_messages(m, now + AUTO_RETRY_US);
 		} else {
-			inbound_finish_duty(m, peer, duty);
+			inbound_finish_auto_message(m, peer, kind);
 		}
 	}
 }
@@ -90,15 +91,15 @@ static bool poll_peers(struct session_manager *m)
 	if (m->count_strangers && m->peers.len > INBOUND_STRANGERS_MAX)
 		forget_excess_strangers(m);
 	m->count_strangers = false;
-	if (!m->inbound->duties_us || clock_us(m->cfg.clock) < m->inbound->duties_us)
+	if (!m->inbound->auto_messages_us || clock_us(m->cfg.clock) < m->inbound->auto_messages_us)
 		return false;
-	m->inbound->duties_us = 0;
+	m->inbound->auto_messages_us = 0;
 	/* Sending may add entries to the map. */
 	MAP_FOREACH(slot, &m->peers)
 		if (((const struct sessions_peer *)slot->val)->inbound.due)
 			buf_u64(&accounts, slot->key);
 	for (size_t at = 0; at < accounts.len; at += 8)
-		perform_duties(m, peers_find(m, get_u64(accounts.data + at)));
+		send_due_auto_messages(m, peers_find(m, get_u64(accounts.data + at)));
 	buf_release(&accounts);
 	return true;
 }

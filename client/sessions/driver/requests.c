@@ -439,8 +439,8 @@ uint64_t sessions_deadline_us(const struct session_manager *m)
 
 	if (deadline == 0 || !may_start(m, m->cfg.account, false))
 		deadline = UINT64_MAX;
-	if (m->inbound->duties_us)
-		deadline = min_u64(deadline, m->inbound->duties_us);
+	if (m->inbound->auto_messages_us)
+		deadline = min_u64(deadline, m->inbound->auto_messages_us);
 	MAP_FOREACH(slot, &m->peers) {
 		const struct sessions_peer *peer = slot->val;
 		uint64_t check_us = peer->consistency_retry_us > peer->retry_us ?

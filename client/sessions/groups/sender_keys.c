@@ -617,8 +617,8 @@ static void check_missing_keys(struct session_manager *m, struct sessions_group 
 			continue;
 		waiting = true;
 		if (request)
-			inbound_add_duty(m, peers_touch(m, entry->from, ORIGIN_MEMBER),
-					 DUTY_REQUEST_KEYS);
+			inbound_add_auto_message(m, peers_touch(m, entry->from, ORIGIN_MEMBER),
+						 AUTO_REQUEST_KEYS);
 		if (has_waited(m, entry, entry->reported ? KEY_WAIT_MS : report_delay_ms(m, g))) {
 			entry->key_id = 0;
 			g->want_decrypt = true;
