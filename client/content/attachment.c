@@ -74,15 +74,6 @@ static struct bytes require_nonempty(struct fields *f, struct bytes s)
 		f->c->bad = true;
 	return s;
 }
-static uint32_t read_nonzero(struct fields *f)
-{
-	uint64_t v = fields_uint(f, UINT32_MAX);
-
-	if (v == 0)
-		f->c->bad = true;
-	return (uint32_t)v;
-}
-
 void attachment_decode(struct cursor *c, struct attachment *a)
 {
 	struct fields f = fields_begin(c);
@@ -101,11 +92,11 @@ void attachment_decode(struct cursor *c, struct attachment *a)
 	if (fields_take(&f, 6))
 		a->name = require_nonempty(&f, fields_text(&f, ATTACHMENT_NAME_MAX));
 	if (fields_take(&f, 7))
-		a->width = read_nonzero(&f);
+		a->width = fields_nonzero_u32(&f);
 	if (fields_take(&f, 8))
-		a->height = read_nonzero(&f);
+		a->height = fields_nonzero_u32(&f);
 	if (fields_take(&f, 9))
-		a->duration_ms = read_nonzero(&f);
+		a->duration_ms = fields_nonzero_u32(&f);
 	if (fields_take(&f, 10))
 		a->blurhash = require_nonempty(&f, fields_text(&f, ATTACHMENT_BLURHASH_MAX));
 	if (fields_take(&f, 11))

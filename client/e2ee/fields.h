@@ -121,6 +121,15 @@ static inline uint64_t fields_uint(struct fields *f, uint64_t max)
 	return f->c->bad ? 0 : v;
 }
 
+static inline uint32_t fields_nonzero_u32(struct fields *f)
+{
+	uint64_t v = fields_uint(f, UINT32_MAX);
+
+	if (v == 0)
+		f->c->bad = true;
+	return (uint32_t)v;
+}
+
 /* These functions append a key and its value. */
 static inline void fields_put_uint(struct buf *b, unsigned key, uint64_t v)
 {

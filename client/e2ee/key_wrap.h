@@ -16,9 +16,8 @@
 struct key_wrap_cost {
 	uint32_t passes, memory_kib;
 };
-extern const struct key_wrap_cost key_wrap_interactive; /* 2 passes, 64 MiB */
-extern const struct key_wrap_cost key_wrap_moderate;	/* 3 passes, 256 MiB */
-extern const struct key_wrap_cost key_wrap_sensitive;	/* 4 passes, 1 GiB */
+extern const struct key_wrap_cost key_wrap_moderate;  /* 3 passes, 256 MiB */
+extern const struct key_wrap_cost key_wrap_sensitive; /* 4 passes, 1 GiB */
 
 enum { KEY_WRAP_SECRET_MAX = 1024 };
 

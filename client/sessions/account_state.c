@@ -79,13 +79,6 @@ static void collect_pending_seq(void *arg, const struct client_row *r)
 	s->seq[s->n++] = r->id;
 }
 
-static int compare_u64(const void *a, const void *b)
-{
-	uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-
-	return x < y ? -1 : x > y;
-}
-
 static void apply_pending_deltas(struct crdt *d, const struct key_rows *rows, const struct vault *v)
 {
 	struct seqs s = { 0 };

@@ -2,6 +2,7 @@
  *
  * A new group starts with its configuration as entry 1, which is identical on every node and
  * counts as committed. For entries that are already applied, libraft receives only their terms. */
+#include "base/minmax.h"
 #include "consensus/raft/raft_impl.h"
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -9,13 +10,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-
-static int cmp_u64(const void *a, const void *b)
-{
-	uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-
-	return x < y ? -1 : x > y;
-}
 
 /* Builds the last applied configuration, or the initial one. Initial voters are sorted so that
  * entry 1 is identical on every node. */
@@ -34,7 +28,7 @@ static void conf_build(struct raft_configuration *c, const struct raft_group_boo
 	}
 	AN(boot->n_voters >= 1 && boot->n_voters <= RAFT_GROUP_VOTERS_MAX);
 	memcpy(v, boot->voters, boot->n_voters * sizeof *v);
-	qsort(v, boot->n_voters, sizeof *v, cmp_u64);
+	qsort(v, boot->n_voters, sizeof *v, compare_u64);
 	raft_configuration_init(c);
 	for (i = 0; i < boot->n_voters; i++)
 		AZ(raft_configuration_add(c, v[i], raft_addr(addr, v[i]), RAFT_VOTER));

@@ -141,6 +141,15 @@ bool rest_idempotency_key(struct http_req *r, const char **key)
 	return false;
 }
 
+bool rest_require_registration(struct http_req *r, const struct registration *reg)
+{
+	if (reg->key)
+		return true;
+	http_problem(r, 404, "not-found", "No such resource",
+		     "registration by phone number is disabled on this server");
+	return false;
+}
+
 /* ---- shard calls ------------------------------------------------------------------------- */
 
 struct router_call *rest_begin_call(struct http_req *r, uint64_t id, router_cb *cb)

@@ -3,6 +3,7 @@
 #ifndef QUIPU_GATEWAY_REST_REST_H
 #define QUIPU_GATEWAY_REST_REST_H
 
+#include "gateway/auth/registration.h"
 #include "gateway/http/http.h"
 #include "gateway/limits/rate_limit.h"
 #include "services/account/account.h"
@@ -84,6 +85,9 @@ bool rest_limit(struct http_req *r, const struct rate_limit *limit, const void *
 /* Sets *key to the Idempotency-Key header, or to NULL if it is absent. Returns false if it is
  * invalid. */
 bool rest_idempotency_key(struct http_req *r, const char **key);
+
+/* Fails with 404 if registration by phone number is disabled. */
+bool rest_require_registration(struct http_req *r, const struct registration *reg);
 
 /* Like rest_limit(), keyed by the caller's account or device. */
 bool rest_limit_account(struct http_req *r, const struct rate_limit *limit);

@@ -157,15 +157,6 @@ void sender_key_encode(const struct sender_key *k, struct buf *out)
 	fields_put_uint(out, 7, k->retired);
 }
 
-static uint32_t get_id(struct fields *f)
-{
-	uint64_t id = fields_uint(f, UINT32_MAX);
-
-	if (id == 0)
-		f->c->bad = true;
-	return (uint32_t)id;
-}
-
 /* Reads the leading version field and rejects unsupported versions. */
 static int get_version(struct fields *f, struct err *e)
 {
@@ -189,7 +180,7 @@ int sender_key_decode(struct sender_key *k, const void *p, size_t n, struct err 
 	if (get_version(&f, e))
 		return ERR_VERSION;
 	fields_require(&f, 2);
-	k->id = get_id(&f);
+	k->id = fields_nonzero_u32(&f);
 	fields_require(&f, 3);
 	k->iteration = (uint32_t)fields_uint(&f, SENDER_KEY_MESSAGES_MAX);
 	fields_require(&f, 4);
@@ -223,7 +214,7 @@ int sender_key_decode_distribution(struct sender_key_distribution *distribution,
 	fields_require(&f, 1);
 	distribution->group = fields_uint(&f, UINT64_MAX);
 	fields_require(&f, 2);
-	distribution->id = get_id(&f);
+	distribution->id = fields_nonzero_u32(&f);
 	fields_require(&f, 3);
 	distribution->iteration = (uint32_t)fields_uint(&f, ITERATION_MAX);
 	fields_require(&f, 4);
@@ -297,7 +288,7 @@ static int decode_header(struct header *h, const uint8_t *msg, size_t n)
 	struct fields f = fields_begin(&c);
 
 	fields_require(&f, 1);
-	h->id = get_id(&f);
+	h->id = fields_nonzero_u32(&f);
 	fields_require(&f, 2);
 	h->iteration = (uint32_t)fields_uint(&f, ITERATION_MAX);
 	fields_require(&f, 3);
@@ -486,7 +477,7 @@ static void decode_chain(struct cursor *cur, struct sender_key_chain *c)
 	size_t offset;
 
 	fields_require(&f, 1);
-	c->id = get_id(&f);
+	c->id = fields_nonzero_u32(&f);
 	fields_require(&f, 2);
 	c->iteration = (uint32_t)fields_uint(&f, ITERATION_MAX + 1);
 	fields_require(&f, 3);

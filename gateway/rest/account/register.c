@@ -35,23 +35,12 @@ static bool admit_check(struct http_req *r, const struct verification_token *t)
 	       rest_limit(r, &check_limit, t->id, 16);
 }
 
-static bool require_registration(struct http_req *r)
-{
-	const struct registration *reg = r->context;
-
-	if (reg->sms)
-		return true;
-	http_problem(r, 404, "not-found", "No such resource",
-		     "registration by phone number is disabled on this server");
-	return false;
-}
-
 static bool parse_verification(struct http_req *r, const char *text, struct verification_token *t)
 {
 	const struct registration *reg = r->context;
 	uint64_t now_s = http_wall_ms(r) / 1000;
 
-	if (!require_registration(r))
+	if (!rest_require_registration(r, r->context))
 		return false;
 	if (verification_token_decrypt(reg->key, text, now_s, t))
 		return true;
@@ -81,7 +70,7 @@ static void post_verification(struct http_req *r)
 	const char *text;
 	json_t *o;
 
-	if (!require_registration(r) || !rest_limit_address(r, &start_limit))
+	if (!rest_require_registration(r, r->context) || !rest_limit_address(r, &start_limit))
 		return;
 	o = rest_parse_body(r);
 	text = o ? rest_get_string(r, o, "number", PHONE_INPUT_MAX, true) : NULL;
@@ -394,7 +383,7 @@ static void post_account(struct http_req *r)
 	const char *text;
 	json_t *o;
 
-	o = require_registration(r) ? rest_parse_body(r) : NULL;
+	o = rest_require_registration(r, r->context) ? rest_parse_body(r) : NULL;
 	text = o ? rest_get_string(r, o, "verification", VERIFICATION_TOKEN_LEN, true) : NULL;
 	if (text && parse_verification(r, text, &s->token) && admit_check(r, &s->token) &&
 	    rest_get_fixed(r, o, "identity", s->req.identity, 32) &&

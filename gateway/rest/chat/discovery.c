@@ -28,17 +28,6 @@
 
 static const struct rate_limit download_limit = { "discovery-buckets", 1000, 5000 };
 
-static bool require_registration(struct http_req *r)
-{
-	const struct registration *reg = r->context;
-
-	if (reg->key)
-		return true;
-	http_problem(r, 404, "not-found", "No such resource",
-		     "registration by phone number is disabled on this server");
-	return false;
-}
-
 /* ---- evaluation ------------------------------------------------------------- */
 
 /* A full batch takes about 20 ms, so it runs on libuv's thread pool. It may outlive its
@@ -122,7 +111,7 @@ static void on_quota_charged(void *arg, const struct auth_charge_lookups_respons
 
 static void post_evaluate(struct http_req *r)
 {
-	json_t *o = require_registration(r) ? rest_parse_body(r) : NULL, *list, *v;
+	json_t *o = rest_require_registration(r, r->context) ? rest_parse_body(r) : NULL, *list, *v;
 	struct evaluation_request *request = HTTP_STATE(r, evaluation_request);
 	size_t i, n;
 
@@ -169,7 +158,7 @@ static void get_bucket(struct http_req *r)
 	struct auth_get_bucket_request req = { 0 };
 	size_t i, n = strlen(r->param);
 
-	if (!require_registration(r))
+	if (!rest_require_registration(r, r->context))
 		return;
 	if (n < AUTH_PREFIX_BITS_MIN || n > 32 || strspn(r->param, "01") != n) {
 		rest_bad_request(r, "the bucket prefix must be 4 to 32 binary digits");

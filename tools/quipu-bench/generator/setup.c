@@ -1,6 +1,7 @@
 /* Prepares contacts, identities and groups through the REST API. */
 #include "base/alloc.h"
 #include "base/codec/json_writer.h"
+#include "base/minmax.h"
 #include "base/proto/devlist.h"
 #include "tools/lib/http_client.h"
 #include "tools/quipu-bench/generator/setup.h"
@@ -79,13 +80,6 @@ int setup_identity(const char *gateway, const struct user *owner, struct sign_ke
 	return rv;
 }
 
-static int compare_accounts(const void *a, const void *b)
-{
-	uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-
-	return (x > y) - (x < y);
-}
-
 /* Adds the members in several changes, each limited to GROUPCHANGE_TARGETS_MAX. */
 int setup_group(const char *gateway, const struct user *owner, const struct sign_key *identity,
 		const struct user *members, unsigned n, struct groupstate *state, struct err *e)
@@ -104,7 +98,7 @@ int setup_group(const char *gateway, const struct user *owner, const struct sign
 		c->group = id;
 		for (i = at; i < n && c->n < GROUPCHANGE_TARGETS_MAX; i++)
 			c->targets[c->n++] = members[i].account;
-		qsort(c->targets, c->n, sizeof c->targets[0], compare_accounts);
+		qsort(c->targets, c->n, sizeof c->targets[0], compare_u64);
 		groupchange_sign(c, identity, NULL);
 		buf_clear(&b);
 		groupchange_encode(&b, c);
