@@ -8,13 +8,13 @@
 
 #include <stdlib.h>
 
-enum { VERSION = 1, CASCADE = 1 };
+enum { VERSION = 1 };
 
 static const struct rule {
 	bool known;
-	uint8_t type, key_len, cascade;
+	uint8_t type, key_len;
 } rules[CRDT_TABLES_MAX] = {
-#define X(num, NAME, type, key, cascade) [num] = { true, CRDT_TYPE_##type, key, cascade },
+#define X(num, NAME, type, key) [num] = { true, CRDT_TYPE_##type, key },
 #include "client/content/crdt.tbl"
 };
 
@@ -175,23 +175,9 @@ static void remove_key(struct crdt *d, unsigned table, struct bytes key)
 	d->n -= to - from;
 }
 
-static bool is_tombstone_table(unsigned table)
-{
-	return table == CRDT_HIDDEN || table == CRDT_ERASED;
-}
-
 static void merge_entry(struct crdt *d, const struct crdt_entry *entry)
 {
-	unsigned i;
 	size_t at;
-
-	/* Deleting a message removes its dependent entries, in either order of arrival. */
-	if (rules[entry->table].cascade &&
-	    (crdt_has(d, CRDT_HIDDEN, entry->key) || crdt_has(d, CRDT_ERASED, entry->key)))
-		return;
-	for (i = 0; is_tombstone_table(entry->table) && i < CRDT_TABLES_MAX; i++)
-		if (rules[i].cascade)
-			remove_key(d, i, entry->key);
 
 	/* Types can conflict only in an unknown table. The higher type number wins. */
 	at = find_index(d, entry->table, entry->key);
@@ -261,7 +247,7 @@ void crdt_add(struct crdt *d, enum crdt_table table, struct bytes key)
 {
 	struct crdt_entry entry = make_entry(table, key);
 
-	AN(entry.type == CRDT_TYPE_ORSET || entry.type == CRDT_TYPE_GSET);
+	AN(entry.type == CRDT_TYPE_ORSET);
 	merge_entry(d, &entry);
 }
 
@@ -316,9 +302,6 @@ static void encode_value(const struct crdt *d, size_t from, size_t to, struct bu
 			cbor_put_bytes(out, CBOR_BYTES, entry->tag, CRDT_TAG);
 			cbor_put_head(out, CBOR_SIMPLE, entry->removed ? CBOR_FALSE : CBOR_TRUE);
 		}
-		break;
-	case CRDT_TYPE_GSET:
-		cbor_put_head(out, CBOR_SIMPLE, CBOR_TRUE);
 		break;
 	}
 }
@@ -414,12 +397,10 @@ static void decode_tags(struct reader *r, struct crdt_entry *entry)
 static void decode_value(struct reader *r, struct crdt_entry *entry)
 {
 	unsigned major = cursor_left(&r->c) ? *r->c.p >> 5 : 0;
-	uint64_t v;
 
 	entry->type = major == CBOR_UINT  ? CRDT_TYPE_MAX :
 		      major == CBOR_ARRAY ? CRDT_TYPE_LWW :
-		      major == CBOR_MAP	  ? CRDT_TYPE_ORSET :
-					    CRDT_TYPE_GSET;
+					    CRDT_TYPE_ORSET;
 	if (rules[entry->table].known && rules[entry->table].type != entry->type)
 		r->c.bad = true;
 	if (r->c.bad)
@@ -427,19 +408,15 @@ static void decode_value(struct reader *r, struct crdt_entry *entry)
 	switch ((enum crdt_type)entry->type) {
 	case CRDT_TYPE_MAX:
 		entry->number = cbor_expect(&r->c, CBOR_UINT);
+		accept_entry(r, entry);
 		break;
 	case CRDT_TYPE_LWW:
 		decode_register(r, entry);
-		return;
+		break;
 	case CRDT_TYPE_ORSET:
 		decode_tags(r, entry);
-		return;
-	case CRDT_TYPE_GSET:
-		if (cbor_head(&r->c, &v) != CBOR_SIMPLE || v != CBOR_TRUE)
-			r->c.bad = true;
 		break;
 	}
-	accept_entry(r, entry);
 }
 
 static void decode_table(struct reader *r, unsigned table)

@@ -7,7 +7,6 @@
  *   MAX    integer; the greater value wins
  *   LWW    last-writer-wins register, ordered by Lamport timestamp, then device
  *   ORSET  observed-remove set; an element is present while any of its tags is not removed
- *   GSET   grow-only set
  *
  * An update is a delta, which is itself a document. It is sent as a CONTENT_STATE message, and
  * every device, including the writer, merges it with crdt_apply(). The message supplies the
@@ -20,7 +19,6 @@
  *   MAX       u
  *   LWW       [lamport u, device u, value b]
  *   ORSET     {tag b16: true, or false if removed}
- *   GSET      true
  *
  * The type is evident from the value, so tables added by newer clients are merged and
  * preserved. */
@@ -40,9 +38,9 @@ enum {
 	CRDT_MAX = BLOB_MAX	/* size limit of an encoded document */
 };
 
-enum crdt_type { CRDT_TYPE_MAX, CRDT_TYPE_LWW, CRDT_TYPE_ORSET, CRDT_TYPE_GSET };
+enum crdt_type { CRDT_TYPE_MAX, CRDT_TYPE_LWW, CRDT_TYPE_ORSET };
 enum crdt_table { /* CRDT_READ and the others come from crdt.tbl */
-#define X(num, NAME, type, key, deleted) CRDT_##NAME = num,
+#define X(num, NAME, type, key) CRDT_##NAME = num,
 #include "client/content/crdt.tbl"
 		  CRDT_TABLES
 };
@@ -75,20 +73,13 @@ static inline struct bytes crdt_conversation_key(uint8_t key[8], uint64_t id)
 	put_be64(key, id);
 	return bytes_of(key, 8);
 }
-static inline struct bytes crdt_message_key(uint8_t key[24], uint64_t sender,
-					    const uint8_t mid[CRDT_TAG])
-{
-	put_be64(key, sender);
-	memcpy(key + 8, mid, CRDT_TAG);
-	return bytes_of(key, 24);
-}
 
 /* ---- reading */
 
 /* Returns the entry for `key`, or NULL. The table must not be an ORSET. */
 const struct crdt_entry *crdt_find(const struct crdt *d, enum crdt_table table, struct bytes key);
 
-/* Returns true if `key` is an element of an ORSET or GSET table. */
+/* Returns true if `key` is an element of an ORSET table. */
 bool crdt_has(const struct crdt *d, enum crdt_table table, struct bytes key);
 
 /* Returns the index at which a table's entries start in d->entries. To iterate, continue while
@@ -104,7 +95,7 @@ uint64_t crdt_max_lamport(const struct crdt *d);
 void crdt_raise(struct crdt *d, enum crdt_table table, struct bytes key, uint64_t number);
 /* Sets an LWW register to a value of at most CRDT_VALUE_MAX bytes. */
 void crdt_write(struct crdt *d, enum crdt_table table, struct bytes key, struct bytes value);
-void crdt_add(struct crdt *d, enum crdt_table table, struct bytes key); /* ORSET or GSET */
+void crdt_add(struct crdt *d, enum crdt_table table, struct bytes key); /* ORSET */
 /* Removes an ORSET element by marking the tags that it has in `observed`, the current document. */
 void crdt_remove(struct crdt *d, enum crdt_table table, struct bytes key,
 		 const struct crdt *observed);

@@ -6,12 +6,11 @@
 //   number                    MAX_INT: the greater value wins
 //   [lamport, device, bytes]  LWW: last-writer-wins register
 //   Map from tag to boolean   ORSET: observed-remove set; false marks a removed tag
-//   true                      GSET: grow-only set
 //
 // A delta is a document whose timestamps and new tags are supplied by the message that carries
 // it.
 
-import { bigEndian, concat, isBytes, same, toHex } from './bytes.js';
+import { bigEndian, isBytes, toHex } from './bytes.js';
 import { decode, encode, isUint } from './cbor.js';
 import { fail } from './error.js';
 
@@ -22,34 +21,29 @@ const KEY_MAX = 128;
 const ZERO_TAG = '00'.repeat(16); // the tag of an addition in a delta
 
 // If the types in an unknown table conflict, the higher number wins.
-const [MAX_INT, LWW, ORSET, GSET] = [0, 1, 2, 3];
-const typeOf = (value) => (value === true ? GSET : value instanceof Map ? ORSET
+const [MAX_INT, LWW, ORSET] = [0, 1, 2];
+const typeOf = (value) => (value instanceof Map ? ORSET
   : Array.isArray(value) ? LWW : MAX_INT);
 
 export const [
-  READ, MUTE, PIN, ARCHIVE, DRAFT, LABEL, SAVED, REACTION, EDIT, HIDDEN, ERASED, TIMER, NAME,
-  PROFILE, INVITATION, DECLINED,
-] = Array.from({ length: 16 }, (_, i) => i + 1);
+  READ, MUTE, PIN, ARCHIVE, DRAFT, LABEL, TIMER, NAME, PROFILE, INVITATION, DECLINED,
+] = Array.from({ length: 11 }, (_, i) => i + 1);
 const TYPES = {
   [READ]: MAX_INT, [MUTE]: LWW, [PIN]: LWW, [ARCHIVE]: LWW, [DRAFT]: LWW, [LABEL]: ORSET,
-  [SAVED]: ORSET, [REACTION]: LWW, [EDIT]: LWW, [HIDDEN]: GSET, [ERASED]: GSET,
   [TIMER]: LWW, [NAME]: LWW, [PROFILE]: MAX_INT, [INVITATION]: MAX_INT, [DECLINED]: MAX_INT,
 };
-const KEYED_BY_MESSAGE = [SAVED, REACTION, EDIT, HIDDEN, ERASED]; // others: by conversation
-const CASCADE = [SAVED, REACTION, EDIT]; // deleted when their message is hidden or erased
 
 export const conversation = (id) => toHex(bigEndian(id, 8));
-export const message = (sender, mid) => toHex(concat(bigEndian(sender, 8), mid));
 
 // ---- reading
 
 export const EMPTY = {};
 export const find = (document, table, key) => document[table]?.get(key);
 
-/** Returns true if `key` is an element of an ORSET or GSET table. */
+/** Returns true if `key` is an element of an ORSET table. */
 export function has(document, table, key) {
   const value = find(document, table, key);
-  return value instanceof Map ? [...value.values()].includes(true) : value === true;
+  return value instanceof Map && [...value.values()].includes(true);
 }
 
 // ---- merging
@@ -57,7 +51,6 @@ export function has(document, table, key) {
 function mergeValues(a, b) {
   if (typeOf(a) !== typeOf(b)) return typeOf(a) > typeOf(b) ? a : b;
   if (typeOf(a) === MAX_INT) return a > b ? a : b;
-  if (typeOf(a) === GSET) return true;
   if (typeOf(a) === ORSET) {
     const merged = new Map(b);
     for (const [tag, present] of a) merged.set(tag, present && merged.get(tag) !== false);
@@ -79,13 +72,6 @@ export function merge(document, other) {
     }
     merged[table] = values;
   }
-  // Deleting a message removes its dependent entries, in either order of arrival.
-  for (const table of CASCADE.filter((candidate) => candidate in merged)) {
-    const values = [...merged[table]].filter(
-      ([key]) => !has(merged, HIDDEN, key) && !has(merged, ERASED, key));
-    merged[table] = new Map(values);
-    if (values.length === 0) delete merged[table];
-  }
   return merged;
 }
 
@@ -98,7 +84,7 @@ export const raise = (delta, table, key, number) =>
   put(delta, table, key, mergeValues(find(delta, table, key) ?? 0, number));
 export const write = (delta, table, key, bytes) => put(delta, table, key, [0, 0, bytes]);
 export const add = (delta, table, key) =>
-  put(delta, table, key, TYPES[table] === GSET ? true : new Map([[ZERO_TAG, true]]));
+  put(delta, table, key, new Map([[ZERO_TAG, true]]));
 
 /** Removes a set element by marking its current tags. A concurrent addition survives. */
 export function remove(delta, table, key, document) {
@@ -114,12 +100,11 @@ export const encodeState = (document) => encode({ 0: VERSION, ...document });
 function isValidKey(table, key) {
   const length = key.length / 2;
   if (!(table in TYPES) || table === LABEL) return length <= KEY_MAX;
-  return length === (KEYED_BY_MESSAGE.includes(table) ? 24 : 8);
+  return length === 8;
 }
 
 function isValidValue(value, origin) {
   if (typeOf(value) === MAX_INT) return isUint(value);
-  if (typeOf(value) === GSET) return true;
   if (typeOf(value) === LWW) {
     const [lamport, device, bytes] = value;
     return value.length === 3 && isBytes(bytes) && bytes.length <= VALUE_MAX &&
@@ -150,10 +135,6 @@ function decodeDocument(bytes, origin) {
     }
     document[table] = origin === null ? entries
       : new Map([...entries].map(([key, value]) => [key, stampValue(value, origin)]));
-  }
-  // A canonical document has no entries for deleted messages.
-  if (!same(encode(merge(EMPTY, document)), encode(document))) {
-    fail('malformed', 'the account state is not in canonical form');
   }
   return document;
 }

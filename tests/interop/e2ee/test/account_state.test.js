@@ -7,7 +7,6 @@ import * as state from '../account_state.js';
 import { fromHex, golden } from './golden.js';
 
 const CHAT = state.conversation(5n);
-const MESSAGE = state.message(5n, randomBytes(16));
 
 /** Encodes the deltas as messages with increasing timestamps. */
 function asMessages(...changes) {
@@ -42,17 +41,6 @@ test('maximum, last-writer-wins and observed-remove values merge correctly', () 
   assert.equal(state.has(applyAll(removal, document), LABEL, CHAT), false);
   const concurrent = applyAll(asMessages(state.add(EMPTY, LABEL, CHAT)), document);
   assert.equal(state.has(applyAll(removal, concurrent), LABEL, CHAT), true);
-});
-
-test('deleting a message removes its dependent entries in any order', () => {
-  const { EMPTY, SAVED, REACTION, HIDDEN } = state;
-  const messages = asMessages(
-    state.add(EMPTY, SAVED, MESSAGE), state.add(EMPTY, HIDDEN, MESSAGE),
-    state.write(EMPTY, REACTION, MESSAGE, utf8('+')),
-  );
-  for (const order of [messages, messages.toReversed()]) {
-    assert.deepEqual(Object.keys(applyAll(order)), [String(HIDDEN)]);
-  }
 });
 
 test('invalid deltas are rejected', () => {

@@ -43,21 +43,6 @@ struct operation {
 static struct operation operations[SENDS * 2];
 static unsigned n_operations;
 
-/* Returns true if the table is keyed by message. The other tables are keyed by conversation. */
-static bool is_keyed_by_message(unsigned table)
-{
-	return table >= CRDT_SAVED && table <= CRDT_ERASED;
-}
-
-static struct bytes key_of(uint8_t key_buf[24], unsigned table, unsigned key)
-{
-	uint8_t mid[CRDT_TAG] = { (uint8_t)key };
-
-	if (!is_keyed_by_message(table))
-		return crdt_conversation_key(key_buf, key);
-	return crdt_message_key(key_buf, 77, mid);
-}
-
 static bool is_maximum(unsigned table)
 {
 	return table == CRDT_READ || table == CRDT_PROFILE || table == CRDT_INVITATION ||
@@ -65,33 +50,25 @@ static bool is_maximum(unsigned table)
 }
 static bool is_or_set(unsigned table)
 {
-	return table == CRDT_LABEL || table == CRDT_SAVED;
-}
-static bool is_grow_only_set(unsigned table)
-{
-	return table == CRDT_HIDDEN || table == CRDT_ERASED;
+	return table == CRDT_LABEL;
 }
 
 static void random_operation(struct crdt *change, const struct crdt *own, unsigned send,
 			     struct rand *r)
 {
 	struct operation *d = &operations[n_operations++];
-	uint8_t key_buf[24];
+	uint8_t key_buf[8];
 	struct bytes key;
 	size_t i;
 
 	memset(d, 0, sizeof *d);
 	d->table = 1 + (unsigned)rand_below(r, CRDT_TABLES - 1);
-	if (is_grow_only_set(d->table) && rand_below(r, 3)) /* keep message deletions rare */
-		d->table = CRDT_SAVED;
 	d->key = (unsigned)rand_below(r, KEYS);
 	d->send = send;
 	d->number = rand_below(r, 1000);
-	key = key_of(key_buf, d->table, d->key);
+	key = crdt_conversation_key(key_buf, d->key);
 	if (is_maximum(d->table)) {
 		crdt_raise(change, d->table, key, d->number);
-	} else if (is_grow_only_set(d->table)) {
-		crdt_add(change, d->table, key);
 	} else if (!is_or_set(d->table)) {
 		crdt_write(change, d->table, key, bytes_of(&d->number, 8));
 	} else if (rand_below(r, 2)) {
@@ -127,22 +104,19 @@ static bool was_removed(const struct operation *added, const uint8_t mid[CRDT_TA
 static void check_against_model(const struct crdt *doc, const struct sent *sent)
 {
 	unsigned table, key, i;
-	uint8_t key_buf[24];
+	uint8_t key_buf[8];
 
 	for (table = 1; table < CRDT_TABLES; table++)
 		for (key = 0; key < KEYS; key++) {
-			struct bytes at = key_of(key_buf, table, key);
+			struct bytes at = crdt_conversation_key(key_buf, key);
 			const struct operation *last = NULL;
 			const struct crdt_entry *entry;
-			bool deleted = false, present = false;
+			bool present = false;
 			uint64_t max_number = 0;
 
 			for (i = 0; i < n_operations; i++) {
 				const struct operation *d = &operations[i];
 
-				if (is_keyed_by_message(table) && is_grow_only_set(d->table) &&
-				    d->key == key)
-					deleted = true;
 				if (d->table != table || d->key != key)
 					continue;
 				if (!last || sent[d->send].lamport >= sent[last->send].lamport)
@@ -150,14 +124,11 @@ static void check_against_model(const struct crdt *doc, const struct sent *sent)
 				max_number = d->number > max_number ? d->number : max_number;
 				present |= !d->removes && !was_removed(d, sent[d->send].mid);
 			}
-			if (is_grow_only_set(table)) {
-				assert_int_equal(crdt_has(doc, table, at), last != NULL);
-			} else if (is_or_set(table)) {
-				assert_int_equal(crdt_has(doc, table, at),
-						 present && !(deleted && table == CRDT_SAVED));
+			if (is_or_set(table)) {
+				assert_int_equal(crdt_has(doc, table, at), present);
 			} else {
 				entry = crdt_find(doc, table, at);
-				assert_int_equal(entry != NULL, last && !deleted);
+				assert_int_equal(entry != NULL, last != NULL);
 				if (entry && is_maximum(table))
 					assert_int_equal(entry->number, max_number);
 				else if (entry)
@@ -290,6 +261,7 @@ static void test_decoder_rejects_invalid_documents(void **state)
 			 ERR_FORMAT); /* wrong key length */
 	assert_int_equal(decode("a2000101a2" KEY "05" KEY "05", false), ERR_FORMAT);
 	assert_int_equal(decode("a2000101a1" KEY "f5", false), ERR_FORMAT); /* wrong value type */
+	assert_int_equal(decode("a2000114a1" KEY "f5", false), ERR_FORMAT); /* no such type */
 	/* Timestamps and new tags must be zero in a change, and nonzero in a document. */
 	assert_int_equal(decode("a2000102a1" KEY "83000040", true), 0);
 	assert_int_equal(decode("a2000102a1" KEY "83000040", false), ERR_FORMAT);
@@ -333,7 +305,7 @@ static void test_unknown_tables_are_preserved(void **state)
 	hex_put(&b, "a20001"
 		    "14a1"
 		    "4101"
-		    "f5");
+		    "83000040");
 	assert_int_equal(crdt_apply(&d, b.data, b.len, 1, 1, b.data, &e), 0);
 	buf_clear(&b);
 	hex_put(&b, "a20001"
@@ -348,7 +320,7 @@ static void test_unknown_tables_are_preserved(void **state)
 			       "01a1" KEY "05"
 			       "14a1"
 			       "4101"
-			       "f5"));
+			       "83010140"));
 	crdt_release(&d);
 	buf_release(&b);
 	buf_release(&out);

@@ -485,12 +485,11 @@ static void test_vault_matches_golden(void **state)
 static void test_crdt_matches_golden(void **state)
 {
 	json_t *o = json_object(), *list = json_array(), *item;
-	uint8_t conversation_buf[8], message[24], mid[CRDT_TAG] = { 5 };
+	uint8_t conversation_buf[8], mid[CRDT_TAG] = { 5 };
 	struct bytes conversation_key = crdt_conversation_key(conversation_buf, 0x4f0c9a1be2d37715);
-	struct bytes message_key = crdt_message_key(message, 7, mid);
 	struct bytes label = bytes_of("\x4f\x0c\x9a\x1b\xe2\xd3\x77\x15"
-				      "Familie",
-				      15);
+				    "Familie",
+				    15);
 	struct buf b = BUF_INIT;
 	struct crdt doc, change;
 	struct err e;
@@ -505,16 +504,15 @@ static void test_crdt_matches_golden(void **state)
 			crdt_write(&change, CRDT_DRAFT, conversation_key, bytes_text("Ich wollte"));
 		} else if (i == 1) {
 			crdt_write(&change, CRDT_DRAFT, conversation_key, bytes_text(""));
-			crdt_add(&change, CRDT_SAVED, message_key);
 		} else if (i == 2) {
 			crdt_add(&change, CRDT_LABEL, label);
-			crdt_write(&change, CRDT_REACTION, message_key, bytes_text("+"));
+			crdt_write(&change, CRDT_NAME, conversation_key, bytes_text("+"));
 		} else if (i == 3) {
 			crdt_add(&change, CRDT_LABEL, label); /* a second tag */
 		} else if (i == 4) {
 			crdt_remove(&change, CRDT_LABEL, label, &doc);
 		} else {
-			crdt_add(&change, CRDT_HIDDEN, message_key);
+			crdt_raise(&change, CRDT_DECLINED, conversation_key, 7);
 		}
 		mid[0] = (uint8_t)(0x10 + i);
 		crdt_encode(&change, &b);
