@@ -488,8 +488,8 @@ static void test_crdt_matches_golden(void **state)
 	uint8_t conversation_buf[8], mid[CRDT_TAG] = { 5 };
 	struct bytes conversation_key = crdt_conversation_key(conversation_buf, 0x4f0c9a1be2d37715);
 	struct bytes label = bytes_of("\x4f\x0c\x9a\x1b\xe2\xd3\x77\x15"
-				    "Familie",
-				    15);
+				      "Familie",
+				      15);
 	struct buf b = BUF_INIT;
 	struct crdt doc, change;
 	struct err e;
