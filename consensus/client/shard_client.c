@@ -269,6 +269,14 @@ static int forward_to_leader(struct shard *s, uint8_t type, const void *request,
 	return rv == ERR_FULL ? ERR_BUSY : ERR_UNAVAILABLE;
 }
 
+/* Until the feature level is active, a replica may be unable to apply the command, and the leader
+ * may reject the query as malformed. */
+static bool needs_higher_level(struct node *n, const void *request, size_t len)
+{
+	return fsm_command_level(node_env(n)->fsm, node_env(n)->fsm_arg, request, len) >
+	       feature_level(n);
+}
+
 void shard_client_propose(struct shard_client *client, uint32_t shard, const void *cmd, size_t len,
 			  struct shard_call *c)
 {
@@ -283,8 +291,7 @@ void shard_client_propose(struct shard_client *client, uint32_t shard, const voi
 	s = begin_call(n, shard, c, SPAN_PROPOSE);
 	if (!s)
 		return;
-	/* A node with older software could not apply a command above the active feature level. */
-	if (fsm_command_level(node_env(n)->fsm, node_env(n)->fsm_arg, cmd, len) > feature_level(n))
+	if (needs_higher_level(n, cmd, len))
 		rv = ERR_BUSY;
 	else if (s->role == RAFT_GROUP_LEADER)
 		rv = shard_propose(s, cmd, len, &(struct waiter){ on_local_result, .call = c },
@@ -327,7 +334,9 @@ void shard_client_query(struct shard_client *client, uint32_t shard, const void 
 	s = begin_call(n, shard, c, SPAN_QUERY);
 	if (!s)
 		return;
-	if (s->role == RAFT_GROUP_LEADER)
+	if (needs_higher_level(n, query, len))
+		rv = ERR_BUSY;
+	else if (s->role == RAFT_GROUP_LEADER)
 		rv = shard_query(s, query, len, &(struct waiter){ on_local_result, .call = c });
 	else
 		rv = forward_to_leader(s, MSG_QUERY, query, len, c);

@@ -48,7 +48,7 @@ uint32_t shard_client_feature_level(const struct shard_client *client);
  *   ERR_UNKNOWN_OUTCOME  the command may have been applied; retry the identical command
  *   ERR_NOT_LEADER       not applied: the leader is unknown or has changed; retry soon
  *   ERR_MOVED            not applied: look up the key's shard again, and retry soon
- *   ERR_BUSY, ERR_FULL   not applied: a queue is full; retry later
+ *   ERR_BUSY, ERR_FULL   not applied: a queue is full or the feature level too low; retry later
  *   ERR_NOSPACE          not applied: a majority of the voters is short of disk space
  *   ERR_UNAVAILABLE      not applied: the leader is unreachable
  *   ERR_FORMAT           not applied: the request is malformed */

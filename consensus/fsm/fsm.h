@@ -163,7 +163,7 @@ struct fsm_ops {
 
 	/* The remaining members may be NULL. */
 
-	/* Returns the feature level that a command needs. It may be malformed. The default is 1. */
+	/* Returns the feature level of a command or query, which may be malformed. Default: 1. */
 	uint32_t (*command_level)(const void *arg, const uint8_t *cmd, size_t len);
 	/* Returns true if the query bypasses the shard's read budget. */
 	bool (*query_is_cheap)(const uint8_t *query, size_t len);
@@ -220,7 +220,7 @@ void batch_header_encode(struct buf *out, const struct batch_header *h);
 /* Reads a batch header, including its type byte. Sets in->bad if it is malformed. */
 void batch_header_decode(struct batch_header *h, struct cursor *in);
 
-/* Returns the feature level that the cluster needs before the command may be proposed. */
+/* Returns the feature level that the cluster needs before a command or query may be sent. */
 uint32_t fsm_command_level(const struct fsm_ops *ops, const void *arg, const uint8_t *cmd,
 			   size_t len);
 /* Returns true, and fills in `cost`, if a node that supports feature_max can apply the command. */

@@ -43,6 +43,13 @@ static int apply(struct fsm *m, const uint8_t *cmd, size_t len, const uint8_t no
 	return cmd[0] == NEXT_VERSION_COMMAND ? 0 : services_fsm.apply(m, cmd, len, nonce, r, e);
 }
 
+static int query(struct fsm *m, const uint8_t *request, size_t len, struct fsm_result *r,
+		 struct buf *out, struct err *e)
+{
+	return request[0] == NEXT_VERSION_COMMAND ? 0 :
+						    services_fsm.query(m, request, len, r, out, e);
+}
+
 const struct fsm_ops *next_version_fsm(void)
 {
 	static struct fsm_ops ops;
@@ -52,5 +59,6 @@ const struct fsm_ops *next_version_fsm(void)
 	ops.command_level = command_level;
 	ops.validate = validate;
 	ops.apply = apply;
+	ops.query = query;
 	return &ops;
 }

@@ -10,7 +10,8 @@
 #include "consensus/fsm/fsm.h"
 
 #define FEATURE_NEXT (FEATURE_MAX + 1)
-/* The type and only byte of a command that needs FEATURE_NEXT. It only increments the counter. */
+/* The type and only byte of a command that needs FEATURE_NEXT. It only increments the counter.
+ * The same byte is also a query of that level, with an empty result. */
 #define NEXT_VERSION_COMMAND 255
 
 /* Returns the state machine. Its argument is that of services_fsm. */

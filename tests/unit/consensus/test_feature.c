@@ -136,13 +136,14 @@ static void on_result(struct shard_call *c, int status, const struct fsm_result 
 	a->result = r ? r->status : -1;
 }
 
-static struct outcome propose(unsigned i, const uint8_t *cmd, size_t len)
+static struct outcome request(__typeof__(shard_client_query) *send, unsigned i, const uint8_t *cmd,
+			      size_t len)
 {
 	struct outcome a = { 0 };
 	struct shard_call c = { .cb = on_result, .arg = &a };
 	unsigned tries;
 
-	shard_client_propose(node_client(node(i)), 0, cmd, len, &c);
+	send(node_client(node(i)), 0, cmd, len, &c);
 	sim_cluster_poll(cluster, i);
 	for (tries = 0; tries < 100 && !a.done; tries++)
 		run_for(20000);
@@ -150,14 +151,20 @@ static struct outcome propose(unsigned i, const uint8_t *cmd, size_t len)
 	return a;
 }
 
+static struct outcome run_new_query(unsigned i)
+{
+	return request(shard_client_query, i, (const uint8_t[]){ NEXT_VERSION_COMMAND }, 1);
+}
+
 static struct outcome propose_new_command(unsigned i)
 {
-	return propose(i, (const uint8_t[]){ NEXT_VERSION_COMMAND }, 1);
+	return request(shard_client_propose, i, (const uint8_t[]){ NEXT_VERSION_COMMAND }, 1);
 }
 
 static struct outcome raise_level(unsigned i)
 {
-	return propose(i, (const uint8_t[]){ SYSTEM_CMD_FEATURE, FEATURE_NEXT }, 2);
+	return request(shard_client_propose, i,
+		       (const uint8_t[]){ SYSTEM_CMD_FEATURE, FEATURE_NEXT }, 2);
 }
 
 /* ---- Tests ---- */
@@ -189,6 +196,8 @@ static void test_oldest_release_limits_level(void **state)
 	}
 	assert_int_equal(propose_new_command(1).status, ERR_BUSY);
 	assert_int_equal(propose_new_command(3).status, ERR_BUSY);
+	assert_int_equal(run_new_query(1).status, ERR_BUSY);
+	assert_int_equal(run_new_query(3).status, ERR_BUSY);
 	assert_int_equal(next_version_count(node_local_fsm(node(1), 0)), 0);
 	node_feature_info(node(1), &fi);
 	assert_int_equal(fi.possible, 1);
@@ -198,6 +207,7 @@ static void test_oldest_release_limits_level(void **state)
 		assert_int_equal(level(i), FEATURE_NEXT);
 		assert_int_equal(read_meta(i).feature_level, FEATURE_NEXT);
 		assert_int_equal(propose_new_command(i).result, FSM_OK);
+		assert_int_equal(run_new_query(i).result, FSM_OK);
 	}
 	node_feature_info(node(1), &fi);
 	assert_int_equal(node_set_mask(fi.lacking), 0);
