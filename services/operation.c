@@ -21,6 +21,7 @@ struct cmd operation_cmd(struct op_call call, struct buf *out)
 int operation_response(const struct operation *op, int err, const struct fsm_result *result,
 		       void *response)
 {
+	/* As `err`, ERR_FORMAT only means that the leader refused to propose the request. */
 	int status = err == ERR_FORMAT ? ST_BAD_REQUEST : err ? err : result->status;
 	struct schema_reader reader = { .skip_unknown = true };
 	bool decoded = false;
@@ -30,7 +31,7 @@ int operation_response(const struct operation *op, int err, const struct fsm_res
 		reader.in = cursor_of(result->data, result->len);
 		decoded = !schema_read_all(&reader, op->response(), response);
 		if (!decoded)
-			status = ERR_UNKNOWN_OUTCOME;
+			status = op->is_query ? ERR_FORMAT : ERR_UNKNOWN_OUTCOME;
 	}
 	if (!decoded)
 		memset(response, 0, op->response()->size);

@@ -89,7 +89,8 @@ struct cmd operation_cmd(struct op_call call, struct buf *out);
 
 /* Fills in the response struct of `op` from the outcome of a request: an error, or else `result`,
  * into which the response then points. Fields of a newer version are ignored. name_decode() is the
- * typed form of this function. Returns the response's status. */
+ * typed form of this function. Returns the response's status. For a malformed result, that is
+ * ERR_FORMAT after a query and ERR_UNKNOWN_OUTCOME after a command. */
 int operation_response(const struct operation *op, int err, const struct fsm_result *result,
 		       void *response);
 

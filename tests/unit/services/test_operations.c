@@ -91,6 +91,16 @@ static void test_every_response_may_be_zero(void **state)
 	}
 }
 
+static void test_only_a_malformed_request_is_the_fault_of_the_client(void **state)
+{
+	const struct fsm_result truncated = { .data = (const uint8_t *)"\200", .len = 1 };
+
+	(void)state;
+	assert_int_equal(device_add_decode(ERR_FORMAT, NULL).status, ST_BAD_REQUEST);
+	assert_int_equal(device_add_decode(0, &truncated).status, ERR_UNKNOWN_OUTCOME);
+	assert_int_equal(account_get_decode(0, &truncated).status, ERR_FORMAT);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -98,6 +108,7 @@ int main(void)
 		T(numbers_are_unique_and_truncated_requests_are_rejected),
 		T(commands_and_queries_cannot_be_exchanged),
 		T(every_response_may_be_zero),
+		T(only_a_malformed_request_is_the_fault_of_the_client),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
