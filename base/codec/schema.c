@@ -122,9 +122,7 @@ static uint64_t read_field(struct schema_reader *reader, const struct schema_fie
 		memcpy(member, &n, field->size);
 		return n;
 	case SCHEMA_FIXED:
-		contents.data = cursor_bytes(in, field->size);
-		if (contents.data)
-			memcpy(member, contents.data, field->size);
+		cursor_copy(in, member, field->size);
 		return is_present(field, value);
 	case SCHEMA_TEXT:
 		contents.data = cursor_lv(in, field->size - 1, &contents.len);
@@ -152,6 +150,9 @@ static const char *check_and_read_field(struct schema_reader *reader,
 {
 	uint64_t quantity;
 
+	/* Even for 0 bytes, memcpy() and memcmp() must not receive NULL. */
+	if (!present && field->kind == SCHEMA_BYTES)
+		*(struct bytes *)(void *)((char *)value + field->offset) = bytes_text("");
 	if (!present)
 		return field->min || field->kind == SCHEMA_NESTED ? "missing" : NULL;
 	if (field->since > reader->level)

@@ -84,7 +84,8 @@ struct schema_reader {
 void schema_encode(struct buf *out, const struct schema *schema, const void *value);
 
 /* Reads one struct into `value`, which then points into the input. Allocates nothing. Returns 0,
- * or ERR_FORMAT if the input is truncated, not canonical or out of range. */
+ * or ERR_FORMAT if the input is truncated, not canonical or out of range. The data of an empty
+ * struct bytes is not NULL. */
 int schema_read(struct schema_reader *reader, const struct schema *schema, void *value);
 
 /* Like schema_read(), but also fails if any input remains. */

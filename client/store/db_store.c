@@ -112,11 +112,9 @@ static struct client_entry decode_entry(sqlite3_stmt *s)
 	if (!decode_column(db_blob(s, 1), client_entry_schema(), &entry) || entry.id != id ||
 	    (!entry.encrypted && entry.body.len > CLIENT_BODY_MAX))
 		return (struct client_entry){ .id = id, .corrupt = true };
-	if (decode_column(db_blob(s, 2), stored_envelope_schema(), &stored) && stored.id == id) {
+	entry.envelope = (struct client_out_envelope){ 0 };
+	if (decode_column(db_blob(s, 2), stored_envelope_schema(), &stored) && stored.id == id)
 		entry.envelope = stored.envelope;
-		if (!entry.envelope.body.len)
-			entry.envelope.body = bytes_of("", 0); /* NULL would mean no envelope */
-	}
 	return entry;
 }
 

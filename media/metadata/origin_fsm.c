@@ -146,8 +146,7 @@ OP_HANDLER(media_mark_stuck)
 		      sizeof *row + (uint32_t)req->reason.len);
 	row->since_ms = m->time_ms;
 	row->attempts = req->attempts;
-	if (req->reason.len)
-		memcpy(row->reason, req->reason.data, req->reason.len);
+	memcpy(row->reason, req->reason.data, req->reason.len);
 	edit_counts(m)->stuck++;
 	return ST_OK;
 }

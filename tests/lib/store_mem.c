@@ -53,11 +53,7 @@ static bool decode_op(struct store_op *op, const uint8_t *p, size_t n)
 	case STORE_META:
 		return client_meta_get(&op->meta, p, n);
 	case STORE_ENVELOPE:
-		if (!stored_envelope_get(&op->envelope, p, n))
-			return false;
-		if (!op->envelope.envelope.body.len)
-			op->envelope.envelope.body = bytes_of("", 0);
-		return true;
+		return stored_envelope_get(&op->envelope, p, n);
 	case STORE_SETTLE:
 		memcpy(&op->settle, p, sizeof op->settle);
 		p += sizeof op->settle;

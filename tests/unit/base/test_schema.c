@@ -31,6 +31,15 @@ static void every_kind_round_trips(void **state)
 	buf_release(&b);
 }
 
+static void empty_bytes_are_not_null(void **state)
+{
+	struct mixed v;
+
+	(void)state;
+	assert_true(mixed_get(&v, LITERAL("\0")));
+	assert_true(v.pairs.data && !v.pairs.len && v.points.data && !v.points.len);
+}
+
 static void only_canonical_input_in_range_is_accepted(void **state)
 {
 	static const struct {
@@ -87,6 +96,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(every_kind_round_trips),
+		cmocka_unit_test(empty_bytes_are_not_null),
 		cmocka_unit_test(only_canonical_input_in_range_is_accepted),
 		cmocka_unit_test(new_field_raises_the_level_only_if_present),
 		cmocka_unit_test(old_reader_can_skip_a_new_field),
