@@ -172,13 +172,6 @@ int device_directory_open(struct device_directory *d, const struct quipu_options
 
 	if (rv)
 		return rv;
-	if (d->path && has_file(d->path, "device.log"))
-		return runtime_fail(
-			error, QUIPU_ERR_VERSION, "version",
-			"cannot open %s: device.log is in an old format that is no longer "
-			"supported; move the directory away, then register or link this "
-			"device again",
-			d->path);
 	if (d->path && has_file(d->path, "profile.json"))
 		return open_files(d, o, error);
 	if (d->path && !o->create)

@@ -96,9 +96,8 @@ int index_open(struct index_reader *r, const uint8_t *p, size_t n, struct err *e
 
 	if (n < INDEX_HEADER + 8 || memcmp(p, "QUIPUIX1", 8))
 		return err_set(e, ERR_FORMAT, "not an index file");
-	if (get_u32(p + 8) > INDEX_VERSION)
-		return err_set(e, ERR_VERSION,
-			       "index format version %u is newer than this program supports",
+	if (get_u32(p + 8) != INDEX_VERSION)
+		return err_set(e, ERR_VERSION, "unsupported index format version %u",
 			       get_u32(p + 8));
 	r->checksum = get_u64(p + n - 8);
 	if (r->checksum != xxh3(p, n - 8))

@@ -156,8 +156,6 @@ def test_unusable_directories_are_explained_and_left_alone(users):
     (home / "master.key").unlink()
     assert "master.key" in users.run("alice", "history", want=1).stderr
     assert not (home / "master.key").exists()
-    (home / "device.log").touch()
-    assert "register or link this device again" in users.run("alice", "history", want=1).stderr
     assert "no profile" in users.run("nobody", "history", want=1).stderr
     assert not (users.home / "nobody").exists()
 

@@ -85,7 +85,7 @@ def healthy(n):
     """Returns the responses of a healthy node n, keyed by admin command."""
     now = time.time()
     return {
-        "status": {"id": n, "version": "1.0", "uptime_s": 1000,
+        "status": {"id": n, "version": "1.0", "uptime_s": 1000, "roles": "log,gateway,media,push",
                    "shards": 6, "led": 2, "calls": 0, "sends_open": 0, "ready": True,
                    "disk": {"level": "ok", "free_bytes": 1 << 40, "size_bytes": 2 << 40},
                    "journal": {"files_used": 2, "queued_bytes": 0}},
@@ -310,9 +310,8 @@ def test_healthy_cluster_has_no_findings(fake):
 
 
 def test_missing_optional_fields_cause_no_findings(fake):
-    """An older version omits some fields, for example during a rolling upgrade."""
     responses = fake.responses
-    del responses[2]["push-status"]["settings"], responses[2]["push-status"]["open_circuits"]
+    del responses[2]["push-status"]
     del responses[3]["media"]["directory_id"], responses[3]["media"]["readonly"]
     del responses[1]["media"]
     assert doctor(*fake.node_args) == (GOOD, [])

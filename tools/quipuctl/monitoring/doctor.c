@@ -53,9 +53,7 @@ const char *doctor_node_name(const struct doctor_node *nd, char out[24])
 
 bool doctor_has_role(const struct doctor_node *nd, const char *role)
 {
-	const char *roles = ctl_string(nd->status, "roles");
-
-	return !*roles || strstr(roles, role);
+	return strstr(ctl_string(nd->status, "roles"), role);
 }
 
 /* ---- Collecting node state --------------------------------------------------------------- */
@@ -82,8 +80,7 @@ static bool send_request(struct admin_node *a, struct doctor_node *nd, json_t *r
 	}
 	if (!admin_node_call(a, request, response, name, &e))
 		return true;
-	/* An error response, for example from an older version, shows that the node is
-	 * reachable. */
+	/* An error response shows that the node is reachable. */
 	if (!name[0])
 		mark_unreachable(nd, &e);
 	return false;

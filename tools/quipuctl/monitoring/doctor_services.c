@@ -33,8 +33,7 @@ void doctor_check_push(struct doctor *d)
 		json_t *c;
 		size_t i;
 
-		/* Skip older versions, which do not report a fingerprint of their settings. */
-		if (nd->error[0] || !json_is_string(json_object_get(nd->push, "settings")))
+		if (nd->error[0] || !nd->push)
 			continue;
 		doctor_node_name(nd, name);
 		json_array_foreach(json_object_get(nd->push, "open_circuits"), i, c)
