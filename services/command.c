@@ -82,19 +82,19 @@ static void send_encode(struct buf *out, const struct cmd_send *s)
 	buf_lv(out, s->body, s->body_len);
 }
 
+struct cmd system_command(const struct system_cmd *c, struct buf *out)
+{
+	system_cmd_encode(out, c);
+	return (struct cmd){ .type = CMD_SYSTEM,
+			     .bytes = out->data,
+			     .bytes_len = (uint32_t)out->len };
+}
+
 void cmd_encode(struct buf *out, const struct cmd *c)
 {
 	if (c->type == CMD_SEND) {
 		buf_u8(out, CMD_SEND);
 		send_encode(out, &c->send);
-	} else if (c->type == CMD_NODE_SET) {
-		buf_u8(out, CMD_NODE_SET);
-		cmd_node_put(out, &(struct cmd_node){ c->node_op, *c->node });
-	} else if (c->type == CMD_META_INIT || c->type == CMD_FEATURE || c->type == CMD_RETAIN) {
-		system_cmd_encode(out, &(struct system_cmd){ .type = (enum system_cmd_type)c->type,
-							     .shards = c->shards,
-							     .level = c->level,
-							     .retain = c->retain });
 	} else {
 		buf_put(out, c->bytes, c->bytes_len);
 	}

@@ -41,12 +41,8 @@ int status_http(int st);
 
 enum cmd_type {
 	CMD_SEND = 4,
-	CMD_META_INIT = SYSTEM_CMD_META_INIT,
-	CMD_FEATURE = SYSTEM_CMD_FEATURE,
-	CMD_NODE_SET = SYSTEM_CMD_NODE_SET,
-	CMD_RETAIN = SYSTEM_CMD_RETAIN,
-	CMD_MOVE = SYSTEM_CMD_MOVE, /* `bytes` is a command from consensus/fsm/move_queue.h */
-	CMD_OPERATION = 31,	    /* see operation_cmd() */
+	CMD_SYSTEM = 256,   /* any enum system_cmd_type; see system_command() */
+	CMD_OPERATION = 31, /* see operation_cmd() */
 };
 
 /* A message to append to one inbox. It can be stored twice: part 0 in the recipient's inbox,
@@ -74,17 +70,14 @@ struct cmd_send {
 struct cmd {
 	enum cmd_type type;
 	uint64_t account; /* CMD_OPERATION: the target's key, or 0 */
-	uint32_t shards;  /* META_INIT */
-	uint32_t level;	  /* FEATURE and META_INIT */
 	struct cmd_send send;
-	struct cmd_retain retain;
-	enum node_op node_op;	     /* NODE_SET; see struct cmd_node */
-	const struct node_row *node; /* likewise; borrowed */
-	const struct operation *op;  /* CMD_OPERATION; not set by cmd_decode() */
-	const uint8_t *bytes;	     /* the whole command, if it is carried in encoded form */
+	const struct operation *op; /* CMD_OPERATION; not set by cmd_decode() */
+	const uint8_t *bytes;	    /* the whole command, if it is carried in encoded form */
 	uint32_t bytes_len;
 };
 
+/* Encodes `c` into the empty buffer `out`, into which the returned command points. */
+struct cmd system_command(const struct system_cmd *c, struct buf *out);
 void cmd_encode(struct buf *out, const struct cmd *c);
 /* Rejects system commands, which system_cmd_decode() reads. */
 int cmd_decode(struct cmd *c, const uint8_t *p, size_t n, struct err *e);

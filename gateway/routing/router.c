@@ -216,6 +216,14 @@ int router_propose(struct router *r, struct router_call *c)
 	return 0;
 }
 
+void router_propose_system(struct router_call *c, uint32_t shard, const struct system_cmd *cmd)
+{
+	c->shard = shard;
+	c->cmd = system_command(cmd, &c->body);
+	c->router->bytes += c->body.len;
+	start_call(c->router, c);
+}
+
 int router_start(struct router *r, struct router_call *c, struct op_call op)
 {
 	c->op = op;

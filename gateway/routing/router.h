@@ -126,6 +126,8 @@ router_cb router_complete;
  * callback never runs before this function returns. On ERR_FULL it does not run at all, and the
  * caller still owns the call. */
 int router_propose(struct router *r, struct router_call *c);
+/* Copies a system command into a new call, and proposes it to `shard`. */
+void router_propose_system(struct router_call *c, uint32_t shard, const struct system_cmd *cmd);
 
 /* Starts a system query. The callback never runs before this function returns. */
 void router_query(struct router *r, struct router_call *c, enum system_query_type type);

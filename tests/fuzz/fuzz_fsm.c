@@ -331,13 +331,10 @@ static void add_send(struct script *s, uint64_t seq, uint8_t ids, uint8_t bits)
 /* Adds a node table command, which a shard other than the metadata shard must reject. */
 static void add_node(struct script *s, uint8_t arg)
 {
-	static struct node_row rows[63];
+	struct node_row row = { .id = 1 + arg % 63, .state = NODE_STATE_ACTIVE };
 	struct cmd *c = next_cmd(s);
 
-	c->type = CMD_NODE_SET;
-	rows[arg % 63] = (struct node_row){ .id = 1 + arg % 63, .state = NODE_STATE_ACTIVE };
-	c->node_op = NODE_SET;
-	c->node = &rows[arg % 63];
+	*c = SYSTEM_CMD(NODE_SET, .node = { NODE_SET, row });
 }
 
 static void add_other(struct script *s, uint8_t kind, uint8_t arg)

@@ -33,6 +33,18 @@ static inline void result_encode(struct buf *out, const struct result *r)
 	fsm_result_encode(out, &(struct fsm_result){ r->status, r->data, r->len });
 }
 
+/* Encodes a system command, which stays valid while the next 63 are encoded. */
+static inline struct cmd encode_system(struct system_cmd c)
+{
+	static struct buf buffers[64];
+	static unsigned next;
+
+	buf_clear(&buffers[++next % 64]);
+	return system_command(&c, &buffers[next % 64]);
+}
+#define SYSTEM_CMD(kind, ...) \
+	encode_system((struct system_cmd){ .type = SYSTEM_CMD_##kind, __VA_ARGS__ })
+
 /* Encodes a call. The command stays valid while the next 63 are encoded. */
 static inline struct cmd encode_call(struct op_call call)
 {

@@ -74,7 +74,7 @@ static bool protect_account(struct run *r, uint64_t account)
 /* Sets a retention policy in every shard. */
 static bool set_policy(struct run *r, enum retain_op op, uint64_t ms)
 {
-	struct cmd cmd = { .type = CMD_RETAIN, .retain = { .op = op, .ttl_ms = ms } };
+	struct cmd cmd = SYSTEM_CMD(RETAIN, .retain = { .op = op, .ttl_ms = ms });
 	struct result res;
 
 	for (uint32_t shard = 0; shard < r->p.cluster.node.shards; shard++) {

@@ -109,7 +109,7 @@ static void request_move(void *arg)
 	AZ(router_append_body(&sn->route, c, command.data, command.len));
 	buf_release(&command);
 	c->shard = 0;
-	c->cmd = (struct cmd){ .type = CMD_MOVE,
+	c->cmd = (struct cmd){ .type = CMD_SYSTEM,
 			       .bytes = c->body.data,
 			       .bytes_len = (uint32_t)c->body.len };
 	c->cb = on_result;

@@ -175,13 +175,16 @@ int dump_peer_disks(struct dump *d, const char *path, const uint8_t *p, size_t n
 
 /* ---- Commands in a Raft entry ------------------------------------------------------------ */
 
-static const char *cmd_name(enum cmd_type t)
+static const char *cmd_name(uint8_t t)
 {
-	static const char *const names[] = {
-		[CMD_SEND] = "send",	   [CMD_META_INIT] = "meta-init",
-		[CMD_FEATURE] = "feature", [CMD_NODE_SET] = "node-set",
-		[CMD_RETAIN] = "retain",   [CMD_MOVE] = "move"
-	};
+	static const char *const names[] = { [CMD_SEND] = "send",
+					     [SYSTEM_CMD_META_INIT] = "meta-init",
+					     [SYSTEM_CMD_FEATURE] = "feature",
+					     [SYSTEM_CMD_NODE_SET] = "node-set",
+					     [SYSTEM_CMD_RETAIN] = "retain",
+					     [SYSTEM_CMD_MOVE] = "move",
+					     [SYSTEM_CMD_SHARD_ADD] = "shard-add",
+					     [SYSTEM_CMD_INHERIT] = "inherit" };
 
 	return t < sizeof names / sizeof *names && names[t] ? names[t] : "?";
 }
@@ -267,7 +270,7 @@ static void dump_command(struct dump *d, const char *file, uint64_t at, const ui
 						   "dead",
 						   "compact",
 						   "roll",
-						   "receipts",
+						   "summaries",
 						   "policy",
 						   [RETAIN_MINIMUM] = "minimum",
 						   "consumer-hold",

@@ -41,7 +41,6 @@ void admin_feature(struct admin_req *r)
 static void on_level_raised(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
-	uint32_t level = c->cmd.level;
 
 	if (!admin_finish_call(r, err, res))
 		return;
@@ -49,7 +48,7 @@ static void on_level_raised(struct router_call *c, int err, const struct fsm_res
 		admin_fail_status(r, res->status);
 		return;
 	}
-	admin_ok(r, json_pack("{s:I}", "level", (json_int_t)level));
+	admin_ok(r, json_pack("{s:O}", "level", json_object_get(r->in, "level")));
 }
 
 void admin_feature_raise(struct admin_req *r)
@@ -80,11 +79,8 @@ void admin_feature_raise(struct admin_req *r)
 		return;
 	}
 	c = admin_new_call(r, on_level_raised);
-	if (!c)
-		return;
-	c->shard = 0;
-	memset(&c->cmd, 0, sizeof c->cmd);
-	c->cmd.type = CMD_FEATURE;
-	c->cmd.level = (uint32_t)target;
-	AZ(router_propose(r->env->router, c));
+	if (c)
+		router_propose_system(
+			c, 0,
+			&(struct system_cmd){ SYSTEM_CMD_FEATURE, .level = (uint32_t)target });
 }

@@ -324,10 +324,9 @@ static void on_table_read(struct router_call *c, int err, const struct fsm_resul
 	c = admin_new_call(r, on_row_written);
 	if (!c)
 		return;
-	c->shard = 0;
 	c->at_most_once = true; /* a retry would fail the version check */
-	c->cmd = (struct cmd){ .type = CMD_NODE_SET, .node_op = op, .node = row };
-	AZ(router_propose(r->env->router, c));
+	router_propose_system(c, 0,
+			      &(struct system_cmd){ SYSTEM_CMD_NODE_SET, .node = { op, *row } });
 }
 
 static void update_node(struct admin_req *r, uint64_t id)

@@ -63,7 +63,7 @@ static void propose(struct admin_req *r, struct buf *cmd, router_cb *cb)
 		admin_finish_call(r, ERR_BUSY, NULL);
 	} else if (c) {
 		c->shard = 0;
-		c->cmd = (struct cmd){ .type = (enum cmd_type)cmd->data[0],
+		c->cmd = (struct cmd){ .type = CMD_SYSTEM,
 				       .bytes = c->body.data,
 				       .bytes_len = (uint32_t)cmd->len };
 		AZ(router_propose(c->router, c));

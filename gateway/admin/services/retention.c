@@ -52,15 +52,11 @@ void admin_retention(struct admin_req *r)
 static void propose_retention(struct admin_req *r, unsigned op, uint64_t ttl_s, uint32_t shard,
 			      router_cb *cb)
 {
+	struct system_cmd cmd = { SYSTEM_CMD_RETAIN, .retain = { op, .ttl_ms = ttl_s * 1000 } };
 	struct router_call *c = admin_new_call(r, cb);
 
-	if (!c)
-		return;
-	c->shard = shard;
-	c->cmd.type = CMD_RETAIN;
-	c->cmd.retain.op = op;
-	c->cmd.retain.ttl_ms = ttl_s * 1000;
-	AZ(router_propose(r->env->router, c));
+	if (c)
+		router_propose_system(c, shard, &cmd);
 }
 
 /* After a retried erasure, ST_EXISTS means that an earlier attempt succeeded. */
@@ -111,11 +107,12 @@ static void set_policy_from(struct admin_req *r, unsigned op, uint32_t shard);
 static void on_policy_set(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
-	unsigned op = c->cmd.retain.op;
+	struct system_cmd cmd;
 	uint32_t shard = c->shard;
 
+	AZ(system_cmd_decode(&cmd, c->cmd.bytes, c->cmd.bytes_len, NULL));
 	if (admin_call_succeeded(r, err, res))
-		set_policy_from(r, op, shard + 1);
+		set_policy_from(r, cmd.retain.op, shard + 1);
 }
 
 static void set_policy_from(struct admin_req *r, unsigned op, uint32_t shard)

@@ -64,9 +64,7 @@ static void propose(void)
 
 static void set_retention(uint64_t ttl_ms)
 {
-	fx->cmd = (struct cmd){ .type = CMD_RETAIN };
-	fx->cmd.retain.op = RETAIN_POLICY;
-	fx->cmd.retain.ttl_ms = ttl_ms;
+	fx->cmd = SYSTEM_CMD(RETAIN, .retain = { RETAIN_POLICY, .ttl_ms = ttl_ms });
 	propose();
 }
 

@@ -7,6 +7,7 @@
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/shard.h"
 #include "services/client.h"
+#include "tests/lib/operation.h"
 #include "tests/lib/three_nodes.h"
 
 enum { SHARDS = 6 };
@@ -86,7 +87,7 @@ static void set_state(unsigned id, enum node_state s)
 	struct cmd c;
 
 	m.state = s;
-	c = (struct cmd){ .type = CMD_NODE_SET, .node_op = NODE_SET, .node = &m };
+	c = SYSTEM_CMD(NODE_SET, .node = { NODE_SET, m });
 	call = (struct service_call){ .cb = on_set };
 	proposal.done = false;
 	service_propose(node_client(cluster->nodes[1].node), 0, &c, &call);

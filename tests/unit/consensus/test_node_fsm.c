@@ -35,7 +35,7 @@ static uint64_t epoch(void)
 
 static struct result apply_row(enum node_op op, const struct node_row *m)
 {
-	struct cmd c = { .type = CMD_NODE_SET, .node_op = op, .node = m };
+	struct cmd c = SYSTEM_CMD(NODE_SET, .node = { op, *m });
 
 	return apply_one(c);
 }
@@ -271,7 +271,6 @@ static void test_command_matches_golden_bytes(void **state)
 			      .version = 300,
 			      .address = "n4:1",
 			      .rack = "r1" };
-	struct cmd c = { .type = CMD_NODE_SET, .node_op = NODE_SET, .node = &m };
 	struct system_cmd got;
 	struct buf b = BUF_INIT;
 	struct err e;
@@ -279,7 +278,7 @@ static void test_command_matches_golden_bytes(void **state)
 
 	(void)state;
 	memset(m.disk_id, 'd', 16);
-	cmd_encode(&b, &c);
+	system_cmd_encode(&b, &(struct system_cmd){ SYSTEM_CMD_NODE_SET, .node = { NODE_SET, m } });
 	assert_int_equal(b.len, sizeof want);
 	assert_memory_equal(b.data, want, sizeof want);
 	assert_int_equal(system_cmd_decode(&got, b.data, b.len, &e), 0);

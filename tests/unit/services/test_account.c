@@ -166,8 +166,8 @@ static uint32_t feature_row(void)
 
 static void test_feature_level_is_stored_in_metadata_shard(void **state)
 {
-	struct cmd c = { .type = CMD_FEATURE, .level = 1 },
-		   init = { .type = CMD_META_INIT, .shards = 4, .level = 1 };
+	struct cmd c = SYSTEM_CMD(FEATURE, .level = 1),
+		   init = SYSTEM_CMD(META_INIT, .shards = 4, .level = 1);
 	struct fsm_fixture *other = fx;
 
 	(void)state;
@@ -190,7 +190,7 @@ static void test_feature_level_is_stored_in_metadata_shard(void **state)
 
 static void test_meta_init_creates_the_slot_table_once(void **state)
 {
-	struct cmd c = { .type = CMD_META_INIT, .shards = 48, .level = 1 };
+	struct cmd c = SYSTEM_CMD(META_INIT, .shards = 48, .level = 1);
 	struct fsm_fixture *other = fx;
 	uint32_t len, i;
 	uint8_t *row;
@@ -200,7 +200,7 @@ static void test_meta_init_creates_the_slot_table_once(void **state)
 	assert_null(row_get(fx->m.store, T_CLUSTER_META, "slots", 5, &len));
 	fsm_fixture_new(0);
 	assert_int_equal(apply_one(c).status, ST_OK);
-	c.shards = 3;
+	c = SYSTEM_CMD(META_INIT, .shards = 3, .level = 1);
 	assert_int_equal(apply_one(c).status, ST_EXISTS);
 	checkpoint();
 	restart(true);

@@ -101,13 +101,13 @@ static void every_page_and_prefix_is_proven_after_a_restart(void **state)
 
 static void retain(unsigned op, uint64_t end)
 {
-	struct cmd c = { .type = CMD_RETAIN, .retain = { .op = op, .end = end } };
+	struct system_cmd c = { .type = SYSTEM_CMD_RETAIN, .retain = { .op = op, .end = end } };
 
 	if (op == RETAIN_DEAD)
 		c.retain = (struct cmd_retain){
 			op, 0, end, .gen = 1, .bytes = (const uint8_t *)"\5", .bytes_len = 1
 		};
-	assert_int_equal(apply_one(c).status, ST_OK);
+	assert_int_equal(apply_one(encode_system(c)).status, ST_OK);
 	store_root(fx->m.store, roots[n_records()]);
 }
 

@@ -50,7 +50,7 @@ static int trim(uint64_t end, uint64_t epoch)
 {
 	struct cmd_retain op = { .op = RETAIN_TRIM, .end = end, .epoch = epoch };
 
-	return apply_one((struct cmd){ .type = CMD_RETAIN, .retain = op }).status;
+	return apply_one(SYSTEM_CMD(RETAIN, .retain = op)).status;
 }
 
 static bool is_held(uint64_t offset, uint64_t age_ms)

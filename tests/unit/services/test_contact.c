@@ -349,7 +349,7 @@ static void test_concurrent_uploads_do_not_mix(void **state)
 
 static void test_erasure_deletes_all_contact_rows(void **state)
 {
-	struct cmd c = { .type = CMD_RETAIN };
+	struct cmd c;
 
 	(void)state;
 	add_users();

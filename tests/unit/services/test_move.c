@@ -148,7 +148,7 @@ static int add_move(uint32_t source, uint32_t target, uint32_t slot, bool dry_ru
 	if (slot != SLOT_NONE)
 		slot_set_add(&slots, slot);
 	move_encode_add(&request, ++token, source, target, &slots, dry_run);
-	return propose(0, CMD_MOVE);
+	return propose(0, CMD_SYSTEM);
 }
 
 static struct slot_move latest_move(void)
@@ -183,7 +183,7 @@ static void move_to(uint32_t target)
 static int propose_step(uint32_t shard, struct move_cmd c)
 {
 	move_cmd_encode(&request, &c);
-	return propose(shard, CMD_MOVE);
+	return propose(shard, CMD_SYSTEM);
 }
 
 /* Makes shard 2 reject the chunks of move 1, by posing as a later leader of the source. */
@@ -257,7 +257,7 @@ static void queue_is_bounded_and_recognizes_retries(void **state)
 		assert_int_equal(add_move(0, 1, 3 * i, false), ST_OK);
 	assert_refused(add_move(0, 1, 0, false), "the queue of 64 moves is full until move 1 ends");
 	move_encode_cancel(&request, 1);
-	assert_int_equal(propose(0, CMD_MOVE), ST_OK);
+	assert_int_equal(propose(0, CMD_SYSTEM), ST_OK);
 	await_end(MOVE_DONE);
 	move_to(0);
 	assert_int_equal(latest_move().id, MOVES_MAX + 1);
@@ -317,7 +317,7 @@ static void cancelled_move_is_discarded_and_can_be_repeated(void **state)
 	(void)state;
 	start_stalled_move();
 	move_encode_cancel(&request, 1);
-	assert_int_equal(propose(0, CMD_MOVE), ST_OK);
+	assert_int_equal(propose(0, CMD_SYSTEM), ST_OK);
 	await_end(MOVE_CANCELLED);
 	assert_int_equal(store_key_last(fsm_of(2)->store, account), 0);
 	assert_int_equal(send_message(41, 10).send.shard, 1);
@@ -528,7 +528,10 @@ static void trimmed_inbox_reports_its_gap_after_a_move(void **state)
 	struct cmd_retain trim = { .op = RETAIN_TRIM, .end = send_message(1, 10).send.offset + 1 };
 
 	(void)state;
-	assert_int_equal(COMMAND(.type = CMD_RETAIN, .retain = trim), ST_OK);
+	struct cmd command = SYSTEM_CMD(RETAIN, .retain = trim);
+
+	command.account = account;
+	assert_int_equal(call(ROUTER_BY_KEY, &command), ST_OK);
 	move_to(2);
 	move_to(0);
 	page = RUN(inbox_read, account, .from = 1);

@@ -9,13 +9,7 @@
 
 static struct cmd retain(unsigned op, uint64_t base, uint64_t end)
 {
-	struct cmd c = { .type = CMD_RETAIN };
-
-	c.retain.op = op;
-	c.retain.base = base;
-	c.retain.end = end;
-	c.retain.epoch = fsm_retention_epoch(&fx->m);
-	return c;
+	return SYSTEM_CMD(RETAIN, .retain = { op, base, end, fsm_retention_epoch(&fx->m) });
 }
 
 static struct cmd hold(uint64_t account, bool on)
@@ -61,7 +55,7 @@ static int apply_status(struct cmd c)
 
 static void test_records_expire_by_ttl_or_ack_unless_held(void **state)
 {
-	struct cmd ttl = { .type = CMD_RETAIN };
+	struct cmd ttl = SYSTEM_CMD(RETAIN, .retain = { RETAIN_POLICY, .ttl_ms = 5000 });
 	uint64_t offset, sent_ms;
 
 	(void)state;
@@ -72,8 +66,6 @@ static void test_records_expire_by_ttl_or_ack_unless_held(void **state)
 	assert_int_equal(classify(offset, sent_ms + 59999), VERDICT_LIVE);
 	assert_int_equal(classify(offset, sent_ms + 60000),
 			 VERDICT_DEAD); /* the record's TTL is 60 s */
-	ttl.retain.op = RETAIN_POLICY;
-	ttl.retain.ttl_ms = 5000;
 	assert_int_equal(apply_status(ttl), ST_OK);
 	assert_int_equal(classify(offset, sent_ms + 4999), VERDICT_LIVE);
 	assert_int_equal(classify(offset, sent_ms + 5000), VERDICT_DEAD);
@@ -146,9 +138,8 @@ static void test_retry_after_trim_gets_the_original_ack(void **state)
 	/* A result that matches no entry of the deduplication window is ignored. */
 	rc.offset++;
 	dedupe_result_put(&b, &rc);
-	keep = retain(RETAIN_SUMMARIES, 0, n);
-	keep.retain.bytes = b.data;
-	keep.retain.bytes_len = (uint32_t)b.len;
+	keep = SYSTEM_CMD(RETAIN, .retain = { RETAIN_SUMMARIES, .end = n, .bytes = b.data,
+					      .bytes_len = (uint32_t)b.len });
 	assert_int_equal(apply_status(keep), ST_OK);
 	assert_int_equal(apply_status(retain(RETAIN_TRIM, 0, n)), ST_OK);
 	checkpoint();
@@ -251,7 +242,7 @@ static void test_page_reports_oldest_record_after_trim(void **state)
 static void test_expired_records_leave_the_inbox_but_stay_in_the_log(void **state)
 {
 	struct inbox_read_request q = { .account = BOB, .from = 1, .limit = 10 };
-	struct cmd minimum = retain(RETAIN_MINIMUM, 0, 0), stale;
+	struct cmd minimum, stale;
 	uint64_t i, n, trims;
 	struct inbox_read_response r;
 	struct err e;
@@ -263,7 +254,8 @@ static void test_expired_records_leave_the_inbox_but_stay_in_the_log(void **stat
 	n = n_records();
 	apply_one(send_seq(4));
 	stale = retain(RETAIN_TRIM, 0, n);
-	minimum.retain.ttl_ms = RETAIN_KEEP_MAX_S * 1000ull;
+	minimum = SYSTEM_CMD(RETAIN,
+			     .retain = { RETAIN_MINIMUM, .ttl_ms = RETAIN_KEEP_MAX_S * 1000ull });
 	assert_int_equal(apply_status(minimum), ST_OK);
 	assert_int_equal(apply_status(stale), ST_SETTLED);
 	trims = fsm_trim_count(&fx->m);
@@ -273,7 +265,7 @@ static void test_expired_records_leave_the_inbox_but_stay_in_the_log(void **stat
 	assert_int_equal(apply_status(retain(RETAIN_EXPIRE, 0, n)), ST_BAD_REQUEST);
 	checkpoint();
 	restart(true);
-	assert_int_equal(fsm_minimum_retention_ms(&fx->m), minimum.retain.ttl_ms);
+	assert_int_equal(fsm_minimum_retention_ms(&fx->m), RETAIN_KEEP_MAX_S * 1000ull);
 	assert_int_equal(fsm_trim_count(&fx->m), trims + 1);
 	for (i = 0; i < 2; i++) {
 		q.back = i;
