@@ -7,6 +7,7 @@
 #include "consensus/replica/runner.h"
 #include "consensus/retention/retention.h"
 #include "consensus/runtime/loop.h"
+#include "consensus/runtime/node_core.h"
 #include "consensus/shard/disk_monitor.h"
 #include "consensus/shard/schedule.h"
 #include "consensus/shard/shard_loop.h"

@@ -368,8 +368,9 @@ int raft_group_open(struct raft_group **out, const struct raft_group_config *cfg
 	g->rand = rand;
 	g->ops = ops;
 	g->arg = arg;
+	g->core = core_state_new();
 	g->disk = disk_state_new();
-	g->held = msg_held_new();
+	g->messages = msg_state_new();
 	g->reads = reads_new();
 	g->transfer = transfer_new();
 	g->membership = membership_new();
@@ -400,6 +401,7 @@ void raft_group_close(struct raft_group *g)
 	msg_release(g);
 	raft_cache_release(&g->cache);
 	free(g->changes);
+	free(g->core);
 	free(g->reads);
 	free(g->transfer);
 	free(g->membership);

@@ -15,6 +15,18 @@ _Static_assert((int)RAFT_GROUP_COMMAND == RAFT_COMMAND && (int)RAFT_GROUP_BARRIE
 		       (int)RAFT_GROUP_CHANGE == RAFT_CHANGE,
 	       "entry types must match libraft's");
 
+struct group_core {
+	enum raft_group_role reported_role; /* as last reported to the owner */
+	uint64_t reported_term, reported_leader;
+	uint64_t last_timeout_ms;
+	bool was_leader;
+};
+
+struct group_core *core_state_new(void)
+{
+	return xcalloc(1, sizeof(struct group_core));
+}
+
 uint64_t group_now(struct raft_group *g)
 {
 	uint64_t now = clock_ms(g->clock);
@@ -68,18 +80,25 @@ static struct entry *barrier_new(struct raft_group *g, const struct raft_entry *
 }
 
 /* Adds an update's entries to the cache and writes them to the journal. */
-static void update_entries(struct raft_group *g, const struct raft_update *u, bool vote)
+static void update_entries(struct raft_group *g, const struct raft_event *ev,
+			   struct entry **entries, const struct raft_update *u, bool vote)
 {
 	uint64_t index = u->entries.index, truncate = 0;
 	const struct raft_entry *re = u->entries.batch;
+	const struct raft_append_entries *ae = entries && ev->type == RAFT_RECEIVE ?
+						       &ev->receive.message->append_entries :
+						       NULL;
 	struct entry *barrier = NULL, **es;
 	unsigned n = u->entries.n, i;
 
-	if (g->in_n && re >= g->in_raft && re < g->in_raft + g->in_n) {
-		AN((size_t)(re - g->in_raft) + n <= g->in_n);
-		es = g->in_entries + (re - g->in_raft);
-		if (g->in_batch)
-			raft_free(re->batch);
+	if (ev->type == RAFT_SUBMIT) {
+		AN(re == ev->submit.entries && n == ev->submit.n);
+		es = entries;
+	} else if (ae && re >= ae->entries && re < ae->entries + ae->n_entries) {
+		/* libraft skips the entries that it already has. */
+		AN(re + n <= ae->entries + ae->n_entries);
+		es = entries + (re - ae->entries);
+		raft_free(re->batch);
 	} else {
 		AN(n == 1);
 		barrier = barrier_new(g, re);
@@ -104,7 +123,7 @@ static void update_entries(struct raft_group *g, const struct raft_update *u, bo
 	 * longer log prevents it from voting for the former leader, so no election can succeed.
 	 * Outgoing messages are held back while a write of the term and vote is in progress, so
 	 * including them in this journal write delays the send until the entry is durable. */
-	if (n && re[0].type == RAFT_CHANGE && !g->in_batch && !barrier &&
+	if (n && re[0].type == RAFT_CHANGE && ev->type == RAFT_SUBMIT &&
 	    g->raft.state == RAFT_LEADER)
 		vote = true;
 	g->active_ms = g->now_ms;
@@ -116,20 +135,17 @@ void update_role(struct raft_group *g)
 {
 	bool leads = group_is_leader(g);
 
-	if (leads && !g->was_leader) {
-		g->terms_led++;
+	if (leads && !g->core->was_leader) {
 		g->active_ms = g->now_ms;
 		g->election_index = raft_last_index(&g->raft);
 		for (struct group_peer *p = g->peers; p; p = p->next)
 			p->probe_seq = 0;
 	}
-	if (g->raft.state == RAFT_CANDIDATE && !leads)
-		g->elections++;
-	if (!leads && g->was_leader) {
+	if (!leads && g->core->was_leader) {
 		reads_fail_unconfirmed(g, ERR_NOT_LEADER);
 		transfer_cancel(g);
 	}
-	g->was_leader = leads;
+	g->core->was_leader = leads;
 }
 
 /* Notifies libraft of each newly committed configuration, in order. */
@@ -176,6 +192,11 @@ static bool ends_quiescence(const struct raft_group *g, const struct raft_event 
 
 int core_step(struct raft_group *g, struct raft_event *ev)
 {
+	return core_step_entries(g, ev, NULL);
+}
+
+int core_step_entries(struct raft_group *g, struct raft_event *ev, struct entry **entries)
+{
 	struct raft_update u = { 0 };
 	uint64_t term = raft_current_term(&g->raft);
 	uint64_t vote = raft_voted_for(&g->raft);
@@ -198,7 +219,7 @@ int core_step(struct raft_group *g, struct raft_event *ev)
 	if (voted && ev->type != RAFT_START)
 		voted = term != raft_current_term(&g->raft) || vote != raft_voted_for(&g->raft);
 	if (u.flags & (RAFT_UPDATE_ENTRIES))
-		update_entries(g, &u, voted);
+		update_entries(g, ev, entries, &u, voted);
 	else if (voted)
 		disk_write(g, true, 0, NULL, 0);
 	if (u.flags & (RAFT_UPDATE_MESSAGES))
@@ -256,21 +277,15 @@ int raft_group_submit(struct raft_group *g, struct entry **entries, unsigned n)
 	}
 	if (n > raft_group_capacity(g))
 		return ERR_BUSY;
-	g->in_raft = re;
-	g->in_entries = entries;
-	g->in_n = n;
-	g->in_batch = false;
 	ev.type = RAFT_SUBMIT;
 	ev.submit.entries = re;
 	ev.submit.n = n;
 	/* A timeout may have put an idle follower into probe mode, where the entries would wait for
 	 * its next heartbeat (B23). Make that heartbeat due now. */
-	if (g->last_timeout_ms >= g->active_ms)
+	if (g->core->last_timeout_ms >= g->active_ms)
 		g->raft.heartbeat_timeout = 0;
-	rv = core_step(g, &ev);
+	rv = core_step_entries(g, &ev, entries);
 	g->raft.heartbeat_timeout = g->cfg.heartbeat_ms;
-	g->in_raft = NULL;
-	g->in_n = 0;
 	if (rv)
 		return rv == RAFT_NOTLEADER ? ERR_NOT_LEADER : ERR_BUSY;
 	for (i = 0; i < n; i++)
@@ -290,8 +305,8 @@ uint64_t raft_group_deadline_ms(const struct raft_group *g)
 		return reads_probe_deadline_ms(g, g->cfg.election_ms / 2);
 	/* libraft's deadline can stay in the past (B6), so allow one timeout per millisecond. */
 	t = raft_timeout(&g->raft);
-	if (t <= g->last_timeout_ms)
-		t = g->last_timeout_ms + 1;
+	if (t <= g->core->last_timeout_ms)
+		t = g->core->last_timeout_ms + 1;
 	return min_u64(t, min_u64(transfer_deadline_ms(g), disk_deadline_ms(g)));
 }
 
@@ -349,11 +364,9 @@ void raft_group_timeout(struct raft_group *g)
 			g->raft.candidate_state.in_pre_vote = true;
 			g->raft.candidate_state.disrupt_leader = false;
 		}
-		g->last_timeout_ms = now;
+		g->core->last_timeout_ms = now;
 		ev.type = RAFT_TIMEOUT;
 		core_step(g, &ev);
-		if (candidate && g->raft.state == RAFT_CANDIDATE)
-			g->elections++;
 	}
 	disk_retry(g);
 	transfer_poll(g);
@@ -393,8 +406,9 @@ static uint64_t apply_end(const struct raft_group *g)
 
 bool raft_group_state_changed(const struct raft_group *g)
 {
-	return g->reported_role != role_of(g) || g->reported_term != raft_current_term(&g->raft) ||
-	       g->reported_leader != leader_of(g);
+	return g->core->reported_role != role_of(g) ||
+	       g->core->reported_term != raft_current_term(&g->raft) ||
+	       g->core->reported_leader != leader_of(g);
 }
 
 bool raft_group_wants_run(const struct raft_group *g)
@@ -453,11 +467,11 @@ static void run_state(struct raft_group *g)
 		return;
 	/* Leadership was lost and regained since the last call. Report the loss, because the
 	 * outcome of the old term's entries is unknown. */
-	if (g->reported_role == RAFT_GROUP_LEADER && role == RAFT_GROUP_LEADER)
+	if (g->core->reported_role == RAFT_GROUP_LEADER && role == RAFT_GROUP_LEADER)
 		g->ops->state(g->arg, RAFT_GROUP_FOLLOWER, term, 0);
-	g->reported_role = role;
-	g->reported_term = term;
-	g->reported_leader = leader;
+	g->core->reported_role = role;
+	g->core->reported_term = term;
+	g->core->reported_leader = leader;
 	g->ops->state(g->arg, role, term, leader);
 }
 
@@ -557,11 +571,8 @@ void raft_group_info(const struct raft_group *g, struct raft_group_info *out)
 	out->changing = change_is_running(g) || !out->conf_committed;
 	out->quiescent = g->quiescent;
 	out->removed = raft_group_is_removed(g);
-	out->elections = g->elections;
-	out->terms_led = g->terms_led;
 	out->dropped_stale = g->dropped_stale;
 	out->dropped_rejections = g->dropped_rejections;
-	out->resent = g->resent;
 }
 
 static uint64_t lowest_match(const struct raft_group *g)

@@ -215,13 +215,7 @@ static int conf_submit(struct raft_group *g, const struct raft_group_conf *next)
 	re.buf.len = e->len - 1;
 	ev.submit.entries = &re;
 	ev.submit.n = 1;
-	g->in_raft = &re;
-	g->in_entries = &e;
-	g->in_n = 1;
-	g->in_batch = false;
-	rv = core_step(g, &ev);
-	g->in_raft = NULL;
-	g->in_n = 0;
+	rv = core_step_entries(g, &ev, &e);
 	entry_unref(e);
 	return rv;
 }

@@ -38,9 +38,13 @@ struct held_msg {
 	struct entry *entries[];
 };
 
-struct group_held {
-	struct list messages;
-	unsigned count;
+struct group_messages {
+	struct buf out;	  /* the message that is being built */
+	struct list held; /* until the term and vote are durable */
+	unsigned n_held;
+	char addr[24];		 /* sender of the message that libraft is handling */
+	struct node_set lagging; /* peers that need a snapshot */
+	bool report_match;	 /* report the match index on the next AppendEntries */
 };
 
 const struct group_peer *peer_view(const struct raft_group *g, uint64_t id)
@@ -68,17 +72,17 @@ struct group_peer *peer_get(struct raft_group *g, uint64_t id)
 
 /* ---- Sending ----------------------------------------------------------------------------- */
 
-void msg_begin(struct raft_group *g, enum group_msg kind)
+static void msg_begin(struct raft_group *g, enum group_msg kind)
 {
-	buf_clear(&g->out);
-	buf_u8(&g->out, MSG_RAFT);
-	buf_u32(&g->out, g->cfg.shard);
-	buf_u8(&g->out, (uint8_t)kind);
+	buf_clear(&g->messages->out);
+	buf_u8(&g->messages->out, MSG_RAFT);
+	buf_u32(&g->messages->out, g->cfg.shard);
+	buf_u8(&g->messages->out, (uint8_t)kind);
 }
 
-/* Sends g->out, or holds it until the term and vote are durable. Returns false if the message
- * was dropped, which is safe because Raft retransmits. */
-bool msg_post(struct raft_group *g, uint64_t peer, struct entry *const *es, unsigned n)
+/* Sends g->messages->out, or holds it until the term and vote are durable. Returns false if the
+ * message was dropped, which is safe because Raft retransmits. */
+static bool msg_post(struct raft_group *g, uint64_t peer, struct entry *const *es, unsigned n)
 {
 	struct held_msg *h;
 	unsigned i;
@@ -86,26 +90,27 @@ bool msg_post(struct raft_group *g, uint64_t peer, struct entry *const *es, unsi
 	if (!g->net)
 		return false;
 	if (!disk_is_writing_vote(g))
-		return !g->net->ops->send(g->net, peer, g->out.data, g->out.len, es, n);
-	if (g->held->count >= GROUP_HELD_MAX)
+		return !g->net->ops->send(g->net, peer, g->messages->out.data, g->messages->out.len,
+					  es, n);
+	if (g->messages->n_held >= GROUP_HELD_MAX)
 		return false;
 	h = xcalloc(1, sizeof *h + n * sizeof(struct entry *));
 	h->peer = peer;
-	buf_put(&h->header, g->out.data, g->out.len);
+	buf_put(&h->header, g->messages->out.data, g->messages->out.len);
 	h->n = n;
 	for (i = 0; i < n; i++)
 		h->entries[i] = entry_ref(es[i]);
-	list_append(&g->held->messages, &h->link);
-	g->held->count++;
+	list_append(&g->messages->held, &h->link);
+	g->messages->n_held++;
 	return true;
 }
 
-struct group_held *msg_held_new(void)
+struct group_messages *msg_state_new(void)
 {
-	struct group_held *held = xcalloc(1, sizeof *held);
+	struct group_messages *messages = xcalloc(1, sizeof *messages);
 
-	list_init(&held->messages);
-	return held;
+	list_init(&messages->held);
+	return messages;
 }
 
 static void held_free(struct held_msg *h)
@@ -122,7 +127,7 @@ void msg_held_flush(struct raft_group *g)
 {
 	struct list *it;
 
-	while ((it = list_pop(&g->held->messages))) {
+	while ((it = list_pop(&g->messages->held))) {
 		struct held_msg *h = container_of(it, struct held_msg, link);
 
 		if (!g->stopped)
@@ -130,21 +135,21 @@ void msg_held_flush(struct raft_group *g)
 					  h->entries, h->n);
 		held_free(h);
 	}
-	g->held->count = 0;
+	g->messages->n_held = 0;
 }
 
 void msg_release(struct raft_group *g)
 {
 	struct list *it;
 
-	while ((it = list_pop(&g->held->messages)))
+	while ((it = list_pop(&g->messages->held)))
 		held_free(container_of(it, struct held_msg, link));
-	free(g->held);
 	for (struct group_peer *next; g->peers; g->peers = next) {
 		next = g->peers->next;
 		free(g->peers);
 	}
-	buf_release(&g->out);
+	buf_release(&g->messages->out);
+	free(g->messages);
 }
 
 /* Stores references to as many entries as fit into one message, and returns their number. */
@@ -176,21 +181,21 @@ static bool append_one(struct raft_group *g, uint64_t peer, const struct raft_ap
 	unsigned i;
 
 	msg_begin(g, GM_APPEND);
-	buf_u64(&g->out, a->term);
-	buf_u64(&g->out, a->prev_log_index);
-	buf_u64(&g->out, a->prev_log_term);
-	buf_u64(&g->out, a->leader_commit);
-	buf_u32(&g->out, n);
+	buf_u64(&g->messages->out, a->term);
+	buf_u64(&g->messages->out, a->prev_log_index);
+	buf_u64(&g->messages->out, a->prev_log_term);
+	buf_u64(&g->messages->out, a->leader_commit);
+	buf_u32(&g->messages->out, n);
 	for (i = 0; i < n; i++) {
-		buf_u64(&g->out, es[i]->term);
-		buf_u32(&g->out, es[i]->len);
+		buf_u64(&g->messages->out, es[i]->term);
+		buf_u32(&g->messages->out, es[i]->len);
 	}
 	return msg_post(g, peer, es, n);
 }
 
 static void lag_report(struct raft_group *g, uint64_t peer, uint64_t index)
 {
-	node_set_add(&g->lagging, peer);
+	node_set_add(&g->messages->lagging, peer);
 	if (peer_view(g, peer)->lag_reported)
 		return;
 	peer_get(g, peer)->lag_reported = true;
@@ -210,14 +215,12 @@ static void append_skip_sent(struct raft_group *g, uint64_t peer, struct raft_ap
 	    g->now_ms - p->sent_ms >= g->cfg.election_ms)
 		return;
 	if (end <= p->sent_upto) {
-		g->resent += a->n_entries;
 		a->n_entries = 0;
 		return;
 	}
 	term = log_term(g, p->sent_upto);
 	if (!term)
 		return;
-	g->resent += p->sent_upto - a->prev_log_index;
 	a->n_entries = (unsigned)(end - p->sent_upto);
 	a->prev_log_index = p->sent_upto;
 	a->prev_log_term = term;
@@ -267,6 +270,15 @@ static void append_send(struct raft_group *g, uint64_t peer, const struct raft_a
 	} while (left && sent);
 }
 
+static void put_append_result(struct raft_group *g, uint64_t term, uint64_t rejected, uint64_t last)
+{
+	msg_begin(g, GM_APPEND_RESULT);
+	buf_u64(&g->messages->out, term);
+	buf_u64(&g->messages->out, rejected);
+	buf_u64(&g->messages->out, last);
+	buf_u64(&g->messages->out, g->cfg.replica_id);
+}
+
 void msg_send(struct raft_group *g, const struct raft_message *m)
 {
 	uint64_t peer = m->server_id;
@@ -277,36 +289,34 @@ void msg_send(struct raft_group *g, const struct raft_message *m)
 		append_send(g, peer, &m->append_entries);
 		return;
 	case RAFT_APPEND_ENTRIES_RESULT:
-		msg_begin(g, GM_APPEND_RESULT);
-		buf_u64(&g->out, m->append_entries_result.term);
-		buf_u64(&g->out, m->append_entries_result.rejected);
-		buf_u64(&g->out, m->append_entries_result.last_log_index);
-		buf_u64(&g->out, g->cfg.replica_id);
+		put_append_result(g, m->append_entries_result.term,
+				  m->append_entries_result.rejected,
+				  m->append_entries_result.last_log_index);
 		break;
 	case RAFT_REQUEST_VOTE:
 		peer_get(g, peer)->prevote_ms = m->request_vote.pre_vote ? g->now_ms : 0;
 		msg_begin(g, GM_VOTE);
-		buf_u64(&g->out, m->request_vote.term);
-		buf_u64(&g->out, m->request_vote.last_log_index);
-		buf_u64(&g->out, m->request_vote.last_log_term);
-		buf_u8(&g->out,
+		buf_u64(&g->messages->out, m->request_vote.term);
+		buf_u64(&g->messages->out, m->request_vote.last_log_index);
+		buf_u64(&g->messages->out, m->request_vote.last_log_term);
+		buf_u8(&g->messages->out,
 		       (uint8_t)(m->request_vote.pre_vote | m->request_vote.disrupt_leader << 1));
 		break;
 	case RAFT_REQUEST_VOTE_RESULT:
 		msg_begin(g, GM_VOTE_RESULT);
 		/* libraft echoes a pre-vote's term, so a stale candidate would never learn the
 		 * current one (B18). */
-		buf_u64(&g->out, g->prevote_from == peer ? raft_current_term(&g->raft) :
-							   m->request_vote_result.term);
-		buf_u8(&g->out, (uint8_t)(m->request_vote_result.pre_vote |
-					  m->request_vote_result.vote_granted << 1));
-		buf_u64(&g->out, g->cfg.replica_id);
+		buf_u64(&g->messages->out, g->prevote_from == peer ? raft_current_term(&g->raft) :
+								     m->request_vote_result.term);
+		buf_u8(&g->messages->out, (uint8_t)(m->request_vote_result.pre_vote |
+						    m->request_vote_result.vote_granted << 1));
+		buf_u64(&g->messages->out, g->cfg.replica_id);
 		break;
 	case RAFT_TIMEOUT_NOW:
 		msg_begin(g, GM_TIMEOUT_NOW);
-		buf_u64(&g->out, m->timeout_now.term);
-		buf_u64(&g->out, m->timeout_now.last_log_index);
-		buf_u64(&g->out, m->timeout_now.last_log_term);
+		buf_u64(&g->messages->out, m->timeout_now.term);
+		buf_u64(&g->messages->out, m->timeout_now.last_log_index);
+		buf_u64(&g->messages->out, m->timeout_now.last_log_term);
 		break;
 	case RAFT_INSTALL_SNAPSHOT:
 		/* Snapshots bypass libraft (B2). Only record that the peer needs one. */
@@ -321,7 +331,7 @@ void msg_send(struct raft_group *g, const struct raft_message *m)
 void msg_send_probe(struct raft_group *g, uint64_t peer, uint64_t seq)
 {
 	msg_begin(g, GM_PROBE);
-	buf_u64(&g->out, seq);
+	buf_u64(&g->messages->out, seq);
 	msg_post(g, peer, NULL, 0);
 }
 
@@ -329,19 +339,19 @@ void msg_send_joining(struct raft_group *g, uint64_t peer, const struct membersh
 		      bool joins)
 {
 	msg_begin(g, GM_JOINING);
-	buf_u64(&g->out, g->cfg.replica_id);
-	buf_u64(&g->out, since->index);
-	buf_u64(&g->out, since->term);
-	buf_u8(&g->out, joins);
+	buf_u64(&g->messages->out, g->cfg.replica_id);
+	buf_u64(&g->messages->out, since->index);
+	buf_u64(&g->messages->out, since->term);
+	buf_u8(&g->messages->out, joins);
 	msg_post(g, peer, NULL, 0);
 }
 
 void msg_send_removed(struct raft_group *g, uint64_t peer, uint64_t replica_id)
 {
 	msg_begin(g, GM_REMOVED);
-	buf_u64(&g->out, replica_id);
-	buf_u64(&g->out, g->applied);
-	buf_u64(&g->out, g->applied_term);
+	buf_u64(&g->messages->out, replica_id);
+	buf_u64(&g->messages->out, g->applied);
+	buf_u64(&g->messages->out, g->applied_term);
 	msg_post(g, peer, NULL, 0);
 }
 
@@ -352,15 +362,44 @@ int msg_reject(struct err *e, uint64_t from, const char *problem)
 	return err_set(e, ERR_PROTOCOL, "%s from node %" PRIu64, problem, from);
 }
 
-int msg_receive(struct raft_group *g, uint64_t from, struct raft_message *m)
+static int receive_entries(struct raft_group *g, uint64_t from, struct raft_message *m,
+			   struct entry **entries)
 {
-	struct raft_event ev = { 0 };
+	struct raft_event ev = { .type = RAFT_RECEIVE, .receive.message = m };
 
 	m->server_id = from;
-	m->server_address = raft_addr(g->addr, from);
-	ev.type = RAFT_RECEIVE;
-	ev.receive.message = m;
-	return core_step(g, &ev);
+	m->server_address = raft_addr(g->messages->addr, from);
+	return core_step_entries(g, &ev, entries);
+}
+
+int msg_receive(struct raft_group *g, uint64_t from, struct raft_message *m)
+{
+	return receive_entries(g, from, m, NULL);
+}
+
+/* Committed entries match every leader's log, so the durable ones can always be acknowledged. */
+void raft_group_report_match(struct raft_group *g, uint64_t peer)
+{
+	uint64_t upto = g->commit < g->durable ? g->commit : g->durable;
+
+	if (g->stopped || g->frozen || g->raft.state != RAFT_FOLLOWER || !upto)
+		return;
+	put_append_result(g, raft_current_term(&g->raft), 0, upto);
+	msg_post(g, peer, NULL, 0);
+}
+
+void raft_group_report_match_later(struct raft_group *g)
+{
+	g->messages->report_match = true;
+}
+
+struct node_set raft_group_take_lagging(struct raft_group *g)
+{
+	struct node_set lagging = group_is_leader(g) ? g->messages->lagging :
+						       (struct node_set){ 0 };
+
+	g->messages->lagging = (struct node_set){ 0 };
+	return lagging;
 }
 
 /* Rejects an AppendEntries of an earlier term. libraft would respond with an uninitialized last
@@ -368,11 +407,7 @@ int msg_receive(struct raft_group *g, uint64_t from, struct raft_message *m)
 static void reject_stale_append(struct raft_group *g, uint64_t from)
 {
 	g->dropped_stale++;
-	msg_begin(g, GM_APPEND_RESULT);
-	buf_u64(&g->out, raft_current_term(&g->raft));
-	buf_u64(&g->out, UINT64_MAX);
-	buf_u64(&g->out, 0);
-	buf_u64(&g->out, g->cfg.replica_id);
+	put_append_result(g, raft_current_term(&g->raft), UINT64_MAX, 0);
 	msg_post(g, from, NULL, 0);
 }
 
@@ -516,13 +551,7 @@ static void append_in_runs(struct raft_group *g, uint64_t from, const struct app
 				re[i].batch = batch;
 			prev_term = re[end - 1].term;
 		}
-		g->in_raft = re + at;
-		g->in_entries = es + at;
-		g->in_n = end - at;
-		g->in_batch = true;
-		msg_receive(g, from, &m);
-		g->in_raft = NULL;
-		g->in_n = 0;
+		receive_entries(g, from, &m, es + at);
 		at = end;
 	} while (at < a->n && !g->stopped && g->cache.last >= a->prev + at);
 }
@@ -566,8 +595,8 @@ static int on_append(struct raft_group *g, uint64_t from, struct cursor *c, stru
 		re[i].buf.len = len - 1;
 	}
 	append_in_runs(g, from, &a, es, re);
-	if (g->report_match) {
-		g->report_match = false;
+	if (g->messages->report_match) {
+		g->messages->report_match = false;
 		raft_group_report_match(g, from);
 	}
 	for (i = 0; i < a.n; i++)
@@ -673,9 +702,9 @@ static int on_probe(struct raft_group *g, uint64_t from, struct cursor *c, struc
 	if (!cursor_done(c))
 		return msg_reject(e, from, "malformed ReadIndex probe");
 	msg_begin(g, GM_PROBE_RESULT);
-	buf_u64(&g->out, raft_current_term(&g->raft));
-	buf_u64(&g->out, seq);
-	buf_u64(&g->out, g->cfg.replica_id);
+	buf_u64(&g->messages->out, raft_current_term(&g->raft));
+	buf_u64(&g->messages->out, seq);
+	buf_u64(&g->messages->out, g->cfg.replica_id);
 	msg_post(g, from, NULL, 0);
 	return 0;
 }
@@ -690,8 +719,8 @@ void raft_group_send_needed_index(struct raft_group *g)
 	if (g->quiescent || !g->net || !group_is_leader(g))
 		return;
 	msg_begin(g, GM_NEEDED);
-	buf_u64(&g->out, raft_current_term(&g->raft));
-	buf_u64(&g->out, raft_group_needed_index(g));
+	buf_u64(&g->messages->out, raft_current_term(&g->raft));
+	buf_u64(&g->messages->out, raft_group_needed_index(g));
 	for (i = 0; i < c->n; i++)
 		if (c->servers[i].id != g->cfg.self && g->net->ops->is_up(g->net, c->servers[i].id))
 			msg_post(g, c->servers[i].id, NULL, 0);

@@ -288,11 +288,9 @@ struct raft_group_info {
 	bool removed;		 /* see raft_group_is_removed() */
 	bool transferring;	 /* a leadership transfer is in progress */
 	bool quiescent;		 /* see raft_group_quiescent_peers() */
-				 /* Counters since the group was opened. */
-	uint64_t elections, terms_led;
+	/* Counters since the group was opened. */
 	uint64_t dropped_stale;	     /* AppendEntries of an earlier term */
 	uint64_t dropped_rejections; /* rejections below the follower's match index */
-	uint64_t resent;	     /* duplicate entries that were omitted from AppendEntries */
 };
 void raft_group_info(const struct raft_group *g, struct raft_group_info *out);
 

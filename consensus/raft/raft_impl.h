@@ -82,20 +82,17 @@ struct raft_group {
 	struct rand *rand;
 	const struct raft_group_ops *ops;
 	void *arg;
-	char addr[24];		 /* sender of the message that libraft is handling */
-	struct node_set lagging; /* peers that need a snapshot */
-	bool report_match;	 /* report the match index on the next AppendEntries */
-	bool frozen, discarded;	 /* see raft_group_freeze() and raft_group_discard() */
-	bool stopped;		 /* the group has stopped permanently */
-	uint64_t now_ms;	 /* never decreases */
-	uint64_t hold_until_ms;	 /* after a restart, vote requests are ignored until then */
-	uint64_t last_timeout_ms;
-	bool early_election; /* the election timeout is short: the leader disconnected */
+	bool frozen, discarded; /* see raft_group_freeze() and raft_group_discard() */
+	bool stopped;		/* the group has stopped permanently */
+	uint64_t now_ms;	/* never decreases */
+	uint64_t hold_until_ms; /* after a restart, vote requests are ignored until then */
+	bool early_election;	/* the election timeout is short: the leader disconnected */
 	uint64_t leader_contact_ms;
 
 	/* Each of these is private to one file. */
 	struct group_disk *disk;
-	struct group_held *held; /* message.c */
+	struct group_messages *messages;
+	struct group_core *core;
 	struct group_reads *reads;
 	struct group_transfer *transfer;
 	struct group_membership *membership;
@@ -107,24 +104,14 @@ struct raft_group {
 	uint64_t snap_index, snap_term;
 	uint64_t *changes; /* indexes of the uncommitted configuration entries */
 	unsigned n_changes, cap_changes;
-	/* The entries of the current event. libraft's update points into in_raft. */
-	const struct raft_entry *in_raft;
-	struct entry **in_entries;
-	unsigned in_n;
-	/* They have a batch allocation, which this module frees if they are stored. */
-	bool in_batch;
 
 	/* Messages */
-	struct buf out;
 	struct group_peer *peers; /* the nodes that are, were or ask to be members */
 	uint64_t prevote_from;	  /* sender of the stale pre-vote being handled (B18) */
 
-	/* Progress and state as last reported to the owner */
+	/* Progress */
 	uint64_t commit, applied, applied_term;
-	enum raft_group_role reported_role;
-	uint64_t reported_term, reported_leader;
 	uint64_t election_index; /* last log index at the time of the election */
-	bool was_leader;
 
 	uint64_t needed; /* the needed index that the leader last sent, or 0 */
 
@@ -138,13 +125,16 @@ struct raft_group {
 	bool was_member;	     /* an applied configuration contained this replica */
 
 	/* Counters; see struct raft_group_info. */
-	uint64_t elections, terms_led, dropped_stale, dropped_rejections, resent;
+	uint64_t dropped_stale, dropped_rejections;
 	uint64_t dropped_non_member; /* responses from replicas that are not members */
 };
 
 /* core.c */
 /* Passes an event to libraft and acts on its output. Returns 0 or a libraft error code. */
 int core_step(struct raft_group *g, struct raft_event *ev);
+/* The same for an event with entries. `entries` holds them in the order of the event. */
+int core_step_entries(struct raft_group *g, struct raft_event *ev, struct entry **entries);
+struct group_core *core_state_new(void);
 void update_role(struct raft_group *g);			/* after a step that changed the state */
 void changes_add(struct raft_group *g, uint64_t index); /* appends to g->changes */
 void expire_leader(struct raft_group *g);
@@ -222,11 +212,9 @@ struct group_peer *peer_get(struct raft_group *g, uint64_t id);
 const struct group_peer *peer_view(const struct raft_group *g, uint64_t id);
 void msg_send(struct raft_group *g, const struct raft_message *m);
 void msg_send_probe(struct raft_group *g, uint64_t peer, uint64_t seq);
-struct group_held *msg_held_new(void);
+struct group_messages *msg_state_new(void);
 void msg_held_flush(struct raft_group *g);
 void msg_release(struct raft_group *g);
-void msg_begin(struct raft_group *g, enum group_msg kind);
-bool msg_post(struct raft_group *g, uint64_t peer, struct entry *const *es, unsigned n);
 /* Describes an invalid message in `e` and returns ERR_PROTOCOL. */
 int msg_reject(struct err *e, uint64_t from, const char *problem);
 int msg_receive(struct raft_group *g, uint64_t from, struct raft_message *m);

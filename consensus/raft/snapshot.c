@@ -2,34 +2,6 @@
  * consensus/replica/install.h. */
 #include "consensus/raft/raft_impl.h"
 
-/* Committed entries match every leader's log, so the durable ones can always be acknowledged. */
-void raft_group_report_match(struct raft_group *g, uint64_t peer)
-{
-	uint64_t upto = g->commit < g->durable ? g->commit : g->durable;
-
-	if (g->stopped || g->frozen || g->raft.state != RAFT_FOLLOWER || !upto)
-		return;
-	msg_begin(g, GM_APPEND_RESULT);
-	buf_u64(&g->out, raft_current_term(&g->raft));
-	buf_u64(&g->out, 0);
-	buf_u64(&g->out, upto);
-	buf_u64(&g->out, g->cfg.replica_id);
-	msg_post(g, peer, NULL, 0);
-}
-
-void raft_group_report_match_later(struct raft_group *g)
-{
-	g->report_match = true;
-}
-
-struct node_set raft_group_take_lagging(struct raft_group *g)
-{
-	struct node_set lagging = group_is_leader(g) ? g->lagging : (struct node_set){ 0 };
-
-	g->lagging = (struct node_set){ 0 };
-	return lagging;
-}
-
 bool raft_group_can_resume_at(const struct raft_group *g, uint64_t index)
 {
 	return index >= g->trail_first || index == g->snap_index;

@@ -9,6 +9,7 @@
 #include "consensus/replica/checkpoint.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/repair.h"
+#include "consensus/runtime/node_core.h"
 #include "consensus/shard/schedule.h"
 #include "consensus/shard/shard_loop.h"
 #include "consensus/shard/shard_set.h"

@@ -19,6 +19,7 @@
 #include "consensus/cluster/slot_table.h"
 #include "consensus/replica/checkpoint.h"
 #include "consensus/replica/install.h"
+#include "consensus/replica/install_impl.h"
 #include "consensus/replica/repair.h"
 #include "consensus/replica/replica.h"
 #include "consensus/replica/runner.h"

@@ -14,7 +14,7 @@
 #ifndef QUIPU_CONSENSUS_REPLICA_INSTALL_H
 #define QUIPU_CONSENSUS_REPLICA_INSTALL_H
 
-#include "consensus/replica/install_impl.h"
+#include "consensus/shard/shard.h"
 
 #define SNAPSHOT_CHUNK_SIZE (256u << 10)	  /* bytes per message */
 #define SNAPSHOT_WINDOW (8 * SNAPSHOT_CHUNK_SIZE) /* requested bytes in flight per installation */

@@ -4,6 +4,7 @@
 #include "base/alloc.h"
 #include "base/server/logf.h"
 #include "consensus/replica/install.h"
+#include "consensus/replica/install_impl.h"
 #include "log/snapshot/snapshot.h"
 
 #include <stdio.h>

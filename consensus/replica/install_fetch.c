@@ -6,6 +6,7 @@
 #include "base/alloc.h"
 #include "base/cursor.h"
 #include "consensus/replica/install.h"
+#include "consensus/replica/install_impl.h"
 #include "consensus/shard/shard_set.h"
 
 #include <stdlib.h>

@@ -12,6 +12,7 @@
 #include "consensus/replica/runner.h"
 #include "consensus/replica/scrub.h"
 #include "consensus/replica/snapshot_sender.h"
+#include "consensus/runtime/node_core.h"
 #include "consensus/shard/shard_set.h"
 #include "log/snapshot/snapshot.h"
 

@@ -16,6 +16,7 @@
 #include "consensus/replica/install.h"
 #include "consensus/replica/replica.h"
 #include "consensus/replica/runner.h"
+#include "consensus/runtime/node_core.h"
 #include "consensus/shard/disk_monitor.h"
 #include "consensus/shard/shard_set.h"
 #include "log/meta/replica_meta.h"

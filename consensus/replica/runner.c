@@ -14,6 +14,7 @@
 #include "consensus/replica/runner.h"
 #include "consensus/replica/scrub.h"
 #include "consensus/runtime/loop.h"
+#include "consensus/runtime/node_core.h"
 #include "consensus/shard/disk_monitor.h"
 #include "consensus/shard/leader_cache.h"
 #include "consensus/shard/quiescence.h"

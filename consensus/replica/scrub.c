@@ -11,6 +11,7 @@
 #include "consensus/replica/scrub.h"
 #include "consensus/replica/scrub_node.h"
 #include "consensus/replica/snapshot_sender.h"
+#include "consensus/runtime/node_core.h"
 #include "consensus/shard/shard_loop.h"
 #include "consensus/shard/shard_set.h"
 #include "log/store/scrub.h"

@@ -14,6 +14,7 @@
 #include "consensus/replica/scrub.h"
 #include "consensus/replica/snapshot_sender.h"
 #include "consensus/runtime/cold_read.h"
+#include "consensus/runtime/node_core.h"
 #include "consensus/shard/disk_monitor.h"
 #include "consensus/shard/shard_set.h"
 #include "log/snapshot/snapshot.h"

@@ -6,6 +6,7 @@
 #include "base/server/logf.h"
 #include "base/server/metric.h"
 #include "consensus/replica/install.h"
+#include "consensus/retention/retention.h"
 #include "consensus/retention/retention_impl.h"
 #include "consensus/shard/disk_monitor.h"
 #include "consensus/shard/shard_set.h"

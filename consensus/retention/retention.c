@@ -10,6 +10,7 @@
 #include "consensus/client/rpc.h"
 #include "consensus/fsm/transfer.h"
 #include "consensus/retention/retention.h"
+#include "consensus/retention/retention_impl.h"
 #include "consensus/shard/disk_monitor.h"
 #include "consensus/shard/shard_loop.h"
 #include "consensus/shard/shard_set.h"

@@ -17,13 +17,7 @@
 #ifndef QUIPU_CONSENSUS_RETENTION_RETENTION_H
 #define QUIPU_CONSENSUS_RETENTION_RETENTION_H
 
-#include "consensus/retention/retention_impl.h"
-
-#include <stdbool.h>
-#include <stdint.h>
-
-struct node;
-struct shard;
+#include "consensus/shard/shard.h"
 
 #define RETENTION_MIN_LIVE_PERCENT 30 /* of a server; simulations vary it */
 
@@ -33,6 +27,9 @@ void retention_tick(struct node *n, uint64_t now_ms);
 /* Frees the current scan and compaction. Call it before closing the shards, when no slice can
  * complete any more. */
 void retention_close(struct node *n);
+
+/* Abandons any compaction of the shard. */
+void compaction_task_cancel(struct shard *s);
 
 /* Stops starting segment scans, so that a test can inspect a stable log. */
 void retention_disable(struct node *n);

@@ -49,8 +49,6 @@ void compaction_task_tick(struct node *n, uint64_t now_ms);
 
 /* Returns true if a compaction is waiting to submit a slice. */
 bool compaction_task_is_ready(const struct node *n);
-/* Abandons any compaction of the shard. */
-void compaction_task_cancel(struct shard *s);
 
 /* Frees the current compaction. */
 void compaction_task_close(struct node *n);
