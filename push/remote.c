@@ -29,12 +29,8 @@ static void send_providers(struct node *node, uint64_t peer, const struct push_p
 
 static bool decode_providers(struct push_providers *p, struct cursor *c)
 {
-	const uint8_t *key;
-
 	p->kinds = cursor_u8(c);
-	key = cursor_bytes(c, sizeof p->web_key);
-	if (key)
-		memcpy(p->web_key, key, sizeof p->web_key);
+	cursor_copy(c, p->web_key, sizeof p->web_key);
 	return !c->bad;
 }
 
@@ -293,17 +289,16 @@ static void on_send(void *arg, uint64_t peer, struct cursor *c)
 	struct push_notification n = { .done = on_job_done,
 				       .trace = *node_trace_received(w->node) };
 	uint64_t id = cursor_u64(c);
-	const uint8_t *notification_id = cursor_bytes(c, sizeof n.id);
 	struct job *job;
 	int rv;
 
+	cursor_copy(c, n.id, sizeof n.id);
 	n.urgent = cursor_u8(c);
 	n.call = cursor_u8(c);
 	n.badge = cursor_u32(c);
 	n.ttl_s = cursor_u32(c);
 	if (c->bad || cursor_left(c) > PUSH_CMD_ENDPOINT_MAX)
 		return;
-	memcpy(n.id, notification_id, sizeof n.id);
 	n.endpoint_len = (uint32_t)cursor_left(c);
 	job = xmalloc(sizeof *job + n.endpoint_len);
 	n.endpoint = job->endpoint;

@@ -34,9 +34,8 @@ static int rejection_status(const struct shard *s, uint32_t shard)
 	return !s && shard < SHARDS_MAX ? ERR_UNAVAILABLE : ERR_FORMAT;
 }
 
-static void on_propose(void *arg, uint64_t peer, struct cursor *c)
+static void serve(struct node *n, uint64_t peer, struct cursor *c, bool is_query)
 {
-	struct node *n = arg;
 	struct waiter w = { .respond = rpc_respond,
 			    .peer = (uint32_t)peer,
 			    .connection = node_peer(n, peer)->connection,
@@ -45,31 +44,23 @@ static void on_propose(void *arg, uint64_t peer, struct cursor *c)
 	struct shard *s = node_find_shard(n, shard);
 	int rv = rejection_status(s, shard);
 
-	if (!c->bad && s)
-		rv = shard_propose(s, c->p, cursor_left(c), &w, node_trace_received(n));
+	if (!c->bad && s && cursor_left(c) <= CMD_MAX)
+		rv = is_query ? shard_query(s, c->p, cursor_left(c), &w) :
+				shard_propose(s, c->p, cursor_left(c), &w, node_trace_received(n));
 	if (rv == ERR_NOT_LEADER)
 		leader_cache_redirect(n, s, peer);
 	if (rv)
 		rpc_respond(n, &w, rv, NULL);
 }
 
+static void on_propose(void *arg, uint64_t peer, struct cursor *c)
+{
+	serve(arg, peer, c, false);
+}
+
 static void on_query(void *arg, uint64_t peer, struct cursor *c)
 {
-	struct node *n = arg;
-	struct waiter w = { .respond = rpc_respond,
-			    .peer = (uint32_t)peer,
-			    .connection = node_peer(n, peer)->connection,
-			    .id = cursor_u64(c) };
-	uint32_t shard = cursor_u32(c);
-	struct shard *s = node_find_shard(n, shard);
-	int rv = rejection_status(s, shard);
-
-	if (!c->bad && s && cursor_left(c) && cursor_left(c) <= CMD_MAX)
-		rv = shard_query(s, c->p, cursor_left(c), &w);
-	if (rv == ERR_NOT_LEADER)
-		leader_cache_redirect(n, s, peer);
-	if (rv)
-		rpc_respond(n, &w, rv, NULL);
+	serve(arg, peer, c, true);
 }
 
 void rpc_server_register(struct node *n)

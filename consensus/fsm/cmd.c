@@ -159,14 +159,12 @@ static void shard_decode(struct cmd_shard *s, struct cursor *in)
 	in->bad |= !s->n_voters;
 	for (unsigned i = 0; i < s->n_voters && !in->bad; i++) {
 		uint16_t node = (uint16_t)cursor_varint_max(in, NODE_ID_MAX);
-		const uint8_t *disk_id = cursor_bytes(in, 16);
 
 		in->bad |= !node;
 		for (unsigned k = 0; k < i; k++)
 			in->bad |= s->voters[k].node == node;
 		s->voters[i].node = node;
-		if (disk_id)
-			memcpy(s->voters[i].disk_id, disk_id, 16);
+		cursor_copy(in, s->voters[i].disk_id, 16);
 	}
 }
 
@@ -272,7 +270,7 @@ void record_put_wire(struct buf *out, const struct record *r)
 
 int record_get_wire(struct record *r, struct cursor *c)
 {
-	const uint8_t *p = cursor_bytes(c, 20), *mid;
+	const uint8_t *p = cursor_bytes(c, 20);
 	size_t n;
 
 	memset(r, 0, sizeof *r);
@@ -293,9 +291,7 @@ int record_get_wire(struct record *r, struct cursor *c)
 	r->n = cursor_varint(c);
 	r->seq = cursor_varint(c);
 	r->after = cursor_varint(c);
-	mid = cursor_bytes(c, 16);
-	if (mid)
-		memcpy(r->mid, mid, 16);
+	cursor_copy(c, r->mid, 16);
 	if (r->flags & RECORD_HAS_SOURCE) {
 		r->source_shard = (uint32_t)cursor_varint_max(c, UINT32_MAX);
 		r->source_offset = cursor_varint(c);

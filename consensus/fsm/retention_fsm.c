@@ -5,45 +5,33 @@
 #include "consensus/fsm/fsm_impl.h"
 #include "consensus/fsm/transfer.h"
 
-/* Byte offsets of the u64 fields in the policy row. */
-enum policy_row {
-	POLICY_EPOCH = 0,
-	POLICY_TTL = 8,		    /* milliseconds; 0 means TTL_MAX_S */
-	POLICY_SUMMARIZED_END = 16, /* only records before this offset can have summaries */
-	POLICY_TRIMS = 24,
-	POLICY_ROW = 32,
-};
+struct policy_row {
+	uint64_t epoch;
+	uint64_t ttl_ms;	 /* 0 means TTL_MAX_S */
+	uint64_t summarized_end; /* only records before this offset can have summaries */
+	uint64_t trims;
+} PACKED;
 
 /* These policies each have their own row, which holds a u64 in milliseconds. */
 #define MINIMUM_ROW "minimum"
 #define CONSUMER_HOLD_ROW "consumer-hold"
 #define CONSUMER_HOLD_DEFAULT_MS (7 * 86400 * 1000ull)
 
-static uint8_t *ensure_policy_row(struct fsm *m)
+static struct policy_row *edit_policy(struct fsm *m)
 {
-	uint8_t *row = row_get(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, NULL);
-
-	return row ? row : row_put(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, POLICY_ROW);
+	return row_put(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, sizeof(struct policy_row));
 }
 
-static void set_policy(struct fsm *m, enum policy_row field, uint64_t value)
+static struct policy_row get_policy(struct fsm *m)
 {
-	uint8_t *row = ensure_policy_row(m);
+	const struct policy_row *row = row_get(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, NULL);
 
-	put_u64(row + field, value);
-	row_dirty(m->store, row);
-}
-
-static uint64_t get_policy(struct fsm *m, enum policy_row field)
-{
-	const uint8_t *row = row_get(m->store, SYSTEM_TABLE_RETAIN, "policy", 6, NULL);
-
-	return row ? get_u64(row + field) : 0;
+	return row ? *row : (struct policy_row){ 0 };
 }
 
 uint64_t fsm_ttl_ms(struct fsm *m)
 {
-	uint64_t ttl = get_policy(m, POLICY_TTL);
+	uint64_t ttl = get_policy(m).ttl_ms;
 
 	return ttl ? ttl : TTL_MAX_S * 1000ull;
 }
@@ -82,31 +70,30 @@ uint64_t fsm_record_ttl_ms(const struct record_summary *f, uint64_t ttl_ms)
 
 uint64_t fsm_retention_epoch(struct fsm *m)
 {
-	return get_policy(m, POLICY_EPOCH);
+	return get_policy(m).epoch;
 }
 
 void fsm_invalidate_scans(struct fsm *m)
 {
-	set_policy(m, POLICY_EPOCH, get_policy(m, POLICY_EPOCH) + 1);
+	edit_policy(m)->epoch++;
 }
 
 uint64_t fsm_trim_count(struct fsm *m)
 {
-	return get_policy(m, POLICY_TRIMS);
+	return get_policy(m).trims;
 }
 
 bool fsm_has_policies(struct fsm *m)
 {
-	return get_policy(m, POLICY_TTL) &&
-	       get_duration(m, MINIMUM_ROW, UINT64_MAX) != UINT64_MAX &&
+	return get_policy(m).ttl_ms && get_duration(m, MINIMUM_ROW, UINT64_MAX) != UINT64_MAX &&
 	       get_duration(m, CONSUMER_HOLD_ROW, UINT64_MAX) != UINT64_MAX;
 }
 
 /* A policy that an operator has set in the meantime is newer than the inherited one. */
 void retention_fsm_inherit(struct fsm *m, const struct cmd_policies *p)
 {
-	if (!get_policy(m, POLICY_TTL))
-		set_policy(m, POLICY_TTL, p->ttl_ms);
+	if (!get_policy(m).ttl_ms)
+		edit_policy(m)->ttl_ms = p->ttl_ms;
 	apply_duration(m, MINIMUM_ROW, get_duration(m, MINIMUM_ROW, p->minimum_ms));
 	apply_duration(m, CONSUMER_HOLD_ROW,
 		       get_duration(m, CONSUMER_HOLD_ROW, p->consumer_hold_ms));
@@ -128,7 +115,7 @@ void retention_fsm_query(struct fsm *m, struct buf *out)
 
 void retention_fsm_begin_batch(struct fsm *m)
 {
-	m->summarized_end = get_policy(m, POLICY_SUMMARIZED_END);
+	m->summarized_end = get_policy(m).summarized_end;
 }
 
 bool retention_fsm_validate(const struct fsm_ops *ops, const struct cmd_retain *c)
@@ -151,9 +138,9 @@ static int apply_summaries(struct fsm *m, const struct cmd_retain *c)
 		return FSM_BAD_REQUEST;
 	while (cursor_left(&in))
 		m->ops->retention->save_summary(m, &in);
-	if (c->end > get_policy(m, POLICY_SUMMARIZED_END))
-		set_policy(m, POLICY_SUMMARIZED_END, c->end);
-	m->summarized_end = get_policy(m, POLICY_SUMMARIZED_END);
+	if (c->end > get_policy(m).summarized_end)
+		edit_policy(m)->summarized_end = c->end;
+	m->summarized_end = get_policy(m).summarized_end;
 	return FSM_OK;
 }
 
@@ -175,7 +162,7 @@ static int apply_trim(struct fsm *m, const struct cmd_retain *c, const uint8_t n
 	    c->end > store_meta(m->store)->next_offset)
 		return FSM_BAD_REQUEST;
 	store_trim(m->store, c->base, c->end, c->end);
-	set_policy(m, POLICY_TRIMS, get_policy(m, POLICY_TRIMS) + 1);
+	edit_policy(m)->trims++;
 	log_deletion(m, RECORD_TRIM, c, nonce);
 	return FSM_OK;
 }
@@ -183,13 +170,13 @@ static int apply_trim(struct fsm *m, const struct cmd_retain *c, const uint8_t n
 /* For inboxes and their limits, this has the same effect as a trim. */
 static int apply_expire(struct fsm *m, const struct cmd_retain *c)
 {
-	if (c->epoch != get_policy(m, POLICY_EPOCH))
+	if (c->epoch != get_policy(m).epoch)
 		return FSM_OBSOLETE;
 	if (c->base > store_inbox_start(m->store) || c->end <= store_inbox_start(m->store) ||
 	    c->end > store_meta(m->store)->next_offset)
 		return FSM_BAD_REQUEST;
 	store_set_inbox_start(m->store, c->end);
-	set_policy(m, POLICY_TRIMS, get_policy(m, POLICY_TRIMS) + 1);
+	edit_policy(m)->trims++;
 	return FSM_OK;
 }
 
@@ -227,7 +214,7 @@ int retention_fsm_apply(struct fsm *m, const struct cmd_retain *c, const uint8_t
 	case RETAIN_DEAD:
 	case RETAIN_COMPACT:
 		/* The policy has changed since the scan. */
-		if (c->epoch != get_policy(m, POLICY_EPOCH))
+		if (c->epoch != get_policy(m).epoch)
 			return FSM_OBSOLETE;
 		return c->op == RETAIN_TRIM ? apply_trim(m, c, nonce) :
 		       c->op == RETAIN_DEAD ? apply_dead(m, c, nonce) :
@@ -244,7 +231,7 @@ int retention_fsm_apply(struct fsm *m, const struct cmd_retain *c, const uint8_t
 	case RETAIN_CONSUMER_HOLD:
 		return apply_duration(m, CONSUMER_HOLD_ROW, c->ttl_ms);
 	case RETAIN_POLICY:
-		set_policy(m, POLICY_TTL, c->ttl_ms);
+		edit_policy(m)->ttl_ms = c->ttl_ms;
 		fsm_invalidate_scans(m);
 		return FSM_OK;
 	}

@@ -304,15 +304,11 @@ static void on_response(void *arg, uint64_t peer, struct cursor *c)
 	struct node *n = arg;
 	uint64_t id = cursor_u64(c);
 	int status = (int)cursor_u32(c);
-	size_t len = cursor_left(c);
 	char reason[REASON_MAX];
 
 	if (c->bad)
 		return;
-	if (len >= sizeof reason)
-		len = sizeof reason - 1;
-	memcpy(reason, c->p, len);
-	reason[len] = 0;
+	cursor_printable(c, reason, sizeof reason);
 	LIST_FOREACH(it, &state_of(n)->pending) {
 		struct change *change = container_of(it, struct change, link);
 

@@ -58,7 +58,7 @@ static int decode_rejection(struct cursor *c, struct err *e)
 int peer_hello_get(struct peer_hello *h, const uint8_t *p, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
-	const uint8_t *magic = cursor_bytes(&c, 4), *id, *disk;
+	const uint8_t *magic = cursor_bytes(&c, 4);
 	uint32_t flags;
 
 	memset(h, 0, sizeof *h);
@@ -74,19 +74,17 @@ int peer_hello_get(struct peer_hello *h, const uint8_t *p, size_t n, struct err 
 		return err_set(e, ERR_VERSION, "unsupported peer protocol version %u (expected %u)",
 			       h->version, PEER_VERSION);
 	flags = cursor_u16(&c);
-	id = cursor_bytes(&c, sizeof h->cluster_id);
+	cursor_copy(&c, h->cluster_id, sizeof h->cluster_id);
 	h->from = cursor_u64(&c);
 	h->to = cursor_u64(&c);
 	h->boot = cursor_u64(&c);
-	disk = cursor_bytes(&c, sizeof h->disk_id);
+	cursor_copy(&c, h->disk_id, sizeof h->disk_id);
 	h->bootstrap_nodes = cursor_u64(&c);
 	h->shards = cursor_u32(&c);
 	h->joined = flags & FLAG_JOINED;
 	h->worker = flags & FLAG_WORKER;
 	if (!cursor_done(&c) || flags & ~(FLAG_JOINED | FLAG_WORKER))
 		return err_set(e, ERR_PROTOCOL, "malformed peer hello");
-	memcpy(h->cluster_id, id, sizeof h->cluster_id);
-	memcpy(h->disk_id, disk, sizeof h->disk_id);
 	return 0;
 }
 

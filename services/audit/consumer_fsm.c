@@ -22,27 +22,23 @@
 #define REWIND_INTERVAL_MS 60000ull /* refill interval of the bucket */
 #define REWIND_BURST_MS (16 * REWIND_INTERVAL_MS)
 
-/* Byte offsets of the u64 fields in the control row. */
-enum control_row {
-	CONTROL_FENCE = 0,    /* the latest token that this shard has issued */
-	CONTROL_LOWEST = 8,   /* the lowest committed offset plus 1, or 0 */
-	CONTROL_REWINDS = 16, /* Unix ms at which the bucket of rewinds is full again */
-	CONTROL_PAUSED = 24,  /* the `event` bits of the paused built-in consumers */
-	CONTROL_ROW = 32,
-};
+struct control_row {
+	uint64_t fence;		  /* the latest token that this shard has issued */
+	uint64_t lowest;	  /* the lowest committed offset plus 1, or 0 */
+	uint64_t rewinds_full_ms; /* Unix time at which the bucket of rewinds is full again */
+	uint64_t paused;	  /* the `event` bits of the paused built-in consumers */
+} PACKED;
 
-static uint64_t get_control(struct fsm *m, enum control_row field)
+static struct control_row get_control(struct fsm *m)
 {
-	const uint8_t *row = row_get(m->store, T_CONSUMER_INDEX, "control", 7, NULL);
+	const struct control_row *row = row_get(m->store, T_CONSUMER_INDEX, "control", 7, NULL);
 
-	return row ? get_u64(row + field) : 0;
+	return row ? *row : (struct control_row){ 0 };
 }
 
-static void set_control(struct fsm *m, enum control_row field, uint64_t value)
+static struct control_row *edit_control(struct fsm *m)
 {
-	uint8_t *row = row_put(m->store, T_CONSUMER_INDEX, "control", 7, CONTROL_ROW);
-
-	put_u64(row + field, value);
+	return row_put(m->store, T_CONSUMER_INDEX, "control", 7, sizeof(struct control_row));
 }
 
 bool consumer_fsm_is_inheriting(struct fsm *m)
@@ -142,26 +138,26 @@ bool consumer_fsm_get(struct fsm *m, const struct consumer_id *id, struct consum
 
 uint64_t consumer_fsm_lowest_offset(struct fsm *m)
 {
-	return get_control(m, CONTROL_LOWEST) - 1;
+	return get_control(m).lowest - 1;
 }
 
 /* A rewind under a wrong clock would otherwise leave the bucket empty until that date. */
 static void discard_future_rewinds(struct fsm *m)
 {
-	uint64_t full_ms = get_control(m, CONTROL_REWINDS);
+	uint64_t full_ms = get_control(m).rewinds_full_ms;
 
 	if (fsm_checked_deadline(m, full_ms, 2 * REWIND_BURST_MS) != full_ms)
-		set_control(m, CONTROL_REWINDS, 0);
+		edit_control(m)->rewinds_full_ms = 0;
 }
 
 static void record_rewind(struct fsm *m)
 {
-	uint64_t full_ms = get_control(m, CONTROL_REWINDS);
+	uint64_t full_ms = get_control(m).rewinds_full_ms;
 
 	if (full_ms <= m->time_ms + REWIND_BURST_MS)
 		fsm_invalidate_scans(m);
 	full_ms = max_u64(full_ms, m->time_ms) + REWIND_INTERVAL_MS;
-	set_control(m, CONTROL_REWINDS, min_u64(full_ms, m->time_ms + 2 * REWIND_BURST_MS));
+	edit_control(m)->rewinds_full_ms = min_u64(full_ms, m->time_ms + 2 * REWIND_BURST_MS);
 }
 
 /* now_ms is the start of the scan, which thus finds the bucket empty if a later rewind does. */
@@ -170,7 +166,7 @@ bool consumer_fsm_holds(struct fsm *m, const struct record_summary *record, uint
 	uint64_t hold_ms;
 
 	if (record->offset < consumer_fsm_lowest_offset(m) && !consumer_fsm_is_inheriting(m) &&
-	    get_control(m, CONTROL_REWINDS) <= now_ms + REWIND_BURST_MS)
+	    get_control(m).rewinds_full_ms <= now_ms + REWIND_BURST_MS)
 		return false;
 	hold_ms = fsm_consumer_hold_ms(m);
 	return hold_ms && now_ms < record->time_ms + hold_ms;
@@ -194,7 +190,7 @@ void consumer_fsm_expire(struct fsm *m)
 		i++;
 	}
 	if (lowest != previous)
-		set_control(m, CONTROL_LOWEST, lowest + 1);
+		edit_control(m)->lowest = lowest + 1;
 	discard_future_rewinds(m);
 	if (lowest < previous)
 		record_rewind(m);
@@ -213,7 +209,7 @@ const struct builtin_consumer *consumer_find_builtin(const struct service_ops *c
 
 bool consumer_fsm_is_paused(struct fsm *m, const char *name)
 {
-	uint64_t paused = get_control(m, CONTROL_PAUSED);
+	uint64_t paused = get_control(m).paused;
 	const struct builtin_consumer *consumer = paused ? consumer_find_builtin(m->arg, name) :
 							   NULL;
 
@@ -249,12 +245,11 @@ OP_HANDLER(consumer_skip)
 static int pause_builtin(struct fsm *m, const char *name, bool paused)
 {
 	const struct builtin_consumer *consumer = consumer_find_builtin(m->arg, name);
-	uint64_t all = get_control(m, CONTROL_PAUSED);
+	uint64_t all = get_control(m).paused;
 
 	if (!consumer)
 		return ST_NOT_FOUND;
-	set_control(m, CONTROL_PAUSED,
-		    paused ? all | consumer->event : all & ~(uint64_t)consumer->event);
+	edit_control(m)->paused = paused ? all | consumer->event : all & ~(uint64_t)consumer->event;
 	m->events |= consumer->event;
 	return ST_OK;
 }
@@ -338,8 +333,8 @@ OP_HANDLER(consumer_commit_offset)
  * with an older state than the other shards. */
 static int issue_token(struct fsm *m, struct group_edit *edit, uint64_t locked_ms, uint64_t *fence)
 {
-	*fence = max_u64(max_u64(get_control(m, CONTROL_FENCE), edit->state.fence) + 1, m->time_ms);
-	set_control(m, CONTROL_FENCE, *fence);
+	*fence = max_u64(max_u64(get_control(m).fence, edit->state.fence) + 1, m->time_ms);
+	edit_control(m)->fence = *fence;
 	edit->state.fence = *fence;
 	edit->state.sequence = edit->state.members = 0;
 	edit->state.locked_ms = locked_ms;
