@@ -51,53 +51,24 @@ bool prekey_kem_key_ok(const uint8_t key[PREKEY_KEM_LEN])
 
 /* ---- Encoding and decoding --------------------------------------------------------------- */
 
-void prekey_signed_put(struct buf *out, const struct prekey_signed *k)
+static void prekey_signed_get(struct cursor *c, struct prekey_signed *k)
 {
-	buf_u8(out, k->suite);
-	buf_u32(out, k->id);
-	buf_put(out, k->key, sizeof k->key);
-	buf_put(out, k->signature, sizeof k->signature);
-}
-
-void prekey_signed_get(struct cursor *c, struct prekey_signed *k)
-{
-	k->suite = cursor_u8(c);
-	k->id = cursor_u32(c);
-	cursor_copy(c, k->key, sizeof k->key);
-	cursor_copy(c, k->signature, sizeof k->signature);
+	cursor_copy(c, k, sizeof *k);
 	if (k->id == 0 || !prekey_dh_key_ok(k->key) ||
 	    (k->suite != PREKEY_SUITE_CLASSIC && k->suite != PREKEY_SUITE_HYBRID))
 		c->bad = true;
 }
 
-void prekey_one_time_put(struct buf *out, const struct prekey_one_time *k)
+static void prekey_one_time_get(struct cursor *c, struct prekey_one_time *k)
 {
-	buf_u32(out, k->id);
-	buf_put(out, k->key, sizeof k->key);
-}
-
-void prekey_one_time_get(struct cursor *c, struct prekey_one_time *k)
-{
-	k->id = cursor_u32(c);
-	cursor_copy(c, k->key, sizeof k->key);
+	cursor_copy(c, k, sizeof *k);
 	if (k->id == 0 || !prekey_dh_key_ok(k->key))
 		c->bad = true;
 }
 
-void prekey_kem_put(struct buf *out, const struct prekey_kem *k)
+static void prekey_kem_get(struct cursor *c, struct prekey_kem *k)
 {
-	buf_u8(out, k->kind);
-	buf_u32(out, k->id);
-	buf_put(out, k->key, sizeof k->key);
-	buf_put(out, k->signature, sizeof k->signature);
-}
-
-void prekey_kem_get(struct cursor *c, struct prekey_kem *k)
-{
-	k->kind = cursor_u8(c);
-	k->id = cursor_u32(c);
-	cursor_copy(c, k->key, sizeof k->key);
-	cursor_copy(c, k->signature, sizeof k->signature);
+	cursor_copy(c, k, sizeof *k);
 	if (k->id == 0 || !prekey_kem_key_ok(k->key) ||
 	    (k->kind != PREKEY_ONE_TIME && k->kind != PREKEY_LAST_RESORT))
 		c->bad = true;
@@ -153,19 +124,14 @@ int prekeys_decode(struct prekeys *k, const void *p, size_t n, struct err *e)
 
 void prekeys_encode(struct buf *out, const struct prekeys *k)
 {
-	unsigned i;
-
 	AN(k->n_signed <= PREKEYS_SIGNED_MAX && k->n_kem <= PREKEYS_KEM_MAX &&
 	   k->n_one_time <= PREKEYS_ONE_TIME_MAX);
 	buf_u8(out, (uint8_t)k->n_signed);
-	for (i = 0; i < k->n_signed; i++)
-		prekey_signed_put(out, &k->signed_keys[i]);
+	buf_put(out, k->signed_keys, k->n_signed * sizeof *k->signed_keys);
 	buf_u8(out, (uint8_t)k->n_kem);
-	for (i = 0; i < k->n_kem; i++)
-		prekey_kem_put(out, &k->kem[i]);
+	buf_put(out, k->kem, k->n_kem * sizeof *k->kem);
 	buf_u8(out, (uint8_t)k->n_one_time);
-	for (i = 0; i < k->n_one_time; i++)
-		prekey_one_time_put(out, &k->one_time[i]);
+	buf_put(out, k->one_time, k->n_one_time * sizeof *k->one_time);
 }
 
 int prekey_bundle_decode(struct prekey_bundle *b, const void *p, size_t n, struct err *e)
@@ -199,12 +165,12 @@ void prekey_bundle_encode(struct buf *out, const struct prekey_bundle *b)
 	buf_u32(out, b->device);
 	buf_u32(out, b->list_epoch);
 	buf_put(out, b->identity, sizeof b->identity);
-	prekey_signed_put(out, &b->signed_key);
+	buf_put(out, &b->signed_key, sizeof b->signed_key);
 	buf_u8(out, (uint8_t)((b->has_one_time ? HAS_ONE_TIME : 0) | (b->has_kem ? HAS_KEM : 0)));
 	if (b->has_one_time)
-		prekey_one_time_put(out, &b->one_time);
+		buf_put(out, &b->one_time, sizeof b->one_time);
 	if (b->has_kem)
-		prekey_kem_put(out, &b->kem);
+		buf_put(out, &b->kem, sizeof b->kem);
 }
 
 /* ---- Signatures -------------------------------------------------------------------------- */

@@ -47,23 +47,23 @@
 enum prekey_kind { PREKEY_ONE_TIME = 1, PREKEY_LAST_RESORT = 2 };
 
 struct prekey_signed {
-	uint32_t id;
 	uint8_t suite;
+	uint32_t id;
 	uint8_t key[PREKEY_DH_LEN];
 	uint8_t signature[SIGN_LEN];
-};
+} PACKED;
 
 struct prekey_one_time {
 	uint32_t id;
 	uint8_t key[PREKEY_DH_LEN];
-};
+} PACKED;
 
 struct prekey_kem {
-	uint32_t id;
 	uint8_t kind; /* An enum prekey_kind. */
+	uint32_t id;
 	uint8_t key[PREKEY_KEM_LEN];
 	uint8_t signature[SIGN_LEN];
-};
+} PACKED;
 
 /* One upload of prekeys. Any array may be empty. Signed prekeys are sorted by suite, KEM
  * prekeys by kind and ID, and one-time prekeys by ID. There is at most one last-resort key. */
@@ -85,15 +85,6 @@ struct prekey_bundle {
 };
 
 /* ---- Encoding and decoding --------------------------------------------------------------- */
-
-/* Encode and decode single prekeys. The decoders set c->bad for ID 0, an unknown suite or kind,
- * or an invalid public key. */
-void prekey_signed_put(struct buf *out, const struct prekey_signed *k);
-void prekey_signed_get(struct cursor *c, struct prekey_signed *k);
-void prekey_one_time_put(struct buf *out, const struct prekey_one_time *k);
-void prekey_one_time_get(struct cursor *c, struct prekey_one_time *k);
-void prekey_kem_put(struct buf *out, const struct prekey_kem *k);
-void prekey_kem_get(struct cursor *c, struct prekey_kem *k);
 
 /* Decodes an upload without verifying its signatures. Returns 0 or ERR_FORMAT. */
 int prekeys_decode(struct prekeys *k, const void *p, size_t n, struct err *e);

@@ -31,7 +31,7 @@ struct prekey_row {
 	uint64_t end[POOLS];	 /* position after the last key */
 	uint64_t kept[POOLS];	 /* first position that is still stored */
 	uint64_t n_claims;	 /* that received a one-time key */
-	uint8_t signed_key[PREKEY_SIGNED_BYTES];      /* zeros if absent */
+	struct prekey_signed signed_key;	      /* zeros if absent */
 	struct recent_claim claims[KEYS_CLAIMS_KEPT]; /* a ring */
 } PACKED;
 #define POSITION_NONE UINT64_MAX
@@ -92,7 +92,9 @@ static void pool_key(uint8_t key[POOL_KEY], const struct device_prekeys *c, unsi
 	put_be64(key + 13, row);
 }
 
-static const uint8_t *pool_at(const struct device_prekeys *c, unsigned pool, uint64_t position)
+/* Copies the key at `position`, or returns false if there is none. */
+static bool pool_read(const struct device_prekeys *c, unsigned pool, uint64_t position,
+		      void *prekey)
 {
 	unsigned per_row = pools[pool].per_row,
 		 at = (unsigned)(position % per_row) * pools[pool].len;
@@ -101,15 +103,17 @@ static const uint8_t *pool_at(const struct device_prekeys *c, unsigned pool, uin
 	uint32_t len;
 
 	if (position == POSITION_NONE)
-		return NULL;
+		return false;
 	pool_key(key, c, pool, position / per_row);
 	row = row_get(c->m->store, T_ONE_TIME_PREKEY, key, POOL_KEY, &len);
-	return row && at + pools[pool].len <= len ? row + at : NULL;
+	if (!row || at + pools[pool].len > len)
+		return false;
+	memcpy(prekey, row + at, pools[pool].len);
+	return true;
 }
 
 /* Appends a key. `more` further keys will follow, so the row is sized for them at once. */
-static void pool_add(struct device_prekeys *c, unsigned pool, const struct buf *bytes,
-		     uint32_t more)
+static void pool_add(struct device_prekeys *c, unsigned pool, const void *prekey, uint32_t more)
 {
 	unsigned per_row = pools[pool].per_row, len = pools[pool].len;
 	uint64_t position = c->row.end[pool];
@@ -120,7 +124,7 @@ static void pool_add(struct device_prekeys *c, unsigned pool, const struct buf *
 	more = at + more < per_row ? at + more : per_row - 1;
 	memcpy((uint8_t *)row_put(c->m->store, T_ONE_TIME_PREKEY, key, POOL_KEY, (more + 1) * len) +
 		       at * len,
-	       bytes->data, len);
+	       prekey, len);
 	c->row.end[pool] = position + 1;
 }
 
@@ -194,60 +198,50 @@ static uint32_t count_new_kem_keys(const struct device_prekeys *c, const struct 
 	return n;
 }
 
-static void store_last_resort_key(struct device_prekeys *c, uint32_t id, const struct buf *bytes)
+static void store_last_resort_key(struct device_prekeys *c, const struct prekey_kem *kem)
 {
-	const uint8_t *old = pool_at(c, POOL_LAST_RESORT, 0);
+	struct prekey_kem old;
 	uint8_t key[POOL_KEY];
 
-	if (old && id < get_u32(old + 1))
+	if (pool_read(c, POOL_LAST_RESORT, 0, &old) && kem->id < old.id)
 		return;
 	pool_key(key, c, POOL_LAST_RESORT, 0);
-	row_set(c->m->store, T_ONE_TIME_PREKEY, key, POOL_KEY, bytes->data, PREKEY_KEM_BYTES);
+	row_set(c->m->store, T_ONE_TIME_PREKEY, key, POOL_KEY, kem, sizeof *kem);
 }
 
 static void store_keys(struct device_prekeys *c, const struct prekeys *k, uint32_t n_curve,
 		       uint32_t n_kem)
 {
-	struct buf b = BUF_INIT;
 	uint32_t i;
 
-	for (i = 0; i < k->n_signed; i++) {
-		if (k->signed_keys[i].id < get_u32(c->row.signed_key + 1))
-			continue; /* a delayed retry */
-		buf_clear(&b);
-		prekey_signed_put(&b, &k->signed_keys[i]);
-		memcpy(c->row.signed_key, b.data, PREKEY_SIGNED_BYTES);
-	}
+	/* A lower ID comes from a delayed retry. */
+	if (k->n_signed && k->signed_keys[0].id >= c->row.signed_key.id)
+		c->row.signed_key = k->signed_keys[0];
 	for (i = k->n_one_time - n_curve; i < k->n_one_time; i++) {
-		buf_clear(&b);
-		prekey_one_time_put(&b, &k->one_time[i]);
-		pool_add(c, POOL_CURVE, &b, k->n_one_time - i - 1);
+		pool_add(c, POOL_CURVE, &k->one_time[i], k->n_one_time - i - 1);
 		c->row.last_id[POOL_CURVE] = k->one_time[i].id;
 	}
 	for (i = 0; i < k->n_kem; i++) {
-		buf_clear(&b);
-		prekey_kem_put(&b, &k->kem[i]);
 		if (k->kem[i].kind == PREKEY_LAST_RESORT) {
-			store_last_resort_key(c, k->kem[i].id, &b);
+			store_last_resort_key(c, &k->kem[i]);
 		} else if (k->kem[i].id > c->row.last_id[POOL_KEM]) {
-			pool_add(c, POOL_KEM, &b, --n_kem);
+			pool_add(c, POOL_KEM, &k->kem[i], --n_kem);
 			c->row.last_id[POOL_KEM] = k->kem[i].id;
 		}
 	}
-	buf_release(&b);
 }
 
 static struct keys_counts count_prekeys(struct device_prekeys *c)
 {
-	const uint8_t *last = pool_at(c, POOL_LAST_RESORT, 0);
+	struct prekey_kem last;
 
 	return (struct keys_counts){
 		.one_time = pool_available(c, POOL_CURVE),
 		.kem = pool_available(c, POOL_KEM),
 		.one_time_id = c->row.last_id[POOL_CURVE],
 		.kem_id = c->row.last_id[POOL_KEM],
-		.signed_id = get_u32(c->row.signed_key + 1),
-		.last_resort = last ? get_u32(last + 1) : 0,
+		.signed_id = c->row.signed_key.id,
+		.last_resort = pool_read(c, POOL_LAST_RESORT, 0, &last) ? last.id : 0,
 	};
 }
 
@@ -402,35 +396,23 @@ static void encode_bundle(struct fsm *m, uint64_t account, uint32_t epoch,
 			  const struct listed_device *listed, uint8_t suites,
 			  struct claim_context *k, struct buf *out)
 {
+	struct prekey_bundle b = { .device = listed->number, .list_epoch = epoch };
 	uint64_t position[POOLS] = { POSITION_NONE, POSITION_NONE };
-	const uint8_t *one_time, *kem;
-	size_t flags_offset;
 	struct device_prekeys c;
 
 	if (!(listed->suites & suites & 1u << PREKEY_SUITE_HYBRID))
 		return;
 	load_prekeys(&c, m, account, listed->number);
-	if (!c.row.signed_key[0] || !pool_at(&c, POOL_LAST_RESORT, 0))
+	if (!c.row.signed_key.id || !pool_read(&c, POOL_LAST_RESORT, 0, &b.kem))
 		return;
 	if (k && !find_recent_claim(&c, k->claim, position))
 		claim_keys(&c, k, position);
-	buf_u32(out, c.device);
-	buf_u32(out, epoch);
-	buf_put(out, listed->identity, SIGN_PUBLIC_LEN);
-	buf_put(out, c.row.signed_key, PREKEY_SIGNED_BYTES);
-	flags_offset = out->len;
-	buf_u8(out, 0);
-	one_time = pool_at(&c, POOL_CURVE, position[POOL_CURVE]);
-	if (one_time) {
-		out->data[flags_offset] |= 1; /* the bundle has a one-time prekey */
-		buf_put(out, one_time, PREKEY_ONE_TIME_BYTES);
-	}
-	kem = position[POOL_KEM] == POSITION_NONE ? pool_at(&c, POOL_LAST_RESORT, 0) :
-						    pool_at(&c, POOL_KEM, position[POOL_KEM]);
-	if (kem) {
-		out->data[flags_offset] |= 2; /* the bundle has a KEM prekey */
-		buf_put(out, kem, PREKEY_KEM_BYTES);
-	}
+	memcpy(b.identity, listed->identity, sizeof b.identity);
+	b.signed_key = c.row.signed_key;
+	b.has_one_time = pool_read(&c, POOL_CURVE, position[POOL_CURVE], &b.one_time);
+	b.has_kem = position[POOL_KEM] == POSITION_NONE ||
+		    pool_read(&c, POOL_KEM, position[POOL_KEM], &b.kem);
+	prekey_bundle_encode(out, &b);
 }
 
 static bool claim_selects_device(const struct keys_claim_request *claim, uint64_t account,
