@@ -1,6 +1,5 @@
 /* Verifies media objects. For each shard that this node leads, it reads the usage totals, pages
  * through the rows and compares each final object with the store. One request runs at a time. */
-#include "base/bytes.h"
 #include "consensus/retention/retention.h"
 #include "media/check.h"
 #include "media/service.h"

@@ -6,7 +6,6 @@
  *   message ID 16, [part 1: source shard, offset, Lamport timestamp varints],
  *   [to a group: its epoch varint], headers lv, body lv */
 #include "services/command.h"
-#include "base/assert.h"
 #include "base/cursor.h"
 #include "base/proto/message_class.h"
 #include "services/service.h"

@@ -164,7 +164,6 @@ static const char *validate_fields(const struct groupchange *g)
 int groupchange_decode(struct groupchange *g, const void *p, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
-	const uint8_t *sig = NULL, *invite = NULL;
 	const char *reason;
 
 	memset(g, 0, sizeof *g);
@@ -173,18 +172,14 @@ int groupchange_decode(struct groupchange *g, const void *p, size_t n, struct er
 			       "invalid group change: %zu bytes exceeds the size limit", n);
 	get_body(&c, g);
 	if (!groupchange_is_server_issued(g))
-		sig = cursor_bytes(&c, SIGN_LEN);
+		cursor_copy(&c, g->signature, SIGN_LEN);
 	if (g->action == GROUPCHANGE_JOIN)
-		invite = cursor_bytes(&c, SIGN_LEN);
+		cursor_copy(&c, g->invite_signature, SIGN_LEN);
 	reason = cursor_done(&c) ? validate_fields(g) : "malformed or non-canonical encoding";
 	if (reason) {
 		memset(g, 0, sizeof *g);
 		return err_set(e, ERR_FORMAT, "invalid group change: %s", reason);
 	}
-	if (sig)
-		memcpy(g->signature, sig, SIGN_LEN);
-	if (invite)
-		memcpy(g->invite_signature, invite, SIGN_LEN);
 	sha256(p, n, g->hash);
 	return 0;
 }

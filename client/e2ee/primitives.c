@@ -254,15 +254,6 @@ void prim_kem_from_seed(uint8_t pk[PRIM_KEM_PK], uint8_t sk[PRIM_KEM_SK],
 	AZ(crypto_kem_mlkem768_seed_keypair(pk, sk, seed));
 }
 
-void prim_kem_keypair(uint8_t pk[PRIM_KEM_PK], uint8_t seed[PRIM_KEM_SEED], struct rand *r)
-{
-	uint8_t sk[PRIM_KEM_SK];
-
-	rand_fill(r, seed, PRIM_KEM_SEED);
-	prim_kem_from_seed(pk, sk, seed);
-	sodium_memzero(sk, sizeof sk);
-}
-
 int prim_kem_encaps_deterministic(uint8_t ct[PRIM_KEM_CT], uint8_t secret[PRIM_KEY], const void *pk,
 				  size_t pk_len, const uint8_t m[PRIM_KEY])
 {

@@ -123,7 +123,6 @@ void prim_dh_from_sign_sk(uint8_t dh[PRIM_KEY], const uint8_t ed[2 * PRIM_KEY]);
 /* Expands a seed into the encapsulation key `pk` and the decapsulation key `sk`. */
 void prim_kem_from_seed(uint8_t pk[PRIM_KEM_PK], uint8_t sk[PRIM_KEM_SK],
 			const uint8_t seed[PRIM_KEM_SEED]);
-void prim_kem_keypair(uint8_t pk[PRIM_KEM_PK], uint8_t seed[PRIM_KEM_SEED], struct rand *r);
 
 /* Encapsulates a secret to an untrusted public key. Returns ERR_INVALID if the key has the
  * wrong length or fails the modulus check. */

@@ -341,7 +341,7 @@ static void on_written(struct disk_write *w, int status, const struct err *e)
 	struct journal *j = w->arg;
 	struct journal_req *r = j->w_head, *next;
 	uint64_t us = clock_us(j->ring.clock) - j->write_start_us;
-	unsigned at = 0, b = 0;
+	unsigned at = 0;
 
 	j->writing = false;
 	if (status) {
@@ -354,9 +354,6 @@ static void on_written(struct disk_write *w, int status, const struct err *e)
 	j->stats.sync_us_last = us;
 	j->stats.sync_end_us = j->write_start_us + us;
 	metric_observe_us(M_FSYNC_SECONDS, us);
-	while (b < 31 && us >> (b + 1))
-		b++;
-	j->stats.sync_us_hist[b]++;
 	j->w_head = NULL;
 	if (r)
 		j->idle_at_us = clock_us(j->ring.clock) + IDLE_US;

@@ -166,10 +166,9 @@ uint64_t journal_position(const struct journal *j);
 struct journal_stats {
 	uint64_t batches, requests, entries, bytes, syncs;
 	uint64_t files, files_used, queued_bytes;
-	uint64_t torn_tails;	   /* Incomplete final writes that recovery discarded. */
-	uint64_t sync_us_last;	   /* Write plus sync latency of the latest batch. */
-	uint64_t sync_end_us;	   /* Monotonic time at which that batch completed. */
-	uint64_t sync_us_hist[32]; /* Write plus sync latency, in log2 microsecond buckets. */
+	uint64_t torn_tails;   /* Incomplete final writes that recovery discarded. */
+	uint64_t sync_us_last; /* Write plus sync latency of the latest batch. */
+	uint64_t sync_end_us;  /* Monotonic time at which that batch completed. */
 };
 void journal_stats(const struct journal *j, struct journal_stats *out);
 

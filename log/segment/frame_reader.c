@@ -1,6 +1,5 @@
 /* A buffered sequential reader for the frames of a segment file. */
 #include "log/segment/frame_reader.h"
-#include "base/bytes.h"
 #include "log/segment/segment.h"
 
 #define READ_CHUNK (128u << 10) /* stays in the CPU's cache until it is verified */

@@ -4,7 +4,6 @@
  *   row stream  magic QUIPURS1, then for each row, starting with the metadata row:
  *               key length u32, value length u32, key, value including its checksum */
 #include "base/alloc.h"
-#include "base/assert.h"
 #include "base/codec/big_endian.h"
 #include "base/cursor.h"
 #include "log/snapshot/snapshot.h"

@@ -137,7 +137,6 @@ static void on_checkpoint_done(struct disk_work *w)
 	if (c->status)
 		s->new_files |= c->new_files;
 	if (!c->status) {
-		s->stats.checkpoints++;
 		pending_deletes_complete(s, c->deletes, c->n_deletes, c->n_failed_deletes);
 	}
 	checkpoint_detach(s);

@@ -223,7 +223,6 @@ int store_append(struct store *s, uint64_t term, uint64_t index, struct record *
 		m->clock = recs[n - 1].lamport;
 	s->stats.frames++;
 	s->stats.raw_bytes += s->raw.len;
-	s->stats.stored_bytes += s->out.len;
 	sindex_add(s, seg->index, seg->base, &f, off, recs, n, false);
 	frame_cache_put(s, &f, &s->raw);
 	if (seg->raw_bytes >= s->cfg.segment_bytes)

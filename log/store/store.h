@@ -290,8 +290,8 @@ void store_start_key(struct store *s, uint64_t key, uint64_t first);
 int store_key_oldest(struct store *s, uint64_t key, uint64_t from, uint64_t *oldest, struct err *e);
 
 struct store_stats {
-	uint64_t segments, frames, records, raw_bytes, stored_bytes;
-	uint64_t dirty_bytes, cached_rows, checkpoints;
+	uint64_t segments, frames, records, raw_bytes;
+	uint64_t dirty_bytes, cached_rows;
 	uint64_t read_cost; /* See store_read_cost(). */
 	/* Since the store was opened: */
 	uint64_t compacted_segments, freed_bytes;

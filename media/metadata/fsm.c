@@ -1,7 +1,6 @@
 /* The state machine of the media service (see command.h). Besides the object rows, it maintains
  * usage totals per account and per shard, for quotas, and indexes by owner and by expiry time,
  * for the garbage collector. When a slot moves, the target rebuilds these from the object rows. */
-#include "base/assert.h"
 #include "base/codec/big_endian.h"
 #include "base/cluster/slot.h"
 #include "media/metadata/command.h"

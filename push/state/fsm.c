@@ -4,7 +4,6 @@
  * Each account with an endpoint has one short row with the notification state of its devices.
  * The endpoints have separate rows because they are long and are read only for sending. Records
  * for accounts without an endpoint cause no work. */
-#include "base/assert.h"
 #include "base/codec/big_endian.h"
 #include "base/cursor.h"
 #include "base/minmax.h"

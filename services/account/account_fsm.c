@@ -8,7 +8,6 @@
  * number of the latest inbox record. A device's epoch (`epoch`) is incremented to revoke its access
  * tokens. `list_epoch` counts the changes to the account's set of devices. */
 #include "services/account/account_fsm.h"
-#include "base/assert.h"
 #include "base/codec/big_endian.h"
 #include "services/account/device_list_rows.h"
 #include "services/account/fanout_queue.h"

@@ -132,8 +132,7 @@ OP_HANDLER(auth_create_link)
 
 OP_HANDLER(auth_claim_link)
 {
-	uint32_t len;
-	struct link_row *row = get_live_request(m, req->link_id, &len);
+	struct link_row *row = get_live_request(m, req->link_id, NULL);
 
 	/* Do not reveal that another account has claimed the request. */
 	if (!row || (row->account && row->account != req->account))

@@ -6,7 +6,6 @@
  *
  * A `stamp` is the Lamport timestamp of a new record. */
 #include "services/chat/group_fsm.h"
-#include "base/assert.h"
 #include "base/cluster/slot.h"
 #include "base/codec/big_endian.h"
 #include "base/proto/group_rules.h"

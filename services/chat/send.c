@@ -13,7 +13,6 @@
  * and `n` is the record's sequence number in its inbox or group. */
 #include "services/chat/send.h"
 #include "base/assert.h"
-#include "base/codec/big_endian.h"
 #include "base/minmax.h"
 #include "base/proto/message_class.h"
 #include "base/proto/send_lane.h"

@@ -6,15 +6,14 @@
  * The list and the settings each have a version, which a change can require (as with If-Match).
  * An account without the row accepts every sender (SETTING_OPEN). */
 #include "services/contact/contact_fsm.h"
-#include "base/assert.h"
 #include "services/account/account_fsm.h"
 #include "services/contact/encrypted_state.h"
 #include "services/contact/invitation.h"
 #include "services/events.h"
 
-static struct contacts_row *get_contacts_row(struct fsm *m, uint64_t account, uint32_t *len)
+static struct contacts_row *get_contacts_row(struct fsm *m, uint64_t account)
 {
-	return row_get_id(m->store, T_CONTACTS, account, len);
+	return row_get_id(m->store, T_CONTACTS, account, NULL);
 }
 
 /* Returns the index at which `other` is stored or would be inserted. */
@@ -49,8 +48,7 @@ static uint32_t contact_flags(const struct contacts_row *row, uint64_t other)
 
 bool contact_is_blocked(struct fsm *m, uint64_t account, uint64_t other)
 {
-	uint32_t len;
-	const struct contacts_row *row = get_contacts_row(m, account, &len);
+	const struct contacts_row *row = get_contacts_row(m, account);
 
 	return row && contact_flags(row, other) & CONTACT_BLOCKED;
 }
@@ -60,23 +58,21 @@ bool contact_is_blocked(struct fsm *m, uint64_t account, uint64_t other)
 uint32_t contact_lookup(struct fsm *m, uint64_t account, uint64_t other, uint32_t *settings,
 			uint64_t *seen_ms)
 {
-	uint32_t len;
-	const struct contacts_row *row = get_contacts_row(m, account, &len);
+	const struct contacts_row *row = get_contacts_row(m, account);
 
 	*settings = row ? row->settings : SETTING_OPEN;
 	*seen_ms = row ? row->seen_ms : 0;
 	return row ? contact_flags(row, other) : 0;
 }
 
-struct contacts_row *contact_ensure_row(struct fsm *m, uint64_t account, uint32_t *len)
+struct contacts_row *contact_ensure_row(struct fsm *m, uint64_t account)
 {
-	struct contacts_row *row = get_contacts_row(m, account, len);
+	struct contacts_row *row = get_contacts_row(m, account);
 
 	if (row)
 		return row;
 	account_set_flag(m, account, ACCOUNT_HAS_CONTACTS, true);
-	*len = sizeof *row + 4 * CONTACT_SIZE;
-	row = row_put_id(m->store, T_CONTACTS, account, *len);
+	row = row_put_id(m->store, T_CONTACTS, account, sizeof *row + 4 * CONTACT_SIZE);
 	row->version = 1;
 	row->settings_version = 1;
 	return row;
@@ -86,7 +82,7 @@ struct contacts_row *contact_ensure_row(struct fsm *m, uint64_t account, uint32_
 static int set_contact_flags(struct fsm *m, uint64_t account, uint64_t other, uint32_t flags)
 {
 	uint32_t len, count, accepted, i;
-	struct contacts_row *row = contact_ensure_row(m, account, &len);
+	struct contacts_row *row = contact_ensure_row(m, account);
 	struct contact_entry *entry;
 	bool found;
 
@@ -102,6 +98,7 @@ static int set_contact_flags(struct fsm *m, uint64_t account, uint64_t other, ui
 		      (flags & CONTACT_ACCEPTED && accepted > CONTACTS_ACCEPTED_MAX)))
 		return ST_CONTACTS_FULL;
 	if (!found && flags) {
+		row = row_get_id(m->store, T_CONTACTS, account, &len);
 		if (sizeof *row + (count + 1) * CONTACT_SIZE > len) {
 			len = count * 2 < CONTACTS_MAX ? count * 2 : CONTACTS_MAX;
 			row = row_put_id(m->store, T_CONTACTS, account,
@@ -129,8 +126,8 @@ static int set_contact_flags(struct fsm *m, uint64_t account, uint64_t other, ui
  * registered a new phone. */
 void contact_reset_account(struct fsm *m, uint64_t account)
 {
-	uint32_t len, i, kept = 0, count;
-	struct contacts_row *row = contact_ensure_row(m, account, &len);
+	uint32_t i, kept = 0, count;
+	struct contacts_row *row = contact_ensure_row(m, account);
 
 	count = row->count;
 	for (i = 0; i < count; i++)
@@ -148,9 +145,8 @@ void contact_reset_account(struct fsm *m, uint64_t account)
 
 static void on_account_erased(struct fsm *m, uint64_t account)
 {
-	uint32_t len;
 
-	if (!get_contacts_row(m, account, &len))
+	if (!get_contacts_row(m, account))
 		return; /* no profile or state exists without this row */
 	encrypted_state_clear(m, account);
 	row_del_id(m->store, T_CONTACTS, account);
@@ -160,8 +156,7 @@ static void on_account_erased(struct fsm *m, uint64_t account)
 
 OP_HANDLER(contact_auto_accept)
 {
-	uint32_t len;
-	const struct contacts_row *row = get_contacts_row(m, req->caller.account, &len);
+	const struct contacts_row *row = get_contacts_row(m, req->caller.account);
 
 	if (req->other == req->caller.account)
 		return ST_BAD_REQUEST;
@@ -176,8 +171,7 @@ OP_HANDLER(contact_auto_accept)
 
 OP_HANDLER(contact_set)
 {
-	uint32_t len;
-	const struct contacts_row *row = get_contacts_row(m, req->caller.account, &len);
+	const struct contacts_row *row = get_contacts_row(m, req->caller.account);
 	int st = ST_OK;
 
 	if (req->other == req->caller.account)
@@ -189,22 +183,21 @@ OP_HANDLER(contact_set)
 		return ST_IF_MATCH;
 	else
 		st = set_contact_flags(m, req->caller.account, req->other, req->flags);
-	row = get_contacts_row(m, req->caller.account, &len);
+	row = get_contacts_row(m, req->caller.account);
 	res->version = row ? row->version : 0;
 	return st;
 }
 
 OP_HANDLER(contact_set_settings)
 {
-	uint32_t len;
-	struct contacts_row *row = get_contacts_row(m, req->caller.account, &len);
+	struct contacts_row *row = get_contacts_row(m, req->caller.account);
 
 	res->version = row ? row->settings_version : 0;
 	if (row && row->settings == req->settings)
 		return ST_OK;
 	if (!contact_version_matches(req->expect, res->version, row != NULL))
 		return ST_IF_MATCH;
-	row = contact_ensure_row(m, req->caller.account, &len);
+	row = contact_ensure_row(m, req->caller.account);
 	res->version = row->settings_version + 1;
 	row->settings = req->settings;
 	row->settings_version = res->version;
@@ -215,8 +208,7 @@ OP_HANDLER(contact_set_settings)
 
 OP_HANDLER(contact_mark_seen)
 {
-	uint32_t len;
-	struct contacts_row *row = get_contacts_row(m, req->caller.account, &len);
+	struct contacts_row *row = get_contacts_row(m, req->caller.account);
 
 	if (!row)
 		return ST_NOT_FOUND;
@@ -228,8 +220,7 @@ OP_HANDLER(contact_mark_seen)
 
 OP_HANDLER(contact_get_settings)
 {
-	uint32_t len;
-	const struct contacts_row *row = get_contacts_row(m, req->caller.account, &len);
+	const struct contacts_row *row = get_contacts_row(m, req->caller.account);
 
 	res->version = row ? row->settings_version : 0;
 	res->settings = row ? row->settings : SETTING_OPEN;
@@ -238,8 +229,7 @@ OP_HANDLER(contact_get_settings)
 
 OP_HANDLER(contact_get_all)
 {
-	uint32_t len;
-	const struct contacts_row *row = get_contacts_row(m, req->caller.account, &len);
+	const struct contacts_row *row = get_contacts_row(m, req->caller.account);
 
 	if (row) {
 		res->version = row->version;

@@ -34,7 +34,7 @@ static inline bool contact_version_matches(uint64_t expect, uint64_t version, bo
 
 /* Returns the T_CONTACTS row of an existing account, and creates it if necessary. An account with a
  * profile or a state must have this row, or its erasure would skip them. */
-struct contacts_row *contact_ensure_row(struct fsm *m, uint64_t account, uint32_t *len);
+struct contacts_row *contact_ensure_row(struct fsm *m, uint64_t account);
 
 /* Returns the CONTACT_* flags (services/contact/contact.h) that `account` has set for `other`.
  * Also returns the account's settings and its last-seen time, in Unix milliseconds or 0. */

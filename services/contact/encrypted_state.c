@@ -8,7 +8,6 @@
  * identifies each upload by a random ID. Both objects have a version, which a change can
  * require. */
 #include "services/contact/encrypted_state.h"
-#include "base/assert.h"
 #include "base/codec/big_endian.h"
 #include "services/contact/contact_fsm.h"
 
@@ -24,9 +23,7 @@ struct state_row {
 
 static int finish_change(struct fsm *m, uint64_t account)
 {
-	uint32_t len;
-
-	contact_ensure_row(m, account, &len);
+	contact_ensure_row(m, account);
 	return ST_OK;
 }
 

@@ -13,7 +13,6 @@
  * A T_ACCOUNT_GROUPS row is a sorted array of group IDs. A T_INVITATIONS row is an array of
  * (group u64, inviter u64). */
 #include "services/contact/invitation.h"
-#include "base/codec/big_endian.h"
 #include "base/proto/group_change.h"
 #include "base/proto/message_class.h"
 #include "services/account/account_fsm.h"

@@ -6,7 +6,6 @@
  * latest list until the account signs another; a send that still includes it fails with
  * ST_DEVICE_STALE. */
 #include "services/keys/device_list.h"
-#include "base/codec/big_endian.h"
 #include "services/account/account_fsm.h"
 #include "services/account/device_list_rows.h"
 #include "services/account/fanout_queue.h"

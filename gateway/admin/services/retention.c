@@ -49,16 +49,6 @@ void admin_retention(struct admin_req *r)
 	admin_ok(r, o);
 }
 
-static void propose_retention(struct admin_req *r, unsigned op, uint64_t ttl_s, uint32_t shard,
-			      router_cb *cb)
-{
-	struct system_cmd cmd = { SYSTEM_CMD_RETAIN, .retain = { op, .ttl_ms = ttl_s * 1000 } };
-	struct router_call *c = admin_new_call(r, cb);
-
-	if (c)
-		router_propose_system(c, shard, &cmd);
-}
-
 /* After a retried erasure, ST_EXISTS means that an earlier attempt succeeded. */
 static void on_account_updated(struct router_call *c, int err, const struct fsm_result *res)
 {
@@ -118,11 +108,13 @@ static void on_policy_set(struct router_call *c, int err, const struct fsm_resul
 static void set_policy_from(struct admin_req *r, unsigned op, uint32_t shard)
 {
 	uint64_t seconds = (uint64_t)json_integer_value(json_object_get(r->in, "seconds"));
+	struct system_cmd cmd = { SYSTEM_CMD_RETAIN, .retain = { op, .ttl_ms = seconds * 1000 } };
+	struct router_call *c;
 
 	if (shard >= node_shard_count(r->env->node))
 		admin_ok(r, NULL);
-	else
-		propose_retention(r, op, seconds, shard, on_policy_set);
+	else if ((c = admin_new_call(r, on_policy_set)))
+		router_propose_system(c, shard, &cmd);
 }
 
 void admin_retention_ttl(struct admin_req *r)

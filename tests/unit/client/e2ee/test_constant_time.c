@@ -62,7 +62,8 @@ static void run_handshake(enum suite suite, struct handshake *a, struct handshak
 	memcpy(to_ann.ik, ann.ik.public, PRIM_KEY);
 	prim_dh_keypair(spk, spk_sk, &rng);
 	prim_dh_keypair(opk, opk_sk, &rng);
-	prim_kem_keypair(kem, kem_seed, &rng);
+	rand_fill(&rng, kem_seed, PRIM_KEM_SEED);
+	prim_kem_from_seed(kem, (uint8_t[PRIM_KEM_SK]){ 0 }, kem_seed);
 	MARK_SECRET(ann.dh_sk, PRIM_KEY);
 	MARK_SECRET(bob.dh_sk, PRIM_KEY);
 	MARK_SECRET(spk_sk, PRIM_KEY);

@@ -265,7 +265,8 @@ static void test_kem_round_trip_and_validation(void **state)
 
 	(void)state;
 	rand_seeded(&r, 1);
-	prim_kem_keypair(pk, seed, &r);
+	rand_fill(&r, seed, PRIM_KEM_SEED);
+	prim_kem_from_seed(pk, (uint8_t[PRIM_KEM_SK]){ 0 }, seed);
 	assert_int_equal(prim_kem_encaps(ct, a, pk, sizeof pk, &r), 0);
 	assert_int_equal(prim_kem_decaps(b, ct, sizeof ct, seed), 0);
 	assert_memory_equal(a, b, 32);
