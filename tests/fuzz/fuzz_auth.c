@@ -160,7 +160,7 @@ static struct cmd next_command(struct cursor *in)
 	}
 	if (fields & 1)
 		return OP_CMD(account_erase, account);
-	return OP_CMD(auth_count_signed, caller, n, m);
+	return OP_CMD(auth_count_signed, caller, y, m);
 }
 
 static void check_invariants(struct replica *r)

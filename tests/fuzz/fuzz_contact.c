@@ -49,7 +49,7 @@ static void apply_command(struct model *m, struct cursor *in)
 		m->filtering |= !RUN(contact_set_profile, bob, sealed, expect).status;
 		break;
 	case 4:
-		m->filtering |= !RUN(contact_upload_state, bob, upload, n, sealed).status;
+		m->filtering |= !RUN(contact_upload_state, bob, upload, flags, sealed).status;
 		break;
 	case 5:
 		m->filtering |= !RUN(contact_commit_state, bob, upload, n, expect).status;
