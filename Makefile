@@ -191,7 +191,7 @@ $(B)/tests/unit/consensus/test_counter_service: $(B)/obj/tests/unit/consensus/te
 	@echo "  LINK    $@"
 	$(LINK) -lcmocka
 
-LIBS_quipu-image = $(shell pkg-config --libs vips libseccomp)
+LIBS_quipu-image = $(shell pkg-config --libs vips gmodule-no-export-2.0 libseccomp)
 $(B)/obj/tools/quipu-image/transcode.o: ALL_CFLAGS += \
 	$(patsubst -I%,-isystem %,$(shell pkg-config --cflags vips))
 

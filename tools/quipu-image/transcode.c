@@ -8,7 +8,9 @@
 #include "base/bytes.h"
 #include "base/codec/sniff.h"
 
+#include <dlfcn.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <vips/vips.h>
 #include <vips/vector.h>
@@ -126,6 +128,28 @@ static void discard_log(const char *domain, GLogLevelFlags level, const char *te
 	(void)domain, (void)level, (void)text, (void)arg;
 }
 
+/* libvips loads all of its modules, including ImageMagick and Poppler, which takes longer than
+ * transcoding a small image. Only the HEIF module is needed. If it is in the usual place next to
+ * the library, it is loaded here, and VIPSHOME hides the others. */
+static int start_vips(void)
+{
+	g_autofree char *dir = NULL, *module = NULL;
+	Dl_info library;
+
+	if (dladdr((void *)vips_init, &library)) {
+		dir = g_path_get_dirname(library.dli_fname);
+		module = g_strdup_printf("%s/vips-modules-%d.%d/vips-heif.so", dir, vips_version(0),
+					 vips_version(1));
+	}
+	if (!module || !g_file_test(module, G_FILE_TEST_EXISTS))
+		return VIPS_INIT("quipu-image");
+	setenv("VIPSHOME", "/dev/null", 1);
+	if (VIPS_INIT("quipu-image"))
+		return -1;
+	g_module_open(module, G_MODULE_BIND_LAZY); /* If this fails, HEIF images are rejected. */
+	return 0;
+}
+
 int transcode_init(struct err *e)
 {
 	static const char heic[] = "\0\0\0\x18"
@@ -133,7 +157,7 @@ int transcode_init(struct err *e)
 	VipsImage *im;
 
 	g_log_set_default_handler(discard_log, NULL);
-	if (VIPS_INIT("quipu-image"))
+	if (start_vips())
 		return err_set(e, ERR_UNAVAILABLE, "cannot initialize libvips: %s",
 			       vips_error_buffer());
 	vips_block_untrusted_set(TRUE);
