@@ -123,6 +123,9 @@ LANGUAGE := -std=gnu11 -D_GNU_SOURCE -I. -isystem build/deps/include -MMD -MP
 # Line numbers are enough for stack traces, and compile faster. MODE=debug always has variables too.
 SYMBOLS := $(if $(filter asan tsan,$(MODE)),-g1,-g)
 build/release/obj/tests/%.o: SYMBOLS := -g1
+# Optimizing the code of a unit test takes longer than running it.
+build/release/obj/tests/unit/%.o: CFLAGS_release := -O0 -fstack-protector-strong \
+	-ftrivial-auto-var-init=zero -Wno-format-truncation -Wno-format-overflow
 ALL_CFLAGS = $(LANGUAGE) $(WARN) $(SYMBOLS) -fPIE $(CFLAGS_$(MODE)) $(CFLAGS)
 ALL_LDFLAGS = -Wl,-z,relro,-z,now,-z,noexecstack,-z,separate-code \
 	-Wl,--as-needed $(filter -fsanitize=%,$(CFLAGS_$(MODE))) $(LDFLAGS)
@@ -161,6 +164,9 @@ $(eval $(call library,test,$(call sources,tests/lib),$(B)))
 # A change to a library relinks every test program, which lld does in less than half the time.
 TEST_LINKER := $(if $(shell command -v ld.lld),-fuse-ld=lld)
 $(B)/tests/% $(B)/replay/%: LINKER = $(TEST_LINKER)
+# Debug information is most of the size of a test program. MODE=debug and the sanitizers keep it,
+# and so does test_constant_time, for valgrind.
+$(filter-out %/test_constant_time,$(UNITS:%=build/release/%)): TEST_LINKER += -Wl,--strip-debug
 LINK = $(Q)mkdir -p $(@D) && $(CC) $(ALL_CFLAGS) -pie $(LINKER) $(ALL_LDFLAGS) -o $@ \
 	$(filter %.o,$^) -Wl,--start-group $(filter-out build/deps/%,$(filter %.a,$^)) \
 	-Wl,--end-group $(LIBS) $(LIBS_$(@F))
@@ -229,15 +235,16 @@ $(B)/quipu-system-sim: $(call objects,$(SYSTEM),$(B)) $(B)/libtest.a $(B)/libtoo
 	$(LINK)
 
 # Each fuzz target is built twice: with libFuzzer for fuzzing, and with gcc to replay its
-# corpus.
+# corpus. Both omit the directories that no target links.
+FUZZ_SOURCES := $(filter-out gateway/admin/% gateway/rest/% gateway/web/% gateway/ws/% media/cdn/%, \
+	$(TOOLS) $(foreach m,$(MODULES) tests/lib,$(call sources,$(m))))
+$(eval $(call library,replay,$(FUZZ_SOURCES),$(B)))
 $(B)/replay/%: $(B)/obj/tests/fuzz/fuzz_%.o $(B)/obj/tests/fuzz/replay.o \
-		$(B)/libtest.a $(B)/libtools.a $(MODULE_LIBS) $(DEPS_LIBS)
+		$(B)/libreplay.a $(DEPS_LIBS)
 	@echo "  LINK    $@"
 	$(LINK)
 
-FUZZ_OBJS := $(call objects,$(TOOLS) $(foreach m,$(MODULES) tests/lib,$(call sources,$(m))),build/fuzz)
-build/fuzz/libproduct.a: $(FUZZ_OBJS)
-	$(Q)rm -f $@ && ar rcs $@ $^
+$(eval $(call library,product,$(FUZZ_SOURCES),build/fuzz))
 build/fuzz/fuzz_%: build/fuzz/obj/tests/fuzz/fuzz_%.o build/fuzz/libproduct.a $(DEPS_LIBS)
 	@echo "  FUZZ    $@"
 	$(Q)$(CLANG) -fsanitize=fuzzer,$(FUZZ_SAN) -Wl,--as-needed -o $@ \
@@ -307,8 +314,9 @@ replays: $(FUZZERS:%=$(B)/replay/%)
 
 # The scenario tests mostly wait, so the deterministic suites run alongside them.
 test: export BACKGROUND = fuzz-smoke sim system-sim
-test: programs $(MEDIA_TESTS) $(B)/torture-shim.so $(UNITS:%=$(B)/%) $(B)/quipu-sim \
-		$(B)/quipu-system-sim $(WEB:%=%-tests)
+# Bundling the web app uses one core, so the second make compiles the tests at the same time.
+test: programs $(MEDIA_TESTS) $(B)/torture-shim.so $(if $(WEB),web-engine web-modules setup-web-tests)
+	$(Q)$(MAKE) $(if $(V),,-s) --no-print-directory $(WEB:%=build/%/index.html) tests
 	$(RUN_TESTS) unit scenario $(WEB:%=%-core)
 .PHONY: web-tests test-web test-web-soak
 web-tests: programs web web-modules setup-web-tests $(MEDIA_TESTS)

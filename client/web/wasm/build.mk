@@ -54,10 +54,11 @@ $(WASM)/obj/%.o: %.c | $(WASM_HEADERS)
 	$(if $(V),,@echo "  WASM    $<")
 	$(Q)$(WASM_CC) $(WASM_FLAGS) -c -o $@ $<
 
+# CFLAGS applies only to SQLite's code generators, which run once.
 $(WASM)/sqlite/sqlite3.c:
 	@echo "  GEN     $@"
 	$(Q)mkdir -p $(@D) && cd $(@D) && \
-		{ $(CURDIR)/$(WASM_SRC)/sqlite3/configure && make sqlite3.c; } >log 2>&1 || \
+		{ CFLAGS=-O0 $(CURDIR)/$(WASM_SRC)/sqlite3/configure && make sqlite3.c; } >log 2>&1 || \
 		{ tail log; exit 1; }
 $(WASM)/include/sqlite3.h: $(WASM)/sqlite/sqlite3.c
 	$(Q)install -D -m 644 $(<D)/sqlite3.h $@
