@@ -53,7 +53,6 @@ def time_restart(cluster, mib):
         cluster.bench("publish", "-q", "--bytes", 4096, "--seconds", 1)
         size = cluster.file_bytes("*.seg*")
     cluster.control("kill", 1)
-    time.sleep(1)
     begin = time.monotonic()
     cluster.control("restart", 1)
     return time.monotonic() - begin, size

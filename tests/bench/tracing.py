@@ -25,7 +25,6 @@ from support.mocks.post_server import PostServer
 from support.waiting import until
 
 SLICE_S = 0.1       # far below the election and peer timeouts
-DRAIN_S = 0.15      # for the messages in flight, before the counters are read
 COUNTERS = ["acks", "trace_spans_exported", "trace_spans_dropped"]
 
 
@@ -56,7 +55,12 @@ class Side:
 
     def settled_counters(self):
         send_signal(self.servers, signal.SIGCONT)
-        time.sleep(DRAIN_S)
+        readings = [None]
+
+        def drained():
+            readings.append(self.cluster.metrics("sends_total", "acks_total", "deliveries_total"))
+            return readings[-1] == readings[-2]
+        until(drained, "the messages in flight", TIMEOUT_S)
         counters = self.counters()
         send_signal(self.servers, signal.SIGSTOP)
         return counters

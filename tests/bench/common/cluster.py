@@ -2,6 +2,7 @@
 restart a node through a command."""
 
 import contextlib
+import json
 import os
 import re
 import select
@@ -57,7 +58,7 @@ class Cluster:
         shutil.rmtree(self.dir, ignore_errors=True)
         try:
             self.control("start")
-            time.sleep(BALANCE_S if len(self.nodes) > 1 else 0)
+            until(self.leaders_are_balanced, "balanced leaders", TIMEOUT_S, interval=0.2)
         except BaseException as error:
             self.__exit__(error)
             raise
@@ -151,6 +152,10 @@ class Cluster:
             sample = rf"^(?:quipu_)?{re.escape(name)}(?:{{.*}})? (\S+)"
             return sum(map(float, re.findall(sample, text, re.M)))
         return [total(name) for name in names]
+
+    def leaders_are_balanced(self):
+        return all(shard["leader"] == self.nodes[shard["shard"] % len(self.nodes)]
+                   for shard in json.loads(self.ctl("--json", "shard", "list"))["shards"])
 
     def wait_for_stable_leaders(self):
         """Waits until the leader balancer has finished. Returns the number of elections so far."""
