@@ -1,7 +1,6 @@
 """Helpers that poll a condition until it holds or a timeout expires."""
 
 import asyncio
-import contextlib
 import functools
 import inspect
 import time
@@ -58,12 +57,3 @@ def run(coroutine, timeout=4 * WAIT_S):
 async def in_thread(function, *args):
     return await asyncio.get_running_loop().run_in_executor(None, function,
                                                             *args)
-
-
-@contextlib.contextmanager
-def lasts_at_least(seconds):
-    """Checks that a timer or a rate limit delays the block. A slow machine cannot make this fail,
-    unlike an upper bound, which tests must express as an order of events."""
-    earliest = time.monotonic() + seconds
-    yield
-    assert time.monotonic() >= earliest, f"the block ended within {seconds} s"

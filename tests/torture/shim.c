@@ -27,6 +27,8 @@ struct control {
 	_Atomic uint64_t syncs;		/* output: number of sync calls */
 	_Atomic uint64_t failed;	/* output: number of injected failures */
 	_Atomic uint32_t fail_store;	/* countdown for writes and syncs on the media store */
+	_Atomic uint32_t manual_ms;	/* n > 0: the monotonic clock stays at stopped_ms + n */
+	_Atomic uint64_t stopped_ms;	/* output: the monotonic time when it was stopped */
 };
 
 static struct control no_faults;
@@ -208,6 +210,16 @@ int clock_gettime(clockid_t id, struct timespec *t)
 	int (*f)(clockid_t, struct timespec *) = real_function("clock_gettime");
 	int rv = f(id, t);
 
+	if (control->manual_ms && (id == CLOCK_MONOTONIC || id == CLOCK_MONOTONIC_COARSE)) {
+		uint64_t unset = 0, ms;
+
+		/* This reading is later than any that another thread has returned. */
+		f(CLOCK_MONOTONIC, t);
+		atomic_compare_exchange_strong(&control->stopped_ms, &unset,
+					       t->tv_sec * 1000ull + t->tv_nsec / 1000000);
+		ms = control->stopped_ms + control->manual_ms;
+		*t = (struct timespec){ ms / 1000, ms % 1000 * 1000000 };
+	}
 	if (!rv && (id == CLOCK_REALTIME || id == CLOCK_REALTIME_COARSE)) {
 		int64_t ms = clock_offset_ms();
 

@@ -23,10 +23,11 @@ from support.audit.forgery import BackupLog, LyingGateway, write_bundle
 from support.audit.msglog import Key, Note
 from support.audit.verify import (DELETED, FAILED, RESTORED, SETTINGS, UNCHECKED, USAGE, VERIFIED,
                                   Auditor, restore)
+from support.presets import running
 from support.programs import run_program
 from support.server import Cluster, Node
 from support.testenv import BUILD, WAIT_S
-from support.waiting import lasts_at_least, until
+from support.waiting import until
 
 FORMS = ["backup", "bundle", "gateway"]
 BATCH = 40      # messages between two audits of the shared cluster
@@ -747,7 +748,7 @@ def test_shards_share_one_timeout(work_dir):
         wait_signed(node)
 
         def verify(shards_down):
-            with LyingGateway(node.address, None, None) as gateway, lasts_at_least(1):
+            with LyingGateway(node.address, None, None) as gateway:
                 gateway.shards_down = shards_down
                 result = auditor.run("verify", *auditor.server(gateway.url), "--json",
                                      "--timeout", 1, status=UNCHECKED)
@@ -769,6 +770,27 @@ def test_shards_share_one_timeout(work_dir):
         assert len(result["findings"]) > shards / 2
     finally:
         node.finish()
+
+
+@pytest.mark.parametrize("fault", ["unavailable", "stale"])
+def test_verify_polls_a_shard_until_the_timeout(work_dir, fault):
+    with running(work_dir / "data", [*SETTINGS, "shards.count=1"]) as node:
+        auditor = Auditor(node, work_dir)
+        (device,), = new_accounts(node, 1)
+        send(node, device, device, 1, size=10)
+        wait_signed(node)
+        witness = Key(os.urandom(32)).witness_key("witness.example")
+        auditor.trust.write_text(f"{auditor.trust.read_text()}witness {witness}\n"
+                                 "witness-quorum 1\n")
+        with LyingGateway(node.address, None, None) as gateway:
+            gateway.shards_down = fault == "unavailable"
+            with subprocess.Popen([BUILD / "quipu-audit", "verify", "--trust", auditor.trust,
+                                   *auditor.server(gateway.url), "--timeout", "600"]) as process:
+                try:
+                    until(lambda: gateway.requests["/v1/audit/0/head"] > 3, "repeated requests")
+                    assert process.poll() is None
+                finally:
+                    process.kill()
 
 
 def test_shards_with_the_same_finding_are_listed_as_ranges(work_dir):

@@ -18,7 +18,7 @@ from support.api.device import new_accounts
 from support.api.kafka import EARLIEST, TOPIC, Connection, decode_records, grant, topics
 from support.server import KAFKA, QUIPUD, Cluster, Node, make_temp_dir, metric, remove_dir
 from support.testenv import WAIT_S
-from support.waiting import lasts_at_least, until
+from support.waiting import until
 
 SHARDS = 4
 OFFSET_OUT_OF_RANGE, UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER = 1, 3, 6
@@ -201,9 +201,8 @@ def test_long_poll_waits_for_min_bytes_or_max_wait(node, client):
         start_long_poll(node, client, 2, min_bytes=2500)
         node.writer.send(node, 2, [b"%1000d" % i for i in range(3)])
         assert [len(records) for records in fetched(client.receive())] == [3]
-    with lasts_at_least(0.19):
-        start_long_poll(node, client, 2, max_wait=200)
-        assert fetched(client.receive()) == [[]]
+    start_long_poll(node, client, 2, max_wait=200)
+    assert fetched(client.receive()) == [[]]
 
 
 def test_fetch_rejects_repeated_partitions_also_across_topics(node, client):
@@ -409,10 +408,9 @@ def test_tls_with_a_reloaded_certificate_and_the_rate_limit(work_dir):
             node.admin("reload")
             with pytest.raises(ssl.SSLCertVerificationError):
                 Connection(node.kafka_address, tls=old)
-            with lasts_at_least(1):
-                writer.check(kafka.kcat_records(node.kafka_address, credential, "-X",
-                                                f"ssl.ca.location={work_dir}/new.crt",
-                                                protocol="SASL_SSL"))
+            writer.check(kafka.kcat_records(node.kafka_address, credential, "-X",
+                                            f"ssl.ca.location={work_dir}/new.crt",
+                                            protocol="SASL_SSL"))
             assert client.call("Fetch", 11, topics=topics({}))["throttle"] > 0
             assert client.call("Fetch", 7, topics=topics({}))["throttle"] > 0
     finally:

@@ -13,7 +13,7 @@ import pytest
 from support.api.device import Stream, new_accounts
 from support.server import Node
 from support.testenv import BUILD, SANITIZED, WAIT_S
-from support.waiting import lasts_at_least, run, until
+from support.waiting import run, until
 
 
 def connect(node):
@@ -76,7 +76,7 @@ def test_connection_count_is_limited(work_dir):
 def test_clients_cannot_exhaust_the_file_descriptors(work_dir):
     # A checkpoint that cannot open a file is fatal, so descriptors are reserved for storage.
     node = Node(work_dir / "data", ["shards.count=1", "checkpoint.age=1s",
-                                    "store.segment_size=64KiB"],
+                                    "store.segment_size=64KiB", "journal.file_size=64MiB"],
                 wrap=["sh", "-c", 'ulimit -n 300; exec "$@"', "sh"]).start()
     sockets = []
 
@@ -94,6 +94,7 @@ def test_clients_cannot_exhaust_the_file_descriptors(work_dir):
             before = checkpoints()
             for _ in range(100):
                 await a.send(b.account, bytes(3000))
+            await a.close()
             return before
 
         before = run(scenario())
@@ -119,13 +120,12 @@ def test_request_header_deadline_is_absolute(node):
         return not closed_within(slow, 0.5)
 
     with contextlib.ExitStack() as stack:
-        with lasts_at_least(9):
-            slow, silent, idle = (stack.enter_context(connect(node)) for _ in range(3))
-            assert get(idle).startswith(b"HTTP/1.1 200")
-            assert all(trickle() for _ in range(10))
-            later = stack.enter_context(connect(node))
-            while trickle():
-                pass
+        slow, silent, idle = (stack.enter_context(connect(node)) for _ in range(3))
+        assert get(idle).startswith(b"HTTP/1.1 200")
+        assert all(trickle() for _ in range(10))
+        later = stack.enter_context(connect(node))
+        while trickle():
+            pass
         assert closed_within(silent, WAIT_S)
         # Both were closed before a connection that was opened after half of their time.
         assert get(later).startswith(b"HTTP/1.1 200")

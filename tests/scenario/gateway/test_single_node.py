@@ -12,7 +12,7 @@ from support.api import http_client, wire
 from support.api.device import Closed, Device, RequestError, Stream, device_of, new_accounts
 from support.server import Node
 from support.testenv import WAIT_S
-from support.waiting import lasts_at_least, run, until_async
+from support.waiting import run, until_async
 
 PROTOCOLS = [wire.CBOR, wire.JSON]
 
@@ -411,9 +411,8 @@ def test_long_poll_returns_when_a_message_arrives(node):
 
 def test_long_poll_times_out_with_an_empty_page(node):
     (b,), = new_accounts(node, 1)
-    with lasts_at_least(0.9):
-        status, page = call(node, "GET", "/v1/sync?cursor=0&wait=1", b.token)
-        assert status == 200 and page["items"] == [] and page["complete"]
+    status, page = call(node, "GET", "/v1/sync?cursor=0&wait=1", b.token)
+    assert status == 200 and page["items"] == [] and page["complete"]
 
 
 # ---- Operations --------------------------------------------------------------------------

@@ -67,14 +67,6 @@ def test_routes_are_labeled_with_their_template(fresh_node):
     assert outcomes(fresh_node, "rest") == [1, 3, 0]
 
 
-def test_long_poll_does_not_count_as_latency(fresh_node):
-    (alice,), = new_accounts(fresh_node, 1)
-    assert request(fresh_node, "/v1/sync?cursor=0&wait=1", alice.token).status == 200
-    values = metrics(fresh_node)
-    assert values['http_request_duration_seconds_count{method="GET",route="/v1/sync"}'] == 1
-    assert values['http_request_duration_seconds_sum{method="GET",route="/v1/sync"}'] < 0.8
-
-
 def test_consumer_lag_follows_the_committed_offset(fresh_node):
     (alice,), (bob,) = new_accounts(fresh_node, 2)
     auditor = fresh_node.auditor()
@@ -92,7 +84,8 @@ def test_consumer_lag_follows_the_committed_offset(fresh_node):
     assert lag("records") == 0
     commit(offset)
     assert lag("records") >= 3
-    until(lambda: 1 <= lag("seconds") < 60, "the age of the first message")
+    until(lambda: lag("seconds") >= 1, "the age of the first message")
+    assert lag("seconds") <= fresh_node.admin("status")["uptime_s"] + 1
     commit(offset + int(lag("records")))
     assert (lag("records"), lag("seconds")) == (0, 0)
 

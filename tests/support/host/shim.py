@@ -13,7 +13,7 @@ class Shim:
 
     FIELDS = {"no_sync": ("I", 0), "sync_delay_ms": ("I", 4), "fail_sync": ("I", 8),
               "fail_write": ("I", 12), "clock_ms": ("q", 16), "syncs": ("Q", 24),
-              "failed": ("Q", 32), "fail_store": ("I", 40)}
+              "failed": ("Q", 32), "fail_store": ("I", 40), "manual_ms": ("I", 44)}
 
     def __init__(self, path):
         self.path = Path(path)
@@ -29,6 +29,11 @@ class Shim:
     def __getitem__(self, name):
         fmt, offset = self.FIELDS[name]
         return struct.unpack_from(fmt, self.map, offset)[0]
+
+    def advance(self, ms):
+        """Advances the monotonic clock. From the first call on, nothing else moves that clock."""
+        # One store: struct.pack_into() clears the field first, which would restart the clock.
+        memoryview(self.map).cast("I")[self.FIELDS["manual_ms"][1] // 4] += ms
 
     def set_clock(self, minutes=0, days=0):
         """Sets the offset of the wall clock from the true time."""
