@@ -199,7 +199,7 @@ class Operator:
                 return False
             counts = [n["replicas"] for n in nodes.values()]
             return sum(counts) == min(3, len(ids)) * SHARDS and max(counts) - min(counts) <= 2
-        until(is_settled, f"a cluster of {ids}", 4 * WAIT_S)
+        until(is_settled, f"a cluster of {ids}", 4 * WAIT_S, interval=0.2)
 
     def quipuctl(self, node_id, args, awaited):
         args = [self.cluster.peer_address(int(m.group(1)))

@@ -309,7 +309,8 @@ def test_unfinished_tls_handshakes_share_the_budget(tls_node, connect):
 
 
 def test_unread_downloads_leave_slots_and_descriptors_for_others(start, connect):
-    node = start("shards.count=1", wrap=["sh", "-c", 'ulimit -n 500; exec "$@"', "sh"])
+    node = start("shards.count=1", "journal.file_size=64MiB",   # each file reserves a descriptor
+                 wrap=["sh", "-c", 'ulimit -n 500; exec "$@"', "sh"])
     [eve], [alice] = new_accounts(node, 2)
     large = tus.Upload(node.address, eve.token, bytes(16 << 20)).upload_all()
     url = json.loads(call_raw(node.address, "POST", f"{large.url}/url", eve.token).content)["url"]

@@ -155,9 +155,10 @@ os.execv(sys.argv[1], sys.argv[1:])
 
 
 @unsanitized
-def test_service_with_low_limits_a_seccomp_filter_and_an_odd_umask(work_dir):
+def test_service_with_low_limits_a_seccomp_filter_and_an_odd_umask(work_dir, monkeypatch):
     (work_dir / "elsewhere").mkdir()
     (work_dir / "data").symlink_to("elsewhere")
+    monkeypatch.delenv("QUIPU_JOURNAL_FILE_SIZE")   # the defaults must fit
     use_every_program(work_dir, ["prlimit", "--nofile=1024", f"--as={4 << 30}", "--memlock=0",
                                  f"--fsize={64 << 20}", sys.executable, "-c", HOSTILE_PARENT])
     assert (work_dir / "data/node.meta").stat().st_mode & 0o777 == 0o600

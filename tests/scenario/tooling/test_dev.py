@@ -30,6 +30,7 @@ class DevServer:
         self.env = dict(os.environ, B=str(BUILD), QUIPU_GATEWAY_LISTEN=self.listen,
                         QUIPU_NODE_DATA=str(work_dir / "data"),
                         QUIPU_PEOPLE=str(work_dir / "users"))
+        del self.env["QUIPU_JOURNAL_FILE_SIZE"]     # use the default
         self.out = work_dir / "out"
 
     def __enter__(self):
