@@ -299,7 +299,7 @@ static int read_frame_header(struct backup_shard *s, struct frame *f, struct err
 }
 
 /* Appends the records of the current frame that belong to the run. */
-static int read_frame(struct backup *b, struct backup_shard *s, const struct frame *f,
+static int read_frame(struct backup *b, struct backup_shard *s, struct frame *f,
 		      struct record_run *run, struct err *e)
 {
 	struct frame_iter it;
@@ -312,7 +312,7 @@ static int read_frame(struct backup *b, struct backup_shard *s, const struct fra
 	rv = offline_file_read(&s->segment, s->frame_position, p, f->length, e);
 	if (rv)
 		return rv;
-	put_u64(p + 24, xxh3(p + FRAME_HEADER, f->stored_len));
+	f->body_checksum = xxh3(p + FRAME_HEADER, f->stored_len);
 	if (frame_unpack(f, p, &b->raw))
 		return bad_frame(s, e);
 	frame_iter_init(&it, f, &b->raw);
