@@ -69,11 +69,15 @@ static void log_missing_record(const char *action, const char *reason)
 		  log_quote(reason));
 }
 
-/* Completes a call for which no request waits. c->priv[0] is the static name of the action. */
+struct pending_record {
+	const char *action; /* static */
+};
+
+/* Completes a call for which no request waits. */
 static void on_detached_result(struct router_call *c, int err, const struct fsm_result *res)
 {
 	if (err || res->status)
-		log_missing_record((const char *)(uintptr_t)c->priv[0],
+		log_missing_record(ROUTER_STATE(c, pending_record)->action,
 				   err ? err_text(err) : status_title(res->status));
 	router_free(c->router, c);
 }
@@ -97,7 +101,7 @@ static int propose_record(struct router_call **out, const struct admin_env *env,
 	}
 	if (c) {
 		c->cb = on_detached_result;
-		c->priv[0] = (uintptr_t)action;
+		ROUTER_STATE(c, pending_record)->action = action;
 		c->shard = 0;
 		rv = router_start(env->router, c, auditor_record_action(&req, NULL));
 		if (rv)

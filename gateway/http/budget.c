@@ -121,7 +121,8 @@ void http_report_buffers(struct http_req *r)
 
 static void on_device_checked(struct router_call *c, int err, const struct fsm_result *res)
 {
-	const uint64_t device[] = { c->id, c->priv[0] };
+	const struct account_get_request *req = ROUTER_STATE(c, account_get_request);
+	const uint64_t device[] = { req->account, req->device };
 	struct http *h = c->arg;
 
 	if (!err && res->status == ST_DEVICE_REMOVED)
@@ -148,7 +149,7 @@ static bool device_is_known_removed(struct http *h, const struct token_claims *c
 		struct account_get_request req = { .account = claims->account,
 						   .device = claims->device };
 
-		c->priv[0] = claims->device;
+		*ROUTER_STATE(c, account_get_request) = req;
 		c->cb = on_device_checked;
 		c->arg = h;
 		AZ(router_start(h->env->router, c, account_get(&req, NULL)));

@@ -68,19 +68,23 @@ void auto_accept_invalidate(struct auto_accept *cache, uint64_t account, uint64_
 		p->expires_ms = 0;
 }
 
+struct pending_update {
+	uint64_t other; /* the account to accept, or 0 */
+};
+
 static void on_applied(struct router_call *c, int status, const struct fsm_result *res)
 {
 	struct auto_accept *cache = c->arg;
 
 	/* ST_NOT_FOUND means that the account has no settings, so no contact was stored. */
 	if (status || res->status == ST_NOT_FOUND)
-		auto_accept_invalidate(cache, c->cmd.account, c->priv[0]);
+		auto_accept_invalidate(cache, c->cmd.account,
+				       ROUTER_STATE(c, pending_update)->other);
 	if (!status && res->status == ST_NOT_FOUND)
 		cache_pair(cache, c->cmd.account, 0, clock_ms(c->router->clock));
 	router_free(c->router, c);
 }
 
-/* `other` is the account to accept, or 0. */
 static void propose_update(struct auto_accept *cache, struct router *r, uint64_t account,
 			   uint64_t other, struct op_call op)
 {
@@ -91,7 +95,7 @@ static void propose_update(struct auto_accept *cache, struct router *r, uint64_t
 	c->payer = account;
 	c->cb = on_applied;
 	c->arg = cache;
-	c->priv[0] = other;
+	ROUTER_STATE(c, pending_update)->other = other;
 	if (router_start(r, c, op))
 		router_free(r, c);
 	else if (other)

@@ -18,13 +18,12 @@ struct lookup {
 	uint32_t awaited;	    /* the epoch that the log must reach */
 	unsigned rounds;
 } __attribute__((may_alias));
-_Static_assert(sizeof(struct lookup) <= ROUTER_PRIV_WORDS * sizeof(uint64_t), "priv is too small");
 
 static void query_proof(struct router_call *c);
 
 static struct lookup *lookup_of(struct router_call *c)
 {
-	return (struct lookup *)c->priv;
+	return ROUTER_STATE(c, lookup);
 }
 
 static uint32_t log_shard(struct router_call *c)

@@ -70,8 +70,15 @@ struct router_call {
 	/* Set for commands that the shard does not deduplicate: an unknown outcome is then
 	 * final. */
 	bool at_most_once;
-	uint64_t priv[ROUTER_PRIV_WORDS]; /* storage for the caller */
+	uint64_t priv[ROUTER_PRIV_WORDS]; /* for the caller; see ROUTER_STATE() */
 };
+
+/* Returns the caller's state in call `c` as a `struct tag`. Fails to compile if it does not fit. */
+#define ROUTER_STATE(c, tag)                                                                   \
+	({                                                                                     \
+		_Static_assert(sizeof(struct tag) <= sizeof((c)->priv), #tag " is too large"); \
+		(struct tag *)(void *)(c)->priv;                                               \
+	})
 
 struct router {
 	struct shard_client *shards;

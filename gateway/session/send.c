@@ -35,12 +35,10 @@ struct pending_send {
 	bool awaits_info; /* waiting for the device count (on_account_loaded) */
 	bool parked;	  /* waiting for its predecessor */
 };
-_Static_assert(sizeof(struct pending_send) <= sizeof(((struct router_call *)0)->priv),
-	       "the send state must fit into the call's private storage");
 
 static struct pending_send *send_of(struct router_call *c)
 {
-	return (struct pending_send *)(void *)c->priv;
+	return ROUTER_STATE(c, pending_send);
 }
 
 static struct router_call *call_of(struct list *l)

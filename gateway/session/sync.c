@@ -14,7 +14,7 @@ struct page {
 
 static struct page *page_of(struct router_call *c)
 {
-	return (struct page *)(void *)c->priv;
+	return ROUTER_STATE(c, page);
 }
 
 static struct router_call *call_of(struct list *l)

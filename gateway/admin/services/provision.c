@@ -14,6 +14,10 @@ struct provision {
 	json_t *created;
 };
 
+struct provision_call {
+	size_t index; /* in provision.calls, and in the request's "ids" */
+};
+
 static void cancel_calls(struct admin_req *r)
 {
 	struct provision *p = r->state;
@@ -44,7 +48,7 @@ static void propose(struct admin_req *r, size_t i, struct op_call op)
 		return;
 	c->cb = on_result;
 	c->arg = r;
-	c->priv[0] = i;
+	ROUTER_STATE(c, provision_call)->index = i;
 	c->at_most_once = true;
 	if (router_start(r->env->router, c, op)) {
 		router_free(r->env->router, c);
@@ -60,7 +64,7 @@ static void on_result(struct router_call *c, int err, const struct fsm_result *r
 	struct provision *p = r->state;
 	bool ok = !err && !res->status, needs_device = c->op.op == &account_add_op;
 	uint64_t account = c->id;
-	size_t i = c->priv[0];
+	size_t i = ROUTER_STATE(c, provision_call)->index;
 
 	router_free(r->env->router, c);
 	p->calls[i] = NULL;

@@ -94,15 +94,18 @@ void admin_account_hold(struct admin_req *r)
 
 static void set_policy_from(struct admin_req *r, unsigned op, uint32_t shard);
 
+struct policy_call {
+	unsigned op; /* of struct cmd_retain */
+};
+
 static void on_policy_set(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
-	struct system_cmd cmd;
+	unsigned op = ROUTER_STATE(c, policy_call)->op;
 	uint32_t shard = c->shard;
 
-	AZ(system_cmd_decode(&cmd, c->cmd.bytes, c->cmd.bytes_len, NULL));
 	if (admin_call_succeeded(r, err, res))
-		set_policy_from(r, cmd.retain.op, shard + 1);
+		set_policy_from(r, op, shard + 1);
 }
 
 static void set_policy_from(struct admin_req *r, unsigned op, uint32_t shard)
@@ -111,10 +114,12 @@ static void set_policy_from(struct admin_req *r, unsigned op, uint32_t shard)
 	struct system_cmd cmd = { SYSTEM_CMD_RETAIN, .retain = { op, .ttl_ms = seconds * 1000 } };
 	struct router_call *c;
 
-	if (shard >= node_shard_count(r->env->node))
+	if (shard >= node_shard_count(r->env->node)) {
 		admin_ok(r, NULL);
-	else if ((c = admin_new_call(r, on_policy_set)))
+	} else if ((c = admin_new_call(r, on_policy_set))) {
+		ROUTER_STATE(c, policy_call)->op = op;
 		router_propose_system(c, shard, &cmd);
+	}
 }
 
 void admin_retention_ttl(struct admin_req *r)
