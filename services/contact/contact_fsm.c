@@ -103,8 +103,8 @@ static int set_contact_flags(struct fsm *m, uint64_t account, uint64_t other, ui
 			len = count * 2 < CONTACTS_MAX ? count * 2 : CONTACTS_MAX;
 			row = row_put_id(m->store, T_CONTACTS, account,
 					 sizeof *row + len * CONTACT_SIZE);
-			entry = &row->entries[i];
 		}
+		entry = &row->entries[i];
 		memmove(entry + 1, entry, (count - i) * CONTACT_SIZE);
 		count++;
 	} else if (found && !flags) {
@@ -145,7 +145,6 @@ void contact_reset_account(struct fsm *m, uint64_t account)
 
 static void on_account_erased(struct fsm *m, uint64_t account)
 {
-
 	if (!get_contacts_row(m, account))
 		return; /* no profile or state exists without this row */
 	encrypted_state_clear(m, account);
