@@ -39,6 +39,7 @@ class ClockedNode(Node):
 
     def stop_clock(self):
         self.advance(1)
+        assert self.shim["stopped_ms"], "the node has not loaded torture-shim.so"
 
     def allowance(self, rate):
         """Returns the bytes that an auditor's rate has allowed so far, with a burst of 100 ms."""
