@@ -1,4 +1,4 @@
-/* Creates ES256 and RS256 JSON Web Signatures with OpenSSL. */
+/* Signs the server's tokens for push providers and CDNs (JWS, ES256 or RS256) with OpenSSL. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/base64.h"

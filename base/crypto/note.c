@@ -1,4 +1,4 @@
-/* Encodes, signs and verifies C2SP checkpoints. See note.h. */
+/* Encodes, signs and verifies the C2SP checkpoints of the key and message logs. See note.h. */
 #include "base/crypto/note.h"
 #include "base/codec/base64.h"
 #include "base/codec/big_endian.h"

@@ -1,4 +1,4 @@
-/* The ristretto255-SHA512 oblivious pseudorandom function of RFC 9497, built on libsodium. */
+/* The oblivious PRF of contact discovery (RFC 9497, ristretto255-SHA512), built on libsodium. */
 #include "base/crypto/oprf.h"
 #include "base/assert.h"
 

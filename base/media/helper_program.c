@@ -1,4 +1,4 @@
-/* Locates the helper programs and converts between their exit codes and error codes. */
+/* Locates quipu-image and quipu-video, and converts between their exit codes and error codes. */
 #include "base/alloc.h"
 #include "base/media/helper_program.h"
 #include "base/os/file.h"

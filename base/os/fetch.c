@@ -1,4 +1,5 @@
-/* Performs outgoing HTTP requests with libcurl (base/os/curl_loop.h).
+/* Performs the outgoing HTTP requests of the server (SMS, push, S3) and of the tools, with libcurl
+ * (base/os/curl_loop.h).
  *
  * fetch_send() queues a request and on_woken() starts it. libcurl resolves the host name on its
  * own thread and calls on_socket_open(), which validates the address. Socket and timer events

@@ -1,4 +1,4 @@
-/* Hashing and proof verification for the sparse Merkle tree described in keymap.h. */
+/* Hashing and proof verification for the sparse Merkle tree of key transparency (keymap.h). */
 #include "base/proto/keymap.h"
 
 #include <string.h>

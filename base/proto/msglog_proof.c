@@ -1,4 +1,4 @@
-/* Encodes, parses and verifies the inclusion proof of one record. */
+/* Encodes, parses and verifies the inclusion proof of one record of the message log. */
 #include "base/proto/msglog_proof.h"
 #include "base/codec/base64.h"
 

@@ -1,4 +1,4 @@
-/* Iterators and builders for the composite fields of a frame, which are held as CBOR. */
+/* Iterators and builders for the composite fields of a client protocol frame, held as CBOR. */
 #include "base/assert.h"
 #include "base/proto/wire_impl.h"
 

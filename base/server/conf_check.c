@@ -1,5 +1,5 @@
-/* Validates the roles of a process and other combinations of settings, and derives values from
- * them. */
+/* Validates the roles of a quipud process and other combinations of settings, and derives values
+ * from them. */
 #include "base/crypto/hash.h"
 #include "base/ipaddr.h"
 #include "base/os/addr.h"

@@ -1,4 +1,4 @@
-/* Sampling, span IDs and the queue of finished spans. See trace.h. */
+/* Distributed tracing in the server: sampling, span IDs and the queue of finished spans. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/big_endian.h"
