@@ -1,4 +1,4 @@
-/* The steps and helpers that the operations of the account module share. */
+/* The steps and helpers that the operations of libquipu's account module share. */
 #include "client/account/account.h"
 #include "client/content/text.h"
 #include "client/runtime/runtime.h"

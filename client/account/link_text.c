@@ -1,4 +1,4 @@
-/* Formats and parses the invitation and the code of linking. See link_text.h. */
+/* Formats and parses the invitation and the code that link a new device. See link_text.h. */
 #include "client/account/link_text.h"
 #include "base/codec/base64.h"
 #include "base/proto/group_change.h"

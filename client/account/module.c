@@ -1,4 +1,4 @@
-/* The hooks of the account module, which drive its background work. */
+/* The hooks of libquipu's account module, which drive its background work. */
 #include "base/alloc.h"
 #include "client/account/account.h"
 

@@ -1,4 +1,5 @@
-/* Presence and typing indicators. Both are best effort, and only the holder has them. */
+/* Presence and typing indicators in libquipu. Both are best effort, and only the process that holds
+ * the device lock has them. */
 
 #include <string.h>
 

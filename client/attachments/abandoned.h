@@ -1,4 +1,4 @@
-/* Deletes the objects of canceled and failed uploads from the server. */
+/* Deletes the objects of this device's canceled and failed attachment uploads from the server. */
 #ifndef QUIPU_CLIENT_ATTACHMENTS_ABANDONED_H
 #define QUIPU_CLIENT_ATTACHMENTS_ABANDONED_H
 

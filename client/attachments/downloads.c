@@ -1,4 +1,4 @@
-/* Downloads objects into the device's files with range requests, and verifies their digests.
+/* Downloads attachments into the device's files with range requests, and verifies their digests.
  *
  * Any process downloads for its own readers, and the lock on the file keeps two from writing it.
  * The holder also works through the queue of automatic downloads. It runs one at a time for each

@@ -1,4 +1,4 @@
-/* Maps between file names, media types and kinds of media. */
+/* Maps between file names, media types and kinds of media for the client's attachments. */
 #include "client/attachments/media_type.h"
 #include "base/codec/sniff.h"
 

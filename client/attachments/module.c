@@ -1,4 +1,4 @@
-/* The hooks of the attachments module, which drive its uploads, downloads and recovery. */
+/* The hooks of libquipu's attachments module, which drive its uploads, downloads and recovery. */
 #include "base/alloc.h"
 #include "client/attachments/abandoned.h"
 #include "client/attachments/catalog.h"

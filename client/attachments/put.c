@@ -1,4 +1,4 @@
-/* Uploads one file: performs the requests that tus.c asks for, one at a time. */
+/* Uploads the file of one attachment: performs the requests that tus.c asks for, one at a time. */
 #include "client/attachments/files.h"
 #include "client/attachments/put.h"
 #include "client/attachments/transfers.h"

@@ -1,6 +1,7 @@
 /* Encrypts the files of a new message into the device's files, and stores its pending upload
- * (upload.h). That hands the rest to the holder, which is usually this process. The operation then
- * only waits, so it neither delays a handover nor depends on getting the device back. */
+ * (upload.h). That hands the rest to the holder of the device lock, which is usually this process.
+ * The operation then only waits, so it neither delays a handover nor depends on getting the device
+ * back. */
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "client/attachments/files.h"

@@ -1,4 +1,4 @@
-/* Serializes, validates and compares pending uploads. See upload.h. */
+/* Serializes, validates and compares pending uploads: messages that wait for their attachments. */
 #include "client/attachments/upload.h"
 #include "client/store/store.h"
 

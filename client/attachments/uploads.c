@@ -1,6 +1,7 @@
-/* Uploads the files of pending messages (upload.h) in the holder, and then queues the messages.
- * The messages of one conversation take turns in the order of sending. Conversations do not wait
- * for each other, so only UPLOADS_MAX limits the number of concurrent uploads.
+/* Uploads the files of pending messages (upload.h) in the process that holds the device lock, and
+ * then queues the messages. The messages of one conversation take turns in the order of sending.
+ * Conversations do not wait for each other, so only UPLOADS_MAX limits the number of concurrent
+ * uploads.
  *
  * The database row is the only durable state. After a handover or a failed write, the next holder
  * asks the server how much of each file has arrived. */

@@ -1,4 +1,4 @@
-/* Uploads the files of pending messages, and then queues those messages. */
+/* Uploads the attachments of this device's pending messages, and then queues those messages. */
 #ifndef QUIPU_CLIENT_ATTACHMENTS_UPLOADS_H
 #define QUIPU_CLIENT_ATTACHMENTS_UPLOADS_H
 

@@ -1,4 +1,4 @@
-/* The state machine of a call. See machine.h. */
+/* The state machine of a voice or video call on one device. See machine.h. */
 #include "client/calls/machine.h"
 #include "base/assert.h"
 #include "base/minmax.h"

@@ -1,4 +1,4 @@
-/* Exponential backoff for the background requests of this directory. */
+/* Exponential backoff for the client's background requests for contacts and profiles. */
 #ifndef QUIPU_CLIENT_CONTACTS_BACKOFF_H
 #define QUIPU_CLIENT_CONTACTS_BACKOFF_H
 

@@ -1,4 +1,4 @@
-/* Builds the headers of conditional writes. See if_match.h. */
+/* Builds the headers of the client's conditional REST writes. See if_match.h. */
 #include "client/contacts/if_match.h"
 
 #include <stdio.h>

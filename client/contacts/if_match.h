@@ -1,4 +1,4 @@
-/* Conditional writes to the resources of an account (RFC 9110 section 13.1.1). */
+/* The client's conditional writes to its account's REST resources (RFC 9110 section 13.1.1). */
 #ifndef QUIPU_CLIENT_CONTACTS_IF_MATCH_H
 #define QUIPU_CLIENT_CONTACTS_IF_MATCH_H
 

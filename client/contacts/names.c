@@ -1,4 +1,4 @@
-/* The index of contact and group names. names.h gives the rules. */
+/* The client's index of contact and group names. names.h gives the rules. */
 #include "client/contacts/names.h"
 #include "base/alloc.h"
 #include "base/map.h"

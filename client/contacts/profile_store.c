@@ -1,4 +1,4 @@
-/* Stores profiles and their keys. See profile_store.h. */
+/* Stores the profiles of accounts, and their keys, in the device database. See profile_store.h. */
 #include "client/contacts/profile_store.h"
 
 enum { KEY_VALUE_LEN = PROFILE_KEY_LEN + 8 + 1 };

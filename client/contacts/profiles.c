@@ -1,4 +1,4 @@
-/* The profiles module: publishes this account's profile and fetches those of other accounts.
+/* libquipu's profiles module: publishes this account's profile and fetches those of others.
  *
  * Each outgoing chat message and group announcement has the profile's key and version, and a
  * recipient fetches the profile if it has an older one. A stored profile is replaced only by a
@@ -297,7 +297,8 @@ static uint64_t shared_version(struct quipu *q)
 	return entry ? entry->number : 0;
 }
 
-/* Starts to fetch a profile. `user` is NULL for background work in the holder. */
+/* Starts to fetch a profile. `user` is NULL for background work, which runs only in the process
+ * that holds the device lock. */
 static struct profile_op *start_op(struct quipu *q, uint64_t account, struct quipu_op *user)
 {
 	static const struct runtime_op_type plain = { .size = sizeof(struct profile_op),
@@ -468,7 +469,7 @@ void profiles_import(struct quipu *q, uint64_t account, const struct user_profil
 	struct profile_key k;
 
 	profile_key_get(q, account, &k);
-	/* A known key may be that of a later holder of the account. */
+	/* A known key may belong to a user who has registered the account since. */
 	if (p->version > profile_version(q, account) &&
 	    (account == q->account || !k.version || (key && !memcmp(key, k.key, sizeof k.key))))
 		profile_put(q, account, p);

@@ -1,4 +1,4 @@
-/* The functions of the profiles module (profiles.c) that other files use. */
+/* Lets registration, backups and linking store account profiles through libquipu's profiles.c. */
 #ifndef QUIPU_CLIENT_CONTACTS_PROFILES_H
 #define QUIPU_CLIENT_CONTACTS_PROFILES_H
 

@@ -1,5 +1,5 @@
-/* Compresses records into blocks of a limited size with zlib, and encodes the header of a history
- * chunk. See archive.h. */
+/* Compresses a device's history into blocks of a limited size with zlib, and encodes the header of
+ * a history chunk. See archive.h. */
 #include "client/content/archive.h"
 #include "base/alloc.h"
 #include "base/assert.h"

@@ -1,4 +1,4 @@
-/* Encodes and encrypts profiles. profile.h describes the format. */
+/* Encodes and encrypts an account's name and picture. profile.h describes the format. */
 #include "client/content/profile.h"
 #include "client/content/blob.h"
 

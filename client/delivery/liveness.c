@@ -1,4 +1,4 @@
-/* Detects a connection that is dead although neither side has closed it.
+/* Detects that the client's connection to the gateway is dead although neither side has closed it.
  *
  * The engine is waiting from the time it sends a request until the gateway has responded to all
  * requests. After DELIVERY_PROBE_MS without input while waiting, it pings. The gateway does not

@@ -1,4 +1,5 @@
-/* The queue of each destination, and the server's responses. outbox_impl.h describes the design.
+/* The outbox of the client's delivery engine: the queue of each destination, and the handling of
+ * the server's responses. outbox_impl.h describes the design.
  *
  * A response to a message in flight has one of these effects:
  *

@@ -1,4 +1,5 @@
-/* Selects, numbers, encrypts and transmits outgoing messages. outbox_impl.h describes the design.
+/* Selects, numbers, encrypts and transmits the outgoing messages of the client's delivery engine.
+ * outbox_impl.h describes the design.
  *
  * Destinations share two resources, and no destination can hold either of them for long:
  *

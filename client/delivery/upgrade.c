@@ -1,5 +1,5 @@
-/* The WebSocket opening handshake (RFC 6455, 4.1), with a minimal parser for HTTP/1.1 response
- * headers (RFC 9112). */
+/* The client's WebSocket opening handshake (RFC 6455, 4.1), with a minimal parser for HTTP/1.1
+ * response headers (RFC 9112). */
 #include "base/codec/base64.h"
 #include "base/decimal.h"
 #include "base/proto/wsframe.h"

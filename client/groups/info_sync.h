@@ -1,4 +1,4 @@
-/* The functions of the groups module (info_sync.c) that other files of this directory use. */
+/* Distributes a group's title and picture to its members, for libquipu's group operations. */
 #ifndef QUIPU_CLIENT_GROUPS_INFO_SYNC_H
 #define QUIPU_CLIENT_GROUPS_INFO_SYNC_H
 

@@ -1,5 +1,5 @@
-/* Selects what a backup contains, and merges a backup into a device. The records are the account
- * state, then profiles and group titles, then the timeline from its newest message. */
+/* Selects what a user's backup contains, and merges a backup into a device. The records are the
+ * account state, then profiles and group titles, then the timeline from its newest message. */
 #include "client/content/text.h"
 #include "client/history/backup.h"
 #include "client/history/contact_records.h"

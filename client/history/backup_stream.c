@@ -1,4 +1,4 @@
-/* Writes and reads the encrypted stream of a backup file. See backup_stream.h. */
+/* Writes and reads the encrypted stream of a user's backup file. See backup_stream.h. */
 #include "base/assert.h"
 #include "client/history/backup_stream.h"
 

@@ -1,4 +1,4 @@
-/* Exports and imports profiles and group info. contact_records.h describes the records. */
+/* Exports and imports profiles and group info for backups and linking. See contact_records.h. */
 #include "client/contacts/group_info.h"
 #include "client/contacts/names.h"
 #include "client/contacts/profiles.h"

@@ -1,4 +1,4 @@
-/* Sends the history to this account's other devices. */
+/* Sends the message history to this account's other devices. */
 #ifndef QUIPU_CLIENT_HISTORY_TRANSFER_H
 #define QUIPU_CLIENT_HISTORY_TRANSFER_H
 

@@ -1,4 +1,4 @@
-/* Collects an HTTP response from the host's HTTP client, and signs requests. */
+/* Signs libquipu's REST requests, and collects their responses from the host's HTTP client. */
 #include "base/codec/base64.h"
 #include "base/decimal.h"
 #include "base/proto/signed_request.h"

@@ -1,5 +1,5 @@
-/* The connection as the application sees it: its state, and when the host connects the delivery
- * engine. */
+/* libquipu's connection to the gateway as the application sees it: its state, and when the host
+ * connects the delivery engine. */
 #include "client/runtime/runtime_impl.h"
 
 #include <string.h>

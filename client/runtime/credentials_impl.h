@@ -1,4 +1,4 @@
-/* The state that credentials.c stores, renewal.c renews and setup.c replaces. */
+/* A device's credentials, which credentials.c stores, renewal.c renews and setup.c replaces. */
 #ifndef QUIPU_CLIENT_RUNTIME_CREDENTIALS_IMPL_H
 #define QUIPU_CLIENT_RUNTIME_CREDENTIALS_IMPL_H
 

@@ -1,5 +1,5 @@
-/* The entry into the library: local calls, batches and the start of operations. Each obtains what
- * it needs, such as the device lock, and the outermost one commits. */
+/* The entry into libquipu: local calls, batches and the start of operations. Each obtains what it
+ * needs, such as the device lock, and the outermost one commits. */
 #include "base/assert.h"
 #include "client/runtime/runtime_impl.h"
 

@@ -1,4 +1,4 @@
-/* The queue of events for the application, which receives them only after a commit. */
+/* libquipu's queue of events for the application, which receives them only after a commit. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "client/runtime/runtime_impl.h"

@@ -1,5 +1,5 @@
-/* Reads the account state and the states of groups in any process. The holder has them in its
- * session manager, and other processes decode them from the key store. */
+/* Reads the account state and the states of groups in any client process. The holder of the device
+ * lock has them in its session manager, and other processes decode them from the key store. */
 #include "client/runtime/runtime_impl.h"
 #include "client/sessions/account_state.h"
 #include "client/sessions/key_store.h"

@@ -1,4 +1,4 @@
-/* Operations, which complete asynchronously. requests.c sends their HTTP requests. */
+/* The life cycle of libquipu's asynchronous operations. requests.c sends their HTTP requests. */
 #include "base/alloc.h"
 #include "client/runtime/operation_impl.h"
 

@@ -1,4 +1,4 @@
-/* The list of operations and their requests. operation.c keeps it, and requests.c sends them. */
+/* libquipu's pending operations (operation.c) and their HTTP requests (requests.c). */
 #ifndef QUIPU_CLIENT_RUNTIME_OPERATION_IMPL_H
 #define QUIPU_CLIENT_RUNTIME_OPERATION_IMPL_H
 

@@ -1,4 +1,4 @@
-/* Renews the access token.
+/* Renews the access token with which a device authenticates to the gateway.
  *
  * The server decides whether a token is valid. A rejected token is renewed whatever the local
  * clock shows, which serves only to renew it before that happens.

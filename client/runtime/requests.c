@@ -1,5 +1,5 @@
-/* Sends the HTTP requests of operations with the current access token, and repeats those whose
- * token is rejected or whose response is late. */
+/* Sends the HTTP requests of libquipu's operations with the current access token, and repeats those
+ * whose token is rejected or whose response is late. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/minmax.h"

@@ -1,5 +1,6 @@
-/* What the files of the runtime provide to each other. Each keeps its state private, and calls only
- * the files that are listed before it here. entry.c follows holder.c, and runtime.c is last.
+/* What the files of libquipu's runtime provide to each other. Each keeps its state private, and
+ * calls only the files that are listed before it here. entry.c follows holder.c, and runtime.c is
+ * last.
  *
  * All times are monotonic unless noted. */
 #ifndef QUIPU_CLIENT_RUNTIME_RUNTIME_IMPL_H

@@ -1,4 +1,4 @@
-/* The application's encrypted values.
+/* The encrypted key-value pairs that an application stores through libquipu.
  *
  * A value is stored under a keyed hash of its key, so the database does not reveal the keys. Its
  * plaintext is the key, a NUL byte and the data. */

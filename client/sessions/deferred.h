@@ -1,4 +1,4 @@
-/* Envelopes that cannot be decrypted yet. */
+/* The received envelopes that the client's session manager cannot decrypt yet. */
 #ifndef QUIPU_CLIENT_SESSIONS_DEFERRED_H
 #define QUIPU_CLIENT_SESSIONS_DEFERRED_H
 

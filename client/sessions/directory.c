@@ -1,4 +1,4 @@
-/* JSON encoding and parsing for the key directory, key transparency and group endpoints. */
+/* The client's JSON codec for the key directory, key transparency and group endpoints. */
 #include "base/codec/base64.h"
 #include "base/codec/json_writer.h"
 #include "client/sessions/directory.h"

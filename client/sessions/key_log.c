@@ -1,4 +1,5 @@
-/* Stores the pinned tree head of each key log. driver/transparency.c verifies new ones. */
+/* Stores the tree head that this device has pinned for each key transparency log.
+ * driver/transparency.c verifies new ones. */
 #include "base/alloc.h"
 #include "client/sessions/key_log.h"
 #include "client/sessions/peers.h"
@@ -141,8 +142,9 @@ void key_log_attach_head(const struct session_manager *m, uint64_t to, struct co
 	memcpy(c->head_root, h->root, sizeof c->head_root);
 }
 
-/* The key log's mapping predates any slot move, but is the only one that a client knows. Until the
- * first log is pinned, everything counts as one shard. */
+/* Compares the shards that the IDs mapped to when the cluster was created. Resharding may have
+ * moved them since, but a client does not know the current mapping. Until the first log is pinned,
+ * everything counts as one shard. */
 bool key_log_same_shard(const struct session_manager *m, uint64_t a, uint64_t b)
 {
 	return !m->log->shards ||

@@ -1,4 +1,4 @@
-/* The pinned tree heads of the key transparency logs, one per shard. */
+/* The tree heads of the key transparency logs that a device has pinned, one per initial shard. */
 #ifndef QUIPU_CLIENT_SESSIONS_KEY_LOG_H
 #define QUIPU_CLIENT_SESSIONS_KEY_LOG_H
 

@@ -1,5 +1,5 @@
-/* Encrypts, writes and reads the rows of the key store. driver/row_repair.c explains the spare
- * copies. */
+/* Encrypts, writes and reads the rows of a device's key store. driver/row_repair.c explains the
+ * spare copies. */
 #include "base/assert.h"
 #include "client/sessions/manager_impl.h"
 

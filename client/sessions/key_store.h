@@ -1,4 +1,4 @@
-/* The tables of the key store, whose rows are encrypted one by one. */
+/* The tables of a device's key store, whose rows are encrypted one by one. */
 #ifndef QUIPU_CLIENT_SESSIONS_KEY_STORE_H
 #define QUIPU_CLIENT_SESSIONS_KEY_STORE_H
 

@@ -1,4 +1,4 @@
-/* Reports the records that cannot be decrypted or are invalid, and starts their recovery. */
+/* Reports the inbox records that a device cannot decrypt or decode, and starts their recovery. */
 #include "client/sessions/account_state.h"
 #include "client/sessions/group_table.h"
 #include "client/sessions/inbound.h"

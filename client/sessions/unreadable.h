@@ -1,4 +1,4 @@
-/* The outcomes of records that yield no content. */
+/* How the session manager reports inbox records that are undecryptable or invalid. */
 #ifndef QUIPU_CLIENT_SESSIONS_UNREADABLE_H
 #define QUIPU_CLIENT_SESSIONS_UNREADABLE_H
 

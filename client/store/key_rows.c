@@ -1,4 +1,4 @@
-/* A chained hash table that holds the key store's rows in memory. */
+/* A chained hash table that holds the rows of a device's key store in memory. */
 #include "client/store/key_rows.h"
 #include "base/alloc.h"
 #include "base/crypto/hash.h"

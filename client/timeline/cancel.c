@@ -1,4 +1,4 @@
-/* Cancels pending messages.
+/* Cancels the messages in a device's timeline that still wait to be sent.
  *
  * A message that was transmitted may already be on the server, and only the server can tell. Its
  * row therefore stays pending until the engine reports the outcome, but a text is hidden at once.

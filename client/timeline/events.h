@@ -1,4 +1,4 @@
-/* Message events and durable consumers. */
+/* Delivers the changes of a device's timeline to the application and its durable consumers. */
 #ifndef QUIPU_CLIENT_TIMELINE_EVENTS_H
 #define QUIPU_CLIENT_TIMELINE_EVENTS_H
 

@@ -1,4 +1,4 @@
-/* Erases disappearing messages. */
+/* Erases disappearing messages from a device's timeline when their timers expire. */
 #ifndef QUIPU_CLIENT_TIMELINE_EXPIRY_H
 #define QUIPU_CLIENT_TIMELINE_EXPIRY_H
 

@@ -1,4 +1,4 @@
-/* The hooks of the timeline module.
+/* The hooks of libquipu's timeline module, which keeps a device's messages.
  *
  * The module caches no rows. It finds its work through partial indexes that are empty when there
  * is none, so it needs no reloading after a handover or a rollback. */

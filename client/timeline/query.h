@@ -1,4 +1,4 @@
-/* Scans of the timeline in its order. */
+/* Scans the messages that a device stores, in timeline order. */
 #ifndef QUIPU_CLIENT_TIMELINE_QUERY_H
 #define QUIPU_CLIENT_TIMELINE_QUERY_H
 

@@ -1,5 +1,5 @@
-/* The calls that queue a message. They reject everything that a recipient could not decode, so
- * that a message is never reported as sent and then lost. */
+/* The libquipu calls that queue a message. They reject everything that a recipient could not
+ * decode, so that a message is never reported as sent and then lost. */
 #include "base/codec/utf8.h"
 #include "client/timeline/cancel.h"
 #include "client/timeline/exchange/queue.h"

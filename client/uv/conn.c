@@ -1,5 +1,5 @@
-/* Obtains a connection with CURLOPT_CONNECT_ONLY, then polls its socket and transfers data with
- * curl_easy_send() and curl_easy_recv(). */
+/* Obtains the native client's connection to a gateway with CURLOPT_CONNECT_ONLY, then polls its
+ * socket and transfers data with curl_easy_send() and curl_easy_recv(). */
 #include "client/uv/conn.h"
 #include "base/alloc.h"
 #include "client/uv/http_pool.h"

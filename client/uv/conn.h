@@ -1,5 +1,5 @@
-/* The byte stream under a WebSocket. libcurl establishes it, including any proxy tunnel and TLS,
- * and the engine then speaks HTTP/1.1 and WebSocket over it.
+/* The byte stream under the native client's WebSocket. libcurl establishes it, including any proxy
+ * tunnel and TLS, and the engine then speaks HTTP/1.1 and WebSocket over it.
  *
  * Callbacks run from the loop, never from within these functions, and may call any of them.
  * `closed` is always the last callback. */

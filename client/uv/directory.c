@@ -1,4 +1,4 @@
-/* Opens a device's directory.
+/* Opens or creates a device's directory for libquipu's native host.
  *
  * The files are created in the order profile.json, master.key, device.db, and each of them
  * atomically. A directory in which a crash interrupted that is completed by the next open, as is

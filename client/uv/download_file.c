@@ -1,4 +1,4 @@
-/* Writes the content of an attachment to a partial file, and renames that to a safe name. */
+/* Writes an attachment to a partial file for quipu_download(), and renames that to a safe name. */
 #include "client/uv/download_file.h"
 #include "base/alloc.h"
 #include "base/codec/hex.h"

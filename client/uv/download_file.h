@@ -1,4 +1,4 @@
-/* Saves the content of an attachment as a file.
+/* Saves a decrypted attachment as a file, for quipu_download() in libquipu's native host.
  *
  * It is written to DIR/quipu-OBJECT.part, and then renamed atomically to DIR/NAME, or to "NAME (2)"
  * and so on if that exists. These functions block on the disk. */

@@ -1,4 +1,4 @@
-/* Keeps one libcurl multi handle per libuv loop, and configures the transfers on it. */
+/* Keeps the native client's libcurl multi handle for each libuv loop, and configures transfers. */
 #include "client/uv/http_pool.h"
 #include "base/alloc.h"
 #include "base/os/curl_env.h"

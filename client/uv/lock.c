@@ -1,4 +1,4 @@
-/* Hands a device from one process to another.
+/* Hands a device from one process to another, with the file locks of libquipu's native host.
  *
  * A waiter first locks turn.lock, and keeps it until it has device.lock. The holder learns of the
  * waiter by probing turn.lock, so the request of a waiter that dies disappears with it. Processes

@@ -1,5 +1,6 @@
-/* Watches for a resume with a timerfd, which Linux cancels whenever the wall clock jumps relative
- * to the monotonic one (timerfd_create(2)), and for address changes with rtnetlink(7). */
+/* Detects when the native client's connections may be dead. Watches for a resume with a timerfd,
+ * which Linux cancels whenever the wall clock jumps relative to the monotonic one
+ * (timerfd_create(2)), and for address changes with rtnetlink(7). */
 #include "client/uv/network_watch.h"
 #include "base/alloc.h"
 

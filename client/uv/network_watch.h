@@ -1,6 +1,6 @@
-/* Reports the events after which established connections may be dead: the system has resumed from
- * suspend, or its network addresses have changed. Nothing is polled. An event that the kernel or a
- * sandbox does not provide is not reported. */
+/* Reports the events after which the native client's connections may be dead: the system has
+ * resumed from suspend, or its network addresses have changed. Nothing is polled. An event that the
+ * kernel or a sandbox does not provide is not reported. */
 #ifndef QUIPU_CLIENT_UV_NETWORK_WATCH_H
 #define QUIPU_CLIENT_UV_NETWORK_WATCH_H
 

@@ -1,4 +1,4 @@
-/* Loads, validates and updates profile.json. */
+/* Loads, validates and updates profile.json, the configuration of a native client's device. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/os/file.h"

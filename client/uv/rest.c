@@ -1,5 +1,5 @@
-/* Performs REST requests with libcurl. When an attempt completes, on_completed() follows a
- * redirect, signs a challenge, fails over, or completes the request.
+/* Performs the native client's REST requests with libcurl. When an attempt completes,
+ * on_completed() follows a redirect, signs a challenge, fails over, or completes the request.
  *
  * The callbacks of a stream run inside libcurl, where transfers cannot be added or removed. They
  * may nevertheless start and cancel requests, because both take effect in on_scheduled(). */

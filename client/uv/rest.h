@@ -1,6 +1,7 @@
-/* A REST client on a libuv loop. It runs one request at a time, and fails over to the next gateway
- * if there is no response. The caller interprets status codes and retries. All clients on a loop
- * share their connections and proxy settings (client/uv/http_pool.h).
+/* The REST client of libquipu's native host, on a libuv loop. It runs one request at a time, and
+ * fails over to the next gateway if there is no response. The caller interprets status codes and
+ * retries. All clients on a loop share their connections and proxy settings
+ * (client/uv/http_pool.h).
  *
  * A GET follows one redirect, typically to a CDN (docs/internals/media.md), without the access
  * token. If that fails, it is repeated at the gateway with ?direct=1, which disables the

@@ -1,5 +1,5 @@
-/* Runs the helper processes that sanitize an attachment. An image takes one run of quipu-image.
- * A video takes three steps:
+/* Runs the helper processes that sanitize an attachment for libquipu's native host. An image takes
+ * one run of quipu-image. A video takes three steps:
  *
  *  1. quipu-video copies the streams into a new file without metadata.
  *  2. quipu-video extracts the dimensions, the duration and one frame.

@@ -1,7 +1,7 @@
-/* Strips location, time and camera metadata from images and videos before they are encrypted,
- * and generates their thumbnails. Helper processes do the work (base/media/image_job.h,
- * base/media/video_job.h). A file that cannot be sanitized, for whatever reason, must not be
- * sent. */
+/* Strips location, time and camera metadata from images and videos before libquipu's native host
+ * encrypts them as attachments, and generates their thumbnails. Helper processes do the work
+ * (base/media/image_job.h, base/media/video_job.h). A file that cannot be sanitized, for whatever
+ * reason, must not be sent. */
 #ifndef QUIPU_CLIENT_UV_SANITIZE_H
 #define QUIPU_CLIENT_UV_SANITIZE_H
 

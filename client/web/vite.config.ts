@@ -1,3 +1,4 @@
+// The Vite configuration that builds the web app.
 import { readFileSync } from 'node:fs';
 import { defineConfig, type Plugin } from 'vite';
 import { about } from './plugins/about';

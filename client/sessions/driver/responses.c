@@ -1,4 +1,4 @@
-/* Handles the responses to the HTTP requests that requests.c makes.
+/* Handles the responses to the session manager's HTTP requests (requests.c).
  *
  * Failed requests are retried with exponential backoff. All are safe to repeat; a prekey claim
  * carries an idempotency key.

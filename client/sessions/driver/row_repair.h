@@ -1,4 +1,4 @@
-/* Loads the key store, and recovers from corrupt rows. */
+/* Loads a device's key store, and recovers from corrupt rows. */
 #ifndef QUIPU_CLIENT_SESSIONS_DRIVER_ROW_REPAIR_H
 #define QUIPU_CLIENT_SESSIONS_DRIVER_ROW_REPAIR_H
 

@@ -1,4 +1,4 @@
-/* Signs and submits a group's pending change. */
+/* Signs the group change that the user has requested, and submits it to the server. */
 #ifndef QUIPU_CLIENT_SESSIONS_GROUPS_CHANGE_H
 #define QUIPU_CLIENT_SESSIONS_GROUPS_CHANGE_H
 

@@ -1,4 +1,4 @@
-/* Loads, fetches and verifies a group's signed changes. */
+/* Loads, fetches and verifies a group's signed changes for the client's session manager. */
 #ifndef QUIPU_CLIENT_SESSIONS_GROUPS_HISTORY_H
 #define QUIPU_CLIENT_SESSIONS_GROUPS_HISTORY_H
 

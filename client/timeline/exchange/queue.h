@@ -1,4 +1,4 @@
-/* Outgoing messages, from their queuing to their outcome. */
+/* The outgoing messages of a device's timeline, from their queuing to their outcome. */
 #ifndef QUIPU_CLIENT_TIMELINE_EXCHANGE_QUEUE_H
 #define QUIPU_CLIENT_TIMELINE_EXCHANGE_QUEUE_H
 

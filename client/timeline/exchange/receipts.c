@@ -1,5 +1,5 @@
-/* Delivery and read receipts. Any process queues them in `due_receipts`, and the holder sends them
- * in batches, at most once per second.
+/* Delivery and read receipts. Any client process queues them in `due_receipts`, and the holder of
+ * the device lock sends them in batches, at most once per second.
  *
  * Receipts reveal when the user is active, so they are sent only to contacts, to accounts that the
  * user has written to, and to the members of trusted groups: those that this account created or

@@ -1,4 +1,4 @@
-/* Delivery and read receipts. */
+/* Sends delivery and read receipts, and applies received ones to a device's timeline. */
 #ifndef QUIPU_CLIENT_TIMELINE_EXCHANGE_RECEIPTS_H
 #define QUIPU_CLIENT_TIMELINE_EXCHANGE_RECEIPTS_H
 

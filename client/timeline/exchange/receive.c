@@ -1,4 +1,4 @@
-/* Stores the records of the inbox, in the transaction in which the engine consumes them. */
+/* Stores inbox records in the timeline, in the transaction in which the engine consumes them. */
 #include "base/minmax.h"
 #include "base/proto/message_class.h"
 #include "client/contacts/names.h"

@@ -1,4 +1,4 @@
-/* Stores received and imported messages, and gaps. */
+/* Stores received and imported messages, and gaps in the inbox, in a device's timeline. */
 #ifndef QUIPU_CLIENT_TIMELINE_EXCHANGE_RECEIVE_H
 #define QUIPU_CLIENT_TIMELINE_EXCHANGE_RECEIVE_H
 

@@ -1,4 +1,4 @@
-/* Requests undecryptable messages again. Only in the holder. */
+/* Requests undecryptable messages again. Only for the process that holds the device lock. */
 #ifndef QUIPU_CLIENT_TIMELINE_EXCHANGE_RESEND_H
 #define QUIPU_CLIENT_TIMELINE_EXCHANGE_RESEND_H
 

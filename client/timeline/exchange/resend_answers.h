@@ -1,4 +1,4 @@
-/* Serves other devices' requests for undecryptable messages. Only in the holder. */
+/* Serves other devices' requests for undecryptable messages. Requires the device lock. */
 #ifndef QUIPU_CLIENT_TIMELINE_EXCHANGE_RESEND_ANSWERS_H
 #define QUIPU_CLIENT_TIMELINE_EXCHANGE_RESEND_ANSWERS_H
 

@@ -1,4 +1,4 @@
-/* Decodes stored messages after an upgrade. */
+/* Decodes, after a client upgrade, the stored messages that the older version did not support. */
 #ifndef QUIPU_CLIENT_TIMELINE_EXCHANGE_UNSUPPORTED_H
 #define QUIPU_CLIENT_TIMELINE_EXCHANGE_UNSUPPORTED_H
 

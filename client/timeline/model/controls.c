@@ -1,4 +1,4 @@
-/* Edits, reactions and deletions.
+/* Applies control messages (edits, reactions and deletions) to a device's timeline.
  *
  * A control message is a row that names the key of its target. Edits and reactions never modify
  * the target: a reader looks up the latest of each in the order of the timeline. The result

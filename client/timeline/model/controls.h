@@ -1,4 +1,4 @@
-/* Applies edits, reactions and deletions to their targets. */
+/* Applies edits, reactions and deletions to their target messages in a device's timeline. */
 #ifndef QUIPU_CLIENT_TIMELINE_MODEL_CONTROLS_H
 #define QUIPU_CLIENT_TIMELINE_MODEL_CONTROLS_H
 

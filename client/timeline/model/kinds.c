@@ -1,4 +1,4 @@
-/* Looks up the properties of message kinds. See kinds.h. */
+/* Looks up how a device's timeline treats each kind of message. See kinds.h. */
 #include "client/timeline/model/kinds.h"
 
 /* Unlike an array, a switch fails to compile if a kind has no row. */

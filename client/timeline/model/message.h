@@ -1,4 +1,4 @@
-/* Describes rows to the application, as struct quipu_message. */
+/* Describes the rows of a device's timeline to the application, as struct quipu_message. */
 #ifndef QUIPU_CLIENT_TIMELINE_MODEL_MESSAGE_H
 #define QUIPU_CLIENT_TIMELINE_MODEL_MESSAGE_H
 

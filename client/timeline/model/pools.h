@@ -1,4 +1,4 @@
-/* Limits on the rows that other accounts cause. */
+/* Limits on the timeline rows that other accounts can make this device store. */
 #ifndef QUIPU_CLIENT_TIMELINE_MODEL_POOLS_H
 #define QUIPU_CLIENT_TIMELINE_MODEL_POOLS_H
 

@@ -1,4 +1,5 @@
-/* Updates of the stored resend requests and answers that any process can make. */
+/* Updates that any client process can make to the stored requests to resend undecryptable messages,
+ * and to the answers. */
 #ifndef QUIPU_CLIENT_TIMELINE_MODEL_RESEND_ROWS_H
 #define QUIPU_CLIENT_TIMELINE_MODEL_RESEND_ROWS_H
 

@@ -1,4 +1,4 @@
-/* Reads and writes message rows, and keeps the counts of their conversations. See rows.h. */
+/* Reads and writes a device's message rows, and the counts of their conversations. See rows.h. */
 #include "base/minmax.h"
 #include "client/sessions/account_state.h"
 #include "client/timeline/model/resend_rows.h"

@@ -1,3 +1,4 @@
+// The root component of the web app, and its three panes: chat list, conversation and details.
 import { useTranslation } from 'react-i18next';
 import { Banners } from './account/Banners';
 import { Gate } from './account/Gate';

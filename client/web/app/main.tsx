@@ -1,3 +1,4 @@
+// The entry point of the web app.
 import './trusted-types';
 import './ui/theme.css';
 import './ui/ui.css';

@@ -1,4 +1,4 @@
-/* The methods for the state, the account, its settings and its devices. */
+/* The web app's libquipu methods for the state, the account, its settings and its devices. */
 #include "client/web/bridge/method.h"
 
 #include <string.h>

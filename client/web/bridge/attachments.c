@@ -1,5 +1,5 @@
-/* The methods and events for attachments. The contents of files do not pass
- * through JSON: the worker names a source or a sink by a number, and the host moves the bytes. */
+/* The web app's methods and events for attachments. The contents of files do not pass through JSON:
+ * the worker names a source or a sink by a number, and the host moves the bytes. */
 #include "base/codec/base64.h"
 #include "base/codec/sniff.h"
 #include "client/attachments/media_type.h"

@@ -1,4 +1,4 @@
-/* Dispatches calls and events to the bridge's modules, and outputs their results. */
+/* Dispatches the web app's calls and libquipu's events to bridge modules, and outputs results. */
 #include "client/web/bridge/method.h"
 
 #include <string.h>

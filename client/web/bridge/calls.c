@@ -1,4 +1,4 @@
-/* The methods of calls. */
+/* The web app's libquipu methods for voice and video calls. */
 #include "client/quipu_calls.h"
 #include "client/web/bridge/method.h"
 

@@ -1,4 +1,4 @@
-/* The methods for contacts, safety numbers and groups. */
+/* The web app's libquipu methods for contacts, safety numbers and groups. */
 #include "client/e2ee/group/invitation.h"
 #include "client/web/bridge/method.h"
 

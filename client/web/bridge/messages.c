@@ -1,4 +1,4 @@
-/* The methods for messages, conversations and presence. */
+/* The web app's libquipu methods for messages, conversations and presence. */
 #include "client/web/bridge/method.h"
 
 #include <stdlib.h>

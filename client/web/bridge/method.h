@@ -1,5 +1,5 @@
-/* The interface for the files that implement the bridge's methods and events. Each file defines a
- * struct bridge_module, which is declared below and listed in bridge.c.
+/* The interface for the files that implement the web app's libquipu methods and events. Each file
+ * defines a struct bridge_module, which is declared below and listed in bridge.c.
  *
  *   static int block(struct bridge_call *c)
  *   {

@@ -1,4 +1,4 @@
-/* Validates the parameters of a call against their declaration, and converts them to C values. */
+/* Validates the JSON parameters of the web app's calls to libquipu, and converts them to C. */
 #include "base/codec/base64.h"
 #include "client/web/bridge/method.h"
 

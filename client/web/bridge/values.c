@@ -1,4 +1,5 @@
-/* The results that are not one value of libquipu, and so are not in client/api/json.h. */
+/* Builds the JSON that the web app needs beyond client/api/json.h: the device's status, the
+ * description of a contact or group, and results that are a single string or ID. */
 #include "client/contacts/contact_list.h"
 #include "client/contacts/group_info.h"
 #include "client/contacts/names.h"

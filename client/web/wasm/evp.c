@@ -1,4 +1,4 @@
-/* Implements include/openssl/evp.h with BearSSL's hashes and its constant-time AES. */
+/* Implements include/openssl/evp.h for the web app, with BearSSL's hashes and constant-time AES. */
 #include "base/alloc.h"
 
 #include <bearssl_block.h>

@@ -1,4 +1,4 @@
-// The primary device's side of linking.
+// The dialogs in which the user of the primary device links a new device to the account.
 import { ScanLine, ShieldAlert } from 'lucide-react';
 import { useState } from 'react';
 import type { Link } from '../engine/api';

@@ -1,4 +1,4 @@
-// The new device's side of linking.
+// The screen that links this browser to an existing account as a new device.
 import { MonitorSmartphone, QrCode as QrIcon, ScanLine, ShieldCheck } from 'lucide-react';
 import { useEffect, useRef, useState } from 'react';
 import type { Link } from '../engine/api';

@@ -1,3 +1,4 @@
+// Rewords the engine's errors for the registration and linking screens.
 import { EngineError } from '../engine/api';
 import { hasTranslation, t } from '../i18n';
 

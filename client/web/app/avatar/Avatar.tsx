@@ -1,3 +1,4 @@
+// The avatar of an account or a group, and the colour that identifies it.
 import { User, Users } from 'lucide-react';
 import type { CSSProperties } from 'react';
 import type { Id } from '../engine/api';

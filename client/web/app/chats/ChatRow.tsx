@@ -1,3 +1,4 @@
+// One conversation in the chat list or the search results, with its preview and unread count.
 import { Ban, BellOff, ChevronDown, Pin } from 'lucide-react';
 import { memo, useState } from 'react';
 import { Avatar } from '../avatar/Avatar';

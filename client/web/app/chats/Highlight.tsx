@@ -1,3 +1,4 @@
+// Highlights the search query in names and message excerpts.
 import { withoutBidiControls } from '../ui/text';
 
 const CONTEXT_CHARS = 24; // kept before the first match

@@ -1,3 +1,4 @@
+// The sidebar page that starts a chat from a contact, a phone number or an invite link.
 import { BookUser, Link, Phone, SearchX, Users } from 'lucide-react';
 import { useState } from 'react';
 import { t } from '../i18n';

@@ -1,3 +1,4 @@
+// The sidebar page that creates a group.
 import { Camera } from 'lucide-react';
 import { useState } from 'react';
 import type { Base64, Id } from '../engine/api';

@@ -1,4 +1,4 @@
-// The pages of the first pane, other than the settings.
+// The chat list and the other pages of the first pane, except the settings.
 import './chats.css';
 // prettier-ignore
 import {

@@ -1,3 +1,4 @@
+// The welcome text and drawing that appear beside the chat list.
 import { LockKeyhole } from 'lucide-react';
 import { t } from '../i18n';
 

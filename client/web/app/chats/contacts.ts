@@ -1,3 +1,4 @@
+// The dialog that adds or renames a contact.
 import type { Conversation, Id } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';

@@ -1,3 +1,4 @@
+// The searchable emoji picker, which emoji.tsx loads on first use.
 import { defaultEmojiDataResolver, EmojiPicker, type EmojiPickerListComponents } from 'frimousse';
 import { Search } from 'lucide-react';
 import { t } from '../i18n';

@@ -1,4 +1,4 @@
-// The keys of the fields in which a message is written.
+// Keyboard handling for the fields in which a message is written.
 import type { KeyboardEvent } from 'react';
 import { usePreferences } from '../preferences';
 

@@ -1,3 +1,4 @@
+// The details page of a one-to-one chat: the contact's names, common groups and actions.
 import { Ban, Pencil, UserMinus, UserPlus } from 'lucide-react';
 import { useEffect, useState } from 'react';
 import { Avatar } from '../avatar/Avatar';

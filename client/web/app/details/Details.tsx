@@ -1,4 +1,4 @@
-// The pages of the third pane.
+// The pages of the third pane, which shows the details of a contact or a group.
 import './details.css';
 import { Search } from 'lucide-react';
 import { useState } from 'react';

@@ -1,3 +1,4 @@
+// The details page of a group: its title, picture, members and rules.
 import { Camera, Image, Link, LogOut, Pencil, Trash2, UserPlus } from 'lucide-react';
 import { useState } from 'react';
 import { Avatar } from '../avatar/Avatar';

@@ -1,3 +1,4 @@
+// The dialog that creates, shows and revokes a group's invite link.
 import { Copy, Link2Off, RefreshCw } from 'lucide-react';
 import { useEffect, useState } from 'react';
 import { inviteLink } from '../chats/invite';

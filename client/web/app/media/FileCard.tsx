@@ -1,3 +1,4 @@
+// Shows an attachment as a file card in a message.
 import { ArrowDownToLine, FileText, RotateCw, X } from 'lucide-react';
 import type { Attachment } from '../engine/api';
 import { kindOf, safeName } from '../files/describe';

@@ -1,3 +1,4 @@
+// The gallery of attachments in the details of a conversation.
 import { useEffect, useState } from 'react';
 import type { Id, Page } from '../engine/api';
 import { engine, onEvent } from '../engine/client';

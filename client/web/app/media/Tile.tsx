@@ -1,3 +1,4 @@
+// The thumbnail of an attachment, in a message or in the gallery of shared media.
 import { ArrowDownToLine, ImageOff, Play } from 'lucide-react';
 import type { Attachment } from '../engine/api';
 import { kindOf, safeName } from '../files/describe';

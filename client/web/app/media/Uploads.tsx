@@ -1,3 +1,4 @@
+// Shows, in the timeline, the messages whose attachments are still being uploaded.
 import { RotateCw, X } from 'lucide-react';
 import type { Id, Upload } from '../engine/api';
 import { engine } from '../engine/client';

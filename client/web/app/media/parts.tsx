@@ -1,4 +1,4 @@
-// The small parts that bubbles, dialogs and the viewer share.
+// The small parts with which bubbles, dialogs and the viewer show attachments.
 import { decode, isBlurhashValid } from 'blurhash';
 import { useCallback, useEffect, useState } from 'react';
 import type { Attachment, Base64 } from '../engine/api';

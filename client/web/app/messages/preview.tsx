@@ -1,4 +1,5 @@
-// One-line summaries of messages, for the chat list, quotations and the notices of a timeline.
+// One-line summaries of messages, for the chat list, quotations and the notices of a timeline. Also
+// Ticks, the icon that shows the delivery state of an outgoing message.
 import {
   Check,
   CheckCheck,
@@ -23,6 +24,9 @@ import { MENTION, mentionsOf, withoutFormatting } from './text';
 
 const PREVIEW_CHARS = 200;
 const NAMED_TARGETS_MAX = 4;
+// The `value` of a role change is an enum quipu_role (client/quipu.h).
+const ROLE_ADMIN = 2;
+const ROLE_OWNER = 3;
 
 type NameOf = (id: Id) => string;
 
@@ -48,7 +52,7 @@ function describeChange({ action, value, targets }: GroupChange, message: Messag
       if (aboutMe) return t(`timeline.toYou.${action}`, values);
       return byAuthor(action, message, nameOf, values);
     case 'role': {
-      const role = value === 3 ? 'owner' : value === 2 ? 'admin' : 'member';
+      const role = value === ROLE_OWNER ? 'owner' : value === ROLE_ADMIN ? 'admin' : 'member';
       return t(`timeline.${aboutMe ? 'toYou' : 'role'}.${role}`, values);
     }
     case 'timer':

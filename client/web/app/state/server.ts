@@ -1,4 +1,4 @@
-// The response of GET /v1/server.
+// The server's description of itself (GET /v1/server), which needs no account.
 import { create } from 'zustand';
 
 export interface ServerInfo {

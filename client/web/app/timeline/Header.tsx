@@ -1,3 +1,4 @@
+// The bar above a conversation: its name, presence and actions.
 import { EllipsisVertical, Info, Search, Timer } from 'lucide-react';
 import { Avatar } from '../avatar/Avatar';
 import { CallButtons } from '../calls/entries';

@@ -1,3 +1,4 @@
+// The dialog that the "info" action of a message's menu opens.
 import { useEffect } from 'react';
 import { Avatar } from '../avatar/Avatar';
 import type { Message } from '../engine/api';

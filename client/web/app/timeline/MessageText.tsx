@@ -1,3 +1,4 @@
+// Renders the text of a message bubble, with links, mentions and formatting. Long text is folded.
 import { Fragment, memo, useState, type ReactNode } from 'react';
 import type { Id, Message } from '../engine/api';
 import { t } from '../i18n';

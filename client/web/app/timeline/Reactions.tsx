@@ -1,3 +1,4 @@
+// The emoji reactions to a message in the timeline, and the dialog that lists their authors.
 import { useEffect } from 'react';
 import { Avatar } from '../avatar/Avatar';
 import type { Message } from '../engine/api';

@@ -1,3 +1,4 @@
+// The pop-up menu of actions that the web app's screens share.
 import * as Dropdown from '@radix-ui/react-dropdown-menu';
 import type { LucideIcon } from 'lucide-react';
 import { useRef, type ReactElement } from 'react';

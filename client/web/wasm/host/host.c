@@ -1,4 +1,4 @@
-/* Runs the runtime in a worker: opens the device, forwards calls to the bridge, and drives the
+/* Runs libquipu in a web worker: opens the device, forwards calls to the bridge, and drives the
  * connection. The worker calls web_run() soon after any other export, and when its timer is due.
  *
  * The main thread holds a Web Lock for as long as the worker exists, so the host needs no device
