@@ -1,5 +1,6 @@
-/* A single-producer, single-consumer ring of buffers. Publishing swaps the private buffer with that
- * of a free slot, so the steady state neither copies nor allocates. */
+/* The queue between two event loops of the server: a single-producer, single-consumer ring of
+ * buffers. Publishing swaps the private buffer with that of a free slot, so the steady state
+ * neither copies nor allocates. */
 #include "base/alloc.h"
 #include "consensus/client/batch_queue.h"
 

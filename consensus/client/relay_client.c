@@ -1,4 +1,4 @@
-/* The end of a relay that runs on a loop without a node.
+/* The end of a relay (relay.h) through which an event loop without a node reaches the shards.
  *
  * A full request queue refuses new work. It still accepts one cancellation for each call or
  * subscription that it has accepted earlier. Updates of subscriptions must not be lost either, so

@@ -1,5 +1,5 @@
-/* The end of a relay that runs on the node's loop. It repeats each request on the node's shard
- * client, and queues whatever the callbacks receive.
+/* The node's end of a relay (relay.h), which serves the shard requests of another event loop. It
+ * repeats each request on the node's shard client, and queues whatever the callbacks receive.
  *
  * A subscription is held (paused) after HOLD_BYTES of records, or after any record while the queue
  * is full, until the client has consumed those records. One large inbox therefore cannot delay the

@@ -1,4 +1,4 @@
-/* Records what each connected worker has reported about itself. */
+/* Records what each connected worker (a quipud without the log role) has reported to this node. */
 #include "base/alloc.h"
 #include "base/server/metric.h"
 #include "consensus/cluster/feature.h"

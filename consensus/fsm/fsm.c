@@ -1,5 +1,5 @@
-/* Decodes batch entries, and dispatches commands and queries to the system handlers or to the
- * application. The records of one batch are appended to the store atomically. */
+/* Decodes a shard's committed Raft entries, and dispatches commands and queries to the system
+ * handlers or to the application. The records of one batch are appended to the store atomically. */
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/cluster/slot.h"

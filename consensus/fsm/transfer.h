@@ -1,4 +1,4 @@
-/* The replicated state of the source and the target of a move. Internal to consensus/. */
+/* The replicated state of the source and the target of a slot move. Internal to consensus/. */
 #ifndef QUIPU_CONSENSUS_FSM_TRANSFER_H
 #define QUIPU_CONSENSUS_FSM_TRANSFER_H
 

@@ -1,4 +1,4 @@
-/* The write path of a leader: admission, batching and results. See proposal.h. */
+/* The write path of a shard's leader: admission, batching and results. See proposal.h. */
 #include "base/alloc.h"
 #include "base/server/metric.h"
 #include "consensus/cluster/feature.h"

@@ -1,4 +1,4 @@
-/* The read path of a leader. See query.h. */
+/* The read path of a shard's leader: linearizable queries. See query.h. */
 #include "base/alloc.h"
 #include "base/server/logf.h"
 #include "consensus/leader/query.h"

@@ -1,5 +1,10 @@
-/* A subscription as its owner sees it: the parameters, and the callbacks through which a leader
- * delivers to it. The operations are in consensus/client/shard_client.h. */
+/* A subscription streams the records of one key from a shard's leader, for example an account's
+ * inbox to a gateway session. This header has the subscriber's parameters and callbacks. The
+ * operations are in consensus/client/shard_client.h.
+ *
+ * The policy (subscription.h) is the application's code on the leader that admits subscribers. A
+ * datagram is a small best-effort message that bypasses the log. A subscriber's flags are bits
+ * that it sets with shard_client_set_flags(), and that only the policy interprets. */
 #ifndef QUIPU_CONSENSUS_LEADER_SHARD_SUBSCRIPTION_H
 #define QUIPU_CONSENSUS_LEADER_SHARD_SUBSCRIPTION_H
 

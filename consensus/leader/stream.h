@@ -1,4 +1,4 @@
-/* A stream is the leader's end of a subscription.
+/* A stream is a shard leader's end of a subscription to the records of one key.
  *
  * subscription_client.c runs on the subscriber's node and subscription.c on the shard's leader. On
  * the same node they call each other. Otherwise they exchange these little-endian messages:

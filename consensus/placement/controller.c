@@ -42,7 +42,7 @@ bool controller_manages_placement(const struct node *n)
 {
 	const struct node_table *t = node_table_get(n);
 
-	return t->epoch && reconcile_needed(t);
+	return t->epoch && reconcile_membership_changed(t);
 }
 
 struct node_set controller_ineligible_nodes(const struct node *n)

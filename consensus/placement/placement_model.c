@@ -1,4 +1,4 @@
-/* Inspects and changes the model of a cluster on which the planner (placement.c) works. */
+/* Inspects and changes the cluster model on which replica placement is planned (placement.c). */
 #include "base/assert.h"
 #include "consensus/placement/placement.h"
 

@@ -16,7 +16,7 @@
 
 /* ---- Planner input ----------------------------------------------------------------------- */
 
-bool reconcile_needed(const struct node_table *table)
+bool reconcile_membership_changed(const struct node_table *table)
 {
 	unsigned id;
 
@@ -538,7 +538,7 @@ static void plan_and_execute(struct reconcile *r, uint64_t now_ms, const struct 
 {
 	struct placement_step removals[PLACEMENT_STEPS_MAX];
 	struct placement_limits limits;
-	bool managed = reconcile_needed(table), degraded = false;
+	bool managed = reconcile_membership_changed(table), degraded = false;
 	unsigned n = 0, i;
 	uint32_t s;
 
@@ -627,7 +627,7 @@ void reconcile_tick(struct reconcile *r, uint64_t now_ms, bool is_controller,
 		enter_idle(r, now_ms + RECONCILE_ACT_MS);
 		return;
 	}
-	if (!reconcile_needed(table))
+	if (!reconcile_membership_changed(table))
 		abandon_requests(r);
 	if (r->epoch != table->epoch && r->state == RECONCILE_IDLE) {
 		r->epoch = table->epoch;

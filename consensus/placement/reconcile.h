@@ -128,8 +128,8 @@ void reconcile_balance(struct reconcile *r, uint64_t now_ms);
 /* ---- Building blocks, also used for dry runs --------------------------------------------- */
 
 /* Returns false while the cluster consists of its bootstrap nodes, all active and on their
- * original disks. */
-bool reconcile_needed(const struct node_table *table);
+ * original disks. Placement is then fixed, and the controller only restores lost voters. */
+bool reconcile_membership_changed(const struct node_table *table);
 
 /* Returns the target number of voters per shard, given the configured value `replicas`. */
 unsigned reconcile_factor(const struct node_table *table, unsigned replicas);

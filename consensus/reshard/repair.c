@@ -1,6 +1,6 @@
 /* An unsafe recovery can rewind the source, the target and the metadata shard to different steps of
- * a move. The state of a shard proves that the other two had taken certain steps, so its leader
- * proposes those again. A shard that has not lost a step ignores the repetition. */
+ * a slot move. The state of a shard proves that the other two had taken certain steps, so its
+ * leader proposes those again. A shard that has not lost a step ignores the repetition. */
 #include "base/server/logf.h"
 #include "consensus/fsm/move_queue.h"
 #include "consensus/fsm/transfer.h"

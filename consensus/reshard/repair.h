@@ -1,5 +1,5 @@
-/* Repeats the steps of a shard's latest move that other shards lost in an unsafe recovery. This
- * module chooses the requests, and driver.c sends them. Internal to consensus/. */
+/* Repeats the steps of a shard's latest slot move that other shards lost in an unsafe recovery.
+ * This module chooses the requests, and driver.c sends them. Internal to consensus/. */
 #ifndef QUIPU_CONSENSUS_RESHARD_REPAIR_H
 #define QUIPU_CONSENSUS_RESHARD_REPAIR_H
 

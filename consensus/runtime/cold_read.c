@@ -1,4 +1,4 @@
-/* Resumes suspended readers in groups, each after one after_loads() barrier of the disk. */
+/* Resumes the log readers that wait for the disk, in groups: one per after_loads() barrier. */
 #include "base/alloc.h"
 #include "base/server/metric.h"
 #include "consensus/runtime/cold_read.h"

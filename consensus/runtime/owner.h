@@ -1,4 +1,4 @@
-/* The operations by which the files directly in consensus/ construct the runtime and report
+/* The operations by which the files directly in consensus/ construct a node's runtime and report
  * events to it. Subsystems do not use them. */
 #ifndef QUIPU_CONSENSUS_RUNTIME_OWNER_H
 #define QUIPU_CONSENSUS_RUNTIME_OWNER_H

@@ -1,4 +1,4 @@
-/* Caches and announces the leaders of shards. */
+/* Caches and announces the leaders of shards, so that every node can route requests to them. */
 #include "base/alloc.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/leader_cache.h"

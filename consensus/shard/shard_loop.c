@@ -1,4 +1,4 @@
-/* Builds, runs and completes the jobs of shard loops. See shard_loop.h. */
+/* Builds, runs and completes the jobs of shard loops, the threads that apply committed entries. */
 #include "base/alloc.h"
 #include "base/server/metric.h"
 #include "consensus/runtime/node_core.h"

@@ -1,4 +1,4 @@
-/* Runs each shard loop on a thread of its own. */
+/* Runs each shard loop, which applies committed Raft entries, on a thread of its own. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/list.h"

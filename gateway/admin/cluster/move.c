@@ -91,7 +91,7 @@ static bool require_managed_placement(struct admin_req *r)
 	if (!t->epoch)
 		admin_fail(r, "unavailable",
 			   "the cluster's node table has not been created yet; retry");
-	else if (!reconcile_needed(t))
+	else if (!reconcile_membership_changed(t))
 		admin_fail(r, "rejected",
 			   "cannot change placement: it is fixed while the cluster "
 			   "consists of its bootstrap nodes and all of them are active");
@@ -166,7 +166,7 @@ static void start_move(struct admin_req *r)
 	rv = reconcile_validate_move(&cluster, placement_mode(r), m.shard, m.from, m.to,
 				     admin_collect_step, &plan, &steps, &e);
 	free(cluster.shard);
-	if (!rv && m.dry_run && reconcile_needed(node_table_get(n))) {
+	if (!rv && m.dry_run && reconcile_membership_changed(node_table_get(n))) {
 		respond_with_plan(r, &plan, unknown);
 		return;
 	}

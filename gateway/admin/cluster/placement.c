@@ -168,7 +168,7 @@ static void respond_with_nodes(struct admin_req *r)
 	admin_set_uint(o, "epoch", t->epoch);
 	admin_set_uint(o, "factor", factor);
 	admin_set_uint(o, "at_risk", count_shards_at_risk(n, factor));
-	admin_set_bool(o, "managed", t->epoch && reconcile_needed(t));
+	admin_set_bool(o, "managed", t->epoch && reconcile_membership_changed(t));
 	admin_set_bool(o, "automatic", admin_placement_config(r->env)->automatic);
 	json_object_set_new(o, "nodes", list);
 	admin_ok(r, o);
@@ -558,7 +558,7 @@ static void respond_with_plan(struct admin_req *r)
 	}
 	steps.list = json_array();
 	unknown = admin_planner_input(r, t, up, &cluster);
-	if (t->epoch && reconcile_needed(t)) {
+	if (t->epoch && reconcile_membership_changed(t)) {
 		plan_lost_replicas(n, &cluster, &steps);
 		reconcile_dry_run(&cluster,
 				  admin_placement_config(r->env)->automatic ? RECONCILE_ALL :
