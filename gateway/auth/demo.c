@@ -1,4 +1,4 @@
-/* The key and the verification codes of the demo logins. */
+/* The key and the verification codes of the web app's demo logins (web.development). */
 #include "gateway/auth/demo.h"
 #include "base/alloc.h"
 #include "base/codec/hex.h"

@@ -1,6 +1,6 @@
-/* Sets up registration by phone number. Opens the configured SMS provider and loads the
- * registration key, the cluster-wide secret that protects phone numbers and verification codes
- * (verification_token.h). */
+/* Sets up the gateway for its routes that register and discover accounts by phone number. Opens the
+ * configured SMS provider and loads the registration key, the cluster-wide secret that protects
+ * phone numbers and verification codes (verification_token.h). */
 #include "base/server/conf.h"
 #include "base/server/key_files.h"
 #include "gateway/auth/registration.h"

@@ -1,4 +1,4 @@
-/* The key and the SMS provider for registration by phone number. */
+/* The gateway's key and SMS provider for registration by phone number. */
 #ifndef QUIPU_GATEWAY_AUTH_REGISTRATION_H
 #define QUIPU_GATEWAY_AUTH_REGISTRATION_H
 

@@ -1,4 +1,4 @@
-/* Looks up SMS providers by name. */
+/* Looks up, by name, the SMS provider through which the gateway sends verification codes. */
 #include "gateway/auth/sms.h"
 
 #include <string.h>

@@ -1,4 +1,4 @@
-/* The HTTP-based SMS providers: a generic JSON webhook, and Twilio
+/* The gateway's HTTP-based SMS providers for verification codes: a generic JSON webhook, and Twilio
  * (https://www.twilio.com/docs/messaging/api/message-resource). */
 #include "base/alloc.h"
 #include "base/codec/json_writer.h"

@@ -1,4 +1,4 @@
-/* The limit on connections for clients whose address a proxy reports. */
+/* The gateway's limit on HTTP connections for clients whose address a proxy reports. */
 #ifndef QUIPU_GATEWAY_HTTP_ADDRESS_H
 #define QUIPU_GATEWAY_HTTP_ADDRESS_H
 

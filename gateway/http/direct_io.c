@@ -1,5 +1,5 @@
-/* Transfers large bodies directly on the socket, bypassing libmicrohttpd. The library moves
- * data in small blocks, each of which costs a copy and a loop iteration.
+/* Transfers the gateway's large HTTP bodies directly on the socket, bypassing libmicrohttpd. The
+ * library moves data in small blocks, each of which costs a copy and a loop iteration.
  *
  * An upload starts as a streamed body (stream.c). Once the library has delivered all bytes that
  * it had buffered, the connection is suspended, and the handler reads the rest from the socket.

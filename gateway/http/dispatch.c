@@ -1,5 +1,5 @@
-/* Validates the header of a request, finds its route and verifies its access token. All of this
- * happens before the body is read. */
+/* Validates the header of an HTTP request to the gateway, finds its route and verifies its access
+ * token. All of this happens before the body is read. */
 #include "base/alloc.h"
 #include "base/server/metric.h"
 #include "gateway/http/address.h"

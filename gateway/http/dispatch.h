@@ -1,4 +1,4 @@
-/* The route tables, and the checks of a request that precede its body. */
+/* The gateway's HTTP route tables, and the checks of a request that precede its body. */
 #ifndef QUIPU_GATEWAY_HTTP_DISPATCH_H
 #define QUIPU_GATEWAY_HTTP_DISPATCH_H
 

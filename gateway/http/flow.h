@@ -1,4 +1,4 @@
-/* The progress of one request through its transport. This is one state machine, with a file for
+/* The progress of an HTTP request through its transport. This is one state machine, with a file for
  * each way of moving a body: buffered (request.c), streamed (stream.c) and direct (direct_io.c). */
 #ifndef QUIPU_GATEWAY_HTTP_FLOW_H
 #define QUIPU_GATEWAY_HTTP_FLOW_H

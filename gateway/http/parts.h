@@ -1,4 +1,4 @@
-/* The parts of an HTTP server. Each is private to the file that implements it. */
+/* The parts of the gateway's HTTP server. Each is private to the file that implements it. */
 #ifndef QUIPU_GATEWAY_HTTP_PARTS_H
 #define QUIPU_GATEWAY_HTTP_PARTS_H
 

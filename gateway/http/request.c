@@ -1,4 +1,4 @@
-/* The life cycle of connections and requests, whatever their transport (transport.h).
+/* The life cycle of the gateway's HTTP connections and requests, on any transport (transport.h).
  *
  * A request passes through these steps:
  *

@@ -1,4 +1,5 @@
-/* The server's side of a response's header. Handlers use http.h, and transports transport.h. */
+/* The gateway's internal access to HTTP response headers. Handlers use http.h, and transports use
+ * transport.h. */
 #ifndef QUIPU_GATEWAY_HTTP_RESPONSE_H
 #define QUIPU_GATEWAY_HTTP_RESPONSE_H
 

@@ -1,7 +1,7 @@
-/* The HTTP server. It runs libmicrohttpd (MHD) on the event loop, without threads, a listening
- * socket or TLS of its own, as the transport (transport.h) of the connections that have a socket.
- * After a WebSocket upgrade, the socket passes to the route's upgrade callback and MHD keeps no
- * state.
+/* The gateway's HTTP server. It runs libmicrohttpd (MHD) on the event loop, without threads, a
+ * listening socket or TLS of its own, as the transport (transport.h) of the connections that have a
+ * socket. After a WebSocket upgrade, the socket passes to the route's upgrade callback and MHD
+ * keeps no state.
  *
  * MHD has only an idle timeout, which a client can evade by sending one byte at a time. Each
  * connection therefore also has an absolute deadline. */

@@ -1,5 +1,5 @@
-/* The state, buffers and cleanup functions that handlers attach to a request. A request has only a
- * few of them, so they form one list. */
+/* The state, buffers and cleanup functions that the gateway's HTTP handlers attach to a request. A
+ * request has only a few of them, so they form one list. */
 #include "gateway/http/state.h"
 #include "base/alloc.h"
 #include "base/assert.h"

@@ -1,4 +1,4 @@
-/* Streams request and response bodies that are too large to buffer. A request has three states:
+/* Streams the gateway's HTTP bodies that are too large to buffer. A request has three states:
  *
  *   STREAM_HEADER    The handler decides whether to accept the body. Nothing is read meanwhile,
  *                    and "100 Continue" is not sent.

@@ -1,4 +1,4 @@
-/* The request handlers that apis.c lists, other than those of the group coordinator. */
+/* The Kafka request handlers that apis.c lists, other than those of the group coordinator. */
 #ifndef QUIPU_GATEWAY_KAFKA_HANDLERS_H
 #define QUIPU_GATEWAY_KAFKA_HANDLERS_H
 

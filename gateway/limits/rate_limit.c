@@ -1,4 +1,4 @@
-/* Stores the token buckets of all named rate limits in one set-associative table. */
+/* Stores the token buckets of all the gateway's named rate limits in one set-associative table. */
 #include "base/alloc.h"
 #include "base/crypto/hash.h"
 #include "base/minmax.h"

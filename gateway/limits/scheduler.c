@@ -1,4 +1,4 @@
-/* Implements fair scheduling of client input, and eviction when memory or connections run out. */
+/* Schedules the gateway's client input fairly, and evicts when memory or connections run out. */
 #include "base/alloc.h"
 #include "base/crypto/hash.h"
 #include "base/ipaddr.h"

@@ -1,4 +1,4 @@
-/* Stores per-key usage as token buckets in a set-associative table. */
+/* Stores the gateway's usage per account or auditor as token buckets in a set-associative table. */
 #include "base/alloc.h"
 #include "base/crypto/hash.h"
 #include "base/minmax.h"

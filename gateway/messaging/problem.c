@@ -1,4 +1,4 @@
-/* Maps the error results of shards to problem details. */
+/* Maps the error results of shards to the problem details (RFC 9457) that the gateway returns. */
 #include "gateway/messaging/problem.h"
 
 #include <string.h>

@@ -1,4 +1,4 @@
-/* Validates the fields of a `send` frame. */
+/* Validates the fields of a client's `send` frame before the gateway proposes it to a shard. */
 #include "base/proto/message_class.h"
 #include "base/proto/send_lane.h"
 #include "gateway/messaging/send_validation.h"

@@ -1,4 +1,4 @@
-/* Counts the file descriptors that clients occupy. */
+/* Counts the file descriptors that the gateway's clients occupy. */
 #include "base/assert.h"
 #include "base/server/metric.h"
 #include "gateway/net/io.h"

@@ -1,5 +1,5 @@
-/* Accepts client connections. SO_REUSEPORT is deliberately not set, so that startup fails if
- * another process is using the port. */
+/* Accepts the gateway's client connections. SO_REUSEPORT is deliberately not set, so that startup
+ * fails if another process is using the port. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/os/addr.h"

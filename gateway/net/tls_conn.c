@@ -1,4 +1,4 @@
-/* Encrypts and decrypts the traffic of an upgraded connection. */
+/* Encrypts and decrypts the TLS traffic of the gateway's WebSocket and Kafka connections. */
 #include "base/alloc.h"
 #include "base/err.h"
 #include "base/server/logf.h"

@@ -1,5 +1,5 @@
-/* TLS for a connection that was upgraded to WebSocket. Plaintext is encrypted into a shared
- * scratch buffer and written immediately. Only the bytes that the socket does not accept are
+/* TLS for a Kafka connection, or one that was upgraded to WebSocket. Plaintext is encrypted into a
+ * shared scratch buffer and written immediately. Only the bytes that the socket does not accept are
  * queued, so an idle connection holds no buffer. */
 #ifndef QUIPU_GATEWAY_NET_TLS_CONN_H
 #define QUIPU_GATEWAY_NET_TLS_CONN_H

@@ -1,5 +1,6 @@
-/* A survey is a batch of queries to all shards. For a cut or a health check, a second batch
- * follows to the shards that are behind. A cut ends with a check that no shard has been added. */
+/* Reads the state of the signed message log for the audit API and the admin commands. Such a survey
+ * is a batch of queries to all shards. For a cut or a health check, a second batch follows to the
+ * shards that are behind. A cut ends with a check that no shard has been added. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/minmax.h"

@@ -1,4 +1,4 @@
-/* Changes a consumer in all shards, in up to three phases: lock, change and unlock. */
+/* Changes a consumer of the log in all shards, in up to three phases: lock, change and unlock. */
 #include "gateway/routing/consumer_change.h"
 
 static const struct shard_batch_ops change_ops;

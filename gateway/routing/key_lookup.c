@@ -1,6 +1,7 @@
-/* A lookup takes one query while the account is in the shard of its key log. Otherwise the proof
- * and the list come from two shards, and belong together only if their epochs agree. If the log is
- * behind, the lookup waits until it advances and then reads the list again.
+/* The gateway's lookup of a device list and its key transparency proof takes one query while the
+ * account is in the shard of its key log. Otherwise the proof and the list come from two shards,
+ * and belong together only if their epochs agree. If the log is behind, the lookup waits until it
+ * advances and then reads the list again.
  *
  * It also queues the account for the relay (services/keys/keylog_relay.h). Normally the account is
  * queued already, but a restore can have lost that row. */

@@ -1,5 +1,5 @@
-/* Sends one request to each of several shards. The window keeps a single client from filling the
- * router, which also carries all messages. */
+/* Sends one gateway request to each of several shards. The window keeps a single client from
+ * filling the router, which also carries all messages. */
 #include "gateway/routing/shard_batch.h"
 
 static router_cb on_result;

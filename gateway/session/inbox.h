@@ -1,4 +1,5 @@
-/* The part of a session that delivers the device's inbox: welcome, deliver, recv and credit. */
+/* The part of a gateway session that delivers the device's inbox: welcome, deliver, recv and
+ * credit. */
 #ifndef QUIPU_GATEWAY_SESSION_INBOX_H
 #define QUIPU_GATEWAY_SESSION_INBOX_H
 

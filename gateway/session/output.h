@@ -1,4 +1,5 @@
-/* How the parts of a session send frames and errors, close the session and arm its timer. */
+/* How the parts of a gateway session send frames and errors, close the session and arm its
+ * timer. */
 #ifndef QUIPU_GATEWAY_SESSION_OUTPUT_H
 #define QUIPU_GATEWAY_SESSION_OUTPUT_H
 

@@ -1,4 +1,4 @@
-/* Ephemeral signals and presence, which bypass the log (services/chat/ephemeral.h).
+/* A gateway session's signals and presence, which bypass the log (services/chat/ephemeral.h).
  *
  * watch.c keeps track of the presence of other accounts.
  *

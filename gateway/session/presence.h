@@ -1,4 +1,4 @@
-/* The part of a session that handles ephemeral signals and the presence of its own device. */
+/* The part of a gateway session that handles ephemeral signals and its own device's presence. */
 #ifndef QUIPU_GATEWAY_SESSION_PRESENCE_H
 #define QUIPU_GATEWAY_SESSION_PRESENCE_H
 

@@ -1,4 +1,4 @@
-/* Processes a `send` frame, from validation to the ack.
+/* Processes a client's `send` frame in a gateway session, from validation to the ack.
  *
  * A direct message has up to two parts. Part 0 goes to the recipient's inbox. If the sender has
  * other devices, part 1 then puts a copy into the sender's inbox. Both parts carry the client's

@@ -1,4 +1,4 @@
-/* The part of a session that processes `send` frames. */
+/* The part of a gateway session that processes `send` frames. */
 #ifndef QUIPU_GATEWAY_SESSION_SEND_H
 #define QUIPU_GATEWAY_SESSION_SEND_H
 

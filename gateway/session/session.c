@@ -1,5 +1,5 @@
-/* The session state machine: authentication, frame dispatch, errors and timeouts.
- * session_tick() enforces all timeouts. */
+/* The state machine of a device's session with the gateway: authentication, frame dispatch, errors
+ * and timeouts. session_tick() enforces all timeouts. */
 #include "base/server/logf.h"
 #include "base/server/metric.h"
 #include "gateway/messaging/problem.h"

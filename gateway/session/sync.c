@@ -1,5 +1,5 @@
-/* Processes `sync` frames, which read one page of the inbox, forward from `cursor` or backward
- * from `before`. They do not move the session's cursor. */
+/* Processes a gateway session's `sync` frames, which read one page of the inbox, forward from
+ * `cursor` or backward from `before`. They do not move the session's cursor. */
 #include "gateway/messaging/message.h"
 #include "gateway/session/output.h"
 

@@ -1,4 +1,4 @@
-/* The part of a session that processes `sync` frames, which read pages of the inbox. */
+/* The part of a gateway session that processes `sync` frames, which read pages of the inbox. */
 #ifndef QUIPU_GATEWAY_SESSION_SYNC_H
 #define QUIPU_GATEWAY_SESSION_SYNC_H
 

@@ -1,4 +1,4 @@
-/* The watch list of a session: the accounts whose presence its client wants to receive
+/* The watch list of a gateway session: the accounts whose presence its client wants to receive
  * (docs/decisions/0054-pushed-presence.md).
  *
  * An event loop has one observer for each account that any of its sessions watches. An observer is

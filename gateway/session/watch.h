@@ -1,4 +1,4 @@
-/* The part of a session that reports the presence of other accounts. */
+/* The part of a gateway session that reports the presence of other accounts. */
 #ifndef QUIPU_GATEWAY_SESSION_WATCH_H
 #define QUIPU_GATEWAY_SESSION_WATCH_H
 

@@ -1,4 +1,4 @@
-/* Loads a build of the web app into memory. */
+/* Loads a build of the web app into memory, from which the gateway serves it. */
 #include "gateway/web/bundle.h"
 #include "base/alloc.h"
 #include "base/crypto/hash.h"

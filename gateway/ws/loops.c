@@ -1,4 +1,4 @@
-/* Starts, feeds and stops the gateway loops.
+/* Starts, feeds and stops the gateway loops, the threads that run WebSocket sessions.
  *
  * Besides its relay, each loop has a control queue from the main loop, which carries new
  * connections and rare commands. gateway.max_connections bounds that queue, because a connection

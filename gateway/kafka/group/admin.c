@@ -1,4 +1,4 @@
-/* ListGroups, DescribeGroups and DeleteGroups. An auditor sees only its own groups. */
+/* Kafka's ListGroups, DescribeGroups and DeleteGroups. An auditor sees only its own groups. */
 #include "base/alloc.h"
 #include "consensus/node.h"
 #include "gateway/kafka/group/coordinator.h"

@@ -1,4 +1,4 @@
-/* Keeps the groups that this node coordinates, and handles FindCoordinator.
+/* Keeps the Kafka consumer groups that this node coordinates, and handles FindCoordinator.
  *
  * The first request that needs a group loads it, by claiming a fencing token from the home shard.
  * The group stays loaded while this node leads that shard and the token is the latest. An

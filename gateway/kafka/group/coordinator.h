@@ -1,4 +1,4 @@
-/* Finds, loads and unloads the consumer groups that this node coordinates. */
+/* Finds, loads and unloads the Kafka consumer groups that this node coordinates. */
 #ifndef QUIPU_GATEWAY_KAFKA_GROUP_COORDINATOR_H
 #define QUIPU_GATEWAY_KAFKA_GROUP_COORDINATOR_H
 

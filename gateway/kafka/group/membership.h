@@ -1,4 +1,4 @@
-/* The members of one consumer group, and their rebalances. This state is only in memory. */
+/* The members of one Kafka consumer group, and their rebalances. This state is only in memory. */
 #ifndef QUIPU_GATEWAY_KAFKA_GROUP_MEMBERSHIP_H
 #define QUIPU_GATEWAY_KAFKA_GROUP_MEMBERSHIP_H
 

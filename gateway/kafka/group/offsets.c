@@ -1,6 +1,6 @@
-/* OffsetCommit and OffsetFetch. Each partition's offset is stored in that partition's shard, so
- * both send a request to every shard that they name. They read their list of partitions twice:
- * first to decode it, and later to respond in the same order. */
+/* Kafka's OffsetCommit and OffsetFetch. Each partition's offset is stored in that partition's
+ * shard, so both send a request to every shard that they name. They read their list of partitions
+ * twice: first to decode it, and later to respond in the same order. */
 #include "base/alloc.h"
 #include "consensus/node.h"
 #include "gateway/kafka/group/coordinator.h"
