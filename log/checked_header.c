@@ -1,4 +1,4 @@
-/* Writes and verifies the header and checksum of small metadata files. */
+/* Writes and verifies the header and checksum of a node's small metadata files and segments. */
 #include "log/checked_header.h"
 #include "base/crypto/hash.h"
 

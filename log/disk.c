@@ -1,4 +1,4 @@
-/* File operations that are composed from struct disk_ops. */
+/* The storage layer's file operations that are composed from struct disk_ops. */
 #include "log/disk.h"
 
 int disk_replace_file(struct disk *d, const char *name, const char *temporary, void *bytes,

@@ -1,4 +1,4 @@
-/* Implements struct disk with real files and a libuv loop.
+/* Implements struct disk, the storage layer's file system, with real files and a libuv loop.
  *
  * Each kind of work has its own thread, so that it never waits behind another kind. The writer
  * executes write_sync(), the helper runs background jobs, the flusher empties write-behind buffers,

@@ -1,4 +1,5 @@
-/* Reads, writes and repairs small files that are stored in two copies. */
+/* Reads, writes and repairs the small files, such as node.meta, that a node stores in two
+ * copies. */
 #include "log/mirrored_file.h"
 #include "base/assert.h"
 #include "base/bytes.h"

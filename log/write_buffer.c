@@ -1,4 +1,4 @@
-/* Double buffering: the appender fills one buffer while a flush writes the other. */
+/* The storage layer's write-behind: the appender fills one buffer while a flush writes another. */
 #include "log/write_buffer.h"
 #include "base/alloc.h"
 #include "base/buf.h"

@@ -1,4 +1,4 @@
-/* The journal's write path.
+/* The write path of the journal, the write-ahead log that all Raft groups of a node share.
  *
  * One commit batch is in flight at a time, and requests that arrive meanwhile form the next
  * one. A batch is a single vectored write followed by fdatasync. When it completes, the journal

@@ -1,4 +1,4 @@
-/* Recovers from faults in guarded code by jumping out of the signal handler. */
+/* Recovers from a crash of LMDB on a shard's corrupt state by jumping out of the signal handler. */
 #include "log/kv/fault_guard.h"
 
 #include <fcntl.h>

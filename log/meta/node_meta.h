@@ -1,5 +1,6 @@
 /* The file node.meta, which identifies the node and cluster that own a data directory. It is
- * mirrored in node.meta.2 (log/mirrored_file.h). The functions that take a disk block. */
+ * mirrored in node.meta.2 (log/mirrored_file.h). Functions with a `disk` parameter do blocking
+ * I/O. */
 #ifndef QUIPU_LOG_META_NODE_META_H
 #define QUIPU_LOG_META_NODE_META_H
 

@@ -1,4 +1,4 @@
-/* Encodes and decodes segment headers, footers and index files. */
+/* Encodes and decodes the headers, footers and indexes of segments, the files of a shard's log. */
 #include "log/segment/segment.h"
 #include "base/assert.h"
 #include "base/bytes.h"

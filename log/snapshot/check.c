@@ -1,4 +1,4 @@
-/* Verifies and imports a received snapshot.
+/* Verifies and imports a received snapshot of a shard.
  *
  * The segments are verified first: headers, frames, hash chain and Merkle roots. The rows are
  * then verified and loaded into a new state database. Finally, the resulting hashes and the

@@ -1,4 +1,4 @@
-/* CLOCK eviction, on a list whose head is the position of the hand. */
+/* CLOCK eviction for the caches of shard stores. The list's head is the position of the hand. */
 #include "log/store/cache.h"
 
 #define SECOND_CHANCES_MAX 64 /* per eviction, which bounds the pause if all items are in use */

@@ -1,5 +1,5 @@
-/* The memory budgets that all stores of an event loop share. Busy shards take the space of idle
- * ones, so the total does not depend on the number of shards.
+/* The memory budgets that all shard stores of an event loop share. Busy shards take the space of
+ * idle ones, so the total does not depend on the number of shards.
  *
  * Each cache evicts with the CLOCK algorithm. One thread at a time may use these stores. */
 #ifndef QUIPU_LOG_STORE_CACHE_H

@@ -1,4 +1,4 @@
-/* Makes the state of a store durable.
+/* Writes a checkpoint, which makes the rows and segments of a shard's store durable.
  *
  * The event loop copies the dirty rows. The helper thread then syncs the segment files, commits
  * the rows together with the applied index in one transaction, and deletes obsolete files. */

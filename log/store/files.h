@@ -1,5 +1,5 @@
-/* The files of a store, for code that reads them directly on the helper thread: scrubbing and
- * snapshots. */
+/* The files of a shard's store, for code that reads them directly on the helper thread: scrubbing
+ * and snapshots. */
 #ifndef QUIPU_LOG_STORE_FILES_H
 #define QUIPU_LOG_STORE_FILES_H
 

@@ -1,4 +1,4 @@
-/* Caches decoded frames, both those that were read and those that were just appended. */
+/* Caches the decoded frames of a shard's log, whether they were read or just appended. */
 #include "base/alloc.h"
 #include "base/server/metric.h"
 #include "log/store/frame_cache.h"

@@ -1,4 +1,4 @@
-/* Reads the frames of a store through a cache. Private to log/store/. */
+/* Reads the frames of a shard's log through a cache. Private to log/store/. */
 #ifndef QUIPU_LOG_STORE_FRAME_CACHE_H
 #define QUIPU_LOG_STORE_FRAME_CACHE_H
 

@@ -1,4 +1,4 @@
-/* Encodes and decodes the metadata row of a store. */
+/* Encodes and decodes the metadata row that each checkpoint of a shard's store writes. */
 #include "log/store/meta_row.h"
 
 #include <string.h>

@@ -1,4 +1,4 @@
-/* The metadata row, which each checkpoint writes. It describes the end of the log at that time. */
+/* The metadata row of a shard's store, in which each checkpoint describes the end of the log. */
 #ifndef QUIPU_LOG_STORE_META_ROW_H
 #define QUIPU_LOG_STORE_META_ROW_H
 

@@ -1,5 +1,5 @@
-/* Reads records by offset, or by key in either direction. Each frame comes from the cache of
- * decoded frames or from a single pread(). */
+/* Reads a shard's records by offset, or by key in either direction. Each frame comes from the cache
+ * of decoded frames or from a single pread(). */
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/minmax.h"

@@ -1,4 +1,4 @@
-/* Deletes data from a store, by trimming the start of the log and by compacting segments.
+/* Deletes data from a shard, by trimming the start of the log and by compacting segments.
  *
  * The trim offset is the offset of the first retained record. A later record is dead if it no
  * longer needs to be retained, and compaction deletes its payload. The trim offset and the bitmaps

@@ -1,4 +1,4 @@
-/* The write-back cache of state rows.
+/* The write-back cache of the key-value rows in which a shard's state machine keeps its state.
  *
  * Rows are modified in place and added to a dirty list. A checkpoint copies the dirty rows into
  * a buffer on the event loop, and pins them in the cache until the key-value store has them. */

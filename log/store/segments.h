@@ -1,4 +1,4 @@
-/* The list of a store's segments, and their files. Private to log/store/. */
+/* The list of a shard's segments, and their files. Private to log/store/. */
 #ifndef QUIPU_LOG_STORE_SEGMENTS_H
 #define QUIPU_LOG_STORE_SEGMENTS_H
 
