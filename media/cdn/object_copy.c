@@ -1,4 +1,4 @@
-/* Copies an object between two stores. If the source can provide a local file, that file is
+/* Copies a media object to the CDN origin. If the source can provide a local file, that file is
  * passed to the destination's PUT. Otherwise the object is first downloaded into the staging
  * directory, in the same way as a client's upload (media/transfer/upload.h). */
 #include "media/cdn/object_copy.h"

@@ -1,4 +1,5 @@
-/* Copies an object between two media stores, or deletes it from the destination. */
+/* Copies an object from the media store to the origin store from which a CDN serves it, or deletes
+ * it there. The consumer that keeps the origin up to date (origin.c) runs one for each job. */
 #ifndef QUIPU_MEDIA_CDN_OBJECT_COPY_H
 #define QUIPU_MEDIA_CDN_OBJECT_COPY_H
 

@@ -1,4 +1,4 @@
-/* Parses a single byte range of an HTTP Range header. */
+/* Parses a single byte range of the HTTP Range header of a media download. */
 #include "base/decimal.h"
 #include "media/transfer/range.h"
 

@@ -1,4 +1,4 @@
-/* Evaluates the HTTP Range header (RFC 9110, section 14). */
+/* Evaluates the HTTP Range header (RFC 9110, section 14) of a media download. */
 #ifndef QUIPU_MEDIA_TRANSFER_RANGE_H
 #define QUIPU_MEDIA_TRANSFER_RANGE_H
 

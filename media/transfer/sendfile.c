@@ -1,5 +1,5 @@
-/* Runs sendfile(2) on an I/O worker. A job that is freed while the worker runs is released by
- * its completion callback. */
+/* Runs sendfile(2) for a media download on an I/O worker. A job that is freed while the worker runs
+ * is released by its completion callback. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "media/transfer/sendfile.h"

@@ -1,5 +1,5 @@
-/* Sends a file to a socket with sendfile(2). The call runs on an I/O worker, so a slow disk
- * does not block the event loop. */
+/* Sends a media download to a socket with sendfile(2). The call runs on an I/O worker, so a slow
+ * disk does not block the event loop. */
 #ifndef QUIPU_MEDIA_TRANSFER_SENDFILE_H
 #define QUIPU_MEDIA_TRANSFER_SENDFILE_H
 

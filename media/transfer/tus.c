@@ -1,4 +1,4 @@
-/* Parses the header values of the tus resumable upload protocol. */
+/* Parses the header values of the tus resumable upload protocol for the media service. */
 #include "base/codec/base64.h"
 #include "base/codec/hex.h"
 #include "base/decimal.h"

@@ -1,4 +1,4 @@
-/* Writes an upload to its staging file. One operation runs at a time on the upload's I/O
+/* Writes a media upload to its staging file. One operation runs at a time on the upload's I/O
  * worker, and incoming data is buffered meanwhile.
  *
  * The file's length is the resume offset, so after a power loss it must not include unwritten
