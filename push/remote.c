@@ -1,4 +1,4 @@
-/* Both ends of the protocol in remote.h. */
+/* Both ends of the protocol that carries notifications from leaders to push workers (remote.h). */
 #include "base/alloc.h"
 #include "base/map.h"
 #include "base/server/metric.h"

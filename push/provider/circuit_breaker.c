@@ -1,4 +1,4 @@
-/* State transitions of the circuit breaker. See circuit_breaker.h. */
+/* State transitions of the circuit breaker that suspends requests to a failing push server. */
 #include "base/backoff.h"
 #include "push/provider/circuit_breaker.h"
 

@@ -1,4 +1,4 @@
-/* A circuit breaker that suspends requests to a failing server so that it can recover.
+/* A circuit breaker that suspends requests to a failing push server so that it can recover.
  *
  *   closed     Requests pass. BREAKER_FAILURES consecutive failures open the breaker.
  *   open       Requests are deferred until the backoff ends.

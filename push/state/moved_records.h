@@ -1,4 +1,4 @@
-/* Records that were moved to this shard before their former shard had notified the devices.
+/* Records that moved to this shard before their former shard had sent their push notifications.
  *
  * The consumer skips moved records in the log, because they arrive before the shard owns their
  * accounts, and most of them were handled long ago. Each of the others gets a T_PUSH_MOVED row. The
