@@ -1,4 +1,4 @@
-/* Encodes and decodes commands, and the result of a send.
+/* Encodes and decodes the commands of a shard's services, and the result of a send.
  *
  * A send is the byte CMD_SEND and these fields ("lv" is a varint length and that many bytes):
  *

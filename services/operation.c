@@ -1,4 +1,4 @@
-/* The sender's side of an operation: encodes the request, and decodes the response. */
+/* The sender's side of a shard command or query: encodes the request, and decodes the response. */
 #include "services/operation.h"
 
 #define TABLE "services/operation.tbl"

@@ -1,4 +1,4 @@
-/* Runs the hooks of the services. */
+/* Runs the hooks by which the services of a shard's state machine react to each other's changes. */
 #include "services/service.h"
 
 void services_record_appended(struct fsm *m, uint32_t account_flags, uint64_t offset)

@@ -1,4 +1,4 @@
-/* The interface of a service: a table of operations, and hooks.
+/* The interface of a service, one part of a shard's state machine: its operations and hooks.
  *
  * services/dispatch/ combines the services into a state machine. Hooks let a
  * service react to account and inbox changes, so the account and chat code does not depend on it.

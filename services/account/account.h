@@ -1,4 +1,4 @@
-/* The operations on accounts, their devices and their inboxes. */
+/* A shard's commands and queries for accounts, their devices and their inboxes. */
 #ifndef QUIPU_SERVICES_ACCOUNT_ACCOUNT_H
 #define QUIPU_SERVICES_ACCOUNT_ACCOUNT_H
 

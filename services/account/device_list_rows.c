@@ -1,4 +1,4 @@
-/* Finds the rows of an account's signed device lists. */
+/* Finds the rows of an account's signed device lists in its shard's state. */
 #include "services/account/device_list_rows.h"
 #include "base/codec/big_endian.h"
 #include "services/account/account_fsm.h"

@@ -1,4 +1,4 @@
-/* Tracks the records that await fan-out in one row per shard. */
+/* Tracks, in one row per shard, the records that group fan-out has yet to deliver. */
 #include "services/account/fanout_queue.h"
 #include "base/proto/message_class.h"
 #include "services/events.h"

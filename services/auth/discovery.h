@@ -1,4 +1,4 @@
-/* The directory of discoverable phone numbers. */
+/* The shards' directory of phone number tags, in which contact discovery finds accounts. */
 #ifndef QUIPU_SERVICES_AUTH_DISCOVERY_H
 #define QUIPU_SERVICES_AUTH_DISCOVERY_H
 

@@ -1,4 +1,4 @@
-/* The expiry of link requests, which verifications share. */
+/* Expires a shard's device link requests. Phone number verifications use the same mechanism. */
 #ifndef QUIPU_SERVICES_AUTH_LINK_REQUEST_H
 #define QUIPU_SERVICES_AUTH_LINK_REQUEST_H
 

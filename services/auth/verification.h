@@ -1,4 +1,4 @@
-/* The checks that limit the guessing of codes and PINs. */
+/* The checks by which a shard limits the guessing of SMS codes and registration lock PINs. */
 #ifndef QUIPU_SERVICES_AUTH_VERIFICATION_H
 #define QUIPU_SERVICES_AUTH_VERIFICATION_H
 

@@ -1,4 +1,5 @@
-/* Stores the dedupe sets and the saved acknowledgements, and moves the sets between shards. */
+/* Stores the dedupe sets and saved acknowledgements by which a shard recognizes a retried send, and
+ * moves the sets between shards. */
 #include "services/chat/dedupe.h"
 #include "base/codec/big_endian.h"
 #include "base/minmax.h"

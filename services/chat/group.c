@@ -1,4 +1,4 @@
-/* The headers of a group message's copies. */
+/* The headers of the copies of a group message that fan-out appends to the members' inboxes. */
 #include "services/chat/group.h"
 
 #define NO_KEYS 255 /* takes the place of the number of per-device keys */

@@ -1,6 +1,7 @@
 /* The replicated state of group fan-out (group.h). The source shard tracks the range of records
- * that still have to be copied. The destination shard appends the copies to inboxes and
- * discards duplicates (fanin.c). */
+ * that still have to be copied. The destination shard appends the copies to inboxes and discards
+ * duplicates (fanin.c). Fan-out also carries notices, which inform an account's groups that its
+ * devices changed, or that it was re-registered or erased. */
 #include "services/chat/group_copy.h"
 #include "base/proto/group_change.h"
 #include "base/proto/message_class.h"
@@ -24,7 +25,8 @@ static bool read_time(void *time_ms, const struct record *rec)
 	return false;
 }
 
-/* After a move, the target's fan-out waits for this shard's backlog, so that must be short. */
+/* After a slot move, fan-out in the target shard waits until this shard has delivered its backlog.
+ * The move may therefore freeze the slots only if that backlog is at most lag_ms old. */
 bool chat_fanout_keeps_up(struct fsm *m, uint64_t lag_ms)
 {
 	uint64_t committed, end, oldest_ms = 0;

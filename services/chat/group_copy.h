@@ -1,4 +1,4 @@
-/* What a slot move needs to know about fan-out. */
+/* The checks by which a slot move waits for the source shard's backlog of group fan-out. */
 #ifndef QUIPU_SERVICES_CHAT_GROUP_COPY_H
 #define QUIPU_SERVICES_CHAT_GROUP_COPY_H
 

@@ -1,4 +1,4 @@
-/* A group's row, and its part in sends and notices. */
+/* A chat group's row in its shard, and the handling of its members' sends and account changes. */
 #ifndef QUIPU_SERVICES_CHAT_GROUP_FSM_H
 #define QUIPU_SERVICES_CHAT_GROUP_FSM_H
 

@@ -1,4 +1,4 @@
-/* The retention rules for messages.
+/* The rules by which a shard decides which message records it may delete.
  *
  * The consensus layer scans, trims and compacts segments (consensus/retention/retention.h). It
  * calls chat_retention to classify each record, and to save the acknowledgements that retried

@@ -1,4 +1,4 @@
-/* The retention rules for messages. */
+/* The rules by which a shard decides which message records it may delete. */
 #ifndef QUIPU_SERVICES_CHAT_RETENTION_H
 #define QUIPU_SERVICES_CHAT_RETENTION_H
 

@@ -1,5 +1,6 @@
-/* Applies a send: deduplicates it, checks its order, timestamp and limits, and appends its
- * record. Clients depend on the order of the checks (docs/reference/protocol.md).
+/* Applies a send in a shard's state machine: deduplicates it, checks its order, timestamp and
+ * limits, and appends its record. Clients depend on the order of the checks
+ * (docs/reference/protocol.md).
  *
  * Each lane of a sending device (base/proto/send_lane.h) has a dedupe set, which maps its recent
  * sequence numbers to record offsets. A retry therefore receives the original acknowledgement.

@@ -1,4 +1,4 @@
-/* Applies sends. */
+/* Applies the command that sends a message (CMD_SEND) in a shard's state machine. */
 #ifndef QUIPU_SERVICES_CHAT_SEND_H
 #define QUIPU_SERVICES_CHAT_SEND_H
 

@@ -1,4 +1,4 @@
-/* The profile and the state of an account, which its devices encrypt. */
+/* A shard's copy of the profile and the state of an account, which its devices encrypt. */
 #ifndef QUIPU_SERVICES_CONTACT_ENCRYPTED_STATE_H
 #define QUIPU_SERVICES_CONTACT_ENCRYPTED_STATE_H
 

@@ -1,4 +1,4 @@
-/* Finds the rule by which each table moves, and passes the events of a move to the services. */
+/* Finds the rule by which each table follows a slot move, and passes its events to the services. */
 #include "services/account/account_fsm.h"
 #include "services/account/quota_fsm.h"
 #include "services/chat/dedupe.h"

@@ -1,4 +1,4 @@
-/* Checks sends against signed device lists. */
+/* Checks, in a shard, that a message is encrypted for the recipient's signed device list. */
 #ifndef QUIPU_SERVICES_KEYS_DEVICE_LIST_H
 #define QUIPU_SERVICES_KEYS_DEVICE_LIST_H
 

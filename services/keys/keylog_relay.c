@@ -1,4 +1,4 @@
-/* The consumer of T_KEYLOG_QUEUE.
+/* The consumer of T_KEYLOG_QUEUE: adds moved accounts' device lists to the key transparency log.
  *
  * For each queued account, the relay reads the epoch in the key log, fetches the next list from the
  * account's current shard, and appends its hash, until the log has reached the queued epoch. The

@@ -1,4 +1,4 @@
-/* The rows of prekeys.
+/* The rows in which a shard stores the prekeys that devices have published.
  *
  * A device has two pools of one-time prekeys: elliptic-curve and KEM. A pool is a queue whose
  * positions only increase. Consecutive keys share a row, which is deleted once no retried claim
