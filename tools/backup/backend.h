@@ -1,5 +1,5 @@
-/* The storage that holds the files of a backup: a directory, or a prefix in an S3 bucket. Both
- * have the same layout. Only store.c uses this interface.
+/* The storage that holds the files of a cluster backup: a directory, or a prefix in an S3 bucket.
+ * Both have the same layout. Only store.c uses this interface.
  *
  * All operations block, and return 0 or an error code. Paths are relative to the backup. */
 #ifndef QUIPU_TOOLS_BACKUP_BACKEND_H

@@ -1,4 +1,4 @@
-/* Keeps the files of a backup in a directory. A file is written as PATH.part and then renamed. */
+/* Keeps a cluster backup in a directory. A file is written as PATH.part and then renamed. */
 #include "base/alloc.h"
 #include "base/os/file.h"
 #include "tools/backup/backend.h"

@@ -1,4 +1,4 @@
-/* Keeps the files of a backup as objects in an S3 bucket.
+/* Keeps the files of a cluster backup as objects in an S3 bucket.
  *
  * S3 has no lock that ends with its holder, and not every service has conditional writes. The
  * writer that started last therefore wins: each writer stores a random token in the object

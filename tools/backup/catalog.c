@@ -1,4 +1,4 @@
-/* Names the files of a backup, and parses and validates its catalog. */
+/* Names the files of a cluster backup, and parses and validates its catalog. */
 #include "base/codec/big_endian.h"
 #include "base/codec/hex.h"
 #include "base/crypto/hash.h"

@@ -1,4 +1,4 @@
-/* Feeds a file to the snapshot verifier, and compares the history of two snapshots (check.h).
+/* Feeds a cluster backup's files to the snapshot verifier, and compares histories (check.h).
  *
  * The cluster ID is a hash of the cluster's name, so only the log identifies a history. The rows of
  * a snapshot hold the hashes of its Merkle tree, even for deleted records, and must yield the root

@@ -1,4 +1,4 @@
-/* Splits a file of a backup into chunks, and encrypts or decrypts them. cipher.h has the format. */
+/* Encrypts and decrypts the files of a cluster backup in chunks. cipher.h has the format. */
 #include "base/assert.h"
 #include "base/crypto/secret.h"
 #include "tools/backup/cipher.h"

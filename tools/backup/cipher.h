@@ -1,4 +1,4 @@
-/* Authenticated encryption of the files of a backup (docs/reference/disk-format.md), with
+/* Authenticated encryption of the files of a cluster backup (docs/reference/disk-format.md), with
  * libsodium's crypto_secretstream_xchacha20poly1305.
  *
  *   file   "QUIPUBE1" | key ID (16) | stream header (24) | full chunk... | final chunk

@@ -1,5 +1,6 @@
-/* Adds hashing, encryption and the update protocol (store.h) to a backend (backend.h). Files are
- * streamed in blocks; only the catalog and the manifests are held in memory. */
+/* Adds hashing, encryption and the update protocol (store.h) to the storage of a cluster backup
+ * (backend.h). Files are streamed in blocks; only the catalog and the manifests are held in
+ * memory. */
 #include "base/alloc.h"
 #include "base/codec/hex.h"
 #include "base/crypto/hash.h"

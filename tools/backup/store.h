@@ -1,5 +1,5 @@
-/* Reads, verifies and updates a backup in a directory or an S3 bucket, with optional encryption.
- * Callers see only plaintext.
+/* Reads, verifies and updates a cluster backup in a directory or an S3 bucket, with optional
+ * encryption. Callers see only plaintext.
  *
  * An update never changes an intact file of the previous backup. It adds the new files, replaces
  * the catalog atomically, and only then deletes the files that are no longer listed. It can

@@ -1,4 +1,4 @@
-/* The command-line parser.
+/* The command-line parser that Quipu's programs share.
  *
  * Options may precede the command that gives them their meaning, so parsing has two steps:
  * collect the options with getopt_long(3) while looking up the command in the other words, and

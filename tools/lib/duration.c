@@ -1,4 +1,4 @@
-/* Parses and formats durations. */
+/* Parses and formats the durations of the command-line tools, such as "30s" and "2w". */
 #include "tools/lib/duration.h"
 #include "tools/lib/cli.h"
 

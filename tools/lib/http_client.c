@@ -1,4 +1,4 @@
-/* Runs one request of base/os/fetch.h at a time, and turns its outcome into an error code. */
+/* The tools' blocking HTTP client: runs one request of base/os/fetch.h at a time. */
 #include "tools/lib/http_client.h"
 
 #include "base/alloc.h"

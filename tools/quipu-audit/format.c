@@ -1,5 +1,6 @@
-/* Formats records. Messages take a path without printf() or allocation, because formatting would
- * otherwise cost more than verifying. System records are rare, and have no such constraint. */
+/* Formats verified log records for the output of `quipu-audit replay`. Messages take a path without
+ * printf() or allocation, because formatting would otherwise cost more than verifying. System
+ * records are rare, and have no such constraint. */
 #include "base/codec/base64.h"
 #include "base/codec/hex.h"
 #include "base/minmax.h"

@@ -1,4 +1,5 @@
-/* Opens the source and the files that the command line names, and reports failures. */
+/* Opens the log source and the files that quipu-audit's command line names, and reports
+ * failures. */
 #include "tools/quipu-audit/tool.h"
 #include "base/codec/hex.h"
 #include "base/crypto/tls.h"

@@ -1,4 +1,4 @@
-/* Detects changes to certificate and key files by polling their metadata. */
+/* Detects changes to quipud's certificate and key files by polling their metadata. */
 #include "base/crypto/hash.h"
 #include "base/server/key_files.h"
 #include "media/s3/config.h"

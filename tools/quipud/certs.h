@@ -1,4 +1,4 @@
-/* Detects changes to the configured certificate and key files. */
+/* Detects changes to quipud's configured certificate and key files. */
 #ifndef QUIPU_TOOLS_QUIPUD_CERTS_H
 #define QUIPU_TOOLS_QUIPUD_CERTS_H
 

@@ -1,5 +1,5 @@
-/* Computes gauges when metrics are read. Only the leader of a shard reports the state of that
- * shard, so a sum over all nodes counts each shard once. */
+/* Computes quipud's gauges when metrics are read. Only the leader of a shard reports the state of
+ * that shard, so a sum over all nodes counts each shard once. */
 #include "base/minmax.h"
 #include "base/server/metric.h"
 #include "base/server/process_metrics.h"

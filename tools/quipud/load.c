@@ -1,4 +1,4 @@
-/* Computes a worker's load from the change in its metrics. */
+/* Computes a worker's load, which `quipuctl top` shows, from the change in its metrics. */
 #include "base/server/metric.h"
 #include "tools/quipud/load.h"
 

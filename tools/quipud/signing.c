@@ -1,4 +1,4 @@
-/* Reads and writes the files of the node's cosigning keys. */
+/* Reads and writes the files of the keys with which a node cosigns the message log. */
 #include "base/alloc.h"
 #include "base/crypto/secret.h"
 #include "base/server/key_files.h"

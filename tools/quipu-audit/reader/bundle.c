@@ -1,4 +1,5 @@
-/* Writes and reads export bundles. docs/reference/audit-files.md specifies the format. */
+/* Writes and reads the bundles of `quipu-audit export`: files with part of the message log, which
+ * can be verified offline. docs/reference/audit-files.md specifies the format. */
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "base/os/file.h"
@@ -302,6 +303,12 @@ static uint64_t hashes_before(const uint64_t entry[ENTRY_FIELDS], uint64_t end)
 	return (uint64_t)__builtin_popcountll(first) + subtree_count(end) - subtree_count(first);
 }
 
+/* Reads the root of subtree `i` of 2^level leaves. Returns false if it is absent or unreadable.
+ *
+ * A subtree whose last leaf is in the bundle has its root `level` places after that leaf's hash.
+ * Earlier leaves are covered by one subtree for each bit set in `first`, largest first. Subtree `i`
+ * is among them if first >> level is odd and equals i + 1. The bits of `i` are then the higher bits
+ * of `first`, so their count is its position. */
 static bool bundle_read_hash(struct offline *o, uint32_t shard, unsigned level, uint64_t i,
 			     tlog_hash out)
 {

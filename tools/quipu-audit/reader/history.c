@@ -1,4 +1,4 @@
-/* Loads, advances and saves an auditor's state file. */
+/* Loads, advances and saves the signed checkpoints that `quipu-audit verify` keeps between runs. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/codec/hex.h"

@@ -1,4 +1,4 @@
-/* Finds redacted records that no later record authorizes.
+/* Finds, for quipu-audit, the redacted records whose redaction no later record authorizes.
  *
  * One temporary file lists the redacted records in offset order. Another is a sparse bitmap of the
  * offsets that RECORD_REDACT has listed. Settling removes the authorized records from the list. An

@@ -1,4 +1,4 @@
-/* Builds pages and proofs from the records and hashes in a backup or bundle. */
+/* Builds pages and proofs for quipu-audit from the records and hashes in a backup or bundle. */
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "log/segment/frame.h"

@@ -1,4 +1,4 @@
-/* Answers audit queries for the backup and bundle sources. Errors are as in source.h. */
+/* Answers quipu-audit's queries from a backup or an export bundle. Errors are as in source.h. */
 #ifndef QUIPU_TOOLS_QUIPU_AUDIT_READER_OFFLINE_H
 #define QUIPU_TOOLS_QUIPU_AUDIT_READER_OFFLINE_H
 

@@ -1,4 +1,4 @@
-/* Verifies a shard's checkpoints and pages, and locates the first record that fails.
+/* Verifies a shard's checkpoints and pages for quipu-audit, and locates the first bad record.
  *
  * Every request names the tree size that it refers to, and a head carries its own signer set, so
  * the responses of different leaders fit together. Only two events make an honest cluster

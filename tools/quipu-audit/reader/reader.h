@@ -1,5 +1,5 @@
-/* Reads one shard from an untrusted source, and returns only records that are proven to be under a
- * checkpoint that the trust file accepts.
+/* Reads one shard for quipu-audit from an untrusted source, and returns only records that are
+ * proven to be under a checkpoint that the trust file accepts.
  *
  *   reader_init(&r, source, &trust, shard, &state.shard[shard]);
  *   if (reader_update(&r, source->bounds[shard].end))

@@ -1,4 +1,4 @@
-/* The operations that all sources share. */
+/* The operations that quipu-audit's log sources share: live cluster, backup and export bundle. */
 #include "base/assert.h"
 #include "base/minmax.h"
 #include "tools/quipu-audit/reader/source.h"

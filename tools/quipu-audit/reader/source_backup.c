@@ -1,4 +1,4 @@
-/* Reads a backup directory in place (docs/reference/disk-format.md).
+/* Lets quipu-audit read a backup directory in place (docs/reference/disk-format.md).
  *
  * Checksums of files, rows and frames are ignored. An attacker can recompute them, and where one
  * is wrong, the Merkle tree locates the change more precisely. For the same reason, records are

@@ -1,4 +1,4 @@
-/* Reads a live cluster through the gateways' audit API.
+/* Lets quipu-audit read a live cluster through the gateways' audit API.
  *
  * The calling thread sends its requests on one persistent connection, and retries them. Worker
  * threads download the announced pages, at most one per shard, on connections of their own. They

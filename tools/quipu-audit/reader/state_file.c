@@ -1,4 +1,5 @@
-/* Reads and writes state files that end with a checksum line. */
+/* Reads and writes the checksummed files in which quipu-audit remembers, between runs, how much of
+ * a cluster's logs it has verified. */
 #include "base/codec/hex.h"
 #include "base/crypto/hash.h"
 #include "tools/quipu-audit/reader/state_file.h"

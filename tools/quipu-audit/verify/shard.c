@@ -1,6 +1,6 @@
-/* Verifies one shard. The reader (tools/quipu-audit/reader/reader.h) checks signatures, consistency
- * and records. This file adds the comparison with earlier runs, and the rule that every deletion
- * must be authorized by a record in the log.
+/* Verifies one shard for `quipu-audit verify`. The reader (tools/quipu-audit/reader/reader.h)
+ * checks signatures, consistency and records. This file adds the comparison with earlier runs, and
+ * the rule that every deletion must be authorized by a record in the log.
  *
  * Retention appends that record before it deletes anything, but the record may be newer than the
  * checkpoint that is being verified. A deletion is therefore a failure only after reading up to an

@@ -1,4 +1,4 @@
-/* Proves that one tree is a prefix of another, and finds the offset at which two trees differ. */
+/* Proves for quipu-audit that a Merkle tree is a prefix of another, or finds where they differ. */
 #include "tools/quipu-audit/verify/trees.h"
 #include "base/minmax.h"
 

@@ -1,4 +1,4 @@
-/* Compares the Merkle tree of a source with trees that are known from elsewhere. */
+/* Compares the Merkle tree of quipu-audit's source with trees that are known from elsewhere. */
 #ifndef QUIPU_TOOLS_QUIPU_AUDIT_VERIFY_TREES_H
 #define QUIPU_TOOLS_QUIPU_AUDIT_VERIFY_TREES_H
 

@@ -1,4 +1,4 @@
-/* Generates the random bytes from which message bodies are taken. */
+/* Generates the random bytes from which the load generator takes its message bodies. */
 #include "tools/quipu-bench/generator/bodies.h"
 
 #include "base/alloc.h"

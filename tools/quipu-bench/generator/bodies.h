@@ -1,5 +1,5 @@
-/* Message bodies are slices of one large block of random bytes, the pool. A message's tag, a
- * number chosen by its sender, determines its slice, so recipients need no copy of it. */
+/* A benchmark's message bodies are slices of one large block of random bytes, the pool. A message's
+ * tag, a number chosen by its sender, determines its slice, so recipients need no copy of it. */
 #ifndef QUIPU_TOOLS_QUIPU_BENCH_GENERATOR_BODIES_H
 #define QUIPU_TOOLS_QUIPU_BENCH_GENERATOR_BODIES_H
 

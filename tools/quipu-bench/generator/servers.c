@@ -1,4 +1,4 @@
-/* Measures the environment of a run: the servers' CPU time and memory, and the disk's sync
+/* Measures a benchmark's environment: the servers' CPU time and memory, and the disk's sync
  * latency. */
 #include "base/alloc.h"
 #include "base/assert.h"

@@ -1,4 +1,4 @@
-/* Prepares contacts, identities and groups through the REST API. */
+/* Prepares a benchmark's contacts, identities and groups through the REST API. */
 #include "base/alloc.h"
 #include "base/codec/json_writer.h"
 #include "base/minmax.h"

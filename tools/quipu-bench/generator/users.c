@@ -1,4 +1,4 @@
-/* Creates thousands of accounts quickly, by pipelining requests on the admin sockets. */
+/* Creates thousands of benchmark accounts quickly, by pipelining requests on the admin sockets. */
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/codec/json_writer.h"

@@ -1,4 +1,4 @@
-/* Opens the device, runs the event loop, and turns errors and events into notices. */
+/* Opens the terminal client's device, runs its event loop, and reports errors and events. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "tools/quipu/app/app.h"

@@ -1,4 +1,4 @@
-/* Builds drafts, and finds the mentions in their text. */
+/* Builds the terminal client's message drafts, and finds the mentions in their text. */
 #include "tools/quipu/app/compose.h"
 
 #include <ctype.h>

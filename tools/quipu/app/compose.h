@@ -1,4 +1,4 @@
-/* Turns the user's text and options into a draft for the library. */
+/* Turns the text and options given to the terminal client into a message draft for libquipu. */
 #ifndef QUIPU_TOOLS_QUIPU_APP_COMPOSE_H
 #define QUIPU_TOOLS_QUIPU_APP_COMPOSE_H
 

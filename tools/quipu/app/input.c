@@ -1,5 +1,5 @@
-/* Buffered reader for standard input. It reads only on demand, so a command that stops taking
- * input makes the writer of a pipe wait. */
+/* Buffered reader for the terminal client's standard input. It reads only on demand, so a command
+ * that stops taking input makes the writer of a pipe wait. */
 #include "base/assert.h"
 #include "base/buf.h"
 #include "tools/quipu/app/input.h"

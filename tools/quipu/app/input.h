@@ -1,4 +1,4 @@
-/* Reads standard input, which may be a terminal, a pipe or a file, while the event loop runs. */
+/* Reads the terminal client's standard input (terminal, pipe or file) while its event loop runs. */
 #ifndef QUIPU_TOOLS_QUIPU_APP_INPUT_H
 #define QUIPU_TOOLS_QUIPU_APP_INPUT_H
 

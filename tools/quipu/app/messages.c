@@ -1,4 +1,4 @@
-/* Pages through the timeline. */
+/* Pages through a device's stored messages for the commands of the terminal client. */
 #include "base/codec/hex.h"
 #include "tools/quipu/app/messages.h"
 #include "tools/quipu/app/view.h"

@@ -1,4 +1,4 @@
-/* Iterates over the timeline one page at a time, so that memory use does not depend on its size. */
+/* Iterates over the timeline for the terminal client, a page at a time to bound memory use. */
 #ifndef QUIPU_TOOLS_QUIPU_APP_MESSAGES_H
 #define QUIPU_TOOLS_QUIPU_APP_MESSAGES_H
 

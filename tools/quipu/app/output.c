@@ -1,5 +1,6 @@
-/* Buffers the standard output. The descriptor stays in blocking mode, because other processes share
- * that setting. After poll() has reported room, writing PIPE_BUF bytes does not block. */
+/* Buffers the terminal client's stdout. The descriptor stays in blocking mode, because other
+ * processes share that setting. After poll() has reported room, writing PIPE_BUF bytes does not
+ * block. */
 #include "base/assert.h"
 #include "base/buf.h"
 #include "tools/quipu/app/output.h"

@@ -1,4 +1,4 @@
-/* Keeps a slow reader of the standard output from blocking the event loop.
+/* Keeps a slow reader of the terminal client's standard output from blocking the event loop.
  *
  * In `quipu follow | while read ...; do quipu send ...; done`, the reader waits for a command that
  * needs the first process to hand over the device. Blocking on the pipe would be a deadlock. */

@@ -1,4 +1,4 @@
-/* Text output of messages, attachments and group changes. */
+/* The terminal client's text output of messages, attachments and group changes. */
 #include "tools/quipu/app/view.h"
 #include "base/clock.h"
 #include "client/quipu_calls.h"

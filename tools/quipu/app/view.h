@@ -1,5 +1,5 @@
-/* Formats messages as text for users and as JSON for scripts. Text from other users is escaped,
- * so that it cannot inject terminal control sequences. */
+/* Formats the terminal client's messages as text for users and as JSON for scripts. Text from other
+ * users is escaped, so that it cannot inject terminal control sequences. */
 #ifndef QUIPU_TOOLS_QUIPU_APP_VIEW_H
 #define QUIPU_TOOLS_QUIPU_APP_VIEW_H
 

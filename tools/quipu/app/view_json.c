@@ -1,4 +1,5 @@
-/* Prints the lines of --json. The library converts its own values, and this file adds names. */
+/* Prints the lines of `quipu --json`. libquipu converts its own values, and this file adds
+ * names. */
 #include "base/codec/hex.h"
 #include "tools/lib/display.h"
 #include "tools/quipu/app/view.h"

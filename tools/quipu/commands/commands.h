@@ -1,6 +1,6 @@
-/* The entry points of the commands. `argv` holds the arguments after the command's name, and ends
- * with NULL. The parser has checked their number against the table in tools/quipu/main.c. Each
- * function returns an APP_* exit status. */
+/* The entry points of the terminal client's commands. `argv` holds the arguments after the
+ * command's name, and ends with NULL. The parser has checked their number against the table in
+ * tools/quipu/main.c. Each function returns an APP_* exit status. */
 #ifndef QUIPU_TOOLS_QUIPU_COMMANDS_COMMANDS_H
 #define QUIPU_TOOLS_QUIPU_COMMANDS_COMMANDS_H
 

@@ -133,7 +133,7 @@ static void on_event(struct app *a, const struct quipu_event *ev)
 		report_outcome(a, ev->message, ev->message->delivery != QUIPU_DELIVERY_REJECTED);
 }
 
-/* Appends a line to `report`, which is true only once the batch is committed. */
+/* Appends a line to `report`, which the caller must print only after the batch is committed. */
 static int cancel_entry(struct app *a, const struct entry *entry, struct buf *report,
 			struct quipu_error *e)
 {

@@ -1,4 +1,4 @@
-/* The options that the commands backup, restore and their subcommands share. */
+/* The options that the quipuctl commands backup, restore and their subcommands share. */
 #ifndef QUIPU_TOOLS_QUIPUCTL_BACKUP_BACKUP_H
 #define QUIPU_TOOLS_QUIPUCTL_BACKUP_BACKUP_H
 

@@ -1,4 +1,4 @@
-/* The backup commands that need no running node: backup verify, download and keygen. */
+/* quipuctl's backup commands that need no running node: backup verify, download and keygen. */
 #include "base/crypto/secret.h"
 #include "base/timestamp.h"
 #include "media/s3/config.h"

@@ -1,4 +1,4 @@
-/* Drives the asynchronous journal from a blocking command by running its event loop. */
+/* Drives the asynchronous journal from a blocking quipuctl command by running its event loop. */
 #include "tools/quipuctl/backup/journal_sync.h"
 
 #define TICK_MS 20

@@ -1,4 +1,4 @@
-/* Blocking journal writes, for commands that modify the data directory of a stopped node. */
+/* Blocking journal writes, for quipuctl commands that modify a stopped node's data directory. */
 #ifndef QUIPU_TOOLS_QUIPUCTL_BACKUP_JOURNAL_SYNC_H
 #define QUIPU_TOOLS_QUIPUCTL_BACKUP_JOURNAL_SYNC_H
 

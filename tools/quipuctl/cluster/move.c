@@ -1,4 +1,4 @@
-/* The commands "shard move" and "shard balance". Both submit a request to the placement
+/* The quipuctl commands "shard move" and "shard balance". Both submit a request to the placement
  * controller and, with --wait, poll until it has been carried out. */
 #include "base/clock.h"
 #include "tools/quipuctl/cluster/plan.h"

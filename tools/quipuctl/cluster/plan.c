@@ -1,4 +1,4 @@
-/* Prints replica placement plans and the progress bar shown while a plan is executed. */
+/* Prints quipuctl's replica placement plans and the progress bar shown while a plan is executed. */
 #include "tools/lib/table.h"
 #include "tools/quipuctl/cluster/plan.h"
 #include "tools/quipuctl/common/ctl.h"

@@ -1,4 +1,4 @@
-/* Prints placement plans, and the progress of the commands that wait for the cluster. */
+/* Prints placement plans, and the progress of the quipuctl commands that wait for the cluster. */
 #ifndef QUIPU_TOOLS_QUIPUCTL_CLUSTER_PLAN_H
 #define QUIPU_TOOLS_QUIPUCTL_CLUSTER_PLAN_H
 

@@ -1,4 +1,4 @@
-/* The commands "shard split" and "slots".
+/* quipuctl shard split and slots: add shards, and move hash slots between shards.
  *
  * A command plans its moves from the current slot table, has the cluster validate all of them, adds
  * the missing shards and queues the moves, which the cluster then carries out by itself. quipuctl

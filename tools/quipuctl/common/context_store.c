@@ -1,4 +1,4 @@
-/* Reads and writes the file of saved contexts. */
+/* Reads and writes quipuctl's saved contexts: the addresses and certificate files of clusters. */
 #include "base/alloc.h"
 #include "base/os/file.h"
 #include "tools/quipuctl/common/ctl.h"

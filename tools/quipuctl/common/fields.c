@@ -1,4 +1,4 @@
-/* Prints the fields of admin responses in tables. */
+/* Prints the fields of admin responses in quipuctl's tables. */
 #include "tools/lib/table.h"
 #include "tools/quipuctl/common/fields.h"
 

@@ -1,4 +1,4 @@
-/* Prints the fields of admin responses in tables. */
+/* Prints the fields of admin responses in quipuctl's tables. */
 #ifndef QUIPU_TOOLS_QUIPUCTL_COMMON_FIELDS_H
 #define QUIPU_TOOLS_QUIPUCTL_COMMON_FIELDS_H
 

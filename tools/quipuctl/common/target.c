@@ -1,5 +1,5 @@
-/* Selects the nodes that a command talks to. In order of precedence, these are the sockets given
- * with --data or --socket, the context in --context or $QUIPU_CONTEXT, the socket in
+/* Selects the nodes that a quipuctl command talks to. In order of precedence, these are the sockets
+ * given with --data or --socket, the context in --context or $QUIPU_CONTEXT, the socket in
  * $QUIPU_NODE_DATA, and then either the current context or the socket in ./data. */
 #include "base/alloc.h"
 #include "tools/quipuctl/common/context_store.h"

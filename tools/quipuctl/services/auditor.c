@@ -1,4 +1,4 @@
-/* Commands that grant, revoke and list auditor credentials. */
+/* The quipuctl commands that grant, revoke and list auditor credentials. */
 #include "base/alloc.h"
 #include "base/crypto/secret.h"
 #include "base/timestamp.h"

@@ -1,4 +1,4 @@
-/* Commands that list, seek, pause, resume and delete the consumers of the log. */
+/* The quipuctl commands that list, seek, pause, resume and delete the consumers of the log. */
 #include "base/minmax.h"
 #include "base/timestamp.h"
 #include "consensus/fsm/cmd.h"

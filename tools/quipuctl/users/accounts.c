@@ -1,4 +1,4 @@
-/* Commands that manage accounts, devices and tokens. */
+/* The quipuctl commands that manage accounts, devices and tokens. */
 #include "gateway/auth/token.h"
 #include "tools/lib/table.h"
 #include "tools/quipuctl/common/module.h"

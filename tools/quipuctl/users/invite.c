@@ -1,5 +1,5 @@
-/* Commands that set up users without phone numbers. They create the account through the admin
- * socket, and the user's directory through libquipu. */
+/* The quipuctl commands that set up users without phone numbers. They create the account through
+ * the admin socket, and the user's directory through libquipu. */
 #include "base/alloc.h"
 #include "base/os/file.h"
 #include "base/rand.h"
