@@ -146,19 +146,21 @@ static const char *stored_ca_path(const struct device_directory *d)
 static int open_files(struct device_directory *d, const struct quipu_options *o,
 		      struct quipu_error *error)
 {
-	bool writes = o->create || !has_file(d->path, "device.db");
+	bool has_database = has_file(d->path, "device.db"), writes = o->create || !has_database;
 	struct err e;
 	int fd, rv;
 
 	if ((o->create && make_directories(d->path, &e)) ||
 	    directory_lock(d->path, writes ? LOCK_EX : LOCK_SH, QUIPU_BUSY_MS, &fd, &e))
 		return storage_error(error, &e);
-	if (o->create &&
-	    device_profile_set_server(d->path, o->gateways, o->n_gateways, stored_ca_path(d), &e))
+	/* A device that cannot be opened must keep its profile, so its database comes first. */
+	if ((has_database && open_database(d, o, &e)) ||
+	    (o->create &&
+	     device_profile_set_server(d->path, o->gateways, o->n_gateways, stored_ca_path(d), &e)))
 		rv = storage_error(error, &e);
 	else
 		rv = load_profile(d, error);
-	if (!rv && open_database(d, o, &e))
+	if (!rv && !has_database && open_database(d, o, &e))
 		rv = storage_error(error, &e);
 	close(fd);
 	return rv;

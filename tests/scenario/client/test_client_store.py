@@ -1,5 +1,5 @@
 """Tests the device database through `quipu`: restored copies, corrupt rows, the removal of old keys
-from its files, and quipu-dump."""
+from its files, quipu-dump, and the versions of its formats."""
 
 import contextlib
 import shutil
@@ -8,7 +8,7 @@ import sqlite3
 import pytest
 
 from support.client.users import GroupUsers, Users
-from support.programs import json_lines, run
+from support.programs import ctl, json_lines, run
 from support.server import Node
 from support.testenv import BUILD
 from support.waiting import until
@@ -137,3 +137,17 @@ def test_old_sessions_leave_the_files_of_a_running_client(node, work_dir):
     # The session with a recipient who never replies does not grow.
     assert len(sessions[-1]) == len(sessions[1])
     chat.end()
+
+
+# ---- Format versions ---------------------------------------------------------------------
+
+def test_directory_of_another_version_keeps_its_server(node, work_dir):
+    users = Users(node, work_dir / "users", names=("alice",))
+    profile = users.home / "alice/profile.json"
+    before, token = profile.read_text(), users.token("alice")
+    sql(users, "alice", "PRAGMA user_version = 99")
+    other = "--gateway", "ws://127.0.0.1:1"
+    for result in (ctl(node, "invite", "--home", users.home, *other, "alice", want=1),
+                   users.run("alice", "login", "--name", "a", "--token", token, *other, want=1)):
+        assert "format version 99" in result.stderr
+    assert profile.read_text() == before
