@@ -10,7 +10,7 @@ import pytest
 from support.client.users import GroupUsers, Users
 from support.programs import ctl, json_lines, run
 from support.server import Node
-from support.testenv import BUILD
+from support.testenv import BUILD, ROOT
 from support.waiting import until
 
 SESSIONS, SENDER_KEYS = 4, 11    # tables of the key store
@@ -151,3 +151,26 @@ def test_directory_of_another_version_keeps_its_server(node, work_dir):
                    users.run("alice", "login", "--name", "a", "--token", token, *other, want=1)):
         assert "format version 99" in result.stderr
     assert profile.read_text() == before
+
+
+def test_golden_backup_is_restored_in_full_and_other_versions_not_at_all(node, work_dir):
+    """The file has every type of timeline record. Readers skip unknown types, so a change that
+    breaks this test needs a new version in client/history/backup_stream.c."""
+    golden = ROOT / "tests/golden/format/history-backup.bin"
+    account = node.admin("account-add", id="00000000000000a1")["id"]
+    token = node.token(account, node.admin("device-add", account=account)["device"])
+    users = Users(node, work_dir / "users", names=())
+    users.run("alice", "login", "--name", "alice", "--gateway", f"ws://{node.address}",
+              "--token", token)
+    (work_dir / "passphrase").write_text("golden passphrase\n")
+    command = "restore", "--passphrase-file", work_dir / "passphrase"
+    data, other = bytearray(golden.read_bytes()), work_dir / "other"
+    for version in 1, 3:
+        data[11] = version
+        other.write_bytes(data)
+        assert f"format version {version}" in users.run("alice", *command, other, want=1).stderr
+    assert users.json("alice", "history") == []
+    users.run("alice", *command, golden)
+    history = users.run("alice", "history").stdout
+    for text in "two (edited)", "[deleted]", "1 hour", "team: you created the group with robert":
+        assert text in history
