@@ -8,7 +8,7 @@
 
 #include <jansson.h>
 
-#define BACKUP_FORMAT 1
+#define BACKUP_FORMAT 2
 #define BACKUP_JSON "backup.json"
 #define BACKUP_LOCK "lock"
 #define BACKUP_JSON_MAX (256u << 20) /* bytes */

@@ -56,8 +56,9 @@ static void test_invalid_backup_json_is_rejected(void **state)
 		const char *original, *replacement;
 		int code;
 	} changes[] = {
-		{ "\"format\": 1", "\"format\": 2", ERR_VERSION },
-		{ "\"format\": 1", "\"format\": \"1\"", ERR_FORMAT },
+		{ "\"format\": 2", "\"format\": 1", ERR_VERSION },
+		{ "\"format\": 2", "\"format\": 3", ERR_VERSION },
+		{ "\"format\": 2", "\"format\": \"2\"", ERR_FORMAT },
 		{ "\"shards\": 2", "\"shards\": 3", ERR_FORMAT },
 		{ "\"shards\": 2", "\"shards\": 0", ERR_FORMAT },
 		{ "\"shards\": 2", "\"shards\": 4294967298", ERR_FORMAT },
