@@ -222,7 +222,9 @@ def test_every_dashboard_query_returns_data(monitored):
         until_under_load(deployments.values(), all_have_data, "data for every query")
     finally:
         print(*sorted(empty), sep="\n")
-    assert prometheus.query("sum by (quipu_cluster, cache) (quipu_cache_hits_total) == 0") == []
+    unused = "sum by (quipu_cluster, cache) (quipu_cache_hits_total) == 0"
+    until_under_load(deployments.values(), lambda: not prometheus.query(unused),
+                     "a hit in every cache")
 
 
 def test_metrics_pass_promtool_and_include_all_that_the_rules_use(monitored):
