@@ -64,7 +64,7 @@ class SmsWebhook(Handler):
 def quipuctl(directory, *args):
     """Runs quipuctl outside the pods, with `directory` as its home. Returns the output."""
     return subprocess.check_output([BUILD / "quipuctl", *args], text=True, timeout=WAIT_S,
-                                   env={"HOME": str(directory)})
+                                   cwd=directory, env={"HOME": str(directory)})
 
 
 class Deployment(Kubelet):
