@@ -97,8 +97,9 @@ static inline bool http_is_token_route(const struct http_route *route)
 }
 
 /* Returns the request's instance of `struct tag`, in which a handler keeps its state between
- * callbacks. The first use creates it, zeroed. It is wiped and freed when the request ends. */
-#define HTTP_STATE(r, tag) ((struct tag *)http_state(r, #tag, sizeof(struct tag)))
+ * callbacks. The first use creates it, zeroed. It is wiped and freed when the request ends.
+ * The state is private to the calling file. */
+#define HTTP_STATE(r, tag) ((struct tag *)http_state(r, #tag " " __FILE__, sizeof(struct tag)))
 void *http_state(struct http_req *r, const char *tag, size_t size);
 
 /* Returns a new, empty buffer that counts against the client's memory budget, and that is freed
