@@ -5,6 +5,7 @@
 #include "client/account/account.h"
 #include "client/account/link_text.h"
 #include "client/history/transfer.h"
+#include "client/quipu_devices.h"
 #include "client/runtime/runtime.h"
 #include "client/sessions/account_state.h"
 

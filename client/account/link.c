@@ -9,6 +9,7 @@
 #include "base/alloc.h"
 #include "client/account/account.h"
 #include "client/account/link_text.h"
+#include "client/quipu_devices.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -9,6 +9,7 @@
 #include "client/quipu.h"
 #include "client/quipu_attachments.h"
 #include "client/quipu_calls.h"
+#include "client/quipu_devices.h"
 
 #include <jansson.h>
 

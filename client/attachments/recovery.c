@@ -21,6 +21,7 @@
 #include "client/attachments/recovery.h"
 #include "client/attachments/transfers.h"
 #include "client/attachments/tus.h"
+#include "client/quipu_devices.h"
 #include "client/timeline/model/consent.h"
 #include "client/timeline/model/message.h"
 #include "client/timeline/model/rows.h"

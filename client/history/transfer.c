@@ -27,6 +27,7 @@
 #include "client/content/archive.h"
 #include "client/history/contact_records.h"
 #include "client/history/transfer.h"
+#include "client/quipu_devices.h"
 #include "client/runtime/runtime.h"
 #include "client/timeline/export.h"
 #include "client/timeline/model/rows.h"

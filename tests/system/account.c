@@ -1,5 +1,6 @@
 /* Sets up devices as a user does: by following the steps of quipu.h, and by trying again after an
  * error or a crash. */
+#include "client/quipu_devices.h"
 #include "tests/system/world.h"
 
 #include <string.h>

@@ -1,4 +1,5 @@
 /* The web app's libquipu methods for the state, the account, its settings and its devices. */
+#include "client/quipu_devices.h"
 #include "client/web/bridge/method.h"
 
 #include <string.h>

@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/map.h"
 #include "base/rand.h"
+#include "client/quipu_devices.h"
 #include "tests/harness/common/device_pool.h"
 #include "tools/quipu-bench/generator/fleet.h"
 #include "tools/quipu-bench/generator/report.h"

@@ -177,6 +177,7 @@ def test_device_that_logs_out_leaves_the_device_list(prefix, node, work_dir):
     users = Users(node, work_dir / "users")
     link(users, node, "alice", "tablet")
     program = build(prefix, "devices", """#include <quipu.h>
+        #include <quipu_devices.h>
         #include <stdio.h>
         #include <string.h>
         int main(int argc, char **argv)

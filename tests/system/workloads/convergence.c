@@ -1,5 +1,6 @@
 /* Users change the settings of their conversations on any device. In the end, the devices of an
  * account must agree on those, on the order of their messages and on the list of devices. */
+#include "client/quipu_devices.h"
 #include "tests/system/world.h"
 #include "base/crypto/hash.h"
 

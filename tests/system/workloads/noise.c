@@ -1,5 +1,6 @@
 /* A stranger sends records that no device can decrypt, of every class. It may have no prekeys, so
  * that nothing can be sent back to it. */
+#include "client/quipu_devices.h"
 #include "tests/system/world.h"
 #include "base/codec/base64.h"
 #include "base/proto/message_class.h"

@@ -1,6 +1,7 @@
 /* `quipu link` and `quipu devices`. To link a device, the user carries an invitation from the
  * primary device to the new one, and a code back (see client/quipu.h). */
 #include "base/codec/hex.h"
+#include "client/quipu_devices.h"
 #include "tools/lib/table.h"
 #include "tools/quipu/app/input.h"
 #include "tools/quipu/app/qr.h"

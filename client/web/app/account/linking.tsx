@@ -1,4 +1,4 @@
-// The parts that both sides of linking share. client/quipu.h describes the exchange.
+// The parts that both sides of linking share. client/quipu_devices.h describes the exchange.
 import { Check, Copy } from 'lucide-react';
 import { create } from 'zustand';
 import { onEvent } from '../engine/client';
