@@ -1,6 +1,22 @@
 /* Looks up how a device's timeline treats each kind of message. See kinds.h. */
 #include "client/timeline/model/kinds.h"
 
+/* One bit for each kind of message that stores some content. */
+enum {
+	STORING_KINDS = 0
+#define STORED(NAME) (1 << QUIPU_MESSAGE_##NAME)
+#define NOT_STORED 0
+#define X(num, NAME, class, timeline, required, optional) | (timeline)
+#include "client/content/content.tbl"
+#undef STORED
+#undef NOT_STORED
+};
+
+#define X(NAME, name, has_content, ...)                                              \
+	_Static_assert((has_content) == (STORING_KINDS >> QUIPU_MESSAGE_##NAME & 1), \
+		       #NAME " must have both has_content and a row in content.tbl, or neither");
+#include "client/timeline/model/kinds.tbl"
+
 /* Unlike an array, a switch fails to compile if a kind has no row. */
 struct message_kind message_kind(enum quipu_message_kind kind)
 {
