@@ -607,6 +607,7 @@ struct quipu_message {
 	bool edited, forwarded;
 	bool control;	  /* only QUIPU_QUERY_CONTROL lists it, whatever its kind */
 	bool notice;	  /* it reports an event, such as a group change, and is never unread */
+	bool composed;	  /* a user wrote it, so it can be answered, reacted to and deleted */
 	bool resent;	  /* it was undecryptable, until its author sent it again */
 	bool request;	  /* from a non-contact, and not yet accepted by naming or answering it */
 	bool invitation;  /* arrived while its group was a pending invitation */

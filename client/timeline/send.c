@@ -304,6 +304,8 @@ static int begin_control(struct action *a, enum content_kind kind, struct quipu_
 		return deny(a, "it was not sent", error);
 	if (!a->target.conversation || (kind != CONTENT_DELETE && !a->current.readable))
 		return deny(a, "it is unreadable", error);
+	if (kind == CONTENT_EDIT && a->target.kind != QUIPU_MESSAGE_TEXT)
+		return deny(a, "it is not a text message", error);
 	a->content.kind = kind;
 	set_reference(&a->content, &a->target);
 	return QUIPU_OK;
@@ -320,6 +322,8 @@ int quipu_forward(struct quipu *q, uint64_t message, uint64_t conversation, stru
 		return rv;
 	if (!a.current.readable)
 		rv = deny(&a, "it is unreadable", error);
+	else if (a.target.kind != QUIPU_MESSAGE_TEXT)
+		rv = deny(&a, "it is not a text message", error);
 	else if (a.target.flags & ROW_NOT_UPLOADED)
 		rv = deny(&a, "its upload has failed; attach the files again", error);
 	else if (source->flags & CONTENT_VIEW_ONCE)

@@ -188,6 +188,7 @@ void message_fill_metadata(struct quipu *q, const struct msgrow *row, struct qui
 		.text = "",
 		.control = row->lane == LANE_CONTROL,
 		.notice = message_kind(row->kind).notice,
+		.composed = message_kind(row->kind).composed,
 		.resent = row->flags & ROW_RESENT,
 		.request = row->flags & ROW_REQUEST && !is_group_id(row->conversation),
 		.invitation = row->flags & ROW_REQUEST && is_group_id(row->conversation) &&
@@ -252,6 +253,7 @@ void message_fill(struct quipu *q, void *result, const struct msgrow *row, struc
 	else if (current.deleted_by)
 		m->kind = QUIPU_MESSAGE_TEXT;
 	m->notice = message_kind(m->kind).notice;
+	m->composed = message_kind(m->kind).composed;
 	current_release(&current);
 }
 

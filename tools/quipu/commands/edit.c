@@ -10,7 +10,7 @@
 
 static bool is_target(const struct quipu_message *m, const char *prefix)
 {
-	return m->kind == QUIPU_MESSAGE_TEXT && !m->deleted_by &&
+	return m->composed && !m->deleted_by &&
 	       (m->delivery != QUIPU_DELIVERY_REJECTED || !strcmp(m->problem, "outcome-unknown")) &&
 	       messages_id_matches(m, prefix);
 }

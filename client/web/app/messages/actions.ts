@@ -11,14 +11,17 @@ import { showError } from '../ui/toast';
 
 const EDIT_WINDOW_MS = 24 * 3_600_000;
 
-export const hasContent = (message: Message) => message.kind === 'text' && !message.deletedBy;
+export const hasContent = (message: Message) => message.composed && !message.deletedBy;
 
 /** Whether replies, reactions and other messages can refer to it. */
 export const canAnswer = (message: Message) =>
   hasContent(message) && (message.delivery !== 'rejected' || message.problem === 'outcome-unknown');
 
+export const canForward = (message: Message) => canAnswer(message) && message.kind === 'text';
+
 export const canEdit = (message: Message) =>
   canAnswer(message) &&
+  message.kind === 'text' &&
   message.author === getMe() &&
   !message.forwarded &&
   (message.delivery === 'pending' || Date.now() < message.timeMs + EDIT_WINDOW_MS);

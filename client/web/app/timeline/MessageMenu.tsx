@@ -13,6 +13,7 @@ import {
   canCancel,
   cancel,
   canEdit,
+  canForward,
   hasContent,
   nameOf,
   ownReaction,
@@ -128,7 +129,7 @@ export function MessageMenu(props: {
   const items = [
     answerable && item(Reply, 'timeline.action.reply', startReply),
     hasContent(message) && !!message.text && item(Copy, 'common.copy', copy),
-    canAnswer(message) && item(Forward, 'timeline.action.forward', forward),
+    canForward(message) && item(Forward, 'timeline.action.forward', forward),
     answerable && canEdit(message) && item(Pencil, 'timeline.action.edit', startEdit),
     item(Info, 'timeline.action.info', () =>
       showDialog((close) => <MessageInfo initial={message} onClose={close} />),
