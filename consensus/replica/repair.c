@@ -186,9 +186,9 @@ int node_repair(struct node *n, uint32_t shard, struct err *e)
 			if (node_peer_can_lead(n, s, peer, node_now_ms(n), 0) &&
 			    !raft_group_transfer(s->group, peer))
 				break;
-		return err_set(
-			e, ERR_BUSY,
-			"cannot repair the replica until its leadership has been transferred");
+		return err_set(e, ERR_BUSY,
+			       "cannot repair the replica while it is the leader; it is trying to "
+			       "transfer the leadership, so repeat the command");
 	}
 	err_set(&reason, ERR_CORRUPT, "an operator requested a repair");
 	shard_fail(s, FAULT_STATE, &reason);
