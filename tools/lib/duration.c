@@ -23,6 +23,8 @@ bool duration_parse(const char *text, uint64_t *seconds)
 
 	for (; *text >= '0' && *text <= '9' && n <= DURATION_MAX_S; text++)
 		n = 10 * n + (uint64_t)(*text - '0');
+	if (strcmp(text, "min") == 0) /* as in the server's settings */
+		text = "m";
 	for (i = 0; i < N_UNITS; i++)
 		if (*text == units[i].letter && !text[1])
 			break;

@@ -103,7 +103,7 @@ def test_changes_are_recorded_and_queries_are_not(node, work_dir):
         (["token", account, "1"], {"token"}),
         (["device", "remove", account, "1"], {"device-remove"}),
         (["account", "erase", account, "--permanent"], {"account-erase"}),
-        (["retention", "ttl", "86400"], {"retention-ttl"}),
+        (["retention", "ttl", "1440min"], {"retention-ttl"}),
         (["retention", "consumer-hold", "1d"], {"retention-consumer-hold"}),
         (["retention", "minimum", "1d"], {"retention-minimum"}),
         (["node", "add", "2", "--addr", "127.0.0.1:9"], {"node-set"}),

@@ -56,8 +56,8 @@ static int ctl_retention_ttl(struct ctl *c)
 {
 	uint64_t s;
 
-	if (!ctl_parse_number("SECONDS", c->args[0], 1, 2592000, &s))
-		return CTL_USAGE;
+	if (!duration_parse(c->args[0], &s) || s > 30 * 86400)
+		return cli_usage_error("invalid duration \"%s\": expected 1s to 30d", c->args[0]);
 	return ctl_execute(
 		c, json_pack("{s:s,s:I}", "command", "retention-ttl", "seconds", (json_int_t)s),
 		"set the default TTL on all shards");
@@ -98,12 +98,12 @@ static const struct cli_command command_table[] = {
 			 "segment files that await compaction, and \"pending_delete\" the "
 			 "files that await deletion.",
 	  .example = "quipuctl retention status" },
-	{ "retention ttl", "SECONDS", "Set the default time to live (TTL) of stored messages",
+	{ "retention ttl", "DURATION", "Set the default time to live (TTL) of stored messages",
 	  RUN(ctl_retention_ttl),
 	  .description = "Applies to all shards, and to the messages and other records that "
 			 "have no TTL of their own. A record becomes eligible for deletion "
-			 "when its TTL expires. The maximum is 2592000 seconds (30 days).",
-	  .example = "quipuctl retention ttl 604800" },
+			 "when its TTL expires. DURATION is from 1s to 30d.",
+	  .example = "quipuctl retention ttl 7d" },
 	{ "retention minimum", "DURATION", "Keep every record for auditors for a minimum time",
 	  RUN(ctl_retention_minimum),
 	  .description = "No record is deleted before it has reached this age, even if it has been "
