@@ -231,6 +231,20 @@ static int check_gateway(const struct conf *c, struct err *e)
 	return conf_trusted_proxies(c, &proxies, e);
 }
 
+static int check_registration(const struct conf *c, struct err *e)
+{
+	const char *provider = c->registration.provider;
+
+	if (!*provider || !strcmp(provider, "log") ||
+	    (!strcmp(provider, "webhook") && *c->registration.url) ||
+	    (!strcmp(provider, "twilio") && *c->registration.secret && *c->registration.from))
+		return 0;
+	return err_set(e, ERR_CONFIG,
+		       "cannot use registration.provider = %s: expected log, webhook with "
+		       "registration.url, or twilio with registration.secret and registration.from",
+		       provider);
+}
+
 static int check_kafka(const struct conf *c, struct err *e)
 {
 	const char *advertise = *c->kafka.advertise ? c->kafka.advertise : c->kafka.listen;
@@ -281,6 +295,8 @@ int conf_check(const struct conf *c, struct err *e)
 		rv = check_peers(c, e);
 	if (!rv)
 		rv = check_gateway(c, e);
+	if (!rv && conf_has_role(c, ROLE_GATEWAY))
+		rv = check_registration(c, e);
 	if (!rv)
 		rv = check_kafka(c, e);
 	if (!rv)

@@ -30,10 +30,7 @@ int registration_open(struct registration *reg, struct io_context *io, const str
 		return rv;
 	reg->sms = sms_provider(name);
 	if (!reg->sms)
-		return err_set(e, ERR_CONFIG,
-			       "unknown registration.provider %s: expected log, webhook or "
-			       "twilio",
-			       name);
+		return err_set(e, ERR_CONFIG, "unknown registration.provider %s", name);
 	rv = reg->sms->open(io, c, &reg->sms_state, e);
 	if (rv)
 		reg->sms = NULL;

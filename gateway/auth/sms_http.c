@@ -148,9 +148,6 @@ static int webhook_open(struct io_context *io, const struct conf *c, void **stat
 	struct sms_http *p;
 	int rv;
 
-	if (!*c->registration.url)
-		return err_set(e, ERR_CONFIG,
-			       "registration.provider = webhook requires registration.url");
 	rv = open_provider(io, c, &p, e);
 	if (rv)
 		return rv;
@@ -193,10 +190,6 @@ static int twilio_open(struct io_context *io, const struct conf *c, void **state
 	size_t sid;
 	int rv;
 
-	if (!*c->registration.from || !*c->registration.secret)
-		return err_set(e, ERR_CONFIG,
-			       "registration.provider = twilio requires registration.secret "
-			       "and registration.from");
 	rv = open_provider(io, c, &p, e);
 	if (rv)
 		return rv;

@@ -53,6 +53,9 @@ def workdir(node):
      "huge.users: invalid inbox file"),
     ("quipud --check-config -s gateway.trusted_proxies=10.0.0.0/33", 1, "proxies.*CIDR range"),
     ("quipud --check-config -s gateway.trusted_proxies=10.0.0.0/8", 1, "proxies requires"),
+    ("quipud --check-config -s registration.provider=twilio", 1, "registration.from"),
+    ("quipud --check-config -s registration.provider=webhook", 1, "registration.url"),
+    ("quipud --check-config -s registration.provider=pigeon", 1, "provider = pigeon"),
 ])
 def test_invalid_input_is_explained(node, workdir, command, status, message):
     got, output = run(command, workdir, node.address)
