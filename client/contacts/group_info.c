@@ -3,6 +3,7 @@
  * DB_VALUE_GROUP_INFO holds flags u8, suffix u8, queries u8, query_ms u64, source u64, author u64,
  * key (32), picture hash (32) and the title. DB_VALUE_GROUP_PICTURE holds the picture. */
 #include "base/alloc.h"
+#include "base/assert.h"
 #include "client/contacts/group_info.h"
 #include "client/content/text.h"
 #include "client/e2ee/group/title.h"
@@ -64,6 +65,7 @@ static void load_record(void *arg, uint64_t id, struct bytes value)
 
 	if (!is_group_id(id) || value.len < FIXED_LEN || value.len > FIXED_LEN + CONTENT_TITLE_MAX)
 		return;
+	AN(value.data);
 	info = insert(arg, id);
 	info->flags = cursor_u8(&c);
 	info->suffix = cursor_u8(&c);

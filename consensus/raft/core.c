@@ -92,7 +92,7 @@ static void update_entries(struct raft_group *g, const struct raft_event *ev,
 	unsigned n = u->entries.n, i;
 
 	if (ev->type == RAFT_SUBMIT) {
-		AN(re == ev->submit.entries && n == ev->submit.n);
+		AN(entries && re == ev->submit.entries && n == ev->submit.n);
 		es = entries;
 	} else if (ae && re >= ae->entries && re < ae->entries + ae->n_entries) {
 		/* libraft skips the entries that it already has. */
