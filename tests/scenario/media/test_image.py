@@ -20,6 +20,7 @@ from PIL import Image, ImageCms, ImageOps
 
 from support.api.http_client import call_raw
 from support.api.tus import Upload
+from support.host.processes import children, wait_for_child
 from support.images import (LOCATION, assert_upright, decode_image, encode_image, exif, frames,
                             quadrant_image)
 from support.testenv import BUILD, SANITIZED, SLOW
@@ -372,11 +373,6 @@ def new_token(node):
     return node.token(account, device)
 
 
-def children(node):
-    pid = node.process.process.pid
-    return Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
-
-
 def test_public_image_is_reencoded_and_only_its_owner_can_delete_it(node):
     token = new_token(node)
     data = encode_image(quadrant_image(2400, 1600), "JPEG", quality=95, exif=exif(1).tobytes())
@@ -431,10 +427,9 @@ def test_decoder_crash_fails_only_one_request(fresh_node):
     big = encode_image(quadrant_image(7000, 7000), "PNG", compress_level=1)     # slow to decode
     with ThreadPoolExecutor(2) as pool:
         victim = pool.submit(post_image, node, token, big, "image/png")
-        (pid,) = until(lambda: children(node), "a decoder process")
-        os.kill(int(pid), signal.SIGSEGV)
+        os.kill(wait_for_child(node.process.process.pid, "quipu-image"), signal.SIGSEGV)
         response = victim.result()
     assert (response.status, response.problem) == (422, "picture"), response
     assert "crashed" in json.loads(response.content)["detail"]
     assert post_image(node, token, encode_image(quadrant_image(), "PNG"), "image/png").status == 201
-    assert not children(node)
+    assert not children(node.process.process.pid)

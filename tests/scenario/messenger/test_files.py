@@ -9,13 +9,13 @@ import os
 import random
 import shutil
 import signal
-from pathlib import Path
 
 import pytest
 
 from support import certs
 from support.client.files import assert_no_plaintext, files_of, make_file, same, stored_files
 from support.client.users import GroupUsers, Users, is_acknowledged
+from support.host.processes import wait_for_child
 from support.programs import QUIPU, ctl, run
 from support.server import Node, own_address
 from support.testenv import BUILD, SANITIZED, WAIT_S
@@ -108,10 +108,6 @@ def test_image_metadata_is_stripped(users, work_dir):
     assert same(path, out_dir / "earth (2).jpg")
 
 
-def children(process):
-    return Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
-
-
 @pytest.mark.skipif(not (BUILD / "quipu-image").exists(), reason="needs libvips")
 def test_image_that_cannot_be_sanitized_is_not_sent(users, work_dir):
     """Covers a truncated image, an unsupported format, and a decoder that dies."""
@@ -128,8 +124,7 @@ def test_image_that_cannot_be_sanitized_is_not_sent(users, work_dir):
         assert "--original to send it unchanged" in result.stderr
     for signum, reason in ((signal.SIGSEGV, "process crashed"), (signal.SIGXCPU, "CPU time limit")):
         alice = users.start("alice", "--file", big, "send", "bob")
-        (pid,) = until(lambda p=alice.process: children(p), "a decoder")
-        os.kill(int(pid), signum)
+        os.kill(wait_for_child(alice.process.pid, "quipu-image"), signum)
         stderr = alice.process.communicate(timeout=WAIT_S)[1].decode()
         assert alice.process.returncode == 1 and reason in stderr and "big.png" in stderr, stderr
     assert users.json("bob", "--sync", "get") == []

@@ -8,7 +8,6 @@ import signal
 import socket
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 from PIL import Image
@@ -17,6 +16,7 @@ from support import certs
 from support.api.http_client import call_raw
 from support.audit.replay import write_trust_file
 from support.host.namespace import namespace, own_hosts_file, read_only
+from support.host.processes import children
 from support.presets import SMALL, running
 from support.programs import run_wrapped
 from support.server import QUIPUD, Node, Process
@@ -282,10 +282,6 @@ def test_server_outlives_the_reader_of_its_log(work_dir):
         expect(b"READY=1")
         server.terminate()
         assert server.wait(WAIT_S) == 0
-
-
-def children(pid):
-    return [int(p) for p in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
 
 
 @unsanitized
