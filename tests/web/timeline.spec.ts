@@ -488,7 +488,7 @@ test('expired messages are reported once, and days change at midnight', async ({
   // The worker outlives its page for a moment, and would still receive the next message.
   await expect.poll(async () => (await node.ctl('stats')).stats.sessions).toBe(0);
 
-  await node.ctl('retention', 'ttl', '1');
+  await node.ctl('retention', 'ttl', '1s');
   const [{ offset }] = await bob.json('send', 'Alice', 'Missed');
   for (let i = 0; i < 6; i++) await bob.run('send', 'Alice', 'x'.repeat(30_000));
   const oldest = async () => (await node.ctl('retention', 'status')).shards[0].oldest;
