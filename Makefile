@@ -145,7 +145,7 @@ LIBS := $(DEPS_LIBS) -luv -llmdb -llz4 -lxxhash -lssl -lcrypto -ljansson \
 MODULE_LIBS := $(foreach m,client gateway push media services consensus log base,$(B)/lib$(m).a)
 
 VERSION := $(shell sed -n 's/^.define QUIPU_VERSION "\(.*\)"/\1/p' base/version.h)
-# Increase the number with each incompatible change to client/quipu.h.
+# Increase the number with each incompatible change to client/quipu*.h.
 SONAME := libquipu.so.0
 
 .PHONY: all programs tests setup deps

@@ -1,4 +1,4 @@
-/* Performs the outgoing HTTP requests of the server (SMS, push, S3) and of the tools, with libcurl
+/* Performs the outgoing HTTP requests of the server and of the tools, with libcurl
  * (base/os/curl_loop.h).
  *
  * fetch_send() queues a request and on_woken() starts it. libcurl resolves the host name on its

@@ -1,5 +1,5 @@
 /* The functions that the files of client/account/ share. The module implements registration,
- * settings, devices, discovery and key verification for client/quipu.h. */
+ * settings, devices, discovery and key verification for client/quipu.h and quipu_devices.h. */
 #ifndef QUIPU_CLIENT_ACCOUNT_ACCOUNT_H
 #define QUIPU_CLIENT_ACCOUNT_ACCOUNT_H
 

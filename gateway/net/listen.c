@@ -1,5 +1,5 @@
-/* Accepts the gateway's client connections. SO_REUSEPORT is deliberately not set, so that startup
- * fails if another process is using the port. */
+/* Accepts connections on the gateway, Kafka and admin ports. SO_REUSEPORT is deliberately not set,
+ * so that startup fails if another process is using the port. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/os/addr.h"

@@ -1,4 +1,5 @@
-/* The checks by which a shard limits the guessing of SMS codes and registration lock PINs. */
+/* The auth service's constant-time comparisons of secrets, and the token bucket by which a shard
+ * limits SMS codes, PIN attempts and contact discovery lookups. */
 #ifndef QUIPU_SERVICES_AUTH_VERIFICATION_H
 #define QUIPU_SERVICES_AUTH_VERIFICATION_H
 

@@ -1,5 +1,5 @@
 /* `quipu link` and `quipu devices`. To link a device, the user carries an invitation from the
- * primary device to the new one, and a code back (see client/quipu.h). */
+ * primary device to the new one, and a code back (see client/quipu_devices.h). */
 #include "base/codec/hex.h"
 #include "client/quipu_devices.h"
 #include "tools/lib/table.h"
