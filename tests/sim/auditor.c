@@ -224,7 +224,8 @@ static bool is_trusted(struct run *r, struct fsm *m)
 }
 
 /* Shard 0 pins the added shards in order, each once all of its signers have connected
- * (docs/decisions/0049). A wiped node never connects again, so an operator has to replace it. */
+ * (docs/decisions/0049). A wiped node never connects again, so an operator has to replace it.
+ * An earlier connection may not suffice, because a node forgets its peers' keys on restart. */
 static bool blocks_pinning(const struct run *r, struct fsm *m)
 {
 	struct msglog_signers set;
