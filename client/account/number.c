@@ -1,4 +1,4 @@
-/* Implements quipu_normalize_number() with the parser that the server uses. */
+/* Normalizes an account's phone number for applications, with the server's parser. */
 #include "base/proto/phone_number.h"
 #include "client/runtime/runtime.h"
 

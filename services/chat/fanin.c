@@ -1,4 +1,5 @@
-/* The positions by which a shard deduplicates fan-out commands (decision 50).
+/* The receiving side of fan-out, which copies a group's messages into its members' inboxes: the
+ * positions by which a shard deduplicates those copies (decision 50).
  *
  * Copies from one source shard arrive ordered by position: the source record's offset, then the
  * recipient's ID. While a shard has the slots that it was created with, one position per source

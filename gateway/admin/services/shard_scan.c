@@ -1,4 +1,4 @@
-/* Visits each shard in turn for an admin command. */
+/* The state and response of the push and origin admin commands, which query each shard in turn. */
 #include "gateway/admin/services/shard_scan.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-// Requests to the parts of the REST API that libquipu leaves to the application.
+// REST requests for the push subscription (push.ts), which libquipu leaves to the application.
 import { EngineError } from '../engine/api';
 import { engine } from '../engine/client';
 
