@@ -21,8 +21,9 @@
 struct relay_config {
 	struct waker client, server;
 	/* Unpublished bytes from which a queue is full. A full request queue fails calls with
-	 * ERR_BUSY and new subscriptions with ERR_UNAVAILABLE, and drops datagrams. A full response
-	 * queue fails queries with ERR_BUSY and pauses subscriptions. */
+	 * ERR_BUSY and drops datagrams; at twice this size, it also fails new subscriptions with
+	 * ERR_UNAVAILABLE. A full response queue fails queries with ERR_BUSY and pauses
+	 * subscriptions. */
 	size_t backlog_max;
 };
 

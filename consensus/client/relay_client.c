@@ -64,9 +64,13 @@ static bool queue_is_full(const struct relay_client *c)
 	return batch_queue_backlog(c->channel.requests) >= c->channel.config.backlog_max;
 }
 
-static bool admit_request(const struct relay_client *c)
+/* Retries of refused calls take all room as soon as it appears. New subscriptions have a higher
+ * limit, or no device could connect or resume for as long as an overload lasts. */
+static bool admit_request(const struct relay_client *c, enum relay_request_type type)
 {
-	if (!queue_is_full(c))
+	size_t limit = c->channel.config.backlog_max * (type == RELAY_SUBSCRIBE ? 2 : 1);
+
+	if (batch_queue_backlog(c->channel.requests) < limit)
 		return c->view.can_route;
 	metric_add(M_LOOP_REQUESTS_REFUSED, 1);
 	return false;
@@ -79,7 +83,7 @@ void relay_call(struct relay_client *c, enum relay_request_type type, uint32_t s
 	struct call_state *state = call_state(call);
 	uint32_t index;
 
-	if (c->n_used - c->n_free == SHARD_CLIENT_CALLS_MAX || !admit_request(c)) {
+	if (c->n_used - c->n_free == SHARD_CLIENT_CALLS_MAX || !admit_request(c, type)) {
 		state->id = 0;
 		list_append(&c->refused_calls, &state->link);
 		return;
@@ -119,7 +123,7 @@ void relay_subscribe(struct relay_client *c, uint32_t shard, struct shard_subscr
 	struct sub_state *state = sub_state(sub);
 
 	state->update = (struct relay_update){ .id = head.id };
-	if (!admit_request(c)) {
+	if (!admit_request(c, RELAY_SUBSCRIBE)) {
 		list_append(&c->refused_subscriptions, &state->link);
 		return;
 	}
@@ -179,7 +183,7 @@ void relay_set_flags(struct relay_client *c, struct shard_subscription *sub, uin
 
 void relay_send_datagram(struct relay_client *c, uint32_t shard, const uint8_t *data, size_t len)
 {
-	if (admit_request(c))
+	if (admit_request(c, RELAY_SEND_DATAGRAM))
 		batch_queue_put(c->channel.requests, RELAY_SEND_DATAGRAM, &shard, sizeof shard,
 				data, len);
 }
