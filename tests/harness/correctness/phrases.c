@@ -202,6 +202,7 @@ static const struct phrase *lookup_phrase(const struct phrases *set, uint64_t h,
 void phrases_find(const struct phrases *set, const void *bytes, size_t n,
 		  bool (*found)(void *arg, const struct phrase_match *x), void *arg)
 {
+	static const uint8_t zeros[4096];
 	const uint8_t *p = bytes;
 	size_t i;
 
@@ -209,8 +210,12 @@ void phrases_find(const struct phrases *set, const void *bytes, size_t n,
 		uint64_t h = prefix_key(p + i), bit;
 		const struct phrase *x;
 
-		if (h == 0)
-			continue; /* fast path for zero-filled memory */
+		if (h == 0) { /* most of a server's memory and journal is zero */
+			if (i % sizeof zeros == 0 && n - i >= sizeof zeros &&
+			    !memcmp(p + i, zeros, sizeof zeros))
+				i += sizeof zeros - PHRASE_BYTES;
+			continue;
+		}
 		bit = mix(h) >> (64 - FILTER_BITS);
 		if (!(set->filter[bit >> 6] >> (bit & 63) & 1))
 			continue;
