@@ -1,6 +1,6 @@
 /* The end of a relay (relay.h) through which an event loop without a node reaches the shards.
  *
- * A full request queue refuses new work. It still accepts one cancellation for each call or
+ * A full request queue refuses new calls. It still accepts one cancellation for each call or
  * subscription that it has accepted earlier. Updates of subscriptions must not be lost either, so
  * they are merged until the queue has room. */
 #include "base/alloc.h"
