@@ -32,6 +32,7 @@ RULES = yaml.safe_load((RULES_DIR / "alerts.yaml").read_text())
 ALERTS = {rule["alert"]: rule for group in RULES["groups"] for rule in group["rules"]
           if "alert" in rule}
 DASHBOARDS = [json.loads(path.read_text()) for path in sorted(GRAFANA_DIR.glob("*.json"))]
+FLAG_ACCEPT = 64
 
 # The live tests use the shipped expressions, but shorten every `for` of up to five minutes.
 SHORT_FOR_S = 8
@@ -87,7 +88,8 @@ class Deployment:
         push = [*push_service.settings(work_dir), "push.allow_private_hosts=yes"]
         media = [f"media.origin={work_dir}/origin", "media.origin_url=http://cdn.example.org/"]
         common = [*media, "push.grace=100ms", "push.min_interval=1s", "disk.warn=92",
-                  "sends.burst=0", "sends.non_contact_burst=0", "quota.write_rate=0"]
+                  "sends.burst=0", "sends.non_contact_burst=0", "quota.write_rate=0",
+                  "store.segment_size=64KiB"]
         self.cluster = stack.enter_context(Cluster(
             settings=common + (["node.roles=log"] if separate_roles else push)))
         self.gateway = self.media = self.cluster.nodes[1]
@@ -110,6 +112,17 @@ class Deployment:
         with pytest.raises(RequestError):
             await self.alice.send(1, b"to an unknown account")
         for device in (self.alice, self.bob):
+            await device.close()
+
+    async def use_remaining_caches(self):
+        """Accepts a recipient repeatedly, and reads its inbox from sealed segments."""
+        (sender,), (recipient,) = new_accounts(self.gateway, 2)
+        await sender.connect(self.gateway.address)
+        for _ in range(10):
+            await sender.send(recipient.account, os.urandom(30_000), flags=FLAG_ACCEPT)
+        await recipient.connect(self.gateway.address)
+        await recipient.wait_inbox(10)
+        for device in (sender, recipient):
             await device.close()
 
     def apply_load(self):
@@ -222,6 +235,8 @@ def test_every_dashboard_query_returns_data(monitored):
         until_under_load(deployments.values(), all_have_data, "data for every query")
     finally:
         print(*sorted(empty), sep="\n")
+    for deployment in deployments.values():
+        asyncio.run(deployment.use_remaining_caches())
     unused = "sum by (quipu_cluster, cache) (quipu_cache_hits_total) == 0"
     until_under_load(deployments.values(), lambda: not prometheus.query(unused),
                      "a hit in every cache")
