@@ -179,6 +179,26 @@ static void test_only_one_change_at_a_time(void **state)
 	fixture_close(&fx);
 }
 
+/* If the leader lost the entry in a crash after sending it, the demoted replica would have the
+ * longer log. It would neither campaign nor vote for the former leader. */
+static void test_change_is_durable_before_it_is_sent(void **state)
+{
+	const struct sent_msg *m;
+
+	(void)state;
+	become_leader();
+	assert_int_equal(request_change(RAFT_GROUP_DEMOTE, 2), 0);
+	assert_int_equal(fixture_count_sent(&fx, GM_APPEND, 2), 0);
+	fixture_run_ms(&fx, 3); /* completes the journal write */
+	m = fixture_last_sent(&fx, GM_APPEND, 2);
+	assert_non_null(m);
+	assert_int_equal(m->n, 1);
+	assert_int_equal(m->prev + 1, info().last_index);
+	persist_and_ack();
+	assert_int_equal(change_status, 0);
+	fixture_close(&fx);
+}
+
 /* A standby can be promoted only when it is responsive and has caught up. */
 static void test_promotion_requires_caught_up_standby(void **state)
 {
@@ -377,6 +397,7 @@ static const struct CMUnitTest tests[] = {
 	T(test_sole_voter_grows_to_two),
 	T(test_change_waits_for_commit_in_own_term),
 	T(test_only_one_change_at_a_time),
+	T(test_change_is_durable_before_it_is_sent),
 	T(test_promotion_requires_caught_up_standby),
 	T(test_promotion_waits_for_new_voter),
 	T(test_change_requires_responsive_majority),
