@@ -6,6 +6,7 @@
 #include "consensus/node_info.h"
 #include "consensus/node_peers.h"
 #include "consensus/runtime/node_core.h"
+#include "consensus/runtime/owner.h"
 #include "services/client.h"
 #include "tests/lib/operation.h"
 #include "tests/lib/sim_cluster.h"
@@ -302,6 +303,35 @@ static void test_page_query_is_busy_while_send_queue_is_long(void **state)
 	assert_int_equal(fx->reply_status, ERR_BUSY);
 }
 
+/* Delivers a command from the peer without running the node, so the command is still pending. */
+static void forward_send(uint64_t request_id, uint64_t seq)
+{
+	struct cmd c = make_send(seq);
+	struct buf b = BUF_INIT;
+
+	buf_u8(&b, PROPOSE);
+	buf_u64(&b, request_id);
+	buf_u32(&b, 0);
+	cmd_encode(&b, &c);
+	node_dispatch_message(fx->node, PEER, b.data, b.len);
+	buf_release(&b);
+}
+
+/* A restarted peer reuses request IDs, and would take the response for that of a new request. */
+static void test_response_is_dropped_after_reconnection(void **state)
+{
+	(void)state;
+	forward_send(77, 1);
+	peer_table_disconnect(fx->node, PEER);
+	peer_table_connect(fx->node, PEER);
+	send_one(2); /* succeeds only after the peer's command was applied */
+	assert_int_equal(fx->replies, 0);
+	forward_send(77, 3);
+	send_one(4);
+	assert_int_equal(fx->replies, 1);
+	assert_int_equal(fx->reply_status, 0);
+}
+
 static void test_malformed_command_is_not_proposed(void **state)
 {
 	struct cmd c = make_send(1);
@@ -450,6 +480,7 @@ int main(void)
 		T(test_records_are_resent_after_send_failure),
 		T(test_window_is_respected_after_send_failure),
 		T(test_page_query_is_busy_while_send_queue_is_long),
+		T(test_response_is_dropped_after_reconnection),
 		T(test_malformed_command_is_not_proposed),
 		T(test_nearly_full_disk_rejects_sends),
 		T(test_corruption_during_apply_stops_only_the_shard),
