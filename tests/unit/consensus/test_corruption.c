@@ -1,5 +1,5 @@
-/* Tests how a replica handles I/O errors at startup and corruption found while exporting a
- * snapshot, on three simulated nodes. An unreadable replica is repaired like a corrupt one. */
+/* Tests how a replica handles I/O errors at startup and corruption of its store or journal, on
+ * three simulated nodes. An unreadable replica is repaired like a corrupt one. */
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/server/logf.h"
@@ -9,6 +9,8 @@
 #include "consensus/replica/repair.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/shard.h"
+#include "log/journal/format.h"
+#include "log/journal/parts.h"
 #include "log/store/files.h"
 #include "log/store/store_impl.h"
 #include "services/client.h"
@@ -278,12 +280,116 @@ static void test_corrupt_snapshot_sender_is_repaired(void **state)
 	stop_cluster();
 }
 
+/* ---- Corruption of a replica that a quorum depends on ---- */
+
+static struct node_shard_info shard_info(unsigned node)
+{
+	struct node_shard_info info;
+
+	node_shard_info(node_at(node), 1, &info);
+	return info;
+}
+
+/* Returns the running leader of shard 1, or 0 if there is none. */
+static unsigned leader(void)
+{
+	for (unsigned i = 1; i <= NODES; i++)
+		if (node_at(i) && node_shard(node_at(i), 1)->role == RAFT_GROUP_LEADER)
+			return i;
+	return 0;
+}
+
+static bool has_leader(void)
+{
+	return leader() && shard_info(1).raft.leader == leader();
+}
+
+/* Kills node 3, and commits three messages on nodes 1 and 2 alone. */
+static void commit_without_node3(void)
+{
+	sim_cluster_crash(&fx->cluster, 3, SIM_CRASH_KILL);
+	run_until(has_leader, 30);
+	write_messages(3);
+}
+
+static bool node3_has_all_messages(void)
+{
+	return shard_info(3).records == fx->seq;
+}
+
+static bool nodes_1_and_2_are_healthy(void)
+{
+	return !shard_info(1).faulty && !shard_info(2).faulty;
+}
+
+/* The leader fails after the repair, so only the repaired replica has the latest messages. */
+static void test_repair_keeps_entries_after_the_snapshot(void **state)
+{
+	struct err e = { 0 };
+	unsigned old_leader, follower;
+	uint64_t committed;
+
+	(void)state;
+	start_cluster();
+	commit_without_node3();
+	old_leader = leader();
+	follower = old_leader == 1 ? 2 : 1;
+	committed = shard_info(old_leader).raft.commit_index;
+	net_sim_drop_shard(fx->cluster.net, 1); /* the leader cannot send the entries again */
+	assert_int_equal(node_repair(node_at(follower), 1, &e), 0);
+	run_until(nodes_1_and_2_are_healthy, 30);
+	assert_true(shard_info(follower).durable_index < committed);
+	assert_true(shard_info(follower).raft.last_index >= committed);
+
+	sim_cluster_crash(&fx->cluster, old_leader, SIM_CRASH_KILL);
+	net_sim_drop_shard(fx->cluster.net, -1);
+	assert_true(sim_cluster_start(&fx->cluster, 3));
+	run_until(node3_has_all_messages, 30);
+	stop_cluster();
+}
+
+/* Spares the last entry of shard 1, whose corruption recovery could take for a torn write. */
+static void corrupt_journal_entry(unsigned node)
+{
+	const struct jring *ring = journal_ring(node_journal(node_at(node)));
+	const struct jlocation *at = jindex_lookup(&ring->shards[1],
+						   shard_info(node).raft.last_index - 2);
+	char path[32];
+
+	snprintf(path, sizeof path, JOURNAL_DIR "/%08u.jnl", ring->files[at->file].number);
+	assert_true(disk_sim_flip(fx->cluster.nodes[node].disk_sim, path,
+				  at->off + JOURNAL_RECORD_HEADER, 0));
+}
+
+/* The vote of node 2 would elect node 3, which lacks committed messages. The shard must wait for
+ * node 1 instead (docs/decisions/0018). */
+static void test_replica_with_corrupt_journal_does_not_vote(void **state)
+{
+	(void)state;
+	start_cluster();
+	commit_without_node3();
+	corrupt_journal_entry(2);
+	sim_cluster_crash(&fx->cluster, 1, SIM_CRASH_KILL);
+	sim_cluster_crash(&fx->cluster, 2, SIM_CRASH_KILL);
+	assert_true(sim_cluster_start(&fx->cluster, 2));
+	assert_true(shard_info(2).state_lost);
+	assert_true(sim_cluster_start(&fx->cluster, 3));
+	run_for(10 * SECOND); /* 25 election timeouts */
+	assert_int_equal(leader(), 0);
+
+	assert_true(sim_cluster_start(&fx->cluster, 1));
+	run_until(node3_has_all_messages, 30);
+	stop_cluster();
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_read_error_at_startup_is_repaired),
 		cmocka_unit_test(test_write_error_aborts_startup),
 		cmocka_unit_test(test_corrupt_snapshot_sender_is_repaired),
+		cmocka_unit_test(test_repair_keeps_entries_after_the_snapshot),
+		cmocka_unit_test(test_replica_with_corrupt_journal_does_not_vote),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
