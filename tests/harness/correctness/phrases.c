@@ -9,7 +9,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define FILTER_BITS 25 /* the filter has 2^25 bits (4 MiB) */
 #define DIFF_MAX (PHRASE_BYTES_MAX - 4)
 
 const char *const phrase_forms[PHRASE_FORMS] = { "as plain text", "in base64", "in UTF-16" };
@@ -23,7 +22,7 @@ struct phrase {
 struct phrases {
 	struct phrase *phrase;
 	uint32_t n, *table, mask; /* open-addressing table of phrase index + 1 */
-	uint64_t *filter;
+	uint64_t *filter;	  /* Bloom filter with one hash function; one word per table slot */
 };
 
 /* Returns the first 8 difference bytes, which cover 12 input bytes. */
@@ -67,7 +66,7 @@ static void grow_table(struct phrases *set)
 {
 	uint32_t i, at;
 
-	set->mask = set->mask ? 2 * set->mask + 1 : 65535;
+	set->mask = set->mask ? 2 * set->mask + 1 : 4095;
 	free(set->table);
 	set->table = xcalloc((size_t)set->mask + 1, sizeof *set->table);
 	set->phrase = xrealloc(set->phrase, ((size_t)set->mask + 1) / 2 * sizeof *set->phrase);
@@ -102,8 +101,6 @@ static void add_phrase(struct phrases *set, const uint8_t *p, size_t n, enum phr
 	}
 	set->phrase[set->n] = x;
 	set->table[at] = ++set->n;
-	h = mix(h) >> (64 - FILTER_BITS);
-	set->filter[h >> 6] |= 1ull << (h & 63);
 }
 
 /* Adds the base64 forms for all three alignments, because the text's offset in the encoded data
@@ -139,12 +136,29 @@ static void add_utf16(struct phrases *set, const uint8_t *p, uint32_t text)
 	add_phrase(set, wide, sizeof wide, PHRASE_UTF16, text);
 }
 
+static inline uint64_t filter_bit(const struct phrases *set, uint64_t key)
+{
+	return mix(key) >> 32 & ((uint64_t)set->mask << 6 | 63);
+}
+
+/* The search reads the filter once per input byte, so a small set must fit in the CPU's cache. */
+static void build_filter(struct phrases *set)
+{
+	set->filter = xcalloc((size_t)set->mask + 1, sizeof *set->filter);
+	for (uint32_t i = 0; i < set->n; i++) {
+		uint64_t key, bit;
+
+		memcpy(&key, set->phrase[i].diff, sizeof key);
+		bit = filter_bit(set, key);
+		set->filter[bit >> 6] |= 1ull << (bit & 63);
+	}
+}
+
 struct phrases *phrases_new(const struct traffic *t)
 {
 	struct phrases *set = xcalloc(1, sizeof *set);
 	uint32_t i, at;
 
-	set->filter = xcalloc((1u << FILTER_BITS) / 64, sizeof *set->filter);
 	grow_table(set);
 	for (i = 0; i < t->n; i++) {
 		const uint8_t *p = t->bytes.data + t->messages[i].offset;
@@ -156,6 +170,7 @@ struct phrases *phrases_new(const struct traffic *t)
 		add_base64(set, p, i);
 		add_utf16(set, p, i);
 	}
+	build_filter(set);
 	return set;
 }
 
@@ -216,7 +231,7 @@ void phrases_find(const struct phrases *set, const void *bytes, size_t n,
 				i += sizeof zeros - PHRASE_BYTES;
 			continue;
 		}
-		bit = mix(h) >> (64 - FILTER_BITS);
+		bit = filter_bit(set, h);
 		if (!(set->filter[bit >> 6] >> (bit & 63) & 1))
 			continue;
 		x = lookup_phrase(set, h, p + i, n - i);
