@@ -50,6 +50,7 @@ static struct fsm_fixture {
 	struct buf batch; /* the encoded commands of the next batch */
 	unsigned n_batch;
 	int operations;	 /* batches and queries so far */
+	bool repeated;	 /* the next batches repeat one that has already run with lost rows */
 	bool checkpoint; /* a checkpoint is in progress */
 } *fx;
 
@@ -158,8 +159,8 @@ static inline void checkpoint(void);
  * empty. */
 static inline bool fork_with_lost_rows(void)
 {
-	if (fx->operations++ >= LOSSY_OPERATIONS || store_check(fx->m.store, NULL) ||
-	    !kv_lossy_fork())
+	if (fx->repeated || fx->operations++ >= LOSSY_OPERATIONS ||
+	    store_check(fx->m.store, NULL) || !kv_lossy_fork())
 		return false;
 	run_until_idle();
 	checkpoint();

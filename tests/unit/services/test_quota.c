@@ -84,23 +84,35 @@ static bool group_add(uint64_t group, uint64_t actor)
 	return fx->m.n_recs;
 }
 
-/* Sends until the shard returns `final_status`, and returns the number of delivered messages. If
- * `from` is STRANGERS, each message of a batch has a different sender. */
+/* Applies a batch of messages, and returns the status of the last one. If `from` is STRANGERS, each
+ * has a different sender. */
+static int send_batch(uint64_t from, uint8_t cls, uint32_t bytes)
+{
+	unsigned n = bytes > 100 ? 12 : BATCH_COMMANDS_MAX;
+
+	for (unsigned i = 0; i < n; i++) {
+		struct cmd c = message(from == STRANGERS ? STRANGERS + i : from, cls, bytes);
+
+		batch_add(&c);
+	}
+	apply_batch();
+	return results[n - 1].status;
+}
+
+/* Sends until the shard returns `final_status`, and returns the number of delivered messages. The
+ * first batch and one at the limit also run with lost rows. */
 static uint64_t flood(uint64_t from, uint8_t cls, uint32_t bytes, int final_status)
 {
 	uint64_t before = account_inbox_end(&fx->m, BOB);
-	unsigned per_batch = bytes > 100 ? 12 : BATCH_COMMANDS_MAX, i;
+	int status;
 
-	do {
-		for (i = 0; i < per_batch; i++) {
-			struct cmd c = message(from == STRANGERS ? STRANGERS + i : from, cls,
-					       bytes);
-
-			batch_add(&c);
-		}
-		apply_batch();
-	} while (results[per_batch - 1].status == ST_OK);
-	assert_int_equal(results[per_batch - 1].status, final_status);
+	while ((status = send_batch(from, cls, bytes)) == ST_OK)
+		fx->repeated = true;
+	assert_int_equal(status, final_status);
+	if (fx->repeated) {
+		fx->repeated = false;
+		assert_int_equal(send_batch(from, cls, bytes), final_status);
+	}
 	return account_inbox_end(&fx->m, BOB) - before;
 }
 
@@ -117,6 +129,7 @@ static void test_non_contacts_and_groups_do_not_use_the_mailbox_limit_of_contact
 	assert_true(group_add(GROUP(2), ALICE));
 	for (i = 1; i <= MAILBOX_RECORDS_MAX; i++) {
 		queue_copy(GROUP(2), EVE, 1, body, 4);
+		fx->repeated = i > 1000 && i < MAILBOX_RECORDS_MAX;
 		if (i % 1000 == 0)
 			apply_batch();
 	}
