@@ -28,8 +28,9 @@ static void run_step(const struct operation *op, struct cursor *in)
 {
 	struct schema_reader reader = { .in = *in };
 	union schema_storage value;
-	struct buf memory = BUF_INIT;
+	static struct buf memory; /* reused, because ASan maps each allocation of this size */
 
+	buf_clear(&memory);
 	buf_reserve(&memory, CMD_MAX);
 	if (schema_read(&reader, op->request(), &value))
 		sample_struct(op->request(), &value, in, &memory);
@@ -37,7 +38,6 @@ static void run_step(const struct operation *op, struct cursor *in)
 		*in = reader.in;
 	decode_response(op, run_operation(encode_call((struct op_call){ op, &value, NULL })),
 			&value);
-	buf_release(&memory);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
