@@ -26,7 +26,7 @@
 #   make test-web-soak  browsers and terminals chat while nodes fail (MESSAGES=2000)
 #   make fuzz           run each fuzz target (FUZZ_SECONDS=120, ONLY=frame)
 #   make fuzz-api       send boundary values to a sanitized cluster (MINUTES=30, SEED=n)
-#   make sanitize       unit, both simulators and scenario under ASan and UBSan, then TSan
+#   make sanitize       unit and scenario under ASan, UBSan and TSan; simulators without TSan
 #   make torture        inject faults into real nodes; needs root (MINUTES=30, SEED=n)
 #   make client-crash   kill clients at random points, and fill their disks (KILLS=500, SEED=n)
 #   make upgrade        rolling upgrade from an older build (FROM=COMMIT)
@@ -111,11 +111,12 @@ HARD := -fstack-protector-strong -fstack-clash-protection \
 TUNE := -fno-plt $(shell o=-mstringop-strategy=libcall; \
 	$(CC) $$o -E - </dev/null >/dev/null 2>&1 && echo $$o)
 SANE := -fno-sanitize-recover=all -fno-omit-frame-pointer
+SANE_OPTIMIZE := -O1
 
 CFLAGS_release := -O2 -D_FORTIFY_SOURCE=3 $(HARD) $(TUNE)
 CFLAGS_debug   := -O0 $(HARD)
-CFLAGS_asan    := -O1 -fsanitize=address,undefined $(SANE)
-CFLAGS_tsan    := -O1 -fsanitize=thread $(SANE)
+CFLAGS_asan     = $(SANE_OPTIMIZE) -fsanitize=address,undefined $(SANE)
+CFLAGS_tsan     = $(SANE_OPTIMIZE) -fsanitize=thread $(SANE)
 ifeq ($(CFLAGS_$(MODE)),)
 $(error MODE is one of release, debug, asan, tsan)
 endif
@@ -126,6 +127,9 @@ build/release/obj/tests/%.o: SYMBOLS := -g1
 # Optimizing the code of a unit test takes longer than running it.
 build/release/obj/tests/unit/%.o: CFLAGS_release := -O0 -fstack-protector-strong \
 	-ftrivial-auto-var-init=zero -Wno-format-truncation -Wno-format-overflow
+# The same holds under the sanitizers for all but the server's core and the simulators.
+$(foreach d,client gateway media push tools tests/fuzz tests/unit,$(B)/obj/$(d)/%.o): \
+	SANE_OPTIMIZE := -O0 -Wno-format-truncation -Wno-format-overflow
 ALL_CFLAGS = $(LANGUAGE) $(WARN) $(SYMBOLS) -fPIE $(CFLAGS_$(MODE)) $(CFLAGS)
 ALL_LDFLAGS = -Wl,-z,relro,-z,now,-z,noexecstack,-z,separate-code \
 	-Wl,--as-needed $(filter -fsanitize=%,$(CFLAGS_$(MODE))) $(LDFLAGS)
@@ -301,6 +305,9 @@ SETUPS = setup-media-tests setup-fuzz setup-format setup-tidy setup-fresh setup-
 .PHONY: $(SETUPS)
 $(SETUPS): setup-%:
 	$(Q)tools/dev/setup $*
+# Only one installation runs at a time, and a waiting one would occupy a job of make.
+setup-media-tests: | build/.setup-media
+setup-web-tests: | $(if $(MEDIA_TOOLS),setup-media-tests,build/.setup)
 
 # ---- Test suites -------------------------------------------------------------------------
 
@@ -312,8 +319,9 @@ RUN_TESTS = $(Q)B=$(B) ONLY='$(ONLY)' SEEDS='$(SEEDS)' SEED='$(SEED)' ARGS='$(AR
 # tools/dev/suites/tests builds these with MODE=asan.
 replays: $(FUZZERS:%=$(B)/replay/%)
 
-# The scenario tests mostly wait, so the deterministic suites run alongside them.
-test: export BACKGROUND = fuzz-smoke sim system-sim
+# The scenario tests mostly wait, so the deterministic suites run alongside them. Those with the
+# shortest tests come last, so that all cores finish together.
+test: export BACKGROUND = sim fuzz-smoke system-sim
 # Bundling the web app uses one core, so the second make compiles the tests at the same time.
 test: programs $(MEDIA_TESTS) $(B)/torture-shim.so $(if $(WEB),web-engine web-modules setup-web-tests)
 	$(Q)$(MAKE) $(if $(V),,-s) --no-print-directory $(WEB:%=build/%/index.html) tests
@@ -353,10 +361,11 @@ sanitize:
 		echo "=== MODE=$$mode"; \
 		$(MAKE) --no-print-directory -k MODE=$$mode tested || rc=1; \
 	done; exit $$rc
-# The system simulator has one thread, and coroutines that TSan cannot follow.
+# The simulators have one thread, so TSan has nothing to find in them.
+SIMULATORS := $(if $(filter tsan,$(MODE)),,sim system-sim)
 .PHONY: tested
-tested: programs $(MEDIA_TESTS) $(UNITS:%=$(B)/%) $(B)/quipu-sim $(B)/quipu-system-sim
-	$(RUN_TESTS) unit sim $(if $(filter tsan,$(MODE)),,system-sim) scenario
+tested: programs $(MEDIA_TESTS) $(UNITS:%=$(B)/%) $(SIMULATORS:%=$(B)/quipu-%)
+	$(RUN_TESTS) unit $(SIMULATORS) scenario
 fuzz-smoke: | build/.setup build/deps/.done
 	$(RUN_TESTS) fuzz-smoke
 fuzz: $(FUZZERS:%=build/fuzz/fuzz_%)
