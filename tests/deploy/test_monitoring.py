@@ -18,7 +18,7 @@ import pytest
 import yaml
 
 from support.api import tus
-from support.api.device import RequestError, new_accounts
+from support.api.device import FLAG_ACCEPT, RequestError, new_accounts
 from support.api.keyring import rest
 from support.audit.audit_api import fetch, request
 from support.mocks import push_service
@@ -32,7 +32,6 @@ RULES = yaml.safe_load((RULES_DIR / "alerts.yaml").read_text())
 ALERTS = {rule["alert"]: rule for group in RULES["groups"] for rule in group["rules"]
           if "alert" in rule}
 DASHBOARDS = [json.loads(path.read_text()) for path in sorted(GRAFANA_DIR.glob("*.json"))]
-FLAG_ACCEPT = 64
 
 # The live tests use the shipped expressions, but shorten every `for` of up to five minutes.
 SHORT_FOR_S = 8

@@ -8,14 +8,13 @@ import time
 import pytest
 
 from support.api.contacts import call, contact_path, set_contact
-from support.api.device import new_accounts
+from support.api.device import FLAG_ACCEPT, new_accounts
 from support.api.keyring import b64
 from support.server import Cluster
 from support.testenv import BUILD, WAIT_S
 from support.waiting import run, until_async
 
 REQUEST = 2     # record flag: the message is a request from a non-contact
-ACCEPT = 64
 
 
 def problem(response):
@@ -35,7 +34,7 @@ def test_requests_and_blocks(cluster):
         await ann.send(bob.account, b"2")
         await bob.wait_inbox(2)
         assert [bob.inbox[n]["flags"] for n in (1, 2)] == [0, REQUEST]
-        await bob.send(ann.account, b"hello", flags=ACCEPT)
+        await bob.send(ann.account, b"hello", flags=FLAG_ACCEPT)
 
         def contacts():
             return call(node, bob, "GET", "/v1/contacts")[2]["contacts"]

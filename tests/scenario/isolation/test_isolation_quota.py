@@ -10,7 +10,7 @@ import pytest
 from websockets.frames import Frame, Opcode
 
 from support.api import wire
-from support.api.device import RequestError, new_accounts
+from support.api.device import FLAG_ACCEPT, RequestError, new_accounts
 from support.api.group import CREATE, Group, publish_devices
 from support.api.keyring import b64, rest
 from support.api.phones import signed_rest
@@ -23,7 +23,6 @@ from support.waiting import until
 WRITE_BURST, NON_CONTACT_BURST = 4 << 20, 20
 BODY = os.urandom(61440)
 FLAG_REQUEST = 2
-FLAG_ACCEPT = 64
 IGNORED_GROUPS_MAX = 256
 
 

@@ -12,6 +12,8 @@ import websockets
 from support.api import wire
 from support.testenv import WAIT_S
 
+FLAG_ACCEPT = 64    # of a send: the sender accepts the recipient as a contact
+
 
 class Closed(Exception):
     """The WebSocket was closed. `error` is the preceding error frame, if any."""
