@@ -276,7 +276,7 @@ int quipu_set_label(struct quipu *q, uint64_t conversation, const char *label, b
 {
 	size_t n = label ? strlen(label) : 0;
 	uint8_t bytes[8 + QUIPU_LABEL_MAX];
-	struct bytes key = bytes_of(bytes, 8 + n);
+	struct bytes key;
 	struct crdt delta;
 	int rv;
 
@@ -292,6 +292,7 @@ int quipu_set_label(struct quipu *q, uint64_t conversation, const char *label, b
 		return rv;
 	put_be64(bytes, conversation);
 	memcpy(bytes + 8, label, n);
+	key = bytes_of(bytes, 8 + n);
 	crdt_init(&delta);
 	if (!on)
 		crdt_remove(&delta, CRDT_LABEL, key, runtime_account_state(q));
