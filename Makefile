@@ -374,7 +374,7 @@ fuzz-api: | build/.setup build/deps/.done
 	$(Q)$(MAKE) --no-print-directory MODE=asan build/asan/quipud $(MEDIA_TOOLS:%=build/asan/%)
 	$(Q)QUIPU_BUILD=$(CURDIR)/build/asan PYTHONPATH=tests $(PYTHON) -m apifuzz.run \
 		--minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
-mutants: tests
+mutants: tests programs $(B)/torture-shim.so setup-torture
 	$(Q)B=$(B) tools/dev/suites/mutants
 interop: programs $(PEERS:%=$(B)/%) setup-interop
 	$(RUN_TESTS) interop
