@@ -26,7 +26,7 @@
 #   make test-web-soak  browsers and terminals chat while nodes fail (MESSAGES=2000)
 #   make fuzz           run each fuzz target (FUZZ_SECONDS=120, ONLY=frame)
 #   make fuzz-api       send boundary values to a sanitized cluster (MINUTES=30, SEED=n)
-#   make sanitize       unit and scenario under ASan, UBSan and TSan; simulators without TSan
+#   make sanitize       unit, both simulators and scenario under ASan and UBSan, then TSan
 #   make torture        inject faults into real nodes; needs root (MINUTES=30, SEED=n)
 #   make client-crash   kill clients at random points, and fill their disks (KILLS=500, SEED=n)
 #   make upgrade        rolling upgrade from an older build (FROM=COMMIT)
