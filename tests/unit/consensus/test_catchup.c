@@ -284,6 +284,41 @@ static void test_node_receives_leaderships_after_its_downloads(void **state)
 	stop_cluster();
 }
 
+/* Returns the index that the lagging node's only shard has reached. The replica must be healthy. */
+static uint64_t lagging_applied_index(void)
+{
+	const struct shard *replica = node_shard(fx->cluster.nodes[LAGGING_NODE].node, 0);
+
+	assert_true(shard_is_healthy(replica));
+	return store_meta(replica->store)->applied_index;
+}
+
+/* Journal writes are slow, so a replica that did not wait for its INSTALL record would report the
+ * snapshot long before the record is durable. */
+static void test_installed_snapshot_survives_power_failure(void **state)
+{
+	struct sim_cluster_config cfg = { .seed = 12, .nodes = NODES };
+	struct sim_node *lagging;
+	struct node_shard_info before;
+	uint64_t installed_index;
+
+	(void)state;
+	start_catchup(&cfg, 1, 64 << 20);
+	lagging = &fx->cluster.nodes[LAGGING_NODE];
+	node_shard_info(lagging->node, 0, &before);
+	disk_sim_stall(lagging->disk_sim, SECOND);
+	for (unsigned ms = 0; ms < 60000 && !install_completed_count(lagging->node); ms++)
+		run_for(SECOND / 1000);
+	assert_int_equal(install_completed_count(lagging->node), 1);
+	installed_index = lagging_applied_index();
+	assert_true(installed_index > before.raft.last_index);
+
+	sim_cluster_crash(&fx->cluster, LAGGING_NODE, SIM_CRASH_POWER);
+	assert_true(sim_cluster_start(&fx->cluster, LAGGING_NODE));
+	assert_int_equal(lagging_applied_index(), installed_index);
+	stop_cluster();
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -292,6 +327,7 @@ int main(void)
 		cmocka_unit_test(test_a_low_rate_limit_causes_no_duplicate_chunks),
 		cmocka_unit_test(test_download_that_waits_for_the_rate_limit_does_not_time_out),
 		cmocka_unit_test(test_node_receives_leaderships_after_its_downloads),
+		cmocka_unit_test(test_installed_snapshot_survives_power_failure),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
