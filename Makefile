@@ -26,7 +26,7 @@
 #   make test-web-soak  browsers and terminals chat while nodes fail (MESSAGES=2000)
 #   make fuzz           run each fuzz target (FUZZ_SECONDS=120, ONLY=frame)
 #   make fuzz-api       send boundary values to a sanitized cluster (MINUTES=30, SEED=n)
-#   make sanitize       unit, both simulators and scenario under ASan and UBSan, then TSan
+#   make sanitize       unit and scenario under ASan with UBSan, and TSan; simulators under ASan
 #   make torture        inject faults into real nodes; needs root (MINUTES=30, SEED=n)
 #   make client-crash   kill clients at random points, and fill their disks (KILLS=500, SEED=n)
 #   make upgrade        rolling upgrade from an older build (FROM=COMMIT)
@@ -127,9 +127,10 @@ build/release/obj/tests/%.o: SYMBOLS := -g1
 # Optimizing the code of a unit test takes longer than running it.
 build/release/obj/tests/unit/%.o: CFLAGS_release := -O0 -fstack-protector-strong \
 	-ftrivial-auto-var-init=zero -Wno-format-truncation -Wno-format-overflow
-# The same holds under the sanitizers for all but the server's core and the simulators.
+# Under a sanitizer, -O1 repays its compile time only in the server's core. -O0 would disable
+# UBSan's object-size check.
 $(foreach d,client gateway media push tools tests/fuzz tests/unit,$(B)/obj/$(d)/%.o): \
-	SANE_OPTIMIZE := -O0 -Wno-format-truncation -Wno-format-overflow
+	SANE_OPTIMIZE := -Og -Wno-format-truncation -Wno-format-overflow -Wno-maybe-uninitialized
 ALL_CFLAGS = $(LANGUAGE) $(WARN) $(SYMBOLS) -fPIE $(CFLAGS_$(MODE)) $(CFLAGS)
 ALL_LDFLAGS = -Wl,-z,relro,-z,now,-z,noexecstack,-z,separate-code \
 	-Wl,--as-needed $(filter -fsanitize=%,$(CFLAGS_$(MODE))) $(LDFLAGS)
@@ -361,7 +362,7 @@ sanitize:
 		echo "=== MODE=$$mode"; \
 		$(MAKE) --no-print-directory -k MODE=$$mode tested || rc=1; \
 	done; exit $$rc
-# The simulators have one thread, so TSan has nothing to find in them.
+# The simulator has one thread, and the system simulator has coroutines that TSan cannot follow.
 SIMULATORS := $(if $(filter tsan,$(MODE)),,sim system-sim)
 .PHONY: tested
 tested: programs $(MEDIA_TESTS) $(UNITS:%=$(B)/%) $(SIMULATORS:%=$(B)/quipu-%)
@@ -374,7 +375,7 @@ fuzz-api: | build/.setup build/deps/.done
 	$(Q)$(MAKE) --no-print-directory MODE=asan build/asan/quipud $(MEDIA_TOOLS:%=build/asan/%)
 	$(Q)QUIPU_BUILD=$(CURDIR)/build/asan PYTHONPATH=tests $(PYTHON) -m apifuzz.run \
 		--minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
-mutants: tests programs $(B)/torture-shim.so setup-torture
+mutants: tests setup-format
 	$(Q)B=$(B) tools/dev/suites/mutants
 interop: programs $(PEERS:%=$(B)/%) setup-interop
 	$(RUN_TESTS) interop
