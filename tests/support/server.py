@@ -342,6 +342,10 @@ class Cluster:
             if not any(exc):
                 for node in [*self.workers, *self.nodes.values()]:
                     node.finish()
+            else:
+                for i, node in self.nodes.items():
+                    if node.process:
+                        print(f"The log of node {i} ends with:", *node.process.lines[-40:], sep="\n")
         finally:
             for node in [*self.workers, *self.nodes.values()]:
                 node.kill()
