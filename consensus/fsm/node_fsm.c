@@ -84,6 +84,17 @@ static void save_node(struct fsm *m, const struct cmd_node *c, const struct stor
 	buf_release(&value);
 }
 
+/* Compares the fields that a command sets. */
+static bool already_applied(const struct node_row *wanted, const struct node_row *stored)
+{
+	if (wanted->state != stored->state)
+		return false;
+	return wanted->state == NODE_STATE_NONE ||
+	       (wanted->successor == stored->successor &&
+		!memcmp(wanted->disk_id, stored->disk_id, 16) &&
+		!strcmp(wanted->address, stored->address) && !strcmp(wanted->rack, stored->rack));
+}
+
 int node_fsm_apply(struct fsm *m, const struct cmd_node *c, struct node_set_result *r)
 {
 	struct stored_node old = load_node(m, c->row.id);
@@ -104,7 +115,7 @@ int node_fsm_apply(struct fsm *m, const struct cmd_node *c, struct node_set_resu
 		}
 	}
 	if (old.row.version != c->row.version)
-		return FSM_CHANGED;
+		return already_applied(&c->row, &old.row) ? FSM_EXISTS : FSM_CHANGED;
 	if (c->op != NODE_SET && c->row.state != NODE_STATE_ACTIVE)
 		return FSM_BAD_REQUEST;
 	if (c->op == NODE_REPLACE) {

@@ -96,8 +96,7 @@ static void fail_unavailable(struct admin_req *r, int err)
 {
 	admin_fail(r, "unavailable", "%s",
 		   err == ERR_UNKNOWN_OUTCOME ?
-			   "timed out waiting for the shard's leader; the outcome is "
-			   "unknown" :
+			   "the shard's leader changed or did not respond; the outcome is unknown" :
 			   "timed out waiting for the shard's leader; nothing was "
 			   "changed");
 }

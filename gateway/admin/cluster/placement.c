@@ -287,6 +287,9 @@ static void on_row_written(struct router_call *c, int err, const struct fsm_resu
 	struct admin_req *r = c->arg;
 	struct node_set_result written;
 
+	/* The conflicting change may have followed an earlier attempt that succeeded. */
+	if (!err && res->status == ST_CHANGED && c->outcome_unknown)
+		err = ERR_UNKNOWN_OUTCOME;
 	if (!admin_finish_call(r, err, res))
 		return;
 	node_table_refresh(r->env->node);
@@ -295,7 +298,7 @@ static void on_row_written(struct router_call *c, int err, const struct fsm_resu
 			   "cannot update node %" PRIu64
 			   ": its current state or disk ID does not allow this change",
 			   (uint64_t)json_integer_value(json_object_get(r->in, "id")));
-	else if (res->status)
+	else if (res->status && res->status != ST_EXISTS)
 		admin_fail_status(r, res->status);
 	else if (admin_decoded(r, node_set_result_get(&written, res->data, res->len)))
 		admin_ok(r, json_pack("{s:I}", "version", (json_int_t)written.version));
@@ -324,7 +327,6 @@ static void on_table_read(struct router_call *c, int err, const struct fsm_resul
 	c = admin_new_call(r, on_row_written);
 	if (!c)
 		return;
-	c->at_most_once = true; /* a retry would fail the version check */
 	router_propose_system(c, 0,
 			      &(struct system_cmd){ SYSTEM_CMD_NODE_SET, .node = { op, *row } });
 }

@@ -1,13 +1,14 @@
 """Tests `quipuctl node` and `quipuctl shard` on a three-node cluster: the node table, state
-transitions, and dry runs. The tests share one cluster."""
+transitions, and dry runs. Most tests share one cluster."""
 
 import json
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from support.programs import ctl_output
-from support.server import Admin, AdminError
+from support.server import Admin, AdminError, Cluster
 from support.testenv import BUILD
 from support.waiting import until
 
@@ -143,3 +144,30 @@ def test_drained_node_leads_no_shards(three_nodes):
     assert sum(n["leads"] for n in nodes(two).values()) == 8
     ctl_output(two, "node", "uncordon", "2", "--wait")
     until(lambda: nodes(one)[2]["leads"] > 0, "node 2 to lead again")
+
+
+def test_node_changes_succeed_although_the_leader_is_killed():
+    def change_until_leader_is_down(follower, leader, node_id):
+        with Admin(follower.data) as admin:
+            while leader.up:
+                for state in ("cordoned", "active"):
+                    versions.append(admin("node-set", id=node_id, state=state)["version"])
+
+    versions = []
+    with ThreadPoolExecutor() as pool, Cluster(shards=1) as cluster:
+        cluster.wait_balanced()
+        until(lambda: [len(n["disk"]) for n in nodes(cluster.any()).values()] == [32] * 3,
+              "all disk IDs")
+        for _ in range(4):
+            leader = cluster.nodes[cluster.leader_of(0)]
+            follower = next(node for node in cluster.running() if node is not leader)
+            before = len(versions)
+            changes = [pool.submit(change_until_leader_is_down, follower, leader, i)
+                       for i in cluster.nodes]
+            until(lambda: len(versions) > before + 20, "some changes")
+            leader.kill()
+            for change in changes:
+                change.result()
+            leader.start()
+    # A change that was applied twice would leave a gap.
+    assert sorted(versions) == list(range(min(versions), max(versions) + 1))

@@ -90,7 +90,8 @@ static void test_stale_version_is_rejected(void **state)
 
 	(void)state;
 	assert_int_equal(apply_row(NODE_SET, &a).status, ST_OK);
-	r = apply_row(NODE_SET, &a); /* a second attempt to create the row */
+	a.rack[0] = 'r';
+	r = apply_row(NODE_SET, &a); /* an attempt to create a different row */
 	assert_int_equal(r.status, ST_CHANGED);
 	assert_int_equal(version_of(r), 1);
 	a = b = row_of(2);
@@ -105,6 +106,35 @@ static void test_stale_version_is_rejected(void **state)
 	assert_int_equal(set_state(2, NODE_STATE_NONE), ST_OK);
 	assert_int_equal(set_state(2, NODE_STATE_ACTIVE), ST_OK);
 	assert_int_equal(apply_row(NODE_SET, &b).status, ST_CHANGED);
+}
+
+static void assert_applied_once(enum node_op op, struct node_row row)
+{
+	struct result r = apply_row(op, &row);
+	uint64_t version = version_of(r), before = epoch();
+
+	assert_int_equal(r.status, ST_OK);
+	r = apply_row(op, &row);
+	assert_int_equal(r.status, ST_EXISTS);
+	assert_int_equal(version_of(r), version);
+	assert_int_equal(epoch(), before);
+}
+
+static void test_retry_is_recognized(void **state)
+{
+	struct node_row m = { .id = 2, .state = NODE_STATE_ACTIVE, .address = "n2:1" };
+
+	(void)state;
+	assert_applied_once(NODE_SET, m);
+	m = row_of(2);
+	memset(m.disk_id, 'b', 16);
+	assert_applied_once(NODE_REPLACE, m);
+	m = row_of(2);
+	m.state = NODE_STATE_LEAVING;
+	assert_applied_once(NODE_SET, m);
+	m = row_of(2);
+	m.state = NODE_STATE_NONE;
+	assert_applied_once(NODE_SET, m);
 }
 
 static void test_only_allowed_transitions_succeed(void **state)
@@ -322,6 +352,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		ON_META(test_row_is_stored_and_survives_restart),
 		ON_META(test_stale_version_is_rejected),
+		ON_META(test_retry_is_recognized),
 		ON_META(test_only_allowed_transitions_succeed),
 		ON_META(test_disk_id_changes_only_by_replace),
 		ON_META(test_successor_is_validated),
