@@ -345,7 +345,7 @@ class Cluster:
             else:
                 for i, node in self.nodes.items():
                     if node.process:
-                        print(f"The log of node {i} ends with:", *node.process.lines[-40:], sep="\n")
+                        print(f"Last log lines of node {i}:", *node.process.lines[-40:], sep="\n")
         finally:
             for node in [*self.workers, *self.nodes.values()]:
                 node.kill()
