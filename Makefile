@@ -111,12 +111,11 @@ HARD := -fstack-protector-strong -fstack-clash-protection \
 TUNE := -fno-plt $(shell o=-mstringop-strategy=libcall; \
 	$(CC) $$o -E - </dev/null >/dev/null 2>&1 && echo $$o)
 SANE := -fno-sanitize-recover=all -fno-omit-frame-pointer
-SANE_OPTIMIZE := -O1
 
 CFLAGS_release := -O2 -D_FORTIFY_SOURCE=3 $(HARD) $(TUNE)
 CFLAGS_debug   := -O0 $(HARD)
-CFLAGS_asan     = $(SANE_OPTIMIZE) -fsanitize=address,undefined $(SANE)
-CFLAGS_tsan     = $(SANE_OPTIMIZE) -fsanitize=thread $(SANE)
+CFLAGS_asan    := -O1 -fsanitize=address,undefined $(SANE)
+CFLAGS_tsan    := -O1 -fsanitize=thread $(SANE)
 ifeq ($(CFLAGS_$(MODE)),)
 $(error MODE is one of release, debug, asan, tsan)
 endif
@@ -127,10 +126,6 @@ build/release/obj/tests/%.o: SYMBOLS := -g1
 # Optimizing the code of a unit test takes longer than running it.
 build/release/obj/tests/unit/%.o: CFLAGS_release := -O0 -fstack-protector-strong \
 	-ftrivial-auto-var-init=zero -Wno-format-truncation -Wno-format-overflow
-# Under a sanitizer, -O1 repays its compile time only in the server's core. -O0 would disable
-# UBSan's object-size check.
-$(foreach d,client gateway media push tools tests/fuzz tests/unit,$(B)/obj/$(d)/%.o): \
-	SANE_OPTIMIZE := -Og -Wno-format-truncation -Wno-format-overflow -Wno-maybe-uninitialized
 ALL_CFLAGS = $(LANGUAGE) $(WARN) $(SYMBOLS) -fPIE $(CFLAGS_$(MODE)) $(CFLAGS)
 ALL_LDFLAGS = -Wl,-z,relro,-z,now,-z,noexecstack,-z,separate-code \
 	-Wl,--as-needed $(filter -fsanitize=%,$(CFLAGS_$(MODE))) $(LDFLAGS)
