@@ -285,10 +285,11 @@ static bool apply_request_to_row(struct admin_req *r, struct node_row *row, enum
 static void on_row_written(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
+	bool retried = c->outcome_unknown;
 	struct node_set_result written;
 
-	/* The conflicting change may have followed an earlier attempt that succeeded. */
-	if (!err && res->status == ST_CHANGED && c->outcome_unknown)
+	/* An earlier attempt may have succeeded before the cause of this rejection arose. */
+	if (!err && retried && res->status && res->status != ST_EXISTS)
 		err = ERR_UNKNOWN_OUTCOME;
 	if (!admin_finish_call(r, err, res))
 		return;
@@ -298,6 +299,8 @@ static void on_row_written(struct router_call *c, int err, const struct fsm_resu
 			   "cannot update node %" PRIu64
 			   ": its current state or disk ID does not allow this change",
 			   (uint64_t)json_integer_value(json_object_get(r->in, "id")));
+	else if (res->status == ST_EXISTS && !retried) /* another request made the same change */
+		admin_fail_status(r, ST_CHANGED);
 	else if (res->status && res->status != ST_EXISTS)
 		admin_fail_status(r, res->status);
 	else if (admin_decoded(r, node_set_result_get(&written, res->data, res->len)))
@@ -327,6 +330,8 @@ static void on_table_read(struct router_call *c, int err, const struct fsm_resul
 	c = admin_new_call(r, on_row_written);
 	if (!c)
 		return;
+	/* Version 0 recurs after a removal, which a retried creation could therefore undo. */
+	c->at_most_once = !row->version;
 	router_propose_system(c, 0,
 			      &(struct system_cmd){ SYSTEM_CMD_NODE_SET, .node = { op, *row } });
 }

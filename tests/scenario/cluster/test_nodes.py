@@ -3,13 +3,14 @@ transitions, and dry runs. Most tests share one cluster."""
 
 import json
 import subprocess
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from support.programs import ctl_output
 from support.server import Admin, AdminError, Cluster
-from support.testenv import BUILD
+from support.testenv import BUILD, WAIT_S
 from support.waiting import until
 
 
@@ -164,10 +165,27 @@ def test_node_changes_succeed_although_the_leader_is_killed():
             before = len(versions)
             changes = [pool.submit(change_until_leader_is_down, follower, leader, i)
                        for i in cluster.nodes]
-            until(lambda: len(versions) > before + 20, "some changes")
+            until(lambda: len(versions) > before + 20 or any(c.done() for c in changes),
+                  "some changes")
+            leader.process.kill()       # first, while the threads still send changes
             leader.kill()
             for change in changes:
                 change.result()
             leader.start()
     # A change that was applied twice would leave a gap.
     assert sorted(versions) == list(range(min(versions), max(versions) + 1))
+
+
+def test_only_one_of_identical_conditional_changes_succeeds(fresh_node):
+    def change(admin):
+        start.wait(WAIT_S)
+        return admin.raw(json.dumps({"command": "node-set", "id": 1, "version": version,
+                                     "rack": f"rack-{version}"}).encode())
+
+    start = threading.Barrier(2)
+    until(lambda: [len(n["disk"]) for n in nodes(fresh_node).values()] == [32], "the disk ID")
+    with ThreadPoolExecutor() as pool, Admin(fresh_node.data) as a, Admin(fresh_node.data) as b:
+        for _ in range(20):
+            version = nodes(fresh_node)[1]["version"]
+            errors = {response.get("error") for response in pool.map(change, (a, b))}
+            assert errors == {None, "version-conflict"}
