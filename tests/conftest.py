@@ -24,6 +24,15 @@ def pytest_runtest_protocol(item):
         print(f"{elapsed:.2f}\t{sum(cpu):.2f}\t{item.nodeid[:200]}", file=timings)
 
 
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport(item):
+    """Adds the logs of a failed test's cluster fixtures to its report."""
+    report = (yield).get_result()
+    if report.failed:
+        report.sections += [(f"Logs of {name}", value.last_log_lines())
+                            for name, value in item.funcargs.items() if isinstance(value, Cluster)]
+
+
 @pytest.fixture(scope="session", autouse=True)
 def test_session():
     if not QUIPUD.exists():

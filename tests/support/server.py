@@ -343,13 +343,15 @@ class Cluster:
                 for node in [*self.workers, *self.nodes.values()]:
                     node.finish()
             else:
-                for i, node in self.nodes.items():
-                    if node.process:
-                        print(f"Last log lines of node {i}:", *node.process.lines[-40:], sep="\n")
+                print(self.last_log_lines())
         finally:
             for node in [*self.workers, *self.nodes.values()]:
                 node.kill()
             remove_dir(self.dir)
+
+    def last_log_lines(self):
+        return "\n".join(f"node {i}: {line}" for i, node in self.nodes.items() if node.process
+                         for line in node.process.log.splitlines()[-40:])
 
     def wait_ready(self):
         for node in self.running():
