@@ -315,8 +315,7 @@ RUN_TESTS = $(Q)B=$(B) ONLY='$(ONLY)' SEEDS='$(SEEDS)' SEED='$(SEED)' ARGS='$(AR
 # tools/dev/suites/tests builds these with MODE=asan.
 replays: $(FUZZERS:%=$(B)/replay/%)
 
-# The scenario tests mostly wait, so the deterministic suites run alongside them. Those with the
-# shortest tests come last, so that all cores finish together.
+# The scenario tests mostly wait, so the deterministic suites run alongside them.
 test: export BACKGROUND = sim fuzz-smoke system-sim
 # Bundling the web app uses one core, so the second make compiles the tests at the same time.
 test: programs $(MEDIA_TESTS) $(B)/torture-shim.so $(if $(WEB),web-engine web-modules setup-web-tests)
