@@ -83,8 +83,6 @@ static int model_send(struct model *m, const struct cmd_send *c, struct send_res
 	uint64_t id = 2 * c->seq + c->part;
 	struct model_dedupe_entry *x = dedupe_find(s, id);
 
-	if (!a->exists)
-		return ST_UNKNOWN_RECIPIENT;
 	if (x && memcmp(x->mid, c->mid, 16))
 		return ST_SEQ_CONFLICT;
 	if (x) {
@@ -96,6 +94,8 @@ static int model_send(struct model *m, const struct cmd_send *c, struct send_res
 		r->time_ms = x->time_ms;
 		return ST_OK;
 	}
+	if (!a->exists)
+		return ST_UNKNOWN_RECIPIENT;
 	if (c->seq <= s->floor)
 		return ST_SETTLED;
 	if (!c->part && c->after > s->floor && !dedupe_find(s, 2 * c->after))
