@@ -1,5 +1,6 @@
-/* The T_PUSH_MOVED table (moved_records.h). A key is an account and an inbox sequence number, both
- * big-endian u64. The row whose key is a single zero byte counts the others. */
+/* The T_PUSH_MOVED table lists the records that resharding moved to this shard before their push
+ * notifications were sent. A key is an account and an inbox sequence number, both big-endian u64.
+ * The row whose key is a single zero byte counts the others. */
 #include "base/codec/big_endian.h"
 #include "push/state/fsm.h"
 #include "push/state/moved_records.h"
