@@ -77,7 +77,8 @@ def assert_no_reports():
     """Fails if a sanitizer has written a report since the last call, and deletes the reports."""
     found = sorted(REPORT_DIR.iterdir()) if REPORT_DIR else []
     texts = [f"{path.name}:\n{path.read_text(errors='replace')}" for path in found]
-    for path in found:
+    for path, text in zip(found, texts):
+        print(text)     # pytest hides the assertion below if another teardown has failed
         path.unlink()
     assert not found, "sanitizer reports\n" + "\n".join(texts)
 
