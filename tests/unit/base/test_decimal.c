@@ -9,7 +9,7 @@
 
 static void test_maximum_is_inclusive(void **state)
 {
-	uint64_t v;
+	uint64_t v = 0;
 
 	(void)state;
 	assert_true(decimal_parse("0059", 3, 5, &v) && v == 5);
