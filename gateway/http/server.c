@@ -413,9 +413,9 @@ void http_close(struct http *h)
 	/* MHD aborts if it is stopped with suspended connections, so resume them first. */
 	http_conns_abort(h);
 	MHD_run(h->daemon->mhd);
-	uv_poll_stop(&h->daemon->poll);
+	/* uv_close() still uses the descriptor, which MHD_stop_daemon() closes. */
+	uv_close((uv_handle_t *)&h->daemon->poll, on_closed);
 	MHD_stop_daemon(h->daemon->mhd);
 	tls_proxy_free(h->daemon->tls_proxy);
 	http_routes_free(h->routes);
-	uv_close((uv_handle_t *)&h->daemon->poll, on_closed);
 }

@@ -4,6 +4,8 @@
  * harness maps the same file and changes the fields while the node runs. Without the file, or
  * with all fields 0, calls pass through unchanged. QUIPU_STORE names a directory on the media
  * store's file system, whose failures are controlled separately by fail_store.
+ *
+ * It also aborts a program that passes a closed descriptor to epoll_ctl().
  */
 #include <dlfcn.h>
 #include <errno.h>
@@ -11,6 +13,7 @@
 #include <stdatomic.h>
 #include <stdint.h>
 #include <stdlib.h>
+#include <sys/epoll.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/time.h>
@@ -255,4 +258,18 @@ int gettimeofday(struct timeval *restrict tv, void *restrict zone)
 	tv->tv_sec = t.tv_sec;
 	tv->tv_usec = t.tv_nsec / 1000;
 	return 0;
+}
+
+/* ---- descriptors ------------------------------------------------------------------ */
+
+/* libuv ignores this error when a poll handle is closed after its descriptor. By then, the number
+ * may belong to another file. */
+int epoll_ctl(int epoll, int op, int fd, struct epoll_event *event)
+{
+	int (*f)(int, int, int, struct epoll_event *) = real_function("epoll_ctl");
+	int rv = f(epoll, op, fd, event);
+
+	if (rv && errno == EBADF)
+		abort();
+	return rv;
 }

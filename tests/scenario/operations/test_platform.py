@@ -17,9 +17,10 @@ from support.api.http_client import call_raw
 from support.audit.replay import write_trust_file
 from support.host.namespace import namespace, own_hosts_file, read_only
 from support.host.processes import children
+from support.host.shim import Shim
 from support.presets import SMALL, running
 from support.programs import run_wrapped
-from support.server import QUIPUD, Node, Process
+from support.server import KAFKA, QUIPUD, Node, Process
 from support.testenv import BUILD, SANITIZED, WAIT_S
 from support.waiting import until
 
@@ -314,3 +315,11 @@ def test_command_as_process_1_is_stopped_by_sigterm(work_dir):
         with subprocess.Popen(command) as job, silent_server.accept()[0]:
             os.kill(children(job.pid)[0], signal.SIGTERM)
             assert job.wait(WAIT_S) == 128 + signal.SIGTERM
+
+
+@pytest.mark.skipif(SANITIZED, reason="sanitizers reject a preloaded library")
+def test_shutdown_uses_no_closed_descriptor(work_dir):
+    shim = Shim(work_dir / "shim")      # aborts the node if it does
+    with running(work_dir / "data", [KAFKA, "node.loops=4"], shim.wrap) as node:
+        assert shim["syncs"], "the node has not loaded torture-shim.so"
+        assert "event=stopped" in node.stop()
