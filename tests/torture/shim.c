@@ -4,8 +4,6 @@
  * harness maps the same file and changes the fields while the node runs. Without the file, or
  * with all fields 0, calls pass through unchanged. QUIPU_STORE names a directory on the media
  * store's file system, whose failures are controlled separately by fail_store.
- *
- * It also aborts a program that passes a closed descriptor to epoll_ctl().
  */
 #include <dlfcn.h>
 #include <errno.h>
@@ -32,6 +30,7 @@ struct control {
 	_Atomic uint32_t fail_store;	/* countdown for writes and syncs on the media store */
 	_Atomic uint32_t manual_ms;	/* n > 0: the monotonic clock stays at stopped_ms + n */
 	_Atomic uint64_t stopped_ms;	/* output: the monotonic time when it was stopped */
+	_Atomic uint64_t closed_polls;	/* output: epoll_ctl() calls with a closed descriptor */
 };
 
 static struct control no_faults;
@@ -270,6 +269,6 @@ int epoll_ctl(int epoll, int op, int fd, struct epoll_event *event)
 	int rv = f(epoll, op, fd, event);
 
 	if (rv && errno == EBADF)
-		abort();
+		atomic_fetch_add(&control->closed_polls, 1);
 	return rv;
 }

@@ -319,7 +319,7 @@ def test_command_as_process_1_is_stopped_by_sigterm(work_dir):
 
 @pytest.mark.skipif(SANITIZED, reason="sanitizers reject a preloaded library")
 def test_shutdown_uses_no_closed_descriptor(work_dir):
-    shim = Shim(work_dir / "shim")      # aborts the node if it does
-    with running(work_dir / "data", [KAFKA, "node.loops=4"], shim.wrap) as node:
+    shim = Shim(work_dir / "shim")
+    with running(work_dir / "data", [KAFKA, "node.loops=4"], shim.wrap):
         assert shim["syncs"], "the node has not loaded torture-shim.so"
-        assert "event=stopped" in node.stop()
+    assert shim["closed_polls"] == 0
