@@ -1,4 +1,4 @@
-/* Registers the accounts of a device pool and links their other devices. Many accounts are set up
+/* Registers the accounts of a device pool and links their other devices. Accounts are set up
  * concurrently, each by a state machine that advances when its current operation has finished. */
 #include "base/alloc.h"
 #include "base/map.h"
@@ -13,7 +13,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define CONCURRENT_ACCOUNTS 64
+/* All devices generate their keys on one thread. While they do, the requests of the others wait,
+ * and must not reach their timeout even in a sanitized build. */
+#define CONCURRENT_ACCOUNTS 8
 #define FIRST_NUMBER 46700000000u /* numbers are +46 70 followed by seven digits */
 #define NUMBERS 10000000
 
