@@ -215,25 +215,30 @@ static void on_table_request(void *arg, uint64_t peer, struct cursor *c)
 		send_table_message(arg, peer, MSG_NODE_TABLE_RESPONSE);
 }
 
+bool node_table_update(struct node *n, const uint8_t *p, size_t len)
+{
+	struct node_table *t = xcalloc(1, sizeof *t);
+	bool valid = node_table_fill(t, p, len);
+
+	if (valid)
+		adopt_table(state_of(n), t);
+	free(t);
+	return valid;
+}
+
 void node_table_on_query_result(struct node *n, int status, const struct fsm_result *r)
 {
 	struct node_table_cache *cache = state_of(n);
-	struct node_table *t;
 	uint64_t now_ms = node_now_ms(cache->n);
 	/* In a large cluster, these queries must not overload the metadata shard. */
 	uint64_t stretch = 1 + node_set_count(*node_connected_nodes(cache->n)) / 32;
 
 	cache->due_ms = now_ms + stretch * REFRESH_FAST_MS;
-	if (status || r->status)
+	if (status || r->status || !node_table_update(n, r->data, r->len))
 		return;
-	t = xcalloc(1, sizeof *t);
-	if (node_table_fill(t, r->data, r->len)) {
-		adopt_table(cache, t);
-		if (cache->announced_epoch <= cache->table.epoch &&
-		    now_ms - cache->changed_ms >= RECENT_CHANGE_MS)
-			cache->due_ms = now_ms + stretch * REFRESH_SLOW_MS;
-	}
-	free(t);
+	if (cache->announced_epoch <= cache->table.epoch &&
+	    now_ms >= cache->changed_ms + RECENT_CHANGE_MS)
+		cache->due_ms = now_ms + stretch * REFRESH_SLOW_MS;
 }
 
 bool node_table_refresh_is_due(const struct node *n)

@@ -58,6 +58,10 @@ int node_admit(struct node *n, uint64_t id, const uint8_t disk_id[16], struct er
  * NULL. */
 const uint8_t *node_rejected_disk(const struct node *n, uint64_t id);
 
+/* Replaces the cached table with an encoded struct nodes_result, if that is newer. Returns false if
+ * it is malformed. */
+bool node_table_update(struct node *n, const uint8_t *p, size_t len);
+
 /* Schedules a refresh for the next tick. */
 void node_table_refresh(struct node *n);
 

@@ -177,6 +177,11 @@ static void start_move(struct admin_req *r)
 		node_move(n, m.shard, m.from, m.to, new_controller_call(r));
 }
 
+static void poll_for_move(struct admin_req *r)
+{
+	admin_poll_replicas(r, start_move);
+}
+
 void admin_shard_move(struct admin_req *r)
 {
 	uint64_t shard, from, to;
@@ -190,7 +195,7 @@ void admin_shard_move(struct admin_req *r)
 	else if (get_flag(r, "dry_run") && get_flag(r, "resume"))
 		admin_fail(r, "bad-request", "a dry run cannot resume a move");
 	else
-		admin_poll_replicas(r, start_move);
+		admin_read_node_table(r, poll_for_move);
 }
 
 /* ---- Balancing leadership ---------------------------------------------------------------- */
@@ -218,7 +223,12 @@ static void start_balance(struct admin_req *r)
 	respond_with_plan(r, &plan, unknown);
 }
 
-void admin_leaders_balance(struct admin_req *r)
+static void poll_for_balance(struct admin_req *r)
 {
 	admin_poll_replicas(r, start_balance);
+}
+
+void admin_leaders_balance(struct admin_req *r)
+{
+	admin_read_node_table(r, poll_for_balance);
 }

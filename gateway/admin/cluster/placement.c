@@ -51,6 +51,38 @@ const struct reconcile_config *admin_placement_config(const struct admin_env *en
 	return &c;
 }
 
+/* ---- Reading the node table -------------------------------------------------------------- */
+
+struct table_read {
+	void (*then)(struct admin_req *r);
+};
+
+static void on_current_table(struct router_call *c, int err, const struct fsm_result *res)
+{
+	struct admin_req *r = c->arg;
+	struct table_read pending = *(struct table_read *)r->state;
+
+	free(r->state);
+	r->state = NULL;
+	r->cleanup = NULL;
+	if (admin_call_succeeded(r, err, res) &&
+	    admin_decoded(r, node_table_update(r->env->node, res->data, res->len)))
+		pending.then(r);
+}
+
+void admin_read_node_table(struct admin_req *r, void (*then)(struct admin_req *r))
+{
+	struct router_call *c = admin_new_call(r, on_current_table);
+	struct table_read *pending;
+
+	if (!c)
+		return;
+	pending = admin_state(r, sizeof *pending);
+	pending->then = then;
+	c->shard = 0;
+	router_query(r->env->router, c, SYSTEM_QUERY_NODES);
+}
+
 /* ---- Polling the nodes for replica state ------------------------------------------------- */
 
 struct replica_poll {
@@ -585,7 +617,15 @@ static void respond_with_plan(struct admin_req *r)
 	admin_ok(r, o);
 }
 
-void admin_plan(struct admin_req *r)
+static void poll_for_plan(struct admin_req *r)
 {
 	admin_poll_replicas(r, respond_with_plan);
+}
+
+void admin_plan(struct admin_req *r)
+{
+	if (json_object_get(r->in, "id")) /* the dry run of a node change */
+		admin_read_node_table(r, poll_for_plan);
+	else
+		poll_for_plan(r);
 }

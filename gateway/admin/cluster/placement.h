@@ -5,6 +5,12 @@
 #include "consensus/placement/reconcile.h"
 #include "gateway/admin/request.h"
 
+/* Reads the node table from the metadata shard and then calls `then`, or fails the request.
+ * Afterwards node_table_get() includes every change that was acknowledged before the request.
+ * Commands that change placement need this, and so do their dry runs. Listings use the cached
+ * table, because they must work without a quorum. r->state must be NULL. */
+void admin_read_node_table(struct admin_req *r, void (*then)(struct admin_req *r));
+
 /* Polls all nodes for their replica state and then calls `then`, unless the request has been
  * canceled in the meantime. */
 void admin_poll_replicas(struct admin_req *r, void (*then)(struct admin_req *r));

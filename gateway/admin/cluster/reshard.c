@@ -217,10 +217,15 @@ static void on_count_known(struct router_call *c, int err, const struct fsm_resu
 	}
 }
 
+static void query_shard_count(struct admin_req *r)
+{
+	query_shard(r, 0, SYSTEM_QUERY_MOVES, on_count_known);
+}
+
 void admin_shard_add(struct admin_req *r)
 {
 	if (require_slot_table(r))
-		query_shard(r, 0, SYSTEM_QUERY_MOVES, on_count_known);
+		admin_read_node_table(r, query_shard_count);
 }
 
 /* ---- Moving slots; the steps run from the bottom up -------------------------------------- */

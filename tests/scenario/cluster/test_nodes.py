@@ -189,3 +189,38 @@ def test_only_one_of_identical_conditional_changes_succeeds(fresh_node):
             version = nodes(fresh_node)[1]["version"]
             errors = {response.get("error") for response in pool.map(change, (a, b))}
             assert errors == {None, "version-conflict"}
+
+
+def error_of(node, command, **fields):
+    try:
+        node.admin(command, **fields)
+    except AdminError as e:
+        return e.error
+    return None
+
+
+def test_commands_see_a_change_that_another_node_has_just_acknowledged():
+    with Cluster(3) as cluster:
+        wait_node_table(cluster)
+        one, _, three = cluster.nodes.values()
+        # Each command with its errors while node 2 is cordoned, and while it is active.
+        for command, fields, errors in [
+                ("shard-add", dict(shard=8, dry_run=True), ["unavailable", None]),
+                ("leaders-balance", dict(dry_run=True), [None, "rejected"]),
+                ("plan", dict(id=1, state="leaving", successor=2), ["bad-request", None])]:
+            for state, error in zip(["cordoned", "active"], errors):
+                one.admin("node-set", id=2, state=state)
+                assert error_of(three, command, **fields) == error, (command, state)
+
+
+def test_move_to_a_node_that_has_just_been_cordoned_is_rejected():
+    with Cluster(3, ["placement.automatic=no"]) as cluster:
+        wait_node_table(cluster)
+        one, _, three = cluster.nodes.values()
+        ctl_output(one, "node", "add", 4, "--addr", cluster.peer_address(4))
+        cluster.joining_node(4).start()
+        move = {"shard": 1, "from": 2, "to": 4}
+        until(lambda: not error_of(three, "shard-move", dry_run=True, **move), "a valid move")
+        one.admin("node-set", id=4, state="cordoned")
+        with pytest.raises(AdminError, match="it is cordoned"):
+            three.admin("shard-move", **move)

@@ -83,7 +83,6 @@ def test_replace_with_waits_for_the_replacement(settled):
     settled.nodes[2].kill()
     until(lambda: not rows(one)[2]["up"], "node 2 to disconnect")
     ctl_output(one, "node", "add", 4, "--addr", settled.peer_address(4))
-    until(lambda: 4 in rows(one), "node 4 in the node table")
     run_while_starting(one, settled.joining_node(4), 4, "replace", 2, "--with", 4)
     assert [rows(one)[n]["replicas"] for n in (2, 4)] == [0, SHARDS]
 
@@ -104,8 +103,6 @@ def test_replace_with_prefers_the_new_node_to_a_spare():
 def test_invalid_replacement_fails_without_waiting(settled):
     one = settled.nodes[1]
     ctl_output(one, "node", "add", 4, "--addr", settled.peer_address(4))
-    until(lambda: 4 in rows(one), "node 4 in the node table")
     ctl_output(one, "node", "replace", 9, "--with", 4, "--wait", status=1)
     ctl_output(one, "node", "cordon", 4)
-    until(lambda: rows(one)[4]["state"] == "cordoned", "node 4 to be cordoned")
     ctl_output(one, "node", "replace", 2, "--with", 4, "--wait", status=1)

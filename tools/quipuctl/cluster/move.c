@@ -171,6 +171,21 @@ static json_t *build_balance_dry_run(void)
 	return o;
 }
 
+/* Gets the remaining transfers. Waits while the metadata shard has no leader. */
+static int poll_balance(struct ctl *c, json_t **plan)
+{
+	char name[ADMIN_NAME_MAX];
+	struct err e;
+	int rv;
+
+	while ((rv = ctl_try_call(c, build_balance_dry_run(), plan, name, &e))) {
+		if (strcmp(name, "unavailable") && strcmp(name, "busy"))
+			return ctl_fail(c, rv, name, &e);
+		ctl_poll_delay();
+	}
+	return CTL_OK;
+}
+
 /* Waits until two consecutive polls find no leadership transfer left to do. */
 static int wait_for_balance(struct ctl *c)
 {
@@ -181,7 +196,7 @@ static int wait_for_balance(struct ctl *c)
 
 	while (idle_polls < 2) {
 		json_decref(o);
-		rv = ctl_call(c, build_balance_dry_run(), &o);
+		rv = poll_balance(c, &o);
 		if (rv)
 			return rv;
 		left = ctl_uint(o, "total");

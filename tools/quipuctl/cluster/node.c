@@ -260,16 +260,12 @@ static int set_node_state(struct ctl *c, uint64_t id, const char *state, uint64_
 }
 
 /* While the replacement is down, the replicas would go to other nodes. A dry run comes first, so
- * that an invalid request fails instead of waiting. */
+ * that an invalid request fails instead of waiting, and the node list includes the replacement. */
 static int wait_for_replacement(struct ctl *c, uint64_t id, uint64_t successor)
 {
-	json_t *request, *plan;
-	bool down;
-	int rv = query_node_down(c, successor, &down);
+	json_t *request = build_node_request("plan", id, "gone"), *plan;
+	int rv;
 
-	if (rv || !down)
-		return rv;
-	request = build_node_request("plan", id, "gone");
 	json_object_set_new(request, "successor", json_integer((json_int_t)successor));
 	rv = ctl_call(c, request, &plan);
 	if (rv)
