@@ -24,6 +24,7 @@ pytestmark = pytest.mark.skipif(SANITIZED, reason="sanitizers reject a preloaded
 READ_RATE = 2 << 20
 READS_MAX = 4   # concurrent reads of one auditor, which are charged only when they complete
 WRITE_RATE, WRITE_BURST = 512 << 10, 4 << 20    # the defaults
+EXPORT_INTERVAL_MS = 500    # of spans
 QUIET_S = 0.3   # real time in which a node could send a premature response
 
 
@@ -171,14 +172,38 @@ def test_notes_to_self_obey_the_byte_rate(start, monkeypatch):
     run(flood())
 
 
+def request_traced(node):
+    call_raw(node.address, "GET", "/v1/account",
+             traceparent=f"00-{os.urandom(16).hex()}-00000000000000aa-01")
+
+
+def export_spans(node, collector):
+    node.admin("status")    # the span of the last request has ended
+    node.advance(EXPORT_INTERVAL_MS)
+    until(lambda: collector.requests, "an export")
+
+
 def test_clients_cannot_force_sampling_beyond_the_parent_rate(start, stack):
     collector = stack.enter_context(Collector())
     node = start(f"tracing.endpoint={collector.url}", "tracing.parent_rate=2")
     node.stop_clock()
     for _ in range(50):
-        call_raw(node.address, "GET", "/v1/account",
-                 traceparent=f"00-{os.urandom(16).hex()}-00000000000000aa-01")
-    process = node.process.process
-    process.terminate()     # exports the queued spans
-    until(lambda: process.poll() is not None or node.shim.advance(10), "the end of the node")
+        request_traced(node)
+    export_spans(node, collector)
     assert len(collector.spans()) == 2
+
+
+def test_a_hanging_collector_does_not_delay_shutdown(start, stack):
+    collector = stack.enter_context(Collector())
+    collector.responding.clear()
+    node = start(f"tracing.endpoint={collector.url}", "tracing.parent_rate=2", "node.loops=1")
+    node.stop_clock()
+    request_traced(node)
+    export_spans(node, collector)
+    request_traced(node)    # its span waits behind the export
+    process = node.process.process
+    process.terminate()
+    # Within WAIT_S these steps do not add up to the export's timeout of 5 s.
+    until(lambda: process.poll() is not None or node.shim.advance(10), "the end of the node",
+          interval=WAIT_S / 400)
+    assert process.returncode == 0
