@@ -9,6 +9,9 @@ from support.testenv import BUILD, WAIT_S
 from support.waiting import until
 
 BENCH = BUILD / "quipu-harness"
+# The harness exits with an error after WAIT_S without progress. Its total time depends on its share
+# of the CPU, so this limit only ends a harness that hangs.
+HANG_S = 20 * WAIT_S
 
 
 class BenchRun:
@@ -30,11 +33,11 @@ class BenchRun:
 
     def wait_sending(self):
         until(lambda: self.ready_file.exists() or self.process.poll() is not None,
-              "the first message")
+              "the first message", HANG_S)
         assert self.process.poll() is None, self.process.communicate()
 
     def result(self):
-        out, err = self.process.communicate(timeout=10 * WAIT_S)
+        out, err = self.process.communicate(timeout=HANG_S)
         assert not err, err
         result = json.loads(out)
         assert result["ok"], result.get("failures", result)

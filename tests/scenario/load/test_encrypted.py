@@ -95,9 +95,6 @@ def test_plaintext_never_reaches_the_servers(cluster, tap):
     capture = tap(*MESSAGES)
     run = BenchRun(cluster, "--encrypted", "--groups", "3" if SANITIZED else "12", *MESSAGES)
     try:
-        # About 200 devices generate their keys first.
-        until(lambda: run.ready_file.exists() or run.process.poll() is not None,
-              "all devices", 4 * WAIT_S)
         run.wait_sending()
         wait_acks(cluster, run, 100)
         # Pause the benchmark, which could otherwise finish during the memory search.
