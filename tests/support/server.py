@@ -4,6 +4,7 @@ Every wait has a timeout. Gateways bind port 0 and log the port that they were a
 ports must be known in advance, so each pytest process uses its own loopback address for them.
 """
 
+import contextlib
 import json
 import os
 import re
@@ -211,6 +212,17 @@ class Node:
         self._clear_process()
         assert code == 0, log
         return log
+
+    @contextlib.contextmanager
+    def paused(self):
+        """Suspends the process. Everything that is sent meanwhile reaches it at once."""
+        process = self.process.process
+        process.send_signal(signal.SIGSTOP)
+        try:
+            os.waitid(os.P_PID, process.pid, os.WSTOPPED)
+            yield
+        finally:
+            process.send_signal(signal.SIGCONT)
 
     def finish(self):
         """Stops the node gracefully at the end of a test, so that leak checks run."""

@@ -1,7 +1,6 @@
 """Tests the audit routes, senders' proofs and `quipuctl audit` (docs/reference/audit-api.md)."""
 
 import json
-import signal
 from contextlib import ExitStack, closing
 from http.client import HTTPConnection
 
@@ -147,12 +146,9 @@ def test_concurrent_requests_at_the_rate_limit_are_all_served(node, log):
     with ExitStack() as stack:
         connections = [stack.enter_context(closing(HTTPConnection(node.address, timeout=WAIT_S)))
                        for _ in range(pages)]
-        node.process.process.send_signal(signal.SIGSTOP)    # the requests arrive together
-        try:
+        with node.paused():
             for connection in connections:
                 connection.request("GET", f"{log.path}/records?from=0", headers=headers)
-        finally:
-            node.process.process.send_signal(signal.SIGCONT)
         total = sum(len(connection.getresponse().read()) for connection in connections)
     assert total > pages * (200 << 10)
 

@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import itertools
 import select
-import signal
 import socket
 import ssl
 import struct
@@ -454,10 +453,9 @@ def test_fetches_at_the_rate_limit_delay_neither_other_auditors_nor_groups(work_
             victim, member, *readers = (
                 stack.enter_context(Connection(node.kafka_address, credential))
                 for credential in [other] + [greedy] * 101)
-            node.process.process.send_signal(signal.SIGSTOP)    # the requests arrive together
-            for reader in readers:
-                reader.send("Fetch", 11, topics=topics({}))
-            node.process.process.send_signal(signal.SIGCONT)
+            with node.paused():
+                for reader in readers:
+                    reader.send("Fetch", 11, topics=topics({}))
             until(lambda: metric(node, "kafka_out_bytes") > 1 << 20, "the first pages")
             for version in 7, 11:
                 response = victim.call("Fetch", version, max_bytes=1, topics=topics({}))

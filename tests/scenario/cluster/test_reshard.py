@@ -7,7 +7,6 @@ import os
 import re
 import resource
 import select
-import signal
 import socket
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
@@ -152,9 +151,9 @@ def test_added_shards_lower_the_connection_limit(small):
             (host, port), source_address=(f"127.0.1.{1 + i % 16}", 0))) for i in range(limit - 1)]
         until(lambda: small.admin("stats")["stats"]["connections"] == limit - 1, "the connections")
         # The gateway accepts the last two in one batch.
-        small.process.process.send_signal(signal.SIGSTOP)
-        clients += [stack.enter_context(socket.create_connection((host, port))) for _ in range(2)]
-        small.process.process.send_signal(signal.SIGCONT)
+        with small.paused():
+            clients += [stack.enter_context(socket.create_connection((host, port)))
+                        for _ in range(2)]
         refused, _, _ = select.select(clients, [], [], WAIT_S)
         assert refused == clients[-1:]
 

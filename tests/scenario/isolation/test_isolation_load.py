@@ -8,7 +8,6 @@ import http.client
 import json
 import os
 import select
-import signal
 import socket
 import struct
 import subprocess
@@ -92,17 +91,6 @@ def readable(sockets):
     return [s for s in sockets if s.fileno() in ready]
 
 
-@contextlib.contextmanager
-def paused(node):
-    """Everything that is sent meanwhile reaches the node in one loop iteration."""
-    node.process.process.send_signal(signal.SIGSTOP)
-    try:
-        os.waitid(os.P_PID, node.process.process.pid, os.WSTOPPED)
-        yield
-    finally:
-        node.process.process.send_signal(signal.SIGCONT)
-
-
 def test_forged_tokens_are_limited_and_valid_ones_still_work(fresh_node, connect):
     [[alice]] = new_accounts(fresh_node, 1)
     forged = alice.token[:-20] + "AB"[alice.token[-20] == "A"] + alice.token[-19:]
@@ -122,7 +110,7 @@ def test_forged_tokens_are_limited_and_valid_ones_still_work(fresh_node, connect
 def test_repeated_rejections_are_delayed_but_delivered(fresh_node, connect, line, status):
     [[eve]] = new_accounts(fresh_node, 1)
     request = header(line, eve.token, length=10_000)
-    with paused(fresh_node):
+    with fresh_node.paused():
         sockets = [connect(fresh_node, request) for _ in range(300)]
     assert {read_response(s)[0] for s in sockets} == {status}
     assert 0 < metric(fresh_node, "gateway_rejections_delayed") <= 200
@@ -137,7 +125,7 @@ def test_a_delayed_rejection_holds_no_body_memory(fresh_node, connect):
         b"application/json", b"image/png")
     until(lambda: read_response(connect(fresh_node, image_request(1) + b"x"))[0] == 429,
           "the rate limit on pictures", 60)
-    with paused(fresh_node):
+    with fresh_node.paused():
         sockets = [connect(fresh_node, image_request(8 << 20)) for _ in range(150)]
     until(lambda: len(readable(sockets)) >= 149, "the rejections", 15)   # one may get a refill
     assert {read_response(s)[0] for s in readable(sockets)} == {429}
@@ -163,7 +151,7 @@ def test_a_send_overtakes_another_clients_backlog(node):
         for device in bob, alice, eve:
             await device.connect(node.address)
         backlog = frame("auth", token=eve.token) * 50   # each verifies a signature
-        with paused(node):
+        with node.paused():
             for device, before in (eve, backlog), (alice, b""):
                 device.stream.socket.transport.write(
                     before + frame("send", **device.compose(bob.account, b"x")))
@@ -208,7 +196,7 @@ def test_a_sync_page_is_bounded_by_bytes_read(work_dir):
         [eve], [other] = new_accounts(node, 2)
         await eve.connect(node.address, recv=False)
         for _ in range(notes):
-            with paused(node):
+            with node.paused():
                 sends = asyncio.gather(eve.send(eve.account, b"x"),
                                        eve.send(other.account, os.urandom(30_000)))
                 while len(eve.pending) < 2:
