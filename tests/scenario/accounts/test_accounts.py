@@ -37,7 +37,7 @@ def node(provider, tmp_path_factory):
     node = Node(work_dir / "data", [
         "registration.provider=webhook", f"registration.url={provider.url}/sms",
         f"registration.secret={work_dir}/secret", "registration.allow_private_hosts=yes",
-        "registration.timeout=3s", "gateway.auth_failures=0"]).start()
+        "gateway.auth_failures=0"]).start()
     yield node
     node.finish()
 
@@ -105,7 +105,7 @@ def test_register_and_send_a_message(node, provider, new_phone):
     (400, 422, "not-reachable"), (404, 422, "not-reachable"),
     (500, 503, "unavailable"), (401, 503, "unavailable"), (429, 503, "unavailable"),
     (428, 503, "unavailable"), ({"token": 1, "kinds": []}, 503, "unavailable"),
-    ("/elsewhere", 503, "unavailable"), (None, 503, "unavailable")])
+    ("/elsewhere", 503, "unavailable")])
 def test_provider_errors_become_problems(node, provider, new_phone, response, status, problem):
     phone = new_phone()
     provider.response = response
@@ -115,6 +115,22 @@ def test_provider_errors_become_problems(node, provider, new_phone, response, st
     assert len(provider.requests) == before + 1  # no redirect was followed and nothing was retried
     if status == 503:
         assert int(result.headers["Retry-After"]) > 0
+
+
+def test_request_to_a_hanging_provider_times_out(provider, new_phone, work_dir):
+    node = Node(work_dir / "data", [
+        "registration.provider=webhook", f"registration.url={provider.url}/sms",
+        "registration.allow_private_hosts=yes", "registration.timeout=1s"]).start()
+    try:
+        provider.response = None
+        before = len(provider.requests)
+        result = new_phone().start_verification(node.address)
+        assert (result.status, result.problem) == (503, "unavailable")
+        assert int(result.headers["Retry-After"]) > 0
+        node.process.wait_line("event=sms_failed status=0 reason=.*[Tt]ime")
+        assert len(provider.requests) <= before + 1  # nothing was retried
+    finally:
+        node.finish()
 
 
 def test_provider_challenge_is_relayed(node, provider, new_phone):
