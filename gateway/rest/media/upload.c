@@ -49,6 +49,7 @@ struct tus_request {
 	unsigned success_status; /* HTTP status on success */
 	bool offset_only;	 /* the request only queries the offset */
 	enum tus_step step;
+	void (*respond)(struct http_req *r); /* called after UNLOCKING */
 	struct upload *file;
 	struct trace_span span; /* of the step */
 	/* Content from rest_store_object(), which replaces the request body, and how much of it
@@ -129,6 +130,28 @@ static void reply_success(struct http_req *r, uint64_t offset)
 	http_reply(r, tus->success_status, NULL);
 }
 
+static void reply_offset(struct http_req *r)
+{
+	reply_success(r, upload_offset(tus_of(r)->file));
+}
+
+static void reject_offset(struct http_req *r)
+{
+	set_offset_headers(r, upload_offset(tus_of(r)->file));
+	http_problem(r, 409, "upload-offset", "Upload-Offset does not match the current offset",
+		     NULL);
+}
+
+static void reject_length(struct http_req *r)
+{
+	reject_upload(r, 413, "too-large", "The body extends beyond Upload-Length");
+}
+
+static void reject_checksum(struct http_req *r)
+{
+	reject_upload(r, 460, "checksum", "The body does not match Upload-Checksum");
+}
+
 static void reply_store_error(struct http_req *r, int status, const struct err *e)
 {
 	if (status == ERR_LOCKED) {
@@ -176,8 +199,9 @@ static void finish_upload(struct http_req *r)
 }
 
 /* Unlocks the file before responding, because the next request may reach another node. */
-static void unlock_upload(struct http_req *r)
+static void unlock_upload(struct http_req *r, void (*respond)(struct http_req *r))
 {
+	tus_of(r)->respond = respond;
 	begin_step(r, UNLOCKING);
 	upload_unlock(tus_of(r)->file);
 }
@@ -250,7 +274,7 @@ static void on_synced(struct http_req *r)
 	} else if (upload_offset(tus->file) == tus->size) {
 		finish_upload(r);
 	} else {
-		unlock_upload(r);
+		unlock_upload(r, reply_offset);
 	}
 }
 
@@ -263,16 +287,14 @@ static void on_opened(struct http_req *r)
 		if (offset == tus->size)
 			finish_upload(r);
 		else
-			unlock_upload(r);
+			unlock_upload(r, reply_offset);
 	} else if (tus->content.len) {
 		tus->content_written = offset; /* nonzero if an earlier attempt was interrupted */
 		write_content(r);
 	} else if (tus->offset != offset) {
-		set_offset_headers(r, offset);
-		http_problem(r, 409, "upload-offset",
-			     "Upload-Offset does not match the current offset", NULL);
+		unlock_upload(r, reject_offset);
 	} else if (r->length > tus->size - offset) {
-		reject_upload(r, 413, "too-large", "The body extends beyond Upload-Length");
+		unlock_upload(r, reject_length);
 	} else {
 		if (tus->has_checksum)
 			upload_start_checksum(tus->file, tus->checksum.kind);
@@ -307,13 +329,13 @@ static void on_step_done(void *arg, int status, const struct err *e)
 		on_synced(r);
 		break;
 	case TRUNCATING:
-		reject_upload(r, 460, "checksum", "The body does not match Upload-Checksum");
+		unlock_upload(r, reject_checksum);
 		break;
 	case FINISHING:
 		on_stored(r);
 		break;
 	case UNLOCKING:
-		reply_success(r, upload_offset(tus_of(r)->file));
+		tus_of(r)->respond(r);
 		break;
 	}
 }

@@ -1,6 +1,7 @@
 """Tests resumable uploads (tus 1.0.0), downloads and garbage collection of media objects,
 including client and server crashes. The design is in docs/internals/media.md."""
 
+import fcntl
 import hashlib
 import json
 import os
@@ -127,6 +128,26 @@ def test_second_concurrent_writer_is_rejected(node):
     assert s.recv(100).startswith(b"HTTP/1.1 204")
     s.close()
     assert u.get().content == u.data
+
+
+@pytest.mark.parametrize("status", [204, 409, 413, 460])
+def test_upload_is_unlocked_before_the_response(node, status):
+    """The client may send its next request at once, to another node that shares the directory."""
+    u = upload(node, 1000)
+    u.create(u.data[:10])
+    checksum = b64(hashlib.sha1(b"other" if status == 460 else b"").digest())
+    with open(node.data / "media/staging" / u.url.rsplit("/", 1)[-1]) as staged:
+        for _ in range(50):
+            with socket.create_connection((node.host, node.port), WAIT_S) as s:
+                s.sendall(f"PATCH {u.url} HTTP/1.1\r\nHost: x\r\nTus-Resumable: 1.0.0\r\n"
+                          f"Authorization: Bearer {u.token}\r\nContent-Type: {OCTETS}\r\n"
+                          f"Upload-Checksum: sha1 {checksum}\r\n"
+                          f"Upload-Offset: {0 if status == 409 else 10}\r\n"
+                          f"Content-Length: {991 if status == 413 else 0}\r\n\r\n".encode())
+                response = s.recv(100)
+                fcntl.flock(staged, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                fcntl.flock(staged, fcntl.LOCK_UN)
+            assert response.startswith(b"HTTP/1.1 %d" % status)
 
 
 def test_upload_survives_client_and_server_crashes(tmp_path):
