@@ -32,13 +32,18 @@ def rows(node):
     return {row["id"]: row for row in node.admin("node-list")["nodes"]}
 
 
-def run_while_starting(via, node, node_id, *args):
-    """Runs `quipuctl node ARGS --wait`, and starts `node` once the command waits for it."""
+def run_while_starting(via, node, node_id, *args, restart=()):
+    """Runs `quipuctl node ARGS --wait`, and starts `node` once the command waits for it.
+    Before that, the nodes in `restart` are down until the command retries a request."""
     with subprocess.Popen([BUILD / "quipuctl", "--data", via.data, "node", *map(str, args),
                            "--wait"], stderr=subprocess.PIPE, text=True) as command:
         try:
             assert command.stderr.readline() == f"waiting for node {node_id} to connect\n"
-            node.start(wait=False)
+            for each in restart:
+                each.kill()
+            assert not restart or command.stderr.readline().endswith("; retrying\n")
+            for each in *restart, node:
+                each.start(wait=False)
             errors = command.communicate(timeout=4 * WAIT_S)[1]
             assert command.returncode == 0, errors
         finally:
@@ -48,6 +53,13 @@ def run_while_starting(via, node, node_id, *args):
 def test_add_waits_until_the_new_node_has_its_share(settled):
     one = settled.nodes[1]
     run_while_starting(one, settled.joining_node(4), 4, "add", 4, "--addr", settled.peer_address(4))
+    assert rows(one)[4]["replicas"] >= 3 * SHARDS // 4
+
+
+def test_wait_outlasts_a_restart_of_the_cluster(settled):
+    one, nodes = settled.nodes[1], settled.running()
+    run_while_starting(one, settled.joining_node(4), 4, "add", 4, "--addr", settled.peer_address(4),
+                       restart=nodes)
     assert rows(one)[4]["replicas"] >= 3 * SHARDS // 4
 
 

@@ -82,15 +82,11 @@ static bool report_progress(const struct ctl *c, struct move *m, const json_t *s
 
 static int resubmit_move(struct ctl *c, struct move *m, uint64_t now_ms)
 {
-	json_t *o, *retry = build_move_request(m);
-	int rv;
+	json_t *retry = build_move_request(m);
 
 	json_object_set_new(retry, "resume", json_true());
 	m->submitted_ms = now_ms;
-	rv = ctl_call(c, retry, &o);
-	if (!rv)
-		json_decref(o);
-	return rv;
+	return ctl_call_retrying(c, CTL_WAIT_RETRY_MS, retry, NULL);
 }
 
 static int wait_for_move(struct ctl *c, struct move *m)
@@ -103,7 +99,7 @@ static int wait_for_move(struct ctl *c, struct move *m)
 		int rv;
 
 		json_object_set_new(query, "shard", json_integer((json_int_t)m->shard));
-		rv = ctl_call(c, query, &o);
+		rv = ctl_call_retrying(c, CTL_WAIT_RETRY_MS, query, &o);
 		if (rv)
 			return rv;
 		now_ms = clock_ms(&clock_real);
@@ -171,21 +167,6 @@ static json_t *build_balance_dry_run(void)
 	return o;
 }
 
-/* Gets the remaining transfers. Waits while the metadata shard has no leader. */
-static int poll_balance(struct ctl *c, json_t **plan)
-{
-	char name[ADMIN_NAME_MAX];
-	struct err e;
-	int rv;
-
-	while ((rv = ctl_try_call(c, build_balance_dry_run(), plan, name, &e))) {
-		if (strcmp(name, "unavailable") && strcmp(name, "busy"))
-			return ctl_fail(c, rv, name, &e);
-		ctl_poll_delay();
-	}
-	return CTL_OK;
-}
-
 /* Waits until two consecutive polls find no leadership transfer left to do. */
 static int wait_for_balance(struct ctl *c)
 {
@@ -196,7 +177,7 @@ static int wait_for_balance(struct ctl *c)
 
 	while (idle_polls < 2) {
 		json_decref(o);
-		rv = poll_balance(c, &o);
+		rv = ctl_call_retrying(c, CTL_WAIT_RETRY_MS, build_balance_dry_run(), &o);
 		if (rv)
 			return rv;
 		left = ctl_uint(o, "total");
@@ -209,7 +190,8 @@ static int wait_for_balance(struct ctl *c)
 		if (clock_ms(&clock_real) - submitted_ms >= RESUBMIT_INTERVAL_MS && left) {
 			json_decref(o);
 			o = NULL;
-			rv = ctl_call(c, ctl_request("leaders-balance"), &o);
+			rv = ctl_call_retrying(c, CTL_WAIT_RETRY_MS, ctl_request("leaders-balance"),
+					       &o);
 			if (rv)
 				return rv;
 			submitted_ms = clock_ms(&clock_real);

@@ -111,7 +111,7 @@ static int wait_for_node_table(struct ctl *c, uint64_t version)
 	json_t *o;
 
 	for (;;) {
-		int rv = ctl_call(c, ctl_request("node-list"), &o);
+		int rv = ctl_call_retrying(c, CTL_WAIT_RETRY_MS, ctl_request("node-list"), &o);
 		bool up_to_date = !rv && ctl_uint(o, "epoch") >= version;
 
 		if (rv)
@@ -136,7 +136,7 @@ static int wait_for_moves(struct ctl *c)
 		json_t *request = ctl_request("plan");
 
 		json_object_set_new(request, "max", json_integer(0));
-		rv = ctl_call(c, request, &o);
+		rv = ctl_call_retrying(c, CTL_WAIT_RETRY_MS, request, &o);
 		if (rv)
 			return rv;
 		left = ctl_uint(o, "total");
@@ -170,7 +170,7 @@ static int query_node_down(struct ctl *c, uint64_t id, bool *down)
 {
 	json_t *o, *n;
 	size_t i;
-	int rv = ctl_call(c, ctl_request("node-list"), &o);
+	int rv = ctl_call_retrying(c, CTL_WAIT_RETRY_MS, ctl_request("node-list"), &o);
 
 	*down = false;
 	if (rv)

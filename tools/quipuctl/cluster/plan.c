@@ -5,18 +5,9 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <time.h>
 #include <unistd.h>
 
-#define POLL_MS 500
 #define BAR_WIDTH 30
-
-void ctl_poll_delay(void)
-{
-	struct timespec ts = { POLL_MS / 1000, POLL_MS % 1000 * 1000000 };
-
-	nanosleep(&ts, NULL);
-}
 
 void ctl_print_plan(const json_t *o)
 {

@@ -16,7 +16,4 @@ int ctl_dry_run(struct ctl *c, json_t *request);
 void ctl_progress(const char *unit, uint64_t done, uint64_t total, uint64_t initial, uint64_t ms);
 void ctl_progress_end(void);
 
-/* Sleeps for the interval between two progress polls. */
-void ctl_poll_delay(void);
-
 #endif

@@ -18,9 +18,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* How long one request is retried, before and after the plan has been accepted. */
+/* How long one request is retried before the plan has been accepted. */
 #define CHECK_RETRY_MS 10000
-#define RUN_RETRY_MS 120000
 
 static struct options {
 	uint32_t shard_count;
@@ -47,44 +46,14 @@ struct reshard {
 
 /* ---- Requests ---------------------------------------------------------------------------- */
 
-/* Like ctl_call(), but outlasts elections and restarts. `response` may be NULL. */
-static int call(struct reshard *job, json_t *request, json_t **response)
-{
-	uint64_t deadline_ms = clock_ms(&clock_real) + job->retry_ms;
-	char name[ADMIN_NAME_MAX];
-	struct err e;
-	bool warned = false;
-	json_t *o;
-	int rv;
-
-	while ((rv = ctl_try_call(job->c, json_copy(request), &o, name, &e))) {
-		bool temporary = name[0] ? !strcmp(name, "unavailable") || !strcmp(name, "busy") :
-					   job->state != NULL;
-
-		if (!temporary || clock_ms(&clock_real) >= deadline_ms)
-			break;
-		if (!warned && !name[0] && !job->c->json) {
-			fprintf(stderr, "quipuctl: %s; retrying\n", e.msg);
-			warned = true;
-		}
-		ctl_poll_delay();
-	}
-	json_decref(request);
-	if (rv)
-		return ctl_fail(job->c, rv, name, &e);
-	if (response)
-		*response = o;
-	else
-		json_decref(o);
-	return CTL_OK;
-}
-
 #define REFUSE(job, e, ...) ctl_fail((job)->c, err_set(e, ERR_INVALID, __VA_ARGS__), "rejected", e)
 
 static int refresh(struct reshard *job, bool owners)
 {
 	json_t *o;
-	int rv = call(job, json_pack("{s:s,s:b}", "command", "slots", "owners", owners), &o);
+	int rv = ctl_call_retrying(job->c, job->retry_ms,
+				   json_pack("{s:s,s:b}", "command", "slots", "owners", owners),
+				   &o);
 
 	if (rv)
 		return rv;
@@ -310,7 +279,7 @@ static int plan_even_shares(struct reshard *job, uint32_t count)
 			return REFUSE(job, &e,
 				      "cannot plan the split while moves are unfinished; see "
 				      "\"quipuctl slots status\"");
-		job->retry_ms = RUN_RETRY_MS;
+		job->retry_ms = CTL_WAIT_RETRY_MS;
 		begin_progress(job);
 		rv = wait_for_moves(job, 0);
 		if (rv || (rv = load_table(job)))
@@ -349,10 +318,10 @@ static bool is_queued(const struct reshard *job, const json_t *planned)
 
 static int add_shard(struct reshard *job, uint32_t shard, bool dry_run)
 {
-	return call(job,
-		    json_pack("{s:s,s:i,s:i,s:b}", "command", "shard-add", "shard", shard, "count",
-			      job->shards, "dry_run", dry_run),
-		    NULL);
+	return ctl_call_retrying(job->c, job->retry_ms,
+				 json_pack("{s:s,s:i,s:i,s:b}", "command", "shard-add", "shard",
+					   shard, "count", job->shards, "dry_run", dry_run),
+				 NULL);
 }
 
 static int submit_move(struct reshard *job, json_t *move, bool dry_run)
@@ -364,7 +333,7 @@ static int submit_move(struct reshard *job, json_t *move, bool dry_run)
 	json_object_update(request, move);
 	if (dry_run && ctl_uint(move, "target") >= job->old_shards)
 		json_object_set_new(request, "new_target", json_true());
-	return call(job, request, NULL);
+	return ctl_call_retrying(job->c, job->retry_ms, request, NULL);
 }
 
 static int validate_plan(struct reshard *job)
@@ -386,7 +355,7 @@ static int submit_plan(struct reshard *job)
 {
 	int rv = CTL_OK;
 
-	job->retry_ms = RUN_RETRY_MS;
+	job->retry_ms = CTL_WAIT_RETRY_MS;
 	begin_progress(job);
 	for (uint32_t shard = job->old_shards; !rv && shard < job->shards; shard++)
 		rv = add_shard(job, shard, false);
@@ -575,7 +544,7 @@ static int ctl_slots_status(struct ctl *c)
 	struct reshard *job = new_job(c);
 	int rv = refresh(job, false);
 
-	job->retry_ms = RUN_RETRY_MS;
+	job->retry_ms = CTL_WAIT_RETRY_MS;
 	begin_progress(job);
 	job->first_move = UINT64_MAX; /* A cancelled move is not an error here. */
 	if (!rv && opt.wait)

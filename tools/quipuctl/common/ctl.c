@@ -1,4 +1,5 @@
 /* Helpers that quipuctl commands share: admin requests, error reporting and argument parsing. */
+#include "base/clock.h"
 #include "tools/quipuctl/common/ctl.h"
 
 #include <inttypes.h>
@@ -8,6 +9,8 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+
+#define POLL_MS 500
 
 json_t *ctl_request(const char *command)
 {
@@ -61,6 +64,46 @@ int ctl_call(struct ctl *c, json_t *request, json_t **response)
 	int rv = ctl_try_call(c, request, response, name, &e);
 
 	return rv ? ctl_fail(c, rv, name, &e) : CTL_OK;
+}
+
+bool ctl_is_transient(const char *name)
+{
+	return !strcmp(name, "unavailable") || !strcmp(name, "no-leader") || !strcmp(name, "busy");
+}
+
+void ctl_poll_delay(void)
+{
+	usleep(POLL_MS * 1000);
+}
+
+int ctl_call_retrying(struct ctl *c, uint64_t retry_ms, json_t *request, json_t **response)
+{
+	uint64_t deadline_ms = clock_ms(&clock_real) + retry_ms;
+	char name[ADMIN_NAME_MAX];
+	struct err e;
+	bool warned = false;
+	json_t *o;
+	int rv;
+
+	while ((rv = ctl_try_call(c, json_copy(request), &o, name, &e))) {
+		bool transient = name[0] ? ctl_is_transient(name) : c->reached;
+
+		if (!transient || clock_ms(&clock_real) >= deadline_ms)
+			break;
+		if (!warned && !name[0] && !c->json) {
+			fprintf(stderr, "quipuctl: %s; retrying\n", e.msg);
+			warned = true;
+		}
+		ctl_poll_delay();
+	}
+	json_decref(request);
+	if (rv)
+		return ctl_fail(c, rv, name, &e);
+	if (response)
+		*response = o;
+	else
+		json_decref(o);
+	return CTL_OK;
 }
 
 static uint64_t json_label;

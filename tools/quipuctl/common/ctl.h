@@ -35,7 +35,8 @@ struct ctl {
 	json_t *context;	      /* the selected context (context_store.h), or NULL */
 	struct admin_cluster cluster; /* use ctl_cluster() */
 	bool discovered;
-	bool may_fail_over;	   /* another node may replace `target` if that is unreachable */
+	bool reached;	    /* a request has succeeded, so the address and credentials are valid */
+	bool may_fail_over; /* another node may replace `target` if that is unreachable */
 	struct admin_node *target; /* receives the requests; NULL until the first one selects it */
 
 	/* The options that are not private to one module, documented in main.c. */
@@ -73,6 +74,20 @@ int ctl_call(struct ctl *c, json_t *request, json_t **response);
 /* Like ctl_call(), but prints nothing and reports errors as admin_client_call() does. */
 int ctl_try_call(struct ctl *c, json_t *request, json_t **response, char name[ADMIN_NAME_MAX],
 		 struct err *e);
+
+/* Returns true for the name of an error that may end by itself, such as a missing leader. */
+bool ctl_is_transient(const char *name);
+
+/* How long a command that waits for the cluster retries one request. */
+#define CTL_WAIT_RETRY_MS 120000
+
+/* Like ctl_call() for an idempotent request, but outlasts elections and restarts. For retry_ms, it
+ * retries after transient errors and, once a request has succeeded, after connection failures.
+ * `response` may be NULL. */
+int ctl_call_retrying(struct ctl *c, uint64_t retry_ms, json_t *request, json_t **response);
+
+/* Sleeps for the interval between two polls or attempts. */
+void ctl_poll_delay(void);
 
 /* Sends a request and prints `text` on success, or the response with --json.
  * Returns the exit status. */

@@ -146,5 +146,7 @@ int ctl_try_call(struct ctl *c, json_t *request, json_t **response, char name[AD
 		json_decref(request);
 		return rv;
 	}
-	return admin_node_call(c->target, ctl_add_claims(c, request), response, name, e);
+	rv = admin_node_call(c->target, ctl_add_claims(c, request), response, name, e);
+	c->reached |= !rv;
+	return rv;
 }

@@ -1,6 +1,7 @@
 /* The quipuctl commands that set up users without phone numbers. They create the account through
  * the admin socket, and the user's directory through libquipu. */
 #include "base/alloc.h"
+#include "base/clock.h"
 #include "base/os/file.h"
 #include "base/rand.h"
 #include "client/quipu.h"
@@ -18,8 +19,7 @@
 #include <unistd.h>
 
 #define INVITE_TTL_S (365 * 86400)
-#define RETRIES_MAX 60 /* per request, after transient errors */
-#define RETRY_DELAY_US 500000
+#define RETRY_MS 30000 /* per request, after transient errors */
 #define GATEWAY_TIMEOUT_MS 15000
 #define USER_NAME_MAX 63
 #define CA_FILE_MAX (8u << 20)
@@ -32,15 +32,10 @@ static struct options {
 
 /* ---- Requests to the node ---------------------------------------------------------------- */
 
-static bool is_transient_error(const char *name)
-{
-	return strcmp(name, "unavailable") == 0 || strcmp(name, "no-leader") == 0 ||
-	       strcmp(name, "busy") == 0;
-}
-
 /* Creates the account. The caller chooses the ID, so a retry cannot create a second account. */
 static int add_account(struct ctl *c, uint64_t id)
 {
+	uint64_t deadline_ms = clock_ms(&clock_real) + RETRY_MS;
 	char name[ADMIN_NAME_MAX];
 	struct err e;
 	json_t *o;
@@ -57,9 +52,9 @@ static int add_account(struct ctl *c, uint64_t id)
 		}
 		if (i && strcmp(name, "exists") == 0)
 			return CTL_OK;
-		if (!is_transient_error(name) || i == RETRIES_MAX)
+		if (!ctl_is_transient(name) || clock_ms(&clock_real) >= deadline_ms)
 			return ctl_fail(c, rv, name, &e);
-		usleep(RETRY_DELAY_US);
+		ctl_poll_delay();
 	}
 }
 
@@ -86,6 +81,7 @@ static uint64_t find_device(struct ctl *c, uint64_t id)
 
 static int add_device(struct ctl *c, uint64_t id, uint64_t *device)
 {
+	uint64_t deadline_ms = clock_ms(&clock_real) + RETRY_MS;
 	char name[ADMIN_NAME_MAX];
 	struct err e;
 	json_t *o;
@@ -103,43 +99,20 @@ static int add_device(struct ctl *c, uint64_t id, uint64_t *device)
 			json_decref(o);
 			return CTL_OK;
 		}
-		if (!is_transient_error(name) || i == RETRIES_MAX)
+		if (!ctl_is_transient(name) || clock_ms(&clock_real) >= deadline_ms)
 			return ctl_fail(c, rv, name, &e);
-		usleep(RETRY_DELAY_US);
+		ctl_poll_delay();
 	}
-}
-
-/* Sends an idempotent request until it has an outcome. Takes ownership of `request`. */
-static int call_with_retries(struct ctl *c, json_t *request, json_t **response)
-{
-	char name[ADMIN_NAME_MAX];
-	struct err e;
-	int rv, i;
-
-	for (i = 0;; i++) {
-		rv = ctl_try_call(c, json_incref(request), response, name, &e);
-		if (!rv || !is_transient_error(name) || i == RETRIES_MAX)
-			break;
-		usleep(RETRY_DELAY_US);
-	}
-	json_decref(request);
-	return rv ? ctl_fail(c, rv, name, &e) : CTL_OK;
 }
 
 /* Enables the limits on messages from non-contacts for the account. Uses the admin socket, so that
  * this works even if no gateway is reachable. */
 static int protect_account(struct ctl *c, uint64_t id, uint64_t device)
 {
-	json_t *response;
-	int rv = call_with_retries(c,
-				   json_pack("{s:s,s:o,s:I}", "command", "account-protect",
-					     "account", ctl_account_json(id), "device",
-					     (json_int_t)device),
-				   &response);
-
-	if (rv == CTL_OK)
-		json_decref(response);
-	return rv;
+	return ctl_call_retrying(c, RETRY_MS,
+				 json_pack("{s:s,s:o,s:I}", "command", "account-protect", "account",
+					   ctl_account_json(id), "device", (json_int_t)device),
+				 NULL);
 }
 
 /* Returns the URL of the node's own gateway, which the caller frees. A remote node that listens on
@@ -192,30 +165,31 @@ static void use_context_gateways(struct ctl *c)
 
 static int issue_token(struct ctl *c, uint64_t id, uint64_t device, json_t **response)
 {
-	return call_with_retries(
-		c, ctl_token_request(id, device, opt.ttl_s ? opt.ttl_s : INVITE_TTL_S), response);
+	return ctl_call_retrying(
+		c, RETRY_MS, ctl_token_request(id, device, opt.ttl_s ? opt.ttl_s : INVITE_TTL_S),
+		response);
 }
 
 /* Removes all devices of an account and adds a new one. The server accepts a new identity key only
  * when no earlier device remains. */
 static int replace_devices(struct ctl *c, uint64_t id, uint64_t *device)
 {
-	json_t *account, *d, *response;
+	json_t *account, *d;
 	size_t i;
-	int rv = call_with_retries(
-		c, json_pack("{s:s,s:o}", "command", "account", "account", ctl_account_json(id)),
+	int rv = ctl_call_retrying(
+		c, RETRY_MS,
+		json_pack("{s:s,s:o}", "command", "account", "account", ctl_account_json(id)),
 		&account);
 
 	if (rv)
 		return rv;
 	json_array_foreach(json_object_get(account, "devices"), i, d) {
-		rv = call_with_retries(c,
+		rv = ctl_call_retrying(c, RETRY_MS,
 				       json_pack("{s:s,s:o,s:O}", "command", "device-remove",
 						 "account", ctl_account_json(id), "device", d),
-				       &response);
+				       NULL);
 		if (rv)
 			break;
-		json_decref(response);
 	}
 	json_decref(account);
 	return rv ? rv : add_device(c, id, device);
