@@ -9,15 +9,15 @@ from support.testenv import BUILD, WAIT_S
 from support.waiting import until
 
 BENCH = BUILD / "quipu-harness"
-# The harness exits with an error after WAIT_S without progress. Its total time depends on its share
-# of the CPU, so this limit only ends a harness that hangs.
+# The harness fails by itself if registering or sending makes no progress for stall_s. Its total
+# time depends on its share of the CPU, so this limit only ends a harness that hangs.
 HANG_S = 20 * WAIT_S
 
 
 class BenchRun:
     """A `quipu-harness corpus` process."""
 
-    def __init__(self, cluster, *options):
+    def __init__(self, cluster, *options, stall_s=WAIT_S):
         nodes = cluster.nodes.values()
         self.ready_file = cluster.dir / "begun"
         self.ready_file.unlink(missing_ok=True)
@@ -27,7 +27,7 @@ class BenchRun:
              "--gateway", ",".join(n.address for n in nodes),
              "--admin", ",".join(f"{n.data}/admin.sock" for n in nodes),
              "--token-key", cluster.dir / "token.key",
-             "--acks", acks, "--data", cluster.dir, "--stall", str(WAIT_S), *options,
+             "--acks", acks, "--data", cluster.dir, "--stall", str(stall_s), *options,
              *CORPUS_ARGS],
             stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 

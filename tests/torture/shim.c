@@ -212,7 +212,8 @@ int clock_gettime(clockid_t id, struct timespec *t)
 	int (*f)(clockid_t, struct timespec *) = real_function("clock_gettime");
 	int rv = f(id, t);
 
-	if (control->manual_ms && (id == CLOCK_MONOTONIC || id == CLOCK_MONOTONIC_COARSE)) {
+	if (control->manual_ms &&
+	    (id == CLOCK_MONOTONIC || id == CLOCK_MONOTONIC_COARSE || id == CLOCK_MONOTONIC_RAW)) {
 		uint64_t unset = 0, ms;
 
 		/* This reading is later than any that another thread has returned. */

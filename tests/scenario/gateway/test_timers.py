@@ -180,7 +180,7 @@ def request_traced(node):
 def export_spans(node, collector):
     node.admin("status")    # the span of the last request has ended
     node.advance(EXPORT_INTERVAL_MS)
-    until(lambda: collector.requests, "an export")
+    node.advance_until(lambda: collector.requests, "an export", step_ms=1)
 
 
 def test_clients_cannot_force_sampling_beyond_the_parent_rate(start, stack):
@@ -191,6 +191,19 @@ def test_clients_cannot_force_sampling_beyond_the_parent_rate(start, stack):
         request_traced(node)
     export_spans(node, collector)
     assert len(collector.spans()) == 2
+
+
+def test_shutdown_exports_the_queued_spans(start, stack):
+    collector = stack.enter_context(Collector())
+    node = start(f"tracing.endpoint={collector.url}", "tracing.parent_rate=2", "node.loops=1")
+    node.stop_clock()
+    request_traced(node)
+    export_spans(node, collector)
+    request_traced(node)
+    node.process.process.terminate()
+    # Within WAIT_S these steps do not add up to EXPORT_INTERVAL_MS.
+    until(lambda: len(collector.spans()) == 2 or node.shim.advance(1), "the second span",
+          interval=WAIT_S / 400)
 
 
 def test_a_hanging_collector_does_not_delay_shutdown(start, stack):
@@ -206,4 +219,4 @@ def test_a_hanging_collector_does_not_delay_shutdown(start, stack):
     # Within WAIT_S these steps do not add up to the export's timeout of 5 s.
     until(lambda: process.poll() is not None or node.shim.advance(10), "the end of the node",
           interval=WAIT_S / 400)
-    assert process.returncode == 0
+    assert node.process.end() == 0 and "trace_export_failed" not in node.process.log

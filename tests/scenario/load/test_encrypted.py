@@ -22,6 +22,7 @@ from support.waiting import until
 MESSAGES = ["--every", "5", "-m",
             "300" if SANITIZED else "2000" if CORPUS else "400"]
 PLAIN = ["--every", "5", "-m", "200"]
+SEARCH_TIMEOUT_S = 4 * WAIT_S
 
 
 @pytest.fixture(scope="module")
@@ -77,7 +78,7 @@ def memory_options(nodes):
 
 def search(*options):
     return json.loads(subprocess.run(command("search", *options), capture_output=True,
-                                     text=True, timeout=4 * WAIT_S).stdout)
+                                     text=True, timeout=SEARCH_TIMEOUT_S).stdout)
 
 
 def save_log(cluster, process, name):
@@ -93,7 +94,9 @@ def search_nodes(cluster, *options):
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root to read memory and packets")
 def test_plaintext_never_reaches_the_servers(cluster, tap):
     capture = tap(*MESSAGES)
-    run = BenchRun(cluster, "--encrypted", "--groups", "3" if SANITIZED else "12", *MESSAGES)
+    # The pause for the memory search must not count as a stall.
+    run = BenchRun(cluster, "--encrypted", "--groups", "3" if SANITIZED else "12", *MESSAGES,
+                   stall_s=SEARCH_TIMEOUT_S + WAIT_S)
     try:
         run.wait_sending()
         wait_acks(cluster, run, 100)

@@ -423,17 +423,12 @@ def test_download_of_an_object_that_is_not_in_the_page_cache(node):
 
 # ---- Garbage collection ------------------------------------------------------------------
 
-def wait_collected(node, u):
-    name = u.url.rsplit("/", 1)[-1]
-    until(lambda: not any(name in names for names in stored_files(node)), "the file's removal")
-
-
 def test_expired_upload_is_collected(tmp_path):
     node = Node(tmp_path / "data", [*SETTINGS, "media.upload_ttl=2s"]).start()
     try:
         u = upload(node, 1000)
         assert u.create(u.data[:10]).offset == 10
-        wait_collected(node, u)
+        until(lambda: stored_files(node) == (set(), set()), "an empty media directory")
         assert u.call("HEAD").status in (404, 410)
     finally:
         node.finish()
@@ -443,7 +438,7 @@ def test_expired_object_is_collected(tmp_path):
     node = Node(tmp_path / "data", [*SETTINGS, "media.object_ttl=1s"]).start()
     try:
         u = upload(node, 1000).upload_all()
-        wait_collected(node, u)
+        until(lambda: stored_files(node) == (set(), set()), "an empty media directory")
         assert u.get().status == 404
     finally:
         node.finish()
@@ -451,9 +446,10 @@ def test_expired_object_is_collected(tmp_path):
 
 def test_deleted_object_is_collected(node):
     u = upload(node, 1000).upload_all()
-    assert u.url.rsplit("/", 1)[-1] in set().union(*stored_files(node))
+    name = u.url.rsplit("/", 1)[-1]
+    assert name in set().union(*stored_files(node))
     assert u.call("DELETE").status == 204
-    wait_collected(node, u)
+    until(lambda: name not in set().union(*stored_files(node)), "the removal of the file")
 
 
 def test_erasing_an_account_deletes_its_objects(node):

@@ -286,6 +286,7 @@ def test_clients_can_force_sampling_only_with_a_parent_rate(start_node, parent_r
         node = start_node(collector.url, f"tracing.parent_rate={parent_rate}")
         for _ in range(50):
             call_raw(node.address, "GET", "/v1/account", traceparent=new_parent()[1])
+        until(lambda: len(collector.spans()) >= parent_rate, "the spans")
         node.stop()     # exports the queued spans
         assert min(len(collector.spans()), 2) == parent_rate
 
