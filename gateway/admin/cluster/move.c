@@ -102,9 +102,10 @@ static bool require_managed_placement(struct admin_req *r)
 
 static void respond_with_plan(struct admin_req *r, struct admin_steps *plan, uint64_t unknown)
 {
-	admin_ok(r, json_pack("{s:I,s:I,s:I,s:o,s:[]}", "total", (json_int_t)plan->total, "stuck",
-			      (json_int_t)0, "unknown", (json_int_t)unknown, "steps", plan->list,
-			      "blocked"));
+	admin_respond_with_plan(r, json_pack("{s:I,s:I,s:I,s:o,s:[]}", "total",
+					     (json_int_t)plan->total, "stuck", (json_int_t)0,
+					     "unknown", (json_int_t)unknown, "steps", plan->list,
+					     "blocked"));
 }
 
 /* ---- Moving a replica -------------------------------------------------------------------- */

@@ -504,6 +504,21 @@ uint64_t admin_planner_input(struct admin_req *r, const struct node_table *t, st
 	return unknown;
 }
 
+void admin_respond_with_plan(struct admin_req *r, json_t *plan)
+{
+	const struct node_table *t = node_table_get(r->env->node);
+	struct node_set reachable = node_reachable_set(r->env->node);
+	json_t *up = json_array(), *down = json_array();
+
+	for (unsigned id = 1; id < NODE_ID_LIMIT; id++)
+		if (t->rows[id].state == NODE_STATE_ACTIVE)
+			json_array_append_new(node_set_has(&reachable, id) ? up : down,
+					      json_integer(id));
+	json_object_set_new(plan, "up", up);
+	json_object_set_new(plan, "down", down);
+	admin_ok(r, plan);
+}
+
 /* Applies the request's hypothetical node change to `t`, a copy of the node table. A new node
  * is assumed to be up. */
 static bool apply_hypothetical_change(struct admin_req *r, struct node_table *t,
@@ -614,7 +629,7 @@ static void respond_with_plan(struct admin_req *r)
 	json_object_set_new(o, "blocked", stuck_json(&last));
 	free(cluster.shard);
 	free(t);
-	admin_ok(r, o);
+	admin_respond_with_plan(r, o);
 }
 
 static void poll_for_plan(struct admin_req *r)

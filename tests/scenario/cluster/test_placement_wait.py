@@ -1,14 +1,17 @@
 """Tests that `quipuctl node ... --wait` returns only when placement is complete. The controller
 postpones steps for a node that has just connected, which must not be mistaken for completion."""
 
+import contextlib
 import shutil
 import subprocess
+import threading
 
 import pytest
 
+from support.host.shim import Shim
 from support.programs import ctl_output
 from support.server import Cluster
-from support.testenv import BUILD, WAIT_S
+from support.testenv import BUILD, SANITIZED, WAIT_S
 from support.waiting import until
 
 SHARDS = 6
@@ -32,22 +35,30 @@ def rows(node):
     return {row["id"]: row for row in node.admin("node-list")["nodes"]}
 
 
-def run_while_starting(via, node, node_id, *args, restart=()):
-    """Runs `quipuctl node ARGS --wait`, and starts `node` once the command waits for it.
-    Before that, the nodes in `restart` are down until the command retries a request."""
-    with subprocess.Popen([BUILD / "quipuctl", "--data", via.data, "node", *map(str, args),
+@contextlib.contextmanager
+def waiting(via, *args, status=0, wrap=()):
+    """Runs `quipuctl node ARGS --wait`. Yields a function that reads its stderr up to a text."""
+    def expect(text):
+        assert any(text in line for line in command.stderr), text
+
+    with subprocess.Popen([*wrap, BUILD / "quipuctl", "--data", via.data, "node", *map(str, args),
                            "--wait"], stderr=subprocess.PIPE, text=True) as command:
+        watchdog = threading.Timer(4 * WAIT_S, command.kill)
+        watchdog.start()
         try:
-            assert command.stderr.readline() == f"waiting for node {node_id} to connect\n"
-            for each in restart:
-                each.kill()
-            assert not restart or command.stderr.readline().endswith("; retrying\n")
-            for each in *restart, node:
-                each.start(wait=False)
-            errors = command.communicate(timeout=4 * WAIT_S)[1]
-            assert command.returncode == 0, errors
+            yield expect
+            errors = command.stderr.read()
+            assert command.wait() == status, errors
         finally:
+            watchdog.cancel()
             command.kill()
+
+
+def run_while_starting(via, node, node_id, *args):
+    """Runs `quipuctl node ARGS --wait`, and starts `node` once the command waits for it."""
+    with waiting(via, *args) as expect:
+        expect(f"waiting for node {node_id} to connect")
+        node.start(wait=False)
 
 
 def test_add_waits_until_the_new_node_has_its_share(settled):
@@ -56,11 +67,37 @@ def test_add_waits_until_the_new_node_has_its_share(settled):
     assert rows(one)[4]["replicas"] >= 3 * SHARDS // 4
 
 
-def test_wait_outlasts_a_restart_of_the_cluster(settled):
-    one, nodes = settled.nodes[1], settled.running()
-    run_while_starting(one, settled.joining_node(4), 4, "add", 4, "--addr", settled.peer_address(4),
-                       restart=nodes)
+def test_wait_outlasts_a_restart_after_which_the_new_node_returns_last(settled):
+    one, old_nodes, four = settled.nodes[1], settled.running(), settled.joining_node(4)
+    with waiting(one, "add", 4, "--addr", settled.peer_address(4)) as expect:
+        expect("waiting for node 4 to connect")
+        four.start(wait=False)
+        expect("steps")
+        for node in four, *old_nodes:
+            node.kill()
+        expect("; retrying")
+        for node in old_nodes:
+            node.start(wait=False)
+        expect("waiting for node 4 to reconnect")
+        four.start(wait=False)
     assert rows(one)[4]["replicas"] >= 3 * SHARDS // 4
+
+
+@pytest.mark.skipif(SANITIZED, reason="sanitizers reject a preloaded library")
+@pytest.mark.parametrize("lost, warning, error, status", [
+    (4, "waiting for node 4 to reconnect", "node 4 is down", 1),
+    (1, "; retrying", "no server is listening", 3)], ids=["receiver", "queried"])
+def test_wait_fails_two_minutes_after_a_node_is_lost(settled, lost, warning, error, status):
+    clock, four = Shim(settled.dir / "shim"), settled.joining_node(4)
+    with waiting(settled.nodes[1], "add", 4, "--addr", settled.peer_address(4), status=status,
+                 wrap=clock.wrap) as expect:
+        expect("waiting for node 4 to connect")
+        four.start(wait=False)
+        expect("steps")
+        settled.nodes[lost].kill()
+        expect(warning)
+        clock.advance(121000)
+        expect(error)
 
 
 def test_replace_waits_until_the_replicas_are_rebuilt(settled):

@@ -7,10 +7,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-/* The controller runs on the leader of the metadata shard, and loses pending requests when that
- * leader changes. Requests are therefore repeated while waiting. */
-#define RESUBMIT_INTERVAL_MS 5000
-
 /* ---- Moving a replica -------------------------------------------------------------------- */
 
 struct move {
@@ -167,44 +163,13 @@ static json_t *build_balance_dry_run(void)
 	return o;
 }
 
-/* Waits until two consecutive polls find no leadership transfer left to do. */
 static int wait_for_balance(struct ctl *c)
 {
-	uint64_t started_ms = clock_ms(&clock_real), submitted_ms = started_ms, total = 0, left,
-		 idle_polls = 0;
-	json_t *o = NULL;
-	int rv;
+	const struct plan_wait wait = { .query = build_balance_dry_run(),
+					.resubmit = "leaders-balance",
+					.success = "leadership is balanced" };
 
-	while (idle_polls < 2) {
-		json_decref(o);
-		rv = ctl_call_retrying(c, CTL_WAIT_RETRY_MS, build_balance_dry_run(), &o);
-		if (rv)
-			return rv;
-		left = ctl_uint(o, "total");
-		idle_polls = left || ctl_uint(o, "unknown") ? 0 : idle_polls + 1;
-		if (left > total)
-			total = left;
-		if (!c->json)
-			ctl_progress("transfers", total - left, total, 0,
-				     clock_ms(&clock_real) - started_ms);
-		if (clock_ms(&clock_real) - submitted_ms >= RESUBMIT_INTERVAL_MS && left) {
-			json_decref(o);
-			o = NULL;
-			rv = ctl_call_retrying(c, CTL_WAIT_RETRY_MS, ctl_request("leaders-balance"),
-					       &o);
-			if (rv)
-				return rv;
-			submitted_ms = clock_ms(&clock_real);
-		}
-		if (idle_polls < 2)
-			ctl_poll_delay();
-	}
-	if (c->json)
-		return ctl_print_json(o);
-	ctl_progress_end();
-	json_decref(o);
-	puts("leadership is balanced");
-	return CTL_OK;
+	return ctl_wait_for_plan(c, &wait);
 }
 
 static int ctl_shard_balance(struct ctl *c)

@@ -123,46 +123,15 @@ static int wait_for_node_table(struct ctl *c, uint64_t version)
 	}
 }
 
-/* Waits until two consecutive polls find no executable step in the placement plan. Fails if
- * blocked steps remain. */
-static int wait_for_moves(struct ctl *c)
+static int wait_for_moves(struct ctl *c, uint64_t receiver)
 {
-	uint64_t started_ms = clock_ms(&clock_real), total = 0, left = 1, idle_polls = 0;
-	json_t *o = NULL;
-	bool stuck = false;
-	int rv;
+	const struct plan_wait wait = {
+		.query = json_pack("{s:s,s:i}", "command", "plan", "max", 0),
+		.receiver = receiver,
+		.success = "all moves are complete",
+	};
 
-	while (idle_polls < 2) {
-		json_t *request = ctl_request("plan");
-
-		json_object_set_new(request, "max", json_integer(0));
-		rv = ctl_call_retrying(c, CTL_WAIT_RETRY_MS, request, &o);
-		if (rv)
-			return rv;
-		left = ctl_uint(o, "total");
-		stuck = ctl_uint(o, "stuck");
-		idle_polls = left || ctl_uint(o, "unknown") ? 0 : idle_polls + 1;
-		if (left > total)
-			total = left;
-		if (!c->json)
-			ctl_progress(ctl_uint(o, "unknown") ? "steps (some shards have no leader)" :
-							      "steps",
-				     total - left, total, 0, clock_ms(&clock_real) - started_ms);
-		if (idle_polls == 2)
-			break;
-		json_decref(o);
-		ctl_poll_delay();
-	}
-	if (!c->json)
-		ctl_progress_end();
-	if (c->json)
-		return ctl_print_json(o) || stuck ? CTL_FAILED : CTL_OK;
-	if (stuck)
-		ctl_print_plan(o);
-	else
-		puts("all moves are complete");
-	json_decref(o);
-	return stuck ? CTL_FAILED : CTL_OK;
+	return ctl_wait_for_plan(c, &wait);
 }
 
 /* Sets *down to whether node `id` is in the cluster but unreachable for the connected node. */
@@ -204,7 +173,7 @@ static int submit_change(struct ctl *c, json_t *request, const char *message, ui
 	/* The change makes the node a target for replicas or leaderships. */
 	bool activates = json_object_get(request, "op") ||
 			 !strcmp(ctl_string(request, "state"), "active");
-	uint64_t version;
+	uint64_t receiver = activates ? id : ctl_uint(request, "successor"), version;
 	json_t *o;
 	int rv = ctl_call(c, request, &o);
 
@@ -223,7 +192,7 @@ static int submit_change(struct ctl *c, json_t *request, const char *message, ui
 	rv = wait_for_node_table(c, version);
 	if (!rv && activates)
 		rv = wait_until_up(c, id);
-	return rv ? rv : wait_for_moves(c);
+	return rv ? rv : wait_for_moves(c, receiver);
 }
 
 static json_t *build_node_request(const char *name, uint64_t id, const char *state)

@@ -1,4 +1,7 @@
 /* Prints quipuctl's replica placement plans and the progress bar shown while a plan is executed. */
+#include "base/clock.h"
+#include "base/cluster/node_set.h"
+#include "base/minmax.h"
 #include "tools/lib/table.h"
 #include "tools/quipuctl/cluster/plan.h"
 #include "tools/quipuctl/common/ctl.h"
@@ -63,4 +66,110 @@ void ctl_progress_end(void)
 {
 	if (isatty(2))
 		fputc('\n', stderr);
+}
+
+/* ---- Waiting for a plan ------------------------------------------------------------------ */
+
+struct plan_progress {
+	uint64_t started_ms, total;
+	uint64_t missing_ms;	  /* since when the plan has only lacked a node, or 0 */
+	struct node_set expected; /* the nodes that must be up at the end */
+	unsigned idle_polls;
+};
+
+static void expect_node(struct plan_progress *progress, json_int_t id)
+{
+	if (id >= 1 && id <= NODE_ID_MAX)
+		node_set_add(&progress->expected, (uint64_t)id);
+}
+
+/* Returns an expected node that is down, or 0. */
+static unsigned find_missing_node(const struct plan_progress *progress, const json_t *plan)
+{
+	const json_t *id;
+	size_t i;
+
+	json_array_foreach(json_object_get(plan, "down"), i, id)
+		if (node_set_has(&progress->expected, (uint64_t)json_integer_value(id)))
+			return (unsigned)json_integer_value(id);
+	return 0;
+}
+
+static int update_progress(struct ctl *c, struct plan_progress *progress, const json_t *plan)
+{
+	uint64_t now_ms = clock_ms(&clock_real), left = ctl_uint(plan, "total");
+	bool unknown = ctl_uint(plan, "unknown");
+	unsigned missing = left || unknown ? 0 : find_missing_node(progress, plan);
+	const json_t *id;
+	struct err e;
+	size_t i;
+
+	json_array_foreach(json_object_get(plan, "up"), i, id)
+		expect_node(progress, json_integer_value(id));
+	progress->idle_polls = left || unknown || missing ? 0 : progress->idle_polls + 1;
+	progress->total = max_u64(progress->total, left);
+	if (!missing) {
+		progress->missing_ms = 0;
+		if (!c->json)
+			ctl_progress(unknown ? "steps (some shards have no leader)" : "steps",
+				     progress->total - left, progress->total, 0,
+				     now_ms - progress->started_ms);
+	} else if (!progress->missing_ms) {
+		progress->missing_ms = now_ms;
+		if (!c->json) {
+			ctl_progress_end();
+			fprintf(stderr, "waiting for node %u to reconnect\n", missing);
+		}
+	} else if (now_ms - progress->missing_ms >= CTL_WAIT_RETRY_MS) {
+		err_set(&e, ERR_UNAVAILABLE, "cannot complete the placement: node %u is down",
+			missing);
+		return ctl_fail(c, e.code, "unavailable", &e);
+	}
+	return CTL_OK;
+}
+
+static int print_outcome(const struct ctl *c, json_t *plan, const char *success)
+{
+	bool stuck = ctl_uint(plan, "stuck");
+
+	if (c->json) {
+		ctl_print_json(json_incref(plan));
+	} else {
+		ctl_progress_end();
+		if (stuck)
+			ctl_print_plan(plan);
+		else
+			puts(success);
+	}
+	return stuck ? CTL_FAILED : CTL_OK;
+}
+
+int ctl_wait_for_plan(struct ctl *c, const struct plan_wait *wait)
+{
+	struct plan_progress progress = { .started_ms = clock_ms(&clock_real) };
+	uint64_t submitted_ms = progress.started_ms;
+	int rv = CTL_OK;
+
+	expect_node(&progress, (json_int_t)wait->receiver);
+	while (!rv && progress.idle_polls < 2) {
+		json_t *plan;
+
+		rv = ctl_call_retrying(c, CTL_WAIT_RETRY_MS, json_incref(wait->query), &plan);
+		if (rv)
+			break;
+		rv = update_progress(c, &progress, plan);
+		if (progress.idle_polls == 2) {
+			rv = print_outcome(c, plan, wait->success);
+		} else if (wait->resubmit && ctl_uint(plan, "total") &&
+			   clock_ms(&clock_real) - submitted_ms >= RESUBMIT_INTERVAL_MS) {
+			rv = ctl_call_retrying(c, CTL_WAIT_RETRY_MS, ctl_request(wait->resubmit),
+					       NULL);
+			submitted_ms = clock_ms(&clock_real);
+		} else {
+			ctl_poll_delay();
+		}
+		json_decref(plan);
+	}
+	json_decref(wait->query);
+	return rv;
 }

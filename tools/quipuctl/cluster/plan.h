@@ -11,6 +11,24 @@ void ctl_print_plan(const json_t *o);
 /* Sends a request that returns a placement plan and prints the plan. Returns the exit status. */
 int ctl_dry_run(struct ctl *c, json_t *request);
 
+/* The controller runs on the leader of the metadata shard, and loses pending requests when that
+ * leader changes. Requests are therefore repeated while waiting. */
+#define RESUBMIT_INTERVAL_MS 5000
+
+struct plan_wait {
+	json_t *query;	      /* a request that returns the plan; ctl_wait_for_plan() releases it */
+	const char *resubmit; /* an admin command to repeat while steps remain, or NULL */
+	uint64_t receiver;    /* the node that is to receive replicas or leaderships, or 0 */
+	const char *success;  /* the message to print at the end */
+};
+
+/* Shows progress until two consecutive polls find no executable step, and returns the exit status.
+ * Fails if blocked steps remain.
+ *
+ * Nothing is planned for a node that is down. An empty plan therefore does not count while the
+ * receiver, or an active node that was up earlier, is down. That fails after CTL_WAIT_RETRY_MS. */
+int ctl_wait_for_plan(struct ctl *c, const struct plan_wait *wait);
+
 /* Draws a progress bar on stderr: in place on a terminal, and on a new line otherwise. The rate
  * is computed from `initial`, the value that `done` had `ms` milliseconds ago. */
 void ctl_progress(const char *unit, uint64_t done, uint64_t total, uint64_t initial, uint64_t ms);

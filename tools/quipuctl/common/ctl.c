@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #define POLL_MS 500
+#define SILENT_RETRY_MS 5000 /* an election is not worth a warning */
 
 json_t *ctl_request(const char *command)
 {
@@ -76,34 +77,47 @@ void ctl_poll_delay(void)
 	usleep(POLL_MS * 1000);
 }
 
-int ctl_call_retrying(struct ctl *c, uint64_t retry_ms, json_t *request, json_t **response)
+static bool is_connection_failure(int rv)
 {
-	uint64_t deadline_ms = clock_ms(&clock_real) + retry_ms;
-	char name[ADMIN_NAME_MAX];
-	struct err e;
+	return rv != ERR_TOO_LARGE && rv != ERR_PROTOCOL && rv != ERR_CONFIG && rv != ERR_INVALID;
+}
+
+int ctl_try_call_retrying(struct ctl *c, uint64_t retry_ms, json_t *request, json_t **response,
+			  char name[ADMIN_NAME_MAX], struct err *e)
+{
+	uint64_t started_ms = clock_ms(&clock_real);
 	bool warned = false;
 	json_t *o;
 	int rv;
 
-	while ((rv = ctl_try_call(c, json_copy(request), &o, name, &e))) {
-		bool transient = name[0] ? ctl_is_transient(name) : c->reached;
+	while ((rv = ctl_try_call(c, json_copy(request), &o, name, e))) {
+		uint64_t elapsed_ms = clock_ms(&clock_real) - started_ms;
+		bool transient = name[0] ? ctl_is_transient(name) :
+					   c->reached && is_connection_failure(rv);
 
-		if (!transient || clock_ms(&clock_real) >= deadline_ms)
+		if (!transient || elapsed_ms >= retry_ms)
 			break;
-		if (!warned && !name[0] && !c->json) {
-			fprintf(stderr, "quipuctl: %s; retrying\n", e.msg);
+		if (!warned && !c->json && (!name[0] || elapsed_ms >= SILENT_RETRY_MS)) {
+			fprintf(stderr, "quipuctl: %s; retrying\n", e->msg);
 			warned = true;
 		}
 		ctl_poll_delay();
 	}
 	json_decref(request);
-	if (rv)
-		return ctl_fail(c, rv, name, &e);
-	if (response)
+	if (!rv && response)
 		*response = o;
-	else
+	else if (!rv)
 		json_decref(o);
-	return CTL_OK;
+	return rv;
+}
+
+int ctl_call_retrying(struct ctl *c, uint64_t retry_ms, json_t *request, json_t **response)
+{
+	char name[ADMIN_NAME_MAX];
+	struct err e;
+	int rv = ctl_try_call_retrying(c, retry_ms, request, response, name, &e);
+
+	return rv ? ctl_fail(c, rv, name, &e) : CTL_OK;
 }
 
 static uint64_t json_label;

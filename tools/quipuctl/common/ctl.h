@@ -86,6 +86,10 @@ bool ctl_is_transient(const char *name);
  * `response` may be NULL. */
 int ctl_call_retrying(struct ctl *c, uint64_t retry_ms, json_t *request, json_t **response);
 
+/* Like ctl_call_retrying(), but reports the final error as ctl_try_call() does. */
+int ctl_try_call_retrying(struct ctl *c, uint64_t retry_ms, json_t *request, json_t **response,
+			  char name[ADMIN_NAME_MAX], struct err *e);
+
 /* Sleeps for the interval between two polls or attempts. */
 void ctl_poll_delay(void);
 

@@ -170,6 +170,18 @@ static int issue_token(struct ctl *c, uint64_t id, uint64_t device, json_t **res
 		response);
 }
 
+/* A device that is not found was removed by an attempt whose response was lost. */
+static int remove_device(struct ctl *c, uint64_t id, json_t *device)
+{
+	json_t *request = json_pack("{s:s,s:o,s:O}", "command", "device-remove", "account",
+				    ctl_account_json(id), "device", device);
+	char name[ADMIN_NAME_MAX];
+	struct err e;
+	int rv = ctl_try_call_retrying(c, RETRY_MS, request, NULL, name, &e);
+
+	return rv && strcmp(name, "not-found") != 0 ? ctl_fail(c, rv, name, &e) : CTL_OK;
+}
+
 /* Removes all devices of an account and adds a new one. The server accepts a new identity key only
  * when no earlier device remains. */
 static int replace_devices(struct ctl *c, uint64_t id, uint64_t *device)
@@ -184,10 +196,7 @@ static int replace_devices(struct ctl *c, uint64_t id, uint64_t *device)
 	if (rv)
 		return rv;
 	json_array_foreach(json_object_get(account, "devices"), i, d) {
-		rv = ctl_call_retrying(c, RETRY_MS,
-				       json_pack("{s:s,s:o,s:O}", "command", "device-remove",
-						 "account", ctl_account_json(id), "device", d),
-				       NULL);
+		rv = remove_device(c, id, d);
 		if (rv)
 			break;
 	}
