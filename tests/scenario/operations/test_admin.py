@@ -6,9 +6,11 @@ import socket
 import stat
 import subprocess
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from support.programs import quipuctl
 from support.server import Admin, AdminError, Node
 from support.testenv import BUILD, WAIT_S
 from support.waiting import until
@@ -252,3 +254,21 @@ def test_socket_works_in_a_data_directory_with_a_long_path(work_dir):
         node.stop()
     finally:
         node.kill()
+
+
+def test_device_replace_survives_a_lost_response(node, admin, work_dir):
+    account, path = node.account()[0], str(work_dir / "relay.sock")
+    with ThreadPoolExecutor() as pool, socket.socket(socket.AF_UNIX) as relay:
+        relay.bind(path)
+        relay.listen()
+        relay.settimeout(WAIT_S)
+        replace = pool.submit(quipuctl, "--socket", path, "device", "replace", account)
+        for lost in "device-remove", None:
+            with relay.accept()[0] as client, client.makefile("rb") as requests:
+                for line in requests:
+                    response = admin.raw(line.strip())
+                    if json.loads(line)["command"] == lost:
+                        break
+                    client.sendall(json.dumps(response).encode() + b"\n")
+    assert replace.result().returncode == 0, replace.result().stderr
+    assert len(admin("account", account=account)["devices"]) == 1
