@@ -508,13 +508,11 @@ void admin_respond_with_plan(struct admin_req *r, json_t *plan)
 {
 	const struct node_table *t = node_table_get(r->env->node);
 	struct node_set reachable = node_reachable_set(r->env->node);
-	json_t *up = json_array(), *down = json_array();
+	json_t *down = json_array();
 
 	for (unsigned id = 1; id < NODE_ID_LIMIT; id++)
-		if (t->rows[id].state == NODE_STATE_ACTIVE)
-			json_array_append_new(node_set_has(&reachable, id) ? up : down,
-					      json_integer(id));
-	json_object_set_new(plan, "up", up);
+		if (t->rows[id].state == NODE_STATE_ACTIVE && !node_set_has(&reachable, id))
+			json_array_append_new(down, json_integer(id));
 	json_object_set_new(plan, "down", down);
 	admin_ok(r, plan);
 }

@@ -32,7 +32,7 @@ void admin_collect_step(void *arg, const struct placement_step *s);
 uint64_t admin_planner_input(struct admin_req *r, const struct node_table *t, struct node_set up,
 			     struct placement_cluster *cluster);
 
-/* Like admin_ok(), but adds the IDs of the active nodes that are "up" and "down" to `plan`. */
+/* Like admin_ok(), but adds the IDs of the active nodes that are "down" to `plan`. */
 void admin_respond_with_plan(struct admin_req *r, json_t *plan);
 
 #endif

@@ -83,6 +83,19 @@ def test_wait_outlasts_a_restart_after_which_the_new_node_returns_last(settled):
     assert rows(one)[4]["replicas"] >= 3 * SHARDS // 4
 
 
+def test_decommission_waits_for_a_node_that_restarts(settled):
+    one, four = settled.nodes[1], settled.joining_node(4)
+    ctl_output(one, "node", "add", 4, "--addr", settled.peer_address(4))
+    four.start(wait=False)
+    until(lambda: rows(one).get(4, {}).get("up"), "node 4 to connect")
+    with waiting(one, "decommission", 3) as expect:
+        expect("steps")
+        four.kill()
+        expect("waiting for node 4 to reconnect")
+        four.start(wait=False)
+    assert rows(one)[3]["replicas"] == 0
+
+
 @pytest.mark.skipif(SANITIZED, reason="sanitizers reject a preloaded library")
 @pytest.mark.parametrize("lost, warning, error, status", [
     (4, "waiting for node 4 to reconnect", "node 4 is down", 1),

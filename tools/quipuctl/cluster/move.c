@@ -163,10 +163,11 @@ static json_t *build_balance_dry_run(void)
 	return o;
 }
 
-static int wait_for_balance(struct ctl *c)
+static int wait_for_balance(struct ctl *c, struct node_set expected)
 {
 	const struct plan_wait wait = { .query = build_balance_dry_run(),
 					.resubmit = "leaders-balance",
+					.expected = expected,
 					.success = "leadership is balanced" };
 
 	return ctl_wait_for_plan(c, &wait);
@@ -174,19 +175,22 @@ static int wait_for_balance(struct ctl *c)
 
 static int ctl_shard_balance(struct ctl *c)
 {
+	struct node_set expected = { 0 };
 	json_t *o;
 	int rv;
 
 	if (c->dry_run)
 		return ctl_dry_run(c, build_balance_dry_run());
-	rv = ctl_call(c, ctl_request("leaders-balance"), &o);
+	rv = c->wait ? ctl_add_up_nodes(c, &expected) : CTL_OK;
+	if (!rv)
+		rv = ctl_call(c, ctl_request("leaders-balance"), &o);
 	if (rv)
 		return rv;
 	if (!c->wait && c->json)
 		return ctl_print_json(o);
 	json_decref(o);
 	if (c->wait)
-		return wait_for_balance(c);
+		return wait_for_balance(c, expected);
 	puts("requested rebalancing; run `quipuctl shard list` to see the result");
 	return CTL_OK;
 }

@@ -123,11 +123,11 @@ static int wait_for_node_table(struct ctl *c, uint64_t version)
 	}
 }
 
-static int wait_for_moves(struct ctl *c, uint64_t receiver)
+static int wait_for_moves(struct ctl *c, struct node_set expected)
 {
 	const struct plan_wait wait = {
 		.query = json_pack("{s:s,s:i}", "command", "plan", "max", 0),
-		.receiver = receiver,
+		.expected = expected,
 		.success = "all moves are complete",
 	};
 
@@ -174,9 +174,17 @@ static int submit_change(struct ctl *c, json_t *request, const char *message, ui
 	bool activates = json_object_get(request, "op") ||
 			 !strcmp(ctl_string(request, "state"), "active");
 	uint64_t receiver = activates ? id : ctl_uint(request, "successor"), version;
+	struct node_set expected = { 0 };
 	json_t *o;
-	int rv = ctl_call(c, request, &o);
+	int rv = c->wait ? ctl_add_up_nodes(c, &expected) : CTL_OK;
 
+	if (rv) {
+		json_decref(request);
+		return rv;
+	}
+	if (receiver)
+		node_set_add(&expected, receiver);
+	rv = ctl_call(c, request, &o);
 	if (rv)
 		return rv;
 	version = ctl_uint(o, "version");
@@ -192,7 +200,7 @@ static int submit_change(struct ctl *c, json_t *request, const char *message, ui
 	rv = wait_for_node_table(c, version);
 	if (!rv && activates)
 		rv = wait_until_up(c, id);
-	return rv ? rv : wait_for_moves(c, receiver);
+	return rv ? rv : wait_for_moves(c, expected);
 }
 
 static json_t *build_node_request(const char *name, uint64_t id, const char *state)

@@ -1,6 +1,5 @@
 /* Prints quipuctl's replica placement plans and the progress bar shown while a plan is executed. */
 #include "base/clock.h"
-#include "base/cluster/node_set.h"
 #include "base/minmax.h"
 #include "tools/lib/table.h"
 #include "tools/quipuctl/cluster/plan.h"
@@ -72,40 +71,47 @@ void ctl_progress_end(void)
 
 struct plan_progress {
 	uint64_t started_ms, total;
-	uint64_t missing_ms;	  /* since when the plan has only lacked a node, or 0 */
-	struct node_set expected; /* the nodes that must be up at the end */
+	uint64_t missing_ms; /* since when an expected node is down, or 0 */
 	unsigned idle_polls;
 };
 
-static void expect_node(struct plan_progress *progress, json_int_t id)
+int ctl_add_up_nodes(struct ctl *c, struct node_set *nodes)
 {
-	if (id >= 1 && id <= NODE_ID_MAX)
-		node_set_add(&progress->expected, (uint64_t)id);
+	json_t *list, *node;
+	size_t i;
+	int rv = ctl_call(c, ctl_request("node-list"), &list);
+
+	if (rv)
+		return rv;
+	json_array_foreach(json_object_get(list, "nodes"), i, node) {
+		uint64_t id = ctl_uint(node, "id");
+
+		if (id && id <= NODE_ID_MAX && json_is_true(json_object_get(node, "up")))
+			node_set_add(nodes, id);
+	}
+	json_decref(list);
+	return CTL_OK;
 }
 
 /* Returns an expected node that is down, or 0. */
-static unsigned find_missing_node(const struct plan_progress *progress, const json_t *plan)
+static unsigned find_missing_node(const struct plan_wait *wait, const json_t *plan)
 {
 	const json_t *id;
 	size_t i;
 
 	json_array_foreach(json_object_get(plan, "down"), i, id)
-		if (node_set_has(&progress->expected, (uint64_t)json_integer_value(id)))
+		if (node_set_has(&wait->expected, (uint64_t)json_integer_value(id)))
 			return (unsigned)json_integer_value(id);
 	return 0;
 }
 
-static int update_progress(struct ctl *c, struct plan_progress *progress, const json_t *plan)
+static int update_progress(struct ctl *c, struct plan_progress *progress, const json_t *plan,
+			   unsigned missing)
 {
 	uint64_t now_ms = clock_ms(&clock_real), left = ctl_uint(plan, "total");
 	bool unknown = ctl_uint(plan, "unknown");
-	unsigned missing = left || unknown ? 0 : find_missing_node(progress, plan);
-	const json_t *id;
 	struct err e;
-	size_t i;
 
-	json_array_foreach(json_object_get(plan, "up"), i, id)
-		expect_node(progress, json_integer_value(id));
 	progress->idle_polls = left || unknown || missing ? 0 : progress->idle_polls + 1;
 	progress->total = max_u64(progress->total, left);
 	if (!missing) {
@@ -150,17 +156,16 @@ int ctl_wait_for_plan(struct ctl *c, const struct plan_wait *wait)
 	uint64_t submitted_ms = progress.started_ms;
 	int rv = CTL_OK;
 
-	expect_node(&progress, (json_int_t)wait->receiver);
 	while (!rv && progress.idle_polls < 2) {
 		json_t *plan;
 
 		rv = ctl_call_retrying(c, CTL_WAIT_RETRY_MS, json_incref(wait->query), &plan);
 		if (rv)
 			break;
-		rv = update_progress(c, &progress, plan);
+		rv = update_progress(c, &progress, plan, find_missing_node(wait, plan));
 		if (progress.idle_polls == 2) {
 			rv = print_outcome(c, plan, wait->success);
-		} else if (wait->resubmit && ctl_uint(plan, "total") &&
+		} else if (!rv && wait->resubmit && ctl_uint(plan, "total") &&
 			   clock_ms(&clock_real) - submitted_ms >= RESUBMIT_INTERVAL_MS) {
 			rv = ctl_call_retrying(c, CTL_WAIT_RETRY_MS, ctl_request(wait->resubmit),
 					       NULL);
