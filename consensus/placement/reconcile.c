@@ -464,8 +464,17 @@ static bool standby_stalled(struct reconcile *r, uint32_t i, uint64_t now_ms, ui
 	return false;
 }
 
-/* Plans a removal for a problem that the planner cannot see: a stalled standby, or a replica
- * that was lost with its disk or journal. Returns false if there is none. */
+/* Returns true if the new voter `id` of shard `i` is not going to confirm its promotion. */
+static bool promotion_failed(const struct reconcile *r, uint32_t i, uint16_t id)
+{
+	const struct placement_node *node = &r->cluster.node[id];
+
+	return !node->up || node->state == NODE_STATE_LEAVING || node->state == NODE_STATE_GONE ||
+	       r->ops->replica_missing(r->arg, id, i);
+}
+
+/* Plans a removal for a problem that the planner cannot see: a stalled standby, a failed promotion,
+ * or a replica that was lost with its disk or journal. Returns false if there is none. */
 static bool plan_forced_removal(struct reconcile *r, uint32_t i, uint64_t now_ms,
 				struct placement_step *out)
 {
@@ -479,6 +488,12 @@ static bool plan_forced_removal(struct reconcile *r, uint32_t i, uint64_t now_ms
 		snprintf(out->reason, sizeof out->reason,
 			 "the standby on node %u made no progress for %u min", node_id,
 			 RECONCILE_STALL_MS / 60000);
+		return true;
+	}
+	if (p->unconfirmed_voter && promotion_failed(r, i, p->unconfirmed_voter)) {
+		out->node = p->unconfirmed_voter;
+		snprintf(out->reason, sizeof out->reason, "node %u has not confirmed its promotion",
+			 out->node);
 		return true;
 	}
 	if (!p->known || p->busy)

@@ -37,6 +37,8 @@
 struct shard_report {
 	bool known; /* false if no leader responded */
 	uint16_t leader;
+	/* The node that keeps the shard busy by not confirming its promotion, or 0. */
+	uint16_t unconfirmed_voter;
 	bool busy;  /* a membership change or leadership transfer is running */
 	unsigned n; /* number of members */
 	struct {

@@ -16,7 +16,7 @@
 #define READY_LAG_MAX 64 /* entries; the same limit as for a promotion (docs/decisions/0010) */
 
 enum { SHARD_BUSY = 1 };
-enum { MEMBER_VOTER = 1, MEMBER_READY = 2 };
+enum { MEMBER_VOTER = 1, MEMBER_READY = 2, MEMBER_UNCONFIRMED = 4 };
 
 struct replica_poller {
 	struct list waiting; /* callers of the running poll */
@@ -93,6 +93,7 @@ static void encode_shard(struct node *n, const struct shard *s, struct buf *out)
 
 		buf_varint(out, m->id);
 		buf_u8(out, (uint8_t)((m->voter ? MEMBER_VOTER : 0) |
+				      (m->id == gi.unconfirmed_voter ? MEMBER_UNCONFIRMED : 0) |
 				      (is_caught_up(n, &gi, i) ? MEMBER_READY : 0)));
 		buf_u64(out, m->id == node_id(n) ? gi.last_index : gi.member_match[i]);
 	}
@@ -140,6 +141,8 @@ static bool merge_shard(struct cluster_view *view, uint32_t n_shards, uint64_t f
 
 		if (!id)
 			c->bad = true;
+		if (flags & MEMBER_UNCONFIRMED)
+			p.unconfirmed_voter = id;
 		/* The planner cannot represent this many replicas, so it must skip the shard. */
 		if (p.n == PLACEMENT_REPLICAS_MAX) {
 			p.busy = true;

@@ -569,6 +569,7 @@ void raft_group_info(const struct raft_group *g, struct raft_group_info *out)
 		if (p->joining)
 			node_set_add(&out->joiners, p->id);
 	out->changing = change_is_running(g) || !out->conf_committed;
+	out->unconfirmed_voter = change_unconfirmed_voter(g);
 	out->quiescent = g->quiescent;
 	out->removed = raft_group_is_removed(g);
 	out->dropped_stale = g->dropped_stale;

@@ -523,6 +523,11 @@ bool change_is_unapplied(const struct raft_group *g)
 	return g->membership->change && !g->membership->applied;
 }
 
+uint64_t change_unconfirmed_voter(const struct raft_group *g)
+{
+	return g->membership->change && g->membership->applied ? g->membership->change->id : 0;
+}
+
 void change_abandon(struct raft_group *g)
 {
 	g->membership->change = g->membership->superseded = NULL;

@@ -288,6 +288,9 @@ struct raft_group_info {
 	bool removed;		 /* see raft_group_is_removed() */
 	bool transferring;	 /* a leadership transfer is in progress */
 	bool quiescent;		 /* see raft_group_quiescent_peers() */
+	/* The node that has not stored its applied promotion yet, or 0. Until it has, the only
+	 * possible change is its demotion or removal. */
+	uint64_t unconfirmed_voter;
 	/* Counters since the group was opened. */
 	uint64_t dropped_stale;	     /* AppendEntries of an earlier term */
 	uint64_t dropped_rejections; /* rejections below the follower's match index */

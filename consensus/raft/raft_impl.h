@@ -179,6 +179,7 @@ uint64_t conf_newest_index(const struct raft_group *g);
 struct group_membership *membership_new(void);
 bool change_is_running(const struct raft_group *g);
 bool change_is_unapplied(const struct raft_group *g);
+uint64_t change_unconfirmed_voter(const struct raft_group *g);
 void change_abandon(struct raft_group *g); /* no callback runs */
 bool change_wants_run(const struct raft_group *g);
 void change_run(struct raft_group *g);

@@ -249,12 +249,14 @@ static void test_promotion_waits_for_new_voter(void **state)
 		ack_log(2);
 		ack_log(3);
 	}
+	assert_int_equal(info().unconfirmed_voter, 4);
 	removal.id = 4;
 	n_removals_done = 0;
 	assert_int_equal(raft_group_change(fx.g, &removal, &fx.err), 0);
 	fixture_poll(&fx);
 	assert_int_equal(n_callbacks, 1);
 	assert_int_equal(change_status, ERR_TIMEOUT);
+	assert_int_equal(info().unconfirmed_voter, 0);
 	persist_and_ack();
 	assert_int_equal(n_removals_done, 1);
 	assert_int_equal(info().conf.n, 3);

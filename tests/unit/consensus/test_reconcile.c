@@ -101,6 +101,7 @@ static void apply_step(const struct placement_step *s)
 	case PLACEMENT_REMOVE:
 		assert_true(i < p->n && s->node != p->leader);
 		p->member[i] = p->member[--p->n];
+		p->unconfirmed_voter = 0;
 		fx->missing[s->shard] |= 1ull << s->node;
 		assert_true(voters(s->shard) >= 1);
 		break;
@@ -382,6 +383,30 @@ static void test_stalled_standby_is_recreated(void **state)
 	fx->standbys_stalled = false;
 	run_for(120000);
 	assert_voters_per_shard(2);
+}
+
+static void test_failed_promotion_is_undone(void **state)
+{
+	enum { DOWN, LEAVING, GONE, WIPED, CAUSES };
+
+	(void)state;
+	for (int cause = 0; cause < CAUSES; cause++) {
+		*fx = (struct fixture){ .now_ms = 1000 };
+		bootstrap(3, auto_config);
+		fx->shard[0].busy = true;
+		fx->shard[0].unconfirmed_voter = 3;
+		run_for(2 * RECONCILE_DOWN_MS);
+		assert_int_equal(fx->steps, 0);
+		if (cause == DOWN)
+			node_set_remove(&fx->up, 3);
+		else if (cause == WIPED)
+			fx->missing[0] = 1 << 3;
+		else
+			set_node(3, cause == GONE ? NODE_STATE_GONE : NODE_STATE_LEAVING);
+		run_for(2 * RECONCILE_DOWN_MS);
+		assert_false(has_replica(0, 3));
+		assert_int_equal(voters(0), 2);
+	}
 }
 
 static void test_missing_responses_do_not_block_progress(void **state)
@@ -762,6 +787,7 @@ int main(void)
 		T(test_cluster_shrinks_to_one_node),
 		T(test_replaced_disk_gets_new_replicas),
 		T(test_stalled_standby_is_recreated),
+		T(test_failed_promotion_is_undone),
 		T(test_missing_responses_do_not_block_progress),
 		T(test_manual_mode_does_only_required_moves),
 		T(test_standbys_survive_short_outage),
