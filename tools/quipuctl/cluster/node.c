@@ -182,8 +182,6 @@ static int submit_change(struct ctl *c, json_t *request, const char *message, ui
 		json_decref(request);
 		return rv;
 	}
-	if (receiver)
-		node_set_add(&expected, receiver);
 	rv = ctl_call(c, request, &o);
 	if (rv)
 		return rv;
@@ -198,8 +196,10 @@ static int submit_change(struct ctl *c, json_t *request, const char *message, ui
 	if (!c->wait)
 		return CTL_OK;
 	rv = wait_for_node_table(c, version);
-	if (!rv && activates)
+	if (!rv && activates && !node_set_has(&expected, id))
 		rv = wait_until_up(c, id);
+	if (receiver)
+		node_set_add(&expected, receiver);
 	return rv ? rv : wait_for_moves(c, expected);
 }
 
