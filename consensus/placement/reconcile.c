@@ -439,7 +439,8 @@ void reconcile_on_report(struct reconcile *r, uint32_t round, uint32_t shard,
 	r->waiting--;
 }
 
-/* Returns true, with its node in *node_id, if the standby of shard `i` has stalled. */
+/* Returns true, with its node in *node_id, if the standby of shard `i` has stalled. A voter that
+ * has not confirmed its promotion still counts as the standby. */
 static bool standby_stalled(struct reconcile *r, uint32_t i, uint64_t now_ms, uint16_t *node_id)
 {
 	struct reconcile_standby *sb = &r->standby[i];
@@ -449,10 +450,10 @@ static bool standby_stalled(struct reconcile *r, uint32_t i, uint64_t now_ms, ui
 	if (!p->known)
 		return false;
 	for (k = 0; k < p->n; k++) {
-		if (p->member[k].voter)
+		if (p->member[k].voter && p->member[k].id != p->unconfirmed_voter)
 			continue;
 		if (sb->id != p->member[k].id || sb->match != p->member[k].match ||
-		    p->member[k].ready) {
+		    (p->member[k].ready && !p->member[k].voter)) {
 			sb->id = p->member[k].id;
 			sb->match = p->member[k].match;
 			sb->since_ms = now_ms;
@@ -483,7 +484,8 @@ static bool plan_forced_removal(struct reconcile *r, uint32_t i, uint64_t now_ms
 	unsigned k;
 
 	*out = (struct placement_step){ .op = PLACEMENT_REMOVE, .shard = i };
-	if (standby_stalled(r, i, now_ms, &node_id) && !p->busy) {
+	if (standby_stalled(r, i, now_ms, &node_id) &&
+	    (!p->busy || node_id == p->unconfirmed_voter)) {
 		out->node = node_id;
 		snprintf(out->reason, sizeof out->reason,
 			 "the standby on node %u made no progress for %u min", node_id,

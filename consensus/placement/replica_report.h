@@ -8,8 +8,9 @@
  *                    number of led shards u16
  *     per led shard  shard u16, term u64, flags u8 (1: change or transfer in progress),
  *                    number of replicas u8
- *     per replica    node ID varint, flags u8 (1: voter, 2: connected and caught up),
- *                    match index u64 */
+ *     per replica    node ID varint, flags u8 (1: voter, 2: connected and caught up,
+ *                    4: has not confirmed its promotion), match index u64
+ * Unknown flags are ignored. */
 #ifndef QUIPU_CONSENSUS_PLACEMENT_REPLICA_REPORT_H
 #define QUIPU_CONSENSUS_PLACEMENT_REPLICA_REPORT_H
 

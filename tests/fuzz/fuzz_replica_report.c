@@ -20,7 +20,7 @@ static void check_view(const struct cluster_view *view, uint32_t n_shards)
 		const struct shard_report *p = &view->shard[i];
 
 		AN(i < n_shards || !p->known);
-		AN(p->n <= PLACEMENT_REPLICAS_MAX);
+		AN(p->n <= PLACEMENT_REPLICAS_MAX && p->unconfirmed_voter < NODE_ID_LIMIT);
 		for (k = 0; k < p->n; k++)
 			AN(p->member[k].id >= 1 && p->member[k].id < NODE_ID_LIMIT);
 		AN(reconcile_shard(&s, p) == p->known);
@@ -33,6 +33,7 @@ static void check_equal(const struct shard_report *a, const struct shard_report 
 	unsigned k;
 
 	AN(a->known == b->known && a->leader == b->leader && a->busy == b->busy && a->n == b->n);
+	AN(a->unconfirmed_voter == b->unconfirmed_voter);
 	for (k = 0; k < a->n; k++)
 		AN(a->member[k].id == b->member[k].id && a->member[k].voter == b->member[k].voter &&
 		   a->member[k].ready == b->member[k].ready &&

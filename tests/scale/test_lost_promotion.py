@@ -1,5 +1,7 @@
 """Tests that a node which dies during its promotion does not block further membership changes."""
 
+import re
+
 from support.host.shim import Shim
 from support.programs import ctl_output
 from support.server import Cluster
@@ -22,8 +24,8 @@ def test_node_that_dies_during_its_promotion_can_be_replaced():
             ctl_output(one, "node", "add", node_id, "--addr", cluster.peer_address(node_id))
         ctl_output(one, "node", "decommission", 2)
         four.start(wait=False)
-        until(lambda: any("op=promote" in node.process.log for node in cluster.running()),
-              "a promotion", 4 * WAIT_S)
+        until(lambda: any(re.search("membership_change .*op=promote", node.process.log)
+                          for node in cluster.running()), "a promotion", 4 * WAIT_S)
         four.kill()
         until(lambda: not column("up")[4], "node 4 to disconnect")
         cluster.joining_node(5).start(wait=False)

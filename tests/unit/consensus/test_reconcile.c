@@ -387,7 +387,7 @@ static void test_stalled_standby_is_recreated(void **state)
 
 static void test_failed_promotion_is_undone(void **state)
 {
-	enum { DOWN, LEAVING, GONE, WIPED, CAUSES };
+	enum { DOWN, LEAVING, GONE, WIPED, STALLED, CAUSES };
 
 	(void)state;
 	for (int cause = 0; cause < CAUSES; cause++) {
@@ -399,6 +399,8 @@ static void test_failed_promotion_is_undone(void **state)
 		assert_int_equal(fx->steps, 0);
 		if (cause == DOWN)
 			node_set_remove(&fx->up, 3);
+		else if (cause == STALLED)
+			run_for(RECONCILE_STALL_MS);
 		else if (cause == WIPED)
 			fx->missing[0] = 1 << 3;
 		else
