@@ -453,7 +453,8 @@ static bool standby_stalled(struct reconcile *r, uint32_t i, uint64_t now_ms, ui
 		if (p->member[k].voter && p->member[k].id != p->unconfirmed_voter)
 			continue;
 		if (sb->id != p->member[k].id || sb->match != p->member[k].match ||
-		    (p->member[k].ready && !p->member[k].voter)) {
+		    sb->voter != p->member[k].voter || (p->member[k].ready && !sb->voter)) {
+			sb->voter = p->member[k].voter;
 			sb->id = p->member[k].id;
 			sb->match = p->member[k].match;
 			sb->since_ms = now_ms;

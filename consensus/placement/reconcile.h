@@ -64,6 +64,7 @@ struct reconcile_ops {
 /* The progress of a shard's standby, tracked to detect a stall. */
 struct reconcile_standby {
 	uint16_t id;		  /* node ID, or 0 if the shard has no standby */
+	bool voter;		  /* promoted, but not confirmed yet */
 	uint64_t match, since_ms; /* its match index, and the time of its last progress */
 };
 

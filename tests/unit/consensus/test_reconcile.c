@@ -394,6 +394,11 @@ static void test_failed_promotion_is_undone(void **state)
 		*fx = (struct fixture){ .now_ms = 1000 };
 		bootstrap(3, auto_config);
 		fx->shard[0].busy = true;
+		/* Time as a standby does not count towards the deadline of the promotion. */
+		fx->shard[0].member[2].voter = fx->shard[0].member[2].ready = false;
+		fx->standbys_stalled = true;
+		run_for(RECONCILE_STALL_MS);
+		fx->shard[0].member[2].voter = fx->shard[0].member[2].ready = true;
 		fx->shard[0].unconfirmed_voter = 3;
 		run_for(2 * RECONCILE_DOWN_MS);
 		assert_int_equal(fx->steps, 0);
