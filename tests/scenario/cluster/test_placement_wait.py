@@ -68,18 +68,18 @@ def test_add_waits_until_the_new_node_has_its_share(settled):
 
 
 def test_wait_outlasts_a_restart_after_which_the_new_node_returns_last(settled):
-    one, old_nodes, four = settled.nodes[1], settled.running(), settled.joining_node(4)
+    one, four = settled.nodes[1], settled.joining_node(4)
     with waiting(one, "add", 4, "--addr", settled.peer_address(4)) as expect:
         expect("waiting for node 4 to connect")
         four.start(wait=False)
         expect("steps")
-        for node in four, *old_nodes:
+        for node in settled.nodes.values():
             node.kill()
         expect("; retrying")
-        for node in old_nodes:
-            node.start(wait=False)
-        expect("waiting for node 4 to reconnect")
-        four.start(wait=False)
+        one.start(wait=False)
+        for node_id in 2, 3, 4:
+            expect(f"waiting for node {node_id} to reconnect")
+            settled.nodes[node_id].start(wait=False)
     assert rows(one)[4]["replicas"] >= 3 * SHARDS // 4
 
 

@@ -71,7 +71,8 @@ void ctl_progress_end(void)
 
 struct plan_progress {
 	uint64_t started_ms, total;
-	uint64_t missing_ms; /* since when an expected node is down, or 0 */
+	unsigned missing;    /* the expected node that is being awaited, or 0 */
+	uint64_t missing_ms; /* the start of that wait */
 	unsigned idle_polls;
 };
 
@@ -93,16 +94,21 @@ int ctl_add_up_nodes(struct ctl *c, struct node_set *nodes)
 	return CTL_OK;
 }
 
-/* Returns an expected node that is down, or 0. */
-static unsigned find_missing_node(const struct plan_wait *wait, const json_t *plan)
+/* Returns an expected node that is down, preferably `previous`, or 0. */
+static unsigned find_missing_node(const struct plan_wait *wait, const json_t *plan,
+				  unsigned previous)
 {
-	const json_t *id;
+	unsigned missing = 0;
+	const json_t *down;
 	size_t i;
 
-	json_array_foreach(json_object_get(plan, "down"), i, id)
-		if (node_set_has(&wait->expected, (uint64_t)json_integer_value(id)))
-			return (unsigned)json_integer_value(id);
-	return 0;
+	json_array_foreach(json_object_get(plan, "down"), i, down) {
+		unsigned id = (unsigned)json_integer_value(down);
+
+		if (node_set_has(&wait->expected, id) && (!missing || id == previous))
+			missing = id;
+	}
+	return missing;
 }
 
 static int update_progress(struct ctl *c, struct plan_progress *progress, const json_t *plan,
@@ -115,12 +121,13 @@ static int update_progress(struct ctl *c, struct plan_progress *progress, const 
 	progress->idle_polls = left || unknown || missing ? 0 : progress->idle_polls + 1;
 	progress->total = max_u64(progress->total, left);
 	if (!missing) {
-		progress->missing_ms = 0;
+		progress->missing = 0;
 		if (!c->json)
 			ctl_progress(unknown ? "steps (some shards have no leader)" : "steps",
 				     progress->total - left, progress->total, 0,
 				     now_ms - progress->started_ms);
-	} else if (!progress->missing_ms) {
+	} else if (missing != progress->missing) {
+		progress->missing = missing;
 		progress->missing_ms = now_ms;
 		if (!c->json) {
 			ctl_progress_end();
@@ -162,7 +169,8 @@ int ctl_wait_for_plan(struct ctl *c, const struct plan_wait *wait)
 		rv = ctl_call_retrying(c, CTL_WAIT_RETRY_MS, json_incref(wait->query), &plan);
 		if (rv)
 			break;
-		rv = update_progress(c, &progress, plan, find_missing_node(wait, plan));
+		rv = update_progress(c, &progress, plan,
+				     find_missing_node(wait, plan, progress.missing));
 		if (progress.idle_polls == 2) {
 			rv = print_outcome(c, plan, wait->success);
 		} else if (!rv && wait->resubmit && ctl_uint(plan, "total") &&
