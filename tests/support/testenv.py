@@ -23,6 +23,8 @@ SEND_LIMITS = ["sends.burst", "sends.non_contact_burst", "quota.write_rate", "qu
                "quota.upload_rate"]
 
 REPORT_DIR = None
+# If SIGKILL interrupts the leak check at exit, LeakSanitizer writes these lines or an empty file.
+INTERRUPTED_LEAK_CHECK = re.compile(rb"(==\d+==Unable to get registers from thread \d+\.\n)*")
 
 # Lets the Python programs that a test starts import this package.
 os.environ["PYTHONPATH"] = str(ROOT / "tests")
@@ -76,6 +78,8 @@ def enable_reports():
 def assert_no_reports():
     """Fails if a sanitizer has written a report since the last call, and deletes the reports."""
     found = sorted(REPORT_DIR.iterdir()) if REPORT_DIR else []
+    # Ignored files stay, because a running process may be about to write a report to one.
+    found = [path for path in found if not INTERRUPTED_LEAK_CHECK.fullmatch(path.read_bytes())]
     texts = [f"{path.name}:\n{path.read_text(errors='replace')}" for path in found]
     for path, text in zip(found, texts):
         print(text)     # pytest hides the assertion below if another teardown has failed
