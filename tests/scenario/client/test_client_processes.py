@@ -100,7 +100,12 @@ def test_a_script_can_answer_from_a_pipeline_that_is_full(users):
     listener.until(lambda events: len(texts(events)) >= 300, "the backlog")
     listener.kill()
     assert texts(listener.events) == backlog
-    assert texts(users.json("bob", "--sync", "-n", 1, "history", "alice")) == ["answer"]
+    # The answer follows the messages that Alice had received. It is concurrent with the others.
+    alices, bobs = [texts(users.json(name, "--sync", "-n", 400, "history", peer))
+                    for name, peer in [("alice", "bob"), ("bob", "alice")]]
+    place = bobs.index("answer")
+    assert place > 0
+    assert alices == bobs == [*backlog[:place], "answer", *backlog[place:]]
 
 
 @pytest.mark.parametrize("option", [["--sync"], ["--count", 20]])
