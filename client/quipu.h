@@ -648,8 +648,8 @@ struct quipu_draft {
 	/* Makes the message disappear this long after it is sent, at most 30 days. With 0 the
 	 * conversation's timer applies. */
 	uint32_t ttl_s;
-	/* Nothing is sent if a message to this conversation has this key. Cancelling frees the
-	 * key, except before the outcome (QUIPU_ERR_BUSY) or without one (QUIPU_ERR_EXISTS). */
+	/* Nothing is sent if this device has used the key in this conversation. Cancelling frees
+	 * it, except before the outcome (QUIPU_ERR_BUSY) or without one (QUIPU_ERR_EXISTS). */
 	const char *idempotency_key;
 	unsigned flags; /* enum quipu_send_flags */
 };

@@ -43,6 +43,16 @@ static enum sessions_consent consent(void *arg, uint64_t conversation)
 	return (*m)->consent(q, conversation);
 }
 
+static bool withholds(void *arg, const struct client_entry *entry, uint32_t device)
+{
+	struct quipu *q = arg;
+
+	for (const struct runtime_module *const *m = q->runtime->modules; *m; m++)
+		if ((*m)->withholds && (*m)->withholds(q, entry, device))
+			return true;
+	return false;
+}
+
 static void report_security(struct quipu *q, const struct sessions_event *ev, const char *name,
 			    const char *text)
 {
@@ -118,6 +128,7 @@ struct sessions_config dispatch_sessions_config(struct quipu *q)
 					 .format = q->format,
 					 .event = on_sessions_event,
 					 .consent = consent,
+					 .withholds = withholds,
 					 .arg = q };
 }
 

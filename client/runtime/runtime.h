@@ -70,6 +70,8 @@ struct runtime_module {
 	void (*on_new_device)(struct quipu *q, bool linked);
 	/* Exactly one module answers the session manager's sessions_config.consent. */
 	enum sessions_consent (*consent)(struct quipu *q, uint64_t conversation);
+	/* See sessions_config.withholds. */
+	bool (*withholds)(struct quipu *q, const struct client_entry *entry, uint32_t device);
 	/* See runtime_consent_changed(). */
 	void (*on_consent)(struct quipu *q, uint64_t conversation);
 

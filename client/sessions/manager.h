@@ -102,6 +102,9 @@ struct sessions_config {
 	/* Optional; without it everything is accepted. It must not call into the session manager,
 	 * apart from getters. */
 	enum sessions_consent (*consent)(void *arg, uint64_t conversation);
+	/* Optional, and restricted likewise. Called whenever an automatic one-to-one message is
+	 * encrypted. Returns true if a device of its recipient must not be able to read it. */
+	bool (*withholds)(void *arg, const struct client_entry *entry, uint32_t device);
 	void *arg;
 };
 

@@ -44,6 +44,8 @@ static const char timeline_tables[] =
 	"CREATE INDEX group_admins_revoked ON group_admins(conversation, revoked);"
 	"CREATE TABLE group_receipts(message INT, account INT, read INT,"
 	" PRIMARY KEY(message, account)) WITHOUT ROWID;"
+	"CREATE TABLE unconfirmed_devices(message INT, account INT, key BLOB,"
+	" PRIMARY KEY(message, account, key)) WITHOUT ROWID;"
 	"CREATE TABLE due_receipts(id INTEGER PRIMARY KEY, account INT, read INT, mid BLOB);"
 	"CREATE TABLE due_read_times(id INTEGER PRIMARY KEY, author INT, mid BLOB, time_ms INT);"
 	"CREATE TABLE read_times(key INTEGER PRIMARY KEY, time_ms INT);"

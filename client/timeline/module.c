@@ -175,6 +175,7 @@ const struct runtime_module timeline_module = {
 	.invalidate = on_invalidate,
 	.on_new_device = on_new_device,
 	.consent = consent,
+	.withholds = resend_withholds,
 	.on_consent = timeline_on_consent,
 	.on_delivery = on_delivery,
 	.on_sessions = on_sessions,

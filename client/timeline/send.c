@@ -131,24 +131,30 @@ static int set_reply(struct quipu *q, uint64_t to, uint64_t id, struct content *
 	return QUIPU_OK;
 }
 
+/* The server sees message IDs, so it must not be able to compute one from a guessed key. */
+static void derive_mid(struct quipu *q, uint64_t to, const char *key, uint8_t mid[CONTENT_MID_LEN])
+{
+	uint8_t secret[PRIM_KEY], conversation[8];
+	const struct hash_part parts[] = { { conversation, sizeof conversation },
+					   { key, strlen(key) } };
+
+	put_be64(conversation, to);
+	vault_derive(q->vault, "quipu/1 message-id", secret, sizeof secret);
+	prim_mac(mid, secret, parts, 2);
+	prim_wipe(secret, sizeof secret);
+}
+
 /* Derives the message ID from the idempotency key, if there is one, and looks for a duplicate. */
 static int set_mid(struct quipu *q, uint64_t to, const char *key, struct content *c,
 		   struct quipu_sent *sent, struct quipu_error *error)
 {
-	uint8_t accounts[16], hash[SHA256_LEN];
-	const struct hash_part parts[] = { { "quipu-send", 10 },
-					   { accounts, sizeof accounts },
-					   { key, key ? strlen(key) : 0 } };
 	struct msgrow row;
 
 	if (!key) {
 		rand_fill(q->rand, c->mid, sizeof c->mid);
 		return QUIPU_OK;
 	}
-	put_be64(accounts, q->account);
-	put_be64(accounts + 8, to);
-	sha256_parts(parts, 3, hash);
-	memcpy(c->mid, hash, sizeof c->mid);
+	derive_mid(q, to, key, c->mid);
 	if (!msgrow_find(q, q->account, c->mid, &row))
 		return QUIPU_OK;
 	/* The message was cancelled, or deleted after its rejection. */

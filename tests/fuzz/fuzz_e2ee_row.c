@@ -46,7 +46,7 @@ static void use_sessions(struct session_set *s, struct rand *rand)
 	struct device_identity self;
 	struct keyring empty_keyring;
 	struct remote_device peer = { .account = 1, .device = 1, .suites = SUITES_ALL };
-	struct envelope_recipient to = { &peer, s, 0, BUF_INIT };
+	struct envelope_recipient to = { &peer, s, 0, BUF_INIT, false };
 	struct envelope_plaintext plaintext;
 	struct buf body = BUF_INIT;
 	struct err e;

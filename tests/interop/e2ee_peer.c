@@ -135,7 +135,7 @@ static int do_begin(struct device *d, struct cursor *c, struct buf *out)
 
 static int do_encrypt(struct device *d, struct cursor *c, struct buf *out)
 {
-	struct envelope_recipient to = { &d->peer, &d->sessions, 0, BUF_INIT };
+	struct envelope_recipient to = { &d->peer, &d->sessions, 0, BUF_INIT, false };
 	struct buf content = BUF_INIT, body = BUF_INIT;
 	bool empty = cursor_u8(c);
 	unsigned failed;

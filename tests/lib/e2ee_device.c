@@ -144,7 +144,7 @@ int e2ee_device_start_session(struct e2ee_device *p, struct e2ee_device *owner, 
 int e2ee_device_encrypt(struct e2ee_device *p, struct e2ee_device *const *to, unsigned n,
 			const char *text, struct sent_envelope *out, struct err *e)
 {
-	struct envelope_recipient recipients[E2EE_DEVICES_MAX];
+	struct envelope_recipient recipients[E2EE_DEVICES_MAX] = { 0 };
 	struct buf body = BUF_INIT;
 	unsigned i, failed;
 	int rv;

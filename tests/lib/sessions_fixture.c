@@ -49,6 +49,8 @@ static void on_client_event(void *arg, const struct delivery_event *ev)
 	AN(ev->record->form == CLIENT_ENCRYPTED);
 	if (content_decode(&c, ev->record->body.data, ev->record->body.len, NULL))
 		buf_puts(&p->received, "!\n");
+	else if (c.kind == CONTENT_RESEND)
+		buf_puts(&p->received, "resent\n");
 	else if (c.kind == CONTENT_TEXT) {
 		buf_put(&p->received, c.text.data, c.text.len);
 		buf_puts(&p->received, "\n");

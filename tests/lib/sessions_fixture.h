@@ -112,7 +112,7 @@ void fixture_send_group_text(struct sessions_fixture *f, unsigned from, uint64_t
 /* Removes device i on the server without updating its account's signed device list. */
 void fixture_remove_device(struct sessions_fixture *f, unsigned i);
 /* Returns the texts that the device has received, one per line. An undecryptable message appears
- * as "?", and a malformed one as "!". */
+ * as "?", a malformed one as "!", and the answer to a resend request as "resent". */
 const char *received_text(struct test_device *p);
 
 #endif

@@ -34,10 +34,13 @@ int envelope_encrypt(const struct device_identity *self, struct envelope_recipie
 	if (content)
 		payload_encrypt(content, len, rand, body, key);
 	rv = prepare_sessions(self, to, n, now_ms, rand, failed);
-	for (i = 0; rv == 0 && i < n; i++)
-		to[i].kind = e2ee_session_encrypt(to[i].sessions->list[0], key,
-						  content ? PAYLOAD_KEY : EMPTY_KEY_LEN,
-						  &to[i].key);
+	for (i = 0; rv == 0 && i < n; i++) {
+		static const uint8_t zeros[EMPTY_KEY_LEN];
+		bool empty = !content || to[i].withheld;
+
+		to[i].kind = e2ee_session_encrypt(to[i].sessions->list[0], empty ? zeros : key,
+						  empty ? sizeof zeros : sizeof key, &to[i].key);
+	}
 	prim_wipe(key, sizeof key);
 	if (rv == 0)
 		return 0;
@@ -52,7 +55,7 @@ static int decrypt_payload(const uint8_t *key, size_t key_len, const void *body,
 {
 	int rv;
 
-	if (key_len == EMPTY_KEY_LEN && body_len == 0) {
+	if (key_len == EMPTY_KEY_LEN) { /* any body is for other devices */
 		result->empty = true;
 		return 0;
 	}

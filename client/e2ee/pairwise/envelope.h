@@ -22,6 +22,7 @@ struct envelope_recipient {
 	struct session_set *sessions; /* modified; must be distinct for each recipient */
 	enum e2ee_message_kind kind;  /* output: the type of `key` */
 	struct buf key; /* output: the encrypted payload key; the caller releases it */
+	bool withheld;	/* the device gets an empty message in place of the content */
 };
 
 /* Encrypts `content` for n devices and appends the ciphertext to `body`. NULL content produces

@@ -146,6 +146,8 @@ static int encrypt_for_targets(struct session_manager *m, struct targets *t,
 	unsigned i, failed;
 	int rv = sessions_decrypt_stored(m->cfg.vault, e->mid, e->body.data, e->body.len, &plain);
 
+	for (i = 0; i < t->n_recipient && e->automatic && m->cfg.withholds; i++)
+		t->to[i].withheld = m->cfg.withholds(m->cfg.arg, e, t->remote[i].device);
 	buf_clear(&m->ciphertext);
 	if (!rv)
 		rv = envelope_encrypt(&m->own->self, t->to, t->n, plain.len ? plain.data : NULL,

@@ -26,6 +26,8 @@
 /* Larger groups get no receipts, because each message would cause two from every member. */
 #define MEMBERS_MAX 64
 
+#define UNCONFIRMED_DEVICE " FROM unconfirmed_devices WHERE message = ? AND account = ? AND key = ?"
+
 struct receipts {
 	uint64_t check_us;    /* next time for receipts_check_unconfirmed() */
 	uint64_t send_hour;   /* the last hour that was written to `send_hours`, or 0 */
@@ -78,6 +80,51 @@ static bool may_confirm(struct quipu *q, const struct client_record *r, const st
 	       is_recipient(q, row->conversation, r->from);
 }
 
+static bool account_has_confirmed(struct quipu *q, const struct msgrow *row, uint64_t account)
+{
+	if (account == q->account || !(row->flags & ROW_DELIVERED))
+		return false;
+	return !is_group_id(row->conversation) ||
+	       db_scalar(q->db, "SELECT 1 FROM group_receipts WHERE message = ? AND account = ?",
+			 "ii", row->id, account);
+}
+
+/* The first receipt of an account fixes the set of its devices that may lack the message. A device
+ * that is linked later gets the message with its account's history. Devices are identified by their
+ * keys, because a thief of the account's identity key can list a new device under an old number. */
+static void record_device(struct quipu *q, const struct client_record *r, const struct msgrow *row)
+{
+	bool first = !account_has_confirmed(q, row, r->from);
+	struct sessions_peer_info peer;
+
+	sessions_get_peer(q->sessions, r->from, &peer);
+	for (unsigned i = 0; i < peer.devices; i++) {
+		bool sender = peer.device[i].device == r->device;
+
+		if (first && !sender)
+			db_exec(q->db, "REPLACE INTO unconfirmed_devices VALUES(?, ?, ?)", "iib",
+				row->id, r->from, peer.device[i].ik, sizeof peer.device[i].ik);
+		else if (!first && sender)
+			db_exec(q->db, "DELETE" UNCONFIRMED_DEVICE, "iib", row->id, r->from,
+				peer.device[i].ik, sizeof peer.device[i].ik);
+	}
+}
+
+bool receipts_device_may_lack(struct quipu *q, const struct msgrow *row, uint64_t account,
+			      uint32_t device)
+{
+	struct sessions_peer_info peer;
+
+	if (!account_has_confirmed(q, row, account))
+		return true;
+	sessions_get_peer(q->sessions, account, &peer);
+	for (unsigned i = 0; i < peer.devices; i++)
+		if (peer.device[i].device == device)
+			return db_scalar(q->db, "SELECT 1" UNCONFIRMED_DEVICE, "iib", row->id,
+					 account, peer.device[i].ik, sizeof peer.device[i].ik);
+	return false;
+}
+
 void receipts_on_received(struct quipu *q, const struct client_record *r, const struct content *c)
 {
 	struct msgrow row;
@@ -85,8 +132,10 @@ void receipts_on_received(struct quipu *q, const struct client_record *r, const 
 
 	for (i = 0; i < content_message_count(c); i++) {
 		if (!msgrow_find(q, q->account, content_message(c, i), &row) ||
-		    !may_confirm(q, r, &row) ||
-		    !receipts_add(q, &row, r->from, c->kind == CONTENT_READ))
+		    !may_confirm(q, r, &row))
+			continue;
+		record_device(q, r, &row);
+		if (!receipts_add(q, &row, r->from, c->kind == CONTENT_READ))
 			continue;
 		row.updated = counter_add(q, COUNTER_CHANGES, 1);
 		msgrow_update(q, &row);

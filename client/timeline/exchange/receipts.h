@@ -9,6 +9,10 @@ void receipts_invalidate(struct quipu *q);
 void receipts_on_received(struct quipu *q, const struct client_record *r, const struct content *c);
 /* Records a receipt in *row, which the caller writes. Returns true if it was news. */
 bool receipts_add(struct quipu *q, struct msgrow *row, uint64_t account, bool read);
+/* Returns false if the device has confirmed a sent message, or was linked after another device of
+ * its account had. Only in the holder. */
+bool receipts_device_may_lack(struct quipu *q, const struct msgrow *row, uint64_t account,
+			      uint32_t device);
 /* Queues a receipt for a message if its author may get one. Returns false if the queue is full. */
 bool receipts_enqueue(struct quipu *q, const struct msgrow *row, bool read);
 bool receipts_due(struct quipu *q);

@@ -3,10 +3,14 @@
  * An account gets only the messages that were meant for it. `resend_floors` holds the value of
  * COUNTER_CHANGES at its admission to a group, or at the change of its identity key (conversation
  * 0). A message that was settled after that may have been encrypted for the account.
+ * Among its devices, only those that may lack the message can request or decrypt it. The thief of
+ * a device could otherwise recover the messages that its user has deleted.
+ *
  * `resend_answers` is both the queue of answers and the account of what they have cost, so a
  * request survives a crash, and an account cannot use up this one's quota on the server. */
 #include "base/minmax.h"
 #include "client/contacts/contact_list.h"
+#include "client/timeline/exchange/receipts.h"
 #include "client/timeline/exchange/resend_answers.h"
 #include "client/timeline/model/consent.h"
 #include "client/timeline/model/current.h"
@@ -128,7 +132,7 @@ static uint64_t budget_of(struct quipu *q, uint64_t account, bool contact)
 {
 	uint64_t own, members;
 
-	db_exec(q->db, "DELETE FROM resend_answers WHERE time_ms < ?", "i",
+	db_exec(q->db, "DELETE FROM resend_answers WHERE time_ms < ? AND entry = 0", "i",
 		(uint64_t)(runtime_steady_ms(q) - WINDOW_MS));
 	own = db_scalar(q->db, "SELECT sum(bytes) FROM resend_answers WHERE payer = ?", "i",
 			account);
@@ -189,6 +193,7 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 	for (size_t i = 0; i < content_message_count(c); i++) {
 		if (!msgrow_find(q, author, content_message(c, i), &row) ||
 		    !(relayed || is_responsible(q, &row)) || !is_owed(q, &row, r->from) ||
+		    !receipts_device_may_lack(q, &row, r->from, r->device) ||
 		    is_answered(q, r, &row))
 			continue;
 		/* An older message without a receipt has long been reported as unconfirmed. */
@@ -284,6 +289,17 @@ static bool answer_account(struct quipu *q, uint64_t account)
 			"iiii", delivery_inbox_end(q->engine), entry, account, id);
 	}
 	return true;
+}
+
+bool resend_withholds(struct quipu *q, const struct client_entry *entry, uint32_t device)
+{
+	uint64_t id = db_scalar(q->db,
+				"SELECT message FROM" QUEUED "WHERE entry <> 0 AND entry = ?", "i",
+				entry->id);
+	struct msgrow row;
+
+	return id && !(msgrow_get(q, id, &row) && is_owed(q, &row, entry->to) &&
+		       receipts_device_may_lack(q, &row, entry->to, device));
 }
 
 /* The message may have been requested again meanwhile. */

@@ -10,6 +10,8 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 void resend_on_group_change(struct quipu *q, const struct groupchange *c);
 void resend_on_unseen_group_change(struct quipu *q, const struct groupchange *c);
 void resend_on_identity_change(struct quipu *q, uint64_t account);
+/* Returns true if the outbox entry is an answer that this device of its recipient must not read. */
+bool resend_withholds(struct quipu *q, const struct client_entry *entry, uint32_t device);
 void resend_on_settled(struct quipu *q, const struct client_settled *d);
 void resend_send_answers(struct quipu *q);
 

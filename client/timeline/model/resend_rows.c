@@ -25,6 +25,8 @@ void resend_on_new_device(struct quipu *q)
 
 void resend_cancel(struct quipu *q, const struct msgrow *row)
 {
+	if (row->flags & ROW_DELIVERED)
+		db_exec(q->db, "DELETE FROM unconfirmed_devices WHERE message = ?", "i", row->id);
 	if (row->kind == QUIPU_MESSAGE_UNDECRYPTABLE)
 		db_exec(q->db, "DELETE FROM resend_requests WHERE message = ?", "i", row->id);
 	else if (db_scalar(q->db,

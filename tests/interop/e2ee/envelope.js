@@ -35,6 +35,6 @@ export async function encrypt(device, to, content, now, random = randomBytes) {
 export async function decrypt(device, prekeys, peer, record, { kind, bytes }, body, now) {
   const { plaintext, ...next } =
     await session.decrypt(record, device, prekeys, peer, kind, bytes, now);
-  const empty = plaintext.length === EMPTY.length && body.length === 0;
+  const empty = plaintext.length === EMPTY.length; // any body is for other devices
   return { ...next, content: empty ? null : await payload.decrypt(body, plaintext) };
 }

@@ -464,8 +464,10 @@ static void one_way_traffic_triggers_a_heartbeat(void **state)
 
 static void encryption_for_several_devices_is_atomic(void **state)
 {
-	struct envelope_recipient recipients[2] = { { &bob.peer, &ann.sessions[1], 0, BUF_INIT },
-						    { &ann.peer, &ann.sessions[0], 0, BUF_INIT } };
+	struct envelope_recipient recipients[2] = {
+		{ &bob.peer, &ann.sessions[1], 0, BUF_INIT, false },
+		{ &ann.peer, &ann.sessions[0], 0, BUF_INIT, false }
+	};
 	struct buf body = BUF_INIT, before, after;
 	unsigned failed = 9;
 	struct err e;

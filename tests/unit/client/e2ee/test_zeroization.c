@@ -126,7 +126,7 @@ static void send_message(struct device *from, struct device *to, bool arrives)
 {
 	static const char text[] = "a confidential plaintext for testing";
 	struct session_set s;
-	struct envelope_recipient recipient = { &to->peer, &s, 0, BUF_INIT };
+	struct envelope_recipient recipient = { &to->peer, &s, 0, BUF_INIT, false };
 	struct envelope_plaintext plaintext;
 	struct buf body = BUF_INIT;
 	unsigned failed;

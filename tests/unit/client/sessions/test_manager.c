@@ -1,6 +1,7 @@
 /* Tests end-to-end encrypted messaging between complete clients through a mock server
  * (tests/lib/sessions_fixture.h): first contact, crashes, changes of device lists and identities,
  * recovery from decryption failures, and groups. */
+#include "client/sessions/manager_impl.h"
 #include "tests/lib/sessions_fixture.h"
 
 #include <setjmp.h>
@@ -28,6 +29,30 @@ static int teardown(void **state)
 	sessions_fixture_release(*state);
 	free(*state);
 	return 0;
+}
+
+static bool withhold_from_primary(void *arg, const struct client_entry *entry, uint32_t device)
+{
+	(void)arg;
+	(void)entry;
+	return device == 1;
+}
+
+static void withheld_content_is_neither_readable_nor_a_failure(void **state)
+{
+	struct sessions_fixture *f = *state;
+	struct content c = { .kind = CONTENT_RESEND, .ref.sender = 1, .data = bytes_text("x") };
+	uint64_t entry;
+
+	fixture_link_device(f, 2, 1);
+	f->devices[0].sessions->cfg.withholds = withhold_from_primary;
+	assert_int_equal(
+		sessions_send(f->devices[0].sessions, f->devices[1].account, &c, 0, &entry, NULL),
+		0);
+	fixture_advance_ms(f, 1000);
+	assert_string_equal(received_text(&f->devices[1]), "");
+	assert_string_equal(received_text(&f->devices[2]), "resent\n");
+	assert_int_equal(sessions_counts(f->devices[1].sessions)->unreadable, 0);
 }
 
 static void first_messages_arrive_without_leaking_plaintext(void **state)
@@ -760,6 +785,7 @@ int main(void)
 		T(group_created_by_a_deleted_account_can_be_joined),
 		T(forged_group_of_an_unknown_account_is_rejected),
 		T(account_that_had_no_devices_for_a_cancelled_message_is_looked_up_again),
+		T(withheld_content_is_neither_readable_nor_a_failure),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -2,6 +2,7 @@
  * exchange. */
 #include "client/api/modules.h"
 #include "client/sessions/group_table.h"
+#include "client/sessions/peers.h"
 #include "client/timeline/model/rows.h"
 #include "tests/lib/runtime_fixture.h"
 
@@ -78,12 +79,13 @@ static struct msgrow row_of(uint64_t id)
 }
 
 /* Returns true if an answer has entered the outbox. */
-static bool request(uint64_t from, uint64_t id)
+static bool request_by(uint64_t from, uint32_t device, uint64_t id)
 {
 	struct client_record r = runtime_fixture_record(&f, from, from);
 	size_t backlog = delivery_backlog(f.q->engine, from);
 	const struct msgrow row = row_of(id);
 
+	r.device = device;
 	r.flags = CLIENT_RECORD_REQUEST;
 	runtime_fixture_deliver(&f, r,
 				&(struct content){ .kind = CONTENT_RETRY,
@@ -91,6 +93,102 @@ static bool request(uint64_t from, uint64_t id)
 						   .messages = bytes_of(row.mid, sizeof row.mid) });
 	runtime_fixture_advance(&f, 0);
 	return delivery_backlog(f.q->engine, from) > backlog;
+}
+
+static bool request(uint64_t from, uint64_t id)
+{
+	return request_by(from, 2, id);
+}
+
+/* Gives Eve the devices 1, 2 and so on, with one character of `keys` as each identity key. */
+static void list_devices(const char *keys)
+{
+	struct sessions_peer *peer = peers_find_or_add(f.q->sessions, EVE);
+	struct devlist *l = &peer->list;
+
+	peer->has_list = true;
+	for (l->n = 0; keys[l->n]; l->n++)
+		l->devices[l->n] = (struct devlist_device){ .device = l->n + 1,
+							    .identity = { (uint8_t)keys[l->n] } };
+}
+
+static void confirm(uint32_t device, uint64_t id)
+{
+	struct client_record r = runtime_fixture_record(&f, EVE, EVE);
+	const struct msgrow row = row_of(id);
+
+	r.device = device;
+	runtime_fixture_deliver(&f, r,
+				&(struct content){ .kind = CONTENT_DELIVERED,
+						   .messages = bytes_of(row.mid, sizeof row.mid) });
+}
+
+/* Asks as the session manager does when it encrypts the queued answer. */
+static bool can_read_answer(uint32_t device, uint64_t id)
+{
+	const struct sessions_config *cfg = &f.q->sessions->cfg;
+	const struct client_entry entry = {
+		.to = EVE,
+		.id = db_scalar(f.db, "SELECT entry FROM resend_answers WHERE message = ?", "i", id)
+	};
+
+	return !cfg->withholds(cfg->arg, &entry, device);
+}
+
+static void device_that_has_confirmed_a_message_cannot_get_it_again(void **state)
+{
+	const uint64_t ids[] = { sent(EVE, "direct"), sent(GROUP, "group") };
+
+	(void)state;
+	list_devices("ab");
+	for (const uint64_t *id = ids; id < ids + 2; id++) {
+		confirm(1, *id);
+		assert_false(request_by(EVE, 1, *id));
+		assert_true(request_by(EVE, 2, *id));
+		assert_true(!can_read_answer(1, *id) && can_read_answer(2, *id));
+		confirm(2, *id);
+		assert_false(can_read_answer(1, *id) || can_read_answer(2, *id));
+	}
+	assert_false(db_scalar(f.db, "SELECT 1 FROM unconfirmed_devices", ""));
+}
+
+static void linking_a_device_gives_no_access_to_confirmed_messages(void **state)
+{
+	uint64_t id = sent(EVE, "text");
+
+	(void)state;
+	list_devices("ab");
+	confirm(1, id);
+	list_devices("axy");
+	confirm(1, id);
+	assert_false(request_by(EVE, 2, id) || request_by(EVE, 3, id));
+}
+
+static void receipt_of_one_member_does_not_affect_another(void **state)
+{
+	uint64_t id;
+
+	(void)state;
+	change_group(GROUPCHANGE_ADD, BOB);
+	id = sent(GROUP, "text");
+	confirm(2, id);
+	assert_true(request(BOB, id));
+}
+
+static void message_id_depends_on_a_secret_of_the_device(void **state)
+{
+	const struct quipu_draft draft = { .text = "text", .idempotency_key = "invoice-17" };
+	struct quipu_sent result;
+	struct msgrow rows[2];
+
+	(void)state;
+	for (unsigned i = 0; i < 2; i++) {
+		runtime_fixture_release(&f);
+		runtime_fixture_init(&f, 2 + i);
+		AZ(quipu_send(f.q, BOB, &draft, &result, NULL));
+		rows[i] = row_of(result.id);
+	}
+	assert_memory_not_equal(rows[0].mid, rows[1].mid, CONTENT_MID_LEN);
 }
 
 static void new_identity_gets_only_the_messages_that_were_still_pending(void **state)
@@ -293,6 +391,10 @@ static void reset_is_recognised_after_an_earlier_step_back(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		T(device_that_has_confirmed_a_message_cannot_get_it_again),
+		T(linking_a_device_gives_no_access_to_confirmed_messages),
+		T(receipt_of_one_member_does_not_affect_another),
+		T(message_id_depends_on_a_secret_of_the_device),
 		T(new_identity_gets_only_the_messages_that_were_still_pending),
 		T(new_member_gets_only_the_messages_that_were_still_pending),
 		T(member_that_joined_during_an_absence_gets_no_earlier_message),
