@@ -12,6 +12,8 @@ void sessions_store_keyring(struct session_manager *m)
 {
 	struct buf b = BUF_INIT;
 
+	if (keyring_is_exhausted(&m->own->keyring))
+		m->own->maintenance_us = 0;
 	keyring_encode(&m->own->keyring, &b);
 	sessions_row_put(m, KEYSTORE_KEYRING, 0, 0, b.data, b.len);
 	prim_wipe_buf(&b);

@@ -56,10 +56,6 @@ static struct keyring_key *add_key(struct keyring *keyring)
 
 static struct keyring_handshake *add_handshake(struct keyring *keyring)
 {
-	if (keyring->n_seen == KEYRING_SEEN_MAX) {
-		keyring->n_seen--;
-		memmove(keyring->seen, keyring->seen + 1, keyring->n_seen * sizeof *keyring->seen);
-	}
 	if (keyring->n_seen == keyring->cap_seen) {
 		keyring->cap_seen = keyring->cap_seen * 2 + 16;
 		keyring->seen = xrealloc(keyring->seen, keyring->cap_seen * sizeof *keyring->seen);
@@ -341,14 +337,27 @@ void keyring_mark_published(struct keyring *keyring, uint32_t last_id, uint64_t 
 	}
 }
 
-bool keyring_is_replay(const struct keyring *keyring, const uint8_t ek[PRIM_KEY])
+bool keyring_is_replay(const struct keyring *keyring, const uint8_t ek[KEYRING_EK_PREFIX])
 {
 	unsigned i;
 
 	for (i = 0; i < keyring->n_seen; i++)
-		if (memcmp(keyring->seen[i].ek, ek, PRIM_KEY) == 0)
+		if (memcmp(keyring->seen[i].ek, ek, KEYRING_EK_PREFIX) == 0)
 			return true;
 	return false;
+}
+
+/* Older keys go too, so that none of them is taken for the current one. */
+static bool is_signed_prekey_up_to(const struct keyring_key *k, void *arg)
+{
+	const struct keyring_handshake *handshake = arg;
+
+	return k->kind == handshake->suite && k->id <= handshake->spk_id;
+}
+
+bool keyring_is_exhausted(const struct keyring *keyring)
+{
+	return !newest_key(keyring, KEYRING_SIGNED_HYBRID);
 }
 
 void keyring_record_handshake(struct keyring *keyring, const struct keyring_handshake *handshake)
@@ -363,6 +372,8 @@ void keyring_record_handshake(struct keyring *keyring, const struct keyring_hand
 			k->used = true;
 	}
 	*add_handshake(keyring) = *handshake;
+	if (keyring->n_seen == KEYRING_SEEN_MAX)
+		delete_keys_if(keyring, is_signed_prekey_up_to, &keyring->seen[0]);
 }
 
 /* ---- serialization ----------------------------------------------------------------------- */
@@ -375,7 +386,7 @@ void keyring_encode(const struct keyring *keyring, struct buf *out)
 
 	/* Reserve the full size, because reallocation would leave keys in freed memory. */
 	buf_reserve(out, 32 + keyring->n * (2 + 5 + 10 + 10 + (size_t)PRIM_KEM_SEED) +
-				 keyring->n_seen * (PRIM_KEY + 1 + 3 * 5));
+				 keyring->n_seen * (KEYRING_EK_PREFIX + 1 + 3 * 5));
 	buf_u8(out, VERSION);
 	buf_varint(out, keyring->next_id);
 	buf_varint(out, keyring->n);
@@ -395,7 +406,7 @@ void keyring_encode(const struct keyring *keyring, struct buf *out)
 	for (i = 0; i < keyring->n_seen; i++) {
 		const struct keyring_handshake *handshake = &keyring->seen[i];
 
-		buf_put(out, handshake->ek, PRIM_KEY);
+		buf_put(out, handshake->ek, KEYRING_EK_PREFIX);
 		buf_u8(out, handshake->suite);
 		buf_varint(out, handshake->spk_id);
 		buf_varint(out, handshake->opk_id);
@@ -427,7 +438,7 @@ static void decode_handshake(struct keyring *keyring, struct cursor *c)
 {
 	struct keyring_handshake *handshake = add_handshake(keyring);
 	memset(handshake, 0, sizeof *handshake);
-	cursor_copy(c, handshake->ek, PRIM_KEY);
+	cursor_copy(c, handshake->ek, KEYRING_EK_PREFIX);
 	handshake->suite = cursor_u8(c);
 	handshake->spk_id = cursor_varint32(c);
 	handshake->opk_id = cursor_varint32(c);
@@ -450,7 +461,7 @@ int keyring_decode(struct keyring *keyring, const void *in, size_t len, struct e
 	for (n = cursor_varint(&c); n > 0 && !c.bad; n--)
 		decode_key(keyring, &c);
 	n = cursor_varint(&c);
-	if (n > KEYRING_SEEN_MAX)
+	if (n >= KEYRING_SEEN_MAX)
 		c.bad = true;
 	for (; n > 0 && !c.bad; n--)
 		decode_handshake(keyring, &c);

@@ -18,7 +18,7 @@
  *   version (1), next ID
  *   count, then per key: kind (1), flags (1; 1 published, 2 used, 4 retired), ID,
  *     creation time in ms, [retirement time in ms], private key (32, or 64 for KEM)
- *   count, then per handshake: EK (32), suite (1), signed, one-time and KEM prekey IDs */
+ *   count, then per handshake: EK prefix (8), suite (1), signed, one-time and KEM prekey IDs */
 #ifndef QUIPU_CLIENT_E2EE_PAIRWISE_KEYRING_H
 #define QUIPU_CLIENT_E2EE_PAIRWISE_KEYRING_H
 
@@ -39,7 +39,8 @@ enum {
 	KEYRING_CLAIMED_DAYS = 90, /* lifetime of a one-time prekey after its claim */
 	KEYRING_ONE_TIME_MAX = 1000,
 	KEYRING_KEM_MAX = 250,
-	KEYRING_SEEN_MAX = 2000 /* handshakes stored; the oldest are evicted */
+	KEYRING_SEEN_MAX = 8192, /* handshakes stored; more than the largest group has devices */
+	KEYRING_EK_PREFIX = 8	 /* bytes of an ephemeral key that identify its handshake */
 };
 
 enum keyring_kind {
@@ -61,7 +62,7 @@ struct keyring_key {
 
 /* An accepted handshake. It is remembered to detect replays for as long as its prekeys exist. */
 struct keyring_handshake {
-	uint8_t ek[PRIM_KEY]; /* the initiator's ephemeral public key */
+	uint8_t ek[KEYRING_EK_PREFIX]; /* of the initiator's ephemeral public key */
 	uint8_t suite;
 	uint32_t spk_id, opk_id, kem_id; /* signed, one-time and KEM prekey; 0 if not used */
 };
@@ -88,6 +89,9 @@ struct keyring_counts {
 bool keyring_maintain(struct keyring *keyring, unsigned suites,
 		      const struct keyring_counts *remaining, uint64_t now_ms, struct rand *rand);
 
+/* Returns true if keyring_maintain() is due at once, because the signed prekey was deleted. */
+bool keyring_is_exhausted(const struct keyring *keyring);
+
 /* Fills `out` with the signed public keys not yet published, for PUT /v1/keys. Returns the
  * highest ID among them, or 0 if there are none. */
 uint32_t keyring_prepare_upload(const struct keyring *keyring, const struct device_identity *self,
@@ -101,7 +105,9 @@ bool keyring_delete_used(struct keyring *keyring); /* returns true if the keyrin
 
 const struct keyring_key *keyring_find(const struct keyring *keyring, enum keyring_kind kind,
 				       uint32_t id);
-bool keyring_is_replay(const struct keyring *keyring, const uint8_t ek[PRIM_KEY]);
+bool keyring_is_replay(const struct keyring *keyring, const uint8_t ek[KEYRING_EK_PREFIX]);
+/* If the list of handshakes becomes full, this deletes the oldest one's signed prekey, because
+ * forgetting only the handshake would allow its replay. */
 void keyring_record_handshake(struct keyring *keyring, const struct keyring_handshake *handshake);
 
 #endif

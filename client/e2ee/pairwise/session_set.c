@@ -156,7 +156,7 @@ static int accept_key_exchange(enum suite suite, const struct device_identity *s
 	rv = e2ee_session_respond(&update->new_session, suite, self, peer, keyring, x, now_ms);
 	if (rv)
 		return rv;
-	memcpy(update->handshake.ek, x->ek, PRIM_KEY);
+	memcpy(update->handshake.ek, x->ek, sizeof update->handshake.ek);
 	update->handshake.suite = (uint8_t)suite;
 	update->handshake.spk_id = x->spk_id;
 	update->handshake.opk_id = x->pk_id;

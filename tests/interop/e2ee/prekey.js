@@ -30,7 +30,7 @@ const REFILL = { // refill the server from `low` to `full`; store at most `max` 
   [ONE_TIME]: { low: 25, full: 100, max: 1000 },
   [KEM_ONE_TIME]: { low: 6, full: 20, max: 250 },
 };
-const SEEN_MAX = 2000; // handshakes remembered to detect replays
+const SEEN_MAX = 8192; // handshakes remembered to detect replays
 
 const isKem = (kind) => kind >= KEM_ONE_TIME;
 const isOneTime = (kind) => kind in REFILL;
@@ -163,12 +163,15 @@ export function secretsFor(prekeys, suite, { spkId, opkId, kemId, ek }) {
 /** Marks one-time prekeys as used, and records the key exchange to detect replays. */
 export function markUsed(prekeys, { spkId, opkId, kemId, ek }) {
   const ids = [spkId, opkId, kemId].filter(Boolean);
-  return {
+  const next = {
     ...prekeys,
     keys: prekeys.keys.map((key) => (isOneTime(key.kind) && ids.includes(key.id)
       ? { ...key, used: true } : key)),
-    seen: [...prekeys.seen, { ek, ids }].slice(-SEEN_MAX),
+    seen: [...prekeys.seen, { ek, ids }],
   };
+  if (next.seen.length < SEEN_MAX) return next;
+  const oldest = next.keys.find((key) => key.id === next.seen[0].ids[0]);
+  return filterKeys(next, (key) => key.kind !== oldest.kind || key.id > oldest.id);
 }
 
 /** Deletes the used one-time prekeys. Call it after reading the inbox to its end. */

@@ -208,6 +208,28 @@ static void used_prekeys_are_deleted_with_their_replay_records(void **state)
 	buf_release(&reencoded);
 }
 
+static void flood_of_handshakes_does_not_allow_a_replay(void **state)
+{
+	struct keyring_handshake first = { .suite = SUITE_HYBRID }, flood;
+
+	(void)state;
+	maintain(0, 0, START);
+	while (!keyring_find(&ring, KEYRING_SIGNED_HYBRID, first.spk_id))
+		first.spk_id++;
+	keyring_record_handshake(&ring, &first);
+	flood = first;
+	for (unsigned i = 1; i < KEYRING_SEEN_MAX; i++) {
+		assert_true(keyring_is_replay(&ring, first.ek) && !keyring_is_exhausted(&ring));
+		rand_fill(&rng, flood.ek, sizeof flood.ek);
+		keyring_record_handshake(&ring, &flood);
+	}
+	assert_true(keyring_is_exhausted(&ring));
+	maintain(0, 0, START);
+	assert_false(keyring_is_exhausted(&ring));
+	assert_null(keyring_find(&ring, KEYRING_SIGNED_HYBRID, first.spk_id));
+	assert_int_equal(ring.n_seen, 0);
+}
+
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -220,6 +242,7 @@ int main(void)
 		TEST(rotation_resumes_after_the_clock_was_far_ahead),
 		TEST(keyring_size_is_bounded_when_prekeys_are_drained),
 		TEST(used_prekeys_are_deleted_with_their_replay_records),
+		TEST(flood_of_handshakes_does_not_allow_a_replay),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
