@@ -570,6 +570,15 @@ enum token_status token_verify(const struct token_keys *k, const char *token, si
 	return v;
 }
 
+uint64_t token_keys_hash(const struct token_keys *k, const char *text)
+{
+	uint8_t mac[SHA256_LEN];
+
+	hmac_sha256(mac, k->key[0].pair.secret, SIGN_SEED_LEN,
+		    &(const struct hash_part){ text, strlen(text) }, 1);
+	return get_u64(mac);
+}
+
 char *token_issue(const char *key_file, uint64_t account, uint32_t device, uint32_t device_epoch,
 		  uint32_t ttl_s, struct err *e)
 {

@@ -92,6 +92,10 @@ void token_sign_text(const struct token_keys *k, const void *p, size_t n, struct
 /* Verifies a signature from token_sign_text(). */
 bool token_verify_text(const struct token_keys *k, const void *p, size_t n, const char *sig);
 
+/* Returns the first 64 bits of HMAC-SHA-256 of a text, which must begin with its purpose. All
+ * gateways get the same result until the signing key is rotated. */
+uint64_t token_keys_hash(const struct token_keys *k, const char *text);
+
 /* Issues a token directly from the key file, for offline tools. It is valid for ttl_s seconds
  * from now. Returns a string that the caller frees, or NULL with `e` set. */
 char *token_issue(const char *key_file, uint64_t account, uint32_t device, uint32_t device_epoch,

@@ -3,8 +3,8 @@
  *   GET /v1/calls/relay
  *
  * The scheme is that of draft-uberti-behave-turn-rest, which coturn calls use-auth-secret. The
- * user name is "EXPIRY:RANDOM", and the password is base64(HMAC-SHA1(secret, user name)). The
- * logs of a TURN server therefore do not identify accounts. */
+ * user name is "EXPIRY:PSEUDONYM", and the password is base64(HMAC-SHA1(secret, user name)). coturn
+ * applies its quota to the pseudonym, which is the same for an account throughout a day. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/crypto/hash.h"
@@ -19,6 +19,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define MS_PER_DAY 86400000
 #define URLS_MAX 8
 #define SECRET_MIN 16
 #define SECRET_MAX 64
@@ -30,6 +31,16 @@ struct relay {
 	unsigned n_urls;
 	char secret[SECRET_MAX + 1]; /* empty if there are only STUN servers */
 };
+
+/* The relay knows its own secret, so with that key it could compute an account's pseudonyms. */
+static uint64_t daily_pseudonym(struct http_req *r)
+{
+	char text[64];
+
+	snprintf(text, sizeof text, "quipu/1 relay %016" PRIx64 " %" PRIu64, r->claims.account,
+		 http_wall_ms(r) / MS_PER_DAY);
+	return token_keys_hash(r->env->keys, text);
+}
 
 static void get_relay(struct http_req *r)
 {
@@ -44,7 +55,7 @@ static void get_relay(struct http_req *r)
 		return;
 	if (*relay->secret) {
 		snprintf(username, sizeof username, "%" PRIu64 ":%016" PRIx64,
-			 http_wall_ms(r) / 1000 + lifetime_s, rand_u64(r->env->io->rand));
+			 http_wall_ms(r) / 1000 + lifetime_s, daily_pseudonym(r));
 		AN(HMAC(EVP_sha1(), relay->secret, (int)strlen(relay->secret), (uint8_t *)username,
 			strlen(username), password, &password_len));
 	}

@@ -31,7 +31,7 @@ def register(node, number="+46701230001"):
     return Phone(number, code_reader(node)).register(node.address)
 
 
-def test_credentials_are_signed_anonymous_and_rate_limited(work_dir):
+def test_credentials_are_signed_pseudonymous_and_rate_limited(work_dir):
     node = make_node(work_dir, ", ".join(URLS), SECRET).start()
     try:
         phone, other = register(node), register(node, "+46701230002")
@@ -41,7 +41,9 @@ def test_credentials_are_signed_anonymous_and_rate_limited(work_dir):
         assert first["urls"] == URLS and first["expires_in"] == 600
         expiry, name = first["username"].split(":")
         assert start + 600 <= int(expiry) <= time.time() + 600
-        assert name != phone.account and name not in second["username"]
+        assert name != phone.account
+        assert second["username"].endswith(name) or start // 86400 != time.time() // 86400
+        assert name not in call(node.address, "GET", RELAY, token=other.token)["username"]
         digest = hmac.digest(SECRET.encode(), first["username"].encode(), "sha1")
         assert first["password"] == base64.b64encode(digest).decode()
 
