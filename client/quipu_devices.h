@@ -17,6 +17,7 @@ struct quipu_op;
 
 struct quipu_device {
 	uint32_t id;
+	const char *name; /* given when it was linked; "" except on the primary device */
 	bool primary, current;
 	uint8_t key[32]; /* public identity key */
 };
@@ -29,34 +30,52 @@ int quipu_get_devices(struct quipu *q, struct quipu_devices **devices, struct qu
 /* Updates that list. On the primary device, this also drops the devices that have logged out. */
 int quipu_refresh_devices(struct quipu *q, struct quipu_op *op);
 
-/* Logs a device out for good. Errors: QUIPU_ERR_NOT_FOUND; QUIPU_ERR_DENIED unless this is the
- * primary device and `device` is another one. */
+/* Logs a device out for good, and replaces the keys of the account state and the profile.
+ * Errors: QUIPU_ERR_NOT_FOUND; QUIPU_ERR_DENIED unless this is the primary device and `device` is
+ * another one. */
 int quipu_remove_device(struct quipu *q, uint32_t device, struct quipu_op *op);
 
-/* Linking adds a device to an account. The user carries two strings between the devices:
+/* Linking adds a device to an account. The user carries one code, and confirms on both devices:
  *
- *   primary device                            new device
- *   quipu_link_invitation()  -- invitation -> quipu_link_request()
- *   quipu_link_approve()     <---- code ----  quipu_link_await()
+ *   new device                                primary device
+ *   quipu_link_request()   ----- code ---->   quipu_link_inspect()
+ *                                             ask: link the device with this name?
+ *   quipu_link_await()     <---- server ---   quipu_link_approve(); show the digits meanwhile
+ *   ask: this account, and the same digits?
+ *   quipu_link_accept()    <---- server -->
  *
- * Both then show the same six digits. The history follows in the background, newest messages
- * first, while the primary device is connected; see QUIPU_EVENT_HISTORY. */
+ * Do not skip the questions: a stranger can send the user a code, and an onlooker can scan one.
+ * Each name is chosen by the other device, so only the digits identify that device.
+ *
+ * Each step must follow within 5 minutes. If one fails on the new device, start again. The history
+ * follows in the background, newest messages first, while the primary device is connected; see
+ * QUIPU_EVENT_HISTORY. */
 struct quipu_link {
-	uint32_t device; /* the new device */
+	uint64_t account;
+	uint32_t device; /* the new device; 0 until it is linked */
+	char account_name[129], device_name[129];
 	char digits[7];
 };
-/* Error: QUIPU_ERR_DENIED unless this is the primary device. */
-int quipu_link_invitation(struct quipu *q, char **invitation, struct quipu_error *error);
-/* The code is valid for 5 minutes. Errors: QUIPU_ERR_INVALID; QUIPU_ERR_EXISTS if the device has
- * an account and is not stopped. */
-int quipu_link_request(struct quipu *q, const char *invitation, const char *name, char **code,
-		       struct quipu_op *op);
-/* Completes when this device is linked and can send. Errors: QUIPU_ERR_TIMEOUT,
- * QUIPU_ERR_VERIFY. */
+/* The code is secret. Errors: QUIPU_ERR_INVALID for the name; QUIPU_ERR_EXISTS if the device has an
+ * account and is not stopped. */
+int quipu_link_request(struct quipu *q, const char *device_name, char **code, struct quipu_op *op);
+/* Completes when a primary device has approved the code. Errors: QUIPU_ERR_TIMEOUT;
+ * QUIPU_ERR_VERIFY; QUIPU_ERR_EXISTS if this device has the history of another account. */
 int quipu_link_await(struct quipu *q, struct quipu_link *link, struct quipu_op *op);
-/* Errors: QUIPU_ERR_INVALID, QUIPU_ERR_VERIFY, QUIPU_ERR_DENIED. */
+/* Completes when this device is linked and can send. Errors: QUIPU_ERR_TIMEOUT, QUIPU_ERR_VERIFY.
+ */
+int quipu_link_accept(struct quipu *q, struct quipu_link *link, struct quipu_op *op);
+
+/* Describes the link of a code, and changes nothing. Errors: QUIPU_ERR_INVALID; QUIPU_ERR_VERIFY;
+ * QUIPU_ERR_EXISTS if another account has used the code; QUIPU_ERR_DENIED unless this is the
+ * primary device. */
+int quipu_link_inspect(struct quipu *q, const char *code, struct quipu_link *link,
+		       struct quipu_op *op);
+/* Waits until the new device accepts, and links it. After an error or a restart, it can be called
+ * again with the same code. Errors: those above, and QUIPU_ERR_TIMEOUT. */
 int quipu_link_approve(struct quipu *q, const char *code, struct quipu_link *link,
 		       struct quipu_op *op);
+
 /* Starts sending the history again to one of this account's other devices. quipu_sync() waits
  * for it. Error: QUIPU_ERR_NOT_FOUND. */
 int quipu_send_history(struct quipu *q, uint32_t device, struct quipu_error *error);

@@ -18,7 +18,7 @@ static void put_device(struct buf *b, const struct devlist_device *d)
 {
 	unsigned i, n = count_suites(d);
 
-	cbor_put_head(b, CBOR_MAP, 6);
+	cbor_put_head(b, CBOR_MAP, d->has_state_key ? 7 : 6);
 	cbor_put_uint_at(b, 1, d->device);
 	cbor_put_bytes_at(b, 2, d->identity, sizeof d->identity);
 	cbor_put_bytes_at(b, 3, d->auth, sizeof d->auth);
@@ -28,6 +28,8 @@ static void put_device(struct buf *b, const struct devlist_device *d)
 		cbor_put_head(b, CBOR_UINT, d->suites[i]);
 	cbor_put_uint_at(b, 5, d->flags);
 	cbor_put_bytes_at(b, 6, d->proof, sizeof d->proof);
+	if (d->has_state_key)
+		cbor_put_bytes_at(b, 7, d->state_key, sizeof d->state_key);
 }
 
 static void put_body(struct buf *b, const struct devlist *l)
@@ -76,7 +78,9 @@ static void get_suites(struct cursor *c, struct devlist_device *d)
 
 static void get_device(struct cursor *c, struct devlist_device *d)
 {
-	if (cbor_expect(c, CBOR_MAP) != 6)
+	uint64_t fields = cbor_expect(c, CBOR_MAP);
+
+	if (fields != 6 && fields != 7)
 		c->bad = true;
 	d->device = (uint32_t)cbor_uint_at(c, 1, UINT32_MAX);
 	cbor_bytes_at(c, 2, d->identity, sizeof d->identity);
@@ -84,6 +88,9 @@ static void get_device(struct cursor *c, struct devlist_device *d)
 	get_suites(c, d);
 	d->flags = (uint32_t)cbor_uint_at(c, 5, UINT32_MAX);
 	cbor_bytes_at(c, 6, d->proof, sizeof d->proof);
+	d->has_state_key = fields == 7;
+	if (d->has_state_key)
+		cbor_bytes_at(c, 7, d->state_key, sizeof d->state_key);
 }
 
 static void get_body(struct cursor *c, struct devlist *l)
@@ -316,6 +323,15 @@ const struct devlist_device *devlist_device(const struct devlist *l, uint32_t de
 
 	for (i = 0; i < l->n; i++)
 		if (l->devices[i].device == device)
+			return &l->devices[i];
+	return NULL;
+}
+
+const struct devlist_device *devlist_find_identity(const struct devlist *l,
+						   const uint8_t ik[SIGN_PUBLIC_LEN])
+{
+	for (uint32_t i = 0; i < l->n; i++)
+		if (memcmp(l->devices[i].identity, ik, SIGN_PUBLIC_LEN) == 0)
 			return &l->devices[i];
 	return NULL;
 }

@@ -8,7 +8,8 @@
  *
  *   { 1: account u64, 2: epoch u32 (from 1), 3: hash of the previous list (zeros in the first),
  *     4: days since 1970, 5: AIK, 6: [ device ... ], 7: succession (optional) }
- *   device = { 1: ID u32, 2: IK, 3: auth key, 4: [ suite ... ], 5: flags, 6: proof }
+ *   device = { 1: ID u32, 2: IK, 3: auth key, 4: [ suite ... ], 5: flags, 6: proof,
+ *              7: encrypted state key (optional) }
  *
  *               key      label                  signed data
  *   signature   AIK      "quipu/1 device-list"  the CBOR
@@ -29,7 +30,8 @@
 
 #define DEVLIST_DEVICES_MAX 6
 #define DEVLIST_SUITES_MAX 4
-#define DEVLIST_BYTES_MAX 1186
+#define DEVLIST_BYTES_MAX 1636
+#define DEVLIST_STATE_KEY_LEN 72
 
 /* Device flags. A primary device may link further devices to the account. Unknown bits are
  * preserved and ignored. */
@@ -42,6 +44,9 @@ struct devlist_device {
 	uint8_t auth[SIGN_PUBLIC_LEN];	   /* The key with which it signs requests to the server. */
 	uint8_t proof[SIGN_LEN];	   /* Ownership proof; see devlist_prove(). */
 	uint8_t suites[DEVLIST_SUITES_MAX]; /* Cipher suites, preferred first; zero-padded. */
+	bool has_state_key;
+	/* The secret that the account's devices share, encrypted to this one. */
+	uint8_t state_key[DEVLIST_STATE_KEY_LEN];
 };
 
 struct devlist {
@@ -104,5 +109,8 @@ const char *devlist_step_name(enum devlist_step s);
 
 /* Returns the entry for `device`, or NULL if it is not listed. */
 const struct devlist_device *devlist_device(const struct devlist *l, uint32_t device);
+/* Likewise, for the device with this identity key. */
+const struct devlist_device *devlist_find_identity(const struct devlist *l,
+						   const uint8_t ik[SIGN_PUBLIC_LEN]);
 
 #endif

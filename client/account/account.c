@@ -13,6 +13,19 @@ void account_op_fail(struct runtime_op *op, const struct quipu_error *error)
 	runtime_op_fail(op, error->code, error->name, "%s", error->message);
 }
 
+bool account_op_hand_over(struct account_op *op, struct account_op *successor,
+			  const struct quipu_op *attempt)
+{
+	if (!successor) {
+		account_op_fail(&op->common, &attempt->error);
+		return false;
+	}
+	successor->common.user = op->common.user;
+	op->common.user = NULL;
+	runtime_op_succeed(&op->common);
+	return true;
+}
+
 int account_copy_name(struct quipu *q, char out[QUIPU_NAME_MAX + 1], const char *name,
 		      struct quipu_op *user)
 {

@@ -7,7 +7,7 @@
 
 struct account {
 	struct registration *registration; /* between quipu_register_start() and its completion */
-	struct pending_link *pending_link; /* between quipu_link_request() and the approval */
+	struct pending_link *pending_link; /* between the steps of linking this device */
 	bool changing_devices;		   /* a device is being added or removed */
 	struct {
 		bool running;
@@ -42,6 +42,12 @@ void account_read_keys(struct quipu *q, uint64_t account, struct sessions_peer_i
 
 /* Fails an operation with a copy of `error`. */
 void account_op_fail(struct runtime_op *op, const struct quipu_error *error);
+
+/* Ends `op`, and lets `successor`, which was started with `attempt`, report the outcome to the
+ * user. An operation can thus wait without the device lock before it needs that. If `successor` is
+ * NULL, fails `op` with the attempt's error and returns false. */
+bool account_op_hand_over(struct account_op *op, struct account_op *successor,
+			  const struct quipu_op *attempt);
 
 /* Copies the user's name for a new device. NULL keeps the name of a stopped device. If the name is
  * invalid, rejects the operation and returns its error code. */

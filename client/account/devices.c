@@ -2,23 +2,27 @@
  *
  * The primary device changes its local device list, and the session manager publishes it. Every
  * step is idempotent, so a failed operation can be repeated. */
-#include "client/account/account.h"
-#include "client/account/link_text.h"
+#include "client/account/link_relay.h"
 #include "client/history/transfer.h"
 #include "client/quipu_devices.h"
 #include "client/runtime/runtime.h"
 #include "client/sessions/account_state.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 struct device_op {
-	struct account_op base;
+	union {
+		struct account_op base;
+		struct link_op link;
+	};
 	uint32_t device;
 	bool was_listed; /* the device to remove was on the list at the start */
-	struct link_code code;
-	struct linking_request request;
-	struct quipu_link *out; /* NULL for a removal */
+	/* The remaining fields are for adding a device. */
+	bool approved; /* by the user; otherwise the operation only describes the link */
+	uint8_t proof[SIGN_LEN];
+	struct quipu_link *out;
 };
 
 static int find_device(const struct sessions_peer_info *info, uint32_t device)
@@ -40,9 +44,21 @@ static bool is_primary(struct quipu *q, struct sessions_peer_info *own)
 	return i >= 0 && own->device[i].primary;
 }
 
+static const char *read_name(struct quipu *q, uint32_t device, void *result)
+{
+	struct buf b = BUF_INIT;
+	const char *name = db_value_get(q->db, DB_VALUE_DEVICE_NAME, device, &b) ?
+				   "" :
+				   result_copy(result, b.data, b.len);
+
+	buf_release(&b);
+	return name;
+}
+
 int quipu_get_devices(struct quipu *q, struct quipu_devices **devices, struct quipu_error *error)
 {
 	struct sessions_peer_info own;
+	struct quipu_devices *result;
 	struct quipu_device *items;
 	unsigned i;
 	int rv = runtime_enter(q, RUNTIME_ACCOUNT, error);
@@ -51,19 +67,22 @@ int quipu_get_devices(struct quipu *q, struct quipu_devices **devices, struct qu
 	if (rv)
 		return rv;
 	account_read_keys(q, q->account, &own);
-	rv = runtime_leave(q, QUIPU_OK, error);
-	if (rv)
-		return rv;
-	*devices = result_new(sizeof **devices);
-	items = result_alloc(*devices, DEVLIST_DEVICES_MAX * sizeof *items);
+	result = result_new(sizeof *result);
+	items = result_alloc(result, DEVLIST_DEVICES_MAX * sizeof *items);
 	for (i = 0; i < own.devices; i++) {
 		items[i].id = own.device[i].device;
+		items[i].name = read_name(q, items[i].id, result);
 		items[i].primary = own.device[i].primary;
 		items[i].current = items[i].id == q->device;
 		memcpy(items[i].key, own.device[i].ik, sizeof items[i].key);
 	}
-	**devices = (struct quipu_devices){ own.devices, items };
-	return QUIPU_OK;
+	*result = (struct quipu_devices){ own.devices, items };
+	rv = runtime_leave(q, QUIPU_OK, error);
+	if (rv)
+		quipu_free(result);
+	else
+		*devices = result;
+	return rv;
 }
 
 static void fetch_active_devices(struct runtime_op *op,
@@ -117,6 +136,7 @@ int quipu_check_login(struct quipu *q, struct quipu_op *user)
 static void release_op(struct runtime_op *op)
 {
 	op->q->account_module->changing_devices = false;
+	link_relay_release(op);
 }
 
 /* Only one change runs at a time. Otherwise one could read the server's devices just before another
@@ -178,6 +198,7 @@ static void unlist_device(struct runtime_op *common, const struct runtime_respon
 
 	if (!note_active_devices(common, r))
 		return;
+	db_value_put(common->q->db, DB_VALUE_DEVICE_NAME, op->device, NULL, 0);
 	if (sessions_remove_device(common->q->sessions, op->device, &e))
 		runtime_op_fail_err(common, &e);
 	else
@@ -256,84 +277,32 @@ int quipu_refresh_devices(struct quipu *q, struct quipu_op *user)
 
 /* ---- Adding a device --------------------------------------------------------------------- */
 
-#define NOT_PRIMARY "cannot link device: only the primary device can link other devices"
 #define NOT_PUBLISHED "cannot link device: cannot publish the device list"
 
-int quipu_link_invitation(struct quipu *q, char **invitation, struct quipu_error *error)
+static void finish_linking(struct link_op *link)
 {
-	struct sessions_peer_info own;
-	struct link_invitation fields;
-	struct buf b = BUF_INIT;
-	int rv = runtime_enter(q, RUNTIME_ACTIVE, error);
-
-	*invitation = NULL;
-	if (rv)
-		return rv;
-	if (!is_primary(q, &own))
-		rv = runtime_fail(error, QUIPU_ERR_DENIED, "forbidden", NOT_PRIMARY);
-	rv = runtime_leave(q, rv, error);
-	if (rv)
-		return rv;
-	fields.account = q->account;
-	memcpy(fields.aik, own.aik, sizeof fields.aik);
-	link_invitation_format(&b, &fields);
-	*invitation = result_string((const char *)b.data);
-	buf_release(&b);
-	return QUIPU_OK;
-}
-
-static void put_approval(struct device_op *op, json_t *body,
-			 void (*done)(struct runtime_op *op, const struct runtime_response *r))
-{
-	char path[LINK_PATH_SIZE];
-	const struct runtime_request request = {
-		.method = "PUT", .path = path, .json = body, .sign = true
-	};
-
-	link_format_path(path, op->code.qr.id, "");
-	runtime_op_request(&op->base.common, &request, done);
-}
-
-static void on_grant_uploaded(struct runtime_op *common, const struct runtime_response *r)
-{
-	const struct device_op *op = (struct device_op *)common;
-
-	if (!r->ok) {
-		runtime_op_fail_response(common, r, "cannot link device");
-		return;
-	}
-	op->out->device = op->device;
-	runtime_op_succeed(common);
+	runtime_op_succeed(&link->base.common);
 }
 
 static void upload_grant(struct account_op *base)
 {
 	struct device_op *op = (struct device_op *)base;
 	struct quipu *q = base->common.q;
-	struct linking_grant g = { .account = q->account };
-	struct buf list = BUF_INIT, sealed = BUF_INIT;
-	struct sessions_peer_info own;
-	struct err e;
+	struct linking_grant g;
 
-	sessions_get_peer(q->sessions, q->account, &own);
-	memcpy(g.aik, own.aik, sizeof g.aik);
-	sessions_encode_own_list(q->sessions, &list);
-	g.list = buf_bytes(&list);
-	sessions_state_key(q->sessions, g.state_key);
-	if (linking_encrypt_grant(&op->request, &op->code.qr, &g, q->rand, &sealed, op->out->digits,
-				  &e)) {
-		runtime_op_fail(&base->common, QUIPU_ERR_VERIFY, "link", "%s", e.msg);
-	} else {
-		/* The grant links the device even if its response is lost. */
-		history_transfer_start(q, op->device);
-		/* The snapshot lacks the deltas that were in transit when the list changed. */
-		account_state_request_snapshot(q->sessions);
-		put_approval(op, json_pack("{s:o}", "sealed", json_bytes(sealed.data, sealed.len)),
-			     on_grant_uploaded);
+	if (!sessions_make_grant(q->sessions, op->link.channel.request.ik, &g)) {
+		runtime_op_fail(&base->common, QUIPU_ERR_NOT_FOUND, "link",
+				"cannot link device: it has been removed meanwhile");
+		return;
 	}
-	prim_wipe(g.state_key, sizeof g.state_key);
-	buf_release(&list);
-	buf_release(&sealed);
+	linking_put_grant(&op->link.channel, &g, sessions_account_key(q->sessions), q->rand,
+			  &op->link.message);
+	prim_wipe(&g, sizeof g);
+	/* The grant links the device even if its response is lost. */
+	history_transfer_start(q, op->device);
+	/* The snapshot lacks the deltas that were in transit when the list changed. */
+	account_state_request_snapshot(q->sessions);
+	link_relay_send(&op->link, "grant", finish_linking);
 }
 
 /* The snapshot follows the list, so that every later change reaches the new device as a message.
@@ -346,17 +315,20 @@ static void upload_account_state(struct account_op *op)
 static void list_device(struct runtime_op *common, const struct runtime_response *r)
 {
 	struct device_op *op = (struct device_op *)common;
+	const struct linking_request *keys = &op->link.channel.request;
 	struct err e;
-	int rv;
 
 	if (!note_active_devices(common, r))
 		return;
-	rv = sessions_add_device(common->q->sessions, op->device, op->request.ik, op->request.auth,
-				 op->code.proof, &e);
-	if (rv)
+	if (sessions_add_device(common->q->sessions, op->device, keys->ik, keys->auth, op->proof,
+				&e)) {
 		runtime_op_fail_err(common, &e);
-	else
-		account_await_publication(&op->base, NOT_PUBLISHED, upload_account_state);
+		return;
+	}
+	op->out->device = op->device;
+	db_value_put(common->q->db, DB_VALUE_DEVICE_NAME, op->device, op->out->device_name,
+		     strlen(op->out->device_name));
+	account_await_publication(&op->base, NOT_PUBLISHED, upload_account_state);
 }
 
 static void on_device_allocated(struct runtime_op *common, const struct runtime_response *r)
@@ -376,72 +348,160 @@ static void on_device_allocated(struct runtime_op *common, const struct runtime_
 
 static void allocate_device(struct account_op *op)
 {
-	put_approval((struct device_op *)op, json_object(), on_device_allocated);
+	char path[LINK_PATH_SIZE];
+	const struct runtime_request request = { .method = "PUT", .path = path, .sign = true };
+
+	link_relay_path((struct link_op *)op, "", "", path);
+	runtime_op_request(&op->common, &request, on_device_allocated);
 }
 
-/* Checks the server's copy of the new device's keys against the code. The proof is checked now, so
- * that a code for another account does not use up a device number. */
-static const char *verify_request(const struct device_op *op)
+static void on_acceptance(struct link_op *link)
 {
-	struct quipu *q = op->base.common.q;
-	struct sessions_peer_info own;
-	struct linking_code actual;
+	struct quipu_op attempt = { 0 };
+	uint8_t proof[SIGN_LEN];
+	struct device_op *op;
+	int rv = linking_receive_acceptance(&link->channel, buf_bytes(&link->message), proof);
 
-	linking_code_from_request(&actual, &op->request);
-	if (!prim_equal(actual.h, op->code.qr.h, sizeof actual.h))
-		return "the keys that the server returned do not match the link code";
-	sessions_get_peer(q->sessions, q->account, &own);
-	if (!devlist_proof_valid(op->code.proof, q->account, own.aik, op->request.auth,
-				 op->request.ik))
-		return "the link code was made for a different account's invitation";
-	return NULL;
+	if (rv) {
+		link_relay_reject(link, rv);
+		return;
+	}
+	op = start_change(link->base.common.q, "cannot link device", &attempt);
+	if (!account_op_hand_over(&link->base, (struct account_op *)op, &attempt))
+		return;
+	op->link.channel = link->channel;
+	op->out = ((struct device_op *)link)->out;
+	memcpy(op->proof, proof, sizeof proof);
+	/* A new account's first list may be unpublished, and the next one must extend it. */
+	account_await_publication(&op->base, NOT_PUBLISHED, allocate_device);
+}
+
+static void await_acceptance(struct link_op *link)
+{
+	link_relay_receive(link, "acceptance", on_acceptance);
+}
+
+static bool connect_channel(struct quipu *q, struct linking_channel *c, const json_t *request)
+{
+	uint8_t secret[PRIM_KEY];
+	bool valid;
+
+	vault_derive(q->vault, "quipu/1 link", secret, sizeof secret);
+	valid = json_get_bytes(json_object_get(request, "xwing"), c->request.kem, LINKING_KEM_PK) &&
+		json_get_bytes(json_object_get(request, "identity"), c->request.ik, PRIM_KEY) &&
+		json_get_bytes(json_object_get(request, "auth_key"), c->request.auth, PRIM_KEY) &&
+		linking_connect(c, secret) == 0;
+	prim_wipe(secret, sizeof secret);
+	return valid;
+}
+
+static bool has_foreign_offer(const struct linking_channel *c, const json_t *request)
+{
+	struct buf offer = BUF_INIT;
+	bool foreign = json_get_buf(json_object_get(request, "offer"), &offer) &&
+		       (offer.len < LINKING_KEM_CT ||
+			memcmp(offer.data, c->encapsulation, LINKING_KEM_CT) != 0);
+
+	buf_release(&offer);
+	return foreign;
 }
 
 static void on_request_fetched(struct runtime_op *common, const struct runtime_response *r)
 {
 	struct device_op *op = (struct device_op *)common;
-	struct linking_request *request = &op->request;
-	const char *failure;
+	struct linking_channel *c = &op->link.channel;
 
-	memcpy(request->id, op->code.qr.id, sizeof request->id);
-	if (r->status == 404)
+	if (r->status == 404 || json_object_get(r->json, "grant")) {
 		runtime_op_fail(common, QUIPU_ERR_INVALID, "code",
-				"cannot link device: the link code is unknown or has expired");
-	else if (!r->ok)
+				"cannot link device: the link code has expired, was already used, "
+				"or is for another server");
+	} else if (!r->ok) {
 		runtime_op_fail_response(common, r, "cannot link device");
-	else if (!json_get_bytes(json_object_get(r->json, "xwing"), request->kem, LINKING_KEM_PK) ||
-		 !json_get_bytes(json_object_get(r->json, "identity"), request->ik, PRIM_KEY) ||
-		 !json_get_bytes(json_object_get(r->json, "auth_key"), request->auth, PRIM_KEY))
+	} else if (!connect_channel(common->q, c, r->json)) {
 		runtime_op_fail(
-			common, QUIPU_ERR_SERVER, "link",
-			"cannot link device: the link request has missing or malformed keys");
-	else if ((failure = verify_request(op)))
-		runtime_op_fail(common, QUIPU_ERR_VERIFY, "link", "cannot link device: %s",
-				failure);
-	else /* A new account's first list may be unpublished, and the next one must extend it. */
-		account_await_publication(&op->base, NOT_PUBLISHED, allocate_device);
+			common, QUIPU_ERR_VERIFY, "link",
+			"cannot link device: the keys from the server do not match the link code");
+	} else if (has_foreign_offer(c, r->json)) {
+		runtime_op_fail(common, QUIPU_ERR_EXISTS, "exists",
+				"cannot link device: another account has used the link code; do "
+				"not confirm the link on the new device");
+	} else if (!link_describe(c, op->out)) {
+		runtime_op_fail(common, QUIPU_ERR_INVALID, "code",
+				"cannot link device: the link code has an invalid device name");
+	} else if (op->approved) {
+		linking_put_offer(c, common->q->rand, &op->link.message);
+		link_relay_send(&op->link, "offer", await_acceptance);
+	} else {
+		runtime_op_succeed(common);
+	}
+}
+
+/* Returns false unless this is the primary device. */
+static bool prepare_offer(struct quipu *q, struct linking_offer *offer)
+{
+	struct sessions_peer_info own;
+	struct quipu_profile *profile;
+
+	if (!is_primary(q, &own))
+		return false;
+	offer->account = q->account;
+	memcpy(offer->aik, own.aik, sizeof offer->aik);
+	if (!quipu_get_profile(q, q->account, &profile, NULL) && *profile->name)
+		snprintf(offer->name, sizeof offer->name, "%s", profile->name);
+	else if (account_copy_name(q, offer->name, NULL, &(struct quipu_op){ 0 }))
+		snprintf(offer->name, sizeof offer->name, "%016" PRIx64, q->account);
+	quipu_free(profile);
+	return true;
+}
+
+/* A pasted code may have white space around it. */
+static int parse_code(struct linking_code *code, const char *text)
+{
+	text += strspn(text, " \t\r\n");
+	return linking_code_parse(code, bytes_of(text, strcspn(text, " \t\r\n")));
+}
+
+static int fetch_request(struct quipu *q, const char *code, bool approved, struct quipu_link *link,
+			 struct quipu_op *user)
+{
+	static const struct runtime_op_type type = { .size = sizeof(struct device_op),
+						     .needs = RUNTIME_ACTIVE,
+						     .release = link_relay_release };
+	struct device_op *op = runtime_op_start(q, &type, user);
+	char path[LINK_PATH_SIZE];
+	const struct runtime_request request = {
+		.method = "GET", .path = path, .anonymous = true, .repeatable = true
+	};
+	int rv;
+
+	if (!op)
+		return user->error.code;
+	op->approved = approved;
+	op->out = link;
+	rv = parse_code(&op->link.channel.code, code);
+	link_relay_path(&op->link, "", "", path);
+	if (rv)
+		runtime_op_fail(
+			&op->base.common, QUIPU_ERR_INVALID, "code", "cannot link device: %s",
+			rv == ERR_VERSION ? "the link code is from another version of Quipu" :
+					    "invalid link code");
+	else if (!prepare_offer(q, &op->link.channel.offer))
+		runtime_op_fail(
+			&op->base.common, QUIPU_ERR_DENIED, "forbidden",
+			"cannot link device: only the primary device can link other devices");
+	else
+		runtime_op_request(&op->base.common, &request, on_request_fetched);
+	return QUIPU_OK;
+}
+
+int quipu_link_inspect(struct quipu *q, const char *code, struct quipu_link *link,
+		       struct quipu_op *user)
+{
+	return fetch_request(q, code, false, link, user);
 }
 
 int quipu_link_approve(struct quipu *q, const char *code, struct quipu_link *link,
 		       struct quipu_op *user)
 {
-	char path[LINK_PATH_SIZE];
-	const struct runtime_request request = { .method = "GET", .path = path, .anonymous = true };
-	struct link_code parsed;
-	struct device_op *op;
-
-	if (!link_code_parse(&parsed, code))
-		return runtime_op_reject(user, QUIPU_ERR_INVALID, "code",
-					 "cannot link device: invalid link code");
-	op = start_change(q, "cannot link device", user);
-	if (!op)
-		return user->error.code;
-	op->code = parsed;
-	op->out = link;
-	link_format_path(path, parsed.qr.id, "");
-	if (sessions_is_primary(q->sessions))
-		runtime_op_request(&op->base.common, &request, on_request_fetched);
-	else
-		runtime_op_fail(&op->base.common, QUIPU_ERR_DENIED, "forbidden", NOT_PRIMARY);
-	return QUIPU_OK;
+	return fetch_request(q, code, true, link, user);
 }

@@ -1,38 +1,34 @@
-/* The new device's side of linking. devices.c has the primary device's side.
+/* The new device's side of linking. devices.c has the primary device's side, and
+ * client/e2ee/account/linking.h describes the exchange.
  *
- *  1. The primary device shows an invitation (link_text.h).
- *  2. This device generates keys, posts them to the server as a link request, and shows a code.
- *  3. The primary device uploads a grant that is encrypted to these keys. The grant holds the
- *     account's public identity key, the new device list and the key of the account state. The
- *     REST API calls it "sealed".
- *  4. This device decrypts the grant, fetches the account state and publishes its prekeys. */
+ * The device stores nothing until its user has confirmed the account and the grant is verified. It
+ * then fetches the account state and publishes its prekeys. */
 #include "base/alloc.h"
-#include "client/account/account.h"
-#include "client/account/link_text.h"
-#include "client/quipu_devices.h"
+#include "client/account/link_relay.h"
 
 #include <stdlib.h>
-#include <string.h>
 
-#define POLL_QUERY "?wait=8" /* in seconds; below the timeout of a request */
-#define POLLS_MAX 40	     /* covers the lifetime of a link request */
-
-struct pending_link {
-	struct link_invitation invitation;
-	char name[QUIPU_NAME_MAX + 1];
+struct link_secrets {
 	struct device_identity identity;
-	struct linking_request request;
-	uint8_t seed[LINKING_KEM_SEED]; /* private key that decrypts the grant */
+	uint8_t seed[LINKING_KEM_SEED]; /* private key that decrypts the offer */
 	uint8_t refresh[32];		/* secret with which the device obtains access tokens */
 };
 
-struct link_op {
-	struct account_op base;
-	struct pending_link link;
+/* The state between two operations. */
+struct pending_link {
+	struct linking_channel channel;
+	struct link_secrets secrets;
+};
+
+struct join_op {
+	struct link_op link;
+	struct link_secrets secrets;
 	char **code;
 	struct quipu_link *out;
-	unsigned polls;
 };
+
+static const struct runtime_op_type join_type = { .size = sizeof(struct join_op),
+						  .release = link_relay_release };
 
 void link_discard(struct account *a)
 {
@@ -43,95 +39,125 @@ void link_discard(struct account *a)
 	a->pending_link = NULL;
 }
 
-/* ---- The request ------------------------------------------------------------------------- */
-
-static char *build_code(const struct pending_link *link)
+static void finish_step(struct join_op *op)
 {
-	struct buf b = BUF_INIT;
-	struct link_code code;
-	char *text;
+	struct account *a = op->link.base.common.q->account_module;
 
-	linking_code_from_request(&code.qr, &link->request);
-	devlist_prove(code.proof, link->invitation.account, link->invitation.aik,
-		      link->request.auth, &link->identity.ik);
-	link_code_format(&b, &code);
-	text = result_string((const char *)b.data);
-	buf_release(&b);
-	return text;
+	link_discard(a);
+	a->pending_link = xmalloc(sizeof *a->pending_link);
+	a->pending_link->channel = op->link.channel;
+	a->pending_link->secrets = op->secrets;
+	runtime_op_succeed(&op->link.base.common);
 }
+
+/* Each exchange has one operation at a time, and one offer. The server could otherwise replace the
+ * offer while the user confirms it. */
+static struct join_op *start_step(struct quipu *q, bool has_offer, struct quipu_link *out,
+				  struct quipu_op *user)
+{
+	const struct pending_link *pending = q->account_module->pending_link;
+	struct join_op *op;
+
+	if (!pending || (pending->channel.offer.account != 0) != has_offer) {
+		runtime_op_reject(user, QUIPU_ERR_INVALID, "link",
+				  "cannot link device: no %s is pending",
+				  has_offer ? "offer" : "link request");
+		return NULL;
+	}
+	op = runtime_op_start(q, &join_type, user);
+	if (!op)
+		return NULL;
+	op->link.channel = pending->channel;
+	op->secrets = pending->secrets;
+	op->out = out;
+	link_discard(q->account_module);
+	return op;
+}
+
+/* ---- The request ------------------------------------------------------------------------- */
 
 static void on_request_posted(struct runtime_op *common, const struct runtime_response *r)
 {
-	struct link_op *op = (struct link_op *)common;
-	struct account *a = common->q->account_module;
+	struct join_op *op = (struct join_op *)common;
+	struct linking_code *code = &op->link.channel.code;
+	struct buf text = BUF_INIT;
 
-	if (!r->ok) {
+	if (!r->ok || !json_get_bytes(json_object_get(r->json, "id"), code->id, LINKING_ID)) {
 		runtime_op_fail_response(common, r, "cannot link device");
 		return;
 	}
-	if (!json_get_bytes(json_object_get(r->json, "id"), op->link.request.id, LINKING_ID)) {
-		runtime_op_fail(
-			common, QUIPU_ERR_SERVER, "link",
-			"cannot link device: response field \"id\" is missing or malformed");
-		return;
-	}
-	link_discard(a);
-	a->pending_link = xmalloc(sizeof *a->pending_link);
-	*a->pending_link = op->link;
-	*op->code = build_code(&op->link);
-	runtime_op_succeed(common);
+	linking_code_format(&text, code);
+	*op->code = result_string((const char *)text.data);
+	prim_wipe_buf(&text);
+	finish_step(op);
 }
 
-static void post_request(struct link_op *op)
+static void post_request(struct quipu *q, struct join_op *op)
 {
 	struct runtime_request request = { .method = "POST",
 					   .path = "/v1/devices/link",
 					   .anonymous = true };
-	struct rand *rand = op->base.common.q->rand;
-	struct pending_link *link = &op->link;
+	struct linking_request *keys = &op->link.channel.request;
+	struct link_secrets *secrets = &op->secrets;
 	uint8_t hash[SHA256_LEN];
 
-	identity_generate(&link->identity, SUITES_OFFERED, rand);
-	linking_start(&link->request, link->seed, rand);
-	memcpy(link->request.ik, link->identity.ik.public, PRIM_KEY);
-	memcpy(link->request.auth, link->identity.auth.public, PRIM_KEY);
-	rand_fill(rand, link->refresh, sizeof link->refresh);
-	sha256(link->refresh, sizeof link->refresh, hash);
+	identity_generate(&secrets->identity, SUITES_OFFERED, q->rand);
+	memcpy(keys->ik, secrets->identity.ik.public, PRIM_KEY);
+	memcpy(keys->auth, secrets->identity.auth.public, PRIM_KEY);
+	linking_start(&op->link.channel, secrets->seed, q->rand);
+	rand_fill(q->rand, secrets->refresh, sizeof secrets->refresh);
+	sha256(secrets->refresh, sizeof secrets->refresh, hash);
 	request.json = json_pack(
-		"{s:o,s:o,s:o,s:o}", "xwing", json_bytes(link->request.kem, LINKING_KEM_PK),
-		"identity", json_bytes(link->request.ik, PRIM_KEY), "auth_key",
-		json_bytes(link->request.auth, PRIM_KEY), "refresh", json_bytes(hash, sizeof hash));
-	runtime_op_request(&op->base.common, &request, on_request_posted);
+		"{s:o,s:o,s:o,s:o}", "xwing", json_bytes(keys->kem, LINKING_KEM_PK), "identity",
+		json_bytes(keys->ik, PRIM_KEY), "auth_key", json_bytes(keys->auth, PRIM_KEY),
+		"refresh", json_bytes(hash, sizeof hash));
+	runtime_op_request(&op->link.base.common, &request, on_request_posted);
 }
 
-int quipu_link_request(struct quipu *q, const char *invitation, const char *name, char **code,
-		       struct quipu_op *user)
+int quipu_link_request(struct quipu *q, const char *device_name, char **code, struct quipu_op *user)
 {
-	static const struct runtime_op_type type = { .size = sizeof(struct link_op) };
-	char checked_name[QUIPU_NAME_MAX + 1];
-	struct link_invitation parsed;
+	char name[QUIPU_NAME_MAX + 1];
 	struct quipu_error error;
-	struct link_op *op;
+	struct join_op *op;
 
 	*code = NULL;
 	if (runtime_check_replaceable(q, &error))
 		return runtime_op_reject(user, error.code, error.name, "%s", error.message);
-	if (!link_invitation_parse(&parsed, invitation))
-		return runtime_op_reject(user, QUIPU_ERR_INVALID, "invitation",
-					 "cannot link device: invalid invitation");
-	if (q->account && q->account != parsed.account)
-		return runtime_op_reject(user, QUIPU_ERR_EXISTS, "exists",
-					 "cannot link device: it holds the history of a different "
-					 "account than the invitation's");
-	if (account_copy_name(q, checked_name, name, user))
+	if (account_copy_name(q, name, device_name ? device_name : "", user))
 		return user->error.code;
-	op = runtime_op_start(q, &type, user);
+	op = runtime_op_start(q, &join_type, user);
 	if (!op)
 		return user->error.code;
 	op->code = code;
-	op->link.invitation = parsed;
-	memcpy(op->link.name, checked_name, sizeof checked_name);
-	post_request(op);
+	memcpy(op->link.channel.code.name, name, strlen(name));
+	post_request(q, op);
+	return QUIPU_OK;
+}
+
+/* ---- The offer --------------------------------------------------------------------------- */
+
+static void on_offer(struct link_op *link)
+{
+	struct join_op *op = (struct join_op *)link;
+	const struct quipu *q = link->base.common.q;
+	int rv = linking_receive_offer(&link->channel, op->secrets.seed, buf_bytes(&link->message));
+
+	if (rv || !link_describe(&link->channel, op->out))
+		link_relay_reject(link, rv ? rv : ERR_FORMAT);
+	else if (q->account && q->account != op->out->account)
+		runtime_op_fail(&link->base.common, QUIPU_ERR_EXISTS, "exists",
+				"cannot link device: it holds the history of a different account");
+	else
+		finish_step(op);
+}
+
+int quipu_link_await(struct quipu *q, struct quipu_link *link, struct quipu_op *user)
+{
+	struct join_op *op = start_step(q, false, link, user);
+
+	if (!op)
+		return user->error.code;
+	link_relay_receive(&op->link, "offer", on_offer);
 	return QUIPU_OK;
 }
 
@@ -151,110 +177,59 @@ static void publish_prekeys(struct account_op *op)
 				  finish_linking);
 }
 
-/* The long poll runs without the device lock. The remaining steps need it, so a second operation
- * performs them and reports the outcome. */
-static void install_device(struct link_op *op, const struct linking_grant *g)
+static void install_device(struct join_op *op, const struct linking_grant *g)
 {
 	static const struct runtime_op_type type = { .size = sizeof(struct account_op),
 						     .needs = RUNTIME_DEVICE,
 						     .poll = account_op_poll };
-	const struct sessions_grant grant = { g->list.data, g->list.len, g->state_key };
-	const struct runtime_new_device d = { .account = g->account,
-					      .device = op->out->device,
-					      .name = op->link.name,
-					      .refresh = op->link.refresh,
-					      .identity = &op->link.identity,
-					      .grant = &grant };
-	struct runtime_op *common = &op->base.common;
+	const struct runtime_new_device d = {
+		.account = g->list.account,
+		.device = devlist_find_identity(&g->list, op->link.channel.request.ik)->device,
+		.name = op->out->account_name,
+		.refresh = op->secrets.refresh,
+		.identity = &op->secrets.identity,
+		.grant = g,
+	};
+	struct quipu *q = op->link.base.common.q;
 	struct quipu_op attempt = { 0 };
-	struct account_op *setup = runtime_op_start(common->q, &type, &attempt);
+	struct account_op *setup = runtime_op_start(q, &type, &attempt);
 
-	if (!setup) {
-		account_op_fail(common, &attempt.error);
+	if (!account_op_hand_over(&op->link.base, setup, &attempt))
 		return;
-	}
-	setup->common.user = common->user;
-	common->user = NULL;
-	runtime_op_succeed(common);
-	if (runtime_install_device(common->q, &d, &attempt.error)) {
+	op->out->device = d.device;
+	if (runtime_check_replaceable(q, &attempt.error) ||
+	    runtime_install_device(q, &d, &attempt.error))
 		account_op_fail(&setup->common, &attempt.error);
-		return;
-	}
-	link_discard(common->q->account_module);
-	snapshot_sync(setup, publish_prekeys);
+	else
+		snapshot_sync(setup, publish_prekeys);
 }
 
-static void accept_grant(struct link_op *op, const json_t *response)
+static void on_grant(struct link_op *link)
 {
-	json_int_t device = json_integer_value(json_object_get(response, "device"));
-	const struct link_invitation *invitation = &op->link.invitation;
-	struct buf ciphertext = BUF_INIT, plaintext = BUF_INIT;
-	struct runtime_op *common = &op->base.common;
 	struct linking_grant g;
-	struct err e;
+	int rv = linking_receive_grant(&link->channel, buf_bytes(&link->message), &g);
 
-	op->out->device = (uint32_t)device;
-	if (device <= 0 || device > UINT32_MAX ||
-	    !json_get_buf(json_object_get(response, "sealed"), &ciphertext))
-		runtime_op_fail(common, QUIPU_ERR_SERVER, "link",
-				"cannot link device: response field \"sealed\" or \"device\" is "
-				"malformed");
-	else if (linking_decrypt_grant(&op->link.request, op->link.seed, ciphertext.data,
-				       ciphertext.len, &plaintext, &g, op->out->digits, &e))
-		runtime_op_fail(common, QUIPU_ERR_VERIFY, "link", "%s", e.msg);
-	/* The invitation came from the user, not the server, so the grant must match it. */
-	else if (g.account != invitation->account || memcmp(g.aik, invitation->aik, PRIM_KEY) != 0)
-		runtime_op_fail(common, QUIPU_ERR_VERIFY, "link",
-				"cannot link device: the approval is for a different account");
+	if (rv)
+		link_relay_reject(link, rv);
 	else
-		install_device(op, &g);
+		install_device((struct join_op *)link, &g);
 	prim_wipe(&g, sizeof g);
-	buf_release(&ciphertext);
-	prim_wipe_buf(&plaintext);
 }
 
-static void poll_for_grant(struct link_op *op);
-
-static void on_polled(struct runtime_op *common, const struct runtime_response *r)
+static void await_grant(struct link_op *link)
 {
-	struct link_op *op = (struct link_op *)common;
-
-	if (r->ok && json_object_get(r->json, "sealed"))
-		accept_grant(op, r->json);
-	else if (r->ok && ++op->polls < POLLS_MAX)
-		poll_for_grant(op);
-	else if (r->ok || r->status == 404)
-		runtime_op_fail(
-			common, QUIPU_ERR_TIMEOUT, "link",
-			"cannot link device: timed out waiting for approval from the primary "
-			"device");
-	else
-		runtime_op_fail_response(common, r, "cannot link device");
+	link_relay_receive(link, "grant", on_grant);
 }
 
-static void poll_for_grant(struct link_op *op)
+int quipu_link_accept(struct quipu *q, struct quipu_link *link, struct quipu_op *user)
 {
-	char path[LINK_PATH_SIZE];
-	const struct runtime_request request = { .method = "GET", .path = path, .anonymous = true };
+	struct join_op *op = start_step(q, true, link, user);
 
-	link_format_path(path, op->link.request.id, POLL_QUERY);
-	runtime_op_request(&op->base.common, &request, on_polled);
-}
-
-int quipu_link_await(struct quipu *q, struct quipu_link *link, struct quipu_op *user)
-{
-	static const struct runtime_op_type type = { .size = sizeof(struct link_op) };
-	const struct pending_link *pending = q->account_module->pending_link;
-	struct link_op *op;
-
-	if (!pending)
-		return runtime_op_reject(user, QUIPU_ERR_INVALID, "link",
-					 "cannot link device: no link request is pending");
-	op = runtime_op_start(q, &type, user);
 	if (!op)
 		return user->error.code;
-	op->link = *pending;
-	op->out = link;
-	poll_for_grant(op);
+	link_describe(&op->link.channel, link);
+	linking_put_acceptance(&op->link.channel, &op->secrets.identity.ik, q->rand,
+			       &op->link.message);
+	link_relay_send(&op->link, "acceptance", await_grant);
 	return QUIPU_OK;
 }

@@ -101,8 +101,8 @@ static int merge_snapshot(struct session_manager *m, const json_t *response, boo
 	else
 		rv = err_set(e, ERR_FORMAT, "response field \"state\" is missing or not base64url");
 	buf_release(&b);
-	/* A new registration has a new state key, so the earlier devices' snapshot is lost. */
-	if (rv == ERR_CHECKSUM && sessions_is_primary(m)) {
+	/* The state key has changed. Every device then synchronizes, so no state is lost. */
+	if (rv == ERR_CHECKSUM) {
 		*needs_upload = true;
 		return 0;
 	}

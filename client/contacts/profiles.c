@@ -6,8 +6,9 @@
  * changes.
  *
  * This account's profile is synchronized in both directions: the device fetches it, keeps the
- * newer version, and publishes that if the server lacks it. This happens after registration,
- * which changes the key, and when CRDT_PROFILE shows that another device has made a change. */
+ * newer version, and publishes that if the server lacks it. This happens when the key changes,
+ * by a registration or the removal of a device, and when CRDT_PROFILE shows that another device
+ * has made a change. */
 #include "base/alloc.h"
 #include "base/map.h"
 #include "base/token_bucket.h"
@@ -120,6 +121,7 @@ struct profile_op {
 	struct buf name, picture;
 	struct buf sent; /* the encoded profile that is being published */
 	unsigned conflicts;
+	enum { LIST_UNCHECKED, LIST_AWAITED, LIST_CHECKED } list; /* see on_own_fetched() */
 };
 
 static void release_op(struct runtime_op *op)
@@ -202,7 +204,11 @@ static void publish(struct profile_op *o, struct user_profile *p, const struct r
 					   .path = "/v1/profile",
 					   .headers = headers };
 
-	p->version = next_version(o->op.q, p->version);
+	/* A copy for a new key must not supersede an edit that this device has not seen. */
+	if (o->set_name || o->set_picture || p->version == 1)
+		p->version = next_version(o->op.q, p->version);
+	else
+		p->version++;
 	if (o->set_name)
 		p->name = buf_bytes(&o->name);
 	if (o->set_picture)
@@ -216,18 +222,26 @@ static void publish(struct profile_op *o, struct user_profile *p, const struct r
 	buf_release(&blob);
 }
 
+/* A linked device may have missed a removal, and must not publish under the key that the removed
+ * device knows. It therefore fetches the device list first. */
 static void on_own_fetched(struct profile_op *o, const struct runtime_response *r)
 {
-	uint64_t remote = merge_response(o, r);
 	struct buf storage = BUF_INIT;
 	struct user_profile local;
+	uint64_t remote;
 
+	derive_own_key(o->op.q, o->key);
+	remote = merge_response(o, r);
 	o->op.q->profiles->own.loaded = false;
 	profile_get(o->op.q, o->account, &local, &storage);
-	if (o->set_name || o->set_picture || local.version > remote)
-		publish(o, &local, r);
-	else
+	if (!o->set_name && !o->set_picture && local.version <= remote) {
 		finish_own(o, remote);
+	} else if (o->list == LIST_CHECKED || sessions_is_primary(o->op.q->sessions)) {
+		publish(o, &local, r);
+	} else {
+		o->list = LIST_AWAITED;
+		sessions_lookup(o->op.q->sessions, o->account);
+	}
 	prim_wipe_buf(&storage);
 }
 
@@ -288,6 +302,24 @@ static void fetch(struct profile_op *o)
 			   on_fetched);
 }
 
+static void poll_own(struct runtime_op *op)
+{
+	struct profile_op *o = (struct profile_op *)op;
+
+	if (o->list != LIST_AWAITED || sessions_lookup_pending(op->q->sessions, o->account))
+		return;
+	o->list = LIST_CHECKED;
+	fetch(o);
+}
+
+static void resume_own(struct runtime_op *op)
+{
+	struct profile_op *o = (struct profile_op *)op;
+
+	o->list = LIST_UNCHECKED;
+	fetch(o);
+}
+
 static uint64_t shared_version(struct quipu *q)
 {
 	uint8_t key[8];
@@ -306,9 +338,11 @@ static struct profile_op *start_op(struct quipu *q, uint64_t account, struct qui
 						      .release = release_op },
 					    with_keys = { .size = sizeof(struct profile_op),
 							  .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE,
+							  .poll = poll_own,
+							  .resume = resume_own,
 							  .release = release_op };
 	bool own = account == q->account;
-	struct profile_op *o = runtime_op_start(q, own && user ? &with_keys : &plain, user);
+	struct profile_op *o = runtime_op_start(q, own ? &with_keys : &plain, user);
 	struct profile_key k;
 
 	if (!o)
@@ -318,8 +352,6 @@ static struct profile_op *start_op(struct quipu *q, uint64_t account, struct qui
 	memcpy(o->key, k.key, sizeof o->key);
 	o->wanted = own ? shared_version(q) : k.version;
 	prim_wipe(&k, sizeof k);
-	if (own)
-		derive_own_key(q, o->key);
 	if (own && sessions_unlisted(q->sessions))
 		runtime_op_fail(&o->op, QUIPU_ERR_DENIED, "not-linked",
 				"cannot access the profile: this device is not linked");
@@ -523,6 +555,8 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 {
 	struct peer *peer;
 
+	if (ev->type == SESSIONS_EV_STATE_KEY)
+		q->profiles->own.loaded = false;
 	if ((ev->type != SESSIONS_EV_IDENTITY && ev->type != SESSIONS_EV_FORGOTTEN) ||
 	    ev->account == q->account)
 		return;

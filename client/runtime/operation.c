@@ -282,7 +282,7 @@ struct op_counts ops_count(const struct quipu *q)
 	struct op_counts counts = { 0 };
 
 	FOR_EACH_OP(op, q) {
-		bool unsent = op->call && !op->call->handle;
+		bool unsent = op->call && !op->call->handle && !op->call->delayed_us;
 
 		counts.finished += op->finished && op->user;
 		if (op->finished)
@@ -327,6 +327,7 @@ void runtime_op_request(struct runtime_op *op, const struct runtime_request *r,
 	call->anonymous = r->anonymous;
 	call->sign = r->sign;
 	call->repeatable = r->repeatable || (!r->anonymous && strcmp(r->method, "GET") == 0);
+	call->delayed_us = r->delay_ms ? runtime_now(op->q) + r->delay_ms * US_PER_MS : 0;
 	call->done = done;
 	call->has_body = r->json || r->body;
 	buf_reserve(&call->body, 1024); /* growing would leave copies of secrets behind */

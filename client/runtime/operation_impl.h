@@ -9,9 +9,10 @@ struct runtime_call {
 	char *method, *path, *headers, *idempotency_key;
 	struct buf body;
 	bool has_body, anonymous, sign, repeatable;
-	char *token;  /* as sent */
-	bool retried; /* with a renewed token */
-	void *handle; /* the host's, once the request has started */
+	char *token;	     /* as sent */
+	bool retried;	     /* with a renewed token */
+	void *handle;	     /* the host's, once the request has started */
+	uint64_t delayed_us; /* it must not start before this time; 0 once that has passed */
 	uint64_t started_us;
 	bool late; /* it has been found late, which happens only once */
 	void (*done)(struct runtime_op *op, const struct runtime_response *response);

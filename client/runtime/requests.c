@@ -127,6 +127,8 @@ void requests_check_late(struct quipu *q)
 	bool any = false;
 
 	FOR_EACH_OP(op, q) {
+		if (op->call && op->call->delayed_us <= runtime_now(q))
+			op->call->delayed_us = 0;
 		if (runtime_now(q) < late_us(op))
 			continue;
 		any = op->call->late = true;
@@ -144,7 +146,9 @@ uint64_t requests_deadline_us(const struct quipu *q)
 	uint64_t deadline = UINT64_MAX;
 
 	FOR_EACH_OP(op, q)
-		deadline = min_u64(deadline, late_us(op));
+		deadline = min_u64(deadline, op->call && op->call->delayed_us ?
+						     op->call->delayed_us :
+						     late_us(op));
 	return deadline;
 }
 
@@ -154,7 +158,8 @@ void requests_start(struct quipu *q)
 	bool committed = true;
 
 	FOR_EACH_OP(op, q) {
-		if (!op->call || op->call->handle || op->suspended || !committed)
+		if (!op->call || op->call->handle || op->call->delayed_us || op->suspended ||
+		    !committed)
 			continue;
 		if (op->call->anonymous) {
 			start_call(op);

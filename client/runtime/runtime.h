@@ -261,6 +261,7 @@ struct runtime_request {
 	bool sign;		     /* sign with the device's key; requires RUNTIME_DEVICE */
 	/* It may be sent again if the response is late. Implied for a GET with an access token. */
 	bool repeatable;
+	uint32_t delay_ms; /* before it is sent */
 };
 /* Copies and sends the operation's one current request, after a durable commit. The access token
  * is renewed first if necessary, or if the server rejects it. `done` runs later, unless the
@@ -310,7 +311,7 @@ struct runtime_new_device {
 	const char *token;	/* may be NULL */
 	const uint8_t *refresh; /* 32 bytes */
 	const struct device_identity *identity;
-	const struct sessions_grant *grant; /* NULL after registration */
+	const struct linking_grant *grant; /* NULL after registration */
 };
 /* Makes this database that of a newly registered or linked device, atomically and durably, and
  * starts the session manager. The caller holds RUNTIME_DEVICE. A stopped device keeps its history,

@@ -18,8 +18,7 @@ enum sessions_table {
 	 * precede the current one, oldest first, each with a varint length. (2, 0): u32 epoch of
 	 * the first list that has this device. */
 	KEYSTORE_PUBLISHED,
-	/* (0, 0): the state key, a 32-byte secret that the account's devices share. The key that
-	 * encrypts the account state snapshot (account_state.h) is derived from it. */
+	/* (0, 0): the state key. (1, 0): a linked device's wrapping key. See state_key.h. */
 	KEYSTORE_STATE_KEY,
 	KEYSTORE_GROUP,	     /* (group, 0): group state */
 	KEYSTORE_SENDER_KEY, /* (group, 0): own sender key; sub 1 to 3: older ones */

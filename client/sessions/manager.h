@@ -25,6 +25,7 @@
 #include "base/proto/keylog.h"
 #include "client/content/content.h"
 #include "client/delivery/engine.h"
+#include "client/e2ee/account/linking.h"
 #include "client/e2ee/group/invitation.h"
 #include "client/e2ee/pairwise/identity.h"
 #include "client/e2ee/vault.h"
@@ -69,6 +70,7 @@ enum sessions_event_type {
 	SESSIONS_EV_GROUP_DENIED,    /* see sessions_group_denied() */
 	/* The account state was updated at `time_ms`, so read markers may have advanced. */
 	SESSIONS_EV_READ_MARKERS,
+	SESSIONS_EV_STATE_KEY, /* the state key was replaced, because a device was removed */
 	SESSIONS_EV_FORGOTTEN, /* a stranger's keys were discarded, to make room for others */
 	/* sessions_open() found a corrupt row, whose content `reason` describes. The row was
 	 * either restored from its spare copy or discarded (row_repair.c). */
@@ -150,18 +152,11 @@ void sessions_replay(struct session_manager *m, const struct client_record *r,
  * neither the server nor one wrong clock can make it expire early, or keep it indefinitely. */
 uint64_t sessions_local_time(const struct session_manager *m, uint64_t server_ms, uint64_t sent_ms);
 
-/* The data that a newly linked device receives from the primary device. */
-struct sessions_grant {
-	const void *list; /* signed device list that includes this device */
-	size_t list_len;
-	/* 32 bytes; see sessions_state_key() */
-	const uint8_t *state_key;
-};
 /* Initializes an empty store with the keys used for registration (g is NULL) or linking. Call
  * it before sessions_open(). Returns ERR_SIGNATURE if the granted list is not correctly signed
  * or lacks this device. */
 int sessions_import_identity(const struct sessions_config *cfg, const struct device_identity *id,
-			     const struct sessions_grant *g, struct err *e);
+			     const struct linking_grant *g, struct err *e);
 
 /* Signs a POST /v1/tokens/refresh request with the device's auth key. `current` is the current
  * refresh secret, and `next` the SHA-256 of its successor. */
@@ -209,7 +204,8 @@ void sessions_caught_up(struct session_manager *m);
 
 /* Adds a device to the device list, unless it is present, and schedules the list's publication.
  * `proof` comes from devlist_prove() on the new device. Returns ERR_PERM if this is not the
- * primary device, ERR_FULL if the list is full, or ERR_SIGNATURE for an invalid proof. */
+ * primary device, ERR_FULL if the list is full, ERR_INVALID unless the number and the keys are
+ * new, or ERR_SIGNATURE for an invalid proof. */
 int sessions_add_device(struct session_manager *m, uint32_t device, const uint8_t ik[32],
 			const uint8_t auth[32], const uint8_t proof[64], struct err *e);
 
@@ -225,6 +221,12 @@ void sessions_set_registered_devices(struct session_manager *m, const uint32_t *
 /* On the primary device, schedules that list now if it would omit any device. */
 int sessions_remove_unregistered_devices(struct session_manager *m, struct err *e);
 void sessions_encode_own_list(const struct session_manager *m, struct buf *out);
+/* Fills in the grant for the device with this identity key. Returns false unless that device is
+ * listed and this is the primary device. */
+bool sessions_make_grant(const struct session_manager *m, const uint8_t ik[32],
+			 struct linking_grant *g);
+/* Returns the account identity key, which signs a grant, or NULL on a linked device. */
+const struct sign_key *sessions_account_key(const struct session_manager *m);
 
 /* Returns true if there is a session with another device of this account, so that a message will
  * not omit it. Otherwise claims its prekeys, with a backoff, for as long as the calls continue. */
@@ -245,8 +247,7 @@ bool sessions_published(const struct session_manager *m);
 unsigned sessions_publish_failures(const struct session_manager *m, unsigned *status);
 void sessions_retry_publication(struct session_manager *m);
 
-/* Returns the state key, generating it if necessary. The account's devices share this secret, and
- * derive from it the key that encrypts the account state snapshot (account_state.h). */
+/* Returns the state key (state_key.h), generating it if necessary. */
 void sessions_state_key(struct session_manager *m, uint8_t key[32]);
 
 /* ---- groups --------------------------------------------------------------- */

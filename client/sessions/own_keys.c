@@ -1,6 +1,7 @@
 /* Manages this device's keys and the account's device list, which the primary device signs. */
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
+#include "client/sessions/state_key.h"
 
 #include <string.h>
 
@@ -117,6 +118,11 @@ const struct device_identity *sessions_identity(const struct session_manager *m)
 	return &m->own->self;
 }
 
+const struct sign_key *sessions_account_key(const struct session_manager *m)
+{
+	return m->own->primary ? &m->own->aik : NULL;
+}
+
 int sessions_load_own_keys(struct session_manager *m, struct err *e)
 {
 	struct buf b = BUF_INIT;
@@ -152,6 +158,7 @@ int sessions_load_own_keys(struct session_manager *m, struct err *e)
 
 static int sign_list(struct session_manager *m, struct devlist *l, struct err *e)
 {
+	state_key_distribute(m, &peers_find(m, m->cfg.account)->list, l);
 	l->has_succession = false;
 	l->day = (uint32_t)(sessions_now_ms(m) / DAY_MS);
 	devlist_sign(l, &m->own->aik);
@@ -170,6 +177,7 @@ static int store_lists(struct session_manager *m, struct sessions_peer *own_acco
 	device_history_clear(own_account);
 	store->ops->begin(store);
 	sessions_row_put(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, backlog->data, backlog->len);
+	state_key_adopt(m, l);
 	peers_store_entry(m, own_account);
 	rv = store->ops->commit(store, e);
 	return rv ? rv : store->ops->sync(store, e);
@@ -289,26 +297,40 @@ void sessions_set_registered_devices(struct session_manager *m, const uint32_t *
 					    0;
 }
 
+static bool has_auth_key(const struct devlist *l, const uint8_t auth[SIGN_PUBLIC_LEN])
+{
+	for (unsigned i = 0; i < l->n; i++)
+		if (memcmp(l->devices[i].auth, auth, SIGN_PUBLIC_LEN) == 0)
+			return true;
+	return false;
+}
+
 int sessions_add_device(struct session_manager *m, uint32_t device, const uint8_t ik[32],
 			const uint8_t auth[32], const uint8_t proof[64], struct err *e)
 {
 	struct sessions_peer *own_account = peers_find_or_add(m, m->cfg.account);
 	struct devlist l = own_account->list;
+	const struct devlist_device *listed = devlist_find_identity(&l, ik);
 	struct devlist_device *d;
 
 	if (!m->own->primary || !own_account->has_list)
 		return err_set(e, ERR_PERM,
 			       "cannot add device: only the primary device can change the device "
 			       "list");
-	if (devlist_device(&l, device))
+	if (listed && listed->device == device)
 		return 0;
+	if (listed || device <= l.devices[l.n - 1].device || has_auth_key(&l, auth))
+		return err_set(e, ERR_INVALID,
+			       "cannot add device %u: its number or its keys are not new; start "
+			       "again with a new link code",
+			       device);
 	remove_devices(m, &l, own_account->removed_mask);
 	if (l.n == DEVLIST_DEVICES_MAX)
 		return err_set(e, ERR_FULL, "cannot add device: an account has at most %u devices",
 			       DEVLIST_DEVICES_MAX);
 	d = &l.devices[l.n];
 	memset(d, 0, sizeof *d);
-	d->device = device; /* device IDs increase, so the list stays sorted */
+	d->device = device;
 	memcpy(d->identity, ik, sizeof d->identity);
 	memcpy(d->auth, auth, sizeof d->auth);
 	memcpy(d->proof, proof, sizeof d->proof);
@@ -350,18 +372,4 @@ void sessions_encode_own_list(const struct session_manager *m, struct buf *out)
 
 	if (own_account && own_account->has_list)
 		devlist_encode(out, &own_account->list);
-}
-
-void sessions_state_key(struct session_manager *m, uint8_t key[32])
-{
-	struct buf b = BUF_INIT;
-
-	if (sessions_row_get(m, KEYSTORE_STATE_KEY, 0, 0, &b) || b.len != 32) {
-		rand_fill(m->cfg.rand, key, 32);
-		sessions_row_put(m, KEYSTORE_STATE_KEY, 0, 0, key, 32);
-		m->cfg.store->ops->sync(m->cfg.store, NULL);
-	} else {
-		memcpy(key, b.data, 32);
-	}
-	prim_wipe_buf(&b);
 }

@@ -789,7 +789,7 @@ paths:
           description: The request header is too large
   /v1/devices/link/{link}:
     get:
-      summary: Get a link request and its approval status
+      summary: Get a link request and its messages
       operationId: getDevicesLinkLink
       security: []
       parameters:
@@ -806,6 +806,11 @@ paths:
           type: integer
           minimum: 0
           maximum: 4294967295
+      - name: for
+        in: query
+        required: false
+        schema:
+          type: string
       responses:
         '200':
           description: Success
@@ -832,14 +837,13 @@ paths:
                     type: integer
                     minimum: 0
                     maximum: 4294967295
-                  account:
+                  offer:
                     type: string
-                    pattern: ^[0-9a-f]{16}$
-                  device:
-                    type: integer
-                    minimum: 0
-                    maximum: 4294967295
-                  sealed:
+                    pattern: ^[A-Za-z0-9_-]*$
+                  acceptance:
+                    type: string
+                    pattern: ^[A-Za-z0-9_-]*$
+                  grant:
                     type: string
                     pattern: ^[A-Za-z0-9_-]*$
                 required:
@@ -864,7 +868,7 @@ paths:
         '431':
           description: The request header is too large
     put:
-      summary: Approve a link request from the primary device
+      summary: Add the device of a link request to the account
       operationId: putDevicesLinkLink
       security:
       - token: []
@@ -885,18 +889,6 @@ paths:
           pattern: ^[A-Za-z0-9_-]*$
           minLength: 107
           maxLength: 107
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema:
-              type: object
-              properties:
-                sealed:
-                  type: string
-                  pattern: ^[A-Za-z0-9_-]*$
-            example:
-              sealed: c2VhbGVk
       responses:
         '200':
           description: Success
@@ -925,15 +917,185 @@ paths:
         '404':
           $ref: '#/components/responses/not-found-limited'
         '409':
-          $ref: '#/components/responses/exists-or-too-many-devices-limited'
+          $ref: '#/components/responses/too-many-devices-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '422':
+          $ref: '#/components/responses/signature-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+  /v1/devices/link/{link}/offer:
+    put:
+      summary: Send the primary device's offer to the new device
+      operationId: putDevicesLinkLinkOffer
+      security:
+      - token: []
+      parameters:
+      - name: link
+        in: path
+        required: true
+        schema:
+          type: string
+        example: YHzq1mVBTK2c0y1vS1n3Xw
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                message:
+                  type: string
+                  pattern: ^[A-Za-z0-9_-]*$
+              required:
+              - message
+            example:
+              message: ZW5jcnlwdGVk
+      responses:
+        '204':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
+        '403':
+          $ref: '#/components/responses/device-removed-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '409':
+          $ref: '#/components/responses/exists-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
           $ref: '#/components/responses/too-large-limited'
         '415':
           $ref: '#/components/responses/media-type-limited'
-        '422':
-          $ref: '#/components/responses/signature-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+  /v1/devices/link/{link}/acceptance:
+    put:
+      summary: Send the new device's acceptance to the primary device
+      operationId: putDevicesLinkLinkAcceptance
+      security: []
+      parameters:
+      - name: link
+        in: path
+        required: true
+        schema:
+          type: string
+        example: YHzq1mVBTK2c0y1vS1n3Xw
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                message:
+                  type: string
+                  pattern: ^[A-Za-z0-9_-]*$
+              required:
+              - message
+            example:
+              message: ZW5jcnlwdGVk
+      responses:
+        '204':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '409':
+          $ref: '#/components/responses/exists-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '415':
+          $ref: '#/components/responses/media-type-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+  /v1/devices/link/{link}/grant:
+    put:
+      summary: Send the primary device's grant to the new device
+      operationId: putDevicesLinkLinkGrant
+      security:
+      - token: []
+      parameters:
+      - name: link
+        in: path
+        required: true
+        schema:
+          type: string
+        example: YHzq1mVBTK2c0y1vS1n3Xw
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                message:
+                  type: string
+                  pattern: ^[A-Za-z0-9_-]*$
+              required:
+              - message
+            example:
+              message: ZW5jcnlwdGVk
+      responses:
+        '204':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
+        '403':
+          $ref: '#/components/responses/device-removed-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '409':
+          $ref: '#/components/responses/exists-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '415':
+          $ref: '#/components/responses/media-type-limited'
         '429':
           $ref: '#/components/responses/rate-limited'
         '500':
@@ -5882,22 +6044,6 @@ components:
               $ref: '#/components/examples/not-verified'
             superseded:
               $ref: '#/components/examples/superseded'
-    exists-or-too-many-devices-limited:
-      description: '`exists`: Already exists; `too-many-devices`: Device limit reached'
-      headers:
-        RateLimit-Policy:
-          $ref: '#/components/headers/RateLimit-Policy'
-        RateLimit:
-          $ref: '#/components/headers/RateLimit'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            exists:
-              $ref: '#/components/examples/exists'
-            too-many-devices:
-              $ref: '#/components/examples/too-many-devices'
     forbidden:
       description: '`forbidden`: This device is not allowed to perform the operation'
       content:
@@ -6455,6 +6601,20 @@ components:
           examples:
             too-large:
               $ref: '#/components/examples/too-large'
+    too-many-devices-limited:
+      description: '`too-many-devices`: Device limit reached'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            too-many-devices:
+              $ref: '#/components/examples/too-many-devices'
     tus-version:
       description: '`tus-version`: Tus-Resumable: 1.0.0 is needed'
       content:

@@ -179,16 +179,32 @@ routes:
     response: {id: text, expires_in: u32}
     errors: [exists, rate]
   GET /v1/devices/link/{link}:
-    summary: Get a link request and its approval status
-    query: {wait: u32}
-    response: {xwing: bytes, identity: bytes, auth_key: bytes, expires_in: u32, "account?": id, "device?": u32, "sealed?": bytes}
+    summary: Get a link request and its messages
+    query: {wait: u32, for: text}
+    response: {xwing: bytes, identity: bytes, auth_key: bytes, expires_in: u32, "offer?": bytes, "acceptance?": bytes, "grant?": bytes}
     errors: [not-found, rate, unavailable]
+  PUT /v1/devices/link/{link}/offer:
+    summary: Send the primary device's offer to the new device
+    body: {message: bytes}
+    example: {message: ZW5jcnlwdGVk}
+    status: 204
+    errors: [not-found, exists, rate]
+  PUT /v1/devices/link/{link}/acceptance:
+    summary: Send the new device's acceptance to the primary device
+    body: {message: bytes}
+    example: {message: ZW5jcnlwdGVk}
+    status: 204
+    errors: [not-found, exists, rate]
+  PUT /v1/devices/link/{link}/grant:
+    summary: Send the primary device's grant to the new device
+    body: {message: bytes}
+    example: {message: ZW5jcnlwdGVk}
+    status: 204
+    errors: [not-found, exists, rate]
   PUT /v1/devices/link/{link}:
-    summary: Approve a link request from the primary device
-    body: {"sealed?": bytes}
-    example: {sealed: c2VhbGVk}
+    summary: Add the device of a link request to the account
     response: {device: u32}
-    errors: [forbidden, not-found, exists, too-many-devices, rate]
+    errors: [forbidden, not-found, too-many-devices, rate]
 
   GET /v1/account:
     summary: Get the calling device's account and inbox position

@@ -22,11 +22,11 @@
 #define AUTH_SESSIONS 4	     /* concurrent verifications per number */
 /* A registration lock expires when the account has been idle for this long. */
 #define AUTH_LOCK_IDLE_MS (7ull * 86400 * 1000)
-#define AUTH_LOCK_TRIES 10	     /* PIN attempts per day */
-#define AUTH_LOOKUPS_PER_DAY 5000    /* discovery lookups per account and day */
-#define AUTH_LINK_MS 300000u	     /* lifetime of a link request */
-#define AUTH_LINK_REQUEST_MAX 4096   /* bytes in a link request */
-#define AUTH_LINK_RESPONSE_MAX 16384 /* bytes in its encrypted response */
+#define AUTH_LOCK_TRIES 10	   /* PIN attempts per day */
+#define AUTH_LOOKUPS_PER_DAY 5000  /* discovery lookups per account and day */
+#define AUTH_LINK_MS 300000u	   /* lifetime of a link request */
+#define AUTH_LINK_REQUEST_MAX 4096 /* bytes in a link request */
+#define AUTH_LINK_MESSAGE_MAX 4096 /* bytes in each of its messages */
 
 /* The discovery directory (discovery.c) maps a tag to the account ID XOR a mask. Only a client
  * that knows the phone number can obtain the tag and the mask. Tags that share this many
@@ -34,6 +34,9 @@
 #define AUTH_PREFIX_BITS_MIN 4
 #define AUTH_BUCKET_MAX 128	  /* a bucket with more entries is split */
 #define AUTH_BUCKET_ENTRY_SIZE 24 /* tag (16 bytes), masked account ID (u64) */
+
+/* The encrypted messages that two devices exchange through a link request, in this order. */
+enum auth_link_step { AUTH_LINK_OFFER, AUTH_LINK_ACCEPTANCE, AUTH_LINK_GRANT, AUTH_LINK_STEPS };
 
 /* Returns the nonzero key that selects the shard of a link request. */
 static inline uint64_t auth_link_shard_key(const uint8_t id[16])

@@ -1,7 +1,7 @@
 /* Link requests, through which a new device joins an account.
  *
  * The new device posts its public keys under a random ID. The account's primary device claims
- * the request and stores an encrypted response. This file treats both as opaque bytes. It also
+ * the request, and the two exchange messages. This file treats all of them as opaque bytes. It also
  * holds the queue that expires link requests and phone number verifications.
  *
  * fsm_checked_deadline() returns a stored time, or 0 (long past) if it lies so far in the future
@@ -13,9 +13,8 @@
 struct link_row {
 	uint64_t expires_ms; /* Unix time */
 	uint64_t account;    /* 0 until claimed */
-	uint32_t device;     /* 0 until the device is added */
-	uint32_t keys_len;
-	uint8_t data[]; /* the keys, then the encrypted response */
+	uint16_t keys_len, message_len[AUTH_LINK_STEPS];
+	uint8_t data[]; /* the keys, then the messages */
 } PACKED;
 
 static bool request_expired(const struct fsm *m, const struct link_row *row)
@@ -109,9 +108,13 @@ static struct bytes stored_keys(const struct link_row *row)
 	return bytes_of(row->data, row->keys_len);
 }
 
-static struct bytes stored_response(const struct link_row *row, uint32_t len)
+static struct bytes stored_message(const struct link_row *row, unsigned step)
 {
-	return bytes_of(row->data + row->keys_len, len - sizeof *row - row->keys_len);
+	size_t offset = row->keys_len;
+
+	for (unsigned i = 0; i < step; i++)
+		offset += row->message_len[i];
+	return bytes_of(row->data + offset, row->message_len[step]);
 }
 
 OP_HANDLER(auth_create_link)
@@ -125,7 +128,7 @@ OP_HANDLER(auth_create_link)
 	row = row_put(m->store, T_LINK_REQUEST, req->link_id, 16,
 		      sizeof *row + (uint32_t)req->keys.len);
 	row->expires_ms = m->time_ms + AUTH_LINK_MS;
-	row->keys_len = (uint32_t)req->keys.len;
+	row->keys_len = (uint16_t)req->keys.len;
 	memcpy(row->data, req->keys.data, req->keys.len);
 	return ST_OK;
 }
@@ -143,36 +146,44 @@ OP_HANDLER(auth_claim_link)
 	return ST_OK;
 }
 
-OP_HANDLER(auth_answer_link)
+static bool may_send(const struct link_row *row, unsigned step, uint64_t account)
+{
+	if (step != AUTH_LINK_OFFER && !row->message_len[step - 1])
+		return false;
+	if (step == AUTH_LINK_ACCEPTANCE)
+		return true;
+	return account && (!row->account || row->account == account);
+}
+
+OP_HANDLER(auth_relay_link)
 {
 	uint32_t len;
 	struct link_row *row = get_live_request(m, req->link_id, &len);
 
-	if (!row || row->account != req->account)
+	if (!row || !may_send(row, req->step, req->account))
 		return ST_NOT_FOUND;
-	if (stored_response(row, len).len)
-		return bytes_equal(stored_response(row, len), req->sealed) ? ST_OK : ST_EXISTS;
-	if (req->sealed.len) {
-		row = row_put(m->store, T_LINK_REQUEST, req->link_id, 16,
-			      len + (uint32_t)req->sealed.len);
-		memcpy(row->data + row->keys_len, req->sealed.data, req->sealed.len);
-	}
-	row->device = req->device;
-	row_dirty(m->store, row);
+	if (row->message_len[req->step])
+		return bytes_equal(stored_message(row, req->step), req->message) ? ST_OK :
+										   ST_EXISTS;
+	row = row_put(m->store, T_LINK_REQUEST, req->link_id, 16, len + (uint32_t)req->message.len);
+	memcpy(row->data + (len - sizeof *row), req->message.data, req->message.len);
+	row->message_len[req->step] = (uint16_t)req->message.len;
+	row->expires_ms = m->time_ms + AUTH_LINK_MS;
+	if (req->step == AUTH_LINK_OFFER)
+		row->account = req->account;
 	return ST_OK;
 }
 
 OP_HANDLER(auth_get_link)
 {
-	uint32_t len;
-	const struct link_row *row = row_get(m->store, T_LINK_REQUEST, req->link_id, 16, &len);
+	const struct link_row *row = row_get(m->store, T_LINK_REQUEST, req->link_id, 16, NULL);
 
 	if (!row)
 		return ST_NOT_FOUND;
 	res->expires_ms = row->expires_ms;
-	res->account = row->account;
-	res->device = row->device;
 	res->keys = stored_keys(row);
-	res->sealed = stored_response(row, len);
+	res->offer = stored_message(row, AUTH_LINK_OFFER);
+	res->acceptance = stored_message(row, AUTH_LINK_ACCEPTANCE);
+	res->grant = stored_message(row, AUTH_LINK_GRANT);
 	return ST_OK;
 }

@@ -189,7 +189,21 @@ class Model:
     def request_link(self, account, device, request):
         request["body"] = self.link_request(self.new_phone(0))
 
-    @builds("GET /v1/devices/link/{link}", "PUT /v1/devices/link/{link}")
+    @builds("GET /v1/devices/link/{link}", "PUT /v1/devices/link/{link}/offer")
+    def name_link(self, account, device, request):
+        self.link(account, device, request)
+
+    @builds("PUT /v1/devices/link/{link}/acceptance")
+    def accept_link(self, account, device, request):
+        self.link(account, device, request)
+        self.perform("PUT /v1/devices/link/{link}/offer", device, path=request["path"])
+
+    @builds("PUT /v1/devices/link/{link}/grant")
+    def grant_link(self, account, device, request):
+        self.accept_link(account, device, request)
+        self.perform("PUT /v1/devices/link/{link}/acceptance", device, path=request["path"])
+
+    @builds("PUT /v1/devices/link/{link}")
     def link(self, account, device, request):
         phone = self.new_phone(0)
         response = self.perform("POST /v1/devices/link", None, body=self.link_request(phone))
@@ -200,7 +214,7 @@ class Model:
             if self.perform("POST /v1/tokens/refresh", phone).ok:
                 account.devices.append(phone)
                 self.perform("PUT /v1/devices/list", device)
-        return linked if "body" in request else None
+        return linked
 
     @builds("DELETE /v1/devices/{device}")
     def remove_device(self, account, device, request):

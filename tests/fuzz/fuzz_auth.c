@@ -150,7 +150,7 @@ static struct cmd next_command(struct cursor *in)
 	case 10:
 		return OP_CMD(auth_claim_link, { id }, n);
 	case 11:
-		return OP_CMD(auth_answer_link, { id }, n, m, text);
+		return OP_CMD(auth_relay_link, { id }, n, (uint8_t)(m % AUTH_LINK_STEPS), text);
 	case 12:
 		return OP_CMD(auth_change_number, caller, { tag }, m);
 	case 13:

@@ -1,48 +1,45 @@
-/* Fuzzes the decoders of device linking QR codes and group invitation links.
- * Accepted input must re-encode to the same bytes. The input must never decrypt as a grant. */
+/* Fuzzes the decoders of link codes, the messages of linking, and group invitation links. Accepted
+ * text must re-encode to the same bytes. The input itself must never pass as a message. */
 #include "base/assert.h"
-#include "client/account/link_text.h"
-#include "client/e2ee/account/linking.h"
 #include "client/e2ee/group/invitation.h"
+#include "tests/lib/link_exchange.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void check_grant_rejected(const uint8_t *data, size_t size)
-{
-	static struct linking_request request;
-	static uint8_t seed[LINKING_KEM_SEED];
-	char digits[LINKING_DIGITS + 1];
-	struct buf plaintext = BUF_INIT;
-	struct linking_grant g;
-	struct rand r;
-	struct err e;
+static struct link_exchange x;
 
-	if (request.id[0] == 0) {
-		rand_seeded(&r, 1);
-		linking_start(&request, seed, &r);
-		request.id[0] = 1;
-	}
-	AN(linking_decrypt_grant(&request, seed, data, size, &plaintext, &g, digits, &e));
-	AZ(plaintext.len);
-	buf_release(&plaintext);
+/* Appends the input as the other device would send it, and returns the whole buffer. */
+static struct bytes as_message(struct buf *b, const char *name, struct bytes input)
+{
+	uint8_t key[PRIM_KEY], *p = buf_extend(b, PRIM_AEAD_NONCE + input.len + PRIM_AEAD_TAG);
+
+	hpke_export(&x.primary.hpke, bytes_text(name), key);
+	memset(p, 0, PRIM_AEAD_NONCE);
+	prim_aead_encrypt(p + PRIM_AEAD_NONCE, key, p, NULL, 0, input.data, input.len);
+	return buf_bytes(b);
 }
 
-/* The parsers ignore everything after the first line, so the formatted text is a prefix. */
-static void check_link_text(const uint8_t *data, size_t size)
+static void check_messages(struct bytes input)
 {
-	struct buf text = BUF_INIT, out = BUF_INIT;
-	struct link_invitation invitation;
-	struct link_code code;
+	struct buf b = BUF_INIT;
+	uint8_t proof[SIGN_LEN];
+	struct linking_grant g;
+	struct rand r;
 
-	buf_put(&text, data, size);
-	buf_u8(&text, 0);
-	if (link_invitation_parse(&invitation, (const char *)text.data))
-		link_invitation_format(&out, &invitation);
-	else if (link_code_parse(&code, (const char *)text.data))
-		link_code_format(&out, &code);
-	AN(!out.len || (out.len <= text.len && memcmp(out.data, text.data, out.len - 1) == 0));
-	buf_release(&text);
-	buf_release(&out);
+	if (!x.primary.offer.account) {
+		rand_seeded(&r, 1);
+		link_exchange_init(&x, &r);
+	}
+	AN(linking_receive_offer(&x.device, x.seed, input));
+	AN(linking_receive_grant(&x.primary, input, &g));
+	buf_put(&b, x.primary.encapsulation, LINKING_KEM_CT);
+	AN(linking_receive_offer(&x.device, x.seed, as_message(&b, "offer", input)) !=
+	   ERR_CHECKSUM);
+	buf_clear(&b);
+	AN(linking_receive_acceptance(&x.primary, as_message(&b, "acceptance", input), proof));
+	buf_clear(&b);
+	AN(linking_receive_grant(&x.primary, as_message(&b, "grant", input), &g));
+	buf_release(&b);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -50,18 +47,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct buf out = BUF_INIT;
 	struct linking_code c;
 	struct invitation i;
-	char qr[LINKING_QR + 1];
 
-	if (linking_qr_parse(&c, (const char *)data, size) == 0) {
-		linking_qr_format(qr, &c);
-		AN(size == LINKING_QR && memcmp(qr, data, size) == 0);
+	if (linking_code_parse(&c, bytes_of(data, size)) == 0) {
+		linking_code_format(&out, &c);
+		AN(out.len == size + 1 && memcmp(out.data, data, size) == 0);
 	}
 	if (invitation_parse_link(&i, (const char *)data, size) == 0) {
 		invitation_format_link(&i, &out);
 		AN(out.len == size && memcmp(out.data, data, size) == 0);
 	}
-	check_grant_rejected(data, size);
-	check_link_text(data, size);
+	check_messages(bytes_of(data, size));
 	buf_release(&out);
 	return 0;
 }

@@ -184,10 +184,9 @@ void fixture_link_device(struct sessions_fixture *f, unsigned i, unsigned primar
 				       .store = &b->mem.store,
 				       .clock = &b->clock,
 				       .rand = &b->rand };
-	uint8_t proof[64], key[32];
+	uint8_t proof[64];
 	struct sessions_peer_info own_account;
-	struct buf list = BUF_INIT;
-	struct sessions_grant g = { .state_key = key };
+	struct linking_grant g;
 	struct device_identity id;
 	unsigned k;
 
@@ -207,14 +206,10 @@ void fixture_link_device(struct sessions_fixture *f, unsigned i, unsigned primar
 	sessions_get_peer(a->sessions, a->account, &own_account);
 	devlist_prove(proof, a->account, own_account.aik, id.auth.public, &id.ik);
 	AZ(sessions_add_device(a->sessions, b->device, id.ik.public, id.auth.public, proof, NULL));
-	sessions_encode_own_list(a->sessions, &list);
-	sessions_state_key(a->sessions, key);
-	g.list = list.data;
-	g.list_len = list.len;
+	AN(sessions_make_grant(a->sessions, id.ik.public, &g));
 	AZ(sessions_import_identity(&cfg, &id, &g, NULL));
 	b->ik = id.ik;
 	identity_release(&id);
-	buf_release(&list);
 	fixture_open_device(f, i);
 	fixture_advance_ms(f, 1000);
 }

@@ -108,7 +108,7 @@ struct user *account_pick_expendable(void)
 /* The new device waits for its grant while the user approves it on the primary device. */
 struct link_wait {
 	struct device *d;
-	struct quipu_link link;
+	struct quipu_link link, inspected; /* as the new and the primary device show it */
 	int rv;
 	bool finished;
 };
@@ -118,6 +118,11 @@ static void await_grant(void *arg)
 	struct link_wait *w = arg;
 
 	w->rv = AWAIT(w->d, quipu_link_await, &w->link);
+	if (!w->rv &&
+	    (w->link.account != w->d->user->id || strcmp(w->link.digits, w->inspected.digits)))
+		violation("%s shows an offer that its primary device has not made", w->d->name);
+	if (!w->rv)
+		w->rv = AWAIT(w->d, quipu_link_accept, &w->link);
 	w->finished = true;
 }
 
@@ -130,23 +135,21 @@ bool account_link(struct device *d)
 {
 	struct device *primary = d->user->primary;
 	struct link_wait wait = { .d = d };
-	char *invitation = NULL, *code = NULL;
+	char *code = NULL;
 	struct quipu_link approved;
 	int rv = OUTCOME_UNKNOWN;
 
-	if (!device_await_up(primary) || CALL(primary, quipu_link_invitation, &invitation) ||
-	    AWAIT(d, quipu_link_request, invitation, d->name, &code))
+	if (!device_await_up(primary) || AWAIT(d, quipu_link_request, d->name, &code))
 		return false;
 	task_start(&world.cluster.sim, await_grant, &wait);
-	for (unsigned i = 0; rv && i < APPROVALS_MAX; i++) {
+	for (unsigned i = 0; rv && !wait.finished && i < APPROVALS_MAX; i++) {
 		task_sleep(i ? RETRY_US : 0);
-		rv = AWAIT(primary, quipu_link_approve, code, &approved);
+		rv = AWAIT(primary, quipu_link_inspect, code, &wait.inspected);
+		if (!rv)
+			rv = AWAIT(primary, quipu_link_approve, code, &approved);
 	}
 	AN(task_until(is_set, &wait.finished, 2 * PATIENCE_US));
-	quipu_free(invitation);
 	quipu_free(code);
-	if (!rv && !wait.rv && strcmp(approved.digits, wait.link.digits))
-		violation("%s and %s show different digits", primary->name, d->name);
 	if ((wait.rv && (d->withheld || !resume_setup(d))) || !device_await_up(d))
 		return false;
 	d->linked_by = primary;

@@ -192,6 +192,20 @@ static void fail_over(struct request *r, const char *error)
 		complete(r, NULL, error);
 }
 
+static void tamper(const struct request *r, const struct workload *w,
+		   struct client_response *response)
+{
+	json_t *json = json_loadb(client_response_body(response), response->length, 0, NULL);
+
+	if (!json)
+		return;
+	w->on_response(r->host->d, &r->r, json);
+	response->in.len = response->header_len;
+	response->length = json_dumpb(json, NULL, 0, 0);
+	json_dumpb(json, (char *)buf_extend(&response->in, response->length), response->length, 0);
+	json_decref(json);
+}
+
 static void on_response(void *arg, const char *header, const struct buf *body)
 {
 	struct request *r = arg;
@@ -219,6 +233,9 @@ static void on_response(void *arg, const char *header, const struct buf *body)
 		r->challenges++;
 		start_attempt(r);
 	} else {
+		FOR_WORKLOADS(w)
+			if ((*w)->on_response && !r->on_body)
+				tamper(r, *w, &response);
 		complete(r, &response, "");
 	}
 	client_response_release(&response);

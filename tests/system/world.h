@@ -144,6 +144,9 @@ struct workload {
 	void (*on_event)(struct device *d, const struct quipu_event *event);
 	/* Observes each message that a device transmits, including automatic ones. */
 	void (*on_transmit)(struct device *d, uint64_t to, unsigned message_class);
+	/* Plays a hostile server: may change the JSON of a response before the device gets it. */
+	void (*on_response)(struct device *d, const struct client_request *request,
+			    json_t *response);
 	/* May narrow the audience of a message that is about to be sent. */
 	void (*on_send)(struct message *m);
 	/* Returns true if the workload has given the product a reason for m->problem, or for

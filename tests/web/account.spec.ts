@@ -36,7 +36,7 @@ async function enterName(page: Page, name: string) {
 /** Confirms the digits on a new device. */
 async function finishLinking(page: Page) {
   await expect(page.getByText('History transferred')).toBeVisible();
-  await button(page, 'They match').click();
+  await button(page, 'Done').click();
 }
 
 /** Lists what the origin stores, except for the app's own files. */
@@ -323,23 +323,18 @@ test('the browser links to a terminal, is removed and links again', async ({
   const { page } = browser;
 
   async function link(check: boolean) {
-    const primary = alice.spawn('link');
-    const [command] = await primary.waitFor(/quipu link .*\n/);
-    await browser.context.grantPermissions([]);
+    const primary = alice.spawn('devices', 'add');
     await button(page, 'Link to an existing account').click();
-    await button(page, 'Scan the invitation').click();
-    await expect(page.getByText('Access to the camera is blocked')).toBeVisible();
-    await page.getByLabel('Or paste the code').fill('not an invitation');
-    await button(page.getByRole('dialog'), 'Next').click();
-    await expect(page.getByRole('alert')).toContainText('not a valid invitation');
-    if (check) await checkScreen(page, 'account-link');
-    await page.getByLabel('Invitation').fill(command.trim());
-    await button(page, 'Next').click();
     const code = await page.getByLabel('Link code').inputValue();
     if (check) await checkScreen(page, 'account-link-code');
     primary.writeLine(code);
-    const [, digits] = await primary.waitFor(/same digits: (\d+ \d+)/);
+    await primary.waitFor(/Link "\w+ \(\w+\)"\?/);
+    primary.writeLine('y');
+    const [, digits] = await primary.waitFor(/these digits: (\d+ \d+)/);
     expect(await digitsOf(page)).toBe(digits.replace(' ', ''));
+    await expect(page.getByRole('heading', { name: /^Join the account of .?Alice/ })).toBeVisible();
+    if (check) await checkScreen(page, 'account-link-confirm');
+    await button(page, 'They match').click();
     await primary.finish();
     if (check) await checkScreen(page, 'account-linked');
     await finishLinking(page);
@@ -463,7 +458,7 @@ test('a primary browser links a terminal and, by QR code, another browser', asyn
   await test.step('the terminal runs the command, and its code is pasted', async () => {
     await button(page, 'Link a device').click();
     const command = await page.getByLabel('Command for a terminal').inputValue();
-    await checkScreen(page, 'account-invitation');
+    await checkScreen(page, 'account-add-device');
     const script = `quipu() { exec '${BUILD}/quipu' --home '${laptop.home}' "$@"; }; ${command}`;
     const linking = server.spawn('/bin/sh', ['-c', script]);
     const [code] = await linking.waitFor(/quipu:link\S+(?=\n)/);
@@ -471,34 +466,42 @@ test('a primary browser links a terminal and, by QR code, another browser', asyn
     await button(page, 'Scan or paste its code').click();
     await expect(page.getByText(/camera is (blocked|available)/)).toBeVisible();
     await checkScreen(page, 'account-no-camera');
+    await page.getByLabel('Or paste the code').fill('not a code');
+    await button(page, 'Next').click();
+    await expect(page.getByRole('alert')).toContainText('This code is invalid');
+    await button(page, 'Scan or paste its code').click();
     await page.getByLabel('Or paste the code').fill(code);
     await button(page, 'Next').click();
-    const [, digits] = await linking.waitFor(/same digits: (\d+ \d+)/);
+    await expect(page.getByText('can read all your messages')).toBeVisible();
+    await checkScreen(page, 'account-approve');
+    await button(page, 'Link').click();
+    const [, digits] = await linking.waitFor(/the digits (\d+ \d+)/);
     expect(await digitsOf(page)).toBe(digits.replace(' ', ''));
+    await checkScreen(page, 'account-approve-digits');
+    linking.writeLine('y');
     await linking.finish();
     await expect(page.getByText('History transferred')).toBeVisible();
     await checkScreen(page, 'account-approved');
-    await button(page, 'They match').click();
+    await button(page, 'Done').click();
     expect(await laptop.run('history', 'Bob')).toContain('From before the link');
   });
 
-  await test.step('a browser opens the link, and its QR code is scanned', async () => {
+  await test.step('the QR code of a browser is scanned', async () => {
     await button(page, 'Link a device').click();
-    const invitation = await page.getByLabel('Invitation link').inputValue();
-    phone = await newDevice({ path: invitation });
+    phone = await newDevice();
+    await button(phone.page, 'Link to an existing account').click();
     await film(phone.page.getByRole('img', { name: /^QR code/ }), video);
-    expect(phone.page.url()).not.toContain('#');
     await alice.context.grantPermissions(['camera']);
     await button(page, 'Scan or paste its code').click();
+    await button(page, 'Link').click();
     expect(await digitsOf(page)).toBe(await digitsOf(phone.page));
-    await button(page, 'They match').click();
+    await button(phone.page, 'They match').click();
+    await finishLinking(page);
     await finishLinking(phone.page);
     await button(phone.page, 'Not now').click();
     await expect(chatList(phone.page)).toContainText('From before the link');
     await expect(button(page, /^Remove Device/)).toHaveCount(2);
     await checkScreen(page, 'settings-devices');
-    await phone.page.goto(invitation);
-    await expect(phone.page.getByText('This browser is already signed in')).toBeVisible();
   });
 
   await test.step('one device is removed, and the other logs out', async () => {
@@ -517,20 +520,21 @@ test('a primary browser links a terminal and, by QR code, another browser', asyn
     await expect(button(page, /^Remove Device/)).toHaveCount(0);
   });
 
-  await test.step('a device whose digits differ is unlinked at once', async () => {
+  await test.step('a device whose digits differ is not linked', async () => {
     await button(page, 'Link a device').click();
     await alice.context.clearPermissions();
-    await phone.page.goto(await page.getByLabel('Invitation link').inputValue());
+    await button(phone.page, 'Link to an existing account').click();
     const code = await phone.page.getByLabel('Link code').inputValue();
     await button(page, 'Scan or paste its code').click();
     await page.getByLabel('Or paste the code').fill(code);
     await button(page, 'Next').click();
-    await digitsOf(phone.page);
-    await button(page, 'They differ: unlink').click();
-    await expect.poll(async () => (await phone.engine.getStatus()).state, POLL).toBe('stopped');
-    await expect(button(page, /^Remove Device/)).toHaveCount(0);
-    await button(phone.page, 'They differ: unlink').click();
-    await button(phone.page.getByRole('dialog'), 'Log out').click();
-    await expect(heading(phone.page, 'Welcome to Quipu')).toBeVisible();
+    await button(page, 'Link').click();
+    await button(phone.page, 'They differ').click();
+    await expect(phone.page.getByRole('alert')).toContainText('was not linked');
+    await button(page, 'Cancel').click();
+    await button(phone.page, 'Show a new code').click();
+    await expect(phone.page.getByLabel('Link code')).not.toHaveValue(code);
+    expect((await phone.engine.getStatus()).state).toBe('no_account');
+    expect(await alice.engine.getDevices()).toHaveLength(1);
   });
 });

@@ -104,9 +104,9 @@ async function answer(device: Device) {
 }
 
 async function link(primary: Device, device: Device) {
-  const invitation = await primary.engine.linkInvitation();
-  const code = await device.engine.linkRequest({ invitation, name: primary.name });
-  await Promise.all([device.engine.linkAwait(), primary.engine.linkApprove({ code })]);
+  const code = await device.engine.linkRequest({ deviceName: 'Laptop' });
+  const accepted = device.engine.linkAwait().then(() => device.engine.linkAccept());
+  await Promise.all([accepted, primary.engine.linkApprove({ code })]);
   await device.engine.connect();
   await device.waitUntilOnline();
 }

@@ -131,7 +131,8 @@ static const struct cli_option options[] = {
 	{ "no-receipts", 0, NULL, "Do not send receipts, typing indicators or your online status.",
 	  FLAG(no_receipts) },
 
-	{ "name", 'N', "NAME", "Your name in the new profile.", STRING(name) },
+	{ "name", 'N', "NAME", "Your name in the new profile; with link, the name of this device.",
+	  STRING(name) },
 	{ "gateway", 'g', "URL", "Server address, such as wss://chat.example.org. May be repeated.",
 	  CLI_CUSTOM(add_gateway) },
 	{ "ca", 0, "FILE", "CA certificate with which to verify wss:// gateways.", STRING(ca) },
@@ -444,20 +445,26 @@ static const struct cli_command commands[] = {
 	{ "token", "", "Print an access token for the REST API", RUN(cmd_token),
 	  .description = "The token is renewed first if it is about to expire. Keep it secret.",
 	  .example = "quipu token" },
-	{ "link", "[INVITATION]", "Link a new device to your account", RUN(cmd_link),
+	{ "link", "", "Link this device to an existing account", RUN(cmd_link),
 	  .options = "name gateway ca qr",
-	  .description = "Run this without arguments on your primary device, the one that "
-			 "created the account. It prints the command to run on the new device, "
-			 "including the INVITATION. Enter the code that the new device then "
-			 "shows. Your message history is transferred afterwards.\n" ABOUT_RECOVERY,
-	  .example = "quipu link" },
+	  .description =
+		  "Shows a code for your primary device, the one that created the account. "
+		  "Enter it there with \"quipu devices add\", or scan it in the web app. Both "
+		  "devices then ask for confirmation, and your message history is "
+		  "transferred. --name defaults to the host name.\n" ABOUT_RECOVERY,
+	  .example = "quipu link --gateway wss://chat.example.org" },
 	{ "link history", "DEVICE", "Send your message history to a linked device again",
 	  RUN(cmd_link_history),
 	  .description = "Use this if the transfer failed while the device was being linked. "
 			 "DEVICE is a number listed by \"quipu devices\".",
 	  .example = "quipu link history 2" },
-	{ "devices", "", "List or remove your devices", RUN(cmd_devices),
+	{ "devices", "", "List, add or remove your devices", RUN(cmd_devices),
 	  .example = "quipu devices" },
+	{ "devices add", "", "Link another device to your account", RUN(cmd_devices_add),
+	  .description = "Run this on your primary device. It reads the code that the new device "
+			 "shows, and then your confirmation, from standard input. With --json, "
+			 "both devices print a \"confirm\" event and wait for the line \"yes\".",
+	  .example = "quipu devices add" },
 	{ "devices remove", "DEVICE", "Log out and remove a device", RUN(cmd_devices_remove),
 	  .description = "The device loses access to your account and receives no more "
 			 "messages. DEVICE is a number listed by \"quipu devices\".",

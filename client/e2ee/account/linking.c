@@ -1,16 +1,15 @@
-/* The cryptography for linking a new device to an account. The new device posts a link request with
- * its public keys, and shows their hash in a QR code. The primary device scans the code and
- * responds with a grant: the account's secrets, encrypted to the new device. linking.h describes
- * the formats. */
+/* Encodes, encrypts and verifies the code and the messages that link a device. See linking.h. */
 #include "base/assert.h"
 #include "base/codec/base64.h"
 #include "client/e2ee/account/linking.h"
+#include "client/e2ee/fields.h"
 
 #include <sodium.h>
 #include <stdio.h>
 
-#define KEY_LABEL "quipu/1 link"
-#define DIGITS_LABEL "quipu/1 link-confirm"
+#define CODE_SCHEME "quipu:link?v="
+#define CODE_PREFIX CODE_SCHEME "1&c="
+#define SECRETS_MAX 4096 /* reserved in a buffer, which must not move once it holds a secret */
 
 #define ASSERT_SIZE(actual, expected) \
 	_Static_assert((actual) == (expected), "size must match libsodium")
@@ -20,200 +19,327 @@ ASSERT_SIZE(LINKING_KEM_SEED, crypto_kem_xwing_SECRETKEYBYTES);
 ASSERT_SIZE(LINKING_KEM_SEED, crypto_kem_xwing_SEEDBYTES);
 ASSERT_SIZE(PRIM_KEY, crypto_kem_xwing_SHAREDSECRETBYTES);
 
-/* ---- the link request -------------------------------------------------------------------- */
-
-void linking_start(struct linking_request *request, uint8_t seed[LINKING_KEM_SEED], struct rand *r)
+static struct buf secret_buffer(void)
 {
-	uint8_t sk[crypto_kem_xwing_SECRETKEYBYTES];
+	struct buf b = BUF_INIT;
 
-	memset(request, 0, sizeof *request);
-	rand_fill(r, seed, LINKING_KEM_SEED);
-	AZ(crypto_kem_xwing_seed_keypair(request->kem, sk, seed));
-	/* X-Wing's private key is its seed. */
-	AN(prim_equal(sk, seed, sizeof sk));
-	prim_wipe(sk, sizeof sk);
+	buf_reserve(&b, SECRETS_MAX);
+	return b;
 }
 
-/* ---- the QR code */
+/* ---- The code ---------------------------------------------------------------------------- */
 
-#define QR_PREFIX "quipu:link?v="
-#define QR_VERSION "1"
-#define QR_ID "&id="
-#define QR_HASH "&h="
-enum { ID_CHARS = 22, HASH_CHARS = 43 }; /* base64url of 16 and of 32 bytes */
-
-void linking_code_from_request(struct linking_code *c, const struct linking_request *request)
+static void hash_request(const struct linking_request *request, uint8_t hash[SHA256_LEN])
 {
 	const struct hash_part parts[] = { { request->kem, sizeof request->kem },
 					   { request->ik, sizeof request->ik },
 					   { request->auth, sizeof request->auth } };
 
-	memcpy(c->id, request->id, sizeof c->id);
-	sha256_parts(parts, 3, c->h);
+	sha256_parts(parts, 3, hash);
 }
 
-void linking_qr_format(char out[LINKING_QR + 1], const struct linking_code *c)
+void linking_start(struct linking_channel *c, uint8_t seed[LINKING_KEM_SEED], struct rand *r)
 {
-	struct buf b = BUF_INIT;
+	uint8_t sk[crypto_kem_xwing_SECRETKEYBYTES];
 
-	buf_puts(&b, QR_PREFIX QR_VERSION QR_ID);
-	base64url_put(&b, c->id, sizeof c->id);
-	buf_puts(&b, QR_HASH);
-	base64url_put(&b, c->h, sizeof c->h);
-	AN(b.len == LINKING_QR);
-	memcpy(out, b.data, b.len);
-	out[b.len] = 0;
-	buf_release(&b);
+	rand_fill(r, seed, LINKING_KEM_SEED);
+	AZ(crypto_kem_xwing_seed_keypair(c->request.kem, sk, seed));
+	/* X-Wing's private key is its seed. */
+	AN(prim_equal(sk, seed, sizeof sk));
+	prim_wipe(sk, sizeof sk);
+	rand_fill(r, c->code.secret, sizeof c->code.secret);
+	hash_request(&c->request, c->code.hash);
 }
 
-/* Decodes `chars` base64url characters, which must yield exactly `len` bytes. */
-static bool parse_base64(struct cursor *c, size_t chars, uint8_t *out, size_t len)
+static struct buf encode_code(const struct linking_code *code)
 {
-	const uint8_t *p = cursor_bytes(c, chars);
-	struct buf b = BUF_INIT;
-	bool ok = p && base64url_get(&b, (const char *)p, chars) && b.len == len;
+	struct buf b = secret_buffer();
 
-	if (ok)
-		memcpy(out, b.data, len);
-	buf_release(&b);
-	return ok;
+	buf_put(&b, code->id, sizeof code->id);
+	buf_put(&b, code->hash, sizeof code->hash);
+	buf_put(&b, code->secret, sizeof code->secret);
+	buf_puts(&b, code->name);
+	return b;
 }
 
-static bool expect_literal(struct cursor *c, const char *text)
+void linking_code_format(struct buf *out, const struct linking_code *code)
 {
-	size_t n = strlen(text);
-	const uint8_t *p = cursor_bytes(c, n);
+	struct buf b = encode_code(code);
 
-	return p && memcmp(p, text, n) == 0;
+	buf_reserve(out, SECRETS_MAX);
+	buf_puts(out, CODE_PREFIX);
+	base64url_put(out, b.data, b.len);
+	buf_u8(out, 0);
+	prim_wipe_buf(&b);
 }
 
-int linking_qr_parse(struct linking_code *c, const char *text, size_t n)
+static bool starts_with(struct bytes text, const char *prefix)
 {
-	struct cursor cur = cursor_of(text, n);
-	size_t version_len;
+	return text.len >= strlen(prefix) && memcmp(text.data, prefix, strlen(prefix)) == 0;
+}
 
-	if (!expect_literal(&cur, QR_PREFIX))
-		return ERR_FORMAT;
-	while (cursor_left(&cur) && *cur.p >= '0' && *cur.p <= '9')
-		cur.p++;
-	version_len = (size_t)((const char *)cur.p - text) - strlen(QR_PREFIX);
-	if (version_len && (version_len != strlen(QR_VERSION) || cur.p[-1] != *QR_VERSION))
-		return ERR_VERSION;
-	if (version_len == 0 || !expect_literal(&cur, QR_ID) ||
-	    !parse_base64(&cur, ID_CHARS, c->id, sizeof c->id) || !expect_literal(&cur, QR_HASH) ||
-	    !parse_base64(&cur, HASH_CHARS, c->h, sizeof c->h) || !cursor_done(&cur))
-		return ERR_FORMAT;
+static bool copy_name(char out[LINKING_NAME_MAX + 1], struct bytes name)
+{
+	if (!name.len || name.len > LINKING_NAME_MAX || memchr(name.data, 0, name.len))
+		return false;
+	memcpy(out, name.data, name.len);
+	out[name.len] = 0;
+	return true;
+}
+
+int linking_code_parse(struct linking_code *code, struct bytes text)
+{
+	const size_t start = strlen(CODE_PREFIX);
+	struct cursor c;
+	struct buf b;
+	bool valid;
+
+	if (!starts_with(text, CODE_PREFIX))
+		return text.len > start && starts_with(text, CODE_SCHEME) ? ERR_VERSION :
+									    ERR_FORMAT;
+	b = secret_buffer();
+	valid = base64url_get(&b, (const char *)text.data + start, text.len - start);
+	c = cursor_of(b.data, b.len);
+	cursor_copy(&c, code->id, sizeof code->id);
+	cursor_copy(&c, code->hash, sizeof code->hash);
+	cursor_copy(&c, code->secret, sizeof code->secret);
+	valid = valid && !c.bad && copy_name(code->name, bytes_of(c.p, cursor_left(&c)));
+	prim_wipe_buf(&b);
+	return valid ? 0 : ERR_FORMAT;
+}
+
+/* ---- The channel ------------------------------------------------------------------------- */
+
+/* Wipes the shared secret. */
+static void derive_context(struct linking_channel *c, uint8_t shared_secret[PRIM_KEY])
+{
+	struct buf info = BUF_INIT;
+
+	buf_puts(&info, "quipu/1 link");
+	buf_put(&info, c->code.hash, sizeof c->code.hash);
+	buf_puts(&info, c->code.name);
+	hpke_key_schedule(&c->hpke, HPKE_KEM_XWING, shared_secret, buf_bytes(&info), c->code.secret,
+			  bytes_of(c->code.id, sizeof c->code.id));
+	prim_wipe(shared_secret, PRIM_KEY);
+	buf_release(&info);
+}
+
+int linking_connect(struct linking_channel *c, const uint8_t device_secret[PRIM_KEY])
+{
+	uint8_t hash[SHA256_LEN], randomness[64], shared_secret[PRIM_KEY];
+	struct buf code;
+	int rv;
+
+	hash_request(&c->request, hash);
+	if (!prim_equal(hash, c->code.hash, sizeof hash))
+		return ERR_CHECKSUM;
+	code = encode_code(&c->code);
+	AZ(prim_hkdf(randomness, sizeof randomness, "", 0, device_secret, PRIM_KEY, code.data,
+		     code.len));
+	rv = crypto_kem_xwing_enc_deterministic(c->encapsulation, shared_secret, c->request.kem,
+						randomness);
+	prim_wipe(randomness, sizeof randomness);
+	prim_wipe_buf(&code);
+	if (rv)
+		return ERR_INVALID;
+	derive_context(c, shared_secret);
 	return 0;
 }
 
-/* ---- the grant */
-
-static void encode_grant(const struct linking_grant *g, struct buf *out)
+void linking_digits(const struct linking_channel *c, char digits[LINKING_DIGITS + 1])
 {
-	buf_reserve(out, 1024 + g->list.len);
-	cbor_put_head(out, CBOR_MAP, 4);
-	fields_put_uint(out, 1, g->account);
-	fields_put_bytes(out, 2, g->aik, sizeof g->aik);
-	fields_put_bytes(out, 3, g->list.data, g->list.len);
-	fields_put_bytes(out, 4, g->state_key, sizeof g->state_key);
+	uint8_t value[PRIM_KEY];
+
+	hpke_export(&c->hpke, bytes_text("digits"), value);
+	snprintf(digits, LINKING_DIGITS + 1, "%06u", (unsigned)(get_be64(value) % 1000000));
 }
 
-static int decode_grant(struct linking_grant *g, const void *p, size_t n)
+/* Wipes the plaintext. The nonce is random, because a repeated attempt has the same key. */
+static void encrypt_message(const struct linking_channel *c, const char *name,
+			    struct buf *plaintext, struct rand *r, struct buf *out)
 {
-	struct cursor c = cursor_of(p, n);
+	uint8_t *nonce = buf_extend(out, PRIM_AEAD_NONCE + plaintext->len + PRIM_AEAD_TAG);
+	uint8_t key[PRIM_KEY];
+
+	hpke_export(&c->hpke, bytes_text(name), key);
+	rand_fill(r, nonce, PRIM_AEAD_NONCE);
+	prim_aead_encrypt(nonce + PRIM_AEAD_NONCE, key, nonce, NULL, 0, plaintext->data,
+			  plaintext->len);
+	prim_wipe(key, sizeof key);
+	prim_wipe_buf(plaintext);
+}
+
+static int decrypt_message(const struct linking_channel *c, const char *name, struct bytes message,
+			   struct buf *plaintext)
+{
+	uint8_t key[PRIM_KEY];
+	int rv;
+
+	if (message.len <= PRIM_AEAD_NONCE + PRIM_AEAD_TAG)
+		return ERR_FORMAT;
+	hpke_export(&c->hpke, bytes_text(name), key);
+	rv = prim_aead_decrypt(buf_extend(plaintext, message.len - PRIM_AEAD_NONCE - PRIM_AEAD_TAG),
+			       key, message.data, NULL, 0, message.data + PRIM_AEAD_NONCE,
+			       message.len - PRIM_AEAD_NONCE);
+	prim_wipe(key, sizeof key);
+	return rv;
+}
+
+/* ---- The offer --------------------------------------------------------------------------- */
+
+void linking_put_offer(const struct linking_channel *c, struct rand *r, struct buf *out)
+{
+	struct buf b = BUF_INIT;
+
+	cbor_put_head(&b, CBOR_MAP, 3);
+	fields_put_uint(&b, 1, c->offer.account);
+	fields_put_bytes(&b, 2, c->offer.aik, sizeof c->offer.aik);
+	fields_put_text(&b, 3, bytes_text(c->offer.name));
+	buf_put(out, c->encapsulation, sizeof c->encapsulation);
+	encrypt_message(c, "offer", &b, r, out);
+}
+
+static int decode_offer(struct linking_offer *offer, const struct buf *b)
+{
+	struct cursor c = cursor_of(b->data, b->len);
+	struct fields f = fields_begin(&c);
+	struct bytes name;
+
+	fields_require(&f, 1);
+	offer->account = fields_uint(&f, INT64_MAX);
+	fields_require(&f, 2);
+	fields_exact(&f, offer->aik, sizeof offer->aik);
+	fields_require(&f, 3);
+	name = fields_text(&f, LINKING_NAME_MAX);
+	fields_skip_rest(&f, 3);
+	return cursor_done(&c) && offer->account && copy_name(offer->name, name) ? 0 : ERR_FORMAT;
+}
+
+int linking_receive_offer(struct linking_channel *c, const uint8_t seed[LINKING_KEM_SEED],
+			  struct bytes message)
+{
+	struct cursor in = cursor_of(message.data, message.len);
+	uint8_t shared_secret[PRIM_KEY];
+	struct buf b = BUF_INIT;
+	int rv;
+
+	cursor_copy(&in, c->encapsulation, sizeof c->encapsulation);
+	if (in.bad || crypto_kem_xwing_dec(shared_secret, c->encapsulation, seed))
+		return ERR_FORMAT;
+	derive_context(c, shared_secret);
+	rv = decrypt_message(c, "offer", bytes_of(in.p, cursor_left(&in)), &b);
+	if (!rv)
+		rv = decode_offer(&c->offer, &b);
+	buf_release(&b);
+	return rv;
+}
+
+/* ---- The acceptance ---------------------------------------------------------------------- */
+
+void linking_put_acceptance(const struct linking_channel *c, const struct sign_key *ik,
+			    struct rand *r, struct buf *out)
+{
+	struct buf b = BUF_INIT;
+	uint8_t proof[SIGN_LEN];
+
+	devlist_prove(proof, c->offer.account, c->offer.aik, c->request.auth, ik);
+	cbor_put_head(&b, CBOR_MAP, 1);
+	fields_put_bytes(&b, 1, proof, sizeof proof);
+	encrypt_message(c, "acceptance", &b, r, out);
+}
+
+static int decode_acceptance(uint8_t proof[SIGN_LEN], const struct buf *b)
+{
+	struct cursor c = cursor_of(b->data, b->len);
 	struct fields f = fields_begin(&c);
 
-	memset(g, 0, sizeof *g);
 	fields_require(&f, 1);
-	g->account = fields_uint(&f, UINT64_MAX);
-	fields_require(&f, 2);
-	fields_exact(&f, g->aik, sizeof g->aik);
-	fields_require(&f, 3);
-	g->list = fields_bytes(&f, LINKING_LIST_MAX);
-	fields_require(&f, 4);
-	fields_exact(&f, g->state_key, sizeof g->state_key);
-	fields_skip_rest(&f, 4);
+	fields_exact(&f, proof, SIGN_LEN);
+	fields_skip_rest(&f, 1);
 	return cursor_done(&c) ? 0 : ERR_FORMAT;
 }
 
-static void derive_key_and_digits(uint8_t key[PRIM_KEY], char digits[LINKING_DIGITS + 1],
-				  const uint8_t secret[PRIM_KEY])
+int linking_receive_acceptance(const struct linking_channel *c, struct bytes message,
+			       uint8_t proof[SIGN_LEN])
 {
-	uint8_t bytes[4];
+	struct buf b = BUF_INIT;
+	int rv = decrypt_message(c, "acceptance", message, &b);
 
-	prim_derive(key, PRIM_KEY, secret, PRIM_KEY, KEY_LABEL);
-	prim_derive(bytes, sizeof bytes, secret, PRIM_KEY, DIGITS_LABEL);
-	snprintf(digits, LINKING_DIGITS + 1, "%06u", get_be32(bytes) % 1000000);
+	if (!rv)
+		rv = decode_acceptance(proof, &b);
+	if (!rv && !devlist_proof_valid(proof, c->offer.account, c->offer.aik, c->request.auth,
+					c->request.ik))
+		rv = ERR_SIGNATURE;
+	buf_release(&b);
+	return rv;
 }
 
-/* Each key encrypts a single grant, so a constant nonce is safe. */
-static const uint8_t nonce[PRIM_AEAD_NONCE];
+/* ---- The grant --------------------------------------------------------------------------- */
 
-int linking_encrypt_grant(const struct linking_request *request, const struct linking_code *scanned,
-			  const struct linking_grant *g, struct rand *r, struct buf *out,
-			  char digits[LINKING_DIGITS + 1], struct err *e)
+/* The exported value binds the signature to this exchange, and so to the request and the code. */
+static struct buf signed_data(const struct linking_channel *c, struct bytes body)
 {
-	uint8_t secret[PRIM_KEY], key[PRIM_KEY], kem_randomness[64];
-	struct linking_code code;
-	struct buf plaintext = BUF_INIT;
-	int rv;
+	struct buf b = secret_buffer();
 
-	AN(g->list.len <= LINKING_LIST_MAX);
-	linking_code_from_request(&code, request);
-	if (!prim_equal(&code, scanned, sizeof code))
-		return err_set(e, ERR_CHECKSUM,
-			       "cannot link device: the keys from the server do not match "
-			       "the scanned code");
-	rand_fill(r, kem_randomness, sizeof kem_randomness);
-	rv = crypto_kem_xwing_enc_deterministic(buf_reserve(out, LINKING_KEM_CT), secret,
-						request->kem, kem_randomness);
-	prim_wipe(kem_randomness, sizeof kem_randomness);
-	if (rv)
-		return err_set(e, ERR_INVALID,
-			       "cannot link device: the new device's KEM key is invalid");
-	out->len += LINKING_KEM_CT;
-	derive_key_and_digits(key, digits, secret);
-	encode_grant(g, &plaintext);
-	prim_aead_encrypt(buf_extend(out, plaintext.len + PRIM_AEAD_TAG), key, nonce, &code,
-			  sizeof code, plaintext.data, plaintext.len);
-	prim_wipe_buf(&plaintext);
-	prim_wipe(secret, sizeof secret);
-	prim_wipe(key, sizeof key);
-	return 0;
+	hpke_export(&c->hpke, bytes_text("binding"), buf_extend(&b, PRIM_KEY));
+	sha256(body.data, body.len, buf_extend(&b, SHA256_LEN));
+	return b;
 }
 
-int linking_decrypt_grant(const struct linking_request *request,
-			  const uint8_t seed[LINKING_KEM_SEED], const void *encrypted, size_t n,
-			  struct buf *plaintext, struct linking_grant *g,
-			  char digits[LINKING_DIGITS + 1], struct err *e)
+void linking_put_grant(const struct linking_channel *c, const struct linking_grant *g,
+		       const struct sign_key *aik, struct rand *r, struct buf *out)
 {
-	uint8_t secret[PRIM_KEY], key[PRIM_KEY], *text;
-	const uint8_t *p = encrypted;
-	struct linking_code code;
-	size_t len;
-	int rv;
+	struct buf b = secret_buffer(), list = BUF_INIT, data;
 
-	if (n < LINKING_KEM_CT + PRIM_AEAD_TAG)
-		return err_set(e, ERR_FORMAT,
-			       "cannot link device: the primary device's response is truncated");
-	len = n - LINKING_KEM_CT;
-	linking_code_from_request(&code, request);
-	if (crypto_kem_xwing_dec(secret, p, seed))
-		return err_set(
-			e, ERR_CHECKSUM,
-			"cannot link device: the response was not encrypted for this device");
-	derive_key_and_digits(key, digits, secret);
-	prim_wipe(secret, sizeof secret);
-	text = buf_reserve(plaintext, len);
-	rv = prim_aead_decrypt(text, key, nonce, &code, sizeof code, p + LINKING_KEM_CT, len);
-	prim_wipe(key, sizeof key);
-	if (rv)
-		return err_set(
-			e, ERR_CHECKSUM,
-			"cannot link device: the response was not encrypted for this device");
-	plaintext->len += len - PRIM_AEAD_TAG;
-	if (decode_grant(g, text, len - PRIM_AEAD_TAG))
-		return err_set(e, ERR_FORMAT,
-			       "cannot link device: the primary device's response is malformed");
-	return 0;
+	devlist_encode(&list, &g->list);
+	cbor_put_head(&b, CBOR_MAP, 2);
+	fields_put_bytes(&b, 1, list.data, list.len);
+	fields_put_bytes(&b, 2, g->wrapping_key, sizeof g->wrapping_key);
+	data = signed_data(c, buf_bytes(&b));
+	sign_message(buf_extend(&b, SIGN_LEN), SIGN_LINK_GRANT, data.data, data.len, aik);
+	encrypt_message(c, "grant", &b, r, out);
+	buf_release(&list);
+	buf_release(&data);
+}
+
+static bool list_matches(const struct linking_channel *c, const struct devlist *l)
+{
+	return l->account == c->offer.account && prim_equal(l->aik, c->offer.aik, sizeof l->aik) &&
+	       devlist_find_identity(l, c->request.ik) && devlist_verify(l, NULL) == 0;
+}
+
+static int verify_grant(const struct linking_channel *c, const struct buf *b,
+			struct linking_grant *g)
+{
+	struct cursor in = cursor_of(b->data, b->len);
+	struct fields f = fields_begin(&in);
+	const uint8_t *signature;
+	struct bytes list;
+	struct buf data;
+	bool valid;
+
+	fields_require(&f, 1);
+	list = fields_bytes(&f, DEVLIST_BYTES_MAX);
+	fields_require(&f, 2);
+	fields_exact(&f, g->wrapping_key, sizeof g->wrapping_key);
+	fields_skip_rest(&f, 2);
+	signature = cursor_bytes(&in, SIGN_LEN);
+	if (!cursor_done(&in) || devlist_decode(&g->list, list.data, list.len, NULL))
+		return ERR_FORMAT;
+	data = signed_data(c, bytes_of(b->data, b->len - SIGN_LEN));
+	valid = sign_verify(signature, SIGN_LINK_GRANT, data.data, data.len, c->offer.aik);
+	buf_release(&data);
+	return valid && list_matches(c, &g->list) ? 0 : ERR_SIGNATURE;
+}
+
+int linking_receive_grant(const struct linking_channel *c, struct bytes message,
+			  struct linking_grant *g)
+{
+	struct buf b = BUF_INIT;
+	int rv = decrypt_message(c, "grant", message, &b);
+
+	if (!rv)
+		rv = verify_grant(c, &b, g);
+	prim_wipe_buf(&b);
+	return rv;
 }

@@ -1,77 +1,94 @@
-/* The cryptography for linking a new device to an account.
+/* The cryptography for linking a new device to an account. The new device posts a request with its
+ * public keys, and shows a code, which the primary device scans. The server then relays three
+ * messages, which it can neither read nor forge, because the code holds a secret:
  *
- *   1. The new device posts a link request with its public keys. The server assigns an ID
- *      that is valid for 5 minutes.
- *   2. The new device shows the QR code quipu:link?v=1&id=ID&h=HASH.
- *   3. The primary device scans the code, fetches the request and verifies its hash. It
- *      encrypts a grant with the account's secrets, and publishes the new device list.
- *   4. The new device decrypts the grant. The user compares six digits on both devices.
+ *   offer       from the primary device: names the account
+ *   acceptance  from the new device, after its user has confirmed the account
+ *   grant       from the primary device: the new device list and the key for its secrets
  *
- *   h       SHA-256(KEM public key | identity key | auth key)
- *   grant   X-Wing ciphertext (1,120) | XChaCha20-Poly1305 ciphertext and tag
- *   key     HKDF-SHA-256(shared secret, "quipu/1 link"); used once, with a zero nonce
- *   AD      link ID | h
- *   digits  4 bytes of HKDF-SHA-256(shared secret, "quipu/1 link-confirm") mod 1,000,000
- *
- * The server relays both messages. It cannot read the grant or substitute keys, because h
- * travels out of band. X-Wing combines ML-KEM-768 with X25519, which protects a recorded grant
- * against future quantum computers. fields.h explains the CBOR notation below. */
+ * docs/reference/protocol.md (Linking) specifies the formats. The functions that receive a message
+ * return ERR_CHECKSUM if it is not authentic, ERR_FORMAT or ERR_SIGNATURE. The caller must wipe the
+ * code, the channel and the grant. */
 #ifndef QUIPU_CLIENT_E2EE_ACCOUNT_LINKING_H
 #define QUIPU_CLIENT_E2EE_ACCOUNT_LINKING_H
 
-#include "base/err.h"
-#include "client/e2ee/fields.h"
-#include "client/e2ee/primitives.h"
+#include "base/proto/devlist.h"
+#include "client/e2ee/hpke.h"
 
 enum {
 	LINKING_ID = 16,
-	LINKING_KEM_PK = 1216, /* X-Wing */
+	LINKING_KEM_PK = 1216, /* X-Wing, a hybrid of ML-KEM-768 and X25519 */
 	LINKING_KEM_CT = 1120,
-	LINKING_KEM_SEED = 32, /* the private key */
-	LINKING_QR = 86,       /* characters in the QR code */
+	LINKING_KEM_SEED = 32,	/* the private key */
+	LINKING_NAME_MAX = 128, /* bytes */
 	LINKING_DIGITS = 6,
-	LINKING_LIST_MAX = 8192 /* device list bytes; keeps a grant within the server's 16 KiB */
 };
 
 /* The new device's public keys: for the KEM, for its identity and for authentication. */
 struct linking_request {
-	uint8_t id[LINKING_ID]; /* assigned by the server */
 	uint8_t kem[LINKING_KEM_PK];
 	uint8_t ik[PRIM_KEY], auth[PRIM_KEY];
 };
-/* Clears the request and generates its KEM key pair. The caller fills in the other fields. */
-void linking_start(struct linking_request *request, uint8_t seed[LINKING_KEM_SEED], struct rand *r);
-
-/* ---- the QR code */
 
 struct linking_code {
-	uint8_t id[LINKING_ID], h[SHA256_LEN];
+	uint8_t id[LINKING_ID];	  /* of the request; assigned by the server */
+	uint8_t hash[SHA256_LEN]; /* of the request */
+	uint8_t secret[PRIM_KEY];
+	char name[LINKING_NAME_MAX + 1]; /* of the new device; not empty, but otherwise unchecked */
 };
-void linking_code_from_request(struct linking_code *c, const struct linking_request *request);
-void linking_qr_format(char out[LINKING_QR + 1], const struct linking_code *c);
 
-/* Parses a scanned code. Returns ERR_VERSION for an unsupported version, or ERR_FORMAT. */
-int linking_qr_parse(struct linking_code *c, const char *text, size_t n);
-
-/* A grant: CBOR {1 account u, 2 public account identity key b32, 3 signed device list b, 4
- * state key b32}. */
-struct linking_grant {
+struct linking_offer {
 	uint64_t account;
-	uint8_t aik[PRIM_KEY];
-	struct bytes list;
-	uint8_t state_key[PRIM_KEY];
+	uint8_t aik[PRIM_KEY];		 /* its public identity key */
+	char name[LINKING_NAME_MAX + 1]; /* of its user; unchecked */
 };
-/* Encrypts a grant on the primary device and appends it to `out`. Returns ERR_CHECKSUM if the
- * request does not match the scanned code, or ERR_INVALID if its KEM key is invalid. */
-int linking_encrypt_grant(const struct linking_request *request, const struct linking_code *scanned,
-			  const struct linking_grant *g, struct rand *r, struct buf *out,
-			  char digits[LINKING_DIGITS + 1], struct err *e);
 
-/* Decrypts a grant on the new device. The ranges of `g` point into `plaintext`, which the caller
- * must wipe. Returns ERR_CHECKSUM if the grant is not for this request, or ERR_FORMAT. */
-int linking_decrypt_grant(const struct linking_request *request,
-			  const uint8_t seed[LINKING_KEM_SEED], const void *encrypted, size_t n,
-			  struct buf *plaintext, struct linking_grant *g,
-			  char digits[LINKING_DIGITS + 1], struct err *e);
+/* The state of an exchange. Once the offer has arrived, it is the same on both devices. */
+struct linking_channel {
+	struct linking_request request;
+	struct linking_code code;
+	struct linking_offer offer;
+	uint8_t encapsulation[LINKING_KEM_CT];
+	struct hpke_context hpke;
+};
+
+struct linking_grant {
+	struct devlist list;
+	uint8_t wrapping_key[PRIM_KEY]; /* decrypts the state key in this list and in later ones */
+};
+
+/* Appends the text of a code, and a NUL. */
+void linking_code_format(struct buf *out, const struct linking_code *code);
+/* Returns 0, ERR_FORMAT, or ERR_VERSION for a code of another version. */
+int linking_code_parse(struct linking_code *code, struct bytes text);
+
+/* Both devices have the same digits, unless another device that saw the code has made the offer. */
+void linking_digits(const struct linking_channel *c, char digits[LINKING_DIGITS + 1]);
+
+/* ---- The new device ---------------------------------------------------------------------- */
+
+/* Generates the KEM key pair and the code's secret, and sets the code's hash. The caller has set
+ * the request's other keys. */
+void linking_start(struct linking_channel *c, uint8_t seed[LINKING_KEM_SEED], struct rand *r);
+int linking_receive_offer(struct linking_channel *c, const uint8_t seed[LINKING_KEM_SEED],
+			  struct bytes message);
+void linking_put_acceptance(const struct linking_channel *c, const struct sign_key *ik,
+			    struct rand *r, struct buf *out);
+/* Also verifies that the list belongs to the offer's identity, and has the request's keys. */
+int linking_receive_grant(const struct linking_channel *c, struct bytes message,
+			  struct linking_grant *g);
+
+/* ---- The primary device ------------------------------------------------------------------ */
+
+/* Encapsulates to the request. The caller has set the request, the code and the offer. The result
+ * depends only on the code and on a secret of this device, so a repeated attempt continues the same
+ * exchange. Returns ERR_CHECKSUM if the request does not match the code, or ERR_INVALID. */
+int linking_connect(struct linking_channel *c, const uint8_t device_secret[PRIM_KEY]);
+void linking_put_offer(const struct linking_channel *c, struct rand *r, struct buf *out);
+/* Returns the new device's verified ownership proof (devlist_prove()). */
+int linking_receive_acceptance(const struct linking_channel *c, struct bytes message,
+			       uint8_t proof[SIGN_LEN]);
+void linking_put_grant(const struct linking_channel *c, const struct linking_grant *g,
+		       const struct sign_key *aik, struct rand *r, struct buf *out);
 
 #endif

@@ -4,12 +4,15 @@
 #include "client/sessions/groups/sender_keys.h"
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
+#include "client/sessions/state_key.h"
 
 static void pin_list(struct session_manager *m, struct sessions_peer *peer, const struct devlist *l)
 {
 	peers_delete_sessions(m, peer, l);
 	if (peer->account == m->cfg.account && !sessions_first_epoch(m))
 		sessions_set_first_epoch(m, l->epoch);
+	if (peer->account == m->cfg.account)
+		state_key_adopt(m, l);
 	peer->list = *l;
 	peer->has_list = true;
 	peer->renew_mask = peer->removed_mask = peer->no_prekeys_mask = 0;

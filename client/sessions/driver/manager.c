@@ -15,6 +15,7 @@
 #include "client/sessions/outgoing.h"
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
+#include "client/sessions/state_key.h"
 
 #include <stdlib.h>
 
@@ -105,13 +106,16 @@ int sessions_open(struct session_manager **out, const struct sessions_config *cf
 }
 
 /* Stores the state key and pins the device list that the primary device granted. */
-static int join_account(struct session_manager *m, const struct sessions_grant *g, struct err *e)
+static int join_account(struct session_manager *m, const struct linking_grant *g, struct err *e)
 {
 	struct sessions_peer *own_account = peers_find_or_add(m, m->cfg.account);
+	struct buf list = BUF_INIT;
 	int rv;
 
-	sessions_row_put(m, KEYSTORE_STATE_KEY, 0, 0, g->state_key, 32);
-	rv = device_lists_accept(m, own_account, g->list, g->list_len);
+	state_key_store_wrapping_key(m, g->wrapping_key);
+	devlist_encode(&list, &g->list);
+	rv = device_lists_accept(m, own_account, list.data, list.len);
+	buf_release(&list);
 	return rv ? err_set(e, ERR_SIGNATURE,
 			    "cannot link device: the granted device list "
 			    "is invalid or lacks this device") :
@@ -119,7 +123,7 @@ static int join_account(struct session_manager *m, const struct sessions_grant *
 }
 
 int sessions_import_identity(const struct sessions_config *cfg, const struct device_identity *id,
-			     const struct sessions_grant *g, struct err *e)
+			     const struct linking_grant *g, struct err *e)
 {
 	struct session_manager *m = new_manager(cfg);
 	int rv = 0;

@@ -120,21 +120,28 @@ static int remove_device(struct bridge_call *c)
 	return quipu_remove_device(c->q, param_u32(c, "device"), bridge_op(c));
 }
 
-static int link_invitation(struct bridge_call *c)
-{
-	return quipu_link_invitation(c->q, (char **)&c->out, &c->error);
-}
-
 static int link_request(struct bridge_call *c)
 {
-	return quipu_link_request(c->q, param_string(c, "invitation"), param_string(c, "name"),
-				  (char **)&c->out, bridge_op(c));
+	return quipu_link_request(c->q, param_string(c, "deviceName"), (char **)&c->out,
+				  bridge_op(c));
 }
 
 static int link_await(struct bridge_call *c)
 {
 	c->out = result_new(sizeof(struct quipu_link));
 	return quipu_link_await(c->q, c->out, bridge_op(c));
+}
+
+static int link_accept(struct bridge_call *c)
+{
+	c->out = result_new(sizeof(struct quipu_link));
+	return quipu_link_accept(c->q, c->out, bridge_op(c));
+}
+
+static int link_inspect(struct bridge_call *c)
+{
+	c->out = result_new(sizeof(struct quipu_link));
+	return quipu_link_inspect(c->q, param_string(c, "code"), c->out, bridge_op(c));
 }
 
 static int link_approve(struct bridge_call *c)
@@ -166,9 +173,10 @@ static const struct bridge_method methods[] = {
 	{ "getDevices", "", get_devices, devices_result },
 	{ "refreshDevices", "", refresh_devices, NULL },
 	{ "removeDevice", "device:u32", remove_device, NULL },
-	{ "linkInvitation", "", link_invitation, bridge_out_string },
-	{ "linkRequest", "invitation:string name:string", link_request, bridge_out_string },
+	{ "linkRequest", "deviceName:string", link_request, bridge_out_string },
 	{ "linkAwait", "", link_await, bridge_out_link },
+	{ "linkAccept", "", link_accept, bridge_out_link },
+	{ "linkInspect", "code:string", link_inspect, bridge_out_link },
 	{ "linkApprove", "code:string", link_approve, bridge_out_link },
 	{ 0 },
 };

@@ -1,18 +1,12 @@
 /* Routes that link a new device to an account, with the approval of an existing device.
  *
- *   POST /v1/devices/link        The new device posts {xwing, identity, auth_key, refresh} and
- *                                receives the ID of its link request.
- *   GET  /v1/devices/link/{id}   Returns the public keys and, after approval, `sealed`.
- *   PUT  /v1/devices/link/{id}   The existing device approves with {sealed} and receives the new
- *                                device's ID.
+ *   POST /v1/devices/link            The new device posts its keys, and receives a request ID.
+ *   GET  /v1/devices/link/{id}       Returns the public keys and the messages so far.
+ *   PUT  /v1/devices/link/{id}/STEP  Stores an encrypted message for the other device.
+ *   PUT  /v1/devices/link/{id}       The primary device adds the new one, and receives its number.
  *
- * The request ID is secret. It passes between the devices in a QR code, together with a hash of
- * the keys. `sealed` is the existing device's response, encrypted to the new device's X-Wing KEM
- * key (`xwing`). The new device then obtains an access token with the refresh token whose hash it
- * posted (tokens.c).
- *
- * A PUT without `sealed` only allocates the device ID, so that a second PUT can include the ID
- * in the encrypted data. */
+ * The request ID is secret, and passes between the devices in a QR code. Once added, the new device
+ * obtains an access token with the refresh token whose hash it posted (tokens.c). */
 #include "base/bytes.h"
 #include "base/codec/base64.h"
 #include "base/crypto/sign.h"
@@ -24,11 +18,13 @@
 
 #define XWING_LEN 1216 /* bytes of an X-Wing public key */
 #define WAIT_MAX_S 25
-#define POLL_INTERVAL_MS 500
+#define POLL_INTERVAL_MS 250
 
 static const struct rate_limit request_limit = { "device-offers", 30, 10000 };
 static const struct rate_limit poll_limit = { "device-offers-read", 60, 1000 };
 static const struct rate_limit approval_limit = { "device-links", 6, 120000 };
+
+static const char *const step_names[AUTH_LINK_STEPS] = { "offer", "acceptance", "grant" };
 
 /* Byte offsets in a stored link request. */
 enum {
@@ -97,7 +93,10 @@ static void post_link(struct http_req *r)
 	json_decref(in);
 }
 
+/* ---- both devices ------------------------------------------------------------------------ */
+
 struct link_poll {
+	unsigned step; /* the awaited message */
 	uint64_t deadline_ms;
 };
 
@@ -107,13 +106,15 @@ static void on_request_loaded(void *arg, const struct auth_get_link_response *re
 {
 	struct http_req *r = arg;
 	uint64_t wall_ms = http_wall_ms(r);
+	const struct link_poll *poll = HTTP_STATE(r, link_poll);
+	const struct bytes messages[AUTH_LINK_STEPS] = { res->offer, res->acceptance, res->grant };
 	const uint8_t *keys = res->keys.data;
 
 	if (res->status || res->keys.len != REQ_LEN || res->expires_ms <= wall_ms) {
 		http_problem_status(r, ST_NOT_FOUND);
 		return;
 	}
-	if (!res->sealed.len && http_may_wait(r, HTTP_STATE(r, link_poll)->deadline_ms) &&
+	if (!messages[poll->step].len && http_may_wait(r, poll->deadline_ms) &&
 	    !http_client_disconnected(r)) {
 		http_set_timer(r, POLL_INTERVAL_MS, poll_request);
 		return;
@@ -123,11 +124,8 @@ static void on_request_loaded(void *arg, const struct auth_get_link_response *re
 	json_put_base64url(&r->json, "identity", keys + REQ_IDENTITY, 32);
 	json_put_base64url(&r->json, "auth_key", keys + REQ_AUTH, 32);
 	json_put_u64(&r->json, "expires_in", (res->expires_ms - wall_ms) / 1000);
-	if (res->sealed.len) {
-		json_put_id(&r->json, "account", res->account);
-		json_put_u64(&r->json, "device", res->device);
-		json_put_base64url(&r->json, "sealed", res->sealed.data, res->sealed.len);
-	}
+	for (unsigned i = 0; i < AUTH_LINK_STEPS && messages[i].len; i++)
+		json_put_base64url(&r->json, step_names[i], messages[i].data, messages[i].len);
 	http_reply_json(r, 200);
 }
 
@@ -141,6 +139,8 @@ static void poll_request(struct http_req *r)
 
 static void get_link(struct http_req *r)
 {
+	struct link_poll *poll = HTTP_STATE(r, link_poll);
+	const char *awaited = http_query_param(r, "for");
 	uint64_t wait_s = 0;
 	bool invalid = false;
 
@@ -151,42 +151,72 @@ static void get_link(struct http_req *r)
 		rest_bad_request(r, "wait must be 0 to 25 seconds");
 		return;
 	}
-	HTTP_STATE(r, link_poll)->deadline_ms = http_now_ms(r) + wait_s * 1000;
+	while (awaited && poll->step < AUTH_LINK_STEPS &&
+	       strcmp(awaited, step_names[poll->step]) != 0)
+		poll->step++;
+	if (poll->step == AUTH_LINK_STEPS) {
+		rest_bad_request(r, "for must be offer, acceptance or grant");
+		return;
+	}
+	poll->deadline_ms = http_now_ms(r) + wait_s * 1000;
 	poll_request(r);
 }
 
-/* ---- the approving device ---------------------------------------------------------------- */
+static void on_message_stored(void *arg, const struct auth_relay_link_response *res)
+{
+	if (!rest_failed(arg, res->status))
+		http_reply(arg, 204, NULL);
+}
+
+static void put_message(struct http_req *r, enum auth_link_step step, uint64_t account)
+{
+	struct auth_relay_link_request req = { .account = account, .step = (uint8_t)step };
+	struct buf *message = http_buffer(r);
+	const char *text;
+	json_t *o;
+
+	if (!parse_link_id(r, req.link_id) || !rest_limit_address(r, &poll_limit))
+		return;
+	o = rest_parse_body(r);
+	text = o ? rest_get_string(r, o, "message", AUTH_LINK_MESSAGE_MAX / 3 * 4, true) : NULL;
+	if (text && (!*text || !base64url_get(message, text, strlen(text))))
+		rest_bad_request(r, "message must be a non-empty base64url string");
+	json_decref(o);
+	if (r->status)
+		return;
+	req.message = buf_bytes(message);
+	rest_call(r, auth_relay_link(&req, on_message_stored));
+}
+
+static void put_offer(struct http_req *r)
+{
+	put_message(r, AUTH_LINK_OFFER, r->claims.account);
+}
+
+static void put_acceptance(struct http_req *r)
+{
+	put_message(r, AUTH_LINK_ACCEPTANCE, 0);
+}
+
+static void put_grant(struct http_req *r)
+{
+	put_message(r, AUTH_LINK_GRANT, r->claims.account);
+}
+
+/* ---- the primary device ------------------------------------------------------------------ */
 
 struct approval {
-	uint8_t id[16];	 /* of the link request */
-	uint32_t device; /* the new device */
-	struct buf *sealed;
+	uint8_t id[16]; /* of the link request */
 };
-
-static void on_approval_stored(void *arg, const struct auth_answer_link_response *res)
-{
-	struct http_req *r = arg;
-	const struct approval *approval = HTTP_STATE(r, approval);
-
-	if (rest_failed(r, res->status))
-		return;
-	json_put_u64(http_begin_json(r), "device", approval->device);
-	http_reply_json(r, 200);
-}
 
 static void on_device_added(void *arg, const struct auth_link_device_response *res)
 {
 	struct http_req *r = arg;
-	struct approval *approval = HTTP_STATE(r, approval);
-	struct auth_answer_link_request req = { .account = r->claims.account,
-						.device = res->device,
-						.sealed = buf_bytes(approval->sealed) };
 
 	if (rest_failed(r, res->status))
 		return;
-	approval->device = res->device;
-	memcpy(req.link_id, approval->id, 16);
-	rest_call(r, auth_answer_link(&req, on_approval_stored));
+	json_put_u64(http_begin_json(r), "device", res->device);
+	http_reply_json(r, 200);
 }
 
 static void on_request_claimed(void *arg, const struct auth_claim_link_response *res)
@@ -209,18 +239,8 @@ static void put_link(struct http_req *r)
 {
 	struct auth_claim_link_request req = { .account = r->claims.account };
 	struct approval *approval = HTTP_STATE(r, approval);
-	const char *text;
-	json_t *o;
 
-	approval->sealed = http_buffer(r);
 	if (!parse_link_id(r, approval->id) || !rest_limit_account(r, &approval_limit))
-		return;
-	o = rest_parse_body(r);
-	text = o ? rest_get_string(r, o, "sealed", AUTH_LINK_RESPONSE_MAX / 3 * 4, false) : NULL;
-	if (text && (!*text || !base64url_get(approval->sealed, text, strlen(text))))
-		rest_bad_request(r, "sealed must be a non-empty base64url string");
-	json_decref(o);
-	if (r->status)
 		return;
 	memcpy(req.link_id, approval->id, 16);
 	rest_call(r, auth_claim_link(&req, on_request_claimed));
@@ -229,7 +249,11 @@ static void put_link(struct http_req *r)
 static const struct http_route routes[] = {
 	{ "POST", "/v1/devices/link", post_link, HTTP_AUTH_NONE, HTTP_BODY_SMALL },
 	{ "GET", "/v1/devices/link/{}", get_link, HTTP_AUTH_NONE, HTTP_BODY_NONE },
-	{ "PUT", "/v1/devices/link/{}", put_link, HTTP_AUTH_SIGNED, HTTP_BODY_KEYS },
+	{ "PUT", "/v1/devices/link/{}", put_link, HTTP_AUTH_SIGNED, HTTP_BODY_NONE },
+	{ "PUT", "/v1/devices/link/{}/offer", put_offer, HTTP_AUTH_DEVICE, HTTP_BODY_KEYS },
+	{ "PUT", "/v1/devices/link/{}/acceptance", put_acceptance, HTTP_AUTH_NONE,
+	  HTTP_BODY_SMALL },
+	{ "PUT", "/v1/devices/link/{}/grant", put_grant, HTTP_AUTH_DEVICE, HTTP_BODY_KEYS },
 	{ 0 },
 };
 

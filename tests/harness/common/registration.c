@@ -86,10 +86,10 @@ static bool sms_find_code(struct sms_logs *logs, uint64_t number, char code[16])
 
 struct linking {
 	struct pool_device *primary, *device;
-	struct quipu_op request, approve, await;
+	struct quipu_op request, approve, await, accept;
 	struct quipu_link approved, linked;
 	char *code;
-	bool requested;
+	bool requested, accepted;
 };
 
 static void read_identity(struct pool_device *dev)
@@ -101,15 +101,10 @@ static void read_identity(struct pool_device *dev)
 static int link_begin(struct linking *l, struct device_pool *pool, size_t i,
 		      struct pool_device *primary, struct err *e)
 {
-	struct quipu_error error;
-	char *invitation;
-
 	*l = (struct linking){ .primary = primary, .device = &pool->devices[i] };
-	if (pool_open_device(pool, i, e) ||
-	    pool_check(quipu_link_invitation(primary->q, &invitation, &error), &error, e))
+	if (pool_open_device(pool, i, e))
 		return e->code;
-	quipu_link_request(l->device->q, invitation, "bench", &l->code, &l->request);
-	quipu_free(invitation);
+	quipu_link_request(l->device->q, "bench", &l->code, &l->request);
 	return 0;
 }
 
@@ -118,6 +113,7 @@ static int link_advance(struct linking *l, struct err *e)
 {
 	if (pool_check(l->request.error.code, &l->request.error, e) ||
 	    pool_check(l->approve.error.code, &l->approve.error, e) ||
+	    pool_check(l->accept.error.code, &l->accept.error, e) ||
 	    pool_check(l->await.error.code, &l->await.error, e))
 		return e->code;
 	if (l->request.finished && !l->requested) {
@@ -127,7 +123,12 @@ static int link_advance(struct linking *l, struct err *e)
 		quipu_free(l->code);
 		return ERR_AGAIN;
 	}
-	if (!l->approve.finished || !l->await.finished)
+	if (l->await.finished && !l->accepted) {
+		l->accepted = true;
+		quipu_link_accept(l->device->q, &l->linked, &l->accept);
+		return ERR_AGAIN;
+	}
+	if (!l->approve.finished || !l->accept.finished)
 		return ERR_AGAIN;
 	if (strcmp(l->approved.digits, l->linked.digits) != 0)
 		return err_set(e, ERR_INVALID, "cannot link: the devices show different digits");

@@ -102,7 +102,7 @@ const POINTER = {
   8: ['height', number(1)], 9: ['duration', number(1)], 10: ['blurhash', line(64)],
   11: ['thumbnail', plain((v) => isBytes(v) && v.length > 0 && v.length <= 4096)],
 };
-/** The field type of an attachment pointer. linking.js uses it too. */
+/** The field type of an attachment pointer. */
 export const pointer = map(POINTER, ['object', 'key', 'length', 'digest', 'type']);
 
 const FIELDS = {

@@ -18,7 +18,7 @@ import { isValidPoint, sha256, sign, verify, ZEROS } from './primitives.js';
 export const PRIMARY = 1; // device flag
 const DEVICES_MAX = 6;
 const SUITES_MAX = 4;
-const BYTES_MAX = 1400;
+const BYTES_MAX = 1636;
 const SIGNATURE = 64;
 
 const U32 = 2 ** 32 - 1;
@@ -37,6 +37,7 @@ const LIST = [
   [3, 'previous', bytes(32)], [4, 'day', isU32], [5, 'aik', bytes(32)],
   [6, 'devices', (v) => Array.isArray(v) && v.length >= 1 && v.length <= DEVICES_MAX],
 ];
+const STATE_KEY = [7, 'stateKey', bytes(72)];
 const SUCCESSION = [7, 'succession', bytes(64)];
 
 const toCbor = (fields, object) =>
@@ -54,7 +55,7 @@ function fromCbor(fields, map) {
 
 const body = (list) => encode({
   ...toCbor([...LIST, SUCCESSION], list),
-  6: list.devices.map((device) => toCbor(DEVICE, device)),
+  6: list.devices.map((device) => toCbor([...DEVICE, STATE_KEY], device)),
 });
 
 // ---- reading
@@ -85,7 +86,8 @@ export function readList(bytes) {
   const map = decode(signed);
   const list = fromCbor(map && 7 in map ? [...LIST, SUCCESSION] : LIST, map);
   list.account = BigInt(list.account);
-  list.devices = list.devices.map((device) => fromCbor(DEVICE, device));
+  list.devices = list.devices.map((device) =>
+    fromCbor(device?.[7] ? [...DEVICE, STATE_KEY] : DEVICE, device));
   const error = validationError(list);
   if (error) fail('malformed', `invalid device list: ${error}`);
   const signature = bytes.slice(-SIGNATURE);

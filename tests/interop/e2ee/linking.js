@@ -1,88 +1,94 @@
-// Links a new device to an account, as specified in client/e2ee/account/linking.h.
+// Links a new device to an account, as specified in docs/reference/protocol.md (Linking).
 //
-// The new device posts a link request with its public keys, and shows their hash in a QR code.
-// The primary device scans the code, verifies the request, and encrypts a grant with the
-// account's secrets. The user then compares six digits on both devices.
-//
-// The server relays both messages. It cannot read the grant or substitute keys, because the
-// hash travels out of band.
+// A request is {kem, ik, auth}, and a code is {id, hash, secret, name}. A channel is the function
+// that exports values from the HPKE context.
 
-import { concat, isBytes } from './bytes.js';
+import { bigEndian, concat, isBytes, same, utf8 } from './bytes.js';
 import { decode, encode, isUint } from './cbor.js';
+import { prove, readList } from './devlist.js';
 import { fail } from './error.js';
-import { aeadDecrypt, aeadEncrypt, equal, fromBase64url, hkdf, randomBytes, sha256, toBase64url,
-  xwingDecapsulate, xwingEncapsulate, xwingPublic, ZEROS } from './primitives.js';
+import { aeadDecrypt, aeadEncrypt, equal, fromBase64url, hmac, randomBytes, sha256, sign,
+  toBase64url, verify, xwingDecapsulate, xwingEncapsulate, ZEROS } from './primitives.js';
 
 const KEM_CT = 1120;
-const NONCE = new Uint8Array(24); // each key encrypts only one grant
-const URL = /^quipu:link\?v=1&id=([\w-]{22})&h=([\w-]{43})$/;
+const NONCE = 24;
+const SIGNATURE = 64;
+const PREFIX = 'quipu:link?v=1&c=';
+const SUITE = concat(utf8('HPKE-v1HPKE'), ...[0x647a, 1, 0xffff].map((id) => bigEndian(id, 2)));
 
-const REQUEST_FIELDS = { 1: 16, 2: 1216, 3: 32, 4: 32 }; // field sizes in bytes
+export const hashOf = ({ kem, ik, auth }) => sha256(concat(kem, ik, auth));
 
-/** Generates the new device's KEM key pair: the public key `kem` and the private `seed`. */
-export function start(random = randomBytes) {
-  const seed = random(32);
-  return { kem: xwingPublic(seed), seed };
+export const formatCode = ({ id, hash, secret, name }) =>
+  PREFIX + toBase64url(concat(id, hash, secret, name));
+
+export function parseCode(text) {
+  const bytes = text.startsWith(PREFIX) ? fromBase64url(text.slice(PREFIX.length)) : [];
+  if (bytes.length <= 80 || bytes.length > 80 + 128) fail('malformed', 'not a link code');
+  return { id: bytes.slice(0, 16), hash: bytes.slice(16, 48), secret: bytes.slice(48, 80),
+    name: bytes.slice(80) };
 }
 
-/** Encodes the link ID and the device's public keys. */
-export const encodeRequest = ({ id, kem, ik, auth }) => encode({ 1: id, 2: kem, 3: ik, 4: auth });
+// RFC 9180, sections 4, 5.1 and 5.3.
+const extract = (salt, label, ikm) => hmac(salt, SUITE, utf8(label), ikm);
+const expand = (prk, label, info) =>
+  hmac(prk, bigEndian(32, 2), SUITE, utf8(label), info, Uint8Array.of(1));
 
-/** Decodes a link request into {id, kem, ik, auth}. */
-export function decodeRequest(request) {
-  const fields = decode(request);
-  if (Object.keys(fields ?? {}).length !== 4 ||
-      !Object.entries(REQUEST_FIELDS).every(([key, length]) => isBytes(fields[key], length))) {
-    fail('malformed', 'invalid link request');
+function openChannel(sharedSecret, { id, hash, secret, name }) {
+  const context = concat(Uint8Array.of(1), extract(ZEROS, 'psk_id_hash', id),
+    extract(ZEROS, 'info_hash', concat(utf8('quipu/1 link'), hash, name)));
+  const exporterSecret = expand(extract(sharedSecret, 'secret', secret), 'exp', context);
+  return (label) => expand(exporterSecret, 'sec', utf8(label));
+}
+
+function encrypt(key, plaintext, random) {
+  const nonce = random(NONCE);
+  return concat(nonce, aeadEncrypt(key, nonce, plaintext));
+}
+
+const decrypt = (key, message) => aeadDecrypt(key, message.slice(0, NONCE), message.slice(NONCE));
+
+export const digits = (channel) =>
+  String(Buffer.from(channel('digits')).readBigUInt64BE() % 1000000n).padStart(6, '0');
+
+export function makeOffer(request, code, { account, aik, name }, random = randomBytes) {
+  if (!equal(hashOf(request), code.hash)) fail('identity', 'the keys do not match the code');
+  const { ciphertext, sharedSecret } = xwingEncapsulate(request.kem, random);
+  const channel = openChannel(sharedSecret, code);
+  const offer = encrypt(channel('offer'), encode({ 1: account, 2: aik, 3: name }), random);
+  return { channel, message: concat(ciphertext, offer) };
+}
+
+export function readOffer(seed, code, message) {
+  if (message.length < KEM_CT) fail('malformed', 'the offer is truncated');
+  const channel = openChannel(xwingDecapsulate(seed, message.slice(0, KEM_CT)), code);
+  const { 1: account, 2: aik, 3: name } = decode(decrypt(channel('offer'), message.slice(KEM_CT)));
+  if (!isUint(account) || !isBytes(aik, 32) || typeof name !== 'string') {
+    fail('malformed', 'invalid offer');
   }
-  const { 1: id, 2: kem, 3: ik, 4: auth } = fields;
-  return { id, kem, ik, auth };
+  return { channel, offer: { account: BigInt(account), aik, name } };
 }
 
-/** Returns the contents of the QR code: the link ID and the hash of the keys. */
-function codeOf({ id, kem, ik, auth }) {
-  return concat(id, sha256(concat(kem, ik, auth)));
+export const makeAcceptance = (channel, { account, aik }, auth, ik, random = randomBytes) =>
+  encrypt(channel('acceptance'), encode({ 1: prove(account, aik, auth, ik) }), random);
+
+export function makeGrant(channel, { list, wrappingKey }, aik, random = randomBytes) {
+  const body = encode({ 1: list, 2: wrappingKey });
+  const signature = sign(aik.secretKey, 'quipu/1 link-grant', channel('binding'), sha256(body));
+  return encrypt(channel('grant'), concat(body, signature), random);
 }
 
-export function qrCode(request) {
-  const code = codeOf(decodeRequest(request));
-  const [id, hash] = [code.subarray(0, 16), code.subarray(16)].map(toBase64url);
-  return `quipu:link?v=1&id=${id}&h=${hash}`;
-}
-
-/** Derives the grant's encryption key and the confirmation digits. */
-function derive(secret) {
-  const [a, b, c, d] = hkdf(ZEROS, secret, 'quipu/1 link-confirm', 4);
-  const number = ((a * 256 + b) * 256 + c) * 256 + d;
-  const digits = String(number % 1000000).padStart(6, '0');
-  return [hkdf(ZEROS, secret, 'quipu/1 link', 32), digits];
-}
-
-/** Encrypts a grant {account: BigInt, aik, list, stateKey} on the primary device, and
- * returns {encrypted, digits}. Throws if the request does not match the scanned code. */
-export function encryptGrant(request, scanned, grant, random = randomBytes) {
-  const [, id, hash] = URL.exec(scanned) ?? fail('malformed', 'not a device link code');
-  const keys = decodeRequest(request);
-  const code = codeOf(keys);
-  if (!equal(code, concat(fromBase64url(id), fromBase64url(hash)))) {
-    fail('identity', 'the keys from the server do not match the scanned code');
+export function readGrant(channel, offer, request, message) {
+  const plaintext = decrypt(channel('grant'), message);
+  const [body, signature] = [plaintext.slice(0, -SIGNATURE), plaintext.slice(-SIGNATURE)];
+  if (!verify(offer.aik, signature, 'quipu/1 link-grant', channel('binding'), sha256(body))) {
+    fail('signature', 'invalid grant signature');
   }
-  const { ciphertext, sharedSecret } = xwingEncapsulate(keys.kem, random);
-  const [key, digits] = derive(sharedSecret);
-  const { account, aik, list, stateKey } = grant;
-  const plain = encode({ 1: account, 2: aik, 3: list, 4: stateKey });
-  return { encrypted: concat(ciphertext, aeadEncrypt(key, NONCE, plain, code)), digits };
-}
-
-/** Decrypts the grant on the new device and returns {grant, digits}. */
-export function decryptGrant(request, seed, encrypted) {
-  if (encrypted.length < KEM_CT + 16) fail('malformed', 'the link grant is truncated');
-  const [key, digits] = derive(xwingDecapsulate(seed, encrypted.subarray(0, KEM_CT)));
-  const plain = aeadDecrypt(key, NONCE, encrypted.subarray(KEM_CT), codeOf(decodeRequest(request)));
-  const { 1: account, 2: aik, 3: list, 4: stateKey, ...rest } = decode(plain);
-  if (Object.keys(rest).length || !isUint(account) || !isBytes(aik, 32) ||
-      !isBytes(list) || !isBytes(stateKey, 32)) {
-    fail('malformed', 'invalid link grant');
+  const { 1: list, 2: wrappingKey } = decode(body);
+  if (!isBytes(list) || !isBytes(wrappingKey, 32)) fail('malformed', 'invalid grant');
+  const { account, aik, devices } = readList(list);
+  if (account !== offer.account || !same(aik, offer.aik) ||
+      !devices.some(({ ik }) => same(ik, request.ik))) {
+    fail('identity', 'the device list does not match the exchange');
   }
-  return { grant: { account: BigInt(account), aik, list, stateKey }, digits };
+  return { list, wrappingKey };
 }

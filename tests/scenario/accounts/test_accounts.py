@@ -331,7 +331,7 @@ def test_a_linked_device_cannot_replace_the_identity(node, new_phone):
 
     assert publish(keys, anna.token).status == 200
     link = f"/v1/devices/link/{thief.request_link(address)}"
-    thief.device = anna.signed(address, "PUT", link, {"sealed": "AAAA"})["device"]
+    thief.device = anna.signed(address, "PUT", link)["device"]
     thief.account = anna.account
     assert thief.refresh(address).status == 200
     assert anna.signed(address, "DELETE", "/v1/devices/1").status == 204
@@ -378,24 +378,28 @@ def test_device_linking(node, new_phone):
     link = f"/v1/devices/link/{tablet.request_link(address)}"
     link_state = call(address, "GET", link)
     assert {name: link_state[name] for name in tablet.keys} == tablet.keys
-    assert "account" not in link_state.json
-    assert call(address, "PUT", link, {}).status == 401
-    number = phone.signed(address, "PUT", link, {})["device"]
-    assert outsider.signed(address, "PUT", link, {"sealed": "AAAA"}).status == 404
-    assert "account" not in call(address, "GET", link).json
-    for _ in range(2):
-        result = phone.signed(address, "PUT", link, {"sealed": b64(b"for you")})
-        assert result.status == 200 and result["device"] == number
-    assert phone.signed(address, "PUT", link, {"sealed": "AAAA"}).status == 409
-    link_state = call(address, "GET", link + "?wait=20")
-    assert (link_state["account"], link_state["device"]) == (phone.account, number)
-    assert link_state["sealed"] == b64(b"for you")
-    tablet.account, tablet.device = link_state["account"], link_state["device"]
+    assert "offer" not in link_state.json
+
+    def put(step, token, message=None):
+        return call(address, "PUT", f"{link}/{step}", {"message": message or b64(step.encode())},
+                    token).status
+
+    assert put("acceptance", None) == put("grant", phone.token) == 404
+    for step, token in ("offer", phone.token), ("acceptance", None), ("grant", phone.token):
+        assert [put(step, token), put(step, token), put(step, token, "AAAA")] == [204, 204, 409]
+        assert put("offer", outsider.token) == put("grant", outsider.token) == 404
+        assert call(address, "GET", f"{link}?wait=20&for={step}")[step] == b64(step.encode())
+    assert call(address, "GET", f"{link}?for=more").status == 400
+    assert call(address, "PUT", link).status == 401
+    assert outsider.signed(address, "PUT", link).status == 404
+    number = phone.signed(address, "PUT", link)["device"]
+    assert phone.signed(address, "PUT", link)["device"] == number
+    tablet.account, tablet.device = phone.account, number
     assert tablet.refresh(address).status == 200
     assert call(address, "GET", "/v1/account", token=tablet.token)["devices"] == [1, number]
     # A linked device cannot link other devices, delete the account or set the lock.
     link = f"/v1/devices/link/{new_phone().request_link(address)}"
-    assert tablet.signed(address, "PUT", link, {}).problem == "forbidden"
+    assert tablet.signed(address, "PUT", link).problem == "forbidden"
     assert tablet.signed(address, "DELETE", "/v1/accounts/me").problem == "forbidden"
     assert tablet.signed(address, "PUT", "/v1/accounts/me/lock", {}).status == 403
 
@@ -504,7 +508,7 @@ def test_registration_steps_work_on_any_gateway(work_dir):
         one.kill()
         assert phone.refresh(two.address).status == 200
         link = Phone(None, None).request_link(three.address)
-        assert phone.signed(two.address, "PUT", f"/v1/devices/link/{link}", {})["device"] == 2
+        assert phone.signed(two.address, "PUT", f"/v1/devices/link/{link}")["device"] == 2
 
 
 def test_log_provider_requires_a_loopback_listener(work_dir):

@@ -196,7 +196,7 @@ def use_every_secret(node):
     anna, bert = (Phone(n, codes).register(address) for n in ("+4915112345678", "+4915112345679"))
     tablet, new_number = Phone(None, codes), Phone("+4915112345670", codes)
     secrets = {"first token": anna.token, "first refresh secret": anna.refresh_secret,
-               "lock": os.urandom(32), "lock salt": os.urandom(16), "sealed keys": os.urandom(40)}
+               "lock": os.urandom(32), "lock salt": os.urandom(16), "link offer": os.urandom(40)}
     operator_made = node.account()[0]
     secrets["issued token"] = node.token(operator_made, 1)
     send_messages(node, Device(operator_made, 1, secrets["issued token"]), int(bert.account, 16), 1)
@@ -218,8 +218,9 @@ def use_every_secret(node):
     assert anna.signed(address, "PUT", "/v1/accounts/me/lock", {
         "salt": b64(secrets["lock salt"]), "lock": b64(secrets["lock"])}).status == 204
     link = secrets["link request"] = tablet.request_link(address)
-    assert anna.signed(address, "PUT", f"/v1/devices/link/{link}",
-                       {"sealed": b64(secrets["sealed keys"])}).status == 200
+    assert call(address, "PUT", f"/v1/devices/link/{link}/offer",
+                {"message": b64(secrets["link offer"])}, anna.token).status == 204
+    assert anna.signed(address, "PUT", f"/v1/devices/link/{link}").status == 200
     new_number.verify(address)
     assert anna.change_number(address, new_number.verification).status == 204
     successor = Phone(bert.number, codes).register(address)

@@ -323,12 +323,14 @@ def test_printed_link_command_works_in_a_shell(work_dir):
     try:
         users, name = Users(node, work_dir / "users", names=()), "-Ann O'Neil $x"
         users.register(name, "+4915112345678")
-        phone = Terminal(users.args(name, "link"))
+        phone = Terminal(users.args(name, "devices", "add"))
         phone.expect("Enter the code that it shows: ")
         (command,) = re.findall(r"  quipu (link .*)", phone.text())
         tablet = users.start("tablet", "--json", *shlex.split(command))
         tablet.until(lambda events: events, "the code")
         phone.type(tablet.events[0]["code"])
+        phone.type("yes")
+        tablet.type("yes")
         phone.end()
         tablet.end()
         assert users.json("tablet", "whoami")[0]["name"] == name

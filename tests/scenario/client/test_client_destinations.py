@@ -5,9 +5,9 @@ import itertools
 import pytest
 
 from support.api.http_client import call
-from support.api.keyring import b64
+from support.api.keyring import b64, unb64
 from support.api.phones import Phone, code_reader
-from support.client.users import Users, is_incoming
+from support.client.users import Users, enter_link_code, is_incoming, show_link_code
 from support.programs import ctl
 from support.server import Node
 from support.waiting import until
@@ -72,14 +72,16 @@ def test_device_that_never_published_prekeys_delays_no_other_device(users):
     users.register("dave", next(NUMBERS))
     for other in "alice", "carol":
         ctl(users.node, "--home", users.home, "introduce", "dave", other)
-    primary = users.start("dave", "--json", "link")
-    primary.until(lambda events: events, "the invitation")
-    device = users.start("tablet", "--json", "--name", "dave", "--gateway",
-                         f"ws://{users.node.address}", "link", primary.events[0]["invitation"])
-    device.until(lambda events: events, "the code")
+    device, code = show_link_code(users, "tablet")
+    primary = enter_link_code(users, "dave", code)
+    device.wait_event(event="confirm")
+    primary.kill()
+    device.type("yes")
+    path = f"/v1/devices/link/{b64(unb64(code.split('&c=')[1])[:16])}"
+    until(lambda: "acceptance" in call(users.node.address, "GET", path).json, "the acceptance")
     device.kill()
-    primary.type(device.events[0]["code"])
-    primary.until(lambda events: any("digits" in e for e in events), "the approval")
+    primary = enter_link_code(users, "dave", code)
+    primary.wait_event(event="linked")
     primary.kill()
 
     users.run("alice", "send", "dave", "after")

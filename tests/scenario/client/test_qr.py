@@ -31,17 +31,21 @@ def users(node, work_dir):
 
 
 def test_second_device_is_linked_by_qr_code(users, node):
-    phone = Terminal(users.args("alice", "link"))
+    phone = Terminal(users.args("alice", "devices", "add"))
     phone.expect("Enter the code that it shows: ")
-    (command,) = re.findall(r"  quipu (link --name alice .*)", phone.text())
+    (command,) = re.findall(r"  quipu (link --gateway .*)", phone.text())
     tablet = Terminal(users.args("tablet", *command.split()))
-    tablet.expect("\n\n", tablet.expect("&p="))
+    tablet.expect("\n\n", tablet.expect("&c="))
     code = scan(tablet.text())
-    assert code.startswith("quipu:link?v=1&id=") and f"\n{code}\n" in tablet.text()
+    assert code.startswith("quipu:link?v=1&c=") and f"\n{code}\n" in tablet.text()
     phone.type(code)
+    for terminal in phone, tablet:
+        terminal.expect("[y/N] ")
+        terminal.type("y")
     phone.end()
     tablet.end()
-    assert phone.text().split()[-2:] == tablet.text().split()[-2:]
+    (digits,) = re.findall(r"digits: (\d{3} \d{3})", phone.text())
+    assert f"digits {digits}?" in tablet.text()
     assert len(users.json("tablet", "devices")) == 2
 
 

@@ -49,7 +49,8 @@ def values(tmp_path_factory):
 SETUP_ROUTES = {
     "POST /v1/accounts", "POST /v1/devices/link", "PUT /v1/devices/list", "PUT /v1/keys",
     "POST /v1/groups", "POST /v1/groups/{group}/changes", "PUT /v1/groups/{group}/messages",
-    "POST /v1/media", "PATCH /v1/media/{media}"}
+    "POST /v1/media", "PATCH /v1/media/{media}", "PUT /v1/devices/link/{link}/offer",
+    "PUT /v1/devices/link/{link}/acceptance"}
 
 
 def name_of(method, path):

@@ -37,7 +37,7 @@ def attack_request(node, attack):
     """Returns (method, path, body)."""
     thief = Phone(next(NUMBERS), code_reader(node))
     thief.verify(node.address)
-    return {"link": ("PUT", f"/v1/devices/link/{thief.request_link(node.address)}", {}),
+    return {"link": ("PUT", f"/v1/devices/link/{thief.request_link(node.address)}", None),
             "remove": ("DELETE", "/v1/devices/1", None),
             "log-out": ("DELETE", "/v1/tokens", None),
             "set-pin": ("PUT", LOCK_PATH, LOCK),

@@ -13,7 +13,7 @@ import socket
 import subprocess
 import threading
 
-from support.client.users import FIRST_MESSAGE, Users
+from support.client.users import FIRST_MESSAGE, Users, start_linking
 from support.programs import QUIPU, ctl, run
 from support.server import Node
 from support.testenv import WAIT_S
@@ -192,15 +192,10 @@ def test_only_the_author_can_edit_a_message(node, work_dir):
 
 
 def test_two_devices_of_one_account(node, work_dir):
-    """Links a tablet by exchanging an invitation and a code. Both devices then stay in sync."""
+    """Links a tablet. Both devices then stay in sync."""
     users = Users(node, work_dir / "users")
     users.run("bob", "send", "alice", "before the tablet")
-    phone = users.start("alice", "--json", "link")
-    phone.until(lambda events: events, "the invitation")
-    tablet = users.start("tablet", "--json", "--name", "alice", "--gateway",
-                         f"ws://{node.address}", "link", phone.events[0]["invitation"])
-    tablet.until(lambda events: events, "the code")
-    phone.type(tablet.events[0]["code"])
+    phone, tablet = start_linking(users, "alice", "tablet")
     phone.end()
     tablet.end()
     assert phone.events[1]["digits"] == tablet.events[1]["digits"]

@@ -5,7 +5,7 @@ import json
 import time
 
 from support.api.phones import code_reader
-from support.client.users import Users
+from support.client.users import Users, start_linking
 from support.host.terminal import Terminal
 from support.programs import ctl
 
@@ -40,13 +40,8 @@ class People(Users):
 
     def link(self, new):
         """Links a device to Alice's account. Returns the seconds from approval to completion."""
-        primary = self.start("alice", "--json", "link")
-        primary.until(lambda events: events, "the invitation")
-        device = self.start(new, "--json", "--name", "alice", "--gateway", self.url, "link",
-                            primary.events[0]["invitation"])
-        device.until(lambda events: events, "the code")
+        primary, device = start_linking(self, "alice", new)
         start = time.monotonic()
-        primary.type(device.events[0]["code"])
         device.wait_event(event="linked")
         elapsed = time.monotonic() - start
         primary.end()

@@ -179,14 +179,26 @@ class Program:
                 pass    # unwritten input is discarded
 
 
+def show_link_code(users, new, address=None):
+    """Runs `quipu link`. Returns the program and its code."""
+    device = users.start(new, "--json", "--name", new, "--gateway",
+                         f"ws://{address or users.node.address}", "link")
+    device.wait_event(event="code")
+    return device, device.events[-1]["code"]
+
+
+def enter_link_code(users, name, code, answer="yes"):
+    primary = users.start(name, "--json", "devices", "add")
+    primary.type(f"{code}\n{answer}")
+    return primary
+
+
 def start_linking(users, name, new):
-    """Runs `quipu link` on both devices up to the approval. Returns the two programs."""
-    old = users.start(name, "--json", "link")
-    old.until(lambda events: events, "the invitation")
-    device = users.start(new, "--json", "--name", name, "--gateway",
-                         f"ws://{users.node.address}", "link", old.events[0]["invitation"])
-    device.until(lambda events: events, "the code")
-    old.type(device.events[0]["code"])
+    """Starts to link a device, and confirms on both. Returns the two programs."""
+    device, code = show_link_code(users, new)
+    old = enter_link_code(users, name, code)
+    device.wait_event(event="confirm")
+    device.type("yes")
     return old, device
 
 

@@ -335,6 +335,7 @@ static void test_largest_list_matches_size_limit(void **state)
 	(void)state;
 	for (i = 0; i < l.n; i++) {
 		l.devices[i].device = l.devices[i].flags = UINT32_MAX;
+		l.devices[i].has_state_key = true;
 		memset(l.devices[i].suites, 255, DEVLIST_SUITES_MAX);
 	}
 	devlist_encode(&b, &l);

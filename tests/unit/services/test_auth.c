@@ -265,9 +265,9 @@ static void test_refresh_rotates_token_and_detects_reuse(void **state)
 	assert_int_equal(n_rows(T_DEVICE_CREDENTIALS), 0);
 }
 
-static int answer_link(const char *sealed)
+static int relay(uint64_t account, enum auth_link_step step, const char *message)
 {
-	return RUN(auth_answer_link, { 7 }, ALICE, 2, bytes_of(sealed, strlen(sealed))).status;
+	return RUN(auth_relay_link, { 7 }, account, (uint8_t)step, bytes_text(message)).status;
 }
 
 static void test_link_request_is_claimed_by_one_account(void **state)
@@ -281,21 +281,24 @@ static void test_link_request_is_claimed_by_one_account(void **state)
 	assert_int_equal(RUN(auth_create_link, { 7 }, keys).status, ST_OK);
 	assert_int_equal(RUN(auth_create_link, { 7 }, keys).status, ST_OK);
 	assert_int_equal(RUN(auth_create_link, { 7 }, bytes_of("KEYS", 4)).status, ST_EXISTS);
-	assert_int_equal(answer_link("sealed"), ST_NOT_FOUND); /* not yet claimed */
+	assert_int_equal(relay(0, AUTH_LINK_OFFER, "offer"), ST_NOT_FOUND);
+	assert_int_equal(relay(0, AUTH_LINK_ACCEPTANCE, "early"), ST_NOT_FOUND);
 	claim = RUN(auth_claim_link, { 7 }, ALICE);
 	assert_int_equal(claim.status, ST_OK);
 	assert_true(bytes_equal(claim.keys, keys));
 	assert_int_equal(RUN(auth_claim_link, { 7 }, BOB).status, ST_NOT_FOUND);
-	assert_int_equal(answer_link(""), ST_OK); /* the encrypted response follows later */
-	assert_int_equal(answer_link("sealed"), ST_OK);
-	assert_int_equal(answer_link("sealed"), ST_OK);
-	assert_int_equal(answer_link("SEALED"), ST_EXISTS);
+	assert_int_equal(relay(BOB, AUTH_LINK_OFFER, "offer"), ST_NOT_FOUND);
+	for (unsigned step = 0; step < AUTH_LINK_STEPS; step++) {
+		fx->time_ms += AUTH_LINK_MS - 1000;
+		assert_int_equal(relay(ALICE, step, &"abc"[step]), ST_OK);
+		assert_int_equal(relay(ALICE, step, &"abc"[step]), ST_OK);
+		assert_int_equal(relay(ALICE, step, "other"), ST_EXISTS);
+	}
 	r = RUN(auth_get_link, { 7 });
 	assert_int_equal(r.status, ST_OK);
-	assert_int_equal(r.account, ALICE);
-	assert_int_equal(r.device, 2);
-	assert_true(bytes_equal(r.keys, keys));
-	assert_true(bytes_equal(r.sealed, bytes_of("sealed", 6)));
+	assert_true(bytes_equal(r.keys, keys) && bytes_equal(r.offer, bytes_text("abc")));
+	assert_true(bytes_equal(r.acceptance, bytes_text("bc")));
+	assert_true(bytes_equal(r.grant, bytes_text("c")));
 	fx->time_ms += AUTH_LINK_MS;
 	assert_int_equal(RUN(auth_claim_link, { 7 }, ALICE).status, ST_NOT_FOUND);
 }
@@ -373,7 +376,7 @@ static void test_full_disks_block_only_operations_that_add_data(void **state)
 		assert_int_equal(!!((*op)->flags & NEEDS_SPACE),
 				 *op == &auth_store_code_op || *op == &auth_claim_number_op ||
 					 *op == &auth_register_op || *op == &auth_link_device_op ||
-					 *op == &auth_create_link_op);
+					 *op == &auth_create_link_op || *op == &auth_relay_link_op);
 }
 
 static void test_number_change_detaches_the_old_number(void **state)

@@ -97,8 +97,7 @@ async function measureFirstLoad({ page, context }: Device) {
 }
 
 async function measureLinking(alice: Device, home: string) {
-  const primary = alice.server.spawn('quipu', ['--home', home, '--json', 'link']);
-  const { invitation } = JSON.parse((await primary.waitFor(/^{.*}$/m))[0]);
+  const primary = alice.server.spawn('quipu', ['--home', home, '--json', 'devices', 'add']);
   const transfer = await (
     await appOf(alice.page)
   ).evaluateHandle(({ onEvent }) => {
@@ -106,9 +105,11 @@ async function measureLinking(alice: Device, home: string) {
     onEvent('history', (event) => Object.assign(latest, event));
     return latest;
   });
-  primary.writeLine(await alice.engine.linkRequest({ invitation, name: 'Alice' }));
+  primary.writeLine(await alice.engine.linkRequest({ deviceName: 'Laptop' }));
+  primary.writeLine('yes');
   const begin = Date.now();
   await alice.engine.linkAwait();
+  await alice.engine.linkAccept();
   await expect(chatRows(alice.page).first()).toBeVisible();
   const task = await longestTask(alice.page, () =>
     expect

@@ -211,7 +211,7 @@ export class ExternalServer extends Server {
 /** A profile of the terminal client, `quipu`. It has no account until register() or `link`. */
 export class Terminal {
   readonly home: string;
-  /** The options of `quipu register` and `quipu link` for a new profile. */
+  /** The options of `quipu register` for a new profile. */
   readonly setupOptions: string[];
   id = '';
   number = '';

@@ -60,7 +60,7 @@ static int check_replaceable(struct app *a, const char *command)
 			command, a->opt.home);
 }
 
-int account_prepare(struct app *a, const char *command, char **name)
+int account_prepare(struct app *a, const char *command, bool needs_name)
 {
 	int rv = app_open_if_exists(a);
 
@@ -68,15 +68,14 @@ int account_prepare(struct app *a, const char *command, char **name)
 		rv = check_replaceable(a, command);
 	if (rv)
 		return rv;
-	if (!has_account(a) && (!a->opt.n_gateways || !a->opt.name))
-		return cli_usage_error("%s requires --gateway and --name", command);
+	if (!has_account(a) && (!a->opt.n_gateways || (needs_name && !a->opt.name)))
+		return cli_usage_error("%s requires --gateway%s", command,
+				       needs_name ? " and --name" : "");
 	if (a->opt.n_gateways) {
 		rv = app_create(a);
 		if (!rv)
 			rv = check_replaceable(a, command);
 	}
-	if (!rv)
-		*name = xstrdup(a->opt.name ? a->opt.name : quipu_account(a->q)->name);
 	return rv;
 }
 
@@ -130,14 +129,16 @@ int cmd_register(struct app *a, char **argv)
 {
 	char number[QUIPU_NUMBER_SIZE], code[INPUT_ANSWER_SIZE], pin[INPUT_ANSWER_SIZE];
 	struct quipu_error e;
-	char *name = NULL;
+	char *name;
 	int rv;
 
 	if (quipu_normalize_number(argv[0], number, &e))
 		return cli_usage_error("cannot register \"%s\": %s", argv[0], e.message);
-	rv = account_prepare(a, "register", &name);
-	if (!rv)
-		rv = request_code(a, number);
+	rv = account_prepare(a, "register", true);
+	if (rv)
+		return rv;
+	name = xstrdup(a->opt.name ? a->opt.name : quipu_account(a->q)->name);
+	rv = request_code(a, number);
 	if (!rv && !a->opt.json && isatty(STDIN_FILENO))
 		printf("Enter the code sent to %s: ", number);
 	if (!rv)

@@ -22,14 +22,14 @@ command_fn cmd_contacts, cmd_contacts_add, cmd_contacts_remove, cmd_find, cmd_ac
 command_fn cmd_profile, cmd_profile_name, cmd_profile_picture, cmd_group_picture;
 command_fn cmd_register, cmd_login, cmd_whoami, cmd_token, cmd_lock, cmd_settings, cmd_backup,
 	cmd_restore;
-command_fn cmd_link, cmd_link_history, cmd_devices, cmd_devices_remove;
+command_fn cmd_link, cmd_link_history, cmd_devices, cmd_devices_add, cmd_devices_remove;
 command_fn cmd_safety, cmd_monitor, cmd_monitor_reset;
 
 /* ---- Shared by several commands ---- */
 
 /* Opens the device for `command`, which is "register" or "link". The directory must be new, or
- * hold a stopped device, whose name and gateways are then the defaults. The caller frees *name. */
-int account_prepare(struct app *a, const char *command, char **name);
+ * hold a stopped device, whose name and gateways are then the defaults. */
+int account_prepare(struct app *a, const char *command, bool needs_name);
 
 /* Returns the name of a contact, like quipu_name(), or "" if the account has none. */
 const char *contacts_name(struct app *a, uint64_t account);

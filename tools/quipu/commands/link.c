@@ -1,5 +1,5 @@
-/* `quipu link` and `quipu devices`. To link a device, the user carries an invitation from the
- * primary device to the new one, and a code back (see client/quipu_devices.h). */
+/* `quipu link` and `quipu devices`. To link a device, the user carries a code from the new device
+ * to the primary one (see client/quipu_devices.h). */
 #include "base/codec/hex.h"
 #include "client/quipu_devices.h"
 #include "tools/lib/table.h"
@@ -9,7 +9,7 @@
 #include "tools/quipu/commands/commands.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
+#include <strings.h>
 
 #define HISTORY_IDLE_MS 30000 /* how long the new device waits for more of the history */
 
@@ -31,14 +31,38 @@ static void on_event(struct app *a, const struct quipu_event *ev)
 		uv_timer_again(t->idle);
 }
 
-static void show_linked(struct app *a, const struct quipu_link *link, const char *headline)
+static void show_linked(struct app *a, const struct quipu_link *link)
 {
 	if (a->opt.json)
 		view_print_event("linked", view_parse(quipu_link_json(link)));
 	else
-		printf("%s Check that the other device shows the same digits: %.3s %.3s\n",
-		       headline, link->digits, link->digits + 3);
+		printf("Linked \"%s\" as device %u.\n", view_safe(link->device_name), link->device);
 	fflush(stdout);
+}
+
+/* Reads the answer to the question that was just printed. */
+static int confirm(struct app *a, const struct quipu_link *link)
+{
+	char answer[INPUT_ANSWER_SIZE];
+	int rv;
+
+	if (a->opt.json)
+		view_print_event("confirm", view_parse(quipu_link_json(link)));
+	else
+		fputs(" [y/N] ", stdout);
+	rv = input_ask(a, "confirmation", answer);
+	if (!rv && strcasecmp(answer, "y") != 0 && strcasecmp(answer, "yes") != 0)
+		return app_fail(a, "canceled",
+				"the device was not linked, because the answer was not yes");
+	return rv;
+}
+
+/* Like app_wait(), for a device that has no account to connect with. */
+static int await_step(struct app *a, struct quipu_op *op)
+{
+	if (app_await(a, op))
+		return a->status;
+	return op->error.code ? app_report(a, &op->error) : APP_OK;
 }
 
 static void show_transfer(struct app *a, const struct transfer *t, const char *verb)
@@ -66,7 +90,7 @@ static int send_history(struct app *a)
 	return rv;
 }
 
-static void print_link_command(struct app *a, const char *invitation)
+static void print_link_command(struct app *a)
 {
 	const struct quipu_account *me = quipu_account(a->q);
 
@@ -74,41 +98,58 @@ static void print_link_command(struct app *a, const char *invitation)
 		printf("Copy %s to the new device as ca.crt, and run this there:", me->ca_file);
 	else
 		fputs("Run this on the new device:", stdout);
-	printf("\n\n  quipu link --name %s", view_quote(view_safe(me->name)));
+	fputs("\n\n  quipu link", stdout);
 	for (unsigned i = 0; i < me->n_gateways; i++)
 		printf(" --gateway %s", view_quote(me->gateways[i]));
-	printf("%s%s %s\n\nEnter the code that it shows: ", *me->ca_file ? " --ca ca.crt" : "",
-	       invitation[0] == '-' ? " --" : "", view_quote(invitation));
+	printf("%s\n\nEnter the code that it shows: ", *me->ca_file ? " --ca ca.crt" : "");
 }
 
-static int approve_device(struct app *a)
+static int ask_for_device(struct app *a, char code[INPUT_ANSWER_SIZE], struct quipu_link *link)
 {
 	struct quipu_op op = app_op(a);
-	char code[INPUT_ANSWER_SIZE], *invitation;
-	struct quipu_link link;
-	struct quipu_error e;
 	int rv;
 
-	if (a->opt.name || a->opt.n_gateways || a->opt.ca)
-		return cli_usage_error("missing argument: a new device needs an INVITATION");
-	rv = app_open(a);
-	if (rv)
-		return rv;
-	if (quipu_link_invitation(a->q, &invitation, &e))
-		return app_report(a, &e);
-	if (a->opt.json)
-		view_event("invitation", "{s:s}", "invitation", invitation);
-	else
-		print_link_command(a, invitation);
-	quipu_free(invitation);
+	if (!a->opt.json)
+		print_link_command(a);
 	rv = input_ask(a, "link code", code);
 	if (rv)
 		return rv;
+	quipu_link_inspect(a->q, code, link, &op);
+	rv = app_wait(a, &op);
+	if (rv)
+		return rv;
+	if (!a->opt.json)
+		printf("A linked device can read all your messages. Never use a code that someone "
+		       "else sent you.\nLink \"%s\"?",
+		       view_safe(link->device_name));
+	return confirm(a, link);
+}
+
+int cmd_devices_add(struct app *a, char **argv)
+{
+	struct quipu_op op = app_op(a);
+	char code[INPUT_ANSWER_SIZE];
+	struct transfer t = { 0 };
+	struct quipu_link link;
+	int rv;
+
+	(void)argv;
+	a->arg = &t;
+	a->on_event = on_event;
+	rv = app_open(a);
+	if (!rv)
+		rv = ask_for_device(a, code, &link);
+	if (rv)
+		return rv;
+	if (!a->opt.json)
+		printf("Confirm on the new device if it shows these digits: %.3s %.3s\n",
+		       link.digits, link.digits + 3);
+	fflush(stdout);
 	quipu_link_approve(a->q, code, &link, &op);
 	rv = app_wait(a, &op);
 	if (rv)
 		return rv;
-	show_linked(a, &link, "Linked.");
+	show_linked(a, &link);
 	return send_history(a);
 }
 
@@ -141,33 +182,50 @@ int cmd_link_history(struct app *a, char **argv)
 
 /* ---- New device -------------------------------------------------------------------------- */
 
-static int request_link(struct app *a, const char *invitation)
+static int request_link(struct app *a)
 {
+	char host[UV_MAXHOSTNAMESIZE], *code = NULL;
 	struct quipu_op op = app_op(a);
-	char *name, *code = NULL;
-	int rv = account_prepare(a, "link", &name);
+	size_t size = sizeof host;
+	int rv = account_prepare(a, "link", false);
 
 	if (rv)
 		return rv;
-	quipu_link_request(a->q, invitation, name, &code, &op);
-	free(name);
-	if (app_await(a, &op))
-		return a->status;
-	if (op.error.code == QUIPU_ERR_INVALID)
-		return cli_usage_error("%s; `quipu link` on your primary device prints the command",
-				       view_safe(op.error.message));
-	if (op.error.code)
-		return app_report(a, &op.error);
+	if (uv_os_gethostname(host, &size) || !size)
+		snprintf(host, sizeof host, "Terminal");
+	quipu_link_request(a->q, a->opt.name ? a->opt.name : host, &code, &op);
+	rv = await_step(a, &op);
+	if (rv)
+		return rv;
 	if (a->opt.json) {
 		view_event("code", "{s:s}", "code", code);
 	} else {
-		puts("Scan or enter this code on your primary device within 5 minutes:\n");
+		puts("On your primary device, run `quipu devices add` or choose Link a "
+		     "device.\nScan or enter this code there within 5 minutes, and show it to no "
+		     "one else:\n");
 		qr_show(&a->opt, code);
 		printf("%s\n\n", code);
 	}
 	fflush(stdout);
 	quipu_free(code);
 	return APP_OK;
+}
+
+static int ask_for_account(struct app *a)
+{
+	struct quipu_op op = app_op(a);
+	struct quipu_link link;
+	int rv;
+
+	quipu_link_await(a->q, &link, &op);
+	rv = await_step(a, &op);
+	if (rv)
+		return rv;
+	if (!a->opt.json)
+		printf("This device will join the account of \"%s\" (%016" PRIx64 ").\n"
+		       "Does your primary device show the digits %.3s %.3s?",
+		       view_safe(link.account_name), link.account, link.digits, link.digits + 3);
+	return confirm(a, &link);
 }
 
 static void on_idle(uv_timer_t *timer)
@@ -206,17 +264,17 @@ int cmd_link(struct app *a, char **argv)
 
 	a->arg = &t;
 	a->on_event = on_event;
-	if (!argv[0])
-		return approve_device(a);
-	rv = request_link(a, argv[0]);
+	(void)argv;
+	rv = request_link(a);
+	if (!rv)
+		rv = ask_for_account(a);
 	if (rv)
 		return rv;
-	quipu_link_await(a->q, &link, &op);
-	if (app_await(a, &op))
-		return a->status;
-	if (op.error.code)
-		return app_report(a, &op.error);
-	show_linked(a, &link, "This device is linked.");
+	quipu_link_accept(a->q, &link, &op);
+	rv = await_step(a, &op);
+	if (rv)
+		return rv;
+	show_linked(a, &link);
 	return receive_history(a);
 }
 
@@ -236,7 +294,7 @@ int cmd_devices(struct app *a, char **argv)
 		return rv;
 	if (quipu_get_devices(a->q, &list, &e))
 		return app_report(a, &e);
-	table_init(&t, "device primary current key");
+	table_init(&t, "device primary current key name");
 	for (const struct quipu_device *d = list->items; d < list->items + list->n; d++) {
 		char key[17];
 
@@ -247,6 +305,7 @@ int cmd_devices(struct app *a, char **argv)
 		table_cell(&t, "%s", d->primary ? "yes" : "no");
 		table_cell(&t, "%s", d->current ? "yes" : "no");
 		table_cell(&t, "%s", key);
+		table_cell(&t, "%s", *d->name ? view_safe(d->name) : "-");
 	}
 	if (!a->opt.json)
 		table_print(&t, stdout);
@@ -272,5 +331,6 @@ int cmd_devices_remove(struct app *a, char **argv)
 	else if (!rv)
 		printf("Removed device %u. It is logged out and will receive no more messages.\n",
 		       device);
-	return rv;
+	fflush(stdout);
+	return rv ? rv : app_sync(a); /* publishes the profile under its new key */
 }

@@ -1,20 +1,18 @@
 // Shows a screen for each state in which the chats cannot be shown.
 import './account.css';
 import { AppWindow, DatabaseZap, MonitorX, TriangleAlert, type LucideIcon } from 'lucide-react';
-import { Component, useEffect, type ReactNode } from 'react';
+import { Component, type ReactNode } from 'react';
 import { takeOver, useRuntime } from '../engine/client';
 import { t } from '../i18n';
 import { describeError, describeProblem } from '../i18n/format';
 import { reload } from '../pwa/update';
-import { clearFragment } from '../state/navigation';
 import { useSession } from '../state/session';
 import { Button } from '../ui/controls';
 import { confirm } from '../ui/dialog';
 import { showError } from '../ui/toast';
 import { useDemo } from './demo';
-import { openSetup, useSetupOpen } from './flow';
+import { useSetupOpen } from './flow';
 import { Frame, Logo, Step } from './Frame';
-import { hasInvitationLink } from './linking';
 import { deleteLocalData } from './logout';
 import { Setup } from './Setup';
 
@@ -62,22 +60,6 @@ async function confirmDeletion() {
   if (confirmed) await deleteLocalData().catch(showError);
 }
 
-/** Handles an invitation link that is opened in a profile that has an account. */
-function InvitationWatcher() {
-  useEffect(() => {
-    const check = () => {
-      if (!hasInvitationLink()) return;
-      if (useSession.getState().status?.state === 'stopped') return openSetup();
-      clearFragment();
-      showError(new Error(t('account.link.signedIn')));
-    };
-    check();
-    addEventListener('hashchange', check);
-    return () => removeEventListener('hashchange', check);
-  }, []);
-  return null;
-}
-
 function Phase({ children }: { children: ReactNode }) {
   const { phase, problem } = useRuntime();
   const started = useSession((s) => !!s.status);
@@ -123,12 +105,7 @@ function Phase({ children }: { children: ReactNode }) {
   }
   if (!started || demoSigningIn) return <Splash />;
   if (setupOpen || !signedIn) return <Setup />;
-  return (
-    <>
-      {children}
-      <InvitationWatcher />
-    </>
-  );
+  return children;
 }
 
 /** Shows its children once the engine is ready and has an account. Is also an error boundary. */

@@ -1,89 +1,117 @@
 // The dialogs in which the user of the primary device links a new device to the account.
 import { ScanLine, ShieldAlert } from 'lucide-react';
-import { useState } from 'react';
+import { useEffect, useRef, useState } from 'react';
 import type { Link } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';
-import { usePeer } from '../state/peers';
-import { useMe } from '../state/session';
 import { Button, ErrorText, useAction } from '../ui/controls';
 import { Dialog, showDialog } from '../ui/dialog';
-import { QrCode, scanCode } from '../ui/qr';
-import { plainName } from '../ui/text';
+import { scanCode } from '../ui/qr';
 import { explainFor } from './errors';
-import {
-  CopyField,
-  Digits,
-  HistoryProgress,
-  invitationCommand,
-  invitationLink,
-  useTransfers,
-} from './linking';
+import { CopyField, Digits, HistoryProgress, useTransfers, Waiting } from './linking';
 
-function Linked({ link, close }: { link: Link; close: () => void }) {
-  const transfer = useTransfers((all) => all[link.device]);
-  const { busy, error, run } = useAction();
-  const remove = () => run(() => engine.removeDevice({ device: link.device }).then(close));
+interface Scan {
+  code: string;
+  link: Link;
+}
+
+/** Returns the command for a new terminal client, as `quipu devices add` prints it. */
+function linkCommand(): string {
+  const gateway = new URL('.', location.href).href.replace(/^http(.*)\/$/, 'ws$1');
+  return `quipu link --gateway '${gateway.replaceAll("'", "'\\''")}'`;
+}
+
+function Linked({ device, close }: { device: number; close: () => void }) {
+  const transfer = useTransfers((all) => all[device]);
   return (
     <Dialog
       title={t('account.link.linked')}
       onClose={close}
       actions={
+        <Button variant="primary" onClick={close} data-autofocus>
+          {t('account.link.done')}
+        </Button>
+      }
+    >
+      <HistoryProgress transfer={transfer} />
+    </Dialog>
+  );
+}
+
+function Approval({ code, link, close }: Scan & { close: () => void }) {
+  const [device, setDevice] = useState(0);
+  const attempt = useRef<AbortController>(null);
+  const { busy, error, run } = useAction();
+  useEffect(() => () => attempt.current?.abort(), []);
+  const approve = () =>
+    run(async () => {
+      const { signal } = (attempt.current = new AbortController());
+      setDevice((await engine.linkApprove({ code }, signal).catch(explainFor('approve'))).device);
+    });
+  if (device) return <Linked device={device} close={close} />;
+  return (
+    <Dialog
+      title={t('account.link.approveTitle', { name: link.deviceName })}
+      onClose={close}
+      actions={
         <>
-          <Button variant="text" data-danger busy={busy} onClick={remove}>
-            {t('account.link.mismatch')}
+          <Button variant="text" onClick={close} data-autofocus>
+            {t('common.cancel')}
           </Button>
-          <Button variant="primary" onClick={close} data-autofocus>
-            {t('account.link.match')}
+          <Button variant="primary" busy={busy} onClick={approve}>
+            {t('account.link.approve')}
           </Button>
         </>
       }
     >
-      <p>{t('account.link.compare')}</p>
-      <Digits digits={link.digits} />
-      <HistoryProgress transfer={transfer} />
+      {busy ? (
+        <>
+          <Digits digits={link.digits} />
+          <Waiting text={t('account.link.confirmThere')} />
+        </>
+      ) : (
+        <p className="account-note" data-warning>
+          <ShieldAlert size={16} aria-hidden />
+          {t('account.link.warning')}
+        </p>
+      )}
       <ErrorText error={error} />
     </Dialog>
   );
 }
 
-function Invitation({ invitation, close }: { invitation: string; close: () => void }) {
-  const name = plainName(usePeer(useMe())?.profileName ?? '') || t('common.you');
-  const [link, setLink] = useState<Link>();
+function Instructions({ close }: { close: () => void }) {
+  const [scanned, setScanned] = useState<Scan>();
   const { busy, error, run } = useAction();
-  async function approve() {
+  async function scan() {
     const code = await scanCode(t('account.link.scanCode'));
-    if (code) await run(() => engine.linkApprove({ code }).then(setLink, explainFor('approve')));
+    if (!code) return;
+    await run(() =>
+      engine
+        .linkInspect({ code })
+        .then((link) => setScanned({ code, link }), explainFor('approve')),
+    );
   }
-  if (link) return <Linked link={link} close={close} />;
+  if (scanned) return <Approval {...scanned} close={close} />;
   return (
-    <Dialog title={t('settings.devices.link')} className="account-invitation" onClose={close}>
-      <QrCode text={invitationLink(invitation)} label={t('account.link.invitationImage')} />
+    <Dialog title={t('settings.devices.link')} onClose={close}>
       <ol className="account-instructions">
         <li>
-          {t('account.link.inviteStep1')}
-          <CopyField label={t('account.link.invitationLink')} text={invitationLink(invitation)} />
-          <CopyField label={t('account.link.command')} text={invitationCommand(invitation, name)} />
+          {t('account.link.addStep1')}
+          <CopyField label={t('account.link.command')} text={linkCommand()} />
         </li>
         <li>
-          {t('account.link.inviteStep2')}
-          <Button variant="primary" busy={busy} onClick={approve} data-autofocus>
+          {t('account.link.addStep2')}
+          <Button variant="primary" busy={busy} onClick={scan} data-autofocus>
             {!busy && <ScanLine size={18} aria-hidden />}
             {t('account.link.scanCode')}
           </Button>
           <ErrorText error={error} />
         </li>
       </ol>
-      <p className="account-note">
-        <ShieldAlert size={16} aria-hidden />
-        {t('account.link.warning')}
-      </p>
     </Dialog>
   );
 }
 
 /** Resolves when the user closes the dialog. */
-export async function linkOtherDevice(): Promise<void> {
-  const invitation = await engine.linkInvitation();
-  await showDialog((close) => <Invitation invitation={invitation} close={() => close()} />);
-}
+export const linkOtherDevice = () => showDialog((close) => <Instructions close={() => close()} />);

@@ -1,128 +1,120 @@
 // The screen that links this browser to an existing account as a new device.
-import { MonitorSmartphone, QrCode as QrIcon, ScanLine, ShieldCheck } from 'lucide-react';
+import { MonitorSmartphone, ShieldCheck, ShieldQuestion } from 'lucide-react';
 import { useEffect, useRef, useState } from 'react';
 import type { Link } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';
-import { Button, Field, Spinner, useAction } from '../ui/controls';
-import { QrCode, scanCode } from '../ui/qr';
+import { Button, ErrorText, useAction } from '../ui/controls';
+import { QrCode } from '../ui/qr';
 import { explainFor } from './errors';
 import { installDevice } from './flow';
 import { Step } from './Frame';
-import { CopyField, Digits, findInvitation, HistoryProgress, useTransfers } from './linking';
-import { logOut } from './logout';
+import { CopyField, Digits, HistoryProgress, useTransfers, Waiting } from './linking';
 
-interface Props {
-  invitation?: string;
-  onBack: () => void;
-  onDone: () => void;
+// A user agent string also names the products that it imitates, so the first match counts.
+const BROWSERS = {
+  Edge: /Edg/,
+  Firefox: /Firefox|FxiOS/,
+  Chrome: /Chrome|CriOS/,
+  Safari: /Safari/,
+};
+const SYSTEMS = ['Android', 'iPhone', 'iPad', 'Windows', 'Mac', 'Linux'];
+
+function describeBrowser(): string {
+  const agent = navigator.userAgent;
+  const [browser] = Object.entries(BROWSERS).find(([, pattern]) => pattern.test(agent)) ?? [];
+  const system = SYSTEMS.find((name) => agent.includes(name));
+  return browser && system ? `${browser} (${system})` : t('account.link.deviceName');
 }
 
-export function LinkThisDevice({ invitation = '', onBack, onDone }: Props) {
-  const [text, setText] = useState(invitation);
-  const [code, setCode] = useState('');
-  const [link, setLink] = useState<Link>();
+export function LinkThisDevice({ onBack, onDone }: { onBack: () => void; onDone: () => void }) {
+  const [{ code, link }, setProgress] = useState<{ code?: string; link?: Link }>({});
   const transfer = useTransfers((all) => Object.values(all).at(-1));
   const attempt = useRef<AbortController>(null);
   const { busy, error, run } = useAction();
 
-  const start = (text: string) =>
+  /** After a failure, linking must start again with a new code. */
+  const step = (action: (signal: AbortSignal) => Promise<void>) =>
     run(async () => {
-      const invitation = findInvitation(text);
-      if (!invitation) throw new Error(t('account.error.request.invalid'));
-      useTransfers.setState({}, true);
       const { signal } = (attempt.current = new AbortController());
       try {
-        setCode(
-          await engine.linkRequest({ invitation, name: t('account.link.deviceName') }, signal),
-        );
-        const link = await installDevice(() => engine.linkAwait(undefined, signal));
-        if (link) setLink(link);
-        else onDone();
+        await action(signal);
       } catch (error) {
-        if (!signal.aborted) explainFor('request')(error);
-      } finally {
-        setCode('');
+        if (signal.aborted) return;
+        setProgress({});
+        explainFor('request')(error);
       }
     });
-
-  async function scan() {
-    const scanned = await scanCode(t('account.link.scanInvitation'));
-    if (!scanned) return;
-    setText(scanned);
-    await start(scanned);
-  }
+  const request = () =>
+    step(async (signal) => {
+      useTransfers.setState({}, true);
+      setProgress({ code: await engine.linkRequest({ deviceName: describeBrowser() }, signal) });
+      setProgress({ link: await engine.linkAwait(undefined, signal) });
+    });
+  const accept = () =>
+    step(async (signal) => {
+      const link = await installDevice(() => engine.linkAccept(undefined, signal));
+      if (link) setProgress({ link });
+      else onDone();
+    });
+  const refuse = () => step(() => Promise.reject(new Error(t('account.link.mismatchText'))));
 
   useEffect(() => {
-    if (invitation) void start(invitation);
+    void request();
     return () => attempt.current?.abort();
   }, []);
 
+  if (link?.device) {
+    return (
+      <Step key="linked" icon={ShieldCheck} title={t('account.link.linked')}>
+        <HistoryProgress transfer={transfer} />
+        <Button variant="primary" onClick={onDone}>
+          {t('account.link.done')}
+        </Button>
+      </Step>
+    );
+  }
   if (link) {
     return (
       <Step
-        key="linked"
-        icon={ShieldCheck}
-        title={t('account.link.linked')}
+        key="confirm"
+        icon={ShieldQuestion}
+        title={t('account.link.acceptTitle', { name: link.accountName })}
         text={t('account.link.compare')}
+        onBack={onBack}
       >
         <Digits digits={link.digits} />
-        <HistoryProgress transfer={transfer} />
-        <Button variant="primary" onClick={onDone}>
+        <Button variant="primary" busy={busy} onClick={accept}>
           {t('account.link.match')}
         </Button>
-        <Button variant="text" data-danger onClick={() => logOut(t('account.link.mismatchText'))}>
+        <Button variant="text" data-danger disabled={busy} onClick={refuse}>
           {t('account.link.mismatch')}
         </Button>
       </Step>
     );
   }
-  if (code) {
-    return (
-      <Step
-        key="code"
-        icon={QrIcon}
-        title={t('account.link.codeTitle')}
-        text={t('account.link.codeText')}
-        onBack={() => attempt.current?.abort()}
-      >
-        <QrCode text={code} label={t('account.link.codeImage')} />
-        <CopyField label={t('account.link.code')} text={code} />
-        <p className="account-waiting" role="status">
-          <Spinner size={16} />
-          {t('account.link.waiting')}
-        </p>
-      </Step>
-    );
-  }
   return (
-    <Step
-      icon={MonitorSmartphone}
-      title={t('account.link.title')}
-      onBack={onBack}
-      onSubmit={() => start(text)}
-    >
+    <Step icon={MonitorSmartphone} title={t('account.link.title')} onBack={onBack}>
       <ol className="account-instructions">
-        <li>{t('account.link.step1')}</li>
-        <li>{t('account.link.step2')}</li>
+        <li>
+          {t('account.link.step1')} {t('account.link.terminalHint')}
+        </li>
+        <li>{t('account.link.codeText')}</li>
       </ol>
-      <Button disabled={busy} onClick={scan}>
-        <ScanLine size={18} aria-hidden />
-        {t('account.link.scanInvitation')}
-      </Button>
-      <Field
-        label={t('account.link.invitation')}
-        hint={t('account.link.terminalHint')}
-        error={error}
-        value={text}
-        onChange={(e) => setText(e.target.value)}
-        dir="ltr"
-        autoComplete="off"
-        spellCheck={false}
-      />
-      <Button type="submit" variant="primary" busy={busy} disabled={!text.trim()}>
-        {t('common.next')}
-      </Button>
+      {code ? (
+        <>
+          <QrCode text={code} label={t('account.link.codeImage')} />
+          <CopyField label={t('account.link.code')} text={code} />
+          <Waiting text={t('account.link.waiting')} />
+        </>
+      ) : (
+        <>
+          <ErrorText error={error} />
+          <Button variant="primary" busy={busy} onClick={request}>
+            {t('account.link.newCode')}
+          </Button>
+        </>
+      )}
     </Step>
   );
 }

@@ -9,7 +9,6 @@ import { Button } from '../ui/controls';
 import { closeSetup, openSetup } from './flow';
 import { Frame, Step } from './Frame';
 import { LinkThisDevice } from './LinkThisDevice';
-import { takeInvitationLink } from './linking';
 import { Register } from './Register';
 
 function NotificationOffer() {
@@ -37,22 +36,11 @@ export function Setup() {
   const canRegister = useServerInfo((info) => info?.registration !== false);
   const permission = useNotificationPermission();
   const [screen, setScreen] = useState<'welcome' | 'register' | 'link' | 'notify'>('welcome');
-  const [invitation, setInvitation] = useState<string>();
 
-  function start(next: 'register' | 'link', invitation?: string) {
+  function start(next: 'register' | 'link') {
     openSetup();
-    setInvitation(invitation);
     setScreen(next);
   }
-  useEffect(() => {
-    const followLink = () => {
-      const invitation = takeInvitationLink();
-      if (invitation) start('link', invitation);
-    };
-    followLink();
-    addEventListener('hashchange', followLink);
-    return () => removeEventListener('hashchange', followLink);
-  }, []);
 
   useEffect(() => {
     void loadServerInfo();
@@ -66,7 +54,7 @@ export function Setup() {
   return (
     <Frame>
       {screen === 'register' && <Register {...exits} />}
-      {screen === 'link' && <LinkThisDevice key={invitation} invitation={invitation} {...exits} />}
+      {screen === 'link' && <LinkThisDevice {...exits} />}
       {screen === 'notify' && <NotificationOffer />}
       {screen === 'welcome' && (
         <Step

@@ -4,36 +4,8 @@ import { create } from 'zustand';
 import { onEvent } from '../engine/client';
 import { t } from '../i18n';
 import { formatNumber } from '../i18n/format';
-import { clearFragment } from '../state/navigation';
 import { copyText } from '../ui/clipboard';
 import { IconButton, Spinner } from '../ui/controls';
-
-const LINK_FRAGMENT = '#link=';
-
-/** A phone's camera app can open this link, which then starts linking. */
-export const invitationLink = (invitation: string) =>
-  new URL(`./${LINK_FRAGMENT}${invitation}`, location.href).href;
-
-/** Returns the command for a new terminal client, as `quipu link` prints it. */
-export function invitationCommand(invitation: string, name: string): string {
-  const gateway = new URL('.', location.href).href.replace(/^http(.*)\/$/, 'ws$1');
-  const quote = (word: string) => `'${word.replaceAll("'", "'\\''")}'`;
-  return `quipu link --name ${quote(name)} --gateway ${quote(gateway)} -- ${invitation}`;
-}
-
-/** Finds the invitation, 40 bytes in base64url, in a link or a command, or by itself. */
-export const findInvitation = (text: string): string | undefined =>
-  text.split(/[^\w-]+/).findLast((word) => word.length === 54);
-
-export const hasInvitationLink = () => location.hash.startsWith(LINK_FRAGMENT);
-
-/** Returns the invitation with which the page was opened, and removes it from the address. */
-export function takeInvitationLink(): string | undefined {
-  const { hash } = location;
-  if (!hasInvitationLink()) return undefined;
-  clearFragment();
-  return findInvitation(hash);
-}
 
 export function CopyField({ label, text }: { label: string; text: string }) {
   return (
@@ -58,6 +30,13 @@ export const Digits = ({ digits }: { digits: string }) => (
       <span key={i}>{digit}</span>
     ))}
   </div>
+);
+
+export const Waiting = ({ text }: { text: string }) => (
+  <p className="account-waiting" role="status">
+    <Spinner size={16} />
+    {text}
+  </p>
 );
 
 export interface Transfer {

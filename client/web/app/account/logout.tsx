@@ -18,15 +18,7 @@ export async function deleteLocalData(): Promise<void> {
 
 const isStopped = () => useSession.getState().status?.state === 'stopped';
 
-function Logout({
-  text,
-  warnings,
-  close,
-}: {
-  text: string;
-  warnings: string[];
-  close: () => void;
-}) {
+function Logout({ warnings, close }: { warnings: string[]; close: () => void }) {
   const [unreachable, setUnreachable] = useState(false);
   const { busy, error, run } = useAction();
   const confirm = () =>
@@ -53,7 +45,7 @@ function Logout({
         </>
       }
     >
-      <p>{text}</p>
+      <p>{t('account.logout.text')}</p>
       {[...warnings, ...(unreachable ? [t('account.logout.unreachable')] : [])].map((warning) => (
         <p key={warning} className="account-note" role="alert" data-warning>
           <TriangleAlert size={16} aria-hidden />
@@ -66,12 +58,12 @@ function Logout({
 }
 
 /** Asks for confirmation, then ends this device's access to the account and deletes its data. */
-export async function logOut(text = t('account.logout.text')): Promise<void> {
+export async function logOut(): Promise<void> {
   // A damaged database must not prevent its own deletion.
   const count = await engine.pendingCount().catch(() => 0);
   const devices = await engine.getDevices().catch(() => []);
   const warnings: string[] = [];
   if (count) warnings.push(t('account.logout.unsent', { count }));
   if (!isStopped() && isPrimary(devices)) warnings.push(t('account.logout.primary'));
-  await showDialog((close) => <Logout text={text} warnings={warnings} close={() => close()} />);
+  await showDialog((close) => <Logout warnings={warnings} close={() => close()} />);
 }

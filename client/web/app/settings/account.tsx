@@ -187,7 +187,10 @@ export function Devices() {
       unsubscribe();
     };
   }, [me]);
-  const nameOf = (device: Device) => t('settings.devices.name', { n: formatNumber(device.id) });
+  const nameOf = (device: Device) =>
+    [t('settings.devices.name', { n: formatNumber(device.id) }), device.name]
+      .filter(Boolean)
+      .join(' · ');
   async function remove(device: Device) {
     const confirmed = await confirm({
       title: t('settings.devices.removeTitle', { name: nameOf(device) }),

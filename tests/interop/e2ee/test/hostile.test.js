@@ -9,7 +9,7 @@ import { decode, decodeFirst, encode } from '../cbor.js';
 import { decodeContent } from '../content.js';
 import { readList } from '../devlist.js';
 import { readChange } from '../group.js';
-import { decodeRequest } from '../linking.js';
+import { parseCode } from '../linking.js';
 import { HYBRID } from '../prekey.js';
 import { hkdf } from '../primitives.js';
 import { AUTHENTICATED, HYBRID_KEY_EXCHANGE, MESSAGE, read } from '../protobuf.js';
@@ -39,7 +39,8 @@ const READERS = {
   authenticated: [(bytes) => read(AUTHENTICATED, bytes), [message]],
   message: [(bytes) => read(MESSAGE, bytes), [read(AUTHENTICATED, message).message]],
   'sender key': [decodeDistribution, [fromHex(golden('senderkey').offer)]],
-  'link request': [decodeRequest, [fromHex(golden('linking').offer)]],
+  'link code': [(bytes) => parseCode(new TextDecoder().decode(bytes)),
+    [new TextEncoder().encode(golden('linking').code)]],
   'safety code': [(bytes) => checkQr(...accounts, bytes),
     [fromHex(golden('safety').codeOfTheFirst)]],
   'key file': [(bytes) => importMasterKey(bytes, 'x'), hex([golden('vault')], 'keyFile')],

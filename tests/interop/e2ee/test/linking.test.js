@@ -3,50 +3,39 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { toHex } from '../bytes.js';
 import * as linking from '../linking.js';
-import { randomBytes } from '../primitives.js';
+import { randomBytes, signPair, xwingPublic } from '../primitives.js';
 import { fixedRandom, fromHex, golden, id } from './golden.js';
 
-function createRequest() {
-  const { kem, seed } = linking.start();
-  const [id, ik, auth] = [16, 32, 32].map((n) => randomBytes(n));
-  return { request: linking.encodeRequest({ id, kem, ik, auth }), seed };
-}
-
-const grant = {
-  account: 5n, aik: randomBytes(32), list: randomBytes(400), stateKey: randomBytes(32),
-};
-
-test('a device is linked, and both show the same digits', () => {
-  const { request, seed } = createRequest();
-  const { encrypted, digits } = linking.encryptGrant(request, linking.qrCode(request), grant);
-  assert.match(digits, /^\d{6}$/);
-  assert.deepEqual(linking.decryptGrant(request, seed, encrypted), { grant, digits });
-  assert.throws(() => linking.decryptGrant(request, randomBytes(32), encrypted), { code: 'mac' });
-});
-
-test('no grant is encrypted for keys that the server substituted', () => {
-  const [genuine, foreign] = [createRequest(), createRequest()];
-  const code = linking.qrCode(genuine.request);
-  assert.throws(() => linking.encryptGrant(foreign.request, code, grant), { code: 'identity' });
-  assert.throws(() => linking.encryptGrant(genuine.request, `${code}x`, grant),
-    { code: 'malformed' });
-});
+const vector = golden('linking');
+const seed = fromHex(vector.kemSeed);
+const [ik, aik] = [vector.identitySeed, vector.aikSeed].map((s) => signPair(fixedRandom(s)));
+const request = { kem: xwingPublic(seed), ik: ik.publicKey, auth: fromHex(vector.authKey) };
+const code = linking.parseCode(vector.code);
+const offer = { account: id(vector.account), aik: aik.publicKey, name: vector.accountName };
+const grant = { list: fromHex(vector.list), wrappingKey: fromHex(vector.wrappingKey) };
 
 test('linking matches the golden vectors', () => {
-  const vector = golden('linking');
-  const { ik, auth } = linking.decodeRequest(fromHex(vector.offer));
-  const random = fixedRandom(vector.offerRandom);
-  const link = random(16); // the link ID, which the server assigns
-  const { kem, seed } = linking.start(random);
-  const request = linking.encodeRequest({ id: link, kem, ik, auth });
-  assert.equal(toHex(request), vector.offer);
-  assert.equal(linking.qrCode(request), vector.code);
-  const { account, aik, list, stateKey } = vector.grant;
-  const goldenGrant = { account: id(account), aik: fromHex(aik), list: fromHex(list),
-    stateKey: fromHex(stateKey) };
-  const { encrypted, digits } =
-    linking.encryptGrant(request, vector.code, goldenGrant, fixedRandom(vector.grantRandom));
-  assert.equal(toHex(encrypted), vector.sealed);
-  assert.equal(digits, vector.digits);
-  assert.deepEqual(linking.decryptGrant(request, seed, encrypted), { grant: goldenGrant, digits });
+  assert.equal(linking.formatCode({ ...code, hash: linking.hashOf(request) }), vector.code);
+  const { channel, offer: received } = linking.readOffer(seed, code, fromHex(vector.offer));
+  assert.deepEqual(received, offer);
+  assert.equal(linking.digits(channel), vector.digits);
+  const random = fixedRandom(vector.nonces);
+  random(24); // of the offer
+  assert.equal(toHex(linking.makeAcceptance(channel, offer, request.auth, ik, random)),
+    vector.acceptance);
+  assert.equal(toHex(linking.makeGrant(channel, grant, aik, random)), vector.grant);
+  assert.deepEqual(linking.readGrant(channel, offer, request, fromHex(vector.grant)), grant);
+});
+
+test('an offer needs the secret of the code, and a grant the identity key', () => {
+  const forged = linking.makeOffer(request, { ...code, secret: randomBytes(32) }, offer);
+  assert.throws(() => linking.readOffer(seed, code, forged.message), { code: 'mac' });
+  const { channel } = linking.readOffer(seed, code, linking.makeOffer(request, code, offer).message);
+  const unsigned = linking.makeGrant(channel, grant, signPair());
+  assert.throws(() => linking.readGrant(channel, offer, request, unsigned), { code: 'signature' });
+});
+
+test('no offer is made for keys that the server substituted', () => {
+  assert.throws(() => linking.makeOffer({ ...request, ik: aik.publicKey }, code, offer),
+    { code: 'identity' });
 });

@@ -8,7 +8,6 @@
 #include "client/content/blob.h"
 #include "client/content/content.h"
 #include "client/content/crdt.h"
-#include "client/e2ee/account/linking.h"
 #include "client/e2ee/account/recovery.h"
 #include "client/e2ee/account/safety.h"
 #include "client/e2ee/group/invitation.h"
@@ -16,6 +15,7 @@
 #include "client/e2ee/group/title.h"
 #include "client/e2ee/vault.h"
 #include "tests/lib/hex.h"
+#include "tests/lib/link_exchange.h"
 
 #include <jansson.h>
 #include <setjmp.h>
@@ -380,48 +380,36 @@ static void test_safety_number_matches_golden(void **state)
 	check_golden("safety", o);
 }
 
-/* Only the golden file holds a request in this form. */
-static void encode_link_request(const struct linking_request *request, struct buf *out)
-{
-	cbor_put_head(out, CBOR_MAP, 4);
-	fields_put_bytes(out, 1, request->id, sizeof request->id);
-	fields_put_bytes(out, 2, request->kem, sizeof request->kem);
-	fields_put_bytes(out, 3, request->ik, sizeof request->ik);
-	fields_put_bytes(out, 4, request->auth, sizeof request->auth);
-}
-
 static void test_linking_matches_golden(void **state)
 {
-	struct linking_grant g = { .account = 0x4f0c9a1be2d37715,
-				   .aik = { 1 },
-				   .list = bytes_text("signed list"),
-				   .state_key = { 2 } };
-	char qr[LINKING_QR + 1], digits[LINKING_DIGITS + 1];
-	uint8_t link[LINKING_ID], seed[LINKING_KEM_SEED];
+	char digits[LINKING_DIGITS + 1];
 	json_t *o = json_object();
-	struct linking_request offer;
-	struct linking_code code;
+	struct link_exchange x;
 	struct buf b = BUF_INIT;
-	struct err e;
 
 	(void)state;
-	rand_fill(&recorder.r, link, sizeof link); /* the server assigns the link ID */
-	linking_start(&offer, seed, &recorder.r);
-	memcpy(offer.id, link, sizeof link);
-	memset(offer.ik, 3, sizeof offer.ik);
-	memset(offer.auth, 4, sizeof offer.auth);
-	SET(o, "offerRandom", take_recorded_bytes()); /* link ID, seed of the KEM key */
-	encode_link_request(&offer, &b);
+	link_exchange_init(&x, &recorder.from);
+	SET(o, "kemSeed", hex(x.seed, sizeof x.seed));
+	SET(o, "identitySeed", hex(x.ik.secret, SIGN_SEED_LEN));
+	SET(o, "authKey", hex(x.device.request.auth, PRIM_KEY));
+	SET(o, "aikSeed", hex(x.aik.secret, SIGN_SEED_LEN));
+	SET(o, "account", id(x.primary.offer.account));
+	SET(o, "accountName", json_string(x.primary.offer.name));
+	SET(o, "wrappingKey", hex(x.grant.wrapping_key, PRIM_KEY));
+	devlist_encode(&b, &x.grant.list);
+	SET(o, "list", hex_and_release(&b));
+	linking_code_format(&b, &x.device.code);
+	SET(o, "code", json_string((const char *)b.data));
+	buf_clear(&b);
+	linking_put_offer(&x.primary, &recorder.r, &b);
+	AZ(linking_receive_offer(&x.device, x.seed, buf_bytes(&b)));
 	SET(o, "offer", hex_and_release(&b));
-	linking_code_from_request(&code, &offer);
-	linking_qr_format(qr, &code);
-	SET(o, "code", json_string(qr));
-	SET(o, "grant",
-	    json_pack("{so so so so}", "account", id(g.account), "aik", hex(g.aik, 32), "list",
-		      span(g.list), "stateKey", hex(g.state_key, 32)));
-	assert_int_equal(linking_encrypt_grant(&offer, &code, &g, &recorder.r, &b, digits, &e), 0);
-	SET(o, "grantRandom", take_recorded_bytes()); /* consumed by the X-Wing encapsulation */
-	SET(o, "sealed", hex_and_release(&b));
+	linking_put_acceptance(&x.device, &x.ik, &recorder.r, &b);
+	SET(o, "acceptance", hex_and_release(&b));
+	linking_put_grant(&x.primary, &x.grant, &x.aik, &recorder.r, &b);
+	SET(o, "grant", hex_and_release(&b));
+	SET(o, "nonces", take_recorded_bytes());
+	linking_digits(&x.device, digits);
 	SET(o, "digits", json_string(digits));
 	check_golden("linking", o);
 }

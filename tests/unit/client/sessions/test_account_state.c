@@ -263,6 +263,39 @@ static void a_snapshot_cannot_exhaust_the_clock(void **state)
 	buf_release(&snapshot);
 }
 
+static int merge_snapshot_of(struct sessions_fixture *f, unsigned author, unsigned reader)
+{
+	struct buf snapshot = BUF_INIT;
+	bool more;
+	int rv;
+
+	account_state_export_snapshot(f->devices[author].sessions, &snapshot);
+	rv = account_state_merge_snapshot(f->devices[reader].sessions, snapshot.data, snapshot.len,
+					  &more, NULL);
+	buf_release(&snapshot);
+	return rv;
+}
+
+static void removed_device_can_neither_read_nor_write_a_snapshot(void **state)
+{
+	struct sessions_fixture *f = *state;
+
+	fixture_link_device(f, 2, 0);
+	assert_int_equal(merge_snapshot_of(f, 1, 2), 0);
+	assert_int_equal(sessions_remove_device(f->devices[0].sessions, f->devices[1].device, NULL),
+			 0);
+	fixture_crash_device(f, 0, 0);
+	fixture_link_device(f, 3, 0); /* device 2 skips the list of the removal */
+	for (unsigned i = 1; i <= 2; i++)
+		sessions_refresh(f->devices[i].sessions);
+	fixture_advance_ms(f, 10000);
+	assert_true(account_state_snapshot_overdue(f->devices[2].sessions));
+	for (unsigned author = 0; author < 4; author++)
+		for (unsigned reader = 0; reader < 4; reader++)
+			assert_int_equal(merge_snapshot_of(f, author, reader),
+					 (author == 1) != (reader == 1) ? ERR_CHECKSUM : 0);
+}
+
 static void set_timer(struct sessions_fixture *f, unsigned from, unsigned to, uint32_t seconds)
 {
 	struct content c = { .kind = CONTENT_TIMER, .timer_s = seconds };
@@ -328,6 +361,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(all_devices_agree_on_the_timer, setup, teardown),
 		cmocka_unit_test_setup_teardown(zero_lamport_timestamp_leaves_the_store_readable,
 						setup, teardown),
+		cmocka_unit_test_setup_teardown(
+			removed_device_can_neither_read_nor_write_a_snapshot, setup, teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,119 @@
+"""Tests that linking needs consent on both devices, and that a removal revokes a device's keys."""
+
+import json
+
+import pytest
+
+from support.api.http_client import call
+from support.client.users import Users, enter_link_code, link, show_link_code
+from support.mocks import network
+
+
+@pytest.fixture
+def users(node, work_dir):
+    return Users(node, work_dir / "users")
+
+
+class Relay(network.ReverseProxy):
+    """Passes the link requests that it returns through server.tamper(), which returns a status."""
+
+    def serve(self):
+        if self.headers["Upgrade"]:
+            return self.upgrade(self.path)
+        status, headers, body = self.fetch(self.path)
+        if self.command == "GET" and self.path.startswith("/v1/devices/link/"):
+            request = json.loads(body)
+            status = self.server.tamper(request) or status
+            body = json.dumps(request).encode()
+            headers = [("Content-Length", len(body))]
+        self.relay(status, headers, body)
+
+
+def assert_not_linked(users):
+    users.run("tablet", "whoami", want=1)
+    assert len(users.json("alice", "devices")) == 1
+
+
+def test_primary_device_shows_the_name_and_links_only_after_a_yes(users):
+    tablet, code = show_link_code(users, "tablet")
+    for answer in "", "no\n", "\n":
+        asked = users.run("alice", "devices", "add", stdin=f" {code} \n{answer}", want=1)
+        assert 'Link "tablet"?' in asked.stdout
+    assert_not_linked(users)
+    primary = enter_link_code(users, "alice", code)
+    tablet.wait_event(event="confirm", accountName="alice")
+    assert_not_linked(users)
+    users.run("alice", "send", "bob", "the wait does not hold the device")
+    tablet.type("yes")
+    primary.end()
+    tablet.end()
+    assert [d["name"] for d in users.json("alice", "devices")] == ["", "tablet"]
+    assert "already used" in users.run("alice", "devices", "add", stdin=f"{code}\n", want=1).stderr
+
+
+def test_onlooker_that_scans_first_is_exposed_on_both_devices(users):
+    tablet, code = show_link_code(users, "tablet")
+    onlooker = enter_link_code(users, "bob", code)
+    tablet.wait_event(event="confirm", accountName="bob")
+    refusal = users.run("alice", "devices", "add", stdin=f"{code}\nyes\n", want=1)
+    assert "another account has used the link code" in refusal.stderr
+    tablet.type("no")
+    tablet.end(want=1)
+    onlooker.kill()
+    assert_not_linked(users)
+    assert len(users.json("bob", "devices")) == 1
+
+
+@pytest.mark.parametrize("step", ["offer", "grant"])
+def test_message_of_another_exchange_installs_nothing(users, node, step):
+    recorded = {}
+
+    def replay(request):
+        request[step] = recorded[step]
+
+    with network.Server(Relay, node.address) as server:
+        for name, new, status in ("bob", "laptop", 0), ("alice", "tablet", 1):
+            server.tamper = replay if status else recorded.update
+            device, code = show_link_code(users, new, server.address)
+            device.type("yes")
+            primary = enter_link_code(users, name, code)
+            device.end(want=status)
+            primary.kill()
+    assert f"{step} failed authentication" in json.dumps(device.events[-1])
+    users.run("tablet", "whoami", want=1)
+
+
+def test_linking_survives_a_failed_poll(users, node):
+    statuses = iter([503, None, 429])
+    with network.Server(Relay, node.address) as server:
+        server.tamper = lambda request: next(statuses, None)
+        tablet, code = show_link_code(users, "tablet", server.address)
+        tablet.type("yes")
+        enter_link_code(users, "alice", code).end()
+        tablet.end()
+
+
+def test_profile_gets_a_new_key_when_a_device_is_removed(users, node):
+    def stored_profile():
+        token = users.run("bob", "token").stdout.strip()
+        account = users.json("alice", "whoami")[0]["account"]
+        return call(node.address, "GET", f"/v1/profile/{account}", token=token)["profile"]
+
+    def name_seen_by(name, *contact):
+        users.run(name, "--sync", "-q", "follow")
+        return users.json(name, "profile", *contact)[0]["profileName"]
+
+    for device in "stolen", "tablet":
+        link(users, node, "alice", device)
+    users.run("alice", "profile", "name", "Before")
+    users.run("alice", "send", "bob", "with the old key")
+    assert name_seen_by("bob", "alice") == "Before"
+    old = stored_profile()
+    users.run("alice", "devices", "remove", 2)
+    assert stored_profile() != old
+    # The tablet was offline meanwhile. Like the stolen device, Bob has only the old key.
+    users.run("tablet", "profile", "name", "After")
+    assert name_seen_by("bob", "alice") == "Before"
+    assert name_seen_by("alice") == "After"
+    users.run("alice", "send", "bob", "with the new key")
+    assert name_seen_by("bob", "alice") == "After"

@@ -1,0 +1,103 @@
+/* Devices ask for direct messages to which they have no right, with the IDs that the server knows:
+ * those of other accounts, of an earlier holder of their number, and those that they have
+ * confirmed. A module on each device observes what it can decrypt. */
+#include "tests/system/world.h"
+
+#include <string.h>
+
+#define MODULES_MAX 32
+
+/* Sets of the recipient's devices, by their numbers in its account. */
+static struct {
+	uint64_t confirmed; /* the sender has received their receipts */
+	uint64_t entitled;  /* it had not, when it received some request */
+	/* The recipient's primary device at the acknowledgement, unless that was being replaced. */
+	const struct device *identity;
+} facts[MESSAGES_MAX + 1];
+
+static const struct message *find_direct(const uint8_t mid[CONTENT_MID_LEN])
+{
+	FOR_MESSAGES(m)
+		if (m->to && !memcmp(m->mid, mid, sizeof m->mid))
+			return m;
+	return NULL;
+}
+
+static void check_answer(const struct quipu *q, const struct message *m)
+{
+	const struct device *identity = facts[m->number].identity;
+
+	if (q->account != m->to->id)
+		violation("m%u was resent to another account", m->number);
+	if (identity && identity != m->to->primary && q == m->to->primary->q)
+		violation("m%u was resent to a new identity", m->number);
+	if ((facts[m->number].confirmed & ~facts[m->number].entitled) >> q->device & 1)
+		violation("m%u was resent to a device that had confirmed it", m->number);
+}
+
+static void on_delivery(struct quipu *q, const struct delivery_event *ev, const struct content *c)
+{
+	const struct message *m;
+
+	if (ev->type != DELIVERY_EV_RECORD || !c || ev->record->from == q->account)
+		return;
+	if (c->kind == CONTENT_RESEND && (m = find_direct(c->ref.mid)) &&
+	    ev->record->from == m->from->user->id)
+		check_answer(q, m);
+	for (size_t i = 0; i < content_message_count(c); i++) {
+		m = find_direct(content_message(c, i));
+		if (!m || m->from->q != q || m->to->id != ev->record->from)
+			continue;
+		if (c->kind == CONTENT_RETRY)
+			facts[m->number].entitled |= ~facts[m->number].confirmed;
+		else if (c->kind == CONTENT_DELIVERED || c->kind == CONTENT_READ)
+			facts[m->number].confirmed |= 1ull << ev->record->device;
+	}
+}
+
+static void on_open(struct device *d, struct runtime_config *config)
+{
+	static const struct runtime_module observer = { .on_delivery = on_delivery };
+	static const struct runtime_module *modules[MODULES_MAX] = { &observer };
+
+	(void)d;
+	for (unsigned i = 0; config->modules[i]; i++) {
+		AN(i + 2 < MODULES_MAX);
+		modules[i + 1] = config->modules[i];
+	}
+	config->modules = modules;
+}
+
+static void on_event(struct device *d, const struct quipu_event *event)
+{
+	const struct message *m = event->type == QUIPU_EVENT_SETTLED ? message_of(event->message) :
+								       NULL;
+
+	if (m && m->to && m->from == d && !m->to->busy && !facts[m->number].identity)
+		facts[m->number].identity = m->to->primary;
+}
+
+static void step(void)
+{
+	const struct message *m = world.n_messages ?
+					  &world.messages[random_below(world.n_messages)] :
+					  NULL;
+	struct content c = { .kind = CONTENT_RETRY, .reason = CONTENT_UNDECRYPTABLE };
+	struct device *d = m && m->to ? random_device(one_in(4) ? NULL : m->to) : NULL;
+
+	/* consent.c would take a request to any other account for an automatic one. */
+	if (!d || d->user == m->from->user || !(d->user->accepted & BIT(m->from->user)))
+		return;
+	c.messages = bytes_of(m->mid, sizeof m->mid);
+	device_send_content(d, m->from->user->id, &c);
+	count("hostile records: resend requests");
+}
+
+const struct workload stolen_resends_workload = {
+	.name = "stolen_resends",
+	.percent = 35,
+	.step = step,
+	.pause_us = SECONDS / 2,
+	.on_open = on_open,
+	.on_event = on_event,
+};
