@@ -18,7 +18,6 @@ struct device_op {
 		struct link_op link;
 	};
 	uint32_t device;
-	bool was_listed; /* the device to remove was on the list at the start */
 	/* The remaining fields are for adding a device. */
 	bool approved; /* by the user; otherwise the operation only describes the link */
 	uint8_t proof[SIGN_LEN];
@@ -191,38 +190,35 @@ static void finish_removal(struct account_op *op)
 	runtime_op_succeed(&op->common);
 }
 
-static void unlist_device(struct runtime_op *common, const struct runtime_response *r)
+/* The list is signed before any request, so this device stops trusting the other one whatever the
+ * server does. Its publication logs that device out. */
+static void unlist_device(struct device_op *op)
 {
-	struct device_op *op = (struct device_op *)common;
+	struct quipu *q = op->base.common.q;
 	struct err e;
 
-	if (!note_active_devices(common, r))
-		return;
-	db_value_put(common->q->db, DB_VALUE_DEVICE_NAME, op->device, NULL, 0);
-	if (sessions_remove_device(common->q->sessions, op->device, &e))
-		runtime_op_fail_err(common, &e);
+	db_value_put(q->db, DB_VALUE_DEVICE_NAME, op->device, NULL, 0);
+	if (sessions_remove_device(q->sessions, op->device, &e))
+		runtime_op_fail_err(&op->base.common, &e);
 	else
-		account_await_publication(&op->base,
-					  "the device is logged out, but the new device list is "
-					  "not published yet",
-					  finish_removal);
+		account_await_publication(
+			&op->base,
+			"the device keeps its access until this one has reached the server",
+			finish_removal);
 }
 
 static void on_device_revoked(struct runtime_op *common, const struct runtime_response *r)
 {
-	const struct device_op *op = (struct device_op *)common;
 	char action[48];
 
-	snprintf(action, sizeof action, "cannot remove device %u", op->device);
-	/* A listed device is unknown to the server if an earlier attempt stopped here. */
-	if (r->ok || (r->status == 404 && op->was_listed))
-		fetch_active_devices(common, unlist_device);
+	snprintf(action, sizeof action, "cannot remove device %u",
+		 ((struct device_op *)common)->device);
+	if (r->ok)
+		runtime_op_succeed(common);
 	else
 		runtime_op_fail_response(common, r, action);
 }
 
-/* Revokes the device's access, then publishes a list without it so that senders stop encrypting
- * for it. */
 int quipu_remove_device(struct quipu *q, uint32_t device, struct quipu_op *user)
 {
 	struct device_op *op = start_change(q, "cannot remove device", user);
@@ -241,9 +237,12 @@ int quipu_remove_device(struct quipu *q, uint32_t device, struct quipu_op *user)
 		return QUIPU_OK;
 	}
 	op->device = device;
-	op->was_listed = find_device(&own, device) >= 0;
 	snprintf(path, sizeof path, "/v1/devices/%u", device);
-	runtime_op_request(&op->base.common, &request, on_device_revoked);
+	/* A device whose linking was interrupted may be known only to the server. */
+	if (find_device(&own, device) >= 0 || sessions_has_unpublished_list(q->sessions))
+		unlist_device(op);
+	else
+		runtime_op_request(&op->base.common, &request, on_device_revoked);
 	return QUIPU_OK;
 }
 

@@ -50,12 +50,12 @@ static bool may_repeat(struct link_op *op, const struct runtime_response *r)
 
 static void put_message(struct link_op *op, uint32_t delay_ms);
 
-/* With 409, an earlier attempt has stored the message. */
+/* With 409, the server has another such message. Only the primary device makes several attempts. */
 static void on_stored(struct runtime_op *common, const struct runtime_response *r)
 {
 	struct link_op *op = (struct link_op *)common;
 
-	if (r->ok || r->status == 409)
+	if (r->ok || (r->status == 409 && strcmp(op->name, "acceptance") != 0))
 		op->next(op);
 	else if (may_repeat(op, r))
 		put_message(op, RETRY_MS);

@@ -146,9 +146,27 @@ static void finish_daily(struct account_op *op)
 	runtime_op_succeed(&op->common);
 }
 
+/* A linked device fetches its device list first, because it may have missed a new state key. */
 static void start_daily(struct runtime_op *op)
 {
-	snapshot_sync((struct account_op *)op, finish_daily);
+	((struct account_op *)op)->next = NULL;
+	if (!sessions_is_primary(op->q->sessions))
+		sessions_lookup(op->q->sessions, op->q->account);
+	runtime_wake(op->q);
+}
+
+static void poll_daily(struct runtime_op *common)
+{
+	struct account_op *op = (struct account_op *)common;
+	struct session_manager *m = common->q->sessions;
+	bool linked = !sessions_is_primary(m);
+
+	if (op->next)
+		return;
+	if (linked && sessions_lookup_failed(m, common->q->account))
+		finish_daily(op); /* it stays due */
+	else if (!linked || !sessions_lookup_pending(m, common->q->account))
+		snapshot_sync(op, finish_daily);
 }
 
 static void release_daily(struct runtime_op *op)
@@ -160,6 +178,7 @@ static const struct runtime_op_type daily_type = {
 	.size = sizeof(struct account_op),
 	.needs = RUNTIME_ACTIVE | RUNTIME_DEVICE,
 	.resume = start_daily,
+	.poll = poll_daily,
 	.release = release_daily,
 };
 

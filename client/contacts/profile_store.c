@@ -10,7 +10,8 @@ void profile_key_decode(struct profile_key *k, struct bytes value)
 		return;
 	memcpy(k->key, value.data, sizeof k->key);
 	k->version = get_u64(value.data + PROFILE_KEY_LEN);
-	k->pending = value.data[KEY_VALUE_LEN - 1];
+	k->pending = value.data[KEY_VALUE_LEN - 1] & 1;
+	k->replaced = value.data[KEY_VALUE_LEN - 1] & 2;
 }
 
 void profile_key_get(struct quipu *q, uint64_t account, struct profile_key *k)
@@ -28,7 +29,7 @@ void profile_key_put(struct quipu *q, uint64_t account, const struct profile_key
 
 	memcpy(value, k->key, sizeof k->key);
 	put_u64(value + PROFILE_KEY_LEN, k->version);
-	value[KEY_VALUE_LEN - 1] = k->pending;
+	value[KEY_VALUE_LEN - 1] = (uint8_t)(k->pending | k->replaced << 1);
 	db_value_put(q->db, DB_VALUE_PROFILE_KEY, account, value, sizeof value);
 	prim_wipe(value, sizeof value);
 }

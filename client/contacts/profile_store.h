@@ -11,6 +11,7 @@ struct profile_key {
 	uint8_t key[PROFILE_KEY_LEN];
 	uint64_t version; /* 0 if there is no key */
 	bool pending;	  /* no fetch has completed since the announcement */
+	bool replaced;	  /* the stored profile belongs to an earlier key */
 };
 
 /* The getters yield zeros if there is no valid value. The caller wipes *k and `storage`. */

@@ -2,8 +2,9 @@
  *
  * Each outgoing chat message and group announcement has the profile's key and version, and a
  * recipient fetches the profile if it has an older one. A stored profile is replaced only by a
- * higher version, so the server cannot roll it back. It is deleted when the account's identity key
- * changes.
+ * higher version, so the server cannot roll it back. Versions count only under one key,
+ * because a stolen device may have published any version before its removal. A profile is deleted
+ * when the account's identity key changes.
  *
  * This account's profile is synchronized in both directions: the device fetches it, keeps the
  * newer version, and publishes that if the server lacks it. This happens when the key changes,
@@ -27,8 +28,9 @@
 #define RECHECK_US (600 * 1000000ull) /* before the same announcement causes another fetch */
 #define STRANGER_BURST 100	      /* fetches that message requests can cause at once */
 #define STRANGER_US (10 * 1000000ull) /* refill interval of that limit */
-#define PEER_BURST 5  /* fetches that one account can cause at once; one more per RECHECK_US */
-#define FETCH_TRIES 4 /* fetches that find no profile or an old one */
+#define PEER_BURST 5	  /* fetches that one account can cause at once; one more per RECHECK_US */
+#define FUTURE_MAX_S 3600 /* by which a genuine version can be ahead of the clock */
+#define FETCH_TRIES 4	  /* fetches that find no profile or an old one */
 
 _Static_assert(QUIPU_NAME_MAX == PROFILE_NAME_LEN_MAX && QUIPU_PICTURE_MAX == CONTENT_PICTURE_MAX,
 	       "the API and the format must have the same limits");
@@ -79,13 +81,18 @@ static void load_own(struct quipu *q)
 	p->own.loaded = true;
 	p->own.version = profile_version(q, q->account);
 	p->own.published = 0;
-	if (!p->own.version)
-		return;
 	derive_own_key(q, p->own.key);
 	profile_key_get(q, q->account, &k);
 	if (memcmp(k.key, p->own.key, sizeof k.key) == 0)
 		p->own.published = k.version;
 	prim_wipe(&k, sizeof k);
+}
+
+/* Each profile key has its own entry in CRDT_PROFILE, whose value can only rise. */
+static struct bytes shared_key(struct quipu *q)
+{
+	load_own(q);
+	return bytes_of(q->profiles->own.key, 8);
 }
 
 static uint64_t next_version(struct quipu *q, uint64_t previous)
@@ -145,9 +152,10 @@ static void fail_request(struct runtime_op *op, const struct runtime_response *r
 	runtime_op_fail_response(op, r, action);
 }
 
-/* Decrypts the response, and stores the profile if it is newer than the local one. Returns its
+/* Decrypts the response, and stores the profile if its version exceeds `known`. Returns its
  * version, or 0 if the server has no profile that this key decrypts. */
-static uint64_t merge_response(const struct profile_op *o, const struct runtime_response *r)
+static uint64_t merge_response(const struct profile_op *o, const struct runtime_response *r,
+			       uint64_t known)
 {
 	struct buf blob = BUF_INIT, storage = BUF_INIT;
 	struct user_profile remote = { 0 };
@@ -155,7 +163,7 @@ static uint64_t merge_response(const struct profile_op *o, const struct runtime_
 
 	if (r->ok && json_get_buf(json_object_get(r->json, "profile"), &blob) &&
 	    !profile_decrypt(o->key, o->account, buf_bytes(&blob), &remote, &storage) &&
-	    remote.version > profile_version(q, o->account))
+	    remote.version > known)
 		profile_put(q, o->account, &remote);
 	q->profiles->backoff = (struct backoff){ 0 };
 	buf_release(&blob);
@@ -186,10 +194,9 @@ static void on_published(struct runtime_op *op, const struct runtime_response *r
 
 	if (r->status == 412 && ++o->conflicts < IF_MATCH_CONFLICTS_MAX) {
 		fetch(o);
-	} else if (!r->ok) {
+	} else if (!r->ok || profile_decode(&p, buf_bytes(&o->sent))) {
 		fail_request(op, r, "cannot publish the profile");
 	} else {
-		profile_decode(&p, buf_bytes(&o->sent));
 		if (p.version > profile_version(op->q, o->account))
 			profile_put(op->q, o->account, &p);
 		finish_own(o, p.version);
@@ -231,7 +238,7 @@ static void on_own_fetched(struct profile_op *o, const struct runtime_response *
 	uint64_t remote;
 
 	derive_own_key(o->op.q, o->key);
-	remote = merge_response(o, r);
+	remote = merge_response(o, r, profile_version(o->op.q, o->account));
 	o->op.q->profiles->own.loaded = false;
 	profile_get(o->op.q, o->account, &local, &storage);
 	if (!o->set_name && !o->set_picture && local.version <= remote) {
@@ -262,13 +269,15 @@ static void on_other_fetched(struct profile_op *o, const struct runtime_response
 	db_write(q->db);
 	profile_key_get(q, o->account, &k);
 	if (memcmp(k.key, o->key, sizeof k.key) == 0)
-		version = merge_response(o, r);
+		version = merge_response(
+			o, r, k.replaced ? k.version - 1 : profile_version(q, o->account));
 	if (peer && k.version <= o->wanted && version < o->wanted)
 		backoff_fail(&peer->backoff, q);
 	if (peer && (version >= k.version || peer->backoff.failures >= FETCH_TRIES))
 		set_pending(q->profiles, peer, false);
-	if (k.pending && k.version == o->wanted) {
+	if ((k.pending || k.replaced) && k.version == o->wanted) {
 		k.pending = false;
+		k.replaced = k.replaced && version < k.version;
 		profile_key_put(q, o->account, &k);
 	}
 	prim_wipe(&k, sizeof k);
@@ -306,10 +315,16 @@ static void poll_own(struct runtime_op *op)
 {
 	struct profile_op *o = (struct profile_op *)op;
 
-	if (o->list != LIST_AWAITED || sessions_lookup_pending(op->q->sessions, o->account))
+	if (o->list != LIST_AWAITED)
 		return;
-	o->list = LIST_CHECKED;
-	fetch(o);
+	if (sessions_lookup_failed(op->q->sessions, o->account)) {
+		fail_request(op,
+			     &(struct runtime_response){ .detail = "cannot fetch the device list" },
+			     "cannot publish the profile");
+	} else if (!sessions_lookup_pending(op->q->sessions, o->account)) {
+		o->list = LIST_CHECKED;
+		fetch(o);
+	}
 }
 
 static void resume_own(struct runtime_op *op)
@@ -322,9 +337,8 @@ static void resume_own(struct runtime_op *op)
 
 static uint64_t shared_version(struct quipu *q)
 {
-	uint8_t key[8];
-	const struct crdt_entry *entry = crdt_find(runtime_account_state(q), CRDT_PROFILE,
-						   crdt_conversation_key(key, q->account));
+	const struct bytes key = shared_key(q);
+	const struct crdt_entry *entry = crdt_find(runtime_account_state(q), CRDT_PROFILE, key);
 
 	return entry ? entry->number : 0;
 }
@@ -464,7 +478,7 @@ static bool may_fetch(struct quipu *q, struct peer *peer, const struct client_re
 		!token_bucket_take(&q->profiles->strangers_us, now, STRANGER_BURST, STRANGER_US));
 }
 
-/* A delayed message can announce an old version, which must not replace the key. */
+/* A delayed message can announce an old key, which decrypts nothing. The next one corrects that. */
 static void on_announcement(struct quipu *q, const struct client_record *r, const struct content *c)
 {
 	uint64_t account = r->from;
@@ -478,12 +492,15 @@ static void on_announcement(struct quipu *q, const struct client_record *r, cons
 	peer = find_peer(p, account);
 	if (peer->version == c->profile_version && clock_us(q->clock) < peer->recheck_us)
 		return;
-	stored = profile_version(q, account);
-	if (c->profile_version > stored && !may_fetch(q, peer, r))
+	profile_key_get(q, account, &k);
+	k.replaced |= k.version && memcmp(k.key, c->profile_key, sizeof k.key) != 0;
+	stored = k.replaced ? 0 : profile_version(q, account);
+	if (c->profile_version > stored && !may_fetch(q, peer, r)) {
+		prim_wipe(&k, sizeof k);
 		return;
+	}
 	peer->version = c->profile_version;
 	peer->recheck_us = clock_us(q->clock) + RECHECK_US;
-	profile_key_get(q, account, &k);
 	if (c->profile_version > stored || !k.version) {
 		memcpy(k.key, c->profile_key, sizeof k.key);
 		k.version = c->profile_version;
@@ -550,13 +567,29 @@ static void on_delivery(struct quipu *q, const struct delivery_event *ev, const 
 		q->profiles->backoff = (struct backoff){ 0 };
 }
 
+/* A version from the future may be the removed device's, and would outrank later edits. */
+static void on_new_key(struct quipu *q)
+{
+	struct buf storage = BUF_INIT;
+	struct user_profile p;
+
+	profile_get(q, q->account, &p, &storage);
+	if (p.version > clock_wall_ms(q->clock) / 1000 + FUTURE_MAX_S) {
+		p.version = 2; /* above that of an initial name */
+		profile_put(q, q->account, &p);
+	}
+	q->profiles->own.loaded = false;
+	q->profiles->own.fetched = 0;
+	prim_wipe_buf(&storage);
+}
+
 /* After an identity change, the account may belong to another person. */
 static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 {
 	struct peer *peer;
 
 	if (ev->type == SESSIONS_EV_STATE_KEY)
-		q->profiles->own.loaded = false;
+		on_new_key(q);
 	if ((ev->type != SESSIONS_EV_IDENTITY && ev->type != SESSIONS_EV_FORGOTTEN) ||
 	    ev->account == q->account)
 		return;
@@ -582,13 +615,12 @@ static void share_version(struct quipu *q, uint64_t version)
 {
 	struct sessions_peer_info self;
 	struct crdt delta;
-	uint8_t key[8];
 
 	sessions_get_peer(q->sessions, q->account, &self);
 	if (self.devices < 2)
 		return;
 	crdt_init(&delta);
-	crdt_raise(&delta, CRDT_PROFILE, crdt_conversation_key(key, q->account), version);
+	crdt_raise(&delta, CRDT_PROFILE, shared_key(q), version);
 	account_state_update(q->sessions, &delta, NULL);
 	crdt_release(&delta);
 }

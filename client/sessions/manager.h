@@ -239,6 +239,8 @@ bool sessions_is_primary(const struct session_manager *m);
 /* Returns true if this account has another device that is not known to be removed. */
 bool sessions_has_other_devices(const struct session_manager *m);
 
+/* Returns true if this device has signed a list that the server has not accepted yet. */
+bool sessions_has_unpublished_list(const struct session_manager *m);
 /* Returns true if the server has this device's prekeys and the latest device list. */
 bool sessions_published(const struct session_manager *m);
 
@@ -361,6 +363,8 @@ int sessions_accept_identity(struct session_manager *m, uint64_t account, bool v
 void sessions_lookup(struct session_manager *m, uint64_t account);
 /* Returns true until that lookup has completed or was given up. */
 bool sessions_lookup_pending(const struct session_manager *m, uint64_t account);
+/* Returns true if it has ended without a proven result, or keeps failing. */
+bool sessions_lookup_failed(const struct session_manager *m, uint64_t account);
 
 /* Returns 1 if the account has published keys, 0 if it has not, or -1 if that is not yet known. */
 int sessions_has_keys(const struct session_manager *m, uint64_t account);

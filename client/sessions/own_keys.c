@@ -280,6 +280,13 @@ bool sessions_replace_unpublished(struct session_manager *m, const uint32_t *rem
 	return !sign_list(m, &l, NULL) && !store_lists(m, own_account, &l, &no_backlog, NULL);
 }
 
+bool sessions_has_unpublished_list(const struct session_manager *m)
+{
+	const struct sessions_peer *own_account = peers_find(m, m->cfg.account);
+
+	return m->own->primary && own_account && m->own->published_epoch < own_account->list.epoch;
+}
+
 bool sessions_is_primary(const struct session_manager *m)
 {
 	return m->own->primary;

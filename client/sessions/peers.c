@@ -271,6 +271,7 @@ void sessions_lookup(struct session_manager *m, uint64_t account)
 	struct sessions_peer *peer = peers_touch(m, account, ORIGIN_CONTACT);
 
 	peer->want_list = true;
+	peer->lookup_abandoned = false;
 	peer->tries = 0;
 	in_flight_outdate(m, CALL_GET_LIST, account);
 }
@@ -280,6 +281,15 @@ bool sessions_lookup_pending(const struct session_manager *m, uint64_t account)
 	const struct sessions_peer *peer = peers_find(m, account);
 
 	return peer && (peer->want_list || peer->list_outdated);
+}
+
+bool sessions_lookup_failed(const struct session_manager *m, uint64_t account)
+{
+	const struct sessions_peer *peer = peers_find(m, account);
+
+	if (sessions_lookup_pending(m, account))
+		return peer->tries >= OUTAGE_TRIES;
+	return !peer || peer->lookup_abandoned || peer->flags & PEER_FLAG_UNPROVEN;
 }
 
 bool sessions_unlisted(const struct session_manager *m)

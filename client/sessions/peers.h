@@ -6,6 +6,8 @@
 #include "client/e2ee/pairwise/envelope.h"
 #include "client/sessions/manager_impl.h"
 
+#define OUTAGE_TRIES 4 /* failures in a row, after which other work stops waiting for a request */
+
 /* In order of priority. */
 enum origin {
 	ORIGIN_CONTACT,	 /* this account, or an accepted one */
@@ -52,6 +54,7 @@ struct sessions_peer {
 	/* The remaining fields are not persisted. */
 	bool want_list, want_keys; /* a device list or prekeys must be fetched */
 	bool not_found;		   /* the account has no device list */
+	bool lookup_abandoned;	   /* after repeated rejections */
 	bool recheck_proof;	   /* the next send repeats a failed key transparency check */
 	/* The list must be fetched in the background: a record came from a device that it lacks, or
 	 * another lookup was requested while the last one was in flight. It may still be used for

@@ -160,7 +160,7 @@ int account_add_device(struct fsm *m, uint64_t account, uint32_t *device)
 	return ST_OK;
 }
 
-int account_remove_device(struct fsm *m, uint64_t account, uint32_t device)
+int account_revoke_device(struct fsm *m, uint64_t account, uint32_t device)
 {
 	struct account_row *row = account_get_row(m, account);
 	struct device_row *device_row;
@@ -188,9 +188,17 @@ int account_remove_device(struct fsm *m, uint64_t account, uint32_t device)
 	account_update_floor(m, account);
 	services_device_removed(m, account, device);
 	fsm_raise(m, EVENT_DEVICE_REMOVED, account);
-	/* The next device list will be the first without this device. */
-	chat_notify_groups(m, account, device_list_epoch(m, account) + 1);
 	return ST_OK;
+}
+
+int account_remove_device(struct fsm *m, uint64_t account, uint32_t device)
+{
+	int status = account_revoke_device(m, account, device);
+
+	/* The next device list will be the first without this device. */
+	if (status == ST_OK)
+		chat_notify_groups(m, account, device_list_epoch(m, account) + 1);
+	return status;
 }
 
 OP_HANDLER(account_add)

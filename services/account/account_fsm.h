@@ -59,6 +59,8 @@ int account_add_device(struct fsm *m, uint64_t account, uint32_t *device);
 /* Removes a device, runs the hooks and notifies the account's groups. Returns ST_OK or
  * ST_NOT_FOUND. */
 int account_remove_device(struct fsm *m, uint64_t account, uint32_t device);
+/* Likewise, but leaves it to the caller to notify the account's groups. */
+int account_revoke_device(struct fsm *m, uint64_t account, uint32_t device);
 
 /* Sets or clears an ACCOUNT_* bit of an existing account. */
 void account_set_flag(struct fsm *m, uint64_t account, uint32_t flag, bool on);

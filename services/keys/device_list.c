@@ -130,6 +130,17 @@ static unsigned charge_list(struct fsm *m, uint64_t account, uint32_t bytes)
 	return n;
 }
 
+/* A primary device signs the list first, so that the server cannot prevent a removal. */
+static void remove_dropped_devices(struct fsm *m, const struct devlist *l)
+{
+	const struct list_summary *row = device_list_summary(m, l->account);
+	const struct list_summary old = row ? *row : (struct list_summary){ 0 };
+
+	for (uint32_t i = 0; i < old.n_devices; i++)
+		if (!devlist_device(l, old.devices[i].number))
+			account_revoke_device(m, l->account, old.devices[i].number);
+}
+
 OP_HANDLER(keys_store_list)
 {
 	const uint8_t *p = req->list.data;
@@ -162,6 +173,7 @@ OP_HANDLER(keys_store_list)
 	/* The signature check is the most expensive one, so it comes last. */
 	if (devlist_verify(&l, &e))
 		return ST_SIGNATURE;
+	remove_dropped_devices(m, &l);
 	store_list(m, &l, p, n);
 	res->groups = charge_list(m, req->account, n);
 	keylog_publish(m, l.account, l.epoch, l.hash);

@@ -324,6 +324,7 @@ test('the browser links to a terminal, is removed and links again', async ({
 
   async function link(check: boolean) {
     const primary = alice.spawn('devices', 'add');
+    await browser.context.grantPermissions([]);
     await button(page, 'Link to an existing account').click();
     const code = await page.getByLabel('Link code').inputValue();
     if (check) await checkScreen(page, 'account-link-code');

@@ -35,7 +35,6 @@
 #include <string.h>
 
 #define MAINTENANCE_INTERVAL_US (86400ull * 1000000)
-#define OUTAGE_TRIES 4 /* failures in a row, after which other work stops waiting for a request */
 
 static uint64_t now_us(const struct session_manager *m)
 {
@@ -545,7 +544,7 @@ bool sessions_published(const struct session_manager *m)
 	const struct sessions_peer *own_account = peers_find(m, m->cfg.account);
 
 	return m->own->ready && own_account && own_account->has_list &&
-	       (!m->own->primary || m->own->published_epoch >= own_account->list.epoch);
+	       !sessions_has_unpublished_list(m);
 }
 
 unsigned sessions_publish_failures(const struct session_manager *m, unsigned *status)

@@ -136,6 +136,7 @@ static void retry_or_fail(struct session_manager *m, struct sessions_peer *peer,
 		on_prekeys_missing(m, peer, ~0u, true);
 	peer->want_list = peer->want_keys = peer->want_history = false;
 	peer->list_outdated = false;
+	peer->lookup_abandoned = true;
 	deferred_retry(m, &peer->inbound.deferred);
 	on_peer_updated(m, peer);
 }

@@ -1,7 +1,5 @@
 """Tests `quipu` under adverse conditions: suspended processes, unwritable disks and old keys."""
 
-import glob
-import os
 import pathlib
 import shlex
 import signal
@@ -11,7 +9,7 @@ import pytest
 
 from support.client.users import Program, Users, link
 from support.programs import run
-from support.testenv import BUILD, WAIT_S
+from support.testenv import WAIT_S
 from support.waiting import until
 
 
@@ -74,17 +72,8 @@ def test_history_can_be_read_and_backed_up_on_an_unwritable_disk(users, follower
     assert "bob: first" in result.stdout and (work_dir / "backup").stat().st_size
 
 
-# The faketime wrapper fails if a killed one with the same process ID has left its semaphore behind.
-LIBFAKETIME = glob.glob("/usr/lib/*/faketime/libfaketime.so.1")
-
-
 def history_with_clock(users, name, offset):
-    if BUILD.name != "release" or not LIBFAKETIME:
-        pytest.skip("needs libfaketime, which conflicts with sanitizers")
-    return subprocess.run(users.args(name, "--sync", "history"),
-                          env={**os.environ, "LD_PRELOAD": LIBFAKETIME[0], "FAKETIME": offset,
-                               "FAKETIME_DONT_FAKE_MONOTONIC": "1"},
-                          text=True, capture_output=True, timeout=WAIT_S, check=True).stdout
+    return users.run_with_clock(name, offset, "--sync", "history").stdout
 
 
 def test_first_message_to_a_device_with_old_prekeys_is_readable(users):

@@ -105,7 +105,9 @@ def test_profile_gets_a_new_key_when_a_device_is_removed(users, node):
 
     for device in "stolen", "tablet":
         link(users, node, "alice", device)
-    users.run("alice", "profile", "name", "Before")
+    # The thief's clock gives the profile a version that no later edit would reach.
+    users.run_with_clock("stolen", "+20y", "profile", "name", "Before")
+    assert name_seen_by("alice") == "Before"
     users.run("alice", "send", "bob", "with the old key")
     assert name_seen_by("bob", "alice") == "Before"
     old = stored_profile()
@@ -113,7 +115,17 @@ def test_profile_gets_a_new_key_when_a_device_is_removed(users, node):
     assert stored_profile() != old
     # The tablet was offline meanwhile. Like the stolen device, Bob has only the old key.
     users.run("tablet", "profile", "name", "After")
-    assert name_seen_by("bob", "alice") == "Before"
+    assert "can decrypt" in users.run("bob", "--sync", "profile", "alice", want=1).stderr
     assert name_seen_by("alice") == "After"
     users.run("alice", "send", "bob", "with the new key")
     assert name_seen_by("bob", "alice") == "After"
+
+
+def test_removal_does_not_depend_on_the_server(users, node):
+    link(users, node, "alice", "stolen")
+    users.gateways("alice", ["ws://127.0.0.1:1"])
+    users.run("alice", "--timeout", 0.2, "devices", "remove", 2, want=3)
+    assert len(users.json("alice", "--timeout", 0.2, "devices")) == 1
+    users.gateways("alice", [f"ws://{node.address}"])
+    users.run("alice", "--sync", "-q", "follow")
+    assert "removed" in users.run("stolen", "send", "bob", "hello", want=1).stderr

@@ -1,5 +1,6 @@
 """Runs the terminal client as named users, and links further devices."""
 
+import glob
 import json
 import os
 import select
@@ -7,15 +8,19 @@ import signal
 import subprocess
 import time
 
+import pytest
+
 from support.api.http_client import call
 from support.api.phones import code_reader
 from support.host.terminal import Terminal
 from support.programs import QUIPU, ctl, json_lines, run
-from support.testenv import WAIT_S
+from support.testenv import BUILD, WAIT_S
 from support.waiting import until
 
 # Inbox record 1 announces the account's device list, so the first message has number 2.
 FIRST_MESSAGE = 2
+# The faketime wrapper fails if a killed one with the same process ID has left its semaphore behind.
+LIBFAKETIME = glob.glob("/usr/lib/*/faketime/libfaketime.so.1")
 
 
 def is_incoming(event):
@@ -80,6 +85,14 @@ class Users:
 
     def run(self, name, *args, stdin=None, want=0):
         return run(self.args(name, *args), stdin, want)
+
+    def run_with_clock(self, name, offset, *args):
+        if BUILD.name != "release" or not LIBFAKETIME:
+            pytest.skip("needs libfaketime, which conflicts with sanitizers")
+        return subprocess.run(self.args(name, *args),
+                              env={**os.environ, "LD_PRELOAD": LIBFAKETIME[0], "FAKETIME": offset,
+                                   "FAKETIME_DONT_FAKE_MONOTONIC": "1"},
+                              text=True, capture_output=True, timeout=WAIT_S, check=True)
 
     def json(self, name, *args, stdin=None, want=0):
         return json_lines(self.run(name, "--json", *args, stdin=stdin, want=want).stdout)
@@ -212,9 +225,8 @@ def link(users, node, name, new):
 
 def remove_a_device(users, node, url):
     """Makes a signed request through `url`."""
-    users.gateways("alice", [f"ws://{node.address}"])
-    link(users, node, "alice", "tablet")
     users.gateways("alice", [url])
+    link(users, node, "alice", "tablet")
     users.run("alice", "devices", "remove", 2)
     assert len(users.json("alice", "devices")) == 1
 

@@ -60,7 +60,10 @@ static void on_open(struct device *d, struct runtime_config *config)
 	static const struct runtime_module observer = { .on_delivery = on_delivery };
 	static const struct runtime_module *modules[MODULES_MAX] = { &observer };
 
-	(void)d;
+	/* A crash can undo a receipt, and without its session the device cannot read it again. */
+	FOR_MESSAGES(m)
+		if (m->from == d && world_has(&lost_keys_workload))
+			facts[m->number].confirmed = 0;
 	for (unsigned i = 0; config->modules[i]; i++) {
 		AN(i + 2 < MODULES_MAX);
 		modules[i + 1] = config->modules[i];
