@@ -127,7 +127,9 @@ void requests_check_late(struct quipu *q)
 	bool any = false;
 
 	FOR_EACH_OP(op, q) {
-		if (op->call && op->call->delayed_us <= runtime_now(q))
+		if (!op->call)
+			continue;
+		if (op->call->delayed_us <= runtime_now(q))
 			op->call->delayed_us = 0;
 		if (runtime_now(q) < late_us(op))
 			continue;
