@@ -36,6 +36,7 @@ struct key_account {
 	struct keychain keys; /* the devices in the current list */
 	struct keychain all;  /* all devices of the account */
 	uint8_t *masks;	      /* bit mask of each list's devices, indexed by epoch */
+	uint8_t dropped;      /* bit mask of the devices that a list has removed */
 	uint32_t acked;	      /* epoch of the newest list that was acknowledged */
 	enum op op;
 	bool in_flight;
@@ -60,6 +61,8 @@ static void begin_list(struct key_account *h, uint8_t mask)
 	struct buf list = BUF_INIT;
 	unsigned i;
 
+	h->dropped |= h->acked ? h->masks[h->acked] & ~mask : 0;
+	mask &= (uint8_t)~h->dropped;
 	h->keys.n = 0;
 	for (i = 0; i < h->all.n; i++)
 		if (mask >> i & 1)
@@ -376,4 +379,12 @@ void key_workload_release(struct run *r)
 		free(r->keys->accounts[i].masks);
 	}
 	free(r->keys);
+}
+
+bool key_workload_dropped(const struct run *r, uint64_t account, uint32_t device)
+{
+	for (unsigned i = 0; r->keys && i < KEY_ACCOUNTS; i++)
+		if (r->keys->accounts[i].keys.account == account)
+			return r->keys->accounts[i].dropped >> (device - 1) & 1;
+	return false;
 }

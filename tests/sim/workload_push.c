@@ -350,7 +350,7 @@ static void check_target(struct run *r, const struct target *a, uint64_t newest)
 	if (!a->registered || !run_replica_healthy(r, 1, shard) || a->account == r->erased)
 		return;
 	if (!find_registration(m, a, &s)) {
-		if (!a->gone_count)
+		if (!a->gone_count && !key_workload_dropped(r, a->account, a->device))
 			run_fail(r, "device %016" PRIx64 ".%u has lost its endpoint", a->account,
 				 a->device);
 		return;

@@ -41,7 +41,7 @@ def workdir(node):
 @pytest.mark.parametrize("command, status, message", [
     ("quipu -H new -N a -g ws://@/chat?x register +4915100000001", 2, "--gateway .*ws://"),
     ("quipu -H new -N a -g @ register +4915100000001", 2, "--gateway .*ws://HOST:PORT"),
-    ("quipu -H new -N a -g ws://h:65536 link " + "A" * 54, 2, "--gateway .*port must be"),
+    ("quipu -H new -N a -g ws://h:65536 link", 2, "--gateway .*port must be"),
     ("quipu-audit keys ws://", 2, "gateway .*malformed host"),
     ("quipu-bench chat -g @ -c 1", 2, "--connections: expected a number from 2 "),
     ("quipu-harness e2ee -t 0", 2, "--seconds: expected a number from 1 "),
