@@ -418,16 +418,15 @@ enum quipu_role { QUIPU_ROLE_NONE, QUIPU_ROLE_MEMBER, QUIPU_ROLE_ADMIN, QUIPU_RO
 
 /* The actions that a group reserves for its admins. */
 enum quipu_rule {
-	QUIPU_RULE_ADD = 1,	 /* adding members */
-	QUIPU_RULE_INFO = 2,	 /* changing the title, picture or timer */
-	QUIPU_RULE_SEND = 4,	 /* sending messages */
-	QUIPU_RULE_APPROVAL = 8, /* readmitting a member whose number was registered again */
+	QUIPU_RULE_ADD = 1,  /* adding and approving members */
+	QUIPU_RULE_INFO = 2, /* changing the title, picture or timer */
+	QUIPU_RULE_SEND = 4, /* sending messages */
 };
 
 struct quipu_member {
 	uint64_t account;
 	enum quipu_role role;
-	bool unapproved; /* see QUIPU_RULE_APPROVAL */
+	bool unapproved; /* it can neither read nor write; see quipu_group_approve() */
 };
 struct quipu_group {
 	uint64_t id;
@@ -462,6 +461,7 @@ int quipu_group_add(struct quipu *q, uint64_t group, const uint64_t *accounts, s
 		    struct quipu_op *op);
 int quipu_group_remove(struct quipu *q, uint64_t group, const uint64_t *accounts, size_t n,
 		       struct quipu_op *op);
+/* Works in every state of the group. No role is passed on, so an owner should appoint another. */
 int quipu_group_leave(struct quipu *q, uint64_t group, struct quipu_op *op);
 int quipu_group_set_role(struct quipu *q, uint64_t group, uint64_t account, enum quipu_role role,
 			 struct quipu_op *op);
@@ -471,7 +471,8 @@ int quipu_group_set_timer(struct quipu *q, uint64_t group, uint32_t seconds, str
 /* A NULL argument keeps that part. */
 int quipu_group_set_info(struct quipu *q, uint64_t group, const char *title,
 			 const struct quipu_picture *picture, struct quipu_op *op);
-/* Readmits a re-registered member. Verify the member's new safety number first. */
+/* Admits the current identity key of a member that has registered again, or was added before it had
+ * keys. The number may belong to another person now, so let the user compare safety numbers. */
 int quipu_group_approve(struct quipu *q, uint64_t group, uint64_t account, struct quipu_op *op);
 /* Returns a code with which anyone can join, creating one if there is none or `replace` is set.
  * Error: QUIPU_ERR_EXISTS if another member created the current code. */
@@ -540,7 +541,7 @@ enum quipu_group_action {
 	QUIPU_GROUP_RULES,  /* `value` has the enum quipu_rule bits */
 	QUIPU_GROUP_INVITE, /* `value` is 1 if a code was created and 0 if it was revoked */
 	QUIPU_GROUP_JOIN,
-	QUIPU_GROUP_ERASED = 12, /* the author's account was deleted */
+	QUIPU_GROUP_EVICTED = 12, /* removed by the server, as after an erasure */
 	QUIPU_GROUP_REREGISTERED,
 	QUIPU_GROUP_APPROVE,
 };
@@ -548,6 +549,8 @@ enum quipu_group_action {
 struct quipu_group_change {
 	enum quipu_group_action action;
 	uint32_t epoch, value;
+	/* Signed with another identity key than that of the author's safety number. Show this. */
+	bool other_key;
 	size_t n_targets;
 	const uint64_t *targets;
 };

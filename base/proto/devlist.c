@@ -1,6 +1,7 @@
 /* Encodes, signs and verifies device lists. The format is described in devlist.h. */
 #include "base/proto/devlist.h"
 #include "base/assert.h"
+#include "base/codec/big_endian.h"
 #include "base/codec/cbor.h"
 
 /* ---- Encoding and decoding --------------------------------------------------------------- */
@@ -147,6 +148,17 @@ static const char *validate_fields(const struct devlist *l)
 	return primary ? NULL : "no primary device";
 }
 
+static void set_hashes(struct devlist *l, const void *encoding, size_t n)
+{
+	uint8_t account[8], hash[SHA256_LEN];
+
+	sha256(encoding, n, l->hash);
+	put_be64(account, l->account);
+	sha256_parts((const struct hash_part[]){ { account, 8 }, { l->aik, sizeof l->aik } }, 2,
+		     hash);
+	memcpy(l->fingerprint, hash, sizeof l->fingerprint);
+}
+
 int devlist_decode(struct devlist *l, const void *p, size_t n, struct err *e)
 {
 	struct cursor c = cursor_of(p, n);
@@ -165,7 +177,7 @@ int devlist_decode(struct devlist *l, const void *p, size_t n, struct err *e)
 		return err_set(e, ERR_FORMAT, "invalid device list: %s", reason);
 	}
 	memcpy(l->signature, sig, SIGN_LEN);
-	sha256(p, n, l->hash);
+	set_hashes(l, p, n);
 	return 0;
 }
 
@@ -217,7 +229,7 @@ void devlist_sign(struct devlist *l, const struct sign_key *aik)
 	put_body(&b, l);
 	sign_message(l->signature, SIGN_DEVICE_LIST, b.data, b.len, aik);
 	buf_put(&b, l->signature, SIGN_LEN);
-	sha256(b.data, b.len, l->hash);
+	set_hashes(l, b.data, b.len);
 	buf_release(&b);
 }
 
@@ -243,17 +255,22 @@ static bool verify_device(const struct devlist *l, const struct devlist_device *
 	return devlist_proof_valid(d->proof, l->account, l->aik, d->auth, d->identity);
 }
 
-int devlist_verify(const struct devlist *l, struct err *e)
+bool devlist_signature_valid(const struct devlist *l)
 {
 	struct buf b = BUF_INIT;
-	uint32_t i;
 	bool ok;
 
 	put_body(&b, l);
-	ok = sign_public_key_valid(l->aik) &&
-	     sign_verify(l->signature, SIGN_DEVICE_LIST, b.data, b.len, l->aik);
+	ok = sign_verify(l->signature, SIGN_DEVICE_LIST, b.data, b.len, l->aik);
 	buf_release(&b);
-	if (!ok)
+	return ok;
+}
+
+int devlist_verify(const struct devlist *l, struct err *e)
+{
+	uint32_t i;
+
+	if (!sign_public_key_valid(l->aik) || !devlist_signature_valid(l))
 		return err_set(e, ERR_SIGNATURE,
 			       "the device list is not signed by its account identity key");
 	for (i = 0; i < l->n; i++)

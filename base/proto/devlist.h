@@ -31,6 +31,7 @@
 #define DEVLIST_DEVICES_MAX 6
 #define DEVLIST_SUITES_MAX 4
 #define DEVLIST_BYTES_MAX 1636
+#define DEVLIST_FINGERPRINT_LEN 16
 #define DEVLIST_STATE_KEY_LEN 72
 
 /* Device flags. A primary device may link further devices to the account. Unknown bits are
@@ -61,6 +62,8 @@ struct devlist {
 	struct devlist_device devices[DEVLIST_DEVICES_MAX]; /* Sorted by ID. */
 	uint8_t signature[SIGN_LEN];
 	uint8_t hash[SHA256_LEN]; /* Set by devlist_sign() and devlist_decode(). */
+	/* Likewise. A prefix of the SHA-256 of the account (u64) and the AIK. */
+	uint8_t fingerprint[DEVLIST_FINGERPRINT_LEN];
 };
 
 /* Decodes a list without verifying its signatures. Returns 0, or ERR_FORMAT if it is invalid or
@@ -86,6 +89,9 @@ void devlist_sign(struct devlist *l, const struct sign_key *aik);
 bool devlist_proof_valid(const uint8_t proof[SIGN_LEN], uint64_t account,
 			 const uint8_t aik[SIGN_PUBLIC_LEN], const uint8_t auth[SIGN_PUBLIC_LEN],
 			 const uint8_t identity[SIGN_PUBLIC_LEN]);
+
+/* Verifies only that the AIK has signed the list. */
+bool devlist_signature_valid(const struct devlist *l);
 
 /* Verifies the signature, the public keys and the ownership proofs. Returns 0 or ERR_SIGNATURE.
  * Use devlist_compare() to check that the AIK is the one known for the account. */

@@ -2,6 +2,7 @@
  * group_change.h. */
 #include "base/proto/group_change.h"
 #include "base/assert.h"
+#include "base/codec/big_endian.h"
 #include "base/codec/cbor.h"
 
 /* The fields that each action allows. */
@@ -20,11 +21,103 @@ static const struct action_schema {
 		[GROUPCHANGE_INVITE] = { .data_max = SIGN_PUBLIC_LEN },
 		[GROUPCHANGE_JOIN] = { 0 },
 		[GROUPCHANGE_DEVICE] = { .number = true },
-		[GROUPCHANGE_ERASED] = { 0 },
+		[GROUPCHANGE_EVICTED] = { 0 },
 		[GROUPCHANGE_REREGISTERED] = { .number = true },
 		[GROUPCHANGE_APPROVE] = { .targets_min = 1, .targets_max = 1 } };
 
+/* ---- Identities -------------------------------------------------------------------------- */
+
+struct group_identity group_identity_of(const struct devlist *l)
+{
+	struct group_identity identity = { .list_epoch = l->epoch };
+
+	memcpy(identity.fingerprint, l->fingerprint, sizeof identity.fingerprint);
+	return identity;
+}
+
+bool group_identity_equal(const struct group_identity *a, const struct group_identity *b)
+{
+	return memcmp(a->fingerprint, b->fingerprint, sizeof a->fingerprint) == 0;
+}
+
+bool group_identity_owns(const struct group_identity *identity, const struct devlist *l)
+{
+	return identity->list_epoch &&
+	       memcmp(identity->fingerprint, l->fingerprint, sizeof l->fingerprint) == 0;
+}
+
+void group_identity_put(struct buf *out, const struct group_identity *identity)
+{
+	buf_put(out, identity->fingerprint, sizeof identity->fingerprint);
+	put_be32(buf_extend(out, 4), identity->list_epoch);
+}
+
+void group_identity_get(struct cursor *c, struct group_identity *identity)
+{
+	static const struct group_identity none;
+	uint8_t epoch[4] = { 0 };
+
+	cursor_copy(c, identity->fingerprint, sizeof identity->fingerprint);
+	cursor_copy(c, epoch, sizeof epoch);
+	identity->list_epoch = get_be32(epoch);
+	c->bad |= !identity->list_epoch != group_identity_equal(identity, &none);
+}
+
+uint64_t group_derive_id(const struct devlist *creator, const uint8_t nonce[SHA256_LEN])
+{
+	static const char label[] = "quipu/1 group-id";
+	const struct hash_part parts[] = { { label, sizeof label - 1 },
+					   { creator->fingerprint, sizeof creator->fingerprint },
+					   { nonce, SHA256_LEN } };
+	uint8_t hash[SHA256_LEN];
+
+	sha256_parts(parts, 3, hash);
+	return get_be64(hash) | 1ull << 63;
+}
+
 /* ---- Encoding and decoding --------------------------------------------------------------- */
+
+/* Returns how many of the fields 11 and 12 the change has. */
+static unsigned count_key_fields(const struct groupchange *c)
+{
+	return (unsigned)(c->n && groupchange_admits(c)) + !groupchange_is_server_issued(c);
+}
+
+static void put_key_fields(struct buf *b, const struct groupchange *c)
+{
+	struct buf value = BUF_INIT;
+
+	for (uint32_t i = 0; groupchange_admits(c) && i < c->n; i++)
+		group_identity_put(&value, &c->identities[i]);
+	if (value.len)
+		cbor_put_bytes_at(b, 11, value.data, value.len);
+	if (!groupchange_is_server_issued(c)) {
+		buf_clear(&value);
+		devlist_encode(&value, &c->list);
+		cbor_put_bytes_at(b, 12, value.data, value.len);
+	}
+	buf_release(&value);
+}
+
+static void get_key_fields(struct cursor *c, struct groupchange *g)
+{
+	const uint8_t *list;
+	size_t n;
+
+	if (g->n && groupchange_admits(g)) {
+		cbor_expect_key(c, 11);
+		if (cbor_expect(c, CBOR_BYTES) != (uint64_t)g->n * GROUP_IDENTITY_LEN)
+			c->bad = true;
+		for (uint32_t i = 0; i < g->n; i++)
+			group_identity_get(c, &g->identities[i]);
+	}
+	if (groupchange_is_server_issued(g))
+		return;
+	cbor_expect_key(c, 12);
+	list = cbor_string(c, CBOR_BYTES, DEVLIST_BYTES_MAX, &n);
+	if (!list || devlist_decode(&g->list, list, n, NULL))
+		c->bad = true;
+}
 
 static void put_body(struct buf *b, const struct groupchange *c)
 {
@@ -32,7 +125,7 @@ static void put_body(struct buf *b, const struct groupchange *c)
 	uint32_t i;
 
 	AN(c->n <= GROUPCHANGE_TARGETS_MAX && c->data_len <= GROUPCHANGE_DATA_MAX);
-	cbor_put_head(b, CBOR_MAP, fields);
+	cbor_put_head(b, CBOR_MAP, fields + count_key_fields(c));
 	cbor_put_uint_at(b, 1, c->group);
 	cbor_put_uint_at(b, 2, c->epoch);
 	cbor_put_bytes_at(b, 3, c->previous, sizeof c->previous);
@@ -51,6 +144,7 @@ static void put_body(struct buf *b, const struct groupchange *c)
 		cbor_put_bytes_at(b, 9, c->data, c->data_len);
 	if (c->number)
 		cbor_put_uint_at(b, 10, c->number);
+	put_key_fields(b, c);
 }
 
 static void put_signatures(struct buf *b, const struct groupchange *c)
@@ -132,16 +226,15 @@ static void get_body(struct cursor *c, struct groupchange *g)
 		c->bad |= g->number == 0;
 		fields--;
 	}
-	if (fields)
+	if (fields != count_key_fields(g))
 		c->bad = true;
+	get_key_fields(c, g);
 }
 
 /* Returns a description of the first invalid field, or NULL if the change is valid. */
 static const char *validate_fields(const struct groupchange *g)
 {
-	static const uint8_t zeros[SHA256_LEN];
 	const struct action_schema *s = &schemas[g->action];
-	bool first = memcmp(g->previous, zeros, sizeof zeros) == 0;
 
 	if (g->action == 0)
 		return "the action is missing";
@@ -149,8 +242,10 @@ static const char *validate_fields(const struct groupchange *g)
 		return "the group or account ID is out of range";
 	if ((g->device == 0) != groupchange_is_server_issued(g))
 		return "the device ID must be 0 if and only if the server issued the change";
-	if (g->epoch == 0 || first != (g->epoch == 1) || first != (g->action == GROUPCHANGE_CREATE))
-		return "the epoch or previous hash is inconsistent with the action";
+	if (g->epoch == 0 || (g->epoch == 1) != (g->action == GROUPCHANGE_CREATE))
+		return "the epoch is inconsistent with the action";
+	if (g->device && g->list.account != g->actor)
+		return "the device list belongs to another account";
 	if (g->n < s->targets_min || g->n > s->targets_max)
 		return "wrong number of targets for the action";
 	if (g->data_len > s->data_max ||
@@ -214,12 +309,20 @@ static bool verify_signature(const struct groupchange *c, const uint8_t *sig, co
 	return ok;
 }
 
-int groupchange_verify(const struct groupchange *c, const uint8_t identity[SIGN_PUBLIC_LEN],
-		       struct err *e)
+int groupchange_verify(const struct groupchange *c, struct err *e)
 {
-	if (groupchange_is_server_issued(c) || verify_signature(c, c->signature, identity))
+	const struct devlist_device *d = devlist_device(&c->list, c->device);
+
+	if (groupchange_is_server_issued(c))
 		return 0;
-	return err_set(e, ERR_SIGNATURE, "the group change is not signed by device %u", c->device);
+	if (c->action == GROUPCHANGE_CREATE && c->group != group_derive_id(&c->list, c->previous))
+		return err_set(e, ERR_SIGNATURE,
+			       "the group ID does not derive from its first change");
+	if (!d || !devlist_signature_valid(&c->list) ||
+	    !verify_signature(c, c->signature, d->identity))
+		return err_set(e, ERR_SIGNATURE, "the group change is not signed by device %u",
+			       c->device);
+	return 0;
 }
 
 bool groupchange_verify_invite(const struct groupchange *c, const uint8_t invite[SIGN_PUBLIC_LEN])

@@ -3,9 +3,8 @@
 #include "base/assert.h"
 #include "base/cursor.h"
 
-#define UNAPPROVED_BIT 0x80u /* Set in a member's encoded role. */
-
 static const uint8_t zeros[SIGN_PUBLIC_LEN];
+static const struct group_identity no_identity;
 
 /* ---- Membership -------------------------------------------------------------------------- */
 
@@ -34,11 +33,22 @@ enum group_member_role groupstate_role(const struct groupstate *s, uint64_t acco
 						      GROUP_ROLE_NONE;
 }
 
-bool groupstate_unapproved(const struct groupstate *s, uint64_t account)
+struct group_identity groupstate_identity(const struct groupstate *s, uint64_t account)
 {
 	uint32_t i = member_index(s, account);
 
-	return i < s->n && s->members[i] == account && s->unapproved[i];
+	return i < s->n && s->members[i] == account ? s->identities[i] : no_identity;
+}
+
+bool groupstate_admitted_before(const struct groupstate *s, uint64_t account, uint32_t list_epoch)
+{
+	return groupstate_identity(s, account).list_epoch &&
+	       s->admitted[member_index(s, account)] < list_epoch;
+}
+
+bool groupstate_unapproved(const struct groupstate *s, uint64_t account)
+{
+	return groupstate_role(s, account) && !groupstate_identity(s, account).list_epoch;
 }
 
 bool groupstate_may_send(const struct groupstate *s, uint64_t account)
@@ -47,18 +57,23 @@ bool groupstate_may_send(const struct groupstate *s, uint64_t account)
 	       (s->rules & GROUPRULES_SEND ? GROUP_ROLE_ADMIN : GROUP_ROLE_MEMBER);
 }
 
-static void add_member(struct groupstate *s, uint64_t account, enum group_member_role role)
+/* Makes the account an ordinary member with this identity, whether or not it was one. */
+static void admit(struct groupstate *s, uint64_t account, struct group_identity identity)
 {
 	uint32_t i = member_index(s, account), after = s->n - i;
 
-	AN(s->n < GROUPSTATE_MEMBERS_MAX);
-	memmove(&s->members[i + 1], &s->members[i], after * sizeof *s->members);
-	memmove(&s->roles[i + 1], &s->roles[i], after);
-	memmove(&s->unapproved[i + 1], &s->unapproved[i], after * sizeof *s->unapproved);
+	if (!groupstate_role(s, account)) {
+		AN(s->n < GROUPSTATE_MEMBERS_MAX);
+		memmove(&s->members[i + 1], &s->members[i], after * sizeof *s->members);
+		memmove(&s->roles[i + 1], &s->roles[i], after);
+		memmove(&s->identities[i + 1], &s->identities[i], after * sizeof identity);
+		memmove(&s->admitted[i + 1], &s->admitted[i], after * sizeof *s->admitted);
+		s->n++;
+	}
 	s->members[i] = account;
-	s->roles[i] = (uint8_t)role;
-	s->unapproved[i] = false;
-	s->n++;
+	s->roles[i] = GROUP_ROLE_MEMBER;
+	s->identities[i] = identity;
+	s->admitted[i] = identity.list_epoch;
 }
 
 static void remove_member(struct groupstate *s, uint64_t account)
@@ -67,46 +82,31 @@ static void remove_member(struct groupstate *s, uint64_t account)
 
 	memmove(&s->members[i], &s->members[i + 1], after * sizeof *s->members);
 	memmove(&s->roles[i], &s->roles[i + 1], after);
-	memmove(&s->unapproved[i], &s->unapproved[i + 1], after * sizeof *s->unapproved);
+	memmove(&s->identities[i], &s->identities[i + 1], after * sizeof *s->identities);
+	memmove(&s->admitted[i], &s->admitted[i + 1], after * sizeof *s->admitted);
 	s->n--;
 	s->members[s->n] = 0; /* Clear the unused slot, so that states can be compared bytewise. */
 	s->roles[s->n] = 0;
-	s->unapproved[s->n] = false;
+	s->identities[s->n] = no_identity;
+	s->admitted[s->n] = 0;
 }
 
 static void set_role(struct groupstate *s, uint64_t account, enum group_member_role role)
 {
-	uint32_t i = member_index(s, account);
-
-	s->roles[i] = (uint8_t)role;
-	if (role > GROUP_ROLE_MEMBER)
-		s->unapproved[i] = false;
+	s->roles[member_index(s, account)] = (uint8_t)role;
 }
 
-/* Removes a departing member. If that member was the owner, transfers ownership. */
-static void leave_group(struct groupstate *s, uint64_t account)
+static void record_list_epoch(struct groupstate *s, uint64_t account, uint32_t epoch)
 {
-	bool was_owner = groupstate_role(s, account) == GROUP_ROLE_OWNER;
-	uint32_t i, successor = 0;
+	uint32_t known = groupstate_identity(s, account).list_epoch;
 
-	remove_member(s, account);
-	if (s->n == 0) /* An empty group cannot be joined. */
-		memset(s->invite_key, 0, sizeof s->invite_key);
-	if (!was_owner || s->n == 0)
-		return;
-	for (i = 1; i < s->n; i++)
-		if (s->roles[i] > s->roles[successor] ||
-		    (s->unapproved[successor] && !s->unapproved[i]))
-			successor = i;
-	set_role(s, s->members[successor], GROUP_ROLE_OWNER);
+	if (known && epoch > known)
+		s->identities[member_index(s, account)].list_epoch = epoch;
 }
 
-/* Handles re-registration as if the account's previous holder left and its new holder joined. */
-static void replace_holder(struct groupstate *s, uint64_t account)
+static bool has_admin(const struct groupstate *s)
 {
-	leave_group(s, account);
-	add_member(s, account, s->n ? GROUP_ROLE_MEMBER : GROUP_ROLE_OWNER);
-	s->unapproved[member_index(s, account)] = s->n > 1 && s->rules & GROUPRULES_APPROVAL;
+	return memchr(s->roles, GROUP_ROLE_OWNER, s->n) || memchr(s->roles, GROUP_ROLE_ADMIN, s->n);
 }
 
 /* ---- Authorization ----------------------------------------------------------------------- */
@@ -146,7 +146,7 @@ static enum group_verdict check_role_change(const struct groupstate *s, const st
 	if (c->targets[0] == c->actor) /* An owner steps down only by transferring ownership. */
 		return actor == GROUP_ROLE_ADMIN && c->role < actor ? GROUP_ACCEPTED :
 								      GROUP_FORBIDDEN;
-	if (c->role > actor)
+	if (c->role > actor || groupstate_unapproved(s, c->targets[0]))
 		return GROUP_FORBIDDEN;
 	return check_targets_outranked(s, c, actor);
 }
@@ -166,6 +166,7 @@ static enum group_member_role required_role(const struct groupstate *s, const st
 {
 	switch (c->action) {
 	case GROUPCHANGE_ADD:
+	case GROUPCHANGE_APPROVE:
 		return s->rules & GROUPRULES_ADD ? GROUP_ROLE_ADMIN : GROUP_ROLE_MEMBER;
 	case GROUPCHANGE_TITLE:
 	case GROUPCHANGE_TIMER:
@@ -174,7 +175,6 @@ static enum group_member_role required_role(const struct groupstate *s, const st
 	case GROUPCHANGE_ROLE:
 	case GROUPCHANGE_RULES:
 	case GROUPCHANGE_INVITE:
-	case GROUPCHANGE_APPROVE:
 		return GROUP_ROLE_ADMIN;
 	case GROUPCHANGE_CREATE:
 	case GROUPCHANGE_JOIN:
@@ -188,6 +188,8 @@ static enum group_verdict validate_change(const struct groupstate *s, const stru
 {
 	enum group_member_role actor = groupstate_role(s, c->actor);
 	enum group_member_role required = required_role(s, c);
+	const struct group_identity identity = groupstate_identity(s, c->actor);
+	bool by_member = required != GROUP_ROLE_NONE && !groupchange_is_server_issued(c);
 
 	if (c->action == GROUPCHANGE_CREATE) {
 		if (s->group)
@@ -197,14 +199,14 @@ static enum group_verdict validate_change(const struct groupstate *s, const stru
 	}
 	if (s->epoch == UINT32_MAX || c->epoch != s->epoch + 1)
 		return GROUP_STALE;
-	if (memcmp(c->previous, s->hash, SHA256_LEN))
+	if (s->epoch && memcmp(c->previous, s->hash, SHA256_LEN))
 		return GROUP_FORKED;
 	if (actor < required)
 		return actor == GROUP_ROLE_NONE ? GROUP_NOT_MEMBER : GROUP_FORBIDDEN;
-	/* Otherwise an unapproved member could add a second account and read through it. */
-	if (groupstate_unapproved(s, c->actor) && c->action != GROUPCHANGE_LEAVE &&
-	    !groupchange_is_server_issued(c))
+	if (by_member && !group_identity_owns(&identity, &c->list))
 		return GROUP_FORBIDDEN;
+	if (by_member && c->list.epoch < identity.list_epoch)
+		return GROUP_OLD_LIST;
 	switch (c->action) {
 	case GROUPCHANGE_CREATE:
 		return targets_actor(c) ? GROUP_ALREADY_MEMBER : GROUP_ACCEPTED;
@@ -214,9 +216,13 @@ static enum group_verdict validate_change(const struct groupstate *s, const stru
 		if (!memcmp(s->invite_key, zeros, sizeof zeros) ||
 		    !groupchange_verify_invite(c, s->invite_key))
 			return GROUP_BAD_INVITE;
-		return check_new_members(s, &c->actor, 1);
-	case GROUPCHANGE_REMOVE:
+		return groupstate_unapproved(s, c->actor) ? GROUP_ACCEPTED :
+							    check_new_members(s, &c->actor, 1);
 	case GROUPCHANGE_APPROVE:
+		return groupstate_unapproved(s, c->targets[0]) ?
+			       GROUP_ACCEPTED :
+			       check_targets_outranked(s, c, actor);
+	case GROUPCHANGE_REMOVE:
 		return check_targets_outranked(s, c, actor);
 	case GROUPCHANGE_ROLE:
 		return check_role_change(s, c, actor);
@@ -231,19 +237,19 @@ static void apply_change(struct groupstate *s, const struct groupchange *c)
 {
 	uint32_t i;
 
+	for (i = 0; groupchange_admits(c) && i < c->n; i++)
+		admit(s, c->targets[i], c->identities[i]);
 	switch (c->action) {
 	case GROUPCHANGE_CREATE:
 		s->group = c->group;
-		add_member(s, c->actor, GROUP_ROLE_OWNER);
-		for (i = 0; i < c->n; i++)
-			add_member(s, c->targets[i], GROUP_ROLE_MEMBER);
+		admit(s, c->actor, group_identity_of(&c->list));
+		set_role(s, c->actor, GROUP_ROLE_OWNER);
 		break;
 	case GROUPCHANGE_ADD:
-		for (i = 0; i < c->n; i++)
-			add_member(s, c->targets[i], GROUP_ROLE_MEMBER);
+	case GROUPCHANGE_APPROVE:
 		return;
 	case GROUPCHANGE_JOIN:
-		add_member(s, c->actor, GROUP_ROLE_MEMBER);
+		admit(s, c->actor, group_identity_of(&c->list));
 		return;
 	case GROUPCHANGE_REMOVE:
 		for (i = 0; i < c->n; i++)
@@ -251,8 +257,8 @@ static void apply_change(struct groupstate *s, const struct groupchange *c)
 		memset(s->invite_key, 0, sizeof s->invite_key);
 		return;
 	case GROUPCHANGE_LEAVE:
-	case GROUPCHANGE_ERASED:
-		leave_group(s, c->actor);
+	case GROUPCHANGE_EVICTED:
+		remove_member(s, c->actor);
 		return;
 	case GROUPCHANGE_ROLE:
 		if (c->role == GROUP_ROLE_OWNER)
@@ -264,21 +270,18 @@ static void apply_change(struct groupstate *s, const struct groupchange *c)
 		return;
 	case GROUPCHANGE_RULES:
 		s->rules = c->number;
-		if (!(s->rules & GROUPRULES_APPROVAL))
-			memset(s->unapproved, 0, sizeof s->unapproved);
 		return;
 	case GROUPCHANGE_REREGISTERED:
-		replace_holder(s, c->actor);
-		return;
-	case GROUPCHANGE_APPROVE:
-		s->unapproved[member_index(s, c->targets[0])] = false;
+		if (groupstate_role(s, c->actor) >= GROUP_ROLE_ADMIN)
+			memset(s->invite_key, 0, sizeof s->invite_key);
+		admit(s, c->actor, no_identity);
 		return;
 	case GROUPCHANGE_INVITE:
 		memset(s->invite_key, 0, sizeof s->invite_key);
 		memcpy(s->invite_key, c->data, c->data_len);
 		return;
-	/* Only the epoch changes, which makes senders rotate their keys. */
 	case GROUPCHANGE_DEVICE:
+		record_list_epoch(s, c->actor, c->number);
 		return;
 	default:
 		break;
@@ -296,6 +299,10 @@ enum group_verdict groupstate_apply(struct groupstate *s, const struct groupchan
 	if (v != GROUP_ACCEPTED)
 		return v;
 	apply_change(s, c);
+	if (!groupchange_is_server_issued(c))
+		record_list_epoch(s, c->actor, c->list.epoch);
+	if (!has_admin(s)) /* No member could revoke it. */
+		memset(s->invite_key, 0, sizeof s->invite_key);
 	s->epoch = c->epoch;
 	memcpy(s->hash, c->hash, SHA256_LEN);
 	return GROUP_ACCEPTED;
@@ -340,7 +347,9 @@ void groupstate_encode(struct buf *out, const struct groupstate *s)
 	buf_varint(out, s->n);
 	for (i = 0; i < s->n; i++) {
 		buf_u64(out, s->members[i]);
-		buf_u8(out, (uint8_t)(s->roles[i] | (s->unapproved[i] ? UNAPPROVED_BIT : 0)));
+		buf_u8(out, s->roles[i]);
+		group_identity_put(out, &s->identities[i]);
+		buf_u32(out, s->admitted[i]);
 	}
 }
 
@@ -354,16 +363,16 @@ static void get_members(struct cursor *c, struct groupstate *s)
 	for (i = 0; i < n && !c->bad; i++) {
 		s->members[i] = cursor_u64(c);
 		s->roles[i] = cursor_u8(c);
-		s->unapproved[i] = s->rules & GROUPRULES_APPROVAL &&
-				   s->roles[i] == (GROUP_ROLE_MEMBER | UNAPPROVED_BIT);
-		if (s->unapproved[i])
-			s->roles[i] = GROUP_ROLE_MEMBER;
+		group_identity_get(c, &s->identities[i]);
+		s->admitted[i] = cursor_u32(c);
 		if (s->members[i] <= (i ? s->members[i - 1] : 0) || s->members[i] >> 63 ||
-		    s->roles[i] < GROUP_ROLE_MEMBER || s->roles[i] > GROUP_ROLE_OWNER)
+		    s->roles[i] < GROUP_ROLE_MEMBER ||
+		    s->roles[i] >
+			    (s->identities[i].list_epoch ? GROUP_ROLE_OWNER : GROUP_ROLE_MEMBER))
 			c->bad = true;
 		owners += s->roles[i] == GROUP_ROLE_OWNER;
 	}
-	if (owners != (n != 0) || (n == 0 && memcmp(s->invite_key, zeros, sizeof zeros)))
+	if (owners > 1 || (n == 0 && memcmp(s->invite_key, zeros, sizeof zeros)))
 		c->bad = true;
 	s->n = c->bad ? 0 : (uint32_t)n;
 }

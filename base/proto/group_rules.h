@@ -1,46 +1,46 @@
 /* The state of a chat group and the rules for changing it. The server and every client run the
  * same deterministic function, groupstate_apply(), so they agree on the membership.
  *
- * A non-empty group has one owner and any number of admins. Each action requires a minimum
- * role:
+ * A role belongs to the identity key that was admitted with the account. A signed change must carry
+ * a device list of that key, and no older one than the group has recorded. Each action requires a
+ * minimum role:
  *
- *   add            Member, or admin under GROUPRULES_ADD. Targets become ordinary members.
+ *   add, approve   Member, or admin under GROUPRULES_ADD. Targets become ordinary members. To
+ *                  replace an identity, the actor must outrank its member.
  *   title, timer   Member, or admin under GROUPRULES_INFO.
  *   rules, invite  Admin.
- *   approve        Admin.
  *   remove         Admin, outranking every target. Also revokes the invite key, which the
  *                  removed members may know.
  *   role           Admin, outranking the target and granting at most the actor's own role. An
  *                  owner who appoints a new owner becomes an admin. Admins may demote themselves.
- *   leave, erased  Member. Ownership passes to the highest role, then the lowest account ID.
+ *   leave, evicted Member.
  *   join           None, but the change must be signed with the invite key.
- *   reregistered   Member. The actor becomes an ordinary member, and ownership passes on as for
- *                  leave. The only member of a group remains its owner.
+ *   reregistered   Member. The actor loses its identity and its role.
  *
- * A member is re-registered when its phone number was registered again without the PIN, possibly
- * by another person. Under GROUPRULES_APPROVAL such a member is unapproved: it receives no sender
- * keys, can make no change except leave, and is last in line for ownership. This ends when an
- * admin approves it, when it receives a higher role, or when the rule is switched off.
+ * A member without an identity is unapproved. It has no rights and gets no keys until it is
+ * approved or joins. No role is inherited, because the server could choose the heir by evicting the
+ * others. A group therefore has at most one owner, and may have no admin. The invite key ends with
+ * the last admin, and when an admin is re-registered.
  *
  * The state is encoded with little-endian integers:
  *
  *   group u64, epoch u32, hash[32], rules u32, timer u32, invite key[32], length-prefixed title,
- *   n varint, n x { account u64 (ascending), role u8 (plus 128 if unapproved) } */
+ *   n varint, n x { account u64 (ascending), role u8, identity, admitted u32 } */
 #ifndef QUIPU_BASE_PROTO_GROUP_RULES_H
 #define QUIPU_BASE_PROTO_GROUP_RULES_H
 
 #include "base/proto/group_change.h"
 
 #define GROUPSTATE_MEMBERS_MAX 1024
-#define GROUPSTATE_BYTES_MAX (84 + 2 + GROUPCHANGE_DATA_MAX + 2 + GROUPSTATE_MEMBERS_MAX * 9)
+#define GROUPSTATE_BYTES_MAX \
+	(84 + 2 + GROUPCHANGE_DATA_MAX + 2 + GROUPSTATE_MEMBERS_MAX * (13 + GROUP_IDENTITY_LEN))
 
 /* Bits of groupstate.rules. Each restricts an operation to admins. */
 enum {
-	GROUPRULES_ADD = 1,	 /* Adding members. */
-	GROUPRULES_INFO = 2,	 /* Changing the title or the timer. */
-	GROUPRULES_SEND = 4,	 /* Sending chat messages. */
-	GROUPRULES_APPROVAL = 8, /* Readmitting a re-registered member. */
-	GROUPRULES_ALL = 15
+	GROUPRULES_ADD = 1,  /* Adding members. */
+	GROUPRULES_INFO = 2, /* Changing the title or the timer. */
+	GROUPRULES_SEND = 4, /* Sending chat messages. */
+	GROUPRULES_ALL = 7
 };
 
 struct groupstate {
@@ -55,7 +55,8 @@ struct groupstate {
 	uint8_t invite_key[SIGN_PUBLIC_LEN];	  /* All zeros if invitations are disabled. */
 	uint64_t members[GROUPSTATE_MEMBERS_MAX]; /* Sorted account IDs. */
 	uint8_t roles[GROUPSTATE_MEMBERS_MAX];	  /* enum group_member_role values. */
-	bool unapproved[GROUPSTATE_MEMBERS_MAX];  /* Never set for admins or the owner. */
+	struct group_identity identities[GROUPSTATE_MEMBERS_MAX];
+	uint32_t admitted[GROUPSTATE_MEMBERS_MAX]; /* The list epoch at the admission. */
 };
 
 /* The results of applying a change, each with the problem type returned to the client. */
@@ -67,6 +68,7 @@ struct groupstate {
 	X(GROUP_UNKNOWN, "not-found")	  /* no such group */           \
 	X(GROUP_NOT_MEMBER, "not-member") /* actor is not a member */   \
 	X(GROUP_FORBIDDEN, "role")	  /* actor's role is too low */ \
+	X(GROUP_OLD_LIST, "list-epoch")	  /* obsolete device list */    \
 	X(GROUP_NO_TARGET, "no-target")	  /* target is not a member */  \
 	X(GROUP_ALREADY_MEMBER, "member") /* account already joined */  \
 	X(GROUP_FULL, "group-full")                                     \
@@ -92,7 +94,12 @@ void groupstate_init_change(const struct groupstate *s, struct groupchange *c,
 
 /* Returns the account's role, or GROUP_ROLE_NONE if it is not a member. */
 enum group_member_role groupstate_role(const struct groupstate *s, uint64_t account);
-/* Returns whether the account is a member that awaits approval by an admin. */
+/* Returns zeros unless the account is an approved member. */
+struct group_identity groupstate_identity(const struct groupstate *s, uint64_t account);
+/* Returns whether the account is an approved member whose admission named an earlier list. If this
+ * list has another identity key, the member's has been replaced. */
+bool groupstate_admitted_before(const struct groupstate *s, uint64_t account, uint32_t list_epoch);
+/* Returns whether the account is a member without an identity. */
 bool groupstate_unapproved(const struct groupstate *s, uint64_t account);
 
 /* Returns whether the account's role allows it to send chat messages to the group. */

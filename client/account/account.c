@@ -43,29 +43,6 @@ int account_copy_name(struct quipu *q, char out[QUIPU_NAME_MAX + 1], const char 
 	return rv;
 }
 
-struct key_search {
-	const struct vault *vault;
-	struct sessions_peer_info *info;
-};
-
-static void on_contact_row(void *arg, const struct client_row *row)
-{
-	const struct key_search *s = arg;
-
-	sessions_read_peer(s->vault, row, s->info);
-}
-
-void account_read_keys(struct quipu *q, uint64_t account, struct sessions_peer_info *info)
-{
-	struct key_search s = { q->vault, info };
-
-	memset(info, 0, sizeof *info);
-	if (q->sessions)
-		sessions_get_peer(q->sessions, account, info);
-	else if (account != DB_ANY_ID)
-		db_store_rows(q->db, KEYSTORE_PEER, account, on_contact_row, &s);
-}
-
 /* ---- Waiting for the session manager ------------------------------------------------------ */
 
 void account_await_publication(struct account_op *op, const char *error,

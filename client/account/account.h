@@ -37,9 +37,6 @@ void account_await_publication(struct account_op *op, const char *error,
 			       void (*next)(struct account_op *op));
 void account_op_poll(struct runtime_op *op);
 
-/* Like sessions_get_peer(), but works in any process. */
-void account_read_keys(struct quipu *q, uint64_t account, struct sessions_peer_info *info);
-
 /* Fails an operation with a copy of `error`. */
 void account_op_fail(struct runtime_op *op, const struct quipu_error *error);
 

@@ -18,6 +18,7 @@ struct device_op {
 		struct link_op link;
 	};
 	uint32_t device;
+	bool listed; /* before its removal; otherwise only the server may know it */
 	/* The remaining fields are for adding a device. */
 	bool approved; /* by the user; otherwise the operation only describes the link */
 	uint8_t proof[SIGN_LEN];
@@ -38,7 +39,7 @@ static bool is_primary(struct quipu *q, struct sessions_peer_info *own)
 {
 	int i;
 
-	account_read_keys(q, q->account, own);
+	runtime_read_keys(q, q->account, own);
 	i = find_device(own, q->device);
 	return i >= 0 && own->device[i].primary;
 }
@@ -65,7 +66,7 @@ int quipu_get_devices(struct quipu *q, struct quipu_devices **devices, struct qu
 	*devices = NULL;
 	if (rv)
 		return rv;
-	account_read_keys(q, q->account, &own);
+	runtime_read_keys(q, q->account, &own);
 	result = result_new(sizeof *result);
 	items = result_alloc(result, DEVLIST_DEVICES_MAX * sizeof *items);
 	for (i = 0; i < own.devices; i++) {
@@ -104,7 +105,7 @@ static void on_login_checked(struct runtime_op *op, const struct runtime_respons
 	    devlist_decode(&l, b.data, b.len, NULL) == 0)
 		listed = devlist_device(&l, op->q->device);
 	buf_release(&b);
-	account_read_keys(op->q, op->q->account, &own);
+	runtime_read_keys(op->q, op->q->account, &own);
 	i = find_device(&own, op->q->device);
 	if (!r->ok)
 		runtime_op_fail_response(op, r, "cannot fetch the account's devices");
@@ -192,29 +193,17 @@ static void finish_removal(struct account_op *op)
 
 /* The list is signed before any request, so this device stops trusting the other one whatever the
  * server does. Its publication logs that device out. */
-static void unlist_device(struct device_op *op)
+static void on_device_revoked(struct runtime_op *common, const struct runtime_response *r)
 {
-	struct quipu *q = op->base.common.q;
-	struct err e;
+	struct device_op *op = (struct device_op *)common;
+	char action[48];
 
-	db_value_put(q->db, DB_VALUE_DEVICE_NAME, op->device, NULL, 0);
-	if (sessions_remove_device(q->sessions, op->device, &e))
-		runtime_op_fail_err(&op->base.common, &e);
-	else
+	snprintf(action, sizeof action, "cannot remove device %u", op->device);
+	if (r->ok || op->listed)
 		account_await_publication(
 			&op->base,
 			"the device keeps its access until this one has reached the server",
 			finish_removal);
-}
-
-static void on_device_revoked(struct runtime_op *common, const struct runtime_response *r)
-{
-	char action[48];
-
-	snprintf(action, sizeof action, "cannot remove device %u",
-		 ((struct device_op *)common)->device);
-	if (r->ok)
-		runtime_op_succeed(common);
 	else
 		runtime_op_fail_response(common, r, action);
 }
@@ -223,6 +212,7 @@ int quipu_remove_device(struct quipu *q, uint32_t device, struct quipu_op *user)
 {
 	struct device_op *op = start_change(q, "cannot remove device", user);
 	struct sessions_peer_info own;
+	struct err e;
 	char path[32];
 	const struct runtime_request request = { .method = "DELETE", .path = path, .sign = true };
 
@@ -238,9 +228,11 @@ int quipu_remove_device(struct quipu *q, uint32_t device, struct quipu_op *user)
 	}
 	op->device = device;
 	snprintf(path, sizeof path, "/v1/devices/%u", device);
-	/* A device whose linking was interrupted may be known only to the server. */
-	if (find_device(&own, device) >= 0 || sessions_has_unpublished_list(q->sessions))
-		unlist_device(op);
+	op->listed = find_device(&own, device) >= 0;
+	db_value_put(q->db, DB_VALUE_DEVICE_NAME, device, NULL, 0);
+	/* The list needs no consent of the server, and the request is not subject to its quotas. */
+	if (op->listed && sessions_remove_device(q->sessions, device, &e))
+		runtime_op_fail_err(&op->base.common, &e);
 	else
 		runtime_op_request(&op->base.common, &request, on_device_revoked);
 	return QUIPU_OK;

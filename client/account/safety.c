@@ -14,8 +14,8 @@ static int compute_fingerprints(struct quipu *q, uint64_t account, struct sessio
 {
 	struct sessions_peer_info own;
 
-	account_read_keys(q, q->account, &own);
-	account_read_keys(q, account, peer);
+	runtime_read_keys(q, q->account, &own);
+	runtime_read_keys(q, account, peer);
 	if (!own.known || !peer->known)
 		return runtime_fail(
 			error, QUIPU_ERR_NOT_FOUND, "no-keys",

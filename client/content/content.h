@@ -29,7 +29,7 @@
  *   18 group u         the group that a one-to-one message is about
  *   19 picture b       the group's picture
  *   20 version u       the sender's epoch of that group, or the Lamport timestamp of its timer
- *   21 hash b32        hash of the group change with that epoch
+ *   21 hash b32        identifies an attachment
  *
  * A reader skips the fields and flags that it does not know. In a kind that it does not know, it
  * still reads fields 2 to 4, 6, 8, 16 and 17, which mean the same in all kinds. See "Formats that

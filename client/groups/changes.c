@@ -10,13 +10,24 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#define INVITATIONS_MAX 256 /* the server's limit */
+#define INVITATIONS_MAX 256    /* the server's limit */
+#define NEW_GROUP (1ull << 63) /* stands for an ID that is yet to be derived */
 
-_Static_assert((int)QUIPU_ROLE_OWNER == GROUP_ROLE_OWNER &&
-		       (int)QUIPU_RULE_APPROVAL == GROUPRULES_APPROVAL,
+_Static_assert((int)QUIPU_ROLE_OWNER == GROUP_ROLE_OWNER && (int)QUIPU_RULE_SEND == GROUPRULES_SEND,
 	       "the API uses the values of the group change format");
 
 /* ---- Reading ----------------------------------------------------------------------------- */
+
+/* The server may not have reported a new identity to the group. */
+static bool needs_approval(struct quipu *q, const struct groupstate *s, uint32_t i)
+{
+	struct sessions_peer_info pinned;
+
+	runtime_read_keys(q, s->members[i], &pinned);
+	return !s->admitted[i] || (pinned.epoch > s->admitted[i] &&
+				   memcmp(pinned.fingerprint, s->identities[i].fingerprint,
+					  sizeof pinned.fingerprint) != 0);
+}
 
 /* `s` is NULL for a group whose changes have not been fetched yet. */
 static void describe_group(struct quipu *q, void *result, struct quipu_group *g,
@@ -47,7 +58,7 @@ static void describe_group(struct quipu *q, void *result, struct quipu_group *g,
 	g->members = members = result_alloc(result, (s->n + 1) * sizeof *members);
 	for (i = 0; i < s->n; i++)
 		members[i] = (struct quipu_member){ s->members[i], (enum quipu_role)s->roles[i],
-						    s->unapproved[i] };
+						    needs_approval(q, s, i) };
 }
 
 int quipu_get_groups(struct quipu *q, struct quipu_groups **groups, struct quipu_error *error)
@@ -131,8 +142,12 @@ static const struct problem {
 	{ "exists", QUIPU_ERR_EXISTS, "another member has already created an invitation" },
 	{ "unknown-recipient", QUIPU_ERR_SERVER,
 	  "cannot add a member: the account does not exist or does not allow you to add it" },
-	{ "unverified", QUIPU_ERR_DENIED,
-	  "cannot approve the member: the account has a new identity" },
+	{ "identity-changed", QUIPU_ERR_VERIFY,
+	  "cannot admit a member: the safety number has changed since you verified it" },
+	{ "unproven", QUIPU_ERR_VERIFY,
+	  "cannot admit a member: the key log does not prove its keys" },
+	{ "no-keys", QUIPU_ERR_NOT_FOUND,
+	  "cannot approve the member: the account has no keys yet" },
 	{ "group-history", QUIPU_ERR_VERIFY,
 	  "the server returned a group change that failed verification" },
 };
@@ -192,7 +207,8 @@ static void poll_change(struct runtime_op *op)
 	/* The server takes any change by a member as its consent. An account that is a member after
 	 * leaving has been added again, and that invitation is open. */
 	s = runtime_group_state(op->q, c->group);
-	if (c->leaves != (s && groupstate_role(s, op->q->account)))
+	if (c->leaves != (s && groupstate_role(s, op->q->account) &&
+			  !sessions_group_denied(op->q->sessions, c->group)))
 		timeline_answer_invitation(op->q, c->group, !c->leaves);
 	runtime_op_succeed(op);
 }
@@ -303,20 +319,21 @@ static void submit_info(struct change_op *c, struct sessions_group_request reque
 int quipu_group_create(struct quipu *q, const char *title, const struct quipu_picture *picture,
 		       const uint64_t *members, size_t n, uint64_t *group, struct quipu_op *user)
 {
-	const struct sessions_group_request request = { .action = GROUPCHANGE_CREATE,
-							.accounts = members,
-							.n = (unsigned)n };
+	struct sessions_group_request request = { .action = GROUPCHANGE_CREATE,
+						  .accounts = members,
+						  .n = (unsigned)n };
 	struct change_op *c = NULL;
 	struct buf text = BUF_INIT;
 
 	if (check_info(title ? title : "", picture, &text, user) == QUIPU_OK)
-		c = start_change(q, rand_u64(q->rand) | 1ull << 63, members, n, user);
+		c = start_change(q, NEW_GROUP, members, n, user);
 	if (c) {
 		struct group_details d = { .title = { text.data, text.len } };
 
 		if (picture)
 			d.picture = bytes_of(picture->data, picture->size);
-		*group = c->group;
+		rand_fill(q->rand, request.nonce, sizeof request.nonce);
+		*group = c->group = sessions_new_group_id(q->sessions, request.nonce);
 		submit_info(c, request, d);
 	}
 	prim_wipe_buf(&text);

@@ -3,8 +3,6 @@
  * The device that sets the info, or adds members, announces it in a CONTENT_GROUP message. A device
  * that still lacks the current info sends a CONTENT_GROUP_QUERY to a few members, which respond
  * with CONTENT_GROUP_ANSWER. Both travel one-to-one, so their number does not grow with the group.
- * A device whose group history failed verification also queries, because an answer carries the
- * hash of the member's history (sessions_group_confirm()).
  *
  * Nothing is sent about a pending invitation. A device that is new to the group queries at once.
  * After another member's change it first waits for the announcement, for a random time that grows
@@ -48,13 +46,6 @@ struct query {
 	uint64_t handled_us; /* 0 while it waits */
 };
 
-/* A received answer that may confirm a rejected history. */
-struct confirmation {
-	uint64_t account;
-	uint32_t epoch;
-	uint8_t hash[SHA256_LEN];
-};
-
 /* An announcement in the outbox. Its sender key is queued later, so it counts as sent once the
  * messages that were queued when it settled have settled too. */
 struct announcement {
@@ -63,7 +54,7 @@ struct announcement {
 };
 
 struct group_module {
-	struct map announcements, confirmations; /* by group */
+	struct map announcements; /* by group */
 	struct query *queries;
 	size_t n_queries;
 	uint64_t answer_us; /* theoretical arrival time of the answer limit (GCRA) */
@@ -206,7 +197,8 @@ static size_t choose_targets(struct quipu *q, const struct group_info *info,
 			uint32_t at = (start + i) % s->n;
 			uint64_t account = s->members[at];
 
-			if ((pass || s->roles[at] == GROUP_ROLE_OWNER) && !s->unapproved[at] &&
+			if ((pass || s->roles[at] == GROUP_ROLE_OWNER) &&
+			    s->identities[at].list_epoch &&
 			    (account != q->account || include_self) &&
 			    !contains(targets, n, account) && !contacts_is_blocked(q, account))
 				targets[n++] = account;
@@ -267,28 +259,12 @@ static void on_info(struct quipu *q, uint64_t group, const struct content *c)
 												1);
 }
 
-static void on_answer(struct quipu *q, uint64_t from, const struct content *c)
-{
-	const struct group_info *info = group_info_find(q, c->group);
-	struct confirmation *confirmation;
-
-	on_info(q, c->group, c);
-	if (!info || !info->queries || c->version > UINT32_MAX ||
-	    (from != q->account && !may_read(sessions_group_state(q->sessions, c->group), from)))
-		return;
-	confirmation = xmalloc(sizeof *confirmation);
-	confirmation->account = from;
-	confirmation->epoch = (uint32_t)c->version;
-	memcpy(confirmation->hash, c->hash.data, SHA256_LEN);
-	free(map_put(&q->groups->confirmations, c->group, confirmation));
-}
-
 /* ---- Answering --------------------------------------------------------------------------- */
 
 static void on_query(struct quipu *q, const struct client_record *r, const struct content *c)
 {
 	struct group_module *g = q->groups;
-	bool member = may_read(sessions_group_state(q->sessions, c->group), r->from);
+	bool member = sessions_group_has_member(q->sessions, c->group, r->from);
 	size_t i, of_sender = 0;
 
 	if (!group_info_find(q, c->group) || !timeline_is_accepted(q, c->group))
@@ -326,14 +302,11 @@ static bool take_answer_token(struct quipu *q)
 
 static void send_answer(struct quipu *q, const struct query *query, const struct groupstate *s)
 {
-	struct content c = { .kind = CONTENT_GROUP_ANSWER,
-			     .group = s->group,
-			     .version = s->epoch,
-			     .hash = bytes_of(s->hash, sizeof s->hash) };
+	struct content c = { .kind = CONTENT_GROUP_ANSWER, .group = s->group };
 	struct buf picture = BUF_INIT;
 	uint64_t seq;
 
-	if ((attach_info(q, s, &c, &picture) || s->epoch > query->epoch) &&
+	if (attach_info(q, s, &c, &picture) &&
 	    (query->account == q->account || take_answer_token(q)))
 		sessions_send(q->sessions, query->account, &c, 0, &seq, NULL);
 	prim_wipe_buf(&picture);
@@ -351,7 +324,8 @@ static bool handle_query(struct quipu *q, struct query *query)
 	}
 	status = sessions_group_status(q->sessions, query->group);
 	if (status == SESSIONS_GROUP_CURRENT && s && s->epoch >= query->epoch &&
-	    may_read(s, q->account) && may_read(s, query->account) &&
+	    may_read(s, q->account) &&
+	    sessions_group_has_member(q->sessions, s->group, query->account) &&
 	    !contacts_is_blocked(q, query->account))
 		send_answer(q, query, s);
 	return status != SESSIONS_GROUP_FETCHING;
@@ -367,7 +341,7 @@ static void report_unapproved(struct quipu *q, const struct groupchange *c)
 
 	snprintf(id, sizeof id, "%016" PRIx64, c->actor);
 	runtime_fail(&error, QUIPU_ERR_DENIED, "approval",
-		     "%s re-registered, and reading new messages requires an admin's approval",
+		     "%s re-registered, and must be approved to read and write again",
 		     name ? name : id);
 	runtime_emit(q, &(struct quipu_event){
 				.type = QUIPU_EVENT_SECURITY, .id = c->group, .error = &error });
@@ -407,7 +381,8 @@ static void on_change(struct quipu *q, const struct groupchange *c)
 			info->source = c->action == GROUPCHANGE_DEVICE ? q->account : 0;
 		if (own)
 			schedule_query(q, info, 0);
-		if (c->action == GROUPCHANGE_REREGISTERED && groupstate_unapproved(s, c->actor))
+		if (c->action == GROUPCHANGE_REREGISTERED &&
+		    sessions_group_has_this_device(q->sessions, c->group))
 			report_unapproved(q, c);
 		break;
 	default:
@@ -485,9 +460,7 @@ static bool check_group(struct quipu *q, struct group_info *info)
 	s = sessions_group_state(q->sessions, info->id);
 	if (info->flags & GROUP_ANNOUNCE)
 		announce(q, info, s);
-	lacking = s &&
-		  (status == SESSIONS_GROUP_REJECTED ||
-		   (may_read(s, q->account) && s->title_len && !group_info_is_current(info, s)));
+	lacking = may_read(s, q->account) && s->title_len && !group_info_is_current(info, s);
 	if (lacking && !timeline_is_accepted(q, info->id)) {
 		info->query_ms = runtime_steady_ms(q) + INVITATION_CHECK_MS;
 	} else if (lacking && info->query_ms <= runtime_steady_ms(q)) {
@@ -520,7 +493,6 @@ static void on_stopping(struct quipu *q)
 	struct group_module *g = q->groups;
 
 	clear_map(&g->announcements);
-	clear_map(&g->confirmations);
 	g->next_ms = 0;
 	g->waiting = false;
 }
@@ -556,13 +528,11 @@ static void on_delivery(struct quipu *q, const struct delivery_event *ev, const 
 	else if (c->kind == CONTENT_GROUP_QUERY)
 		on_query(q, r, c);
 	else if (c->kind == CONTENT_GROUP_ANSWER)
-		on_answer(q, r->from, c);
+		on_info(q, c->group, c);
 }
 
 static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 {
-	struct group_info *info;
-
 	if (ev->type == SESSIONS_EV_GROUP_CHANGE)
 		on_change(q, ev->change);
 	if (ev->type == SESSIONS_EV_GROUP_FORGOTTEN)
@@ -571,8 +541,6 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 		on_denied(q, ev->account);
 	if (ev->type == SESSIONS_EV_GROUP_REJECTED)
 		db_value_put(q->db, DB_VALUE_GROUP_DRAFT, ev->account, NULL, 0);
-	if (ev->type == SESSIONS_EV_ALARM && (info = group_info_find(q, ev->account)))
-		info->checked = false;
 }
 
 static void on_poll(struct quipu *q)
@@ -582,12 +550,6 @@ static void on_poll(struct quipu *q)
 	uint64_t now = runtime_steady_ms(q);
 	size_t i;
 
-	MAP_FOREACH(slot, &g->confirmations) {
-		const struct confirmation *c = slot->val;
-
-		sessions_group_confirm(q->sessions, slot->key, c->account, c->epoch, c->hash);
-	}
-	clear_map(&g->confirmations);
 	g->waiting = false;
 	g->next_ms = 0;
 	for (i = 0; i < t->n; i++) {

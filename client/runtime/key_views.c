@@ -73,3 +73,26 @@ const struct groupstate *runtime_group_state(struct quipu *q, uint64_t group)
 		db_store_rows(q->db, KEYSTORE_GROUP, group, read_group_row, q);
 	return v->group_state->epoch ? v->group_state : NULL;
 }
+
+struct key_search {
+	const struct vault *vault;
+	struct sessions_peer_info *info;
+};
+
+static void on_contact_row(void *arg, const struct client_row *row)
+{
+	const struct key_search *s = arg;
+
+	sessions_read_peer(s->vault, row, s->info);
+}
+
+void runtime_read_keys(struct quipu *q, uint64_t account, struct sessions_peer_info *info)
+{
+	struct key_search s = { q->vault, info };
+
+	memset(info, 0, sizeof *info);
+	if (q->sessions)
+		sessions_get_peer(q->sessions, account, info);
+	else if (account != DB_ANY_ID)
+		db_store_rows(q->db, KEYSTORE_PEER, account, on_contact_row, &s);
+}

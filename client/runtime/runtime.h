@@ -153,6 +153,8 @@ void runtime_flush_now(struct quipu *q);
  * valid until the next call of the same function, or into the session manager or the engine. */
 const struct crdt *runtime_account_state(struct quipu *q);
 const struct groupstate *runtime_group_state(struct quipu *q, uint64_t group);
+/* Like sessions_get_peer(), but works in any process. */
+void runtime_read_keys(struct quipu *q, uint64_t account, struct sessions_peer_info *info);
 
 /* Runs the on_outgoing() hooks. Call it before sessions_send() of a message that the user has
  * caused, and never for an automatic response. */

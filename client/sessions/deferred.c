@@ -34,6 +34,7 @@ static void encode_row(struct buf *b, const struct deferred_entry *entry,
 	buf_u64(b, entry->since_ms);
 	buf_u8(b, envelope->kind);
 	buf_u32(b, envelope->list_epoch);
+	buf_u32(b, envelope->notified_epoch);
 	buf_u64(b, envelope->offset);
 	buf_lv(b, envelope->key, envelope->key_len);
 	client_record_put(b, &envelope->record);
@@ -51,6 +52,7 @@ static bool decode_row(const struct buf *b, struct deferred_entry *entry,
 	memset(envelope, 0, sizeof *envelope);
 	envelope->kind = cursor_u8(&c);
 	envelope->list_epoch = cursor_u32(&c);
+	envelope->notified_epoch = cursor_u32(&c);
 	envelope->offset = cursor_u64(&c);
 	envelope->key = cursor_lv(&c, WIRE_KEY_BYTES_MAX, &n);
 	envelope->key_len = (uint32_t)n;
@@ -176,6 +178,8 @@ enum delivery_decrypt_result deferred_keep(struct session_manager *m,
 	if (kept)
 		sessions_row_put(m, KEYSTORE_DEFERRED, r->n, 0, row.data, row.len);
 	buf_release(&row);
+	if (!kept && r->group && !key_id && !groups_may_show_placeholder(m, r))
+		return DELIVERY_DECRYPT_SILENT;
 	if (!kept)
 		return sessions_on_unreadable(m, r, "too many messages are waiting for keys");
 	if (d->retrying)

@@ -26,8 +26,6 @@ struct sessions_group *groups_find_or_add(struct session_manager *m, uint64_t gr
 		return g;
 	g = xcalloc(1, sizeof *g);
 	g->group = group;
-	map_init(&g->list_epochs);
-	map_init(&g->confirmers);
 	load_invite(m, g);
 	map_put(&m->groups, group, g);
 	return g;
@@ -44,6 +42,14 @@ bool groups_share_accepted(const struct session_manager *m, uint64_t account)
 			return true;
 	}
 	return false;
+}
+
+bool groups_may_show_placeholder(const struct session_manager *m, const struct client_record *r)
+{
+	const struct groupstate *s = sessions_group_state(m, r->group);
+
+	return !s || (groupstate_identity(s, r->from).list_epoch &&
+		      (r->cls != CLASS_MESSAGE || groupstate_may_send(s, r->from)));
 }
 
 enum origin groups_origin(const struct session_manager *m, const struct sessions_group *g)
@@ -80,7 +86,7 @@ enum sessions_group_status sessions_group_status(const struct session_manager *m
 {
 	const struct sessions_group *g = groups_find(m, group);
 
-	if (g && (g->want_changes || g->unverified))
+	if (g && g->want_changes)
 		return SESSIONS_GROUP_FETCHING;
 	return g && g->invalid_history ? SESSIONS_GROUP_REJECTED : SESSIONS_GROUP_CURRENT;
 }
@@ -104,6 +110,22 @@ const struct groupstate *sessions_group_state(const struct session_manager *m, u
 	const struct sessions_group *g = groups_find(m, group);
 
 	return g && g->state.epoch ? &g->state : NULL;
+}
+
+bool sessions_group_has_member(const struct session_manager *m, uint64_t group, uint64_t account)
+{
+	const struct sessions_group *g = groups_find(m, group);
+	const struct sessions_peer *peer = peers_find(m, account);
+	struct group_identity identity;
+
+	if (!g || !peer || !peer->has_list)
+		return false;
+	identity = groupstate_identity(&g->state, account);
+	/* The server withholds a list that the group names, and that may remove a device. */
+	if (peer->list.epoch < identity.list_epoch && peer->sought_epoch >= identity.list_epoch &&
+	    !peer->want_list && account != m->cfg.account)
+		return false;
+	return group_identity_owns(&identity, &peer->list);
 }
 
 int sessions_read_group(const struct vault *v, const struct client_row *row, struct groupstate *s)

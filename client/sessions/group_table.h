@@ -8,6 +8,7 @@
 
 #define GROUP_HINTS_MAX 8
 #define GROUP_RECHECK_US 5000000ull
+#define GROUP_RECHECKS_MAX 3 /* delayed fetches for a claimed epoch, in case a replica is lagging */
 
 /* A queue of inbox records whose bodies must be fetched. */
 struct group_pointers {
@@ -27,22 +28,44 @@ struct pending_group_change {
 	/* For a join: the epoch and hash of the latest change, as reported by the server. */
 	uint32_t last_epoch;
 	uint8_t hash[SHA256_LEN];
+	unsigned conflicts;   /* with the changes of others */
 	bool committed;	      /* the server has accepted the change */
 	bool invite_mismatch; /* for a join: the invitation has the wrong change hash */
+};
+
+/* A state that a member has named, and that this device has not reached. */
+struct group_claim {
+	uint32_t epoch; /* 0 if there is none */
+	uint8_t hash[SENDER_KEY_STATE_HASH];
+	uint64_t since_ms;
+	bool fetching; /* not stored */
+};
+
+/* The `sub` of a group's rows in KEYSTORE_GROUP_EPOCHS. The hashes take several. */
+enum { GROUP_ROW_RIGHTS, GROUP_ROW_BEHIND, GROUP_ROW_HASHES };
+
+/* See groups/rights.h. */
+struct group_rights {
+	uint32_t readable_from; /* messages of earlier epochs were not encrypted for this account */
+	uint32_t notified;	/* the inbox is past all messages of earlier epochs */
+	uint32_t awaited;	/* if higher, an epoch whose notice has not arrived */
+	uint64_t awaited_ms;	/* Unix time since which that is so */
+	struct past_epoch *epochs;   /* oldest first */
+	struct past_member *members; /* oldest first */
+	struct revocation *revocations;
+	struct group_claim claim;
+	struct buf hashes; /* the row that has the hash of the current epoch */
+	size_t n_epochs, n_members, n_revocations;
 };
 
 struct sessions_group {
 	uint64_t group;
 	struct groupstate state;    /* its epoch is 0 until a change is verified */
 	struct key_dist sender_key; /* key.id is 0 until the first key is generated */
-	/* Maps an account to the latest device list epoch recorded in the group. Later changes
-	 * by that account must be signed by a device on that list or a newer one. */
-	struct map list_epochs;
+	struct group_rights rights;
 	/* The invite that this device created or joined with. For another member's invite only
 	 * the change hash is known. invite.group is 0 if there is none. */
 	struct invitation invite;
-	/* Messages of earlier group epochs were not encrypted for this account. */
-	uint32_t readable_from;
 	bool behind; /* a notice could not be applied, and no fetch has completed since */
 	/* The remaining fields are not persisted. */
 	struct pending_group_change *pending; /* may be NULL */
@@ -51,18 +74,7 @@ struct sessions_group {
 	bool want_decrypt;		      /* deferred messages must be retried */
 	bool not_found;			      /* the server returned 404 for the group */
 	bool invalid_history;		      /* the server returned an invalid change */
-	uint64_t lookup_account; /* account whose device list the next change requires */
-	bool unverified;	 /* the latest changes have no verifiable signature */
-	struct map confirmers;	 /* while unverified: the accounts that may confirm them */
-	bool established;	 /* this device has finished its first read of the history */
-	bool admitted;		 /* that first read has reached this account's admission */
-	struct {
-		uint64_t account; /* 0 if there is none */
-		uint32_t epoch;
-		uint8_t hash[SHA256_LEN];
-	} confirmation; /* see sessions_group_confirm() */
-	/* The length-prefixed changes of the notices that could not be applied yet. */
-	struct buf notices;
+	bool fork_reported;		      /* a message has named another history */
 	unsigned hints;	     /* calls of groups_on_hint() since the last applied change */
 	unsigned rechecks;   /* delayed fetches since then */
 	uint64_t recheck_us; /* time of the next delayed fetch, or 0 */
@@ -80,6 +92,9 @@ struct sessions_group *groups_find(const struct session_manager *m, uint64_t gro
 struct sessions_group *groups_find_or_add(struct session_manager *m, uint64_t group);
 /* Returns true if the account and this one are both in a group that the user has accepted. */
 bool groups_share_accepted(const struct session_manager *m, uint64_t account);
+/* For a group's record of an unknown epoch. A placeholder lets its sender supply the content later,
+ * so that sender must have the right to send now. */
+bool groups_may_show_placeholder(const struct session_manager *m, const struct client_record *r);
 /* Returns the origin to which the group's requests and lookups are charged. */
 enum origin groups_origin(const struct session_manager *m, const struct sessions_group *g);
 void groups_request_changes(struct sessions_group *g);

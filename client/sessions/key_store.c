@@ -21,7 +21,7 @@ static const struct {
 	[KEYSTORE_GROUP] = { .content = "a group's verified state", .has_spare = true },
 	[KEYSTORE_SENDER_KEY] = { .content = "this device's key for a group" },
 	[KEYSTORE_SENDER_KEYS] = { .content = "a group member's key", .on_demand = true },
-	[KEYSTORE_GROUP_EPOCHS] = { .content = "a group's device list epochs", .has_spare = true },
+	[KEYSTORE_GROUP_EPOCHS] = { .content = "a group's recent history", .has_spare = true },
 	[KEYSTORE_KEY_LOG] = { .content = "the pinned key log", .has_spare = true },
 	[KEYSTORE_INVITATION] = { .content = "a group's invitation", .has_spare = true },
 	[KEYSTORE_ACCOUNT_STATE] = { .content = "the account's settings", .has_spare = true },

@@ -24,10 +24,7 @@ enum sessions_table {
 	KEYSTORE_SENDER_KEY, /* (group, 0): own sender key; sub 1 to 3: older ones */
 	/* (hash of group and account, device): sender keys; (group, 0): the index of those rows */
 	KEYSTORE_SENDER_KEYS,
-	/* Two fields of struct sessions_group (group_table.h). (group, 0) holds list_epochs, as
-	 * pairs of account ID (u64) and the latest device list epoch that the group recorded for it
-	 * (u32). (group, 1) holds readable_from, the first group epoch whose messages were
-	 * encrypted for this account (u32). (group, 2) exists while `behind` is set. */
+	/* (group, 0): struct group_rights. (group, 1) exists while the group is `behind`. */
 	KEYSTORE_GROUP_EPOCHS,
 	KEYSTORE_KEY_LOG,    /* (shard, 0): pinned tree head */
 	KEYSTORE_UPLOAD,     /* (upload ID, 0): message awaiting its attachments */

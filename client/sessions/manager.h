@@ -82,8 +82,6 @@ struct sessions_event {
 	uint64_t account;
 	const char *reason;
 	const struct groupchange *change;
-	/* The change has no verifiable signature. It counts only if a later one confirms it. */
-	bool provisional;
 	uint64_t time_ms;
 	const struct client_record *record;
 };
@@ -270,13 +268,16 @@ struct sessions_group_request {
 	/* Creates the invite only if the group has none. If it has one, the request succeeds
 	 * when this device knows the seed, and otherwise fails with "exists". */
 	bool only_if_absent;
+	uint8_t nonce[SHA256_LEN]; /* to create a group: random bytes */
 };
-/* Starts a group change. To create a group, pass a new random group ID. The result is reported
- * by SESSIONS_EV_GROUP_DONE or SESSIONS_EV_GROUP_REJECTED, and messages to the group wait
- * until then. Returns ERR_INVALID, or ERR_FULL if another change is pending.
+/* Returns the ID of the group that this account creates with a nonce. */
+uint64_t sessions_new_group_id(struct session_manager *m, const uint8_t nonce[SHA256_LEN]);
+/* Starts a group change. The result is reported by SESSIONS_EV_GROUP_DONE or
+ * SESSIONS_EV_GROUP_REJECTED, and messages to the group wait until then. Returns ERR_INVALID, or
+ * ERR_FULL if another change is pending.
  *
- * The approval of a re-registered member is rejected with "unverified" unless the user has
- * verified that member's new identity. */
+ * An admission looks up its accounts' identity keys first. Like a message, it is rejected with
+ * "identity-changed" or "unproven" if one is in doubt. */
 int sessions_group_change(struct session_manager *m, uint64_t group,
 			  const struct sessions_group_request *request, struct err *e);
 
@@ -301,12 +302,17 @@ bool sessions_group_is_behind(const struct session_manager *m, uint64_t group);
 /* Returns true if the server has refused the last fetch, as it does for non-members. */
 bool sessions_group_denied(const struct session_manager *m, uint64_t group);
 
-/* Reports the epoch and hash of the history that a member has verified, as received from that
- * member in an encrypted message. If this device has rejected the history because it lacks the keys
- * of an erased account, this has the effect of a change signed by that member. If this device has
- * another history of the same length, it raises SESSIONS_EV_ALARM. */
-void sessions_group_confirm(struct session_manager *m, uint64_t group, uint64_t account,
-			    uint32_t epoch, const uint8_t hash[SHA256_LEN]);
+/* Returns true if the group has admitted the identity key that this device has pinned for the
+ * account. Only then may one-to-one messages with that account concern the group. */
+bool sessions_group_has_member(const struct session_manager *m, uint64_t group, uint64_t account);
+/* Likewise, but also for a recent member. */
+bool sessions_group_had_member(const struct session_manager *m, uint64_t group, uint64_t account);
+/* Returns false while the state predates this device's membership. */
+bool sessions_group_has_this_device(const struct session_manager *m, uint64_t group);
+/* Takes a state that a member has named in a one-to-one message. Causes SESSIONS_EV_ALARM if the
+ * server returns another one for that epoch, or none. */
+void sessions_group_compare(struct session_manager *m, uint64_t group, uint64_t epoch,
+			    const uint8_t hash[SHA256_LEN]);
 
 /* Deletes the state, the keys and the deferred envelopes of a group in which this device has never
  * sent. Returns false, and does nothing, while a request or a change is in progress for it. */
@@ -322,12 +328,13 @@ int sessions_read_group(const struct vault *v, const struct client_row *row, str
 /* ---- peers ------------------------------------------------------------------------------- */
 
 struct sessions_peer_info {
-	bool known;	  /* a device list is pinned */
-	bool verified;	  /* the user has compared safety numbers */
-	bool changed;	  /* the identity key changed and has not been accepted */
-	bool stranger;	  /* its keys are known only because it sent something unsolicited */
-	bool unproven;	  /* the latest key transparency check failed */
-	uint8_t aik[32];  /* public account identity key */
+	bool known;	 /* a device list is pinned */
+	bool verified;	 /* the user has compared safety numbers */
+	bool changed;	 /* the identity key changed and has not been accepted */
+	bool stranger;	 /* its keys are known only because it sent something unsolicited */
+	bool unproven;	 /* the latest key transparency check failed */
+	uint8_t aik[32]; /* public account identity key */
+	uint8_t fingerprint[DEVLIST_FINGERPRINT_LEN];
 	uint32_t epoch;	  /* version number of the device list */
 	unsigned devices; /* number of entries in device[] */
 	struct {

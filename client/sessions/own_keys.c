@@ -174,7 +174,6 @@ static int store_lists(struct session_manager *m, struct sessions_peer *own_acco
 
 	own_account->list = *l;
 	own_account->renew_mask = own_account->removed_mask = own_account->no_prekeys_mask = 0;
-	device_history_clear(own_account);
 	store->ops->begin(store);
 	sessions_row_put(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, backlog->data, backlog->len);
 	state_key_adopt(m, l);

@@ -101,7 +101,6 @@ void peers_delete_sessions(struct session_manager *m, const struct sessions_peer
 
 void peers_free(struct sessions_peer *peer)
 {
-	device_history_clear(peer);
 	free(peer->inbound.deferred.entries);
 	free(peer);
 }
@@ -220,6 +219,7 @@ static void describe_peer(const struct sessions_peer *peer, struct sessions_peer
 	out->verified = peer->flags & PEER_FLAG_VERIFIED;
 	out->changed = peer->flags & PEER_FLAG_CHANGED;
 	memcpy(out->aik, peer->list.aik, sizeof out->aik);
+	memcpy(out->fingerprint, peer->list.fingerprint, sizeof out->fingerprint);
 	out->epoch = peer->list.epoch;
 	out->devices = peer->list.n;
 	for (i = 0; i < peer->list.n; i++) {

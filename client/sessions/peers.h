@@ -87,8 +87,7 @@ struct sessions_peer {
 	unsigned tries;
 	uint8_t claim_key[8];		/* idempotency key of the current prekey claim */
 	uint8_t claim_hash[SHA256_LEN]; /* hash of that claim's body; zero if there is none */
-	struct device_history *history; /* earlier device lists; NULL until requested */
-	bool want_history;
+	uint32_t sought_epoch; /* a group has named this list, and it was looked up since */
 	struct inbound_peer inbound;
 };
 
@@ -115,17 +114,5 @@ struct sessions_peer *peers_touch(struct session_manager *m, uint64_t account, e
 /* Deletes the sessions with the pinned devices that `kept`, which may be NULL, lacks. */
 void peers_delete_sessions(struct session_manager *m, const struct sessions_peer *peer,
 			   const struct devlist *kept);
-
-/* device_history.c. The history is fetched on request, and cleared when a new list is pinned. */
-void device_history_request(struct sessions_peer *peer);
-void device_history_clear(struct sessions_peer *peer);
-/* Returns true if the fetch has ended, successfully or not. */
-bool device_history_fetched(const struct sessions_peer *peer);
-uint32_t device_history_next_epoch(const struct sessions_peer *peer);
-/* Adds the next device list. Returns false if it breaks the hash chain to the pinned list. */
-bool device_history_add_list(struct sessions_peer *peer, const void *bytes, size_t n);
-/* Returns the identity key of a device that was listed at epoch `from` or later, or NULL. */
-const uint8_t *device_history_find_key(const struct sessions_peer *peer, uint32_t device,
-				       uint32_t from);
 
 #endif

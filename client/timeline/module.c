@@ -89,7 +89,7 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 {
 	if (ev->type == SESSIONS_EV_GROUP_CHANGE && db_write(q->db)) {
 		resend_on_group_change(q, ev->change);
-		group_changes_on_applied(q, ev->change, ev->provisional);
+		group_changes_on_applied(q, ev->change);
 	} else if (ev->type == SESSIONS_EV_UNSEEN_CHANGE && db_write(q->db)) {
 		resend_on_unseen_group_change(q, ev->change);
 	} else if (ev->type == SESSIONS_EV_INVITATION && db_write(q->db)) {

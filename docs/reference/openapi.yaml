@@ -1238,7 +1238,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-group-busy-or-unavailable-limited'
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/devices:
@@ -3153,7 +3153,7 @@ paths:
         '404':
           $ref: '#/components/responses/unknown-recipient-limited'
         '409':
-          $ref: '#/components/responses/exists-or-group-full-or-member-limited'
+          $ref: '#/components/responses/exists-or-group-full-or-list-epoch-or-member-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
@@ -3314,7 +3314,7 @@ paths:
         '404':
           $ref: '#/components/responses/not-found-or-unknown-recipient-limited'
         '409':
-          $ref: '#/components/responses/group-epoch-or-group-full-or-group-history-or-member-or-no-target-limited'
+          $ref: '#/components/responses/group-epoch-or-group-full-or-group-history-or-list-epoch-or-member-or-no-target-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
@@ -5990,9 +5990,9 @@ components:
           examples:
             exists:
               $ref: '#/components/examples/exists'
-    exists-or-group-full-or-member-limited:
-      description: '`exists`: Already exists; `group-full`: Member limit reached; `member`: Already
-        a member of the group'
+    exists-or-group-full-or-list-epoch-or-member-limited:
+      description: '`exists`: Already exists; `group-full`: Member limit reached; `list-epoch`: The
+        device list does not follow the latest one; `member`: Already a member of the group'
       headers:
         RateLimit-Policy:
           $ref: '#/components/headers/RateLimit-Policy'
@@ -6007,6 +6007,8 @@ components:
               $ref: '#/components/examples/exists'
             group-full:
               $ref: '#/components/examples/group-full'
+            list-epoch:
+              $ref: '#/components/examples/list-epoch'
             member:
               $ref: '#/components/examples/member'
     exists-or-not-verified-limited:
@@ -6098,10 +6100,11 @@ components:
           examples:
             gone:
               $ref: '#/components/examples/gone'
-    group-epoch-or-group-full-or-group-history-or-member-or-no-target-limited:
+    group-epoch-or-group-full-or-group-history-or-list-epoch-or-member-or-no-target-limited:
       description: '`group-epoch`: The group has changed; `group-full`: Member limit reached; `group-history`:
-        The change is not based on the group''s latest change; `member`: Already a member of the group;
-        `no-target`: The target account is not a member of the group'
+        The change is not based on the group''s latest change; `list-epoch`: The device list does
+        not follow the latest one; `member`: Already a member of the group; `no-target`: The target
+        account is not a member of the group'
       headers:
         RateLimit-Policy:
           $ref: '#/components/headers/RateLimit-Policy'
@@ -6118,6 +6121,8 @@ components:
               $ref: '#/components/examples/group-full'
             group-history:
               $ref: '#/components/examples/group-history'
+            list-epoch:
+              $ref: '#/components/examples/list-epoch'
             member:
               $ref: '#/components/examples/member'
             no-target:

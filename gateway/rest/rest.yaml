@@ -215,7 +215,7 @@ routes:
     example: {list: $list}
     response: Epoch
     errors: [storage-quota,
-              list-epoch, device-mismatch, identity, signature, rate, group-busy]
+              list-epoch, device-mismatch, identity, signature, rate]
   GET /v1/devices:
     summary: List the account's devices
     response: {epoch: u32, "list?": bytes, devices: [{device: u32, listed: bool, cursor: u53, created: text}]}
@@ -373,7 +373,7 @@ routes:
     example: {change: $change, seen: 0}
     status: 201
     response: GroupEpoch
-    errors: [clock, storage-quota, forbidden, unknown-recipient, exists, member, group-full, signature, rate]
+    errors: [clock, storage-quota, forbidden, unknown-recipient, list-epoch, exists, member, group-full, signature, rate]
   GET /v1/groups/{group}:
     summary: Get a group's state (members only)
     response: {group: id, gepoch: u32, rules: u32, timer: u32, hash: bytes, title: bytes, members: [{account: id, role: text, "unapproved?": bool}]}
@@ -384,7 +384,7 @@ routes:
     body: {change: bytes, "seen?": u53}
     example: {change: $next_change, seen: 0}
     response: GroupEpoch
-    errors: [clock, storage-quota, forbidden, role, link, not-found, unknown-recipient, group-epoch, group-history, group-full, member, no-target, signature, rate, group-busy]
+    errors: [clock, storage-quota, forbidden, role, link, not-found, unknown-recipient, list-epoch, group-epoch, group-history, group-full, member, no-target, signature, rate, group-busy]
   GET /v1/groups/{group}/changes:
     summary: Get a group's signed changes from an epoch
     query: {from: u32, limit: u32}

@@ -193,11 +193,12 @@ int account_revoke_device(struct fsm *m, uint64_t account, uint32_t device)
 
 int account_remove_device(struct fsm *m, uint64_t account, uint32_t device)
 {
+	uint32_t epoch = device_list_epoch(m, account);
 	int status = account_revoke_device(m, account, device);
 
-	/* The next device list will be the first without this device. */
+	/* The other devices keep signing under this list until the primary one replaces it. */
 	if (status == ST_OK)
-		chat_notify_groups(m, account, device_list_epoch(m, account) + 1);
+		chat_notify_groups(m, account, epoch ? epoch : 1);
 	return status;
 }
 

@@ -73,6 +73,14 @@ struct record *chat_notify_groups(struct fsm *m, uint64_t account, uint32_t list
 	return rec;
 }
 
+void chat_notify_new_identity(struct fsm *m, uint64_t account, uint32_t list_epoch)
+{
+	struct record *rec = chat_notify_groups(m, account, list_epoch);
+
+	if (rec)
+		rec->msg_flags |= CHAT_FLAG_REREGISTERED;
+}
+
 unsigned chat_account_groups(struct fsm *m, uint64_t account, uint64_t *groups)
 {
 	uint32_t len = 0, i;

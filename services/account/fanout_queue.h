@@ -12,7 +12,7 @@
  * Its `after` field holds the device list epoch. */
 #define CHAT_FLAG_NOTICE (1u << 16)
 
-/* With CHAT_FLAG_NOTICE: the account was re-registered without its PIN. */
+/* With CHAT_FLAG_NOTICE: the account was re-registered. */
 #define CHAT_FLAG_REREGISTERED (1u << 20)
 
 /* With CHAT_FLAG_NOTICE: notify only the group whose ID is in the first 8 bytes of `mid`. */
@@ -30,6 +30,8 @@ int chat_fanout_advance(struct fsm *m, uint64_t offset);
 /* Appends a record that notifies the account's groups of a new device list, or of its erasure
  * if list_epoch is 0. Returns the record, or NULL if the account is in no group. */
 struct record *chat_notify_groups(struct fsm *m, uint64_t account, uint32_t list_epoch);
+/* Likewise for the first list of another identity key. The groups drop the previous key. */
+void chat_notify_new_identity(struct fsm *m, uint64_t account, uint32_t list_epoch);
 
 /* Lists the account's groups in ascending order, and returns their number (at most
  * CHAT_GROUPS_MAX). */

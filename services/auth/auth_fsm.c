@@ -124,49 +124,15 @@ static void remove_all_devices(struct fsm *m, uint64_t account)
 		uint32_t device = account_get_row(m, account)->devices[i];
 
 		if (device)
-			AZ(account_remove_device(m, account, device));
+			AZ(account_revoke_device(m, account, device));
 	}
-}
-
-_Static_assert(DEVICES_MAX + 1 <= COMMAND_RECORDS_MAX,
-	       "a registration appends one record per removed device, and the demotion");
-
-/* A registration without the PIN may come from a new owner of the phone number. Notifies the
- * account's groups, which then take away the account's privileges. */
-static void demote_in_groups(struct fsm *m, uint64_t account)
-{
-	struct record *rec = chat_notify_groups(m, account, device_list_epoch(m, account) + 1);
-	struct auth_row *row;
-
-	if (!rec)
-		return;
-	rec->msg_flags |= CHAT_FLAG_REREGISTERED;
-	row = row_put_id(m->store, T_REGISTRATION, account, sizeof *row);
-	row->demoted = 1;
-	row->demotion = rec->offset;
-}
-
-/* Returns true while the notice from demote_in_groups() may not have reached all groups. */
-bool auth_demotion_pending(struct fsm *m, uint64_t account)
-{
-	uint64_t delivered, end;
-	/* The previous shard delivers its notices before the slot has settled. */
-	bool settling = fsm_key_state(m, account) == SLOT_SETTLING;
-	const struct auth_row *row;
-
-	if (!chat_fanout_pending(m, &delivered, &end) && !settling)
-		return false;
-	row = auth_row(m, account);
-	if (!row || !row->demoted)
-		return false;
-	return row->demotion == DEMOTED_ELSEWHERE ? settling : row->demotion >= delivered;
 }
 
 OP_HANDLER(auth_register)
 {
 	static const uint8_t no_link_id[16];
 	uint64_t account = req->account, inbox_end;
-	bool lock_expired = false, without_pin = false;
+	bool lock_expired = false;
 	struct auth_row *row;
 	struct device_row *d;
 	const struct account_row *existing = account_get_row(m, account);
@@ -186,8 +152,6 @@ OP_HANDLER(auth_register)
 		st = check_registration_lock(m, row, req->pin_hash, res);
 		if (st)
 			return st;
-		without_pin = auth_is_zero(row->pin_hash, 32) ||
-			      !auth_equal(row->pin_hash, req->pin_hash, 32);
 		lock_expired = account_idle_ms(m, row) >= AUTH_LOCK_IDLE_MS;
 	}
 	if (!account_get_row(m, account))
@@ -211,8 +175,7 @@ OP_HANDLER(auth_register)
 	if (lock_expired)
 		memset(row->pin_hash, 0, 32);
 	row_dirty(m->store, row);
-	if (without_pin)
-		demote_in_groups(m, account);
+	chat_notify_new_identity(m, account, device_list_epoch(m, account) + 1);
 	contact_reset_account(m, account);
 	return ST_OK;
 }

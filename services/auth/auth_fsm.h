@@ -10,8 +10,4 @@
  * verifies the signatures. */
 bool auth_endorses_list(struct fsm *m, const struct devlist *list);
 
-/* Returns whether the account was re-registered without its PIN and one of its groups may
- * not have applied that yet. */
-bool auth_demotion_pending(struct fsm *m, uint64_t account);
-
 #endif

@@ -25,20 +25,10 @@ static void import_expiring_row(struct fsm *m, const struct moved_row *row)
 	fsm_store_row(m, row);
 }
 
-/* `demotion` is an offset in the source's log; see auth_demotion_pending(). */
-static void export_registration(struct fsm *m, const struct moved_row *row, struct buf *value)
-{
-	(void)m;
-	buf_put(value, row->value, row->len);
-	if (row->len == sizeof(struct auth_row) && ((struct auth_row *)value->data)->demoted)
-		((struct auth_row *)value->data)->demotion = DEMOTED_ELSEWHERE;
-}
-
 const struct table_rule auth_table_rules[] = {
 	{ .table = T_PHONE_NUMBER, .slot = slot_by_tag },
 	{ .table = T_VERIFICATION, .slot = slot_by_tag, .import_row = import_expiring_row },
 	{ .table = T_LINK_REQUEST, .slot = slot_by_link_id, .import_row = import_expiring_row },
 	{ .table = T_DISCOVERY, .slot = slot_by_tag_prefix },
-	{ .table = T_REGISTRATION, .slot = row_slot_by_id, .export_row = export_registration },
 	{ 0 },
 };

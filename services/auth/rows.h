@@ -40,10 +40,7 @@ struct auth_row {
 	uint64_t seen_ms;      /* time of the latest token refresh */
 	uint64_t lock_full_ms; /* time at which the bucket of PIN attempts is full */
 	uint32_t device;       /* the device that the registration created */
-	uint32_t demoted;      /* 1 once a member of groups has re-registered without its PIN */
-	uint64_t demotion;     /* offset of the record that notified the groups */
 } PACKED;
-#define DEMOTED_ELSEWHERE UINT64_MAX /* `demotion` after the account has moved */
 
 /* T_DEVICE_CREDENTIALS: the credentials of a device. */
 struct credentials_row {

@@ -106,6 +106,7 @@ static const int statuses[] = {
 	[GROUP_UNKNOWN] = ST_NOT_FOUND,
 	[GROUP_NOT_MEMBER] = ST_NOT_FOUND, /* do not reveal that the group exists */
 	[GROUP_FORBIDDEN] = ST_ROLE,
+	[GROUP_OLD_LIST] = ST_LIST_EPOCH,
 	[GROUP_NO_TARGET] = ST_NO_TARGET,
 	[GROUP_ALREADY_MEMBER] = ST_MEMBER,
 	[GROUP_FULL] = ST_GROUP_FULL,
@@ -157,7 +158,7 @@ static int commit_change(struct fsm *m, const struct groupstate *s, const struct
 		      (uint32_t)len);
 	memcpy(row, bytes, len);
 	append_change_record(m, c, stamp, nonce, row, (uint32_t)len);
-	if (c->action != GROUPCHANGE_ERASED)
+	if (c->action != GROUPCHANGE_EVICTED)
 		storage_quota_charge_permanent(m, c->actor, (uint32_t)len);
 	return ST_OK;
 }
@@ -174,6 +175,30 @@ static bool change_already_applied(struct fsm *m, const struct groupstate *s,
 	return stored && bytes_equal(bytes_of(stored, len), encoded);
 }
 
+/* Appends a change that the server writes in a member's name, as device 0. */
+static int issue_change(struct fsm *m, struct groupstate *s, enum groupchange_action action,
+			uint64_t account, uint32_t list_epoch, const uint8_t nonce[16])
+{
+	struct groupchange change;
+	struct buf b = BUF_INIT;
+	uint64_t stamp, retry_ms;
+	int status;
+
+	if (groupstate_role(s, account) == GROUP_ROLE_NONE)
+		return ST_NOT_FOUND;
+	groupstate_init_change(s, &change, action, account, 0);
+	change.number = list_epoch;
+	groupchange_sign(&change, NULL, NULL);
+	groupchange_encode(&b, &change);
+	status = statuses[groupstate_apply(s, &change)];
+	if (!status)
+		status = chat_next_timestamp(m, 0, 0, &stamp, &retry_ms);
+	if (!status)
+		status = commit_change(m, s, &change, b.data, b.len, stamp, nonce);
+	buf_release(&b);
+	return status;
+}
+
 OP_HANDLER(chat_change_group)
 {
 	struct groupchange change;
@@ -183,9 +208,9 @@ OP_HANDLER(chat_change_group)
 	struct err ignored;
 
 	if (groupchange_decode(&change, req->change.data, req->change.len, &ignored) ||
-	    change.group != req->group || change.device != req->device)
+	    change.group != req->group || groupchange_is_server_issued(&change))
 		return ST_BAD_REQUEST;
-	if (groupchange_verify(&change, req->key.data, &ignored))
+	if (groupchange_verify(&change, &ignored))
 		return ST_SIGNATURE;
 	if (load_state(m, req->group, &state, ctx->err))
 		return ctx->err->code;
@@ -193,6 +218,10 @@ OP_HANDLER(chat_change_group)
 		res->dup = true;
 		res->epoch = change.epoch;
 		return ST_OK;
+	}
+	if (change.action == GROUPCHANGE_LEAVE && change.epoch == GROUPCHANGE_ANY_EPOCH) {
+		res->epoch = state.epoch + 1;
+		return issue_change(m, &state, GROUPCHANGE_EVICTED, change.actor, 0, ctx->nonce);
 	}
 	verdict = groupstate_apply(&state, &change);
 	if (verdict == GROUP_STALE || verdict == GROUP_FORKED) {
@@ -219,31 +248,21 @@ OP_HANDLER(chat_change_group)
 }
 
 /* Records in the group's chain that a member's devices changed, or that it was re-registered or
- * erased (list_epoch is 0). The server writes this change in the member's name, as device 0. */
+ * erased (list_epoch is 0). */
 int chat_group_apply_notice(struct fsm *m, uint64_t group, const struct chat_notice_request *notice,
 			    const uint8_t nonce[16], struct err *e)
 {
 	enum groupchange_action action = notice->list_epoch ? GROUPCHANGE_DEVICE :
-							      GROUPCHANGE_ERASED;
-	struct groupchange change;
+							      GROUPCHANGE_EVICTED;
 	struct groupstate state;
-	struct buf b = BUF_INIT;
-	uint64_t stamp, retry_ms;
 
 	if (load_state(m, group, &state, e))
 		return e->code;
-	if (groupstate_role(&state, notice->account) == GROUP_ROLE_NONE)
-		return 0;
-	if (notice->reregistered)
+	/* The new holder may have been admitted before this notice has arrived. */
+	if (notice->reregistered &&
+	    groupstate_admitted_before(&state, notice->account, notice->list_epoch))
 		action = GROUPCHANGE_REREGISTERED;
-	groupstate_init_change(&state, &change, action, notice->account, 0);
-	change.number = notice->list_epoch;
-	groupchange_sign(&change, NULL, NULL);
-	groupchange_encode(&b, &change);
-	if (groupstate_apply(&state, &change) == GROUP_ACCEPTED &&
-	    !chat_next_timestamp(m, 0, 0, &stamp, &retry_ms))
-		commit_change(m, &state, &change, b.data, b.len, stamp, nonce);
-	buf_release(&b);
+	issue_change(m, &state, action, notice->account, notice->list_epoch, nonce);
 	return 0;
 }
 

@@ -39,6 +39,25 @@ static int check_new_identity(struct fsm *m, const struct devlist *l)
 	return auth_endorses_list(m, l) ? ST_OK : ST_IDENTITY;
 }
 
+static bool had_identity(struct fsm *m, const struct devlist *l, uint32_t epoch)
+{
+	uint32_t len;
+	const uint8_t *row = device_list_row(m, l->account, epoch, &len);
+	struct devlist old;
+
+	return row && !devlist_decode(&old, row, len, NULL) &&
+	       memcmp(old.aik, l->aik, sizeof l->aik) == 0;
+}
+
+/* Devices reject a replaced identity key for ever, so it must not return. */
+static bool identity_was_replaced(struct fsm *m, const struct devlist *l)
+{
+	for (uint32_t epoch = 1; epoch < l->epoch; epoch++)
+		if (had_identity(m, l, epoch))
+			return true;
+	return false;
+}
+
 static int check_list_succession(struct fsm *m, const struct devlist *l)
 {
 	uint32_t len, epoch = device_list_epoch(m, l->account);
@@ -147,6 +166,7 @@ OP_HANDLER(keys_store_list)
 	uint32_t n = (uint32_t)req->list.len;
 	struct devlist l;
 	struct err e;
+	bool new_identity;
 	int st;
 
 	if (!account_exists(m, req->account))
@@ -163,16 +183,14 @@ OP_HANDLER(keys_store_list)
 		st = check_devices_active(m, &l, &res->mismatch);
 	if (st)
 		return st;
-	/* An unlisted device can neither change a group nor receive sender keys. Delaying the
-	 * list therefore keeps the number's new owner from acting in a group before it is
-	 * demoted there. */
-	if (auth_demotion_pending(m, req->account))
-		return ST_GROUP_BUSY;
 	if (storage_quota_exhausted(m, req->account, false) && !list_is_essential(m, &l))
 		return ST_STORAGE_QUOTA;
 	/* The signature check is the most expensive one, so it comes last. */
 	if (devlist_verify(&l, &e))
 		return ST_SIGNATURE;
+	new_identity = l.epoch > 1 && !had_identity(m, &l, l.epoch - 1);
+	if (new_identity && identity_was_replaced(m, &l))
+		return ST_IDENTITY;
 	remove_dropped_devices(m, &l);
 	store_list(m, &l, p, n);
 	res->groups = charge_list(m, req->account, n);
@@ -180,7 +198,10 @@ OP_HANDLER(keys_store_list)
 	/* The event notifies the account's devices and commits the list to the Merkle log. */
 	account_append_event(m, req->account, req->device, "devices-changed", ctx->nonce, p, n);
 	/* The other members of its groups must encrypt for the new set of devices. */
-	chat_notify_groups(m, req->account, l.epoch);
+	if (new_identity)
+		chat_notify_new_identity(m, req->account, l.epoch);
+	else
+		chat_notify_groups(m, req->account, l.epoch);
 	return ST_OK;
 }
 

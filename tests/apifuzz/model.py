@@ -284,7 +284,12 @@ class Model:
         targets = list(fields.get(5, ()))
         fields |= {1: int(group, 16), 2: state["gepoch"] + 1, 3: unb64(state["hash"]), 4: action,
                    5: sorted(int(target, 16) for target in targets),
-                   7: int(device.account, 16), 8: device.device}
+                   7: int(device.account, 16), 8: device.device,
+                   12: self.accounts[device.account].keys.last}
+        if action in (groups.CREATE, groups.ADD, groups.APPROVE):
+            fields[11] = b"".join(map(groups.identity_of, fields[5]))
+        if action == groups.LEAVE and self.rng.random() < 0.3:
+            fields[2] = groups.ANY_EPOCH
         request["body"]["change"] = self.signed(
             {key: value for key, value in fields.items() if value}, "quipu/1 group-change",
             device.identity, *[self.link_key] * (action == groups.JOIN))
@@ -297,9 +302,10 @@ class Model:
 
     @builds("POST /v1/groups")
     def create_group(self, account, device, request):
-        group = f"{self.rng.getrandbits(63) | 1 << 63:016x}"
+        nonce = self.rng.randbytes(32)
+        group = f"{groups.derive_id(account.keys, nonce):016x}"
         members = {self.peer() for _ in range(4)} - {account.id}
-        return self.group_change(device, request, group, {"gepoch": 0, "hash": b64(bytes(32))},
+        return self.group_change(device, request, group, {"gepoch": 0, "hash": b64(nonce)},
                                  groups.CREATE, {5: members, 9: b"title"})
 
     @builds("POST /v1/groups/{group}/changes")
@@ -310,7 +316,7 @@ class Model:
         action, fields = rng.choice((
             (groups.ADD, {5: [self.peer()]}), (groups.REMOVE, {5: [member]}), (groups.LEAVE, {}),
             (groups.ROLE, {5: [member], 6: rng.randint(1, 3)}), (groups.TITLE, {9: b"title"}),
-            (groups.TIMER, {10: 60}), (groups.RULES, {10: rng.randrange(17)}),
+            (groups.TIMER, {10: 60}), (groups.RULES, {10: rng.randrange(9)}),
             (groups.LINK, {9: pubkey(self.link_key)}), (groups.JOIN, {}),
             (groups.APPROVE, {5: [member]})))
         admins = {m["account"] for m in state["members"] if m.get("role") != "member"}

@@ -6,7 +6,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static const struct sender_key_context from = { 1, 2, 3, 4 };
+static const struct sender_key_context from = { 1, 2, 3, 4, { 5 } };
 
 static void make_sender_key(struct sender_key *k, struct sender_key_record *s)
 {

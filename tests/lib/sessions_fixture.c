@@ -165,7 +165,6 @@ void sessions_fixture_release(struct sessions_fixture *f)
 		buf_release(&p->received);
 		buf_release(&p->response.body);
 		buf_release(&f->lists[i]);
-		buf_release(&f->list_history[i]);
 	}
 	for (size_t k = 0; k < f->n_records; k++) {
 		buf_release(&f->records[k].body);
@@ -238,6 +237,14 @@ void fixture_change_group(struct sessions_fixture *f, unsigned from, uint64_t gr
 		if (members >> i & 1)
 			accounts[request.n++] = f->devices[i].account;
 	AZ(sessions_group_change(f->devices[from].sessions, group, &request, NULL));
+}
+
+void fixture_create_group(struct sessions_fixture *f, unsigned from, unsigned members)
+{
+	static const uint8_t nonce[SHA256_LEN];
+
+	f->group = sessions_new_group_id(f->devices[from].sessions, nonce);
+	fixture_change_group(f, from, f->group, GROUPCHANGE_CREATE, members);
 }
 
 void fixture_send_group_text(struct sessions_fixture *f, unsigned from, uint64_t group,

@@ -68,8 +68,7 @@ struct sessions_fixture {
 	struct test_device devices[FIXTURE_DEVICES_MAX];
 	struct prekey_pool prekey_pools[FIXTURE_DEVICES_MAX];
 	/* Device lists are stored at the index of the account's first device. */
-	struct buf lists[FIXTURE_DEVICES_MAX];	      /* the newest list */
-	struct buf list_history[FIXTURE_DEVICES_MAX]; /* all lists, each with a length prefix */
+	struct buf lists[FIXTURE_DEVICES_MAX]; /* the newest list */
 	struct inbox_record *records;
 	size_t n_records, cap_records;
 	unsigned prekey_claims, list_requests, rejected_sends;
@@ -105,6 +104,8 @@ void fixture_send_text(struct sessions_fixture *f, unsigned from, unsigned to, c
  * i is a target of the change. */
 void fixture_change_group(struct sessions_fixture *f, unsigned from, uint64_t group,
 			  enum groupchange_action action, unsigned members);
+/* Like that, to create the group, whose ID becomes f->group. */
+void fixture_create_group(struct sessions_fixture *f, unsigned from, unsigned members);
 /* Resets device i and links it to the account of device `primary`. */
 void fixture_link_device(struct sessions_fixture *f, unsigned i, unsigned primary);
 void fixture_send_group_text(struct sessions_fixture *f, unsigned from, uint64_t group,

@@ -115,27 +115,7 @@ static unsigned put_list(struct sessions_fixture *f, const char *body, struct bu
 		record_device_list_change(f, l.account, l.epoch);
 	buf_release(&f->lists[i]);
 	f->lists[i] = b;
-	buf_lv(&f->list_history[i], b.data, b.len);
 	return 200;
-}
-
-/* Writes the lists from epoch `from` onward, at most two per response to exercise paging. */
-static void write_lists_from(const struct sessions_fixture *f, int index, unsigned from,
-			     struct buf *out)
-{
-	struct cursor c = cursor_of(f->list_history[index].data, f->list_history[index].len);
-	unsigned epoch, n = 0;
-	size_t len;
-
-	for (epoch = 1; cursor_left(&c); epoch++) {
-		const uint8_t *list = cursor_lv(&c, DEVLIST_BYTES_MAX, &len);
-
-		if (epoch < from || n == 2)
-			continue;
-		buf_puts(out, n++ ? ",\"" : "\"");
-		base64url_put(out, list, len);
-		buf_puts(out, "\"");
-	}
 }
 
 static struct prekey_pool *find_prekey_pool(struct sessions_fixture *f, uint64_t account,
@@ -255,6 +235,12 @@ static unsigned post_change(struct sessions_fixture *f, const char *body, struct
 
 	decode_base64_field(body, "change", &b);
 	AZ(groupchange_decode(&c, b.data, b.len, NULL));
+	if (c.epoch == GROUPCHANGE_ANY_EPOCH) {
+		groupstate_init_change(&before, &c, GROUPCHANGE_EVICTED, c.actor, 0);
+		groupchange_sign(&c, NULL, NULL);
+		buf_clear(&b);
+		groupchange_encode(&b, &c);
+	}
 	v = groupstate_apply(&f->group_state, &c);
 	if (v == GROUP_ACCEPTED)
 		publish_group_change(f, &c, b.data, b.len, &before);
@@ -347,14 +333,8 @@ unsigned mock_server_handle_request(struct sessions_fixture *f, struct test_devi
 		claim_prekeys(f, account, body, out);
 		return 200;
 	}
-	buf_puts(out, "{\"lists\":[");
-	if (sscanf(r->path, "/v1/keys/%*x?from=%u", &from) == 1) {
-		write_lists_from(f, index, from, out);
-	} else {
-		buf_puts(out, "\"");
-		base64url_put(out, f->lists[index].data, f->lists[index].len);
-		buf_puts(out, "\"");
-	}
-	buf_puts(out, "]}");
+	buf_puts(out, "{\"lists\":[\"");
+	base64url_put(out, f->lists[index].data, f->lists[index].len);
+	buf_puts(out, "\"]}");
 	return 200;
 }

@@ -16,6 +16,8 @@
 #include "services/account/account_fsm.h"
 #include "services/auth/auth.h"
 #include "services/chat/group.h"
+#include "services/keys/keys.h"
+#include "tests/lib/group_signer.h"
 #include "tests/lib/fsm_driver.h"
 #include "tests/lib/operation.h"
 #include "tests/sim/run.h"
@@ -62,7 +64,8 @@ struct group_workload {
 	unsigned lists[GROUPS][WRITERS]; /* device list records found in the group's log */
 	unsigned auth_steps;		 /* completed by REGISTRANT */
 	bool promoted[GROUPS], must_be_demoted[GROUPS];
-	struct sign_key key;
+	bool listed; /* REGISTRANT has published the list with which groups admit it */
+	uint64_t ids[GROUPS];
 	struct map submissions;
 	uint64_t n_submissions;
 };
@@ -100,7 +103,7 @@ static struct submission *add_submission(struct group_workload *c, const struct 
 
 static uint64_t group_id(const struct run *r, unsigned g)
 {
-	return CHAT_GROUP_BIT | (xxh3(&r->p.cluster.seed, 8) >> 8 << 4) | (g + 1);
+	return r->groups->ids[g];
 }
 
 static void begin_send(struct group_workload *c, struct writer *w)
@@ -122,6 +125,7 @@ static void begin_change(struct group_workload *c, struct writer *w)
 				    REGISTRANT :
 				    1 + (unsigned)rand_below(&r->rand, REGISTRANT - 1);
 	uint64_t target = c->writers[target_i].id;
+	const struct sign_key key = group_signer_key(w->id);
 	struct groupchange gc;
 	struct submission *submission;
 
@@ -130,14 +134,24 @@ static void begin_change(struct group_workload *c, struct writer *w)
 			       groupstate_role(s, target) ? GROUPCHANGE_REMOVE :
 							    GROUPCHANGE_ADD,
 			       w->id, 1);
-	if (target_i == REGISTRANT && gc.action == GROUPCHANGE_REMOVE) {
+	if (target_i == REGISTRANT && gc.action == GROUPCHANGE_REMOVE &&
+	    groupstate_unapproved(s, target)) {
+		gc.action = GROUPCHANGE_APPROVE;
+	} else if (target_i == REGISTRANT && gc.action == GROUPCHANGE_REMOVE) {
 		gc.action = GROUPCHANGE_ROLE;
 		gc.role = GROUP_ROLE_ADMIN;
 	}
 	gc.group = group_id(r, w->group);
 	gc.n = 1;
 	gc.targets[0] = target;
-	groupchange_sign(&gc, &c->key, NULL);
+	if (!s->group)
+		put_u64(gc.previous, r->p.cluster.seed * GROUPS + w->group);
+	group_signer_sign(&gc, NULL);
+	/* The key workload publishes further lists for this account. */
+	gc.list.epoch = UINT32_MAX;
+	gc.list.previous[0] = 1;
+	devlist_sign(&gc.list, &key);
+	groupchange_sign(&gc, &key, NULL);
 	buf_clear(&w->bytes);
 	groupchange_encode(&w->bytes, &gc);
 	w->op = OP_CHANGE;
@@ -170,20 +184,40 @@ static void begin_auth(struct group_workload *c, struct writer *w)
 {
 	bool registers_again = c->auth_steps && c->auth_steps % AUTH_STEPS == STEP_REGISTER;
 
+	/* A registration undoes the approval that a promotion needs. */
+	if (registers_again && !memchr(c->promoted, true, GROUPS) &&
+	    rand_below(&w->run->rand, 1000))
+		return;
 	for (unsigned g = 0; registers_again && g < GROUPS; g++)
 		if (c->promoted[g] && membership_applied(w->run, w->id, group_id(w->run, g)))
 			c->must_be_demoted[g] = true;
 	w->op = OP_AUTH;
 }
 
+static struct cmd publication_cmd(const struct devlist *l, struct buf *out)
+{
+	struct buf b = BUF_INIT;
+	struct cmd cmd;
+
+	devlist_encode(&b, l);
+	cmd = OP_CMD_IN(out, keys_store_list, l->account, 1, buf_bytes(&b));
+	buf_release(&b);
+	return cmd;
+}
+
 static struct cmd auth_step_cmd(const struct group_workload *c, uint64_t account, struct buf *out)
 {
+	const struct devlist l = group_signer_list(account);
 	uint32_t round = c->auth_steps / AUTH_STEPS + 1;
 	struct auth_register_request registration = { account, .generation = round,
-						      .auth_key = { 1 }, .refresh_hash = { 1 } };
+						      .refresh_hash = { 1 } };
 	struct auth_count_signed_request use = { { account, round, DEVICE_FIRST_EPOCH },
 						 .attempt_id = c->auth_steps };
 
+	if (c->auth_steps && !c->listed)
+		return publication_cmd(&l, out);
+	memcpy(registration.identity, l.aik, sizeof l.aik);
+	memcpy(registration.auth_key, l.aik, sizeof l.aik);
 	if (c->auth_steps % AUTH_STEPS == STEP_REGISTER)
 		return operation_cmd(auth_register(&registration, NULL), out);
 	return operation_cmd(auth_count_signed(&use, NULL), out);
@@ -298,7 +332,10 @@ static void on_auth_result(struct router_call *call, int status, const struct fs
 		run_fail(r, "authentication step %u returned %s", r->groups->auth_steps,
 			 status_problem(res->status));
 	r->coverage.seen[COVER_REPLAY] += replay;
-	r->groups->auth_steps++;
+	if (r->groups->auth_steps && !r->groups->listed)
+		r->groups->listed = true;
+	else
+		r->groups->auth_steps++;
 	finish_op(w);
 	/* Each registration changes the group epoch; leave the others time to write. */
 	w->idle_until_us += r->p.write_mean_us;
@@ -340,8 +377,7 @@ static void send_request(struct group_workload *c, struct writer *w, struct sim_
 		call->id = w->id;
 		call->cmd = auth_step_cmd(c, w->id, &b);
 	} else if (w->op == OP_CHANGE) {
-		call->cmd = OP_CMD_IN(&b, chat_change_group, group, 1, { c->key.public, 32 },
-				      buf_bytes(&w->bytes), 0);
+		call->cmd = OP_CMD_IN(&b, chat_change_group, group, buf_bytes(&w->bytes), 0);
 	} else {
 		s.group_epoch = c->states[w->group].epoch;
 		call->cmd = (struct cmd){ .type = CMD_SEND, .send = s };
@@ -387,17 +423,18 @@ uint64_t group_workload_account(const struct run *r, unsigned i)
 
 void group_workload_init(struct run *r)
 {
-	static const uint8_t seed[32] = { 3 };
 	struct group_workload *c = r->groups = xcalloc(1, sizeof *c);
 	unsigned i;
 
 	map_init(&c->submissions);
-	sign_key_from_seed(&c->key, seed);
 	for (i = 0; i < WRITERS; i++) {
 		c->writers[i].run = r;
 		c->writers[i].number = i;
 		c->writers[i].id = 1 + (xxh3(&r->p.cluster.seed, 8) >> 8 << 4) + i;
 	}
+	for (unsigned g = 0; g < GROUPS; g++)
+		c->ids[g] = group_signer_id(group_workload_account(r, 0),
+					    r->p.cluster.seed * GROUPS + g);
 }
 
 void group_workload_start(struct run *r)
@@ -458,9 +495,9 @@ static bool check_list(struct run *r, const struct record_info *k)
 		if (c->writers[i].id == k->sender)
 			break;
 	r->coverage.seen[COVER_GROUP_DEVICE_CHANGE]++;
-	/* A re-registration appends two records: the removed device and the demotion. */
+	/* The first list and each re-registration append one record. */
 	if (i < WRITERS &&
-	    ++c->lists[g][i] <= (i == REGISTRANT ? c->auth_steps / AUTH_STEPS * 2 :
+	    ++c->lists[g][i] <= (i == REGISTRANT ? c->auth_steps / AUTH_STEPS + 1 :
 						   key_workload_list_count(r, k->sender)))
 		return true;
 	run_fail(r, "shard %u offset %" PRIu64 ": unexpected device list record", k->shard,

@@ -44,7 +44,7 @@ struct user {
 	bool busy;	      /* a task is changing the account's devices */
 	bool erased;	      /* its erasure has begun */
 	bool lost_device;     /* one of its devices has been retired */
-	bool changed_group;   /* it has signed a change of a group */
+	bool reregistering;   /* a new device is taking over the account */
 	uint32_t group_mates; /* users with whom it may have shared a group */
 	uint32_t accepted;    /* users whom this user has tried to name, answer or write to */
 	uint32_t blocked;     /* users whom it has ever tried to block */
@@ -144,6 +144,7 @@ struct workload {
 	void (*on_event)(struct device *d, const struct quipu_event *event);
 	/* Observes each message that a device transmits, including automatic ones. */
 	void (*on_transmit)(struct device *d, uint64_t to, unsigned message_class);
+	void (*on_reregistering)(struct user *u);
 	/* Plays a hostile server: may change the JSON of a response before the device gets it. */
 	void (*on_response)(struct device *d, const struct client_request *request,
 			    json_t *response);

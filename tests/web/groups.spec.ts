@@ -93,7 +93,6 @@ test('the life of a group', async ({ newUser, newDevice }) => {
     await expect(notices).toHaveCount(7);
     await expect(bobs.main.getByRole('textbox')).toBeVisible();
     await expect(bobs.details.getByRole('switch')).toHaveCount(0);
-    await details.getByRole('switch', { name: 'Approve re-registered' }).check();
     await manage('Bob', 'Make admin');
     await expect(members.getByRole('button', { name: 'Bob' })).toContainText('Admin');
     await checkScreen(page, 'groups-members');

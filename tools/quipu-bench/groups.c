@@ -53,7 +53,7 @@ struct group_load {
 static int create_group(struct group_load *l, struct err *e)
 {
 	struct user owner = l->users[0];
-	struct sign_key identity;
+	struct setup_signer identity;
 	int rv;
 
 	owner.token = l->devices[0].token;

@@ -131,6 +131,8 @@ static const struct cli_option options[] = {
 	{ "no-receipts", 0, NULL, "Do not send receipts, typing indicators or your online status.",
 	  FLAG(no_receipts) },
 
+	{ "force", 0, NULL, "Leave although the group will never have an admin again.",
+	  FLAG(force) },
 	{ "name", 'N', "NAME", "Your name in the new profile; with link, the name of this device.",
 	  STRING(name) },
 	{ "gateway", 'g', "URL", "Server address, such as wss://chat.example.org. May be repeated.",
@@ -303,8 +305,8 @@ static const struct cli_command commands[] = {
 	  .description = ABOUT_GROUP " " ABOUT_CONTACT, .example = "quipu group add trip dave" },
 	{ "group remove", "GROUP CONTACT...", "Remove members", RUN(cmd_group_remove),
 	  .description = ABOUT_GROUP " " ABOUT_CONTACT, .example = "quipu group remove trip dave" },
-	{ "group leave", "GROUP", "Leave a group", RUN(cmd_group_leave), .description = ABOUT_GROUP,
-	  .example = "quipu group leave trip" },
+	{ "group leave", "GROUP", "Leave a group", RUN(cmd_group_leave), .options = "force",
+	  .description = ABOUT_GROUP, .example = "quipu group leave trip" },
 	{ "group rename", "GROUP NAME...", "Rename a group for all members", RUN(cmd_group_rename),
 	  .text_from = 2, .description = ABOUT_GROUP, .example = "quipu group rename trip rome" },
 	{ "group picture", "GROUP [FILE|off]", "Show, set or remove the group's picture",
@@ -357,19 +359,13 @@ static const struct cli_command commands[] = {
 	  .description = "Stops the delivery of the group's messages and leaves the group. "
 			 "\"quipu group invitations\" lists the pending groups.\n" ABOUT_GROUP,
 	  .example = "quipu group decline trip-group" },
-	{ "group approval", "GROUP on|off", "Require approval of re-registered members",
-	  RUN(cmd_group_approval),
-	  .description = "With \"on\", a member whose phone number is registered again without "
-			 "the registration lock PIN (see \"quipu lock\") cannot read new "
-			 "messages until an admin runs \"quipu group approve\". This protects "
-			 "the group if someone takes over a member's number.\n" ABOUT_GROUP,
-	  .example = "quipu group approval trip on" },
 	{ "group approve", "GROUP CONTACT", "Approve a re-registered member",
 	  RUN(cmd_group_approve),
-	  .description = "Lets a member read new messages again after the member's phone "
-			 "number was re-registered. This is needed only if \"quipu group "
-			 "approval\" is on. Verify the member's new safety number with \"quipu "
-			 "safety\" first.\n" ABOUT_GROUP " " ABOUT_CONTACT,
+	  .description =
+		  "Lets a member read and write again after its phone number was registered "
+		  "again. Any member who may add others can do this. The number may now belong "
+		  "to another person, so compare \"quipu safety\" with the member "
+		  "first.\n" ABOUT_GROUP " " ABOUT_CONTACT,
 	  .example = "quipu safety bob verified\n"
 		     "quipu group approve trip bob" },
 

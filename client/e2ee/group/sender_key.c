@@ -116,10 +116,11 @@ int sender_key_encrypt(struct sender_key *k, const struct sender_key_context *fr
 	if (sender_key_needs_rotation(k, now_ms))
 		return ERR_CLOSED;
 	build_ad(ad, from);
-	cbor_put_head(out, CBOR_MAP, 3);
+	cbor_put_head(out, CBOR_MAP, 4);
 	fields_put_uint(out, 1, k->id);
 	fields_put_uint(out, 2, k->iteration);
 	fields_put_uint(out, 3, from->gepoch);
+	fields_put_bytes(out, 4, from->state_hash, sizeof from->state_hash);
 
 	advance_chain_key(seed, k->chain);
 	k->iteration++;
@@ -279,6 +280,7 @@ int sender_key_record_add(struct sender_key_record *record,
 
 struct header {
 	uint32_t id, iteration, gepoch;
+	uint8_t state_hash[SENDER_KEY_STATE_HASH];
 	size_t len;
 };
 
@@ -293,7 +295,9 @@ static int decode_header(struct header *h, const uint8_t *msg, size_t n)
 	h->iteration = (uint32_t)fields_uint(&f, ITERATION_MAX);
 	fields_require(&f, 3);
 	h->gepoch = (uint32_t)fields_uint(&f, UINT32_MAX);
-	fields_skip_rest(&f, 3);
+	fields_require(&f, 4);
+	fields_exact(&f, h->state_hash, sizeof h->state_hash);
+	fields_skip_rest(&f, 4);
 	h->len = (size_t)(c.p - msg);
 	if (c.bad || n > MESSAGE_MAX ||
 	    cursor_left(&c) < SENDER_KEY_PAD + PRIM_AES_BLOCK + TRAILER_LEN)
@@ -301,11 +305,15 @@ static int decode_header(struct header *h, const uint8_t *msg, size_t n)
 	return 0;
 }
 
-uint32_t sender_key_message_epoch(const void *msg, size_t n)
+bool sender_key_message_state(const void *msg, size_t n, struct sender_key_context *from)
 {
 	struct header h;
 
-	return decode_header(&h, msg, n) ? 0 : h.gepoch;
+	if (decode_header(&h, msg, n) || !h.gepoch)
+		return false;
+	from->gepoch = h.gepoch;
+	memcpy(from->state_hash, h.state_hash, sizeof h.state_hash);
+	return true;
 }
 
 uint32_t sender_key_message_id(const void *msg, size_t n)
@@ -427,7 +435,8 @@ int sender_key_decrypt(struct sender_key_record *record, const struct sender_key
 	signature_valid = sign_verify(m + n - SIGN_LEN, SIGN_GROUP_MSG, signed_data.data,
 				      signed_data.len, c->sign_pk);
 	buf_release(&signed_data);
-	if (!signature_valid || h.gepoch != from->gepoch)
+	if (!signature_valid || h.gepoch != from->gepoch ||
+	    memcmp(h.state_hash, from->state_hash, sizeof h.state_hash) != 0)
 		return ERR_SIGNATURE;
 
 	rv = advance_to(&update, c, h.iteration);

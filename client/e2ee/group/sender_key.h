@@ -9,7 +9,8 @@
  *   AD          "quipu/1 group" | 0x00 | group (8) | group epoch (4) | account (8) |
  *               device (4), all big-endian
  *   message     header | ciphertext | MAC (16) | signature (64)
- *   header      CBOR {1 key ID u, 2 iteration u, 3 group epoch u} (notation in fields.h)
+ *   header      CBOR {1 key ID u, 2 iteration u, 3 group epoch u, 4 a prefix of the hash of that
+ *               epoch's change b16} (notation in fields.h)
  *   ciphertext  AES-256-CBC of the content, padded to a multiple of 128 bytes
  *   MAC         HMAC-SHA-256(AD | header | ciphertext)
  *   signature   Ed25519("quipu/1 group-msg" | 0x00 | AD | header | ciphertext | MAC)
@@ -30,6 +31,7 @@ enum {
 	SENDER_KEY_MAX_SKIP = 2000,	/* iterations that one message may skip */
 	SENDER_KEY_SKIPPED_MAX = 2000,	/* stored seeds per chain; the oldest are evicted */
 	SENDER_KEY_CHAINS_MAX = 5,	/* per remote device; the oldest is evicted */
+	SENDER_KEY_STATE_HASH = 16,
 	SENDER_KEY_PAD = 128
 };
 #define SENDER_KEY_LIFETIME_MS (7 * 86400000ull) /* age at which the key is rotated */
@@ -40,6 +42,7 @@ struct sender_key_context {
 	uint32_t gepoch; /* group epoch at the time of encryption */
 	uint64_t account;
 	uint32_t device;
+	uint8_t state_hash[SENDER_KEY_STATE_HASH]; /* identifies the history up to that epoch */
 };
 
 /* ---- this device's sender key ------------------------------------------------------------ */
@@ -119,9 +122,10 @@ int sender_key_record_add(struct sender_key_record *record,
 int sender_key_decrypt(struct sender_key_record *record, const struct sender_key_context *from,
 		       const void *msg, size_t n, struct buf *out);
 
-/* Returns the unauthenticated group epoch in a message's header, or 0 if it is malformed. */
-uint32_t sender_key_message_epoch(const void *msg, size_t n);
-/* Likewise for the ID of the message's key. */
+/* Sets the group epoch and its hash from a message's header. They are authentic once the message
+ * has been decrypted. Returns false if it is malformed. */
+bool sender_key_message_state(const void *msg, size_t n, struct sender_key_context *from);
+/* Returns the unauthenticated ID of the message's key, or 0. */
 uint32_t sender_key_message_id(const void *msg, size_t n);
 
 /* The stored format is CBOR {1 version u = 1, 2 [{1 key ID u, 2 iteration u, 3 chain key b32, 4

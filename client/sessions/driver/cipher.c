@@ -145,9 +145,13 @@ static int encrypt_for_targets(struct session_manager *m, struct targets *t,
 	struct buf plain = BUF_INIT;
 	unsigned i, failed;
 	int rv = sessions_decrypt_stored(m->cfg.vault, e->mid, e->body.data, e->body.len, &plain);
+	bool outsider = !rv && e->cls == CLASS_GROUP_KEY &&
+			groups_withholds(m, e->to, buf_bytes(&plain));
 
-	for (i = 0; i < t->n_recipient && e->automatic && m->cfg.withholds; i++)
-		t->to[i].withheld = m->cfg.withholds(m->cfg.arg, e, t->remote[i].device);
+	for (i = 0; i < t->n_recipient && e->automatic; i++)
+		t->to[i].withheld = outsider ||
+				    (m->cfg.withholds &&
+				     m->cfg.withholds(m->cfg.arg, e, t->remote[i].device));
 	buf_clear(&m->ciphertext);
 	if (!rv)
 		rv = envelope_encrypt(&m->own->self, t->to, t->n, plain.len ? plain.data : NULL,

@@ -1,6 +1,7 @@
 /* Verifies the device lists that the server returns. An account's identity key is pinned on first
  * use, and later lists are verified against it. */
 #include "client/sessions/driver/device_lists.h"
+#include "client/sessions/groups/rights.h"
 #include "client/sessions/groups/sender_keys.h"
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
@@ -16,8 +17,8 @@ static void pin_list(struct session_manager *m, struct sessions_peer *peer, cons
 	peer->list = *l;
 	peer->has_list = true;
 	peer->renew_mask = peer->removed_mask = peer->no_prekeys_mask = 0;
-	device_history_clear(peer);
 	peers_store_entry(m, peer);
+	rights_on_list(m, l);
 }
 
 static bool lists_this_device(const struct session_manager *m, const struct devlist *l)

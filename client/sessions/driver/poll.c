@@ -49,7 +49,7 @@ static void send_due_auto_messages(struct session_manager *m, struct sessions_pe
 static bool is_idle_stranger(const struct session_manager *m, const struct sessions_peer *peer)
 {
 	return peer->flags & PEER_FLAG_STRANGER && !peer->inbound.deferred.n &&
-	       !peer->list_outdated && !peer->want_history && !in_flight_concerns(m, peer->account);
+	       !peer->list_outdated && !in_flight_concerns(m, peer->account);
 }
 
 /* Returns the least recently active stranger if there are too many, or else NULL. */

@@ -4,7 +4,6 @@
  *   GET  /v1/keys/count               count this device's remaining prekeys
  *   PUT  /v1/keys                     publish prekeys
  *   GET  /v1/transparency/search      fetch a device list with its proof
- *   GET  /v1/keys/{account}?from=     fetch earlier device lists
  *   GET  /v1/transparency/consistency check a gossiped tree head
  *   POST /v1/keys/{account}/take      claim prekeys for new sessions
  *   GET, POST /v1/groups/...          fetch and submit group changes
@@ -49,7 +48,7 @@ static bool may_start(const struct session_manager *m, uint64_t account, bool re
 	unsigned n = 0;
 
 	if (is_group_id(account) && sessions_list_is_provisional(m))
-		return false; /* its changes may be signed by this account's earlier devices */
+		return false; /* this account's identity is not settled */
 	FOR_EACH_IN_FLIGHT(r, m) {
 		if (key_log_same_shard(m, r->account, account) ||
 		    (r->call == CALL_GET_CONSISTENCY &&
@@ -97,14 +96,12 @@ static enum sessions_call next_peer_call(struct session_manager *m, struct sessi
 		peer->awaits_prekeys = false;
 		peers_resume_messages(m, peer);
 	}
-	if (!(peer->want_list || peer->want_history || peer->want_consistency || peer->want_keys) ||
+	if (!(peer->want_list || peer->want_consistency || peer->want_keys) ||
 	    now_us(m) < peer->retry_us || !may_start(m, peer->account, peer->tries))
 		return CALL_NONE;
 	m->request->retry = peer->tries;
 	if (peer->want_list)
 		return CALL_GET_LIST;
-	if (peer->want_history)
-		return CALL_GET_LIST_HISTORY;
 	if (may_start(m, m->cfg.account, false) && transparency_consistency_due(m, peer))
 		return CALL_GET_CONSISTENCY;
 	if (!peer->want_keys)
@@ -226,38 +223,30 @@ static enum sessions_call next_call_of_peers(struct session_manager *m, enum pri
 	return CALL_NONE;
 }
 
-static bool group_has_requests(const struct sessions_group *g)
+static bool group_has_requests(const struct session_manager *m, const struct sessions_group *g)
 {
-	return g->want_changes || g->pending || g->pointers.n;
+	return g->want_changes || groups_change_is_ready(m, g) || g->pointers.n;
 }
 
 /* Also fills in the path and the body of m->request. */
 static enum sessions_call next_group_call(struct session_manager *m, struct sessions_group *g)
 {
-	struct sessions_peer *peer = peers_find(m, g->lookup_account);
-
-	/* The signer's budget must not hold up the messages of other members. */
-	if (peer && (g->pending || (g->deferred.n && groups_origin(m, g) == ORIGIN_MEMBER) ||
-		     (m->engine && delivery_backlog(m->engine, g->group))))
-		inbound_expedite_lookup(peer);
 	if (g->recheck_us && clock_us(m->cfg.clock) >= g->recheck_us) {
 		g->recheck_us = 0;
 		g->rechecks++;
 		groups_request_changes(g);
 	}
-	if (clock_us(m->cfg.clock) < g->retry_us ||
-	    (peer && (sessions_lookup_pending(m, peer->account) || peer->want_history)))
+	if (clock_us(m->cfg.clock) < g->retry_us)
 		return CALL_NONE;
 	if (g->want_changes) {
 		snprintf(m->request->path, sizeof m->request->path,
-			 "/v1/groups/%016" PRIx64 "/changes?from=%u", g->group, g->state.epoch + 1);
+			 "/v1/groups/%016" PRIx64 "/changes?from=%u&limit=500", g->group,
+			 g->state.epoch + 1);
 		return CALL_GET_GROUP_CHANGES;
 	}
 	if (groups_prepare_body_request(m, g))
 		return CALL_GET_GROUP_BODY;
-	/* The server verifies the change against the device list, which must be published
-	 * first. */
-	if (!g->pending || m->own->unlisted || !(m->own->primary || m->own->ready))
+	if (!groups_change_is_ready(m, g))
 		return CALL_NONE;
 	return groups_prepare_change_request(m, g);
 }
@@ -268,7 +257,7 @@ static enum sessions_call next_call_of_groups(struct session_manager *m, enum or
 		struct sessions_group *g = slot->val;
 		enum sessions_call call = CALL_NONE;
 
-		if ((group_has_requests(g) || g->recheck_us) && groups_origin(m, g) == origin &&
+		if ((group_has_requests(m, g) || g->recheck_us) && groups_origin(m, g) == origin &&
 		    may_start(m, g->group, g->tries))
 			call = next_group_call(m, g);
 		m->request->account = g->group;
@@ -352,8 +341,8 @@ static void choose_claim_key(struct session_manager *m, struct sessions_peer *pe
 unsigned sessions_next_request(struct session_manager *m, struct client_request *r)
 {
 	/* Indexed by enum sessions_call. */
-	static const char *const method[] = { "",    "GET",  "POST", "PUT", "PUT", "GET",
-					      "GET", "POST", "GET",  "GET", "GET" };
+	static const char *const method[] = { "",    "GET", "POST", "PUT", "PUT",
+					      "GET", "GET", "POST", "GET", "GET" };
 	unsigned slot = 0;
 	enum sessions_call call;
 
@@ -386,11 +375,6 @@ unsigned sessions_next_request(struct session_manager *m, struct client_request 
 	case CALL_COUNT_PREKEYS:
 		snprintf(m->request->path, sizeof m->request->path, "/v1/keys/count");
 		break;
-	case CALL_GET_LIST_HISTORY:
-		snprintf(m->request->path, sizeof m->request->path,
-			 "/v1/keys/%016" PRIx64 "?from=%u", m->request->account,
-			 device_history_next_epoch(peers_find(m, m->request->account)));
-		break;
 	case CALL_GET_CONSISTENCY:
 		transparency_consistency_path(m, peers_find(m, m->request->account),
 					      m->request->path, sizeof m->request->path);
@@ -419,12 +403,9 @@ unsigned sessions_next_request(struct session_manager *m, struct client_request 
 /* Returns the time until which a limit delays the group's requests, or 0. */
 static uint64_t group_budget_us(const struct session_manager *m, const struct sessions_group *g)
 {
-	const struct sessions_peer *actor = peers_find(m, g->lookup_account);
 	uint64_t at_us = inbound_budget_us(m, ORIGIN_STRANGER);
 
-	if (actor && actor->list_outdated && !actor->want_list)
-		return inbound_lookup_us(m, actor);
-	return at_us && (group_has_requests(g) || g->recheck_us) &&
+	return at_us && (group_has_requests(m, g) || g->recheck_us) &&
 			       groups_origin(m, g) == ORIGIN_STRANGER ?
 		       at_us :
 		       0;
@@ -447,11 +428,11 @@ uint64_t sessions_deadline_us(const struct session_manager *m)
 					    peer->retry_us;
 
 		/* A response ends this wait. */
-		if ((peer->want_list || peer->want_keys || peer->want_history ||
-		     peer->list_outdated || peer->awaits_prekeys) &&
+		if ((peer->want_list || peer->want_keys || peer->list_outdated ||
+		     peer->awaits_prekeys) &&
 		    !may_start(m, peer->account, peer->tries))
 			continue;
-		if (peer->want_list || peer->want_keys || peer->want_history)
+		if (peer->want_list || peer->want_keys)
 			deadline = min_u64(deadline, max_u64(peer->retry_us,
 							     is_stranger(peer) ? strangers_us : 0));
 		if (peer->list_outdated)
@@ -467,15 +448,11 @@ uint64_t sessions_deadline_us(const struct session_manager *m)
 	MAP_FOREACH(slot, &m->groups) {
 		const struct sessions_group *g = slot->val;
 		uint64_t budget_us = group_budget_us(m, g);
-		const struct sessions_peer *actor = peers_find(m, g->lookup_account);
 
-		if ((group_has_requests(g) || g->recheck_us) &&
-		    (!may_start(m, g->group, g->tries) ||
-		     (actor && !may_start(m, actor->account, actor->tries))))
+		if ((group_has_requests(m, g) || g->recheck_us) &&
+		    !may_start(m, g->group, g->tries))
 			continue;
-		if (actor && (actor->want_list || actor->list_outdated || actor->want_history))
-			budget_us = max_u64(budget_us, actor->retry_us);
-		if (group_has_requests(g))
+		if (group_has_requests(m, g))
 			deadline = min_u64(deadline, max_u64(g->retry_us, budget_us));
 		if (g->recheck_us)
 			deadline = min_u64(deadline, max_u64(g->recheck_us, budget_us));
@@ -525,11 +502,9 @@ size_t sessions_pending_count(const struct session_manager *m)
 	}
 	MAP_FOREACH(slot, &m->groups) {
 		const struct sessions_group *g = slot->val;
-		const struct sessions_peer *actor = peers_find(m, g->lookup_account);
 
 		n += (g->want_changes || g->want_decrypt || g->pointers.n) &&
-		     g->tries < OUTAGE_TRIES && !(actor && actor->tries >= OUTAGE_TRIES) &&
-		     !group_budget_us(m, g);
+		     g->tries < OUTAGE_TRIES && !group_budget_us(m, g);
 	}
 	return n;
 }

@@ -16,6 +16,7 @@
 #include "client/sessions/groups/change.h"
 #include "client/sessions/groups/history.h"
 #include "client/sessions/groups/pointers.h"
+#include "client/sessions/groups/rights.h"
 #include "client/sessions/in_flight.h"
 #include "client/sessions/key_log.h"
 #include "client/sessions/own_keys.h"
@@ -134,7 +135,7 @@ static void retry_or_fail(struct session_manager *m, struct sessions_peer *peer,
 	peer->not_found = !peer->has_list;
 	if (peer->has_list)
 		on_prekeys_missing(m, peer, ~0u, true);
-	peer->want_list = peer->want_keys = peer->want_history = false;
+	peer->want_list = peer->want_keys = false;
 	peer->list_outdated = false;
 	peer->lookup_abandoned = true;
 	deferred_retry(m, &peer->inbound.deferred);
@@ -168,36 +169,6 @@ static void on_list_response(struct session_manager *m, struct sessions_peer *pe
 	deferred_retry(m, &peer->inbound.deferred);
 	m->count_strangers |= (peer->flags & PEER_FLAG_STRANGER) != 0;
 	on_peer_updated(m, peer);
-}
-
-static void on_earlier_list(void *arg, const void *bytes, size_t n)
-{
-	struct response_context *ctx = arg;
-
-	ctx->n++;
-	if (ctx->rv == 0 && !device_history_add_list(ctx->peer, bytes, n)) {
-		ctx->rv = ERR_SIGNATURE;
-		sessions_emit(ctx->sessions, SESSIONS_EV_ALARM, ctx->peer->account,
-			      "the server returned earlier device lists that do not lead "
-			      "to the account's current list");
-	}
-}
-
-/* Handles one page of earlier device lists. */
-static void on_history_response(struct session_manager *m, struct sessions_peer *peer,
-				const char *body, size_t n)
-{
-	struct response_context ctx = { .sessions = m, .peer = peer };
-	uint32_t before;
-
-	if (!peer->want_history)
-		return; /* a new list was pinned meanwhile */
-	before = device_history_next_epoch(peer);
-	if (directory_parse_lists(body, n, on_earlier_list, &ctx) ||
-	    device_history_next_epoch(peer) == before)
-		retry_or_fail(m, peer, 409, 0); /* no progress; the replica may be lagging */
-	else
-		peer->tries = 0;
 }
 
 /* Marks the requested devices that the response does not mention as removed. */
@@ -274,6 +245,8 @@ static void on_own_response(struct session_manager *m, enum sessions_call call, 
 		m->own->reregistering = false;
 		/* Use the epoch that was sent, because the local list may have changed since. */
 		sessions_on_list_published(m, m->request->last);
+		if (!sessions_has_unpublished_list(m))
+			rights_on_list(m, &own_account->list);
 		on_peer_updated(m, own_account);
 	} else if (call == CALL_COUNT_PREKEYS) {
 		if (m->request->outdated)
@@ -367,12 +340,8 @@ void sessions_on_response(struct session_manager *m, unsigned request, unsigned 
 	if (call == CALL_GET_GROUP_CHANGES || call == CALL_POST_GROUP_CHANGE ||
 	    call == CALL_GET_GROUP_BODY)
 		on_group_response(m, call, status, body, n, retry_s);
-	else if (call == CALL_GET_LIST_HISTORY && status == 200)
-		on_history_response(m, peer, body, n);
 	else if (call == CALL_GET_CONSISTENCY)
 		on_consistency_response(m, peer, status, body, n, retry_s);
-	else if (call == CALL_GET_LIST_HISTORY)
-		retry_or_fail(m, peer, status, retry_s);
 	else if (call >= CALL_PUT_LIST)
 		on_own_response(m, call, status, body, n, retry_s);
 	else if (call == CALL_GET_LIST && (status == 200 || status == 404))

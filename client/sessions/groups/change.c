@@ -19,6 +19,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define LEAVE_CONFLICTS_MAX 3 /* other members must not be able to keep this one from leaving */
+
 /* ---- submitting a change ----------------------------------------------------------------- */
 
 /* Returns true if the change was committed or its effect is already present. This happens when
@@ -33,13 +35,12 @@ static bool change_already_applied(const struct session_manager *m, const struct
 		return true;
 	switch (c->action) {
 	case GROUPCHANGE_JOIN: /* require the invite key too, to rule out a substituted group */
-		return groupstate_role(s, m->cfg.account) != GROUP_ROLE_NONE &&
+		return sessions_group_has_member(m, g->group, m->cfg.account) &&
 		       sessions_group_invite(m, g->group, &known);
 	case GROUPCHANGE_ROLE:
 		return groupstate_role(s, c->targets[0]) == c->role;
 	case GROUPCHANGE_APPROVE:
-		return groupstate_role(s, c->targets[0]) != GROUP_ROLE_NONE &&
-		       !groupstate_unapproved(s, c->targets[0]);
+		return sessions_group_has_member(m, g->group, c->targets[0]);
 	case GROUPCHANGE_TITLE:
 		return c->data_len == s->title_len && !memcmp(c->data, s->title, c->data_len);
 	case GROUPCHANGE_TIMER:
@@ -54,17 +55,58 @@ static bool change_already_applied(const struct session_manager *m, const struct
 	}
 }
 
-/* Returns true if the user has verified the identity of a re-registered account's new holder.
- * The verified device list must be at least as new as the one that the server announced to the
- * group. An older list may belong to the previous holder. */
-static bool holder_is_verified(const struct session_manager *m, const struct sessions_group *g,
-			       uint64_t account)
+static bool awaits_list(const struct session_manager *m, uint64_t account)
 {
-	struct sessions_peer_info info;
+	const struct sessions_peer *peer = peers_find(m, account);
 
-	sessions_get_peer(m, account, &info);
-	return info.verified && !info.changed &&
-	       info.epoch >= (uintptr_t)map_get(&g->list_epochs, account);
+	return peer && peer->want_list && peer->tries < OUTAGE_TRIES;
+}
+
+bool groups_change_is_ready(const struct session_manager *m, const struct sessions_group *g)
+{
+	const struct groupchange *c = g->pending ? &g->pending->change : NULL;
+
+	if (!c || m->own->unlisted || !(m->own->primary || m->own->ready) ||
+	    (sessions_has_unpublished_list(m) && m->own->tries < OUTAGE_TRIES) ||
+	    awaits_list(m, m->cfg.account))
+		return false;
+	for (uint32_t i = 0; groupchange_admits(c) && i < c->n; i++)
+		if (awaits_list(m, c->targets[i]))
+			return false;
+	return true;
+}
+
+/* An account without keys is added as unapproved. Returns a problem, or NULL. */
+static const char *bind_identities(struct session_manager *m, struct groupchange *c)
+{
+	if (sessions_has_unpublished_list(m))
+		return "unavailable";
+	c->list = peers_find_or_add(m, m->cfg.account)->list;
+	for (uint32_t i = 0; groupchange_admits(c) && i < c->n; i++) {
+		const struct sessions_peer *peer = peers_find_or_add(m, c->targets[i]);
+
+		if (peer->want_list)
+			return "unavailable";
+		if (peer->flags & PEER_FLAG_UNPROVEN)
+			return "unproven";
+		if (peer->flags & PEER_FLAG_VERIFIED && peer->flags & PEER_FLAG_CHANGED)
+			return "identity-changed";
+		if (peer->has_list)
+			c->identities[i] = group_identity_of(&peer->list);
+		else if (c->action == GROUPCHANGE_APPROVE)
+			return "no-keys";
+	}
+	return NULL;
+}
+
+/* Returns true if the group would not accept this device's signature, or if this device does not
+ * know which change to continue. It can leave nevertheless. */
+static bool cannot_sign(const struct sessions_group *g, const struct groupchange *c)
+{
+	const struct group_identity own = groupstate_identity(&g->state, c->actor);
+
+	return g->invalid_history || g->pending->conflicts >= LEAVE_CONFLICTS_MAX ||
+	       !group_identity_owns(&own, &c->list) || own.list_epoch > c->list.epoch;
 }
 
 /* Signs the pending change as the successor of the latest one and builds the request body.
@@ -72,13 +114,18 @@ static bool holder_is_verified(const struct session_manager *m, const struct ses
 static bool sign_pending_change(struct session_manager *m, struct sessions_group *g,
 				const char **problem)
 {
-	struct groupstate *after = xmalloc(sizeof *after);
+	struct groupstate *after;
 	struct groupchange c = g->pending->change;
 	enum group_verdict verdict = GROUP_ACCEPTED;
 	struct sign_key invite_key;
 	struct buf b = BUF_INIT;
 
-	if (c.action == GROUPCHANGE_JOIN) {
+	if ((*problem = bind_identities(m, &c)))
+		return false;
+	if (c.action == GROUPCHANGE_LEAVE && cannot_sign(g, &c)) {
+		c.epoch = GROUPCHANGE_ANY_EPOCH;
+		groupchange_sign(&c, &m->own->self.ik, NULL);
+	} else if (c.action == GROUPCHANGE_JOIN) {
 		sign_key_from_seed(&invite_key, g->invite.seed);
 		c.epoch = g->pending->last_epoch + 1;
 		memcpy(c.previous, g->pending->hash, sizeof c.previous);
@@ -86,20 +133,19 @@ static bool sign_pending_change(struct session_manager *m, struct sessions_group
 		sign_key_wipe(&invite_key);
 	} else {
 		c.epoch = g->state.epoch + 1;
-		memcpy(c.previous, g->state.hash, sizeof c.previous);
+		if (c.action != GROUPCHANGE_CREATE)
+			memcpy(c.previous, g->state.hash, sizeof c.previous);
 		c.number |= g->state.rules & g->pending->preserve_rules;
 		groupchange_sign(&c, &m->own->self.ik, NULL);
+		after = xmalloc(sizeof *after);
 		*after = g->state;
 		verdict = groupstate_apply(after, &c);
+		free(after);
 	}
-	free(after);
 	*problem = group_verdict_name(verdict);
 	if (verdict != GROUP_ACCEPTED)
 		return false;
-	if (c.action == GROUPCHANGE_APPROVE && !holder_is_verified(m, g, c.targets[0])) {
-		*problem = "unverified";
-		return false;
-	}
+	g->pending->change.epoch = c.epoch;
 	memcpy(g->pending->change.hash, c.hash, sizeof c.hash);
 	if (c.action == GROUPCHANGE_INVITE && c.data_len) {
 		struct invitation invite = g->pending->invite;
@@ -125,7 +171,7 @@ enum sessions_call groups_prepare_change_request(struct session_manager *m,
 			     !prim_is_zero(g->state.invite_key, sizeof g->state.invite_key);
 
 	bool join = g->pending->change.action == GROUPCHANGE_JOIN;
-	bool is_member = groupstate_role(&g->state, m->cfg.account) != GROUP_ROLE_NONE;
+	bool is_member = groupstate_identity(&g->state, m->cfg.account).list_epoch;
 
 	if (invite_exists)
 		problem = group_verdict_name(GROUP_EXISTS);
@@ -153,6 +199,7 @@ static const char *parse_problem(const char *body, size_t n)
 	static const char *const known[] = {
 		"not-member",	     "role",   "no-target", "member",
 		"group-full",	     "exists", "link", /* the invite is invalid */
+		"list-epoch",			       /* this device has missed a device list */
 		"unknown-recipient", /* the account does not exist or has blocked this one */
 	};
 	char type[40];
@@ -167,13 +214,26 @@ static const char *parse_problem(const char *body, size_t n)
 	return "refused";
 }
 
+/* The server accepts only the latest lists. */
+static void look_up_lists(struct session_manager *m, const struct groupchange *c)
+{
+	for (uint32_t i = 0; groupchange_admits(c) && i < c->n; i++)
+		sessions_lookup(m, c->targets[i]);
+	if (!m->own->primary)
+		sessions_lookup(m, m->cfg.account);
+}
+
 /* Prepares a retry after a conflict. Returns false if the response does not allow one. */
-static bool prepare_retry(struct sessions_group *g, const char *problem, const char *body, size_t n)
+static bool prepare_retry(struct session_manager *m, struct sessions_group *g, const char *problem,
+			  const char *body, size_t n)
 {
 	struct pending_group_change *pending = g->pending;
 
-	if (pending->change.action != GROUPCHANGE_JOIN ||
-	    strcmp(problem, group_verdict_name(GROUP_ALREADY_MEMBER)) == 0)
+	pending->conflicts++;
+	if (strcmp(problem, group_verdict_name(GROUP_OLD_LIST)) == 0)
+		look_up_lists(m, &pending->change);
+	else if (pending->change.action != GROUPCHANGE_JOIN ||
+		 strcmp(problem, group_verdict_name(GROUP_ALREADY_MEMBER)) == 0)
 		g->want_changes = true; /* a member can fetch the missing changes */
 	else
 		return directory_parse_last_change(body, n, &pending->last_epoch, pending->hash) ==
@@ -191,9 +251,12 @@ void groups_on_change_response(struct session_manager *m, struct sessions_group 
 		groups_request_changes(g);
 	} else if (status == 200 || status == 201) {
 		g->pending->committed = true;
-		groups_on_change_committed(m, g);
+		if (g->pending->change.epoch == GROUPCHANGE_ANY_EPOCH)
+			groups_request_changes(g);
+		else
+			groups_on_change_committed(m, g);
 	} else if (status != 409 || g->tries++ >= SESSIONS_TRIES_MAX ||
-		   !prepare_retry(g, problem, body, n)) {
+		   !prepare_retry(m, g, problem, body, n)) {
 		/* The server returns 404 to a non-member whose invite is invalid. */
 		groups_finish_change(m, g,
 				     join && status == 404 ? group_verdict_name(GROUP_BAD_INVITE) :
@@ -217,6 +280,11 @@ static void add_targets(struct groupchange *c, const uint64_t *accounts, unsigne
 		c->targets[k] = accounts[i];
 		c->n++;
 	}
+}
+
+uint64_t sessions_new_group_id(struct session_manager *m, const uint8_t nonce[SHA256_LEN])
+{
+	return group_derive_id(&peers_find_or_add(m, m->cfg.account)->list, nonce);
 }
 
 int sessions_group_change(struct session_manager *m, uint64_t group,
@@ -247,6 +315,8 @@ int sessions_group_change(struct session_manager *m, uint64_t group,
 	if (request->data.len)
 		memcpy(c->data, request->data.data, request->data.len);
 	add_targets(c, request->accounts, request->n);
+	memcpy(c->previous, request->nonce, sizeof c->previous);
+	look_up_lists(m, c);
 	if (request->action == GROUPCHANGE_INVITE && request->invite) {
 		g->pending->invite = *request->invite;
 		groups_invite_public_key(c->data, request->invite);

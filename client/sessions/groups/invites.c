@@ -30,7 +30,9 @@ bool groups_invite_hash_mismatch(const struct sessions_group *g, const struct gr
 {
 	uint8_t public[SIGN_PUBLIC_LEN];
 
-	if (!g->invite.group || c->action != GROUPCHANGE_INVITE || !c->data_len)
+	/* At any other time, an admin could invalidate the history by repeating a key. */
+	if (!g->pending || g->pending->change.action != GROUPCHANGE_JOIN ||
+	    g->pending->invite_mismatch || c->action != GROUPCHANGE_INVITE || !c->data_len)
 		return false;
 	groups_invite_public_key(public, &g->invite);
 	return memcmp(c->data, public, sizeof public) == 0 &&

@@ -2,13 +2,16 @@
  *
  * This device sends its sender key to all members through pairwise sessions before it uses the
  * key. It rotates the key whenever a member leaves or a recipient's device list changes. */
+#include "base/minmax.h"
 #include "base/proto/message_class.h"
 #include "client/sessions/deferred.h"
 #include "client/sessions/group_table.h"
 #include "client/sessions/groups/pointers.h"
+#include "client/sessions/groups/rights.h"
 #include "client/sessions/groups/sender_keys.h"
 #include "client/sessions/inbound.h"
 #include "client/sessions/outgoing.h"
+#include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
 #include "client/sessions/unreadable.h"
 
@@ -80,26 +83,36 @@ static uint64_t remote_row_id(uint64_t group, uint64_t account)
 	return get_be64(hash);
 }
 
-static void load_remote_keys(const struct session_manager *m, uint64_t group, uint64_t account,
-			     uint32_t device, struct sender_key_record *s)
+/* The keys of one remote device. Their row starts with the fingerprint of the identity that sent
+ * them, and counts as empty for any other. */
+struct remote_keys {
+	uint64_t group, account;
+	uint32_t device;
+	const uint8_t *fingerprint;
+	struct sender_key_record record;
+};
+
+static void load_remote_keys(const struct session_manager *m, struct remote_keys *k)
 {
+	const size_t n = DEVLIST_FINGERPRINT_LEN;
 	struct buf b = BUF_INIT;
 
-	sender_key_record_init(s);
-	if (sessions_row_get(m, KEYSTORE_SENDER_KEYS, remote_row_id(group, account), device, &b) ==
-	    0)
-		sender_key_record_decode(s, b.data, b.len, NULL);
+	sender_key_record_init(&k->record);
+	sessions_row_get(m, KEYSTORE_SENDER_KEYS, remote_row_id(k->group, k->account), k->device,
+			 &b);
+	if (b.len > n && memcmp(b.data, k->fingerprint, n) == 0)
+		sender_key_record_decode(&k->record, b.data + n, b.len - n, NULL);
 	prim_wipe_buf(&b);
 }
 
-static void store_remote_keys(struct session_manager *m, uint64_t group, uint64_t account,
-			      uint32_t device, const struct sender_key_record *s)
+static void store_remote_keys(struct session_manager *m, const struct remote_keys *k)
 {
 	struct buf b = BUF_INIT;
 
-	sender_key_record_encode(s, &b);
-	sessions_row_put(m, KEYSTORE_SENDER_KEYS, remote_row_id(group, account), device, b.data,
-			 b.len);
+	buf_put(&b, k->fingerprint, DEVLIST_FINGERPRINT_LEN);
+	sender_key_record_encode(&k->record, &b);
+	sessions_row_put(m, KEYSTORE_SENDER_KEYS, remote_row_id(k->group, k->account), k->device,
+			 b.data, b.len);
 	prim_wipe_buf(&b);
 }
 
@@ -164,19 +177,19 @@ static void trim_senders(struct session_manager *m, const struct sessions_group 
 
 /* Stores a record to which a key was added, and which may therefore be new. */
 static void store_new_key(struct session_manager *m, const struct sessions_group *g,
-			  uint64_t account, uint32_t device, const struct sender_key_record *s)
+			  const struct remote_keys *k)
 {
 	struct buf index = BUF_INIT;
 	bool listed = false;
 
-	store_remote_keys(m, g->group, account, device, s);
+	store_remote_keys(m, k);
 	sessions_row_get(m, KEYSTORE_SENDER_KEYS, g->group, 0, &index);
 	for (size_t at = 0; at + SENDER_SIZE <= index.len; at += SENDER_SIZE)
-		listed |= get_u64(index.data + at) == account &&
-			  get_u32(index.data + at + 8) == device;
+		listed |= get_u64(index.data + at) == k->account &&
+			  get_u32(index.data + at + 8) == k->device;
 	if (!listed) {
-		buf_u64(&index, account);
-		buf_u32(&index, device);
+		buf_u64(&index, k->account);
+		buf_u32(&index, k->device);
 		buf_u8(&index, 0);
 		record_departures(m, g, &index);
 		trim_senders(m, g, &index);
@@ -198,12 +211,35 @@ void groups_delete_remote_keys(struct session_manager *m, const struct sessions_
 
 /* ---- distribution ------------------------------------------------------------------------ */
 
-/* A re-registered member that awaits an admin's approval receives no keys. This account's other
- * devices always do. */
+/* Keys go only to the identity that the group has admitted. If the member has no list yet,
+ * groups_withholds() decides when the key is encrypted. */
 static bool keys_withheld(const struct session_manager *m, const struct sessions_group *g,
-			  uint64_t account)
+			  const struct sessions_peer *peer)
 {
-	return account != m->cfg.account && groupstate_unapproved(&g->state, account);
+	return peer->has_list ? !sessions_group_has_member(m, g->group, peer->account) :
+				!groupstate_identity(&g->state, peer->account).list_epoch;
+}
+
+bool groups_withholds(const struct session_manager *m, uint64_t account, struct bytes content)
+{
+	struct sender_key_distribution key = { 0 };
+	struct content c;
+	uint64_t group;
+
+	if (content_decode(&c, content.data, content.len, NULL))
+		return false;
+	if (c.kind == CONTENT_SENDER_KEY)
+		sender_key_decode_distribution(&key, c.data.data, c.data.len, NULL);
+	group = key.group;
+	prim_wipe(&key, sizeof key);
+	return groups_find(m, group) && !sessions_group_had_member(m, group, account);
+}
+
+/* Returns true if the group names a newer device list than the pinned one, once for each. */
+static bool lacks_list(const struct sessions_peer *peer, const struct group_identity *identity)
+{
+	return peer->has_list &&
+	       identity->list_epoch > max_u64(peer->list.epoch, peer->sought_epoch);
 }
 
 void groups_revoke_keys(struct session_manager *m, struct sessions_group *g, uint64_t account)
@@ -243,7 +279,7 @@ static bool needs_key(const struct session_manager *m, const struct sessions_gro
 		      const struct sessions_peer *peer)
 {
 	return (peer->has_list || peer->want_list) &&
-	       !key_dist_find(&g->sender_key, peer->account) && !keys_withheld(m, g, peer->account);
+	       !key_dist_find(&g->sender_key, peer->account) && !keys_withheld(m, g, peer);
 }
 
 /* Returns true if a recipient's device list has changed, or the key is retired or expired. */
@@ -255,7 +291,9 @@ static bool needs_rotation(const struct session_manager *m, const struct session
 		const struct key_dist_recipient *recipient = &g->sender_key.recipients[i];
 		const struct sessions_peer *peer = peers_find(m, recipient->account);
 
-		if (peer && peer->has_list && current_list_epoch(peer) != recipient->list_epoch)
+		if (peer && peer->has_list &&
+		    (current_list_epoch(peer) != recipient->list_epoch ||
+		     (peer->sought_epoch > peer->list.epoch && keys_withheld(m, g, peer))))
 			return true;
 	}
 	return key_dist_needs_rotation(&g->sender_key, sessions_now_ms(m));
@@ -269,9 +307,10 @@ static bool is_fully_distributed(const struct session_manager *m, const struct s
 	for (i = 0; i < g->state.n; i++) {
 		const struct sessions_peer *peer = peers_find(m, g->state.members[i]);
 
-		if (keys_withheld(m, g, g->state.members[i]))
+		if (!g->state.identities[i].list_epoch)
 			continue;
-		if (!peer || awaits_lookup(peer) || needs_key(m, g, peer) ||
+		if (!peer || awaits_lookup(peer) || lacks_list(peer, &g->state.identities[i]) ||
+		    needs_key(m, g, peer) ||
 		    (!peer->has_list && !peer->not_found && !peer->want_list))
 			return false;
 	}
@@ -286,8 +325,12 @@ static bool ensure_device_lists(struct session_manager *m, const struct sessions
 	for (i = 0; i < g->state.n; i++) {
 		struct sessions_peer *peer = peers_touch(m, g->state.members[i], ORIGIN_MEMBER);
 
-		if (!peer->has_list && !peer->not_found && !peer->want_list)
+		if (lacks_list(peer, &g->state.identities[i])) {
+			peer->sought_epoch = g->state.identities[i].list_epoch;
+			peer->want_list = true;
+		} else if (!peer->has_list && !peer->not_found && !peer->want_list) {
 			sessions_lookup(m, peer->account);
+		}
 		complete = complete && !awaits_lookup(peer);
 	}
 	return complete;
@@ -322,7 +365,7 @@ static bool distribute_key(struct session_manager *m, struct sessions_group *g)
 {
 	uint32_t i;
 
-	if (g->want_changes || g->unverified || !ensure_device_lists(m, g))
+	if (g->want_changes || !ensure_device_lists(m, g))
 		return false;
 	if (needs_rotation(m, g))
 		rotate_key(m, g);
@@ -360,8 +403,7 @@ void groups_resend_keys(struct session_manager *m, struct sessions_group *g,
 	struct key_dist old = { 0 };
 	uint32_t slot;
 
-	if (!peer->has_list || groupstate_role(&g->state, peer->account) == GROUP_ROLE_NONE ||
-	    keys_withheld(m, g, peer->account))
+	if (!peer->has_list || keys_withheld(m, g, peer))
 		return;
 	for (slot = OLD_KEYS; slot; slot--) {
 		if (load_own_key(m, g->group, slot, &old) && key_dist_find(&old, peer->account) &&
@@ -381,10 +423,9 @@ static enum delivery_encrypt_result check_may_send(struct session_manager *m,
 						   const char **problem)
 {
 	*problem = NULL;
-	if (g->want_changes || g->unverified || g->pending) {
-		const struct sessions_peer *actor = peers_find(m, g->lookup_account);
-
-		*problem = g->tries > 1 || (actor && actor->tries > 1) ? "unavailable" : NULL;
+	rights_poll(m, g);
+	if (g->want_changes || g->pending || m->own->reregistering) {
+		*problem = g->tries > 1 ? "unavailable" : NULL;
 		return DELIVERY_ENCRYPT_DEFERRED;
 	}
 	if (g->invalid_history)
@@ -392,6 +433,8 @@ static enum delivery_encrypt_result check_may_send(struct session_manager *m,
 	else if (g->not_found ||
 		 (g->state.epoch && groupstate_role(&g->state, m->cfg.account) == GROUP_ROLE_NONE))
 		*problem = "not-member";
+	else if (g->state.epoch && !sessions_group_has_member(m, g->group, m->cfg.account))
+		*problem = "unapproved";
 	else if (cls == CLASS_MESSAGE && g->state.epoch &&
 		 !groupstate_may_send(&g->state, m->cfg.account))
 		*problem = "role";
@@ -421,6 +464,7 @@ enum delivery_encrypt_result groups_encrypt(struct session_manager *m, const str
 		start_distribution(m, g);
 		return DELIVERY_ENCRYPT_DEFERRED;
 	}
+	memcpy(from.state_hash, g->state.hash, sizeof from.state_hash);
 	rv = sessions_decrypt_stored(m->cfg.vault, e->mid, e->body.data, e->body.len, &plain);
 	buf_clear(&m->ciphertext);
 	if (!rv)
@@ -442,10 +486,10 @@ enum delivery_encrypt_result groups_encrypt(struct session_manager *m, const str
 
 /* A key can overtake the change that adds its sender or this account, so it must be kept. But any
  * account can name any group, so such keys share one row per sender, which holds the newest. An
- * entry is the device (u32) and the length-prefixed distribution message. */
+ * entry is the fingerprint, the device (u32) and the length-prefixed distribution message. */
 #define EARLY_KEYS_BYTES_MAX (16 << 10)
 
-static void keep_early_key(struct session_manager *m, uint64_t account, uint32_t device,
+static void keep_early_key(struct session_manager *m, const struct remote_keys *k,
 			   struct bytes data)
 {
 	struct buf b = BUF_INIT;
@@ -453,21 +497,22 @@ static void keep_early_key(struct session_manager *m, uint64_t account, uint32_t
 	size_t n;
 
 	buf_reserve(&b, EARLY_KEYS_BYTES_MAX + data.len + 256);
-	sessions_row_get(m, KEYSTORE_EARLY_KEYS, account, 0, &b);
-	buf_u32(&b, device);
+	sessions_row_get(m, KEYSTORE_EARLY_KEYS, k->account, 0, &b);
+	buf_put(&b, k->fingerprint, DEVLIST_FINGERPRINT_LEN);
+	buf_u32(&b, k->device);
 	buf_lv(&b, data.data, data.len);
 	for (c = cursor_of(b.data, b.len); !c.bad && cursor_left(&c) > EARLY_KEYS_BYTES_MAX;) {
-		cursor_u32(&c);
+		cursor_bytes(&c, DEVLIST_FINGERPRINT_LEN + 4);
 		cursor_lv(&c, CONTENT_MAX, &n);
 	}
-	sessions_row_put(m, KEYSTORE_EARLY_KEYS, account, 0, c.p, cursor_left(&c));
+	sessions_row_put(m, KEYSTORE_EARLY_KEYS, k->account, 0, c.p, cursor_left(&c));
 	prim_wipe_buf(&b);
 }
 
-/* Moves the early key that a message needs into `s`, and stores both. Returns false if there is no
+/* Moves the early key that a message needs into `k`, and stores both. Returns false if there is no
  * such key. */
 static bool adopt_early_key(struct session_manager *m, const struct client_record *r,
-			    struct sender_key_record *s)
+			    struct remote_keys *k)
 {
 	uint32_t id = sender_key_message_id(r->body.data, r->body.len);
 	struct sender_key_distribution key;
@@ -479,21 +524,23 @@ static bool adopt_early_key(struct session_manager *m, const struct client_recor
 	sessions_row_get(m, KEYSTORE_EARLY_KEYS, r->from, 0, &b);
 	for (c = cursor_of(b.data, b.len); !found && !c.bad && cursor_left(&c);) {
 		uint32_t device;
-		const uint8_t *data;
+		const uint8_t *fingerprint, *data;
 
 		start = b.len - cursor_left(&c);
+		fingerprint = cursor_bytes(&c, DEVLIST_FINGERPRINT_LEN);
 		device = cursor_u32(&c);
 		data = cursor_lv(&c, CONTENT_MAX, &n);
 		found = !c.bad && device == r->device &&
+			memcmp(fingerprint, k->fingerprint, DEVLIST_FINGERPRINT_LEN) == 0 &&
 			sender_key_decode_distribution(&key, data, n, NULL) == 0 &&
 			key.group == r->group && key.id == id &&
-			sender_key_record_add(s, &key) == 0;
+			sender_key_record_add(&k->record, &key) == 0;
 	}
 	if (found) {
 		memmove(b.data + start, c.p, cursor_left(&c));
 		sessions_row_put(m, KEYSTORE_EARLY_KEYS, r->from, 0, b.data,
 				 start + cursor_left(&c));
-		store_new_key(m, groups_find(m, r->group), r->from, r->device, s);
+		store_new_key(m, groups_find(m, r->group), k);
 	}
 	prim_wipe(&key, sizeof key);
 	prim_wipe_buf(&b);
@@ -516,7 +563,9 @@ void groups_on_sender_key(struct session_manager *m, uint64_t account, uint32_t 
 			  const struct bytes *data)
 {
 	struct sender_key_distribution received;
-	struct sender_key_record s;
+	struct remote_keys k = { .account = account,
+				 .device = device,
+				 .fingerprint = peers_find(m, account)->list.fingerprint };
 	struct sessions_group *g;
 
 	if (sender_key_decode_distribution(&received, data->data, data->len, NULL) ||
@@ -525,16 +574,18 @@ void groups_on_sender_key(struct session_manager *m, uint64_t account, uint32_t 
 		return;
 	}
 	g = groups_find(m, received.group);
-	if (g && groupstate_role(&g->state, account) && groups_origin(m, g) == ORIGIN_MEMBER) {
+	k.group = received.group;
+	if (g && sessions_group_has_member(m, g->group, account) &&
+	    groups_origin(m, g) == ORIGIN_MEMBER) {
 		peers_touch(m, account, ORIGIN_MEMBER);
-		load_remote_keys(m, received.group, account, device, &s);
-		if (sender_key_record_add(&s, &received) == 0)
-			store_new_key(m, g, account, device, &s);
+		load_remote_keys(m, &k);
+		if (sender_key_record_add(&k.record, &received) == 0)
+			store_new_key(m, g, &k);
 		else
 			m->counts.invalid++;
-		sender_key_record_release(&s);
+		sender_key_record_release(&k.record);
 	} else {
-		keep_early_key(m, account, device, *data);
+		keep_early_key(m, &k, *data);
 	}
 	if (g)
 		wake_messages(g, account, received.id);
@@ -658,8 +709,6 @@ static enum delivery_decrypt_result validate_content(struct session_manager *m,
 	return DELIVERY_DECRYPT_OK;
 }
 
-#define RECHECKS_MAX 3 /* delayed fetches for a message's epoch, in case a replica is lagging */
-
 /* Fetches the group changes that inbox record n depends on. Returns false if they do not exist:
  * the sender chooses the epoch that its message claims. */
 static bool await_changes(struct session_manager *m, struct sessions_group *g, uint64_t n)
@@ -667,7 +716,7 @@ static bool await_changes(struct session_manager *m, struct sessions_group *g, u
 	bool checked = m->deferred->retrying && n <= g->checked_n;
 
 	if ((m->deferred->retrying && (g->not_found || g->invalid_history)) ||
-	    (checked && g->rechecks >= RECHECKS_MAX))
+	    (checked && g->rechecks >= GROUP_RECHECKS_MAX))
 		return false;
 	if (checked)
 		groups_schedule_recheck(m, g);
@@ -676,55 +725,59 @@ static bool await_changes(struct session_manager *m, struct sessions_group *g, u
 	return true;
 }
 
-enum delivery_decrypt_result groups_decrypt(struct session_manager *m,
-					    const struct delivery_in_envelope *envelope,
-					    struct buf *content)
+static enum delivery_decrypt_result drop(struct session_manager *m)
 {
-	const struct client_record *rec = &envelope->record;
-	struct sessions_group *g = groups_find_or_add(m, rec->group);
-	struct sender_key_context from = { .group = rec->group,
-					   .account = rec->from,
-					   .device = rec->device };
-	enum delivery_decrypt_result result;
-	struct sender_key_record s;
+	m->counts.invalid++;
+	return DELIVERY_DECRYPT_SILENT;
+}
+
+static enum delivery_decrypt_result report_without_epoch(struct session_manager *m,
+							 const struct client_record *r,
+							 const char *reason)
+{
+	return groups_may_show_placeholder(m, r) ? sessions_on_unreadable(m, r, reason) : drop(m);
+}
+
+static int decrypt_with_key(struct session_manager *m, const struct client_record *r,
+			    const struct sender_key_context *from,
+			    const struct group_identity *identity, struct buf *content)
+{
+	struct remote_keys k = { .group = r->group,
+				 .account = r->from,
+				 .device = r->device,
+				 .fingerprint = identity->fingerprint };
 	int rv;
 
-	if (rec->flags & CLIENT_RECORD_REQUEST && m->cfg.event)
-		m->cfg.event(m->cfg.arg, &(struct sessions_event){ .type = SESSIONS_EV_INVITATION,
-								   .account = rec->group,
-								   .record = rec });
-	if (envelope->offset || group_pointers_must_wait(&g->pointers, envelope)) {
-		result = deferred_keep(m, envelope, 0);
-		if (envelope->offset && result == DELIVERY_DECRYPT_DEFERRED)
-			group_pointers_add(&g->pointers, envelope);
-		return result;
-	}
-	from.gepoch = sender_key_message_epoch(rec->body.data, rec->body.len);
-	if (from.gepoch == 0)
-		return sessions_on_unreadable(m, rec, err_text(ERR_FORMAT));
-	if (from.gepoch > g->state.epoch)
-		return await_changes(m, g, rec->n) ?
-			       deferred_keep(m, envelope, 0) :
-			       sessions_on_unreadable(m, rec, "its group epoch does not exist");
-	/* Check membership only for the current epoch, because a former member may have sent an
-	 * older message before leaving. */
-	if (from.gepoch == g->state.epoch &&
-	    groupstate_role(&g->state, rec->from) == GROUP_ROLE_NONE) {
-		m->counts.invalid++;
-		return DELIVERY_DECRYPT_SILENT;
-	}
-	load_remote_keys(m, rec->group, rec->from, rec->device, &s);
-	rv = sender_key_decrypt(&s, &from, rec->body.data, rec->body.len, content);
-	if (rv == ERR_NO_SESSION && adopt_early_key(m, rec, &s))
-		rv = sender_key_decrypt(&s, &from, rec->body.data, rec->body.len, content);
+	load_remote_keys(m, &k);
+	rv = sender_key_decrypt(&k.record, from, r->body.data, r->body.len, content);
+	if (rv == ERR_NO_SESSION && adopt_early_key(m, r, &k))
+		rv = sender_key_decrypt(&k.record, from, r->body.data, r->body.len, content);
 	if (!rv)
-		store_remote_keys(m, rec->group, rec->from, rec->device, &s);
-	sender_key_record_release(&s);
-	if (!rv)
+		store_remote_keys(m, &k);
+	sender_key_record_release(&k.record);
+	return rv;
+}
+
+static enum delivery_decrypt_result decrypt_in_epoch(struct session_manager *m,
+						     struct sessions_group *g,
+						     const struct delivery_in_envelope *envelope,
+						     const struct sender_key_context *from,
+						     struct buf *content)
+{
+	const struct client_record *rec = &envelope->record;
+	struct group_identity identity;
+	int rv;
+
+	if (!rights_may_send(g, rec, from->gepoch, envelope->notified_epoch, &identity))
+		return drop(m);
+	rv = decrypt_with_key(m, rec, from, &identity, content);
+	if (!rv && rights_device_may_send(m, g, rec, from->gepoch, envelope->notified_epoch) &&
+	    rights_check_hash(m, g, from->gepoch, from->state_hash))
 		return validate_content(m, envelope, content);
+	prim_wipe_buf(content);
 	/* The key was withheld on purpose, so do not wait for it or request it. */
-	if (rec->from != m->cfg.account &&
-	    (from.gepoch < g->readable_from || groupstate_unapproved(&g->state, m->cfg.account)))
+	if (rv && (from->gepoch < g->rights.readable_from ||
+		   groupstate_unapproved(&g->state, m->cfg.account)))
 		return rec->cls == CLASS_MESSAGE ? DELIVERY_DECRYPT_FAILED :
 						   DELIVERY_DECRYPT_SILENT;
 	if (rv == ERR_NO_SESSION && !has_waited(m, m->deferred->retrying, KEY_WAIT_MS))
@@ -732,8 +785,40 @@ enum delivery_decrypt_result groups_decrypt(struct session_manager *m,
 	if (rv == ERR_NO_SESSION || (rv == ERR_REPEATED && m->deferred->retrying) ||
 	    rv == ERR_TOO_LARGE)
 		return sessions_on_unreadable(m, rec, err_text(rv));
-	m->counts.invalid++;
-	return DELIVERY_DECRYPT_SILENT;
+	return drop(m);
+}
+
+enum delivery_decrypt_result groups_decrypt(struct session_manager *m,
+					    const struct delivery_in_envelope *received,
+					    struct buf *content)
+{
+	struct delivery_in_envelope envelope = *received;
+	const struct client_record *rec = &envelope.record;
+	struct sessions_group *g = groups_find_or_add(m, rec->group);
+	struct sender_key_context from = { .group = rec->group,
+					   .account = rec->from,
+					   .device = rec->device };
+	enum delivery_decrypt_result result;
+
+	if (!m->deferred->retrying)
+		envelope.notified_epoch = g->rights.notified;
+	if (rec->flags & CLIENT_RECORD_REQUEST && m->cfg.event)
+		m->cfg.event(m->cfg.arg, &(struct sessions_event){ .type = SESSIONS_EV_INVITATION,
+								   .account = rec->group,
+								   .record = rec });
+	if (envelope.offset || group_pointers_must_wait(&g->pointers, &envelope)) {
+		result = deferred_keep(m, &envelope, 0);
+		if (envelope.offset && result == DELIVERY_DECRYPT_DEFERRED)
+			group_pointers_add(&g->pointers, &envelope);
+		return result;
+	}
+	if (!sender_key_message_state(rec->body.data, rec->body.len, &from))
+		return report_without_epoch(m, rec, err_text(ERR_FORMAT));
+	if (from.gepoch <= g->state.epoch)
+		return decrypt_in_epoch(m, g, &envelope, &from, content);
+	return await_changes(m, g, rec->n) ?
+		       deferred_keep(m, &envelope, 0) :
+		       report_without_epoch(m, rec, "its group epoch does not exist");
 }
 
 static bool retry_deferred(struct session_manager *m, struct sessions_group *g)
@@ -750,6 +835,7 @@ bool groups_poll(struct session_manager *m, struct sessions_group *g)
 {
 	bool retried = retry_deferred(m, g);
 
+	rights_poll(m, g);
 	if (g->key_request_us && clock_us(m->cfg.clock) >= g->key_request_us) {
 		check_missing_keys(m, g);
 		retried = retry_deferred(m, g) || retried;

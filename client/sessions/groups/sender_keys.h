@@ -12,6 +12,9 @@ enum delivery_decrypt_result groups_decrypt(struct session_manager *m,
 					    const struct delivery_in_envelope *envelope,
 					    struct buf *content);
 void groups_delete_remote_keys(struct session_manager *m, const struct sessions_group *g);
+/* Returns true if one-to-one content is the key of a group that has not admitted the account's
+ * pinned identity. */
+bool groups_withholds(const struct session_manager *m, uint64_t account, struct bytes content);
 /* Stores a sender key received from a member's device. */
 void groups_on_sender_key(struct session_manager *m, uint64_t account, uint32_t device,
 			  const struct bytes *data);

@@ -1,15 +1,14 @@
 /* Group changes in the timeline, and the check of deletions by admins.
  *
  * Two sources report a change, in either order. The session manager reports that it is authentic,
- * and the server's notice in the inbox gives its timestamp. A change that has only a notice, or
- * only a provisional signature, is a hidden row. A verified change without a notice is shown after
+ * and the server's notice in the inbox gives its timestamp. A change that has only a notice
+ * is a hidden row. A verified change without a notice is shown after
  * the group's last message until the notice arrives, so the server cannot conceal it.
  *
  * The group's shard orders its changes and messages together. A deletion of another account's
  * message is valid if its author was an admin at that point of the order. A device that catches up
  * later thus reaches the same result as one that was online. `group_admins` holds the rows of the
  * changes that granted and revoked each term of office. */
-#include "base/alloc.h"
 #include "base/map.h"
 #include "client/timeline/exchange/group_changes.h"
 #include "client/timeline/exchange/invitations.h"
@@ -17,8 +16,6 @@
 #include "client/timeline/model/controls.h"
 #include "client/timeline/model/pools.h"
 #include "client/timeline/model/state.h"
-
-#include <stdlib.h>
 
 #define TERMS_CHECKED "64" /* per deletion; an admin can create any number */
 
@@ -136,38 +133,6 @@ static bool show_change(struct quipu *q, const struct groupchange *c, unsigned f
 	return true;
 }
 
-static bool read_change(struct quipu *q, const struct msgrow *row, struct groupchange *c)
-{
-	struct buf body = BUF_INIT;
-	bool valid = msgrow_read_body(q, row, &body) &&
-		     groupchange_decode(c, body.data, body.len, NULL) == 0;
-
-	buf_release(&body);
-	return valid;
-}
-
-/* Each change contains the hash of its predecessor, so a verified change confirms the provisional
- * ones before it. They are shown oldest first. */
-static void show_predecessors(struct quipu *q, const struct groupchange *verified)
-{
-	struct groupchange *c = xmalloc(sizeof *c);
-	struct buf ids = BUF_INIT;
-	uint8_t hash[SHA256_LEN];
-	struct msgrow row;
-
-	memcpy(hash, verified->previous, sizeof hash);
-	while (find_change(q, verified->group, hash, &row) && row.lane == LANE_HIDDEN &&
-	       read_change(q, &row, c) && memcmp(c->hash, hash, sizeof hash) == 0) {
-		buf_u64(&ids, row.id);
-		memcpy(hash, c->previous, sizeof hash);
-	}
-	for (; ids.len; ids.len -= 8)
-		if (msgrow_get(q, get_u64(ids.data + ids.len - 8), &row) && read_change(q, &row, c))
-			show_change(q, c, 0, &row);
-	buf_release(&ids);
-	free(c);
-}
-
 void group_changes_on_notice(struct quipu *q, const struct client_record *r)
 {
 	struct groupchange c;
@@ -233,20 +198,11 @@ static void update_admins(struct quipu *q, const struct groupstate *state, uint6
 	map_release(&admins);
 }
 
-void group_changes_on_applied(struct quipu *q, const struct groupchange *c, bool provisional)
+void group_changes_on_applied(struct quipu *q, const struct groupchange *c)
 {
 	const struct groupstate *state;
 	struct msgrow row;
 
-	if (provisional) {
-		if (find_change(q, c->group, c->hash, &row))
-			return;
-		init_change(q, c, &row);
-		msgrow_hide(q, &row);
-		insert_change(q, c, &row);
-		return;
-	}
-	show_predecessors(q, c);
 	show_change(q, c, 0, &row);
 	state = runtime_group_state(q, c->group);
 	if (state && row.id)

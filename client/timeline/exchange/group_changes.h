@@ -5,7 +5,7 @@
 #include "client/timeline/model/rows.h"
 
 void group_changes_on_notice(struct quipu *q, const struct client_record *r);
-void group_changes_on_applied(struct quipu *q, const struct groupchange *c, bool provisional);
+void group_changes_on_applied(struct quipu *q, const struct groupchange *c);
 /* Stores a change that another device has verified. Returns true if it was new. */
 bool group_changes_import(struct quipu *q, const struct groupchange *c, uint64_t lamport,
 			  uint64_t time_ms);

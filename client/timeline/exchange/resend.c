@@ -264,6 +264,13 @@ static bool matches_placeholder(struct quipu *q, const struct msgrow *row, const
 	       is_group_id(c->conversation) == is_group_id(row->conversation);
 }
 
+static bool may_answer(struct quipu *q, const struct msgrow *row)
+{
+	return !is_group_id(row->conversation) ||
+	       (is_participant(q, row) &&
+		sessions_group_had_member(q->sessions, row->conversation, row->author));
+}
+
 /* The message gets the place of the answer, unless receive_row() gives it the placeholder's. */
 void resend_on_answer(struct quipu *q, const struct client_record *r, const struct content *c)
 {
@@ -276,9 +283,12 @@ void resend_on_answer(struct quipu *q, const struct client_record *r, const stru
 	if (!msgrow_find(q, own ? c->ref.sender : r->from, c->ref.mid, &row) ||
 	    !(ttl = db_scalar(q->db, "SELECT ttl + 1 FROM resend_requests WHERE message = ?", "i",
 			      row.id)) ||
-	    !(own || is_participant(q, &row)) || !content_read(&resent, &q->format, c->data) ||
+	    !(own || may_answer(q, &row)) || !content_read(&resent, &q->format, c->data) ||
 	    !matches_placeholder(q, &row, &resent, own))
 		return;
+	/* Otherwise the server could hide a fork by damaging each message that crosses it. */
+	if (c->hash.len)
+		sessions_group_compare(q->sessions, row.conversation, c->version, c->hash.data);
 	resend_cancel(q, &row);
 	original = receive_record_of(&row);
 	original.ttl = (uint32_t)(ttl - 1);

@@ -74,7 +74,7 @@ static bool was_meant_for(struct quipu *q, const struct msgrow *row, uint64_t ac
 
 	if (account == q->account)
 		return true;
-	if (s ? !groupstate_role(s, account) || groupstate_unapproved(s, account) :
+	if (s ? !sessions_group_has_member(q->sessions, s->group, account) :
 		row->conversation != account)
 		return false;
 	return !(row->flags & ROW_IMPORTED) && !contacts_is_blocked(q, account) &&
@@ -242,8 +242,13 @@ static bool send_answer(struct quipu *q, uint64_t account, const struct msgrow *
 {
 	struct content answer = { .kind = CONTENT_RESEND, .ref.sender = row->author }, c;
 	struct buf body = BUF_INIT, timed = BUF_INIT;
+	const struct groupstate *s = sessions_group_state(q->sessions, row->conversation);
 	int rv = 0;
 
+	if (s) {
+		answer.version = s->epoch;
+		answer.hash = bytes_of(s->hash, sizeof s->hash);
+	}
 	memcpy(answer.ref.mid, row->mid, sizeof row->mid);
 	if (msgrow_read_body(q, row, &body) && msgrow_decode_body(q, row, &body, &c)) {
 		answer.data = buf_bytes(&body);

@@ -133,6 +133,15 @@ static uint32_t change_value(const struct groupchange *c)
 						 c->number;
 }
 
+static bool has_other_key(struct quipu *q, const struct groupchange *c)
+{
+	struct sessions_peer_info actor;
+
+	runtime_read_keys(q, c->actor, &actor);
+	return !groupchange_is_server_issued(c) && actor.known &&
+	       memcmp(actor.aik, c->list.aik, sizeof actor.aik) != 0;
+}
+
 static void fill_change(struct quipu *q, void *result, const struct msgrow *row,
 			struct quipu_message *m)
 {
@@ -146,6 +155,7 @@ static void fill_change(struct quipu *q, void *result, const struct msgrow *row,
 		change->action = (enum quipu_group_action)c.action;
 		change->epoch = c.epoch;
 		change->value = change_value(&c);
+		change->other_key = has_other_key(q, &c);
 		change->n_targets = c.n;
 		if (c.n)
 			change->targets = memcpy(result_alloc(result, c.n * sizeof c.targets[0]),

@@ -24,11 +24,6 @@
 #define STATEMENTS_PER_S 10
 #define STATEMENTS_BURST 300
 
-/* After a re-registration, the shard rejects a list until the account's groups have been
- * notified. That normally takes milliseconds, so the gateway retries for the client. */
-#define LIST_RETRY_MS 100
-#define LIST_WAIT_MS 3000
-
 static void on_devices_loaded(void *arg, const struct keys_get_devices_response *res)
 {
 	struct http_req *r = arg;
@@ -63,21 +58,13 @@ static void get_devices(struct http_req *r)
 struct list_update {
 	const struct buf *encoded;
 	struct devlist list;
-	uint64_t deadline_ms; /* of the retries */
 };
-
-static void propose_list(struct http_req *r);
 
 static void on_list_stored(void *arg, const struct keys_store_list_response *res)
 {
 	struct http_req *r = arg;
 	struct usage_rate *statements = r->context;
 
-	if (res->status == ST_GROUP_BUSY &&
-	    http_may_wait(r, HTTP_STATE(r, list_update)->deadline_ms)) {
-		http_set_timer(r, LIST_RETRY_MS, propose_list);
-		return;
-	}
 	if (res->status == ST_LIST_EPOCH || res->status == ST_DEVICE_MISMATCH) {
 		struct wire_problem problem = mismatch_to_problem(res->status, &res->mismatch);
 
@@ -137,7 +124,6 @@ static void put_list(struct http_req *r)
 	struct keys_get_lists_request req = { .account = r->claims.account };
 	struct err e = { 0 };
 
-	update->deadline_ms = http_now_ms(r) + LIST_WAIT_MS;
 	update->encoded = rest_parse_bytes(r, "list");
 	if (!update->encoded)
 		return;

@@ -9,10 +9,9 @@
  * A member whose inbox is full receives a pointer record in place of a group message. The group
  * epoch counts the changes, and `seen` is the highest Lamport timestamp that the client has seen.
  *
- * `change` is a signed change (base/proto/group_change.h). The group's shard does not store the
- * keys of members, so the gateway looks up the device's key in the account's device list and
- * adds it to the command. Clients verify signatures independently. To non-members, a group
- * appears not to exist. */
+ * `change` is a signed change (base/proto/group_change.h). It carries its signer's device list,
+ * which the gateway requires to be the account's latest. Clients verify signatures independently.
+ * To non-members, a group appears not to exist. */
 #include "base/codec/base64.h"
 #include "base/cursor.h"
 #include "base/proto/devlist.h"
@@ -43,7 +42,7 @@ struct change_request {
 	struct buf *encoded;
 	struct groupchange change;
 	uint64_t seen;	  /* the client's highest Lamport timestamp */
-	unsigned checked; /* targets that are known not to have blocked the caller */
+	unsigned checked; /* number of targets */
 };
 
 static void on_change_applied(void *arg, const struct chat_change_group_response *res)
@@ -65,13 +64,12 @@ static void on_change_applied(void *arg, const struct chat_change_group_response
 	}
 }
 
-/* The caller's newest device list contains the key that verifies the change. */
+/* Clients reject a new change under a list that they know to be obsolete. */
 static void on_device_list_loaded(void *arg, const struct keys_get_lists_response *res)
 {
 	struct http_req *r = arg;
 	const struct change_request *request = HTTP_STATE(r, change_request);
 	struct chat_change_group_request req = { .group = request->change.group,
-						 .device = r->claims.device,
 						 .change = buf_bytes(request->encoded),
 						 .seen = request->seen };
 	const struct devlist_device *d = NULL;
@@ -84,36 +82,44 @@ static void on_device_list_loaded(void *arg, const struct keys_get_lists_respons
 			     "the device is not in the signed device list of its account");
 		return;
 	}
-	req.key = bytes_of(d->identity, sizeof d->identity);
-	rest_call(r, chat_change_group(&req, on_change_applied));
+	if (memcmp(l.hash, request->change.list.hash, sizeof l.hash) != 0)
+		http_problem_status(r, ST_LIST_EPOCH);
+	else
+		rest_call(r, chat_change_group(&req, on_change_applied));
 }
 
-static void on_target_checked(void *arg, const struct contact_may_add_response *res);
+static void check_next_target(struct http_req *r);
 
-/* An account cannot be added to a group by an account that it has blocked. Checks the next
- * target and, after the last one, loads the caller's device list. */
-static void check_next_target(struct http_req *r)
-{
-	struct keys_get_lists_request own_list = { .account = r->claims.account };
-	const struct change_request *request = HTTP_STATE(r, change_request);
-	const struct groupchange *gc = &request->change;
-
-	if ((gc->action == GROUPCHANGE_CREATE || gc->action == GROUPCHANGE_ADD) &&
-	    request->checked < gc->n) {
-		struct contact_may_add_request req = { .account = gc->targets[request->checked],
-						       .requester = r->claims.account };
-
-		rest_call(r, contact_may_add(&req, on_target_checked));
-		return;
-	}
-	rest_call(r, keys_get_lists(&own_list, on_device_list_loaded));
-}
-
-/* A block is reported as an unknown account, so that it is not revealed. */
-static void on_target_checked(void *arg, const struct contact_may_add_response *res)
+/* With a false identity, a member could make clients reject changes that the shard accepts. */
+static void on_target_list_loaded(void *arg, const struct keys_get_lists_response *res)
 {
 	struct http_req *r = arg;
 	struct change_request *request = HTTP_STATE(r, change_request);
+	const struct group_identity *named = &request->change.identities[request->checked++];
+	struct devlist l;
+
+	if (!named->list_epoch || (keys_first_list(res, &l) && group_identity_owns(named, &l) &&
+				   named->list_epoch == l.epoch))
+		check_next_target(r);
+	else
+		http_problem_status(r, ST_LIST_EPOCH);
+}
+
+static void load_target_list(struct http_req *r)
+{
+	const struct change_request *request = HTTP_STATE(r, change_request);
+	struct keys_get_lists_request req = { .account =
+						      request->change.targets[request->checked] };
+
+	rest_call(r, keys_get_lists(&req, on_target_list_loaded));
+}
+
+/* An account cannot be added by one that it has blocked. That is reported as an unknown account, so
+ * that the block is not revealed. */
+static void on_block_checked(void *arg, const struct contact_may_add_response *res)
+{
+	struct http_req *r = arg;
+	const struct change_request *request = HTTP_STATE(r, change_request);
 
 	if (res->status) {
 		json_put_id(http_begin_json(r), "account",
@@ -121,8 +127,26 @@ static void on_target_checked(void *arg, const struct contact_may_add_response *
 		http_problem_extended(r, ST_UNKNOWN_RECIPIENT);
 		return;
 	}
-	request->checked++;
-	check_next_target(r);
+	load_target_list(r);
+}
+
+/* Loads the caller's device list after the last target. */
+static void check_next_target(struct http_req *r)
+{
+	struct keys_get_lists_request own_list = { .account = r->claims.account };
+	const struct change_request *request = HTTP_STATE(r, change_request);
+	const struct groupchange *gc = &request->change;
+
+	if (!groupchange_admits(gc) || request->checked == gc->n) {
+		rest_call(r, keys_get_lists(&own_list, on_device_list_loaded));
+	} else if (gc->action == GROUPCHANGE_APPROVE) {
+		load_target_list(r);
+	} else {
+		struct contact_may_add_request req = { .account = gc->targets[request->checked],
+						       .requester = r->claims.account };
+
+		rest_call(r, contact_may_add(&req, on_block_checked));
+	}
 }
 
 /* `group` is 0 when creating a group, whose ID is then taken from the change. */
@@ -200,7 +224,7 @@ static void on_state_loaded(void *arg, const struct chat_get_group_response *res
 		json_begin_object(w, NULL);
 		json_put_id(w, "account", gs.members[i]);
 		json_put_string(w, "role", roles[gs.roles[i]]);
-		if (gs.unapproved[i])
+		if (!gs.identities[i].list_epoch)
 			json_put_bool(w, "unapproved", true);
 		json_end(w);
 	}
@@ -284,10 +308,10 @@ static void get_record(struct http_req *r)
 }
 
 static const struct http_route routes[] = {
-	{ "POST", "/v1/groups", post_group, HTTP_AUTH_DEVICE, HTTP_BODY_SMALL },
+	{ "POST", "/v1/groups", post_group, HTTP_AUTH_DEVICE, HTTP_BODY_KEYS },
 	{ "GET", "/v1/groups/{}", get_group, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
 	{ "GET", "/v1/groups/{}/changes", get_changes, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
-	{ "POST", "/v1/groups/{}/changes", post_change, HTTP_AUTH_DEVICE, HTTP_BODY_SMALL },
+	{ "POST", "/v1/groups/{}/changes", post_change, HTTP_AUTH_DEVICE, HTTP_BODY_KEYS },
 	{ "GET", "/v1/groups/{}/messages", get_record, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
 	{ 0 },
 };

@@ -319,7 +319,7 @@ static int group_flood(struct attacker *a)
 	uint64_t groups[GROUPS];
 	struct sends s = { groups, .gepoch = 1, .bytes = 1 };
 	struct groupstate *state = xcalloc(1, sizeof *state);
-	struct sign_key identity;
+	struct setup_signer identity;
 	int rv = setup_identity(a->fleet.names[0], a->accounts, &identity, &a->err);
 	unsigned i;
 

@@ -29,13 +29,13 @@ const KINDS = {
   TYPING: [9, 0, [], []],
   TIMER: [10, 3, ['timer'], []],
   RETRY: [11, 4, ['reason'], ['messages', 'reference']],
-  RESEND: [12, 4, ['reference', 'data'], []],
+  RESEND: [12, 4, ['reference', 'data'], ['version', 'hash']],
   SENDER_KEY: [13, 4, ['data'], []],
   GROUP: [14, 3, ['text'], ['data', 'picture', 'profile']],
   STATE: [15, 6, ['data'], []],
   HISTORY: [16, 6, ['data'], []],
   GROUP_QUERY: [17, 4, ['group', 'version'], []],
-  GROUP_ANSWER: [18, 4, ['group', 'version', 'hash'], ['text', 'data', 'picture']],
+  GROUP_ANSWER: [18, 4, ['group'], ['text', 'data', 'picture']],
   TIMER_QUERY: [19, 4, ['timer'], ['version']],
 };
 const ALWAYS_REQUIRED = ['kind', 'conversation', 'mid', 'sent'];

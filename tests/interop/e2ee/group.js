@@ -2,36 +2,41 @@
 // device that made it, so the server can neither add a member nor drop a change from the chain.
 // Clients encrypt only for the resulting members.
 //
-// base/proto/group_change.h specifies the encoding, and base/proto/group_rules.h the
-// permissions.
+// "Group changes" in docs/reference/protocol.md specifies the encoding and the permissions.
 //
-//   change  {group: BigInt, epoch, previous, action, targets: [BigInt], role,
-//            actor: BigInt, device, data, number}
-//   state   {group, epoch, hash, rules, timer, title, link,
-//            members: [{account, role, unapproved}]}
+//   change    {group: BigInt, epoch, previous, action, targets: [BigInt], role,
+//              actor: BigInt, device, data, number, identities, list}
+//   state     {group, epoch, hash, rules, timer, title, link, members: [member]}
+//   member    {account, role, identity, admitted: the list epoch when the identity was set}
+//   identity  fingerprint (16) | device list epoch (4)
 //
+// `identities` concatenates those of the targets, and `list` is the actor's encoded device list.
 // `link` is the public key of the group's invite link, or null.
 
-import { concat, isBytes, same } from './bytes.js';
+import { bigEndian, concat, isBytes, same, toHex, utf8 } from './bytes.js';
 import { decodeFirst, encode, isUint } from './cbor.js';
+import { readList } from './devlist.js';
 import { fail } from './error.js';
 import { sha256, sign, verify, ZEROS } from './primitives.js';
 
 export const [NON_MEMBER, MEMBER, ADMIN, OWNER] = [0, 1, 2, 3];
-export const ONLY_ADMINS = { ADD: 1, INFO: 2, SEND: 4, APPROVAL: 8 }; // bits of `rules`
+export const ONLY_ADMINS = { ADD: 1, INFO: 2, SEND: 4 }; // bits of `rules`
 
 const MEMBERS_MAX = 1024;
 const TARGETS_MAX = 256;
 const DATA_MAX = 512;
-const BYTES_MAX = 2958;
+const BYTES_MAX = 9722;
+const FINGERPRINT = 16;
+const IDENTITY = 20;
 const SIGNATURE = 64;
 const LABEL = 'quipu/1 group-change';
 const EMPTY = new Uint8Array(0);
+const UNAPPROVED = new Uint8Array(IDENTITY);
 
-// The fields of each action besides actor and device. `targets` is the [min, max] count.
+// The fields of each action besides actor, device and list. `targets` is the [min, max] count.
 const ACTIONS = {
-  create: { code: 1, targets: [0, TARGETS_MAX], data: DATA_MAX },
-  add: { code: 2, targets: [1, TARGETS_MAX] },
+  create: { code: 1, targets: [0, TARGETS_MAX], identities: true, data: DATA_MAX },
+  add: { code: 2, targets: [1, TARGETS_MAX], identities: true },
   remove: { code: 3, targets: [1, TARGETS_MAX] },
   leave: { code: 4 },
   role: { code: 5, targets: [1, 1], role: true },
@@ -41,20 +46,36 @@ const ACTIONS = {
   link: { code: 9, data: 32 },
   join: { code: 10 },
   device: { code: 11, number: true, statement: true },
-  gone: { code: 12, statement: true },
+  evicted: { code: 12, statement: true },
   reregistered: { code: 13, number: true, statement: true },
-  approve: { code: 14, targets: [1, 1] },
+  approve: { code: 14, targets: [1, 1], identities: true },
 };
 /** Statements are unsigned changes made by the server. They can only revoke access. */
 export const isStatement = ({ action }) => ACTIONS[action].statement === true;
 
+// ---- identities
+
+const toBigInt = (bytes) => BigInt(`0x${toHex(bytes)}`);
+const fingerprint = (bytes) => bytes.subarray(0, FINGERPRINT);
+const listEpoch = (identity) => toBigInt(identity.subarray(FINGERPRINT));
+const withEpoch = (bytes, epoch) => concat(fingerprint(bytes), bigEndian(epoch, 4));
+
+/** Returns the identity of a device list from readList(). */
+export const listIdentity = ({ account, aik, epoch }) =>
+  withEpoch(sha256(concat(bigEndian(account, 8), aik)), epoch);
+
+/** Derives a group's ID from its creator's identity and the nonce of its first change. */
+export const groupId = (creator, nonce) => 1n << 63n |
+  toBigInt(sha256(concat(utf8('quipu/1 group-id'), fingerprint(creator), nonce)).subarray(0, 8));
+
 // ---- encoding: CBOR followed by the action's signatures
 
 /** Encodes the signed part of a change, omitting empty fields. */
-const body = ({ targets, role, data, number, ...change }) => encode({
+const body = ({ targets, role, data, number, identities, ...change }) => encode({
   1: change.group, 2: change.epoch, 3: change.previous, 4: ACTIONS[change.action].code,
   5: targets?.length ? targets : undefined, 6: role || undefined, 7: change.actor,
   8: change.device, 9: data?.length ? data : undefined, 10: number || undefined,
+  11: identities?.length ? identities : undefined, 12: change.list,
 });
 
 const isId = (v, isGroup) => isUint(v) && v > 0 && BigInt(v) >> 63n === (isGroup ? 1n : 0n);
@@ -65,17 +86,17 @@ const ascending = (ids) => ids.every((id, i) => i === 0 || id > ids[i - 1]);
 /** Returns true if the map has exactly the fields of its action, with valid values. */
 function wellFormed(map, shape) {
   const { 1: group, 2: epoch, 3: previous, 4: code, 5: targets, 6: role, 7: actor,
-    8: device, 9: data, 10: number, ...rest } = map;
+    8: device, 9: data, 10: number, 11: identities, 12: list, ...rest } = map;
   const [min, max] = shape.targets ?? [0, 0];
   const count = Array.isArray(targets) ? targets.length : 0;
-  const first = epoch === 1;
   return Object.keys(rest).length === 0 && isId(group, true) && isCount(epoch) &&
-    isBytes(previous, 32) && same(previous, ZEROS) === first &&
-    (code === 1) === first && isId(actor, false) &&
-    (shape.statement ? device === 0 : isCount(device)) &&
+    isBytes(previous, 32) && (code === 1) === (epoch === 1) && isId(actor, false) &&
+    (shape.statement ? device === 0 && list === undefined : isCount(device) && isBytes(list)) &&
     (targets === undefined || count > 0 &&
       targets.every((id) => isId(id, false)) && ascending(targets)) &&
     count >= min && count <= max &&
+    (shape.identities && count ? isBytes(identities, count * IDENTITY)
+      : identities === undefined) &&
     (shape.role ? isCount(role) && role <= OWNER : role === undefined) &&
     (data === undefined || isData(data, shape.data ?? 0) &&
       (shape !== ACTIONS.link || data.length === 32)) &&
@@ -95,6 +116,7 @@ export function readChange(bytes) {
     group: BigInt(map[1]), epoch: map[2], previous: map[3], action,
     targets: (map[5] ?? []).map(BigInt), role: map[6] ?? 0, actor: BigInt(map[7]),
     device: map[8], data: map[9] ?? EMPTY, number: map[10] ?? 0,
+    identities: map[11] ?? EMPTY, list: map[12],
     signed: bytes.slice(0, length), signature: bytes.slice(length, length + SIGNATURE),
     linkSignature: bytes.slice(length + SIGNATURE), hash: sha256(bytes),
   };
@@ -107,11 +129,20 @@ export function signChange(change, ik, link = null) {
     link ? sign(link.secretKey, LABEL, bytes) : EMPTY);
 }
 
-/** Verifies the signature. `ik` must come from the actor's signed device list. */
-export function verifyChange(change, ik) {
-  if (!isStatement(change) && !verify(ik, change.signature, LABEL, change.signed)) {
+/** Verifies the embedded device list, the signature and a new group's ID. Returns the change with
+ * `signer`, the identity of that list. A statement is returned unchanged. */
+export function verifyChange(change) {
+  if (isStatement(change)) return change;
+  const list = readList(change.list);
+  const ik = list.devices.find(({ device }) => device === change.device)?.ik;
+  if (list.account !== change.actor || !ik || !verify(ik, change.signature, LABEL, change.signed)) {
     fail('signature', `invalid group change signature from device ${change.device}`);
   }
+  const signer = listIdentity(list);
+  if (change.action === 'create' && change.group !== groupId(signer, change.previous)) {
+    fail('signature', 'the group ID does not derive from the creator and the nonce');
+  }
+  return { ...change, signer };
 }
 
 // ---- rules
@@ -121,12 +152,13 @@ export const NO_GROUP = {
   members: [],
 };
 
-export const roleOf = ({ members }, account) =>
-  members.find((member) => member.account === account)?.role ?? NON_MEMBER;
-/** A re-registered member that awaits an admin's approval must not be given sender keys. */
-export const isUnapproved = ({ members }, account) =>
-  members.some((member) => member.account === account && member.unapproved);
-export const maySend = (state, account) =>
+const memberOf = ({ members }, account) => members.find((member) => member.account === account);
+const identityOf = (state, account) => memberOf(state, account)?.identity ?? UNAPPROVED;
+export const roleOf = (state, account) => memberOf(state, account)?.role ?? NON_MEMBER;
+/** Only approved members may be given sender keys. */
+export const isApproved = (state, account) => !same(identityOf(state, account), UNAPPROVED);
+const awaitsApproval = (state, account) => memberOf(state, account) && !isApproved(state, account);
+export const maySend = (state, account) => isApproved(state, account) &&
   roleOf(state, account) >= (state.rules & ONLY_ADMINS.SEND ? ADMIN : MEMBER);
 
 /** Returns the lowest role that may perform an action. */
@@ -134,9 +166,9 @@ function requiredRole({ rules }, action) {
   const roleForRule = (bit) => (rules & bit ? ADMIN : MEMBER);
   const min = {
     create: NON_MEMBER, join: NON_MEMBER,
-    add: roleForRule(ONLY_ADMINS.ADD),
+    add: roleForRule(ONLY_ADMINS.ADD), approve: roleForRule(ONLY_ADMINS.ADD),
     title: roleForRule(ONLY_ADMINS.INFO), timer: roleForRule(ONLY_ADMINS.INFO),
-    remove: ADMIN, role: ADMIN, rules: ADMIN, link: ADMIN, approve: ADMIN,
+    remove: ADMIN, role: ADMIN, rules: ADMIN, link: ADMIN,
   };
   return min[action] ?? MEMBER; // leaving, and server statements
 }
@@ -158,98 +190,92 @@ function checkOutranks(state, accounts, actor) {
 function checkRoleChange(state, { targets, role, actor: account }, actor) {
   // An admin may step down. The owner must transfer ownership instead.
   if (targets[0] === account) return actor === ADMIN && role < actor ? 'ok' : 'role';
-  return role > actor ? 'role' : checkOutranks(state, targets, actor);
+  return role > actor || awaitsApproval(state, targets[0]) ? 'role'
+    : checkOutranks(state, targets, actor);
 }
 
 function validateChange(state, change) {
-  const { group, epoch, previous, action, targets, number } = change;
+  const { group, epoch, previous, action, targets, number, signer } = change;
   const actor = roleOf(state, change.actor);
   if (action === 'create' && state.group) return 'exists';
   if (action !== 'create' && state.group !== group) return 'not-found';
   if (epoch !== state.epoch + 1) return 'group-epoch';
-  if (!same(previous, state.hash)) return 'group-history';
+  if (action !== 'create' && !same(previous, state.hash)) return 'group-history';
   if (actor < requiredRole(state, action)) return actor === NON_MEMBER ? 'not-member' : 'role';
-  if (isUnapproved(state, change.actor) && action !== 'leave' && !isStatement(change)) {
-    return 'role';
+  if (!isStatement(change) && action !== 'create' && action !== 'join') {
+    const identity = identityOf(state, change.actor);
+    if (!same(fingerprint(signer), fingerprint(identity))) return 'role';
+    if (listEpoch(signer) < listEpoch(identity)) return 'list-epoch';
   }
+  const exceptUnapproved = (account) => (awaitsApproval(state, account) ? [] : [account]);
   const hasValidInvite = () => state.link &&
     verify(state.link, change.linkSignature, LABEL, change.signed);
   const verdicts = {
     create: () => (targets.includes(change.actor) ? 'member' : 'ok'),
     add: () => checkCanAdd(state, targets),
-    join: () => (hasValidInvite() ? checkCanAdd(state, [change.actor]) : 'link'),
+    join: () => (hasValidInvite() ? checkCanAdd(state, exceptUnapproved(change.actor)) : 'link'),
     remove: () => checkOutranks(state, targets, actor),
-    approve: () => checkOutranks(state, targets, actor),
+    approve: () => checkOutranks(state, exceptUnapproved(targets[0]), actor),
     role: () => checkRoleChange(state, change, actor),
-    rules: () => (number > 15 ? 'rules' : 'ok'),
+    rules: () => (number > 7 ? 'rules' : 'ok'),
   };
   return verdicts[action]?.() ?? 'ok';
 }
 
-const addMembers = (members, accounts, role) =>
-  [...members, ...accounts.map((account) => ({ account, role }))]
-    .sort((a, b) => (a.account < b.account ? -1 : 1));
 const removeMembers = (members, accounts) =>
   members.filter(({ account }) => !accounts.includes(account));
+/** Adds or replaces members. `identities` concatenates one identity for each account. */
+const putMembers = (members, accounts, identities, role = MEMBER) =>
+  [...removeMembers(members, accounts), ...accounts.map((account, i) => {
+    const identity = identities.slice(i * IDENTITY, (i + 1) * IDENTITY);
+    return { account, role, identity, admitted: listEpoch(identity) };
+  })].sort((a, b) => (a.account < b.account ? -1 : 1));
 const setRole = (members, account, role) =>
-  members.map((member) => (member.account === account
-    ? { account, role, unapproved: member.unapproved && role === MEMBER } : member));
-const setUnapproved = (members, account, unapproved) =>
-  members.map((member) => (member.account === account ? { ...member, unapproved } : member));
+  members.map((member) => (member.account === account ? { ...member, role } : member));
 
-/** Removes a departing member. If it was the owner, the highest-ranking member takes over. */
-function leaveGroup(state, account) {
-  const members = removeMembers(state.members, [account]);
-  if (members.length === 0) return { members, link: null };
-  if (roleOf(state, account) !== OWNER) return { members };
-  const highest = Math.max(...members.map(({ role }) => role));
-  const successor = members.find(({ role, unapproved }) => role === highest && !unapproved) ??
-    members[0];
-  return { members: setRole(members, successor.account, OWNER) };
-}
-
-/** Handles an account whose phone number was registered again, possibly by another person. The
- * account loses its role and becomes a plain member. */
-function replaceHolder(state, account) {
-  const left = leaveGroup(state, account);
-  if (left.members.length === 0) return { ...left, members: addMembers([], [account], OWNER) };
-  return { members: setUnapproved(addMembers(left.members, [account], MEMBER), account,
-    (state.rules & ONLY_ADMINS.APPROVAL) !== 0) };
+/** Returns the members after recording a later device list epoch of an approved account. */
+function raiseListEpoch(state, account, epoch) {
+  const identity = identityOf(state, account);
+  if (!isApproved(state, account) || epoch <= listEpoch(identity)) return state.members;
+  return state.members.map((member) =>
+    (member.account === account ? { ...member, identity: withEpoch(identity, epoch) } : member));
 }
 
 /** Returns the state fields that a valid change modifies. */
-function effect(state, { action, actor, group, targets, role, data, number }) {
-  const { members } = state;
+function effect(state, { action, actor, signer, group, targets, identities, role, data, number }) {
+  const members = raiseListEpoch(state, actor, signer ? listEpoch(signer) : number);
   const effects = {
     create: () => ({ group, title: data,
-      members: addMembers(addMembers([], [actor], OWNER), targets, MEMBER) }),
-    add: () => ({ members: addMembers(members, targets, MEMBER) }),
-    join: () => ({ members: addMembers(members, [actor], MEMBER) }),
+      members: putMembers(putMembers([], [actor], signer, OWNER), targets, identities) }),
+    add: () => ({ members: putMembers(members, targets, identities) }),
+    approve: () => effects.add(),
+    join: () => ({ members: putMembers(members, [actor], signer) }),
     // A removed member may know the invite link, so revoke it.
     remove: () => ({ members: removeMembers(members, targets), link: null }),
-    leave: () => leaveGroup(state, actor),
-    gone: () => leaveGroup(state, actor),
+    leave: () => ({ members: removeMembers(members, [actor]) }),
+    evicted: () => effects.leave(),
     role: () => ({ members:
       setRole(role === OWNER ? setRole(members, actor, ADMIN) : members, targets[0], role) }),
     title: () => ({ title: data }),
     timer: () => ({ timer: number }),
-    rules: () => ({ rules: number, members: number & ONLY_ADMINS.APPROVAL
-      ? members : members.map(({ account, role }) => ({ account, role })) }),
-    reregistered: () => replaceHolder(state, actor),
-    approve: () => ({ members: setUnapproved(members, targets[0], false) }),
+    rules: () => ({ rules: number }),
+    reregistered: () => ({ members: putMembers(members, [actor], UNAPPROVED),
+      link: roleOf(state, actor) >= ADMIN ? null : state.link }),
     link: () => ({ link: data.length ? data : null }),
-    device: () => ({}), // only the epoch changes, which rotates sender keys
+    device: () => ({}), // only the epochs change, which rotates sender keys
   };
-  return effects[action]();
+  return { members, ...effects[action]() };
 }
 
 /** Returns {verdict, state}: 'ok' and the new state, or a problem name and the unchanged state.
- * The change must have passed verifyChange(). The invite signature of a join is verified here. */
+ * The change must come from verifyChange(). The invite signature of a join is verified here. */
 export function applyChange(state, change) {
   const verdict = validateChange(state, change);
   if (verdict !== 'ok') return { verdict, state };
   const { epoch, hash } = change;
-  return { verdict, state: { ...state, ...effect(state, change), epoch, hash } };
+  const next = { ...state, ...effect(state, change), epoch, hash };
+  const hasAdmin = next.members.some(({ role }) => role >= ADMIN);
+  return { verdict, state: hasAdmin ? next : { ...next, link: null } };
 }
 
 /** Returns the common fields of the next change, for the caller to complete and sign. */

@@ -3,11 +3,12 @@
 // cannot forge any.
 //
 //   message  header | ciphertext | MAC (16) | signature (64)
-//   header   CBOR {1: key ID, 2: iteration, 3: group epoch}
+//   header   CBOR {1: key ID, 2: iteration, 3: group epoch, 4: state hash}
 //
 // The functions take these immutable values:
 //
-//   from  the authenticated context {group: BigInt, gepoch, account: BigInt, device}
+//   from  the authenticated context {group: BigInt, gepoch, account: BigInt, device, stateHash},
+//         where stateHash is the first 16 bytes of the hash of that epoch's change
 //   key   this device's key {id, iteration, chain, pair, created, retired}
 //   keys  a remote device's keys, newest last:
 //         [{id, iteration, chain, publicKey, skipped: [{iteration, seed}]}]
@@ -63,7 +64,7 @@ export async function encrypt(key, from, content) {
   const { id, iteration, chain, pair } = key;
   const ad = associatedData(from);
   const keys = deriveKeys(hmac(chain, SEED));
-  const header = encode({ 1: id, 2: iteration, 3: from.gepoch });
+  const header = encode({ 1: id, 2: iteration, 3: from.gepoch, 4: from.stateHash });
   const encrypted = concat(header, await aesEncrypt(keys, pad(content)));
   const tagged = concat(encrypted, tag(keys, ad, encrypted));
   return {
@@ -121,15 +122,15 @@ function takeSeed(entry, target) {
 /** Returns {keys, content}. Throws code 'session' if the sender key must be requested first. */
 export async function decrypt(keys, from, message) {
   const { value, length } = decodeFirst(message);
-  const { 1: id, 2: iteration, 3: gepoch, ...rest } = value ?? {};
-  if (Object.keys(rest).length || !isId(id) || !isCount(iteration) ||
+  const { 1: id, 2: iteration, 3: gepoch, 4: stateHash, ...rest } = value ?? {};
+  if (Object.keys(rest).length || !isId(id) || !isCount(iteration) || !isBytes(stateHash, 16) ||
       message.length < length + MIN_BODY_LENGTH) fail('malformed', 'invalid group message');
   const entry = keys.find((key) => key.id === id) ?? fail('session', 'unknown sender key');
   const ad = associatedData(from);
   const tagged = message.subarray(0, -SIGNATURE);
-  if (gepoch !== from.gepoch ||
+  if (gepoch !== from.gepoch || !same(stateHash, from.stateHash) ||
       !verify(entry.publicKey, message.subarray(-SIGNATURE), LABEL, ad, tagged)) {
-    fail('signature', 'invalid signature for this device, group and epoch');
+    fail('signature', 'invalid signature for this device, group, epoch and history');
   }
   const { seed, next } = takeSeed(entry, iteration);
   const secrets = deriveKeys(seed);

@@ -159,9 +159,21 @@ def test_each_action_requires_its_role(node):
     assert role_of(requires(owner, ROLE, [admin], role=OWNER), owner) == "admin"
     change = group.change(admin, keys[admin], RULES, number=16)
     assert problem_name(group.post(node, admin, change)[1]) == "bad-request"
-    # When the owner leaves, the member with the next highest role becomes the owner.
+    # No member inherits the role of an owner that leaves.
     group.apply(node, admin, keys[admin], LEAVE)
-    assert role_of(rest(node, owner, "GET", group.path)[1], owner) == "owner"
+    assert role_of(rest(node, owner, "GET", group.path)[1], owner) == "admin"
+
+
+def test_admission_must_name_the_latest_list(node):
+    [alice], [bob] = new_accounts(node, 2)
+    keys, bobs = publish_devices(node, [alice]), publish_devices(node, [bob])
+    group, real = Group(), bobs.aik
+    group.apply(node, alice, keys, CREATE)
+    for bobs.aik, bobs.epoch in (Ed25519PrivateKey.generate(), 1), (real, 2):
+        status, response = group.post(node, alice, group.change(alice, keys, ADD, [bob]))
+        assert (status, problem_name(response)) == (409, "list-epoch")
+    bobs.epoch = 1
+    group.apply(node, alice, keys, ADD, [bob])
 
 
 def test_join_by_invite_link(node):

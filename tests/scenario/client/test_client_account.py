@@ -252,6 +252,9 @@ def test_the_operator_replaces_the_device_of_a_remote_user(node, work_dir):
     check_stopped(people, "alice", "device-removed", ["one"])
     people.run("alice", "login", "--token", token)
     check_recovered(people, "alice", ["one"], ["one"])
+    # An operator cannot give a new identity access to a group.
+    assert "unapproved" in people.run("alice", "send", "friends", "early", want=1).stderr
+    people.run("bob", "group", "approve", "friends", "alice")
     people.run("alice", "send", "friends", "hello all")
     until(lambda: "hello all" in people.run("bob", "--sync", "history").stdout, "the message")
 

@@ -1,5 +1,5 @@
-"""Tests the group privileges of an account after its phone number is registered again. Without
-the PIN, the new holder loses the previous role and may need an admin's approval."""
+"""Tests the group privileges of an account after its phone number is registered again. The new
+identity has no role, and needs a member's approval."""
 
 import itertools
 import shutil
@@ -81,34 +81,46 @@ def test_the_new_holder_cannot_use_the_owners_role(friends, node):
 
 
 def test_members_see_the_demotion_even_if_the_new_holder_stays_silent(friends, node):
-    group_command(friends, "alice", "approval", friends.group, "on")
-    friends.run("alice", "safety", "bob", "verified")
     Phone(friends.number, code_reader(node)).register(node.address)
     for name in "alice", "carol":
         friends.wait_for_change(name, "reregistered")
-    assert "bob re-registered without a PIN" in friends.run("carol", "history").stdout
+    assert "bob re-registered" in friends.run("carol", "history").stdout
     assert roles(group_command(friends, "carol", "members", friends.group)) == {
-        "alice": "owner", "bob": "member", "me": "member"}
-    # Alice has verified only the previous holder.
-    assert_refused(friends, "alice", "unverified", "approve", friends.group, "bob")
+        "alice": "admin", "bob": "member", "me": "member"}
 
 
-def test_registering_with_the_pin_keeps_the_role_and_needs_no_approval(friends, work_dir):
+def test_approval_before_the_first_list_does_not_cover_the_new_identity(friends, node):
+    Phone(friends.number, code_reader(node)).register(node.address)
+    friends.wait_for_change("carol", "reregistered")
+    group_command(friends, "carol", "approve", friends.group, "bob")
+    friends.register_bob()
+    until(lambda: friends.run("carol", "follow", "--sync") and
+          "awaiting approval" in friends.run("carol", "group", "members", friends.group).stdout,
+          "the second statement")
+    assert "bob created the group with" in (history := friends.run("carol", "history").stdout)
+    assert "(with a different safety number)" in history
+    friends.run("bob", "group", "leave", friends.group)
+    friends.wait_for_change("carol", "evicted")
+
+
+def test_registering_with_the_pin_needs_an_approval_too(friends, work_dir):
     (work_dir / "pin").write_text("bridge7\n")
-    group_command(friends, "bob", "approval", friends.group, "on")
     friends.run("bob", "--pin-file", work_dir / "pin", "lock")
     friends.register_bob("--pin-file", work_dir / "pin")
-    assert roles(group_command(friends, "bob", "promote", friends.group, "carol"))["me"] == "owner"
+    assert_refused(friends, "bob", "role", "promote", friends.group, "carol")
+    friends.wait_for_change("carol", "reregistered")
+    group_command(friends, "carol", "approve", friends.group, "bob")
     friends.run("alice", "send", friends.group, "welcome back")
     friends.wait_for_text("bob", "welcome back")
 
 
 def test_keys_are_withheld_until_an_admin_approves(friends):
     group = friends.group
-    assert "approval" in group_command(friends, "alice", "approval", group, "on")["rules"]
+    group_command(friends, "alice", "rules", group, "add", "admins")
+    friends.run("alice", "safety", "bob", "verified")
     friends.run("carol", "send", group, "before")
     friends.register_bob()
-    until(lambda: "admin's approval" in friends.run("alice", "follow", "--sync").stderr,
+    until(lambda: "must be approved" in friends.run("alice", "follow", "--sync").stderr,
           "the notice of a pending approval")
     until(lambda: friends.run("bob", "follow", "--sync") and
           group in friends.run("bob", "group", "list").stdout, "the group in Bob's list")
@@ -117,10 +129,10 @@ def test_keys_are_withheld_until_an_admin_approves(friends):
     until(lambda: ("carol", "") in texts(friends, "bob", group), "the unreadable message")
     friends.wait_for_change("bob", "reregistered")
     assert "awaiting approval" in friends.run("alice", "group", "members", group).stdout
-    assert_refused(friends, "bob", "role", "approval", group, "off")
+    assert_refused(friends, "bob", "role", "approve", group, "me")
     friends.run("carol", "send", group, "withheld, but fetched after the approval")
     assert_refused(friends, "carol", "role", "approve", group, "bob")
-    assert_refused(friends, "alice", "unverified", "approve", group, "bob")
+    assert_refused(friends, "alice", "identity-changed", "approve", group, "bob")
     friends.run("alice", "safety", "bob", "verified")
     group_command(friends, "alice", "approve", group, "bob")
     friends.run("carol", "send", group, "after")
@@ -133,7 +145,6 @@ def test_a_group_that_was_declined_but_not_left_demotes_the_new_holder(friends, 
     friends.add_name("dave", "bob")
     friends.group = group = group_command(friends, "dave", "create", "club", "bob")["id"]
     group_command(friends, "dave", "promote", group, "bob")
-    group_command(friends, "dave", "approval", group, "on")
     bob = Device(friends.account("bob"), 1, friends.token("bob"))
     until(lambda: rest(node, bob, "DELETE", f"/v1/invitations/{group}")[0] == 204, "the decline")
     friends.register_bob()

@@ -7,8 +7,9 @@ import shutil
 import pytest
 
 from support.api.http_client import call
-from support.client.groups import assert_refused, group_command
+from support.client.groups import assert_refused, group_command, texts
 from support.client.users import GroupUsers, link
+from support.programs import ctl
 from support.server import Node
 from support.testenv import BUILD
 from support.waiting import until
@@ -173,8 +174,9 @@ def test_new_registration_recovers_groups_timers_and_profiles(users):
 
     # The group comes back although no member writes to it.
     users.register_again("carol", number, "bob")
-    users.receive("carol", "bob", "carol")
-    assert users.groups("carol") == {TITLE: group}
+    until(lambda: users.receive("carol") or group in users.groups("carol"), "the group")
+    group_command(users, "bob", "approve", group, "carol")
+    until(lambda: users.receive("carol") or users.groups("carol") == {TITLE: group}, "its title")
     users.run("bob", "profile", "carol", want=1)
 
     users.run("carol", "send", "bob", "without a timer")
@@ -238,3 +240,14 @@ def test_changes_lost_in_an_inbox_gap_are_fetched(work_dir):
         assert {m["name"]: m["role"] for m in members} == {"alice": "owner", "me": "admin"}
     finally:
         node.finish()
+
+
+def test_member_that_joins_and_is_erased_leaves_the_group_intact(users, node):
+    People(node, users.home, names=("mallory",))
+    group = group_command(users, "alice", "create", TITLE, "bob")["id"]
+    code = users.json("alice", "group", "invite", TITLE)[-1]["invitation"]
+    users.run("mallory", "group", "join", code)
+    ctl(node, "account", "erase", users.account("mallory"), "--permanent")
+    users.run("bob", "send", group, "still here")
+    until(lambda: ("bob", "still here") in texts(users, "alice", group), "the message")
+    assert_refused(users, "alice", "last-admin", "leave", group)

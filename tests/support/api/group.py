@@ -12,6 +12,7 @@ from support.api.keyring import Keyring, b64, rest, sign, unb64
 
 CREATE, ADD, REMOVE, LEAVE, ROLE, TITLE, TIMER, RULES, LINK, JOIN = range(1, 11)
 APPROVE = 14
+ANY_EPOCH = 2 ** 32 - 1
 MEMBER, ADMIN, OWNER = 1, 2, 3
 ONLY_ADMINS_ADD, ONLY_ADMINS_NAME, ONLY_ADMINS_SEND = 1, 2, 4
 
@@ -25,9 +26,20 @@ def publish_devices(node, devices):
     return keys
 
 
+def identity_of(account):
+    keys = Keyring.by_account.get(account)
+    return keys.fingerprint + keys.epoch.to_bytes(4, "big") if keys else bytes(20)
+
+
+def derive_id(keys, nonce):
+    digest = hashlib.sha256(b"quipu/1 group-id" + keys.fingerprint + nonce).digest()
+    return int.from_bytes(digest[:8], "big") | 1 << 63
+
+
 class Group:
     def __init__(self):
-        self.id = int.from_bytes(os.urandom(8), "big") | 1 << 63
+        self.id = None          # known once the first change is built
+        self.nonce = os.urandom(32)
         self.gepoch = 0
         self.last = None        # encoding of the last accepted change
 
@@ -41,9 +53,13 @@ class Group:
 
         For a join, `link` is the invite's private key, which adds a second signature.
         """
+        if action == CREATE:
+            self.id = derive_id(keys, self.nonce)
         body = {1: self.id, 2: self.gepoch + 1, 3: self.hash, 4: action,
                 5: sorted(d.account for d in targets), 6: role, 7: device.account,
-                8: device.number, 9: data, 10: number}
+                8: device.number, 9: data, 10: number, 12: keys.last}
+        if action in (CREATE, ADD, APPROVE):
+            body[11] = b"".join(map(identity_of, body[5]))
         body = cbor2.dumps({key: value for key, value in body.items() if value},
                            canonical=True)
         signers = [keys.devices[device.number][0]] + [link] * (link is not None)
@@ -51,8 +67,8 @@ class Group:
 
     @property
     def hash(self):
-        """The SHA-256 of the last change, or zeros before the first one."""
-        return hashlib.sha256(self.last).digest() if self.last else bytes(32)
+        """The SHA-256 of the last change, or the nonce before the first one."""
+        return hashlib.sha256(self.last).digest() if self.last else self.nonce
 
     def post(self, node, device, change):
         return rest(node, device, "POST",

@@ -41,6 +41,8 @@ def sign(key, label, body):
 class Keyring:
     """The keys of one account: its identity key (AIK) and two keys per device."""
 
+    by_account = {}     # the keyring that has made each account's latest list
+
     def __init__(self, account, numbers, suites=(2,)):
         self.account = account
         self.aik = Ed25519PrivateKey.generate()
@@ -66,12 +68,17 @@ class Keyring:
             entries.append({1: number, 2: pubkey(identity), 3: pubkey(auth),
                             4: self.suites, 5: int(not entries), 6: proof})
         self.epoch += 1
+        Keyring.by_account[self.account] = self
         body = cbor2.dumps({
             1: self.account, 2: self.epoch,
             3: hashlib.sha256(self.last).digest() if self.last else bytes(32),
             4: 20000, 5: aik, 6: entries}, canonical=True)
         self.last = body + sign(self.aik, "quipu/1 device-list", body)
         return self.last
+
+    @property
+    def fingerprint(self):
+        return hashlib.sha256(struct.pack(">Q", self.account) + pubkey(self.aik)).digest()[:16]
 
     def _next_id(self, kind):
         self.ids[kind] += 1

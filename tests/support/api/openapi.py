@@ -67,13 +67,13 @@ class ExampleValues:
             assert rest(node, self.bob, "PUT", path, body)[0] in (200, 204)
         self.signers = {self.alice.token: signer_of(self.alice, keys),
                         self.bob.token: signer_of(self.bob, bob_keys)}
-        group = Group()
+        group, devices = Group(), keys.list()
         change = group.last = group.change(self.alice, keys, CREATE)
         group.gepoch = 1
         next_secret = os.urandom(32)
         self.live = {
             "account": f"{self.bob.account:016x}", "device": 2, "number": self.phone.number,
-            "list": b64(keys.list()), "keys": b64(keys.prekeys(1)),
+            "list": b64(devices), "keys": b64(keys.prekeys(1)),
             "hash": b64(bytes(32)), "group": f"{group.id:016x}", "change": b64(change),
             "next_change": b64(group.change(self.alice, keys, ADD, [self.bob])),
             "identity": b64(pubkey(self.phone.identity)),

@@ -15,12 +15,6 @@ static void step(void)
 	if (!u)
 		return;
 	u->busy = false;
-	/* Members cannot verify a change of a group once its author's keys are erased, as
-	 * docs/internals/encryption.md describes. */
-	if (u->changed_group) {
-		count("not erased: the account has changed a group");
-		return;
-	}
 	done = u->erased = true;
 	count("accounts erased");
 	FOR_DEVICES(d)

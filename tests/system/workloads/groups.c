@@ -16,9 +16,11 @@ static struct group {
 	uint32_t possible; /* users who may be members */
 	uint32_t doubtful; /* users for whom the outcome of a change is unknown */
 	uint32_t departed; /* users who have ever been about to leave */
+	uint32_t replaced; /* users whose new identity needs approval */
 	bool changing;
 } groups[GROUPS_MAX];
 static unsigned n_groups;
+static uint32_t reregistrations; /* since the creation of a group has begun */
 
 #define FOR_GROUPS(g) for (struct group *g = groups; g < groups + n_groups; g++)
 
@@ -45,6 +47,7 @@ static bool knows_group(struct device *d, const struct group *g)
 static void begin_joining(struct group *g, struct user *u)
 {
 	g->possible |= BIT(u);
+	g->doubtful |= u->reregistering ? BIT(u) : 0;
 	FOR_USERS(other)
 		if (g->possible & BIT(other))
 			other->group_mates |= g->possible;
@@ -65,6 +68,25 @@ static void begin_leaving(struct group *g, struct user *u)
 				message_exempt(m, BIT(d), "the recipient left the group");
 }
 
+static void on_reregistering(struct user *u)
+{
+	reregistrations |= BIT(u);
+	FOR_GROUPS(g) {
+		g->replaced |= g->members & BIT(u);
+		g->doubtful |= g->changing ? BIT(u) : 0;
+		begin_leaving(g, u);
+	}
+}
+
+static void approve(struct group *g, struct device *d, struct user *u)
+{
+	if (u->reregistering || AWAIT(d, quipu_group_approve, g->id, u->id))
+		return;
+	count("members approved");
+	g->replaced &= ~BIT(u);
+	g->members |= BIT(u) & ~g->doubtful;
+}
+
 struct membership {
 	struct device *d;
 	const struct group *g;
@@ -82,7 +104,6 @@ static void decline(struct group *g, struct device *d)
 	struct user *u = d->user;
 
 	begin_leaving(g, u);
-	u->changed_group = true;
 	if (AWAIT(d, quipu_answer_invitation, g->id, false))
 		g->doubtful |= BIT(u);
 	g->possible &= ~BIT(u) | g->doubtful;
@@ -129,7 +150,6 @@ static void join_by_code(struct group *g, struct device *d, struct user *u)
 	if (!joiner || AWAIT(d, quipu_group_invite, g->id, true, &code) || u->erased)
 		return;
 	begin_joining(g, u);
-	u->changed_group = true;
 	if (AWAIT(joiner, quipu_group_join, code, &id)) {
 		g->doubtful |= BIT(u);
 	} else {
@@ -145,12 +165,10 @@ static void remove_member(struct group *g, struct device *d, struct user *u)
 	int rv;
 
 	begin_leaving(g, u);
-	if (knows_group(leaver, g)) {
-		u->changed_group = true;
+	if (knows_group(leaver, g))
 		rv = AWAIT(leaver, quipu_group_leave, g->id);
-	} else {
+	else
 		rv = AWAIT(d, quipu_group_remove, g->id, &u->id, 1);
-	}
 	count("members removed or left");
 	g->doubtful |= rv ? BIT(u) : 0;
 	g->possible &= ~BIT(u) | g->doubtful;
@@ -174,7 +192,9 @@ static void change_group(void *arg)
 
 	if (knows_group(d, g) && !u->erased) {
 		trace("%s: changes group %016" PRIx64 " for %c", d->name, g->id, 'a' + u->index);
-		if (one_in(4))
+		if (g->replaced & BIT(u))
+			approve(g, d, u);
+		else if (one_in(4))
 			set_title(g, d);
 		else if (g->possible & BIT(u))
 			remove_member(g, d, u);
@@ -205,12 +225,14 @@ static void create_group(void)
 	FOR_USERS(u)
 		if (invited & BIT(u))
 			begin_joining(&g, u);
-	g.owner->changed_group = true;
 	g.titled_by = d;
 	g.titled_us = now_us();
+	reregistrations = 0;
 	if (AWAIT(d, quipu_group_create, "group", NULL, ids, n, &g.id))
 		return;
 	count("groups created");
+	g.doubtful |= reregistrations;
+	g.members &= ~reregistrations;
 	g.changing = true;
 	added = memcpy(&groups[n_groups++], &g, sizeof g);
 	FOR_USERS(u)
@@ -263,7 +285,8 @@ static bool explains(const struct message *m)
 {
 	const struct group *g = group_of(m);
 
-	return g && g->departed & BIT(m->from->user) && !strcmp(m->problem, "not-member");
+	return g && g->departed & BIT(m->from->user) &&
+	       (!strcmp(m->problem, "not-member") || !strcmp(m->problem, "unapproved"));
 }
 
 /* ---- Convergence ------------------------------------------------------------------------- */
@@ -352,5 +375,6 @@ const struct workload groups_workload = {
 	.pause_us = 700 * MS,
 	.calm = calm,
 	.check = check,
+	.on_reregistering = on_reregistering,
 	.explains = explains,
 };

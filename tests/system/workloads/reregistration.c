@@ -24,7 +24,10 @@ static void step(void)
 		if (old & BIT(d))
 			device_retire(d);
 	registered_us[u->index] = UINT64_MAX;
+	u->reregistering = true;
+	CALL_WORKLOADS(on_reregistering, u);
 	account_register(device_new(u));
+	u->reregistering = false;
 	registered_us[u->index] = now_us();
 	FOR_DEVICES(d)
 		if (old & BIT(d))

@@ -5,6 +5,7 @@
 #include "base/bytes.h"
 #include "base/proto/group_rules.h"
 #include "tests/lib/golden.h"
+#include "tests/lib/group_signer.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -14,25 +15,13 @@
 #include <cmocka.h>
 
 #define GOLDEN "tests/golden/e2ee/groupchange.json"
-#define GROUP (1ull << 63 | 0x1234)
-
-/* Derives a key from a seed of 32 bytes with the value k. Account k's device uses key k. */
-static struct sign_key test_key(uint64_t k)
-{
-	struct sign_key s;
-	uint8_t seed[32];
-
-	memset(seed, (int)k, sizeof seed);
-	sign_key_from_seed(&s, seed);
-	return s;
-}
+#define GROUP group_signer_id(1, 0)
 
 static void sign_change(struct groupchange *c, unsigned invite_seed)
 {
-	struct sign_key ik = test_key(c->actor), invite = test_key(invite_seed);
+	const struct sign_key invite = group_signer_key(invite_seed);
 
-	groupchange_sign(c, groupchange_is_server_issued(c) ? NULL : &ik,
-			 c->action == GROUPCHANGE_JOIN ? &invite : NULL);
+	group_signer_sign(c, c->action == GROUPCHANGE_JOIN ? &invite : NULL);
 }
 
 /* ---- scripted scenario -------------------------------------------------------------- */
@@ -53,7 +42,7 @@ static const struct step {
 	{ "create with oneself", GROUPCHANGE_CREATE, 1, .want = GROUP_ALREADY_MEMBER,
 	  .targets = { 1, 2 } },
 	{ "create", GROUPCHANGE_CREATE, 1, .data = "sealed", .targets = { 2, 3, 4 } },
-	{ "create again", GROUPCHANGE_CREATE, 2, .want = GROUP_EXISTS },
+	{ "create again", GROUPCHANGE_CREATE, 1, .want = GROUP_EXISTS },
 	{ "a member adds", GROUPCHANGE_ADD, 2, .targets = { 5, 6 } },
 	{ "who is in", GROUPCHANGE_ADD, 2, .want = GROUP_ALREADY_MEMBER, .targets = { 3, 9 } },
 	{ "a stranger adds himself", GROUPCHANGE_ADD, 9, .want = GROUP_NOT_MEMBER,
@@ -93,44 +82,44 @@ static const struct step {
 	{ "join", GROUPCHANGE_JOIN, 7, .invite = 50 },
 	{ "join again", GROUPCHANGE_JOIN, 7, .invite = 50, .want = GROUP_ALREADY_MEMBER },
 	{ "a device is lost", GROUPCHANGE_DEVICE, 7, .number = 12 },
+	{ "its list is obsolete", GROUPCHANGE_LEAVE, 7, .want = GROUP_OLD_LIST },
 	{ "a stranger's device", GROUPCHANGE_DEVICE, 8, .number = 12, .want = GROUP_NOT_MEMBER },
 	{ "remove, and the link ends", GROUPCHANGE_REMOVE, 2, .targets = { 5, 7 } },
 	{ "the removed one comes back", GROUPCHANGE_JOIN, 7, .invite = 50,
 	  .want = GROUP_BAD_INVITE },
-	/* Ownership is transferred explicitly, or inherited when the owner leaves. */
+	/* Ownership is transferred only explicitly. */
 	{ "the owner hands over", GROUPCHANGE_ROLE, 1, GROUP_ROLE_OWNER, .targets = { 4 } },
 	{ "the owner that was", GROUPCHANGE_REMOVE, 1, .want = GROUP_FORBIDDEN, .targets = { 4 } },
-	{ "the owner leaves, the first admin follows", GROUPCHANGE_LEAVE, 4,
-	  .want = GROUP_ACCEPTED },
+	{ "the owner leaves", GROUPCHANGE_LEAVE, 4, .want = GROUP_ACCEPTED },
 	{ "who left", GROUPCHANGE_LEAVE, 4, .want = GROUP_NOT_MEMBER },
+	{ "no admin has inherited", GROUPCHANGE_REMOVE, 1, .want = GROUP_FORBIDDEN,
+	  .targets = { 2 } },
+	/* A member who registers again has no rights until it is approved or joins. */
 	{ "link again", GROUPCHANGE_INVITE, 1, .data = "3" },
-	{ "an account is erased", GROUPCHANGE_ERASED, 1, .want = GROUP_ACCEPTED },
-	{ "the new owner leaves", GROUPCHANGE_LEAVE, 2, .want = GROUP_ACCEPTED },
-	{ "no admin was left", GROUPCHANGE_REMOVE, 3, .targets = { 6 } },
-	/* With the approval rule, a member who re-registers is restricted until approved. */
-	{ "require approval", GROUPCHANGE_RULES, 3, .number = GROUPRULES_APPROVAL },
-	{ "the only member re-registers", GROUPCHANGE_REREGISTERED, 3, .number = 2 },
-	{ "and can still add", GROUPCHANGE_ADD, 3, .targets = { 2, 5 } },
-	{ "a member re-registers", GROUPCHANGE_REREGISTERED, 2, .number = 2 },
-	{ "unapproved: add", GROUPCHANGE_ADD, 2, .want = GROUP_FORBIDDEN, .targets = { 9 } },
+	{ "a member re-registers", GROUPCHANGE_REREGISTERED, 3, .number = 2 },
+	{ "unapproved: leave", GROUPCHANGE_LEAVE, 3, .want = GROUP_FORBIDDEN },
+	{ "unapproved: promotion", GROUPCHANGE_ROLE, 1, GROUP_ROLE_ADMIN, .want = GROUP_FORBIDDEN,
+	  .targets = { 3 } },
+	{ "unapproved: join", GROUPCHANGE_JOIN, 3, .invite = 51 },
+	{ "an admin re-registers", GROUPCHANGE_REREGISTERED, 2, .number = 2 },
+	{ "and the link ends", GROUPCHANGE_JOIN, 2, .invite = 51, .want = GROUP_BAD_INVITE },
+	{ "admins approve", GROUPCHANGE_APPROVE, 6, .want = GROUP_FORBIDDEN, .targets = { 2 } },
+	{ "no rules", GROUPCHANGE_RULES, 1, .number = 0 },
 	{ "unapproved: approve", GROUPCHANGE_APPROVE, 2, .want = GROUP_FORBIDDEN,
 	  .targets = { 2 } },
-	{ "a member approves", GROUPCHANGE_APPROVE, 5, .want = GROUP_FORBIDDEN, .targets = { 2 } },
-	{ "the owner re-registers", GROUPCHANGE_REREGISTERED, 3, .number = 3 },
-	{ "and is no admin", GROUPCHANGE_RULES, 3, .want = GROUP_FORBIDDEN },
-	{ "the approved member inherited", GROUPCHANGE_APPROVE, 5, .targets = { 2 } },
+	{ "a member approves", GROUPCHANGE_APPROVE, 6, .targets = { 2 } },
 	{ "approved: timer", GROUPCHANGE_TIMER, 2, .number = 60 },
-	{ "approve a non-member", GROUPCHANGE_APPROVE, 5, .want = GROUP_NO_TARGET,
+	{ "approved: no admin", GROUPCHANGE_RULES, 2, .want = GROUP_FORBIDDEN },
+	{ "a member replaces an identity", GROUPCHANGE_APPROVE, 6, .want = GROUP_FORBIDDEN,
+	  .targets = { 2 } },
+	{ "an admin replaces an identity", GROUPCHANGE_APPROVE, 1, .targets = { 2 } },
+	{ "approve a non-member", GROUPCHANGE_APPROVE, 1, .want = GROUP_NO_TARGET,
 	  .targets = { 9 } },
-	{ "approval off", GROUPCHANGE_RULES, 5, .number = 0 },
-	{ "which approves all", GROUPCHANGE_TIMER, 3, .number = 61 },
-	{ "approval on again", GROUPCHANGE_RULES, 5, .number = GROUPRULES_APPROVAL },
-	{ "a second re-registration", GROUPCHANGE_REREGISTERED, 2, .number = 3 },
-	{ "unapproved: leave", GROUPCHANGE_LEAVE, 2, .want = GROUP_ACCEPTED },
-	{ "a third re-registration", GROUPCHANGE_REREGISTERED, 3, .number = 4 },
-	{ "only an unapproved heir is left", GROUPCHANGE_LEAVE, 5, .want = GROUP_ACCEPTED },
-	/* A group whose last member has left cannot be joined. */
-	{ "link once more", GROUPCHANGE_INVITE, 3, .data = "3" },
+	/* A group without an admin cannot be joined. */
+	{ "remove two", GROUPCHANGE_REMOVE, 1, .targets = { 2, 6 } },
+	{ "link once more", GROUPCHANGE_INVITE, 1, .data = "3" },
+	{ "the last admin is erased", GROUPCHANGE_EVICTED, 1, .want = GROUP_ACCEPTED },
+	{ "no member has inherited", GROUPCHANGE_RULES, 3, .want = GROUP_FORBIDDEN },
 	{ "the last one leaves", GROUPCHANGE_LEAVE, 3, .want = GROUP_ACCEPTED },
 	{ "into the empty group", GROUPCHANGE_JOIN, 6, .invite = 51, .want = GROUP_BAD_INVITE },
 };
@@ -158,7 +147,7 @@ static void build_change(const struct step *p, const struct groupstate *s, struc
 		c->n++;
 	}
 	if (p->action == GROUPCHANGE_INVITE) {
-		invite = test_key((uint64_t)p->data[0]); /* '2' is 50 */
+		invite = group_signer_key((uint64_t)p->data[0]); /* '2' is 50 */
 		memcpy(c->data, invite.public, c->data_len = 32);
 	} else if (p->data) {
 		memcpy(c->data, p->data, c->data_len = (uint16_t)strlen(p->data));
@@ -194,7 +183,6 @@ static void test_scenario_matches_golden_file(void **state)
 	json_t *steps = json_array();
 	struct buf b = BUF_INIT;
 	struct err e = { 0 };
-	struct sign_key ik;
 	size_t i;
 
 	(void)state;
@@ -205,8 +193,7 @@ static void test_scenario_matches_golden_file(void **state)
 		if (groupchange_decode(got, b.data, b.len, &e))
 			fail_msg("%s: %s", scenario[i].label, e.msg);
 		assert_memory_equal(got, c, sizeof *c);
-		ik = test_key(c->actor);
-		assert_int_equal(groupchange_verify(got, ik.public, &e), 0);
+		assert_int_equal(groupchange_verify(got, &e), 0);
 		memcpy(before, s, sizeof *s);
 		if (groupstate_apply(s, got) != scenario[i].want)
 			fail_msg("%s: expected %s", scenario[i].label,
@@ -223,7 +210,8 @@ static void test_scenario_matches_golden_file(void **state)
 	assert_true(golden_matches(
 		GOLDEN,
 		json_pack("{s:s,s:o,s:o}", "about",
-			  "Signed group changes in order (docs/protocol.md), the verdict on each, "
+			  "Signed group changes in order (docs/reference/protocol.md), the verdict "
+			  "on each, "
 			  "and the state after it. An account's device signs with a key from 32 "
 			  "bytes of the "
 			  "account's number; link keys are made of link_seed in the same way.",
@@ -283,7 +271,8 @@ static void test_malformed_changes_are_rejected(void **state)
 	EXPECT_DECODE(ERR_FORMAT, x->group &= ~(1ull << 63));
 	EXPECT_DECODE(ERR_FORMAT, x->epoch = 0);
 	EXPECT_DECODE(ERR_FORMAT, x->epoch = 1);
-	EXPECT_DECODE(ERR_FORMAT, memset(x->previous, 0, 32));
+	EXPECT_DECODE(ERR_FORMAT, x->list.account++);
+	EXPECT_DECODE(ERR_FORMAT, x->identities[0].list_epoch = 0);
 	EXPECT_DECODE(ERR_FORMAT, x->action = 0);
 	EXPECT_DECODE(ERR_FORMAT, x->action = 15);
 	EXPECT_DECODE(ERR_FORMAT, x->action = GROUPCHANGE_CREATE);
@@ -318,31 +307,35 @@ static void test_forged_signatures_are_rejected(void **state)
 	static const struct step join = { "", GROUPCHANGE_JOIN, 7, .invite = 50 };
 	struct groupstate *s = new_group();
 	struct groupchange *c = xmalloc(sizeof *c), *x = xmalloc(sizeof *x);
-	struct sign_key key7 = test_key(7), key8 = test_key(8), invite_key = test_key(50);
+	struct sign_key key8 = group_signer_key(8), invite_key = group_signer_key(50);
 
 	(void)state;
 	build_change(&invite, s, c);
 	assert_int_equal(groupstate_apply(s, c), GROUP_ACCEPTED);
 	build_change(&join, s, c);
-	assert_int_equal(groupchange_verify(c, key7.public, NULL), 0);
-	assert_int_equal(groupchange_verify(c, key8.public, NULL), ERR_SIGNATURE);
+	assert_int_equal(groupchange_verify(c, NULL), 0);
+	/* The list names a key that its identity has not signed. */
+	memcpy(x, c, sizeof *x);
+	memcpy(x->list.devices[0].identity, key8.public, sizeof key8.public);
+	groupchange_sign(x, &key8, &invite_key);
+	assert_int_equal(groupchange_verify(x, NULL), ERR_SIGNATURE);
 	/* Account 8 replays the invite signature from account 7's join. */
 	memcpy(x, c, sizeof *x);
 	x->actor = 8;
-	groupchange_sign(x, &key8, &key8);
+	group_signer_sign(x, &key8);
 	memcpy(x->invite_signature, c->invite_signature, 64);
-	assert_int_equal(groupchange_verify(x, key8.public, NULL), 0);
+	assert_int_equal(groupchange_verify(x, NULL), 0);
 	assert_int_equal(groupstate_apply(s, x), GROUP_BAD_INVITE);
 	/* The actor's signature and the invite signature are swapped. */
 	memcpy(x, c, sizeof *x);
 	memcpy(x->signature, c->invite_signature, 64);
 	memcpy(x->invite_signature, c->signature, 64);
-	assert_int_equal(groupchange_verify(x, key7.public, NULL), ERR_SIGNATURE);
+	assert_int_equal(groupchange_verify(x, NULL), ERR_SIGNATURE);
 	assert_int_equal(groupstate_apply(s, x), GROUP_BAD_INVITE);
 	/* The server adds a target to a change that the owner has signed. */
 	build_change(&(struct step){ "", GROUPCHANGE_ADD, 1, .targets = { 5 } }, s, x);
 	x->targets[x->n++] = 666;
-	assert_int_equal(groupchange_verify(x, test_key(1).public, NULL), ERR_SIGNATURE);
+	assert_int_equal(groupchange_verify(x, NULL), ERR_SIGNATURE);
 	assert_int_equal(groupstate_apply(s, c), GROUP_ACCEPTED);
 	assert_false(groupchange_verify_invite(x, invite_key.public));
 	free(s);
@@ -395,6 +388,7 @@ static void test_member_and_size_limits(void **state)
 	}
 	groupstate_init_change(s, c, GROUPCHANGE_ADD, 2, 1);
 	c->targets[c->n++] = 5;
+	sign_change(c, 0);
 	assert_int_equal(groupstate_apply(s, c), GROUP_FULL);
 
 	/* The largest state and the largest change encode to exactly their size limits. */
@@ -407,6 +401,10 @@ static void test_member_and_size_limits(void **state)
 	c->action = GROUPCHANGE_CREATE;
 	c->n = GROUPCHANGE_TARGETS_MAX;
 	c->data_len = GROUPCHANGE_DATA_MAX;
+	c->list.n = DEVLIST_DEVICES_MAX;
+	c->list.has_succession = true;
+	for (unsigned i = 0; i < c->list.n; i++)
+		c->list.devices[i].has_state_key = true;
 	c->role = 0;
 	c->number = 0;
 	buf_clear(&b);
@@ -423,7 +421,8 @@ static void random_change(struct rand *r, const struct groupstate *s, struct gro
 {
 	uint64_t actor = s->n && rand_below(r, 4) ? s->members[rand_below(r, s->n)] :
 						    1 + rand_below(r, 30);
-	uint64_t target = 1 + rand_below(r, 20);
+	uint64_t target = s->n && rand_below(r, 2) ? s->members[rand_below(r, s->n)] :
+						     1 + rand_below(r, 20);
 
 	groupstate_init_change(s, c, (enum groupchange_action)(2 + rand_below(r, 13)), actor, 1);
 	if (c->action == GROUPCHANGE_ADD || c->action == GROUPCHANGE_REMOVE)
@@ -437,11 +436,16 @@ static void random_change(struct rand *r, const struct groupstate *s, struct gro
 		c->targets[c->n++] = target;
 	if (c->action == GROUPCHANGE_RULES)
 		c->number = (uint32_t)rand_below(r, 17);
+	for (uint32_t i = 0; i < c->n; i++) {
+		c->list = group_signer_list(c->targets[i]);
+		c->identities[i] = group_identity_of(&c->list);
+	}
+	c->list = group_signer_list(actor);
 	rand_fill(r, c->hash, sizeof c->hash); /* the change is left unsigned */
 }
 
-/* A rejected change leaves the state untouched. After an accepted change the state still decodes
- * (one owner, sorted members), and only a higher role has demoted or removed another member. */
+/* A rejected change leaves the state untouched. After an accepted change the state still decodes,
+ * no role was inherited, and only a higher role has demoted or removed another member. */
 static void test_random_changes_preserve_invariants(void **state)
 {
 	struct groupstate *s = new_group(), *before = xmalloc(sizeof *before);
@@ -466,13 +470,15 @@ static void test_random_changes_preserve_invariants(void **state)
 
 			if (a != c->actor && groupstate_role(s, a) < before->roles[k])
 				assert_true(groupstate_role(before, c->actor) > before->roles[k]);
+			if (groupstate_role(s, a) > before->roles[k])
+				assert_int_equal(c->action, GROUPCHANGE_ROLE);
 		}
 		buf_clear(&b);
 		groupstate_encode(&b, s);
 		if (groupstate_decode(before, b.data, b.len, &e))
 			fail_msg("after %u changes, by action %u: %s", i, c->action, e.msg);
 		assert_memory_equal(before, s, sizeof *s);
-		if (s->n == 0) {
+		if (!memchr(s->roles, GROUP_ROLE_OWNER, s->n) && (!s->n || !rand_below(&r, 10))) {
 			free(s);
 			s = new_group();
 		}
@@ -508,10 +514,9 @@ static void test_malformed_states_are_rejected(void **state)
 	EXPECT_DECODE(ERR_FORMAT, x->group = 5);
 	EXPECT_DECODE(ERR_FORMAT, x->epoch = 0);
 	EXPECT_DECODE(ERR_FORMAT, x->rules = 16);
-	EXPECT_DECODE(ERR_FORMAT, x->unapproved[1] = true); /* requires GROUPRULES_APPROVAL */
-	EXPECT_DECODE(ERR_FORMAT, x->rules = GROUPRULES_APPROVAL; x->unapproved[0] = true);
-	EXPECT_DECODE(ERR_FORMAT, x->roles[0] = GROUP_ROLE_ADMIN); /* no owner */
-	EXPECT_DECODE(ERR_FORMAT, x->roles[1] = GROUP_ROLE_OWNER); /* two owners */
+	EXPECT_DECODE(ERR_FORMAT, x->identities[0] = x->identities[3]); /* an unapproved owner */
+	EXPECT_DECODE(0, x->roles[0] = GROUP_ROLE_ADMIN);		/* no owner */
+	EXPECT_DECODE(ERR_FORMAT, x->roles[1] = GROUP_ROLE_OWNER);	/* two owners */
 	EXPECT_DECODE(ERR_FORMAT, x->roles[2] = GROUP_ROLE_NONE);
 	EXPECT_DECODE(ERR_FORMAT, x->members[1] = 3);
 	EXPECT_DECODE(ERR_FORMAT, x->members[0] = 0);

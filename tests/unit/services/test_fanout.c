@@ -9,11 +9,13 @@
 #include "consensus/runtime/node_core.h"
 #include "services/chat/fanout.h"
 #include "services/chat/group.h"
+#include "tests/lib/group_signer.h"
 #include "tests/lib/operation.h"
 #include "tests/lib/slot_moves.h"
 
 enum { MEMBERS = 40, MESSAGES = 60 };
-static const uint64_t GROUP = CHAT_GROUP_BIT | 77, FIRST_ACCOUNT = 1000;
+static const uint64_t FIRST_ACCOUNT = 1000;
+#define GROUP group_signer_id(FIRST_ACCOUNT, 0)
 
 static struct response {
 	bool done;
@@ -55,7 +57,6 @@ static const struct result *request(uint64_t id, const struct cmd *cmd)
 	return &last_response.res;
 }
 
-static struct sign_key identity_key;
 static struct groupstate group_state;
 static struct buf bytes;
 
@@ -69,11 +70,10 @@ static void change_group(enum groupchange_action action, const uint64_t *targets
 	c.group = GROUP;
 	c.n = n;
 	memcpy(c.targets, targets, 8 * n);
-	groupchange_sign(&c, &identity_key, NULL);
+	group_signer_sign(&c, NULL);
 	groupchange_encode(&encoded, &c);
 	assert_int_equal(groupstate_apply(&group_state, &c), GROUP_ACCEPTED);
-	cmd = OP_CMD_IN(&bytes, chat_change_group, GROUP, 1, { identity_key.public, 32 },
-			buf_bytes(&encoded), 0);
+	cmd = OP_CMD_IN(&bytes, chat_change_group, GROUP, buf_bytes(&encoded), 0);
 	assert_int_equal(request(GROUP, &cmd)->status, ST_OK);
 	buf_release(&encoded);
 }
@@ -158,14 +158,12 @@ static unsigned leader(uint64_t id)
 
 static void test_fanout_is_exactly_once_across_leader_crash(void **state)
 {
-	static const uint8_t seed[32] = { 9 };
 	uint64_t members[MEMBERS], last = FIRST_ACCOUNT + 1;
 	unsigned i, crashed = 0;
 
 	(void)state;
 	start_three_nodes(5, 6, false);
 	memset(&group_state, 0, sizeof group_state);
-	sign_key_from_seed(&identity_key, seed);
 	create_accounts();
 	for (i = 0; i < MEMBERS; i++)
 		members[i] = FIRST_ACCOUNT + 1 + i;
@@ -201,7 +199,6 @@ static bool was_dropped(void)
  * Fan-out must drop that copy and deliver later messages. */
 static void test_rejected_copy_does_not_block_fanout(void **state)
 {
-	static const uint8_t seed[32] = { 9 };
 	const uint64_t members[] = { FIRST_ACCOUNT + 1, FIRST_ACCOUNT + 2 };
 	uint64_t key = __builtin_bswap64(GROUP), original;
 	uint8_t *row;
@@ -211,7 +208,6 @@ static void test_rejected_copy_does_not_block_fanout(void **state)
 	metric_reset();
 	start_three_nodes(8, 1, false);
 	memset(&group_state, 0, sizeof group_state);
-	sign_key_from_seed(&identity_key, seed);
 	create_accounts();
 	change_group(GROUPCHANGE_CREATE, members, 2);
 	assert_inbox(FIRST_ACCOUNT + 2, 1, 0);
@@ -235,7 +231,6 @@ static void test_rejected_copy_does_not_block_fanout(void **state)
 
 static void test_a_leader_that_lost_the_member_list_skips_no_message(void **state)
 {
-	static const uint8_t seed[32] = { 9 };
 	const uint64_t member = FIRST_ACCOUNT + 1, key = __builtin_bswap64(GROUP);
 	struct node *n;
 	uint32_t epoch;
@@ -243,7 +238,6 @@ static void test_a_leader_that_lost_the_member_list_skips_no_message(void **stat
 	(void)state;
 	start_three_nodes(8, 1, false);
 	memset(&group_state, 0, sizeof group_state);
-	sign_key_from_seed(&identity_key, seed);
 	create_accounts();
 	change_group(GROUPCHANGE_CREATE, &member, 1);
 	assert_inbox(member, 1, 0);
@@ -280,7 +274,6 @@ static bool backlog_is_empty(void)
 
 static void test_backlog_counts_messages_until_they_are_copied(void **state)
 {
-	static const uint8_t seed[32] = { 9 };
 	const uint64_t member = FIRST_ACCOUNT + 1;
 	struct node *n;
 	uint32_t epoch;
@@ -288,7 +281,6 @@ static void test_backlog_counts_messages_until_they_are_copied(void **state)
 	(void)state;
 	start_three_nodes(8, 1, false);
 	memset(&group_state, 0, sizeof group_state);
-	sign_key_from_seed(&identity_key, seed);
 	create_accounts();
 	change_group(GROUPCHANGE_CREATE, &member, 1);
 	assert_true(run_until(backlog_is_empty, 5 * S));
@@ -308,7 +300,6 @@ static void test_backlog_counts_messages_until_they_are_copied(void **state)
  * epoch. The members' high-water mark is then ahead of the log, but new messages must arrive. */
 static void test_fanout_continues_in_new_cluster_epoch(void **state)
 {
-	static const uint8_t seed[32] = { 9 };
 	const uint64_t members[] = { FIRST_ACCOUNT + 1, FIRST_ACCOUNT + 2 };
 	uint32_t source = 0, len;
 	unsigned i;
@@ -316,7 +307,6 @@ static void test_fanout_continues_in_new_cluster_epoch(void **state)
 	(void)state;
 	start_three_nodes(8, 1, false);
 	memset(&group_state, 0, sizeof group_state);
-	sign_key_from_seed(&identity_key, seed);
 	create_accounts();
 	change_group(GROUPCHANGE_CREATE, members, 2);
 	assert_inbox(FIRST_ACCOUNT + 2, 1, 0);
@@ -344,12 +334,10 @@ static uint64_t residents[SHARDS]; /* a member that starts in each of them */
 /* Creates a group of all accounts but the last. */
 static void start_group(uint64_t cluster_seed)
 {
-	static const uint8_t seed[32] = { 9 };
 	uint64_t members[MEMBERS - 1];
 
 	start_three_nodes(cluster_seed, SHARDS, false);
 	memset(&group_state, 0, sizeof group_state);
-	sign_key_from_seed(&identity_key, seed);
 	create_accounts();
 	for (unsigned i = 0; i < SHARDS; i++)
 		shards[i] = (owner_of(GROUP) + i) % SHARDS;

@@ -6,29 +6,26 @@
 #include "services/chat/group.h"
 #include "services/chat/group_members.h"
 #include "services/keys/keys.h"
+#include "tests/lib/group_signer.h"
 #include "tests/lib/fsm_fixture.h"
 #include "tests/lib/keychain.h"
 
 enum { CAROL = 33, DAVE = 44, GROUP_N = 5 };
-static const uint64_t GROUP = CHAT_GROUP_BIT | GROUP_N;
+#define GROUP group_signer_id(ALICE, 0)
 
-static struct sign_key identity_key;
 static struct groupstate client_state; /* the group state as a client would compute it */
 static struct buf signed_change;
 
 static void reset_client(void)
 {
-	static const uint8_t seed[32] = { 7 };
 
 	memset(&client_state, 0, sizeof client_state);
 	client_state.group = 0;
-	sign_key_from_seed(&identity_key, seed);
 }
 
 static struct cmd submit_cmd(void)
 {
-	return OP_CMD(chat_change_group, GROUP, 1, { identity_key.public, 32 },
-		      buf_bytes(&signed_change), 0);
+	return OP_CMD(chat_change_group, GROUP, buf_bytes(&signed_change), 0);
 }
 
 static struct chat_change_group_response apply_change(struct cmd c)
@@ -49,7 +46,7 @@ static struct cmd change_cmd(enum groupchange_action action, const uint64_t *tar
 	c.role = (uint8_t)role;
 	if (n)
 		memcpy(c.targets, targets, 8 * n);
-	groupchange_sign(&c, &identity_key, NULL);
+	group_signer_sign(&c, NULL);
 	buf_clear(&signed_change);
 	groupchange_encode(&signed_change, &c);
 	if (groupstate_apply(&after, &c) == GROUP_ACCEPTED)
@@ -145,12 +142,12 @@ static void test_invalid_changes_are_rejected(void **state)
 
 	(void)state;
 	create_group();
-	/* A corrupt signing key. */
+	/* A corrupt signature. */
 	saved = client_state;
 	change_cmd(GROUPCHANGE_ADD, &dave, 1, 0);
-	identity_key.public[1] ^= 1;
+	signed_change.data[signed_change.len - 1] ^= 1;
 	c = submit_cmd();
-	identity_key.public[1] ^= 1;
+	signed_change.data[signed_change.len - 1] ^= 1;
 	assert_int_equal(apply_one(c).status, ST_SIGNATURE);
 	client_state = saved;
 	/* A change for the wrong epoch. The result contains the current epoch and its hash. */
@@ -350,38 +347,20 @@ static void test_device_removal_increments_the_group_epoch(void **state)
 	assert_int_equal(r.send.group_epoch, 2);
 }
 
-static void test_reregistered_account_cannot_publish_keys_until_groups_are_notified(void **state)
+static void test_groups_are_notified_of_a_reregistration(void **state)
 {
 	struct auth_register_request a = { ALICE, .auth_key = { 1 }, .refresh_hash = { 1 },
 					   .generation = 1 };
 	uint64_t alice = ALICE, committed, end;
-	struct keychain keys;
-	struct cmd c;
 
 	(void)state;
-	keychain_init(&keys, ALICE);
-	keychain_add(&keys, 3);
-	buf_clear(&signed_change);
-	keychain_list(&keys, &signed_change);
-	memcpy(a.identity, keys.aik.public, 32);
+	a.identity[0] = 1;
 	assert_int_equal(RUN_REQUEST(auth_register, &a).status, ST_OK);
 	apply_one(copy_cmd(1, no_predecessor, &alice, 1, 7));
 	a.generation++;
 	assert_int_equal(RUN_REQUEST(auth_register, &a).status, ST_OK);
 	assert_true(chat_fanout_pending(&fx->m, &committed, &end));
 	assert_int_equal(record_at(end - 1).msg_flags, CHAT_FLAG_NOTICE | CHAT_FLAG_REREGISTERED);
-
-	/* Setting a PIN and registering with it does not lift the restriction. */
-	assert_int_equal(RUN(auth_set_lock, { ALICE, 2, 1 }, .pin_hash = { 9 }).status, ST_OK);
-	a.generation++;
-	a.pin_hash[0] = 9;
-	assert_int_equal(RUN_REQUEST(auth_register, &a).status, ST_OK);
-	for (; committed <= end; committed++) {
-		c = OP_CMD(chat_commit_fanout, committed);
-		assert_int_equal(apply_one(c).status, ST_OK);
-		assert_int_equal(RUN(keys_store_list, ALICE, 3, buf_bytes(&signed_change)).status,
-				 committed < end ? ST_GROUP_BUSY : ST_OK);
-	}
 }
 
 /* ---- Queries -------------------------------------------------------------------------------- */
@@ -435,7 +414,7 @@ int main(void)
 		T(copies_from_a_new_cluster_epoch_are_not_duplicates),
 		T(full_mailbox_receives_pointer_instead_of_body),
 		T(device_removal_increments_the_group_epoch),
-		T(reregistered_account_cannot_publish_keys_until_groups_are_notified),
+		T(groups_are_notified_of_a_reregistration),
 		T(only_members_can_query_the_group),
 	};
 

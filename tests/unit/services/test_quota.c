@@ -7,6 +7,7 @@
 #include "services/account/quota.h"
 #include "services/chat/group.h"
 #include "services/contact/contact.h"
+#include "tests/lib/group_signer.h"
 #include "tests/lib/fsm_fixture.h"
 
 enum { EVE = 33, STRANGERS = 1000, HOUR_MS = 3600000, FLAG_REQUEST = 2 };
@@ -77,6 +78,7 @@ static bool group_add(uint64_t group, uint64_t actor)
 				 .targets = { BOB } };
 	struct buf b = BUF_INIT;
 
+	group_signer_sign(&c, NULL);
 	groupchange_encode(&b, &c);
 	queue_copy(group, actor, CLASS_EVENT, b.data, b.len);
 	apply_batch();

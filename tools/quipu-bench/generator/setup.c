@@ -51,17 +51,17 @@ int setup_contact(const char *gateway, const struct user *owner, uint64_t other,
 	return send_json(gateway, owner, "PUT", path, &w, e);
 }
 
-int setup_identity(const char *gateway, const struct user *owner, struct sign_key *identity,
+int setup_identity(const char *gateway, const struct user *owner, struct setup_signer *identity,
 		   struct err *e)
 {
-	struct devlist *d = xcalloc(1, sizeof *d);
+	struct devlist *d = memset(&identity->list, 0, sizeof *d);
 	struct sign_key aik, auth;
 	struct buf b = BUF_INIT;
 	int rv;
 
 	sign_key_generate(&aik, &rand_real);
 	sign_key_generate(&auth, &rand_real);
-	sign_key_generate(identity, &rand_real);
+	sign_key_generate(&identity->key, &rand_real);
 	d->account = owner->account;
 	d->epoch = d->n = 1;
 	d->day = 20000;
@@ -69,22 +69,20 @@ int setup_identity(const char *gateway, const struct user *owner, struct sign_ke
 	d->devices[0].device = owner->device;
 	d->devices[0].flags = DEVLIST_PRIMARY;
 	d->devices[0].suites[0] = 2;
-	memcpy(d->devices[0].identity, identity->public, SIGN_PUBLIC_LEN);
+	memcpy(d->devices[0].identity, identity->key.public, SIGN_PUBLIC_LEN);
 	memcpy(d->devices[0].auth, auth.public, SIGN_PUBLIC_LEN);
-	devlist_prove(d->devices[0].proof, d->account, d->aik, auth.public, identity);
+	devlist_prove(d->devices[0].proof, d->account, d->aik, auth.public, &identity->key);
 	devlist_sign(d, &aik);
 	devlist_encode(&b, d);
 	rv = send_bytes(gateway, owner, "PUT", "/v1/devices/list", "list", &b, e);
 	buf_release(&b);
-	free(d);
 	return rv;
 }
 
 /* Adds the members in several changes, each limited to GROUPCHANGE_TARGETS_MAX. */
-int setup_group(const char *gateway, const struct user *owner, const struct sign_key *identity,
+int setup_group(const char *gateway, const struct user *owner, const struct setup_signer *identity,
 		const struct user *members, unsigned n, struct groupstate *state, struct err *e)
 {
-	uint64_t id = rand_u64(&rand_real) | 1ull << 63;
 	struct groupchange *c = xcalloc(1, sizeof *c);
 	struct buf b = BUF_INIT;
 	char path[64];
@@ -95,14 +93,18 @@ int setup_group(const char *gateway, const struct user *owner, const struct sign
 	for (at = 0; at < n && !rv; at += c->n) {
 		groupstate_init_change(state, c, at == 0 ? GROUPCHANGE_CREATE : GROUPCHANGE_ADD,
 				       owner->account, owner->device);
-		c->group = id;
+		c->list = identity->list;
+		if (at == 0) {
+			rand_fill(&rand_real, c->previous, sizeof c->previous);
+			c->group = group_derive_id(&c->list, c->previous);
+		}
 		for (i = at; i < n && c->n < GROUPCHANGE_TARGETS_MAX; i++)
 			c->targets[c->n++] = members[i].account;
 		qsort(c->targets, c->n, sizeof c->targets[0], compare_u64);
-		groupchange_sign(c, identity, NULL);
+		groupchange_sign(c, &identity->key, NULL);
 		buf_clear(&b);
 		groupchange_encode(&b, c);
-		snprintf(path, sizeof path, "/v1/groups/%016" PRIx64 "/changes", id);
+		snprintf(path, sizeof path, "/v1/groups/%016" PRIx64 "/changes", c->group);
 		rv = send_bytes(gateway, owner, "POST", at == 0 ? "/v1/groups" : path, "change", &b,
 				e);
 		if (!rv && groupstate_apply(state, c))

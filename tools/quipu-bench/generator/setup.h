@@ -7,14 +7,21 @@
 #include "base/proto/group_rules.h"
 #include "tools/quipu-bench/generator/users.h"
 
+/* What a device needs to sign group changes. */
+struct setup_signer {
+	struct sign_key key;
+	struct devlist list;
+};
+
 /* Makes `owner` accept `other` as a contact, or block it. */
 int setup_contact(const char *gateway, const struct user *owner, uint64_t other, bool blocked,
 		  struct err *e);
 /* Generates an identity key and publishes the account's first device list with it. */
-int setup_identity(const char *gateway, const struct user *owner, struct sign_key *identity,
+int setup_identity(const char *gateway, const struct user *owner, struct setup_signer *identity,
 		   struct err *e);
-/* Creates a group of `owner` and n > 0 other members. Its state is written to `state`. */
-int setup_group(const char *gateway, const struct user *owner, const struct sign_key *identity,
+/* Creates a group of `owner` and n > 0 other members. They are admitted without keys, which
+ * the server does not need. The state is written to `state`. */
+int setup_group(const char *gateway, const struct user *owner, const struct setup_signer *identity,
 		const struct user *members, unsigned n, struct groupstate *state, struct err *e);
 
 #endif

@@ -21,13 +21,11 @@ static const char *find_hint(const char *name)
 	static const struct {
 		const char *name, *hint;
 	} hints[] = {
-		{ "approval", "; `quipu group members` shows whether it is still pending" },
+		{ "approval", "; a member who may add others can run `quipu group approve`" },
 		{ "identity-changed", "; verify it with `quipu safety`" },
 		{ "metadata", "; use --original to send it unchanged, including any location and "
 			      "time metadata" },
 		{ "role", "; `quipu group members` lists the admins" },
-		{ "unverified", "; compare `quipu safety CONTACT` with the member, then confirm it "
-				"with `quipu safety CONTACT verified`" },
 	};
 
 	for (size_t i = 0; i < sizeof hints / sizeof hints[0]; i++)

@@ -110,7 +110,6 @@ const struct view_rule view_rules[VIEW_RULES] = {
 	{ QUIPU_RULE_SEND, "write", "only admins can send messages" },
 	{ QUIPU_RULE_ADD, "add", "only admins can add members" },
 	{ QUIPU_RULE_INFO, "name", "only admins can change the name and timer" },
-	{ QUIPU_RULE_APPROVAL, NULL, "re-registered members need an admin's approval" },
 };
 
 static const char *name_or_you(struct app *a, uint64_t account)
@@ -186,16 +185,18 @@ const char *view_change(struct app *a, struct buf *b, const struct quipu_message
 	case QUIPU_GROUP_LEAVE:
 		buf_puts(b, "left");
 		break;
-	case QUIPU_GROUP_ERASED:
-		buf_puts(b, "left (account deleted)");
+	case QUIPU_GROUP_EVICTED:
+		buf_puts(b, "is no longer a member");
 		break;
 	case QUIPU_GROUP_REREGISTERED:
-		buf_puts(b, "re-registered without a PIN and lost any admin role");
+		buf_puts(b, "re-registered and lost any admin role");
 		break;
 	default:
 		buf_puts(b, "changed the group");
 		break;
 	}
+	if (c->other_key)
+		buf_puts(b, " (with a different safety number)");
 	return as_string(b);
 }
 

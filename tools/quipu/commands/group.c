@@ -206,6 +206,21 @@ int cmd_group_approve(struct app *a, char **argv)
 	return complete(a, &c);
 }
 
+static bool is_last_admin(struct app *a, uint64_t group)
+{
+	struct quipu_group *g;
+	size_t admins = 0;
+	bool last;
+
+	if (quipu_get_group(a->q, group, &g, NULL))
+		return false;
+	for (size_t i = 0; i < g->n_members; i++)
+		admins += g->members[i].role >= QUIPU_ROLE_ADMIN;
+	last = g->role >= QUIPU_ROLE_ADMIN && admins == 1 && g->n_members > 1;
+	quipu_free(g);
+	return last;
+}
+
 int cmd_group_leave(struct app *a, char **argv)
 {
 	struct change c;
@@ -213,6 +228,10 @@ int cmd_group_leave(struct app *a, char **argv)
 
 	if (rv)
 		return rv;
+	if (!a->opt.force && is_last_admin(a, c.group))
+		return app_fail(a, "last-admin",
+				"cannot leave: you are the only admin; appoint another with `quipu "
+				"group promote`, or use --force");
 	quipu_group_leave(a->q, c.group, &c.op);
 	return app_wait(a, &c.op);
 }
@@ -243,33 +262,26 @@ int cmd_group_owner(struct app *a, char **argv)
 	return set_role(a, argv, QUIPU_ROLE_OWNER);
 }
 
-/* `value` must be one of the words `on` and `off`. */
-static int set_rule(struct app *a, const char *group, enum quipu_rule rule, const char *value,
-		    const char *on, const char *off)
+static int set_rule(struct app *a, const char *group, enum quipu_rule rule, const char *value)
 {
 	struct change c;
 	int rv;
 
-	if (strcmp(value, on) != 0 && strcmp(value, off) != 0)
-		return cli_usage_error("invalid value \"%s\": expected %s or %s", value, on, off);
+	if (strcmp(value, "admins") != 0 && strcmp(value, "everyone") != 0)
+		return cli_usage_error("invalid value \"%s\": expected admins or everyone", value);
 	rv = prepare(a, &c, group, NULL);
 	if (rv)
 		return rv;
-	quipu_group_set_rule(a->q, c.group, rule, strcmp(value, on) == 0, &c.op);
+	quipu_group_set_rule(a->q, c.group, rule, strcmp(value, "admins") == 0, &c.op);
 	return complete(a, &c);
 }
 
 int cmd_group_rules(struct app *a, char **argv)
 {
-	for (const struct view_rule *r = view_rules; r->name; r++)
+	for (const struct view_rule *r = view_rules; r < view_rules + VIEW_RULES; r++)
 		if (strcmp(argv[1], r->name) == 0)
-			return set_rule(a, argv[0], r->bit, argv[2], "admins", "everyone");
+			return set_rule(a, argv[0], r->bit, argv[2]);
 	return cli_usage_error("invalid action \"%s\": expected write, add or name", argv[1]);
-}
-
-int cmd_group_approval(struct app *a, char **argv)
-{
-	return set_rule(a, argv[0], QUIPU_RULE_APPROVAL, argv[1], "on", "off");
 }
 
 int cmd_group_timer(struct app *a, char **argv)

@@ -10,21 +10,15 @@ import { engine } from '../engine/client';
 import { choosePicture } from '../files/picture';
 import { t } from '../i18n';
 import { displayName, reloadGroup, useGroup, usePeer } from '../state/peers';
-import { getMe } from '../state/session';
 import { ChoiceRow, IconButton, Row, Section } from '../ui/controls';
 import { confirm } from '../ui/dialog';
 import { Menu } from '../ui/Menu';
 import { isolate, plainName } from '../ui/text';
 import { showInviteLink } from './InviteLink';
-import { changeGroup, isAdmin, Members } from './Members';
+import { changeGroup, isAdmin, isAllowed, Members } from './Members';
 import { ClearRow, MediaSection, Summary, Tile, TimerRow } from './parts';
 
-const RULES: Rule[] = ['send', 'info', 'add', 'approval'];
-
-function isAllowed(group: Group | undefined, rule: Rule): boolean {
-  const me = group?.members.find(({ account }) => account === getMe());
-  return !!group && !!me && !me.unapproved && (isAdmin(group) || !group.rules.includes(rule));
-}
+const RULES: Rule[] = ['send', 'info', 'add'];
 
 function GroupPicture({ id, editable }: { id: Id; editable: boolean }) {
   const present = !!usePeer(id)?.picture;
@@ -72,7 +66,6 @@ function Rules({ group }: { group: Group }) {
         <ChoiceRow
           key={rule}
           title={t(`details.rules.${rule}`)}
-          detail={rule === 'approval' && t('details.rules.approvalText')}
           checked={pending[rule]?.adminsOnly ?? group.rules.includes(rule)}
           onChange={(on) => set(rule, on)}
         />
@@ -96,10 +89,12 @@ async function addMembers({ id, members }: Group) {
   if (accounts) await changeGroup(() => engine.groupAdd({ group: id, accounts }));
 }
 
-async function leave(chat: Conversation) {
+async function leave(chat: Conversation, group: Group) {
+  const admins = group.members.filter(isAdmin);
+  const lastAdmin = isAdmin(group) && admins.length === 1 && group.members.length > 1;
   const confirmed = await confirm({
     title: t('details.leaveTitle', { name: isolate(displayName(chat)) }),
-    text: t('details.leaveText'),
+    text: t(lastAdmin ? 'details.leaveLastAdmin' : 'details.leaveText'),
     action: t('details.leave'),
     danger: true,
   });
@@ -155,7 +150,7 @@ export function GroupInfo({ chat }: { chat: Conversation }) {
       <Section>
         <ClearRow chat={chat} />
         {group && (
-          <Row icon={LogOut} title={t('details.leave')} danger onClick={() => leave(chat)} />
+          <Row icon={LogOut} title={t('details.leave')} danger onClick={() => leave(chat, group)} />
         )}
       </Section>
     </>

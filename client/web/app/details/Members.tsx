@@ -6,7 +6,7 @@ import {
 import { useState } from 'react';
 import { Avatar } from '../avatar/Avatar';
 import { whenOnline } from '../chats/model';
-import type { Group, Role } from '../engine/api';
+import type { Group, Role, Rule } from '../engine/api';
 import { engine } from '../engine/client';
 import { locale, t } from '../i18n';
 import { useConversations } from '../state/conversations';
@@ -27,7 +27,12 @@ const RANK: Record<Role, number> = { none: 0, member: 1, admin: 2, owner: 3 };
 
 type Member = Group['members'][number];
 
-export const isAdmin = (group: Group) => RANK[group.role] >= RANK.admin;
+export const isAdmin = ({ role }: { role: Role }) => RANK[role] >= RANK.admin;
+
+export function isAllowed(group: Group | undefined, rule: Rule): boolean {
+  const me = group?.members.find(({ account }) => account === getMe());
+  return !!group && !!me && !me.unapproved && (isAdmin(group) || !group.rules.includes(rule));
+}
 
 let lastChange = Promise.resolve();
 
@@ -60,12 +65,14 @@ function memberMenu(group: Group, member: Member, name: string): (MenuItem | fal
   return [
     { icon: MessageCircle, label: t('chats.message'), onSelect: () => openConversation(account) },
     { icon: Shield, label: t('details.safety.title'), onSelect: () => showSafetyNumber(account) },
+    member.unapproved &&
+      isAllowed(group, 'add') &&
+      confirmed(UserCheck, 'approve', () => engine.groupApprove(target)),
     manages &&
-      (member.unapproved
-        ? confirmed(UserCheck, 'approve', () => engine.groupApprove(target))
-        : member.role === 'admin'
-          ? direct(ShieldMinus, 'demote', setRole('member'))
-          : direct(ShieldPlus, 'promote', setRole('admin'))),
+      !member.unapproved &&
+      (member.role === 'admin'
+        ? direct(ShieldMinus, 'demote', setRole('member'))
+        : direct(ShieldPlus, 'promote', setRole('admin'))),
     group.role === 'owner' && !member.unapproved && confirmed(Crown, 'transfer', setRole('owner')),
     manages &&
       confirmed(UserMinus, 'remove', () =>

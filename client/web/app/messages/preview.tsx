@@ -59,8 +59,8 @@ function describeChange({ action, value, targets }: GroupChange, message: Messag
       return describeTimer(value, message, nameOf);
     case 'invite':
       return byAuthor(value ? 'invite' : 'inviteOff', message, nameOf);
-    case 'erased':
-      return t('timeline.erased', values);
+    case 'evicted':
+      return t('timeline.evicted', values);
     default:
       return byAuthor(action, message, nameOf);
   }
@@ -95,8 +95,10 @@ function summarize(message: Message, nameOf: NameOf): string {
       return t('timeline.undecryptable');
     case 'corrupt':
       return t('timeline.corrupt');
-    case 'group_change':
-      return describeChange(message.change!, message, nameOf);
+    case 'group_change': {
+      const text = describeChange(message.change!, message, nameOf);
+      return message.change!.otherKey ? t('timeline.otherKey', { text }) : text;
+    }
     case 'unsupported':
     case 'gap':
     case 'edit':

@@ -39,7 +39,7 @@ test('profiles and queries survive a round trip', () => {
   for (const content of [
     { ...sample, profile: { version: 1765000000, key: new Uint8Array(16) } },
     { ...base, kind: 'GROUP_QUERY', group, version: 3n },
-    { ...base, kind: 'GROUP_ANSWER', group, version: 3n, hash: new Uint8Array(32), text,
+    { ...base, kind: 'GROUP_ANSWER', group, text,
       data: new Uint8Array(32), picture: new Uint8Array(12288) },
     { ...base, kind: 'TIMER_QUERY', timer: 0 },
   ]) {

@@ -8,7 +8,7 @@ import * as senderKey from '../sender_key.js';
 import { fixedRandom, fromHex, golden, id } from './golden.js';
 import { text } from './devices.js';
 
-const FROM = { group: 1n << 63n, gepoch: 3, account: 5n, device: 2 };
+const FROM = { group: 1n << 63n, gepoch: 3, account: 5n, device: 2, stateHash: new Uint8Array(16) };
 const hasCode = (code) => (e) => e.code === code;
 
 /** Encrypts n messages with a new key. `keys` is a recipient's state before the first one. */
@@ -44,9 +44,10 @@ test('a new member cannot decrypt earlier messages', async () => {
   assert.deepEqual((await senderKey.decrypt(keys, FROM, message)).content, text('new'));
 });
 
-test('a message is bound to its device, group and epoch', async () => {
+test('a message is bound to its device, group, epoch and history', async () => {
   const { keys, messages: [message] } = await encryptMessages(1);
-  for (const change of [{ group: 1n }, { gepoch: 4 }, { account: 6n }, { device: 3 }]) {
+  for (const change of [{ group: 1n }, { gepoch: 4 }, { account: 6n }, { device: 3 },
+    { stateHash: new Uint8Array(16).fill(1) }]) {
     await assert.rejects(senderKey.decrypt(keys, { ...FROM, ...change }, message),
       hasCode('signature'));
   }
@@ -68,8 +69,9 @@ test('a key needs rotation after 7 days, after 1,000 messages, or when retired',
 
 test('group messages match the golden vectors', async () => {
   const vector = golden('senderkey');
-  const { group, gepoch, account, device } = vector.from;
-  const from = { group: id(group), gepoch, account: id(account), device };
+  const { group, gepoch, account, device, stateHash } = vector.from;
+  const from = { group: id(group), gepoch, account: id(account), device,
+    stateHash: fromHex(stateHash) };
   let key = senderKey.generate(0, fixedRandom(vector.random));
   assert.equal(key.id, vector.id);
   assert.equal(toHex(senderKey.encodeDistribution(key, from.group)), vector.offer);

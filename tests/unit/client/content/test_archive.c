@@ -138,11 +138,11 @@ static void test_golden_backup_is_readable(void **state)
 	struct buf bytes = BUF_INIT, all = BUF_INIT;
 
 	(void)state;
-	hex_put(&bytes, "515549505542414b000000020000006fa60101020103080450000102030405060708090a"
-			"0b0c0d0e0f055818202122232425262728292a2b2c2d2e2f3031323334353637065838a7"
-			"03226abc7b28f8648e4de0a782b28c6fe54aaabfe10885091caea2aeae1bc4b1cd29981a"
-			"1d1554703ec937b5eec8e9de3f87c37f4c50ab0000001bafc377e0f572050983755ce656"
-			"5a910c8c99c1a234098337da561a0000001046c9d101bc6db505bfd9b22ea3c8d6d4");
+	hex_put(&bytes, "515549505542414b000000030000006fa601010201030804507336239ae2487ab222a7fd"
+			"6f1223c124055818e610f58def0430129de8b147cc4d9561214aedb98ab4fddd06583816"
+			"9de1adaa0ea54c1be5c999e9dd199fdefbb51d2eecb36a0b98ff7d7462c3488f40791a61"
+			"072053479f132dcaa1d24bbe7ace6b8d2d9dbf0000001b80a0dfe225170a6017c05943d7"
+			"4a8eaa023e45afe4dca2c39c67ab00000010912b047db6b5cbfb847e713943e036a9");
 	assert_int_equal(read_backup(&bytes, PASSPHRASE, &all), 0);
 	assert_true(hex_equals(all.data, all.len, "010548656c6c6f010548656c6c6f"));
 	assert_int_equal(read_backup(&bytes, bytes_text("correct house"), NULL), ERR_PERM);

@@ -73,8 +73,8 @@ static struct content minimal_content(enum content_kind kind)
 		c.hash = bytes_of(three_ids, SHA256_LEN);
 		break;
 	case CONTENT_GROUP_ANSWER:
-		c.hash = bytes_of(three_ids, SHA256_LEN);
-		/* fall through */
+		c.group = 1ull << 63;
+		break;
 	case CONTENT_GROUP_QUERY:
 		c.group = 1ull << 63;
 		c.version = 3;

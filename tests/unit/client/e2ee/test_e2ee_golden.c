@@ -309,7 +309,9 @@ static void test_attachment_matches_golden(void **state)
 static void test_sender_key_matches_golden(void **state)
 {
 	static const char *texts[] = { "", "Hallo Gruppe", "Das hier ist die dritte Nachricht" };
-	struct sender_key_context from = { 0x8000000000000001, 3, 0x4f0c9a1be2d37715, 2 };
+	struct sender_key_context from = {
+		0x8000000000000001, 3, 0x4f0c9a1be2d37715, 2, { 7, [15] = 9 }
+	};
 	json_t *o = json_object(), *list = json_array(), *item;
 	struct buf b = BUF_INIT;
 	struct sender_key_record peer_record;
@@ -321,8 +323,9 @@ static void test_sender_key_matches_golden(void **state)
 	(void)state;
 	sender_key_generate(&k, 1765000000000, &recorder.r);
 	SET(o, "from",
-	    json_pack("{so si so si}", "group", id(from.group), "gepoch", from.gepoch, "account",
-		      id(from.account), "device", from.device));
+	    json_pack("{so si so si so}", "group", id(from.group), "gepoch", from.gepoch, "account",
+		      id(from.account), "device", from.device, "stateHash",
+		      hex(from.state_hash, sizeof from.state_hash)));
 	SET(o, "random", take_recorded_bytes()); /* key ID, chain key, seed of the signing key */
 	SET(o, "id", json_integer(k.id));
 	sender_key_encode_distribution(&k, from.group, &b);

@@ -14,7 +14,9 @@
 #define DAY 86400000ull
 
 static struct rand rng;
-static const struct sender_key_context from = { 0x8000000000000001, 3, 0x4f0c9a1be2d37715, 2 };
+static const struct sender_key_context from = {
+	0x8000000000000001, 3, 0x4f0c9a1be2d37715, 2, { 7, [15] = 9 }
+};
 
 static void distribute_key(const struct sender_key *k, struct sender_key_record *s)
 {
@@ -140,11 +142,12 @@ static void reference_encrypt(struct sender_key *k, uint32_t at, bool bad_mac, s
 	put_be32(b.data + b.len + 20, from.device);
 	b.len += 24;
 	header = b.len;
-	buf_put(&b, "\xa3\x01\x1a", 3);
+	buf_put(&b, "\xa4\x01\x1a", 3);
 	put_be32(buf_extend(&b, 4), k->id);
 	buf_u8(&b, 2);
 	cbor_put_head(&b, CBOR_UINT, at);
-	buf_put(&b, "\x03\x03", 2);
+	buf_put(&b, "\x03\x03\x04\x50", 4);
+	buf_put(&b, from.state_hash, 16);
 
 	prim_hmac(seed, k->chain, 32, &one, 1);
 	prim_hmac(k->chain, k->chain, 32, &two, 1);

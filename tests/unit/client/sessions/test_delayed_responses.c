@@ -5,6 +5,7 @@
 #include "client/sessions/in_flight.h"
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
+#include "tests/lib/group_signer.h"
 #include "tests/lib/sessions_fixture.h"
 
 #include <setjmp.h>
@@ -18,7 +19,6 @@
 #include <cmocka.h>
 
 enum { ALICE, BOB, CAROL, DAVE, ERIN, FRANK };
-#define GROUP (1ull << 63 | 77)
 
 static int setup(void **state)
 {
@@ -104,16 +104,16 @@ static void group_change_by_a_device_linked_during_a_lookup_is_valid(void **stat
 	struct sessions_fixture *f = *state;
 	struct test_device *alice = &f->devices[ALICE];
 
-	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_CREATE, 1 << ALICE);
+	fixture_create_group(f, BOB, 1 << ALICE);
 	fixture_run(f);
 	sessions_lookup(alice->sessions, f->devices[BOB].account);
 	delay_response(f, ALICE);
 	fixture_link_device(f, CAROL, BOB);
-	fixture_change_group(f, CAROL, GROUP, GROUPCHANGE_ADD, 1 << DAVE);
+	fixture_change_group(f, CAROL, f->group, GROUPCHANGE_ADD, 1 << DAVE);
 	fixture_run(f);
 	end_delay(f, ALICE);
 	assert_int_equal(alice->alarms, 0);
-	assert_int_equal(sessions_group_state(alice->sessions, GROUP)->n, 3);
+	assert_int_equal(sessions_group_state(alice->sessions, f->group)->n, 3);
 }
 
 /* Bob's message makes the first lookup outdated, and his new device the second. */
@@ -129,12 +129,12 @@ static void device_linked_during_a_repeated_lookup_is_valid(void **state)
 	fixture_deliver_response(f, ALICE);
 	fixture_link_device(f, CAROL, BOB);
 	fixture_send_text(f, CAROL, ALICE, "two");
-	fixture_change_group(f, CAROL, GROUP, GROUPCHANGE_CREATE, 1 << ALICE);
+	fixture_create_group(f, CAROL, 1 << ALICE);
 	fixture_run(f);
 	end_delay(f, ALICE);
 	assert_string_equal(received_text(alice), "one\ntwo\n");
 	assert_int_equal(alice->alarms, 0);
-	assert_non_null(sessions_group_state(alice->sessions, GROUP));
+	assert_non_null(sessions_group_state(alice->sessions, f->group));
 }
 
 /* A sender can trigger lookups continuously, with messages from an unlisted device. */
@@ -155,7 +155,7 @@ static void continuous_lookups_do_not_block_sending(void **state)
 	assert_string_equal(received_text(&f->devices[CAROL]), "to Carol\n");
 }
 
-/* Each response is overtaken by a notice that is empty, or names a signer with unknown keys. */
+/* Each response is overtaken by a notice that is empty, or is signed by a stranger. */
 static void continuous_group_notices_do_not_block_sending(void **state)
 {
 	struct sessions_fixture *f = *state;
@@ -164,26 +164,26 @@ static void continuous_group_notices_do_not_block_sending(void **state)
 	struct groupchange c;
 	unsigned i;
 
-	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_CREATE, 1 << ALICE);
+	fixture_create_group(f, BOB, 1 << ALICE);
 	fixture_run(f);
-	sessions_on_group_notice(alice, GROUP, NULL, 0);
-	fixture_send_group_text(f, ALICE, GROUP, "hello");
+	sessions_on_group_notice(alice, f->group, NULL, 0);
+	fixture_send_group_text(f, ALICE, f->group, "hello");
 	delay_response(f, ALICE);
 	for (i = 0; i < 4 * GROUP_HINTS_MAX; i++) {
 		groupstate_init_change(&f->group_state, &c, GROUPCHANGE_TIMER, 0x1000 + i, 1);
-		groupchange_sign(&c, &alice->own->self.ik, NULL);
+		group_signer_sign(&c, NULL);
 		buf_clear(&notice);
 		groupchange_encode(&notice, &c);
-		sessions_on_group_notice(alice, GROUP, notice.data, i % 2 ? notice.len : 0);
+		sessions_on_group_notice(alice, f->group, notice.data, i % 2 ? notice.len : 0);
 		fixture_deliver_response(f, ALICE);
 	}
 	buf_release(&notice);
 	assert_string_equal(received_text(&f->devices[BOB]), "hello\n");
 	/* A postponed notice still leads to a fetch. */
 	end_delay(f, ALICE);
-	assert_true(groups_find(alice, GROUP)->behind);
+	assert_true(groups_find(alice, f->group)->behind);
 	fixture_advance_ms(f, GROUP_RECHECK_US / 1000);
-	assert_false(groups_find(alice, GROUP)->behind);
+	assert_false(groups_find(alice, f->group)->behind);
 }
 
 static void message_that_claims_a_future_epoch_causes_few_fetches(void **state)
@@ -192,11 +192,11 @@ static void message_that_claims_a_future_epoch_causes_few_fetches(void **state)
 	struct test_device *alice = &f->devices[ALICE];
 	unsigned fetches = 0, i;
 
-	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_CREATE, 1 << ALICE);
+	fixture_create_group(f, BOB, 1 << ALICE);
 	fixture_run(f);
 	/* The server accepts Bob's message for an epoch that has no change. */
-	f->group_state.epoch = groups_find(f->devices[BOB].sessions, GROUP)->state.epoch = 9;
-	fixture_send_group_text(f, BOB, GROUP, "from the future");
+	f->group_state.epoch = groups_find(f->devices[BOB].sessions, f->group)->state.epoch = 9;
+	fixture_send_group_text(f, BOB, f->group, "from the future");
 	alice->delay_responses = true;
 	fixture_run(f);
 	for (i = 0; i < 100; i++) {
@@ -216,14 +216,16 @@ static void group_notice_survives_a_crash_before_the_fetch(void **state)
 	struct sessions_fixture *f = *state;
 
 	f->devices[ALICE].delay_responses = true;
-	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_CREATE, 1 << ALICE);
+	fixture_create_group(f, BOB, 0);
+	fixture_run(f);
+	fixture_change_group(f, BOB, f->group, GROUPCHANGE_ADD, 1 << ALICE);
 	fixture_advance_ms(f, 1000);
 	fixture_advance_ms(f, 1000);
-	assert_null(sessions_group_state(f->devices[ALICE].sessions, GROUP));
+	assert_null(sessions_group_state(f->devices[ALICE].sessions, f->group));
 	f->devices[ALICE].response.in_transit = f->devices[ALICE].delay_responses = false;
 	fixture_crash_device(f, ALICE, SIZE_MAX);
 	fixture_advance_ms(f, 1000);
-	assert_non_null(sessions_group_state(f->devices[ALICE].sessions, GROUP));
+	assert_non_null(sessions_group_state(f->devices[ALICE].sessions, f->group));
 }
 
 static void prekeys_used_up_during_a_count_are_replaced(void **state)
@@ -266,17 +268,17 @@ static void session_reset_during_a_prekey_claim_is_performed(void **state)
 
 static void check_readded_member_can_send(struct sessions_fixture *f, bool delay)
 {
-	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_CREATE, 1 << ALICE | 1 << CAROL);
+	fixture_create_group(f, BOB, 1 << ALICE | 1 << CAROL);
 	fixture_run(f);
-	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_REMOVE, 1 << ALICE);
+	fixture_change_group(f, BOB, f->group, GROUPCHANGE_REMOVE, 1 << ALICE);
 	fixture_run(f);
-	sessions_on_group_notice(f->devices[ALICE].sessions, GROUP, NULL, 0);
+	sessions_on_group_notice(f->devices[ALICE].sessions, f->group, NULL, 0);
 	f->devices[ALICE].delay_responses = delay;
 	fixture_run(f);
-	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_ADD, 1 << ALICE);
+	fixture_change_group(f, BOB, f->group, GROUPCHANGE_ADD, 1 << ALICE);
 	fixture_run(f);
 	end_delay(f, ALICE);
-	fixture_send_group_text(f, ALICE, GROUP, "hello");
+	fixture_send_group_text(f, ALICE, f->group, "hello");
 	fixture_run(f);
 	assert_string_equal(received_text(&f->devices[BOB]), "hello\n");
 }
@@ -296,14 +298,14 @@ static void member_added_during_a_fetch_loads_the_group(void **state)
 {
 	struct sessions_fixture *f = *state;
 
-	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_CREATE, 1 << CAROL);
+	fixture_create_group(f, BOB, 1 << CAROL);
 	fixture_run(f);
-	fixture_send_group_text(f, ALICE, GROUP, "hello");
+	fixture_send_group_text(f, ALICE, f->group, "hello");
 	delay_response(f, ALICE);
-	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_ADD, 1 << ALICE);
+	fixture_change_group(f, BOB, f->group, GROUPCHANGE_ADD, 1 << ALICE);
 	fixture_run(f);
 	end_delay(f, ALICE);
-	assert_non_null(sessions_group_state(f->devices[ALICE].sessions, GROUP));
+	assert_non_null(sessions_group_state(f->devices[ALICE].sessions, f->group));
 	assert_string_equal(received_text(&f->devices[BOB]), "hello\n");
 }
 
@@ -314,15 +316,15 @@ static void change_announced_during_a_fetch_is_fetched(void **state)
 	struct sessions_fixture *f = *state;
 	struct session_manager *alice = f->devices[ALICE].sessions;
 
-	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_CREATE, 1 << ALICE | 1 << CAROL);
+	fixture_create_group(f, BOB, 1 << ALICE | 1 << CAROL);
 	fixture_run(f);
-	sessions_on_group_notice(alice, GROUP, NULL, 0);
+	sessions_on_group_notice(alice, f->group, NULL, 0);
 	delay_response(f, ALICE);
-	fixture_change_group(f, CAROL, GROUP, GROUPCHANGE_LEAVE, 0);
+	fixture_change_group(f, CAROL, f->group, GROUPCHANGE_LEAVE, 0);
 	fixture_run(f);
 	assert_int_equal(f->group_state.n, 2);
 	end_delay(f, ALICE);
-	assert_int_equal(sessions_group_state(alice, GROUP)->n, 2);
+	assert_int_equal(sessions_group_state(alice, f->group)->n, 2);
 }
 
 /* ---- random schedules -------------------------------------------------------------------- */
@@ -347,7 +349,7 @@ static void send_next_text(struct schedule *s, unsigned from, unsigned to, bool 
 
 	snprintf(text, sizeof text, "<%u>", s->n_sent);
 	if (to_group)
-		fixture_send_group_text(s->f, from, GROUP, text);
+		fixture_send_group_text(s->f, from, s->f->group, text);
 	else
 		fixture_send_text(s->f, from, to, text);
 	s->recipients[s->n_sent++] = (to_group ? 1u << ALICE | 1u << BOB | 1u << CAROL : 1u << to) &
@@ -386,8 +388,8 @@ static void run_random_step(struct schedule *s)
 	else if (action == 9 && s->next_link < f->n)
 		link_next_device(s, other & 1);
 	else if (action == 10 && p->account == f->devices[ALICE].account &&
-		 !groups_find_or_add(p->sessions, GROUP)->pending)
-		fixture_change_group(f, i, GROUP,
+		 !groups_find_or_add(p->sessions, f->group)->pending)
+		fixture_change_group(f, i, f->group,
 				     groupstate_role(&f->group_state, f->devices[DAVE].account) ?
 					     GROUPCHANGE_REMOVE :
 					     GROUPCHANGE_ADD,
@@ -431,7 +433,7 @@ static void random_delays_cause_no_loss_and_no_alarms(void **state)
 		sessions_fixture_init(f, FIXTURE_DEVICES_MAX, seed);
 		rand_seeded(&s.rand, seed);
 		fixture_advance_ms(f, 1000);
-		fixture_change_group(f, ALICE, GROUP, GROUPCHANGE_CREATE, 1 << BOB | 1 << CAROL);
+		fixture_create_group(f, ALICE, 1 << BOB | 1 << CAROL);
 		fixture_run(f);
 		for (i = 0; i < STEPS; i++)
 			run_random_step(&s);

@@ -1,392 +1,478 @@
-/* Tests a malicious server that claims an admin's account was erased, and forges a change in which
- * that admin adds the server's own account. Alice has never fetched the admin's device list, so she
- * cannot verify the signature. She must not send her sender key to the intruder. */
+/* Tests what a hostile server can do to Alice's view of a group, alone or with the keys of a
+ * member, a former member or a removed device. Only admins may add members. */
+#include "base/assert.h"
+#include "base/proto/message_class.h"
 #include "client/sessions/group_table.h"
 #include "client/sessions/own_keys.h"
-#include "tests/lib/sessions_fixture.h"
+#include "tests/lib/group_signer.h"
+#include "tests/lib/sessions_fixture_impl.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
-#include <stdlib.h>
 #include <string.h>
 /* cmocka needs the headers above. */
 #include <cmocka.h>
 
-enum { ALICE, OWNER, ADMIN, INTRUDER, MEMBER, NEWCOMER };
-#define GROUP (1ull << 63 | 77)
+enum { ALICE, OWNER, MEMBER, INTRUDER, LAPTOP, NOBODY };
+#define HOUR_MS 3600000ull
 
-struct attack {
-	struct sessions_fixture f;
-	struct buf last;    /* the change that was appended last */
-	struct buf genuine; /* an earlier change, signed by the owner */
-};
+static struct sessions_fixture f;
+static struct test_device *const alice = &f.devices[ALICE];
 
-static void sign_and_append(struct attack *a, struct groupchange *c, const struct sign_key *signer,
-			    const struct sign_key *invite)
+static void set_rules(uint32_t rules)
 {
-	groupchange_sign(c, signer, invite);
-	assert_int_equal(groupstate_apply(&a->f.group_state, c), GROUP_ACCEPTED);
-	buf_clear(&a->last);
-	groupchange_encode(&a->last, c);
-	buf_lv(&a->f.changes, a->last.data, a->last.len);
-}
+	const struct sessions_group_request request = { .action = GROUPCHANGE_RULES,
+							.number = rules };
 
-/* Appends a change to the server's history of the group, without notifying the members. `signer`
- * is NULL for a server statement. */
-static void append_change(struct attack *a, enum groupchange_action action, unsigned actor,
-			  const struct sign_key *signer, unsigned targets)
-{
-	struct groupchange c;
-	unsigned i;
-
-	groupstate_init_change(&a->f.group_state, &c, action, a->f.devices[actor].account,
-			       signer ? 1 : 0);
-	c.number = action == GROUPCHANGE_DEVICE || action == GROUPCHANGE_REREGISTERED;
-	for (i = 0; i < a->f.n; i++)
-		if (targets >> i & 1)
-			c.targets[c.n++] = a->f.devices[i].account;
-	sign_and_append(a, &c, signer, NULL);
-}
-
-static const struct sign_key *key_of(const struct attack *a, unsigned device)
-{
-	return &a->f.devices[device].sessions->own->self.ik;
-}
-
-static void forge_addition(struct attack *a, unsigned targets)
-{
-	append_change(a, GROUPCHANGE_ADD, ADMIN, key_of(a, INTRUDER), targets);
-}
-
-static void notify_alice(struct attack *a, const struct buf *change)
-{
-	sessions_on_group_notice(a->f.devices[ALICE].sessions, GROUP, change->data, change->len);
-}
-
-static const struct sessions_group *alices_group(const struct attack *a)
-{
-	return groups_find(a->f.devices[ALICE].sessions, GROUP);
+	AZ(sessions_group_change(f.devices[OWNER].sessions, f.group, &request, NULL));
+	fixture_run(&f);
 }
 
 static int setup(void **state)
 {
-	struct attack *a = calloc(1, sizeof *a);
-	struct sessions_fixture *f = &a->f;
-	struct sessions_group_request promotion = { .action = GROUPCHANGE_ROLE,
-						    .accounts = &f->devices[ADMIN].account,
-						    .n = 1,
-						    .role = GROUP_ROLE_ADMIN };
-
-	sessions_fixture_init(f, FIXTURE_DEVICES_MAX, 1);
-	fixture_advance_ms(f, 1000);
-	fixture_change_group(f, OWNER, GROUP, GROUPCHANGE_CREATE, 1 << ALICE | 1 << ADMIN);
-	fixture_run(f);
-	assert_int_equal(sessions_group_change(f->devices[OWNER].sessions, GROUP, &promotion, NULL),
-			 0);
-	fixture_run(f);
-	f->devices[OWNER].offline = f->devices[ADMIN].offline = true;
-	f->devices[INTRUDER].offline = true;
-	buf_clear(&f->lists[ADMIN]);
-	*state = a;
+	(void)state;
+	sessions_fixture_init(&f, NOBODY, 1);
+	fixture_advance_ms(&f, 1000);
+	fixture_create_group(&f, OWNER, 1 << ALICE | 1 << MEMBER);
+	fixture_run(&f);
+	set_rules(GROUPRULES_ADD);
 	return 0;
 }
 
 static int teardown(void **state)
 {
-	struct attack *a = *state;
-
-	sessions_fixture_release(&a->f);
-	buf_release(&a->last);
-	buf_release(&a->genuine);
-	free(a);
+	(void)state;
+	sessions_fixture_release(&f);
 	return 0;
 }
 
-/* Lets Alice apply the forged change. The response to her next fetch stays in transit. */
-static void run_until_unverified(struct attack *a)
+static struct devlist *list_of(unsigned i)
 {
-	unsigned i;
-
-	notify_alice(a, &a->last);
-	a->f.devices[ALICE].delay_responses = true;
-	fixture_run(&a->f);
-	for (i = 0; i < 10 && !alices_group(a)->unverified; i++)
-		fixture_deliver_response(&a->f, ALICE);
-	assert_true(alices_group(a)->unverified && a->f.devices[ALICE].response.in_transit);
+	return &peers_find(f.devices[i].sessions, f.devices[i].account)->list;
 }
 
-static void alice_sends(struct attack *a)
+static const struct groupstate *alices_view(void)
 {
-	a->f.devices[ALICE].delay_responses = false;
-	fixture_run(&a->f);
-	fixture_send_group_text(&a->f, ALICE, GROUP, "secret");
-	fixture_advance_ms(&a->f, 60000);
+	return sessions_group_state(alice->sessions, f.group);
 }
 
-static void assert_attack_fails(struct attack *a)
+/* Returns the next change, as the device would sign it or the server would issue it. */
+static struct groupchange make_change(enum groupchange_action action, unsigned actor,
+				      unsigned target)
 {
-	alice_sends(a);
-	assert_null(key_dist_find(&alices_group(a)->sender_key, a->f.devices[INTRUDER].account));
-	assert_true(a->f.devices[ALICE].alarms > 0);
-	assert_string_equal(a->f.devices[ALICE].problem, "group-history");
-}
-
-static void unconfirmed_change_is_rejected(void **state)
-{
-	struct attack *a = *state;
-
-	forge_addition(a, 1 << INTRUDER);
-	notify_alice(a, &a->last);
-	assert_attack_fails(a);
-}
-
-/* The first notice makes Alice look up the admin. The second arrives when no fetch is pending. */
-static void change_sent_only_in_notices_is_rejected(void **state)
-{
-	struct attack *a = *state;
-	size_t genuine_len = a->f.changes.len;
-
-	forge_addition(a, 1 << INTRUDER);
-	a->f.changes.len = genuine_len;
-	notify_alice(a, &a->last);
-	fixture_run(&a->f);
-	notify_alice(a, &a->last);
-	assert_attack_fails(a);
-}
-
-static void signed_change_from_another_history_confirms_nothing(void **state)
-{
-	struct attack *a = *state;
-	struct groupstate *before = malloc(sizeof *before);
-	size_t genuine_len = a->f.changes.len;
-
-	*before = a->f.group_state;
-	append_change(a, GROUPCHANGE_TIMER, OWNER, key_of(a, OWNER), 0);
-	append_change(a, GROUPCHANGE_TIMER, OWNER, key_of(a, OWNER), 0);
-	buf_put(&a->genuine, a->last.data, a->last.len);
-	a->f.group_state = *before;
-	a->f.changes.len = genuine_len;
-	free(before);
-	forge_addition(a, 1 << INTRUDER);
-	run_until_unverified(a);
-	notify_alice(a, &a->genuine);
-	assert_attack_fails(a);
-}
-
-static void fetch_that_ends_with_404_confirms_nothing(void **state)
-{
-	struct attack *a = *state;
-
-	forge_addition(a, 1 << INTRUDER);
-	run_until_unverified(a);
-	a->f.devices[ALICE].response.status = 404;
-	fixture_deliver_response(&a->f, ALICE);
-	append_change(a, GROUPCHANGE_DEVICE, ALICE, NULL, 0);
-	notify_alice(a, &a->last);
-	assert_attack_fails(a);
-}
-
-static void intruder_cannot_confirm_its_own_addition(void **state)
-{
-	struct attack *a = *state;
-
-	forge_addition(a, 1 << INTRUDER);
-	append_change(a, GROUPCHANGE_TIMER, INTRUDER, key_of(a, INTRUDER), 0);
-	notify_alice(a, &a->last);
-	assert_attack_fails(a);
-}
-
-/* Removing Alice must not make her forget who the earlier members were. */
-static void server_cannot_make_the_group_appear_new(void **state)
-{
-	struct attack *a = *state;
-
-	append_change(a, GROUPCHANGE_ERASED, ALICE, NULL, 0);
-	forge_addition(a, 1 << ALICE | 1 << INTRUDER);
-	append_change(a, GROUPCHANGE_TIMER, INTRUDER, key_of(a, INTRUDER), 0);
-	notify_alice(a, &a->last);
-	assert_attack_fails(a);
-}
-
-/* A join is signed over whichever hash the server names as the latest. */
-static void join_of_an_earlier_member_confirms_nothing(void **state)
-{
-	struct attack *a = *state;
-	struct sign_key invite;
+	const struct test_device *d = &f.devices[actor];
 	struct groupchange c;
 
-	sign_key_from_seed(&invite, (const uint8_t[SIGN_SEED_LEN]){ 1 });
-	append_change(a, GROUPCHANGE_ADD, OWNER, key_of(a, OWNER), 1 << MEMBER);
-	forge_addition(a, 1 << INTRUDER);
-	append_change(a, GROUPCHANGE_REMOVE, ADMIN, key_of(a, INTRUDER), 1 << MEMBER);
-	groupstate_init_change(&a->f.group_state, &c, GROUPCHANGE_INVITE,
-			       a->f.devices[ADMIN].account, 1);
-	c.data_len = SIGN_PUBLIC_LEN;
-	memcpy(c.data, invite.public, SIGN_PUBLIC_LEN);
-	sign_and_append(a, &c, key_of(a, INTRUDER), NULL);
-	groupstate_init_change(&a->f.group_state, &c, GROUPCHANGE_JOIN,
-			       a->f.devices[MEMBER].account, 1);
-	sign_and_append(a, &c, key_of(a, MEMBER), &invite);
-	notify_alice(a, &a->last);
-	assert_attack_fails(a);
+	groupstate_init_change(&f.group_state, &c, action, d->account, 0);
+	c.device = groupchange_is_server_issued(&c) ? 0 : d->device;
+	c.list = *list_of(actor);
+	if (target != NOBODY) {
+		c.identities[0] = group_identity_of(list_of(target));
+		c.targets[c.n++] = f.devices[target].account;
+	}
+	groupchange_sign(&c, c.device ? &d->sessions->own->self.ik : NULL, NULL);
+	return c;
 }
 
-/* After the statement, the member's key may be one that the server generated. */
-static void reregistered_member_confirms_nothing(void **state)
+/* Appends a change, valid or not, and makes Alice fetch it. She gets no notice. */
+static void append(struct groupchange c)
 {
-	struct attack *a = *state;
+	struct buf b = BUF_INIT;
 
-	append_change(a, GROUPCHANGE_ADD, OWNER, key_of(a, OWNER), 1 << MEMBER);
-	forge_addition(a, 1 << INTRUDER);
-	append_change(a, GROUPCHANGE_REREGISTERED, MEMBER, NULL, 0);
-	append_change(a, GROUPCHANGE_LEAVE, MEMBER, key_of(a, MEMBER), 0);
-	notify_alice(a, &a->last);
-	assert_attack_fails(a);
+	groupstate_apply(&f.group_state, &c);
+	groupchange_encode(&b, &c);
+	buf_lv(&f.changes, b.data, b.len);
+	buf_release(&b);
+	sessions_on_group_notice(alice->sessions, f.group, NULL, 0);
+	fixture_advance_ms(&f, 1000);
 }
 
-/* An honest server issues this statement for an account that ignores too many invitations. */
-static void member_removed_by_the_server_can_be_added_again(void **state)
+static bool alice_shares_key_with(unsigned i)
 {
-	struct attack *a = *state;
-
-	append_change(a, GROUPCHANGE_ERASED, ALICE, NULL, 0);
-	append_change(a, GROUPCHANGE_ADD, OWNER, key_of(a, OWNER), 1 << ALICE);
-	notify_alice(a, &a->last);
-	alice_sends(a);
-	assert_int_equal(a->f.devices[ALICE].alarms + a->f.devices[ALICE].rejected, 0);
+	fixture_send_group_text(&f, ALICE, f.group, "secret");
+	fixture_advance_ms(&f, 1000);
+	return key_dist_find(&groups_find(alice->sessions, f.group)->sender_key,
+			     f.devices[i].account);
 }
 
-/* The admin was really erased, and only the members that the admin added are still active. */
-static void new_member_accepts_a_history_continued_by_later_members(void **state)
+/* A sender key that Alice has received, and the state that its messages claim. */
+struct writer {
+	struct sender_key key;
+	struct sender_key_context context;
+};
+
+static struct writer new_writer(unsigned i)
 {
-	struct attack *a = *state;
-	struct test_device *newcomer = &a->f.devices[NEWCOMER];
+	struct test_device *d = &f.devices[i];
+	struct writer w = { .context = {
+				    f.group, f.group_state.epoch, d->account, d->device, { 0 } } };
+	struct content c = { .kind = CONTENT_SENDER_KEY };
+	struct buf distribution = BUF_INIT;
+	uint64_t entry;
 
-	append_change(a, GROUPCHANGE_ADD, ADMIN, key_of(a, ADMIN), 1 << MEMBER);
-	append_change(a, GROUPCHANGE_ADD, MEMBER, key_of(a, MEMBER), 1 << NEWCOMER);
-	sessions_on_group_notice(newcomer->sessions, GROUP, a->last.data, a->last.len);
-	fixture_run(&a->f);
-	assert_int_equal(newcomer->alarms, 0);
-	assert_int_equal(sessions_group_state(newcomer->sessions, GROUP)->epoch,
-			 a->f.group_state.epoch);
+	memcpy(w.context.state_hash, f.group_state.hash, sizeof w.context.state_hash);
+	sender_key_generate(&w.key, 0, &d->rand);
+	sender_key_encode_distribution(&w.key, f.group, &distribution);
+	c.data = buf_bytes(&distribution);
+	AZ(sessions_send(d->sessions, alice->account, &c, 0, &entry, NULL));
+	fixture_advance_ms(&f, 1000);
+	buf_release(&distribution);
+	return w;
 }
 
-/* The forgery follows the change that added the newcomer, who has not read the history before. */
-static void check_first_read_rejects_forgery(struct attack *a)
+static struct inbox_record *put_message(struct writer *w)
 {
-	struct test_device *newcomer = &a->f.devices[NEWCOMER];
+	struct content text = { .kind = CONTENT_TEXT,
+				.conversation = f.group,
+				.text = bytes_text("x") };
+	struct inbox_record *r = mock_server_append_record(&f, alice->account);
+	struct buf plain = BUF_INIT;
 
-	forge_addition(a, 1 << INTRUDER);
-	append_change(a, GROUPCHANGE_TIMER, INTRUDER, key_of(a, INTRUDER), 0);
-	sessions_on_group_notice(newcomer->sessions, GROUP, a->last.data, a->last.len);
-	fixture_run(&a->f);
-	fixture_send_group_text(&a->f, NEWCOMER, GROUP, "secret");
-	fixture_advance_ms(&a->f, 60000);
-	assert_true(newcomer->alarms > 0);
-	assert_string_equal(newcomer->problem, "group-history");
+	r->from = w->context.account;
+	r->device = w->context.device;
+	r->group = f.group;
+	r->cls = CLASS_MESSAGE;
+	r->mid[0] = text.mid[0] = (uint8_t)f.n_records;
+	AZ(content_encode(&text, &plain, NULL));
+	AZ(sender_key_encrypt(&w->key, &w->context, plain.data, plain.len, 0, &r->body));
+	buf_release(&plain);
+	buf_clear(&alice->received);
+	return r;
 }
 
-static void new_member_rejects_a_forgery_after_its_addition(void **state)
+/* Returns what Alice shows for the next message. */
+static const char *inject(struct writer *w)
 {
-	append_change(*state, GROUPCHANGE_ADD, OWNER, key_of(*state, OWNER), 1 << NEWCOMER);
-	check_first_read_rejects_forgery(*state);
+	put_message(w);
+	fixture_advance_ms(&f, 1000);
+	return received_text(alice);
 }
 
-static void claiming_that_the_adder_was_erased_does_not_help(void **state)
+static void pass_hours(unsigned hours)
 {
-	append_change(*state, GROUPCHANGE_ADD, ADMIN, key_of(*state, ADMIN), 1 << NEWCOMER);
-	check_first_read_rejects_forgery(*state);
+	for (unsigned i = 0; i < hours * 360; i++)
+		fixture_advance_ms(&f, HOUR_MS / 360);
 }
 
-static enum sessions_group_status confirm_to_alice(struct attack *a, unsigned member)
+/* ---- Messages ---------------------------------------------------------------------------- */
+
+static void outsider_cannot_write_in_any_epoch(void **state)
 {
-	struct session_manager *m = a->f.devices[ALICE].sessions;
+	struct writer member = new_writer(MEMBER), outsider = new_writer(INTRUDER);
 
-	sessions_group_confirm(m, GROUP, a->f.devices[member].account, a->f.group_state.epoch,
-			       a->f.group_state.hash);
-	fixture_run(&a->f);
-	return sessions_group_status(m, GROUP);
+	(void)state;
+	assert_string_equal(inject(&member), "x\n");
+	assert_string_equal(inject(&outsider), "");
+	append(make_change(GROUPCHANGE_TIMER, OWNER, NOBODY));
+	assert_string_equal(inject(&outsider), "");
+	append(make_change(GROUPCHANGE_ADD, OWNER, INTRUDER));
+	assert_string_equal(inject(&outsider), "");
+	assert_string_equal(inject(&member), "x\n");
 }
 
-static void only_an_earlier_member_confirms_by_message(void **state)
+static void former_member_cannot_write_after_the_notice(void **state)
 {
-	struct attack *a = *state;
+	struct writer w = new_writer(MEMBER);
 
-	append_change(a, GROUPCHANGE_ADD, ADMIN, key_of(a, ADMIN), 1 << MEMBER);
-	notify_alice(a, &a->last);
-	fixture_run(&a->f);
-	assert_int_equal(confirm_to_alice(a, MEMBER), SESSIONS_GROUP_REJECTED);
-	a->f.group_state.hash[0] ^= 1;
-	assert_int_equal(confirm_to_alice(a, OWNER), SESSIONS_GROUP_REJECTED);
-	a->f.group_state.hash[0] ^= 1;
-	assert_int_equal(confirm_to_alice(a, OWNER), SESSIONS_GROUP_CURRENT);
-	alice_sends(a);
-	assert_non_null(key_dist_find(&alices_group(a)->sender_key, a->f.devices[MEMBER].account));
+	(void)state;
+	fixture_change_group(&f, OWNER, f.group, GROUPCHANGE_REMOVE, 1 << MEMBER);
+	fixture_run(&f);
+	assert_string_equal(inject(&w), "");
+	/* A placeholder would let it supply the text as a resent message. */
+	put_message(&w)->body.len = 3;
+	fixture_advance_ms(&f, 1000);
+	assert_string_equal(received_text(alice), "");
 }
 
-static void different_history_of_a_member_raises_an_alarm(void **state)
+static void withholding_the_notice_gains_an_hour(void **state)
 {
-	struct attack *a = *state;
+	struct writer w = new_writer(MEMBER);
 
-	confirm_to_alice(a, OWNER);
-	assert_int_equal(a->f.devices[ALICE].alarms, 0);
-	a->f.group_state.hash[0] ^= 1;
-	confirm_to_alice(a, OWNER);
-	assert_int_equal(a->f.devices[ALICE].alarms, 1);
+	(void)state;
+	append(make_change(GROUPCHANGE_REMOVE, OWNER, MEMBER));
+	fixture_crash_device(&f, ALICE, 0);
+	assert_string_equal(inject(&w), "x\n");
+	pass_hours(1);
+	assert_string_equal(inject(&w), "");
 }
 
-/* To Alice, this is the same as a genuine change by an account that has since been erased. */
-static void change_confirmed_by_an_earlier_member_is_accepted(void **state)
+static void member_cannot_write_where_only_admins_may(void **state)
 {
-	struct attack *a = *state;
+	struct writer before = new_writer(MEMBER), after, owner;
 
-	forge_addition(a, 1 << INTRUDER);
-	append_change(a, GROUPCHANGE_TIMER, OWNER, key_of(a, OWNER), 0);
-	notify_alice(a, &a->last);
-	alice_sends(a);
-	assert_int_equal(a->f.devices[ALICE].alarms + a->f.devices[ALICE].rejected, 0);
-	assert_non_null(
-		key_dist_find(&alices_group(a)->sender_key, a->f.devices[INTRUDER].account));
+	(void)state;
+	set_rules(GROUPRULES_SEND);
+	after = new_writer(MEMBER);
+	owner = new_writer(OWNER);
+	assert_string_equal(inject(&before), "");
+	assert_string_equal(inject(&after), "");
+	assert_string_equal(inject(&owner), "x\n");
 }
 
-/* The admin's change is genuine, but the admin was erased before Alice saw it. */
-static void rejected_history_is_accepted_after_a_confirmation_and_a_restart(void **state)
+static void message_from_another_history_raises_one_alarm(void **state)
 {
-	struct attack *a = *state;
+	struct writer w = new_writer(MEMBER);
 
-	append_change(a, GROUPCHANGE_ADD, ADMIN, key_of(a, ADMIN), 1 << MEMBER);
-	notify_alice(a, &a->last);
-	alice_sends(a);
-	assert_int_equal(a->f.devices[ALICE].rejected, 1);
-	append_change(a, GROUPCHANGE_TIMER, OWNER, key_of(a, OWNER), 0);
-	fixture_crash_device(&a->f, ALICE, SIZE_MAX);
-	alice_sends(a);
-	assert_string_equal(received_text(&a->f.devices[MEMBER]), "secret\n");
+	(void)state;
+	w.context.state_hash[0] ^= 1;
+	for (unsigned i = 0; i < 300; i++)
+		append(make_change(GROUPCHANGE_TIMER, OWNER, NOBODY));
+	fixture_crash_device(&f, ALICE, SIZE_MAX);
+	assert_string_equal(inject(&w), "");
+	assert_string_equal(inject(&w), "");
+	assert_int_equal(alice->alarms, 1);
+	assert_non_null(strstr(alice->alarm, "different history"));
 }
 
-#define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
+/* ---- Keys -------------------------------------------------------------------------------- */
+
+/* Gives the account another identity key with the same device, and tells no group. */
+static void replace_identity(unsigned i)
+{
+	struct session_manager *m = f.devices[i].sessions;
+	const struct devlist old = *list_of(i);
+
+	sign_key_generate(&m->own->aik, &f.devices[i].rand);
+	sessions_create_own_list(m, &old);
+	m->own->published_epoch = list_of(i)->epoch;
+	buf_clear(&f.lists[i]);
+	devlist_encode(&f.lists[i], list_of(i));
+	sessions_lookup(alice->sessions, f.devices[i].account);
+	fixture_advance_ms(&f, 1000);
+}
+
+static void new_identity_of_an_admin_has_no_rights(void **state)
+{
+	struct writer w;
+
+	(void)state;
+	replace_identity(OWNER);
+	assert_false(alice_shares_key_with(OWNER));
+	assert_true(alice_shares_key_with(MEMBER));
+	w = new_writer(OWNER);
+	assert_string_equal(inject(&w), "");
+	append(make_change(GROUPCHANGE_ADD, OWNER, INTRUDER));
+	assert_false(alice_shares_key_with(INTRUDER));
+	assert_int_not_equal(alice->alarms, 0);
+}
+
+static void remove_laptop_secretly(void)
+{
+	static struct groupstate hidden;
+
+	hidden = f.group_state;
+	memset(&f.group_state, 0, sizeof f.group_state);
+	fixture_remove_device(&f, LAPTOP);
+	AZ(sessions_remove_device(f.devices[OWNER].sessions, f.devices[LAPTOP].device, NULL));
+	fixture_advance_ms(&f, 1000);
+	f.group_state = hidden;
+}
+
+static void revoked_device_has_no_rights_although_the_group_was_not_told(void **state)
+{
+	struct writer w;
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, OWNER);
+	w = new_writer(LAPTOP);
+	remove_laptop_secretly();
+	sessions_lookup(alice->sessions, f.devices[OWNER].account);
+	fixture_advance_ms(&f, 1000);
+	/* These may have been in flight. */
+	assert_string_equal(inject(&w), "x\n");
+	append(make_change(GROUPCHANGE_TIMER, LAPTOP, NOBODY));
+	assert_int_equal(alice->alarms, 0);
+
+	fixture_crash_device(&f, ALICE, 0);
+	fixture_advance_ms(&f, 180000);
+	fixture_advance_ms(&f, 1000);
+	assert_string_equal(inject(&w), "");
+	append(make_change(GROUPCHANGE_ADD, LAPTOP, INTRUDER));
+	assert_false(alice_shares_key_with(INTRUDER));
+	assert_int_not_equal(alice->alarms, 0);
+}
+
+static void statement_does_not_keep_a_replaced_identity_valid(void **state)
+{
+	struct own_keys *own = f.devices[OWNER].sessions->own;
+	struct devlist list = *list_of(OWNER);
+	struct groupchange c = make_change(GROUPCHANGE_DEVICE, OWNER, NOBODY);
+
+	(void)state;
+	c.number = list.epoch = UINT32_MAX;
+	list.previous[0] = 1;
+	devlist_sign(&list, &own->aik);
+	groupchange_sign(&c, NULL, NULL);
+	append(c);
+	replace_identity(OWNER);
+	for (unsigned late = 0; late < 2; late++) {
+		c = make_change(GROUPCHANGE_TIMER, OWNER, NOBODY);
+		c.list = list;
+		groupchange_sign(&c, &own->self.ik, NULL);
+		append(c);
+		assert_int_equal(alice->alarms, late);
+		pass_hours(1);
+	}
+}
+
+static void eviction_does_not_end_a_revocation(void **state)
+{
+	struct writer w;
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, OWNER);
+	w = new_writer(LAPTOP);
+	remove_laptop_secretly();
+	sessions_lookup(alice->sessions, f.devices[OWNER].account);
+	pass_hours(1);
+	append(make_change(GROUPCHANGE_EVICTED, OWNER, NOBODY));
+	assert_string_equal(inject(&w), "");
+}
+
+static void withheld_list_stops_the_keys(void **state)
+{
+	struct devlist old;
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, OWNER);
+	assert_true(alice_shares_key_with(OWNER));
+	old = *list_of(OWNER);
+	remove_laptop_secretly();
+	buf_clear(&f.lists[OWNER]);
+	devlist_encode(&f.lists[OWNER], &old);
+	append(make_change(GROUPCHANGE_TIMER, OWNER, NOBODY));
+	assert_false(alice_shares_key_with(OWNER));
+	assert_true(alice_shares_key_with(MEMBER));
+}
+
+/* ---- Changes ----------------------------------------------------------------------------- */
+
+static void withheld_change_that_a_member_names_raises_an_alarm(void **state)
+{
+	const struct groupchange c = make_change(GROUPCHANGE_TIMER, OWNER, NOBODY);
+
+	(void)state;
+	sessions_group_compare(alice->sessions, f.group, c.epoch, c.hash);
+	fixture_advance_ms(&f, 1000);
+	append(c);
+	pass_hours(1);
+	assert_int_equal(alice->alarms, 0);
+	sessions_group_compare(alice->sessions, f.group, c.epoch + 1, c.hash);
+	fixture_crash_device(&f, ALICE, SIZE_MAX);
+	pass_hours(1);
+	assert_int_equal(alice->alarms, 1);
+}
+
+static void invite_key_cannot_invalidate_the_history(void **state)
+{
+	(void)state;
+	for (unsigned seed = 2; seed--;) {
+		struct groupchange c = make_change(GROUPCHANGE_INVITE, OWNER, NOBODY);
+		const struct sign_key key = group_signer_key(seed);
+
+		c.data_len = sizeof key.public;
+		memcpy(c.data, key.public, c.data_len);
+		groupchange_sign(&c, &f.devices[OWNER].sessions->own->self.ik, NULL);
+		append(c);
+	}
+	assert_int_equal(alices_view()->epoch, 4);
+}
+
+static void new_device_knows_no_former_members(void **state)
+{
+	struct session_manager *m;
+
+	(void)state;
+	fixture_change_group(&f, OWNER, f.group, GROUPCHANGE_REMOVE, 1 << MEMBER);
+	fixture_run(&f);
+	fixture_link_device(&f, LAPTOP, ALICE);
+	m = f.devices[LAPTOP].sessions;
+	sessions_lookup(m, f.devices[MEMBER].account);
+	sessions_lookup(alice->sessions, f.devices[MEMBER].account);
+	fixture_advance_ms(&f, 1000);
+	assert_true(sessions_group_has_this_device(m, f.group));
+	assert_false(sessions_group_had_member(m, f.group, f.devices[MEMBER].account));
+	assert_true(sessions_group_had_member(alice->sessions, f.group, f.devices[MEMBER].account));
+}
+
+static void statements_make_no_owner(void **state)
+{
+	(void)state;
+	append(make_change(GROUPCHANGE_REREGISTERED, ALICE, NOBODY));
+	append(make_change(GROUPCHANGE_REREGISTERED, OWNER, NOBODY));
+	append(make_change(GROUPCHANGE_EVICTED, OWNER, NOBODY));
+	assert_int_equal(alices_view()->epoch, 5);
+	assert_int_equal(groupstate_role(alices_view(), f.devices[MEMBER].account),
+			 GROUP_ROLE_MEMBER);
+}
+
+static void change_of_an_erased_account_is_verified(void **state)
+{
+	struct groupchange forged;
+
+	(void)state;
+	buf_clear(&f.lists[OWNER]);
+	append(make_change(GROUPCHANGE_ADD, OWNER, LAPTOP));
+	assert_true(alice_shares_key_with(LAPTOP));
+	assert_int_equal(alice->alarms, 0);
+	forged = make_change(GROUPCHANGE_ADD, OWNER, INTRUDER);
+	groupchange_sign(&forged, &f.devices[INTRUDER].sessions->own->self.ik, NULL);
+	append(forged);
+	assert_false(alice_shares_key_with(INTRUDER));
+	assert_string_equal(alice->problem, "group-history");
+}
+
+static void another_account_cannot_start_the_history(void **state)
+{
+	struct groupchange c;
+
+	(void)state;
+	assert_true(sessions_forget_group(alice->sessions, f.group));
+	memset(&f.group_state, 0, sizeof f.group_state);
+	buf_clear(&f.changes);
+	c = make_change(GROUPCHANGE_CREATE, INTRUDER, ALICE);
+	c.group = f.group;
+	groupchange_sign(&c, &f.devices[INTRUDER].sessions->own->self.ik, NULL);
+	append(c);
+	assert_null(alices_view());
+	assert_int_equal(alice->alarms, 1);
+}
+
+static void member_leaves_a_group_whose_history_is_invalid(void **state)
+{
+	(void)state;
+	append(make_change(GROUPCHANGE_ADD, MEMBER, INTRUDER));
+	assert_int_equal(sessions_group_status(alice->sessions, f.group), SESSIONS_GROUP_REJECTED);
+	fixture_change_group(&f, ALICE, f.group, GROUPCHANGE_LEAVE, 0);
+	fixture_advance_ms(&f, 1000);
+	assert_int_equal(alice->group_changes_done, 1);
+	assert_int_equal(groupstate_role(&f.group_state, alice->account), GROUP_ROLE_NONE);
+}
+
+#define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(unconfirmed_change_is_rejected),
-		T(change_sent_only_in_notices_is_rejected),
-		T(signed_change_from_another_history_confirms_nothing),
-		T(fetch_that_ends_with_404_confirms_nothing),
-		T(intruder_cannot_confirm_its_own_addition),
-		T(server_cannot_make_the_group_appear_new),
-		T(join_of_an_earlier_member_confirms_nothing),
-		T(reregistered_member_confirms_nothing),
-		T(member_removed_by_the_server_can_be_added_again),
-		T(new_member_accepts_a_history_continued_by_later_members),
-		T(new_member_rejects_a_forgery_after_its_addition),
-		T(claiming_that_the_adder_was_erased_does_not_help),
-		T(only_an_earlier_member_confirms_by_message),
-		T(different_history_of_a_member_raises_an_alarm),
-		T(change_confirmed_by_an_earlier_member_is_accepted),
-		T(rejected_history_is_accepted_after_a_confirmation_and_a_restart),
+		T(outsider_cannot_write_in_any_epoch),
+		T(former_member_cannot_write_after_the_notice),
+		T(withholding_the_notice_gains_an_hour),
+		T(member_cannot_write_where_only_admins_may),
+		T(message_from_another_history_raises_one_alarm),
+		T(new_identity_of_an_admin_has_no_rights),
+		T(revoked_device_has_no_rights_although_the_group_was_not_told),
+		T(statements_make_no_owner),
+		T(change_of_an_erased_account_is_verified),
+		T(another_account_cannot_start_the_history),
+		T(member_leaves_a_group_whose_history_is_invalid),
+		T(statement_does_not_keep_a_replaced_identity_valid),
+		T(withheld_list_stops_the_keys),
+		T(withheld_change_that_a_member_names_raises_an_alarm),
+		T(invite_key_cannot_invalidate_the_history),
+		T(new_device_knows_no_former_members),
+		T(eviction_does_not_end_a_revocation),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -14,8 +14,6 @@
 /* cmocka needs the headers above. */
 #include <cmocka.h>
 
-static const uint64_t group = 1ull << 63 | 77;
-
 /* Device 0 creates a group with the accounts of devices 1 and 2. Device 3 is not a member. */
 static int setup(void **state)
 {
@@ -23,7 +21,7 @@ static int setup(void **state)
 
 	sessions_fixture_init(f, 4, 1);
 	fixture_advance_ms(f, 1000);
-	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 6);
+	fixture_create_group(f, 0, 6);
 	fixture_run(f);
 	*state = f;
 	return 0;
@@ -38,7 +36,7 @@ static int teardown(void **state)
 
 static const struct groupstate *group_state_on(struct sessions_fixture *f, unsigned i)
 {
-	return sessions_group_state(f->devices[i].sessions, group);
+	return sessions_group_state(f->devices[i].sessions, f->group);
 }
 
 /* Requests a change and waits for the result. Returns "" on success, else the rejection reason. */
@@ -49,7 +47,7 @@ static const char *request_change(struct sessions_fixture *f, unsigned actor,
 	unsigned before = p->group_changes_done, i;
 
 	p->group_reject_reason[0] = 0;
-	assert_int_equal(sessions_group_change(p->sessions, group, request, NULL), 0);
+	assert_int_equal(sessions_group_change(p->sessions, f->group, request, NULL), 0);
 	for (i = 0; i < 4 && p->group_changes_done == before && !p->group_reject_reason[0]; i++)
 		fixture_advance_ms(f, 3000);
 	assert_int_equal(p->group_changes_done - before, !p->group_reject_reason[0]);
@@ -97,7 +95,7 @@ static void removal_by_an_unknown_signer_is_applied(void **state)
 	struct sessions_fixture *f = *state;
 
 	assert_string_equal(set_role(f, 0, 1, GROUP_ROLE_ADMIN), "");
-	fixture_change_group(f, 1, group, GROUPCHANGE_REMOVE, 1 << 2);
+	fixture_change_group(f, 1, f->group, GROUPCHANGE_REMOVE, 1 << 2);
 	fixture_run(f);
 	assert_int_equal(groupstate_role(group_state_on(f, 2), f->devices[2].account),
 			 GROUP_ROLE_NONE);
@@ -113,19 +111,20 @@ static void concurrent_rule_changes_both_apply(void **state)
 
 	assert_string_equal(request_change(f, 1, &request), "role");
 	assert_string_equal(set_role(f, 0, 1, GROUP_ROLE_ADMIN), "");
-	assert_int_equal(sessions_group_change(f->devices[0].sessions, group, &request, NULL), 0);
+	assert_int_equal(sessions_group_change(f->devices[0].sessions, f->group, &request, NULL),
+			 0);
 	request = (struct sessions_group_request){ .action = GROUPCHANGE_RULES,
 						   .number = GROUPRULES_ADD,
 						   .preserve_rules = GROUPRULES_ALL &
 								     ~GROUPRULES_ADD };
 	assert_string_equal(request_change(f, 1, &request), "");
 	assert_int_equal(group_state_on(f, 2)->rules, GROUPRULES_SEND | GROUPRULES_ADD);
-	fixture_send_group_text(f, 2, group, "may I?");
-	fixture_send_group_text(f, 1, group, "I may");
+	fixture_send_group_text(f, 2, f->group, "may I?");
+	fixture_send_group_text(f, 1, f->group, "I may");
 	fixture_run(f);
 	assert_string_equal(f->devices[2].problem, "role");
 	assert_string_equal(received_text(&f->devices[0]), "I may\n");
-	fixture_change_group(f, 2, group, GROUPCHANGE_ADD, 8);
+	fixture_change_group(f, 2, f->group, GROUPCHANGE_ADD, 8);
 	fixture_run(f);
 	assert_string_equal(f->devices[2].group_reject_reason, "role");
 }
@@ -139,16 +138,16 @@ static void title_is_encrypted_and_verifiable(void **state)
 	struct buf b = BUF_INIT;
 	struct sessions_group_request request = { .action = GROUPCHANGE_TITLE };
 
-	title_encrypt(key, group, text, NULL, &b);
+	title_encrypt(key, f->group, text, NULL, &b);
 	request.data = bytes_of(b.data, b.len);
 	assert_string_equal(request_change(f, 1, &request), "");
 	buf_release(&b);
 	s = group_state_on(f, 2);
-	assert_true(title_matches(s->title, s->title_len, &k, group, text, NULL));
-	assert_false(title_matches(s->title, s->title_len, &k, group + 1, text, NULL));
-	assert_false(title_matches(s->title, s->title_len, &k, group, text, key));
-	assert_false(title_matches(s->title, s->title_len, &k, group, bytes_text("the secret plac"),
-				   NULL));
+	assert_true(title_matches(s->title, s->title_len, &k, f->group, text, NULL));
+	assert_false(title_matches(s->title, s->title_len, &k, f->group + 1, text, NULL));
+	assert_false(title_matches(s->title, s->title_len, &k, f->group, text, key));
+	assert_false(title_matches(s->title, s->title_len, &k, f->group,
+				   bytes_text("the secret plac"), NULL));
 	assert_null(memmem(f->traffic.data, f->traffic.len, "secret", 6));
 	request = (struct sessions_group_request){ .action = GROUPCHANGE_TIMER, .number = 3600 };
 	assert_string_equal(request_change(f, 2, &request), "");
@@ -183,9 +182,9 @@ static void history_from_a_group_member_is_rejected(void **state)
 	struct sessions_fixture *f = *state;
 	uint64_t seq;
 
-	fixture_send_group_text(f, 1, group, "hello");
+	fixture_send_group_text(f, 1, f->group, "hello");
 	fixture_run(f);
-	assert_int_equal(sessions_send(f->devices[1].sessions, group, &c, 0, &seq, NULL), 0);
+	assert_int_equal(sessions_send(f->devices[1].sessions, f->group, &c, 0, &seq, NULL), 0);
 	fixture_run(f);
 	assert_int_equal(delivery_outbox_len(f->devices[1].client), 0);
 	assert_int_equal(sessions_counts(f->devices[0].sessions)->invalid, 1);
@@ -213,7 +212,7 @@ static void malformed_chat_message_is_delivered_as_such(void **state)
 {
 	struct sessions_fixture *f = *state;
 
-	send_malformed(&f->devices[1], group);
+	send_malformed(&f->devices[1], f->group);
 	send_malformed(&f->devices[1], f->devices[0].account);
 	fixture_run(f);
 	assert_string_equal(received_text(&f->devices[0]), "!\n!\n");
@@ -231,7 +230,8 @@ static const char *invite(struct sessions_fixture *f, unsigned actor, struct inv
 							.only_if_absent = true };
 	const char *problem = request_change(f, actor, &request);
 
-	assert_int_equal(sessions_group_invite(f->devices[actor].sessions, group, out), !*problem);
+	assert_int_equal(sessions_group_invite(f->devices[actor].sessions, f->group, out),
+			 !*problem);
 	return problem;
 }
 
@@ -250,29 +250,29 @@ static void invite_link_works_until_revoked(void **state)
 
 	assert_string_equal(invite(f, 1, &i), "role");
 	assert_string_equal(invite(f, 0, &i), "");
-	assert_int_equal(i.group, group);
+	assert_int_equal(i.group, f->group);
 	assert_string_equal(invite(f, 0, &other), ""); /* returns the existing invitation */
 	assert_memory_equal(&other, &i, sizeof i);
 	fixture_crash_device(f, 0, SIZE_MAX); /* the invitation survives a restart */
-	assert_true(sessions_group_invite(f->devices[0].sessions, group, &other));
+	assert_true(sessions_group_invite(f->devices[0].sessions, f->group, &other));
 	assert_memory_equal(&other, &i, sizeof i);
 	/* The invitation remains valid after other group changes. */
-	fixture_send_group_text(f, 1, group, "before");
+	fixture_send_group_text(f, 1, f->group, "before");
 	assert_string_equal(set_role(f, 0, 1, GROUP_ROLE_ADMIN), "");
 	assert_string_equal(invite(f, 1, &other), "exists");
 	assert_string_equal(join(f, 3, &i), "");
 	assert_string_equal(join(f, 3, &i), "");
 	assert_string_equal(invite(f, 3, &other), ""); /* the new member can share the link */
 	assert_int_equal(group_state_on(f, 3)->n, 4);
-	fixture_send_group_text(f, 0, group, "welcome");
+	fixture_send_group_text(f, 0, f->group, "welcome");
 	fixture_run(f);
-	fixture_send_group_text(f, 3, group, "here I am");
+	fixture_send_group_text(f, 3, f->group, "here I am");
 	fixture_run(f);
 	assert_string_equal(received_text(&f->devices[3]), "welcome\n");
 	assert_non_null(strstr(received_text(&f->devices[1]), "here I am\n"));
 	assert_string_equal(request_change(f, 1, &revoke_link), "");
-	assert_false(sessions_group_invite(f->devices[0].sessions, group, &other));
-	fixture_change_group(f, 3, group, GROUPCHANGE_LEAVE, 0);
+	assert_false(sessions_group_invite(f->devices[0].sessions, f->group, &other));
+	fixture_change_group(f, 3, f->group, GROUPCHANGE_LEAVE, 0);
 	fixture_run(f);
 	assert_string_equal(join(f, 3, &i), "link");
 	assert_int_equal(f->devices[3].alarms, 0);
@@ -285,7 +285,7 @@ static void removed_member_needs_a_new_invite_link(void **state)
 	struct invitation i;
 
 	assert_string_equal(invite(f, 0, &i), "");
-	fixture_change_group(f, 0, group, GROUPCHANGE_REMOVE, 4);
+	fixture_change_group(f, 0, f->group, GROUPCHANGE_REMOVE, 4);
 	fixture_run(f);
 	assert_string_equal(join(f, 2, &i), "link");
 	assert_string_equal(invite(f, 0, &i), "");
@@ -304,7 +304,7 @@ static void join_fails_when_the_invitation_hash_differs(void **state)
 	i.change_hash[0] ^= 1;
 	assert_string_equal(join(f, 3, &i), "group-history");
 	assert_int_equal(f->devices[3].alarms, 1);
-	fixture_send_group_text(f, 3, group, "secret");
+	fixture_send_group_text(f, 3, f->group, "secret");
 	fixture_run(f);
 	assert_string_equal(received_text(&f->devices[0]), "");
 }
@@ -314,7 +314,7 @@ static void join_fails_when_the_invitation_hash_differs(void **state)
 static void invitation_is_verified_for_existing_members(void **state)
 {
 	struct sessions_fixture *f = *state;
-	struct invitation i = { .group = group, .seed = { 99 }, .change_hash = { 1 } };
+	struct invitation i = { .group = f->group, .seed = { 99 }, .change_hash = { 1 } };
 
 	assert_string_equal(join(f, 2, &i), "link");
 	assert_string_equal(invite(f, 0, &i), "");
@@ -329,7 +329,7 @@ static void invitation_is_verified_for_existing_members(void **state)
 
 static void invite_link_parser_accepts_only_the_canonical_form(void **state)
 {
-	struct invitation i = { .group = group,
+	struct invitation i = { .group = 1ull << 63 | 77,
 				.seed = { 1 },
 				.change_hash = { 2 },
 				.title = "caf\xc3\xa9" },

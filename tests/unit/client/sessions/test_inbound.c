@@ -126,26 +126,26 @@ static void lookups_for_group_changes_are_rationed_until_the_user_writes(void **
 	struct groupchange c;
 	unsigned before;
 
-	fixture_change_group(f, BOB, GROUP, GROUPCHANGE_CREATE, 1 << EVE);
+	fixture_create_group(f, BOB, 1 << EVE);
 	fixture_run(f);
 	before = f->list_requests;
 	for (uint32_t i = 0; i < 50; i++) {
 		groupstate_init_change(&f->group_state, &c, GROUPCHANGE_DEVICE,
 				       f->devices[EVE].account, 0);
-		c.number = 2 + i;
+		c.number = 1;
 		groupchange_sign(&c, NULL, NULL);
 		assert_int_equal(groupstate_apply(&f->group_state, &c), GROUP_ACCEPTED);
 		buf_clear(&b);
 		groupchange_encode(&b, &c);
 		buf_lv(&f->changes, b.data, b.len);
-		sessions_on_group_notice(m, GROUP, b.data, b.len);
+		sessions_on_group_notice(m, f->group, b.data, b.len);
 		fixture_run(f);
 	}
 	buf_release(&b);
 	assert_int_equal(f->list_requests - before, 10);
-	fixture_send_group_text(f, BOB, GROUP, "hello");
+	fixture_send_group_text(f, BOB, f->group, "hello");
 	fixture_run(f);
-	assert_int_equal(f->list_requests - before, 11);
+	assert_int_equal(f->list_requests - before, 12); /* Eve looks up the sender */
 	assert_string_equal(received_text(&f->devices[EVE]), "hello\n");
 }
 
@@ -224,6 +224,7 @@ static void keys_for_unknown_groups_take_one_row(void **state)
 	struct buf b = BUF_INIT;
 
 	key_dist_generate(&dist, 1, &alice->rand);
+	peers_touch(alice->sessions, STRANGERS, ORIGIN_STRANGER);
 	for (uint64_t i = 0; i < 1000; i++) {
 		buf_clear(&b);
 		assert_true(key_dist_add_recipient(&dist, alice->account, 1, GROUP + i, &b));
@@ -245,12 +246,12 @@ static void keys_of_removed_devices_are_limited_and_deleted_with_their_group(voi
 	struct buf b = BUF_INIT;
 	size_t before, full = 0;
 
-	fixture_change_group(f, EVE, GROUP, GROUPCHANGE_CREATE, 1 << BOB);
-	fixture_send_group_text(f, EVE, GROUP, "one");
+	fixture_create_group(f, EVE, 1 << BOB);
+	fixture_send_group_text(f, EVE, f->group, "one");
 	fixture_run(f);
 	before = bob->mem.state.rows.bytes;
 	key_dist_generate(&dist, 1, &bob->rand);
-	assert_true(key_dist_add_recipient(&dist, bob->account, 1, GROUP, &b));
+	assert_true(key_dist_add_recipient(&dist, bob->account, 1, f->group, &b));
 	for (uint32_t device = 2; device <= 600; device++) {
 		groups_on_sender_key(bob->sessions, f->devices[EVE].account, device,
 				     &(struct bytes){ b.data, b.len });
@@ -260,10 +261,10 @@ static void keys_of_removed_devices_are_limited_and_deleted_with_their_group(voi
 	}
 	assert_true(full > before);
 	assert_int_equal(bob->mem.state.rows.bytes, full);
-	fixture_send_group_text(f, EVE, GROUP, "two");
+	fixture_send_group_text(f, EVE, f->group, "two");
 	fixture_run(f);
 	assert_string_equal(received_text(bob), "one\ntwo\n");
-	assert_true(sessions_forget_group(bob->sessions, GROUP));
+	assert_true(sessions_forget_group(bob->sessions, f->group));
 	assert_int_equal(bob->mem.store.ops->sync(&bob->mem.store, NULL), 0);
 	assert_true(bob->mem.state.rows.bytes < before);
 	key_dist_release(&dist);
@@ -299,8 +300,8 @@ static void pending_invitation_gets_no_key_request(void **state)
 
 	f->record_flags = CLIENT_RECORD_REQUEST;
 	f->drop_sender_keys = 1;
-	fixture_change_group(f, EVE, GROUP, GROUPCHANGE_CREATE, 1 << ALICE);
-	fixture_send_group_text(f, EVE, GROUP, "are you there?");
+	fixture_create_group(f, EVE, 1 << ALICE);
+	fixture_send_group_text(f, EVE, f->group, "are you there?");
 	for (int i = 0; i < 10; i++)
 		fixture_advance_ms(f, 600000);
 	assert_int_equal(alice->settled, 0);
@@ -328,12 +329,12 @@ static void signer_without_a_budget_does_not_delay_other_members(void **state)
 	struct sessions_fixture *f = *state;
 	struct session_manager *m = f->devices[BOB].sessions;
 
-	fixture_change_group(f, ALICE, GROUP, GROUPCHANGE_CREATE, 1 << BOB | 1 << EVE);
+	fixture_create_group(f, ALICE, 1 << BOB | 1 << EVE);
 	fixture_run(f);
 	peers_find_or_add(m, f->devices[EVE].account)->inbound.lookups_us = UINT64_MAX / 2;
-	fixture_change_group(f, EVE, GROUP, GROUPCHANGE_LEAVE, 0);
+	fixture_change_group(f, EVE, f->group, GROUPCHANGE_LEAVE, 0);
 	fixture_run(f);
-	fixture_send_group_text(f, ALICE, GROUP, "hello");
+	fixture_send_group_text(f, ALICE, f->group, "hello");
 	fixture_run(f);
 	assert_string_equal(received_text(&f->devices[BOB]), "hello\n");
 }

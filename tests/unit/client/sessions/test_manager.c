@@ -2,6 +2,7 @@
  * (tests/lib/sessions_fixture.h): first contact, crashes, changes of device lists and identities,
  * recovery from decryption failures, and groups. */
 #include "client/sessions/manager_impl.h"
+#include "tests/lib/group_signer.h"
 #include "tests/lib/sessions_fixture.h"
 
 #include <setjmp.h>
@@ -469,35 +470,34 @@ static void account_that_had_no_devices_for_a_cancelled_message_is_looked_up_aga
 /* All members decrypt the same ciphertext. A removed member does not get the rotated keys. */
 static void removed_member_cannot_read_or_send(void **state)
 {
-	const uint64_t group = 1ull << 63 | 77;
 	struct sessions_fixture *f = *state;
 	unsigned rejected_sends;
 
-	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 6);
-	fixture_send_group_text(f, 0, group, "the first secret");
+	fixture_create_group(f, 0, 6);
+	fixture_send_group_text(f, 0, f->group, "the first secret");
 	fixture_run(f);
 	assert_string_equal(received_text(&f->devices[1]), "the first secret\n");
 	assert_string_equal(received_text(&f->devices[2]), "the first secret\n");
-	fixture_send_group_text(f, 2, group, "the second secret");
+	fixture_send_group_text(f, 2, f->group, "the second secret");
 	fixture_run(f);
 	assert_string_equal(received_text(&f->devices[0]), "the second secret\n");
 
 	/* An offline member misses the removal and queues a message in the old group epoch. */
 	f->devices[1].offline = true;
-	fixture_change_group(f, 0, group, GROUPCHANGE_REMOVE, 4);
+	fixture_change_group(f, 0, f->group, GROUPCHANGE_REMOVE, 4);
 	fixture_run(f);
 	rejected_sends = f->rejected_sends;
-	fixture_send_group_text(f, 1, group, "the third secret");
+	fixture_send_group_text(f, 1, f->group, "the third secret");
 	f->devices[1].offline = false;
 	fixture_advance_ms(f, 120000);
 	assert_true(f->rejected_sends <= rejected_sends + 1);
-	fixture_send_group_text(f, 0, group, "the fourth secret");
+	fixture_send_group_text(f, 0, f->group, "the fourth secret");
 	fixture_run(f);
 	assert_string_equal(received_text(&f->devices[0]), "the second secret\nthe third secret\n");
 	assert_non_null(strstr(received_text(&f->devices[1]), "the fourth secret\n"));
 	assert_string_equal(received_text(&f->devices[2]), "the first secret\n");
 	assert_null(memmem(f->traffic.data, f->traffic.len, "secret", 6));
-	fixture_send_group_text(f, 2, group, "let me in");
+	fixture_send_group_text(f, 2, f->group, "let me in");
 	fixture_run(f);
 	assert_int_equal(f->devices[2].rejected, 1);
 	assert_string_equal(f->devices[2].problem, "not-member");
@@ -508,27 +508,26 @@ static void removed_member_cannot_read_or_send(void **state)
  * sender has rotated its key in the meantime. */
 static void lost_sender_key_is_requested_again(void **state)
 {
-	const uint64_t group = 1ull << 63 | 83;
 	struct sessions_fixture *f = *state;
 
 	f->drop_sender_keys = 2;
-	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 6);
-	fixture_send_group_text(f, 0, group, "one");
+	fixture_create_group(f, 0, 6);
+	fixture_send_group_text(f, 0, f->group, "one");
 	fixture_run(f);
-	fixture_send_group_text(f, 0, group, "two");
+	fixture_send_group_text(f, 0, f->group, "two");
 	fixture_run(f);
 	assert_string_equal(received_text(&f->devices[1]), "");
 	fixture_advance_ms(f, 60000);
 	assert_string_equal(received_text(&f->devices[1]), "one\ntwo\n");
 	assert_string_equal(received_text(&f->devices[2]), "one\ntwo\n");
 
-	fixture_change_group(f, 0, group, GROUPCHANGE_ADD, 8);
+	fixture_change_group(f, 0, f->group, GROUPCHANGE_ADD, 8);
 	fixture_run(f);
 	f->drop_sender_keys = 1;
-	fixture_send_group_text(f, 0, group, "three");
+	fixture_send_group_text(f, 0, f->group, "three");
 	fixture_run(f);
-	fixture_change_group(f, 0, group, GROUPCHANGE_REMOVE, 4);
-	fixture_send_group_text(f, 0, group, "four");
+	fixture_change_group(f, 0, f->group, GROUPCHANGE_REMOVE, 4);
+	fixture_send_group_text(f, 0, f->group, "four");
 	fixture_advance_ms(f, 60000);
 	assert_string_equal(received_text(&f->devices[1]), "one\ntwo\nthree\nfour\n");
 	assert_string_equal(received_text(&f->devices[2]), "one\ntwo\nthree\n");
@@ -540,18 +539,18 @@ static void lost_sender_key_is_requested_again(void **state)
 /* The mock server replays the whole inbox to the new device, which then requests the keys. */
 static void a_new_identity_cannot_request_old_group_keys(void **state)
 {
-	const uint64_t group = 1ull << 63 | 95;
 	struct sessions_fixture *f = *state;
 
-	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 6);
+	fixture_create_group(f, 0, 6);
 	f->drop_sender_keys = 2;
-	fixture_send_group_text(f, 0, group, "old");
+	fixture_send_group_text(f, 0, f->group, "old");
 	fixture_run(f);
 	register_again(f, 1);
 	fixture_advance_ms(f, 1000);
 	sessions_lookup(f->devices[0].sessions, f->devices[1].account);
 	fixture_run(f);
-	fixture_send_group_text(f, 0, group, "new");
+	fixture_change_group(f, 0, f->group, GROUPCHANGE_APPROVE, 2);
+	fixture_send_group_text(f, 0, f->group, "new");
 	fixture_run(f);
 	fixture_advance_ms(f, 60000);
 	assert_non_null(strstr(received_text(&f->devices[2]), "old\n"));
@@ -562,21 +561,20 @@ static void a_new_identity_cannot_request_old_group_keys(void **state)
 /* A full mailbox receives a pointer to the group message, and the client fetches the body. */
 static void group_message_is_fetched_when_the_mailbox_is_full(void **state)
 {
-	const uint64_t group = 1ull << 63 | 86;
 	struct sessions_fixture *f = *state;
 	struct test_device *bob = &f->devices[1];
 
-	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 2);
-	fixture_send_group_text(f, 0, group, "one");
+	fixture_create_group(f, 0, 2);
+	fixture_send_group_text(f, 0, f->group, "one");
 	fixture_run(f);
 	bob->offline = true;
 	fixture_run(f);
 	f->full_mailbox_account = bob->account;
-	fixture_send_group_text(f, 0, group, "two");
-	fixture_send_group_text(f, 0, group, "three");
+	fixture_send_group_text(f, 0, f->group, "two");
+	fixture_send_group_text(f, 0, f->group, "three");
 	fixture_run(f);
 	f->full_mailbox_account = 0;
-	fixture_send_group_text(f, 0, group, "four");
+	fixture_send_group_text(f, 0, f->group, "four");
 	fixture_run(f);
 	bob->offline = false;
 	fixture_advance_ms(f, 60000);
@@ -586,12 +584,11 @@ static void group_message_is_fetched_when_the_mailbox_is_full(void **state)
 
 static void corrupt_sender_key_is_requested_again_immediately(void **state)
 {
-	const uint64_t group = 1ull << 63 | 84;
 	struct sessions_fixture *f = *state;
 
 	f->corrupt_sender_keys = 1;
-	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 2);
-	fixture_send_group_text(f, 0, group, "one");
+	fixture_create_group(f, 0, 2);
+	fixture_send_group_text(f, 0, f->group, "one");
 	fixture_advance_ms(f, 1000);
 	assert_string_equal(received_text(&f->devices[1]), "one\n");
 }
@@ -600,17 +597,16 @@ static void corrupt_sender_key_is_requested_again_immediately(void **state)
  * that is removed from its account's list cannot read later messages. */
 static void group_messages_reach_exactly_the_listed_devices(void **state)
 {
-	const uint64_t group = 1ull << 63 | 85;
 	static const char *const texts[] = { "a\n", "b\n", "c\n", "d\n" };
 	struct sessions_fixture *f = *state;
 	unsigned i, k;
 
 	fixture_link_device(f, 2, 0);
 	fixture_link_device(f, 3, 1);
-	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 2);
+	fixture_create_group(f, 0, 2);
 	fixture_run(f);
 	for (i = 0; i < 4; i++) {
-		fixture_send_group_text(f, i, group, (const char[]){ texts[i][0], 0 });
+		fixture_send_group_text(f, i, f->group, (const char[]){ texts[i][0], 0 });
 		fixture_advance_ms(f, 1000);
 	}
 	for (i = 0; i < 4; i++)
@@ -618,9 +614,9 @@ static void group_messages_reach_exactly_the_listed_devices(void **state)
 			assert_int_equal(!strstr(received_text(&f->devices[i]), texts[k]), i == k);
 	assert_int_equal(sessions_remove_device(f->devices[0].sessions, 2, NULL), 0);
 	fixture_advance_ms(f, 1000);
-	fixture_send_group_text(f, 1, group, "secret");
-	fixture_send_group_text(f, 3, group, "secret");
-	fixture_send_group_text(f, 0, group, "secret");
+	fixture_send_group_text(f, 1, f->group, "secret");
+	fixture_send_group_text(f, 3, f->group, "secret");
+	fixture_send_group_text(f, 0, f->group, "secret");
 	fixture_advance_ms(f, 60000);
 	assert_non_null(strstr(received_text(&f->devices[0]), "secret\nsecret\n"));
 	assert_null(strstr(received_text(&f->devices[2]), "secret"));
@@ -631,27 +627,25 @@ static void group_messages_reach_exactly_the_listed_devices(void **state)
 /* The server adds a member with a change that it signs with its own key. */
 static void member_added_by_the_server_is_rejected(void **state)
 {
-	const uint64_t group = 1ull << 63 | 78;
 	struct sessions_fixture *f = *state;
-	struct sign_key server_key;
 	struct groupchange c;
 	struct buf b = BUF_INIT;
 
-	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 2);
+	fixture_create_group(f, 0, 2);
 	fixture_run(f);
-	assert_int_equal(sessions_group_state(f->devices[1].sessions, group)->n, 2);
-	sign_key_from_seed(&server_key, (const uint8_t[SIGN_SEED_LEN]){ 1 });
+	assert_int_equal(sessions_group_state(f->devices[1].sessions, f->group)->n, 2);
 	groupstate_init_change(&f->group_state, &c, GROUPCHANGE_ADD, f->devices[0].account, 1);
 	c.n = 1;
 	c.targets[0] = f->devices[2].account;
-	groupchange_sign(&c, &server_key, NULL);
+	group_signer_sign(&c, NULL);
+	f->group_state.identities[0] = group_identity_of(&c.list);
 	groupchange_encode(&b, &c);
 	assert_int_equal(groupstate_apply(&f->group_state, &c), GROUP_ACCEPTED);
 	buf_lv(&f->changes, b.data, b.len);
 	buf_release(&b);
-	fixture_send_group_text(f, 1, group, "for two");
+	fixture_send_group_text(f, 1, f->group, "for two");
 	fixture_advance_ms(f, 1000);
-	assert_int_equal(sessions_group_state(f->devices[1].sessions, group)->n, 2);
+	assert_int_equal(sessions_group_state(f->devices[1].sessions, f->group)->n, 2);
 	assert_int_equal(f->devices[1].rejected, 1);
 	assert_int_equal(f->devices[1].alarms, 1);
 	assert_string_equal(received_text(&f->devices[2]), "");
@@ -661,97 +655,40 @@ static void member_added_by_the_server_is_rejected(void **state)
  * the group's history. */
 static void new_member_accepts_old_changes_of_a_removed_device(void **state)
 {
-	const uint64_t group = 1ull << 63 | 79;
 	struct sessions_fixture *f = *state;
 
 	fixture_link_device(f, 2, 0);
-	fixture_change_group(f, 2, group, GROUPCHANGE_CREATE, 1u << 1);
+	fixture_create_group(f, 2, 1u << 1);
 	fixture_run(f);
-	assert_int_equal(sessions_group_state(f->devices[1].sessions, group)->n, 2);
+	assert_int_equal(sessions_group_state(f->devices[1].sessions, f->group)->n, 2);
 	assert_int_equal(sessions_remove_device(f->devices[0].sessions, 2, NULL), 0);
 	f->devices[2].offline = true;
 	fixture_advance_ms(f, 1000);
-	fixture_change_group(f, 1, group, GROUPCHANGE_ADD, 1u << 3);
+	fixture_change_group(f, 1, f->group, GROUPCHANGE_ADD, 1u << 3);
 	fixture_advance_ms(f, 60000);
 	assert_int_equal(f->devices[3].alarms, 0);
-	assert_non_null(sessions_group_state(f->devices[3].sessions, group));
-	fixture_send_group_text(f, 3, group, "here I am");
+	assert_non_null(sessions_group_state(f->devices[3].sessions, f->group));
+	fixture_send_group_text(f, 3, f->group, "here I am");
 	fixture_advance_ms(f, 1000);
 	assert_string_equal(received_text(&f->devices[0]), "here I am\n");
 	assert_string_equal(received_text(&f->devices[1]), "here I am\n");
 	assert_string_equal(received_text(&f->devices[2]), "");
 }
 
-/* Once the group's log records a device's removal, later changes signed by it are invalid. */
-static void removed_device_cannot_change_the_group(void **state)
-{
-	const uint64_t group = 1ull << 63 | 80;
-	struct sessions_fixture *f = *state;
-	struct groupchange c;
-	struct buf b = BUF_INIT;
-
-	fixture_link_device(f, 2, 0);
-	fixture_change_group(f, 2, group, GROUPCHANGE_CREATE, 1u << 1);
-	fixture_run(f);
-	assert_int_equal(sessions_remove_device(f->devices[0].sessions, 2, NULL), 0);
-	fixture_advance_ms(f, 1000);
-	/* The removed device colludes with the server to append a change. */
-	groupstate_init_change(&f->group_state, &c, GROUPCHANGE_TIMER, f->devices[2].account, 2);
-	c.number = 60;
-	groupchange_sign(&c, &f->devices[2].ik, NULL);
-	groupchange_encode(&b, &c);
-	assert_int_equal(groupstate_apply(&f->group_state, &c), GROUP_ACCEPTED);
-	buf_lv(&f->changes, b.data, b.len);
-	buf_release(&b);
-	fixture_change_group(f, 1, group, GROUPCHANGE_ADD, 1u << 3);
-	fixture_advance_ms(f, 60000);
-	assert_int_equal(f->devices[1].alarms, 1);
-	assert_int_equal(sessions_group_state(f->devices[1].sessions, group)->timer, 0);
-}
-
-/* A deleted account has no device lists to verify its changes against. They are accepted because
- * the inviting member signed a later change. */
 static void group_created_by_a_deleted_account_can_be_joined(void **state)
 {
-	const uint64_t group = 1ull << 63 | 81;
 	struct sessions_fixture *f = *state;
 
-	fixture_change_group(f, 0, group, GROUPCHANGE_CREATE, 1u << 1);
+	fixture_create_group(f, 0, 1u << 1);
 	fixture_run(f);
 	f->devices[0].offline = true;
 	buf_clear(&f->lists[0]);
-	fixture_change_group(f, 1, group, GROUPCHANGE_ADD, 1u << 3);
+	fixture_change_group(f, 1, f->group, GROUPCHANGE_ADD, 1u << 3);
 	fixture_advance_ms(f, 60000);
-	fixture_send_group_text(f, 3, group, "here I am");
+	fixture_send_group_text(f, 3, f->group, "here I am");
 	fixture_advance_ms(f, 60000);
 	assert_string_equal(received_text(&f->devices[1]), "here I am\n");
 	assert_int_equal(f->devices[3].alarms, 0);
-}
-
-/* The server forges a group whose creator has no device list, like a deleted account. */
-static void forged_group_of_an_unknown_account_is_rejected(void **state)
-{
-	const uint64_t group = 1ull << 63 | 82;
-	struct sessions_fixture *f = *state;
-	struct sign_key server_key;
-	struct groupchange c;
-	struct buf b = BUF_INIT;
-
-	sign_key_from_seed(&server_key, (const uint8_t[SIGN_SEED_LEN]){ 1 });
-	groupstate_init_change(&f->group_state, &c, GROUPCHANGE_CREATE, 0x999, 1);
-	c.group = group;
-	c.n = 1;
-	c.targets[0] = f->devices[1].account;
-	groupchange_sign(&c, &server_key, NULL);
-	groupchange_encode(&b, &c);
-	assert_int_equal(groupstate_apply(&f->group_state, &c), GROUP_ACCEPTED);
-	buf_lv(&f->changes, b.data, b.len);
-	buf_release(&b);
-	fixture_send_group_text(f, 1, group, "who is there?");
-	fixture_advance_ms(f, 60000);
-	assert_int_equal(f->devices[1].rejected, 1);
-	assert_int_equal(f->devices[1].alarms, 1);
-	assert_null(sessions_group_state(f->devices[1].sessions, group));
 }
 
 int main(void)
@@ -781,9 +718,7 @@ int main(void)
 		T(corrupt_sender_key_is_requested_again_immediately),
 		T(group_messages_reach_exactly_the_listed_devices),
 		T(new_member_accepts_old_changes_of_a_removed_device),
-		T(removed_device_cannot_change_the_group),
 		T(group_created_by_a_deleted_account_can_be_joined),
-		T(forged_group_of_an_unknown_account_is_rejected),
 		T(account_that_had_no_devices_for_a_cancelled_message_is_looked_up_again),
 		T(withheld_content_is_neither_readable_nor_a_failure),
 	};

@@ -13,7 +13,6 @@
 enum { ALICE, BOB, SPARE = 32, ROWS_MAX = 64 };
 enum damage { FLIP_BIT, CHANGE_KEY, DELETE_ROW, DAMAGES };
 
-static const uint64_t group = 1ull << 63 | 77;
 static struct sessions_fixture f;
 static struct test_device *const alice = &f.devices[ALICE], *const bob = &f.devices[BOB];
 
@@ -21,7 +20,7 @@ static void exchange_messages(const char *text, const char *group_text)
 {
 	for (unsigned from = ALICE; from <= BOB; from++) {
 		fixture_send_text(&f, from, !from, text);
-		fixture_send_group_text(&f, from, group, group_text);
+		fixture_send_group_text(&f, from, f.group, group_text);
 		for (unsigned i = 0; i < 4; i++)
 			fixture_advance_ms(&f, 5000);
 	}
@@ -33,7 +32,7 @@ static void start(void)
 
 	sessions_fixture_init(&f, 2, 1);
 	fixture_advance_ms(&f, 1000);
-	fixture_change_group(&f, ALICE, group, GROUPCHANGE_CREATE, 1 << BOB);
+	fixture_create_group(&f, ALICE, 1 << BOB);
 	fixture_run(&f);
 	exchange_messages("early", "early");
 	sessions_state_key(alice->sessions, key);
@@ -161,7 +160,7 @@ static void lost_group_state_and_own_list_are_fetched_again(void **state)
 {
 	(void)state;
 	start();
-	damage_both_copies(KEYSTORE_GROUP, group);
+	damage_both_copies(KEYSTORE_GROUP, f.group);
 	damage_both_copies(KEYSTORE_PEER, alice->account);
 	fixture_crash_device(&f, ALICE, 0);
 	assert_int_equal(alice->rows_lost, 2);

@@ -5,6 +5,7 @@
 #include "client/sessions/group_table.h"
 #include "client/timeline/exchange/group_changes.h"
 #include "client/timeline/model/rows.h"
+#include "tests/lib/group_signer.h"
 #include "tests/lib/runtime_fixture.h"
 
 #include <setjmp.h>
@@ -46,7 +47,6 @@ static struct change commit(struct runtime_fixture *f, enum groupchange_action a
 			    enum group_member_role role)
 {
 	struct change c = { .notice = runtime_fixture_record(f, OWNER, GROUP) };
-	struct device_identity signer;
 
 	if (action == GROUPCHANGE_CREATE)
 		memset(&server, 0, sizeof server);
@@ -58,9 +58,7 @@ static struct change commit(struct runtime_fixture *f, enum groupchange_action a
 	c.change.targets[c.change.n++] = ADMIN;
 	if (action == GROUPCHANGE_CREATE)
 		c.change.targets[c.change.n++] = MEMBER;
-	identity_generate(&signer, SUITES_ALL, &f->rand);
-	groupchange_sign(&c.change, &signer.ik, NULL);
-	identity_release(&signer);
+	group_signer_sign(&c.change, NULL);
 	assert_int_equal(groupstate_apply(&server, &c.change), GROUP_ACCEPTED);
 	return c;
 }
@@ -77,7 +75,7 @@ static void notify(struct runtime_fixture *f, struct change c)
 	buf_release(&b);
 }
 
-static void verify(struct runtime_fixture *f, struct change c, bool provisional)
+static void verify(struct runtime_fixture *f, struct change c)
 {
 	struct sessions_group *g = groups_find_or_add(f->q->sessions, GROUP);
 
@@ -85,14 +83,13 @@ static void verify(struct runtime_fixture *f, struct change c, bool provisional)
 	timeline_module.on_sessions(f->q,
 				    &(struct sessions_event){ .type = SESSIONS_EV_GROUP_CHANGE,
 							      .account = GROUP,
-							      .change = &c.change,
-							      .provisional = provisional });
+							      .change = &c.change });
 }
 
 static void apply(struct runtime_fixture *f, struct change c)
 {
 	notify(f, c);
-	verify(f, c, false);
+	verify(f, c);
 }
 
 static struct client_record post(struct runtime_fixture *f, struct client_record r,
@@ -134,29 +131,14 @@ static void change_is_shown_once_verified_and_placed_by_its_notice(void **state)
 	notify(f, create);
 	assert_string_equal(history(f), "");
 	assert_string_equal(runtime_fixture_events(&f->main), "");
-	verify(f, create, false);
-	verify(f, promote, false); /* fetched ahead of the inbox */
+	verify(f, create);
+	verify(f, promote); /* fetched ahead of the inbox */
 	assert_string_equal(runtime_fixture_events(&f->main),
 			    "message change:1\nmessage change:2\n");
 	post(f, a, "a");
 	notify(f, promote);
 	post(f, record(f, MEMBER), "b");
 	assert_string_equal(history(f), "change:1 a change:2 b");
-}
-
-static void provisional_change_is_shown_only_if_confirmed(void **state)
-{
-	struct runtime_fixture *f = *state;
-	struct change promote;
-
-	apply(f, commit(f, GROUPCHANGE_CREATE, 0));
-	promote = commit(f, GROUPCHANGE_ROLE, GROUP_ROLE_ADMIN);
-	notify(f, promote);
-	verify(f, promote, true);
-	delete_message(f, record(f, ADMIN), post(f, record(f, MEMBER), "a"));
-	assert_string_equal(history(f), "change:1 a");
-	apply(f, commit(f, GROUPCHANGE_ROLE, GROUP_ROLE_MEMBER));
-	assert_string_equal(history(f), "change:1 change:2 a change:3");
 }
 
 /* Otherwise a member could hide its own change behind a message with the same ID. */
@@ -210,7 +192,7 @@ static void device_that_fetched_ahead_reaches_the_same_result(void **state)
 	in_office = record(f, ADMIN);
 	demote = commit(f, GROUPCHANGE_ROLE, GROUP_ROLE_MEMBER);
 	too_late = record(f, ADMIN);
-	verify(f, demote, false);
+	verify(f, demote);
 	delete_message(f, in_office, a);
 	assert_string_equal(history(f), "change:1 change:2 a b change:3");
 	notify(f, demote);
@@ -306,7 +288,6 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		T(change_is_shown_once_verified_and_placed_by_its_notice),
-		T(provisional_change_is_shown_only_if_confirmed),
 		T(message_cannot_take_the_identity_of_a_change),
 		T(only_a_current_admin_deletes_for_everyone),
 		T(device_that_fetched_ahead_reaches_the_same_result),

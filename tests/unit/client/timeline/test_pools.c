@@ -7,6 +7,7 @@
 #include "client/sessions/groups/sender_keys.h"
 #include "client/timeline/exchange/invitations.h"
 #include "client/timeline/model/consent.h"
+#include "tests/lib/group_signer.h"
 #include "tests/lib/runtime_fixture.h"
 
 #include <setjmp.h>
@@ -209,7 +210,7 @@ static void change_group(struct runtime_fixture *f, uint64_t actor, uint64_t gro
 	c.role = action == GROUPCHANGE_ROLE ? GROUP_ROLE_ADMIN : 0;
 	for (; c.n < n; c.n++)
 		c.targets[c.n] = first + c.n;
-	groupchange_sign(&c, &sessions_identity(f->q->sessions)->ik, NULL);
+	group_signer_sign(&c, NULL);
 	groupchange_encode(&b, &c);
 	notice.cls = CLASS_EVENT;
 	notice.form = CLIENT_PLAIN;

@@ -4,6 +4,7 @@
 #include "client/sessions/group_table.h"
 #include "client/sessions/peers.h"
 #include "client/timeline/model/rows.h"
+#include "tests/lib/group_signer.h"
 #include "tests/lib/runtime_fixture.h"
 
 #include <setjmp.h>
@@ -33,10 +34,12 @@ static void report_change(enum sessions_event_type type, enum groupchange_action
 	struct groupstate *s = &groups_find_or_add(f.q->sessions, GROUP)->state;
 	struct groupchange c;
 
+	peers_find_or_add(f.q->sessions, target)->list = group_signer_list(target);
+	peers_find(f.q->sessions, target)->has_list = true;
 	groupstate_init_change(s, &c, action, ME, 1);
 	c.group = GROUP;
 	c.targets[c.n++] = target;
-	groupchange_sign(&c, &sessions_identity(f.q->sessions)->ik, NULL);
+	group_signer_sign(&c, NULL);
 	assert_int_equal(groupstate_apply(s, &c), GROUP_ACCEPTED);
 	report((struct sessions_event){ .type = type, .account = GROUP, .change = &c });
 }
