@@ -30,6 +30,7 @@
 #   make torture        inject faults into real nodes; needs root (MINUTES=30, SEED=n)
 #   make client-crash   kill clients at random points, and fill their disks (KILLS=500, SEED=n)
 #   make upgrade        rolling upgrade from an older build (FROM=COMMIT)
+#   make model          check the model of the group rules with Spin
 #   make mutants        check that the tests detect each bug in tests/mutants
 #   make interop        test against third-party clients and servers
 #   make test-deploy    package, image, Helm chart and monitoring; needs root (ONLY=package)
@@ -296,7 +297,7 @@ build/deps/.done: tools/dev/deps | build/.setup
 $(DEPS_LIBS): build/deps/.done ;
 
 # This must be a static pattern rule, because make skips implicit rules for phony targets.
-SETUPS = setup-media-tests setup-fuzz setup-format setup-tidy setup-fresh setup-interop \
+SETUPS = setup-media-tests setup-fuzz setup-format setup-tidy setup-fresh setup-interop setup-model \
 	setup-torture setup-wasm setup-web-tests setup-web-all setup-deploy setup-image setup-publish
 .PHONY: $(SETUPS)
 $(SETUPS): setup-%:
@@ -380,6 +381,9 @@ MINUTES ?= 30
 torture: programs $(B)/torture-shim.so setup-torture
 	$(Q)B=$(B) PYTHON=$(PYTHON) tools/dev/suites/torture --minutes $(MINUTES) \
 		$(if $(SEED),--seed $(SEED)) $(ARGS)
+.PHONY: model
+model: setup-model
+	$(Q)tools/dev/suites/model
 KILLS ?= 500
 .PHONY: client-crash
 client-crash: programs
