@@ -148,6 +148,8 @@ static const struct problem {
 	  "cannot admit a member: the key log does not prove its keys" },
 	{ "no-keys", QUIPU_ERR_NOT_FOUND,
 	  "cannot approve the member: the account has no keys yet" },
+	{ "unavailable", QUIPU_ERR_SERVER,
+	  "cannot change the group: a device list is unavailable; try again later" },
 	{ "group-history", QUIPU_ERR_VERIFY,
 	  "the server returned a group change that failed verification" },
 };

@@ -310,8 +310,9 @@ bool sessions_group_had_member(const struct session_manager *m, uint64_t group, 
 /* Returns false while the state predates this device's membership. */
 bool sessions_group_has_this_device(const struct session_manager *m, uint64_t group);
 /* Takes a state that a member has named in a one-to-one message. Causes SESSIONS_EV_ALARM if the
- * server returns another one for that epoch, or none. */
-void sessions_group_compare(struct session_manager *m, uint64_t group, uint64_t epoch,
+ * server returns another one for that epoch, or none. Returns false if the message must be
+ * ignored, because the state differs or another one is still being checked. */
+bool sessions_group_compare(struct session_manager *m, uint64_t group, uint64_t epoch,
 			    const uint8_t hash[SHA256_LEN]);
 
 /* Deletes the state, the keys and the deferred envelopes of a group in which this device has never

@@ -254,21 +254,22 @@ bool rights_check_hash(struct session_manager *m, struct sessions_group *g, uint
 	return !differs;
 }
 
-void sessions_group_compare(struct session_manager *m, uint64_t group, uint64_t epoch,
+bool sessions_group_compare(struct session_manager *m, uint64_t group, uint64_t epoch,
 			    const uint8_t hash[SHA256_LEN])
 {
 	struct sessions_group *g = groups_find(m, group);
 
 	if (!g || epoch > UINT32_MAX)
-		return;
-	if (epoch <= g->state.epoch) {
-		rights_check_hash(m, g, (uint32_t)epoch, hash);
-	} else if (!g->rights.claim.epoch) {
+		return !g;
+	if (epoch <= g->state.epoch)
+		return rights_check_hash(m, g, (uint32_t)epoch, hash);
+	if (!g->rights.claim.epoch) {
 		g->rights.claim = (struct group_claim){ .epoch = (uint32_t)epoch,
 							.since_ms = sessions_now_ms(m) };
 		memcpy(g->rights.claim.hash, hash, SENDER_KEY_STATE_HASH);
 		rights_store(m, g);
 	}
+	return memcmp(g->rights.claim.hash, hash, SENDER_KEY_STATE_HASH) == 0;
 }
 
 static void settle_claim(struct session_manager *m, struct sessions_group *g)
@@ -422,8 +423,9 @@ static void on_member_changed(const struct session_manager *m, struct sessions_g
 	if (remember)
 		add_member(&g->rights, before);
 	/* The end of a membership must not give its removed devices their earlier rights back. */
-	for (size_t i = 0; v && v->enforced && !same_key && i < g->rights.n_members; i++)
-		if (group_identity_equal(&g->rights.members[i].identity, &before.identity))
+	for (size_t i = 0; v && !same_key && i < g->rights.n_members; i++)
+		if (group_identity_equal(&g->rights.members[i].identity, &before.identity) &&
+		    is_revoked(g, before.account, g->rights.members[i].identity.list_epoch))
 			g->rights.members[i].identity.list_epoch = ALL_LISTS;
 	if (v && (!same_key || (!v->enforced && v->learned != ALL_LISTS &&
 				v->learned <= now.identity.list_epoch)))

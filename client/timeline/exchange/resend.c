@@ -287,8 +287,9 @@ void resend_on_answer(struct quipu *q, const struct client_record *r, const stru
 	    !matches_placeholder(q, &row, &resent, own))
 		return;
 	/* Otherwise the server could hide a fork by damaging each message that crosses it. */
-	if (c->hash.len)
-		sessions_group_compare(q->sessions, row.conversation, c->version, c->hash.data);
+	if (c->hash.len &&
+	    !sessions_group_compare(q->sessions, row.conversation, c->version, c->hash.data))
+		return;
 	resend_cancel(q, &row);
 	original = receive_record_of(&row);
 	original.ttl = (uint32_t)(ttl - 1);

@@ -354,7 +354,8 @@ static void withheld_change_that_a_member_names_raises_an_alarm(void **state)
 	const struct groupchange c = make_change(GROUPCHANGE_TIMER, OWNER, NOBODY);
 
 	(void)state;
-	sessions_group_compare(alice->sessions, f.group, c.epoch, c.hash);
+	assert_true(sessions_group_compare(alice->sessions, f.group, c.epoch, c.hash));
+	assert_false(sessions_group_compare(alice->sessions, f.group, c.epoch + 1, c.previous));
 	fixture_advance_ms(&f, 1000);
 	append(c);
 	pass_hours(1);
