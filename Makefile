@@ -12,10 +12,11 @@
 #
 # Testing:
 #   make check          fast: static checks, unit tests, simulator, one end-to-end test
-#   make test           everything that CI runs: the next five suites and a browser test
+#   make test           everything that CI runs: the next six suites and a browser test
 #   make unit           unit tests (ONLY=journal selects by name)
 #   make sim            deterministic simulator (SEEDS=300, or SEED=17 for one trace)
 #   make system-sim     the same with real clients and gateways (SEEDS=300, SEED=17)
+#   make hostile-sim    the same with a hostile server in every seed
 #   make scenario       end-to-end tests with real processes (ONLY=leader)
 #   make fuzz-smoke     replay the fuzz corpora under ASan and UBSan
 #
@@ -308,7 +309,8 @@ setup-web-tests: | $(if $(MEDIA_TOOLS),setup-media-tests,build/.setup)
 
 # ---- Test suites -------------------------------------------------------------------------
 
-.PHONY: check test unit sim system-sim scenario sanitize fuzz fuzz-api fuzz-smoke mutants interop replays torture
+.PHONY: check test unit sim system-sim hostile-sim scenario sanitize
+.PHONY: fuzz fuzz-api fuzz-smoke mutants interop replays torture
 MEDIA_TESTS = $(if $(MEDIA_TOOLS),setup-media-tests)
 RUN_TESTS = $(Q)B=$(B) ONLY='$(ONLY)' SEEDS='$(SEEDS)' SEED='$(SEED)' ARGS='$(ARGS)' \
 	PYTHON=$(PYTHON) tools/dev/suites/tests
@@ -317,7 +319,7 @@ RUN_TESTS = $(Q)B=$(B) ONLY='$(ONLY)' SEEDS='$(SEEDS)' SEED='$(SEED)' ARGS='$(AR
 replays: $(FUZZERS:%=$(B)/replay/%)
 
 # The scenario tests mostly wait, so the deterministic suites run alongside them.
-test: export BACKGROUND = sim fuzz-smoke system-sim
+test: export BACKGROUND = sim fuzz-smoke system-sim hostile-sim
 # Bundling the web app uses one core, so the second make compiles the tests at the same time.
 test: programs $(MEDIA_TESTS) $(B)/torture-shim.so $(if $(WEB),web-engine web-modules setup-web-tests)
 	$(Q)$(MAKE) $(if $(V),,-s) --no-print-directory $(WEB:%=build/%/index.html) tests
@@ -341,8 +343,8 @@ unit: $(UNITS:%=$(B)/%)
 	$(RUN_TESTS) unit
 sim: $(B)/quipu-sim
 	$(RUN_TESTS) sim
-system-sim: $(B)/quipu-system-sim
-	$(RUN_TESTS) system-sim
+system-sim hostile-sim: $(B)/quipu-system-sim
+	$(RUN_TESTS) $@
 scenario: programs $(MEDIA_TESTS) $(B)/torture-shim.so
 	$(RUN_TESTS) scenario
 .PHONY: test-scale
@@ -361,7 +363,7 @@ sanitize:
 SIMULATORS := $(if $(filter tsan,$(MODE)),,sim system-sim)
 .PHONY: tested
 tested: programs $(MEDIA_TESTS) $(UNITS:%=$(B)/%) $(SIMULATORS:%=$(B)/quipu-%)
-	$(RUN_TESTS) unit $(SIMULATORS) scenario
+	$(RUN_TESTS) unit $(SIMULATORS) $(if $(SIMULATORS),hostile-sim) scenario
 fuzz-smoke: | build/.setup build/deps/.done
 	$(RUN_TESTS) fuzz-smoke
 fuzz: $(FUZZERS:%=build/fuzz/fuzz_%)

@@ -104,9 +104,9 @@ static void on_event(struct quipu *q, const struct quipu_event *event, void *arg
 		count("%s: %s", event->type == QUIPU_EVENT_WARNING ? "warning" : "security event",
 		      error->name);
 	}
-	/* The server is honest, and no device is ever copied or restored. */
+	/* No device is ever copied or restored, so only the server can give cause. */
 	if (event->type == QUIPU_EVENT_SECURITY && !strcmp(error->name, "alarm") &&
-	    device_is_active(d))
+	    device_is_active(d) && !d->deceived)
 		violation("%s raised a false alarm: %s", d->name, error->message);
 	if (event->type == QUIPU_EVENT_STATE && event->state == QUIPU_STATE_STOPPED &&
 	    device_is_active(d))

@@ -3,7 +3,6 @@
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "base/proto/signed_request.h"
-#include "base/proto/wire.h"
 #include "tests/system/world.h"
 
 #include <stdlib.h>
@@ -166,44 +165,36 @@ static void cancel_request(struct runtime_host *base, void *handle)
 	free(r);
 }
 
-static void complete(struct request *r, const struct client_response *response, const char *error)
+/* The status of `response` is 0 if there is none. */
+static void complete(struct request *r, struct client_response *response, const char *error)
 {
 	struct host *h = r->host;
 
-	trace("%s: %s %.60s: %u %s", h->d->name, r->r.method, r->r.path,
-	      response ? response->status : 0, error);
-	if (response && response->status >= 400)
+	if (!r->on_body)
+		hostile_filter_response(h->d, &r->r, response);
+	trace("%s: %s %.60s: %u %s", h->d->name, r->r.method, r->r.path, response->status, error);
+	if (response->status >= 400)
 		trace("    %.*s", (int)response->length, client_response_body(response));
-	if (response && response->status == 429)
+	if (response->status == 429)
 		count("requests over a rate limit");
 	list_remove(&r->link);
-	r->done(r->arg, response, error);
+	r->done(r->arg, response->status ? response : NULL, error);
 	cancel_request(&h->memory.base, r);
 	wake(&h->memory.base);
 }
 
 static void fail_over(struct request *r, const char *error)
 {
+	struct client_response none;
+
+	client_response_init(&none);
 	abandon_attempt(r);
 	r->host->gateway = r->gateway = (r->gateway + 1) % world.config.nodes;
 	if (++r->tried < world.config.nodes)
 		start_attempt(r);
 	else
-		complete(r, NULL, error);
-}
-
-static void tamper(const struct request *r, const struct workload *w,
-		   struct client_response *response)
-{
-	json_t *json = json_loadb(client_response_body(response), response->length, 0, NULL);
-
-	if (!json)
-		return;
-	w->on_response(r->host->d, &r->r, json);
-	response->in.len = response->header_len;
-	response->length = json_dumpb(json, NULL, 0, 0);
-	json_dumpb(json, (char *)buf_extend(&response->in, response->length), response->length, 0);
-	json_decref(json);
+		complete(r, &none, error);
+	client_response_release(&none);
 }
 
 static void on_response(void *arg, const char *header, const struct buf *body)
@@ -233,9 +224,6 @@ static void on_response(void *arg, const char *header, const struct buf *body)
 		r->challenges++;
 		start_attempt(r);
 	} else {
-		FOR_WORKLOADS(w)
-			if ((*w)->on_response && !r->on_body)
-				tamper(r, *w, &response);
 		complete(r, &response, "");
 	}
 	client_response_release(&response);
@@ -323,13 +311,25 @@ static void on_opened(void *arg, struct sim_conn *c)
 	wake(&h->memory.base);
 }
 
+void host_deliver(struct device *d, const struct wire *frame)
+{
+	struct buf b = BUF_INIT;
+
+	wire_encode(frame, WIRE_CBOR, &b);
+	delivery_on_message(d->host->engine, b.data, b.len);
+	buf_release(&b);
+	wake(&d->host->memory.base);
+}
+
 static void on_message(void *arg, struct sim_conn *c, const uint8_t *p, size_t n)
 {
 	struct host *h = arg;
+	struct wire w;
 
 	(void)c;
-	delivery_on_message(h->engine, p, n);
-	wake(&h->memory.base);
+	AZ(wire_decode(&w, WIRE_CBOR, WIRE_SERVER, p, n, NULL, NULL));
+	if (hostile_on_server_frame(h->d, &w))
+		host_deliver(h->d, &w);
 }
 
 static void on_closed(void *arg, struct sim_conn *c, unsigned code)
@@ -367,12 +367,16 @@ static void dial(struct host *h)
 
 static void transmit(struct device *d, const struct buf *frame)
 {
+	struct buf b = BUF_INIT;
 	struct wire w;
 
 	AZ(wire_decode(&w, WIRE_CBOR, WIRE_CLIENT, frame->data, frame->len, NULL, NULL));
 	if (w.u[W_T] == WIRE_SEND)
 		CALL_WORKLOADS(on_transmit, d, wire_u(&w, W_TO), (unsigned)wire_u(&w, W_CLASS));
-	sim_conn_send(d->conn, frame->data, frame->len);
+	hostile_on_client_frame(d, &w);
+	wire_encode(&w, WIRE_CBOR, &b);
+	sim_conn_send(d->conn, b.data, b.len);
+	buf_release(&b);
 }
 
 static void pump(struct runtime_host *base)

@@ -24,7 +24,8 @@ static const char usage[] =
 	"usage: quipu-system-sim [--seeds N] [--first SEED] [--jobs N] [--until-failure] [MIX]\n"
 	"       quipu-system-sim --seed SEED [--quiet] [MIX]\n"
 	"MIX changes the workloads that each seed selects:\n"
-	"       --with A,B  --without A,B  --only A,B\n";
+	"       --with A,B  --without A,B  --only A,B\n"
+	"       --hostile: each seed has a hostile server\n";
 
 struct job {
 	pid_t pid; /* 0 if the slot is free */
@@ -95,8 +96,9 @@ static void report_seed(const struct job *j)
 	printf("seed %" PRIu64 ": %s  trace %016" PRIx64 "\n", j->seed,
 	       o->failure[0] ? "FAILED" : "ok", o->trace_hash);
 	if (o->failure[0])
-		printf("  %s\n  workloads: %s\n  reproduce: %s --seed %" PRIu64 "%s\n", o->failure,
-		       o->workloads, options.program, j->seed, options.mix);
+		printf("  %s\n  workloads: %s\n  reproduce: %s --seed %" PRIu64 "%s%s\n",
+		       o->failure, o->workloads, options.program, j->seed,
+		       options.run.hostile ? " --hostile" : "", options.mix);
 	*(o->failure[0] ? &failed : &passed) += 1;
 }
 
@@ -162,7 +164,8 @@ static void print_summary(void)
 		char name[sizeof totals[0].name];
 
 		snprintf(name, sizeof name, "seeds with %s", (*w)->name);
-		coverage_add(totals, name, 0);
+		if (!(*w)->hostile || options.run.hostile)
+			coverage_add(totals, name, 0);
 	}
 	while (totals[n].name[0])
 		n++;
@@ -218,6 +221,7 @@ static bool parse_options(int argc, char **argv)
 		{ "with", required_argument, NULL, 'w' },
 		{ "without", required_argument, NULL, 'x' },
 		{ "only", required_argument, NULL, 'o' },
+		{ "hostile", no_argument, NULL, 'h' },
 		{ "quiet", no_argument, NULL, 'q' },
 		{ "until-failure", no_argument, NULL, 'u' },
 		{ "help", no_argument, NULL, '?' },
@@ -230,6 +234,7 @@ static bool parse_options(int argc, char **argv)
 		single |= c == 's';
 		quiet |= c == 'q';
 		options.run.only |= c == 'o';
+		options.run.hostile |= c == 'h';
 		options.until_failure |= c == 'u';
 		if (c == 's' || c == 'f')
 			options.first = strtoull(optarg, NULL, 10);

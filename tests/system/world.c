@@ -11,6 +11,7 @@
 #define CHECK_PAUSE_US (2 * SECONDS) /* doubles up to the next value */
 #define CHECK_PAUSE_MAX_US (64 * SECONDS)
 #define AFTERMATH_US (70 * SECONDS) /* for which the final state must stay as it is */
+#define DRAWS_MAX 100		    /* the options may exclude every hostile workload */
 
 struct world world;
 
@@ -118,18 +119,31 @@ static bool list_has(const char *list, const char *name)
 	return false;
 }
 
+static bool is_selected(const struct workload *w, const struct run_options *options)
+{
+	bool drawn = (!w->hostile || options->hostile) && random_below(100) < w->percent &&
+		     !w->known_fault;
+
+	return !list_has(options->without, w->name) &&
+	       (list_has(options->with, w->name) || (drawn && !options->only));
+}
+
 static void select_workloads(const struct run_options *options)
 {
-	const struct workload **next = world.workloads;
 	char *names = outcome->workloads;
+	unsigned draws = 0;
 
-	for (const struct workload *const *w = all_workloads; *w; w++) {
-		bool drawn = random_below(100) < (*w)->percent && !(*w)->known_fault;
+	do {
+		const struct workload **next = world.workloads;
 
-		if (list_has(options->without, (*w)->name) ||
-		    !(list_has(options->with, (*w)->name) || (drawn && !options->only)))
-			continue;
-		*next++ = *w;
+		for (const struct workload *const *w = all_workloads; *w; w++)
+			if (is_selected(*w, options)) {
+				*next++ = *w;
+				world.hostile |= (*w)->hostile;
+			}
+		*next = NULL;
+	} while (options->hostile && !world.hostile && ++draws < DRAWS_MAX);
+	FOR_WORKLOADS(w) {
 		count("seeds with %s", (*w)->name);
 		snprintf(names + strlen(names), sizeof outcome->workloads - strlen(names), "%s%s",
 			 *names ? "," : "", (*w)->name);

@@ -5,6 +5,7 @@
  *	world.c     selects the workloads of a seed and runs the phases
  *	server.c    the gateway and the media service of each node
  *	device.c    the application on a device; host.c is its client/runtime/host.h
+ *	hostile.c   a hostile server between the gateways and the devices
  *	account.c   registration and linking, as a user performs them
  *	ledger.c    the messages that users have sent, and the checks of their delivery
  *	workloads/  what users, attackers and the environment do, and the checks that go with it
@@ -13,6 +14,7 @@
 #ifndef QUIPU_TESTS_SYSTEM_WORLD_H
 #define QUIPU_TESTS_SYSTEM_WORLD_H
 
+#include "base/proto/wire.h"
 #include "base/server/conf.h"
 #include "client/runtime/runtime.h"
 #include "tests/lib/media_store_sim.h"
@@ -64,6 +66,7 @@ struct device {
 	bool switched_off;    /* the application does not restart */
 	bool offline;	      /* connections and requests fail at once */
 	bool silenced;	      /* connections and requests get no response */
+	bool deceived;	      /* a hostile server has given it a reason for a security alert */
 	const char *withheld; /* requests that start with this method and path fail, or NULL */
 	struct device *linked_by;
 	uint64_t joined_us;
@@ -122,10 +125,18 @@ enum phase {
 	PHASE_FINISH, /* users take the ways out of stuck states, and the results are checked */
 };
 
+/* The status is 0 if there is no response. `json` is the body, or NULL if that is not JSON. A
+ * workload that replaces it must release the old one. */
+struct forged_response {
+	unsigned status;
+	json_t *json;
+};
+
 /* All hooks are optional. Those from setup() to finish() run in tasks, and so may wait. */
 struct workload {
 	const char *name;
 	unsigned percent; /* of the seeds that include it */
+	bool hostile;	  /* it plays a hostile server, and so runs only in hostile seeds */
 	/* If set, describes an open fault of the product that this workload exposes. The workload
 	 * then runs only on request, and every summary names it. */
 	const char *known_fault;
@@ -145,9 +156,13 @@ struct workload {
 	/* Observes each message that a device transmits, including automatic ones. */
 	void (*on_transmit)(struct device *d, uint64_t to, unsigned message_class);
 	void (*on_reregistering)(struct user *u);
-	/* Plays a hostile server: may change the JSON of a response before the device gets it. */
+	/* For a hostile workload: may change, drop or invent the response to a request. Set
+	 * d->withheld to keep the request from the gateways. Downloads are not passed to it. */
 	void (*on_response)(struct device *d, const struct client_request *request,
-			    json_t *response);
+			    struct forged_response *response);
+	/* For a hostile workload: may change a frame for the device, or return false to drop it. A
+	 * dropped record leaves no gap in the inbox. */
+	bool (*on_frame)(struct device *d, struct wire *frame);
 	/* May narrow the audience of a message that is about to be sent. */
 	void (*on_send)(struct message *m);
 	/* Returns true if the workload has given the product a reason for m->problem, or for
@@ -186,6 +201,7 @@ struct outcome {
 struct run_options {
 	const char *with, *without; /* names of workloads, separated by commas */
 	bool only;		    /* no workloads but those of `with` */
+	bool hostile;		    /* at least one workload is hostile */
 	bool verbose;
 	const char *directory; /* empty, for key files and staged uploads */
 };
@@ -200,6 +216,7 @@ extern struct world {
 	struct store_sim media;
 	struct rand rand;
 	enum phase phase;
+	bool hostile; /* one of the workloads is */
 	const char *directory;
 	struct user users[USERS_MAX];
 	struct device devices[WORLD_DEVICES_MAX];
@@ -309,6 +326,20 @@ struct runtime_host *host_open(struct device *d);
 const struct attachment_host_ops *host_attachment_ops(void);
 /* Ends all network activity, without notifying the server if `silently` is set. */
 void host_disconnect(struct device *d, bool silently);
+/* Passes a frame to the engine of a connected device. */
+void host_deliver(struct device *d, const struct wire *frame);
+
+/* ---- The hostile server (hostile.c) ------------------------------------------------------ */
+
+/* Appends a deliver frame, invented or replayed, to the inbox as this one device sees it. Returns
+ * false if the device is not connected. Call it from a task. */
+bool hostile_deliver(struct device *d, const struct wire *record);
+
+/* For host.c. The last function returns false if the frame is dropped. */
+void hostile_filter_response(struct device *d, const struct client_request *request,
+			     struct client_response *response);
+void hostile_on_client_frame(struct device *d, struct wire *w);
+bool hostile_on_server_frame(struct device *d, struct wire *w);
 
 /* ---- Accounts (account.c) ---------------------------------------------------------------- */
 

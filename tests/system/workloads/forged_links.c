@@ -49,8 +49,11 @@ static void corrupt(json_t *response, const char *field)
 	buf_release(&b);
 }
 
-static void on_response(struct device *d, const struct client_request *request, json_t *response)
+static void on_response(struct device *d, const struct client_request *request,
+			struct forged_response *forged)
 {
+	json_t *response = forged->json;
+
 	if (!victim || d->user != victim->user || !json_object_get(response, "xwing"))
 		return;
 	if (attack == INVENT_OFFER && d == victim)
@@ -84,7 +87,8 @@ static void step(void)
 
 const struct workload forged_links_workload = {
 	.name = "forged_links",
-	.percent = 15,
+	.percent = 25,
+	.hostile = true,
 	.step = step,
 	.pause_us = 2 * SECONDS,
 	.on_response = on_response,
