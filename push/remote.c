@@ -230,8 +230,8 @@ struct push_remote *push_remote_start(struct node *node, struct push *push,
 	map_init(&r->by_id);
 	list_init(&r->requests);
 	node_register(node, &ops, r);
-	node_register_worker_message(node, MSG_PUSH_PROVIDERS, on_offer, r);
-	node_register_worker_message(node, MSG_PUSH_RESULT, on_result, r);
+	node_register_worker_message(node, MSG_PUSH_PROVIDERS, ROLE_PUSH, on_offer, r);
+	node_register_worker_message(node, MSG_PUSH_RESULT, ROLE_PUSH, on_result, r);
 	return r;
 }
 

@@ -1,7 +1,7 @@
 /* Typed operations: the commands and queries that the services declare in their tables.
  *
- *   COMMAND(number, name, feature level, target, flags, REQUEST(fields), RESPONSE(fields))
- *   QUERY(number, name, feature level, target, REQUEST(fields), RESPONSE(fields))
+ *   COMMAND(number, name, feature level, target, roles, flags, REQUEST(fields), RESPONSE(fields))
+ *   QUERY(number, name, feature level, target, roles, REQUEST(fields), RESPONSE(fields))
  *
  * A command is replicated, and a query is a linearizable read. Numbers are unique among all tables
  * and are stored in the journal. base/codec/schema.h describes the fields. The target is one of:
@@ -9,6 +9,10 @@
  *   KEY(expression)  the shard that owns this key, which is computed from `req`
  *   CALLER           the shard of req->caller; ST_DEVICE_REMOVED unless that device is active
  *   SHARD            the shard that the sender chooses
+ *
+ * `roles` are the worker roles that may run the operation, such as ROLE_GATEWAY | ROLE_MEDIA, or
+ * NODES_ONLY. Name a role only if its own code needs the operation: a stolen worker certificate can
+ * run it with any arguments. Nodes may run every operation.
  *
  * Each row yields struct name_request, struct name_response, and the function
  *
@@ -21,6 +25,7 @@
 #ifndef QUIPU_SERVICES_OPERATION_H
 #define QUIPU_SERVICES_OPERATION_H
 
+#include "base/cluster/role.h"
 #include "base/codec/schema.h"
 #include "services/command.h"
 
@@ -29,16 +34,16 @@
 
 struct fsm;
 
+#define NODES_ONLY 0
+
 enum operation_flag {
 	/* Rejected when the disks are nearly full. */
 	NEEDS_SPACE = 1,
-	/* A worker may propose it. Set this only if clients can request the command. */
-	ALLOWS_WORKER = 2,
 	/* Counts against a write rate of the device instead of the account, so that a stolen device
 	 * cannot block the commands that secure the account. */
-	DEVICE_PAYS = 4,
+	DEVICE_PAYS = 2,
 	/* Appends no record, which lets a batch hold more of these commands. */
-	NO_RECORDS = 8,
+	NO_RECORDS = 4,
 };
 
 struct op_context {
@@ -67,7 +72,8 @@ struct op_target {
 struct operation {
 	const char *name;
 	uint32_t number, level;
-	unsigned flags; /* enum operation_flag */
+	unsigned worker_roles; /* enum role */
+	unsigned flags;	       /* enum operation_flag */
 	bool is_query;
 	const struct schema *(*request)(void), *(*response)(void);
 	struct op_target (*target)(const void *req);

@@ -2,9 +2,9 @@
  * (operation.h). */
 #define REQUEST(...) __VA_ARGS__
 #define RESPONSE(...) int status; __VA_ARGS__
-#define QUERY(number, name, level, target, request, response) \
-	COMMAND(number, name, level, target, 0, request, response)
-#define COMMAND(number, name, level, target, flags, request, response) \
+#define QUERY(number, name, level, target, roles, request, response) \
+	COMMAND(number, name, level, target, roles, 0, request, response)
+#define COMMAND(number, name, level, target, roles, flags, request, response) \
 	struct name##_request { request }; \
 	struct name##_response { response }; \
 	const struct schema *name##_request_schema(void), *name##_response_schema(void); \

@@ -6,7 +6,7 @@
 #define CALLER ((struct op_target){ req->caller.account, &req->caller })
 #define SHARD KEY(0)
 
-#define OPERATION(number, name, level, target, flags, is_query) \
+#define OPERATION(number, name, level, target, roles, flags, is_query) \
 	_Static_assert(sizeof(struct name##_request) <= sizeof(union schema_storage) && \
 		       sizeof(struct name##_response) <= sizeof(union schema_storage), \
 		       #name " is too large"); \
@@ -24,17 +24,17 @@
 		((void (*)(void *, const struct name##_response *))cb)(arg, res); \
 	} \
 	const struct operation name##_op = { \
-		#name, number, level, flags, is_query, name##_request_schema, \
+		#name, number, level, roles, flags, is_query, name##_request_schema, \
 		name##_response_schema, name##_target, name##_handle, name##_invoke \
 	};
-#define COMMAND(number, name, level, target, flags, request, response) \
+#define COMMAND(number, name, level, target, roles, flags, request, response) \
 	STRUCT(name##_request, request) \
 	STRUCT(name##_response, response) \
-	OPERATION(number, name, level, target, flags, false)
-#define QUERY(number, name, level, target, request, response) \
+	OPERATION(number, name, level, target, roles, flags, false)
+#define QUERY(number, name, level, target, roles, request, response) \
 	STRUCT(name##_request, request) \
 	STRUCT(name##_response, response) \
-	OPERATION(number, name, level, target, 0, true)
+	OPERATION(number, name, level, target, roles, 0, true)
 
 #include "base/codec/schema_define.inc"
 

@@ -8,6 +8,7 @@
 #define QUIPU_BASE_SERVER_CONF_H
 
 #include "base/cluster/limits.h"
+#include "base/cluster/role.h"
 #include "base/err.h"
 #include "base/server/logf.h"
 
@@ -72,8 +73,6 @@ int conf_check_roles(const struct conf *c, struct err *e);
  * gateway.forwarded or gateway.proxy_protocol is set. Returns 0 or ERR_CONFIG. */
 struct cidr_list;
 int conf_trusted_proxies(const struct conf *c, struct cidr_list *out, struct err *e);
-
-enum role { ROLE_LOG = 1, ROLE_GATEWAY = 2, ROLE_PUSH = 4, ROLE_MEDIA = 8 };
 
 /* Returns true if node.roles contains any of `roles`, a set of enum role bits. */
 bool conf_has_role(const struct conf *c, unsigned roles);

@@ -18,25 +18,9 @@ static const char *next_element(const char **list, int *len)
 	return *len ? element : NULL;
 }
 
-static unsigned parse_role(const char *name, int len)
-{
-	static const char *const names[] = { "log", "gateway", "push", "media" };
-
-	for (unsigned i = 0; i < sizeof names / sizeof *names; i++)
-		if (!strncmp(names[i], name, (size_t)len) && !names[i][len])
-			return 1u << i;
-	return 0;
-}
-
 bool conf_has_role(const struct conf *c, unsigned roles)
 {
-	const char *list = c->node.roles, *name;
-	int len;
-
-	while ((name = next_element(&list, &len)))
-		if (parse_role(name, len) & roles)
-			return true;
-	return false;
+	return roles_parse(c->node.roles) & roles;
 }
 
 unsigned conf_shard_loops(const struct conf *c)
@@ -108,7 +92,7 @@ int conf_check_roles(const struct conf *c, struct err *e)
 	int len;
 
 	while ((name = next_element(&list, &len)))
-		if (!parse_role(name, len))
+		if (!role_parse(name, (size_t)len))
 			return err_set(e, ERR_CONFIG,
 				       "node.roles: unknown role \"%.*s\"; the roles are log, "
 				       "gateway, push and media",

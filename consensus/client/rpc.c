@@ -34,6 +34,18 @@ static int rejection_status(const struct shard *s, uint32_t shard)
 	return !s && shard < SHARDS_MAX ? ERR_UNAVAILABLE : ERR_FORMAT;
 }
 
+static bool is_permitted(const struct node *n, uint64_t peer, const struct cursor *request)
+{
+	const struct node_env *env = node_env(n);
+
+	if (peer < NODE_ID_LIMIT)
+		return true;
+	return env->fsm->worker_roles && cursor_left(request) &&
+	       net_worker_has_role(
+		       env->net, peer,
+		       env->fsm->worker_roles(env->fsm_arg, request->p, cursor_left(request)));
+}
+
 static void serve(struct node *n, uint64_t peer, struct cursor *c, bool is_query)
 {
 	struct waiter w = { .respond = rpc_respond,
@@ -44,7 +56,9 @@ static void serve(struct node *n, uint64_t peer, struct cursor *c, bool is_query
 	struct shard *s = node_find_shard(n, shard);
 	int rv = rejection_status(s, shard);
 
-	if (!c->bad && s && cursor_left(c) <= CMD_MAX)
+	if (!is_permitted(n, peer, c))
+		rv = ERR_PERM;
+	else if (!c->bad && s && cursor_left(c) <= CMD_MAX)
 		rv = is_query ? shard_query(s, c->p, cursor_left(c), &w) :
 				shard_propose(s, c->p, cursor_left(c), &w, node_trace_received(n));
 	if (rv == ERR_NOT_LEADER)
@@ -65,6 +79,6 @@ static void on_query(void *arg, uint64_t peer, struct cursor *c)
 
 void rpc_server_register(struct node *n)
 {
-	node_register_worker_message(n, MSG_PROPOSE, on_propose, n);
-	node_register_worker_message(n, MSG_QUERY, on_query, n);
+	node_register_worker_message(n, MSG_PROPOSE, WORKER_ROLES, on_propose, n);
+	node_register_worker_message(n, MSG_QUERY, WORKER_ROLES, on_query, n);
 }

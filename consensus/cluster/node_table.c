@@ -344,7 +344,7 @@ struct node_table_cache *node_table_cache_create(struct node *n)
 	state->n = n;
 	node_register(n, &handlers, n);
 	node_register_message(n, MSG_NODE_TABLE_EPOCH, on_table_epoch, n);
-	node_register_worker_message(n, MSG_NODE_TABLE_REQUEST, on_table_request, n);
+	node_register_worker_message(n, MSG_NODE_TABLE_REQUEST, WORKER_ROLES, on_table_request, n);
 	node_register_message(n, MSG_NODE_TABLE_RESPONSE, on_table_response, n);
 	return state;
 }

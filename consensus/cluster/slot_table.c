@@ -213,7 +213,7 @@ struct slot_table *slot_table_create(struct node *n)
 		state->shards[slot] = (uint16_t)slot_initial_shard(slot,
 								   node_initial_shard_count(n));
 	node_register(n, &handlers, n);
-	node_register_worker_message(n, MSG_SLOT_TABLE_REQUEST, on_request, n);
+	node_register_worker_message(n, MSG_SLOT_TABLE_REQUEST, WORKER_ROLES, on_request, n);
 	node_register_message(n, MSG_SLOT_TABLE_RESPONSE, on_response, n);
 	node_register_message(n, MSG_SLOT_TABLE_EPOCH, on_epoch, n);
 	return state;

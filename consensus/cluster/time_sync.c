@@ -390,7 +390,7 @@ struct time_sync *time_sync_create(struct node *n)
 	state->opened_ms = state->ceiling_ms = node_now_ms(n);
 	state->save.disk = node_env(n)->disk;
 	node_register(n, &handlers, n);
-	node_register_worker_message(n, MSG_TIME_REQUEST, handle_request, n);
+	node_register_worker_message(n, MSG_TIME_REQUEST, WORKER_ROLES, handle_request, n);
 	node_register_message(n, MSG_TIME_RESPONSE, handle_response, n);
 	return state;
 }

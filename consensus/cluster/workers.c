@@ -109,7 +109,7 @@ struct worker_list *worker_list_create(struct node *n)
 
 	list->node = n;
 	node_register(n, &ops, list);
-	node_register_worker_message(n, MSG_WORKER_INFO, on_info, list);
-	node_register_worker_message(n, MSG_WORKER_LOAD, on_load, list);
+	node_register_worker_message(n, MSG_WORKER_INFO, WORKER_ROLES, on_info, list);
+	node_register_worker_message(n, MSG_WORKER_LOAD, WORKER_ROLES, on_load, list);
 	return list;
 }

@@ -113,7 +113,6 @@ struct command_cost {
 	unsigned records;
 	uint32_t extra_bytes; /* size of those records, beyond the size of the command */
 	bool needs_space;     /* reject the command when the disks are nearly full */
-	bool allows_worker;   /* a worker may propose it, not only a node; false by default */
 };
 
 enum retain_verdict {
@@ -165,6 +164,9 @@ struct fsm_ops {
 
 	/* Returns the feature level of a command or query, which may be malformed. Default: 1. */
 	uint32_t (*command_level)(const void *arg, const uint8_t *cmd, size_t len);
+	/* Returns the roles (enum role) of the workers that may send a command or query, which may
+	 * be malformed or a system request. Default: none. */
+	unsigned (*worker_roles)(const void *arg, const uint8_t *request, size_t len);
 	/* Returns true if the query bypasses the shard's read budget. */
 	bool (*query_is_cheap)(const uint8_t *query, size_t len);
 	/* Returns false if a batch's settings are out of range, which stops the node. */

@@ -134,8 +134,6 @@ int shard_propose(struct shard *s, const void *cmd, size_t len, const struct wai
 	if (!fsm_validate(node_env(s->node)->fsm, node_env(s->node)->fsm_arg,
 			  feature_supported(s->node), cmd, len, &cost))
 		return ERR_FORMAT;
-	if (w->peer >= NODE_ID_LIMIT && !cost.allows_worker)
-		return ERR_FORMAT;
 	if (!shard_is_healthy(s))
 		return s->absent ? ERR_NOT_LEADER : ERR_UNAVAILABLE;
 	if (s->role != RAFT_GROUP_LEADER || node_is_stopping(s->node))

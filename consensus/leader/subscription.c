@@ -815,10 +815,10 @@ struct subscription_server *subscription_server_create(struct node *n)
 	for (uint32_t i = 0; i < node_shard_count(n); i++)
 		on_shard_added(server, i);
 	node_register(n, &ops, server);
-	node_register_worker_message(n, MSG_SUB, on_subscribe, server);
-	node_register_worker_message(n, MSG_CREDIT, on_credit, server);
-	node_register_worker_message(n, MSG_SUB_FLAGS, on_flags, server);
-	node_register_worker_message(n, MSG_UNSUB, on_unsubscribe, server);
-	node_register_worker_message(n, MSG_DATAGRAM, on_datagram, server);
+	node_register_worker_message(n, MSG_SUB, ROLE_GATEWAY, on_subscribe, server);
+	node_register_worker_message(n, MSG_CREDIT, ROLE_GATEWAY, on_credit, server);
+	node_register_worker_message(n, MSG_SUB_FLAGS, ROLE_GATEWAY, on_flags, server);
+	node_register_worker_message(n, MSG_UNSUB, ROLE_GATEWAY, on_unsubscribe, server);
+	node_register_worker_message(n, MSG_DATAGRAM, ROLE_GATEWAY, on_datagram, server);
 	return server;
 }

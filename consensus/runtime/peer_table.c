@@ -11,7 +11,7 @@
 struct message_handler {
 	peer_message_fn *fn;
 	void *arg;
-	bool from_workers; /* workers may send the message */
+	unsigned worker_roles; /* of the workers that may send the message */
 };
 
 struct peer_table {
@@ -75,10 +75,11 @@ void node_register_message(struct node *n, uint8_t type, peer_message_fn *handle
 	state_of(n)->handlers[type] = (struct message_handler){ .fn = handler, .arg = arg };
 }
 
-void node_register_worker_message(struct node *n, uint8_t type, peer_message_fn *handler, void *arg)
+void node_register_worker_message(struct node *n, uint8_t type, unsigned roles,
+				  peer_message_fn *handler, void *arg)
 {
 	node_register_message(n, type, handler, arg);
-	state_of(n)->handlers[type].from_workers = true;
+	state_of(n)->handlers[type].worker_roles = roles;
 }
 
 struct buf *node_message_begin(struct node *n, uint8_t type)
@@ -106,9 +107,10 @@ void peer_table_dispatch(struct node *n, uint64_t peer, struct cursor *message)
 	uint8_t type = cursor_u8(message);
 	const struct message_handler *handler = &state_of(n)->handlers[type];
 
-	if (peer >= NODE_ID_LIMIT && !handler->from_workers) {
+	if (peer >= NODE_ID_LIMIT &&
+	    !net_worker_has_role(node_env(n)->net, peer, handler->worker_roles)) {
 		log_event(LOG_WARN, "peer_message_invalid",
-			  "peer=%" PRIu64 " type=%u reason=\"not allowed from a worker\"", peer,
+			  "peer=%" PRIu64 " type=%u reason=\"not allowed from this worker\"", peer,
 			  type);
 		return;
 	}
@@ -162,7 +164,7 @@ struct peer_table *peer_table_create(struct node *n)
 
 	table->handlers[MSG_DRAINING] = (struct message_handler){ .fn = on_draining, .arg = n };
 	table->handlers[MSG_TRACED] = (struct message_handler){ on_traced_message, n,
-								.from_workers = true };
+								WORKER_ROLES };
 	node_register(n, &ops, n);
 	return table;
 }

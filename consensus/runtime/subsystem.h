@@ -7,6 +7,7 @@
 
 #include "base/buf.h"
 #include "base/cluster/node_set.h"
+#include "base/cluster/role.h"
 #include "base/cursor.h"
 #include "consensus/runtime/config.h"
 #include "consensus/transport/message_type.h"
@@ -71,10 +72,10 @@ typedef void peer_message_fn(void *arg, uint64_t peer, struct cursor *body);
 /* Registers the only handler for peer messages of `type`. */
 void node_register_message(struct node *n, uint8_t type, peer_message_fn *handler, void *arg);
 
-/* Like node_register_message(), but workers may also send the message. The handler must accept any
- * `peer` below PEER_ID_LIMIT. All other messages from workers are dropped. */
-void node_register_worker_message(struct node *n, uint8_t type, peer_message_fn *handler,
-				  void *arg);
+/* Like node_register_message(), but workers with one of `roles` may also send the message. The
+ * handler must accept any `peer` below PEER_ID_LIMIT. Other messages from workers are dropped. */
+void node_register_worker_message(struct node *n, uint8_t type, unsigned roles,
+				  peer_message_fn *handler, void *arg);
 
 /* Returns true if the transport has a connection to `peer`, and false for 0 and for this node. */
 bool node_can_send(const struct node *n, uint64_t peer);

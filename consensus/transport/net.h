@@ -11,6 +11,7 @@
 
 #include "base/buf.h"
 #include "base/cluster/limits.h"
+#include "base/cluster/role.h"
 
 #include <stdbool.h>
 
@@ -42,6 +43,14 @@ struct net {
 	/* Delivers one complete message, which is valid only during the call. */
 	void (*on_message)(void *arg, uint64_t peer, const uint8_t *p, size_t n);
 	void *arg;
+	/* The roles in each connected worker's certificate, which are set before on_up(). */
+	uint8_t worker_roles[WORKERS_MAX];
 };
+
+/* Returns true if the connected worker `peer` has one of `roles`. */
+static inline bool net_worker_has_role(const struct net *n, uint64_t peer, unsigned roles)
+{
+	return n->worker_roles[peer - NODE_ID_LIMIT] & roles;
+}
 
 #endif

@@ -494,6 +494,7 @@ static int accept_worker(struct peer_conn *c, const struct peer_hello *h, struct
 	if (send_hello(c, 0, e))
 		return e->code;
 	t->peers[id].id = id;
+	t->net.worker_roles[id - NODE_ID_LIMIT] = WORKER_ROLES;
 	conn_up(c, &t->peers[id], h->boot);
 	return 0;
 }

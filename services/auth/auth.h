@@ -51,7 +51,6 @@ static inline uint64_t auth_number_shard_key(const uint8_t *tag)
 	return 1 + (tag[0] >> (8 - AUTH_PREFIX_BITS_MIN));
 }
 
-#define AUTH_FLAGS (ALLOWS_WORKER | DEVICE_PAYS)
 #define TABLE "services/auth/auth.tbl"
 #include "services/operation_declare.inc"
 

@@ -46,6 +46,20 @@ static uint32_t command_level(const void *services, const uint8_t *cmd, size_t l
 	return 1;
 }
 
+static unsigned worker_roles(const void *services, const uint8_t *request, size_t len)
+{
+	struct cursor in = cursor_of(request, len);
+	uint8_t type = cursor_u8(&in);
+
+	if (type == CMD_OPERATION) {
+		struct decoded_operation d;
+
+		if (find_operation(services, cursor_varint(&in), &d))
+			return d.op->worker_roles;
+	}
+	return type == CMD_SEND ? ROLE_GATEWAY : NODES_ONLY;
+}
+
 static bool validate_operation(const void *services, const uint8_t *cmd, size_t len,
 			       struct command_cost *cost)
 {
@@ -54,7 +68,6 @@ static bool validate_operation(const void *services, const uint8_t *cmd, size_t 
 	if (services_decode(services, &d, cmd, len, NULL) || d.op->is_query)
 		return false;
 	cost->needs_space = d.op->flags & NEEDS_SPACE;
-	cost->allows_worker = d.op->flags & ALLOWS_WORKER;
 	if (d.op->flags & NO_RECORDS)
 		cost->records = cost->extra_bytes = 0;
 	if (d.service->cost)
@@ -124,7 +137,7 @@ static bool validate_command(const void *services, const uint8_t *cmd, size_t le
 		return validate_operation(services, cmd, len, cost);
 	if (cmd_decode(&c, cmd, len, NULL))
 		return false;
-	cost->allows_worker = cost->needs_space = true;
+	cost->needs_space = true;
 	cost->extra_bytes = 0;
 	return true;
 }
@@ -157,6 +170,7 @@ const struct fsm_ops services_fsm = {
 	.apply = apply_command,
 	.query = query_operation,
 	.command_level = command_level,
+	.worker_roles = worker_roles,
 	.query_is_cheap = query_is_cheap,
 	.validate_settings = quota_settings_valid,
 	.retention = &chat_retention,

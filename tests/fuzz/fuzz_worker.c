@@ -144,6 +144,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	/* A single simulated node has no network. Its callbacks are those of the worker. */
 	node_net = worker_net;
 	node_net.arg = node;
+	node_net.worker_roles[WORKER_ID - NODE_ID_LIMIT] = WORKER_ROLES;
 	((struct node_env *)node_env(node))->net = &node_net;
 	conf_init(&conf);
 	AZ(uv_loop_init(&loop));

@@ -29,7 +29,7 @@ from support.testenv import BUILD, WAIT_S
 from support.waiting import until
 
 MSG_RAFT, MSG_PROPOSE, MSG_RESULT, MSG_FEATURES = 1, 16, 18, 60
-SYSTEM_CMD_FEATURE, ERR_FORMAT = 7, -1997
+SYSTEM_CMD_FEATURE, ERR_PERM = 7, -1986
 
 
 @pytest.fixture(scope="module")
@@ -310,8 +310,8 @@ def test_a_worker_cannot_send_raft_messages_or_system_commands(cluster):
         for kind in range(256):
             for body in (b"", bytes(64), b"\xff" * 64):
                 peer.send(bytes([kind]) + body)
-        assert peer.propose(bytes([SYSTEM_CMD_FEATURE, before["level"]])) == ERR_FORMAT
-    assert f'type={MSG_RAFT} reason="not allowed from a worker"' in node.process.log
+        assert peer.propose(bytes([SYSTEM_CMD_FEATURE, before["level"]])) == ERR_PERM
+    assert f'type={MSG_RAFT} reason="not allowed from this worker"' in node.process.log
     after = node.admin("feature")
     assert (after["level"], after["epoch"]) == (before["level"], before["epoch"])
 
@@ -322,7 +322,8 @@ def test_a_worker_can_propose_only_what_clients_can_request(cluster):
     with PeerConnection(cluster, "worker") as peer:
         allowed = {name for name, sample in samples.items()
                    if not name.startswith(("auth_", "contact_"))
-                   and peer.propose(bytes.fromhex(sample["request"])) != ERR_FORMAT}
+                   and peer.propose(bytes.fromhex(sample["request"])) 
+                   not in (ERR_PERM, -1997)}
     assert allowed == {
         "inbox_acknowledge", "device_remove", "account_erase", "keys_store_list", "keys_publish",
         "keys_claim", "keys_log_enqueue", "chat_change_group", "push_register", "media_create",

@@ -350,7 +350,6 @@ static void test_log_accepts_only_the_next_epoch_and_only_from_nodes(void **stat
 	relay_entry(0);
 	relay_entry(3);
 	assert_int_equal(keylog_store_size(&fx->m), 2);
-	assert_false((keys_log_append_op.flags | keys_log_dequeue_op.flags) & ALLOWS_WORKER);
 }
 
 static void test_moved_account_stays_queued_until_its_latest_list_is_logged(void **state)

@@ -73,7 +73,6 @@ static void test_commands_and_queries_cannot_be_exchanged(void **state)
 		if (op->is_query)
 			continue;
 		assert_int_equal(fsm_driver_read(&fx->m, c).status, ST_BAD_REQUEST);
-		assert_int_equal(cost.allows_worker, !!(op->flags & ALLOWS_WORKER));
 	}
 }
 
