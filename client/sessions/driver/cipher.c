@@ -1,5 +1,5 @@
 /* Implements the engine's cipher interface (client/delivery/cipher.h). This file encrypts and
- * decrypts one-to-one messages, and passes group messages to sender_keys.c. */
+ * decrypts one-to-one messages, and passes group messages to groups/. */
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "base/proto/message_class.h"
@@ -10,6 +10,8 @@
 #include "client/sessions/driver/cipher.h"
 #include "client/sessions/driver/transparency.h"
 #include "client/sessions/group_table.h"
+#include "client/sessions/groups/decrypt.h"
+#include "client/sessions/groups/received_keys.h"
 #include "client/sessions/groups/sender_keys.h"
 #include "client/sessions/inbound.h"
 #include "client/sessions/own_keys.h"
@@ -380,7 +382,7 @@ static bool handle_control_message(struct session_manager *m, struct sessions_pe
 	if (c->kind == CONTENT_TIMER)
 		account_state_on_timer(m, &envelope->record, c);
 	if (c->kind == CONTENT_SENDER_KEY) {
-		groups_on_sender_key(m, envelope->record.from, envelope->record.device, &c->data);
+		received_keys_add(m, envelope->record.from, envelope->record.device, &c->data);
 		return true;
 	}
 	if (c->kind != CONTENT_RETRY || c->reason != CONTENT_NO_SENDER_KEY)

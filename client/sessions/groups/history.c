@@ -7,6 +7,7 @@
 #include "client/sessions/groups/history.h"
 #include "client/sessions/groups/invites.h"
 #include "client/sessions/groups/pointers.h"
+#include "client/sessions/groups/received_keys.h"
 #include "client/sessions/groups/rights.h"
 #include "client/sessions/groups/sender_keys.h"
 #include "client/sessions/in_flight.h"
@@ -316,7 +317,7 @@ bool sessions_forget_group(struct session_manager *m, uint64_t group)
 	if (g->pending || in_flight_concerns(m, group))
 		return false;
 	deferred_discard(m, &g->deferred);
-	groups_delete_remote_keys(m, g);
+	received_keys_delete(m, g);
 	sessions_row_put(m, KEYSTORE_GROUP, group, 0, NULL, 0);
 	sessions_row_put(m, KEYSTORE_INVITATION, group, 0, NULL, 0);
 	rights_delete(m, g);

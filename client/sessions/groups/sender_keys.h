@@ -1,4 +1,4 @@
-/* Distributes sender keys, and encrypts and decrypts group messages. */
+/* Distributes this device's sender keys, and encrypts group messages. */
 #ifndef QUIPU_CLIENT_SESSIONS_GROUPS_SENDER_KEYS_H
 #define QUIPU_CLIENT_SESSIONS_GROUPS_SENDER_KEYS_H
 
@@ -8,16 +8,9 @@ void groups_store_sender_key(struct session_manager *m, struct sessions_group *g
 void groups_load_sender_key(struct session_manager *m, struct sessions_group *g);
 enum delivery_encrypt_result groups_encrypt(struct session_manager *m, const struct client_entry *e,
 					    struct client_out_envelope *out, const char **problem);
-enum delivery_decrypt_result groups_decrypt(struct session_manager *m,
-					    const struct delivery_in_envelope *envelope,
-					    struct buf *content);
-void groups_delete_remote_keys(struct session_manager *m, const struct sessions_group *g);
 /* Returns true if one-to-one content is the key of a group that has not admitted the account's
  * pinned identity. */
 bool groups_withholds(const struct session_manager *m, uint64_t account, struct bytes content);
-/* Stores a sender key received from a member's device. */
-void groups_on_sender_key(struct session_manager *m, uint64_t account, uint32_t device,
-			  const struct bytes *data);
 /* Resends the current and recent sender keys to a member that requested them. */
 void groups_resend_keys(struct session_manager *m, struct sessions_group *g,
 			const struct sessions_peer *peer);
@@ -25,8 +18,8 @@ void groups_resend_keys(struct session_manager *m, struct sessions_group *g,
  * account has it. Called when the account's identity key was replaced, because the new owner
  * must not be able to request the keys that the previous owner received. */
 void groups_revoke_keys(struct session_manager *m, struct sessions_group *g, uint64_t account);
-/* Retries deferred messages and distributes keys. Returns true if it made progress. Must not be
- * called from an engine callback. */
-bool groups_poll(struct session_manager *m, struct sessions_group *g);
+/* Sends the key to the members that lack it, if a message waits for that. Returns true if this call
+ * has completed the distribution. Must not be called from an engine callback. */
+bool groups_distribute_key(struct session_manager *m, struct sessions_group *g);
 
 #endif

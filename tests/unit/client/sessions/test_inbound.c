@@ -2,7 +2,7 @@
  * budgets of the lookups that they cause, and that it sends nothing to a pending request. */
 #include "base/proto/message_class.h"
 #include "client/sessions/group_table.h"
-#include "client/sessions/groups/sender_keys.h"
+#include "client/sessions/groups/received_keys.h"
 #include "client/sessions/in_flight.h"
 #include "client/sessions/inbound.h"
 #include "client/sessions/own_keys.h"
@@ -228,8 +228,7 @@ static void keys_for_unknown_groups_take_one_row(void **state)
 	for (uint64_t i = 0; i < 1000; i++) {
 		buf_clear(&b);
 		assert_true(key_dist_add_recipient(&dist, alice->account, 1, GROUP + i, &b));
-		groups_on_sender_key(alice->sessions, STRANGERS, 1,
-				     &(struct bytes){ b.data, b.len });
+		received_keys_add(alice->sessions, STRANGERS, 1, &(struct bytes){ b.data, b.len });
 		assert_int_equal(alice->mem.store.ops->sync(&alice->mem.store, NULL), 0);
 	}
 	assert_in_range(alice->mem.state.rows.bytes - before, 15 << 10, 17 << 10);
@@ -253,8 +252,8 @@ static void keys_of_removed_devices_are_limited_and_deleted_with_their_group(voi
 	key_dist_generate(&dist, 1, &bob->rand);
 	assert_true(key_dist_add_recipient(&dist, bob->account, 1, f->group, &b));
 	for (uint32_t device = 2; device <= 600; device++) {
-		groups_on_sender_key(bob->sessions, f->devices[EVE].account, device,
-				     &(struct bytes){ b.data, b.len });
+		received_keys_add(bob->sessions, f->devices[EVE].account, device,
+				  &(struct bytes){ b.data, b.len });
 		assert_int_equal(bob->mem.store.ops->sync(&bob->mem.store, NULL), 0);
 		if (device == 300)
 			full = bob->mem.state.rows.bytes;

@@ -1,0 +1,143 @@
+/* Authorizes and decrypts received group messages. A message is deferred while its body, the group
+ * changes that it names or its sender key are missing. */
+#include "base/proto/message_class.h"
+#include "client/sessions/deferred.h"
+#include "client/sessions/groups/decrypt.h"
+#include "client/sessions/groups/missing_keys.h"
+#include "client/sessions/groups/pointers.h"
+#include "client/sessions/groups/received_keys.h"
+#include "client/sessions/groups/rights.h"
+#include "client/sessions/unreadable.h"
+
+/* Sender keys, account state and history are never sent to a group. */
+static bool is_pairwise_only(uint8_t cls)
+{
+	return cls == CLASS_GROUP_KEY || cls == CLASS_STATE;
+}
+
+static enum delivery_decrypt_result validate_content(struct session_manager *m,
+						     const struct delivery_in_envelope *envelope,
+						     struct buf *content)
+{
+	struct content c;
+
+	if (is_pairwise_only(envelope->record.cls) ||
+	    !content_read(&c, &m->cfg.format, bytes_of(content->data, content->len)) ||
+	    !content_matches_envelope(&c, envelope->record.group, envelope->record.mid) ||
+	    !content_fits_class(&c, envelope->record.cls))
+		return sessions_on_invalid_content(m, envelope, content);
+	m->counts.decrypted++;
+	return DELIVERY_DECRYPT_OK;
+}
+
+/* Fetches the group changes that inbox record n depends on. Returns false if they do not exist:
+ * the sender chooses the epoch that its message claims. */
+static bool await_changes(struct session_manager *m, struct sessions_group *g, uint64_t n)
+{
+	bool checked = m->deferred->retrying && n <= g->checked_n;
+
+	if ((m->deferred->retrying && (g->not_found || g->invalid_history)) ||
+	    (checked && g->rechecks >= GROUP_RECHECKS_MAX))
+		return false;
+	if (checked)
+		groups_schedule_recheck(m, g);
+	else
+		groups_on_hint(m, g);
+	return true;
+}
+
+static enum delivery_decrypt_result drop(struct session_manager *m)
+{
+	m->counts.invalid++;
+	return DELIVERY_DECRYPT_SILENT;
+}
+
+static enum delivery_decrypt_result report_without_epoch(struct session_manager *m,
+							 const struct client_record *r,
+							 const char *reason)
+{
+	return groups_may_show_placeholder(m, r) ? sessions_on_unreadable(m, r, reason) : drop(m);
+}
+
+static enum delivery_decrypt_result decrypt_in_epoch(struct session_manager *m,
+						     struct sessions_group *g,
+						     const struct delivery_in_envelope *envelope,
+						     const struct sender_key_context *from,
+						     struct buf *content)
+{
+	const struct client_record *rec = &envelope->record;
+	struct group_identity identity;
+	int rv;
+
+	if (!rights_may_send(g, rec, from->gepoch, envelope->notified_epoch, &identity))
+		return drop(m);
+	rv = received_keys_decrypt(m, rec, from, &identity, content);
+	if (!rv && rights_device_may_send(m, g, rec, from->gepoch, envelope->notified_epoch) &&
+	    rights_check_hash(m, g, from->gepoch, from->state_hash))
+		return validate_content(m, envelope, content);
+	prim_wipe_buf(content);
+	/* The key was withheld on purpose, so do not wait for it or request it. */
+	if (rv && (from->gepoch < g->rights.readable_from ||
+		   groupstate_unapproved(&g->state, m->cfg.account)))
+		return rec->cls == CLASS_MESSAGE ? DELIVERY_DECRYPT_FAILED :
+						   DELIVERY_DECRYPT_SILENT;
+	if (rv == ERR_NO_SESSION)
+		return missing_keys_await(m, g, envelope);
+	if ((rv == ERR_REPEATED && m->deferred->retrying) || rv == ERR_TOO_LARGE)
+		return sessions_on_unreadable(m, rec, err_text(rv));
+	return drop(m);
+}
+
+enum delivery_decrypt_result groups_decrypt(struct session_manager *m,
+					    const struct delivery_in_envelope *received,
+					    struct buf *content)
+{
+	struct delivery_in_envelope envelope = *received;
+	const struct client_record *rec = &envelope.record;
+	struct sessions_group *g = groups_find_or_add(m, rec->group);
+	struct sender_key_context from = { .group = rec->group,
+					   .account = rec->from,
+					   .device = rec->device };
+	enum delivery_decrypt_result result;
+
+	if (!m->deferred->retrying)
+		envelope.notified_epoch = g->rights.notified;
+	if (rec->flags & CLIENT_RECORD_REQUEST && m->cfg.event)
+		m->cfg.event(m->cfg.arg, &(struct sessions_event){ .type = SESSIONS_EV_INVITATION,
+								   .account = rec->group,
+								   .record = rec });
+	if (envelope.offset || group_pointers_must_wait(&g->pointers, &envelope)) {
+		result = deferred_keep(m, &envelope, 0);
+		if (envelope.offset && result == DELIVERY_DECRYPT_DEFERRED)
+			group_pointers_add(&g->pointers, &envelope);
+		return result;
+	}
+	if (!sender_key_message_state(rec->body.data, rec->body.len, &from))
+		return report_without_epoch(m, rec, err_text(ERR_FORMAT));
+	if (from.gepoch <= g->state.epoch)
+		return decrypt_in_epoch(m, g, &envelope, &from, content);
+	return await_changes(m, g, rec->n) ?
+		       deferred_keep(m, &envelope, 0) :
+		       report_without_epoch(m, rec, "its group epoch does not exist");
+}
+
+static bool retry_deferred(struct session_manager *m, struct sessions_group *g)
+{
+	if (!g->want_decrypt || g->want_changes)
+		return false;
+	g->want_decrypt = false;
+	deferred_retry(m, &g->deferred);
+	sessions_emit(m, SESSIONS_EV_CAUGHT_UP, g->group, NULL);
+	return true;
+}
+
+bool groups_retry_decryption(struct session_manager *m, struct sessions_group *g)
+{
+	bool retried = retry_deferred(m, g);
+
+	if (g->key_request_us && clock_us(m->cfg.clock) >= g->key_request_us) {
+		missing_keys_check(m, g);
+		retried = retry_deferred(m, g) || retried;
+	}
+	return retried;
+}

@@ -1,0 +1,14 @@
+/* Decrypts received group messages. */
+#ifndef QUIPU_CLIENT_SESSIONS_GROUPS_DECRYPT_H
+#define QUIPU_CLIENT_SESSIONS_GROUPS_DECRYPT_H
+
+#include "client/sessions/group_table.h"
+
+enum delivery_decrypt_result groups_decrypt(struct session_manager *m,
+					    const struct delivery_in_envelope *envelope,
+					    struct buf *content);
+/* Retries the deferred messages that may have become readable, and returns true if it did. Must not
+ * be called from an engine callback. */
+bool groups_retry_decryption(struct session_manager *m, struct sessions_group *g);
+
+#endif
