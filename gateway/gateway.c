@@ -68,6 +68,8 @@ static int load_token_keys(struct token_keys **out, const struct conf *c, struct
 
 	if (key_file_prepare(&key, c, KEY_TOKEN, e))
 		return err_wrap(e, "cannot load token keys");
+	if (!conf_has_role(c, ROLE_LOG | ROLE_GATEWAY))
+		return token_keys_open_media(out, key.path, e);
 	return token_keys_open(out, key.path, create && key.generate, create, e);
 }
 

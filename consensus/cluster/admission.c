@@ -57,9 +57,16 @@ static bool on_rejected(void *arg, uint64_t id, const char *reason)
 	return peer_disks_on_rejected(p->disks, id);
 }
 
+static bool is_revoked(void *arg, const char *name)
+{
+	struct peers *p = arg;
+
+	return p->node && node_table_revokes(node_table_get(p->node), name);
+}
+
 struct peer_admission peers_admit(struct peers *p)
 {
-	return (struct peer_admission){ admit_peer, on_rejected, p };
+	return (struct peer_admission){ admit_peer, on_rejected, p, is_revoked };
 }
 
 /* ---- node table changes ------------------------------------------------------------------ */
@@ -91,6 +98,7 @@ static void on_table_changed(void *arg)
 
 	if (!t->epoch)
 		return;
+	transport_close_revoked(p->net);
 	for (id = 1; id < NODE_ID_LIMIT; id++) {
 		const struct node_row *m = &t->rows[id];
 		struct err e = { 0 };

@@ -19,7 +19,7 @@ struct peers {
 struct peer_admission peers_admit(struct peers *p);
 
 /* Applies the node table now and whenever it changes: updates addresses, disconnects removed
- * nodes and approves replacement disks. */
+ * nodes and revoked workers, and approves replacement disks. */
 void peers_watch(struct peers *p, struct net *net, struct node *node);
 
 #endif

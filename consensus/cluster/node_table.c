@@ -12,6 +12,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #define REFRESH_FAST_MS 2000   /* refresh interval after a recent change or an error */
 #define RECENT_CHANGE_MS 30000 /* how long a change counts as recent */
@@ -66,6 +67,14 @@ void node_table_refresh(struct node *n)
 }
 
 /* ---- Peer admission ---------------------------------------------------------------------- */
+
+bool node_table_revokes(const struct node_table *table, const char *name)
+{
+	for (unsigned i = 0; i < table->n_revoked; i++)
+		if (strcasecmp(table->revoked[i].name, name) == 0)
+			return true;
+	return false;
+}
 
 const uint8_t *node_rejected_disk(const struct node *n, uint64_t id)
 {
@@ -272,7 +281,7 @@ static void on_file_written(struct disk_work *w)
 	log_event(LOG_WARN, "node_table_save_failed", "reason=%s", log_quote(s->err.msg));
 }
 
-/* A failed save is not fatal: the file only helps a restarted node to find its peers. */
+/* A failed save is not fatal: a restarted node needs the file only until it reaches a peer. */
 static void save_if_changed(struct node_table_cache *cache, uint64_t now_ms)
 {
 	struct save_job *s = &cache->save;

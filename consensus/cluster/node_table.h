@@ -1,4 +1,5 @@
-/* A node's cached copy of the node table, which lists the nodes of the cluster.
+/* A node's cached copy of the node table, which lists the nodes of the cluster and the revoked
+ * certificates.
  *
  * The metadata shard holds the authoritative table. Its leader registers the bootstrap nodes,
  * and each node registers its own disk ID. Every node refreshes its copy periodically and saves
@@ -25,7 +26,12 @@ struct node_table {
 	uint64_t epoch;		  /* grows with each change; 0 if no table is known */
 	uint64_t bootstrap_nodes; /* one bit per node ID, including nodes that have left */
 	struct node_row rows[NODE_ID_LIMIT]; /* indexed by node ID */
+	struct revoked_cert revoked[REVOKED_CERTS_MAX];
+	unsigned n_revoked;
 };
+
+/* Returns true if the certificate `name` is revoked. As in DNS, case does not matter. */
+bool node_table_revokes(const struct node_table *table, const char *name);
 
 /* Appends the table in the format described in node_table_file.c. */
 void node_table_encode(struct buf *out, const struct node_table *table,

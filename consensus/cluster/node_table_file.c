@@ -24,7 +24,7 @@ void node_table_encode(struct buf *out, const struct node_table *table,
 		       const uint8_t cluster_id[16])
 {
 	size_t start = out->len;
-	struct buf rows = BUF_INIT;
+	struct buf rows = BUF_INIT, revoked = BUF_INIT;
 	uint8_t *p = buf_extend(out, HEADER_SIZE);
 
 	checked_header_init(&file_format, p, HEADER_SIZE);
@@ -32,8 +32,11 @@ void node_table_encode(struct buf *out, const struct node_table *table,
 	for (unsigned id = 1; id < NODE_ID_LIMIT; id++)
 		if (table->rows[id].state != NODE_STATE_NONE)
 			node_row_put(&rows, &table->rows[id]);
+	for (unsigned i = 0; i < table->n_revoked; i++)
+		revoked_cert_put(&revoked, &table->revoked[i]);
 	nodes_result_put(out, &(struct nodes_result){ table->epoch, table->bootstrap_nodes,
-						      buf_bytes(&rows) });
+						      buf_bytes(&rows), buf_bytes(&revoked) });
+	buf_release(&revoked);
 	buf_release(&rows);
 	put_u32(out->data + start + 12, (uint32_t)(out->len - start + 8));
 	buf_u64(out, 0);
@@ -43,6 +46,7 @@ void node_table_encode(struct buf *out, const struct node_table *table,
 bool node_table_fill(struct node_table *table, const uint8_t *p, size_t n)
 {
 	struct nodes_result nodes;
+	struct revoked_cert cert;
 	struct node_row row;
 
 	if (!nodes_result_get(&nodes, p, n))
@@ -54,6 +58,8 @@ bool node_table_fill(struct node_table *table, const uint8_t *p, size_t n)
 			return false;
 		table->rows[row.id] = row;
 	}
+	while (revoked_cert_next(&nodes.revoked, &cert))
+		table->revoked[table->n_revoked++] = cert;
 	return true;
 }
 

@@ -6,6 +6,7 @@
  *   META_INIT     shards, level varints
  *   FEATURE       level varint
  *   NODE_SET      struct cmd_node (node_row.tbl)
+ *   REVOKE        struct cmd_revoke (node_row.tbl)
  *   SHARD_ADD     shard, number of voters varints; per voter: node ID varint, disk ID 16
  *   INHERIT       struct cmd_policies (cmd.tbl)
  *   RETAIN        op u8, then:
@@ -34,7 +35,7 @@ bool cmd_is_system(const uint8_t *p, size_t n)
 	if (p[0] == SYSTEM_CMD_RETAIN || p[0] == SYSTEM_CMD_SHARD_ADD || p[0] == SYSTEM_CMD_INHERIT)
 		return true;
 	return p[0] == SYSTEM_CMD_META_INIT || p[0] == SYSTEM_CMD_FEATURE ||
-	       p[0] == SYSTEM_CMD_NODE_SET || p[0] == SYSTEM_CMD_MOVE;
+	       p[0] == SYSTEM_CMD_NODE_SET || p[0] == SYSTEM_CMD_REVOKE || p[0] == SYSTEM_CMD_MOVE;
 }
 
 static void retain_encode(struct buf *out, const struct cmd_retain *r)
@@ -92,6 +93,9 @@ void system_cmd_encode(struct buf *out, const struct system_cmd *c)
 		break;
 	case SYSTEM_CMD_NODE_SET:
 		cmd_node_put(out, &c->node);
+		break;
+	case SYSTEM_CMD_REVOKE:
+		cmd_revoke_put(out, &c->revoke);
 		break;
 	case SYSTEM_CMD_SHARD_ADD:
 		shard_encode(out, &c->added);
@@ -186,6 +190,10 @@ int system_cmd_decode(struct system_cmd *c, const uint8_t *p, size_t n, struct e
 	case SYSTEM_CMD_NODE_SET:
 		in.bad = !cmd_node_get(&c->node, p + 1, n - 1) || !node_row_valid(&c->node.row) ||
 			 (c->node.op == NODE_BOOTSTRAP && c->node.row.id > BOOTSTRAP_ID_MAX);
+		in.p = in.end;
+		break;
+	case SYSTEM_CMD_REVOKE:
+		in.bad = !cmd_revoke_get(&c->revoke, p + 1, n - 1);
 		in.p = in.end;
 		break;
 	case SYSTEM_CMD_SHARD_ADD:

@@ -149,6 +149,9 @@ static int apply_system_cmd(struct fsm *m, const uint8_t *cmd, size_t len, const
 		r->status = node_fsm_apply(m, &c.node, &node);
 		node_set_result_put(m->result_data, &node);
 		break;
+	case SYSTEM_CMD_REVOKE:
+		r->status = node_fsm_revoke(m, &c.revoke);
+		break;
 	case SYSTEM_CMD_RETAIN:
 		r->status = retention_fsm_apply(m, &c.retain, nonce);
 		break;

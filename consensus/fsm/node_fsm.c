@@ -1,10 +1,13 @@
 /* Applies changes to the node table, which the metadata shard stores as one row per node.
  *
  * Each change is a compare-and-set on the row's version. The new version is the table's epoch,
- * which every change increments, so versions are never reused. Row 0 holds that epoch. */
+ * which every change increments, so versions are never reused. Row 0 holds that epoch.
+ *
+ * The revoked certificates share the epoch, so that they reach every node with the table. */
 #include "consensus/fsm/fsm_impl.h"
 
 #include <string.h>
+#include <strings.h>
 
 /* Row 0 of the table. */
 struct nodes_row {
@@ -137,6 +140,65 @@ int node_fsm_apply(struct fsm *m, const struct cmd_node *c, struct node_set_resu
 	return FSM_OK;
 }
 
+/* Returns a LIST of revoked_cert, which is valid until the next access to the store. */
+static struct bytes load_revoked(struct fsm *m)
+{
+	struct stored_revocations list;
+	uint32_t len;
+	const uint8_t *value = row_get(m->store, SYSTEM_TABLE_META, "revoked", 7, &len);
+
+	return value && stored_revocations_get(&list, value, len) ? list.certs :
+								    (struct bytes){ 0 };
+}
+
+static void save_revoked(struct fsm *m, const struct buf *certs)
+{
+	struct buf value = BUF_INIT;
+
+	stored_revocations_put(&value, &(struct stored_revocations){ buf_bytes(certs) });
+	if (certs->len)
+		memcpy(row_put(m->store, SYSTEM_TABLE_META, "revoked", 7, (uint32_t)value.len),
+		       value.data, value.len);
+	else
+		row_del(m->store, SYSTEM_TABLE_META, "revoked", 7);
+	buf_release(&value);
+	raise_epoch(m, 0);
+}
+
+int node_fsm_revoke(struct fsm *m, const struct cmd_revoke *c)
+{
+	struct buf certs = BUF_INIT;
+	struct revoked_cert cert;
+	uint64_t bootstrap_nodes;
+	unsigned n = 0;
+	bool listed = false;
+	int status = FSM_OK;
+
+	if (m->shard != 0)
+		return FSM_BAD_REQUEST;
+	if (!fsm_node_table_epoch(m, &bootstrap_nodes))
+		return FSM_WRONG_STATE;
+	for (struct bytes old = load_revoked(m); revoked_cert_next(&old, &cert); n++) {
+		if (strcasecmp(cert.name, c->name) == 0)
+			listed = true;
+		else
+			revoked_cert_put(&certs, &cert);
+	}
+	if (listed != c->reinstate) {
+		status = listed ? FSM_EXISTS : FSM_NOT_FOUND;
+	} else if (!c->reinstate && n == REVOKED_CERTS_MAX) {
+		status = FSM_HELD;
+	} else if (!c->reinstate) {
+		cert.since_ms = m->time_ms;
+		memcpy(cert.name, c->name, sizeof cert.name);
+		revoked_cert_put(&certs, &cert);
+	}
+	if (status == FSM_OK)
+		save_revoked(m, &certs);
+	buf_release(&certs);
+	return status;
+}
+
 int node_fsm_query(struct fsm *m, struct buf *out)
 {
 	struct buf rows = BUF_INIT;
@@ -150,6 +212,7 @@ int node_fsm_query(struct fsm *m, struct buf *out)
 		if (fsm_get_node(m, id, &node))
 			node_row_put(&rows, &node);
 	r.rows = buf_bytes(&rows);
+	r.revoked = load_revoked(m);
 	nodes_result_put(out, &r);
 	buf_release(&rows);
 	return FSM_OK;

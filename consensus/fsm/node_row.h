@@ -6,9 +6,11 @@
 #include "base/cluster/limits.h"
 #include "base/cluster/node_set.h"
 #include "base/codec/schema.h"
+#include "base/cluster/cert_name.h"
 
-#define NODE_ADDRESS_MAX 300 /* length of host:port */
-#define NODE_RACK_MAX 32     /* length of a rack label */
+#define NODE_ADDRESS_MAX 300  /* length of host:port */
+#define NODE_RACK_MAX 32      /* length of a rack label */
+#define REVOKED_CERTS_MAX 512 /* they must fit into one row */
 
 enum node_state {
 	NODE_STATE_NONE, /* no such node */

@@ -9,7 +9,7 @@
  * never run a callback. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/crypto/cert_name.h"
+#include "base/cluster/cert_name.h"
 #include "base/ipaddr.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
@@ -85,16 +85,35 @@ void transport_node_name(const struct peer_transport *t, uint64_t id, char out[T
 	snprintf(out, TLS_NAME_MAX, "node-%" PRIu64 ".%s.quipu", id, t->cluster);
 }
 
-int transport_check_worker_name(const struct peer_transport *t, const char *name, struct err *e)
+int transport_check_worker_name(const struct peer_transport *t, const char *name, unsigned *roles,
+				struct err *e)
 {
 	struct cert_name parsed;
 
-	if (cert_name_parse(&parsed, name) && parsed.kind == CERT_WORKER &&
-	    !strcmp(parsed.cluster, t->cluster))
-		return 0;
-	return err_set(e, ERR_TLS,
-		       "the certificate is for %s, but a worker needs worker-NAME.%s.quipu", name,
-		       t->cluster);
+	if (!cert_name_parse(&parsed, name) || parsed.kind != CERT_WORKER ||
+	    strcmp(parsed.cluster, t->cluster) != 0)
+		return err_set(
+			e, ERR_TLS,
+			"the certificate is for %s, but a worker needs worker-NAME.ROLES.%s.quipu",
+			name, t->cluster);
+	if (t->admit.is_revoked && t->admit.is_revoked(t->admit.arg, name))
+		return err_set(e, ERR_TLS, "the certificate %s is revoked", name);
+	*roles = parsed.roles;
+	return 0;
+}
+
+void transport_close_revoked(struct net *n)
+{
+	struct peer_transport *t = transport_of(n);
+
+	for (unsigned id = NODE_ID_LIMIT; id < PEER_ID_LIMIT; id++) {
+		struct peer_conn *c = t->peers[id].conn;
+		unsigned roles;
+		struct err e;
+
+		if (c && c->tls && transport_check_worker_name(t, c->name, &roles, &e))
+			peer_conn_fail_later(c, &e);
+	}
 }
 
 /* ---- Dialing and accepting --------------------------------------------------------------- */
@@ -387,12 +406,17 @@ static const struct net_ops transport_ops = { net_send, net_flush, net_is_up, ne
 
 static int check_own_cert(const struct peer_transport *t, const struct tls_ctx *ctx, struct err *e)
 {
-	char name[TLS_NAME_MAX];
+	char name[TLS_NAME_MAX], missing[ROLES_TEXT_MAX];
+	unsigned roles = 0;
 
 	if (t->self)
 		transport_node_name(t, t->self, name);
-	else if (tls_ctx_local_name(ctx, name, e) || transport_check_worker_name(t, name, e))
+	else if (tls_ctx_local_name(ctx, name, e) ||
+		 transport_check_worker_name(t, name, &roles, e))
 		return e->code;
+	else if (t->roles & ~roles)
+		return err_set(e, ERR_TLS, "the certificate %s does not permit the role %s", name,
+			       roles_format(missing, t->roles & ~roles, ','));
 	return tls_ctx_check_local_cert(ctx, name, e);
 }
 
@@ -637,6 +661,7 @@ int transport_open(struct net **out, void *loop, const struct transport_config *
 	t->joined = cfg->joined;
 	t->bootstrap_nodes = cfg->bootstrap_nodes;
 	t->shards = cfg->shards;
+	t->roles = cfg->roles;
 	t->admit = cfg->admit;
 	snprintf(t->cluster, sizeof t->cluster, "%s", cfg->cluster_name);
 	t->keepalive_ms = cfg->keepalive_ms ? cfg->keepalive_ms : PEER_KEEPALIVE_MS;

@@ -9,15 +9,17 @@
  *
  * A worker, which is a process without the log role, has no ID and does not listen. It dials every
  * node, and dials its seed addresses while it is connected to no node whose address it knows. Its
- * certificate is named worker-NAME.CLUSTER.quipu, which no node ID matches. A node reports each
- * worker's connection under a temporary peer ID of at least NODE_ID_LIMIT.
+ * certificate is named worker-NAME.ROLES.CLUSTER.quipu, which no node ID matches. A node reports
+ * each worker's connection under a temporary peer ID of at least NODE_ID_LIMIT, with those roles.
  *
  * Each message is preceded by its length (u32), and length 0 is a keepalive.
  *
- * Without certificates, connections are unencrypted and restricted to loopback. */
+ * Without certificates, connections are unencrypted and restricted to loopback, and workers have
+ * all roles. */
 #ifndef QUIPU_CONSENSUS_TRANSPORT_PEER_H
 #define QUIPU_CONSENSUS_TRANSPORT_PEER_H
 
+#include "base/cluster/cert_name.h"
 #include "base/err.h"
 #include "base/rand.h"
 #include "consensus/transport/net.h"
@@ -50,10 +52,13 @@ struct peer_admission {
 	/* Reports that a peer rejected this node's disk. Returns true to close all connections. */
 	bool (*on_rejected)(void *arg, uint64_t id, const char *reason);
 	void *arg;
+	/* Optional. Returns true if the worker certificate `name` is revoked. */
+	bool (*is_revoked)(void *arg, const char *name);
 };
 
 struct transport_config {
 	uint64_t self;		     /* this node's ID, or 0 for a worker */
+	unsigned roles;		     /* of a worker; its certificate must name them */
 	uint8_t disk_id[16];	     /* random ID of this node's data directory */
 	bool joined;		     /* this node joined after the cluster was created */
 	uint64_t bootstrap_nodes;    /* the original nodes, one bit per ID; 0 if unknown */
@@ -76,9 +81,10 @@ struct peer_stats {
 	uint64_t up_since_ms;  /* monotonic */
 	uint64_t connects;     /* connections established */
 	uint64_t bytes_out, messages_out;
-	uint64_t writes;      /* socket writes */
-	char address[64];     /* of the established connection */
-	char last_error[160]; /* reason for the last failure; empty while up */
+	uint64_t writes;		     /* socket writes */
+	char address[64];		     /* of the established connection */
+	char certificate[CERT_NAME_MAX + 1]; /* its name; empty without TLS */
+	char last_error[160];		     /* reason for the last failure; empty while up */
 };
 
 /* Starts listening and dialing. `loop` is a uv_loop_t, and all calls must come from its thread.
@@ -103,6 +109,9 @@ int transport_set_peer(struct net *n, uint64_t id, const char *addr, struct err 
 
 /* Removes a peer, if it exists. Its connection is closed, and new ones are rejected. */
 void transport_remove_peer(struct net *n, uint64_t id);
+
+/* Closes the connections of workers whose certificates have been revoked. */
+void transport_close_revoked(struct net *n);
 
 /* Returns the listening port. */
 uint16_t transport_port(const struct net *n);

@@ -317,5 +317,5 @@ static bool on_rejected(void *arg, uint64_t id, const char *reason)
 
 struct peer_admission peer_disks_admission(struct peer_disks *disks)
 {
-	return (struct peer_admission){ admit_peer, on_rejected, disks };
+	return (struct peer_admission){ admit_peer, on_rejected, .arg = disks };
 }

@@ -377,6 +377,7 @@ static void conn_up(struct peer_conn *c, struct transport_peer *p, uint64_t boot
 	p->stats.last_error[0] = 0;
 	t->rejections = 0;
 	memcpy(p->stats.address, c->from, sizeof p->stats.address);
+	snprintf(p->stats.certificate, sizeof p->stats.certificate, "%.*s", CERT_NAME_MAX, c->name);
 	metric_add(M_PEER_CONNECTS, 1);
 	if (p->id >= NODE_ID_LIMIT)
 		log_event(LOG_INFO, "worker_connected", "peer=%" PRIu64 " addr=%s certificate=%s",
@@ -479,8 +480,9 @@ static int accept_worker(struct peer_conn *c, const struct peer_hello *h, struct
 {
 	struct peer_transport *t = c->net;
 	uint64_t id = NODE_ID_LIMIT;
+	unsigned roles = WORKER_ROLES;
 
-	if (c->tls && transport_check_worker_name(t, c->name, e))
+	if (c->tls && transport_check_worker_name(t, c->name, &roles, e))
 		return e->code;
 	if (h->to && h->to != t->self)
 		return err_set(e, ERR_PERM,
@@ -494,7 +496,7 @@ static int accept_worker(struct peer_conn *c, const struct peer_hello *h, struct
 	if (send_hello(c, 0, e))
 		return e->code;
 	t->peers[id].id = id;
-	t->net.worker_roles[id - NODE_ID_LIMIT] = WORKER_ROLES;
+	t->net.worker_roles[id - NODE_ID_LIMIT] = (uint8_t)roles;
 	conn_up(c, &t->peers[id], h->boot);
 	return 0;
 }

@@ -66,6 +66,7 @@ struct peer_transport {
 	uint64_t self, bootstrap_nodes;
 	uint8_t cluster_id[16], disk_id[16];
 	uint32_t shards;
+	unsigned roles;
 	bool joined;
 	struct peer_admission admit;
 	char cluster[PEER_CLUSTER_NAME_MAX + 1];
@@ -104,8 +105,10 @@ struct transport_peer *transport_find_peer(struct peer_transport *t, uint64_t id
 /* Formats a node's certificate name: node-ID.CLUSTER.quipu. */
 void transport_node_name(const struct peer_transport *t, uint64_t id, char out[TLS_NAME_MAX]);
 
-/* Returns 0 if `name` has the form worker-NAME.CLUSTER.quipu, or else ERR_TLS. */
-int transport_check_worker_name(const struct peer_transport *t, const char *name, struct err *e);
+/* Sets *roles to those in the worker certificate `name`. Returns 0, or ERR_TLS if the name is not
+ * that of a worker of this cluster or is revoked. */
+int transport_check_worker_name(const struct peer_transport *t, const char *name, unsigned *roles,
+				struct err *e);
 
 /* Allocates a connection and starts its handshake timeout. */
 struct peer_conn *peer_conn_new(struct peer_transport *t, bool dialed);

@@ -5,11 +5,10 @@
 #include "base/crypto/tls.h"
 #include "base/server/conf.h"
 
-/* The contents of the files in [tls] and of admin.deny_file at one time. */
+/* The contents of the files in [tls] at one time. */
 struct admin_access {
 	struct tls_ctx *tls;
 	const char *cluster;
-	struct buf denied; /* the revoked names, each followed by a NUL */
 };
 
 /* An authenticated client. */
@@ -19,9 +18,9 @@ struct admin_grant {
 	int64_t expires_s; /* Unix time */
 };
 
-/* Checks the client of an established connection. Returns 0, ERR_PERM if its certificate is revoked
- * or is not that of an administrator or viewer of this cluster, or ERR_TLS if it has expired or its
- * CA is no longer trusted. */
+/* Checks the client of an established connection, except for revocation. Returns 0, ERR_PERM if its
+ * certificate is not that of an administrator or viewer of this cluster, or ERR_TLS if it has
+ * expired or its CA is no longer trusted. */
 int admin_access_check(const struct admin_access *access, struct tls *tls, struct admin_grant *out,
 		       struct err *e);
 

@@ -4,6 +4,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/os/unix_socket.h"
+#include "consensus/cluster/node_table.h"
 #include "gateway/admin/access.h"
 #include "gateway/admin/admin.h"
 #include "gateway/admin/commands.h"
@@ -244,11 +245,20 @@ static void refuse_client(struct admin_conn *c, const char *error, const char *r
 	admin_fail(req_new(c), error, "%s", reason);
 }
 
+static int check_revocation(const struct admin_conn *c, struct err *e)
+{
+	if (c->tls && node_table_revokes(node_table_get(c->admin->env->node), c->actor.name))
+		return err_set(e, ERR_PERM, "the certificate %s is revoked", c->actor.name);
+	return 0;
+}
+
 /* Checks the certificate again if it has expired or the access rules have changed. */
 static int reauthorize(struct admin_conn *c, struct err *e)
 {
 	struct admin_grant grant;
 
+	if (check_revocation(c, e))
+		return e->code;
 	if (!c->tls || (int64_t)(clock_wall_ms(&clock_real) / 1000) < c->verified_until_s)
 		return 0;
 	if (admin_access_check(c->admin->access, c->tls, &grant, e))
@@ -485,7 +495,7 @@ static void on_tls_connection(void *arg, int fd, struct tls *tls, struct buf *pl
 	}
 	/* Frees the slot of a laptop that went to sleep sooner than ADMIN_IDLE_MS does. */
 	uv_tcp_keepalive(&c->tcp, 1, 60);
-	if (rv)
+	if (rv || check_revocation(c, &e))
 		refuse_client(c, "forbidden", e.msg);
 	else if (a->n_conns[c->actor.role] > ADMIN_CONNS_MAX)
 		refuse_client(c, "busy", "too many admin connections with this role are open");
@@ -522,13 +532,6 @@ void admin_set_access(struct admin *a, struct admin_access *access)
 	a->access = access;
 	LIST_FOREACH(it, &a->conns)
 		container_of(it, struct admin_conn, link)->verified_until_s = 0;
-}
-
-const struct buf *admin_denied_names(const struct admin_req *r)
-{
-	const struct admin_access *access = conn_of(r)->admin->access;
-
-	return access ? &access->denied : NULL;
 }
 
 static int listen_tls(struct admin *a, struct err *e)

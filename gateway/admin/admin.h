@@ -60,7 +60,7 @@ struct admin_env {
  * Commands run on env->loop. */
 int admin_open(struct admin **out, const struct admin_env *env, const char *path, struct err *e);
 
-/* Loads the certificates and the deny list for admin.listen, or sets *out to NULL if that is not
+/* Loads the certificates for admin.listen, or sets *out to NULL if that is not
  * set. Borrows `c`. Returns 0, ERR_TLS, ERR_CONFIG or a file error. */
 struct admin_access;
 int admin_access_load(struct admin_access **out, const struct conf *c, struct err *e);

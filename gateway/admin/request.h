@@ -67,9 +67,6 @@ void admin_fail(struct admin_req *r, const char *error, const char *fmt, ...)
 void admin_fail_retryable(struct admin_req *r, const char *error, unsigned retry_ms,
 			  const char *detail);
 
-/* Returns the loaded deny list (access.h), or NULL without admin.listen. */
-const struct buf *admin_denied_names(const struct admin_req *r);
-
 /* Set a field of a response object. Text that is not valid UTF-8 is replaced with a note. */
 void admin_set_uint(json_t *o, const char *name, uint64_t n);
 void admin_set_bool(json_t *o, const char *name, bool value);

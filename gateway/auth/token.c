@@ -22,14 +22,16 @@
 #define INTEGER_MAX (1ull << 53)
 
 struct token_key {
-	struct sign_key pair;
-	char x[KID_LEN + 1]; /* public key, base64url */
+	struct sign_key pair; /* on a media worker, only its public key */
+	struct sign_key url;  /* signs media URLs */
+	char x[KID_LEN + 1];  /* public key, base64url */
 	char kid[KID_LEN + 1];
 };
 
 struct token_keys {
 	struct token_key key[TOKEN_KEYS_MAX]; /* key[0] signs */
 	unsigned n;
+	bool for_media; /* the keys may lack their private parts */
 };
 
 const char *token_problem(enum token_status v)
@@ -137,24 +139,54 @@ static void derive_public_fields(struct token_key *k)
 	compute_thumbprint(k);
 }
 
+static void derive_url_key(struct token_key *k)
+{
+	static const char label[] = "quipu media url key";
+	uint8_t seed[SHA256_LEN];
+
+	hmac_sha256(seed, k->pair.secret, SIGN_SEED_LEN,
+		    &(const struct hash_part){ label, sizeof label }, 1);
+	sign_key_from_seed(&k->url, seed);
+	explicit_bzero(seed, sizeof seed);
+}
+
+/* Decodes a member that holds a seed or a public key. */
+static bool get_key_bytes(const json_t *o, const char *name, uint8_t out[SIGN_SEED_LEN])
+{
+	const char *text = json_string_value(json_object_get(o, name));
+	struct buf b = BUF_INIT;
+	bool valid = text && base64url_get(&b, text, strlen(text)) && b.len == SIGN_SEED_LEN;
+
+	if (valid)
+		memcpy(out, b.data, b.len);
+	secret_release(&b);
+	return valid;
+}
+
+static bool get_key_pair(const json_t *o, const char *name, struct sign_key *out)
+{
+	uint8_t seed[SIGN_SEED_LEN];
+	bool valid = get_key_bytes(o, name, seed);
+
+	if (valid)
+		sign_key_from_seed(out, seed);
+	explicit_bzero(seed, sizeof seed);
+	return valid;
+}
+
 static int parse_key(struct token_keys *k, json_t *o, struct err *e)
 {
 	struct token_key *key = &k->key[k->n];
-	const char *d = json_string_value(json_object_get(o, "d"));
-	struct buf seed = BUF_INIT;
-	int rv = 0;
+	bool is_ed25519 = has_string(o, "kty", "OKP") && has_string(o, "crv", "Ed25519");
 
 	if (!is_flat_object(o))
 		return err_set(e, ERR_FORMAT, "key %u is not a JSON object of strings and integers",
 			       k->n + 1);
-	if (!has_string(o, "kty", "OKP") || !has_string(o, "crv", "Ed25519") || !d ||
-	    !base64url_get(&seed, d, strlen(d)) || seed.len != SIGN_SEED_LEN)
-		rv = err_set(e, ERR_FORMAT, "key %u is not a private Ed25519 JWK", k->n + 1);
-	else
-		sign_key_from_seed(&key->pair, seed.data);
-	secret_release(&seed);
-	if (rv)
-		return rv;
+	if (is_ed25519 && get_key_pair(o, "d", &key->pair))
+		derive_url_key(key);
+	else if (!is_ed25519 || !k->for_media || !get_key_bytes(o, "x", key->pair.public) ||
+		 !get_key_pair(o, "url", &key->url))
+		return err_set(e, ERR_FORMAT, "key %u is not a private Ed25519 JWK", k->n + 1);
 	derive_public_fields(key);
 	k->n++;
 	if (!has_string(o, "x", key->x) ||
@@ -163,6 +195,14 @@ static int parse_key(struct token_keys *k, json_t *o, struct err *e)
 			       "key %u: the public key or kid does not match the private key",
 			       k->n);
 	return 0;
+}
+
+/* jansson does not wipe the strings that it frees. */
+static void wipe_string(const json_t *value)
+{
+	if (json_is_string(value))
+		explicit_bzero((void *)(uintptr_t)json_string_value(value),
+			       json_string_length(value));
 }
 
 static int parse_key_set(struct token_keys *k, const struct buf *text, struct err *e)
@@ -176,14 +216,12 @@ static int parse_key_set(struct token_keys *k, const struct buf *text, struct er
 	else if (n > TOKEN_KEYS_MAX)
 		rv = err_set(e, ERR_TOO_LARGE, "the file has more than %d keys", TOKEN_KEYS_MAX);
 	for (i = 0; i < n; i++) {
-		json_t *key = json_array_get(keys, i), *seed = json_object_get(key, "d");
+		json_t *key = json_array_get(keys, i);
 
 		if (!rv)
 			rv = parse_key(k, key, e);
-		/* jansson does not wipe the strings that it frees. */
-		if (json_is_string(seed))
-			explicit_bzero((void *)(uintptr_t)json_string_value(seed),
-				       json_string_length(seed));
+		wipe_string(json_object_get(key, "d"));
+		wipe_string(json_object_get(key, "url"));
 	}
 	json_decref(set);
 	return rv;
@@ -195,7 +233,7 @@ static void generate_key(struct token_key *key, struct rand *rand)
 	derive_public_fields(key);
 }
 
-static void put_key_file(struct buf *out, const struct token_key *keys, unsigned n)
+static void put_key_file(struct buf *out, const struct token_key *keys, unsigned n, bool for_media)
 {
 	struct json_writer w = json_writer_open(out);
 
@@ -205,7 +243,10 @@ static void put_key_file(struct buf *out, const struct token_key *keys, unsigned
 		json_begin_object(&w, NULL);
 		put_public_key(&w, &keys[i]);
 		json_put_string(&w, "kid", keys[i].kid);
-		json_put_base64url(&w, "d", keys[i].pair.secret, SIGN_SEED_LEN);
+		if (for_media)
+			json_put_base64url(&w, "url", keys[i].url.secret, SIGN_SEED_LEN);
+		else
+			json_put_base64url(&w, "d", keys[i].pair.secret, SIGN_SEED_LEN);
 		json_end(&w);
 	}
 	json_writer_close(&w);
@@ -220,15 +261,16 @@ static int create_key_file(const char *path, struct rand *rand, struct err *e)
 	int rv;
 
 	generate_key(&key, rand);
-	put_key_file(&b, &key, 1);
+	put_key_file(&b, &key, 1, false);
 	rv = secret_create(path, b.data, b.len, e);
 	sign_key_wipe(&key.pair);
 	secret_release(&b);
 	return rv;
 }
 
-int token_keys_open(struct token_keys **out, const char *path, bool create, struct rand *rand,
-		    struct err *e)
+/* `create` is the generator for a file that is missing, or NULL if that is an error. */
+static int open_key_file(struct token_keys **out, const char *path, struct rand *create,
+			 bool for_media, struct err *e)
 {
 	struct token_keys *k;
 	struct buf text = BUF_INIT;
@@ -239,7 +281,7 @@ int token_keys_open(struct token_keys **out, const char *path, bool create, stru
 		e = &ignored;
 	rv = secret_read(path, &text, e);
 	if (rv == ERR_NOT_FOUND && create) {
-		rv = create_key_file(path, rand, e);
+		rv = create_key_file(path, create, e);
 		if (!rv)
 			rv = secret_read(path, &text, e);
 	}
@@ -248,6 +290,7 @@ int token_keys_open(struct token_keys **out, const char *path, bool create, stru
 		return err_wrap(e, "cannot load token keys");
 	}
 	k = xcalloc(1, sizeof *k);
+	k->for_media = for_media;
 	rv = parse_key_set(k, &text, e);
 	secret_release(&text);
 	if (rv) {
@@ -258,6 +301,17 @@ int token_keys_open(struct token_keys **out, const char *path, bool create, stru
 	return 0;
 }
 
+int token_keys_open(struct token_keys **out, const char *path, bool create, struct rand *rand,
+		    struct err *e)
+{
+	return open_key_file(out, path, create ? rand : NULL, false, e);
+}
+
+int token_keys_open_media(struct token_keys **out, const char *path, struct err *e)
+{
+	return open_key_file(out, path, NULL, true, e);
+}
+
 struct token_keys *token_keys_copy(const struct token_keys *k)
 {
 	return memcpy(xmalloc(sizeof *k), k, sizeof *k);
@@ -265,12 +319,8 @@ struct token_keys *token_keys_copy(const struct token_keys *k)
 
 void token_keys_free(struct token_keys *k)
 {
-	unsigned i;
-
-	if (!k)
-		return;
-	for (i = 0; i < k->n; i++)
-		sign_key_wipe(&k->key[i].pair);
+	if (k)
+		explicit_bzero(k, sizeof *k);
 	free(k);
 }
 
@@ -322,13 +372,35 @@ int token_keys_rotate(const char *path, enum token_step step, struct rand *rand,
 		last = k->key[n - 1];
 		memmove(&k->key[1], &k->key[0], (n - 1) * sizeof last);
 		k->key[0] = last;
-		sign_key_wipe(&last.pair);
+		explicit_bzero(&last, sizeof last);
 	} else {
 		n = 1;
 	}
-	put_key_file(&b, k->key, n);
+	put_key_file(&b, k->key, n, false);
 	if (!rv)
 		rv = replace_link_target(path, &b, e);
+	secret_release(&b);
+	token_keys_free(k);
+	return rv;
+}
+
+int token_keys_export_media(const char *path, const char *output, struct err *e)
+{
+	struct token_keys *k = NULL;
+	struct buf b = BUF_INIT;
+	int rv;
+
+	/* Overwriting a file with private keys could destroy their only copy. */
+	if (!token_keys_open(&k, output, false, NULL, e)) {
+		token_keys_free(k);
+		return err_set(e, ERR_EXISTS, "cannot replace %s: it has private token keys",
+			       output);
+	}
+	rv = token_keys_open(&k, path, false, NULL, e);
+	if (rv)
+		return rv;
+	put_key_file(&b, k->key, k->n, true);
+	rv = replace_link_target(output, &b, e);
 	secret_release(&b);
 	token_keys_free(k);
 	return rv;
@@ -361,6 +433,7 @@ void token_create(const struct token_keys *k, const struct token_claims *c, stru
 	uint8_t jti[12], sig[SIGN_LEN];
 	size_t start = out->len;
 
+	AZ(k->for_media);
 	json_put_string(&w, "alg", "EdDSA");
 	json_put_string(&w, "kid", key->kid);
 	json_put_string(&w, "typ", "quipu-at+jwt");
@@ -391,7 +464,7 @@ void token_sign_text(const struct token_keys *k, const void *p, size_t n, struct
 {
 	uint8_t sig[SIGN_LEN];
 
-	sign_text(sig, p, n, &k->key[0].pair);
+	sign_text(sig, p, n, &k->key[0].url);
 	buf_printf(out, "%s.", k->key[0].kid);
 	base64url_put(out, sig, sizeof sig);
 }
@@ -410,7 +483,7 @@ bool token_verify_text(const struct token_keys *k, const void *p, size_t n, cons
 	for (i = 0; i < k->n && !valid; i++)
 		valid = strlen(k->key[i].kid) == (size_t)(dot - sig) &&
 			!memcmp(k->key[i].kid, sig, (size_t)(dot - sig)) &&
-			sign_verify_text(raw.data, p, n, k->key[i].pair.public);
+			sign_verify_text(raw.data, p, n, k->key[i].url.public);
 	buf_release(&raw);
 	return valid;
 }
@@ -574,6 +647,7 @@ uint64_t token_keys_hash(const struct token_keys *k, const char *text)
 {
 	uint8_t mac[SHA256_LEN];
 
+	AZ(k->for_media);
 	hmac_sha256(mac, k->key[0].pair.secret, SIGN_SEED_LEN,
 		    &(const struct hash_part){ text, strlen(text) }, 1);
 	return get_u64(mac);

@@ -12,7 +12,10 @@
  * keys, non-canonical base64url, or more than TOKEN_MAX bytes.
  *
  * The key file is a JWK Set of private keys with mode 0600. The first key signs. All keys
- * verify and are published, which allows rotation without downtime. */
+ * verify and are published, which allows rotation without downtime.
+ *
+ * Media URLs are signed with keys that are derived from these. The file of a media worker has the
+ * derived key (`url`) in place of each private key (`d`), so that it cannot issue tokens. */
 #ifndef QUIPU_GATEWAY_AUTH_TOKEN_H
 #define QUIPU_GATEWAY_AUTH_TOKEN_H
 
@@ -56,6 +59,13 @@ struct token_keys;
 int token_keys_open(struct token_keys **out, const char *path, bool create, struct rand *rand,
 		    struct err *e);
 
+/* Like token_keys_open(), but also accepts the file of a media worker. The result must not be
+ * passed to token_create() or token_keys_hash(). */
+int token_keys_open_media(struct token_keys **out, const char *path, struct err *e);
+
+/* Writes the file of a media worker for the key file `path`. Replaces `output` atomically. */
+int token_keys_export_media(const char *path, const char *output, struct err *e);
+
 /* Returns a copy, which the caller frees. */
 struct token_keys *token_keys_copy(const struct token_keys *k);
 /* Wipes and frees the keys. Accepts NULL. */
@@ -84,9 +94,8 @@ void token_create(const struct token_keys *k, const struct token_claims *c, stru
 enum token_status token_verify(const struct token_keys *k, const char *token, size_t len,
 			       uint64_t now_s, struct token_claims *claims, const char **reason);
 
-/* Signs the text of a signed URL and appends KID "." SIGNATURE to `out`. For domain separation,
- * the text must begin with a line that names its purpose, be longer than 32 bytes, and contain
- * no NUL. */
+/* Signs the text of a signed URL and appends KID "." SIGNATURE to `out`. The text must be
+ * longer than 32 bytes, and contain no NUL. */
 void token_sign_text(const struct token_keys *k, const void *p, size_t n, struct buf *out);
 
 /* Verifies a signature from token_sign_text(). */

@@ -75,9 +75,10 @@ def test_each_role_mounts_only_its_own_keys(helm):
     templates = pod_templates(helm.render({"media": S3}))
     assert {role: keys(template) for role, template in templates.items()} == {
         "log": {"node-N.key", "cosign-N.key", "token.key", "log.key", "s3.key"},
-        "gateway": {"worker.key", "token.key", "log.key", "number.key", "push-address.key"},
-        "push": {"worker.key", "push-address.key"},
-        "media": {"worker.key", "token.key", "s3.key"}}
+        "gateway": {"worker-gateway.key", "token.key", "log.key", "number.key",
+                    "push-address.key"},
+        "push": {"worker-push.key", "push-address.key"},
+        "media": {"worker-media.key", "token-media.key", "s3.key"}}
 
 
 @pytest.mark.parametrize("values, restarted", [

@@ -26,8 +26,8 @@ keys = /etc/quipu/keys
 seeds = node2.example.org:9081
 [tls]
 ca = /etc/quipu/ca.crt
-cert = /etc/quipu/worker.crt
-key = /etc/quipu/worker.key
+cert = /etc/quipu/worker-gateway.crt
+key = /etc/quipu/worker-gateway.key
 [gateway]
 listen = 127.0.0.1:80
 """
@@ -85,20 +85,10 @@ def test_install_host_refuses_to_replace_the_keys_of_another_cluster(hosts):
     assert (node.sh("grep -r '' /etc/quipu | sort"), node.service("MainPID")) == before
 
 
-def test_install_host_never_shortens_the_deny_list(hosts):
-    operator, node = hosts["workstation"], hosts[NODES[2]]
-    revoke, install = "echo viewer-lost.prod.quipu >>", f"quipu-install-host prod/{NODES[2]}"
-    node.sh(f"{revoke}/etc/quipu/admin.deny")
-    result = operator.sh(install, "admin", check=False)
-    assert result.returncode == 1 and "revokes viewer-lost.prod.quipu," in result.stderr
-    assert "viewer-lost" in node.sh("cat /etc/quipu/admin.deny")
-    operator.sh(f"{revoke}prod/{NODES[2]}/admin.deny; {install}", "admin")
-
-
 def test_unit_runs_a_worker_and_install_host_reports_a_failed_start(hosts):
     host = hosts["workstation"]
     host.sh(f"""mkdir worker; cat >worker/quipud.conf
-                cp -r prod/{NODES[0]}/keys prod/secrets/worker.* worker/""",
+                cp -r prod/{NODES[0]}/keys prod/secrets/worker-gateway.* worker/""",
             "admin", input=WORKER_CONF)
     result = host.sh("sudo quipu-install-host --local worker", "admin", check=False)
     assert result.returncode == 1 and "/etc/quipu/ca.crt" in result.stderr

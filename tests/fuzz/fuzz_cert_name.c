@@ -2,7 +2,7 @@
  * that no two names grant the same identity. */
 #include "base/alloc.h"
 #include "base/assert.h"
-#include "base/crypto/cert_name.h"
+#include "base/cluster/cert_name.h"
 
 #include <stdint.h>
 #include <stdlib.h>
@@ -18,12 +18,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (size)
 		memcpy(text, data, size);
 	if (cert_name_parse(&name, text)) {
-		char *joined = xasprintf("%s-%s.%s.quipu", cert_kind_name(name.kind), name.label,
-					 name.cluster);
+		char joined[CERT_NAME_MAX + 1];
 
+		AN(cert_name_format(joined, &name));
 		AZ(strcmp(joined, text));
 		AN(!strchr(name.label, '.') && !strchr(name.cluster, '.'));
-		free(joined);
+		AN(!name.roles == (name.kind != CERT_WORKER));
 	}
 	free(text);
 	return 0;

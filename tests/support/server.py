@@ -322,14 +322,21 @@ class Cluster:
                      f"media.path={self.dir}/media", *peers, *self.settings],
                     args)
 
+    def worker_certificate(self, roles, label="test"):
+        """Issues a worker certificate if necessary. Returns its name, which is also its file's."""
+        listed = "-".join(r for r in ("gateway", "push", "media") if r in roles)
+        name = f"worker-{label}.{listed}.quipu.quipu"
+        if not (self.dir / f"{name}.crt").exists():
+            certs.leaf(self.dir, name, name)
+        return name
+
     def worker(self, roles, settings=()):
         """Returns a stopped worker, whose only seed is the first running node."""
-        if not (self.dir / "worker.crt").exists():
-            certs.leaf(self.dir, "worker", "worker-test.quipu.quipu")
+        cert = self.worker_certificate(roles)
         seed = next((i for i, node in self.nodes.items() if node.up), 1)
         self.workers.append(Worker(self, roles, [
             f"peers.seeds={self.peer_address(seed)}", f"tls.ca={self.dir}/ca.crt",
-            f"tls.cert={self.dir}/worker.crt", f"tls.key={self.dir}/worker.key",
+            f"tls.cert={self.dir}/{cert}.crt", f"tls.key={self.dir}/{cert}.key",
             f"node.keys={self.dir}", f"media.path={self.dir}/media", *settings]))
         return self.workers[-1]
 

@@ -5,7 +5,7 @@
 #ifndef QUIPU_TOOLS_LIB_ADMIN_CLIENT_H
 #define QUIPU_TOOLS_LIB_ADMIN_CLIENT_H
 
-#include "base/crypto/cert_name.h"
+#include "base/cluster/cert_name.h"
 #include "base/crypto/tls.h"
 #include "base/err.h"
 

@@ -130,6 +130,12 @@ int dump_node_table(struct dump *d, const char *path, const uint8_t *p, size_t n
 		out_hex(d, "disk", m->disk_id, 16);
 		out_end(d);
 	}
+	for (unsigned i = 0; i < t->n_revoked && !d->quiet; i++) {
+		out_begin(d, "revoked", path, 0);
+		out_string(d, "certificate", t->revoked[i].name);
+		out_uint(d, "since", t->revoked[i].since_ms);
+		out_end(d);
+	}
 	if (t->epoch) {
 		out_begin(d, "total", path, 0);
 		out_uint(d, "epoch", t->epoch);
@@ -181,6 +187,7 @@ static const char *cmd_name(uint8_t t)
 					     [SYSTEM_CMD_META_INIT] = "meta-init",
 					     [SYSTEM_CMD_FEATURE] = "feature",
 					     [SYSTEM_CMD_NODE_SET] = "node-set",
+					     [SYSTEM_CMD_REVOKE] = "revoke",
 					     [SYSTEM_CMD_RETAIN] = "retain",
 					     [SYSTEM_CMD_MOVE] = "move",
 					     [SYSTEM_CMD_SHARD_ADD] = "shard-add",
@@ -264,6 +271,9 @@ static void dump_command(struct dump *d, const char *file, uint64_t at, const ui
 		out_uint(d, "version", sys.node.row.version);
 		out_uint(d, "successor", sys.node.row.successor);
 		out_hex(d, "disk", sys.node.row.disk_id, 16);
+	} else if (sys.type == SYSTEM_CMD_REVOKE) {
+		out_string(d, "op", sys.revoke.reinstate ? "reinstate" : "revoke");
+		out_string(d, "certificate", sys.revoke.name);
 	} else if (sys.type == SYSTEM_CMD_RETAIN) {
 		static const char *const ops[] = { "?",
 						   "trim",

@@ -40,10 +40,11 @@ static uint64_t fingerprint_files(const struct conf *c)
 	const struct key_file token = key_file_locate(c, KEY_TOKEN);
 	const struct key_file address = key_file_locate(c, KEY_PUSH_ADDRESS);
 	const char *const paths[] = {
-		c->tls.ca,	    c->tls.cert,       c->tls.key,	    c->gateway.tls_cert,
-		c->gateway.tls_key, c->push.apns_key,  c->push.fcm_account, c->push.web_key,
-		c->push.ca,	    c->kafka.tls_cert, c->kafka.tls_key,    c->media.origin_key,
-		token.path,	    address.path,      c->admin.deny_file,  c->tracing.headers_file
+		c->tls.ca,	     c->tls.cert,	 c->tls.key,
+		c->gateway.tls_cert, c->gateway.tls_key, c->push.apns_key,
+		c->push.fcm_account, c->push.web_key,	 c->push.ca,
+		c->kafka.tls_cert,   c->kafka.tls_key,	 c->media.origin_key,
+		token.path,	     address.path,	 c->tracing.headers_file
 	};
 	uint64_t hash = add_file(0, address.path, ".previous");
 	size_t i;

@@ -297,6 +297,7 @@ static struct transport_config common_transport_config(const struct conf *c)
 {
 	struct transport_config config = {
 		.self = self_id(c),
+		.roles = roles_parse(c->node.roles),
 		.cluster_name = c->node.cluster,
 		.ca = c->tls.ca[0] ? c->tls.ca : NULL,
 		.cert = c->tls.cert[0] ? c->tls.cert : NULL,

@@ -73,15 +73,24 @@ void admin_key_fingerprints(char *out, size_t size, const struct conf *c, struct
 	json_decref(o);
 }
 
+/* Lets `quipuctl doctor` find a node that has missed a revocation. */
+static void add_revocations(json_t *keys, const struct node_table *table)
+{
+	struct buf names = BUF_INIT;
+
+	buf_u8(&names, 0);
+	for (unsigned i = 0; i < table->n_revoked; i++)
+		buf_put(&names, table->revoked[i].name, strlen(table->revoked[i].name) + 1);
+	set_fingerprint(keys, "revocation list", names.data, names.len);
+	buf_release(&names);
+}
+
 void admin_certs(struct admin_req *r)
 {
-	const struct buf *denied = admin_denied_names(r);
 	json_t *o = cert_expiry_json(r->env);
 	json_t *keys = key_fingerprints_json(r->env->conf, r->env->gateway);
 
-	if (denied)
-		set_fingerprint(keys, "admin.deny_file", denied->len ? denied->data : (uint8_t *)"",
-				denied->len);
+	add_revocations(keys, node_table_get(r->env->node));
 	json_object_set_new(o, "keys", keys);
 	json_object_set_new(o, "now",
 			    json_integer((json_int_t)(clock_wall_ms(r->env->clock) / 1000)));
@@ -208,11 +217,12 @@ void admin_workers(struct admin_req *r)
 		sscanf(info->description, "%31s %63s %100[^\n]", version, name, roles);
 		json_array_append_new(
 			list,
-			json_pack("{s:o,s:o*,s:s,s:s,s:s,s:s,s:I,s:I}", "load",
+			json_pack("{s:o,s:o*,s:s,s:s,s:s,s:s,s:s,s:I,s:I}", "load",
 				  load_json(&info->load), "keys",
 				  json_loads(info->load.keys, 0, NULL), "name", name, "roles",
-				  roles, "version", version, "address", st.address, "feature_max",
-				  (json_int_t)info->feature_max, "connected_s",
+				  roles, "version", version, "address", st.address, "certificate",
+				  st.certificate, "feature_max", (json_int_t)info->feature_max,
+				  "connected_s",
 				  (json_int_t)((clock_ms(r->env->clock) - info->connected_ms) /
 					       1000)));
 	}

@@ -1,15 +1,8 @@
 """Tests clusters whose gateway, push and media roles run in workers (docs/operations/roles.md)."""
 
 import asyncio
-import contextlib
-import hashlib
-import json
 import os
-import select
 import signal
-import socket
-import ssl
-import struct
 import subprocess
 
 import pytest
@@ -24,12 +17,8 @@ from support.api.traffic import chat
 from support.mocks import push_service
 from support.presets import log_nodes
 from support.server import QUIPUD, QUIPUD_NEXT, Process, remove_dir
-from support.testenv import ROOT
 from support.testenv import BUILD, WAIT_S
 from support.waiting import until
-
-MSG_RAFT, MSG_PROPOSE, MSG_RESULT, MSG_FEATURES = 1, 16, 18, 60
-SYSTEM_CMD_FEATURE, ERR_PERM = 7, -1986
 
 
 @pytest.fixture(scope="module")
@@ -242,94 +231,6 @@ def test_the_feature_level_waits_for_old_workers():
         until(lambda: node.admin("feature")["supported"] == 2, "a higher possible level")
 
 
-class PeerConnection:
-    """A TLS connection to the peer port of node 3 that has sent a hello."""
-
-    def __init__(self, cluster, certificate, sender=0):
-        context = ssl.create_default_context(cafile=cluster.dir / "ca.crt")
-        context.load_cert_chain(*(cluster.dir / f"{certificate}.{x}" for x in ("crt", "key")))
-        host, port = cluster.peer_address(3).split(":")
-        self.socket = context.wrap_socket(socket.create_connection((host, port), WAIT_S),
-                                          server_hostname="node-3.quipu.quipu")
-        self.file = self.socket.makefile("rb")
-        cluster_id = hashlib.sha256(b"quipu cluster\0quipu").digest()[:16]
-        self.send(b"QPLK" + struct.pack("<HH16sQQQ16sQI", 1, 0 if sender else 2, cluster_id,
-                                        sender, 3, 1, b"", 0, 0))
-        self.response = self.receive()
-
-    def send(self, message):
-        self.socket.sendall(struct.pack("<I", len(message)) + message)
-
-    def receive(self):
-        return self.file.read(struct.unpack("<I", self.file.read(4))[0])
-
-    def propose(self, command):
-        """Proposes a command to shard 0, and returns the error code of the result."""
-        self.send(struct.pack("<BQI", MSG_PROPOSE, 4711, 0) + command)
-        while (message := self.receive())[:9] != struct.pack("<BQ", MSG_RESULT, 4711):
-            pass
-        return struct.unpack_from("<i", message, 9)[0]
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *exc):
-        self.file.close()
-        self.socket.close()
-
-
-@pytest.mark.parametrize("name, sender", [
-    ("worker-a.quipu.quipu", 1), ("node-1.quipu.quipu", 0), ("admin-a.quipu.quipu", 0),
-    ("worker-a.other.quipu", 0), ("worker-a.b.quipu.quipu", 0), ("worker-.quipu.quipu", 0),
-    ("chat.example.org", 0)])
-def test_a_certificate_is_accepted_only_for_its_own_kind_of_peer(cluster, name, sender):
-    certs.leaf(cluster.dir, "other", name)
-    with PeerConnection(cluster, "other", sender) as peer:
-        assert peer.response.startswith(b"QPNO") and name.encode() in peer.response
-
-
-def test_idle_connections_to_the_peer_port_displace_only_each_other(cluster):
-    cluster.worker("gateway")
-    address = tuple(cluster.peer_address(3).split(":"))
-    with contextlib.ExitStack() as stack:
-        slow, *idle = (stack.enter_context(socket.create_connection(address, WAIT_S, (source, 0)))
-                       for source in ["127.0.0.2"] + ["127.0.0.1"] * 200)
-        with PeerConnection(cluster, "worker") as peer:
-            assert peer.response.startswith(b"QPLK")
-        assert select.select([slow, idle[0]], [], [], 0)[0] == [idle[0]]
-
-
-def test_a_worker_cannot_send_raft_messages_or_system_commands(cluster):
-    cluster.worker("gateway")
-    node = cluster.nodes[3]
-    before = node.admin("feature")
-    with PeerConnection(cluster, "worker") as peer:
-        assert peer.response.startswith(b"QPLK")
-        peer.send(bytes([MSG_RAFT]) + bytes(64))
-        peer.send(struct.pack("<BIIII", MSG_FEATURES, 1, 99, 99, 9))
-        for kind in range(256):
-            for body in (b"", bytes(64), b"\xff" * 64):
-                peer.send(bytes([kind]) + body)
-        assert peer.propose(bytes([SYSTEM_CMD_FEATURE, before["level"]])) == ERR_PERM
-    assert f'type={MSG_RAFT} reason="not allowed from this worker"' in node.process.log
-    after = node.admin("feature")
-    assert (after["level"], after["epoch"]) == (before["level"], before["epoch"])
-
-
-def test_a_worker_can_propose_only_what_clients_can_request(cluster):
-    cluster.worker("gateway")
-    samples = json.loads((ROOT / "tests/golden/format/operations.json").read_text())
-    with PeerConnection(cluster, "worker") as peer:
-        allowed = {name for name, sample in samples.items()
-                   if not name.startswith(("auth_", "contact_"))
-                   and peer.propose(bytes.fromhex(sample["request"])) 
-                   not in (ERR_PERM, -1997)}
-    assert allowed == {
-        "inbox_acknowledge", "device_remove", "account_erase", "keys_store_list", "keys_publish",
-        "keys_claim", "keys_log_enqueue", "chat_change_group", "push_register", "media_create",
-        "media_finish", "media_drop", "audit_raise_clock", "consumer_commit_offset"}
-
-
 @pytest.mark.parametrize("args, message", [
     (["--roles", "gateway,db"], 'unknown role "db"'),
     (["--roles", ","], "names no role"),
@@ -346,12 +247,14 @@ def test_an_incomplete_worker_configuration_is_explained(tmp_path, args, message
 
 @pytest.mark.parametrize("roles", ["gateway", "media", "push"])
 def test_a_worker_reloads_its_certificate(cluster, roles):
-    worker = cluster.worker(roles).start()
-    certs.leaf(cluster.dir, "worker", "worker-renewed.quipu.quipu", days=20)
-    worker.process.process.send_signal(signal.SIGHUP)
-    worker.process.wait_line("event=certs_reloaded")
-    certs.leaf(cluster.dir, "worker", "node-1.quipu.quipu")
-    worker.process.process.send_signal(signal.SIGHUP)
-    worker.process.wait_line("event=certs_reload_failed .*a worker needs worker-NAME")
-    certs.leaf(cluster.dir, "worker", "worker-test.quipu.quipu")
+    worker, file = cluster.worker(roles).start(), cluster.worker_certificate(roles)
+    other = "media" if roles == "push" else "push"
+    for name, event in (
+            (f"worker-renewed.{roles}.quipu.quipu", "certs_reloaded"),
+            ("node-1.quipu.quipu", "certs_reload_failed .*a worker needs worker-NAME"),
+            (f"worker-a.{other}.quipu.quipu", f"certs_reload_failed .*permit the role {roles}")):
+        certs.leaf(cluster.dir, file, name)
+        worker.process.process.send_signal(signal.SIGHUP)
+        worker.process.wait_line(f"event={event}")
+    certs.leaf(cluster.dir, file, file)
     assert status_of(worker, "/readyz") == 200

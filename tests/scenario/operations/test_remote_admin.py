@@ -30,9 +30,10 @@ CONNS_MAX = 16
 
 # Adding a command here is a security decision: see `viewer` in gateway/admin/commands.h.
 VIEWER_COMMANDS = {
-    "audit-keys", "audit-status", "audit-trust", "certs", "clock", "config", "consumers", "feature",
-    "histograms", "leaders", "media", "members", "node-list", "nodes", "placement", "plan",
-    "push-status", "retention", "shards", "stats", "status", "workers", "slots"}
+    "audit-keys", "audit-status", "audit-trust", "cert-revoked", "certs", "clock", "config",
+    "consumers", "feature", "histograms", "leaders", "media", "members", "node-list", "nodes",
+    "placement", "plan", "push-status", "retention", "shards", "stats", "status", "workers",
+    "slots"}
 
 
 def host(i):
@@ -145,15 +146,20 @@ def laptop(work_dir):
 
 def test_cluster_init_writes_the_layout_of_the_package(laptop):
     output = laptop.run("cluster", "init", "prod", "a.example", "10.0.0.2", "fd00::3",
-                        "--worker", "p.example=push").stdout
+                        "--worker", "p.example=push", "--worker", "m.example=media",
+                        "--set", "media.path=/mnt/quipu").stdout
     root = laptop.dir / "prod"
     assert "prod/a.example" in output and "quipuctl status" in output
-    for name in ("a.example", "10.0.0.2", "fd00::3", "p.example"):
+    for name in ("a.example", "10.0.0.2", "fd00::3", "p.example", "m.example"):
         run([QUIPUD, "--check-config", "--config", root / name / "quipud.conf"])
         text = (root / name / "quipud.conf").read_text()
-        assert ("data = /var/lib/quipu\n" in text) == (name != "p.example")
+        assert ("data = /var/lib/quipu\n" in text) == (name not in ("p.example", "m.example"))
         assert all((root / name / f).exists() for f in re.findall(r"= /etc/quipu/(\S+)", text))
     assert os.listdir(root / "p.example/keys") == ["push-address.key"]
+    assert (root / "m.example/keys/token.key").read_text() == \
+        (root / "secrets/token-media.key").read_text() != (root / "secrets/token.key").read_text()
+    names = laptop.run("ca", "show", "--dir", root / "pki").stdout.split()
+    assert {"worker-1.push.prod.quipu", "worker-2.media.prod.quipu"} <= set(names)
     assert len({p.read_bytes() for p in root.glob("*/keys/log.key")}) == 1
     assert len({p.read_bytes() for p in root.glob("*/keys/cosign.key")}) == 3
     assert list(root.rglob("ca.key")) == [root / "pki/ca.key"]
@@ -173,7 +179,8 @@ def test_cluster_init_without_hosts_writes_only_secrets(laptop):
     assert sorted(os.listdir(laptop.dir / "out")) == ["pki", "secrets"]
     assert sorted(os.listdir(laptop.dir / "out/secrets")) == [
         "ca.crt", "cosign-1.key", "log.key", "node-1.crt", "node-1.key", "number.key",
-        "push-address.key", "token.key", "worker.crt", "worker.key"]
+        "push-address.key", "token-media.key", "token.key",
+        *(f"worker-{r}.{x}" for r in ("gateway", "media", "push") for x in ("crt", "key"))]
 
 
 @pytest.mark.parametrize("name, pod", [("prod", "prod-quipu-log-1"), ("quipu", "quipu-log-1")])
@@ -343,6 +350,8 @@ def test_doctor_reports_a_worker_whose_keys_differ(site):
 
 def test_doctor_reports_nodes_that_lack_the_storage_of_a_media_worker(site, work_dir):
     site.start(4, "--roles", "media", "--listen", f"{host(0)}:8444",
+               "--set", f"tls.cert={site.pki}/worker-media.crt",
+               "--set", f"tls.key={site.pki}/worker-media.key",
                "--set", f"media.path={work_dir}/media", like=0)
     try:
         until(lambda: ["cannot delete attachments" in f["detail"] for f in site.findings()]
@@ -390,7 +399,7 @@ def test_other_certificates_are_refused(site, work_dir):
     certs.leaf(work_dir, "expired", "admin-root.prod.quipu", days=-1)
     certs.ca(work_dir, "foreign")
     certs.leaf(work_dir, "forged", "admin-root.prod.quipu", issuer="foreign")
-    for cert in ("node-2", "worker-default", work_dir / "other-cluster"):
+    for cert in ("node-2", "worker-1", work_dir / "other-cluster"):
         with site.connect(cert) as client:
             assert re.match("forbidden: .* not an admin or viewer", client.refusal())
     for cert in (None, "gateway", work_dir / "expired", work_dir / "forged"):
@@ -403,22 +412,31 @@ def test_quipuctl_refuses_a_server_that_is_not_a_node(site):
         assert "certificate" in site.run("shard", "list", status=3).stderr
 
 
-def test_deny_file_revokes_one_certificate_and_closes_its_connections(site):
-    cert, deny = site.issue("admin", "leaver"), site.etc(1) / "admin.deny"
-    with site.connect(cert) as idle, site.connect(cert) as active, \
-            site.replaced(deny, "admin-leaver.prod.quipu  # left in May\n"):
-        idle("status")
-        active("reload")
-        assert idle.file.readline() == b""
-        with site.connect(cert) as client:
-            assert "is revoked" in client.refusal()
-        with site.context("leaver", cert, f"{host(1)}:{ADMIN_PORT}"):
-            assert "is revoked" in site.run("status", status=1).stderr
-        assert "admin.deny_file differs" in site.findings()[0]["detail"]
-        deny.write_text("leaver\n")
-        assert "admin.deny:1" in site.run("reload", "--node", 1, status=1).stderr
-        with site.connect(cert) as client:
-            assert "is revoked" in client.refusal()
+def test_revoking_a_certificate_closes_its_connections_on_every_node(site):
+    cert, name = site.issue("admin", "leaver"), "admin-leaver.prod.quipu"
+    with site.connect(cert, 1) as first, site.connect(cert, 2) as second:
+        first("status")
+        second("status")
+        assert name in site.run("cert", "revoke", name).stdout
+        assert first.file.readline() == second.file.readline() == b""
+    with site.connect(cert, 2) as client:
+        assert "is revoked" in client.refusal()
+    with site.context("leaver", cert, f"{host(1)}:{ADMIN_PORT}"):
+        assert "is revoked" in site.run("status", status=1).stderr
+    assert name in site.run("cert", "revoked", "--node", 2).stdout
+    assert name not in site.run("cert", "reinstate", name, "--node", 2).stdout
+    with site.connect(cert, 2) as client:
+        client("status")
+
+
+@pytest.mark.parametrize("command, name, message", [
+    ("revoke", "leaver", "expected the full name"),
+    ("revoke", "admin-leaver.other.quipu", "expected the full name"),
+    ("revoke", "worker-1.prod.quipu", "expected the full name"),
+    ("revoke", "node-1.prod.quipu", "remove the node"),
+    ("reinstate", "admin-nobody.prod.quipu", "is not revoked")])
+def test_a_revocation_that_would_have_no_effect_is_refused(site, command, name, message):
+    assert message in site.run("cert", command, name, status=1).stderr
 
 
 def test_connection_ends_when_its_certificate_expires(site):

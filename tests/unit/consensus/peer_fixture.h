@@ -148,7 +148,8 @@ static inline int node_try_open(struct node *n, uint64_t id, const struct node_o
 	memset(c.cluster_id, 7 + s->cluster_byte, sizeof c.cluster_id);
 	memset(c.disk_id, (int)(64 + id), sizeof c.disk_id);
 	if (s->admission)
-		c.admit = (struct peer_admission){ fake_admit, fake_on_rejected, s->admission };
+		c.admit = (struct peer_admission){ fake_admit, fake_on_rejected,
+						   .arg = s->admission };
 	snprintf(addr, sizeof addr, "127.0.0.1:%u", s->peer_port);
 	if (s->cert) {
 		snprintf(ca, sizeof ca, "%s/%s.crt", dir, s->ca ? s->ca : "ca");

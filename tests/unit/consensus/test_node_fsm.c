@@ -2,6 +2,8 @@
  * checks, disk IDs and encoding. Commands are applied directly, without Raft. */
 #include "tests/lib/fsm_fixture.h"
 
+#include <stdio.h>
+
 static uint64_t version_of(struct result r)
 {
 	struct node_set_result set;
@@ -275,6 +277,33 @@ static void test_query_lists_rows_in_id_order(void **state)
 	buf_release(&bytes);
 }
 
+static struct cmd revocation(unsigned admin, bool reinstate)
+{
+	struct cmd_revoke c = { .reinstate = reinstate };
+
+	/* The longest name, so that a full list has its greatest size. */
+	snprintf(c.name, sizeof c.name, "admin-%047u.prod.quipu", admin);
+	return SYSTEM_CMD(REVOKE, .revoke = c);
+}
+
+static void test_revocation_list_is_bounded(void **state)
+{
+	(void)state;
+	assert_int_equal(apply_one(revocation(0, false)).status, FSM_WRONG_STATE);
+	assert_int_equal(set_state(1, NODE_STATE_ACTIVE), ST_OK);
+	for (unsigned i = 0; i < REVOKED_CERTS_MAX; i++) {
+		queue_cmd(revocation(i, false));
+		if (i % 16 == 15)
+			apply_batch();
+	}
+	assert_int_equal(apply_one(revocation(7, false)).status, FSM_EXISTS);
+	assert_int_equal(apply_one(revocation(REVOKED_CERTS_MAX, false)).status, FSM_HELD);
+	assert_int_equal(apply_one(revocation(REVOKED_CERTS_MAX, true)).status, FSM_NOT_FOUND);
+	assert_int_equal(apply_one(revocation(7, true)).status, FSM_OK);
+	assert_int_equal(apply_one(revocation(REVOKED_CERTS_MAX, false)).status, FSM_OK);
+	assert_int_equal(epoch(), 3 + REVOKED_CERTS_MAX);
+}
+
 static void test_other_shards_reject_node_commands(void **state)
 {
 	const uint8_t query = SYSTEM_QUERY_NODES;
@@ -358,6 +387,7 @@ int main(void)
 		ON_META(test_successor_is_validated),
 		ON_META(test_bootstrap_node_registers_only_once),
 		ON_META(test_query_lists_rows_in_id_order),
+		ON_META(test_revocation_list_is_bounded),
 		cmocka_unit_test_setup_teardown(test_other_shards_reject_node_commands, setup,
 						teardown),
 		cmocka_unit_test(test_command_matches_golden_bytes),

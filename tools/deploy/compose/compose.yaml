@@ -63,7 +63,14 @@ services:
   gateway:
     <<: *worker
     command: --config /worker.conf --roles gateway
-    secrets: [ca.crt, worker.crt, worker.key, token.key, log.key, number.key, push-address.key]
+    secrets:
+      - ca.crt
+      - {source: worker-gateway.crt, target: worker.crt}
+      - {source: worker-gateway.key, target: worker.key}
+      - token.key
+      - log.key
+      - number.key
+      - push-address.key
     deploy: {replicas: 2}
     networks:
       default:
@@ -71,7 +78,11 @@ services:
   media:
     <<: *worker
     command: --config /worker.conf --roles media --set media.path=/var/lib/quipu-media/media
-    secrets: [ca.crt, worker.crt, worker.key, token.key]
+    secrets:
+      - ca.crt
+      - {source: worker-media.crt, target: worker.crt}
+      - {source: worker-media.key, target: worker.key}
+      - {source: token-media.key, target: token.key}
     volumes: ["media:/var/lib/quipu-media"]
     networks:
       default:
@@ -79,7 +90,11 @@ services:
   push:
     <<: *worker
     command: --config /worker.conf --roles push
-    secrets: [ca.crt, worker.crt, worker.key, push-address.key]
+    secrets:
+      - ca.crt
+      - {source: worker-push.crt, target: worker.crt}
+      - {source: worker-push.key, target: worker.key}
+      - push-address.key
 
   haproxy:
     image: ${HAPROXY_IMAGE:-docker.io/library/haproxy:3.0}
@@ -119,8 +134,13 @@ secrets:
   cosign-1.key: {file: "${QUIPU_SECRETS:?}/cosign-1.key"}
   cosign-2.key: {file: "${QUIPU_SECRETS:?}/cosign-2.key"}
   cosign-3.key: {file: "${QUIPU_SECRETS:?}/cosign-3.key"}
-  worker.crt: {file: "${QUIPU_SECRETS:?}/worker.crt"}
-  worker.key: {file: "${QUIPU_SECRETS:?}/worker.key"}
+  worker-gateway.crt: {file: "${QUIPU_SECRETS:?}/worker-gateway.crt"}
+  worker-gateway.key: {file: "${QUIPU_SECRETS:?}/worker-gateway.key"}
+  worker-push.crt: {file: "${QUIPU_SECRETS:?}/worker-push.crt"}
+  worker-push.key: {file: "${QUIPU_SECRETS:?}/worker-push.key"}
+  worker-media.crt: {file: "${QUIPU_SECRETS:?}/worker-media.crt"}
+  worker-media.key: {file: "${QUIPU_SECRETS:?}/worker-media.key"}
+  token-media.key: {file: "${QUIPU_SECRETS:?}/token-media.key"}
   token.key: {file: "${QUIPU_SECRETS:?}/token.key"}
   log.key: {file: "${QUIPU_SECRETS:?}/log.key"}
   number.key: {file: "${QUIPU_SECRETS:?}/number.key"}

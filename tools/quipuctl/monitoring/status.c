@@ -30,7 +30,9 @@ void ctl_merge_workers(json_t *merged, const json_t *response)
 			known = json_array_get(merged, k);
 			if (!matched[k] &&
 			    !strcmp(ctl_string(known, "name"), ctl_string(worker, "name")) &&
-			    !strcmp(ctl_string(known, "roles"), ctl_string(worker, "roles")))
+			    !strcmp(ctl_string(known, "roles"), ctl_string(worker, "roles")) &&
+			    !strcmp(ctl_string(known, "certificate"),
+				    ctl_string(worker, "certificate")))
 				break;
 		}
 		matched[k] = true;
@@ -51,7 +53,7 @@ static void print_workers(const json_t *workers)
 	json_t *w;
 	size_t i;
 
-	table_init(&t, "worker roles version address connected_nodes connected_s");
+	table_init(&t, "worker roles version address connected_nodes connected_s certificate");
 	json_array_foreach(workers, i, w) {
 		table_cell(&t, "%s", ctl_string(w, "name"));
 		table_cell(&t, "%s", ctl_string(w, "roles"));
@@ -59,6 +61,7 @@ static void print_workers(const json_t *workers)
 		table_cell(&t, "%s", ctl_string(w, "address"));
 		ctl_add_number_cell(&t, w, "nodes");
 		ctl_add_number_cell(&t, w, "connected_s");
+		table_cell(&t, "%s", ctl_string(w, "certificate"));
 	}
 	table_print(&t, stdout);
 }

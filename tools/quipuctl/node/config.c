@@ -9,15 +9,13 @@ static int ctl_config(struct ctl *c)
 
 static int ctl_reload(struct ctl *c)
 {
-	return ctl_execute(c, ctl_request("reload"),
-			   "reloaded the certificates, keys and deny list");
+	return ctl_execute(c, ctl_request("reload"), "reloaded the certificates and keys");
 }
 
 static const struct cli_command command_table[] = {
 	{ "config", "", "Show the settings of a running node", RUN_ON(CTL_EACH_NODE, ctl_config),
 	  .example = "quipuctl config" },
-	{ "reload", "", "Reload certificates, keys and the deny list",
-	  RUN_ON(CTL_EACH_NODE, ctl_reload),
+	{ "reload", "", "Reload certificates and keys", RUN_ON(CTL_EACH_NODE, ctl_reload),
 	  .description = "Equivalent to sending SIGHUP to the node. With a context, reloads all "
 			 "log nodes.",
 	  .example = "quipuctl reload" },

@@ -12,6 +12,7 @@
  * The files of consecutive rotation steps are compatible, so nodes can be updated one at a
  * time. */
 #include "base/alloc.h"
+#include "base/cluster/role.h"
 #include "base/crypto/secret.h"
 #include "base/rand.h"
 #include "tools/lib/table.h"
@@ -157,11 +158,11 @@ static int ctl_ca_init(struct ctl *c)
 	return CTL_OK;
 }
 
-int ca_name_member(struct ca_leaf *out, enum cert_kind kind, const char *label, const char *cluster,
-		   struct err *e)
+int ca_name_member(struct ca_leaf *out, enum cert_kind kind, const char *label, unsigned roles,
+		   const char *cluster, struct err *e)
 {
 	const char *prefix = cert_kind_name(kind);
-	int n;
+	struct cert_name name = { .kind = kind, .roles = roles };
 
 	*out = (struct ca_leaf){ .kind = kind == CERT_NODE ? PKI_NODE : PKI_CLIENT };
 	if (!pki_cluster_name_valid(label))
@@ -174,11 +175,13 @@ int ca_name_member(struct ca_leaf *out, enum cert_kind kind, const char *label, 
 			e, ERR_INVALID,
 			"cannot issue %s: the CA's organization \"%s\" is not a cluster name",
 			out->file, cluster);
-	n = snprintf(out->cn, sizeof out->cn, "%s-%s.%s.quipu", prefix, label, cluster);
-	if (n > CERT_NAME_MAX || !pki_san_add(out->san, sizeof out->san, out->cn))
-		return err_set(e, ERR_INVALID,
-			       "cannot issue %s.%s.quipu: the name is longer than %d characters",
-			       out->file, cluster, CERT_NAME_MAX);
+	snprintf(name.label, sizeof name.label, "%s", label);
+	snprintf(name.cluster, sizeof name.cluster, "%s", cluster);
+	if (!cert_name_format(out->cn, &name) || !pki_san_add(out->san, sizeof out->san, out->cn))
+		return err_set(
+			e, ERR_INVALID,
+			"cannot issue %s for cluster %s: the name is longer than %d characters",
+			out->file, cluster, CERT_NAME_MAX);
 	return 0;
 }
 
@@ -251,7 +254,7 @@ static int issue_and_report(const struct ctl *c, const struct ca_leaf *leaf)
 	return CTL_OK;
 }
 
-static int issue_member(const struct ctl *c, enum cert_kind kind, const char *label)
+static int issue_member(const struct ctl *c, enum cert_kind kind, const char *label, unsigned roles)
 {
 	char cluster[PKI_CLUSTER_MAX + 1];
 	struct err e = { 0 };
@@ -263,7 +266,7 @@ static int issue_member(const struct ctl *c, enum cert_kind kind, const char *la
 		return report_failure(c, rv, &e);
 	pki_name(ca.cert, NID_organizationName, cluster, sizeof cluster);
 	pki_release(&ca);
-	if (ca_name_member(&leaf, kind, label, cluster, &e))
+	if (ca_name_member(&leaf, kind, label, roles, cluster, &e))
 		return cli_usage_error("%s", e.msg);
 	return issue_and_report(c, &leaf);
 }
@@ -276,22 +279,26 @@ static int ctl_ca_issue_node(struct ctl *c)
 	if (!ctl_parse_number("NODE", c->args[0], 1, NODE_ID_MAX, &id))
 		return CTL_USAGE;
 	snprintf(label, sizeof label, "%" PRIu64, id);
-	return issue_member(c, CERT_NODE, label);
+	return issue_member(c, CERT_NODE, label, 0);
 }
 
 static int ctl_ca_issue_worker(struct ctl *c)
 {
-	return issue_member(c, CERT_WORKER, c->args[0]);
+	unsigned roles = roles_parse(c->args[1]);
+
+	if (!roles || roles & ~WORKER_ROLES)
+		return cli_usage_error("invalid ROLES: expected a list of gateway, push and media");
+	return issue_member(c, CERT_WORKER, c->args[0], roles);
 }
 
 static int ctl_ca_issue_admin(struct ctl *c)
 {
-	return issue_member(c, CERT_ADMIN, c->args[0]);
+	return issue_member(c, CERT_ADMIN, c->args[0], 0);
 }
 
 static int ctl_ca_issue_viewer(struct ctl *c)
 {
-	return issue_member(c, CERT_VIEWER, c->args[0]);
+	return issue_member(c, CERT_VIEWER, c->args[0], 0);
 }
 
 static int ctl_ca_issue_gateway(struct ctl *c)
@@ -609,11 +616,13 @@ static const struct cli_command command_table[] = {
 	  .description = "Writes node-NODE.crt and node-NODE.key to the --dir directory, "
 			 "signed by the CA that \"quipuctl ca init\" created there.\n" ABOUT_NODE,
 	  .example = "quipuctl ca issue node 1" },
-	{ "ca issue worker", "NAME", "Issue a certificate for processes without the log role",
+	{ "ca issue worker", "NAME ROLES", "Issue a certificate for processes without the log role",
 	  RUN_ON(CTL_NO_NODE, ctl_ca_issue_worker), .options = "dir days overwrite",
-	  .description = "Writes worker-NAME.crt and worker-NAME.key to the --dir directory. Many "
-			 "processes may share them. They cannot take part in Raft.",
-	  .example = "quipuctl ca issue worker edge" },
+	  .description =
+		  "Writes worker-NAME.crt and worker-NAME.key to the --dir directory. ROLES "
+		  "is a comma-separated list of gateway, push and media. The nodes allow the "
+		  "holder only what those roles need. Many processes may share the files.",
+	  .example = "quipuctl ca issue worker edge gateway,media" },
 	{ "ca issue admin", "NAME", "Issue a certificate for remote administration",
 	  RUN_ON(CTL_NO_NODE, ctl_ca_issue_admin), .options = "dir days overwrite",
 	  .description = "Writes admin-NAME.crt and admin-NAME.key to the --dir directory, for "

@@ -2,7 +2,7 @@
 #ifndef QUIPU_TOOLS_QUIPUCTL_SETUP_CA_H
 #define QUIPU_TOOLS_QUIPUCTL_SETUP_CA_H
 
-#include "base/crypto/cert_name.h"
+#include "base/cluster/cert_name.h"
 #include "tools/quipuctl/setup/pki.h"
 
 struct ca_options {
@@ -19,9 +19,10 @@ struct ca_leaf {
 	char san[2048];
 };
 
-/* Describes the certificate KIND-LABEL.CLUSTER.quipu. Returns 0 or ERR_INVALID. */
-int ca_name_member(struct ca_leaf *out, enum cert_kind kind, const char *label, const char *cluster,
-		   struct err *e);
+/* Describes a certificate whose name is made of these parts (base/cluster/cert_name.h). `roles` is
+ * 0 except for a worker. Returns 0 or ERR_INVALID. */
+int ca_name_member(struct ca_leaf *out, enum cert_kind kind, const char *label, unsigned roles,
+		   const char *cluster, struct err *e);
 
 /* Describes a gateway certificate for n >= 1 hosts. Returns 0 or ERR_INVALID. */
 int ca_name_gateway(struct ca_leaf *out, const char *const *hosts, unsigned n, struct err *e);

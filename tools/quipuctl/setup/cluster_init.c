@@ -43,12 +43,17 @@ static struct options {
 
 struct host {
 	char name[ADDR_HOST_MAX];
-	unsigned id;	   /* 0 for a worker */
-	const char *roles; /* of a worker */
+	unsigned id;	     /* 0 for a worker */
+	const char *roles;   /* of a worker */
+	struct ca_leaf cert; /* of a worker */
 	bool is_gateway;
 	unsigned gateway_port, admin_port;
 	struct buf conf; /* the text of quipud.conf */
 };
+
+static const char *const worker_roles[] = { "gateway", "push", "media" };
+
+#define N_WORKER_ROLES (sizeof worker_roles / sizeof worker_roles[0])
 
 struct plan {
 	struct ctl *c;
@@ -56,7 +61,8 @@ struct plan {
 	char *dir; /* absolute */
 	unsigned n_nodes, n_hosts;
 	struct host hosts[HOSTS_MAX]; /* the log nodes come first */
-	struct ca_leaf nodes[CONF_PEERS_MAX], worker, admin, gateway;
+	struct ca_leaf nodes[CONF_PEERS_MAX], admin, gateway;
+	struct ca_leaf workers[N_WORKER_ROLES]; /* for secrets/: one for each role */
 };
 
 /* The keys that are identical on all hosts. Log nodes and gateways receive all of them. */
@@ -64,7 +70,7 @@ static const struct {
 	const char *file;
 	const char *role; /* another role that needs the key, or NULL */
 } shared_keys[] = {
-	{ "token.key", "media" },
+	{ "token.key", NULL },
 	{ "log.key", NULL },
 	{ "number.key", NULL },
 	{ "push-address.key", "push" },
@@ -120,7 +126,6 @@ static void set_node_settings(json_t *s, const struct plan *p, const struct host
 		set(s, name, join_address(p->hosts[i].name, PEER_PORT));
 	}
 	set(s, "admin.listen", listen_address(h, ADMIN_PORT));
-	set(s, "admin.deny_file", xasprintf("%s/admin.deny", etc));
 }
 
 static void set_worker_settings(json_t *s, const struct plan *p, const struct host *h)
@@ -228,6 +233,24 @@ static int add_host(struct plan *p, const char *name, size_t len, const char *ro
 	return 0;
 }
 
+/* Each worker host has its own certificate, so that it can be revoked alone. */
+static int plan_worker_certificates(struct plan *p, struct err *e)
+{
+	int rv = 0;
+
+	for (unsigned i = 0; !rv && i < N_WORKER_ROLES; i++)
+		rv = ca_name_member(&p->workers[i], CERT_WORKER, worker_roles[i],
+				    roles_parse(worker_roles[i]), p->cluster, e);
+	for (unsigned i = p->n_nodes; !rv && i < p->n_hosts; i++) {
+		char label[16];
+
+		snprintf(label, sizeof label, "%u", i - p->n_nodes + 1);
+		rv = ca_name_member(&p->hosts[i].cert, CERT_WORKER, label,
+				    roles_parse(p->hosts[i].roles), p->cluster, e);
+	}
+	return rv;
+}
+
 static int plan_hosts(struct plan *p, struct err *e)
 {
 	const struct ctl *c = p->c;
@@ -311,12 +334,12 @@ static int make_plan(struct plan *p, struct err *e)
 		char id[16];
 
 		snprintf(id, sizeof id, "%u", i + 1);
-		rv = ca_name_member(&p->nodes[i], CERT_NODE, id, p->cluster, e);
+		rv = ca_name_member(&p->nodes[i], CERT_NODE, id, 0, p->cluster, e);
 	}
 	if (!rv)
-		rv = ca_name_member(&p->worker, CERT_WORKER, "default", p->cluster, e);
+		rv = plan_worker_certificates(p, e);
 	if (!rv)
-		rv = ca_name_member(&p->admin, CERT_ADMIN, admin, p->cluster, e);
+		rv = ca_name_member(&p->admin, CERT_ADMIN, admin, 0, p->cluster, e);
 	return rv ? rv : plan_gateway_certificate(p, e);
 }
 
@@ -392,8 +415,10 @@ static int write_pki(const struct plan *p, struct err *e)
 
 	for (unsigned i = 0; !rv && i < p->n_nodes; i++)
 		rv = ca_issue(&ca, &p->nodes[i], e);
-	if (!rv)
-		rv = ca_issue(&ca, &p->worker, e);
+	for (unsigned i = 0; !rv && i < N_WORKER_ROLES; i++)
+		rv = ca_issue(&ca, &p->workers[i], e);
+	for (unsigned i = p->n_nodes; !rv && i < p->n_hosts; i++)
+		rv = ca_issue(&ca, &p->hosts[i].cert, e);
 	if (!rv)
 		rv = ca_issue(&ca, &p->admin, e);
 	return rv || !*p->gateway.file ? rv : ca_issue(&ca, &p->gateway, e);
@@ -420,8 +445,8 @@ static int write_secrets(const struct plan *p, struct err *e)
 	if (!rv)
 		rv = copy_file(output_path(from, p, "pki/bundle.crt"),
 			       output_path(to, p, "secrets/ca.crt"), e);
-	if (!rv)
-		rv = copy_pair(p, &p->worker, "secrets", "worker", e);
+	for (unsigned i = 0; !rv && i < N_WORKER_ROLES; i++)
+		rv = copy_pair(p, &p->workers[i], "secrets", p->workers[i].file, e);
 	for (unsigned i = 0; !rv && i < p->n_nodes; i++) {
 		rv = copy_pair(p, &p->nodes[i], "secrets", p->nodes[i].file, e);
 		if (!rv)
@@ -429,7 +454,9 @@ static int write_secrets(const struct plan *p, struct err *e)
 	}
 	for (unsigned i = 0; !rv && i < N_SHARED_KEYS; i++)
 		rv = generate_key(output_path(to, p, "secrets/%s", shared_keys[i].file), e);
-	return rv;
+	return rv ? rv :
+		    token_keys_export_media(output_path(from, p, "secrets/token.key"),
+					    output_path(to, p, "secrets/token-media.key"), e);
 }
 
 static int write_host_keys(const struct plan *p, const struct host *h, struct err *e)
@@ -444,6 +471,9 @@ static int write_host_keys(const struct plan *p, const struct host *h, struct er
 			rv = copy_file(output_path(from, p, "secrets/%s", file),
 				       output_path(to, p, "%s/keys/%s", h->name, file), e);
 	}
+	if (!rv && !serves_clients(h) && strstr(h->roles, "media"))
+		rv = copy_file(output_path(from, p, "secrets/token-media.key"),
+			       output_path(to, p, "%s/keys/token.key", h->name), e);
 	if (!rv && h->id)
 		rv = copy_file(output_path(from, p, "secrets/cosign-%u.key", h->id),
 			       output_path(to, p, "%s/keys/cosign.key", h->name), e);
@@ -458,7 +488,7 @@ static int write_host_certificates(const struct plan *p, const struct host *h, s
 
 	if (!rv)
 		rv = h->id ? copy_pair(p, &p->nodes[h->id - 1], h->name, "node", e) :
-			     copy_pair(p, &p->worker, h->name, "worker", e);
+			     copy_pair(p, &h->cert, h->name, "worker", e);
 	if (rv || !opt.cert)
 		return rv ? rv : copy_pair(p, &p->gateway, h->name, "gateway", e);
 	rv = copy_file(opt.cert, output_path(to, p, "%s/gateway.crt", h->name), e);
@@ -467,17 +497,12 @@ static int write_host_certificates(const struct plan *p, const struct host *h, s
 
 static int write_host(const struct plan *p, const struct host *h, struct err *e)
 {
-	static const char deny[] = "# Revoked certificates, one name per line, such as\n"
-				   "# admin-alice.CLUSTER.quipu\n";
 	char path[PATH_MAX];
 	int rv = make_dir(output_path(path, p, "%s", h->name), e);
 
 	if (!rv)
 		rv = write_file(output_path(path, p, "%s/quipud.conf", h->name), h->conf.data,
 				h->conf.len, e);
-	if (!rv && h->id)
-		rv = write_file(output_path(path, p, "%s/admin.deny", h->name), deny, strlen(deny),
-				e);
 	if (!rv)
 		rv = write_host_certificates(p, h, e);
 	return rv ? rv : write_host_keys(p, h, e);

@@ -47,6 +47,19 @@ static int ctl_token_keys_retire(struct ctl *c)
 	return change_token_keys(c, TOKEN_KEYS_RETIRE);
 }
 
+static int ctl_token_keys_export(struct ctl *c)
+{
+	struct err e = { 0 };
+	int rv = token_keys_export_media(c->args[0], c->args[1], &e);
+
+	if (rv)
+		return ctl_fail(c, rv, "rejected", &e);
+	if (c->json)
+		return ctl_print_json(json_pack("{s:b}", "ok", 1));
+	printf("Wrote %s. Install it as token.key on the media workers.\n", c->args[1]);
+	return CTL_OK;
+}
+
 #define ABOUT_KEY_FILE                                                                 \
 	"FILE is the key file in the tokens.key setting, by default token.key in the " \
 	"node.keys directory. Afterwards, copy it to all nodes and run \"quipuctl reload\" on each."
@@ -74,6 +87,12 @@ static const struct cli_command command_table[] = {
 			 "Tokens signed with the removed keys become invalid, so wait until "
 			 "they have expired.\n" ABOUT_KEY_FILE,
 	  .example = "quipuctl token-keys retire data/token.key" },
+	{ "token-keys export", "FILE OUTPUT", "Write the token keys for media workers",
+	  RUN_ON(CTL_NO_NODE, ctl_token_keys_export),
+	  .description = "OUTPUT verifies access tokens and signs media URLs, but cannot issue "
+			 "tokens. Give it to the workers that have the media role and not the "
+			 "gateway role, in place of FILE. Repeat this after each rotation step.",
+	  .example = "quipuctl token-keys export data/token.key token-media.key" },
 	{ 0 },
 };
 

@@ -18,7 +18,7 @@
 {{- define "quipu.settings" -}}
 {{- $values := index .Values .role -}}
 {{- $any := ternary "[::]" "0.0.0.0" .Values.ipv6 -}}
-{{- $certificate := eq .role "log" | ternary (print "node-" .id) "worker" -}}
+{{- $certificate := eq .role "log" | ternary (print "node-" .id) (print "worker-" .role) -}}
 node:
   cluster: {{ include "quipu.clusterName" . | quote }}
   keys: /etc/quipu/keys
@@ -31,6 +31,10 @@ tls:
   ca: /etc/quipu/keys/ca.crt
   cert: /etc/quipu/keys/{{ $certificate }}.crt
   key: /etc/quipu/keys/{{ $certificate }}.key
+{{- if eq .role "media" }}
+tokens:
+  key: /etc/quipu/keys/token-media.key
+{{- end }}
 gateway:
   listen: "{{ $any }}:8080"
   insecure: true

@@ -2,7 +2,7 @@
 
 {{/* The files of the cluster's Secret that a role needs. */}}
 {{- define "quipu.secretFiles" -}}
-{{- $worker := "ca.crt worker.crt worker.key" -}}
+{{- $worker := printf "ca.crt worker-%s.crt worker-%s.key" .role .role -}}
 {{- if eq .role "log" -}}
 ca.crt token.key log.key
 {{- range untilStep 1 (add1 .Values.log.initialReplicas | int) 1 }} node-{{ . }}.crt node-{{ . }}.key cosign-{{ . }}.key{{ end -}}
@@ -11,7 +11,7 @@ ca.crt token.key log.key
 {{- else if eq .role "push" -}}
 {{ $worker }} push-address.key
 {{- else -}}
-{{ $worker }} token.key
+{{ $worker }} token-media.key
 {{- end -}}
 {{- end -}}
 
