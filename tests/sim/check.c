@@ -313,6 +313,8 @@ void check_crashed(struct check *c, struct device *d)
 
 /* ---- linearizable reads ------------------------------------------------------------------ */
 
+#define QUIET_CALLS_MAX 16 /* open in a router; see check_read() */
+
 static void on_read(struct router_call *call, int status, const struct fsm_result *result)
 {
 	const struct account_get_response res = account_get_decode(status, result);
@@ -363,6 +365,10 @@ void check_read(struct run *r, unsigned node, unsigned account_i)
 
 	/* A leader change can trigger a read before all accounts exist. */
 	if (!sn->node || sn->stopping || account_i >= r->n_created)
+		return;
+	/* Reads arrive at a fixed rate, which can exceed what a small or stalling gateway loop
+	 * serves. That overload is a fault, so it must end with the others. */
+	if (r->quiet && sn->route.n_open >= QUIET_CALLS_MAX)
 		return;
 	call = router_alloc(&sn->route);
 	if (!call)
