@@ -35,7 +35,7 @@ static void begin(struct link_op *op, const char *name, void (*next)(struct link
 static bool may_repeat(struct link_op *op, const struct runtime_response *r)
 {
 	struct runtime_op *common = &op->base.common;
-	bool temporary = r->ok || !r->status || r->status == 429 || r->status >= 500;
+	bool temporary = r->ok || client_status_is_transient(r->status);
 
 	if (temporary && clock_us(common->q->clock) < op->deadline_us)
 		return true;

@@ -30,10 +30,4 @@ static inline uint64_t backoff_deadline_us(const struct backoff *b, struct quipu
 	return backoff_elapsed(b, q) ? UINT64_MAX : b->until_us;
 }
 
-/* Returns true if repeating the request may succeed. */
-static inline bool response_is_transient(const struct runtime_response *r)
-{
-	return r->status == 0 || r->status == 401 || r->status == 429 || r->status >= 500;
-}
-
 #endif

@@ -328,7 +328,7 @@ static void on_accepted(struct runtime_op *op, const struct runtime_response *r)
 		request_list(op, on_list_fetched);
 		return;
 	}
-	if (r->status == 412 || response_is_transient(r)) {
+	if (r->status == 412 || client_status_is_transient(r->status)) {
 		retry_later(op, r);
 		return;
 	}

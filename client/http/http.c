@@ -8,6 +8,12 @@
 #include <string.h>
 #include <strings.h>
 
+bool client_status_is_transient(unsigned status)
+{
+	return status == 0 || status == 401 || status == 408 || status == 425 || status == 429 ||
+	       status >= 500;
+}
+
 void client_response_init(struct client_response *response)
 {
 	memset(response, 0, sizeof *response);

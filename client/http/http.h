@@ -49,6 +49,10 @@ struct client_request {
 bool client_request_sign(const struct client_request *r, const struct client_response *response,
 			 struct buf *signature);
 
+/* Returns true if repeating the request may succeed: after no response (status 0), an expired
+ * token, a timeout, a rate limit or a server error. */
+bool client_status_is_transient(unsigned status);
+
 void client_response_init(struct client_response *response);
 /* Wipes the buffer, which may hold secrets, and frees it. */
 void client_response_release(struct client_response *response);

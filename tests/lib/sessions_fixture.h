@@ -13,6 +13,12 @@
 
 enum { FIXTURE_DEVICES_MAX = 6 };
 
+/* Requests whose path contains `path`, unless that is NULL, get this response from a proxy. */
+struct fixture_outage {
+	const char *path, *body;
+	unsigned status, failures;
+};
+
 struct test_device {
 	struct clock clock; /* must be first: the clock callbacks cast it to the device */
 	struct sessions_fixture *fixture;
@@ -40,6 +46,7 @@ struct test_device {
 	/* While delay_responses is set, the server handles this device's next REST request but
 	 * the response stays in transit. WebSocket traffic continues and can overtake it. */
 	bool delay_responses;
+	struct fixture_outage outage;
 	struct {
 		bool in_transit;
 		unsigned status;

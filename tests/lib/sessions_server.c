@@ -294,6 +294,11 @@ unsigned mock_server_handle_request(struct sessions_fixture *f, struct test_devi
 	unsigned from;
 	int index;
 
+	if (p->outage.path && strstr(r->path, p->outage.path)) {
+		p->outage.failures++;
+		buf_puts(out, p->outage.body);
+		return p->outage.status;
+	}
 	if (strncmp(r->path, "/v1/groups", 10) == 0) {
 		if (strcmp(r->method, "POST") == 0)
 			return post_change(f, body, out);

@@ -120,7 +120,7 @@ static void on_prekeys_missing(struct session_manager *m, struct sessions_peer *
 static void retry_or_fail(struct session_manager *m, struct sessions_peer *peer, unsigned status,
 			  uint64_t retry_s)
 {
-	bool transient = status == 0 || status >= 500 || status == 429 || status == 401;
+	bool transient = client_status_is_transient(status);
 
 	peer->retry_us = backoff_deadline(m, peer->tries, retry_s);
 	if (!transient || peer->tries < 8) /* 8 tries reach the maximum backoff */
@@ -262,27 +262,28 @@ static void on_own_response(struct session_manager *m, enum sessions_call call, 
 	}
 }
 
+static void retry_group(struct session_manager *m, struct sessions_group *g, uint64_t retry_s)
+{
+	g->retry_us = backoff_deadline(m, g->tries, retry_s);
+	g->tries += g->tries < 8;
+	if (m->engine)
+		delivery_keys_ready(m->engine, g->group); /* to report the cause of the wait */
+}
+
 static void on_group_response(struct session_manager *m, enum sessions_call call, unsigned status,
 			      const char *body, size_t n, uint64_t retry_s)
 {
 	struct sessions_group *g = groups_find(m, m->request->account);
 
-	if (status == 0 || status >= 500 || status == 429 || status == 401) {
-		g->retry_us = backoff_deadline(m, g->tries, retry_s);
-		g->tries += g->tries < 8;
-		if (m->engine)
-			delivery_keys_ready(m->engine,
-					    g->group); /* to report the cause of the wait */
-		return;
-	}
 	g->retry_us = 0;
-	if (call == CALL_GET_GROUP_BODY) {
+	if (client_status_is_transient(status))
+		retry_group(m, g, retry_s);
+	else if (call == CALL_GET_GROUP_BODY)
 		groups_on_body_response(m, g, status, body, n);
-	} else if (call == CALL_GET_GROUP_CHANGES) {
-		groups_on_changes_response(m, g, status, body, n);
-	} else {
+	else if (call == CALL_POST_GROUP_CHANGE)
 		groups_on_change_response(m, g, status, body, n);
-	}
+	else if (!groups_on_changes_response(m, g, status, body, n))
+		retry_group(m, g, retry_s);
 }
 
 /* This check has its own backoff, so that its failure does not delay messages to the peer. */
@@ -319,7 +320,7 @@ bool sessions_failure_expected(const struct session_manager *m, unsigned request
 	case CALL_GET_GROUP_CHANGES:
 	case CALL_POST_GROUP_CHANGE:
 	case CALL_GET_GROUP_BODY: /* the group code handles or reports rejections */
-		return status >= 400 && status < 429;
+		return status >= 400 && !client_status_is_transient(status);
 	default:
 		return status == 404;
 	}

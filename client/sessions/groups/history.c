@@ -241,15 +241,16 @@ static void finish_fetch(struct session_manager *m, struct sessions_group *g)
 		set_behind(m, g, false);
 }
 
-void groups_on_changes_response(struct session_manager *m, struct sessions_group *g,
+bool groups_on_changes_response(struct session_manager *m, struct sessions_group *g,
 				unsigned status, const char *body, size_t n)
 {
 	struct change_batch batch = { .sessions = m, .group = g };
 	uint32_t epoch = g->state.epoch;
+	bool is_page;
 
 	/* After a notice, neither a 404 nor an empty page shows that the state is current. */
 	if (status == 404 && m->request->outdated)
-		return;
+		return true;
 	if (status == 404) {
 		finish_fetch(m, g);
 		g->not_found = true;
@@ -258,20 +259,20 @@ void groups_on_changes_response(struct session_manager *m, struct sessions_group
 			groups_finish_change(m, g, g->pending->committed ? NULL : "not-member");
 		else
 			resume_messages(m, g);
-		return;
+		return true;
 	}
-	if (directory_parse_changes(body, n, on_change, &batch))
-		batch.invalid = true;
+	is_page = status == 200 && !directory_parse_changes(body, n, on_change, &batch);
 	if (g->state.epoch != epoch)
 		groups_store(m, g);
 	if (batch.invalid) {
 		reject_history(m, g);
-	} else if (g->state.epoch == epoch && !m->request->outdated) {
+	} else if (is_page && g->state.epoch == epoch && !m->request->outdated) {
 		/* An empty page means that the state is current. */
 		finish_fetch(m, g);
 		rights_on_fetched(m, g);
 		resume_messages(m, g);
 	}
+	return is_page || batch.invalid;
 }
 
 void groups_on_change_committed(struct session_manager *m, struct sessions_group *g)

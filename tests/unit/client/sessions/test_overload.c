@@ -1,0 +1,112 @@
+/* Tests that an overloaded, unreachable or lagging server causes no security event, and that
+ * nothing is lost once it recovers. */
+#include "tests/lib/sessions_fixture.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdlib.h>
+/* cmocka needs the headers above. */
+#include <cmocka.h>
+
+enum { ALICE, BOB, CAROL, LAPTOP, DEVICES, OUTAGE_MINUTES = 20 };
+
+static struct sessions_fixture *start(void)
+{
+	struct sessions_fixture *f = calloc(1, sizeof *f);
+
+	sessions_fixture_init(f, DEVICES, 1);
+	fixture_advance_ms(f, 1000);
+	return f;
+}
+
+static void finish_without_security_events(struct sessions_fixture *f)
+{
+	for (unsigned i = 0; i < DEVICES; i++) {
+		assert_string_equal(f->devices[i].alarm, "");
+		assert_int_equal(f->devices[i].identity_events, 0);
+		assert_int_equal(f->devices[i].unreadable, 0);
+		assert_int_equal(f->devices[i].rejected, 0);
+		assert_false(sessions_unlisted(f->devices[i].sessions));
+	}
+	sessions_fixture_release(f);
+	free(f);
+}
+
+/* Bob needs a group's history, a device list and prekeys while his requests for `path` fail. */
+static void check_outage(const char *path, unsigned status, const char *body)
+{
+	struct sessions_fixture *f = start();
+	struct test_device *bob = &f->devices[BOB];
+
+	bob->outage = (struct fixture_outage){ .path = path, .body = body, .status = status };
+	fixture_create_group(f, ALICE, 1 << CAROL);
+	fixture_run(f);
+	fixture_change_group(f, ALICE, f->group, GROUPCHANGE_ADD, 1 << BOB);
+	fixture_run(f);
+	fixture_send_group_text(f, ALICE, f->group, "to the group");
+	fixture_send_text(f, BOB, LAPTOP, "direct");
+	for (unsigned i = 0; i < OUTAGE_MINUTES; i++)
+		fixture_advance_ms(f, 60000);
+	assert_true(bob->outage.failures > 1);
+	bob->outage.path = NULL;
+	for (unsigned i = 0; i < 3; i++)
+		fixture_advance_ms(f, 60000);
+	assert_string_equal(received_text(bob), "to the group\n");
+	assert_string_equal(received_text(&f->devices[LAPTOP]), "direct\n");
+	finish_without_security_events(f);
+}
+
+static void temporary_failures_are_retried_without_an_alert(void **state)
+{
+	static const char *const paths[] = { "/v1/", "/changes", "/take" };
+	static const unsigned statuses[] = { 0, 401, 408, 425, 429, 500, 502, 503, 504 };
+
+	(void)state;
+	for (unsigned i = 0; i < sizeof paths / sizeof *paths; i++)
+		for (unsigned k = 0; k < sizeof statuses / sizeof *statuses; k++)
+			check_outage(paths[i], statuses[k], "<h1>Try again</h1>");
+}
+
+static void page_of_a_proxy_is_not_a_false_group_history(void **state)
+{
+	(void)state;
+	check_outage("/changes", 200, "<h1>Down for maintenance</h1>");
+	check_outage("/changes", 302, "");
+	check_outage("/changes", 403, "{\"message\":\"blocked by the firewall\"}");
+}
+
+static void outdated_device_list_is_ignored(void **state)
+{
+	struct sessions_fixture *f = start();
+	struct buf old = BUF_INIT;
+
+	(void)state;
+	buf_put(&old, f->lists[ALICE].data, f->lists[ALICE].len);
+	fixture_link_device(f, LAPTOP, ALICE);
+	fixture_advance_ms(f, 1000);
+	fixture_send_text(f, BOB, ALICE, "hello");
+	fixture_advance_ms(f, 1000);
+	buf_release(&f->lists[ALICE]);
+	f->lists[ALICE] = old;
+	for (unsigned i = 0; i < DEVICES; i++) {
+		unsigned before = f->list_requests;
+
+		sessions_lookup(f->devices[i].sessions, f->devices[ALICE].account);
+		fixture_advance_ms(f, 1000);
+		assert_true(f->list_requests > before);
+	}
+	finish_without_security_events(f);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(temporary_failures_are_retried_without_an_alert),
+		cmocka_unit_test(page_of_a_proxy_is_not_a_false_group_history),
+		cmocka_unit_test(outdated_device_list_is_ignored),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
