@@ -35,6 +35,22 @@ async function openTab(device: Device, path = '/'): Promise<Page> {
 
 const engineWorker = (page: Page) => page.workers().find((w) => /\/worker-/.test(w.url()))!;
 
+test('a script cannot export the key that protects the database key', async ({ newUser }) => {
+  const { page } = await newUser('Alice');
+  const outcome = await page.evaluate(async () => {
+    const resultOf = <T>(request: IDBRequest<T>) =>
+      new Promise<T>((resolve) => (request.onsuccess = () => resolve(request.result)));
+    const { name } = (await indexedDB.databases()).find((db) => db.name!.endsWith('keys'))!;
+    const store = (await resultOf(indexedDB.open(name!))).transaction('keys').objectStore('keys');
+    const { wrappingKey } = await resultOf(store.get('database'));
+    return crypto.subtle.exportKey('raw', wrappingKey).then(
+      () => 'exported',
+      (error) => error.name,
+    );
+  });
+  expect(outcome).toBe('InvalidAccessError');
+});
+
 test('one tab at a time runs a profile', async ({ newUser }) => {
   const alice = await newUser('Alice');
   const first = alice.page;

@@ -1,6 +1,8 @@
 // Input that is meant to freeze, blank or mislead the app, and data that must not remain in it.
 import type { Page } from '@playwright/test';
 import { execFileSync } from 'node:child_process';
+import fs from 'node:fs';
+import path from 'node:path';
 import { appOf, Device, expect, introduce, message, POLL, test, write } from './lib';
 
 const input = (page: Page) => page.getByRole('textbox', { name: 'Message', exact: true });
@@ -186,4 +188,19 @@ test('expired, sent and logged-out data does not remain in a tab', async ({
     await expect(button(first, 'Settings')).toBeVisible();
     await expect(first.getByText('Private', { exact: true })).toHaveCount(0);
   });
+});
+
+test('the server stores no plaintext from a browser', async ({ newUser }) => {
+  const [alice, bob] = await Promise.all([newUser('Alice'), newUser('Bob')]);
+  const text = 'the-cormorant-flies-at-noon';
+  await introduce(alice, bob);
+  await Promise.all([alice.openChat(bob), bob.openChat(alice)]);
+  await write(alice.page, text);
+  await expect(message(bob.page, text)).toBeVisible();
+  const stored = fs
+    .readdirSync(alice.server.dir, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile() && entry.parentPath.endsWith('journal'))
+    .map((entry) => fs.readFileSync(path.join(entry.parentPath, entry.name)));
+  expect(stored.some((file) => file.includes(Buffer.from(bob.id, 'hex').reverse()))).toBe(true);
+  expect(stored.some((file) => file.includes(text))).toBe(false);
 });

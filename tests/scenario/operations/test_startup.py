@@ -354,6 +354,12 @@ def test_peer_with_a_certificate_from_another_ca_is_rejected():
         assert not cluster.nodes[1].admin("nodes")["nodes"][1]["up"]
 
 
+def test_plain_http_requires_loopback(work_dir):
+    args = ["--data", work_dir / "data", "--listen", "0.0.0.0:8080", "--check-config"]
+    assert "would serve plain HTTP to the network" in start_error(args)
+    start_error([*args, "--set", "gateway.insecure=yes"], code=0)
+
+
 def test_tls_for_clients(work_dir):
     import ssl
 

@@ -4,6 +4,7 @@ The libraries are miniatures whose only function returns their version.
 """
 
 import hashlib
+import json
 import os
 import shutil
 import subprocess
@@ -175,3 +176,14 @@ def test_raft_stays_pinned(checkout):
     write(checkout.mirror / "pool/main/r/raft" / other.name, other.read_bytes())
     assert "cannot fetch raft 0.22.1:" in checkout.provide("raft", QUIPU_DEPS_SUITES="stable")
     assert "raft is pinned" in checkout.provide("raft", QUIPU_TARBALL_RAFT=other)
+
+
+def test_every_npm_package_is_pinned_by_hash():
+    """`npm ci` verifies a hash only if the lock file has one."""
+    manifests = subprocess.check_output(["git", "ls-files", "*/package.json"], cwd=ROOT, text=True)
+    locks = [ROOT / name.replace("package.json", "package-lock.json") for name in manifests.split()]
+    assert ROOT / "client/web/package-lock.json" in locks
+    for lock in locks:
+        packages = json.loads(lock.read_text())["packages"]
+        assert not [name for name, package in packages.items() if name and
+                    not package.get("inBundle") and "sha512-" not in package.get("integrity", "")]

@@ -1,5 +1,6 @@
 /* Tests encrypted sessions between two devices, Ann and Bob: session setup by one or both sides,
  * replayed, late and modified messages, downgrade attempts, and session renewal. */
+#include "client/e2ee/pairwise/handshake.h"
 #include "tests/lib/e2ee_device.h"
 
 #include <setjmp.h>
@@ -267,6 +268,30 @@ static void swapped_or_truncated_body_is_rejected(void **state)
 	release_devices();
 }
 
+/* A quantum computer yields every X25519 private key, but not that of the KEM prekey. */
+static void handshake_is_secret_from_a_holder_of_all_x25519_keys(void **state)
+{
+	uint8_t spk[PRIM_KEY], spk_sk[PRIM_KEY], kem[PRIM_KEM_PK], seed[PRIM_KEM_SEED] = { 0 };
+	struct handshake sent, derived;
+	const struct handshake_secret keys = { spk_sk, NULL, seed, sent.ek, sent.kem_ct };
+	struct rand rand;
+
+	(void)state;
+	init_devices(SUITES_ALL, SUITES_ALL);
+	rand_seeded(&rand, 1);
+	prim_dh_keypair(spk, spk_sk, &rand);
+	prim_kem_from_seed(kem, (uint8_t[PRIM_KEM_SK]){ 0 }, seed);
+	assert_int_equal(handshake_initiate(&sent, SUITE_HYBRID, &ann.self, &bob.peer,
+					    &(struct handshake_public){ spk, NULL, kem }, &rand),
+			 0);
+	for (; seed[0] < 2; seed[0]++) {
+		assert_int_equal(
+			handshake_respond(&derived, SUITE_HYBRID, &bob.self, &ann.peer, &keys), 0);
+		assert_int_equal(!memcmp(derived.secret, sent.secret, PRIM_KEY), seed[0] == 0);
+	}
+	release_devices();
+}
+
 static void suite_downgrade_is_rejected(void **state)
 {
 	struct prekey_bundle b;
@@ -502,6 +527,7 @@ int main(void)
 		cmocka_unit_test(replayed_last_resort_handshake_is_rejected),
 		cmocka_unit_test(every_bit_is_authenticated),
 		cmocka_unit_test(swapped_or_truncated_body_is_rejected),
+		cmocka_unit_test(handshake_is_secret_from_a_holder_of_all_x25519_keys),
 		cmocka_unit_test(suite_downgrade_is_rejected),
 		cmocka_unit_test(strongest_common_suite_is_chosen),
 		cmocka_unit_test(modified_prekey_bundles_are_rejected),
