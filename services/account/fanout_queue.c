@@ -49,14 +49,12 @@ bool chat_fanout_pending(struct fsm *m, uint64_t *committed, uint64_t *end)
 }
 
 /* Appends a notice, which fan-out delivers to the account's groups. list_epoch is the version of
- * the account's new device list, or 0 if the account was erased; it travels in the `after` field.
- * Returns the record, or NULL if the account is in no group. */
-struct record *chat_notify_groups(struct fsm *m, uint64_t account, uint32_t list_epoch)
+ * the account's new device list, or 0 if the account was erased; it travels in the `after`
+ * field. */
+static struct record *append_notice(struct fsm *m, uint64_t account, uint32_t list_epoch)
 {
 	struct record *rec = &m->recs[m->n_recs];
 
-	if (!row_get_id(m->store, T_ACCOUNT_GROUPS, account, NULL))
-		return NULL;
 	*rec = (struct record){
 		.kind = RECORD_DIRECTORY,
 		.cls = CLASS_EVENT,
@@ -70,6 +68,23 @@ struct record *chat_notify_groups(struct fsm *m, uint64_t account, uint32_t list
 	}; /* A record without a payload needs no nonce. */
 	m->n_recs++;
 	chat_schedule_fanout(m, rec->offset);
+	return rec;
+}
+
+struct record *chat_notify_groups(struct fsm *m, uint64_t account, uint32_t list_epoch)
+{
+	return row_get_id(m->store, T_ACCOUNT_GROUPS, account, NULL) ?
+		       append_notice(m, account, list_epoch) :
+		       NULL;
+}
+
+struct record *chat_notify_group(struct fsm *m, uint64_t account, uint64_t group,
+				 uint32_t list_epoch)
+{
+	struct record *rec = append_notice(m, account, list_epoch);
+
+	rec->msg_flags |= CHAT_FLAG_ONE_GROUP;
+	put_u64(rec->mid, group);
 	return rec;
 }
 

@@ -32,6 +32,9 @@ int chat_fanout_advance(struct fsm *m, uint64_t offset);
 struct record *chat_notify_groups(struct fsm *m, uint64_t account, uint32_t list_epoch);
 /* Likewise for the first list of another identity key. The groups drop the previous key. */
 void chat_notify_new_identity(struct fsm *m, uint64_t account, uint32_t list_epoch);
+/* Likewise, but only for one group, which the account's shard need not have recorded. */
+struct record *chat_notify_group(struct fsm *m, uint64_t account, uint64_t group,
+				 uint32_t list_epoch);
 
 /* Lists the account's groups in ascending order, and returns their number (at most
  * CHAT_GROUPS_MAX). */

@@ -5,6 +5,8 @@
 #include "services/chat/group_copy.h"
 #include "base/proto/group_change.h"
 #include "base/proto/message_class.h"
+#include "services/account/account_fsm.h"
+#include "services/account/device_list_rows.h"
 #include "services/account/quota_fsm.h"
 #include "services/audit/consumer_fsm.h"
 #include "services/chat/fanin.h"
@@ -127,10 +129,49 @@ static int append_copy(struct fsm *m, const struct chat_copy_request *copy,
 	return 0;
 }
 
+/* Returns the identity with which a change admits the account, or zeros. */
+static struct group_identity admitted_identity(const struct groupchange *c, uint64_t account)
+{
+	if (c->actor == account &&
+	    (c->action == GROUPCHANGE_CREATE || c->action == GROUPCHANGE_JOIN))
+		return group_identity_of(&c->list);
+	for (uint32_t i = 0; groupchange_admits(c) && i < c->n; i++)
+		if (c->targets[i] == account)
+			return c->identities[i];
+	return (struct group_identity){ 0 };
+}
+
+/* The account's shard learns of an admission only from its copy. This sends the group the notice
+ * that it has missed, if the account was erased or has published a list since the gateway's
+ * check. */
+static void report_missed_list(struct fsm *m, const struct groupchange *c, uint64_t account)
+{
+	const struct group_identity named = admitted_identity(c, account);
+	const uint8_t *row;
+	struct devlist latest;
+	uint32_t len;
+
+	if (!named.list_epoch)
+		return;
+	if (account_get_row(m, account) && !account_exists(m, account)) {
+		chat_notify_group(m, account, c->group, 0);
+		return;
+	}
+	row = device_list_latest(m, account, &len);
+	if (!row || devlist_decode(&latest, row, len, NULL) || latest.epoch <= named.list_epoch)
+		return;
+	/* A later epoch would also unapprove the new identity, if that was admitted meanwhile. */
+	if (group_identity_owns(&named, &latest))
+		chat_notify_group(m, account, c->group, latest.epoch);
+	else
+		chat_notify_group(m, account, c->group, named.list_epoch + 1)->msg_flags |=
+			CHAT_FLAG_REREGISTERED;
+}
+
 /* Checks a copy or a notice for the IDs in `recipients`, and starts it. After ST_MOVED and
  * ST_COPY_GAP, nothing has changed and the source resends. An error fails the batch. */
 static int begin_delivery(struct fanin *fanin, struct fsm *m, const struct chat_source *source,
-			  struct bytes recipients, uint64_t id_mask, struct err *e)
+			  struct bytes recipients, uint64_t id_mask, size_t records, struct err *e)
 {
 	uint64_t last = 0;
 
@@ -145,11 +186,16 @@ static int begin_delivery(struct fanin *fanin, struct fsm *m, const struct chat_
 	}
 	if (!fanin_begin(fanin, m, source))
 		return ST_COPY_GAP;
-	if (m->n_recs + recipients.len / 8 > FSM_RECORDS_MAX)
+	if (m->n_recs + records > FSM_RECORDS_MAX)
 		return err_set(e, ERR_FORMAT,
 			       "cannot apply %zu copies: the batch has too many records",
 			       recipients.len / 8);
 	return ST_OK;
+}
+
+unsigned chat_copy_records_max(const struct chat_copy_request *copy)
+{
+	return (unsigned)(copy->members.len / 8) * (copy->cls == CLASS_EVENT ? 2 : 1);
 }
 
 OP_HANDLER(chat_copy)
@@ -163,7 +209,8 @@ OP_HANDLER(chat_copy)
 	};
 	struct groupchange change;
 	struct fanin fanin;
-	int rv = begin_delivery(&fanin, m, &req->source, req->members, ~CHAT_LEAVES, ctx->err);
+	int rv = begin_delivery(&fanin, m, &req->source, req->members, ~CHAT_LEAVES,
+				chat_copy_records_max(req), ctx->err);
 
 	if (rv)
 		return rv;
@@ -173,8 +220,11 @@ OP_HANDLER(chat_copy)
 	for (size_t at = 0; at < req->members.len && !rv; at += 8) {
 		delivery.account = get_u64(req->members.data + at) & ~CHAT_LEAVES;
 		delivery.leaves = get_u64(req->members.data + at) & CHAT_LEAVES;
-		if (fanin_accept(&fanin, delivery.account))
-			rv = append_copy(m, req, &delivery, ctx->nonce, ctx->err);
+		if (!fanin_accept(&fanin, delivery.account))
+			continue;
+		rv = append_copy(m, req, &delivery, ctx->nonce, ctx->err);
+		if (!rv && delivery.change)
+			report_missed_list(m, &change, delivery.account);
 	}
 	fanin_end(&fanin);
 	return rv;
@@ -183,7 +233,8 @@ OP_HANDLER(chat_copy)
 OP_HANDLER(chat_notice)
 {
 	struct fanin fanin;
-	int rv = begin_delivery(&fanin, m, &req->source, req->groups, UINT64_MAX, ctx->err);
+	int rv = begin_delivery(&fanin, m, &req->source, req->groups, UINT64_MAX,
+				req->groups.len / 8, ctx->err);
 
 	if (rv)
 		return rv;

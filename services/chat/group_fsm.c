@@ -372,15 +372,16 @@ static void estimate_cost(const struct operation *op, const void *request,
 {
 	const struct chat_notice_request *notice = request;
 	const struct chat_copy_request *copy = request;
-	size_t record_bytes = CHAT_RECORD_OVERHEAD;
+	size_t payload_bytes = 0;
 
 	if (op == &chat_copy_op) {
-		cost->records = (unsigned)(copy->members.len / 8);
-		record_bytes += copy->headers.len + copy->body.len;
+		cost->records = chat_copy_records_max(copy);
+		payload_bytes = copy->members.len / 8 * (copy->headers.len + copy->body.len);
 	} else if (op == &chat_notice_op) {
 		cost->records = (unsigned)(notice->groups.len / 8);
 	}
-	cost->extra_bytes = (uint32_t)(cost->records * record_bytes);
+	cost->extra_bytes =
+		(uint32_t)((size_t)cost->records * CHAT_RECORD_OVERHEAD + payload_bytes);
 }
 
 static void fanout_position(struct fsm *m, struct consumer_state *state)

@@ -123,7 +123,6 @@ static void ignore_group(struct fsm *m, uint64_t account, uint64_t group)
 {
 	uint32_t len, at, ignored = 0;
 	const uint8_t *row;
-	struct record *removal;
 
 	forget_group(m, account, group);
 	row = account_row(m, T_ACCOUNT_GROUPS, account, &len);
@@ -133,11 +132,7 @@ static void ignore_group(struct fsm *m, uint64_t account, uint64_t group)
 		list_group(m, account, group & ~CHAT_GROUP_BIT);
 		return;
 	}
-	/* Leave the group by sending an erasure notice (device list epoch 0) to it alone. The
-	 * notice carries the group's ID in place of a message ID. */
-	removal = chat_notify_groups(m, account, 0); /* not NULL, because the row exists */
-	removal->msg_flags |= CHAT_FLAG_ONE_GROUP;
-	put_u64(removal->mid, group);
+	chat_notify_group(m, account, group, 0); /* like an erasure, this ends the membership */
 }
 
 static void accept_or_ignore_group(struct fsm *m, uint64_t account, uint64_t group, bool accept)
@@ -260,7 +255,7 @@ bool invitation_filter(struct fsm *m, const struct group_delivery *delivery, uin
 		accept_group(m, delivery->account, delivery->group);
 	if (delivery->is_event && delivery->leaves)
 		forget_group(m, delivery->account, delivery->group);
-	/* The batch has room for one record per member, and a removal takes precedence. */
+	/* An account that has just removed itself from the group gets no copy. */
 	return deliver && m->n_recs == n_recs_before;
 }
 

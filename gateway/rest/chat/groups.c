@@ -64,7 +64,17 @@ static void on_change_applied(void *arg, const struct chat_change_group_response
 	}
 }
 
-/* Clients reject a new change under a list that they know to be obsolete. */
+/* Clients reject a new change under a list that they know to be obsolete. A leave that continues no
+ * history never reaches them, so its list need only have the device's key. */
+static bool list_is_acceptable(const struct groupchange *c, const struct devlist *latest,
+			       const struct devlist_device *d)
+{
+	if (c->action == GROUPCHANGE_LEAVE && c->epoch == GROUPCHANGE_ANY_EPOCH)
+		return devlist_find_identity(&c->list, d->identity) ==
+		       devlist_device(&c->list, c->device);
+	return memcmp(latest->hash, c->list.hash, sizeof latest->hash) == 0;
+}
+
 static void on_device_list_loaded(void *arg, const struct keys_get_lists_response *res)
 {
 	struct http_req *r = arg;
@@ -82,7 +92,7 @@ static void on_device_list_loaded(void *arg, const struct keys_get_lists_respons
 			     "the device is not in the signed device list of its account");
 		return;
 	}
-	if (memcmp(l.hash, request->change.list.hash, sizeof l.hash) != 0)
+	if (!list_is_acceptable(&request->change, &l, d))
 		http_problem_status(r, ST_LIST_EPOCH);
 	else
 		rest_call(r, chat_change_group(&req, on_change_applied));

@@ -11,7 +11,7 @@ from support.api.device import Closed, Device, RequestError, new_accounts
 from support.api.group import (ADD, ADMIN, CREATE, JOIN, LEAVE, LINK, MEMBER, ONLY_ADMINS_ADD,
                                ONLY_ADMINS_NAME, ONLY_ADMINS_SEND, OWNER, REMOVE, ROLE, RULES,
                                TIMER, TITLE, Group, group_records, publish_devices, wait_records)
-from support.api.keyring import b64, problem_name, pubkey, rest, unb64
+from support.api.keyring import Keyring, b64, problem_name, pubkey, rest, unb64
 from support.api.phones import signed_rest
 from support.waiting import run, until
 
@@ -174,6 +174,18 @@ def test_admission_must_name_the_latest_list(node):
         assert (status, problem_name(response)) == (409, "list-epoch")
     bobs.epoch = 1
     group.apply(node, alice, keys, ADD, [bob])
+
+
+def test_leaving_needs_the_key_of_the_device_but_not_the_latest_list(node):
+    [[alice]] = new_accounts(node, 1)
+    keys, group = publish_devices(node, [alice]), Group()
+    group.apply(node, alice, keys, CREATE)
+    group.gepoch = 2**32 - 2
+    thief = Keyring(alice.account, [alice.number])
+    for signer, expected in (thief, 409), (keys, 200):
+        signer.list()
+        assert group.post(node, alice, group.change(alice, signer, LEAVE))[0] == expected
+    assert rest(node, alice, "GET", group.path)[0] == 404
 
 
 def test_join_by_invite_link(node):

@@ -2,6 +2,7 @@
  * fan-out delivers to the members. One shard (fsm_fixture.h) holds both the group and its members,
  * and the tests apply the copy commands themselves. */
 #include "base/proto/group_rules.h"
+#include "base/proto/message_class.h"
 #include "services/auth/auth.h"
 #include "services/chat/group.h"
 #include "services/chat/group_members.h"
@@ -363,6 +364,53 @@ static void test_groups_are_notified_of_a_reregistration(void **state)
 	assert_int_equal(record_at(end - 1).msg_flags, CHAT_FLAG_NOTICE | CHAT_FLAG_REREGISTERED);
 }
 
+/* Delivers the creation, which names Bob's first list, and returns the last record. */
+static struct record copy_creation_to_bob(uint64_t offset)
+{
+	uint8_t member[8], headers[CHAT_HEADERS];
+
+	put_u64(member, BOB);
+	chat_headers(headers, GROUP, 0);
+	assert_int_equal(
+		RUN(chat_copy, .group = GROUP, .source = { 3, 1, offset }, .members = { member, 8 },
+		    .sender = ALICE, .device = 1, .cls = CLASS_EVENT, .kind = RECORD_DIRECTORY,
+		    .headers = { headers, CHAT_HEADERS }, .body = buf_bytes(&signed_change))
+			.status,
+		ST_OK);
+	return record_at(n_records() - 1);
+}
+
+static void test_group_is_notified_of_what_happened_during_an_admission(void **state)
+{
+	const uint32_t notice = CHAT_FLAG_NOTICE | CHAT_FLAG_ONE_GROUP;
+	struct buf list = BUF_INIT;
+	struct groupchange c;
+	struct keychain bob;
+	struct record r;
+
+	(void)state;
+	add_users();
+	create_group();
+	AZ(groupchange_decode(&c, signed_change.data, signed_change.len, NULL));
+	keychain_init(&bob, BOB);
+	keychain_add(&bob, 1);
+	for (unsigned i = 0; i < 2; i++) {
+		assert_false(copy_creation_to_bob(1 + i).msg_flags & notice);
+		buf_clear(&list);
+		keychain_list(&bob, &list);
+		assert_int_equal(RUN(keys_store_list, BOB, 1, buf_bytes(&list)).status, ST_OK);
+	}
+	assert_int_equal(copy_creation_to_bob(3).msg_flags, notice | CHAT_FLAG_REREGISTERED);
+
+	memcpy(c.identities[0].fingerprint, bob.list.fingerprint, sizeof bob.list.fingerprint);
+	buf_clear(&signed_change);
+	groupchange_encode(&signed_change, &c);
+	r = copy_creation_to_bob(4);
+	assert_int_equal(r.msg_flags, notice);
+	assert_int_equal(r.after, 2);
+	buf_release(&list);
+}
+
 /* ---- Queries -------------------------------------------------------------------------------- */
 
 static void test_only_members_can_query_the_group(void **state)
@@ -415,6 +463,7 @@ int main(void)
 		T(full_mailbox_receives_pointer_instead_of_body),
 		T(device_removal_increments_the_group_epoch),
 		T(groups_are_notified_of_a_reregistration),
+		T(group_is_notified_of_what_happened_during_an_admission),
 		T(only_members_can_query_the_group),
 	};
 
