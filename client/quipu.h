@@ -461,7 +461,8 @@ int quipu_group_add(struct quipu *q, uint64_t group, const uint64_t *accounts, s
 		    struct quipu_op *op);
 int quipu_group_remove(struct quipu *q, uint64_t group, const uint64_t *accounts, size_t n,
 		       struct quipu_op *op);
-/* Works in every state of the group. No role is passed on, so an owner should appoint another. */
+/* Works in every state of the group. The only admin first tries to give its role to the
+ * longest-standing approved member. */
 int quipu_group_leave(struct quipu *q, uint64_t group, struct quipu_op *op);
 int quipu_group_set_role(struct quipu *q, uint64_t group, uint64_t account, enum quipu_role role,
 			 struct quipu_op *op);
@@ -475,7 +476,8 @@ int quipu_group_set_info(struct quipu *q, uint64_t group, const char *title,
  * keys. The number may belong to another person now, so let the user compare safety numbers. */
 int quipu_group_approve(struct quipu *q, uint64_t group, uint64_t account, struct quipu_op *op);
 /* Returns a code with which anyone can join, creating one if there is none or `replace` is set.
- * Error: QUIPU_ERR_EXISTS if another member created the current code. */
+ * Removing a device revokes the codes of its account. Error: QUIPU_ERR_EXISTS if another device
+ * created the current code. */
 int quipu_group_invite(struct quipu *q, uint64_t group, bool replace, char **code,
 		       struct quipu_op *op);
 int quipu_group_revoke_invite(struct quipu *q, uint64_t group, struct quipu_op *op);
@@ -541,11 +543,12 @@ enum quipu_group_action {
 	QUIPU_GROUP_RULES,  /* `value` has the enum quipu_rule bits */
 	QUIPU_GROUP_INVITE, /* `value` is 1 if a code was created and 0 if it was revoked */
 	QUIPU_GROUP_JOIN,
-	QUIPU_GROUP_EVICTED = 12, /* removed by the server, as after an erasure */
+	/* The next two are unproven statements of the server about the message's author. */
+	QUIPU_GROUP_EVICTED = 12, /* it was removed, as after an erasure */
 	QUIPU_GROUP_REREGISTERED,
 	QUIPU_GROUP_APPROVE,
 };
-/* A verified change to a group, made by the message's author. */
+/* A verified change to a group, which the message's author has signed unless it is a statement. */
 struct quipu_group_change {
 	enum quipu_group_action action;
 	uint32_t epoch, value;
@@ -846,9 +849,9 @@ enum quipu_event_type {
 	QUIPU_EVENT_PRESENCE, /* account `id` is `online`, or was last seen at `time_ms` (or 0) */
 	QUIPU_EVENT_TYPING,   /* account `id` is typing in `conversation`, until `time_ms` */
 	/* The user should know about account or group `id`. `error` has the text, and one of the
-	 * names "identity-changed", "devices-changed", "alarm", "not-linked", "unreadable" and
-	 * "approval". Every open process receives "identity-changed" and "alarm". If none has an
-	 * event callback, they wait for the next one that does. */
+	 * names "identity-changed", "devices-changed", "alarm", "group-conflict", "not-linked",
+	 * "unreadable" and "approval". Every open process receives "identity-changed", "alarm" and
+	 * "group-conflict". If none has an event callback, they wait for the next one that does. */
 	QUIPU_EVENT_SECURITY,
 	/* Background work failed with `error`. It is retried unless the name is "upload-failed". */
 	QUIPU_EVENT_WARNING, /* `id` is the message whose file could not be forwarded, or 0 */

@@ -2,6 +2,7 @@
 #include "base/proto/group_rules.h"
 #include "base/assert.h"
 #include "base/cursor.h"
+#include "base/proto/message_class.h"
 
 static const uint8_t zeros[SIGN_PUBLIC_LEN];
 static const struct group_identity no_identity;
@@ -51,10 +52,12 @@ bool groupstate_unapproved(const struct groupstate *s, uint64_t account)
 	return groupstate_role(s, account) && !groupstate_identity(s, account).list_epoch;
 }
 
-bool groupstate_may_send(const struct groupstate *s, uint64_t account)
+bool groupstate_may_send(const struct groupstate *s, uint64_t account, unsigned message_class)
 {
-	return groupstate_role(s, account) >=
-	       (s->rules & GROUPRULES_SEND ? GROUP_ROLE_ADMIN : GROUP_ROLE_MEMBER);
+	bool admins_only = message_class == CLASS_MESSAGE && s->rules & GROUPRULES_SEND;
+
+	return groupstate_identity(s, account).list_epoch &&
+	       (!admins_only || groupstate_role(s, account) >= GROUP_ROLE_ADMIN);
 }
 
 /* Makes the account an ordinary member with this identity, whether or not it was one. */

@@ -102,8 +102,8 @@ bool groupstate_admitted_before(const struct groupstate *s, uint64_t account, ui
 /* Returns whether the account is a member without an identity. */
 bool groupstate_unapproved(const struct groupstate *s, uint64_t account);
 
-/* Returns whether the account's role allows it to send chat messages to the group. */
-bool groupstate_may_send(const struct groupstate *s, uint64_t account);
+/* Returns whether the account is approved, and may send messages of a class (message_class.h). */
+bool groupstate_may_send(const struct groupstate *s, uint64_t account, unsigned message_class);
 
 /* Decodes and validates a state. Returns 0 or ERR_FORMAT. */
 int groupstate_decode(struct groupstate *s, const void *p, size_t n, struct err *e);

@@ -70,6 +70,8 @@ void account_op_poll(struct runtime_op *common)
 		runtime_op_fail(common, QUIPU_ERR_DENIED, "not-linked",
 				"%s: this device is not on the account's device list", error);
 	} else if (sessions_published(m)) {
+		if (sessions_is_revoking_invites(m))
+			return;
 		op->publish_error = NULL;
 		op->next(op);
 	} else if (sessions_publish_failures(m, &status) < PUBLISH_FAILURES_MAX) {

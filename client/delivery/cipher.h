@@ -27,8 +27,7 @@ struct delivery_in_envelope {
 	uint8_t kind;	     /* 1 key exchange, 2 ratchet message, 0 no key for this device */
 	const uint8_t *key;
 	uint32_t key_len;
-	uint32_t notified_epoch; /* set by the cipher: of the group's last notice before the record
-				  */
+	uint32_t cutoff_epoch; /* set by the cipher when a group message arrives */
 };
 
 enum delivery_encrypt_result {

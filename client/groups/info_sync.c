@@ -341,7 +341,8 @@ static void report_unapproved(struct quipu *q, const struct groupchange *c)
 
 	snprintf(id, sizeof id, "%016" PRIx64, c->actor);
 	runtime_fail(&error, QUIPU_ERR_DENIED, "approval",
-		     "%s re-registered, and must be approved to read and write again",
+		     "%s re-registered according to the server, and must be approved to read and "
+		     "write again",
 		     name ? name : id);
 	runtime_emit(q, &(struct quipu_event){
 				.type = QUIPU_EVENT_SECURITY, .id = c->group, .error = &error });

@@ -60,7 +60,8 @@ static void report_security(struct quipu *q, const struct sessions_event *ev, co
 
 	runtime_fail(&error, QUIPU_ERR_VERIFY, name, "%s%s%s%s", text, ev->reason ? " (" : "",
 		     ev->reason ? ev->reason : "", ev->reason ? ")" : "");
-	if (ev->type == SESSIONS_EV_IDENTITY || ev->type == SESSIONS_EV_ALARM)
+	if (ev->type == SESSIONS_EV_IDENTITY || ev->type == SESSIONS_EV_ALARM ||
+	    ev->type == SESSIONS_EV_GROUP_CONFLICT)
 		security_store(q, ev->account, &error);
 	else
 		runtime_emit(q, &(struct quipu_event){ .type = QUIPU_EVENT_SECURITY,
@@ -92,6 +93,10 @@ static void on_sessions_event(void *arg, const struct sessions_event *ev)
 					   "messages" },
 		[SESSIONS_EV_ALARM] = { "alarm", "security alert: the server returned keys that "
 						 "failed verification" },
+		[SESSIONS_EV_GROUP_CONFLICT] = { "group-conflict",
+						 "reports a different history of a group. Either "
+						 "the server shows the members different "
+						 "histories, or this report is false" },
 		[SESSIONS_EV_UNLISTED] = { "not-linked",
 					   "this device is not linked to its account, so it "
 					   "cannot send or read encrypted messages" },

@@ -34,7 +34,7 @@ static void encode_row(struct buf *b, const struct deferred_entry *entry,
 	buf_u64(b, entry->since_ms);
 	buf_u8(b, envelope->kind);
 	buf_u32(b, envelope->list_epoch);
-	buf_u32(b, envelope->notified_epoch);
+	buf_u32(b, envelope->cutoff_epoch);
 	buf_u64(b, envelope->offset);
 	buf_lv(b, envelope->key, envelope->key_len);
 	client_record_put(b, &envelope->record);
@@ -52,7 +52,7 @@ static bool decode_row(const struct buf *b, struct deferred_entry *entry,
 	memset(envelope, 0, sizeof *envelope);
 	envelope->kind = cursor_u8(&c);
 	envelope->list_epoch = cursor_u32(&c);
-	envelope->notified_epoch = cursor_u32(&c);
+	envelope->cutoff_epoch = cursor_u32(&c);
 	envelope->offset = cursor_u64(&c);
 	envelope->key = cursor_lv(&c, WIRE_KEY_BYTES_MAX, &n);
 	envelope->key_len = (uint32_t)n;

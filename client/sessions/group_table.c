@@ -48,8 +48,7 @@ bool groups_may_show_placeholder(const struct session_manager *m, const struct c
 {
 	const struct groupstate *s = sessions_group_state(m, r->group);
 
-	return !s || (groupstate_identity(s, r->from).list_epoch &&
-		      (r->cls != CLASS_MESSAGE || groupstate_may_send(s, r->from)));
+	return !s || groupstate_may_send(s, r->from, r->cls);
 }
 
 enum origin groups_origin(const struct session_manager *m, const struct sessions_group *g)
@@ -63,6 +62,23 @@ void groups_request_changes(struct sessions_group *g)
 	g->want_changes = true;
 	g->not_found = false;
 	g->tries = 0;
+}
+
+void groups_start_fetch(struct session_manager *m, struct sessions_group *g, bool *fetching)
+{
+	if (g->not_found || g->invalid_history || !groupstate_role(&g->state, m->cfg.account) ||
+	    (*fetching && g->want_changes))
+		return;
+	*fetching = true;
+	groups_request_changes(g);
+	in_flight_outdate(m, CALL_GET_GROUP_CHANGES, g->group);
+}
+
+bool groups_has_elapsed(const struct session_manager *m, uint64_t since_ms, uint64_t ms)
+{
+	uint64_t now_ms = sessions_now_ms(m);
+
+	return now_ms >= since_ms + ms || now_ms + ms <= since_ms;
 }
 
 void groups_schedule_recheck(struct session_manager *m, struct sessions_group *g)

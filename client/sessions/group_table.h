@@ -29,33 +29,53 @@ struct pending_group_change {
 	uint32_t last_epoch;
 	uint8_t hash[SHA256_LEN];
 	unsigned conflicts;   /* with the changes of others */
+	unsigned promotions;  /* for a leave: attempts to promote a successor first */
 	bool committed;	      /* the server has accepted the change */
 	bool invite_mismatch; /* for a join: the invitation has the wrong change hash */
+};
+
+/* The `sub` of a group's rows in KEYSTORE_GROUP_EPOCHS. The hashes take several. */
+enum { GROUP_ROW_RIGHTS, GROUP_ROW_BEHIND, GROUP_ROW_CLAIM, GROUP_ROW_UPKEEP, GROUP_ROW_HASHES };
+
+/* The wait for the notice of a change that this device has fetched or made itself. */
+struct notice_wait {
+	uint32_t epoch;	   /* the wait is over once the cutoff has reached it */
+	uint64_t since_ms; /* Unix time */
+	bool extended;	   /* the timeout has been restarted once */
+};
+
+/* See groups/rights.h. */
+struct group_rights {
+	uint32_t readable_from; /* messages of earlier epochs were not encrypted for this account */
+	uint32_t cutoff_epoch;	/* all genuine messages of earlier epochs have arrived */
+	struct notice_wait notice_wait;
+	struct past_rules *past_rules;	  /* oldest first */
+	struct past_member *past_members; /* oldest first */
+	struct revocation *revocations;
+	size_t n_past_rules, n_past_members, n_revocations;
 };
 
 /* A state that a member has named, and that this device has not reached. */
 struct group_claim {
 	uint32_t epoch; /* 0 if there is none */
 	uint8_t hash[SENDER_KEY_STATE_HASH];
-	uint64_t since_ms;
+	uint64_t member, since_ms;
 	bool fetching; /* not stored */
 };
 
-/* The `sub` of a group's rows in KEYSTORE_GROUP_EPOCHS. The hashes take several. */
-enum { GROUP_ROW_RIGHTS, GROUP_ROW_BEHIND, GROUP_ROW_HASHES };
-
-/* See groups/rights.h. */
-struct group_rights {
-	uint32_t readable_from; /* messages of earlier epochs were not encrypted for this account */
-	uint32_t notified;	/* the inbox is past all messages of earlier epochs */
-	uint32_t awaited;	/* if higher, an epoch whose notice has not arrived */
-	uint64_t awaited_ms;	/* Unix time since which that is so */
-	struct past_epoch *epochs;   /* oldest first */
-	struct past_member *members; /* oldest first */
-	struct revocation *revocations;
-	struct group_claim claim;
+/* See groups/forks.h. */
+struct group_forks {
 	struct buf hashes; /* the row that has the hash of the current epoch */
-	size_t n_epochs, n_members, n_revocations;
+	struct group_claim claim;
+	uint64_t reported_member; /* of the latest conflict; not stored */
+};
+
+/* See groups/upkeep.h. */
+struct group_upkeep {
+	struct buf seniority; /* the approved members (u64), in the order of their admission */
+	/* If this account has created the invite link: its device list epoch then. Otherwise 0. */
+	uint32_t invite_list_epoch;
+	unsigned revocations; /* attempts to revoke that link; not stored */
 };
 
 struct sessions_group {
@@ -63,7 +83,9 @@ struct sessions_group {
 	struct groupstate state;    /* its epoch is 0 until a change is verified */
 	struct key_dist sender_key; /* key.id is 0 until the first key is generated */
 	struct group_rights rights;
-	/* The invite that this device created or joined with. For another member's invite only
+	struct group_forks forks;
+	struct group_upkeep upkeep;
+	/* The invite that this device created or is joining with. For any other invite only
 	 * the change hash is known. invite.group is 0 if there is none. */
 	struct invitation invite;
 	bool behind; /* a notice could not be applied, and no fetch has completed since */
@@ -74,7 +96,6 @@ struct sessions_group {
 	bool want_decrypt;		      /* deferred messages must be retried */
 	bool not_found;			      /* the server returned 404 for the group */
 	bool invalid_history;		      /* the server returned an invalid change */
-	bool fork_reported;		      /* a message has named another history */
 	unsigned hints;	     /* calls of groups_on_hint() since the last applied change */
 	unsigned rechecks;   /* delayed fetches since then */
 	uint64_t recheck_us; /* time of the next delayed fetch, or 0 */
@@ -98,6 +119,12 @@ bool groups_may_show_placeholder(const struct session_manager *m, const struct c
 /* Returns the origin to which the group's requests and lookups are charged. */
 enum origin groups_origin(const struct session_manager *m, const struct sessions_group *g);
 void groups_request_changes(struct sessions_group *g);
+/* Starts a fetch and sets *fetching, unless the fetch that set it is still in progress. Does
+ * nothing if the server would refuse. Sends fail in that case, and otherwise wait for the fetch. */
+void groups_start_fetch(struct session_manager *m, struct sessions_group *g, bool *fetching);
+/* Returns true if `ms` have passed since a Unix time. A clock that has gone back by as much also
+ * ends the wait, which could otherwise last for years. */
+bool groups_has_elapsed(const struct session_manager *m, uint64_t since_ms, uint64_t ms);
 /* Fetches the changes after an unverified hint, such as a notice or a message, that there are new
  * ones. Sends wait for a fetch, so after GROUP_HINTS_MAX hints that led to no change, further ones
  * only call groups_schedule_recheck(). */

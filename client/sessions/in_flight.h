@@ -24,6 +24,7 @@ struct sessions_request {
 	uint32_t last;		 /* last prekey ID, or list epoch, being published */
 	unsigned devices;	 /* bit mask of the devices in a prekey claim */
 	bool with_proof;	 /* a device list lookup asked for a key log proof */
+	bool is_upkeep;		 /* a group change is not the pending one (groups/upkeep.h) */
 	bool retry;		 /* the previous request for this account or group failed */
 	/* The same data was requested again after the request was sent. The response may predate
 	 * the event that caused the second request. */

@@ -24,7 +24,7 @@ enum sessions_table {
 	KEYSTORE_SENDER_KEY, /* (group, 0): own sender key; sub 1 to 3: older ones */
 	/* (hash of group and account, device): sender keys; (group, 0): the index of those rows */
 	KEYSTORE_SENDER_KEYS,
-	/* (group, 0): struct group_rights. (group, 1) exists while the group is `behind`. */
+	/* (group, GROUP_ROW_*): what the device derives from the group's history */
 	KEYSTORE_GROUP_EPOCHS,
 	KEYSTORE_KEY_LOG,    /* (shard, 0): pinned tree head */
 	KEYSTORE_UPLOAD,     /* (upload ID, 0): message awaiting its attachments */

@@ -66,6 +66,9 @@ enum sessions_event_type {
 	SESSIONS_EV_UNSEEN_CHANGE, /* likewise, but this account was no member at the time */
 	/* `record` belongs to a group that the server has marked as an invitation. */
 	SESSIONS_EV_INVITATION,
+	/* The member `account` has named another history of a group. Either it or the server
+	 * lies. */
+	SESSIONS_EV_GROUP_CONFLICT,
 	SESSIONS_EV_GROUP_FORGOTTEN, /* see sessions_forget_group() */
 	SESSIONS_EV_GROUP_DENIED,    /* see sessions_group_denied() */
 	/* The account state was updated at `time_ms`, so read markers may have advanced. */
@@ -277,13 +280,18 @@ uint64_t sessions_new_group_id(struct session_manager *m, const uint8_t nonce[SH
  * ERR_FULL if another change is pending.
  *
  * An admission looks up its accounts' identity keys first. Like a message, it is rejected with
- * "identity-changed" or "unproven" if one is in doubt. */
+ * "identity-changed" or "unproven" if one is in doubt. The only admin's leave first promotes the
+ * longest-standing member, and proceeds even if that fails. */
 int sessions_group_change(struct session_manager *m, uint64_t group,
 			  const struct sessions_group_request *request, struct err *e);
 
 /* Fills *out with the group's current invitation, without a title. Returns false if there is
  * none or if this device does not know its seed. */
 bool sessions_group_invite(const struct session_manager *m, uint64_t group, struct invitation *out);
+
+/* Returns true while this device is revoking invite links that a removed device may know. It is
+ * false once the attempts keep failing, although they continue. */
+bool sessions_is_revoking_invites(const struct session_manager *m);
 
 /* Handles the server's "group-changed" event, or any other sign that the group has newer changes.
  * n is 0 if the change is not included. */
@@ -309,11 +317,11 @@ bool sessions_group_has_member(const struct session_manager *m, uint64_t group, 
 bool sessions_group_had_member(const struct session_manager *m, uint64_t group, uint64_t account);
 /* Returns false while the state predates this device's membership. */
 bool sessions_group_has_this_device(const struct session_manager *m, uint64_t group);
-/* Takes a state that a member has named in a one-to-one message. Causes SESSIONS_EV_ALARM if the
- * server returns another one for that epoch, or none. Returns false if the message must be
+/* Takes a state that a member has named in a one-to-one message. Causes SESSIONS_EV_GROUP_CONFLICT
+ * if the server returns another one for that epoch, or none. Returns false if the message must be
  * ignored, because the state differs or another one is still being checked. */
-bool sessions_group_compare(struct session_manager *m, uint64_t group, uint64_t epoch,
-			    const uint8_t hash[SHA256_LEN]);
+bool sessions_group_compare(struct session_manager *m, uint64_t group, uint64_t member,
+			    uint64_t epoch, const uint8_t hash[SHA256_LEN]);
 
 /* Deletes the state, the keys and the deferred envelopes of a group in which this device has never
  * sent. Returns false, and does nothing, while a request or a change is in progress for it. */

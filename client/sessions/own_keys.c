@@ -5,8 +5,8 @@
 
 #include <string.h>
 
-#define BACKLOG_ROW 1 /* ID in KEYSTORE_PUBLISHED */
-#define FIRST_EPOCH_ROW 2
+/* IDs in KEYSTORE_PUBLISHED */
+enum { PUBLISHED_EPOCH_ROW, BACKLOG_ROW, FIRST_EPOCH_ROW, REMOVAL_EPOCH_ROW };
 #define BACKLOG_BYTES_MAX (64 * DEVLIST_BYTES_MAX)
 
 void sessions_store_keyring(struct session_manager *m)
@@ -20,22 +20,32 @@ void sessions_store_keyring(struct session_manager *m)
 	prim_wipe_buf(&b);
 }
 
-void sessions_set_first_epoch(struct session_manager *m, uint32_t epoch)
+static void store_epoch(struct session_manager *m, uint64_t row, uint32_t epoch)
 {
-	uint8_t row[4];
+	uint8_t value[4];
 
-	put_u32(row, epoch);
-	sessions_row_put(m, KEYSTORE_PUBLISHED, FIRST_EPOCH_ROW, 0, row, sizeof row);
+	put_u32(value, epoch);
+	sessions_row_put(m, KEYSTORE_PUBLISHED, row, 0, value, sizeof value);
 }
 
-uint32_t sessions_first_epoch(const struct session_manager *m)
+static uint32_t load_epoch(const struct session_manager *m, uint64_t row)
 {
 	struct buf b = BUF_INIT;
-	int rv = sessions_row_get(m, KEYSTORE_PUBLISHED, FIRST_EPOCH_ROW, 0, &b);
+	int rv = sessions_row_get(m, KEYSTORE_PUBLISHED, row, 0, &b);
 	uint32_t epoch = rv == 0 && b.len == 4 ? get_u32(b.data) : 0;
 
 	buf_release(&b);
 	return epoch;
+}
+
+void sessions_set_first_epoch(struct session_manager *m, uint32_t epoch)
+{
+	store_epoch(m, FIRST_EPOCH_ROW, epoch);
+}
+
+uint32_t sessions_first_epoch(const struct session_manager *m)
+{
+	return load_epoch(m, FIRST_EPOCH_ROW);
 }
 
 void sessions_create_own_list(struct session_manager *m, const struct devlist *before)
@@ -148,9 +158,8 @@ int sessions_load_own_keys(struct session_manager *m, struct err *e)
 	if (!rv && sessions_row_get(m, KEYSTORE_KEYRING, 0, 0, &b) == 0)
 		rv = keyring_decode(&m->own->keyring, b.data, b.len, e);
 	prim_wipe_buf(&b);
-	if (!rv && sessions_row_get(m, KEYSTORE_PUBLISHED, 0, 0, &b) == 0 && b.len == 4)
-		m->own->published_epoch = get_u32(b.data);
-	buf_release(&b);
+	m->own->published_epoch = load_epoch(m, PUBLISHED_EPOCH_ROW);
+	m->own->removal_epoch = load_epoch(m, REMOVAL_EPOCH_ROW);
 	return rv;
 }
 
@@ -172,9 +181,12 @@ static int store_lists(struct session_manager *m, struct sessions_peer *own_acco
 	struct client_store *store = m->cfg.store;
 	int rv;
 
+	if (sessions_list_drops_device(&own_account->list, l))
+		m->own->removal_epoch = l->epoch;
 	own_account->list = *l;
 	own_account->renew_mask = own_account->removed_mask = own_account->no_prekeys_mask = 0;
 	store->ops->begin(store);
+	store_epoch(m, REMOVAL_EPOCH_ROW, m->own->removal_epoch);
 	sessions_row_put(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, backlog->data, backlog->len);
 	state_key_adopt(m, l);
 	peers_store_entry(m, own_account);
@@ -228,11 +240,8 @@ void sessions_next_own_list(struct session_manager *m, struct devlist *l)
 
 void sessions_on_list_published(struct session_manager *m, uint32_t epoch)
 {
-	uint8_t value[4];
-
 	m->own->published_epoch = epoch;
-	put_u32(value, epoch);
-	sessions_row_put(m, KEYSTORE_PUBLISHED, 0, 0, value, sizeof value);
+	store_epoch(m, PUBLISHED_EPOCH_ROW, epoch);
 	if (epoch + 1 >= peers_find_or_add(m, m->cfg.account)->list.epoch)
 		sessions_row_put(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, NULL, 0);
 }

@@ -11,6 +11,7 @@ struct own_keys {
 	bool primary;
 	struct keyring keyring;
 	uint32_t published_epoch; /* epoch of this account's list on the server */
+	uint32_t removal_epoch; /* of the latest list from which this device has dropped another */
 	/* The server has refused an envelope for this epoch of that list. Encrypting it again is
 	 * useless until the list is published. */
 	uint32_t mismatched_epoch;

@@ -57,7 +57,7 @@ void state_key_store_wrapping_key(struct session_manager *m, const uint8_t key[P
 	sessions_row_put(m, KEYSTORE_STATE_KEY, WRAPPING_KEY_ROW, 0, key, PRIM_KEY);
 }
 
-static bool drops_a_device(const struct devlist *current, const struct devlist *next)
+bool sessions_list_drops_device(const struct devlist *current, const struct devlist *next)
 {
 	for (unsigned i = 0; i < current->n; i++)
 		if (!devlist_find_identity(next, current->devices[i].identity))
@@ -70,7 +70,7 @@ void state_key_distribute(struct session_manager *m, const struct devlist *curre
 {
 	uint8_t key[PRIM_KEY], wrapping_key[PRIM_KEY];
 
-	if (drops_a_device(current, next) || !load_key(m, STATE_KEY_ROW, key))
+	if (sessions_list_drops_device(current, next) || !load_key(m, STATE_KEY_ROW, key))
 		rand_fill(m->cfg.rand, key, sizeof key);
 	for (struct devlist_device *d = next->devices; d < next->devices + next->n; d++) {
 		derive_wrapping_key(m, d->identity, wrapping_key);

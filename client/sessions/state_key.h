@@ -14,6 +14,9 @@
 
 #include "client/sessions/manager_impl.h"
 
+/* Returns true if `next` lacks a device of `current`. */
+bool sessions_list_drops_device(const struct devlist *current, const struct devlist *next);
+
 /* On the primary device: encrypts the state key to the devices of `next`, the unsigned successor of
  * `current`. A new key takes effect only with state_key_adopt(). */
 void state_key_distribute(struct session_manager *m, const struct devlist *current,

@@ -66,6 +66,7 @@ static void on_sessions_event(void *arg, const struct sessions_event *ev)
 	p->alarms += ev->type == SESSIONS_EV_ALARM;
 	if (ev->type == SESSIONS_EV_ALARM)
 		snprintf(p->alarm, sizeof p->alarm, "%s", ev->reason);
+	p->conflicts += ev->type == SESSIONS_EV_GROUP_CONFLICT;
 	p->rows_restored += ev->type == SESSIONS_EV_ROW_RESTORED;
 	p->rows_lost += ev->type == SESSIONS_EV_ROW_LOST;
 	p->unreadable += ev->type == SESSIONS_EV_UNREADABLE;
@@ -353,7 +354,8 @@ static void on_hello(struct sessions_fixture *f, struct test_device *p, const st
 	send_frame(f, p, &m);
 	wire_start(&m, WIRE_CAUGHT_UP);
 	wire_set(&m, W_N, 0);
-	send_frame(f, p, &m);
+	if (!p->never_caught_up)
+		send_frame(f, p, &m);
 	buf_release(&limits);
 }
 
@@ -617,7 +619,8 @@ static bool serve_connection(struct sessions_fixture *f, struct test_device *p)
 			send_pong(f, p, m.u[W_ID]);
 	}
 	buf_release(&b);
-	if (p->connected && delivery_state(p->client) == DELIVERY_LIVE)
+	if (p->connected && (delivery_state(p->client) == DELIVERY_LIVE ||
+			     delivery_state(p->client) == DELIVERY_CATCHUP))
 		while (deliver_next(f, p))
 			busy = true;
 	return busy;

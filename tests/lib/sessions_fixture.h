@@ -31,12 +31,14 @@ struct test_device {
 	struct session_manager *sessions;
 	struct delivery_engine *client;
 	bool offline, connected;
+	bool never_caught_up; /* the server withholds that frame */
 	bool removed;	      /* removed on the server, but still in the account's device list */
 	uint64_t delivered_n; /* highest inbox number delivered on this connection */
 	struct buf received;  /* see received_text() */
 	unsigned settled, rejected; /* sends that were settled, and those among them rejected */
 	unsigned identity_events, device_list_events, alarms,
 		unreadable;		   /* session manager events */
+	unsigned conflicts;		   /* likewise */
 	unsigned rows_restored, rows_lost; /* likewise */
 	unsigned keys_missed;	      /* unreadable messages that still wait for their sender key */
 	char alarm[128];	      /* reason of the last alarm */
@@ -84,6 +86,7 @@ struct sessions_fixture {
 	struct buf changes;		/* the group's changes, each with a length prefix */
 	uint64_t false_time_ms;		/* if not 0, the server stamps records with this time */
 	uint32_t record_flags;		/* added to the flags of each delivered record */
+	unsigned refused_action;	/* group changes of this kind get status 503 */
 	unsigned drop_acks;		/* number of acks to drop */
 	unsigned drop_change_responses; /* number of responses to group changes to drop */
 	uint64_t full_mailbox_account;	/* receives pointers instead of group messages */

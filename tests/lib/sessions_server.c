@@ -235,6 +235,10 @@ static unsigned post_change(struct sessions_fixture *f, const char *body, struct
 
 	decode_base64_field(body, "change", &b);
 	AZ(groupchange_decode(&c, b.data, b.len, NULL));
+	if (c.action == f->refused_action) {
+		buf_release(&b);
+		return 503;
+	}
 	if (c.epoch == GROUPCHANGE_ANY_EPOCH) {
 		groupstate_init_change(&before, &c, GROUPCHANGE_EVICTED, c.actor, 0);
 		groupchange_sign(&c, NULL, NULL);

@@ -198,6 +198,8 @@ static enum delivery_encrypt_result check_recipient(struct session_manager *m,
 	if (peer->has_list && !peers_has_other_devices(m, peer) && !peer->want_list &&
 	    e->id > peer->lookup_entry)
 		sessions_lookup(m, peer->account);
+	if (e->cls == CLASS_GROUP_KEY)
+		groups_seek_list(m, peer);
 	if (peer->want_list) {
 		peer->lookup_entry = max_u64(peer->lookup_entry, e->id);
 		return await_directory(peer, problem);

@@ -1,6 +1,7 @@
 /* The session manager's background work: automatic messages, the limit on strangers, and the
  * retries and key distribution of groups. */
 #include "client/sessions/groups/decrypt.h"
+#include "client/sessions/groups/forks.h"
 #include "client/sessions/groups/rights.h"
 #include "client/sessions/groups/sender_keys.h"
 #include "client/sessions/in_flight.h"
@@ -115,6 +116,7 @@ bool sessions_poll(struct session_manager *m)
 	MAP_FOREACH(slot, &m->groups) {
 		progress |= groups_retry_decryption(m, slot->val);
 		rights_poll(m, slot->val);
+		forks_poll(m, slot->val);
 		progress |= groups_distribute_key(m, slot->val);
 	}
 	return poll_peers(m) || progress;

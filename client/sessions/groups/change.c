@@ -6,11 +6,13 @@
  * with the invite key, therefore conflicts on purpose, and the response names the latest
  * change. After joining, the device fetches and verifies all changes. */
 #include "base/alloc.h"
+#include "base/backoff.h"
 #include "client/sessions/directory.h"
 #include "client/sessions/group_table.h"
 #include "client/sessions/groups/change.h"
 #include "client/sessions/groups/history.h"
 #include "client/sessions/groups/invites.h"
+#include "client/sessions/groups/upkeep.h"
 #include "client/sessions/in_flight.h"
 #include "client/sessions/own_keys.h"
 
@@ -20,6 +22,7 @@
 #include <string.h>
 
 #define LEAVE_CONFLICTS_MAX 3 /* other members must not be able to keep this one from leaving */
+#define PROMOTIONS_MAX 5      /* nor must a failure to promote a successor */
 
 /* ---- submitting a change ----------------------------------------------------------------- */
 
@@ -62,11 +65,23 @@ static bool awaits_list(const struct session_manager *m, uint64_t account)
 	return peer && peer->want_list && peer->tries < OUTAGE_TRIES;
 }
 
+/* Returns true if the group would accept this device's signature on its next change. */
+static bool can_sign(const struct session_manager *m, const struct sessions_group *g)
+{
+	const struct group_identity own = groupstate_identity(&g->state, m->cfg.account);
+	const struct devlist *list = &peers_find(m, m->cfg.account)->list;
+
+	return !g->invalid_history && !sessions_has_unpublished_list(m) &&
+	       group_identity_owns(&own, list) && own.list_epoch <= list->epoch;
+}
+
 bool groups_change_is_ready(const struct session_manager *m, const struct sessions_group *g)
 {
 	const struct groupchange *c = g->pending ? &g->pending->change : NULL;
 
-	if (!c || m->own->unlisted || !(m->own->primary || m->own->ready) ||
+	if (!c)
+		return upkeep_must_revoke_invite(m, g) && can_sign(m, g);
+	if (m->own->unlisted || !(m->own->primary || m->own->ready) ||
 	    (sessions_has_unpublished_list(m) && m->own->tries < OUTAGE_TRIES) ||
 	    awaits_list(m, m->cfg.account))
 		return false;
@@ -79,7 +94,7 @@ bool groups_change_is_ready(const struct session_manager *m, const struct sessio
 /* An account without keys is added as unapproved. Returns a problem, or NULL. */
 static const char *bind_identities(struct session_manager *m, struct groupchange *c)
 {
-	if (sessions_has_unpublished_list(m))
+	if (sessions_has_unpublished_list(m) && c->action != GROUPCHANGE_LEAVE)
 		return "unavailable";
 	c->list = peers_find_or_add(m, m->cfg.account)->list;
 	for (uint32_t i = 0; groupchange_admits(c) && i < c->n; i++) {
@@ -99,14 +114,19 @@ static const char *bind_identities(struct session_manager *m, struct groupchange
 	return NULL;
 }
 
-/* Returns true if the group would not accept this device's signature, or if this device does not
- * know which change to continue. It can leave nevertheless. */
-static bool cannot_sign(const struct sessions_group *g, const struct groupchange *c)
+static void build_request(struct session_manager *m, const struct groupchange *c)
 {
-	const struct group_identity own = groupstate_identity(&g->state, c->actor);
+	struct buf b = BUF_INIT;
 
-	return g->invalid_history || g->pending->conflicts >= LEAVE_CONFLICTS_MAX ||
-	       !group_identity_owns(&own, &c->list) || own.list_epoch > c->list.epoch;
+	groupchange_encode(&b, c);
+	buf_clear(&m->request->body);
+	directory_encode_change(&m->request->body, &b, m->engine ? delivery_lamport(m->engine) : 0);
+	buf_release(&b);
+	if (c->action == GROUPCHANGE_CREATE)
+		snprintf(m->request->path, sizeof m->request->path, "/v1/groups");
+	else
+		snprintf(m->request->path, sizeof m->request->path,
+			 "/v1/groups/%016" PRIx64 "/changes", c->group);
 }
 
 /* Signs the pending change as the successor of the latest one and builds the request body.
@@ -118,11 +138,11 @@ static bool sign_pending_change(struct session_manager *m, struct sessions_group
 	struct groupchange c = g->pending->change;
 	enum group_verdict verdict = GROUP_ACCEPTED;
 	struct sign_key invite_key;
-	struct buf b = BUF_INIT;
 
 	if ((*problem = bind_identities(m, &c)))
 		return false;
-	if (c.action == GROUPCHANGE_LEAVE && cannot_sign(g, &c)) {
+	if (c.action == GROUPCHANGE_LEAVE &&
+	    (!can_sign(m, g) || g->pending->conflicts >= LEAVE_CONFLICTS_MAX)) {
 		c.epoch = GROUPCHANGE_ANY_EPOCH;
 		groupchange_sign(&c, &m->own->self.ik, NULL);
 	} else if (c.action == GROUPCHANGE_JOIN) {
@@ -154,14 +174,11 @@ static bool sign_pending_change(struct session_manager *m, struct sessions_group
 		groups_store_invite(m, g, &invite);
 		prim_wipe(&invite, sizeof invite);
 	}
-	groupchange_encode(&b, &c);
-	buf_clear(&m->request->body);
-	directory_encode_change(&m->request->body, &b, m->engine ? delivery_lamport(m->engine) : 0);
-	buf_release(&b);
+	build_request(m, &c);
 	return true;
 }
 
-enum sessions_call groups_prepare_change_request(struct session_manager *m,
+static enum sessions_call prepare_pending_change(struct session_manager *m,
 						 struct sessions_group *g)
 {
 	const char *problem = NULL;
@@ -183,11 +200,39 @@ enum sessions_call groups_prepare_change_request(struct session_manager *m,
 		groups_finish_change(m, g, problem);
 		return CALL_NONE;
 	}
-	if (g->pending->change.action == GROUPCHANGE_CREATE)
-		snprintf(m->request->path, sizeof m->request->path, "/v1/groups");
-	else
-		snprintf(m->request->path, sizeof m->request->path,
-			 "/v1/groups/%016" PRIx64 "/changes", g->group);
+	return CALL_POST_GROUP_CHANGE;
+}
+
+/* Fills in the change of upkeep.h that is due, and counts the attempt. Returns false if none is. */
+static bool next_upkeep_change(const struct session_manager *m, struct sessions_group *g,
+			       struct groupchange *c)
+{
+	groupstate_init_change(&g->state, c, g->pending ? GROUPCHANGE_ROLE : GROUPCHANGE_INVITE,
+			       m->cfg.account, m->cfg.device);
+	if (!g->pending) {
+		g->upkeep.revocations++;
+		return true;
+	}
+	if (g->pending->change.action != GROUPCHANGE_LEAVE ||
+	    g->pending->promotions == PROMOTIONS_MAX || !can_sign(m, g))
+		return false;
+	g->pending->promotions++;
+	c->role = (uint8_t)groupstate_role(&g->state, m->cfg.account);
+	c->targets[c->n++] = upkeep_successor(m, g);
+	return c->targets[0] != 0;
+}
+
+enum sessions_call groups_prepare_change_request(struct session_manager *m,
+						 struct sessions_group *g)
+{
+	struct groupchange c;
+
+	m->request->is_upkeep = next_upkeep_change(m, g, &c);
+	if (!m->request->is_upkeep)
+		return prepare_pending_change(m, g);
+	c.list = peers_find(m, m->cfg.account)->list;
+	groupchange_sign(&c, &m->own->self.ik, NULL);
+	build_request(m, &c);
 	return CALL_POST_GROUP_CHANGE;
 }
 
@@ -241,8 +286,21 @@ static bool prepare_retry(struct session_manager *m, struct sessions_group *g, c
 	return true;
 }
 
-void groups_on_change_response(struct session_manager *m, struct sessions_group *g, unsigned status,
-			       const char *body, size_t n)
+/* Whatever the response, the history shows whether the change is still needed. */
+static void on_upkeep_response(struct session_manager *m, struct sessions_group *g, unsigned status)
+{
+	groups_request_changes(g);
+	if (status == 409 && !m->own->primary)
+		sessions_lookup(m, m->cfg.account);
+	if (g->pending || g->upkeep.revocations < 2)
+		return;
+	g->retry_us = clock_us(m->cfg.clock) + 1000 * backoff_delay(SESSIONS_RETRY_MIN_MS,
+								    SESSIONS_RETRY_MAX_MS,
+								    g->upkeep.revocations - 2);
+}
+
+static void on_pending_change_response(struct session_manager *m, struct sessions_group *g,
+				       unsigned status, const char *body, size_t n)
 {
 	const char *problem = parse_problem(body, n);
 	bool join = g->pending->change.action == GROUPCHANGE_JOIN;
@@ -262,6 +320,15 @@ void groups_on_change_response(struct session_manager *m, struct sessions_group 
 				     join && status == 404 ? group_verdict_name(GROUP_BAD_INVITE) :
 							     problem);
 	}
+}
+
+void groups_on_change_response(struct session_manager *m, struct sessions_group *g, unsigned status,
+			       const char *body, size_t n)
+{
+	if (m->request->is_upkeep)
+		on_upkeep_response(m, g, status);
+	else
+		on_pending_change_response(m, g, status, body, n);
 }
 
 /* ---- application interface --------------------------------------------------------------- */

@@ -5,7 +5,7 @@
 #include "client/sessions/group_table.h"
 #include "client/sessions/in_flight.h"
 
-/* Returns true if a change is pending, and has the device lists that it needs. */
+/* Returns true if a change is pending or due (upkeep.h), and has the device lists that it needs. */
 bool groups_change_is_ready(const struct session_manager *m, const struct sessions_group *g);
 enum sessions_call groups_prepare_change_request(struct session_manager *m,
 						 struct sessions_group *g);

@@ -3,6 +3,7 @@
 #include "base/proto/message_class.h"
 #include "client/sessions/deferred.h"
 #include "client/sessions/groups/decrypt.h"
+#include "client/sessions/groups/forks.h"
 #include "client/sessions/groups/missing_keys.h"
 #include "client/sessions/groups/pointers.h"
 #include "client/sessions/groups/received_keys.h"
@@ -69,11 +70,11 @@ static enum delivery_decrypt_result decrypt_in_epoch(struct session_manager *m,
 	struct group_identity identity;
 	int rv;
 
-	if (!rights_may_send(g, rec, from->gepoch, envelope->notified_epoch, &identity))
+	if (!rights_account_may_send(g, rec, from->gepoch, envelope->cutoff_epoch, &identity))
 		return drop(m);
 	rv = received_keys_decrypt(m, rec, from, &identity, content);
-	if (!rv && rights_device_may_send(m, g, rec, from->gepoch, envelope->notified_epoch) &&
-	    rights_check_hash(m, g, from->gepoch, from->state_hash))
+	if (!rv && rights_device_may_send(m, g, rec, from->gepoch, envelope->cutoff_epoch) &&
+	    forks_check_hash(m, g, rec->from, from->gepoch, from->state_hash))
 		return validate_content(m, envelope, content);
 	prim_wipe_buf(content);
 	/* The key was withheld on purpose, so do not wait for it or request it. */
@@ -101,7 +102,7 @@ enum delivery_decrypt_result groups_decrypt(struct session_manager *m,
 	enum delivery_decrypt_result result;
 
 	if (!m->deferred->retrying)
-		envelope.notified_epoch = g->rights.notified;
+		envelope.cutoff_epoch = rights_on_message(m, g);
 	if (rec->flags & CLIENT_RECORD_REQUEST && m->cfg.event)
 		m->cfg.event(m->cfg.arg, &(struct sessions_event){ .type = SESSIONS_EV_INVITATION,
 								   .account = rec->group,

@@ -4,12 +4,14 @@
 #include "client/sessions/deferred.h"
 #include "client/sessions/directory.h"
 #include "client/sessions/group_table.h"
+#include "client/sessions/groups/forks.h"
 #include "client/sessions/groups/history.h"
 #include "client/sessions/groups/invites.h"
 #include "client/sessions/groups/pointers.h"
 #include "client/sessions/groups/received_keys.h"
 #include "client/sessions/groups/rights.h"
 #include "client/sessions/groups/sender_keys.h"
+#include "client/sessions/groups/upkeep.h"
 #include "client/sessions/in_flight.h"
 #include "client/sessions/inbound.h"
 #include "client/sessions/peers.h"
@@ -29,6 +31,8 @@ static void free_pending_change(struct sessions_group *g)
 void groups_free(struct sessions_group *g)
 {
 	rights_release(&g->rights);
+	buf_release(&g->forks.hashes);
+	buf_release(&g->upkeep.seniority);
 	key_dist_release(&g->sender_key);
 	group_pointers_release(&g->pointers);
 	free(g->deferred.entries);
@@ -44,6 +48,8 @@ void groups_store(struct session_manager *m, const struct sessions_group *g)
 	groupstate_encode(&b, &g->state);
 	sessions_row_put(m, KEYSTORE_GROUP, g->group, 0, b.data, b.len);
 	rights_store(m, g);
+	forks_store(m, g);
+	upkeep_store(m, g);
 	buf_release(&b);
 }
 
@@ -65,6 +71,8 @@ int groups_load(struct session_manager *m, uint64_t group)
 
 	if (!rv) {
 		rights_load(m, g);
+		forks_load(m, g);
+		upkeep_load(m, g);
 		groups_load_sender_key(m, g);
 	}
 	return rv;
@@ -164,6 +172,10 @@ static void on_applied(struct session_manager *m, struct sessions_group *g,
 	update_sender_key(m, g, c);
 	if (c->action == GROUPCHANGE_INVITE && c->data_len)
 		groups_on_invite_created(m, g, c);
+	forks_on_applied(m, g);
+	upkeep_on_applied(m, g, c);
+	if (groupstate_role(&g->state, m->cfg.account) < GROUP_ROLE_ADMIN && !groups_is_joining(g))
+		groups_wipe_invite_seed(m, g);
 }
 
 /* Returns the epoch of the change, or 0 if it is invalid or not the next one. A change that the
@@ -173,18 +185,21 @@ static uint32_t apply_change(struct session_manager *m, struct sessions_group *g
 {
 	bool member = groupstate_role(&g->state, m->cfg.account) != GROUP_ROLE_NONE;
 	bool was_unapproved = groupstate_unapproved(&g->state, m->cfg.account);
+	bool was_revoking = upkeep_must_revoke_invite(m, g);
 	struct groupchange c;
 
 	if (groupchange_decode(&c, bytes, n, NULL) || c.group != g->group)
 		return 0;
 	if (c.epoch <= g->state.epoch)
-		return c.epoch;
+		return forks_hash_differs(m, g, c.epoch, c.hash) ? 0 : c.epoch;
 	if (c.epoch != g->state.epoch + 1 || groupchange_verify(&c, NULL) ||
 	    groups_invite_hash_mismatch(g, &c) || rights_apply(m, g, &c) != GROUP_ACCEPTED)
 		return 0;
 	if (was_unapproved)
 		g->rights.readable_from = c.epoch;
 	on_applied(m, g, &c);
+	if (was_revoking)
+		groups_request_changes(g); /* its end resumes the sends, if they need not wait */
 	emit_change(m, &c, member || groupstate_role(&g->state, m->cfg.account));
 	return c.epoch;
 }
@@ -200,6 +215,8 @@ static void resume_messages(struct session_manager *m, struct sessions_group *g)
 
 void groups_finish_change(struct session_manager *m, struct sessions_group *g, const char *problem)
 {
+	if (groups_is_joining(g) && !g->upkeep.invite_list_epoch)
+		groups_wipe_invite_seed(m, g);
 	free_pending_change(g);
 	sessions_emit(m, problem ? SESSIONS_EV_GROUP_REJECTED : SESSIONS_EV_GROUP_DONE, g->group,
 		      problem);
@@ -255,7 +272,7 @@ bool groups_on_changes_response(struct session_manager *m, struct sessions_group
 		finish_fetch(m, g);
 		g->not_found = true;
 		sessions_emit(m, SESSIONS_EV_GROUP_DENIED, g->group, NULL);
-		if (g->pending && g->pending->change.action != GROUPCHANGE_JOIN)
+		if (g->pending && !groups_is_joining(g))
 			groups_finish_change(m, g, g->pending->committed ? NULL : "not-member");
 		else
 			resume_messages(m, g);
@@ -270,6 +287,7 @@ bool groups_on_changes_response(struct session_manager *m, struct sessions_group
 		/* An empty page means that the state is current. */
 		finish_fetch(m, g);
 		rights_on_fetched(m, g);
+		forks_on_fetched(m, g);
 		resume_messages(m, g);
 	}
 	return is_page || batch.invalid;
@@ -321,7 +339,8 @@ bool sessions_forget_group(struct session_manager *m, uint64_t group)
 	received_keys_delete(m, g);
 	sessions_row_put(m, KEYSTORE_GROUP, group, 0, NULL, 0);
 	sessions_row_put(m, KEYSTORE_INVITATION, group, 0, NULL, 0);
-	rights_delete(m, g);
+	for (uint32_t sub = 0; sub <= forks_hash_row(g->state.epoch); sub++)
+		sessions_row_put(m, KEYSTORE_GROUP_EPOCHS, group, sub, NULL, 0);
 	groups_free(map_del(&m->groups, group));
 	sessions_emit(m, SESSIONS_EV_GROUP_FORGOTTEN, group, NULL);
 	return true;

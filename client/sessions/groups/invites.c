@@ -17,6 +17,28 @@ void groups_store_invite(struct session_manager *m, struct sessions_group *g,
 	prim_wipe_buf(&b);
 }
 
+void groups_wipe_invite_seed(struct session_manager *m, struct sessions_group *g)
+{
+	struct invitation invite = { 0 };
+
+	if (prim_is_zero(g->invite.seed, sizeof g->invite.seed))
+		return;
+	/* Without a seed, the change hash counts as that of the group's current link. */
+	if (sessions_group_invite(m, g->group, &invite)) {
+		prim_wipe(invite.seed, sizeof invite.seed);
+		groups_store_invite(m, g, &invite);
+	} else {
+		prim_wipe(&g->invite, sizeof g->invite);
+		sessions_row_put(m, KEYSTORE_INVITATION, g->group, 0, NULL, 0);
+	}
+	prim_wipe(&invite, sizeof invite);
+}
+
+bool groups_is_joining(const struct sessions_group *g)
+{
+	return g->pending && g->pending->change.action == GROUPCHANGE_JOIN;
+}
+
 void groups_invite_public_key(uint8_t public[SIGN_PUBLIC_LEN], const struct invitation *i)
 {
 	struct sign_key k;
@@ -31,8 +53,8 @@ bool groups_invite_hash_mismatch(const struct sessions_group *g, const struct gr
 	uint8_t public[SIGN_PUBLIC_LEN];
 
 	/* At any other time, an admin could invalidate the history by repeating a key. */
-	if (!g->pending || g->pending->change.action != GROUPCHANGE_JOIN ||
-	    g->pending->invite_mismatch || c->action != GROUPCHANGE_INVITE || !c->data_len)
+	if (!groups_is_joining(g) || g->pending->invite_mismatch ||
+	    c->action != GROUPCHANGE_INVITE || !c->data_len)
 		return false;
 	groups_invite_public_key(public, &g->invite);
 	return memcmp(c->data, public, sizeof public) == 0 &&
@@ -47,7 +69,7 @@ void groups_on_invite_created(struct session_manager *m, struct sessions_group *
 
 	groups_invite_public_key(public, &g->invite);
 	if ((g->invite.group && memcmp(c->data, public, sizeof public) == 0) ||
-	    (g->pending && g->pending->change.action == GROUPCHANGE_JOIN))
+	    groups_is_joining(g))
 		return;
 	memcpy(invite.change_hash, c->hash, sizeof invite.change_hash);
 	groups_store_invite(m, g, &invite);

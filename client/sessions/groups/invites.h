@@ -12,6 +12,9 @@ void groups_on_invite_created(struct session_manager *m, struct sessions_group *
 			      const struct groupchange *c);
 void groups_store_invite(struct session_manager *m, struct sessions_group *g,
 			 const struct invitation *i);
+/* A device keeps the seed only of a link that its account can revoke when the device is removed. */
+void groups_wipe_invite_seed(struct session_manager *m, struct sessions_group *g);
+bool groups_is_joining(const struct sessions_group *g);
 void groups_invite_public_key(uint8_t public[SIGN_PUBLIC_LEN], const struct invitation *i);
 /* Returns true if the invitation has the group's current invite key but a different change
  * hash. */

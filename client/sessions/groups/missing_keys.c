@@ -13,13 +13,10 @@
 #define KEY_CHECK_US (3600 * 1000000ull) /* interval of the checks after the last request */
 #define KEY_WAIT_MS (30 * 86400000ull)	 /* the server's retention, after which no key arrives */
 
-/* A clock that has gone back ends the wait too, or it could last for years. */
 static bool has_waited(const struct session_manager *m, const struct deferred_entry *entry,
 		       uint64_t ms)
 {
-	uint64_t now_ms = sessions_now_ms(m);
-
-	return entry && (now_ms >= entry->since_ms + ms || now_ms + ms <= entry->since_ms);
+	return entry && groups_has_elapsed(m, entry->since_ms, ms);
 }
 
 /* The short delay applies once a request has gone unanswered, or cannot be made. The long one

@@ -1,56 +1,59 @@
-/* The recent past of a group, and the revocations that its chain lacks. See rights.h. */
+/* Remembers a group's recent roles and rules, and the device lists that its history does not record
+ * yet. rights.h explains how they authorize messages and changes. */
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "client/sessions/groups/rights.h"
-#include "client/sessions/in_flight.h"
 #include "client/sessions/own_keys.h"
 
 #include <stdlib.h>
 
-/* Beyond these limits, a message is judged by a later state. */
-#define PAST_EPOCHS_MAX 256
+/* A message that is older than these limits is checked against the oldest remembered state. */
+#define PAST_RULES_MAX 256
 #define PAST_MEMBERS_MAX 1024
-#define NOTICE_WAIT_MS 3600000
-#define IN_FLIGHT_MS 120000 /* a change that the server has admitted commits within this time */
-#define CLAIM_WAIT_MS (GROUP_RECHECKS_MAX * GROUP_RECHECK_US / 1000)
-#define HASHES_PER_ROW 64
+#define NOTICE_TIMEOUT_MS 3600000
+#define IN_FLIGHT_MS 120000 /* a change that a gateway has accepted commits within this time */
+/* A list epoch above all real ones. It revokes an identity key, whose thief can sign any epoch. */
 #define ALL_LISTS UINT32_MAX
 
-struct past_epoch {
+/* The GROUPRULES_* bits of an earlier epoch. */
+struct past_rules {
 	uint32_t epoch, rules;
 };
 
-/* What an account was until the change `until`. */
+/* An account's role and identity before a change replaced them. Both are zero for a non-member. */
 struct past_member {
 	uint64_t account;
-	uint32_t until;
+	uint32_t changed_epoch; /* of that change */
 	uint8_t role;
 	struct group_identity identity;
 };
 
-/* The member's lists below an epoch are obsolete. */
+/* A member's device list that is newer than the one in the group's state. Its epoch is pending from
+ * when this device learns of it until the cutoff, and enforced afterwards. */
 struct revocation {
-	uint64_t account, learned_ms;
-	uint32_t enforced, learned; /* the second is 0 unless it awaits the fetch */
-	bool fetching;		    /* that fetch has begun; not stored */
+	uint64_t account;
+	uint32_t enforced_epoch; /* lists below it are revoked; 0 if none is */
+	uint32_t pending_epoch;	 /* 0 if there is none */
+	uint64_t pending_since_ms;
+	bool fetching; /* the fetch that ends the pending state has begun; not stored */
 };
 
 /* ---- Storage ----------------------------------------------------------------------------- */
 
-static void add_epoch(struct group_rights *r, struct past_epoch e)
+static void add_past_rules(struct group_rights *r, struct past_rules p)
 {
-	if (r->n_epochs == PAST_EPOCHS_MAX)
-		memmove(r->epochs, r->epochs + 1, --r->n_epochs * sizeof e);
-	r->epochs = xrealloc(r->epochs, (r->n_epochs + 1) * sizeof e);
-	r->epochs[r->n_epochs++] = e;
+	if (r->n_past_rules == PAST_RULES_MAX)
+		memmove(r->past_rules, r->past_rules + 1, --r->n_past_rules * sizeof p);
+	r->past_rules = xrealloc(r->past_rules, (r->n_past_rules + 1) * sizeof p);
+	r->past_rules[r->n_past_rules++] = p;
 }
 
-static void add_member(struct group_rights *r, struct past_member p)
+static void add_past_member(struct group_rights *r, struct past_member p)
 {
-	if (r->n_members == PAST_MEMBERS_MAX)
-		memmove(r->members, r->members + 1, --r->n_members * sizeof p);
-	r->members = xrealloc(r->members, (r->n_members + 1) * sizeof p);
-	r->members[r->n_members++] = p;
+	if (r->n_past_members == PAST_MEMBERS_MAX)
+		memmove(r->past_members, r->past_members + 1, --r->n_past_members * sizeof p);
+	r->past_members = xrealloc(r->past_members, (r->n_past_members + 1) * sizeof p);
+	r->past_members[r->n_past_members++] = p;
 }
 
 static struct revocation *add_revocation(struct group_rights *r, uint64_t account)
@@ -60,73 +63,33 @@ static struct revocation *add_revocation(struct group_rights *r, uint64_t accoun
 	return &r->revocations[r->n_revocations++];
 }
 
-/* Every epoch's hash is kept. Otherwise the server could bury a fork under statements. */
-static uint32_t hash_row(uint32_t epoch)
-{
-	return GROUP_ROW_HASHES + epoch / HASHES_PER_ROW;
-}
-
-static size_t hash_offset(uint32_t epoch)
-{
-	return (size_t)(epoch % HASHES_PER_ROW) * SENDER_KEY_STATE_HASH;
-}
-
-static void store_hashes(struct session_manager *m, const struct sessions_group *g, uint32_t epoch)
-{
-	sessions_row_put(m, KEYSTORE_GROUP_EPOCHS, g->group, hash_row(epoch), g->rights.hashes.data,
-			 g->rights.hashes.len);
-}
-
-/* Zeros stand for epoch 0, and for the hashes of a row that was corrupt. */
-static void add_hash(struct session_manager *m, struct sessions_group *g)
-{
-	struct buf *row = &g->rights.hashes;
-	size_t at = hash_offset(g->state.epoch);
-
-	if (!at)
-		store_hashes(m, g, g->state.epoch - 1);
-	while (row->len < at)
-		buf_u8(row, 0);
-	row->len = at;
-	buf_put(row, g->state.hash, SENDER_KEY_STATE_HASH);
-}
-
-void rights_delete(struct session_manager *m, const struct sessions_group *g)
-{
-	for (uint32_t sub = 0; sub <= hash_row(g->state.epoch); sub++)
-		sessions_row_put(m, KEYSTORE_GROUP_EPOCHS, g->group, sub, NULL, 0);
-}
-
 void rights_store(struct session_manager *m, const struct sessions_group *g)
 {
 	const struct group_rights *r = &g->rights;
 	struct buf b = BUF_INIT;
 
-	store_hashes(m, g, g->state.epoch);
-	buf_u32(&b, r->claim.epoch);
-	buf_put(&b, r->claim.hash, sizeof r->claim.hash);
-	buf_u64(&b, r->claim.since_ms);
 	buf_u32(&b, r->readable_from);
-	buf_u32(&b, r->notified);
-	buf_u32(&b, r->awaited);
-	buf_u64(&b, r->awaited_ms);
-	buf_varint(&b, r->n_epochs);
-	for (size_t i = 0; i < r->n_epochs; i++) {
-		buf_varint(&b, r->epochs[i].epoch);
-		buf_varint(&b, r->epochs[i].rules);
+	buf_u32(&b, r->cutoff_epoch);
+	buf_u32(&b, r->notice_wait.epoch);
+	buf_u64(&b, r->notice_wait.since_ms);
+	buf_u8(&b, r->notice_wait.extended);
+	buf_varint(&b, r->n_past_rules);
+	for (size_t i = 0; i < r->n_past_rules; i++) {
+		buf_varint(&b, r->past_rules[i].epoch);
+		buf_varint(&b, r->past_rules[i].rules);
 	}
-	buf_varint(&b, r->n_members);
-	for (size_t i = 0; i < r->n_members; i++) {
-		buf_u64(&b, r->members[i].account);
-		buf_varint(&b, r->members[i].until);
-		buf_u8(&b, r->members[i].role);
-		group_identity_put(&b, &r->members[i].identity);
+	buf_varint(&b, r->n_past_members);
+	for (size_t i = 0; i < r->n_past_members; i++) {
+		buf_u64(&b, r->past_members[i].account);
+		buf_varint(&b, r->past_members[i].changed_epoch);
+		buf_u8(&b, r->past_members[i].role);
+		group_identity_put(&b, &r->past_members[i].identity);
 	}
 	for (size_t i = 0; i < r->n_revocations; i++) {
 		buf_u64(&b, r->revocations[i].account);
-		buf_u64(&b, r->revocations[i].learned_ms);
-		buf_u32(&b, r->revocations[i].enforced);
-		buf_u32(&b, r->revocations[i].learned);
+		buf_u32(&b, r->revocations[i].enforced_epoch);
+		buf_u32(&b, r->revocations[i].pending_epoch);
+		buf_u64(&b, r->revocations[i].pending_since_ms);
 	}
 	sessions_row_put(m, KEYSTORE_GROUP_EPOCHS, g->group, GROUP_ROW_RIGHTS, b.data, b.len);
 	buf_release(&b);
@@ -139,65 +102,61 @@ void rights_load(struct session_manager *m, struct sessions_group *g)
 	struct cursor c;
 
 	sessions_row_get(m, KEYSTORE_GROUP_EPOCHS, g->group, GROUP_ROW_RIGHTS, &b);
-	sessions_row_get(m, KEYSTORE_GROUP_EPOCHS, g->group, hash_row(g->state.epoch), &r->hashes);
 	c = cursor_of(b.data, b.len);
-	r->claim.epoch = cursor_u32(&c);
-	cursor_copy(&c, r->claim.hash, sizeof r->claim.hash);
-	r->claim.since_ms = cursor_u64(&c);
 	r->readable_from = cursor_u32(&c);
-	r->notified = cursor_u32(&c);
-	r->awaited = cursor_u32(&c);
-	r->awaited_ms = cursor_u64(&c);
+	r->cutoff_epoch = cursor_u32(&c);
+	r->notice_wait.epoch = cursor_u32(&c);
+	r->notice_wait.since_ms = cursor_u64(&c);
+	r->notice_wait.extended = cursor_u8(&c);
 	for (uint64_t n = cursor_varint(&c); n && !c.bad; n--) {
-		struct past_epoch e = { .epoch = cursor_varint32(&c) };
+		struct past_rules p = { .epoch = cursor_varint32(&c) };
 
-		e.rules = cursor_varint32(&c);
-		add_epoch(r, e);
+		p.rules = cursor_varint32(&c);
+		add_past_rules(r, p);
 	}
 	for (uint64_t n = cursor_varint(&c); n && !c.bad; n--) {
 		struct past_member p = { .account = cursor_u64(&c) };
 
-		p.until = cursor_varint32(&c);
+		p.changed_epoch = cursor_varint32(&c);
 		p.role = cursor_u8(&c);
 		group_identity_get(&c, &p.identity);
-		add_member(r, p);
+		add_past_member(r, p);
 	}
 	while (!c.bad && cursor_left(&c)) {
 		struct revocation *v = add_revocation(r, cursor_u64(&c));
 
-		v->learned_ms = cursor_u64(&c);
-		v->enforced = cursor_u32(&c);
-		v->learned = cursor_u32(&c);
+		v->enforced_epoch = cursor_u32(&c);
+		v->pending_epoch = cursor_u32(&c);
+		v->pending_since_ms = cursor_u64(&c);
 	}
 	buf_release(&b);
 }
 
 void rights_release(struct group_rights *r)
 {
-	buf_release(&r->hashes);
-	free(r->epochs);
-	free(r->members);
+	free(r->past_rules);
+	free(r->past_members);
 	free(r->revocations);
 }
 
 /* ---- Earlier states ---------------------------------------------------------------------- */
 
-static struct past_epoch state_at(const struct sessions_group *g, uint32_t epoch)
+static uint32_t rules_at(const struct sessions_group *g, uint32_t epoch)
 {
-	struct past_epoch current = { .epoch = g->state.epoch, .rules = g->state.rules };
-
-	for (size_t i = 0; epoch < g->state.epoch && i < g->rights.n_epochs; i++)
-		if (g->rights.epochs[i].epoch >= epoch)
-			return g->rights.epochs[i];
-	return current;
+	for (size_t i = 0; epoch < g->state.epoch && i < g->rights.n_past_rules; i++)
+		if (g->rights.past_rules[i].epoch >= epoch)
+			return g->rights.past_rules[i].rules;
+	return g->state.rules;
 }
 
 static struct past_member member_at(const struct sessions_group *g, uint64_t account,
 				    uint32_t epoch)
 {
-	for (size_t i = 0; epoch < g->state.epoch && i < g->rights.n_members; i++)
-		if (g->rights.members[i].account == account && g->rights.members[i].until > epoch)
-			return g->rights.members[i];
+	const struct past_member *past = g->rights.past_members;
+
+	for (size_t i = 0; epoch < g->state.epoch && i < g->rights.n_past_members; i++)
+		if (past[i].account == account && past[i].changed_epoch > epoch)
+			return past[i];
 	return (struct past_member){ .account = account,
 				     .role = (uint8_t)groupstate_role(&g->state, account),
 				     .identity = groupstate_identity(&g->state, account) };
@@ -217,73 +176,56 @@ bool sessions_group_had_member(const struct session_manager *m, uint64_t group, 
 
 	if (!g || !peer || !peer->has_list || groupstate_identity(&g->state, account).list_epoch)
 		return sessions_group_has_member(m, group, account);
-	for (size_t i = g->rights.n_members; i--;)
-		if (g->rights.members[i].account == account &&
-		    g->rights.members[i].identity.list_epoch)
-			return group_identity_owns(&g->rights.members[i].identity, &peer->list);
+	for (size_t i = g->rights.n_past_members; i--;) {
+		const struct past_member *p = &g->rights.past_members[i];
+
+		if (p->account == account && p->identity.list_epoch)
+			return group_identity_owns(&p->identity, &peer->list);
+	}
 	return false;
 }
 
-/* ---- Other members' views ---------------------------------------------------------------- */
+/* ---- The cutoff for members -------------------------------------------------------------- */
 
-static void report_fork(struct session_manager *m, struct sessions_group *g)
+/* Waits for the notice of the latest applied change, unless an earlier one is still awaited. */
+static void await_notice(const struct session_manager *m, struct sessions_group *g)
 {
-	if (!g->fork_reported && groups_origin(m, g) == ORIGIN_MEMBER)
-		sessions_emit(m, SESSIONS_EV_ALARM, g->group,
-			      "another member reports a different history of this group");
-	g->fork_reported = groups_origin(m, g) == ORIGIN_MEMBER;
+	if (g->rights.cutoff_epoch >= g->rights.notice_wait.epoch)
+		g->rights.notice_wait = (struct notice_wait){ .epoch = g->state.epoch,
+							      .since_ms = sessions_now_ms(m) };
 }
 
-bool rights_check_hash(struct session_manager *m, struct sessions_group *g, uint32_t epoch,
-		       const uint8_t hash[SENDER_KEY_STATE_HASH])
+void rights_on_notice(const struct session_manager *m, struct sessions_group *g, uint32_t epoch)
 {
-	const size_t at = hash_offset(epoch), n = SENDER_KEY_STATE_HASH;
-	const struct buf *row = &g->rights.hashes;
-	struct buf older = BUF_INIT;
-	bool differs;
+	g->rights.cutoff_epoch = (uint32_t)max_u64(g->rights.cutoff_epoch, epoch);
+	await_notice(m, g);
+}
 
-	if (hash_row(epoch) != hash_row(g->state.epoch)) {
-		sessions_row_get(m, KEYSTORE_GROUP_EPOCHS, g->group, hash_row(epoch), &older);
-		row = &older;
+/* A device that has been offline may still have genuine messages in its inbox, and gets more time
+ * to read them. It does so only once, because the server can pretend that the inbox never ends. */
+static void check_notice_timeout(struct session_manager *m, struct sessions_group *g)
+{
+	struct notice_wait *wait = &g->rights.notice_wait;
+
+	if (g->rights.cutoff_epoch >= wait->epoch ||
+	    !groups_has_elapsed(m, wait->since_ms, NOTICE_TIMEOUT_MS))
+		return;
+	if (wait->extended || delivery_state(m->engine) == DELIVERY_LIVE) {
+		rights_on_notice(m, g, wait->epoch);
+	} else {
+		wait->extended = true;
+		wait->since_ms = sessions_now_ms(m);
 	}
-	differs = row->len >= at + n && !prim_is_zero(row->data + at, n) &&
-		  memcmp(row->data + at, hash, n) != 0;
-	buf_release(&older);
-	if (differs)
-		report_fork(m, g);
-	return !differs;
+	rights_store(m, g);
 }
 
-bool sessions_group_compare(struct session_manager *m, uint64_t group, uint64_t epoch,
-			    const uint8_t hash[SHA256_LEN])
+uint32_t rights_on_message(struct session_manager *m, struct sessions_group *g)
 {
-	struct sessions_group *g = groups_find(m, group);
-
-	if (!g || epoch > UINT32_MAX)
-		return !g;
-	if (epoch <= g->state.epoch)
-		return rights_check_hash(m, g, (uint32_t)epoch, hash);
-	if (!g->rights.claim.epoch) {
-		g->rights.claim = (struct group_claim){ .epoch = (uint32_t)epoch,
-							.since_ms = sessions_now_ms(m) };
-		memcpy(g->rights.claim.hash, hash, SENDER_KEY_STATE_HASH);
-		rights_store(m, g);
-	}
-	return memcmp(g->rights.claim.hash, hash, SENDER_KEY_STATE_HASH) == 0;
+	check_notice_timeout(m, g);
+	return g->rights.cutoff_epoch;
 }
 
-static void settle_claim(struct session_manager *m, struct sessions_group *g)
-{
-	const struct group_claim claim = g->rights.claim;
-
-	g->rights.claim = (struct group_claim){ 0 };
-	if (claim.epoch <= g->state.epoch)
-		rights_check_hash(m, g, claim.epoch, claim.hash);
-	else
-		report_fork(m, g);
-}
-
-/* ---- Revocations ------------------------------------------------------------------------- */
+/* ---- The cutoff for devices -------------------------------------------------------------- */
 
 static struct revocation *find_revocation(const struct sessions_group *g, uint64_t account)
 {
@@ -293,124 +235,120 @@ static struct revocation *find_revocation(const struct sessions_group *g, uint64
 	return NULL;
 }
 
-static bool is_revoked(const struct sessions_group *g, uint64_t account, uint32_t list_epoch)
+static bool list_is_below(uint32_t list_epoch, uint32_t limit)
 {
-	const struct revocation *v = find_revocation(g, account);
-
-	return v && (list_epoch < v->enforced || v->enforced == ALL_LISTS);
+	return list_epoch < limit || limit == ALL_LISTS;
 }
 
-/* Returns true if the list is news. A thief of a replaced identity key can sign any epoch. */
-static bool learn_list(const struct session_manager *m, struct sessions_group *g,
-		       const struct devlist *l)
+static bool is_overdue(const struct session_manager *m, const struct revocation *v)
+{
+	return v->pending_epoch && groups_has_elapsed(m, v->pending_since_ms, IN_FLIGHT_MS);
+}
+
+/* Rejecting a genuine change would invalidate the rest of the history, so only a complete fetch
+ * ends the acceptance of changes. */
+static bool rejects_changes(const struct revocation *v, uint32_t list_epoch)
+{
+	return v && list_is_below(list_epoch, v->enforced_epoch);
+}
+
+/* Messages do not wait for that fetch, which the server could withhold. */
+static bool rejects_messages(const struct session_manager *m, const struct revocation *v,
+			     uint32_t list_epoch)
+{
+	return rejects_changes(v, list_epoch) ||
+	       (v && is_overdue(m, v) && list_is_below(list_epoch, v->pending_epoch));
+}
+
+/* Makes a list pending if it supersedes the member's list in the group. Returns true if it did. */
+static bool start_revocation(const struct session_manager *m, struct sessions_group *g,
+			     const struct devlist *l)
 {
 	const struct group_identity identity = groupstate_identity(&g->state, l->account);
-	bool replaced = !group_identity_owns(&identity, l);
-	uint32_t epoch = replaced ? ALL_LISTS : l->epoch;
+	bool key_replaced = !group_identity_owns(&identity, l);
+	uint32_t epoch = key_replaced ? ALL_LISTS : l->epoch;
 	struct revocation *v = find_revocation(g, l->account);
 
-	if (replaced ? !groupstate_admitted_before(&g->state, l->account, l->epoch) :
-		       l->epoch <= identity.list_epoch)
+	if (key_replaced ? !groupstate_admitted_before(&g->state, l->account, l->epoch) :
+			   l->epoch <= identity.list_epoch)
 		return false;
-	if (v && (v->learned || v->enforced >= epoch))
+	if (v && (v->pending_epoch || v->enforced_epoch >= epoch))
 		return false;
 	v = v ? v : add_revocation(&g->rights, l->account);
-	v->learned = epoch;
-	v->learned_ms = sessions_now_ms(m);
+	v->pending_epoch = epoch;
+	v->pending_since_ms = sessions_now_ms(m);
 	return true;
 }
 
-static void learn_pinned_list(const struct session_manager *m, struct sessions_group *g,
-			      uint64_t account)
+/* The server accepts changes under this account's old list until the new one is published. */
+static void compare_pinned_list(const struct session_manager *m, struct sessions_group *g,
+				uint64_t account)
 {
 	const struct sessions_peer *peer = peers_find(m, account);
 
 	if (peer && peer->has_list &&
 	    (account != m->cfg.account || !sessions_has_unpublished_list(m)))
-		learn_list(m, g, &peer->list);
+		start_revocation(m, g, &peer->list);
 }
 
 void rights_on_list(struct session_manager *m, const struct devlist *l)
 {
 	MAP_FOREACH(slot, &m->groups)
-		if (learn_list(m, slot->val, l))
+		if (start_revocation(m, slot->val, l))
 			rights_store(m, slot->val);
-}
-
-/* A clock that has gone back ends the wait too, or it could last for years. */
-static bool has_elapsed(uint64_t now_ms, uint64_t since_ms, uint64_t ms)
-{
-	return now_ms >= since_ms + ms || now_ms + ms <= since_ms;
-}
-
-static bool is_due(const struct revocation *v, uint64_t now_ms)
-{
-	return v->learned && has_elapsed(now_ms, v->learned_ms, IN_FLIGHT_MS);
 }
 
 void rights_on_fetched(struct session_manager *m, struct sessions_group *g)
 {
-	bool changed = g->rights.claim.fetching;
+	bool changed = false;
 
-	if (changed)
-		settle_claim(m, g);
 	for (size_t i = 0; i < g->rights.n_revocations; i++) {
 		struct revocation *v = &g->rights.revocations[i];
 
 		if (!v->fetching)
 			continue;
-		*v = (struct revocation){ .account = v->account, .enforced = v->learned };
-		learn_pinned_list(m, g, v->account);
+		*v = (struct revocation){ .account = v->account,
+					  .enforced_epoch = v->pending_epoch };
+		compare_pinned_list(m, g, v->account); /* a newer one may have arrived meanwhile */
 		changed = true;
 	}
 	if (changed)
 		rights_store(m, g);
 }
 
-/* Starts a fetch, unless the one that *fetching stands for is still in progress. */
-static void fetch_anew(struct session_manager *m, struct sessions_group *g, bool *fetching)
-{
-	if (*fetching && g->want_changes)
-		return;
-	*fetching = true;
-	groups_request_changes(g);
-	in_flight_outdate(m, CALL_GET_GROUP_CHANGES, g->group);
-}
-
 void rights_poll(struct session_manager *m, struct sessions_group *g)
 {
-	struct group_rights *r = &g->rights;
-
-	if (r->notified < r->awaited && delivery_state(m->engine) == DELIVERY_LIVE &&
-	    has_elapsed(sessions_now_ms(m), r->awaited_ms, NOTICE_WAIT_MS)) {
-		rights_on_notice(m, g, r->awaited);
-		rights_store(m, g);
-	}
-	/* Sends fail in these states. In the others they wait for the fetch. */
-	if (g->not_found || g->invalid_history || !groupstate_role(&g->state, m->cfg.account))
-		return;
-	if (r->claim.epoch && has_elapsed(sessions_now_ms(m), r->claim.since_ms, CLAIM_WAIT_MS))
-		fetch_anew(m, g, &r->claim.fetching);
-	for (size_t i = 0; i < r->n_revocations; i++)
-		if (is_due(&r->revocations[i], sessions_now_ms(m)))
-			fetch_anew(m, g, &r->revocations[i].fetching);
+	if (delivery_state(m->engine) == DELIVERY_LIVE)
+		check_notice_timeout(m, g);
+	for (size_t i = 0; i < g->rights.n_revocations; i++)
+		if (is_overdue(m, &g->rights.revocations[i]))
+			groups_start_fetch(m, g, &g->rights.revocations[i].fetching);
 }
 
 /* ---- Changes ----------------------------------------------------------------------------- */
 
-void rights_on_notice(const struct session_manager *m, struct sessions_group *g, uint32_t epoch)
+/* A revocation is deleted with the membership. Its devices must not regain their rights in earlier
+ * epochs, which ALL_LISTS prevents in rights_device_may_send(). */
+static void revoke_past_lists(const struct session_manager *m, struct group_rights *r,
+			      const struct revocation *v, const struct group_identity *identity)
 {
-	struct group_rights *r = &g->rights;
+	for (size_t i = 0; i < r->n_past_members; i++) {
+		struct group_identity *past = &r->past_members[i].identity;
 
-	r->notified = (uint32_t)max_u64(r->notified, epoch);
-	if (r->notified < r->awaited)
-		return;
-	r->awaited = g->state.epoch;
-	r->awaited_ms = sessions_now_ms(m);
+		if (group_identity_equal(past, identity) &&
+		    rejects_messages(m, v, past->list_epoch))
+			past->list_epoch = ALL_LISTS;
+	}
 }
 
-static void on_member_changed(const struct session_manager *m, struct sessions_group *g,
-			      struct past_member before, bool remember)
+/* Returns true if the group's state has caught up with a revocation that is only pending. */
+static bool is_recorded(const struct revocation *v, const struct group_identity *identity)
+{
+	return !v->enforced_epoch && !list_is_below(identity->list_epoch, v->pending_epoch);
+}
+
+static void update_member(const struct session_manager *m, struct sessions_group *g,
+			  struct past_member before, bool remember)
 {
 	const struct past_member now = member_at(g, before.account, g->state.epoch);
 	bool same_key = group_identity_equal(&before.identity, &now.identity);
@@ -419,72 +357,68 @@ static void on_member_changed(const struct session_manager *m, struct sessions_g
 	if (same_key && before.role == now.role &&
 	    before.identity.list_epoch == now.identity.list_epoch)
 		return;
-	before.until = g->state.epoch;
+	before.changed_epoch = g->state.epoch;
 	if (remember)
-		add_member(&g->rights, before);
-	/* The end of a membership must not give its removed devices their earlier rights back. */
-	for (size_t i = 0; v && !same_key && i < g->rights.n_members; i++)
-		if (group_identity_equal(&g->rights.members[i].identity, &before.identity) &&
-		    is_revoked(g, before.account, g->rights.members[i].identity.list_epoch))
-			g->rights.members[i].identity.list_epoch = ALL_LISTS;
-	if (v && (!same_key || (!v->enforced && v->learned != ALL_LISTS &&
-				v->learned <= now.identity.list_epoch)))
+		add_past_member(&g->rights, before);
+	if (v && (!same_key || is_recorded(v, &now.identity))) {
+		revoke_past_lists(m, &g->rights, v, &before.identity);
 		*v = g->rights.revocations[--g->rights.n_revocations];
-	learn_pinned_list(m, g, before.account);
+	}
+	compare_pinned_list(m, g, before.account);
 }
 
 enum group_verdict rights_apply(struct session_manager *m, struct sessions_group *g,
 				const struct groupchange *c)
 {
-	const struct past_epoch previous = state_at(g, g->state.epoch);
-	bool member = sessions_group_has_this_device(m, g->group);
-	struct past_member before[1 + GROUPCHANGE_TARGETS_MAX];
+	const struct past_rules previous = { g->state.epoch, g->state.rules };
+	bool was_member = sessions_group_has_this_device(m, g->group);
+	struct past_member before[GROUPCHANGE_TARGETS_MAX + 1]; /* the targets, then the actor */
 	enum group_verdict verdict;
 
-	if (!groupchange_is_server_issued(c) && is_revoked(g, c->actor, c->list.epoch))
+	if (!groupchange_is_server_issued(c) &&
+	    rejects_changes(find_revocation(g, c->actor), c->list.epoch))
 		return GROUP_OLD_LIST;
 	for (uint32_t i = 0; i <= c->n; i++)
 		before[i] = member_at(g, i < c->n ? c->targets[i] : c->actor, g->state.epoch);
 	verdict = groupstate_apply(&g->state, c);
 	if (verdict != GROUP_ACCEPTED)
 		return verdict;
-	add_hash(m, g);
-	if (g->rights.claim.epoch == c->epoch)
-		settle_claim(m, g);
-	/* The inbox has no messages of the epochs in which this device was no member. */
-	if (member)
-		add_epoch(&g->rights, previous);
+	/* The inbox has no messages of the epochs before this device first became a member. */
+	if (was_member)
+		add_past_rules(&g->rights, previous);
 	for (uint32_t i = 0; i <= c->n; i++)
-		on_member_changed(m, g, before[i], member || g->rights.n_epochs);
-	rights_on_notice(m, g, 0);
+		update_member(m, g, before[i], g->rights.n_past_rules > 0);
+	await_notice(m, g);
 	return GROUP_ACCEPTED;
 }
 
 /* ---- Messages ---------------------------------------------------------------------------- */
 
-static bool had_right(const struct sessions_group *g, const struct client_record *r, uint32_t epoch,
-		      struct group_identity *identity)
+static bool was_authorized(const struct sessions_group *g, const struct client_record *r,
+			   uint32_t epoch, struct group_identity *identity)
 {
 	const struct past_member p = member_at(g, r->from, epoch);
-	bool restricted = r->cls == CLASS_MESSAGE && state_at(g, epoch).rules & GROUPRULES_SEND;
+	bool admins_only = r->cls == CLASS_MESSAGE && rules_at(g, epoch) & GROUPRULES_SEND;
 
 	*identity = p.identity;
-	return p.identity.list_epoch && (!restricted || p.role >= GROUP_ROLE_ADMIN);
+	return p.identity.list_epoch && (!admins_only || p.role >= GROUP_ROLE_ADMIN);
 }
 
-bool rights_may_send(const struct sessions_group *g, const struct client_record *r, uint32_t epoch,
-		     uint32_t notified, struct group_identity *identity)
+bool rights_account_may_send(const struct sessions_group *g, const struct client_record *r,
+			     uint32_t epoch, uint32_t cutoff_epoch, struct group_identity *identity)
 {
 	struct group_identity current;
 
-	return had_right(g, r, epoch, identity) &&
-	       (epoch >= notified || (had_right(g, r, g->state.epoch, &current) &&
-				      group_identity_equal(&current, identity)));
+	if (!was_authorized(g, r, epoch, identity))
+		return false;
+	if (epoch >= cutoff_epoch)
+		return true;
+	return was_authorized(g, r, g->state.epoch, &current) &&
+	       group_identity_equal(&current, identity);
 }
 
-/* A removed device's message counts if the group had not recorded the list without it. */
 bool rights_device_may_send(const struct session_manager *m, const struct sessions_group *g,
-			    const struct client_record *r, uint32_t epoch, uint32_t notified)
+			    const struct client_record *r, uint32_t epoch, uint32_t cutoff_epoch)
 {
 	const struct group_identity identity = member_at(g, r->from, epoch).identity;
 	const struct sessions_peer *peer = peers_find(m, r->from);
@@ -492,6 +426,10 @@ bool rights_device_may_send(const struct session_manager *m, const struct sessio
 	if (!peer || !peer->has_list ||
 	    (group_identity_owns(&identity, &peer->list) && devlist_device(&peer->list, r->device)))
 		return true;
-	return epoch >= notified && identity.list_epoch < peer->list.epoch &&
-	       !is_revoked(g, r->from, identity.list_epoch);
+	/* The device is removed. The server could postpone the cutoff by refusing the new list. */
+	if (r->from == m->cfg.account && sessions_has_unpublished_list(m))
+		return false;
+	/* The message must be from an epoch in which the group still had an older list. */
+	return epoch >= cutoff_epoch && identity.list_epoch < peer->list.epoch &&
+	       !rejects_messages(m, find_revocation(g, r->from), identity.list_epoch);
 }

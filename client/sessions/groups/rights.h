@@ -1,14 +1,17 @@
-/* Decides whether the author of a group's message or change had the right to it.
+/* Decides whether the author of a group message or change was authorized to write it.
  *
- * A signature does not show when it was made, and the server can deliver anything late. A right
- * that has ended therefore counts only until the device has seen everything that preceded its end:
+ * The server can deliver anything late, and a signature does not show when it was made. A message
+ * that was written just before its sender's removal thus looks the same as one that was written
+ * afterwards and backdated. The device accepts both until a cutoff, by which an honest server has
+ * delivered all genuine ones. There are two cutoffs:
  *
- * - A message names the epoch in which it was written. Its sender must have had the right then. If
- *   the sender has lost it since, the message must also precede the notice of the next change. An
- *   hour after the device has applied a change, an empty inbox replaces that notice.
- * - The server should report each new device list to the account's groups. If the device knows a
- *   list that a group has not recorded, it fetches the group's changes two minutes later. From then
- *   on it rejects anything that is signed under an older list. */
+ * - For a member that loses the right to send: the notice of that change in the inbox, which
+ *   follows all messages of earlier epochs. If the notice is withheld, a timeout replaces it.
+ * - For a removed device, or a replaced identity key: the server should add a statement about it to
+ *   the group's history. If the device learns of the new device list but sees no statement, it
+ *   waits two minutes for requests in flight. It then rejects the removed device's messages, and
+ *   fetches the group's changes. After that fetch, it also rejects changes signed under an older
+ *   list. */
 #ifndef QUIPU_CLIENT_SESSIONS_GROUPS_RIGHTS_H
 #define QUIPU_CLIENT_SESSIONS_GROUPS_RIGHTS_H
 
@@ -16,31 +19,31 @@
 
 void rights_load(struct session_manager *m, struct sessions_group *g);
 void rights_store(struct session_manager *m, const struct sessions_group *g);
-void rights_delete(struct session_manager *m, const struct sessions_group *g);
 void rights_release(struct group_rights *r);
 
-/* Like groupstate_apply(), and remembers what the change replaces. The caller stores the result. */
+/* Like groupstate_apply(), but also rejects a change by a revoked key, and remembers the roles and
+ * rules that the change replaces. The caller stores the result. */
 enum group_verdict rights_apply(struct session_manager *m, struct sessions_group *g,
 				const struct groupchange *c);
-/* Records that the inbox has reached an applied change. The caller stores the result. */
+/* Records that the notice of an applied change has arrived. The caller stores the result. */
 void rights_on_notice(const struct session_manager *m, struct sessions_group *g, uint32_t epoch);
-
+/* Call it when a group message arrives. Returns the message's cutoff epoch: a sender that has lost
+ * its right may not claim an earlier epoch. */
+uint32_t rights_on_message(struct session_manager *m, struct sessions_group *g);
 /* Call it for each device list that the server has accepted. */
 void rights_on_list(struct session_manager *m, const struct devlist *l);
 /* Call it when a fetch has reached the group's last change. */
 void rights_on_fetched(struct session_manager *m, struct sessions_group *g);
+/* Handles the timeouts of both cutoffs. */
 void rights_poll(struct session_manager *m, struct sessions_group *g);
 
-/* Returns true if the sender of a record could send it in `epoch`, and sets *identity to the
- * sender's at that time. `notified` was g->rights.notified when the record arrived. */
-bool rights_may_send(const struct sessions_group *g, const struct client_record *r, uint32_t epoch,
-		     uint32_t notified, struct group_identity *identity);
-/* Likewise for the sending device, which must have been on a list of that identity. */
+/* Returns true if the account that sent a record was authorized in `epoch`, which the record
+ * claims. Sets *identity to that account's identity in that epoch. */
+bool rights_account_may_send(const struct sessions_group *g, const struct client_record *r,
+			     uint32_t epoch, uint32_t cutoff_epoch,
+			     struct group_identity *identity);
+/* Returns false if the device that sent the record is removed, and past its cutoff. */
 bool rights_device_may_send(const struct session_manager *m, const struct sessions_group *g,
-			    const struct client_record *r, uint32_t epoch, uint32_t notified);
-
-/* Raises an alarm and returns false if this device knows that epoch under another hash. */
-bool rights_check_hash(struct session_manager *m, struct sessions_group *g, uint32_t epoch,
-		       const uint8_t hash[SENDER_KEY_STATE_HASH]);
+			    const struct client_record *r, uint32_t epoch, uint32_t cutoff_epoch);
 
 #endif

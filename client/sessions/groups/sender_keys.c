@@ -7,6 +7,7 @@
 #include "client/sessions/group_table.h"
 #include "client/sessions/groups/rights.h"
 #include "client/sessions/groups/sender_keys.h"
+#include "client/sessions/groups/upkeep.h"
 #include "client/sessions/inbound.h"
 #include "client/sessions/outgoing.h"
 #include "client/sessions/own_keys.h"
@@ -90,7 +91,7 @@ bool groups_withholds(const struct session_manager *m, uint64_t account, struct 
 		return false;
 	if (c.kind == CONTENT_SENDER_KEY)
 		sender_key_decode_distribution(&key, c.data.data, c.data.len, NULL);
-	group = key.group;
+	group = c.kind == CONTENT_GROUP_ANSWER ? c.group : key.group;
 	prim_wipe(&key, sizeof key);
 	return groups_find(m, group) && !sessions_group_had_member(m, group, account);
 }
@@ -100,6 +101,25 @@ static bool lacks_list(const struct sessions_peer *peer, const struct group_iden
 {
 	return peer->has_list &&
 	       identity->list_epoch > max_u64(peer->list.epoch, peer->sought_epoch);
+}
+
+static void seek_list(struct sessions_peer *peer, const struct group_identity *identity)
+{
+	if (!lacks_list(peer, identity))
+		return;
+	peer->sought_epoch = identity->list_epoch;
+	peer->want_list = true;
+}
+
+void groups_seek_list(const struct session_manager *m, struct sessions_peer *peer)
+{
+	MAP_FOREACH(slot, &m->groups) {
+		const struct sessions_group *g = slot->val;
+		const struct group_identity identity = groupstate_identity(&g->state,
+									   peer->account);
+
+		seek_list(peer, &identity);
+	}
 }
 
 void groups_revoke_keys(struct session_manager *m, struct sessions_group *g, uint64_t account)
@@ -185,12 +205,9 @@ static bool ensure_device_lists(struct session_manager *m, const struct sessions
 	for (i = 0; i < g->state.n; i++) {
 		struct sessions_peer *peer = peers_touch(m, g->state.members[i], ORIGIN_MEMBER);
 
-		if (lacks_list(peer, &g->state.identities[i])) {
-			peer->sought_epoch = g->state.identities[i].list_epoch;
-			peer->want_list = true;
-		} else if (!peer->has_list && !peer->not_found && !peer->want_list) {
+		seek_list(peer, &g->state.identities[i]);
+		if (!peer->has_list && !peer->not_found && !peer->want_list)
 			sessions_lookup(m, peer->account);
-		}
 		complete = complete && !awaits_lookup(peer);
 	}
 	return complete;
@@ -283,8 +300,11 @@ static enum delivery_encrypt_result check_may_send(struct session_manager *m,
 {
 	*problem = NULL;
 	rights_poll(m, g);
-	if (g->want_changes || g->pending || m->own->reregistering) {
-		*problem = g->tries > 1 ? "unavailable" : NULL;
+	if (g->want_changes || g->pending || m->own->reregistering ||
+	    upkeep_must_revoke_invite(m, g)) {
+		*problem = g->tries > 1 || g->upkeep.revocations > 1 || m->own->tries > 1 ?
+				   "unavailable" :
+				   NULL;
 		return DELIVERY_ENCRYPT_DEFERRED;
 	}
 	if (g->invalid_history)
@@ -294,8 +314,7 @@ static enum delivery_encrypt_result check_may_send(struct session_manager *m,
 		*problem = "not-member";
 	else if (g->state.epoch && !sessions_group_has_member(m, g->group, m->cfg.account))
 		*problem = "unapproved";
-	else if (cls == CLASS_MESSAGE && g->state.epoch &&
-		 !groupstate_may_send(&g->state, m->cfg.account))
+	else if (g->state.epoch && !groupstate_may_send(&g->state, m->cfg.account, cls))
 		*problem = "role";
 	if (*problem)
 		return DELIVERY_ENCRYPT_REJECTED;

@@ -8,8 +8,12 @@ void groups_store_sender_key(struct session_manager *m, struct sessions_group *g
 void groups_load_sender_key(struct session_manager *m, struct sessions_group *g);
 enum delivery_encrypt_result groups_encrypt(struct session_manager *m, const struct client_entry *e,
 					    struct client_out_envelope *out, const char **problem);
-/* Returns true if one-to-one content is the key of a group that has not admitted the account's
- * pinned identity. */
+/* Looks up the account if a group names a newer device list than the pinned one. Call it before a
+ * group's secrets are encrypted for the account. They are withheld if the server withholds the
+ * list. */
+void groups_seek_list(const struct session_manager *m, struct sessions_peer *peer);
+/* Returns true if one-to-one content is the key or title of a group that has not admitted the
+ * account's pinned identity. */
 bool groups_withholds(const struct session_manager *m, uint64_t account, struct bytes content);
 /* Resends the current and recent sender keys to a member that requested them. */
 void groups_resend_keys(struct session_manager *m, struct sessions_group *g,

@@ -43,20 +43,14 @@ void resend_on_unreadable(struct quipu *q, const struct client_record *r, const 
 
 /* ---- Requesting -------------------------------------------------------------------------- */
 
-/* The server could forge a record of a non-member, which must not become a way into the group. A
- * former member still has its row in `resend_floors`. */
-static bool is_participant(struct quipu *q, const struct msgrow *row)
+static bool author_may_resend(struct quipu *q, const struct msgrow *row)
 {
 	const struct groupstate *s;
 
 	if (!is_group_id(row->conversation) || row->author == q->account)
 		return true;
 	s = runtime_group_state(q, row->conversation);
-	return s && groupstate_role(s, q->account) &&
-	       (groupstate_role(s, row->author) ||
-		db_scalar(q->db,
-			  "SELECT 1 FROM resend_floors WHERE conversation = ? AND account = ?",
-			  "ii", row->conversation, row->author));
+	return s && groupstate_role(s, q->account) && !resend_author_lost_right(q, row);
 }
 
 struct batch {
@@ -97,7 +91,7 @@ static void prepare_request(struct quipu *q, uint64_t id, bool renewed, struct b
 	}
 	if (renewed)
 		return;
-	if (row.problem[0] || !is_participant(q, &row)) {
+	if (row.problem[0] || !author_may_resend(q, &row)) {
 		count_try(q, id); /* there is no author to ask */
 		return;
 	}
@@ -267,8 +261,8 @@ static bool matches_placeholder(struct quipu *q, const struct msgrow *row, const
 static bool may_answer(struct quipu *q, const struct msgrow *row)
 {
 	return !is_group_id(row->conversation) ||
-	       (is_participant(q, row) &&
-		sessions_group_had_member(q->sessions, row->conversation, row->author));
+	       (author_may_resend(q, row) &&
+		sessions_group_has_member(q->sessions, row->conversation, row->author));
 }
 
 /* The message gets the place of the answer, unless receive_row() gives it the placeholder's. */
@@ -287,8 +281,8 @@ void resend_on_answer(struct quipu *q, const struct client_record *r, const stru
 	    !matches_placeholder(q, &row, &resent, own))
 		return;
 	/* Otherwise the server could hide a fork by damaging each message that crosses it. */
-	if (c->hash.len &&
-	    !sessions_group_compare(q->sessions, row.conversation, c->version, c->hash.data))
+	if (c->hash.len && !sessions_group_compare(q->sessions, row.conversation, r->from,
+						   c->version, c->hash.data))
 		return;
 	resend_cancel(q, &row);
 	original = receive_record_of(&row);

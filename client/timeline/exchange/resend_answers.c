@@ -45,14 +45,12 @@ void resend_on_identity_change(struct quipu *q, uint64_t account)
 		set_floor(q, 0, account);
 }
 
-/* A departure sets a floor too, by which resend.c recognizes a former member. */
 void resend_on_group_change(struct quipu *q, const struct groupchange *c)
 {
-	if (c->action == GROUPCHANGE_LEAVE || c->action == GROUPCHANGE_JOIN ||
-	    c->action == GROUPCHANGE_REREGISTERED)
+	resend_recheck_answers(q);
+	if (c->action == GROUPCHANGE_JOIN)
 		set_floor(q, c->group, c->actor);
-	if (c->action == GROUPCHANGE_ADD || c->action == GROUPCHANGE_APPROVE ||
-	    c->action == GROUPCHANGE_REMOVE)
+	if (c->action == GROUPCHANGE_ADD || c->action == GROUPCHANGE_APPROVE)
 		for (uint32_t i = 0; i < c->n; i++)
 			set_floor(q, c->group, c->targets[i]);
 }

@@ -4,6 +4,7 @@
 #include "client/timeline/model/consent.h"
 #include "client/timeline/model/current.h"
 #include "client/timeline/model/message.h"
+#include "client/timeline/model/resend_rows.h"
 
 #define EXCERPT_MAX 120 /* bytes */
 /* Reactions and receipts per message. Former members count too, so this is not a natural limit. */
@@ -249,6 +250,9 @@ void message_fill(struct quipu *q, void *result, const struct msgrow *row, struc
 	if (row->kind == QUIPU_MESSAGE_UNDECRYPTABLE && !*m->problem && row->flags & ROW_REQUEST &&
 	    !timeline_is_accepted(q, row->conversation))
 		m->problem = "not-accepted";
+	if (row->kind == QUIPU_MESSAGE_UNDECRYPTABLE && !*m->problem &&
+	    resend_author_lost_right(q, row))
+		m->problem = "sender-left";
 	if (row->flags & ROW_DELIVERED && is_group_id(row->conversation))
 		fill_receipts(q, result, row, m);
 	if (row->kind == QUIPU_MESSAGE_GROUP_CHANGE)

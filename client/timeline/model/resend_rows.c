@@ -23,6 +23,15 @@ void resend_on_new_device(struct quipu *q)
 	db_exec(q->db, "DELETE FROM resend_answers", "");
 }
 
+bool resend_author_lost_right(struct quipu *q, const struct msgrow *row)
+{
+	const struct groupstate *s = is_group_id(row->conversation) && row->author != q->account ?
+					     runtime_group_state(q, row->conversation) :
+					     NULL;
+
+	return s && !groupstate_may_send(s, row->author, msgrow_class(row));
+}
+
 void resend_cancel(struct quipu *q, const struct msgrow *row)
 {
 	if (row->flags & ROW_DELIVERED)

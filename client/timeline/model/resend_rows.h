@@ -6,6 +6,9 @@
 #include "client/timeline/model/rows.h"
 
 void resend_on_new_device(struct quipu *q);
+/* Returns true if the author of an undecryptable group message may no longer send it. Nothing binds
+ * a resent message to the original, so it needs the same right as a new one. */
+bool resend_author_lost_right(struct quipu *q, const struct msgrow *row);
 /* Cancels the request or the answers for a row that is being replaced or erased. */
 void resend_cancel(struct quipu *q, const struct msgrow *row);
 /* Makes the holder cancel the answers in the outbox that their recipients may no longer get. */

@@ -7,7 +7,7 @@ import shutil
 import pytest
 
 from support.api.http_client import call
-from support.client.groups import assert_refused, group_command, texts
+from support.client.groups import assert_refused, group_command, roles, texts
 from support.client.users import GroupUsers, link
 from support.programs import ctl
 from support.server import Node
@@ -250,4 +250,6 @@ def test_member_that_joins_and_is_erased_leaves_the_group_intact(users, node):
     ctl(node, "account", "erase", users.account("mallory"), "--permanent")
     users.run("bob", "send", group, "still here")
     until(lambda: ("bob", "still here") in texts(users, "alice", group), "the message")
-    assert_refused(users, "alice", "last-admin", "leave", group)
+    users.run("alice", "group", "leave", group)
+    users.run("bob", "-q", "follow", "--sync")
+    assert roles(group_command(users, "bob", "members", group)) == {"me": "owner"}

@@ -118,10 +118,9 @@ def test_joining_with_an_invitation(users):
     assert [text for _, text in texts(users, "carol")] == ["here I am"]
     users.run("carol", "send", "friends", "welcome")
     assert texts(users, "dave", "friends-group")[1][1] == "welcome"
-    # Dave can pass the invitation on. An admin who does not have it cannot replace it without
-    # the argument "new".
-    (forwarded,) = users.json("dave", "group", "invite", "friends-group")
-    assert forwarded["invitation"][:80] == invitation[:80]    # the name is at the end
+    # Only the creator keeps the invitation. Another admin cannot replace it without the argument
+    # "new".
+    assert_refused(users, "dave", "exists", "invite", "friends-group")
     users.run("alice", "group", "promote", "friends", "bob")
     assert_refused(users, "bob", "exists", "invite", "friends")
     (other,) = users.json("bob", "group", "invite", "friends", "new")

@@ -4,6 +4,7 @@
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/proto/group_rules.h"
+#include "base/proto/message_class.h"
 #include "tests/lib/golden.h"
 #include "tests/lib/group_signer.h"
 
@@ -534,11 +535,12 @@ static void test_send_permission_follows_membership_and_rules(void **state)
 	struct groupstate *s = new_group();
 
 	(void)state;
-	assert_true(groupstate_may_send(s, 2));
-	assert_false(groupstate_may_send(s, 9));
+	assert_true(groupstate_may_send(s, 2, CLASS_MESSAGE));
+	assert_false(groupstate_may_send(s, 9, CLASS_CONTROL));
 	s->rules = GROUPRULES_SEND;
-	assert_true(groupstate_may_send(s, 1));
-	assert_false(groupstate_may_send(s, 2));
+	assert_true(groupstate_may_send(s, 1, CLASS_MESSAGE));
+	assert_false(groupstate_may_send(s, 2, CLASS_MESSAGE));
+	assert_true(groupstate_may_send(s, 2, CLASS_CONTROL));
 	free(s);
 }
 

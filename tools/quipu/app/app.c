@@ -264,7 +264,8 @@ static void show_security_event(struct app *a, const struct quipu_event *ev)
 	if (a->opt.json)
 		view_library_event(a, ev);
 	/* --quiet does not hide signs of an attack. */
-	if (!a->opt.quiet || !strcmp(e->name, "alarm") || !strcmp(e->name, "identity-changed"))
+	if (!a->opt.quiet || !strcmp(e->name, "alarm") || !strcmp(e->name, "identity-changed") ||
+	    !strcmp(e->name, "group-conflict"))
 		app_fail(a, NULL, "%s: %s%s", name, e->message, find_hint(e->name));
 }
 

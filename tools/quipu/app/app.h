@@ -26,7 +26,7 @@ enum {
 /* Parsed command-line options. main.c documents each of them. */
 struct options {
 	const char *home;
-	bool json, quiet, qr, force;
+	bool json, quiet, qr;
 	double timeout_s; /* negative for no timeout */
 	/* Options of login, register and link. */
 	const char *token, *name, *ca;

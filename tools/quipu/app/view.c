@@ -186,10 +186,11 @@ const char *view_change(struct app *a, struct buf *b, const struct quipu_message
 		buf_puts(b, "left");
 		break;
 	case QUIPU_GROUP_EVICTED:
-		buf_puts(b, "is no longer a member");
+		buf_printf(b, "%s removed by the server",
+			   m->author == quipu_account(a->q)->id ? "were" : "was");
 		break;
 	case QUIPU_GROUP_REREGISTERED:
-		buf_puts(b, "re-registered and lost any admin role");
+		buf_puts(b, "re-registered, according to the server, and lost any admin role");
 		break;
 	default:
 		buf_puts(b, "changed the group");

@@ -206,21 +206,6 @@ int cmd_group_approve(struct app *a, char **argv)
 	return complete(a, &c);
 }
 
-static bool is_last_admin(struct app *a, uint64_t group)
-{
-	struct quipu_group *g;
-	size_t admins = 0;
-	bool last;
-
-	if (quipu_get_group(a->q, group, &g, NULL))
-		return false;
-	for (size_t i = 0; i < g->n_members; i++)
-		admins += g->members[i].role >= QUIPU_ROLE_ADMIN;
-	last = g->role >= QUIPU_ROLE_ADMIN && admins == 1 && g->n_members > 1;
-	quipu_free(g);
-	return last;
-}
-
 int cmd_group_leave(struct app *a, char **argv)
 {
 	struct change c;
@@ -228,10 +213,6 @@ int cmd_group_leave(struct app *a, char **argv)
 
 	if (rv)
 		return rv;
-	if (!a->opt.force && is_last_admin(a, c.group))
-		return app_fail(a, "last-admin",
-				"cannot leave: you are the only admin; appoint another with `quipu "
-				"group promote`, or use --force");
 	quipu_group_leave(a->q, c.group, &c.op);
 	return app_wait(a, &c.op);
 }

@@ -9,7 +9,15 @@ const NOTICES_MAX = 100;
 
 // The engine reports these only once, so they are stored. The other security events appear in the
 // timeline or need no attention.
-const STORED = ['alarm', 'identity-changed', 'approval', 'not-linked', 'record-lost', 'inbox-gap'];
+const STORED = [
+  'alarm',
+  'group-conflict',
+  'identity-changed',
+  'approval',
+  'not-linked',
+  'record-lost',
+  'inbox-gap',
+];
 
 export interface Notice {
   problem: Problem;

@@ -91,6 +91,7 @@ function summarize(message: Message, nameOf: NameOf): string {
       return t('timeline.identityChange', { name: isolate(nameOf(author)) });
     case 'undecryptable':
       if (message.problem === 'sender-gone') return t('errors.name.sender-gone');
+      if (message.problem === 'sender-left') return t('errors.name.sender-left');
       if (message.problem === 'not-accepted') return t('errors.name.not-accepted');
       return t('timeline.undecryptable');
     case 'corrupt':

@@ -58,6 +58,11 @@ static const struct groupstate *alices_view(void)
 	return sessions_group_state(alice->sessions, f.group);
 }
 
+static enum group_member_role role_of(unsigned i)
+{
+	return groupstate_role(&f.group_state, f.devices[i].account);
+}
+
 /* Returns the next change, as the device would sign it or the server would issue it. */
 static struct groupchange make_change(enum groupchange_action action, unsigned actor,
 				      unsigned target)
@@ -150,6 +155,13 @@ static const char *inject(struct writer *w)
 	return received_text(alice);
 }
 
+static void refuse_requests(const char *path)
+{
+	alice->outage.path = path;
+	alice->outage.status = 503;
+	alice->outage.body = "";
+}
+
 static void pass_hours(unsigned hours)
 {
 	for (unsigned i = 0; i < hours * 360; i++)
@@ -198,6 +210,20 @@ static void withholding_the_notice_gains_an_hour(void **state)
 	assert_string_equal(inject(&w), "");
 }
 
+static void endless_inbox_gains_one_more_hour(void **state)
+{
+	struct writer w = new_writer(MEMBER);
+
+	(void)state;
+	append(make_change(GROUPCHANGE_REMOVE, OWNER, MEMBER));
+	alice->never_caught_up = true;
+	for (unsigned hour = 1; hour <= 2; hour++) {
+		fixture_crash_device(&f, ALICE, SIZE_MAX);
+		pass_hours(1);
+		assert_string_equal(inject(&w), hour == 1 ? "x\n" : "");
+	}
+}
+
 static void member_cannot_write_where_only_admins_may(void **state)
 {
 	struct writer before = new_writer(MEMBER), after, owner;
@@ -211,7 +237,7 @@ static void member_cannot_write_where_only_admins_may(void **state)
 	assert_string_equal(inject(&owner), "x\n");
 }
 
-static void message_from_another_history_raises_one_alarm(void **state)
+static void message_from_another_history_is_one_conflict_and_no_alarm(void **state)
 {
 	struct writer w = new_writer(MEMBER);
 
@@ -222,8 +248,8 @@ static void message_from_another_history_raises_one_alarm(void **state)
 	fixture_crash_device(&f, ALICE, SIZE_MAX);
 	assert_string_equal(inject(&w), "");
 	assert_string_equal(inject(&w), "");
-	assert_int_equal(alice->alarms, 1);
-	assert_non_null(strstr(alice->alarm, "different history"));
+	assert_int_equal(alice->conflicts, 1);
+	assert_int_equal(alice->alarms, 0);
 }
 
 /* ---- Keys -------------------------------------------------------------------------------- */
@@ -347,23 +373,72 @@ static void withheld_list_stops_the_keys(void **state)
 	assert_true(alice_shares_key_with(MEMBER));
 }
 
+static void withheld_fetch_does_not_keep_a_removed_device_writing(void **state)
+{
+	struct writer w;
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, OWNER);
+	w = new_writer(LAPTOP);
+	remove_laptop_secretly();
+	refuse_requests("/changes");
+	sessions_lookup(alice->sessions, f.devices[OWNER].account);
+	fixture_advance_ms(&f, 1000);
+	fixture_advance_ms(&f, 180000);
+	assert_string_equal(inject(&w), "");
+}
+
+static void refused_list_keeps_neither_a_removed_device_writing_nor_its_user_from_leaving(
+	void **state)
+{
+	struct writer w;
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, ALICE);
+	w = new_writer(LAPTOP);
+	assert_string_equal(inject(&w), "x\n");
+	refuse_requests("/devices/list");
+	AZ(sessions_remove_device(alice->sessions, f.devices[LAPTOP].device, NULL));
+	assert_string_equal(inject(&w), "");
+	fixture_change_group(&f, ALICE, f.group, GROUPCHANGE_LEAVE, 0);
+	pass_hours(1);
+	assert_int_equal(role_of(ALICE), GROUP_ROLE_NONE);
+}
+
+static void withheld_list_stops_the_keys_after_a_restart(void **state)
+{
+	const struct sessions_peer *owner;
+	uint64_t entry;
+
+	(void)state;
+	withheld_list_stops_the_keys(NULL);
+	fixture_crash_device(&f, ALICE, SIZE_MAX);
+	AZ(sessions_send(alice->sessions, f.devices[OWNER].account,
+			 &(struct content){ .kind = CONTENT_GROUP_ANSWER, .group = f.group }, 0,
+			 &entry, NULL));
+	fixture_advance_ms(&f, 1000);
+	owner = peers_find(alice->sessions, f.devices[OWNER].account);
+	assert_false(sessions_group_has_member(alice->sessions, f.group, owner->account));
+}
+
 /* ---- Changes ----------------------------------------------------------------------------- */
 
-static void withheld_change_that_a_member_names_raises_an_alarm(void **state)
+static void withheld_change_that_a_member_names_is_a_conflict(void **state)
 {
 	const struct groupchange c = make_change(GROUPCHANGE_TIMER, OWNER, NOBODY);
 
 	(void)state;
-	assert_true(sessions_group_compare(alice->sessions, f.group, c.epoch, c.hash));
-	assert_false(sessions_group_compare(alice->sessions, f.group, c.epoch + 1, c.previous));
+	assert_true(sessions_group_compare(alice->sessions, f.group, c.actor, c.epoch, c.hash));
+	assert_false(
+		sessions_group_compare(alice->sessions, f.group, c.actor, c.epoch + 1, c.previous));
 	fixture_advance_ms(&f, 1000);
 	append(c);
 	pass_hours(1);
-	assert_int_equal(alice->alarms, 0);
-	sessions_group_compare(alice->sessions, f.group, c.epoch + 1, c.hash);
+	assert_int_equal(alice->conflicts, 0);
+	sessions_group_compare(alice->sessions, f.group, c.actor, c.epoch + 1, c.hash);
 	fixture_crash_device(&f, ALICE, SIZE_MAX);
 	pass_hours(1);
-	assert_int_equal(alice->alarms, 1);
+	assert_int_equal(alice->conflicts, 1);
 }
 
 static void invite_key_cannot_invalidate_the_history(void **state)
@@ -452,6 +527,85 @@ static void member_leaves_a_group_whose_history_is_invalid(void **state)
 	assert_int_equal(groupstate_role(&f.group_state, alice->account), GROUP_ROLE_NONE);
 }
 
+static void acceptance_of_a_change_whose_epoch_is_taken_is_no_success(void **state)
+{
+	static const char no_changes[] = "{\"changes\":[]}";
+	const struct groupchange other = make_change(GROUPCHANGE_DEVICE, MEMBER, NOBODY);
+	struct client_request r;
+	unsigned post;
+	const struct sessions_group_request request = { .action = GROUPCHANGE_TIMER, .number = 5 };
+	struct buf b = BUF_INIT;
+
+	(void)state;
+	AZ(sessions_group_change(alice->sessions, f.group, &request, NULL));
+	sessions_on_response(alice->sessions, sessions_next_request(alice->sessions, &r), 200,
+			     no_changes, strlen(no_changes), 0);
+	post = sessions_next_request(alice->sessions, &r);
+	assert_string_equal(r.method, "POST");
+	groupchange_encode(&b, &other);
+	sessions_on_group_notice(alice->sessions, f.group, b.data, b.len);
+	sessions_on_response(alice->sessions, post, 200, "", 0, 0);
+	assert_string_equal(alice->group_reject_reason, "group-history");
+	buf_release(&b);
+}
+
+/* ---- Changes without a request by the user ----------------------------------------------- */
+
+static void removing_a_device_revokes_the_links_of_its_account(void **state)
+{
+	struct invitation invite = { .seed = { 1 } }, kept;
+	struct sessions_group_request request = { .action = GROUPCHANGE_INVITE, .invite = &invite };
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, OWNER);
+	AZ(sessions_group_change(f.devices[LAPTOP].sessions, f.group, &request, NULL));
+	fixture_advance_ms(&f, 1000);
+	assert_true(sessions_group_invite(f.devices[LAPTOP].sessions, f.group, &invite));
+	/* A plain member could not revoke the link, and so does not keep it. */
+	request.action = GROUPCHANGE_JOIN;
+	AZ(sessions_group_change(f.devices[INTRUDER].sessions, f.group, &request, NULL));
+	fixture_advance_ms(&f, 1000);
+	assert_int_equal(role_of(INTRUDER), GROUP_ROLE_MEMBER);
+	assert_false(sessions_group_invite(f.devices[INTRUDER].sessions, f.group, &kept));
+
+	f.refused_action = GROUPCHANGE_INVITE;
+	fixture_remove_device(&f, LAPTOP);
+	AZ(sessions_remove_device(f.devices[OWNER].sessions, f.devices[LAPTOP].device, NULL));
+	fixture_advance_ms(&f, 1000);
+	fixture_crash_device(&f, OWNER, SIZE_MAX);
+	fixture_send_group_text(&f, OWNER, f.group, "held");
+	pass_hours(1);
+	assert_string_equal(received_text(alice), "");
+	f.refused_action = 0;
+	pass_hours(1);
+	assert_true(prim_is_zero(f.group_state.invite_key, sizeof f.group_state.invite_key));
+	assert_string_equal(received_text(alice), "held\n");
+}
+
+static void only_admin_promotes_the_longest_standing_member_before_leaving(void **state)
+{
+	(void)state;
+	fixture_change_group(&f, OWNER, f.group, GROUPCHANGE_REMOVE, 1 << ALICE);
+	fixture_run(&f);
+	fixture_change_group(&f, OWNER, f.group, GROUPCHANGE_ADD, 1 << ALICE | 1 << INTRUDER);
+	fixture_run(&f);
+	fixture_crash_device(&f, OWNER, SIZE_MAX);
+	fixture_change_group(&f, OWNER, f.group, GROUPCHANGE_LEAVE, 0);
+	fixture_advance_ms(&f, 1000);
+	assert_int_equal(role_of(OWNER), GROUP_ROLE_NONE);
+	assert_int_equal(role_of(MEMBER), GROUP_ROLE_OWNER);
+}
+
+static void only_admin_leaves_although_the_promotion_fails(void **state)
+{
+	(void)state;
+	f.refused_action = GROUPCHANGE_ROLE;
+	fixture_change_group(&f, OWNER, f.group, GROUPCHANGE_LEAVE, 0);
+	pass_hours(1);
+	assert_int_equal(role_of(OWNER), GROUP_ROLE_NONE);
+	assert_int_equal(role_of(ALICE), GROUP_ROLE_MEMBER);
+}
+
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -461,7 +615,7 @@ int main(void)
 		T(former_member_cannot_write_after_the_notice),
 		T(withholding_the_notice_gains_an_hour),
 		T(member_cannot_write_where_only_admins_may),
-		T(message_from_another_history_raises_one_alarm),
+		T(message_from_another_history_is_one_conflict_and_no_alarm),
 		T(new_identity_of_an_admin_has_no_rights),
 		T(revoked_device_has_no_rights_although_the_group_was_not_told),
 		T(statements_make_no_owner),
@@ -470,10 +624,18 @@ int main(void)
 		T(member_leaves_a_group_whose_history_is_invalid),
 		T(statement_does_not_keep_a_replaced_identity_valid),
 		T(withheld_list_stops_the_keys),
-		T(withheld_change_that_a_member_names_raises_an_alarm),
+		T(withheld_change_that_a_member_names_is_a_conflict),
 		T(invite_key_cannot_invalidate_the_history),
 		T(new_device_knows_no_former_members),
 		T(eviction_does_not_end_a_revocation),
+		T(endless_inbox_gains_one_more_hour),
+		T(withheld_fetch_does_not_keep_a_removed_device_writing),
+		T(refused_list_keeps_neither_a_removed_device_writing_nor_its_user_from_leaving),
+		T(withheld_list_stops_the_keys_after_a_restart),
+		T(acceptance_of_a_change_whose_epoch_is_taken_is_no_success),
+		T(removing_a_device_revokes_the_links_of_its_account),
+		T(only_admin_promotes_the_longest_standing_member_before_leaving),
+		T(only_admin_leaves_although_the_promotion_fails),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -262,7 +262,7 @@ static void invite_link_works_until_revoked(void **state)
 	assert_string_equal(invite(f, 1, &other), "exists");
 	assert_string_equal(join(f, 3, &i), "");
 	assert_string_equal(join(f, 3, &i), "");
-	assert_string_equal(invite(f, 3, &other), ""); /* the new member can share the link */
+	assert_string_equal(invite(f, 3, &other), "exists"); /* it does not keep the link */
 	assert_int_equal(group_state_on(f, 3)->n, 4);
 	fixture_send_group_text(f, 0, f->group, "welcome");
 	fixture_run(f);
