@@ -1,6 +1,8 @@
 /* Sets up devices as a user does: by following the steps of quipu.h, and by trying again after an
  * error or a crash. */
 #include "client/quipu_devices.h"
+#include "services/command.h"
+#include "tests/lib/operation.h"
 #include "tests/system/world.h"
 
 #include <string.h>
@@ -103,6 +105,21 @@ struct user *account_pick_expendable(void)
 	FOR_USERS(other)
 		other->friends &= ~BIT(u);
 	return u;
+}
+
+void account_erase_user(struct user *u)
+{
+	const struct cmd erase = OP_CMD(account_erase, u->id);
+	int status;
+
+	u->erased = true;
+	count("accounts erased");
+	FOR_DEVICES(d)
+		if (d->user == u)
+			device_retire(d);
+	status = server_command(u->id, &erase);
+	if (status != ST_OK && status != ST_EXISTS)
+		violation("cannot erase the account of %s", u->primary->name);
 }
 
 /* The new device waits for its grant while the user approves it on the primary device. */

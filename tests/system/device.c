@@ -105,7 +105,8 @@ static void on_event(struct quipu *q, const struct quipu_event *event, void *arg
 		      error->name);
 	}
 	/* No device is ever copied or restored, so only the server can give cause. */
-	if (event->type == QUIPU_EVENT_SECURITY && !strcmp(error->name, "alarm") &&
+	if (event->type == QUIPU_EVENT_SECURITY &&
+	    (!strcmp(error->name, "alarm") || !strcmp(error->name, "group-conflict")) &&
 	    device_is_active(d) && !d->deceived)
 		violation("%s raised a false alarm: %s", d->name, error->message);
 	if (event->type == QUIPU_EVENT_STATE && event->state == QUIPU_STATE_STOPPED &&

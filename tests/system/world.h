@@ -24,7 +24,7 @@
 #include "tests/system/sqlite_sim.h"
 #include "tests/system/task.h"
 
-#define USERS_MAX 16
+#define USERS_MAX 24
 #define WORLD_DEVICES_MAX 32 /* of all users, including removed ones */
 #define MESSAGES_MAX 4096
 #define COUNTERS_MAX 200
@@ -350,6 +350,8 @@ struct device *account_new_scripted(bool with_prekeys);
 /* Returns a random user whose identity a workload may end, and makes it busy and a friend of
  * nobody. Returns NULL if there is none. The first two users always remain. */
 struct user *account_pick_expendable(void);
+/* Erases the account, as its operator does. */
+void account_erase_user(struct user *u);
 /* Makes one attempt to link `d` to its user's account. Returns true if it has joined. */
 bool account_link(struct device *d);
 /* Removes the devices from the account's list that never joined or are retired, with retries. */

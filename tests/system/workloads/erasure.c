@@ -1,7 +1,5 @@
 /* The operator erases an account, to which the other users keep writing. */
 #include "tests/system/world.h"
-#include "services/command.h"
-#include "tests/lib/operation.h"
 
 #include <string.h>
 
@@ -9,21 +7,12 @@ static void step(void)
 {
 	static bool done;
 	struct user *u = done ? NULL : account_pick_expendable();
-	struct cmd erase;
-	int status;
 
 	if (!u)
 		return;
 	u->busy = false;
-	done = u->erased = true;
-	count("accounts erased");
-	FOR_DEVICES(d)
-		if (d->user == u)
-			device_retire(d);
-	erase = OP_CMD(account_erase, u->id);
-	status = server_command(u->id, &erase);
-	if (status != ST_OK && status != ST_EXISTS)
-		violation("cannot erase the account of %s", u->primary->name);
+	done = true;
+	account_erase_user(u);
 }
 
 static bool explains(const struct message *m)

@@ -17,9 +17,12 @@ static struct group {
 	uint32_t doubtful; /* users for whom the outcome of a change is unknown */
 	uint32_t departed; /* users who have ever been about to leave */
 	uint32_t replaced; /* users whose new identity needs approval */
+	uint32_t invite_known; /* the owner's devices that existed when its link was created */
+	uint32_t heirs; /* the possible members when the owner left, if one had to succeed it */
 	bool changing;
 } groups[GROUPS_MAX];
 static unsigned n_groups;
+static struct device *visitor;	 /* joins once, and is then erased */
 static uint32_t reregistrations; /* since the creation of a group has begun */
 
 #define FOR_GROUPS(g) for (struct group *g = groups; g < groups + n_groups; g++)
@@ -141,14 +144,16 @@ static void add_member(struct group *g, struct device *d, struct user *u)
 	complete_joining(g, u, g->owner);
 }
 
-static void join_by_code(struct group *g, struct device *d, struct user *u)
+static void join_by_code(struct group *g, struct device *d, struct device *joiner)
 {
-	struct device *joiner = random_device(u);
+	struct user *u = joiner ? joiner->user : NULL;
 	char *code = NULL;
 	uint64_t id;
 
+	g->invite_known = 0;
 	if (!joiner || AWAIT(d, quipu_group_invite, g->id, true, &code) || u->erased)
 		return;
+	g->invite_known = devices_of(g->owner);
 	begin_joining(g, u);
 	if (AWAIT(joiner, quipu_group_join, code, &id)) {
 		g->doubtful |= BIT(u);
@@ -174,6 +179,32 @@ static void remove_member(struct group *g, struct device *d, struct user *u)
 	g->possible &= ~BIT(u) | g->doubtful;
 }
 
+/* Devices that verify the join later can no longer look up its signer. */
+static void join_and_erase(struct group *g, struct device *d)
+{
+	struct device *joiner = visitor;
+
+	visitor = NULL;
+	join_by_code(g, d, joiner);
+	g->members &= ~BIT(joiner->user);
+	account_erase_user(joiner->user);
+	device_switch_off(joiner);
+}
+
+/* The promotion is tried only a few times, so faults excuse its failure. */
+static void abandon(struct group *g, struct device *d)
+{
+	begin_leaving(g, g->owner);
+	if (AWAIT(d, quipu_group_leave, g->id))
+		g->doubtful |= BIT(g->owner);
+	else if (g->members && !world_has(&server_faults_workload) &&
+		 !world_has(&network_workload) && !world_has(&rate_limits_workload) &&
+		 !world_has(&shard_outage_workload) && !g->owner->busy)
+		g->heirs = g->possible;
+	g->possible &= ~BIT(g->owner) | g->doubtful;
+	count("owners left");
+}
+
 static void set_title(struct group *g, struct device *d)
 {
 	char title[32];
@@ -190,16 +221,20 @@ static void change_group(void *arg)
 	struct device *d = random_device(g->owner);
 	struct user *u = random_user(g->owner);
 
-	if (knows_group(d, g) && !u->erased) {
+	if (knows_group(d, g) && !u->erased && !(g->departed & BIT(g->owner))) {
 		trace("%s: changes group %016" PRIx64 " for %c", d->name, g->id, 'a' + u->index);
 		if (g->replaced & BIT(u))
 			approve(g, d, u);
+		else if (visitor && one_in(2))
+			join_and_erase(g, d);
+		else if (one_in(25))
+			abandon(g, d);
 		else if (one_in(4))
 			set_title(g, d);
 		else if (g->possible & BIT(u))
 			remove_member(g, d, u);
 		else if (one_in(3))
-			join_by_code(g, d, u);
+			join_by_code(g, d, random_device(u));
 		else
 			add_member(g, d, u);
 	}
@@ -263,6 +298,8 @@ static void step(void)
 
 static void setup(void)
 {
+	if (one_in(3))
+		visitor = account_new_scripted(true);
 	if (one_in(2))
 		create_group();
 }
@@ -299,10 +336,29 @@ static void check_view(const struct group *g, const struct device *d,
 	for (size_t i = 0; i < view->n_members; i++)
 		listed |= BIT(user_of(view->members[i].account));
 	FOR_USERS(u)
-		expect(u->erased ||
+		expect(u->erased ?
+			       !(listed & BIT(u)) :
 			       (listed & BIT(u) ? g->possible & BIT(u) : !(g->members & BIT(u))),
 		       "%s is wrong about whether %c is in group %016" PRIx64, d->name,
 		       'a' + u->index, g->id);
+}
+
+static void check_upkeep(const struct group *g, const struct device *d,
+			 const struct quipu_group *view)
+{
+	bool has_admin = false,
+	     heir_may_be_lost = g->heirs & (g->doubtful | g->replaced | reregistrations);
+
+	for (size_t i = 0; i < view->n_members; i++)
+		has_admin |= view->members[i].role >= QUIPU_ROLE_ADMIN;
+	FOR_USERS(u)
+		heir_may_be_lost |= g->heirs & BIT(u) && u->erased && !u->scripted;
+	expect(!g->heirs || has_admin || heir_may_be_lost || g->owner->lost_device,
+	       "%s shows no admin in group %016" PRIx64, d->name, g->id);
+	FOR_DEVICES(other)
+		expect(!(g->invite_known & BIT(other)) || !other->retired ||
+			       !view->has_invitation || g->departed & BIT(g->owner),
+		       "the removed %s knows the invite link of %016" PRIx64, other->name, g->id);
 }
 
 /* The title travels in messages between the members, which a block stops. So does the removal of
@@ -312,7 +368,8 @@ static bool title_may_be_lost(const struct group *g)
 	FOR_USERS(u)
 		if (g->possible & BIT(u) && g->possible & u->blocked)
 			return true;
-	return !device_is_active(g->titled_by) || g->titled_by->joined_us > g->titled_us;
+	return !device_is_active(g->titled_by) || g->departed & BIT(g->owner) ||
+	       g->titled_by->joined_us > g->titled_us;
 }
 
 static bool shows_invitation(const struct device *d, const struct group *g)
@@ -345,6 +402,7 @@ static void check_group(const struct group *g)
 			continue;
 		}
 		check_view(g, d, view);
+		check_upkeep(g, d, view);
 		if (!first) {
 			first = d;
 			agreed = view;
@@ -361,8 +419,21 @@ static void check_group(const struct group *g)
 	quipu_free(agreed);
 }
 
+/* A former member could resend anything, so it may not resend at all. */
+static void exempt_placeholders(struct message *m)
+{
+	const struct group *g = group_of(m);
+
+	FOR_DEVICES(d)
+		if (g && g->departed & BIT(m->from->user) && m->on[d->index].placeholder &&
+		    d->user != m->from->user)
+			message_exempt(m, BIT(d), "undecryptable, and the sender left");
+}
+
 static void check(void)
 {
+	FOR_MESSAGES(m)
+		exempt_placeholders(m);
 	FOR_GROUPS(g)
 		check_group(g);
 }
