@@ -370,8 +370,9 @@ const char *quipu_name(struct quipu *q, uint64_t id);
 /* The inverse of quipu_name(). Error: QUIPU_ERR_NOT_FOUND. */
 int quipu_resolve(struct quipu *q, const char *name, uint64_t *id, struct quipu_error *error);
 
-/* Looks up 1 to QUIPU_FIND_MAX phone numbers without revealing them to the server. accounts[i]
- * becomes 0 if numbers[i] is not registered or not discoverable. Error: QUIPU_ERR_INVALID. */
+/* Looks up 1 to QUIPU_FIND_MAX phone numbers, and verifies each account in the key transparency
+ * log. accounts[i] becomes 0 if numbers[i] is not registered or not discoverable. The server learns
+ * only the numbers that are found. Errors: QUIPU_ERR_INVALID, QUIPU_ERR_VERIFY. */
 int quipu_find(struct quipu *q, const char *const *numbers, size_t n, uint64_t *accounts,
 	       struct quipu_op *op);
 
@@ -395,21 +396,23 @@ int quipu_verify(struct quipu *q, uint64_t account, const char *code, struct qui
 /* One version of this account's device list in the server's key transparency log. */
 struct quipu_key_log_entry {
 	uint32_t epoch;
-	uint64_t index, time_ms;
+	uint64_t time_ms;
 	uint8_t list_hash[32];
 };
 struct quipu_key_log {
-	uint32_t shard;
-	uint64_t size, time_ms; /* of the signed tree head */
-	uint8_t key[32];	/* the public key that signed it */
+	uint64_t size, time_ms;		/* of the signed tree head */
+	uint8_t key[32];		/* the public key that signed it */
+	char number[QUIPU_NUMBER_SIZE]; /* empty unless this device has registered the account */
+	bool discoverable;		/* the log maps that number to this account */
 	size_t n;
-	const struct quipu_key_log_entry *items; /* newest first */
+	const struct quipu_key_log_entry *items; /* oldest first */
 };
-/* Fetches and verifies every device list ever published for this account. Errors:
- * QUIPU_ERR_VERIFY; QUIPU_ERR_NOT_FOUND if the server has no key log. */
+/* Verifies every device list ever published for this account, and every account that its number
+ * has had. Connected devices also do this daily, and report a failure as QUIPU_EVENT_SECURITY.
+ * Error: QUIPU_ERR_VERIFY if the log has, or had, a forged entry. */
 int quipu_audit_keys(struct quipu *q, struct quipu_key_log **log, struct quipu_op *op);
 /* Forgets the server's key log and clears its fork alarm. Call it only after the operator has
- * announced a restore. */
+ * announced a restore, or a change of witnesses. */
 int quipu_reset_key_log(struct quipu *q, struct quipu_error *error);
 
 /* ---- Groups ------------------------------------------------------------------------------ */

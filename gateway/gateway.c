@@ -15,6 +15,7 @@
 #include "gateway/rest/routes.h"
 #include "gateway/ws/conn.h"
 #include "gateway/ws/loops.h"
+#include "services/witness/witness.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -41,6 +42,7 @@ struct gateway {
 	const struct conf *conf;
 	struct gateway_credentials credentials;
 	struct sign_key log_key;
+	struct witness_config witnesses;
 	struct registration registration;
 	struct router router;
 	struct admit admit;
@@ -182,17 +184,16 @@ static int open_http_server(struct gateway *g, struct err *e)
 	rest_add_server_info(g->http, &g->registration);
 	rest_add_audit(g->http);
 	rest_add_message_proof(g->http);
-	rest_add_transparency(g->http);
+	rest_add_transparency(g->http, &g->registration);
 	return rest_add_calls(g->http, g->conf, e);
 }
 
 static int load_log_key(struct gateway *g, struct err *e)
 {
-	if (!transparency_has_key(g->conf)) {
-		log_event(LOG_WARN, "key_log_unsigned", "reason=\"transparency.key is not set\"");
-		return 0;
-	}
 	g->http_env.log_key = &g->log_key;
+	g->http_env.witnesses = &g->witnesses;
+	if (witness_config_parse(&g->witnesses, g->conf, e))
+		return ERR_CONFIG;
 	return transparency_load_key(&g->log_key, g->conf, g->io.rand, e);
 }
 
@@ -284,9 +285,9 @@ struct admit *gateway_admit(struct gateway *g)
 	return &g->admit;
 }
 
-const uint8_t *gateway_log_key(const struct gateway *g)
+const struct sign_key *gateway_log_key(const struct gateway *g)
 {
-	return g->http_env.log_key ? g->log_key.public : NULL;
+	return &g->log_key;
 }
 
 struct router *gateway_router(struct gateway *g)

@@ -78,8 +78,8 @@ const struct token_keys *gateway_token_keys(const struct gateway *g);
 /* Return the resources and the admission policy that other listeners share with the gateway. */
 struct io_context *gateway_io(struct gateway *g);
 struct admit *gateway_admit(struct gateway *g);
-/* Returns the public half of transparency.key, or NULL if the cluster has none. */
-const uint8_t *gateway_log_key(const struct gateway *g);
+/* Returns transparency.key, in a process with the log or gateway role. */
+const struct sign_key *gateway_log_key(const struct gateway *g);
 /* Returns the router through which the gateway calls shards. */
 struct router *gateway_router(struct gateway *g);
 /* Returns the gate that authenticates auditors (auth/auditor.h). */

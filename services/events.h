@@ -10,7 +10,8 @@ enum service_event {
 	EVENT_PUSH_REQUEUED = 1 << 3,	    /* dead letters were queued for another attempt */
 	EVENT_ORIGIN_QUEUE = 1 << 4,	    /* the queue of the CDN origin changed */
 	EVENT_CHECKPOINT = 1 << 5,	    /* a signed checkpoint was stored */
-	EVENT_KEYLOG_QUEUED = 1 << 8,	    /* an account's key log must be updated */
+	EVENT_KEYLOG_QUEUED = 1 << 8,	    /* a label waits for the key log */
+	EVENT_KEYLOG_GREW = 1 << 13,	    /* an entry was appended to the key log */
 	EVENT_CONSUMERS_INHERITED = 1 << 9, /* an added shard has received the consumers */
 	EVENT_PRESENCE = 1 << 12,	    /* contacts, settings or the last-seen time changed */
 };

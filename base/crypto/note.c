@@ -239,7 +239,8 @@ void note_sign(struct buf *out, struct cursor text, const struct note_key *key,
 	buf_release(&message);
 }
 
-int note_verify(const struct note *note, const struct note_key *key, uint64_t *time_s)
+bool note_find_signature(const struct note *note, const struct note_key *key, uint64_t *time_s,
+			 uint8_t signature[SIGN_LEN])
 {
 	uint8_t id[KEY_ID_LEN], sig[KEY_ID_LEN + TIMESTAMP_LEN + SIGN_LEN];
 	struct cursor in = note->signatures;
@@ -248,9 +249,6 @@ int note_verify(const struct note *note, const struct note_key *key, uint64_t *t
 	key_id(id, key);
 	while (!in.bad && cursor_left(&in)) {
 		struct cursor line = note_get_line(&in);
-		struct buf message;
-		uint64_t signed_s;
-		bool valid;
 
 		if (!note_skip(&line, SIGNATURE_PREFIX) || !note_skip(&line, key->name) ||
 		    !note_skip(&line, " "))
@@ -258,14 +256,33 @@ int note_verify(const struct note *note, const struct note_key *key, uint64_t *t
 		note_get_base64(&line, sig, len);
 		if (line.bad || memcmp(sig, id, sizeof id))
 			continue;
-		signed_s = key->type == NOTE_COSIGNATURE ? get_be64(sig + KEY_ID_LEN) : 0;
-		message = signed_message(note->text, key, signed_s);
-		valid = sign_verify_text(sig + len - SIGN_LEN, message.data, message.len,
-					 key->public);
-		buf_release(&message);
-		if (valid && time_s)
-			*time_s = signed_s;
-		return valid ? 0 : ERR_SIGNATURE;
+		*time_s = key->type == NOTE_COSIGNATURE ? get_be64(sig + KEY_ID_LEN) : 0;
+		memcpy(signature, sig + len - SIGN_LEN, SIGN_LEN);
+		return true;
 	}
-	return ERR_NOT_FOUND;
+	return false;
+}
+
+bool note_signature_valid(struct cursor text, const struct note_key *key, uint64_t time_s,
+			  const uint8_t signature[SIGN_LEN])
+{
+	struct buf message = signed_message(text, key, time_s);
+	bool valid = sign_verify_text(signature, message.data, message.len, key->public);
+
+	buf_release(&message);
+	return valid;
+}
+
+int note_verify(const struct note *note, const struct note_key *key, uint64_t *time_s)
+{
+	uint8_t signature[SIGN_LEN];
+	uint64_t signed_s;
+
+	if (!note_find_signature(note, key, &signed_s, signature))
+		return ERR_NOT_FOUND;
+	if (!note_signature_valid(note->text, key, signed_s, signature))
+		return ERR_SIGNATURE;
+	if (time_s)
+		*time_s = signed_s;
+	return 0;
 }

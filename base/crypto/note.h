@@ -62,6 +62,11 @@ void note_sign(struct buf *out, struct cursor text, const struct note_key *key,
 /* Verifies the signature of `key`, ignoring all others. Sets *time_s, if not NULL, to the time
  * of a cosignature. Returns 0, ERR_NOT_FOUND if `key` has not signed, or ERR_SIGNATURE. */
 int note_verify(const struct note *note, const struct note_key *key, uint64_t *time_s);
+/* The two steps of note_verify(), for a signature that travels without its note. */
+bool note_find_signature(const struct note *note, const struct note_key *key, uint64_t *time_s,
+			 uint8_t signature[SIGN_LEN]);
+bool note_signature_valid(struct cursor text, const struct note_key *key, uint64_t time_s,
+			  const uint8_t signature[SIGN_LEN]);
 
 /* Helpers for parsing lines. Each consumes its token, or sets in->bad. */
 

@@ -1,6 +1,7 @@
-/* The oblivious PRF of contact discovery (RFC 9497, ristretto255-SHA512), built on libsodium. */
+/* The verifiable oblivious PRF of RFC 9497 with ristretto255-SHA512, built on libsodium. */
 #include "base/crypto/oprf.h"
 #include "base/assert.h"
+#include "base/buf.h"
 
 #include <sodium.h>
 #include <string.h>
@@ -10,8 +11,8 @@ _Static_assert(OPRF_KEY == crypto_core_ristretto255_SCALARBYTES &&
 		       OPRF_OUTPUT == crypto_hash_sha512_BYTES,
 	       "the OPRF sizes must match libsodium");
 
-/* The contextString of RFC 9497, section 3.1. The zero byte selects the base mode. */
-#define CONTEXT "OPRFV1-\0-ristretto255-SHA512"
+/* The contextString of RFC 9497, section 3.1. The byte 1 selects the verifiable mode. */
+#define CONTEXT "OPRFV1-\1-ristretto255-SHA512"
 
 static void hash_update(crypto_hash_sha512_state *st, const void *p, size_t n)
 {
@@ -64,10 +65,18 @@ static bool hash_to_group(const void *input, size_t n, uint8_t point[32])
 	return !sodium_is_zero(point, 32);
 }
 
+static void hash_to_scalar(const void *input, size_t n, const char *dst, uint8_t out[OPRF_KEY])
+{
+	uint8_t uniform[64];
+
+	expand_message_xmd(uniform, input, n, dst, strlen(dst));
+	crypto_core_ristretto255_scalar_reduce(out, uniform);
+	sodium_memzero(uniform, sizeof uniform);
+}
+
 void oprf_derive_key(uint8_t key[OPRF_KEY], const uint8_t seed[32], const char *info)
 {
-	static const char dst[] = "DeriveKeyPair" CONTEXT;
-	uint8_t in[32 + 2 + 64 + 1], uniform[64];
+	uint8_t in[32 + 2 + 64 + 1];
 	size_t n = strlen(info);
 
 	AN(sodium_init() >= 0 && n <= 64);
@@ -76,17 +85,32 @@ void oprf_derive_key(uint8_t key[OPRF_KEY], const uint8_t seed[32], const char *
 	in[33] = (uint8_t)n;
 	memcpy(in + 34, info, n);
 	in[34 + n] = 0; /* The retry counter; a retry has negligible probability. */
-	do {
-		expand_message_xmd(uniform, in, 35 + n, dst, sizeof dst - 1);
-		crypto_core_ristretto255_scalar_reduce(key, uniform);
-	} while (sodium_is_zero(key, 32) && ++in[34 + n]);
+	do
+		hash_to_scalar(in, 35 + n, "DeriveKeyPair" CONTEXT, key);
+	while (sodium_is_zero(key, 32) && ++in[34 + n]);
 	AZ(sodium_is_zero(key, 32));
 	sodium_memzero(in, sizeof in);
+}
+
+void oprf_public_key(const uint8_t key[OPRF_KEY], uint8_t public[OPRF_ELEMENT])
+{
+	AZ(crypto_scalarmult_ristretto255_base(public, key));
+}
+
+void oprf_random_scalar(struct rand *r, uint8_t out[OPRF_KEY])
+{
+	uint8_t uniform[64];
+
+	AN(sodium_init() >= 0);
+	do {
+		rand_fill(r, uniform, sizeof uniform);
+		crypto_core_ristretto255_scalar_reduce(out, uniform);
+	} while (sodium_is_zero(out, OPRF_KEY));
 	sodium_memzero(uniform, sizeof uniform);
 }
 
-bool oprf_blind_with(const void *input, size_t n, const uint8_t blind[OPRF_KEY],
-		     uint8_t element[OPRF_ELEMENT])
+bool oprf_blind(const void *input, size_t n, const uint8_t blind[OPRF_KEY],
+		uint8_t element[OPRF_ELEMENT])
 {
 	uint8_t point[32];
 	bool ok = hash_to_group(input, n, point) &&
@@ -96,26 +120,121 @@ bool oprf_blind_with(const void *input, size_t n, const uint8_t blind[OPRF_KEY],
 	return ok;
 }
 
-bool oprf_blind(const void *input, size_t n, struct rand *r, uint8_t blind[OPRF_KEY],
-		uint8_t element[OPRF_ELEMENT])
-{
-	uint8_t uniform[64];
+/* ---- Proofs of discrete logarithm equivalence (RFC 9497, section 2.2) -------------------- */
 
-	AN(sodium_init() >= 0);
-	do {
-		rand_fill(r, uniform, sizeof uniform);
-		crypto_core_ristretto255_scalar_reduce(blind, uniform);
-	} while (sodium_is_zero(blind, OPRF_KEY));
-	sodium_memzero(uniform, sizeof uniform);
-	return oprf_blind_with(input, n, blind, element);
+/* Appends a field of a transcript, after its length as a big-endian u16. */
+static void put_field(struct buf *transcript, const void *p, uint8_t n)
+{
+	buf_put(transcript, (const uint8_t[]){ 0, n }, 2);
+	buf_put(transcript, p, n);
 }
 
-bool oprf_evaluate(const uint8_t key[OPRF_KEY], const uint8_t element[OPRF_ELEMENT],
-		   uint8_t out[OPRF_ELEMENT])
+static void finish_transcript(struct buf *transcript, const char *label, uint8_t out[OPRF_KEY])
 {
-	/* libsodium rejects non-canonical encodings and an identity result. */
-	return crypto_scalarmult_ristretto255(out, key, element) == 0;
+	buf_puts(transcript, label);
+	hash_to_scalar(transcript->data, transcript->len, "HashToScalar-" CONTEXT, out);
+	buf_release(transcript);
 }
+
+/* libsodium rejects an invalid element, and a product that is the identity. */
+static bool add_product(uint8_t sum[OPRF_ELEMENT], const uint8_t *scalar, const uint8_t *element)
+{
+	uint8_t product[OPRF_ELEMENT];
+
+	return !crypto_scalarmult_ristretto255(product, scalar, element) &&
+	       !crypto_core_ristretto255_add(sum, sum, product);
+}
+
+/* The points that the challenge covers: M, Z, t2 and t3 in the RFC. */
+struct statement {
+	uint8_t blinded[OPRF_ELEMENT], evaluated[OPRF_ELEMENT];
+	uint8_t base_commitment[OPRF_ELEMENT], blinded_commitment[OPRF_ELEMENT];
+};
+
+/* ComputeComposites. With the `key`, it is ComputeCompositesFast. */
+static bool compute_composites(const uint8_t *key, const uint8_t public[OPRF_ELEMENT],
+			       const struct oprf_batch *b, struct statement *out)
+{
+	static const char dst[] = "Seed-" CONTEXT;
+	uint8_t seed[crypto_hash_sha512_BYTES], weight[OPRF_KEY];
+	struct buf t = BUF_INIT;
+
+	put_field(&t, public, OPRF_ELEMENT);
+	put_field(&t, dst, sizeof dst - 1);
+	crypto_hash_sha512(seed, t.data, t.len);
+	buf_release(&t);
+	for (size_t i = 0; i < b->n; i++) {
+		put_field(&t, seed, sizeof seed);
+		buf_put(&t, (const uint8_t[]){ (uint8_t)(i >> 8), (uint8_t)i }, 2);
+		put_field(&t, b->blinded[i], OPRF_ELEMENT);
+		put_field(&t, b->evaluated[i], OPRF_ELEMENT);
+		finish_transcript(&t, "Composite", weight);
+		if (!add_product(out->blinded, weight, b->blinded[i]) ||
+		    (!key && !add_product(out->evaluated, weight, b->evaluated[i])))
+			return false;
+	}
+	return !key || add_product(out->evaluated, key, out->blinded);
+}
+
+static void compute_challenge(const uint8_t public[OPRF_ELEMENT], const struct statement *s,
+			      uint8_t out[OPRF_KEY])
+{
+	struct buf t = BUF_INIT;
+
+	put_field(&t, public, OPRF_ELEMENT);
+	put_field(&t, s->blinded, OPRF_ELEMENT);
+	put_field(&t, s->evaluated, OPRF_ELEMENT);
+	put_field(&t, s->base_commitment, OPRF_ELEMENT);
+	put_field(&t, s->blinded_commitment, OPRF_ELEMENT);
+	finish_transcript(&t, "Challenge", out);
+}
+
+bool oprf_evaluate(const uint8_t key[OPRF_KEY], const uint8_t nonce[OPRF_KEY], struct oprf_batch *b)
+{
+	uint8_t public[OPRF_ELEMENT], product[OPRF_KEY];
+	struct statement s = { 0 };
+
+	for (size_t i = 0; i < b->n; i++)
+		if (crypto_scalarmult_ristretto255(b->evaluated[i], key, b->blinded[i]))
+			return false;
+	oprf_public_key(key, public);
+	if (!compute_composites(key, public, b, &s) ||
+	    !add_product(s.blinded_commitment, nonce, s.blinded))
+		return false;
+	oprf_public_key(nonce, s.base_commitment);
+	compute_challenge(public, &s, b->proof);
+	crypto_core_ristretto255_scalar_mul(product, b->proof, key);
+	crypto_core_ristretto255_scalar_sub(b->proof + OPRF_KEY, nonce, product);
+	sodium_memzero(product, sizeof product);
+	return true;
+}
+
+static bool scalar_is_canonical(const uint8_t scalar[OPRF_KEY])
+{
+	uint8_t wide[64] = { 0 }, reduced[OPRF_KEY];
+
+	memcpy(wide, scalar, OPRF_KEY);
+	crypto_core_ristretto255_scalar_reduce(reduced, wide);
+	return memcmp(reduced, scalar, OPRF_KEY) == 0;
+}
+
+bool oprf_verify(const uint8_t public[OPRF_ELEMENT], const struct oprf_batch *b)
+{
+	const uint8_t *challenge = b->proof, *response = b->proof + OPRF_KEY;
+	uint8_t expected[OPRF_KEY];
+	struct statement s = { 0 };
+
+	if (!scalar_is_canonical(response) || !compute_composites(NULL, public, b, &s) ||
+	    crypto_scalarmult_ristretto255_base(s.base_commitment, response) ||
+	    !add_product(s.base_commitment, challenge, public) ||
+	    !add_product(s.blinded_commitment, response, s.blinded) ||
+	    !add_product(s.blinded_commitment, challenge, s.evaluated))
+		return false;
+	compute_challenge(public, &s, expected);
+	return memcmp(expected, challenge, OPRF_KEY) == 0;
+}
+
+/* ---- Outputs ----------------------------------------------------------------------------- */
 
 /* The hashing step of Finalize (RFC 9497, section 3.3.1). */
 static void finalize(const void *input, size_t n, const uint8_t point[32], uint8_t out[OPRF_OUTPUT])
@@ -150,7 +269,7 @@ bool oprf_finalize(const void *input, size_t n, const uint8_t blind[OPRF_KEY],
 bool oprf(const uint8_t key[OPRF_KEY], const void *input, size_t n, uint8_t out[OPRF_OUTPUT])
 {
 	uint8_t point[32];
-	bool ok = oprf_blind_with(input, n, key, point);
+	bool ok = oprf_blind(input, n, key, point);
 
 	if (ok)
 		finalize(input, n, point, out);

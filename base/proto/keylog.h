@@ -1,104 +1,122 @@
-/* The key transparency log (decision 0023). Each initial shard keeps a Merkle log (RFC 9162)
- * of the device lists of its initial slots. To give different lists to different clients,
+/* The key transparency log (decision 74). A cluster has one, in shard 0. It maps labels, which
+ * stand for accounts and phone numbers, to values. To show different values to different clients,
  * the server must fork the log, and the two signed tree heads are then evidence of the fork.
  *
- * An entry has these fields, with big-endian integers:
+ * The log is a Merkle tree (RFC 9162) of entries, each of which adds one version to one label:
  *
- *   path[32]      the hashed account ID, which is its path in the map (keymap.h)
- *   epoch u32     the device list's epoch, which increases by one with each entry of the account
- *   time u64      Unix time in milliseconds
- *   previous u64  1 + the index of the account's previous entry, or 0
- *   list[32]      the hash of the device list, or zeros if the account was erased
- *   map[32]       the map's root after this entry, so a tree head also commits to the map
+ *   path[32]   the hashed label, which is its path in the map (keymap.h)
+ *   time u64   Unix time in milliseconds
+ *   value[32]  see enum keylog_kind; zeros if the label no longer has a value
+ *   map[32]    the map's root after this entry
  *
- * A tree head is a C2SP tlog-checkpoint with a timestamped Ed25519 tlog-cosignature:
+ * The time and the value form a record. A label's history is a Merkle tree of its records, and the
+ * map holds the size and root of each history. Integers are big-endian.
  *
- *   quipu/8d1f...c2/keys/3-of-8
+ * A tree head is a C2SP tlog-checkpoint whose origin names the cluster and its epoch. It has a
+ * timestamped tlog-cosignature by the log's own key, and one by each witness:
+ *
+ *   quipu/8d1f...c2/keys/1
  *   20852163
  *   CsUYapGGPo4dkMgIAUqom/Xajj7h2fB2MPA3j2jxq2I=
  *
- *   — quipu/8d1f...c2/keys/3-of-8 Az3grlgtzPICa5OS8npVmf1M...
+ *   — quipu/8d1f...c2/keys/1 Az3grlgtzPICa5OS8npVmf1M...
  *
- * The server cannot choose which log holds an account: clients compute that with
- * keylog_shard(). Moving slots and adding shards do not change the result (decision 0049). */
+ * keylog_proof.h has the proofs. All functions are thread-safe. */
 #ifndef QUIPU_BASE_PROTO_KEYLOG_H
 #define QUIPU_BASE_PROTO_KEYLOG_H
 
-#include "base/cursor.h"
-#include "base/err.h"
-#include "base/proto/keymap.h"
-#include "base/crypto/sign.h"
+#include "base/crypto/note.h"
 
-#define KEYLOG_SHARDS_MAX 16384
+#define KEYLOG_SHARD 0
+#define KEYLOG_SIZE_MAX ((1ull << 53) - 1)
 
+/* ---- Labels ------------------------------------------------------------------------------ */
+
+/* The comments give the label's text, then its value. */
+enum keylog_kind {
+	/* "account:" and the ID in hex; the hash of the device list whose epoch is the version. */
+	KEYLOG_ACCOUNT = 1,
+	/* "number:" and the number's tag in hex; the hash of its entry in the discovery directory.
+	 * The tag is a VOPRF output, so only those who know the number can find the label. */
+	KEYLOG_NUMBER,
+	/* "oprf-key"; the public key of that VOPRF. */
+	KEYLOG_OPRF_KEY,
+};
+
+struct keylog_label {
+	uint8_t kind;	/* enum keylog_kind */
+	uint8_t id[16]; /* the tag, or the big-endian account ID; padded with zeros */
+};
+#define KEYLOG_LABEL_SIZE 40 /* bytes of the text, including the NUL */
+
+struct keylog_label keylog_account_label(uint64_t account);
+struct keylog_label keylog_number_label(const uint8_t tag[16]);
+/* Returns the account of a label, or 0 if the label is of another kind. */
+uint64_t keylog_label_account(const struct keylog_label *label);
+
+/* Convert a label to its text, which is returned, and back. Parsing fails on any other text. */
+char *keylog_label_text(const struct keylog_label *label, char out[KEYLOG_LABEL_SIZE]);
+bool keylog_label_parse(struct keylog_label *label, const char *text);
+
+/* Computes SHA-256("quipu/1 map" | 0x00 | text). */
+void keylog_label_path(const struct keylog_label *label, uint8_t path[SHA256_LEN]);
+
+/* ---- Entries ----------------------------------------------------------------------------- */
+
+/* These structs have no padding, and are their own encoding. */
+struct keylog_record {
+	uint8_t time_ms[8];
+	uint8_t value[SHA256_LEN];
+};
 struct keylog_entry {
 	uint8_t path[SHA256_LEN];
-	uint32_t epoch;
-	uint64_t time_ms, previous;
-	uint8_t list[SHA256_LEN];
+	struct keylog_record record;
 	tlog_hash map;
 };
-#define KEYLOG_ENTRY_LEN 116
-void keylog_entry_put(uint8_t out[KEYLOG_ENTRY_LEN], const struct keylog_entry *e);
-void keylog_entry_get(struct keylog_entry *e, const uint8_t in[KEYLOG_ENTRY_LEN]);
-
-/* Returns the shard whose key log holds `account`, given the cluster's initial shard count. */
-uint32_t keylog_shard(uint64_t account, uint32_t shards);
+#define KEYLOG_ENTRY_LEN 104
 
 /* ---- Signed tree heads ------------------------------------------------------------------- */
 
-#define KEYLOG_HEAD_MAX 4096 /* In bytes, with space for witness signatures. */
-
 struct keylog_head {
 	uint8_t cluster[16];
-	uint32_t shard, shards; /* This log's shard, and the initial shard count. */
-	uint64_t size;		/* Number of entries. */
-	tlog_hash root;		/* For an empty tree, the SHA-256 of the empty string. */
-	uint64_t time_s;	/* Unix time of the signature. */
+	uint32_t epoch;	 /* The cluster epoch, which increases with each restore. */
+	uint64_t size;	 /* Number of entries. */
+	tlog_hash root;	 /* For an empty tree, the SHA-256 of the empty string. */
+	uint64_t time_s; /* Unix time of the log's signature. */
+	uint8_t signature[SIGN_LEN];
 };
 
-/* Appends `h` as a signed checkpoint. */
-void keylog_head_sign(struct buf *out, const struct keylog_head *h, const struct sign_key *k);
-
-/* Parses and verifies a signed checkpoint. Returns 0, ERR_FORMAT, or ERR_SIGNATURE if it is not
- * signed by `key`. */
-int keylog_head_verify(struct keylog_head *h, const void *p, size_t n,
-		       const uint8_t key[SIGN_PUBLIC_LEN], struct err *e);
 void keylog_empty_root(tlog_hash out);
 
-/* Proves an account's current device list, and that the log extends the one last verified. */
-struct keylog_proof {
-	uint64_t size; /* Size and root of the current tree. */
-	const uint8_t *root;
-	uint64_t from; /* The size that the client last verified, or 0. */
-	unsigned n_consistency, n_inclusion;
-	const tlog_hash *consistency, *inclusion;
-	const uint8_t *entry;	 /* The newest log entry, encoded; `inclusion` proves it. */
-	struct keymap_proof map; /* Proves the account's leaf against that entry's map root. */
-};
+/* Returns the verifier key of a head's log, whose name is the origin. */
+struct note_key keylog_key(const struct keylog_head *h, enum note_key_type type,
+			   const uint8_t public[SIGN_PUBLIC_LEN]);
 
-/* Appends the proof of an account's current device list. Each hash list is a u8 count followed
- * by 32-byte hashes.
- *
- *   always       size u64, root[32], from u64 (the client's known size, or 0), consistency hashes
- *   if size > 0  newest entry[116], its inclusion hashes, map sibling hashes, has_leaf u8
- *   if has_leaf  path[32], index u64, epoch u32, list[32] */
-void keylog_proof_put(struct buf *out, const struct keylog_proof *p);
+/* Appends `h` as a checkpoint, signed with `k`. Clients need the type NOTE_COSIGNATURE, which
+ * covers h->time_s, and witnesses NOTE_ED25519. */
+void keylog_head_sign(struct buf *out, const struct keylog_head *h, enum note_key_type type,
+		      const struct sign_key *k);
 
-/* Decodes a proof, which then points into the input. Returns 0 or ERR_FORMAT. */
-int keylog_proof_get(struct keylog_proof *p, const void *in, size_t n, struct err *e);
+/* Reads the head in a checkpoint. Returns 0, ERR_FORMAT if it is not from a key log, or
+ * ERR_SIGNATURE unless it has a timestamped signature by `key`. In that last case, all fields but
+ * the time and the signature are valid. */
+int keylog_head_read(struct keylog_head *h, const struct note *note,
+		     const uint8_t key[SIGN_PUBLIC_LEN], struct err *e);
 
-/* Encode and decode only the first part of a proof, up to the consistency hashes. */
-void keylog_consistency_put(struct buf *out, const struct keylog_proof *p);
-int keylog_consistency_get(struct keylog_proof *p, const void *in, size_t n, struct err *e);
+/* Sign or verify the statement that `h` is the current head, in response to a random nonce.
+ * Unlike a timestamp, that does not depend on the client's clock. It covers the nonce (u64), the
+ * size (u64) and the root. */
+void keylog_sign_nonce(uint8_t signature[SIGN_LEN], const struct keylog_head *h, uint64_t nonce,
+		       const struct sign_key *k);
+bool keylog_verify_nonce(const uint8_t signature[SIGN_LEN], const struct keylog_head *h,
+			 uint64_t nonce, const uint8_t key[SIGN_PUBLIC_LEN]);
 
-/* Verifies a proof for `account`. `head` is the verified tree head that accompanied the proof,
- * and `known` is the previous tree head of this log, or NULL.
- *
- * Returns 0 or ERR_SIGNATURE. On success *out is the account's map leaf, with epoch 0 if the
- * account is not in the log. */
-int keylog_proof_verify(const struct keylog_proof *p, const struct keylog_head *head,
-			const struct keylog_head *known, uint64_t account, struct keymap_leaf *out,
-			struct err *e);
+/* The form in which messages carry a head: epoch u32, size u64, root, time u64 and signature. */
+#define KEYLOG_GOSSIP_LEN (4 + 8 + SHA256_LEN + 8 + SIGN_LEN)
+void keylog_gossip_put(uint8_t out[KEYLOG_GOSSIP_LEN], const struct keylog_head *h);
+/* Fills in all fields but h->cluster, without verifying them. */
+void keylog_gossip_get(struct keylog_head *h, const uint8_t in[KEYLOG_GOSSIP_LEN]);
+/* Returns true if h->signature is valid. */
+bool keylog_head_is_signed(const struct keylog_head *h, const uint8_t key[SIGN_PUBLIC_LEN]);
 
 #endif

@@ -3,27 +3,16 @@
 
 #include <string.h>
 
-void keymap_path(uint64_t account, uint8_t path[SHA256_LEN])
-{
-	static const char label[] = "quipu/1 map"; /* The terminating NUL is hashed too. */
-	uint64_t id = __builtin_bswap64(account);
-	const struct hash_part parts[] = { { label, sizeof label }, { &id, 8 } };
-
-	sha256_parts(parts, 2, path);
-}
-
 void keymap_leaf_hash(const struct keymap_leaf *l, tlog_hash out)
 {
 	static const uint8_t leaf = 2;
-	uint64_t index = __builtin_bswap64(l->index);
-	uint32_t epoch = __builtin_bswap32(l->epoch);
+	uint32_t versions = __builtin_bswap32(l->versions);
 	const struct hash_part parts[] = { { &leaf, 1 },
 					   { l->path, sizeof l->path },
-					   { &index, 8 },
-					   { &epoch, 4 },
-					   { l->list, sizeof l->list } };
+					   { &versions, 4 },
+					   { l->history, sizeof l->history } };
 
-	sha256_parts(parts, 5, out);
+	sha256_parts(parts, 4, out);
 }
 
 void keymap_node(const tlog_hash left, const tlog_hash right, tlog_hash out)
@@ -43,37 +32,43 @@ bool keymap_is_empty(const tlog_hash h)
 	return memcmp(h, zeros, sizeof zeros) == 0;
 }
 
-static bool share_prefix(const uint8_t *a, const uint8_t *b, unsigned bits)
+unsigned keymap_common_bits(const uint8_t a[SHA256_LEN], const uint8_t b[SHA256_LEN])
 {
-	unsigned i;
+	unsigned n = 0;
 
-	for (i = 0; i < bits; i++)
-		if (keymap_bit(a, i) != keymap_bit(b, i))
-			return false;
-	return true;
+	while (n < 8 * SHA256_LEN && keymap_bit(a, n) == keymap_bit(b, n))
+		n++;
+	return n;
 }
 
-enum keymap_result keymap_verify(const struct keymap_proof *p, const uint8_t path[SHA256_LEN],
-				 const tlog_hash root)
+void keymap_subtree(const struct keymap_proof *p, const uint8_t path[SHA256_LEN], unsigned depth,
+		    tlog_hash out)
 {
-	tlog_hash hash = { 0 };
-	unsigned i;
-
-	if (p->n > KEYMAP_DEPTH_MAX)
-		return KEYMAP_INVALID;
-	if (p->has_leaf) {
-		if (!share_prefix(p->leaf.path, path, p->n))
-			return KEYMAP_INVALID;
-		keymap_leaf_hash(&p->leaf, hash);
-	}
-	for (i = p->n; i-- > 0;) {
+	memset(out, 0, SHA256_LEN);
+	if (p->has_leaf)
+		keymap_leaf_hash(&p->leaf, out);
+	for (unsigned i = p->n; i-- > depth;) {
 		if (keymap_bit(path, i))
-			keymap_node(p->siblings[i], hash, hash);
+			keymap_node(p->siblings[i], out, out);
 		else
-			keymap_node(hash, p->siblings[i], hash);
+			keymap_node(out, p->siblings[i], out);
 	}
-	if (memcmp(hash, root, sizeof hash))
-		return KEYMAP_INVALID;
-	return p->has_leaf && memcmp(p->leaf.path, path, SHA256_LEN) == 0 ? KEYMAP_PRESENT :
-									    KEYMAP_ABSENT;
+}
+
+bool keymap_verify(const struct keymap_proof *p, const uint8_t path[SHA256_LEN],
+		   const tlog_hash root)
+{
+	tlog_hash hash;
+
+	if (p->has_leaf && keymap_common_bits(p->leaf.path, path) < p->n)
+		return false;
+	keymap_subtree(p, path, 0, hash);
+	return memcmp(hash, root, sizeof hash) == 0;
+}
+
+const struct keymap_leaf *keymap_find(const struct keymap_proof *p, const uint8_t path[SHA256_LEN])
+{
+	static const struct keymap_leaf absent;
+
+	return p->has_leaf && memcmp(p->leaf.path, path, SHA256_LEN) == 0 ? &p->leaf : &absent;
 }

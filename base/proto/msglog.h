@@ -8,7 +8,7 @@
  * SHARDS is the cluster's initial shard count, so it does not exceed the number of an added shard.
  *
  * A checkpoint has a cosignature from a majority of the replicas, each of which computed the root
- * itself. If the cluster has a log key (the setting transparency.key), the checkpoint also has an
+ * itself. The checkpoint also has, by the log key (the setting transparency.key), an
  * ordinary signature under the name of its origin, which outside witnesses check.
  *
  * A signer set lists the keys of those replicas. The sets of a shard form a hash chain:

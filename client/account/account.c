@@ -84,3 +84,19 @@ void account_op_poll(struct runtime_op *common)
 				error);
 	}
 }
+
+bool account_awaits_publication(const struct quipu *q)
+{
+	unsigned status;
+
+	if (sessions_published(q->sessions) || sessions_unlisted(q->sessions))
+		return false;
+	return !sessions_publish_failures(q->sessions, &status) || status == 0 || status >= 500;
+}
+
+void account_fail_unlisted(struct runtime_op *op)
+{
+	runtime_op_fail(op, QUIPU_ERR_DENIED, "not-linked",
+			"this device is not linked to its account: the account's device list does "
+			"not contain its keys");
+}

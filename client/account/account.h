@@ -18,6 +18,10 @@ struct account {
 		bool wanted;	   /* the cache is empty or old */
 		uint64_t retry_us; /* no background request starts before this time */
 	} settings;
+	struct {
+		bool running, warned;
+		uint64_t check_us; /* monotonic time of the next check whether an audit is due */
+	} monitor;
 };
 
 /* The first member of the operations that use the two steps below. They need RUNTIME_DEVICE, and
@@ -36,6 +40,11 @@ struct account_op {
 void account_await_publication(struct account_op *op, const char *error,
 			       void (*next)(struct account_op *op));
 void account_op_poll(struct runtime_op *op);
+
+/* Returns true while a lookup of this account would miss a list that is being published. If the
+ * server rejects that list, lookups proceed without it. */
+bool account_awaits_publication(const struct quipu *q);
+void account_fail_unlisted(struct runtime_op *op);
 
 /* Fails an operation with a copy of `error`. */
 void account_op_fail(struct runtime_op *op, const struct quipu_error *error);
@@ -57,7 +66,14 @@ int account_copy_name(struct quipu *q, char out[QUIPU_NAME_MAX + 1], const char 
  * failure causes a warning at most. */
 void snapshot_sync(struct account_op *op, void (*next)(struct account_op *op));
 void snapshot_poll(struct quipu *q);
-uint64_t snapshot_deadline_us(struct quipu *q);
+
+/* monitor.c */
+
+/* Makes the next audit start from the beginning. `number` is the account's, or empty. */
+void monitor_restart(struct quipu *q, const char *number);
+/* Call these only while the device is connected. */
+void monitor_poll(struct quipu *q);
+uint64_t monitor_deadline_us(struct quipu *q);
 
 /* settings.c */
 void settings_poll(struct quipu *q);
@@ -65,6 +81,8 @@ void settings_poll(struct quipu *q);
  * or old, the holder fetches them in the background. */
 bool account_shares_presence(struct quipu *q);
 
+/* Returns the number that is being registered, or an empty string. */
+const char *registration_number(const struct account *a);
 /* registration.c and link.c: wipe and free the state of an unfinished setup. */
 void registration_discard(struct account *a);
 void link_discard(struct account *a);

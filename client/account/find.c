@@ -1,18 +1,18 @@
 /* quipu_find(): the requests of private contact discovery. discovery.h describes the protocol. */
 #include "client/account/account.h"
-#include "client/account/discovery.h"
+#include "client/account/key_search.h"
 
 #include <stdio.h>
 #include <string.h>
 
 #define ACTION "cannot look up phone numbers"
 
-_Static_assert(QUIPU_FIND_MAX <= DISCOVERY_MAX, "one request must evaluate all numbers");
+_Static_assert(QUIPU_FIND_MAX <= OPRF_BATCH_MAX, "one request must evaluate all numbers");
 
 struct find_op {
-	struct runtime_op common;
-	struct discovery lookup[QUIPU_FIND_MAX];
+	struct search_op base;
 	bool searched[QUIPU_FIND_MAX];
+	uint64_t claimed[QUIPU_FIND_MAX]; /* the accounts in the directory, which are unproven */
 	size_t n, current;
 	unsigned bits; /* estimate of the bucket prefix length, which the server corrects */
 	uint64_t *accounts;
@@ -20,7 +20,7 @@ struct find_op {
 
 static void fail_malformed(struct find_op *op)
 {
-	runtime_op_fail(&op->common, QUIPU_ERR_SERVER, "find",
+	runtime_op_fail(&op->base.common, QUIPU_ERR_SERVER, "find",
 			ACTION ": malformed server response");
 }
 
@@ -30,18 +30,57 @@ static bool search_bucket(struct find_op *op, const struct buf *entries)
 	char bucket[DISCOVERY_BITS_MAX + 1], prefix[DISCOVERY_BITS_MAX + 1];
 	size_t i;
 
-	discovery_prefix(&op->lookup[op->current], op->bits, bucket);
+	discovery_prefix(&op->base.discovery.numbers[op->current], op->bits, bucket);
 	for (i = op->current; i < op->n; i++) {
-		discovery_prefix(&op->lookup[i], op->bits, prefix);
+		discovery_prefix(&op->base.discovery.numbers[i], op->bits, prefix);
 		if (op->searched[i] || strcmp(prefix, bucket) != 0)
 			continue;
-		if (discovery_lookup(&op->lookup[i], entries->data, entries->len,
-				     &op->accounts[i]) == ERR_FORMAT ||
-		    quipu_is_group(op->accounts[i]))
+		if (discovery_lookup(&op->base.discovery.numbers[i], entries->data, entries->len,
+				     &op->claimed[i]) == ERR_FORMAT ||
+		    quipu_is_group(op->claimed[i]))
 			return false;
 		op->searched[i] = true;
 	}
 	return true;
+}
+
+static void prove_next_match(struct find_op *op);
+
+/* A number that the log does not list was hidden or released after its bucket was fetched. */
+static void on_match_proven(struct search_op *base, const struct key_log_answer *answer)
+{
+	struct find_op *op = (struct find_op *)base;
+	const struct discovery_number *number = &base->discovery.numbers[op->current];
+	const uint8_t *logged = keylog_last_value(&answer->proof);
+	uint8_t claimed[SHA256_LEN];
+
+	discovery_log_value(number, op->claimed[op->current], claimed);
+	if (keymap_is_empty(logged)) {
+		op->claimed[op->current] = 0;
+	} else if (memcmp(logged, claimed, sizeof claimed) != 0) {
+		runtime_op_fail(&base->common, QUIPU_ERR_VERIFY, "unproven",
+				ACTION
+				": the account that the server returned for %s is not the one "
+				"in the key log",
+				number->e164);
+		return;
+	}
+	op->current++;
+	prove_next_match(op);
+}
+
+static void prove_next_match(struct find_op *op)
+{
+	while (op->current < op->n && !op->claimed[op->current])
+		op->current++;
+	if (op->current < op->n) {
+		search_label(&op->base,
+			     keylog_number_label(op->base.discovery.numbers[op->current].tag), 0,
+			     on_match_proven);
+		return;
+	}
+	memcpy(op->accounts, op->claimed, op->n * sizeof *op->accounts);
+	runtime_op_succeed(&op->base.common);
 }
 
 static void fetch_next_bucket(struct find_op *op);
@@ -75,64 +114,33 @@ static void fetch_next_bucket(struct find_op *op)
 	while (op->current < op->n && op->searched[op->current])
 		op->current++;
 	if (op->current == op->n) {
-		runtime_op_succeed(&op->common);
+		op->current = 0;
+		prove_next_match(op);
 		return;
 	}
-	discovery_prefix(&op->lookup[op->current], op->bits, prefix);
+	discovery_prefix(&op->base.discovery.numbers[op->current], op->bits, prefix);
 	snprintf(path, sizeof path, "/v1/discovery/%s", prefix);
-	runtime_op_request(&op->common, &(struct runtime_request){ .method = "GET", .path = path },
-			   on_bucket);
+	runtime_op_request(&op->base.common,
+			   &(struct runtime_request){ .method = "GET", .path = path }, on_bucket);
 }
 
-static void on_evaluated(struct runtime_op *common, const struct runtime_response *r)
+static void on_evaluated(struct search_op *base)
 {
-	struct find_op *op = (struct find_op *)common;
-	const json_t *elements = json_object_get(r->json, "elements");
-	uint8_t element[OPRF_ELEMENT];
-	size_t i;
+	struct find_op *op = (struct find_op *)base;
 
-	if (!r->ok) {
-		runtime_op_fail_response(common, r, ACTION);
-		return;
-	}
-	for (i = 0; i < op->n; i++) {
-		if (!json_get_bytes(json_array_get(elements, i), element, sizeof element) ||
-		    discovery_finalize(&op->lookup[i], element, NULL)) {
-			fail_malformed(op);
-			return;
-		}
-	}
 	op->bits = DISCOVERY_BITS_MIN;
 	fetch_next_bucket(op);
-}
-
-static void request_evaluation(struct find_op *op, char (*numbers)[QUIPU_NUMBER_SIZE])
-{
-	struct runtime_request request = { .method = "POST", .path = "/v1/discovery/evaluate" };
-	json_t *elements = json_array();
-	struct err e;
-	size_t i;
-
-	for (i = 0; i < op->n; i++) {
-		if (discovery_begin(&op->lookup[i], numbers[i], op->common.q->rand, &e)) {
-			json_decref(elements);
-			runtime_op_fail_err(&op->common, &e);
-			return;
-		}
-		json_array_append_new(elements, json_bytes(op->lookup[i].element, OPRF_ELEMENT));
-	}
-	request.json = json_pack("{s:o}", "elements", elements);
-	runtime_op_request(&op->common, &request, on_evaluated);
 }
 
 int quipu_find(struct quipu *q, const char *const *numbers, size_t n, uint64_t *accounts,
 	       struct quipu_op *user)
 {
 	static const struct runtime_op_type type = { .size = sizeof(struct find_op),
-						     .needs = RUNTIME_ACTIVE };
-	char e164[QUIPU_FIND_MAX][QUIPU_NUMBER_SIZE];
+						     .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE };
+	char e164[QUIPU_NUMBER_SIZE];
 	struct quipu_error error;
 	struct find_op *op;
+	struct err e;
 	size_t i;
 
 	if (n == 0 || n > QUIPU_FIND_MAX)
@@ -140,7 +148,7 @@ int quipu_find(struct quipu *q, const char *const *numbers, size_t n, uint64_t *
 					 ACTION ": expected 1 to %d numbers, not %zu",
 					 QUIPU_FIND_MAX, n);
 	for (i = 0; i < n; i++)
-		if (quipu_normalize_number(numbers[i], e164[i], &error))
+		if (quipu_normalize_number(numbers[i], e164, &error))
 			return runtime_op_reject(user, error.code, error.name, "%s", error.message);
 	op = runtime_op_start(q, &type, user);
 	if (!op)
@@ -148,6 +156,12 @@ int quipu_find(struct quipu *q, const char *const *numbers, size_t n, uint64_t *
 	memset(accounts, 0, n * sizeof *accounts);
 	op->accounts = accounts;
 	op->n = n;
-	request_evaluation(op, e164);
+	op->base.action = ACTION;
+	for (i = 0; i < n; i++)
+		if (discovery_add(&op->base.discovery, numbers[i], q->rand, &e)) {
+			runtime_op_fail_err(&op->base.common, &e);
+			return QUIPU_OK;
+		}
+	search_evaluate_numbers(&op->base, on_evaluated);
 	return QUIPU_OK;
 }

@@ -1,5 +1,6 @@
 /* The hooks of libquipu's account module, which drive its background work. */
 #include "base/alloc.h"
+#include "base/minmax.h"
 #include "client/account/account.h"
 
 #include <stdlib.h>
@@ -22,6 +23,19 @@ static void poll_module(struct quipu *q)
 		return;
 	snapshot_poll(q);
 	settings_poll(q);
+	monitor_poll(q);
+}
+
+static uint64_t deadline_us(struct quipu *q)
+{
+	if (!runtime_wants_connection(q) || !runtime_caught_up(q))
+		return UINT64_MAX;
+	return min_u64(q->account_module->snapshot.check_us, monitor_deadline_us(q));
+}
+
+static void on_new_device(struct quipu *q, bool linked)
+{
+	monitor_restart(q, linked ? "" : registration_number(q->account_module));
 }
 
 /* Other users cannot write to this device until its keys are published. */
@@ -30,7 +44,7 @@ static bool is_busy(struct quipu *q)
 	const struct session_manager *m = q->sessions;
 	unsigned status;
 
-	return q->account_module->snapshot.running ||
+	return q->account_module->snapshot.running || q->account_module->monitor.running ||
 	       (m && !sessions_published(m) && !sessions_unlisted(m) &&
 		!sessions_publish_failures(m, &status));
 }
@@ -39,6 +53,7 @@ const struct runtime_module account_module = {
 	.open = open_module,
 	.close = close_module,
 	.poll = poll_module,
-	.deadline_us = snapshot_deadline_us,
+	.deadline_us = deadline_us,
+	.on_new_device = on_new_device,
 	.busy = is_busy,
 };

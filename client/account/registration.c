@@ -50,6 +50,11 @@ void registration_discard(struct account *a)
 	a->registration = NULL;
 }
 
+const char *registration_number(const struct account *a)
+{
+	return a->registration && a->registration->verified ? a->registration->number : "";
+}
+
 static struct registration *registration_of(const struct runtime_op *op)
 {
 	return op->q->account_module->registration;

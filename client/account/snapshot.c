@@ -203,10 +203,3 @@ void snapshot_poll(struct quipu *q)
 	a->snapshot.running = true;
 	start_daily(op);
 }
-
-uint64_t snapshot_deadline_us(struct quipu *q)
-{
-	return runtime_wants_connection(q) && runtime_caught_up(q) ?
-		       q->account_module->snapshot.check_us :
-		       UINT64_MAX;
-}

@@ -2,6 +2,7 @@
 #include "client/content/content.h"
 #include "base/assert.h"
 #include "base/codec/utf8.h"
+#include "base/proto/keylog.h"
 #include "base/proto/message_class.h"
 
 #define F(name) (1ull << CONTENT_F_##name)
@@ -62,7 +63,7 @@ static uint64_t nonempty_fields(const struct content *c)
 	       (c->mentions.len ? F(MENTIONS) : 0) | (c->messages.len ? F(MESSAGES) : 0) |
 	       (c->data.len ? F(DATA) : 0) | (c->reason ? F(REASON) : 0) |
 	       (c->flags ? F(FLAGS) : 0) | (c->forwarded ? F(FORWARDED) : 0) |
-	       (c->head_size ? F(HEAD) : 0) | (c->profile_version ? F(PROFILE) : 0) |
+	       (c->head.len ? F(HEAD) : 0) | (c->profile_version ? F(PROFILE) : 0) |
 	       (c->group ? F(GROUP) : 0) | (c->picture.len ? F(PICTURE) : 0) |
 	       (c->version ? F(VERSION) : 0) | (c->hash.len ? F(HASH) : 0) |
 	       (c->call.outcome ? F(CALL) : 0);
@@ -104,6 +105,8 @@ static const char *validation_error(const struct content *c)
 		return "too many attachments";
 	if (c->picture.len > CONTENT_PICTURE_MAX)
 		return "the picture is too large";
+	if (c->head.len && c->head.len != KEYLOG_GOSSIP_LEN)
+		return "the tree head has the wrong length";
 	if (c->hash.len && c->hash.len != SHA256_LEN)
 		return "the hash has the wrong length";
 	if (c->mentions.len % 8 || content_mention_count(c) > CONTENT_MENTIONS_MAX)
@@ -168,7 +171,7 @@ static void encode_fields(struct buf *b, const struct content *c, uint64_t prese
 		cbor_put_head(b, CBOR_UINT, c->call.duration_ms);
 	}
 	if (present & F(HEAD))
-		encode_pair(b, CONTENT_F_HEAD, c->head_size, c->head_root, SHA256_LEN);
+		fields_put_bytes(b, CONTENT_F_HEAD, c->head.data, c->head.len);
 	if (present & F(PROFILE))
 		encode_pair(b, CONTENT_F_PROFILE, c->profile_version, c->profile_key,
 			    CONTENT_PROFILE_KEY_LEN);
@@ -291,7 +294,7 @@ static uint64_t decode_fields(struct fields *f, struct content *c, uint64_t know
 	if (TAKE(CALL))
 		decode_call(f, c);
 	if (TAKE(HEAD))
-		c->head_size = decode_pair(f, c->head_root, SHA256_LEN);
+		c->head = fields_bytes(f, KEYLOG_GOSSIP_LEN);
 	if (TAKE(PROFILE))
 		c->profile_version = decode_pair(f, c->profile_key, CONTENT_PROFILE_KEY_LEN);
 	if (TAKE(GROUP))

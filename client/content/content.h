@@ -23,8 +23,8 @@
  *   14 forwarded u     number of times that the message was forwarded
  *   15 call            [outcome u, device u, duration u]: the state of a call. The device is the
  *                      one selected to answer, or 0 if the call has ended. The duration is in ms.
- *   16 tree head       any kind: [size u, root b32] of the latest key transparency checkpoint
- *                      that the sender verified, which lets contacts detect a split view
+ *   16 tree head b116  any kind: the latest signed head of the key transparency log that the sender
+ *                      has verified (base/proto/keylog.h), which exposes a split view
  *   17 profile         [version u, key b16] of the sender's profile (profile.h)
  *   18 group u         the group that a one-to-one message is about
  *   19 picture b       the group's picture
@@ -117,8 +117,7 @@ struct content {
 	struct bytes messages; /* read with content_message() */
 	struct bytes data;
 	uint32_t reason, flags, forwarded;
-	uint64_t head_size; /* 0 if there is no tree head */
-	uint8_t head_root[SHA256_LEN];
+	struct bytes head;	  /* KEYLOG_GOSSIP_LEN bytes, or empty */
 	uint64_t profile_version; /* 0 if there is no profile */
 	uint8_t profile_key[CONTENT_PROFILE_KEY_LEN];
 	uint64_t group, version;

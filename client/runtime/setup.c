@@ -11,7 +11,7 @@
 #define KEPT_TABLES                                                                         \
 	(1ull << KEYSTORE_PEER | 1ull << KEYSTORE_GROUP | 1ull << KEYSTORE_GROUP_EPOCHS |   \
 	 1ull << KEYSTORE_KEY_LOG | 1ull << KEYSTORE_UPLOAD | 1ull << KEYSTORE_INVITATION | \
-	 1ull << KEYSTORE_ACCOUNT_STATE | 1ull << KEYSTORE_GOSSIP)
+	 1ull << KEYSTORE_ACCOUNT_STATE | 1ull << KEYSTORE_GOSSIP | 1ull << KEYSTORE_LABEL)
 
 int runtime_check_replaceable(struct quipu *q, struct quipu_error *error)
 {

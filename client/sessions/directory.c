@@ -1,4 +1,5 @@
 /* The client's JSON codec for the key directory, key transparency and group endpoints. */
+#include "base/cluster/slot.h"
 #include "base/codec/base64.h"
 #include "base/codec/json_writer.h"
 #include "client/sessions/directory.h"
@@ -6,6 +7,9 @@
 
 #include <jansson.h>
 #include <string.h>
+
+#define WITNESSES_MAX 16
+#define WITNESS_KEY_MAX 300 /* characters */
 
 static void encode_single_field(struct buf *body, const char *name, const struct buf *bytes)
 {
@@ -97,12 +101,6 @@ static int parse_base64_array(const char *json, size_t n, const char *name,
 	return rv;
 }
 
-int directory_parse_lists(const char *json, size_t n,
-			  void (*item)(void *arg, const void *p, size_t n), void *arg)
-{
-	return parse_base64_array(json, n, "lists", item, arg);
-}
-
 static bool parse_base64(const json_t *v, struct buf *out)
 {
 	return json_is_string(v) && base64url_get(out, json_string_value(v), json_string_length(v));
@@ -126,57 +124,60 @@ int directory_parse_last_change(const char *json, size_t n, uint32_t *epoch,
 	return valid ? 0 : ERR_FORMAT;
 }
 
-int directory_parse_search(const char *json, size_t n, struct directory_search *s)
+static bool parse_head(const json_t *o, struct directory_search *s)
 {
-	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
-	const json_t *head = json_object_get(o, "head"), *lists = json_object_get(o, "lists");
-	struct buf key = BUF_INIT;
-	bool valid = json_is_string(head) && json_is_array(lists) &&
-		     parse_base64(json_object_get(o, "key"), &key) && key.len == sizeof s->key &&
-		     parse_base64(json_object_get(o, "proof"), &s->proof) &&
-		     (json_array_size(lists) == 0 ||
-		      (json_array_size(lists) == 1 &&
-		       parse_base64(json_array_get(lists, 0), &s->list) && s->list.len));
+	const json_t *head = json_object_get(o, "head"), *v;
+	json_int_t shards = json_integer_value(json_object_get(o, "shards"));
+	json_int_t quorum = json_integer_value(json_object_get(o, "quorum"));
+	const json_t *witnesses = json_object_get(o, "witnesses");
+	struct buf b = BUF_INIT;
+	bool valid = json_string_length(head) && parse_base64(json_object_get(o, "key"), &b) &&
+		     b.len == sizeof s->key && shards > 0 && shards <= SLOT_COUNT && quorum >= 0 &&
+		     json_array_size(witnesses) <= WITNESSES_MAX &&
+		     (size_t)quorum <= json_array_size(witnesses);
+	size_t i;
 
 	if (valid) {
 		buf_put(&s->head, json_string_value(head), json_string_length(head));
-		memcpy(s->key, key.data, sizeof s->key);
+		memcpy(s->key, b.data, sizeof s->key);
+		s->shards = (uint32_t)shards;
+		s->quorum = (uint8_t)quorum;
 	}
-	buf_release(&key);
+	buf_clear(&b);
+	if (parse_base64(json_object_get(o, "signature"), &b) && b.len == sizeof s->signature)
+		memcpy(s->signature, b.data, b.len);
+	json_array_foreach(witnesses, i, v) {
+		valid = valid && json_is_string(v) && json_string_length(v) <= WITNESS_KEY_MAX;
+		if (valid)
+			buf_lv(&s->witnesses, json_string_value(v), json_string_length(v));
+	}
+	buf_release(&b);
+	return valid;
+}
+
+int directory_parse_search(struct bytes json, struct directory_search *s, struct buf *lists)
+{
+	json_t *o = json_loadb((const char *)json.data, json.len, JSON_REJECT_DUPLICATES, NULL), *v;
+	bool valid = parse_base64(json_object_get(o, "proof"), &s->proof) &&
+		     (!json_object_get(o, "head") || parse_head(o, s));
+	struct buf list = BUF_INIT;
+	size_t i;
+
+	json_array_foreach(json_object_get(o, "lists"), i, v) {
+		buf_clear(&list);
+		valid = valid && parse_base64(v, &list);
+		buf_lv(lists, list.data, list.len);
+	}
+	buf_release(&list);
 	json_decref(o);
 	return valid ? 0 : ERR_FORMAT;
-}
-
-struct consistency_proof {
-	tlog_hash *hashes;
-	unsigned n;
-	bool bad;
-};
-
-static void on_hash(void *arg, const void *p, size_t n)
-{
-	struct consistency_proof *proof = arg;
-
-	if (n != sizeof *proof->hashes || proof->n == TLOG_PROOF_MAX)
-		proof->bad = true;
-	else
-		memcpy(proof->hashes[proof->n++], p, n);
-}
-
-int directory_parse_consistency(const char *json, size_t n, tlog_hash *hashes, unsigned *count)
-{
-	struct consistency_proof proof = { .hashes = hashes };
-	int rv = parse_base64_array(json, n, "hashes", on_hash, &proof);
-
-	*count = proof.n;
-	return rv ? rv : proof.bad ? ERR_FORMAT : 0;
 }
 
 void directory_search_release(struct directory_search *s)
 {
 	buf_release(&s->head);
 	buf_release(&s->proof);
-	buf_release(&s->list);
+	buf_release(&s->witnesses);
 }
 
 int directory_parse_changes(const char *json, size_t n,

@@ -10,7 +10,6 @@
 #include "base/buf.h"
 #include "base/proto/devlist.h"
 #include "base/err.h"
-#include "base/crypto/tlog.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -40,21 +39,19 @@ int directory_parse_changes(const char *json, size_t n,
  * it is missing or longer than CLIENT_BODY_MAX. */
 int directory_parse_body(const void *json, size_t n, struct buf *body);
 
-/* Parses the signed device lists, oldest first, returned by GET /v1/keys/{account}. */
-int directory_parse_lists(const char *json, size_t n,
-			  void (*item)(void *arg, const void *p, size_t n), void *arg);
-
 /* The response to GET /v1/transparency/search. Release it even if parsing fails. */
 struct directory_search {
-	struct buf head, proof; /* signed tree head, and the proof for the account's entry */
-	struct buf list;	/* the latest device list, or empty */
-	uint8_t key[32];	/* the log's public key */
+	struct buf proof;
+	struct buf head; /* the signed tree head; without it, the remaining fields are zeros */
+	uint8_t key[32]; /* the log's public key */
+	uint8_t signature[64]; /* over the request's nonce */
+	uint32_t shards;
+	uint8_t quorum;
+	struct buf witnesses; /* their verifier keys, each with a varint length */
 };
-int directory_parse_search(const char *json, size_t n, struct directory_search *s);
+/* Appends the device lists to `lists`, each with a varint length. */
+int directory_parse_search(struct bytes json, struct directory_search *s, struct buf *lists);
 void directory_search_release(struct directory_search *s);
-
-/* Parses up to TLOG_PROOF_MAX hashes returned by GET /v1/transparency/consistency. */
-int directory_parse_consistency(const char *json, size_t n, tlog_hash *hashes, unsigned *count);
 
 /* Parses the prekey bundles in the response to a claim. */
 int directory_parse_bundles(const char *json, size_t n,

@@ -2,6 +2,7 @@
 #ifndef QUIPU_CLIENT_SESSIONS_IN_FLIGHT_H
 #define QUIPU_CLIENT_SESSIONS_IN_FLIGHT_H
 
+#include "client/sessions/key_log.h"
 #include "client/sessions/manager_impl.h"
 
 /* The HTTP requests that the session manager makes. requests.c lists their paths. */
@@ -14,8 +15,7 @@ enum sessions_call {
 	CALL_COUNT_PREKEYS,
 	CALL_GET_GROUP_CHANGES,
 	CALL_POST_GROUP_CHANGE,
-	CALL_GET_GROUP_BODY,
-	CALL_GET_CONSISTENCY
+	CALL_GET_GROUP_BODY
 };
 
 struct sessions_request {
@@ -23,14 +23,15 @@ struct sessions_request {
 	uint64_t account;	 /* the account or group that it concerns */
 	uint32_t last;		 /* last prekey ID, or list epoch, being published */
 	unsigned devices;	 /* bit mask of the devices in a prekey claim */
-	bool with_proof;	 /* a device list lookup asked for a key log proof */
 	bool is_upkeep;		 /* a group change is not the pending one (groups/upkeep.h) */
 	bool retry;		 /* the previous request for this account or group failed */
 	/* The same data was requested again after the request was sent. The response may predate
 	 * the event that caused the second request. */
 	bool outdated;
-	uint64_t last_deferred; /* deferred.last_n when the request was sent */
-	char path[96], key[40]; /* `key` is the idempotency key */
+	uint64_t last_deferred;		       /* deferred.last_n when the request was sent */
+	struct key_log_search search;	       /* of a lookup */
+	uint64_t gossiping_peer;	       /* whose tree head that lookup checks, or 0 */
+	char path[KEY_LOG_PATH_SIZE], key[40]; /* `key` is the idempotency key */
 	struct buf body;
 };
 

@@ -1,152 +1,513 @@
-/* Stores the tree head that this device has pinned for each key transparency log.
- * driver/transparency.c verifies new ones. */
+/* Verifies the responses of the key transparency log, and stores this device's view of it. */
 #include "base/alloc.h"
+#include "base/cluster/slot.h"
+#include "base/codec/big_endian.h"
+#include "base/proto/message_class.h"
+#include "client/sessions/directory.h"
 #include "client/sessions/key_log.h"
+#include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
-#define ROW_VERSION 1
-#define ROW_LEN (1 + SIGN_PUBLIC_LEN + 16 + 4 + 8 + SHA256_LEN + 8)
+#define REUSE_US (60 * 1000000ull)
+#define RESET_GRACE_S (30 * 86400)
+#define GOSSIP_REPEAT_US (3600 * 1000000ull)
 
-struct keylog_head *key_log_head(const struct session_manager *m, uint64_t account)
+#define TABLE "client/sessions/key_log.tbl"
+#include "base/codec/schema_declare.inc"
+#define TABLE "client/sessions/key_log.tbl"
+#include "base/codec/schema_define.inc"
+
+struct pinned_key_log {
+	struct key_log_row row;	 /* its `witnesses` point into the next field */
+	struct buf witnesses;	 /* verifier keys, each with a varint length */
+	struct keylog_head head; /* decoded from `row` */
+	uint32_t generation;	 /* changes when a log is pinned or discarded */
+	uint64_t reuse_until_us;
+	struct map informed; /* the conversations to which the head was sent */
+	uint64_t informed_until_us;
+};
+
+/* ---- The pinned head --------------------------------------------------------------------- */
+
+static void store_row(struct session_manager *m)
 {
-	return m->log->shards ? map_get(&m->log->heads, 1 + keylog_shard(account, m->log->shards)) :
-				NULL;
-}
-
-/* ID of the row that holds the day on which this account's log entry was last checked. */
-#define MONITOR_ROW (1ull << 32)
-/* ID of the row whose presence sets pin_lost. */
-#define PIN_LOST_ROW (MONITOR_ROW + 1)
-
-const struct keylog_head *sessions_key_log_head(const struct session_manager *m, uint64_t account,
-						const uint8_t **key)
-{
-	*key = m->log->key;
-	return key_log_head(m, account);
-}
-
-void key_log_pin(struct session_manager *m, const struct keylog_head *head)
-{
-	struct keylog_head *h = map_get(&m->log->heads, 1 + head->shard);
 	struct buf b = BUF_INIT;
 
-	if (!h) {
-		h = xmalloc(sizeof *h);
-		map_put(&m->log->heads, 1 + head->shard, h);
-	}
-	*h = *head;
-	m->log->shards = head->shards;
-	buf_u8(&b, ROW_VERSION);
-	buf_put(&b, m->log->key, sizeof m->log->key);
-	buf_put(&b, h->cluster, sizeof h->cluster);
-	buf_u32(&b, h->shards);
-	buf_u64(&b, h->size);
-	buf_put(&b, h->root, sizeof h->root);
-	buf_u64(&b, h->time_s);
-	sessions_row_put(m, KEYSTORE_KEY_LOG, h->shard, 0, b.data, b.len);
+	m->log->row.witnesses = buf_bytes(&m->log->witnesses);
+	key_log_row_put(&b, &m->log->row);
+	sessions_row_put(m, KEYSTORE_KEY_LOG, 0, 0, b.data, b.len);
 	buf_release(&b);
 }
 
-void key_log_record_monitoring(struct session_manager *m)
+void key_log_open(struct session_manager *m)
 {
-	uint8_t day[8];
-
-	m->log->monitored_day = sessions_now_ms(m) / DAY_MS;
-	put_u64(day, m->log->monitored_day);
-	sessions_row_put(m, KEYSTORE_KEY_LOG, MONITOR_ROW, 0, day, sizeof day);
-}
-
-void key_log_on_row_lost(struct session_manager *m, uint64_t id)
-{
-	if (id != MONITOR_ROW)
-		sessions_row_put(m, KEYSTORE_KEY_LOG, PIN_LOST_ROW, 0, "", 1);
-}
-
-static int load_head(struct session_manager *m, uint32_t shard, const struct buf *row)
-{
-	struct cursor c = cursor_of(row->data, row->len);
-	struct keylog_head *h;
-
-	if (row->len != ROW_LEN || cursor_u8(&c) != ROW_VERSION)
-		return ERR_VERSION;
-	h = xcalloc(1, sizeof *h);
-	cursor_copy(&c, m->log->key, sizeof m->log->key);
-	cursor_copy(&c, h->cluster, sizeof h->cluster);
-	h->shard = shard;
-	m->log->shards = h->shards = cursor_u32(&c);
-	h->size = cursor_u64(&c);
-	cursor_copy(&c, h->root, sizeof h->root);
-	h->time_s = cursor_u64(&c);
-	map_put(&m->log->heads, 1ull + shard, h);
-	return 0;
-}
-
-int key_log_load(struct session_manager *m, uint64_t shard)
-{
-	struct buf b = BUF_INIT;
-	int rv = sessions_row_get(m, KEYSTORE_KEY_LOG, shard, 0, &b);
-
-	if (!rv && shard < MONITOR_ROW)
-		rv = load_head(m, (uint32_t)shard, &b);
-	else if (!rv && shard == MONITOR_ROW && b.len == 8)
-		m->log->monitored_day = get_u64(b.data);
-	else if (!rv && shard == PIN_LOST_ROW)
-		m->log->pin_lost = true;
-	buf_release(&b);
-	return rv;
+	m->log = xcalloc(1, sizeof *m->log);
+	map_init(&m->log->informed);
 }
 
 void key_log_free(struct session_manager *m)
 {
-	struct keylog_head *h;
-
-	while ((h = map_any(&m->log->heads))) {
-		map_del(&m->log->heads, 1 + h->shard);
-		free(h);
-	}
-	map_release(&m->log->heads);
+	map_release(&m->log->informed);
+	buf_release(&m->log->witnesses);
+	free(m->log);
 }
 
-int sessions_key_log_reset(struct session_manager *m, struct err *e)
+void key_log_on_row_lost(struct session_manager *m)
 {
-	MAP_FOREACH(slot, &m->log->heads)
-		sessions_row_put(m, KEYSTORE_KEY_LOG, slot->key - 1, 0, NULL, 0);
-	sessions_row_put(m, KEYSTORE_KEY_LOG, PIN_LOST_ROW, 0, NULL, 0);
-	m->log->pin_lost = false;
-	key_log_free(m);
-	map_init(&m->log->heads);
-	m->log->shards = 0;
-	MAP_FOREACH(slot, &m->peers) {
-		struct sessions_peer *peer = slot->val;
-
-		peer->recheck_proof = true;
-		peer->gossip_day = 0;
-		if (!(peer->flags & PEER_FLAG_FORKED))
-			continue;
-		peer->flags &= (uint8_t)~PEER_FLAG_FORKED;
-		if (peer->has_list)
-			peers_store_entry(m, peer);
-	}
-	return m->cfg.store->ops->sync(m->cfg.store, e);
+	m->log->row.lost = true;
+	store_row(m);
 }
 
-void key_log_attach_head(const struct session_manager *m, uint64_t to, struct content *c)
+int key_log_load(struct session_manager *m)
 {
-	const struct keylog_head *h = is_group_id(to) ? NULL : key_log_head(m, to);
+	struct pinned_key_log *log = m->log;
+	struct buf b = BUF_INIT;
+	int rv = sessions_row_get(m, KEYSTORE_KEY_LOG, 0, 0, &b);
 
-	if (!h || !h->size || content_class(c->kind) != CLASS_MESSAGE)
-		return;
-	c->head_size = h->size;
-	memcpy(c->head_root, h->root, sizeof c->head_root);
+	if (!rv && !key_log_row_get(&log->row, b.data, b.len))
+		rv = ERR_VERSION;
+	if (!rv) {
+		buf_put(&log->witnesses, log->row.witnesses.data, log->row.witnesses.len);
+		memcpy(log->head.cluster, log->row.cluster, sizeof log->head.cluster);
+		keylog_gossip_get(&log->head, log->row.head);
+	}
+	buf_release(&b);
+	return rv;
+}
+
+static void collect_label_row(void *rows, const struct client_row *row)
+{
+	if (row->table == KEYSTORE_LABEL || row->table == KEYSTORE_GOSSIP)
+		buf_put(rows, &(struct client_row){ row->table, row->id, row->sub, NULL, 0 },
+			sizeof *row);
+}
+
+void key_log_reset(struct session_manager *m)
+{
+	struct buf rows = BUF_INIT;
+
+	key_rows_each(&m->rows, collect_label_row, &rows);
+	for (size_t at = 0; at < rows.len; at += sizeof(struct client_row))
+		sessions_write_row(m, (const void *)(rows.data + at));
+	buf_release(&rows);
+	m->log->row = (struct key_log_row){ .reset_s = sessions_now_ms(m) / 1000 };
+	m->log->head = (struct keylog_head){ 0 };
+	m->log->generation++;
+	m->log->reuse_until_us = 0;
+	buf_clear(&m->log->witnesses);
+	store_row(m);
+}
+
+const struct keylog_head *key_log_head(const struct session_manager *m, const uint8_t **key)
+{
+	*key = m->log->row.key;
+	return m->log->row.pinned ? &m->log->head : NULL;
 }
 
 /* Compares the shards that the IDs mapped to when the cluster was created. Resharding may have
- * moved them since, but a client does not know the current mapping. Until the first log is pinned,
+ * moved them since, but a client does not know the current mapping. Until a log is pinned,
  * everything counts as one shard. */
 bool key_log_same_shard(const struct session_manager *m, uint64_t a, uint64_t b)
 {
-	return !m->log->shards ||
-	       keylog_shard(a, m->log->shards) == keylog_shard(b, m->log->shards);
+	uint32_t shards = m->log->row.shards;
+
+	return !shards || slot_initial_shard(slot_of_key(a), shards) ==
+				  slot_initial_shard(slot_of_key(b), shards);
+}
+
+static bool same_tree(const struct keylog_head *a, const struct keylog_head *b)
+{
+	return a->size == b->size && memcmp(a->root, b->root, sizeof a->root) == 0;
+}
+
+static void pin_head(struct session_manager *m, const struct keylog_head *head,
+		     const struct directory_search *response)
+{
+	struct pinned_key_log *log = m->log;
+
+	if (!log->row.pinned) {
+		log->generation++;
+		log->row.pinned = true;
+		log->row.shards = response->shards;
+		memcpy(log->row.key, response->key, sizeof log->row.key);
+		memcpy(log->row.cluster, head->cluster, sizeof log->row.cluster);
+	}
+	if (!log->row.quorum && response->quorum) {
+		log->row.quorum = response->quorum;
+		buf_put(&log->witnesses, response->witnesses.data, response->witnesses.len);
+	}
+	if (!same_tree(head, &log->head))
+		log->informed_until_us = 0;
+	log->head = *head;
+	keylog_gossip_put(log->row.head, head);
+	store_row(m);
+}
+
+/* ---- Labels ------------------------------------------------------------------------------ */
+
+static struct client_row label_row_key(const struct keylog_label *label)
+{
+	uint8_t path[SHA256_LEN];
+
+	keylog_label_path(label, path);
+	return (struct client_row){ .id = get_be64(path) >> 1, .sub = get_be32(path + 8) };
+}
+
+static bool decode_label(const struct buf *b, struct keylog_label *label,
+			 struct keylog_label_state *state)
+{
+	struct label_row row;
+
+	if (!label_row_get(&row, b->data, b->len) || !keylog_label_parse(label, row.label))
+		return false;
+	*state = (struct keylog_label_state){ .versions = row.versions,
+					      .since = row.since,
+					      .checked = row.checked };
+	memcpy(state->history, row.history, sizeof state->history);
+	return true;
+}
+
+static struct keylog_label_state load_label(const struct session_manager *m,
+					    struct keylog_label label)
+{
+	struct client_row key = label_row_key(&label);
+	struct keylog_label_state state = { 0 };
+	struct buf b = BUF_INIT;
+
+	if (!sessions_row_get(m, KEYSTORE_LABEL, key.id, key.sub, &b))
+		decode_label(&b, &label, &state);
+	buf_release(&b);
+	return state;
+}
+
+static void store_label(struct session_manager *m, const struct keylog_label *label,
+			const struct keylog_label_state *state)
+{
+	struct label_row row = { .versions = state->versions,
+				 .since = state->since,
+				 .checked = state->checked };
+	struct client_row key = label_row_key(label);
+	struct buf b = BUF_INIT;
+
+	keylog_label_text(label, row.label);
+	memcpy(row.history, state->history, sizeof row.history);
+	label_row_put(&b, &row);
+	sessions_row_put(m, KEYSTORE_LABEL, key.id, key.sub, b.data, b.len);
+	buf_release(&b);
+}
+
+void key_log_forget(struct session_manager *m, struct keylog_label label)
+{
+	struct client_row key = label_row_key(&label);
+
+	sessions_row_put(m, KEYSTORE_LABEL, key.id, key.sub, NULL, 0);
+}
+
+bool key_log_is_due(const struct session_manager *m, struct keylog_label label)
+{
+	struct keylog_label_state state = load_label(m, label);
+
+	return keylog_label_is_due(&state, m->log->head.size);
+}
+
+struct due_number {
+	const struct session_manager *m;
+	struct keylog_label *label;
+	bool found;
+};
+
+static void match_due_number(void *arg, const struct client_row *row)
+{
+	struct due_number *d = arg;
+	struct keylog_label_state state;
+	struct buf b = BUF_INIT;
+
+	if (!d->found && !sessions_decrypt_row(d->m->cfg.vault, row, KEYSTORE_LABEL, &b))
+		d->found = decode_label(&b, d->label, &state) && d->label->kind == KEYLOG_NUMBER &&
+			   keylog_label_is_due(&state, d->m->log->head.size);
+	buf_release(&b);
+}
+
+bool key_log_find_due_number(const struct session_manager *m, struct keylog_label *out)
+{
+	struct due_number d = { m, out, false };
+
+	key_rows_each(&m->rows, match_due_number, &d);
+	return d.found;
+}
+
+/* ---- Searches ---------------------------------------------------------------------------- */
+
+/* Returns the epoch of the latest list that the server is known to have accepted. */
+static uint32_t accepted_own_epoch(const struct session_manager *m)
+{
+	const struct sessions_peer *own_account = peers_find(m, m->cfg.account);
+
+	if (m->own->primary)
+		return m->own->published_epoch;
+	return own_account && own_account->has_list ? own_account->list.epoch : 0;
+}
+
+void key_log_prepare(struct session_manager *m, struct key_log_search *s, struct keylog_label label,
+		     uint32_t first)
+{
+	*s = (struct key_log_search){ .query = { .label = label,
+						 .known = load_label(m, label),
+						 .from = m->log->head.size,
+						 .first = first },
+				      .pinned = m->log->head,
+				      .reuse = clock_us(m->cfg.clock) < m->log->reuse_until_us,
+				      .nonce = 1 + rand_below(m->cfg.rand, KEYLOG_SIZE_MAX),
+				      .generation = m->log->generation };
+	if (keylog_label_account(&label) == m->cfg.account && !first)
+		s->own_epoch = accepted_own_epoch(m);
+}
+
+void key_log_format_path(const struct key_log_search *s, char path[KEY_LOG_PATH_SIZE])
+{
+	const struct keylog_query *q = &s->query;
+	char label[KEYLOG_LABEL_SIZE];
+
+	snprintf(path, KEY_LOG_PATH_SIZE,
+		 "/v1/transparency/search?label=%s&from=%" PRIu64 "&peer=%" PRIu64 "&since=%" PRIu64
+		 "&checked=%" PRIu64 "&versions=%u&first=%u&reuse=%d&nonce=%" PRIu64,
+		 keylog_label_text(&q->label, label), q->from, q->peer, q->known.since,
+		 q->known.checked, q->known.versions, q->first, s->reuse, s->nonce);
+}
+
+static enum key_log_verdict refuse(enum key_log_verdict verdict, struct err *e, const char *reason)
+{
+	err_set(e, ERR_SIGNATURE, "%s", reason);
+	return verdict;
+}
+
+static bool is_recent(const struct session_manager *m, uint64_t time_s)
+{
+	uint64_t now_s = sessions_now_ms(m) / 1000;
+
+	return time_s > now_s || now_s - time_s <= KEY_LOG_COSIGNATURE_MAX_AGE_S;
+}
+
+/* Until witnesses are pinned, those that the response names must have cosigned it. */
+static enum key_log_verdict check_cosignatures(const struct session_manager *m,
+					       const struct note *note,
+					       const struct directory_search *response,
+					       struct err *e)
+{
+	const struct buf *keys = m->log->row.quorum ? &m->log->witnesses : &response->witnesses;
+	unsigned quorum = m->log->row.quorum ? m->log->row.quorum : response->quorum;
+	unsigned valid = 0, recent = 0;
+
+	for (struct cursor c = cursor_of(keys->data, keys->len); cursor_left(&c) && !c.bad;) {
+		size_t n;
+		const char *text = (const char *)cursor_lv(&c, NOTE_MAX, &n);
+		struct note_key key;
+		uint64_t time_s;
+
+		if (c.bad || note_key_parse(&key, text, n, NULL) ||
+		    note_verify(note, &key, &time_s))
+			continue;
+		valid++;
+		recent += is_recent(m, time_s);
+	}
+	if (valid < quorum)
+		return refuse(
+			KEY_LOG_NOT_COSIGNED, e,
+			"the key log is not cosigned by the witnesses that this device knows");
+	if (recent < quorum)
+		return refuse(KEY_LOG_OUTDATED, e,
+			      "the key log's cosignatures are over a day old, or this device's "
+			      "date is wrong");
+	return KEY_LOG_PROVEN;
+}
+
+static enum key_log_verdict read_head(const struct session_manager *m,
+				      const struct key_log_search *s,
+				      const struct directory_search *response,
+				      struct keylog_head *head, struct err *e)
+{
+	const struct key_log_row *pin = &m->log->row;
+	const uint8_t *key = pin->pinned ? pin->key : response->key;
+	enum key_log_verdict verdict;
+	struct note note;
+	int rv;
+
+	*head = s->pinned;
+	if (!response->head.len && s->reuse)
+		return KEY_LOG_PROVEN;
+	if (note_parse(&note, response->head.data, response->head.len, NULL))
+		return refuse(KEY_LOG_MALFORMED, e, "the key log's tree head is malformed");
+	rv = keylog_head_read(head, &note, key, e);
+	if (rv)
+		return rv == ERR_FORMAT ? KEY_LOG_MALFORMED : KEY_LOG_CONTRADICTED;
+	if (pin->pinned && memcmp(head->cluster, pin->cluster, sizeof pin->cluster) != 0)
+		return refuse(KEY_LOG_CONTRADICTED, e,
+			      "the server returned the key log of another cluster");
+	/* Witnesses treat each epoch as a log of its own, and so would cosign a fork in another. */
+	if (pin->quorum && head->epoch != s->pinned.epoch)
+		return refuse(KEY_LOG_CONTRADICTED, e,
+			      "the key log was replaced, as by a restore from a backup");
+	verdict = check_cosignatures(m, &note, response, e);
+	if (verdict == KEY_LOG_PROVEN &&
+	    !keylog_verify_nonce(response->signature, head, s->nonce, key))
+		return refuse(KEY_LOG_OUTDATED, e, "the key log's tree head is not a current one");
+	return verdict;
+}
+
+/* Assigns each record its list. Returns false unless they match. */
+static bool match_lists(struct key_log_answer *a)
+{
+	struct cursor c = cursor_of(a->storage.data, a->storage.len);
+
+	for (unsigned i = 0; i < a->proof.n_records; i++) {
+		struct devlist list;
+
+		if (keymap_is_empty(a->proof.records[i].value))
+			continue;
+		a->lists[i].data = cursor_lv(&c, DEVLIST_BYTES_MAX, &a->lists[i].len);
+		if (c.bad || devlist_decode(&list, a->lists[i].data, a->lists[i].len, NULL) ||
+		    list.epoch != a->proof.first + i ||
+		    memcmp(list.hash, a->proof.records[i].value, SHA256_LEN) != 0)
+			return false;
+	}
+	return cursor_done(&c);
+}
+
+static enum key_log_verdict check_proof(const struct key_log_search *s,
+					const struct keylog_head *head, const struct buf *proof,
+					struct key_log_answer *out, struct err *e)
+{
+	const struct keylog_query *q = &s->query;
+	int rv = keylog_verify(&out->proof, buf_bytes(proof), q, head, s->pinned.root, s->peer_root,
+			       e);
+
+	if (rv)
+		return rv == ERR_FORMAT ? KEY_LOG_MALFORMED : KEY_LOG_CONTRADICTED;
+	if (q->label.kind == KEYLOG_ACCOUNT && !match_lists(out))
+		return refuse(KEY_LOG_CONTRADICTED, e,
+			      "the device list from the server does not match the key log");
+	/* Under another key, a number has a label that its owner does not monitor. */
+	if (q->label.kind == KEYLOG_OPRF_KEY && q->known.versions &&
+	    out->proof.state.versions != q->known.versions)
+		return refuse(KEY_LOG_CONTRADICTED, e,
+			      "the server has changed its key for looking up phone numbers");
+	out->lacks_own_list = out->proof.state.versions < s->own_epoch;
+	return KEY_LOG_PROVEN;
+}
+
+/* Stores a verified response, unless it says nothing about the state that another has left. */
+static enum key_log_verdict commit(struct session_manager *m, const struct key_log_search *s,
+				   const struct keylog_head *head,
+				   const struct directory_search *response,
+				   const struct key_log_answer *a, struct err *e)
+{
+	const struct keylog_head *pinned = &m->log->head;
+	bool is_current = same_tree(pinned, &s->pinned) || same_tree(pinned, head);
+
+	if (m->log->row.pinned && head->size == pinned->size && !same_tree(head, pinned))
+		return refuse(KEY_LOG_CONTRADICTED, e,
+			      "the server has signed two different key logs");
+	if ((!is_current && !same_tree(head, &s->pinned)) ||
+	    load_label(m, s->query.label).checked != s->query.known.checked)
+		return refuse(KEY_LOG_SUPERSEDED, e, "the key log keeps changing");
+	if (is_current && response->head.len)
+		pin_head(m, head, response);
+	store_label(m, &s->query.label, &a->proof.state);
+	return KEY_LOG_PROVEN;
+}
+
+static enum key_log_verdict verify_response(struct session_manager *m,
+					    const struct key_log_search *s,
+					    const struct directory_search *response,
+					    struct key_log_answer *out, struct err *e)
+{
+	struct keylog_head head;
+	enum key_log_verdict trust = read_head(m, s, response, &head, e), verdict;
+
+	if (trust != KEY_LOG_PROVEN && trust != KEY_LOG_OUTDATED)
+		return trust;
+	verdict = check_proof(s, &head, &response->proof, out, e);
+	if (verdict == KEY_LOG_PROVEN)
+		verdict = commit(m, s, &head, response, out, e);
+	if (verdict != KEY_LOG_PROVEN)
+		return verdict;
+	if (response->head.len)
+		m->log->reuse_until_us = trust == KEY_LOG_PROVEN ?
+						 clock_us(m->cfg.clock) + REUSE_US :
+						 0;
+	return trust;
+}
+
+enum key_log_verdict key_log_verify(struct session_manager *m, const struct key_log_search *s,
+				    struct bytes response, struct key_log_answer *out,
+				    struct err *e)
+{
+	struct directory_search parsed = { 0 };
+	enum key_log_verdict verdict;
+
+	memset(out, 0, sizeof *out);
+	if (s->generation != m->log->generation)
+		return refuse(KEY_LOG_SUPERSEDED, e, "the pinned key log has changed");
+	if (m->log->row.lost)
+		return refuse(KEY_LOG_CONTRADICTED, e,
+			      "this device's pinned key log was corrupt, and must be reset");
+	if (directory_parse_search(response, &parsed, &out->storage))
+		verdict = refuse(KEY_LOG_MALFORMED, e, "the key log's response is malformed");
+	else
+		verdict = verify_response(m, s, &parsed, out, e);
+	directory_search_release(&parsed);
+	return verdict;
+}
+
+void key_log_alarm(struct session_manager *m, const char *reason)
+{
+	sessions_emit(m, SESSIONS_EV_ALARM, m->cfg.account, reason);
+}
+
+/* ---- Gossip ------------------------------------------------------------------------------ */
+
+void key_log_attach_head(struct session_manager *m, uint64_t to, struct content *c)
+{
+	struct pinned_key_log *log = m->log;
+
+	c->head = bytes_of(NULL, 0);
+	if (!log->row.pinned || content_class(c->kind) != CLASS_MESSAGE)
+		return;
+	if (clock_us(m->cfg.clock) >= log->informed_until_us) {
+		log->informed_until_us = clock_us(m->cfg.clock) + GOSSIP_REPEAT_US;
+		map_release(&log->informed);
+		map_init(&log->informed);
+	}
+	if (map_get(&log->informed, to))
+		return;
+	map_put(&log->informed, to, log);
+	c->head = bytes_of(log->row.head, sizeof log->row.head);
+}
+
+/* Contacts that have not reset yet still send heads of the discarded log. The server chooses their
+ * times, so this exception must end. */
+static bool predates_reset(const struct session_manager *m, const struct keylog_head *head)
+{
+	uint64_t reset_s = m->log->row.reset_s;
+
+	return head->time_s <= reset_s && sessions_now_ms(m) / 1000 - reset_s < RESET_GRACE_S;
+}
+
+enum key_log_gossip key_log_classify_gossip(const struct session_manager *m,
+					    const uint8_t gossip[KEYLOG_GOSSIP_LEN])
+{
+	struct keylog_head head = m->log->head;
+
+	keylog_gossip_get(&head, gossip);
+	if (!m->log->row.pinned || !head.size || same_tree(&head, &m->log->head) ||
+	    predates_reset(m, &head))
+		return GOSSIP_KNOWN;
+	return head.size <= KEYLOG_SIZE_MAX && keylog_head_is_signed(&head, m->log->row.key) ?
+		       GOSSIP_UNCHECKED :
+		       GOSSIP_FOREIGN;
 }

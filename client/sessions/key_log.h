@@ -1,30 +1,97 @@
-/* The tree heads of the key transparency logs that a device has pinned, one per initial shard. */
+/* A device's view of the key transparency log (base/proto/keylog.h): the tree head that it has
+ * pinned, and what it has verified of each label.
+ *
+ * The first search pins the log's signing key and cluster, and the first one that names witnesses
+ * pins those. Every later head must be signed by them, and extend the pinned head. Searches may
+ * overlap. They perform no I/O themselves: send the request of key_log_format_path(), and pass a
+ * response with status 200 to key_log_verify(). */
 #ifndef QUIPU_CLIENT_SESSIONS_KEY_LOG_H
 #define QUIPU_CLIENT_SESSIONS_KEY_LOG_H
 
-#include "client/sessions/manager_impl.h"
+#include "base/proto/keylog_proof.h"
+#include "client/sessions/manager.h"
 
-struct pinned_key_logs {
-	uint32_t shards;	      /* number of shards; 0 until a log is pinned */
-	uint8_t key[SIGN_PUBLIC_LEN]; /* verifies all tree heads */
-	struct map heads;	      /* shard + 1 -> latest verified tree head */
-	bool unsupported;	      /* the server has no key log; not persisted */
-	bool pin_lost;		      /* a pinned head was corrupt, so no proof can be verified */
-	uint64_t monitored_day;	      /* Unix day of the last check of this account */
-};
+#define KEY_LOG_COSIGNATURE_MAX_AGE_S 86400 /* by this device's clock */
+#define KEY_LOG_PATH_SIZE 256
 
+void key_log_open(struct session_manager *m);
+void key_log_free(struct session_manager *m);
+/* Rejects all proofs until key_log_reset(), because the row of the pinned head was corrupt. */
+void key_log_on_row_lost(struct session_manager *m);
+/* Loads that row. Returns 0, ERR_CHECKSUM or ERR_VERSION. */
+int key_log_load(struct session_manager *m);
+/* Discards everything, so that the next log is trusted on first use. */
+void key_log_reset(struct session_manager *m);
+
+/* Returns the pinned head and sets *key to the log's public key, or returns NULL. */
+const struct keylog_head *key_log_head(const struct session_manager *m, const uint8_t **key);
 /* Returns true if two accounts or groups are assumed to be in one shard. */
 bool key_log_same_shard(const struct session_manager *m, uint64_t a, uint64_t b);
-int key_log_load(struct session_manager *m, uint64_t shard);
-/* Rejects all proofs until sessions_key_log_reset(), if the row held a pinned tree head. */
-void key_log_on_row_lost(struct session_manager *m, uint64_t id);
-void key_log_free(struct session_manager *m);
-/* Gossip: attaches the tree head of the recipient's shard to outgoing content. */
-void key_log_attach_head(const struct session_manager *m, uint64_t to, struct content *c);
-/* Returns the pinned head of the account's shard, or NULL. */
-struct keylog_head *key_log_head(const struct session_manager *m, uint64_t account);
-void key_log_pin(struct session_manager *m, const struct keylog_head *head);
-/* Records that this account's entry has been checked today. */
-void key_log_record_monitoring(struct session_manager *m);
+
+/* ---- Searches ---------------------------------------------------------------------------- */
+
+/* A search, with the state on which it was based. */
+struct key_log_search {
+	struct keylog_query query;
+	struct keylog_head pinned;
+	tlog_hash peer_root; /* the caller sets it together with query.peer */
+	bool reuse;	     /* the pinned head is so new that the server need not sign another */
+	uint64_t nonce;
+	uint32_t generation;
+	uint32_t own_epoch; /* for this account's label: that of a list that must be in the log */
+};
+
+/* Prepares a search for a label's latest value, or for its history from version `first`. */
+void key_log_prepare(struct session_manager *m, struct key_log_search *s, struct keylog_label label,
+		     uint32_t first);
+void key_log_format_path(const struct key_log_search *s, char path[KEY_LOG_PATH_SIZE]);
+
+enum key_log_verdict {
+	KEY_LOG_PROVEN,
+	KEY_LOG_OUTDATED,     /* proven, but by a replayed head or with old cosignatures */
+	KEY_LOG_SUPERSEDED,   /* another search has finished first; repeat this one */
+	KEY_LOG_MALFORMED,    /* this and the next one prove nothing, not even an attack */
+	KEY_LOG_NOT_COSIGNED, /* by the pinned witnesses */
+	KEY_LOG_CONTRADICTED, /* the response is forged, or contradicts an earlier one */
+};
+
+struct key_log_answer {
+	struct keylog_result proof;
+	/* For an account, the encoded list of each record, or an empty range for an erasure. */
+	struct bytes lists[KEYLOG_RECORDS_MAX];
+	bool lacks_own_list; /* the log ends before search.own_epoch */
+	struct buf storage;  /* the caller releases it, whatever the verdict */
+};
+
+/* Verifies a response, and stores what it proves. *out is valid for the first two verdicts. *e
+ * describes all but the first. */
+enum key_log_verdict key_log_verify(struct session_manager *m, const struct key_log_search *s,
+				    struct bytes response, struct key_log_answer *out,
+				    struct err *e);
+
+/* Raises a security alert about this account. */
+void key_log_alarm(struct session_manager *m, const char *reason);
+#define KEY_LOG_LACKS_OWN_LIST "this account's latest device list is missing from the key log"
+
+/* ---- Labels ------------------------------------------------------------------------------ */
+
+/* Returns true if the log has grown so far that the label must be checked again. */
+bool key_log_is_due(const struct session_manager *m, struct keylog_label label);
+/* Finds a phone number's label of which that is true. Returns false if there is none. */
+bool key_log_find_due_number(const struct session_manager *m, struct keylog_label *out);
+void key_log_forget(struct session_manager *m, struct keylog_label label);
+
+/* ---- Gossip ------------------------------------------------------------------------------ */
+
+/* Adds the pinned head to a chat message, unless the conversation has had it within an hour. */
+void key_log_attach_head(struct session_manager *m, uint64_t to, struct content *c);
+
+enum key_log_gossip {
+	GOSSIP_KNOWN,	  /* it tells this device nothing */
+	GOSSIP_FOREIGN,	  /* it is not signed by the pinned key */
+	GOSSIP_UNCHECKED, /* the server must prove that it is consistent with the pinned head */
+};
+enum key_log_gossip key_log_classify_gossip(const struct session_manager *m,
+					    const uint8_t gossip[KEYLOG_GOSSIP_LEN]);
 
 #endif

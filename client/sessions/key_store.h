@@ -11,7 +11,7 @@ enum sessions_table {
 	KEYSTORE_ACCOUNT_KEY,  /* (0, 0): account identity key seed; primary device only */
 	KEYSTORE_KEYRING,      /* (0, 0): private prekeys */
 	KEYSTORE_SESSIONS,     /* (account, device): session set */
-	/* (account, 0): version u8 = 1, flags u8, reset_day u32, resets u8, device list */
+	/* (account, 0): version u8 = 2, flags u8, reset_day u32, resets u8, proven_ms u64, list */
 	KEYSTORE_PEER,
 	KEYSTORE_DEFERRED, /* (inbox number, 0): envelope awaiting decryption */
 	/* (0, 0): u32 epoch of the published device list. (1, 0): the unpublished lists that
@@ -26,16 +26,15 @@ enum sessions_table {
 	KEYSTORE_SENDER_KEYS,
 	/* (group, GROUP_ROW_*): what the device derives from the group's history */
 	KEYSTORE_GROUP_EPOCHS,
-	KEYSTORE_KEY_LOG,    /* (shard, 0): pinned tree head */
+	KEYSTORE_KEY_LOG,    /* (0, 0): the pinned log; see key_log.tbl */
 	KEYSTORE_UPLOAD,     /* (upload ID, 0): message awaiting its attachments */
 	KEYSTORE_INVITATION, /* (group, 0): invitation */
 	/* (0, 0 to 3): chunks of the account state; (1, 0): u64 day of the last snapshot check */
 	KEYSTORE_ACCOUNT_STATE,
 	KEYSTORE_PENDING_DELTA, /* (outbox ID, 0): message ID (16) and account state delta */
-	/* (account, 0): a gossiped tree head that is not yet checked: size u64, root (32),
-	 * consistency_failures u32, consistency_failed_ms u64 */
-	KEYSTORE_GOSSIP,
+	KEYSTORE_GOSSIP,     /* (account, 0): a tree head from that peer that is not yet checked */
 	KEYSTORE_EARLY_KEYS, /* (account, 0): its sender keys for unconfirmed groups */
+	KEYSTORE_LABEL,	     /* (start of its path): a label of the key log; see key_log.tbl */
 	/* Not a table. The number is part of the context (struct vault_context) with which stored
 	 * message bodies are encrypted, so that a body cannot be decrypted as a key store row. */
 	KEYSTORE_CONTENT = 64,

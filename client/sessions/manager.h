@@ -22,7 +22,6 @@
 #define QUIPU_CLIENT_SESSIONS_MANAGER_H
 
 #include "base/proto/group_rules.h"
-#include "base/proto/keylog.h"
 #include "client/content/content.h"
 #include "client/delivery/engine.h"
 #include "client/e2ee/account/linking.h"
@@ -361,13 +360,8 @@ void sessions_get_peer(const struct session_manager *m, uint64_t account,
 void sessions_read_peer(const struct vault *v, const struct client_row *row,
 			struct sessions_peer_info *out);
 
-/* Returns the latest verified tree head of the account's key log, or NULL, and sets *key to the
- * log's public key. Both are valid until the next call into the session manager. */
-const struct keylog_head *sessions_key_log_head(const struct session_manager *m, uint64_t account,
-						const uint8_t **key);
-
-/* Discards the pinned key logs, so that the next ones are trusted on first use. Call it only
- * when the user has reliably learned that the cluster was restored from a backup. */
+/* Discards the pinned key log, so that the next one is trusted on first use. Call it only when the
+ * user has reliably learned that the cluster was restored, or has other witnesses. */
 int sessions_key_log_reset(struct session_manager *m, struct err *e);
 
 /* Accepts an account's current identity key. `verified` records whether the user compared

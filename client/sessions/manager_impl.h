@@ -23,7 +23,7 @@ struct session_manager {
 	bool count_strangers; /* there may be too many among them */
 	struct map groups;    /* group ID -> struct sessions_group */
 	struct own_keys *own;
-	struct pinned_key_logs *log;
+	struct pinned_key_log *log;
 	struct account_state *account;
 	struct inbound *inbound;
 	struct deferred *deferred;

@@ -1,13 +1,15 @@
 /* Stores the device lists of accounts, and the sessions with their devices. See peers.h. */
 #include "base/alloc.h"
 #include "client/sessions/in_flight.h"
+#include "client/sessions/key_log.h"
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-#define ROW_VERSION 1
+#define ROW_VERSION 2
+#define ROW_HEADER_LEN 15
 /* Enough for one session with 300 skipped messages. Larger ones of a stranger are discarded. */
 #define STRANGER_SESSIONS_MAX (16 << 10)
 
@@ -36,6 +38,7 @@ void peers_store_entry(struct session_manager *m, const struct sessions_peer *pe
 	buf_u8(&b, peer->flags);
 	buf_u32(&b, peer->reset_day);
 	buf_u8(&b, peer->resets);
+	buf_u64(&b, peer->proven_ms);
 	if (peer->has_list)
 		devlist_encode(&b, &peer->list);
 	sessions_row_put(m, KEYSTORE_PEER, peer->account, 0, b.data, b.len);
@@ -64,14 +67,15 @@ static int decode_entry(struct sessions_peer *peer, const struct buf *b)
 {
 	int rv;
 
-	if (b->len < 7 || b->data[0] != ROW_VERSION)
+	if (b->len < ROW_HEADER_LEN || b->data[0] != ROW_VERSION)
 		return ERR_VERSION;
 	peer->flags = b->data[1];
 	peer->reset_day = get_u32(b->data + 2);
 	peer->resets = b->data[6];
-	if (b->len == 7)
+	peer->proven_ms = get_u64(b->data + 7);
+	if (b->len == ROW_HEADER_LEN)
 		return 0; /* the pinned list was lost (row_repair.c) */
-	rv = devlist_decode(&peer->list, b->data + 7, b->len - 7, NULL);
+	rv = devlist_decode(&peer->list, b->data + ROW_HEADER_LEN, b->len - ROW_HEADER_LEN, NULL);
 	peer->has_list = rv == 0;
 	return rv;
 }
@@ -112,11 +116,19 @@ void peers_forget(struct session_manager *m, struct sessions_peer *peer)
 	peers_delete_sessions(m, peer, NULL);
 	sessions_row_put(m, KEYSTORE_EARLY_KEYS, account, 0, NULL, 0);
 	sessions_row_put(m, KEYSTORE_PEER, account, 0, NULL, 0);
+	key_log_forget(m, keylog_account_label(account));
 	peers_free(map_del(&m->peers, account));
 	sessions_emit(m, SESSIONS_EV_FORGOTTEN, account, NULL);
 }
 
 /* ---- device lists ------------------------------------------------------------------------ */
+
+uint64_t peers_proof_age_ms(const struct session_manager *m, const struct sessions_peer *peer)
+{
+	if (!peer->has_list || (peer->account == m->cfg.account && m->own->primary))
+		return 0;
+	return sessions_now_ms(m) - peer->proven_ms;
+}
 
 unsigned peers_device_bit(const struct sessions_peer *peer, uint32_t device)
 {

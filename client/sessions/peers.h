@@ -6,6 +6,7 @@
 #include "client/e2ee/pairwise/envelope.h"
 #include "client/sessions/manager_impl.h"
 
+#define PROOF_LIFETIME_MS (7 * DAY_MS) /* for which a proven list may be used for sending */
 #define OUTAGE_TRIES 4 /* failures in a row, after which other work stops waiting for a request */
 
 /* In order of priority. */
@@ -51,6 +52,7 @@ struct sessions_peer {
 	uint8_t flags;	    /* PEER_FLAG_* */
 	uint32_t reset_day; /* Unix day to which `resets` applies */
 	uint8_t resets;	    /* session renewals; see SESSIONS_RESETS_MAX */
+	uint64_t proven_ms; /* Unix time at which a recent tree head last proved the list */
 	/* The remaining fields are not persisted. */
 	bool want_list, want_keys; /* a device list or prekeys must be fetched */
 	bool not_found;		   /* the account has no device list */
@@ -61,15 +63,10 @@ struct sessions_peer {
 	 * sending. */
 	bool list_outdated;
 	uint64_t looked_up_n; /* the last lookup began after this inbox number was deferred */
-	/* A tree head gossiped by this peer, to be checked for consistency with the pinned
-	 * one. */
-	bool want_consistency;
-	uint64_t gossip_day, gossip_size;
-	tlog_hash gossip_root;
-	unsigned consistency_failures;	/* error responses to that check */
-	uint64_t consistency_failed_ms; /* Unix time of the first one */
-	uint64_t consistency_retry_us;	/* end of its backoff; 0 before the first failure */
-	unsigned renew_mask;		/* bit i: list.devices[i] needs a new session */
+	bool no_recent_proof; /* the last lookup had an old tree head, or lacked cosignatures */
+	bool has_gossip;      /* its KEYSTORE_GOSSIP row exists */
+	uint64_t gossip_us;   /* token bucket of the checks of its tree heads */
+	unsigned renew_mask;  /* bit i: list.devices[i] needs a new session */
 	/* Bit i: the server reports that list.devices[i] was removed. This needs no signature,
 	 * because the server can withhold messages from a device in any case. */
 	unsigned removed_mask;
@@ -101,6 +98,9 @@ int peers_load_sessions(const struct session_manager *m, uint64_t account, uint3
 			struct session_set *s);
 void peers_store_sessions(struct session_manager *m, uint64_t account, uint32_t device,
 			  const struct session_set *s);
+/* Returns the age of the proof of the peer's list. That is 0 if there is no list, or if this device
+ * signs the lists itself, and huge if the clock has gone back. */
+uint64_t peers_proof_age_ms(const struct session_manager *m, const struct sessions_peer *peer);
 /* Returns the device's bit in renew_mask and removed_mask, or 0 if it is not listed. */
 unsigned peers_device_bit(const struct sessions_peer *peer, uint32_t device);
 /* Returns true if the account has an active device other than this one. */

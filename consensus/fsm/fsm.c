@@ -19,6 +19,13 @@ static void store_feature_level(struct fsm *m, uint32_t level)
 	m->feature_raised = true;
 }
 
+uint32_t fsm_cluster_epoch(struct fsm *m)
+{
+	const uint8_t *row = row_get(m->store, SYSTEM_TABLE_META, "epoch", 5, NULL);
+
+	return row ? get_u32(row) : 1;
+}
+
 static int apply_feature(struct fsm *m, const struct system_cmd *c)
 {
 	const uint8_t *row;

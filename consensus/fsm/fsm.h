@@ -244,6 +244,8 @@ int fsm_query(struct fsm *m, const uint8_t *query, size_t len, struct fsm_result
 /* Returns the epoch of the metadata shard's node table, or 0 if there is none. Also returns
  * the bootstrap nodes, one bit per node ID. */
 uint64_t fsm_node_table_epoch(struct fsm *m, uint64_t *bootstrap_nodes);
+/* Returns the cluster epoch (consensus/cluster/feature.h), given the metadata shard. */
+uint32_t fsm_cluster_epoch(struct fsm *m);
 /* Returns the current shard count, or 0 unless `m` is an initialized metadata shard. */
 uint32_t fsm_shard_count(struct fsm *m);
 /* Returns true if all retention policies have been set, as they are after SYSTEM_CMD_INHERIT. */

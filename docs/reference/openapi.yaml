@@ -1667,26 +1667,73 @@ paths:
           description: The request header is too large
   /v1/transparency/search:
     get:
-      summary: Get an account's latest device list with its transparency proof
+      summary: Get a label's latest value or history in the key log, with its proof
       operationId: getTransparencySearch
       security:
       - token: []
       parameters:
-      - name: account
+      - name: label
         in: query
         required: true
         schema:
           type: string
-          pattern: ^[0-9a-f]{16}$
-        example: 4f0c9a1be2d37715
+        example: account:4f0c9a1be2d37715
       - name: from
         in: query
-        required: true
+        required: false
         schema:
           type: integer
           minimum: 0
           maximum: 9007199254740991
-        example: 0
+      - name: peer
+        in: query
+        required: false
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+      - name: since
+        in: query
+        required: false
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+      - name: checked
+        in: query
+        required: false
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+      - name: versions
+        in: query
+        required: false
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
+      - name: first
+        in: query
+        required: false
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
+      - name: reuse
+        in: query
+        required: false
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
+      - name: nonce
+        in: query
+        required: false
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
       responses:
         '200':
           description: Success
@@ -1700,11 +1747,6 @@ paths:
               schema:
                 type: object
                 properties:
-                  head:
-                    type: string
-                  key:
-                    type: string
-                    pattern: ^[A-Za-z0-9_-]*$
                   proof:
                     type: string
                     pattern: ^[A-Za-z0-9_-]*$
@@ -1713,9 +1755,27 @@ paths:
                     items:
                       type: string
                       pattern: ^[A-Za-z0-9_-]*$
+                  head:
+                    type: string
+                  signature:
+                    type: string
+                    pattern: ^[A-Za-z0-9_-]*$
+                  key:
+                    type: string
+                    pattern: ^[A-Za-z0-9_-]*$
+                  shards:
+                    type: integer
+                    minimum: 0
+                    maximum: 4294967295
+                  quorum:
+                    type: integer
+                    minimum: 0
+                    maximum: 4294967295
+                  witnesses:
+                    type: array
+                    items:
+                      type: string
                 required:
-                - head
-                - key
                 - proof
                 - lists
         '400':
@@ -1725,96 +1785,7 @@ paths:
         '403':
           $ref: '#/components/responses/device-removed-limited'
         '404':
-          $ref: '#/components/responses/no-key-log-or-not-found-limited'
-        '411':
-          $ref: '#/components/responses/length-required-limited'
-        '413':
-          $ref: '#/components/responses/too-large-limited'
-        '429':
-          $ref: '#/components/responses/rate-limited'
-        '500':
-          $ref: '#/components/responses/internal-limited'
-        '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
-        '431':
-          description: The request header is too large
-  /v1/transparency/monitor:
-    get:
-      summary: Get an account's key log entries with proofs, newest first
-      operationId: getTransparencyMonitor
-      security:
-      - token: []
-      parameters:
-      - name: account
-        in: query
-        required: true
-        schema:
-          type: string
-          pattern: ^[0-9a-f]{16}$
-        example: 4f0c9a1be2d37715
-      - name: size
-        in: query
-        required: false
-        schema:
-          type: integer
-          minimum: 0
-          maximum: 9007199254740991
-      - name: from
-        in: query
-        required: false
-        schema:
-          type: integer
-          minimum: 0
-          maximum: 9007199254740991
-      responses:
-        '200':
-          description: Success
-          headers:
-            RateLimit-Policy:
-              $ref: '#/components/headers/RateLimit-Policy'
-            RateLimit:
-              $ref: '#/components/headers/RateLimit'
-          content:
-            application/json:
-              schema:
-                type: object
-                properties:
-                  entries:
-                    type: array
-                    items:
-                      type: object
-                      properties:
-                        index:
-                          type: integer
-                          minimum: 0
-                          maximum: 9007199254740991
-                        entry:
-                          type: string
-                          pattern: ^[A-Za-z0-9_-]*$
-                        hashes:
-                          type: array
-                          items:
-                            type: string
-                            pattern: ^[A-Za-z0-9_-]*$
-                      required:
-                      - index
-                      - entry
-                      - hashes
-                  next:
-                    type: integer
-                    minimum: 0
-                    maximum: 9007199254740991
-                required:
-                - entries
-                - next
-        '400':
-          $ref: '#/components/responses/bad-request-limited'
-        '401':
-          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
-        '403':
-          $ref: '#/components/responses/device-removed-limited'
-        '404':
-          $ref: '#/components/responses/no-key-log-or-not-found-limited'
+          $ref: '#/components/responses/not-found-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
@@ -1829,17 +1800,10 @@ paths:
           description: The request header is too large
   /v1/transparency/head:
     get:
-      summary: Get the signed tree head of a shard's key log
+      summary: Get the signed tree head of the key log
       operationId: getTransparencyHead
       security: []
-      parameters:
-      - name: shard
-        in: query
-        required: false
-        schema:
-          type: integer
-          minimum: 0
-          maximum: 4294967295
+      parameters: []
       responses:
         '200':
           description: Success
@@ -1862,14 +1826,20 @@ paths:
                     type: integer
                     minimum: 0
                     maximum: 4294967295
+                  quorum:
+                    type: integer
+                    minimum: 0
+                    maximum: 4294967295
+                  witnesses:
+                    type: array
+                    items:
+                      type: string
                 required:
                 - head
                 - key
                 - shards
         '400':
           $ref: '#/components/responses/bad-request-limited'
-        '404':
-          $ref: '#/components/responses/no-key-log-or-not-found-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
@@ -1884,17 +1854,10 @@ paths:
           description: The request header is too large
   /v1/transparency/consistency:
     get:
-      summary: Get a consistency proof between two sizes of a key log
+      summary: Get a consistency proof between two sizes of the key log
       operationId: getTransparencyConsistency
       security: []
       parameters:
-      - name: shard
-        in: query
-        required: false
-        schema:
-          type: integer
-          minimum: 0
-          maximum: 4294967295
       - name: from
         in: query
         required: false
@@ -1922,31 +1885,17 @@ paths:
               schema:
                 type: object
                 properties:
-                  from:
-                    type: integer
-                    minimum: 0
-                    maximum: 9007199254740991
-                  size:
-                    type: integer
-                    minimum: 0
-                    maximum: 9007199254740991
-                  root:
-                    type: string
-                    pattern: ^[A-Za-z0-9_-]*$
                   hashes:
                     type: array
                     items:
                       type: string
                       pattern: ^[A-Za-z0-9_-]*$
                 required:
-                - from
-                - size
-                - root
                 - hashes
         '400':
           $ref: '#/components/responses/bad-request-limited'
         '404':
-          $ref: '#/components/responses/no-key-log-or-not-found-limited'
+          $ref: '#/components/responses/not-found-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
@@ -1961,17 +1910,10 @@ paths:
           description: The request header is too large
   /v1/transparency/entries:
     get:
-      summary: Get a shard's key log entries from an index
+      summary: Get the key log's entries from an index
       operationId: getTransparencyEntries
       security: []
       parameters:
-      - name: shard
-        in: query
-        required: false
-        schema:
-          type: integer
-          minimum: 0
-          maximum: 4294967295
       - name: from
         in: query
         required: false
@@ -2006,8 +1948,6 @@ paths:
                 - size
         '400':
           $ref: '#/components/responses/bad-request-limited'
-        '404':
-          $ref: '#/components/responses/no-key-log-or-not-found-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
@@ -4133,8 +4073,8 @@ paths:
           description: The request header is too large
   /v1/discovery/evaluate:
     post:
-      summary: Evaluate blinded phone numbers (RFC 9497, ristretto255-SHA512, mode OPRF)
-      description: Repeating this request returns the same response, and counts toward the rate limit
+      summary: Evaluate blinded phone numbers (RFC 9497, ristretto255-SHA512, mode VOPRF)
+      description: Repeating this request returns the same elements, and counts toward the rate limit
         again.
       operationId: postDiscoveryEvaluate
       security:
@@ -4175,8 +4115,12 @@ paths:
                     items:
                       type: string
                       pattern: ^[A-Za-z0-9_-]*$
+                  proof:
+                    type: string
+                    pattern: ^[A-Za-z0-9_-]*$
                 required:
                 - elements
+                - proof
         '400':
           $ref: '#/components/responses/bad-request-limited'
         '401':
@@ -6243,23 +6187,6 @@ components:
           examples:
             media-type:
               $ref: '#/components/examples/media-type'
-    no-key-log-or-not-found-limited:
-      description: '`no-key-log`: Key transparency is not configured on this cluster; `not-found`:
-        Not found'
-      headers:
-        RateLimit-Policy:
-          $ref: '#/components/headers/RateLimit-Policy'
-        RateLimit:
-          $ref: '#/components/headers/RateLimit'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            no-key-log:
-              $ref: '#/components/examples/no-key-log'
-            not-found:
-              $ref: '#/components/examples/not-found'
     no-media:
       description: '`no-media`: Media is disabled on this cluster'
       content:
@@ -6968,11 +6895,6 @@ components:
         type: /problems/no-device-key
         title: The device has no key to sign with
         status: 403
-    no-key-log:
-      value:
-        type: /problems/no-key-log
-        title: Key transparency is not configured on this cluster
-        status: 404
     no-media:
       value:
         type: /problems/no-media

@@ -26,8 +26,9 @@ _Static_assert((RAW_LEN * 4 + 2) / 3 == VERIFICATION_TOKEN_LEN,
 struct verification_key {
 	uint8_t aead[32];	  /* encrypts tokens */
 	uint8_t number[OPRF_KEY]; /* derives the tags of phone numbers */
-	uint8_t id[32];		  /* derives verification IDs */
-	uint8_t code[32];	  /* hashes verification codes */
+	uint8_t number_public[OPRF_ELEMENT];
+	uint8_t id[32];	  /* derives verification IDs */
+	uint8_t code[32]; /* hashes verification codes */
 };
 
 static void derive_key(uint8_t out[32], const uint8_t key[32], const char *label)
@@ -47,6 +48,7 @@ int verification_key_open(struct verification_key **out, const char *path, bool 
 	k = xcalloc(1, sizeof *k);
 	derive_key(k->aead, key, "quipu/1 verification");
 	oprf_derive_key(k->number, key, "quipu/1 number");
+	oprf_public_key(k->number, k->number_public);
 	derive_key(k->id, key, "quipu/1 verification-id");
 	derive_key(k->code, key, "quipu/1 code");
 	sodium_memzero(key, sizeof key);
@@ -64,6 +66,11 @@ void verification_key_free(struct verification_key *k)
 void verification_oprf_key(const struct verification_key *k, uint8_t out[32])
 {
 	memcpy(out, k->number, OPRF_KEY);
+}
+
+const uint8_t *verification_oprf_public(const struct verification_key *k)
+{
+	return k->number_public;
 }
 
 static void derive_number_tag(const struct verification_key *k, struct verification_token *t)

@@ -48,6 +48,8 @@ bool verification_token_decrypt(const struct verification_key *k, const char *te
 
 /* Copies the secret OPRF key. The caller wipes the copy after use. */
 void verification_oprf_key(const struct verification_key *k, uint8_t out[32]);
+/* Returns its public half, of 32 bytes. */
+const uint8_t *verification_oprf_public(const struct verification_key *k);
 
 /* Computes a keyed hash of `code` that is bound to the verification `t`. */
 void verification_hash_code(const struct verification_key *k, const struct verification_token *t,

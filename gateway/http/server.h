@@ -25,7 +25,8 @@ struct http_env {
 	struct rate_limiter *limits;
 	struct auditor_gate *auditors;	/* gateway/auth/auditor.h */
 	const struct token_keys *keys;	/* the owner may replace them between callbacks */
-	const struct sign_key *log_key; /* transparency.key, or NULL if the cluster has none */
+	const struct sign_key *log_key; /* transparency.key */
+	const struct witness_config *witnesses;
 	/* Runs in place of a route's handler, once the body has arrived. Makes the checks of
 	 * http_route.auth that need a shard, and then either calls the handler or responds. */
 	void (*authorize)(struct http_req *r);

@@ -68,7 +68,6 @@ problems:
   token-invalid: [401, The token was rejected]
   signature-required: [403, The request needs a device signature]
   no-device-key: [403, The device has no key to sign with]
-  no-key-log: [404, Key transparency is not configured on this cluster]
   no-media: [404, Media is disabled on this cluster]
   no-pictures: [404, Image processing is not installed on this server]
   method-not-allowed: [405, The resource does not support this method]
@@ -246,32 +245,25 @@ routes:
     errors: [unknown-recipient, prekeys-empty]
 
   GET /v1/transparency/search:
-    summary: Get an account's latest device list with its transparency proof
-    query: {account: id, from: u53}
-    query_example: {account: $account, from: 0}
-    response: {head: text, key: bytes, proof: bytes, lists: [bytes]}
-    errors: [no-key-log, not-found, rate]
-  GET /v1/transparency/monitor:
-    summary: "Get an account's key log entries with proofs, newest first"
-    query: {account: id, size: u53, from: u53}
-    query_example: {account: $account}
-    response: {entries: [{index: u53, entry: bytes, hashes: [bytes]}], next: u53}
-    errors: [no-key-log, not-found, rate]
+    summary: Get a label's latest value or history in the key log, with its proof
+    query: {label: text, from: u53, peer: u53, since: u53, checked: u53, versions: u32, first: u32, reuse: u32, nonce: u53}
+    query_example: {label: "account:4f0c9a1be2d37715"}
+    response: {proof: bytes, lists: [bytes], "head?": text, "signature?": bytes, "key?": bytes, "shards?": u32, "quorum?": u32, "witnesses?": [text]}
+    errors: [not-found, rate, unavailable]
   GET /v1/transparency/head:
-    summary: Get the signed tree head of a shard's key log
-    query: {shard: u32}
-    response: {head: text, key: bytes, shards: u32}
-    errors: [no-key-log, not-found, rate, unavailable]
+    summary: Get the signed tree head of the key log
+    response: {head: text, key: bytes, shards: u32, "quorum?": u32, "witnesses?": [text]}
+    errors: [rate, unavailable]
   GET /v1/transparency/consistency:
-    summary: Get a consistency proof between two sizes of a key log
-    query: {shard: u32, from: u53, to: u53}
-    response: {from: u53, size: u53, root: bytes, hashes: [bytes]}
-    errors: [no-key-log, not-found, rate, unavailable]
+    summary: Get a consistency proof between two sizes of the key log
+    query: {from: u53, to: u53}
+    response: {hashes: [bytes]}
+    errors: [not-found, rate, unavailable]
   GET /v1/transparency/entries:
-    summary: Get a shard's key log entries from an index
-    query: {shard: u32, from: u53}
+    summary: Get the key log's entries from an index
+    query: {from: u53}
     response: {entries: [bytes], size: u53}
-    errors: [no-key-log, not-found, rate, unavailable]
+    errors: [rate, unavailable]
 
   PUT /v1/messages/{account}: &send
     summary: Send a message and wait until it is durable
@@ -458,11 +450,11 @@ routes:
     status: 204
     errors: [rate]
   POST /v1/discovery/evaluate:
-    summary: "Evaluate blinded phone numbers (RFC 9497, ristretto255-SHA512, mode OPRF)"
-    retry: Returns the same response, and counts toward the rate limit again
+    summary: "Evaluate blinded phone numbers (RFC 9497, ristretto255-SHA512, mode VOPRF)"
+    retry: Returns the same elements, and counts toward the rate limit again
     body: {elements: [bytes]}
     example: {elements: [$element]}
-    response: {elements: [bytes]}
+    response: {elements: [bytes], proof: bytes}
     errors: [not-found, rate]
   GET /v1/discovery/{prefix}:
     summary: "Get the discovery entries with a tag prefix; if `entries` is absent, use a longer prefix"

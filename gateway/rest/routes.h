@@ -29,15 +29,14 @@ void rest_add_link(struct http *h);
 void rest_add_devices(struct http *h, struct rand *rand);
 void rest_add_keys(struct http *h);
 void rest_add_groups(struct http *h);
-void rest_add_transparency(struct http *h);
+void rest_add_transparency(struct http *h, struct registration *registration);
 void rest_add_audit(struct http *h);
 void rest_add_message_proof(struct http *h);
 /* Fails if the settings of the TURN servers are invalid. */
 int rest_add_calls(struct http *h, const struct conf *conf, struct err *e);
 
-/* Returns true if the cluster has a log key: it is configured, or this is a single node. */
-bool transparency_has_key(const struct conf *conf);
-/* Reads that key, generating it if necessary. Returns 0 or an error of key_file_load(). */
+/* Reads the log key, generating it if necessary. Returns 0, an error of key_file_load(), or
+ * ERR_CONFIG if a cluster has none configured. */
 struct sign_key;
 int transparency_load_key(struct sign_key *key, const struct conf *conf, struct rand *rand,
 			  struct err *e);

@@ -7,7 +7,7 @@
 #include "base/server/conf.h"
 #include "gateway/routing/audit_survey.h"
 #include "services/audit/audit.h"
-#include "services/audit/witness.h"
+#include "services/witness/witness.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -224,9 +224,8 @@ void audit_survey_put_trust(struct buf *out, const struct audit_survey *s, const
 
 	AZ(witness_config_parse(&witnesses, conf, NULL)); /* checked at startup */
 	conf_cluster_id(conf, trust.cluster);
-	trust.has_log_key = log_key != NULL;
-	if (log_key)
-		memcpy(trust.log_key, log_key, sizeof trust.log_key);
+	trust.has_log_key = true;
+	memcpy(trust.log_key, log_key, sizeof trust.log_key);
 	trust.pins = xcalloc(s->n_shards, sizeof *trust.pins);
 	for (uint32_t i = 0; i < s->n_shards; i++) {
 		const struct msglog_signers *set = &s->shards[i].signers;

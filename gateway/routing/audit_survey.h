@@ -58,7 +58,7 @@ void audit_survey_release(struct audit_survey *survey);
 /* Returns 0 if the survey has found a signer set in every shard, or else ERR_AGAIN. */
 int audit_survey_check_heads(const struct audit_survey *survey, struct err *e);
 
-/* Appends a trust file that pins those sets. `log_key` is the cluster's public log key, or NULL. */
+/* Appends a trust file that pins those sets. `log_key` is the cluster's public log key. */
 void audit_survey_put_trust(struct buf *out, const struct audit_survey *survey,
 			    const struct conf *conf, const uint8_t *log_key);
 

@@ -1,22 +1,22 @@
-/* The gateway's lookup of a device list and its key transparency proof takes one query while the
- * account is in the shard of its key log. Otherwise the proof and the list come from two shards,
- * and belong together only if their epochs agree. If the log is behind, the lookup waits until it
- * advances and then reads the list again.
+/* A lookup reads the proof from shard 0, and then compares the proven value with the one in the
+ * shard of the account or number. If the log is behind, the lookup waits until the label has
+ * another version, and compares again.
  *
- * It also queues the account for the relay (services/keys/keylog_relay.h). Normally the account is
- * queued already, but a restore can have lost that row. */
+ * Normally the label is then already queued for the relay (services/keys/keylog_relay.h). A restore
+ * can have lost that row, in which case the lookup queues it. */
 #include "gateway/routing/key_lookup.h"
+
+#include <string.h>
 
 #define ROUNDS_MAX 8
 
 /* Stored in router_call.priv. */
 struct lookup {
 	router_cb *done;
-	struct op_call op; /* has the caller's callback */
-	struct keys_log_prove_request request;
-	size_t proof_at, proof_len; /* the latest proof, in router_call.body */
-	uint32_t logged;	    /* the account's epoch in that proof */
-	uint32_t awaited;	    /* the epoch that the log must reach */
+	struct op_call op; /* has the caller's callback and request */
+	uint8_t oprf_key[32];
+	size_t proof_at, proof_len; /* the latest response of shard 0, in router_call.body */
+	uint32_t awaited;	    /* the number of versions that the label must reach */
 	unsigned rounds;
 } __attribute__((may_alias));
 
@@ -27,10 +27,9 @@ static struct lookup *lookup_of(struct router_call *c)
 	return ROUTER_STATE(c, lookup);
 }
 
-static uint32_t log_shard(struct router_call *c)
+static const struct keys_log_prove_request *request_of(struct router_call *c)
 {
-	return keylog_shard(lookup_of(c)->request.account,
-			    shard_client_initial_shard_count(c->router->shards));
+	return lookup_of(c)->op.request;
 }
 
 static void finish(struct router_call *c, int err, const struct fsm_result *result)
@@ -48,83 +47,98 @@ static void start_step(struct router_call *c, uint32_t shard, struct op_call op,
 }
 
 /* The callback may free the call before it reads the result, so the data must be a copy. */
-static void finish_with_list(struct router_call *c, struct bytes list)
+static void finish_with_lists(struct router_call *c, struct bytes lists)
 {
 	const struct lookup *l = lookup_of(c);
-	struct keys_log_prove_response res = { .shard = log_shard(c),
-					       .proof = { c->body.data + l->proof_at,
-							  l->proof_len },
-					       .list = list };
+	struct keys_log_prove_response res = keys_log_prove_decode(
+		0, &(struct fsm_result){ .data = c->body.data + l->proof_at, .len = l->proof_len });
 	struct buf data = BUF_INIT;
 
+	res.lists = lists;
 	schema_encode(&data, keys_log_prove_response_schema(), &res);
 	finish(c, 0, &(struct fsm_result){ .data = data.data, .len = data.len });
 	buf_release(&data);
 }
 
-static void on_queued(struct router_call *c, int err, const struct fsm_result *result)
+static void on_update_requested(struct router_call *c, int err, const struct fsm_result *result)
 {
-	struct keys_log_enqueue_response res = keys_log_enqueue_decode(err, result);
-
-	lookup_of(c)->awaited = res.epoch;
-	if (res.status)
+	if (err || result->status)
 		finish(c, ERR_UNAVAILABLE, NULL);
-	else if (!res.epoch) /* A restore has lost all lists of the account. */
-		finish_with_list(c, bytes_of(NULL, 0));
 	else
 		query_proof(c);
 }
 
-/* The log can be ahead of the list only after a restore. The client then rejects the response. */
-static void on_list(struct router_call *c, int err, const struct fsm_result *result)
+static void on_compared(struct router_call *c, int err, const struct fsm_result *result)
 {
-	struct keys_get_lists_response res = keys_get_lists_decode(err, result);
-	struct lookup *l = lookup_of(c);
-	struct keys_log_enqueue_request enqueue = { l->request.account };
-	struct keys_signed_list latest = { 0 };
-	bool has_list = keys_signed_list_next(&res.lists, &latest);
+	struct keys_log_compare_response res = keys_log_compare_decode(err, result);
+	struct keys_log_enqueue_request enqueue;
 
-	if (res.status && res.status != ST_UNKNOWN_RECIPIENT)
-		finish(c, err ? err : ERR_UNAVAILABLE, NULL);
-	else if (has_list ? l->logged >= res.epoch : !l->logged || l->logged == KEYS_EPOCH_ERASED)
-		finish_with_list(c, latest.list);
-	else if (++l->rounds == ROUNDS_MAX)
+	memcpy(enqueue.label, request_of(c)->label, sizeof enqueue.label);
+	if (res.status)
 		finish(c, ERR_UNAVAILABLE, NULL);
+	else if (!res.behind || request_of(c)->first)
+		finish_with_lists(c, res.lists);
+	else if (res.queued)
+		query_proof(c);
 	else
-		start_step(c, ROUTER_BY_KEY, keys_log_enqueue(&enqueue, NULL), on_queued);
+		start_step(c, ROUTER_BY_KEY, keys_log_enqueue(&enqueue, NULL), on_update_requested);
+}
+
+static void compare_with_source(struct router_call *c, const struct keys_logged *logged)
+{
+	struct keys_log_compare_request req = { .logged = *logged, .first = request_of(c)->first };
+
+	if (!req.first)
+		req.first = logged->versions;
+	memcpy(req.label, request_of(c)->label, sizeof req.label);
+	start_step(c, ROUTER_BY_KEY, keys_log_compare(&req, NULL), on_compared);
+}
+
+/* The gateway itself is the source of this label. */
+static void compare_oprf_key(struct router_call *c, const struct keys_logged *logged)
+{
+	struct keys_log_set_oprf_key_request req;
+
+	memcpy(req.key, lookup_of(c)->oprf_key, sizeof req.key);
+	if (memcmp(req.key, logged->value, sizeof req.key) == 0)
+		finish_with_lists(c, bytes_of(NULL, 0));
+	else
+		start_step(c, KEYLOG_SHARD, keys_log_set_oprf_key(&req, NULL), on_update_requested);
 }
 
 static void on_proof(struct router_call *c, int err, const struct fsm_result *result)
 {
 	struct keys_log_prove_response res = keys_log_prove_decode(err, result);
+	bool behind = res.status == ST_WRONG_STATE ||
+		      (!res.status && res.latest.versions < lookup_of(c)->awaited);
 	struct lookup *l = lookup_of(c);
-	struct keys_get_lists_request latest = { .account = l->request.account };
+	struct keylog_label label;
 
-	if (!res.list_missing) {
-		finish(c, err, result);
+	if (behind && router_retry(c->router, c))
 		return;
-	}
-	if (res.epoch < l->awaited && router_retry(c->router, c))
-		return;
-	l->logged = res.epoch;
+	l->awaited = res.latest.versions + 1;
 	l->proof_at = c->body.len;
-	l->proof_len = res.proof.len;
-	if (l->logged < l->awaited ||
-	    router_append_body(c->router, c, res.proof.data, res.proof.len))
+	l->proof_len = res.status ? 0 : result->len;
+	if (behind || res.status || l->rounds++ == ROUNDS_MAX ||
+	    router_append_body(c->router, c, result->data, result->len))
 		finish(c, ERR_UNAVAILABLE, NULL);
+	else if (keylog_label_parse(&label, request_of(c)->label) && label.kind == KEYLOG_OPRF_KEY)
+		compare_oprf_key(c, &res.latest);
 	else
-		start_step(c, ROUTER_BY_KEY, keys_get_lists(&latest, NULL), on_list);
+		compare_with_source(c, &res.latest);
 }
 
 static void query_proof(struct router_call *c)
 {
-	start_step(c, log_shard(c), keys_log_prove(&lookup_of(c)->request, NULL), on_proof);
+	start_step(c, KEYLOG_SHARD, keys_log_prove(request_of(c), NULL), on_proof);
 }
 
 void key_lookup_start(struct router_call *c, const struct keys_log_prove_request *req,
+		      const uint8_t oprf_key[32],
 		      void (*cb)(void *arg, const struct keys_log_prove_response *res))
 {
-	*lookup_of(c) =
-		(struct lookup){ .done = c->cb, .op = keys_log_prove(req, cb), .request = *req };
+	*lookup_of(c) = (struct lookup){ .done = c->cb, .op = keys_log_prove(req, cb) };
+	if (oprf_key)
+		memcpy(lookup_of(c)->oprf_key, oprf_key, sizeof lookup_of(c)->oprf_key);
 	query_proof(c);
 }

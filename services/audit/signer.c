@@ -429,14 +429,10 @@ static void propose_checkpoint(struct leadership *l, struct tally *cosignatures,
 	struct round *r = l->round;
 	struct audit_store_checkpoint_request req = { .hash_retention_ms = cfg->hash_retention_ms,
 						      .signers_version = l->current.version };
+	struct note_key key = msglog_log_key(&r->next.id, cfg->log_key.public);
 
-	if (cfg->has_log_key) {
-		struct note_key key = msglog_log_key(&r->next.id, cfg->log_key.public);
-
-		note_sign(&cosignatures->lines,
-			  cursor_of(r->checkpoint_text.data, r->checkpoint_text.len), &key,
-			  &cfg->log_key, 0);
-	}
+	note_sign(&cosignatures->lines, cursor_of(r->checkpoint_text.data, r->checkpoint_text.len),
+		  &key, &cfg->log_key, 0);
 	req.checkpoint = complete_note(&r->checkpoint_text, &cosignatures->lines);
 	if (with_set)
 		req.signers = complete_note(&r->set_text, &r->endorsements.lines);
@@ -579,9 +575,8 @@ static bool check_set(struct leadership *l, struct fsm *m, struct msglog_signers
 
 	if (!l->loaded) {
 		load_state(l, m);
-		/* The log key may have been configured after the last checkpoint. */
-		l->lacks_log_signature = l->signer->cfg.has_log_key &&
-					 !has_log_signature(l->signer, m);
+		/* The log key may have been replaced after the last checkpoint. */
+		l->lacks_log_signature = !has_log_signature(l->signer, m);
 		l->loaded = true;
 	}
 	changed = derive_next_set(l->signer, m, &l->current, next);

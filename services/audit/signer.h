@@ -35,7 +35,6 @@ struct audit_signer_config {
 	/* This node's cosigning key, and the one that it had before the last rotation, which
 	 * endorses the change. Without a rotation the two are equal. */
 	struct sign_key key, previous_key;
-	bool has_log_key;
 	struct sign_key log_key;    /* the same on all nodes */
 	uint64_t interval_ms;	    /* between the rounds of a shard; 0 starts no rounds */
 	uint64_t hash_retention_ms; /* lifetime of the leaf hashes of trimmed records; 0: forever */

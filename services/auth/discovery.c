@@ -11,6 +11,7 @@
  * An entry is a 16-byte tag, the pseudonym of a phone number, followed by the account ID XOR a
  * mask. Only a client that knows the number can obtain the tag and the mask. */
 #include "services/auth/discovery.h"
+#include "services/account/keylog_queue.h"
 #include "services/auth/rows.h"
 
 #define ENTRY AUTH_BUCKET_ENTRY_SIZE
@@ -91,6 +92,7 @@ void auth_directory_add(struct fsm *m, const uint8_t tag[16], const uint8_t mask
 	uint32_t at;
 	bool found;
 
+	keylog_enqueue(m, keylog_number_label(tag));
 	find_bucket(m, tag, TREE_BITS_MAX, &node);
 	at = search_bucket(&node, tag, &found);
 	if (!found) {
@@ -117,6 +119,7 @@ void auth_directory_remove(struct fsm *m, const uint8_t tag[16])
 	uint32_t at;
 	bool found;
 
+	keylog_enqueue(m, keylog_number_label(tag));
 	find_bucket(m, tag, TREE_BITS_MAX, &node);
 	at = search_bucket(&node, tag, &found);
 	if (!found)
@@ -127,6 +130,17 @@ void auth_directory_remove(struct fsm *m, const uint8_t tag[16])
 	}
 	memmove(node.row + at, node.row + at + ENTRY, node.len - at - ENTRY);
 	row_put(m->store, T_DISCOVERY, node.key, sizeof node.key, node.len - ENTRY);
+}
+
+const uint8_t *auth_directory_find(struct fsm *m, const uint8_t tag[16])
+{
+	struct trie_node node;
+	uint32_t at;
+	bool found;
+
+	find_bucket(m, tag, TREE_BITS_MAX, &node);
+	at = search_bucket(&node, tag, &found);
+	return found ? node.row + at : NULL;
 }
 
 OP_HANDLER(auth_get_bucket)

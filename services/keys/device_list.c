@@ -9,10 +9,10 @@
 #include "services/account/account_fsm.h"
 #include "services/account/device_list_rows.h"
 #include "services/account/fanout_queue.h"
+#include "services/account/keylog_queue.h"
 #include "services/account/quota_fsm.h"
 #include "services/auth/auth_fsm.h"
-#include "services/keys/keylog.h"
-#include "services/keys/keylog_queue.h"
+#include "services/keys/keys.h"
 #include "services/keys/prekey_pool.h"
 
 static bool device_is_active(struct fsm *m, uint64_t account, uint32_t device)
@@ -194,7 +194,7 @@ OP_HANDLER(keys_store_list)
 	remove_dropped_devices(m, &l);
 	store_list(m, &l, p, n);
 	res->groups = charge_list(m, req->account, n);
-	keylog_publish(m, l.account, l.epoch, l.hash);
+	keylog_enqueue(m, keylog_account_label(l.account));
 	/* The event notifies the account's devices and commits the list to the Merkle log. */
 	account_append_event(m, req->account, req->device, "devices-changed", ctx->nonce, p, n);
 	/* The other members of its groups must encrypt for the new set of devices. */
@@ -229,7 +229,7 @@ static void on_account_erased(struct fsm *m, uint64_t account)
 	struct account_row *row;
 
 	if (epoch)
-		keylog_publish(m, account, KEYS_EPOCH_ERASED, NULL);
+		keylog_enqueue(m, keylog_account_label(account));
 	for (; epoch; epoch--)
 		row_del(m->store, T_DEVICE_LIST, key, device_list_key(key, account, epoch));
 	row_del_id(m->store, T_DEVICE_LIST_SUMMARY, account);
@@ -391,17 +391,6 @@ OP_HANDLER(keys_get_devices)
 	res->list_epoch = device_list_epoch(m, req->account);
 	list = device_list_latest(m, req->account, &len);
 	res->list = bytes_of(list, list ? len : 0);
-	return ST_OK;
-}
-
-OP_HANDLER(keys_log_enqueue)
-{
-	const struct account_row *row = account_get_row(m, req->account);
-
-	res->epoch = row && row->flags & ACCOUNT_ERASED ? KEYS_EPOCH_ERASED :
-							  device_list_epoch(m, req->account);
-	if (res->epoch)
-		keylog_enqueue(m, req->account, res->epoch);
 	return ST_OK;
 }
 

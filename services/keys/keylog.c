@@ -1,116 +1,166 @@
-/* Stores the shard's key transparency log (base/proto/keylog.h), a Merkle tree as in RFC 9162
- * with one entry per published device list. keylog.h describes the rows. */
+/* Stores the Merkle trees of the key transparency log: that of its entries, and each label's
+ * history.
+ *
+ * The rows of a tree in T_KEYLOG share a key prefix. The prefix alone is the key of the tree's
+ * size. With a leaf's index appended, it is the key of that leaf, which is followed by the hashes
+ * of the perfect subtrees that end with it, smallest first. */
 #include "services/keys/keylog.h"
 #include "base/codec/big_endian.h"
 #include "services/keys/keymap.h"
 
-static unsigned row_key(uint8_t key[9], unsigned level, uint64_t i)
+#include <string.h>
+
+struct tree {
+	struct fsm *m;
+	struct bytes prefix;
+	uint32_t leaf_len;
+};
+
+static struct tree log_tree(struct fsm *m)
 {
-	key[0] = (uint8_t)level;
-	put_be64(key + 1, i);
-	return 9;
+	return (struct tree){ m, bytes_text("log"), sizeof(struct keylog_entry) };
 }
 
-uint64_t keylog_store_size(struct fsm *m)
+static struct tree history_tree(struct fsm *m, const uint8_t path[SHA256_LEN])
 {
-	const uint8_t *row = row_get(m->store, T_KEYLOG, "size", 4, NULL);
+	return (struct tree){ m, bytes_of(path, SHA256_LEN), sizeof(struct keylog_record) };
+}
+
+/* ---- Trees ------------------------------------------------------------------------------- */
+
+static unsigned leaf_key(uint8_t key[SHA256_LEN + 8], const struct tree *t, uint64_t index)
+{
+	memcpy(key, t->prefix.data, t->prefix.len);
+	put_be64(key + t->prefix.len, index);
+	return (unsigned)t->prefix.len + 8;
+}
+
+static uint64_t tree_size(struct tree t)
+{
+	const uint8_t *row = row_get(t.m->store, T_KEYLOG, t.prefix.data, (unsigned)t.prefix.len,
+				     NULL);
 
 	return row ? get_u64(row) : 0;
 }
 
-/* Returns zeros for a missing slot, which only a corrupt store can cause. */
-static void slot_get(struct fsm *m, unsigned level, uint64_t i, void *out, uint32_t size)
+/* Copies a part of a leaf's row. Returns zeros for a missing row, which only a corrupt store can
+ * cause. */
+static void read_row(struct tree t, uint64_t index, uint32_t at, void *out, uint32_t n)
 {
-	uint32_t len, at = (uint32_t)(i % KEYLOG_FANOUT) * size;
-	const uint8_t *row;
-	uint8_t key[9];
+	uint8_t key[SHA256_LEN + 8];
+	uint32_t len;
+	const uint8_t *row = row_get(t.m->store, T_KEYLOG, key, leaf_key(key, &t, index), &len);
 
-	row = row_get(m->store, T_KEYLOG, key, row_key(key, level, i / KEYLOG_FANOUT), &len);
-	if (row && len >= at + size)
-		memcpy(out, row + at, size);
+	if (row && len >= at + n)
+		memcpy(out, row + at, n);
 	else
-		memset(out, 0, size);
+		memset(out, 0, n);
 }
 
-static void slot_put(struct fsm *m, unsigned level, uint64_t i, const void *p, uint32_t size)
+static void read_hash(struct tree t, unsigned level, uint64_t i, tlog_hash out)
 {
-	uint32_t at = (uint32_t)(i % KEYLOG_FANOUT) * size;
-	uint8_t key[9], *row;
-
-	row = row_put(m->store, T_KEYLOG, key, row_key(key, level, i / KEYLOG_FANOUT), at + size);
-	memcpy(row + at, p, size);
+	read_row(t, ((i + 1) << level) - 1, t.leaf_len + level * SHA256_LEN, out, SHA256_LEN);
 }
 
-void keylog_store_entry(struct fsm *m, uint64_t index, struct keylog_entry *e)
+/* Returns the new size. */
+static uint64_t append_leaf(struct tree t, const void *leaf)
 {
-	uint8_t bytes[KEYLOG_ENTRY_LEN];
-
-	slot_get(m, 0, index, bytes, sizeof bytes);
-	keylog_entry_get(e, bytes);
-}
-
-static void load_hash(struct fsm *m, unsigned level, uint64_t i, tlog_hash out)
-{
-	uint8_t entry[KEYLOG_ENTRY_LEN];
-
-	if (level) {
-		slot_get(m, level, i, out, SHA256_LEN);
-		return;
-	}
-	slot_get(m, 0, i, entry, sizeof entry);
-	tlog_leaf(entry, sizeof entry, out);
-}
-
-/* Computes the root of the n adjacent hashes from index i of a stored level. n is a power of
- * two. */
-static void hash_subtree(struct fsm *m, unsigned level, uint64_t i, unsigned n, tlog_hash out)
-{
-	tlog_hash h[KEYLOG_FANOUT];
-	unsigned k;
-
-	for (k = 0; k < n; k++)
-		load_hash(m, level, i + k, h[k]);
-	for (; n > 1; n /= 2)
-		for (k = 0; k < n / 2; k++)
-			tlog_node(h[2 * k], h[2 * k + 1], h[k]);
-	memcpy(out, h[0], SHA256_LEN);
-}
-
-void keylog_store_read(void *arg, unsigned level, uint64_t i, tlog_hash out)
-{
-	unsigned n = 1u << level % KEYLOG_BITS;
-
-	hash_subtree(arg, level / KEYLOG_BITS, i * n, n, out);
-}
-
-static void append_entry(struct fsm *m, uint64_t i, const struct keylog_entry *e)
-{
-	uint8_t bytes[KEYLOG_ENTRY_LEN];
-	tlog_hash row_hash;
+	uint8_t row[KEYLOG_ENTRY_LEN + TLOG_PROOF_MAX * SHA256_LEN], key[SHA256_LEN + 8];
+	tlog_hash *hashes = (tlog_hash *)(row + t.leaf_len), left;
+	uint64_t index = tree_size(t);
 	unsigned level;
 
-	keylog_entry_put(bytes, e);
-	slot_put(m, 0, i, bytes, sizeof bytes);
-	put_u64(row_put(m->store, T_KEYLOG, "size", 4, 8), i + 1);
-	/* Each full row adds one hash to the level above. */
-	for (level = 1; i % KEYLOG_FANOUT == KEYLOG_FANOUT - 1; level++) {
-		i /= KEYLOG_FANOUT;
-		hash_subtree(m, level - 1, i * KEYLOG_FANOUT, KEYLOG_FANOUT, row_hash);
-		slot_put(m, level, i, row_hash, sizeof row_hash);
+	memcpy(row, leaf, t.leaf_len);
+	tlog_leaf(leaf, t.leaf_len, hashes[0]);
+	for (level = 0; index >> level & 1; level++) {
+		read_hash(t, level, (index >> level) - 1, left);
+		tlog_node(left, hashes[level], hashes[level + 1]);
 	}
+	row_set(t.m->store, T_KEYLOG, key, leaf_key(key, &t, index), row,
+		t.leaf_len + (level + 1) * SHA256_LEN);
+	put_u64(row_put(t.m->store, T_KEYLOG, t.prefix.data, (unsigned)t.prefix.len, 8), index + 1);
+	return index + 1;
 }
 
-void keylog_store_add(struct fsm *m, uint64_t account, uint32_t epoch,
-		      const uint8_t list[SHA256_LEN])
-{
-	struct keylog_entry e = { .epoch = epoch, .time_ms = m->time_ms };
-	struct keymap_leaf l = { .epoch = epoch, .index = keylog_store_size(m) };
+/* ---- The prover's source ----------------------------------------------------------------- */
 
-	keymap_path(account, l.path);
-	if (list)
-		memcpy(l.list, list, sizeof l.list);
-	memcpy(e.path, l.path, sizeof e.path);
-	memcpy(e.list, l.list, sizeof e.list);
-	e.previous = keymap_store_set(m, &l, e.map);
-	append_entry(m, l.index, &e);
+static void read_log(void *arg, unsigned level, uint64_t i, tlog_hash out)
+{
+	const struct keylog_reader *r = arg;
+
+	read_hash(log_tree(r->m), level, i, out);
+}
+
+static void read_history(void *arg, unsigned level, uint64_t i, tlog_hash out)
+{
+	const struct keylog_reader *r = arg;
+
+	read_hash(history_tree(r->m, r->path), level, i, out);
+}
+
+static void read_entry(void *arg, uint64_t index, struct keylog_entry *out)
+{
+	const struct keylog_reader *r = arg;
+
+	read_row(log_tree(r->m), index, 0, out, sizeof *out);
+}
+
+static void read_record(void *arg, uint32_t index, struct keylog_record *out)
+{
+	const struct keylog_reader *r = arg;
+
+	read_row(history_tree(r->m, r->path), index, 0, out, sizeof *out);
+}
+
+static void prove_map(void *arg, uint64_t size, struct keymap_proof *out)
+{
+	const struct keylog_reader *r = arg;
+
+	keymap_store_prove(r->m, r->path, size, out);
+}
+
+struct keylog_source keylog_store_source(struct keylog_reader *reader)
+{
+	return (struct keylog_source){ read_log,    read_history, read_entry,
+				       read_record, prove_map,	  reader };
+}
+
+/* ---- The log ----------------------------------------------------------------------------- */
+
+uint64_t keylog_store_size(struct fsm *m)
+{
+	return tree_size(log_tree(m));
+}
+
+uint32_t keylog_store_latest(struct fsm *m, const uint8_t path[SHA256_LEN], uint64_t size,
+			     uint8_t value[SHA256_LEN])
+{
+	struct keylog_record record = { 0 };
+	struct keymap_proof map;
+	uint32_t versions;
+
+	keymap_store_prove(m, path, size, &map);
+	versions = keymap_find(&map, path)->versions;
+	if (versions)
+		read_row(history_tree(m, path), versions - 1, 0, &record, sizeof record);
+	memcpy(value, record.value, SHA256_LEN);
+	return versions;
+}
+
+void keylog_store_add(struct fsm *m, const uint8_t path[SHA256_LEN],
+		      const uint8_t value[SHA256_LEN])
+{
+	struct keylog_reader reader = { .m = m };
+	struct keylog_entry entry;
+	struct keymap_leaf leaf;
+
+	memcpy(reader.path, path, SHA256_LEN);
+	memcpy(entry.path, path, SHA256_LEN);
+	memcpy(leaf.path, path, SHA256_LEN);
+	put_be64(entry.record.time_ms, m->time_ms);
+	memcpy(entry.record.value, value, SHA256_LEN);
+	leaf.versions = (uint32_t)append_leaf(history_tree(m, path), &entry.record);
+	tlog_root(leaf.versions, read_history, &reader, leaf.history);
+	keymap_store_set(m, keylog_store_size(m) + 1, &leaf, entry.map);
+	append_leaf(log_tree(m), &entry);
 }

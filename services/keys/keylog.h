@@ -1,29 +1,29 @@
-/* Storage of the key transparency log and of its map, which holds each account's latest entry.
- * Neither is ever trimmed, so each device list change takes about 600 bytes permanently.
- *
- * A log row has 16 slots. At level 0 they hold entries; at level n they hold the hashes of full
- * rows of level n - 1. Intermediate hashes are computed on demand. */
+/* Storage of the key transparency log (base/proto/keylog.h) in shard 0. It is never trimmed, and
+ * each entry takes about 1.2 KB. */
 #ifndef QUIPU_SERVICES_KEYS_KEYLOG_H
 #define QUIPU_SERVICES_KEYS_KEYLOG_H
 
-#include "base/proto/keylog.h"
+#include "base/proto/keylog_proof.h"
 #include "services/service.h"
 
-#define KEYLOG_FANOUT 16u /* 1 << KEYLOG_BITS */
-#define KEYLOG_BITS 4u
-
-/* Logs the hash of an account's new device list and updates the map. A NULL `list` logs the
- * erasure of the account. */
-void keylog_store_add(struct fsm *m, uint64_t account, uint32_t epoch,
-		      const uint8_t list[SHA256_LEN]);
+/* Appends an entry that adds a version to the label with this path. */
+void keylog_store_add(struct fsm *m, const uint8_t path[SHA256_LEN],
+		      const uint8_t value[SHA256_LEN]);
 
 /* Returns the number of entries. */
 uint64_t keylog_store_size(struct fsm *m);
 
-/* Reads an entry. `index` must be less than the log's size. */
-void keylog_store_entry(struct fsm *m, uint64_t index, struct keylog_entry *e);
+/* Returns a label's number of versions among the first `size` entries, and copies the last value
+ * or else zeros. */
+uint32_t keylog_store_latest(struct fsm *m, const uint8_t path[SHA256_LEN], uint64_t size,
+			     uint8_t value[SHA256_LEN]);
 
-/* The hash reader for base/crypto/tlog.h. `arg` is the state machine. */
-void keylog_store_read(void *arg, unsigned level, uint64_t i, tlog_hash out);
+/* A reader of the log, and of the history with this path. */
+struct keylog_reader {
+	struct fsm *m;
+	uint8_t path[SHA256_LEN];
+};
+/* The result borrows `reader`. */
+struct keylog_source keylog_store_source(struct keylog_reader *reader);
 
 #endif

@@ -1,32 +1,31 @@
-/* The consumer of T_KEYLOG_QUEUE: adds moved accounts' device lists to the key transparency log.
+/* The consumer of T_KEYLOG_QUEUE.
  *
- * For each queued account, the relay reads the epoch in the key log, fetches the next list from the
- * account's current shard, and appends its hash, until the log has reached the queued epoch. The
- * log accepts only the next epoch. Several shards can therefore relay one account at the same time,
- * and the queue does not have to move with the slot.
+ * For each queued label, the relay reads the latest version in the key log, asks the label's
+ * current shard for the value that must follow, and appends it, until there is none. The log
+ * rejects a value if the label has gained a version meanwhile. Several shards can therefore relay
+ * one label at the same time, and the queue does not have to move with the slot.
  *
- * The relay cycles through the queue in rounds. An account that fails stays queued for the next
- * cycle, so an unavailable shard does not block the logs of the others. */
+ * The relay cycles through the queue in rounds. A label that fails stays queued for the next cycle,
+ * so an unavailable shard does not block the others. */
 #include "services/keys/keylog_relay.h"
-#include "base/codec/big_endian.h"
-#include "base/proto/devlist.h"
 #include "consensus/client/consumer.h"
 #include "consensus/runtime/subsystem.h"
+#include "services/account/keylog_queue.h"
 #include "services/client.h"
 #include "services/events.h"
-#include "services/keys/keylog_queue.h"
 #include "services/keys/keys.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #define ROUND_TIMEOUT_MS 2000
-#define RETRY_MS 50 /* the pause after a round in which no account was finished */
+#define RETRY_MS 50 /* the pause after a round in which no label was finished */
 
 struct item {
 	struct relay_task *task;
 	struct service_call call;
-	uint64_t account;
-	uint32_t epoch; /* that the log must reach */
+	struct keys_queued queued;
+	uint32_t versions; /* of the label, in the log */
 	enum { ITEM_FAILED, ITEM_RUNNING, ITEM_DONE } state;
 };
 
@@ -34,22 +33,17 @@ struct relay_task {
 	struct consumer_task task; /* must be first */
 	struct item items[KEYS_DEQUEUE_MAX];
 	unsigned n_items, n_running;
-	uint64_t next_account; /* where the next round starts */
-	uint64_t due_ms;       /* the timeout of the round, or the start of the next one */
+	struct keys_queued last; /* the next round starts after this label */
+	uint64_t due_ms;	 /* the timeout of the round, or the start of the next one */
 };
 
-/* ---- One account ------------------------------------------------------------------------- */
+/* ---- One label --------------------------------------------------------------------------- */
 
-static void advance_item(struct item *item, int status, uint32_t logged);
+static void compare_item(struct item *item, int status, const struct keys_logged *logged);
 
 static struct shard_client *client_of(const struct item *item)
 {
 	return node_client(item->task->task.consumer->node);
-}
-
-static uint32_t log_shard(const struct item *item)
-{
-	return keylog_shard(item->account, shard_client_initial_shard_count(client_of(item)));
 }
 
 static void finish_item(struct item *item, bool done)
@@ -61,62 +55,53 @@ static void finish_item(struct item *item, bool done)
 
 static void on_appended(void *item, const struct keys_log_append_response *res)
 {
-	advance_item(item, res->status, res->epoch);
+	compare_item(item, res->status, &res->latest);
 }
 
-static void append_entry(struct item *item, uint32_t epoch, const uint8_t list[SHA256_LEN])
+static void on_compared(void *arg, const struct keys_log_compare_response *res)
 {
-	struct keys_log_append_request req = { .account = item->account, .epoch = epoch };
+	struct item *item = arg;
+	struct keys_log_append_request req = { .versions = item->versions };
 
-	if (list)
-		memcpy(req.list_hash, list, SHA256_LEN);
-	service_start(client_of(item), log_shard(item), keys_log_append(&req, on_appended), item,
+	if (res->status || !res->behind) {
+		finish_item(item, !res->status);
+		return;
+	}
+	memcpy(req.label, item->queued.label, sizeof req.label);
+	memcpy(req.value, res->next, sizeof req.value);
+	service_start(client_of(item), KEYLOG_SHARD, keys_log_append(&req, on_appended), item,
 		      &item->call);
 }
 
-static void on_lists(void *arg, const struct keys_get_lists_response *res)
+static void compare_item(struct item *item, int status, const struct keys_logged *logged)
 {
-	struct item *item = arg;
-	struct devlist list;
+	struct keys_log_compare_request req = { .logged = *logged };
 
-	if (res->status && res->status != ST_UNKNOWN_RECIPIENT)
+	if (status) {
 		finish_item(item, false);
-	/* The account was erased, which queued it again, or a restore lost the list. */
-	else if (!res->lists.len)
-		finish_item(item, true);
-	else if (!keys_first_list(res, &list))
-		finish_item(item, false);
-	else
-		append_entry(item, list.epoch, list.hash);
+		return;
+	}
+	item->versions = logged->versions;
+	memcpy(req.label, item->queued.label, sizeof req.label);
+	service_start(client_of(item),
+		      shard_client_shard_of(client_of(item), keys_label_shard_key(req.label)),
+		      keys_log_compare(&req, on_compared), item, &item->call);
 }
 
-/* Takes the next step, given the epoch that the account's log has reached. */
-static void advance_item(struct item *item, int status, uint32_t logged)
+static void on_latest(void *item, const struct keys_log_get_latest_response *res)
 {
-	struct keys_get_lists_request req = { .account = item->account, .from = logged + 1 };
-
-	if (status || logged >= item->epoch)
-		finish_item(item, !status);
-	else if (item->epoch == KEYS_EPOCH_ERASED)
-		append_entry(item, KEYS_EPOCH_ERASED, NULL);
-	else
-		service_start(client_of(item), shard_client_shard_of(client_of(item), req.account),
-			      keys_get_lists(&req, on_lists), item, &item->call);
-}
-
-static void on_log_epoch(void *item, const struct keys_log_get_epoch_response *res)
-{
-	advance_item(item, res->status, res->epoch);
+	compare_item(item, res->status, &res->latest);
 }
 
 static void start_item(struct item *item)
 {
-	struct keys_log_get_epoch_request req = { item->account };
+	struct keys_log_get_latest_request req;
 
+	memcpy(req.label, item->queued.label, sizeof req.label);
 	item->state = ITEM_RUNNING;
 	item->task->n_running++;
-	service_start(client_of(item), log_shard(item), keys_log_get_epoch(&req, on_log_epoch),
-		      item, &item->call);
+	service_start(client_of(item), KEYLOG_SHARD, keys_log_get_latest(&req, on_latest), item,
+		      &item->call);
 }
 
 /* ---- Rounds ------------------------------------------------------------------------------ */
@@ -125,24 +110,24 @@ static bool add_item(void *arg, const void *key, unsigned key_len, const void *v
 {
 	struct relay_task *t = arg;
 
-	if (key_len == 8 && len == 4)
-		t->items[t->n_items++] = (struct item){ .task = t,
-							.account = get_be64(key),
-							.epoch = get_u32(value) };
+	if (key_len <= KEYS_LABEL_MAX && len == 8) {
+		t->items[t->n_items] = (struct item){ .task = t, .queued.serial = get_u64(value) };
+		memcpy(t->items[t->n_items++].queued.label, key, key_len);
+	}
 	return t->n_items < KEYS_DEQUEUE_MAX;
 }
 
 static void start_round(struct relay_task *t)
 {
 	uint64_t now_ms = clock_ms(t->task.consumer->clock);
-	uint8_t from[8];
 	struct err e;
 
-	put_be64(from, t->next_account);
-	if (row_walk_from(consumer_fsm(&t->task)->store, T_KEYLOG_QUEUE, from, sizeof from,
-			  add_item, t, &e))
+	/* With its NUL, the last label is the smallest key after it. */
+	if (row_walk_from(consumer_fsm(&t->task)->store, T_KEYLOG_QUEUE, t->last.label,
+			  (unsigned)strlen(t->last.label) + 1, add_item, t, &e))
 		t->n_items = 0;
-	t->next_account = t->n_items == KEYS_DEQUEUE_MAX ? t->items[t->n_items - 1].account + 1 : 0;
+	t->last = t->n_items == KEYS_DEQUEUE_MAX ? t->items[t->n_items - 1].queued :
+						   (struct keys_queued){ 0 };
 	t->due_ms = now_ms + (t->n_items ? ROUND_TIMEOUT_MS : RETRY_MS);
 	for (unsigned i = 0; i < t->n_items; i++)
 		start_item(&t->items[i]);
@@ -162,7 +147,7 @@ static void end_round(struct relay_task *t)
 
 	for (const struct item *item = t->items; item < t->items + t->n_items; item++)
 		if (item->state == ITEM_DONE)
-			keys_logged_put(&done, &(struct keys_logged){ item->account, item->epoch });
+			keys_queued_put(&done, &item->queued);
 	cancel_items(t);
 	t->due_ms = done.len ? 0 : clock_ms(t->task.consumer->clock) + RETRY_MS;
 	if (done.len) {

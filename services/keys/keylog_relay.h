@@ -1,7 +1,5 @@
-/* Logs the device lists of moved accounts (docs/decisions/0049-proofs-across-slot-moves.md).
- *
- * An account's key log stays in its initial shard. A shard that accepts a list or an erasure and
- * cannot log it itself queues the account, and its leader then brings the log up to date. */
+/* Carries the changes of device lists and phone numbers to the key transparency log in shard 0. The
+ * shard that accepts a change queues its label, and that shard's leader then updates the log. */
 #ifndef QUIPU_SERVICES_KEYS_KEYLOG_RELAY_H
 #define QUIPU_SERVICES_KEYS_KEYLOG_RELAY_H
 

@@ -8,7 +8,7 @@
 #define QUIPU_SERVICES_KEYS_KEYS_H
 
 #include "base/proto/devlist.h"
-#include "base/proto/keylog.h"
+#include "base/proto/keylog_proof.h"
 #include "services/operation.h"
 
 #define KEYS_TOKEN_LEN 16
@@ -20,9 +20,12 @@
 #define KEYS_ADDRESSED_MAX 16 /* devices that one send may address */
 #define KEYS_CHECK_MAX 15     /* accounts in one keys_check */
 #define KEYS_KNOWN_LEN 16     /* each has its ID (u64) and the first 8 bytes of its list's hash */
-#define KEYS_DEQUEUE_MAX 64   /* accounts in one keys_log_dequeue */
+#define KEYS_DEQUEUE_MAX 64   /* labels in one keys_log_dequeue */
+#define KEYS_ENTRIES_MAX 1024 /* entries in one keys_log_entries */
+#define KEYS_LABEL_MAX (KEYLOG_LABEL_SIZE - 1)
 
-#define KEYS_EPOCH_ERASED UINT32_MAX /* stands for the erasure of an account */
+/* Returns the key that selects the shard of a label's account or number. */
+uint64_t keys_label_shard_key(const char *text);
 
 #define TABLE "services/keys/keys.tbl"
 #include "services/operation_declare.inc"

@@ -28,11 +28,9 @@ static void parse_json_bodies(const char *json, size_t n)
 {
 	unsigned sum = 0, one, kem, count;
 	uint32_t epoch, devices[DEVLIST_DEVICES_MAX];
-	tlog_hash hashes[TLOG_PROOF_MAX];
 	struct directory_search search = { 0 };
 	struct buf body = BUF_INIT;
 
-	directory_parse_lists(json, n, read_all_bytes, &sum);
 	directory_parse_bundles(json, n, read_all_bytes, &sum);
 	directory_parse_count(json, n, &one, &kem);
 	directory_parse_empty_devices(json, n, &epoch, devices, &count);
@@ -40,10 +38,8 @@ static void parse_json_bodies(const char *json, size_t n)
 	directory_parse_changes(json, n, read_all_bytes, &sum);
 	if (!directory_parse_body(json, n, &body))
 		read_all_bytes(&sum, body.data, body.len);
-	directory_parse_search(json, n, &search);
+	directory_parse_search(bytes_of(json, n), &search, &body);
 	directory_search_release(&search);
-	if (!directory_parse_consistency(json, n, hashes, &count))
-		AN(count <= TLOG_PROOF_MAX);
 	buf_release(&body);
 }
 

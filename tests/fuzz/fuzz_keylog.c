@@ -1,8 +1,8 @@
 /* Fuzzes the tree heads and proofs of the key transparency log, as a malicious server could send
- * them. A first byte of 'h' selects a tree head. Accepted input must survive a round trip, and a
- * forged consistency proof must not verify. */
+ * them. A first byte of 'h' selects a tree head, and 'l' a label. Accepted input must survive a
+ * round trip, and no proof may verify against a root that is made up. */
 #include "base/assert.h"
-#include "base/proto/keylog.h"
+#include "base/proto/keylog_proof.h"
 
 #include <string.h>
 
@@ -14,54 +14,51 @@ static void fuzz_tree_head(const uint8_t *data, size_t size)
 	struct keylog_head h, decoded;
 	struct buf out = BUF_INIT;
 	struct sign_key k;
-	struct err e = { 0 };
-	int rv;
+	struct note note;
 
 	sign_key_from_seed(&k, seed);
-	rv = keylog_head_verify(&h, data, size, k.public, &e);
-	AN(rv == 0 || ((rv == ERR_FORMAT || rv == ERR_SIGNATURE) && e.msg[0]));
-	if (rv == ERR_FORMAT)
+	if (note_parse(&note, data, size, NULL) ||
+	    keylog_head_read(&h, &note, k.public, NULL) == ERR_FORMAT)
 		return;
-	AN(h.shard < h.shards && h.size <= TLOG_SIZE_MAX);
 	/* Any well-formed tree head must verify once it is signed with the test key. */
-	keylog_head_sign(&out, &h, &k);
-	AZ(keylog_head_verify(&decoded, out.data, out.len, k.public, &e));
-	AN(decoded.size == h.size && decoded.shard == h.shard && decoded.shards == h.shards &&
-	   decoded.time_s == h.time_s && !memcmp(decoded.root, h.root, sizeof h.root));
+	keylog_head_sign(&out, &h, NOTE_COSIGNATURE, &k);
+	AZ(note_parse(&note, out.data, out.len, NULL));
+	AZ(keylog_head_read(&decoded, &note, k.public, NULL));
+	AN(decoded.size == h.size && decoded.epoch == h.epoch && decoded.time_s == h.time_s &&
+	   !memcmp(decoded.root, h.root, sizeof h.root));
 	buf_release(&out);
 }
 
+static void fuzz_label(const uint8_t *data, size_t size)
+{
+	char text[64] = "", again[KEYLOG_LABEL_SIZE];
+	struct keylog_label label;
+
+	memcpy(text, data, size < sizeof text ? size : sizeof text - 1);
+	if (keylog_label_parse(&label, text))
+		AZ(strcmp(keylog_label_text(&label, again), text));
+}
+
+/* The first byte selects the sizes, and with them the number of positions. */
 static void fuzz_proof(const uint8_t *data, size_t size)
 {
-	struct keylog_head now = { .shards = 1 }, known = { .shards = 1, .size = 1 };
-	struct keylog_proof p;
-	struct keymap_leaf leaf;
-	struct buf out = BUF_INIT;
+	const struct keylog_head head = { .size = 1u + data[0] % 8u };
+	const struct keylog_query q = { .label = keylog_account_label(77), .first = data[0] / 64u };
+	struct keylog_result result;
 	struct err e = { 0 };
 
-	if (keylog_consistency_get(&p, data, size, &e) == 0) {
-		keylog_consistency_put(&out, &p);
-		AN(out.len == size && !memcmp(out.data, data, size));
-		buf_clear(&out);
-	}
-	if (keylog_proof_get(&p, data, size, &e) == 0) {
-		keylog_proof_put(&out, &p);
-		AN(out.len == size && !memcmp(out.data, data, size));
-		now.size = p.size;
-		memcpy(now.root, p.root, sizeof now.root);
-		/* This may succeed, because the root comes from the input itself. */
-		keylog_proof_verify(&p, &now, NULL, 77, &leaf, &e);
-		/* No proof can show that the log extends a tree whose root is all zeros. */
-		AN(keylog_proof_verify(&p, &now, &known, 77, &leaf, &e) == ERR_SIGNATURE);
-	}
-	buf_release(&out);
+	AN(keylog_verify(&result, bytes_of(data + 1, size - 1), &q, &head, head.root, head.root,
+			 &e) &&
+	   e.msg[0]);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	if (size && data[0] == 'h')
 		fuzz_tree_head(data + 1, size - 1);
+	else if (size && data[0] == 'l')
+		fuzz_label(data + 1, size - 1);
 	else if (size)
-		fuzz_proof(data + 1, size - 1);
+		fuzz_proof(data, size);
 	return 0;
 }

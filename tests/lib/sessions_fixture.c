@@ -137,6 +137,7 @@ void sessions_fixture_init(struct sessions_fixture *f, unsigned n, uint64_t seed
 	memset(f, 0, sizeof *f);
 	f->now_us = 1000000;
 	f->n = n;
+	keylog_model_init(&f->key_log, 1);
 	for (i = 0; i < n; i++) {
 		struct test_device *p = &f->devices[i];
 
@@ -172,6 +173,7 @@ void sessions_fixture_release(struct sessions_fixture *f)
 		buf_release(&f->records[k].keys);
 	}
 	free(f->records);
+	keylog_model_release(&f->key_log);
 	buf_release(&f->traffic);
 	buf_release(&f->changes);
 }

@@ -1,7 +1,7 @@
 /* Fixture for the session manager: several complete clients (engine, encryption and a crashable
  * in-memory store) connected to a mock server, without sockets. The server keeps device lists,
- * prekeys, inboxes and one group, and can inject faults. It records the traffic so that tests can
- * search it for leaked plaintext. */
+ * a key log, prekeys, inboxes and one group, and can inject faults. It records the traffic so that
+ * tests can search it for leaked plaintext. */
 #ifndef QUIPU_TESTS_LIB_SESSIONS_FIXTURE_H
 #define QUIPU_TESTS_LIB_SESSIONS_FIXTURE_H
 
@@ -9,6 +9,7 @@
 #include "base/proto/group_rules.h"
 #include "base/proto/prekey.h"
 #include "client/sessions/manager.h"
+#include "tests/lib/keylog_model.h"
 #include "tests/lib/store_mem.h"
 
 enum { FIXTURE_DEVICES_MAX = 6 };
@@ -49,6 +50,8 @@ struct test_device {
 	 * the response stays in transit. WebSocket traffic continues and can overtake it. */
 	bool delay_responses;
 	struct fixture_outage outage;
+	/* If set, this device sees it instead of the real one. */
+	const struct keylog_model *key_log;
 	struct {
 		bool in_transit;
 		unsigned status;
@@ -78,6 +81,7 @@ struct sessions_fixture {
 	struct prekey_pool prekey_pools[FIXTURE_DEVICES_MAX];
 	/* Device lists are stored at the index of the account's first device. */
 	struct buf lists[FIXTURE_DEVICES_MAX]; /* the newest list */
+	struct keylog_model key_log;
 	struct inbox_record *records;
 	size_t n_records, cap_records;
 	unsigned prekey_claims, list_requests, rejected_sends;
@@ -122,6 +126,8 @@ void fixture_send_group_text(struct sessions_fixture *f, unsigned from, uint64_t
 			     const char *text);
 /* Removes device i on the server without updating its account's signed device list. */
 void fixture_remove_device(struct sessions_fixture *f, unsigned i);
+/* Deletes the device lists of the account of device i on the server, as its erasure does. */
+void fixture_erase_lists(struct sessions_fixture *f, unsigned i);
 /* Returns the texts that the device has received, one per line. An undecryptable message appears
  * as "?", a malformed one as "!", and the answer to a resend request as "resent". */
 const char *received_text(struct test_device *p);

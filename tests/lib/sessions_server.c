@@ -24,6 +24,12 @@ int mock_server_list_index(const struct sessions_fixture *f, uint64_t account)
 	return -1;
 }
 
+void fixture_erase_lists(struct sessions_fixture *f, unsigned i)
+{
+	buf_clear(&f->lists[i]);
+	keylog_model_add_list(&f->key_log, f->devices[i].account, buf_bytes(&f->lists[i]));
+}
+
 static void decode_base64_field(const char *body, const char *name, struct buf *out)
 {
 	json_t *o = json_loads(body, 0, NULL);
@@ -111,6 +117,8 @@ static unsigned put_list(struct sessions_fixture *f, const char *body, struct bu
 			return 409;
 		}
 	}
+	if (!f->lists[i].len || l.epoch != old.epoch)
+		keylog_model_add_list(&f->key_log, l.account, buf_bytes(&b));
 	if (f->lists[i].len)
 		record_device_list_change(f, l.account, l.epoch);
 	buf_release(&f->lists[i]);
@@ -296,7 +304,6 @@ unsigned mock_server_handle_request(struct sessions_fixture *f, struct test_devi
 {
 	uint64_t account;
 	unsigned from;
-	int index;
 
 	if (p->outage.path && strstr(r->path, p->outage.path)) {
 		p->outage.failures++;
@@ -331,19 +338,15 @@ unsigned mock_server_handle_request(struct sessions_fixture *f, struct test_devi
 			   s->keys.n_kem ? s->keys.n_kem - 1 - s->next_kem : 0);
 		return 200;
 	}
-	if (strncmp(r->path, "/v1/transparency/", 17) == 0)
-		return 404; /* the mock server has no key log */
-	AN(sscanf(r->path, "/v1/keys/%16" SCNx64, &account) == 1);
-	index = mock_server_list_index(f, account);
-	f->list_requests += !strstr(r->path, "/take");
-	if (index < 0)
-		return 404;
-	if (strstr(r->path, "/take")) {
-		claim_prekeys(f, account, body, out);
+	if (strncmp(r->path, "/v1/transparency/", 17) == 0) {
+		f->list_requests++;
+		keylog_model_search(p->key_log ? p->key_log : &f->key_log, r->path,
+				    clock_wall_ms(&p->clock) / 1000, out);
 		return 200;
 	}
-	buf_puts(out, "{\"lists\":[\"");
-	base64url_put(out, f->lists[index].data, f->lists[index].len);
-	buf_puts(out, "\"]}");
+	AN(sscanf(r->path, "/v1/keys/%16" SCNx64 "/take", &account) == 1);
+	if (mock_server_list_index(f, account) < 0)
+		return 404;
+	claim_prekeys(f, account, body, out);
 	return 200;
 }

@@ -72,7 +72,7 @@ def test_clients_verify_moved_accounts_and_reject_forged_lists(cluster, work_dir
         assert not security_alerts(users.run("bob", "--sync", "follow"))
         assert not security_alerts(users.run("bob", "send", "alice", "gossip"))
         assert not security_alerts(users.run("alice", "--sync", "follow"))
-        assert users.json("bob", "monitor")[-1]["shard"] == log["shard"]
+        assert users.json("bob", "monitor")[-1]["key"] == log["key"]
 
         honest, forged = proxy.forge, {"lists": [b64(Keyring(bob, [1]).list())]}
         proxy.forge = lambda path, response: response | (forged if f"{bob:x}" in path else {})
@@ -92,10 +92,10 @@ def test_key_log_has_each_list_and_prekeys_are_claimed_once(cluster, work_dir):
                            f"ws://{node.address}").stdout
 
     def search():
-        status, response = rest(node, alice, "GET", f"/v1/transparency/search?account={bob_id}")
-        origin, size, *_ = response["head"].split("\n")
-        assert status == 200 and origin.endswith(f"/keys/{home}-of-{INITIAL_SHARDS}")
-        return int(size), response["lists"]
+        status, response = rest(node, alice, "GET",
+                                f"/v1/transparency/search?label=account:{bob_id}")
+        assert status == 200
+        return int(response["head"].split("\n")[1]), response["lists"]
 
     add_shard(node)
     for target in (2, 1 - home, home, 2):
@@ -109,10 +109,10 @@ def test_key_log_has_each_list_and_prekeys_are_claimed_once(cluster, work_dir):
         assert search() == (keys.epoch, [b64(keys.last)])
         [changed] = rest(node, alice, "POST", "/v1/keys/check", {"contacts": known})[1]["changed"]
         assert changed["epoch"] == keys.epoch
-        assert f"{keys.epoch} entries in 2 logs" in audit()
+        assert f"{keys.epoch} entries of 1 labels" in audit()
     assert claimed == [1, 2, 3, 4]
     ctl(node, "account", "erase", bob_id, "--permanent")
-    until(lambda: "6 entries in 2 logs" in audit(), "the erasure to be logged without a lookup")
+    until(lambda: "6 entries of 1 labels" in audit(), "the erasure to be logged without a lookup")
     assert search() == (6, [])
 
 

@@ -44,7 +44,6 @@ static struct audit_signer_config signer_config(const struct auditor *a, unsigne
 
 	return (struct audit_signer_config){ .key = make_key(node, n),
 					     .previous_key = make_key(node, n ? n - 1 : 0),
-					     .has_log_key = true,
 					     .log_key = make_key(0, 0),
 					     .interval_ms = 1000 };
 }

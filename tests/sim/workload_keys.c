@@ -16,7 +16,6 @@
 #include "consensus/shard/shard.h"
 #include "gateway/routing/key_lookup.h"
 #include "services/keys/keylog.h"
-#include "services/keys/keylog_queue.h"
 #include "services/keys/keys.h"
 #include "services/service.h"
 #include "tests/lib/fsm_driver.h"
@@ -46,7 +45,9 @@ struct key_account {
 	uint32_t token;		    /* OP_CLAIM: unique claim ID; OP_PUBLISH_PREKEYS: the device */
 	struct buf bytes;	    /* the encoded command */
 	struct map claimed;	    /* key kind, device, key ID -> token of the claim */
-	struct keylog_head heads[KEY_ACCOUNTS]; /* from the last lookup of each account */
+	struct keylog_head pinned;  /* from the last lookup */
+	struct keylog_label_state labels[KEY_ACCOUNTS]; /* from the last lookup of each account */
+	struct keys_log_prove_request lookup;
 };
 
 struct key_workload {
@@ -111,9 +112,29 @@ static void begin_lookup(struct key_workload *all, struct key_account *h)
 	h->op = OP_LOOKUP;
 }
 
-static struct keylog_head *pinned_head(struct key_account *h)
+static struct keylog_label_state *known_label(struct key_account *h)
 {
-	return &h->heads[h->target - h->run->keys->accounts];
+	return &h->labels[h->target - h->run->keys->accounts];
+}
+
+static struct keylog_query lookup_query(struct key_account *h)
+{
+	return (struct keylog_query){ .label = keylog_account_label(h->target->keys.account),
+				      .known = *known_label(h),
+				      .from = h->pinned.size };
+}
+
+static void start_lookup(struct key_account *h, struct router_call *call)
+{
+	struct keylog_query q = lookup_query(h);
+
+	h->lookup = (struct keys_log_prove_request){ .from = q.from,
+						     .since = q.known.since,
+						     .checked = q.known.checked,
+						     .versions = q.known.versions,
+						     .reuse = rand_below(&h->run->rand, 2) };
+	keylog_label_text(&q.label, h->lookup.label);
+	key_lookup_start(call, &h->lookup, NULL, NULL);
 }
 
 static void begin_op(struct key_workload *all, struct key_account *h)
@@ -181,30 +202,26 @@ static void check_claim(struct key_account *h, const struct fsm_result *res)
 static void check_lookup(struct key_account *h, const struct fsm_result *res)
 {
 	struct keys_log_prove_response found = keys_log_prove_decode(0, res);
-	struct keylog_head head = { .shard = found.shard, .shards = h->run->p.cluster.node.shards };
-	struct keylog_head *known = pinned_head(h);
-	uint8_t hash[SHA256_LEN];
-	struct keylog_proof proof;
-	struct keymap_leaf leaf;
+	struct keylog_head head = { .size = found.tree.size };
+	struct keylog_query q = lookup_query(h);
+	struct keys_signed_list latest = { 0 };
+	uint8_t hash[SHA256_LEN] = { 0 };
+	struct keylog_result proven;
 	struct err e = { 0 };
 
-	if (keylog_proof_get(&proof, found.proof.data, found.proof.len, &e)) {
-		run_fail(h->run, "a lookup has a malformed proof: %s", e.msg);
-		return;
-	}
-	head.size = proof.size;
-	memcpy(head.root, proof.root, sizeof head.root);
-	sha256(found.list.data, found.list.len, hash);
-	if (keylog_proof_verify(&proof, &head, known->size ? known : NULL, h->target->keys.account,
-				&leaf, &e))
+	memcpy(head.root, found.tree.root, sizeof head.root);
+	if (keys_signed_list_next(&found.lists, &latest))
+		sha256(latest.list.data, latest.list.len, hash);
+	if (keylog_verify(&proven, found.proof, &q, &head, h->pinned.root, head.root, &e))
 		run_fail(h->run, "a lookup has an invalid proof: %s", e.msg);
-	else if (leaf.epoch ? memcmp(hash, leaf.list, sizeof hash) != 0 : found.list.len != 0)
-		run_fail(h->run, "a lookup returned another list than entry %u of the key log",
-			 leaf.epoch);
-	else if (leaf.epoch < h->since)
-		run_fail(h->run, "a lookup proved list %u, and began at list %u", leaf.epoch,
-			 h->since);
-	*known = head;
+	else if (memcmp(hash, keylog_last_value(&proven), sizeof hash) != 0)
+		run_fail(h->run, "a lookup returned another list than version %u in the key log",
+			 proven.state.versions);
+	else if (proven.state.versions < h->since)
+		run_fail(h->run, "a lookup proved list %u, and began at list %u",
+			 proven.state.versions, h->since);
+	h->pinned = head;
+	*known_label(h) = proven.state;
 }
 
 static void on_response(struct router_call *call, int status, const struct fsm_result *res)
@@ -251,9 +268,7 @@ static void send_request(struct key_account *h, struct sim_node *sn)
 	h->node = sn->id;
 	h->generation = sn->generation;
 	if (h->op == OP_LOOKUP)
-		key_lookup_start(call,
-				 &(struct keys_log_prove_request){ call->id, pinned_head(h)->size },
-				 NULL);
+		start_lookup(h, call);
 	else
 		AZ(router_propose(&sn->route, call));
 	sim_cluster_poll(&h->run->cluster, sn->id);
@@ -313,16 +328,19 @@ void key_workload_start(struct run *r)
 		sim_after(&r->cluster.sim, -1, TICK_US, on_tick, r);
 }
 
-/* Returns true if the leader of the account's key log has logged the last list. */
+/* Returns true if the key log has logged the last list. */
 static bool is_logged(const struct run *r, const struct key_account *h)
 {
-	uint32_t shard = keylog_shard(h->keys.account, r->p.cluster.node.shards);
+	struct keylog_label label = keylog_account_label(h->keys.account);
+	uint8_t path[SHA256_LEN], value[SHA256_LEN];
 
+	keylog_label_path(&label, path);
 	for (unsigned id = 1; id <= r->cluster.cfg.nodes; id++) {
 		struct node *n = r->cluster.nodes[id].node;
-		struct fsm *m = n && node_leads(n, shard) ? node_local_fsm(n, shard) : NULL;
+		struct fsm *m = n && node_leads(n, KEYLOG_SHARD) ? node_local_fsm(n, KEYLOG_SHARD) :
+								   NULL;
 
-		if (m && keylog_epoch(m, h->keys.account) == h->acked)
+		if (m && keylog_store_latest(m, path, keylog_store_size(m), value) == h->acked)
 			return true;
 	}
 	return false;

@@ -3,11 +3,13 @@
  * the SMS log and the staged uploads are real files in the run's directory. */
 #include "tests/system/world.h"
 #include "base/alloc.h"
+#include "base/cluster/slot.h"
 #include "consensus/cluster/time_sync.h"
 #include "gateway/gateway.h"
 #include "gateway/rest/routes.h"
 #include "media/cdn/origin.h"
 #include "media/service.h"
+#include "services/keys/keys.h"
 
 #include <fcntl.h>
 #include <stdlib.h>
@@ -237,4 +239,19 @@ int server_command(uint64_t key, const struct cmd *cmd)
 		if (c.status >= 0)
 			return c.status;
 	}
+}
+
+void server_forge_key_log(struct keylog_label label, uint32_t versions)
+{
+	struct keys_log_append_request req = { .versions = versions, .value = { 1 } };
+	struct buf encoded = BUF_INIT;
+	struct cmd cmd;
+	uint64_t key = 1;
+
+	while (slot_initial_shard(slot_of_key(key), world.config.node.shards) != KEYLOG_SHARD)
+		key++;
+	keylog_label_text(&label, req.label);
+	cmd = operation_cmd(keys_log_append(&req, NULL), &encoded);
+	AZ(server_command(key, &cmd));
+	buf_release(&encoded);
 }

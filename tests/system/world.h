@@ -262,6 +262,9 @@ struct cmd;
 /* Proposes a command to the shard of `key`, as the admin API does. Retries until the outcome is
  * known, and returns its status. */
 int server_command(uint64_t key, const struct cmd *cmd);
+struct keylog_label;
+/* Adds a false value to a label in the key log, if the label has exactly `versions`. */
+void server_forge_key_log(struct keylog_label label, uint32_t versions);
 
 /* ---- Applications (device.c) ------------------------------------------------------------- */
 

@@ -213,6 +213,7 @@ class Run:
             "tls.cert": self.work_dir / f"node-{n}.crt",
             "tls.key": self.work_dir / f"node-{n}.key",
             "tokens.key": self.work_dir / "token.key",
+            "transparency.key": self.work_dir / "log.key",
             "gateway.listen": f"{testbed.address(n)}:{GATEWAY}",
             "gateway.tls_cert": self.work_dir / f"gateway-{n}.crt",
             "gateway.tls_key": self.work_dir / f"gateway-{n}.key",

@@ -1,5 +1,5 @@
-/* quipu-audit keys: downloads a cluster's public key transparency logs, replays them and checks the
- * result against the signed tree heads. */
+/* quipu-audit keys: downloads a cluster's public key transparency log, replays it and checks the
+ * result against the signed tree head. */
 #include "base/codec/base64.h"
 #include "base/codec/json_writer.h"
 #include "client/delivery/upgrade.h"
@@ -18,7 +18,7 @@
 #define REQUEST_MAX_MS 10000
 #define RATE_PAUSE_S 15 /* wait before retrying a rate-limited request */
 #define RATE_RETRIES_MAX 40
-#define STATE_BYTES_MAX (MSGLOG_SHARDS_MAX * 200)
+#define STATE_BYTES_MAX 1024
 
 struct audit {
 	struct http_client http;
@@ -26,37 +26,12 @@ struct audit {
 	unsigned n_gateways, gateway; /* `gateway` is the index in use */
 	const char *state;	      /* path of the state file, or NULL */
 	bool json;
-	/* The state file's old and new contents: {"key": signing key, SHARD: [size, root],
-	 * ...}. */
-	json_t *previous, *current;
-	uint8_t key[SIGN_PUBLIC_LEN]; /* the logs' signing key, if `has_key` */
-	bool has_key;
-	uint32_t shards;  /* number of logs, one per shard; 0 until the first tree head arrives */
-	uint64_t entries; /* entries verified so far */
+	/* The state file's contents, or NULL: {"key": signing key, "size": ..., "root": ...}. */
+	json_t *previous;
+	uint8_t key[SIGN_PUBLIC_LEN]; /* the log's signing key */
+	struct keylog_head head;
+	struct replay replay;
 };
-
-/* `r` is NULL if the shard's log is invalid. */
-static void print_json_result(uint32_t shard, const struct replay *r)
-{
-	struct buf line = BUF_INIT;
-	struct json_writer w = json_writer_open(&line);
-
-	json_put_u64(&w, "shard", shard);
-	json_put_bool(&w, "valid", r);
-	if (r) {
-		json_put_u64(&w, "entries", r->size);
-		json_put_u64(&w, "accounts", r->accounts);
-	}
-	puts(json_writer_close(&w));
-	buf_release(&line);
-}
-
-static int report_failure(const struct audit *a, uint32_t shard, int status, const char *error)
-{
-	if (a->json)
-		print_json_result(shard, NULL);
-	return tool_report(status, "shard %u: %s", shard, error);
-}
 
 /* Tries the next gateway if one does not respond. *o is NULL unless the response is JSON. */
 static int get_json(struct audit *a, const char *path, json_t **o, struct err *e)
@@ -104,159 +79,103 @@ static json_t *encode_base64(const void *p, size_t n)
 	return v;
 }
 
-/* ---- Tree heads -------------------------------------------------------------------------- */
+/* ---- The log ----------------------------------------------------------------------------- */
 
-/* Pins the signing key on first use. It must be the same for all shards, and for all runs that
- * share a state file. */
-static int check_signing_key(struct audit *a, const json_t *o, struct err *e)
+static int read_tree_head(struct audit *a, const json_t *o, struct err *e)
 {
-	uint8_t key[SIGN_PUBLIC_LEN], last[SIGN_PUBLIC_LEN];
+	const json_t *text = json_object_get(o, "head");
+	uint8_t last[SIGN_PUBLIC_LEN];
+	struct note note;
 
-	if (!decode_exact(json_object_get(o, "key"), key, sizeof key))
-		return err_set(e, ERR_FORMAT, "the tree head response has no valid \"key\" field");
-	if (!a->has_key && decode_exact(json_object_get(a->previous, "key"), last, sizeof last))
-		memcpy(a->key, last, sizeof last);
-	else if (!a->has_key)
-		memcpy(a->key, key, sizeof key);
-	a->has_key = true;
-	json_object_set_new(a->current, "key", encode_base64(a->key, sizeof a->key));
-	return memcmp(a->key, key, sizeof key) ?
-		       err_set(e, ERR_SIGNATURE,
-			       "the log is signed by another key than the other shards or the "
-			       "previous audit") :
-		       0;
+	if (!decode_exact(json_object_get(o, "key"), a->key, sizeof a->key) ||
+	    !json_is_string(text))
+		return err_set(e, ERR_FORMAT,
+			       "the response has no valid \"key\" and \"head\" fields");
+	if (decode_exact(json_object_get(a->previous, "key"), last, sizeof last) &&
+	    memcmp(a->key, last, sizeof last) != 0)
+		return err_set(e, ERR_SIGNATURE,
+			       "the log is signed by another key than at the previous audit");
+	if (note_parse(&note, json_string_value(text), json_string_length(text), e))
+		return err_wrap(e, "invalid tree head");
+	return keylog_head_read(&a->head, &note, a->key, e);
 }
 
-static int fetch_tree_head(struct audit *a, uint32_t shard, struct keylog_head *h, struct err *e)
+static uint64_t previous_size(const struct audit *a)
 {
-	const json_t *text;
-	char path[64];
-	json_t *o;
-	int rv;
-
-	snprintf(path, sizeof path, "/v1/transparency/head?shard=%u", shard);
-	rv = get_json(a, path, &o, e);
-	if (rv)
-		return rv;
-	text = json_object_get(o, "head");
-	rv = check_signing_key(a, o, e);
-	if (!rv && !json_is_string(text))
-		rv = err_set(e, ERR_FORMAT, "the tree head response has no \"head\" field");
-	if (!rv)
-		rv = keylog_head_verify(h, json_string_value(text), json_string_length(text),
-					a->key, e);
-	if (!rv && (h->shard != shard || (a->shards && h->shards != a->shards)))
-		rv = err_set(e, ERR_SIGNATURE,
-			     "the tree head has the wrong shard number or shard count");
-	/* The state file has the key and one entry per log. */
-	if (!rv && h->shards + 1 < json_object_size(a->previous))
-		rv = err_set(e, ERR_CORRUPT,
-			     "the cluster has fewer logs than at the previous audit");
-	if (!rv)
-		a->shards = h->shards;
-	json_decref(o);
-	return rv;
+	return (uint64_t)json_integer_value(json_object_get(a->previous, "size"));
 }
-
-/* ---- Entries ----------------------------------------------------------------------------- */
 
 /* When the replay reaches the size that the previous run saved, checks that the roots match.
  * This proves that the log has only been appended to. */
-static int check_previous_root(const struct replay *r, const json_t *last, struct err *e)
+static int check_previous_root(const struct audit *a, struct err *e)
 {
 	tlog_hash root, saved;
 
-	if (!last || (uint64_t)json_integer_value(json_array_get(last, 0)) != r->size)
+	if (previous_size(a) != a->replay.size)
 		return 0;
-	replay_root(r, root);
-	if (decode_exact(json_array_get(last, 1), saved, sizeof saved) &&
+	replay_root(&a->replay, root);
+	if (decode_exact(json_object_get(a->previous, "root"), saved, sizeof saved) &&
 	    memcmp(root, saved, sizeof saved) == 0)
 		return 0;
 	return err_set(e, ERR_CORRUPT,
 		       "the log was rewritten: its first %" PRIu64
 		       " entries differ from the previous audit",
-		       r->size);
+		       a->replay.size);
 }
 
-static int read_page(struct audit *a, const struct keylog_head *h, struct replay *r,
-		     const json_t *last, struct err *e)
+static int read_page(struct audit *a, struct err *e)
 {
-	uint8_t entry[KEYLOG_ENTRY_LEN];
+	struct replay *r = &a->replay;
+	struct keylog_entry entry;
 	uint64_t from = r->size;
 	char path[96];
 	json_t *o, *v;
 	size_t i;
 	int rv;
 
-	snprintf(path, sizeof path, "/v1/transparency/entries?shard=%u&from=%" PRIu64, h->shard,
-		 from);
+	snprintf(path, sizeof path, "/v1/transparency/entries?from=%" PRIu64, from);
 	rv = get_json(a, path, &o, e);
 	if (rv)
 		return rv;
 	json_array_foreach(json_object_get(o, "entries"), i, v) {
-		if (rv || r->size == h->size)
+		if (rv || r->size == a->head.size)
 			break;
-		if (!decode_exact(v, entry, sizeof entry))
+		if (!decode_exact(v, &entry, sizeof entry))
 			rv = err_set(e, ERR_CORRUPT, "entry %" PRIu64 " is malformed", r->size);
 		else
-			rv = replay_add(r, entry, e);
+			rv = replay_add(r, &entry, e);
 		if (!rv)
-			rv = check_previous_root(r, last, e);
+			rv = check_previous_root(a, e);
 	}
 	json_decref(o);
 	if (!rv && r->size == from)
 		rv = err_set(e, ERR_CORRUPT,
 			     "the server returned only %" PRIu64 " of the %" PRIu64
 			     " entries in the tree head",
-			     from, h->size);
+			     from, a->head.size);
 	return rv;
 }
 
-static void record_success(struct audit *a, const struct keylog_head *h, const struct replay *r)
+static int verify_log(struct audit *a, struct err *e)
 {
-	char name[16];
-
-	a->entries += r->size;
-	snprintf(name, sizeof name, "%u", h->shard);
-	json_object_set_new(
-		a->current, name,
-		json_pack("[I,o]", (json_int_t)h->size, encode_base64(h->root, sizeof h->root)));
-	if (a->json)
-		print_json_result(h->shard, r);
-}
-
-static int audit_shard(struct audit *a, uint32_t shard)
-{
-	struct keylog_head h;
-	struct replay r;
-	struct err e = { 0 };
 	tlog_hash root;
-	char name[16];
-	const json_t *last;
-	int rv = fetch_tree_head(a, shard, &h, &e);
+	json_t *o;
+	int rv = get_json(a, "/v1/transparency/head", &o, e);
 
-	replay_init(&r);
-	snprintf(name, sizeof name, "%u", shard);
-	last = json_object_get(a->previous, name);
-	if (!rv && (uint64_t)json_integer_value(json_array_get(last, 0)) > h.size)
-		rv = err_set(&e, ERR_CORRUPT,
+	if (!rv)
+		rv = read_tree_head(a, o, e);
+	json_decref(o);
+	if (!rv && previous_size(a) > a->head.size)
+		rv = err_set(e, ERR_CORRUPT,
 			     "the log is shorter than it was at the previous audit");
-	while (!rv && r.size < h.size)
-		rv = read_page(a, &h, &r, last, &e);
-	replay_root(&r, root);
-	if (!rv && memcmp(root, h.root, sizeof root))
-		rv = err_set(&e, ERR_CORRUPT,
+	while (!rv && a->replay.size < a->head.size)
+		rv = read_page(a, e);
+	replay_root(&a->replay, root);
+	if (!rv && memcmp(root, a->head.root, sizeof root) != 0)
+		rv = err_set(e, ERR_CORRUPT,
 			     "the signed tree head does not match the root computed from the "
 			     "entries");
-	if (!rv)
-		record_success(a, &h, &r);
-	replay_release(&r);
-	if (!rv)
-		return AUDIT_OK;
-	return report_failure(a, shard,
-			      rv == ERR_UNAVAILABLE || rv == ERR_INVALID ? AUDIT_UNAVAILABLE :
-									   AUDIT_FAILED,
-			      e.msg);
+	return rv;
 }
 
 /* ---- State file -------------------------------------------------------------------------- */
@@ -279,7 +198,10 @@ static int load_state(struct audit *a)
 
 static int save_state(const struct audit *a)
 {
-	char *json = json_dumps(a->current, JSON_INDENT(1) | JSON_SORT_KEYS);
+	json_t *o = json_pack("{s:o,s:I,s:o}", "key", encode_base64(a->key, sizeof a->key), "size",
+			      (json_int_t)a->head.size, "root",
+			      encode_base64(a->head.root, SHA256_LEN));
+	char *json = json_dumps(o, JSON_INDENT(1) | JSON_SORT_KEYS);
 	struct buf text = BUF_INIT;
 	struct err e;
 	int rv;
@@ -288,27 +210,45 @@ static int save_state(const struct audit *a)
 	rv = state_file_write(a->state, &text, &e);
 	buf_release(&text);
 	free(json);
+	json_decref(o);
 	return rv ? tool_report(AUDIT_USAGE, "cannot save the state file: %s", e.msg) : AUDIT_OK;
+}
+
+static void print_json_result(const struct replay *r, bool valid)
+{
+	struct buf line = BUF_INIT;
+	struct json_writer w = json_writer_open(&line);
+
+	json_put_bool(&w, "valid", valid);
+	if (valid) {
+		json_put_u64(&w, "entries", r->size);
+		json_put_u64(&w, "labels", r->labels);
+	}
+	puts(json_writer_close(&w));
+	buf_release(&line);
 }
 
 static int audit_cluster(struct audit *a)
 {
-	int rv = AUDIT_OK, status;
-	uint32_t i = 0;
+	struct err e = { 0 };
+	int rv;
 
 	if (state_file_exists(a->state) && load_state(a))
 		return AUDIT_USAGE;
-	a->current = json_object();
-	do {
-		status = audit_shard(a, i);
-		rv = rv == AUDIT_FAILED || status == AUDIT_OK ? rv : status;
-	} while (++i < a->shards);
-	/* After a failure, keep the last verified tree heads for the next comparison. */
-	if (rv == AUDIT_OK && a->state)
-		rv = save_state(a);
-	if (rv == AUDIT_OK && !a->json)
-		printf("verified %" PRIu64 " entries in %u logs\n", a->entries, a->shards);
-	return rv;
+	rv = verify_log(a, &e);
+	if (a->json)
+		print_json_result(&a->replay, !rv);
+	/* After a failure, keep the last verified tree head for the next comparison. */
+	if (rv)
+		return tool_report(rv == ERR_UNAVAILABLE || rv == ERR_INVALID ? AUDIT_UNAVAILABLE :
+										AUDIT_FAILED,
+				   "key log: %s", e.msg);
+	if (a->state && save_state(a))
+		return AUDIT_USAGE;
+	if (!a->json)
+		printf("verified %" PRIu64 " entries of %" PRIu64 " labels\n", a->replay.size,
+		       a->replay.labels);
+	return AUDIT_OK;
 }
 
 int cmd_keys(struct tool *t)
@@ -330,6 +270,6 @@ int cmd_keys(struct tool *t)
 	rv = audit_cluster(&a);
 	http_client_close(&a.http);
 	json_decref(a.previous);
-	json_decref(a.current);
+	replay_release(&a.replay);
 	return rv;
 }

@@ -238,11 +238,12 @@ static const struct cli_command commands[] = {
 	  .example =
 		  "quipu-audit check-proof record.proof -t trust.txt -s https://chat.example.org\n"
 		  "quipu-audit check-proof record.proof -t trust.txt --signers signers" },
-	{ "keys", "GATEWAY...", "Verify the key transparency logs", RUN(cmd_keys),
+	{ "keys", "GATEWAY...", "Verify the key transparency log", RUN(cmd_keys),
 	  .options = "state ca json", .section = "Key transparency",
-	  .description = "The key logs record every device list that an account has published. "
+	  .description = "The key log records every device list that an account has published, and "
+			 "every account that a phone number has had. "
 			 "This command downloads all entries, recomputes the Merkle roots and "
-			 "compares them with the signed tree heads. It needs no account.\n"
+			 "compares them with the signed tree head. It needs no account.\n"
 			 "GATEWAY is ws://HOST:PORT or wss://HOST:PORT. To detect rewritten "
 			 "history, run the audit regularly with --state, on a machine that the "
 			 "cluster's operator does not control.",

@@ -394,8 +394,8 @@ static const struct cli_command commands[] = {
 	  .example = "quipu profile picture me.jpg" },
 	{ "find", "+NUMBER...", "Find accounts by phone number", RUN(cmd_find),
 	  .description = "Prints the account ID for each phone number that is registered and "
-			 "discoverable. Write the numbers in international format. They are "
-			 "not revealed to the server.",
+			 "discoverable. Write the numbers in international format. The server "
+			 "learns only those that are found.",
 	  .example = "quipu find +4915112345678" },
 	{ "accept", "CONTACT [NAME]", "Accept a message request", RUN(cmd_accept), .text_from = 2,
 	  .description = "Messages from a sender whom you have neither accepted nor written to "
@@ -490,7 +490,8 @@ static const struct cli_command commands[] = {
 	{ "monitor", "", "Audit your account in the key transparency log", RUN(cmd_monitor),
 	  .description = "The server records each change to an account's devices and keys in a "
 			 "public, append-only log. This command lists and verifies every "
-			 "device list that was ever published for your account. If you do not "
+			 "device list that was ever published for your account, and checks that "
+			 "your phone number has led to no other account. If you do not "
 			 "recognize a change, someone else has your identity key.",
 	  .example = "quipu monitor" },
 	{ "monitor reset", "", "Reset key transparency checks after a server restore",
@@ -500,7 +501,8 @@ static const struct cli_command commands[] = {
 			 "Restoring the server from a backup rewinds the log, but so could an "
 			 "attack. This command discards the remembered state, so that the "
 			 "server's current log is accepted.\n"
-			 "Use it only after the server's operator has announced a restore.",
+			 "Use it only after the server's operator has announced a restore, or "
+			 "a change of witnesses.",
 	  .example = "quipu monitor reset" },
 	{ 0 },
 };

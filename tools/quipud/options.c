@@ -1,7 +1,7 @@
 /* Builds quipud's configuration from its file, the environment and the command line. */
 #include "tools/quipud/options.h"
 
-#include "services/audit/witness.h"
+#include "services/witness/witness.h"
 #include "tools/lib/cli.h"
 
 #include <stdio.h>

@@ -16,7 +16,7 @@
 #include "media/service.h"
 #include "push/dispatcher.h"
 #include "push/provider/push.h"
-#include "services/audit/witness.h"
+#include "services/witness/witness.h"
 #include "tools/quipud/certs.h"
 #include "tools/quipud/gauges.h"
 #include "tools/quipud/load.h"
@@ -35,8 +35,8 @@ struct roles {
 	struct media_service *media; /* NULL if media is disabled */
 	struct push *push;
 	struct push_dispatcher *dispatcher;
-	struct audit_signer *signer;	  /* owned by the node */
-	struct witness_client *witnesses; /* NULL if there are none */
+	struct audit_signer *signer;	   /* owned by the node */
+	struct witness_clients *witnesses; /* NULL if there are none */
 	struct admin *admin;
 	struct otlp *otlp; /* NULL if tracing is disabled */
 	struct admin_env admin_env;
@@ -300,7 +300,8 @@ int roles_open(struct roles **out, const struct roles_env *env, struct err *e)
 	if (!rv && conf_has_role(env->conf, ROLE_GATEWAY))
 		web_add_routes(gateway_http(r->gateway), env->loop, env->conf, r->media);
 	if (!rv && !node_is_worker(env->node))
-		rv = witness_client_start(&r->witnesses, env->node, env->loop, env->conf, e);
+		rv = witness_clients_start(&r->witnesses, env->node, env->loop, env->conf,
+					   gateway_log_key(r->gateway), e);
 	if (!rv && !node_is_worker(env->node))
 		rv = open_admin(r, e);
 	/* Listen last, so that a client that can connect can also be served. */
@@ -372,7 +373,7 @@ void roles_close(struct roles *r)
 	kafka_port_close(r->kafka);
 	gateway_close(r->gateway);
 	media_service_close(r->media);
-	witness_client_stop(r->witnesses);
+	witness_clients_stop(r->witnesses);
 	push_dispatcher_stop(r->dispatcher);
 	if (r->push)
 		push_close(r->push);

@@ -44,8 +44,7 @@ int signing_load(struct audit_signer_config *out, const struct conf *c, struct e
 		return err_wrap(e, "cannot load the previous audit.key");
 	out->interval_ms = c->audit.checkpoint_interval_ms;
 	out->hash_retention_ms = c->audit.hash_retention_s * 1000;
-	out->has_log_key = transparency_has_key(c);
-	return out->has_log_key ? transparency_load_key(&out->log_key, c, &rand_real, e) : 0;
+	return transparency_load_key(&out->log_key, c, &rand_real, e);
 }
 
 int signing_rotate(const struct conf *c, struct err *e)

@@ -175,8 +175,20 @@ static int encrypt_for_targets(struct session_manager *m, struct targets *t,
 static enum delivery_encrypt_result await_directory(const struct sessions_peer *peer,
 						    const char **problem)
 {
-	*problem = peer->tries > 1 ? "unavailable" : NULL;
+	if (peer->want_list && peer->no_recent_proof)
+		*problem = "no-recent-proof";
+	else
+		*problem = peer->tries > 1 ? "unavailable" : NULL;
 	return DELIVERY_ENCRYPT_DEFERRED;
+}
+
+/* Without this limit, the server could hide the removal of a device for ever. */
+static void require_recent_proof(struct session_manager *m, struct sessions_peer *peer)
+{
+	if (peers_proof_age_ms(m, peer) > PROOF_LIFETIME_MS && !(peer->flags & PEER_FLAG_UNPROVEN))
+		peer->want_list = true;
+	if (!(peer->flags & PEER_FLAG_STRANGER))
+		transparency_renew(m, peer, ORIGIN_CONTACT);
 }
 
 /* Determines whether a message to this peer can be encrypted, must wait or is rejected. */
@@ -200,6 +212,7 @@ static enum delivery_encrypt_result check_recipient(struct session_manager *m,
 		sessions_lookup(m, peer->account);
 	if (e->cls == CLASS_GROUP_KEY)
 		groups_seek_list(m, peer);
+	require_recent_proof(m, peer);
 	if (peer->want_list) {
 		peer->lookup_entry = max_u64(peer->lookup_entry, e->id);
 		return await_directory(peer, problem);
@@ -266,6 +279,8 @@ static enum delivery_encrypt_result on_encrypt(struct delivery_cipher *c,
 	/* A message that is meant to repair a session must travel in the new one. */
 	if (e->automatic && sessions_renewal_pending(m, e->to))
 		return DELIVERY_ENCRYPT_DEFERRED;
+	if (!m->own->unlisted)
+		require_recent_proof(m, me);
 	if (me->want_list || m->own->reregistering)
 		return await_directory(me, problem);
 	if (m->own->primary &&
@@ -415,8 +430,6 @@ static enum delivery_decrypt_result validate_content(struct session_manager *m,
 	    !matches_envelope(m, envelope, &c) || !content_fits_class(&c, envelope->record.cls) ||
 	    (envelope->record.cls == CLASS_STATE && envelope->record.from != m->cfg.account))
 		return sessions_on_invalid_content(m, envelope, content);
-	if (c.head_size && inbound_origin(m, &envelope->record) == ORIGIN_CONTACT)
-		transparency_on_gossip(m, peer, &c);
 	return handle_control_message(m, peer, envelope, &c) ? DELIVERY_DECRYPT_SILENT :
 							       DELIVERY_DECRYPT_OK;
 }
@@ -525,6 +538,21 @@ static enum delivery_decrypt_result decrypt_pairwise(struct session_manager *m,
 	return decrypt_from_device(m, peer, d, envelope, content);
 }
 
+/* A stranger causes no lookups beyond the one that its message needs. */
+static void check_sender_in_key_log(struct session_manager *m, const struct client_record *r,
+				    const struct buf *content)
+{
+	struct sessions_peer *peer = peers_find(m, r->from);
+	enum origin origin = inbound_origin(m, r);
+	struct content c;
+
+	if (!peer || origin == ORIGIN_STRANGER)
+		return;
+	transparency_renew(m, peer, origin);
+	if (r->cls == CLASS_MESSAGE && content_read(&c, &m->cfg.format, buf_bytes(content)))
+		transparency_on_gossip(m, peer, &c, origin);
+}
+
 static enum delivery_decrypt_result on_decrypt(struct delivery_cipher *c,
 					       const struct delivery_in_envelope *envelope,
 					       struct buf *content)
@@ -537,6 +565,8 @@ static enum delivery_decrypt_result on_decrypt(struct delivery_cipher *c,
 		return DELIVERY_DECRYPT_SILENT;
 	result = envelope->record.group ? groups_decrypt(m, envelope, content) :
 					  decrypt_pairwise(m, envelope, content);
+	if (result == DELIVERY_DECRYPT_OK)
+		check_sender_in_key_log(m, &envelope->record, content);
 	if (m->deferred->retrying && result != DELIVERY_DECRYPT_DEFERRED)
 		deferred_consume(m);
 	return result;

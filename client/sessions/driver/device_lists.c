@@ -42,7 +42,7 @@ int device_lists_accept(struct session_manager *m, struct sessions_peer *peer, c
 			      "sign");
 		return ERR_SIGNATURE;
 	}
-	/* Ignore an older list of this account, which a lagging replica may return. */
+	/* This device may have a list of its account that the server lacks. */
 	if (peer->account == m->cfg.account && peer->has_list &&
 	    devlist_compare(&peer->list, &l) == DEVLIST_OLDER)
 		return 0;
@@ -108,7 +108,7 @@ int device_lists_accept(struct session_manager *m, struct sessions_peer *peer, c
 							NULL);
 		return 0;
 	case DEVLIST_OLDER:
-		/* Keep the newer list. The response may come from a lagging replica. */
+		/* Keep the newer list. The user has reset the key log, as after a restore. */
 		return 0;
 	default:
 		break;

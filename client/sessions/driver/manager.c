@@ -42,11 +42,10 @@ static void load_row(void *arg, const struct client_row *r)
 				(unsigned long long)r->id, err_text(l->rv));
 	}
 	if (l->rv == 0 && r->table == KEYSTORE_KEY_LOG) {
-		l->rv = key_log_load(l->sessions, r->id);
+		l->rv = key_log_load(l->sessions);
 		if (l->rv)
-			err_set(l->e, l->rv,
-				"cannot load the key log of shard %llu from the key store: %s",
-				(unsigned long long)r->id, err_text(l->rv));
+			err_set(l->e, l->rv, "cannot load the key log from the key store: %s",
+				err_text(l->rv));
 	}
 	if (l->rv == 0 && r->table == KEYSTORE_PEER) {
 		l->rv = peers_load_entry(l->sessions, r->id);
@@ -61,10 +60,10 @@ static struct session_manager *new_manager(const struct sessions_config *cfg)
 	struct session_manager *m = xcalloc(1, sizeof *m);
 
 	m->own = xcalloc(1, sizeof *m->own);
-	m->log = xcalloc(1, sizeof *m->log);
 	m->in_flight = xcalloc(1, sizeof *m->in_flight);
 	m->inbound = xcalloc(1, sizeof *m->inbound);
 	m->deferred = xcalloc(1, sizeof *m->deferred);
+	key_log_open(m);
 	account_state_open(m);
 	prim_init();
 	m->cipher.ops = &sessions_cipher_ops;
@@ -72,7 +71,6 @@ static struct session_manager *new_manager(const struct sessions_config *cfg)
 	key_rows_init(&m->rows);
 	map_init(&m->peers);
 	map_init(&m->groups);
-	map_init(&m->log->heads);
 	keyring_init(&m->own->keyring);
 	return m;
 }
@@ -89,7 +87,6 @@ int sessions_open(struct session_manager **out, const struct sessions_config *cf
 		key_rows_each(&m->rows, load_row, &l);
 	if (!l.rv)
 		account_state_load(m);
-	transparency_resume_gossip(m);
 	m->own->publish_due = true;
 	m->own->unlisted = !peers_find_or_add(m, cfg->account)->has_list;
 	if (m->own->unlisted)
@@ -170,7 +167,6 @@ void sessions_free(struct session_manager *m)
 	buf_release(&m->keys);
 	buf_release(&m->own_keys);
 	free(m->own);
-	free(m->log);
 	free(m->in_flight);
 	free(m->inbound);
 	free(m->deferred);

@@ -4,16 +4,13 @@
  *   GET  /v1/keys/count               count this device's remaining prekeys
  *   PUT  /v1/keys                     publish prekeys
  *   GET  /v1/transparency/search      fetch a device list with its proof
- *   GET  /v1/transparency/consistency check a gossiped tree head
  *   POST /v1/keys/{account}/take      claim prekeys for new sessions
  *   GET, POST /v1/groups/...          fetch and submit group changes
  *
  * Requests that only another account has caused are made within the budget of their origin
  * (inbound.h). The lookups for contacts come before those of groups, and everything else last.
  *
- * At most one request per shard is in flight, so an unavailable shard delays only its own. That
- * also keeps the pinned head of a shard's key log unchanged while a proof that extends it is
- * fetched. */
+ * At most one request per shard is in flight, so an unavailable shard delays only its own. */
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "client/sessions/deferred.h"
@@ -50,9 +47,7 @@ static bool may_start(const struct session_manager *m, uint64_t account, bool re
 	if (is_group_id(account) && sessions_list_is_provisional(m))
 		return false; /* this account's identity is not settled */
 	FOR_EACH_IN_FLIGHT(r, m) {
-		if (key_log_same_shard(m, r->account, account) ||
-		    (r->call == CALL_GET_CONSISTENCY &&
-		     key_log_same_shard(m, m->cfg.account, account)))
+		if (key_log_same_shard(m, r->account, account))
 			return false;
 		n++;
 	}
@@ -96,16 +91,12 @@ static enum sessions_call next_peer_call(struct session_manager *m, struct sessi
 		peer->awaits_prekeys = false;
 		peers_resume_messages(m, peer);
 	}
-	if (!(peer->want_list || peer->want_consistency || peer->want_keys) ||
-	    now_us(m) < peer->retry_us || !may_start(m, peer->account, peer->tries))
+	if (!(peer->want_list || peer->want_keys) || now_us(m) < peer->retry_us ||
+	    !may_start(m, peer->account, peer->tries))
 		return CALL_NONE;
 	m->request->retry = peer->tries;
 	if (peer->want_list)
 		return CALL_GET_LIST;
-	if (may_start(m, m->cfg.account, false) && transparency_consistency_due(m, peer))
-		return CALL_GET_CONSISTENCY;
-	if (!peer->want_keys)
-		return CALL_NONE;
 	n = devices_needing_session(m, peer, devices);
 	if (n == 0) {
 		/* An incoming message has established the session, so resume sending. */
@@ -152,7 +143,7 @@ static bool prepare_prekey_upload(struct session_manager *m)
 	if (now_us(m) >= m->own->maintenance_us) {
 		m->own->maintenance_us = now_us(m) + MAINTENANCE_INTERVAL_US;
 		m->own->publish_due = true;
-		transparency_monitor_self(m);
+		transparency_monitor_peers(m);
 		if (keyring_maintain(&m->own->keyring, m->own->self.suites, &m->own->server_prekeys,
 				     sessions_now_ms(m), m->cfg.rand))
 			sessions_store_keyring(m);
@@ -342,7 +333,7 @@ unsigned sessions_next_request(struct session_manager *m, struct client_request 
 {
 	/* Indexed by enum sessions_call. */
 	static const char *const method[] = { "",    "GET", "POST", "PUT", "PUT",
-					      "GET", "GET", "POST", "GET", "GET" };
+					      "GET", "GET", "POST", "GET" };
 	unsigned slot = 0;
 	enum sessions_call call;
 
@@ -375,10 +366,6 @@ unsigned sessions_next_request(struct session_manager *m, struct client_request 
 	case CALL_COUNT_PREKEYS:
 		snprintf(m->request->path, sizeof m->request->path, "/v1/keys/count");
 		break;
-	case CALL_GET_CONSISTENCY:
-		transparency_consistency_path(m, peers_find(m, m->request->account),
-					      m->request->path, sizeof m->request->path);
-		break;
 	case CALL_CLAIM_PREKEYS:
 		choose_claim_key(m, peers_find(m, m->request->account));
 		r->idempotency_key = m->request->key;
@@ -386,9 +373,7 @@ unsigned sessions_next_request(struct session_manager *m, struct client_request 
 			 m->request->account);
 		break;
 	default:
-		m->request->with_proof = !m->log->unsupported;
-		transparency_lookup_path(m, m->request->account, m->request->path,
-					 sizeof m->request->path);
+		transparency_prepare_lookup(m);
 		break;
 	}
 	if (strcmp(r->method, "GET") != 0) {
@@ -423,9 +408,6 @@ uint64_t sessions_deadline_us(const struct session_manager *m)
 		deadline = min_u64(deadline, m->inbound->auto_messages_us);
 	MAP_FOREACH(slot, &m->peers) {
 		const struct sessions_peer *peer = slot->val;
-		uint64_t check_us = peer->consistency_retry_us > peer->retry_us ?
-					    peer->consistency_retry_us :
-					    peer->retry_us;
 
 		/* A response ends this wait. */
 		if ((peer->want_list || peer->want_keys || peer->list_outdated ||
@@ -440,10 +422,6 @@ uint64_t sessions_deadline_us(const struct session_manager *m)
 					   max_u64(peer->retry_us, inbound_lookup_us(m, peer)));
 		if (peer->awaits_prekeys && peer->reclaim_us < deadline)
 			deadline = peer->reclaim_us;
-		/* Without a backoff, the check either runs now or waits for this account's
-		 * list. */
-		if (peer->want_consistency && check_us > now_us(m) && check_us < deadline)
-			deadline = check_us;
 	}
 	MAP_FOREACH(slot, &m->groups) {
 		const struct sessions_group *g = slot->val;
@@ -498,7 +476,8 @@ size_t sessions_pending_count(const struct session_manager *m)
 		if (peer->inbound.deferred.n && peer->tries < OUTAGE_TRIES &&
 		    !inbound_lookup_us(m, peer))
 			n += peer->inbound.deferred.n;
-		n += peer->want_consistency && !peer->consistency_retry_us;
+		n += peer->has_gossip && !peer->tries && peer->list_outdated &&
+		     !inbound_lookup_us(m, peer);
 	}
 	MAP_FOREACH(slot, &m->groups) {
 		const struct sessions_group *g = slot->val;

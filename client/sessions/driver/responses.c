@@ -10,7 +10,6 @@
 #include "base/backoff.h"
 #include "client/sessions/deferred.h"
 #include "client/sessions/directory.h"
-#include "client/sessions/driver/device_lists.h"
 #include "client/sessions/driver/transparency.h"
 #include "client/sessions/group_table.h"
 #include "client/sessions/groups/change.h"
@@ -44,20 +43,9 @@ static uint64_t backoff_deadline(struct session_manager *m, unsigned tries, uint
 struct response_context {
 	struct session_manager *sessions;
 	struct sessions_peer *peer;
-	int rv;
-	unsigned n;
 	unsigned present_mask; /* bit mask of the devices named in the response */
 	unsigned session_mask; /* of those with which a session was started */
 };
-
-static void on_list(void *arg, const void *p, size_t n)
-{
-	struct response_context *ctx = arg;
-
-	ctx->n++;
-	if (ctx->rv == 0)
-		ctx->rv = device_lists_accept(ctx->sessions, ctx->peer, p, n);
-}
 
 static void on_bundle(void *arg, const void *bytes, size_t n)
 {
@@ -142,29 +130,27 @@ static void retry_or_fail(struct session_manager *m, struct sessions_peer *peer,
 	on_peer_updated(m, peer);
 }
 
-static void on_list_response(struct session_manager *m, struct sessions_peer *peer, unsigned status,
-			     const char *body, size_t n)
+static void on_list_response(struct session_manager *m, struct sessions_peer *peer,
+			     struct bytes body)
 {
-	struct response_context ctx = { .sessions = m, .peer = peer };
+	enum key_log_verdict verdict = transparency_on_lookup(m, peer, body);
 
-	/* Both early returns leave the lookup pending, so that it is repeated. */
-	if (!m->request->with_proof && !m->log->unsupported)
-		return; /* a peer has meanwhile gossiped a tree head, so a proof is required */
-	if (m->request->with_proof && !transparency_on_lookup(m, peer, status, body, n))
-		return; /* the server has no key log */
-	peer->want_list = false;
+	if (verdict == KEY_LOG_SUPERSEDED)
+		return; /* the lookup is still pending, and so is repeated */
+	if (verdict == KEY_LOG_MALFORMED || verdict == KEY_LOG_NOT_COSIGNED) {
+		retry_or_fail(m, peer, 503, 0);
+		return;
+	}
 	peer->list_outdated = m->request->outdated;
 	peer->looked_up_n = m->request->last_deferred;
-	if (!m->request->with_proof)
-		peer->recheck_proof = false; /* an unproven peer stays unproven */
-	if (m->request->with_proof) {
-		/* transparency_on_lookup() has handled the response. */
-	} else if (status == 200 && directory_parse_lists(body, n, on_list, &ctx) == 0 && ctx.n) {
-		peer->not_found = false;
-	} else {
-		/* The server does not distinguish an account without keys from an unknown one. */
-		peer->not_found = !peer->has_list;
+	/* An outdated proof is enough for reading messages, but not for sending. */
+	if (verdict == KEY_LOG_OUTDATED && peer->want_list &&
+	    (!peer->has_list || peers_proof_age_ms(m, peer) > PROOF_LIFETIME_MS)) {
+		deferred_retry(m, &peer->inbound.deferred);
+		retry_or_fail(m, peer, 503, 0);
+		return;
 	}
+	peer->want_list = false;
 	sessions_emit(m, SESSIONS_EV_LOOKED_UP, peer->account, NULL);
 	deferred_retry(m, &peer->inbound.deferred);
 	m->count_strangers |= (peer->flags & PEER_FLAG_STRANGER) != 0;
@@ -286,18 +272,6 @@ static void on_group_response(struct session_manager *m, enum sessions_call call
 		retry_group(m, g, retry_s);
 }
 
-/* This check has its own backoff, so that its failure does not delay messages to the peer. */
-static void on_consistency_response(struct session_manager *m, struct sessions_peer *peer,
-				    unsigned status, const char *body, size_t n, uint64_t retry_s)
-{
-	if (transparency_on_consistency(m, peer, status, body, n))
-		return;
-	peer->consistency_retry_us = backoff_deadline(m, status ? peer->consistency_failures : 8,
-						      retry_s);
-	/* The check no longer counts towards sessions_pending_count(). */
-	sessions_emit(m, SESSIONS_EV_CAUGHT_UP, peer->account, NULL);
-}
-
 /* The other lookups in that shard would each take as long to fail, and groups wait for them. */
 static void on_shard_unavailable(struct session_manager *m, uint64_t account)
 {
@@ -341,12 +315,10 @@ void sessions_on_response(struct session_manager *m, unsigned request, unsigned 
 	if (call == CALL_GET_GROUP_CHANGES || call == CALL_POST_GROUP_CHANGE ||
 	    call == CALL_GET_GROUP_BODY)
 		on_group_response(m, call, status, body, n, retry_s);
-	else if (call == CALL_GET_CONSISTENCY)
-		on_consistency_response(m, peer, status, body, n, retry_s);
 	else if (call >= CALL_PUT_LIST)
 		on_own_response(m, call, status, body, n, retry_s);
-	else if (call == CALL_GET_LIST && (status == 200 || status == 404))
-		on_list_response(m, peer, status, body, n);
+	else if (call == CALL_GET_LIST && status == 200)
+		on_list_response(m, peer, bytes_of(body, n));
 	else if (call == CALL_CLAIM_PREKEYS && (status == 200 || status == 404 || status == 409))
 		on_claim_response(m, peer, status, body, n);
 	else

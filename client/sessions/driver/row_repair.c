@@ -115,7 +115,7 @@ static void compensate_loss(struct session_manager *m, const struct client_row *
 							      .flags = PEER_FLAG_VERIFIED |
 								       PEER_FLAG_CHANGED });
 	} else if (row->table == KEYSTORE_KEY_LOG) {
-		key_log_on_row_lost(m, row->id);
+		key_log_on_row_lost(m);
 	} else if (row->table == KEYSTORE_GROUP) {
 		groups_request_changes(groups_find_or_add(m, row->id));
 	}

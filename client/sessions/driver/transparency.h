@@ -1,29 +1,25 @@
-/* Proofs that device lists are in the key log, and that peers see the same log. */
+/* Keeps the device lists of peers proven in the key log, and checks that they see the same log. */
 #ifndef QUIPU_CLIENT_SESSIONS_DRIVER_TRANSPARENCY_H
 #define QUIPU_CLIENT_SESSIONS_DRIVER_TRANSPARENCY_H
 
+#include "client/sessions/key_log.h"
 #include "client/sessions/peers.h"
 
-/* Resumes the check of the tree head in a KEYSTORE_GOSSIP row. */
-void transparency_load_gossip(struct session_manager *m, uint64_t account);
-/* After all rows are loaded, requests the tree head that those checks need if it is missing. */
-void transparency_resume_gossip(struct session_manager *m);
-/* Build the path of a device list lookup, and handle its response. The handler returns false if
- * the server has no key log, in which case the lookup is repeated without a proof. */
-void transparency_lookup_path(const struct session_manager *m, uint64_t account, char *path,
-			      size_t size);
-bool transparency_on_lookup(struct session_manager *m, struct sessions_peer *peer, unsigned status,
-			    const char *body, size_t n);
-/* Schedules the daily check of this account's entry in the key log. */
-void transparency_monitor_self(struct session_manager *m);
-/* Schedules the check of the tree head in incoming content. */
+/* Fills in m->request for a lookup of its account. */
+void transparency_prepare_lookup(struct session_manager *m);
+/* Handles a response to that request with status 200. */
+enum key_log_verdict transparency_on_lookup(struct session_manager *m, struct sessions_peer *peer,
+					    struct bytes response);
+
+/* Schedules a background lookup if the proof of a list that is being used is over a day old. */
+void transparency_renew(struct session_manager *m, struct sessions_peer *peer, enum origin origin);
+/* Schedules the lookups that keep checking lists that are no longer being used. Call it daily. */
+void transparency_monitor_peers(struct session_manager *m);
+
+/* Schedules the check of the tree head, if any, in content from a peer. */
 void transparency_on_gossip(struct session_manager *m, struct sessions_peer *peer,
-			    const struct content *c);
-bool transparency_consistency_due(struct session_manager *m, struct sessions_peer *peer);
-void transparency_consistency_path(const struct session_manager *m,
-				   const struct sessions_peer *peer, char *path, size_t size);
-/* Returns false if the check must be repeated after a backoff. */
-bool transparency_on_consistency(struct session_manager *m, struct sessions_peer *peer,
-				 unsigned status, const char *body, size_t n);
+			    const struct content *c, enum origin origin);
+/* Resumes such a check, for which a KEYSTORE_GOSSIP row exists. */
+void transparency_load_gossip(struct session_manager *m, uint64_t account);
 
 #endif

@@ -1,5 +1,7 @@
 /* Admin commands for the signed message log: its state, its public keys, and key rotation. */
 #include "base/alloc.h"
+#include "base/proto/keylog.h"
+#include "consensus/cluster/feature.h"
 #include "gateway/admin/commands.h"
 #include "gateway/gateway.h"
 #include "gateway/routing/audit_survey.h"
@@ -97,7 +99,7 @@ static void respond_with_trust(struct audit_survey *s)
 
 	if (!require_heads(s))
 		return;
-	audit_survey_put_trust(&text, s, r->env->conf, gateway_log_key(r->env->gateway));
+	audit_survey_put_trust(&text, s, r->env->conf, gateway_log_key(r->env->gateway)->public);
 	admin_ok(r, json_pack("{s:s%}", "trust", (const char *)text.data, text.len));
 	buf_release(&text);
 }
@@ -120,19 +122,26 @@ static json_t *verifier_key_json(struct note_key key)
 
 static json_t *shard_keys_json(const struct msglog_signers *set, const uint8_t *log_key)
 {
-	json_t *nodes = json_array(), *o;
+	json_t *nodes = json_array();
 	char origin[NOTE_NAME_MAX];
 
 	for (const struct msglog_signer *n = set->signer; n < set->signer + set->n; n++)
 		json_array_append_new(nodes, verifier_key_json(msglog_node_key(set->id.cluster,
 									       n->node, n->key)));
 	msglog_origin(origin, &set->id);
-	o = json_pack("{s:i,s:s,s:o}", "shard", (int)set->id.shard, "origin", origin, "node_keys",
-		      nodes);
-	if (log_key)
-		json_object_set_new(o, "log_key",
-				    verifier_key_json(msglog_log_key(&set->id, log_key)));
-	return o;
+	return json_pack("{s:i,s:s,s:o,s:o}", "shard", (int)set->id.shard, "origin", origin,
+			 "node_keys", nodes, "log_key",
+			 verifier_key_json(msglog_log_key(&set->id, log_key)));
+}
+
+static json_t *key_log_keys_json(const struct admin_req *r)
+{
+	struct keylog_head head = { .epoch = node_epoch(r->env->node) };
+	struct note_key key;
+
+	conf_cluster_id(r->env->conf, head.cluster);
+	key = keylog_key(&head, NOTE_ED25519, gateway_log_key(r->env->gateway)->public);
+	return json_pack("{s:s,s:o}", "origin", key.name, "log_key", verifier_key_json(key));
 }
 
 static void respond_with_keys(struct audit_survey *s)
@@ -144,9 +153,10 @@ static void respond_with_keys(struct audit_survey *s)
 		return;
 	shards = json_array();
 	for (uint32_t i = 0; i < s->n_shards; i++)
-		json_array_append_new(shards, shard_keys_json(&s->shards[i].signers,
-							      gateway_log_key(r->env->gateway)));
-	admin_ok(r, json_pack("{s:o}", "shards", shards));
+		json_array_append_new(shards,
+				      shard_keys_json(&s->shards[i].signers,
+						      gateway_log_key(r->env->gateway)->public));
+	admin_ok(r, json_pack("{s:o,s:o}", "shards", shards, "key_log", key_log_keys_json(r)));
 }
 
 void admin_audit_keys(struct admin_req *r)

@@ -432,8 +432,7 @@ static void reply_with_trust(struct audit_survey *s)
 	struct err e = { 0 };
 
 	if (!audit_survey_check_heads(s, &e)) {
-		audit_survey_put_trust(&r->reply, s, r->env->conf,
-				       r->env->log_key ? r->env->log_key->public : NULL);
+		audit_survey_put_trust(&r->reply, s, r->env->conf, r->env->log_key->public);
 		http_reply(r, 200, REST_TYPE_TEXT);
 		return;
 	}

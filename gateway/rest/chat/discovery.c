@@ -1,13 +1,13 @@
 /* Private contact discovery: finds accounts by phone number without revealing the client's
  * address book (base/crypto/oprf.h).
  *
- *   POST /v1/discovery/evaluate   Evaluates the OPRF on blinded numbers.
+ *   POST /v1/discovery/evaluate   Evaluates the VOPRF on blinded numbers, with a proof.
  *   GET  /v1/discovery/{prefix}   Returns one bucket of the directory (services/auth/auth.h).
  *
  * The client unblinds the results to obtain a pseudorandom tag for each number. The directory
  * maps tags to accounts, and a bucket is the part of it whose tags share a prefix. The client
  * downloads the bucket of each tag and searches it locally. The server learns only the number of
- * contacts and those prefixes.
+ * contacts and those prefixes, until the client checks a match in the key transparency log.
  *
  * A bucket is useless without tags. The account's shard therefore prevents enumeration by
  * limiting the rate of evaluations. */
@@ -24,21 +24,18 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define ELEMENTS_MAX 200
-
 static const struct rate_limit download_limit = { "discovery-buckets", 1000, 5000 };
 
 /* ---- evaluation ------------------------------------------------------------- */
 
-/* A full batch takes about 20 ms, so it runs on libuv's thread pool. It may outlive its
+/* A full batch takes about 40 ms, so it runs on libuv's thread pool. It may outlive its
  * request. */
 struct evaluation {
 	uv_work_t work;
 	struct http_req *r; /* NULL once the request has ended */
-	unsigned n;
 	bool valid;
-	uint8_t key[OPRF_KEY];
-	uint8_t element[ELEMENTS_MAX][OPRF_ELEMENT];
+	uint8_t key[OPRF_KEY], nonce[OPRF_KEY];
+	struct oprf_batch batch;
 };
 
 struct evaluation_request {
@@ -49,11 +46,8 @@ struct evaluation_request {
 static void evaluate_elements(uv_work_t *work)
 {
 	struct evaluation *eval = work->data;
-	unsigned i;
 
-	eval->valid = true;
-	for (i = 0; i < eval->n && eval->valid; i++)
-		eval->valid = oprf_evaluate(eval->key, eval->element[i], eval->element[i]);
+	eval->valid = oprf_evaluate(eval->key, eval->nonce, &eval->batch);
 }
 
 static void on_evaluated(uv_work_t *work, int status)
@@ -69,12 +63,13 @@ static void on_evaluated(uv_work_t *work, int status)
 		rest_bad_request(
 			r, "each element must be a ristretto255 point other than the identity");
 	} else if (r) {
-		json_begin_array(http_begin_json(r), "elements");
-		for (i = 0; i < eval->n; i++)
-			json_put_base64url(&r->json, NULL, eval->element[i], OPRF_ELEMENT);
+		json_put_base64url(http_begin_json(r), "proof", eval->batch.proof, OPRF_PROOF);
+		json_begin_array(&r->json, "elements");
+		for (i = 0; i < eval->batch.n; i++)
+			json_put_base64url(&r->json, NULL, eval->batch.evaluated[i], OPRF_ELEMENT);
 		http_reply_json(r, 200);
 	}
-	explicit_bzero(eval->key, sizeof eval->key);
+	explicit_bzero(eval, sizeof *eval);
 	free(eval);
 }
 
@@ -102,8 +97,9 @@ static void on_quota_charged(void *arg, const struct auth_charge_lookups_respons
 	request->running = eval = xcalloc(1, sizeof *eval);
 	eval->work.data = eval;
 	eval->r = r;
-	eval->n = (unsigned)(request->elements->len / OPRF_ELEMENT);
-	memcpy(eval->element, request->elements->data, request->elements->len);
+	eval->batch.n = request->elements->len / OPRF_ELEMENT;
+	oprf_random_scalar(r->env->io->rand, eval->nonce);
+	memcpy(eval->batch.blinded, request->elements->data, request->elements->len);
 	verification_oprf_key(reg->key, eval->key);
 	http_add_cleanup(r, detach_evaluation);
 	AZ(uv_queue_work(r->env->io->loop, &eval->work, evaluate_elements, on_evaluated));
@@ -121,7 +117,7 @@ static void post_evaluate(struct http_req *r)
 	n = json_array_size(list);
 	request->elements = http_buffer(r);
 	json_array_foreach(list, i, v)
-		if (n > ELEMENTS_MAX || !json_is_string(v) ||
+		if (n > OPRF_BATCH_MAX || !json_is_string(v) ||
 		    !base64url_get(request->elements, json_string_value(v),
 				   json_string_length(v)) ||
 		    request->elements->len != (i + 1) * OPRF_ELEMENT)

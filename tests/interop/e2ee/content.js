@@ -5,7 +5,7 @@
 //
 //   {kind: 'TEXT', conversation: BigInt, mid, sent, text, reference: {sender, mid},
 //    attachments: [pointer], timer, mentions: [BigInt], messages: [mid], data,
-//    reason, flags, forwarded, head: {size, root}, profile: {version, key},
+//    reason, flags, forwarded, head, profile: {version, key},
 //    group: BigInt, picture, version: BigInt, hash}
 
 import { bigEndian, concat, isBytes, same } from './bytes.js';
@@ -118,7 +118,7 @@ const FIELDS = {
   8: ['timer', number(0)], 9: ['mentions', packedList(8, 64, (v) => bigEndian(v, 8), toId)],
   10: ['messages', packedList(16, 256, (v) => v, (v) => v)], 11: ['data', bytes()],
   12: ['reason', number(1)], 13: ['flags', number(1)], 14: ['forwarded', number(1)],
-  16: ['head', pair('size', 'root', 32)],
+  16: ['head', bytes(116)],
   17: ['profile', pair('version', 'key', 16)], 18: ['group', positive],
   19: ['picture', plain((v) => isBytes(v) && v.length > 0 && v.length <= 12288)],
   20: ['version', positive], 21: ['hash', bytes(32)],

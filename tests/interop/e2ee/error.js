@@ -11,6 +11,8 @@
 //   duplicate  the message key was already used or evicted
 //   jump       the message skips too many message keys
 //   version    the format requires a newer client
+//   proof      a key transparency proof is invalid, or contradicts an earlier one
+//   stale      the key log's tree head is too old, or shorter than the pinned one
 //   refused    the server permanently rejected a transfer
 
 export class E2eeError extends Error {

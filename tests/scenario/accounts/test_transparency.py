@@ -1,14 +1,17 @@
 """Tests key transparency with real clients. Proofs must stay valid after a leader change, and
 clients must detect a dishonest server, which a proxy imitates by forging or rerouting responses."""
 
-import hashlib
-import json
 import shutil
+import struct
+from contextlib import closing
 
 import pytest
 
-from support.api.keyring import Keyring, b64
-from support.client.users import Users, security_alerts
+from support.api.http_client import call
+from support.api.keyring import Keyring, b64, unb64
+from support.api.phones import Phone, code_reader
+from support.audit.audit_api import Witness, wait_signed
+from support.client.users import Users, link, security_alerts
 from support.mocks.proxy import Proxy
 from support.programs import ctl, run
 from support.server import Cluster, Node
@@ -16,13 +19,34 @@ from support.testenv import BUILD
 from support.waiting import until
 
 AUDIT = BUILD / "quipu-audit"
+NUMBER = "+46701234567"
 
 
 @pytest.fixture
-def proxy(fresh_node):
-    started = Proxy(fresh_node.address)
+def node(work_dir):
+    started = Node(work_dir / "data", ["registration.provider=log", "shards.count=16"]).start()
     yield started
-    started.close()
+    started.finish()
+
+
+@pytest.fixture
+def proxy(node):
+    with closing(Proxy(node.address)) as started:
+        yield started
+
+
+@pytest.fixture
+def users(node, proxy, work_dir):
+    """Alice and Bob, who reach the node through the proxy."""
+    return Users(node, work_dir / "users", gateways=[f"ws://{proxy.address}"])
+
+
+def waiting_reason(users, name, *args):
+    """Sends a message that must stay in the outbox, and returns the reason that it shows."""
+    program = users.start(name, "--json", "send", *args)
+    program.wait_event(event="waiting")
+    program.kill()
+    return next(e["reason"] for e in program.events if e["event"] == "waiting")
 
 
 def test_proofs_stay_valid_after_a_leader_change(work_dir):
@@ -42,85 +66,168 @@ def test_proofs_stay_valid_after_a_leader_change(work_dir):
         assert [t for _, t in users.texts("alice")] == ["after"]
 
 
-def test_forged_device_list_is_rejected_at_first_contact(fresh_node, proxy, work_dir):
-    users = Users(fresh_node, work_dir / "users", gateways=[f"ws://{proxy.address}"])
-    bob = int(users.json("bob", "whoami")[0]["account"], 16)
-    forged_list = b64(Keyring(bob, [1]).list())
+def test_forged_device_list_is_rejected_at_first_contact(users, proxy):
+    forged_list = b64(Keyring(int(users.account("bob"), 16), [1]).list())
     honest = proxy.forge
-
-    def forge(path, response):
-        if f"{bob:016x}" in path:
-            response["lists"] = [forged_list]
-        return response
-    proxy.forge = forge
+    proxy.forge = lambda path, response: response | (
+        {"lists": [forged_list]} if users.account("bob") in path else {})
     result = users.run("alice", "--timeout", "20", "send", "bob", "secret", want=1)
     assert "does not match the key log" in result.stderr and "unproven" in result.stderr
     proxy.forge = honest
     users.run("alice", "send", "bob", "hello")
     users.run("bob", "--sync", "-q", "follow")
     assert [t for _, t in users.texts("bob")] == ["hello"]
-    assert any(path.startswith("/v1/transparency/search") for path in proxy.paths)
 
 
-def test_monitor_detects_hidden_entries_of_its_own_account(fresh_node, proxy, work_dir):
-    users = Users(fresh_node, work_dir / "users", gateways=[f"ws://{proxy.address}"])
-    *lists, log = users.json("alice", "monitor")
-    assert [(each["event"], each["epoch"]) for each in lists] == [("list", 1)]
-    assert log["event"] == "log" and log["size"] >= 1
-    assert "Verified against the key log" in users.run("alice", "monitor").stdout
+def test_server_without_a_key_log_gets_no_message(users, proxy):
+    honest = proxy.forge
+    proxy.forge = lambda path, response: None
+    assert waiting_reason(users, "alice", "bob", "hello") == "unavailable"
+    proxy.forge = honest
+    assert not security_alerts(users.run("alice", "flush"))
+    users.run("bob", "--sync", "-q", "follow")
+    assert [t for _, t in users.texts("bob")] == ["hello"]
+
+
+# ---- Phone numbers
+
+def test_number_cannot_be_redirected_to_another_account(node, users, proxy):
+    owner = Phone(NUMBER, code_reader(node)).register(node.address)
+    redirection = int(owner.account, 16) ^ int(users.account("bob"), 16)
 
     def forge(path, response):
-        if "/monitor" in path:
-            response["entries"] = []
+        if "entries" in response:
+            response["entries"] = b64(b"".join(
+                struct.pack("<16sQ", tag, masked ^ redirection)
+                for tag, masked in struct.iter_unpack("<16sQ", unb64(response["entries"]))))
         return response
-    proxy.forge = forge
-    assert "is hiding entries" in users.run("alice", "monitor", want=1).stderr
+    honest, proxy.forge = proxy.forge, forge
+    result = users.run("alice", "contacts", "add", "owner", NUMBER, want=1)
+    assert "not the one in the key log" in result.stderr
+    assert "owner" not in users.run("alice", "contacts").stdout
+    proxy.forge = honest
+    assert users.json("alice", "find", NUMBER)[0]["account"] == owner.account
 
 
-def test_message_reveals_that_the_log_is_hidden_from_one_user(fresh_node, proxy, work_dir):
-    """From Alice's first request on, the proxy responds as if there were no key log."""
-    proxy.forge = lambda path, response: None
-    users = Users(fresh_node, work_dir / "users", gateways=[f"ws://{proxy.address}"])
-    assert not security_alerts(users.run("alice", "send", "bob", "hello"))
-    users.gateways("bob", [f"ws://{fresh_node.address}"])
-    assert not security_alerts(users.run("bob", "--sync", "follow"))
-    users.run("bob", "send", "alice", "hello")
-    result = users.run("alice", "--sync", "follow")
-    assert "to this device that it has none" in result.stderr
-    assert "unproven" in users.run("alice", "--timeout", "20", "send", "bob", "x", want=1).stderr
+def test_monitor_shows_whether_the_number_leads_to_the_account(node, work_dir):
+    users = Users(node, work_dir / "users", names=())
+    users.register("alice", NUMBER)
+    assert users.json("alice", "monitor")[-1]["discoverable"]
+    assert f"{NUMBER} leads to this account" in users.run("alice", "monitor").stdout
+    settings = "/v1/settings", {"discovery": False}
+    assert call(node.address, "PUT", *settings, token=users.token("alice")).status == 204
+    assert f"{NUMBER} is not listed" in users.run("alice", "monitor").stdout
 
 
-def test_message_reveals_a_split_view_of_the_log(work_dir):
+def test_changed_key_for_number_lookups_raises_an_alert(node, users, proxy):
+    users.run("alice", "find", NUMBER, want=1)
+    node.stop()
+    (node.data / "number.key").unlink()
+    proxy.to = node.start().address
+    for _ in range(2):
+        assert "changed its key" in users.run("alice", "find", NUMBER, want=1).stderr
+    users.run("alice", "monitor", "reset")
+    assert "no accounts found" in users.run("alice", "find", NUMBER, want=1).stderr
+
+
+# ---- Monitoring
+
+def test_monitor_verifies_every_list_of_its_own_account(node, users, proxy):
+    link(users, node, "alice", "tablet")
+    users.run("alice", "devices", "remove", 2)
+    *lists, log = users.json("alice", "monitor")
+    assert [(each["event"], each["epoch"]) for each in lists] == [("list", n) for n in (1, 2, 3)]
+    assert log["event"] == "log" and log["size"] == 4
+    assert "Verified against the key log" in users.run("alice", "monitor").stdout
+
+    def hide_second_list(path, response):
+        if "first=1" in path:
+            del response["lists"][1]
+        return response
+    proxy.forge = hide_second_list
+    assert "does not match the key log" in users.run("alice", "monitor", want=1).stderr
+
+
+def test_earlier_holder_of_the_number_is_no_forgery(node, work_dir):
+    users = Users(node, work_dir / "users", names=())
+    erased = Phone(NUMBER, code_reader(node)).register(node.address)
+    users.register("old", "+46701234568")
+    assert users.json("old", "find", NUMBER)[0]["account"] == erased.account
+    assert erased.signed(node.address, "DELETE", "/v1/accounts/me").status == 204
+    for name in "first", "second":
+        users.register(name, NUMBER)
+        assert not security_alerts(users.run(name, "--sync", "follow"))
+        assert users.json(name, "monitor")[-1]["discoverable"]
+
+
+# ---- Recency and witnesses
+
+def test_head_that_is_not_signed_for_the_request_gets_no_message(users, proxy):
+    proxy.forge = lambda path, response: response | {"signature": b64(bytes(64))}
+    assert waiting_reason(users, "alice", "bob", "hello") == "no-recent-proof"
+
+
+def test_new_keys_wait_for_the_witness(work_dir):
+    with closing(Witness("w.example")) as witness:
+        node = Node(work_dir / "data", ["shards.count=2", f"witness.servers={witness.setting}",
+                                        "witness.interval=20ms"]).start()
+        try:
+            wait_signed(node)
+            witness.register(node)
+            users = Users(node, work_dir / "users")
+            assert not security_alerts(users.run("alice", "send", "bob", "cosigned"))
+            head = call(node.address, "GET", "/v1/transparency/head")
+            assert head["witnesses"] == [witness.key] and "— w.example " in head["head"]
+            late = users.run_with_clock("alice", "+2d", "monitor", check=False)
+            assert "over a day old" in late.stderr and not security_alerts(late)
+
+            witness.fault = 503
+            ctl(node, "--home", users.home, "-g", f"ws://{node.address}", "invite", "carol")
+            users.run("alice", "send", "bob", "known keys")
+            assert call(node.address, "GET", "/v1/transparency/head")["head"].split("\n")[1] == "2"
+            witness.fault = None
+            assert not security_alerts(users.run("alice", "send", users.account("carol"), "hi"))
+
+            # The operator cannot do without the witness that clients have pinned.
+            node.stop()
+            node = Node(work_dir / "data").start()
+            ctl(node, "--home", users.home, "-g", f"ws://{node.address}", "invite", "dave")
+            users.gateways("alice", [f"ws://{node.address}"])
+            assert waiting_reason(users, "alice", users.account("dave"), "x") == "no-recent-proof"
+            users.run("alice", "monitor", "reset")
+            users.run("alice", "flush")
+        finally:
+            node.finish()
+
+
+# ---- Split views
+
+def test_message_reveals_a_split_view_of_the_log(node, work_dir):
     """A copy of the server has the same signing key and appends different entries. Each log is
     consistent in itself. Alice is shown the copy's log and Bob the original."""
-    node = Node(work_dir / "data", ["shards.count=1"]).start()
-    fork = None
+    users = Users(node, work_dir / "users")
+    until(lambda: "2 entries" in run([AUDIT, "keys", f"ws://{node.address}"]).stdout, "the lists")
+    node.stop()
+    shutil.copytree(work_dir / "data", work_dir / "fork")
+    node.start()
+    fork = Node(work_dir / "fork").start()
     try:
-        users = Users(node, work_dir / "users")
-        node.stop()
-        shutil.copytree(work_dir / "data", work_dir / "fork")
-        node.start()
-        fork = Node(work_dir / "fork").start()
-        ctl(node, "--home", work_dir / "more", "-g", f"ws://{node.address}", "invite", "carol")
-        ctl(fork, "--home", work_dir / "more", "-g", f"ws://{fork.address}", "invite", "dave")
+        for server, name in (node, "carol"), (fork, "dave"):
+            url = f"ws://{server.address}"
+            ctl(server, "--home", work_dir / "more", "-g", url, "invite", name)
+            until(lambda: "3 entries of 3 labels" in run([AUDIT, "keys", url]).stdout, name)
         # An auditor that keeps state between runs detects the fork.
         state = ["--state", work_dir / "keys.state"]
-        assert "3 entries in 1 log" in run([AUDIT, "keys", f"ws://{fork.address}"]).stdout
         run([AUDIT, "keys", *state, f"ws://{node.address}"])
         run([AUDIT, "keys", *state, f"ws://{node.address}"])
         assert "differ from the previous audit" in run(
             [AUDIT, "keys", *state, f"ws://{fork.address}"], want=1).stderr
-        # A server cannot hide a log by announcing fewer shards.
-        heads = json.loads(state[1].read_text().rpartition("sha256 ")[0])
-        text = json.dumps(heads | {"1": heads["0"]}) + "\n"
-        state[1].write_text(f"{text}sha256 {hashlib.sha256(text.encode()).hexdigest()}\n")
-        assert "fewer logs" in run([AUDIT, "keys", *state, f"ws://{node.address}"], want=1).stderr
         proxy = Proxy(node.address)
         proxy.route = lambda path: fork.address
         users.gateways("alice", [f"ws://{proxy.address}"])
         users.gateways("bob", [f"ws://{node.address}"])
         assert not security_alerts(users.run("alice", "send", "bob", "hello"))
-        assert not security_alerts(users.run("bob", "--sync", "follow"))
+        assert not security_alerts(users.run("bob", "safety", "alice"))
         users.run("bob", "send", "alice", "hello")
         result = users.run("alice", "--sync", "follow")
         assert "see different key logs" in result.stderr
@@ -136,6 +243,4 @@ def test_message_reveals_a_split_view_of_the_log(work_dir):
         assert not security_alerts(users.run("alice", "send", "bob", "again"))
         proxy.close()
     finally:
-        for each in (node, fork):
-            if each:
-                each.finish()
+        fork.finish()

@@ -713,7 +713,7 @@ def test_witness_cosigns_a_restored_log_once_it_knows_the_new_origins(work_dir):
                                "--accept-epoch").stdout
             assert "The restore is accepted" in text and "conflicting" not in text
             assert [s["witnesses"] for s in auditor.audit()["shards"]] == [1, 1, 1]
-            assert len(witness.trees) == 2 * 3
+            assert len([origin for origin in witness.trees if "/keys/" not in origin]) == 2 * 3
         finally:
             node.finish()
 

@@ -17,8 +17,9 @@ PORT = 28100
 def pair(work_dir):
     """A running single-node cluster, an unstarted joining node, and both [peers] settings."""
     peers = [f"peers.{n}={own_address()}:{PORT + n}" for n in (1, 2)]
-    existing = Node(work_dir / "data-1", ["node.id=1", peers[0]]).start()
-    joiner = Node(work_dir / "data-2", ["node.id=2", *peers], ["--join"])
+    key = f"transparency.key={work_dir}/log.key"
+    existing = Node(work_dir / "data-1", ["node.id=1", key, peers[0]]).start()
+    joiner = Node(work_dir / "data-2", ["node.id=2", key, *peers], ["--join"])
     yield existing, joiner, peers
     existing.finish()
     joiner.kill()

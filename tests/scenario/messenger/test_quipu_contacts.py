@@ -87,8 +87,8 @@ def test_first_message_of_an_erased_account_names_the_cause(node, contacts):
     users, outsiders, alice, eve = contacts
     outsiders.run("eve", "send", alice, "goodbye")
     ctl(node, "account", "erase", eve, "--permanent")
-    until(lambda: not call(node.address, "GET", f"/v1/transparency/search?account={eve}",
-                           token=users.token("bob")).json.get("list"), "the erasure in the key log")
+    until(lambda: not call(node.address, "GET", f"/v1/transparency/search?label=account:{eve}",
+                           token=users.token("bob"))["lists"], "the erasure in the key log")
     output = users.run("alice", "--sync", "history")
     assert "account no longer exists" in output.stdout and not output.stderr.count("decrypt")
 

@@ -253,7 +253,7 @@ def test_existing_data_directory_determines_the_bootstrap_nodes(used_node):
     """An added [peers] entry does not change the quorum, and --join is ignored."""
     host = own_address()
     used_node.args += ["--set", f"peers.1={host}:27990", "--set", f"peers.2={host}:27991",
-                       "--join"]
+                       "--set", f"node.keys={used_node.data}", "--join"]
     used_node.check()
     used_node.start()
     assert used_node.admin("status")["shards"] == 16
@@ -301,7 +301,7 @@ def node_args(work_dir):
     peers = [f"peers.{i}={host}:{19000 + i}" for i in (1, 2, 3)]
 
     def args(cert, ca="ca"):
-        settings = [*peers, f"tls.ca={work_dir}/{ca}.crt",
+        settings = [*peers, f"transparency.key={work_dir}/log.key", f"tls.ca={work_dir}/{ca}.crt",
                     f"tls.cert={work_dir}/{cert}.crt",
                     f"tls.key={work_dir}/{cert}.key"]
         return ["--data", work_dir / "data", "--listen", "127.0.0.1:0",

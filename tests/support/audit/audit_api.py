@@ -88,7 +88,7 @@ def verify_proof(data):
 class Witness:
     """A witness (c2sp.org/tlog-witness) for the origins in `log_keys`.
 
-    `statuses` lists its responses. Setting `fault` to an HTTP status makes it fail.
+    `statuses` lists its responses about the message log. An HTTP status in `fault` makes it fail.
     """
 
     def __init__(self, name):
@@ -102,7 +102,8 @@ class Witness:
                 body = self.rfile.read(int(self.headers["Content-Length"]))
                 assert self.path == "/add-checkpoint"
                 status, text = witness.add_checkpoint(body)
-                witness.statuses.append(status)
+                if b"/keys/" not in body:
+                    witness.statuses.append(status)
                 self.send_response(status)
                 self.send_header("Content-Length", len(text.encode()))
                 self.end_headers()
@@ -116,7 +117,8 @@ class Witness:
         threading.Thread(target=self.server.serve_forever, args=(0.05,), daemon=True).start()
 
     def register(self, node):
-        self.log_keys = {s["origin"]: s["log_key"] for s in node.admin("audit-keys")["shards"]}
+        keys = node.admin("audit-keys")
+        self.log_keys = {s["origin"]: s["log_key"] for s in (*keys["shards"], keys["key_log"])}
 
     def add_checkpoint(self, body):
         head, checkpoint = body.split(b"\n\n", 1)

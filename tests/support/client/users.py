@@ -86,13 +86,13 @@ class Users:
     def run(self, name, *args, stdin=None, want=0):
         return run(self.args(name, *args), stdin, want)
 
-    def run_with_clock(self, name, offset, *args):
+    def run_with_clock(self, name, offset, *args, check=True):
         if BUILD.name != "release" or not LIBFAKETIME:
             pytest.skip("needs libfaketime, which conflicts with sanitizers")
         return subprocess.run(self.args(name, *args),
                               env={**os.environ, "LD_PRELOAD": LIBFAKETIME[0], "FAKETIME": offset,
                                    "FAKETIME_DONT_FAKE_MONOTONIC": "1"},
-                              text=True, capture_output=True, timeout=WAIT_S, check=True)
+                              text=True, capture_output=True, timeout=WAIT_S, check=check)
 
     def json(self, name, *args, stdin=None, want=0):
         return json_lines(self.run(name, "--json", *args, stdin=stdin, want=want).stdout)

@@ -1,7 +1,7 @@
 """A man-in-the-middle proxy between a client and its gateway, for key transparency tests.
 
-A GET /v1/transparency/... request is intercepted, so that a test can reroute it or forge the
-response. All other requests are forwarded. Each connection carries only one request.
+A GET under /v1/transparency/ or /v1/discovery/ is intercepted, so that a test can reroute it or
+forge the response. All other requests are forwarded. Each connection carries only one request.
 """
 
 import http.client
@@ -63,7 +63,7 @@ class Proxy:
         method, path, _ = header.split(b"\r\n", 1)[0].decode().split(" ")
         self.paths.append(path)
         self.on_request(path)
-        if method == "GET" and path.startswith("/v1/transparency/"):
+        if method == "GET" and path.startswith(("/v1/transparency/", "/v1/discovery/")):
             self._intercept(client, path, header)
             return
         host, port = self.to.rsplit(":", 1)

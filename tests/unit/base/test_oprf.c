@@ -1,4 +1,4 @@
-/* Tests the OPRF against the vectors of RFC 9497, appendix A.1.1, and with invalid elements. */
+/* Tests the VOPRF against the vectors of RFC 9497, appendix A.1.2, and with invalid input. */
 #include "base/crypto/oprf.h"
 #include "tests/lib/hex.h"
 
@@ -10,77 +10,126 @@
 
 #define BLIND "64d37aed22a27f5191de1c1d69fadb899d8862b58eb4220029e036ec4c1f6706"
 
-static const struct {
-	const char *input, *blinded, *evaluated, *output;
-} vectors[] = {
-	{ "00", "609a0ae68c15a3cf6903766461307e5c8bb2f95e7e6550e1ffa2dc99e412803c",
-	  "7ec6578ae5120958eb2db1745758ff379e77cb64fe77b0b2d8cc917ea0869c7e",
-	  "527759c3d9366f277d8c6020418d96bb393ba2afb20ff90df23fb7708264e2f3"
-	  "ab9135e3bd69955851de4b1f9fe8a0973396719b7912ba9ee8aa7d0b5e24bcf6" },
-	{ "5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a",
-	  "da27ef466870f5f15296299850aa088629945a17d1f5b7f5ff043f76b3c06418",
-	  "b4cbf5a4f1eeda5a63ce7b77c7d23f461db3fcab0dd28e4e17cecb5c90d02c25",
-	  "f4a74c9c592497375e796aa837e907b1a045d34306a749db9f34221f7e750cb4"
-	  "f2a6413a6bf6fa5e19ba6348eb673934a722a7ede2e7621306d18951e7cf2c73" },
+#define BLIND_2 "222a5e897cf59db8145db8d16e597e8facb80ae7d4e26d9881aa6f61d645fc0e"
+#define INPUT_2 "5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a5a"
+#define OUTPUT_1                                                           \
+	"b58cfbe118e0cb94d79b5fd6a6dafb98764dff49c14e1770b566e42402da1a7d" \
+	"a4d8527693914139caee5bd03903af43a491351d23b430948dd50cde10d32b3c"
+#define OUTPUT_2                                                           \
+	"8a9a2f3c7f085b65933594309041fc1898d42d0858e59f90814ae90571a6df60" \
+	"356f4610bf816f27afdd84f47719e480906d27ecd994985890e5f539e7ea74b6"
+
+struct item {
+	const char *input, *blind, *blinded, *evaluated, *output;
 };
 
-static void derive_rfc_key(uint8_t key[OPRF_KEY])
+static const struct item items[] = {
+	{ "00", BLIND, "863f330cc1a1259ed5a5998a23acfd37fb4351a793a5b3c090b642ddc439b945",
+	  "aa8fa048764d5623868679402ff6108d2521884fa138cd7f9c7669a9a014267e", OUTPUT_1 },
+	{ INPUT_2, BLIND_2, "90a0145ea9da29254c3a56be4fe185465ebb3bf2a1801f7124bbbadac751e654",
+	  "cc5ac221950a49ceaa73c8db41b82c20372a4c8d63e5dded2db920b7eee36a2a", OUTPUT_2 },
+	{ INPUT_2, BLIND, "cc0b2a350101881d8a4cba4c80241d74fb7dcbfde4a61fde2f91443c2bf9ef0c",
+	  "60a59a57208d48aca71e9e850d22674b611f752bed48b36f7a91b372bd7ad468", OUTPUT_2 },
+};
+
+static const struct vector {
+	const struct item *items;
+	size_t n;
+	const char *nonce, *proof;
+} vectors[] = {
+	{ items, 1, BLIND_2,
+	  "ddef93772692e535d1a53903db24367355cc2cc78de93b3be5a8ffcc6985dd06"
+	  "6d4346421d17bf5117a2a1ff0fcb2a759f58a539dfbe857a40bce4cf49ec600d" },
+	{ items + 2, 1, BLIND_2,
+	  "401a0da6264f8cf45bb2f5264bc31e109155600babb3cd4e5af7d181a2c9dc0a"
+	  "67154fabf031fd936051dec80b0b6ae29c9503493dde7393b722eafdf5a50b02" },
+	{ items, 2, "419c4f4f5052c53c45f3da494d2b67b220d02118e0857cdbcf037f9ea84bbe0c",
+	  "cc203910175d786927eeb44ea847328047892ddf8590e723c37205cb74600b0a"
+	  "5ab5337c8eb4ceae0494c2cf89529dcf94572ed267473d567aeed6ab873dee08" },
+};
+
+static uint8_t key[OPRF_KEY], public[OPRF_ELEMENT];
+static struct oprf_batch batch;
+
+static int derive_rfc_key(void **state)
 {
 	uint8_t seed[32];
 
+	(void)state;
 	memset(seed, 0xa3, sizeof seed);
 	oprf_derive_key(key, seed, "test key");
+	oprf_public_key(key, public);
+	return 0;
 }
 
-static void outputs_match_rfc_vectors(void **state)
+static void evaluate_vector(const struct vector *v)
 {
-	uint8_t key[OPRF_KEY], blind[OPRF_KEY], element[OPRF_ELEMENT], evaluated[OPRF_ELEMENT],
-		out[OPRF_OUTPUT];
-	size_t i;
+	uint8_t scalar[OPRF_KEY];
 
-	(void)state;
-	derive_rfc_key(key);
-	assert_true(hex_equals(key, sizeof key,
-			       "5ebcea5ee37023ccb9fc2d2019f9d7737be85591ae8652ff"
-			       "a9ef0f4d37063b0e"));
-	hex_read(blind, sizeof blind, BLIND);
-	for (i = 0; i < sizeof vectors / sizeof vectors[0]; i++) {
+	for (batch.n = 0; batch.n < v->n; batch.n++) {
 		struct buf in = BUF_INIT;
 
-		hex_put(&in, vectors[i].input);
-		assert_true(oprf_blind_with(in.data, in.len, blind, element));
-		assert_true(hex_equals(element, sizeof element, vectors[i].blinded));
-		assert_true(oprf_evaluate(key, element, evaluated));
-		assert_true(hex_equals(evaluated, sizeof evaluated, vectors[i].evaluated));
-		assert_true(oprf_finalize(in.data, in.len, blind, evaluated, out));
-		assert_true(hex_equals(out, sizeof out, vectors[i].output));
-		memset(out, 0, sizeof out);
-		assert_true(oprf(key, in.data, in.len, out));
-		assert_true(hex_equals(out, sizeof out, vectors[i].output));
+		hex_put(&in, v->items[batch.n].input);
+		hex_read(scalar, sizeof scalar, v->items[batch.n].blind);
+		assert_true(oprf_blind(in.data, in.len, scalar, batch.blinded[batch.n]));
 		buf_release(&in);
+	}
+	hex_read(scalar, sizeof scalar, v->nonce);
+	assert_true(oprf_evaluate(key, scalar, &batch));
+}
+
+static void check_item(const struct item *item, size_t i)
+{
+	uint8_t blind[OPRF_KEY], out[OPRF_OUTPUT];
+	struct buf in = BUF_INIT;
+
+	hex_put(&in, item->input);
+	hex_read(blind, sizeof blind, item->blind);
+	assert_true(hex_equals(batch.blinded[i], OPRF_ELEMENT, item->blinded));
+	assert_true(hex_equals(batch.evaluated[i], OPRF_ELEMENT, item->evaluated));
+	assert_true(oprf_finalize(in.data, in.len, blind, batch.evaluated[i], out));
+	assert_true(hex_equals(out, sizeof out, item->output));
+	memset(out, 0, sizeof out);
+	assert_true(oprf(key, in.data, in.len, out));
+	assert_true(hex_equals(out, sizeof out, item->output));
+	buf_release(&in);
+}
+
+static void outputs_and_proofs_match_rfc_vectors(void **state)
+{
+	(void)state;
+	assert_true(hex_equals(key, sizeof key,
+			       "e6f73f344b79b379f1a0dd37e07ff62e38d9f71345ce62ae3a9bc60b04ccd909"));
+	assert_true(hex_equals(public, sizeof public,
+			       "c803e2cc6b05fc15064549b5920659ca4a77b2cca6f04f6b357009335476ad4e"));
+	for (const struct vector *v = vectors; v < vectors + sizeof vectors / sizeof *v; v++) {
+		evaluate_vector(v);
+		assert_true(hex_equals(batch.proof, sizeof batch.proof, v->proof));
+		assert_true(oprf_verify(public, &batch));
+		for (size_t i = 0; i < v->n; i++)
+			check_item(&v->items[i], i);
 	}
 }
 
-static void output_is_independent_of_the_blind(void **state)
+static void proof_covers_the_key_and_every_element(void **state)
 {
-	uint8_t key[OPRF_KEY], blind[2][OPRF_KEY], element[2][OPRF_ELEMENT],
-		evaluated[OPRF_ELEMENT], out[2][OPRF_OUTPUT];
-	struct rand r;
-	int i;
+	uint8_t other[OPRF_ELEMENT];
 
 	(void)state;
-	rand_seeded(&r, 1);
-	derive_rfc_key(key);
-	for (i = 0; i < 2; i++) {
-		assert_true(oprf_blind("+4915112345678", 14, &r, blind[i], element[i]));
-		assert_true(oprf_evaluate(key, element[i], evaluated));
-		assert_true(oprf_finalize("+4915112345678", 14, blind[i], evaluated, out[i]));
+	evaluate_vector(&vectors[2]);
+	assert_false(oprf_verify(batch.blinded[0], &batch));
+	for (size_t bit = 0; bit < 8 * OPRF_PROOF; bit++) {
+		batch.proof[bit / 8] ^= (uint8_t)(1u << bit % 8);
+		assert_false(oprf_verify(public, &batch));
+		batch.proof[bit / 8] ^= (uint8_t)(1u << bit % 8);
 	}
-	assert_memory_not_equal(element[0], element[1], OPRF_ELEMENT);
-	assert_memory_equal(out[0], out[1], OPRF_OUTPUT);
-	/* Finalizing with the wrong blind gives a different output. */
-	assert_true(oprf_finalize("+4915112345678", 14, blind[0], evaluated, out[1]));
-	assert_memory_not_equal(out[0], out[1], OPRF_OUTPUT);
+	for (size_t i = 0; i < batch.n; i++) {
+		memcpy(other, batch.evaluated[i], sizeof other);
+		memcpy(batch.evaluated[i], public, sizeof other);
+		assert_false(oprf_verify(public, &batch));
+		memcpy(batch.evaluated[i], other, sizeof other);
+	}
+	assert_true(oprf_verify(public, &batch));
 }
 
 /* The identity element, and examples of each class of invalid encoding in RFC 9496. */
@@ -102,15 +151,18 @@ static void invalid_elements_are_rejected(void **state)
 		/* s = -1, so that y = 0 */
 		"ecffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff7f",
 	};
-	uint8_t key[OPRF_KEY], blind[OPRF_KEY], element[OPRF_ELEMENT], out[OPRF_OUTPUT];
+	uint8_t blind[OPRF_KEY], element[OPRF_ELEMENT], out[OPRF_OUTPUT];
 	size_t i;
 
 	(void)state;
-	derive_rfc_key(key);
 	hex_read(blind, sizeof blind, BLIND);
 	for (i = 0; i < sizeof bad / sizeof bad[0]; i++) {
 		hex_read(element, sizeof element, bad[i]);
-		assert_false(oprf_evaluate(key, element, out));
+		evaluate_vector(&vectors[0]);
+		memcpy(batch.evaluated[0], element, sizeof element);
+		assert_false(oprf_verify(public, &batch));
+		memcpy(batch.blinded[0], element, sizeof element);
+		assert_false(oprf_evaluate(key, blind, &batch));
 		assert_false(oprf_finalize("x", 1, blind, element, out));
 	}
 }
@@ -118,10 +170,10 @@ static void invalid_elements_are_rejected(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(outputs_match_rfc_vectors),
-		cmocka_unit_test(output_is_independent_of_the_blind),
+		cmocka_unit_test(outputs_and_proofs_match_rfc_vectors),
+		cmocka_unit_test(proof_covers_the_key_and_every_element),
 		cmocka_unit_test(invalid_elements_are_rejected),
 	};
 
-	return cmocka_run_group_tests(tests, NULL, NULL);
+	return cmocka_run_group_tests(tests, derive_rfc_key, NULL);
 }

@@ -1,6 +1,8 @@
-/* Rebuilds the two Merkle trees of a key transparency log in memory: the append-only log (RFC
- * 6962) and the prefix tree that maps each account to its latest device list. */
+/* Rebuilds the Merkle trees of a key transparency log in memory: the append-only log and each
+ * label's history (RFC 6962), and the prefix tree that maps labels to their histories. */
 #include "base/alloc.h"
+#include "base/codec/big_endian.h"
+#include "base/proto/keymap.h"
 #include "tools/quipu-audit/reader/keylog_replay.h"
 
 #include <inttypes.h>
@@ -11,7 +13,8 @@
 struct replay_node {
 	struct replay_node *child[2];
 	tlog_hash hash;
-	struct keymap_leaf leaf; /* leaf.epoch is 0 in an inner node */
+	struct keymap_leaf leaf; /* leaf.versions is 0 in an inner node */
+	struct buf peaks;	 /* of the leaf's history */
 };
 
 void replay_init(struct replay *r)
@@ -25,13 +28,46 @@ static void free_tree(struct replay_node *p)
 		return;
 	free_tree(p->child[0]);
 	free_tree(p->child[1]);
+	buf_release(&p->peaks);
 	free(p);
 }
 
 void replay_release(struct replay *r)
 {
 	free_tree(r->map);
+	buf_release(&r->peaks);
 	r->map = NULL;
+}
+
+/* ---- Append-only trees ------------------------------------------------------------------- */
+
+/* Adds a leaf to the peaks of a tree that has `size` leaves. */
+static void append_leaf(struct buf *peaks, uint64_t size, const void *leaf, size_t n)
+{
+	tlog_hash h;
+
+	tlog_leaf(leaf, n, h);
+	for (; size & 1; size >>= 1) {
+		peaks->len -= sizeof h;
+		tlog_node(peaks->data + peaks->len, h, h);
+	}
+	buf_put(peaks, h, sizeof h);
+}
+
+static void compute_root(const struct buf *peaks, tlog_hash root)
+{
+	keylog_empty_root(root);
+	for (size_t end = peaks->len; end; end -= SHA256_LEN) {
+		if (end == peaks->len)
+			memcpy(root, peaks->data + end - SHA256_LEN, SHA256_LEN);
+		else
+			tlog_node(peaks->data + end - SHA256_LEN, root, root);
+	}
+}
+
+void replay_root(const struct replay *r, tlog_hash root)
+{
+	compute_root(&r->peaks, root);
 }
 
 /* ---- Prefix tree ------------------------------------------------------------------------- */
@@ -43,104 +79,44 @@ static const uint8_t *subtree_hash(const struct replay_node *p)
 	return p ? p->hash : none;
 }
 
-static struct replay_node *new_leaf(const struct keymap_leaf *l)
+/* Returns true if the entry's label is new. */
+static bool add_version(struct replay_node **slot, const struct keylog_entry *x, unsigned depth)
 {
-	struct replay_node *p = xcalloc(1, sizeof *p);
+	struct replay_node *p = *slot;
+	bool is_new = !p;
 
-	p->leaf = *l;
-	keymap_leaf_hash(l, p->hash);
-	return p;
-}
-
-static void insert_leaf(struct replay_node **slot, const struct keymap_leaf *l, unsigned depth)
-{
-	struct replay_node *p = *slot, *inner;
-
-	if (!p) {
-		*slot = new_leaf(l);
-		return;
+	if (is_new) {
+		*slot = p = xcalloc(1, sizeof *p);
+		memcpy(p->leaf.path, x->path, sizeof x->path);
 	}
-	if (p->leaf.epoch && memcmp(p->leaf.path, l->path, sizeof l->path) == 0) {
-		p->leaf = *l;
-		keymap_leaf_hash(l, p->hash);
-		return;
+	if (is_new || (p->leaf.versions && memcmp(p->leaf.path, x->path, sizeof x->path) == 0)) {
+		append_leaf(&p->peaks, p->leaf.versions++, &x->record, sizeof x->record);
+		compute_root(&p->peaks, p->leaf.history);
+		keymap_leaf_hash(&p->leaf, p->hash);
+		return is_new;
 	}
-	if (p->leaf.epoch) { /* move the other account's leaf down one level */
-		inner = xcalloc(1, sizeof *inner);
-		inner->child[keymap_bit(p->leaf.path, depth)] = p;
-		*slot = p = inner;
+	if (p->leaf.versions) { /* move the other label's leaf down one level */
+		*slot = xcalloc(1, sizeof *p);
+		(*slot)->child[keymap_bit(p->leaf.path, depth)] = p;
+		p = *slot;
 	}
-	insert_leaf(&p->child[keymap_bit(l->path, depth)], l, depth + 1);
+	is_new = add_version(&p->child[keymap_bit(x->path, depth)], x, depth + 1);
 	keymap_node(subtree_hash(p->child[0]), subtree_hash(p->child[1]), p->hash);
+	return is_new;
 }
 
-static const struct keymap_leaf *find_leaf(const struct replay_node *p, const uint8_t *path)
+int replay_add(struct replay *r, const struct keylog_entry *entry, struct err *e)
 {
-	unsigned depth = 0;
-
-	while (p && !p->leaf.epoch)
-		p = p->child[keymap_bit(path, depth++)];
-	return p && memcmp(p->leaf.path, path, SHA256_LEN) == 0 ? &p->leaf : NULL;
-}
-
-/* ---- Log --------------------------------------------------------------------------------- */
-
-static void append_to_log(struct replay *r, const uint8_t *entry)
-{
-	tlog_hash h;
-	unsigned i;
-
-	tlog_leaf(entry, KEYLOG_ENTRY_LEN, h);
-	for (i = 0; r->size >> i & 1; i++)
-		tlog_node(r->peak[i], h, h);
-	memcpy(r->peak[i], h, sizeof h);
-	r->size++;
-}
-
-void replay_root(const struct replay *r, tlog_hash root)
-{
-	bool has_root = false;
-	unsigned i;
-
-	keylog_empty_root(root);
-	for (i = 0; i < 64; i++) {
-		if (!(r->size >> i & 1))
-			continue;
-		if (has_root)
-			tlog_node(r->peak[i], root, root);
-		else
-			memcpy(root, r->peak[i], SHA256_LEN);
-		has_root = true;
-	}
-}
-
-int replay_add(struct replay *r, const uint8_t entry[KEYLOG_ENTRY_LEN], struct err *e)
-{
-	struct keymap_leaf l = { .index = r->size };
-	const struct keymap_leaf *previous;
-	struct keylog_entry x;
 	const char *violation = NULL;
 
-	keylog_entry_get(&x, entry);
-	previous = find_leaf(r->map, x.path);
-	if (x.epoch != (previous ? previous->epoch : 0) + 1)
-		violation = "the entry's epoch does not follow the account's previous epoch";
-	else if (x.previous != (previous ? previous->index + 1 : 0))
-		violation = "the entry does not refer to the account's previous entry";
-	else if (x.time_ms < r->time_ms)
+	r->labels += add_version(&r->map, entry, 0);
+	if (get_be64(entry->record.time_ms) < r->time_ms)
 		violation = "the entry's timestamp is older than that of the preceding entry";
-	if (!violation) {
-		memcpy(l.path, x.path, sizeof l.path);
-		memcpy(l.list, x.list, sizeof l.list);
-		l.epoch = x.epoch;
-		r->accounts += !previous;
-		insert_leaf(&r->map, &l, 0);
-		if (memcmp(subtree_hash(r->map), x.map, sizeof x.map))
-			violation = "the entry's map root does not match the recomputed root";
-	}
+	else if (memcmp(subtree_hash(r->map), entry->map, sizeof entry->map) != 0)
+		violation = "the entry's map root does not match the recomputed root";
 	if (violation)
 		return err_set(e, ERR_CORRUPT, "entry %" PRIu64 ": %s", r->size, violation);
-	r->time_ms = x.time_ms;
-	append_to_log(r, entry);
+	r->time_ms = get_be64(entry->record.time_ms);
+	append_leaf(&r->peaks, r->size++, entry, sizeof *entry);
 	return 0;
 }

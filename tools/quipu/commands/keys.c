@@ -67,12 +67,11 @@ int cmd_safety(struct app *a, char **argv)
 static void print_log_json(const struct quipu_key_log *log)
 {
 	for (const struct quipu_key_log_entry *e = log->items; e < log->items + log->n; e++)
-		view_event("list", "{s:I,s:I,s:I,s:o}", "epoch", (json_int_t)e->epoch, "time",
-			   (json_int_t)e->time_ms, "index", (json_int_t)e->index, "list",
-			   view_hex(e->list_hash, SHOWN_BYTES));
-	view_event("log", "{s:I,s:I,s:I,s:o}", "shard", (json_int_t)log->shard, "size",
-		   (json_int_t)log->size, "time", (json_int_t)(log->time_ms / 1000), "key",
-		   view_hex(log->key, SHOWN_BYTES));
+		view_event("list", "{s:I,s:I,s:o}", "epoch", (json_int_t)e->epoch, "time",
+			   (json_int_t)e->time_ms, "list", view_hex(e->list_hash, SHOWN_BYTES));
+	view_event("log", "{s:s,s:b,s:I,s:I,s:o}", "number", log->number, "discoverable",
+		   log->discoverable, "size", (json_int_t)log->size, "time",
+		   (json_int_t)(log->time_ms / 1000), "key", view_hex(log->key, SHOWN_BYTES));
 }
 
 static void print_log_text(const struct quipu_key_log *log)
@@ -80,18 +79,20 @@ static void print_log_text(const struct quipu_key_log *log)
 	char hex[2 * SHOWN_BYTES + 1];
 	struct table t;
 
-	table_init(&t, "epoch published entry list");
+	table_init(&t, "epoch published list");
 	for (const struct quipu_key_log_entry *e = log->items; e < log->items + log->n; e++) {
 		table_cell(&t, "%u", e->epoch);
 		table_cell(&t, "%s", view_time(e->time_ms));
-		table_cell(&t, "%" PRIu64, e->index);
 		table_cell(&t, "%s", hex_encode(hex, e->list_hash, SHOWN_BYTES));
 	}
 	table_print(&t, stdout);
-	printf("Verified against the key log of shard %u: %" PRIu64 " %s, signed %s by %s.\n"
+	if (*log->number)
+		printf("Your number %s %s.\n", log->number,
+		       log->discoverable ? "leads to this account" : "is not listed");
+	printf("Verified against the key log: %" PRIu64 " %s, signed %s by %s.\n"
 	       "If you do not recognize one of these changes, someone else has your "
 	       "identity key.\n",
-	       log->shard, log->size, log->size == 1 ? "entry" : "entries", view_time(log->time_ms),
+	       log->size, log->size == 1 ? "entry" : "entries", view_time(log->time_ms),
 	       hex_encode(hex, log->key, SHOWN_BYTES));
 }
 

@@ -434,16 +434,13 @@ static void check_key_permissions(struct doctor *d, struct doctor_node *nd, cons
 static bool key_protects_data(const struct doctor_node *nd, enum key_kind kind)
 {
 	switch (kind) {
-	case KEY_LOG: /* a cluster has none by default */
-		return json_array_size(json_object_get(nd->nodes, "nodes")) <= 1 ||
-		       *text_setting(nd, "transparency.key") || *text_setting(nd, "node.keys");
 	case KEY_NUMBER:
 		return *text_setting(nd, "registration.provider");
 	case KEY_PUSH_ADDRESS:
 		return *text_setting(nd, "push.apns_key") ||
 		       *text_setting(nd, "push.fcm_account") || *text_setting(nd, "push.web_key");
 	default:
-		return kind == KEY_TOKEN;
+		return kind == KEY_TOKEN || kind == KEY_LOG;
 	}
 }
 

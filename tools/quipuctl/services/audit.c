@@ -51,18 +51,26 @@ static int ctl_audit_trust(struct ctl *c)
 	return show_when_signed(c, "audit-trust", show_trust);
 }
 
+static void show_log_keys(const json_t *log)
+{
+	const json_t *key;
+	size_t i;
+
+	printf("origin   %s\nlog-key  %s\n", ctl_string(log, "origin"), ctl_string(log, "log_key"));
+	json_array_foreach(json_object_get(log, "node_keys"), i, key)
+		printf("node-key %s\n", json_string_value(key));
+}
+
 static void show_keys(const json_t *o)
 {
-	const json_t *shard, *key;
-	size_t i, k;
+	const json_t *shard;
+	size_t i;
 
 	json_array_foreach(json_object_get(o, "shards"), i, shard) {
-		printf("%sorigin   %s\n", i ? "\n" : "", ctl_string(shard, "origin"));
-		if (*ctl_string(shard, "log_key"))
-			printf("log-key  %s\n", ctl_string(shard, "log_key"));
-		json_array_foreach(json_object_get(shard, "node_keys"), k, key)
-			printf("node-key %s\n", json_string_value(key));
+		show_log_keys(shard);
+		putchar('\n');
 	}
+	show_log_keys(json_object_get(o, "key_log"));
 }
 
 static int ctl_audit_keys(struct ctl *c)

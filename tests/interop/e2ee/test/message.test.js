@@ -21,7 +21,7 @@ test('content of every kind matches the golden vectors', () => {
     conversation: id, mid: fromHex, mentions: (v) => v.map(id), data: fromHex,
     reference: ([sender, m]) => ({ sender: id(sender), mid: fromHex(m) }),
     messages: (v) => v.map(fromHex), attachments: (v) => v.map(pointer),
-    head: ([size, root]) => ({ size, root: fromHex(root) }),
+    head: fromHex,
   };
   const all = golden('content');
   assert.equal(all.length, 16);

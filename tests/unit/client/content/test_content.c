@@ -1,5 +1,6 @@
 /* Tests the encoding of message content: required and optional fields of each kind, canonical
  * CBOR, and rejection of invalid content. */
+#include "base/proto/keylog.h"
 #include "base/assert.h"
 #include "client/content/archive.h"
 #include "client/content/content.h"
@@ -140,7 +141,7 @@ static void test_every_kind_round_trips(void **state)
 		struct content c = minimal_content((enum content_kind)kind);
 
 		assert_round_trip(&c);
-		c.head_size = 1000;
+		c.head = bytes_of((const uint8_t[KEYLOG_GOSSIP_LEN]){ 1 }, KEYLOG_GOSSIP_LEN);
 		assert_round_trip(&c);
 	}
 	assert_int_equal(content_class(CONTENT_TEXT), 1);

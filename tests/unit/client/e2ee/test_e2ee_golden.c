@@ -3,6 +3,7 @@
  * tests/interop/e2ee/ can check themselves against it. Bytes are hex, and account and group IDs
  * have 16 hex digits. QUIPU_GOLDEN=write regenerates the files; do that only for a new format
  * version. */
+#include "base/proto/keylog.h"
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "client/content/blob.h"
@@ -180,8 +181,8 @@ static json_t *content_json(const struct content *c)
 		SET(o, "flags", json_integer(c->flags));
 	if (c->forwarded)
 		SET(o, "forwarded", json_integer(c->forwarded));
-	if (c->head_size)
-		SET(o, "head", json_pack("[oo]", number(c->head_size), hex(c->head_root, 32)));
+	if (c->head.len)
+		SET(o, "head", hex(c->head.data, c->head.len));
 	AZ(content_encode(c, &b, &e));
 	SET(o, "cbor", hex_and_release(&b));
 	return o;
@@ -194,6 +195,7 @@ static void test_content_matches_golden(void **state)
 	struct content base = { .conversation = 0x8000000000000001,
 				.mid = { 0x60, 0x7c, 0xea, 0xd6 },
 				.sent_ms = 1765000000000 };
+	static const uint8_t head[KEYLOG_GOSSIP_LEN] = { [3] = 1, [9] = 16 };
 	json_t *all = json_array();
 	int kind;
 
@@ -252,7 +254,7 @@ static void test_content_matches_golden(void **state)
 			break;
 		case CONTENT_GROUP:
 			c.text = bytes_text("Familie");
-			c.head_size = 1u << 20;
+			c.head = bytes_of(head, sizeof head);
 			break;
 		case CONTENT_SENDER_KEY:
 		case CONTENT_STATE:

@@ -51,41 +51,6 @@ static void end_delay(struct sessions_fixture *f, unsigned device)
 	fixture_run(f);
 }
 
-/* The mock server has no key log, so Alice fetches device lists without proofs. Bob's tree head
- * makes her ask for proofs again, but the response in transit is still one without a proof. */
-static void check_gossip_during_lookup(struct sessions_fixture *f, unsigned looked_up)
-{
-	struct test_device *alice = &f->devices[ALICE];
-	struct content c = { .kind = CONTENT_TEXT, .text = bytes_text("hi"), .head_size = 1 };
-	struct sessions_peer_info info;
-	uint64_t seq;
-
-	fixture_send_text(f, ALICE, BOB, "hello");
-	fixture_run(f);
-	sessions_lookup(alice->sessions, f->devices[looked_up].account);
-	delay_response(f, ALICE);
-	assert_int_equal(sessions_send(f->devices[BOB].sessions, alice->account, &c, 0, &seq, NULL),
-			 0);
-	fixture_run(f);
-	end_delay(f, ALICE);
-	assert_int_equal(alice->alarms, 1);
-	assert_non_null(strstr(alice->alarm, "this contact sees a key log"));
-	sessions_get_peer(alice->sessions, f->devices[looked_up].account, &info);
-	assert_true(info.known && !info.unproven);
-	sessions_get_peer(alice->sessions, f->devices[BOB].account, &info);
-	assert_true(info.unproven);
-}
-
-static void gossip_during_own_lookup_reveals_a_hidden_key_log(void **state)
-{
-	check_gossip_during_lookup(*state, ALICE);
-}
-
-static void gossip_during_other_lookup_does_not_blame_that_account(void **state)
-{
-	check_gossip_during_lookup(*state, CAROL);
-}
-
 static void device_linked_during_a_lookup_is_readable(void **state)
 {
 	struct sessions_fixture *f = *state;
@@ -451,8 +416,6 @@ static void random_delays_cause_no_loss_and_no_alarms(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(gossip_during_own_lookup_reveals_a_hidden_key_log),
-		T(gossip_during_other_lookup_does_not_blame_that_account),
 		T(device_linked_during_a_lookup_is_readable),
 		T(group_change_by_a_device_linked_during_a_lookup_is_valid),
 		T(device_linked_during_a_repeated_lookup_is_valid),

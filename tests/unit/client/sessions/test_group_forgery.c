@@ -265,6 +265,7 @@ static void replace_identity(unsigned i)
 	m->own->published_epoch = list_of(i)->epoch;
 	buf_clear(&f.lists[i]);
 	devlist_encode(&f.lists[i], list_of(i));
+	keylog_model_add_list(&f.key_log, f.devices[i].account, buf_bytes(&f.lists[i]));
 	sessions_lookup(alice->sessions, f.devices[i].account);
 	fixture_advance_ms(&f, 1000);
 }
@@ -359,18 +360,18 @@ static void eviction_does_not_end_a_revocation(void **state)
 
 static void withheld_list_stops_the_keys(void **state)
 {
-	struct devlist old;
+	struct keylog_model frozen;
 
 	(void)state;
 	fixture_link_device(&f, LAPTOP, OWNER);
 	assert_true(alice_shares_key_with(OWNER));
-	old = *list_of(OWNER);
+	keylog_model_copy(&frozen, &f.key_log);
 	remove_laptop_secretly();
-	buf_clear(&f.lists[OWNER]);
-	devlist_encode(&f.lists[OWNER], &old);
+	alice->key_log = &frozen;
 	append(make_change(GROUPCHANGE_TIMER, OWNER, NOBODY));
 	assert_false(alice_shares_key_with(OWNER));
 	assert_true(alice_shares_key_with(MEMBER));
+	keylog_model_release(&frozen);
 }
 
 static void withheld_fetch_does_not_keep_a_removed_device_writing(void **state)
@@ -489,7 +490,7 @@ static void change_of_an_erased_account_is_verified(void **state)
 	struct groupchange forged;
 
 	(void)state;
-	buf_clear(&f.lists[OWNER]);
+	fixture_erase_lists(&f, OWNER);
 	append(make_change(GROUPCHANGE_ADD, OWNER, LAPTOP));
 	assert_true(alice_shares_key_with(LAPTOP));
 	assert_int_equal(alice->alarms, 0);

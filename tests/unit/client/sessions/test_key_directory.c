@@ -1,14 +1,9 @@
 /* Tests how the session manager uses the key directory when requests fail: the publication of
- * device lists, prekey claims, and the checks of the key transparency log. */
-#include "base/codec/base64.h"
+ * device lists, and prekey claims. */
 #include "client/sessions/driver/device_lists.h"
-#include "client/sessions/driver/transparency.h"
-#include "client/sessions/in_flight.h"
-#include "client/sessions/key_log.h"
 #include "client/sessions/peers.h"
 #include "tests/lib/sessions_fixture.h"
 
-#include <jansson.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -145,131 +140,6 @@ static void only_an_identical_claim_reuses_its_idempotency_key(void **state)
 	assert_string_not_equal(first, changed);
 }
 
-/* ---- The key log ------------------------------------------------------------------------- */
-
-/* Answers the device's lookup of its own account with the valid proof of an empty log. */
-static void present_empty_log(struct test_device *d)
-{
-	struct keylog_head head = { .shards = 1 };
-	const struct keylog_proof proof = { .root = head.root };
-	struct buf note = BUF_INIT, bytes = BUF_INIT, encoded = BUF_INIT, public = BUF_INIT;
-	struct sign_key key;
-	json_t *o;
-	char *body;
-
-	sign_key_generate(&key, &d->rand);
-	keylog_empty_root(head.root);
-	keylog_head_sign(&note, &head, &key);
-	keylog_proof_put(&bytes, &proof);
-	base64url_put(&encoded, bytes.data, bytes.len);
-	base64url_put(&public, key.public, sizeof key.public);
-	o = json_pack("{s:s%,s:s%,s:s%,s:[]}", "head", note.data, note.len, "key", public.data,
-		      public.len, "proof", encoded.data, encoded.len, "lists");
-	body = json_dumps(o, 0);
-	d->offline = true;
-	d->sessions->log->unsupported = false;
-	sessions_lookup(d->sessions, d->account);
-	expect_request(d, "/v1/transparency/search");
-	sessions_on_response(d->sessions, 1, 200, body, strlen(body), 0);
-	free(body);
-	json_decref(o);
-	buf_release(&note);
-	buf_release(&bytes);
-	buf_release(&encoded);
-	buf_release(&public);
-}
-
-static void own_list_missing_from_the_log_raises_an_alarm(void **state)
-{
-	static const unsigned devices[] = { ALICE, LAPTOP };
-	struct sessions_fixture *f = *state;
-	unsigned i;
-
-	fixture_link_device(f, LAPTOP, ALICE);
-	for (i = 0; i < 2; i++) {
-		struct test_device *d = &f->devices[devices[i]];
-
-		present_empty_log(d);
-		assert_int_equal(d->alarms, 1);
-		assert_non_null(strstr(d->alarm, "missing from the key log"));
-	}
-}
-
-static void fail_consistency_check(struct sessions_fixture *f, unsigned status)
-{
-	struct test_device *alice = &f->devices[ALICE];
-	struct client_request r;
-
-	expect_request(alice, "/v1/transparency/consistency");
-	sessions_on_response(alice->sessions, 1, status, "", 0, 0);
-	assert_false(sessions_next_request(alice->sessions, &r));
-	assert_int_equal(sessions_pending_count(alice->sessions), 0);
-	fixture_advance_ms(f, SESSIONS_RETRY_MAX_MS);
-}
-
-static void failing_consistency_check_is_repeated_and_then_raises_an_alarm(void **state)
-{
-	struct sessions_fixture *f = *state;
-	struct test_device *alice = &f->devices[ALICE];
-	struct sessions_peer_info bob;
-	unsigned i;
-
-	present_empty_log(alice);
-	fixture_advance_ms(f, 1); /* closes the connection */
-	alice->alarms = 0;
-	transparency_on_gossip(alice->sessions,
-			       peers_find_or_add(alice->sessions, f->devices[BOB].account),
-			       &(struct content){ .head_size = 5 });
-	for (i = 0; i < 20; i++)
-		fail_consistency_check(f, 0); /* an outage is no evidence against the server */
-	for (i = 0; i < 8; i++) {
-		assert_int_equal(alice->alarms, 0);
-		fail_consistency_check(f, 500);
-	}
-	assert_int_equal(alice->alarms, 1);
-	sessions_get_peer(alice->sessions, f->devices[BOB].account, &bob);
-	assert_true(bob.unproven);
-}
-
-static void consistency_check_and_its_failures_survive_restarts(void **state)
-{
-	struct sessions_fixture *f = *state;
-	struct test_device *alice = &f->devices[ALICE];
-	struct client_request r;
-	unsigned i;
-
-	present_empty_log(alice);
-	transparency_on_gossip(alice->sessions,
-			       peers_find_or_add(alice->sessions, f->devices[BOB].account),
-			       &(struct content){ .head_size = 5 });
-	for (i = 0; i < 8; i++) {
-		fixture_crash_device(f, ALICE, 1000);
-		/* A session manager makes other requests too when it starts. */
-		while (sessions_next_request(alice->sessions, &r) && !strstr(r.path, "consistency"))
-			sessions_on_response(alice->sessions, 1, 503, "", 0, 0);
-		assert_int_equal(alice->sessions->request->call, CALL_GET_CONSISTENCY);
-		alice->alarms = 0;
-		sessions_on_response(alice->sessions, 1, 500, "", 0, 0);
-		assert_int_equal(alice->alarms, i == 7);
-		fixture_advance_ms(f, 10000);
-	}
-	fixture_crash_device(f, ALICE, 1000);
-	assert_false(peers_find_or_add(alice->sessions, f->devices[BOB].account)->want_consistency);
-}
-
-static void unanswered_consistency_check_counts_while_the_stream_is_up(void **state)
-{
-	struct sessions_fixture *f = *state;
-	struct session_manager *m = f->devices[ALICE].sessions;
-	struct sessions_peer *bob = peers_find_or_add(m, f->devices[BOB].account);
-
-	present_empty_log(&f->devices[ALICE]);
-	transparency_on_gossip(m, bob, &(struct content){ .head_size = 5 });
-	assert_int_equal(delivery_state(m->engine), DELIVERY_LIVE);
-	assert_false(transparency_on_consistency(m, bob, 0, "", 0));
-	assert_int_equal(bob->consistency_failures, 1);
-}
-
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -279,10 +149,6 @@ int main(void)
 		T(list_whose_response_was_lost_is_extended),
 		T(unpublished_list_with_a_removed_device_is_replaced),
 		T(only_an_identical_claim_reuses_its_idempotency_key),
-		T(own_list_missing_from_the_log_raises_an_alarm),
-		T(failing_consistency_check_is_repeated_and_then_raises_an_alarm),
-		T(consistency_check_and_its_failures_survive_restarts),
-		T(unanswered_consistency_check_counts_while_the_stream_is_up),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -682,7 +682,7 @@ static void group_created_by_a_deleted_account_can_be_joined(void **state)
 	fixture_create_group(f, 0, 1u << 1);
 	fixture_run(f);
 	f->devices[0].offline = true;
-	buf_clear(&f->lists[0]);
+	fixture_erase_lists(f, 0);
 	fixture_change_group(f, 1, f->group, GROUPCHANGE_ADD, 1u << 3);
 	fixture_advance_ms(f, 60000);
 	fixture_send_group_text(f, 3, f->group, "here I am");

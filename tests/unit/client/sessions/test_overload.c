@@ -1,4 +1,4 @@
-/* Tests that an overloaded, unreachable or lagging server causes no security event, and that
+/* Tests that an overloaded or unreachable server causes no security event, and that
  * nothing is lost once it recovers. */
 #include "tests/lib/sessions_fixture.h"
 
@@ -77,35 +77,11 @@ static void page_of_a_proxy_is_not_a_false_group_history(void **state)
 	check_outage("/changes", 403, "{\"message\":\"blocked by the firewall\"}");
 }
 
-static void outdated_device_list_is_ignored(void **state)
-{
-	struct sessions_fixture *f = start();
-	struct buf old = BUF_INIT;
-
-	(void)state;
-	buf_put(&old, f->lists[ALICE].data, f->lists[ALICE].len);
-	fixture_link_device(f, LAPTOP, ALICE);
-	fixture_advance_ms(f, 1000);
-	fixture_send_text(f, BOB, ALICE, "hello");
-	fixture_advance_ms(f, 1000);
-	buf_release(&f->lists[ALICE]);
-	f->lists[ALICE] = old;
-	for (unsigned i = 0; i < DEVICES; i++) {
-		unsigned before = f->list_requests;
-
-		sessions_lookup(f->devices[i].sessions, f->devices[ALICE].account);
-		fixture_advance_ms(f, 1000);
-		assert_true(f->list_requests > before);
-	}
-	finish_without_security_events(f);
-}
-
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(temporary_failures_are_retried_without_an_alert),
 		cmocka_unit_test(page_of_a_proxy_is_not_a_false_group_history),
-		cmocka_unit_test(outdated_device_list_is_ignored),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,4 @@
 /* Tests that the session manager survives corrupt rows of its key store (row_repair.c). */
-#include "client/sessions/key_log.h"
 #include "client/sessions/own_keys.h"
 #include "tests/lib/sessions_fixture.h"
 
@@ -138,13 +137,11 @@ static void lost_key_log_pin_fails_lookups_until_reset(void **state)
 {
 	(void)state;
 	start();
-	sessions_row_put(alice->sessions, KEYSTORE_KEY_LOG, 0, 0, "head", 4);
 	store_mem_crash(&alice->mem, SIZE_MAX);
 	damage_both_copies(KEYSTORE_KEY_LOG, 0);
 	fixture_crash_device(&f, ALICE, 0);
 	fixture_crash_device(&f, ALICE, 0);
 	assert_int_equal(alice->rows_lost, 1);
-	/* This server claims to have no log, which is acceptable only without a pin. */
 	sessions_lookup(alice->sessions, bob->account);
 	fixture_send_text(&f, ALICE, BOB, "blocked");
 	fixture_advance_ms(&f, 1000);
@@ -152,7 +149,9 @@ static void lost_key_log_pin_fails_lookups_until_reset(void **state)
 	assert_string_equal(alice->problem, "unproven");
 	sessions_key_log_reset(alice->sessions, NULL);
 	fixture_crash_device(&f, ALICE, 0);
-	assert_false(alice->sessions->log->pin_lost);
+	fixture_send_text(&f, ALICE, BOB, "accepted");
+	fixture_advance_ms(&f, 1000);
+	assert_string_equal(received_text(bob), "early\nearly\naccepted\n");
 	sessions_fixture_release(&f);
 }
 

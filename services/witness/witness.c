@@ -6,16 +6,19 @@
  *      that the witness knows, and submit both. A wrong guess of that size costs one 409 response.
  *   3. Store the checkpoint with the cosignatures, if there are enough.
  *
- * The task ends when a round finds nothing to submit. Each witness has its own queue and its own
+ * A second consumer does the same for the key transparency log. Clients need recent cosignatures of
+ * that log, so its task also submits an unchanged checkpoint every hour. Any other task ends when a
+ * round finds nothing to submit.
+ *
+ * Each witness has its own queue and its own
  * backoff, so one that is down delays the others by at most one timeout per backoff period. */
-#include "services/audit/witness.h"
+#include "services/witness/witness.h"
 #include "base/alloc.h"
 #include "base/backoff.h"
 #include "base/codec/base64.h"
 #include "base/minmax.h"
 #include "base/os/fetch.h"
 #include "base/server/conf.h"
-#include "base/server/key_files.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
 #include "consensus/client/consumer.h"
@@ -24,15 +27,18 @@
 #include "services/audit/audit.h"
 #include "services/client.h"
 #include "services/events.h"
+#include "services/keys/keys.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#define SUBMISSIONS_MAX 8     /* in flight to one witness */
-#define CONFLICTS_MAX 2	      /* 409 responses after which a submission waits for the next round */
-#define BACKOFF_MAX_MS 300000 /* unless witness.interval is longer */
+#define SUBMISSIONS_MAX 8    /* in flight to one witness */
+#define CONFLICTS_MAX 2	     /* 409 responses after which a submission waits for the next round */
+#define BACKOFF_MAX_MS 60000 /* unless witness.interval is longer */
+#define KEY_LOG_INTERVAL_MS 1000 /* new keys wait for their cosignatures */
+#define KEY_LOG_REFRESH_MS 3600000
 #define SIGNATURE_LINE_MAX (NOTE_NAME_MAX + 128)
 #define RESPONSE_TIMEOUT_MS 10000
 #define RESPONSE_LINES_MAX 16
@@ -55,6 +61,13 @@ struct witness_client {
 	struct fetch *fetch;
 	struct witness_config config;
 	struct witness witness[MSGLOG_WITNESSES_MAX];
+	uint64_t interval_ms;
+	bool is_key_log;
+	struct sign_key log_key; /* only for the key log */
+};
+
+struct witness_clients {
+	struct witness_client message_log, key_log;
 };
 
 /* The state of one shard at one witness. */
@@ -78,6 +91,7 @@ struct witness_task {
 	enum { ROUND_WAITING, ROUND_READING, ROUND_SUBMITTING, ROUND_STORING } state;
 	bool dirty; /* another round is needed */
 	uint64_t next_round_ms;
+	uint64_t refresh_ms; /* when the key log's cosignatures must be renewed */
 	struct buf checkpoint;
 	struct note note; /* points into `checkpoint` */
 	unsigned stored;  /* cosignatures of `checkpoint` that the shard has stored */
@@ -141,9 +155,6 @@ int witness_config_parse(struct witness_config *out, const struct conf *conf, st
 					       "witness.servers lists the key of %s twice",
 					       server->key.name);
 	}
-	if (out->n && !key_file_locate(conf, KEY_LOG).configured)
-		return err_set(e, ERR_CONFIG,
-			       "witness.servers requires transparency.key or node.keys");
 	if (conf->witness.quorum > out->n)
 		return err_set(e, ERR_CONFIG,
 			       "witness.quorum is %" PRIu64 ", but witness.servers lists only %u",
@@ -155,8 +166,7 @@ int witness_config_parse(struct witness_config *out, const struct conf *conf, st
 
 static void back_off(struct witness_client *client, struct backoff *backoff, uint64_t at_least_ms)
 {
-	uint64_t ms = backoff_delay(client->conf->witness.interval_ms, BACKOFF_MAX_MS,
-				    backoff->failures++);
+	uint64_t ms = backoff_delay(client->interval_ms, BACKOFF_MAX_MS, backoff->failures++);
 
 	ms = max_u64(backoff_jitter_down(ms, client->consumer.rand),
 		     min_u64(at_least_ms, BACKOFF_MAX_MS));
@@ -318,22 +328,31 @@ static void send_checkpoint(struct submission *s, const uint8_t *proof, size_t n
 		finish_submission(s);
 }
 
-static void on_proof(void *arg, const struct audit_prove_consistency_response *res)
+static void submit_with_proof(struct submission *s, int status, struct bytes proof)
 {
-	struct submission *s = arg;
-
-	if (!res->status)
-		send_checkpoint(s, res->proof.data, res->proof.len / SHA256_LEN);
-	else if (res->status == ST_TRUNCATED)
+	if (!status)
+		send_checkpoint(s, proof.data, proof.len / SHA256_LEN);
+	else if (status == ST_TRUNCATED)
 		fail_rejected(s, "the hashes for a proof from the witness's size have expired");
 	else
 		finish_submission(s);
+}
+
+static void on_proof(void *s, const struct audit_prove_consistency_response *res)
+{
+	submit_with_proof(s, res->status, res->proof);
+}
+
+static void on_key_log_proof(void *s, const struct keys_log_prove_consistency_response *res)
+{
+	submit_with_proof(s, res->status, res->proof);
 }
 
 static void prove_consistency(struct submission *s)
 {
 	const struct witness_task *t = s->task;
 	struct audit_prove_consistency_request req = { s->old_size, t->note.size };
+	struct keys_log_prove_consistency_request key_req = { s->old_size, t->note.size };
 
 	if (s->old_size == 0 || s->old_size == t->note.size) {
 		send_checkpoint(s, NULL, 0);
@@ -341,7 +360,10 @@ static void prove_consistency(struct submission *s)
 	}
 	s->state = SUBMISSION_PROVING;
 	service_start(node_client(t->client->consumer.node), t->task.shard,
-		      audit_prove_consistency(&req, on_proof), s, &s->call);
+		      t->client->is_key_log ?
+			      keys_log_prove_consistency(&key_req, on_key_log_proof) :
+			      audit_prove_consistency(&req, on_proof),
+		      s, &s->call);
 }
 
 /* Starts queued submissions, or drops them if their witness is backing off. */
@@ -403,7 +425,7 @@ static bool adopt_checkpoint(struct witness_task *t, const struct audit_head *he
 			s->old_size = 0;
 		if (has_witnessed && !s->old_size)
 			s->old_size = witnessed.size;
-		if (has_witnessed && witnessed.size == t->note.size)
+		if (has_witnessed && witnessed.size == t->note.size && !t->client->is_key_log)
 			t->stored += take_cosignature(s, witnessed.signatures);
 	}
 	return true;
@@ -420,15 +442,12 @@ static bool predates_restore(const struct witness_task *t, const struct audit_he
 	       c.id.epoch < feature_epoch(t->client->consumer.node);
 }
 
-static void on_head(void *arg, const struct audit_read_head_response *res)
+/* Uses `head` only if `status` is 0. */
+static void submit_head(struct witness_task *t, int status, const struct audit_head *head)
 {
-	struct witness_task *t = arg;
-	struct audit_head head;
-
-	if (res->status || audit_head_get(&head, res->head.data, res->head.len, NULL) ||
-	    predates_restore(t, &head) || !adopt_checkpoint(t, &head)) {
+	if (status || !adopt_checkpoint(t, head)) {
 		/* Without a checkpoint there is nothing to do until the first one is stored. */
-		if (res->status == ST_NOT_FOUND)
+		if (status == ST_NOT_FOUND)
 			t->next_round_ms = 0;
 		else
 			t->dirty = true;
@@ -448,15 +467,45 @@ static void on_head(void *arg, const struct audit_read_head_response *res)
 	consumer_wake(&t->client->consumer);
 }
 
+static void on_head(void *t, const struct audit_read_head_response *res)
+{
+	struct audit_head head;
+
+	if (!res->status && (audit_head_get(&head, res->head.data, res->head.len, NULL) ||
+			     predates_restore(t, &head)))
+		submit_head(t, ST_WRONG_STATE, NULL);
+	else
+		submit_head(t, res->status, &head);
+}
+
+static void on_key_log_tree(void *arg, const struct keys_log_get_tree_response *res)
+{
+	struct keylog_head tree = { .epoch = res->tree.epoch, .size = res->tree.size };
+	struct witness_task *t = arg;
+	struct buf checkpoint = BUF_INIT;
+
+	conf_cluster_id(t->client->conf, tree.cluster);
+	memcpy(tree.root, res->tree.root, sizeof tree.root);
+	keylog_head_sign(&checkpoint, &tree, NOTE_ED25519, &t->client->log_key);
+	submit_head(t, res->status,
+		    &(struct audit_head){ .checkpoint = cursor_of(checkpoint.data, checkpoint.len),
+					  .witnessed = cursor_of(res->tree.checkpoint.data,
+								 res->tree.checkpoint.len) });
+	buf_release(&checkpoint);
+}
+
 static void start_round(struct witness_task *t)
 {
 	struct consumer *consumer = &t->client->consumer;
+	struct keys_log_get_tree_request current = { .witnessed = false };
 
 	t->state = ROUND_READING;
 	t->dirty = false;
-	t->next_round_ms = clock_ms(consumer->clock) + t->client->conf->witness.interval_ms;
-	service_start(node_client(consumer->node), t->task.shard, audit_read_head(NULL, on_head), t,
-		      &t->call);
+	t->next_round_ms = clock_ms(consumer->clock) + t->client->interval_ms;
+	service_start(node_client(consumer->node), t->task.shard,
+		      t->client->is_key_log ? keys_log_get_tree(&current, on_key_log_tree) :
+					      audit_read_head(NULL, on_head),
+		      t, &t->call);
 }
 
 static unsigned count_cosignatures(const struct witness_task *t)
@@ -468,21 +517,30 @@ static unsigned count_cosignatures(const struct witness_task *t)
 	return count;
 }
 
-static void on_stored(void *arg, const struct audit_store_witnessed_response *res)
+static void finish_storing(struct witness_task *t, int status)
 {
-	struct witness_task *t = arg;
-
-	if (!res->status) {
+	if (!status) {
 		t->stored = count_cosignatures(t);
 		metric_add(M_CHECKPOINTS_WITNESSED, 1);
 	}
 	end_round(t);
 }
 
+static void on_stored(void *t, const struct audit_store_witnessed_response *res)
+{
+	finish_storing(t, res->status);
+}
+
+static void on_key_log_stored(void *t, const struct keys_log_store_witnessed_response *res)
+{
+	finish_storing(t, res->status);
+}
+
 static void store_cosignatures(struct witness_task *t)
 {
 	struct buf note = BUF_INIT;
 	struct audit_store_witnessed_request req;
+	struct keys_log_store_witnessed_request key_req;
 	unsigned count = count_cosignatures(t);
 
 	if (count <= t->stored || count < t->client->conf->witness.quorum) {
@@ -492,10 +550,13 @@ static void store_cosignatures(struct witness_task *t)
 	buf_put(&note, t->checkpoint.data, t->checkpoint.len);
 	for (unsigned i = 0; i < t->client->config.n; i++)
 		buf_put(&note, t->submission[i].cosignature.data, t->submission[i].cosignature.len);
-	req.checkpoint = buf_bytes(&note);
+	req.checkpoint = key_req.checkpoint = buf_bytes(&note);
 	t->state = ROUND_STORING;
 	service_start(node_client(t->client->consumer.node), t->task.shard,
-		      audit_store_witnessed(&req, on_stored), t, &t->call);
+		      t->client->is_key_log ?
+			      keys_log_store_witnessed(&key_req, on_key_log_stored) :
+			      audit_store_witnessed(&req, on_stored),
+		      t, &t->call);
 	buf_release(&note);
 }
 
@@ -503,6 +564,12 @@ static bool poll_task(struct consumer_task *task)
 {
 	struct witness_task *t = to_witness_task(task);
 
+	if (t->state == ROUND_WAITING && t->client->is_key_log &&
+	    !consumer_must_wait(task->consumer, t->refresh_ms)) {
+		t->refresh_ms = clock_ms(task->consumer->clock) + KEY_LOG_REFRESH_MS;
+		t->dirty = true;
+		buf_clear(&t->checkpoint);
+	}
 	if (t->state == ROUND_WAITING) {
 		if (consumer_must_wait(task->consumer, t->next_round_ms) || !t->dirty)
 			return false;
@@ -522,10 +589,9 @@ static bool poll_task(struct consumer_task *task)
 
 static bool has_work(struct consumer *consumer, struct fsm *fsm, struct consumer_backlog *backlog)
 {
-	(void)fsm;
 	(void)backlog;
-	(void)consumer;
-	return true;
+	return fsm->shard == KEYLOG_SHARD ||
+	       !container_of(consumer, struct witness_client, consumer)->is_key_log;
 }
 
 static struct consumer_task *start_task(struct consumer *consumer, uint64_t committed)
@@ -555,7 +621,7 @@ static bool is_idle(struct consumer_task *task)
 {
 	const struct witness_task *t = to_witness_task(task);
 
-	return t->state == ROUND_WAITING && !t->dirty &&
+	return t->state == ROUND_WAITING && !t->dirty && !t->client->is_key_log &&
 	       !consumer_must_wait(task->consumer, t->next_round_ms);
 }
 
@@ -584,46 +650,62 @@ static void stop_task(struct consumer_task *task)
 	free(t);
 }
 
-static const struct consumer_ops witness_ops = {
-	.name = "witness",
-	.events = EVENT_CHECKPOINT,
-	.has_work = has_work,
-	.start = start_task,
-	.load = on_checkpoint_stored,
-	.poll = poll_task,
-	.is_idle = is_idle,
-	.stop = stop_task,
-	.dispatch = dispatch,
-};
+#define WITNESS_OPS(consumer_name, event) \
+	{ .name = consumer_name,          \
+	  .events = event,                \
+	  .has_work = has_work,           \
+	  .start = start_task,            \
+	  .load = on_checkpoint_stored,   \
+	  .poll = poll_task,              \
+	  .is_idle = is_idle,             \
+	  .stop = stop_task,              \
+	  .dispatch = dispatch }
 
-int witness_client_start(struct witness_client **out, struct node *node, void *loop,
-			 const struct conf *conf, struct err *e)
+static const struct consumer_ops message_log_ops = WITNESS_OPS("witness", EVENT_CHECKPOINT);
+static const struct consumer_ops key_log_ops = WITNESS_OPS("key-log-witness", EVENT_KEYLOG_GREW);
+
+static void start_client(struct witness_client *client, const struct consumer_ops *ops,
+			 struct node *node)
 {
-	struct witness_client *client = xcalloc(1, sizeof *client);
-	int rv = witness_config_parse(&client->config, conf, e);
-
-	*out = NULL;
-	if (!rv && client->config.n)
-		rv = fetch_open(&client->fetch, loop, e);
-	if (rv || !client->config.n) {
-		free(client);
-		return rv;
-	}
-	client->conf = conf;
 	for (unsigned i = 0; i < client->config.n; i++) {
 		client->witness[i].server = &client->config.witness[i];
 		list_init(&client->witness[i].queue);
 	}
-	consumer_start(&client->consumer, &witness_ops, node);
-	*out = client;
+	consumer_start(&client->consumer, ops, node);
+}
+
+int witness_clients_start(struct witness_clients **out, struct node *node, void *loop,
+			  const struct conf *conf, const struct sign_key *log_key, struct err *e)
+{
+	struct witness_clients *c = xcalloc(1, sizeof *c);
+	int rv = witness_config_parse(&c->message_log.config, conf, e);
+
+	*out = NULL;
+	if (!rv && c->message_log.config.n)
+		rv = fetch_open(&c->message_log.fetch, loop, e);
+	if (rv || !c->message_log.config.n) {
+		free(c);
+		return rv;
+	}
+	c->message_log.conf = conf;
+	c->message_log.interval_ms = conf->witness.interval_ms;
+	c->key_log = c->message_log;
+	c->key_log.interval_ms = min_u64(conf->witness.interval_ms, KEY_LOG_INTERVAL_MS);
+	c->key_log.is_key_log = true;
+	c->key_log.log_key = *log_key;
+	start_client(&c->message_log, &message_log_ops, node);
+	start_client(&c->key_log, &key_log_ops, node);
+	*out = c;
 	return 0;
 }
 
-void witness_client_stop(struct witness_client *client)
+void witness_clients_stop(struct witness_clients *c)
 {
-	if (!client)
+	if (!c)
 		return;
-	consumer_stop(&client->consumer);
-	fetch_close(client->fetch);
-	free(client);
+	consumer_stop(&c->message_log.consumer);
+	consumer_stop(&c->key_log.consumer);
+	fetch_close(c->message_log.fetch);
+	sign_key_wipe(&c->key_log.log_key);
+	free(c);
 }

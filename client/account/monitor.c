@@ -1,0 +1,326 @@
+/* Monitors this account's labels in the key transparency log: its device lists, and on the device
+ * that registered it, its phone number. Contacts accept whatever the log has for those, so only the
+ * account itself can notice a forgery.
+ *
+ * An audit reads every version since the previous audit, and so also finds one that was withdrawn.
+ * Versions before the account's first one belong to an earlier holder of the number. Each device
+ * audits daily, and then checks the numbers that its user has looked up (keylog_proof.h). */
+#include "base/codec/big_endian.h"
+#include "base/minmax.h"
+#include "client/account/account.h"
+#include "client/account/key_search.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+
+#define AUDIT_INTERVAL_MS 86400000ull
+#define CHECK_INTERVAL_US (600 * 1000000ull) /* also between failed attempts */
+#define PATIENCE_MS (3 * AUDIT_INTERVAL_MS)  /* of failed attempts, before a warning */
+
+#define TABLE "client/account/monitor.tbl"
+#include "base/codec/schema_declare.inc"
+#define TABLE "client/account/monitor.tbl"
+#include "base/codec/schema_define.inc"
+
+struct audit_op {
+	struct search_op base;
+	struct quipu_key_log **out; /* NULL for the daily audit */
+	bool started;
+	struct monitor_state state;
+	struct audit_progress *progress; /* of the current label; points into `state` */
+	struct buf entries;		 /* struct quipu_key_log_entry[], oldest first */
+	bool discoverable;
+	char finding[160]; /* the first forged version, or empty */
+};
+
+static struct monitor_state load_state(struct quipu *q)
+{
+	struct monitor_state state;
+	struct buf b = BUF_INIT;
+
+	if (db_value_get(q->db, DB_VALUE_MONITOR, 0, &b) ||
+	    !monitor_state_get(&state, b.data, b.len))
+		state = (struct monitor_state){ 0 };
+	buf_release(&b);
+	return state;
+}
+
+static void store_state(struct quipu *q, const struct monitor_state *state)
+{
+	struct buf b = BUF_INIT;
+
+	monitor_state_put(&b, state);
+	db_value_put(q->db, DB_VALUE_MONITOR, 0, b.data, b.len);
+	buf_release(&b);
+}
+
+void monitor_restart(struct quipu *q, const char *number)
+{
+	struct monitor_state state = { 0 };
+
+	snprintf(state.number, sizeof state.number, "%s", number);
+	store_state(q, &state);
+	q->account_module->monitor.check_us = 0;
+}
+
+/* ---- One label's history ----------------------------------------------------------------- */
+
+static bool audits_keys(const struct audit_op *op)
+{
+	return op->progress == &op->state.keys;
+}
+
+static struct keylog_label current_label(const struct audit_op *op)
+{
+	return audits_keys(op) ? keylog_account_label(op->base.common.q->account) :
+				 keylog_number_label(op->base.discovery.numbers[0].tag);
+}
+
+static bool is_own_version(const struct audit_op *op, const struct key_log_answer *a, unsigned i)
+{
+	struct quipu *q = op->base.common.q;
+	struct sessions_peer_info own;
+	uint8_t value[SHA256_LEN];
+	struct devlist list;
+
+	if (!audits_keys(op)) {
+		discovery_log_value(&op->base.discovery.numbers[0], q->account, value);
+		return memcmp(value, a->proof.records[i].value, sizeof value) == 0;
+	}
+	sessions_get_peer(q->sessions, q->account, &own);
+	return a->lists[i].len && !devlist_decode(&list, a->lists[i].data, a->lists[i].len, NULL) &&
+	       list.account == q->account && memcmp(list.aik, own.aik, sizeof own.aik) == 0 &&
+	       devlist_signature_valid(&list);
+}
+
+static void note_forgery(struct audit_op *op, uint32_t version, uint64_t time_ms)
+{
+	time_t time_s = (time_t)min_u64(time_ms / 1000, INT32_MAX * 4ull);
+	char date[32] = "";
+	struct tm tm;
+
+	if (gmtime_r(&time_s, &tm))
+		strftime(date, sizeof date, "%Y-%m-%d %H:%M UTC", &tm);
+	if (!*op->finding)
+		snprintf(op->finding, sizeof op->finding, "the key log %s (version %u, dated %s)",
+			 audits_keys(op) ? "has keys for this account that are not its own" :
+					   "has assigned your phone number to another account",
+			 version, date);
+}
+
+static void audit_version(struct audit_op *op, const struct key_log_answer *a, unsigned i)
+{
+	const struct keylog_record *record = &a->proof.records[i];
+	struct quipu_key_log_entry entry = { .epoch = ++op->progress->versions,
+					     .time_ms = get_be64(record->time_ms) };
+	bool own = is_own_version(op, a, i);
+	/* A number that the log does not list can only not be found. */
+	bool harmless = own || (!audits_keys(op) && keymap_is_empty(record->value));
+
+	if (!harmless && (op->progress->owned || entry.epoch == a->proof.state.versions))
+		note_forgery(op, entry.epoch, entry.time_ms);
+	op->progress->owned |= own;
+	memcpy(entry.list_hash, record->value, sizeof entry.list_hash);
+	if (audits_keys(op) && op->out)
+		buf_put(&op->entries, &entry, sizeof entry);
+	op->discoverable = own && !audits_keys(op);
+}
+
+static void finish_label(struct audit_op *op);
+
+static void on_records(struct search_op *base, const struct key_log_answer *a)
+{
+	struct audit_op *op = (struct audit_op *)base;
+
+	if (a->lacks_own_list && !*op->finding)
+		snprintf(op->finding, sizeof op->finding, KEY_LOG_LACKS_OWN_LIST);
+	for (unsigned i = 0; i < a->proof.n_records; i++)
+		if (a->proof.first + i == op->progress->versions + 1)
+			audit_version(op, a, i);
+	/* An alert must not depend on later requests, which the server can fail. */
+	if (*op->finding && !op->out) {
+		key_log_alarm(base->common.q->sessions, op->finding);
+		*op->finding = 0;
+	}
+	if (!op->out)
+		store_state(base->common.q, &op->state);
+	if (*op->finding)
+		search_fail_with_alarm(base, op->finding);
+	else if (op->progress->versions < a->proof.state.versions)
+		search_label(base, current_label(op), op->progress->versions + 1, on_records);
+	else
+		finish_label(op);
+}
+
+/* The first search is for the latest version, because only that waits for recent changes. */
+static void start_label(struct audit_op *op, struct audit_progress *progress)
+{
+	op->progress = progress;
+	search_label(&op->base, current_label(op), 0, on_records);
+}
+
+/* ---- The audit --------------------------------------------------------------------------- */
+
+static void return_result(struct audit_op *op)
+{
+	struct quipu_key_log *log = result_new(sizeof *log);
+	const uint8_t *key;
+	const struct keylog_head *head = key_log_head(op->base.common.q->sessions, &key);
+
+	log->size = head->size;
+	log->time_ms = head->time_s * 1000;
+	memcpy(log->key, key, sizeof log->key);
+	memcpy(log->number, op->state.number, sizeof log->number);
+	log->discoverable = op->discoverable;
+	log->n = op->entries.len / sizeof *log->items;
+	log->items = result_copy(log, op->entries.data, op->entries.len);
+	*op->out = log;
+}
+
+static void check_next_number(struct search_op *base, const struct key_log_answer *previous)
+{
+	struct audit_op *op = (struct audit_op *)base;
+	struct quipu *q = base->common.q;
+	struct keylog_label label;
+
+	(void)previous;
+	if (key_log_find_due_number(q->sessions, &label)) {
+		search_label(base, label, 0, check_next_number);
+		return;
+	}
+	if (op->out) {
+		return_result(op);
+	} else {
+		op->state.audited_ms = clock_wall_ms(q->clock);
+		op->state.attempted_ms = 0;
+		store_state(q, &op->state);
+	}
+	runtime_op_succeed(&base->common);
+}
+
+static void on_own_number_evaluated(struct search_op *base)
+{
+	struct audit_op *op = (struct audit_op *)base;
+
+	start_label(op, &op->state.directory);
+}
+
+static void finish_label(struct audit_op *op)
+{
+	op->base.discovery.batch.n = 0;
+	if (audits_keys(op) &&
+	    !discovery_add(&op->base.discovery, op->state.number, op->base.common.q->rand, NULL))
+		search_evaluate_numbers(&op->base, on_own_number_evaluated);
+	else
+		check_next_number(&op->base, NULL);
+}
+
+/* An audit for the user covers the whole history, and leaves the daily one's progress alone. */
+static void poll_audit(struct runtime_op *common)
+{
+	struct audit_op *op = (struct audit_op *)common;
+	struct quipu *q = common->q;
+
+	if (op->started || account_awaits_publication(q) ||
+	    (sessions_unlisted(q->sessions) && sessions_lookup_pending(q->sessions, q->account)))
+		return;
+	op->started = true;
+	op->state = load_state(q);
+	if (op->out)
+		op->state.keys = op->state.directory = (struct audit_progress){ 0 };
+	buf_clear(&op->entries);
+	if (sessions_unlisted(q->sessions))
+		account_fail_unlisted(common);
+	else
+		start_label(op, &op->state.keys);
+}
+
+static void resume_audit(struct runtime_op *common)
+{
+	((struct audit_op *)common)->started = false;
+	runtime_wake(common->q);
+}
+
+static void release_audit(struct runtime_op *common)
+{
+	struct audit_op *op = (struct audit_op *)common;
+
+	if (!op->out)
+		common->q->account_module->monitor.running = false;
+	buf_release(&op->entries);
+}
+
+static struct audit_op *start_audit(struct quipu *q, struct quipu_op *user)
+{
+	static const struct runtime_op_type type = { .size = sizeof(struct audit_op),
+						     .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE,
+						     .resume = resume_audit,
+						     .poll = poll_audit,
+						     .release = release_audit };
+	struct audit_op *op = runtime_op_start(q, &type, user);
+
+	if (op)
+		op->base.action = "cannot verify this account in the key log";
+	runtime_wake(q);
+	return op;
+}
+
+int quipu_audit_keys(struct quipu *q, struct quipu_key_log **log, struct quipu_op *user)
+{
+	struct audit_op *op = start_audit(q, user);
+
+	*log = NULL;
+	if (!op)
+		return user->error.code;
+	op->out = log;
+	return QUIPU_OK;
+}
+
+void monitor_poll(struct quipu *q)
+{
+	struct account *a = q->account_module;
+	uint64_t now_ms = clock_wall_ms(q->clock);
+	struct monitor_state state;
+
+	if (clock_us(q->clock) < monitor_deadline_us(q))
+		return;
+	a->monitor.check_us = clock_us(q->clock) + CHECK_INTERVAL_US;
+	state = load_state(q);
+	if (now_ms - state.audited_ms < AUDIT_INTERVAL_MS)
+		return;
+	if (!state.attempted_ms || state.attempted_ms > now_ms) {
+		state.attempted_ms = now_ms;
+		store_state(q, &state);
+	} else if (now_ms - state.attempted_ms > PATIENCE_MS && !a->monitor.warned) {
+		a->monitor.warned = true;
+		runtime_warn(q, QUIPU_ERR_SERVER, "key-log-unchecked",
+			     "this device has been unable to verify its account in the key log for "
+			     "%u days",
+			     (unsigned)((now_ms - state.attempted_ms) / AUDIT_INTERVAL_MS));
+	}
+	a->monitor.running = start_audit(q, NULL) != NULL;
+}
+
+uint64_t monitor_deadline_us(struct quipu *q)
+{
+	const struct account *a = q->account_module;
+
+	return !a->monitor.running && sessions_published(q->sessions) ? a->monitor.check_us :
+									UINT64_MAX;
+}
+
+int quipu_reset_key_log(struct quipu *q, struct quipu_error *error)
+{
+	int rv = runtime_enter(q, RUNTIME_ACCOUNT | RUNTIME_DEVICE, error);
+	struct monitor_state state;
+	struct err e;
+
+	if (rv)
+		return rv;
+	state = load_state(q);
+	monitor_restart(q, state.number);
+	if (sessions_key_log_reset(q->sessions, &e))
+		rv = runtime_fail_err(error, &e);
+	return runtime_leave(q, rv, error);
+}

@@ -1,0 +1,373 @@
+/* Attacks the session manager's use of the key transparency log: forks, frozen and foreign logs,
+ * missing cosignatures and failing requests. */
+#include "client/sessions/key_log.h"
+#include "client/sessions/peers.h"
+#include "tests/lib/sessions_fixture.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <string.h>
+/* cmocka needs the headers above. */
+#include <cmocka.h>
+
+enum { ALICE, BOB, CAROL, LAPTOP };
+
+static struct sessions_fixture f;
+static struct test_device *const alice = &f.devices[ALICE], *const bob = &f.devices[BOB],
+				 *const carol = &f.devices[CAROL];
+static struct keylog_model fork_log;
+
+static int setup(void **state)
+{
+	(void)state;
+	sessions_fixture_init(&f, 4, 1);
+	fixture_advance_ms(&f, 1000);
+	return 0;
+}
+
+static int teardown(void **state)
+{
+	(void)state;
+	sessions_fixture_release(&f);
+	keylog_model_release(&fork_log);
+	return 0;
+}
+
+static uint64_t now_s(void)
+{
+	return clock_wall_ms(&alice->clock) / 1000;
+}
+
+/* Lets the connections and backoffs recover too. */
+static void pass_time(uint64_t ms)
+{
+	fixture_advance_ms(&f, ms);
+	for (unsigned i = 0; i < 4; i++)
+		fixture_advance_ms(&f, SESSIONS_RETRY_MAX_MS + 1000);
+}
+
+static void send_text(unsigned from, unsigned to, const char *text)
+{
+	fixture_send_text(&f, from, to, text);
+	pass_time(0);
+}
+
+static void grow(struct keylog_model *log, uint8_t label, unsigned n)
+{
+	while (n--)
+		keylog_model_append(log, (const uint8_t[SHA256_LEN]){ label, (uint8_t)n },
+				    &(struct keylog_record){ 0 });
+}
+
+static void fork_for_alice(unsigned real_entries, unsigned forked_entries)
+{
+	keylog_model_copy(&fork_log, &f.key_log);
+	grow(&f.key_log, 1, real_entries);
+	grow(&fork_log, 2, forked_entries);
+	alice->key_log = &fork_log;
+}
+
+/* Lets Carol pin the real log's latest head, which her next message then carries. */
+static void update_carol(void)
+{
+	pass_time(0);
+	sessions_lookup(carol->sessions, bob->account);
+	pass_time(0);
+}
+
+static void fail_lookups(unsigned status)
+{
+	alice->outage = (struct fixture_outage){ "/v1/transparency/", "", status, 0 };
+}
+
+static void expect_alarm(const struct test_device *d, const char *reason)
+{
+	assert_true(d->alarms > 0);
+	if (!strstr(d->alarm, reason))
+		fail_msg("the alarm is \"%s\"", d->alarm);
+}
+
+static void expect_no_alarms(void)
+{
+	for (unsigned i = 0; i < f.n; i++)
+		if (f.devices[i].alarms)
+			fail_msg("device %u raised \"%s\"", i, f.devices[i].alarm);
+}
+
+/* ---- Split views ------------------------------------------------------------------------- */
+
+static void direct_message_exposes_a_fork_of_any_length(void **state)
+{
+	for (unsigned forked = 1; forked <= 3; forked++) {
+		fork_for_alice(2, forked);
+		update_carol();
+		send_text(CAROL, ALICE, "hello");
+		expect_alarm(alice, "see different key logs");
+		/* The fork has valid proofs of its own, which must not end the alarm. */
+		fixture_crash_device(&f, ALICE, SIZE_MAX);
+		send_text(ALICE, CAROL, "blocked");
+		assert_string_equal(alice->problem, "unproven");
+		teardown(state);
+		setup(state);
+	}
+}
+
+static void group_message_exposes_a_fork(void **state)
+{
+	(void)state;
+	fixture_create_group(&f, CAROL, 1 << ALICE);
+	pass_time(0);
+	fork_for_alice(1, 1);
+	update_carol();
+	fixture_send_group_text(&f, CAROL, f.group, "hello");
+	pass_time(0);
+	expect_alarm(alice, "see different key logs");
+}
+
+static void message_exposes_a_log_with_another_key(void **state)
+{
+	(void)state;
+	fork_for_alice(0, 1);
+	fork_log.key = fork_log.witness;
+	update_carol();
+	send_text(CAROL, ALICE, "hello");
+	expect_alarm(alice, "another signing key");
+}
+
+static void server_cannot_stall_the_check_of_a_gossiped_head(void **state)
+{
+	(void)state;
+	send_text(CAROL, ALICE, "before");
+	fork_for_alice(1, 0);
+	fail_lookups(429);
+	update_carol();
+	send_text(CAROL, ALICE, "after");
+	for (unsigned i = 0; i < 20; i++)
+		pass_time(0);
+	assert_int_equal(sessions_pending_count(alice->sessions), 0);
+	fixture_crash_device(&f, ALICE, SIZE_MAX);
+	pass_time(0);
+	expect_no_alarms(); /* overload is no evidence */
+	/* The one lookup that the server answers is about somebody else. */
+	alice->outage.path = NULL;
+	peers_find(alice->sessions, carol->account)->retry_us = UINT64_MAX;
+	send_text(ALICE, BOB, "hello");
+	expect_alarm(alice, "see different key logs");
+}
+
+static void heads_from_before_a_reset_are_ignored(void **state)
+{
+	(void)state;
+	send_text(CAROL, ALICE, "before");
+	grow(&f.key_log, 1, 1);
+	update_carol();
+	keylog_model_copy(&fork_log, &f.key_log);
+	fork_log.size--;
+	alice->key_log = &fork_log;
+	sessions_key_log_reset(alice->sessions, NULL);
+	sessions_lookup(alice->sessions, bob->account);
+	pass_time(0);
+	send_text(CAROL, ALICE, "after");
+	expect_no_alarms();
+}
+
+/* ---- Contradictions ---------------------------------------------------------------------- */
+
+static void own_list_missing_from_the_log_raises_an_alarm(void **state)
+{
+	(void)state;
+	keylog_model_copy(&fork_log, &f.key_log);
+	alice->key_log = f.devices[LAPTOP].key_log = &fork_log;
+	fixture_link_device(&f, LAPTOP, ALICE);
+	for (struct test_device *d = alice; d <= alice + LAPTOP; d += LAPTOP) {
+		sessions_lookup(d->sessions, d->account);
+		pass_time(0);
+		expect_alarm(d, "missing from the key log");
+	}
+}
+
+static void list_that_vanishes_from_the_map_is_noticed_without_further_messages(void **state)
+{
+	(void)state;
+	fixture_link_device(&f, LAPTOP, BOB);
+	send_text(ALICE, BOB, "hello");
+	keylog_model_copy(&fork_log, &f.key_log);
+	keylog_model_drop(&fork_log, fork_log.size - 1);
+	grow(&fork_log, 2, 4);
+	alice->key_log = &fork_log;
+	sessions_lookup(alice->sessions, alice->account); /* as the daily audit does */
+	pass_time(0);
+	expect_no_alarms();
+	pass_time(DAY_MS);
+	expect_alarm(alice, "no longer has a value");
+}
+
+/* ---- Recency ----------------------------------------------------------------------------- */
+
+static void replayed_head_makes_the_first_message_wait(void **state)
+{
+	(void)state;
+	f.key_log.replays = true;
+	send_text(ALICE, BOB, "hello");
+	assert_string_equal(received_text(bob), "");
+	assert_true(peers_find(alice->sessions, bob->account)->no_recent_proof);
+	f.key_log.replays = false;
+	pass_time(0);
+	assert_string_equal(received_text(bob), "hello\n");
+	expect_no_alarms();
+}
+
+static void outdated_head_suffices_for_reading(void **state)
+{
+	(void)state;
+	fork_for_alice(0, 0);
+	fork_log.replays = true;
+	send_text(BOB, ALICE, "hello");
+	assert_string_equal(received_text(alice), "hello\n");
+	send_text(ALICE, BOB, "reply");
+	assert_string_equal(received_text(bob), "");
+}
+
+static void proof_outlasts_an_outage_for_a_week(void **state)
+{
+	(void)state;
+	send_text(ALICE, BOB, "one");
+	fail_lookups(503);
+	pass_time(6 * DAY_MS);
+	send_text(ALICE, BOB, "two");
+	pass_time(DAY_MS);
+	fixture_crash_device(&f, ALICE, SIZE_MAX);
+	send_text(ALICE, BOB, "three");
+	assert_string_equal(received_text(bob), "one\ntwo\n");
+	alice->outage.path = NULL;
+	pass_time(0);
+	assert_string_equal(received_text(bob), "one\ntwo\nthree\n");
+	expect_no_alarms();
+}
+
+static void incoming_message_renews_the_senders_list(void **state)
+{
+	(void)state;
+	send_text(BOB, ALICE, "one");
+	pass_time(2 * DAY_MS);
+	assert_true(peers_proof_age_ms(alice->sessions, peers_find(alice->sessions, bob->account)) >
+		    DAY_MS);
+	send_text(BOB, ALICE, "two");
+	assert_true(peers_proof_age_ms(alice->sessions, peers_find(alice->sessions, bob->account)) <
+		    DAY_MS);
+}
+
+/* ---- Witnesses --------------------------------------------------------------------------- */
+
+static void expect_first_message_to_wait(void)
+{
+	send_text(ALICE, BOB, "hello");
+	assert_string_equal(received_text(bob), "");
+	alice->key_log = NULL;
+	pass_time(0);
+	assert_string_equal(received_text(bob), "hello\n");
+	expect_no_alarms();
+}
+
+static void pin_witness(void)
+{
+	f.key_log.has_witness = true;
+	send_text(ALICE, CAROL, "hello");
+	fixture_crash_device(&f, ALICE, SIZE_MAX);
+}
+
+static void pinned_witness_cannot_be_dropped(void **state)
+{
+	(void)state;
+	pin_witness();
+	fork_for_alice(0, 1);
+	fork_log.has_witness = false;
+	expect_first_message_to_wait();
+}
+
+static void pinned_witness_cannot_be_replaced(void **state)
+{
+	(void)state;
+	pin_witness();
+	fork_for_alice(0, 1);
+	fork_log.witness = fork_log.key;
+	expect_first_message_to_wait();
+}
+
+static void cosignature_must_be_recent(void **state)
+{
+	(void)state;
+	pin_witness();
+	fork_for_alice(0, 0);
+	fork_log.cosigned_s = now_s() - KEY_LOG_COSIGNATURE_MAX_AGE_S - 1;
+	expect_first_message_to_wait();
+}
+
+static void witnessed_log_cannot_move_to_another_epoch(void **state)
+{
+	(void)state;
+	pin_witness();
+	f.key_log.epoch++;
+	send_text(ALICE, BOB, "hello");
+	expect_alarm(alice, "was replaced");
+}
+
+/* ---- Concurrency ------------------------------------------------------------------------- */
+
+static enum key_log_verdict answer(const struct key_log_search *s, const struct keylog_model *log)
+{
+	struct key_log_answer a;
+	struct buf response = BUF_INIT;
+	char path[KEY_LOG_PATH_SIZE];
+	enum key_log_verdict verdict;
+
+	key_log_format_path(s, path);
+	keylog_model_search(log, path, now_s(), &response);
+	verdict = key_log_verify(alice->sessions, s, buf_bytes(&response), &a, NULL);
+	buf_release(&a.storage);
+	buf_release(&response);
+	return verdict;
+}
+
+static void overlapping_searches_cannot_accept_two_forks(void **state)
+{
+	struct key_log_search first, second;
+
+	for (unsigned forked = 1; forked <= 3; forked++) {
+		send_text(ALICE, CAROL, "hello");
+		fork_for_alice(2, forked);
+		key_log_prepare(alice->sessions, &first, keylog_account_label(carol->account), 0);
+		key_log_prepare(alice->sessions, &second, keylog_account_label(bob->account), 0);
+		assert_int_equal(answer(&first, &f.key_log), KEY_LOG_PROVEN);
+		assert_int_equal(answer(&second, &fork_log),
+				 forked == 2 ? KEY_LOG_CONTRADICTED : KEY_LOG_SUPERSEDED);
+		teardown(state);
+		setup(state);
+	}
+}
+
+#define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		T(direct_message_exposes_a_fork_of_any_length),
+		T(group_message_exposes_a_fork),
+		T(message_exposes_a_log_with_another_key),
+		T(server_cannot_stall_the_check_of_a_gossiped_head),
+		T(heads_from_before_a_reset_are_ignored),
+		T(own_list_missing_from_the_log_raises_an_alarm),
+		T(list_that_vanishes_from_the_map_is_noticed_without_further_messages),
+		T(replayed_head_makes_the_first_message_wait),
+		T(outdated_head_suffices_for_reading),
+		T(proof_outlasts_an_outage_for_a_week),
+		T(incoming_message_renews_the_senders_list),
+		T(pinned_witness_cannot_be_dropped),
+		T(pinned_witness_cannot_be_replaced),
+		T(cosignature_must_be_recent),
+		T(witnessed_log_cannot_move_to_another_epoch),
+		T(overlapping_searches_cannot_accept_two_forks),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
