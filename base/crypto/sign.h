@@ -29,6 +29,7 @@
 #define SIGN_GROUP_MSG "quipu/1 group-msg"
 #define SIGN_GROUP_CHANGE "quipu/1 group-change"
 #define SIGN_KEY_LOG "quipu/1 key-log"
+#define SIGN_PROFILE "quipu/1 profile"
 #define SIGN_REFRESH "quipu/1 refresh"
 #define SIGN_REQUEST "quipu/1 request"
 

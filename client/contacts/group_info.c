@@ -1,7 +1,8 @@
 /* Stores and verifies the titles and pictures of groups. See group_info.h.
  *
  * DB_VALUE_GROUP_INFO holds flags u8, suffix u8, queries u8, query_ms u64, source u64, author u64,
- * key (32), picture hash (32) and the title. DB_VALUE_GROUP_PICTURE holds the picture. */
+ * inviter u64, profiles_ms u64, profile_checks u8, key (32), picture hash (32) and the title.
+ * DB_VALUE_GROUP_PICTURE holds the picture. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "client/contacts/group_info.h"
@@ -59,7 +60,7 @@ static void set_title(struct group_info *info, struct bytes text)
 
 static void load_record(void *arg, uint64_t id, struct bytes value)
 {
-	enum { FIXED_LEN = 3 + 3 * 8 + PRIM_KEY + SHA256_LEN };
+	enum { FIXED_LEN = 4 + 5 * 8 + PRIM_KEY + SHA256_LEN };
 	struct cursor c = cursor_of(value.data, value.len);
 	struct group_info *info;
 
@@ -73,6 +74,9 @@ static void load_record(void *arg, uint64_t id, struct bytes value)
 	info->query_ms = cursor_u64(&c);
 	info->source = cursor_u64(&c);
 	info->author = cursor_u64(&c);
+	info->inviter = cursor_u64(&c);
+	info->profiles_ms = cursor_u64(&c);
+	info->profile_checks = cursor_u8(&c);
 	cursor_copy(&c, info->key, sizeof info->key);
 	cursor_copy(&c, info->picture_hash, sizeof info->picture_hash);
 	set_title(info, bytes_of(value.data + FIXED_LEN, value.len - FIXED_LEN));
@@ -89,12 +93,15 @@ void group_info_save(struct quipu *q, struct group_info *info)
 	buf_u64(&b, info->query_ms);
 	buf_u64(&b, info->source);
 	buf_u64(&b, info->author);
+	buf_u64(&b, info->inviter);
+	buf_u64(&b, info->profiles_ms);
+	buf_u8(&b, info->profile_checks);
 	buf_put(&b, info->key, sizeof info->key);
 	buf_put(&b, info->picture_hash, sizeof info->picture_hash);
 	buf_put(&b, info->signed_title, info->signed_len);
 	db_value_put(q->db, DB_VALUE_GROUP_INFO, info->id, b.data, b.len);
 	prim_wipe_buf(&b);
-	info->checked = false;
+	info->checked = info->profiles_waiting = false;
 }
 
 struct group_table *group_table(struct quipu *q)
@@ -121,10 +128,21 @@ void group_table_clear(struct quipu *q)
 	*t = (struct group_table){ .generation = t->generation };
 }
 
+void group_table_check_profiles(struct quipu *q)
+{
+	const struct group_table *t = group_table(q);
+
+	for (size_t i = 0; i < t->n; i++) {
+		t->items[i]->profiles_ms = runtime_steady_ms(q);
+		group_info_save(q, t->items[i]);
+	}
+}
+
 void group_info_delete(struct quipu *q, uint64_t group)
 {
 	db_value_put(q->db, DB_VALUE_GROUP_INFO, group, NULL, 0);
 	db_value_put(q->db, DB_VALUE_GROUP_PICTURE, group, NULL, 0);
+	db_value_put(q->db, DB_VALUE_GROUP_PROFILES, group, NULL, 0);
 	group_table_clear(q);
 }
 

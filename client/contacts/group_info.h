@@ -27,19 +27,24 @@ enum group_info_flags {
 /* The record of a group that this account is or was a member of. The picture is stored apart. */
 struct group_info {
 	uint64_t id;
-	uint8_t flags;	   /* enum group_info_flags */
-	uint8_t suffix;	   /* see names_set_group_info() */
-	uint8_t queries;   /* rounds of queries for the current info so far */
-	uint64_t query_ms; /* steady time of the next round, or 0 */
-	uint64_t source;   /* the member that is most likely to answer, or 0 */
-	uint64_t author;   /* the member that set the info or added this account; 0 if unknown */
+	uint8_t flags;	      /* enum group_info_flags */
+	uint8_t suffix;	      /* see names_set_group_info() */
+	uint8_t queries;      /* rounds of queries for the current info so far */
+	uint64_t query_ms;    /* steady time of the next round, or 0 */
+	uint64_t source;      /* the member that is most likely to answer, or 0 */
+	uint64_t author;      /* the member that set the info or added this account; 0 if unknown */
+	uint64_t inviter;     /* the account that admitted this one, or this one; 0 if unknown */
+	uint64_t profiles_ms; /* steady time of the next check of the members' profiles, or 0 */
+	uint8_t profile_checks; /* that have left a profile missing */
 	uint8_t key[PRIM_KEY], picture_hash[SHA256_LEN];
 	size_t signed_len;
 	uint8_t signed_title[CONTENT_TITLE_MAX];
 	/* The remaining fields are not stored. */
 	char title[QUIPU_NAME_MAX + 1]; /* normalized; empty if unknown or not a valid name */
 	bool checked;			/* the groups module has nothing to do before query_ms */
-	bool refetching;		/* the fetch for GROUP_REFETCH has started */
+	bool profiles_waiting;	      /* that check needs the current info, or the user's consent */
+	uint64_t profiles_checked_ms; /* steady time of the last check, or 0 */
+	bool refetching;	      /* the fetch for GROUP_REFETCH has started */
 };
 
 /* All records, sorted by ID. They are cached until the database changes externally. */
@@ -53,13 +58,15 @@ struct group_table {
 /* Returns the device's table, loading it if necessary. */
 struct group_table *group_table(struct quipu *q);
 void group_table_clear(struct quipu *q);
+/* Makes the check of the members' profiles due in every group. */
+void group_table_check_profiles(struct quipu *q);
 
 /* The results are valid until the cache is dropped, which runtime_enter() may do. */
 struct group_info *group_info_find(struct quipu *q, uint64_t group);
 struct group_info *group_info_find_or_add(struct quipu *q, uint64_t group);
-/* Stores a record, and clears `checked`. */
+/* Stores a record, and clears `checked` and `profiles_waiting`. */
 void group_info_save(struct quipu *q, struct group_info *info);
-/* Deletes a record and its picture, and drops the cache. */
+/* Deletes a record with its picture and profile keys, and drops the cache. */
 void group_info_delete(struct quipu *q, uint64_t group);
 
 /* Return true if the stored or the given info is the one that the signed state commits to. */

@@ -1,17 +1,31 @@
 /* Stores the profiles of accounts, and their keys, in the device database. See profile_store.h. */
 #include "client/contacts/profile_store.h"
 
-enum { KEY_VALUE_LEN = PROFILE_KEY_LEN + 8 + 1 };
+enum { KEY_PENDING = 1, KEY_REPLACED = 2, KEY_DIRECT = 4 };
+
+void profile_key_encode(const struct profile_key *k, struct buf *out)
+{
+	buf_put(out, k->key, sizeof k->key);
+	buf_u64(out, k->version);
+	buf_u8(out, (uint8_t)((k->pending ? KEY_PENDING : 0) | (k->replaced ? KEY_REPLACED : 0) |
+			      (k->direct ? KEY_DIRECT : 0)));
+	group_identity_put(out, &k->signer);
+}
 
 void profile_key_decode(struct profile_key *k, struct bytes value)
 {
-	memset(k, 0, sizeof *k);
-	if (value.len != KEY_VALUE_LEN)
-		return;
-	memcpy(k->key, value.data, sizeof k->key);
-	k->version = get_u64(value.data + PROFILE_KEY_LEN);
-	k->pending = value.data[KEY_VALUE_LEN - 1] & 1;
-	k->replaced = value.data[KEY_VALUE_LEN - 1] & 2;
+	struct cursor c = cursor_of(value.data, value.len);
+	uint8_t flags;
+
+	cursor_copy(&c, k->key, sizeof k->key);
+	k->version = cursor_u64(&c);
+	flags = cursor_u8(&c);
+	k->pending = flags & KEY_PENDING;
+	k->replaced = flags & KEY_REPLACED;
+	k->direct = flags & KEY_DIRECT;
+	group_identity_get(&c, &k->signer);
+	if (c.bad)
+		memset(k, 0, sizeof *k);
 }
 
 void profile_key_get(struct quipu *q, uint64_t account, struct profile_key *k)
@@ -25,13 +39,11 @@ void profile_key_get(struct quipu *q, uint64_t account, struct profile_key *k)
 
 void profile_key_put(struct quipu *q, uint64_t account, const struct profile_key *k)
 {
-	uint8_t value[KEY_VALUE_LEN];
+	struct buf b = BUF_INIT;
 
-	memcpy(value, k->key, sizeof k->key);
-	put_u64(value + PROFILE_KEY_LEN, k->version);
-	value[KEY_VALUE_LEN - 1] = (uint8_t)(k->pending | k->replaced << 1);
-	db_value_put(q->db, DB_VALUE_PROFILE_KEY, account, value, sizeof value);
-	prim_wipe(value, sizeof value);
+	profile_key_encode(k, &b);
+	db_value_put(q->db, DB_VALUE_PROFILE_KEY, account, b.data, b.len);
+	prim_wipe_buf(&b);
 }
 
 void profile_get(struct quipu *q, uint64_t account, struct user_profile *p, struct buf *storage)

@@ -1,19 +1,19 @@
 /* libquipu's profiles module: publishes this account's profile and fetches those of others.
  *
  * Each outgoing chat message and group announcement has the profile's key and version, and a
- * recipient fetches the profile if it has an older one. A stored profile is replaced only by a
- * higher version, so the server cannot roll it back. Versions count only under one key,
- * because a stolen device may have published any version before its removal. A profile is deleted
- * when the account's identity key changes.
+ * recipient fetches the profile if it has an older one. Profiles are ordered by the epoch of their
+ * signer's device list, and then by version, because a stolen device may have published any version
+ * before its removal. As with a group change, a list counts only if no later one is known. A
+ * profile is deleted when the account's identity key changes.
  *
  * This account's profile is synchronized in both directions: the device fetches it, keeps the
- * newer version, and publishes that if the server lacks it. This happens when the key changes,
- * by a registration or the removal of a device, and when CRDT_PROFILE shows that another device
- * has made a change. */
+ * newer version, and publishes that if the server lacks it. This happens when the device list
+ * changes, and when CRDT_PROFILE shows that another device has made a change. */
 #include "base/alloc.h"
 #include "base/map.h"
 #include "base/token_bucket.h"
 #include "client/contacts/backoff.h"
+#include "client/contacts/group_info.h"
 #include "client/contacts/if_match.h"
 #include "client/contacts/profiles.h"
 #include "client/content/text.h"
@@ -40,6 +40,7 @@ struct peer {
 	uint64_t version, recheck_us;
 	uint64_t fetches_us;	/* token bucket */
 	bool pending;		/* the profile must be fetched */
+	bool direct;		/* it came in a one-to-one message */
 	struct backoff backoff; /* after a fetch that did not find that version */
 };
 
@@ -51,12 +52,13 @@ struct profiles {
 	bool running;		/* a background operation is in progress */
 	struct backoff backoff; /* after a failed request */
 	struct {
-		bool loaded; /* the next three fields are up to date */
+		bool loaded; /* the next four fields are up to date */
 		uint8_t key[PROFILE_KEY_LEN];
-		uint64_t version;   /* of the local profile, or 0 */
-		uint64_t published; /* the version that the server is known to have, or 0 */
-		uint64_t fetched;   /* the value of CRDT_PROFILE that caused the last fetch */
-		bool due;	    /* it must be synchronized */
+		uint64_t version;    /* of the local profile, or 0 */
+		uint64_t published;  /* the version that the server is known to have, or 0 */
+		uint32_t list_epoch; /* of that version's signer */
+		uint64_t fetched;    /* the value of CRDT_PROFILE that caused the last fetch */
+		bool due;	     /* it must be synchronized */
 	} own;
 };
 
@@ -85,6 +87,7 @@ static void load_own(struct quipu *q)
 	profile_key_get(q, q->account, &k);
 	if (memcmp(k.key, p->own.key, sizeof k.key) == 0)
 		p->own.published = k.version;
+	p->own.list_epoch = k.signer.list_epoch;
 	prim_wipe(&k, sizeof k);
 }
 
@@ -126,7 +129,8 @@ struct profile_op {
 	/* The remaining fields are for this account. */
 	bool set_name, set_picture;
 	struct buf name, picture;
-	struct buf sent; /* the encoded profile that is being published */
+	struct buf sent;	      /* the encoded profile that is being published */
+	struct group_identity signer; /* of that one, or else of the server's */
 	unsigned conflicts;
 	enum { LIST_UNCHECKED, LIST_AWAITED, LIST_CHECKED } list; /* see on_own_fetched() */
 };
@@ -152,30 +156,120 @@ static void fail_request(struct runtime_op *op, const struct runtime_response *r
 	runtime_op_fail_response(op, r, action);
 }
 
-/* Decrypts the response, and stores the profile if its version exceeds `known`. Returns its
- * version, or 0 if the server has no profile that this key decrypts. */
-static uint64_t merge_response(const struct profile_op *o, const struct runtime_response *r,
-			       uint64_t known)
+static void fail_without_list(struct runtime_op *op)
 {
-	struct buf blob = BUF_INIT, storage = BUF_INIT;
-	struct user_profile remote = { 0 };
-	struct quipu *q = o->op.q;
+	fail_request(op, &(struct runtime_response){ .detail = "cannot fetch the device list" },
+		     "cannot publish the profile");
+}
 
-	if (r->ok && json_get_buf(json_object_get(r->json, "profile"), &blob) &&
-	    !profile_decrypt(o->key, o->account, buf_bytes(&blob), &remote, &storage) &&
-	    remote.version > known)
-		profile_put(q, o->account, &remote);
-	q->profiles->backoff = (struct backoff){ 0 };
+/* A profile from the server, whose signatures are valid. */
+struct remote_profile {
+	struct user_profile profile;
+	struct profile_signer signer;
+	struct buf storage;
+};
+
+/* The caller wipes remote->storage. */
+static bool decrypt_response(const struct runtime_response *r, uint64_t account,
+			     const uint8_t key[PROFILE_KEY_LEN], struct remote_profile *remote)
+{
+	struct buf blob = BUF_INIT;
+	bool valid = r->ok && json_get_buf(json_object_get(r->json, "profile"), &blob) &&
+		     !profile_decrypt(key, account, buf_bytes(&blob), &remote->profile,
+				      &remote->signer, &remote->storage);
+
 	buf_release(&blob);
-	prim_wipe_buf(&storage);
-	return remote.version;
+	return valid;
+}
+
+static struct group_identity pinned_identity(struct quipu *q, uint64_t account)
+{
+	struct group_identity identity;
+	struct sessions_peer_info pinned;
+
+	runtime_read_keys(q, account, &pinned);
+	memcpy(identity.fingerprint, pinned.fingerprint, sizeof identity.fingerprint);
+	identity.list_epoch = pinned.epoch;
+	return identity;
+}
+
+static bool is_current(const struct devlist *l, const struct group_identity *known)
+{
+	return group_identity_owns(known, l) && l->epoch >= known->list_epoch;
+}
+
+/* The list must be current for every source that knows the account: its pinned list, the group
+ * (`member` may be NULL), and the stored profile unless that is another identity's. */
+static bool may_sign(struct quipu *q, uint64_t account, const struct devlist *l,
+		     const struct group_identity *member, const struct group_identity *stored)
+{
+	const struct group_identity pinned = pinned_identity(q, account);
+
+	if ((pinned.list_epoch && !is_current(l, &pinned)) || (member && !is_current(l, member)))
+		return false;
+	return group_identity_owns(stored, l) ? is_current(l, stored) : pinned.list_epoch || member;
+}
+
+/* Stores another account's profile if it is newer, and updates k->signer. Returns the version of
+ * the server's profile, or 0 if it has no valid one. */
+static uint64_t merge_other(struct quipu *q, uint64_t account, const struct group_identity *member,
+			    struct profile_key *k, const struct runtime_response *r)
+{
+	struct remote_profile remote = { 0 };
+	const struct devlist *l = &remote.signer.list;
+	bool valid = decrypt_response(r, account, k->key, &remote) &&
+		     may_sign(q, account, l, member, &k->signer);
+
+	if (valid && (!group_identity_owns(&k->signer, l) || l->epoch > k->signer.list_epoch ||
+		      remote.profile.version > profile_version(q, account))) {
+		profile_put(q, account, &remote.profile);
+		k->signer = group_identity_of(l);
+	}
+	prim_wipe_buf(&remote.storage);
+	return valid ? remote.profile.version : 0;
+}
+
+/* Returns false while this device has no list. */
+static bool get_own_signer(struct quipu *q, struct profile_signer *signer)
+{
+	struct buf b = BUF_INIT;
+	int rv;
+
+	sessions_encode_own_list(q->sessions, &b);
+	rv = devlist_decode(&signer->list, b.data, b.len, NULL);
+	signer->device = q->device;
+	buf_release(&b);
+	return rv == 0;
+}
+
+/* Like merge_other(). An edit counts also under an earlier list, unless its device was removed. */
+static uint64_t merge_own(struct profile_op *o, const struct devlist *own,
+			  const struct runtime_response *r)
+{
+	const struct group_identity identity = group_identity_of(own);
+	struct remote_profile remote = { 0 };
+	const struct devlist *l = &remote.signer.list;
+	struct quipu *q = o->op.q;
+	bool valid = decrypt_response(r, o->account, o->key, &remote) &&
+		     group_identity_owns(&identity, l) &&
+		     (l->epoch >= own->epoch || devlist_device(own, remote.signer.device));
+
+	if (valid && remote.profile.version > profile_version(q, o->account))
+		profile_put(q, o->account, &remote.profile);
+	o->signer = valid ? group_identity_of(l) : identity;
+	prim_wipe_buf(&remote.storage);
+	return valid ? remote.profile.version : 0;
 }
 
 static void finish_own(struct profile_op *o, uint64_t published)
 {
-	struct profile_key k = { .version = published };
 	struct quipu *q = o->op.q;
+	struct profile_key k;
 
+	profile_key_get(q, q->account, &k);
+	if (published && memcmp(k.key, o->key, sizeof k.key) != 0)
+		group_table_check_profiles(q);
+	k = (struct profile_key){ .version = published, .signer = o->signer };
 	memcpy(k.key, o->key, sizeof k.key);
 	if (published)
 		profile_key_put(q, q->account, &k);
@@ -203,7 +297,8 @@ static void on_published(struct runtime_op *op, const struct runtime_response *r
 	}
 }
 
-static void publish(struct profile_op *o, struct user_profile *p, const struct runtime_response *r)
+static void publish(struct profile_op *o, struct user_profile *p,
+		    const struct profile_signer *signer, const struct runtime_response *r)
 {
 	struct buf blob = BUF_INIT;
 	char headers[IF_MATCH_SIZE];
@@ -222,7 +317,9 @@ static void publish(struct profile_op *o, struct user_profile *p, const struct r
 		p->picture = buf_bytes(&o->picture);
 	prim_wipe_buf(&o->sent);
 	profile_encode(p, &o->sent);
-	profile_encrypt(o->key, o->account, p, o->op.q->rand, &blob);
+	o->signer = group_identity_of(&signer->list);
+	profile_encrypt(o->key, p, signer, &sessions_identity(o->op.q->sessions)->ik, o->op.q->rand,
+			&blob);
 	if_match_headers(headers, r);
 	request.json = json_pack("{s:o}", "profile", json_bytes(blob.data, blob.len));
 	runtime_op_request(&o->op, &request, on_published);
@@ -234,17 +331,23 @@ static void publish(struct profile_op *o, struct user_profile *p, const struct r
 static void on_own_fetched(struct profile_op *o, const struct runtime_response *r)
 {
 	struct buf storage = BUF_INIT;
+	struct profile_signer signer;
 	struct user_profile local;
 	uint64_t remote;
 
+	if (!get_own_signer(o->op.q, &signer)) {
+		fail_without_list(&o->op);
+		return;
+	}
 	derive_own_key(o->op.q, o->key);
-	remote = merge_response(o, r, profile_version(o->op.q, o->account));
+	remote = merge_own(o, &signer.list, r);
 	o->op.q->profiles->own.loaded = false;
 	profile_get(o->op.q, o->account, &local, &storage);
-	if (!o->set_name && !o->set_picture && local.version <= remote) {
+	if (!o->set_name && !o->set_picture && local.version <= remote &&
+	    o->signer.list_epoch >= signer.list.epoch) {
 		finish_own(o, remote);
 	} else if (o->list == LIST_CHECKED || sessions_is_primary(o->op.q->sessions)) {
-		publish(o, &local, r);
+		publish(o, &local, &signer, r);
 	} else {
 		o->list = LIST_AWAITED;
 		sessions_lookup(o->op.q->sessions, o->account);
@@ -269,8 +372,7 @@ static void on_other_fetched(struct profile_op *o, const struct runtime_response
 	db_write(q->db);
 	profile_key_get(q, o->account, &k);
 	if (memcmp(k.key, o->key, sizeof k.key) == 0)
-		version = merge_response(
-			o, r, k.replaced ? k.version - 1 : profile_version(q, o->account));
+		version = merge_other(q, o->account, NULL, &k, r);
 	if (peer && k.version <= o->wanted && version < o->wanted)
 		backoff_fail(&peer->backoff, q);
 	if (peer && (version >= k.version || peer->backoff.failures >= FETCH_TRIES))
@@ -278,8 +380,9 @@ static void on_other_fetched(struct profile_op *o, const struct runtime_response
 	if ((k.pending || k.replaced) && k.version == o->wanted) {
 		k.pending = false;
 		k.replaced = k.replaced && version < k.version;
-		profile_key_put(q, o->account, &k);
 	}
+	if (k.version)
+		profile_key_put(q, o->account, &k);
 	prim_wipe(&k, sizeof k);
 	if (version)
 		runtime_op_succeed(&o->op);
@@ -294,21 +397,29 @@ static void on_fetched(struct runtime_op *op, const struct runtime_response *r)
 {
 	struct profile_op *o = (struct profile_op *)op;
 
-	if (!r->ok && r->status != 404)
+	if (!r->ok && r->status != 404) {
 		fail_request(op, r, "cannot fetch the profile");
-	else if (o->account == op->q->account)
+		return;
+	}
+	op->q->profiles->backoff = (struct backoff){ 0 };
+	if (o->account == op->q->account)
 		on_own_fetched(o, r);
 	else
 		on_other_fetched(o, r);
 }
 
-static void fetch(struct profile_op *o)
+void profiles_request(struct runtime_op *op, uint64_t account,
+		      void (*done)(struct runtime_op *op, const struct runtime_response *r))
 {
 	char path[40];
 
-	snprintf(path, sizeof path, "/v1/profile/%016" PRIx64, o->account);
-	runtime_op_request(&o->op, &(struct runtime_request){ .method = "GET", .path = path },
-			   on_fetched);
+	snprintf(path, sizeof path, "/v1/profile/%016" PRIx64, account);
+	runtime_op_request(op, &(struct runtime_request){ .method = "GET", .path = path }, done);
+}
+
+static void fetch(struct profile_op *o)
+{
+	profiles_request(&o->op, o->account, on_fetched);
 }
 
 static void poll_own(struct runtime_op *op)
@@ -318,9 +429,7 @@ static void poll_own(struct runtime_op *op)
 	if (o->list != LIST_AWAITED)
 		return;
 	if (sessions_lookup_failed(op->q->sessions, o->account)) {
-		fail_request(op,
-			     &(struct runtime_response){ .detail = "cannot fetch the device list" },
-			     "cannot publish the profile");
+		fail_without_list(op);
 	} else if (!sessions_lookup_pending(op->q->sessions, o->account)) {
 		o->list = LIST_CHECKED;
 		fetch(o);
@@ -490,7 +599,8 @@ static void on_announcement(struct quipu *q, const struct client_record *r, cons
 	if (p->peers.len - p->n_pending >= PEERS_MAX)
 		clear_peers(p);
 	peer = find_peer(p, account);
-	if (peer->version == c->profile_version && clock_us(q->clock) < peer->recheck_us)
+	if (peer->version == c->profile_version && (r->group || peer->direct) &&
+	    clock_us(q->clock) < peer->recheck_us)
 		return;
 	profile_key_get(q, account, &k);
 	k.replaced |= k.version && memcmp(k.key, c->profile_key, sizeof k.key) != 0;
@@ -501,30 +611,60 @@ static void on_announcement(struct quipu *q, const struct client_record *r, cons
 	}
 	peer->version = c->profile_version;
 	peer->recheck_us = clock_us(q->clock) + RECHECK_US;
+	peer->direct = !r->group;
+	k.direct |= peer->direct;
 	if (c->profile_version > stored || !k.version) {
 		memcpy(k.key, c->profile_key, sizeof k.key);
 		k.version = c->profile_version;
 		k.pending = c->profile_version > stored;
-		profile_key_put(q, account, &k);
 		peer->backoff = (struct backoff){ 0 };
 		set_pending(p, peer, k.pending);
 	}
+	profile_key_put(q, account, &k);
 	prim_wipe(&k, sizeof k);
 }
 
-void profiles_import(struct quipu *q, uint64_t account, const struct user_profile *p,
-		     const uint8_t *key)
+/* An announcement that awaits its fetch keeps its key, which may be the newer one. */
+bool profiles_merge_member(struct quipu *q, uint64_t account, const struct group_identity *member,
+			   const uint8_t key[PROFILE_KEY_LEN], const struct runtime_response *r)
 {
+	struct profile_key known, k = { 0 };
+	bool valid;
+
+	db_write(q->db);
+	profile_key_get(q, account, &known);
+	memcpy(k.key, key, sizeof k.key);
+	k.signer = known.signer;
+	k.version = merge_other(q, account, member, &k, r);
+	k.direct = known.direct && group_identity_equal(&k.signer, &known.signer);
+	known.signer = k.signer;
+	valid = k.version != 0;
+	if (valid)
+		profile_key_put(q, account, known.pending ? &known : &k);
+	prim_wipe(&known, sizeof known);
+	prim_wipe(&k, sizeof k);
+	return valid;
+}
+
+void profiles_import(struct quipu *q, uint64_t account, const struct user_profile *p,
+		     const struct profile_key *key)
+{
+	bool own = account == q->account;
 	struct profile_key k;
 
 	profile_key_get(q, account, &k);
 	/* A known key may belong to a user who has registered the account since. */
-	if (p->version > profile_version(q, account) &&
-	    (account == q->account || !k.version || (key && !memcmp(key, k.key, sizeof k.key))))
+	if (!own && !k.version)
+		k = *key;
+	if (own && p->version > profile_version(q, account)) {
 		profile_put(q, account, p);
-	if (account != q->account && key && !k.version) {
-		memcpy(k.key, key, sizeof k.key);
-		k.version = p->version;
+	} else if (!own && memcmp(key->key, k.key, sizeof k.key) == 0) {
+		if (p->version > profile_version(q, account) &&
+		    key->signer.list_epoch >= k.signer.list_epoch) {
+			profile_put(q, account, p);
+			k.signer = key->signer;
+		}
+		k.direct |= key->direct;
 		profile_key_put(q, account, &k);
 	}
 	prim_wipe(&k, sizeof k);
@@ -583,19 +723,61 @@ static void on_new_key(struct quipu *q)
 	prim_wipe_buf(&storage);
 }
 
-/* After an identity change, the account may belong to another person. */
+/* A profile from a group or an import precedes the pinning of its account's identity key. */
+static bool has_foreign_profile(struct quipu *q, uint64_t account)
+{
+	const struct group_identity pinned = pinned_identity(q, account);
+	struct profile_key k;
+	bool foreign;
+
+	profile_key_get(q, account, &k);
+	foreign = k.signer.list_epoch && !group_identity_equal(&k.signer, &pinned);
+	prim_wipe(&k, sizeof k);
+	return foreign;
+}
+
+static bool precedes_registration(struct quipu *q, const struct groupchange *c)
+{
+	struct profile_key k;
+	bool older;
+
+	if (c->action != GROUPCHANGE_REREGISTERED || pinned_identity(q, c->actor).list_epoch)
+		return false;
+	profile_key_get(q, c->actor, &k);
+	older = k.version && k.signer.list_epoch < c->number;
+	prim_wipe(&k, sizeof k);
+	return older;
+}
+
+/* Returns the account whose profile the event makes obsolete, or 0. After an identity change, the
+ * account may belong to another person. */
+static uint64_t obsolete_account(struct quipu *q, const struct sessions_event *ev)
+{
+	switch (ev->type) {
+	case SESSIONS_EV_IDENTITY:
+	case SESSIONS_EV_FORGOTTEN:
+		return ev->account;
+	case SESSIONS_EV_NEW_CONTACT:
+		return has_foreign_profile(q, ev->account) ? ev->account : 0;
+	case SESSIONS_EV_GROUP_CHANGE:
+		return precedes_registration(q, ev->change) ? ev->change->actor : 0;
+	default:
+		return 0;
+	}
+}
+
 static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 {
+	uint64_t account = obsolete_account(q, ev);
 	struct peer *peer;
 
 	if (ev->type == SESSIONS_EV_STATE_KEY)
 		on_new_key(q);
-	if ((ev->type != SESSIONS_EV_IDENTITY && ev->type != SESSIONS_EV_FORGOTTEN) ||
-	    ev->account == q->account)
+	if (!account || account == q->account)
 		return;
-	profile_forget(q, ev->account);
-	runtime_emit_change(q, QUIPU_EVENT_PROFILE, ev->account);
-	peer = map_del(&q->profiles->peers, ev->account);
+	profile_forget(q, account);
+	runtime_emit_change(q, QUIPU_EVENT_PROFILE, account);
+	peer = map_del(&q->profiles->peers, account);
 	if (peer)
 		set_pending(q->profiles, peer, false);
 	free(peer);
@@ -634,7 +816,10 @@ static void check_own(struct quipu *q)
 	if (p->own.published > shared)
 		share_version(q, p->own.published);
 	p->own.due = !sessions_unlisted(q->sessions) &&
+		     !sessions_has_unpublished_list(q->sessions) &&
 		     (p->own.version > p->own.published ||
+		      (p->own.version &&
+		       pinned_identity(q, q->account).list_epoch > p->own.list_epoch) ||
 		      (shared > p->own.version && shared > p->own.fetched));
 }
 

@@ -4,6 +4,7 @@
 #include "client/contacts/names.h"
 #include "client/content/text.h"
 #include "client/groups/info_sync.h"
+#include "client/groups/member_profiles.h"
 #include "client/runtime/runtime.h"
 #include "client/timeline/exchange/invitations.h"
 
@@ -106,6 +107,7 @@ int quipu_get_group(struct quipu *q, uint64_t id, struct quipu_group **group,
 		g = result_new(sizeof *g);
 		g->id = id;
 		describe_group(q, g, g, group_info_find(q, id), s);
+		member_profiles_on_shown(q, id);
 	} else {
 		rv = runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
 				  "cannot show the group: its details have not been received yet");

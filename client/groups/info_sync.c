@@ -13,6 +13,7 @@
 #include "client/contacts/group_info.h"
 #include "client/contacts/names.h"
 #include "client/groups/info_sync.h"
+#include "client/groups/member_profiles.h"
 #include "client/runtime/runtime.h"
 #include "client/timeline/model/consent.h"
 
@@ -389,6 +390,7 @@ static void on_change(struct quipu *q, const struct groupchange *c)
 	default:
 		break;
 	}
+	member_profiles_on_change(q, info, c);
 	group_info_save(q, info);
 	runtime_emit_change(q, QUIPU_EVENT_PROFILE, c->group);
 }

@@ -13,13 +13,14 @@ static void collect_id(void *arg, uint64_t id, struct bytes value)
 
 static bool encode_profile(struct quipu *q, uint64_t account, struct buf *out)
 {
-	struct profile_key k;
+	struct buf key = BUF_INIT;
 
-	profile_key_get(q, account, &k);
+	if (account != q->account)
+		db_value_get(q->db, DB_VALUE_PROFILE_KEY, account, &key);
 	buf_u8(out, EXPORTED_PROFILE);
 	buf_u64(out, account);
-	buf_lv(out, k.key, k.version && account != q->account ? sizeof k.key : 0);
-	prim_wipe(&k, sizeof k);
+	buf_lv(out, key.data, key.len);
+	prim_wipe_buf(&key);
 	return db_value_get(q->db, DB_VALUE_PROFILE, account, out) == 0;
 }
 
@@ -64,6 +65,7 @@ bool exported_record_decode(struct exported_record *r, struct bytes bytes)
 {
 	struct cursor c = cursor_of(bytes.data, bytes.len);
 	uint8_t type = cursor_u8(&c);
+	struct bytes key;
 
 	memset(r, 0, sizeof *r);
 	r->id = cursor_u64(&c);
@@ -75,9 +77,9 @@ bool exported_record_decode(struct exported_record *r, struct bytes bytes)
 		       group_details_decode(&r->details, bytes_of(c.p, cursor_left(&c)));
 	}
 	r->type = EXPORTED_PROFILE;
-	r->profile_key.data = cursor_lv(&c, PROFILE_KEY_LEN, &r->profile_key.len);
+	key.data = cursor_lv(&c, bytes.len, &key.len);
+	profile_key_decode(&r->profile_key, key);
 	return !c.bad && type == EXPORTED_PROFILE && r->id && !is_group_id(r->id) &&
-	       (r->profile_key.len == 0 || r->profile_key.len == PROFILE_KEY_LEN) &&
 	       profile_decode(&r->profile, bytes_of(c.p, cursor_left(&c))) == 0;
 }
 
@@ -105,5 +107,5 @@ void contacts_import(struct quipu *q, struct bytes record)
 	if (r.type == EXPORTED_GROUP)
 		import_group(q, &r);
 	else
-		profiles_import(q, r.id, &r.profile, r.profile_key.len ? r.profile_key.data : NULL);
+		profiles_import(q, r.id, &r.profile, &r.profile_key);
 }

@@ -1,19 +1,19 @@
 /* The records in which contacts_export() passes profiles and group info to a backup or a linked
  * device. Integers are little-endian.
  *
- *   profile  1 u8 | account u64 | length-prefixed profile key, or empty | profile (profile.h)
+ *   profile  1 u8 | account u64 | length-prefixed key (profile_store.h), or empty | profile (profile.h)
  *   group    2 u8 | group u64 | suffix u8 | member u8 | details (group_info.h) */
 #ifndef QUIPU_CLIENT_HISTORY_CONTACT_RECORDS_H
 #define QUIPU_CLIENT_HISTORY_CONTACT_RECORDS_H
 
 #include "client/contacts/group_info.h"
-#include "client/content/profile.h"
+#include "client/contacts/profile_store.h"
 
 /* The ranges point into the input. */
 struct exported_record {
 	enum { EXPORTED_PROFILE = 1, EXPORTED_GROUP } type;
 	uint64_t id;
-	struct bytes profile_key;
+	struct profile_key profile_key;
 	struct user_profile profile;
 	uint8_t suffix;
 	bool member; /* this account belonged to the group at the time */

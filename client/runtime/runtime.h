@@ -44,6 +44,7 @@ struct quipu {
 	struct timer_recovery *timer_recovery;
 	struct profiles *profiles;
 	struct group_module *groups;
+	struct member_profiles *member_profiles;
 	struct calls *calls;
 	struct attachments *attachments;
 	const struct attachment_hooks *attachment_hooks; /* see client/timeline/model/rows.h */
@@ -160,7 +161,8 @@ void runtime_read_keys(struct quipu *q, uint64_t account, struct sessions_peer_i
  * caused, and never for an automatic response. */
 void runtime_prepare_outgoing(struct quipu *q, uint64_t to, struct content *c);
 
-/* Runs the on_consent() hooks, after an account was accepted, blocked or unblocked. */
+/* Runs the on_consent() hooks, after a conversation was accepted, blocked or unblocked. 0 stands
+ * for any. */
 void runtime_consent_changed(struct quipu *q, uint64_t conversation);
 
 /* Applies a chat or control message that was not decrypted or understood when its record

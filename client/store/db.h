@@ -111,6 +111,7 @@ enum db_value_kind {
 	DB_VALUE_GROUP_PICTURE = 13,
 	DB_VALUE_GROUP_DRAFT = 14,
 	DB_VALUE_PROFILE_KEY = 15,
+	DB_VALUE_GROUP_PROFILES = 16, /* see client/groups/member_profiles.c */
 	DB_VALUE_SETTINGS = 20,
 	DB_VALUE_DEVICE_NAME = 21, /* by device number, on the primary device */
 	DB_VALUE_MONITOR = 23,	   /* ID 0: see client/account/monitor.tbl */

@@ -394,6 +394,17 @@ routes:
     query_example: {offset: $offset}
     response: Deliver
     errors: [not-found]
+  PUT /v1/groups/{group}/profile-keys:
+    summary: Store encrypted profile keys of a group's members
+    body: {gepoch: u32, entries: bytes}
+    example: {gepoch: 2, entries: AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA}
+    status: 204
+    errors: [not-found, group-epoch, rate, disk-full]
+  GET /v1/groups/{group}/profile-keys:
+    summary: Get the encrypted profile keys that were stored after a position
+    query: {after: u53}
+    response: {gepoch: u32, position: u53, entries: bytes}
+    errors: [not-found]
   GET /v1/invitations:
     summary: "List pending group invitations, oldest first"
     response: {invitations: [{group: id, inviter: id}]}

@@ -15,6 +15,7 @@
 #include "services/chat/fanin.h"
 #include "services/chat/group_copy.h"
 #include "services/chat/group_members.h"
+#include "services/chat/group_profiles.h"
 #include "services/chat/send.h"
 #include "services/events.h"
 
@@ -154,6 +155,7 @@ static int commit_change(struct fsm *m, const struct groupstate *s, const struct
 	if (!group_members_update(m, s, offset, group ? group->last_n + 1 : 1))
 		return ST_GROUP_BUSY;
 	save_state(m, s);
+	group_profiles_on_change(m, s, c);
 	row = row_put(m->store, T_GROUP_CHANGE, key, change_key(key, s->group, s->epoch),
 		      (uint32_t)len);
 	memcpy(row, bytes, len);
@@ -301,6 +303,30 @@ OP_HANDLER(chat_get_changes)
 	res->changes = buf_bytes(out);
 	res->next = epoch;
 	res->complete = epoch > last_epoch;
+	return ST_OK;
+}
+
+OP_HANDLER(chat_put_profile_keys)
+{
+	struct groupstate state;
+
+	if (load_state(m, req->group, &state, ctx->err))
+		return ctx->err->code;
+	if (!groupstate_identity(&state, req->requester).list_epoch)
+		return ST_NOT_FOUND;
+	if (req->epoch != state.epoch)
+		return ST_GROUP_EPOCH;
+	group_profiles_put(m, &state, req->requester, req->entries);
+	return ST_OK;
+}
+
+OP_HANDLER(chat_get_profile_keys)
+{
+	if (!is_visible(m, req->group, req->requester))
+		return ST_NOT_FOUND;
+	res->epoch = group_row(m, req->group)->epoch;
+	res->position = group_profiles_get(m, req->group, req->after, &ctx->scratch);
+	res->entries = buf_bytes(&ctx->scratch);
 	return ST_OK;
 }
 

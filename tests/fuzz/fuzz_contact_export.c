@@ -1,6 +1,6 @@
 /* Fuzzes the decoder of exported contact records, and through it those of profiles, which a
  * malicious contact controls, and of group info. An accepted profile must re-encode to the same
- * bytes. */
+ * bytes. The input also serves as the signed plaintext of a profile. */
 #include "base/assert.h"
 #include "client/history/contact_records.h"
 
@@ -9,8 +9,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct buf out = BUF_INIT;
+	struct profile_signer signer;
 	struct exported_record r;
 
+	profile_verify(&r.profile, &signer, bytes_of(data, size));
 	if (!exported_record_decode(&r, bytes_of(data, size)))
 		return 0;
 	if (r.type == EXPORTED_PROFILE) {

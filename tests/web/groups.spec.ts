@@ -215,3 +215,16 @@ test('the life of a group', async ({ newUser, newDevice }) => {
     await expect(row(MARKUP)).toBeHidden();
   });
 });
+
+test('members who do not know each other see their names', async ({ newUser }) => {
+  const [alice, ...friends] = await Promise.all(
+    ['Alice', 'Bob', 'Carol', 'Dan'].map((name) => newUser(name)),
+  );
+  for (const friend of friends) await introduce(alice, friend);
+  await alice.engine.groupCreate({ title: 'Trip', members: friends.map((friend) => friend.id) });
+  const { page } = friends[0];
+  await screenOf(page).row('Trip').click();
+  await page.getByRole('textbox', { name: 'Message' }).pressSequentially('@');
+  for (const name of ['Carol', 'Dan'])
+    await expect(page.getByRole('option', { name })).toBeVisible();
+});

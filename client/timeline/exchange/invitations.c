@@ -77,7 +77,7 @@ static void apply_acceptance(struct quipu *q, struct summary *s)
 {
 	s->accepted = max_u64(s->accepted, s->requested);
 	summary_put(q, s);
-	timeline_on_consent(q, s->id);
+	runtime_consent_changed(q, s->id);
 	sessions_on_group_notice(q->sessions, s->id, NULL, 0);
 }
 
@@ -217,7 +217,7 @@ void invitations_poll(struct quipu *q)
 	struct timeline *t = q->timeline;
 
 	if (checksum != t->invitations->consent_checksum)
-		timeline_on_consent(q, 0); /* another device may have given it */
+		runtime_consent_changed(q, 0); /* another device may have given it */
 	t->invitations->consent_checksum = checksum;
 	for (size_t at = 0; at < t->invitations->awaited_groups.len; at += 8)
 		if (!sessions_group_is_behind(q->sessions,

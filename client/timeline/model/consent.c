@@ -54,3 +54,13 @@ bool timeline_is_accepted(struct quipu *q, uint64_t conversation)
 	       (conversation == q->account || s.answered || s.accepted > s.requested ||
 		contacts_is_named(q, conversation) || contacts_is_accepted(q, conversation));
 }
+
+bool invitation_was_accepted(struct quipu *q, uint64_t group, uint64_t inviter)
+{
+	struct summary s;
+
+	summary_get(q, group, &s);
+	return timeline_is_accepted(q, group) &&
+	       (s.answered || invitation_answered_until(q, CRDT_INVITATION, group) ||
+		(inviter && timeline_is_accepted(q, inviter)));
+}

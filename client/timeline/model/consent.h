@@ -14,6 +14,9 @@ bool message_is_request(struct quipu *q, const struct summary *s, uint64_t lampo
  * it is a message request, an invitation or blocked, and must cause no automatic message. Safe to
  * call from inside the session manager. */
 bool timeline_is_accepted(struct quipu *q, uint64_t conversation);
+/* Like timeline_is_accepted(), but the absence of a request flag does not suffice. The records that
+ * have it may have been dropped, or may have preceded this device. */
+bool invitation_was_accepted(struct quipu *q, uint64_t group, uint64_t inviter);
 /* Returns the timestamp up to which a group is accepted (CRDT_INVITATION) or declined. */
 uint64_t invitation_answered_until(struct quipu *q, enum crdt_table table, uint64_t group);
 

@@ -5,6 +5,7 @@
  *   GET  /v1/groups/{id}                     Returns the members, roles and rules.
  *   GET  /v1/groups/{id}/changes?from,limit  Returns the signed changes, for verification.
  *   GET  /v1/groups/{id}/messages?offset     Returns the message that a pointer record refers to.
+ *   GET, PUT /v1/groups/{id}/profile-keys    Returns or stores encrypted profile keys.
  *
  * A member whose inbox is full receives a pointer record in place of a group message. The group
  * epoch counts the changes, and `seen` is the highest Lamport timestamp that the client has seen.
@@ -26,6 +27,7 @@
 #include <string.h>
 
 static const struct rate_limit change_limit = { "group-changes", 60, 1000 };
+static const struct rate_limit profile_key_limit = { "profile-keys", 300, 1000 };
 
 /* Parses the group ID in the path. Returns false after responding with 404. */
 static bool parse_group_id(struct http_req *r, uint64_t *group)
@@ -284,6 +286,67 @@ static void get_changes(struct http_req *r)
 		rest_call(r, chat_get_changes(&req, on_changes_loaded));
 }
 
+/* ---- profile keys ------------------------------------------------------------------------ */
+
+static void on_profile_keys_loaded(void *arg, const struct chat_get_profile_keys_response *res)
+{
+	struct http_req *r = arg;
+	struct json_writer *w;
+
+	if (rest_failed(r, res->status))
+		return;
+	w = http_begin_json(r);
+	json_put_u64(w, "gepoch", res->epoch);
+	json_put_u64(w, "position", res->position);
+	json_put_base64url(w, "entries", res->entries.data, res->entries.len);
+	http_reply_json(r, 200);
+}
+
+static void get_profile_keys(struct http_req *r)
+{
+	struct chat_get_profile_keys_request req = { .requester = r->claims.account };
+	bool invalid = false;
+
+	http_query_u64(r, "after", WIRE_U_MAX, &req.after, &invalid);
+	if (invalid)
+		rest_bad_request(r, "after must be the position of an earlier response");
+	else if (parse_group_id(r, &req.group))
+		rest_call(r, chat_get_profile_keys(&req, on_profile_keys_loaded));
+}
+
+static void on_profile_keys_stored(void *arg, const struct chat_put_profile_keys_response *res)
+{
+	if (!rest_failed(arg, res->status))
+		http_reply(arg, 204, NULL);
+}
+
+static void put_profile_keys(struct http_req *r)
+{
+	enum { TEXT_MAX = CHAT_MEMBERS_MAX * CHAT_PROFILE_ENTRY_LEN / 3 * 4 };
+	struct chat_put_profile_keys_request req = { .requester = r->claims.account };
+	struct buf *entries = http_buffer(r);
+	json_int_t epoch;
+	const char *text;
+	json_t *in;
+
+	if (!parse_group_id(r, &req.group) || !rest_limit_account(r, &profile_key_limit))
+		return;
+	in = rest_parse_body(r);
+	text = in ? rest_get_string(r, in, "entries", TEXT_MAX, true) : NULL;
+	epoch = json_integer_value(json_object_get(in, "gepoch"));
+	if (text &&
+	    (epoch < 1 || epoch > UINT32_MAX || !base64url_get(entries, text, strlen(text)) ||
+	     !entries->len || entries->len % CHAT_PROFILE_ENTRY_LEN))
+		rest_bad_request(r, "gepoch must be a group epoch, and entries must be 1 to 1,024 "
+				    "entries of 48 bytes in base64url");
+	json_decref(in);
+	if (r->status)
+		return;
+	req.epoch = (uint32_t)epoch;
+	req.entries = buf_bytes(entries);
+	rest_call(r, chat_put_profile_keys(&req, on_profile_keys_stored));
+}
+
 /* ---- messages by offset ------------------------------------------------------------------ */
 
 static void on_record_loaded(void *arg, const struct chat_get_record_response *res)
@@ -323,6 +386,8 @@ static const struct http_route routes[] = {
 	{ "GET", "/v1/groups/{}/changes", get_changes, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
 	{ "POST", "/v1/groups/{}/changes", post_change, HTTP_AUTH_DEVICE, HTTP_BODY_KEYS },
 	{ "GET", "/v1/groups/{}/messages", get_record, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
+	{ "GET", "/v1/groups/{}/profile-keys", get_profile_keys, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
+	{ "PUT", "/v1/groups/{}/profile-keys", put_profile_keys, HTTP_AUTH_DEVICE, HTTP_BODY_KEYS },
 	{ 0 },
 };
 

@@ -121,6 +121,27 @@ def test_profile_gets_a_new_key_when_a_device_is_removed(users, node):
     assert name_seen_by("bob", "alice") == "After"
 
 
+@pytest.mark.parametrize("name", ["Old", "Forged"])
+def test_removed_device_and_server_cannot_replace_a_profile(users, node, name):
+    def profile(method, body=None):
+        token = users.run("alice", "token").stdout.strip()
+        return call(node.address, method, "/v1/profile", body, token).json
+
+    link(users, node, "alice", "stolen")
+    users.run("alice", "profile", "name", "Old")
+    blobs = {"Old": profile("GET")}
+    users.run("alice", "profile", "name", "Current")
+    users.run("alice", "send", "bob", "with the old key")
+    users.run("bob", "--sync", "-q", "follow")
+    users.run("stolen", "profile", "name", "Forged")
+    blobs["Forged"] = profile("GET")
+    users.run("alice", "devices", "remove", 2)
+    users.run("bob", "send", "alice", "fetches the new device list")
+    profile("PUT", blobs[name])
+    users.run("bob", "--sync", "profile", "alice", want=1)
+    assert users.json("bob", "profile", "alice")[0]["profileName"] == "Current"
+
+
 def test_removal_does_not_depend_on_the_server(users, node):
     link(users, node, "alice", "stolen")
     users.gateways("alice", ["ws://127.0.0.1:1"])

@@ -1,8 +1,11 @@
 """Tests contact names, profiles and group info in libquipu, through the terminal client, and that
 a device recovers the state that it has missed."""
 
+import base64
 import itertools
+import json
 import shutil
+import subprocess
 
 import pytest
 
@@ -157,6 +160,55 @@ def test_linked_devices_share_profiles(users, node, picture):
     users.receive("alice", "bob")
     for profile in users.profile("alice"), users.profile("bob", "alice"):
         assert (profile["profileName"], profile["pictureSize"]) == ("Ally", size)
+
+
+def await_names(users, viewer, *names):
+    def knows(name):
+        command = users.args(viewer, "--json", "profile", users.account(name))
+        output = subprocess.run(command, capture_output=True, text=True, check=False).stdout
+        return json.loads(output).get("profileName") == name
+
+    until(lambda: users.receive(viewer) or all(map(knows, names)), f"the names that {viewer} sees")
+
+
+def test_members_see_the_names_of_those_who_are_offline(users, node):
+    for name in "carol", "dave", "erin":
+        users.register_again(name, next(NUMBERS), "alice")
+        users.run("alice", "contacts", "add", name, users.account(name))
+        users.run(name, "send", "alice", "hello")
+    users.receive("alice")
+    group_command(users, "alice", "create", TITLE, "bob", "carol", "dave")
+    await_names(users, "bob", "carol", "dave")
+
+    # The keys outlast a new title, although their owners stay offline.
+    group_command(users, "bob", "rename", TITLE, "renamed")
+    users.receive("bob", "alice")
+    group_command(users, "alice", "add", "renamed", "erin")
+    await_names(users, "erin", "carol", "dave")
+    await_names(users, "bob", "erin")
+
+
+def test_group_reveals_a_profile_only_after_its_invitation_is_accepted(users, node):
+    for name in "carol", "dave":
+        users.register_again(name, next(NUMBERS), "bob")
+        users.run("bob", "contacts", "add", name, users.account(name))
+    users.run("alice", "contacts", "add", "carol", users.account("carol"))
+    # Alice has Carol's key from one group, and must not pass it on to another.
+    group_command(users, "bob", "create", "first", "alice", "carol")
+    users.receive("carol")
+    await_names(users, "alice", "carol")
+    users.run("alice", "contacts", "add", "dave", users.account("dave"))
+    users.run("dave", "contacts", "add", "alice", users.account("alice"))
+    group = group_command(users, "alice", "create", "second", "carol", "dave")["id"]
+    link(users, node, "carol", "tablet")
+    users.receive("alice", "carol", "tablet", "dave")
+    await_names(users, "alice", "dave")
+    entries = users.rest("alice", "GET", f"/v1/groups/{group}/profile-keys")["entries"]
+    assert bytes.fromhex(users.account("carol")) not in base64.urlsafe_b64decode(entries)
+
+    users.run("carol", "group", "accept", group)
+    users.receive("carol")
+    await_names(users, "dave", "carol")
 
 
 # ---- Missed state ------------------------------------------------------------------------

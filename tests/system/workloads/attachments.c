@@ -154,14 +154,25 @@ static bool survey(struct device *d)
 
 /* ---- Actions ----------------------------------------------------------------------------- */
 
+static bool has_scripted_member(const struct quipu_group *g)
+{
+	for (size_t i = 0; i < g->n_members; i++)
+		if (user_of(g->members[i].account)->scripted)
+			return true;
+	return false;
+}
+
 /* Returns a group of the device, or else another user's account and that user. */
 static uint64_t choose_conversation(struct device *d, struct user **to)
 {
 	struct quipu_groups *groups = NULL;
 	uint64_t id = 0;
 
-	if (one_in(3) && quipu_get_groups(d->q, &groups, NULL) == QUIPU_OK && groups->n)
-		id = groups->items[random_below(groups->n)].id;
+	if (one_in(3) && quipu_get_groups(d->q, &groups, NULL) == QUIPU_OK && groups->n) {
+		const struct quipu_group *g = &groups->items[random_below(groups->n)];
+
+		id = g->n_members && !has_scripted_member(g) ? g->id : 0;
+	}
 	quipu_free(groups);
 	*to = id ? NULL : random_user(d->user);
 	if (*to)

@@ -372,6 +372,22 @@ static bool title_may_be_lost(const struct group *g)
 	       g->titled_by->joined_us > g->titled_us;
 }
 
+/* The profile keys are encrypted under the title's key. A profile is named after its device. */
+static void check_names(const struct group *g, const struct device *d)
+{
+	FOR_USERS(u) {
+		struct quipu_profile *profile = NULL;
+
+		if (!(g->members & BIT(u)) || u->erased || title_may_be_lost(g))
+			continue;
+		quipu_get_profile(d->q, u->id, &profile, NULL);
+		expect(profile && !strcmp(profile->name, u->primary->name),
+		       "%s lacks the name of %c, a member of group %016" PRIx64, d->name,
+		       'a' + u->index, g->id);
+		quipu_free(profile);
+	}
+}
+
 static bool shows_invitation(const struct device *d, const struct group *g)
 {
 	struct quipu_conversation *c = NULL;
@@ -403,6 +419,7 @@ static void check_group(const struct group *g)
 		}
 		check_view(g, d, view);
 		check_upkeep(g, d, view);
+		check_names(g, d);
 		if (!first) {
 			first = d;
 			agreed = view;

@@ -444,6 +444,48 @@ static void test_only_members_can_query_the_group(void **state)
 	assert_int_equal(RUN(chat_get_changes, GROUP, CAROL, 1, 100).status, ST_NOT_FOUND);
 }
 
+static int put_profile_key(uint64_t requester, uint32_t epoch, uint64_t account, uint8_t value)
+{
+	uint8_t entry[CHAT_PROFILE_ENTRY_LEN] = { [8] = value };
+
+	put_be64(entry, account);
+	return RUN(chat_put_profile_keys, GROUP, requester, epoch, bytes_of(entry, sizeof entry))
+		.status;
+}
+
+/* Returns the value of the only entry after a position, or 0 if there is none. */
+static unsigned only_profile_key(uint64_t after)
+{
+	struct bytes entries = RUN(chat_get_profile_keys, GROUP, CAROL, after).entries;
+
+	assert_true(entries.len <= CHAT_PROFILE_ENTRY_LEN);
+	return entries.len ? entries.data[8] : 0;
+}
+
+static void test_only_its_owner_replaces_a_profile_key(void **state)
+{
+	const uint64_t bob = BOB;
+
+	(void)state;
+	create_group();
+	assert_int_equal(put_profile_key(DAVE, 1, BOB, 1), ST_NOT_FOUND);
+	assert_int_equal(RUN(chat_get_profile_keys, GROUP, DAVE, 0).status, ST_NOT_FOUND);
+	assert_int_equal(put_profile_key(ALICE, 2, BOB, 1), ST_GROUP_EPOCH);
+	assert_int_equal(put_profile_key(ALICE, 1, DAVE, 1), ST_OK);
+	assert_int_equal(put_profile_key(ALICE, 1, BOB, 2), ST_OK);
+	assert_int_equal(put_profile_key(CAROL, 1, BOB, 3), ST_OK);
+	assert_int_equal(only_profile_key(0), 2);
+	assert_int_equal(only_profile_key(3), 0);
+	assert_int_equal(put_profile_key(BOB, 1, BOB, 4), ST_OK);
+	assert_int_equal(only_profile_key(3), 4);
+
+	apply_change(change_cmd(GROUPCHANGE_REMOVE, &bob, 1, 0));
+	assert_int_equal(put_profile_key(ALICE, 2, ALICE, 5), ST_OK);
+	assert_int_equal(only_profile_key(0), 5);
+	assert_int_equal(apply_change(change_cmd(GROUPCHANGE_TITLE, NULL, 0, 0)).status, ST_OK);
+	assert_int_equal(only_profile_key(0), 0);
+}
+
 static int release_buffers(void **state)
 {
 	(void)state;
@@ -465,6 +507,7 @@ int main(void)
 		T(groups_are_notified_of_a_reregistration),
 		T(group_is_notified_of_what_happened_during_an_admission),
 		T(only_members_can_query_the_group),
+		T(only_its_owner_replaces_a_profile_key),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, release_buffers);

@@ -6,6 +6,7 @@
 #include "client/content/content.h"
 #include "client/content/profile.h"
 #include "tests/lib/hex.h"
+#include "tests/lib/keychain.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -250,6 +251,21 @@ static void test_encoder_rejects_invalid_content(void **state)
 	assert_encode_fails(&c, "exceeds the limit");
 }
 
+static struct profile_signer largest_signer(struct keychain *k)
+{
+	struct buf list = BUF_INIT;
+
+	keychain_init(k, 7);
+	for (uint32_t device = 1; device <= DEVLIST_DEVICES_MAX; device++)
+		keychain_add(k, device);
+	keychain_list(k, &list);
+	buf_release(&list);
+	for (unsigned i = 0; i < k->list.n; i++)
+		k->list.devices[i].has_state_key = true;
+	devlist_sign(&k->list, &k->aik);
+	return (struct profile_signer){ k->list, 1 };
+}
+
 static void test_largest_profile_fits_the_server_and_needs_its_key(void **state)
 {
 	static uint8_t filler[CONTENT_PICTURE_MAX];
@@ -258,7 +274,9 @@ static void test_largest_profile_fits_the_server_and_needs_its_key(void **state)
 					 .picture = { filler, sizeof filler } };
 	struct buf blob = BUF_INIT, storage = BUF_INIT;
 	uint8_t key[PROFILE_KEY_LEN] = { 1 };
+	struct profile_signer signer;
 	struct user_profile out;
+	struct keychain k;
 	struct bytes bytes;
 
 	(void)state;
@@ -269,17 +287,41 @@ static void test_largest_profile_fits_the_server_and_needs_its_key(void **state)
 		       &blob);
 	assert_true(hex_equals(blob.data, blob.len, "a30101026141034170"));
 	buf_clear(&blob);
-	profile_encrypt(key, 7, &in, &rand_real, &blob);
+	signer = largest_signer(&k);
+	profile_encrypt(key, &in, &signer, &k.devices[0].identity, &rand_real, &blob);
 	assert_true(blob.len <= 16384);
 	bytes = bytes_of(blob.data, blob.len);
-	assert_int_equal(profile_decrypt(key, 8, bytes, &out, &storage), ERR_CHECKSUM);
-	assert_int_equal(profile_decrypt(key, 7, bytes, &out, &storage), 0);
+	assert_int_equal(profile_decrypt(key, 8, bytes, &out, &signer, &storage), ERR_CHECKSUM);
+	assert_int_equal(profile_decrypt(key, 7, bytes, &out, &signer, &storage), 0);
 	assert_true(out.version == in.version && bytes_equal(out.picture, in.picture));
 	buf_clear(&storage);
 	key[15] ^= 1;
-	assert_int_equal(profile_decrypt(key, 7, bytes, &out, &storage), ERR_CHECKSUM);
+	assert_int_equal(profile_decrypt(key, 7, bytes, &out, &signer, &storage), ERR_CHECKSUM);
 	buf_release(&blob);
 	buf_release(&storage);
+}
+
+static void test_holder_of_the_profile_key_cannot_write_a_profile(void **state)
+{
+	const uint8_t key[PROFILE_KEY_LEN] = { 1 };
+	struct user_profile p = { .version = 1 };
+	struct sign_key forger;
+	struct keychain k;
+
+	(void)state;
+	sign_key_generate(&forger, &rand_real);
+	for (int lists_itself = 0; lists_itself < 2; lists_itself++) {
+		struct profile_signer signer = largest_signer(&k);
+		struct buf blob = BUF_INIT, storage = BUF_INIT;
+
+		if (lists_itself)
+			memcpy(signer.list.devices[0].identity, forger.public, SIGN_PUBLIC_LEN);
+		profile_encrypt(key, &p, &signer, &forger, &rand_real, &blob);
+		assert_int_equal(profile_decrypt(key, 7, buf_bytes(&blob), &p, &signer, &storage),
+				 ERR_SIGNATURE);
+		buf_release(&blob);
+		buf_release(&storage);
+	}
 }
 
 static int decode_hex(const char *hex)
@@ -457,6 +499,7 @@ int main(void)
 		cmocka_unit_test(test_encoding_matches_expected_bytes),
 		cmocka_unit_test(test_encoder_rejects_invalid_content),
 		cmocka_unit_test(test_largest_profile_fits_the_server_and_needs_its_key),
+		cmocka_unit_test(test_holder_of_the_profile_key_cannot_write_a_profile),
 		cmocka_unit_test(test_decoder_rejects_invalid_content),
 		cmocka_unit_test(test_unknown_fields_and_flags_are_skipped),
 		cmocka_unit_test(test_content_of_a_later_version_yields_the_common_fields),

@@ -1,0 +1,499 @@
+/* Shares profiles between the members of a group, without any message between them.
+ *
+ * The server stores a table of the members' profile keys, encrypted under the key of the group's
+ * title. A check of a group reads the table's new entries, uploads those that it lacks, and fetches
+ * the profiles that this device lacks. It is repeated with a backoff while any is missing. Profiles
+ * are signed, so a wrong entry can only hide one.
+ *
+ * A key enters the table from its owner, after the user has accepted the group, or from the contact
+ * that adds the owner. A new title empties the table, and members refill it from their copies. */
+#include "base/alloc.h"
+#include "base/minmax.h"
+#include "base/token_bucket.h"
+#include "client/contacts/profiles.h"
+#include "client/e2ee/group/profile_key.h"
+#include "client/groups/member_profiles.h"
+#include "client/timeline/model/consent.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#define BACKOFF_MS 1000 /* after the first check; it doubles */
+#define BACKOFF_DOUBLINGS_MAX 12
+#define SHOWN_MS 60000		/* between the checks that the application causes */
+#define REFILL_PER_MEMBER_MS 50 /* limit of the random wait for a new title's author */
+#define CONSENT_CHECK_US (10 * 1000000ull)
+/* These leave a fifth of the server's limit for the profiles that messages announce. */
+#define FETCH_BURST 200
+#define FETCH_US 250000
+#define FETCH_PAUSE_MS 10000
+
+_Static_assert((int)GROUP_PROFILE_KEY_LEN == PROFILE_KEY_LEN, "an entry holds a profile key");
+
+struct member_profiles {
+	bool running;
+	uint64_t next_ms;    /* the earliest profiles_ms in the future, or 0 */
+	uint64_t consent_us; /* when the waiting groups are examined again */
+	uint64_t fetches_us; /* token bucket */
+};
+
+/* ---- The device's copy of a table -------------------------------------------------------- */
+
+struct entry {
+	uint64_t account;
+	uint8_t key[PROFILE_KEY_LEN];
+	bool uploaded; /* the server has an entry under the current title */
+};
+
+/* DB_VALUE_GROUP_PROFILES holds `after` u64, and then account u64, key and uploaded u8 of each. */
+struct table {
+	uint64_t after; /* the server's position up to which the entries were read */
+	size_t n;
+	struct entry entries[GROUPSTATE_MEMBERS_MAX];
+};
+
+static bool is_approved(const struct groupstate *s, uint64_t account)
+{
+	return s && groupstate_identity(s, account).list_epoch;
+}
+
+/* Omits the accounts that are no longer approved members. */
+static struct table *load_table(struct quipu *q, const struct groupstate *s)
+{
+	struct table *t = xmalloc(sizeof *t);
+	struct buf b = BUF_INIT;
+	struct cursor c;
+
+	db_value_get(q->db, DB_VALUE_GROUP_PROFILES, s->group, &b);
+	c = cursor_of(b.data, b.len);
+	t->after = cursor_u64(&c);
+	for (t->n = 0; !c.bad && cursor_left(&c) && t->n < GROUPSTATE_MEMBERS_MAX;) {
+		struct entry *e = &t->entries[t->n];
+
+		e->account = cursor_u64(&c);
+		cursor_copy(&c, e->key, sizeof e->key);
+		e->uploaded = cursor_u8(&c);
+		t->n += is_approved(s, e->account);
+	}
+	prim_wipe_buf(&b);
+	return t;
+}
+
+static void store_table(struct quipu *q, uint64_t group, const struct table *t)
+{
+	struct buf b = BUF_INIT;
+
+	buf_reserve(&b, 8 + t->n * sizeof *t->entries);
+	buf_u64(&b, t->after);
+	for (const struct entry *e = t->entries; e < t->entries + t->n; e++) {
+		buf_u64(&b, e->account);
+		buf_put(&b, e->key, sizeof e->key);
+		buf_u8(&b, e->uploaded);
+	}
+	db_value_put(q->db, DB_VALUE_GROUP_PROFILES, group, b.data, b.len);
+	prim_wipe_buf(&b);
+}
+
+static void free_table(struct table *t)
+{
+	if (t)
+		prim_wipe(t->entries,
+			  min_u64(t->n + 1, GROUPSTATE_MEMBERS_MAX) * sizeof *t->entries);
+	free(t);
+}
+
+/* Returns a member's entry. A new one has a key of zeros. */
+static struct entry *find_or_add(struct table *t, uint64_t account)
+{
+	for (size_t i = 0; i < t->n; i++)
+		if (t->entries[i].account == account)
+			return &t->entries[i];
+	AN(t->n < GROUPSTATE_MEMBERS_MAX);
+	t->entries[t->n] = (struct entry){ .account = account };
+	return &t->entries[t->n++];
+}
+
+/* Adds the stored key of an account, unless the table has that one. */
+static void offer_key(struct table *t, uint64_t account, const struct profile_key *k)
+{
+	struct entry *e = find_or_add(t, account);
+
+	e->uploaded &= prim_equal(e->key, k->key, sizeof e->key);
+	memcpy(e->key, k->key, sizeof e->key);
+}
+
+/* ---- Group changes ----------------------------------------------------------------------- */
+
+static bool admits(const struct groupchange *c, uint64_t account)
+{
+	bool admitted = c->actor == account &&
+			(c->action == GROUPCHANGE_CREATE || c->action == GROUPCHANGE_JOIN);
+
+	for (uint32_t i = 0; groupchange_admits(c) && i < c->n; i++)
+		admitted |= c->targets[i] == account;
+	return admitted;
+}
+
+/* An account that has written to this one has accepted it, and with it the group. */
+static void introduce_targets(struct quipu *q, const struct groupstate *s, struct table *t,
+			      const struct groupchange *c)
+{
+	struct profile_key k;
+
+	for (uint32_t i = 0; i < c->n; i++) {
+		profile_key_get(q, c->targets[i], &k);
+		if (k.direct && is_approved(s, c->targets[i]))
+			offer_key(t, c->targets[i], &k);
+	}
+	prim_wipe(&k, sizeof k);
+}
+
+static void update_table(struct quipu *q, const struct groupstate *s, const struct groupchange *c,
+			 bool restart)
+{
+	struct table *t = load_table(q, s);
+	bool stored = t->n || t->after;
+
+	for (size_t i = 0; restart && i < t->n; i++)
+		t->entries[i].uploaded = false;
+	t->after = restart ? 0 : t->after;
+	if (groupchange_admits(c) && c->actor == q->account && c->device == q->device)
+		introduce_targets(q, s, t, c);
+	if (stored || t->n)
+		store_table(q, s->group, t);
+	free_table(t);
+}
+
+void member_profiles_on_change(struct quipu *q, struct group_info *info,
+			       const struct groupchange *c)
+{
+	const struct groupstate *s = sessions_group_state(q->sessions, c->group);
+	bool retitled = c->action == GROUPCHANGE_TITLE, admitted = admits(c, q->account);
+
+	if (admitted)
+		info->inviter = c->actor;
+	if (c->action != GROUPCHANGE_DEVICE)
+		update_table(q, s, c, retitled || admitted);
+	if (!retitled && !groupchange_admits(c) && c->action != GROUPCHANGE_JOIN)
+		return;
+	info->profile_checks = 0;
+	info->profiles_ms = runtime_steady_ms(q);
+	if (retitled && c->actor != q->account)
+		info->profiles_ms += rand_below(q->rand, (uint64_t)s->n * REFILL_PER_MEMBER_MS + 1);
+}
+
+void member_profiles_on_shown(struct quipu *q, uint64_t group)
+{
+	struct group_info *info = group_info_find(q, group);
+
+	if (info && info->profile_checks)
+		info->profiles_ms = min_u64(info->profiles_ms,
+					    info->profiles_checked_ms + SHOWN_MS);
+}
+
+/* ---- A check ----------------------------------------------------------------------------- */
+
+struct check {
+	struct runtime_op op;
+	uint64_t group;
+	uint32_t epoch;
+	uint64_t retry_ms; /* the profiles_ms that stands unless the check finds everything */
+	struct table *table;
+	size_t first, visited; /* the entries whose profiles were considered */
+	bool fetched, missing; /* at least one profile */
+};
+
+/* Returns NULL after ending the check, if the group has changed since its start. */
+static struct group_info *resume_check(struct check *c)
+{
+	const struct groupstate *s = sessions_group_state(c->op.q->sessions, c->group);
+
+	if (s && s->epoch == c->epoch)
+		return group_info_find_or_add(c->op.q, c->group);
+	runtime_op_succeed(&c->op);
+	return NULL;
+}
+
+static void finish_check(struct check *c, struct group_info *info, uint64_t next_ms)
+{
+	if (info->profiles_ms == c->retry_ms) {
+		info->profiles_ms = next_ms;
+		group_info_save(c->op.q, info);
+	}
+	runtime_op_succeed(&c->op);
+}
+
+static struct entry *current_entry(const struct check *c)
+{
+	return &c->table->entries[(c->first + c->visited) % c->table->n];
+}
+
+static bool has_profile(struct quipu *q, const struct entry *e)
+{
+	struct profile_key k;
+	bool known;
+
+	profile_key_get(q, e->account, &k);
+	known = k.signer.list_epoch && !k.replaced && prim_equal(k.key, e->key, sizeof k.key);
+	prim_wipe(&k, sizeof k);
+	return known || e->account == q->account;
+}
+
+static void on_profile(struct runtime_op *op, const struct runtime_response *r);
+
+static void fetch_next_profile(struct check *c, struct group_info *info)
+{
+	struct quipu *q = c->op.q;
+	const struct groupstate *s = sessions_group_state(q->sessions, c->group);
+
+	while (c->visited < c->table->n && has_profile(q, current_entry(c)))
+		c->visited++;
+	for (uint32_t i = 0, n = 0; c->visited == c->table->n && i < s->n; i++)
+		c->missing |= s->identities[i].list_epoch && ++n > c->table->n;
+	if (c->visited == c->table->n)
+		finish_check(c, info, c->missing ? c->retry_ms : 0);
+	else if (token_bucket_take(&q->member_profiles->fetches_us, clock_us(q->clock), FETCH_BURST,
+				   FETCH_US))
+		finish_check(c, info,
+			     c->fetched ? runtime_steady_ms(q) + FETCH_PAUSE_MS : c->retry_ms);
+	else
+		profiles_request(&c->op, current_entry(c)->account, on_profile);
+}
+
+static void on_profile(struct runtime_op *op, const struct runtime_response *r)
+{
+	struct check *c = (struct check *)op;
+	struct group_info *info = resume_check(c);
+	const struct entry *e = current_entry(c);
+	struct group_identity member;
+
+	if (!info)
+		return;
+	if (!r->ok && r->status != 404) {
+		runtime_op_fail_response(op, r, "cannot fetch a member's profile");
+		return;
+	}
+	member = groupstate_identity(sessions_group_state(op->q->sessions, c->group), e->account);
+	if (profiles_merge_member(op->q, e->account, &member, e->key, r))
+		c->fetched = true;
+	else
+		c->missing = true;
+	c->visited++;
+	fetch_next_profile(c, info);
+}
+
+/* The random start keeps profiles that always fail from using up the limit before the others. */
+static void fetch_profiles(struct check *c, struct group_info *info)
+{
+	store_table(c->op.q, c->group, c->table);
+	c->first = rand_below(c->op.q->rand, c->table->n + 1);
+	fetch_next_profile(c, info);
+}
+
+static void request_table(struct check *c, const char *method, json_t *body,
+			  void (*done)(struct runtime_op *op, const struct runtime_response *r))
+{
+	char path[80];
+	int n = snprintf(path, sizeof path, "/v1/groups/%016" PRIx64 "/profile-keys", c->group);
+
+	if (!body)
+		snprintf(path + n, sizeof path - (size_t)n, "?after=%" PRIu64, c->table->after);
+	runtime_op_request(
+		&c->op, &(struct runtime_request){ .method = method, .path = path, .json = body },
+		done);
+}
+
+static void on_uploaded(struct runtime_op *op, const struct runtime_response *r)
+{
+	struct check *c = (struct check *)op;
+	struct group_info *info = resume_check(c);
+
+	if (!info)
+		return;
+	for (size_t i = 0; r->ok && i < c->table->n; i++)
+		c->table->entries[i].uploaded = true;
+	c->missing |= !r->ok;
+	fetch_profiles(c, info);
+}
+
+static void upload_entries(struct check *c, struct group_info *info)
+{
+	struct buf b = BUF_INIT;
+
+	for (const struct entry *e = c->table->entries; e < c->table->entries + c->table->n; e++) {
+		if (e->uploaded)
+			continue;
+		sign_u64(&b, e->account);
+		group_profile_key_encrypt(buf_extend(&b, GROUP_PROFILE_ENTRY_LEN), info->key,
+					  c->group, e->account, e->key, c->op.q->rand);
+	}
+	if (b.len)
+		request_table(c, "PUT",
+			      json_pack("{s:I,s:o}", "gepoch", (json_int_t)c->epoch, "entries",
+					json_bytes(b.data, b.len)),
+			      on_uploaded);
+	else
+		fetch_profiles(c, info);
+	buf_release(&b);
+}
+
+/* An entry that does not decrypt counts as missing, until its owner replaces it. */
+static void merge_entries(struct check *c, const struct group_info *info, struct bytes entries)
+{
+	const struct groupstate *s = sessions_group_state(c->op.q->sessions, c->group);
+	const size_t size = 8 + GROUP_PROFILE_ENTRY_LEN;
+	uint8_t key[PROFILE_KEY_LEN];
+
+	for (size_t at = 0; at + size <= entries.len; at += size) {
+		uint64_t account = get_be64(entries.data + at);
+		struct entry *e;
+
+		if (!is_approved(s, account) ||
+		    !group_profile_key_decrypt(key, info->key, c->group, account,
+					       entries.data + at + 8))
+			continue;
+		e = find_or_add(c->table, account);
+		memcpy(e->key, key, sizeof key);
+		e->uploaded = true;
+	}
+	prim_wipe(key, sizeof key);
+}
+
+static void on_table(struct runtime_op *op, const struct runtime_response *r)
+{
+	struct check *c = (struct check *)op;
+	struct group_info *info = resume_check(c);
+	struct buf entries = BUF_INIT;
+	struct profile_key own;
+
+	if (!info)
+		return;
+	/* At another epoch, the table may have members or a title that this device lacks. */
+	if (!r->ok || json_integer_value(json_object_get(r->json, "gepoch")) != c->epoch) {
+		runtime_op_fail_response(op, r, "cannot fetch the members' profile keys");
+		return;
+	}
+	json_get_buf(json_object_get(r->json, "entries"), &entries);
+	merge_entries(c, info, buf_bytes(&entries));
+	buf_release(&entries);
+	c->table->after = (uint64_t)json_integer_value(json_object_get(r->json, "position"));
+	profile_key_get(op->q, op->q->account, &own);
+	if (own.version && invitation_was_accepted(op->q, c->group, info->inviter))
+		offer_key(c->table, op->q->account, &own);
+	prim_wipe(&own, sizeof own);
+	upload_entries(c, info);
+}
+
+static void release_check(struct runtime_op *op)
+{
+	free_table(((struct check *)op)->table);
+	if (op->q->member_profiles) {
+		op->q->member_profiles->running = false;
+		runtime_wake(op->q);
+	}
+}
+
+/* The next check is scheduled first, so a failure needs no handling. */
+static void start_check(struct quipu *q, struct group_info *info, const struct groupstate *s)
+{
+	static const struct runtime_op_type type = { .size = sizeof(struct check),
+						     .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE,
+						     .resume = runtime_op_succeed,
+						     .release = release_check };
+	struct check *c = runtime_op_start(q, &type, NULL);
+
+	if (!c)
+		return;
+	q->member_profiles->running = true;
+	info->profiles_checked_ms = runtime_steady_ms(q);
+	info->profiles_ms = info->profiles_checked_ms + (BACKOFF_MS << info->profile_checks);
+	info->profile_checks += info->profile_checks < BACKOFF_DOUBLINGS_MAX;
+	group_info_save(q, info);
+	c->group = info->id;
+	c->epoch = s->epoch;
+	c->retry_ms = info->profiles_ms;
+	c->table = load_table(q, s);
+	request_table(c, "GET", NULL, on_table);
+}
+
+/* ---- Module ------------------------------------------------------------------------------ */
+
+static void on_due(struct quipu *q, struct group_info *info)
+{
+	const struct groupstate *s = sessions_group_state(q->sessions, info->id);
+
+	if (sessions_group_status(q->sessions, info->id) != SESSIONS_GROUP_CURRENT)
+		return;
+	if (!is_approved(s, q->account)) {
+		info->profiles_ms = 0;
+		group_info_save(q, info);
+	} else if (info->flags & GROUP_DENIED || !group_info_is_current(info, s) ||
+		   !sessions_group_has_this_device(q->sessions, info->id) ||
+		   !timeline_is_accepted(q, info->id)) {
+		info->profiles_waiting = true;
+	} else {
+		start_check(q, info, s);
+	}
+}
+
+static void on_poll(struct quipu *q)
+{
+	struct member_profiles *m = q->member_profiles;
+	const struct group_table *t = group_table(q);
+	bool connected = runtime_caught_up(q), recheck = clock_us(q->clock) >= m->consent_us;
+	uint64_t now = runtime_steady_ms(q);
+
+	if (recheck)
+		m->consent_us = clock_us(q->clock) + CONSENT_CHECK_US;
+	m->next_ms = 0;
+	for (size_t i = 0; i < t->n; i++) {
+		struct group_info *info = t->items[i];
+
+		info->profiles_waiting &= !recheck;
+		if (info->profiles_ms && info->profiles_ms <= now && !info->profiles_waiting &&
+		    connected && !m->running)
+			on_due(q, info);
+		if (info->profiles_ms > now && (!m->next_ms || info->profiles_ms < m->next_ms))
+			m->next_ms = info->profiles_ms;
+	}
+}
+
+static void on_consent(struct quipu *q, uint64_t conversation)
+{
+	(void)conversation;
+	q->member_profiles->consent_us = 0;
+	runtime_wake(q);
+}
+
+static void on_open(struct quipu *q)
+{
+	q->member_profiles = runtime_alloc(q, sizeof *q->member_profiles);
+}
+
+static void on_close(struct quipu *q)
+{
+	q->member_profiles = NULL;
+}
+
+static uint64_t deadline_us(struct quipu *q)
+{
+	uint64_t at = runtime_is_polling(q) ? q->member_profiles->next_ms : 0;
+
+	return at ? clock_us(q->clock) + (at - min_u64(at, runtime_steady_ms(q))) * 1000 :
+		    UINT64_MAX;
+}
+
+static bool is_busy(struct quipu *q)
+{
+	return q->member_profiles->running;
+}
+
+const struct runtime_module member_profiles_module = {
+	.open = on_open,
+	.close = on_close,
+	.on_consent = on_consent,
+	.poll = on_poll,
+	.deadline_us = deadline_us,
+	.busy = is_busy,
+};
