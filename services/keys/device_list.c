@@ -39,23 +39,34 @@ static int check_new_identity(struct fsm *m, const struct devlist *l)
 	return auth_endorses_list(m, l) ? ST_OK : ST_IDENTITY;
 }
 
-static bool had_identity(struct fsm *m, const struct devlist *l, uint32_t epoch)
+static bool load_list(struct fsm *m, uint64_t account, uint32_t epoch, struct devlist *l)
 {
 	uint32_t len;
-	const uint8_t *row = device_list_row(m, l->account, epoch, &len);
-	struct devlist old;
+	const uint8_t *row = device_list_row(m, account, epoch, &len);
 
-	return row && !devlist_decode(&old, row, len, NULL) &&
-	       memcmp(old.aik, l->aik, sizeof l->aik) == 0;
+	return row && !devlist_decode(l, row, len, NULL);
 }
 
-/* Devices reject a replaced identity key for ever, so it must not return. */
-static bool identity_was_replaced(struct fsm *m, const struct devlist *l)
+enum { FORMER_KEY_LEN = 8 + DEVLIST_FINGERPRINT_LEN };
+
+static unsigned former_identity_key(uint8_t key[FORMER_KEY_LEN], const struct devlist *l)
 {
-	for (uint32_t epoch = 1; epoch < l->epoch; epoch++)
-		if (had_identity(m, l, epoch))
-			return true;
-	return false;
+	put_be64(key, l->account);
+	memcpy(key + 8, l->fingerprint, sizeof l->fingerprint);
+	return FORMER_KEY_LEN;
+}
+
+/* Devices reject a replaced identity key for ever, so it must not return. Returns false, and
+ * changes nothing, if `l` has such a key. */
+static bool replace_identity(struct fsm *m, const struct devlist *old, const struct devlist *l)
+{
+	uint8_t key[FORMER_KEY_LEN];
+
+	if (row_get(m->store, T_FORMER_IDENTITY, key, former_identity_key(key, l), NULL))
+		return false;
+	put_u32(row_put(m->store, T_FORMER_IDENTITY, key, former_identity_key(key, old), 4),
+		old->epoch);
+	return true;
 }
 
 static int check_list_succession(struct fsm *m, const struct devlist *l)
@@ -164,7 +175,7 @@ OP_HANDLER(keys_store_list)
 {
 	const uint8_t *p = req->list.data;
 	uint32_t n = (uint32_t)req->list.len;
-	struct devlist l;
+	struct devlist l, old;
 	struct err e;
 	bool new_identity;
 	int st;
@@ -188,8 +199,9 @@ OP_HANDLER(keys_store_list)
 	/* The signature check is the most expensive one, so it comes last. */
 	if (devlist_verify(&l, &e))
 		return ST_SIGNATURE;
-	new_identity = l.epoch > 1 && !had_identity(m, &l, l.epoch - 1);
-	if (new_identity && identity_was_replaced(m, &l))
+	new_identity = load_list(m, l.account, l.epoch - 1, &old) &&
+		       memcmp(old.aik, l.aik, sizeof l.aik) != 0;
+	if (new_identity && !replace_identity(m, &old, &l))
 		return ST_IDENTITY;
 	remove_dropped_devices(m, &l);
 	store_list(m, &l, p, n);
@@ -225,13 +237,17 @@ static void on_device_removed(struct fsm *m, uint64_t account, uint32_t device)
 static void on_account_erased(struct fsm *m, uint64_t account)
 {
 	uint32_t epoch = device_list_epoch(m, account);
-	uint8_t key[12];
+	uint8_t key[FORMER_KEY_LEN];
 	struct account_row *row;
+	struct devlist l;
 
 	if (epoch)
 		keylog_enqueue(m, keylog_account_label(account));
-	for (; epoch; epoch--)
+	for (; epoch; epoch--) {
+		if (load_list(m, account, epoch, &l))
+			row_del(m->store, T_FORMER_IDENTITY, key, former_identity_key(key, &l));
 		row_del(m->store, T_DEVICE_LIST, key, device_list_key(key, account, epoch));
+	}
 	row_del_id(m->store, T_DEVICE_LIST_SUMMARY, account);
 	row_del_id(m->store, T_PREKEY_CLAIM_LIMIT, account);
 	row = account_get_row(m, account);

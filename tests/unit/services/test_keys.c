@@ -268,6 +268,43 @@ static void test_new_identity_requires_removal_of_old_devices(void **state)
 	assert_int_equal(publish_list(&new_identity, 3), ST_OK);
 }
 
+static int publish_succession(const struct sign_key *from, const struct sign_key *to)
+{
+	struct buf b = BUF_INIT;
+	struct devlist l = bob.list;
+	int status;
+
+	l.epoch++;
+	memcpy(l.previous, bob.list.hash, sizeof l.previous);
+	memcpy(l.aik, to->public, sizeof l.aik);
+	for (unsigned i = 0; i < l.n; i++)
+		devlist_prove(l.devices[i].proof, BOB, l.aik, l.devices[i].auth,
+			      &bob.devices[i].identity);
+	devlist_sign_succession(&l, from);
+	devlist_sign(&l, to);
+	devlist_encode(&b, &l);
+	status = RUN(keys_store_list, .account = BOB, .device = 1, .list = buf_bytes(&b)).status;
+	if (!status)
+		bob.list = l;
+	buf_release(&b);
+	return status;
+}
+
+static void test_replaced_identity_cannot_return(void **state)
+{
+	struct sign_key second, third;
+
+	(void)state;
+	setup_bob();
+	sign_key_generate(&second, &bob.rand);
+	sign_key_generate(&third, &bob.rand);
+	assert_int_equal(publish_succession(&bob.aik, &second), ST_OK);
+	assert_int_equal(publish_succession(&second, &bob.aik), ST_IDENTITY);
+	assert_int_equal(publish_succession(&second, &third), ST_OK);
+	assert_int_equal(publish_succession(&third, &bob.aik), ST_IDENTITY);
+	assert_int_equal(publish_succession(&third, &second), ST_IDENTITY);
+}
+
 static void test_new_list_appends_an_inbox_event(void **state)
 {
 	struct record rec;
@@ -719,6 +756,7 @@ int main(void)
 		T(list_is_accepted_after_many_copies_in_one_batch),
 		T(only_devices_of_the_account_are_listed),
 		T(new_identity_requires_removal_of_old_devices),
+		T(replaced_identity_cannot_return),
 		T(new_list_appends_an_inbox_event),
 		T(prekeys_are_claimed_once_in_id_order),
 		T(blocked_account_cannot_claim_prekeys),
