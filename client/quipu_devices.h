@@ -76,6 +76,10 @@ int quipu_link_inspect(struct quipu *q, const char *code, struct quipu_link *lin
 int quipu_link_approve(struct quipu *q, const char *code, struct quipu_link *link,
 		       struct quipu_op *op);
 
+/* Reports that the user has answered a question with no, on either device. The other device's step
+ * then fails with QUIPU_ERR_DENIED and the name "refused". Error: QUIPU_ERR_INVALID. */
+int quipu_link_refuse(struct quipu *q, const char *code, struct quipu_op *op);
+
 /* Starts sending the history again to one of this account's other devices. quipu_sync() waits
  * for it. Error: QUIPU_ERR_NOT_FOUND. */
 int quipu_send_history(struct quipu *q, uint32_t device, struct quipu_error *error);

@@ -407,7 +407,7 @@ static void on_request_fetched(struct runtime_op *common, const struct runtime_r
 				"cannot link device: the link code has expired, was already used, "
 				"or is for another server");
 	} else if (!r->ok) {
-		runtime_op_fail_response(common, r, "cannot link device");
+		link_relay_fail(common, r);
 	} else if (!connect_channel(common->q, c, r->json)) {
 		runtime_op_fail(
 			common, QUIPU_ERR_VERIFY, "link",
@@ -445,13 +445,6 @@ static bool prepare_offer(struct quipu *q, struct linking_offer *offer)
 	return true;
 }
 
-/* A pasted code may have white space around it. */
-static int parse_code(struct linking_code *code, const char *text)
-{
-	text += strspn(text, " \t\r\n");
-	return linking_code_parse(code, bytes_of(text, strcspn(text, " \t\r\n")));
-}
-
 static int fetch_request(struct quipu *q, const char *code, bool approved, struct quipu_link *link,
 			 struct quipu_op *user)
 {
@@ -463,20 +456,15 @@ static int fetch_request(struct quipu *q, const char *code, bool approved, struc
 	const struct runtime_request request = {
 		.method = "GET", .path = path, .anonymous = true, .repeatable = true
 	};
-	int rv;
 
 	if (!op)
 		return user->error.code;
 	op->approved = approved;
 	op->out = link;
-	rv = parse_code(&op->link.channel.code, code);
+	if (!link_relay_parse_code(&op->link, code))
+		return QUIPU_OK;
 	link_relay_path(&op->link, "", "", path);
-	if (rv)
-		runtime_op_fail(
-			&op->base.common, QUIPU_ERR_INVALID, "code", "cannot link device: %s",
-			rv == ERR_VERSION ? "the link code is from another version of Quipu" :
-					    "invalid link code");
-	else if (!prepare_offer(q, &op->link.channel.offer))
+	if (!prepare_offer(q, &op->link.channel.offer))
 		runtime_op_fail(
 			&op->base.common, QUIPU_ERR_DENIED, "forbidden",
 			"cannot link device: only the primary device can link other devices");

@@ -31,6 +31,15 @@ static void begin(struct link_op *op, const char *name, void (*next)(struct link
 	op->deadline_us = clock_us(op->base.common.q->clock) + LIFETIME_US;
 }
 
+void link_relay_fail(struct runtime_op *op, const struct runtime_response *r)
+{
+	if (strcmp(r->problem, "forbidden") == 0)
+		runtime_op_fail(op, QUIPU_ERR_DENIED, "refused",
+				"cannot link device: the link was refused on one of the devices");
+	else
+		runtime_op_fail_response(op, r, "cannot link device");
+}
+
 /* Returns false after failing the operation. */
 static bool may_repeat(struct link_op *op, const struct runtime_response *r)
 {
@@ -44,7 +53,7 @@ static bool may_repeat(struct link_op *op, const struct runtime_response *r)
 				"cannot link device: the link code has expired before the link was "
 				"confirmed on both devices");
 	else
-		runtime_op_fail_response(common, r, "cannot link device");
+		link_relay_fail(common, r);
 	return false;
 }
 
@@ -124,6 +133,49 @@ void link_relay_reject(struct link_op *op, int rv)
 	runtime_op_fail(&op->base.common, QUIPU_ERR_VERIFY, "link",
 			"cannot link device: the other device's %s %s", op->name,
 			rv == ERR_FORMAT ? "is malformed" : "failed authentication");
+}
+
+/* A pasted code may have white space around it. */
+bool link_relay_parse_code(struct link_op *op, const char *text)
+{
+	int rv;
+
+	text += strspn(text, " \t\r\n");
+	rv = linking_code_parse(&op->channel.code, bytes_of(text, strcspn(text, " \t\r\n")));
+	if (rv)
+		runtime_op_fail(
+			&op->base.common, QUIPU_ERR_INVALID, "code", "cannot link device: %s",
+			rv == ERR_VERSION ? "the link code is from another version of Quipu" :
+					    "invalid link code");
+	return rv == 0;
+}
+
+/* With 404, the request has expired, which has the same effect. */
+static void on_refused(struct runtime_op *op, const struct runtime_response *r)
+{
+	if (r->ok || r->status == 404)
+		runtime_op_succeed(op);
+	else
+		runtime_op_fail_response(op, r, "cannot refuse the link");
+}
+
+int quipu_link_refuse(struct quipu *q, const char *code, struct quipu_op *user)
+{
+	static const struct runtime_op_type type = { .size = sizeof(struct link_op) };
+	struct link_op *op = runtime_op_start(q, &type, user);
+	char path[LINK_PATH_SIZE];
+	const struct runtime_request request = {
+		.method = "DELETE", .path = path, .anonymous = true, .repeatable = true
+	};
+
+	if (!op)
+		return user->error.code;
+	link_discard(q->account_module);
+	if (link_relay_parse_code(op, code)) {
+		link_relay_path(op, "", "", path);
+		runtime_op_request(&op->base.common, &request, on_refused);
+	}
+	return QUIPU_OK;
 }
 
 static bool copy_name(char out[QUIPU_NAME_MAX + 1], const char *name)

@@ -27,6 +27,11 @@ void link_relay_send(struct link_op *op, const char *name, void (*next)(struct l
 void link_relay_receive(struct link_op *op, const char *name, void (*next)(struct link_op *op));
 void link_relay_release(struct runtime_op *op);
 
+/* Sets the channel's code. Returns false after failing the operation. */
+bool link_relay_parse_code(struct link_op *op, const char *text);
+
+/* Fails the operation because of an error response about the link request. */
+void link_relay_fail(struct runtime_op *op, const struct runtime_response *r);
 /* Fails the operation because the received message has caused the error `rv`. */
 void link_relay_reject(struct link_op *op, int rv);
 

@@ -408,7 +408,8 @@ static void start_check(struct quipu *q, struct group_info *info, const struct g
 	q->member_profiles->running = true;
 	info->profiles_checked_ms = runtime_steady_ms(q);
 	info->profiles_ms = info->profiles_checked_ms + (BACKOFF_MS << info->profile_checks);
-	info->profile_checks += info->profile_checks < BACKOFF_DOUBLINGS_MAX;
+	if (info->profile_checks < BACKOFF_DOUBLINGS_MAX)
+		info->profile_checks++;
 	group_info_save(q, info);
 	c->group = info->id;
 	c->epoch = s->epoch;

@@ -181,29 +181,33 @@ routes:
     summary: Get a link request and its messages
     query: {wait: u32, for: text}
     response: {xwing: bytes, identity: bytes, auth_key: bytes, expires_in: u32, "offer?": bytes, "acceptance?": bytes, "grant?": bytes}
-    errors: [not-found, rate, unavailable]
+    errors: [forbidden, not-found, rate, unavailable]
   PUT /v1/devices/link/{link}/offer:
     summary: Send the primary device's offer to the new device
     body: {message: bytes}
     example: {message: ZW5jcnlwdGVk}
     status: 204
-    errors: [not-found, exists, rate]
+    errors: [forbidden, not-found, exists, rate]
   PUT /v1/devices/link/{link}/acceptance:
     summary: Send the new device's acceptance to the primary device
     body: {message: bytes}
     example: {message: ZW5jcnlwdGVk}
     status: 204
-    errors: [not-found, exists, rate]
+    errors: [forbidden, not-found, exists, rate]
   PUT /v1/devices/link/{link}/grant:
     summary: Send the primary device's grant to the new device
     body: {message: bytes}
     example: {message: ZW5jcnlwdGVk}
     status: 204
-    errors: [not-found, exists, rate]
+    errors: [forbidden, not-found, exists, rate]
   PUT /v1/devices/link/{link}:
     summary: Add the device of a link request to the account
     response: {device: u32}
     errors: [forbidden, not-found, too-many-devices, rate]
+  DELETE /v1/devices/link/{link}:
+    summary: Refuse a link request
+    status: 204
+    errors: [not-found, exists, rate]
 
   GET /v1/account:
     summary: Get the calling device's account and inbox position

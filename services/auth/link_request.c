@@ -14,7 +14,8 @@ struct link_row {
 	uint64_t expires_ms; /* Unix time */
 	uint64_t account;    /* 0 until claimed */
 	uint16_t keys_len, message_len[AUTH_LINK_STEPS];
-	uint8_t data[]; /* the keys, then the messages */
+	uint8_t refused; /* 1 if a user has refused the link */
+	uint8_t data[];	 /* the keys, then the messages */
 } PACKED;
 
 static bool request_expired(const struct fsm *m, const struct link_row *row)
@@ -140,6 +141,8 @@ OP_HANDLER(auth_claim_link)
 	/* Do not reveal that another account has claimed the request. */
 	if (!row || (row->account && row->account != req->account))
 		return ST_NOT_FOUND;
+	if (row->refused)
+		return ST_FORBIDDEN;
 	row->account = req->account;
 	row_dirty(m->store, row);
 	res->keys = stored_keys(row);
@@ -162,6 +165,8 @@ OP_HANDLER(auth_relay_link)
 
 	if (!row || !may_send(row, req->step, req->account))
 		return ST_NOT_FOUND;
+	if (row->refused)
+		return ST_FORBIDDEN;
 	if (row->message_len[req->step])
 		return bytes_equal(stored_message(row, req->step), req->message) ? ST_OK :
 										   ST_EXISTS;
@@ -174,12 +179,27 @@ OP_HANDLER(auth_relay_link)
 	return ST_OK;
 }
 
+OP_HANDLER(auth_refuse_link)
+{
+	struct link_row *row = get_live_request(m, req->link_id, NULL);
+
+	if (!row)
+		return ST_NOT_FOUND;
+	if (row->message_len[AUTH_LINK_GRANT])
+		return ST_EXISTS;
+	row->refused = 1;
+	row_dirty(m->store, row);
+	return ST_OK;
+}
+
 OP_HANDLER(auth_get_link)
 {
 	const struct link_row *row = row_get(m->store, T_LINK_REQUEST, req->link_id, 16, NULL);
 
 	if (!row)
 		return ST_NOT_FOUND;
+	if (row->refused)
+		return ST_FORBIDDEN;
 	res->expires_ms = row->expires_ms;
 	res->keys = stored_keys(row);
 	res->offer = stored_message(row, AUTH_LINK_OFFER);

@@ -487,6 +487,33 @@ test('a primary browser links a terminal and, by QR code, another browser', asyn
     expect(await laptop.run('history', 'Bob')).toContain('From before the link');
   });
 
+  await test.step('a refusal on either device ends the wait of the other', async () => {
+    for (const refusing of ['browser', 'terminal']) {
+      const home = path.join(server.dir, `refused-by-${refusing}`);
+      const gateway = server.url.replace('http', 'ws');
+      const linking = server.spawn(`${BUILD}/quipu`, [
+        '--home',
+        home,
+        'link',
+        '--gateway',
+        gateway,
+      ]);
+      const [code] = await linking.waitFor(/quipu:link\S+(?=\n)/);
+      await button(page, 'Link a device').click();
+      await button(page, 'Scan or paste its code').click();
+      await page.getByLabel('Or paste the code').fill(code);
+      await button(page, 'Next').click();
+      await expect(page.getByText('can read all your messages')).toBeVisible();
+      if (refusing === 'terminal') {
+        await button(page, 'Link').click();
+        linking.writeLine('n');
+        await expect(page.getByRole('alert')).toContainText('canceled on the other device');
+      }
+      await button(page, 'Cancel').click();
+      expect(await linking.exited).not.toBe(0);
+    }
+  });
+
   await test.step('the QR code of a browser is scanned', async () => {
     await button(page, 'Link a device').click();
     phone = await newDevice();

@@ -150,6 +150,11 @@ static int link_approve(struct bridge_call *c)
 	return quipu_link_approve(c->q, param_string(c, "code"), c->out, bridge_op(c));
 }
 
+static int link_refuse(struct bridge_call *c)
+{
+	return quipu_link_refuse(c->q, param_string(c, "code"), bridge_op(c));
+}
+
 static const struct bridge_method methods[] = {
 	{ "getStatus", "", NULL, status_result },
 	/* Connects, or skips the reconnection backoff. */
@@ -178,6 +183,7 @@ static const struct bridge_method methods[] = {
 	{ "linkAccept", "", link_accept, bridge_out_link },
 	{ "linkInspect", "code:string", link_inspect, bridge_out_link },
 	{ "linkApprove", "code:string", link_approve, bridge_out_link },
+	{ "linkRefuse", "code:string", link_refuse, NULL },
 	{ 0 },
 };
 

@@ -4,6 +4,7 @@
  *   GET  /v1/devices/link/{id}       Returns the public keys and the messages so far.
  *   PUT  /v1/devices/link/{id}/STEP  Stores an encrypted message for the other device.
  *   PUT  /v1/devices/link/{id}       The primary device adds the new one, and receives its number.
+ *   DELETE /v1/devices/link/{id}     Either device refuses the link.
  *
  * The request ID is secret, and passes between the devices in a QR code. Once added, the new device
  * obtains an access token with the refresh token whose hash it posted (tokens.c). */
@@ -111,7 +112,7 @@ static void on_request_loaded(void *arg, const struct auth_get_link_response *re
 	const uint8_t *keys = res->keys.data;
 
 	if (res->status || res->keys.len != REQ_LEN || res->expires_ms <= wall_ms) {
-		http_problem_status(r, ST_NOT_FOUND);
+		http_problem_status(r, res->status == ST_FORBIDDEN ? ST_FORBIDDEN : ST_NOT_FOUND);
 		return;
 	}
 	if (!messages[poll->step].len && http_may_wait(r, poll->deadline_ms) &&
@@ -203,6 +204,20 @@ static void put_grant(struct http_req *r)
 	put_message(r, AUTH_LINK_GRANT, r->claims.account);
 }
 
+static void on_refused(void *arg, const struct auth_refuse_link_response *res)
+{
+	if (!rest_failed(arg, res->status))
+		http_reply(arg, 204, NULL);
+}
+
+static void delete_link(struct http_req *r)
+{
+	struct auth_refuse_link_request req;
+
+	if (parse_link_id(r, req.link_id) && rest_limit_address(r, &poll_limit))
+		rest_call(r, auth_refuse_link(&req, on_refused));
+}
+
 /* ---- the primary device ------------------------------------------------------------------ */
 
 struct approval {
@@ -254,6 +269,7 @@ static const struct http_route routes[] = {
 	{ "PUT", "/v1/devices/link/{}/acceptance", put_acceptance, HTTP_AUTH_NONE,
 	  HTTP_BODY_SMALL },
 	{ "PUT", "/v1/devices/link/{}/grant", put_grant, HTTP_AUTH_DEVICE, HTTP_BODY_KEYS },
+	{ "DELETE", "/v1/devices/link/{}", delete_link, HTTP_AUTH_NONE, HTTP_BODY_NONE },
 	{ 0 },
 };
 

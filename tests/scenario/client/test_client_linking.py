@@ -35,10 +35,14 @@ def assert_not_linked(users):
 
 
 def test_primary_device_shows_the_name_and_links_only_after_a_yes(users):
+    for answer in "no\n", "\n":
+        tablet, code = show_link_code(users, "tablet")
+        users.run("alice", "devices", "add", stdin=f"{code}\n{answer}", want=1)
+        tablet.end(want=1)
+        assert tablet.events[-1]["error"] == "refused"
     tablet, code = show_link_code(users, "tablet")
-    for answer in "", "no\n", "\n":
-        asked = users.run("alice", "devices", "add", stdin=f" {code} \n{answer}", want=1)
-        assert 'Link "tablet"?' in asked.stdout
+    asked = users.run("alice", "devices", "add", stdin=f" {code} \n", want=1)
+    assert 'Link "tablet"?' in asked.stdout
     assert_not_linked(users)
     primary = enter_link_code(users, "alice", code)
     tablet.wait_event(event="confirm", accountName="alice")
@@ -59,7 +63,8 @@ def test_onlooker_that_scans_first_is_exposed_on_both_devices(users):
     assert "another account has used the link code" in refusal.stderr
     tablet.type("no")
     tablet.end(want=1)
-    onlooker.kill()
+    onlooker.end(want=1)
+    assert onlooker.events[-1]["error"] == "refused"
     assert_not_linked(users)
     assert len(users.json("bob", "devices")) == 1
 

@@ -41,8 +41,9 @@ static void show_linked(struct app *a, const struct quipu_link *link)
 }
 
 /* Reads the answer to the question that was just printed. */
-static int confirm(struct app *a, const struct quipu_link *link)
+static int confirm(struct app *a, const char *code, const struct quipu_link *link)
 {
+	struct quipu_op op = app_op(a);
 	char answer[INPUT_ANSWER_SIZE];
 	int rv;
 
@@ -51,10 +52,13 @@ static int confirm(struct app *a, const struct quipu_link *link)
 	else
 		fputs(" [y/N] ", stdout);
 	rv = input_ask(a, "confirmation", answer);
-	if (!rv && strcasecmp(answer, "y") != 0 && strcasecmp(answer, "yes") != 0)
-		return app_fail(a, "canceled",
-				"the device was not linked, because the answer was not yes");
-	return rv;
+	if (rv || strcasecmp(answer, "y") == 0 || strcasecmp(answer, "yes") == 0)
+		return rv;
+	/* After a failure, the other device waits until the code expires. */
+	quipu_link_refuse(a->q, code, &op);
+	if (app_await(a, &op))
+		return a->status;
+	return app_fail(a, "canceled", "the device was not linked, because the answer was not yes");
 }
 
 /* Like app_wait(), for a device that has no account to connect with. */
@@ -122,7 +126,7 @@ static int ask_for_device(struct app *a, char code[INPUT_ANSWER_SIZE], struct qu
 		printf("A linked device can read all your messages. Never use a code that someone "
 		       "else sent you.\nLink \"%s\"?",
 		       view_safe(link->device_name));
-	return confirm(a, link);
+	return confirm(a, code, link);
 }
 
 int cmd_devices_add(struct app *a, char **argv)
@@ -182,9 +186,9 @@ int cmd_link_history(struct app *a, char **argv)
 
 /* ---- New device -------------------------------------------------------------------------- */
 
-static int request_link(struct app *a)
+static int request_link(struct app *a, char **code)
 {
-	char host[UV_MAXHOSTNAMESIZE], *code = NULL;
+	char host[UV_MAXHOSTNAMESIZE];
 	struct quipu_op op = app_op(a);
 	size_t size = sizeof host;
 	int rv = account_prepare(a, "link", false);
@@ -193,25 +197,24 @@ static int request_link(struct app *a)
 		return rv;
 	if (uv_os_gethostname(host, &size) || !size)
 		snprintf(host, sizeof host, "Terminal");
-	quipu_link_request(a->q, a->opt.name ? a->opt.name : host, &code, &op);
+	quipu_link_request(a->q, a->opt.name ? a->opt.name : host, code, &op);
 	rv = await_step(a, &op);
 	if (rv)
 		return rv;
 	if (a->opt.json) {
-		view_event("code", "{s:s}", "code", code);
+		view_event("code", "{s:s}", "code", *code);
 	} else {
 		puts("On your primary device, run `quipu devices add` or choose Link a "
 		     "device.\nScan or enter this code there within 5 minutes, and show it to no "
 		     "one else:\n");
-		qr_show(&a->opt, code);
-		printf("%s\n\n", code);
+		qr_show(&a->opt, *code);
+		printf("%s\n\n", *code);
 	}
 	fflush(stdout);
-	quipu_free(code);
 	return APP_OK;
 }
 
-static int ask_for_account(struct app *a)
+static int ask_for_account(struct app *a, const char *code)
 {
 	struct quipu_op op = app_op(a);
 	struct quipu_link link;
@@ -225,7 +228,7 @@ static int ask_for_account(struct app *a)
 		printf("This device will join the account of \"%s\" (%016" PRIx64 ").\n"
 		       "Does your primary device show the digits %.3s %.3s?",
 		       view_safe(link.account_name), link.account, link.digits, link.digits + 3);
-	return confirm(a, &link);
+	return confirm(a, code, &link);
 }
 
 static void on_idle(uv_timer_t *timer)
@@ -260,14 +263,16 @@ int cmd_link(struct app *a, char **argv)
 	struct quipu_op op = app_op(a);
 	struct transfer t = { 0 };
 	struct quipu_link link;
+	char *code = NULL;
 	int rv;
 
 	a->arg = &t;
 	a->on_event = on_event;
 	(void)argv;
-	rv = request_link(a);
+	rv = request_link(a, &code);
 	if (!rv)
-		rv = ask_for_account(a);
+		rv = ask_for_account(a, code);
+	quipu_free(code);
 	if (rv)
 		return rv;
 	quipu_link_accept(a->q, &link, &op);

@@ -8,7 +8,7 @@ import { Button, ErrorText, useAction } from '../ui/controls';
 import { Dialog, showDialog } from '../ui/dialog';
 import { scanCode } from '../ui/qr';
 import { explainFor } from './errors';
-import { CopyField, Digits, HistoryProgress, useTransfers, Waiting } from './linking';
+import { CopyField, Digits, HistoryProgress, refuseLink, useTransfers, Waiting } from './linking';
 
 interface Scan {
   code: string;
@@ -48,14 +48,18 @@ function Approval({ code, link, close }: Scan & { close: () => void }) {
       const { signal } = (attempt.current = new AbortController());
       setDevice((await engine.linkApprove({ code }, signal).catch(explainFor('approve'))).device);
     });
+  const refuse = () => {
+    refuseLink(code);
+    close();
+  };
   if (device) return <Linked device={device} close={close} />;
   return (
     <Dialog
       title={t('account.link.approveTitle', { name: link.deviceName })}
-      onClose={close}
+      onClose={refuse}
       actions={
         <>
-          <Button variant="text" onClick={close} data-autofocus>
+          <Button variant="text" onClick={refuse} data-autofocus>
             {t('common.cancel')}
           </Button>
           <Button variant="primary" busy={busy} onClick={approve}>

@@ -9,7 +9,7 @@ import { QrCode } from '../ui/qr';
 import { explainFor } from './errors';
 import { installDevice } from './flow';
 import { Step } from './Frame';
-import { CopyField, Digits, HistoryProgress, useTransfers, Waiting } from './linking';
+import { CopyField, Digits, HistoryProgress, refuseLink, useTransfers, Waiting } from './linking';
 
 // A user agent string also names the products that it imitates, so the first match counts.
 const BROWSERS = {
@@ -48,8 +48,9 @@ export function LinkThisDevice({ onBack, onDone }: { onBack: () => void; onDone:
   const request = () =>
     step(async (signal) => {
       useTransfers.setState({}, true);
-      setProgress({ code: await engine.linkRequest({ deviceName: describeBrowser() }, signal) });
-      setProgress({ link: await engine.linkAwait(undefined, signal) });
+      const code = await engine.linkRequest({ deviceName: describeBrowser() }, signal);
+      setProgress({ code });
+      setProgress({ code, link: await engine.linkAwait(undefined, signal) });
     });
   const accept = () =>
     step(async (signal) => {
@@ -57,7 +58,15 @@ export function LinkThisDevice({ onBack, onDone }: { onBack: () => void; onDone:
       if (link) setProgress({ link });
       else onDone();
     });
-  const refuse = () => step(() => Promise.reject(new Error(t('account.link.mismatchText'))));
+  const refuse = () =>
+    step(() => {
+      refuseLink(code!);
+      return Promise.reject(new Error(t('account.link.mismatchText')));
+    });
+  const goBack = () => {
+    if (code) refuseLink(code);
+    onBack();
+  };
 
   useEffect(() => {
     void request();
@@ -81,7 +90,7 @@ export function LinkThisDevice({ onBack, onDone }: { onBack: () => void; onDone:
         icon={ShieldQuestion}
         title={t('account.link.acceptTitle', { name: link.accountName })}
         text={t('account.link.compare')}
-        onBack={onBack}
+        onBack={goBack}
       >
         <Digits digits={link.digits} />
         <Button variant="primary" busy={busy} onClick={accept}>
@@ -94,7 +103,7 @@ export function LinkThisDevice({ onBack, onDone }: { onBack: () => void; onDone:
     );
   }
   return (
-    <Step icon={MonitorSmartphone} title={t('account.link.title')} onBack={onBack}>
+    <Step icon={MonitorSmartphone} title={t('account.link.title')} onBack={goBack}>
       <ol className="account-instructions">
         <li>
           {t('account.link.step1')} {t('account.link.terminalHint')}

@@ -1,7 +1,7 @@
 // The parts that both sides of linking share. client/quipu_devices.h describes the exchange.
 import { Check, Copy } from 'lucide-react';
 import { create } from 'zustand';
-import { onEvent } from '../engine/client';
+import { engine, onEvent } from '../engine/client';
 import { t } from '../i18n';
 import { formatNumber } from '../i18n/format';
 import { copyText } from '../ui/clipboard';
@@ -67,3 +67,6 @@ export function HistoryProgress({
     </p>
   );
 }
+
+/** Ends the other device's wait. After a failure, that wait lasts until the code expires. */
+export const refuseLink = (code: string) => void engine.linkRefuse({ code }).catch(() => {});
