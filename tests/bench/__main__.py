@@ -35,6 +35,8 @@ BENCHMARKS = {
     "media": (single.media, "a single node's uploads and downloads, compared with nginx"),
     "abuse": (command("abuse", limits=True), "hostile clients against the default limits"),
     "e2ee": (command("e2ee", nodes=1), "a device's CPU time per encrypted message"),
+    "group-open": (single.group_open, "a new device opens a full group with a long history"),
+    "group-send": (single.group_send, "a device's CPU time per message to a full group"),
     "client": (single.client, "libquipu against its targets"),
     "blocked": (blocked.main, "the delay that blocked destinations cause for another one"),
     "web": (single.web, "the web app in Chromium against its targets"),

@@ -4,7 +4,7 @@ import os
 import time
 from pathlib import Path
 
-from bench.common.cluster import MANY_REGISTRATIONS, RESTART, Cluster
+from bench.common.cluster import LIMITS, MANY_REGISTRATIONS, RESTART, Cluster
 from bench.common.options import make_parser
 from bench.common.results import print_report
 from bench.common.workspace import BASE_PORT, DIR, run
@@ -31,6 +31,7 @@ def command(*arguments, **cluster_options):
 
 failover = command("failover", *RESTART)
 keys = command("keys", settings=MANY_REGISTRATIONS)
+group_send = command("group-send", settings=MANY_REGISTRATIONS, nodes=1)
 client = command("client", *CORPUS_ARGS, nodes=1)
 soak = command("soak", "--ttl", 60, "--csv", f"{DIR}.soak.csv", "--plot", f"{DIR}.soak.svg",
                settings=SOAK_SETTINGS)
@@ -43,6 +44,19 @@ def sync(options):
         for part in "stream", "page":
             cluster.restart_cold()
             cluster.show(*arguments, "--only", part, "--label", "cold", *options)
+
+
+def group_open(options):
+    """The history is written without limits. The device then opens it under the default ones."""
+    with Cluster(nodes=1) as cluster:
+        cluster.bench("group-open", "--only", "populate", *options)
+        for name in LIMITS:
+            section, key = name.split(".")
+            cluster.edit_config(f"{key} = 0", f"# {section}.{key} has its default")
+        cluster.control("stop")
+        cluster.control("start")
+        for _ in range(3):
+            cluster.show("group-open", "--only", "open", *options)
 
 
 def time_restart(cluster, mib):

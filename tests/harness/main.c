@@ -29,6 +29,8 @@ static const struct cli_option options[] = {
 	  NUMBER(size_mib, 1, 1u << 20) },
 	{ "stored", 0, "N", "Number of messages in the large history. Default: 1000000.",
 	  NUMBER(stored, 1, BENCH_MESSAGES_MAX) },
+	{ "changes", 0, "N", "Number of changes in the group's history. Default: 10000.",
+	  NUMBER(changes, 1, 10000) },
 	{ "seed", 0, "N", "Seed for generated data. Default: 1.", NUMBER(seed, 0, UINT32_MAX) },
 	{ "minutes", 0, "N", "Duration of the run. Overrides --seconds.",
 	  NUMBER(minutes, 1, 100000) },
@@ -172,6 +174,18 @@ static const struct cli_command commands[] = {
 		  "Distinguishes the first message of a session, the first after a change "
 		  "of direction, and later ones. The servers need registration.provider = log.",
 	  .example = "quipu-harness e2ee --bytes 1024" },
+	{ "group-open", "", "Measure opening a full group on a newly linked device",
+	  RUN(bench_group_open), .options = "changes only stall" CLUSTER_OPTIONS,
+	  .description = "Runs two parts, which --only can select: \"populate\" creates a group of "
+			 "1,024 members, and needs servers without rate limits and with "
+			 "registration.provider = log. \"open\" links a device to one member, and "
+			 "waits until it has verified all changes. The devices stay under --data.",
+	  .example = "quipu-harness group-open --changes 1000" },
+	{ "group-send", "", "Measure a device's CPU time per group message", RUN(bench_group_send),
+	  .options = "accounts stall" CLUSTER_OPTIONS,
+	  .description = "The group has 1,024 members by default. The servers need "
+			 "registration.provider = log.",
+	  .example = "quipu-harness group-send --connections 100" },
 	{ 0 },
 };
 
@@ -193,7 +207,10 @@ static const char *const *parts_of(command_fn run)
 	static const char *const media[] = { "large", "parallel", "memory", NULL };
 	static const char *const push[] = { "latency", "backlog", "populate", NULL };
 	static const char *const failover[] = { "kill", "stop", NULL };
+	static const char *const group_open[] = { "populate", "open", NULL };
 
+	if (run == bench_group_open)
+		return group_open;
 	if (run == bench_failover)
 		return failover;
 	if (run == bench_media)
@@ -205,7 +222,9 @@ static const char *const *parts_of(command_fn run)
 
 int main(int argc, char **argv)
 {
-	struct harness_options o = { .common = options_default, .seed = 1, .groups = 200 };
+	struct harness_options o = {
+		.common = options_default, .seed = 1, .groups = 200, .changes = 10000
+	};
 	struct cli_call call;
 	command_fn run;
 	struct err e;

@@ -18,6 +18,7 @@ struct harness_options {
 	bool encrypted;		 /* corpus: use end-to-end encryption */
 	unsigned groups;	 /* corpus --encrypted: number of groups */
 	unsigned stored;	 /* client: size of the large history */
+	unsigned changes;	 /* group-open: length of the history */
 	unsigned every;		 /* corpus: use every Nth message */
 	unsigned rounds;	 /* failover: number of node restarts */
 	unsigned size_mib;	 /* amount of data to write */
@@ -39,5 +40,7 @@ int bench_open(const struct harness_options *o);
 int bench_history(const struct harness_options *o);
 int bench_keys(const struct harness_options *o);
 int bench_e2ee(const struct harness_options *o);
+int bench_group_open(const struct harness_options *o);
+int bench_group_send(const struct harness_options *o);
 
 #endif

@@ -48,3 +48,8 @@ def test_keys_benchmark_starts_sessions(node):
 def test_e2ee_benchmark_measures_both_directions(node):
     result = bench(node, "e2ee", "--seconds", 1)
     assert result["first_send_cpu_us"] > 0 and result["same_chain_receive_cpu_us"] > 0
+
+
+def test_group_benchmarks_send_and_verify_a_history(node):
+    assert bench(node, "group-send", "--connections", 4)["send_cpu_us"] > 0
+    assert bench(node, "group-open", "--changes", 200)["changes"] >= 200

@@ -79,13 +79,34 @@ int setup_identity(const char *gateway, const struct user *owner, struct setup_s
 	return rv;
 }
 
+int setup_change(const char *gateway, const struct user *actor, const struct setup_signer *identity,
+		 struct groupchange *c, struct groupstate *state, struct err *e)
+{
+	bool first = c->action == GROUPCHANGE_CREATE;
+	struct buf b = BUF_INIT;
+	char path[64];
+	int rv;
+
+	c->list = identity->list;
+	if (first) {
+		rand_fill(&rand_real, c->previous, sizeof c->previous);
+		c->group = group_derive_id(&c->list, c->previous);
+	}
+	groupchange_sign(c, &identity->key, NULL);
+	groupchange_encode(&b, c);
+	snprintf(path, sizeof path, "/v1/groups/%016" PRIx64 "/changes", c->group);
+	rv = send_bytes(gateway, actor, "POST", first ? "/v1/groups" : path, "change", &b, e);
+	if (!rv && groupstate_apply(state, c))
+		rv = err_set(e, ERR_INVALID, "cannot apply the group change locally");
+	buf_release(&b);
+	return rv;
+}
+
 /* Adds the members in several changes, each limited to GROUPCHANGE_TARGETS_MAX. */
 int setup_group(const char *gateway, const struct user *owner, const struct setup_signer *identity,
 		const struct user *members, unsigned n, struct groupstate *state, struct err *e)
 {
 	struct groupchange *c = xcalloc(1, sizeof *c);
-	struct buf b = BUF_INIT;
-	char path[64];
 	unsigned at, i;
 	int rv = 0;
 
@@ -93,24 +114,11 @@ int setup_group(const char *gateway, const struct user *owner, const struct setu
 	for (at = 0; at < n && !rv; at += c->n) {
 		groupstate_init_change(state, c, at == 0 ? GROUPCHANGE_CREATE : GROUPCHANGE_ADD,
 				       owner->account, owner->device);
-		c->list = identity->list;
-		if (at == 0) {
-			rand_fill(&rand_real, c->previous, sizeof c->previous);
-			c->group = group_derive_id(&c->list, c->previous);
-		}
 		for (i = at; i < n && c->n < GROUPCHANGE_TARGETS_MAX; i++)
 			c->targets[c->n++] = members[i].account;
 		qsort(c->targets, c->n, sizeof c->targets[0], compare_u64);
-		groupchange_sign(c, &identity->key, NULL);
-		buf_clear(&b);
-		groupchange_encode(&b, c);
-		snprintf(path, sizeof path, "/v1/groups/%016" PRIx64 "/changes", c->group);
-		rv = send_bytes(gateway, owner, "POST", at == 0 ? "/v1/groups" : path, "change", &b,
-				e);
-		if (!rv && groupstate_apply(state, c))
-			rv = err_set(e, ERR_INVALID, "cannot apply the group change locally");
+		rv = setup_change(gateway, owner, identity, c, state, e);
 	}
-	buf_release(&b);
 	free(c);
 	return rv;
 }

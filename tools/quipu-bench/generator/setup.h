@@ -19,6 +19,9 @@ int setup_contact(const char *gateway, const struct user *owner, uint64_t other,
 /* Generates an identity key and publishes the account's first device list with it. */
 int setup_identity(const char *gateway, const struct user *owner, struct setup_signer *identity,
 		   struct err *e);
+/* Signs and submits a change from groupstate_init_change(), and applies it to `state`. */
+int setup_change(const char *gateway, const struct user *actor, const struct setup_signer *identity,
+		 struct groupchange *c, struct groupstate *state, struct err *e);
 /* Creates a group of `owner` and n > 0 other members. They are admitted without keys, which
  * the server does not need. The state is written to `state`. */
 int setup_group(const char *gateway, const struct user *owner, const struct setup_signer *identity,
