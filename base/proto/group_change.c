@@ -309,7 +309,28 @@ static bool verify_signature(const struct groupchange *c, const uint8_t *sig, co
 	return ok;
 }
 
+/* A list's hash covers its signature. */
+static bool list_is_signed(const struct devlist *l, struct groupchange_cache *cache)
+{
+	const size_t slots = sizeof cache->lists / sizeof *cache->lists;
+	uint8_t *slot = cache ? cache->lists[get_u32(l->hash) % slots] : NULL;
+
+	if (slot && memcmp(slot, l->hash, SHA256_LEN) == 0)
+		return true;
+	if (!devlist_signature_valid(l))
+		return false;
+	if (slot)
+		memcpy(slot, l->hash, SHA256_LEN);
+	return true;
+}
+
 int groupchange_verify(const struct groupchange *c, struct err *e)
+{
+	return groupchange_verify_cached(c, NULL, e);
+}
+
+int groupchange_verify_cached(const struct groupchange *c, struct groupchange_cache *cache,
+			      struct err *e)
 {
 	const struct devlist_device *d = devlist_device(&c->list, c->device);
 
@@ -318,7 +339,7 @@ int groupchange_verify(const struct groupchange *c, struct err *e)
 	if (c->action == GROUPCHANGE_CREATE && c->group != group_derive_id(&c->list, c->previous))
 		return err_set(e, ERR_SIGNATURE,
 			       "the group ID does not derive from its first change");
-	if (!d || !devlist_signature_valid(&c->list) ||
+	if (!d || !list_is_signed(&c->list, cache) ||
 	    !verify_signature(c, c->signature, d->identity))
 		return err_set(e, ERR_SIGNATURE, "the group change is not signed by device %u",
 			       c->device);

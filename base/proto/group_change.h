@@ -139,6 +139,15 @@ void groupchange_sign(struct groupchange *c, const struct sign_key *identity,
  * groupstate_apply() checks the list's identity key, and the invite signature. */
 int groupchange_verify(const struct groupchange *c, struct err *e);
 
+/* The hashes of device lists whose signatures were valid. Zero it initially. */
+struct groupchange_cache {
+	uint8_t lists[4096][SHA256_LEN];
+};
+/* Like groupchange_verify(), but halves the cost for a signer that has recurred. `c` must
+ * come from groupchange_decode(). */
+int groupchange_verify_cached(const struct groupchange *c, struct groupchange_cache *cache,
+			      struct err *e);
+
 /* Returns true if `c` is a join signed by the given invite key. */
 bool groupchange_verify_invite(const struct groupchange *c, const uint8_t invite[SIGN_PUBLIC_LEN]);
 

@@ -75,7 +75,8 @@ static void on_response(void *arg, const struct client_response *http, const cha
 		op->q->runtime->operations->response_us = runtime_now(op->q) - op->call->started_us;
 		r.status = http->status;
 		r.ok = r.status >= 200 && r.status < 300;
-		r.json = json = http->length ?
+		/* The session manager parses its own responses. */
+		r.json = json = http->length && !(r.ok && key_requests_number(op->q, op)) ?
 					json_loadb(client_response_body(http), (size_t)http->length,
 						   JSON_REJECT_DUPLICATES, NULL) :
 					NULL;

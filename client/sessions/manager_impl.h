@@ -18,10 +18,11 @@ struct session_manager {
 	struct sessions_counts counts;
 	struct buf ciphertext, keys, own_keys; /* storage for the last envelope built */
 
-	struct key_rows rows; /* encrypted copy of the cached tables (key_store.h) */
-	struct map peers;     /* account ID -> struct sessions_peer */
-	bool count_strangers; /* there may be too many among them */
-	struct map groups;    /* group ID -> struct sessions_group */
+	struct key_rows rows;		   /* encrypted copy of the cached tables (key_store.h) */
+	struct map peers;		   /* account ID -> struct sessions_peer */
+	bool count_strangers;		   /* there may be too many among them */
+	struct map groups;		   /* group ID -> struct sessions_group */
+	struct groupchange_cache *signers; /* NULL until a group change is verified */
 	struct own_keys *own;
 	struct pinned_key_log *log;
 	struct account_state *account;

@@ -170,6 +170,7 @@ void sessions_free(struct session_manager *m)
 	free(m->in_flight);
 	free(m->inbound);
 	free(m->deferred);
+	free(m->signers);
 	free(m);
 }
 

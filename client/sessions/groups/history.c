@@ -1,6 +1,7 @@
 /* Derives a group's state from its signed changes, without trusting the server. Each change carries
  * all that its verification needs (base/proto/group_change.h), so none waits for another request.
  */
+#include "base/alloc.h"
 #include "client/sessions/deferred.h"
 #include "client/sessions/directory.h"
 #include "client/sessions/group_table.h"
@@ -178,6 +179,13 @@ static void on_applied(struct session_manager *m, struct sessions_group *g,
 		groups_wipe_invite_seed(m, g);
 }
 
+static bool is_signed(struct session_manager *m, const struct groupchange *c)
+{
+	if (!m->signers)
+		m->signers = xcalloc(1, sizeof *m->signers);
+	return groupchange_verify_cached(c, m->signers, NULL) == 0;
+}
+
 /* Returns the epoch of the change, or 0 if it is invalid or not the next one. A change that the
  * state includes already is ignored. The caller stores the state. */
 static uint32_t apply_change(struct session_manager *m, struct sessions_group *g, const void *bytes,
@@ -192,7 +200,7 @@ static uint32_t apply_change(struct session_manager *m, struct sessions_group *g
 		return 0;
 	if (c.epoch <= g->state.epoch)
 		return forks_hash_differs(m, g, c.epoch, c.hash) ? 0 : c.epoch;
-	if (c.epoch != g->state.epoch + 1 || groupchange_verify(&c, NULL) ||
+	if (c.epoch != g->state.epoch + 1 || !is_signed(m, &c) ||
 	    groups_invite_hash_mismatch(g, &c) || rights_apply(m, g, &c) != GROUP_ACCEPTED)
 		return 0;
 	if (was_unapproved)

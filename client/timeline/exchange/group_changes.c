@@ -198,6 +198,25 @@ static void update_admins(struct quipu *q, const struct groupstate *state, uint6
 	map_release(&admins);
 }
 
+/* A change affects only the roles of its actor and its targets. This account may have missed earlier
+ * ones, if it is one of those. */
+static bool affects_admins(struct quipu *q, const struct groupstate *state,
+			   const struct groupchange *c)
+{
+	for (uint32_t i = 0; i <= c->n; i++) {
+		uint64_t account = i < c->n ? c->targets[i] : c->actor;
+		bool was_admin = db_scalar(q->db,
+					   "SELECT 1 FROM group_admins WHERE conversation = ?"
+					   " AND revoked = 0 AND account = ?",
+					   "ii", c->group, account);
+
+		if (account == q->account ||
+		    was_admin != (groupstate_role(state, account) >= GROUP_ROLE_ADMIN))
+			return true;
+	}
+	return false;
+}
+
 void group_changes_on_applied(struct quipu *q, const struct groupchange *c)
 {
 	const struct groupstate *state;
@@ -205,7 +224,7 @@ void group_changes_on_applied(struct quipu *q, const struct groupchange *c)
 
 	show_change(q, c, 0, &row);
 	state = runtime_group_state(q, c->group);
-	if (state && row.id)
+	if (state && row.id && affects_admins(q, state, c))
 		update_admins(q, state, row.id);
 }
 

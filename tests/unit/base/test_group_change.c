@@ -309,6 +309,8 @@ static void test_forged_signatures_are_rejected(void **state)
 	struct groupstate *s = new_group();
 	struct groupchange *c = xmalloc(sizeof *c), *x = xmalloc(sizeof *x);
 	struct sign_key key8 = group_signer_key(8), invite_key = group_signer_key(50);
+	static struct groupchange_cache cache;
+	struct buf encoded = BUF_INIT;
 
 	(void)state;
 	build_change(&invite, s, c);
@@ -320,6 +322,14 @@ static void test_forged_signatures_are_rejected(void **state)
 	memcpy(x->list.devices[0].identity, key8.public, sizeof key8.public);
 	groupchange_sign(x, &key8, &invite_key);
 	assert_int_equal(groupchange_verify(x, NULL), ERR_SIGNATURE);
+	/* A cache vouches neither for a similar list, nor for one that has failed before. */
+	groupchange_encode(&encoded, x);
+	assert_int_equal(groupchange_decode(x, encoded.data, encoded.len, NULL), 0);
+	buf_release(&encoded);
+	for (unsigned i = 0; i < 2; i++) {
+		assert_int_equal(groupchange_verify_cached(c, &cache, NULL), 0);
+		assert_int_equal(groupchange_verify_cached(x, &cache, NULL), ERR_SIGNATURE);
+	}
 	/* Account 8 replays the invite signature from account 7's join. */
 	memcpy(x, c, sizeof *x);
 	x->actor = 8;
