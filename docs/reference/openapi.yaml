@@ -853,6 +853,8 @@ paths:
                 - expires_in
         '400':
           $ref: '#/components/responses/bad-request-limited'
+        '403':
+          $ref: '#/components/responses/forbidden-limited'
         '404':
           $ref: '#/components/responses/not-found-limited'
         '411':
@@ -932,6 +934,43 @@ paths:
           $ref: '#/components/responses/draining-or-unavailable-limited'
         '431':
           description: The request header is too large
+    delete:
+      summary: Refuse a link request
+      operationId: deleteDevicesLinkLink
+      security: []
+      parameters:
+      - name: link
+        in: path
+        required: true
+        schema:
+          type: string
+        example: YHzq1mVBTK2c0y1vS1n3Xw
+      responses:
+        '204':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '409':
+          $ref: '#/components/responses/exists-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/disk-full-limited'
+        '431':
+          description: The request header is too large
   /v1/devices/link/{link}/offer:
     put:
       summary: Send the primary device's offer to the new device
@@ -972,7 +1011,7 @@ paths:
         '401':
           $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed-limited'
+          $ref: '#/components/responses/device-removed-or-forbidden-limited'
         '404':
           $ref: '#/components/responses/not-found-limited'
         '409':
@@ -1027,6 +1066,8 @@ paths:
               $ref: '#/components/headers/RateLimit'
         '400':
           $ref: '#/components/responses/bad-request-limited'
+        '403':
+          $ref: '#/components/responses/forbidden-limited'
         '404':
           $ref: '#/components/responses/not-found-limited'
         '409':
@@ -1085,7 +1126,7 @@ paths:
         '401':
           $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed-limited'
+          $ref: '#/components/responses/device-removed-or-forbidden-limited'
         '404':
           $ref: '#/components/responses/not-found-limited'
         '409':
@@ -3460,6 +3501,138 @@ paths:
           $ref: '#/components/responses/draining-or-unavailable-limited'
         '431':
           description: The request header is too large
+  /v1/groups/{group}/profile-keys:
+    put:
+      summary: Store encrypted profile keys of a group's members
+      operationId: putGroupsGroupProfileKeys
+      security:
+      - token: []
+      parameters:
+      - name: group
+        in: path
+        required: true
+        schema:
+          type: string
+        example: 8d21c07be94f5a36
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                gepoch:
+                  type: integer
+                  minimum: 0
+                  maximum: 4294967295
+                entries:
+                  type: string
+                  pattern: ^[A-Za-z0-9_-]*$
+              required:
+              - gepoch
+              - entries
+            example:
+              gepoch: 2
+              entries: AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA
+      responses:
+        '204':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
+        '403':
+          $ref: '#/components/responses/device-removed-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '409':
+          $ref: '#/components/responses/group-epoch-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '415':
+          $ref: '#/components/responses/media-type-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+    get:
+      summary: Get the encrypted profile keys that were stored after a position
+      operationId: getGroupsGroupProfileKeys
+      security:
+      - token: []
+      parameters:
+      - name: group
+        in: path
+        required: true
+        schema:
+          type: string
+        example: 8d21c07be94f5a36
+      - name: after
+        in: query
+        required: false
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  gepoch:
+                    type: integer
+                    minimum: 0
+                    maximum: 4294967295
+                  position:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  entries:
+                    type: string
+                    pattern: ^[A-Za-z0-9_-]*$
+                required:
+                - gepoch
+                - position
+                - entries
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
+        '403':
+          $ref: '#/components/responses/device-removed-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
   /v1/invitations:
     get:
       summary: List pending group invitations, oldest first
@@ -5789,6 +5962,22 @@ components:
           examples:
             digest:
               $ref: '#/components/examples/digest'
+    disk-full-limited:
+      description: '`disk-full`: The cluster is out of disk space'
+      headers:
+        Retry-After:
+          $ref: '#/components/headers/Retry-After'
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            disk-full:
+              $ref: '#/components/examples/disk-full'
     disk-full-or-draining-or-group-busy-or-unavailable-limited:
       description: '`disk-full`: The cluster is out of disk space; `draining`: The server is shutting
         down; `group-busy`: Earlier group changes are still being delivered; `unavailable`: The shard
@@ -5999,6 +6188,20 @@ components:
           examples:
             forbidden:
               $ref: '#/components/examples/forbidden'
+    forbidden-limited:
+      description: '`forbidden`: This device is not allowed to perform the operation'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            forbidden:
+              $ref: '#/components/examples/forbidden'
     gap-or-group-epoch-or-seq-conflict-or-settled-limited:
       description: '`gap`: The preceding send has not been stored yet; `group-epoch`: The group has
         changed; `seq-conflict`: Sequence number used for another message; `settled`: Sequence number
@@ -6044,6 +6247,20 @@ components:
           examples:
             gone:
               $ref: '#/components/examples/gone'
+    group-epoch-limited:
+      description: '`group-epoch`: The group has changed'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            group-epoch:
+              $ref: '#/components/examples/group-epoch'
     group-epoch-or-group-full-or-group-history-or-list-epoch-or-member-or-no-target-limited:
       description: '`group-epoch`: The group has changed; `group-full`: Member limit reached; `group-history`:
         The change is not based on the group''s latest change; `list-epoch`: The device list does

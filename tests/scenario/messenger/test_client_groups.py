@@ -300,6 +300,8 @@ def test_member_that_joins_and_is_erased_leaves_the_group_intact(users, node):
     code = users.json("alice", "group", "invite", TITLE)[-1]["invitation"]
     users.run("mallory", "group", "join", code)
     ctl(node, "account", "erase", users.account("mallory"), "--permanent")
+    users.run("alice", "send", group, "the owner can write")
+    users.run("alice", "group", "invite", TITLE, "off")
     users.run("bob", "send", group, "still here")
     until(lambda: ("bob", "still here") in texts(users, "alice", group), "the message")
     users.run("alice", "group", "leave", group)

@@ -1,6 +1,7 @@
 /* Tests group chats in the state machine: signed membership changes, sends, and the copies that
  * fan-out delivers to the members. One shard (fsm_fixture.h) holds both the group and its members,
  * and the tests apply the copy commands themselves. */
+#include "base/codec/big_endian.h"
 #include "base/proto/group_rules.h"
 #include "base/proto/message_class.h"
 #include "services/auth/auth.h"
