@@ -1,7 +1,7 @@
 /* The records in which contacts_export() passes profiles and group info to a backup or a linked
  * device. Integers are little-endian.
  *
- *   profile  1 u8 | account u64 | length-prefixed key (profile_store.h), or empty | profile (profile.h)
+ *   profile  1 u8 | account u64 | length-prefixed key (profile_store.h), or empty | profile
  *   group    2 u8 | group u64 | suffix u8 | member u8 | details (group_info.h) */
 #ifndef QUIPU_CLIENT_HISTORY_CONTACT_RECORDS_H
 #define QUIPU_CLIENT_HISTORY_CONTACT_RECORDS_H

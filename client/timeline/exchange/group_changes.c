@@ -198,8 +198,8 @@ static void update_admins(struct quipu *q, const struct groupstate *state, uint6
 	map_release(&admins);
 }
 
-/* A change affects only the roles of its actor and its targets. This account may have missed earlier
- * ones, if it is one of those. */
+/* A change affects only the roles of its actor and its targets. If that includes this account,
+ * it may have missed earlier changes. */
 static bool affects_admins(struct quipu *q, const struct groupstate *state,
 			   const struct groupchange *c)
 {

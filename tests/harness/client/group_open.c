@@ -3,7 +3,7 @@
  *
  * The part "populate" creates the group, and leaves the primary device of one founding member on
  * disk. The part "open" links a device to it, and can be repeated. Only those two devices run
- * libquipu. The other members have real device lists, and the admins among them sign the changes. */
+ * libquipu. The other members have real device lists, and their admins sign the changes. */
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "client/quipu_devices.h"
