@@ -52,5 +52,5 @@ def test_e2ee_benchmark_measures_both_directions(node):
 
 def test_group_benchmarks_send_and_verify_a_history(node):
     assert bench(node, "group-send", "--connections", 4)["send_cpu_us"] > 0
-    opened = bench(node, "group-open", "--changes", 200, "--token-key", node.dir / "token.key")
+    opened = bench(node, "group-open", "--changes", 200, "--token-key", node.data / "token.key")
     assert opened["changes"] >= 200
