@@ -99,7 +99,7 @@ static void free_table(struct table *t)
 {
 	if (t)
 		prim_wipe(t->entries,
-			  min_u64(t->n + 1, GROUPSTATE_MEMBERS_MAX) * sizeof *t->entries);
+			  (size_t)min_u64(t->n + 1, GROUPSTATE_MEMBERS_MAX) * sizeof *t->entries);
 	free(t);
 }
 
@@ -287,7 +287,7 @@ static void on_profile(struct runtime_op *op, const struct runtime_response *r)
 static void fetch_profiles(struct check *c, struct group_info *info)
 {
 	store_table(c->op.q, c->group, c->table);
-	c->first = rand_below(c->op.q->rand, c->table->n + 1);
+	c->first = (size_t)rand_below(c->op.q->rand, c->table->n + 1);
 	fetch_next_profile(c, info);
 }
 
