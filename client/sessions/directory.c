@@ -247,3 +247,13 @@ int directory_parse_count(const char *json, size_t n, unsigned *one_time, unsign
 	json_decref(o);
 	return valid ? 0 : ERR_FORMAT;
 }
+
+bool directory_is_problem(const char *json, size_t n, const char *type)
+{
+	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
+	const char *found = json_string_value(json_object_get(o, "type"));
+	bool matches = found && strcmp(found, type) == 0;
+
+	json_decref(o);
+	return matches;
+}

@@ -70,4 +70,7 @@ int directory_parse_extra_devices(const char *json, size_t n, uint32_t *devices,
 /* Parses the response to GET /v1/keys/count. */
 int directory_parse_count(const char *json, size_t n, unsigned *one_time, unsigned *kem);
 
+/* Returns true if an error response is a problem (RFC 9457) of this type. */
+bool directory_is_problem(const char *json, size_t n, const char *type);
+
 #endif

@@ -64,6 +64,7 @@ struct sessions_peer {
 	bool list_outdated;
 	uint64_t looked_up_n; /* the last lookup began after this inbox number was deferred */
 	bool no_recent_proof; /* the last lookup had an old tree head, or lacked cosignatures */
+	bool not_cosigned;    /* it failed because the server is waiting for its witnesses */
 	bool has_gossip;      /* its KEYSTORE_GOSSIP row exists */
 	uint64_t gossip_us;   /* token bucket of the checks of its tree heads */
 	unsigned renew_mask;  /* bit i: list.devices[i] needs a new session */

@@ -1836,7 +1836,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/draining-or-not-cosigned-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/transparency/head:
@@ -1890,7 +1890,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/draining-or-not-cosigned-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/transparency/consistency:
@@ -6069,6 +6069,27 @@ components:
           examples:
             draining:
               $ref: '#/components/examples/draining'
+    draining-or-not-cosigned-or-unavailable-limited:
+      description: '`draining`: The server is shutting down; `not-cosigned`: The witnesses have not
+        cosigned the key log; `unavailable`: The shard or a required service is unavailable'
+      headers:
+        Retry-After:
+          $ref: '#/components/headers/Retry-After'
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            draining:
+              $ref: '#/components/examples/draining'
+            not-cosigned:
+              $ref: '#/components/examples/not-cosigned'
+            unavailable:
+              $ref: '#/components/examples/unavailable'
     draining-or-not-signed-or-unavailable-limited:
       description: '`draining`: The server is shutting down; `not-signed`: No signed checkpoint exists
         yet; `unavailable`: The shard or a required service is unavailable'
@@ -7221,6 +7242,11 @@ components:
       value:
         type: /problems/no-leader
         title: Some shard has no leader, or a replica is faulty
+        status: 503
+    not-cosigned:
+      value:
+        type: /problems/not-cosigned
+        title: The witnesses have not cosigned the key log
         status: 503
     not-signed:
       value:

@@ -91,6 +91,7 @@ problems:
   disk-rejected: [503, Peers have rejected this node's disk]
   draining: [503, The server is shutting down]
   no-leader: [503, "Some shard has no leader, or a replica is faulty"]
+  not-cosigned: [503, The witnesses have not cosigned the key log]
   not-signed: [503, No signed checkpoint exists yet]
   unavailable: [503, The shard or a required service is unavailable]
 
@@ -253,11 +254,11 @@ routes:
     query: {label: text, from: u53, peer: u53, since: u53, checked: u53, versions: u32, first: u32, reuse: u32, nonce: u53}
     query_example: {label: "account:4f0c9a1be2d37715"}
     response: {proof: bytes, lists: [bytes], "head?": text, "signature?": bytes, "key?": bytes, "shards?": u32, "quorum?": u32, "witnesses?": [text]}
-    errors: [not-found, rate, unavailable]
+    errors: [not-found, rate, not-cosigned, unavailable]
   GET /v1/transparency/head:
     summary: Get the signed tree head of the key log
     response: {head: text, key: bytes, shards: u32, "quorum?": u32, "witnesses?": [text]}
-    errors: [rate, unavailable]
+    errors: [rate, not-cosigned, unavailable]
   GET /v1/transparency/consistency:
     summary: Get a consistency proof between two sizes of the key log
     query: {from: u53, to: u53}

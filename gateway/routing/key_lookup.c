@@ -9,6 +9,7 @@
 #include <string.h>
 
 #define ROUNDS_MAX 8
+#define COSIGN_WAIT_MS 3000 /* well below the time after which clients abandon a request */
 
 /* Stored in router_call.priv. */
 struct lookup {
@@ -16,7 +17,8 @@ struct lookup {
 	struct op_call op; /* has the caller's callback and request */
 	uint8_t oprf_key[32];
 	size_t proof_at, proof_len; /* the latest response of shard 0, in router_call.body */
-	uint32_t awaited;	    /* the number of versions that the label must reach */
+	uint64_t started_ms;
+	uint32_t awaited; /* the number of versions that the label must reach */
 	unsigned rounds;
 } __attribute__((may_alias));
 
@@ -106,6 +108,25 @@ static void compare_oprf_key(struct router_call *c, const struct keys_logged *lo
 		start_step(c, KEYLOG_SHARD, keys_log_set_oprf_key(&req, NULL), on_update_requested);
 }
 
+static void on_current_proof(struct router_call *c, int err, const struct fsm_result *result)
+{
+	struct keys_log_prove_response res = keys_log_prove_decode(err, result);
+
+	if (res.status || res.latest.versions < lookup_of(c)->awaited)
+		finish(c, ERR_UNAVAILABLE, NULL);
+	else
+		finish(c, 0, &(struct fsm_result){ .status = ST_WRONG_STATE });
+}
+
+/* The witnesses are the cause of a wait only if the log itself has the awaited version. */
+static void find_cause_of_wait(struct router_call *c)
+{
+	struct keys_log_prove_request current = *request_of(c);
+
+	current.witnessed = false;
+	start_step(c, KEYLOG_SHARD, keys_log_prove(&current, NULL), on_current_proof);
+}
+
 static void on_proof(struct router_call *c, int err, const struct fsm_result *result)
 {
 	struct keys_log_prove_response res = keys_log_prove_decode(err, result);
@@ -114,6 +135,11 @@ static void on_proof(struct router_call *c, int err, const struct fsm_result *re
 	struct lookup *l = lookup_of(c);
 	struct keylog_label label;
 
+	if (behind && request_of(c)->witnessed &&
+	    clock_ms(c->router->clock) - l->started_ms >= COSIGN_WAIT_MS) {
+		find_cause_of_wait(c);
+		return;
+	}
 	if (behind && router_retry(c->router, c))
 		return;
 	l->awaited = res.latest.versions + 1;
@@ -137,7 +163,9 @@ void key_lookup_start(struct router_call *c, const struct keys_log_prove_request
 		      const uint8_t oprf_key[32],
 		      void (*cb)(void *arg, const struct keys_log_prove_response *res))
 {
-	*lookup_of(c) = (struct lookup){ .done = c->cb, .op = keys_log_prove(req, cb) };
+	*lookup_of(c) = (struct lookup){ .done = c->cb,
+					 .op = keys_log_prove(req, cb),
+					 .started_ms = clock_ms(c->router->clock) };
 	if (oprf_key)
 		memcpy(lookup_of(c)->oprf_key, oprf_key, sizeof lookup_of(c)->oprf_key);
 	query_proof(c);

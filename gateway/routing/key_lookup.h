@@ -9,7 +9,8 @@
  * call ends. `oprf_key` is the gateway's public VOPRF key, which only the label of that key needs.
  *
  * A lookup of the latest version reflects every change that was acknowledged before it started. The
- * call fails with ERR_UNAVAILABLE if the log or its witnesses do not catch up in time. */
+ * call fails with ERR_UNAVAILABLE if the log does not catch up in time. The status is
+ * ST_WRONG_STATE if it has, but its witnesses have not within three seconds. */
 void key_lookup_start(struct router_call *call, const struct keys_log_prove_request *req,
 		      const uint8_t oprf_key[32],
 		      void (*cb)(void *arg, const struct keys_log_prove_response *res));

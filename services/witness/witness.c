@@ -8,10 +8,11 @@
  *
  * A second consumer does the same for the key transparency log. Clients need recent cosignatures of
  * that log, so its task also submits an unchanged checkpoint every hour. Any other task ends when a
- * round finds nothing to submit.
+ * round finds nothing to submit. Messages wait for the key log, so a round that has its quorum does
+ * not wait long for the other witnesses. Their submissions continue during the following rounds.
  *
- * Each witness has its own queue and its own
- * backoff, so one that is down delays the others by at most one timeout per backoff period. */
+ * Each witness has its own queue and its own backoff, so one that is down delays a shard's
+ * checkpoints by at most one timeout per backoff period. */
 #include "services/witness/witness.h"
 #include "base/alloc.h"
 #include "base/backoff.h"
@@ -39,6 +40,8 @@
 #define BACKOFF_MAX_MS 60000 /* unless witness.interval is longer */
 #define KEY_LOG_INTERVAL_MS 1000 /* new keys wait for their cosignatures */
 #define KEY_LOG_REFRESH_MS 3600000
+#define KEY_LOG_TIMEOUT_MS 3000
+#define KEY_LOG_PATIENCE_MS 500 /* of a round, for witnesses that its quorum does not need */
 #define SIGNATURE_LINE_MAX (NOTE_NAME_MAX + 128)
 #define RESPONSE_TIMEOUT_MS 10000
 #define RESPONSE_LINES_MAX 16
@@ -77,6 +80,7 @@ struct submission {
 	struct witness_task *task;
 	struct witness *witness;
 	uint64_t old_size; /* the size that the witness is believed to have */
+	uint64_t size;	   /* of the submitted checkpoint, which a later round may have replaced */
 	unsigned conflicts;
 	struct backoff backoff; /* while the witness rejects this shard */
 	struct buf cosignature; /* its signature line for task->checkpoint, or empty */
@@ -91,10 +95,12 @@ struct witness_task {
 	enum { ROUND_WAITING, ROUND_READING, ROUND_SUBMITTING, ROUND_STORING } state;
 	bool dirty; /* another round is needed */
 	uint64_t next_round_ms;
-	uint64_t refresh_ms; /* when the key log's cosignatures must be renewed */
+	uint64_t patience_ms; /* when a quorum is enough to end a round of the key log */
+	uint64_t refresh_ms;  /* when the key log's cosignatures must be renewed */
 	struct buf checkpoint;
 	struct note note; /* points into `checkpoint` */
 	unsigned stored;  /* cosignatures of `checkpoint` that the shard has stored */
+	unsigned storing; /* those that it is storing */
 	struct service_call call;
 	struct submission submission[];
 };
@@ -191,8 +197,9 @@ static void fail_rejected(struct submission *s, const char *reason)
 {
 	metric_add_label(M_WITNESS_SUBMISSIONS, "rejected", 1);
 	log_event(LOG_ERROR, "witness_rejected",
-		  "witness=%s shard=%u size=%" PRIu64 " witness_size=%" PRIu64 " reason=\"%s\"",
-		  s->witness->server->key.name, s->task->task.shard, s->task->note.size,
+		  "witness=%s origin=%s shard=%u size=%" PRIu64 " witness_size=%" PRIu64
+		  " reason=\"%s\"",
+		  s->witness->server->key.name, s->task->note.origin, s->task->task.shard, s->size,
 		  s->old_size, reason);
 	back_off(s->task->client, &s->backoff, 0);
 	finish_submission(s);
@@ -291,6 +298,9 @@ static void on_response(struct fetch_req *request, unsigned status, const struct
 		handle_conflict(s, body);
 	} else if (status != 200) {
 		fail_rejected(s, rejection_reason(status));
+	} else if (s->size != s->task->note.size) { /* too late to be stored */
+		s->old_size = s->size;
+		finish_submission(s);
 	} else if (!take_cosignature(s, body)) {
 		fail_rejected(s, "the response has no valid cosignature by the configured key");
 	} else {
@@ -318,7 +328,7 @@ static void send_checkpoint(struct submission *s, const uint8_t *proof, size_t n
 		.body = s->body.data,
 		.body_len = s->body.len,
 		.response_max = NOTE_MAX,
-		.timeout_ms = RESPONSE_TIMEOUT_MS,
+		.timeout_ms = client->is_key_log ? KEY_LOG_TIMEOUT_MS : RESPONSE_TIMEOUT_MS,
 		.allow_private = true, /* the operator chose the URL */
 		.done = on_response,
 		.arg = s,
@@ -330,7 +340,7 @@ static void send_checkpoint(struct submission *s, const uint8_t *proof, size_t n
 
 static void submit_with_proof(struct submission *s, int status, struct bytes proof)
 {
-	if (!status)
+	if (!status && s->size == s->task->note.size)
 		send_checkpoint(s, proof.data, proof.len / SHA256_LEN);
 	else if (status == ST_TRUNCATED)
 		fail_rejected(s, "the hashes for a proof from the witness's size have expired");
@@ -354,6 +364,7 @@ static void prove_consistency(struct submission *s)
 	struct audit_prove_consistency_request req = { s->old_size, t->note.size };
 	struct keys_log_prove_consistency_request key_req = { s->old_size, t->note.size };
 
+	s->size = t->note.size;
 	if (s->old_size == 0 || s->old_size == t->note.size) {
 		send_checkpoint(s, NULL, 0);
 		return;
@@ -421,6 +432,8 @@ static bool adopt_checkpoint(struct witness_task *t, const struct audit_head *he
 		struct submission *s = &t->submission[i];
 
 		buf_clear(&s->cosignature);
+		if (s->state != SUBMISSION_IDLE)
+			continue;
 		if (s->old_size > t->note.size)
 			s->old_size = 0;
 		if (has_witnessed && !s->old_size)
@@ -456,10 +469,12 @@ static void submit_head(struct witness_task *t, int status, const struct audit_h
 		return;
 	}
 	t->state = ROUND_SUBMITTING;
+	t->patience_ms = clock_ms(t->client->consumer.clock) + KEY_LOG_PATIENCE_MS;
 	for (unsigned i = 0; i < t->client->config.n; i++) {
 		struct submission *s = &t->submission[i];
 
-		if (s->cosignature.len || is_backing_off(t->client, &s->backoff))
+		if (s->state != SUBMISSION_IDLE || s->cosignature.len ||
+		    is_backing_off(t->client, &s->backoff))
 			continue;
 		s->state = SUBMISSION_QUEUED;
 		list_append(&s->witness->queue, &s->link);
@@ -520,7 +535,7 @@ static unsigned count_cosignatures(const struct witness_task *t)
 static void finish_storing(struct witness_task *t, int status)
 {
 	if (!status) {
-		t->stored = count_cosignatures(t);
+		t->stored = t->storing;
 		metric_add(M_CHECKPOINTS_WITNESSED, 1);
 	}
 	end_round(t);
@@ -552,12 +567,24 @@ static void store_cosignatures(struct witness_task *t)
 		buf_put(&note, t->submission[i].cosignature.data, t->submission[i].cosignature.len);
 	req.checkpoint = key_req.checkpoint = buf_bytes(&note);
 	t->state = ROUND_STORING;
+	t->storing = count;
 	service_start(node_client(t->client->consumer.node), t->task.shard,
 		      t->client->is_key_log ?
 			      keys_log_store_witnessed(&key_req, on_key_log_stored) :
 			      audit_store_witnessed(&req, on_stored),
 		      t, &t->call);
 	buf_release(&note);
+}
+
+static bool awaits_submissions(struct witness_task *t)
+{
+	bool pending = false;
+
+	for (unsigned i = 0; i < t->client->config.n; i++)
+		pending |= t->submission[i].state != SUBMISSION_IDLE;
+	return pending && (!t->client->is_key_log ||
+			   count_cosignatures(t) < max_u64(t->client->conf->witness.quorum, 1) ||
+			   consumer_must_wait(t->task.consumer, t->patience_ms));
 }
 
 static bool poll_task(struct consumer_task *task)
@@ -568,7 +595,9 @@ static bool poll_task(struct consumer_task *task)
 	    !consumer_must_wait(task->consumer, t->refresh_ms)) {
 		t->refresh_ms = clock_ms(task->consumer->clock) + KEY_LOG_REFRESH_MS;
 		t->dirty = true;
-		buf_clear(&t->checkpoint);
+		t->stored = 0;
+		for (unsigned i = 0; i < t->client->config.n; i++)
+			buf_clear(&t->submission[i].cosignature);
 	}
 	if (t->state == ROUND_WAITING) {
 		if (consumer_must_wait(task->consumer, t->next_round_ms) || !t->dirty)
@@ -576,11 +605,8 @@ static bool poll_task(struct consumer_task *task)
 		start_round(t);
 		return true;
 	}
-	if (t->state != ROUND_SUBMITTING)
+	if (t->state != ROUND_SUBMITTING || awaits_submissions(t))
 		return false;
-	for (unsigned i = 0; i < t->client->config.n; i++)
-		if (t->submission[i].state != SUBMISSION_IDLE)
-			return false;
 	store_cosignatures(t);
 	return true;
 }

@@ -175,7 +175,9 @@ static int encrypt_for_targets(struct session_manager *m, struct targets *t,
 static enum delivery_encrypt_result await_directory(const struct sessions_peer *peer,
 						    const char **problem)
 {
-	if (peer->want_list && peer->no_recent_proof)
+	if (peer->want_list && peer->not_cosigned)
+		*problem = "not-cosigned";
+	else if (peer->want_list && peer->no_recent_proof)
 		*problem = "no-recent-proof";
 	else
 		*problem = peer->tries > 1 ? "unavailable" : NULL;

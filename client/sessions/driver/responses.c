@@ -306,11 +306,15 @@ void sessions_on_response(struct session_manager *m, unsigned request, unsigned 
 	struct sessions_request *r = &m->in_flight->requests[request - 1];
 	struct sessions_peer *peer = peers_find(m, r->account);
 	enum sessions_call call = r->call;
+	bool not_cosigned = status == 503 &&
+			    directory_is_problem(body, n, "/problems/not-cosigned");
 
 	m->request = r;
 	r->call = CALL_NONE;
 	m->in_flight->network_failed |= status == 0;
-	if (status == 503)
+	if (call == CALL_GET_LIST)
+		peer->not_cosigned = not_cosigned;
+	if (status == 503 && !not_cosigned)
 		on_shard_unavailable(m, r->account);
 	if (call == CALL_GET_GROUP_CHANGES || call == CALL_POST_GROUP_CHANGE ||
 	    call == CALL_GET_GROUP_BODY)

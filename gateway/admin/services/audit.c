@@ -1,25 +1,39 @@
 /* Admin commands for the signed message log: its state, its public keys, and key rotation. */
 #include "base/alloc.h"
+#include "base/codec/big_endian.h"
+#include "base/minmax.h"
 #include "base/proto/keylog.h"
 #include "consensus/cluster/feature.h"
 #include "gateway/admin/commands.h"
 #include "gateway/gateway.h"
 #include "gateway/routing/audit_survey.h"
+#include "services/keys/keys.h"
+#include "services/witness/witness.h"
 
 #include <stdlib.h>
 
+/* The state of a request. */
+struct audit_request {
+	struct audit_survey survey;
+	uint64_t witnessed;   /* size of the key log's cosigned tree */
+	uint64_t cosigned_ms; /* Unix time of its oldest cosignature, or 0 if there is none */
+};
+
 static void free_survey(struct admin_req *r)
 {
-	audit_survey_release(r->state);
-	free(r->state);
+	struct audit_request *a = r->state;
+
+	audit_survey_release(&a->survey);
+	free(a);
 }
 
 static void start_survey(struct admin_req *r, enum audit_survey_kind kind,
 			 void (*done)(struct audit_survey *s))
 {
-	struct audit_survey *s;
+	struct audit_request *a = xcalloc(1, sizeof *a);
+	struct audit_survey *s = &a->survey;
 
-	s = r->state = xmalloc(sizeof *s);
+	r->state = a;
 	r->cleanup = free_survey;
 	*s = (struct audit_survey){ .router = r->env->router,
 				    .kind = kind,
@@ -50,9 +64,10 @@ static void add_checkpoint(json_t *o, const struct audit_shard_state *state, uin
 		admin_set_uint(o, "witnessed", state->witnessed_size);
 }
 
-static void respond_with_status(struct audit_survey *s)
+/* Takes over `key_log`, which is NULL if shard 0 is unavailable. */
+static void respond_with_status(struct admin_req *r, json_t *key_log)
 {
-	struct admin_req *r = s->arg;
+	const struct audit_survey *s = &((struct audit_request *)r->state)->survey;
 	const struct conf *conf = r->env->conf;
 	uint64_t now_ms = clock_wall_ms(r->env->clock);
 	json_t *shards = json_array();
@@ -70,15 +85,82 @@ static void respond_with_status(struct audit_survey *s)
 		if (state->has_head)
 			add_checkpoint(o, state, now_ms);
 	}
-	admin_ok(r, json_pack("{s:I,s:I,s:o}", "checkpoint_ms",
+	admin_ok(r, json_pack("{s:I,s:I,s:o,s:o*}", "checkpoint_ms",
 			      (json_int_t)conf->audit.checkpoint_interval_ms, "witness_ms",
 			      (json_int_t)(s->needs_witnesses ? conf->witness.interval_ms : 0),
-			      "shards", shards));
+			      "shards", shards, "key_log", key_log));
+}
+
+/* The entries start with the oldest one that lacks cosignatures. */
+static void on_key_log_entries(void *arg, const struct keys_log_entries_response *res)
+{
+	struct admin_req *r = arg;
+	const struct audit_request *a = r->state;
+	const struct keylog_entry *oldest = (const void *)res->entries.data;
+	uint64_t now_ms = clock_wall_ms(r->env->clock);
+	json_t *o;
+
+	if (res->status) {
+		respond_with_status(r, NULL);
+		return;
+	}
+	o = json_pack("{s:I}", "size", (json_int_t)res->size);
+	if (*r->env->conf->witness.servers) {
+		admin_set_uint(o, "witnessed", a->witnessed);
+		admin_set_uint(o, "lag_ms",
+			       res->entries.len ? age_ms(now_ms, get_be64(oldest->record.time_ms)) :
+						  0);
+	}
+	if (a->cosigned_ms)
+		admin_set_uint(o, "age_ms", age_ms(now_ms, a->cosigned_ms));
+	respond_with_status(r, o);
+}
+
+static uint64_t oldest_cosignature_ms(const struct conf *conf, struct bytes checkpoint)
+{
+	struct witness_config witnesses;
+	uint64_t time_s, oldest_s = 0;
+	struct note note;
+
+	if (witness_config_parse(&witnesses, conf, NULL) ||
+	    note_parse(&note, checkpoint.data, checkpoint.len, NULL))
+		return 0;
+	for (unsigned i = 0; i < witnesses.n; i++)
+		if (!note_verify(&note, &witnesses.witness[i].key, &time_s))
+			oldest_s = oldest_s ? min_u64(oldest_s, time_s) : time_s;
+	return oldest_s * 1000;
+}
+
+static void on_key_log_tree(void *arg, const struct keys_log_get_tree_response *res)
+{
+	struct keys_log_entries_request req = { 0 };
+	struct admin_req *r = arg;
+	struct audit_request *a = r->state;
+
+	if (res->status && res->status != ST_WRONG_STATE) {
+		respond_with_status(r, NULL);
+		return;
+	}
+	if (!res->status) {
+		req.from = a->witnessed = res->tree.size;
+		a->cosigned_ms = oldest_cosignature_ms(r->env->conf, res->tree.checkpoint);
+	}
+	admin_call(r, KEYLOG_SHARD, keys_log_entries(&req, on_key_log_entries));
+}
+
+static void query_key_log(struct audit_survey *s)
+{
+	struct keys_log_get_tree_request req = { .witnessed = true };
+
+	if (s->n_shards && s->shards[KEYLOG_SHARD].responded)
+		admin_call(s->arg, KEYLOG_SHARD, keys_log_get_tree(&req, on_key_log_tree));
+	else
+		respond_with_status(s->arg, NULL);
 }
 
 void admin_audit_status(struct admin_req *r)
 {
-	start_survey(r, AUDIT_SURVEY_HEALTH, respond_with_status);
+	start_survey(r, AUDIT_SURVEY_HEALTH, query_key_log);
 }
 
 /* Fails the request unless the survey has found a signer set in every shard. */

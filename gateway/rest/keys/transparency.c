@@ -71,11 +71,21 @@ static void put_tree_head(struct http_req *r, const struct keys_tree *tree, uint
 	json_put_u64(&r->json, "shards", shard_client_initial_shard_count(r->env->router->shards));
 }
 
+/* Like rest_failed(), for a query of the cosigned tree. */
+static bool tree_failed(struct http_req *r, int status)
+{
+	if (status != ST_WRONG_STATE)
+		return rest_failed(r, status);
+	r->retry_s = 1;
+	http_problem(r, 503, "not-cosigned", "The witnesses have not cosigned the key log", NULL);
+	return true;
+}
+
 static void on_tree_loaded(void *arg, const struct keys_log_get_tree_response *res)
 {
 	struct http_req *r = arg;
 
-	if (rest_failed(r, res->status == ST_WRONG_STATE ? ERR_UNAVAILABLE : res->status))
+	if (tree_failed(r, res->status))
 		return;
 	http_begin_json(r);
 	put_tree_head(r, &res->tree, 0);
@@ -102,7 +112,7 @@ static void on_search_result(void *arg, const struct keys_log_prove_response *re
 	struct http_req *r = arg;
 	struct keys_signed_list item;
 
-	if (rest_failed(r, res->status))
+	if (tree_failed(r, res->status))
 		return;
 	http_begin_json(r);
 	if (!res->reused)

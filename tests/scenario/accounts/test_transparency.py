@@ -167,6 +167,44 @@ def test_head_that_is_not_signed_for_the_request_gets_no_message(users, proxy):
     assert waiting_reason(users, "alice", "bob", "hello") == "no-recent-proof"
 
 
+def search(node, users, account):
+    return call(node.address, "GET", f"/v1/transparency/search?label=account:{account}",
+                token=users.token("alice"))
+
+
+def test_hung_witness_does_not_delay_keys_that_have_a_quorum(work_dir):
+    with closing(Witness("a.example")) as healthy, closing(Witness("b.example")) as hung:
+        node = Node(work_dir / "data", [f"witness.servers={healthy.setting},{hung.setting}",
+                                        "witness.quorum=1", "witness.interval=20ms"]).start()
+        try:
+            wait_signed(node)
+            assert call(node.address, "GET", "/v1/transparency/head")["type"] == \
+                "/problems/not-cosigned"
+            origin = node.admin("audit-keys")["key_log"]["origin"]
+            until(lambda: f"witness=a.example origin={origin} " in node.process.log, "a rejection")
+            healthy.register(node)
+            hung.register(node)
+            users = Users(node, work_dir / "users", names=("alice",))
+
+            def cosigned_by_both(size):
+                head = call(node.address, "GET", "/v1/transparency/head")
+                return head.status == 200 and head["head"].split("\n")[1] == str(size) and all(
+                    f"— {w.name} " in head["head"] for w in (healthy, hung))
+            until(lambda: cosigned_by_both(1), "both cosignatures")
+
+            hung.awake.clear()
+            for name in "bob", "carol":
+                ctl(node, "--home", users.home, "-g", f"ws://{node.address}", "invite", name)
+                assert search(node, users, users.account(name)).status == 200
+                if name == "bob":   # the first submission is still in flight
+                    assert "event=witness_unreachable" not in node.process.log
+            hung.awake.set()
+            until(lambda: cosigned_by_both(3), "the late cosignature")
+            assert "no valid cosignature" not in node.process.log
+        finally:
+            node.finish()
+
+
 def test_new_keys_wait_for_the_witness(work_dir):
     with closing(Witness("w.example")) as witness:
         node = Node(work_dir / "data", ["shards.count=2", f"witness.servers={witness.setting}",
@@ -185,6 +223,15 @@ def test_new_keys_wait_for_the_witness(work_dir):
             ctl(node, "--home", users.home, "-g", f"ws://{node.address}", "invite", "carol")
             users.run("alice", "send", "bob", "known keys")
             assert call(node.address, "GET", "/v1/transparency/head")["head"].split("\n")[1] == "2"
+            carol = users.account("carol")
+            refused = search(node, users, carol)
+            assert (refused.status, refused["type"]) == (503, "/problems/not-cosigned")
+            assert waiting_reason(users, "alice", carol, "early") == "not-cosigned"
+            log = node.admin("audit-status")["key_log"]
+            assert (log["size"], log["witnessed"]) == (3, 2)
+            assert log["age_ms"] >= log["lag_ms"] > 3000
+            row = ctl(node, "audit", "status").stdout.splitlines()[-1].split()
+            assert (row[0], row[2], row[6]) == ("keys", "3", "2")
             witness.fault = None
             assert not security_alerts(users.run("alice", "send", users.account("carol"), "hi"))
 

@@ -111,6 +111,7 @@ def healthy(n):
         "push-status": {"providers": ["apns"], "open_circuits": [], "settings": "0123abcd",
                         "lag_ms": 0, "shards": [{"shard": s, "abandoned": 1} for s in range(6)]},
         "audit-status": {"checkpoint_ms": 1000,
+                         "key_log": {"size": 9, "witnessed": 7, "lag_ms": 900, "age_ms": 3700000},
                          "shards": [{"shard": s, "lag_ms": 900} for s in range(6)]},
         "media": {"level": "ok", "free_bytes": 1 << 40, "size_bytes": 2 << 40, "directory_id": 77,
                   "readonly": False, "gc": {"ended_s": int(now) - 60}},
@@ -240,6 +241,10 @@ CASES = [
      "6 shards were recovered without nodes 2,3"),
     ("checkpoint-lag", WARN, on_all_nodes(["audit-status", "shards", 4, "lag_ms"], 45000),
      "shard 4 has had unsigned records for 45 s"),
+    ("key-log-unwitnessed", ERROR, on_all_nodes(["audit-status", "key_log", "lag_ms"], 45000),
+     "for 45 s; entries affected: 2"),
+    ("key-log-unwitnessed", WARN, on_all_nodes(["audit-status", "key_log", "age_ms"], 10800000),
+     "3 hours ago"),
     ("no-leader", ERROR, no_leader, "1 shard: 4"),
     ("faulty", ERROR, lambda s: s[2]["shards"]["shards"][3].update(
         faulty=True, reason="bad crc"), "shard 3: bad crc"),

@@ -89,18 +89,22 @@ class Witness:
     """A witness (c2sp.org/tlog-witness) for the origins in `log_keys`.
 
     `statuses` lists its responses about the message log. An HTTP status in `fault` makes it fail.
+    It hangs while the event `awake` is clear.
     """
 
     def __init__(self, name):
         self.name, self.private_key = name, Key(os.urandom(32))
         self.key = self.private_key.witness_key(name)
         self.log_keys, self.trees, self.statuses, self.fault = {}, {}, [], None
+        self.awake = threading.Event()
+        self.awake.set()
         witness = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
             def do_POST(self):
                 body = self.rfile.read(int(self.headers["Content-Length"]))
                 assert self.path == "/add-checkpoint"
+                witness.awake.wait()
                 status, text = witness.add_checkpoint(body)
                 if b"/keys/" not in body:
                     witness.statuses.append(status)
@@ -138,5 +142,6 @@ class Witness:
         return 200, self.private_key.cosign(self.name, new.text, int(time.time()))
 
     def close(self):
+        self.awake.set()
         self.server.shutdown()
         self.server.server_close()

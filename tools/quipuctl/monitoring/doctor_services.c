@@ -7,10 +7,12 @@
 #include <string.h>
 
 #define PUSH_LAG_WARN_MS 60000
-#define CHECKPOINT_LAG_WARN 30 /* intervals for which a record may stay unsigned */
-#define WITNESS_LAG_WARN 3     /* intervals for which it may then lack witnesses */
-#define ABANDONED_WARN 100     /* across all shards; a few are normal when users leave */
-#define MISSED_SCANS_WARN 3    /* scan intervals without a completed orphan scan */
+#define KEY_LOG_LAG_MS 10000
+#define KEY_LOG_AGE_WARN_MS 7200000 /* the cosignatures are renewed every hour */
+#define CHECKPOINT_LAG_WARN 30	    /* intervals for which a record may stay unsigned */
+#define WITNESS_LAG_WARN 3	    /* intervals for which it may then lack witnesses */
+#define ABANDONED_WARN 100	    /* across all shards; a few are normal when users leave */
+#define MISSED_SCANS_WARN 3	    /* scan intervals without a completed orphan scan */
 
 static uint64_t count_abandoned(const struct doctor_node *nd)
 {
@@ -147,6 +149,20 @@ void doctor_check_media(struct doctor *d)
 	}
 }
 
+static void check_key_log(struct doctor *d, const json_t *log)
+{
+	if (ctl_uint(log, "lag_ms") > KEY_LOG_LAG_MS)
+		doctor_report(d, DOCTOR_KEY_LOG_WITNESSES, DOCTOR_ERROR, "cluster",
+			      "new keys have waited for the witnesses for %" PRIu64
+			      " s; entries affected: %" PRIu64,
+			      ctl_uint(log, "lag_ms") / 1000,
+			      ctl_uint(log, "size") - ctl_uint(log, "witnessed"));
+	else if (ctl_uint(log, "age_ms") > KEY_LOG_AGE_WARN_MS)
+		doctor_report(d, DOCTOR_KEY_LOG_WITNESSES, DOCTOR_WARN, "cluster",
+			      "the witnesses last cosigned the key log %" PRIu64 " hours ago",
+			      ctl_uint(log, "age_ms") / 3600000);
+}
+
 void doctor_check_audit(struct doctor *d)
 {
 	const struct doctor_node *nd = d->node;
@@ -157,7 +173,10 @@ void doctor_check_audit(struct doctor *d)
 
 	while (nd < d->node + d->n && !nd->audit) /* every node reports all shards */
 		nd++;
-	if (nd == d->node + d->n || !ctl_uint(nd->audit, "checkpoint_ms"))
+	if (nd == d->node + d->n)
+		return;
+	check_key_log(d, json_object_get(nd->audit, "key_log"));
+	if (!ctl_uint(nd->audit, "checkpoint_ms"))
 		return;
 	limit_ms = CHECKPOINT_LAG_WARN * ctl_uint(nd->audit, "checkpoint_ms") +
 		   WITNESS_LAG_WARN * ctl_uint(nd->audit, "witness_ms");

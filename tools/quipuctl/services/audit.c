@@ -78,22 +78,39 @@ static int ctl_audit_keys(struct ctl *c)
 	return show_when_signed(c, "audit-keys", show_keys);
 }
 
+static void add_age_cell(struct table *t, const json_t *log)
+{
+	if (json_object_get(log, "age_ms"))
+		table_cell(t, "%" PRIu64 "s", ctl_uint(log, "age_ms") / 1000);
+	else
+		table_cell(t, "-");
+}
+
 static void add_checkpoint_cells(struct table *t, const json_t *shard)
 {
 	char ids[NODE_ID_LIMIT * 3] = "-";
 	const json_t *id;
 	size_t i, len = 0;
 
-	if (json_object_get(shard, "age_ms"))
-		table_cell(t, "%" PRIu64 "s", ctl_uint(shard, "age_ms") / 1000);
-	else
-		table_cell(t, "-");
+	add_age_cell(t, shard);
 	json_array_foreach(json_object_get(shard, "cosigners"), i, id)
 		if (len < sizeof ids)
 			len += (size_t)snprintf(ids + len, sizeof ids - len, "%s%lld", i ? "," : "",
 						json_integer_value(id));
 	table_cell(t, "%s",
 		   json_is_true(json_object_get(shard, "available")) ? ids : "unavailable");
+}
+
+static void add_key_log_row(struct table *t, const json_t *log)
+{
+	table_cell(t, "keys");
+	table_cell(t, "%s", log ? "0" : "-");
+	ctl_add_number_cell(t, log, "size");
+	table_cell(t, "-");
+	add_age_cell(t, log);
+	table_cell(t, "%s", log ? "-" : "unavailable");
+	ctl_add_number_cell(t, log, "witnessed");
+	table_cell(t, "-");
 }
 
 static void show_status(const json_t *o)
@@ -112,6 +129,7 @@ static void show_status(const json_t *o)
 		ctl_add_number_cell(&t, shard, "witnessed");
 		ctl_add_number_cell(&t, shard, "signers_version");
 	}
+	add_key_log_row(&t, json_object_get(o, "key_log"));
 	table_print(&t, stdout);
 }
 
@@ -168,18 +186,23 @@ static const struct cli_command command_table[] = {
 	  .description = "The replicas of each shard sign checkpoints of its log. Auditors verify "
 			 "the log against them with quipu-audit." },
 	{ "audit status", "", "Show how much of each shard's log is signed", RUN(ctl_audit_status),
-	  .description = "The records from offset \"start\" up to \"end\" can be read. \"signed\" "
-			 "and \"witnessed\" are the sizes of the latest checkpoints that the "
-			 "replicas and outside witnesses have signed. An idle shard signs nothing, "
-			 "so its age grows. \"signer-set\" is the version of the shard's keys.",
+	  .description =
+		  "The records from offset \"start\" up to \"end\" can be read. \"signed\" "
+		  "and \"witnessed\" are the sizes of the latest checkpoints that the "
+		  "replicas and outside witnesses have signed. An idle shard signs nothing, "
+		  "so its age grows. \"signer-set\" is the version of the shard's keys.\n"
+		  "The row \"keys\" is the key transparency log, and its age is that of the "
+		  "witnesses' signatures. While \"witnessed\" is below \"end\", messages wait "
+		  "for the accounts whose keys have changed.",
 	  .example = "quipuctl audit status" },
 	{ "audit trust", "", "Print the trust file that auditors need", RUN(ctl_audit_trust),
 	  .description = "The file has the cluster's public keys and contains no secret. Give it "
 			 "to auditors over a channel that prevents tampering.",
 	  .example = "quipuctl audit trust >cluster.trust" },
-	{ "audit keys", "", "Print each shard's origin and verifier keys", RUN(ctl_audit_keys),
+	{ "audit keys", "", "Print the origin and verifier keys of each log", RUN(ctl_audit_keys),
 	  .description = "The keys are in the format of c2sp.org/signed-note. An outside witness "
-			 "needs the origin and the log key of every shard.",
+			 "needs every origin with its log key: one for each shard, and the last "
+			 "one for the key transparency log.",
 	  .example = "quipuctl audit keys" },
 	{ "audit rotate-key", "", "Replace the key with which this node cosigns checkpoints",
 	  RUN_ON(CTL_ONE_NODE, ctl_audit_rotate_key),
