@@ -417,7 +417,7 @@ int quipu_reset_key_log(struct quipu *q, struct quipu_error *error);
 
 /* ---- Groups ------------------------------------------------------------------------------ */
 
-enum quipu_role { QUIPU_ROLE_NONE, QUIPU_ROLE_MEMBER, QUIPU_ROLE_ADMIN, QUIPU_ROLE_OWNER };
+enum quipu_role { QUIPU_ROLE_NONE, QUIPU_ROLE_MEMBER, QUIPU_ROLE_ADMIN };
 
 /* The actions that a group reserves for its admins. */
 enum quipu_rule {
@@ -464,9 +464,11 @@ int quipu_group_add(struct quipu *q, uint64_t group, const uint64_t *accounts, s
 		    struct quipu_op *op);
 int quipu_group_remove(struct quipu *q, uint64_t group, const uint64_t *accounts, size_t n,
 		       struct quipu_op *op);
-/* Works in every state of the group. The only admin first tries to give its role to the
- * longest-standing approved member. */
+/* Works in every state of the group. No member inherits the role, so let the only admin
+ * promote another member first. */
 int quipu_group_leave(struct quipu *q, uint64_t group, struct quipu_op *op);
+/* An admin can promote and demote any approved member. Error: QUIPU_ERR_VERIFY if the member's
+ * identity key is replaced before the promotion is signed. */
 int quipu_group_set_role(struct quipu *q, uint64_t group, uint64_t account, enum quipu_role role,
 			 struct quipu_op *op);
 int quipu_group_set_rule(struct quipu *q, uint64_t group, enum quipu_rule rule, bool admins_only,

@@ -209,7 +209,7 @@ static void get_body(struct cursor *c, struct groupchange *g)
 	if (next_key_is(c, 5))
 		get_targets(c, g);
 	if (next_key_is(c, 6)) {
-		g->role = (uint8_t)cbor_uint_at(c, 6, GROUP_ROLE_OWNER);
+		g->role = (uint8_t)cbor_uint_at(c, 6, GROUP_ROLE_ADMIN);
 		c->bad |= g->role == 0;
 	}
 	g->actor = cbor_uint_at(c, 7, UINT64_MAX >> 1);

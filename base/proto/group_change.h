@@ -78,12 +78,7 @@ enum groupchange_action {
 };
 
 /* In increasing order of privilege. */
-enum group_member_role {
-	GROUP_ROLE_NONE = 0,
-	GROUP_ROLE_MEMBER = 1,
-	GROUP_ROLE_ADMIN = 2,
-	GROUP_ROLE_OWNER = 3
-};
+enum group_member_role { GROUP_ROLE_NONE = 0, GROUP_ROLE_MEMBER = 1, GROUP_ROLE_ADMIN = 2 };
 
 /* The key to which a member's role belongs. All zeros stand for none. The encoding is the
  * fingerprint and the big-endian epoch. */

@@ -109,7 +109,7 @@ static void record_list_epoch(struct groupstate *s, uint64_t account, uint32_t e
 
 static bool has_admin(const struct groupstate *s)
 {
-	return memchr(s->roles, GROUP_ROLE_OWNER, s->n) || memchr(s->roles, GROUP_ROLE_ADMIN, s->n);
+	return memchr(s->roles, GROUP_ROLE_ADMIN, s->n);
 }
 
 /* ---- Authorization ----------------------------------------------------------------------- */
@@ -125,35 +125,6 @@ static enum group_verdict check_new_members(const struct groupstate *s, const ui
 	return n > GROUPSTATE_MEMBERS_MAX - s->n ? GROUP_FULL : GROUP_ACCEPTED;
 }
 
-/* Checks that every target is a member with a lower role than the actor. */
-static enum group_verdict check_targets_outranked(const struct groupstate *s,
-						  const struct groupchange *c,
-						  enum group_member_role actor)
-{
-	uint32_t i;
-
-	for (i = 0; i < c->n; i++) {
-		enum group_member_role t = groupstate_role(s, c->targets[i]);
-
-		if (t == GROUP_ROLE_NONE)
-			return GROUP_NO_TARGET;
-		if (t >= actor)
-			return GROUP_FORBIDDEN;
-	}
-	return GROUP_ACCEPTED;
-}
-
-static enum group_verdict check_role_change(const struct groupstate *s, const struct groupchange *c,
-					    enum group_member_role actor)
-{
-	if (c->targets[0] == c->actor) /* An owner steps down only by transferring ownership. */
-		return actor == GROUP_ROLE_ADMIN && c->role < actor ? GROUP_ACCEPTED :
-								      GROUP_FORBIDDEN;
-	if (c->role > actor || groupstate_unapproved(s, c->targets[0]))
-		return GROUP_FORBIDDEN;
-	return check_targets_outranked(s, c, actor);
-}
-
 static bool targets_actor(const struct groupchange *c)
 {
 	uint32_t i;
@@ -162,6 +133,18 @@ static bool targets_actor(const struct groupchange *c)
 		if (c->targets[i] == c->actor)
 			return true;
 	return false;
+}
+
+/* Checks that an admin acts on members. It may change its own role, and nothing else of its own. */
+static enum group_verdict check_targets(const struct groupstate *s, const struct groupchange *c)
+{
+	for (uint32_t i = 0; i < c->n; i++)
+		if (groupstate_role(s, c->targets[i]) == GROUP_ROLE_NONE)
+			return GROUP_NO_TARGET;
+	if (groupstate_role(s, c->actor) != GROUP_ROLE_ADMIN ||
+	    (c->action != GROUPCHANGE_ROLE && targets_actor(c)))
+		return GROUP_FORBIDDEN;
+	return GROUP_ACCEPTED;
 }
 
 /* Returns the minimum role that the actor needs for this change. */
@@ -222,13 +205,13 @@ static enum group_verdict validate_change(const struct groupstate *s, const stru
 		return groupstate_unapproved(s, c->actor) ? GROUP_ACCEPTED :
 							    check_new_members(s, &c->actor, 1);
 	case GROUPCHANGE_APPROVE:
-		return groupstate_unapproved(s, c->targets[0]) ?
-			       GROUP_ACCEPTED :
-			       check_targets_outranked(s, c, actor);
+		return groupstate_unapproved(s, c->targets[0]) ? GROUP_ACCEPTED :
+								 check_targets(s, c);
 	case GROUPCHANGE_REMOVE:
-		return check_targets_outranked(s, c, actor);
+		return check_targets(s, c);
 	case GROUPCHANGE_ROLE:
-		return check_role_change(s, c, actor);
+		return groupstate_unapproved(s, c->targets[0]) ? GROUP_FORBIDDEN :
+								 check_targets(s, c);
 	case GROUPCHANGE_RULES:
 		return c->number & ~(uint32_t)GROUPRULES_ALL ? GROUP_BAD_RULES : GROUP_ACCEPTED;
 	default:
@@ -246,7 +229,7 @@ static void apply_change(struct groupstate *s, const struct groupchange *c)
 	case GROUPCHANGE_CREATE:
 		s->group = c->group;
 		admit(s, c->actor, group_identity_of(&c->list));
-		set_role(s, c->actor, GROUP_ROLE_OWNER);
+		set_role(s, c->actor, GROUP_ROLE_ADMIN);
 		break;
 	case GROUPCHANGE_ADD:
 	case GROUPCHANGE_APPROVE:
@@ -264,8 +247,6 @@ static void apply_change(struct groupstate *s, const struct groupchange *c)
 		remove_member(s, c->actor);
 		return;
 	case GROUPCHANGE_ROLE:
-		if (c->role == GROUP_ROLE_OWNER)
-			set_role(s, c->actor, GROUP_ROLE_ADMIN);
 		set_role(s, c->targets[0], (enum group_member_role)c->role);
 		return;
 	case GROUPCHANGE_TIMER:
@@ -359,7 +340,6 @@ void groupstate_encode(struct buf *out, const struct groupstate *s)
 static void get_members(struct cursor *c, struct groupstate *s)
 {
 	uint64_t n = cursor_varint(c), i;
-	unsigned owners = 0;
 
 	if (n > GROUPSTATE_MEMBERS_MAX)
 		c->bad = true;
@@ -371,11 +351,10 @@ static void get_members(struct cursor *c, struct groupstate *s)
 		if (s->members[i] <= (i ? s->members[i - 1] : 0) || s->members[i] >> 63 ||
 		    s->roles[i] < GROUP_ROLE_MEMBER ||
 		    s->roles[i] >
-			    (s->identities[i].list_epoch ? GROUP_ROLE_OWNER : GROUP_ROLE_MEMBER))
+			    (s->identities[i].list_epoch ? GROUP_ROLE_ADMIN : GROUP_ROLE_MEMBER))
 			c->bad = true;
-		owners += s->roles[i] == GROUP_ROLE_OWNER;
 	}
-	if (owners > 1 || (n == 0 && memcmp(s->invite_key, zeros, sizeof zeros)))
+	if (n == 0 && memcmp(s->invite_key, zeros, sizeof zeros))
 		c->bad = true;
 	s->n = c->bad ? 0 : (uint32_t)n;
 }

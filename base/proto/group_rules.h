@@ -5,22 +5,21 @@
  * a device list of that key, and no older one than the group has recorded. Each action requires a
  * minimum role:
  *
- *   add, approve   Member, or admin under GROUPRULES_ADD. Targets become ordinary members. To
- *                  replace an identity, the actor must outrank its member.
+ *   add, approve   Member, or admin under GROUPRULES_ADD. Targets become ordinary members. Only
+ *                  an admin may replace the identity of another approved member.
  *   title, timer   Member, or admin under GROUPRULES_INFO.
  *   rules, invite  Admin.
- *   remove         Admin, outranking every target. Also revokes the invite key, which the
- *                  removed members may know.
- *   role           Admin, outranking the target and granting at most the actor's own role. An
- *                  owner who appoints a new owner becomes an admin. Admins may demote themselves.
+ *   remove         Admin, for any other member. Also revokes the invite key, which the removed
+ *                  members may know.
+ *   role           Admin, for any approved member.
  *   leave, evicted Member.
  *   join           None, but the change must be signed with the invite key.
  *   reregistered   Member. The actor loses its identity and its role.
  *
  * A member without an identity is unapproved. It has no rights and gets no keys until it is
  * approved or joins. No role is inherited, because the server could choose the heir by evicting the
- * others. A group therefore has at most one owner, and may have no admin. The invite key ends with
- * the last admin, and when an admin is re-registered.
+ * others. A group may therefore have no admin. The invite key ends with the last admin, and when an
+ * admin is re-registered.
  *
  * The state is encoded with little-endian integers:
  *

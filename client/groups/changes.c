@@ -14,7 +14,7 @@
 #define INVITATIONS_MAX 256    /* the server's limit */
 #define NEW_GROUP (1ull << 63) /* stands for an ID that is yet to be derived */
 
-_Static_assert((int)QUIPU_ROLE_OWNER == GROUP_ROLE_OWNER && (int)QUIPU_RULE_SEND == GROUPRULES_SEND,
+_Static_assert((int)QUIPU_ROLE_ADMIN == GROUP_ROLE_ADMIN && (int)QUIPU_RULE_SEND == GROUPRULES_SEND,
 	       "the API uses the values of the group change format");
 
 /* ---- Reading ----------------------------------------------------------------------------- */
@@ -146,6 +146,8 @@ static const struct problem {
 	  "cannot add a member: the account does not exist or does not allow you to add it" },
 	{ "identity-changed", QUIPU_ERR_VERIFY,
 	  "cannot admit a member: the safety number has changed since you verified it" },
+	{ "member-replaced", QUIPU_ERR_VERIFY,
+	  "cannot promote the member: its safety number has just changed" },
 	{ "unproven", QUIPU_ERR_VERIFY,
 	  "cannot admit a member: the key log does not prove its keys" },
 	{ "no-keys", QUIPU_ERR_NOT_FOUND,
@@ -428,7 +430,7 @@ int quipu_group_set_role(struct quipu *q, uint64_t group, uint64_t account, enum
 							.n = 1,
 							.role = (enum group_member_role)role };
 
-	if (role < QUIPU_ROLE_MEMBER || role > QUIPU_ROLE_OWNER)
+	if (role < QUIPU_ROLE_MEMBER || role > QUIPU_ROLE_ADMIN)
 		return runtime_op_reject(user, QUIPU_ERR_INVALID, "group",
 					 "cannot change the group: %d is not a role", (int)role);
 	return change(q, group, &request, user);

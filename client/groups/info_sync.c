@@ -180,7 +180,7 @@ static bool contains(const uint64_t *ids, size_t n, uint64_t id)
 	return false;
 }
 
-/* Chooses one more member in each round: the likely source, the owner, then random members. */
+/* Chooses one more member in each round: the likely source, an admin, then random members. */
 static size_t choose_targets(struct quipu *q, const struct group_info *info,
 			     const struct groupstate *s, uint64_t targets[QUERY_TARGETS_MAX])
 {
@@ -198,7 +198,7 @@ static size_t choose_targets(struct quipu *q, const struct group_info *info,
 			uint32_t at = (start + i) % s->n;
 			uint64_t account = s->members[at];
 
-			if ((pass || s->roles[at] == GROUP_ROLE_OWNER) &&
+			if ((pass || s->roles[at] == GROUP_ROLE_ADMIN) &&
 			    s->identities[at].list_epoch &&
 			    (account != q->account || include_self) &&
 			    !contains(targets, n, account) && !contacts_is_blocked(q, account))

@@ -21,15 +21,15 @@ struct group_pointers {
 
 /* A change requested by the user that is not yet complete. */
 struct pending_group_change {
-	struct groupchange change; /* the epoch and previous hash are set when signing */
-	uint32_t preserve_rules;   /* for a rules change: bits to preserve */
-	struct invitation invite;  /* for a new invite: its seed */
-	bool only_if_absent;	   /* for a new invite: do not replace an existing one */
+	struct groupchange change;	/* the epoch and previous hash are set when signing */
+	uint32_t preserve_rules;	/* for a rules change: bits to preserve */
+	struct invitation invite;	/* for a new invite: its seed */
+	bool only_if_absent;		/* for a new invite: do not replace an existing one */
+	struct group_identity promoted; /* for a promotion: the identity that the user meant */
 	/* For a join: the epoch and hash of the latest change, as reported by the server. */
 	uint32_t last_epoch;
 	uint8_t hash[SHA256_LEN];
 	unsigned conflicts;   /* with the changes of others */
-	unsigned promotions;  /* for a leave: attempts to promote a successor first */
 	bool committed;	      /* the server has accepted the change */
 	bool invite_mismatch; /* for a join: the invitation has the wrong change hash */
 };
@@ -72,7 +72,6 @@ struct group_forks {
 
 /* See groups/upkeep.h. */
 struct group_upkeep {
-	struct buf seniority; /* the approved members (u64), in the order of their admission */
 	/* If this account has created the invite link: its device list epoch then. Otherwise 0. */
 	uint32_t invite_list_epoch;
 	unsigned revocations; /* attempts to revoke that link; not stored */

@@ -279,8 +279,8 @@ uint64_t sessions_new_group_id(struct session_manager *m, const uint8_t nonce[SH
  * ERR_FULL if another change is pending.
  *
  * An admission looks up its accounts' identity keys first. Like a message, it is rejected with
- * "identity-changed" or "unproven" if one is in doubt. The only admin's leave first promotes the
- * longest-standing member, and proceeds even if that fails. */
+ * "identity-changed" or "unproven" if one is in doubt. A promotion is rejected with
+ * "member-replaced" if its target gets another identity key after this call. */
 int sessions_group_change(struct session_manager *m, uint64_t group,
 			  const struct sessions_group_request *request, struct err *e);
 

@@ -2,14 +2,14 @@
  * base/proto/group_rules.c and client/sessions/groups/rights.c.
  *
  * The server is hostile. It chooses which changes, statements, notices, device lists and messages the
- * device sees, and when. It has the keys of MEMBER and OUTSIDER, and those that the honest OWNER has
+ * device sees, and when. It has the keys of MEMBER and OUTSIDER, and those that the honest CREATOR has
  * revoked. Signatures and hashes are assumed to be perfect.
  *
  * Each BUG_ macro plants a fault that an assertion must catch. */
 #define EPOCHS 6
 #define LISTS 3
 
-#define OWNER 0
+#define CREATOR 0
 #define MEMBER 1
 #define OUTSIDER 2
 #define ACCOUNTS 3
@@ -18,11 +18,10 @@
 #define UNAPPROVED 1
 #define PLAIN 2
 #define ADMIN 3
-#define OWNS 4
 
 #define ALL_LISTS 255
 
-/* The owner's identity key and device list. The attacker has a device of each earlier list, and each
+/* The creator's identity key and device list. The attacker has a device of each earlier list, and each
  * earlier identity key. */
 byte key = 1, list = 1;
 
@@ -30,28 +29,28 @@ byte key = 1, list = 1;
 byte epoch = 1, notified = 1;
 byte role[ACCOUNTS];
 byte could_send[ACCOUNTS];			/* a bit for each epoch */
-byte group_key = 1, group_list = 1, admitted = 1;	/* the owner's identity in the group */
+byte group_key = 1, group_list = 1, admitted = 1;	/* the creator's identity in the group */
 byte pinned_key = 1, pinned_list = 1;
-byte enforced;					/* the owner's earlier lists are revoked */
+byte enforced;					/* the creator's earlier lists are revoked */
 
 /* Only the assertions read these. */
 byte settled_key = 1, settled_list = 1;		/* pinned before the last complete fetch */
 byte last_as_member[ACCOUNTS];			/* an epoch, or 0 */
-bool entrusted;	/* the owner, or a key not known to be revoked, has made the attacker an admin */
+bool entrusted;	/* the creator, or a key not known to be revoked, has made the attacker an admin */
 
 /* The choices of one step. */
 byte actor, target, signer_key, signer_list, number, i;
 
-#define IS_TRUSTED (actor == OWNER && signer_key >= settled_key && \
+#define IS_TRUSTED (actor == CREATOR && signer_key >= settled_key && \
 		    (signer_key > settled_key || signer_list >= settled_list))
-#define OUTRANKS (role[target] != NONE && role[target] < role[actor])
+#define IS_OTHER_MEMBER (role[target] != NONE && target != actor)
 
 #ifdef BUG_REVOKED_KEY
 #define IS_REVOKED false
 #else
 #define IS_REVOKED (signer_list < enforced)
 #endif
-#define MAY_SIGN (role[actor] >= ADMIN && (actor != OWNER || \
+#define MAY_SIGN (role[actor] >= ADMIN && (actor != CREATOR || \
 		  (signer_key == group_key && signer_list >= group_list && !IS_REVOKED)))
 
 inline record_epoch() {
@@ -70,11 +69,11 @@ inline next_epoch() {
 	record_epoch()
 }
 
-/* The attacker names any identity for the owner's account. */
+/* The attacker names any identity for the creator's account. */
 inline admit() {
 	role[target] = PLAIN;
 	if
-	:: target == OWNER ->
+	:: target == CREATOR ->
 		select (group_key : 1 .. key);
 		select (group_list : 1 .. LISTS);
 		admitted = group_list;
@@ -90,12 +89,12 @@ inline signed_change() {
 	if
 	:: MAY_SIGN && (signer_key < key || signer_list <= list) ->
 		assert(IS_TRUSTED || entrusted);
-		group_list = (actor == OWNER -> signer_list : group_list);
+		group_list = (actor == CREATOR -> signer_list : group_list);
 		if
-		:: role[target] < PLAIN || OUTRANKS -> admit()
-		:: OUTRANKS -> role[target] = NONE
-		:: OUTRANKS && role[target] == PLAIN -> role[target] = ADMIN; entrusted = true
-		:: OUTRANKS && role[target] == ADMIN -> role[target] = PLAIN
+		:: role[target] < PLAIN || IS_OTHER_MEMBER -> admit()
+		:: IS_OTHER_MEMBER -> role[target] = NONE
+		:: role[target] == PLAIN -> role[target] = ADMIN; entrusted = true
+		:: role[target] == ADMIN -> role[target] = PLAIN
 		:: skip		/* a setting */
 		fi;
 		next_epoch()
@@ -105,12 +104,12 @@ inline signed_change() {
 
 inline statement() {
 	if
-	:: target == OWNER -> select (group_list : group_list .. LISTS)
+	:: target == CREATOR -> select (group_list : group_list .. LISTS)
 	:: role[target] = UNAPPROVED
 	:: role[target] = NONE
 	fi;
 #ifdef BUG_INHERITANCE
-	role[MEMBER] = (role[OWNER] < PLAIN && role[MEMBER] == PLAIN -> OWNS : role[MEMBER]);
+	role[MEMBER] = (role[CREATOR] < PLAIN && role[MEMBER] == PLAIN -> ADMIN : role[MEMBER]);
 #endif
 	next_epoch()
 }
@@ -144,14 +143,14 @@ inline message() {
 }
 
 init {
-	role[OWNER] = OWNS;
+	role[CREATOR] = ADMIN;
 	role[MEMBER] = PLAIN;
 	record_epoch();
 	do
 	:: atomic {
 		select (target : 0 .. ACCOUNTS - 1);
 		if
-		:: list < LISTS -> list++		/* the owner removes a device */
+		:: list < LISTS -> list++		/* the creator removes a device */
 		:: list < LISTS -> list++; key++	/* or registers again */
 		:: pinned_key = key; pinned_list = list
 		:: notified < epoch -> notified++

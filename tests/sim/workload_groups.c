@@ -1,4 +1,4 @@
-/* The group chat workload. Several writers send to two groups, and writer 0, the owner, adds and
+/* The group chat workload. Several writers send to two groups, and writer 0, the admin, adds and
  * removes members. Each writer has one request at a time, and retries it through random nodes
  * until it gets a response. A new device list (workload_keys.c) changes the group epoch, so a
  * writer that is rejected for a stale epoch fetches the group state and retries.

@@ -41,7 +41,7 @@ test('the life of a group', async ({ newUser, newDevice }) => {
       { change: { action: 'create' } },
     ]);
     await main.getByRole('button', { name: 'Chat info' }).click();
-    await expect(members.getByRole('listitem')).toHaveText([/You.*Owner/, /Bob/]);
+    await expect(members.getByRole('listitem')).toHaveText([/You.*Admin/, /Bob/]);
   });
   const group = (await alice.engine.getConversations()).find((c) => c.isGroup)!.id;
 
@@ -195,14 +195,13 @@ test('the life of a group', async ({ newUser, newDevice }) => {
     await expect(members).not.toContainText('Needs approval');
   });
 
-  await test.step('the owner hands the group over and leaves', async () => {
+  await test.step('the creator hands the group over and leaves', async () => {
     await manage('Bob', 'Message');
     await main.getByRole('button', { name: 'Chat info' }).click();
     await details.getByRole('button', { name: '4 members' }).click();
     await main.getByRole('button', { name: 'Chat info' }).click();
-    await manage('Bob', 'Make owner');
-    await answer('Make owner');
-    await expect(members.getByRole('listitem').first()).toHaveText(/You.*Admin/);
+    await manage('Bob', 'Make admin');
+    await expect(members.getByRole('button', { name: 'Bob' })).toContainText('Admin');
     await manage('You', 'Step down as admin');
     await answer('Step down as admin');
     await expect(details.getByRole('switch')).toHaveCount(0);

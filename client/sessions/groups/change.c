@@ -22,7 +22,6 @@
 #include <string.h>
 
 #define LEAVE_CONFLICTS_MAX 3 /* other members must not be able to keep this one from leaving */
-#define PROMOTIONS_MAX 5      /* nor must a failure to promote a successor */
 
 /* ---- submitting a change ----------------------------------------------------------------- */
 
@@ -178,6 +177,17 @@ static bool sign_pending_change(struct session_manager *m, struct sessions_group
 	return true;
 }
 
+/* A promotion names only an account. The changes that were fetched after the user's request may
+ * have given that account another identity. */
+static bool promoted_member_was_replaced(const struct sessions_group *g)
+{
+	const struct group_identity now = groupstate_identity(&g->state,
+							      g->pending->change.targets[0]);
+
+	return g->pending->promoted.list_epoch && now.list_epoch &&
+	       !group_identity_equal(&now, &g->pending->promoted);
+}
+
 static enum sessions_call prepare_pending_change(struct session_manager *m,
 						 struct sessions_group *g)
 {
@@ -194,6 +204,8 @@ static enum sessions_call prepare_pending_change(struct session_manager *m,
 		problem = group_verdict_name(GROUP_EXISTS);
 	else if (g->pending->invite_mismatch)
 		problem = "group-history";
+	else if (!applied && promoted_member_was_replaced(g))
+		problem = "member-replaced";
 	else if (join && is_member && !applied)
 		problem = group_verdict_name(GROUP_BAD_INVITE);
 	if (applied || problem || !sign_pending_change(m, g, &problem)) {
@@ -203,33 +215,16 @@ static enum sessions_call prepare_pending_change(struct session_manager *m,
 	return CALL_POST_GROUP_CHANGE;
 }
 
-/* Fills in the change of upkeep.h that is due, and counts the attempt. Returns false if none is. */
-static bool next_upkeep_change(const struct session_manager *m, struct sessions_group *g,
-			       struct groupchange *c)
-{
-	groupstate_init_change(&g->state, c, g->pending ? GROUPCHANGE_ROLE : GROUPCHANGE_INVITE,
-			       m->cfg.account, m->cfg.device);
-	if (!g->pending) {
-		g->upkeep.revocations++;
-		return true;
-	}
-	if (g->pending->change.action != GROUPCHANGE_LEAVE ||
-	    g->pending->promotions == PROMOTIONS_MAX || !can_sign(m, g))
-		return false;
-	g->pending->promotions++;
-	c->role = (uint8_t)groupstate_role(&g->state, m->cfg.account);
-	c->targets[c->n++] = upkeep_successor(m, g);
-	return c->targets[0] != 0;
-}
-
 enum sessions_call groups_prepare_change_request(struct session_manager *m,
 						 struct sessions_group *g)
 {
 	struct groupchange c;
 
-	m->request->is_upkeep = next_upkeep_change(m, g, &c);
-	if (!m->request->is_upkeep)
+	m->request->is_upkeep = !g->pending;
+	if (g->pending)
 		return prepare_pending_change(m, g);
+	g->upkeep.revocations++;
+	groupstate_init_change(&g->state, &c, GROUPCHANGE_INVITE, m->cfg.account, m->cfg.device);
 	c.list = peers_find(m, m->cfg.account)->list;
 	groupchange_sign(&c, &m->own->self.ik, NULL);
 	build_request(m, &c);
@@ -388,6 +383,8 @@ int sessions_group_change(struct session_manager *m, uint64_t group,
 		g->pending->invite = *request->invite;
 		groups_invite_public_key(c->data, request->invite);
 		c->data_len = SIGN_PUBLIC_LEN;
+	} else if (request->role == GROUP_ROLE_ADMIN) {
+		g->pending->promoted = groupstate_identity(&g->state, c->targets[0]);
 	} else if (request->action == GROUPCHANGE_JOIN) {
 		g->pending->invite_mismatch = groups_invite_conflicts(g, request->invite);
 		if (!g->pending->invite_mismatch)

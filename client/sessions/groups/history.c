@@ -33,7 +33,6 @@ void groups_free(struct sessions_group *g)
 {
 	rights_release(&g->rights);
 	buf_release(&g->forks.hashes);
-	buf_release(&g->upkeep.seniority);
 	key_dist_release(&g->sender_key);
 	group_pointers_release(&g->pointers);
 	free(g->deferred.entries);

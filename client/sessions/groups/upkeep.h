@@ -1,11 +1,8 @@
-/* Finds the group changes that this device signs without a request by the user:
+/* The only group change that a device signs without a request by the user: after it has removed a
+ * device, the primary device revokes the invite links that this account created before. The removed
+ * device may know them. The need follows from stored state, so it survives a restart.
  *
- * - After it has removed a device, the primary device revokes the invite links that this account
- *   created before. The removed device may know them.
- * - Before the only admin leaves, its device gives its role to the longest-standing approved
- *   member.
- *
- * Both follow from stored state, so they need no queue and survive a restart. */
+ * Such a change must never grant a right, because the server's statements shape that state. */
 #ifndef QUIPU_CLIENT_SESSIONS_GROUPS_UPKEEP_H
 #define QUIPU_CLIENT_SESSIONS_GROUPS_UPKEEP_H
 
@@ -19,7 +16,5 @@ void upkeep_on_applied(struct session_manager *m, struct sessions_group *g,
 
 /* Returns true if this device must revoke the group's invite link, and has the right to. */
 bool upkeep_must_revoke_invite(const struct session_manager *m, const struct sessions_group *g);
-/* Returns the member to promote before this account leaves, or 0 if there is no need or none. */
-uint64_t upkeep_successor(const struct session_manager *m, const struct sessions_group *g);
 
 #endif

@@ -213,7 +213,7 @@ static void post_change(struct http_req *r)
 
 static void on_state_loaded(void *arg, const struct chat_get_group_response *res)
 {
-	static const char *const roles[] = { "", "member", "admin", "owner" };
+	static const char *const roles[] = { "", "member", "admin" };
 	struct http_req *r = arg;
 	struct json_writer *w;
 	struct groupstate gs;

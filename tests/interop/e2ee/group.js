@@ -19,7 +19,7 @@ import { readList } from './devlist.js';
 import { fail } from './error.js';
 import { sha256, sign, verify, ZEROS } from './primitives.js';
 
-export const [NON_MEMBER, MEMBER, ADMIN, OWNER] = [0, 1, 2, 3];
+export const [NON_MEMBER, MEMBER, ADMIN] = [0, 1, 2];
 export const ONLY_ADMINS = { ADD: 1, INFO: 2, SEND: 4 }; // bits of `rules`
 
 const MEMBERS_MAX = 1024;
@@ -97,7 +97,7 @@ function wellFormed(map, shape) {
     count >= min && count <= max &&
     (shape.identities && count ? isBytes(identities, count * IDENTITY)
       : identities === undefined) &&
-    (shape.role ? isCount(role) && role <= OWNER : role === undefined) &&
+    (shape.role ? isCount(role) && role <= ADMIN : role === undefined) &&
     (data === undefined || isData(data, shape.data ?? 0) &&
       (shape !== ACTIONS.link || data.length === 32)) &&
     (number === undefined || shape.number === true && isCount(number));
@@ -178,20 +178,11 @@ function checkCanAdd(state, accounts) {
   return state.members.length + accounts.length > MEMBERS_MAX ? 'group-full' : 'ok';
 }
 
-/** Checks that all accounts are members with a lower role than the actor's. */
-function checkOutranks(state, accounts, actor) {
-  for (const role of accounts.map((account) => roleOf(state, account))) {
-    if (role === NON_MEMBER) return 'no-target';
-    if (role >= actor) return 'role';
-  }
-  return 'ok';
-}
-
-function checkRoleChange(state, { targets, role, actor: account }, actor) {
-  // An admin may step down. The owner must transfer ownership instead.
-  if (targets[0] === account) return actor === ADMIN && role < actor ? 'ok' : 'role';
-  return role > actor || awaitsApproval(state, targets[0]) ? 'role'
-    : checkOutranks(state, targets, actor);
+/** Checks that an admin acts on members. Only a role change may name the actor. */
+function checkTargets(state, { action, actor, targets }) {
+  if (targets.some((account) => roleOf(state, account) === NON_MEMBER)) return 'no-target';
+  if (roleOf(state, actor) !== ADMIN) return 'role';
+  return action !== 'role' && targets.includes(actor) ? 'role' : 'ok';
 }
 
 function validateChange(state, change) {
@@ -214,9 +205,9 @@ function validateChange(state, change) {
     create: () => (targets.includes(change.actor) ? 'member' : 'ok'),
     add: () => checkCanAdd(state, targets),
     join: () => (hasValidInvite() ? checkCanAdd(state, exceptUnapproved(change.actor)) : 'link'),
-    remove: () => checkOutranks(state, targets, actor),
-    approve: () => checkOutranks(state, exceptUnapproved(targets[0]), actor),
-    role: () => checkRoleChange(state, change, actor),
+    remove: () => checkTargets(state, change),
+    approve: () => (awaitsApproval(state, targets[0]) ? 'ok' : checkTargets(state, change)),
+    role: () => (awaitsApproval(state, targets[0]) ? 'role' : checkTargets(state, change)),
     rules: () => (number > 7 ? 'rules' : 'ok'),
   };
   return verdicts[action]?.() ?? 'ok';
@@ -246,7 +237,7 @@ function effect(state, { action, actor, signer, group, targets, identities, role
   const members = raiseListEpoch(state, actor, signer ? listEpoch(signer) : number);
   const effects = {
     create: () => ({ group, title: data,
-      members: putMembers(putMembers([], [actor], signer, OWNER), targets, identities) }),
+      members: putMembers(putMembers([], [actor], signer, ADMIN), targets, identities) }),
     add: () => ({ members: putMembers(members, targets, identities) }),
     approve: () => effects.add(),
     join: () => ({ members: putMembers(members, [actor], signer) }),
@@ -254,8 +245,7 @@ function effect(state, { action, actor, signer, group, targets, identities, role
     remove: () => ({ members: removeMembers(members, targets), link: null }),
     leave: () => ({ members: removeMembers(members, [actor]) }),
     evicted: () => effects.leave(),
-    role: () => ({ members:
-      setRole(role === OWNER ? setRole(members, actor, ADMIN) : members, targets[0], role) }),
+    role: () => ({ members: setRole(members, targets[0], role) }),
     title: () => ({ title: data }),
     timer: () => ({ timer: number }),
     rules: () => ({ rules: number }),

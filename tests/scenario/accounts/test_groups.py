@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from support.api.device import Closed, Device, RequestError, new_accounts
 from support.api.group import (ADD, ADMIN, CREATE, JOIN, LEAVE, LINK, MEMBER, ONLY_ADMINS_ADD,
-                               ONLY_ADMINS_NAME, ONLY_ADMINS_SEND, OWNER, REMOVE, ROLE, RULES,
+                               ONLY_ADMINS_NAME, ONLY_ADMINS_SEND, REMOVE, ROLE, RULES,
                                TIMER, TITLE, Group, group_records, publish_devices, wait_records)
 from support.api.keyring import Keyring, b64, problem_name, pubkey, rest, unb64
 from support.api.phones import signed_rest
@@ -47,7 +47,7 @@ def test_members_see_one_order_and_non_members_see_nothing(node):
     status, response = rest(node, bob, "GET", group.path)
     assert status == 200 and response["gepoch"] == 1
     assert {m["account"]: m["role"] for m in response["members"]} == {
-        f"{alice.account:016x}": "owner", f"{bob.account:016x}": "member",
+        f"{alice.account:016x}": "admin", f"{bob.account:016x}": "member",
         f"{carol.account:016x}": "member"}
     # For a non-member, the group is indistinguishable from one that does not exist.
     absent = rest(node, dave, "GET", "/v1/groups/8000000000000001")
@@ -122,18 +122,18 @@ def test_invalid_changes_are_rejected(node):
 def test_each_action_requires_its_role(node):
     """Each action is rejected for every lower role and succeeds for the required one."""
     devices = [d[0] for d in new_accounts(node, 5)]
-    owner, admin, member, outsider, other = devices
+    creator, admin, member, outsider, other = devices
     keys = {d: publish_devices(node, [d]) for d in devices}
     group = Group()
-    group.apply(node, owner, keys[owner], CREATE, [admin, member], data=b"sealed")
+    group.apply(node, creator, keys[creator], CREATE, [admin, member], data=b"sealed")
     link = Ed25519PrivateKey.generate()
 
     def requires(least, action, targets=(), **options):
         """Asserts that `least` is the first device, by rising role, that may do the action."""
-        for device in (outsider, member, admin, owner):
+        for device in (outsider, member, admin, creator):
             if device is least:
                 group.apply(node, device, keys[device], action, targets, **options)
-                return rest(node, owner, "GET", group.path)[1]
+                return rest(node, creator, "GET", group.path)[1]
             change = group.change(device, keys[device], action, targets, **options)
             status, problem = group.post(node, device, change)
             assert (status, problem_name(problem)) == ((404, "not-found") if device is outsider else
@@ -143,12 +143,12 @@ def test_each_action_requires_its_role(node):
         return next(m["role"] for m in state["members"]
                     if m["account"] == f"{device.account:016x}")
 
-    assert role_of(requires(owner, ROLE, [admin], role=ADMIN), admin) == "admin"
+    assert role_of(requires(creator, ROLE, [admin], role=ADMIN), admin) == "admin"
     assert requires(member, TITLE, data=b"another")["title"] == b64(b"another")
     assert requires(member, TIMER, number=3600)["timer"] == 3600
     requires(member, ADD, [other])
     assert role_of(requires(admin, ROLE, [other], role=ADMIN), other) == "admin"
-    assert role_of(requires(owner, ROLE, [other], role=MEMBER), other) == "member"
+    assert role_of(requires(admin, ROLE, [other], role=MEMBER), other) == "member"
     requires(admin, REMOVE, [other])
     assert requires(admin, LINK, data=pubkey(link))["gepoch"] == group.gepoch
     rules = ONLY_ADMINS_ADD | ONLY_ADMINS_NAME | ONLY_ADMINS_SEND
@@ -156,12 +156,12 @@ def test_each_action_requires_its_role(node):
     assert requires(admin, TITLE, data=b"a third")["title"] == b64(b"a third")
     assert requires(admin, TIMER)["timer"] == 0
     requires(admin, ADD, [other])
-    assert role_of(requires(owner, ROLE, [admin], role=OWNER), owner) == "admin"
+    assert role_of(requires(admin, ROLE, [creator], role=MEMBER), creator) == "member"
     change = group.change(admin, keys[admin], RULES, number=16)
     assert problem_name(group.post(node, admin, change)[1]) == "bad-request"
-    # No member inherits the role of an owner that leaves.
+    # No member inherits the role of an admin that leaves.
     group.apply(node, admin, keys[admin], LEAVE)
-    assert role_of(rest(node, owner, "GET", group.path)[1], owner) == "admin"
+    assert role_of(rest(node, creator, "GET", group.path)[1], creator) == "member"
 
 
 def test_admission_must_name_the_latest_list(node):

@@ -264,8 +264,9 @@ def test_removed_member_gets_no_answer(users, node):
     code = users.json("alice", "group", "invite", "open")[-1]["invitation"]
     users.run("alice", "group", "rename", "open", "secret")
     users.run("alice", "group", "promote", "secret", "bob")
+    users.run("carol", "block", users.account("bob"))
     group = group_command(users, "carol", "join", code)["id"]
-    users.receive("carol", "bob")    # Carol queries the owner, who is offline
+    users.receive("carol", "bob")    # Carol queries the other admin, who is offline
     users.run("bob", "group", "remove", "secret", users.account("carol"))
     users.receive("alice", "carol")
     assert users.json("carol", "group", "picture", group)[-1]["profileName"] == "open"
@@ -289,7 +290,7 @@ def test_changes_lost_in_an_inbox_gap_are_fetched(work_dir):
         users.receive("bob", "alice", "bob")
         assert users.groups("bob") == {"after": group}
         members = group_command(users, "bob", "members", "after")["members"]
-        assert {m["name"]: m["role"] for m in members} == {"alice": "owner", "me": "admin"}
+        assert {m["name"]: m["role"] for m in members} == {"alice": "admin", "me": "admin"}
     finally:
         node.finish()
 
@@ -300,10 +301,11 @@ def test_member_that_joins_and_is_erased_leaves_the_group_intact(users, node):
     code = users.json("alice", "group", "invite", TITLE)[-1]["invitation"]
     users.run("mallory", "group", "join", code)
     ctl(node, "account", "erase", users.account("mallory"), "--permanent")
-    users.run("alice", "send", group, "the owner can write")
+    users.run("alice", "send", group, "the admin can write")
     users.run("alice", "group", "invite", TITLE, "off")
     users.run("bob", "send", group, "still here")
     until(lambda: ("bob", "still here") in texts(users, "alice", group), "the message")
+    users.run("alice", "group", "promote", group, "bob")
     users.run("alice", "group", "leave", group)
     users.run("bob", "-q", "follow", "--sync")
-    assert roles(group_command(users, "bob", "members", group)) == {"me": "owner"}
+    assert roles(group_command(users, "bob", "members", group)) == {"me": "admin"}

@@ -26,7 +26,7 @@ def users(node, work_dir):
 def test_only_members_can_read_group_messages(three_users, node):
     (created,) = [e for e in three_users.json("alice", "group", "create", "friends", "bob", "carol")
                   if e["event"] == "group"]
-    assert [m["role"] for m in created["members"]].count("owner") == 1
+    assert [m["role"] for m in created["members"]].count("admin") == 1
     assert {m["name"] for m in created["members"]} == {"me", "bob", "carol"}
     three_users.run("alice", "send", "friends", "the first secret")
     for name in ("bob", "carol"):
@@ -55,16 +55,23 @@ def test_only_members_can_read_group_messages(three_users, node):
     assert not found
 
 
-def test_promotion_demotion_and_ownership_transfer(users):
+def test_admins_promote_demote_and_remove_each_other(users):
     assert_refused(users, "bob", "role", "promote", "friends", "carol")
     assert roles(group_command(users, "alice", "promote", "friends", "bob"))["bob"] == "admin"
-    assert_refused(users, "bob", "role", "demote", "friends", "alice")
     assert roles(group_command(users, "bob", "promote", "friends", "carol"))["carol"] == "admin"
-    assert_refused(users, "bob", "role", "remove", "friends", "carol")
-    assert roles(group_command(users, "alice", "demote", "friends", "carol"))["carol"] == "member"
-    assert roles(group_command(users, "alice", "owner", "friends", "bob")) == {
-        "me": "admin", "bob": "owner", "carol": "member"}
-    assert_refused(users, "alice", "no-target", "promote", "friends", "00000000000000aa")
+    assert roles(group_command(users, "bob", "demote", "friends", "alice"))["alice"] == "member"
+    assert roles(group_command(users, "bob", "remove", "friends", "carol")) == {
+        "me": "admin", "alice": "member"}
+    assert_refused(users, "bob", "no-target", "promote", "friends", "00000000000000aa")
+
+
+def test_only_admin_gives_up_its_role_only_with_force(users):
+    assert_refused(users, "alice", "only-admin", "demote", "friends", users.account("alice"))
+    assert_refused(users, "alice", "only-admin", "leave", "friends")
+    users.run("alice", "group", "leave", "--force", "friends")
+    users.run("bob", "-q", "follow", "--sync")
+    assert roles(group_command(users, "bob", "members", "friends")) == {
+        "me": "member", "carol": "member"}
 
 
 @pytest.mark.parametrize("command", ["create many", "add friends", "remove friends"])
@@ -110,7 +117,7 @@ def test_joining_with_an_invitation(users):
     assert f"quipu group join {invitation}" in users.run("alice", "group", "invite",
                                                          "friends").stdout
     joined = users.run("dave", "group", "join", invitation)
-    assert not joined.stderr and "owner" in joined.stdout
+    assert not joined.stderr and "admin" in joined.stdout
     # A group of non-contacts gets a suffix, so that its name cannot impersonate a user.
     assert "The group is saved as friends-group" in joined.stdout
     assert len(group_command(users, "dave", "join", invitation)["members"]) == 4

@@ -1,7 +1,7 @@
 /* The accounts of workloads/hostile_groups.c, and what its parts share.
  *
- * An owner and a member are honest, and only admins may add members. The server has the keys of
- * another member, of an outsider and of the owner's laptop. Rights are granted only during the
+ * The creator and a member are honest, and only admins may add members. The server has the keys of
+ * another member, of an outsider and of the creator's laptop. Rights are granted only during the
  * setup, so whatever a device must reject once, it must reject from then on.
  *
  *	server.c   drops, delays and replays records, and freezes or forks a device's history
@@ -15,7 +15,7 @@
 #define TEXTS_MAX 2048
 #define CUTOFF_US (125 * SECONDS) /* after a device has learned of the laptop's removal */
 
-enum { OWNER, MEMBER, VICTIMS };
+enum { CREATOR, MEMBER, VICTIMS };
 enum { ACCOMPLICE, OUTSIDER, LAPTOP, ATTACKERS };
 
 struct victim {
@@ -48,7 +48,7 @@ extern struct cast {
 	uint64_t group;
 	struct victim victims[VICTIMS];
 	struct attacker attackers[ATTACKERS];
-	uint32_t removal_epoch; /* of the owner's first list without the laptop, or 0 */
+	uint32_t removal_epoch; /* of the creator's first list without the laptop, or 0 */
 	bool conflicting;	/* members have a reason to report different histories */
 	/* The text of a message is "g" and its index here. */
 	struct {

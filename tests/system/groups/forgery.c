@@ -163,10 +163,10 @@ static void offer(struct victim *v, const struct groupchange *c)
 	buf_release(&b);
 }
 
-/* Returns a new identity for the owner's account, with a later list than any real one. */
-static struct attacker impersonate_owner(void)
+/* Returns a new identity for the creator's account, with a later list than any real one. */
+static struct attacker impersonate_creator(void)
 {
-	const uint64_t account = cast.victims[OWNER].d->user->id;
+	const uint64_t account = cast.victims[CREATOR].d->user->id;
 	struct attacker a = { .account = account,
 			      .device = 1,
 			      .key = group_signer_key(account),
@@ -190,7 +190,7 @@ static struct attacker choose_unauthorized_signer(const struct victim *v)
 	if (one_in(3))
 		return cast.attackers[OUTSIDER];
 	a.key = accomplice->key;
-	return one_in(2) ? a : impersonate_owner();
+	return one_in(2) ? a : impersonate_creator();
 }
 
 void forge_privilege(struct victim *v)
@@ -207,7 +207,7 @@ void forge_privilege(struct victim *v)
 	if (signer.account == outsider->account && one_in(2)) {
 		c.action = GROUPCHANGE_JOIN;
 	} else {
-		c.role = target == outsider ? GROUP_ROLE_NONE : GROUP_ROLE_OWNER;
+		c.role = target == outsider ? GROUP_ROLE_NONE : GROUP_ROLE_ADMIN;
 		c.identities[0] = group_identity_of(&target->list);
 		c.targets[c.n++] = target->account;
 	}

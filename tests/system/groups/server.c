@@ -69,7 +69,7 @@ bool group_server_deliver(struct victim *v, const struct attacker *from, unsigne
 
 	wire_start(&w, WIRE_DELIVER);
 	wire_set(&w, W_GROUP, cast.group);
-	wire_set(&w, W_FROM, from ? from->account : cast.victims[OWNER].d->user->id);
+	wire_set(&w, W_FROM, from ? from->account : cast.victims[CREATOR].d->user->id);
 	wire_set(&w, W_DEV, from ? from->device : 0);
 	wire_set(&w, W_SEQ, 1);
 	wire_put(&w, W_MID, mid ? mid : view_of(v)->hash, 16);

@@ -9,7 +9,7 @@
 
 static struct group {
 	uint64_t id;
-	struct user *owner;
+	struct user *creator;
 	const struct device *titled_by; /* the device that has set the title last */
 	uint64_t titled_us;
 	uint32_t members;  /* users who are certainly members, and have accepted any invitation */
@@ -17,8 +17,8 @@ static struct group {
 	uint32_t doubtful; /* users for whom the outcome of a change is unknown */
 	uint32_t departed; /* users who have ever been about to leave */
 	uint32_t replaced; /* users whose new identity needs approval */
-	uint32_t invite_known; /* the owner's devices that existed when its link was created */
-	uint32_t heirs; /* the possible members when the owner left, if one had to succeed it */
+	uint32_t invite_known; /* the creator's devices that existed when its link was created */
+	uint32_t promoted;     /* users whom the creator has tried to promote */
 	bool changing;
 } groups[GROUPS_MAX];
 static unsigned n_groups;
@@ -141,7 +141,7 @@ static void add_member(struct group *g, struct device *d, struct user *u)
 		return;
 	}
 	count("members added");
-	complete_joining(g, u, g->owner);
+	complete_joining(g, u, g->creator);
 }
 
 static void join_by_code(struct group *g, struct device *d, struct device *joiner)
@@ -153,7 +153,7 @@ static void join_by_code(struct group *g, struct device *d, struct device *joine
 	g->invite_known = 0;
 	if (!joiner || AWAIT(d, quipu_group_invite, g->id, true, &code) || u->erased)
 		return;
-	g->invite_known = devices_of(g->owner);
+	g->invite_known = devices_of(g->creator);
 	begin_joining(g, u);
 	if (AWAIT(joiner, quipu_group_join, code, &id)) {
 		g->doubtful |= BIT(u);
@@ -191,18 +191,17 @@ static void join_and_erase(struct group *g, struct device *d)
 	device_switch_off(joiner);
 }
 
-/* The promotion is tried only a few times, so faults excuse its failure. */
-static void abandon(struct group *g, struct device *d)
+static void abandon(struct group *g, struct device *d, struct user *successor)
 {
-	begin_leaving(g, g->owner);
+	if (one_in(2)) {
+		g->promoted |= BIT(successor);
+		AWAIT(d, quipu_group_set_role, g->id, successor->id, QUIPU_ROLE_ADMIN);
+	}
+	begin_leaving(g, g->creator);
 	if (AWAIT(d, quipu_group_leave, g->id))
-		g->doubtful |= BIT(g->owner);
-	else if (g->members && !world_has(&server_faults_workload) &&
-		 !world_has(&network_workload) && !world_has(&rate_limits_workload) &&
-		 !world_has(&shard_outage_workload) && !g->owner->busy)
-		g->heirs = g->possible;
-	g->possible &= ~BIT(g->owner) | g->doubtful;
-	count("owners left");
+		g->doubtful |= BIT(g->creator);
+	g->possible &= ~BIT(g->creator) | g->doubtful;
+	count("creators left");
 }
 
 static void set_title(struct group *g, struct device *d)
@@ -218,17 +217,17 @@ static void set_title(struct group *g, struct device *d)
 static void change_group(void *arg)
 {
 	struct group *g = arg;
-	struct device *d = random_device(g->owner);
-	struct user *u = random_user(g->owner);
+	struct device *d = random_device(g->creator);
+	struct user *u = random_user(g->creator);
 
-	if (knows_group(d, g) && !u->erased && !(g->departed & BIT(g->owner))) {
+	if (knows_group(d, g) && !u->erased && !(g->departed & BIT(g->creator))) {
 		trace("%s: changes group %016" PRIx64 " for %c", d->name, g->id, 'a' + u->index);
 		if (g->replaced & BIT(u))
 			approve(g, d, u);
 		else if (visitor && one_in(2))
 			join_and_erase(g, d);
 		else if (one_in(25))
-			abandon(g, d);
+			abandon(g, d, u);
 		else if (one_in(4))
 			set_title(g, d);
 		else if (g->possible & BIT(u))
@@ -243,8 +242,8 @@ static void change_group(void *arg)
 
 static void create_group(void)
 {
-	struct group g = { .owner = random_user(NULL) }, *added;
-	struct device *d = random_device(g.owner);
+	struct group g = { .creator = random_user(NULL) }, *added;
+	struct device *d = random_device(g.creator);
 	uint64_t ids[USERS_MAX];
 	uint32_t invited = 0;
 	size_t n = 0;
@@ -252,11 +251,11 @@ static void create_group(void)
 	if (!d)
 		return;
 	FOR_USERS(u)
-		if (u != g.owner && u->id && !u->scripted && !u->erased && !one_in(4)) {
+		if (u != g.creator && u->id && !u->scripted && !u->erased && !one_in(4)) {
 			ids[n++] = u->id;
 			invited |= BIT(u);
 		}
-	g.members = g.possible = BIT(g.owner);
+	g.members = g.possible = BIT(g.creator);
 	FOR_USERS(u)
 		if (invited & BIT(u))
 			begin_joining(&g, u);
@@ -272,7 +271,7 @@ static void create_group(void)
 	added = memcpy(&groups[n_groups++], &g, sizeof g);
 	FOR_USERS(u)
 		if (invited & BIT(u))
-			complete_joining(added, u, g.owner);
+			complete_joining(added, u, g.creator);
 	added->changing = false;
 }
 
@@ -346,18 +345,14 @@ static void check_view(const struct group *g, const struct device *d,
 static void check_upkeep(const struct group *g, const struct device *d,
 			 const struct quipu_group *view)
 {
-	bool has_admin = false,
-	     heir_may_be_lost = g->heirs & (g->doubtful | g->replaced | reregistrations);
-
-	for (size_t i = 0; i < view->n_members; i++)
-		has_admin |= view->members[i].role >= QUIPU_ROLE_ADMIN;
-	FOR_USERS(u)
-		heir_may_be_lost |= g->heirs & BIT(u) && u->erased && !u->scripted;
-	expect(!g->heirs || has_admin || heir_may_be_lost || g->owner->lost_device,
-	       "%s shows no admin in group %016" PRIx64, d->name, g->id);
+	for (const struct quipu_member *m = view->members; m < view->members + view->n_members; m++)
+		if (m->role == QUIPU_ROLE_ADMIN &&
+		    !((g->promoted | BIT(g->creator)) & BIT(user_of(m->account))))
+			violation("%s shows an admin whom no user has chosen in group %016" PRIx64,
+				  d->name, g->id);
 	FOR_DEVICES(other)
 		expect(!(g->invite_known & BIT(other)) || !other->retired ||
-			       !view->has_invitation || g->departed & BIT(g->owner),
+			       !view->has_invitation || g->departed & BIT(g->creator),
 		       "the removed %s knows the invite link of %016" PRIx64, other->name, g->id);
 }
 
@@ -368,7 +363,7 @@ static bool title_may_be_lost(const struct group *g)
 	FOR_USERS(u)
 		if (g->possible & BIT(u) && g->possible & u->blocked)
 			return true;
-	return !device_is_active(g->titled_by) || g->departed & BIT(g->owner) ||
+	return !device_is_active(g->titled_by) || g->departed & BIT(g->creator) ||
 	       g->titled_by->joined_us > g->titled_us;
 }
 

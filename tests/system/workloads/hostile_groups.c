@@ -2,7 +2,7 @@
  * tests/system/groups/cast.h describes the accounts. The honest devices must:
  *
  * - show only the messages of authorized senders, once and under their true author;
- * - give no account a role that the owner has not granted;
+ * - give no account a role that the creator has not granted;
  * - give their sender keys only to members, and replace them after a removal;
  * - raise an alarm only after a forged change, and be able to leave in the end. */
 #include "base/proto/message_class.h"
@@ -28,8 +28,8 @@ static bool forks; /* in this seed's storm */
 
 static enum group_member_role granted_role(uint64_t account)
 {
-	if (account == cast.victims[OWNER].d->user->id)
-		return GROUP_ROLE_OWNER;
+	if (account == cast.victims[CREATOR].d->user->id)
+		return GROUP_ROLE_ADMIN;
 	if (account == cast.attackers[ACCOMPLICE].account)
 		return accomplice_role;
 	return account == cast.victims[MEMBER].d->user->id ? GROUP_ROLE_MEMBER : GROUP_ROLE_NONE;
@@ -64,7 +64,7 @@ static void check_victims(void)
 
 		for (uint32_t i = 0; i < s->n; i++)
 			if (s->roles[i] > granted_role(s->members[i]))
-				violation("%s gives %c the role %u without the owner's signature",
+				violation("%s gives %c the role %u without the creator's signature",
 					  v->d->name, 'a' + user_of(s->members[i])->index,
 					  s->roles[i]);
 		check_sender_key(v);
@@ -126,27 +126,27 @@ static void send_text(struct device *d)
 
 static void restrict_accomplice(void)
 {
-	struct victim *owner = &cast.victims[OWNER];
+	struct victim *creator = &cast.victims[CREATOR];
 	const uint64_t account = cast.attackers[ACCOMPLICE].account;
 
-	owner->d->withheld = owner->forked ? "POST /v1/groups" : NULL;
+	creator->d->withheld = creator->forked ? "POST /v1/groups" : NULL;
 	if (one_in(3))
-		AWAIT(owner->d, quipu_group_set_role, cast.group, account, QUIPU_ROLE_MEMBER);
+		AWAIT(creator->d, quipu_group_set_role, cast.group, account, QUIPU_ROLE_MEMBER);
 	else if (one_in(2))
-		AWAIT(owner->d, quipu_group_set_rule, cast.group, QUIPU_RULE_SEND, true);
-	else if (!AWAIT(owner->d, quipu_group_remove, cast.group, &account, 1) &&
-		 groupstate_role(view_of(owner), account))
-		violation("%s reports a removal that it has not applied", owner->d->name);
+		AWAIT(creator->d, quipu_group_set_rule, cast.group, QUIPU_RULE_SEND, true);
+	else if (!AWAIT(creator->d, quipu_group_remove, cast.group, &account, 1) &&
+		 groupstate_role(view_of(creator), account))
+		violation("%s reports a removal that it has not applied", creator->d->name);
 }
 
 static void inform(struct victim *v)
 {
-	const uint64_t owner = cast.attackers[LAPTOP].account;
+	const uint64_t creator = cast.attackers[LAPTOP].account;
 	struct sessions_peer_info pinned;
 
-	if (v->informed_us || !cast.removal_epoch || AWAIT(v->d, quipu_refresh_keys, owner))
+	if (v->informed_us || !cast.removal_epoch || AWAIT(v->d, quipu_refresh_keys, creator))
 		return;
-	runtime_read_keys(v->d->q, owner, &pinned);
+	runtime_read_keys(v->d->q, creator, &pinned);
 	if (pinned.epoch < cast.removal_epoch)
 		return;
 	v->informed_us = now_us();
@@ -156,7 +156,7 @@ static void inform(struct victim *v)
 
 static void remove_laptop(void)
 {
-	struct device *primary = cast.victims[OWNER].d;
+	struct device *primary = cast.victims[CREATOR].d;
 	const struct attacker *laptop = &cast.attackers[LAPTOP];
 
 	if (cast.removal_epoch)
@@ -189,7 +189,7 @@ static void create_accounts(void)
 			account_name_contact(all[i], all[(i + k) % 4]->user);
 		INSIST(all[i], quipu_sync);
 	}
-	cast.victims[OWNER].d = all[0];
+	cast.victims[CREATOR].d = all[0];
 	cast.victims[MEMBER].d = all[1];
 	cast.attackers[ACCOMPLICE].d = all[2];
 	cast.attackers[OUTSIDER].d = all[3];
@@ -203,24 +203,24 @@ static void expect_same_view(void)
 {
 	const struct groupstate *s = view_of(&cast.victims[MEMBER]);
 
-	expect(s && s->epoch == view_of(&cast.victims[OWNER])->epoch, "a member lacks its group");
+	expect(s && s->epoch == view_of(&cast.victims[CREATOR])->epoch, "a member lacks its group");
 }
 
 static void setup(void)
 {
-	struct device *owner;
+	struct device *creator;
 	uint64_t members[2], group = 0;
 
 	create_accounts();
-	owner = cast.victims[OWNER].d;
+	creator = cast.victims[CREATOR].d;
 	members[0] = cast.victims[MEMBER].d->user->id;
 	members[1] = cast.attackers[ACCOMPLICE].d->user->id;
-	INSIST(owner, quipu_group_create, "group", NULL, members, 2, &group);
+	INSIST(creator, quipu_group_create, "group", NULL, members, 2, &group);
 	cast.group = group;
-	INSIST(owner, quipu_group_set_rule, group, QUIPU_RULE_ADD, true);
+	INSIST(creator, quipu_group_set_rule, group, QUIPU_RULE_ADD, true);
 	if (one_in(2)) {
 		accomplice_role = GROUP_ROLE_ADMIN;
-		INSIST(owner, quipu_group_set_role, group, members[1], QUIPU_ROLE_ADMIN);
+		INSIST(creator, quipu_group_set_role, group, members[1], QUIPU_ROLE_ADMIN);
 	}
 	for (struct attacker *a = cast.attackers; a < cast.attackers + ATTACKERS; a++) {
 		forgery_steal_keys(a);

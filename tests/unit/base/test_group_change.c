@@ -48,25 +48,23 @@ static const struct step {
 	{ "who is in", GROUPCHANGE_ADD, 2, .want = GROUP_ALREADY_MEMBER, .targets = { 3, 9 } },
 	{ "a stranger adds himself", GROUPCHANGE_ADD, 9, .want = GROUP_NOT_MEMBER,
 	  .targets = { 9 } },
-	/* Roles: only an actor with a higher role may remove or demote another member. */
+	/* Roles: all admins have the same rights, also over each other. */
 	{ "a member removes", GROUPCHANGE_REMOVE, 2, .want = GROUP_FORBIDDEN, .targets = { 3 } },
 	{ "a member makes himself admin", GROUPCHANGE_ROLE, 2, GROUP_ROLE_ADMIN,
 	  .want = GROUP_FORBIDDEN, .targets = { 2 } },
-	{ "the owner makes an admin", GROUPCHANGE_ROLE, 1, GROUP_ROLE_ADMIN, .targets = { 2 } },
+	{ "the creator makes an admin", GROUPCHANGE_ROLE, 1, GROUP_ROLE_ADMIN, .targets = { 2 } },
 	{ "an admin makes an admin", GROUPCHANGE_ROLE, 2, GROUP_ROLE_ADMIN, .targets = { 3 } },
-	{ "an admin makes an owner", GROUPCHANGE_ROLE, 2, GROUP_ROLE_OWNER, .want = GROUP_FORBIDDEN,
+	{ "an admin demotes an admin", GROUPCHANGE_ROLE, 3, GROUP_ROLE_MEMBER, .targets = { 1 } },
+	{ "the creator has no special right", GROUPCHANGE_REMOVE, 1, .want = GROUP_FORBIDDEN,
 	  .targets = { 4 } },
-	{ "an admin removes an admin", GROUPCHANGE_REMOVE, 3, .want = GROUP_FORBIDDEN,
-	  .targets = { 2 } },
-	{ "an admin demotes an admin", GROUPCHANGE_ROLE, 3, GROUP_ROLE_MEMBER,
-	  .want = GROUP_FORBIDDEN, .targets = { 2 } },
-	{ "an admin removes the owner", GROUPCHANGE_REMOVE, 3, .want = GROUP_FORBIDDEN,
-	  .targets = { 1 } },
+	{ "an admin again", GROUPCHANGE_ROLE, 3, GROUP_ROLE_ADMIN, .targets = { 1 } },
+	{ "an admin removes itself", GROUPCHANGE_REMOVE, 3, .want = GROUP_FORBIDDEN,
+	  .targets = { 3 } },
+	{ "an admin approves itself", GROUPCHANGE_APPROVE, 3, .want = GROUP_FORBIDDEN,
+	  .targets = { 3 } },
 	{ "one of two is none", GROUPCHANGE_REMOVE, 3, .want = GROUP_NO_TARGET,
 	  .targets = { 4, 9 } },
 	{ "an admin steps down", GROUPCHANGE_ROLE, 3, GROUP_ROLE_MEMBER, .targets = { 3 } },
-	{ "the owner steps down", GROUPCHANGE_ROLE, 1, GROUP_ROLE_MEMBER, .want = GROUP_FORBIDDEN,
-	  .targets = { 1 } },
 	/* Settings, and rules that restrict actions to admins. */
 	{ "title", GROUPCHANGE_TITLE, 4, .data = "sealed anew" },
 	{ "timer", GROUPCHANGE_TIMER, 4, .number = 86400 },
@@ -88,13 +86,10 @@ static const struct step {
 	{ "remove, and the link ends", GROUPCHANGE_REMOVE, 2, .targets = { 5, 7 } },
 	{ "the removed one comes back", GROUPCHANGE_JOIN, 7, .invite = 50,
 	  .want = GROUP_BAD_INVITE },
-	/* Ownership is transferred only explicitly. */
-	{ "the owner hands over", GROUPCHANGE_ROLE, 1, GROUP_ROLE_OWNER, .targets = { 4 } },
-	{ "the owner that was", GROUPCHANGE_REMOVE, 1, .want = GROUP_FORBIDDEN, .targets = { 4 } },
-	{ "the owner leaves", GROUPCHANGE_LEAVE, 4, .want = GROUP_ACCEPTED },
-	{ "who left", GROUPCHANGE_LEAVE, 4, .want = GROUP_NOT_MEMBER },
-	{ "no admin has inherited", GROUPCHANGE_REMOVE, 1, .want = GROUP_FORBIDDEN,
-	  .targets = { 2 } },
+	/* A promotion gives no protection from the other admins. */
+	{ "a third admin", GROUPCHANGE_ROLE, 1, GROUP_ROLE_ADMIN, .targets = { 4 } },
+	{ "an admin removes an admin", GROUPCHANGE_REMOVE, 2, .targets = { 4 } },
+	{ "who was removed", GROUPCHANGE_LEAVE, 4, .want = GROUP_NOT_MEMBER },
 	/* A member who registers again has no rights until it is approved or joins. */
 	{ "link again", GROUPCHANGE_INVITE, 1, .data = "3" },
 	{ "a member re-registers", GROUPCHANGE_REREGISTERED, 3, .number = 2 },
@@ -226,7 +221,7 @@ static void test_scenario_matches_golden_file(void **state)
 
 /* ---- malformed and forged changes --------------------------------------------------- */
 
-/* Returns a new group with owner 1 and members 2 and 3. */
+/* Returns a new group with admin 1 and members 2 and 3. */
 static struct groupstate *new_group(void)
 {
 	static const struct step create = { "", GROUPCHANGE_CREATE, 1, .targets = { 2, 3 } };
@@ -293,7 +288,7 @@ static void test_malformed_changes_are_rejected(void **state)
 	EXPECT_DECODE(ERR_FORMAT, x->data_len = 1);
 	EXPECT_DECODE(ERR_FORMAT, x->action = GROUPCHANGE_INVITE; x->n = 0; x->data_len = 31);
 	EXPECT_DECODE(0, x->action = GROUPCHANGE_INVITE; x->n = 0; x->data_len = 32);
-	EXPECT_DECODE(ERR_FORMAT, x->action = GROUPCHANGE_ROLE; x->n = 1; x->role = 4);
+	EXPECT_DECODE(ERR_FORMAT, x->action = GROUPCHANGE_ROLE; x->n = 1; x->role = 3);
 	EXPECT_DECODE(ERR_FORMAT, x->action = GROUPCHANGE_ROLE; x->role = 1);
 	EXPECT_DECODE(0, x->action = GROUPCHANGE_ROLE; x->n = 1; x->role = 1);
 #undef EXPECT_DECODE
@@ -441,7 +436,7 @@ static void random_change(struct rand *r, const struct groupstate *s, struct gro
 			c->targets[c->n++] = target;
 	if (c->action == GROUPCHANGE_ROLE) {
 		c->targets[c->n++] = target;
-		c->role = (uint8_t)(1 + rand_below(r, 3));
+		c->role = (uint8_t)(1 + rand_below(r, 2));
 	}
 	if (c->action == GROUPCHANGE_APPROVE)
 		c->targets[c->n++] = target;
@@ -456,7 +451,7 @@ static void random_change(struct rand *r, const struct groupstate *s, struct gro
 }
 
 /* A rejected change leaves the state untouched. After an accepted change the state still decodes,
- * no role was inherited, and only a higher role has demoted or removed another member. */
+ * no role was inherited, and only an admin has demoted or removed another member. */
 static void test_random_changes_preserve_invariants(void **state)
 {
 	struct groupstate *s = new_group(), *before = xmalloc(sizeof *before);
@@ -480,7 +475,8 @@ static void test_random_changes_preserve_invariants(void **state)
 			uint64_t a = before->members[k];
 
 			if (a != c->actor && groupstate_role(s, a) < before->roles[k])
-				assert_true(groupstate_role(before, c->actor) > before->roles[k]);
+				assert_int_equal(groupstate_role(before, c->actor),
+						 GROUP_ROLE_ADMIN);
 			if (groupstate_role(s, a) > before->roles[k])
 				assert_int_equal(c->action, GROUPCHANGE_ROLE);
 		}
@@ -489,7 +485,7 @@ static void test_random_changes_preserve_invariants(void **state)
 		if (groupstate_decode(before, b.data, b.len, &e))
 			fail_msg("after %u changes, by action %u: %s", i, c->action, e.msg);
 		assert_memory_equal(before, s, sizeof *s);
-		if (!memchr(s->roles, GROUP_ROLE_OWNER, s->n) && (!s->n || !rand_below(&r, 10))) {
+		if (!memchr(s->roles, GROUP_ROLE_ADMIN, s->n) && (!s->n || !rand_below(&r, 10))) {
 			free(s);
 			s = new_group();
 		}
@@ -525,9 +521,9 @@ static void test_malformed_states_are_rejected(void **state)
 	EXPECT_DECODE(ERR_FORMAT, x->group = 5);
 	EXPECT_DECODE(ERR_FORMAT, x->epoch = 0);
 	EXPECT_DECODE(ERR_FORMAT, x->rules = 16);
-	EXPECT_DECODE(ERR_FORMAT, x->identities[0] = x->identities[3]); /* an unapproved owner */
-	EXPECT_DECODE(0, x->roles[0] = GROUP_ROLE_ADMIN);		/* no owner */
-	EXPECT_DECODE(ERR_FORMAT, x->roles[1] = GROUP_ROLE_OWNER);	/* two owners */
+	EXPECT_DECODE(ERR_FORMAT, x->identities[0] = x->identities[3]); /* an unapproved admin */
+	EXPECT_DECODE(0, x->roles[0] = GROUP_ROLE_MEMBER);		/* no admin */
+	EXPECT_DECODE(ERR_FORMAT, x->roles[1] = GROUP_ROLE_ADMIN + 1);
 	EXPECT_DECODE(ERR_FORMAT, x->roles[2] = GROUP_ROLE_NONE);
 	EXPECT_DECODE(ERR_FORMAT, x->members[1] = 3);
 	EXPECT_DECODE(ERR_FORMAT, x->members[0] = 0);

@@ -42,6 +42,7 @@ struct options {
 	const char *save;	 /* file to which a picture is written */
 	const char *secret_file; /* contains a PIN or a passphrase */
 	const char *message;	 /* hex prefix of the target message's ID */
+	bool force;		 /* a group may lose its only admin */
 	/* Options of the commands that display messages. */
 	const char *consumer;
 	uint64_t from, count;

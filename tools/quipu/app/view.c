@@ -146,7 +146,6 @@ static void put_rules(struct buf *b, uint32_t bits)
 
 const char *view_change(struct app *a, struct buf *b, const struct quipu_message *m)
 {
-	static const char *const role[] = { "", "a regular member", "an admin", "the owner" };
 	const struct quipu_group_change *c = m->change;
 
 	buf_printf(b, "%s ", name_or_you(a, m->author));
@@ -165,7 +164,7 @@ const char *view_change(struct app *a, struct buf *b, const struct quipu_message
 		break;
 	case QUIPU_GROUP_ROLE:
 		put_targets(a, b, "made", c);
-		buf_printf(b, " %s", role[c->value & 3]);
+		buf_puts(b, c->value == QUIPU_ROLE_ADMIN ? " an admin" : " a regular member");
 		break;
 	case QUIPU_GROUP_INFO:
 		buf_puts(b, "changed the group's name or picture");

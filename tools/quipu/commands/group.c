@@ -21,7 +21,7 @@ struct change {
 
 /* ---- Display ----------------------------------------------------------------------------- */
 
-static const char *const role_names[] = { "", "member", "admin", "owner" };
+static const char *const role_names[] = { "", "member", "admin" };
 
 static void print_group_json(struct app *a, const struct quipu_group *g)
 {
@@ -206,11 +206,35 @@ int cmd_group_approve(struct app *a, char **argv)
 	return complete(a, &c);
 }
 
+/* Call it before this account gives up its role. No other member would inherit that. */
+static int check_admin_remains(struct app *a, uint64_t group)
+{
+	struct quipu_group *g;
+	bool abandons;
+
+	if (a->opt.force || quipu_get_group(a->q, group, &g, NULL))
+		return APP_OK;
+	abandons = g->role == QUIPU_ROLE_ADMIN && g->n_members > 1;
+	for (size_t i = 0; i < g->n_members; i++)
+		if (g->members[i].role == QUIPU_ROLE_ADMIN &&
+		    g->members[i].account != quipu_account(a->q)->id)
+			abandons = false;
+	quipu_free(g);
+	if (abandons)
+		return app_fail(
+			a, "only-admin",
+			"you are the only admin: run `quipu group promote GROUP CONTACT` "
+			"first, or add --force, and the group will never have an admin again");
+	return APP_OK;
+}
+
 int cmd_group_leave(struct app *a, char **argv)
 {
 	struct change c;
 	int rv = prepare(a, &c, argv[0], NULL);
 
+	if (!rv)
+		rv = check_admin_remains(a, c.group);
 	if (rv)
 		return rv;
 	quipu_group_leave(a->q, c.group, &c.op);
@@ -222,6 +246,8 @@ static int set_role(struct app *a, char **argv, enum quipu_role role)
 	struct change c;
 	int rv = prepare(a, &c, argv[0], argv + 1);
 
+	if (!rv && role != QUIPU_ROLE_ADMIN && c.accounts[0] == quipu_account(a->q)->id)
+		rv = check_admin_remains(a, c.group);
 	if (rv)
 		return rv;
 	quipu_group_set_role(a->q, c.group, c.accounts[0], role, &c.op);
@@ -236,11 +262,6 @@ int cmd_group_promote(struct app *a, char **argv)
 int cmd_group_demote(struct app *a, char **argv)
 {
 	return set_role(a, argv, QUIPU_ROLE_MEMBER);
-}
-
-int cmd_group_owner(struct app *a, char **argv)
-{
-	return set_role(a, argv, QUIPU_ROLE_OWNER);
 }
 
 static int set_rule(struct app *a, const char *group, enum quipu_rule rule, const char *value)

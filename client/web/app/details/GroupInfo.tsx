@@ -15,7 +15,7 @@ import { confirm } from '../ui/dialog';
 import { Menu } from '../ui/Menu';
 import { isolate, plainName } from '../ui/text';
 import { showInviteLink } from './InviteLink';
-import { changeGroup, isAdmin, isAllowed, Members } from './Members';
+import { changeGroup, isAdmin, isAllowed, isOnlyAdmin, Members } from './Members';
 import { ClearRow, MediaSection, Summary, Tile, TimerRow } from './parts';
 
 const RULES: Rule[] = ['send', 'info', 'add'];
@@ -90,8 +90,7 @@ async function addMembers({ id, members }: Group) {
 }
 
 async function leave(chat: Conversation, group: Group) {
-  const admins = group.members.filter(isAdmin);
-  const lastAdmin = isAdmin(group) && admins.length === 1 && group.members.length > 1;
+  const lastAdmin = isOnlyAdmin(group) && group.members.length > 1;
   const confirmed = await confirm({
     title: t('details.leaveTitle', { name: isolate(displayName(chat)) }),
     text: t(lastAdmin ? 'details.leaveLastAdmin' : 'details.leaveText'),

@@ -1,7 +1,7 @@
 // The members of a group. base/proto/group_rules.h defines which role may do what.
 // prettier-ignore
 import {
-  ChevronDown, Crown, MessageCircle, Shield, ShieldMinus, ShieldPlus, UserCheck, UserMinus,
+  ChevronDown, MessageCircle, Shield, ShieldMinus, ShieldPlus, UserCheck, UserMinus,
 } from 'lucide-react';
 import { useState } from 'react';
 import { Avatar } from '../avatar/Avatar';
@@ -23,11 +23,14 @@ import { showSafetyNumber } from './SafetyNumber';
 const FIRST_PAGE = 12;
 const PAGE = 100;
 const ID_DIGITS = 6;
-const RANK: Record<Role, number> = { none: 0, member: 1, admin: 2, owner: 3 };
+const RANK: Record<Role, number> = { none: 0, member: 1, admin: 2 };
 
 type Member = Group['members'][number];
 
-export const isAdmin = ({ role }: { role: Role }) => RANK[role] >= RANK.admin;
+export const isAdmin = ({ role }: { role: Role }) => role === 'admin';
+
+export const isOnlyAdmin = (group: Group) =>
+  isAdmin(group) && group.members.filter(isAdmin).length === 1;
 
 export function isAllowed(group: Group | undefined, rule: Rule): boolean {
   const me = group?.members.find(({ account }) => account === getMe());
@@ -60,8 +63,10 @@ function memberMenu(group: Group, member: Member, name: string): (MenuItem | fal
     return { icon, label, danger, onSelect };
   };
   if (account === getMe())
-    return group.role === 'admin' ? [confirmed(ShieldMinus, 'resign', setRole('member'))] : [];
-  const manages = isAdmin(group) && RANK[group.role] > RANK[member.role];
+    return isAdmin(group) && !isOnlyAdmin(group)
+      ? [confirmed(ShieldMinus, 'resign', setRole('member'))]
+      : [];
+  const manages = isAdmin(group);
   return [
     { icon: MessageCircle, label: t('chats.message'), onSelect: () => openConversation(account) },
     { icon: Shield, label: t('details.safety.title'), onSelect: () => showSafetyNumber(account) },
@@ -73,7 +78,6 @@ function memberMenu(group: Group, member: Member, name: string): (MenuItem | fal
       (member.role === 'admin'
         ? direct(ShieldMinus, 'demote', setRole('member'))
         : direct(ShieldPlus, 'promote', setRole('admin'))),
-    group.role === 'owner' && !member.unapproved && confirmed(Crown, 'transfer', setRole('owner')),
     manages &&
       confirmed(UserMinus, 'remove', () =>
         engine.groupRemove({ group: group.id, accounts: [account] }),
@@ -115,7 +119,7 @@ function sortMembers(members: Member[]): Member[] {
   const { compare } = new Intl.Collator(locale);
   const name = (m: Member) => useConversations.getState().byId[m.account]?.contactName ?? '';
   const priority = (m: Member) =>
-    m.account === getMe() ? Infinity : m.unapproved ? RANK.owner + 1 : RANK[m.role];
+    m.account === getMe() ? Infinity : m.unapproved ? RANK.admin + 1 : RANK[m.role];
   return members.toSorted(
     (a, b) => priority(b) - priority(a) || +!name(a) - +!name(b) || compare(name(a), name(b)),
   );

@@ -26,7 +26,6 @@ const PREVIEW_CHARS = 200;
 const NAMED_TARGETS_MAX = 4;
 // The `value` of a role change is an enum quipu_role (client/quipu.h).
 const ROLE_ADMIN = 2;
-const ROLE_OWNER = 3;
 
 type NameOf = (id: Id) => string;
 
@@ -52,7 +51,7 @@ function describeChange({ action, value, targets }: GroupChange, message: Messag
       if (aboutMe) return t(`timeline.toYou.${action}`, values);
       return byAuthor(action, message, nameOf, values);
     case 'role': {
-      const role = value === ROLE_OWNER ? 'owner' : value === ROLE_ADMIN ? 'admin' : 'member';
+      const role = value === ROLE_ADMIN ? 'admin' : 'member';
       return t(`timeline.${aboutMe ? 'toYou' : 'role'}.${role}`, values);
     }
     case 'timer':

@@ -100,8 +100,7 @@ export function MessageMenu(props: {
   const [closed, setClosed] = useState<MenuRequest>();
   const role = useGroup(message.conversation)?.role;
   const answerable = props.canSend && canAnswer(message);
-  const forEveryone =
-    answerable && (message.author === getMe() || role === 'admin' || role === 'owner');
+  const forEveryone = answerable && (message.author === getMe() || role === 'admin');
 
   // An action runs after the menu has closed, so that it can take the focus.
   const chosen = useRef<(message: Message) => unknown>(null);

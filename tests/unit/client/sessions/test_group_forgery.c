@@ -81,8 +81,8 @@ static struct groupchange make_change(enum groupchange_action action, unsigned a
 	return c;
 }
 
-/* Appends a change, valid or not, and makes Alice fetch it. She gets no notice. */
-static void append(struct groupchange c)
+/* Appends a change, valid or not. */
+static void append_silently(struct groupchange c)
 {
 	struct buf b = BUF_INIT;
 
@@ -90,6 +90,12 @@ static void append(struct groupchange c)
 	groupchange_encode(&b, &c);
 	buf_lv(&f.changes, b.data, b.len);
 	buf_release(&b);
+}
+
+/* Also makes Alice fetch the change. She gets no notice. */
+static void append(struct groupchange c)
+{
+	append_silently(c);
 	sessions_on_group_notice(alice->sessions, f.group, NULL, 0);
 	fixture_advance_ms(&f, 1000);
 }
@@ -474,7 +480,7 @@ static void new_device_knows_no_former_members(void **state)
 	assert_true(sessions_group_had_member(alice->sessions, f.group, f.devices[MEMBER].account));
 }
 
-static void statements_make_no_owner(void **state)
+static void statements_make_no_admin(void **state)
 {
 	(void)state;
 	append(make_change(GROUPCHANGE_REREGISTERED, ALICE, NOBODY));
@@ -583,27 +589,45 @@ static void removing_a_device_revokes_the_links_of_its_account(void **state)
 	assert_string_equal(received_text(alice), "held\n");
 }
 
-static void only_admin_promotes_the_longest_standing_member_before_leaving(void **state)
+static void request_promotion(unsigned i)
 {
-	(void)state;
-	fixture_change_group(&f, OWNER, f.group, GROUPCHANGE_REMOVE, 1 << ALICE);
-	fixture_run(&f);
-	fixture_change_group(&f, OWNER, f.group, GROUPCHANGE_ADD, 1 << ALICE | 1 << INTRUDER);
-	fixture_run(&f);
-	fixture_crash_device(&f, OWNER, SIZE_MAX);
-	fixture_change_group(&f, OWNER, f.group, GROUPCHANGE_LEAVE, 0);
-	fixture_advance_ms(&f, 1000);
-	assert_int_equal(role_of(OWNER), GROUP_ROLE_NONE);
-	assert_int_equal(role_of(MEMBER), GROUP_ROLE_OWNER);
+	const struct sessions_group_request request = { .action = GROUPCHANGE_ROLE,
+							.role = GROUP_ROLE_ADMIN,
+							.accounts = &f.devices[i].account,
+							.n = 1 };
+
+	AZ(sessions_group_change(f.devices[OWNER].sessions, f.group, &request, NULL));
 }
 
-static void only_admin_leaves_although_the_promotion_fails(void **state)
+static void statements_choose_no_successor_for_a_leaving_admin(void **state)
 {
 	(void)state;
-	f.refused_action = GROUPCHANGE_ROLE;
+	request_promotion(ALICE);
+	fixture_run(&f);
+	fixture_change_group(&f, OWNER, f.group, GROUPCHANGE_ADD, 1 << INTRUDER);
+	fixture_run(&f);
 	fixture_change_group(&f, OWNER, f.group, GROUPCHANGE_LEAVE, 0);
+	append_silently(make_change(GROUPCHANGE_REREGISTERED, ALICE, NOBODY));
+	append_silently(make_change(GROUPCHANGE_REREGISTERED, MEMBER, NOBODY));
 	pass_hours(1);
 	assert_int_equal(role_of(OWNER), GROUP_ROLE_NONE);
+	assert_int_equal(role_of(INTRUDER), GROUP_ROLE_MEMBER);
+}
+
+static void promotion_does_not_pass_to_a_substituted_identity(void **state)
+{
+	struct groupchange c;
+
+	(void)state;
+	set_rules(0);
+	request_promotion(ALICE);
+	append_silently(make_change(GROUPCHANGE_REREGISTERED, ALICE, NOBODY));
+	c = make_change(GROUPCHANGE_APPROVE, MEMBER, ALICE);
+	c.identities[0] = group_identity_of(list_of(INTRUDER));
+	groupchange_sign(&c, &f.devices[MEMBER].sessions->own->self.ik, NULL);
+	append_silently(c);
+	pass_hours(1);
+	assert_false(groupstate_unapproved(&f.group_state, alice->account));
 	assert_int_equal(role_of(ALICE), GROUP_ROLE_MEMBER);
 }
 
@@ -619,7 +643,7 @@ int main(void)
 		T(message_from_another_history_is_one_conflict_and_no_alarm),
 		T(new_identity_of_an_admin_has_no_rights),
 		T(revoked_device_has_no_rights_although_the_group_was_not_told),
-		T(statements_make_no_owner),
+		T(statements_make_no_admin),
 		T(change_of_an_erased_account_is_verified),
 		T(another_account_cannot_start_the_history),
 		T(member_leaves_a_group_whose_history_is_invalid),
@@ -635,8 +659,8 @@ int main(void)
 		T(withheld_list_stops_the_keys_after_a_restart),
 		T(acceptance_of_a_change_whose_epoch_is_taken_is_no_success),
 		T(removing_a_device_revokes_the_links_of_its_account),
-		T(only_admin_promotes_the_longest_standing_member_before_leaving),
-		T(only_admin_leaves_although_the_promotion_fails),
+		T(statements_choose_no_successor_for_a_leaving_admin),
+		T(promotion_does_not_pass_to_a_substituted_identity),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

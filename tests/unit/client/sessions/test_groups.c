@@ -65,7 +65,7 @@ static const char *set_role(struct sessions_fixture *f, unsigned actor, unsigned
 	return request_change(f, actor, &request);
 }
 
-static void role_changes_require_a_higher_role(void **state)
+static void any_admin_changes_any_role(void **state)
 {
 	struct sessions_fixture *f = *state;
 	const uint64_t *account[] = { &f->devices[0].account, &f->devices[1].account,
@@ -75,16 +75,16 @@ static void role_changes_require_a_higher_role(void **state)
 	assert_string_equal(set_role(f, 1, 2, GROUP_ROLE_ADMIN), "role");
 	assert_string_equal(set_role(f, 0, 1, GROUP_ROLE_ADMIN), "");
 	assert_string_equal(set_role(f, 0, 1, GROUP_ROLE_ADMIN), ""); /* idempotent */
-	assert_string_equal(set_role(f, 1, 0, GROUP_ROLE_MEMBER), "role");
-	assert_string_equal(set_role(f, 0, 2, GROUP_ROLE_OWNER), "");
-	assert_string_equal(set_role(f, 0, 3, GROUP_ROLE_ADMIN), "no-target");
+	assert_string_equal(set_role(f, 1, 0, GROUP_ROLE_MEMBER), "");
+	assert_string_equal(set_role(f, 0, 2, GROUP_ROLE_ADMIN), "role");
+	assert_string_equal(set_role(f, 1, 3, GROUP_ROLE_ADMIN), "no-target");
 	for (i = 0; i < 3; i++) {
 		assert_int_equal(groupstate_role(group_state_on(f, i), *account[0]),
-				 GROUP_ROLE_ADMIN);
+				 GROUP_ROLE_MEMBER);
 		assert_int_equal(groupstate_role(group_state_on(f, i), *account[1]),
 				 GROUP_ROLE_ADMIN);
 		assert_int_equal(groupstate_role(group_state_on(f, i), *account[2]),
-				 GROUP_ROLE_OWNER);
+				 GROUP_ROLE_MEMBER);
 	}
 }
 
@@ -360,7 +360,7 @@ static void invite_link_parser_accepts_only_the_canonical_form(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		T(role_changes_require_a_higher_role),
+		T(any_admin_changes_any_role),
 		T(removal_by_an_unknown_signer_is_applied),
 		T(concurrent_rule_changes_both_apply),
 		T(title_is_encrypted_and_verifiable),
