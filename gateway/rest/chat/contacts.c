@@ -272,6 +272,8 @@ static void on_settings_changed(void *arg, const struct contact_set_settings_res
 
 static void put_settings(struct http_req *r)
 {
+	/* A change of `discovery` stays in the key log for ever. */
+	static const struct rate_limit limit = { "settings", 50, 600000 };
 	struct auto_accept *auto_accept = r->context;
 	struct contact_set_settings_request req = { .caller = rest_caller(r) };
 	bool receipts = true, presence = true, requests = true, discovery = true;
@@ -281,7 +283,7 @@ static void put_settings(struct http_req *r)
 		return;
 	if (parse_flag(r, o, "receipts", &receipts) && parse_flag(r, o, "presence", &presence) &&
 	    parse_flag(r, o, "requests", &requests) && parse_flag(r, o, "discovery", &discovery) &&
-	    parse_precondition(r, &req.expect)) {
+	    parse_precondition(r, &req.expect) && rest_limit_device(r, &limit)) {
 		req.settings = (receipts ? 0u : SETTING_NO_RECEIPTS) |
 			       (presence ? 0u : SETTING_HIDE_PRESENCE) |
 			       (requests ? 0u : SETTING_OPEN) |

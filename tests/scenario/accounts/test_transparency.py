@@ -119,6 +119,13 @@ def test_monitor_shows_whether_the_number_leads_to_the_account(node, work_dir):
     assert f"{NUMBER} is not listed" in users.run("alice", "monitor").stdout
 
 
+def test_account_cannot_fill_the_log_by_hiding_and_showing_its_number(node):
+    token = Phone(NUMBER, code_reader(node)).register(node.address).token
+    statuses = [call(node.address, "PUT", "/v1/settings", {"discovery": bool(i % 2)},
+                     token=token).status for i in range(51)]
+    assert statuses == [204] * 50 + [429]
+
+
 def test_changed_key_for_number_lookups_raises_an_alert(node, users, proxy):
     users.run("alice", "find", NUMBER, want=1)
     node.stop()
