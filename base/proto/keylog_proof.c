@@ -260,6 +260,7 @@ int keylog_verify(struct keylog_result *out, struct bytes proof, const struct ke
 		check_consistency(&v, q->known.versions, q->known.history, state->versions,
 				  state->history),
 		"the key log no longer has a value that this device has verified");
+	require(&v, state->versions <= head->size, "the key log has more values than entries");
 	check_records(&v, q, out);
 	check_positions(&v, q, head, state);
 	if (!cursor_done(&v.in))

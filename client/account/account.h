@@ -19,7 +19,7 @@ struct account {
 		uint64_t retry_us; /* no background request starts before this time */
 	} settings;
 	struct {
-		bool running, warned;
+		bool running;
 		uint64_t check_us; /* monotonic time of the next check whether an audit is due */
 	} monitor;
 };
@@ -71,7 +71,9 @@ void snapshot_poll(struct quipu *q);
 
 /* Makes the next audit start from the beginning. `number` is the account's, or empty. */
 void monitor_restart(struct quipu *q, const char *number);
-/* Call these only while the device is connected. */
+/* Starts the daily audit if it is due. */
+void monitor_start(struct quipu *q);
+void monitor_warn_if_failing(struct quipu *q);
 void monitor_poll(struct quipu *q);
 uint64_t monitor_deadline_us(struct quipu *q);
 

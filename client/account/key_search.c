@@ -7,7 +7,14 @@
 
 void search_fail_with_alarm(struct search_op *op, const char *reason)
 {
-	key_log_alarm(op->common.q->sessions, reason);
+	struct quipu *q = op->common.q;
+	uint64_t account = keylog_label_account(&op->search.query.label);
+
+	op->alarmed = true;
+	if (account && account != q->account)
+		key_log_distrust(q->sessions, account, reason);
+	else
+		key_log_alarm(q->sessions, reason);
 	runtime_op_fail(&op->common, QUIPU_ERR_VERIFY, "alarm", "%s: %s", op->action, reason);
 }
 
@@ -27,8 +34,8 @@ static void on_search_response(struct runtime_op *common, const struct runtime_r
 		return;
 	}
 	verdict = key_log_verify(common->q->sessions, &op->search,
-				 bytes_of(client_response_body(r->http), r->http->length), &answer,
-				 &e);
+				 bytes_of(client_response_body(r->http), (size_t)r->http->length),
+				 &answer, &e);
 	if (verdict == KEY_LOG_PROVEN)
 		op->done(op, &answer);
 	else if (verdict == KEY_LOG_CONTRADICTED)

@@ -15,6 +15,7 @@ struct search_op {
 	struct runtime_op common;
 	const char *action; /* starts the error messages */
 	struct discovery discovery;
+	bool alarmed; /* the operation has failed with a security alert */
 	/* Private to key_search.c. */
 	struct key_log_search search;
 	search_done *done;

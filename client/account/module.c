@@ -19,17 +19,17 @@ static void close_module(struct quipu *q)
 
 static void poll_module(struct quipu *q)
 {
+	monitor_poll(q);
 	if (!runtime_wants_connection(q) || !runtime_caught_up(q))
 		return;
 	snapshot_poll(q);
 	settings_poll(q);
-	monitor_poll(q);
 }
 
 static uint64_t deadline_us(struct quipu *q)
 {
 	if (!runtime_wants_connection(q) || !runtime_caught_up(q))
-		return UINT64_MAX;
+		return monitor_deadline_us(q);
 	return min_u64(q->account_module->snapshot.check_us, monitor_deadline_us(q));
 }
 
@@ -45,6 +45,7 @@ static bool is_busy(struct quipu *q)
 	unsigned status;
 
 	return q->account_module->snapshot.running || q->account_module->monitor.running ||
+	       monitor_deadline_us(q) <= clock_us(q->clock) ||
 	       (m && !sessions_published(m) && !sessions_unlisted(m) &&
 		!sessions_publish_failures(m, &status));
 }

@@ -3,8 +3,10 @@
  * account itself can notice a forgery.
  *
  * An audit reads every version since the previous audit, and so also finds one that was withdrawn.
- * Versions before the account's first one belong to an earlier holder of the number. Each device
- * audits daily, and then checks the numbers that its user has looked up (keylog_proof.h). */
+ * Versions before the first audit may belong to an earlier holder of the number, so that audit is
+ * part of registration. Each device audits daily. It then checks the other labels that it has used
+ * (keylog_proof.h) and the tree heads of its peers. If the server refuses any of these proofs, the
+ * audit is incomplete, and the user is warned. */
 #include "base/codec/big_endian.h"
 #include "base/minmax.h"
 #include "client/account/account.h"
@@ -16,7 +18,8 @@
 
 #define AUDIT_INTERVAL_MS 86400000ull
 #define CHECK_INTERVAL_US (600 * 1000000ull) /* also between failed attempts */
-#define PATIENCE_MS (3 * AUDIT_INTERVAL_MS)  /* of failed attempts, before a warning */
+#define QUIET_ATTEMPTS 3 /* that may fail without a warning; so may those of one day */
+#define PAGES_MAX 256	 /* of history in one attempt, because the server decides its length */
 
 #define TABLE "client/account/monitor.tbl"
 #include "base/codec/schema_declare.inc"
@@ -26,10 +29,12 @@
 struct audit_op {
 	struct search_op base;
 	struct quipu_key_log **out; /* NULL for the daily audit */
-	bool started;
+	bool started, complete;
 	struct monitor_state state;
 	struct audit_progress *progress; /* of the current label; points into `state` */
 	struct buf entries;		 /* struct quipu_key_log_entry[], oldest first */
+	struct buf due;			 /* struct keylog_label[] that remain to be checked */
+	unsigned pages;
 	bool discoverable;
 	char finding[160]; /* the first forged version, or empty */
 };
@@ -112,19 +117,23 @@ static void note_forgery(struct audit_op *op, uint32_t version, uint64_t time_ms
 static void audit_version(struct audit_op *op, const struct key_log_answer *a, unsigned i)
 {
 	const struct keylog_record *record = &a->proof.records[i];
-	struct quipu_key_log_entry entry = { .epoch = ++op->progress->versions,
+	struct audit_progress *progress = op->progress;
+	struct quipu_key_log_entry entry = { .epoch = a->proof.first + i,
 					     .time_ms = get_be64(record->time_ms) };
 	bool own = is_own_version(op, a, i);
 	/* A number that the log does not list can only not be found. */
 	bool harmless = own || (!audits_keys(op) && keymap_is_empty(record->value));
 
-	if (!harmless && (op->progress->owned || entry.epoch == a->proof.state.versions))
+	if (!harmless && (progress->owned || entry.epoch >= progress->baseline))
 		note_forgery(op, entry.epoch, entry.time_ms);
-	op->progress->owned |= own;
+	op->discoverable = own && !audits_keys(op);
+	if (entry.epoch != progress->versions + 1)
+		return;
+	progress->versions++;
+	progress->owned |= own;
 	memcpy(entry.list_hash, record->value, sizeof entry.list_hash);
 	if (audits_keys(op) && op->out)
 		buf_put(&op->entries, &entry, sizeof entry);
-	op->discoverable = own && !audits_keys(op);
 }
 
 static void finish_label(struct audit_op *op);
@@ -135,22 +144,22 @@ static void on_records(struct search_op *base, const struct key_log_answer *a)
 
 	if (a->lacks_own_list && !*op->finding)
 		snprintf(op->finding, sizeof op->finding, KEY_LOG_LACKS_OWN_LIST);
+	if (!op->progress->baseline)
+		op->progress->baseline = a->proof.state.versions ? a->proof.state.versions : 1;
 	for (unsigned i = 0; i < a->proof.n_records; i++)
-		if (a->proof.first + i == op->progress->versions + 1)
-			audit_version(op, a, i);
-	/* An alert must not depend on later requests, which the server can fail. */
-	if (*op->finding && !op->out) {
-		key_log_alarm(base->common.q->sessions, op->finding);
-		*op->finding = 0;
-	}
+		audit_version(op, a, i);
 	if (!op->out)
 		store_state(base->common.q, &op->state);
 	if (*op->finding)
 		search_fail_with_alarm(base, op->finding);
-	else if (op->progress->versions < a->proof.state.versions)
-		search_label(base, current_label(op), op->progress->versions + 1, on_records);
-	else
+	else if (op->progress->versions >= a->proof.state.versions)
 		finish_label(op);
+	else if (++op->pages > PAGES_MAX)
+		runtime_op_fail(&base->common, QUIPU_ERR_SERVER, "key-log-unchecked",
+				"%s: its history has %u versions", base->action,
+				a->proof.state.versions);
+	else
+		search_label(base, current_label(op), op->progress->versions + 1, on_records);
 }
 
 /* The first search is for the latest version, because only that waits for recent changes. */
@@ -178,24 +187,24 @@ static void return_result(struct audit_op *op)
 	*op->out = log;
 }
 
-static void check_next_number(struct search_op *base, const struct key_log_answer *previous)
+static void check_next_label(struct search_op *base, const struct key_log_answer *previous)
 {
 	struct audit_op *op = (struct audit_op *)base;
 	struct quipu *q = base->common.q;
-	struct keylog_label label;
+	struct keylog_label label = keylog_account_label(q->account);
 
 	(void)previous;
-	if (key_log_find_due_number(q->sessions, &label)) {
-		search_label(base, label, 0, check_next_number);
+	op->complete = !op->due.len && !key_log_has_gossip(q->sessions);
+	if (op->due.len) {
+		op->due.len -= sizeof label;
+		memcpy(&label, op->due.data + op->due.len, sizeof label);
+	}
+	if (!op->complete) {
+		search_label(base, label, 0, check_next_label);
 		return;
 	}
-	if (op->out) {
+	if (op->out)
 		return_result(op);
-	} else {
-		op->state.audited_ms = clock_wall_ms(q->clock);
-		op->state.attempted_ms = 0;
-		store_state(q, &op->state);
-	}
 	runtime_op_succeed(&base->common);
 }
 
@@ -210,10 +219,12 @@ static void finish_label(struct audit_op *op)
 {
 	op->base.discovery.batch.n = 0;
 	if (audits_keys(op) &&
-	    !discovery_add(&op->base.discovery, op->state.number, op->base.common.q->rand, NULL))
+	    !discovery_add(&op->base.discovery, op->state.number, op->base.common.q->rand, NULL)) {
 		search_evaluate_numbers(&op->base, on_own_number_evaluated);
-	else
-		check_next_number(&op->base, NULL);
+		return;
+	}
+	key_log_list_due(op->base.common.q->sessions, &op->due);
+	check_next_label(&op->base, NULL);
 }
 
 /* An audit for the user covers the whole history, and leaves the daily one's progress alone. */
@@ -227,9 +238,13 @@ static void poll_audit(struct runtime_op *common)
 		return;
 	op->started = true;
 	op->state = load_state(q);
-	if (op->out)
-		op->state.keys = op->state.directory = (struct audit_progress){ 0 };
+	if (op->out) {
+		op->state.keys = (struct audit_progress){ .baseline = op->state.keys.baseline };
+		op->state.directory =
+			(struct audit_progress){ .baseline = op->state.directory.baseline };
+	}
 	buf_clear(&op->entries);
+	buf_clear(&op->due);
 	if (sessions_unlisted(q->sessions))
 		account_fail_unlisted(common);
 	else
@@ -246,9 +261,18 @@ static void release_audit(struct runtime_op *common)
 {
 	struct audit_op *op = (struct audit_op *)common;
 
-	if (!op->out)
+	/* An alert is repeated daily, and not at every attempt. */
+	if (!op->out && (op->complete || op->base.alarmed)) {
+		op->state.audited_ms = clock_wall_ms(common->q->clock);
+		op->state.attempts = 0;
+		store_state(common->q, &op->state);
+	}
+	if (!op->out) {
 		common->q->account_module->monitor.running = false;
+		runtime_wake(common->q);
+	}
 	buf_release(&op->entries);
+	buf_release(&op->due);
 }
 
 static struct audit_op *start_audit(struct quipu *q, struct quipu_op *user)
@@ -261,7 +285,7 @@ static struct audit_op *start_audit(struct quipu *q, struct quipu_op *user)
 	struct audit_op *op = runtime_op_start(q, &type, user);
 
 	if (op)
-		op->base.action = "cannot verify this account in the key log";
+		op->base.action = "cannot complete the audit of the key log";
 	runtime_wake(q);
 	return op;
 }
@@ -277,37 +301,59 @@ int quipu_audit_keys(struct quipu *q, struct quipu_key_log **log, struct quipu_o
 	return QUIPU_OK;
 }
 
-void monitor_poll(struct quipu *q)
+void monitor_warn_if_failing(struct quipu *q)
+{
+	struct monitor_state state = load_state(q);
+	uint64_t now_ms = clock_wall_ms(q->clock);
+	bool lacks_baseline = *state.number && !state.directory.baseline;
+
+	if (!state.attempts || now_ms - state.warned_ms < AUDIT_INTERVAL_MS ||
+	    (!lacks_baseline &&
+	     (state.attempts < QUIET_ATTEMPTS || now_ms - state.attempted_ms < AUDIT_INTERVAL_MS)))
+		return;
+	state.warned_ms = now_ms;
+	store_state(q, &state);
+	runtime_warn(
+		q, QUIPU_ERR_SERVER, "key-log-unchecked",
+		lacks_baseline ?
+			"the server has not proven that your phone number leads to this account" :
+			"for over a day, the server has not proven all keys that this device uses");
+}
+
+void monitor_start(struct quipu *q)
 {
 	struct account *a = q->account_module;
+	struct monitor_state state = load_state(q);
 	uint64_t now_ms = clock_wall_ms(q->clock);
-	struct monitor_state state;
 
-	if (clock_us(q->clock) < monitor_deadline_us(q))
+	if (a->monitor.running)
 		return;
 	a->monitor.check_us = clock_us(q->clock) + CHECK_INTERVAL_US;
-	state = load_state(q);
 	if (now_ms - state.audited_ms < AUDIT_INTERVAL_MS)
 		return;
-	if (!state.attempted_ms || state.attempted_ms > now_ms) {
+	if (!state.attempts++ || state.attempted_ms > now_ms)
 		state.attempted_ms = now_ms;
-		store_state(q, &state);
-	} else if (now_ms - state.attempted_ms > PATIENCE_MS && !a->monitor.warned) {
-		a->monitor.warned = true;
-		runtime_warn(q, QUIPU_ERR_SERVER, "key-log-unchecked",
-			     "this device has been unable to verify its account in the key log for "
-			     "%u days",
-			     (unsigned)((now_ms - state.attempted_ms) / AUDIT_INTERVAL_MS));
-	}
+	store_state(q, &state);
 	a->monitor.running = start_audit(q, NULL) != NULL;
+}
+
+void monitor_poll(struct quipu *q)
+{
+	if (clock_us(q->clock) < monitor_deadline_us(q))
+		return;
+	monitor_warn_if_failing(q);
+	monitor_start(q);
 }
 
 uint64_t monitor_deadline_us(struct quipu *q)
 {
 	const struct account *a = q->account_module;
 
-	return !a->monitor.running && sessions_published(q->sessions) ? a->monitor.check_us :
-									UINT64_MAX;
+	/* The server decides when a device has caught up, so the audit does not wait for that. */
+	if (a->monitor.running || !runtime_wants_connection(q) || !runtime_is_connected(q) ||
+	    !sessions_published(q->sessions))
+		return UINT64_MAX;
+	return a->monitor.check_us;
 }
 
 int quipu_reset_key_log(struct quipu *q, struct quipu_error *error)

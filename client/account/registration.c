@@ -37,6 +37,7 @@ struct registration {
 
 struct register_op {
 	struct account_op base;
+	bool auditing;
 	char answer[ANSWER_MAX + 1], pin[PIN_MAX + 1], name[QUIPU_NAME_MAX + 1];
 	bool sent_pin;
 };
@@ -211,9 +212,21 @@ static bool add_lock(struct runtime_op *op, json_t *body, const char *pin,
 	return true;
 }
 
-static void finish_registration(struct account_op *op)
+/* The account exists whatever the outcome. */
+static void audit_new_account(struct account_op *op)
 {
-	runtime_op_succeed(&op->common);
+	((struct register_op *)op)->auditing = true;
+	monitor_start(op->common.q);
+}
+
+static void poll_registration(struct runtime_op *common)
+{
+	account_op_poll(common);
+	if (((struct register_op *)common)->auditing &&
+	    !common->q->account_module->monitor.running) {
+		monitor_warn_if_failing(common->q);
+		runtime_op_succeed(common);
+	}
 }
 
 static void install_account(struct register_op *op, const json_t *response)
@@ -246,7 +259,7 @@ static void install_account(struct register_op *op, const json_t *response)
 	profiles_set_initial_name(common->q, op->name);
 	account_await_publication(&op->base,
 				  "the account is registered, but its keys are not published yet",
-				  finish_registration);
+				  audit_new_account);
 }
 
 static void create_account(struct register_op *op);
@@ -324,7 +337,7 @@ int quipu_register_finish(struct quipu *q, const char *code, const char *pin, co
 {
 	static const struct runtime_op_type type = { .size = sizeof(struct register_op),
 						     .needs = RUNTIME_DEVICE,
-						     .poll = account_op_poll,
+						     .poll = poll_registration,
 						     .release = release_op };
 	struct registration *reg = q->account_module->registration;
 	char checked_name[QUIPU_NAME_MAX + 1];

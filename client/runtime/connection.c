@@ -94,6 +94,12 @@ void connection_report_state(struct quipu *q)
 	runtime_deliver(q, &event);
 }
 
+bool runtime_is_connected(const struct quipu *q)
+{
+	return q->engine && (delivery_state(q->engine) == DELIVERY_CATCHUP ||
+			     delivery_state(q->engine) == DELIVERY_LIVE);
+}
+
 bool runtime_caught_up(struct quipu *q)
 {
 	return q->engine && delivery_state(q->engine) == DELIVERY_LIVE &&

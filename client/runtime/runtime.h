@@ -170,6 +170,8 @@ void runtime_consent_changed(struct quipu *q, uint64_t conversation);
  * encoding of `c`. Only in the holder. */
 void runtime_replay(struct quipu *q, const struct client_record *r, const struct content *c);
 
+/* Returns true if a gateway has accepted the connection. */
+bool runtime_is_connected(const struct quipu *q);
 /* Returns true in the holder while the engine is live and no envelope awaits decryption. */
 bool runtime_caught_up(struct quipu *q);
 /* Returns true if the poll() hooks run: in the holder, unless the device is stopped. */

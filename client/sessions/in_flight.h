@@ -30,7 +30,6 @@ struct sessions_request {
 	bool outdated;
 	uint64_t last_deferred;		       /* deferred.last_n when the request was sent */
 	struct key_log_search search;	       /* of a lookup */
-	uint64_t gossiping_peer;	       /* whose tree head that lookup checks, or 0 */
 	char path[KEY_LOG_PATH_SIZE], key[40]; /* `key` is the idempotency key */
 	struct buf body;
 };

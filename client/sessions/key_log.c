@@ -201,44 +201,152 @@ static void store_label(struct session_manager *m, const struct keylog_label *la
 	buf_release(&b);
 }
 
-void key_log_forget(struct session_manager *m, struct keylog_label label)
+void key_log_forget_account(struct session_manager *m, uint64_t account)
 {
+	struct keylog_label label = keylog_account_label(account);
 	struct client_row key = label_row_key(&label);
 
 	sessions_row_put(m, KEYSTORE_LABEL, key.id, key.sub, NULL, 0);
+	sessions_row_put(m, KEYSTORE_GOSSIP, account, 0, NULL, 0);
 }
 
-bool key_log_is_due(const struct session_manager *m, struct keylog_label label)
-{
-	struct keylog_label_state state = load_label(m, label);
-
-	return keylog_label_is_due(&state, m->log->head.size);
-}
-
-struct due_number {
+struct due_labels {
 	const struct session_manager *m;
-	struct keylog_label *label;
-	bool found;
+	struct buf *labels;
 };
 
-static void match_due_number(void *arg, const struct client_row *row)
+static void collect_due_label(void *arg, const struct client_row *row)
 {
-	struct due_number *d = arg;
+	struct due_labels *d = arg;
 	struct keylog_label_state state;
+	struct keylog_label label;
 	struct buf b = BUF_INIT;
 
-	if (!d->found && !sessions_decrypt_row(d->m->cfg.vault, row, KEYSTORE_LABEL, &b))
-		d->found = decode_label(&b, d->label, &state) && d->label->kind == KEYLOG_NUMBER &&
-			   keylog_label_is_due(&state, d->m->log->head.size);
+	if (!sessions_decrypt_row(d->m->cfg.vault, row, KEYSTORE_LABEL, &b) &&
+	    decode_label(&b, &label, &state) && keylog_label_is_due(&state, d->m->log->head.size))
+		buf_put(d->labels, &label, sizeof label);
 	buf_release(&b);
 }
 
-bool key_log_find_due_number(const struct session_manager *m, struct keylog_label *out)
+void key_log_list_due(const struct session_manager *m, struct buf *labels)
 {
-	struct due_number d = { m, out, false };
+	key_rows_each(&m->rows, collect_due_label, &(struct due_labels){ m, labels });
+}
 
-	key_rows_each(&m->rows, match_due_number, &d);
-	return d.found;
+/* ---- Gossip ------------------------------------------------------------------------------ */
+
+void key_log_attach_head(struct session_manager *m, uint64_t to, struct content *c)
+{
+	struct pinned_key_log *log = m->log;
+
+	c->head = bytes_of(NULL, 0);
+	if (!log->row.pinned || content_class(c->kind) != CLASS_MESSAGE)
+		return;
+	if (clock_us(m->cfg.clock) >= log->informed_until_us) {
+		log->informed_until_us = clock_us(m->cfg.clock) + GOSSIP_REPEAT_US;
+		map_release(&log->informed);
+		map_init(&log->informed);
+	}
+	if (map_get(&log->informed, to))
+		return;
+	map_put(&log->informed, to, log);
+	c->head = bytes_of(log->row.head, sizeof log->row.head);
+}
+
+/* Contacts that have not reset yet still send heads of the discarded log. The server chooses their
+ * times, so this exception must end. */
+static bool predates_reset(const struct session_manager *m, const struct keylog_head *head)
+{
+	uint64_t reset_s = m->log->row.reset_s;
+
+	return head->time_s <= reset_s && sessions_now_ms(m) / 1000 - reset_s < RESET_GRACE_S;
+}
+
+static void mark_forked(struct session_manager *m, struct sessions_peer *peer)
+{
+	peer->flags |= PEER_FLAG_FORKED;
+	peers_mark_unproven(m, peer, KEY_LOG_FORKED);
+}
+
+/* Any device can invent such a head, so it is no reason to stop writing to the account. */
+static void report_foreign_log(struct session_manager *m, struct sessions_peer *peer)
+{
+	if (peer->flags & PEER_FLAG_FOREIGN_LOG)
+		return;
+	peer->flags |= PEER_FLAG_FOREIGN_LOG;
+	if (peer->has_list)
+		peers_store_entry(m, peer);
+	sessions_emit(m, SESSIONS_EV_ALARM, peer->account,
+		      "this contact claims to see a key log with another signing key; either the "
+		      "contact or the server is dishonest");
+}
+
+bool key_log_on_gossip(struct session_manager *m, struct sessions_peer *peer,
+		       const uint8_t gossip[KEYLOG_GOSSIP_LEN])
+{
+	struct keylog_head head = m->log->head;
+
+	keylog_gossip_get(&head, gossip);
+	if (!m->log->row.pinned || !head.size || same_tree(&head, &m->log->head) ||
+	    predates_reset(m, &head) || peer->has_gossip || peer->flags & PEER_FLAG_FORKED)
+		return false;
+	if (head.size > KEYLOG_SIZE_MAX || !keylog_head_is_signed(&head, m->log->row.key)) {
+		report_foreign_log(m, peer);
+	} else if (head.size == m->log->head.size) {
+		mark_forked(m, peer);
+	} else {
+		/* The row keeps the server from stalling the check until the process exits. */
+		sessions_row_put(m, KEYSTORE_GOSSIP, peer->account, 0, gossip, KEYLOG_GOSSIP_LEN);
+		peer->has_gossip = true;
+	}
+	return peer->has_gossip;
+}
+
+static bool read_gossip(const struct session_manager *m, const struct sessions_peer *peer,
+			struct keylog_head *out)
+{
+	struct buf b = BUF_INIT;
+	bool found = peer && peer->has_gossip &&
+		     !sessions_row_get(m, KEYSTORE_GOSSIP, peer->account, 0, &b) &&
+		     b.len == KEYLOG_GOSSIP_LEN;
+
+	if (found)
+		keylog_gossip_get(out, b.data);
+	buf_release(&b);
+	return found;
+}
+
+/* Returns an account with an unchecked head, if possible `preferred`, or else 0. */
+static uint64_t find_gossip(const struct session_manager *m, uint64_t preferred,
+			    struct keylog_head *out)
+{
+	if (preferred && read_gossip(m, peers_find(m, preferred), out))
+		return preferred;
+	MAP_FOREACH(slot, &m->peers)
+		if (read_gossip(m, slot->val, out))
+			return ((const struct sessions_peer *)slot->val)->account;
+	return 0;
+}
+
+bool key_log_has_gossip(const struct session_manager *m)
+{
+	return find_gossip(m, 0, &(struct keylog_head){ 0 }) != 0;
+}
+
+/* Another search may have checked the same head meanwhile, and the peer may have sent a new one. */
+static void finish_gossip(struct session_manager *m, const struct key_log_search *s,
+			  bool consistent)
+{
+	struct sessions_peer *peer = peers_find(m, s->gossiping_peer);
+	struct keylog_head head;
+
+	if (!read_gossip(m, peer, &head) || head.size != s->query.peer ||
+	    memcmp(head.root, s->peer_root, sizeof head.root) != 0)
+		return;
+	peer->has_gossip = false;
+	sessions_row_put(m, KEYSTORE_GOSSIP, peer->account, 0, NULL, 0);
+	if (!consistent)
+		mark_forked(m, peer);
 }
 
 /* ---- Searches ---------------------------------------------------------------------------- */
@@ -256,6 +364,8 @@ static uint32_t accepted_own_epoch(const struct session_manager *m)
 void key_log_prepare(struct session_manager *m, struct key_log_search *s, struct keylog_label label,
 		     uint32_t first)
 {
+	struct keylog_head gossip;
+
 	*s = (struct key_log_search){ .query = { .label = label,
 						 .known = load_label(m, label),
 						 .from = m->log->head.size,
@@ -266,6 +376,11 @@ void key_log_prepare(struct session_manager *m, struct key_log_search *s, struct
 				      .generation = m->log->generation };
 	if (keylog_label_account(&label) == m->cfg.account && !first)
 		s->own_epoch = accepted_own_epoch(m);
+	s->gossiping_peer = find_gossip(m, keylog_label_account(&label), &gossip);
+	if (s->gossiping_peer) {
+		s->query.peer = gossip.size;
+		memcpy(s->peer_root, gossip.root, sizeof gossip.root);
+	}
 }
 
 void key_log_format_path(const struct key_log_search *s, char path[KEY_LOG_PATH_SIZE])
@@ -436,6 +551,8 @@ static enum key_log_verdict verify_response(struct session_manager *m,
 		verdict = commit(m, s, &head, response, out, e);
 	if (verdict != KEY_LOG_PROVEN)
 		return verdict;
+	if (s->gossiping_peer)
+		finish_gossip(m, s, out->proof.peer_is_consistent);
 	if (response->head.len)
 		m->log->reuse_until_us = trust == KEY_LOG_PROVEN ?
 						 clock_us(m->cfg.clock) + REUSE_US :
@@ -469,45 +586,7 @@ void key_log_alarm(struct session_manager *m, const char *reason)
 	sessions_emit(m, SESSIONS_EV_ALARM, m->cfg.account, reason);
 }
 
-/* ---- Gossip ------------------------------------------------------------------------------ */
-
-void key_log_attach_head(struct session_manager *m, uint64_t to, struct content *c)
+void key_log_distrust(struct session_manager *m, uint64_t account, const char *reason)
 {
-	struct pinned_key_log *log = m->log;
-
-	c->head = bytes_of(NULL, 0);
-	if (!log->row.pinned || content_class(c->kind) != CLASS_MESSAGE)
-		return;
-	if (clock_us(m->cfg.clock) >= log->informed_until_us) {
-		log->informed_until_us = clock_us(m->cfg.clock) + GOSSIP_REPEAT_US;
-		map_release(&log->informed);
-		map_init(&log->informed);
-	}
-	if (map_get(&log->informed, to))
-		return;
-	map_put(&log->informed, to, log);
-	c->head = bytes_of(log->row.head, sizeof log->row.head);
-}
-
-/* Contacts that have not reset yet still send heads of the discarded log. The server chooses their
- * times, so this exception must end. */
-static bool predates_reset(const struct session_manager *m, const struct keylog_head *head)
-{
-	uint64_t reset_s = m->log->row.reset_s;
-
-	return head->time_s <= reset_s && sessions_now_ms(m) / 1000 - reset_s < RESET_GRACE_S;
-}
-
-enum key_log_gossip key_log_classify_gossip(const struct session_manager *m,
-					    const uint8_t gossip[KEYLOG_GOSSIP_LEN])
-{
-	struct keylog_head head = m->log->head;
-
-	keylog_gossip_get(&head, gossip);
-	if (!m->log->row.pinned || !head.size || same_tree(&head, &m->log->head) ||
-	    predates_reset(m, &head))
-		return GOSSIP_KNOWN;
-	return head.size <= KEYLOG_SIZE_MAX && keylog_head_is_signed(&head, m->log->row.key) ?
-		       GOSSIP_UNCHECKED :
-		       GOSSIP_FOREIGN;
+	peers_mark_unproven(m, peers_find_or_add(m, account), reason);
 }

@@ -11,6 +11,8 @@
 #include "base/proto/keylog_proof.h"
 #include "client/sessions/manager.h"
 
+struct sessions_peer;
+
 #define KEY_LOG_COSIGNATURE_MAX_AGE_S 86400 /* by this device's clock */
 #define KEY_LOG_PATH_SIZE 256
 
@@ -34,8 +36,9 @@ bool key_log_same_shard(const struct session_manager *m, uint64_t a, uint64_t b)
 struct key_log_search {
 	struct keylog_query query;
 	struct keylog_head pinned;
-	tlog_hash peer_root; /* the caller sets it together with query.peer */
-	bool reuse;	     /* the pinned head is so new that the server need not sign another */
+	uint64_t gossiping_peer; /* whose tree head the search checks, or 0 */
+	tlog_hash peer_root;
+	bool reuse; /* the pinned head is so new that the server need not sign another */
 	uint64_t nonce;
 	uint32_t generation;
 	uint32_t own_epoch; /* for this account's label: that of a list that must be in the log */
@@ -71,27 +74,27 @@ enum key_log_verdict key_log_verify(struct session_manager *m, const struct key_
 
 /* Raises a security alert about this account. */
 void key_log_alarm(struct session_manager *m, const char *reason);
+/* The same about a peer, to which sending is then blocked until a valid proof arrives. */
+void key_log_distrust(struct session_manager *m, uint64_t account, const char *reason);
 #define KEY_LOG_LACKS_OWN_LIST "this account's latest device list is missing from the key log"
 
 /* ---- Labels ------------------------------------------------------------------------------ */
 
-/* Returns true if the log has grown so far that the label must be checked again. */
-bool key_log_is_due(const struct session_manager *m, struct keylog_label label);
-/* Finds a phone number's label of which that is true. Returns false if there is none. */
-bool key_log_find_due_number(const struct session_manager *m, struct keylog_label *out);
-void key_log_forget(struct session_manager *m, struct keylog_label label);
+/* Appends each struct keylog_label that must be checked again, because the log has grown. */
+void key_log_list_due(const struct session_manager *m, struct buf *labels);
+void key_log_forget_account(struct session_manager *m, uint64_t account);
 
 /* ---- Gossip ------------------------------------------------------------------------------ */
 
 /* Adds the pinned head to a chat message, unless the conversation has had it within an hour. */
 void key_log_attach_head(struct session_manager *m, uint64_t to, struct content *c);
 
-enum key_log_gossip {
-	GOSSIP_KNOWN,	  /* it tells this device nothing */
-	GOSSIP_FOREIGN,	  /* it is not signed by the pinned key */
-	GOSSIP_UNCHECKED, /* the server must prove that it is consistent with the pinned head */
-};
-enum key_log_gossip key_log_classify_gossip(const struct session_manager *m,
-					    const uint8_t gossip[KEYLOG_GOSSIP_LEN]);
+/* Examines a peer's tree head. Returns true if the server must prove that it is consistent with the
+ * pinned one. Every search then asks for one such proof, until none is left. A peer that sees
+ * another log stays unproven until the user resets the log, because each fork has valid proofs. */
+bool key_log_on_gossip(struct session_manager *m, struct sessions_peer *peer,
+		       const uint8_t gossip[KEYLOG_GOSSIP_LEN]);
+bool key_log_has_gossip(const struct session_manager *m);
+#define KEY_LOG_FORKED "this contact and this device see different key logs from the server"
 
 #endif

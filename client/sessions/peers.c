@@ -116,12 +116,22 @@ void peers_forget(struct session_manager *m, struct sessions_peer *peer)
 	peers_delete_sessions(m, peer, NULL);
 	sessions_row_put(m, KEYSTORE_EARLY_KEYS, account, 0, NULL, 0);
 	sessions_row_put(m, KEYSTORE_PEER, account, 0, NULL, 0);
-	key_log_forget(m, keylog_account_label(account));
+	key_log_forget_account(m, account);
 	peers_free(map_del(&m->peers, account));
 	sessions_emit(m, SESSIONS_EV_FORGOTTEN, account, NULL);
 }
 
 /* ---- device lists ------------------------------------------------------------------------ */
+
+void peers_mark_unproven(struct session_manager *m, struct sessions_peer *peer, const char *reason)
+{
+	peer->flags |= PEER_FLAG_UNPROVEN;
+	peer->recheck_proof = false;
+	peer->not_found = !peer->has_list; /* do not block group messages on this member */
+	if (peer->has_list)
+		peers_store_entry(m, peer);
+	sessions_emit(m, SESSIONS_EV_ALARM, peer->account, reason);
+}
 
 uint64_t peers_proof_age_ms(const struct session_manager *m, const struct sessions_peer *peer)
 {

@@ -43,6 +43,7 @@ enum {
 	PEER_FLAG_UNPROVEN = 4,
 	PEER_FLAG_FORKED = 8, /* it sees another key log, so no proof clears UNPROVEN */
 	PEER_FLAG_STRANGER = 16,
+	PEER_FLAG_FOREIGN_LOG = 32, /* the user was told that it claims to see another log key */
 };
 
 struct sessions_peer {
@@ -99,6 +100,8 @@ int peers_load_sessions(const struct session_manager *m, uint64_t account, uint3
 			struct session_set *s);
 void peers_store_sessions(struct session_manager *m, uint64_t account, uint32_t device,
 			  const struct session_set *s);
+/* Raises an alarm, and blocks sending to the account until its list is proven again. */
+void peers_mark_unproven(struct session_manager *m, struct sessions_peer *peer, const char *reason);
 /* Returns the age of the proof of the peer's list. That is 0 if there is no list, or if this device
  * signs the lists itself, and huge if the clock has gone back. */
 uint64_t peers_proof_age_ms(const struct session_manager *m, const struct sessions_peer *peer);

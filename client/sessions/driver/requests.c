@@ -143,7 +143,6 @@ static bool prepare_prekey_upload(struct session_manager *m)
 	if (now_us(m) >= m->own->maintenance_us) {
 		m->own->maintenance_us = now_us(m) + MAINTENANCE_INTERVAL_US;
 		m->own->publish_due = true;
-		transparency_monitor_peers(m);
 		if (keyring_maintain(&m->own->keyring, m->own->self.suites, &m->own->server_prekeys,
 				     sessions_now_ms(m), m->cfg.rand))
 			sessions_store_keyring(m);

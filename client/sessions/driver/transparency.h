@@ -13,8 +13,6 @@ enum key_log_verdict transparency_on_lookup(struct session_manager *m, struct se
 
 /* Schedules a background lookup if the proof of a list that is being used is over a day old. */
 void transparency_renew(struct session_manager *m, struct sessions_peer *peer, enum origin origin);
-/* Schedules the lookups that keep checking lists that are no longer being used. Call it daily. */
-void transparency_monitor_peers(struct session_manager *m);
 
 /* Schedules the check of the tree head, if any, in content from a peer. */
 void transparency_on_gossip(struct session_manager *m, struct sessions_peer *peer,

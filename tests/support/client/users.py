@@ -70,11 +70,12 @@ class Users:
                         token=self.token(owner))
         assert response.status == 204, response
 
-    def register(self, name, number, *options):
+    def register(self, name, number, *options, gateway=None):
         """Registers by phone number, which needs a node with registration.provider=log.
         Returns the output."""
         terminal = Terminal(self.args(name, "--name", name, "--gateway",
-                                      f"ws://{self.node.address}", *options, "register", number))
+                                      gateway or f"ws://{self.node.address}", *options,
+                                      "register", number))
         terminal.expect("Enter the code sent to ")
         terminal.type(code_reader(self.node)(number))
         terminal.end()

@@ -132,6 +132,38 @@ static void message_exposes_a_log_with_another_key(void **state)
 	update_carol();
 	send_text(CAROL, ALICE, "hello");
 	expect_alarm(alice, "another signing key");
+	/* A stolen device can make this claim, so it must not block anything, or be repeated. */
+	fixture_crash_device(&f, ALICE, SIZE_MAX);
+	alice->alarms = 0;
+	pass_time(DAY_MS);
+	send_text(CAROL, ALICE, "again");
+	send_text(ALICE, CAROL, "reply");
+	assert_string_equal(received_text(carol), "reply\n");
+	assert_int_equal(alice->alarms, 0);
+}
+
+static void fork_of_the_same_size_needs_no_proof(void **state)
+{
+	(void)state;
+	send_text(CAROL, ALICE, "before");
+	fork_for_alice(1, 1);
+	sessions_lookup(alice->sessions, bob->account);
+	update_carol();
+	fail_lookups(503);
+	send_text(CAROL, ALICE, "after");
+	expect_alarm(alice, "see different key logs");
+}
+
+static void new_list_is_accepted_despite_a_fork(void **state)
+{
+	(void)state;
+	send_text(CAROL, ALICE, "before");
+	peers_find(alice->sessions, carol->account)->flags |= PEER_FLAG_FORKED;
+	fixture_link_device(&f, LAPTOP, CAROL);
+	pass_time(0);
+	sessions_lookup(alice->sessions, carol->account);
+	pass_time(0);
+	assert_int_equal(peers_find(alice->sessions, carol->account)->list.epoch, 2);
 }
 
 static void server_cannot_stall_the_check_of_a_gossiped_head(void **state)
@@ -186,22 +218,6 @@ static void own_list_missing_from_the_log_raises_an_alarm(void **state)
 	}
 }
 
-static void list_that_vanishes_from_the_map_is_noticed_without_further_messages(void **state)
-{
-	(void)state;
-	fixture_link_device(&f, LAPTOP, BOB);
-	send_text(ALICE, BOB, "hello");
-	keylog_model_copy(&fork_log, &f.key_log);
-	keylog_model_drop(&fork_log, fork_log.size - 1);
-	grow(&fork_log, 2, 4);
-	alice->key_log = &fork_log;
-	sessions_lookup(alice->sessions, alice->account); /* as the daily audit does */
-	pass_time(0);
-	expect_no_alarms();
-	pass_time(DAY_MS);
-	expect_alarm(alice, "no longer has a value");
-}
-
 /* ---- Recency ----------------------------------------------------------------------------- */
 
 static void replayed_head_makes_the_first_message_wait(void **state)
@@ -226,6 +242,20 @@ static void outdated_head_suffices_for_reading(void **state)
 	assert_string_equal(received_text(alice), "hello\n");
 	send_text(ALICE, BOB, "reply");
 	assert_string_equal(received_text(bob), "");
+}
+
+static void outdated_head_does_not_prove_a_new_list(void **state)
+{
+	(void)state;
+	send_text(ALICE, BOB, "one");
+	fixture_link_device(&f, LAPTOP, BOB);
+	fork_for_alice(0, 0);
+	fork_log.replays = true;
+	pass_time(0);
+	sessions_lookup(alice->sessions, bob->account);
+	pass_time(0);
+	send_text(ALICE, BOB, "two");
+	assert_string_equal(received_text(bob), "one\n");
 }
 
 static void proof_outlasts_an_outage_for_a_week(void **state)
@@ -354,12 +384,14 @@ int main(void)
 		T(direct_message_exposes_a_fork_of_any_length),
 		T(group_message_exposes_a_fork),
 		T(message_exposes_a_log_with_another_key),
+		T(fork_of_the_same_size_needs_no_proof),
+		T(new_list_is_accepted_despite_a_fork),
 		T(server_cannot_stall_the_check_of_a_gossiped_head),
 		T(heads_from_before_a_reset_are_ignored),
 		T(own_list_missing_from_the_log_raises_an_alarm),
-		T(list_that_vanishes_from_the_map_is_noticed_without_further_messages),
 		T(replayed_head_makes_the_first_message_wait),
 		T(outdated_head_suffices_for_reading),
+		T(outdated_head_does_not_prove_a_new_list),
 		T(proof_outlasts_an_outage_for_a_week),
 		T(incoming_message_renews_the_senders_list),
 		T(pinned_witness_cannot_be_dropped),
