@@ -262,23 +262,30 @@ static bool predates_reset(const struct session_manager *m, const struct keylog_
 	return head->time_s <= reset_s && sessions_now_ms(m) / 1000 - reset_s < RESET_GRACE_S;
 }
 
-static void mark_forked(struct session_manager *m, struct sessions_peer *peer)
-{
-	peer->flags |= PEER_FLAG_FORKED;
-	peers_mark_unproven(m, peer, KEY_LOG_FORKED);
-}
-
-/* Any device can invent such a head, so it is no reason to stop writing to the account. */
-static void report_foreign_log(struct session_manager *m, struct sessions_peer *peer)
+/* Raises one alarm about a peer, without blocking messages to it. */
+static void report_other_log(struct session_manager *m, struct sessions_peer *peer,
+			     const char *reason)
 {
 	if (peer->flags & PEER_FLAG_FOREIGN_LOG)
 		return;
 	peer->flags |= PEER_FLAG_FOREIGN_LOG;
 	if (peer->has_list)
 		peers_store_entry(m, peer);
-	sessions_emit(m, SESSIONS_EV_ALARM, peer->account,
-		      "this contact claims to see a key log with another signing key; either the "
-		      "contact or the server is dishonest");
+	sessions_emit(m, SESSIONS_EV_ALARM, peer->account, reason);
+}
+
+/* After a restore from a backup, the device with the earlier epoch is the one that must reset. */
+static void mark_forked(struct session_manager *m, struct sessions_peer *peer,
+			const struct keylog_head *head)
+{
+	if (head->epoch < m->log->head.epoch) {
+		report_other_log(m, peer,
+				 "this contact sees a key log that the server has replaced; either "
+				 "the server was restored from a backup, or it is dishonest");
+		return;
+	}
+	peer->flags |= PEER_FLAG_FORKED;
+	peers_mark_unproven(m, peer, KEY_LOG_FORKED);
 }
 
 bool key_log_on_gossip(struct session_manager *m, struct sessions_peer *peer,
@@ -291,9 +298,12 @@ bool key_log_on_gossip(struct session_manager *m, struct sessions_peer *peer,
 	    predates_reset(m, &head) || peer->has_gossip || peer->flags & PEER_FLAG_FORKED)
 		return false;
 	if (head.size > KEYLOG_SIZE_MAX || !keylog_head_is_signed(&head, m->log->row.key)) {
-		report_foreign_log(m, peer);
+		/* Any device can invent such a head. */
+		report_other_log(m, peer,
+				 "this contact claims to see a key log with another signing key; "
+				 "either the contact or the server is dishonest");
 	} else if (head.size == m->log->head.size) {
-		mark_forked(m, peer);
+		mark_forked(m, peer, &head);
 	} else {
 		/* The row keeps the server from stalling the check until the process exits. */
 		sessions_row_put(m, KEYSTORE_GOSSIP, peer->account, 0, gossip, KEYLOG_GOSSIP_LEN);
@@ -346,7 +356,7 @@ static void finish_gossip(struct session_manager *m, const struct key_log_search
 	peer->has_gossip = false;
 	sessions_row_put(m, KEYSTORE_GOSSIP, peer->account, 0, NULL, 0);
 	if (!consistent)
-		mark_forked(m, peer);
+		mark_forked(m, peer, &head);
 }
 
 /* ---- Searches ---------------------------------------------------------------------------- */

@@ -43,7 +43,7 @@ enum {
 	PEER_FLAG_UNPROVEN = 4,
 	PEER_FLAG_FORKED = 8, /* it sees another key log, so no proof clears UNPROVEN */
 	PEER_FLAG_STRANGER = 16,
-	PEER_FLAG_FOREIGN_LOG = 32, /* the user was told that it claims to see another log key */
+	PEER_FLAG_FOREIGN_LOG = 32, /* an alarm said that it sees a replaced or unsigned log */
 };
 
 struct sessions_peer {

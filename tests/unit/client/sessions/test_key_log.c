@@ -203,6 +203,18 @@ static void heads_from_before_a_reset_are_ignored(void **state)
 	expect_no_alarms();
 }
 
+static void contact_that_has_not_reset_after_a_restore_blocks_nobody(void **state)
+{
+	(void)state;
+	fork_for_alice(2, 0);
+	fork_log.epoch++;
+	update_carol();
+	send_text(CAROL, ALICE, "hello");
+	expect_alarm(alice, "restored from a backup");
+	send_text(ALICE, CAROL, "reply");
+	assert_string_equal(received_text(carol), "reply\n");
+}
+
 /* ---- Contradictions ---------------------------------------------------------------------- */
 
 static void own_list_missing_from_the_log_raises_an_alarm(void **state)
@@ -388,6 +400,7 @@ int main(void)
 		T(new_list_is_accepted_despite_a_fork),
 		T(server_cannot_stall_the_check_of_a_gossiped_head),
 		T(heads_from_before_a_reset_are_ignored),
+		T(contact_that_has_not_reset_after_a_restore_blocks_nobody),
 		T(own_list_missing_from_the_log_raises_an_alarm),
 		T(replayed_head_makes_the_first_message_wait),
 		T(outdated_head_suffices_for_reading),
