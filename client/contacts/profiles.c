@@ -199,7 +199,8 @@ static bool is_current(const struct devlist *l, const struct group_identity *kno
 }
 
 /* The list must be current for every source that knows the account: its pinned list, the group
- * (`member` may be NULL), and the stored profile unless that is another identity's. */
+ * (`member` may be NULL), and the stored profile. Any member can name any identity in a group, so
+ * only a pinned list overrules the stored profile's identity. A conflict causes its lookup. */
 static bool may_sign(struct quipu *q, uint64_t account, const struct devlist *l,
 		     const struct group_identity *member, const struct group_identity *stored)
 {
@@ -207,7 +208,11 @@ static bool may_sign(struct quipu *q, uint64_t account, const struct devlist *l,
 
 	if ((pinned.list_epoch && !is_current(l, &pinned)) || (member && !is_current(l, member)))
 		return false;
-	return group_identity_owns(stored, l) ? is_current(l, stored) : pinned.list_epoch || member;
+	if (group_identity_owns(stored, l))
+		return is_current(l, stored);
+	if (!pinned.list_epoch && member && stored->list_epoch)
+		sessions_lookup(q->sessions, account);
+	return pinned.list_epoch || (member && !stored->list_epoch);
 }
 
 /* Stores another account's profile if it is newer, and updates k->signer. Returns the version of
@@ -769,13 +774,19 @@ static uint64_t obsolete_account(struct quipu *q, const struct sessions_event *e
 static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 {
 	uint64_t account = obsolete_account(q, ev);
+	struct profile_key k;
 	struct peer *peer;
 
 	if (ev->type == SESSIONS_EV_STATE_KEY)
 		on_new_key(q);
 	if (!account || account == q->account)
 		return;
+	profile_key_get(q, account, &k);
 	profile_forget(q, account);
+	/* An unsigned statement may hide a name, but must not make way for another identity's. */
+	if (ev->type == SESSIONS_EV_GROUP_CHANGE)
+		profile_key_put(q, account, &(struct profile_key){ .signer = k.signer });
+	prim_wipe(&k, sizeof k);
 	runtime_emit_change(q, QUIPU_EVENT_PROFILE, account);
 	peer = map_del(&q->profiles->peers, account);
 	if (peer)

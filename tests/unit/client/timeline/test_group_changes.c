@@ -2,6 +2,7 @@
  * can learn of a change from the session manager and from the server's notice. */
 #include "base/proto/message_class.h"
 #include "client/api/modules.h"
+#include "client/contacts/profiles.h"
 #include "client/sessions/group_table.h"
 #include "client/timeline/exchange/group_changes.h"
 #include "client/timeline/model/rows.h"
@@ -282,6 +283,49 @@ static void earlier_consent_does_not_cover_an_addition_whose_notice_was_lost(voi
 	assert_true(is_invitation(f));
 }
 
+/* Offers a profile of MEMBER, as a group would that has admitted it with the keys of `keys_of`. */
+static bool offer_profile(struct runtime_fixture *f, uint64_t keys_of, const char *name)
+{
+	const struct sign_key ik = group_signer_key(keys_of);
+	const uint8_t key[PROFILE_KEY_LEN] = { 1 };
+	struct profile_signer signer = { group_signer_list(keys_of), 1 };
+	struct group_identity member;
+	struct buf blob = BUF_INIT;
+	json_t *body;
+	bool valid;
+
+	signer.list.account = MEMBER;
+	devlist_prove(signer.list.devices[0].proof, MEMBER, signer.list.aik, ik.public, &ik);
+	devlist_sign(&signer.list, &ik);
+	member = group_identity_of(&signer.list);
+	profile_encrypt(key, &(struct user_profile){ .version = 5, .name = bytes_text(name) },
+			&signer, &ik, &f->rand, &blob);
+	body = json_pack("{s:o}", "profile", json_bytes(blob.data, blob.len));
+	valid = profiles_merge_member(f->q, MEMBER, &member, key,
+				      &(struct runtime_response){ .ok = true, .json = body });
+	json_decref(body);
+	buf_release(&blob);
+	return valid;
+}
+
+static void one_group_cannot_rename_a_member_of_another(void **state)
+{
+	struct runtime_fixture *f = *state;
+	struct groupchange statement = { .action = GROUPCHANGE_REREGISTERED,
+					 .actor = MEMBER,
+					 .number = 9 };
+
+	assert_true(offer_profile(f, MEMBER, "Carol"));
+	assert_false(offer_profile(f, 0x55, "Mallory"));
+	assert_true(sessions_lookup_pending(f->q->sessions, MEMBER));
+	profiles_module.on_sessions(
+		f->q,
+		&(struct sessions_event){ .type = SESSIONS_EV_GROUP_CHANGE, .change = &statement });
+	assert_int_equal(profile_version(f->q, MEMBER), 0);
+	assert_false(offer_profile(f, 0x55, "Mallory"));
+	assert_true(offer_profile(f, MEMBER, "Carol"));
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -292,6 +336,7 @@ int main(void)
 		T(only_a_current_admin_deletes_for_everyone),
 		T(device_that_fetched_ahead_reaches_the_same_result),
 		T(former_admin_cannot_backdate_a_deletion_by_resending),
+		T(one_group_cannot_rename_a_member_of_another),
 		T(only_members_confirm_a_group_message),
 		T(invitation_is_pending_before_its_first_message),
 		T(earlier_consent_does_not_cover_an_addition_whose_notice_was_lost),
