@@ -72,7 +72,8 @@ int quipu_link_accept(struct quipu *q, struct quipu_link *link, struct quipu_op 
 int quipu_link_inspect(struct quipu *q, const char *code, struct quipu_link *link,
 		       struct quipu_op *op);
 /* Waits until the new device accepts, and links it. After an error or a restart, it can be called
- * again with the same code. Errors: those above, and QUIPU_ERR_TIMEOUT. */
+ * again with the same code. Errors: those above, and QUIPU_ERR_TIMEOUT. If the link is refused or
+ * expires after the device was added to the list, the device is removed again. */
 int quipu_link_approve(struct quipu *q, const char *code, struct quipu_link *link,
 		       struct quipu_op *op);
 

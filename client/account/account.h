@@ -22,6 +22,10 @@ struct account {
 		bool running;
 		uint64_t check_us; /* monotonic time of the next check whether an audit is due */
 	} monitor;
+	struct {
+		bool running;
+		uint64_t check_us; /* monotonic time of the next comparison with the server's */
+	} devices;
 };
 
 /* The first member of the operations that use the two steps below. They need RUNTIME_DEVICE, and
@@ -66,6 +70,9 @@ int account_copy_name(struct quipu *q, char out[QUIPU_NAME_MAX + 1], const char 
  * failure causes a warning at most. */
 void snapshot_sync(struct account_op *op, void (*next)(struct account_op *op));
 void snapshot_poll(struct quipu *q);
+
+/* devices.c: call it only while the device is connected. */
+void devices_poll(struct quipu *q);
 
 /* monitor.c */
 

@@ -21,6 +21,7 @@ struct device_op {
 	bool listed; /* before its removal; otherwise only the server may know it */
 	/* The remaining fields are for adding a device. */
 	bool approved; /* by the user; otherwise the operation only describes the link */
+	bool refused;  /* after the device was listed */
 	uint8_t proof[SIGN_LEN];
 	struct quipu_link *out;
 };
@@ -266,13 +267,95 @@ int quipu_refresh_devices(struct quipu *q, struct quipu_op *user)
 	return QUIPU_OK;
 }
 
+/* ---- Removals by the server -------------------------------------------------------------- */
+
+#define CHECK_INTERVAL_US (3600 * 1000000ull)
+
+struct check_op {
+	struct runtime_op common;
+	uint32_t list_epoch; /* when the request was sent */
+};
+
+/* A response that predates a change of the list could lack a new device. */
+static void on_devices_checked(struct runtime_op *op, const struct runtime_response *r)
+{
+	struct sessions_peer_info own;
+
+	if (is_primary(op->q, &own) && own.epoch == ((struct check_op *)op)->list_epoch &&
+	    note_active_devices(op, r))
+		sessions_prune_own_list(op->q->sessions);
+	runtime_op_succeed(op);
+}
+
+static void release_check(struct runtime_op *op)
+{
+	op->q->account_module->devices.running = false;
+}
+
+/* An operator's removal, or a logout, only ends a device's access to the server. Its keys stay
+ * valid until the primary device signs a list without it. */
+void devices_poll(struct quipu *q)
+{
+	static const struct runtime_op_type type = { .size = sizeof(struct check_op),
+						     .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE,
+						     .release = release_check };
+	struct account *a = q->account_module;
+	struct sessions_peer_info own;
+	struct check_op *op;
+
+	if (clock_us(q->clock) < a->devices.check_us)
+		return;
+	a->devices.check_us = clock_us(q->clock) + CHECK_INTERVAL_US;
+	if (a->devices.running || !is_primary(q, &own) || own.devices < 2)
+		return;
+	op = runtime_op_start(q, &type, NULL);
+	if (!op)
+		return;
+	a->devices.running = true;
+	op->list_epoch = own.epoch;
+	fetch_active_devices(&op->common, on_devices_checked);
+}
+
 /* ---- Adding a device --------------------------------------------------------------------- */
 
 #define NOT_PUBLISHED "cannot link device: cannot publish the device list"
+#define LISTED \
+	"the new device is on the account's list, but is not set up; link it again or remove it"
 
 static void finish_linking(struct link_op *link)
 {
 	runtime_op_succeed(&link->base.common);
+}
+
+static void report_unlisted(struct account_op *base)
+{
+	struct device_op *op = (struct device_op *)base;
+
+	runtime_op_fail(&base->common, op->refused ? QUIPU_ERR_DENIED : QUIPU_ERR_TIMEOUT,
+			op->refused ? "refused" : "link",
+			"cannot link device: the link %s after its approval, so device %u has been "
+			"removed again",
+			op->refused ? "was refused" : "expired", op->device);
+}
+
+/* The device is listed already, and any holder of the code can still refuse the link. The user must
+ * not be left with a device that seems not to be linked. Its removal ends the history transfer. */
+static void on_grant_failed(struct link_op *link, const struct runtime_response *r)
+{
+	struct device_op *op = (struct device_op *)link;
+	struct quipu *q = link->base.common.q;
+
+	op->refused = r->status == 403;
+	if ((!op->refused && r->status != 404) ||
+	    sessions_remove_device(q->sessions, op->device, NULL)) {
+		runtime_op_fail_response(&link->base.common, r, LISTED);
+		return;
+	}
+	db_value_put(q->db, DB_VALUE_DEVICE_NAME, op->device, NULL, 0);
+	account_await_publication(&link->base,
+				  "cannot link device: the new device keeps its access until this "
+				  "one has reached the server",
+				  report_unlisted);
 }
 
 static void upload_grant(struct account_op *base)
@@ -293,6 +376,7 @@ static void upload_grant(struct account_op *base)
 	history_transfer_start(q, op->device);
 	/* The snapshot lacks the deltas that were in transit when the list changed. */
 	account_state_request_snapshot(q->sessions);
+	op->link.on_failure = on_grant_failed;
 	link_relay_send(&op->link, "grant", finish_linking);
 }
 
@@ -319,7 +403,7 @@ static void list_device(struct runtime_op *common, const struct runtime_response
 	op->out->device = op->device;
 	db_value_put(common->q->db, DB_VALUE_DEVICE_NAME, op->device, op->out->device_name,
 		     strlen(op->out->device_name));
-	account_await_publication(&op->base, NOT_PUBLISHED, upload_account_state);
+	account_await_publication(&op->base, LISTED, upload_account_state);
 }
 
 static void on_device_allocated(struct runtime_op *common, const struct runtime_response *r)

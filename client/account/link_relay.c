@@ -48,7 +48,9 @@ static bool may_repeat(struct link_op *op, const struct runtime_response *r)
 
 	if (temporary && clock_us(common->q->clock) < op->deadline_us)
 		return true;
-	if (r->ok || r->status == 404)
+	if (op->on_failure)
+		op->on_failure(op, r);
+	else if (r->ok || r->status == 404)
 		runtime_op_fail(common, QUIPU_ERR_TIMEOUT, "link",
 				"cannot link device: the link code has expired before the link was "
 				"confirmed on both devices");

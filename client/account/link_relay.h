@@ -15,6 +15,8 @@ struct link_op {
 	struct account_op base;
 	struct linking_channel channel;
 	struct buf message; /* to send, or as received */
+	/* If set, it is called when a message cannot be exchanged, and must end the operation. */
+	void (*on_failure)(struct link_op *op, const struct runtime_response *r);
 	/* Private to link_relay.c. */
 	const char *name;
 	uint64_t deadline_us;

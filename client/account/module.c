@@ -22,6 +22,7 @@ static void poll_module(struct quipu *q)
 	monitor_poll(q);
 	if (!runtime_wants_connection(q) || !runtime_caught_up(q))
 		return;
+	devices_poll(q);
 	snapshot_poll(q);
 	settings_poll(q);
 }
@@ -30,7 +31,9 @@ static uint64_t deadline_us(struct quipu *q)
 {
 	if (!runtime_wants_connection(q) || !runtime_caught_up(q))
 		return monitor_deadline_us(q);
-	return min_u64(q->account_module->snapshot.check_us, monitor_deadline_us(q));
+	return min_u64(
+		min_u64(q->account_module->snapshot.check_us, q->account_module->devices.check_us),
+		monitor_deadline_us(q));
 }
 
 static void on_new_device(struct quipu *q, bool linked)
@@ -46,6 +49,7 @@ static bool is_busy(struct quipu *q)
 
 	return q->account_module->snapshot.running || q->account_module->monitor.running ||
 	       monitor_deadline_us(q) <= clock_us(q->clock) ||
+	       q->account_module->devices.running ||
 	       (m && !sessions_published(m) && !sessions_unlisted(m) &&
 		!sessions_publish_failures(m, &status));
 }

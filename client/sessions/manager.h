@@ -220,6 +220,8 @@ void sessions_set_registered_devices(struct session_manager *m, const uint32_t *
 				     unsigned n);
 /* On the primary device, schedules that list now if it would omit any device. */
 int sessions_remove_unregistered_devices(struct session_manager *m, struct err *e);
+/* Like that, for a removal that the user has not requested: emits SESSIONS_EV_DEVICES. */
+void sessions_prune_own_list(struct session_manager *m);
 void sessions_encode_own_list(const struct session_manager *m, struct buf *out);
 /* Fills in the grant for the device with this identity key. Returns false unless that device is
  * listed and this is the primary device. */

@@ -267,7 +267,8 @@ void sessions_prune_own_list(struct session_manager *m)
 	if (l.n == own_account->list.n)
 		own_account->removed_mask = 0;
 	else if (sign_next_list(m, own_account, &l, NULL) == 0)
-		sessions_emit(m, SESSIONS_EV_DEVICES, own_account->account, NULL);
+		sessions_emit(m, SESSIONS_EV_DEVICES, own_account->account,
+			      "the server has logged out a device, so its keys were revoked");
 }
 
 bool sessions_replace_unpublished(struct session_manager *m, const uint32_t *removed, unsigned n)

@@ -45,8 +45,6 @@ void sessions_create_own_list(struct session_manager *m, const struct devlist *b
  * both as a first list and as a re-registration. Afterwards, the user must link this device from
  * the account's primary device. */
 void sessions_resign_primary(struct session_manager *m);
-/* Signs a new device list without the devices that the server reports as removed. */
-void sessions_prune_own_list(struct session_manager *m);
 /* Decodes the oldest unpublished device list. The server accepts lists only in order. */
 void sessions_next_own_list(struct session_manager *m, struct devlist *l);
 void sessions_on_list_published(struct session_manager *m, uint32_t epoch);

@@ -98,6 +98,48 @@ def test_linking_survives_a_failed_poll(users, node):
         tablet.end()
 
 
+class RefusingRelay(network.ReverseProxy):
+    """Refuses a link just before its grant arrives, as any holder of the code can."""
+
+    def serve(self):
+        if self.headers["Upgrade"]:
+            return self.upgrade(self.path)
+        if self.command == "PUT" and self.path.endswith("/grant"):
+            self.server.refuse(self.path.removesuffix("/grant"))
+        self.relay(*self.fetch(self.path))
+
+
+def test_link_that_is_refused_after_the_listing_leaves_no_device(node, work_dir):
+    with network.Server(RefusingRelay, node.address) as server:
+        server.refuse = lambda path: call(node.address, "DELETE", path)
+        users = Users(node, work_dir / "users", gateways=[f"ws://{server.address}"])
+        tablet, code = show_link_code(users, "tablet", node.address)
+        tablet.type("yes")
+        primary = enter_link_code(users, "alice", code)
+        primary.end(want=1)
+        tablet.end(want=1)
+        assert primary.events[-1]["error"] == "refused"
+        assert_not_linked(users)
+        token = users.token("alice")
+        assert len(call(node.address, "GET", "/v1/devices", token=token)["devices"]) == 1
+
+
+def test_primary_device_revokes_a_device_that_an_operator_has_removed(users, node):
+    def stored_profile():
+        token = users.token("bob")
+        return call(node.address, "GET", f"/v1/profile/{account}", token=token)["profile"]
+
+    account = users.account("alice")
+    link(users, node, "alice", "stolen")
+    users.run("alice", "profile", "name", "Alice")
+    users.run("alice", "--sync", "-q", "follow")
+    old = stored_profile()
+    node.admin("device-remove", account=account, device=2)
+    assert "the server has logged out a device" in users.run("alice", "--sync", "follow").stderr
+    assert len(users.json("alice", "devices")) == 1
+    assert stored_profile() != old
+
+
 def test_profile_gets_a_new_key_when_a_device_is_removed(users, node):
     def stored_profile():
         token = users.run("bob", "token").stdout.strip()

@@ -198,7 +198,12 @@ static const struct cli_command command_table[] = {
 	  RUN(ctl_device_add), .description = ABOUT_ACCOUNT,
 	  .example = "quipuctl device add 1f0c6a52d93be470" },
 	{ "device remove", "ACCOUNT DEVICE", "Remove a device and close its connections",
-	  RUN(ctl_device_remove), .description = ABOUT_ACCOUNT " " ABOUT_DEVICE,
+	  RUN(ctl_device_remove),
+	  .description =
+		  "The device's encryption keys are revoked when the account's "
+		  "primary device next starts, or within an hour if that is connected. "
+		  "Only a new registration revokes the keys of the primary device.\n" ABOUT_ACCOUNT
+		  " " ABOUT_DEVICE,
 	  .example = "quipuctl device remove 1f0c6a52d93be470 2" },
 	{ 0 },
 };
