@@ -731,6 +731,11 @@ unsigned transport_disk_rejections(const struct net *n, char reason[160])
 	return count;
 }
 
+void transport_refusal(const struct net *n, char reason[160])
+{
+	memcpy(reason, transport_of(n)->refusal, 160);
+}
+
 int transport_stats(const struct net *n, uint64_t peer, struct peer_stats *out)
 {
 	struct transport_peer *p = transport_find_peer(transport_of(n), peer);

@@ -119,6 +119,9 @@ uint16_t transport_port(const struct net *n);
 /* Returns how many peers reject this node's disk, and copies one of their reasons. */
 unsigned transport_disk_rejections(const struct net *n, char reason[160]);
 
+/* On a worker: copies the reason for which a node has refused it, or "" if none has. */
+void transport_refusal(const struct net *n, char reason[160]);
+
 /* Copies a peer's statistics. Returns 0 or ERR_NOT_FOUND. */
 int transport_stats(const struct net *n, uint64_t peer, struct peer_stats *out);
 

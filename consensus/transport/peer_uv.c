@@ -460,6 +460,8 @@ static void on_rejection(struct peer_conn *c, const struct peer_hello *h, struct
 	uint64_t id = p->id; /* closing the connection may free the peer */
 	struct err reason = *e;
 
+	if (!t->self)
+		snprintf(t->refusal, sizeof t->refusal, "%.159s", e->msg);
 	if (h->disk_rejected)
 		c->disk = REJECTED_BY_PEER;
 	peer_conn_fail(c, e);
@@ -512,6 +514,7 @@ static int accept_node(struct peer_conn *c, const struct peer_hello *h, struct e
 		return err_set(e, ERR_PERM, "an unexpected node (%" PRIu64 ") responded", h->from);
 	if (check_name(c, h->from, e))
 		return e->code;
+	c->net->refusal[0] = 0;
 	p = &c->net->peers[h->from];
 	if (seed && p->conn) {
 		peer_conn_close(c);

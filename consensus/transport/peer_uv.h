@@ -75,6 +75,7 @@ struct peer_transport {
 	struct transport_peer peers[PEER_ID_LIMIT];
 	struct transport_peer seeds[PEER_SEEDS_MAX]; /* of a worker; their ID is 0 */
 	unsigned n_seeds;
+	char refusal[160]; /* of a worker: the last rejection since a node accepted it */
 	struct list conns;
 	unsigned n_accepting; /* incoming handshakes in progress */
 	uint16_t port;

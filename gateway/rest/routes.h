@@ -59,7 +59,7 @@ enum readiness {
 
 /* Supplies the state of the process to /readyz and /metrics. */
 struct health_source {
-	/* Fills `detail` if it returns READINESS_DISK_REJECTED. */
+	/* Fills `detail` with the cause, or "", if it returns one of the last two values. */
 	enum readiness (*readiness)(void *arg, char detail[READINESS_DETAIL_MAX]);
 	void (*update_gauges)(void *arg);
 	void *arg;

@@ -33,7 +33,8 @@ static void get_readyz(struct http_req *r)
 			     "Peers have recorded a different disk ID for this node", detail);
 	else
 		http_problem(r, 503, "no-leader",
-			     "A shard has no leader, or a local replica is faulty", NULL);
+			     "A shard has no leader, or a local replica is faulty",
+			     *detail ? detail : NULL);
 }
 
 /* Metrics are not public: on a quiet server, the counters reveal the timing of individual

@@ -149,6 +149,9 @@ static enum readiness check_readiness(void *arg, char detail[READINESS_DETAIL_MA
 		return READINESS_OK;
 	if (r->env.net && transport_disk_rejections(r->env.net, detail))
 		return READINESS_DISK_REJECTED;
+	detail[0] = 0;
+	if (r->env.net)
+		transport_refusal(r->env.net, detail);
 	return READINESS_NO_LEADER;
 }
 

@@ -14,6 +14,7 @@ import pytest
 from support import certs
 from support.api import tus
 from support.api.device import new_accounts
+from support.api.http_client import call
 from support.api.traffic import chat
 from support.node_state import actions
 from support.presets import log_nodes
@@ -216,6 +217,16 @@ def test_a_revoked_gateway_is_refused_by_every_node_even_after_restarts():
             node.stop()
         cluster.nodes[3].start(wait=False)
         assert is_refused(cluster, name, 3)  # without any peer to ask
+
+
+def test_revocation_reports_a_mistyped_name_and_the_gateway_reports_the_cause():
+    with log_nodes() as cluster:
+        gateway, name = cluster.worker("gateway").start(), cluster.worker_certificate("gateway")
+        revoke = [CTL, "--data", cluster.nodes[1].data, "cert", "revoke"]
+        assert "no worker with this" in run([*revoke, name.replace("-", "-x", 1)]).stderr
+        assert not run([*revoke, name]).stderr
+        until(lambda: f"{name} is revoked" in str(call(gateway.address, "GET", "/readyz").content),
+              "the cause in /readyz")
 
 
 def test_a_restore_keeps_revocations(tmp_path):

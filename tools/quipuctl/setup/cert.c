@@ -3,6 +3,10 @@
 #include "tools/lib/table.h"
 #include "tools/quipuctl/common/module.h"
 
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
 static void show_revoked(const json_t *response)
 {
 	char since[TIMESTAMP_SIZE];
@@ -26,9 +30,35 @@ static int change_list(struct ctl *c, const char *command)
 	return ctl_show(c, request, show_revoked);
 }
 
+static bool is_connected(struct ctl *c, const char *certificate)
+{
+	char name[ADMIN_NAME_MAX];
+	struct err e = { 0 };
+	json_t *response, *worker;
+	bool found = false;
+	size_t i;
+
+	if (ctl_try_call(c, ctl_request("workers"), &response, name, &e))
+		return false;
+	json_array_foreach(json_object_get(response, "workers"), i, worker)
+		found |= strcasecmp(ctl_string(worker, "certificate"), certificate) == 0;
+	json_decref(response);
+	return found;
+}
+
 static int ctl_cert_revoke(struct ctl *c)
 {
-	return change_list(c, "cert-revoke");
+	bool is_worker = strncmp(c->args[0], "worker-", 7) == 0;
+	bool connected = is_worker && is_connected(c, c->args[0]);
+	int rv = change_list(c, "cert-revoke");
+
+	if (!rv && !connected)
+		fprintf(stderr,
+			"quipuctl: %s; compare the name with \"quipuctl ca show\", because a "
+			"mistyped one revokes nothing\n",
+			is_worker ? "no worker with this certificate was connected to the node" :
+				    "the cluster does not know which certificates were issued");
+	return rv;
 }
 
 static int ctl_cert_reinstate(struct ctl *c)
