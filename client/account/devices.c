@@ -205,6 +205,9 @@ static void on_device_revoked(struct runtime_op *common, const struct runtime_re
 			&op->base,
 			"the device keeps its access until this one has reached the server",
 			finish_removal);
+	else if (r->status == 404)
+		runtime_op_fail(common, QUIPU_ERR_NOT_FOUND, "not-found",
+				"%s: the account has no such device", action);
 	else
 		runtime_op_fail_response(common, r, action);
 }

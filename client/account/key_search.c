@@ -29,6 +29,11 @@ static void on_search_response(struct runtime_op *common, const struct runtime_r
 	enum key_log_verdict verdict;
 	struct err e = { 0 };
 
+	if (strcmp(r->problem, "not-cosigned") == 0) {
+		runtime_op_fail(common, QUIPU_ERR_SERVER, r->problem, "%s: %s", op->action,
+				quipu_explain(r->problem));
+		return;
+	}
 	if (r->status != 200) {
 		runtime_op_fail_response(common, r, op->action);
 		return;

@@ -141,7 +141,7 @@ static const struct problem {
 	{ "member", QUIPU_ERR_INVALID, "that account is already a member of the group" },
 	{ "group-full", QUIPU_ERR_INVALID, "the group has reached its member limit" },
 	{ "link", QUIPU_ERR_DENIED, "this invitation is no longer valid; ask for a new one" },
-	{ "exists", QUIPU_ERR_EXISTS, "another member has already created an invitation" },
+	{ "exists", QUIPU_ERR_EXISTS, "another device or member has just created an invitation" },
 	{ "unknown-recipient", QUIPU_ERR_SERVER,
 	  "cannot add a member: the account does not exist or does not allow you to add it" },
 	{ "identity-changed", QUIPU_ERR_VERIFY,
@@ -189,7 +189,7 @@ static void return_invitation(struct change_op *c, const struct group_info *info
 		*c->code = result_string((const char *)text.data);
 	} else {
 		runtime_op_fail(&c->op, QUIPU_ERR_DENIED, "link",
-				"another member has already revoked the invitation");
+				"another device or member has revoked the invitation");
 	}
 	prim_wipe_buf(&text);
 	prim_wipe(&invite, sizeof invite);

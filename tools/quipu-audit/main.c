@@ -90,8 +90,8 @@ static const struct cli_option options[] = {
 	{ "shard", 0, "N", "Read only this shard.",
 	  CLI_NUMBER(struct tool, shard, 0, MSGLOG_SHARDS_MAX - 1) },
 	{ "state", 0, "FILE",
-	  "Verify that the logs have only been appended to since the audit that wrote FILE, "
-	  "then save their current sizes and root hashes there.",
+	  "Verify that the log has only been appended to since the audit that wrote FILE, "
+	  "then save its signing key, size and root hash there.",
 	  CLI_STRING(struct tool, state_path) },
 	{ "accept-epoch", 0, NULL,
 	  "Continue although the cluster has been restored from a backup, which may have lost "
@@ -172,9 +172,7 @@ static const struct cli_option options[] = {
 	  "Save the signer sets that the proof needs in DIR. Without a source, read them "
 	  "from there.",
 	  CLI_STRING(struct tool, proof.signers_dir) },
-	{ "json", 0, NULL, "Print the result as one line of JSON.", .id = "result-json",
-	  CLI_FLAG(struct tool, json) },
-	{ "json", 0, NULL, "Print one JSON object per shard.", CLI_FLAG(struct tool, json) },
+	{ "json", 0, NULL, "Print the result as one line of JSON.", CLI_FLAG(struct tool, json) },
 	{ "quiet", 'q', NULL, "Print neither a progress bar nor a summary.",
 	  CLI_FLAG(struct tool, quiet) },
 	{ 0 },
@@ -199,7 +197,7 @@ static const struct cli_command commands[] = {
 		     "--follow --state replay.state --format jsonl >>log.jsonl" },
 	{ "verify", "", "Check that the message log has not been altered", RUN(cmd_verify),
 	  .options = SOURCE_OPTIONS " shard verify-state accept-epoch report compare verify-follow "
-				    "interval result-json quiet",
+				    "interval json quiet",
 	  .description =
 		  "Checks the signer sets and signatures, every readable record, and that the log "
 		  "authorizes each missing record and payload. With --state, it also detects a "
@@ -229,7 +227,7 @@ static const struct cli_command commands[] = {
 	  .example = "quipu-audit prove --backup /backup -t trust.txt --shard 3 --offset 1207 "
 		     "--signers signers >record.proof" },
 	{ "check-proof", "FILE", "Verify a proof and print the proven record", RUN(cmd_check_proof),
-	  .options = SOURCE_OPTIONS " signers result-json",
+	  .options = SOURCE_OPTIONS " signers json",
 	  .description =
 		  "FILE comes from `quipu-audit prove`, or from the server for a sender's own "
 		  "message. With a source, the command also checks that the log still extends the "
@@ -240,13 +238,15 @@ static const struct cli_command commands[] = {
 		  "quipu-audit check-proof record.proof -t trust.txt --signers signers" },
 	{ "keys", "GATEWAY...", "Verify the key transparency log", RUN(cmd_keys),
 	  .options = "state ca json", .section = "Key transparency",
-	  .description = "The key log records every device list that an account has published, and "
-			 "every account that a phone number has had. "
-			 "This command downloads all entries, recomputes the Merkle roots and "
-			 "compares them with the signed tree head. It needs no account.\n"
-			 "GATEWAY is ws://HOST:PORT or wss://HOST:PORT. To detect rewritten "
-			 "history, run the audit regularly with --state, on a machine that the "
-			 "cluster's operator does not control.",
+	  .description =
+		  "The key log records every device list that an account has published, and "
+		  "every account that a phone number has had. "
+		  "This command downloads all entries, recomputes the Merkle roots and "
+		  "compares them with the signed tree head. It needs no account.\n"
+		  "GATEWAY is ws://HOST:PORT or wss://HOST:PORT. To detect rewritten "
+		  "history, run the audit regularly with --state, on a machine that the "
+		  "cluster's operator does not control. The first run trusts the signing key "
+		  "that the server presents, and later runs require the same one.",
 	  .example = "quipu-audit keys --state keys.state wss://chat.example.org:443" },
 	{ 0 },
 };

@@ -456,9 +456,11 @@ static const struct cli_command commands[] = {
 	{ "devices", "", "List, add or remove your devices", RUN(cmd_devices),
 	  .example = "quipu devices" },
 	{ "devices add", "", "Link another device to your account", RUN(cmd_devices_add),
-	  .description = "Run this on your primary device. It reads the code that the new device "
-			 "shows, and then your confirmation, from standard input. With --json, "
-			 "both devices print a \"confirm\" event and wait for the line \"yes\".",
+	  .description =
+		  "Run this on your primary device. It reads the code that the new device "
+		  "shows, and then your confirmation, from standard input. Both devices "
+		  "then show six digits. Confirm on the new device only if they are the "
+		  "same.\nWith --json, both devices print a \"confirm\" event and wait for the line \"yes\".",
 	  .example = "quipu devices add" },
 	{ "devices remove", "DEVICE", "Log out and remove a device", RUN(cmd_devices_remove),
 	  .description = "The device loses access to your account and receives no more "

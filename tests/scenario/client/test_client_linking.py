@@ -189,10 +189,18 @@ def test_removed_device_and_server_cannot_replace_a_profile(users, node, name):
     assert users.json("bob", "profile", "alice")[0]["profileName"] == "Current"
 
 
+def test_impossible_device_changes_name_their_cause(users, node):
+    link(users, node, "alice", "tablet")
+    assert "no such device" in users.run("alice", "devices", "remove", 7, want=1).stderr
+    result = users.run("tablet", "devices", "add", want=1)
+    assert "only the primary device" in result.stderr and not result.stdout
+
+
 def test_removal_does_not_depend_on_the_server(users, node):
     link(users, node, "alice", "stolen")
     users.gateways("alice", ["ws://127.0.0.1:1"])
-    users.run("alice", "--timeout", 0.2, "devices", "remove", 2, want=3)
+    result = users.run("alice", "--timeout", 0.2, "devices", "remove", 2, want=3)
+    assert "timed out after 0.2 s" in result.stderr
     assert len(users.json("alice", "--timeout", 0.2, "devices")) == 1
     users.gateways("alice", [f"ws://{node.address}"])
     users.run("alice", "--sync", "-q", "follow")

@@ -25,6 +25,8 @@ static const char *find_hint(const char *name)
 		{ "identity-changed", "; verify it with `quipu safety`" },
 		{ "metadata", "; use --original to send it unchanged, including any location and "
 			      "time metadata" },
+		{ "no-recent-proof", "; if the operator has replaced the witnesses or restored a "
+				     "backup, run `quipu monitor reset`" },
 		{ "role", "; `quipu group members` lists the admins" },
 	};
 
@@ -594,6 +596,8 @@ int app_exit(struct app *a, int status)
 	a->on_progress = NULL;
 	if (status != APP_USAGE && is_stopped(a, &reason))
 		report_stop(a, &reason, false);
+	if (status == APP_TIMEOUT && !a->interrupted)
+		app_notice(a, "timed out after %g s (--timeout)", a->opt.timeout_s);
 	close_device(a);
 	uv_close((uv_handle_t *)&a->deadline, NULL);
 	uv_close((uv_handle_t *)&a->sigint, NULL);

@@ -129,6 +129,24 @@ static int ask_for_device(struct app *a, char code[INPUT_ANSWER_SIZE], struct qu
 	return confirm(a, code, link);
 }
 
+/* Uses the stored device list, so that the user is not asked for a code in vain. */
+static int require_primary(struct app *a)
+{
+	struct quipu_devices *list;
+	struct quipu_error e;
+	bool linked = false;
+
+	if (quipu_get_devices(a->q, &list, &e))
+		return app_report(a, &e);
+	for (size_t i = 0; i < list->n; i++)
+		linked |= list->items[i].current && !list->items[i].primary;
+	quipu_free(list);
+	if (!linked)
+		return APP_OK;
+	return app_fail(a, "forbidden",
+			"cannot link device: only the primary device can link other devices");
+}
+
 int cmd_devices_add(struct app *a, char **argv)
 {
 	struct quipu_op op = app_op(a);
@@ -141,6 +159,8 @@ int cmd_devices_add(struct app *a, char **argv)
 	a->arg = &t;
 	a->on_event = on_event;
 	rv = app_open(a);
+	if (!rv)
+		rv = require_primary(a);
 	if (!rv)
 		rv = ask_for_device(a, code, &link);
 	if (rv)
