@@ -433,6 +433,24 @@ test('keys that the server has substituted raise an alarm', async ({
     await button(alarm(/publishes for your account/), 'View').click();
     await expect(heading(page, 'Linked devices')).toBeVisible();
   });
+
+  await test.step('until the user confirms a reset of the key log', async () => {
+    const pinnedSizes: string[] = [];
+    await alice.context.route(/\/v1\/transparency\/search/, (route) => {
+      pinnedSizes.push(new URL(route.request().url()).searchParams.get('from')!);
+      return route.continue();
+    });
+    const own = alarm(/publishes for your account/);
+    await button(own, 'Reset key log').click();
+    await button(page.getByRole('dialog'), 'Cancel').click();
+    await alice.engine.refreshKeys({ account: alice.id }).catch(() => {});
+    expect(pinnedSizes).not.toContain('0');
+    await button(own, 'Reset key log').click();
+    await button(page.getByRole('dialog'), 'Reset').click();
+    await expect(own).toBeHidden();
+    await alice.engine.refreshKeys({ account: alice.id });
+    expect(pinnedSizes).toContain('0');
+  });
 });
 
 test('a primary browser links a terminal and, by QR code, another browser', async ({

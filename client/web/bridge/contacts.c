@@ -91,6 +91,11 @@ static int get_safety_number(struct bridge_call *c)
 	return quipu_get_safety_number(c->q, param_id(c, "account"), c->out, &c->error);
 }
 
+static int reset_key_log(struct bridge_call *c)
+{
+	return quipu_reset_key_log(c->q, &c->error);
+}
+
 static int verify(struct bridge_call *c)
 {
 	return quipu_verify(c->q, param_id(c, "account"), param_string(c, "code"), &c->error);
@@ -212,6 +217,7 @@ static const struct bridge_method methods[] = {
 	{ "refreshKeys", "account:id", refresh_keys, NULL },
 	{ "getSafetyNumber", "account:id", get_safety_number, bridge_out_safety_number },
 	{ "verify", "account:id code?string", verify, NULL },
+	{ "resetKeyLog", "", reset_key_log, NULL },
 	{ "getGroup", "group:id", get_group, bridge_out_group },
 	{ "groupCreate", "title:string picture?bytes members:ids", group_create, bridge_value_id },
 	{ "groupAdd", "group:id accounts:ids", group_add, NULL },

@@ -24,6 +24,7 @@ import { Button, IconButton } from '../ui/controls';
 import { isolate } from '../ui/text';
 import { showError } from '../ui/toast';
 import { openSetup } from './flow';
+import { resetKeyLog } from './keyLog';
 import { describeTransfer, useTransfers } from './linking';
 import { logOut } from './logout';
 import { dismissNotice, useNotices, type Notice } from './notices';
@@ -193,6 +194,7 @@ function NoticeBanner({
           }
         />
       )}
+      {problem.name === 'alarm' && <Action name="account.keyLog.open" onClick={resetKeyLog} />}
     </Banner>
   );
 }

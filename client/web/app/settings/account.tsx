@@ -3,6 +3,7 @@ import { KeyRound, Laptop, MonitorSmartphone, Plus, ShieldCheck, Star } from 'lu
 import { useEffect, useState } from 'react';
 import { isPrimary } from '../account/devices';
 import { isValidName, NameField, PictureButton, useNewPin } from '../account/fields';
+import { resetKeyLog } from '../account/keyLog';
 import { CopyField } from '../account/linking';
 import { linkOtherDevice } from '../account/LinkOtherDevice';
 import { readNumber } from '../account/number';
@@ -245,6 +246,9 @@ export function Devices() {
             }
           />
         ))}
+      </Section>
+      <Section>
+        <Row title={t('account.keyLog.open')} onClick={resetKeyLog} />
       </Section>
     </>
   );
