@@ -460,7 +460,9 @@ static const struct cli_command commands[] = {
 		  "Run this on your primary device. It reads the code that the new device "
 		  "shows, and then your confirmation, from standard input. Both devices "
 		  "then show six digits. Confirm on the new device only if they are the "
-		  "same.\nWith --json, both devices print a \"confirm\" event and wait for the line \"yes\".",
+		  "same.\n"
+		  "With --json, both devices print a \"confirm\" event and wait for the line "
+		  "\"yes\".",
 	  .example = "quipu devices add" },
 	{ "devices remove", "DEVICE", "Log out and remove a device", RUN(cmd_devices_remove),
 	  .description = "The device loses access to your account and receives no more "

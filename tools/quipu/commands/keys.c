@@ -91,7 +91,8 @@ static void print_log_text(const struct quipu_key_log *log)
 		       log->discoverable ? "leads to this account" : "is not listed");
 	printf("Verified against the key log: %" PRIu64 " %s, signed %s by %s.\n"
 	       "If you do not recognize one of these changes, someone else has your "
-	       "identity key.\nCheck `quipu devices`, and register your number again to replace the key.\n",
+	       "identity key.\n"
+	       "Check `quipu devices`, and register your number again to replace the key.\n",
 	       log->size, log->size == 1 ? "entry" : "entries", view_time(log->time_ms),
 	       hex_encode(hex, log->key, SHOWN_BYTES));
 }
