@@ -13,6 +13,7 @@
 #include "gateway/messaging/auto_accept.h"
 #include "gateway/net/listen.h"
 #include "gateway/rest/routes.h"
+#include "gateway/routing/key_check.h"
 #include "gateway/ws/conn.h"
 #include "gateway/ws/loops.h"
 #include "services/witness/witness.h"
@@ -42,6 +43,7 @@ struct gateway {
 	const struct conf *conf;
 	struct gateway_credentials credentials;
 	struct sign_key log_key;
+	struct key_check key_check;
 	struct witness_config witnesses;
 	struct registration registration;
 	struct router router;
@@ -197,6 +199,17 @@ static int load_log_key(struct gateway *g, struct err *e)
 	return transparency_load_key(&g->log_key, g->conf, g->io.rand, e);
 }
 
+static void start_key_check(struct gateway *g)
+{
+	const struct verification_key *number_key = g->registration.key;
+
+	g->http_env.key_check = &g->key_check;
+	if (conf_has_role(g->conf, ROLE_LOG | ROLE_GATEWAY))
+		g->key_check.own.log = key_check_id(g->log_key.public);
+	if (number_key)
+		g->key_check.own.number = key_check_id(verification_oprf_public(number_key));
+}
+
 int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct rand *rand,
 		 struct shard_client *shards, const struct conf *conf, struct err *e)
 {
@@ -235,6 +248,7 @@ int gateway_open(struct gateway **out, void *loop, struct clock *clock, struct r
 		return rv;
 	}
 	gateway_loops_set_keys(g->loops, g->credentials.keys);
+	start_key_check(g);
 	*out = g;
 	return 0;
 }
@@ -288,6 +302,11 @@ struct admit *gateway_admit(struct gateway *g)
 const struct sign_key *gateway_log_key(const struct gateway *g)
 {
 	return &g->log_key;
+}
+
+struct key_check *gateway_key_check(struct gateway *g)
+{
+	return &g->key_check;
 }
 
 struct router *gateway_router(struct gateway *g)
@@ -386,6 +405,7 @@ void gateway_tick(struct gateway *g)
 	uint64_t now_ms = clock_ms(g->io.clock);
 
 	router_tick(&g->router);
+	key_check_tick(&g->key_check, &g->router);
 	auditor_gate_tick(g->auditors);
 	if (g->listener)
 		listener_tick(g->listener, now_ms);

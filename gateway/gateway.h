@@ -80,6 +80,8 @@ struct io_context *gateway_io(struct gateway *g);
 struct admit *gateway_admit(struct gateway *g);
 /* Returns transparency.key, in a process with the log or gateway role. */
 const struct sign_key *gateway_log_key(const struct gateway *g);
+/* Returns the comparison of this process's keys with the cluster's (routing/key_check.h). */
+struct key_check *gateway_key_check(struct gateway *g);
 /* Returns the router through which the gateway calls shards. */
 struct router *gateway_router(struct gateway *g);
 /* Returns the gate that authenticates auditors (auth/auditor.h). */

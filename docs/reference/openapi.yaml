@@ -52,7 +52,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal'
         '503':
-          $ref: '#/components/responses/disk-rejected-or-draining-or-no-leader'
+          $ref: '#/components/responses/disk-rejected-or-draining-or-no-leader-or-wrong-key'
         '431':
           description: The request header is too large
   /metrics:
@@ -282,7 +282,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-or-wrong-key-limited'
         '431':
           description: The request header is too large
   /v1/verification/{verification}/code:
@@ -355,7 +355,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-or-wrong-key-limited'
         '431':
           description: The request header is too large
     put:
@@ -421,7 +421,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-or-wrong-key-limited'
         '431':
           description: The request header is too large
   /v1/accounts:
@@ -496,7 +496,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-or-wrong-key-limited'
         '431':
           description: The request header is too large
   /v1/tokens/refresh:
@@ -708,7 +708,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-or-wrong-key-limited'
         '431':
           description: The request header is too large
   /v1/devices/link:
@@ -1836,7 +1836,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-not-cosigned-or-unavailable-limited'
+          $ref: '#/components/responses/draining-or-not-cosigned-or-unavailable-or-wrong-key-limited'
         '431':
           description: The request header is too large
   /v1/transparency/head:
@@ -1890,7 +1890,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-not-cosigned-or-unavailable-limited'
+          $ref: '#/components/responses/draining-or-not-cosigned-or-unavailable-or-wrong-key-limited'
         '431':
           description: The request header is too large
   /v1/transparency/consistency:
@@ -4313,7 +4313,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-or-wrong-key-limited'
         '431':
           description: The request header is too large
   /v1/discovery/{prefix}:
@@ -4368,7 +4368,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/draining-or-unavailable-or-wrong-key-limited'
         '431':
           description: The request header is too large
   /v1/calls/relay:
@@ -6040,9 +6040,34 @@ components:
               $ref: '#/components/examples/draining'
             unavailable:
               $ref: '#/components/examples/unavailable'
-    disk-rejected-or-draining-or-no-leader:
+    disk-full-or-draining-or-unavailable-or-wrong-key-limited:
+      description: '`disk-full`: The cluster is out of disk space; `draining`: The server is shutting
+        down; `unavailable`: The shard or a required service is unavailable; `wrong-key`: The server
+        has a wrong key file'
+      headers:
+        Retry-After:
+          $ref: '#/components/headers/Retry-After'
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            disk-full:
+              $ref: '#/components/examples/disk-full'
+            draining:
+              $ref: '#/components/examples/draining'
+            unavailable:
+              $ref: '#/components/examples/unavailable'
+            wrong-key:
+              $ref: '#/components/examples/wrong-key'
+    disk-rejected-or-draining-or-no-leader-or-wrong-key:
       description: '`disk-rejected`: Peers have rejected this node''s disk; `draining`: The server
-        is shutting down; `no-leader`: Some shard has no leader, or a replica is faulty'
+        is shutting down; `no-leader`: Some shard has no leader, or a replica is faulty; `wrong-key`:
+        The server has a wrong key file'
       headers:
         Retry-After:
           $ref: '#/components/headers/Retry-After'
@@ -6057,6 +6082,8 @@ components:
               $ref: '#/components/examples/draining'
             no-leader:
               $ref: '#/components/examples/no-leader'
+            wrong-key:
+              $ref: '#/components/examples/wrong-key'
     draining:
       description: '`draining`: The server is shutting down'
       headers:
@@ -6069,9 +6096,10 @@ components:
           examples:
             draining:
               $ref: '#/components/examples/draining'
-    draining-or-not-cosigned-or-unavailable-limited:
+    draining-or-not-cosigned-or-unavailable-or-wrong-key-limited:
       description: '`draining`: The server is shutting down; `not-cosigned`: The witnesses have not
-        cosigned the key log; `unavailable`: The shard or a required service is unavailable'
+        cosigned the key log; `unavailable`: The shard or a required service is unavailable; `wrong-key`:
+        The server has a wrong key file'
       headers:
         Retry-After:
           $ref: '#/components/headers/Retry-After'
@@ -6090,6 +6118,8 @@ components:
               $ref: '#/components/examples/not-cosigned'
             unavailable:
               $ref: '#/components/examples/unavailable'
+            wrong-key:
+              $ref: '#/components/examples/wrong-key'
     draining-or-not-signed-or-unavailable-limited:
       description: '`draining`: The server is shutting down; `not-signed`: No signed checkpoint exists
         yet; `unavailable`: The shard or a required service is unavailable'
@@ -6130,6 +6160,27 @@ components:
               $ref: '#/components/examples/draining'
             unavailable:
               $ref: '#/components/examples/unavailable'
+    draining-or-unavailable-or-wrong-key-limited:
+      description: '`draining`: The server is shutting down; `unavailable`: The shard or a required
+        service is unavailable; `wrong-key`: The server has a wrong key file'
+      headers:
+        Retry-After:
+          $ref: '#/components/headers/Retry-After'
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            draining:
+              $ref: '#/components/examples/draining'
+            unavailable:
+              $ref: '#/components/examples/unavailable'
+            wrong-key:
+              $ref: '#/components/examples/wrong-key'
     exists-limited:
       description: '`exists`: Already exists'
       headers:
@@ -7257,6 +7308,11 @@ components:
       value:
         type: /problems/unavailable
         title: The shard or a required service is unavailable
+        status: 503
+    wrong-key:
+      value:
+        type: /problems/wrong-key
+        title: The server has a wrong key file
         status: 503
   schemas:
     ShardBounds:

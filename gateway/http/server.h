@@ -26,6 +26,7 @@ struct http_env {
 	struct auditor_gate *auditors;	/* gateway/auth/auditor.h */
 	const struct token_keys *keys;	/* the owner may replace them between callbacks */
 	const struct sign_key *log_key; /* transparency.key */
+	struct key_check *key_check;	/* gateway/routing/key_check.h */
 	const struct witness_config *witnesses;
 	/* Runs in place of a route's handler, once the body has arrived. Makes the checks of
 	 * http_route.auth that need a shard, and then either calls the handler or responds. */

@@ -3,9 +3,11 @@
 #include "base/codec/big_endian.h"
 #include "base/codec/hex.h"
 #include "base/crypto/hash.h"
+#include "base/proto/keylog.h"
 #include "base/server/logf.h"
 #include "base/timestamp.h"
 #include "gateway/rest/rest.h"
+#include "gateway/routing/key_check.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -141,10 +143,45 @@ bool rest_idempotency_key(struct http_req *r, const char **key)
 	return false;
 }
 
+bool rest_refuse_wrong_key(struct http_req *r)
+{
+	const char *file = key_check_wrong_key(r->env->key_check).file;
+	char detail[96];
+
+	if (!file)
+		return false;
+	snprintf(detail, sizeof detail,
+		 "%s is not the key that this cluster uses; the operator must restore it", file);
+	r->retry_s = 5;
+	http_problem(r, 503, "wrong-key", "The server has a wrong key file", detail);
+	return true;
+}
+
+static void on_key_ids_recorded(void *arg, const struct keys_log_record_ids_response *res)
+{
+	struct http_req *r = arg;
+
+	if (rest_failed(r, res->status))
+		return;
+	key_check_update(r->env->key_check, &res->recorded);
+	r->route->handle(r);
+}
+
+bool rest_require_keys(struct http_req *r)
+{
+	struct keys_log_record_ids_request req = { r->env->key_check->own };
+
+	if (key_check_passed(r->env->key_check))
+		return true;
+	if (!rest_refuse_wrong_key(r))
+		rest_call_shard(r, KEYLOG_SHARD, keys_log_record_ids(&req, on_key_ids_recorded));
+	return false;
+}
+
 bool rest_require_registration(struct http_req *r, const struct registration *reg)
 {
 	if (reg->key)
-		return true;
+		return rest_require_keys(r);
 	http_problem(r, 404, "not-found", "No such resource",
 		     "registration by phone number is disabled on this server");
 	return false;

@@ -86,7 +86,14 @@ bool rest_limit(struct http_req *r, const struct rate_limit *limit, const void *
  * invalid. */
 bool rest_idempotency_key(struct http_req *r, const char **key);
 
-/* Fails with 404 if registration by phone number is disabled. */
+/* Responds with 503 and returns true if this process is known to have a wrong key. */
+bool rest_refuse_wrong_key(struct http_req *r);
+
+/* Returns true if log.key and number.key may be used (gateway/routing/key_check.h). Otherwise it
+ * fails, or asks shard 0 and then runs the route's handler again. Call it before any effect. */
+bool rest_require_keys(struct http_req *r);
+
+/* Like rest_require_keys(), but fails with 404 if registration by phone number is disabled. */
 bool rest_require_registration(struct http_req *r, const struct registration *reg);
 
 /* Like rest_limit(), keyed by the caller's account or device. */

@@ -94,13 +94,14 @@ problems:
   not-cosigned: [503, The witnesses have not cosigned the key log]
   not-signed: [503, No signed checkpoint exists yet]
   unavailable: [503, The shard or a required service is unavailable]
+  wrong-key: [503, The server has a wrong key file]
 
 routes:
   GET /livez: {summary: Check that the event loop is running, type: text/plain}
   GET /readyz:
     summary: Check that the node can serve clients
     type: text/plain
-    errors: [no-leader, disk-rejected, draining]
+    errors: [no-leader, disk-rejected, draining, wrong-key]
   GET /metrics: {summary: Get Prometheus metrics (loopback and private networks only), type: text/plain, errors: [forbidden]}
   GET /.well-known/jwks.json:
     summary: Get the public keys that verify access tokens
@@ -128,7 +129,7 @@ routes:
     example: {number: $number}
     status: 201
     response: {id: text, country: text, expires_in: u32}
-    errors: [not-found, rate]
+    errors: [not-found, rate, wrong-key]
   POST /v1/verification/{verification}/code:
     summary: Send a verification code by SMS
     retry: Sends a new code, which replaces the previous one and counts toward the rate limit
@@ -136,13 +137,13 @@ routes:
     example: {locale: en}
     status: 202
     response: {expires_in: u32, length: u32}
-    errors: [not-found, rate, not-reachable, challenge-required, unavailable]
+    errors: [not-found, rate, not-reachable, challenge-required, unavailable, wrong-key]
   PUT /v1/verification/{verification}/code:
     summary: Submit the verification code
     body: {code: text}
     example: {code: $code}
     response: {verified: bool, expires_in: u32}
-    errors: [not-found, rate, wrong-code]
+    errors: [not-found, rate, wrong-code, wrong-key]
   POST /v1/accounts:
     summary: Register an account for a verified number
     retry: Returns the same account and device if the keys and verification are the same
@@ -150,7 +151,7 @@ routes:
     example: {verification: $verification, identity: $identity, auth_key: $auth_key, refresh: $refresh}
     status: 201
     response: Token
-    errors: [not-found, rate, not-verified, superseded, exists, gone, registration-lock]
+    errors: [not-found, rate, not-verified, superseded, exists, gone, registration-lock, wrong-key]
   POST /v1/tokens/refresh:
     summary: Get a new access token and rotate the refresh token
     retry: Returns another access token, until the next refresh token has been used
@@ -169,7 +170,7 @@ routes:
     body: {verification: text}
     example: {verification: $other_verification}
     status: 204
-    errors: [forbidden, not-found, not-verified, exists]
+    errors: [forbidden, not-found, not-verified, exists, wrong-key]
   POST /v1/devices/link:
     summary: Create a link request for a new device
     retry: Creates another request; the previous one expires
@@ -254,11 +255,11 @@ routes:
     query: {label: text, from: u53, peer: u53, since: u53, checked: u53, versions: u32, first: u32, reuse: u32, nonce: u53}
     query_example: {label: "account:4f0c9a1be2d37715"}
     response: {proof: bytes, lists: [bytes], "head?": text, "signature?": bytes, "key?": bytes, "shards?": u32, "quorum?": u32, "witnesses?": [text]}
-    errors: [not-found, rate, not-cosigned, unavailable]
+    errors: [not-found, rate, not-cosigned, unavailable, wrong-key]
   GET /v1/transparency/head:
     summary: Get the signed tree head of the key log
     response: {head: text, key: bytes, shards: u32, "quorum?": u32, "witnesses?": [text]}
-    errors: [rate, not-cosigned, unavailable]
+    errors: [rate, not-cosigned, unavailable, wrong-key]
   GET /v1/transparency/consistency:
     summary: Get a consistency proof between two sizes of the key log
     query: {from: u53, to: u53}
@@ -471,11 +472,11 @@ routes:
     body: {elements: [bytes]}
     example: {elements: [$element]}
     response: {elements: [bytes], proof: bytes}
-    errors: [not-found, rate]
+    errors: [not-found, rate, wrong-key]
   GET /v1/discovery/{prefix}:
     summary: "Get the discovery entries with a tag prefix; if `entries` is absent, use a longer prefix"
     response: {bits: u32, "entries?": bytes}
-    errors: [not-found, rate]
+    errors: [not-found, rate, wrong-key]
   GET /v1/calls/relay:
     summary: Get the STUN and TURN servers for a call, with short-lived credentials
     response: {urls: [text], username: text, password: text, expires_in: u32}

@@ -54,6 +54,7 @@ enum readiness {
 	READINESS_OK,
 	READINESS_DRAINING,
 	READINESS_DISK_REJECTED, /* peers have recorded a different disk ID for this node */
+	READINESS_WRONG_KEY,	 /* gateway/routing/key_check.h */
 	READINESS_NO_LEADER,
 };
 

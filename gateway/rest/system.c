@@ -1,6 +1,6 @@
 /* Routes for health checks, Prometheus metrics and the public token keys. */
 #include "base/server/metric.h"
-#include "gateway/http/http.h"
+#include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
 
 #include <string.h>
@@ -20,6 +20,8 @@ static void get_readyz(struct http_req *r)
 	char detail[READINESS_DETAIL_MAX];
 	enum readiness readiness = health->readiness(health->arg, detail);
 
+	if (readiness == READINESS_WRONG_KEY && rest_refuse_wrong_key(r))
+		return;
 	if (readiness == READINESS_OK) {
 		buf_puts(&r->reply, "ready\n");
 		http_reply(r, 200, "text/plain; charset=utf-8");

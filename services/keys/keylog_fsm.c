@@ -6,6 +6,7 @@
 #include <string.h>
 
 #define WITNESSED_KEY "witnessed"
+#define IDS_KEY "key-ids"
 
 /* The start of the row of the latest checkpoint that witnesses have cosigned. */
 struct witnessed_row {
@@ -36,6 +37,14 @@ static uint64_t read_witnessed(struct fsm *m, struct buf *out)
 	if (out)
 		buf_put(out, row + 1, len - sizeof *row);
 	return row->size;
+}
+
+static struct keys_ids read_ids(struct fsm *m)
+{
+	const uint8_t *row = row_get(m->store, T_KEYLOG, IDS_KEY, sizeof IDS_KEY - 1, NULL);
+
+	return row ? (struct keys_ids){ .log = get_u64(row), .number = get_u64(row + 8) } :
+		     (struct keys_ids){ 0 };
 }
 
 static void describe_tree(struct fsm *m, uint64_t size, struct keys_tree *out)
@@ -111,7 +120,39 @@ OP_HANDLER(keys_log_store_witnessed)
 	return ST_OK;
 }
 
+/* Stores each ID of `preferred`, or that of `fallback` in place of a 0. */
+static int store_ids(struct fsm *m, struct keys_ids preferred, struct keys_ids fallback,
+		     struct keys_ids *out)
+{
+	uint8_t *row;
+
+	if (m->shard != KEYLOG_SHARD)
+		return ST_BAD_REQUEST;
+	out->log = preferred.log ? preferred.log : fallback.log;
+	out->number = preferred.number ? preferred.number : fallback.number;
+	row = row_put(m->store, T_KEYLOG, IDS_KEY, sizeof IDS_KEY - 1, 16);
+	put_u64(row, out->log);
+	put_u64(row + 8, out->number);
+	return ST_OK;
+}
+
+OP_HANDLER(keys_log_record_ids)
+{
+	return store_ids(m, read_ids(m), req->ids, &res->recorded);
+}
+
+OP_HANDLER(keys_log_replace_ids)
+{
+	return store_ids(m, req->ids, read_ids(m), &res->recorded);
+}
+
 /* ---- Queries ----------------------------------------------------------------------------- */
+
+OP_HANDLER(keys_log_get_ids)
+{
+	res->recorded = read_ids(m);
+	return ST_OK;
+}
 
 OP_HANDLER(keys_log_get_latest)
 {

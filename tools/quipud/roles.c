@@ -12,6 +12,7 @@
 #include "gateway/gateway.h"
 #include "gateway/kafka/port.h"
 #include "gateway/rest/routes.h"
+#include "gateway/routing/key_check.h"
 #include "gateway/web/web.h"
 #include "media/service.h"
 #include "push/dispatcher.h"
@@ -145,6 +146,8 @@ static enum readiness check_readiness(void *arg, char detail[READINESS_DETAIL_MA
 
 	if (r->stopping)
 		return READINESS_DRAINING;
+	if (key_check_wrong_key(gateway_key_check(r->gateway)).file)
+		return READINESS_WRONG_KEY;
 	if (node_ready(r->env.node))
 		return READINESS_OK;
 	if (r->env.net && transport_disk_rejections(r->env.net, detail))

@@ -10,6 +10,7 @@
 #include "gateway/admin/cluster/clock.h"
 #include "gateway/admin/commands.h"
 #include "gateway/gateway.h"
+#include "gateway/routing/key_check.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -70,6 +71,16 @@ void admin_recovery_acknowledge(struct admin_req *r)
 		admin_ok(r, NULL);
 }
 
+static void add_wrong_key(const struct admin_env *env, json_t *o)
+{
+	struct wrong_key key = key_check_wrong_key(gateway_key_check(env->gateway));
+
+	if (key.file)
+		json_object_set_new(
+			o, "wrong_key",
+			json_pack("{s:s,s:o}", "file", key.file, "key_id", admin_id_json(key.id)));
+}
+
 void admin_status(struct admin_req *r)
 {
 	const struct admin_env *env = r->env;
@@ -104,6 +115,7 @@ void admin_status(struct admin_req *r)
 	add_disk_rejections(env, rejected);
 	json_object_set_new(o, "disk_rejected", rejected);
 	add_recovery_status(env, o);
+	add_wrong_key(env, o);
 	admin_set_uint(journal, "batches", ni.journal.batches);
 	admin_set_uint(journal, "requests", ni.journal.requests);
 	admin_set_uint(journal, "entries", ni.journal.entries);

@@ -158,7 +158,7 @@ static void put_number(struct http_req *r)
 	const struct registration *reg = r->context;
 	struct number_change *change = HTTP_STATE(r, number_change);
 	const char *text;
-	json_t *o = rest_parse_body(r);
+	json_t *o = rest_require_keys(r) ? rest_parse_body(r) : NULL;
 
 	text = o ? rest_get_string(r, o, "verification", VERIFICATION_TOKEN_LEN, true) : NULL;
 	if (text && reg->key &&

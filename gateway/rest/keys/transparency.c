@@ -96,7 +96,7 @@ static void get_head(struct http_req *r)
 {
 	struct keys_log_get_tree_request req = { has_witnesses(r) };
 
-	if (rest_limit_address(r, &address_limit))
+	if (rest_require_keys(r) && rest_limit_address(r, &address_limit))
 		rest_call_shard(r, KEYLOG_SHARD, keys_log_get_tree(&req, on_tree_loaded));
 }
 
@@ -161,7 +161,7 @@ static void get_search(struct http_req *r)
 	const struct registration *reg = r->context;
 	struct keylog_label label;
 
-	if (parse_search(r, req, &label) &&
+	if (rest_require_keys(r) && parse_search(r, req, &label) &&
 	    (label.kind == KEYLOG_ACCOUNT || rest_require_registration(r, reg)) &&
 	    rest_limit_device(r, &limit) && rest_begin_call(r, 0, rest_complete))
 		key_lookup_start(r->call, req, reg->key ? verification_oprf_public(reg->key) : NULL,

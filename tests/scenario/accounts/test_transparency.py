@@ -131,6 +131,7 @@ def test_changed_key_for_number_lookups_raises_an_alert(node, users, proxy):
     node.stop()
     (node.data / "number.key").unlink()
     proxy.to = node.start().address
+    node.admin("key-accept", **until(lambda: node.admin("status").get("wrong_key"), "the check"))
     for _ in range(2):
         assert "changed its key" in users.run("alice", "find", NUMBER, want=1).stderr
     users.run("alice", "monitor", "reset")

@@ -290,6 +290,8 @@ CASES = [
     ("push", WARN, on_node_2(["push-status", "lag_ms"], 90_000), "90 s overdue"),
     ("push", WARN, lambda s: s[1]["push-status"]["shards"][3].update(abandoned=500),
      "505 devices were abandoned"),
+    ("wrong-key", ERROR, on_node_2(["status", "wrong_key"], {"file": "log.key", "key_id": "01"}),
+     "log.key, with the ID 01"),
     ("keys-differ", ERROR, other_log_key, "log.key differs from that of node 1"),
     ("version-skew", WARN, old_worker, "the worker runs version 0.0.1"),
     ("push-differs", ERROR, on_node_2(["push-status", "settings"], "0123abce"), "those of node 1"),

@@ -590,6 +590,20 @@ static void check_nodes_agree(struct doctor *d)
 	}
 }
 
+static void check_wrong_keys(struct doctor *d)
+{
+	char name[24];
+
+	FOR_EACH_REACHABLE(d, nd) {
+		const json_t *key = json_object_get(nd->status, "wrong_key");
+
+		if (key)
+			doctor_report(d, DOCTOR_WRONG_KEY, DOCTOR_ERROR, doctor_node_name(nd, name),
+				      "%s, with the ID %s, is not the key that this cluster uses",
+				      ctl_string(key, "file"), ctl_string(key, "key_id"));
+	}
+}
+
 /* Compares each key with that of the first node that has it. */
 static void check_keys_agree(struct doctor *d)
 {
@@ -691,6 +705,7 @@ void doctor_run_checks(struct doctor *d)
 		check_origin(d, nd, name);
 	}
 	check_nodes_agree(d);
+	check_wrong_keys(d);
 	check_keys_agree(d);
 	check_workers(d);
 	check_leader_balance(d, &members);
