@@ -21,7 +21,7 @@ enum sessions_table {
 	/* (0, 0): the state key. (1, 0): a linked device's wrapping key. See state_key.h. */
 	KEYSTORE_STATE_KEY,
 	KEYSTORE_GROUP,	     /* (group, 0): group state */
-	KEYSTORE_SENDER_KEY, /* (group, 0): own sender key; sub 1 to 3: older ones */
+	KEYSTORE_SENDER_KEY, /* (group, 0): own sender key */
 	/* (hash of group and account, device): sender keys; (group, 0): the index of those rows */
 	KEYSTORE_SENDER_KEYS,
 	/* (group, GROUP_ROW_*): what the device derives from the group's history */

@@ -1,10 +1,10 @@
-/* Tracks which group members received this device's sender key, and from which iteration. */
+/* Tracks which group members received this device's sender key. */
 #include "base/alloc.h"
 #include "client/e2ee/group/key_distribution.h"
 
 #include <stdlib.h>
 
-#define RECIPIENT_LEN (8 + 4 + 1) /* stored size of a recipient */
+#define RECIPIENT_LEN (8 + 4) /* stored size of a recipient */
 
 void key_dist_generate(struct key_dist *dist, uint64_t now_ms, struct rand *r)
 {
@@ -16,13 +16,6 @@ void key_dist_release(struct key_dist *dist)
 {
 	free(dist->recipients);
 	prim_wipe(dist, sizeof *dist);
-}
-
-/* Returns true if the latest checkpoint is at the current iteration. */
-static bool checkpoint_is_current(const struct key_dist *dist)
-{
-	return dist->n_checkpoints &&
-	       dist->checkpoint[dist->n_checkpoints - 1].iteration == dist->key.iteration;
 }
 
 bool key_dist_needs_rotation(const struct key_dist *dist, uint64_t now_ms)
@@ -56,19 +49,12 @@ static struct key_dist_recipient *insert_recipient(struct key_dist *dist, uint64
 {
 	size_t i = lower_bound(dist, account);
 
-	if (dist->n == KEY_DIST_RECIPIENTS_MAX ||
-	    (!checkpoint_is_current(dist) && dist->n_checkpoints == KEY_DIST_CHECKPOINTS_MAX))
+	if (dist->n == KEY_DIST_RECIPIENTS_MAX)
 		return NULL;
-	if (!checkpoint_is_current(dist)) {
-		dist->checkpoint[dist->n_checkpoints].iteration = dist->key.iteration;
-		memcpy(dist->checkpoint[dist->n_checkpoints++].chain, dist->key.chain, PRIM_KEY);
-	}
 	ARRAY_MAKE_ROOM(dist->recipients, dist->n, dist->cap, 16);
 	memmove(&dist->recipients[i + 1], &dist->recipients[i],
 		(dist->n++ - i) * sizeof *dist->recipients);
-	dist->recipients[i] = (struct key_dist_recipient){
-		.account = account, .checkpoint = (uint8_t)(dist->n_checkpoints - 1)
-	};
+	dist->recipients[i] = (struct key_dist_recipient){ .account = account };
 	return &dist->recipients[i];
 }
 
@@ -76,17 +62,13 @@ bool key_dist_add_recipient(struct key_dist *dist, uint64_t account, uint32_t li
 			    uint64_t group, struct buf *out)
 {
 	struct key_dist_recipient *recipient = key_dist_find(dist, account);
-	struct sender_key initial_key = dist->key;
 
 	if (!recipient)
 		recipient = insert_recipient(dist, account);
 	if (recipient) {
 		recipient->list_epoch = list_epoch;
-		initial_key.iteration = dist->checkpoint[recipient->checkpoint].iteration;
-		memcpy(initial_key.chain, dist->checkpoint[recipient->checkpoint].chain, PRIM_KEY);
-		sender_key_encode_distribution(&initial_key, group, out);
+		sender_key_encode_distribution(&dist->key, group, out);
 	}
-	sender_key_wipe(&initial_key);
 	return recipient;
 }
 
@@ -106,41 +88,14 @@ void key_dist_encode(const struct key_dist *dist, struct buf *out)
 	size_t i;
 
 	sender_key_encode(&dist->key, &key);
-	buf_reserve(out,
-		    key.len + 16 + dist->n_checkpoints * (4 + PRIM_KEY) + RECIPIENT_LEN * dist->n);
+	buf_reserve(out, key.len + 16 + RECIPIENT_LEN * dist->n);
 	buf_lv(out, key.data, key.len);
 	prim_wipe_buf(&key);
-	buf_u8(out, (uint8_t)dist->n_checkpoints);
-	for (i = 0; i < dist->n_checkpoints; i++) {
-		buf_u32(out, dist->checkpoint[i].iteration);
-		buf_put(out, dist->checkpoint[i].chain, PRIM_KEY);
-	}
 	buf_varint(out, dist->n);
 	for (i = 0; i < dist->n; i++) {
 		buf_u64(out, dist->recipients[i].account);
 		buf_u32(out, dist->recipients[i].list_epoch);
-		buf_u8(out, dist->recipients[i].checkpoint);
 	}
-}
-
-static void decode_checkpoints(struct key_dist *dist, struct cursor *c)
-{
-	unsigned i, n = cursor_u8(c);
-
-	if (n > KEY_DIST_CHECKPOINTS_MAX)
-		c->bad = true;
-	for (i = 0; i < n && !c->bad; i++) {
-		const uint8_t *chain;
-
-		dist->checkpoint[i].iteration = cursor_u32(c);
-		chain = cursor_bytes(c, PRIM_KEY);
-		if (!chain || dist->checkpoint[i].iteration > dist->key.iteration ||
-		    (i && dist->checkpoint[i].iteration <= dist->checkpoint[i - 1].iteration))
-			c->bad = true;
-		else
-			memcpy(dist->checkpoint[i].chain, chain, PRIM_KEY);
-	}
-	dist->n_checkpoints = c->bad ? 0 : n;
 }
 
 int key_dist_decode(struct key_dist *dist, const void *p, size_t n)
@@ -154,7 +109,6 @@ int key_dist_decode(struct key_dist *dist, const void *p, size_t n)
 	key = cursor_lv(&c, 1024, &len);
 	if (!key || sender_key_decode(&dist->key, key, len, NULL))
 		goto bad;
-	decode_checkpoints(dist, &c);
 	count = cursor_varint(&c);
 	if (c.bad || count > KEY_DIST_RECIPIENTS_MAX || cursor_left(&c) != RECIPIENT_LEN * count)
 		goto bad;
@@ -165,9 +119,7 @@ int key_dist_decode(struct key_dist *dist, const void *p, size_t n)
 
 		recipient->account = cursor_u64(&c);
 		recipient->list_epoch = cursor_u32(&c);
-		recipient->checkpoint = cursor_u8(&c);
-		if (recipient->checkpoint >= dist->n_checkpoints ||
-		    (i && recipient->account <= dist->recipients[i - 1].account))
+		if (i && recipient->account <= dist->recipients[i - 1].account)
 			goto bad;
 	}
 	return 0;

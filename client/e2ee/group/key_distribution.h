@@ -1,36 +1,23 @@
 /* This device's sender key for one group, and the accounts to which it was distributed.
  *
- * A member that loses the key or links a new device receives it again from the same iteration
- * as the first time, and so can read exactly the same messages. For this purpose the chain key
- * is saved in a checkpoint whenever a recipient is added. The checkpoints expose only this
- * device's own messages, which the same store already contains.
+ * Only the current chain key is kept, so a recipient never gets the key of an earlier message.
  *
  * Stored format:
  *   length-prefixed sender key (sender_key.h)
- *   count u8,     then per checkpoint: iteration u32, chain key (32 bytes)
- *   count varint, then per recipient: account u64, device list epoch u32, checkpoint u8 */
+ *   count varint, then per recipient: account u64, device list epoch u32 */
 #ifndef QUIPU_CLIENT_E2EE_GROUP_KEY_DISTRIBUTION_H
 #define QUIPU_CLIENT_E2EE_GROUP_KEY_DISTRIBUTION_H
 
 #include "client/e2ee/group/sender_key.h"
 
-enum {
-	KEY_DIST_CHECKPOINTS_MAX = 16, /* beyond this the key must be rotated */
-	KEY_DIST_RECIPIENTS_MAX = 4096
-};
+enum { KEY_DIST_RECIPIENTS_MAX = 4096 };
 
 struct key_dist {
 	struct sender_key key;
-	unsigned n_checkpoints;
-	struct {
-		uint32_t iteration;
-		uint8_t chain[PRIM_KEY];
-	} checkpoint[KEY_DIST_CHECKPOINTS_MAX];
 	size_t n, cap; /* length and capacity of `recipients` */
 	struct key_dist_recipient {
 		uint64_t account;
 		uint32_t list_epoch; /* epoch of the device list used for sending */
-		uint8_t checkpoint;  /* index of the checkpoint that it received */
 	} *recipients;		     /* sorted by account */
 };
 
@@ -42,9 +29,8 @@ bool key_dist_needs_rotation(const struct key_dist *dist, uint64_t now_ms);
 /* Returns the entry of `account`, or NULL if the account has not been sent the key. */
 struct key_dist_recipient *key_dist_find(const struct key_dist *dist, uint64_t account);
 
-/* Records `account` as a recipient and appends its sender key distribution message to `out`. An
- * existing recipient keeps its checkpoint. Returns false if a limit is reached, in which case
- * the key must be rotated. */
+/* Records `account` as a recipient and appends a distribution message for the current iteration to
+ * `out`. Returns false if there are too many recipients, in which case the key must be rotated. */
 bool key_dist_add_recipient(struct key_dist *dist, uint64_t account, uint32_t list_epoch,
 			    uint64_t group, struct buf *out);
 

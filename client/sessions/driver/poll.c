@@ -24,7 +24,7 @@ static int send_auto_message(struct session_manager *m, const struct sessions_pe
 	if (kind == AUTO_REQUEST_KEYS)
 		return outgoing_send(m, peer->account, &request, 0, &seq, NULL);
 	MAP_FOREACH(slot, &m->groups)
-		groups_resend_keys(m, slot->val, peer);
+		groups_resend_key(m, slot->val, peer);
 	return 0;
 }
 

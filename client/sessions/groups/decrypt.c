@@ -84,7 +84,8 @@ static enum delivery_decrypt_result decrypt_in_epoch(struct session_manager *m,
 						   DELIVERY_DECRYPT_SILENT;
 	if (rv == ERR_NO_SESSION)
 		return missing_keys_await(m, g, envelope);
-	if ((rv == ERR_REPEATED && m->deferred->retrying) || rv == ERR_TOO_LARGE)
+	/* A key that was resent starts after the messages that its sender had encrypted by then. */
+	if (rv == ERR_REPEATED || rv == ERR_TOO_LARGE)
 		return sessions_on_unreadable(m, rec, err_text(rv));
 	return drop(m);
 }

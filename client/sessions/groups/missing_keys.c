@@ -5,9 +5,9 @@
 #include "client/sessions/unreadable.h"
 
 /* A missing sender key may still be in transit. It is requested after this delay, and then again
- * with exponential backoff. The sender may no longer have it, so after report_delay_ms() the
- * message is also reported as undecryptable and requested itself. Whichever arrives first supplies
- * it. */
+ * with exponential backoff. The response decrypts only later messages, so after report_delay_ms()
+ * the message is also reported as undecryptable and requested itself. The original key or the
+ * resent message supplies it, whichever arrives first. */
 #define KEY_DELAY_US 10000000ull
 #define KEY_REQUESTS_MAX 3
 #define KEY_CHECK_US (3600 * 1000000ull) /* interval of the checks after the last request */
@@ -19,11 +19,11 @@ static bool has_waited(const struct session_manager *m, const struct deferred_en
 	return entry && groups_has_elapsed(m, entry->since_ms, ms);
 }
 
-/* The short delay applies once a request has gone unanswered, or cannot be made. The long one
- * covers pending invitations, and processes that do not run for long enough to ask twice. */
+/* The short delay applies once the key has been requested, or cannot be. The long one covers
+ * pending invitations. */
 static uint64_t report_delay_ms(const struct session_manager *m, const struct sessions_group *g)
 {
-	return g->key_requests > 1 || !groupstate_role(&g->state, m->cfg.account) ? 60000 : 3600000;
+	return g->key_requests || !groupstate_role(&g->state, m->cfg.account) ? 60000 : 3600000;
 }
 
 enum delivery_decrypt_result missing_keys_await(struct session_manager *m, struct sessions_group *g,

@@ -15,56 +15,29 @@
 
 #include <string.h>
 
-#define OLD_KEYS 3		       /* previous keys retained for resending */
-#define OLD_KEYS_MS (37 * 86400000ull) /* 7 days in use plus 30 days of retention */
-
 /* ---- storage ----------------------------------------------------------------------------- */
 
-/* Slot 0 holds the current key, and slots 1 to OLD_KEYS the previous ones, newest first. */
-static void store_own_key(struct session_manager *m, uint64_t group, uint32_t slot,
-			  const struct key_dist *dist)
+void groups_store_sender_key(struct session_manager *m, struct sessions_group *g)
 {
 	struct buf b = BUF_INIT;
 
-	key_dist_encode(dist, &b);
-	sessions_row_put(m, KEYSTORE_SENDER_KEY, group, slot, b.data, b.len);
+	key_dist_encode(&g->sender_key, &b);
+	sessions_row_put(m, KEYSTORE_SENDER_KEY, g->group, 0, b.data, b.len);
 	prim_wipe_buf(&b);
 }
 
 /* A corrupt key is treated as missing, which causes a new one to be generated. */
-static bool load_own_key(const struct session_manager *m, uint64_t group, uint32_t slot,
-			 struct key_dist *dist)
-{
-	struct buf b = BUF_INIT;
-	int rv = sessions_row_get(m, KEYSTORE_SENDER_KEY, group, slot, &b);
-
-	if (!rv)
-		rv = key_dist_decode(dist, b.data, b.len);
-	prim_wipe_buf(&b);
-	return rv == 0;
-}
-
-void groups_store_sender_key(struct session_manager *m, struct sessions_group *g)
-{
-	store_own_key(m, g->group, 0, &g->sender_key);
-}
-
 void groups_load_sender_key(struct session_manager *m, struct sessions_group *g)
 {
-	load_own_key(m, g->group, 0, &g->sender_key);
+	struct buf b = BUF_INIT;
+
+	if (sessions_row_get(m, KEYSTORE_SENDER_KEY, g->group, 0, &b) == 0)
+		key_dist_decode(&g->sender_key, b.data, b.len);
+	prim_wipe_buf(&b);
 }
 
-/* Generates a new key, and retains the previous ones for members that missed them. */
 static void rotate_key(struct session_manager *m, struct sessions_group *g)
 {
-	struct key_dist old = { 0 };
-	uint32_t slot;
-
-	for (slot = OLD_KEYS; g->sender_key.key.iteration && slot; slot--) {
-		if (load_own_key(m, g->group, slot - 1, &old))
-			store_own_key(m, g->group, slot, &old);
-		key_dist_release(&old);
-	}
 	key_dist_release(&g->sender_key);
 	key_dist_generate(&g->sender_key, sessions_now_ms(m), m->cfg.rand);
 	groups_store_sender_key(m, g);
@@ -124,16 +97,6 @@ void groups_seek_list(const struct session_manager *m, struct sessions_peer *pee
 
 void groups_revoke_keys(struct session_manager *m, struct sessions_group *g, uint64_t account)
 {
-	struct key_dist old = { 0 };
-	uint32_t slot;
-
-	for (slot = 1; slot <= OLD_KEYS; slot++) {
-		if (load_own_key(m, g->group, slot, &old) && key_dist_find(&old, account)) {
-			key_dist_remove_recipient(&old, account);
-			store_own_key(m, g->group, slot, &old);
-		}
-		key_dist_release(&old);
-	}
 	if (key_dist_find(&g->sender_key, account)) {
 		key_dist_remove_recipient(&g->sender_key, account);
 		sender_key_retire(&g->sender_key.key);
@@ -214,15 +177,16 @@ static bool ensure_device_lists(struct session_manager *m, const struct sessions
 }
 
 /* Queues a sender key distribution message for the account's devices, excluding this one. */
-static bool send_key_to(struct session_manager *m, uint64_t group, struct key_dist *dist,
+static bool send_key_to(struct session_manager *m, struct sessions_group *g,
 			const struct sessions_peer *peer)
 {
+	struct key_dist *dist = &g->sender_key;
 	struct content c = { .kind = CONTENT_SENDER_KEY };
 	struct buf message = BUF_INIT;
 	uint64_t seq;
 	int rv = 0;
 
-	if (!key_dist_add_recipient(dist, peer->account, current_list_epoch(peer), group,
+	if (!key_dist_add_recipient(dist, peer->account, current_list_epoch(peer), g->group,
 				    &message)) {
 		sender_key_retire(&dist->key);
 		return false;
@@ -248,7 +212,7 @@ bool groups_distribute_key(struct session_manager *m, struct sessions_group *g)
 	for (i = 0; i < g->state.n; i++) {
 		const struct sessions_peer *peer = peers_find(m, g->state.members[i]);
 
-		if (needs_key(m, g, peer) && !send_key_to(m, g->group, &g->sender_key, peer))
+		if (needs_key(m, g, peer) && !send_key_to(m, g, peer))
 			return false; /* the store has failed, or the key needs rotation */
 	}
 	g->want_distribution = false;
@@ -272,24 +236,13 @@ static void start_distribution(struct session_manager *m, struct sessions_group 
 	g->want_distribution = true;
 }
 
-/* Keys are resent oldest first, each from the iteration that the account first received. */
-void groups_resend_keys(struct session_manager *m, struct sessions_group *g,
-			const struct sessions_peer *peer)
+/* A key that is due for rotation is not resent. The next message replaces it. */
+void groups_resend_key(struct session_manager *m, struct sessions_group *g,
+		       const struct sessions_peer *peer)
 {
-	struct key_dist old = { 0 };
-	uint32_t slot;
-
-	if (!peer->has_list || keys_withheld(m, g, peer))
-		return;
-	for (slot = OLD_KEYS; slot; slot--) {
-		if (load_own_key(m, g->group, slot, &old) && key_dist_find(&old, peer->account) &&
-		    sessions_now_ms(m) < old.key.created_ms + OLD_KEYS_MS)
-			send_key_to(m, g->group, &old, peer);
-		key_dist_release(&old);
-	}
-	/* Do not resend a key that is due for rotation. The next message replaces it. */
-	if (!needs_rotation(m, g) && key_dist_find(&g->sender_key, peer->account))
-		send_key_to(m, g->group, &g->sender_key, peer);
+	if (peer->has_list && !keys_withheld(m, g, peer) && !needs_rotation(m, g) &&
+	    key_dist_find(&g->sender_key, peer->account))
+		send_key_to(m, g, peer);
 }
 
 /* ---- encryption -------------------------------------------------------------------------- */

@@ -15,12 +15,12 @@ void groups_seek_list(const struct session_manager *m, struct sessions_peer *pee
 /* Returns true if one-to-one content is the key or title of a group that has not admitted the
  * account's pinned identity. */
 bool groups_withholds(const struct session_manager *m, uint64_t account, struct bytes content);
-/* Resends the current and recent sender keys to a member that requested them. */
-void groups_resend_keys(struct session_manager *m, struct sessions_group *g,
-			const struct sessions_peer *peer);
-/* Removes an account from the recipients of all sender keys, and rotates the current key if the
- * account has it. Called when the account's identity key was replaced, because the new owner
- * must not be able to request the keys that the previous owner received. */
+/* Resends the sender key to a member that requested it. The key decrypts only future messages,
+ * because the requesting device may be new or stolen. Earlier ones must be requested themselves. */
+void groups_resend_key(struct session_manager *m, struct sessions_group *g,
+		       const struct sessions_peer *peer);
+/* Removes an account from the recipients of the sender key, and retires the key if the account has
+ * it. */
 void groups_revoke_keys(struct session_manager *m, struct sessions_group *g, uint64_t account);
 /* Sends the key to the members that lack it, if a message waits for that. Returns true if this call
  * has completed the distribution. Must not be called from an engine callback. */

@@ -371,9 +371,8 @@ static int decrypt_with_distribution(const struct buf *distribution, const struc
 	return rv;
 }
 
-/* A member that requests the key again gets it from the same iteration as the first time, even
- * after the sender has restarted. */
-static void test_redistribution_starts_at_the_original_iteration(void **state)
+/* A member that requests the key again cannot decrypt earlier messages with the response. */
+static void test_redistribution_starts_at_the_current_iteration(void **state)
 {
 	struct buf msg[3], row = BUF_INIT, first = BUF_INIT, later = BUF_INIT, x = BUF_INIT;
 	struct key_dist dist;
@@ -393,21 +392,11 @@ static void test_redistribution_starts_at_the_original_iteration(void **state)
 	assert_int_equal(key_dist_decode(&dist, row.data, row.len), 0);
 	assert_int_equal(key_dist_find(&dist, 5)->list_epoch, 4);
 	assert_null(key_dist_find(&dist, 6));
-	buf_clear(&first);
-	buf_clear(&later);
-	assert_true(key_dist_add_recipient(&dist, 9, 2, from.group, &first));
-	assert_true(key_dist_add_recipient(&dist, 5, 5, from.group, &later));
 	assert_int_equal(decrypt_with_distribution(&first, &msg[0], 0), 0);
 	assert_int_equal(decrypt_with_distribution(&later, &msg[1], 1), ERR_REPEATED);
 	assert_int_equal(decrypt_with_distribution(&later, &msg[2], 2), 0);
-	/* Each join uses a checkpoint. When none is left, the key must be rotated. */
-	for (i = 3; i < KEY_DIST_CHECKPOINTS_MAX + 1; i++) {
-		buf_clear(&x);
-		assert_true(key_dist_add_recipient(&dist, 10 + i, 1, from.group, &x));
-		buf_clear(&x);
-		assert_int_equal(sender_key_encrypt(&dist.key, &from, &i, sizeof i, 0, &x), 0);
-	}
-	assert_false(key_dist_add_recipient(&dist, 99, 1, from.group, &x));
+	assert_true(key_dist_add_recipient(&dist, 9, 2, from.group, &x));
+	assert_int_equal(decrypt_with_distribution(&x, &msg[2], 2), ERR_REPEATED);
 	key_dist_remove_recipient(&dist, 5);
 	assert_null(key_dist_find(&dist, 5));
 	assert_non_null(key_dist_find(&dist, 9));
@@ -430,7 +419,7 @@ int main(void)
 		cmocka_unit_test(test_key_expires_by_age_count_or_retirement),
 		cmocka_unit_test(test_late_join_and_chain_eviction),
 		cmocka_unit_test(test_forged_messages_are_rejected),
-		cmocka_unit_test(test_redistribution_starts_at_the_original_iteration),
+		cmocka_unit_test(test_redistribution_starts_at_the_current_iteration),
 	};
 
 	prim_init();

@@ -114,22 +114,28 @@ struct writer {
 	struct sender_key_context context;
 };
 
+static void share_key(const struct writer *w, unsigned i)
+{
+	struct content c = { .kind = CONTENT_SENDER_KEY };
+	struct buf distribution = BUF_INIT;
+	uint64_t entry;
+
+	sender_key_encode_distribution(&w->key, f.group, &distribution);
+	c.data = buf_bytes(&distribution);
+	AZ(sessions_send(f.devices[i].sessions, alice->account, &c, 0, &entry, NULL));
+	fixture_advance_ms(&f, 1000);
+	buf_release(&distribution);
+}
+
 static struct writer new_writer(unsigned i)
 {
 	struct test_device *d = &f.devices[i];
 	struct writer w = { .context = {
 				    f.group, f.group_state.epoch, d->account, d->device, { 0 } } };
-	struct content c = { .kind = CONTENT_SENDER_KEY };
-	struct buf distribution = BUF_INIT;
-	uint64_t entry;
 
 	memcpy(w.context.state_hash, f.group_state.hash, sizeof w.context.state_hash);
 	sender_key_generate(&w.key, 0, &d->rand);
-	sender_key_encode_distribution(&w.key, f.group, &distribution);
-	c.data = buf_bytes(&distribution);
-	AZ(sessions_send(d->sessions, alice->account, &c, 0, &entry, NULL));
-	fixture_advance_ms(&f, 1000);
-	buf_release(&distribution);
+	share_key(&w, i);
 	return w;
 }
 
@@ -259,6 +265,57 @@ static void message_from_another_history_is_one_conflict_and_no_alarm(void **sta
 }
 
 /* ---- Keys -------------------------------------------------------------------------------- */
+
+/* Appends a copy of a record to Alice's inbox. */
+static void replay(const struct inbox_record *original)
+{
+	struct inbox_record *r = mock_server_append_record(&f, alice->account);
+
+	r->from = original->from;
+	r->device = original->device;
+	r->group = original->group;
+	r->cls = original->cls;
+	memcpy(r->mid, original->mid, sizeof r->mid);
+	buf_put(&r->body, original->body.data, original->body.len);
+}
+
+static void key_request_reveals_no_earlier_message_to_a_new_device(void **state)
+{
+	struct content request = { .kind = CONTENT_RETRY, .reason = CONTENT_NO_SENDER_KEY };
+	struct test_device *laptop = &f.devices[LAPTOP];
+	uint64_t entry;
+	size_t old;
+
+	(void)state;
+	fixture_send_group_text(&f, OWNER, f.group, "old");
+	fixture_advance_ms(&f, 1000);
+	assert_string_equal(received_text(alice), "old\n");
+	for (old = f.n_records - 1; !f.records[old].group;)
+		old--;
+	fixture_link_device(&f, LAPTOP, ALICE);
+	fixture_send_group_text(&f, OWNER, f.group, "new");
+	fixture_advance_ms(&f, 1000);
+	AZ(sessions_send(laptop->sessions, f.devices[OWNER].account, &request, 0, &entry, NULL));
+	fixture_advance_ms(&f, 1000);
+	replay(&f.records[old]);
+	pass_hours(1);
+	assert_non_null(strstr(received_text(laptop), "new\n"));
+	assert_null(strstr(received_text(laptop), "old"));
+}
+
+static void message_that_a_resent_key_has_overtaken_is_reported(void **state)
+{
+	struct writer w = new_writer(MEMBER), late;
+
+	(void)state;
+	sender_key_generate(&w.key, 0, &alice->rand);
+	late = w;
+	buf_clear(&put_message(&w)->body);
+	share_key(&w, MEMBER);
+	alice->unreadable = 0;
+	inject(&late);
+	assert_int_equal(alice->unreadable, 1);
+}
 
 /* Gives the account another identity key with the same device, and tells no group. */
 static void replace_identity(unsigned i)
@@ -641,6 +698,8 @@ int main(void)
 		T(withholding_the_notice_gains_an_hour),
 		T(member_cannot_write_where_only_admins_may),
 		T(message_from_another_history_is_one_conflict_and_no_alarm),
+		T(key_request_reveals_no_earlier_message_to_a_new_device),
+		T(message_that_a_resent_key_has_overtaken_is_reported),
 		T(new_identity_of_an_admin_has_no_rights),
 		T(revoked_device_has_no_rights_although_the_group_was_not_told),
 		T(statements_make_no_admin),
