@@ -3,6 +3,7 @@
 #include "client/sessions/group_table.h"
 #include "client/sessions/in_flight.h"
 #include "client/sessions/inbound.h"
+#include "client/sessions/own_keys.h"
 
 static void load_invite(const struct session_manager *m, struct sessions_group *g)
 {
@@ -128,6 +129,15 @@ const struct groupstate *sessions_group_state(const struct session_manager *m, u
 	return g && g->state.epoch ? &g->state : NULL;
 }
 
+bool groups_list_is_withheld(const struct session_manager *m, const struct sessions_group *g,
+			     const struct sessions_peer *peer)
+{
+	uint32_t named = groupstate_identity(&g->state, peer->account).list_epoch;
+
+	return peer->list.epoch < named && peer->sought_epoch >= named && !peer->want_list &&
+	       !(peer->account == m->cfg.account && m->own->primary);
+}
+
 bool sessions_group_has_member(const struct session_manager *m, uint64_t group, uint64_t account)
 {
 	const struct sessions_group *g = groups_find(m, group);
@@ -137,11 +147,9 @@ bool sessions_group_has_member(const struct session_manager *m, uint64_t group, 
 	if (!g || !peer || !peer->has_list)
 		return false;
 	identity = groupstate_identity(&g->state, account);
-	/* The server withholds a list that the group names, and that may remove a device. */
-	if (peer->list.epoch < identity.list_epoch && peer->sought_epoch >= identity.list_epoch &&
-	    !peer->want_list && account != m->cfg.account)
-		return false;
-	return group_identity_owns(&identity, &peer->list);
+	/* This device stays a member even if it cannot tell which other devices its account has. */
+	return group_identity_owns(&identity, &peer->list) &&
+	       (account == m->cfg.account || !groups_list_is_withheld(m, g, peer));
 }
 
 int sessions_read_group(const struct vault *v, const struct client_row *row, struct groupstate *s)

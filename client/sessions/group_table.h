@@ -115,6 +115,10 @@ bool groups_share_accepted(const struct session_manager *m, uint64_t account);
 /* For a group's record of an unknown epoch. A placeholder lets its sender supply the content later,
  * so that sender must have the right to send now. */
 bool groups_may_show_placeholder(const struct session_manager *m, const struct client_record *r);
+/* Returns true if a lookup has not returned the device list that the group names for a member. That
+ * list may remove any device but the primary one. */
+bool groups_list_is_withheld(const struct session_manager *m, const struct sessions_group *g,
+			     const struct sessions_peer *peer);
 /* Returns the origin to which the group's requests and lookups are charged. */
 enum origin groups_origin(const struct session_manager *m, const struct sessions_group *g);
 void groups_request_changes(struct sessions_group *g);

@@ -1,6 +1,7 @@
 /* Manages this device's keys and the account's device list, which the primary device signs. */
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
+#include "client/sessions/removals.h"
 #include "client/sessions/state_key.h"
 
 #include <string.h>
@@ -183,6 +184,7 @@ static int store_lists(struct session_manager *m, struct sessions_peer *own_acco
 
 	if (sessions_list_drops_device(&own_account->list, l))
 		m->own->removal_epoch = l->epoch;
+	removals_on_list(m, own_account, l);
 	own_account->list = *l;
 	own_account->renew_mask = own_account->removed_mask = own_account->no_prekeys_mask = 0;
 	store->ops->begin(store);

@@ -8,8 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define ROW_VERSION 2
-#define ROW_HEADER_LEN 15
+#define ROW_VERSION 3
 /* Enough for one session with 300 skipped messages. Larger ones of a stranger are discarded. */
 #define STRANGER_SESSIONS_MAX (16 << 10)
 
@@ -39,6 +38,16 @@ void peers_store_entry(struct session_manager *m, const struct sessions_peer *pe
 	buf_u32(&b, peer->reset_day);
 	buf_u8(&b, peer->resets);
 	buf_u64(&b, peer->proven_ms);
+	buf_u8(&b, peer->n_removals);
+	for (unsigned i = 0; i < peer->n_removals; i++) {
+		const struct device_removal *r = &peer->removals[i];
+
+		buf_put(&b, r->fingerprint, sizeof r->fingerprint);
+		buf_u32(&b, r->device);
+		buf_u32(&b, r->list_epoch);
+		buf_u8(&b, (uint8_t)r->phase);
+		buf_u64(&b, r->since_ms);
+	}
 	if (peer->has_list)
 		devlist_encode(&b, &peer->list);
 	sessions_row_put(m, KEYSTORE_PEER, peer->account, 0, b.data, b.len);
@@ -63,19 +72,41 @@ struct sessions_peer *peers_touch(struct session_manager *m, uint64_t account, e
 	return peer;
 }
 
+static void decode_removals(struct sessions_peer *peer, struct cursor *c)
+{
+	unsigned n = cursor_u8(c);
+
+	c->bad |= n > PEER_REMOVALS_MAX;
+	for (peer->n_removals = 0; !c->bad && peer->n_removals < n; peer->n_removals++) {
+		struct device_removal *r = &peer->removals[peer->n_removals];
+		const uint8_t *fingerprint = cursor_bytes(c, sizeof r->fingerprint);
+
+		if (fingerprint)
+			memcpy(r->fingerprint, fingerprint, sizeof r->fingerprint);
+		r->device = cursor_u32(c);
+		r->list_epoch = cursor_u32(c);
+		r->phase = cursor_u8(c);
+		r->since_ms = cursor_u64(c);
+	}
+}
+
 static int decode_entry(struct sessions_peer *peer, const struct buf *b)
 {
+	struct cursor c = cursor_of(b->data, b->len);
 	int rv;
 
-	if (b->len < ROW_HEADER_LEN || b->data[0] != ROW_VERSION)
+	if (cursor_u8(&c) != ROW_VERSION)
 		return ERR_VERSION;
-	peer->flags = b->data[1];
-	peer->reset_day = get_u32(b->data + 2);
-	peer->resets = b->data[6];
-	peer->proven_ms = get_u64(b->data + 7);
-	if (b->len == ROW_HEADER_LEN)
+	peer->flags = cursor_u8(&c);
+	peer->reset_day = cursor_u32(&c);
+	peer->resets = cursor_u8(&c);
+	peer->proven_ms = cursor_u64(&c);
+	decode_removals(peer, &c);
+	if (c.bad)
+		return ERR_FORMAT;
+	if (!cursor_left(&c))
 		return 0; /* the pinned list was lost (row_repair.c) */
-	rv = devlist_decode(&peer->list, b->data + ROW_HEADER_LEN, b->len - ROW_HEADER_LEN, NULL);
+	rv = devlist_decode(&peer->list, c.p, cursor_left(&c), NULL);
 	peer->has_list = rv == 0;
 	return rv;
 }

@@ -46,6 +46,19 @@ enum {
 	PEER_FLAG_FOREIGN_LOG = 32, /* an alarm said that it sees a replaced or unsigned log */
 };
 
+#define PEER_REMOVALS_MAX (2 * DEVLIST_DEVICES_MAX)
+
+enum removal_phase { REMOVAL_IN_FLIGHT, REMOVAL_BACKLOG, REMOVAL_CUT_OFF };
+
+/* See removals.h. */
+struct device_removal {
+	uint8_t fingerprint[DEVLIST_FINGERPRINT_LEN]; /* of the identity that had listed it */
+	uint32_t device;
+	uint32_t list_epoch; /* of the list that showed the removal */
+	enum removal_phase phase;
+	uint64_t since_ms; /* Unix time at which the phase began */
+};
+
 struct sessions_peer {
 	uint64_t account;
 	bool has_list;
@@ -54,6 +67,8 @@ struct sessions_peer {
 	uint32_t reset_day; /* Unix day to which `resets` applies */
 	uint8_t resets;	    /* session renewals; see SESSIONS_RESETS_MAX */
 	uint64_t proven_ms; /* Unix time at which a recent tree head last proved the list */
+	struct device_removal removals[PEER_REMOVALS_MAX]; /* oldest first */
+	uint8_t n_removals;
 	/* The remaining fields are not persisted. */
 	bool want_list, want_keys; /* a device list or prekeys must be fetched */
 	bool not_found;		   /* the account has no device list */

@@ -16,6 +16,7 @@
 #include "client/sessions/inbound.h"
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
+#include "client/sessions/removals.h"
 #include "client/sessions/unreadable.h"
 
 #include <stdlib.h>
@@ -94,6 +95,7 @@ static bool add_targets(struct session_manager *m, struct targets *t, struct omi
 		}
 		t->to[t->n].peer = remote;
 		t->to[t->n].sessions = s;
+		t->to[t->n].withheld = !removals_current_device(peer, d->device);
 		t->n++;
 	}
 	return complete;
@@ -151,7 +153,7 @@ static int encrypt_for_targets(struct session_manager *m, struct targets *t,
 			groups_withholds(m, e->to, buf_bytes(&plain));
 
 	for (i = 0; i < t->n_recipient && e->automatic; i++)
-		t->to[i].withheld = outsider ||
+		t->to[i].withheld |= outsider ||
 				    (m->cfg.withholds &&
 				     m->cfg.withholds(m->cfg.arg, e, t->remote[i].device));
 	buf_clear(&m->ciphertext);
@@ -528,9 +530,7 @@ static enum delivery_decrypt_result decrypt_pairwise(struct session_manager *m,
 {
 	const struct client_record *r = &envelope->record;
 	struct sessions_peer *peer = peers_find(m, r->from);
-	const struct devlist_device *d = peer && peer->has_list ?
-						 devlist_device(&peer->list, r->device) :
-						 NULL;
+	const struct devlist_device *d = removals_current_device(peer, r->device);
 
 	if (envelope->kind == 0)
 		return handle_missing_key(m, envelope);

@@ -5,6 +5,7 @@
 #include "client/sessions/groups/sender_keys.h"
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
+#include "client/sessions/removals.h"
 #include "client/sessions/state_key.h"
 
 static void pin_list(struct session_manager *m, struct sessions_peer *peer, const struct devlist *l)
@@ -14,6 +15,7 @@ static void pin_list(struct session_manager *m, struct sessions_peer *peer, cons
 		sessions_set_first_epoch(m, l->epoch);
 	if (peer->account == m->cfg.account)
 		state_key_adopt(m, l);
+	removals_on_list(m, peer, l);
 	peer->list = *l;
 	peer->has_list = true;
 	peer->renew_mask = peer->removed_mask = peer->no_prekeys_mask = 0;

@@ -8,6 +8,7 @@
 #include "client/sessions/inbound.h"
 #include "client/sessions/outgoing.h"
 #include "client/sessions/peers.h"
+#include "client/sessions/removals.h"
 
 #define AUTO_RETRY_US 60000000ull /* after the outbox has refused a message */
 
@@ -113,6 +114,7 @@ bool sessions_poll(struct session_manager *m)
 
 	if (!m->engine)
 		return false;
+	removals_poll(m);
 	MAP_FOREACH(slot, &m->groups) {
 		progress |= groups_retry_decryption(m, slot->val);
 		rights_poll(m, slot->val);

@@ -13,6 +13,7 @@
 #include "client/sessions/driver/transparency.h"
 #include "client/sessions/group_table.h"
 #include "client/sessions/groups/change.h"
+#include "client/sessions/groups/decrypt.h"
 #include "client/sessions/groups/history.h"
 #include "client/sessions/groups/pointers.h"
 #include "client/sessions/groups/rights.h"
@@ -103,6 +104,12 @@ static void on_prekeys_missing(struct session_manager *m, struct sessions_peer *
 		peer->reclaim_us = clock_us(m->cfg.clock) + REFUSAL_MS * 1000;
 }
 
+static void retry_deferred(struct session_manager *m, struct sessions_peer *peer)
+{
+	deferred_retry(m, &peer->inbound.deferred);
+	groups_on_lookup_done(m, peer->account);
+}
+
 /* Transient failures are retried indefinitely. After SESSIONS_TRIES_MAX other failures, the
  * waiting messages are rejected. */
 static void retry_or_fail(struct session_manager *m, struct sessions_peer *peer, unsigned status,
@@ -126,7 +133,7 @@ static void retry_or_fail(struct session_manager *m, struct sessions_peer *peer,
 	peer->want_list = peer->want_keys = false;
 	peer->list_outdated = false;
 	peer->lookup_abandoned = true;
-	deferred_retry(m, &peer->inbound.deferred);
+	retry_deferred(m, peer);
 	on_peer_updated(m, peer);
 }
 
@@ -146,13 +153,13 @@ static void on_list_response(struct session_manager *m, struct sessions_peer *pe
 	/* An outdated proof is enough for reading messages, but not for sending. */
 	if (verdict == KEY_LOG_OUTDATED && peer->want_list &&
 	    (!peer->has_list || peers_proof_age_ms(m, peer) > PROOF_LIFETIME_MS)) {
-		deferred_retry(m, &peer->inbound.deferred);
+		retry_deferred(m, peer);
 		retry_or_fail(m, peer, 503, 0);
 		return;
 	}
 	peer->want_list = false;
 	sessions_emit(m, SESSIONS_EV_LOOKED_UP, peer->account, NULL);
-	deferred_retry(m, &peer->inbound.deferred);
+	retry_deferred(m, peer);
 	m->count_strangers |= (peer->flags & PEER_FLAG_STRANGER) != 0;
 	on_peer_updated(m, peer);
 }

@@ -1,5 +1,5 @@
 /* Authorizes and decrypts received group messages. A message is deferred while its body, the group
- * changes that it names or its sender key are missing. */
+ * changes that it names, its sender's device list or its sender key are missing. */
 #include "base/proto/message_class.h"
 #include "client/sessions/deferred.h"
 #include "client/sessions/groups/decrypt.h"
@@ -8,6 +8,8 @@
 #include "client/sessions/groups/pointers.h"
 #include "client/sessions/groups/received_keys.h"
 #include "client/sessions/groups/rights.h"
+#include "client/sessions/inbound.h"
+#include "client/sessions/removals.h"
 #include "client/sessions/unreadable.h"
 
 /* Sender keys, account state and history are never sent to a group. */
@@ -60,6 +62,32 @@ static enum delivery_decrypt_result report_without_epoch(struct session_manager 
 	return groups_may_show_placeholder(m, r) ? sessions_on_unreadable(m, r, reason) : drop(m);
 }
 
+/* The resend that the placeholder causes is accepted only once the list has arrived. */
+static enum delivery_decrypt_result await_list(struct session_manager *m,
+					       const struct sessions_group *g,
+					       const struct delivery_in_envelope *envelope)
+{
+	const struct client_record *r = &envelope->record;
+	const struct sessions_peer *peer = peers_find(m, r->from);
+
+	if (m->deferred->retrying && (r->n <= peer->looked_up_n || peer->lookup_abandoned))
+		return sessions_on_unreadable(m, r, "the server withholds its sender's device list");
+	if (!peer->list_outdated)
+		inbound_lookup(m, r->from, groups_origin(m, g));
+	return deferred_keep(m, envelope, 0);
+}
+
+void groups_on_lookup_done(struct session_manager *m, uint64_t account)
+{
+	MAP_FOREACH(slot, &m->groups) {
+		struct sessions_group *g = slot->val;
+
+		for (size_t i = 0; i < g->deferred.n && !g->want_decrypt; i++)
+			g->want_decrypt = g->deferred.entries[i].from == account &&
+					  !g->deferred.entries[i].key_id;
+	}
+}
+
 static enum delivery_decrypt_result decrypt_in_epoch(struct session_manager *m,
 						     struct sessions_group *g,
 						     const struct delivery_in_envelope *envelope,
@@ -72,6 +100,8 @@ static enum delivery_decrypt_result decrypt_in_epoch(struct session_manager *m,
 
 	if (!rights_account_may_send(g, rec, from->gepoch, envelope->cutoff_epoch, &identity))
 		return drop(m);
+	if (rights_need_newer_list(m, g, rec, from->gepoch, envelope->cutoff_epoch))
+		return await_list(m, g, envelope);
 	rv = received_keys_decrypt(m, rec, from, &identity, content);
 	if (!rv && rights_device_may_send(m, g, rec, from->gepoch, envelope->cutoff_epoch) &&
 	    forks_check_hash(m, g, rec->from, from->gepoch, from->state_hash))
@@ -102,8 +132,10 @@ enum delivery_decrypt_result groups_decrypt(struct session_manager *m,
 					   .device = rec->device };
 	enum delivery_decrypt_result result;
 
-	if (!m->deferred->retrying)
+	if (!m->deferred->retrying) {
 		envelope.cutoff_epoch = rights_on_message(m, g);
+		removals_on_message(m, rec->from);
+	}
 	if (rec->flags & CLIENT_RECORD_REQUEST && m->cfg.event)
 		m->cfg.event(m->cfg.arg, &(struct sessions_event){ .type = SESSIONS_EV_INVITATION,
 								   .account = rec->group,

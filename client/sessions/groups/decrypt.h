@@ -10,5 +10,7 @@ enum delivery_decrypt_result groups_decrypt(struct session_manager *m,
 /* Retries the deferred messages that may have become readable, and returns true if it did. Must not
  * be called from an engine callback. */
 bool groups_retry_decryption(struct session_manager *m, struct sessions_group *g);
+/* Schedules another attempt for the account's messages, which may wait for its device list. */
+void groups_on_lookup_done(struct session_manager *m, uint64_t account);
 
 #endif

@@ -16,6 +16,7 @@
 #include "client/sessions/in_flight.h"
 #include "client/sessions/inbound.h"
 #include "client/sessions/peers.h"
+#include "client/sessions/removals.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -156,13 +157,31 @@ static void update_sender_key(struct session_manager *m, struct sessions_group *
 		on_member_admitted(m, g, c->targets[i]);
 }
 
+/* The list in a change has no proof from the key log, so it is not pinned. It only removes devices,
+ * in all conversations. */
+static void compare_signers_list(struct session_manager *m, const struct sessions_group *g,
+				 const struct devlist *l)
+{
+	struct sessions_peer *peer = peers_find(m, l->account);
+
+	if (!peer || !peer->has_list || l->epoch <= peer->list.epoch ||
+	    memcmp(l->aik, peer->list.aik, sizeof l->aik) != 0 || !removals_on_list(m, peer, l))
+		return;
+	peers_store_entry(m, peer);
+	MAP_FOREACH(slot, &m->groups)
+		groups_revoke_keys(m, slot->val, l->account);
+	look_up_actor(m, g, l->account);
+}
+
 static void on_applied(struct session_manager *m, struct sessions_group *g,
 		       const struct groupchange *c)
 {
-	if (!groupchange_is_server_issued(c))
+	if (!groupchange_is_server_issued(c)) {
 		g->invalid_history = false;
-	else if (c->actor != m->cfg.account && peers_find(m, c->actor))
+		compare_signers_list(m, g, &c->list);
+	} else if (c->actor != m->cfg.account && peers_find(m, c->actor)) {
 		look_up_actor(m, g, c->actor);
+	}
 	g->hints = g->rechecks = 0;
 	if (groupstate_role(&g->state, m->cfg.account) != GROUP_ROLE_NONE)
 		g->not_found = false;

@@ -4,6 +4,7 @@
 #include "base/minmax.h"
 #include "client/sessions/groups/rights.h"
 #include "client/sessions/own_keys.h"
+#include "client/sessions/removals.h"
 
 #include <stdlib.h>
 
@@ -11,7 +12,6 @@
 #define PAST_RULES_MAX 256
 #define PAST_MEMBERS_MAX 1024
 #define NOTICE_TIMEOUT_MS 3600000
-#define IN_FLIGHT_MS 120000 /* a change that a gateway has accepted commits within this time */
 /* A list epoch above all real ones. It revokes an identity key, whose thief can sign any epoch. */
 #define ALL_LISTS UINT32_MAX
 
@@ -225,7 +225,7 @@ uint32_t rights_on_message(struct session_manager *m, struct sessions_group *g)
 	return g->rights.cutoff_epoch;
 }
 
-/* ---- The cutoff for devices -------------------------------------------------------------- */
+/* ---- The cutoff for changes -------------------------------------------------------------- */
 
 static struct revocation *find_revocation(const struct sessions_group *g, uint64_t account)
 {
@@ -242,7 +242,7 @@ static bool list_is_below(uint32_t list_epoch, uint32_t limit)
 
 static bool is_overdue(const struct session_manager *m, const struct revocation *v)
 {
-	return v->pending_epoch && groups_has_elapsed(m, v->pending_since_ms, IN_FLIGHT_MS);
+	return v->pending_epoch && groups_has_elapsed(m, v->pending_since_ms, REMOVAL_IN_FLIGHT_MS);
 }
 
 /* Rejecting a genuine change would invalidate the rest of the history, so only a complete fetch
@@ -250,14 +250,6 @@ static bool is_overdue(const struct session_manager *m, const struct revocation 
 static bool rejects_changes(const struct revocation *v, uint32_t list_epoch)
 {
 	return v && list_is_below(list_epoch, v->enforced_epoch);
-}
-
-/* Messages do not wait for that fetch, which the server could withhold. */
-static bool rejects_messages(const struct session_manager *m, const struct revocation *v,
-			     uint32_t list_epoch)
-{
-	return rejects_changes(v, list_epoch) ||
-	       (v && is_overdue(m, v) && list_is_below(list_epoch, v->pending_epoch));
 }
 
 /* Makes a list pending if it supersedes the member's list in the group. Returns true if it did. */
@@ -327,20 +319,6 @@ void rights_poll(struct session_manager *m, struct sessions_group *g)
 
 /* ---- Changes ----------------------------------------------------------------------------- */
 
-/* A revocation is deleted with the membership. Its devices must not regain their rights in earlier
- * epochs, which ALL_LISTS prevents in rights_device_may_send(). */
-static void revoke_past_lists(const struct session_manager *m, struct group_rights *r,
-			      const struct revocation *v, const struct group_identity *identity)
-{
-	for (size_t i = 0; i < r->n_past_members; i++) {
-		struct group_identity *past = &r->past_members[i].identity;
-
-		if (group_identity_equal(past, identity) &&
-		    rejects_messages(m, v, past->list_epoch))
-			past->list_epoch = ALL_LISTS;
-	}
-}
-
 /* Returns true if the group's state has caught up with a revocation that is only pending. */
 static bool is_recorded(const struct revocation *v, const struct group_identity *identity)
 {
@@ -360,10 +338,8 @@ static void update_member(const struct session_manager *m, struct sessions_group
 	before.changed_epoch = g->state.epoch;
 	if (remember)
 		add_past_member(&g->rights, before);
-	if (v && (!same_key || is_recorded(v, &now.identity))) {
-		revoke_past_lists(m, &g->rights, v, &before.identity);
+	if (v && (!same_key || is_recorded(v, &now.identity)))
 		*v = g->rights.revocations[--g->rights.n_revocations];
-	}
 	compare_pinned_list(m, g, before.account);
 }
 
@@ -417,19 +393,35 @@ bool rights_account_may_send(const struct sessions_group *g, const struct client
 	       group_identity_equal(&current, identity);
 }
 
+bool rights_need_newer_list(const struct session_manager *m, const struct sessions_group *g,
+			    const struct client_record *r, uint32_t epoch, uint32_t cutoff_epoch)
+{
+	const struct group_identity identity =
+		member_at(g, r->from, epoch < cutoff_epoch ? cutoff_epoch : epoch).identity;
+	const struct sessions_peer *peer = peers_find(m, r->from);
+	const struct devlist_device *d = removals_current_device(peer, r->device);
+
+	return d && !(d->flags & DEVLIST_PRIMARY) && group_identity_owns(&identity, &peer->list) &&
+	       identity.list_epoch > peer->list.epoch;
+}
+
 bool rights_device_may_send(const struct session_manager *m, const struct sessions_group *g,
 			    const struct client_record *r, uint32_t epoch, uint32_t cutoff_epoch)
 {
 	const struct group_identity identity = member_at(g, r->from, epoch).identity;
 	const struct sessions_peer *peer = peers_find(m, r->from);
+	const struct device_removal *removal;
 
-	if (!peer || !peer->has_list ||
-	    (group_identity_owns(&identity, &peer->list) && devlist_device(&peer->list, r->device)))
+	if (!peer || !peer->has_list)
 		return true;
-	/* The device is removed. The server could postpone the cutoff by refusing the new list. */
+	removal = removals_find(peer, identity.fingerprint, r->device);
+	if (!removal)
+		return group_identity_owns(&identity, &peer->list) &&
+		       devlist_device(&peer->list, r->device);
+	/* While the server refuses this account's new list, the removed device can still send. */
 	if (r->from == m->cfg.account && sessions_has_unpublished_list(m))
 		return false;
 	/* The message must be from an epoch in which the group still had an older list. */
-	return epoch >= cutoff_epoch && identity.list_epoch < peer->list.epoch &&
-	       !rejects_messages(m, find_revocation(g, r->from), identity.list_epoch);
+	return epoch >= cutoff_epoch && identity.list_epoch < removal->list_epoch &&
+	       removals_before_cutoff(m, removal);
 }

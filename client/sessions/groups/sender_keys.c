@@ -50,23 +50,39 @@ static void rotate_key(struct session_manager *m, struct sessions_group *g)
 static bool keys_withheld(const struct session_manager *m, const struct sessions_group *g,
 			  const struct sessions_peer *peer)
 {
-	return peer->has_list ? !sessions_group_has_member(m, g->group, peer->account) :
-				!groupstate_identity(&g->state, peer->account).list_epoch;
+	if (!peer->has_list)
+		return !groupstate_identity(&g->state, peer->account).list_epoch;
+	return !sessions_group_has_member(m, g->group, peer->account) ||
+	       groups_list_is_withheld(m, g, peer);
+}
+
+/* Returns the group whose key, title or message one-to-one content carries, or another ID. */
+static uint64_t group_of_secret(const struct content *c)
+{
+	struct sender_key_distribution key = { 0 };
+	struct content resent;
+	uint64_t group;
+
+	if (c->kind == CONTENT_RESEND)
+		return content_decode(&resent, c->data.data, c->data.len, NULL) ? 0 : resent.conversation;
+	if (c->kind == CONTENT_SENDER_KEY)
+		sender_key_decode_distribution(&key, c->data.data, c->data.len, NULL);
+	group = c->kind == CONTENT_GROUP_ANSWER ? c->group : key.group;
+	prim_wipe(&key, sizeof key);
+	return group;
 }
 
 bool groups_withholds(const struct session_manager *m, uint64_t account, struct bytes content)
 {
-	struct sender_key_distribution key = { 0 };
+	const struct sessions_group *g;
 	struct content c;
-	uint64_t group;
 
-	if (content_decode(&c, content.data, content.len, NULL))
+	if (content_decode(&c, content.data, content.len, NULL) ||
+	    !(g = groups_find(m, group_of_secret(&c))))
 		return false;
-	if (c.kind == CONTENT_SENDER_KEY)
-		sender_key_decode_distribution(&key, c.data.data, c.data.len, NULL);
-	group = c.kind == CONTENT_GROUP_ANSWER ? c.group : key.group;
-	prim_wipe(&key, sizeof key);
-	return groups_find(m, group) && !sessions_group_had_member(m, group, account);
+	/* The timeline decides which accounts may get a resent message. */
+	return groups_list_is_withheld(m, g, peers_find(m, account)) ||
+	       (c.kind != CONTENT_RESEND && !sessions_group_had_member(m, g->group, account));
 }
 
 /* Returns true if the group names a newer device list than the pinned one, once for each. */

@@ -13,7 +13,7 @@ enum delivery_encrypt_result groups_encrypt(struct session_manager *m, const str
  * list. */
 void groups_seek_list(const struct session_manager *m, struct sessions_peer *peer);
 /* Returns true if one-to-one content is the key or title of a group that has not admitted the
- * account's pinned identity. */
+ * account's pinned identity, or any secret of a group that names a withheld list for it. */
 bool groups_withholds(const struct session_manager *m, uint64_t account, struct bytes content);
 /* Resends the sender key to a member that requested it. The key decrypts only future messages,
  * because the requesting device may be new or stolen. Earlier ones must be requested themselves. */

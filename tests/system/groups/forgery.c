@@ -75,9 +75,12 @@ static const char *why_forbidden(const struct victim *v, const struct attacker *
 		return "its sender was never a member";
 	if (notified && !may_write(v, a->account))
 		return "its sender has lost the right to write";
-	if (a == &cast.attackers[LAPTOP] && v->informed_us &&
-	    now_us() > v->informed_us + CUTOFF_US &&
-	    (notified || (recorded && recorded < cast.removal_epoch)))
+	if (a != &cast.attackers[LAPTOP] || !cast.removal_epoch)
+		return NULL;
+	if (notified && recorded >= cast.removal_epoch)
+		return "the group names a list without its device";
+	if (v->informed_us && now_us() > v->informed_us + CUTOFF_US &&
+	    delivery_state(v->d->q->engine) == DELIVERY_LIVE)
 		return "its device is removed";
 	return NULL;
 }

@@ -100,6 +100,29 @@ static void append(struct groupchange c)
 	fixture_advance_ms(&f, 1000);
 }
 
+/* Appends a change, and gives its notice to one device. */
+static void notify(unsigned i, struct groupchange c)
+{
+	struct buf b = BUF_INIT;
+
+	AZ(groupstate_apply(&f.group_state, &c));
+	groupchange_encode(&b, &c);
+	buf_lv(&f.changes, b.data, b.len);
+	sessions_on_group_notice(f.devices[i].sessions, f.group, b.data, b.len);
+	buf_release(&b);
+	fixture_advance_ms(&f, 1000);
+}
+
+/* Returns the server's statement about the list that the device has signed last. */
+static struct groupchange list_statement(unsigned i)
+{
+	struct groupchange c = make_change(GROUPCHANGE_DEVICE, i, NOBODY);
+
+	c.number = list_of(i)->epoch;
+	groupchange_sign(&c, NULL, NULL);
+	return c;
+}
+
 static bool alice_shares_key_with(unsigned i)
 {
 	fixture_send_group_text(&f, ALICE, f.group, "secret");
@@ -127,13 +150,18 @@ static void share_key(const struct writer *w, unsigned i)
 	buf_release(&distribution);
 }
 
+static void claim_current_state(struct writer *w)
+{
+	w->context.gepoch = f.group_state.epoch;
+	memcpy(w->context.state_hash, f.group_state.hash, sizeof w->context.state_hash);
+}
+
 static struct writer new_writer(unsigned i)
 {
 	struct test_device *d = &f.devices[i];
-	struct writer w = { .context = {
-				    f.group, f.group_state.epoch, d->account, d->device, { 0 } } };
+	struct writer w = { .context = { .group = f.group, .account = d->account, .device = d->device } };
 
-	memcpy(w.context.state_hash, f.group_state.hash, sizeof w.context.state_hash);
+	claim_current_state(&w);
 	sender_key_generate(&w.key, 0, &d->rand);
 	share_key(&w, i);
 	return w;
@@ -437,6 +465,163 @@ static void withheld_list_stops_the_keys(void **state)
 	keylog_model_release(&frozen);
 }
 
+/* The owner removes the laptop, and the server keeps serving the old list. The victim learns of the
+ * new one from a signed change, or else from a statement. */
+static void remove_laptop_without_publication(unsigned victim, bool signed_change)
+{
+	struct groupchange c;
+
+	f.devices[OWNER].outage.path = "/devices/list";
+	f.devices[OWNER].outage.status = 503;
+	f.devices[OWNER].outage.body = "";
+	AZ(sessions_remove_device(f.devices[OWNER].sessions, f.devices[LAPTOP].device, NULL));
+	c = signed_change ? make_change(GROUPCHANGE_TIMER, OWNER, NOBODY) : list_statement(OWNER);
+	notify(victim, c);
+}
+
+static void check_that_laptop_cannot_read_from_the_tablet(bool signed_change)
+{
+	const unsigned tablet = INTRUDER;
+
+	fixture_link_device(&f, tablet, OWNER);
+	fixture_link_device(&f, LAPTOP, OWNER);
+	fixture_send_group_text(&f, tablet, f.group, "before");
+	fixture_advance_ms(&f, 1000);
+	remove_laptop_without_publication(tablet, signed_change);
+	fixture_send_group_text(&f, tablet, f.group, "after");
+	pass_hours(1);
+	assert_string_equal(received_text(alice), "before\nafter\n");
+	assert_non_null(strstr(received_text(&f.devices[LAPTOP]), "before"));
+	assert_null(strstr(received_text(&f.devices[LAPTOP]), "after"));
+}
+
+static void list_in_a_change_stops_the_keys_for_a_device_of_the_own_account(void **state)
+{
+	(void)state;
+	check_that_laptop_cannot_read_from_the_tablet(true);
+}
+
+static void withheld_list_of_the_own_account_stops_the_keys(void **state)
+{
+	(void)state;
+	check_that_laptop_cannot_read_from_the_tablet(false);
+}
+
+static void list_in_a_change_removes_a_device_from_all_conversations(void **state)
+{
+	struct content text = { .kind = CONTENT_TEXT, .text = bytes_text("private") };
+	struct writer w;
+	uint64_t entry;
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, OWNER);
+	w = new_writer(LAPTOP);
+	remove_laptop_without_publication(ALICE, true);
+	fixture_crash_device(&f, ALICE, SIZE_MAX);
+	claim_current_state(&w);
+	assert_string_equal(inject(&w), "");
+	AZ(sessions_send(f.devices[LAPTOP].sessions, alice->account, &text, 0, &entry, NULL));
+	fixture_advance_ms(&f, 1000);
+	assert_null(strstr(received_text(alice), "private"));
+	text = (struct content){ .kind = CONTENT_TEXT, .text = bytes_text("secret") };
+	AZ(sessions_send(alice->sessions, f.devices[OWNER].account, &text, 0, &entry, NULL));
+	fixture_advance_ms(&f, 1000);
+	assert_int_equal(f.records[f.n_records - 1].from, alice->account);
+	assert_null(strstr(received_text(&f.devices[LAPTOP]), "secret"));
+}
+
+static void withheld_list_stops_the_messages_of_linked_devices(void **state)
+{
+	struct writer laptop, primary;
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, OWNER);
+	laptop = new_writer(LAPTOP);
+	primary = new_writer(OWNER);
+	remove_laptop_without_publication(ALICE, false);
+	assert_null(strchr(inject(&laptop), 'x'));
+	claim_current_state(&laptop);
+	assert_null(strchr(inject(&laptop), 'x'));
+	assert_int_equal(alice->unreadable, 2);
+	assert_string_equal(inject(&primary), "x\n");
+}
+
+/* Returns a sender key of the laptop, whose removal Alice has just learned of. */
+static struct writer removed_laptop(void)
+{
+	struct writer w;
+
+	fixture_link_device(&f, LAPTOP, OWNER);
+	w = new_writer(LAPTOP);
+	remove_laptop_secretly();
+	sessions_lookup(alice->sessions, f.devices[OWNER].account);
+	fixture_advance_ms(&f, 1000);
+	return w;
+}
+
+static void readmission_with_an_old_list_does_not_end_a_revocation(void **state)
+{
+	struct groupchange c;
+	struct writer w;
+
+	(void)state;
+	set_rules(0);
+	w = removed_laptop();
+	pass_hours(1);
+	append(make_change(GROUPCHANGE_EVICTED, OWNER, NOBODY));
+	c = make_change(GROUPCHANGE_ADD, MEMBER, OWNER);
+	c.identities[0].list_epoch--;
+	groupchange_sign(&c, &f.devices[MEMBER].sessions->own->self.ik, NULL);
+	append(c);
+	claim_current_state(&w);
+	assert_string_equal(inject(&w), "");
+}
+
+static void link_secretly(unsigned i)
+{
+	static struct groupstate hidden;
+
+	hidden = f.group_state;
+	memset(&f.group_state, 0, sizeof f.group_state);
+	fixture_link_device(&f, i, OWNER);
+	f.group_state = hidden;
+	sessions_lookup(alice->sessions, f.devices[OWNER].account);
+	fixture_advance_ms(&f, 1000);
+}
+
+static void earlier_list_does_not_postpone_a_removal(void **state)
+{
+	struct writer w;
+
+	(void)state;
+	link_secretly(INTRUDER);
+	pass_hours(1);
+	refuse_requests("/changes");
+	link_secretly(LAPTOP);
+	notify(ALICE, list_statement(OWNER));
+	w = new_writer(LAPTOP);
+	remove_laptop_secretly();
+	sessions_lookup(alice->sessions, f.devices[OWNER].account);
+	pass_hours(1);
+	assert_string_equal(inject(&w), "");
+}
+
+static void backlog_of_a_removed_device_is_shown_for_an_hour_at_most(void **state)
+{
+	struct writer w = removed_laptop();
+
+	(void)state;
+	alice->offline = alice->never_caught_up = true;
+	fixture_crash_device(&f, ALICE, SIZE_MAX);
+	pass_hours(3);
+	alice->offline = false;
+	put_message(&w);
+	pass_hours(1);
+	assert_string_equal(received_text(alice), "x\n");
+	fixture_advance_ms(&f, 600000);
+	assert_string_equal(inject(&w), "");
+}
+
 static void withheld_fetch_does_not_keep_a_removed_device_writing(void **state)
 {
 	struct writer w;
@@ -708,6 +893,13 @@ int main(void)
 		T(member_leaves_a_group_whose_history_is_invalid),
 		T(statement_does_not_keep_a_replaced_identity_valid),
 		T(withheld_list_stops_the_keys),
+		T(list_in_a_change_stops_the_keys_for_a_device_of_the_own_account),
+		T(withheld_list_of_the_own_account_stops_the_keys),
+		T(list_in_a_change_removes_a_device_from_all_conversations),
+		T(withheld_list_stops_the_messages_of_linked_devices),
+		T(readmission_with_an_old_list_does_not_end_a_revocation),
+		T(earlier_list_does_not_postpone_a_removal),
+		T(backlog_of_a_removed_device_is_shown_for_an_hour_at_most),
 		T(withheld_change_that_a_member_names_is_a_conflict),
 		T(invite_key_cannot_invalidate_the_history),
 		T(new_device_knows_no_former_members),

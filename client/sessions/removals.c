@@ -1,0 +1,130 @@
+/* Tracks the removed devices of peers, and the cutoff for their messages. See removals.h. */
+#include "client/sessions/deferred.h"
+#include "client/sessions/group_table.h"
+#include "client/sessions/removals.h"
+
+#include <string.h>
+
+#define BACKLOG_MS 3600000
+#define CHECK_US 1000000
+
+static bool has_identity(const struct devlist *l, const uint8_t *fingerprint)
+{
+	return memcmp(l->fingerprint, fingerprint, sizeof l->fingerprint) == 0;
+}
+
+static bool is_listed(const struct devlist *l, const struct device_removal *r)
+{
+	return has_identity(l, r->fingerprint) && devlist_device(l, r->device);
+}
+
+const struct device_removal *removals_find(const struct sessions_peer *peer,
+					   const uint8_t *fingerprint, uint32_t device)
+{
+	for (unsigned i = 0; i < peer->n_removals; i++) {
+		const struct device_removal *r = &peer->removals[i];
+
+		if (r->device == device &&
+		    memcmp(r->fingerprint, fingerprint, sizeof r->fingerprint) == 0)
+			return r;
+	}
+	return NULL;
+}
+
+const struct devlist_device *removals_current_device(const struct sessions_peer *peer,
+						     uint32_t device)
+{
+	return peer && peer->has_list && !removals_find(peer, peer->list.fingerprint, device) ?
+		       devlist_device(&peer->list, device) :
+		       NULL;
+}
+
+static void delete_removal(struct sessions_peer *peer, unsigned i)
+{
+	memmove(&peer->removals[i], &peer->removals[i + 1],
+		(--peer->n_removals - i) * sizeof *peer->removals);
+}
+
+/* The oldest removal that the pinned list shows too makes room. */
+static void add_removal(struct sessions_peer *peer, const struct device_removal *r)
+{
+	for (unsigned i = 0; peer->n_removals == PEER_REMOVALS_MAX; i++)
+		if (!is_listed(&peer->list, &peer->removals[i]))
+			delete_removal(peer, i);
+	peer->removals[peer->n_removals++] = *r;
+}
+
+bool removals_on_list(struct session_manager *m, struct sessions_peer *peer,
+		      const struct devlist *l)
+{
+	struct device_removal r = { .list_epoch = l->epoch, .since_ms = sessions_now_ms(m) };
+	bool added = false;
+
+	/* An identity returns if the server had replaced it with a false one. */
+	for (unsigned i = peer->n_removals; i--;)
+		if (l->epoch > peer->removals[i].list_epoch && is_listed(l, &peer->removals[i]))
+			delete_removal(peer, i);
+	memcpy(r.fingerprint, peer->list.fingerprint, sizeof r.fingerprint);
+	for (unsigned i = 0; peer->has_list && i < peer->list.n; i++) {
+		r.device = peer->list.devices[i].device;
+		if (is_listed(l, &r) || removals_find(peer, r.fingerprint, r.device))
+			continue;
+		add_removal(peer, &r);
+		m->removals_check_us = 0;
+		added = true;
+	}
+	return added;
+}
+
+/* A device that has been offline gets more time to read its inbox. It does so only once, because
+ * the server can pretend that the inbox never ends. Returns true if a cutoff is still ahead. */
+static bool advance(struct session_manager *m, struct sessions_peer *peer)
+{
+	bool live = delivery_state(m->engine) == DELIVERY_LIVE, changed = false, ahead = false;
+
+	for (unsigned i = 0; i < peer->n_removals; i++) {
+		struct device_removal *r = &peer->removals[i];
+		bool backlog = r->phase == REMOVAL_BACKLOG;
+
+		if (r->phase == REMOVAL_CUT_OFF)
+			continue;
+		if ((backlog && live) ||
+		    groups_has_elapsed(m, r->since_ms,
+				       backlog ? BACKLOG_MS : REMOVAL_IN_FLIGHT_MS)) {
+			r->phase = backlog || live ? REMOVAL_CUT_OFF : REMOVAL_BACKLOG;
+			r->since_ms = sessions_now_ms(m);
+			changed = true;
+		}
+		ahead |= r->phase != REMOVAL_CUT_OFF;
+	}
+	if (changed)
+		peers_store_entry(m, peer);
+	return ahead;
+}
+
+void removals_on_message(struct session_manager *m, uint64_t account)
+{
+	struct sessions_peer *peer = peers_find(m, account);
+
+	if (peer)
+		advance(m, peer);
+}
+
+bool removals_before_cutoff(const struct session_manager *m, const struct device_removal *r)
+{
+	const struct deferred_entry *deferred = m->deferred->retrying;
+
+	return r->phase != REMOVAL_CUT_OFF || (deferred && deferred->since_ms < r->since_ms);
+}
+
+void removals_poll(struct session_manager *m)
+{
+	uint64_t now_us = clock_us(m->cfg.clock);
+
+	if (now_us < m->removals_check_us || delivery_state(m->engine) != DELIVERY_LIVE)
+		return;
+	m->removals_check_us = UINT64_MAX;
+	MAP_FOREACH(slot, &m->peers)
+		if (advance(m, slot->val))
+			m->removals_check_us = now_us + CHECK_US;
+}

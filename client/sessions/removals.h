@@ -1,0 +1,31 @@
+/* The devices that a peer has removed, as far as this device has seen a signed list without them.
+ *
+ * Such a device can neither read nor write one-to-one messages. Its earlier group messages may
+ * still be in the inbox, and look the same as backdated ones. They count until a cutoff: two minutes
+ * after this device has learned of the removal, once it has caught up with its inbox. The cutoff
+ * belongs to the peer, so nothing that happens in a group postpones it. */
+#ifndef QUIPU_CLIENT_SESSIONS_REMOVALS_H
+#define QUIPU_CLIENT_SESSIONS_REMOVALS_H
+
+#include "client/sessions/peers.h"
+
+#define REMOVAL_IN_FLIGHT_MS 120000 /* a request that a gateway has accepted commits within it */
+
+/* Records the pinned devices that a verified, newer list lacks, or all if it has another identity
+ * key. Returns true if one was not known to be removed. The caller stores the peer. */
+bool removals_on_list(struct session_manager *m, struct sessions_peer *peer,
+		      const struct devlist *l);
+/* Returns the removal of a device of the identity with this fingerprint, or NULL. Only the latest
+ * are kept: a device that has none and is not listed is past its cutoff. */
+const struct device_removal *removals_find(const struct sessions_peer *peer,
+					   const uint8_t *fingerprint, uint32_t device);
+/* Returns the entry in the pinned list, or NULL if there is none or the device is removed. */
+const struct devlist_device *removals_current_device(const struct sessions_peer *peer,
+						     uint32_t device);
+/* Call it when a group message of the account arrives. */
+void removals_on_message(struct session_manager *m, uint64_t account);
+/* Returns true if the message that is being decrypted has arrived before the cutoff. */
+bool removals_before_cutoff(const struct session_manager *m, const struct device_removal *r);
+void removals_poll(struct session_manager *m);
+
+#endif
