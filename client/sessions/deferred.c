@@ -222,6 +222,13 @@ void deferred_discard(struct session_manager *m, struct deferred_queue *queue)
 	remove_consumed(queue);
 }
 
+/* A message is authorized as of its pointer's arrival, so it must have existed by then. */
+static bool matches_pointer(struct bytes signature, const struct buf *body)
+{
+	return signature.len == SIGN_LEN && body->len >= SIGN_LEN &&
+	       memcmp(signature.data, body->data + body->len - SIGN_LEN, SIGN_LEN) == 0;
+}
+
 static void retry_entry(struct session_manager *m, struct deferred_entry *entry,
 			const struct buf *body)
 {
@@ -237,7 +244,7 @@ static void retry_entry(struct session_manager *m, struct deferred_entry *entry,
 	} else {
 		if (body) {
 			envelope.offset = 0;
-			envelope.record.body = buf_bytes(body);
+			envelope.record.body = matches_pointer(envelope.record.body, body) ? buf_bytes(body) : bytes_of(NULL, 0);
 		}
 		delivery_decrypt_deferred(m->engine, &envelope);
 	}

@@ -38,7 +38,8 @@ void deferred_consume(struct session_manager *m);
 void deferred_discard(struct session_manager *m, struct deferred_queue *queue);
 /* Decrypts the envelopes again, except those that wait for a sender key. */
 void deferred_retry(struct session_manager *m, struct deferred_queue *queue);
-/* Decrypts record n with its fetched body, which is empty if it was unavailable. */
+/* Decrypts record n with its fetched body, which is empty if it was unavailable. A body
+ * without the signature in the pointer counts as unavailable. */
 void deferred_retry_fetched(struct session_manager *m, struct deferred_queue *queue, uint64_t n,
 			    const struct buf *body);
 

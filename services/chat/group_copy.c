@@ -82,12 +82,22 @@ static int admit_copy(struct fsm *m, const struct chat_copy_request *copy,
 	return 0;
 }
 
+/* A pointer keeps the end of a message, which is its sender's signature. That fixes the content, so
+ * the recipient can authorize the message by the pointer's place in the inbox. */
+static struct bytes pointer_payload(const struct chat_copy_request *copy)
+{
+	if (copy->cls == CLASS_EVENT || copy->body.len < SIGN_LEN)
+		return bytes_of(NULL, 0);
+	return bytes_of(copy->body.data + copy->body.len - SIGN_LEN, SIGN_LEN);
+}
+
 static int append_copy(struct fsm *m, const struct chat_copy_request *copy,
 		       const struct group_delivery *delivery, const uint8_t nonce[16],
 		       struct err *e)
 {
 	uint64_t account = delivery->account, inviter;
 	uint64_t lamport_clock = fsm_lamport(m), inbox_seq;
+	struct bytes payload;
 	struct record *rec;
 	bool full;
 	int rv;
@@ -97,6 +107,7 @@ static int append_copy(struct fsm *m, const struct chat_copy_request *copy,
 	rv = admit_copy(m, copy, delivery, inviter, &inbox_seq, &full, e);
 	if (rv || !inbox_seq)
 		return rv;
+	payload = full ? pointer_payload(copy) : copy->body;
 	rec = &m->recs[m->n_recs];
 	*rec = (struct record){
 		.kind = copy->kind,
@@ -120,8 +131,8 @@ static int append_copy(struct fsm *m, const struct chat_copy_request *copy,
 		.source_lamport = copy->lamport,
 		.headers = copy->headers.data,
 		.headers_len = (uint32_t)copy->headers.len,
-		.payload = full ? NULL : copy->body.data,
-		.payload_len = full ? 0 : (uint32_t)copy->body.len,
+		.payload = payload.data,
+		.payload_len = (uint32_t)payload.len,
 	};
 	memcpy(rec->mid, copy->mid, 16);
 	memcpy(rec->nonce, nonce, 16);

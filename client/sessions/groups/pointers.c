@@ -1,8 +1,8 @@
 /* Fetches the bodies of group messages that arrived while the inbox was over its quota.
  *
- * Such a record is a pointer (flag 32): it holds only the message's offset in the group's
- * shard. The bodies are fetched in order and later messages are deferred, so that a sender key
- * chain never has to skip too far. */
+ * Such a record is a pointer (flag 32): it holds only the message's signature, and its offset in
+ * the group's shard. The bodies are fetched in order and later messages are deferred, so that a
+ * sender key chain never has to skip too far. */
 #include "base/alloc.h"
 #include "client/sessions/deferred.h"
 #include "client/sessions/directory.h"

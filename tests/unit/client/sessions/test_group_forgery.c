@@ -238,6 +238,30 @@ static void former_member_cannot_write_after_the_notice(void **state)
 	assert_string_equal(received_text(alice), "");
 }
 
+static void pointer_admits_only_a_body_that_existed_before_it(void **state)
+{
+	struct writer w = new_writer(MEMBER);
+	struct content late = { .kind = CONTENT_TEXT, .conversation = f.group, .text = bytes_text("late") };
+	struct buf plain = BUF_INIT;
+	struct inbox_record *planted;
+
+	(void)state;
+	refuse_requests("/messages");
+	put_message(&w)->pointer = true;
+	put_message(&w)->pointer = true;
+	planted = &f.records[f.n_records - 1];
+	fixture_advance_ms(&f, 1000);
+	notify(ALICE, make_change(GROUPCHANGE_REMOVE, OWNER, MEMBER));
+	memcpy(late.mid, planted->mid, sizeof late.mid);
+	AZ(content_encode(&late, &plain, NULL));
+	buf_clear(&planted->body);
+	AZ(sender_key_encrypt(&w.key, &w.context, plain.data, plain.len, 0, &planted->body));
+	buf_release(&plain);
+	alice->outage.path = NULL;
+	pass_hours(1);
+	assert_string_equal(received_text(alice), "x\n");
+}
+
 static void withholding_the_notice_gains_an_hour(void **state)
 {
 	struct writer w = new_writer(MEMBER);
@@ -880,6 +904,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(outsider_cannot_write_in_any_epoch),
 		T(former_member_cannot_write_after_the_notice),
+		T(pointer_admits_only_a_body_that_existed_before_it),
 		T(withholding_the_notice_gains_an_hour),
 		T(member_cannot_write_where_only_admins_may),
 		T(message_from_another_history_is_one_conflict_and_no_alarm),
