@@ -244,7 +244,9 @@ static void retry_entry(struct session_manager *m, struct deferred_entry *entry,
 	} else {
 		if (body) {
 			envelope.offset = 0;
-			envelope.record.body = matches_pointer(envelope.record.body, body) ? buf_bytes(body) : bytes_of(NULL, 0);
+			envelope.record.body = matches_pointer(envelope.record.body, body) ?
+						       buf_bytes(body) :
+						       bytes_of(NULL, 0);
 		}
 		delivery_decrypt_deferred(m->engine, &envelope);
 	}

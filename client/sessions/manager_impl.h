@@ -21,7 +21,7 @@ struct session_manager {
 	struct key_rows rows;		   /* encrypted copy of the cached tables (key_store.h) */
 	struct map peers;		   /* account ID -> struct sessions_peer */
 	bool count_strangers;		   /* there may be too many among them */
-	uint64_t removals_check_us; /* when removals_poll() next has work */
+	uint64_t removals_check_us;	   /* when removals_poll() next has work */
 	struct map groups;		   /* group ID -> struct sessions_group */
 	struct groupchange_cache *signers; /* NULL until a group change is verified */
 	struct own_keys *own;

@@ -579,7 +579,8 @@ static bool deliver_next(struct sessions_fixture *f, struct test_device *p)
 	if (f->records[i].pointer) {
 		wire_set(&m, W_FLAGS, f->records[i].flags | 32);
 		wire_set(&m, W_OFFSET, i + 1);
-		wire_put(&m, W_BODY, f->records[i].body.data + f->records[i].body.len - SIGN_LEN, SIGN_LEN);
+		wire_put(&m, W_BODY, f->records[i].body.data + f->records[i].body.len - SIGN_LEN,
+			 SIGN_LEN);
 	} else if (f->records[i].body.len)
 		wire_put(&m, W_BODY, f->records[i].body.data, f->records[i].body.len);
 	wire_start(&s, WIRE_SEND);

@@ -154,8 +154,8 @@ static int encrypt_for_targets(struct session_manager *m, struct targets *t,
 
 	for (i = 0; i < t->n_recipient && e->automatic; i++)
 		t->to[i].withheld |= outsider ||
-				    (m->cfg.withholds &&
-				     m->cfg.withholds(m->cfg.arg, e, t->remote[i].device));
+				     (m->cfg.withholds &&
+				      m->cfg.withholds(m->cfg.arg, e, t->remote[i].device));
 	buf_clear(&m->ciphertext);
 	if (!rv)
 		rv = envelope_encrypt(&m->own->self, t->to, t->n, plain.len ? plain.data : NULL,

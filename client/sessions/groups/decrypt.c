@@ -71,7 +71,8 @@ static enum delivery_decrypt_result await_list(struct session_manager *m,
 	const struct sessions_peer *peer = peers_find(m, r->from);
 
 	if (m->deferred->retrying && (r->n <= peer->looked_up_n || peer->lookup_abandoned))
-		return sessions_on_unreadable(m, r, "the server withholds its sender's device list");
+		return sessions_on_unreadable(m, r,
+					      "the server withholds its sender's device list");
 	if (!peer->list_outdated)
 		inbound_lookup(m, r->from, groups_origin(m, g));
 	return deferred_keep(m, envelope, 0);

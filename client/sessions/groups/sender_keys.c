@@ -64,7 +64,9 @@ static uint64_t group_of_secret(const struct content *c)
 	uint64_t group;
 
 	if (c->kind == CONTENT_RESEND)
-		return content_decode(&resent, c->data.data, c->data.len, NULL) ? 0 : resent.conversation;
+		return content_decode(&resent, c->data.data, c->data.len, NULL) ?
+			       0 :
+			       resent.conversation;
 	if (c->kind == CONTENT_SENDER_KEY)
 		sender_key_decode_distribution(&key, c->data.data, c->data.len, NULL);
 	group = c->kind == CONTENT_GROUP_ANSWER ? c->group : key.group;

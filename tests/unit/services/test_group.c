@@ -202,6 +202,8 @@ static void test_sends_require_membership_order_and_current_epoch(void **state)
 
 static uint32_t cluster_epoch = 1; /* stored in the commands that copy_cmd() builds */
 
+#define SIGNATURE "the 64 bytes at the end of a group message are its signature...."
+
 static struct cmd copy_cmd(uint64_t offset, struct chat_position prev, const uint64_t *members,
 			   unsigned n, uint8_t cls)
 {
@@ -216,7 +218,7 @@ static struct cmd copy_cmd(uint64_t offset, struct chat_position prev, const uin
 				       .kind = RECORD_MESSAGE,
 				       .members = { list, 8 * n },
 				       .headers = { headers, CHAT_HEADERS },
-				       .body = bytes_of("hi", 2) };
+				       .body = bytes_text("hi" SIGNATURE) };
 	struct cmd c;
 	unsigned i;
 
@@ -306,7 +308,8 @@ static void test_full_mailbox_receives_pointer_instead_of_body(void **state)
 		assert_int_equal(apply_one(copy_cmd(i, no_predecessor, &bob, 1, 1)).status, ST_OK);
 		r = record_at(i - 1);
 		assert_int_equal(r.msg_flags, CHAT_FLAG_POINTER);
-		assert_int_equal(r.payload_len, 0);
+		assert_int_equal(r.payload_len, strlen(SIGNATURE));
+		assert_memory_equal(r.payload, SIGNATURE, r.payload_len);
 		assert_int_equal(r.n, MAILBOX_RECORDS_MAX + i);
 	}
 }

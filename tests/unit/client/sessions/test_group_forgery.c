@@ -159,7 +159,9 @@ static void claim_current_state(struct writer *w)
 static struct writer new_writer(unsigned i)
 {
 	struct test_device *d = &f.devices[i];
-	struct writer w = { .context = { .group = f.group, .account = d->account, .device = d->device } };
+	struct writer w = {
+		.context = { .group = f.group, .account = d->account, .device = d->device }
+	};
 
 	claim_current_state(&w);
 	sender_key_generate(&w.key, 0, &d->rand);
@@ -241,7 +243,9 @@ static void former_member_cannot_write_after_the_notice(void **state)
 static void pointer_admits_only_a_body_that_existed_before_it(void **state)
 {
 	struct writer w = new_writer(MEMBER);
-	struct content late = { .kind = CONTENT_TEXT, .conversation = f.group, .text = bytes_text("late") };
+	struct content late = { .kind = CONTENT_TEXT,
+				.conversation = f.group,
+				.text = bytes_text("late") };
 	struct buf plain = BUF_INIT;
 	struct inbox_record *planted;
 
@@ -514,7 +518,8 @@ static void check_that_laptop_cannot_read_from_the_tablet(bool signed_change)
 	remove_laptop_without_publication(tablet, signed_change);
 	fixture_send_group_text(&f, tablet, f.group, "after");
 	pass_hours(1);
-	assert_string_equal(received_text(alice), "before\nafter\n");
+	/* The list is withheld from Alice too, so she cannot authorize the tablet. */
+	assert_string_equal(received_text(alice), "before\n?\n");
 	assert_non_null(strstr(received_text(&f.devices[LAPTOP]), "before"));
 	assert_null(strstr(received_text(&f.devices[LAPTOP]), "after"));
 }

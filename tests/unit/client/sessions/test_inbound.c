@@ -308,7 +308,9 @@ static void pending_invitation_gets_no_key_request(void **state)
 	alice->sessions->cfg.consent = NULL;
 	fixture_advance_ms(f, 3600000);
 	fixture_advance_ms(f, 60000);
-	assert_string_equal(received_text(alice), "are you there?\n");
+	fixture_send_group_text(f, EVE, f->group, "hello");
+	fixture_run(f);
+	assert_string_equal(received_text(alice), "?\nhello\n");
 }
 
 static void omitted_device_reports_the_message_only_if_it_was_listed(void **state)

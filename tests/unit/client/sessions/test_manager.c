@@ -531,6 +531,7 @@ static void a_new_identity_cannot_request_old_group_keys(void **state)
 	fixture_send_group_text(f, 0, f->group, "old");
 	fixture_run(f);
 	register_again(f, 1);
+	buf_clear(&f->devices[1].received);
 	fixture_advance_ms(f, 1000);
 	sessions_lookup(f->devices[0].sessions, f->devices[1].account);
 	fixture_run(f);

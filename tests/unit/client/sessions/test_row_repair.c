@@ -87,6 +87,9 @@ static void check_recovery(enum damage damage, const struct client_row *row)
 	assert_int_equal(alice->rows_restored + alice->rows_lost, reports);
 
 	exchange_messages("direct", "group");
+	/* A sender key that was requested decrypts only the messages after the reported one. */
+	if (row->table == KEYSTORE_SENDER_KEYS && alice->unreadable)
+		exchange_messages("later", "group");
 	for (unsigned i = ALICE; i <= BOB; i++) {
 		const char *received = received_text(&f.devices[i]);
 
