@@ -1,9 +1,9 @@
 /* The devices that a peer has removed, as far as this device has seen a signed list without them.
  *
  * Such a device can neither read nor write one-to-one messages. Its earlier group messages may
- * still be in the inbox, and look the same as backdated ones. They count until a cutoff: two minutes
- * after this device has learned of the removal, once it has caught up with its inbox. The cutoff
- * belongs to the peer, so nothing that happens in a group postpones it. */
+ * still be in the inbox, and look the same as backdated ones. They count until a cutoff: two
+ * minutes after this device has learned of the removal, once it has caught up with its inbox. The
+ * cutoff belongs to the peer, so nothing that happens in a group postpones it. */
 #ifndef QUIPU_CLIENT_SESSIONS_REMOVALS_H
 #define QUIPU_CLIENT_SESSIONS_REMOVALS_H
 

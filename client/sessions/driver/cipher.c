@@ -402,6 +402,8 @@ static bool handle_control_message(struct session_manager *m, struct sessions_pe
 	}
 	if (c->kind == CONTENT_TIMER)
 		account_state_on_timer(m, &envelope->record, c);
+	if (c->kind == CONTENT_RESEND)
+		return groups_reject_resend(m, &envelope->record, c);
 	if (c->kind == CONTENT_SENDER_KEY) {
 		received_keys_add(m, envelope->record.from, envelope->record.device, &c->data);
 		return true;

@@ -78,6 +78,20 @@ static enum delivery_decrypt_result await_list(struct session_manager *m,
 	return deferred_keep(m, envelope, 0);
 }
 
+bool groups_reject_resend(struct session_manager *m, const struct client_record *r,
+			  const struct content *answer)
+{
+	const struct sessions_group *g;
+	struct content c;
+
+	if (!content_read(&c, &m->cfg.format, answer->data) ||
+	    !(g = groups_find(m, c.conversation)) ||
+	    !rights_need_newer_list(m, g, r, g->state.epoch, 0))
+		return false;
+	inbound_lookup(m, r->from, groups_origin(m, g));
+	return true;
+}
+
 void groups_on_lookup_done(struct session_manager *m, uint64_t account)
 {
 	MAP_FOREACH(slot, &m->groups) {

@@ -10,6 +10,10 @@ enum delivery_decrypt_result groups_decrypt(struct session_manager *m,
 /* Retries the deferred messages that may have become readable, and returns true if it did. Must not
  * be called from an engine callback. */
 bool groups_retry_decryption(struct session_manager *m, struct sessions_group *g);
+/* Returns true if a one-to-one record resends a message of a group that names a newer device list
+ * for its sender. The list is then looked up, and the request is repeated as usual. */
+bool groups_reject_resend(struct session_manager *m, const struct client_record *r,
+			  const struct content *answer);
 /* Schedules another attempt for the account's messages, which may wait for its device list. */
 void groups_on_lookup_done(struct session_manager *m, uint64_t account);
 

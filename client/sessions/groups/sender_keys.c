@@ -57,16 +57,14 @@ static bool keys_withheld(const struct session_manager *m, const struct sessions
 }
 
 /* Returns the group whose key, title or message one-to-one content carries, or another ID. */
-static uint64_t group_of_secret(const struct content *c)
+static uint64_t group_of_secret(const struct session_manager *m, const struct content *c)
 {
 	struct sender_key_distribution key = { 0 };
 	struct content resent;
 	uint64_t group;
 
 	if (c->kind == CONTENT_RESEND)
-		return content_decode(&resent, c->data.data, c->data.len, NULL) ?
-			       0 :
-			       resent.conversation;
+		return !content_read(&resent, &m->cfg.format, c->data) ? 0 : resent.conversation;
 	if (c->kind == CONTENT_SENDER_KEY)
 		sender_key_decode_distribution(&key, c->data.data, c->data.len, NULL);
 	group = c->kind == CONTENT_GROUP_ANSWER ? c->group : key.group;
@@ -80,7 +78,7 @@ bool groups_withholds(const struct session_manager *m, uint64_t account, struct 
 	struct content c;
 
 	if (content_decode(&c, content.data, content.len, NULL) ||
-	    !(g = groups_find(m, group_of_secret(&c))))
+	    !(g = groups_find(m, group_of_secret(m, &c))))
 		return false;
 	/* The timeline decides which accounts may get a resent message. */
 	return groups_list_is_withheld(m, g, peers_find(m, account)) ||

@@ -575,6 +575,39 @@ static void withheld_list_stops_the_messages_of_linked_devices(void **state)
 	assert_string_equal(inject(&primary), "x\n");
 }
 
+/* Returns true if the recipient's session manager passes on a resent message of the group. */
+static bool resend_arrives(unsigned from, unsigned to)
+{
+	struct content text = { .kind = CONTENT_TEXT,
+				.conversation = f.group,
+				.text = bytes_text("x") };
+	struct content answer = { .kind = CONTENT_RESEND,
+				  .ref = { .sender = f.devices[from].account, .mid = { 1 } } };
+	struct buf plain = BUF_INIT;
+	uint64_t entry;
+
+	text.mid[0] = 1;
+	AZ(content_encode(&text, &plain, NULL));
+	answer.data = buf_bytes(&plain);
+	buf_clear(&f.devices[to].received);
+	AZ(sessions_send(f.devices[from].sessions, f.devices[to].account, &answer, 0, &entry,
+			 NULL));
+	fixture_advance_ms(&f, 1000);
+	buf_release(&plain);
+	return f.devices[to].received.len;
+}
+
+static void withheld_list_stops_resent_messages_in_both_directions(void **state)
+{
+	(void)state;
+	fixture_link_device(&f, LAPTOP, OWNER);
+	assert_true(resend_arrives(LAPTOP, ALICE));
+	assert_true(resend_arrives(ALICE, LAPTOP));
+	remove_laptop_without_publication(ALICE, false);
+	assert_false(resend_arrives(LAPTOP, ALICE));
+	assert_false(resend_arrives(ALICE, LAPTOP));
+}
+
 /* Returns a sender key of the laptop, whose removal Alice has just learned of. */
 static struct writer removed_laptop(void)
 {
@@ -927,6 +960,7 @@ int main(void)
 		T(withheld_list_of_the_own_account_stops_the_keys),
 		T(list_in_a_change_removes_a_device_from_all_conversations),
 		T(withheld_list_stops_the_messages_of_linked_devices),
+		T(withheld_list_stops_resent_messages_in_both_directions),
 		T(readmission_with_an_old_list_does_not_end_a_revocation),
 		T(earlier_list_does_not_postpone_a_removal),
 		T(backlog_of_a_removed_device_is_shown_for_an_hour_at_most),
