@@ -379,6 +379,8 @@ void ledger_read_timelines(void)
 void ledger_check(void)
 {
 	ledger_read_timelines();
-	FOR_MESSAGES(m)
+	FOR_MESSAGES(m) {
+		CALL_WORKLOADS(before_check, m);
 		check_message(m);
+	}
 }

@@ -156,6 +156,8 @@ struct workload {
 	/* Observes each message that a device transmits, including automatic ones. */
 	void (*on_transmit)(struct device *d, uint64_t to, unsigned message_class);
 	void (*on_reregistering)(struct user *u);
+	/* May exempt a message by what the timelines show, before the ledger checks it. */
+	void (*before_check)(struct message *m);
 	/* For a hostile workload: may change, drop or invent the response to a request. Set
 	 * d->withheld to keep the request from the gateways. Downloads are not passed to it. */
 	void (*on_response)(struct device *d, const struct client_request *request,

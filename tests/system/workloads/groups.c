@@ -444,8 +444,6 @@ static void exempt_placeholders(struct message *m)
 
 static void check(void)
 {
-	FOR_MESSAGES(m)
-		exempt_placeholders(m);
 	FOR_GROUPS(g)
 		check_group(g);
 }
@@ -458,6 +456,7 @@ const struct workload groups_workload = {
 	.pause_us = 700 * MS,
 	.calm = calm,
 	.check = check,
+	.before_check = exempt_placeholders,
 	.on_reregistering = on_reregistering,
 	.explains = explains,
 };
