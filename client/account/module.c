@@ -48,8 +48,7 @@ static bool is_busy(struct quipu *q)
 	unsigned status;
 
 	return q->account_module->snapshot.running || q->account_module->monitor.running ||
-	       monitor_deadline_us(q) <= clock_us(q->clock) ||
-	       q->account_module->devices.running ||
+	       monitor_deadline_us(q) <= clock_us(q->clock) || q->account_module->devices.running ||
 	       (m && !sessions_published(m) && !sessions_unlisted(m) &&
 		!sessions_publish_failures(m, &status));
 }

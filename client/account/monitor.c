@@ -35,6 +35,7 @@ struct audit_op {
 	struct buf entries;		 /* struct quipu_key_log_entry[], oldest first */
 	struct buf due;			 /* struct keylog_label[] that remain to be checked */
 	unsigned pages;
+	unsigned restarts; /* of the monitor, when `state` was loaded */
 	bool discoverable;
 	char finding[160]; /* the first forged version, or empty */
 };
@@ -67,6 +68,7 @@ void monitor_restart(struct quipu *q, const char *number)
 	snprintf(state.number, sizeof state.number, "%s", number);
 	store_state(q, &state);
 	q->account_module->monitor.check_us = 0;
+	q->account_module->monitor.restarts++;
 }
 
 /* ---- One label's history ----------------------------------------------------------------- */
@@ -136,16 +138,34 @@ static void audit_version(struct audit_op *op, const struct key_log_answer *a, u
 		buf_put(&op->entries, &entry, sizeof entry);
 }
 
+static void resume_audit(struct runtime_op *common)
+{
+	((struct audit_op *)common)->started = false;
+	runtime_wake(common->q);
+}
+
+/* Returns true if the audit's progress belongs to a log that the user has discarded. */
+static bool is_obsolete(const struct audit_op *op)
+{
+	return op->restarts != op->base.common.q->account_module->monitor.restarts;
+}
+
 static void finish_label(struct audit_op *op);
 
 static void on_records(struct search_op *base, const struct key_log_answer *a)
 {
 	struct audit_op *op = (struct audit_op *)base;
 
-	if (a->lacks_own_list && !*op->finding)
+	if (is_obsolete(op)) {
+		resume_audit(&base->common);
+		return;
+	}
+	if (a->lacks_own_list)
 		snprintf(op->finding, sizeof op->finding, KEY_LOG_LACKS_OWN_LIST);
 	if (!op->progress->baseline)
 		op->progress->baseline = a->proof.state.versions ? a->proof.state.versions : 1;
+	if (!audits_keys(op) && !op->progress->versions)
+		op->progress->versions = op->progress->baseline - 1;
 	for (unsigned i = 0; i < a->proof.n_records; i++)
 		audit_version(op, a, i);
 	if (!op->out)
@@ -233,10 +253,12 @@ static void poll_audit(struct runtime_op *common)
 	struct audit_op *op = (struct audit_op *)common;
 	struct quipu *q = common->q;
 
-	if (op->started || account_awaits_publication(q) ||
-	    (sessions_unlisted(q->sessions) && sessions_lookup_pending(q->sessions, q->account)))
+	if (op->started || (op->out && account_awaits_publication(q)) ||
+	    (op->out && sessions_unlisted(q->sessions) &&
+	     sessions_lookup_pending(q->sessions, q->account)))
 		return;
 	op->started = true;
+	op->restarts = q->account_module->monitor.restarts;
 	op->state = load_state(q);
 	if (op->out) {
 		op->state.keys = (struct audit_progress){ .baseline = op->state.keys.baseline };
@@ -247,14 +269,11 @@ static void poll_audit(struct runtime_op *common)
 	buf_clear(&op->due);
 	if (sessions_unlisted(q->sessions))
 		account_fail_unlisted(common);
+	else if (!op->out && !key_log_own_epoch(q->sessions))
+		runtime_op_fail(common, QUIPU_ERR_SERVER, "publish",
+				"%s: the device list is not published", op->base.action);
 	else
 		start_label(op, &op->state.keys);
-}
-
-static void resume_audit(struct runtime_op *common)
-{
-	((struct audit_op *)common)->started = false;
-	runtime_wake(common->q);
 }
 
 static void release_audit(struct runtime_op *common)
@@ -262,7 +281,7 @@ static void release_audit(struct runtime_op *common)
 	struct audit_op *op = (struct audit_op *)common;
 
 	/* An alert is repeated daily, and not at every attempt. */
-	if (!op->out && (op->complete || op->base.alarmed)) {
+	if (!op->out && (op->complete || op->base.alarmed) && !is_obsolete(op)) {
 		op->state.audited_ms = clock_wall_ms(common->q->clock);
 		op->state.attempts = 0;
 		store_state(common->q, &op->state);
@@ -309,7 +328,8 @@ void monitor_warn_if_failing(struct quipu *q)
 
 	if (!state.attempts || now_ms - state.warned_ms < AUDIT_INTERVAL_MS ||
 	    (!lacks_baseline &&
-	     (state.attempts < QUIET_ATTEMPTS || now_ms - state.attempted_ms < AUDIT_INTERVAL_MS)))
+	     (state.attempts < QUIET_ATTEMPTS ||
+	      state.last_attempt_ms - state.first_attempt_ms < AUDIT_INTERVAL_MS)))
 		return;
 	state.warned_ms = now_ms;
 	store_state(q, &state);
@@ -331,8 +351,9 @@ void monitor_start(struct quipu *q)
 	a->monitor.check_us = clock_us(q->clock) + CHECK_INTERVAL_US;
 	if (now_ms - state.audited_ms < AUDIT_INTERVAL_MS)
 		return;
-	if (!state.attempts++ || state.attempted_ms > now_ms)
-		state.attempted_ms = now_ms;
+	if (!state.attempts++ || state.first_attempt_ms > now_ms)
+		state.first_attempt_ms = now_ms;
+	state.last_attempt_ms = now_ms;
 	store_state(q, &state);
 	a->monitor.running = start_audit(q, NULL) != NULL;
 }
@@ -348,10 +369,12 @@ void monitor_poll(struct quipu *q)
 uint64_t monitor_deadline_us(struct quipu *q)
 {
 	const struct account *a = q->account_module;
+	unsigned status;
 
-	/* The server decides when a device has caught up, so the audit does not wait for that. */
+	/* The server must not be able to postpone the attempts, because only they cause a warning.
+	 * So they wait neither for the inbox nor for the prekeys. */
 	if (a->monitor.running || !runtime_wants_connection(q) || !runtime_is_connected(q) ||
-	    !sessions_published(q->sessions))
+	    (!key_log_own_epoch(q->sessions) && !sessions_publish_failures(q->sessions, &status)))
 		return UINT64_MAX;
 	return a->monitor.check_us;
 }

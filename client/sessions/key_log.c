@@ -133,6 +133,7 @@ static void pin_head(struct session_manager *m, const struct keylog_head *head,
 	if (!log->row.pinned) {
 		log->generation++;
 		log->row.pinned = true;
+		log->row.first_epoch = head->epoch;
 		log->row.shards = response->shards;
 		memcpy(log->row.key, response->key, sizeof log->row.key);
 		memcpy(log->row.cluster, head->cluster, sizeof log->row.cluster);
@@ -262,11 +263,11 @@ static bool predates_reset(const struct session_manager *m, const struct keylog_
 	return head->time_s <= reset_s && sessions_now_ms(m) / 1000 - reset_s < RESET_GRACE_S;
 }
 
-/* Raises one alarm about a peer, without blocking messages to it. */
+/* Raises one alarm about a peer that is no stranger, without blocking messages to it. */
 static void report_other_log(struct session_manager *m, struct sessions_peer *peer,
 			     const char *reason)
 {
-	if (peer->flags & PEER_FLAG_FOREIGN_LOG)
+	if (peer->flags & (PEER_FLAG_FOREIGN_LOG | PEER_FLAG_STRANGER))
 		return;
 	peer->flags |= PEER_FLAG_FOREIGN_LOG;
 	if (peer->has_list)
@@ -274,11 +275,11 @@ static void report_other_log(struct session_manager *m, struct sessions_peer *pe
 	sessions_emit(m, SESSIONS_EV_ALARM, peer->account, reason);
 }
 
-/* After a restore from a backup, the device with the earlier epoch is the one that must reset. */
+/* After a restore from a backup, a peer with an epoch that this device never saw must reset. */
 static void mark_forked(struct session_manager *m, struct sessions_peer *peer,
 			const struct keylog_head *head)
 {
-	if (head->epoch < m->log->head.epoch) {
+	if (head->epoch < m->log->row.first_epoch) {
 		report_other_log(m, peer,
 				 "this contact sees a key log that the server has replaced; either "
 				 "the server was restored from a backup, or it is dishonest");
@@ -361,8 +362,7 @@ static void finish_gossip(struct session_manager *m, const struct key_log_search
 
 /* ---- Searches ---------------------------------------------------------------------------- */
 
-/* Returns the epoch of the latest list that the server is known to have accepted. */
-static uint32_t accepted_own_epoch(const struct session_manager *m)
+uint32_t key_log_own_epoch(const struct session_manager *m)
 {
 	const struct sessions_peer *own_account = peers_find(m, m->cfg.account);
 
@@ -385,7 +385,7 @@ void key_log_prepare(struct session_manager *m, struct key_log_search *s, struct
 				      .nonce = 1 + rand_below(m->cfg.rand, KEYLOG_SIZE_MAX),
 				      .generation = m->log->generation };
 	if (keylog_label_account(&label) == m->cfg.account && !first)
-		s->own_epoch = accepted_own_epoch(m);
+		s->own_epoch = key_log_own_epoch(m);
 	s->gossiping_peer = find_gossip(m, keylog_label_account(&label), &gossip);
 	if (s->gossiping_peer) {
 		s->query.peer = gossip.size;
@@ -598,5 +598,10 @@ void key_log_alarm(struct session_manager *m, const char *reason)
 
 void key_log_distrust(struct session_manager *m, uint64_t account, const char *reason)
 {
-	peers_mark_unproven(m, peers_find_or_add(m, account), reason);
+	struct sessions_peer *peer = peers_find_or_add(m, account);
+
+	peers_mark_unproven(m, peer, reason);
+	/* Users see no alarms about strangers, but this one is about the server. */
+	if (peer->flags & PEER_FLAG_STRANGER)
+		key_log_alarm(m, reason);
 }

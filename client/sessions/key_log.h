@@ -44,6 +44,9 @@ struct key_log_search {
 	uint32_t own_epoch; /* for this account's label: that of a list that must be in the log */
 };
 
+/* Returns the epoch of this account's latest list that the server is known to have accepted. */
+uint32_t key_log_own_epoch(const struct session_manager *m);
+
 /* Prepares a search for a label's latest value, or for its history from version `first`. */
 void key_log_prepare(struct session_manager *m, struct key_log_search *s, struct keylog_label label,
 		     uint32_t first);

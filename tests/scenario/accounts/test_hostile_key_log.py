@@ -113,6 +113,13 @@ def test_registration_warns_if_the_number_is_not_proven(attacker):
     assert "has not proven that your phone number" in attacker.register("bob")
 
 
+def test_failing_prekey_requests_do_not_stop_the_audit(attacker):
+    attacker.register("bob")
+    attacker.log.append(attacker.number_label, os.urandom(32))
+    attacker.proxies[0].drops = lambda path: path.startswith("/v1/keys/")
+    assert REDIRECTED in attacker.sync("bob", day=1)
+
+
 def test_long_history_does_not_delay_the_check_of_the_latest_version(attacker):
     attacker.register("bob")
     attacker.log.append(attacker.number_label, EMPTY, repeat=5000)
@@ -161,6 +168,16 @@ def test_refusal_to_prove_one_contact_again_causes_a_warning(attacker):
     forged = show_forged_list_once(attacker)
     attacker.refuses = lambda label, query: label == forged
     assert UNCHECKED in attacker.warnings("alice")
+
+
+def test_contradiction_about_a_stranger_raises_an_alert(attacker):
+    attacker.invite("alice", "stranger")
+    attacker.users.run("stranger", "send", attacker.users.account("alice"), "spam")
+    attacker.sync("alice")
+    label = f"account:{attacker.users.account('stranger')}"
+    attacker.log.rewrite(label, (os.urandom(40),))
+    attacker.log.grow(17)
+    assert "no longer has a value" in attacker.sync("alice", day=1)
 
 
 def test_withdrawn_key_for_number_lookups_is_noticed(attacker):

@@ -26,9 +26,10 @@ def _forward(a, b):
 
 
 class Proxy:
-    """Forwards to `to` (HOST:PORT). Tests replace three hooks:
+    """Forwards to `to` (HOST:PORT). Tests replace four hooks:
 
     on_request(path)       runs before any request is handled
+    drops(path)            returns true to close the connection instead
     route(path)            may return another address for an intercepted request
     forge(path, response)  returns the JSON object to send to the client, or None for a 404
     """
@@ -36,6 +37,7 @@ class Proxy:
     def __init__(self, to):
         self.to = to
         self.on_request = lambda path: None
+        self.drops = lambda path: False
         self.route = lambda path: None
         self.forge = lambda path, response: response
         self.paths = []
@@ -63,6 +65,9 @@ class Proxy:
         method, path, _ = header.split(b"\r\n", 1)[0].decode().split(" ")
         self.paths.append(path)
         self.on_request(path)
+        if self.drops(path):
+            client.close()
+            return
         if method == "GET" and path.startswith(("/v1/transparency/", "/v1/discovery/")):
             self._intercept(client, path, header)
             return

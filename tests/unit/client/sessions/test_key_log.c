@@ -215,6 +215,17 @@ static void contact_that_has_not_reset_after_a_restore_blocks_nobody(void **stat
 	assert_string_equal(received_text(carol), "reply\n");
 }
 
+static void server_cannot_excuse_a_fork_by_raising_the_epoch(void **state)
+{
+	(void)state;
+	send_text(CAROL, ALICE, "before");
+	fork_for_alice(2, 1);
+	fork_log.epoch++;
+	update_carol();
+	send_text(CAROL, ALICE, "after");
+	expect_alarm(alice, "see different key logs");
+}
+
 /* ---- Contradictions ---------------------------------------------------------------------- */
 
 static void own_list_missing_from_the_log_raises_an_alarm(void **state)
@@ -401,6 +412,7 @@ int main(void)
 		T(server_cannot_stall_the_check_of_a_gossiped_head),
 		T(heads_from_before_a_reset_are_ignored),
 		T(contact_that_has_not_reset_after_a_restore_blocks_nobody),
+		T(server_cannot_excuse_a_fork_by_raising_the_epoch),
 		T(own_list_missing_from_the_log_raises_an_alarm),
 		T(replayed_head_makes_the_first_message_wait),
 		T(outdated_head_suffices_for_reading),
