@@ -8,10 +8,11 @@
 #include <stdio.h>
 
 /* The key store tables that stay valid when a stopped device registers or links again. */
-#define KEPT_TABLES                                                                         \
-	(1ull << KEYSTORE_PEER | 1ull << KEYSTORE_GROUP | 1ull << KEYSTORE_GROUP_EPOCHS |   \
-	 1ull << KEYSTORE_KEY_LOG | 1ull << KEYSTORE_UPLOAD | 1ull << KEYSTORE_INVITATION | \
-	 1ull << KEYSTORE_ACCOUNT_STATE | 1ull << KEYSTORE_GOSSIP | 1ull << KEYSTORE_LABEL)
+#define KEPT_TABLES                                                                          \
+	(1ull << KEYSTORE_PEER | 1ull << KEYSTORE_GROUP | 1ull << KEYSTORE_GROUP_EPOCHS |    \
+	 1ull << KEYSTORE_KEY_LOG | 1ull << KEYSTORE_UPLOAD | 1ull << KEYSTORE_INVITATION |  \
+	 1ull << KEYSTORE_ACCOUNT_STATE | 1ull << KEYSTORE_GOSSIP | 1ull << KEYSTORE_LABEL | \
+	 1ull << KEYSTORE_FORMER_IDENTITIES)
 
 int runtime_check_replaceable(struct quipu *q, struct quipu_error *error)
 {

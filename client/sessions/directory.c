@@ -232,6 +232,17 @@ int directory_parse_extra_devices(const char *json, size_t n, uint32_t *devices,
 	return valid ? 0 : ERR_FORMAT;
 }
 
+int directory_parse_list_epoch(const char *json, size_t n, uint32_t *epoch)
+{
+	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
+	const json_t *v = json_object_get(o, "list");
+	bool valid = o && !json_array_size(json_object_get(o, "extra")) &&
+		     (parse_positive_u32(v, epoch) || !json_integer_value(v));
+
+	json_decref(o);
+	return valid ? 0 : ERR_FORMAT;
+}
+
 int directory_parse_count(const char *json, size_t n, unsigned *one_time, unsigned *kem)
 {
 	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);

@@ -66,6 +66,9 @@ int directory_parse_empty_devices(const char *json, size_t n, uint32_t *epoch, u
 /* Parses up to DEVLIST_DEVICES_MAX removed devices from the "device-mismatch" response to PUT
  * /v1/devices/list. */
 int directory_parse_extra_devices(const char *json, size_t n, uint32_t *devices, unsigned *count);
+/* Parses the epoch of the server's list, 0 if it has none, from a 409 response to that request.
+ * Fails for "device-mismatch". */
+int directory_parse_list_epoch(const char *json, size_t n, uint32_t *epoch);
 
 /* Parses the response to GET /v1/keys/count. */
 int directory_parse_count(const char *json, size_t n, unsigned *one_time, unsigned *kem);

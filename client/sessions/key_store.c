@@ -28,6 +28,8 @@ static const struct {
 	[KEYSTORE_PENDING_DELTA] = { .content = "an unsent change of the account's settings" },
 	[KEYSTORE_GOSSIP] = { .content = "a contact's unchecked view of the key log" },
 	[KEYSTORE_LABEL] = { .content = "a verified entry of the key log", .has_spare = true },
+	[KEYSTORE_FORMER_IDENTITIES] = { .content = "a contact's former identities",
+					 .has_spare = true },
 	[KEYSTORE_EARLY_KEYS] = { .content = "a key for an unknown group", .on_demand = true },
 };
 

@@ -14,9 +14,7 @@ enum sessions_table {
 	/* (account, 0): version u8 = 2, flags u8, reset_day u32, resets u8, proven_ms u64, list */
 	KEYSTORE_PEER,
 	KEYSTORE_DEFERRED, /* (inbox number, 0): envelope awaiting decryption */
-	/* (0, 0): u32 epoch of the published device list. (1, 0): the unpublished lists that
-	 * precede the current one, oldest first, each with a varint length. (2, 0): u32 epoch of
-	 * the first list that has this device. */
+	/* The account's earlier device lists, and the state of their publication (own_keys.c). */
 	KEYSTORE_PUBLISHED,
 	/* (0, 0): the state key. (1, 0): a linked device's wrapping key. See state_key.h. */
 	KEYSTORE_STATE_KEY,
@@ -35,6 +33,7 @@ enum sessions_table {
 	KEYSTORE_GOSSIP,     /* (account, 0): a tree head from that peer that is not yet checked */
 	KEYSTORE_EARLY_KEYS, /* (account, 0): its sender keys for unconfirmed groups */
 	KEYSTORE_LABEL,	     /* (start of its path): a label of the key log; see key_log.tbl */
+	KEYSTORE_FORMER_IDENTITIES, /* (account, 0): see driver/device_lists.c */
 	/* Not a table. The number is part of the context (struct vault_context) with which stored
 	 * message bodies are encrypted, so that a body cannot be decrypted as a key store row. */
 	KEYSTORE_CONTENT = 64,

@@ -1,4 +1,5 @@
 /* Manages this device's keys and the account's device list, which the primary device signs. */
+#include "base/minmax.h"
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
 #include "client/sessions/removals.h"
@@ -6,9 +7,15 @@
 
 #include <string.h>
 
-/* IDs in KEYSTORE_PUBLISHED */
-enum { PUBLISHED_EPOCH_ROW, BACKLOG_ROW, FIRST_EPOCH_ROW, REMOVAL_EPOCH_ROW };
-#define BACKLOG_BYTES_MAX (64 * DEVLIST_BYTES_MAX)
+/* IDs in KEYSTORE_PUBLISHED. The `sub` of an EARLIER_LIST_ROW is the list's epoch. */
+enum {
+	PUBLISHED_EPOCH_ROW,
+	EARLIER_LIST_ROW,
+	FIRST_EPOCH_ROW,
+	REMOVAL_EPOCH_ROW,
+	REPLAY_EPOCH_ROW
+};
+#define EARLIER_LISTS_MAX 256
 
 void sessions_store_keyring(struct session_manager *m)
 {
@@ -76,8 +83,6 @@ void sessions_create_own_list(struct session_manager *m, const struct devlist *b
 	peer->has_list = true;
 	peers_store_entry(m, peer);
 	sessions_set_first_epoch(m, epoch);
-	if (before)
-		sessions_row_put(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, NULL, 0);
 }
 
 void sessions_resign_primary(struct session_manager *m)
@@ -161,6 +166,7 @@ int sessions_load_own_keys(struct session_manager *m, struct err *e)
 	prim_wipe_buf(&b);
 	m->own->published_epoch = load_epoch(m, PUBLISHED_EPOCH_ROW);
 	m->own->removal_epoch = load_epoch(m, REMOVAL_EPOCH_ROW);
+	m->own->replay_epoch = load_epoch(m, REPLAY_EPOCH_ROW);
 	return rv;
 }
 
@@ -175,9 +181,22 @@ static int sign_list(struct session_manager *m, struct devlist *l, struct err *e
 	return devlist_verify(l, e);
 }
 
-/* Stores the current list together with its unpublished predecessors. */
-static int store_lists(struct session_manager *m, struct sessions_peer *own_account,
-		       const struct devlist *l, const struct buf *backlog, struct err *e)
+static void keep_earlier_list(struct session_manager *m, const struct devlist *l)
+{
+	struct buf b = BUF_INIT;
+
+	devlist_encode(&b, l);
+	sessions_row_put(m, KEYSTORE_PUBLISHED, EARLIER_LIST_ROW, l->epoch, b.data, b.len);
+	if (l->epoch > EARLIER_LISTS_MAX)
+		sessions_row_put(m, KEYSTORE_PUBLISHED, EARLIER_LIST_ROW,
+				 l->epoch - EARLIER_LISTS_MAX, NULL, 0);
+	buf_release(&b);
+}
+
+/* Makes `l` the current list. Its predecessors are kept, because the server accepts lists only in
+ * order, and a restore from a backup loses even those that it has accepted. */
+static int store_list(struct session_manager *m, struct sessions_peer *own_account,
+		      const struct devlist *l, struct err *e)
 {
 	struct client_store *store = m->cfg.store;
 	int rv;
@@ -185,67 +204,62 @@ static int store_lists(struct session_manager *m, struct sessions_peer *own_acco
 	if (sessions_list_drops_device(&own_account->list, l))
 		m->own->removal_epoch = l->epoch;
 	removals_on_list(m, own_account, l);
+	store->ops->begin(store);
+	if (l->epoch > own_account->list.epoch)
+		keep_earlier_list(m, &own_account->list);
 	own_account->list = *l;
 	own_account->renew_mask = own_account->removed_mask = own_account->no_prekeys_mask = 0;
-	store->ops->begin(store);
 	store_epoch(m, REMOVAL_EPOCH_ROW, m->own->removal_epoch);
-	sessions_row_put(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, backlog->data, backlog->len);
 	state_key_adopt(m, l);
 	peers_store_entry(m, own_account);
 	rv = store->ops->commit(store, e);
 	return rv ? rv : store->ops->sync(store, e);
 }
 
-/* Signs and stores `l` as the successor of the current device list. An unpublished list is kept,
- * because the server may have it already and otherwise needs it first. */
+/* Signs and stores `l` as the successor of the current device list. */
 static int sign_next_list(struct session_manager *m, struct sessions_peer *own_account,
 			  struct devlist *l, struct err *e)
 {
-	struct buf backlog = BUF_INIT, current = BUF_INIT;
 	int rv;
 
+	if (l->epoch > m->own->published_epoch + EARLIER_LISTS_MAX)
+		return err_set(e, ERR_FULL,
+			       "cannot change the device list: too many changes are unpublished");
 	l->epoch++;
 	memcpy(l->previous, own_account->list.hash, sizeof l->previous);
-	if (m->own->published_epoch < own_account->list.epoch) {
-		sessions_row_get(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, &backlog);
-		devlist_encode(&current, &own_account->list);
-		buf_lv(&backlog, current.data, current.len);
-	}
-	if (backlog.len > BACKLOG_BYTES_MAX)
-		rv = err_set(e, ERR_FULL,
-			     "cannot change the device list: too many changes are unpublished");
-	else
-		rv = sign_list(m, l, e);
-	if (!rv)
-		rv = store_lists(m, own_account, l, &backlog, e);
-	buf_release(&backlog);
-	buf_release(&current);
-	return rv;
+	rv = sign_list(m, l, e);
+	return rv ? rv : store_list(m, own_account, l, e);
 }
 
 void sessions_next_own_list(struct session_manager *m, struct devlist *l)
 {
-	struct buf backlog = BUF_INIT;
-	bool found = false;
-	const uint8_t *p;
-	struct cursor c;
-	size_t n;
+	const struct devlist *current = &peers_find_or_add(m, m->cfg.account)->list;
+	uint32_t epoch = m->own->replay_epoch ? m->own->replay_epoch : m->own->published_epoch + 1;
+	struct buf b = BUF_INIT;
 
-	sessions_row_get(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, &backlog);
-	c = cursor_of(backlog.data, backlog.len);
-	while (!found && cursor_left(&c) && (p = cursor_lv(&c, DEVLIST_BYTES_MAX, &n)))
-		found = devlist_decode(l, p, n, NULL) == 0 && l->epoch > m->own->published_epoch;
-	if (!found)
-		*l = peers_find_or_add(m, m->cfg.account)->list;
-	buf_release(&backlog);
+	/* After a re-registration, the first list of this device does not have epoch 1. */
+	epoch = (uint32_t)max_u64(epoch, sessions_first_epoch(m));
+	if (epoch >= current->epoch ||
+	    sessions_row_get(m, KEYSTORE_PUBLISHED, EARLIER_LIST_ROW, epoch, &b) ||
+	    devlist_decode(l, b.data, b.len, NULL))
+		*l = *current;
+	buf_release(&b);
+}
+
+void sessions_replay_lists(struct session_manager *m, uint32_t epoch)
+{
+	m->own->replay_epoch = m->own->primary && epoch <= m->own->published_epoch ? epoch : 0;
+	store_epoch(m, REPLAY_EPOCH_ROW, m->own->replay_epoch);
 }
 
 void sessions_on_list_published(struct session_manager *m, uint32_t epoch)
 {
-	m->own->published_epoch = epoch;
-	store_epoch(m, PUBLISHED_EPOCH_ROW, epoch);
-	if (epoch + 1 >= peers_find_or_add(m, m->cfg.account)->list.epoch)
-		sessions_row_put(m, KEYSTORE_PUBLISHED, BACKLOG_ROW, 0, NULL, 0);
+	if (epoch > m->own->published_epoch) {
+		m->own->published_epoch = epoch;
+		store_epoch(m, PUBLISHED_EPOCH_ROW, epoch);
+	}
+	if (m->own->replay_epoch)
+		sessions_replay_lists(m, epoch + 1);
 }
 
 /* Removes the devices in the bit mask, except this device. */
@@ -278,7 +292,6 @@ bool sessions_replace_unpublished(struct session_manager *m, const uint32_t *rem
 	struct sessions_peer *own_account = peers_find_or_add(m, m->cfg.account);
 	struct devlist l = own_account->list, rejected;
 	unsigned i, mask = own_account->removed_mask;
-	const struct buf no_backlog = BUF_INIT;
 
 	sessions_next_own_list(m, &rejected);
 	for (i = 0; i < n; i++)
@@ -288,14 +301,15 @@ bool sessions_replace_unpublished(struct session_manager *m, const uint32_t *rem
 		return false;
 	l.epoch = rejected.epoch;
 	memcpy(l.previous, rejected.previous, sizeof l.previous);
-	return !sign_list(m, &l, NULL) && !store_lists(m, own_account, &l, &no_backlog, NULL);
+	return !sign_list(m, &l, NULL) && !store_list(m, own_account, &l, NULL);
 }
 
 bool sessions_has_unpublished_list(const struct session_manager *m)
 {
 	const struct sessions_peer *own_account = peers_find(m, m->cfg.account);
 
-	return m->own->primary && own_account && m->own->published_epoch < own_account->list.epoch;
+	return m->own->primary && own_account &&
+	       (m->own->replay_epoch || m->own->published_epoch < own_account->list.epoch);
 }
 
 bool sessions_is_primary(const struct session_manager *m)

@@ -10,7 +10,9 @@ struct own_keys {
 	struct sign_key aik; /* account identity key; primary device only */
 	bool primary;
 	struct keyring keyring;
-	uint32_t published_epoch; /* epoch of this account's list on the server */
+	uint32_t published_epoch; /* of the latest list that the server has ever accepted */
+	uint32_t replay_epoch;	  /* of the next accepted list to publish again, or 0 */
+	bool rewound; /* the server has reported lost lists since the start or the last reset */
 	uint32_t removal_epoch; /* of the latest list from which this device has dropped another */
 	/* The server has refused an envelope for this epoch of that list. Encrypting it again is
 	 * useless until the list is published. */
@@ -47,6 +49,9 @@ void sessions_create_own_list(struct session_manager *m, const struct devlist *b
 void sessions_resign_primary(struct session_manager *m);
 /* Decodes the oldest unpublished device list. The server accepts lists only in order. */
 void sessions_next_own_list(struct session_manager *m, struct devlist *l);
+/* Publishes the accepted lists from `epoch` on again; 0 stops that. They are never signed anew,
+ * because contacts have pinned them. Does nothing on a linked device. */
+void sessions_replay_lists(struct session_manager *m, uint32_t epoch);
 void sessions_on_list_published(struct session_manager *m, uint32_t epoch);
 /* Handles the rejection of that list because it names devices that were removed: replaces all
  * unpublished lists with one that lacks them. Returns false if that would change nothing. */

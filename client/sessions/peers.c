@@ -128,10 +128,14 @@ int peers_load_entry(struct session_manager *m, uint64_t account)
 void peers_delete_sessions(struct session_manager *m, const struct sessions_peer *peer,
 			   const struct devlist *kept)
 {
-	for (unsigned i = 0; peer->has_list && i < peer->list.n; i++)
-		if (!kept || !devlist_device(kept, peer->list.devices[i].device))
-			sessions_row_put(m, KEYSTORE_SESSIONS, peer->account,
-					 peer->list.devices[i].device, NULL, 0);
+	for (unsigned i = 0; peer->has_list && i < peer->list.n; i++) {
+		const struct devlist_device *d = &peer->list.devices[i];
+		const struct devlist_device *same =
+			kept ? devlist_find_identity(kept, d->identity) : NULL;
+
+		if (!same || same->device != d->device)
+			sessions_row_put(m, KEYSTORE_SESSIONS, peer->account, d->device, NULL, 0);
+	}
 }
 
 void peers_free(struct sessions_peer *peer)
@@ -146,6 +150,7 @@ void peers_forget(struct session_manager *m, struct sessions_peer *peer)
 
 	peers_delete_sessions(m, peer, NULL);
 	sessions_row_put(m, KEYSTORE_EARLY_KEYS, account, 0, NULL, 0);
+	sessions_row_put(m, KEYSTORE_FORMER_IDENTITIES, account, 0, NULL, 0);
 	sessions_row_put(m, KEYSTORE_PEER, account, 0, NULL, 0);
 	key_log_forget_account(m, account);
 	peers_free(map_del(&m->peers, account));

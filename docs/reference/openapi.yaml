@@ -1231,7 +1231,14 @@ paths:
       operationId: putDevicesList
       security:
       - token: []
-      parameters: []
+      parameters:
+      - name: replay
+        in: query
+        required: false
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
       requestBody:
         required: true
         content:

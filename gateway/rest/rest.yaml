@@ -216,6 +216,7 @@ routes:
     response: {account: id, device: u32, epoch: u32, shard: u32, n: u53, oldest: u53, cursor: u53, devices: [u32]}
   PUT /v1/devices/list:
     summary: Publish the account's next signed device list
+    query: {replay: u32}
     body: {list: bytes}
     example: {list: $list}
     response: Epoch

@@ -4,7 +4,10 @@
  * The server cannot forge a list: the account's identity key signs it, and it includes the hash
  * of its predecessor. A new list may name only active devices. A removed device stays on the
  * latest list until the account signs another; a send that still includes it fails with
- * ST_DEVICE_STALE. */
+ * ST_DEVICE_STALE.
+ *
+ * After a restore from a backup, the primary device replays the lost lists. Contacts have pinned
+ * those, so they are stored as they are, and their inactive devices count as removed. */
 #include "services/keys/device_list.h"
 #include "services/account/account_fsm.h"
 #include "services/account/device_list_rows.h"
@@ -14,6 +17,12 @@
 #include "services/auth/auth_fsm.h"
 #include "services/keys/keys.h"
 #include "services/keys/prekey_pool.h"
+
+/* How far a list may advance the account's device numbers, which must not wrap around. */
+#define LOST_DEVICES_MAX 64
+
+_Static_assert(DEVICES_MAX + 2 <= COMMAND_RECORDS_MAX,
+	       "a list causes an event, a notice, and another notice for each dropped device");
 
 static bool device_is_active(struct fsm *m, uint64_t account, uint32_t device)
 {
@@ -100,23 +109,46 @@ static int check_list_succession(struct fsm *m, const struct devlist *l)
 	return ST_LIST_EPOCH;
 }
 
-/* Returns ST_DEVICE_MISMATCH if the list names an inactive device. */
-static int check_devices_active(struct fsm *m, const struct devlist *l,
+static bool device_may_be_lost(struct fsm *m, uint64_t account, uint32_t device)
+{
+	return device < account_get_row(m, account)->next_device + LOST_DEVICES_MAX &&
+	       device < INT32_MAX;
+}
+
+/* Returns ST_DEVICE_MISMATCH if the list names an inactive device that no restore explains. */
+static int check_devices_active(struct fsm *m, const struct devlist *l, bool replay,
 				struct keys_mismatch *mismatch)
 {
 	mismatch->list_epoch = device_list_epoch(m, l->account);
 	for (uint32_t i = 0; i < l->n; i++)
-		if (!device_is_active(m, l->account, l->devices[i].device))
+		if (!device_is_active(m, l->account, l->devices[i].device) &&
+		    !(replay && device_may_be_lost(m, l->account, l->devices[i].device)))
 			mismatch->extra[mismatch->n_extra++] = l->devices[i].device;
 	return mismatch->n_extra ? ST_DEVICE_MISMATCH : ST_OK;
+}
+
+/* Contacts know the keys of a lost device by its number, and its token is still valid. */
+static void reserve_device_numbers(struct fsm *m, const struct devlist *l)
+{
+	struct account_row *row = account_get_row(m, l->account);
+	uint32_t last = l->devices[l->n - 1].device;
+
+	if (last < row->next_device)
+		return;
+	row->next_device = last + 1;
+	row_dirty(m->store, row);
 }
 
 static void store_list(struct fsm *m, const struct devlist *l, const uint8_t *p, uint32_t n)
 {
 	uint8_t key[12];
 	struct list_summary *row;
+	bool active[DEVLIST_DEVICES_MAX];
 	uint32_t i, s;
 
+	for (i = 0; i < l->n; i++)
+		active[i] = device_is_active(m, l->account, l->devices[i].device);
+	reserve_device_numbers(m, l);
 	row_set(m->store, T_DEVICE_LIST, key, device_list_key(key, l->account, l->epoch), p, n);
 	row = row_put_id(m->store, T_DEVICE_LIST_SUMMARY, l->account, sizeof *row);
 	memset(row, 0, sizeof *row);
@@ -128,6 +160,7 @@ static void store_list(struct fsm *m, const struct devlist *l, const uint8_t *p,
 		struct listed_device *to = &row->devices[i];
 
 		to->number = d->device;
+		to->removed = !active[i];
 		for (s = 0; s < DEVLIST_SUITES_MAX; s++)
 			if (d->suites[s] < 8)
 				to->suites |= (uint8_t)(1u << d->suites[s]);
@@ -160,15 +193,25 @@ static unsigned charge_list(struct fsm *m, uint64_t account, uint32_t bytes)
 	return n;
 }
 
-/* A primary device signs the list first, so that the server cannot prevent a removal. */
+/* A primary device signs the list first, so that the server cannot prevent a removal.
+ *
+ * Groups get the notice that a separate removal would have caused, also for a device that a restore
+ * has lost. Replaying the lists thus repeats the group changes that members have seen. */
 static void remove_dropped_devices(struct fsm *m, const struct devlist *l)
 {
 	const struct list_summary *row = device_list_summary(m, l->account);
 	const struct list_summary old = row ? *row : (struct list_summary){ 0 };
 
-	for (uint32_t i = 0; i < old.n_devices; i++)
-		if (!devlist_device(l, old.devices[i].number))
-			account_revoke_device(m, l->account, old.devices[i].number);
+	for (uint32_t i = 0; i < old.n_devices; i++) {
+		uint32_t device = old.devices[i].number;
+
+		if (devlist_device(l, device))
+			continue;
+		if (account_get_device_row(m, l->account, device))
+			account_remove_device(m, l->account, device);
+		else
+			chat_notify_groups(m, l->account, old.epoch);
+	}
 }
 
 OP_HANDLER(keys_store_list)
@@ -191,7 +234,7 @@ OP_HANDLER(keys_store_list)
 	if (st == ST_EXISTS) /* a retry after a lost response */
 		return ST_OK;
 	if (st == ST_OK)
-		st = check_devices_active(m, &l, &res->mismatch);
+		st = check_devices_active(m, &l, req->replay, &res->mismatch);
 	if (st)
 		return st;
 	if (storage_quota_exhausted(m, req->account, false) && !list_is_essential(m, &l))

@@ -136,7 +136,7 @@ static void add_device_list(uint8_t a, struct buf *b)
 	keychain_list(&s->bob, &l);
 	if (a & 128)
 		l.data[a % l.len] ^= 1;
-	OP_CMD_IN(b, keys_store_list, BOB, 1 + (a >> 6 & 1), buf_bytes(&l));
+	OP_CMD_IN(b, keys_store_list, BOB, 1 + (a >> 6 & 1), .list = buf_bytes(&l));
 	add_keys(b);
 	if (a & 64) /* the list may be rejected, so reuse its epoch for the next one */
 		s->bob = saved;

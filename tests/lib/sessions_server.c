@@ -323,7 +323,7 @@ unsigned mock_server_handle_request(struct sessions_fixture *f, struct test_devi
 		AN(sscanf(r->path, "/v1/groups/%*x/changes?from=%u", &from) == 1);
 		return get_changes(f, p, from, out);
 	}
-	if (strcmp(r->path, "/v1/devices/list") == 0) {
+	if (strncmp(r->path, "/v1/devices/list", 16) == 0) {
 		return put_list(f, body, out);
 	}
 	if (strcmp(r->path, "/v1/keys") == 0) {

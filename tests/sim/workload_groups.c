@@ -200,7 +200,7 @@ static struct cmd publication_cmd(const struct devlist *l, struct buf *out)
 	struct cmd cmd;
 
 	devlist_encode(&b, l);
-	cmd = OP_CMD_IN(out, keys_store_list, l->account, 1, buf_bytes(&b));
+	cmd = OP_CMD_IN(out, keys_store_list, l->account, 1, .list = buf_bytes(&b));
 	buf_release(&b);
 	return cmd;
 }

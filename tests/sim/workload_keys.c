@@ -71,7 +71,7 @@ static void begin_list(struct key_account *h, uint8_t mask)
 	keychain_list(&h->keys, &list);
 	h->masks = xrealloc(h->masks, h->keys.list.epoch + 1);
 	h->masks[h->keys.list.epoch] = mask;
-	OP_CMD_IN(&h->bytes, keys_store_list, h->keys.account, 1, buf_bytes(&list));
+	OP_CMD_IN(&h->bytes, keys_store_list, h->keys.account, 1, .list = buf_bytes(&list));
 	buf_release(&list);
 	h->op = OP_PUBLISH_LIST;
 }

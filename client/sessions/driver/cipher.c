@@ -520,8 +520,11 @@ static enum delivery_decrypt_result handle_unknown_device(
 	/* The envelope arrived during the lookup, so its device may be newer than the list. */
 	if (peer->list_outdated && r->n > peer->looked_up_n)
 		return deferred_keep(m, envelope, 0);
+	/* The list may well have the device. A valid proof or a reset ends this wait. */
+	if (peer->flags & PEER_FLAG_UNPROVEN)
+		return deferred_keep(m, envelope, 0);
 	/* Erasing an account deletes its device lists, without which nothing proves the sender. */
-	if (peer->not_found && !(peer->flags & PEER_FLAG_UNPROVEN))
+	if (peer->not_found)
 		return sessions_report_unreadable(m, SESSIONS_EV_SENDER_GONE, r, NULL);
 	return sessions_on_unreadable(m, r, "its device is not on the sender's device list");
 }

@@ -8,6 +8,61 @@
 #include "client/sessions/removals.h"
 #include "client/sessions/state_key.h"
 
+/* A KEYSTORE_FORMER_IDENTITIES row has a fingerprint and the last pinned epoch (u32) for each
+ * identity that was replaced. The server can cause any number of these, so none is evicted: the
+ * entry after FORMER_MAX stands for every identity. */
+#define FORMER_MAX 32
+#define FORMER_LEN (DEVLIST_FINGERPRINT_LEN + 4)
+
+static void remember_former_identity(struct session_manager *m, const struct devlist *l)
+{
+	struct buf b = BUF_INIT;
+
+	sessions_row_get(m, KEYSTORE_FORMER_IDENTITIES, l->account, 0, &b);
+	if (b.len <= FORMER_MAX * FORMER_LEN) {
+		buf_put(&b, l->fingerprint, sizeof l->fingerprint);
+		buf_u32(&b, l->epoch);
+	} else if (get_u32(b.data + b.len - 4) < l->epoch) {
+		put_u32(b.data + b.len - 4, l->epoch);
+	}
+	sessions_row_put(m, KEYSTORE_FORMER_IDENTITIES, l->account, 0, b.data, b.len);
+	buf_release(&b);
+}
+
+/* Returns true if a former identity returns with a list that is no newer than its last one. That
+ * list could have a removed device, under a safety number that the user has verified. */
+static bool revives_former_identity(const struct session_manager *m, const struct devlist *l)
+{
+	struct buf b = BUF_INIT;
+	bool revives = false;
+
+	sessions_row_get(m, KEYSTORE_FORMER_IDENTITIES, l->account, 0, &b);
+	for (size_t i = 0; i < b.len / FORMER_LEN; i++) {
+		const uint8_t *entry = b.data + i * FORMER_LEN;
+
+		if (i == FORMER_MAX || memcmp(entry, l->fingerprint, sizeof l->fingerprint) == 0)
+			revives |= l->epoch <= get_u32(entry + sizeof l->fingerprint);
+	}
+	buf_release(&b);
+	return revives;
+}
+
+/* Epochs order only the lists of one identity. The key log proves an earlier or conflicting epoch
+ * only after the user has reset it, as after a restore from a backup. */
+static enum devlist_step classify_list(const struct session_manager *m,
+				       const struct devlist *pinned, const struct devlist *l)
+{
+	enum devlist_step step = devlist_compare(pinned, l);
+
+	if (memcmp(l->aik, pinned->aik, sizeof l->aik) == 0)
+		return step == DEVLIST_GAP ? DEVLIST_NEXT : step;
+	if (revives_former_identity(m, l))
+		return DEVLIST_OLDER;
+	if (step == DEVLIST_GAP || step == DEVLIST_OLDER || step == DEVLIST_FORKED)
+		return DEVLIST_REPLACED;
+	return step;
+}
+
 static void pin_list(struct session_manager *m, struct sessions_peer *peer, const struct devlist *l)
 {
 	peers_delete_sessions(m, peer, l);
@@ -73,13 +128,7 @@ int device_lists_accept(struct session_manager *m, struct sessions_peer *peer, c
 			sessions_emit(m, SESSIONS_EV_NEW_CONTACT, peer->account, NULL);
 		return 0;
 	}
-	step = devlist_compare(&peer->list, &l);
-	/* Skipped epochs are acceptable if the pinned identity signed the list. Any other
-	 * signer is an identity change. */
-	if (step == DEVLIST_GAP && memcmp(l.aik, peer->list.aik, sizeof l.aik) == 0)
-		step = DEVLIST_NEXT;
-	else if (step == DEVLIST_GAP)
-		step = DEVLIST_REPLACED;
+	step = classify_list(m, &peer->list, &l);
 	switch (step) {
 	case DEVLIST_SAME:
 		return 0;
@@ -104,13 +153,14 @@ int device_lists_accept(struct session_manager *m, struct sessions_peer *peer, c
 		if (step == DEVLIST_REPLACED && m->engine)
 			delivery_cancel_automatic(m->engine, peer->account);
 		peer->flags |= PEER_FLAG_CHANGED;
+		remember_former_identity(m, &peer->list);
 		pin_list(m, peer, &l);
 		sessions_emit(m, SESSIONS_EV_IDENTITY, peer->account,
 			      step == DEVLIST_ROTATED ? "signed by the previous identity key" :
 							NULL);
 		return 0;
 	case DEVLIST_OLDER:
-		/* Keep the newer list. The user has reset the key log, as after a restore. */
+		/* Keep the newer list. After a restore, its primary device publishes it again. */
 		return 0;
 	default:
 		break;

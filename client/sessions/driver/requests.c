@@ -124,7 +124,7 @@ static bool prepare_list_upload(struct session_manager *m)
 		return false;
 	if (own_account->removed_mask && m->own->published_epoch == own_account->list.epoch)
 		sessions_prune_own_list(m);
-	if (m->own->published_epoch >= own_account->list.epoch)
+	if (!sessions_has_unpublished_list(m))
 		return false;
 	sessions_next_own_list(m, &next);
 	devlist_encode(&list, &next);
@@ -353,7 +353,8 @@ unsigned sessions_next_request(struct session_manager *m, struct client_request 
 	m->request->last_deferred = m->deferred->last_n;
 	switch (call) {
 	case CALL_PUT_LIST:
-		snprintf(m->request->path, sizeof m->request->path, "/v1/devices/list");
+		snprintf(m->request->path, sizeof m->request->path, "/v1/devices/list%s",
+			 m->own->replay_epoch ? "?replay=1" : "");
 		break;
 	case CALL_PUT_KEYS:
 		snprintf(m->request->path, sizeof m->request->path, "/v1/keys");
@@ -473,7 +474,8 @@ size_t sessions_pending_count(const struct session_manager *m)
 		const struct sessions_peer *peer = slot->val;
 
 		if (peer->inbound.deferred.n && peer->tries < OUTAGE_TRIES &&
-		    !inbound_lookup_us(m, peer))
+		    !inbound_lookup_us(m, peer) &&
+		    (!(peer->flags & PEER_FLAG_UNPROVEN) || peer->list_outdated || peer->want_list))
 			n += peer->inbound.deferred.n;
 		n += peer->has_gossip && !peer->tries && peer->list_outdated &&
 		     !inbound_lookup_us(m, peer);

@@ -203,6 +203,26 @@ static void on_claim_response(struct session_manager *m, struct sessions_peer *p
 	on_peer_updated(m, peer);
 }
 
+/* Handles the rejection of a list by a server that may have lost earlier ones. Returns true if the
+ * next request needs no backoff. */
+static bool on_list_rejected(struct session_manager *m, unsigned status, const char *body, size_t n)
+{
+	bool replaying = m->own->replay_epoch, first = !m->own->rewound;
+	uint32_t epoch;
+
+	if (status == 409 && directory_parse_list_epoch(body, n, &epoch) == 0 &&
+	    epoch < m->own->published_epoch && epoch + 1 < m->request->last &&
+	    epoch + 1 != m->own->replay_epoch) {
+		sessions_replay_lists(m, epoch + 1);
+		m->own->rewound = true;
+		return first;
+	}
+	/* The server has a later list, or one that the kept lists do not follow. */
+	if (replaying)
+		sessions_replay_lists(m, 0);
+	return replaying;
+}
+
 static void on_own_response(struct session_manager *m, enum sessions_call call, unsigned status,
 			    const char *body, size_t n, uint64_t retry_s)
 {
@@ -224,7 +244,10 @@ static void on_own_response(struct session_manager *m, enum sessions_call call, 
 		}
 		return;
 	}
-	if (call == CALL_PUT_LIST && status == 409 &&
+	if (call == CALL_PUT_LIST && (status == 409 || status == 403) &&
+	    on_list_rejected(m, status, body, n))
+		return;
+	if (call == CALL_PUT_LIST && status == 409 && !m->own->replay_epoch &&
 	    directory_parse_extra_devices(body, n, removed, &n_removed) == 0 &&
 	    sessions_replace_unpublished(m, removed, n_removed))
 		return;
@@ -294,8 +317,8 @@ static void on_shard_unavailable(struct session_manager *m, uint64_t account)
 bool sessions_failure_expected(const struct session_manager *m, unsigned request, unsigned status)
 {
 	switch (m->in_flight->requests[request - 1].call) {
-	case CALL_PUT_LIST: /* the number was registered before; see on_own_response() */
-		return status == 409 && !m->own->published_epoch;
+	case CALL_PUT_LIST: /* after a re-registration or a restore; see on_own_response() */
+		return status == 409 && (!m->own->published_epoch || m->own->replay_epoch);
 	case CALL_CLAIM_PREKEYS: /* a new device is still publishing its prekeys */
 		return status == 409 || status == 404;
 	case CALL_GET_GROUP_CHANGES:

@@ -9,6 +9,7 @@
 #include "client/sessions/driver/transparency.h"
 #include "client/sessions/in_flight.h"
 #include "client/sessions/inbound.h"
+#include "client/sessions/own_keys.h"
 
 #define RENEW_MS DAY_MS
 #define GOSSIP_BURST 3
@@ -98,9 +99,14 @@ void transparency_renew(struct session_manager *m, struct sessions_peer *peer, e
 int sessions_key_log_reset(struct session_manager *m, struct err *e)
 {
 	key_log_reset(m);
+	/* The response to the latest list shows whether the server has lost any. */
+	sessions_replay_lists(m, m->own->published_epoch);
+	m->own->rewound = false;
 	MAP_FOREACH(slot, &m->peers) {
 		struct sessions_peer *peer = slot->val;
 
+		if (peer->inbound.deferred.n)
+			inbound_lookup(m, peer->account, peer->inbound.origin);
 		peer->recheck_proof = true;
 		peer->has_gossip = false;
 		if (!(peer->flags & (PEER_FLAG_FORKED | PEER_FLAG_FOREIGN_LOG)))

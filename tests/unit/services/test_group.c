@@ -402,7 +402,8 @@ static void test_group_is_notified_of_what_happened_during_an_admission(void **s
 		assert_false(copy_creation_to_bob(1 + i).msg_flags & notice);
 		buf_clear(&list);
 		keychain_list(&bob, &list);
-		assert_int_equal(RUN(keys_store_list, BOB, 1, buf_bytes(&list)).status, ST_OK);
+		assert_int_equal(RUN(keys_store_list, BOB, 1, .list = buf_bytes(&list)).status,
+				 ST_OK);
 	}
 	assert_int_equal(copy_creation_to_bob(3).msg_flags, notice | CHAT_FLAG_REREGISTERED);
 

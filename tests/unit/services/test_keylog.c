@@ -386,7 +386,7 @@ static void publish_list(struct keychain *bob)
 	struct buf list = BUF_INIT;
 
 	keychain_list(bob, &list);
-	assert_int_equal(RUN(keys_store_list, BOB, 1, buf_bytes(&list)).status, ST_OK);
+	assert_int_equal(RUN(keys_store_list, BOB, 1, .list = buf_bytes(&list)).status, ST_OK);
 	buf_release(&list);
 }
 

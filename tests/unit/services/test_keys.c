@@ -14,7 +14,7 @@ static struct keychain bob;
 static struct keys_store_list_response put_list(struct keychain *k, uint32_t device,
 						const struct buf *list)
 {
-	return RUN(keys_store_list, k->account, device, buf_bytes(list));
+	return RUN(keys_store_list, k->account, device, .list = buf_bytes(list));
 }
 
 /* Signs the next list and publishes it. */
@@ -217,6 +217,29 @@ static void test_list_is_accepted_after_many_copies_in_one_batch(void **state)
 	assert_int_equal(n_records(), before + 2 * COPIES + 1);
 	assert_int_equal(record_at(n_records() - 1).cls, 7);
 	buf_release(&b);
+}
+
+static int replay_list_with(uint32_t device)
+{
+	struct keychain k = bob;
+	struct buf list = BUF_INIT;
+	int status;
+
+	keychain_add(&k, device);
+	keychain_list(&k, &list);
+	status = RUN(keys_store_list, BOB, 1, .list = buf_bytes(&list), .replay = true).status;
+	buf_release(&list);
+	return status;
+}
+
+static void test_replayed_list_reserves_a_bounded_range_of_device_numbers(void **state)
+{
+	(void)state;
+	setup_bob();
+	assert_int_equal(replay_list_with(UINT32_MAX), ST_DEVICE_MISMATCH);
+	assert_int_equal(replay_list_with(100), ST_DEVICE_MISMATCH);
+	assert_int_equal(replay_list_with(5), ST_OK);
+	assert_int_equal(RUN(device_add, BOB).device, 6);
 }
 
 static void test_only_devices_of_the_account_are_listed(void **state)
@@ -755,6 +778,7 @@ int main(void)
 		T(only_the_next_signed_list_is_accepted),
 		T(list_is_accepted_after_many_copies_in_one_batch),
 		T(only_devices_of_the_account_are_listed),
+		T(replayed_list_reserves_a_bounded_range_of_device_numbers),
 		T(new_identity_requires_removal_of_old_devices),
 		T(replaced_identity_cannot_return),
 		T(new_list_appends_an_inbox_event),

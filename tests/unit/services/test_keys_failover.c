@@ -198,7 +198,7 @@ static void create_targets(void)
 		buf_clear(&list);
 		keychain_list(&t->targets[i].keys, &list);
 		OP_CMD_IN(&t->targets[i].bytes, keys_store_list, t->targets[i].keys.account, 1,
-			  buf_bytes(&list));
+			  .list = buf_bytes(&list));
 	}
 	run_on_all_targets();
 	while (stocked < TARGETS) {
