@@ -8,7 +8,7 @@ import yaml
 
 from support.api.device import new_accounts
 from support.api.group import ADD, CREATE, Group
-from support.api.http_client import call_raw
+from support.api.http_client import call, call_raw
 from support.api.keyring import Keyring, b64, pubkey, rest
 from support.api.phones import Phone, code_reader, signer_of
 from support.audit.audit_api import authorization
@@ -125,6 +125,10 @@ class ExampleValues:
             self.signers[self.phone.token] = self.phone.signer()
         elif (method, path) == ("POST", "/v1/devices/link"):
             self.live["link"] = response["id"]
+        elif (method, path) == ("PUT", "/v1/devices/link/{link}"):   # it can no longer be refused
+            keys = {name: b64(os.urandom(32)) for name in ("identity", "auth_key", "refresh")}
+            self.live["link"] = call(self.node.address, "POST", "/v1/devices/link",
+                                     keys | {"xwing": self.live["xwing"]})["id"]
         elif method == "PUT" and path in ("/v1/messages/{account}", "/v1/groups/{group}/messages"):
             self.live.update(shard=response["shard"], offset=response["offset"])
 
