@@ -13,7 +13,8 @@ enum {
 	EARLIER_LIST_ROW,
 	FIRST_EPOCH_ROW,
 	REMOVAL_EPOCH_ROW,
-	REPLAY_EPOCH_ROW
+	REPLAY_EPOCH_ROW,
+	LAST_DEVICE_ROW /* the highest device number that this device has ever listed */
 };
 #define EARLIER_LISTS_MAX 256
 
@@ -351,7 +352,9 @@ int sessions_add_device(struct session_manager *m, uint32_t device, const uint8_
 			       "list");
 	if (listed && listed->device == device)
 		return 0;
-	if (listed || device <= l.devices[l.n - 1].device || has_auth_key(&l, auth))
+	/* A reused number would bring back the sender keys of a removed device. */
+	if (listed || device <= l.devices[l.n - 1].device ||
+	    device <= load_epoch(m, LAST_DEVICE_ROW) || has_auth_key(&l, auth))
 		return err_set(e, ERR_INVALID,
 			       "cannot add device %u: its number or its keys are not new; start "
 			       "again with a new link code",
@@ -368,6 +371,7 @@ int sessions_add_device(struct session_manager *m, uint32_t device, const uint8_
 	memcpy(d->proof, proof, sizeof d->proof);
 	d->suites[0] = SUITE_HYBRID;
 	l.n++;
+	store_epoch(m, LAST_DEVICE_ROW, device);
 	return sign_next_list(m, own_account, &l, e);
 }
 

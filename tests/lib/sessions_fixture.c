@@ -197,8 +197,9 @@ void fixture_link_device(struct sessions_fixture *f, unsigned i, unsigned primar
 	sessions_free(b->sessions);
 	store_mem_release(&b->mem);
 	store_mem_init(&b->mem);
+	if (b->account != a->account)
+		b->device = 0;
 	b->account = a->account;
-	b->device = 0;
 	for (k = 0; k < f->n; k++)
 		if (f->devices[k].account == a->account && f->devices[k].device > cfg.device)
 			cfg.device = f->devices[k].device;

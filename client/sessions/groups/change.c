@@ -74,6 +74,17 @@ static bool can_sign(const struct session_manager *m, const struct sessions_grou
 	       group_identity_owns(&own, list) && own.list_epoch <= list->epoch;
 }
 
+static bool is_promotion(const struct groupchange *c)
+{
+	return c->action == GROUPCHANGE_ROLE && c->role == GROUP_ROLE_ADMIN;
+}
+
+/* Returns true if the change gives rights to identity keys, which must therefore be proven. */
+static bool needs_target_lists(const struct groupchange *c)
+{
+	return groupchange_admits(c) || is_promotion(c);
+}
+
 bool groups_change_is_ready(const struct session_manager *m, const struct sessions_group *g)
 {
 	const struct groupchange *c = g->pending ? &g->pending->change : NULL;
@@ -84,20 +95,22 @@ bool groups_change_is_ready(const struct session_manager *m, const struct sessio
 	    (sessions_has_unpublished_list(m) && m->own->tries < OUTAGE_TRIES) ||
 	    awaits_list(m, m->cfg.account))
 		return false;
-	for (uint32_t i = 0; groupchange_admits(c) && i < c->n; i++)
+	for (uint32_t i = 0; needs_target_lists(c) && i < c->n; i++)
 		if (awaits_list(m, c->targets[i]))
 			return false;
 	return true;
 }
 
 /* An account without keys is added as unapproved. Returns a problem, or NULL. */
-static const char *bind_identities(struct session_manager *m, struct groupchange *c)
+static const char *bind_identities(struct session_manager *m, const struct sessions_group *g,
+				   struct groupchange *c)
 {
 	if (sessions_has_unpublished_list(m) && c->action != GROUPCHANGE_LEAVE)
 		return "unavailable";
 	c->list = peers_find_or_add(m, m->cfg.account)->list;
-	for (uint32_t i = 0; groupchange_admits(c) && i < c->n; i++) {
+	for (uint32_t i = 0; needs_target_lists(c) && i < c->n; i++) {
 		const struct sessions_peer *peer = peers_find_or_add(m, c->targets[i]);
+		const struct group_identity member = groupstate_identity(&g->state, peer->account);
 
 		if (peer->want_list)
 			return "unavailable";
@@ -105,6 +118,11 @@ static const char *bind_identities(struct session_manager *m, struct groupchange
 			return "unproven";
 		if (peer->flags & PEER_FLAG_VERIFIED && peer->flags & PEER_FLAG_CHANGED)
 			return "identity-changed";
+		if (is_promotion(c) && member.list_epoch &&
+		    !(peer->has_list && group_identity_owns(&member, &peer->list)))
+			return "member-replaced";
+		if (is_promotion(c))
+			continue;
 		if (peer->has_list)
 			c->identities[i] = group_identity_of(&peer->list);
 		else if (c->action == GROUPCHANGE_APPROVE)
@@ -138,7 +156,7 @@ static bool sign_pending_change(struct session_manager *m, struct sessions_group
 	enum group_verdict verdict = GROUP_ACCEPTED;
 	struct sign_key invite_key;
 
-	if ((*problem = bind_identities(m, &c)))
+	if ((*problem = bind_identities(m, g, &c)))
 		return false;
 	if (c.action == GROUPCHANGE_LEAVE &&
 	    (!can_sign(m, g) || g->pending->conflicts >= LEAVE_CONFLICTS_MAX)) {
@@ -257,7 +275,7 @@ static const char *parse_problem(const char *body, size_t n)
 /* The server accepts only the latest lists. */
 static void look_up_lists(struct session_manager *m, const struct groupchange *c)
 {
-	for (uint32_t i = 0; groupchange_admits(c) && i < c->n; i++)
+	for (uint32_t i = 0; needs_target_lists(c) && i < c->n; i++)
 		sessions_lookup(m, c->targets[i]);
 	if (!m->own->primary)
 		sessions_lookup(m, m->cfg.account);

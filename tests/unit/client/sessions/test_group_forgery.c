@@ -935,6 +935,50 @@ static void promotion_does_not_pass_to_a_substituted_identity(void **state)
 	assert_int_equal(role_of(ALICE), GROUP_ROLE_MEMBER);
 }
 
+static void number_of_a_removed_device_is_not_listed_again(void **state)
+{
+	struct session_manager *primary = f.devices[OWNER].sessions;
+	const struct devlist_device *other = &list_of(INTRUDER)->devices[0];
+	struct err e;
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, OWNER);
+	AZ(sessions_remove_device(primary, f.devices[LAPTOP].device, NULL));
+	assert_int_equal(sessions_add_device(primary, f.devices[LAPTOP].device, other->identity,
+					     other->auth, other->proof, &e),
+			 ERR_INVALID);
+	assert_non_null(strstr(e.msg, "are not new"));
+}
+
+static void false_identity_is_not_promoted(void **state)
+{
+	const struct own_keys *intruder = f.devices[INTRUDER].sessions->own;
+	uint64_t bob = f.devices[LAPTOP].account;
+	struct sessions_group_request promotion = {
+		.action = GROUPCHANGE_ROLE, .role = GROUP_ROLE_ADMIN, .accounts = &bob, .n = 1
+	};
+	struct devlist forged = *list_of(INTRUDER);
+	struct groupchange c;
+
+	(void)state;
+	set_rules(0);
+	fixture_change_group(&f, OWNER, f.group, GROUPCHANGE_ADD, 1 << LAPTOP);
+	fixture_run(&f);
+	f.devices[LAPTOP].offline = true;
+	forged.account = bob;
+	devlist_prove(forged.devices[0].proof, bob, forged.aik, forged.devices[0].auth,
+		      &intruder->self.ik);
+	devlist_sign(&forged, &intruder->aik);
+	notify(OWNER, make_change(GROUPCHANGE_REREGISTERED, LAPTOP, NOBODY));
+	c = make_change(GROUPCHANGE_APPROVE, MEMBER, LAPTOP);
+	c.identities[0] = group_identity_of(&forged);
+	groupchange_sign(&c, &f.devices[MEMBER].sessions->own->self.ik, NULL);
+	notify(OWNER, c);
+	AZ(sessions_group_change(f.devices[OWNER].sessions, f.group, &promotion, NULL));
+	pass_hours(1);
+	assert_int_equal(role_of(LAPTOP), GROUP_ROLE_MEMBER);
+}
+
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -976,6 +1020,8 @@ int main(void)
 		T(removing_a_device_revokes_the_links_of_its_account),
 		T(statements_choose_no_successor_for_a_leaving_admin),
 		T(promotion_does_not_pass_to_a_substituted_identity),
+		T(number_of_a_removed_device_is_not_listed_again),
+		T(false_identity_is_not_promoted),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
