@@ -126,9 +126,8 @@ class ExampleValues:
         elif (method, path) == ("POST", "/v1/devices/link"):
             self.live["link"] = response["id"]
         elif (method, path) == ("PUT", "/v1/devices/link/{link}"):   # it can no longer be refused
-            keys = {name: b64(os.urandom(32)) for name in ("identity", "auth_key", "refresh")}
-            self.live["link"] = call(self.node.address, "POST", "/v1/devices/link",
-                                     keys | {"xwing": self.live["xwing"]})["id"]
+            keys = {name: self.live[name] for name in ("xwing", "identity", "auth_key", "refresh")}
+            self.live["link"] = call(self.node.address, "POST", "/v1/devices/link", keys)["id"]
         elif method == "PUT" and path in ("/v1/messages/{account}", "/v1/groups/{group}/messages"):
             self.live.update(shard=response["shard"], offset=response["offset"])
 
