@@ -245,7 +245,8 @@ def test_device_removal_starts_a_new_group_epoch(node):
     status, _ = rest(node, bob, "PUT", "/v1/devices/list",
                      {"list": b64(bob_keys.list())})
     assert status == 200
-    until(lambda: rest(node, alice, "GET", group.path)[1]["gepoch"] == 2, "a new epoch")
+    until(lambda: rest(node, alice, "GET", group.path)[1]["gepoch"] == 3,
+          "the statements of the removal and of the new list")
 
 
 def test_fan_out_survives_a_leader_kill(cluster):

@@ -144,7 +144,7 @@ def test_a_worker_can_send_only_the_messages_of_its_role(cluster, role, envelope
             for body in (b"", bytes(64), b"\xff" * 64):
                 peer.send(envelope + bytes([kind]) + body)
         assert not peer.is_closed()
-    until(lambda: "type=255 " in node.process.log[start:], "the last message to be logged")
+    until(lambda: node.process.log[start:].count("type=255 ") == 3, "the last messages in the log")
     log = node.process.log[start:]
     assert {kind for kind in range(256) if f'type={kind} reason="not allowed' not in log} == \
         {*COMMON_MESSAGES.values(), *ROLE_MESSAGES[role].values()}

@@ -46,7 +46,8 @@ def test_new_kind_compiles_only_with_all_its_parts(work_dir, omitted):
 
 
 def test_fast_checks_compile_the_web_app_when_only_its_generated_types_change(work_dir):
-    for tool in ("lint/check-style", "lint/check-includes", "lint/check-links", "suites/mutants"):
+    for tool in ("lint/check-style", "lint/check-includes", "lint/check-links",
+                 "lint/check-threat-model", "suites/mutants"):
         write(work_dir / "tools/dev" / tool, "#!/bin/sh\n", 0o755)
     for tool in ("tsc", "prettier"):
         write(work_dir / "client/web/node_modules/.bin" / tool, "#!/bin/sh\n", 0o755)
