@@ -144,7 +144,9 @@ def test_a_worker_can_send_only_the_messages_of_its_role(cluster, role, envelope
             for body in (b"", bytes(64), b"\xff" * 64):
                 peer.send(envelope + bytes([kind]) + body)
         assert not peer.is_closed()
-    until(lambda: node.process.log[start:].count("type=255 ") == 3, "the last messages in the log")
+    # Type 255 also occurs earlier, inside a traced message.
+    until(lambda: node.process.log[start:].partition("type=254 ")[2].count("type=255 ") == 3,
+          "the last messages to be logged")
     log = node.process.log[start:]
     assert {kind for kind in range(256) if f'type={kind} reason="not allowed' not in log} == \
         {*COMMON_MESSAGES.values(), *ROLE_MESSAGES[role].values()}
