@@ -326,8 +326,8 @@ void key_workload_start(struct run *r);
 void key_workload_release(struct run *r);
 uint64_t key_workload_account(const struct run *r, unsigned i); /* 0 if i is out of range */
 bool key_workload_converged(const struct run *r);
-/* Returns the number of the account's device lists that were acknowledged. */
-uint32_t key_workload_list_count(const struct run *r, uint64_t account);
+/* Returns how many lists an account has published, plus the devices that they have dropped. */
+uint32_t key_workload_notice_count(const struct run *r, uint64_t account);
 /* Returns true if a list, acknowledged or not, has removed the device. */
 bool key_workload_dropped(const struct run *r, uint64_t account, uint32_t device);
 void key_workload_check_end(struct run *r);

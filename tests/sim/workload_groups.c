@@ -495,10 +495,10 @@ static bool check_list(struct run *r, const struct record_info *k)
 		if (c->writers[i].id == k->sender)
 			break;
 	r->coverage.seen[COVER_GROUP_DEVICE_CHANGE]++;
-	/* The first list and each re-registration append one record. */
+	/* Each list, dropped device and re-registration appends one record. */
 	if (i < WRITERS &&
 	    ++c->lists[g][i] <= (i == REGISTRANT ? c->auth_steps / AUTH_STEPS + 1 :
-						   key_workload_list_count(r, k->sender)))
+						   key_workload_notice_count(r, k->sender)))
 		return true;
 	run_fail(r, "shard %u offset %" PRIu64 ": unexpected device list record", k->shard,
 		 k->offset);

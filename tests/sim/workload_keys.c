@@ -356,13 +356,14 @@ bool key_workload_converged(const struct run *r)
 	return true;
 }
 
-uint32_t key_workload_list_count(const struct run *r, uint64_t account)
+uint32_t key_workload_notice_count(const struct run *r, uint64_t account)
 {
 	unsigned i;
 
 	for (i = 0; i < KEY_ACCOUNTS; i++)
 		if (r->keys->accounts[i].keys.account == account)
-			return r->keys->accounts[i].acked;
+			return r->keys->accounts[i].acked +
+			       (uint32_t)__builtin_popcount(r->keys->accounts[i].dropped);
 	return 0;
 }
 
