@@ -202,10 +202,15 @@ static void check_query(uint8_t a, struct cursor *c)
 	uint64_t account = 1 + (a & 1);
 	uint8_t kind = p && a & 30 ? p[0] : 0, x = p && a & 28 ? p[1] : 0, y = a >> 5;
 	const struct cmd queries[] = {
-		OP_CMD(keys_get_lists, account, x),  OP_CMD(keys_get_bundles, account, x),
-		OP_CMD(keys_get_counts, account, y), OP_CMD(keys_get_devices, account),
-		OP_CMD(keys_log_prove, account, x),  OP_CMD(keys_log_consistency, x, y),
-		OP_CMD(keys_log_entries, x),	     OP_CMD(keys_log_history, account, x, y),
+		OP_CMD(keys_get_lists, account, x),
+		OP_CMD(keys_get_bundles, account, x),
+		OP_CMD(keys_get_counts, account, y),
+		OP_CMD(keys_get_devices, account),
+		OP_CMD(keys_log_prove, "account:0000000000000001", .from = x, .first = y),
+		OP_CMD(keys_log_prove_consistency, x, y),
+		OP_CMD(keys_log_entries, x),
+		OP_CMD(keys_log_compare, "account:0000000000000001", .logged.versions = x,
+		       .first = y),
 	};
 	struct buf encoded[2] = { BUF_INIT, BUF_INIT };
 
