@@ -603,7 +603,7 @@ static void on_welcome(struct peer_conn *c, const uint8_t *msg, size_t n)
 		}
 		err_set(&e, ERR_PROTOCOL,
 			"peer handshake failed: expected a welcome or a rejection");
-	} else if (c->from_peer->dropped) {
+	} else if (!transport_find_peer(c->net, c->from_peer->id)) {
 		err_set(&e, ERR_PERM, "the node was removed from the peer list");
 	} else if (c->error.code) {
 		e = c->error; /* too late to send a rejection, so just close */

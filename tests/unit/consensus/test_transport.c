@@ -281,6 +281,24 @@ static void test_close_during_handshake_leaks_nothing(void **state)
 	}
 }
 
+/* The accepting node removes its peer just before the last message of the handshake. */
+static void test_peer_removed_during_handshake_stays_out(void **state)
+{
+	struct node_options s2 = n2_tls, s1 = { .cert = "n1", .peer = 2 };
+	struct node a, b;
+
+	(void)state;
+	node_open(&b, 2, &s2);
+	s1.peer_port = transport_port(b.net);
+	node_open(&a, 1, &s1);
+	WAIT(&b, &a, is_up(&a, 2));
+	assert_false(is_up(&b, 1));
+	transport_remove_peer(b.net, 1);
+	WAIT(&a, &b, a.downs[2] == 1);
+	assert_int_equal(b.ups[0] + b.ups[1], 0);
+	pair_close(&a, &b);
+}
+
 /* ---- Throughput ---- */
 
 static void measure_throughput(bool tls, size_t len, unsigned total)
@@ -334,6 +352,7 @@ int main(void)
 		cmocka_unit_test_setup(test_reconnects_to_restarted_peer, setup_one),
 		cmocka_unit_test_setup(test_unresponsive_peer_times_out, setup_one),
 		cmocka_unit_test_setup(test_peers_can_change_at_runtime, setup_one),
+		cmocka_unit_test_setup(test_peer_removed_during_handshake_stays_out, setup_one),
 		cmocka_unit_test_setup(test_close_during_handshake_leaks_nothing, setup_one),
 		cmocka_unit_test_setup(test_throughput, setup_one),
 	};
