@@ -15,7 +15,7 @@
 /* cmocka needs the headers above. */
 #include <cmocka.h>
 
-enum { ALICE, OWNER, MEMBER, INTRUDER, LAPTOP, NOBODY };
+enum { ALICE, OWNER, MEMBER, INTRUDER, LAPTOP, NO_ONE };
 #define HOUR_MS 3600000ull
 
 static struct sessions_fixture f;
@@ -33,7 +33,7 @@ static void set_rules(uint32_t rules)
 static int setup(void **state)
 {
 	(void)state;
-	sessions_fixture_init(&f, NOBODY, 1);
+	sessions_fixture_init(&f, NO_ONE, 1);
 	fixture_advance_ms(&f, 1000);
 	fixture_create_group(&f, OWNER, 1 << ALICE | 1 << MEMBER);
 	fixture_run(&f);
@@ -73,7 +73,7 @@ static struct groupchange make_change(enum groupchange_action action, unsigned a
 	groupstate_init_change(&f.group_state, &c, action, d->account, 0);
 	c.device = groupchange_is_server_issued(&c) ? 0 : d->device;
 	c.list = *list_of(actor);
-	if (target != NOBODY) {
+	if (target != NO_ONE) {
 		c.identities[0] = group_identity_of(list_of(target));
 		c.targets[c.n++] = f.devices[target].account;
 	}
@@ -116,7 +116,7 @@ static void notify(unsigned i, struct groupchange c)
 /* Returns the server's statement about the list that the device has signed last. */
 static struct groupchange list_statement(unsigned i)
 {
-	struct groupchange c = make_change(GROUPCHANGE_DEVICE, i, NOBODY);
+	struct groupchange c = make_change(GROUPCHANGE_DEVICE, i, NO_ONE);
 
 	c.number = list_of(i)->epoch;
 	groupchange_sign(&c, NULL, NULL);
@@ -219,7 +219,7 @@ static void outsider_cannot_write_in_any_epoch(void **state)
 	(void)state;
 	assert_string_equal(inject(&member), "x\n");
 	assert_string_equal(inject(&outsider), "");
-	append(make_change(GROUPCHANGE_TIMER, OWNER, NOBODY));
+	append(make_change(GROUPCHANGE_TIMER, OWNER, NO_ONE));
 	assert_string_equal(inject(&outsider), "");
 	append(make_change(GROUPCHANGE_ADD, OWNER, INTRUDER));
 	assert_string_equal(inject(&outsider), "");
@@ -312,7 +312,7 @@ static void message_from_another_history_is_one_conflict_and_no_alarm(void **sta
 	(void)state;
 	w.context.state_hash[0] ^= 1;
 	for (unsigned i = 0; i < 300; i++)
-		append(make_change(GROUPCHANGE_TIMER, OWNER, NOBODY));
+		append(make_change(GROUPCHANGE_TIMER, OWNER, NO_ONE));
 	fixture_crash_device(&f, ALICE, SIZE_MAX);
 	assert_string_equal(inject(&w), "");
 	assert_string_equal(inject(&w), "");
@@ -428,7 +428,7 @@ static void revoked_device_has_no_rights_although_the_group_was_not_told(void **
 	fixture_advance_ms(&f, 1000);
 	/* These may have been in flight. */
 	assert_string_equal(inject(&w), "x\n");
-	append(make_change(GROUPCHANGE_TIMER, LAPTOP, NOBODY));
+	append(make_change(GROUPCHANGE_TIMER, LAPTOP, NO_ONE));
 	assert_int_equal(alice->alarms, 0);
 
 	fixture_crash_device(&f, ALICE, 0);
@@ -444,7 +444,7 @@ static void statement_does_not_keep_a_replaced_identity_valid(void **state)
 {
 	struct own_keys *own = f.devices[OWNER].sessions->own;
 	struct devlist list = *list_of(OWNER);
-	struct groupchange c = make_change(GROUPCHANGE_DEVICE, OWNER, NOBODY);
+	struct groupchange c = make_change(GROUPCHANGE_DEVICE, OWNER, NO_ONE);
 
 	(void)state;
 	c.number = list.epoch = UINT32_MAX;
@@ -454,7 +454,7 @@ static void statement_does_not_keep_a_replaced_identity_valid(void **state)
 	append(c);
 	replace_identity(OWNER);
 	for (unsigned late = 0; late < 2; late++) {
-		c = make_change(GROUPCHANGE_TIMER, OWNER, NOBODY);
+		c = make_change(GROUPCHANGE_TIMER, OWNER, NO_ONE);
 		c.list = list;
 		groupchange_sign(&c, &own->self.ik, NULL);
 		append(c);
@@ -473,7 +473,7 @@ static void eviction_does_not_end_a_revocation(void **state)
 	remove_laptop_secretly();
 	sessions_lookup(alice->sessions, f.devices[OWNER].account);
 	pass_hours(1);
-	append(make_change(GROUPCHANGE_EVICTED, OWNER, NOBODY));
+	append(make_change(GROUPCHANGE_EVICTED, OWNER, NO_ONE));
 	assert_string_equal(inject(&w), "");
 }
 
@@ -487,7 +487,7 @@ static void withheld_list_stops_the_keys(void **state)
 	keylog_model_copy(&frozen, &f.key_log);
 	remove_laptop_secretly();
 	alice->key_log = &frozen;
-	append(make_change(GROUPCHANGE_TIMER, OWNER, NOBODY));
+	append(make_change(GROUPCHANGE_TIMER, OWNER, NO_ONE));
 	assert_false(alice_shares_key_with(OWNER));
 	assert_true(alice_shares_key_with(MEMBER));
 	keylog_model_release(&frozen);
@@ -503,7 +503,7 @@ static void remove_laptop_without_publication(unsigned victim, bool signed_chang
 	f.devices[OWNER].outage.status = 503;
 	f.devices[OWNER].outage.body = "";
 	AZ(sessions_remove_device(f.devices[OWNER].sessions, f.devices[LAPTOP].device, NULL));
-	c = signed_change ? make_change(GROUPCHANGE_TIMER, OWNER, NOBODY) : list_statement(OWNER);
+	c = signed_change ? make_change(GROUPCHANGE_TIMER, OWNER, NO_ONE) : list_statement(OWNER);
 	notify(victim, c);
 }
 
@@ -630,7 +630,7 @@ static void readmission_with_an_old_list_does_not_end_a_revocation(void **state)
 	set_rules(0);
 	w = removed_laptop();
 	pass_hours(1);
-	append(make_change(GROUPCHANGE_EVICTED, OWNER, NOBODY));
+	append(make_change(GROUPCHANGE_EVICTED, OWNER, NO_ONE));
 	c = make_change(GROUPCHANGE_ADD, MEMBER, OWNER);
 	c.identities[0].list_epoch--;
 	groupchange_sign(&c, &f.devices[MEMBER].sessions->own->self.ik, NULL);
@@ -736,7 +736,7 @@ static void withheld_list_stops_the_keys_after_a_restart(void **state)
 
 static void withheld_change_that_a_member_names_is_a_conflict(void **state)
 {
-	const struct groupchange c = make_change(GROUPCHANGE_TIMER, OWNER, NOBODY);
+	const struct groupchange c = make_change(GROUPCHANGE_TIMER, OWNER, NO_ONE);
 
 	(void)state;
 	assert_true(sessions_group_compare(alice->sessions, f.group, c.actor, c.epoch, c.hash));
@@ -756,7 +756,7 @@ static void invite_key_cannot_invalidate_the_history(void **state)
 {
 	(void)state;
 	for (unsigned seed = 2; seed--;) {
-		struct groupchange c = make_change(GROUPCHANGE_INVITE, OWNER, NOBODY);
+		struct groupchange c = make_change(GROUPCHANGE_INVITE, OWNER, NO_ONE);
 		const struct sign_key key = group_signer_key(seed);
 
 		c.data_len = sizeof key.public;
@@ -787,9 +787,9 @@ static void new_device_knows_no_former_members(void **state)
 static void statements_make_no_admin(void **state)
 {
 	(void)state;
-	append(make_change(GROUPCHANGE_REREGISTERED, ALICE, NOBODY));
-	append(make_change(GROUPCHANGE_REREGISTERED, OWNER, NOBODY));
-	append(make_change(GROUPCHANGE_EVICTED, OWNER, NOBODY));
+	append(make_change(GROUPCHANGE_REREGISTERED, ALICE, NO_ONE));
+	append(make_change(GROUPCHANGE_REREGISTERED, OWNER, NO_ONE));
+	append(make_change(GROUPCHANGE_EVICTED, OWNER, NO_ONE));
 	assert_int_equal(alices_view()->epoch, 5);
 	assert_int_equal(groupstate_role(alices_view(), f.devices[MEMBER].account),
 			 GROUP_ROLE_MEMBER);
@@ -841,7 +841,7 @@ static void member_leaves_a_group_whose_history_is_invalid(void **state)
 static void acceptance_of_a_change_whose_epoch_is_taken_is_no_success(void **state)
 {
 	static const char no_changes[] = "{\"changes\":[]}";
-	const struct groupchange other = make_change(GROUPCHANGE_DEVICE, MEMBER, NOBODY);
+	const struct groupchange other = make_change(GROUPCHANGE_DEVICE, MEMBER, NO_ONE);
 	struct client_request r;
 	unsigned post;
 	const struct sessions_group_request request = { .action = GROUPCHANGE_TIMER, .number = 5 };
@@ -911,8 +911,8 @@ static void statements_choose_no_successor_for_a_leaving_admin(void **state)
 	fixture_change_group(&f, OWNER, f.group, GROUPCHANGE_ADD, 1 << INTRUDER);
 	fixture_run(&f);
 	fixture_change_group(&f, OWNER, f.group, GROUPCHANGE_LEAVE, 0);
-	append_silently(make_change(GROUPCHANGE_REREGISTERED, ALICE, NOBODY));
-	append_silently(make_change(GROUPCHANGE_REREGISTERED, MEMBER, NOBODY));
+	append_silently(make_change(GROUPCHANGE_REREGISTERED, ALICE, NO_ONE));
+	append_silently(make_change(GROUPCHANGE_REREGISTERED, MEMBER, NO_ONE));
 	pass_hours(1);
 	assert_int_equal(role_of(OWNER), GROUP_ROLE_NONE);
 	assert_int_equal(role_of(INTRUDER), GROUP_ROLE_MEMBER);
@@ -925,7 +925,7 @@ static void promotion_does_not_pass_to_a_substituted_identity(void **state)
 	(void)state;
 	set_rules(0);
 	request_promotion(ALICE);
-	append_silently(make_change(GROUPCHANGE_REREGISTERED, ALICE, NOBODY));
+	append_silently(make_change(GROUPCHANGE_REREGISTERED, ALICE, NO_ONE));
 	c = make_change(GROUPCHANGE_APPROVE, MEMBER, ALICE);
 	c.identities[0] = group_identity_of(list_of(INTRUDER));
 	groupchange_sign(&c, &f.devices[MEMBER].sessions->own->self.ik, NULL);
@@ -969,7 +969,7 @@ static void false_identity_is_not_promoted(void **state)
 	devlist_prove(forged.devices[0].proof, bob, forged.aik, forged.devices[0].auth,
 		      &intruder->self.ik);
 	devlist_sign(&forged, &intruder->aik);
-	notify(OWNER, make_change(GROUPCHANGE_REREGISTERED, LAPTOP, NOBODY));
+	notify(OWNER, make_change(GROUPCHANGE_REREGISTERED, LAPTOP, NO_ONE));
 	c = make_change(GROUPCHANGE_APPROVE, MEMBER, LAPTOP);
 	c.identities[0] = group_identity_of(&forged);
 	groupchange_sign(&c, &f.devices[MEMBER].sessions->own->self.ik, NULL);

@@ -180,7 +180,7 @@ static void server_cannot_stall_the_check_of_a_gossiped_head(void **state)
 	fixture_crash_device(&f, ALICE, SIZE_MAX);
 	pass_time(0);
 	expect_no_alarms(); /* overload is no evidence */
-	/* The one lookup that the server answers is about somebody else. */
+	/* The one lookup that the server answers is about another account. */
 	alice->outage.path = NULL;
 	peers_find(alice->sessions, carol->account)->retry_us = UINT64_MAX;
 	send_text(ALICE, BOB, "hello");
@@ -203,7 +203,7 @@ static void heads_from_before_a_reset_are_ignored(void **state)
 	expect_no_alarms();
 }
 
-static void contact_that_has_not_reset_after_a_restore_blocks_nobody(void **state)
+static void contact_that_has_not_reset_after_a_restore_is_not_blocked(void **state)
 {
 	(void)state;
 	fork_for_alice(2, 0);
@@ -411,7 +411,7 @@ int main(void)
 		T(new_list_is_accepted_despite_a_fork),
 		T(server_cannot_stall_the_check_of_a_gossiped_head),
 		T(heads_from_before_a_reset_are_ignored),
-		T(contact_that_has_not_reset_after_a_restore_blocks_nobody),
+		T(contact_that_has_not_reset_after_a_restore_is_not_blocked),
 		T(server_cannot_excuse_a_fork_by_raising_the_epoch),
 		T(own_list_missing_from_the_log_raises_an_alarm),
 		T(replayed_head_makes_the_first_message_wait),
