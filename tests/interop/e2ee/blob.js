@@ -12,7 +12,7 @@ const PAD_MARKER = 0x80;
 
 const associatedData = (account) => concat(utf8('quipu/1 blob'), [0], bigEndian(account, 8));
 
-/** Derives the key for 'state' or 'profile'. Contacts receive only the profile key. */
+/** Derives the key for 'state' or 'profile'. profile.js shortens the latter. */
 export const deriveKey = (kind, stateKey) => hkdf(ZEROS, stateKey, `quipu/1 ${kind}-blob`, 32);
 
 export function encrypt(key, account, data, random = randomBytes) {

@@ -7,19 +7,22 @@
 //   list    deterministic CBOR followed by the signature:
 //           {1: account, 2: epoch, 3: previous hash, 4: day, 5: AIK, 6: [device],
 //            7: succession, an optional signature of a new AIK by the previous one}
-//   device  {1: ID, 2: identity key, 3: auth key, 4: suites, 5: flags, 6: proof}
+//   device  {1: ID, 2: identity key, 3: auth key, 4: suites, 5: flags, 6: proof,
+//            7: the encrypted state key, optional}
 //   hash    SHA-256 of the list, including its signature
 
 import { bigEndian, concat, isBytes, same } from './bytes.js';
 import { decode, encode, isUint } from './cbor.js';
 import { fail } from './error.js';
-import { isValidPoint, sha256, sign, verify, ZEROS } from './primitives.js';
+import { aeadDecrypt, aeadEncrypt, hkdf, isValidPoint, randomBytes, sha256, sign, verify,
+  ZEROS } from './primitives.js';
 
 export const PRIMARY = 1; // device flag
 const DEVICES_MAX = 6;
 const SUITES_MAX = 4;
 const BYTES_MAX = 1636;
 const SIGNATURE = 64;
+const NONCE = 24;
 
 const U32 = 2 ** 32 - 1;
 const isU32 = (v) => Number.isInteger(v) && v >= 0 && v <= U32;
@@ -76,9 +79,8 @@ function validationError({ account, epoch, previous, devices, succession }) {
 }
 
 /** Decodes a list into {account: BigInt, epoch, previous, day, aik, devices, signature, hash},
- * and verifies its signature and proofs. Use compareLists() to check it against the pinned
- * list. */
-export function readList(bytes) {
+ * and verifies only its signature, as the reader of a group change or a profile must. */
+export function readSignerList(bytes) {
   if (bytes.length > BYTES_MAX || bytes.length < SIGNATURE) {
     fail('malformed', `invalid device list size: ${bytes.length} bytes`);
   }
@@ -91,16 +93,24 @@ export function readList(bytes) {
   const error = validationError(list);
   if (error) fail('malformed', `invalid device list: ${error}`);
   const signature = bytes.slice(-SIGNATURE);
-  if (!isValidPoint(list.aik) || !verify(list.aik, signature, 'quipu/1 device-list', signed)) {
+  if (!verify(list.aik, signature, 'quipu/1 device-list', signed)) {
     fail('signature', 'invalid device list signature');
   }
+  return { ...list, signature, hash: sha256(bytes) };
+}
+
+/** Like readSignerList(), and also verifies the keys and proofs. Use compareLists() to check the
+ * result against the pinned list. */
+export function readList(bytes) {
+  const list = readSignerList(bytes);
+  if (!isValidPoint(list.aik)) fail('signature', 'invalid account identity key');
   for (const { device, ik, auth, proof } of list.devices) {
     if (!isValidPoint(ik) || !isValidPoint(auth) ||
         !verify(ik, proof, 'quipu/1 device', ...proofBody(list, auth))) {
       fail('signature', `invalid proof of possession for device ${device}`);
     }
   }
-  return { ...list, signature, hash: sha256(bytes) };
+  return list;
 }
 
 // ---- signing
@@ -121,6 +131,21 @@ export function signList(list, aik) {
   const bytes = body(list);
   return concat(bytes, sign(aik.secretKey, 'quipu/1 device-list', bytes));
 }
+
+// ---- the state key
+
+/** Derives the wrapping key of the device with the public key `ik` from the key pair `aik`. */
+export const wrappingKeyOf = (aik, ik) =>
+  hkdf(ik, aik.secretKey.subarray(0, 32), 'quipu/1 wrapping-key', 32);
+
+/** Returns the field `stateKey` of a device. */
+export function wrapStateKey(wrappingKey, stateKey, random = randomBytes) {
+  const nonce = random(NONCE);
+  return concat(nonce, aeadEncrypt(wrappingKey, nonce, stateKey));
+}
+
+export const unwrapStateKey = (wrappingKey, wrapped) =>
+  aeadDecrypt(wrappingKey, wrapped.subarray(0, NONCE), wrapped.subarray(NONCE));
 
 // ---- comparing
 

@@ -15,7 +15,7 @@
 
 import { bigEndian, concat, isBytes, same, toHex, utf8 } from './bytes.js';
 import { decodeFirst, encode, isUint } from './cbor.js';
-import { readList } from './devlist.js';
+import { readSignerList } from './devlist.js';
 import { fail } from './error.js';
 import { sha256, sign, verify, ZEROS } from './primitives.js';
 
@@ -64,6 +64,9 @@ const withEpoch = (bytes, epoch) => concat(fingerprint(bytes), bigEndian(epoch, 
 export const listIdentity = ({ account, aik, epoch }) =>
   withEpoch(sha256(concat(bigEndian(account, 8), aik)), epoch);
 
+export const hasFingerprint = (a, b) => same(fingerprint(a), fingerprint(b));
+export const hasOlderList = (a, b) => listEpoch(a) < listEpoch(b);
+
 /** Derives a group's ID from its creator's identity and the nonce of its first change. */
 export const groupId = (creator, nonce) => 1n << 63n |
   toBigInt(sha256(concat(utf8('quipu/1 group-id'), fingerprint(creator), nonce)).subarray(0, 8));
@@ -83,6 +86,13 @@ const isCount = (v, min = 1) => Number.isInteger(v) && v >= min && v < 2 ** 32;
 const isData = (v, max) => isBytes(v) && v.length > 0 && v.length <= max;
 const ascending = (ids) => ids.every((id, i) => i === 0 || id > ids[i - 1]);
 
+function areIdentities(bytes, count) {
+  const isZero = (part) => part.every((byte) => byte === 0);
+  return isBytes(bytes, count * IDENTITY) &&
+    Array.from({ length: count }, (_, i) => bytes.subarray(i * IDENTITY, (i + 1) * IDENTITY))
+      .every((identity) => isZero(fingerprint(identity)) === (listEpoch(identity) === 0n));
+}
+
 /** Returns true if the map has exactly the fields of its action, with valid values. */
 function wellFormed(map, shape) {
   const { 1: group, 2: epoch, 3: previous, 4: code, 5: targets, 6: role, 7: actor,
@@ -95,8 +105,7 @@ function wellFormed(map, shape) {
     (targets === undefined || count > 0 &&
       targets.every((id) => isId(id, false)) && ascending(targets)) &&
     count >= min && count <= max &&
-    (shape.identities && count ? isBytes(identities, count * IDENTITY)
-      : identities === undefined) &&
+    (shape.identities && count ? areIdentities(identities, count) : identities === undefined) &&
     (shape.role ? isCount(role) && role <= ADMIN : role === undefined) &&
     (data === undefined || isData(data, shape.data ?? 0) &&
       (shape !== ACTIONS.link || data.length === 32)) &&
@@ -133,9 +142,10 @@ export function signChange(change, ik, link = null) {
  * `signer`, the identity of that list. A statement is returned unchanged. */
 export function verifyChange(change) {
   if (isStatement(change)) return change;
-  const list = readList(change.list);
+  const list = readSignerList(change.list);
+  if (list.account !== change.actor) fail('malformed', "the device list is not the actor's");
   const ik = list.devices.find(({ device }) => device === change.device)?.ik;
-  if (list.account !== change.actor || !ik || !verify(ik, change.signature, LABEL, change.signed)) {
+  if (!ik || !verify(ik, change.signature, LABEL, change.signed)) {
     fail('signature', `invalid group change signature from device ${change.device}`);
   }
   const signer = listIdentity(list);
@@ -158,8 +168,8 @@ export const roleOf = (state, account) => memberOf(state, account)?.role ?? NON_
 /** Only approved members may be given sender keys. */
 export const isApproved = (state, account) => !same(identityOf(state, account), UNAPPROVED);
 const awaitsApproval = (state, account) => memberOf(state, account) && !isApproved(state, account);
-export const maySend = (state, account) => isApproved(state, account) &&
-  roleOf(state, account) >= (state.rules & ONLY_ADMINS.SEND ? ADMIN : MEMBER);
+export const maySend = (state, account, recordClass) => isApproved(state, account) &&
+  roleOf(state, account) >= (recordClass === 1 && state.rules & ONLY_ADMINS.SEND ? ADMIN : MEMBER);
 
 /** Returns the lowest role that may perform an action. */
 function requiredRole({ rules }, action) {
@@ -195,8 +205,8 @@ function validateChange(state, change) {
   if (actor < requiredRole(state, action)) return actor === NON_MEMBER ? 'not-member' : 'role';
   if (!isStatement(change) && action !== 'create' && action !== 'join') {
     const identity = identityOf(state, change.actor);
-    if (!same(fingerprint(signer), fingerprint(identity))) return 'role';
-    if (listEpoch(signer) < listEpoch(identity)) return 'list-epoch';
+    if (!hasFingerprint(signer, identity)) return 'role';
+    if (hasOlderList(signer, identity)) return 'list-epoch';
   }
   const exceptUnapproved = (account) => (awaitsApproval(state, account) ? [] : [account]);
   const hasValidInvite = () => state.link &&

@@ -112,6 +112,22 @@ const checkpointOf = (cluster, head) =>
 const isCosigned = (key, checkpoint, { time, signature }) =>
   verifyBare(key, utf8(`cosignature/v1\ntime ${time}\n${checkpoint}`), signature);
 
+/** Returns the valid {time, signature} of a key among a note's signature lines, if there is one. */
+export function findCosignature(checkpoint, lines, { name, key }) {
+  const id = sha256(concat(utf8(`${name}\n`), [COSIGNATURE], key)).subarray(0, 4);
+  return lines.split('\n').filter((line) => line.startsWith(`— ${name} `))
+    .map((line) => fromBase64(line.slice(name.length + 3)))
+    .filter((bytes) => same(bytes.subarray(0, 4), id))
+    .map((bytes) => ({ time: toNumber(bytes.subarray(4, 12)), signature: bytes.slice(12) }))
+    .find((signed) => isCosigned(key, checkpoint, signed));
+}
+
+export function parseVerifierKey(text) {
+  const [, name, key] = /^([^+]+)\+[0-9a-f]{8}\+(.+)$/.exec(text) ??
+    fail('malformed', 'invalid witness key');
+  return { name, key: fromBase64(key).subarray(1) };
+}
+
 /** Verifies a signed note with the keys of `log`, and returns `log` with that head. */
 function readNote(log, note, now) {
   const match = /^(quipu\/([0-9a-f]{32})\/keys\/(\d+)\n(\d+)\n([\w+/]{43}=)\n)\n((?:— .+\n)+)$/
@@ -122,21 +138,10 @@ function readNote(log, note, now) {
   if (log.head && originOf(log.cluster, log.head) !== originOf(cluster, head)) {
     fail('identity', 'the tree head belongs to another log');
   }
-  const cosignature = (name, key) => {
-    const id = sha256(concat(utf8(`${name}\n`), [COSIGNATURE], key)).subarray(0, 4);
-    return lines.split('\n').filter((line) => line.startsWith(`— ${name} `))
-      .map((line) => fromBase64(line.slice(name.length + 3)))
-      .filter((bytes) => same(bytes.subarray(0, 4), id))
-      .map((bytes) => ({ time: toNumber(bytes.subarray(4, 12)), signature: bytes.slice(12) }))
-      .find((signed) => isCosigned(key, checkpoint, signed));
-  };
-  const own = cosignature(originOf(cluster, head), log.key) ??
+  const own = findCosignature(checkpoint, lines, { name: originOf(cluster, head), key: log.key }) ??
     fail('signature', 'the log has not signed the tree head');
-  const witnessed = [...new Set(log.witnesses)].map((verifierKey) => {
-    const [, name, key] = /^([^+]+)\+[0-9a-f]{8}\+(.+)$/.exec(verifierKey) ??
-      fail('malformed', 'invalid witness key');
-    return cosignature(name, fromBase64(key).subarray(1));
-  }).filter(Boolean);
+  const witnessed = [...new Set(log.witnesses)]
+    .map((text) => findCosignature(checkpoint, lines, parseVerifierKey(text))).filter(Boolean);
   if (witnessed.length < log.quorum) fail('signature', 'too few witnesses have cosigned the head');
   const isRecent = ({ time }) => now - 1000 * time <= RECENT_MS;
   if (witnessed.filter(isRecent).length < log.quorum) {

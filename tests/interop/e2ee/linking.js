@@ -14,7 +14,7 @@ const KEM_CT = 1120;
 const NONCE = 24;
 const SIGNATURE = 64;
 const PREFIX = 'quipu:link?v=1&c=';
-const SUITE = concat(utf8('HPKE-v1HPKE'), ...[0x647a, 1, 0xffff].map((id) => bigEndian(id, 2)));
+const XWING = 0x647a;
 
 export const hashOf = ({ kem, ik, auth }) => sha256(concat(kem, ik, auth));
 
@@ -28,17 +28,20 @@ export function parseCode(text) {
     name: bytes.slice(80) };
 }
 
-// RFC 9180, sections 4, 5.1 and 5.3.
-const extract = (salt, label, ikm) => hmac(salt, SUITE, utf8(label), ikm);
-const expand = (prk, label, info) =>
-  hmac(prk, bigEndian(32, 2), SUITE, utf8(label), info, Uint8Array.of(1));
-
-function openChannel(sharedSecret, { id, hash, secret, name }) {
-  const context = concat(Uint8Array.of(1), extract(ZEROS, 'psk_id_hash', id),
-    extract(ZEROS, 'info_hash', concat(utf8('quipu/1 link'), hash, name)));
-  const exporterSecret = expand(extract(sharedSecret, 'secret', secret), 'exp', context);
+/** Returns the export function of an HPKE context in PSK mode (RFC 9180, sections 4, 5.1, 5.3). */
+export function hpkeExporter(kemId, sharedSecret, info, psk, pskId) {
+  const suite = concat(utf8('HPKE-v1HPKE'), ...[kemId, 1, 0xffff].map((id) => bigEndian(id, 2)));
+  const extract = (salt, label, ikm) => hmac(salt, suite, utf8(label), ikm);
+  const expand = (prk, label, data) =>
+    hmac(prk, bigEndian(32, 2), suite, utf8(label), data, Uint8Array.of(1));
+  const context = concat(Uint8Array.of(1), extract(ZEROS, 'psk_id_hash', pskId),
+    extract(ZEROS, 'info_hash', info));
+  const exporterSecret = expand(extract(sharedSecret, 'secret', psk), 'exp', context);
   return (label) => expand(exporterSecret, 'sec', utf8(label));
 }
+
+const openChannel = (sharedSecret, { id, hash, secret, name }) =>
+  hpkeExporter(XWING, sharedSecret, concat(utf8('quipu/1 link'), hash, name), secret, id);
 
 function encrypt(key, plaintext, random) {
   const nonce = random(NONCE);

@@ -81,9 +81,9 @@ const isCount = (value) => Number.isInteger(value) && value >= 0 && value <= 2 *
 /** Decodes a distribution message into {group, id, iteration, chain, publicKey}. The caller must
  * verify that its sender is a member of the group. */
 export function decodeDistribution(bytes) {
-  const { 1: group, 2: id, 3: iteration, 4: chain, 5: publicKey, ...rest } = decode(bytes);
-  if (Object.keys(rest).length || !isId(id) || !isCount(iteration) || !isBytes(chain, 32) ||
-      !isBytes(publicKey, 32) || !isUint(group)) {
+  const { 1: group, 2: id, 3: iteration, 4: chain, 5: publicKey } = decode(bytes) ?? {};
+  if (!isId(id) || !isCount(iteration) || !isBytes(chain, 32) || !isBytes(publicKey, 32) ||
+      !isUint(group)) {
     fail('malformed', 'invalid sender key distribution message');
   }
   return { group: BigInt(group), id, iteration, chain, publicKey };
@@ -119,11 +119,14 @@ function takeSeed(entry, target) {
   return { seed: hmac(chain, SEED), next };
 }
 
+/** Returns true if a fetched message is the one for which a pointer with this body was made. */
+export const matchesPointer = (message, body) => same(message.subarray(-SIGNATURE), body);
+
 /** Returns {keys, content}. Throws code 'session' if the sender key must be requested first. */
 export async function decrypt(keys, from, message) {
   const { value, length } = decodeFirst(message);
-  const { 1: id, 2: iteration, 3: gepoch, 4: stateHash, ...rest } = value ?? {};
-  if (Object.keys(rest).length || !isId(id) || !isCount(iteration) || !isBytes(stateHash, 16) ||
+  const { 1: id, 2: iteration, 3: gepoch, 4: stateHash } = value ?? {};
+  if (!isId(id) || !isCount(iteration) || !isBytes(stateHash, 16) ||
       message.length < length + MIN_BODY_LENGTH) fail('malformed', 'invalid group message');
   const entry = keys.find((key) => key.id === id) ?? fail('session', 'unknown sender key');
   const ad = associatedData(from);

@@ -64,6 +64,10 @@ test('one envelope decrypts on two devices, and an empty reply has no content', 
   const result = await envelope.decrypt(alice.device, alice.prekeys, peerOf(bob), keys[0].record,
     reply.keys[0], reply.body, 0);
   assert.equal(result.content, null);
+  // A device from which a resent message is withheld gets an empty key with the others' body.
+  const withheld = await envelope.decrypt(alice.device, alice.prekeys, peerOf(bob), keys[0].record,
+    reply.keys[0], body, 0);
+  assert.equal(withheld.content, null);
   const noSession = [{ peer: peerOf(bob), record: session.NO_SESSIONS }];
   await assert.rejects(envelope.encrypt(alice.device, noSession, text('x'), 0), hasCode('session'));
 });

@@ -2,9 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { toHex } from '../bytes.js';
-import { compareLists, PRIMARY, prove, readList, signList, signSuccession } from '../devlist.js';
+import { compareLists, PRIMARY, prove, readList, signList, signSuccession, unwrapStateKey,
+  wrappingKeyOf, wrapStateKey } from '../devlist.js';
 import { randomBytes, signPair, ZEROS } from '../primitives.js';
-import { fromHex, golden, id, pairOf } from './golden.js';
+import { fixedRandom, fromHex, golden, id, pairOf } from './golden.js';
 
 const ACCOUNT = 0x123456789abcdef0n;
 const hasCode = (code) => (e) => e.code === code;
@@ -109,5 +110,19 @@ test('encodings and comparisons match the golden vectors', () => {
   }
   for (const { old, new: next, step } of steps) {
     assert.equal(compareLists(read[old], read[next]), step, `${next} after ${old}`);
+  }
+});
+
+test('each device decrypts the golden state key, and only from its own entry', () => {
+  const vector = golden('statekey');
+  const aik = signPair(fixedRandom(vector.aikSeed));
+  const { devices } = readList(fromHex(vector.list));
+  assert.equal(devices.length, 2);
+  for (const [i, { ik, stateKey }] of devices.entries()) {
+    const key = wrappingKeyOf(aik, ik);
+    assert.equal(toHex(unwrapStateKey(key, stateKey)), vector.stateKey);
+    assert.deepEqual(wrapStateKey(key, fromHex(vector.stateKey), fixedRandom(toHex(stateKey))),
+      stateKey);
+    assert.throws(() => unwrapStateKey(key, devices[1 - i].stateKey), hasCode('mac'));
   }
 });

@@ -14,6 +14,17 @@ export const id = (hex) => BigInt(`0x${hex}`);
 export const pairOf = (seed) => signPair(() => new Uint8Array(32).fill(seed));
 export { fromHex };
 
+/** Returns the `result` of a test vector: 'ok', or the code of the error that `read` throws. */
+export function resultOf(read) {
+  try {
+    read();
+    return 'ok';
+  } catch (error) {
+    if (error.name !== 'E2eeError') throw error;
+    return error.code;
+  }
+}
+
 /** Returns a random source that yields the given bytes in order. */
 export function fixedRandom(hex) {
   const bytes = fromHex(hex);

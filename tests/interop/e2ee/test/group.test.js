@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { bigEndian, concat, toHex } from '../bytes.js';
 import * as group from '../group.js';
 import { ZEROS } from '../primitives.js';
-import { fromHex, golden, id, pairOf } from './golden.js';
+import { fromHex, golden, id, pairOf, resultOf } from './golden.js';
 
 const littleEndian = (value, size) => bigEndian(value, size).reverse();
 
@@ -46,8 +46,9 @@ test('corrupt, malformed and incorrectly signed changes are rejected', () => {
   }
   const bad = {
     malformed: [{ targets: [6n, 6n, 7n] }, { role: 2 }, { number: 1 }, { device: 0 }, { epoch: 2 },
-      { actor: 0n }, { group: 1n }, { action: 'add' }, { identities: ZEROS }, { list: undefined }],
-    signature: [{ actor: 9n }, { device: 2 }, { group: 1n << 63n }, { previous: first.hash },
+      { actor: 0n }, { group: 1n }, { action: 'add' }, { identities: ZEROS }, { list: undefined },
+      { actor: 9n }],
+    signature: [{ device: 2 }, { group: 1n << 63n }, { previous: first.hash },
       { list: concat(first.list.subarray(0, -32), ZEROS) }],
   };
   for (const [code, cases] of Object.entries(bad)) {
@@ -55,4 +56,18 @@ test('corrupt, malformed and incorrectly signed changes are rejected', () => {
       assert.throws(() => readVerified(group.signChange({ ...first, ...wrong }, ik)), { code });
     }
   }
+});
+
+test('the signers and identities of a new group produce the golden results', () => {
+  for (const { what, bytes, result } of golden('groupcreate')) {
+    assert.equal(resultOf(() => readVerified(fromHex(bytes))), result, what);
+  }
+});
+
+test('a member may react where only admins send', () => {
+  const { state } = group.applyChange(group.NO_GROUP,
+    readVerified(fromHex(golden('groupcreate')[0].bytes)));
+  const restricted = { ...state, rules: group.ONLY_ADMINS.SEND };
+  assert.deepEqual([1, 3].map((recordClass) => group.maySend(restricted, 7n, recordClass)),
+    [false, true]);
 });

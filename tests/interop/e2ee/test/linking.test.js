@@ -1,9 +1,10 @@
 // Tests the linking of a new device to an account.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { toHex } from '../bytes.js';
+import { toHex, utf8 } from '../bytes.js';
 import * as linking from '../linking.js';
-import { randomBytes, signPair, xwingPublic } from '../primitives.js';
+import { randomBytes, sha256, signPair, xwingDecapsulate, xwingEncapsulate,
+  xwingPublic } from '../primitives.js';
 import { fixedRandom, fromHex, golden, id } from './golden.js';
 
 const vector = golden('linking');
@@ -13,6 +14,28 @@ const request = { kem: xwingPublic(seed), ik: ik.publicKey, auth: fromHex(vector
 const code = linking.parseCode(vector.code);
 const offer = { account: id(vector.account), aik: aik.publicKey, name: vector.accountName };
 const grant = { list: fromHex(vector.list), wrappingKey: fromHex(vector.wrappingKey) };
+
+test('X-Wing matches the published vectors', () => {
+  for (const { seed: secret, eseed, ss, ctHash } of golden('xwing').vectors) {
+    const { ciphertext, sharedSecret } =
+      xwingEncapsulate(xwingPublic(fromHex(secret)), fixedRandom(eseed));
+    assert.deepEqual([sha256(ciphertext), sharedSecret,
+      xwingDecapsulate(fromHex(secret), ciphertext)].map(toHex), [ctHash, ss, ss]);
+  }
+});
+
+test('HPKE matches RFC 9180, A.7.2', () => {
+  const exporter = linking.hpkeExporter(0x20,
+    fromHex('024573db58c887decb4c57b6ed39f2c9a09c85600a8a0ecb11cac24c6aaec195'),
+    utf8('Ode on a Grecian Urn'),
+    fromHex('0247fd33b913760fa1fa51e1892d9f307fbe65eb171e8132c2af18555a738b82'),
+    utf8('Ennyn Durin aran Moria'));
+  assert.deepEqual(['', '\0', 'TestContext'].map((context) => toHex(exporter(context))), [
+    'be6c76955334376aa23e936be013ba8bbae90ae74ed995c1c6157e6f08dd5316',
+    '1721ed2aa852f84d44ad020c2e2be4e2e6375098bf48775a533505fd56a3f416',
+    '7c9d79876a288507b81a5a52365a7d39cc0fa3f07e34172984f96fec07c44cba',
+  ]);
+});
 
 test('linking matches the golden vectors', () => {
   assert.equal(linking.formatCode({ ...code, hash: linking.hashOf(request) }), vector.code);

@@ -21,10 +21,11 @@ test('content of every kind matches the golden vectors', () => {
     conversation: id, mid: fromHex, mentions: (v) => v.map(id), data: fromHex,
     reference: ([sender, m]) => ({ sender: id(sender), mid: fromHex(m) }),
     messages: (v) => v.map(fromHex), attachments: (v) => v.map(pointer),
-    head: fromHex,
+    head: fromHex, profile: ([version, key]) => ({ version, key: fromHex(key) }), group: id,
+    version: BigInt, hash: fromHex,
   };
   const all = golden('content');
-  assert.equal(all.length, 16);
+  assert.equal(all.length, 18);
   for (const { cbor, ...expected } of all) {
     const content = Object.fromEntries(Object.entries(expected)
       .map(([name, value]) => [name, converters[name]?.(value) ?? value]));

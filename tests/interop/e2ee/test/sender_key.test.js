@@ -1,8 +1,8 @@
 // Tests group encryption with sender keys.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { toHex } from '../bytes.js';
-import { decode, encode } from '../cbor.js';
+import { concat, toHex } from '../bytes.js';
+import { decode, decodeFirst, encode } from '../cbor.js';
 import { DAY } from '../prekey.js';
 import * as senderKey from '../sender_key.js';
 import { fixedRandom, fromHex, golden, id } from './golden.js';
@@ -57,6 +57,24 @@ test('a message is bound to its device, group, epoch and history', async () => {
     await assert.rejects(senderKey.decrypt(keys, FROM, changed), { name: 'E2eeError' });
   }
   await assert.rejects(senderKey.decrypt([], FROM, message), hasCode('session'));
+});
+
+test('unknown fields of a sender key and of a header are skipped', async () => {
+  const { key, keys, messages: [message] } = await encryptMessages(1);
+  const bytes = senderKey.encodeDistribution(key, FROM.group);
+  assert.deepEqual(senderKey.decodeDistribution(encode({ ...decode(bytes), 9: 1 })),
+    senderKey.decodeDistribution(bytes));
+  // The header is accepted, so that only the signature over it fails.
+  const { value, length } = decodeFirst(message);
+  const extended = concat(encode({ ...value, 9: 1 }), message.subarray(length));
+  await assert.rejects(senderKey.decrypt(keys, FROM, extended), hasCode('signature'));
+});
+
+test('a pointer admits only the message with its signature', async () => {
+  const { messages } = await encryptMessages(2);
+  assert.deepEqual(messages.map((m) => senderKey.matchesPointer(m, messages[0].slice(-64))),
+    [true, false]);
+  assert.equal(senderKey.matchesPointer(messages[0], new Uint8Array(0)), false);
 });
 
 test('a key needs rotation after 7 days, after 1,000 messages, or when retired', () => {

@@ -183,6 +183,16 @@ static json_t *content_json(const struct content *c)
 		SET(o, "forwarded", json_integer(c->forwarded));
 	if (c->head.len)
 		SET(o, "head", hex(c->head.data, c->head.len));
+	if (c->profile_version)
+		SET(o, "profile",
+		    json_pack("[oo]", number(c->profile_version),
+			      hex(c->profile_key, sizeof c->profile_key)));
+	if (c->group)
+		SET(o, "group", id(c->group));
+	if (c->version)
+		SET(o, "version", number(c->version));
+	if (c->hash.len)
+		SET(o, "hash", span(c->hash));
 	AZ(content_encode(c, &b, &e));
 	SET(o, "cbor", hex_and_release(&b));
 	return o;
@@ -200,7 +210,7 @@ static void test_content_matches_golden(void **state)
 	int kind;
 
 	(void)state;
-	for (kind = 1; kind <= CONTENT_HISTORY; kind++) {
+	for (kind = 1; kind <= CONTENT_GROUP_ANSWER; kind++) {
 		struct content c = base;
 
 		c.kind = (enum content_kind)kind;
@@ -243,6 +253,8 @@ static void test_content_matches_golden(void **state)
 			break;
 		case CONTENT_RESEND:
 			c.data = bytes_text("data");
+			c.version = 3;
+			c.hash = bytes_of(mids, sizeof mids);
 			/* fall through */
 		case CONTENT_DELETE:
 			c.ref.sender = 7;
@@ -255,6 +267,14 @@ static void test_content_matches_golden(void **state)
 		case CONTENT_GROUP:
 			c.text = bytes_text("Familie");
 			c.head = bytes_of(head, sizeof head);
+			c.profile_version = 1765000000;
+			c.profile_key[0] = 1;
+			break;
+		case CONTENT_GROUP_QUERY:
+			c.version = 3;
+			/* fall through */
+		case CONTENT_GROUP_ANSWER:
+			c.group = 0x8000000000000002;
 			break;
 		case CONTENT_SENDER_KEY:
 		case CONTENT_STATE:

@@ -2,9 +2,12 @@
  * that has seen the code. */
 #include "base/assert.h"
 #include "base/codec/hex.h"
+#include "tests/lib/hex.h"
 #include "tests/lib/link_exchange.h"
 
+#include <jansson.h>
 #include <setjmp.h>
+#include <sodium.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
@@ -85,6 +88,36 @@ static void hpke_matches_the_published_vectors(void **state)
 		hex_encode(text, value, sizeof value);
 		assert_string_equal(text, exported[i]);
 	}
+}
+
+static void check_xwing_vector(json_t *vector)
+{
+	uint8_t seed[LINKING_KEM_SEED], eseed[64], pk[LINKING_KEM_PK], sk[LINKING_KEM_SEED];
+	uint8_t ct[LINKING_KEM_CT], hash[SHA256_LEN], sent[PRIM_KEY], decapsulated[PRIM_KEY];
+
+	hex_read(seed, sizeof seed, json_string_value(json_object_get(vector, "seed")));
+	hex_read(eseed, sizeof eseed, json_string_value(json_object_get(vector, "eseed")));
+	AZ(crypto_kem_xwing_seed_keypair(pk, sk, seed));
+	AZ(crypto_kem_xwing_enc_deterministic(ct, sent, pk, eseed));
+	AZ(crypto_kem_xwing_dec(decapsulated, ct, seed));
+	sha256(ct, sizeof ct, hash);
+	assert_true(hex_equals(hash, sizeof hash,
+			       json_string_value(json_object_get(vector, "ctHash"))));
+	assert_true(
+		hex_equals(sent, sizeof sent, json_string_value(json_object_get(vector, "ss"))));
+	assert_memory_equal(decapsulated, sent, sizeof sent);
+}
+
+static void xwing_matches_the_published_vectors(void **state)
+{
+	json_t *file = json_load_file("tests/golden/e2ee/xwing.json", 0, NULL);
+	json_t *vectors = json_object_get(file, "vectors");
+
+	(void)state;
+	assert_int_equal(json_array_size(vectors), 3);
+	for (size_t i = 0; i < 3; i++)
+		check_xwing_vector(json_array_get(vectors, i));
+	json_decref(file);
 }
 
 static void code_round_trips_and_a_truncated_one_links_nothing(void **state)
@@ -189,6 +222,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		T(hpke_matches_the_published_vectors),
+		T(xwing_matches_the_published_vectors),
 		T(code_round_trips_and_a_truncated_one_links_nothing),
 		T(devices_agree_on_the_account_and_the_grant),
 		T(server_cannot_forge_an_offer_or_a_grant_from_public_values),
