@@ -89,13 +89,16 @@ static void collect_label_row(void *rows, const struct client_row *row)
 
 void key_log_reset(struct session_manager *m)
 {
+	struct key_log_row row = { .reset_s = sessions_now_ms(m) / 1000 };
 	struct buf rows = BUF_INIT;
 
 	key_rows_each(&m->rows, collect_label_row, &rows);
 	for (size_t at = 0; at < rows.len; at += sizeof(struct client_row))
 		sessions_write_row(m, (const void *)(rows.data + at));
 	buf_release(&rows);
-	m->log->row = (struct key_log_row){ .reset_s = sessions_now_ms(m) / 1000 };
+	memcpy(row.former_key, m->log->row.pinned ? m->log->row.key : m->log->row.former_key,
+	       sizeof row.former_key);
+	m->log->row = row;
 	m->log->head = (struct keylog_head){ 0 };
 	m->log->generation++;
 	m->log->reuse_until_us = 0;
@@ -254,13 +257,16 @@ void key_log_attach_head(struct session_manager *m, uint64_t to, struct content 
 	c->head = bytes_of(log->row.head, sizeof log->row.head);
 }
 
-/* Contacts that have not reset yet still send heads of the discarded log. The server chooses their
- * times, so this exception must end. */
+/* Contacts that have not reset yet still send heads of the discarded log. That log has an earlier
+ * epoch or another key, so two devices that are shown forks of it never both ignore the other. */
 static bool predates_reset(const struct session_manager *m, const struct keylog_head *head)
 {
-	uint64_t reset_s = m->log->row.reset_s;
+	const struct key_log_row *row = &m->log->row;
 
-	return head->time_s <= reset_s && sessions_now_ms(m) / 1000 - reset_s < RESET_GRACE_S;
+	return sessions_now_ms(m) / 1000 - row->reset_s < RESET_GRACE_S &&
+	       (head->epoch < row->first_epoch ||
+		memcmp(row->former_key, row->key, sizeof row->key) != 0) &&
+	       keylog_head_is_signed(head, row->former_key);
 }
 
 /* Raises one alarm about a peer that is no stranger, without blocking messages to it. */
@@ -473,8 +479,9 @@ static enum key_log_verdict read_head(const struct session_manager *m,
 	if (pin->pinned && memcmp(head->cluster, pin->cluster, sizeof pin->cluster) != 0)
 		return refuse(KEY_LOG_CONTRADICTED, e,
 			      "the server returned the key log of another cluster");
-	/* Witnesses treat each epoch as a log of its own, and so would cosign a fork in another. */
-	if (pin->quorum && head->epoch != s->pinned.epoch)
+	/* Witnesses treat each epoch as a log of its own, and so would cosign a fork in another.
+	 * Peers would take a fork in an earlier epoch for the log from before a restore. */
+	if (head->epoch < s->pinned.epoch || (pin->quorum && head->epoch != s->pinned.epoch))
 		return refuse(KEY_LOG_CONTRADICTED, e,
 			      "the key log was replaced, as by a restore from a backup");
 	verdict = check_cosignatures(m, &note, response, e);

@@ -187,20 +187,57 @@ static void server_cannot_stall_the_check_of_a_gossiped_head(void **state)
 	expect_alarm(alice, "see different key logs");
 }
 
-static void heads_from_before_a_reset_are_ignored(void **state)
+/* Carol's next message carries a head that was signed before Alice's reset. */
+static void prepare_reset(void)
 {
-	(void)state;
 	send_text(CAROL, ALICE, "before");
-	grow(&f.key_log, 1, 1);
+	fork_for_alice(1, 0);
 	update_carol();
-	keylog_model_copy(&fork_log, &f.key_log);
-	fork_log.size--;
-	alice->key_log = &fork_log;
+}
+
+static void reset_and_receive(void)
+{
 	sessions_key_log_reset(alice->sessions, NULL);
 	sessions_lookup(alice->sessions, bob->account);
 	pass_time(0);
 	send_text(CAROL, ALICE, "after");
+}
+
+static void heads_from_before_a_restore_are_ignored_after_a_reset(void **state)
+{
+	(void)state;
+	prepare_reset();
+	fork_log.epoch++;
+	reset_and_receive();
 	expect_no_alarms();
+}
+
+static void heads_with_the_former_key_are_ignored_after_a_reset(void **state)
+{
+	(void)state;
+	prepare_reset();
+	fork_log.key = fork_log.witness;
+	reset_and_receive();
+	expect_no_alarms();
+}
+
+static void backdated_heads_do_not_hide_a_fork_after_a_reset(void **state)
+{
+	(void)state;
+	prepare_reset();
+	reset_and_receive();
+	expect_alarm(alice, "see different key logs");
+}
+
+/* Both sides of a fork would then take the other for a contact that has yet to reset. */
+static void server_cannot_lower_the_epoch(void **state)
+{
+	(void)state;
+	f.key_log.epoch++;
+	send_text(ALICE, CAROL, "hello");
+	f.key_log.epoch--;
+	send_text(ALICE, BOB, "hello");
+	expect_alarm(alice, "was replaced");
 }
 
 static void contact_that_has_not_reset_after_a_restore_is_not_blocked(void **state)
@@ -410,7 +447,10 @@ int main(void)
 		T(fork_of_the_same_size_needs_no_proof),
 		T(new_list_is_accepted_despite_a_fork),
 		T(server_cannot_stall_the_check_of_a_gossiped_head),
-		T(heads_from_before_a_reset_are_ignored),
+		T(heads_from_before_a_restore_are_ignored_after_a_reset),
+		T(heads_with_the_former_key_are_ignored_after_a_reset),
+		T(backdated_heads_do_not_hide_a_fork_after_a_reset),
+		T(server_cannot_lower_the_epoch),
 		T(contact_that_has_not_reset_after_a_restore_is_not_blocked),
 		T(server_cannot_excuse_a_fork_by_raising_the_epoch),
 		T(own_list_missing_from_the_log_raises_an_alarm),
