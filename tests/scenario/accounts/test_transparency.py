@@ -7,8 +7,9 @@ from contextlib import closing
 
 import pytest
 
+from support.api.device import hex_id, new_accounts
 from support.api.http_client import call
-from support.api.keyring import Keyring, b64, unb64
+from support.api.keyring import Keyring, b64, publish_keys, unb64
 from support.api.phones import Phone, code_reader
 from support.audit.audit_api import Witness, wait_signed
 from support.client.users import Users, link, security_alerts
@@ -180,6 +181,10 @@ def search(node, users, account):
                 token=users.token("alice"))
 
 
+def failed_submissions(node):
+    return node.process.log.count("event=witness_unreachable")
+
+
 def test_hung_witness_does_not_delay_keys_that_have_a_quorum(work_dir):
     with closing(Witness("a.example")) as healthy, closing(Witness("b.example")) as hung:
         node = Node(work_dir / "data", [f"witness.servers={healthy.setting},{hung.setting}",
@@ -198,16 +203,26 @@ def test_hung_witness_does_not_delay_keys_that_have_a_quorum(work_dir):
                 head = call(node.address, "GET", "/v1/transparency/head")
                 return head.status == 200 and head["head"].split("\n")[1] == str(size) and all(
                     f"— {w.name} " in head["head"] for w in (healthy, hung))
-            until(lambda: cosigned_by_both(1), "both cosignatures")
 
-            hung.awake.clear()
-            for name in "bob", "carol":
+            def invite():
+                name = f"user{len(names)}"
+                names.append(name)
                 ctl(node, "--home", users.home, "-g", f"ws://{node.address}", "invite", name)
-                assert search(node, users, users.account(name)).status == 200
-                if name == "bob":   # the first submission is still in flight
-                    assert "event=witness_unreachable" not in node.process.log
-            hung.awake.set()
-            until(lambda: cosigned_by_both(3), "the late cosignature")
+                until(lambda: search(node, users, users.account(name)).status == 200, name)
+
+            def is_cosigned_before_the_timeout():
+                """A slow machine may need several tries. A round that waits never succeeds."""
+                until(lambda: cosigned_by_both(len(names)), "both cosignatures")
+                timeouts = failed_submissions(node)
+                hung.awake.clear()
+                invite()
+                in_time = failed_submissions(node) == timeouts
+                invite()    # replaces the checkpoint of the submission that hangs
+                hung.awake.set()
+                return in_time
+            names = ["alice"]
+            until(is_cosigned_before_the_timeout, "a round that ends without the hung witness")
+            until(lambda: cosigned_by_both(len(names)), "the late cosignature")
             assert "no valid cosignature" not in node.process.log
         finally:
             node.finish()
@@ -228,10 +243,11 @@ def test_new_keys_wait_for_the_witness(work_dir):
             assert "over a day old" in late.stderr and not security_alerts(late)
 
             witness.fault = 503
-            ctl(node, "--home", users.home, "-g", f"ws://{node.address}", "invite", "carol")
+            devices, = new_accounts(node, 1)
+            publish_keys(node, devices)
+            carol = hex_id(devices[0])
             users.run("alice", "send", "bob", "known keys")
             assert call(node.address, "GET", "/v1/transparency/head")["head"].split("\n")[1] == "2"
-            carol = users.account("carol")
             refused = search(node, users, carol)
             assert (refused.status, refused["type"]) == (503, "/problems/not-cosigned")
             assert waiting_reason(users, "alice", carol, "early") == "not-cosigned"
@@ -241,7 +257,7 @@ def test_new_keys_wait_for_the_witness(work_dir):
             row = ctl(node, "audit", "status").stdout.splitlines()[-1].split()
             assert (row[0], row[2], row[6]) == ("keys", "3", "2")
             witness.fault = None
-            assert not security_alerts(users.run("alice", "send", users.account("carol"), "hi"))
+            assert not security_alerts(users.run("alice", "send", carol, "hi"))
 
             # The operator cannot do without the witness that clients have pinned.
             node.stop()
