@@ -398,6 +398,9 @@ struct quipu_key_log_entry {
 	uint32_t epoch;
 	uint64_t time_ms;
 	uint8_t list_hash[32];
+	/* Device numbers, relative to the previous version. Each array ends with a 0. A device
+	 * whose key has changed is in both. */
+	uint32_t added[7], removed[7];
 };
 struct quipu_key_log {
 	uint64_t size, time_ms;		/* of the signed tree head */

@@ -15,12 +15,12 @@ struct search_op {
 	struct runtime_op common;
 	const char *action; /* starts the error messages */
 	struct discovery discovery;
-	bool alarmed; /* the operation has failed with a security alert */
+	uint8_t oprf_key[OPRF_ELEMENT]; /* under which its numbers were evaluated */
+	bool alarmed;			/* the operation has failed with a security alert */
 	/* Private to key_search.c. */
 	struct key_log_search search;
 	search_done *done;
 	void (*evaluated)(struct search_op *op);
-	uint8_t oprf_key[OPRF_ELEMENT];
 	unsigned attempts;
 };
 

@@ -17,7 +17,7 @@
 #include <time.h>
 
 #define AUDIT_INTERVAL_MS 86400000ull
-#define CHECK_INTERVAL_US (600 * 1000000ull) /* also between failed attempts */
+#define CHECK_INTERVAL_US (600 * 1000000ull) /* also the time limit of an attempt */
 #define QUIET_ATTEMPTS 3 /* that may fail without a warning; so may those of one day */
 #define PAGES_MAX 256	 /* of history in one attempt, because the server decides its length */
 
@@ -37,7 +37,8 @@ struct audit_op {
 	unsigned pages;
 	unsigned restarts; /* of the monitor, when `state` was loaded */
 	bool discoverable;
-	char finding[160]; /* the first forged version, or empty */
+	struct devlist previous; /* the list of the last entry in `entries` */
+	char finding[300];	 /* the first forged version, or empty */
 };
 
 static struct monitor_state load_state(struct quipu *q)
@@ -61,14 +62,19 @@ static void store_state(struct quipu *q, const struct monitor_state *state)
 	buf_release(&b);
 }
 
-void monitor_restart(struct quipu *q, const char *number)
+static void restart(struct quipu *q, const char *number, struct evaluated_number evaluated)
 {
-	struct monitor_state state = { 0 };
+	struct monitor_state state = { .evaluated = evaluated };
 
 	snprintf(state.number, sizeof state.number, "%s", number);
 	store_state(q, &state);
 	q->account_module->monitor.check_us = 0;
 	q->account_module->monitor.restarts++;
+}
+
+void monitor_restart(struct quipu *q, const char *number)
+{
+	restart(q, number, (struct evaluated_number){ 0 });
 }
 
 /* ---- One label's history ----------------------------------------------------------------- */
@@ -81,39 +87,94 @@ static bool audits_keys(const struct audit_op *op)
 static struct keylog_label current_label(const struct audit_op *op)
 {
 	return audits_keys(op) ? keylog_account_label(op->base.common.q->account) :
-				 keylog_number_label(op->base.discovery.numbers[0].tag);
+				 keylog_number_label(op->state.evaluated.tag);
 }
 
 static bool is_own_version(const struct audit_op *op, const struct key_log_answer *a, unsigned i)
 {
 	struct quipu *q = op->base.common.q;
 	struct sessions_peer_info own;
-	uint8_t value[SHA256_LEN];
 	struct devlist list;
 
-	if (!audits_keys(op)) {
-		discovery_log_value(&op->base.discovery.numbers[0], q->account, value);
-		return memcmp(value, a->proof.records[i].value, sizeof value) == 0;
-	}
+	if (!audits_keys(op))
+		return !memcmp(op->state.evaluated.value, a->proof.records[i].value, SHA256_LEN);
 	sessions_get_peer(q->sessions, q->account, &own);
 	return a->lists[i].len && !devlist_decode(&list, a->lists[i].data, a->lists[i].len, NULL) &&
 	       list.account == q->account && memcmp(list.aik, own.aik, sizeof own.aik) == 0 &&
-	       devlist_signature_valid(&list);
+	       devlist_signature_valid(&list) && !sessions_disowns_list(q->sessions, &list);
 }
 
-static void note_forgery(struct audit_op *op, uint32_t version, uint64_t time_ms)
+/* Lists the devices of `l` that `other` lacks. */
+static void subtract_devices(const struct devlist *l, const struct devlist *other, uint32_t *out)
 {
-	time_t time_s = (time_t)min_u64(time_ms / 1000, INT32_MAX * 4ull);
+	for (const struct devlist_device *d = l->devices; d < l->devices + l->n; d++) {
+		const struct devlist_device *same = devlist_device(other, d->device);
+
+		if (!same || memcmp(same->identity, d->identity, sizeof d->identity) != 0)
+			*out++ = d->device;
+	}
+	*out = 0;
+}
+
+/* Replaces *list with its successor. An erasure has no devices. */
+static void compare_devices(struct devlist *list, struct bytes successor,
+			    struct quipu_key_log_entry *entry)
+{
+	struct devlist next;
+
+	_Static_assert(sizeof entry->added / sizeof *entry->added > DEVLIST_DEVICES_MAX,
+		       "all devices and the final 0 must fit");
+	if (!successor.len || devlist_decode(&next, successor.data, successor.len, NULL))
+		next = (struct devlist){ 0 };
+	subtract_devices(&next, list, entry->added);
+	subtract_devices(list, &next, entry->removed);
+	*list = next;
+}
+
+static void describe_devices(struct buf *out, const char *verb, const uint32_t *devices)
+{
+	if (*devices)
+		buf_printf(out, "%s %s device%s", out->len ? " and" : ", which", verb,
+			   devices[1] ? "s" : "");
+	for (const uint32_t *d = devices; *d; d++)
+		buf_printf(out, "%s %u", d == devices ? "" : ",", *d);
+}
+
+/* Describes how a logged list differs from the one that this device uses. */
+static void describe_foreign_list(struct buf *out, struct quipu *q, struct bytes logged)
+{
+	struct quipu_key_log_entry entry;
+	struct buf encoded = BUF_INIT;
+	struct devlist own;
+
+	sessions_encode_own_list(q->sessions, &encoded);
+	if (encoded.len && !devlist_decode(&own, encoded.data, encoded.len, NULL)) {
+		compare_devices(&own, logged, &entry);
+		describe_devices(out, "adds", entry.added);
+		describe_devices(out, "removes", entry.removed);
+	}
+	buf_release(&encoded);
+}
+
+static void note_forgery(struct audit_op *op, const struct quipu_key_log_entry *entry,
+			 struct bytes list)
+{
+	time_t time_s = (time_t)min_u64(entry->time_ms / 1000, INT32_MAX * 4ull);
+	struct buf devices = BUF_INIT;
 	char date[32] = "";
 	struct tm tm;
 
 	if (gmtime_r(&time_s, &tm))
 		strftime(date, sizeof date, "%Y-%m-%d %H:%M UTC", &tm);
+	if (audits_keys(op))
+		describe_foreign_list(&devices, op->base.common.q, list);
+	buf_u8(&devices, 0);
 	if (!*op->finding)
-		snprintf(op->finding, sizeof op->finding, "the key log %s (version %u, dated %s)",
+		snprintf(op->finding, sizeof op->finding, "the key log %s (version %u%s, dated %s)",
 			 audits_keys(op) ? "has keys for this account that are not its own" :
 					   "has assigned your phone number to another account",
-			 version, date);
+			 entry->epoch, (const char *)devices.data, date);
+	buf_release(&devices);
 }
 
 static void audit_version(struct audit_op *op, const struct key_log_answer *a, unsigned i)
@@ -127,15 +188,17 @@ static void audit_version(struct audit_op *op, const struct key_log_answer *a, u
 	bool harmless = own || (!audits_keys(op) && keymap_is_empty(record->value));
 
 	if (!harmless && (progress->owned || entry.epoch >= progress->baseline))
-		note_forgery(op, entry.epoch, entry.time_ms);
+		note_forgery(op, &entry, a->lists[i]);
 	op->discoverable = own && !audits_keys(op);
 	if (entry.epoch != progress->versions + 1)
 		return;
 	progress->versions++;
 	progress->owned |= own;
 	memcpy(entry.list_hash, record->value, sizeof entry.list_hash);
-	if (audits_keys(op) && op->out)
+	if (audits_keys(op) && op->out) {
+		compare_devices(&op->previous, a->lists[i], &entry);
 		buf_put(&op->entries, &entry, sizeof entry);
+	}
 }
 
 static void resume_audit(struct runtime_op *common)
@@ -231,8 +294,22 @@ static void check_next_label(struct search_op *base, const struct key_log_answer
 static void on_own_number_evaluated(struct search_op *base)
 {
 	struct audit_op *op = (struct audit_op *)base;
+	struct evaluated_number *evaluated = &op->state.evaluated;
 
+	memcpy(evaluated->oprf_key, base->oprf_key, sizeof evaluated->oprf_key);
+	memcpy(evaluated->tag, base->discovery.numbers[0].tag, sizeof evaluated->tag);
+	discovery_log_value(&base->discovery.numbers[0], base->common.q->account, evaluated->value);
 	start_label(op, &op->state.directory);
+}
+
+static void on_oprf_key(struct search_op *base, const struct key_log_answer *a)
+{
+	struct audit_op *op = (struct audit_op *)base;
+
+	if (memcmp(keylog_last_value(&a->proof), op->state.evaluated.oprf_key, OPRF_ELEMENT) == 0)
+		start_label(op, &op->state.directory);
+	else
+		search_evaluate_numbers(base, on_own_number_evaluated);
 }
 
 static void finish_label(struct audit_op *op)
@@ -240,7 +317,11 @@ static void finish_label(struct audit_op *op)
 	op->base.discovery.batch.n = 0;
 	if (audits_keys(op) &&
 	    !discovery_add(&op->base.discovery, op->state.number, op->base.common.q->rand, NULL)) {
-		search_evaluate_numbers(&op->base, on_own_number_evaluated);
+		if (keymap_is_empty(op->state.evaluated.oprf_key))
+			search_evaluate_numbers(&op->base, on_own_number_evaluated);
+		else
+			search_label(&op->base, (struct keylog_label){ .kind = KEYLOG_OPRF_KEY }, 0,
+				     on_oprf_key);
 		return;
 	}
 	key_log_list_due(op->base.common.q->sessions, &op->due);
@@ -253,6 +334,12 @@ static void poll_audit(struct runtime_op *common)
 	struct audit_op *op = (struct audit_op *)common;
 	struct quipu *q = common->q;
 
+	/* The next attempt continues where this one has stopped. */
+	if (!op->out && clock_us(q->clock) >= q->account_module->monitor.check_us) {
+		runtime_op_fail(common, QUIPU_ERR_TIMEOUT, "timeout", "%s: the server is too slow",
+				op->base.action);
+		return;
+	}
 	if (op->started || (op->out && account_awaits_publication(q)) ||
 	    (op->out && sessions_unlisted(q->sessions) &&
 	     sessions_lookup_pending(q->sessions, q->account)))
@@ -265,6 +352,7 @@ static void poll_audit(struct runtime_op *common)
 		op->state.directory =
 			(struct audit_progress){ .baseline = op->state.directory.baseline };
 	}
+	op->previous.n = 0;
 	buf_clear(&op->entries);
 	buf_clear(&op->due);
 	if (sessions_unlisted(q->sessions))
@@ -360,7 +448,7 @@ void monitor_start(struct quipu *q)
 
 void monitor_poll(struct quipu *q)
 {
-	if (clock_us(q->clock) < monitor_deadline_us(q))
+	if (q->account_module->monitor.running || clock_us(q->clock) < monitor_deadline_us(q))
 		return;
 	monitor_warn_if_failing(q);
 	monitor_start(q);
@@ -373,8 +461,9 @@ uint64_t monitor_deadline_us(struct quipu *q)
 
 	/* The server must not be able to postpone the attempts, because only they cause a warning.
 	 * So they wait neither for the inbox nor for the prekeys. */
-	if (a->monitor.running || !runtime_wants_connection(q) || !runtime_is_connected(q) ||
-	    (!key_log_own_epoch(q->sessions) && !sessions_publish_failures(q->sessions, &status)))
+	if (!runtime_wants_connection(q) || !runtime_is_connected(q) ||
+	    (!a->monitor.running && !key_log_own_epoch(q->sessions) &&
+	     !sessions_publish_failures(q->sessions, &status)))
 		return UINT64_MAX;
 	return a->monitor.check_us;
 }
@@ -388,7 +477,7 @@ int quipu_reset_key_log(struct quipu *q, struct quipu_error *error)
 	if (rv)
 		return rv;
 	state = load_state(q);
-	monitor_restart(q, state.number);
+	restart(q, state.number, state.evaluated);
 	if (sessions_key_log_reset(q->sessions, &e))
 		rv = runtime_fail_err(error, &e);
 	return runtime_leave(q, rv, error);

@@ -372,6 +372,9 @@ uint32_t key_log_own_epoch(const struct session_manager *m)
 {
 	const struct sessions_peer *own_account = peers_find(m, m->cfg.account);
 
+	if (sessions_has_unpublished_list(m) &&
+	    (m->own->replay_epoch || m->own->removal_epoch > m->own->published_epoch))
+		return 0;
 	if (m->own->primary)
 		return m->own->published_epoch;
 	return own_account && own_account->has_list ? own_account->list.epoch : 0;

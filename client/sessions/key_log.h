@@ -44,7 +44,9 @@ struct key_log_search {
 	uint32_t own_epoch; /* for this account's label: that of a list that must be in the log */
 };
 
-/* Returns the epoch of this account's latest list that the server is known to have accepted. */
+/* Returns the epoch of this account's latest list that the server is known to have accepted.
+ * Returns 0 while the server lacks the first list, lists that a restore has lost, or the removal of
+ * a device. No audit can be complete until then. */
 uint32_t key_log_own_epoch(const struct session_manager *m);
 
 /* Prepares a search for a label's latest value, or for its history from version `first`. */

@@ -389,7 +389,10 @@ size_t sessions_pending_count(const struct session_manager *m);
 
 /* Refetches this account's device list and prekey count, after a server event about them. */
 void sessions_refresh(struct session_manager *m);
-bool sessions_ready(const struct session_manager *m);	 /* this device's keys are published */
+bool sessions_ready(const struct session_manager *m); /* this device's keys are published */
+/* Returns true if this is the primary device, and `l` conflicts with the lists that it has kept. A
+ * valid signature does not rule that out: a list that the server has rejected is signed anew. */
+bool sessions_disowns_list(const struct session_manager *m, const struct devlist *l);
 bool sessions_unlisted(const struct session_manager *m); /* see SESSIONS_EV_UNLISTED */
 const struct sessions_counts *sessions_counts(const struct session_manager *m);
 

@@ -232,19 +232,39 @@ static int sign_next_list(struct session_manager *m, struct sessions_peer *own_a
 	return rv ? rv : store_list(m, own_account, l, e);
 }
 
+static bool load_earlier_list(const struct session_manager *m, uint32_t epoch, struct devlist *l)
+{
+	struct buf b = BUF_INIT;
+	bool found = !sessions_row_get(m, KEYSTORE_PUBLISHED, EARLIER_LIST_ROW, epoch, &b) &&
+		     !devlist_decode(l, b.data, b.len, NULL);
+
+	buf_release(&b);
+	return found;
+}
+
+bool sessions_disowns_list(const struct session_manager *m, const struct devlist *l)
+{
+	const struct sessions_peer *own_account = peers_find(m, m->cfg.account);
+	struct devlist kept;
+
+	if (!m->own->primary || !own_account || !own_account->has_list)
+		return false;
+	if (l->epoch >= own_account->list.epoch)
+		kept = own_account->list;
+	else if (!load_earlier_list(m, l->epoch, &kept))
+		return false;
+	return memcmp(l->hash, kept.hash, sizeof kept.hash) != 0;
+}
+
 void sessions_next_own_list(struct session_manager *m, struct devlist *l)
 {
 	const struct devlist *current = &peers_find_or_add(m, m->cfg.account)->list;
 	uint32_t epoch = m->own->replay_epoch ? m->own->replay_epoch : m->own->published_epoch + 1;
-	struct buf b = BUF_INIT;
 
 	/* After a re-registration, the first list of this device does not have epoch 1. */
 	epoch = (uint32_t)max_u64(epoch, sessions_first_epoch(m));
-	if (epoch >= current->epoch ||
-	    sessions_row_get(m, KEYSTORE_PUBLISHED, EARLIER_LIST_ROW, epoch, &b) ||
-	    devlist_decode(l, b.data, b.len, NULL))
+	if (epoch >= current->epoch || !load_earlier_list(m, epoch, l))
 		*l = *current;
-	buf_release(&b);
 }
 
 void sessions_replay_lists(struct session_manager *m, uint32_t epoch)

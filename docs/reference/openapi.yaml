@@ -1832,8 +1832,6 @@ paths:
           $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
           $ref: '#/components/responses/device-removed-limited'
-        '404':
-          $ref: '#/components/responses/not-found-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':

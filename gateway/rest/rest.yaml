@@ -256,7 +256,7 @@ routes:
     query: {label: text, from: u53, peer: u53, since: u53, checked: u53, versions: u32, first: u32, reuse: u32, nonce: u53}
     query_example: {label: "account:4f0c9a1be2d37715"}
     response: {proof: bytes, lists: [bytes], "head?": text, "signature?": bytes, "key?": bytes, "shards?": u32, "quorum?": u32, "witnesses?": [text]}
-    errors: [not-found, rate, not-cosigned, unavailable, wrong-key]
+    errors: [rate, not-cosigned, unavailable, wrong-key]
   GET /v1/transparency/head:
     summary: Get the signed tree head of the key log
     response: {head: text, key: bytes, shards: u32, "quorum?": u32, "witnesses?": [text]}

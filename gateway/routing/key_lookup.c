@@ -5,6 +5,7 @@
  * Normally the label is then already queued for the relay (services/keys/keylog_relay.h). A restore
  * can have lost that row, in which case the lookup queues it. */
 #include "gateway/routing/key_lookup.h"
+#include "base/proto/keymap.h"
 
 #include <string.h>
 
@@ -96,13 +97,13 @@ static void compare_with_source(struct router_call *c, const struct keys_logged 
 	start_step(c, ROUTER_BY_KEY, keys_log_compare(&req, NULL), on_compared);
 }
 
-/* The gateway itself is the source of this label. */
+/* The gateway itself is the source of this label, unless it has no key. */
 static void compare_oprf_key(struct router_call *c, const struct keys_logged *logged)
 {
 	struct keys_log_set_oprf_key_request req;
 
 	memcpy(req.key, lookup_of(c)->oprf_key, sizeof req.key);
-	if (memcmp(req.key, logged->value, sizeof req.key) == 0)
+	if (keymap_is_empty(req.key) || memcmp(req.key, logged->value, sizeof req.key) == 0)
 		finish_with_lists(c, bytes_of(NULL, 0));
 	else
 		start_step(c, KEYLOG_SHARD, keys_log_set_oprf_key(&req, NULL), on_update_requested);

@@ -6,7 +6,7 @@
 #include "services/keys/keys.h"
 
 /* Starts the lookup, in place of router_start(). It uses call->priv, and borrows `req` until the
- * call ends. `oprf_key` is the gateway's public VOPRF key, which only the label of that key needs.
+ * call ends. `oprf_key` is the gateway's public VOPRF key, or NULL if it has none.
  *
  * A lookup of the latest version reflects every change that was acknowledged before it started. The
  * call fails with ERR_UNAVAILABLE if the log does not catch up in time. The status is

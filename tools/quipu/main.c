@@ -495,7 +495,8 @@ static const struct cli_command commands[] = {
 	{ "monitor", "", "Audit your account in the key transparency log", RUN(cmd_monitor),
 	  .description = "The server records each change to an account's devices and keys in a "
 			 "public, append-only log. This command lists and verifies every "
-			 "device list that was ever published for your account, and checks that "
+			 "device list that was ever published for your account, with the numbers "
+			 "of the devices that it added and removed. It also checks that "
 			 "your phone number has led to no other account. If you do not "
 			 "recognize a change, someone else has your identity key.",
 	  .example = "quipu monitor" },

@@ -124,18 +124,18 @@ static void on_search_result(void *arg, const struct keys_log_prove_response *re
 	http_reply_json(r, 200);
 }
 
-static bool parse_search(struct http_req *r, struct keys_log_prove_request *req,
-			 struct keylog_label *label)
+static bool parse_search(struct http_req *r, struct keys_log_prove_request *req)
 {
 	const char *text = http_query_param(r, "label");
 	uint64_t versions = 0, first = 0, reuse = 0;
+	struct keylog_label label;
 	bool invalid = false;
 
-	if (!text || !keylog_label_parse(label, text)) {
+	if (!text || !keylog_label_parse(&label, text)) {
 		rest_bad_request(r, "label must be account:ID, number:TAG or oprf-key");
 		return false;
 	}
-	keylog_label_text(label, req->label);
+	keylog_label_text(&label, req->label);
 	http_query_u64(r, "from", KEYLOG_SIZE_MAX, &req->from, &invalid);
 	http_query_u64(r, "peer", KEYLOG_SIZE_MAX, &req->peer, &invalid);
 	http_query_u64(r, "since", KEYLOG_SIZE_MAX, &req->since, &invalid);
@@ -154,16 +154,15 @@ static bool parse_search(struct http_req *r, struct keys_log_prove_request *req,
 	return !invalid;
 }
 
+/* Clients keep checking the labels of phone numbers after registration has been disabled. */
 static void get_search(struct http_req *r)
 {
 	static const struct rate_limit limit = { "transparency-search", 3000, 100 };
 	struct keys_log_prove_request *req = &HTTP_STATE(r, search)->request;
 	const struct registration *reg = r->context;
-	struct keylog_label label;
 
-	if (rest_require_keys(r) && parse_search(r, req, &label) &&
-	    (label.kind == KEYLOG_ACCOUNT || rest_require_registration(r, reg)) &&
-	    rest_limit_device(r, &limit) && rest_begin_call(r, 0, rest_complete))
+	if (rest_require_keys(r) && parse_search(r, req) && rest_limit_device(r, &limit) &&
+	    rest_begin_call(r, 0, rest_complete))
 		key_lookup_start(r->call, req, reg->key ? verification_oprf_public(reg->key) : NULL,
 				 on_search_result);
 }

@@ -1,6 +1,7 @@
 """Tests the daily audit against an attacker who runs the key log, and so can prove anything that is
 in it, and can refuse any search."""
 
+import json
 import os
 import threading
 from urllib.parse import parse_qsl, urlparse
@@ -10,11 +11,12 @@ import pytest
 from support.api.http_client import call
 from support.api.keyring import Keyring, b64, unb64
 from support.api.phones import Phone, code_reader
-from support.client.users import Users, security_alerts
+from support.client.users import Users, link, security_alerts
 from support.mocks.key_log import EMPTY, KeyLog, sha256
 from support.mocks.proxy import Proxy
 from support.programs import ctl
 from support.server import Node
+from support.waiting import until
 
 NUMBER = "+46701234567"
 UNCHECKED = "the server has not proven"
@@ -41,6 +43,21 @@ class Attacker:
         value = proof[48:80] if proof[39] else EMPTY
         self.log.lists |= {value: encoded for encoded in response["lists"]}
         return value
+
+    def copy_lists(self, name):
+        """Moves a device from the real log to this one. Returns the label of its account."""
+        label = f"account:{self.users.account(name)}"
+        for encoded in call(self.node.address, "GET", token=self.token,
+                            path=f"/v1/transparency/search?label={label}&first=1")["lists"]:
+            self.append_list(label, encoded)
+        self.users.gateways(name, [self.url])
+        self.users.run(name, "monitor", "reset")
+        self.sync(name)
+        return label
+
+    def append_list(self, label, encoded):
+        self.log.lists[sha256(unb64(encoded))] = encoded
+        self.log.append(label, sha256(unb64(encoded)))
 
     def serve(self, log):
         def forge(path, response):
@@ -131,6 +148,55 @@ def test_endless_history_is_an_incomplete_audit(attacker):
     attacker.register("bob")
     attacker.log.append(attacker.number_label, EMPTY, repeat=5000)
     assert "its history has 5001 versions" in attacker.users.run("bob", "monitor", want=1).stderr
+
+
+# ---- An account's own devices
+
+def link_devices(attacker, *names):
+    """Returns the label of Bob, whose further devices are numbered from 2."""
+    ctl(attacker.node, "--home", attacker.users.home, "-g", f"ws://{attacker.node.address}",
+        "invite", "bob")
+    for name in names:
+        link(attacker.users, attacker.node, "bob", name)
+    return attacker.copy_lists("bob")
+
+
+def remove_without_publishing(attacker, device):
+    """Returns the list that Bob has tried to publish."""
+    proxy = attacker.proxies[0]
+    proxy.drops = lambda path: path == "/v1/devices/list"
+    token = attacker.users.token("bob")
+    program = attacker.users.start("bob", "devices", "remove", device)
+    until(lambda: proxy.dropped and device not in [d["device"] for d in call(
+        attacker.node.address, "GET", "/v1/devices", token=token)["devices"]], "both requests")
+    program.kill()
+    return json.loads(proxy.dropped[0])["list"]
+
+
+def test_rejected_list_cannot_be_logged_in_place_of_its_replacement(attacker):
+    label = link_devices(attacker, "stolen", "tablet")
+    with_stolen = remove_without_publishing(attacker, 3)
+    remove_without_publishing(attacker, 2)
+    attacker.append_list(label, with_stolen)
+    attacker.proxies[0].drops = lambda path: "/search?" in path
+    attacker.sync("bob")
+    attacker.proxies[0].drops = lambda path: False
+    assert "not its own (version 4, which adds device 2, " in attacker.sync("bob", day=1)
+
+
+def test_refusal_to_publish_a_removal_causes_a_warning(attacker):
+    link_devices(attacker, "stolen")
+    remove_without_publishing(attacker, 2)
+    assert UNCHECKED in attacker.warnings("bob")
+
+
+def test_alert_names_the_devices_of_a_foreign_list(attacker):
+    label = link_devices(attacker)
+    keys = Keyring(int(attacker.users.account("bob"), 16), [7, 8])
+    keys.epoch, keys.last = 1, attacker.log.history(label)[0][8:]
+    attacker.append_list(label, b64(keys.list()))
+    assert "adds devices 7, 8 and removes device 1" in attacker.users.run(
+        "bob", "monitor", want=1).stderr
 
 
 # ---- Values that only one map had

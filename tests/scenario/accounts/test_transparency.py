@@ -146,8 +146,11 @@ def test_monitor_verifies_every_list_of_its_own_account(node, users, proxy):
     users.run("alice", "devices", "remove", 2)
     *lists, log = users.json("alice", "monitor")
     assert [(each["event"], each["epoch"]) for each in lists] == [("list", n) for n in (1, 2, 3)]
+    assert [(each["added"], each["removed"]) for each in lists] == [([1], []), ([2], []), ([], [2])]
     assert log["event"] == "log" and log["size"] == 4
-    assert "Verified against the key log" in users.run("alice", "monitor").stdout
+    table = users.run("alice", "monitor").stdout
+    assert "Verified against the key log" in table
+    assert [row.split()[-3:-1] for row in table.splitlines()[2:4]] == [["2", "-"], ["-", "2"]]
 
     def hide_second_list(path, response):
         if "first=1" in path:
@@ -155,6 +158,25 @@ def test_monitor_verifies_every_list_of_its_own_account(node, users, proxy):
         return response
     proxy.forge = hide_second_list
     assert "does not match the key log" in users.run("alice", "monitor", want=1).stderr
+
+
+def test_audit_continues_after_registration_is_disabled(node, proxy, work_dir):
+    users = Users(node, work_dir / "users", names=())
+    users.register("alice", NUMBER, gateway=f"ws://{proxy.address}")
+    users.register("bob", "+46701234568", gateway=f"ws://{proxy.address}")
+    users.run("alice", "find", "+46701234568")
+    node.stop()
+    closed = Node(node.data, ["shards.count=16"]).start()
+    try:
+        proxy.to = closed.address
+        for name in "abcd":     # makes Bob's number due for another check
+            ctl(closed, "--home", users.home, "-g", f"ws://{closed.address}", "invite", name)
+        assert users.json("alice", "monitor")[-1]["discoverable"]
+        users.run("alice", "monitor", "reset")
+        assert users.json("alice", "monitor")[-1]["discoverable"]
+        assert "is disabled" in users.run("alice", "find", NUMBER, want=1).stderr
+    finally:
+        closed.finish()
 
 
 def test_earlier_holder_of_the_number_is_no_forgery(node, work_dir):

@@ -1,10 +1,12 @@
 """Tests how real clients recover when a restore loses changes that they have seen."""
 
 import shutil
+from contextlib import closing
 
 import pytest
 
 from support.client.users import Users, link, security_alerts
+from support.mocks.proxy import Proxy
 from support.programs import ctl, run
 from support.server import Node
 from support.testenv import BUILD
@@ -80,6 +82,19 @@ def test_account_that_linked_a_device_after_the_backup_stays_reachable(site):
     link(users, site.node, "bob", "laptop")
     assert users.json("laptop", "whoami")[0]["device"] == 3
     site.delivers("alice", "bob", "laptop", "new device")
+
+
+def test_audit_after_a_reset_waits_until_the_lost_lists_are_published(site):
+    site.back_up()
+    link(site.users, site.node, "bob", "tablet")
+    site.restore("bob")
+    with closing(Proxy(site.node.address)) as proxy:
+        proxy.drops = lambda path: path.startswith("/v1/devices/list")
+        site.users.gateways("bob", [f"ws://{proxy.address}"])
+        site.quietly("bob", "--sync", "follow")
+        proxy.drops = lambda path: False
+        site.quietly("bob", "--sync", "follow")
+        assert site.epochs("bob")[:2] == [1, 2]
 
 
 @pytest.mark.parametrize("command", [("monitor", "reset"), ("devices", "remove", 3)])

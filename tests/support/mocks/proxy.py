@@ -6,6 +6,7 @@ forge the response. All other requests are forwarded. Each connection carries on
 
 import http.client
 import json
+import re
 import socket
 import threading
 
@@ -25,11 +26,19 @@ def _forward(a, b):
             pass
 
 
+def _read_body(client, received):
+    header, body = received.split(b"\r\n\r\n", 1)
+    length = re.search(rb"\r\ncontent-length: (\d+)", header.lower())
+    while length and len(body) < int(length[1]) and (data := client.recv(65536)):
+        body += data
+    return body
+
+
 class Proxy:
     """Forwards to `to` (HOST:PORT). Tests replace four hooks:
 
     on_request(path)       runs before any request is handled
-    drops(path)            returns true to close the connection instead
+    drops(path)            returns true to close the connection instead; `dropped` gets the body
     route(path)            may return another address for an intercepted request
     forge(path, response)  returns the JSON object to send to the client, or None for a 404
     """
@@ -40,7 +49,7 @@ class Proxy:
         self.drops = lambda path: False
         self.route = lambda path: None
         self.forge = lambda path, response: response
-        self.paths = []
+        self.paths, self.dropped = [], []
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
         threading.Thread(target=self._accept, daemon=True).start()
@@ -66,6 +75,7 @@ class Proxy:
         self.paths.append(path)
         self.on_request(path)
         if self.drops(path):
+            self.dropped.append(_read_body(client, header))
             client.close()
             return
         if method == "GET" and path.startswith(("/v1/transparency/", "/v1/discovery/")):

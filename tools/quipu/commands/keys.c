@@ -64,11 +64,32 @@ int cmd_safety(struct app *a, char **argv)
 	return APP_OK;
 }
 
+static json_t *devices_json(const uint32_t *devices)
+{
+	json_t *array = json_array();
+
+	for (; *devices; devices++)
+		json_array_append_new(array, json_integer(*devices));
+	return array;
+}
+
+static void add_devices_cell(struct table *t, const uint32_t *devices)
+{
+	struct buf text = BUF_INIT;
+
+	for (; *devices; devices++)
+		buf_printf(&text, "%s%u", text.len ? "," : "", *devices);
+	buf_u8(&text, 0);
+	table_cell(t, "%s", *text.data ? (const char *)text.data : "-");
+	buf_release(&text);
+}
+
 static void print_log_json(const struct quipu_key_log *log)
 {
 	for (const struct quipu_key_log_entry *e = log->items; e < log->items + log->n; e++)
-		view_event("list", "{s:I,s:I,s:o}", "epoch", (json_int_t)e->epoch, "time",
-			   (json_int_t)e->time_ms, "list", view_hex(e->list_hash, SHOWN_BYTES));
+		view_event("list", "{s:I,s:I,s:o,s:o,s:o}", "epoch", (json_int_t)e->epoch, "time",
+			   (json_int_t)e->time_ms, "added", devices_json(e->added), "removed",
+			   devices_json(e->removed), "list", view_hex(e->list_hash, SHOWN_BYTES));
 	view_event("log", "{s:s,s:b,s:I,s:I,s:o}", "number", log->number, "discoverable",
 		   log->discoverable, "size", (json_int_t)log->size, "time",
 		   (json_int_t)(log->time_ms / 1000), "key", view_hex(log->key, SHOWN_BYTES));
@@ -79,10 +100,12 @@ static void print_log_text(const struct quipu_key_log *log)
 	char hex[2 * SHOWN_BYTES + 1];
 	struct table t;
 
-	table_init(&t, "epoch published list");
+	table_init(&t, "epoch published added removed list");
 	for (const struct quipu_key_log_entry *e = log->items; e < log->items + log->n; e++) {
 		table_cell(&t, "%u", e->epoch);
 		table_cell(&t, "%s", view_time(e->time_ms));
+		add_devices_cell(&t, e->added);
+		add_devices_cell(&t, e->removed);
 		table_cell(&t, "%s", hex_encode(hex, e->list_hash, SHOWN_BYTES));
 	}
 	table_print(&t, stdout);
