@@ -28,7 +28,8 @@
  *   17 profile         [version u, key b16] of the sender's profile (profile.h)
  *   18 group u         the group that a one-to-one message is about
  *   19 picture b       the group's picture
- *   20 version u       the sender's epoch of that group, or the Lamport timestamp of its timer
+ *   20 version u       the sender's epoch of that group or of the recipient's device list, or the
+ *                      Lamport timestamp of its timer
  *   21 hash b32        identifies an attachment
  *
  * A reader skips the fields and flags that it does not know. In a kind that it does not know, it

@@ -30,6 +30,8 @@ static const struct {
 	[KEYSTORE_LABEL] = { .content = "a verified entry of the key log", .has_spare = true },
 	[KEYSTORE_FORMER_IDENTITIES] = { .content = "a contact's former identities",
 					 .has_spare = true },
+	[KEYSTORE_UNPINNED_LIST] = { .content = "a contact's newest device list",
+				     .has_spare = true },
 	[KEYSTORE_EARLY_KEYS] = { .content = "a key for an unknown group", .on_demand = true },
 };
 

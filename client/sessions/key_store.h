@@ -11,8 +11,7 @@ enum sessions_table {
 	KEYSTORE_ACCOUNT_KEY,  /* (0, 0): account identity key seed; primary device only */
 	KEYSTORE_KEYRING,      /* (0, 0): private prekeys */
 	KEYSTORE_SESSIONS,     /* (account, device): session set */
-	/* (account, 0): version u8 = 2, flags u8, reset_day u32, resets u8, proven_ms u64, list */
-	KEYSTORE_PEER,
+	KEYSTORE_PEER, /* (account, 0): see peers_store_entry() */
 	KEYSTORE_DEFERRED, /* (inbox number, 0): envelope awaiting decryption */
 	/* The account's earlier device lists, and the state of their publication (own_keys.c). */
 	KEYSTORE_PUBLISHED,
@@ -34,6 +33,7 @@ enum sessions_table {
 	KEYSTORE_EARLY_KEYS, /* (account, 0): its sender keys for unconfirmed groups */
 	KEYSTORE_LABEL,	     /* (start of its path): a label of the key log; see key_log.tbl */
 	KEYSTORE_FORMER_IDENTITIES, /* (account, 0): see driver/device_lists.c */
+	KEYSTORE_UNPINNED_LIST, /* (account, 0): see removals_on_unproven_list() */
 	/* Not a table. The number is part of the context (struct vault_context) with which stored
 	 * message bodies are encrypted, so that a body cannot be decrypted as a key store row. */
 	KEYSTORE_CONTENT = 64,

@@ -208,8 +208,7 @@ static int store_list(struct session_manager *m, struct sessions_peer *own_accou
 	store->ops->begin(store);
 	if (l->epoch > own_account->list.epoch)
 		keep_earlier_list(m, &own_account->list);
-	own_account->list = *l;
-	own_account->renew_mask = own_account->removed_mask = own_account->no_prekeys_mask = 0;
+	peers_set_list(own_account, l);
 	store_epoch(m, REMOVAL_EPOCH_ROW, m->own->removal_epoch);
 	state_key_adopt(m, l);
 	peers_store_entry(m, own_account);

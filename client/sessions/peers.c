@@ -1,5 +1,6 @@
 /* Stores the device lists of accounts, and the sessions with their devices. See peers.h. */
 #include "base/alloc.h"
+#include "base/minmax.h"
 #include "client/sessions/in_flight.h"
 #include "client/sessions/key_log.h"
 #include "client/sessions/own_keys.h"
@@ -8,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define ROW_VERSION 3
+#define ROW_VERSION 4
 /* Enough for one session with 300 skipped messages. Larger ones of a stranger are discarded. */
 #define STRANGER_SESSIONS_MAX (16 << 10)
 
@@ -48,6 +49,8 @@ void peers_store_entry(struct session_manager *m, const struct sessions_peer *pe
 		buf_u8(&b, (uint8_t)r->phase);
 		buf_u64(&b, r->since_ms);
 	}
+	for (unsigned i = 0; i < DEVLIST_DEVICES_MAX; i++)
+		buf_varint(&b, peer->listed_since[i]);
 	if (peer->has_list)
 		devlist_encode(&b, &peer->list);
 	sessions_row_put(m, KEYSTORE_PEER, peer->account, 0, b.data, b.len);
@@ -102,6 +105,8 @@ static int decode_entry(struct sessions_peer *peer, const struct buf *b)
 	peer->resets = cursor_u8(&c);
 	peer->proven_ms = cursor_u64(&c);
 	decode_removals(peer, &c);
+	for (unsigned i = 0; i < DEVLIST_DEVICES_MAX; i++)
+		peer->listed_since[i] = cursor_varint32(&c);
 	if (c.bad)
 		return ERR_FORMAT;
 	if (!cursor_left(&c))
@@ -151,6 +156,7 @@ void peers_forget(struct session_manager *m, struct sessions_peer *peer)
 	peers_delete_sessions(m, peer, NULL);
 	sessions_row_put(m, KEYSTORE_EARLY_KEYS, account, 0, NULL, 0);
 	sessions_row_put(m, KEYSTORE_FORMER_IDENTITIES, account, 0, NULL, 0);
+	sessions_row_put(m, KEYSTORE_UNPINNED_LIST, account, 0, NULL, 0);
 	sessions_row_put(m, KEYSTORE_PEER, account, 0, NULL, 0);
 	key_log_forget_account(m, account);
 	peers_free(map_del(&m->peers, account));
@@ -158,6 +164,23 @@ void peers_forget(struct session_manager *m, struct sessions_peer *peer)
 }
 
 /* ---- device lists ------------------------------------------------------------------------ */
+
+void peers_set_list(struct sessions_peer *peer, const struct devlist *l)
+{
+	uint32_t since[DEVLIST_DEVICES_MAX] = { 0 };
+
+	for (unsigned i = 0; peer->has_list && i < l->n; i++) {
+		const struct devlist_device *known =
+			devlist_find_identity(&peer->list, l->devices[i].identity);
+
+		since[i] = (uint32_t)min_u64(
+			l->epoch, known ? peer->listed_since[known - peer->list.devices] : l->epoch);
+	}
+	memcpy(peer->listed_since, since, sizeof since);
+	peer->list = *l;
+	peer->has_list = true;
+	peer->renew_mask = peer->removed_mask = peer->no_prekeys_mask = 0;
+}
 
 void peers_mark_unproven(struct session_manager *m, struct sessions_peer *peer, const char *reason)
 {

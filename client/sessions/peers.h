@@ -63,6 +63,8 @@ struct sessions_peer {
 	uint64_t account;
 	bool has_list;
 	struct devlist list;
+	/* The epoch of the first pinned list that had list.devices[i], or 0 for the very first. */
+	uint32_t listed_since[DEVLIST_DEVICES_MAX];
 	uint8_t flags;	    /* PEER_FLAG_* */
 	uint32_t reset_day; /* Unix day to which `resets` applies */
 	uint8_t resets;	    /* session renewals; see SESSIONS_RESETS_MAX */
@@ -111,6 +113,8 @@ struct sessions_peer *peers_find(const struct session_manager *m, uint64_t accou
 struct sessions_peer *peers_find_or_add(struct session_manager *m, uint64_t account);
 int peers_load_entry(struct session_manager *m, uint64_t account);
 void peers_store_entry(struct session_manager *m, const struct sessions_peer *peer);
+/* Replaces the pinned list. The caller stores the peer. */
+void peers_set_list(struct sessions_peer *peer, const struct devlist *l);
 int peers_load_sessions(const struct session_manager *m, uint64_t account, uint32_t device,
 			struct session_set *s);
 void peers_store_sessions(struct session_manager *m, uint64_t account, uint32_t device,

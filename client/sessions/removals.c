@@ -76,6 +76,45 @@ bool removals_on_list(struct session_manager *m, struct sessions_peer *peer,
 	return added;
 }
 
+/* Returns false unless a list of the pinned identity is kept. */
+static bool load_unpinned(const struct session_manager *m, const struct sessions_peer *peer,
+			  struct devlist *l)
+{
+	struct buf b = BUF_INIT;
+	bool found = !sessions_row_get(m, KEYSTORE_UNPINNED_LIST, peer->account, 0, &b) &&
+		     !devlist_decode(l, b.data, b.len, NULL);
+
+	buf_release(&b);
+	return found && has_identity(l, peer->list.fingerprint);
+}
+
+bool removals_on_unproven_list(struct session_manager *m, struct sessions_peer *peer,
+			       const struct devlist *l)
+{
+	struct buf b = BUF_INIT;
+	struct devlist kept;
+
+	if (!peer->has_list || !has_identity(l, peer->list.fingerprint) ||
+	    l->epoch <= peer->list.epoch || (load_unpinned(m, peer, &kept) && l->epoch <= kept.epoch))
+		return false;
+	devlist_encode(&b, l);
+	sessions_row_put(m, KEYSTORE_UNPINNED_LIST, peer->account, 0, b.data, b.len);
+	buf_release(&b);
+	return removals_on_list(m, peer, l);
+}
+
+void removals_on_pinned(struct session_manager *m, struct sessions_peer *peer)
+{
+	struct devlist kept;
+
+	if (!load_unpinned(m, peer, &kept))
+		return;
+	if (kept.epoch > peer->list.epoch)
+		removals_on_list(m, peer, &kept);
+	else
+		sessions_row_put(m, KEYSTORE_UNPINNED_LIST, peer->account, 0, NULL, 0);
+}
+
 /* A device that has been offline gets more time to read its inbox. It does so only once, because
  * the server can pretend that the inbox never ends. Returns true if a cutoff is still ahead. */
 static bool advance(struct session_manager *m, struct sessions_peer *peer)

@@ -15,6 +15,12 @@
  * key. Returns true if one was not known to be removed. The caller stores the peer. */
 bool removals_on_list(struct session_manager *m, struct sessions_peer *peer,
 		      const struct devlist *l);
+/* Likewise for a verified list that the key log has not proven, and that is therefore not pinned.
+ * It is kept until it has been, because the server may first return a list in between. */
+bool removals_on_unproven_list(struct session_manager *m, struct sessions_peer *peer,
+			       const struct devlist *l);
+/* Call it after a list has been pinned. The caller stores the peer. */
+void removals_on_pinned(struct session_manager *m, struct sessions_peer *peer);
 /* Returns the removal of a device of the identity with this fingerprint, or NULL. Only the latest
  * are kept: a device that has none and is not listed is past its cutoff. */
 const struct device_removal *removals_find(const struct sessions_peer *peer,

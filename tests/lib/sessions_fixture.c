@@ -486,6 +486,8 @@ static void on_send(struct sessions_fixture *f, struct test_device *p, const str
 	struct wire m;
 	size_t i;
 
+	if (s->u[W_CLASS] == 4 && s->u[W_TO] == f->unacknowledged_keys_to)
+		return;
 	if (!dup && s->u[W_CLASS] && is_group_id(s->u[W_TO])) {
 		if (!groupstate_role(&f->group_state, p->account) ||
 		    s->u[W_GEPOCH] != f->group_state.epoch) {

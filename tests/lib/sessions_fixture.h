@@ -95,6 +95,7 @@ struct sessions_fixture {
 	unsigned drop_change_responses; /* number of responses to group changes to drop */
 	uint64_t full_mailbox_account;	/* receives pointers instead of group messages */
 	unsigned drop_sender_keys;	/* number of sender key messages to ack but not deliver */
+	uint64_t unacknowledged_keys_to; /* an account for which those are ignored altogether */
 	unsigned corrupt_sender_keys;	/* number of sender key messages to corrupt */
 	struct buf traffic; /* all frames in both directions, and all REST request bodies */
 };

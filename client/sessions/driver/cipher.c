@@ -149,11 +149,13 @@ static int encrypt_for_targets(struct session_manager *m, struct targets *t,
 	struct buf plain = BUF_INIT;
 	unsigned i, failed;
 	int rv = sessions_decrypt_stored(m->cfg.vault, e->mid, e->body.data, e->body.len, &plain);
-	bool outsider = !rv && e->cls == CLASS_GROUP_KEY &&
-			groups_withholds(m, e->to, buf_bytes(&plain));
+	const struct sessions_peer *peer = peers_find(m, e->to);
+	unsigned excluded = !rv && e->cls == CLASS_GROUP_KEY ?
+				    groups_excluded_devices(m, peer, buf_bytes(&plain)) :
+				    0;
 
 	for (i = 0; i < t->n_recipient && e->automatic; i++)
-		t->to[i].withheld |= outsider ||
+		t->to[i].withheld |= excluded & peers_device_bit(peer, t->remote[i].device) ||
 				     (m->cfg.withholds &&
 				      m->cfg.withholds(m->cfg.arg, e, t->remote[i].device));
 	buf_clear(&m->ciphertext);

@@ -71,9 +71,8 @@ static void pin_list(struct session_manager *m, struct sessions_peer *peer, cons
 	if (peer->account == m->cfg.account)
 		state_key_adopt(m, l);
 	removals_on_list(m, peer, l);
-	peer->list = *l;
-	peer->has_list = true;
-	peer->renew_mask = peer->removed_mask = peer->no_prekeys_mask = 0;
+	peers_set_list(peer, l);
+	removals_on_pinned(m, peer);
 	peers_store_entry(m, peer);
 	rights_on_list(m, l);
 }

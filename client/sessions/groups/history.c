@@ -164,8 +164,7 @@ static void compare_signers_list(struct session_manager *m, const struct session
 {
 	struct sessions_peer *peer = peers_find(m, l->account);
 
-	if (!peer || !peer->has_list || l->epoch <= peer->list.epoch ||
-	    memcmp(l->aik, peer->list.aik, sizeof l->aik) != 0 || !removals_on_list(m, peer, l))
+	if (!peer || !removals_on_unproven_list(m, peer, l))
 		return;
 	peers_store_entry(m, peer);
 	MAP_FOREACH(slot, &m->groups)

@@ -11,6 +11,7 @@
 /* A message that is older than these limits is checked against the oldest remembered state. */
 #define PAST_RULES_MAX 256
 #define PAST_MEMBERS_MAX 1024
+#define REVOCATIONS_MAX (2 * GROUPSTATE_MEMBERS_MAX)
 #define NOTICE_TIMEOUT_MS 3600000
 /* A list epoch above all real ones. It revokes an identity key, whose thief can sign any epoch. */
 #define ALL_LISTS UINT32_MAX
@@ -29,9 +30,11 @@ struct past_member {
 };
 
 /* A member's device list that is newer than the one in the group's state. Its epoch is pending from
- * when this device learns of it until the cutoff, and enforced afterwards. */
+ * when this device learns of it until the cutoff, and enforced afterwards. It outlasts
+ * the membership, because the account can be admitted again with an old list. */
 struct revocation {
 	uint64_t account;
+	struct group_identity identity; /* that the member had then */
 	uint32_t enforced_epoch; /* lists below it are revoked; 0 if none is */
 	uint32_t pending_epoch;	 /* 0 if there is none */
 	uint64_t pending_since_ms;
@@ -56,10 +59,28 @@ static void add_past_member(struct group_rights *r, struct past_member p)
 	r->past_members[r->n_past_members++] = p;
 }
 
-static struct revocation *add_revocation(struct group_rights *r, uint64_t account)
+static bool is_member_revocation(const struct sessions_group *g, const struct revocation *v)
 {
-	r->revocations = xrealloc(r->revocations, (r->n_revocations + 1) * sizeof *r->revocations);
-	r->revocations[r->n_revocations] = (struct revocation){ .account = account };
+	const struct group_identity member = groupstate_identity(&g->state, v->account);
+
+	return group_identity_equal(&member, &v->identity);
+}
+
+static void delete_revocation(struct group_rights *r, struct revocation *v)
+{
+	memmove(v, v + 1, (size_t)(r->revocations + --r->n_revocations - v) * sizeof *v);
+}
+
+/* The oldest one of a former member makes room. */
+static struct revocation *add_revocation(struct sessions_group *g, struct revocation v)
+{
+	struct group_rights *r = &g->rights;
+
+	for (size_t i = 0; r->n_revocations == REVOCATIONS_MAX; i++)
+		if (!is_member_revocation(g, &r->revocations[i]))
+			delete_revocation(r, &r->revocations[i]);
+	r->revocations = xrealloc(r->revocations, (r->n_revocations + 1) * sizeof v);
+	r->revocations[r->n_revocations] = v;
 	return &r->revocations[r->n_revocations++];
 }
 
@@ -87,6 +108,7 @@ void rights_store(struct session_manager *m, const struct sessions_group *g)
 	}
 	for (size_t i = 0; i < r->n_revocations; i++) {
 		buf_u64(&b, r->revocations[i].account);
+		group_identity_put(&b, &r->revocations[i].identity);
 		buf_u32(&b, r->revocations[i].enforced_epoch);
 		buf_u32(&b, r->revocations[i].pending_epoch);
 		buf_u64(&b, r->revocations[i].pending_since_ms);
@@ -123,11 +145,13 @@ void rights_load(struct session_manager *m, struct sessions_group *g)
 		add_past_member(r, p);
 	}
 	while (!c.bad && cursor_left(&c)) {
-		struct revocation *v = add_revocation(r, cursor_u64(&c));
+		struct revocation v = { .account = cursor_u64(&c) };
 
-		v->enforced_epoch = cursor_u32(&c);
-		v->pending_epoch = cursor_u32(&c);
-		v->pending_since_ms = cursor_u64(&c);
+		group_identity_get(&c, &v.identity);
+		v.enforced_epoch = cursor_u32(&c);
+		v.pending_epoch = cursor_u32(&c);
+		v.pending_since_ms = cursor_u64(&c);
+		add_revocation(g, v);
 	}
 	buf_release(&b);
 }
@@ -227,11 +251,14 @@ uint32_t rights_on_message(struct session_manager *m, struct sessions_group *g)
 
 /* ---- The cutoff for changes -------------------------------------------------------------- */
 
-static struct revocation *find_revocation(const struct sessions_group *g, uint64_t account)
+static struct revocation *find_revocation(const struct sessions_group *g, uint64_t account,
+					  const struct group_identity *identity)
 {
+	struct revocation *v = g->rights.revocations;
+
 	for (size_t i = 0; i < g->rights.n_revocations; i++)
-		if (g->rights.revocations[i].account == account)
-			return &g->rights.revocations[i];
+		if (v[i].account == account && group_identity_equal(&v[i].identity, identity))
+			return &v[i];
 	return NULL;
 }
 
@@ -245,11 +272,19 @@ static bool is_overdue(const struct session_manager *m, const struct revocation 
 	return v->pending_epoch && groups_has_elapsed(m, v->pending_since_ms, REMOVAL_IN_FLIGHT_MS);
 }
 
-/* Rejecting a genuine change would invalidate the rest of the history, so only a complete fetch
- * ends the acceptance of changes. */
-static bool rejects_changes(const struct revocation *v, uint32_t list_epoch)
+/* Rejecting a genuine change would invalidate the rest of the history. A list is therefore revoked
+ * only after a complete fetch, or if the history itself has named a later one. */
+static bool is_revoked(const struct sessions_group *g, const struct devlist *l)
 {
-	return v && list_is_below(list_epoch, v->enforced_epoch);
+	const struct group_identity signer = group_identity_of(l);
+	const struct revocation *v = find_revocation(g, l->account, &signer);
+	const struct past_member *past = g->rights.past_members;
+
+	for (size_t i = 0; i < g->rights.n_past_members; i++)
+		if (past[i].account == l->account && group_identity_owns(&past[i].identity, l) &&
+		    l->epoch < past[i].identity.list_epoch)
+			return true;
+	return v && list_is_below(l->epoch, v->enforced_epoch);
 }
 
 /* Makes a list pending if it supersedes the member's list in the group. Returns true if it did. */
@@ -259,14 +294,15 @@ static bool start_revocation(const struct session_manager *m, struct sessions_gr
 	const struct group_identity identity = groupstate_identity(&g->state, l->account);
 	bool key_replaced = !group_identity_owns(&identity, l);
 	uint32_t epoch = key_replaced ? ALL_LISTS : l->epoch;
-	struct revocation *v = find_revocation(g, l->account);
+	struct revocation *v = find_revocation(g, l->account, &identity);
 
 	if (key_replaced ? !groupstate_admitted_before(&g->state, l->account, l->epoch) :
 			   l->epoch <= identity.list_epoch)
 		return false;
 	if (v && (v->pending_epoch || v->enforced_epoch >= epoch))
 		return false;
-	v = v ? v : add_revocation(&g->rights, l->account);
+	if (!v)
+		v = add_revocation(g, (struct revocation){ .account = l->account, .identity = identity });
 	v->pending_epoch = epoch;
 	v->pending_since_ms = sessions_now_ms(m);
 	return true;
@@ -299,8 +335,9 @@ void rights_on_fetched(struct session_manager *m, struct sessions_group *g)
 
 		if (!v->fetching)
 			continue;
-		*v = (struct revocation){ .account = v->account,
-					  .enforced_epoch = v->pending_epoch };
+		v->enforced_epoch = v->pending_epoch;
+		v->pending_epoch = 0;
+		v->fetching = false;
 		compare_pinned_list(m, g, v->account); /* a newer one may have arrived meanwhile */
 		changed = true;
 	}
@@ -330,7 +367,7 @@ static void update_member(const struct session_manager *m, struct sessions_group
 {
 	const struct past_member now = member_at(g, before.account, g->state.epoch);
 	bool same_key = group_identity_equal(&before.identity, &now.identity);
-	struct revocation *v = find_revocation(g, before.account);
+	struct revocation *v = find_revocation(g, before.account, &now.identity);
 
 	if (same_key && before.role == now.role &&
 	    before.identity.list_epoch == now.identity.list_epoch)
@@ -338,8 +375,8 @@ static void update_member(const struct session_manager *m, struct sessions_group
 	before.changed_epoch = g->state.epoch;
 	if (remember)
 		add_past_member(&g->rights, before);
-	if (v && (!same_key || is_recorded(v, &now.identity)))
-		*v = g->rights.revocations[--g->rights.n_revocations];
+	if (v && is_recorded(v, &now.identity))
+		delete_revocation(&g->rights, v);
 	compare_pinned_list(m, g, before.account);
 }
 
@@ -351,8 +388,7 @@ enum group_verdict rights_apply(struct session_manager *m, struct sessions_group
 	struct past_member before[GROUPCHANGE_TARGETS_MAX + 1]; /* the targets, then the actor */
 	enum group_verdict verdict;
 
-	if (!groupchange_is_server_issued(c) &&
-	    rejects_changes(find_revocation(g, c->actor), c->list.epoch))
+	if (!groupchange_is_server_issued(c) && is_revoked(g, &c->list))
 		return GROUP_OLD_LIST;
 	for (uint32_t i = 0; i <= c->n; i++)
 		before[i] = member_at(g, i < c->n ? c->targets[i] : c->actor, g->state.epoch);

@@ -13,6 +13,7 @@
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
 
+#include <limits.h>
 #include <string.h>
 
 /* ---- storage ----------------------------------------------------------------------------- */
@@ -46,7 +47,7 @@ static void rotate_key(struct session_manager *m, struct sessions_group *g)
 /* ---- distribution ------------------------------------------------------------------------ */
 
 /* Keys go only to the identity that the group has admitted. If the member has no list yet,
- * groups_withholds() decides when the key is encrypted. */
+ * groups_excluded_devices() decides when the key is encrypted. */
 static bool keys_withheld(const struct session_manager *m, const struct sessions_group *g,
 			  const struct sessions_peer *peer)
 {
@@ -72,17 +73,23 @@ static uint64_t group_of_secret(const struct session_manager *m, const struct co
 	return group;
 }
 
-bool groups_withholds(const struct session_manager *m, uint64_t account, struct bytes content)
+unsigned groups_excluded_devices(const struct session_manager *m, const struct sessions_peer *peer,
+				 struct bytes content)
 {
 	const struct sessions_group *g;
+	unsigned excluded = 0;
 	struct content c;
 
 	if (content_decode(&c, content.data, content.len, NULL) ||
 	    !(g = groups_find(m, group_of_secret(m, &c))))
-		return false;
+		return 0;
 	/* The timeline decides which accounts may get a resent message. */
-	return groups_list_is_withheld(m, g, peers_find(m, account)) ||
-	       (c.kind != CONTENT_RESEND && !sessions_group_had_member(m, g->group, account));
+	if (groups_list_is_withheld(m, g, peer) ||
+	    (c.kind != CONTENT_RESEND && !sessions_group_had_member(m, g->group, peer->account)))
+		return UINT_MAX;
+	for (unsigned i = 0; c.kind == CONTENT_SENDER_KEY && i < peer->list.n; i++)
+		excluded |= (unsigned)(peer->listed_since[i] > c.version) << i;
+	return excluded;
 }
 
 /* Returns true if the group names a newer device list than the pinned one, once for each. */
@@ -197,7 +204,7 @@ static bool send_key_to(struct session_manager *m, struct sessions_group *g,
 			const struct sessions_peer *peer)
 {
 	struct key_dist *dist = &g->sender_key;
-	struct content c = { .kind = CONTENT_SENDER_KEY };
+	struct content c = { .kind = CONTENT_SENDER_KEY, .version = peer->list.epoch };
 	struct buf message = BUF_INIT;
 	uint64_t seq;
 	int rv = 0;

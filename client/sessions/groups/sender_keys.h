@@ -12,9 +12,14 @@ enum delivery_encrypt_result groups_encrypt(struct session_manager *m, const str
  * group's secrets are encrypted for the account. They are withheld if the server withholds the
  * list. */
 void groups_seek_list(const struct session_manager *m, struct sessions_peer *peer);
-/* Returns true if one-to-one content is the key or title of a group that has not admitted the
- * account's pinned identity, or any secret of a group that names a withheld list for it. */
-bool groups_withholds(const struct session_manager *m, uint64_t account, struct bytes content);
+/* Returns the devices that must not read one-to-one content, as bits of peers_device_bit().
+ *
+ * Those are all devices if it is the key or title of a group that has not admitted the peer's pinned
+ * identity, or any secret of a group that names a withheld list for the peer. A sender key is also
+ * withheld from the devices that were linked after it was queued: the server decides when a message
+ * is encrypted again, and the key decrypts everything that was sent meanwhile. */
+unsigned groups_excluded_devices(const struct session_manager *m, const struct sessions_peer *peer,
+				 struct bytes content);
 /* Resends the sender key to a member that requested it. The key decrypts only future messages,
  * because the requesting device may be new or stolen. Earlier ones must be requested themselves. */
 void groups_resend_key(struct session_manager *m, struct sessions_group *g,

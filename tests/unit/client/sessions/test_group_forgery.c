@@ -359,6 +359,27 @@ static void key_request_reveals_no_earlier_message_to_a_new_device(void **state)
 	assert_null(strstr(received_text(laptop), "old"));
 }
 
+static void queued_key_is_not_encrypted_for_a_device_that_is_linked_later(void **state)
+{
+	struct test_device *laptop = &f.devices[LAPTOP];
+	size_t old;
+
+	(void)state;
+	f.unacknowledged_keys_to = alice->account;
+	fixture_send_group_text(&f, OWNER, f.group, "old");
+	fixture_advance_ms(&f, 1000);
+	for (old = f.n_records - 1; !f.records[old].group || f.records[old].to != alice->account;)
+		old--;
+	fixture_link_device(&f, LAPTOP, ALICE);
+	f.unacknowledged_keys_to = 0;
+	fixture_crash_device(&f, OWNER, SIZE_MAX);
+	fixture_advance_ms(&f, 1000);
+	replay(&f.records[old]);
+	pass_hours(1);
+	assert_non_null(strstr(received_text(alice), "old\n"));
+	assert_null(strstr(received_text(laptop), "old"));
+}
+
 static void message_that_a_resent_key_has_overtaken_is_reported(void **state)
 {
 	struct writer w = new_writer(MEMBER), late;
@@ -559,6 +580,26 @@ static void list_in_a_change_removes_a_device_from_all_conversations(void **stat
 	assert_null(strstr(received_text(&f.devices[LAPTOP]), "secret"));
 }
 
+static void list_in_a_change_removes_a_device_that_is_pinned_later(void **state)
+{
+	struct content text = { .kind = CONTENT_TEXT, .text = bytes_text("secret") };
+	struct groupstate hidden = f.group_state;
+	uint64_t entry;
+
+	(void)state;
+	assert_true(alice_shares_key_with(OWNER));
+	memset(&f.group_state, 0, sizeof f.group_state);
+	fixture_link_device(&f, LAPTOP, OWNER);
+	f.group_state = hidden;
+	assert_int_equal(peers_find(alice->sessions, f.devices[OWNER].account)->list.epoch, 1);
+	remove_laptop_without_publication(ALICE, true);
+	fixture_crash_device(&f, ALICE, SIZE_MAX);
+	AZ(sessions_send(alice->sessions, f.devices[OWNER].account, &text, 0, &entry, NULL));
+	fixture_advance_ms(&f, 1000);
+	assert_int_equal(peers_find(alice->sessions, f.devices[OWNER].account)->list.epoch, 2);
+	assert_null(strstr(received_text(&f.devices[LAPTOP]), "secret"));
+}
+
 static void withheld_list_stops_the_messages_of_linked_devices(void **state)
 {
 	struct writer laptop, primary;
@@ -637,6 +678,38 @@ static void readmission_with_an_old_list_does_not_end_a_revocation(void **state)
 	append(c);
 	claim_current_state(&w);
 	assert_string_equal(inject(&w), "");
+}
+
+static void check_that_readmitted_laptop_cannot_sign(void)
+{
+	struct groupchange c;
+
+	append(make_change(GROUPCHANGE_EVICTED, OWNER, NO_ONE));
+	pass_hours(1);
+	c = make_change(GROUPCHANGE_ADD, MEMBER, OWNER);
+	c.identities[0] = group_identity_of(list_of(LAPTOP));
+	groupchange_sign(&c, &f.devices[MEMBER].sessions->own->self.ik, NULL);
+	append(c);
+	assert_int_equal(alice->alarms, 0);
+	append(make_change(GROUPCHANGE_TIMER, LAPTOP, NO_ONE));
+	assert_int_equal(alices_view()->epoch, c.epoch);
+}
+
+static void readmission_does_not_let_a_secretly_removed_device_sign(void **state)
+{
+	(void)state;
+	set_rules(0);
+	removed_laptop();
+	check_that_readmitted_laptop_cannot_sign();
+}
+
+static void readmission_does_not_let_an_openly_removed_device_sign(void **state)
+{
+	(void)state;
+	set_rules(0);
+	removed_laptop();
+	notify(ALICE, list_statement(OWNER));
+	check_that_readmitted_laptop_cannot_sign();
 }
 
 static void link_secretly(unsigned i)
@@ -1006,6 +1079,10 @@ int main(void)
 		T(withheld_list_stops_the_messages_of_linked_devices),
 		T(withheld_list_stops_resent_messages_in_both_directions),
 		T(readmission_with_an_old_list_does_not_end_a_revocation),
+		T(readmission_does_not_let_a_secretly_removed_device_sign),
+		T(readmission_does_not_let_an_openly_removed_device_sign),
+		T(list_in_a_change_removes_a_device_that_is_pinned_later),
+		T(queued_key_is_not_encrypted_for_a_device_that_is_linked_later),
 		T(earlier_list_does_not_postpone_a_removal),
 		T(backlog_of_a_removed_device_is_shown_for_an_hour_at_most),
 		T(withheld_change_that_a_member_names_is_a_conflict),
