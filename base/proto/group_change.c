@@ -23,7 +23,8 @@ static const struct action_schema {
 		[GROUPCHANGE_DEVICE] = { .number = true },
 		[GROUPCHANGE_EVICTED] = { 0 },
 		[GROUPCHANGE_REREGISTERED] = { .number = true },
-		[GROUPCHANGE_APPROVE] = { .targets_min = 1, .targets_max = 1 } };
+		[GROUPCHANGE_APPROVE] = { .targets_min = 1, .targets_max = 1 },
+		[GROUPCHANGE_REKEY] = { .data_max = SHA256_LEN } };
 
 /* ---- Identities -------------------------------------------------------------------------- */
 
@@ -205,7 +206,7 @@ static void get_body(struct cursor *c, struct groupchange *g)
 	g->group = cbor_uint_at(c, 1, UINT64_MAX);
 	g->epoch = (uint32_t)cbor_uint_at(c, 2, UINT32_MAX);
 	cbor_bytes_at(c, 3, g->previous, sizeof g->previous);
-	g->action = (uint8_t)cbor_uint_at(c, 4, GROUPCHANGE_APPROVE);
+	g->action = (uint8_t)cbor_uint_at(c, 4, GROUPCHANGE_REKEY);
 	if (next_key_is(c, 5))
 		get_targets(c, g);
 	if (next_key_is(c, 6)) {
@@ -249,7 +250,8 @@ static const char *validate_fields(const struct groupchange *g)
 	if (g->n < s->targets_min || g->n > s->targets_max)
 		return "wrong number of targets for the action";
 	if (g->data_len > s->data_max ||
-	    (g->action == GROUPCHANGE_INVITE && g->data_len % SIGN_PUBLIC_LEN))
+	    (g->action == GROUPCHANGE_INVITE && g->data_len % SIGN_PUBLIC_LEN) ||
+	    (g->action == GROUPCHANGE_REKEY && g->data_len != SHA256_LEN))
 		return "wrong data length for the action";
 	if ((g->role != 0) != s->role || (g->number && !s->number))
 		return "the role or number field does not match the action";

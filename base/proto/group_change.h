@@ -31,6 +31,7 @@
  *   12 evicted
  *   13 reregistered                                       device list epoch
  *   14 approve       1                                                       device
+ *   15 rekey                         hash of a table key                     device
  *
  * The epoch is 1 for create and increases by one with each change. Signatures are Ed25519 over
  * the CBOR, with the label "quipu/1 group-change". An invitation carries the seed of the invite
@@ -74,7 +75,8 @@ enum groupchange_action {
 	GROUPCHANGE_DEVICE,
 	GROUPCHANGE_EVICTED,
 	GROUPCHANGE_REREGISTERED,
-	GROUPCHANGE_APPROVE
+	GROUPCHANGE_APPROVE,
+	GROUPCHANGE_REKEY
 };
 
 /* In increasing order of privilege. */
@@ -151,6 +153,13 @@ static inline bool groupchange_is_server_issued(const struct groupchange *c)
 {
 	return c->action == GROUPCHANGE_DEVICE || c->action == GROUPCHANGE_EVICTED ||
 	       c->action == GROUPCHANGE_REREGISTERED;
+}
+
+/* Returns true for the actions that replace the key of the group's table of profile keys. */
+static inline bool groupchange_sets_table_key(const struct groupchange *c)
+{
+	return c->action == GROUPCHANGE_CREATE || c->action == GROUPCHANGE_TITLE ||
+	       c->action == GROUPCHANGE_REKEY;
 }
 
 /* Returns true for the actions that bind their targets to identities. */

@@ -165,7 +165,7 @@ static enum group_member_role required_role(const struct groupstate *s, const st
 	case GROUPCHANGE_CREATE:
 	case GROUPCHANGE_JOIN:
 		return GROUP_ROLE_NONE;
-	default: /* Leave, and server-issued changes. */
+	default: /* Leave, rekey, and server-issued changes. */
 		return GROUP_ROLE_MEMBER;
 	}
 }
@@ -267,6 +267,8 @@ static void apply_change(struct groupstate *s, const struct groupchange *c)
 	case GROUPCHANGE_DEVICE:
 		record_list_epoch(s, c->actor, c->number);
 		return;
+	case GROUPCHANGE_REKEY:
+		return;
 	default:
 		break;
 	}
@@ -276,6 +278,17 @@ static void apply_change(struct groupstate *s, const struct groupchange *c)
 	s->title_len = c->data_len;
 }
 
+static void track_table_key(struct groupstate *s, const struct groupchange *c)
+{
+	s->departed |= c->action == GROUPCHANGE_REMOVE || c->action == GROUPCHANGE_LEAVE ||
+		       c->action == GROUPCHANGE_EVICTED || c->action == GROUPCHANGE_REREGISTERED ||
+		       c->action == GROUPCHANGE_APPROVE;
+	if (!groupchange_sets_table_key(c))
+		return;
+	s->departed = false;
+	memcpy(s->table_key_hash, c->action == GROUPCHANGE_REKEY ? c->data : zeros, SHA256_LEN);
+}
+
 enum group_verdict groupstate_apply(struct groupstate *s, const struct groupchange *c)
 {
 	enum group_verdict v = validate_change(s, c);
@@ -283,6 +296,7 @@ enum group_verdict groupstate_apply(struct groupstate *s, const struct groupchan
 	if (v != GROUP_ACCEPTED)
 		return v;
 	apply_change(s, c);
+	track_table_key(s, c);
 	if (!groupchange_is_server_issued(c))
 		record_list_epoch(s, c->actor, c->list.epoch);
 	if (!has_admin(s)) /* No member could revoke it. */
@@ -327,6 +341,8 @@ void groupstate_encode(struct buf *out, const struct groupstate *s)
 	buf_u32(out, s->rules);
 	buf_u32(out, s->timer);
 	buf_put(out, s->invite_key, sizeof s->invite_key);
+	buf_put(out, s->table_key_hash, sizeof s->table_key_hash);
+	buf_u8(out, s->departed);
 	buf_lv(out, s->title, s->title_len);
 	buf_varint(out, s->n);
 	for (i = 0; i < s->n; i++) {
@@ -363,6 +379,7 @@ int groupstate_decode(struct groupstate *s, const void *p, size_t n, struct err 
 {
 	struct cursor c = cursor_of(p, n);
 	const uint8_t *title;
+	uint8_t departed;
 	size_t len;
 
 	memset(s, 0, sizeof *s);
@@ -372,12 +389,15 @@ int groupstate_decode(struct groupstate *s, const void *p, size_t n, struct err 
 	s->rules = cursor_u32(&c);
 	s->timer = cursor_u32(&c);
 	cursor_copy(&c, s->invite_key, sizeof s->invite_key);
+	cursor_copy(&c, s->table_key_hash, sizeof s->table_key_hash);
+	departed = cursor_u8(&c);
+	s->departed = departed;
 	title = cursor_lv(&c, sizeof s->title, &len);
 	if (len)
 		memcpy(s->title, title, len);
 	s->title_len = (uint16_t)len;
 	get_members(&c, s);
-	if (cursor_done(&c) && s->group >> 63 && s->epoch && s->rules <= GROUPRULES_ALL)
+	if (cursor_done(&c) && s->group >> 63 && s->epoch && s->rules <= GROUPRULES_ALL && departed <= 1)
 		return 0;
 	memset(s, 0, sizeof *s);
 	return err_set(e, ERR_FORMAT, "malformed group state");

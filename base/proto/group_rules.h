@@ -13,6 +13,7 @@
  *                  members may know.
  *   role           Admin, for any approved member.
  *   leave, evicted Member.
+ *   rekey          Member.
  *   join           None, but the change must be signed with the invite key.
  *   reregistered   Member. The actor loses its identity and its role.
  *
@@ -23,7 +24,8 @@
  *
  * The state is encoded with little-endian integers:
  *
- *   group u64, epoch u32, hash[32], rules u32, timer u32, invite key[32], length-prefixed title,
+ *   group u64, epoch u32, hash[32], rules u32, timer u32, invite key[32],
+ *   table key hash[32], departed u8, length-prefixed title,
  *   n varint, n x { account u64 (ascending), role u8, identity, admitted u32 } */
 #ifndef QUIPU_BASE_PROTO_GROUP_RULES_H
 #define QUIPU_BASE_PROTO_GROUP_RULES_H
@@ -32,7 +34,7 @@
 
 #define GROUPSTATE_MEMBERS_MAX 1024
 #define GROUPSTATE_BYTES_MAX \
-	(84 + 2 + GROUPCHANGE_DATA_MAX + 2 + GROUPSTATE_MEMBERS_MAX * (13 + GROUP_IDENTITY_LEN))
+	(117 + 2 + GROUPCHANGE_DATA_MAX + 2 + GROUPSTATE_MEMBERS_MAX * (13 + GROUP_IDENTITY_LEN))
 
 /* Bits of groupstate.rules. Each restricts an operation to admins. */
 enum {
@@ -52,6 +54,9 @@ struct groupstate {
 	uint8_t title[GROUPCHANGE_DATA_MAX];	  /* Encrypted. */
 	uint8_t hash[SHA256_LEN];		  /* Hash of the latest change. */
 	uint8_t invite_key[SIGN_PUBLIC_LEN];	  /* All zeros if invitations are disabled. */
+	/* Of the key that encrypts the members' profile keys. All zeros stand for the title's key. */
+	uint8_t table_key_hash[SHA256_LEN];
+	bool departed; /* A member may have lost its identity or left since that key was set. */
 	uint64_t members[GROUPSTATE_MEMBERS_MAX]; /* Sorted account IDs. */
 	uint8_t roles[GROUPSTATE_MEMBERS_MAX];	  /* enum group_member_role values. */
 	struct group_identity identities[GROUPSTATE_MEMBERS_MAX];

@@ -1,8 +1,8 @@
 /* Stores and verifies the titles and pictures of groups. See group_info.h.
  *
  * DB_VALUE_GROUP_INFO holds flags u8, suffix u8, queries u8, query_ms u64, source u64, author u64,
- * inviter u64, profiles_ms u64, profile_checks u8, key (32), picture hash (32) and the title.
- * DB_VALUE_GROUP_PICTURE holds the picture. */
+ * inviter u64, profiles_ms u64, profile_checks u8, table_list_epoch u32, key (32), picture hash (32),
+ * table key (32) and the title. DB_VALUE_GROUP_PICTURE holds the picture. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "client/contacts/group_info.h"
@@ -60,7 +60,7 @@ static void set_title(struct group_info *info, struct bytes text)
 
 static void load_record(void *arg, uint64_t id, struct bytes value)
 {
-	enum { FIXED_LEN = 4 + 5 * 8 + PRIM_KEY + SHA256_LEN };
+	enum { FIXED_LEN = 4 + 5 * 8 + 4 + 2 * PRIM_KEY + SHA256_LEN };
 	struct cursor c = cursor_of(value.data, value.len);
 	struct group_info *info;
 
@@ -77,8 +77,10 @@ static void load_record(void *arg, uint64_t id, struct bytes value)
 	info->inviter = cursor_u64(&c);
 	info->profiles_ms = cursor_u64(&c);
 	info->profile_checks = cursor_u8(&c);
+	info->table_list_epoch = cursor_u32(&c);
 	cursor_copy(&c, info->key, sizeof info->key);
 	cursor_copy(&c, info->picture_hash, sizeof info->picture_hash);
+	cursor_copy(&c, info->table_key, sizeof info->table_key);
 	set_title(info, bytes_of(value.data + FIXED_LEN, value.len - FIXED_LEN));
 }
 
@@ -96,8 +98,10 @@ void group_info_save(struct quipu *q, struct group_info *info)
 	buf_u64(&b, info->inviter);
 	buf_u64(&b, info->profiles_ms);
 	buf_u8(&b, info->profile_checks);
+	buf_u32(&b, info->table_list_epoch);
 	buf_put(&b, info->key, sizeof info->key);
 	buf_put(&b, info->picture_hash, sizeof info->picture_hash);
+	buf_put(&b, info->table_key, sizeof info->table_key);
 	buf_put(&b, info->signed_title, info->signed_len);
 	db_value_put(q->db, DB_VALUE_GROUP_INFO, info->id, b.data, b.len);
 	prim_wipe_buf(&b);
@@ -134,6 +138,7 @@ void group_table_check_profiles(struct quipu *q)
 
 	for (size_t i = 0; i < t->n; i++) {
 		t->items[i]->profiles_ms = runtime_steady_ms(q);
+		t->items[i]->profile_checks = 0;
 		group_info_save(q, t->items[i]);
 	}
 }
@@ -202,6 +207,29 @@ bool group_details_match(const struct group_details *d, const struct groupstate 
 
 	return title_matches(s->title, s->title_len, &d->key, s->group, d->title,
 			     hash_picture(hash, d->picture));
+}
+
+static bool is_table_key(const struct groupstate *s, const uint8_t key[PRIM_KEY])
+{
+	uint8_t hash[SHA256_LEN];
+
+	sha256(key, PRIM_KEY, hash);
+	return prim_equal(hash, s->table_key_hash, sizeof hash);
+}
+
+const uint8_t *group_info_table_key(const struct group_info *info, const struct groupstate *s)
+{
+	if (prim_is_zero(s->table_key_hash, sizeof s->table_key_hash))
+		return group_info_is_current(info, s) ? info->key : NULL;
+	return is_table_key(s, info->table_key) ? info->table_key : NULL;
+}
+
+bool group_info_set_table_key(struct group_info *info, const struct groupstate *s, struct bytes key)
+{
+	if (key.len != PRIM_KEY || !is_table_key(s, key.data))
+		return false;
+	memcpy(info->table_key, key.data, PRIM_KEY);
+	return true;
 }
 
 void group_details_encrypt(const struct group_details *d, uint64_t group, struct buf *out)

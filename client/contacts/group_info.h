@@ -22,6 +22,8 @@ enum group_info_flags {
 	GROUP_REFETCH = 8,  /* this device may have missed changes */
 	/* The server has refused them: a change that it cannot see has removed this account. */
 	GROUP_DENIED = 16,
+	GROUP_ANNOUNCE_KEY = 32, /* this device must send its new table key to the group */
+	GROUP_HAS_NEWCOMER = 64, /* a member was admitted since this account's last rekey */
 };
 
 /* The record of a group that this account is or was a member of. The picture is stored apart. */
@@ -36,7 +38,10 @@ struct group_info {
 	uint64_t inviter;     /* the account that admitted this one, or this one; 0 if unknown */
 	uint64_t profiles_ms; /* steady time of the next check of the members' profiles, or 0 */
 	uint8_t profile_checks; /* that have left a profile missing */
+	/* The epoch of this account's earliest device list whose devices may know the table key. */
+	uint32_t table_list_epoch;
 	uint8_t key[PRIM_KEY], picture_hash[SHA256_LEN];
+	uint8_t table_key[PRIM_KEY]; /* of the last rekey that this device knows the key of */
 	size_t signed_len;
 	uint8_t signed_title[CONTENT_TITLE_MAX];
 	/* The remaining fields are not stored. */
@@ -72,6 +77,10 @@ void group_info_delete(struct quipu *q, uint64_t group);
 /* Return true if the stored or the given info is the one that the signed state commits to. */
 bool group_info_is_current(const struct group_info *info, const struct groupstate *s);
 bool group_details_match(const struct group_details *d, const struct groupstate *s);
+/* Returns the key of the group's table of profile keys, or NULL if this device lacks it. */
+const uint8_t *group_info_table_key(const struct group_info *info, const struct groupstate *s);
+/* Adopts a key if the signed state commits to it. Returns true if so; the caller saves `info`. */
+bool group_info_set_table_key(struct group_info *info, const struct groupstate *s, struct bytes key);
 /* Appends the ciphertext for a group change. */
 void group_details_encrypt(const struct group_details *d, uint64_t group, struct buf *out);
 

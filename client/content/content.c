@@ -66,7 +66,7 @@ static uint64_t nonempty_fields(const struct content *c)
 	       (c->head.len ? F(HEAD) : 0) | (c->profile_version ? F(PROFILE) : 0) |
 	       (c->group ? F(GROUP) : 0) | (c->picture.len ? F(PICTURE) : 0) |
 	       (c->version ? F(VERSION) : 0) | (c->hash.len ? F(HASH) : 0) |
-	       (c->call.outcome ? F(CALL) : 0);
+	       (c->call.outcome ? F(CALL) : 0) | (c->table_key.len ? F(TABLE_KEY) : 0);
 }
 
 static size_t text_max(enum content_kind kind)
@@ -109,6 +109,8 @@ static const char *validation_error(const struct content *c)
 		return "the tree head has the wrong length";
 	if (c->hash.len && c->hash.len != SHA256_LEN)
 		return "the hash has the wrong length";
+	if (c->table_key.len && c->table_key.len != PRIM_KEY)
+		return "the table key has the wrong length";
 	if (c->mentions.len % 8 || content_mention_count(c) > CONTENT_MENTIONS_MAX)
 		return "too many mentions";
 	if (c->messages.len % CONTENT_MID_LEN || content_message_count(c) > CONTENT_MESSAGES_MAX)
@@ -183,6 +185,8 @@ static void encode_fields(struct buf *b, const struct content *c, uint64_t prese
 		fields_put_uint(b, CONTENT_F_VERSION, c->version);
 	if (present & F(HASH))
 		fields_put_bytes(b, CONTENT_F_HASH, c->hash.data, c->hash.len);
+	if (present & F(TABLE_KEY))
+		fields_put_bytes(b, CONTENT_F_TABLE_KEY, c->table_key.data, c->table_key.len);
 }
 
 int content_encode(const struct content *c, struct buf *out, struct err *e)
@@ -305,6 +309,8 @@ static uint64_t decode_fields(struct fields *f, struct content *c, uint64_t know
 		c->version = fields_uint(f, UINT64_MAX);
 	if (TAKE(HASH))
 		c->hash = fields_bytes(f, SHA256_LEN);
+	if (TAKE(TABLE_KEY))
+		c->table_key = fields_bytes(f, PRIM_KEY);
 #undef TAKE
 	fields_skip_rest(f, CONTENT_FIELDS - 1);
 	return present;

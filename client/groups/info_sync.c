@@ -1,4 +1,5 @@
-/* The groups module: gets each group's title and picture (group_info.h) to every member's devices.
+/* The groups module: gets each group's title, picture and table key (group_info.h) to every member's
+ * devices.
  *
  * The device that sets the info, or adds members, announces it in a CONTENT_GROUP message. A device
  * that still lacks the current info sends a CONTENT_GROUP_QUERY to a few members, which respond
@@ -68,15 +69,18 @@ static bool may_read(const struct groupstate *s, uint64_t account)
 	return s && groupstate_role(s, account) && !groupstate_unapproved(s, account);
 }
 
-/* Adds the info to a message if it is current. The caller wipes `picture`. */
+/* Adds those parts of the info to a message that are current, and returns false if there are none.
+ * Without `picture`, which the caller wipes, it adds only the table key. */
 static bool attach_info(struct quipu *q, const struct groupstate *s, struct content *c,
 			struct buf *picture)
 {
 	const struct group_info *info = group_info_find(q, s->group);
 	struct group_details d;
 
-	if (!info || !group_info_is_current(info, s))
-		return false;
+	if (info && group_info_table_key(info, s) == info->table_key)
+		c->table_key = bytes_of(info->table_key, sizeof info->table_key);
+	if (!info || !picture || !group_info_is_current(info, s))
+		return c->table_key.len;
 	group_info_get(q, info, &d, picture);
 	c->text = d.title;
 	c->data = d.key;
@@ -118,14 +122,15 @@ static void announce(struct quipu *q, struct group_info *info, const struct grou
 	uint64_t seq;
 
 	runtime_prepare_outgoing(q, info->id, &c);
-	if (may_read(s, q->account) && attach_info(q, s, &c, &picture) &&
+	if (may_read(s, q->account) &&
+	    attach_info(q, s, &c, info->flags & GROUP_ANNOUNCE ? &picture : NULL) &&
 	    sessions_send(q->sessions, info->id, &c, 0, &seq, NULL) == 0) {
 		a = xcalloc(1, sizeof *a);
 		a->seq = seq;
 		free(map_put(&q->groups->announcements, info->id, a));
 	}
 	prim_wipe_buf(&picture);
-	info->flags &= (uint8_t)~GROUP_ANNOUNCE;
+	info->flags &= (uint8_t)~(GROUP_ANNOUNCE | GROUP_ANNOUNCE_KEY);
 	group_info_save(q, info);
 }
 
@@ -253,7 +258,11 @@ static void on_info(struct quipu *q, uint64_t group, const struct content *c)
 	const struct groupstate *s = sessions_group_state(q->sessions, group);
 	struct group_info *info = group_info_find(q, group);
 
-	if (!s || !info || group_info_is_current(info, s) || !group_details_match(&d, s))
+	if (!s || !info)
+		return;
+	if (!group_info_table_key(info, s) && group_info_set_table_key(info, s, c->table_key))
+		group_info_save(q, info);
+	if (group_info_is_current(info, s) || !group_details_match(&d, s))
 		return;
 	names_set_group_info(q, info, &d,
 			     info->author == q->account || contacts_is_named(q, info->author) ? 0 :
@@ -364,6 +373,10 @@ static void on_change(struct quipu *q, const struct groupchange *c)
 		if (own)
 			apply_draft(q, info, s);
 		break;
+	case GROUPCHANGE_REKEY:
+		info->source = c->actor;
+		schedule_query(q, info, grace_ms(q, info, s));
+		break;
 	case GROUPCHANGE_ADD:
 	case GROUPCHANGE_APPROVE:
 		if (own && c->device == q->device &&
@@ -461,9 +474,10 @@ static bool check_group(struct quipu *q, struct group_info *info)
 	if (status == SESSIONS_GROUP_FETCHING)
 		return false;
 	s = sessions_group_state(q->sessions, info->id);
-	if (info->flags & GROUP_ANNOUNCE)
+	if (info->flags & (GROUP_ANNOUNCE | GROUP_ANNOUNCE_KEY))
 		announce(q, info, s);
-	lacking = may_read(s, q->account) && s->title_len && !group_info_is_current(info, s);
+	lacking = may_read(s, q->account) && s->title_len &&
+		  !(group_info_is_current(info, s) && group_info_table_key(info, s));
 	if (lacking && !timeline_is_accepted(q, info->id)) {
 		info->query_ms = runtime_steady_ms(q) + INVITATION_CHECK_MS;
 	} else if (lacking && info->query_ms <= runtime_steady_ms(q)) {

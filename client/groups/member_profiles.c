@@ -1,12 +1,14 @@
 /* Shares profiles between the members of a group, without any message between them.
  *
- * The server stores a table of the members' profile keys, encrypted under the key of the group's
- * title. A check of a group reads the table's new entries, uploads those that it lacks, and fetches
+ * The server stores a table of the members' profile keys, encrypted under the group's table
+ * key. A check of a group reads the table's new entries, uploads those that it lacks, and fetches
  * the profiles that this device lacks. It is repeated with a backoff while any is missing. Profiles
  * are signed, so a wrong entry can only hide one.
  *
  * A key enters the table from its owner, after the user has accepted the group, or from the contact
- * that adds the owner. A new title empties the table, and members refill it from their copies. */
+ * that adds the owner. It never enters under a table key that a removed device of its owner may
+ * know: the owner replaces that key first, with a rekey. A new table key empties the table, and
+ * members refill it from their copies. */
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "base/token_bucket.h"
@@ -22,7 +24,8 @@
 #define BACKOFF_MS 1000 /* after the first check; it doubles */
 #define BACKOFF_DOUBLINGS_MAX 12
 #define SHOWN_MS 60000		/* between the checks that the application causes */
-#define REFILL_PER_MEMBER_MS 50 /* limit of the random wait for a new title's author */
+#define REFILL_PER_MEMBER_MS 50 /* limit of the random wait for a new key's author */
+#define LOST_KEY_QUERIES 3	/* rounds after which a table key is given up */
 #define CONSENT_CHECK_US (10 * 1000000ull)
 /* These leave a fifth of the server's limit for the profiles that messages announce. */
 #define FETCH_BURST 200
@@ -43,7 +46,7 @@ struct member_profiles {
 struct entry {
 	uint64_t account;
 	uint8_t key[PROFILE_KEY_LEN];
-	bool uploaded; /* the server has an entry under the current title */
+	bool uploaded; /* the server has an entry under the current table key */
 };
 
 /* DB_VALUE_GROUP_PROFILES holds `after` u64, and then account u64, key and uploaded u8 of each. */
@@ -123,6 +126,56 @@ static void offer_key(struct table *t, uint64_t account, const struct profile_ke
 	memcpy(e->key, k->key, sizeof e->key);
 }
 
+/* ---- Rekeying ---------------------------------------------------------------------------- */
+
+/* All devices of the account derive the same key, so it need not be stored before its change. */
+static void derive_table_key(struct quipu *q, const uint8_t previous_hash[SHA256_LEN],
+			     uint8_t key[PRIM_KEY])
+{
+	static const char label[] = "quipu/1 group-table-key";
+	uint8_t state_key[PRIM_KEY];
+
+	sessions_state_key(q->sessions, state_key);
+	AZ(prim_hkdf(key, PRIM_KEY, previous_hash, SHA256_LEN, state_key, sizeof state_key, label,
+		     sizeof label - 1));
+	prim_wipe(state_key, sizeof state_key);
+}
+
+static void request_rekey(struct quipu *q, const struct groupstate *s)
+{
+	uint8_t key[PRIM_KEY], hash[SHA256_LEN];
+
+	derive_table_key(q, s->hash, key);
+	sha256(key, sizeof key, hash);
+	prim_wipe(key, sizeof key);
+	sessions_group_rekey(q->sessions, s->group, hash);
+	runtime_wake(q);
+}
+
+static void on_own_rekey(struct quipu *q, struct group_info *info, const struct groupstate *s,
+			 const struct groupchange *c)
+{
+	uint8_t key[PRIM_KEY];
+
+	derive_table_key(q, c->previous, key);
+	if (group_info_set_table_key(info, s, bytes_of(key, sizeof key)) && c->device == q->device)
+		info->flags |= GROUP_ANNOUNCE_KEY;
+	info->flags &= (uint8_t)~GROUP_HAS_NEWCOMER;
+	prim_wipe(key, sizeof key);
+}
+
+static bool removed_device_may_know_key(struct quipu *q, const struct group_info *info)
+{
+	return info->table_list_epoch < sessions_state_key_epoch(q->sessions);
+}
+
+/* Its author may be gone, or hostile. The table is for newcomers, and requiring one keeps two
+ * members that cannot reach each other from replacing each other's keys for ever. */
+static bool key_is_lost(const struct group_info *info)
+{
+	return info->queries >= LOST_KEY_QUERIES && info->flags & GROUP_HAS_NEWCOMER;
+}
+
 /* ---- Group changes ----------------------------------------------------------------------- */
 
 static bool admits(const struct groupchange *c, uint64_t account)
@@ -135,7 +188,8 @@ static bool admits(const struct groupchange *c, uint64_t account)
 	return admitted;
 }
 
-/* An account that has written to this one has accepted it, and with it the group. */
+/* An account that has written to this one has accepted it, and with it the group. After a departure,
+ * the account may be a former member, whose removed devices know the table key. */
 static void introduce_targets(struct quipu *q, const struct groupstate *s, struct table *t,
 			      const struct groupchange *c)
 {
@@ -158,7 +212,8 @@ static void update_table(struct quipu *q, const struct groupstate *s, const stru
 	for (size_t i = 0; restart && i < t->n; i++)
 		t->entries[i].uploaded = false;
 	t->after = restart ? 0 : t->after;
-	if (groupchange_admits(c) && c->actor == q->account && c->device == q->device)
+	if (groupchange_admits(c) && c->actor == q->account && c->device == q->device &&
+	    !s->departed)
 		introduce_targets(q, s, t, c);
 	if (stored || t->n)
 		store_table(q, s->group, t);
@@ -169,17 +224,24 @@ void member_profiles_on_change(struct quipu *q, struct group_info *info,
 			       const struct groupchange *c)
 {
 	const struct groupstate *s = sessions_group_state(q->sessions, c->group);
-	bool retitled = c->action == GROUPCHANGE_TITLE, admitted = admits(c, q->account);
+	bool rekeyed = groupchange_sets_table_key(c), admitted = admits(c, q->account);
+	bool admission = groupchange_admits(c) || c->action == GROUPCHANGE_JOIN;
 
 	if (admitted)
 		info->inviter = c->actor;
+	if (admission)
+		info->flags |= GROUP_HAS_NEWCOMER;
+	if (rekeyed || !info->table_list_epoch)
+		info->table_list_epoch = groupstate_identity(s, q->account).list_epoch;
+	if (c->action == GROUPCHANGE_REKEY && c->actor == q->account)
+		on_own_rekey(q, info, s, c);
 	if (c->action != GROUPCHANGE_DEVICE)
-		update_table(q, s, c, retitled || admitted);
-	if (!retitled && !groupchange_admits(c) && c->action != GROUPCHANGE_JOIN)
+		update_table(q, s, c, rekeyed || admitted);
+	if (!rekeyed && !admission)
 		return;
 	info->profile_checks = 0;
 	info->profiles_ms = runtime_steady_ms(q);
-	if (retitled && c->actor != q->account)
+	if (rekeyed && !admission && c->actor != q->account)
 		info->profiles_ms += rand_below(q->rand, (uint64_t)s->n * REFILL_PER_MEMBER_MS + 1);
 }
 
@@ -199,6 +261,7 @@ struct check {
 	uint64_t group;
 	uint32_t epoch;
 	uint64_t retry_ms; /* the profiles_ms that stands unless the check finds everything */
+	uint8_t table_key[PRIM_KEY];
 	struct table *table;
 	size_t first, visited; /* the entries whose profiles were considered */
 	bool fetched, missing; /* at least one profile */
@@ -325,7 +388,7 @@ static void upload_entries(struct check *c, struct group_info *info)
 		if (e->uploaded)
 			continue;
 		sign_u64(&b, e->account);
-		group_profile_key_encrypt(buf_extend(&b, GROUP_PROFILE_ENTRY_LEN), info->key,
+		group_profile_key_encrypt(buf_extend(&b, GROUP_PROFILE_ENTRY_LEN), c->table_key,
 					  c->group, e->account, e->key, c->op.q->rand);
 	}
 	if (b.len)
@@ -339,7 +402,7 @@ static void upload_entries(struct check *c, struct group_info *info)
 }
 
 /* An entry that does not decrypt counts as missing, until its owner replaces it. */
-static void merge_entries(struct check *c, const struct group_info *info, struct bytes entries)
+static void merge_entries(struct check *c, struct bytes entries)
 {
 	const struct groupstate *s = sessions_group_state(c->op.q->sessions, c->group);
 	const size_t size = 8 + GROUP_PROFILE_ENTRY_LEN;
@@ -350,7 +413,7 @@ static void merge_entries(struct check *c, const struct group_info *info, struct
 		struct entry *e;
 
 		if (!is_approved(s, account) ||
-		    !group_profile_key_decrypt(key, info->key, c->group, account,
+		    !group_profile_key_decrypt(key, c->table_key, c->group, account,
 					       entries.data + at + 8))
 			continue;
 		e = find_or_add(c->table, account);
@@ -360,38 +423,75 @@ static void merge_entries(struct check *c, const struct group_info *info, struct
 	prim_wipe(key, sizeof key);
 }
 
+static bool has_key(const struct table *t, uint64_t account, const struct profile_key *k)
+{
+	for (const struct entry *e = t->entries; e < t->entries + t->n; e++)
+		if (e->account == account)
+			return prim_equal(e->key, k->key, sizeof e->key);
+	return false;
+}
+
+/* A linked device cannot tell whether a device was removed before it was linked, so it replaces the
+ * table key only if it has to. */
+static void offer_own_key(struct check *c, const struct group_info *info)
+{
+	struct quipu *q = c->op.q;
+	struct profile_key own;
+	bool offered;
+
+	profile_key_get(q, q->account, &own);
+	offered = own.version && invitation_was_accepted(q, c->group, info->inviter);
+	if (!removed_device_may_know_key(q, info)) {
+		if (offered)
+			offer_key(c->table, q->account, &own);
+	} else if (sessions_is_primary(q->sessions) ||
+		   (offered && !has_key(c->table, q->account, &own))) {
+		request_rekey(q, sessions_group_state(q->sessions, c->group));
+		c->missing = true;
+	}
+	prim_wipe(&own, sizeof own);
+}
+
 static void on_table(struct runtime_op *op, const struct runtime_response *r)
 {
 	struct check *c = (struct check *)op;
 	struct group_info *info = resume_check(c);
 	struct buf entries = BUF_INIT;
-	struct profile_key own;
 
 	if (!info)
 		return;
-	/* At another epoch, the table may have members or a title that this device lacks. */
+	/* At another epoch, the table may have members or a key that this device lacks. */
 	if (!r->ok || json_integer_value(json_object_get(r->json, "gepoch")) != c->epoch) {
 		runtime_op_fail_response(op, r, "cannot fetch the members' profile keys");
 		return;
 	}
 	json_get_buf(json_object_get(r->json, "entries"), &entries);
-	merge_entries(c, info, buf_bytes(&entries));
+	merge_entries(c, buf_bytes(&entries));
 	buf_release(&entries);
 	c->table->after = (uint64_t)json_integer_value(json_object_get(r->json, "position"));
-	profile_key_get(op->q, op->q->account, &own);
-	if (own.version && invitation_was_accepted(op->q, c->group, info->inviter))
-		offer_key(c->table, op->q->account, &own);
-	prim_wipe(&own, sizeof own);
+	offer_own_key(c, info);
 	upload_entries(c, info);
 }
 
 static void release_check(struct runtime_op *op)
 {
-	free_table(((struct check *)op)->table);
+	struct check *c = (struct check *)op;
+
+	free_table(c->table);
+	prim_wipe(c->table_key, sizeof c->table_key);
 	if (op->q->member_profiles) {
 		op->q->member_profiles->running = false;
 		runtime_wake(op->q);
 	}
+}
+
+static void schedule_retry(struct quipu *q, struct group_info *info)
+{
+	info->profiles_checked_ms = runtime_steady_ms(q);
+	info->profiles_ms = info->profiles_checked_ms + (BACKOFF_MS << info->profile_checks);
+	if (info->profile_checks < BACKOFF_DOUBLINGS_MAX)
+		info->profile_checks++;
+	group_info_save(q, info);
 }
 
 /* The next check is scheduled first, so a failure needs no handling. */
@@ -406,11 +506,8 @@ static void start_check(struct quipu *q, struct group_info *info, const struct g
 	if (!c)
 		return;
 	q->member_profiles->running = true;
-	info->profiles_checked_ms = runtime_steady_ms(q);
-	info->profiles_ms = info->profiles_checked_ms + (BACKOFF_MS << info->profile_checks);
-	if (info->profile_checks < BACKOFF_DOUBLINGS_MAX)
-		info->profile_checks++;
-	group_info_save(q, info);
+	schedule_retry(q, info);
+	memcpy(c->table_key, group_info_table_key(info, s), sizeof c->table_key);
 	c->group = info->id;
 	c->epoch = s->epoch;
 	c->retry_ms = info->profiles_ms;
@@ -433,8 +530,13 @@ static void on_due(struct quipu *q, struct group_info *info)
 		   !sessions_group_has_this_device(q->sessions, info->id) ||
 		   !timeline_is_accepted(q, info->id)) {
 		info->profiles_waiting = true;
-	} else {
+	} else if (group_info_table_key(info, s)) {
 		start_check(q, info, s);
+	} else if (key_is_lost(info)) {
+		schedule_retry(q, info);
+		request_rekey(q, s);
+	} else {
+		info->profiles_waiting = true;
 	}
 }
 
@@ -467,6 +569,12 @@ static void on_consent(struct quipu *q, uint64_t conversation)
 	runtime_wake(q);
 }
 
+static void on_sessions(struct quipu *q, const struct sessions_event *ev)
+{
+	if (ev->type == SESSIONS_EV_STATE_KEY)
+		group_table_check_profiles(q);
+}
+
 static void on_open(struct quipu *q)
 {
 	q->member_profiles = runtime_alloc(q, sizeof *q->member_profiles);
@@ -494,6 +602,7 @@ const struct runtime_module member_profiles_module = {
 	.open = on_open,
 	.close = on_close,
 	.on_consent = on_consent,
+	.on_sessions = on_sessions,
 	.poll = on_poll,
 	.deadline_us = deadline_us,
 	.busy = is_busy,

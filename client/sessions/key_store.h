@@ -15,7 +15,8 @@ enum sessions_table {
 	KEYSTORE_DEFERRED, /* (inbox number, 0): envelope awaiting decryption */
 	/* The account's earlier device lists, and the state of their publication (own_keys.c). */
 	KEYSTORE_PUBLISHED,
-	/* (0, 0): the state key. (1, 0): a linked device's wrapping key. See state_key.h. */
+	/* (0, 0): the state key. (1, 0): a linked device's wrapping key. (2, 0): u32 epoch of the
+	 * list that has last replaced the state key. See state_key.h. */
 	KEYSTORE_STATE_KEY,
 	KEYSTORE_GROUP,	     /* (group, 0): group state */
 	KEYSTORE_SENDER_KEY, /* (group, 0): own sender key */

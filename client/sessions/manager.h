@@ -253,6 +253,9 @@ void sessions_retry_publication(struct session_manager *m);
 
 /* Returns the state key (state_key.h), generating it if necessary. */
 void sessions_state_key(struct session_manager *m, uint8_t key[32]);
+/* Returns the epoch of the device list with which this device has got the state key. As far as this
+ * device knows, no device of that list or a later one has been removed. */
+uint32_t sessions_state_key_epoch(const struct session_manager *m);
 
 /* ---- groups --------------------------------------------------------------- */
 
@@ -286,6 +289,11 @@ uint64_t sessions_new_group_id(struct session_manager *m, const uint8_t nonce[SH
  * the group than in the key log. */
 int sessions_group_change(struct session_manager *m, uint64_t group,
 			  const struct sessions_group_request *request, struct err *e);
+
+/* Submits a rekey as the successor of the group's latest change. It is dropped if another change
+ * comes first, and causes no event unless it is applied. */
+void sessions_group_rekey(struct session_manager *m, uint64_t group,
+			  const uint8_t table_key_hash[SHA256_LEN]);
 
 /* Fills *out with the group's current invitation, without a title. Returns false if there is
  * none or if this device does not know its seed. */

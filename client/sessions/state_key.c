@@ -1,11 +1,12 @@
 /* Distributes and replaces the account's state key. See state_key.h. */
 #include "base/assert.h"
+#include "base/minmax.h"
 #include "client/sessions/account_state.h"
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
 #include "client/sessions/state_key.h"
 
-enum { STATE_KEY_ROW, WRAPPING_KEY_ROW }; /* IDs in KEYSTORE_STATE_KEY */
+enum { STATE_KEY_ROW, WRAPPING_KEY_ROW, REPLACED_EPOCH_ROW }; /* IDs in KEYSTORE_STATE_KEY */
 
 _Static_assert(DEVLIST_STATE_KEY_LEN == PRIM_AEAD_NONCE + PRIM_KEY + PRIM_AEAD_TAG,
 	       "a device list must have room for the encrypted key");
@@ -104,7 +105,7 @@ static bool decrypt_own_entry(const struct session_manager *m, const struct devl
 
 void state_key_adopt(struct session_manager *m, const struct devlist *l)
 {
-	uint8_t key[PRIM_KEY], old[PRIM_KEY];
+	uint8_t key[PRIM_KEY], old[PRIM_KEY], epoch[4];
 	bool replaced;
 
 	if (!decrypt_own_entry(m, l, key))
@@ -114,7 +115,21 @@ void state_key_adopt(struct session_manager *m, const struct devlist *l)
 	prim_wipe(key, sizeof key);
 	prim_wipe(old, sizeof old);
 	if (replaced) {
+		put_u32(epoch, l->epoch);
+		sessions_row_put(m, KEYSTORE_STATE_KEY, REPLACED_EPOCH_ROW, 0, epoch, sizeof epoch);
 		account_state_request_snapshot(m);
 		sessions_emit(m, SESSIONS_EV_STATE_KEY, m->cfg.account, NULL);
 	}
+}
+
+uint32_t sessions_state_key_epoch(const struct session_manager *m)
+{
+	uint32_t epoch = sessions_first_epoch(m);
+	struct buf b = BUF_INIT;
+
+	if (!sessions_row_get(m, KEYSTORE_STATE_KEY, REPLACED_EPOCH_ROW, 0, &b) && b.len == 4)
+		epoch = (uint32_t)max_u64(epoch, get_u32(b.data));
+	buf_release(&b);
+	/* One list may have replaced several unpublished ones. */
+	return (uint32_t)min_u64(epoch, peers_find(m, m->cfg.account)->list.epoch);
 }

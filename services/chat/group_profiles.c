@@ -35,14 +35,13 @@ static bool belongs_to_member(const struct groupstate *s, const uint8_t *entry)
 	return groupstate_identity(s, get_be64(entry)).list_epoch;
 }
 
-/* The entries are encrypted under the title's key. */
 void group_profiles_on_change(struct fsm *m, const struct groupstate *s,
 			      const struct groupchange *c)
 {
 	size_t n, kept = 0;
 	struct profiles_row *row = get_row(m, s->group, &n);
 
-	for (size_t i = 0; c->action != GROUPCHANGE_TITLE && i < n; i++)
+	for (size_t i = 0; !groupchange_sets_table_key(c) && i < n; i++)
 		if (belongs_to_member(s, row->entries[i].bytes))
 			memmove(&row->entries[kept++], &row->entries[i], sizeof *row->entries);
 	if (kept < n)

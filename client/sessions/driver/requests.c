@@ -483,7 +483,8 @@ size_t sessions_pending_count(const struct session_manager *m)
 	MAP_FOREACH(slot, &m->groups) {
 		const struct sessions_group *g = slot->val;
 
-		n += (g->want_changes || g->want_decrypt || g->pointers.n) &&
+		n += (g->want_changes || g->want_decrypt || g->pointers.n ||
+		      (!g->pending && groups_change_is_ready(m, g))) &&
 		     g->tries < OUTAGE_TRIES && !group_budget_us(m, g);
 	}
 	return n;

@@ -90,7 +90,7 @@ bool groups_change_is_ready(const struct session_manager *m, const struct sessio
 	const struct groupchange *c = g->pending ? &g->pending->change : NULL;
 
 	if (!c)
-		return upkeep_must_revoke_invite(m, g) && can_sign(m, g);
+		return (upkeep_must_revoke_invite(m, g) || upkeep_wants_rekey(g)) && can_sign(m, g);
 	if (m->own->unlisted || !(m->own->primary || m->own->ready) ||
 	    (sessions_has_unpublished_list(m) && m->own->tries < OUTAGE_TRIES) ||
 	    awaits_list(m, m->cfg.account))
@@ -241,8 +241,14 @@ enum sessions_call groups_prepare_change_request(struct session_manager *m,
 	m->request->is_upkeep = !g->pending;
 	if (g->pending)
 		return prepare_pending_change(m, g);
-	g->upkeep.revocations++;
 	groupstate_init_change(&g->state, &c, GROUPCHANGE_INVITE, m->cfg.account, m->cfg.device);
+	if (upkeep_must_revoke_invite(m, g)) {
+		g->upkeep.revocations++;
+	} else {
+		c.action = GROUPCHANGE_REKEY;
+		c.data_len = SHA256_LEN;
+		memcpy(c.data, g->upkeep.table_key_hash, SHA256_LEN);
+	}
 	c.list = peers_find(m, m->cfg.account)->list;
 	groupchange_sign(&c, &m->own->self.ik, NULL);
 	build_request(m, &c);
@@ -302,6 +308,7 @@ static bool prepare_retry(struct session_manager *m, struct sessions_group *g, c
 /* Whatever the response, the history shows whether the change is still needed. */
 static void on_upkeep_response(struct session_manager *m, struct sessions_group *g, unsigned status)
 {
+	g->upkeep.rekey_epoch = 0;
 	groups_request_changes(g);
 	if (status == 409 && !m->own->primary)
 		sessions_lookup(m, m->cfg.account);

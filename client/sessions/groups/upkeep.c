@@ -41,6 +41,20 @@ bool upkeep_must_revoke_invite(const struct session_manager *m, const struct ses
 	       !g->invalid_history && sessions_group_has_member(m, g->group, m->cfg.account);
 }
 
+void sessions_group_rekey(struct session_manager *m, uint64_t group,
+			  const uint8_t table_key_hash[SHA256_LEN])
+{
+	struct sessions_group *g = groups_find_or_add(m, group);
+
+	memcpy(g->upkeep.table_key_hash, table_key_hash, SHA256_LEN);
+	g->upkeep.rekey_epoch = g->state.epoch;
+}
+
+bool upkeep_wants_rekey(const struct sessions_group *g)
+{
+	return g->upkeep.rekey_epoch && g->upkeep.rekey_epoch == g->state.epoch && !g->not_found;
+}
+
 bool sessions_is_revoking_invites(const struct session_manager *m)
 {
 	MAP_FOREACH(slot, &m->groups) {

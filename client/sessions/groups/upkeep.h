@@ -1,6 +1,7 @@
-/* The only group change that a device signs without a request by the user: after it has removed a
- * device, the primary device revokes the invite links that this account created before. The removed
- * device may know them. The need follows from stored state, so it survives a restart.
+/* The group changes that a device signs without a request by the user. Both replace a secret that a
+ * removed device may know. The primary device revokes the invite links that this account created
+ * before the removal; that need follows from stored state, so it survives a restart. Any device
+ * submits a rekey when client/groups/member_profiles.c asks for one.
  *
  * Such a change must never grant a right, because the server's statements shape that state. */
 #ifndef QUIPU_CLIENT_SESSIONS_GROUPS_UPKEEP_H
@@ -16,5 +17,6 @@ void upkeep_on_applied(struct session_manager *m, struct sessions_group *g,
 
 /* Returns true if this device must revoke the group's invite link, and has the right to. */
 bool upkeep_must_revoke_invite(const struct session_manager *m, const struct sessions_group *g);
+bool upkeep_wants_rekey(const struct sessions_group *g);
 
 #endif

@@ -104,6 +104,11 @@ static void record_inviter(struct quipu *q, const struct groupchange *c, bool im
 	q->timeline->invitations_checked = false;
 }
 
+static bool concerns_only_keys(const struct groupchange *c)
+{
+	return c->action == GROUPCHANGE_DEVICE || c->action == GROUPCHANGE_REKEY;
+}
+
 /* Makes a verified change visible, and returns false if it already was. A hidden row is replaced
  * by one with a new ID, which causes QUIPU_EVENT_MESSAGE. */
 static bool show_change(struct quipu *q, const struct groupchange *c, unsigned flags,
@@ -121,7 +126,7 @@ static bool show_change(struct quipu *q, const struct groupchange *c, unsigned f
 	row->flags |= flags;
 	if (known)
 		msgrow_delete(q, &stored);
-	if (c->action == GROUPCHANGE_DEVICE)
+	if (concerns_only_keys(c))
 		return false;
 	if (known && !(stored.flags & ROW_UNPLACED)) {
 		set_place(row, stored.lamport, stored.time_ms, stored.inbox);
@@ -147,7 +152,7 @@ void group_changes_on_notice(struct quipu *q, const struct client_record *r)
 		invitations_on_request(q, r);
 	else if (valid && adds_this_account(q, &c))
 		invitations_on_added_by_contact(q, c.group, r->lamport);
-	if (!valid || c.action == GROUPCHANGE_DEVICE)
+	if (!valid || concerns_only_keys(&c))
 		return;
 	if (find_change(q, c.group, c.hash, &row)) {
 		move_change(q, &row, r->lamport, r->time_ms, r->n);

@@ -2,11 +2,13 @@
 a device recovers the state that it has missed."""
 
 import base64
+import io
 import itertools
 import json
 import shutil
 import subprocess
 
+import cbor2
 import pytest
 
 from support.api.http_client import call
@@ -209,6 +211,23 @@ def test_group_reveals_a_profile_only_after_its_invitation_is_accepted(users, no
     users.run("carol", "group", "accept", group)
     users.receive("carol")
     await_names(users, "dave", "carol")
+
+
+def test_removing_a_device_replaces_the_table_key(users, node):
+    users.register_again("carol", next(NUMBERS), "bob")
+    users.run("bob", "contacts", "add", "carol", users.account("carol"))
+    group = group_command(users, "bob", "create", "team", "alice")["id"]
+    group_command(users, "bob", "rules", "team", "name", "admins")
+    link(users, node, "alice", "stolen")
+    users.run("alice", "profile", "name", "alice")
+    users.receive("alice", "stolen", "bob")
+    users.run("alice", "devices", "remove", 2)
+    users.receive("alice", "bob")
+    changes = users.rest("bob", "GET", f"/v1/groups/{group}/changes?from=1")["changes"]
+    assert cbor2.load(io.BytesIO(base64.urlsafe_b64decode(changes[-1] + "==")))[4] == 15
+    # Alice has never written, so a newcomer can get her new profile key only from the table.
+    group_command(users, "bob", "add", "team", "carol")
+    await_names(users, "carol", "alice")
 
 
 # ---- Missed state ------------------------------------------------------------------------

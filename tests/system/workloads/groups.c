@@ -17,6 +17,7 @@ static struct group {
 	uint32_t doubtful; /* users for whom the outcome of a change is unknown */
 	uint32_t departed; /* users who have ever been about to leave */
 	uint32_t replaced; /* users whose new identity needs approval */
+	uint32_t unasked;  /* users whom a non-contact has approved, which shows no invitation */
 	uint32_t invite_known; /* the creator's devices that existed when its link was created */
 	uint32_t promoted;     /* users whom the creator has tried to promote */
 	bool changing;
@@ -87,6 +88,7 @@ static void approve(struct group *g, struct device *d, struct user *u)
 		return;
 	count("members approved");
 	g->replaced &= ~BIT(u);
+	g->unasked |= u->friends & BIT(g->creator) ? 0 : BIT(u);
 	g->members |= BIT(u) & ~g->doubtful;
 }
 
@@ -367,13 +369,14 @@ static bool title_may_be_lost(const struct group *g)
 	       g->titled_by->joined_us > g->titled_us;
 }
 
-/* The profile keys are encrypted under the title's key. A profile is named after its device. */
+/* Profile keys are exchanged only with the current title, and with their owner's consent. A profile
+ * is named after its device. */
 static void check_names(const struct group *g, const struct device *d)
 {
 	FOR_USERS(u) {
 		struct quipu_profile *profile = NULL;
 
-		if (!(g->members & BIT(u)) || u->erased || title_may_be_lost(g))
+		if (!(g->members & ~g->unasked & BIT(u)) || u->erased || title_may_be_lost(g))
 			continue;
 		quipu_get_profile(d->q, u->id, &profile, NULL);
 		expect(profile && !strcmp(profile->name, u->primary->name),

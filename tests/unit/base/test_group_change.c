@@ -73,6 +73,9 @@ static const struct step {
 	{ "rules", GROUPCHANGE_RULES, 2, .number = 7 },
 	{ "admins add", GROUPCHANGE_ADD, 4, .want = GROUP_FORBIDDEN, .targets = { 7 } },
 	{ "admins name", GROUPCHANGE_TITLE, 4, .want = GROUP_FORBIDDEN },
+	{ "any member rekeys", GROUPCHANGE_REKEY, 4, .data = "the hash of the next table key.." },
+	{ "a stranger rekeys", GROUPCHANGE_REKEY, 9, .data = "the hash of the next table key..",
+	  .want = GROUP_NOT_MEMBER },
 	/* Joining by invite link. Removing a member revokes the link. */
 	{ "join without a link", GROUPCHANGE_JOIN, 7, .invite = 50, .want = GROUP_BAD_INVITE },
 	{ "a member's link", GROUPCHANGE_INVITE, 4, .data = "2", .want = GROUP_FORBIDDEN },
@@ -430,7 +433,7 @@ static void random_change(struct rand *r, const struct groupstate *s, struct gro
 	uint64_t target = s->n && rand_below(r, 2) ? s->members[rand_below(r, s->n)] :
 						     1 + rand_below(r, 20);
 
-	groupstate_init_change(s, c, (enum groupchange_action)(2 + rand_below(r, 13)), actor, 1);
+	groupstate_init_change(s, c, (enum groupchange_action)(2 + rand_below(r, 14)), actor, 1);
 	if (c->action == GROUPCHANGE_ADD || c->action == GROUPCHANGE_REMOVE)
 		for (; c->n < 1 + target % 3; target += 1 + rand_below(r, 5))
 			c->targets[c->n++] = target;
@@ -456,7 +459,7 @@ static void test_random_changes_preserve_invariants(void **state)
 {
 	struct groupstate *s = new_group(), *before = xmalloc(sizeof *before);
 	struct groupchange *c = xmalloc(sizeof *c);
-	unsigned i, k, accepted[GROUPCHANGE_APPROVE + 1] = { 0 };
+	unsigned i, k, accepted[GROUPCHANGE_REKEY + 1] = { 0 };
 	struct buf b = BUF_INIT;
 	struct err e = { 0 };
 	struct rand r;
@@ -490,7 +493,7 @@ static void test_random_changes_preserve_invariants(void **state)
 			s = new_group();
 		}
 	}
-	for (i = GROUPCHANGE_ADD; i <= GROUPCHANGE_APPROVE; i++)
+	for (i = GROUPCHANGE_ADD; i <= GROUPCHANGE_REKEY; i++)
 		if (i != GROUPCHANGE_JOIN)
 			assert_true(accepted[i] > 20);
 	buf_release(&b);
