@@ -397,7 +397,8 @@ int groupstate_decode(struct groupstate *s, const void *p, size_t n, struct err 
 		memcpy(s->title, title, len);
 	s->title_len = (uint16_t)len;
 	get_members(&c, s);
-	if (cursor_done(&c) && s->group >> 63 && s->epoch && s->rules <= GROUPRULES_ALL && departed <= 1)
+	if (cursor_done(&c) && s->group >> 63 && s->epoch && s->rules <= GROUPRULES_ALL &&
+	    departed <= 1)
 		return 0;
 	memset(s, 0, sizeof *s);
 	return err_set(e, ERR_FORMAT, "malformed group state");

@@ -51,9 +51,9 @@ struct groupstate {
 	uint32_t rules; /* GROUPRULES_* bits. */
 	uint32_t timer; /* Disappearing-message timer in seconds; 0 disables it. */
 	uint16_t title_len;
-	uint8_t title[GROUPCHANGE_DATA_MAX];	  /* Encrypted. */
-	uint8_t hash[SHA256_LEN];		  /* Hash of the latest change. */
-	uint8_t invite_key[SIGN_PUBLIC_LEN];	  /* All zeros if invitations are disabled. */
+	uint8_t title[GROUPCHANGE_DATA_MAX]; /* Encrypted. */
+	uint8_t hash[SHA256_LEN];	     /* Hash of the latest change. */
+	uint8_t invite_key[SIGN_PUBLIC_LEN]; /* All zeros if invitations are disabled. */
 	/* Of the key that encrypts the members' profile keys. All zeros stand for the title's key. */
 	uint8_t table_key_hash[SHA256_LEN];
 	bool departed; /* A member may have lost its identity or left since that key was set. */

@@ -80,7 +80,8 @@ bool group_details_match(const struct group_details *d, const struct groupstate 
 /* Returns the key of the group's table of profile keys, or NULL if this device lacks it. */
 const uint8_t *group_info_table_key(const struct group_info *info, const struct groupstate *s);
 /* Adopts a key if the signed state commits to it. Returns true if so; the caller saves `info`. */
-bool group_info_set_table_key(struct group_info *info, const struct groupstate *s, struct bytes key);
+bool group_info_set_table_key(struct group_info *info, const struct groupstate *s,
+			      struct bytes key);
 /* Appends the ciphertext for a group change. */
 void group_details_encrypt(const struct group_details *d, uint64_t group, struct buf *out);
 

@@ -1,4 +1,4 @@
-/* Lets registration, backups, linking and groups store profiles through libquipu's profiles.c. */
+/* Lets backups, linking and groups store profiles through libquipu's profiles.c. */
 #ifndef QUIPU_CLIENT_CONTACTS_PROFILES_H
 #define QUIPU_CLIENT_CONTACTS_PROFILES_H
 
@@ -8,15 +8,9 @@
 void profiles_import(struct quipu *q, uint64_t account, const struct user_profile *p,
 		     const struct profile_key *key);
 
-/* Requests an account's encrypted profile. */
-void profiles_request(struct runtime_op *op, uint64_t account,
-		      void (*done)(struct runtime_op *op, const struct runtime_response *r));
 /* Merges the response for a group's member, given a key from an untrusted source. Returns false
  * unless the key decrypts a profile that a current device of that identity has signed. */
 bool profiles_merge_member(struct quipu *q, uint64_t account, const struct group_identity *member,
 			   const uint8_t key[PROFILE_KEY_LEN], const struct runtime_response *r);
-
-/* Sets this account's profile name unless it has one, and publishes it in the background. */
-void profiles_set_initial_name(struct quipu *q, const char *name);
 
 #endif

@@ -12,6 +12,7 @@
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "base/token_bucket.h"
+#include "client/contacts/profile_fetch.h"
 #include "client/contacts/profiles.h"
 #include "client/e2ee/group/profile_key.h"
 #include "client/groups/member_profiles.h"
@@ -321,7 +322,7 @@ static void fetch_next_profile(struct check *c, struct group_info *info)
 		finish_check(c, info,
 			     c->fetched ? runtime_steady_ms(q) + FETCH_PAUSE_MS : c->retry_ms);
 	else
-		profiles_request(&c->op, current_entry(c)->account, on_profile);
+		profile_request(&c->op, current_entry(c)->account, on_profile);
 }
 
 static void on_profile(struct runtime_op *op, const struct runtime_response *r)

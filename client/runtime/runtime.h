@@ -42,6 +42,7 @@ struct quipu {
 	struct group_table *group_table;
 	struct presence *presence;
 	struct timer_recovery *timer_recovery;
+	struct own_profile *own_profile;
 	struct profiles *profiles;
 	struct group_module *groups;
 	struct member_profiles *member_profiles;

@@ -11,8 +11,8 @@ enum sessions_table {
 	KEYSTORE_ACCOUNT_KEY,  /* (0, 0): account identity key seed; primary device only */
 	KEYSTORE_KEYRING,      /* (0, 0): private prekeys */
 	KEYSTORE_SESSIONS,     /* (account, device): session set */
-	KEYSTORE_PEER, /* (account, 0): see peers_store_entry() */
-	KEYSTORE_DEFERRED, /* (inbox number, 0): envelope awaiting decryption */
+	KEYSTORE_PEER,	       /* (account, 0): see peers_store_entry() */
+	KEYSTORE_DEFERRED,     /* (inbox number, 0): envelope awaiting decryption */
 	/* The account's earlier device lists, and the state of their publication (own_keys.c). */
 	KEYSTORE_PUBLISHED,
 	/* (0, 0): the state key. (1, 0): a linked device's wrapping key. (2, 0): u32 epoch of the
@@ -34,7 +34,7 @@ enum sessions_table {
 	KEYSTORE_EARLY_KEYS, /* (account, 0): its sender keys for unconfirmed groups */
 	KEYSTORE_LABEL,	     /* (start of its path): a label of the key log; see key_log.tbl */
 	KEYSTORE_FORMER_IDENTITIES, /* (account, 0): see driver/device_lists.c */
-	KEYSTORE_UNPINNED_LIST, /* (account, 0): see removals_on_unproven_list() */
+	KEYSTORE_UNPINNED_LIST,	    /* (account, 0): see removals_on_unproven_list() */
 	/* Not a table. The number is part of the context (struct vault_context) with which stored
 	 * message bodies are encrypted, so that a body cannot be decrypted as a key store row. */
 	KEYSTORE_CONTENT = 64,

@@ -170,11 +170,12 @@ void peers_set_list(struct sessions_peer *peer, const struct devlist *l)
 	uint32_t since[DEVLIST_DEVICES_MAX] = { 0 };
 
 	for (unsigned i = 0; peer->has_list && i < l->n; i++) {
-		const struct devlist_device *known =
-			devlist_find_identity(&peer->list, l->devices[i].identity);
+		const struct devlist_device *known = devlist_find_identity(&peer->list,
+									   l->devices[i].identity);
 
 		since[i] = (uint32_t)min_u64(
-			l->epoch, known ? peer->listed_since[known - peer->list.devices] : l->epoch);
+			l->epoch,
+			known ? peer->listed_since[known - peer->list.devices] : l->epoch);
 	}
 	memcpy(peer->listed_since, since, sizeof since);
 	peer->list = *l;

@@ -95,7 +95,8 @@ bool removals_on_unproven_list(struct session_manager *m, struct sessions_peer *
 	struct devlist kept;
 
 	if (!peer->has_list || !has_identity(l, peer->list.fingerprint) ||
-	    l->epoch <= peer->list.epoch || (load_unpinned(m, peer, &kept) && l->epoch <= kept.epoch))
+	    l->epoch <= peer->list.epoch ||
+	    (load_unpinned(m, peer, &kept) && l->epoch <= kept.epoch))
 		return false;
 	devlist_encode(&b, l);
 	sessions_row_put(m, KEYSTORE_UNPINNED_LIST, peer->account, 0, b.data, b.len);

@@ -87,16 +87,16 @@ struct sessions_fixture {
 	unsigned prekey_claims, list_requests, rejected_sends;
 	uint64_t group; /* the server supports only one group */
 	struct groupstate group_state;
-	struct buf changes;		/* the group's changes, each with a length prefix */
-	uint64_t false_time_ms;		/* if not 0, the server stamps records with this time */
-	uint32_t record_flags;		/* added to the flags of each delivered record */
-	unsigned refused_action;	/* group changes of this kind get status 503 */
-	unsigned drop_acks;		/* number of acks to drop */
-	unsigned drop_change_responses; /* number of responses to group changes to drop */
-	uint64_t full_mailbox_account;	/* receives pointers instead of group messages */
-	unsigned drop_sender_keys;	/* number of sender key messages to ack but not deliver */
+	struct buf changes;		 /* the group's changes, each with a length prefix */
+	uint64_t false_time_ms;		 /* if not 0, the server stamps records with this time */
+	uint32_t record_flags;		 /* added to the flags of each delivered record */
+	unsigned refused_action;	 /* group changes of this kind get status 503 */
+	unsigned drop_acks;		 /* number of acks to drop */
+	unsigned drop_change_responses;	 /* number of responses to group changes to drop */
+	uint64_t full_mailbox_account;	 /* receives pointers instead of group messages */
+	unsigned drop_sender_keys;	 /* number of sender key messages to ack but not deliver */
 	uint64_t unacknowledged_keys_to; /* an account for which those are ignored altogether */
-	unsigned corrupt_sender_keys;	/* number of sender key messages to corrupt */
+	unsigned corrupt_sender_keys;	 /* number of sender key messages to corrupt */
 	struct buf traffic; /* all frames in both directions, and all REST request bodies */
 };
 

@@ -35,8 +35,8 @@ struct past_member {
 struct revocation {
 	uint64_t account;
 	struct group_identity identity; /* that the member had then */
-	uint32_t enforced_epoch; /* lists below it are revoked; 0 if none is */
-	uint32_t pending_epoch;	 /* 0 if there is none */
+	uint32_t enforced_epoch;	/* lists below it are revoked; 0 if none is */
+	uint32_t pending_epoch;		/* 0 if there is none */
 	uint64_t pending_since_ms;
 	bool fetching; /* the fetch that ends the pending state has begun; not stored */
 };
@@ -302,7 +302,8 @@ static bool start_revocation(const struct session_manager *m, struct sessions_gr
 	if (v && (v->pending_epoch || v->enforced_epoch >= epoch))
 		return false;
 	if (!v)
-		v = add_revocation(g, (struct revocation){ .account = l->account, .identity = identity });
+		v = add_revocation(
+			g, (struct revocation){ .account = l->account, .identity = identity });
 	v->pending_epoch = epoch;
 	v->pending_since_ms = sessions_now_ms(m);
 	return true;

@@ -1,0 +1,488 @@
+/* Tests what a hostile server can do in a group with a removed device or a replaced identity. */
+#include "tests/unit/client/sessions/group_fixture.h"
+
+/* Gives the account another identity key with the same device, and tells no group. */
+static void replace_identity(unsigned i)
+{
+	struct session_manager *m = f.devices[i].sessions;
+	const struct devlist old = *list_of(i);
+
+	sign_key_generate(&m->own->aik, &f.devices[i].rand);
+	sessions_create_own_list(m, &old);
+	m->own->published_epoch = list_of(i)->epoch;
+	buf_clear(&f.lists[i]);
+	devlist_encode(&f.lists[i], list_of(i));
+	keylog_model_add_list(&f.key_log, f.devices[i].account, buf_bytes(&f.lists[i]));
+	sessions_lookup(alice->sessions, f.devices[i].account);
+	fixture_advance_ms(&f, 1000);
+}
+
+static void new_identity_of_an_admin_has_no_rights(void **state)
+{
+	struct writer w;
+
+	(void)state;
+	replace_identity(OWNER);
+	assert_false(alice_shares_key_with(OWNER));
+	assert_true(alice_shares_key_with(MEMBER));
+	w = new_writer(OWNER);
+	assert_string_equal(inject(&w), "");
+	append(make_change(GROUPCHANGE_ADD, OWNER, INTRUDER));
+	assert_false(alice_shares_key_with(INTRUDER));
+	assert_int_not_equal(alice->alarms, 0);
+}
+
+static void remove_laptop_secretly(void)
+{
+	static struct groupstate hidden;
+
+	hidden = f.group_state;
+	memset(&f.group_state, 0, sizeof f.group_state);
+	fixture_remove_device(&f, LAPTOP);
+	AZ(sessions_remove_device(f.devices[OWNER].sessions, f.devices[LAPTOP].device, NULL));
+	fixture_advance_ms(&f, 1000);
+	f.group_state = hidden;
+}
+
+static void revoked_device_has_no_rights_although_the_group_was_not_told(void **state)
+{
+	struct writer w;
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, OWNER);
+	w = new_writer(LAPTOP);
+	remove_laptop_secretly();
+	sessions_lookup(alice->sessions, f.devices[OWNER].account);
+	fixture_advance_ms(&f, 1000);
+	/* These may have been in flight. */
+	assert_string_equal(inject(&w), "x\n");
+	append(make_change(GROUPCHANGE_TIMER, LAPTOP, NO_ONE));
+	assert_int_equal(alice->alarms, 0);
+
+	fixture_crash_device(&f, ALICE, 0);
+	fixture_advance_ms(&f, 180000);
+	fixture_advance_ms(&f, 1000);
+	assert_string_equal(inject(&w), "");
+	append(make_change(GROUPCHANGE_ADD, LAPTOP, INTRUDER));
+	assert_false(alice_shares_key_with(INTRUDER));
+	assert_int_not_equal(alice->alarms, 0);
+}
+
+static void statement_does_not_keep_a_replaced_identity_valid(void **state)
+{
+	struct own_keys *own = f.devices[OWNER].sessions->own;
+	struct devlist list = *list_of(OWNER);
+	struct groupchange c = make_change(GROUPCHANGE_DEVICE, OWNER, NO_ONE);
+
+	(void)state;
+	c.number = list.epoch = UINT32_MAX;
+	list.previous[0] = 1;
+	devlist_sign(&list, &own->aik);
+	groupchange_sign(&c, NULL, NULL);
+	append(c);
+	replace_identity(OWNER);
+	for (unsigned late = 0; late < 2; late++) {
+		c = make_change(GROUPCHANGE_TIMER, OWNER, NO_ONE);
+		c.list = list;
+		groupchange_sign(&c, &own->self.ik, NULL);
+		append(c);
+		assert_int_equal(alice->alarms, late);
+		pass_hours(1);
+	}
+}
+
+static void eviction_does_not_end_a_revocation(void **state)
+{
+	struct writer w;
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, OWNER);
+	w = new_writer(LAPTOP);
+	remove_laptop_secretly();
+	sessions_lookup(alice->sessions, f.devices[OWNER].account);
+	pass_hours(1);
+	append(make_change(GROUPCHANGE_EVICTED, OWNER, NO_ONE));
+	assert_string_equal(inject(&w), "");
+}
+
+static void withheld_list_stops_the_keys(void **state)
+{
+	struct keylog_model frozen;
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, OWNER);
+	assert_true(alice_shares_key_with(OWNER));
+	keylog_model_copy(&frozen, &f.key_log);
+	remove_laptop_secretly();
+	alice->key_log = &frozen;
+	append(make_change(GROUPCHANGE_TIMER, OWNER, NO_ONE));
+	assert_false(alice_shares_key_with(OWNER));
+	assert_true(alice_shares_key_with(MEMBER));
+	keylog_model_release(&frozen);
+}
+
+/* The owner removes the laptop, and the server keeps serving the old list. The victim learns of the
+ * new one from a signed change, or else from a statement. */
+static void remove_laptop_without_publication(unsigned victim, bool signed_change)
+{
+	struct groupchange c;
+
+	f.devices[OWNER].outage.path = "/devices/list";
+	f.devices[OWNER].outage.status = 503;
+	f.devices[OWNER].outage.body = "";
+	AZ(sessions_remove_device(f.devices[OWNER].sessions, f.devices[LAPTOP].device, NULL));
+	c = signed_change ? make_change(GROUPCHANGE_TIMER, OWNER, NO_ONE) : list_statement(OWNER);
+	notify(victim, c);
+}
+
+static void check_that_laptop_cannot_read_from_the_tablet(bool signed_change)
+{
+	const unsigned tablet = INTRUDER;
+
+	fixture_link_device(&f, tablet, OWNER);
+	fixture_link_device(&f, LAPTOP, OWNER);
+	fixture_send_group_text(&f, tablet, f.group, "before");
+	fixture_advance_ms(&f, 1000);
+	remove_laptop_without_publication(tablet, signed_change);
+	fixture_send_group_text(&f, tablet, f.group, "after");
+	pass_hours(1);
+	/* The list is withheld from Alice too, so she cannot authorize the tablet. */
+	assert_string_equal(received_text(alice), "before\n?\n");
+	assert_non_null(strstr(received_text(&f.devices[LAPTOP]), "before"));
+	assert_null(strstr(received_text(&f.devices[LAPTOP]), "after"));
+}
+
+static void list_in_a_change_stops_the_keys_for_a_device_of_the_own_account(void **state)
+{
+	(void)state;
+	check_that_laptop_cannot_read_from_the_tablet(true);
+}
+
+static void withheld_list_of_the_own_account_stops_the_keys(void **state)
+{
+	(void)state;
+	check_that_laptop_cannot_read_from_the_tablet(false);
+}
+
+static void list_in_a_change_removes_a_device_from_all_conversations(void **state)
+{
+	struct content text = { .kind = CONTENT_TEXT, .text = bytes_text("private") };
+	struct writer w;
+	uint64_t entry;
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, OWNER);
+	w = new_writer(LAPTOP);
+	remove_laptop_without_publication(ALICE, true);
+	fixture_crash_device(&f, ALICE, SIZE_MAX);
+	claim_current_state(&w);
+	assert_string_equal(inject(&w), "");
+	AZ(sessions_send(f.devices[LAPTOP].sessions, alice->account, &text, 0, &entry, NULL));
+	fixture_advance_ms(&f, 1000);
+	assert_null(strstr(received_text(alice), "private"));
+	text = (struct content){ .kind = CONTENT_TEXT, .text = bytes_text("secret") };
+	AZ(sessions_send(alice->sessions, f.devices[OWNER].account, &text, 0, &entry, NULL));
+	fixture_advance_ms(&f, 1000);
+	assert_int_equal(f.records[f.n_records - 1].from, alice->account);
+	assert_null(strstr(received_text(&f.devices[LAPTOP]), "secret"));
+}
+
+static void list_in_a_change_removes_a_device_that_is_pinned_later(void **state)
+{
+	struct content text = { .kind = CONTENT_TEXT, .text = bytes_text("secret") };
+	struct groupstate hidden = f.group_state;
+	uint64_t entry;
+
+	(void)state;
+	assert_true(alice_shares_key_with(OWNER));
+	memset(&f.group_state, 0, sizeof f.group_state);
+	fixture_link_device(&f, LAPTOP, OWNER);
+	f.group_state = hidden;
+	assert_int_equal(peers_find(alice->sessions, f.devices[OWNER].account)->list.epoch, 1);
+	remove_laptop_without_publication(ALICE, true);
+	fixture_crash_device(&f, ALICE, SIZE_MAX);
+	AZ(sessions_send(alice->sessions, f.devices[OWNER].account, &text, 0, &entry, NULL));
+	fixture_advance_ms(&f, 1000);
+	assert_int_equal(peers_find(alice->sessions, f.devices[OWNER].account)->list.epoch, 2);
+	assert_null(strstr(received_text(&f.devices[LAPTOP]), "secret"));
+}
+
+static void withheld_list_stops_the_messages_of_linked_devices(void **state)
+{
+	struct writer laptop, primary;
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, OWNER);
+	laptop = new_writer(LAPTOP);
+	primary = new_writer(OWNER);
+	remove_laptop_without_publication(ALICE, false);
+	assert_null(strchr(inject(&laptop), 'x'));
+	claim_current_state(&laptop);
+	assert_null(strchr(inject(&laptop), 'x'));
+	assert_int_equal(alice->unreadable, 2);
+	assert_string_equal(inject(&primary), "x\n");
+}
+
+/* Returns true if the recipient's session manager passes on a resent message of the group. */
+static bool resend_arrives(unsigned from, unsigned to)
+{
+	struct content text = { .kind = CONTENT_TEXT,
+				.conversation = f.group,
+				.text = bytes_text("x") };
+	struct content answer = { .kind = CONTENT_RESEND,
+				  .ref = { .sender = f.devices[from].account, .mid = { 1 } } };
+	struct buf plain = BUF_INIT;
+	uint64_t entry;
+
+	text.mid[0] = 1;
+	AZ(content_encode(&text, &plain, NULL));
+	answer.data = buf_bytes(&plain);
+	buf_clear(&f.devices[to].received);
+	AZ(sessions_send(f.devices[from].sessions, f.devices[to].account, &answer, 0, &entry,
+			 NULL));
+	fixture_advance_ms(&f, 1000);
+	buf_release(&plain);
+	return f.devices[to].received.len;
+}
+
+static void withheld_list_stops_resent_messages_in_both_directions(void **state)
+{
+	(void)state;
+	fixture_link_device(&f, LAPTOP, OWNER);
+	assert_true(resend_arrives(LAPTOP, ALICE));
+	assert_true(resend_arrives(ALICE, LAPTOP));
+	remove_laptop_without_publication(ALICE, false);
+	assert_false(resend_arrives(LAPTOP, ALICE));
+	assert_false(resend_arrives(ALICE, LAPTOP));
+}
+
+/* Returns a sender key of the laptop, whose removal Alice has just learned of. */
+static struct writer removed_laptop(void)
+{
+	struct writer w;
+
+	fixture_link_device(&f, LAPTOP, OWNER);
+	w = new_writer(LAPTOP);
+	remove_laptop_secretly();
+	sessions_lookup(alice->sessions, f.devices[OWNER].account);
+	fixture_advance_ms(&f, 1000);
+	return w;
+}
+
+static void readmission_with_an_old_list_does_not_end_a_revocation(void **state)
+{
+	struct groupchange c;
+	struct writer w;
+
+	(void)state;
+	set_rules(0);
+	w = removed_laptop();
+	pass_hours(1);
+	append(make_change(GROUPCHANGE_EVICTED, OWNER, NO_ONE));
+	c = make_change(GROUPCHANGE_ADD, MEMBER, OWNER);
+	c.identities[0].list_epoch--;
+	groupchange_sign(&c, &f.devices[MEMBER].sessions->own->self.ik, NULL);
+	append(c);
+	claim_current_state(&w);
+	assert_string_equal(inject(&w), "");
+}
+
+static void check_that_readmitted_laptop_cannot_sign(void)
+{
+	struct groupchange c;
+
+	append(make_change(GROUPCHANGE_EVICTED, OWNER, NO_ONE));
+	pass_hours(1);
+	c = make_change(GROUPCHANGE_ADD, MEMBER, OWNER);
+	c.identities[0] = group_identity_of(list_of(LAPTOP));
+	groupchange_sign(&c, &f.devices[MEMBER].sessions->own->self.ik, NULL);
+	append(c);
+	assert_int_equal(alice->alarms, 0);
+	append(make_change(GROUPCHANGE_TIMER, LAPTOP, NO_ONE));
+	assert_int_equal(alices_view()->epoch, c.epoch);
+}
+
+static void readmission_does_not_let_a_secretly_removed_device_sign(void **state)
+{
+	(void)state;
+	set_rules(0);
+	removed_laptop();
+	check_that_readmitted_laptop_cannot_sign();
+}
+
+static void readmission_does_not_let_an_openly_removed_device_sign(void **state)
+{
+	(void)state;
+	set_rules(0);
+	removed_laptop();
+	notify(ALICE, list_statement(OWNER));
+	check_that_readmitted_laptop_cannot_sign();
+}
+
+static void link_secretly(unsigned i)
+{
+	static struct groupstate hidden;
+
+	hidden = f.group_state;
+	memset(&f.group_state, 0, sizeof f.group_state);
+	fixture_link_device(&f, i, OWNER);
+	f.group_state = hidden;
+	sessions_lookup(alice->sessions, f.devices[OWNER].account);
+	fixture_advance_ms(&f, 1000);
+}
+
+static void earlier_list_does_not_postpone_a_removal(void **state)
+{
+	struct writer w;
+
+	(void)state;
+	link_secretly(INTRUDER);
+	pass_hours(1);
+	refuse_requests("/changes");
+	link_secretly(LAPTOP);
+	notify(ALICE, list_statement(OWNER));
+	w = new_writer(LAPTOP);
+	remove_laptop_secretly();
+	sessions_lookup(alice->sessions, f.devices[OWNER].account);
+	pass_hours(1);
+	assert_string_equal(inject(&w), "");
+}
+
+static void backlog_of_a_removed_device_is_shown_for_an_hour_at_most(void **state)
+{
+	struct writer w = removed_laptop();
+
+	(void)state;
+	alice->offline = alice->never_caught_up = true;
+	fixture_crash_device(&f, ALICE, SIZE_MAX);
+	pass_hours(3);
+	alice->offline = false;
+	put_message(&w);
+	pass_hours(1);
+	assert_string_equal(received_text(alice), "x\n");
+	fixture_advance_ms(&f, 600000);
+	assert_string_equal(inject(&w), "");
+}
+
+static void withheld_fetch_does_not_keep_a_removed_device_writing(void **state)
+{
+	struct writer w;
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, OWNER);
+	w = new_writer(LAPTOP);
+	remove_laptop_secretly();
+	refuse_requests("/changes");
+	sessions_lookup(alice->sessions, f.devices[OWNER].account);
+	fixture_advance_ms(&f, 1000);
+	fixture_advance_ms(&f, 180000);
+	assert_string_equal(inject(&w), "");
+}
+
+static void refused_list_keeps_neither_a_removed_device_writing_nor_its_user_from_leaving(
+	void **state)
+{
+	struct writer w;
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, ALICE);
+	w = new_writer(LAPTOP);
+	assert_string_equal(inject(&w), "x\n");
+	refuse_requests("/devices/list");
+	AZ(sessions_remove_device(alice->sessions, f.devices[LAPTOP].device, NULL));
+	assert_string_equal(inject(&w), "");
+	fixture_change_group(&f, ALICE, f.group, GROUPCHANGE_LEAVE, 0);
+	pass_hours(1);
+	assert_int_equal(role_of(ALICE), GROUP_ROLE_NONE);
+}
+
+static void withheld_list_stops_the_keys_after_a_restart(void **state)
+{
+	const struct sessions_peer *owner;
+	uint64_t entry;
+
+	(void)state;
+	withheld_list_stops_the_keys(NULL);
+	fixture_crash_device(&f, ALICE, SIZE_MAX);
+	AZ(sessions_send(alice->sessions, f.devices[OWNER].account,
+			 &(struct content){ .kind = CONTENT_GROUP_ANSWER, .group = f.group }, 0,
+			 &entry, NULL));
+	fixture_advance_ms(&f, 1000);
+	owner = peers_find(alice->sessions, f.devices[OWNER].account);
+	assert_false(sessions_group_has_member(alice->sessions, f.group, owner->account));
+}
+
+static void removing_a_device_revokes_the_links_of_its_account(void **state)
+{
+	struct invitation invite = { .seed = { 1 } }, kept;
+	struct sessions_group_request request = { .action = GROUPCHANGE_INVITE, .invite = &invite };
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, OWNER);
+	AZ(sessions_group_change(f.devices[LAPTOP].sessions, f.group, &request, NULL));
+	fixture_advance_ms(&f, 1000);
+	assert_true(sessions_group_invite(f.devices[LAPTOP].sessions, f.group, &invite));
+	/* A plain member could not revoke the link, and so does not keep it. */
+	request.action = GROUPCHANGE_JOIN;
+	AZ(sessions_group_change(f.devices[INTRUDER].sessions, f.group, &request, NULL));
+	fixture_advance_ms(&f, 1000);
+	assert_int_equal(role_of(INTRUDER), GROUP_ROLE_MEMBER);
+	assert_false(sessions_group_invite(f.devices[INTRUDER].sessions, f.group, &kept));
+
+	f.refused_action = GROUPCHANGE_INVITE;
+	fixture_remove_device(&f, LAPTOP);
+	AZ(sessions_remove_device(f.devices[OWNER].sessions, f.devices[LAPTOP].device, NULL));
+	fixture_advance_ms(&f, 1000);
+	fixture_crash_device(&f, OWNER, SIZE_MAX);
+	fixture_send_group_text(&f, OWNER, f.group, "held");
+	pass_hours(1);
+	assert_string_equal(received_text(alice), "");
+	f.refused_action = 0;
+	pass_hours(1);
+	assert_true(prim_is_zero(f.group_state.invite_key, sizeof f.group_state.invite_key));
+	assert_string_equal(received_text(alice), "held\n");
+}
+
+static void number_of_a_removed_device_is_not_listed_again(void **state)
+{
+	struct session_manager *primary = f.devices[OWNER].sessions;
+	const struct devlist_device *other = &list_of(INTRUDER)->devices[0];
+	struct err e;
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, OWNER);
+	AZ(sessions_remove_device(primary, f.devices[LAPTOP].device, NULL));
+	assert_int_equal(sessions_add_device(primary, f.devices[LAPTOP].device, other->identity,
+					     other->auth, other->proof, &e),
+			 ERR_INVALID);
+	assert_non_null(strstr(e.msg, "are not new"));
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		T(new_identity_of_an_admin_has_no_rights),
+		T(revoked_device_has_no_rights_although_the_group_was_not_told),
+		T(statement_does_not_keep_a_replaced_identity_valid),
+		T(eviction_does_not_end_a_revocation),
+		T(withheld_list_stops_the_keys),
+		T(list_in_a_change_stops_the_keys_for_a_device_of_the_own_account),
+		T(withheld_list_of_the_own_account_stops_the_keys),
+		T(list_in_a_change_removes_a_device_from_all_conversations),
+		T(list_in_a_change_removes_a_device_that_is_pinned_later),
+		T(withheld_list_stops_the_messages_of_linked_devices),
+		T(withheld_list_stops_resent_messages_in_both_directions),
+		T(readmission_with_an_old_list_does_not_end_a_revocation),
+		T(readmission_does_not_let_a_secretly_removed_device_sign),
+		T(readmission_does_not_let_an_openly_removed_device_sign),
+		T(earlier_list_does_not_postpone_a_removal),
+		T(backlog_of_a_removed_device_is_shown_for_an_hour_at_most),
+		T(withheld_fetch_does_not_keep_a_removed_device_writing),
+		T(refused_list_keeps_neither_a_removed_device_writing_nor_its_user_from_leaving),
+		T(withheld_list_stops_the_keys_after_a_restart),
+		T(removing_a_device_revokes_the_links_of_its_account),
+		T(number_of_a_removed_device_is_not_listed_again),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
