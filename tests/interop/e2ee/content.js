@@ -6,7 +6,7 @@
 //   {kind: 'TEXT', conversation: BigInt, mid, sent, text, reference: {sender, mid},
 //    attachments: [pointer], timer, mentions: [BigInt], messages: [mid], data,
 //    reason, flags, forwarded, head, profile: {version, key},
-//    group: BigInt, picture, version: BigInt, hash}
+//    group: BigInt, picture, version: BigInt, hash, tableKey}
 
 import { bigEndian, concat, isBytes, same } from './bytes.js';
 import { decode, encode, isUint } from './cbor.js';
@@ -30,12 +30,12 @@ const KINDS = {
   TIMER: [10, 3, ['timer'], []],
   RETRY: [11, 4, ['reason'], ['messages', 'reference']],
   RESEND: [12, 4, ['reference', 'data'], ['version', 'hash']],
-  SENDER_KEY: [13, 4, ['data'], []],
-  GROUP: [14, 3, ['text'], ['data', 'picture', 'profile']],
+  SENDER_KEY: [13, 4, ['data'], ['version']],
+  GROUP: [14, 3, ['text'], ['data', 'picture', 'profile', 'tableKey']],
   STATE: [15, 6, ['data'], []],
   HISTORY: [16, 6, ['data'], []],
   GROUP_QUERY: [17, 4, ['group', 'version'], []],
-  GROUP_ANSWER: [18, 4, ['group'], ['text', 'data', 'picture']],
+  GROUP_ANSWER: [18, 4, ['group'], ['text', 'data', 'picture', 'tableKey']],
   TIMER_QUERY: [19, 4, ['timer'], ['version']],
 };
 const ALWAYS_REQUIRED = ['kind', 'conversation', 'mid', 'sent'];
@@ -121,7 +121,7 @@ const FIELDS = {
   16: ['head', bytes(116)],
   17: ['profile', pair('version', 'key', 16)], 18: ['group', positive],
   19: ['picture', plain((v) => isBytes(v) && v.length > 0 && v.length <= 12288)],
-  20: ['version', positive], 21: ['hash', bytes(32)],
+  20: ['version', positive], 21: ['hash', bytes(32)], 22: ['tableKey', bytes(32)],
 };
 
 // ---- validation

@@ -49,6 +49,7 @@ const ACTIONS = {
   evicted: { code: 12, statement: true },
   reregistered: { code: 13, number: true, statement: true },
   approve: { code: 14, targets: [1, 1], identities: true },
+  rekey: { code: 15, data: 32 },
 };
 /** Statements are unsigned changes made by the server. They can only revoke access. */
 export const isStatement = ({ action }) => ACTIONS[action].statement === true;
@@ -109,6 +110,7 @@ function wellFormed(map, shape) {
     (shape.role ? isCount(role) && role <= ADMIN : role === undefined) &&
     (data === undefined || isData(data, shape.data ?? 0) &&
       (shape !== ACTIONS.link || data.length === 32)) &&
+    (shape !== ACTIONS.rekey || data?.length === 32) &&
     (number === undefined || shape.number === true && isCount(number));
 }
 
@@ -159,7 +161,7 @@ export function verifyChange(change) {
 
 export const NO_GROUP = {
   group: 0n, epoch: 0, hash: ZEROS, rules: 0, timer: 0, title: EMPTY, link: null,
-  members: [],
+  tableKeyHash: ZEROS, departed: false, members: [],
 };
 
 const memberOf = ({ members }, account) => members.find((member) => member.account === account);
@@ -180,7 +182,7 @@ function requiredRole({ rules }, action) {
     title: roleForRule(ONLY_ADMINS.INFO), timer: roleForRule(ONLY_ADMINS.INFO),
     remove: ADMIN, role: ADMIN, rules: ADMIN, link: ADMIN,
   };
-  return min[action] ?? MEMBER; // leaving, and server statements
+  return min[action] ?? MEMBER; // leaving, rekeying, and server statements
 }
 
 function checkCanAdd(state, accounts) {
@@ -256,15 +258,18 @@ function effect(state, { action, actor, signer, group, targets, identities, role
     leave: () => ({ members: removeMembers(members, [actor]) }),
     evicted: () => effects.leave(),
     role: () => ({ members: setRole(members, targets[0], role) }),
-    title: () => ({ title: data }),
+    title: () => ({ title: data, tableKeyHash: ZEROS, departed: false }),
     timer: () => ({ timer: number }),
     rules: () => ({ rules: number }),
     reregistered: () => ({ members: putMembers(members, [actor], UNAPPROVED),
       link: roleOf(state, actor) >= ADMIN ? null : state.link }),
     link: () => ({ link: data.length ? data : null }),
     device: () => ({}), // only the epochs change, which rotates sender keys
+    rekey: () => ({ tableKeyHash: data, departed: false }),
   };
-  return { members, ...effects[action]() };
+  const departed = state.departed ||
+    ['remove', 'leave', 'evicted', 'reregistered', 'approve'].includes(action);
+  return { members, departed, ...effects[action]() };
 }
 
 /** Returns {verdict, state}: 'ok' and the new state, or a problem name and the unchanged state.

@@ -60,19 +60,19 @@ export function decrypt(key, account, known, encrypted) {
 
 // ---- profile keys of a group. An entry is: account (8) | random (8) | ciphertext (32)
 
-const entryKey = (titleKey) => hkdf(ZEROS, titleKey, 'quipu/1 group-profile-key', 32);
+const entryKey = (tableKey) => hkdf(ZEROS, tableKey, 'quipu/1 group-profile-key', 32);
 const entryNonce = (group, entry) => concat(bigEndian(group, 8), entry.subarray(0, 16));
 
-export function encryptEntry(titleKey, group, { account, key }, random = randomBytes) {
+export function encryptEntry(tableKey, group, { account, key }, random = randomBytes) {
   const start = concat(bigEndian(account, 8), random(8));
-  return concat(start, aeadEncrypt(entryKey(titleKey), entryNonce(group, start), key));
+  return concat(start, aeadEncrypt(entryKey(tableKey), entryNonce(group, start), key));
 }
 
 /** Returns {account, key}. */
-export function decryptEntry(titleKey, group, entry) {
+export function decryptEntry(tableKey, group, entry) {
   if (entry.length !== 48) fail('malformed', `invalid profile key entry: ${entry.length} bytes`);
   return {
     account: BigInt(`0x${toHex(entry.subarray(0, 8))}`),
-    key: aeadDecrypt(entryKey(titleKey), entryNonce(group, entry), entry.subarray(16)),
+    key: aeadDecrypt(entryKey(tableKey), entryNonce(group, entry), entry.subarray(16)),
   };
 }

@@ -273,7 +273,7 @@ static void test_malformed_changes_are_rejected(void **state)
 	EXPECT_DECODE(ERR_FORMAT, x->list.account++);
 	EXPECT_DECODE(ERR_FORMAT, x->identities[0].list_epoch = 0);
 	EXPECT_DECODE(ERR_FORMAT, x->action = 0);
-	EXPECT_DECODE(ERR_FORMAT, x->action = 15);
+	EXPECT_DECODE(ERR_FORMAT, x->action = GROUPCHANGE_REKEY + 1);
 	EXPECT_DECODE(ERR_FORMAT, x->action = GROUPCHANGE_CREATE);
 	EXPECT_DECODE(ERR_FORMAT, x->action = GROUPCHANGE_LEAVE); /* must not have targets */
 	EXPECT_DECODE(ERR_FORMAT, x->action = GROUPCHANGE_ROLE);

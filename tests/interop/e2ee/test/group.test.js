@@ -11,7 +11,8 @@ const littleEndian = (value, size) => bigEndian(value, size).reverse();
 /** Encodes a state like the server (docs/reference/protocol.md). Counts must be below 128. */
 const encodeState = ({ members, title, ...state }) => toHex(concat(littleEndian(state.group, 8),
   littleEndian(state.epoch, 4), state.hash, littleEndian(state.rules, 4),
-  littleEndian(state.timer, 4), state.link ?? ZEROS, [title.length], title, [members.length],
+  littleEndian(state.timer, 4), state.link ?? ZEROS, state.tableKeyHash, [Number(state.departed)],
+  [title.length], title, [members.length],
   ...members.flatMap(({ account, role, identity, admitted }) =>
     [littleEndian(account, 8), [role], identity, littleEndian(admitted, 4)])));
 const readVerified = (bytes) => group.verifyChange(group.readChange(bytes));

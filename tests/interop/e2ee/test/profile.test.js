@@ -28,11 +28,11 @@ test('the profile keys of a group match the golden vectors and results', () => {
   const vector = golden('profilekey');
   const member = { account: id(vector.account), key: fromHex(vector.key) };
   for (const { what, entry, result, ...c } of vector.cases) {
-    const [titleKey, group] = [fromHex(c.titleKey), id(c.group)];
-    const read = () => decryptEntry(titleKey, group, fromHex(entry));
+    const [tableKey, group] = [fromHex(c.tableKey), id(c.group)];
+    const read = () => decryptEntry(tableKey, group, fromHex(entry));
     assert.equal(resultOf(read), result, what);
     if (result !== 'ok') continue;
     assert.deepEqual(read(), member);
-    assert.equal(toHex(encryptEntry(titleKey, group, member, fixedRandom(entry.slice(16)))), entry);
+    assert.equal(toHex(encryptEntry(tableKey, group, member, fixedRandom(entry.slice(16)))), entry);
   }
 });

@@ -282,12 +282,12 @@ static void test_profile_key_entries_match_golden(void **state)
 	static const struct {
 		const char *what;
 		uint64_t group, account;
-		uint8_t title_key[PRIM_KEY], flip;
+		uint8_t table_key[PRIM_KEY], flip;
 	} cases[] = {
 		{ "the entry as it was written", GROUP, ACCOUNT, { 3 }, 0 },
 		{ "another group", GROUP + 1, ACCOUNT, { 3 }, 0 },
 		{ "another account", GROUP, ACCOUNT + 1, { 3 }, 0 },
-		{ "another title", GROUP, ACCOUNT, { 4 }, 0 },
+		{ "another table key", GROUP, ACCOUNT, { 4 }, 0 },
 		{ "other random bytes", GROUP, ACCOUNT, { 3 }, 1 },
 	};
 	uint8_t key[GROUP_PROFILE_KEY_LEN] = { 1, [15] = 2 }, decrypted[GROUP_PROFILE_KEY_LEN];
@@ -295,18 +295,18 @@ static void test_profile_key_entries_match_golden(void **state)
 	json_t *all = json_array();
 
 	(void)state;
-	group_profile_key_encrypt(entry + 8, cases[0].title_key, GROUP, ACCOUNT, key, &rng);
+	group_profile_key_encrypt(entry + 8, cases[0].table_key, GROUP, ACCOUNT, key, &rng);
 	for (size_t i = 0; i < COUNT(cases); i++) {
 		bool ok;
 
 		put_be64(entry, cases[i].account);
 		entry[8] ^= cases[i].flip;
-		ok = group_profile_key_decrypt(decrypted, cases[i].title_key, cases[i].group,
+		ok = group_profile_key_decrypt(decrypted, cases[i].table_key, cases[i].group,
 					       cases[i].account, entry + 8);
 		assert_int_equal(ok && memcmp(decrypted, key, sizeof key) == 0, i == 0);
 		json_array_append_new(all, json_pack("{ss so so so ss}", "what", cases[i].what,
-						     "titleKey",
-						     golden_hex(cases[i].title_key, PRIM_KEY),
+						     "tableKey",
+						     golden_hex(cases[i].table_key, PRIM_KEY),
 						     "group", golden_id(cases[i].group), "entry",
 						     golden_hex(entry, sizeof entry), "result",
 						     ok ? "ok" : "mac"));

@@ -193,6 +193,8 @@ static json_t *content_json(const struct content *c)
 		SET(o, "version", number(c->version));
 	if (c->hash.len)
 		SET(o, "hash", span(c->hash));
+	if (c->table_key.len)
+		SET(o, "tableKey", span(c->table_key));
 	AZ(content_encode(c, &b, &e));
 	SET(o, "cbor", hex_and_release(&b));
 	return o;
@@ -275,8 +277,12 @@ static void test_content_matches_golden(void **state)
 			/* fall through */
 		case CONTENT_GROUP_ANSWER:
 			c.group = 0x8000000000000002;
+			if (kind == CONTENT_GROUP_ANSWER)
+				c.table_key = bytes_text("the 32 bytes of a new table key.");
 			break;
 		case CONTENT_SENDER_KEY:
+			c.version = 2;
+			/* fall through */
 		case CONTENT_STATE:
 		case CONTENT_HISTORY:
 			c.data = bytes_text("data");
