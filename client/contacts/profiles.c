@@ -72,7 +72,12 @@ static bool may_sign(struct quipu *q, uint64_t account, const struct devlist *l,
 {
 	const struct group_identity pinned = profile_pinned_identity(q, account);
 
-	if ((pinned.list_epoch && !is_current(l, &pinned)) || (member && !is_current(l, member)))
+	if (member && !is_current(l, member))
+		return false;
+	/* The account may have registered again while it shared no group with this one. */
+	if (member && pinned.list_epoch && l->epoch > pinned.list_epoch && !is_current(l, &pinned))
+		sessions_lookup(q->sessions, account);
+	if (pinned.list_epoch && !is_current(l, &pinned))
 		return false;
 	if (group_identity_owns(stored, l))
 		return is_current(l, stored);
