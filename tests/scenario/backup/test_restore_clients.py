@@ -117,19 +117,18 @@ def test_device_that_was_removed_after_the_backup_is_removed_again(site, command
     assert "again" in users.run("bob", "--sync", "follow").stdout
 
 
-def test_group_recovers_from_lost_changes_of_a_members_devices(site):
+def test_group_recovers_from_lost_links_of_a_members_devices(site):
     users = site.users
     link(users, site.node, "bob", "laptop")
     users.run("alice", "group", "create", "hikers", "bob")
     site.delivers("alice", "hikers", "bob", "before")
     site.back_up()
-    link(users, site.node, "bob", "tablet")
-    for device in 2, 3:
-        users.run("bob", "devices", "remove", device)
+    for device in "tablet", "desktop":
+        link(users, site.node, "bob", device)
     site.delivers("alice", "hikers", "bob", "changed")
 
     site.restore("alice", "bob")
-    assert site.epochs("bob") == [1, 2, 3, 4, 5]
+    assert site.epochs("bob") == [1, 2, 3, 4]
     site.delivers("alice", "hikers", "bob", "restored")
     site.delivers("bob", "hikers", "alice", "reply")
 
