@@ -54,7 +54,8 @@ struct groupstate {
 	uint8_t title[GROUPCHANGE_DATA_MAX]; /* Encrypted. */
 	uint8_t hash[SHA256_LEN];	     /* Hash of the latest change. */
 	uint8_t invite_key[SIGN_PUBLIC_LEN]; /* All zeros if invitations are disabled. */
-	/* Of the key that encrypts the members' profile keys. All zeros stand for the title's key. */
+	/* Of the key that encrypts the members' profile keys. All zeros stand for the title's
+	 * key. */
 	uint8_t table_key_hash[SHA256_LEN];
 	bool departed; /* A member may have lost its identity or left since that key was set. */
 	uint64_t members[GROUPSTATE_MEMBERS_MAX]; /* Sorted account IDs. */

@@ -1,8 +1,8 @@
 /* Stores and verifies the titles and pictures of groups. See group_info.h.
  *
  * DB_VALUE_GROUP_INFO holds flags u8, suffix u8, queries u8, query_ms u64, source u64, author u64,
- * inviter u64, profiles_ms u64, profile_checks u8, table_list_epoch u32, key (32), picture hash (32),
- * table key (32) and the title. DB_VALUE_GROUP_PICTURE holds the picture. */
+ * inviter u64, profiles_ms u64, profile_checks u8, table_list_epoch u32, key (32), picture hash
+ * (32), table key (32) and the title. DB_VALUE_GROUP_PICTURE holds the picture. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "client/contacts/group_info.h"

@@ -1,7 +1,8 @@
-/* libquipu's module for this account's profile, which it synchronizes in both directions: the device
- * fetches the profile, keeps the newer version, and publishes that if the server lacks it. This
- * happens when the device list changes, and when CRDT_PROFILE shows that another device has made a
- * change. Each outgoing chat message and group announcement has the profile's key and version. */
+/* libquipu's module for this account's profile, which it synchronizes in both directions: the
+ * device fetches the profile, keeps the newer version, and publishes that if the server lacks it.
+ * This happens when the device list changes, and when CRDT_PROFILE shows that another device has
+ * made a change. Each outgoing chat message and group announcement has the profile's key and
+ * version. */
 #include "base/alloc.h"
 #include "client/contacts/backoff.h"
 #include "client/contacts/group_info.h"
@@ -154,8 +155,8 @@ static bool get_own_signer(struct quipu *q, struct profile_signer *signer)
 	return rv == 0;
 }
 
-/* Stores the server's profile if it is newer, and returns its version, or 0 if it is invalid. An edit
- * counts also under an earlier list, unless its device was removed. */
+/* Stores the server's profile if it is newer, and returns its version, or 0 if it is invalid. An
+ * edit counts also under an earlier list, unless its device was removed. */
 static uint64_t merge_own(struct profile_op *o, const struct devlist *own,
 			  const struct runtime_response *r)
 {

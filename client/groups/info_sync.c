@@ -1,5 +1,5 @@
-/* The groups module: gets each group's title, picture and table key (group_info.h) to every member's
- * devices.
+/* The groups module: gets each group's title, picture and table key (group_info.h) to every
+ * member's devices.
  *
  * The device that sets the info, or adds members, announces it in a CONTENT_GROUP message. A device
  * that still lacks the current info sends a CONTENT_GROUP_QUERY to a few members, which respond

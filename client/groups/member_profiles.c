@@ -189,8 +189,8 @@ static bool admits(const struct groupchange *c, uint64_t account)
 	return admitted;
 }
 
-/* An account that has written to this one has accepted it, and with it the group. After a departure,
- * the account may be a former member, whose removed devices know the table key. */
+/* An account that has written to this one has accepted it, and with it the group. After a
+ * departure, the account may be a former member, whose removed devices know the table key. */
 static void introduce_targets(struct quipu *q, const struct groupstate *s, struct table *t,
 			      const struct groupchange *c)
 {

@@ -206,8 +206,7 @@ static int store_list(struct session_manager *m, struct sessions_peer *own_accou
 		m->own->removal_epoch = l->epoch;
 	removals_on_list(m, own_account, l);
 	store->ops->begin(store);
-	if (l->epoch > own_account->list.epoch)
-		keep_earlier_list(m, &own_account->list);
+	keep_earlier_list(m, &own_account->list);
 	peers_set_list(own_account, l);
 	store_epoch(m, REMOVAL_EPOCH_ROW, m->own->removal_epoch);
 	state_key_adopt(m, l);
@@ -280,6 +279,7 @@ void sessions_on_list_published(struct session_manager *m, uint32_t epoch)
 	}
 	if (m->own->replay_epoch)
 		sessions_replay_lists(m, epoch + 1);
+	m->own->lists_name_inactive &= sessions_has_unpublished_list(m);
 }
 
 /* Removes the devices in the bit mask, except this device. */
@@ -307,21 +307,14 @@ void sessions_prune_own_list(struct session_manager *m)
 			      "the server has logged out a device, so its keys were revoked");
 }
 
-bool sessions_replace_unpublished(struct session_manager *m, const uint32_t *removed, unsigned n)
+void sessions_on_inactive_devices(struct session_manager *m, const uint32_t *devices, unsigned n)
 {
 	struct sessions_peer *own_account = peers_find_or_add(m, m->cfg.account);
-	struct devlist l = own_account->list, rejected;
-	unsigned i, mask = own_account->removed_mask;
 
-	sessions_next_own_list(m, &rejected);
-	for (i = 0; i < n; i++)
-		mask |= peers_device_bit(own_account, removed[i]);
-	remove_devices(m, &l, mask);
-	if (l.n == own_account->list.n && l.epoch == rejected.epoch)
-		return false;
-	l.epoch = rejected.epoch;
-	memcpy(l.previous, rejected.previous, sizeof l.previous);
-	return !sign_list(m, &l, NULL) && !store_list(m, own_account, &l, NULL);
+	for (unsigned i = 0; i < n; i++)
+		own_account->removed_mask |= peers_device_bit(own_account, devices[i]);
+	sessions_prune_own_list(m);
+	m->own->lists_name_inactive = true;
 }
 
 bool sessions_has_unpublished_list(const struct session_manager *m)

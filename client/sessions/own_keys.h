@@ -13,6 +13,7 @@ struct own_keys {
 	uint32_t published_epoch; /* of the latest list that the server has ever accepted */
 	uint32_t replay_epoch;	  /* of the next accepted list to publish again, or 0 */
 	bool rewound; /* the server has reported lost lists since the start or the last reset */
+	bool lists_name_inactive; /* the unpublished ones; see sessions_on_inactive_devices() */
 	uint32_t removal_epoch; /* of the latest list from which this device has dropped another */
 	/* The server has refused an envelope for this epoch of that list. Encrypting it again is
 	 * useless until the list is published. */
@@ -53,9 +54,10 @@ void sessions_next_own_list(struct session_manager *m, struct devlist *l);
  * because contacts have pinned them. Does nothing on a linked device. */
 void sessions_replay_lists(struct session_manager *m, uint32_t epoch);
 void sessions_on_list_published(struct session_manager *m, uint32_t epoch);
-/* Handles the rejection of that list because it names devices that were removed: replaces all
- * unpublished lists with one that lacks them. Returns false if that would change nothing. */
-bool sessions_replace_unpublished(struct session_manager *m, const uint32_t *removed, unsigned n);
+/* Handles the rejection of that list because it names devices that the server has removed. A
+ * further list drops them, and the earlier ones are published as they are. Signing a second list
+ * for one epoch would let the server choose between the two. */
+void sessions_on_inactive_devices(struct session_manager *m, const uint32_t *devices, unsigned n);
 /* Stores `self` under the configured account and device. */
 void sessions_store_identity(struct session_manager *m);
 /* Generates the account identity key, assuming that this is the account's first device. */

@@ -1,6 +1,5 @@
 /* Stores the device lists of accounts, and the sessions with their devices. See peers.h. */
 #include "base/alloc.h"
-#include "base/minmax.h"
 #include "client/sessions/in_flight.h"
 #include "client/sessions/key_log.h"
 #include "client/sessions/own_keys.h"
@@ -173,9 +172,7 @@ void peers_set_list(struct sessions_peer *peer, const struct devlist *l)
 		const struct devlist_device *known = devlist_find_identity(&peer->list,
 									   l->devices[i].identity);
 
-		since[i] = (uint32_t)min_u64(
-			l->epoch,
-			known ? peer->listed_since[known - peer->list.devices] : l->epoch);
+		since[i] = known ? peer->listed_since[known - peer->list.devices] : l->epoch;
 	}
 	memcpy(peer->listed_since, since, sizeof since);
 	peer->list = *l;
@@ -337,7 +334,8 @@ int sessions_accept_identity(struct session_manager *m, uint64_t account, bool v
 		return err_set(e, ERR_NOT_FOUND,
 			       "cannot accept the account's identity: no identity key is "
 			       "known for it");
-	peer->flags = (uint8_t)((peer->flags & (PEER_FLAG_UNPROVEN | PEER_FLAG_FORKED)) |
+	peer->flags = (uint8_t)((peer->flags &
+				 (PEER_FLAG_UNPROVEN | PEER_FLAG_FORKED | PEER_FLAG_FOREIGN_LOG)) |
 				(verified ? PEER_FLAG_VERIFIED : 0));
 	peers_store_entry(m, peer);
 	return m->cfg.store->ops->sync(m->cfg.store, e);

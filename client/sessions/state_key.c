@@ -130,6 +130,5 @@ uint32_t sessions_state_key_epoch(const struct session_manager *m)
 	if (!sessions_row_get(m, KEYSTORE_STATE_KEY, REPLACED_EPOCH_ROW, 0, &b) && b.len == 4)
 		epoch = (uint32_t)max_u64(epoch, get_u32(b.data));
 	buf_release(&b);
-	/* One list may have replaced several unpublished ones. */
-	return (uint32_t)min_u64(epoch, peers_find(m, m->cfg.account)->list.epoch);
+	return epoch;
 }

@@ -7,7 +7,8 @@
  * ST_DEVICE_STALE.
  *
  * After a restore from a backup, the primary device replays the lost lists. Contacts have pinned
- * those, so they are stored as they are, and their inactive devices count as removed. */
+ * those, so they are stored as they are, and their inactive devices count as removed. So is a list
+ * that was refused for such a device, because an epoch has only one signed list. */
 #include "services/keys/device_list.h"
 #include "services/account/account_fsm.h"
 #include "services/account/device_list_rows.h"

@@ -97,7 +97,7 @@ static bool names_removed_device(const struct sessions_fixture *f, const struct 
 }
 
 /* Stores a device list. Returns 409 unless it is a valid successor of the newest stored list. */
-static unsigned put_list(struct sessions_fixture *f, const char *body, struct buf *out)
+static unsigned put_list(struct sessions_fixture *f, const char *body, bool replay, struct buf *out)
 {
 	struct buf b = BUF_INIT;
 	struct devlist l, old;
@@ -112,7 +112,7 @@ static unsigned put_list(struct sessions_fixture *f, const char *body, struct bu
 	if (f->lists[i].len) {
 		AZ(devlist_decode(&old, f->lists[i].data, f->lists[i].len, NULL));
 		if (devlist_compare(&old, &l) > DEVLIST_REPLACED ||
-		    (l.epoch != old.epoch && names_removed_device(f, &l, out))) {
+		    (l.epoch != old.epoch && !replay && names_removed_device(f, &l, out))) {
 			buf_release(&b);
 			return 409;
 		}
@@ -324,7 +324,7 @@ unsigned mock_server_handle_request(struct sessions_fixture *f, struct test_devi
 		return get_changes(f, p, from, out);
 	}
 	if (strncmp(r->path, "/v1/devices/list", 16) == 0) {
-		return put_list(f, body, out);
+		return put_list(f, body, strstr(r->path, "replay=1"), out);
 	}
 	if (strcmp(r->path, "/v1/keys") == 0) {
 		put_keys(f, p, body);

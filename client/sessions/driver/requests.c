@@ -354,7 +354,7 @@ unsigned sessions_next_request(struct session_manager *m, struct client_request 
 	switch (call) {
 	case CALL_PUT_LIST:
 		snprintf(m->request->path, sizeof m->request->path, "/v1/devices/list%s",
-			 m->own->replay_epoch ? "?replay=1" : "");
+			 m->own->replay_epoch || m->own->lists_name_inactive ? "?replay=1" : "");
 		break;
 	case CALL_PUT_KEYS:
 		snprintf(m->request->path, sizeof m->request->path, "/v1/keys");

@@ -248,9 +248,11 @@ static void on_own_response(struct session_manager *m, enum sessions_call call, 
 	    on_list_rejected(m, status, body, n))
 		return;
 	if (call == CALL_PUT_LIST && status == 409 && !m->own->replay_epoch &&
-	    directory_parse_extra_devices(body, n, removed, &n_removed) == 0 &&
-	    sessions_replace_unpublished(m, removed, n_removed))
+	    !m->own->lists_name_inactive &&
+	    directory_parse_extra_devices(body, n, removed, &n_removed) == 0) {
+		sessions_on_inactive_devices(m, removed, n_removed);
 		return;
+	}
 	if (status < 200 || status > 299) {
 		m->own->retry_us = backoff_deadline(m, m->own->tries++, retry_s);
 		peers_resume_messages(m, own_account); /* to report the cause of their wait */

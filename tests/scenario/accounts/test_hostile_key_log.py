@@ -2,6 +2,7 @@
 in it, and can refuse any search."""
 
 import json
+import shutil
 import os
 import threading
 from urllib.parse import parse_qsl, urlparse
@@ -173,9 +174,14 @@ def remove_without_publishing(attacker, device):
     return json.loads(proxy.dropped[0])["list"]
 
 
-def test_rejected_list_cannot_be_logged_in_place_of_its_replacement(attacker):
+def test_list_from_a_copy_of_the_primary_device_raises_an_alert(attacker):
     label = link_devices(attacker, "stolen", "tablet")
+    home, copy = attacker.users.home / "bob", attacker.users.home / "copy"
+    shutil.copytree(home, copy)
     with_stolen = remove_without_publishing(attacker, 3)
+    shutil.rmtree(home)
+    copy.rename(home)
+    attacker.proxies[0].dropped.clear()
     remove_without_publishing(attacker, 2)
     attacker.append_list(label, with_stolen)
     attacker.proxies[0].drops = lambda path: "/search?" in path

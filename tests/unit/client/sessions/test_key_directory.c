@@ -89,8 +89,8 @@ static void list_whose_response_was_lost_is_extended(void **state)
 	expect_published(f, 3, 3);
 }
 
-/* The server never accepts a list that names a removed device. */
-static void unpublished_list_with_a_removed_device_is_replaced(void **state)
+/* A hostile server could log the rejected list, and ignore another one of that epoch. */
+static void unpublished_list_with_a_removed_device_is_followed_and_not_replaced(void **state)
 {
 	struct sessions_fixture *f = *state;
 
@@ -105,7 +105,7 @@ static void unpublished_list_with_a_removed_device_is_replaced(void **state)
 	assert_int_equal(
 		sessions_remove_device(f->devices[ALICE].sessions, f->devices[TABLET].device, NULL),
 		0);
-	expect_published(f, 3, 1);
+	expect_published(f, 5, 1);
 }
 
 /* ---- Prekey claims ----------------------------------------------------------------------- */
@@ -147,7 +147,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(unpublished_lists_are_published_in_order_after_a_restart),
 		T(list_whose_response_was_lost_is_extended),
-		T(unpublished_list_with_a_removed_device_is_replaced),
+		T(unpublished_list_with_a_removed_device_is_followed_and_not_replaced),
 		T(only_an_identical_claim_reuses_its_idempotency_key),
 	};
 
