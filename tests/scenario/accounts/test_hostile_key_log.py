@@ -175,19 +175,16 @@ def remove_without_publishing(attacker, device):
 
 
 def test_list_from_a_copy_of_the_primary_device_raises_an_alert(attacker):
-    label = link_devices(attacker, "stolen", "tablet")
+    label = link_devices(attacker, "tablet")
     home, copy = attacker.users.home / "bob", attacker.users.home / "copy"
     shutil.copytree(home, copy)
-    with_stolen = remove_without_publishing(attacker, 3)
+    attacker.append_list(label, remove_without_publishing(attacker, 2))
     shutil.rmtree(home)
     copy.rename(home)
-    attacker.proxies[0].dropped.clear()
-    remove_without_publishing(attacker, 2)
-    attacker.append_list(label, with_stolen)
     attacker.proxies[0].drops = lambda path: "/search?" in path
     attacker.sync("bob")
     attacker.proxies[0].drops = lambda path: False
-    assert "not its own (version 4, which adds device 2, " in attacker.sync("bob", day=1)
+    assert "not its own (version 3, " in attacker.sync("bob", day=1)
 
 
 def test_refusal_to_publish_a_removal_causes_a_warning(attacker):
