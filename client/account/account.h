@@ -79,6 +79,9 @@ void devices_poll(struct quipu *q);
 
 /* Makes the next audit start from the beginning. `number` is the account's, or empty. */
 void monitor_restart(struct quipu *q, const char *number);
+/* Remembers the result of a lookup, so that an audit can report when it no longer holds. */
+void monitor_on_number_found(struct quipu *q, const uint8_t tag[16], uint64_t account,
+			     const uint8_t value[SHA256_LEN]);
 /* Starts the daily audit if it is due. */
 void monitor_start(struct quipu *q);
 void monitor_warn_if_failing(struct quipu *q);

@@ -34,6 +34,7 @@ struct audit_op {
 	struct audit_progress *progress; /* of the current label; points into `state` */
 	struct buf entries;		 /* struct quipu_key_log_entry[], oldest first */
 	struct buf due;			 /* struct keylog_label[] that remain to be checked */
+	struct keylog_label label;	 /* the one of those that is being checked */
 	unsigned pages;
 	unsigned restarts; /* of the monitor, when `state` was loaded */
 	bool discoverable;
@@ -62,10 +63,8 @@ static void store_state(struct quipu *q, const struct monitor_state *state)
 	buf_release(&b);
 }
 
-static void restart(struct quipu *q, const char *number, struct evaluated_number evaluated)
+static void restart(struct quipu *q, const char *number, struct monitor_state state)
 {
-	struct monitor_state state = { .evaluated = evaluated };
-
 	snprintf(state.number, sizeof state.number, "%s", number);
 	store_state(q, &state);
 	q->account_module->monitor.check_us = 0;
@@ -74,7 +73,7 @@ static void restart(struct quipu *q, const char *number, struct evaluated_number
 
 void monitor_restart(struct quipu *q, const char *number)
 {
-	restart(q, number, (struct evaluated_number){ 0 });
+	restart(q, number, (struct monitor_state){ 0 });
 }
 
 /* ---- One label's history ----------------------------------------------------------------- */
@@ -225,7 +224,7 @@ static void on_records(struct search_op *base, const struct key_log_answer *a)
 	}
 	if (a->lacks_own_list)
 		snprintf(op->finding, sizeof op->finding, KEY_LOG_LACKS_OWN_LIST);
-	if (!op->progress->baseline)
+	if (!op->progress->baseline || op->progress->baseline > a->proof.state.versions)
 		op->progress->baseline = a->proof.state.versions ? a->proof.state.versions : 1;
 	if (!audits_keys(op) && !op->progress->versions)
 		op->progress->versions = op->progress->baseline - 1;
@@ -252,6 +251,40 @@ static void start_label(struct audit_op *op, struct audit_progress *progress)
 	search_label(&op->base, current_label(op), 0, on_records);
 }
 
+/* ---- The numbers of other accounts ------------------------------------------------------- */
+
+void monitor_on_number_found(struct quipu *q, const uint8_t tag[16], uint64_t account,
+			     const uint8_t value[SHA256_LEN])
+{
+	struct found_number found = { .account = account };
+	struct buf b = BUF_INIT;
+
+	memcpy(found.value, value, sizeof found.value);
+	found_number_put(&b, &found);
+	db_value_put(q->db, DB_VALUE_FOUND_NUMBER, get_be64(tag), b.data, b.len);
+	buf_release(&b);
+}
+
+/* The number's owner takes all versions before its registration for those of earlier holders, so
+ * only the device that has used one can notice that it was false. */
+static void check_found_number(struct quipu *q, const uint8_t tag[16], const uint8_t *value)
+{
+	struct found_number found;
+	struct buf b = BUF_INIT;
+
+	if (!keymap_is_empty(value) &&
+	    !db_value_get(q->db, DB_VALUE_FOUND_NUMBER, get_be64(tag), &b) &&
+	    found_number_get(&found, b.data, b.len) &&
+	    memcmp(found.value, value, SHA256_LEN) != 0) {
+		db_value_put(q->db, DB_VALUE_FOUND_NUMBER, get_be64(tag), NULL, 0);
+		runtime_warn(q, QUIPU_ERR_VERIFY, "number-reassigned",
+			     "the phone number with which you found %s now leads to another "
+			     "account; compare safety numbers to be sure whom you are writing to",
+			     quipu_name(q, found.account));
+	}
+	buf_release(&b);
+}
+
 /* ---- The audit --------------------------------------------------------------------------- */
 
 static void return_result(struct audit_op *op)
@@ -274,16 +307,17 @@ static void check_next_label(struct search_op *base, const struct key_log_answer
 {
 	struct audit_op *op = (struct audit_op *)base;
 	struct quipu *q = base->common.q;
-	struct keylog_label label = keylog_account_label(q->account);
 
-	(void)previous;
+	if (previous && op->label.kind == KEYLOG_NUMBER)
+		check_found_number(q, op->label.id, keylog_last_value(&previous->proof));
+	op->label = keylog_account_label(q->account);
 	op->complete = !op->due.len && !key_log_has_gossip(q->sessions);
 	if (op->due.len) {
-		op->due.len -= sizeof label;
-		memcpy(&label, op->due.data + op->due.len, sizeof label);
+		op->due.len -= sizeof op->label;
+		memcpy(&op->label, op->due.data + op->due.len, sizeof op->label);
 	}
 	if (!op->complete) {
-		search_label(base, label, 0, check_next_label);
+		search_label(base, op->label, 0, check_next_label);
 		return;
 	}
 	if (op->out)
@@ -296,6 +330,10 @@ static void on_own_number_evaluated(struct search_op *base)
 	struct audit_op *op = (struct audit_op *)base;
 	struct evaluated_number *evaluated = &op->state.evaluated;
 
+	/* Under another key, the number has a new label, and no earlier holder. */
+	if (op->state.directory.baseline &&
+	    memcmp(evaluated->tag, base->discovery.numbers[0].tag, sizeof evaluated->tag) != 0)
+		op->state.directory = (struct audit_progress){ .baseline = 1 };
 	memcpy(evaluated->oprf_key, base->oprf_key, sizeof evaluated->oprf_key);
 	memcpy(evaluated->tag, base->discovery.numbers[0].tag, sizeof evaluated->tag);
 	discovery_log_value(&base->discovery.numbers[0], base->common.q->account, evaluated->value);
@@ -477,7 +515,11 @@ int quipu_reset_key_log(struct quipu *q, struct quipu_error *error)
 	if (rv)
 		return rv;
 	state = load_state(q);
-	restart(q, state.number, state.evaluated);
+	/* A new baseline would excuse whatever the server has logged since the last audit. */
+	restart(q, state.number,
+		(struct monitor_state){ .evaluated = state.evaluated,
+					.keys.baseline = state.keys.baseline,
+					.directory.baseline = state.directory.baseline });
 	if (sessions_key_log_reset(q->sessions, &e))
 		rv = runtime_fail_err(error, &e);
 	return runtime_leave(q, rv, error);

@@ -126,6 +126,23 @@ def test_forgery_before_the_first_real_version_is_no_earlier_holder(attacker):
     assert REDIRECTED in attacker.users.run("bob", "monitor", want=1).stderr
 
 
+def test_reset_excuses_no_forgery(attacker):
+    attacker.register("bob")
+    attacker.log.append(attacker.number_label, os.urandom(32))
+    attacker.log.append(attacker.number_label, attacker.real_value(attacker.number_label))
+    attacker.users.run("bob", "monitor", "reset")
+    assert REDIRECTED in attacker.warnings("bob")
+
+
+def test_contact_learns_that_a_number_leads_to_another_account(attacker):
+    attacker.register("bob")
+    attacker.invite("alice")
+    attacker.users.run("alice", "contacts", "add", "bob", NUMBER)
+    attacker.log.append(attacker.number_label, os.urandom(32))
+    attacker.log.grow(40)
+    assert attacker.warnings("alice").count("you found bob now leads to another account") == 1
+
+
 def test_registration_warns_if_the_number_is_not_proven(attacker):
     attacker.refuses = lambda label, query: label.startswith("number:")
     assert "has not proven that your phone number" in attacker.register("bob")
