@@ -15,7 +15,6 @@
 
 #define REUSE_US (60 * 1000000ull)
 #define RESET_GRACE_S (30 * 86400)
-#define GOSSIP_REPEAT_US (3600 * 1000000ull)
 
 #define TABLE "client/sessions/key_log.tbl"
 #include "base/codec/schema_declare.inc"
@@ -28,8 +27,6 @@ struct pinned_key_log {
 	struct keylog_head head; /* decoded from `row` */
 	uint32_t generation;	 /* changes when a log is pinned or discarded */
 	uint64_t reuse_until_us;
-	struct map informed; /* the conversations to which the head was sent */
-	uint64_t informed_until_us;
 };
 
 /* ---- The pinned head --------------------------------------------------------------------- */
@@ -47,12 +44,10 @@ static void store_row(struct session_manager *m)
 void key_log_open(struct session_manager *m)
 {
 	m->log = xcalloc(1, sizeof *m->log);
-	map_init(&m->log->informed);
 }
 
 void key_log_free(struct session_manager *m)
 {
-	map_release(&m->log->informed);
 	buf_release(&m->log->witnesses);
 	free(m->log);
 }
@@ -145,8 +140,6 @@ static void pin_head(struct session_manager *m, const struct keylog_head *head,
 		log->row.quorum = response->quorum;
 		buf_put(&log->witnesses, response->witnesses.data, response->witnesses.len);
 	}
-	if (!same_tree(head, &log->head))
-		log->informed_until_us = 0;
 	log->head = *head;
 	keylog_gossip_put(log->row.head, head);
 	store_row(m);
@@ -239,22 +232,13 @@ void key_log_list_due(const struct session_manager *m, struct buf *labels)
 
 /* ---- Gossip ------------------------------------------------------------------------------ */
 
-void key_log_attach_head(struct session_manager *m, uint64_t to, struct content *c)
+void key_log_attach_head(const struct session_manager *m, struct content *c)
 {
-	struct pinned_key_log *log = m->log;
+	bool shown = content_class(c->kind) == CLASS_MESSAGE || c->kind == CONTENT_EDIT ||
+		     c->kind == CONTENT_REACTION || c->kind == CONTENT_RESEND;
 
-	c->head = bytes_of(NULL, 0);
-	if (!log->row.pinned || content_class(c->kind) != CLASS_MESSAGE)
-		return;
-	if (clock_us(m->cfg.clock) >= log->informed_until_us) {
-		log->informed_until_us = clock_us(m->cfg.clock) + GOSSIP_REPEAT_US;
-		map_release(&log->informed);
-		map_init(&log->informed);
-	}
-	if (map_get(&log->informed, to))
-		return;
-	map_put(&log->informed, to, log);
-	c->head = bytes_of(log->row.head, sizeof log->row.head);
+	c->head = m->log->row.pinned && shown ? bytes_of(m->log->row.head, KEYLOG_GOSSIP_LEN) :
+						bytes_of(NULL, 0);
 }
 
 /* Contacts that have not reset yet still send heads of the discarded log. That log has an earlier

@@ -91,8 +91,9 @@ void key_log_forget_account(struct session_manager *m, uint64_t account);
 
 /* ---- Gossip ------------------------------------------------------------------------------ */
 
-/* Adds the pinned head to a chat message, unless the conversation has had it within an hour. */
-void key_log_attach_head(struct session_manager *m, uint64_t to, struct content *c);
+/* Adds the pinned head to all content that its recipient shows. If only some had it, the server
+ * could drop or corrupt those. */
+void key_log_attach_head(const struct session_manager *m, struct content *c);
 
 /* Examines a peer's tree head. Returns true if the server must prove that it is consistent with the
  * pinned one. Every search then asks for one such proof, until none is left. A peer that sees

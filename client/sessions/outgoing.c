@@ -45,7 +45,7 @@ int outgoing_add(struct session_manager *m, uint64_t to, struct content *c, uint
 		rand_fill(m->cfg.rand, c->mid, sizeof c->mid);
 	if (!is_group_id(to))
 		peers_touch(m, to, ORIGIN_CONTACT);
-	key_log_attach_head(m, to, c);
+	key_log_attach_head(m, c);
 	rv = content_encode(c, &b, e);
 	if (!rv && b.len > CLIENT_BODY_MAX - 256)
 		rv = err_set(e, ERR_TOO_LARGE,

@@ -124,6 +124,28 @@ static void group_message_exposes_a_fork(void **state)
 	expect_alarm(alice, "see different key logs");
 }
 
+static void corrupting_or_dropping_messages_does_not_hide_a_fork(void **state)
+{
+	struct content answer = { .kind = CONTENT_RESEND,
+				  .ref.sender = 1,
+				  .data = bytes_text("x") };
+	uint64_t entry;
+
+	(void)state;
+	fork_for_alice(1, 1);
+	update_carol();
+	AZ(sessions_send(f.devices[CAROL].sessions, alice->account, &answer, 0, &entry, NULL));
+	pass_time(0);
+	expect_alarm(alice, "see different key logs");
+	for (unsigned i = 0; i < 2; i++) {
+		struct content text = { .kind = CONTENT_TEXT, .text = bytes_text("x") };
+
+		AZ(sessions_send(f.devices[CAROL].sessions, alice->account, &text, 0, &entry,
+				 NULL));
+		assert_int_equal(text.head.len, KEYLOG_GOSSIP_LEN);
+	}
+}
+
 static void message_exposes_a_log_with_another_key(void **state)
 {
 	(void)state;
@@ -443,6 +465,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(direct_message_exposes_a_fork_of_any_length),
 		T(group_message_exposes_a_fork),
+		T(corrupting_or_dropping_messages_does_not_hide_a_fork),
 		T(message_exposes_a_log_with_another_key),
 		T(fork_of_the_same_size_needs_no_proof),
 		T(new_list_is_accepted_despite_a_fork),
