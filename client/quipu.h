@@ -560,7 +560,8 @@ enum quipu_group_action {
 struct quipu_group_change {
 	enum quipu_group_action action;
 	uint32_t epoch, value;
-	/* Signed with another identity key than that of the author's safety number. Show this. */
+	/* Signed with another identity key than that of the author's safety number, or by a device
+	 * that had been removed. Show this. */
 	bool other_key;
 	size_t n_targets;
 	const uint64_t *targets;

@@ -2,6 +2,7 @@
 #include "client/content/content.h"
 #include "base/assert.h"
 #include "base/codec/utf8.h"
+#include "base/proto/group_change.h"
 #include "base/proto/keylog.h"
 #include "base/proto/message_class.h"
 
@@ -66,7 +67,8 @@ static uint64_t nonempty_fields(const struct content *c)
 	       (c->head.len ? F(HEAD) : 0) | (c->profile_version ? F(PROFILE) : 0) |
 	       (c->group ? F(GROUP) : 0) | (c->picture.len ? F(PICTURE) : 0) |
 	       (c->version ? F(VERSION) : 0) | (c->hash.len ? F(HASH) : 0) |
-	       (c->call.outcome ? F(CALL) : 0) | (c->table_key.len ? F(TABLE_KEY) : 0);
+	       (c->call.outcome ? F(CALL) : 0) | (c->table_key.len ? F(TABLE_KEY) : 0) |
+	       (c->recipient.len ? F(RECIPIENT) : 0);
 }
 
 static size_t text_max(enum content_kind kind)
@@ -111,6 +113,8 @@ static const char *validation_error(const struct content *c)
 		return "the hash has the wrong length";
 	if (c->table_key.len && c->table_key.len != PRIM_KEY)
 		return "the table key has the wrong length";
+	if (c->recipient.len && c->recipient.len != GROUP_IDENTITY_LEN)
+		return "the recipient has the wrong length";
 	if (c->mentions.len % 8 || content_mention_count(c) > CONTENT_MENTIONS_MAX)
 		return "too many mentions";
 	if (c->messages.len % CONTENT_MID_LEN || content_message_count(c) > CONTENT_MESSAGES_MAX)
@@ -187,6 +191,8 @@ static void encode_fields(struct buf *b, const struct content *c, uint64_t prese
 		fields_put_bytes(b, CONTENT_F_HASH, c->hash.data, c->hash.len);
 	if (present & F(TABLE_KEY))
 		fields_put_bytes(b, CONTENT_F_TABLE_KEY, c->table_key.data, c->table_key.len);
+	if (present & F(RECIPIENT))
+		fields_put_bytes(b, CONTENT_F_RECIPIENT, c->recipient.data, c->recipient.len);
 }
 
 int content_encode(const struct content *c, struct buf *out, struct err *e)
@@ -311,6 +317,8 @@ static uint64_t decode_fields(struct fields *f, struct content *c, uint64_t know
 		c->hash = fields_bytes(f, SHA256_LEN);
 	if (TAKE(TABLE_KEY))
 		c->table_key = fields_bytes(f, PRIM_KEY);
+	if (TAKE(RECIPIENT))
+		c->recipient = fields_bytes(f, GROUP_IDENTITY_LEN);
 #undef TAKE
 	fields_skip_rest(f, CONTENT_FIELDS - 1);
 	return present;

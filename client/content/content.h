@@ -28,10 +28,11 @@
  *   17 profile         [version u, key b16] of the sender's profile (profile.h)
  *   18 group u         the group that a one-to-one message is about
  *   19 picture b       the group's picture
- *   20 version u       the sender's epoch of that group or of the recipient's device list, or the
- *                      Lamport timestamp of its timer
+ *   20 version u       the sender's epoch of that group, or the Lamport timestamp of its timer
  *   21 hash b32        identifies an attachment
  *   22 table key b32   encrypts the profile keys of the group's members (profile_key.h)
+ *   23 recipient b20   the identity and device list (group_change.h) for which a sender key is
+ *                      meant
  *
  * A reader skips the fields and flags that it does not know. In a kind that it does not know, it
  * still reads fields 2 to 4, 6, 8, 16 and 17, which mean the same in all kinds. See "Formats that
@@ -85,6 +86,7 @@ enum content_field {
 	CONTENT_F_VERSION,
 	CONTENT_F_HASH,
 	CONTENT_F_TABLE_KEY,
+	CONTENT_F_RECIPIENT,
 	CONTENT_FIELDS
 };
 
@@ -124,7 +126,7 @@ struct content {
 	uint64_t profile_version; /* 0 if there is no profile */
 	uint8_t profile_key[CONTENT_PROFILE_KEY_LEN];
 	uint64_t group, version;
-	struct bytes picture, hash, table_key;
+	struct bytes picture, hash, table_key, recipient;
 	struct {
 		uint32_t outcome; /* 0 if the field is absent */
 		uint32_t device, duration_ms;

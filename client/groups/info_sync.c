@@ -10,6 +10,7 @@
  * with the group. */
 #include "base/alloc.h"
 #include "base/map.h"
+#include "base/token_bucket.h"
 #include "client/contacts/contact_list.h"
 #include "client/contacts/group_info.h"
 #include "client/contacts/names.h"
@@ -39,6 +40,7 @@
 #define REPEAT_US (30 * 1000000ull) /* between answers to one device about one group */
 #define ANSWER_BURST 200	    /* answers to other accounts at once */
 #define ANSWER_US (30 * 1000000ull) /* refill interval of that limit */
+#define PICTURE_US (900 * 1000000ull) /* likewise for those with a picture, which cost quota */
 
 /* A received query. */
 struct query {
@@ -59,9 +61,9 @@ struct group_module {
 	struct map announcements; /* by group */
 	struct query *queries;
 	size_t n_queries;
-	uint64_t answer_us; /* theoretical arrival time of the answer limit (GCRA) */
-	bool waiting;	    /* work is due, but waits for the inbox or for group changes */
-	uint64_t next_ms;   /* the earliest query_ms, or 0 */
+	uint64_t answers_us, pictures_us; /* token buckets */
+	bool waiting;	  /* work is due, but waits for the inbox or for group changes */
+	uint64_t next_ms; /* the earliest query_ms, or 0 */
 };
 
 static bool may_read(const struct groupstate *s, uint64_t account)
@@ -300,14 +302,13 @@ static void on_query(struct quipu *q, const struct client_record *r, const struc
 	};
 }
 
-static bool take_answer_token(struct quipu *q)
+static bool take_answer_token(struct quipu *q, const struct content *answer)
 {
-	uint64_t now = clock_us(q->clock), *at = &q->groups->answer_us;
+	struct group_module *g = q->groups;
 
-	if (*at >= now + ANSWER_BURST * ANSWER_US)
-		return false;
-	*at = (*at > now ? *at : now) + ANSWER_US;
-	return true;
+	return !token_bucket_take(answer->picture.len ? &g->pictures_us : &g->answers_us,
+				  clock_us(q->clock), ANSWER_BURST,
+				  answer->picture.len ? PICTURE_US : ANSWER_US);
 }
 
 static void send_answer(struct quipu *q, const struct query *query, const struct groupstate *s)
@@ -317,7 +318,7 @@ static void send_answer(struct quipu *q, const struct query *query, const struct
 	uint64_t seq;
 
 	if (attach_info(q, s, &c, &picture) &&
-	    (query->account == q->account || take_answer_token(q)))
+	    (query->account == q->account || take_answer_token(q, &c)))
 		sessions_send(q->sessions, query->account, &c, 0, &seq, NULL);
 	prim_wipe_buf(&picture);
 }

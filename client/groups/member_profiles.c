@@ -142,10 +142,14 @@ static void derive_table_key(struct quipu *q, const uint8_t previous_hash[SHA256
 	prim_wipe(state_key, sizeof state_key);
 }
 
-static void request_rekey(struct quipu *q, const struct groupstate *s)
+/* The announcement of the key has this account's profile key, and so needs the same consent. */
+static void request_rekey(struct quipu *q, const struct group_info *info)
 {
+	const struct groupstate *s = sessions_group_state(q->sessions, info->id);
 	uint8_t key[PRIM_KEY], hash[SHA256_LEN];
 
+	if (!invitation_was_accepted(q, info->id, info->inviter))
+		return;
 	derive_table_key(q, s->hash, key);
 	sha256(key, sizeof key, hash);
 	prim_wipe(key, sizeof key);
@@ -229,7 +233,7 @@ void member_profiles_on_change(struct quipu *q, struct group_info *info,
 	bool admission = groupchange_admits(c) || c->action == GROUPCHANGE_JOIN;
 
 	if (admitted)
-		info->inviter = c->actor;
+		info->inviter = sessions_signer_was_removed(q->sessions, c) ? 0 : c->actor;
 	if (admission)
 		info->flags |= GROUP_HAS_NEWCOMER;
 	if (rekeyed || !info->table_list_epoch)
@@ -447,7 +451,7 @@ static void offer_own_key(struct check *c, const struct group_info *info)
 			offer_key(c->table, q->account, &own);
 	} else if (sessions_is_primary(q->sessions) ||
 		   (offered && !has_key(c->table, q->account, &own))) {
-		request_rekey(q, sessions_group_state(q->sessions, c->group));
+		request_rekey(q, info);
 		c->missing = true;
 	}
 	prim_wipe(&own, sizeof own);
@@ -535,7 +539,7 @@ static void on_due(struct quipu *q, struct group_info *info)
 		start_check(q, info, s);
 	} else if (key_is_lost(info)) {
 		schedule_retry(q, info);
-		request_rekey(q, s);
+		request_rekey(q, info);
 	} else {
 		info->profiles_waiting = true;
 	}

@@ -75,9 +75,9 @@ struct group_upkeep {
 	/* If this account has created the invite link: its device list epoch then. Otherwise 0. */
 	uint32_t invite_list_epoch;
 	unsigned revocations; /* attempts to revoke that link; not stored */
-	/* A requested rekey, and the epoch that it must follow, or 0. Neither is stored. */
+	/* A requested rekey, the group's epoch then or 0, and this account's. None is stored. */
 	uint8_t table_key_hash[SHA256_LEN];
-	uint32_t rekey_epoch;
+	uint32_t rekey_epoch, rekey_list_epoch;
 };
 
 struct sessions_group {

@@ -104,7 +104,7 @@ struct sessions_config {
 	/* Optional; without it everything is accepted. It must not call into the session manager,
 	 * apart from getters. */
 	enum sessions_consent (*consent)(void *arg, uint64_t conversation);
-	/* Optional, and restricted likewise. Called whenever an automatic one-to-one message is
+	/* Optional, and restricted likewise. Called whenever a one-to-one message is
 	 * encrypted. Returns true if a device of its recipient must not be able to read it. */
 	bool (*withholds)(void *arg, const struct client_entry *entry, uint32_t device);
 	void *arg;
@@ -290,8 +290,13 @@ uint64_t sessions_new_group_id(struct session_manager *m, const uint8_t nonce[SH
 int sessions_group_change(struct session_manager *m, uint64_t group,
 			  const struct sessions_group_request *request, struct err *e);
 
-/* Submits a rekey as the successor of the group's latest change. It is dropped if another change
- * comes first, and causes no event unless it is applied. */
+/* Returns true if this device has seen the signer of a change removed, and has read its inbox
+ * since. Such a change is still applied in a group that was new to this device or to the signer,
+ * because it cannot be told from an old one. */
+bool sessions_signer_was_removed(const struct session_manager *m, const struct groupchange *c);
+
+/* Submits a rekey as the successor of the group's latest change. It is dropped if another change or
+ * device list comes first, and causes no event unless it is applied. */
 void sessions_group_rekey(struct session_manager *m, uint64_t group,
 			  const uint8_t table_key_hash[SHA256_LEN]);
 

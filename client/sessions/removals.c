@@ -157,6 +157,17 @@ bool removals_before_cutoff(const struct session_manager *m, const struct device
 	return r->phase != REMOVAL_CUT_OFF || (deferred && deferred->since_ms < r->since_ms);
 }
 
+bool sessions_signer_was_removed(const struct session_manager *m, const struct groupchange *c)
+{
+	const struct sessions_peer *peer = peers_find(m, c->actor);
+	const struct device_removal *r = peer && !groupchange_is_server_issued(c) ?
+						 removals_find(peer, c->list.fingerprint,
+							       c->device) :
+						 NULL;
+
+	return r && r->phase == REMOVAL_CUT_OFF;
+}
+
 void removals_poll(struct session_manager *m)
 {
 	uint64_t now_us = clock_us(m->cfg.clock);

@@ -154,7 +154,7 @@ static int encrypt_for_targets(struct session_manager *m, struct targets *t,
 				    groups_excluded_devices(m, peer, buf_bytes(&plain)) :
 				    0;
 
-	for (i = 0; i < t->n_recipient && e->automatic; i++)
+	for (i = 0; i < t->n_recipient; i++)
 		t->to[i].withheld |= excluded & peers_device_bit(peer, t->remote[i].device) ||
 				     (m->cfg.withholds &&
 				      m->cfg.withholds(m->cfg.arg, e, t->remote[i].device));
@@ -558,7 +558,7 @@ static void check_sender_in_key_log(struct session_manager *m, const struct clie
 	if (!peer || origin == ORIGIN_STRANGER)
 		return;
 	transparency_renew(m, peer, origin);
-	if (r->cls == CLASS_MESSAGE && content_read(&c, &m->cfg.format, buf_bytes(content)))
+	if (content_read(&c, &m->cfg.format, buf_bytes(content)))
 		transparency_on_gossip(m, peer, &c, origin);
 }
 

@@ -90,7 +90,8 @@ bool groups_change_is_ready(const struct session_manager *m, const struct sessio
 	const struct groupchange *c = g->pending ? &g->pending->change : NULL;
 
 	if (!c)
-		return (upkeep_must_revoke_invite(m, g) || upkeep_wants_rekey(g)) && can_sign(m, g);
+		return (upkeep_must_revoke_invite(m, g) || upkeep_wants_rekey(m, g)) &&
+		       can_sign(m, g);
 	if (m->own->unlisted || !(m->own->primary || m->own->ready) ||
 	    (sessions_has_unpublished_list(m) && m->own->tries < OUTAGE_TRIES) ||
 	    awaits_list(m, m->cfg.account))

@@ -272,18 +272,13 @@ static bool is_overdue(const struct session_manager *m, const struct revocation 
 	return v->pending_epoch && groups_has_elapsed(m, v->pending_since_ms, REMOVAL_IN_FLIGHT_MS);
 }
 
-/* Rejecting a genuine change would invalidate the rest of the history. A list is therefore revoked
- * only after a complete fetch, or if the history itself has named a later one. */
+/* Rejecting a genuine change would invalidate the rest of the history, so only a complete fetch
+ * ends the acceptance of changes. */
 static bool is_revoked(const struct sessions_group *g, const struct devlist *l)
 {
 	const struct group_identity signer = group_identity_of(l);
 	const struct revocation *v = find_revocation(g, l->account, &signer);
-	const struct past_member *past = g->rights.past_members;
 
-	for (size_t i = 0; i < g->rights.n_past_members; i++)
-		if (past[i].account == l->account && group_identity_owns(&past[i].identity, l) &&
-		    l->epoch < past[i].identity.list_epoch)
-			return true;
 	return v && list_is_below(l->epoch, v->enforced_epoch);
 }
 

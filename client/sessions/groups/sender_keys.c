@@ -73,11 +73,25 @@ static uint64_t group_of_secret(const struct session_manager *m, const struct co
 	return group;
 }
 
+/* Returns the devices that an encoded identity does not cover. */
+static unsigned devices_unknown_to(const struct sessions_peer *peer, struct bytes encoded)
+{
+	struct cursor c = cursor_of(encoded.data, encoded.len);
+	struct group_identity identity;
+	unsigned unknown = 0;
+
+	group_identity_get(&c, &identity);
+	if (!group_identity_owns(&identity, &peer->list))
+		return UINT_MAX;
+	for (unsigned i = 0; i < peer->list.n; i++)
+		unknown |= (unsigned)(peer->listed_since[i] > identity.list_epoch) << i;
+	return unknown;
+}
+
 unsigned groups_excluded_devices(const struct session_manager *m, const struct sessions_peer *peer,
 				 struct bytes content)
 {
 	const struct sessions_group *g;
-	unsigned excluded = 0;
 	struct content c;
 
 	if (content_decode(&c, content.data, content.len, NULL) ||
@@ -87,9 +101,7 @@ unsigned groups_excluded_devices(const struct session_manager *m, const struct s
 	if (groups_list_is_withheld(m, g, peer) ||
 	    (c.kind != CONTENT_RESEND && !sessions_group_had_member(m, g->group, peer->account)))
 		return UINT_MAX;
-	for (unsigned i = 0; c.kind == CONTENT_SENDER_KEY && i < peer->list.n; i++)
-		excluded |= (unsigned)(peer->listed_since[i] > c.version) << i;
-	return excluded;
+	return c.recipient.len ? devices_unknown_to(peer, c.recipient) : 0;
 }
 
 /* Returns true if the group names a newer device list than the pinned one, once for each. */
@@ -204,8 +216,9 @@ static bool send_key_to(struct session_manager *m, struct sessions_group *g,
 			const struct sessions_peer *peer)
 {
 	struct key_dist *dist = &g->sender_key;
-	struct content c = { .kind = CONTENT_SENDER_KEY, .version = peer->list.epoch };
-	struct buf message = BUF_INIT;
+	struct content c = { .kind = CONTENT_SENDER_KEY };
+	struct group_identity identity = groupstate_identity(&g->state, peer->account);
+	struct buf message = BUF_INIT, recipient = BUF_INIT;
 	uint64_t seq;
 	int rv = 0;
 
@@ -214,10 +227,15 @@ static bool send_key_to(struct session_manager *m, struct sessions_group *g,
 		sender_key_retire(&dist->key);
 		return false;
 	}
+	/* Without a list, the key is for the devices of the first one that will be pinned. */
+	identity.list_epoch = peer->has_list ? peer->list.epoch : 1;
+	group_identity_put(&recipient, &identity);
+	c.recipient = buf_bytes(&recipient);
 	c.data = buf_bytes(&message);
 	if (peer->account != m->cfg.account || peers_has_other_devices(m, peer))
 		rv = outgoing_send(m, peer->account, &c, 0, &seq, NULL);
 	prim_wipe_buf(&message);
+	buf_release(&recipient);
 	/* A member with too long a backlog must not delay the group, and can request the key. */
 	if (rv && rv != ERR_FULL)
 		key_dist_remove_recipient(dist, peer->account);

@@ -16,8 +16,9 @@ void groups_seek_list(const struct session_manager *m, struct sessions_peer *pee
  *
  * Those are all devices if it is the key or title of a group that has not admitted the peer's
  * pinned identity, or any secret of a group that names a withheld list for the peer. A sender key
- * is also withheld from the devices that were linked after it was queued: the server decides when a
- * message is encrypted again, and the key decrypts everything that was sent meanwhile. */
+ * is also withheld from the identities and devices that have appeared since it was queued: the
+ * server decides when a message is encrypted again, and the key decrypts everything that was sent
+ * meanwhile. */
 unsigned groups_excluded_devices(const struct session_manager *m, const struct sessions_peer *peer,
 				 struct bytes content);
 /* Resends the sender key to a member that requested it. The key decrypts only future messages,

@@ -48,11 +48,14 @@ void sessions_group_rekey(struct session_manager *m, uint64_t group,
 
 	memcpy(g->upkeep.table_key_hash, table_key_hash, SHA256_LEN);
 	g->upkeep.rekey_epoch = g->state.epoch;
+	g->upkeep.rekey_list_epoch = peers_find(m, m->cfg.account)->list.epoch;
 }
 
-bool upkeep_wants_rekey(const struct sessions_group *g)
+/* The signature would claim that no device outside the new list knows the key. */
+bool upkeep_wants_rekey(const struct session_manager *m, const struct sessions_group *g)
 {
-	return g->upkeep.rekey_epoch && g->upkeep.rekey_epoch == g->state.epoch && !g->not_found;
+	return g->upkeep.rekey_epoch && g->upkeep.rekey_epoch == g->state.epoch && !g->not_found &&
+	       g->upkeep.rekey_list_epoch == peers_find(m, m->cfg.account)->list.epoch;
 }
 
 bool sessions_is_revoking_invites(const struct session_manager *m)

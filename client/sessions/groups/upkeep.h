@@ -17,6 +17,6 @@ void upkeep_on_applied(struct session_manager *m, struct sessions_group *g,
 
 /* Returns true if this device must revoke the group's invite link, and has the right to. */
 bool upkeep_must_revoke_invite(const struct session_manager *m, const struct sessions_group *g);
-bool upkeep_wants_rekey(const struct sessions_group *g);
+bool upkeep_wants_rekey(const struct session_manager *m, const struct sessions_group *g);
 
 #endif

@@ -227,7 +227,8 @@ void group_changes_on_applied(struct quipu *q, const struct groupchange *c)
 	const struct groupstate *state;
 	struct msgrow row;
 
-	show_change(q, c, 0, &row);
+	show_change(q, c, sessions_signer_was_removed(q->sessions, c) ? ROW_REMOVED_SIGNER : 0,
+		    &row);
 	state = runtime_group_state(q, c->group);
 	if (state && row.id && affects_admins(q, state, c))
 		update_admins(q, state, row.id);

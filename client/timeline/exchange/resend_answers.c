@@ -9,6 +9,7 @@
  * `resend_answers` is both the queue of answers and the account of what they have cost, so a
  * request survives a crash, and an account cannot use up this one's quota on the server. */
 #include "base/minmax.h"
+#include "base/proto/message_class.h"
 #include "client/contacts/contact_list.h"
 #include "client/timeline/exchange/receipts.h"
 #include "client/timeline/exchange/resend_answers.h"
@@ -294,13 +295,18 @@ static bool answer_account(struct quipu *q, uint64_t account)
 	return true;
 }
 
+/* A user's message can have a receipt too, if the server has withheld its acknowledgement. */
 bool resend_withholds(struct quipu *q, const struct client_entry *entry, uint32_t device)
 {
-	uint64_t id = db_scalar(q->db,
-				"SELECT message FROM" QUEUED "WHERE entry <> 0 AND entry = ?", "i",
-				entry->id);
 	struct msgrow row;
+	uint64_t id;
 
+	if (!entry->automatic)
+		return entry->cls == CLASS_MESSAGE &&
+		       msgrow_find(q, q->account, entry->mid, &row) &&
+		       !receipts_device_may_lack(q, &row, entry->to, device);
+	id = db_scalar(q->db, "SELECT message FROM" QUEUED "WHERE entry <> 0 AND entry = ?", "i",
+		       entry->id);
 	return id && !(msgrow_get(q, id, &row) && is_owed(q, &row, entry->to) &&
 		       receipts_device_may_lack(q, &row, entry->to, device));
 }

@@ -156,7 +156,7 @@ static void fill_change(struct quipu *q, void *result, const struct msgrow *row,
 		change->action = (enum quipu_group_action)c.action;
 		change->epoch = c.epoch;
 		change->value = change_value(&c);
-		change->other_key = has_other_key(q, &c);
+		change->other_key = row->flags & ROW_REMOVED_SIGNER || has_other_key(q, &c);
 		change->n_targets = c.n;
 		if (c.n)
 			change->targets = memcpy(result_alloc(result, c.n * sizeof c.targets[0]),

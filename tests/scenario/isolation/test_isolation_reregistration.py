@@ -98,7 +98,7 @@ def test_approval_before_the_first_list_does_not_cover_the_new_identity(friends,
           "awaiting approval" in friends.run("carol", "group", "members", friends.group).stdout,
           "the second statement")
     assert "bob created the group with" in (history := friends.run("carol", "history").stdout)
-    assert "(with a different safety number)" in history
+    assert "(with a different safety number" in history
     friends.run("bob", "group", "leave", friends.group)
     friends.wait_for_change("carol", "evicted")
 

@@ -230,6 +230,23 @@ def test_removing_a_device_replaces_the_table_key(users, node):
     await_names(users, "carol", "alice")
 
 
+def test_new_holder_of_a_number_reveals_no_profile_to_its_groups(users):
+    number = next(NUMBERS)
+    users.register("carol", number)
+    users.run("bob", "contacts", "add", "carol", users.account("carol"))
+    users.run("carol", "contacts", "add", "bob", users.account("bob"))
+    group = group_command(users, "bob", "create", "team", "carol")["id"]
+    users.receive("carol", "bob")
+    users.register("dave", number)
+    until(lambda: users.receive("dave") or group in users.groups("dave"), "the group")
+    group_command(users, "bob", "approve", group, "carol")
+    await_names(users, "dave", "bob")
+    users.receive("dave", "bob")
+    profile = subprocess.run(users.args("bob", "profile", "carol"), capture_output=True, text=True,
+                             check=False)
+    assert "dave" not in profile.stdout
+
+
 # ---- Missed state ------------------------------------------------------------------------
 
 def test_new_registration_recovers_groups_timers_and_profiles(users):

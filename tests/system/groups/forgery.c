@@ -222,15 +222,18 @@ void forge_privilege(struct victim *v)
 void forge_fork(struct victim *v)
 {
 	const struct attacker *a = &cast.attackers[PICK(ACCOMPLICE, LAPTOP)];
-	const uint64_t action = PICK(GROUPCHANGE_TIMER, GROUPCHANGE_DEVICE, GROUPCHANGE_DEVICE,
-				     GROUPCHANGE_EVICTED, GROUPCHANGE_REREGISTERED);
-	const bool is_signed = action == GROUPCHANGE_TIMER;
+	const uint64_t action = PICK(GROUPCHANGE_TIMER, GROUPCHANGE_REKEY, GROUPCHANGE_DEVICE,
+				     GROUPCHANGE_DEVICE, GROUPCHANGE_EVICTED,
+				     GROUPCHANGE_REREGISTERED);
+	const bool is_signed = action == GROUPCHANGE_TIMER || action == GROUPCHANGE_REKEY;
 	struct groupchange c;
 
 	groupstate_init_change(view_of(v), &c, (enum groupchange_action)action,
 			       !is_signed && one_in(8) ? v->d->user->id : a->account,
 			       is_signed ? a->device : 0);
 	c.list = a->list;
+	c.data_len = action == GROUPCHANGE_REKEY ? SHA256_LEN : 0;
+	rand_fill(&world.rand, c.data, c.data_len);
 	if (!is_signed && action != GROUPCHANGE_EVICTED)
 		c.number = (uint32_t)PICK(1, a->list.epoch, a->list.epoch + 1, UINT32_MAX);
 	groupchange_sign(&c, is_signed ? &a->key : NULL, NULL);

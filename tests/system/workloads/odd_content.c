@@ -41,6 +41,8 @@ static void set_field(struct content *c, enum content_field field, const struct 
 		c->hash = bytes_of(junk, SHA256_LEN);
 	} else if (field == CONTENT_F_TABLE_KEY) {
 		c->table_key = bytes_of(junk, PRIM_KEY);
+	} else if (field == CONTENT_F_RECIPIENT) {
+		c->recipient = bytes_of(junk, GROUP_IDENTITY_LEN);
 	} else if (field == CONTENT_F_CALL) {
 		c->call.outcome = 1 + (uint32_t)random_below(CONTENT_OUTCOME_MAX);
 	} else if (field == CONTENT_F_PROFILE) {

@@ -4,7 +4,8 @@
 #include "client/contacts/group_info.h"
 #include "client/contacts/profile_store.h"
 #include "client/e2ee/group/profile_key.h"
-#include "client/sessions/inbound.h"
+#include "client/sessions/peers.h"
+#include "client/timeline/model/consent.h"
 #include "tests/system/world.h"
 
 #define TABLE_KEYS_MAX 256
@@ -89,7 +90,9 @@ static void check_table_key(const struct stolen_table_key *k)
 	const struct device *primary = informed_primary(k);
 	const uint8_t *key = primary ? table_key_of(primary, k->group) : NULL;
 
-	if (key && inbound_group_is_accepted(primary->q->sessions, k->group) &&
+	if (key &&
+	    invitation_was_accepted(primary->q, k->group,
+				    group_info_find(primary->q, k->group)->inviter) &&
 	    !groups_is_denied(primary->q, k->group))
 		expect(memcmp(key, k->key, PRIM_KEY), "a removed device knows a table key of %s",
 		       primary->name);

@@ -196,7 +196,7 @@ const char *view_change(struct app *a, struct buf *b, const struct quipu_message
 		break;
 	}
 	if (c->other_key)
-		buf_puts(b, " (with a different safety number)");
+		buf_puts(b, " (with a different safety number or a removed device)");
 	return as_string(b);
 }
 

@@ -22,7 +22,7 @@ test('content of every kind matches the golden vectors', () => {
     reference: ([sender, m]) => ({ sender: id(sender), mid: fromHex(m) }),
     messages: (v) => v.map(fromHex), attachments: (v) => v.map(pointer),
     head: fromHex, profile: ([version, key]) => ({ version, key: fromHex(key) }), group: id,
-    version: BigInt, hash: fromHex, tableKey: fromHex,
+    version: BigInt, hash: fromHex, tableKey: fromHex, recipient: fromHex,
   };
   const all = golden('content');
   assert.equal(all.length, 18);

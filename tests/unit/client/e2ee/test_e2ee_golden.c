@@ -195,6 +195,8 @@ static json_t *content_json(const struct content *c)
 		SET(o, "hash", span(c->hash));
 	if (c->table_key.len)
 		SET(o, "tableKey", span(c->table_key));
+	if (c->recipient.len)
+		SET(o, "recipient", span(c->recipient));
 	AZ(content_encode(c, &b, &e));
 	SET(o, "cbor", hex_and_release(&b));
 	return o;
@@ -281,7 +283,7 @@ static void test_content_matches_golden(void **state)
 				c.table_key = bytes_text("the 32 bytes of a new table key.");
 			break;
 		case CONTENT_SENDER_KEY:
-			c.version = 2;
+			c.recipient = bytes_text("fingerprint of 16...");
 			/* fall through */
 		case CONTENT_STATE:
 		case CONTENT_HISTORY:

@@ -200,6 +200,29 @@ static inline const char *inject(struct writer *w)
 	return received_text(alice);
 }
 
+/* Returns the index of the latest group record in the inbox of a device's account. */
+static inline size_t last_group_record(unsigned i)
+{
+	size_t at = f.n_records - 1;
+
+	while (!f.records[at].group || f.records[at].to != f.devices[i].account)
+		at--;
+	return at;
+}
+
+static inline void replay(size_t at)
+{
+	const struct inbox_record original = f.records[at];
+	struct inbox_record *r = mock_server_append_record(&f, original.to);
+
+	r->from = original.from;
+	r->device = original.device;
+	r->group = original.group;
+	r->cls = original.cls;
+	memcpy(r->mid, original.mid, sizeof r->mid);
+	buf_put(&r->body, original.body.data, original.body.len);
+}
+
 static inline void refuse_requests(const char *path)
 {
 	alice->outage.path = path;

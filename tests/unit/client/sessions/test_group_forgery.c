@@ -115,18 +115,6 @@ static void message_from_another_history_is_one_conflict_and_no_alarm(void **sta
 /* ---- Keys -------------------------------------------------------------------------------- */
 
 /* Appends a copy of a record to Alice's inbox. */
-static void replay(const struct inbox_record *original)
-{
-	struct inbox_record *r = mock_server_append_record(&f, alice->account);
-
-	r->from = original->from;
-	r->device = original->device;
-	r->group = original->group;
-	r->cls = original->cls;
-	memcpy(r->mid, original->mid, sizeof r->mid);
-	buf_put(&r->body, original->body.data, original->body.len);
-}
-
 static void key_request_reveals_no_earlier_message_to_a_new_device(void **state)
 {
 	struct content request = { .kind = CONTENT_RETRY, .reason = CONTENT_NO_SENDER_KEY };
@@ -138,14 +126,13 @@ static void key_request_reveals_no_earlier_message_to_a_new_device(void **state)
 	fixture_send_group_text(&f, OWNER, f.group, "old");
 	fixture_advance_ms(&f, 1000);
 	assert_string_equal(received_text(alice), "old\n");
-	for (old = f.n_records - 1; !f.records[old].group;)
-		old--;
+	old = last_group_record(ALICE);
 	fixture_link_device(&f, LAPTOP, ALICE);
 	fixture_send_group_text(&f, OWNER, f.group, "new");
 	fixture_advance_ms(&f, 1000);
 	AZ(sessions_send(laptop->sessions, f.devices[OWNER].account, &request, 0, &entry, NULL));
 	fixture_advance_ms(&f, 1000);
-	replay(&f.records[old]);
+	replay(old);
 	pass_hours(1);
 	assert_non_null(strstr(received_text(laptop), "new\n"));
 	assert_null(strstr(received_text(laptop), "old"));
@@ -160,13 +147,12 @@ static void queued_key_is_not_encrypted_for_a_device_that_is_linked_later(void *
 	f.unacknowledged_keys_to = alice->account;
 	fixture_send_group_text(&f, OWNER, f.group, "old");
 	fixture_advance_ms(&f, 1000);
-	for (old = f.n_records - 1; !f.records[old].group || f.records[old].to != alice->account;)
-		old--;
+	old = last_group_record(ALICE);
 	fixture_link_device(&f, LAPTOP, ALICE);
 	f.unacknowledged_keys_to = 0;
 	fixture_crash_device(&f, OWNER, SIZE_MAX);
 	fixture_advance_ms(&f, 1000);
-	replay(&f.records[old]);
+	replay(old);
 	pass_hours(1);
 	assert_non_null(strstr(received_text(alice), "old\n"));
 	assert_null(strstr(received_text(laptop), "old"));

@@ -32,6 +32,27 @@ static void new_identity_of_an_admin_has_no_rights(void **state)
 	assert_int_not_equal(alice->alarms, 0);
 }
 
+static void queued_key_is_not_encrypted_for_a_later_identity(void **state)
+{
+	struct test_device *member = &f.devices[MEMBER];
+	size_t old;
+
+	(void)state;
+	refuse_requests("0000000000000102"); /* the member's list, which Alice has never pinned */
+	fixture_send_group_text(&f, ALICE, f.group, "old");
+	pass_hours(1);
+	assert_string_equal(received_text(&f.devices[OWNER]), "old\n");
+	old = last_group_record(MEMBER);
+	replace_identity(MEMBER);
+	notify(ALICE, make_change(GROUPCHANGE_REREGISTERED, MEMBER, NO_ONE));
+	notify(ALICE, make_change(GROUPCHANGE_APPROVE, OWNER, MEMBER));
+	alice->outage.path = NULL;
+	pass_hours(1);
+	replay(old);
+	fixture_advance_ms(&f, 1000);
+	assert_null(strstr(received_text(member), "old"));
+}
+
 static void remove_laptop_secretly(void)
 {
 	static struct groupstate hidden;
@@ -287,7 +308,7 @@ static void readmission_with_an_old_list_does_not_end_a_revocation(void **state)
 	assert_string_equal(inject(&w), "");
 }
 
-static void check_that_readmitted_laptop_cannot_sign(void)
+static void readmit_with_the_laptops_list(void)
 {
 	struct groupchange c;
 
@@ -298,25 +319,55 @@ static void check_that_readmitted_laptop_cannot_sign(void)
 	groupchange_sign(&c, &f.devices[MEMBER].sessions->own->self.ik, NULL);
 	append(c);
 	assert_int_equal(alice->alarms, 0);
+}
+
+static void readmission_does_not_let_a_removed_device_sign(void **state)
+{
+	(void)state;
+	set_rules(0);
+	removed_laptop();
+	readmit_with_the_laptops_list();
+	append(make_change(GROUPCHANGE_TIMER, LAPTOP, NO_ONE));
+	assert_int_equal(alices_view()->epoch, f.group_state.epoch - 1);
+}
+
+/* The shard cannot reject it, because the change may have been in flight. */
+static void late_change_of_a_removed_device_is_recognized(void **state)
+{
+	struct groupchange c;
+
+	(void)state;
+	set_rules(0);
+	removed_laptop();
+	c = make_change(GROUPCHANGE_TIMER, LAPTOP, NO_ONE);
+	assert_false(sessions_signer_was_removed(alice->sessions, &c));
+	notify(ALICE, list_statement(OWNER));
+	readmit_with_the_laptops_list();
+	c = make_change(GROUPCHANGE_TIMER, LAPTOP, NO_ONE);
+	append(c);
+	assert_int_equal(alices_view()->epoch, c.epoch);
+	assert_true(sessions_signer_was_removed(alice->sessions, &c));
+	pass_hours(1);
 	append(make_change(GROUPCHANGE_TIMER, LAPTOP, NO_ONE));
 	assert_int_equal(alices_view()->epoch, c.epoch);
 }
 
-static void readmission_does_not_let_a_secretly_removed_device_sign(void **state)
+static void waiting_rekey_is_dropped_when_a_device_is_removed(void **state)
 {
-	(void)state;
-	set_rules(0);
-	removed_laptop();
-	check_that_readmitted_laptop_cannot_sign();
-}
+	const uint8_t hash[SHA256_LEN] = { 1 };
 
-static void readmission_does_not_let_an_openly_removed_device_sign(void **state)
-{
 	(void)state;
-	set_rules(0);
-	removed_laptop();
-	notify(ALICE, list_statement(OWNER));
-	check_that_readmitted_laptop_cannot_sign();
+	fixture_link_device(&f, LAPTOP, OWNER);
+	f.refused_action = GROUPCHANGE_REKEY;
+	sessions_group_rekey(f.devices[OWNER].sessions, f.group, hash);
+	pass_hours(1);
+	remove_laptop_secretly();
+	f.refused_action = 0;
+	pass_hours(1);
+	assert_true(prim_is_zero(f.group_state.table_key_hash, sizeof hash));
+	sessions_group_rekey(f.devices[OWNER].sessions, f.group, hash);
+	fixture_advance_ms(&f, 1000);
+	assert_memory_equal(f.group_state.table_key_hash, hash, sizeof hash);
 }
 
 static void link_secretly(unsigned i)
@@ -473,8 +524,10 @@ int main(void)
 		T(withheld_list_stops_the_messages_of_linked_devices),
 		T(withheld_list_stops_resent_messages_in_both_directions),
 		T(readmission_with_an_old_list_does_not_end_a_revocation),
-		T(readmission_does_not_let_a_secretly_removed_device_sign),
-		T(readmission_does_not_let_an_openly_removed_device_sign),
+		T(readmission_does_not_let_a_removed_device_sign),
+		T(late_change_of_a_removed_device_is_recognized),
+		T(waiting_rekey_is_dropped_when_a_device_is_removed),
+		T(queued_key_is_not_encrypted_for_a_later_identity),
 		T(earlier_list_does_not_postpone_a_removal),
 		T(backlog_of_a_removed_device_is_shown_for_an_hour_at_most),
 		T(withheld_fetch_does_not_keep_a_removed_device_writing),

@@ -1,5 +1,6 @@
 /* Tests which requests to send a message again are answered. The system simulator covers the whole
  * exchange. */
+#include "base/proto/message_class.h"
 #include "client/api/modules.h"
 #include "client/sessions/group_table.h"
 #include "client/sessions/peers.h"
@@ -132,6 +133,7 @@ static bool can_read_answer(uint32_t device, uint64_t id)
 	const struct sessions_config *cfg = &f.q->sessions->cfg;
 	const struct client_entry entry = {
 		.to = EVE,
+		.automatic = true,
 		.id = db_scalar(f.db, "SELECT entry FROM resend_answers WHERE message = ?", "i", id)
 	};
 
@@ -165,6 +167,21 @@ static void linking_a_device_gives_no_access_to_confirmed_messages(void **state)
 	list_devices("axy");
 	confirm(1, id);
 	assert_false(request_by(EVE, 2, id) || request_by(EVE, 3, id));
+}
+
+static void receipt_without_an_acknowledgement_keeps_a_message_from_later_devices(void **state)
+{
+	uint64_t id = runtime_fixture_send(&f, EVE, "text");
+	struct client_entry entry = { .to = EVE, .cls = CLASS_MESSAGE };
+
+	(void)state;
+	memcpy(entry.mid, row_of(id).mid, sizeof entry.mid);
+	list_devices("ab");
+	assert_false(timeline_module.withholds(f.q, &entry, 1));
+	confirm(1, id);
+	list_devices("abc");
+	assert_false(timeline_module.withholds(f.q, &entry, 2));
+	assert_true(timeline_module.withholds(f.q, &entry, 3));
 }
 
 static void receipt_of_one_member_does_not_affect_another(void **state)
@@ -396,6 +413,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(device_that_has_confirmed_a_message_cannot_get_it_again),
 		T(linking_a_device_gives_no_access_to_confirmed_messages),
+		T(receipt_without_an_acknowledgement_keeps_a_message_from_later_devices),
 		T(receipt_of_one_member_does_not_affect_another),
 		T(message_id_depends_on_a_secret_of_the_device),
 		T(new_identity_gets_only_the_messages_that_were_still_pending),
