@@ -2,8 +2,8 @@
  * envelopes are in the key store, and only an index is in memory. One that exceeds a limit is not
  * lost: it is reported as undecryptable, and its message is requested again. See inbound.h.
  *
- * A row holds origin u8, since_ms u64, kind u8, list epoch u32, offset u64, the length-prefixed
- * key, and a struct client_record. */
+ * A row holds origin u8, since_ms u64, reported u8, kind u8, list epoch u32, cutoff epoch u32,
+ * offset u64, the length-prefixed key, and a struct client_record. */
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "base/proto/wire.h"
@@ -32,6 +32,7 @@ static void encode_row(struct buf *b, const struct deferred_entry *entry,
 {
 	buf_u8(b, (uint8_t)entry->origin);
 	buf_u64(b, entry->since_ms);
+	buf_u8(b, entry->reported);
 	buf_u8(b, envelope->kind);
 	buf_u32(b, envelope->list_epoch);
 	buf_u32(b, envelope->cutoff_epoch);
@@ -49,6 +50,7 @@ static bool decode_row(const struct buf *b, struct deferred_entry *entry,
 	*entry = (struct deferred_entry){ .origin = cursor_u8(&c),
 					  .bytes = (uint32_t)b->len + OVERHEAD_BYTES };
 	entry->since_ms = cursor_u64(&c);
+	entry->reported = cursor_u8(&c);
 	memset(envelope, 0, sizeof *envelope);
 	envelope->kind = cursor_u8(&c);
 	envelope->list_epoch = cursor_u32(&c);
@@ -187,6 +189,16 @@ enum delivery_decrypt_result deferred_keep(struct session_manager *m,
 	else
 		add_entry(m, added, bytes);
 	return DELIVERY_DECRYPT_DEFERRED;
+}
+
+void deferred_mark_reported(struct session_manager *m, const struct delivery_in_envelope *envelope)
+{
+	struct buf row = BUF_INIT;
+
+	m->deferred->retrying->reported = true;
+	encode_row(&row, m->deferred->retrying, envelope);
+	sessions_row_put(m, KEYSTORE_DEFERRED, envelope->record.n, 0, row.data, row.len);
+	buf_release(&row);
 }
 
 /* The entry stays in its queue, with 0 bytes, until remove_consumed(). */

@@ -32,6 +32,8 @@ void deferred_free(struct deferred *d);
 enum delivery_decrypt_result deferred_keep(struct session_manager *m,
 					   const struct delivery_in_envelope *envelope,
 					   uint32_t key_id);
+/* Records that the envelope that is being retried has been reported, which happens only once. */
+void deferred_mark_reported(struct session_manager *m, const struct delivery_in_envelope *envelope);
 /* Deletes the envelope that is being retried, in the transaction that consumes it. */
 void deferred_consume(struct session_manager *m);
 /* Deletes the envelopes without reporting them. */

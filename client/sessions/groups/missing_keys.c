@@ -36,7 +36,7 @@ enum delivery_decrypt_result missing_keys_await(struct session_manager *m, struc
 		return sessions_on_unreadable(m, r, err_text(ERR_NO_SESSION));
 	if (has_waited(m, m->deferred->retrying, report_delay_ms(m, g)) &&
 	    !m->deferred->retrying->reported) {
-		m->deferred->retrying->reported = true;
+		deferred_mark_reported(m, envelope);
 		sessions_on_unreadable(m, r, "its sender key is missing");
 	}
 	/* The key may be waiting for its sender's device list, which is now a member's. */

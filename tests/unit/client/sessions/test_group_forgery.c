@@ -158,6 +158,19 @@ static void queued_key_is_not_encrypted_for_a_device_that_is_linked_later(void *
 	assert_null(strstr(received_text(laptop), "old"));
 }
 
+static void message_without_a_key_is_reported_once(void **state)
+{
+	struct writer w = new_writer(MEMBER);
+
+	(void)state;
+	sender_key_generate(&w.key, 0, &alice->rand);
+	inject(&w);
+	pass_hours(1);
+	fixture_crash_device(&f, ALICE, SIZE_MAX);
+	pass_hours(1);
+	assert_int_equal(alice->keys_missed, 1);
+}
+
 static void message_that_a_resent_key_has_overtaken_is_reported(void **state)
 {
 	struct writer w = new_writer(MEMBER), late;
@@ -385,6 +398,7 @@ int main(void)
 		T(message_from_another_history_is_one_conflict_and_no_alarm),
 		T(key_request_reveals_no_earlier_message_to_a_new_device),
 		T(queued_key_is_not_encrypted_for_a_device_that_is_linked_later),
+		T(message_without_a_key_is_reported_once),
 		T(message_that_a_resent_key_has_overtaken_is_reported),
 		T(withheld_change_that_a_member_names_is_a_conflict),
 		T(invite_key_cannot_invalidate_the_history),
