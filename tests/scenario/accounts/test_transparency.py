@@ -337,3 +337,14 @@ def test_message_reveals_a_split_view_of_the_log(node, work_dir):
         proxy.close()
     finally:
         fork.finish()
+
+
+def test_searches_are_limited_per_device_and_not_per_address(node, users):
+    def search(token):
+        return call(node.address, "GET", "/v1/transparency/search?label=oprf-key&reuse=1",
+                    token=token).status
+
+    token = users.token("alice")
+    until(lambda: any(search(token) == 429 for _ in range(1000)), "the rate limit")
+    token = users.token("bob")
+    assert {search(token) for _ in range(20)} == {200}
