@@ -27,6 +27,8 @@
 #include <string.h>
 
 static const struct rate_limit change_limit = { "group-changes", 60, 1000 };
+/* Removing a device causes a rekey in each group, which must not delay the user's own changes. */
+static const struct rate_limit rekey_limit = { "group-rekeys", 1000, 10000 };
 static const struct rate_limit profile_key_limit = { "profile-keys", 300, 1000 };
 
 /* Parses the group ID in the path. Returns false after responding with 404. */
@@ -170,8 +172,6 @@ static void submit_change(struct http_req *r, uint64_t group)
 	struct err e;
 	json_t *in;
 
-	if (!rest_limit_account(r, &change_limit))
-		return;
 	in = rest_parse_body(r);
 	if (!in)
 		return;
@@ -190,7 +190,8 @@ static void submit_change(struct http_req *r, uint64_t group)
 	} else if (group ? gc->group != group : gc->action != GROUPCHANGE_CREATE) {
 		rest_bad_request(
 			r, "the change does not match the group or action of the request path");
-	} else {
+	} else if (rest_limit_account(r, gc->action == GROUPCHANGE_REKEY ? &rekey_limit :
+									   &change_limit)) {
 		check_next_target(r);
 	}
 	json_decref(in);

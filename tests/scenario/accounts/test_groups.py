@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from support.api.device import Closed, Device, RequestError, new_accounts
 from support.api.group import (ADD, ADMIN, CREATE, JOIN, LEAVE, LINK, MEMBER, ONLY_ADMINS_ADD,
-                               ONLY_ADMINS_NAME, ONLY_ADMINS_SEND, REMOVE, ROLE, RULES,
+                               ONLY_ADMINS_NAME, ONLY_ADMINS_SEND, REKEY, REMOVE, ROLE, RULES,
                                TIMER, TITLE, Group, group_records, publish_devices, wait_records)
 from support.api.keyring import Keyring, b64, problem_name, pubkey, rest, unb64
 from support.api.phones import signed_rest
@@ -36,6 +36,16 @@ def test_blocked_account_cannot_add_the_blocker(node):
     assert problem_name(group.post(node, alice, absent)[1]) == "unknown-recipient"
     assert rest(node, bob, "DELETE", contact_path)[0] == 204
     group.apply(node, alice, keys, ADD, [bob])
+
+
+def test_rekeys_do_not_use_up_the_limit_on_changes(node):
+    [[alice]] = new_accounts(node, 1)
+    keys = publish_devices(node, [alice])
+    group = Group()
+    group.apply(node, alice, keys, CREATE)
+    for i in range(100):
+        group.apply(node, alice, keys, REKEY, data=bytes([i + 1]) * 32)
+    group.apply(node, alice, keys, TIMER, number=60)
 
 
 def test_members_see_one_order_and_non_members_see_nothing(node):

@@ -11,7 +11,7 @@ import cbor2
 from support.api.keyring import Keyring, b64, rest, sign, unb64
 
 CREATE, ADD, REMOVE, LEAVE, ROLE, TITLE, TIMER, RULES, LINK, JOIN = range(1, 11)
-APPROVE = 14
+APPROVE, REKEY = 14, 15
 ANY_EPOCH = 2 ** 32 - 1
 MEMBER, ADMIN = 1, 2
 ONLY_ADMINS_ADD, ONLY_ADMINS_NAME, ONLY_ADMINS_SEND = 1, 2, 4
