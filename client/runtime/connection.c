@@ -275,6 +275,7 @@ int quipu_disconnect(struct quipu *q, struct quipu_op *user)
 	q->runtime->connection->disconnect = &d->op;
 	if (q->engine)
 		delivery_close(q->engine);
+	runtime_wake(q);
 	return QUIPU_OK;
 }
 
