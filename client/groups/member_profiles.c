@@ -130,14 +130,15 @@ static void offer_key(struct table *t, uint64_t account, const struct profile_ke
 /* ---- Rekeying ---------------------------------------------------------------------------- */
 
 /* All devices of the account derive the same key, so it need not be stored before its change. */
-static void derive_table_key(struct quipu *q, const uint8_t previous_hash[SHA256_LEN],
-			     uint8_t key[PRIM_KEY])
+static void derive_table_key(struct quipu *q, uint64_t group, uint32_t epoch, uint8_t key[PRIM_KEY])
 {
 	static const char label[] = "quipu/1 group-table-key";
-	uint8_t state_key[PRIM_KEY];
+	uint8_t state_key[PRIM_KEY], salt[12];
 
+	put_be64(salt, group);
+	put_be32(salt + 8, epoch);
 	sessions_state_key(q->sessions, state_key);
-	AZ(prim_hkdf(key, PRIM_KEY, previous_hash, SHA256_LEN, state_key, sizeof state_key, label,
+	AZ(prim_hkdf(key, PRIM_KEY, salt, sizeof salt, state_key, sizeof state_key, label,
 		     sizeof label - 1));
 	prim_wipe(state_key, sizeof state_key);
 }
@@ -150,23 +151,35 @@ static void request_rekey(struct quipu *q, const struct group_info *info)
 
 	if (!invitation_was_accepted(q, info->id, info->inviter))
 		return;
-	derive_table_key(q, s->hash, key);
+	derive_table_key(q, s->group, s->epoch + 1, key);
 	sha256(key, sizeof key, hash);
 	prim_wipe(key, sizeof key);
 	sessions_group_rekey(q->sessions, s->group, hash);
 	runtime_wake(q);
 }
 
+/* Returns true if the current table key is this account's. A linked device can see the change
+ * before it has the state key. */
+static bool adopt_own_key(struct quipu *q, struct group_info *info, const struct groupstate *s)
+{
+	uint8_t key[PRIM_KEY];
+	bool adopted;
+
+	if (!info->own_rekey_epoch)
+		return false;
+	derive_table_key(q, s->group, info->own_rekey_epoch, key);
+	adopted = group_info_set_table_key(info, s, bytes_of(key, sizeof key));
+	prim_wipe(key, sizeof key);
+	return adopted;
+}
+
 static void on_own_rekey(struct quipu *q, struct group_info *info, const struct groupstate *s,
 			 const struct groupchange *c)
 {
-	uint8_t key[PRIM_KEY];
-
-	derive_table_key(q, c->previous, key);
-	if (group_info_set_table_key(info, s, bytes_of(key, sizeof key)) && c->device == q->device)
+	info->own_rekey_epoch = c->epoch;
+	if (adopt_own_key(q, info, s) && c->device == q->device)
 		info->flags |= GROUP_ANNOUNCE_KEY;
 	info->flags &= (uint8_t)~GROUP_HAS_NEWCOMER;
-	prim_wipe(key, sizeof key);
 }
 
 static bool removed_device_may_know_key(struct quipu *q, const struct group_info *info)
@@ -535,7 +548,7 @@ static void on_due(struct quipu *q, struct group_info *info)
 		   !sessions_group_has_this_device(q->sessions, info->id) ||
 		   !timeline_is_accepted(q, info->id)) {
 		info->profiles_waiting = true;
-	} else if (group_info_table_key(info, s)) {
+	} else if (group_info_table_key(info, s) || adopt_own_key(q, info, s)) {
 		start_check(q, info, s);
 	} else if (key_is_lost(info)) {
 		schedule_retry(q, info);

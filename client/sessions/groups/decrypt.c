@@ -131,7 +131,7 @@ static enum delivery_decrypt_result decrypt_in_epoch(struct session_manager *m,
 		return missing_keys_await(m, g, envelope);
 	/* A key that was resent starts after the messages that its sender had encrypted by then. */
 	if (rv == ERR_REPEATED || rv == ERR_TOO_LARGE)
-		return sessions_on_unreadable(m, rec, err_text(rv));
+		return sessions_on_unreadable(m, rec, "this device lacks the key for it");
 	return drop(m);
 }
 

@@ -11,6 +11,7 @@ import subprocess
 import cbor2
 import pytest
 
+from support.api.group import REKEY
 from support.api.http_client import call
 from support.client.groups import assert_refused, group_command, roles, texts
 from support.client.users import GroupUsers, link
@@ -224,7 +225,7 @@ def test_removing_a_device_replaces_the_table_key(users, node):
     users.run("alice", "devices", "remove", 2)
     users.receive("alice", "bob")
     changes = users.rest("bob", "GET", f"/v1/groups/{group}/changes?from=1")["changes"]
-    assert cbor2.load(io.BytesIO(base64.urlsafe_b64decode(changes[-1] + "==")))[4] == 15
+    assert cbor2.load(io.BytesIO(base64.urlsafe_b64decode(changes[-1] + "==")))[4] == REKEY
     # Alice has never written, so a newcomer can get her new profile key only from the table.
     group_command(users, "bob", "add", "team", "carol")
     await_names(users, "carol", "alice")
