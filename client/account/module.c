@@ -36,9 +36,9 @@ static uint64_t deadline_us(struct quipu *q)
 		monitor_deadline_us(q));
 }
 
-static void on_new_device(struct quipu *q, bool linked)
+static void on_new_device(struct quipu *q, const struct runtime_new_device *d)
 {
-	monitor_restart(q, linked ? "" : registration_number(q->account_module));
+	monitor_restart(q, d->grant ? "" : registration_number(q->account_module));
 }
 
 /* Other users cannot write to this device until its keys are published. */

@@ -6,7 +6,6 @@
  * simply registers again. */
 #include "base/alloc.h"
 #include "client/account/account.h"
-#include "client/contacts/own_profile.h"
 #include "client/e2ee/key_wrap.h"
 #include "client/runtime/runtime.h"
 
@@ -256,7 +255,6 @@ static void install_account(struct register_op *op, const json_t *response)
 		return;
 	}
 	registration_discard(common->q->account_module);
-	own_profile_set_initial_name(common->q, op->name);
 	account_await_publication(&op->base,
 				  "the account is registered, but its keys are not published yet",
 				  audit_new_account);

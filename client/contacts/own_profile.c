@@ -80,20 +80,6 @@ static uint64_t next_version(struct quipu *q, uint64_t previous)
 	return now > previous ? now : previous + 1;
 }
 
-/* Its version is 1, so that any profile on the server or in a backup replaces it. */
-void own_profile_set_initial_name(struct quipu *q, const char *name)
-{
-	struct buf text = BUF_INIT;
-
-	if (name && !profile_version(q, q->account) &&
-	    text_normalize_name(&text, bytes_text(name), QUIPU_NAME_MAX, NULL) == 0)
-		profile_put(
-			q, q->account,
-			&(struct user_profile){ .version = 1, .name = { text.data, text.len } });
-	q->own_profile->loaded = false;
-	prim_wipe_buf(&text);
-}
-
 void own_profile_import(struct quipu *q, const struct user_profile *p)
 {
 	if (p->version > profile_version(q, q->account))
@@ -386,6 +372,19 @@ static void on_invalidate(struct quipu *q)
 	q->own_profile->loaded = false;
 }
 
+/* A registration's name becomes the profile. Its version is 1, so that any profile on the server or
+ * in a backup replaces it. */
+static void on_new_device(struct quipu *q, const struct runtime_new_device *d)
+{
+	struct buf text = BUF_INIT;
+
+	if (d->identity && !d->grant && d->name && !profile_version(q, d->account) &&
+	    text_normalize_name(&text, bytes_text(d->name), QUIPU_NAME_MAX, NULL) == 0)
+		profile_put(q, d->account,
+			    &(struct user_profile){ .version = 1, .name = buf_bytes(&text) });
+	prim_wipe_buf(&text);
+}
+
 static void on_delivery(struct quipu *q, const struct delivery_event *ev, const struct content *c)
 {
 	(void)c;
@@ -478,6 +477,7 @@ const struct runtime_module own_profile_module = {
 	.close = on_close,
 	.started = on_started,
 	.invalidate = on_invalidate,
+	.on_new_device = on_new_device,
 	.on_delivery = on_delivery,
 	.on_sessions = on_sessions,
 	.on_outgoing = on_outgoing,

@@ -523,9 +523,9 @@ static void on_close(struct quipu *q)
 	q->groups = NULL;
 }
 
-static void on_new_device(struct quipu *q, bool linked)
+static void on_new_device(struct quipu *q, const struct runtime_new_device *d)
 {
-	(void)linked;
+	(void)d;
 	on_gap(q);
 }
 

@@ -513,9 +513,9 @@ static void on_gap(struct quipu *q)
 }
 
 /* A device that has just been linked must receive the whole history. */
-static void on_new_device(struct quipu *q, bool linked)
+static void on_new_device(struct quipu *q, const struct runtime_new_device *d)
 {
-	if (linked)
+	if (d->grant)
 		db_value_put(q->db, DB_VALUE_HISTORY_TRANSFER, EXPECTED_ID, (uint8_t[8]){ 0 }, 8);
 }
 

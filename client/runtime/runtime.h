@@ -53,6 +53,8 @@ struct quipu {
 
 /* ---- Modules ----------------------------------------------------------------------------- */
 
+struct runtime_new_device;
+
 /* The hooks of a module, all optional. Modules are called in the order of
  * runtime_config.modules. */
 struct runtime_module {
@@ -66,10 +68,10 @@ struct runtime_module {
 	/* Another process has committed, or a transaction was rolled back: drop cached data. */
 	void (*invalidate)(struct quipu *q);
 
-	/* The database is becoming that of a new device, which is `linked` or else registered. If
+	/* The database is becoming that of a new device, in one transaction. If
 	 * q->account is set, it replaces a stopped device, whose outbox and keys are discarded
 	 * next. */
-	void (*on_new_device)(struct quipu *q, bool linked);
+	void (*on_new_device)(struct quipu *q, const struct runtime_new_device *d);
 	/* Exactly one module answers the session manager's sessions_config.consent. */
 	enum sessions_consent (*consent)(struct quipu *q, uint64_t conversation);
 	/* See sessions_config.withholds. */

@@ -69,7 +69,7 @@ static int replace_device(struct quipu *q, const struct runtime_new_device *d,
 	if (set_name(&k, d->name ? d->name : auth->credentials.name, error))
 		return QUIPU_ERR_INVALID;
 	holder_stop_engine(q);
-	CALL_MODULES(q, on_new_device, d->grant != NULL);
+	CALL_MODULES(q, on_new_device, d);
 	if (q->account)
 		db_store_reset(q->db, KEPT_TABLES);
 	snprintf(k.token, sizeof k.token, "%s", d->token ? d->token : "");

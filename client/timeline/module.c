@@ -42,9 +42,9 @@ static void on_invalidate(struct quipu *q)
 	receipts_invalidate(q);
 }
 
-static void on_new_device(struct quipu *q, bool linked)
+static void on_new_device(struct quipu *q, const struct runtime_new_device *d)
 {
-	(void)linked;
+	(void)d;
 	if (q->account)
 		queue_on_new_device(q);
 }
