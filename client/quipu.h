@@ -401,6 +401,7 @@ struct quipu_key_log_entry {
 	/* Device numbers, relative to the previous version. Each array ends with a 0. A device
 	 * whose key has changed is in both. */
 	uint32_t added[7], removed[7];
+	bool new_identity; /* the identity key has changed, as it does in a new registration */
 };
 struct quipu_key_log {
 	uint64_t size, time_ms;		/* of the signed tree head */

@@ -20,6 +20,7 @@ struct account {
 	} settings;
 	struct {
 		bool running;
+		bool not_cosigned; /* the cause of the last attempt's failure */
 		unsigned restarts;
 		uint64_t check_us; /* monotonic time of the next check whether an audit is due */
 	} monitor;

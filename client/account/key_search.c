@@ -30,6 +30,7 @@ static void on_search_response(struct runtime_op *common, const struct runtime_r
 	struct err e = { 0 };
 
 	if (strcmp(r->problem, "not-cosigned") == 0) {
+		op->not_cosigned = true;
 		runtime_op_fail(common, QUIPU_ERR_SERVER, r->problem, "%s: %s", op->action,
 				quipu_explain(r->problem));
 		return;

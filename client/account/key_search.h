@@ -17,6 +17,7 @@ struct search_op {
 	struct discovery discovery;
 	uint8_t oprf_key[OPRF_ELEMENT]; /* under which its numbers were evaluated */
 	bool alarmed;			/* the operation has failed with a security alert */
+	bool not_cosigned; /* it has failed because the server is waiting for its witnesses */
 	/* Private to key_search.c. */
 	struct key_log_search search;
 	search_done *done;

@@ -127,6 +127,7 @@ static void compare_devices(struct devlist *list, struct bytes successor,
 		next = (struct devlist){ 0 };
 	subtract_devices(&next, list, entry->added);
 	subtract_devices(list, &next, entry->removed);
+	entry->new_identity = next.n && memcmp(next.aik, list->aik, sizeof next.aik) != 0;
 	*list = next;
 }
 
@@ -196,6 +197,7 @@ static void audit_version(struct audit_op *op, const struct key_log_answer *a, u
 	memcpy(entry.list_hash, record->value, sizeof entry.list_hash);
 	if (audits_keys(op) && op->out) {
 		compare_devices(&op->previous, a->lists[i], &entry);
+		entry.new_identity &= entry.epoch > 1;
 		buf_put(&op->entries, &entry, sizeof entry);
 	}
 }
@@ -414,6 +416,7 @@ static void release_audit(struct runtime_op *common)
 	}
 	if (!op->out) {
 		common->q->account_module->monitor.running = false;
+		common->q->account_module->monitor.not_cosigned = op->base.not_cosigned;
 		runtime_wake(common->q);
 	}
 	buf_release(&op->entries);
@@ -460,10 +463,13 @@ void monitor_warn_if_failing(struct quipu *q)
 	state.warned_ms = now_ms;
 	store_state(q, &state);
 	runtime_warn(
-		q, QUIPU_ERR_SERVER, "key-log-unchecked",
+		q, QUIPU_ERR_SERVER, "key-log-unchecked", "%s%s",
 		lacks_baseline ?
 			"the server has not proven that your phone number leads to this account" :
-			"for over a day, the server has not proven all keys that this device uses");
+			"for over a day, the server has not proven all keys that this device uses",
+		q->account_module->monitor.not_cosigned ?
+			"; it reports that its witnesses have not confirmed the latest keys yet" :
+			"");
 }
 
 void monitor_start(struct quipu *q)

@@ -89,10 +89,10 @@ int quipu_set_contact(struct quipu *q, uint64_t account, const char *name,
 		rv = runtime_fail(error, QUIPU_ERR_INVALID, "name", "invalid contact name: %s",
 				  e.msg);
 	else if (name && name_is_reserved((const char *)text.data))
-		rv = runtime_fail(
-			error, QUIPU_ERR_INVALID, "name",
-			"invalid contact name \"%s\": \"me\" and account IDs are reserved",
-			(const char *)text.data);
+		rv = runtime_fail(error, QUIPU_ERR_INVALID, "name",
+				  "invalid contact name \"%s\": \"me\", account IDs and "
+				  "\"~NAME (ID)\" are reserved",
+				  (const char *)text.data);
 	else if ((rv = runtime_enter(q, RUNTIME_ACCOUNT | RUNTIME_DEVICE, error)) == QUIPU_OK)
 		rv = runtime_leave(q, write_name(q, account, name ? (char *)text.data : "", error),
 				   error);

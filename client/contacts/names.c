@@ -75,7 +75,7 @@ static uint64_t name_key(const char *name)
 
 	text_fold(&folded, bytes_text(name));
 	text = (const char *)folded.data;
-	reserved = strcmp(text, "me") == 0 ||
+	reserved = strcmp(text, "me") == 0 || (text[0] == '~' && text[folded.len - 1] == ')') ||
 		   (folded.len == 16 && strspn(text, "0123456789abcdef") == 16);
 	sha256(folded.data, folded.len, hash);
 	prim_wipe_buf(&folded);

@@ -26,7 +26,8 @@ const char *names_get(struct quipu *q, uint64_t id);
 /* Returns the account or group that a name, "me" or a hex ID refers to, or 0. */
 uint64_t names_resolve(struct quipu *q, const char *name);
 
-/* Returns true for "me" and for hex IDs, in any spelling. */
+/* Returns true for "me", for hex IDs, and for the form "~NAME (ID)" in which applications display a
+ * profile name, in any spelling. */
 bool name_is_reserved(const char *name);
 
 /* Like group_info_replace(), but gives a new title the first suffix, from `min_suffix` on, that

@@ -1,6 +1,8 @@
 /* Performs the session manager's HTTP requests, each as a background operation. */
 #include "client/runtime/runtime_impl.h"
 
+#include <string.h>
+
 struct key_requests {
 	struct runtime_op *ops[SESSIONS_REQUESTS_MAX]; /* by request number - 1; NULL if idle */
 };
@@ -28,7 +30,12 @@ static void on_key_response(struct runtime_op *op, const struct runtime_response
 	if (!r->ok && !sessions_failure_expected(q->sessions, request, r->status) &&
 	    (r->status || !q->runtime->want_connection || runtime_caught_up(q)) &&
 	    connection_take_key_warning(q)) {
-		if (r->status)
+		if (strcmp(r->problem, "not-cosigned") == 0)
+			runtime_warn(
+				q, QUIPU_ERR_SERVER, "key-directory",
+				"the server's witnesses have not confirmed the latest device "
+				"change yet; the messages that depend on it wait until they do");
+		else if (r->status)
 			runtime_warn(q, QUIPU_ERR_SERVER, "key-directory",
 				     "key directory request failed: HTTP status %u %s", r->status,
 				     r->problem);

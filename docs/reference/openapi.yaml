@@ -52,7 +52,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal'
         '503':
-          $ref: '#/components/responses/disk-rejected-or-draining-or-no-leader-or-wrong-key'
+          $ref: '#/components/responses/disk-rejected-or-draining-or-no-leader-or-worker-refused-or-wrong-key'
         '431':
           description: The request header is too large
   /metrics:
@@ -6069,10 +6069,10 @@ components:
               $ref: '#/components/examples/unavailable'
             wrong-key:
               $ref: '#/components/examples/wrong-key'
-    disk-rejected-or-draining-or-no-leader-or-wrong-key:
+    disk-rejected-or-draining-or-no-leader-or-worker-refused-or-wrong-key:
       description: '`disk-rejected`: Peers have rejected this node''s disk; `draining`: The server
-        is shutting down; `no-leader`: Some shard has no leader, or a replica is faulty; `wrong-key`:
-        The server has a wrong key file'
+        is shutting down; `no-leader`: Some shard has no leader, or a replica is faulty; `worker-refused`:
+        The log nodes refuse this worker; `wrong-key`: The server has a wrong key file'
       headers:
         Retry-After:
           $ref: '#/components/headers/Retry-After'
@@ -6087,6 +6087,8 @@ components:
               $ref: '#/components/examples/draining'
             no-leader:
               $ref: '#/components/examples/no-leader'
+            worker-refused:
+              $ref: '#/components/examples/worker-refused'
             wrong-key:
               $ref: '#/components/examples/wrong-key'
     draining:
@@ -7313,6 +7315,11 @@ components:
       value:
         type: /problems/unavailable
         title: The shard or a required service is unavailable
+        status: 503
+    worker-refused:
+      value:
+        type: /problems/worker-refused
+        title: The log nodes refuse this worker
         status: 503
     wrong-key:
       value:

@@ -94,6 +94,7 @@ problems:
   not-cosigned: [503, The witnesses have not cosigned the key log]
   not-signed: [503, No signed checkpoint exists yet]
   unavailable: [503, The shard or a required service is unavailable]
+  worker-refused: [503, The log nodes refuse this worker]
   wrong-key: [503, The server has a wrong key file]
 
 routes:
@@ -101,7 +102,7 @@ routes:
   GET /readyz:
     summary: Check that the node can serve clients
     type: text/plain
-    errors: [no-leader, disk-rejected, draining, wrong-key]
+    errors: [no-leader, disk-rejected, draining, worker-refused, wrong-key]
   GET /metrics: {summary: Get Prometheus metrics (loopback and private networks only), type: text/plain, errors: [forbidden]}
   GET /.well-known/jwks.json:
     summary: Get the public keys that verify access tokens

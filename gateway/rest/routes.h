@@ -53,14 +53,15 @@ void rest_add_push(struct http *h, struct push *push);
 enum readiness {
 	READINESS_OK,
 	READINESS_DRAINING,
-	READINESS_DISK_REJECTED, /* peers have recorded a different disk ID for this node */
-	READINESS_WRONG_KEY,	 /* gateway/routing/key_check.h */
+	READINESS_DISK_REJECTED,  /* peers have recorded a different disk ID for this node */
+	READINESS_WRONG_KEY,	  /* gateway/routing/key_check.h */
+	READINESS_WORKER_REFUSED, /* by the log nodes, as after a revocation */
 	READINESS_NO_LEADER,
 };
 
 /* Supplies the state of the process to /readyz and /metrics. */
 struct health_source {
-	/* Fills `detail` with the cause, or "", if it returns one of the last two values. */
+	/* Fills `detail` for READINESS_DISK_REJECTED and READINESS_WORKER_REFUSED. */
 	enum readiness (*readiness)(void *arg, char detail[READINESS_DETAIL_MAX]);
 	void (*update_gauges)(void *arg);
 	void *arg;

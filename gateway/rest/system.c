@@ -33,10 +33,11 @@ static void get_readyz(struct http_req *r)
 	else if (readiness == READINESS_DISK_REJECTED)
 		http_problem(r, 503, "disk-rejected",
 			     "Peers have recorded a different disk ID for this node", detail);
+	else if (readiness == READINESS_WORKER_REFUSED)
+		http_problem(r, 503, "worker-refused", "The log nodes refuse this worker", detail);
 	else
 		http_problem(r, 503, "no-leader",
-			     "A shard has no leader, or a local replica is faulty",
-			     *detail ? detail : NULL);
+			     "A shard has no leader, or a local replica is faulty", NULL);
 }
 
 /* Metrics are not public: on a quiet server, the counters reveal the timing of individual

@@ -333,13 +333,16 @@ static const struct cli_command commands[] = {
 	  .example = "quipu group rules trip write admins" },
 	{ "group invite", "GROUP [new|off]", "Show, replace or revoke the invitation code",
 	  RUN(cmd_group_invite), .options = "qr",
-	  .description = "Anyone who has the code can join with \"quipu group join\". Creates "
-			 "a code if the group has none. \"new\" replaces the code, and \"off\" "
-			 "revokes it.\n" ABOUT_GROUP,
+	  .description =
+		  "Anyone who has the code can join with \"quipu group join\". Only admins "
+		  "can create a code, and only the device that created it can show it. "
+		  "\"new\" creates another code and ends the old one, and \"off\" revokes it. "
+		  "A code also ends when a member is removed, an admin registers again, the "
+		  "last admin leaves or is demoted, or its creator removes a device.\n" ABOUT_GROUP,
 	  .example = "quipu group invite trip" },
 	{ "group join", "INVITATION", "Join a group with an invitation code", RUN(cmd_group_join),
 	  .text_from = 1,
-	  .description = "INVITATION is the code that a member gets from \"quipu group "
+	  .description = "INVITATION is the code that an admin gets from \"quipu group "
 			 "invite\".",
 	  .example = "quipu group join \"$INVITATION\"" },
 	{ "group invitations", "", "List the groups that non-contacts added you to",
@@ -466,7 +469,8 @@ static const struct cli_command commands[] = {
 	  .example = "quipu devices add" },
 	{ "devices remove", "DEVICE", "Log out and remove a device", RUN(cmd_devices_remove),
 	  .description = "The device loses access to your account and receives no more "
-			 "messages. DEVICE is a number listed by \"quipu devices\".",
+			 "messages. Works only on the primary device. DEVICE is a number listed by "
+			 "\"quipu devices\".",
 	  .example = "quipu devices remove 2" },
 	{ "lock", "[off]", "Set or remove the registration lock PIN", RUN(cmd_lock),
 	  .options = "pin-file",
@@ -493,12 +497,15 @@ static const struct cli_command commands[] = {
 			 "with the account that made the backup.",
 	  .example = "quipu restore history.qbk" },
 	{ "monitor", "", "Audit your account in the key transparency log", RUN(cmd_monitor),
-	  .description = "The server records each change to an account's devices and keys in a "
-			 "public, append-only log. This command lists and verifies every "
-			 "device list that was ever published for your account, with the numbers "
-			 "of the devices that it added and removed. It also checks that "
-			 "your phone number has led to no other account. If you do not "
-			 "recognize a change, someone else has your identity key.",
+	  .description =
+		  "The server records each change to an account's devices and keys in a "
+		  "public, append-only log. This command lists and verifies every "
+		  "device list that was ever published for your account, with the numbers "
+		  "of the devices that it added and removed. A new registration is marked "
+		  "as a new identity key. The device that registered your phone number also "
+		  "checks that it has led to no other account.\n"
+		  "If you do not recognize a change, someone else has your identity key or your "
+		  "phone number. Register the number again, and set a PIN with \"quipu lock\".",
 	  .example = "quipu monitor" },
 	{ "monitor reset", "", "Reset key transparency checks after a server restore",
 	  RUN(cmd_monitor_reset),

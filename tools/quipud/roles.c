@@ -155,7 +155,7 @@ static enum readiness check_readiness(void *arg, char detail[READINESS_DETAIL_MA
 	detail[0] = 0;
 	if (r->env.net)
 		transport_refusal(r->env.net, detail);
-	return READINESS_NO_LEADER;
+	return *detail ? READINESS_WORKER_REFUSED : READINESS_NO_LEADER;
 }
 
 /* Returns 0 without a certificate and 1 for an expired one, so that alerts can distinguish them. */

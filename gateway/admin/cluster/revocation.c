@@ -47,12 +47,18 @@ static void change_list(struct admin_req *r, bool reinstate)
 	struct cert_name name;
 	struct router_call *c;
 
-	if (!text || !cert_name_parse(&name, text) || strcmp(name.cluster, cluster) != 0) {
+	if (!text || !cert_name_parse(&name, text)) {
 		admin_fail(
 			r, "bad-request",
 			"expected the full name of a certificate, such as admin-NAME.%s.quipu or "
 			"worker-NAME.ROLES.%s.quipu",
 			cluster, cluster);
+		return;
+	}
+	if (strcmp(name.cluster, cluster) != 0) {
+		admin_fail(r, "bad-request",
+			   "the name is for the cluster \"%s\", but this cluster is \"%s\"",
+			   name.cluster, cluster);
 		return;
 	}
 	if (name.kind == CERT_NODE) {

@@ -120,6 +120,20 @@ def test_monitor_shows_whether_the_number_leads_to_the_account(node, work_dir):
     assert f"{NUMBER} is not listed" in users.run("alice", "monitor").stdout
 
 
+def test_new_registration_is_explained_on_the_old_and_new_devices(node, work_dir):
+    users = Users(node, work_dir / "users", names=())
+    users.register("old", NUMBER)
+    link(users, node, "old", "tablet")
+    assert "checked by the device that registered it" in users.run("tablet", "monitor").stdout
+    users.register("new", NUMBER)
+    errors = users.run("old", "flush", want=1).stderr
+    assert "probably registered on another device" in errors and "`quipu lock`" in errors
+    assert "quipu register" not in users.run("tablet", "flush", want=1).stderr
+    *earlier, last, _ = users.json("new", "monitor")
+    assert last["newIdentity"] and not any(each["newIdentity"] for each in earlier)
+    assert users.run("new", "monitor").stdout.count("new identity key") == 1
+
+
 def test_account_cannot_fill_the_log_by_hiding_and_showing_its_number(node):
     token = Phone(NUMBER, code_reader(node)).register(node.address).token
     statuses = [call(node.address, "PUT", "/v1/settings", {"discovery": bool(i % 2)},
@@ -149,8 +163,8 @@ def test_monitor_verifies_every_list_of_its_own_account(node, users, proxy):
     assert [(each["added"], each["removed"]) for each in lists] == [([1], []), ([2], []), ([], [2])]
     assert log["event"] == "log" and log["size"] == 4
     table = users.run("alice", "monitor").stdout
-    assert "Verified against the key log" in table
-    assert [row.split()[-3:-1] for row in table.splitlines()[2:4]] == [["2", "-"], ["-", "2"]]
+    assert "No problems were found" in table and "new identity key" not in table
+    assert [row.split()[-3:-1] for row in table.splitlines()[3:5]] == [["2", "-"], ["-", "2"]]
 
     def hide_second_list(path, response):
         if "first=1" in path:
@@ -289,6 +303,29 @@ def test_new_keys_wait_for_the_witness(work_dir):
             assert waiting_reason(users, "alice", users.account("dave"), "x") == "no-recent-proof"
             users.run("alice", "monitor", "reset")
             users.run("alice", "flush")
+        finally:
+            node.finish()
+
+
+def test_account_commands_explain_an_outage_of_the_witness(work_dir):
+    with closing(Witness("w.example")) as witness:
+        node = Node(work_dir / "data", ["shards.count=2", f"witness.servers={witness.setting}",
+                                        "witness.interval=20ms",
+                                        "registration.provider=log"]).start()
+        try:
+            wait_signed(node)
+            witness.register(node)
+            users = Users(node, work_dir / "users", names=("alice",))
+            link(users, node, "alice", "tablet")
+            witness.fault = 503
+            removal = users.run("alice", "devices", "remove", 2)
+            listing = users.run("alice", "devices")
+            assert "Removed device 2" in removal.stdout and len(listing.stdout.splitlines()) == 2
+            assert "witnesses have not confirmed the latest device change" in listing.stderr
+            registration = users.register("bob", NUMBER)
+            for part in "has not proven", "reports that its witnesses", "`quipu monitor`":
+                assert part in registration
+            assert "503" not in removal.stderr + listing.stderr + registration
         finally:
             node.finish()
 

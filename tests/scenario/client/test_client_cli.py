@@ -338,8 +338,8 @@ def test_printed_link_command_works_in_a_shell(work_dir):
         users.run(name, "devices", "remove", 2)
         for line, status in (("flush", 1), ("send me hi", 1), ("settings", 1), ("chats", 0)):
             errors = users.run("tablet", *line.split(), want=status).stderr
-            assert errors.count("`quipu register` or `quipu link`") == 1, line
-            assert not re.search("quipu flush|quipuctl|operator", errors)
+            assert errors.count("run `quipu link` again") == 1, line
+            assert not re.search("quipu flush|quipuctl|operator|quipu register", errors)
     finally:
         node.finish()
 

@@ -226,9 +226,11 @@ def test_revocation_reports_a_mistyped_name_and_the_gateway_reports_the_cause():
         gateway, name = cluster.worker("gateway").start(), cluster.worker_certificate("gateway")
         revoke = [CTL, "--data", cluster.nodes[1].data, "cert", "revoke"]
         assert "no worker with this" in run([*revoke, name.replace("-", "-x", 1)]).stderr
-        assert not run([*revoke, name]).stderr
+        (reminder,) = run([*revoke, name]).stderr.splitlines()
+        assert "token.key" in reminder
         until(lambda: f"{name} is revoked" in str(call(gateway.address, "GET", "/readyz").content),
               "the cause in /readyz")
+        assert call(gateway.address, "GET", "/readyz")["type"] == "/problems/worker-refused"
 
 
 def test_a_restore_keeps_revocations(tmp_path):

@@ -110,6 +110,7 @@ def test_registering_with_the_pin_needs_an_approval_too(friends, work_dir):
     assert_refused(friends, "bob", "role", "promote", friends.group, "carol")
     friends.wait_for_change("carol", "reregistered")
     group_command(friends, "carol", "approve", friends.group, "bob")
+    assert "must be approved" not in friends.run("alice", "follow", "--sync").stderr
     friends.run("alice", "send", friends.group, "welcome back")
     friends.wait_for_text("bob", "welcome back")
 
@@ -120,7 +121,7 @@ def test_keys_are_withheld_until_an_admin_approves(friends):
     friends.run("alice", "safety", "bob", "verified")
     friends.run("carol", "send", group, "before")
     friends.register_bob()
-    until(lambda: "must be approved" in friends.run("alice", "follow", "--sync").stderr,
+    until(lambda: "group approve friends bob`" in friends.run("alice", "follow", "--sync").stderr,
           "the notice of a pending approval")
     until(lambda: friends.run("bob", "follow", "--sync") and
           group in friends.run("bob", "group", "list").stdout, "the group in Bob's list")
@@ -133,6 +134,9 @@ def test_keys_are_withheld_until_an_admin_approves(friends):
     friends.run("carol", "send", group, "withheld, but fetched after the approval")
     assert_refused(friends, "carol", "role", "approve", group, "bob")
     assert_refused(friends, "alice", "identity-changed", "approve", group, "bob")
+    command = "quipu safety bob verified"
+    assert command in friends.run("alice", "group", "approve", group, "bob", want=1).stderr
+    assert command in friends.run("alice", "safety", "bob").stdout
     friends.run("alice", "safety", "bob", "verified")
     group_command(friends, "alice", "approve", group, "bob")
     friends.run("carol", "send", group, "after")

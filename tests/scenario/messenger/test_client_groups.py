@@ -191,6 +191,31 @@ def test_members_see_the_names_of_those_who_are_offline(users, node):
     await_names(users, "bob", "erin")
 
 
+def test_profile_name_is_displayed_but_is_not_an_argument(users):
+    users.register_again("carol", next(NUMBERS), "alice")
+    carol = users.account("carol")
+    users.run("alice", "contacts", "add", "carol", carol)
+    group_command(users, "alice", "create", "team", "bob", "carol")
+    users.run("carol", "profile", "name", "alice (1)")
+    users.receive("carol")
+    users.run("carol", "send", "team", "to all")
+    users.run("carol", "send", users.account("bob"), "to you")
+    label = f"~alice [1] ({carol})"
+    until(lambda: label in users.run("bob", "chats", "--sync").stdout, "the profile name")
+    assert f"{label} in team: to all" in users.run("bob", "history", "team").stdout
+    members = users.run("bob", "group", "members", "team").stdout
+    assert label in members and members.count("~") == 1
+    assert (carol, "alice (1)") in [(m["name"], m["profileName"]) for m in
+                                    group_command(users, "bob", "members", "team")["members"]]
+    assert f"quipu safety {carol} verified" in users.run("bob", "safety", carol).stdout
+
+    # Not even a contact can capture the label with the title of a group.
+    group_command(users, "alice", "rename", "team", label)
+    users.receive("bob")
+    for name in "alice (1)", "~alice [1]", label:
+        assert "no contact named" in users.run("bob", "send", name, "secret", want=1).stderr
+
+
 def test_group_reveals_a_profile_only_after_its_invitation_is_accepted(users, node):
     for name in "carol", "dave":
         users.register_again(name, next(NUMBERS), "bob")

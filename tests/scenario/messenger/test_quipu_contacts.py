@@ -45,7 +45,8 @@ def test_message_request_from_a_non_contact_can_be_accepted(contacts):
     chats = conversations(users, "alice")
     assert [chats[peer]["request"] for peer in (eve, account(users, "bob"))] == [True, False]
     history = users.run("alice", "history").stdout
-    assert f"{eve} (message request): it is me" in history and "bob: lunch?" in history
+    assert f"~eve ({eve}) (message request): it is me" in history
+    assert "bob: lunch?" in history
     assert "contact needs a name" in users.run("alice", "accept", eve, want=2).stderr
     assert users.json("alice", "accept", eve, "evelyn") == [
         {"event": "contact", "account": eve, "name": "evelyn", "status": "accepted"}]
@@ -188,9 +189,9 @@ def test_block_and_accept_inside_a_chat(contacts):
     users.run("alice", "--sync", "chats")
     chat = Terminal(users.args("alice", "chat", eve))
     chat.expect("[connected]", chat.expect("/accept NAME"))
-    assert f"{eve} (message request): hello" in chat.text()
+    assert f"~eve ({eve}) (message request): hello" in chat.text()
     chat.type("/block")
-    chat.expect(f"[{eve} is blocked")
+    chat.expect(f"[~eve ({eve}) is blocked")
     outsiders.run("eve", "send", alice, "lost")
     # The chat must not overwrite a contact that another process adds in the meantime.
     users.run("alice", "contacts", "add", "someone", "00000000000000aa")

@@ -72,6 +72,7 @@ def test_only_admin_gives_up_its_role_only_with_force(users):
     users.run("bob", "-q", "follow", "--sync")
     assert roles(group_command(users, "bob", "members", "friends")) == {
         "me": "member", "carol": "member"}
+    assert "has no admin" in users.run("bob", "group", "remove", "friends", "carol", want=1).stderr
 
 
 @pytest.mark.parametrize("command", ["create many", "add friends", "remove friends"])
@@ -106,6 +107,7 @@ def test_rename_reaches_all_members_but_is_hidden_from_the_server(users, node):
     assert [m["text"] for m in users.json("carol", "history", "enemies")
             if m["event"] == "message"] == ["hello"]
     assert "no contact named" in users.run("carol", "history", "friends", want=1).stderr
+    assert "no group named" in users.run("carol", "group", "members", "friends", want=1).stderr
     assert not [path for path in node.data.rglob("*") if path.is_file() and
                 b"enemies" in path.read_bytes()]
 
@@ -127,9 +129,12 @@ def test_joining_with_an_invitation(users):
     assert texts(users, "dave", "friends-group")[1][1] == "welcome"
     # Only the creator keeps the invitation. Another admin cannot replace it without the argument
     # "new".
-    assert_refused(users, "dave", "exists", "invite", "friends-group")
+    errors = users.run("dave", "group", "invite", "friends-group", want=1).stderr
+    assert "only admins can invite" in errors and " new" not in errors
     users.run("alice", "group", "promote", "friends", "bob")
     assert_refused(users, "bob", "exists", "invite", "friends")
+    errors = users.run("bob", "group", "invite", "friends", want=1).stderr
+    assert "only the device that created it" in errors and "invite friends new`" in errors
     (other,) = users.json("bob", "group", "invite", "friends", "new")
     users.run("dave", "group", "leave", "friends-group")
     assert_refused(users, "dave", "link", "join", invitation)

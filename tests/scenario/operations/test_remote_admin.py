@@ -431,7 +431,7 @@ def test_revoking_a_certificate_closes_its_connections_on_every_node(site):
 
 @pytest.mark.parametrize("command, name, message", [
     ("revoke", "leaver", "expected the full name"),
-    ("revoke", "admin-leaver.other.quipu", "expected the full name"),
+    ("revoke", "admin-leaver.other.quipu", '"other", but this cluster is "prod"'),
     ("revoke", "worker-1.prod.quipu", "expected the full name"),
     ("revoke", "node-1.prod.quipu", "remove the node"),
     ("reinstate", "admin-nobody.prod.quipu", "is not revoked")])

@@ -1,6 +1,7 @@
 /* Opens the terminal client's device, runs its event loop, and reports errors and events. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "client/quipu_devices.h"
 #include "tools/quipu/app/app.h"
 #include "tools/quipu/app/view.h"
 
@@ -15,13 +16,25 @@
 
 /* ---- Errors and notices ------------------------------------------------------------------ */
 
+static bool lacks_admin(struct app *a, uint64_t group)
+{
+	struct quipu_group *g;
+	bool lacks = true;
+
+	if (!quipu_is_group(group) || quipu_get_group(a->q, group, &g, NULL))
+		return false;
+	for (size_t i = 0; i < g->n_members; i++)
+		lacks &= g->members[i].role != QUIPU_ROLE_ADMIN;
+	quipu_free(g);
+	return lacks;
+}
+
 /* Returns what the user can do about an error, starting with a separator, or "". */
-static const char *find_hint(const char *name)
+static const char *find_hint(struct app *a, uint64_t conversation, const char *name)
 {
 	static const struct {
 		const char *name, *hint;
 	} hints[] = {
-		{ "approval", "; a member who may add others can run `quipu group approve`" },
 		{ "identity-changed", "; verify it with `quipu safety`" },
 		{ "metadata", "; use --original to send it unchanged, including any location and "
 			      "time metadata" },
@@ -30,13 +43,15 @@ static const char *find_hint(const char *name)
 		{ "role", "; `quipu group members` lists the admins" },
 	};
 
+	if (strcmp(name, "role") == 0 && lacks_admin(a, conversation))
+		return "; the group has no admin and cannot get one, so create a new group";
 	for (size_t i = 0; i < sizeof hints / sizeof hints[0]; i++)
 		if (strcmp(hints[i].name, name) == 0)
 			return hints[i].hint;
 	return "";
 }
 
-const char *app_explain(const char *problem)
+const char *app_explain(struct app *a, uint64_t conversation, const char *problem)
 {
 	static char text[NOTICE_MAX];
 	const char *explanation = strcmp(problem, "role") == 0 ?
@@ -45,7 +60,7 @@ const char *app_explain(const char *problem)
 	bool has_name = strncmp(explanation, problem, strlen(problem)) == 0;
 
 	snprintf(text, sizeof text, "%s%s%s%s", has_name ? "" : problem, has_name ? "" : ": ",
-		 explanation, find_hint(problem));
+		 explanation, find_hint(a, conversation, problem));
 	return text;
 }
 
@@ -95,6 +110,26 @@ static bool is_stopped(struct app *a, struct quipu_error *reason)
 	return a->q && quipu_state(a->q, reason) == QUIPU_STATE_STOPPED;
 }
 
+/* Returns the commands that make a stopped device work again. */
+static const char *describe_recovery(struct app *a, const char *cause)
+{
+	bool removed = !strcmp(cause, "device-removed") || !strcmp(cause, "device-unknown");
+	struct quipu_devices *list;
+	bool primary = false, linked;
+
+	quipu_get_devices(a->q, &list, NULL);
+	for (size_t i = 0; list && i < list->n; i++)
+		primary |= list->items[i].current && list->items[i].primary;
+	linked = list && list->n && !primary; /* damaged keys leave no list */
+	quipu_free(list);
+	if (primary && removed)
+		return "your phone number was probably registered on another device. If that was "
+		       "not you, run `quipu register` again and set a PIN with `quipu lock`. "
+		       "Otherwise, run `quipu link`";
+	return linked ? "to recover, run `quipu link` again" :
+			"to recover, run `quipu register` or `quipu link` again";
+}
+
 /* Explains, once, why the device has stopped and how to recover. It is an error event only if
  * the command has failed because of it. */
 static void report_stop(struct app *a, const struct quipu_error *reason, bool failed)
@@ -114,10 +149,8 @@ static void report_stop(struct app *a, const struct quipu_error *reason, bool fa
 			strcmp(reason->name, "token") ? "a replacement device" : "a new token",
 			a->opt.home);
 	else
-		app_fail(a, NULL,
-			 "to recover, run `quipu register` or `quipu link` again in the same "
-			 "directory (%s); your messages are kept",
-			 a->opt.home);
+		app_fail(a, NULL, "%s in the same directory (%s); your messages are kept",
+			 describe_recovery(a, reason->name), a->opt.home);
 }
 
 int app_report(struct app *a, const struct quipu_error *error)
@@ -125,7 +158,8 @@ int app_report(struct app *a, const struct quipu_error *error)
 	struct quipu_error reason;
 
 	if (error->code != QUIPU_ERR_STOPPED)
-		return app_fail(a, error->name, "%s%s", error->message, find_hint(error->name));
+		return app_fail(a, error->name, "%s%s", error->message,
+				find_hint(a, a->chat, error->name));
 	report_stop(a, is_stopped(a, &reason) ? &reason : error, true);
 	return APP_FAILED;
 }
@@ -143,7 +177,8 @@ static void show_wait(struct app *a, uint64_t conversation, const char *reason)
 	if (a->opt.json)
 		view_event("waiting", "{s:o,s:s,s:s,s:s}", "conversation", view_id(conversation),
 			   "name", name, "reason", reason, "detail", quipu_explain(reason));
-	app_notice(a, "messages to %s are waiting: %s", name, app_explain(reason));
+	app_notice(a, "messages to %s are waiting: %s", view_name(a, conversation),
+		   app_explain(a, conversation, reason));
 }
 
 /* Calls `each` for the conversations with pending messages, whose last message is one of them. */
@@ -180,8 +215,8 @@ void app_explain_wait(struct app *a, uint64_t conversation)
 
 static void report_backlog(struct app *a, const struct quipu_conversation *c)
 {
-	app_notice(a, "not sent to %s yet: %s", c->name,
-		   *c->last->waiting ? app_explain(c->last->waiting) :
+	app_notice(a, "not sent to %s yet: %s", view_name(a, c->id),
+		   *c->last->waiting ? app_explain(a, c->id, c->last->waiting) :
 		   a->offline	     ? "the server is unreachable" :
 				       "the server has not responded");
 }
@@ -258,24 +293,69 @@ static void show_state(struct app *a, const struct quipu_event *ev)
 	}
 }
 
+static void show_approval(struct app *a, const struct quipu_group *g, uint64_t account)
+{
+	const char *group = quipu_name(a->q, g->id), *member = quipu_name(a->q, account);
+	bool allowed = account != quipu_account(a->q)->id &&
+		       (g->role == QUIPU_ROLE_ADMIN || !(g->rules & QUIPU_RULE_ADD));
+
+	if (!allowed)
+		app_notice(a, "%s: %s must be approved by %s to read and write%s", group,
+			   account == quipu_account(a->q)->id ? "you" : view_name(a, account),
+			   g->rules & QUIPU_RULE_ADD ? "an admin" : "another member",
+			   g->rules & QUIPU_RULE_ADD ? find_hint(a, g->id, "role") : "");
+	else
+		app_notice(
+			a,
+			"%s: %s must be approved to read and write; compare `quipu safety %s%s`, "
+			"then run `quipu group approve %s%s %s`",
+			group, view_name(a, account), *member == '-' ? "-- " : "",
+			view_quote(member), *group == '-' || *member == '-' ? "-- " : "",
+			view_quote(group), view_quote(member));
+}
+
+/* A later change in the same sync can settle an approval, so this reads the current state. */
+static void show_approvals(struct app *a)
+{
+	MAP_FOREACH(slot, &a->unapproved) {
+		struct quipu_group *g;
+
+		if (quipu_get_group(a->q, slot->key, &g, NULL))
+			continue;
+		for (size_t i = 0; g->role && i < g->n_members; i++)
+			if (g->members[i].unapproved)
+				show_approval(a, g, g->members[i].account);
+		quipu_free(g);
+	}
+	map_release(&a->unapproved);
+	map_init(&a->unapproved);
+}
+
 static void show_security_event(struct app *a, const struct quipu_event *ev)
 {
 	const struct quipu_error *e = ev->error;
-	const char *name = quipu_name(a->q, ev->id);
 
 	if (a->opt.json)
 		view_library_event(a, ev);
+	if (strcmp(e->name, "approval") == 0) {
+		map_put(&a->unapproved, ev->id, a);
+		return;
+	}
 	/* --quiet does not hide signs of an attack. */
 	if (!a->opt.quiet || !strcmp(e->name, "alarm") || !strcmp(e->name, "identity-changed") ||
 	    !strcmp(e->name, "group-conflict"))
-		app_fail(a, NULL, "%s: %s%s", name, e->message, find_hint(e->name));
+		app_fail(a, NULL, "%s: %s%s", view_name(a, ev->id), e->message,
+			 find_hint(a, ev->id, e->name));
 }
 
 /* Repeats no warning, and omits those that a reported outage explains. */
 static void show_warning(struct app *a, const struct quipu_error *e)
 {
+	a->warned = true;
 	if (strcmp(e->name, "upload-failed") == 0) {
 		app_report(a, e);
+	} else if (strcmp(e->name, "key-log-unchecked") == 0) {
+		app_notice(a, "%s; check again later with `quipu monitor`", e->message);
 	} else if (strcmp(e->name, a->last_warning) != 0 &&
 		   !(a->offline && e->code == QUIPU_ERR_NETWORK)) {
 		bool explain = e->code == QUIPU_ERR_NETWORK && !strstr(e->message, " again");
@@ -302,6 +382,9 @@ static void on_event(struct quipu *q, const struct quipu_event *ev, void *arg)
 		show_progress(a, ev);
 	else if (ev->type == QUIPU_EVENT_STAGED && a->opt.json)
 		view_library_event(a, ev);
+	/* A command that ends after a sync displays them when it disconnects. */
+	if (a->unapproved.len && !a->opt.sync && quipu_state(a->q, NULL) == QUIPU_STATE_ONLINE)
+		show_approvals(a);
 	if (a->on_event)
 		a->on_event(a, ev);
 	app_wake(a);
@@ -392,12 +475,16 @@ int app_await(struct app *a, struct quipu_op *op)
 	return a->status;
 }
 
+int app_await_online(struct app *a, struct quipu_op *op)
+{
+	a->connected = true; /* an operation connects if it needs to */
+	return app_await(a, op);
+}
+
 int app_wait(struct app *a, struct quipu_op *op)
 {
-	int rv;
+	int rv = app_await_online(a, op);
 
-	a->connected = true; /* an operation connects if it needs to */
-	rv = app_await(a, op);
 	return rv ? rv : op->error.code ? app_report(a, &op->error) : APP_OK;
 }
 
@@ -423,6 +510,7 @@ void app_disconnect(struct app *a)
 		while (!op.finished)
 			uv_run(&a->loop, UV_RUN_ONCE);
 	}
+	show_approvals(a);
 	/* Until the next wait, signals end the process again. */
 	uv_signal_stop(&a->sigint);
 	uv_signal_stop(&a->sigterm);
@@ -479,6 +567,7 @@ bool app_probe_stopped(struct app *a)
 void app_init(struct app *a)
 {
 	map_init(&a->explained);
+	map_init(&a->unapproved);
 	AZ(uv_loop_init(&a->loop));
 	AZ(uv_timer_init(&a->loop, &a->deadline));
 	AZ(uv_signal_init(&a->loop, &a->sigint));
@@ -584,7 +673,10 @@ int app_open_chat(struct app *a, const char *name, uint64_t *id)
 		rv = app_sync(a);
 		app_disconnect(a);
 	}
-	return rv || !name ? rv : app_resolve(a, name, id);
+	if (!rv && name)
+		rv = app_resolve(a, name, id);
+	a->chat = *id;
+	return rv;
 }
 
 int app_exit(struct app *a, int status)
@@ -609,5 +701,6 @@ int app_exit(struct app *a, int status)
 	MAP_FOREACH(slot, &a->explained)
 		free(slot->val);
 	map_release(&a->explained);
+	map_release(&a->unapproved);
 	return status;
 }

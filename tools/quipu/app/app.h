@@ -69,6 +69,8 @@ struct app {
 	int status;	  /* not APP_OK once waiting must end; see app_step() */
 	bool interrupted; /* by SIGINT or SIGTERM */
 	bool offline;	  /* the last attempt to connect has failed */
+	bool warned;	  /* the library has reported that background work failed */
+	uint64_t chat;	  /* the conversation that the command is about, or 0 */
 
 	/* Private to app.c. */
 	uv_timer_t deadline;
@@ -76,7 +78,8 @@ struct app {
 	bool suspending; /* SIGTSTP has arrived, and the device is not released yet */
 	bool connected, deadline_set, stop_reported;
 	char last_warning[sizeof((struct quipu_error *)0)->name];
-	struct map explained; /* by conversation, the last reason for a wait displayed */
+	struct map explained;  /* by conversation, the last reason for a wait displayed */
+	struct map unapproved; /* the set of groups for which show_approvals() is due */
 	struct progress bar;
 	char bar_label[300];
 	uint64_t progress_ms;
@@ -117,7 +120,9 @@ void app_wake(struct app *a);
 struct quipu_op app_op(struct app *a);
 /* Waits for an operation, and cancels it if waiting must end. Leaves its error to the caller. */
 int app_await(struct app *a, struct quipu_op *op);
-/* Like app_await(), but also reports the operation's error. */
+/* Like app_await(), but also reports outages, and fails if the device stops. */
+int app_await_online(struct app *a, struct quipu_op *op);
+/* Like app_await_online(), but also reports the operation's error. */
 int app_wait(struct app *a, struct quipu_op *op);
 
 /* Waits until all messages are received and all queued ones are sent. */
@@ -147,7 +152,7 @@ void app_explain_wait(struct app *a, uint64_t conversation);
 /* Displays that n messages are still in the outbox, and for whom and why, unless n is 0. */
 void app_report_pending(struct app *a, uint64_t conversation, uint64_t n);
 /* Explains why a message waits or was rejected. The result is valid until the next call. */
-const char *app_explain(const char *problem);
+const char *app_explain(struct app *a, uint64_t conversation, const char *problem);
 /* Ends the line of the progress bar, if one was drawn. */
 void app_end_progress(struct app *a);
 

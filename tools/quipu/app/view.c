@@ -46,7 +46,26 @@ const char *view_safe(const char *text)
 
 const char *view_name(struct app *a, uint64_t id)
 {
-	return view_safe(quipu_name(a->q, id));
+	struct quipu_profile *profile = NULL;
+	struct buf *b = next_scratch();
+	const char *name = quipu_name(a->q, id);
+	char hex[17];
+
+	snprintf(hex, sizeof hex, "%016" PRIx64, id);
+	if (!a->opt.json && !quipu_is_group(id) && strcmp(name, hex) == 0)
+		quipu_get_profile(a->q, id, &profile, NULL);
+	if (profile && *profile->name) {
+		buf_u8(b, '~');
+		view_escape(b, profile->name, strlen(profile->name), false);
+		/* Otherwise the name could contain the ID of another account in the same form. */
+		for (uint8_t *p = b->data; p < b->data + b->len; p++)
+			*p = *p == '(' ? '[' : *p == ')' ? ']' : *p;
+		buf_printf(b, " (%s)", hex);
+	} else {
+		view_escape(b, name, strlen(name), false);
+	}
+	quipu_free(profile);
+	return as_string(b);
 }
 
 const char *view_quote(const char *word)
@@ -369,7 +388,7 @@ const char *view_outgoing(struct app *a, struct buf *b, const struct quipu_messa
 	return as_string(b);
 }
 
-static void put_delivery(struct buf *b, const struct quipu_message *m)
+static void put_delivery(struct app *a, struct buf *b, const struct quipu_message *m)
 {
 	static const char *const mark[] = {
 		[QUIPU_DELIVERY_INCOMING] = "",	     [QUIPU_DELIVERY_PENDING] = "  …",
@@ -389,11 +408,13 @@ static void put_delivery(struct buf *b, const struct quipu_message *m)
 	if (strcmp(m->problem, "cancelled") == 0)
 		buf_puts(b, " cancelled");
 	else if (m->delivery == QUIPU_DELIVERY_REJECTED && strcmp(m->problem, "outcome-unknown"))
-		buf_printf(b, " not sent: %s", view_safe(app_explain(m->problem)));
+		buf_printf(b, " not sent: %s",
+			   view_safe(app_explain(a, m->conversation, m->problem)));
 	else if (*m->waiting)
-		buf_printf(b, " waiting: %s", view_safe(app_explain(m->waiting)));
+		buf_printf(b, " waiting: %s",
+			   view_safe(app_explain(a, m->conversation, m->waiting)));
 	else if (*m->problem && m->kind != QUIPU_MESSAGE_UNDECRYPTABLE)
-		buf_printf(b, " (%s)", view_safe(app_explain(m->problem)));
+		buf_printf(b, " (%s)", view_safe(app_explain(a, m->conversation, m->problem)));
 }
 
 /* Appends the part before the colon in a line such as: bob, replying to "Who drives?": I do */
@@ -435,7 +456,7 @@ static void put_message(struct app *a, struct buf *b, const struct quipu_message
 		buf_puts(b, " (invitation; see `quipu group invitations`)");
 	for (size_t i = 0; i < m->n_reactions; i++)
 		buf_printf(b, " [%s]", view_safe(m->reactions[i].emoji));
-	put_delivery(b, m);
+	put_delivery(a, b, m);
 }
 
 void view_message(struct app *a, const char *event, const struct quipu_message *m)

@@ -19,7 +19,8 @@ const char *view_escape(struct buf *b, const char *text, size_t n, bool multilin
 
 /* Escapes one line of untrusted text. */
 const char *view_safe(const char *text);
-/* Returns the escaped name of a contact or group. */
+/* Returns the escaped name of a contact or group. Without --json, an account that has only a
+ * profile name is "~NAME (ID)". That is not a valid argument, so suggest quipu_name() instead. */
 const char *view_name(struct app *a, uint64_t id);
 /* Quotes a word of a suggested command for the shell, if that is necessary. */
 const char *view_quote(const char *word);

@@ -50,9 +50,6 @@ const struct quipu_message *outbox_next_waiting(struct app *a, struct messages *
  * them with --all. Reports the outcomes. */
 int outbox_cancel(struct app *a, uint64_t conversation, const char *prefix);
 
-/* Fetches the keys of an account. After --timeout it succeeds, so that stored keys are used. */
-int keys_refresh(struct app *a, uint64_t account);
-
 /* Prints the disappearing-message timer of a conversation. */
 int conversation_show_timer(struct app *a, uint64_t conversation);
 

@@ -51,7 +51,7 @@ static void add_chat_row(struct app *a, struct table *t, const struct quipu_conv
 			buf_puts(&excerpt, "me: ");
 		preview = view_excerpt(a, &excerpt, c->last);
 	}
-	table_cell(t, "%s", view_safe(c->name));
+	table_cell(t, "%s", view_name(a, c->id));
 	table_cell(t, "%" PRIu64, c->n_unread);
 	table_cell(t, "%" PRIu64, c->n_pending);
 	table_cell(t, "%s", c->last ? view_time(c->last->time_ms) : "-");
@@ -130,7 +130,7 @@ static int show_state(struct app *a, uint64_t id, const char *confirmation)
 	if (a->opt.json)
 		view_print_event("conversation", view_parse(quipu_conversation_json(c)));
 	else if (!a->opt.quiet)
-		printf("%s: %s\n", view_safe(c->name),
+		printf("%s: %s\n", view_name(a, c->id),
 		       *text ? text : "not pinned, muted, archived or labeled");
 	fflush(stdout);
 	buf_release(&b);
@@ -148,7 +148,7 @@ int conversation_show_timer(struct app *a, uint64_t conversation)
 	if (a->opt.json)
 		view_print_event("conversation", view_parse(quipu_conversation_json(c)));
 	else if (!a->opt.quiet)
-		printf("%s: %s\n", view_safe(c->name), duration_describe_timer(c->timer_s));
+		printf("%s: %s\n", view_name(a, c->id), duration_describe_timer(c->timer_s));
 	quipu_free(c);
 	return APP_OK;
 }
@@ -252,7 +252,7 @@ static void on_timer_event(struct app *a, const struct quipu_event *ev)
 	if (ev->type == QUIPU_EVENT_SETTLED && m->id == sent->id &&
 	    m->delivery == QUIPU_DELIVERY_REJECTED)
 		a->status = app_fail(a, m->problem, "cannot set the timer: %s",
-				     app_explain(m->problem));
+				     app_explain(a, m->conversation, m->problem));
 }
 
 static int set_timer(struct app *a, uint64_t id, uint32_t seconds)

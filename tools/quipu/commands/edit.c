@@ -66,8 +66,9 @@ static void on_event(struct app *a, const struct quipu_event *ev)
 		return;
 	awaited->settled = true;
 	if (ev->message->delivery == QUIPU_DELIVERY_REJECTED)
-		a->status = app_fail(a, ev->message->problem, "cannot send: %s",
-				     app_explain(ev->message->problem));
+		a->status =
+			app_fail(a, ev->message->problem, "cannot send: %s",
+				 app_explain(a, ev->message->conversation, ev->message->problem));
 }
 
 /* Waits for the outcome of a message that has just been queued. With `with_files`, it also waits

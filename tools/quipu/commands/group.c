@@ -27,8 +27,16 @@ static void print_group_json(struct app *a, const struct quipu_group *g)
 {
 	json_t *o = view_parse(quipu_group_json(g)), *members = json_object_get(o, "members");
 
-	for (size_t i = 0; i < g->n_members; i++)
-		view_add_name(a, json_array_get(members, i), "name", g->members[i].account);
+	for (size_t i = 0; i < g->n_members; i++) {
+		json_t *member = json_array_get(members, i);
+		struct quipu_profile *profile;
+
+		view_add_name(a, member, "name", g->members[i].account);
+		quipu_get_profile(a->q, g->members[i].account, &profile, NULL);
+		json_object_set_new(member, "profileName",
+				    view_string(profile ? profile->name : ""));
+		quipu_free(profile);
+	}
 	view_print_event("group", view_add_name(a, o, "name", g->id));
 }
 
@@ -64,11 +72,19 @@ static int show_group(struct app *a, uint64_t id)
 
 int group_open(struct app *a, const char *name, uint64_t *group)
 {
-	int rv = app_open_chat(a, name, group);
+	int rv = app_open_chat(a, NULL, group);
 
-	if (!rv && !quipu_is_group(*group))
-		return app_fail(a, "not-found", "%s is not a group", name);
-	return rv;
+	if (rv)
+		return rv;
+	if (quipu_resolve(a->q, name, group, NULL) == QUIPU_ERR_NOT_FOUND)
+		return app_fail(
+			a, "not-found",
+			"there is no group named \"%s\": fetch new groups with `quipu chats "
+			"--sync`, and use a name from `quipu group list`",
+			name);
+	a->chat = *group;
+	return quipu_is_group(*group) ? APP_OK :
+					app_fail(a, "not-found", "%s is not a group", name);
 }
 
 int cmd_group_members(struct app *a, char **argv)
@@ -203,7 +219,15 @@ int cmd_group_approve(struct app *a, char **argv)
 	if (rv)
 		return rv;
 	quipu_group_approve(a->q, c.group, c.accounts[0], &c.op);
-	return complete(a, &c);
+	if (app_await_online(a, &c.op))
+		return a->status;
+	if (strcmp(c.op.error.name, "identity-changed") != 0)
+		return complete(a, &c);
+	return app_fail(a, c.op.error.name,
+			"cannot approve %s: the safety number has changed since you verified it; "
+			"compare it again, then run `quipu safety %s%s verified`",
+			view_name(a, c.accounts[0]), argv[1][0] == '-' ? "-- " : "",
+			view_quote(argv[1]));
 }
 
 /* Call it before this account gives up its role. No other member would inherit that. */
@@ -313,9 +337,27 @@ static void print_code(struct app *a, uint64_t group, const char *code)
 		return;
 	}
 	qr_show(&a->opt, code);
-	printf("Anyone with this invitation can join %s until you run `quipu group invite "
-	       "%s%s off`:\n\n  quipu group join %s\n",
-	       name, name[0] == '-' ? "-- " : "", view_quote(name), view_quote(code));
+	printf("Anyone with this invitation can join %s:\n\n  quipu group join %s\n\n"
+	       "Revoke it with `quipu group invite %s%s off`.\n"
+	       "It also ends when a member is removed, an admin registers again, the last\n"
+	       "admin leaves or is demoted, or you remove one of your devices.\n",
+	       name, view_quote(code), name[0] == '-' ? "-- " : "", view_quote(name));
+}
+
+/* The library reports an existing code before it checks the role. */
+static int explain_refused_invite(struct app *a, struct change *c, const char *name)
+{
+	struct quipu_group *g;
+	bool admin = !quipu_get_group(a->q, c->group, &g, NULL) && g->role == QUIPU_ROLE_ADMIN;
+
+	quipu_free(g);
+	if (!admin)
+		return app_report(a, &(struct quipu_error){ QUIPU_ERR_DENIED, "role",
+							    "only admins can invite with a code" });
+	return app_fail(
+		a, c->op.error.name,
+		"%s; `quipu group invite %s%s new` creates another code, and ends the old one",
+		c->op.error.message, *name == '-' ? "-- " : "", view_quote(name));
 }
 
 int cmd_group_invite(struct app *a, char **argv)
@@ -335,11 +377,13 @@ int cmd_group_invite(struct app *a, char **argv)
 		return complete(a, &c);
 	}
 	quipu_group_invite(a->q, c.group, argv[1] != NULL, &code, &c.op);
+	if (app_await_online(a, &c.op))
+		return a->status;
+	if (c.op.error.code == QUIPU_ERR_EXISTS || strcmp(c.op.error.name, "role") == 0)
+		return explain_refused_invite(a, &c, argv[0]);
 	rv = app_wait(a, &c.op);
 	if (!rv)
 		print_code(a, c.group, code);
-	else if (c.op.error.code == QUIPU_ERR_EXISTS)
-		app_notice(a, "to replace the invitation, run `quipu group invite GROUP new`");
 	quipu_free(code);
 	return rv;
 }

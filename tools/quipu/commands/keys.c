@@ -10,19 +10,9 @@
 
 #define SHOWN_BYTES 8 /* of a hash or a key */
 
-int keys_refresh(struct app *a, uint64_t account)
-{
-	struct quipu_op op = app_op(a);
-	int rv;
-
-	quipu_refresh_keys(a->q, account, &op);
-	rv = app_wait(a, &op);
-	return rv == APP_TIMEOUT && !a->interrupted ? APP_OK : rv;
-}
-
 static void print_safety(struct app *a, uint64_t account, const struct quipu_safety_number *n)
 {
-	const char *name = view_name(a, account);
+	const char *name = view_name(a, account), *argument = view_safe(quipu_name(a->q, account));
 
 	if (a->opt.json) {
 		json_t *o = view_parse(quipu_safety_number_json(n));
@@ -35,25 +25,29 @@ static void print_safety(struct app *a, uint64_t account, const struct quipu_saf
 	for (size_t i = 0; i < sizeof n->digits - 1; i += 5)
 		printf("%.5s%s", n->digits + i, i % 20 == 15 ? "\n" : " ");
 	if (n->changed)
-		printf("Your safety number with %s has changed. Verify it again.\n", name);
-	else if (n->verified)
+		printf("Your safety number with %s has changed.\n", name);
+	if (n->verified && !n->changed)
 		printf("You have verified %s.\n", name);
 	else
 		printf("Compare this number with the one on %s's device. If they match, run: quipu "
 		       "safety %s%s verified\n",
-		       name, name[0] == '-' ? "-- " : "", view_quote(name));
+		       name, argument[0] == '-' ? "-- " : "", view_quote(argument));
 }
 
 int cmd_safety(struct app *a, char **argv)
 {
 	struct quipu_safety_number number;
+	struct quipu_op op = app_op(a);
 	struct quipu_error e;
 	uint64_t account;
 	int rv = app_open_chat(a, argv[0], &account);
 
-	if (!rv)
-		rv = keys_refresh(a, account);
 	if (rv)
+		return rv;
+	quipu_refresh_keys(a->q, account, &op);
+	rv = app_wait(a, &op);
+	/* After --timeout, the stored keys serve. */
+	if (rv && (rv != APP_TIMEOUT || a->interrupted))
 		return rv;
 	if (argv[1] &&
 	    quipu_verify(a->q, account, strcmp(argv[1], "verified") ? argv[1] : NULL, &e))
@@ -87,35 +81,37 @@ static void add_devices_cell(struct table *t, const uint32_t *devices)
 static void print_log_json(const struct quipu_key_log *log)
 {
 	for (const struct quipu_key_log_entry *e = log->items; e < log->items + log->n; e++)
-		view_event("list", "{s:I,s:I,s:o,s:o,s:o}", "epoch", (json_int_t)e->epoch, "time",
-			   (json_int_t)e->time_ms, "added", devices_json(e->added), "removed",
-			   devices_json(e->removed), "list", view_hex(e->list_hash, SHOWN_BYTES));
+		view_event("list", "{s:I,s:I,s:o,s:o,s:b,s:o}", "epoch", (json_int_t)e->epoch,
+			   "time", (json_int_t)e->time_ms, "added", devices_json(e->added),
+			   "removed", devices_json(e->removed), "newIdentity", e->new_identity,
+			   "list", view_hex(e->list_hash, SHOWN_BYTES));
 	view_event("log", "{s:s,s:b,s:I,s:I,s:o}", "number", log->number, "discoverable",
 		   log->discoverable, "size", (json_int_t)log->size, "time",
 		   (json_int_t)(log->time_ms / 1000), "key", view_hex(log->key, SHOWN_BYTES));
 }
 
-static void print_log_text(const struct quipu_key_log *log)
+static void print_log_text(struct app *a, const struct quipu_key_log *log)
 {
 	char hex[2 * SHOWN_BYTES + 1];
 	struct table t;
 
-	table_init(&t, "epoch published added removed list");
+	puts("Changes to your devices, by device number:");
+	table_init(&t, "version published added removed note");
 	for (const struct quipu_key_log_entry *e = log->items; e < log->items + log->n; e++) {
 		table_cell(&t, "%u", e->epoch);
 		table_cell(&t, "%s", view_time(e->time_ms));
 		add_devices_cell(&t, e->added);
 		add_devices_cell(&t, e->removed);
-		table_cell(&t, "%s", hex_encode(hex, e->list_hash, SHOWN_BYTES));
+		table_cell(&t, "%s", e->new_identity ? "new identity key" : "-");
 	}
 	table_print(&t, stdout);
 	if (*log->number)
 		printf("Your number %s %s.\n", log->number,
 		       log->discoverable ? "leads to this account" : "is not listed");
+	else if (!quipu_account(a->q)->operator_token)
+		puts("Your phone number is checked by the device that registered it.");
 	printf("Verified against the key log: %" PRIu64 " %s, signed %s by %s.\n"
-	       "If you do not recognize one of these changes, someone else has your "
-	       "identity key.\n"
-	       "Check `quipu devices`, and register your number again to replace the key.\n",
+	       "No problems were found. If you made all of these changes, all is well.\n",
 	       log->size, log->size == 1 ? "entry" : "entries", view_time(log->time_ms),
 	       hex_encode(hex, log->key, SHOWN_BYTES));
 }
@@ -131,8 +127,10 @@ int cmd_monitor(struct app *a, char **argv)
 		return rv;
 	quipu_audit_keys(a->q, &log, &op);
 	rv = app_wait(a, &op);
-	if (!rv)
-		(a->opt.json ? print_log_json : print_log_text)(log);
+	if (!rv && a->opt.json)
+		print_log_json(log);
+	else if (!rv)
+		print_log_text(a, log);
 	quipu_free(log);
 	return rv;
 }

@@ -12,6 +12,7 @@
 #include <strings.h>
 
 #define HISTORY_IDLE_MS 30000 /* how long the new device waits for more of the history */
+#define LIST_RETRY_MS 2000    /* how long `quipu devices` repeats a failing request */
 
 struct transfer {
 	uint64_t messages;
@@ -305,6 +306,31 @@ int cmd_link(struct app *a, char **argv)
 
 /* ---- Devices ----------------------------------------------------------------------------- */
 
+/* A user who has lost a device needs its number even during an outage, so a refresh that keeps
+ * failing leaves the stored list. */
+static int refresh_devices(struct app *a)
+{
+	static uv_timer_t patience; /* static because closing it completes in app_exit() */
+	struct quipu_op op = app_op(a);
+
+	uv_timer_init(&a->loop, &patience);
+	patience.data = a;
+	uv_update_time(&a->loop);
+	uv_timer_start(&patience, on_idle, LIST_RETRY_MS, 0);
+	quipu_refresh_keys(a->q, quipu_account(a->q)->id, &op);
+	while (!op.finished && (!a->warned || uv_is_active((uv_handle_t *)&patience)) &&
+	       !app_step(a))
+		;
+	uv_close((uv_handle_t *)&patience, NULL);
+	if (op.finished)
+		return app_wait(a, &op);
+	quipu_cancel(a->q, &op);
+	if (a->interrupted)
+		return a->status;
+	app_notice(a, "showing the list that is stored on this device, which may be out of date");
+	return APP_OK;
+}
+
 int cmd_devices(struct app *a, char **argv)
 {
 	struct quipu_devices *list;
@@ -314,7 +340,7 @@ int cmd_devices(struct app *a, char **argv)
 
 	(void)argv;
 	if (!rv)
-		rv = keys_refresh(a, quipu_account(a->q)->id);
+		rv = refresh_devices(a);
 	if (rv)
 		return rv;
 	if (quipu_get_devices(a->q, &list, &e))
@@ -357,5 +383,10 @@ int cmd_devices_remove(struct app *a, char **argv)
 		printf("Removed device %u. It is logged out and will receive no more messages.\n",
 		       device);
 	fflush(stdout);
-	return rv ? rv : app_sync(a); /* publishes the profile under its new key */
+	if (rv)
+		return rv;
+	rv = app_sync(a); /* publishes the profile under its new key */
+	if (rv || a->warned)
+		app_notice(a, "the removal of device %u is in effect nevertheless", device);
+	return rv;
 }

@@ -86,7 +86,8 @@ static void print_waiting(struct app *a, const struct quipu_message *m)
 	if (a->opt.json)
 		view_message(a, "message", &shown);
 	else
-		printf("%s  … waiting: %s\n", view_outgoing(a, &b, m), app_explain(shown.waiting));
+		printf("%s  … waiting: %s\n", view_outgoing(a, &b, m),
+		       app_explain(a, m->conversation, shown.waiting));
 	buf_release(&b);
 }
 
@@ -195,7 +196,7 @@ int outbox_cancel(struct app *a, uint64_t conversation, const char *prefix)
 		rv = n ? cancel_entries(a, (void *)entries.data, n) :
 			 app_fail(a, "not-found",
 				  "no %smessage to %s is waiting; see `quipu outbox`",
-				  prefix ? "such " : "", quipu_name(a->q, conversation));
+				  prefix ? "such " : "", view_name(a, conversation));
 	buf_release(&entries);
 	messages_end(&it);
 	/* Only the server knows whether it has stored a message that was transmitted. */

@@ -65,8 +65,8 @@ static void report_outcome(struct app *a, const struct quipu_message *m, bool du
 	if (!rejected)
 		*(duplicate ? &s->duplicates : &s->acked) += 1;
 	else if (count_failure(s, m->problem) && !a->opt.json)
-		app_fail(a, NULL, "message to %s was rejected: %s",
-			 quipu_name(a->q, m->conversation), app_explain(m->problem));
+		app_fail(a, NULL, "message to %s was rejected: %s", view_name(a, m->conversation),
+			 app_explain(a, m->conversation, m->problem));
 	if (a->opt.json) {
 		json_t *o = view_message_json(a, m);
 

@@ -1,4 +1,6 @@
 /* quipuctl cert: revokes the certificates of workers, administrators and viewers. */
+#include "base/cluster/cert_name.h"
+#include "base/cluster/role.h"
 #include "base/timestamp.h"
 #include "tools/lib/table.h"
 #include "tools/quipuctl/common/module.h"
@@ -51,7 +53,13 @@ static int ctl_cert_revoke(struct ctl *c)
 	bool is_worker = strncmp(c->args[0], "worker-", 7) == 0;
 	bool connected = is_worker && is_connected(c, c->args[0]);
 	int rv = change_list(c, "cert-revoke");
+	struct cert_name name;
 
+	if (!rv && cert_name_parse(&name, c->args[0]) && (name.roles & ROLE_GATEWAY))
+		fputs("quipuctl: a gateway also has token.key, with which it can still act as any "
+		      "account; if its host was compromised, replace that key (see \"quipuctl help "
+		      "token-keys\")\n",
+		      stderr);
 	if (!rv && !connected)
 		fprintf(stderr,
 			"quipuctl: %s; compare the name with \"quipuctl ca show\", because a "
