@@ -144,6 +144,12 @@ def test_joining_with_an_invitation(users):
                                              want=1).stderr
 
 
+def test_admin_is_warned_if_the_other_admin_has_just_left(users):
+    users.run("alice", "group", "promote", "friends", "bob")
+    users.run("bob", "group", "leave", "friends")
+    assert "only admin" in users.run("alice", "group", "leave", "friends", want=1).stderr
+
+
 def test_conversation_shows_group_changes_and_their_authors(users):
     chat = users.start("carol", "--json", "chat", "friends")
     users.run("alice", "group", "promote", "friends", "bob")

@@ -10,7 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define HANDOVER_MIN_MS 5000	 /* a busy holder may keep the device for a few seconds */
+#define HANDOVER_MIN_MS 5000 /* a busy holder may keep the device for a few seconds */
+#define BRIEF_SYNC_S 3
 #define NOTICE_MAX 1000		 /* bytes, before escaping */
 #define PROGRESS_INTERVAL_MS 200 /* between progress reports */
 
@@ -534,6 +535,32 @@ static void sync_unless_offline(struct app *a, struct quipu_op *op)
 		return;
 	quipu_cancel(a->q, op);
 	op->error.code = QUIPU_OK;
+}
+
+static void on_patience_ended(uv_timer_t *timer)
+{
+	app_wake(timer->data);
+}
+
+void app_sync_briefly(struct app *a)
+{
+	static uv_timer_t patience; /* static because closing it completes in app_exit() */
+	struct quipu_op op = app_op(a);
+	double limit_s = a->opt.timeout_s >= 0 && a->opt.timeout_s < 2 * BRIEF_SYNC_S ?
+				 a->opt.timeout_s / 2 :
+				 BRIEF_SYNC_S;
+
+	uv_timer_init(&a->loop, &patience);
+	patience.data = a;
+	uv_update_time(&a->loop);
+	uv_timer_start(&patience, on_patience_ended, (uint64_t)(limit_s * 1000), 0);
+	a->connected = true;
+	quipu_sync(a->q, &op);
+	while (!op.finished && uv_is_active((uv_handle_t *)&patience) && !app_step(a))
+		;
+	uv_close((uv_handle_t *)&patience, NULL);
+	if (!op.finished)
+		quipu_cancel(a->q, &op);
 }
 
 int app_try_sync(struct app *a)

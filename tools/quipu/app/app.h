@@ -127,6 +127,9 @@ int app_wait(struct app *a, struct quipu_op *op);
 
 /* Waits until all messages are received and all queued ones are sent. */
 int app_sync(struct app *a);
+/* Like app_sync(), but gives up silently after a few seconds. It is for a command that should see
+ * the latest state, and that the server must not be able to prevent. Call it at most once. */
+void app_sync_briefly(struct app *a);
 /* Like app_sync(), but succeeds at once if the server is unreachable. The queued changes are then
  * sent by a later command. */
 int app_try_sync(struct app *a);

@@ -236,7 +236,10 @@ static int check_admin_remains(struct app *a, uint64_t group)
 	struct quipu_group *g;
 	bool abandons;
 
-	if (a->opt.force || quipu_get_group(a->q, group, &g, NULL))
+	if (a->opt.force)
+		return APP_OK;
+	app_sync_briefly(a); /* the other admins may have left */
+	if (quipu_get_group(a->q, group, &g, NULL))
 		return APP_OK;
 	abandons = g->role == QUIPU_ROLE_ADMIN && g->n_members > 1;
 	for (size_t i = 0; i < g->n_members; i++)
