@@ -196,13 +196,6 @@ def test_impossible_device_changes_name_their_cause(users, node):
     assert "only the primary device" in result.stderr and not result.stdout
 
 
-def test_primary_device_reads_the_last_messages_of_a_device_before_removing_it(users, node):
-    link(users, node, "alice", "laptop")
-    users.run("laptop", "send", "bob", "last words")
-    users.run("alice", "devices", "remove", 2)
-    assert "last words" in users.run("alice", "history", "bob").stdout
-
-
 def test_removal_does_not_depend_on_the_server(users, node):
     link(users, node, "alice", "stolen")
     users.gateways("alice", ["ws://127.0.0.1:1"])

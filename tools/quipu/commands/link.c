@@ -375,7 +375,6 @@ int cmd_devices_remove(struct app *a, char **argv)
 		rv = app_open(a);
 	if (rv)
 		return rv;
-	app_sync_briefly(a); /* the device's last messages cannot be read after its removal */
 	quipu_remove_device(a->q, device, &op);
 	rv = app_wait(a, &op);
 	if (!rv && a->opt.json)
