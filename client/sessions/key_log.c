@@ -279,30 +279,6 @@ static void mark_forked(struct session_manager *m, struct sessions_peer *peer,
 	peers_mark_unproven(m, peer, KEY_LOG_FORKED);
 }
 
-bool key_log_on_gossip(struct session_manager *m, struct sessions_peer *peer,
-		       const uint8_t gossip[KEYLOG_GOSSIP_LEN])
-{
-	struct keylog_head head = m->log->head;
-
-	keylog_gossip_get(&head, gossip);
-	if (!m->log->row.pinned || !head.size || same_tree(&head, &m->log->head) ||
-	    predates_reset(m, &head) || peer->has_gossip || peer->flags & PEER_FLAG_FORKED)
-		return false;
-	if (head.size > KEYLOG_SIZE_MAX || !keylog_head_is_signed(&head, m->log->row.key)) {
-		/* Any device can invent such a head. */
-		report_other_log(m, peer,
-				 "this contact claims to see a key log with another signing key; "
-				 "either the contact or the server is dishonest");
-	} else if (head.size == m->log->head.size) {
-		mark_forked(m, peer, &head);
-	} else {
-		/* The row keeps the server from stalling the check until the process exits. */
-		sessions_row_put(m, KEYSTORE_GOSSIP, peer->account, 0, gossip, KEYLOG_GOSSIP_LEN);
-		peer->has_gossip = true;
-	}
-	return peer->has_gossip;
-}
-
 static bool read_gossip(const struct session_manager *m, const struct sessions_peer *peer,
 			struct keylog_head *out)
 {
@@ -315,6 +291,45 @@ static bool read_gossip(const struct session_manager *m, const struct sessions_p
 		keylog_gossip_get(out, b.data);
 	buf_release(&b);
 	return found;
+}
+
+/* A peer's heads only grow, so the proof of its newest one covers the others. */
+static bool is_newest(const struct session_manager *m, const struct sessions_peer *peer,
+		      const struct keylog_head *head)
+{
+	struct keylog_head last = { .epoch = peer->gossip_epoch, .size = peer->gossip_size };
+
+	if (!last.size)
+		read_gossip(m, peer, &last);
+	return head->epoch != last.epoch ? head->epoch > last.epoch : head->size > last.size;
+}
+
+bool key_log_on_gossip(struct session_manager *m, struct sessions_peer *peer,
+		       const uint8_t gossip[KEYLOG_GOSSIP_LEN])
+{
+	struct keylog_head head = m->log->head;
+
+	keylog_gossip_get(&head, gossip);
+	if (!m->log->row.pinned || !head.size || same_tree(&head, &m->log->head) ||
+	    peer->flags & PEER_FLAG_FORKED || !is_newest(m, peer, &head) ||
+	    predates_reset(m, &head))
+		return false;
+	if (head.size > KEYLOG_SIZE_MAX || !keylog_head_is_signed(&head, m->log->row.key)) {
+		/* Any device can invent such a head. */
+		report_other_log(m, peer,
+				 "this contact claims to see a key log with another signing key; "
+				 "either the contact or the server is dishonest");
+	} else if (head.size == m->log->head.size) {
+		mark_forked(m, peer, &head);
+	} else {
+		/* The row keeps the server from stalling the check until the process exits. */
+		sessions_row_put(m, KEYSTORE_GOSSIP, peer->account, 0, gossip, KEYLOG_GOSSIP_LEN);
+		peer->has_gossip = true;
+		peer->gossip_epoch = head.epoch;
+		peer->gossip_size = head.size;
+		return true;
+	}
+	return false;
 }
 
 /* Returns an account with an unchecked head, if possible `preferred`, or else 0. */

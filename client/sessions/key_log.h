@@ -91,7 +91,7 @@ void key_log_forget_account(struct session_manager *m, uint64_t account);
 
 /* ---- Gossip ------------------------------------------------------------------------------ */
 
-/* Adds the pinned head to all content that its recipient shows. If only some had it, the server
+/* Adds the pinned head to every message, edit, reaction and resend. If only some had it, the server
  * could drop or corrupt those. */
 void key_log_attach_head(const struct session_manager *m, struct content *c);
 

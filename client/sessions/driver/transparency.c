@@ -24,11 +24,10 @@ void transparency_on_gossip(struct session_manager *m, struct sessions_peer *pee
 	uint64_t interval_us = origin == ORIGIN_CONTACT ? CONTACT_GOSSIP_US : MEMBER_GOSSIP_US;
 	uint64_t now_us = clock_us(m->cfg.clock);
 
-	if (!c->head.len || token_bucket_wait(peer->gossip_us, now_us, GOSSIP_BURST, interval_us) ||
-	    !key_log_on_gossip(m, peer, c->head.data))
-		return;
-	token_bucket_charge(&peer->gossip_us, now_us, interval_us);
-	inbound_lookup(m, peer->account, origin);
+	/* Beyond the limit, the head waits for another search, at the latest the daily audit's. */
+	if (c->head.len && key_log_on_gossip(m, peer, c->head.data) &&
+	    !token_bucket_take(&peer->gossip_us, now_us, GOSSIP_BURST, interval_us))
+		inbound_lookup(m, peer->account, origin);
 }
 
 void transparency_load_gossip(struct session_manager *m, uint64_t account)
@@ -109,6 +108,7 @@ int sessions_key_log_reset(struct session_manager *m, struct err *e)
 			inbound_lookup(m, peer->account, peer->inbound.origin);
 		peer->recheck_proof = true;
 		peer->has_gossip = false;
+		peer->gossip_size = peer->gossip_epoch = 0;
 		if (!(peer->flags & (PEER_FLAG_FORKED | PEER_FLAG_FOREIGN_LOG)))
 			continue;
 		peer->flags &= (uint8_t)~(PEER_FLAG_FORKED | PEER_FLAG_FOREIGN_LOG);

@@ -146,6 +146,22 @@ static void corrupting_or_dropping_messages_does_not_hide_a_fork(void **state)
 	}
 }
 
+static void earlier_heads_do_not_use_up_the_checks(void **state)
+{
+	(void)state;
+	for (uint8_t i = 0; i < 5; i++) {
+		grow(&f.key_log, 10 + i, 1);
+		update_carol();
+		send_text(CAROL, ALICE, "before the fork");
+	}
+	fork_for_alice(2, 1);
+	update_carol();
+	send_text(CAROL, ALICE, "across the fork");
+	sessions_lookup(alice->sessions, alice->account);
+	pass_time(0);
+	expect_alarm(alice, "see different key logs");
+}
+
 static void message_exposes_a_log_with_another_key(void **state)
 {
 	(void)state;
@@ -466,6 +482,7 @@ int main(void)
 		T(direct_message_exposes_a_fork_of_any_length),
 		T(group_message_exposes_a_fork),
 		T(corrupting_or_dropping_messages_does_not_hide_a_fork),
+		T(earlier_heads_do_not_use_up_the_checks),
 		T(message_exposes_a_log_with_another_key),
 		T(fork_of_the_same_size_needs_no_proof),
 		T(new_list_is_accepted_despite_a_fork),
