@@ -22,5 +22,7 @@
 #define SHARDS_MAX 4096
 /* Voters with which a shard can be created. */
 #define SHARD_VOTERS_MAX 9
+/* The highest Lamport timestamp. JSON carries no larger integer exactly. */
+#define LAMPORT_MAX ((1ull << 53) - 1)
 
 #endif

@@ -1,7 +1,7 @@
 /* Stores and verifies the titles and pictures of groups. See group_info.h.
  *
  * DB_VALUE_GROUP_INFO holds flags u8, suffix u8, queries u8, query_ms u64, source u64, author u64,
- * inviter u64, profiles_ms u64, profile_checks u8, table_list_epoch u32, own_rekey_epoch u32, key
+ * inviter u64, profiles_ms u64, profile_checks u8, table_list_epoch u32, rekey salt (32), key
  * (32), picture hash (32), table key (32) and the title. DB_VALUE_GROUP_PICTURE holds the
  * picture. */
 #include "base/alloc.h"
@@ -61,7 +61,7 @@ static void set_title(struct group_info *info, struct bytes text)
 
 static void load_record(void *arg, uint64_t id, struct bytes value)
 {
-	enum { FIXED_LEN = 4 + 5 * 8 + 2 * 4 + 2 * PRIM_KEY + SHA256_LEN };
+	enum { FIXED_LEN = 4 + 5 * 8 + 4 + 2 * PRIM_KEY + 2 * SHA256_LEN };
 	struct cursor c = cursor_of(value.data, value.len);
 	struct group_info *info;
 
@@ -79,7 +79,7 @@ static void load_record(void *arg, uint64_t id, struct bytes value)
 	info->profiles_ms = cursor_u64(&c);
 	info->profile_checks = cursor_u8(&c);
 	info->table_list_epoch = cursor_u32(&c);
-	info->own_rekey_epoch = cursor_u32(&c);
+	cursor_copy(&c, info->rekey_salt, sizeof info->rekey_salt);
 	cursor_copy(&c, info->key, sizeof info->key);
 	cursor_copy(&c, info->picture_hash, sizeof info->picture_hash);
 	cursor_copy(&c, info->table_key, sizeof info->table_key);
@@ -101,7 +101,7 @@ void group_info_save(struct quipu *q, struct group_info *info)
 	buf_u64(&b, info->profiles_ms);
 	buf_u8(&b, info->profile_checks);
 	buf_u32(&b, info->table_list_epoch);
-	buf_u32(&b, info->own_rekey_epoch);
+	buf_put(&b, info->rekey_salt, sizeof info->rekey_salt);
 	buf_put(&b, info->key, sizeof info->key);
 	buf_put(&b, info->picture_hash, sizeof info->picture_hash);
 	buf_put(&b, info->table_key, sizeof info->table_key);

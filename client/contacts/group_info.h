@@ -40,7 +40,7 @@ struct group_info {
 	uint8_t profile_checks; /* that have left a profile missing */
 	/* The epoch of this account's earliest device list whose devices may know the table key. */
 	uint32_t table_list_epoch;
-	uint32_t own_rekey_epoch; /* of this account's last rekey, or 0 */
+	uint8_t rekey_salt[SHA256_LEN]; /* the hash that precedes this account's last rekey */
 	uint8_t key[PRIM_KEY], picture_hash[SHA256_LEN];
 	uint8_t table_key[PRIM_KEY]; /* of the last rekey that this device knows the key of */
 	size_t signed_len;

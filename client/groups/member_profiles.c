@@ -130,15 +130,13 @@ static void offer_key(struct table *t, uint64_t account, const struct profile_ke
 /* ---- Rekeying ---------------------------------------------------------------------------- */
 
 /* All devices of the account derive the same key, so it need not be stored before its change. */
-static void derive_table_key(struct quipu *q, uint64_t group, uint32_t epoch, uint8_t key[PRIM_KEY])
+static void derive_table_key(struct quipu *q, const uint8_t salt[SHA256_LEN], uint8_t key[PRIM_KEY])
 {
 	static const char label[] = "quipu/1 group-table-key";
-	uint8_t state_key[PRIM_KEY], salt[12];
+	uint8_t state_key[PRIM_KEY];
 
-	put_be64(salt, group);
-	put_be32(salt + 8, epoch);
 	sessions_state_key(q->sessions, state_key);
-	AZ(prim_hkdf(key, PRIM_KEY, salt, sizeof salt, state_key, sizeof state_key, label,
+	AZ(prim_hkdf(key, PRIM_KEY, salt, SHA256_LEN, state_key, sizeof state_key, label,
 		     sizeof label - 1));
 	prim_wipe(state_key, sizeof state_key);
 }
@@ -151,7 +149,7 @@ static void request_rekey(struct quipu *q, const struct group_info *info)
 
 	if (!invitation_was_accepted(q, info->id, info->inviter))
 		return;
-	derive_table_key(q, s->group, s->epoch + 1, key);
+	derive_table_key(q, s->hash, key);
 	sha256(key, sizeof key, hash);
 	prim_wipe(key, sizeof key);
 	sessions_group_rekey(q->sessions, s->group, hash);
@@ -165,9 +163,7 @@ static bool adopt_own_key(struct quipu *q, struct group_info *info, const struct
 	uint8_t key[PRIM_KEY];
 	bool adopted;
 
-	if (!info->own_rekey_epoch)
-		return false;
-	derive_table_key(q, s->group, info->own_rekey_epoch, key);
+	derive_table_key(q, info->rekey_salt, key);
 	adopted = group_info_set_table_key(info, s, bytes_of(key, sizeof key));
 	prim_wipe(key, sizeof key);
 	return adopted;
@@ -176,7 +172,7 @@ static bool adopt_own_key(struct quipu *q, struct group_info *info, const struct
 static void on_own_rekey(struct quipu *q, struct group_info *info, const struct groupstate *s,
 			 const struct groupchange *c)
 {
-	info->own_rekey_epoch = c->epoch;
+	memcpy(info->rekey_salt, c->previous, sizeof info->rekey_salt);
 	if (adopt_own_key(q, info, s) && c->device == q->device)
 		info->flags |= GROUP_ANNOUNCE_KEY;
 	info->flags &= (uint8_t)~GROUP_HAS_NEWCOMER;

@@ -290,9 +290,9 @@ uint64_t sessions_new_group_id(struct session_manager *m, const uint8_t nonce[SH
 int sessions_group_change(struct session_manager *m, uint64_t group,
 			  const struct sessions_group_request *request, struct err *e);
 
-/* Returns true if this device has seen the signer of a change removed, and has read its inbox
- * since. Such a change is still applied in a group that was new to this device or to the signer,
- * because it cannot be told from an old one. */
+/* Returns true if the signer of a change that was just applied is a removed device, unless the
+ * change precedes this device or may have been in flight. Such a change is still applied in a group
+ * that was new to this device or to the signer, because it cannot be told from an old one. */
 bool sessions_signer_was_removed(const struct session_manager *m, const struct groupchange *c);
 
 /* Submits a rekey as the successor of the group's latest change. It is dropped if another change or

@@ -160,12 +160,16 @@ bool removals_before_cutoff(const struct session_manager *m, const struct device
 bool sessions_signer_was_removed(const struct session_manager *m, const struct groupchange *c)
 {
 	const struct sessions_peer *peer = peers_find(m, c->actor);
-	const struct device_removal *r = peer && !groupchange_is_server_issued(c) ?
-						 removals_find(peer, c->list.fingerprint,
-							       c->device) :
-						 NULL;
+	const struct device_removal *r;
 
-	return r && r->phase == REMOVAL_CUT_OFF;
+	if (!peer || groupchange_is_server_issued(c))
+		return false;
+	r = removals_find(peer, c->list.fingerprint, c->device);
+	if (r)
+		return r->phase == REMOVAL_CUT_OFF;
+	return peer->has_list && has_identity(&c->list, peer->list.fingerprint) &&
+	       c->list.epoch < peer->list.epoch && !devlist_device(&peer->list, c->device) &&
+	       sessions_group_has_this_device(m, c->group);
 }
 
 void removals_poll(struct session_manager *m)

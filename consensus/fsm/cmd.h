@@ -27,7 +27,6 @@
 #define FEATURE_MAX 1u		   /* highest one; see consensus/cluster/feature.h */
 #define FEATURE_LEVEL_MAX 65535u   /* limit of its encoding */
 #define U53_MAX ((1ull << 53) - 1) /* largest integer that JSON carries exactly */
-#define LAMPORT_MAX ((1ull << 53) - 1)
 /* Growth rate and limit of the Lamport ceiling, the highest Lamport timestamp that a client may
  * claim to have seen (consensus/cluster/time_sync.h). The limit keeps the last 2^50 timestamps
  * out of reach, so that a client cannot exhaust a shard's clock. */

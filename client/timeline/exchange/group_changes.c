@@ -90,16 +90,16 @@ static bool adds_this_account(const struct quipu *q, const struct groupchange *c
 }
 
 /* Only the latest addition counts. An import brings the older ones last. */
-static void record_inviter(struct quipu *q, const struct groupchange *c, bool imported)
+static void record_inviter(struct quipu *q, const struct groupchange *c, unsigned flags)
 {
 	struct summary s;
 
 	if (!adds_this_account(q, c) || is_group_id(c->actor))
 		return;
 	summary_get(q, c->group, &s);
-	if (s.inviter && imported)
+	if (s.inviter && flags & ROW_IMPORTED)
 		return;
-	s.inviter = c->actor;
+	s.inviter = flags & ROW_REMOVED_SIGNER ? 0 : c->actor;
 	summary_put(q, &s);
 	q->timeline->invitations_checked = false;
 }
@@ -117,7 +117,7 @@ static bool show_change(struct quipu *q, const struct groupchange *c, unsigned f
 	struct msgrow stored;
 	bool known = find_change(q, c->group, c->hash, &stored);
 
-	record_inviter(q, c, flags & ROW_IMPORTED);
+	record_inviter(q, c, flags);
 	if (known && stored.lane != LANE_HIDDEN) {
 		*row = stored;
 		return false;

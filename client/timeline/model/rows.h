@@ -10,6 +10,7 @@
 #ifndef QUIPU_CLIENT_TIMELINE_MODEL_ROWS_H
 #define QUIPU_CLIENT_TIMELINE_MODEL_ROWS_H
 
+#include "base/cluster/limits.h"
 #include "client/runtime/runtime.h"
 #include "client/timeline/model/kinds.h"
 
@@ -19,7 +20,6 @@
  * 8 bits. Those bits leave room for the rows that the server has given no timestamp: rejected
  * messages, gaps, and group changes whose notice has not arrived. A pending message is at
  * POSITION_PENDING + id. */
-#define LAMPORT_MAX ((1ull << 53) - 1)
 #define POSITION_PENDING (1ull << 62)
 
 /* Longer than the server retains a message, so that no copy or edit can arrive afterwards. */

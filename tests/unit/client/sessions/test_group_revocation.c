@@ -352,6 +352,24 @@ static void late_change_of_a_removed_device_is_recognized(void **state)
 	assert_int_equal(alices_view()->epoch, c.epoch);
 }
 
+static void change_of_a_removed_device_that_was_never_pinned_is_recognized(void **state)
+{
+	const struct groupstate hidden = f.group_state;
+	struct groupchange c;
+
+	(void)state;
+	memset(&f.group_state, 0, sizeof f.group_state);
+	fixture_link_device(&f, LAPTOP, OWNER);
+	f.group_state = hidden;
+	remove_laptop_secretly();
+	sessions_lookup(alice->sessions, f.devices[OWNER].account);
+	fixture_advance_ms(&f, 1000);
+	c = make_change(GROUPCHANGE_TIMER, LAPTOP, NO_ONE);
+	assert_true(sessions_signer_was_removed(alice->sessions, &c));
+	c = make_change(GROUPCHANGE_TIMER, OWNER, NO_ONE);
+	assert_false(sessions_signer_was_removed(alice->sessions, &c));
+}
+
 static void waiting_rekey_is_dropped_when_a_device_is_removed(void **state)
 {
 	const uint8_t hash[SHA256_LEN] = { 1 };
@@ -526,6 +544,7 @@ int main(void)
 		T(readmission_with_an_old_list_does_not_end_a_revocation),
 		T(readmission_does_not_let_a_removed_device_sign),
 		T(late_change_of_a_removed_device_is_recognized),
+		T(change_of_a_removed_device_that_was_never_pinned_is_recognized),
 		T(waiting_rekey_is_dropped_when_a_device_is_removed),
 		T(queued_key_is_not_encrypted_for_a_later_identity),
 		T(earlier_list_does_not_postpone_a_removal),
