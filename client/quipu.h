@@ -859,9 +859,10 @@ enum quipu_event_type {
 	QUIPU_EVENT_PRESENCE, /* account `id` is `online`, or was last seen at `time_ms` (or 0) */
 	QUIPU_EVENT_TYPING,   /* account `id` is typing in `conversation`, until `time_ms` */
 	/* The user should know about account or group `id`. `error` has the text, and one of the
-	 * names "identity-changed", "devices-changed", "alarm", "group-conflict", "not-linked",
-	 * "unreadable" and "approval". Every open process receives "identity-changed", "alarm" and
-	 * "group-conflict". If none has an event callback, they wait for the next one that does. */
+	 * names "identity-changed", "devices-changed", "alarm", "group-conflict", "number-changed",
+	 * "not-linked", "unreadable" and "approval". Every open process receives
+	 * "identity-changed", "alarm", "group-conflict" and "number-changed". If none has an event
+	 * callback, they wait for the next one that does. */
 	QUIPU_EVENT_SECURITY,
 	/* Background work failed with `error`. It is retried unless the name is "upload-failed". */
 	QUIPU_EVENT_WARNING, /* `id` is the message whose file could not be forwarded, or 0 */

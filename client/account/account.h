@@ -3,6 +3,7 @@
 #ifndef QUIPU_CLIENT_ACCOUNT_ACCOUNT_H
 #define QUIPU_CLIENT_ACCOUNT_ACCOUNT_H
 
+#include "base/proto/keylog_proof.h"
 #include "client/runtime/runtime.h"
 
 struct account {
@@ -80,9 +81,10 @@ void devices_poll(struct quipu *q);
 
 /* Makes the next audit start from the beginning. `number` is the account's, or empty. */
 void monitor_restart(struct quipu *q, const char *number);
-/* Remembers the result of a lookup, so that an audit can report when it no longer holds. */
-void monitor_on_number_found(struct quipu *q, const uint8_t tag[16], uint64_t account,
-			     const uint8_t value[SHA256_LEN]);
+/* Call it for the proof of each lookup, so that the audits can report when it no longer holds.
+ * `account` is 0 if the number is not listed. */
+void monitor_on_number_proven(struct quipu *q, const uint8_t tag[16], uint64_t account,
+			      const struct keylog_result *r);
 /* Starts the daily audit if it is due. */
 void monitor_start(struct quipu *q);
 void monitor_warn_if_failing(struct quipu *q);

@@ -64,10 +64,9 @@ static void on_match_proven(struct search_op *base, const struct key_log_answer 
 				"in the key log",
 				number->e164);
 		return;
-	} else {
-		monitor_on_number_found(base->common.q, number->tag, op->claimed[op->current],
-					claimed);
 	}
+	monitor_on_number_proven(base->common.q, number->tag, op->claimed[op->current],
+				 &answer->proof);
 	op->current++;
 	prove_next_match(op);
 }

@@ -6,7 +6,11 @@
  * Versions before the first audit may belong to an earlier holder of the number, so that audit is
  * part of registration. Each device audits daily. It then checks the other labels that it has used
  * (keylog_proof.h) and the tree heads of its peers. If the server refuses any of these proofs, the
- * audit is incomplete, and the user is warned. */
+ * audit is incomplete, and the user is warned.
+ *
+ * The server could log a false holder just before a registration, and show a contact the log up to
+ * there. The owner cannot notice that, so the contact watches the numbers that it has found, until
+ * a newer head must have reached it. Any further version is reported. */
 #include "base/codec/big_endian.h"
 #include "base/minmax.h"
 #include "client/account/account.h"
@@ -18,6 +22,7 @@
 
 #define AUDIT_INTERVAL_MS 86400000ull
 #define CHECK_INTERVAL_US (600 * 1000000ull) /* also the time limit of an attempt */
+#define WATCH_MS (30 * 86400000ull)	     /* for which a number that was found is checked */
 #define QUIET_ATTEMPTS 3 /* that may fail without a warning; so may those of one day */
 #define PAGES_MAX 256	 /* of history in one attempt, because the server decides its length */
 
@@ -255,36 +260,74 @@ static void start_label(struct audit_op *op, struct audit_progress *progress)
 
 /* ---- The numbers of other accounts ------------------------------------------------------- */
 
-void monitor_on_number_found(struct quipu *q, const uint8_t tag[16], uint64_t account,
-			     const uint8_t value[SHA256_LEN])
+static void store_found(struct quipu *q, const struct found_number *found)
 {
-	struct found_number found = { .account = account };
 	struct buf b = BUF_INIT;
 
-	memcpy(found.value, value, sizeof found.value);
-	found_number_put(&b, &found);
-	db_value_put(q->db, DB_VALUE_FOUND_NUMBER, get_be64(tag), b.data, b.len);
+	found_number_put(&b, found);
+	db_value_put(q->db, DB_VALUE_FOUND_NUMBER, get_be64(found->tag), b.data, b.len);
 	buf_release(&b);
 }
 
-/* The number's owner takes all versions before its registration for those of earlier holders, so
- * only the device that has used one can notice that it was false. */
-static void check_found_number(struct quipu *q, const uint8_t tag[16], const uint8_t *value)
+/* Compares a proof of a number's label with an earlier lookup. Returns true if the number is still
+ * watched. */
+static bool check_found_number(struct quipu *q, const uint8_t tag[16],
+			       const struct keylog_result *r)
 {
+	struct quipu_error notice;
 	struct found_number found;
 	struct buf b = BUF_INIT;
+	bool changed, watched = !db_value_get(q->db, DB_VALUE_FOUND_NUMBER, get_be64(tag), &b) &&
+				found_number_get(&found, b.data, b.len);
 
-	if (!keymap_is_empty(value) &&
-	    !db_value_get(q->db, DB_VALUE_FOUND_NUMBER, get_be64(tag), &b) &&
-	    found_number_get(&found, b.data, b.len) &&
-	    memcmp(found.value, value, SHA256_LEN) != 0) {
-		db_value_put(q->db, DB_VALUE_FOUND_NUMBER, get_be64(tag), NULL, 0);
-		runtime_warn(q, QUIPU_ERR_VERIFY, "number-reassigned",
-			     "the phone number with which you found %s now leads to another "
-			     "account; compare safety numbers to be sure whom you are writing to",
-			     quipu_name(q, found.account));
-	}
 	buf_release(&b);
+	if (!watched)
+		return false;
+	changed = r->state.versions != found.versions ||
+		  memcmp(found.value, keylog_last_value(r), SHA256_LEN) != 0;
+	if (changed) {
+		runtime_fail(&notice, QUIPU_ERR_VERIFY, "number-changed",
+			     "the phone number with which you found this account has since been "
+			     "hidden or reassigned. If you did not expect that, compare safety "
+			     "numbers");
+		security_store(q, found.account, &notice);
+	}
+	found.checked_ms = runtime_steady_ms(q);
+	watched = !changed && found.checked_ms < found.found_ms + WATCH_MS;
+	if (watched)
+		store_found(q, &found);
+	else
+		db_value_put(q->db, DB_VALUE_FOUND_NUMBER, get_be64(tag), NULL, 0);
+	return watched;
+}
+
+void monitor_on_number_proven(struct quipu *q, const uint8_t tag[16], uint64_t account,
+			      const struct keylog_result *r)
+{
+	struct found_number found = { .account = account, .versions = r->state.versions };
+
+	if (check_found_number(q, tag, r) || !account || account == q->account)
+		return;
+	found.found_ms = found.checked_ms = runtime_steady_ms(q);
+	memcpy(found.tag, tag, sizeof found.tag);
+	memcpy(found.value, keylog_last_value(r), sizeof found.value);
+	store_found(q, &found);
+}
+
+/* The intervals between the checks double. */
+static void add_if_due(void *arg, uint64_t id, struct bytes value)
+{
+	struct audit_op *op = arg;
+	struct keylog_label label;
+	struct found_number found;
+
+	(void)id;
+	if (!found_number_get(&found, value.data, value.len) ||
+	    (!op->out &&
+	     runtime_steady_ms(op->base.common.q) + found.found_ms < 2 * found.checked_ms))
+		return;
+	label = keylog_number_label(found.tag);
+	buf_put(&op->due, &label, sizeof label);
 }
 
 /* ---- The audit --------------------------------------------------------------------------- */
@@ -311,7 +354,7 @@ static void check_next_label(struct search_op *base, const struct key_log_answer
 	struct quipu *q = base->common.q;
 
 	if (previous && op->label.kind == KEYLOG_NUMBER)
-		check_found_number(q, op->label.id, keylog_last_value(&previous->proof));
+		check_found_number(q, op->label.id, &previous->proof);
 	op->label = keylog_account_label(q->account);
 	op->complete = !op->due.len && !key_log_has_gossip(q->sessions);
 	if (op->due.len) {
@@ -365,6 +408,7 @@ static void finish_label(struct audit_op *op)
 		return;
 	}
 	key_log_list_due(op->base.common.q->sessions, &op->due);
+	db_value_each(op->base.common.q->db, DB_VALUE_FOUND_NUMBER, add_if_due, op);
 	check_next_label(&op->base, NULL);
 }
 

@@ -188,6 +188,8 @@ bool runtime_wants_connection(const struct quipu *q);
 void runtime_emit(struct quipu *q, const struct quipu_event *event);
 /* Queues an event that has only an ID, unless the same one is queued. */
 void runtime_emit_change(struct quipu *q, enum quipu_event_type type, uint64_t id);
+/* Writes a QUIPU_EVENT_SECURITY with the code QUIPU_ERR_VERIFY in the current transaction. */
+void security_store(struct quipu *q, uint64_t account, const struct quipu_error *error);
 /* Queues a QUIPU_EVENT_WARNING. */
 void runtime_warn(struct quipu *q, int code, const char *name, const char *fmt, ...)
 	__attribute__((format(printf, 4, 5)));

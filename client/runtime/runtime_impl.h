@@ -63,8 +63,6 @@ void event_queue_deliver(struct quipu *q);
 
 /* security.c */
 void security_open(struct quipu *q);
-/* Writes a QUIPU_EVENT_SECURITY with the code QUIPU_ERR_VERIFY in the current transaction. */
-void security_store(struct quipu *q, uint64_t account, const struct quipu_error *error);
 /* Delivers the stored events that are new to this process. Call it directly after a commit. */
 void security_deliver(struct quipu *q);
 /* Another process may have stored events. */

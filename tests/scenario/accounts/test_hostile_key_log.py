@@ -134,13 +134,15 @@ def test_reset_excuses_no_forgery(attacker):
     assert REDIRECTED in attacker.warnings("bob")
 
 
-def test_contact_learns_that_a_number_leads_to_another_account(attacker):
+@pytest.mark.parametrize("value", [b"x" * 32, EMPTY], ids=["reassigned", "hidden"])
+def test_contact_learns_that_a_number_has_changed(attacker, value):
     attacker.register("bob")
     attacker.invite("alice")
     attacker.users.run("alice", "contacts", "add", "bob", NUMBER)
-    attacker.log.append(attacker.number_label, os.urandom(32))
-    attacker.log.grow(40)
-    assert attacker.warnings("alice").count("you found bob now leads to another account") == 1
+    assert not attacker.sync("alice", day=1)
+    attacker.log.append(attacker.number_label, value)
+    attacker.users.run("alice", "monitor", "reset")
+    assert attacker.warnings("alice").count("bob: the phone number with which you found") == 1
 
 
 def test_registration_warns_if_the_number_is_not_proven(attacker):

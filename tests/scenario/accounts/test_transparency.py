@@ -325,7 +325,7 @@ def test_account_commands_explain_an_outage_of_the_witness(work_dir):
             registration = users.register("bob", NUMBER)
             for part in "has not proven", "reports that its witnesses", "`quipu monitor`":
                 assert part in registration
-            assert "503" not in removal.stderr + listing.stderr + registration
+            assert "status 503" not in removal.stderr + listing.stderr + registration
         finally:
             node.finish()
 

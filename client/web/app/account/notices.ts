@@ -12,6 +12,7 @@ const NOTICES_MAX = 100;
 const STORED = [
   'alarm',
   'group-conflict',
+  'number-changed',
   'identity-changed',
   'approval',
   'not-linked',
