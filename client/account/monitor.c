@@ -355,13 +355,10 @@ static void check_next_label(struct search_op *base, const struct key_log_answer
 
 	if (previous && op->label.kind == KEYLOG_NUMBER)
 		check_found_number(q, op->label.id, &previous->proof);
-	op->label = keylog_account_label(q->account);
-	op->complete = !op->due.len && !key_log_has_gossip(q->sessions);
+	op->complete = !op->due.len;
 	if (op->due.len) {
 		op->due.len -= sizeof op->label;
 		memcpy(&op->label, op->due.data + op->due.len, sizeof op->label);
-	}
-	if (!op->complete) {
 		search_label(base, op->label, 0, check_next_label);
 		return;
 	}

@@ -228,6 +228,12 @@ static void collect_due_label(void *arg, const struct client_row *row)
 void key_log_list_due(const struct session_manager *m, struct buf *labels)
 {
 	key_rows_each(&m->rows, collect_due_label, &(struct due_labels){ m, labels });
+	MAP_FOREACH(slot, &m->peers) {
+		const struct keylog_label label = keylog_account_label(slot->key);
+
+		if (((const struct sessions_peer *)slot->val)->has_gossip)
+			buf_put(labels, &label, sizeof label);
+	}
 }
 
 /* ---- Gossip ------------------------------------------------------------------------------ */
@@ -293,25 +299,14 @@ static bool read_gossip(const struct session_manager *m, const struct sessions_p
 	return found;
 }
 
-/* A peer's heads only grow, so the proof of its newest one covers the others. */
-static bool is_newest(const struct session_manager *m, const struct sessions_peer *peer,
-		      const struct keylog_head *head)
-{
-	struct keylog_head last = { .epoch = peer->gossip_epoch, .size = peer->gossip_size };
-
-	if (!last.size)
-		read_gossip(m, peer, &last);
-	return head->epoch != last.epoch ? head->epoch > last.epoch : head->size > last.size;
-}
-
 bool key_log_on_gossip(struct session_manager *m, struct sessions_peer *peer,
 		       const uint8_t gossip[KEYLOG_GOSSIP_LEN])
 {
-	struct keylog_head head = m->log->head;
+	struct keylog_head head = m->log->head, pending;
 
 	keylog_gossip_get(&head, gossip);
 	if (!m->log->row.pinned || !head.size || same_tree(&head, &m->log->head) ||
-	    peer->flags & PEER_FLAG_FORKED || !is_newest(m, peer, &head) ||
+	    peer->flags & PEER_FLAG_FORKED || get_u64(head.root) == peer->gossip_root ||
 	    predates_reset(m, &head))
 		return false;
 	if (head.size > KEYLOG_SIZE_MAX || !keylog_head_is_signed(&head, m->log->row.key)) {
@@ -321,12 +316,11 @@ bool key_log_on_gossip(struct session_manager *m, struct sessions_peer *peer,
 				 "either the contact or the server is dishonest");
 	} else if (head.size == m->log->head.size) {
 		mark_forked(m, peer, &head);
-	} else {
+	} else if (!read_gossip(m, peer, &pending) || pending.size < head.size) {
 		/* The row keeps the server from stalling the check until the process exits. */
 		sessions_row_put(m, KEYSTORE_GOSSIP, peer->account, 0, gossip, KEYLOG_GOSSIP_LEN);
 		peer->has_gossip = true;
-		peer->gossip_epoch = head.epoch;
-		peer->gossip_size = head.size;
+		peer->gossip_root = get_u64(head.root);
 		return true;
 	}
 	return false;
@@ -344,25 +338,21 @@ static uint64_t find_gossip(const struct session_manager *m, uint64_t preferred,
 	return 0;
 }
 
-bool key_log_has_gossip(const struct session_manager *m)
-{
-	return find_gossip(m, 0, &(struct keylog_head){ 0 }) != 0;
-}
-
-/* Another search may have checked the same head meanwhile, and the peer may have sent a new one. */
+/* The peer may have sent a newer head meanwhile, which then stays. */
 static void finish_gossip(struct session_manager *m, const struct key_log_search *s,
 			  bool consistent)
 {
 	struct sessions_peer *peer = peers_find(m, s->gossiping_peer);
-	struct keylog_head head;
+	struct keylog_head pending;
 
-	if (!read_gossip(m, peer, &head) || head.size != s->query.peer ||
-	    memcmp(head.root, s->peer_root, sizeof head.root) != 0)
+	if (!read_gossip(m, peer, &pending))
 		return;
-	peer->has_gossip = false;
-	sessions_row_put(m, KEYSTORE_GOSSIP, peer->account, 0, NULL, 0);
+	if (!consistent || same_tree(&pending, &s->peer_head)) {
+		peer->has_gossip = false;
+		sessions_row_put(m, KEYSTORE_GOSSIP, peer->account, 0, NULL, 0);
+	}
 	if (!consistent)
-		mark_forked(m, peer, &head);
+		mark_forked(m, peer, &s->peer_head);
 }
 
 /* ---- Searches ---------------------------------------------------------------------------- */
@@ -382,8 +372,6 @@ uint32_t key_log_own_epoch(const struct session_manager *m)
 void key_log_prepare(struct session_manager *m, struct key_log_search *s, struct keylog_label label,
 		     uint32_t first)
 {
-	struct keylog_head gossip;
-
 	*s = (struct key_log_search){ .query = { .label = label,
 						 .known = load_label(m, label),
 						 .from = m->log->head.size,
@@ -394,11 +382,8 @@ void key_log_prepare(struct session_manager *m, struct key_log_search *s, struct
 				      .generation = m->log->generation };
 	if (keylog_label_account(&label) == m->cfg.account && !first)
 		s->own_epoch = key_log_own_epoch(m);
-	s->gossiping_peer = find_gossip(m, keylog_label_account(&label), &gossip);
-	if (s->gossiping_peer) {
-		s->query.peer = gossip.size;
-		memcpy(s->peer_root, gossip.root, sizeof gossip.root);
-	}
+	s->gossiping_peer = find_gossip(m, keylog_label_account(&label), &s->peer_head);
+	s->query.peer = s->gossiping_peer ? s->peer_head.size : 0;
 }
 
 void key_log_format_path(const struct key_log_search *s, char path[KEY_LOG_PATH_SIZE])
@@ -517,8 +502,8 @@ static enum key_log_verdict check_proof(const struct key_log_search *s,
 					struct key_log_answer *out, struct err *e)
 {
 	const struct keylog_query *q = &s->query;
-	int rv = keylog_verify(&out->proof, buf_bytes(proof), q, head, s->pinned.root, s->peer_root,
-			       e);
+	int rv = keylog_verify(&out->proof, buf_bytes(proof), q, head, s->pinned.root,
+			       s->peer_head.root, e);
 
 	if (rv)
 		return rv == ERR_FORMAT ? KEY_LOG_MALFORMED : KEY_LOG_CONTRADICTED;

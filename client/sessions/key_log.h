@@ -37,7 +37,7 @@ struct key_log_search {
 	struct keylog_query query;
 	struct keylog_head pinned;
 	uint64_t gossiping_peer; /* whose tree head the search checks, or 0 */
-	tlog_hash peer_root;
+	struct keylog_head peer_head;
 	bool reuse; /* the pinned head is so new that the server need not sign another */
 	uint64_t nonce;
 	uint32_t generation;
@@ -85,7 +85,8 @@ void key_log_distrust(struct session_manager *m, uint64_t account, const char *r
 
 /* ---- Labels ------------------------------------------------------------------------------ */
 
-/* Appends each struct keylog_label that must be checked again, because the log has grown. */
+/* Appends each struct keylog_label that must be checked again, because the log has grown or
+ * its account has sent a tree head. */
 void key_log_list_due(const struct session_manager *m, struct buf *labels);
 void key_log_forget_account(struct session_manager *m, uint64_t account);
 
@@ -100,7 +101,6 @@ void key_log_attach_head(const struct session_manager *m, struct content *c);
  * another log stays unproven until the user resets the log, because each fork has valid proofs. */
 bool key_log_on_gossip(struct session_manager *m, struct sessions_peer *peer,
 		       const uint8_t gossip[KEYLOG_GOSSIP_LEN]);
-bool key_log_has_gossip(const struct session_manager *m);
 #define KEY_LOG_FORKED "this contact and this device see different key logs from the server"
 
 #endif
