@@ -29,14 +29,15 @@ enum group_info_flags {
 /* The record of a group that this account is or was a member of. The picture is stored apart. */
 struct group_info {
 	uint64_t id;
-	uint8_t flags;	      /* enum group_info_flags */
-	uint8_t suffix;	      /* see names_set_group_info() */
-	uint8_t queries;      /* rounds of queries for the current info so far */
-	uint64_t query_ms;    /* steady time of the next round, or 0 */
-	uint64_t source;      /* the member that is most likely to answer, or 0 */
-	uint64_t author;      /* the member that set the info or added this account; 0 if unknown */
-	uint64_t inviter;     /* the account that admitted this one, or this one; 0 if unknown */
-	uint64_t profiles_ms; /* steady time of the next check of the members' profiles, or 0 */
+	uint8_t flags;	   /* enum group_info_flags */
+	uint8_t suffix;	   /* see names_set_group_info() */
+	uint8_t queries;   /* rounds of queries for the current info so far */
+	uint64_t query_ms; /* steady time of the next round, or 0 */
+	uint64_t source;   /* the member that is most likely to answer, or 0 */
+	uint64_t author;   /* the member that set the info or added this account; 0 if unknown */
+	uint64_t inviter;  /* the account that admitted this one, or this one; 0 if unknown */
+	struct group_identity inviter_identity; /* with which it signed that change */
+	uint64_t profiles_ms;	/* steady time of the next check of the members' profiles, or 0 */
 	uint8_t profile_checks; /* that have left a profile missing */
 	/* The epoch of this account's earliest device list whose devices may know the table key. */
 	uint32_t table_list_epoch;

@@ -568,7 +568,7 @@ static void on_accepted(struct runtime_op *op, const struct runtime_response *r)
 		runtime_op_fail_response(op, r, "cannot accept the invitation");
 		return;
 	}
-	timeline_answer_invitation(op->q, ((struct change_op *)op)->group, true);
+	timeline_choose_group(op->q, ((struct change_op *)op)->group);
 	runtime_op_succeed(op);
 }
 

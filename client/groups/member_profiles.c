@@ -147,7 +147,7 @@ static void request_rekey(struct quipu *q, const struct group_info *info)
 	const struct groupstate *s = sessions_group_state(q->sessions, info->id);
 	uint8_t key[PRIM_KEY], hash[SHA256_LEN];
 
-	if (!invitation_was_accepted(q, info->id, info->inviter))
+	if (!group_was_chosen(q, info))
 		return;
 	derive_table_key(q, s->hash, key);
 	sha256(key, sizeof key, hash);
@@ -241,8 +241,10 @@ void member_profiles_on_change(struct quipu *q, struct group_info *info,
 	bool rekeyed = groupchange_sets_table_key(c), admitted = admits(c, q->account);
 	bool admission = groupchange_admits(c) || c->action == GROUPCHANGE_JOIN;
 
-	if (admitted)
+	if (admitted) {
 		info->inviter = sessions_signer_was_removed(q->sessions, c) ? 0 : c->actor;
+		info->inviter_identity = group_identity_of(&c->list);
+	}
 	if (admission)
 		info->flags |= GROUP_HAS_NEWCOMER;
 	if (rekeyed || !info->table_list_epoch)
@@ -454,7 +456,7 @@ static void offer_own_key(struct check *c, const struct group_info *info)
 	bool offered;
 
 	profile_key_get(q, q->account, &own);
-	offered = own.version && invitation_was_accepted(q, c->group, info->inviter);
+	offered = own.version && group_was_chosen(q, info);
 	if (!removed_device_may_know_key(q, info)) {
 		if (offered)
 			offer_key(c->table, q->account, &own);

@@ -103,6 +103,20 @@ void timeline_answer_invitation(struct quipu *q, uint64_t group, bool accept)
 	crdt_release(&delta);
 }
 
+void timeline_choose_group(struct quipu *q, uint64_t group)
+{
+	struct crdt delta;
+	uint8_t key[8];
+
+	timeline_answer_invitation(q, group, true);
+	if (invitation_answered_until(q, CRDT_CHOSEN, group) || !db_write(q->db))
+		return;
+	crdt_init(&delta);
+	crdt_raise(&delta, CRDT_CHOSEN, crdt_conversation_key(key, group), 1);
+	account_state_update(q->sessions, &delta, NULL);
+	crdt_release(&delta);
+}
+
 static bool has_accepted_inviter(struct quipu *q, const struct summary *s)
 {
 	return s->inviter && s->inviter != q->account && timeline_is_accepted(q, s->inviter) &&

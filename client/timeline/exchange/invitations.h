@@ -16,5 +16,7 @@ void invitations_poll(struct quipu *q);
 /* Records on all devices that the invitation to a group, if there is one, was accepted or declined.
  * Only in the holder. Begins the write transaction if necessary. */
 void timeline_answer_invitation(struct quipu *q, uint64_t group, bool accept);
+/* Accepts a group by the user's own action. See group_was_chosen(). */
+void timeline_choose_group(struct quipu *q, uint64_t group);
 
 #endif

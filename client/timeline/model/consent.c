@@ -55,12 +55,34 @@ bool timeline_is_accepted(struct quipu *q, uint64_t conversation)
 		contacts_is_named(q, conversation) || contacts_is_accepted(q, conversation));
 }
 
-bool invitation_was_accepted(struct quipu *q, uint64_t group, uint64_t inviter)
+static bool has_written_to(struct quipu *q, uint64_t conversation)
 {
 	struct summary s;
 
-	summary_get(q, group, &s);
-	return timeline_is_accepted(q, group) &&
-	       (s.answered || invitation_answered_until(q, CRDT_INVITATION, group) ||
-		(inviter && timeline_is_accepted(q, inviter)));
+	summary_get(q, conversation, &s);
+	return s.answered;
+}
+
+/* A change can name any account as its actor, so the key must be the one that the user knows. */
+static bool has_chosen_inviter(struct quipu *q, const struct group_info *info)
+{
+	struct sessions_peer_info inviter;
+
+	if (!info->inviter || contacts_is_blocked(q, info->inviter) ||
+	    !(info->inviter == q->account || contacts_is_named(q, info->inviter) ||
+	      has_written_to(q, info->inviter)))
+		return false;
+	sessions_get_peer(q->sessions, info->inviter, &inviter);
+	if (inviter.epoch < info->inviter_identity.list_epoch)
+		sessions_lookup(q->sessions, info->inviter);
+	return inviter.known && !(inviter.verified && inviter.changed) &&
+	       !memcmp(inviter.fingerprint, info->inviter_identity.fingerprint,
+		       sizeof inviter.fingerprint);
+}
+
+bool group_was_chosen(struct quipu *q, const struct group_info *info)
+{
+	return timeline_is_accepted(q, info->id) &&
+	       (has_written_to(q, info->id) ||
+		invitation_answered_until(q, CRDT_CHOSEN, info->id) || has_chosen_inviter(q, info));
 }

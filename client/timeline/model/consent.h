@@ -2,6 +2,7 @@
 #ifndef QUIPU_CLIENT_TIMELINE_MODEL_CONSENT_H
 #define QUIPU_CLIENT_TIMELINE_MODEL_CONSENT_H
 
+#include "client/contacts/group_info.h"
 #include "client/timeline/model/rows.h"
 
 /* Returns true if the user has not consented to the group's record with this timestamp. */
@@ -14,9 +15,10 @@ bool message_is_request(struct quipu *q, const struct summary *s, uint64_t lampo
  * it is a message request, an invitation or blocked, and must cause no automatic message. Safe to
  * call from inside the session manager. */
 bool timeline_is_accepted(struct quipu *q, uint64_t conversation);
-/* Like timeline_is_accepted(), but the absence of a request flag does not suffice. The records that
- * have it may have been dropped, or may have preceded this device. */
-bool invitation_was_accepted(struct quipu *q, uint64_t group, uint64_t inviter);
+/* Like timeline_is_accepted(), but ignores the server's flags and its list of contacts, because a
+ * secret depends on it. The user must have accepted, created, joined or written to the group, or
+ * have named or written to its inviter. May start a lookup of that account. */
+bool group_was_chosen(struct quipu *q, const struct group_info *info);
 /* Returns the timestamp up to which a group is accepted (CRDT_INVITATION) or declined. */
 uint64_t invitation_answered_until(struct quipu *q, enum crdt_table table, uint64_t group);
 

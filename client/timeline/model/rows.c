@@ -189,7 +189,8 @@ static void set_counts(struct quipu *q, struct msgrow *r, unsigned counts)
 	adjust(&s.n_unread, COUNT_UNREAD, added, removed);
 	if (added & COUNT_RECEIVED && r->lamport > *newest)
 		*newest = r->lamport;
-	if (added & (COUNT_SENT | COUNT_PENDING))
+	/* The server can invent an undecryptable record from this account. */
+	if (added & (COUNT_SENT | COUNT_PENDING) && r->kind != QUIPU_MESSAGE_UNDECRYPTABLE)
 		s.answered = true;
 	if (added & (COUNT_SENT | COUNT_PENDING) && is_group_id(s.id))
 		s.accepted = max_u64(s.accepted, added & COUNT_SENT ? r->lamport : s.requested);

@@ -26,11 +26,12 @@ const typeOf = (value) => (value instanceof Map ? ORSET
   : Array.isArray(value) ? LWW : MAX_INT);
 
 export const [
-  READ, MUTE, PIN, ARCHIVE, DRAFT, LABEL, TIMER, NAME, PROFILE, INVITATION, DECLINED,
-] = Array.from({ length: 11 }, (_, i) => i + 1);
+  READ, MUTE, PIN, ARCHIVE, DRAFT, LABEL, TIMER, NAME, PROFILE, INVITATION, DECLINED, CHOSEN,
+] = Array.from({ length: 12 }, (_, i) => i + 1);
 const TYPES = {
   [READ]: MAX_INT, [MUTE]: LWW, [PIN]: LWW, [ARCHIVE]: LWW, [DRAFT]: LWW, [LABEL]: ORSET,
   [TIMER]: LWW, [NAME]: LWW, [PROFILE]: MAX_INT, [INVITATION]: MAX_INT, [DECLINED]: MAX_INT,
+  [CHOSEN]: MAX_INT,
 };
 
 export const conversation = (id) => toHex(bigEndian(id, 8));

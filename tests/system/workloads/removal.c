@@ -90,9 +90,7 @@ static void check_table_key(const struct stolen_table_key *k)
 	const struct device *primary = informed_primary(k);
 	const uint8_t *key = primary ? table_key_of(primary, k->group) : NULL;
 
-	if (key &&
-	    invitation_was_accepted(primary->q, k->group,
-				    group_info_find(primary->q, k->group)->inviter) &&
+	if (key && group_was_chosen(primary->q, group_info_find(primary->q, k->group)) &&
 	    !groups_is_denied(primary->q, k->group))
 		expect(memcmp(key, k->key, PRIM_KEY), "a removed device knows a table key of %s",
 		       primary->name);

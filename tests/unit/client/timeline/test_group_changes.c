@@ -5,7 +5,8 @@
 #include "client/contacts/profiles.h"
 #include "client/sessions/group_table.h"
 #include "client/timeline/exchange/group_changes.h"
-#include "client/timeline/model/rows.h"
+#include "client/timeline/exchange/invitations.h"
+#include "client/timeline/model/consent.h"
 #include "tests/lib/group_signer.h"
 #include "tests/lib/runtime_fixture.h"
 
@@ -326,6 +327,49 @@ static void one_group_cannot_rename_a_member_of_another(void **state)
 	assert_true(offer_profile(f, MEMBER, "Carol"));
 }
 
+static bool is_chosen(struct runtime_fixture *f)
+{
+	bool chosen;
+
+	runtime_fixture_advance(f, 0);
+	AZ(runtime_enter(f->q, 0, NULL));
+	chosen = group_was_chosen(f->q, group_info_find(f->q, GROUP));
+	AZ(runtime_leave(f->q, 0, NULL));
+	return chosen;
+}
+
+static void server_cannot_choose_a_group_for_the_user(void **state)
+{
+	struct runtime_fixture *f = *state;
+	struct change create = commit(f, GROUPCHANGE_CREATE, GROUP_ROLE_NONE);
+	struct sessions_peer *owner = peers_find_or_add(f->q->sessions, OWNER);
+	struct client_record forged = record(f, ME);
+	struct group_info *info;
+
+	create.notice.flags |= CLIENT_RECORD_REQUEST;
+	apply(f, create);
+	info = group_info_find_or_add(f->q, GROUP);
+	info->inviter = OWNER;
+	info->inviter_identity = group_identity_of(&create.change.list);
+	owner->list = create.change.list;
+	owner->has_list = true;
+	post(f, record(f, MEMBER), "without the request flag");
+	post(f, runtime_fixture_record(f, OWNER, 0), "a direct message without it");
+	forged.form = CLIENT_UNREADABLE;
+	runtime_fixture_deliver(f, forged, NULL);
+	assert_false(is_invitation(f));
+	assert_false(is_chosen(f));
+
+	AZ(quipu_set_contact(f->q, OWNER, "owner", NULL));
+	assert_true(is_chosen(f));
+	owner->list = group_signer_list(MEMBER); /* the change was signed with a false key */
+	assert_false(is_chosen(f));
+	AZ(runtime_enter(f->q, 0, NULL));
+	timeline_choose_group(f->q, GROUP);
+	AZ(runtime_leave(f->q, 0, NULL));
+	assert_true(is_chosen(f));
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -337,6 +381,7 @@ int main(void)
 		T(device_that_fetched_ahead_reaches_the_same_result),
 		T(former_admin_cannot_backdate_a_deletion_by_resending),
 		T(one_group_cannot_rename_a_member_of_another),
+		T(server_cannot_choose_a_group_for_the_user),
 		T(only_members_confirm_a_group_message),
 		T(invitation_is_pending_before_its_first_message),
 		T(earlier_consent_does_not_cover_an_addition_whose_notice_was_lost),
