@@ -16,6 +16,8 @@
 #include <limits.h>
 #include <string.h>
 
+#define FRESH_PROOF_MS 60000
+
 /* ---- storage ----------------------------------------------------------------------------- */
 
 void groups_store_sender_key(struct session_manager *m, struct sessions_group *g)
@@ -262,15 +264,16 @@ bool groups_distribute_key(struct session_manager *m, struct sessions_group *g)
 	return true;
 }
 
-/* The key must go to the members' current devices. The group reports changes of a device list only
- * from the member's admission on, so a list that was pinned earlier may be outdated. */
+/* The key must go to the members' current devices, even if the server keeps a change out of the
+ * group. A list that has just been proven, as for the member's admission, is not fetched again. */
 static void start_distribution(struct session_manager *m, struct sessions_group *g)
 {
 	for (uint32_t i = 0; i < g->state.n; i++) {
 		struct sessions_peer *member = peers_touch(m, g->state.members[i], ORIGIN_MEMBER);
 
 		if (!g->want_distribution && member->account != m->cfg.account &&
-		    needs_key(m, g, member))
+		    needs_key(m, g, member) &&
+		    (!member->has_list || peers_proof_age_ms(m, member) > FRESH_PROOF_MS))
 			member->want_list = true;
 		inbound_expedite_lookup(member);
 	}
