@@ -24,6 +24,7 @@ enum group_info_flags {
 	GROUP_DENIED = 16,
 	GROUP_ANNOUNCE_KEY = 32, /* this device must send its new table key to the group */
 	GROUP_HAS_NEWCOMER = 64, /* a member was admitted since this account's last rekey */
+	GROUP_CHOSEN = 128,	 /* the user shares the profile here; see group_was_chosen() */
 };
 
 /* The record of a group that this account is or was a member of. The picture is stored apart. */

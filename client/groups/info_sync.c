@@ -363,9 +363,12 @@ static void on_change(struct quipu *q, const struct groupchange *c)
 {
 	const struct groupstate *s = sessions_group_state(q->sessions, c->group);
 	struct group_info *info = group_info_find_or_add(q, c->group);
-	bool own = c->actor == q->account, targeted = contains(c->targets, c->n, q->account);
+	bool own = sessions_change_is_own(q->sessions, c), about_self = c->actor == q->account;
+	bool targeted = contains(c->targets, c->n, q->account);
 
 	info->flags &= (uint8_t)~GROUP_DENIED;
+	if (own && c->action != GROUPCHANGE_LEAVE)
+		info->flags |= GROUP_CHOSEN;
 	switch (c->action) {
 	case GROUPCHANGE_CREATE:
 	case GROUPCHANGE_TITLE:
@@ -393,9 +396,9 @@ static void on_change(struct quipu *q, const struct groupchange *c)
 	case GROUPCHANGE_JOIN:
 	case GROUPCHANGE_DEVICE:
 	case GROUPCHANGE_REREGISTERED:
-		if (own && (c->action == GROUPCHANGE_DEVICE || info->source == q->account))
+		if (about_self && (c->action == GROUPCHANGE_DEVICE || info->source == q->account))
 			info->source = c->action == GROUPCHANGE_DEVICE ? q->account : 0;
-		if (own)
+		if (about_self)
 			schedule_query(q, info, 0);
 		if (c->action == GROUPCHANGE_REREGISTERED &&
 		    sessions_group_has_this_device(q->sessions, c->group))

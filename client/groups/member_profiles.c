@@ -226,8 +226,8 @@ static void update_table(struct quipu *q, const struct groupstate *s, const stru
 	for (size_t i = 0; restart && i < t->n; i++)
 		t->entries[i].uploaded = false;
 	t->after = restart ? 0 : t->after;
-	if (groupchange_admits(c) && c->actor == q->account && c->device == q->device &&
-	    !s->departed)
+	if (groupchange_admits(c) && sessions_change_is_own(q->sessions, c) &&
+	    c->device == q->device && !s->departed)
 		introduce_targets(q, s, t, c);
 	if (stored || t->n)
 		store_table(q, s->group, t);
@@ -249,7 +249,7 @@ void member_profiles_on_change(struct quipu *q, struct group_info *info,
 		info->flags |= GROUP_HAS_NEWCOMER;
 	if (rekeyed || !info->table_list_epoch)
 		info->table_list_epoch = groupstate_identity(s, q->account).list_epoch;
-	if (c->action == GROUPCHANGE_REKEY && c->actor == q->account)
+	if (c->action == GROUPCHANGE_REKEY && sessions_change_is_own(q->sessions, c))
 		on_own_rekey(q, info, s, c);
 	if (c->action != GROUPCHANGE_DEVICE)
 		update_table(q, s, c, rekeyed || admitted);
@@ -449,14 +449,19 @@ static bool has_key(const struct table *t, uint64_t account, const struct profil
 
 /* A linked device cannot tell whether a device was removed before it was linked, so it replaces the
  * table key only if it has to. */
-static void offer_own_key(struct check *c, const struct group_info *info)
+static void offer_own_key(struct check *c, struct group_info *info)
 {
 	struct quipu *q = c->op.q;
 	struct profile_key own;
 	bool offered;
 
+	/* The choice outlasts the inviter's key, and its place among the contacts. */
+	if (!(info->flags & GROUP_CHOSEN) && group_was_chosen(q, info)) {
+		info->flags |= GROUP_CHOSEN;
+		group_info_save(q, info);
+	}
 	profile_key_get(q, q->account, &own);
-	offered = own.version && group_was_chosen(q, info);
+	offered = own.version && info->flags & GROUP_CHOSEN;
 	if (!removed_device_may_know_key(q, info)) {
 		if (offered)
 			offer_key(c->table, q->account, &own);

@@ -152,6 +152,14 @@ bool sessions_group_has_member(const struct session_manager *m, uint64_t group, 
 	       (account == m->cfg.account || !groups_list_is_withheld(m, g, peer));
 }
 
+bool sessions_change_is_own(const struct session_manager *m, const struct groupchange *c)
+{
+	const struct sessions_peer *own = peers_find(m, m->cfg.account);
+
+	return !groupchange_is_server_issued(c) && c->actor == m->cfg.account && own &&
+	       own->has_list && !memcmp(c->list.aik, own->list.aik, sizeof c->list.aik);
+}
+
 int sessions_read_group(const struct vault *v, const struct client_row *row, struct groupstate *s)
 {
 	struct buf b = BUF_INIT;

@@ -306,8 +306,8 @@ bool key_log_on_gossip(struct session_manager *m, struct sessions_peer *peer,
 
 	keylog_gossip_get(&head, gossip);
 	if (!m->log->row.pinned || !head.size || same_tree(&head, &m->log->head) ||
-	    peer->flags & PEER_FLAG_FORKED || get_u64(head.root) == peer->gossip_root ||
-	    predates_reset(m, &head))
+	    peer->flags & PEER_FLAG_FORKED ||
+	    !memcmp(head.root, peer->gossip_root, sizeof head.root) || predates_reset(m, &head))
 		return false;
 	if (head.size > KEYLOG_SIZE_MAX || !keylog_head_is_signed(&head, m->log->row.key)) {
 		/* Any device can invent such a head. */
@@ -320,7 +320,7 @@ bool key_log_on_gossip(struct session_manager *m, struct sessions_peer *peer,
 		/* The row keeps the server from stalling the check until the process exits. */
 		sessions_row_put(m, KEYSTORE_GOSSIP, peer->account, 0, gossip, KEYLOG_GOSSIP_LEN);
 		peer->has_gossip = true;
-		peer->gossip_root = get_u64(head.root);
+		memcpy(peer->gossip_root, head.root, sizeof head.root);
 		return true;
 	}
 	return false;

@@ -290,6 +290,9 @@ uint64_t sessions_new_group_id(struct session_manager *m, const uint8_t nonce[SH
 int sessions_group_change(struct session_manager *m, uint64_t group,
 			  const struct sessions_group_request *request, struct err *e);
 
+/* Returns true if a verified change was signed under this account's identity key. Its actor alone
+ * proves nothing, because a group can admit any account with a false identity. */
+bool sessions_change_is_own(const struct session_manager *m, const struct groupchange *c);
 /* Returns true if the signer of a change that was just applied is a removed device, unless the
  * change precedes this device or may have been in flight. Such a change is still applied in a group
  * that was new to this device or to the signer, because it cannot be told from an old one. */

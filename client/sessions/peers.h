@@ -85,8 +85,8 @@ struct sessions_peer {
 	bool not_cosigned;    /* it failed because the server is waiting for its witnesses */
 	bool has_gossip;      /* its KEYSTORE_GOSSIP row exists */
 	uint64_t gossip_us;   /* token bucket of the lookups for its tree heads */
-	uint64_t gossip_root; /* the start of the root of the last one that needed a proof */
-	unsigned renew_mask;  /* bit i: list.devices[i] needs a new session */
+	uint8_t gossip_root[SHA256_LEN]; /* of the last one that needed a proof */
+	unsigned renew_mask;		 /* bit i: list.devices[i] needs a new session */
 	/* Bit i: the server reports that list.devices[i] was removed. This needs no signature,
 	 * because the server can withhold messages from a device in any case. */
 	unsigned removed_mask;

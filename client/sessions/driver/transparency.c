@@ -108,7 +108,7 @@ int sessions_key_log_reset(struct session_manager *m, struct err *e)
 			inbound_lookup(m, peer->account, peer->inbound.origin);
 		peer->recheck_proof = true;
 		peer->has_gossip = false;
-		peer->gossip_root = 0;
+		memset(peer->gossip_root, 0, sizeof peer->gossip_root);
 		if (!(peer->flags & (PEER_FLAG_FORKED | PEER_FLAG_FOREIGN_LOG)))
 			continue;
 		peer->flags &= (uint8_t)~(PEER_FLAG_FORKED | PEER_FLAG_FOREIGN_LOG);

@@ -27,7 +27,7 @@ void upkeep_on_applied(struct session_manager *m, struct sessions_group *g,
 		       const struct groupchange *c)
 {
 	if (c->action == GROUPCHANGE_INVITE && c->data_len)
-		g->upkeep.invite_list_epoch = c->actor == m->cfg.account ? c->list.epoch : 0;
+		g->upkeep.invite_list_epoch = sessions_change_is_own(m, c) ? c->list.epoch : 0;
 	if (prim_is_zero(g->state.invite_key, sizeof g->state.invite_key))
 		g->upkeep.invite_list_epoch = g->upkeep.revocations = 0;
 }

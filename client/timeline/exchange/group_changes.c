@@ -99,7 +99,10 @@ static void record_inviter(struct quipu *q, const struct groupchange *c, unsigne
 	summary_get(q, c->group, &s);
 	if (s.inviter && flags & ROW_IMPORTED)
 		return;
-	s.inviter = flags & ROW_REMOVED_SIGNER ? 0 : c->actor;
+	s.inviter = c->actor;
+	if (flags & ROW_REMOVED_SIGNER || (c->actor == q->account && !(flags & ROW_IMPORTED) &&
+					   !sessions_change_is_own(q->sessions, c)))
+		s.inviter = 0;
 	summary_put(q, &s);
 	q->timeline->invitations_checked = false;
 }

@@ -69,8 +69,7 @@ static bool has_chosen_inviter(struct quipu *q, const struct group_info *info)
 	struct sessions_peer_info inviter;
 
 	if (!info->inviter || contacts_is_blocked(q, info->inviter) ||
-	    !(info->inviter == q->account || contacts_is_named(q, info->inviter) ||
-	      has_written_to(q, info->inviter)))
+	    !(contacts_is_named(q, info->inviter) || has_written_to(q, info->inviter)))
 		return false;
 	sessions_get_peer(q->sessions, info->inviter, &inviter);
 	if (inviter.epoch < info->inviter_identity.list_epoch)
@@ -83,6 +82,6 @@ static bool has_chosen_inviter(struct quipu *q, const struct group_info *info)
 bool group_was_chosen(struct quipu *q, const struct group_info *info)
 {
 	return timeline_is_accepted(q, info->id) &&
-	       (has_written_to(q, info->id) ||
+	       (info->flags & GROUP_CHOSEN || has_written_to(q, info->id) ||
 		invitation_answered_until(q, CRDT_CHOSEN, info->id) || has_chosen_inviter(q, info));
 }

@@ -16,7 +16,7 @@ bool message_is_request(struct quipu *q, const struct summary *s, uint64_t lampo
  * call from inside the session manager. */
 bool timeline_is_accepted(struct quipu *q, uint64_t conversation);
 /* Like timeline_is_accepted(), but ignores the server's flags and its list of contacts, because a
- * secret depends on it. The user must have accepted, created, joined or written to the group, or
+ * secret depends on it. The user must have accepted, joined, changed or written to the group, or
  * have named or written to its inviter. May start a lookup of that account. */
 bool group_was_chosen(struct quipu *q, const struct group_info *info);
 /* Returns the timestamp up to which a group is accepted (CRDT_INVITATION) or declined. */

@@ -370,6 +370,42 @@ static void server_cannot_choose_a_group_for_the_user(void **state)
 	assert_true(is_chosen(f));
 }
 
+/* Returns true if adding a contact as this device, under the given list, causes a secret to
+ * leave. */
+static bool addition_shares_secrets(struct runtime_fixture *f, struct change add,
+				    struct devlist list)
+{
+	struct buf table = BUF_INIT;
+	bool shares;
+
+	add.change.action = GROUPCHANGE_ADD;
+	add.change.actor = ME;
+	add.change.device = f->q->device;
+	add.change.list = list;
+	AZ(runtime_enter(f->q, 0, NULL));
+	profile_key_put(f->q, MEMBER, &(struct profile_key){ .version = 5, .direct = true });
+	groups_module.on_sessions(f->q, &(struct sessions_event){ .type = SESSIONS_EV_GROUP_CHANGE,
+								  .change = &add.change });
+	shares = group_info_find(f->q, GROUP)->flags & (GROUP_ANNOUNCE | GROUP_CHOSEN) ||
+		 !db_value_get(f->db, DB_VALUE_GROUP_PROFILES, GROUP, &table);
+	AZ(runtime_leave(f->q, 0, NULL));
+	buf_release(&table);
+	return shares;
+}
+
+static void change_with_a_false_key_is_no_action_of_the_user(void **state)
+{
+	struct runtime_fixture *f = *state;
+	struct sessions_peer *own = peers_find_or_add(f->q->sessions, ME);
+	struct change create = commit(f, GROUPCHANGE_CREATE, GROUP_ROLE_NONE);
+
+	apply(f, create);
+	own->list = group_signer_list(ME);
+	own->has_list = true;
+	assert_false(addition_shares_secrets(f, create, group_signer_list(0x55)));
+	assert_true(addition_shares_secrets(f, create, own->list));
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -382,6 +418,7 @@ int main(void)
 		T(former_admin_cannot_backdate_a_deletion_by_resending),
 		T(one_group_cannot_rename_a_member_of_another),
 		T(server_cannot_choose_a_group_for_the_user),
+		T(change_with_a_false_key_is_no_action_of_the_user),
 		T(only_members_confirm_a_group_message),
 		T(invitation_is_pending_before_its_first_message),
 		T(earlier_consent_does_not_cover_an_addition_whose_notice_was_lost),
