@@ -49,10 +49,24 @@ static void step(void)
 	world.media.fail_permille = world.media.lost_permille = (unsigned)PICK(0, 0, 200);
 }
 
+/* Without a majority that agrees on the time, one gateway rejects the tokens of another until an
+ * operator corrects the clocks. A single wrong clock stays. */
+static void calm(void)
+{
+	struct sim_node *nodes = world.cluster.nodes;
+	unsigned wrong = 0;
+
+	for (unsigned i = 1; i <= world.config.nodes; i++)
+		wrong += nodes[i].wall_off_ms != 0;
+	for (unsigned i = 1; wrong > 1 && i <= world.config.nodes; i++)
+		nodes[i].wall_off_ms = 0;
+}
+
 const struct workload server_faults_workload = {
 	.name = "server_faults",
 	.percent = 50,
 	.configure = configure,
 	.step = step,
 	.pause_us = SECONDS,
+	.calm = calm,
 };
