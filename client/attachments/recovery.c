@@ -255,7 +255,6 @@ static void on_answer(struct quipu *q, const struct client_record *r, const stru
 /* Only the author's account answers others, and only those who are still in the conversation. */
 static bool may_ask(struct quipu *q, uint64_t account, const struct reference *ref)
 {
-	const struct groupstate *group;
 	struct msgrow message;
 
 	if (account == q->account || account == FORWARD)
@@ -268,8 +267,7 @@ static bool may_ask(struct quipu *q, uint64_t account, const struct reference *r
 		return false;
 	if (!is_group_id(message.conversation))
 		return account == message.conversation;
-	group = runtime_group_state(q, message.conversation);
-	return group && groupstate_role(group, account) != GROUP_ROLE_NONE;
+	return sessions_group_has_member(q->sessions, message.conversation, account);
 }
 
 static bool has_space_for(struct quipu *q, uint64_t account)
