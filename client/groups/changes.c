@@ -269,6 +269,8 @@ static void submit(struct change_op *c, const struct sessions_group_request *req
 
 	c->submitted = rv == 0;
 	c->leaves = request->action == GROUPCHANGE_LEAVE;
+	if (c->submitted && !c->leaves)
+		timeline_choose_group(c->op.q, c->group);
 	if (rv)
 		runtime_op_fail(&c->op, rv == ERR_FULL ? QUIPU_ERR_BUSY : QUIPU_ERR_INVALID,
 				"group", "%s", e.msg);
@@ -568,6 +570,7 @@ static void on_accepted(struct runtime_op *op, const struct runtime_response *r)
 		runtime_op_fail_response(op, r, "cannot accept the invitation");
 		return;
 	}
+	timeline_answer_invitation(op->q, ((struct change_op *)op)->group, true);
 	timeline_choose_group(op->q, ((struct change_op *)op)->group);
 	runtime_op_succeed(op);
 }

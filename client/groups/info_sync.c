@@ -367,8 +367,6 @@ static void on_change(struct quipu *q, const struct groupchange *c)
 	bool targeted = contains(c->targets, c->n, q->account);
 
 	info->flags &= (uint8_t)~GROUP_DENIED;
-	if (own && c->action != GROUPCHANGE_LEAVE)
-		info->flags |= GROUP_CHOSEN;
 	switch (c->action) {
 	case GROUPCHANGE_CREATE:
 	case GROUPCHANGE_TITLE:

@@ -108,7 +108,6 @@ void timeline_choose_group(struct quipu *q, uint64_t group)
 	struct crdt delta;
 	uint8_t key[8];
 
-	timeline_answer_invitation(q, group, true);
 	if (invitation_answered_until(q, CRDT_CHOSEN, group) || !db_write(q->db))
 		return;
 	crdt_init(&delta);

@@ -16,7 +16,8 @@ void invitations_poll(struct quipu *q);
 /* Records on all devices that the invitation to a group, if there is one, was accepted or declined.
  * Only in the holder. Begins the write transaction if necessary. */
 void timeline_answer_invitation(struct quipu *q, uint64_t group, bool accept);
-/* Accepts a group by the user's own action. See group_was_chosen(). */
+/* Records that the user has accepted a group, or asked to join or change it. See
+ * group_was_chosen(). */
 void timeline_choose_group(struct quipu *q, uint64_t group);
 
 #endif

@@ -63,12 +63,14 @@ static bool has_written_to(struct quipu *q, uint64_t conversation)
 	return s.answered;
 }
 
-/* A change can name any account as its actor, so the key must be the one that the user knows. */
+/* A change can name any account as its actor, so the key must be the one that the user knows.
+ * This account's own changes prove nothing, because a removed device can still sign some. */
 static bool has_chosen_inviter(struct quipu *q, const struct group_info *info)
 {
 	struct sessions_peer_info inviter;
 
-	if (!info->inviter || contacts_is_blocked(q, info->inviter) ||
+	if (!info->inviter || info->inviter == q->account ||
+	    contacts_is_blocked(q, info->inviter) ||
 	    !(contacts_is_named(q, info->inviter) || has_written_to(q, info->inviter)))
 		return false;
 	sessions_get_peer(q->sessions, info->inviter, &inviter);

@@ -386,7 +386,7 @@ static bool addition_shares_secrets(struct runtime_fixture *f, struct change add
 	profile_key_put(f->q, MEMBER, &(struct profile_key){ .version = 5, .direct = true });
 	groups_module.on_sessions(f->q, &(struct sessions_event){ .type = SESSIONS_EV_GROUP_CHANGE,
 								  .change = &add.change });
-	shares = group_info_find(f->q, GROUP)->flags & (GROUP_ANNOUNCE | GROUP_CHOSEN) ||
+	shares = group_info_find(f->q, GROUP)->flags & GROUP_ANNOUNCE ||
 		 !db_value_get(f->db, DB_VALUE_GROUP_PROFILES, GROUP, &table);
 	AZ(runtime_leave(f->q, 0, NULL));
 	buf_release(&table);
@@ -404,6 +404,8 @@ static void change_with_a_false_key_is_no_action_of_the_user(void **state)
 	own->has_list = true;
 	assert_false(addition_shares_secrets(f, create, group_signer_list(0x55)));
 	assert_true(addition_shares_secrets(f, create, own->list));
+	/* A removed device can sign under the account's key too. */
+	assert_false(is_chosen(f));
 }
 
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
