@@ -12,7 +12,6 @@ static struct inbox {
 	uint64_t last;			 /* the device's cursor, as a shifted number */
 	uint64_t invented[INVENTED_MAX]; /* shifted numbers, ascending */
 	unsigned n;
-	bool open; /* the current connection has been welcomed */
 } inboxes[WORLD_DEVICES_MAX];
 
 /* ---- Responses --------------------------------------------------------------------------- */
@@ -53,7 +52,6 @@ void hostile_on_client_frame(struct device *d, struct wire *w)
 	const uint64_t cursor = wire_u(w, W_CURSOR);
 
 	if (w->u[W_T] == WIRE_HELLO) {
-		in->open = false;
 		in->last = cursor;
 		while (in->n && in->invented[in->n - 1] > cursor)
 			in->n--; /* a crash has undone it */
@@ -86,10 +84,17 @@ bool hostile_on_server_frame(struct device *d, struct wire *w)
 		shift(in, w, W_CURSOR, true);
 	if (w->u[W_T] == WIRE_WELCOME && !wire_u(w, W_RESUMED))
 		in->last = wire_u(w, W_CURSOR);
-	in->open |= w->u[W_T] == WIRE_WELCOME;
 	if (is_record && w->u[W_N] > in->last)
 		in->last = w->u[W_N];
 	return passes || is_record;
+}
+
+/* The client ignores a record that precedes the welcome of its current connection. */
+static bool is_welcomed(const struct device *d)
+{
+	const enum delivery_state state = delivery_state(d->q->engine);
+
+	return state == DELIVERY_CATCHUP || state == DELIVERY_LIVE;
 }
 
 bool hostile_deliver(struct device *d, const struct wire *record)
@@ -97,7 +102,7 @@ bool hostile_deliver(struct device *d, const struct wire *record)
 	struct inbox *in = &inboxes[d->index];
 	struct wire w = *record;
 
-	if (!device_is_up(d) || !d->conn || d->silenced || !in->open || in->n == INVENTED_MAX)
+	if (!device_is_up(d) || !d->conn || d->silenced || !is_welcomed(d) || in->n == INVENTED_MAX)
 		return false;
 	in->invented[in->n++] = ++in->last;
 	wire_set(&w, W_N, in->last);
