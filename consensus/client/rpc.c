@@ -34,16 +34,17 @@ static int rejection_status(const struct shard *s, uint32_t shard)
 	return !s && shard < SHARDS_MAX ? ERR_UNAVAILABLE : ERR_FORMAT;
 }
 
-static bool is_permitted(const struct node *n, uint64_t peer, const struct cursor *request)
+static bool is_permitted(const struct node *n, uint64_t peer, bool is_query,
+			 const struct cursor *request)
 {
 	const struct node_env *env = node_env(n);
 
 	if (peer < NODE_ID_LIMIT)
 		return true;
 	return env->fsm->worker_roles && cursor_left(request) &&
-	       net_worker_has_role(
-		       env->net, peer,
-		       env->fsm->worker_roles(env->fsm_arg, request->p, cursor_left(request)));
+	       net_worker_has_role(env->net, peer,
+				   env->fsm->worker_roles(env->fsm_arg, is_query, request->p,
+							  cursor_left(request)));
 }
 
 static void serve(struct node *n, uint64_t peer, struct cursor *c, bool is_query)
@@ -56,7 +57,7 @@ static void serve(struct node *n, uint64_t peer, struct cursor *c, bool is_query
 	struct shard *s = node_find_shard(n, shard);
 	int rv = rejection_status(s, shard);
 
-	if (!is_permitted(n, peer, c))
+	if (!is_permitted(n, peer, is_query, c))
 		rv = ERR_PERM;
 	else if (!c->bad && s && cursor_left(c) <= CMD_MAX)
 		rv = is_query ? shard_query(s, c->p, cursor_left(c), &w) :

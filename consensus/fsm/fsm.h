@@ -166,7 +166,8 @@ struct fsm_ops {
 	uint32_t (*command_level)(const void *arg, const uint8_t *cmd, size_t len);
 	/* Returns the roles (enum role) of the workers that may send a command or query, which may
 	 * be malformed or a system request. Default: none. */
-	unsigned (*worker_roles)(const void *arg, const uint8_t *request, size_t len);
+	unsigned (*worker_roles)(const void *arg, bool is_query, const uint8_t *request,
+				 size_t len);
 	/* Returns true if the query bypasses the shard's read budget. */
 	bool (*query_is_cheap)(const uint8_t *query, size_t len);
 	/* Returns false if a batch's settings are out of range, which stops the node. */

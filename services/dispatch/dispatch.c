@@ -46,7 +46,8 @@ static uint32_t command_level(const void *services, const uint8_t *cmd, size_t l
 	return 1;
 }
 
-static unsigned worker_roles(const void *services, const uint8_t *request, size_t len)
+static unsigned worker_roles(const void *services, bool is_query, const uint8_t *request,
+			     size_t len)
 {
 	struct cursor in = cursor_of(request, len);
 	uint8_t type = cursor_u8(&in);
@@ -57,7 +58,8 @@ static unsigned worker_roles(const void *services, const uint8_t *request, size_
 		if (find_operation(services, cursor_varint(&in), &d))
 			return d.op->worker_roles;
 	}
-	return type == CMD_SEND ? ROLE_GATEWAY : NODES_ONLY;
+	/* A system query has the same type byte. */
+	return type == CMD_SEND && !is_query ? ROLE_GATEWAY : NODES_ONLY;
 }
 
 static bool validate_operation(const void *services, const uint8_t *cmd, size_t len,
