@@ -1,5 +1,5 @@
-/* A node's cached copy of the node table, which lists the nodes of the cluster and the revoked
- * certificates.
+/* A node's cached copy of the node table, which lists the nodes of the cluster, the revoked
+ * certificates and the requested replica moves.
  *
  * The metadata shard holds the authoritative table. Its leader registers the bootstrap nodes,
  * and each node registers its own disk ID. Every node refreshes its copy periodically and saves
@@ -28,6 +28,7 @@ struct node_table {
 	struct node_row rows[NODE_ID_LIMIT]; /* indexed by node ID */
 	struct revoked_cert revoked[REVOKED_CERTS_MAX];
 	unsigned n_revoked;
+	struct replica_move moves[SHARDS_MAX]; /* indexed by shard; zeros if there is no request */
 };
 
 /* Returns true if the certificate `name` is revoked. As in DNS, case does not matter. */

@@ -24,7 +24,7 @@ void node_table_encode(struct buf *out, const struct node_table *table,
 		       const uint8_t cluster_id[16])
 {
 	size_t start = out->len;
-	struct buf rows = BUF_INIT, revoked = BUF_INIT;
+	struct buf rows = BUF_INIT, revoked = BUF_INIT, moves = BUF_INIT;
 	uint8_t *p = buf_extend(out, HEADER_SIZE);
 
 	checked_header_init(&file_format, p, HEADER_SIZE);
@@ -34,8 +34,13 @@ void node_table_encode(struct buf *out, const struct node_table *table,
 			node_row_put(&rows, &table->rows[id]);
 	for (unsigned i = 0; i < table->n_revoked; i++)
 		revoked_cert_put(&revoked, &table->revoked[i]);
+	for (unsigned shard = 0; shard < SHARDS_MAX; shard++)
+		if (table->moves[shard].version)
+			replica_move_put(&moves, &table->moves[shard]);
 	nodes_result_put(out, &(struct nodes_result){ table->epoch, table->bootstrap_nodes,
-						      buf_bytes(&rows), buf_bytes(&revoked) });
+						      buf_bytes(&rows), buf_bytes(&revoked),
+						      buf_bytes(&moves) });
+	buf_release(&moves);
 	buf_release(&revoked);
 	buf_release(&rows);
 	put_u32(out->data + start + 12, (uint32_t)(out->len - start + 8));
@@ -47,6 +52,7 @@ bool node_table_fill(struct node_table *table, const uint8_t *p, size_t n)
 {
 	struct nodes_result nodes;
 	struct revoked_cert cert;
+	struct replica_move move;
 	struct node_row row;
 
 	if (!nodes_result_get(&nodes, p, n))
@@ -60,6 +66,11 @@ bool node_table_fill(struct node_table *table, const uint8_t *p, size_t n)
 	}
 	while (revoked_cert_next(&nodes.revoked, &cert))
 		table->revoked[table->n_revoked++] = cert;
+	for (uint32_t next = 0; replica_move_next(&nodes.moves, &move); next = move.shard + 1u) {
+		if (move.shard < next || !move.version || !move.from || !move.to)
+			return false;
+		table->moves[move.shard] = move;
+	}
 	return true;
 }
 

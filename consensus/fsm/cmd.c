@@ -7,6 +7,7 @@
  *   FEATURE       level varint
  *   NODE_SET      struct cmd_node (node_row.tbl)
  *   REVOKE        struct cmd_revoke (node_row.tbl)
+ *   REPLICA_MOVE  struct replica_move (node_row.tbl)
  *   SHARD_ADD     shard, number of voters varints; per voter: node ID varint, disk ID 16
  *   INHERIT       struct cmd_policies (cmd.tbl)
  *   RETAIN        op u8, then:
@@ -32,10 +33,19 @@ bool cmd_is_system(const uint8_t *p, size_t n)
 {
 	if (!n)
 		return false;
-	if (p[0] == SYSTEM_CMD_RETAIN || p[0] == SYSTEM_CMD_SHARD_ADD || p[0] == SYSTEM_CMD_INHERIT)
+	switch ((enum system_cmd_type)p[0]) {
+	case SYSTEM_CMD_META_INIT:
+	case SYSTEM_CMD_FEATURE:
+	case SYSTEM_CMD_NODE_SET:
+	case SYSTEM_CMD_REVOKE:
+	case SYSTEM_CMD_REPLICA_MOVE:
+	case SYSTEM_CMD_RETAIN:
+	case SYSTEM_CMD_MOVE:
+	case SYSTEM_CMD_SHARD_ADD:
+	case SYSTEM_CMD_INHERIT:
 		return true;
-	return p[0] == SYSTEM_CMD_META_INIT || p[0] == SYSTEM_CMD_FEATURE ||
-	       p[0] == SYSTEM_CMD_NODE_SET || p[0] == SYSTEM_CMD_REVOKE || p[0] == SYSTEM_CMD_MOVE;
+	}
+	return false;
 }
 
 static void retain_encode(struct buf *out, const struct cmd_retain *r)
@@ -96,6 +106,9 @@ void system_cmd_encode(struct buf *out, const struct system_cmd *c)
 		break;
 	case SYSTEM_CMD_REVOKE:
 		cmd_revoke_put(out, &c->revoke);
+		break;
+	case SYSTEM_CMD_REPLICA_MOVE:
+		replica_move_put(out, &c->replica_move);
 		break;
 	case SYSTEM_CMD_SHARD_ADD:
 		shard_encode(out, &c->added);
@@ -194,6 +207,10 @@ int system_cmd_decode(struct system_cmd *c, const uint8_t *p, size_t n, struct e
 		break;
 	case SYSTEM_CMD_REVOKE:
 		in.bad = !cmd_revoke_get(&c->revoke, p + 1, n - 1);
+		in.p = in.end;
+		break;
+	case SYSTEM_CMD_REPLICA_MOVE:
+		in.bad = !replica_move_get(&c->replica_move, p + 1, n - 1);
 		in.p = in.end;
 		break;
 	case SYSTEM_CMD_SHARD_ADD:

@@ -61,15 +61,16 @@ void fsm_result_encode(struct buf *out, const struct fsm_result *r);
 /* Decodes a result. Returns 0 or ERR_FORMAT. */
 int fsm_result_decode(struct fsm_result *r, const uint8_t *p, size_t n, struct err *e);
 
-/* Only the metadata shard (shard 0) accepts the first four. */
+/* Only the metadata shard (shard 0) accepts the first five. */
 enum system_cmd_type {
-	SYSTEM_CMD_META_INIT = 6,  /* creates the slot table of a new cluster */
-	SYSTEM_CMD_FEATURE = 7,	   /* raises the feature level */
-	SYSTEM_CMD_NODE_SET = 16,  /* changes a node's row */
-	SYSTEM_CMD_REVOKE = 17,	   /* revokes or reinstates a certificate */
-	SYSTEM_CMD_RETAIN = 20,	   /* see enum retain_op */
-	SYSTEM_CMD_MOVE = 21,	   /* a step of a slot move (consensus/reshard/) */
-	SYSTEM_CMD_SHARD_ADD = 24, /* adds an empty shard; for the metadata shard only */
+	SYSTEM_CMD_META_INIT = 6,     /* creates the slot table of a new cluster */
+	SYSTEM_CMD_FEATURE = 7,	      /* raises the feature level */
+	SYSTEM_CMD_NODE_SET = 16,     /* changes a node's row */
+	SYSTEM_CMD_REVOKE = 17,	      /* revokes or reinstates a certificate */
+	SYSTEM_CMD_REPLICA_MOVE = 18, /* stores or deletes a request to move a replica */
+	SYSTEM_CMD_RETAIN = 20,	      /* see enum retain_op */
+	SYSTEM_CMD_MOVE = 21,	      /* a step of a slot move (consensus/reshard/) */
+	SYSTEM_CMD_SHARD_ADD = 24,    /* adds an empty shard; for the metadata shard only */
 	SYSTEM_CMD_INHERIT = 25, /* sets the retention policies that the shard does not have yet */
 };
 
@@ -122,6 +123,7 @@ struct system_cmd {
 	struct cmd_retain retain;
 	struct cmd_node node;
 	struct cmd_revoke revoke;
+	struct replica_move replica_move;
 	const uint8_t *bytes; /* MOVE: the whole command, including its type byte */
 	uint32_t bytes_len;
 	struct cmd_shard added;

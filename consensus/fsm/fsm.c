@@ -159,6 +159,9 @@ static int apply_system_cmd(struct fsm *m, const uint8_t *cmd, size_t len, const
 	case SYSTEM_CMD_REVOKE:
 		r->status = node_fsm_revoke(m, &c.revoke);
 		break;
+	case SYSTEM_CMD_REPLICA_MOVE:
+		r->status = node_fsm_set_move(m, &c.replica_move);
+		break;
 	case SYSTEM_CMD_RETAIN:
 		r->status = retention_fsm_apply(m, &c.retain, nonce);
 		break;

@@ -8,6 +8,8 @@
 int node_fsm_apply(struct fsm *m, const struct cmd_node *c, struct node_set_result *r);
 /* Applies SYSTEM_CMD_REVOKE and returns an enum fsm_status. */
 int node_fsm_revoke(struct fsm *m, const struct cmd_revoke *c);
+/* Applies SYSTEM_CMD_REPLICA_MOVE and returns an enum fsm_status. */
+int node_fsm_set_move(struct fsm *m, const struct replica_move *c);
 /* Executes SYSTEM_QUERY_NODES and returns an enum fsm_status. */
 int node_fsm_query(struct fsm *m, struct buf *out);
 

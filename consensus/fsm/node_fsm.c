@@ -3,11 +3,14 @@
  * Each change is a compare-and-set on the row's version. The new version is the table's epoch,
  * which every change increments, so versions are never reused. Row 0 holds that epoch.
  *
- * The revoked certificates share the epoch, so that they reach every node with the table. */
+ * The revoked certificates and the requested replica moves share the epoch, so that they reach
+ * every node with the table. */
 #include "consensus/fsm/fsm_impl.h"
 
 #include <string.h>
 #include <strings.h>
+
+#define MOVE_ROW(shard) (NODE_ID_LIMIT + (uint64_t)(shard))
 
 /* Row 0 of the table. */
 struct nodes_row {
@@ -199,9 +202,45 @@ int node_fsm_revoke(struct fsm *m, const struct cmd_revoke *c)
 	return status;
 }
 
+/* Yields zeros if the shard has no request. */
+static struct replica_move load_move(struct fsm *m, uint32_t shard)
+{
+	struct replica_move move;
+	uint32_t len;
+	const uint8_t *value = row_get_id(m->store, SYSTEM_TABLE_NODE, MOVE_ROW(shard), &len);
+
+	return value && replica_move_get(&move, value, len) ? move : (struct replica_move){ 0 };
+}
+
+int node_fsm_set_move(struct fsm *m, const struct replica_move *c)
+{
+	struct replica_move old = load_move(m, c->shard), move = *c;
+	struct buf value = BUF_INIT;
+	bool deletes = !c->from && !c->to;
+
+	if (m->shard != 0 || c->shard >= fsm_shard_count(m))
+		return FSM_BAD_REQUEST;
+	if (old.version && old.version != c->version)
+		return old.from == c->from && old.to == c->to ? FSM_EXISTS : FSM_CHANGED;
+	if (deletes && !old.version)
+		return FSM_NOT_FOUND;
+	if (!deletes && (!c->from || !c->to || c->from == c->to))
+		return FSM_BAD_REQUEST;
+	move.version = raise_epoch(m, 0);
+	if (deletes) {
+		row_del_id(m->store, SYSTEM_TABLE_NODE, MOVE_ROW(c->shard));
+		return FSM_OK;
+	}
+	replica_move_put(&value, &move);
+	memcpy(row_put_id(m->store, SYSTEM_TABLE_NODE, MOVE_ROW(c->shard), (uint32_t)value.len),
+	       value.data, value.len);
+	buf_release(&value);
+	return FSM_OK;
+}
+
 int node_fsm_query(struct fsm *m, struct buf *out)
 {
-	struct buf rows = BUF_INIT;
+	struct buf rows = BUF_INIT, moves = BUF_INIT;
 	struct nodes_result r;
 	struct node_row node;
 
@@ -211,9 +250,17 @@ int node_fsm_query(struct fsm *m, struct buf *out)
 	for (uint16_t id = 1; id <= NODE_ID_MAX; id++)
 		if (fsm_get_node(m, id, &node))
 			node_row_put(&rows, &node);
+	for (uint32_t shard = 0, n = fsm_shard_count(m); shard < n; shard++) {
+		struct replica_move move = load_move(m, shard);
+
+		if (move.version)
+			replica_move_put(&moves, &move);
+	}
 	r.rows = buf_bytes(&rows);
+	r.moves = buf_bytes(&moves);
 	r.revoked = load_revoked(m);
 	nodes_result_put(out, &r);
+	buf_release(&moves);
 	buf_release(&rows);
 	return FSM_OK;
 }

@@ -2,6 +2,7 @@
  * (shard 0). This file performs the I/O for its reconciliation loop (reconcile.c): it collects each
  * node's report of its replicas, and sends the planned membership changes to the shard leaders. */
 #include "base/alloc.h"
+#include "consensus/client/rpc.h"
 #include "consensus/placement/controller.h"
 #include "consensus/placement/membership_change.h"
 #include "consensus/placement/replica_report.h"
@@ -31,6 +32,8 @@ struct controller {
 	uint32_t poll_round;
 	bool polling;
 	struct pending_step steps[STEPS_MAX];
+	struct shard_call deletion; /* of a move request */
+	bool deleting;
 };
 
 static struct controller *state_of(const struct node *n)
@@ -151,7 +154,31 @@ static bool replica_missing(void *arg, uint16_t id, uint32_t shard)
 	return replica_report_missing(controller->n, id, shard);
 }
 
-static const struct reconcile_ops ops = { request_report, execute_step, replica_missing };
+static void on_move_deleted(struct shard_call *c, int status, const struct fsm_result *r)
+{
+	(void)status; /* The next round retries if necessary. */
+	(void)r;
+	container_of(c, struct controller, deletion)->deleting = false;
+}
+
+/* One deletion at a time is enough, because each changes the node table and so starts a round. */
+static void delete_move(void *arg, const struct replica_move *move)
+{
+	struct controller *controller = arg;
+	const struct system_cmd cmd = {
+		SYSTEM_CMD_REPLICA_MOVE,
+		.replica_move = { .shard = move->shard, .version = move->version },
+	};
+
+	if (controller->deleting)
+		return;
+	controller->deleting = true;
+	controller->deletion = (struct shard_call){ .cb = on_move_deleted };
+	node_propose_system(controller->n, 0, &cmd, &controller->deletion);
+}
+
+static const struct reconcile_ops ops = { request_report, execute_step, replica_missing,
+					  delete_move };
 
 static bool is_controller(const struct node *n)
 {
@@ -160,7 +187,7 @@ static bool is_controller(const struct node *n)
 	return s->group && !s->faulty && s->role == RAFT_GROUP_LEADER && !node_is_draining(n);
 }
 
-static int check_accepts_requests(const struct node *n, struct err *e)
+int controller_balance(struct node *n, struct err *e)
 {
 	if (!is_controller(n))
 		return err_set(e, ERR_NOT_LEADER, "the node is no longer the controller");
@@ -168,25 +195,8 @@ static int check_accepts_requests(const struct node *n, struct err *e)
 		return err_set(e, ERR_INVALID,
 			       "placement is fixed while the cluster consists only of its "
 			       "active bootstrap nodes");
+	reconcile_balance(&state_of(n)->reconciler, node_now_ms(n));
 	return 0;
-}
-
-int controller_move(struct node *n, uint32_t shard, uint16_t from, uint16_t to, struct err *e)
-{
-	int rv = check_accepts_requests(n, e);
-
-	if (!rv)
-		rv = reconcile_move(&state_of(n)->reconciler, node_now_ms(n), shard, from, to, e);
-	return rv;
-}
-
-int controller_balance(struct node *n, struct err *e)
-{
-	int rv = check_accepts_requests(n, e);
-
-	if (!rv)
-		reconcile_balance(&state_of(n)->reconciler, node_now_ms(n));
-	return rv;
 }
 
 static void on_tick(void *arg, uint64_t now_ms)

@@ -18,10 +18,8 @@ bool controller_manages_placement(const struct node *n);
  * Such a node is short of disk space or is shutting down. */
 struct node_set controller_ineligible_nodes(const struct node *n);
 
-/* Submit an operator's request to move a replica or to balance the leaders. They return 0,
- * ERR_NOT_LEADER if this node is not the controller, ERR_INVALID if the controller does not
- * manage placement, or an error of reconcile_move(). */
-int controller_move(struct node *n, uint32_t shard, uint16_t from, uint16_t to, struct err *e);
+/* Submits an operator's request to balance the leaders. Returns 0, ERR_NOT_LEADER if this node is
+ * not the controller, or ERR_INVALID if the controller does not manage placement. */
 int controller_balance(struct node *n, struct err *e);
 
 /* Creates the subsystem and registers its handlers. node_close() frees it. */

@@ -14,14 +14,12 @@
 #include <string.h>
 
 #define OP_TRANSFER 16
-#define OP_MOVE 17 /* OP_MOVE and OP_BALANCE go to the controller */
-#define OP_BALANCE 18
+#define OP_BALANCE 18 /* goes to the controller, which leads shard 0 */
 #define REASON_MAX 200
 
 struct change {
 	struct list link;	       /* in change_router.pending */
 	struct shard *shard;	       /* the shard whose leader executes the request */
-	uint32_t target_shard;	       /* the shard to change; differs from `shard` for a move */
 	struct node_change_call *call; /* NULL if the request came from a peer */
 	uint64_t peer, id;	       /* the other node, and the request ID */
 	uint32_t connection;	       /* the requester's connection counter */
@@ -49,7 +47,6 @@ static struct change *change_new(struct node *n, struct shard *s)
 	struct change *change = xcalloc(1, sizeof *change);
 
 	change->shard = s;
-	change->target_shard = s ? s->id : 0;
 	list_append(&state_of(n)->pending, &change->link);
 	return change;
 }
@@ -124,19 +121,6 @@ static int transfer_leadership(struct shard *s, uint64_t to, struct err *e)
 	return 0;
 }
 
-static bool is_controller_request(uint8_t op)
-{
-	return op == OP_MOVE || op == OP_BALANCE;
-}
-
-static int submit_to_controller(struct node *n, const struct change *change, struct err *e)
-{
-	if (change->op == OP_BALANCE)
-		return controller_balance(n, e);
-	return controller_move(n, change->target_shard, (uint16_t)change->raft.id,
-			       (uint16_t)(change->raft.id >> 16), e);
-}
-
 static bool subsystem_delays_change(struct node *n, uint32_t shard)
 {
 	FOREACH_HANDLER(h, n, delays_membership_change)
@@ -155,8 +139,8 @@ static void execute_change(struct node *n, struct change *change)
 		finish_change(n, change, ERR_NOT_LEADER, "the node no longer leads the shard");
 		return;
 	}
-	if (is_controller_request(change->op)) {
-		finish_change(n, change, submit_to_controller(n, change, &e), e.msg);
+	if (change->op == OP_BALANCE) {
+		finish_change(n, change, controller_balance(n, &e), e.msg);
 		return;
 	}
 	if (change->op == OP_TRANSFER) {
@@ -184,8 +168,6 @@ static bool is_valid_request(uint8_t op, uint64_t id)
 {
 	if (op == OP_BALANCE)
 		return id == 0;
-	if (op == OP_MOVE)
-		return id <= UINT32_MAX; /* The controller validates the two node IDs. */
 	return (op <= RAFT_GROUP_REMOVE || op == OP_TRANSFER) && id && id < NODE_ID_LIMIT;
 }
 
@@ -204,8 +186,7 @@ static void on_request(void *arg, uint64_t peer, struct cursor *c)
 		node_log_malformed(peer, MSG_CHANGE_REQUEST);
 		return;
 	}
-	change = change_new(n, node_shard(n, is_controller_request(op) ? 0 : shard));
-	change->target_shard = shard;
+	change = change_new(n, node_shard(n, shard));
 	change->peer = peer;
 	change->id = id;
 	change->connection = node_peer(n, peer)->connection;
@@ -229,7 +210,7 @@ static void forward_change(struct node *n, struct change *change, uint64_t peer)
 	change->sent = true;
 	msg = node_message_begin(n, MSG_CHANGE_REQUEST);
 	buf_u64(msg, change->id);
-	buf_u32(msg, change->target_shard);
+	buf_u32(msg, change->shard->id);
 	buf_u8(msg, change->op);
 	buf_u64(msg, change->raft.id);
 	buf_u8(msg, change->raft.allow_single_voter);
@@ -243,12 +224,7 @@ static void submit_change(struct node *n, uint32_t shard, uint8_t op, uint64_t i
 	struct change *change;
 	uint64_t peer;
 
-	if (shard >= node_shard_count(n))
-		shard = node_shard_count(n); /* The callback reports the invalid shard. */
-	change = change_new(n, shard < node_shard_count(n) ?
-				       node_shard(n, is_controller_request(op) ? 0 : shard) :
-				       NULL);
-	change->target_shard = shard;
+	change = change_new(n, shard < node_shard_count(n) ? node_shard(n, shard) : NULL);
 	change->call = call;
 	change->op = op;
 	change->raft.id = id;
@@ -286,12 +262,6 @@ int node_transfer(struct node *n, uint32_t shard, uint64_t to)
 void node_transfer_to(struct node *n, uint32_t shard, uint64_t to, struct node_change_call *c)
 {
 	submit_change(n, shard, OP_TRANSFER, to, false, c);
-}
-
-void node_move(struct node *n, uint32_t shard, uint16_t from, uint16_t to,
-	       struct node_change_call *c)
-{
-	submit_change(n, shard, OP_MOVE, from | (uint64_t)to << 16, false, c);
 }
 
 void node_balance(struct node *n, struct node_change_call *c)

@@ -1,11 +1,11 @@
-/* Forwards membership changes and leadership transfers to the leader of a shard, and placement
+/* Forwards membership changes and leadership transfers to the leader of a shard, and balancing
  * requests to the controller. Call it from the node's event loop.
  *
  * Peer messages, little-endian, after the type byte:
  *   CHANGE_REQUEST   request ID u64, shard u32, operation u8, node u64, allow_single_voter u8
  *   CHANGE_RESPONSE  request ID u64, status i32, error text up to the end of the message
- * The operation is a Raft membership operation, 16 (transfer leadership), 17 (move a replica) or
- * 18 (balance leaders). For a move, the node field holds the source (u16) and the target (u16). */
+ * The operation is a Raft membership operation, 16 (transfer leadership) or 18 (balance
+ * leaders). */
 #ifndef QUIPU_CONSENSUS_PLACEMENT_MEMBERSHIP_CHANGE_H
 #define QUIPU_CONSENSUS_PLACEMENT_MEMBERSHIP_CHANGE_H
 
@@ -34,12 +34,9 @@ void node_change(struct node *n, uint32_t shard, enum raft_group_change_op op, u
 /* Transfers the leadership of a shard to the voter `to`. */
 void node_transfer_to(struct node *n, uint32_t shard, uint64_t to, struct node_change_call *c);
 
-/* Ask the controller to move a replica or to balance the leaders. Status 0 means only that the
- * request was accepted; it is lost if the controller changes. ERR_BUSY means that another move
- * of the shard is pending, and ERR_INVALID that the cluster still has its bootstrap membership.
- * Check a move with reconcile_validate_move() first. */
-void node_move(struct node *n, uint32_t shard, uint16_t from, uint16_t to,
-	       struct node_change_call *c);
+/* Asks the controller to balance the leaders. Status 0 means only that the request was accepted; it
+ * is lost if the controller changes. ERR_INVALID means that the cluster still has its bootstrap
+ * membership. */
 void node_balance(struct node *n, struct node_change_call *c);
 
 /* Starts a leadership transfer from this node to node `to`. Returns 0, ERR_NOT_FOUND if there

@@ -280,31 +280,23 @@ int reconcile_validate_move(struct placement_cluster *cluster, enum reconcile_mo
 	return 0;
 }
 
-int reconcile_move(struct reconcile *r, uint64_t now_ms, uint32_t shard, uint16_t from, uint16_t to,
-		   struct err *e)
+/* Runs before the poll, so that no request is compared with a report that is older than itself. */
+static void load_move_requests(struct reconcile *r, uint64_t now_ms, const struct node_table *table)
 {
-	struct move_request *request;
+	for (uint32_t shard = 0; shard < r->n_shards; shard++) {
+		const struct replica_move *move = &table->moves[shard];
+		struct move_request *request = &r->requests[shard];
 
-	if (shard >= r->n_shards || !from || from >= NODE_ID_LIMIT || !to || to >= NODE_ID_LIMIT ||
-	    from == to)
-		return err_set(
-			e, ERR_INVALID,
-			"cannot move the replica: invalid shard, source node or target node");
-	request = &r->requests[shard];
-	/* An operator can see that a move is complete before the next poll does. While its source
-	 * is being removed, reconcile_validate_move() refuses other moves. */
-	if (request->from && !request->target_votes && (request->from != from || request->to != to))
-		return err_set(e, ERR_BUSY, "shard %u is already moving from node %u to node %u",
-			       shard, request->from, request->to);
-	if (request->from == from && request->to == to && !request->done)
-		return 0;
-	*request = (struct move_request){ .from = from, .to = to, .since_ms = now_ms };
-	r->has_requests = true;
-	if (r->state == RECONCILE_IDLE)
-		r->due_ms = now_ms;
-	log_event(LOG_INFO, "placement_requested", "op=move shard=%u from=%u to=%u", shard, from,
-		  to);
-	return 0;
+		if (!move->version) {
+			*request = (struct move_request){ 0 };
+		} else if (move->version != request->move.version) {
+			*request = (struct move_request){ *move, REQUEST_MOVING, now_ms };
+			log_event(LOG_INFO, "placement_requested", "op=move shard=%u from=%u to=%u",
+				  shard, move->from, move->to);
+		} else if (request->phase == REQUEST_CLOSED) {
+			r->ops->delete_move(r->arg, move);
+		}
+	}
 }
 
 void reconcile_balance(struct reconcile *r, uint64_t now_ms)
@@ -315,77 +307,73 @@ void reconcile_balance(struct reconcile *r, uint64_t now_ms)
 	log_event(LOG_INFO, "placement_requested", "op=balance shard=0 from=0 to=0");
 }
 
-static void abandon_move(struct reconcile *r, uint32_t shard, const char *reason)
+/* Returns why an incomplete move must be abandoned, or NULL. */
+static const char *move_obstacle(const struct reconcile *r, const struct move_request *request,
+				 uint64_t now_ms, const struct node_table *table)
 {
-	struct move_request *request = &r->requests[shard];
+	const struct placement_shard *s = &r->placements[request->move.shard];
+	const struct placement_replica *to = replica_on(s, request->move.to);
+	const struct node_row *target = &table->rows[request->move.to];
 
-	log_event(LOG_WARN, "placement_abandoned", "shard=%u from=%u to=%u reason=%s", shard,
-		  request->from, request->to, log_quote(reason));
-	memset(request, 0, sizeof *request);
+	if (!reconcile_membership_changed(table))
+		return "the cluster has returned to its fixed placement";
+	/* A target that has its replica would be promoted anyway, in place of an arbitrary one. */
+	if (to ? !remains_in_cluster(target) : target->state != NODE_STATE_ACTIVE)
+		return "the target node no longer accepts replicas";
+	if (to && to->voter && s->n <= r->cluster.factor)
+		return "the target node has replaced another replica of the shard";
+	if (!to && !replica_on(s, request->move.from))
+		return "the replica has moved to another node";
+	if (!to && now_ms - request->since_ms >= RECONCILE_REQUEST_MS)
+		return "the move could not start before its deadline";
+	return NULL;
 }
 
-/* Passes the shard's move request to the planner, and detects its completion or failure. */
+/* Detects the completion or failure of the shard's move request, and passes it to the planner. */
 static void update_move_request(struct reconcile *r, uint32_t shard, uint64_t now_ms,
 				const struct node_table *table)
 {
 	struct move_request *request = &r->requests[shard];
+	const struct replica_move *move = &request->move;
 	struct placement_shard *s = &r->placements[shard];
-	const struct placement_replica *to = replica_on(s, request->to);
-	uint64_t age = now_ms - request->since_ms;
+	const struct placement_replica *to = replica_on(s, move->to);
+	const char *obstacle;
 
-	if (!request->from)
+	if (request->phase == REQUEST_HELD && now_ms - request->since_ms >= RECONCILE_HOLD_MS)
+		request->phase = REQUEST_CLOSED;
+	s->held = request->phase != REQUEST_CLOSED;
+	if (request->phase != REQUEST_MOVING || !s->leader)
 		return;
-	if (request->done) {
-		s->held = age < RECONCILE_HOLD_MS;
-		if (!s->held)
-			memset(request, 0, sizeof *request);
-		return;
-	}
-	s->held = true;
-	s->from = request->from;
-	s->to = request->to;
-	if (!s->leader)
-		return;
-	request->target_votes = to && to->voter;
-	if (request->target_votes && !replica_on(s, request->from)) {
-		request->done = true;
+	if (to && to->voter && !replica_on(s, move->from)) {
+		/* Until the removal is committed, a new leader can undo it. */
+		if (s->busy)
+			return;
+		request->phase = REQUEST_HELD;
 		request->since_ms = now_ms;
-		log_event(LOG_INFO, "placement_done", "shard=%u from=%u to=%u", shard,
-			  request->from, request->to);
-	} else if (table->rows[request->to].state != NODE_STATE_ACTIVE) {
-		abandon_move(r, shard, "the target node no longer accepts replicas");
-	} else if (!to && !replica_on(s, request->from)) {
-		abandon_move(r, shard, "the replica has moved to another node");
-	} else if (!to && age >= RECONCILE_REQUEST_MS) {
-		abandon_move(r, shard, "the move could not start before its deadline");
+		log_event(LOG_INFO, "placement_done", "shard=%u from=%u to=%u", shard, move->from,
+			  move->to);
+	} else if ((obstacle = move_obstacle(r, request, now_ms, table))) {
+		request->phase = REQUEST_CLOSED;
+		log_event(LOG_WARN, "placement_abandoned", "shard=%u from=%u to=%u reason=%s",
+			  shard, move->from, move->to, log_quote(obstacle));
+	} else {
+		s->from = move->from;
+		s->to = move->to;
 	}
 }
 
-/* Ends leader balancing and releases completed moves, once the planner has no steps left. */
+/* Ends leader balancing and releases completed moves, once the planner has no steps left. It may
+ * still have to rebalance if a shard is changing, or if a move's source takes no replicas. */
 static void release_completed_requests(struct reconcile *r)
 {
-	uint32_t i;
-
 	r->balance_ms = 0;
-	r->has_requests = false;
-	for (i = 0; i < r->n_shards; i++) {
-		if (r->requests[i].done)
-			memset(&r->requests[i], 0, sizeof r->requests[i]);
-		r->has_requests |= r->requests[i].from;
-	}
-}
-
-static void abandon_requests(struct reconcile *r)
-{
-	uint32_t i;
-
-	r->balance_ms = 0;
-	for (i = 0; i < r->n_shards && r->has_requests; i++)
-		if (r->requests[i].from && !r->requests[i].done)
-			abandon_move(r, i, "this node is no longer the controller");
-	if (r->has_requests)
-		memset(r->requests, 0, sizeof r->requests);
-	r->has_requests = false;
+	for (const struct placement_shard *s = r->placements; s < r->placements + r->n_shards; s++)
+		if (!s->leader || s->busy || s->n > r->cluster.factor)
+			return;
+	for (uint32_t i = 0; i < r->n_shards; i++)
+		if (r->requests[i].phase == REQUEST_HELD &&
+		    !validate_target(&r->cluster, r->requests[i].move.from, NULL))
+			r->requests[i].phase = REQUEST_CLOSED;
 }
 
 /* ---- Reconciliation loop ----------------------------------------------------------------- */
@@ -417,10 +405,11 @@ void reconcile_add_shard(struct reconcile *r)
 		r->waiting++;
 }
 
-static void start_poll(struct reconcile *r, uint64_t now_ms)
+static void start_poll(struct reconcile *r, uint64_t now_ms, const struct node_table *table)
 {
 	uint32_t i;
 
+	load_move_requests(r, now_ms, table);
 	r->state = RECONCILE_POLL;
 	r->round++;
 	r->due_ms = now_ms + RECONCILE_POLL_MS;
@@ -563,8 +552,7 @@ static void plan_and_execute(struct reconcile *r, uint64_t now_ms, const struct 
 	update_cluster_model(r, now_ms, table, up, ineligible);
 	for (s = 0; s < r->n_shards; s++) {
 		reconcile_shard(&r->placements[s], &r->reports[s]);
-		if (r->has_requests)
-			update_move_request(r, s, now_ms, table);
+		update_move_request(r, s, now_ms, table);
 		degraded |= r->reports[s].known && !has_all_voters(table, &r->reports[s]);
 		if (n < PLACEMENT_STEPS_MAX && plan_forced_removal(r, s, now_ms, &removals[n])) {
 			r->placements[s].busy = true;
@@ -635,18 +623,21 @@ void reconcile_tick(struct reconcile *r, uint64_t now_ms, bool is_controller,
 	FOREACH_NODE(id, &seen)
 		r->up_ms[id] = now_ms;
 	r->successors = successors;
+	if (r->is_controller != is_controller)
+		memset(r->requests, 0, r->n_shards * sizeof r->requests[0]);
+	r->is_controller = is_controller;
 	if (!is_controller || !table->epoch) {
 		if (r->state != RECONCILE_IDLE || r->plan.n_stuck) {
 			r->plan.n = r->plan.n_stuck = 0;
 			metric_set(M_PLACE_STUCK, 0);
 		}
-		abandon_requests(r);
+		r->balance_ms = 0;
 		/* A new controller waits briefly, so that it knows which peers are up. */
 		enter_idle(r, now_ms + RECONCILE_ACT_MS);
 		return;
 	}
 	if (!reconcile_membership_changed(table))
-		abandon_requests(r);
+		r->balance_ms = 0;
 	if (r->epoch != table->epoch && r->state == RECONCILE_IDLE) {
 		r->epoch = table->epoch;
 		r->due_ms = now_ms;
@@ -654,7 +645,7 @@ void reconcile_tick(struct reconcile *r, uint64_t now_ms, bool is_controller,
 	switch (r->state) {
 	case RECONCILE_IDLE:
 		if (now_ms >= r->due_ms)
-			start_poll(r, now_ms);
+			start_poll(r, now_ms, table);
 		break;
 	case RECONCILE_POLL:
 		if (!r->waiting || now_ms >= r->due_ms)

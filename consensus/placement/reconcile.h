@@ -8,8 +8,8 @@
  * A replica moves by way of a standby: a non-voting replica (Raft learner) that is promoted once
  * it has caught up.
  *
- * The loop has no durable state. A new controller loses the stall timers and the operator
- * requests; it finishes the moves that have started and drops the others (docs/decisions/0020).
+ * Requested moves are in the node table (docs/decisions/0020). The loop has no other durable state,
+ * so a new controller restarts the timers, and loses a request to balance the leaders.
  * While the cluster consists of the nodes with which it was created (the bootstrap nodes), all
  * active and on their original disks, the loop moves nothing and only replaces voters that were
  * lost to corruption (docs/decisions/0018).
@@ -59,6 +59,9 @@ struct reconcile_ops {
 	/* Returns true if node `id` reported in the last poll that it has no replica of
 	 * `shard`. */
 	bool (*replica_missing)(void *arg, uint16_t id, uint32_t shard);
+	/* Tries to delete a request from the node table. Is repeated in each round until the
+	 * request is gone. */
+	void (*delete_move)(void *arg, const struct replica_move *move);
 };
 
 /* The progress of a shard's standby, tracked to detect a stall. */
@@ -68,12 +71,15 @@ struct reconcile_standby {
 	uint64_t match, since_ms; /* its match index, and the time of its last progress */
 };
 
-/* An operator's request to move a shard's replica between two nodes. */
+/* The progress of an operator's request to move a replica. */
 struct move_request {
-	uint16_t from, to; /* 0 if there is no request */
-	bool target_votes; /* at most the removal of the source remains */
-	bool done;	   /* complete; the shard is temporarily exempt from balancing */
-	uint64_t since_ms; /* time of the request, or of its completion */
+	struct replica_move move; /* as of the start of the round */
+	enum {
+		REQUEST_CLOSED, /* there is no request, or it awaits deletion */
+		REQUEST_MOVING,
+		REQUEST_HELD, /* complete; the shard is temporarily exempt from balancing */
+	} phase;
+	uint64_t since_ms; /* start of the phase */
 };
 
 enum reconcile_state { RECONCILE_IDLE, RECONCILE_POLL, RECONCILE_ACT };
@@ -84,6 +90,7 @@ struct reconcile {
 	struct reconcile_config cfg;
 	uint32_t n_shards;
 	enum reconcile_state state;
+	bool is_controller;	       /* at the previous tick */
 	uint64_t due_ms;	       /* monotonic time at which the current state ends */
 	uint64_t epoch;		       /* of the node table; a change starts a round at once */
 	unsigned waiting;	       /* outstanding reports or steps */
@@ -93,7 +100,6 @@ struct reconcile {
 	struct shard_report reports[SHARDS_MAX];
 	struct reconcile_standby standby[SHARDS_MAX];
 	struct move_request requests[SHARDS_MAX];
-	bool has_requests;
 	uint64_t balance_ms; /* end of requested leader balancing, or 0 */
 	struct placement_shard placements[SHARDS_MAX];
 	struct placement_cluster cluster;
@@ -119,11 +125,6 @@ void reconcile_on_report(struct reconcile *r, uint32_t round, uint32_t shard,
 			 const struct shard_report *report);
 void reconcile_on_step_done(struct reconcile *r, uint32_t round, const struct placement_step *s,
 			    int status, const char *reason);
-
-/* Records a move request. Repeating a pending request succeeds. Returns 0, ERR_INVALID for
- * invalid arguments, or ERR_BUSY if the target of a different move of the shard is no voter yet. */
-int reconcile_move(struct reconcile *r, uint64_t now_ms, uint32_t shard, uint16_t from, uint16_t to,
-		   struct err *e);
 
 /* Enables leader balancing until it completes, for at most RECONCILE_BALANCE_MS. */
 void reconcile_balance(struct reconcile *r, uint64_t now_ms);

@@ -24,7 +24,7 @@ ADMIN_COMMANDS = {
     "transfer": {"shard": "u32", "to": "u32"},
     "plan": {"id?": "u32", "state?": "text", "successor?": "u32", "rack?": "text", "max?": "u32",
              "create?": "bool"},
-    "shard-move": {"shard": "u32", "from": "u32", "to": "u32", "again?": "bool"},
+    "shard-move": {"shard": "u32", "from": "u32", "to": "u32", "dry_run?": "bool"},
     "slots": {"owners?": "bool"}, "slots-cancel": {"id": "u32"},
     "shard-add": {"shard": "u32", "count?": "u32", "dry_run?": "bool"},
     "slots-move": {"source": "u32", "target": "u32", "first": "u32", "last": "u32", "token": "u32",

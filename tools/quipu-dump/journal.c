@@ -136,6 +136,15 @@ int dump_node_table(struct dump *d, const char *path, const uint8_t *p, size_t n
 		out_uint(d, "since", t->revoked[i].since_ms);
 		out_end(d);
 	}
+	for (const struct replica_move *m = t->moves; m < t->moves + SHARDS_MAX && !d->quiet; m++) {
+		if (!m->version)
+			continue;
+		out_begin(d, "move", path, 0);
+		out_uint(d, "shard", m->shard);
+		out_uint(d, "from", m->from);
+		out_uint(d, "to", m->to);
+		out_end(d);
+	}
 	if (t->epoch) {
 		out_begin(d, "total", path, 0);
 		out_uint(d, "epoch", t->epoch);
@@ -188,6 +197,7 @@ static const char *cmd_name(uint8_t t)
 					     [SYSTEM_CMD_FEATURE] = "feature",
 					     [SYSTEM_CMD_NODE_SET] = "node-set",
 					     [SYSTEM_CMD_REVOKE] = "revoke",
+					     [SYSTEM_CMD_REPLICA_MOVE] = "replica-move",
 					     [SYSTEM_CMD_RETAIN] = "retain",
 					     [SYSTEM_CMD_MOVE] = "move",
 					     [SYSTEM_CMD_SHARD_ADD] = "shard-add",
@@ -274,6 +284,8 @@ static void dump_command(struct dump *d, const char *file, uint64_t at, const ui
 	} else if (sys.type == SYSTEM_CMD_REVOKE) {
 		out_string(d, "op", sys.revoke.reinstate ? "reinstate" : "revoke");
 		out_string(d, "certificate", sys.revoke.name);
+	} else if (sys.type == SYSTEM_CMD_REPLICA_MOVE) {
+		dump_fields(d, "move", replica_move_schema(), &sys.replica_move);
 	} else if (sys.type == SYSTEM_CMD_RETAIN) {
 		static const char *const ops[] = { "?",
 						   "trim",

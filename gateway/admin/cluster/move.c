@@ -1,6 +1,6 @@
 /* The admin commands shard-move and leaders-balance. A request is validated here against a
- * fresh view of the cluster. It is then forwarded to the placement controller, which runs on
- * the metadata shard's leader (consensus/placement/reconcile.h). */
+ * fresh view of the cluster. A move is then stored in the node table, and a request to balance is
+ * forwarded to the placement controller (consensus/placement/reconcile.h). */
 #include "base/alloc.h"
 #include "consensus/placement/membership_change.h"
 #include "consensus/placement/replica_report.h"
@@ -110,47 +110,65 @@ static void respond_with_plan(struct admin_req *r, struct admin_steps *plan, uin
 
 /* ---- Moving a replica -------------------------------------------------------------------- */
 
-/* True if node `id` has a replica of the shard. With `voter`, only a voting replica counts. */
-static bool has_replica(const struct shard_report *report, uint64_t id, bool voter)
+static bool is_voter(const struct shard_report *report, uint64_t id)
 {
-	unsigned i;
-
-	for (i = 0; i < report->n; i++)
+	for (unsigned i = 0; i < report->n; i++)
 		if (report->member[i].id == id)
-			return !voter || report->member[i].voter;
+			return report->member[i].voter;
 	return false;
 }
-
-struct move {
-	uint32_t shard;
-	uint16_t from, to; /* node IDs */
-	bool dry_run;
-	bool resume; /* the client is repeating an earlier request */
-};
 
 static uint64_t get_uint(const struct admin_req *r, const char *name)
 {
 	return (uint64_t)json_integer_value(json_object_get(r->in, name));
 }
 
-/* Handles a repeated request for a move that is partly or fully done. A waiting client repeats
- * its request because the controller forgets it when the metadata shard's leader changes. */
-static void resume_move(struct admin_req *r, const struct move *m,
-			const struct shard_report *report)
+static void respond_submitted(struct admin_req *r)
 {
-	if (has_replica(report, m->to, true) && !has_replica(report, m->from, false))
-		admin_ok(r, json_pack("{s:b}", "complete", 1));
-	else if (require_managed_placement(r))
-		node_move(r->env->node, m->shard, m->from, m->to, new_controller_call(r));
+	admin_ok(r, json_pack("{s:b,s:I}", "submitted", 1, "epoch",
+			      (json_int_t)node_table_get(r->env->node)->epoch));
+}
+
+static void on_move_stored(struct router_call *c, int err, const struct fsm_result *res)
+{
+	struct admin_req *r = c->arg;
+
+	if (!admin_finish_call(r, err, res))
+		return;
+	if (res->status == FSM_CHANGED)
+		admin_fail(r, "busy", "another move of the shard has just been requested");
+	else if (res->status && res->status != FSM_EXISTS)
+		admin_fail_status(r, res->status);
+	else
+		admin_read_node_table(r, respond_submitted);
+}
+
+/* A complete move stays in the table for a while, and the next one may replace it. */
+static void store_move(struct admin_req *r, struct replica_move m)
+{
+	struct node *n = r->env->node;
+	const struct replica_move *old = &node_table_get(n)->moves[m.shard];
+	struct router_call *c;
+
+	if (old->version && (old->from != m.from || old->to != m.to) &&
+	    !is_voter(replica_report_get(n, m.shard), old->to)) {
+		admin_fail(r, "busy", "shard %u is already moving from node %u to node %u", m.shard,
+			   old->from, old->to);
+		return;
+	}
+	m.version = old->version;
+	c = admin_new_call(r, on_move_stored);
+	if (c)
+		router_propose_system(
+			c, 0, &(struct system_cmd){ SYSTEM_CMD_REPLICA_MOVE, .replica_move = m });
 }
 
 static void start_move(struct admin_req *r)
 {
 	struct node *n = r->env->node;
-	const struct move m = { (uint32_t)get_uint(r, "shard"), (uint16_t)get_uint(r, "from"),
-				(uint16_t)get_uint(r, "to"), get_flag(r, "dry_run"),
-				get_flag(r, "resume") };
-	const struct shard_report *report = replica_report_get(n, m.shard);
+	const struct replica_move m = { .shard = (uint16_t)get_uint(r, "shard"),
+					.from = (uint16_t)get_uint(r, "from"),
+					.to = (uint16_t)get_uint(r, "to") };
 	struct admin_steps plan = { .max = STEPS_SHOWN };
 	struct placement_cluster cluster;
 	struct err e = { 0 };
@@ -158,16 +176,12 @@ static void start_move(struct admin_req *r)
 	unsigned steps;
 	int rv;
 
-	if (m.resume && has_replica(report, m.to, false)) {
-		resume_move(r, &m, report);
-		return;
-	}
 	plan.list = json_array();
 	unknown = admin_planner_input(r, node_table_get(n), node_reachable_set(n), &cluster);
 	rv = reconcile_validate_move(&cluster, placement_mode(r), m.shard, m.from, m.to,
 				     admin_collect_step, &plan, &steps, &e);
 	free(cluster.shard);
-	if (!rv && m.dry_run && reconcile_membership_changed(node_table_get(n))) {
+	if (!rv && get_flag(r, "dry_run") && reconcile_membership_changed(node_table_get(n))) {
 		respond_with_plan(r, &plan, unknown);
 		return;
 	}
@@ -175,7 +189,7 @@ static void start_move(struct admin_req *r)
 	if (rv)
 		admin_fail(r, error_name(rv), "%s", e.msg);
 	else if (require_managed_placement(r))
-		node_move(n, m.shard, m.from, m.to, new_controller_call(r));
+		store_move(r, m);
 }
 
 static void poll_for_move(struct admin_req *r)
@@ -193,8 +207,6 @@ void admin_shard_move(struct admin_req *r)
 		return;
 	if (from == to)
 		admin_fail(r, "bad-request", "\"from\" and \"to\" are the same node");
-	else if (get_flag(r, "dry_run") && get_flag(r, "resume"))
-		admin_fail(r, "bad-request", "a dry run cannot resume a move");
 	else
 		admin_read_node_table(r, poll_for_move);
 }

@@ -421,8 +421,10 @@ void admin_node_set(struct admin_req *r)
 
 /* ---- placement --------------------------------------------------------------------------- */
 
-static json_t *shard_placement_json(uint32_t shard, const struct shard_report *report)
+static json_t *shard_placement_json(const struct node *n, uint32_t shard)
 {
+	const struct shard_report *report = replica_report_get(n, shard);
+	const struct replica_move *move = &node_table_get(n)->moves[shard];
 	json_t *o = json_object(), *list = json_array();
 	unsigned k;
 
@@ -439,6 +441,9 @@ static json_t *shard_placement_json(uint32_t shard, const struct shard_report *r
 	admin_set_uint(o, "leader", report->known ? report->leader : 0);
 	admin_set_bool(o, "busy", report->busy);
 	json_object_set_new(o, "members", list);
+	if (move->version)
+		json_object_set_new(o, "move",
+				    json_pack("{s:i,s:i}", "from", move->from, "to", move->to));
 	return o;
 }
 
@@ -451,10 +456,9 @@ static void respond_with_placement(struct admin_req *r)
 	if (json_object_get(r->in, "shard"))
 		first = last = (uint64_t)json_integer_value(json_object_get(r->in, "shard"));
 	for (i = first; i <= last; i++)
-		json_array_append_new(
-			list,
-			shard_placement_json((uint32_t)i, replica_report_get(n, (uint32_t)i)));
-	admin_ok(r, json_pack("{s:o}", "shards", list));
+		json_array_append_new(list, shard_placement_json(n, (uint32_t)i));
+	admin_ok(r, json_pack("{s:I,s:o}", "epoch", (json_int_t)node_table_get(n)->epoch, "shards",
+			      list));
 }
 
 void admin_placement(struct admin_req *r)

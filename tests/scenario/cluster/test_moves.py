@@ -3,13 +3,15 @@ under load, dry runs, and the errors for invalid requests."""
 
 import asyncio
 import json
+import socketserver
 import subprocess
+import threading
 
 import pytest
 
 from support.api.device import new_accounts
 from support.api.traffic import Sender, assert_complete, read_inbox
-from support.programs import ctl_output
+from support.programs import ctl_output, quipuctl
 from support.server import Cluster
 from support.testenv import BUILD, WAIT_S
 from support.waiting import until
@@ -111,7 +113,7 @@ def test_a_dry_run_moves_nothing(four_nodes):
     assert ("add", to) == ops[0] and ("remove", source) in ops
     assert "transfer" in [op for op, _ in ops]
     assert "requested move" in ctl_output(node, "shard", "move", shard, source, to, "--dry-run")
-    assert replicas(get_placement(node)) == replicas(placement)
+    assert replicas(wait_stable(four_nodes)) == replicas(placement)
 
 
 def move_under_load(four_nodes, from_leader, moves):
@@ -151,6 +153,45 @@ def test_replica_moves_under_load_and_is_not_moved_back(four_nodes, from_leader)
     # The controller restores the balance by moving other replicas.
     counts = {n: sum(n in v for _, v in placement.values()) for n in (1, 2, 3, 4)}
     assert max(counts.values()) - min(counts.values()) <= 2
+
+
+def test_controller_moves_its_own_replica_without_a_waiting_client(four_nodes):
+    node = four_nodes.any()
+    placement = wait_stable(four_nodes)
+    shard, controller, target = pick_move(placement, from_leader=True)
+    assert shard == 0
+    expected = sorted({*placement[0][1], target} - {controller})
+    ctl_output(node, "shard", "move", 0, controller, target)
+    until(lambda: "move" not in node.admin("placement", shard=0)["shards"][0],
+          "the deletion of the request", 4 * WAIT_S)
+    assert wait_stable(four_nodes)[0][1] == expected
+
+
+@pytest.mark.parametrize("last_members, status", [([1, 3, 4], 0), ([1, 2, 3], 1)])
+def test_wait_fails_only_if_the_request_is_gone_and_incomplete(work_dir, last_members, status):
+    """A real cluster cannot be held in these states, so the responses are scripted."""
+    def placement(epoch, members, busy=False, **request):
+        return dict(epoch=epoch, shards=[dict(leader=1, busy=busy, **request, members=[
+            dict(id=i, voter=True) for i in members])])
+
+    responses = [dict(epoch=5),
+                 *[placement(4, [1, 2, 3])] * 2,    # from a node with an old table
+                 placement(5, [1, 2, 3, 4], move={"from": 2, "to": 4}),
+                 placement(6, [1, 2, 3, 4]),        # polled before the request was deleted
+                 placement(6, [1, 3, 4], busy=True),
+                 placement(6, last_members)]
+
+    class Handler(socketserver.StreamRequestHandler):
+        def handle(self):
+            for _ in self.rfile:
+                self.wfile.write(json.dumps(dict(responses.pop(0), ok=True)).encode() + b"\n")
+
+    with socketserver.UnixStreamServer(str(work_dir / "admin.sock"), Handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        result = quipuctl("--data", work_dir, "shard", "move", "7", "2", "4", "--wait")
+        server.shutdown()
+    assert (result.returncode, responses) == (status, [])
+    assert ("has abandoned the request" in result.stderr) == bool(status)
 
 
 def test_leaders_balance_spreads_leaderships_evenly(four_nodes):

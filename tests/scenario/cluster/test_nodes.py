@@ -17,6 +17,7 @@ from support.waiting import until
 @pytest.fixture(scope="module")
 def three_nodes(cluster):
     cluster.wait_ready()
+    cluster.wait_balanced()
     return cluster
 
 
@@ -142,7 +143,7 @@ def test_drained_node_leads_no_shards(three_nodes):
     assert {s["op"] for s in plan["steps"]} == {"transfer"}
     assert "moves are complete" in ctl_output(one, "node", "drain", "2", "--wait")
     until(lambda: nodes(one)[2]["leads"] == 0, "node 2 to lead no shards")
-    assert sum(n["leads"] for n in nodes(two).values()) == 8
+    until(lambda: sum(n["leads"] for n in nodes(two).values()) == 8, "a leader for each shard")
     ctl_output(two, "node", "uncordon", "2", "--wait")
     until(lambda: nodes(one)[2]["leads"] > 0, "node 2 to lead again")
 
@@ -219,6 +220,7 @@ def test_move_to_a_node_that_has_just_been_cordoned_is_rejected():
         one, _, three = cluster.nodes.values()
         ctl_output(one, "node", "add", 4, "--addr", cluster.peer_address(4))
         cluster.joining_node(4).start()
+        until(lambda: nodes(one)[4]["disk"], "node 4 to register its disk")
         move = {"shard": 1, "from": 2, "to": 4}
         until(lambda: not error_of(three, "shard-move", dry_run=True, **move), "a valid move")
         one.admin("node-set", id=4, state="cordoned")

@@ -304,6 +304,32 @@ static void test_revocation_list_is_bounded(void **state)
 	assert_int_equal(epoch(), 3 + REVOKED_CERTS_MAX);
 }
 
+static int set_move(uint16_t shard, uint16_t from, uint16_t to, uint64_t version)
+{
+	return apply_one(SYSTEM_CMD(REPLICA_MOVE, .replica_move = { shard, from, to, version }))
+		.status;
+}
+
+static void test_move_request_changes_only_with_its_version(void **state)
+{
+	(void)state;
+	assert_int_equal(apply_one(SYSTEM_CMD(META_INIT, .shards = 2, .level = 1)).status, FSM_OK);
+	assert_int_equal(set_move(2, 1, 4, 0), FSM_BAD_REQUEST);
+	assert_int_equal(set_move(1, 4, 4, 0), FSM_BAD_REQUEST);
+	assert_int_equal(set_move(1, 1, 0, 0), FSM_BAD_REQUEST);
+	assert_int_equal(set_move(1, 1, 4, 0), FSM_OK);
+	assert_int_equal(set_move(1, 1, 4, 0), FSM_EXISTS);
+	assert_int_equal(set_move(1, 2, 4, 0), FSM_CHANGED);
+	assert_int_equal(set_move(1, 2, 1, 1), FSM_OK);
+	/* The controller deletes the first request too late. */
+	assert_int_equal(set_move(1, 0, 0, 1), FSM_CHANGED);
+	assert_int_equal(set_move(1, 0, 0, 2), FSM_OK);
+	assert_int_equal(set_move(1, 0, 0, 2), FSM_NOT_FOUND);
+	/* The request that an operator wants to replace has just been deleted. */
+	assert_int_equal(set_move(1, 3, 2, 2), FSM_OK);
+	assert_int_equal(epoch(), 4);
+}
+
 static void test_other_shards_reject_node_commands(void **state)
 {
 	const uint8_t query = SYSTEM_QUERY_NODES;
@@ -376,6 +402,16 @@ static void test_address_and_rack_are_validated(void **state)
 
 #define ON_META(f) cmocka_unit_test_setup_teardown(f, setup_meta, teardown)
 
+static void test_move_request_matches_golden_bytes(void **state)
+{
+	static const uint8_t want[] = { 18, 15, 7, 2, 4, 0xac, 2 };
+	const struct cmd c = SYSTEM_CMD(REPLICA_MOVE, .replica_move = { 7, 2, 4, 300 });
+
+	(void)state;
+	assert_int_equal(c.bytes_len, sizeof want);
+	assert_memory_equal(c.bytes, want, sizeof want);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -388,10 +424,12 @@ int main(void)
 		ON_META(test_bootstrap_node_registers_only_once),
 		ON_META(test_query_lists_rows_in_id_order),
 		ON_META(test_revocation_list_is_bounded),
+		ON_META(test_move_request_changes_only_with_its_version),
 		cmocka_unit_test_setup_teardown(test_other_shards_reject_node_commands, setup,
 						teardown),
 		cmocka_unit_test(test_command_matches_golden_bytes),
 		cmocka_unit_test(test_address_and_rack_are_validated),
+		ON_META(test_move_request_matches_golden_bytes),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -58,7 +58,15 @@ static bool replica_missing(void *arg, uint16_t id, uint32_t shard)
 	return fx->missing[shard] >> id & 1;
 }
 
-static const struct reconcile_ops ops = { request_report, execute_step, replica_missing };
+static void delete_move(void *arg, const struct replica_move *move)
+{
+	(void)arg;
+	fx->t.moves[move->shard] = (struct replica_move){ 0 };
+	fx->t.epoch++;
+}
+
+static const struct reconcile_ops ops = { request_report, execute_step, replica_missing,
+					  delete_move };
 
 static unsigned voters(uint32_t shard)
 {
@@ -606,70 +614,65 @@ static uint32_t movable_shard(uint16_t from, uint16_t to)
 	return 0;
 }
 
-static void test_requested_move_is_not_undone(void **state)
+/* Grows a cluster to four nodes, and requests a move from node 2 to node 4. Returns its shard. */
+static uint32_t request_move(void)
 {
-	struct err e = { 0 };
+	struct err e;
 	uint32_t s;
 
-	(void)state;
 	bootstrap(3, auto_config);
 	set_node(4, NODE_STATE_ACTIVE);
 	run_for(300000);
 	s = movable_shard(2, 4);
 	assert_int_equal(validate_move(s, 2, 4, &e), 0);
-	assert_int_equal(reconcile_move(&fx->r, fx->now_ms, s, 2, 4, &e), 0);
-	assert_int_equal(reconcile_move(&fx->r, fx->now_ms, s, 2, 4, &e), 0);
-	assert_int_equal(reconcile_move(&fx->r, fx->now_ms, s, 1, 4, &e), ERR_BUSY);
-	assert_non_null(strstr(e.msg, "already moving from node 2 to node 4"));
-	run_for(20000);
+	fx->t.moves[s] = (struct replica_move){ (uint16_t)s, 2, 4, ++fx->t.epoch };
+	return s;
+}
+
+static void assert_move_lasts(uint32_t s)
+{
 	assert_true(has_replica(s, 4) && !has_replica(s, 2) && voters(s) == 3);
 	/* Balancing moves other shards instead of undoing the request. */
 	run_for(600000);
 	assert_voters_per_shard(3);
 	assert_true(has_replica(s, 4) && !has_replica(s, 2));
 	assert_in_range(replicas_on(2), 8, 10);
-	assert_false(fx->r.has_requests);
-	assert_int_equal(reconcile_move(&fx->r, fx->now_ms, SHARDS, 2, 4, &e), ERR_INVALID);
+	assert_int_equal(fx->t.moves[s].version, 0);
 }
 
-static void test_next_move_is_accepted_as_soon_as_the_previous_one_is_visible(void **state)
+static void test_requested_move_is_not_undone(void **state)
 {
-	struct err e = { 0 };
-	uint32_t s;
+	uint32_t s = request_move();
 
 	(void)state;
-	bootstrap(3, auto_config);
-	set_node(4, NODE_STATE_ACTIVE);
-	run_for(300000);
-	s = movable_shard(2, 4);
-	assert_int_equal(reconcile_move(&fx->r, fx->now_ms, s, 2, 4, &e), 0);
+	run_for(20000);
+	assert_move_lasts(s);
+}
+
+static void test_next_move_replaces_a_complete_one(void **state)
+{
+	uint32_t s = request_move();
+
+	(void)state;
 	for (unsigned i = 0; i < 200 && has_replica(s, 2); i++)
 		run_for(100);
-	assert_int_equal(reconcile_move(&fx->r, fx->now_ms, s, 1, 2, &e), 0);
-	assert_int_equal(reconcile_move(&fx->r, fx->now_ms, s, 3, 2, &e), ERR_BUSY);
+	fx->t.moves[s] = (struct replica_move){ (uint16_t)s, 1, 2, ++fx->t.epoch };
 	run_for(20000);
 	assert_true(has_replica(s, 4) && has_replica(s, 2) && !has_replica(s, 1));
 }
 
-/* A controller that loses leadership drops its requests, but the shard still ends up with three
- * voters. */
-static void test_move_finishes_after_controller_failover(void **state)
+static void test_move_survives_a_new_controller_after_each_step(void **state)
 {
-	struct err e = { 0 };
-	uint32_t s;
+	uint32_t s = request_move();
 
 	(void)state;
-	bootstrap(3, auto_config);
-	set_node(4, NODE_STATE_ACTIVE);
-	run_for(300000);
-	s = movable_shard(2, 4);
-	assert_int_equal(reconcile_move(&fx->r, fx->now_ms, s, 2, 4, &e), 0);
-	run_for(1500);
-	assert_true(has_replica(s, 4) && has_replica(s, 2));
-	reconcile_tick(&fx->r, fx->now_ms, false, &fx->t, fx->up, fx->ineligible);
-	assert_false(fx->r.has_requests);
-	run_for(300000);
-	assert_voters_per_shard(3);
+	fx->shard[s].leader = 2;
+	for (unsigned i = 0; i < 20; i++) {
+		memset(&fx->r, 0, sizeof fx->r);
+		reconcile_init(&fx->r, SHARDS, &auto_config, &ops, NULL);
+		run_for(500);
+	}
+	assert_move_lasts(s);
 }
 
 static void test_invalid_moves_are_rejected(void **state)
@@ -734,27 +737,32 @@ static void test_move_that_breaks_rack_diversity_is_rejected(void **state)
 	assert_int_equal(validate_move(s, 1, 4, &e), 0);
 }
 
-/* The request is dropped when its target node starts to leave. */
-static void test_move_to_leaving_node_is_abandoned(void **state)
+/* Sets a node's state while the target of a move is catching up. Returns the shard. */
+static uint32_t change_node_during_move(uint16_t id, enum node_state state)
 {
-	struct err e = { 0 };
-	uint32_t s;
+	uint32_t s = request_move();
 
-	(void)state;
-	bootstrap(3, auto_config);
-	set_node(4, NODE_STATE_ACTIVE);
-	run_for(300000);
-	s = movable_shard(2, 4);
 	fx->standbys_stalled = true;
-	assert_int_equal(reconcile_move(&fx->r, fx->now_ms, s, 2, 4, &e), 0);
 	run_for(5000);
 	assert_true(has_replica(s, 4));
-	set_node(4, NODE_STATE_LEAVING);
+	set_node(id, state);
 	fx->standbys_stalled = false;
 	run_for(300000);
 	assert_voters_per_shard(3);
-	assert_false(has_replica(s, 4));
-	assert_false(fx->r.has_requests);
+	assert_int_equal(fx->t.moves[s].version, 0);
+	return s;
+}
+
+static void test_move_to_leaving_node_is_abandoned(void **state)
+{
+	(void)state;
+	assert_false(has_replica(change_node_during_move(4, NODE_STATE_LEAVING), 4));
+}
+
+static void test_move_is_abandoned_if_its_target_replaces_another_replica(void **state)
+{
+	(void)state;
+	assert_true(has_replica(change_node_during_move(1, NODE_STATE_LEAVING), 2));
 }
 
 static void test_balance_request_spreads_leaders_once(void **state)
@@ -781,6 +789,25 @@ static void test_balance_request_spreads_leaders_once(void **state)
 	assert_int_equal(led_by(1), SHARDS);
 }
 
+static void test_started_move_to_a_cordoned_node_completes(void **state)
+{
+	uint32_t s = change_node_during_move(4, NODE_STATE_CORDONED);
+
+	(void)state;
+	assert_true(has_replica(s, 4) && !has_replica(s, 2));
+}
+
+static void test_move_is_not_undone_when_its_source_returns(void **state)
+{
+	uint32_t s = request_move();
+
+	(void)state;
+	node_set_add(&fx->ineligible, 2);
+	run_for(60000);
+	node_set_remove(&fx->ineligible, 2);
+	assert_move_lasts(s);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -803,12 +830,15 @@ int main(void)
 		T(test_dry_run_includes_moves_in_progress),
 		T(test_replication_factor_follows_node_count),
 		T(test_requested_move_is_not_undone),
-		T(test_move_finishes_after_controller_failover),
+		T(test_move_survives_a_new_controller_after_each_step),
+		T(test_move_is_abandoned_if_its_target_replaces_another_replica),
 		T(test_invalid_moves_are_rejected),
 		T(test_move_that_breaks_rack_diversity_is_rejected),
 		T(test_move_to_leaving_node_is_abandoned),
 		T(test_balance_request_spreads_leaders_once),
-		T(test_next_move_is_accepted_as_soon_as_the_previous_one_is_visible),
+		T(test_next_move_replaces_a_complete_one),
+		T(test_started_move_to_a_cordoned_node_completes),
+		T(test_move_is_not_undone_when_its_source_returns),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -11,7 +11,8 @@
 
 struct move {
 	uint64_t shard, from, to;
-	uint64_t started_ms, submitted_ms;
+	uint64_t epoch; /* of a node table that is at least as new as the request */
+	uint64_t started_ms;
 	uint64_t first_match; /* match index of the new replica when it was first observed */
 	uint64_t first_ms;    /* time of that observation, or 0 */
 	const char *stage;    /* the stage that was printed last */
@@ -45,6 +46,12 @@ static void print_stage(struct move *m, const char *stage)
 	fprintf(stderr, "shard %" PRIu64 ": %s\n", m->shard, stage);
 }
 
+/* Returns true if the reported members are known to be committed. */
+static bool is_settled(const json_t *s)
+{
+	return ctl_uint(s, "leader") && !json_is_true(json_object_get(s, "busy"));
+}
+
 /* Prints the progress of the move and returns true when it is complete. `s` is the shard's
  * entry in a "placement" response. */
 static bool report_progress(const struct ctl *c, struct move *m, const json_t *s, uint64_t now_ms)
@@ -53,7 +60,7 @@ static bool report_progress(const struct ctl *c, struct move *m, const json_t *s
 	const json_t *leader = find_replica(s, ctl_uint(s, "leader"));
 	bool voter = json_is_true(json_object_get(to, "voter"));
 
-	if (voter && !from && leader)
+	if (voter && !from && is_settled(s))
 		return true;
 	if (c->json)
 		return false;
@@ -76,22 +83,36 @@ static bool report_progress(const struct ctl *c, struct move *m, const json_t *s
 	return false;
 }
 
-static int resubmit_move(struct ctl *c, struct move *m, uint64_t now_ms)
+/* Returns true if a "placement" response shows that the controller has deleted the request. */
+static bool request_is_gone(const struct move *m, const json_t *response, const json_t *s)
 {
-	json_t *retry = build_move_request(m);
+	const json_t *request = json_object_get(s, "move");
 
-	json_object_set_new(retry, "resume", json_true());
-	m->submitted_ms = now_ms;
-	return ctl_call_retrying(c, CTL_WAIT_RETRY_MS, retry, NULL);
+	return ctl_uint(response, "epoch") >= m->epoch &&
+	       (ctl_uint(request, "from") != m->from || ctl_uint(request, "to") != m->to);
+}
+
+static int fail_abandoned(const struct ctl *c, const struct move *m)
+{
+	struct err e = { 0 };
+
+	err_set(&e, ERR_INVALID,
+		"cannot move shard %" PRIu64 ": the controller has abandoned the request; see "
+		"placement_abandoned in the log of shard 0's leader",
+		m->shard);
+	return ctl_fail(c, e.code, "rejected", &e);
 }
 
 static int wait_for_move(struct ctl *c, struct move *m)
 {
-	m->started_ms = m->submitted_ms = clock_ms(&clock_real);
+	bool request_gone = false;
+
+	m->started_ms = clock_ms(&clock_real);
 	for (;;) {
 		json_t *o, *query = ctl_request("placement");
+		const json_t *s;
 		uint64_t now_ms;
-		bool done;
+		bool done, abandoned;
 		int rv;
 
 		json_object_set_new(query, "shard", json_integer((json_int_t)m->shard));
@@ -99,8 +120,11 @@ static int wait_for_move(struct ctl *c, struct move *m)
 		if (rv)
 			return rv;
 		now_ms = clock_ms(&clock_real);
-		done = report_progress(c, m, json_array_get(json_object_get(o, "shards"), 0),
-				       now_ms);
+		s = json_array_get(json_object_get(o, "shards"), 0);
+		done = report_progress(c, m, s, now_ms);
+		/* A response's members can be older than its request, so the next one decides. */
+		abandoned = request_gone && is_settled(s);
+		request_gone = request_is_gone(m, o, s);
 		if (done && c->json)
 			return ctl_print_json(o);
 		json_decref(o);
@@ -112,10 +136,8 @@ static int wait_for_move(struct ctl *c, struct move *m)
 			       m->shard, m->to, m->from, (double)(now_ms - m->started_ms) / 1000);
 			return CTL_OK;
 		}
-		if (now_ms - m->submitted_ms >= RESUBMIT_INTERVAL_MS)
-			rv = resubmit_move(c, m, now_ms);
-		if (rv)
-			return rv;
+		if (abandoned)
+			return fail_abandoned(c, m);
 		ctl_poll_delay();
 	}
 }
@@ -141,6 +163,7 @@ static int ctl_shard_move(struct ctl *c)
 	if (rv)
 		return rv;
 	if (c->wait) {
+		m.epoch = ctl_uint(o, "epoch");
 		json_decref(o);
 		return wait_for_move(c, &m);
 	}

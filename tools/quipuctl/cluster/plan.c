@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #define BAR_WIDTH 30
+#define RESUBMIT_INTERVAL_MS 5000 /* a new controller has lost a request to balance the leaders */
 
 void ctl_print_plan(const json_t *o)
 {

@@ -12,10 +12,6 @@ void ctl_print_plan(const json_t *o);
 /* Sends a request that returns a placement plan and prints the plan. Returns the exit status. */
 int ctl_dry_run(struct ctl *c, json_t *request);
 
-/* The controller runs on the leader of the metadata shard, and loses pending requests when that
- * leader changes. Requests are therefore repeated while waiting. */
-#define RESUBMIT_INTERVAL_MS 5000
-
 /* Adds the nodes that are up to *nodes. Fails like ctl_call(). */
 int ctl_add_up_nodes(struct ctl *c, struct node_set *nodes);
 
