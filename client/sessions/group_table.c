@@ -170,3 +170,27 @@ int sessions_read_group(const struct vault *v, const struct client_row *row, str
 	buf_release(&b);
 	return rv;
 }
+
+void groups_store_sender_key(struct session_manager *m, struct sessions_group *g)
+{
+	struct buf b = BUF_INIT;
+
+	key_dist_encode(&g->sender_key, &b);
+	sessions_row_put(m, KEYSTORE_SENDER_KEY, g->group, 0, b.data, b.len);
+	prim_wipe_buf(&b);
+}
+
+void groups_revoke_keys(struct session_manager *m, struct sessions_group *g, uint64_t account)
+{
+	if (key_dist_find(&g->sender_key, account)) {
+		key_dist_remove_recipient(&g->sender_key, account);
+		sender_key_retire(&g->sender_key.key);
+		groups_store_sender_key(m, g);
+	}
+}
+
+void groups_revoke_all_keys(struct session_manager *m, uint64_t account)
+{
+	MAP_FOREACH(slot, &m->groups)
+		groups_revoke_keys(m, slot->val, account);
+}

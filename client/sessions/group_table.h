@@ -138,4 +138,11 @@ void groups_on_hint(struct session_manager *m, struct sessions_group *g);
 /* Fetches the changes after GROUP_RECHECK_US, unless that is already scheduled. */
 void groups_schedule_recheck(struct session_manager *m, struct sessions_group *g);
 
+void groups_store_sender_key(struct session_manager *m, struct sessions_group *g);
+/* Removes an account from the recipients of the sender key, and retires the key if the account has
+ * it. */
+void groups_revoke_keys(struct session_manager *m, struct sessions_group *g, uint64_t account);
+/* Does that in every group. */
+void groups_revoke_all_keys(struct session_manager *m, uint64_t account);
+
 #endif

@@ -362,7 +362,7 @@ uint32_t key_log_own_epoch(const struct session_manager *m)
 	const struct sessions_peer *own_account = peers_find(m, m->cfg.account);
 
 	if (sessions_has_unpublished_list(m) &&
-	    (m->own->replay_epoch || m->own->removal_epoch > m->own->published_epoch))
+	    (m->own->replay_epoch || sessions_has_unpublished_removal(m)))
 		return 0;
 	if (m->own->primary)
 		return m->own->published_epoch;

@@ -73,7 +73,7 @@ enum sessions_event_type {
 	/* The account state was updated at `time_ms`, so read markers may have advanced. */
 	SESSIONS_EV_READ_MARKERS,
 	SESSIONS_EV_STATE_KEY, /* the state key was replaced, because a device was removed */
-	SESSIONS_EV_FORGOTTEN, /* a stranger's keys were discarded, to make room for others */
+	SESSIONS_EV_FORGOTTEN, /* a stranger's keys are about to be discarded, to make room */
 	/* sessions_open() found a corrupt row, whose content `reason` describes. The row was
 	 * either restored from its spare copy or discarded (row_repair.c). */
 	SESSIONS_EV_ROW_RESTORED,
@@ -373,6 +373,12 @@ struct sessions_peer_info {
 /* Describes an account, which may be the device's own. */
 void sessions_get_peer(const struct session_manager *m, uint64_t account,
 		       struct sessions_peer_info *out);
+
+/* Returns true if the device is in the pinned list, and is not known to be removed or erased. */
+bool sessions_is_current_device(const struct session_manager *m, uint64_t account, uint32_t device);
+/* Returns true if the device belonged only to an identity that the pinned one has replaced. */
+bool sessions_device_has_former_identity(const struct session_manager *m, uint64_t account,
+					 uint32_t device);
 
 /* Decodes the same description from a row of KEYSTORE_PEER, for read-only users of the
  * store. Leaves *out unchanged if the row is not valid. */

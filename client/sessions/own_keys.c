@@ -204,8 +204,8 @@ static int store_list(struct session_manager *m, struct sessions_peer *own_accou
 
 	if (sessions_list_drops_device(&own_account->list, l))
 		m->own->removal_epoch = l->epoch;
-	removals_on_list(m, own_account, l);
 	store->ops->begin(store);
+	removals_on_list(m, own_account, l);
 	keep_earlier_list(m, &own_account->list);
 	peers_set_list(own_account, l);
 	store_epoch(m, REMOVAL_EPOCH_ROW, m->own->removal_epoch);

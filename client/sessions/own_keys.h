@@ -36,6 +36,12 @@ static inline bool sessions_list_is_provisional(const struct session_manager *m)
 	return m->own->primary && !m->own->published_epoch;
 }
 
+/* Returns true if this device has removed another, and the server has yet to accept that list. */
+static inline bool sessions_has_unpublished_removal(const struct session_manager *m)
+{
+	return m->own->removal_epoch > m->own->published_epoch;
+}
+
 int sessions_load_own_keys(struct session_manager *m, struct err *e);
 void sessions_store_keyring(struct session_manager *m);
 /* Record and return the epoch of the first list that has this device, which is 0 until then. */

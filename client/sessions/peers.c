@@ -152,6 +152,7 @@ void peers_forget(struct session_manager *m, struct sessions_peer *peer)
 {
 	uint64_t account = peer->account;
 
+	sessions_emit(m, SESSIONS_EV_FORGOTTEN, account, NULL);
 	peers_delete_sessions(m, peer, NULL);
 	sessions_row_put(m, KEYSTORE_EARLY_KEYS, account, 0, NULL, 0);
 	sessions_row_put(m, KEYSTORE_FORMER_IDENTITIES, account, 0, NULL, 0);
@@ -159,7 +160,6 @@ void peers_forget(struct session_manager *m, struct sessions_peer *peer)
 	sessions_row_put(m, KEYSTORE_PEER, account, 0, NULL, 0);
 	key_log_forget_account(m, account);
 	peers_free(map_del(&m->peers, account));
-	sessions_emit(m, SESSIONS_EV_FORGOTTEN, account, NULL);
 }
 
 /* ---- device lists ------------------------------------------------------------------------ */
@@ -195,6 +195,12 @@ uint64_t peers_proof_age_ms(const struct session_manager *m, const struct sessio
 	if (!peer->has_list || (peer->account == m->cfg.account && m->own->primary))
 		return 0;
 	return sessions_now_ms(m) - peer->proven_ms;
+}
+
+bool peers_is_gone(const struct session_manager *m, const struct sessions_peer *peer)
+{
+	return peer->flags & PEER_FLAG_ERASED &&
+	       sessions_now_ms(m) > peer->proven_ms + PROOF_LIFETIME_MS;
 }
 
 unsigned peers_device_bit(const struct sessions_peer *peer, uint32_t device)
@@ -335,7 +341,7 @@ int sessions_accept_identity(struct session_manager *m, uint64_t account, bool v
 			       "cannot accept the account's identity: no identity key is "
 			       "known for it");
 	peer->flags = (uint8_t)((peer->flags &
-				 (PEER_FLAG_UNPROVEN | PEER_FLAG_FORKED | PEER_FLAG_FOREIGN_LOG)) |
+				 ~(PEER_FLAG_VERIFIED | PEER_FLAG_CHANGED | PEER_FLAG_STRANGER)) |
 				(verified ? PEER_FLAG_VERIFIED : 0));
 	peers_store_entry(m, peer);
 	return m->cfg.store->ops->sync(m->cfg.store, e);

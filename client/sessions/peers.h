@@ -44,6 +44,7 @@ enum {
 	PEER_FLAG_FORKED = 8, /* it sees another key log, so no proof clears UNPROVEN */
 	PEER_FLAG_STRANGER = 16,
 	PEER_FLAG_FOREIGN_LOG = 32, /* an alarm said that it sees a replaced or unsigned log */
+	PEER_FLAG_ERASED = 64,	    /* the key log has proven its erasure, first at proven_ms */
 };
 
 #define PEER_REMOVALS_MAX (2 * DEVLIST_DEVICES_MAX)
@@ -125,6 +126,9 @@ void peers_mark_unproven(struct session_manager *m, struct sessions_peer *peer, 
 /* Returns the age of the proof of the peer's list. That is 0 if there is no list, or if this device
  * signs the lists itself, and huge if the clock has gone back. */
 uint64_t peers_proof_age_ms(const struct session_manager *m, const struct sessions_peer *peer);
+/* Returns true if an erased account's last messages have had PROOF_LIFETIME_MS to arrive. No list
+ * will ever remove its devices, one of which may be stolen. */
+bool peers_is_gone(const struct session_manager *m, const struct sessions_peer *peer);
 /* Returns the device's bit in renew_mask and removed_mask, or 0 if it is not listed. */
 unsigned peers_device_bit(const struct sessions_peer *peer, uint32_t device);
 /* Returns true if the account has an active device other than this one. */

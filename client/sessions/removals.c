@@ -39,6 +39,27 @@ const struct devlist_device *removals_current_device(const struct sessions_peer 
 		       NULL;
 }
 
+bool sessions_is_current_device(const struct session_manager *m, uint64_t account, uint32_t device)
+{
+	const struct sessions_peer *peer = peers_find(m, account);
+
+	return removals_current_device(peer, device) && !(peer->flags & PEER_FLAG_ERASED);
+}
+
+bool sessions_device_has_former_identity(const struct session_manager *m, uint64_t account,
+					 uint32_t device)
+{
+	const struct sessions_peer *peer = peers_find(m, account);
+
+	if (!peer || peers_device_bit(peer, device) ||
+	    removals_find(peer, peer->list.fingerprint, device))
+		return false;
+	for (unsigned i = 0; i < peer->n_removals; i++)
+		if (peer->removals[i].device == device)
+			return true;
+	return false;
+}
+
 static void delete_removal(struct sessions_peer *peer, unsigned i)
 {
 	memmove(&peer->removals[i], &peer->removals[i + 1],
@@ -54,11 +75,10 @@ static void add_removal(struct sessions_peer *peer, const struct device_removal 
 	peer->removals[peer->n_removals++] = *r;
 }
 
-bool removals_on_list(struct session_manager *m, struct sessions_peer *peer,
+void removals_on_list(struct session_manager *m, struct sessions_peer *peer,
 		      const struct devlist *l)
 {
 	struct device_removal r = { .list_epoch = l->epoch, .since_ms = sessions_now_ms(m) };
-	bool added = false;
 
 	/* An identity returns if the server had replaced it with a false one. */
 	for (unsigned i = peer->n_removals; i--;)
@@ -71,14 +91,12 @@ bool removals_on_list(struct session_manager *m, struct sessions_peer *peer,
 			continue;
 		add_removal(peer, &r);
 		m->removals_check_us = 0;
-		added = true;
+		groups_revoke_all_keys(m, peer->account);
 	}
-	return added;
 }
 
-/* Returns false unless a list of the pinned identity is kept. */
-static bool load_unpinned(const struct session_manager *m, const struct sessions_peer *peer,
-			  struct devlist *l)
+bool removals_unpinned_list(const struct session_manager *m, const struct sessions_peer *peer,
+			    struct devlist *l)
 {
 	struct buf b = BUF_INIT;
 	bool found = !sessions_row_get(m, KEYSTORE_UNPINNED_LIST, peer->account, 0, &b) &&
@@ -96,19 +114,20 @@ bool removals_on_unproven_list(struct session_manager *m, struct sessions_peer *
 
 	if (!peer->has_list || !has_identity(l, peer->list.fingerprint) ||
 	    l->epoch <= peer->list.epoch ||
-	    (load_unpinned(m, peer, &kept) && l->epoch <= kept.epoch))
+	    (removals_unpinned_list(m, peer, &kept) && l->epoch <= kept.epoch))
 		return false;
 	devlist_encode(&b, l);
 	sessions_row_put(m, KEYSTORE_UNPINNED_LIST, peer->account, 0, b.data, b.len);
 	buf_release(&b);
-	return removals_on_list(m, peer, l);
+	removals_on_list(m, peer, l);
+	return true;
 }
 
 void removals_on_pinned(struct session_manager *m, struct sessions_peer *peer)
 {
 	struct devlist kept;
 
-	if (!load_unpinned(m, peer, &kept))
+	if (!removals_unpinned_list(m, peer, &kept))
 		return;
 	if (kept.epoch > peer->list.epoch)
 		removals_on_list(m, peer, &kept);
@@ -164,6 +183,8 @@ bool sessions_signer_was_removed(const struct session_manager *m, const struct g
 
 	if (!peer || groupchange_is_server_issued(c))
 		return false;
+	if (peers_is_gone(m, peer))
+		return sessions_group_has_this_device(m, c->group);
 	r = removals_find(peer, c->list.fingerprint, c->device);
 	if (r)
 		return r->phase == REMOVAL_CUT_OFF;

@@ -12,13 +12,17 @@
 #define REMOVAL_IN_FLIGHT_MS 120000 /* a request that a gateway has accepted commits within it */
 
 /* Records the pinned devices that a verified, newer list lacks, or all if it has another identity
- * key. Returns true if one was not known to be removed. The caller stores the peer. */
-bool removals_on_list(struct session_manager *m, struct sessions_peer *peer,
+ * key. Retires the sender keys that they may have. The caller stores the peer. */
+void removals_on_list(struct session_manager *m, struct sessions_peer *peer,
 		      const struct devlist *l);
 /* Likewise for a verified list that the key log has not proven, and that is therefore not pinned.
- * It is kept until it has been, because the server may first return a list in between. */
+ * It is kept until it has been, because the server may first return a list in between. Returns
+ * false if it is not the newest known list of the pinned identity. */
 bool removals_on_unproven_list(struct session_manager *m, struct sessions_peer *peer,
 			       const struct devlist *l);
+/* Loads that list. Returns false if none is kept. */
+bool removals_unpinned_list(const struct session_manager *m, const struct sessions_peer *peer,
+			    struct devlist *l);
 /* Call it after a list has been pinned. The caller stores the peer. */
 void removals_on_pinned(struct session_manager *m, struct sessions_peer *peer);
 /* Returns the removal of a device of the identity with this fingerprint, or NULL. Only the latest

@@ -68,6 +68,8 @@ static bool add_targets(struct session_manager *m, struct targets *t, struct omi
 			struct sessions_peer *peer, uint64_t composed_ms)
 {
 	unsigned omissible = omissible_devices(m, peer, composed_ms);
+	/* Messages do not wait for the proof of the own account while that is unproven. */
+	bool expired = peers_proof_age_ms(m, peer) > PROOF_LIFETIME_MS;
 	bool complete = true;
 	unsigned i;
 
@@ -80,6 +82,10 @@ static bool add_targets(struct session_manager *m, struct targets *t, struct omi
 		if ((peer->account == m->cfg.account && d->device == m->cfg.device) ||
 		    peer->removed_mask >> i & 1)
 			continue;
+		if (expired) {
+			omitted->devices[omitted->n++] = d->device;
+			continue;
+		}
 		remote_device_from_list(remote, peer->account, d);
 		/* Treat corrupt sessions as missing. The next handshake replaces them. */
 		if (peers_load_sessions(m, peer->account, d->device, s))
@@ -210,6 +216,11 @@ static enum delivery_encrypt_result check_recipient(struct session_manager *m,
 	}
 	if (e->cls == CLASS_RECEIPT && inbound_is_blocked(m, peer->account)) {
 		*problem = "cancelled";
+		return DELIVERY_ENCRYPT_REJECTED;
+	}
+	if (peer->flags & PEER_FLAG_ERASED) {
+		transparency_renew(m, peer, ORIGIN_CONTACT);
+		*problem = "unknown-recipient";
 		return DELIVERY_ENCRYPT_REJECTED;
 	}
 	/* An account that had no devices when an earlier message was sent may have one by now. */
@@ -526,7 +537,7 @@ static enum delivery_decrypt_result handle_unknown_device(
 	if (peer->flags & PEER_FLAG_UNPROVEN)
 		return deferred_keep(m, envelope, 0);
 	/* Erasing an account deletes its device lists, without which nothing proves the sender. */
-	if (peer->not_found)
+	if (peer->not_found || peers_is_gone(m, peer))
 		return sessions_report_unreadable(m, SESSIONS_EV_SENDER_GONE, r, NULL);
 	return sessions_on_unreadable(m, r, "its device is not on the sender's device list");
 }
@@ -541,7 +552,7 @@ static enum delivery_decrypt_result decrypt_pairwise(struct session_manager *m,
 
 	if (envelope->kind == 0)
 		return handle_missing_key(m, envelope);
-	if (!d)
+	if (!d || peers_is_gone(m, peer))
 		return handle_unknown_device(m, envelope);
 	peers_touch(m, r->from, inbound_origin(m, r));
 	return decrypt_from_device(m, peer, d, envelope, content);

@@ -144,9 +144,6 @@ int device_lists_accept(struct session_manager *m, struct sessions_peer *peer, c
 	case DEVLIST_REPLACED:
 		if (peer->account == m->cfg.account)
 			break; /* never accept a new identity for this account */
-		if (step == DEVLIST_REPLACED)
-			MAP_FOREACH(slot, &m->groups)
-				groups_revoke_keys(m, slot->val, peer->account);
 		/* Keys and resent messages that are still waiting were meant for the old
 		 * identity. */
 		if (step == DEVLIST_REPLACED && m->engine)

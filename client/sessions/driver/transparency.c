@@ -7,6 +7,7 @@
 #include "base/token_bucket.h"
 #include "client/sessions/driver/device_lists.h"
 #include "client/sessions/driver/transparency.h"
+#include "client/sessions/groups/rights.h"
 #include "client/sessions/in_flight.h"
 #include "client/sessions/inbound.h"
 #include "client/sessions/own_keys.h"
@@ -46,23 +47,60 @@ void transparency_prepare_lookup(struct session_manager *m)
 	key_log_format_path(&r->search, r->path);
 }
 
+/* The log's latest version is unusable. The pinned list stays in use until its renewal is due. */
+static void refuse_renewal(const struct session_manager *m, struct sessions_peer *peer)
+{
+	if (peers_proof_age_ms(m, peer) <= RENEW_MS)
+		return;
+	peer->flags |= PEER_FLAG_UNPROVEN;
+	peer->recheck_proof = false;
+}
+
+static void accept_erasure(struct session_manager *m, struct sessions_peer *peer)
+{
+	if (!peer->has_list || peer->flags & PEER_FLAG_ERASED)
+		return;
+	if (peer->account == m->cfg.account) {
+		refuse_renewal(m, peer); /* the audit raises the alarm */
+		return;
+	}
+	peer->flags |= PEER_FLAG_ERASED;
+	peer->proven_ms = sessions_now_ms(m);
+	groups_revoke_all_keys(m, peer->account);
+	rights_on_list(m, &peer->list);
+}
+
+/* A list that is rejected has raised an alarm. */
+static void accept_list(struct session_manager *m, struct sessions_peer *peer, struct bytes list,
+			bool recent)
+{
+	uint32_t epoch = peer->list.epoch;
+	uint8_t erased = peer->flags & PEER_FLAG_ERASED;
+
+	peer->flags &= (uint8_t)~erased;
+	if (list.len && device_lists_accept(m, peer, list.data, list.len) == ERR_SIGNATURE) {
+		peer->flags |= erased;
+		refuse_renewal(m, peer);
+	} else if (recent) {
+		peer->proven_ms = sessions_now_ms(m);
+	} else if (peer->list.epoch != epoch) {
+		peer->proven_ms = 0;
+	}
+}
+
 static void accept_answer(struct session_manager *m, struct sessions_peer *peer,
 			  const struct key_log_answer *a, bool recent)
 {
 	struct bytes list = a->lists[0];
-	uint32_t epoch = peer->list.epoch;
 
 	if (!(peer->flags & PEER_FLAG_FORKED))
 		peer->flags &= (uint8_t)~PEER_FLAG_UNPROVEN;
 	else if (peer->want_list)
 		peers_mark_unproven(m, peer, KEY_LOG_FORKED);
-	/* A list that is rejected has raised an alarm, and leaves the previous one in use. */
-	if (recent)
-		peer->proven_ms = sessions_now_ms(m);
-	if (list.len)
-		device_lists_accept(m, peer, list.data, list.len);
-	if (!recent && peer->list.epoch != epoch)
-		peer->proven_ms = 0;
+	if (!list.len && a->proof.n_records)
+		accept_erasure(m, peer);
+	else
+		accept_list(m, peer, list, recent);
 	peer->not_found = !list.len && !peer->has_list;
 	if (peer->has_list)
 		peers_store_entry(m, peer);
@@ -104,7 +142,8 @@ int sessions_key_log_reset(struct session_manager *m, struct err *e)
 	MAP_FOREACH(slot, &m->peers) {
 		struct sessions_peer *peer = slot->val;
 
-		if (peer->inbound.deferred.n)
+		if (peer->inbound.deferred.n ||
+		    peer->flags & (PEER_FLAG_ERASED | PEER_FLAG_UNPROVEN))
 			inbound_lookup(m, peer->account, peer->inbound.origin);
 		peer->recheck_proof = true;
 		peer->has_gossip = false;

@@ -167,8 +167,7 @@ static void compare_signers_list(struct session_manager *m, const struct session
 	if (!peer || !removals_on_unproven_list(m, peer, l))
 		return;
 	peers_store_entry(m, peer);
-	MAP_FOREACH(slot, &m->groups)
-		groups_revoke_keys(m, slot->val, l->account);
+	rights_on_list(m, l);
 	look_up_actor(m, g, l->account);
 }
 

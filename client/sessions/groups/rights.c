@@ -204,7 +204,8 @@ bool sessions_group_had_member(const struct session_manager *m, uint64_t group, 
 		const struct past_member *p = &g->rights.past_members[i];
 
 		if (p->account == account && p->identity.list_epoch)
-			return group_identity_owns(&p->identity, &peer->list);
+			return group_identity_owns(&p->identity, &peer->list) &&
+			       p->identity.list_epoch <= peer->list.epoch;
 	}
 	return false;
 }
@@ -282,16 +283,19 @@ static bool is_revoked(const struct sessions_group *g, const struct devlist *l)
 	return v && list_is_below(l->epoch, v->enforced_epoch);
 }
 
-/* Makes a list pending if it supersedes the member's list in the group. Returns true if it did. */
+/* Makes a list pending if it supersedes the member's list in the group. An erasure supersedes all
+ * lists. Returns true if it did. */
 static bool start_revocation(const struct session_manager *m, struct sessions_group *g,
 			     const struct devlist *l)
 {
 	const struct group_identity identity = groupstate_identity(&g->state, l->account);
-	bool key_replaced = !group_identity_owns(&identity, l);
+	bool erased = peers_find(m, l->account)->flags & PEER_FLAG_ERASED;
+	bool key_replaced = erased || !group_identity_owns(&identity, l);
 	uint32_t epoch = key_replaced ? ALL_LISTS : l->epoch;
 	struct revocation *v = find_revocation(g, l->account, &identity);
 
-	if (key_replaced ? !groupstate_admitted_before(&g->state, l->account, l->epoch) :
+	if (key_replaced ? !groupstate_admitted_before(&g->state, l->account,
+						       erased ? ALL_LISTS : l->epoch) :
 			   l->epoch <= identity.list_epoch)
 		return false;
 	if (v && (v->pending_epoch || v->enforced_epoch >= epoch))
@@ -305,14 +309,19 @@ static bool start_revocation(const struct session_manager *m, struct sessions_gr
 }
 
 /* The server accepts changes under this account's old list until the new one is published. */
-static void compare_pinned_list(const struct session_manager *m, struct sessions_group *g,
+static void compare_newest_list(const struct session_manager *m, struct sessions_group *g,
 				uint64_t account)
 {
 	const struct sessions_peer *peer = peers_find(m, account);
+	struct devlist unpinned;
 
 	if (peer && peer->has_list &&
 	    (account != m->cfg.account || !sessions_has_unpublished_list(m)))
-		start_revocation(m, g, &peer->list);
+		start_revocation(m, g,
+				 removals_unpinned_list(m, peer, &unpinned) &&
+						 unpinned.epoch > peer->list.epoch ?
+					 &unpinned :
+					 &peer->list);
 }
 
 void rights_on_list(struct session_manager *m, const struct devlist *l)
@@ -334,7 +343,7 @@ void rights_on_fetched(struct session_manager *m, struct sessions_group *g)
 		v->enforced_epoch = v->pending_epoch;
 		v->pending_epoch = 0;
 		v->fetching = false;
-		compare_pinned_list(m, g, v->account); /* a newer one may have arrived meanwhile */
+		compare_newest_list(m, g, v->account); /* a newer one may have arrived meanwhile */
 		changed = true;
 	}
 	if (changed)
@@ -373,7 +382,7 @@ static void update_member(const struct session_manager *m, struct sessions_group
 		add_past_member(&g->rights, before);
 	if (v && is_recorded(v, &now.identity))
 		delete_revocation(&g->rights, v);
-	compare_pinned_list(m, g, before.account);
+	compare_newest_list(m, g, before.account);
 }
 
 enum group_verdict rights_apply(struct session_manager *m, struct sessions_group *g,
@@ -446,6 +455,8 @@ bool rights_device_may_send(const struct session_manager *m, const struct sessio
 
 	if (!peer || !peer->has_list)
 		return true;
+	if (peers_is_gone(m, peer))
+		return false;
 	removal = removals_find(peer, identity.fingerprint, r->device);
 	if (!removal)
 		return group_identity_owns(&identity, &peer->list) &&

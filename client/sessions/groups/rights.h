@@ -30,7 +30,8 @@ void rights_on_notice(const struct session_manager *m, struct sessions_group *g,
 /* Call it when a group message arrives. Returns the message's cutoff epoch: a sender that has lost
  * its right may not claim an earlier epoch. */
 uint32_t rights_on_message(struct session_manager *m, struct sessions_group *g);
-/* Call it for each device list that the server has accepted. */
+/* Call it for each device list that the server has accepted, and again for the last one of an
+ * erased account. The account must have a peer entry. */
 void rights_on_list(struct session_manager *m, const struct devlist *l);
 /* Call it when a fetch has reached the group's last change. */
 void rights_on_fetched(struct session_manager *m, struct sessions_group *g);

@@ -20,15 +20,6 @@
 
 /* ---- storage ----------------------------------------------------------------------------- */
 
-void groups_store_sender_key(struct session_manager *m, struct sessions_group *g)
-{
-	struct buf b = BUF_INIT;
-
-	key_dist_encode(&g->sender_key, &b);
-	sessions_row_put(m, KEYSTORE_SENDER_KEY, g->group, 0, b.data, b.len);
-	prim_wipe_buf(&b);
-}
-
 /* A corrupt key is treated as missing, which causes a new one to be generated. */
 void groups_load_sender_key(struct session_manager *m, struct sessions_group *g)
 {
@@ -129,15 +120,6 @@ void groups_seek_list(const struct session_manager *m, struct sessions_peer *pee
 									   peer->account);
 
 		seek_list(peer, &identity);
-	}
-}
-
-void groups_revoke_keys(struct session_manager *m, struct sessions_group *g, uint64_t account)
-{
-	if (key_dist_find(&g->sender_key, account)) {
-		key_dist_remove_recipient(&g->sender_key, account);
-		sender_key_retire(&g->sender_key.key);
-		groups_store_sender_key(m, g);
 	}
 }
 
@@ -297,8 +279,9 @@ static enum delivery_encrypt_result check_may_send(struct session_manager *m,
 {
 	*problem = NULL;
 	rights_poll(m, g);
+	/* Until the server accepts a removal, the removed device can still add members. */
 	if (g->want_changes || g->pending || m->own->reregistering ||
-	    upkeep_must_revoke_invite(m, g)) {
+	    sessions_has_unpublished_removal(m) || upkeep_must_revoke_invite(m, g)) {
 		*problem = g->tries > 1 || g->upkeep.revocations > 1 || m->own->tries > 1 ?
 				   "unavailable" :
 				   NULL;

@@ -4,7 +4,6 @@
 
 #include "client/sessions/group_table.h"
 
-void groups_store_sender_key(struct session_manager *m, struct sessions_group *g);
 void groups_load_sender_key(struct session_manager *m, struct sessions_group *g);
 enum delivery_encrypt_result groups_encrypt(struct session_manager *m, const struct client_entry *e,
 					    struct client_out_envelope *out, const char **problem);
@@ -25,9 +24,6 @@ unsigned groups_excluded_devices(const struct session_manager *m, const struct s
  * because the requesting device may be new or stolen. Earlier ones must be requested themselves. */
 void groups_resend_key(struct session_manager *m, struct sessions_group *g,
 		       const struct sessions_peer *peer);
-/* Removes an account from the recipients of the sender key, and retires the key if the account has
- * it. */
-void groups_revoke_keys(struct session_manager *m, struct sessions_group *g, uint64_t account);
 /* Sends the key to the members that lack it, if a message waits for that. Returns true if this call
  * has completed the distribution. Must not be called from an engine callback. */
 bool groups_distribute_key(struct session_manager *m, struct sessions_group *g);

@@ -1,4 +1,5 @@
 /* Tests what a hostile server can do in a group with a removed device or a replaced identity. */
+#include "client/sessions/groups/rights.h"
 #include "tests/unit/client/sessions/group_fixture.h"
 
 /* Gives the account another identity key with the same device, and tells no group. */
@@ -527,6 +528,94 @@ static void number_of_a_removed_device_is_not_listed_again(void **state)
 	assert_non_null(strstr(e.msg, "are not new"));
 }
 
+static void send_while_the_lookup_fails(unsigned member, const char *text)
+{
+	refuse_requests("/v1/transparency/");
+	sessions_lookup(alice->sessions, f.devices[member].account);
+	fixture_advance_ms(&f, 1000);
+	fixture_send_group_text(&f, ALICE, f.group, text);
+	fixture_advance_ms(&f, 1000);
+}
+
+static uint64_t alices_key(void)
+{
+	return groups_find(alice->sessions, f.group)->sender_key.key.id;
+}
+
+static void removal_between_two_failed_lookups_rotates_the_key(void **state)
+{
+	uint64_t key;
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, OWNER);
+	assert_true(alice_shares_key_with(OWNER));
+	send_while_the_lookup_fails(OWNER, "before");
+	alice->outage.path = NULL;
+	pass_hours(1);
+	assert_non_null(strstr(received_text(&f.devices[LAPTOP]), "before"));
+	key = alices_key();
+	remove_laptop_secretly();
+	sessions_lookup(alice->sessions, f.devices[OWNER].account);
+	fixture_advance_ms(&f, 1000);
+	send_while_the_lookup_fails(OWNER, "after");
+	assert_int_not_equal(alices_key(), key);
+}
+
+static void group_messages_wait_while_the_server_refuses_a_removal(void **state)
+{
+	(void)state;
+	fixture_link_device(&f, LAPTOP, ALICE);
+	refuse_requests("/devices/list");
+	fixture_remove_device(&f, LAPTOP);
+	AZ(sessions_remove_device(alice->sessions, f.devices[LAPTOP].device, NULL));
+	fixture_send_group_text(&f, ALICE, f.group, "held");
+	pass_hours(1);
+	assert_string_equal(received_text(&f.devices[MEMBER]), "");
+	alice->outage.path = NULL;
+	pass_hours(1);
+	assert_string_equal(received_text(&f.devices[MEMBER]), "held\n");
+}
+
+static void list_in_a_change_ends_the_right_to_sign_in_other_groups(void **state)
+{
+	struct sessions_group *other = groups_find_or_add(alice->sessions, f.group ^ 1);
+	struct groupchange add;
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, OWNER);
+	assert_true(alice_shares_key_with(OWNER));
+	other->state = f.group_state;
+	add = make_change(GROUPCHANGE_ADD, LAPTOP, INTRUDER);
+	remove_laptop_without_publication(ALICE, true);
+	/* The fixture's server has only one group, so the test completes the other's fetch. */
+	refuse_requests("/changes");
+	pass_hours(1);
+	rights_on_fetched(alice->sessions, other);
+	assert_int_equal(rights_apply(alice->sessions, other, &add), GROUP_OLD_LIST);
+}
+
+static void eviction_does_not_release_a_key_to_a_withheld_list(void **state)
+{
+	(void)state;
+	fixture_link_device(&f, LAPTOP, OWNER);
+	assert_true(alice_shares_key_with(OWNER));
+	remove_laptop_without_publication(ALICE, false);
+	append(make_change(GROUPCHANGE_EVICTED, OWNER, NO_ONE));
+	assert_false(sessions_group_had_member(alice->sessions, f.group, f.devices[OWNER].account));
+}
+
+static void erased_account_cannot_sign_although_the_group_was_not_told(void **state)
+{
+	(void)state;
+	assert_true(alice_shares_key_with(OWNER));
+	keylog_model_add_list(&f.key_log, f.devices[OWNER].account, bytes_of(NULL, 0));
+	sessions_lookup(alice->sessions, f.devices[OWNER].account);
+	pass_hours(1);
+	assert_int_equal(alice->alarms, 0);
+	append(make_change(GROUPCHANGE_ADD, OWNER, INTRUDER));
+	assert_int_equal(alices_view()->epoch, f.group_state.epoch - 1);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -554,6 +643,11 @@ int main(void)
 		T(withheld_list_stops_the_keys_after_a_restart),
 		T(removing_a_device_revokes_the_links_of_its_account),
 		T(number_of_a_removed_device_is_not_listed_again),
+		T(removal_between_two_failed_lookups_rotates_the_key),
+		T(group_messages_wait_while_the_server_refuses_a_removal),
+		T(list_in_a_change_ends_the_right_to_sign_in_other_groups),
+		T(eviction_does_not_release_a_key_to_a_withheld_list),
+		T(erased_account_cannot_sign_although_the_group_was_not_told),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

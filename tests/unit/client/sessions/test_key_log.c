@@ -474,6 +474,78 @@ static void overlapping_searches_cannot_accept_two_forks(void **state)
 	}
 }
 
+/* Changes whenever `from` encrypts for `to`. The fixture delivers no copies to own devices. */
+static uint64_t session_digest(const struct test_device *from, const struct test_device *to)
+{
+	uint8_t hash[SHA256_LEN];
+	struct buf b = BUF_INIT;
+
+	sessions_row_get(from->sessions, KEYSTORE_SESSIONS, to->account, to->device, &b);
+	sha256(b.data, b.len, hash);
+	buf_release(&b);
+	return get_u64(hash);
+}
+
+static void unproven_own_list_is_used_for_a_week_only(void **state)
+{
+	struct test_device *laptop = &f.devices[LAPTOP];
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, ALICE);
+	sessions_lookup(laptop->sessions, alice->account);
+	pass_time(0);
+	peers_mark_unproven(laptop->sessions, peers_find(laptop->sessions, alice->account),
+			    "forged");
+	for (unsigned week = 0; week < 2; week++) {
+		uint64_t before = session_digest(laptop, alice);
+
+		send_text(LAPTOP, BOB, "hello");
+		assert_int_equal(session_digest(laptop, alice) == before, week);
+		pass_time(7 * DAY_MS);
+	}
+	assert_string_equal(received_text(bob), "hello\nhello\n");
+}
+
+/* The server keeps relaying for the account, whose device may be stolen. */
+static void erasure_ends_the_use_of_the_last_list(void **state)
+{
+	(void)state;
+	send_text(ALICE, BOB, "one");
+	keylog_model_add_list(&f.key_log, bob->account, bytes_of(NULL, 0));
+	sessions_lookup(alice->sessions, bob->account);
+	pass_time(0);
+	fixture_crash_device(&f, ALICE, SIZE_MAX);
+	send_text(ALICE, BOB, "two");
+	assert_string_equal(alice->problem, "unknown-recipient");
+	assert_string_equal(received_text(bob), "one\n");
+	pass_time(6 * DAY_MS);
+	send_text(BOB, ALICE, "backlog");
+	pass_time(2 * DAY_MS);
+	send_text(BOB, ALICE, "late");
+	assert_non_null(strstr(received_text(alice), "backlog"));
+	assert_null(strstr(received_text(alice), "late"));
+	assert_int_equal(alice->alarms, 0);
+}
+
+static void unsigned_list_does_not_renew_the_previous_one(void **state)
+{
+	struct devlist forged = peers_find(bob->sessions, bob->account)->list;
+	struct buf b = BUF_INIT;
+
+	(void)state;
+	send_text(ALICE, BOB, "one");
+	forged.epoch++;
+	memcpy(forged.previous, forged.hash, sizeof forged.hash);
+	devlist_encode(&b, &forged);
+	keylog_model_add_list(&f.key_log, bob->account, buf_bytes(&b));
+	buf_release(&b);
+	pass_time(8 * DAY_MS);
+	send_text(ALICE, BOB, "two");
+	expect_alarm(alice, "did not sign");
+	assert_string_equal(alice->problem, "unproven");
+	assert_string_equal(received_text(bob), "one\n");
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -504,6 +576,9 @@ int main(void)
 		T(cosignature_must_be_recent),
 		T(witnessed_log_cannot_move_to_another_epoch),
 		T(overlapping_searches_cannot_accept_two_forks),
+		T(unproven_own_list_is_used_for_a_week_only),
+		T(erasure_ends_the_use_of_the_last_list),
+		T(unsigned_list_does_not_renew_the_previous_one),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
