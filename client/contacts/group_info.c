@@ -1,9 +1,9 @@
 /* Stores and verifies the titles and pictures of groups. See group_info.h.
  *
  * DB_VALUE_GROUP_INFO holds flags u8, suffix u8, queries u8, query_ms u64, source u64, author u64,
- * inviter u64, its identity, profiles_ms u64, profile_checks u8, table_list_epoch u32, rekey salt
- * (32), key (32), picture hash (32), table key (32) and the title. DB_VALUE_GROUP_PICTURE holds the
- * picture. */
+ * inviter u64, its identity and device u32, profiles_ms u64, profile_checks u8, table_list_epoch
+ * u32, rekey salt (32), key (32), picture hash (32), table key (32) and the title.
+ * DB_VALUE_GROUP_PICTURE holds the picture. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "client/contacts/group_info.h"
@@ -61,7 +61,7 @@ static void set_title(struct group_info *info, struct bytes text)
 
 static void load_record(void *arg, uint64_t id, struct bytes value)
 {
-	enum { FIXED_LEN = 4 + 5 * 8 + GROUP_IDENTITY_LEN + 4 + 2 * PRIM_KEY + 2 * SHA256_LEN };
+	enum { FIXED_LEN = 4 + 5 * 8 + GROUP_IDENTITY_LEN + 8 + 2 * PRIM_KEY + 2 * SHA256_LEN };
 	struct cursor c = cursor_of(value.data, value.len);
 	struct group_info *info;
 
@@ -77,6 +77,7 @@ static void load_record(void *arg, uint64_t id, struct bytes value)
 	info->author = cursor_u64(&c);
 	info->inviter = cursor_u64(&c);
 	group_identity_get(&c, &info->inviter_identity);
+	info->inviter_device = cursor_u32(&c);
 	info->profiles_ms = cursor_u64(&c);
 	info->profile_checks = cursor_u8(&c);
 	info->table_list_epoch = cursor_u32(&c);
@@ -100,6 +101,7 @@ void group_info_save(struct quipu *q, struct group_info *info)
 	buf_u64(&b, info->author);
 	buf_u64(&b, info->inviter);
 	group_identity_put(&b, &info->inviter_identity);
+	buf_u32(&b, info->inviter_device);
 	buf_u64(&b, info->profiles_ms);
 	buf_u8(&b, info->profile_checks);
 	buf_u32(&b, info->table_list_epoch);

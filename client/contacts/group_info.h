@@ -38,6 +38,7 @@ struct group_info {
 	uint64_t author;   /* the member that set the info or added this account; 0 if unknown */
 	uint64_t inviter;  /* the account that admitted this one, or this one; 0 if unknown */
 	struct group_identity inviter_identity; /* with which it signed that change */
+	uint32_t inviter_device;		/* the signer */
 	uint64_t profiles_ms;	/* steady time of the next check of the members' profiles, or 0 */
 	uint8_t profile_checks; /* that have left a profile missing */
 	/* The epoch of this account's earliest device list whose devices may know the table key. */

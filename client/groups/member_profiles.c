@@ -244,6 +244,7 @@ void member_profiles_on_change(struct quipu *q, struct group_info *info,
 	if (admitted) {
 		info->inviter = sessions_signer_was_removed(q->sessions, c) ? 0 : c->actor;
 		info->inviter_identity = group_identity_of(&c->list);
+		info->inviter_device = c->device;
 	}
 	if (admission)
 		info->flags |= GROUP_HAS_NEWCOMER;

@@ -6,6 +6,7 @@
 #include "client/contacts/contact_list.h"
 #include "client/timeline/events.h"
 #include "client/timeline/exchange/group_changes.h"
+#include "client/timeline/exchange/identities.h"
 #include "client/timeline/exchange/invitations.h"
 #include "client/timeline/exchange/queue.h"
 #include "client/timeline/exchange/read_times.h"
@@ -101,7 +102,11 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 	} else if (ev->type == SESSIONS_EV_IDENTITY && ev->account != q->account &&
 		   db_write(q->db)) {
 		resend_on_identity_change(q, ev->account);
-		receive_identity_change(q, ev->account);
+		identities_on_change(q, ev->account);
+	} else if (ev->type == SESSIONS_EV_FORGOTTEN && db_write(q->db)) {
+		identities_on_forgotten(q, ev->account);
+	} else if (ev->type == SESSIONS_EV_NEW_CONTACT && db_write(q->db)) {
+		identities_on_first_key(q, ev->account);
 	}
 }
 

@@ -4,6 +4,7 @@
 #include "client/contacts/names.h"
 #include "client/timeline/exchange/queue.h"
 #include "client/timeline/exchange/read_times.h"
+#include "client/timeline/exchange/identities.h"
 #include "client/timeline/exchange/receipts.h"
 #include "client/timeline/exchange/receive.h"
 #include "client/timeline/model/consent.h"
@@ -55,6 +56,8 @@ static void take_place(struct quipu *q, struct msgrow *row, struct msgrow *store
 	}
 	row->flags &= ~(unsigned)ROW_IMPORTED;
 	row->flags |= stored->flags & (ROW_IMPORTED | ROW_DELIVERED | ROW_READ);
+	if (stored->kind == QUIPU_MESSAGE_UNDECRYPTABLE && identities_precedes_change(q, stored))
+		row->flags |= ROW_NEW_IDENTITY;
 	row->id = stored->id;
 	if (inherits_position(row, stored)) {
 		row->position = stored->position;
@@ -250,7 +253,8 @@ static bool set_content(struct quipu *q, const struct client_record *r, const st
 {
 	if (!row->conversation)
 		row->conversation = c->conversation;
-	if (!msgrow_set_received(q, row, c, r->body, r->cls, body))
+	if (!msgrow_set_received(q, row, c, r->body, r->cls, body) ||
+	    identities_alters_former(q, row, r->replayed))
 		return false;
 	/* The duration comes from the authenticated content, never from the server's TTL. No client
 	 * sends a call with a TTL, which would let it ring and then disappear unread. */
@@ -317,25 +321,6 @@ void receive_gap(struct quipu *q, uint64_t from, uint64_t to)
 			       .time_ms = clock_wall_ms(q->clock),
 			       .inbox = from,
 			       .seq = to };
-	rand_fill(q->rand, row.mid, sizeof row.mid);
-	msgrow_insert(q, &row, bytes_of(NULL, 0));
-}
-
-/* A stranger or a fellow group member gets no conversation only for this notice. */
-void receive_identity_change(struct quipu *q, uint64_t account)
-{
-	struct msgrow row = { .conversation = account,
-			      .author = account,
-			      .kind = QUIPU_MESSAGE_IDENTITY_CHANGE,
-			      .position = msgrow_last_position(q, account),
-			      .time_ms = clock_wall_ms(q->clock) };
-	struct summary s;
-
-	summary_get(q, account, &s);
-	if (!row.position && !s.n_pending && !contacts_is_named(q, account))
-		return;
-	row.position = position_end(row.position);
-	row.lamport = row.position >> 8;
 	rand_fill(q->rand, row.mid, sizeof row.mid);
 	msgrow_insert(q, &row, bytes_of(NULL, 0));
 }

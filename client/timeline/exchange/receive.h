@@ -7,7 +7,6 @@
 /* Stores a chat or control message. `c` is NULL unless it was decrypted and is well-formed. */
 void receive_message(struct quipu *q, const struct client_record *r, const struct content *c);
 void receive_gap(struct quipu *q, uint64_t from, uint64_t to);
-void receive_identity_change(struct quipu *q, uint64_t account);
 /* Describes a record, except for its content. Returns false if it belongs to no conversation. */
 bool receive_describe(struct quipu *q, const struct client_record *r, struct msgrow *row);
 /* Stores a received or imported row, or lets it replace an unreadable copy, and applies it.

@@ -76,7 +76,8 @@ static bool has_chosen_inviter(struct quipu *q, const struct group_info *info)
 	sessions_get_peer(q->sessions, info->inviter, &inviter);
 	if (inviter.epoch < info->inviter_identity.list_epoch)
 		sessions_lookup(q->sessions, info->inviter);
-	return inviter.known && !(inviter.verified && inviter.changed) &&
+	return sessions_is_current_device(q->sessions, info->inviter, info->inviter_device) &&
+	       !(inviter.verified && inviter.changed) &&
 	       !memcmp(inviter.fingerprint, info->inviter_identity.fingerprint,
 		       sizeof inviter.fingerprint);
 }

@@ -78,6 +78,7 @@ enum row_flag {
 	ROW_ORPHAN = 65536,    /* a received control message that is superseded or has no target */
 	ROW_ACCEPTED = 131072, /* a request whose conversation is known to be accepted */
 	ROW_REMOVED_SIGNER = 262144, /* a group change; see sessions_signer_was_removed() */
+	ROW_NEW_IDENTITY = 524288,   /* its author's identity changed while it was undecryptable */
 };
 
 /* The rows that other accounts cause without the user's consent or knowledge (pools.c). */
@@ -246,6 +247,7 @@ struct summary {
 	uint64_t timer_row;	/* the latest timer change that was queued on this device */
 	char waiting[32];	/* why its pending messages wait; see delivery_waiting() */
 	uint64_t expired;	/* COUNTER_CHANGES when messages last expired */
+	uint64_t forgotten_key; /* start of a stranger's fingerprint, once its keys are discarded */
 };
 /* A conversation without a row is all zeros except for its ID. */
 void summary_get(struct quipu *q, uint64_t conversation, struct summary *s);

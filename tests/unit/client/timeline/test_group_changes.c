@@ -351,6 +351,7 @@ static void server_cannot_choose_a_group_for_the_user(void **state)
 	info = group_info_find_or_add(f->q, GROUP);
 	info->inviter = OWNER;
 	info->inviter_identity = group_identity_of(&create.change.list);
+	info->inviter_device = create.change.device;
 	owner->list = create.change.list;
 	owner->has_list = true;
 	post(f, record(f, MEMBER), "without the request flag");
@@ -362,6 +363,8 @@ static void server_cannot_choose_a_group_for_the_user(void **state)
 
 	AZ(quipu_set_contact(f->q, OWNER, "owner", NULL));
 	assert_true(is_chosen(f));
+	owner->list.devices[0].device++; /* the signer was removed, and never pinned */
+	assert_false(is_chosen(f));
 	owner->list = group_signer_list(MEMBER); /* the change was signed with a false key */
 	assert_false(is_chosen(f));
 	AZ(runtime_enter(f->q, 0, NULL));
