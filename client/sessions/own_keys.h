@@ -18,7 +18,7 @@ struct own_keys {
 	/* The server has refused an envelope for this epoch of that list. Encrypting it again is
 	 * useless until the list is published. */
 	uint32_t mismatched_epoch;
-	bool prekeys_counted;	 /* server_prekeys has been fetched */
+	bool prekeys_counted;	 /* server_prekeys has been fetched for the next maintenance */
 	bool ready;		 /* this device's list and prekeys are published */
 	bool reregistering;	 /* the account has device lists from an earlier registration */
 	bool unlisted;		 /* this device is not on the account's list */

@@ -140,7 +140,8 @@ static bool prepare_prekey_upload(struct session_manager *m)
 	struct prekeys *k;
 	struct buf b = BUF_INIT;
 
-	if (now_us(m) >= m->own->maintenance_us) {
+	if (m->own->prekeys_counted) {
+		m->own->prekeys_counted = false;
 		m->own->maintenance_us = now_us(m) + MAINTENANCE_INTERVAL_US;
 		m->own->publish_due = true;
 		if (keyring_maintain(&m->own->keyring, m->own->self.suites, &m->own->server_prekeys,
@@ -175,7 +176,7 @@ static enum sessions_call next_own_call(struct session_manager *m)
 		return CALL_PUT_LIST;
 	if (m->own->unlisted || m->own->reregistering)
 		return CALL_NONE;
-	if (!m->own->prekeys_counted)
+	if (now_us(m) >= m->own->maintenance_us && !m->own->prekeys_counted)
 		return CALL_COUNT_PREKEYS;
 	return prepare_prekey_upload(m) ? CALL_PUT_KEYS : CALL_NONE;
 }

@@ -6,6 +6,7 @@
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
 #include "tests/lib/group_signer.h"
+#include "client/sessions/own_keys.h"
 #include "tests/lib/sessions_fixture.h"
 
 #include <setjmp.h>
@@ -411,6 +412,21 @@ static void random_delays_cause_no_loss_and_no_alarms(void **state)
 	}
 }
 
+/* The server would soon refuse the surplus, and with it every new signed prekey. */
+static void daily_maintenance_does_not_refill_from_an_old_count(void **state)
+{
+	struct sessions_fixture *f = *state;
+	const struct keyring *keyring = &f->devices[ALICE].sessions->own->keyring;
+	uint32_t next_id;
+
+	prekeys_used_up_during_a_count_are_replaced(state);
+	f->prekey_pools[ALICE].keys.n_kem = KEYRING_KEM_FULL; /* the mock keeps only one upload */
+	next_id = keyring->next_id;
+	for (unsigned day = 0; day < 3; day++)
+		fixture_advance_ms(f, KEYRING_DAY_MS);
+	assert_int_equal(keyring->next_id, next_id);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -430,6 +446,7 @@ int main(void)
 		T(member_added_during_a_fetch_loads_the_group),
 		T(change_announced_during_a_fetch_is_fetched),
 		T(random_delays_cause_no_loss_and_no_alarms),
+		T(daily_maintenance_does_not_refill_from_an_old_count),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
