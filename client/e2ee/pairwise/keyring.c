@@ -337,12 +337,12 @@ void keyring_mark_published(struct keyring *keyring, uint32_t last_id, uint64_t 
 	}
 }
 
-bool keyring_is_replay(const struct keyring *keyring, const uint8_t ek[KEYRING_EK_PREFIX])
+bool keyring_is_replay(const struct keyring *keyring, const uint8_t id[KEYRING_HANDSHAKE_ID])
 {
 	unsigned i;
 
 	for (i = 0; i < keyring->n_seen; i++)
-		if (memcmp(keyring->seen[i].ek, ek, KEYRING_EK_PREFIX) == 0)
+		if (memcmp(keyring->seen[i].id, id, KEYRING_HANDSHAKE_ID) == 0)
 			return true;
 	return false;
 }
@@ -386,7 +386,7 @@ void keyring_encode(const struct keyring *keyring, struct buf *out)
 
 	/* Reserve the full size, because reallocation would leave keys in freed memory. */
 	buf_reserve(out, 32 + keyring->n * (2 + 5 + 10 + 10 + (size_t)PRIM_KEM_SEED) +
-				 keyring->n_seen * (KEYRING_EK_PREFIX + 1 + 3 * 5));
+				 keyring->n_seen * (KEYRING_HANDSHAKE_ID + 1 + 3 * 5));
 	buf_u8(out, VERSION);
 	buf_varint(out, keyring->next_id);
 	buf_varint(out, keyring->n);
@@ -406,7 +406,7 @@ void keyring_encode(const struct keyring *keyring, struct buf *out)
 	for (i = 0; i < keyring->n_seen; i++) {
 		const struct keyring_handshake *handshake = &keyring->seen[i];
 
-		buf_put(out, handshake->ek, KEYRING_EK_PREFIX);
+		buf_put(out, handshake->id, KEYRING_HANDSHAKE_ID);
 		buf_u8(out, handshake->suite);
 		buf_varint(out, handshake->spk_id);
 		buf_varint(out, handshake->opk_id);
@@ -438,7 +438,7 @@ static void decode_handshake(struct keyring *keyring, struct cursor *c)
 {
 	struct keyring_handshake *handshake = add_handshake(keyring);
 	memset(handshake, 0, sizeof *handshake);
-	cursor_copy(c, handshake->ek, KEYRING_EK_PREFIX);
+	cursor_copy(c, handshake->id, KEYRING_HANDSHAKE_ID);
 	handshake->suite = cursor_u8(c);
 	handshake->spk_id = cursor_varint32(c);
 	handshake->opk_id = cursor_varint32(c);

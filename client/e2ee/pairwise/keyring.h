@@ -40,7 +40,7 @@ enum {
 	KEYRING_ONE_TIME_MAX = 1000,
 	KEYRING_KEM_MAX = 250,
 	KEYRING_SEEN_MAX = 8192, /* handshakes stored; more than the largest group has devices */
-	KEYRING_EK_PREFIX = 8	 /* bytes of an ephemeral key that identify its handshake */
+	KEYRING_HANDSHAKE_ID = 8 /* bytes */
 };
 
 enum keyring_kind {
@@ -62,7 +62,9 @@ struct keyring_key {
 
 /* An accepted handshake. It is remembered to detect replays for as long as its prekeys exist. */
 struct keyring_handshake {
-	uint8_t ek[KEYRING_EK_PREFIX]; /* of the initiator's ephemeral public key */
+	/* Derived from the shared secret, which eight different ephemeral keys yield (RFC 7748,
+	 * section 7). */
+	uint8_t id[KEYRING_HANDSHAKE_ID];
 	uint8_t suite;
 	uint32_t spk_id, opk_id, kem_id; /* signed, one-time and KEM prekey; 0 if not used */
 };
@@ -105,7 +107,7 @@ bool keyring_delete_used(struct keyring *keyring); /* returns true if the keyrin
 
 const struct keyring_key *keyring_find(const struct keyring *keyring, enum keyring_kind kind,
 				       uint32_t id);
-bool keyring_is_replay(const struct keyring *keyring, const uint8_t ek[KEYRING_EK_PREFIX]);
+bool keyring_is_replay(const struct keyring *keyring, const uint8_t id[KEYRING_HANDSHAKE_ID]);
 /* If the list of handshakes becomes full, this deletes the oldest one's signed prekey, because
  * forgetting only the handshake would allow its replay. */
 void keyring_record_handshake(struct keyring *keyring, const struct keyring_handshake *handshake);

@@ -149,14 +149,14 @@ static int accept_key_exchange(enum suite suite, const struct device_identity *s
 
 	if (suite < suite_negotiate(self->suites, peer->suites))
 		return ERR_DOWNGRADE;
-	/* This handshake was accepted before and its session has been evicted. The message is a
-	 * replay, or arrived too late. */
-	if (keyring_is_replay(keyring, x->ek))
-		return ERR_NO_SESSION;
 	rv = e2ee_session_respond(&update->new_session, suite, self, peer, keyring, x, now_ms);
 	if (rv)
 		return rv;
-	memcpy(update->handshake.ek, x->ek, sizeof update->handshake.ek);
+	prim_derive(update->handshake.id, sizeof update->handshake.id,
+		    update->new_session->ratchet.root_key, PRIM_KEY, "Quipu handshake ID");
+	/* The message is a replay, or has arrived after its session was evicted. */
+	if (keyring_is_replay(keyring, update->handshake.id))
+		return ERR_NO_SESSION;
 	update->handshake.suite = (uint8_t)suite;
 	update->handshake.spk_id = x->spk_id;
 	update->handshake.opk_id = x->pk_id;

@@ -12,7 +12,7 @@
 
 import { bigEndian, same } from './bytes.js';
 import { fail } from './error.js';
-import { dhPublic, kemPair, randomBytes, sign, signBare, verify, verifyBare }
+import { dh, dhPublic, kemPair, randomBytes, sign, signBare, verify, verifyBare }
   from './primitives.js';
 
 export const CLASSIC = 1; // suites
@@ -145,9 +145,13 @@ export function markPublished(prekeys, lastId, now) {
   };
 }
 
+/** Is the same for all ephemeral keys that yield the same secrets. */
+const handshakeId = (ek) => dh(new Uint8Array(32), ek);
+
 /** Returns the private prekeys that a key exchange names. Throws on a replay. */
 export function secretsFor(prekeys, suite, { spkId, opkId, kemId, ek }) {
-  if (prekeys.seen.some((handshake) => same(handshake.ek, ek))) {
+  const seenId = handshakeId(ek);
+  if (prekeys.seen.some((handshake) => same(handshake.id, seenId))) {
     fail('replay', 'the key exchange was already accepted');
   }
   const find = (id, ...kinds) =>
@@ -167,7 +171,7 @@ export function markUsed(prekeys, { spkId, opkId, kemId, ek }) {
     ...prekeys,
     keys: prekeys.keys.map((key) => (isOneTime(key.kind) && ids.includes(key.id)
       ? { ...key, used: true } : key)),
-    seen: [...prekeys.seen, { ek, ids }],
+    seen: [...prekeys.seen, { id: handshakeId(ek), ids }],
   };
   if (next.seen.length < SEEN_MAX) return next;
   const oldest = next.keys.find((key) => key.id === next.seen[0].ids[0]);

@@ -40,7 +40,7 @@ test('one-time prekeys are refilled when low, and deleted when used or expired',
 
   const [opkId] = ids(prekeys, ONE_TIME);
   const [spkId] = ids(prekeys, HYBRID);
-  const used = markUsed(prekeys, { spkId, opkId, kemId: 0, ek: device.ik.publicKey });
+  const used = markUsed(prekeys, { spkId, opkId, kemId: 0, ek: new Uint8Array(32).fill(9) });
   assert.equal(used.seen.length, 1);
   assert.equal(ids(used, ONE_TIME).includes(opkId), true);
   const pruned = deleteUsed(used);

@@ -191,7 +191,7 @@ static void used_prekeys_are_deleted_with_their_replay_records(void **state)
 	}
 	keyring_record_handshake(&ring, &s);
 	keyring_record_handshake(&ring, &last);
-	assert_true(keyring_is_replay(&ring, s.ek));
+	assert_true(keyring_is_replay(&ring, s.id));
 	keyring_encode(&ring, &row);
 	keyring_release(&ring);
 	assert_int_equal(keyring_decode(&ring, row.data, row.len, &e), 0);
@@ -202,8 +202,8 @@ static void used_prekeys_are_deleted_with_their_replay_records(void **state)
 	assert_false(keyring_delete_used(&ring));
 	assert_null(keyring_find(&ring, KEYRING_ONE_TIME, s.opk_id));
 	assert_null(keyring_find(&ring, KEYRING_KEM_ONE_TIME, s.kem_id));
-	assert_false(keyring_is_replay(&ring, s.ek));
-	assert_true(keyring_is_replay(&ring, last.ek)); /* its prekeys still exist */
+	assert_false(keyring_is_replay(&ring, s.id));
+	assert_true(keyring_is_replay(&ring, last.id)); /* its prekeys still exist */
 	buf_release(&row);
 	buf_release(&reencoded);
 }
@@ -219,8 +219,8 @@ static void flood_of_handshakes_does_not_allow_a_replay(void **state)
 	keyring_record_handshake(&ring, &first);
 	flood = first;
 	for (unsigned i = 1; i < KEYRING_SEEN_MAX; i++) {
-		assert_true(keyring_is_replay(&ring, first.ek) && !keyring_is_exhausted(&ring));
-		rand_fill(&rng, flood.ek, sizeof flood.ek);
+		assert_true(keyring_is_replay(&ring, first.id) && !keyring_is_exhausted(&ring));
+		rand_fill(&rng, flood.id, sizeof flood.id);
 		keyring_record_handshake(&ring, &flood);
 	}
 	assert_true(keyring_is_exhausted(&ring));

@@ -3,6 +3,7 @@
 #include "client/e2ee/pairwise/handshake.h"
 #include "tests/lib/e2ee_device.h"
 
+#include <openssl/bn.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -17,6 +18,17 @@ static void init_devices(unsigned ann_suites, unsigned bob_suites)
 {
 	e2ee_device_init(&ann, 0, ann_suites, 1);
 	e2ee_device_init(&bob, 1, bob_suites, 1);
+}
+
+/* Adds the point of order 2 to an X25519 key, which maps u to 1/u and changes no shared secret. */
+static void make_equivalent(uint8_t key[PRIM_KEY])
+{
+	BIGNUM *u = BN_lebin2bn(key, PRIM_KEY, NULL), *p = BN_new();
+
+	assert_true(BN_set_bit(p, 255) && BN_sub_word(p, 19) && BN_mod_inverse(u, u, p, NULL));
+	assert_int_equal(BN_bn2lebinpad(u, key, PRIM_KEY), PRIM_KEY);
+	BN_free(p);
+	BN_free(u);
 }
 
 static void release_devices(void)
@@ -191,6 +203,8 @@ static void replayed_last_resort_handshake_is_rejected(void **state)
 	assert_false(keyring_delete_used(&bob.keyring));
 	assert_rejected(&bob, &ann, &m, ERR_REPEATED);
 	session_set_release(&bob.sessions[0]);
+	assert_rejected(&bob, &ann, &m, ERR_NO_SESSION);
+	make_equivalent(memmem(m.key.data, m.key.len, ann.sessions[1].list[0]->ek, PRIM_KEY));
 	assert_rejected(&bob, &ann, &m, ERR_NO_SESSION);
 	sent_envelope_release(&m);
 	release_devices();
