@@ -197,12 +197,6 @@ uint64_t peers_proof_age_ms(const struct session_manager *m, const struct sessio
 	return sessions_now_ms(m) - peer->proven_ms;
 }
 
-bool peers_is_gone(const struct session_manager *m, const struct sessions_peer *peer)
-{
-	return peer->flags & PEER_FLAG_ERASED &&
-	       sessions_now_ms(m) > peer->proven_ms + PROOF_LIFETIME_MS;
-}
-
 unsigned peers_device_bit(const struct sessions_peer *peer, uint32_t device)
 {
 	const struct devlist_device *d = peer->has_list ? devlist_device(&peer->list, device) :

@@ -126,9 +126,6 @@ void peers_mark_unproven(struct session_manager *m, struct sessions_peer *peer, 
 /* Returns the age of the proof of the peer's list. That is 0 if there is no list, or if this device
  * signs the lists itself, and huge if the clock has gone back. */
 uint64_t peers_proof_age_ms(const struct session_manager *m, const struct sessions_peer *peer);
-/* Returns true if an erased account's last messages have had PROOF_LIFETIME_MS to arrive. No list
- * will ever remove its devices, one of which may be stolen. */
-bool peers_is_gone(const struct session_manager *m, const struct sessions_peer *peer);
 /* Returns the device's bit in renew_mask and removed_mask, or 0 if it is not listed. */
 unsigned peers_device_bit(const struct sessions_peer *peer, uint32_t device);
 /* Returns true if the account has an active device other than this one. */

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #define BACKLOG_MS 3600000
+#define ERASED_BACKLOG_MS (31 * DAY_MS) /* longer than any record stays in an inbox */
 #define CHECK_US 1000000
 
 static bool has_identity(const struct devlist *l, const uint8_t *fingerprint)
@@ -176,6 +177,15 @@ bool removals_before_cutoff(const struct session_manager *m, const struct device
 	return r->phase != REMOVAL_CUT_OFF || (deferred && deferred->since_ms < r->since_ms);
 }
 
+bool removals_after_erasure(const struct session_manager *m, const struct sessions_peer *peer)
+{
+	const struct deferred_entry *deferred = m->deferred->retrying;
+
+	return peer->flags & PEER_FLAG_ERASED &&
+	       (deferred ? deferred->since_ms : sessions_now_ms(m)) >
+		       peer->proven_ms + ERASED_BACKLOG_MS;
+}
+
 bool sessions_signer_was_removed(const struct session_manager *m, const struct groupchange *c)
 {
 	const struct sessions_peer *peer = peers_find(m, c->actor);
@@ -183,7 +193,7 @@ bool sessions_signer_was_removed(const struct session_manager *m, const struct g
 
 	if (!peer || groupchange_is_server_issued(c))
 		return false;
-	if (peers_is_gone(m, peer))
+	if (removals_after_erasure(m, peer))
 		return sessions_group_has_this_device(m, c->group);
 	r = removals_find(peer, c->list.fingerprint, c->device);
 	if (r)

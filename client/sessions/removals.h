@@ -36,6 +36,9 @@ const struct devlist_device *removals_current_device(const struct sessions_peer 
 void removals_on_message(struct session_manager *m, uint64_t account);
 /* Returns true if the message that is being decrypted has arrived before the cutoff. */
 bool removals_before_cutoff(const struct session_manager *m, const struct device_removal *r);
+/* Returns true if it has arrived too late to have been sent before its account's erasure. No list
+ * will ever remove that account's devices, one of which may be stolen. */
+bool removals_after_erasure(const struct session_manager *m, const struct sessions_peer *peer);
 void removals_poll(struct session_manager *m);
 
 #endif

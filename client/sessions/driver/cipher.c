@@ -61,6 +61,11 @@ static unsigned omissible_devices(const struct session_manager *m, const struct 
 	return peer->no_prekeys_mask;
 }
 
+static bool proof_has_expired(const struct session_manager *m, const struct sessions_peer *peer)
+{
+	return peers_proof_age_ms(m, peer) > PROOF_LIFETIME_MS;
+}
+
 /* Adds the devices of an account that have a session, and requests prekeys for the others. Those
  * that are known to have no prekeys are omitted, and will request a resend. Returns false if the
  * message must wait for a claim. */
@@ -69,7 +74,7 @@ static bool add_targets(struct session_manager *m, struct targets *t, struct omi
 {
 	unsigned omissible = omissible_devices(m, peer, composed_ms);
 	/* Messages do not wait for the proof of the own account while that is unproven. */
-	bool expired = peers_proof_age_ms(m, peer) > PROOF_LIFETIME_MS;
+	bool expired = proof_has_expired(m, peer);
 	bool complete = true;
 	unsigned i;
 
@@ -197,7 +202,7 @@ static enum delivery_encrypt_result await_directory(const struct sessions_peer *
 /* Without this limit, the server could hide the removal of a device for ever. */
 static void require_recent_proof(struct session_manager *m, struct sessions_peer *peer)
 {
-	if (peers_proof_age_ms(m, peer) > PROOF_LIFETIME_MS && !(peer->flags & PEER_FLAG_UNPROVEN))
+	if (proof_has_expired(m, peer) && !(peer->flags & PEER_FLAG_UNPROVEN))
 		peer->want_list = true;
 	if (!(peer->flags & PEER_FLAG_STRANGER))
 		transparency_renew(m, peer, ORIGIN_CONTACT);
@@ -347,7 +352,10 @@ bool sessions_reach_device(struct session_manager *m, uint32_t device)
 	struct targets *t = xcalloc(1, sizeof *t);
 	bool reachable = false;
 
-	me->awaits_prekeys |= add_targets(m, t, &t->omitted, me, 0) && t->omitted.n;
+	if (!m->own->unlisted)
+		require_recent_proof(m, me);
+	if (!proof_has_expired(m, me))
+		me->awaits_prekeys |= add_targets(m, t, &t->omitted, me, 0) && t->omitted.n;
 	for (unsigned i = 0; i < t->n; i++)
 		reachable |= t->remote[i].device == device;
 	free_targets(t);
@@ -537,7 +545,7 @@ static enum delivery_decrypt_result handle_unknown_device(
 	if (peer->flags & PEER_FLAG_UNPROVEN)
 		return deferred_keep(m, envelope, 0);
 	/* Erasing an account deletes its device lists, without which nothing proves the sender. */
-	if (peer->not_found || peers_is_gone(m, peer))
+	if (peer->not_found || removals_after_erasure(m, peer))
 		return sessions_report_unreadable(m, SESSIONS_EV_SENDER_GONE, r, NULL);
 	return sessions_on_unreadable(m, r, "its device is not on the sender's device list");
 }
@@ -552,7 +560,7 @@ static enum delivery_decrypt_result decrypt_pairwise(struct session_manager *m,
 
 	if (envelope->kind == 0)
 		return handle_missing_key(m, envelope);
-	if (!d || peers_is_gone(m, peer))
+	if (!d || removals_after_erasure(m, peer))
 		return handle_unknown_device(m, envelope);
 	peers_touch(m, r->from, inbound_origin(m, r));
 	return decrypt_from_device(m, peer, d, envelope, content);

@@ -455,7 +455,7 @@ bool rights_device_may_send(const struct session_manager *m, const struct sessio
 
 	if (!peer || !peer->has_list)
 		return true;
-	if (peers_is_gone(m, peer))
+	if (removals_after_erasure(m, peer))
 		return false;
 	removal = removals_find(peer, identity.fingerprint, r->device);
 	if (!removal)

@@ -19,6 +19,9 @@ void identities_on_change(struct quipu *q, uint64_t account)
 	row.lamport = row.position >> 8;
 	rand_fill(q->rand, row.mid, sizeof row.mid);
 	msgrow_insert(q, &row, bytes_of(NULL, 0));
+	summary_get(q, account, &s);
+	s.identity_row = row.id;
+	summary_put(q, &s);
 }
 
 /* Returns 0 if no key is pinned. */
@@ -49,13 +52,16 @@ void identities_on_first_key(struct quipu *q, uint64_t account)
 		identities_on_change(q, account);
 }
 
-/* resend_answers.c records the changes. */
+/* A stranger has only the notice, and a fellow group member only a floor (resend_answers.c). */
 bool identities_precedes_change(struct quipu *q, const struct msgrow *row)
 {
-	return row->id <=
-	       db_scalar(q->db,
-			 "SELECT change FROM resend_floors WHERE conversation = 0 AND account = ?",
-			 "i", row->author);
+	uint64_t floor = db_scalar(
+		q->db, "SELECT change FROM resend_floors WHERE conversation = 0 AND account = ?",
+		"i", row->author);
+	struct summary s;
+
+	summary_get(q, row->author, &s);
+	return row->id <= floor || row->id < s.identity_row;
 }
 
 bool identities_alters_former(struct quipu *q, const struct msgrow *control, bool resent)

@@ -62,17 +62,18 @@ void summary_get(struct quipu *q, uint64_t conversation, struct summary *s)
 	copy_blob(s->waiting, sizeof s->waiting - 1, db_blob(st, i++));
 	s->expired = db_u64(st, i++);
 	s->adopted = db_u64(st, i++);
+	s->identity_row = db_u64(st, i++);
 	s->forgotten_key = db_u64(st, i);
 	db_done(st);
 }
 
 void summary_put(struct quipu *q, const struct summary *s)
 {
-	db_exec(q->db, "REPLACE INTO conversations VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
-		"iiiiiiiuiiiiibiii", s->id, s->n_received, s->n_sent, s->n_pending, s->n_unread,
+	db_exec(q->db, "REPLACE INTO conversations VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
+		"iiiiiiiuiiiiibiiii", s->id, s->n_received, s->n_sent, s->n_pending, s->n_unread,
 		s->requested, s->accepted, (unsigned)s->answered, s->read, s->shared,
 		s->sent_position, s->inviter, s->timer_row, s->waiting, strlen(s->waiting),
-		s->expired, s->adopted, s->forgotten_key);
+		s->expired, s->adopted, s->identity_row, s->forgotten_key);
 }
 
 void expiry_announce(struct quipu *q, uint64_t conversation)

@@ -247,6 +247,7 @@ struct summary {
 	uint64_t timer_row;	/* the latest timer change that was queued on this device */
 	char waiting[32];	/* why its pending messages wait; see delivery_waiting() */
 	uint64_t expired;	/* COUNTER_CHANGES when messages last expired */
+	uint64_t identity_row;	/* the latest notice of a changed identity */
 	uint64_t forgotten_key; /* start of a stranger's fingerprint, once its keys are discarded */
 };
 /* A conversation without a row is all zeros except for its ID. */

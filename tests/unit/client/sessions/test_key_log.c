@@ -518,7 +518,7 @@ static void erasure_ends_the_use_of_the_last_list(void **state)
 	send_text(ALICE, BOB, "two");
 	assert_string_equal(alice->problem, "unknown-recipient");
 	assert_string_equal(received_text(bob), "one\n");
-	pass_time(6 * DAY_MS);
+	pass_time(30 * DAY_MS);
 	send_text(BOB, ALICE, "backlog");
 	pass_time(2 * DAY_MS);
 	send_text(BOB, ALICE, "late");

@@ -125,10 +125,13 @@ static uint64_t notices_after_forgetting(uint32_t next_identity)
 
 static void flood_of_strangers_does_not_hide_a_change_of_identity(void **state)
 {
+	struct client_record old = post(runtime_fixture_record(&f, BOB, BOB), "request");
+
 	(void)state;
-	post(runtime_fixture_record(&f, BOB, BOB), "request");
 	assert_int_equal(notices_after_forgetting(OLD), 0);
 	assert_int_equal(notices_after_forgetting(NEW), 1);
+	alter(NEW, old, "");
+	assert_true(shows(BOB, "request"));
 }
 
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
