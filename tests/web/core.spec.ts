@@ -20,9 +20,15 @@ async function register({ page, server }: Device, name: string): Promise<string>
 }
 
 async function expectPhoto(page: Page): Promise<void> {
-  await timeline(page)
-    .getByRole('button', { name: /^Photo: .*grace_hopper/ })
-    .click();
+  const tile = timeline(page).getByRole('button', { name: /^Photo: .*grace_hopper/ });
+  // Loading can remove the tile's preview in the middle of a click.
+  const preview = await tile.evaluateHandle((button) =>
+    button.appendChild(Object.assign(document.createElement('canvas'), { className: 'cover' })),
+  );
+  await tile.hover({ position: { x: 20, y: 100 } });
+  await page.mouse.down();
+  await preview.evaluate((canvas) => canvas.remove());
+  await page.mouse.up();
   const widths = () =>
     page
       .getByRole('dialog')
