@@ -57,6 +57,11 @@ export const isLoggedOut = () => fatal?.code === 'canceled';
 let signedIn = false;
 let storageId = '';
 
+// Logging out cancels every call, including those of background tasks that expect no failure.
+addEventListener('unhandledrejection', (event) => {
+  if (isLoggedOut() && event.reason instanceof EngineError) event.preventDefault();
+});
+
 // ---- Calls and events
 
 function post(request: Request) {
