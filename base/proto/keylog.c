@@ -51,10 +51,10 @@ char *keylog_label_text(const struct keylog_label *label, char out[KEYLOG_LABEL_
 
 bool keylog_label_parse(struct keylog_label *label, const char *text)
 {
-	for (uint8_t kind = KEYLOG_ACCOUNT; kind <= KEYLOG_OPRF_KEY; kind++) {
+	for (unsigned kind = KEYLOG_ACCOUNT; kind <= KEYLOG_OPRF_KEY; kind++) {
 		size_t n = strlen(kinds[kind].prefix);
 
-		*label = (struct keylog_label){ .kind = kind };
+		*label = (struct keylog_label){ .kind = (uint8_t)kind };
 		if (strncmp(text, kinds[kind].prefix, n) == 0)
 			return hex_decode(label->id, kinds[kind].id_len, text + n) &&
 			       (kind != KEYLOG_ACCOUNT || keylog_label_account(label));

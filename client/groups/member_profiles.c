@@ -331,7 +331,7 @@ static void fetch_next_profile(struct check *c, struct group_info *info)
 		c->visited++;
 	for (uint32_t i = 0, n = 0; c->visited == c->table->n && i < s->n; i++)
 		c->missing |= s->identities[i].list_epoch && ++n > c->table->n;
-	if (c->visited == c->table->n)
+	if (c->visited >= c->table->n)
 		finish_check(c, info, c->missing ? c->retry_ms : 0);
 	else if (token_bucket_take(&q->member_profiles->fetches_us, clock_us(q->clock), FETCH_BURST,
 				   FETCH_US))

@@ -52,8 +52,9 @@ void group_profiles_put(struct fsm *m, const struct groupstate *s, uint64_t requ
 			struct bytes entries)
 {
 	size_t n;
-	struct profiles_row *row = get_row(m, s->group, &n);
+	struct profiles_row *row;
 
+	get_row(m, s->group, &n);
 	row = resize_row(m, s->group, n + entries.len / CHAT_PROFILE_ENTRY_LEN);
 	row->position++;
 	for (size_t at = 0; at < entries.len; at += CHAT_PROFILE_ENTRY_LEN) {

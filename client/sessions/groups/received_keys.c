@@ -185,10 +185,11 @@ static bool adopt_early_key(struct session_manager *m, const struct client_recor
 	sessions_row_get(m, KEYSTORE_EARLY_KEYS, r->from, 0, &b);
 	for (c = cursor_of(b.data, b.len); !found && !c.bad && cursor_left(&c);) {
 		uint32_t device;
-		const uint8_t *fingerprint, *data;
+		uint8_t fingerprint[DEVLIST_FINGERPRINT_LEN];
+		const uint8_t *data;
 
 		start = b.len - cursor_left(&c);
-		fingerprint = cursor_bytes(&c, DEVLIST_FINGERPRINT_LEN);
+		cursor_copy(&c, fingerprint, sizeof fingerprint);
 		device = cursor_u32(&c);
 		data = cursor_lv(&c, CONTENT_MAX, &n);
 		found = !c.bad && device == r->device &&
