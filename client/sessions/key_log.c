@@ -1,5 +1,6 @@
 /* Verifies the responses of the key transparency log, and stores this device's view of it. */
 #include "base/alloc.h"
+#include "base/assert.h"
 #include "base/cluster/slot.h"
 #include "base/codec/big_endian.h"
 #include "base/proto/message_class.h"
@@ -58,19 +59,26 @@ void key_log_on_row_lost(struct session_manager *m)
 	store_row(m);
 }
 
+static void adopt_row(struct pinned_key_log *log, const struct key_log_row *row)
+{
+	log->row = *row;
+	buf_clear(&log->witnesses);
+	buf_put(&log->witnesses, row->witnesses.data, row->witnesses.len);
+	log->row.witnesses = buf_bytes(&log->witnesses);
+	memcpy(log->head.cluster, row->cluster, sizeof log->head.cluster);
+	keylog_gossip_get(&log->head, row->head);
+}
+
 int key_log_load(struct session_manager *m)
 {
-	struct pinned_key_log *log = m->log;
+	struct key_log_row row;
 	struct buf b = BUF_INIT;
 	int rv = sessions_row_get(m, KEYSTORE_KEY_LOG, 0, 0, &b);
 
-	if (!rv && !key_log_row_get(&log->row, b.data, b.len))
+	if (!rv && !key_log_row_get(&row, b.data, b.len))
 		rv = ERR_VERSION;
-	if (!rv) {
-		buf_put(&log->witnesses, log->row.witnesses.data, log->row.witnesses.len);
-		memcpy(log->head.cluster, log->row.cluster, sizeof log->head.cluster);
-		keylog_gossip_get(&log->head, log->row.head);
-	}
+	if (!rv)
+		adopt_row(m->log, &row);
 	buf_release(&b);
 	return rv;
 }
@@ -182,17 +190,24 @@ static struct keylog_label_state load_label(const struct session_manager *m,
 	return state;
 }
 
-static void store_label(struct session_manager *m, const struct keylog_label *label,
-			const struct keylog_label_state *state)
+static struct label_row make_label_row(const struct keylog_label *label,
+				       const struct keylog_label_state *state)
 {
 	struct label_row row = { .versions = state->versions,
 				 .since = state->since,
 				 .checked = state->checked };
-	struct client_row key = label_row_key(label);
-	struct buf b = BUF_INIT;
 
 	keylog_label_text(label, row.label);
 	memcpy(row.history, state->history, sizeof row.history);
+	return row;
+}
+
+static void store_label(struct session_manager *m, const struct keylog_label *label,
+			struct label_row row)
+{
+	struct client_row key = label_row_key(label);
+	struct buf b = BUF_INIT;
+
 	label_row_put(&b, &row);
 	sessions_row_put(m, KEYSTORE_LABEL, key.id, key.sub, b.data, b.len);
 	buf_release(&b);
@@ -234,6 +249,39 @@ void key_log_list_due(const struct session_manager *m, struct buf *labels)
 		if (((const struct sessions_peer *)slot->val)->has_gossip)
 			buf_put(labels, &label, sizeof label);
 	}
+}
+
+/* ---- Linking ----------------------------------------------------------------------------- */
+
+static const struct keylog_label number_key_label = { .kind = KEYLOG_OPRF_KEY };
+
+void key_log_export(const struct session_manager *m, struct linking_grant *g)
+{
+	const struct keylog_label_state state = load_label(m, number_key_label);
+	const struct granted_key_log granted = { m->log->row,
+						 make_label_row(&number_key_label, &state) };
+	struct buf b = BUF_INIT;
+
+	granted_key_log_put(&b, &granted);
+	AN(b.len <= sizeof g->key_log); /* directory.c limits the witnesses */
+	memcpy(g->key_log, b.data, b.len);
+	g->key_log_len = b.len;
+	buf_release(&b);
+}
+
+bool key_log_import(struct session_manager *m, const struct linking_grant *g)
+{
+	struct granted_key_log granted;
+
+	if (!granted_key_log_get(&granted, g->key_log, g->key_log_len))
+		return false;
+	if (key_log_load(m) == 0 && m->log->row.pinned)
+		return true;
+	adopt_row(m->log, &granted.log);
+	store_row(m);
+	if (granted.number_key.versions)
+		store_label(m, &number_key_label, granted.number_key);
+	return true;
 }
 
 /* ---- Gossip ------------------------------------------------------------------------------ */
@@ -536,7 +584,7 @@ static enum key_log_verdict commit(struct session_manager *m, const struct key_l
 		return refuse(KEY_LOG_SUPERSEDED, e, "the key log keeps changing");
 	if (is_current && response->head.len)
 		pin_head(m, head, response);
-	store_label(m, &s->query.label, &a->proof.state);
+	store_label(m, &s->query.label, make_label_row(&s->query.label, &a->proof.state));
 	return KEY_LOG_PROVEN;
 }
 

@@ -2,9 +2,10 @@
  * pinned, and what it has verified of each label.
  *
  * The first search pins the log's signing key and cluster, and the first one that names witnesses
- * pins those. Every later head must be signed by them, and extend the pinned head. Searches may
- * overlap. They perform no I/O themselves: send the request of key_log_format_path(), and pass a
- * response with status 200 to key_log_verify(). */
+ * pins those. A linked device starts from the pins of the primary device. Every later head must be
+ * signed by them, and extend the pinned head. Searches may overlap. They perform no I/O themselves:
+ * send the request of key_log_format_path(), and pass a response with status 200 to
+ * key_log_verify(). */
 #ifndef QUIPU_CLIENT_SESSIONS_KEY_LOG_H
 #define QUIPU_CLIENT_SESSIONS_KEY_LOG_H
 
@@ -24,6 +25,12 @@ void key_log_on_row_lost(struct session_manager *m);
 int key_log_load(struct session_manager *m);
 /* Discards everything, so that the next log is trusted on first use. */
 void key_log_reset(struct session_manager *m);
+
+/* Adds the pinned log, and the state of its key for phone numbers, to a grant. */
+void key_log_export(const struct session_manager *m, struct linking_grant *g);
+/* Adopts them, unless this device has pinned a log before it was linked again. Returns false if
+ * they are malformed. */
+bool key_log_import(struct session_manager *m, const struct linking_grant *g);
 
 /* Returns the pinned head and sets *key to the log's public key, or returns NULL. */
 const struct keylog_head *key_log_head(const struct session_manager *m, const uint8_t **key);

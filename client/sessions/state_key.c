@@ -2,6 +2,7 @@
 #include "base/assert.h"
 #include "base/minmax.h"
 #include "client/sessions/account_state.h"
+#include "client/sessions/key_log.h"
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
 #include "client/sessions/state_key.h"
@@ -50,6 +51,7 @@ bool sessions_make_grant(const struct session_manager *m, const uint8_t ik[32],
 		return false;
 	g->list = own_account->list;
 	derive_wrapping_key(m, ik, g->wrapping_key);
+	key_log_export(m, g);
 	return true;
 }
 

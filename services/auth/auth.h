@@ -26,7 +26,7 @@
 #define AUTH_LOOKUPS_PER_DAY 5000  /* discovery lookups per account and day */
 #define AUTH_LINK_MS 300000u	   /* lifetime of a link request */
 #define AUTH_LINK_REQUEST_MAX 4096 /* bytes in a link request */
-#define AUTH_LINK_MESSAGE_MAX 4096 /* bytes in each of its messages */
+#define AUTH_LINK_MESSAGE_MAX 8192 /* bytes in each of its messages */
 
 /* The discovery directory (discovery.c) maps a tag to the account ID XOR a mask. Only a client
  * that knows the phone number can obtain the tag and the mask. Tags that share this many

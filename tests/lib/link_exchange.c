@@ -34,6 +34,8 @@ void link_exchange_init(struct link_exchange *x, struct rand *r)
 	list_device(l, &x->ik, r);
 	devlist_sign(l, &x->aik);
 	rand_fill(r, x->grant.wrapping_key, PRIM_KEY);
+	x->grant.key_log_len = 3; /* the exchange does not interpret it */
+	memcpy(x->grant.key_log, "log", 3);
 
 	memcpy(x->device.request.ik, l->devices[1].identity, PRIM_KEY);
 	memcpy(x->device.request.auth, l->devices[1].auth, PRIM_KEY);

@@ -9,7 +9,7 @@
 
 #define CODE_SCHEME "quipu:link?v="
 #define CODE_PREFIX CODE_SCHEME "1&c="
-#define SECRETS_MAX 4096 /* reserved in a buffer, which must not move once it holds a secret */
+#define SECRETS_MAX 8192 /* reserved in a buffer, which must not move once it holds a secret */
 
 #define ASSERT_SIZE(actual, expected) \
 	_Static_assert((actual) == (expected), "size must match libsodium")
@@ -292,9 +292,10 @@ void linking_put_grant(const struct linking_channel *c, const struct linking_gra
 	struct buf b = secret_buffer(), list = BUF_INIT, data;
 
 	devlist_encode(&list, &g->list);
-	cbor_put_head(&b, CBOR_MAP, 2);
+	cbor_put_head(&b, CBOR_MAP, 3);
 	fields_put_bytes(&b, 1, list.data, list.len);
 	fields_put_bytes(&b, 2, g->wrapping_key, sizeof g->wrapping_key);
+	fields_put_bytes(&b, 3, g->key_log, g->key_log_len);
 	data = signed_data(c, buf_bytes(&b));
 	sign_message(buf_extend(&b, SIGN_LEN), SIGN_LINK_GRANT, data.data, data.len, aik);
 	encrypt_message(c, "grant", &b, r, out);
@@ -314,7 +315,7 @@ static int verify_grant(const struct linking_channel *c, const struct buf *b,
 	struct cursor in = cursor_of(b->data, b->len);
 	struct fields f = fields_begin(&in);
 	const uint8_t *signature;
-	struct bytes list;
+	struct bytes list, key_log;
 	struct buf data;
 	bool valid;
 
@@ -322,10 +323,14 @@ static int verify_grant(const struct linking_channel *c, const struct buf *b,
 	list = fields_bytes(&f, DEVLIST_BYTES_MAX);
 	fields_require(&f, 2);
 	fields_exact(&f, g->wrapping_key, sizeof g->wrapping_key);
-	fields_skip_rest(&f, 2);
+	fields_require(&f, 3);
+	key_log = fields_bytes(&f, sizeof g->key_log);
+	fields_skip_rest(&f, 3);
 	signature = cursor_bytes(&in, SIGN_LEN);
 	if (!cursor_done(&in) || devlist_decode(&g->list, list.data, list.len, NULL))
 		return ERR_FORMAT;
+	memcpy(g->key_log, key_log.data, key_log.len);
+	g->key_log_len = key_log.len;
 	data = signed_data(c, bytes_of(b->data, b->len - SIGN_LEN));
 	valid = sign_verify(signature, SIGN_LINK_GRANT, data.data, data.len, c->offer.aik);
 	buf_release(&data);

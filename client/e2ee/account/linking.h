@@ -4,7 +4,8 @@
  *
  *   offer       from the primary device: names the account
  *   acceptance  from the new device, after its user has confirmed the account
- *   grant       from the primary device: the new device list and the key for its secrets
+ *   grant       from the primary device: the new device list, the key for its secrets, and the
+ *               pinned key log
  *
  * docs/reference/protocol.md (Linking) specifies the formats. The functions that receive a message
  * return ERR_CHECKSUM if it is not authentic, ERR_FORMAT or ERR_SIGNATURE. The caller must wipe the
@@ -22,6 +23,8 @@ enum {
 	LINKING_KEM_SEED = 32,	/* the private key */
 	LINKING_NAME_MAX = 128, /* bytes */
 	LINKING_DIGITS = 6,
+	LINKING_KEY_LOG_MAX =
+		6000, /* bytes; enough for the most witnesses with the longest names */
 };
 
 /* The new device's public keys: for the KEM, for its identity and for authentication. */
@@ -55,6 +58,8 @@ struct linking_channel {
 struct linking_grant {
 	struct devlist list;
 	uint8_t wrapping_key[PRIM_KEY]; /* decrypts the state key in this list and in later ones */
+	uint8_t key_log[LINKING_KEY_LOG_MAX]; /* see key_log_export() */
+	size_t key_log_len;
 };
 
 /* Appends the text of a code, and a NUL. */

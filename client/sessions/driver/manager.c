@@ -102,13 +102,16 @@ int sessions_open(struct session_manager **out, const struct sessions_config *cf
 	return 0;
 }
 
-/* Stores the state key and pins the device list that the primary device granted. */
+/* Stores the state key and pins the device list and the key log that the primary device granted. */
 static int join_account(struct session_manager *m, const struct linking_grant *g, struct err *e)
 {
 	struct sessions_peer *own_account = peers_find_or_add(m, m->cfg.account);
 	struct buf list = BUF_INIT;
 	int rv;
 
+	if (!key_log_import(m, g))
+		return err_set(e, ERR_FORMAT,
+			       "cannot link device: the granted key log is malformed");
 	state_key_store_wrapping_key(m, g->wrapping_key);
 	devlist_encode(&list, &g->list);
 	rv = device_lists_accept(m, own_account, list.data, list.len);
@@ -123,13 +126,13 @@ int sessions_import_identity(const struct sessions_config *cfg, const struct dev
 			     const struct linking_grant *g, struct err *e)
 {
 	struct session_manager *m = new_manager(cfg);
-	int rv = 0;
+	int rv = g ? sessions_load_rows(m, e) : 0; /* a device that is linked again has kept some */
 
 	m->own->self = *id;
 	sessions_store_identity(m);
-	if (g)
+	if (!rv && g)
 		rv = join_account(m, g, e);
-	else
+	else if (!rv)
 		sessions_create_account(m);
 	if (!rv)
 		rv = cfg->store->ops->sync(cfg->store, e);

@@ -74,8 +74,8 @@ export function readOffer(seed, code, message) {
 export const makeAcceptance = (channel, { account, aik }, auth, ik, random = randomBytes) =>
   encrypt(channel('acceptance'), encode({ 1: prove(account, aik, auth, ik) }), random);
 
-export function makeGrant(channel, { list, wrappingKey }, aik, random = randomBytes) {
-  const body = encode({ 1: list, 2: wrappingKey });
+export function makeGrant(channel, { list, wrappingKey, keyLog }, aik, random = randomBytes) {
+  const body = encode({ 1: list, 2: wrappingKey, 3: keyLog });
   const signature = sign(aik.secretKey, 'quipu/1 link-grant', channel('binding'), sha256(body));
   return encrypt(channel('grant'), concat(body, signature), random);
 }
@@ -86,12 +86,14 @@ export function readGrant(channel, offer, request, message) {
   if (!verify(offer.aik, signature, 'quipu/1 link-grant', channel('binding'), sha256(body))) {
     fail('signature', 'invalid grant signature');
   }
-  const { 1: list, 2: wrappingKey } = decode(body);
-  if (!isBytes(list) || !isBytes(wrappingKey, 32)) fail('malformed', 'invalid grant');
+  const { 1: list, 2: wrappingKey, 3: keyLog } = decode(body);
+  if (!isBytes(list) || !isBytes(wrappingKey, 32) || !isBytes(keyLog)) {
+    fail('malformed', 'invalid grant');
+  }
   const { account, aik, devices } = readList(list);
   if (account !== offer.account || !same(aik, offer.aik) ||
       !devices.some(({ ik }) => same(ik, request.ik))) {
     fail('identity', 'the device list does not match the exchange');
   }
-  return { list, wrappingKey };
+  return { list, wrappingKey, keyLog };
 }

@@ -13,7 +13,8 @@ const [ik, aik] = [vector.identitySeed, vector.aikSeed].map((s) => signPair(fixe
 const request = { kem: xwingPublic(seed), ik: ik.publicKey, auth: fromHex(vector.authKey) };
 const code = linking.parseCode(vector.code);
 const offer = { account: id(vector.account), aik: aik.publicKey, name: vector.accountName };
-const grant = { list: fromHex(vector.list), wrappingKey: fromHex(vector.wrappingKey) };
+const grant = { list: fromHex(vector.list), wrappingKey: fromHex(vector.wrappingKey),
+  keyLog: fromHex(vector.keyLog) };
 
 test('X-Wing matches the published vectors', () => {
   for (const { seed: secret, eseed, ss, ctHash } of golden('xwing').vectors) {

@@ -429,6 +429,7 @@ static void test_linking_matches_golden(void **state)
 	SET(o, "account", id(x.primary.offer.account));
 	SET(o, "accountName", json_string(x.primary.offer.name));
 	SET(o, "wrappingKey", hex(x.grant.wrapping_key, PRIM_KEY));
+	SET(o, "keyLog", hex(x.grant.key_log, x.grant.key_log_len));
 	devlist_encode(&b, &x.grant.list);
 	SET(o, "list", hex_and_release(&b));
 	linking_code_format(&b, &x.device.code);

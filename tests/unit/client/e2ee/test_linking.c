@@ -147,6 +147,8 @@ static void devices_agree_on_the_account_and_the_grant(void **state)
 	assert_int_equal(grant(&x.primary, &x.grant, &x.aik), 0);
 	assert_memory_equal(received.list.hash, x.grant.list.hash, SHA256_LEN);
 	assert_memory_equal(received.wrapping_key, x.grant.wrapping_key, PRIM_KEY);
+	assert_int_equal(received.key_log_len, x.grant.key_log_len);
+	assert_memory_equal(received.key_log, x.grant.key_log, received.key_log_len);
 }
 
 static void server_cannot_forge_an_offer_or_a_grant_from_public_values(void **state)

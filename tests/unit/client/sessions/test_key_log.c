@@ -440,6 +440,73 @@ static void witnessed_log_cannot_move_to_another_epoch(void **state)
 	expect_alarm(alice, "was replaced");
 }
 
+/* ---- Linking ----------------------------------------------------------------------------- */
+
+/* The server shows the laptop fork_log from its first request on. */
+static struct test_device *link_laptop_to_fork(void)
+{
+	f.devices[LAPTOP].key_log = &fork_log;
+	fixture_link_device(&f, LAPTOP, ALICE);
+	send_text(LAPTOP, BOB, "hello");
+	return &f.devices[LAPTOP];
+}
+
+static void linked_device_accepts_no_other_log(void **state)
+{
+	(void)state;
+	send_text(ALICE, CAROL, "hello");
+	keylog_model_copy(&fork_log, &f.key_log);
+	sign_key_generate(&fork_log.key, &alice->rand);
+	assert_string_equal(link_laptop_to_fork()->problem, "unproven");
+	assert_string_equal(received_text(bob), "");
+}
+
+static void linked_device_requires_the_pinned_witness(void **state)
+{
+	(void)state;
+	pin_witness();
+	keylog_model_copy(&fork_log, &f.key_log);
+	fork_log.has_witness = false;
+	link_laptop_to_fork();
+	assert_string_equal(received_text(bob), "");
+	f.devices[LAPTOP].key_log = NULL;
+	pass_time(0);
+	assert_string_equal(received_text(bob), "hello\n");
+}
+
+/* Logs another version of the key for phone numbers, and lets the device search for it. */
+static enum key_log_verdict search_new_number_key(struct test_device *d)
+{
+	const struct keylog_label label = { .kind = KEYLOG_OPRF_KEY };
+	struct buf response = BUF_INIT;
+	char path[KEY_LOG_PATH_SIZE];
+	uint8_t label_path[SHA256_LEN];
+	struct key_log_answer answer;
+	struct key_log_search search;
+	enum key_log_verdict verdict;
+
+	keylog_label_path(&label, label_path);
+	keylog_model_append(&f.key_log, label_path,
+			    &(struct keylog_record){ .value = { (uint8_t)f.key_log.size } });
+	key_log_prepare(d->sessions, &search, label, 0);
+	key_log_format_path(&search, path);
+	keylog_model_search(&f.key_log, path, now_s(), &response);
+	verdict = key_log_verify(d->sessions, &search, buf_bytes(&response), &answer, NULL);
+	buf_release(&answer.storage);
+	buf_release(&response);
+	return verdict;
+}
+
+static void linked_device_accepts_no_other_key_for_numbers(void **state)
+{
+	(void)state;
+	pass_time(0);
+	assert_int_equal(search_new_number_key(alice), KEY_LOG_PROVEN);
+	fixture_link_device(&f, LAPTOP, ALICE);
+	pass_time(0);
+	assert_int_equal(search_new_number_key(&f.devices[LAPTOP]), KEY_LOG_CONTRADICTED);
+}
+
 /* ---- Concurrency ------------------------------------------------------------------------- */
 
 static enum key_log_verdict answer(const struct key_log_search *s, const struct keylog_model *log)
@@ -575,6 +642,9 @@ int main(void)
 		T(pinned_witness_cannot_be_replaced),
 		T(cosignature_must_be_recent),
 		T(witnessed_log_cannot_move_to_another_epoch),
+		T(linked_device_accepts_no_other_log),
+		T(linked_device_requires_the_pinned_witness),
+		T(linked_device_accepts_no_other_key_for_numbers),
 		T(overlapping_searches_cannot_accept_two_forks),
 		T(unproven_own_list_is_used_for_a_week_only),
 		T(erasure_ends_the_use_of_the_last_list),
