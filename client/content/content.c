@@ -68,7 +68,7 @@ static uint64_t nonempty_fields(const struct content *c)
 	       (c->group ? F(GROUP) : 0) | (c->picture.len ? F(PICTURE) : 0) |
 	       (c->version ? F(VERSION) : 0) | (c->hash.len ? F(HASH) : 0) |
 	       (c->call.outcome ? F(CALL) : 0) | (c->table_key.len ? F(TABLE_KEY) : 0) |
-	       (c->recipient.len ? F(RECIPIENT) : 0);
+	       (c->recipient.len ? F(RECIPIENT) : 0) | (c->identity ? F(IDENTITY) : 0);
 }
 
 static size_t text_max(enum content_kind kind)
@@ -193,6 +193,8 @@ static void encode_fields(struct buf *b, const struct content *c, uint64_t prese
 		fields_put_bytes(b, CONTENT_F_TABLE_KEY, c->table_key.data, c->table_key.len);
 	if (present & F(RECIPIENT))
 		fields_put_bytes(b, CONTENT_F_RECIPIENT, c->recipient.data, c->recipient.len);
+	if (present & F(IDENTITY))
+		fields_put_uint(b, CONTENT_F_IDENTITY, c->identity);
 }
 
 int content_encode(const struct content *c, struct buf *out, struct err *e)
@@ -319,6 +321,8 @@ static uint64_t decode_fields(struct fields *f, struct content *c, uint64_t know
 		c->table_key = fields_bytes(f, PRIM_KEY);
 	if (TAKE(RECIPIENT))
 		c->recipient = fields_bytes(f, GROUP_IDENTITY_LEN);
+	if (TAKE(IDENTITY))
+		c->identity = fields_uint(f, UINT64_MAX);
 #undef TAKE
 	fields_skip_rest(f, CONTENT_FIELDS - 1);
 	return present;

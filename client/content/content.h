@@ -33,6 +33,8 @@
  *   22 table key b32   encrypts the profile keys of the group's members (profile_key.h)
  *   23 recipient b20   the identity and device list (group_change.h) for which a sender key is
  *                      meant
+ *   24 identity u      the tag of the identity key that authenticated another account's resent
+ *                      message: the first 8 bytes of its fingerprint, little-endian
  *
  * A reader skips the fields and flags that it does not know. In a kind that it does not know, it
  * still reads fields 2 to 4, 6, 8, 16 and 17, which mean the same in all kinds. See "Formats that
@@ -87,6 +89,7 @@ enum content_field {
 	CONTENT_F_HASH,
 	CONTENT_F_TABLE_KEY,
 	CONTENT_F_RECIPIENT,
+	CONTENT_F_IDENTITY,
 	CONTENT_FIELDS
 };
 
@@ -125,7 +128,7 @@ struct content {
 	struct bytes head;	  /* KEYLOG_GOSSIP_LEN bytes, or empty */
 	uint64_t profile_version; /* 0 if there is no profile */
 	uint8_t profile_key[CONTENT_PROFILE_KEY_LEN];
-	uint64_t group, version;
+	uint64_t group, version, identity;
 	struct bytes picture, hash, table_key, recipient;
 	struct {
 		uint32_t outcome; /* 0 if the field is absent */

@@ -59,10 +59,11 @@ struct delivery_cipher_ops {
 						const char **problem);
 	void (*on_mismatch)(struct delivery_cipher *cipher, const struct client_entry *e,
 			    const struct delivery_device_mismatch *m);
-	/* `content` receives the plaintext, which the engine wipes after delivery. */
+	/* `content` receives the plaintext, which the engine wipes after delivery, and *identity
+	 * the value for that field of the record. */
 	enum delivery_decrypt_result (*decrypt)(struct delivery_cipher *cipher,
 						const struct delivery_in_envelope *envelope,
-						struct buf *content);
+						struct buf *content, uint64_t *identity);
 	/* Optional. Called in the transaction that stores an encrypted message's outcome. */
 	void (*on_settled)(struct delivery_cipher *cipher, const struct client_settled *d);
 };

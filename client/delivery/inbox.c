@@ -186,7 +186,7 @@ static void decrypt_and_store(struct delivery_engine *eng,
 	int rv = 0;
 
 	store->ops->begin(store);
-	result = eng->cfg.cipher->ops->decrypt(eng->cfg.cipher, envelope, &content);
+	result = eng->cfg.cipher->ops->decrypt(eng->cfg.cipher, envelope, &content, &r.identity);
 	if (result == DELIVERY_DECRYPT_OK || result == DELIVERY_DECRYPT_FAILED) {
 		r.form = result == DELIVERY_DECRYPT_OK ? CLIENT_ENCRYPTED : CLIENT_UNREADABLE;
 		r.body = bytes_of(NULL, 0); /* the plaintext must not reach the store */

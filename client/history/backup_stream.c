@@ -8,7 +8,7 @@
 #define PURPOSE "quipu/1 backup"
 
 enum {
-	VERSION = 3, /* also covers the encoding of the records */
+	VERSION = 4, /* also covers the encoding of the records */
 	MAGIC_SIZE = 8,
 	SECRET_SIZE = PRIM_KEY + 8,
 	WRAPPED_MAX = 256,

@@ -86,6 +86,7 @@ struct sessions_event {
 	const struct groupchange *change;
 	uint64_t time_ms;
 	const struct client_record *record;
+	uint64_t former_identity; /* for SESSIONS_EV_IDENTITY: its tag, or 0 if that is unknown */
 };
 
 /* The user's decision about the conversation with an account or a group. */
@@ -354,6 +355,13 @@ int sessions_read_group(const struct vault *v, const struct client_row *row, str
 
 /* ---- peers ------------------------------------------------------------------------------- */
 
+/* Returns the start of a fingerprint, with which a stored message names the identity key of its
+ * author. A fingerprint of zeros gives 0. */
+static inline uint64_t sessions_identity_tag(const uint8_t fingerprint[DEVLIST_FINGERPRINT_LEN])
+{
+	return get_u64(fingerprint);
+}
+
 struct sessions_peer_info {
 	bool known;	 /* a device list is pinned */
 	bool verified;	 /* the user has compared safety numbers */
@@ -376,9 +384,6 @@ void sessions_get_peer(const struct session_manager *m, uint64_t account,
 
 /* Returns true if the device is in the pinned list, and is not known to be removed or erased. */
 bool sessions_is_current_device(const struct session_manager *m, uint64_t account, uint32_t device);
-/* Returns true if the device belonged only to an identity that the pinned one has replaced. */
-bool sessions_device_has_former_identity(const struct session_manager *m, uint64_t account,
-					 uint32_t device);
 
 /* Decodes the same description from a row of KEYSTORE_PEER, for read-only users of the
  * store. Leaves *out unchanged if the row is not valid. */

@@ -190,6 +190,18 @@ void peers_mark_unproven(struct session_manager *m, struct sessions_peer *peer, 
 	sessions_emit(m, SESSIONS_EV_ALARM, peer->account, reason);
 }
 
+void peers_report_change(struct session_manager *m, const struct sessions_peer *peer,
+			 uint64_t former, const char *reason)
+{
+	const struct sessions_event ev = { .type = SESSIONS_EV_IDENTITY,
+					   .account = peer->account,
+					   .reason = reason,
+					   .former_identity = former };
+
+	if (m->cfg.event)
+		m->cfg.event(m->cfg.arg, &ev);
+}
+
 uint64_t peers_proof_age_ms(const struct session_manager *m, const struct sessions_peer *peer)
 {
 	if (!peer->has_list || (peer->account == m->cfg.account && m->own->primary))

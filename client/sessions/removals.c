@@ -47,20 +47,6 @@ bool sessions_is_current_device(const struct session_manager *m, uint64_t accoun
 	return removals_current_device(peer, device) && !(peer->flags & PEER_FLAG_ERASED);
 }
 
-bool sessions_device_has_former_identity(const struct session_manager *m, uint64_t account,
-					 uint32_t device)
-{
-	const struct sessions_peer *peer = peers_find(m, account);
-
-	if (!peer || peers_device_bit(peer, device) ||
-	    removals_find(peer, peer->list.fingerprint, device))
-		return false;
-	for (unsigned i = 0; i < peer->n_removals; i++)
-		if (peer->removals[i].device == device)
-			return true;
-	return false;
-}
-
 static void delete_removal(struct sessions_peer *peer, unsigned i)
 {
 	memmove(&peer->removals[i], &peer->removals[i + 1],

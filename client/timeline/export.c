@@ -2,12 +2,13 @@
  * export.h. Integers are little-endian or varints (base/buf.h):
  *
  *   type u8, flags u8, conversation u64, author u64, message ID (16),
- *   device, seq, lamport, time_ms, deleted_by (varints),
+ *   device, seq, lamport, time_ms, deleted_by, identity (varints),
  *   n varint, n x { account u64, read u8 }: the receipts of a group message,
  *   the body (rows.h) with a varint length, which is empty if the message was deleted
  *
  * A reader ignores unknown types and flags, and anything after the body. */
 #include "client/timeline/exchange/group_changes.h"
+#include "client/timeline/exchange/identities.h"
 #include "client/timeline/exchange/receipts.h"
 #include "client/timeline/exchange/receive.h"
 #include "client/timeline/export.h"
@@ -93,6 +94,7 @@ static bool encode_record(struct quipu *q, const struct msgrow *row, struct buf 
 	buf_varint(out, row->lamport);
 	buf_varint(out, row->time_ms);
 	buf_varint(out, row->deleted_by);
+	buf_varint(out, row->identity);
 	encode_receipts(q, row, out);
 	buf_lv(out, body.data, body.len);
 	prim_wipe_buf(&body);
@@ -148,6 +150,7 @@ static bool decode_record(struct bytes bytes, struct record *r)
 	row->lamport = cursor_varint(&c);
 	row->time_ms = cursor_varint(&c);
 	row->deleted_by = cursor_varint(&c);
+	row->identity = cursor_varint(&c);
 	n_receipts = cursor_varint(&c);
 	if (c.bad || n_receipts > RECEIPTS_MAX || bytes.len > TIMELINE_RECORD_MAX)
 		return false;
@@ -206,7 +209,7 @@ static void merge_state(struct quipu *q, const struct record *r, struct msgrow *
 			receipts_add(q, row, get_u64(r->receipts.data + i),
 				     r->receipts.data[i + 8]);
 	row->flags |= r->row.flags & (ROW_DELIVERED | ROW_READ);
-	if (r->row.deleted_by)
+	if (r->row.deleted_by && controls_may_alter(row, r->row.deleted_by, r->row.identity))
 		controls_delete(q, row, r->row.deleted_by);
 	else if (row->flags != before)
 		msgrow_update(q, row);
@@ -224,6 +227,7 @@ static enum timeline_record import_message(struct quipu *q, const struct record 
 		merge_state(q, r, &row);
 	if (!is_new)
 		return TIMELINE_RECORD_NONE;
+	identities_on_import(q, &row);
 	return msgrow_is_chat(&row) ? TIMELINE_RECORD_MESSAGE : TIMELINE_RECORD_OTHER;
 }
 

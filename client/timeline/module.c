@@ -102,9 +102,7 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 	} else if (ev->type == SESSIONS_EV_IDENTITY && ev->account != q->account &&
 		   db_write(q->db)) {
 		resend_on_identity_change(q, ev->account);
-		identities_on_change(q, ev->account);
-	} else if (ev->type == SESSIONS_EV_FORGOTTEN && db_write(q->db)) {
-		identities_on_forgotten(q, ev->account);
+		identities_on_change(q, ev->account, ev->former_identity);
 	} else if (ev->type == SESSIONS_EV_NEW_CONTACT && db_write(q->db)) {
 		identities_on_first_key(q, ev->account);
 	}

@@ -552,7 +552,7 @@ static enum delivery_decrypt_result handle_unknown_device(
 
 static enum delivery_decrypt_result decrypt_pairwise(struct session_manager *m,
 						     const struct delivery_in_envelope *envelope,
-						     struct buf *content)
+						     struct buf *content, uint64_t *tag)
 {
 	const struct client_record *r = &envelope->record;
 	struct sessions_peer *peer = peers_find(m, r->from);
@@ -563,6 +563,7 @@ static enum delivery_decrypt_result decrypt_pairwise(struct session_manager *m,
 	if (!d || removals_after_erasure(m, peer))
 		return handle_unknown_device(m, envelope);
 	peers_touch(m, r->from, inbound_origin(m, r));
+	*tag = sessions_identity_tag(peer->list.fingerprint);
 	return decrypt_from_device(m, peer, d, envelope, content);
 }
 
@@ -583,16 +584,18 @@ static void check_sender_in_key_log(struct session_manager *m, const struct clie
 
 static enum delivery_decrypt_result on_decrypt(struct delivery_cipher *c,
 					       const struct delivery_in_envelope *envelope,
-					       struct buf *content)
+					       struct buf *content, uint64_t *identity)
 {
 	struct session_manager *m = as_sessions(c);
 	enum delivery_decrypt_result result;
+	uint64_t tag = 0;
 
 	/* The inbox also contains the copies that this device sent to the other devices. */
 	if (envelope->record.from == m->cfg.account && envelope->record.device == m->cfg.device)
 		return DELIVERY_DECRYPT_SILENT;
-	result = envelope->record.group ? groups_decrypt(m, envelope, content) :
-					  decrypt_pairwise(m, envelope, content);
+	result = envelope->record.group ? groups_decrypt(m, envelope, content, &tag) :
+					  decrypt_pairwise(m, envelope, content, &tag);
+	*identity = result == DELIVERY_DECRYPT_OK ? tag : 0;
 	if (result == DELIVERY_DECRYPT_OK)
 		check_sender_in_key_log(m, &envelope->record, content);
 	if (m->deferred->retrying && result != DELIVERY_DECRYPT_DEFERRED)

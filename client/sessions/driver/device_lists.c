@@ -87,6 +87,7 @@ static bool lists_this_device(const struct session_manager *m, const struct devl
 int device_lists_accept(struct session_manager *m, struct sessions_peer *peer, const void *bytes,
 			size_t n)
 {
+	const uint64_t former = sessions_identity_tag(peer->list.fingerprint);
 	struct devlist l;
 	struct err e;
 	enum devlist_step step;
@@ -151,9 +152,9 @@ int device_lists_accept(struct session_manager *m, struct sessions_peer *peer, c
 		peer->flags |= PEER_FLAG_CHANGED;
 		remember_former_identity(m, &peer->list);
 		pin_list(m, peer, &l);
-		sessions_emit(m, SESSIONS_EV_IDENTITY, peer->account,
-			      step == DEVLIST_ROTATED ? "signed by the previous identity key" :
-							NULL);
+		peers_report_change(
+			m, peer, former,
+			step == DEVLIST_ROTATED ? "signed by the previous identity key" : NULL);
 		return 0;
 	case DEVLIST_OLDER:
 		/* Keep the newer list. After a restore, its primary device publishes it again. */

@@ -107,7 +107,7 @@ static enum delivery_decrypt_result decrypt_in_epoch(struct session_manager *m,
 						     struct sessions_group *g,
 						     const struct delivery_in_envelope *envelope,
 						     const struct sender_key_context *from,
-						     struct buf *content)
+						     struct buf *content, uint64_t *tag)
 {
 	const struct client_record *rec = &envelope->record;
 	struct group_identity identity;
@@ -117,6 +117,7 @@ static enum delivery_decrypt_result decrypt_in_epoch(struct session_manager *m,
 		return drop(m);
 	if (rights_need_newer_list(m, g, rec, from->gepoch, envelope->cutoff_epoch))
 		return await_list(m, g, envelope);
+	*tag = sessions_identity_tag(identity.fingerprint);
 	rv = received_keys_decrypt(m, rec, from, &identity, content);
 	if (!rv && rights_device_may_send(m, g, rec, from->gepoch, envelope->cutoff_epoch) &&
 	    forks_check_hash(m, g, rec->from, from->gepoch, from->state_hash))
@@ -137,7 +138,7 @@ static enum delivery_decrypt_result decrypt_in_epoch(struct session_manager *m,
 
 enum delivery_decrypt_result groups_decrypt(struct session_manager *m,
 					    const struct delivery_in_envelope *received,
-					    struct buf *content)
+					    struct buf *content, uint64_t *tag)
 {
 	struct delivery_in_envelope envelope = *received;
 	const struct client_record *rec = &envelope.record;
@@ -164,7 +165,7 @@ enum delivery_decrypt_result groups_decrypt(struct session_manager *m,
 	if (!sender_key_message_state(rec->body.data, rec->body.len, &from))
 		return report_without_epoch(m, rec, err_text(ERR_FORMAT));
 	if (from.gepoch <= g->state.epoch)
-		return decrypt_in_epoch(m, g, &envelope, &from, content);
+		return decrypt_in_epoch(m, g, &envelope, &from, content, tag);
 	return await_changes(m, g, rec->n) ?
 		       deferred_keep(m, &envelope, 0) :
 		       report_without_epoch(m, rec, "its group epoch does not exist");

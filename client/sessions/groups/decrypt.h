@@ -4,9 +4,10 @@
 
 #include "client/sessions/group_table.h"
 
+/* On success, *tag is that of the sender's identity key (sessions_identity_tag()). */
 enum delivery_decrypt_result groups_decrypt(struct session_manager *m,
 					    const struct delivery_in_envelope *envelope,
-					    struct buf *content);
+					    struct buf *content, uint64_t *tag);
 /* Retries the deferred messages that may have become readable, and returns true if it did. Must not
  * be called from an engine callback. */
 bool groups_retry_decryption(struct session_manager *m, struct sessions_group *g);

@@ -1,80 +1,90 @@
-/* Separates the messages of an account's successive identity keys. See identities.h. */
+/* Adds the notices of changed identity keys to the timeline. See identities.h. */
 #include "client/contacts/names.h"
 #include "client/timeline/exchange/identities.h"
 
-/* A stranger or a fellow group member gets no conversation only for this notice. */
-void identities_on_change(struct quipu *q, uint64_t account)
+/* Returns the notice that follows a position. Its key names the former identity, and is that of no
+ * message, because no author has the ID 0. */
+static struct msgrow make_notice(struct quipu *q, uint64_t account, uint64_t former,
+				 uint64_t position, uint64_t time_ms)
 {
-	struct msgrow row = { .conversation = account,
-			      .author = account,
-			      .kind = QUIPU_MESSAGE_IDENTITY_CHANGE,
-			      .position = msgrow_last_position(q, account),
-			      .time_ms = clock_wall_ms(q->clock) };
+	struct msgrow notice = { .conversation = account,
+				 .author = account,
+				 .kind = QUIPU_MESSAGE_IDENTITY_CHANGE,
+				 .position = position_end(position),
+				 .lamport = position >> 8,
+				 .time_ms = time_ms };
+	uint8_t name[16];
+
+	put_u64(name, account);
+	put_u64(name + 8, former);
+	notice.key = msgrow_key(q, 0, name);
+	return notice;
+}
+
+static void insert_notice(struct quipu *q, struct msgrow *notice)
+{
+	rand_fill(q->rand, notice->mid, sizeof notice->mid);
+	msgrow_insert(q, notice, bytes_of(NULL, 0));
+}
+
+/* A stranger or a fellow group member gets no conversation only for this notice. */
+void identities_on_change(struct quipu *q, uint64_t account, uint64_t former)
+{
+	uint64_t last = msgrow_last_position(q, account);
+	struct msgrow notice = make_notice(q, account, former, last, clock_wall_ms(q->clock));
 	struct summary s;
 
 	summary_get(q, account, &s);
-	if (!row.position && !s.n_pending && !contacts_is_named(q, account))
-		return;
-	row.position = position_end(row.position);
-	row.lamport = row.position >> 8;
-	rand_fill(q->rand, row.mid, sizeof row.mid);
-	msgrow_insert(q, &row, bytes_of(NULL, 0));
-	summary_get(q, account, &s);
-	s.identity_row = row.id;
-	summary_put(q, &s);
+	if (last || s.n_pending || contacts_is_named(q, account))
+		insert_notice(q, &notice);
 }
 
 /* Returns 0 if no key is pinned. */
-static uint64_t pinned_key(struct quipu *q, uint64_t account)
+static uint64_t pinned_identity(struct quipu *q, uint64_t account)
 {
 	struct sessions_peer_info peer;
 
-	sessions_get_peer(q->sessions, account, &peer);
-	return get_u64(peer.fingerprint);
+	runtime_read_keys(q, account, &peer);
+	return sessions_identity_tag(peer.fingerprint);
 }
 
-void identities_on_forgotten(struct quipu *q, uint64_t account)
+/* A notice precedes the message if the change was seen before the history arrived. */
+static void place_notice_after(struct quipu *q, const struct msgrow *row)
 {
-	struct summary s;
+	struct msgrow notice = make_notice(q, row->author, row->identity, row->position,
+					   row->time_ms);
+	struct msgrow stored;
 
-	summary_get(q, account, &s);
-	s.forgotten_key = pinned_key(q, account);
-	if (s.n_received && s.forgotten_key)
-		summary_put(q, &s);
+	if (!msgrow_find_key(q, row->conversation, notice.key, &stored)) {
+		notice.flags = row->flags & ROW_IMPORTED;
+		insert_notice(q, &notice);
+	} else if (stored.position < row->position) {
+		stored.position = notice.position;
+		stored.lamport = notice.lamport;
+		msgrow_update(q, &stored);
+	}
+}
+
+void identities_on_import(struct quipu *q, const struct msgrow *row)
+{
+	uint64_t pinned;
+
+	if (row->author != row->conversation || !row->identity || !msgrow_is_chat(row))
+		return;
+	pinned = pinned_identity(q, row->author);
+	if (pinned && pinned != row->identity)
+		place_notice_after(q, row);
 }
 
 void identities_on_first_key(struct quipu *q, uint64_t account)
 {
-	struct summary s;
+	uint64_t id = db_scalar(q->db,
+				"SELECT id FROM messages INDEXED BY messages_conversation"
+				" WHERE conversation = ? AND lane = ? AND identity NOT IN (0, ?)"
+				" ORDER BY position DESC",
+				"iui", account, LANE_VISIBLE, pinned_identity(q, account));
+	struct msgrow row;
 
-	summary_get(q, account, &s);
-	if (s.forgotten_key && s.forgotten_key != pinned_key(q, account))
-		identities_on_change(q, account);
-}
-
-/* A stranger has only the notice, and a fellow group member only a floor (resend_answers.c). */
-bool identities_precedes_change(struct quipu *q, const struct msgrow *row)
-{
-	uint64_t floor = db_scalar(
-		q->db, "SELECT change FROM resend_floors WHERE conversation = 0 AND account = ?",
-		"i", row->author);
-	struct summary s;
-
-	summary_get(q, row->author, &s);
-	return row->id <= floor || row->id < s.identity_row;
-}
-
-bool identities_alters_former(struct quipu *q, const struct msgrow *control, bool resent)
-{
-	struct msgrow target;
-
-	if ((control->effect != EFFECT_EDIT && control->effect != EFFECT_DELETE) ||
-	    !msgrow_find_key(q, control->conversation, control->target, &target) ||
-	    target.author != control->author || target.kind == QUIPU_MESSAGE_UNDECRYPTABLE ||
-	    target.flags & ROW_NEW_IDENTITY || !identities_precedes_change(q, &target))
-		return false;
-	/* The former identity's own group messages can still arrive. A resent message has the
-	 * device number of its placeholder, which the server has chosen. */
-	return resent ||
-	       !sessions_device_has_former_identity(q->sessions, control->author, control->device);
+	if (msgrow_get(q, id, &row))
+		place_notice_after(q, &row);
 }

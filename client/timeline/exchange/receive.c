@@ -4,7 +4,6 @@
 #include "client/contacts/names.h"
 #include "client/timeline/exchange/queue.h"
 #include "client/timeline/exchange/read_times.h"
-#include "client/timeline/exchange/identities.h"
 #include "client/timeline/exchange/receipts.h"
 #include "client/timeline/exchange/receive.h"
 #include "client/timeline/model/consent.h"
@@ -56,8 +55,6 @@ static void take_place(struct quipu *q, struct msgrow *row, struct msgrow *store
 	}
 	row->flags &= ~(unsigned)ROW_IMPORTED;
 	row->flags |= stored->flags & (ROW_IMPORTED | ROW_DELIVERED | ROW_READ);
-	if (stored->kind == QUIPU_MESSAGE_UNDECRYPTABLE && identities_precedes_change(q, stored))
-		row->flags |= ROW_NEW_IDENTITY;
 	row->id = stored->id;
 	if (inherits_position(row, stored)) {
 		row->position = stored->position;
@@ -210,6 +207,7 @@ bool receive_describe(struct quipu *q, const struct client_record *r, struct msg
 		.device = r->device,
 		.seq = r->seq,
 		.inbox = r->n,
+		.identity = r->from == q->account ? 0 : r->identity,
 	};
 	row->position = position_of(row->lamport);
 	memcpy(row->mid, r->mid, sizeof row->mid);
@@ -230,7 +228,8 @@ struct client_record receive_record_of(const struct msgrow *row)
 				   .flags = row->flags & ROW_REQUEST ? CLIENT_RECORD_REQUEST : 0,
 				   .cls = (uint8_t)msgrow_class(row),
 				   .form = CLIENT_ENCRYPTED,
-				   .replayed = true };
+				   .replayed = true,
+				   .identity = row->identity };
 
 	memcpy(r.mid, row->mid, sizeof r.mid);
 	return r;
@@ -253,8 +252,7 @@ static bool set_content(struct quipu *q, const struct client_record *r, const st
 {
 	if (!row->conversation)
 		row->conversation = c->conversation;
-	if (!msgrow_set_received(q, row, c, r->body, r->cls, body) ||
-	    identities_alters_former(q, row, r->replayed))
+	if (!msgrow_set_received(q, row, c, r->body, r->cls, body))
 		return false;
 	/* The duration comes from the authenticated content, never from the server's TTL. No client
 	 * sends a call with a TTL, which would let it ring and then disappear unread. */

@@ -288,6 +288,7 @@ void resend_on_answer(struct quipu *q, const struct client_record *r, const stru
 	original = receive_record_of(&row);
 	original.ttl = (uint32_t)(ttl - 1);
 	original.n = r->n;
+	original.identity = own ? c->identity : r->identity;
 	original.lamport = r->lamport;
 	original.body = bytes_of(c->data.data, c->data.len);
 	runtime_replay(q, &original, &resent);

@@ -248,6 +248,7 @@ static bool send_answer(struct quipu *q, uint64_t account, const struct msgrow *
 		answer.version = s->epoch;
 		answer.hash = bytes_of(s->hash, sizeof s->hash);
 	}
+	answer.identity = row->identity;
 	memcpy(answer.ref.mid, row->mid, sizeof row->mid);
 	if (msgrow_read_body(q, row, &body) && msgrow_decode_body(q, row, &body, &c)) {
 		answer.data = buf_bytes(&body);

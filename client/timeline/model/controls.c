@@ -4,6 +4,9 @@
  * the target: a reader looks up the latest of each in the order of the timeline. The result
  * therefore does not depend on the order of arrival, and a rejected edit needs no undoing.
  *
+ * An author's control message, other than a reaction, has an effect only if the identity key that
+ * authenticated it has also authenticated its target.
+ *
  * A deletion erases the target and its edits and reactions. That is irreversible, so a deletion
  * from this device only conceals its target until the server has accepted it. */
 #include "client/timeline/model/call_records.h"
@@ -13,6 +16,11 @@
 #include "client/timeline/model/resend_rows.h"
 
 #include <stdio.h>
+
+bool controls_may_alter(const struct msgrow *target, uint64_t account, uint64_t identity)
+{
+	return account != target->author || !target->identity || identity == target->identity;
+}
 
 void controls_erase(struct quipu *q, const struct msgrow *target, bool keep_deletions)
 {
@@ -39,6 +47,11 @@ void controls_delete(struct quipu *q, struct msgrow *target, uint64_t deleted_by
 		controls_erase(q, target, true);
 		target->kind = QUIPU_MESSAGE_TEXT;
 	}
+	/* A placeholder takes the identity of its deletion, which its export then passes on. */
+	if (!target->identity)
+		target->identity = db_scalar(
+			q->db, "SELECT identity" OF_TARGET " AND effect = ? AND author = ?", "iiui",
+			target->conversation, target->key, EFFECT_DELETE, target->author);
 	/* If several accounts delete a message, all devices name the same one. */
 	if (!target->deleted_by || deleted_by < target->deleted_by)
 		target->deleted_by = deleted_by;
@@ -60,6 +73,12 @@ void controls_apply(struct quipu *q, struct msgrow *control, bool announce)
 	}
 	if (!msgrow_is_chat(&target))
 		return;
+	if (control->effect != EFFECT_REACTION &&
+	    !controls_may_alter(&target, control->author, control->identity)) {
+		control->effect = EFFECT_NONE;
+		msgrow_update(q, control);
+		return;
+	}
 	if (control->effect == EFFECT_DELETE && control->author == q->account)
 		resend_recheck_answers(q);
 	if (call_records_is_withdrawn(q, &target, control)) {
@@ -119,6 +138,13 @@ void controls_adopt(struct quipu *q, struct msgrow *target)
 		" (SELECT id" OF_TARGET " AND effect = ? AND time_ms >= ?)",
 		"iiui", target->conversation, target->key, EFFECT_EDIT,
 		(uint64_t)(target->time_ms + EDIT_WINDOW_MS));
+	if (target->identity)
+		db_exec(q->db,
+			"UPDATE messages SET effect = 0 WHERE id IN"
+			" (SELECT id" OF_TARGET
+			" AND effect <> ? AND author = ? AND identity <> ?)",
+			"iiuii", target->conversation, target->key, EFFECT_REACTION, target->author,
+			target->identity);
 	adopt_orphans(q, target);
 	/* The edits now share the lifetime of their target; see limit_orphaned_edit(). */
 	if (msgrow_has_known_timer(target))

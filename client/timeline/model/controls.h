@@ -6,6 +6,9 @@
 
 #define EDIT_WINDOW_MS (24 * 3600000ull) /* how long a message stays editable */
 
+/* Returns false if `account` is the target's author, but has another identity key than the one that
+ * wrote it. The holders of the two keys may be different people. */
+bool controls_may_alter(const struct msgrow *target, uint64_t account, uint64_t identity);
 /* Applies a stored control message to its target, if that has arrived. Call it again when the
  * control message is settled or authorized. `announce` causes QUIPU_EVENT_UPDATED. */
 void controls_apply(struct quipu *q, struct msgrow *control, bool announce);

@@ -61,19 +61,17 @@ void summary_get(struct quipu *q, uint64_t conversation, struct summary *s)
 	s->timer_row = db_u64(st, i++);
 	copy_blob(s->waiting, sizeof s->waiting - 1, db_blob(st, i++));
 	s->expired = db_u64(st, i++);
-	s->adopted = db_u64(st, i++);
-	s->identity_row = db_u64(st, i++);
-	s->forgotten_key = db_u64(st, i);
+	s->adopted = db_u64(st, i);
 	db_done(st);
 }
 
 void summary_put(struct quipu *q, const struct summary *s)
 {
-	db_exec(q->db, "REPLACE INTO conversations VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
-		"iiiiiiiuiiiiibiiii", s->id, s->n_received, s->n_sent, s->n_pending, s->n_unread,
+	db_exec(q->db, "REPLACE INTO conversations VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
+		"iiiiiiiuiiiiibii", s->id, s->n_received, s->n_sent, s->n_pending, s->n_unread,
 		s->requested, s->accepted, (unsigned)s->answered, s->read, s->shared,
 		s->sent_position, s->inviter, s->timer_row, s->waiting, strlen(s->waiting),
-		s->expired, s->adopted, s->identity_row, s->forgotten_key);
+		s->expired, s->adopted);
 }
 
 void expiry_announce(struct quipu *q, uint64_t conversation)
@@ -207,7 +205,7 @@ static void set_counts(struct quipu *q, struct msgrow *r, unsigned counts)
 	"SELECT id, conversation, author, mid, key, kind, lane, flags, position, lamport," \
 	" time_ms, device, seq, inbox, shard, log_offset, task, timer_s, expires_ms,"      \
 	" deleted_by, attachment, target, effect, settled, updated, problem, pool,"        \
-	" length(body) FROM messages "
+	" identity, length(body) FROM messages "
 
 /* Reads the first row of a SELECT_ROW statement. */
 static bool read_row(struct quipu *q, sqlite3_stmt *s, struct msgrow *r)
@@ -248,6 +246,7 @@ static bool read_row(struct quipu *q, sqlite3_stmt *s, struct msgrow *r)
 	r->updated = db_u64(s, i++);
 	copy_blob(r->problem, sizeof r->problem - 1, db_blob(s, i++));
 	r->pool = (enum row_pool)(db_u64(s, i++) % POOLS);
+	r->identity = db_u64(s, i++);
 	r->bytes = r->pooled = (uint32_t)db_u64(s, i) + ROW_OVERHEAD_BYTES;
 	r->counted = counts_of(q, r);
 	db_done(s);
@@ -466,12 +465,13 @@ int msgrow_set_content(const struct quipu *q, struct msgrow *r, const struct con
 /* ---- Writing ----------------------------------------------------------------------------- */
 
 /* The columns that msgrow_update() writes. */
-#define STATE_TYPES "uuuiiiuiiuiuuiiiiuiibu"
+#define STATE_TYPES "uuuiiiuiiuiuuiiiiuiibui"
 #define STATE_VALUES(r)                                                                           \
 	(r)->kind, (r)->lane, (r)->flags, (r)->position, (r)->lamport, (r)->time_ms, (r)->device, \
 		(r)->seq, (r)->inbox, (r)->shard, (r)->offset, (r)->task, (r)->timer_s,           \
 		(r)->expires_ms, (r)->deleted_by, (r)->attachment, (r)->target, (r)->effect,      \
-		(r)->settled, (r)->updated, (r)->problem, strlen((r)->problem), (r)->pool
+		(r)->settled, (r)->updated, (r)->problem, strlen((r)->problem), (r)->pool,        \
+		(r)->identity
 
 void msgrow_insert(struct quipu *q, struct msgrow *r, struct bytes body)
 {
@@ -497,7 +497,8 @@ void msgrow_insert(struct quipu *q, struct msgrow *r, struct bytes body)
 		"INSERT INTO messages(id, conversation, author, mid, key, kind, lane, flags,"
 		" position, lamport, time_ms, device, seq, inbox, shard, log_offset, task, timer_s,"
 		" expires_ms, deleted_by, attachment, target, effect, settled, updated, problem,"
-		" pool, body) VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
+		" pool, identity, body)"
+		" VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
 		"iiibi" STATE_TYPES "b", r->id, r->conversation, r->author, r->mid, sizeof r->mid,
 		r->key, STATE_VALUES(r), stored.data, stored.len);
 	buf_release(&stored);
@@ -514,7 +515,8 @@ void msgrow_update(struct quipu *q, struct msgrow *r)
 		"UPDATE messages SET kind = ?, lane = ?, flags = ?, position = ?, lamport = ?,"
 		" time_ms = ?, device = ?, seq = ?, inbox = ?, shard = ?, log_offset = ?, task = ?,"
 		" timer_s = ?, expires_ms = ?, deleted_by = ?, attachment = ?, target = ?,"
-		" effect = ?, settled = ?, updated = ?, problem = ?, pool = ? WHERE id = ?",
+		" effect = ?, settled = ?, updated = ?, problem = ?, pool = ?, identity = ?"
+		" WHERE id = ?",
 		STATE_TYPES "i", STATE_VALUES(r), r->id);
 	set_counts(q, r, counts_of(q, r));
 }

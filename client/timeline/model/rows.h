@@ -78,7 +78,6 @@ enum row_flag {
 	ROW_ORPHAN = 65536,    /* a received control message that is superseded or has no target */
 	ROW_ACCEPTED = 131072, /* a request whose conversation is known to be accepted */
 	ROW_REMOVED_SIGNER = 262144, /* a group change; see sessions_signer_was_removed() */
-	ROW_NEW_IDENTITY = 524288,   /* its author's identity changed while it was undecryptable */
 };
 
 /* The rows that other accounts cause without the user's consent or knowledge (pools.c). */
@@ -107,6 +106,9 @@ struct msgrow {
 	enum row_effect effect;
 	uint64_t settled, updated; /* COUNTER_CHANGES at the latest such event, or 0 */
 	char problem[40];
+	/* The tag of the identity key that authenticated the content (sessions_identity_tag()). It
+	 * is 0 for a placeholder, and for this account, whose user stays the same. */
+	uint64_t identity;
 	/* Not stored. */
 	unsigned n_attachments; /* set by msgrow_set_content() for msgrow_insert() */
 	unsigned counted;	/* the counts that include the stored row */
@@ -184,7 +186,7 @@ unsigned msgrow_class(const struct msgrow *r);
 
 /* Inserts a row, assigning its ID and its key unless they are set. body.p may be NULL. */
 void msgrow_insert(struct quipu *q, struct msgrow *r, struct bytes body);
-/* Writes everything except the identity and the body. */
+/* Writes everything except the ID, the author, the message ID, the conversation and the body. */
 void msgrow_update(struct quipu *q, struct msgrow *r);
 void msgrow_delete(struct quipu *q, struct msgrow *r);
 
@@ -247,8 +249,6 @@ struct summary {
 	uint64_t timer_row;	/* the latest timer change that was queued on this device */
 	char waiting[32];	/* why its pending messages wait; see delivery_waiting() */
 	uint64_t expired;	/* COUNTER_CHANGES when messages last expired */
-	uint64_t identity_row;	/* the latest notice of a changed identity */
-	uint64_t forgotten_key; /* start of a stranger's fingerprint, once its keys are discarded */
 };
 /* A conversation without a row is all zeros except for its ID. */
 void summary_get(struct quipu *q, uint64_t conversation, struct summary *s);

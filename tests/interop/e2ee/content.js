@@ -6,7 +6,7 @@
 //   {kind: 'TEXT', conversation: BigInt, mid, sent, text, reference: {sender, mid},
 //    attachments: [pointer], timer, mentions: [BigInt], messages: [mid], data,
 //    reason, flags, forwarded, head, profile: {version, key},
-//    group: BigInt, picture, version: BigInt, hash, tableKey, recipient}
+//    group: BigInt, picture, version: BigInt, hash, tableKey, recipient, identity: BigInt}
 
 import { bigEndian, concat, isBytes, same } from './bytes.js';
 import { decode, encode, isUint } from './cbor.js';
@@ -29,7 +29,7 @@ const KINDS = {
   TYPING: [9, 0, [], []],
   TIMER: [10, 3, ['timer'], []],
   RETRY: [11, 4, ['reason'], ['messages', 'reference']],
-  RESEND: [12, 4, ['reference', 'data'], ['version', 'hash']],
+  RESEND: [12, 4, ['reference', 'data'], ['version', 'hash', 'identity']],
   SENDER_KEY: [13, 4, ['data'], ['recipient']],
   GROUP: [14, 3, ['text'], ['data', 'picture', 'profile', 'tableKey']],
   STATE: [15, 6, ['data'], []],
@@ -122,7 +122,7 @@ const FIELDS = {
   17: ['profile', pair('version', 'key', 16)], 18: ['group', positive],
   19: ['picture', plain((v) => isBytes(v) && v.length > 0 && v.length <= 12288)],
   20: ['version', positive], 21: ['hash', bytes(32)], 22: ['tableKey', bytes(32)],
-  23: ['recipient', bytes(20)],
+  23: ['recipient', bytes(20)], 24: ['identity', positive],
 };
 
 // ---- validation

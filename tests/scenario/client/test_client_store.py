@@ -165,7 +165,7 @@ def test_golden_backup_is_restored_in_full_and_other_versions_not_at_all(node, w
     (work_dir / "passphrase").write_text("golden passphrase\n")
     command = "restore", "--passphrase-file", work_dir / "passphrase"
     data, other = bytearray(golden.read_bytes()), work_dir / "other"
-    for version in 2, 4:
+    for version in 3, 5:
         data[11] = version
         other.write_bytes(data)
         assert f"format version {version}" in users.run("alice", *command, other, want=1).stderr

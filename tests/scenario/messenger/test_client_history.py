@@ -182,3 +182,37 @@ def test_failed_backup_or_restore_changes_nothing(node, work_dir):
         path.write_bytes(data)
         assert cause in error("empty", "restore")
     assert timeline(users, "empty") == []
+
+
+# ---- Identity keys -----------------------------------------------------------------------
+
+def register_pair(node, work_dir):
+    """Alice and Bob are contacts, and Bob has written to Alice. Also returns their numbers."""
+    users = GroupUsers(node, work_dir / "users", names=())
+    numbers = {"alice": next(NUMBERS), "bob": next(NUMBERS)}
+    for name, number in numbers.items():
+        users.register(name, number)
+    users.run("alice", "accept", users.account("bob"), "bob")
+    users.run("bob", "accept", users.account("alice"), "alice")
+    users.run("bob", "send", "alice", "genuine")
+    users.run("alice", "--sync", "follow")
+    return users, numbers
+
+
+def replace_phone(users, name, number):
+    """Registers the number with a new identity key, and restores the history."""
+    path = users.home / f"{name}.backup"
+    with_passphrase(users, name, "backup", path)
+    shutil.rmtree(users.home / name)
+    users.register(name, number)
+    with_passphrase(users, name, "restore", path)
+
+
+def test_new_identity_cannot_alter_the_history_of_a_linked_device(node, work_dir):
+    users, numbers = register_pair(node, work_dir)
+    replace_phone(users, "bob", numbers["bob"])
+    assert link(users, node, "alice", "tablet")["complete"]
+    for command in ("edit", "alice", "forged"), ("delete", "alice"):
+        users.run("bob", *command)
+        for device in "alice", "tablet":
+            assert [m["text"] for m in timeline(users, device, "--sync")] == ["genuine"]

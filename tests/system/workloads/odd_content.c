@@ -37,6 +37,8 @@ static void set_field(struct content *c, enum content_field field, const struct 
 		c->group = m->to ? random_below(UINT64_MAX) | 1ull << 63 : m->conversation;
 	} else if (field == CONTENT_F_VERSION) {
 		c->version = PICK(1, 3, UINT32_MAX);
+	} else if (field == CONTENT_F_IDENTITY) {
+		c->identity = PICK(1, UINT64_MAX);
 	} else if (field == CONTENT_F_HASH) {
 		c->hash = bytes_of(junk, SHA256_LEN);
 	} else if (field == CONTENT_F_TABLE_KEY) {

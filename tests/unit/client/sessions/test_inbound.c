@@ -64,7 +64,8 @@ static enum delivery_decrypt_result deliver(struct sessions_fixture *f, uint64_t
 						       .kind = kind,
 						       .key = noise,
 						       .key_len = 60 };
-	enum delivery_decrypt_result result = cipher->ops->decrypt(cipher, &envelope, NULL);
+	enum delivery_decrypt_result result = cipher->ops->decrypt(cipher, &envelope, NULL,
+								   &(uint64_t){ 0 });
 
 	assert_int_equal(alice->mem.store.ops->sync(&alice->mem.store, NULL), 0);
 	return result;

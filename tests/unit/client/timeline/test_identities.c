@@ -1,6 +1,7 @@
 /* Tests that the timeline keeps the messages of an account's successive identities apart. */
 #include "client/api/modules.h"
-#include "client/sessions/removals.h"
+#include "client/sessions/peers.h"
+#include "client/timeline/export.h"
 #include "tests/lib/group_signer.h"
 #include "tests/lib/runtime_fixture.h"
 
@@ -11,21 +12,30 @@
 /* cmocka needs the headers above. */
 #include <cmocka.h>
 
-enum { BOB = 0x200, OLD = 1, NEW = 2 }; /* each identity has one device, with its number */
+enum { BOB = 0x200, OLD = 1, NEW = 2, THIRD = 3 };
 #define GROUP (1ull << 63 | 7)
 
-static struct runtime_fixture f;
+static struct runtime_fixture f, other; /* two devices of one account */
 
-static void pin(uint32_t identity, enum sessions_event_type event)
+static uint64_t tag_of(uint32_t identity)
+{
+	const struct devlist list = group_signer_list(identity);
+
+	return sessions_identity_tag(list.fingerprint);
+}
+
+static void pin(uint32_t identity, enum sessions_event_type type)
 {
 	struct sessions_peer *bob = peers_find_or_add(f.q->sessions, BOB);
-	struct devlist list = group_signer_list(identity);
+	const struct sessions_event ev = { .type = type,
+					   .account = BOB,
+					   .former_identity =
+						   sessions_identity_tag(bob->list.fingerprint) };
+	const struct devlist list = group_signer_list(identity);
 
-	list.devices[0].device = identity;
 	AZ(runtime_enter(f.q, 0, NULL));
-	removals_on_list(f.q->sessions, bob, &list);
 	peers_set_list(bob, &list);
-	timeline_module.on_sessions(f.q, &(struct sessions_event){ .type = event, .account = BOB });
+	timeline_module.on_sessions(f.q, &ev);
 	AZ(runtime_leave(f.q, 0, NULL));
 }
 
@@ -33,6 +43,7 @@ static int setup(void **state)
 {
 	(void)state;
 	runtime_fixture_init(&f, 1);
+	runtime_fixture_init(&other, 2);
 	pin(OLD, SESSIONS_EV_NEW_CONTACT);
 	return 0;
 }
@@ -41,28 +52,76 @@ static int teardown(void **state)
 {
 	(void)state;
 	runtime_fixture_release(&f);
+	runtime_fixture_release(&other);
 	return 0;
 }
 
-static struct client_record post(struct client_record r, const char *text)
+static struct client_record record_of(uint32_t identity, uint64_t conversation)
 {
-	runtime_fixture_deliver(
-		&f, r, &(struct content){ .kind = CONTENT_TEXT, .text = bytes_text(text) });
+	struct client_record r = runtime_fixture_record(&f, BOB, conversation);
+
+	r.identity = tag_of(identity);
 	return r;
 }
 
-/* Edits the target, or deletes it if the text is empty. target.replayed makes that a resend. */
-static void alter(uint32_t identity, struct client_record target, const char *text)
+static struct client_record post(struct runtime_fixture *to, struct client_record r,
+				 const char *text)
 {
-	struct client_record r = runtime_fixture_record(&f, BOB, target.group);
+	runtime_fixture_deliver(
+		to, r, &(struct content){ .kind = CONTENT_TEXT, .text = bytes_text(text) });
+	return r;
+}
+
+/* Edits the target, or deletes it if the text is empty. */
+static void alter(struct runtime_fixture *to, uint32_t identity, struct client_record target,
+		  const char *text)
+{
 	struct content c = { .kind = *text ? CONTENT_EDIT : CONTENT_DELETE,
 			     .ref.sender = BOB,
 			     .text = bytes_text(text) };
 
-	r.device = identity;
-	r.replayed = target.replayed;
 	memcpy(c.ref.mid, target.mid, sizeof c.ref.mid);
-	runtime_fixture_deliver(&f, r, &c);
+	runtime_fixture_deliver(to, record_of(identity, target.group), &c);
+}
+
+static void add_placeholder(struct runtime_fixture *to, struct client_record r)
+{
+	r.identity = 0;
+	AZ(runtime_enter(to->q, 0, NULL));
+	timeline_module.on_sessions(
+		to->q, &(struct sessions_event){ .type = SESSIONS_EV_UNREADABLE, .record = &r });
+	AZ(runtime_leave(to->q, 0, NULL));
+}
+
+/* Answers the request for a placeholder. The answer claims that `target.identity` wrote it. */
+static void resend(struct client_record answer, struct client_record target, const char *text)
+{
+	struct content original = { .kind = CONTENT_TEXT,
+				    .conversation = answer.from == BOB ? f.q->account : BOB,
+				    .text = bytes_text(text) };
+	struct content c = { .kind = CONTENT_RESEND,
+			     .ref.sender = BOB,
+			     .identity = target.identity };
+	struct buf body = BUF_INIT;
+
+	memcpy(original.mid, target.mid, sizeof target.mid);
+	memcpy(c.ref.mid, target.mid, sizeof target.mid);
+	AZ(content_encode(&original, &body, NULL));
+	c.data = buf_bytes(&body);
+	runtime_fixture_deliver(&f, answer, &c);
+	buf_release(&body);
+}
+
+static void import_history(void)
+{
+	struct timeline_cursor cursor = { 0 };
+	struct buf record = BUF_INIT;
+
+	AZ(runtime_enter(f.q, 0, NULL));
+	while (timeline_export(other.q, &cursor, 0, &record))
+		AN(timeline_import(f.q, buf_bytes(&record)) != TIMELINE_RECORD_INVALID);
+	AZ(runtime_leave(f.q, 0, NULL));
+	buf_release(&record);
 }
 
 static bool shows(uint64_t conversation, const char *text)
@@ -72,45 +131,108 @@ static bool shows(uint64_t conversation, const char *text)
 		text);
 }
 
+static uint64_t count_notices(void)
+{
+	return db_scalar(f.db, "SELECT count(*) FROM messages WHERE kind = ?", "u",
+			 QUIPU_MESSAGE_IDENTITY_CHANGE);
+}
+
 static void new_identity_alters_only_its_own_messages(void **state)
 {
 	const uint64_t conversations[] = { BOB, GROUP };
 
 	(void)state;
 	for (const uint64_t *c = conversations; c < conversations + 2; c++) {
-		struct client_record old = post(runtime_fixture_record(&f, BOB, *c), "genuine");
+		struct client_record old = post(&f, record_of(OLD, *c), "genuine");
 
-		pin(NEW, SESSIONS_EV_IDENTITY);
-		alter(NEW, old, "forged");
-		alter(NEW, old, "");
-		old.replayed = true; /* for a placeholder with a false device number */
-		alter(OLD, old, "");
+		alter(&f, NEW, old, "forged");
+		alter(&f, NEW, old, "");
 		assert_true(shows(*c, "genuine"));
-		alter(NEW, post(runtime_fixture_record(&f, BOB, *c), "typo"), "corrected");
+		alter(&f, NEW, post(&f, record_of(NEW, *c), "typo"), "corrected");
 		assert_true(shows(*c, "corrected*"));
 	}
 }
 
 static void group_edit_of_the_former_identity_may_arrive_after_the_change(void **state)
 {
-	struct client_record old = post(runtime_fixture_record(&f, BOB, GROUP), "typo");
+	struct client_record old = post(&f, record_of(OLD, GROUP), "typo");
 
 	(void)state;
 	pin(NEW, SESSIONS_EV_IDENTITY);
-	alter(OLD, old, "corrected");
+	alter(&f, OLD, old, "corrected");
 	assert_true(shows(GROUP, "corrected*"));
 }
 
-static void message_that_the_new_identity_has_resent_is_its_own(void **state)
+static void imported_message_is_protected_in_any_order(void **state)
 {
-	struct client_record r = runtime_fixture_record(&f, BOB, BOB), unreadable = r;
+	struct client_record old = post(&other, record_of(OLD, BOB), "typo");
 
 	(void)state;
-	unreadable.form = CLIENT_UNREADABLE;
-	runtime_fixture_deliver(&f, unreadable, NULL);
+	alter(&other, OLD, old, "genuine");
 	pin(NEW, SESSIONS_EV_IDENTITY);
-	alter(NEW, post(r, "typo"), "corrected");
+	for (unsigned i = 0; i < 2; i++) {
+		alter(&f, NEW, old, "forged");
+		alter(&f, NEW, old, "");
+		import_history();
+		assert_true(shows(BOB, "genuine*"));
+	}
+}
+
+static void resent_message_belongs_to_the_identity_that_resent_it(void **state)
+{
+	struct client_record r = record_of(THIRD, BOB);
+
+	(void)state;
+	add_placeholder(&f, r);
+	resend(record_of(NEW, BOB), r, "typo");
+	alter(&f, NEW, r, "corrected");
+	alter(&f, THIRD, r, "forged");
 	assert_true(shows(BOB, "corrected*"));
+}
+
+static void own_device_resends_a_message_with_its_identity(void **state)
+{
+	struct client_record r = record_of(OLD, BOB);
+
+	(void)state;
+	add_placeholder(&f, r);
+	resend(runtime_fixture_record(&f, f.q->account, f.q->account), r, "typo");
+	alter(&f, OLD, r, "corrected");
+	alter(&f, NEW, r, "forged");
+	assert_true(shows(BOB, "corrected*"));
+}
+
+/* The other device has only placeholders, and so cannot tell who may delete them. */
+static void false_deletion_does_not_spread_by_export(void **state)
+{
+	struct client_record kept = post(&f, record_of(OLD, BOB), "genuine");
+	struct client_record regretted = post(&f, record_of(OLD, BOB), "regretted");
+
+	(void)state;
+	add_placeholder(&other, kept);
+	add_placeholder(&other, regretted);
+	alter(&other, NEW, kept, "");
+	alter(&other, OLD, regretted, "");
+	import_history();
+	assert_true(shows(BOB, "genuine") && !shows(BOB, "regretted"));
+}
+
+static void one_notice_follows_the_imported_messages_of_each_former_identity(void **state)
+{
+	uint64_t lamports[3];
+
+	(void)state;
+	post(&f, record_of(OLD, BOB), "first");
+	pin(THIRD, SESSIONS_EV_IDENTITY);
+	for (uint32_t identity = OLD; identity <= THIRD; identity++) {
+		post(&other, record_of(identity, BOB), "one");
+		lamports[identity - OLD] = post(&other, record_of(identity, BOB), "two").lamport;
+	}
+	import_history();
+	assert_int_equal(count_notices(), 2);
+	for (unsigned i = 0; i < 2; i++)
+		assert_true(db_scalar(f.db, "SELECT 1 FROM messages WHERE kind = ? AND lamport = ?",
+				      "ui", QUIPU_MESSAGE_IDENTITY_CHANGE, lamports[i]));
 }
 
 static uint64_t notices_after_forgetting(uint32_t next_identity)
@@ -119,19 +241,15 @@ static uint64_t notices_after_forgetting(uint32_t next_identity)
 	peers_forget(f.q->sessions, peers_find(f.q->sessions, BOB));
 	AZ(runtime_leave(f.q, 0, NULL));
 	pin(next_identity, SESSIONS_EV_NEW_CONTACT);
-	return db_scalar(f.db, "SELECT count(*) FROM messages WHERE kind = ?", "u",
-			 QUIPU_MESSAGE_IDENTITY_CHANGE);
+	return count_notices();
 }
 
 static void flood_of_strangers_does_not_hide_a_change_of_identity(void **state)
 {
-	struct client_record old = post(runtime_fixture_record(&f, BOB, BOB), "request");
-
 	(void)state;
+	post(&f, record_of(OLD, BOB), "request");
 	assert_int_equal(notices_after_forgetting(OLD), 0);
 	assert_int_equal(notices_after_forgetting(NEW), 1);
-	alter(NEW, old, "");
-	assert_true(shows(BOB, "request"));
 }
 
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -141,7 +259,11 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(new_identity_alters_only_its_own_messages),
 		T(group_edit_of_the_former_identity_may_arrive_after_the_change),
-		T(message_that_the_new_identity_has_resent_is_its_own),
+		T(imported_message_is_protected_in_any_order),
+		T(resent_message_belongs_to_the_identity_that_resent_it),
+		T(own_device_resends_a_message_with_its_identity),
+		T(false_deletion_does_not_spread_by_export),
+		T(one_notice_follows_the_imported_messages_of_each_former_identity),
 		T(flood_of_strangers_does_not_hide_a_change_of_identity),
 	};
 

@@ -266,7 +266,7 @@ static void group_whose_first_notice_was_not_delivered_is_an_invitation(void **s
 	struct buf content = BUF_INIT;
 
 	envelope.record.flags = CLIENT_RECORD_REQUEST;
-	assert_int_equal(groups_decrypt(f->q->sessions, &envelope, &content),
+	assert_int_equal(groups_decrypt(f->q->sessions, &envelope, &content, &(uint64_t){ 0 }),
 			 DELIVERY_DECRYPT_DEFERRED);
 	assert_false(sessions_may_respond(f->q->sessions, &envelope.record));
 }
