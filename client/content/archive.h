@@ -24,7 +24,7 @@ enum {
 enum archive_kind {
 	ARCHIVE_MESSAGE = 1,   /* a chat message (client/timeline/export.h) */
 	ARCHIVE_TIMELINE = 2,  /* another record of the timeline, such as an edit */
-	ARCHIVE_CONTACT = 3,   /* a profile or a group's title; see contacts_export() */
+	ARCHIVE_CONTACT = 3,   /* a pin, a profile or a group's title; see contacts_export() */
 	ARCHIVE_STATE = 4,     /* the account state (crdt.h); only in backups */
 	ARCHIVE_CONTINUED = 5, /* the start of the next chunk's first record; only in chunks */
 };

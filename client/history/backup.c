@@ -1,5 +1,6 @@
 /* Selects what a user's backup contains, and merges a backup into a device. The records are the
- * account state, then profiles and group titles, then the timeline from its newest message. */
+ * account state, then pinned keys, group titles and profiles, then the timeline from its newest
+ * message. */
 #include "client/content/text.h"
 #include "client/history/backup.h"
 #include "client/history/contact_records.h"
@@ -210,7 +211,7 @@ static int merge_block(struct quipu *q, struct restoring *r, struct quipu_error 
 {
 	struct cursor c = cursor_of(r->records.data, r->records.len);
 	struct archive_record record;
-	int rv = runtime_enter(q, RUNTIME_ACCOUNT, error);
+	int rv = runtime_enter(q, RUNTIME_ACCOUNT | RUNTIME_DEVICE, error);
 
 	if (rv)
 		return rv;

@@ -1,9 +1,11 @@
-/* Exports and imports profiles and group info for backups and linking. See contact_records.h. */
+/* Exports and imports pins, profiles and group info. See contact_records.h. */
 #include "client/contacts/group_info.h"
 #include "client/contacts/names.h"
 #include "client/contacts/profiles.h"
 #include "client/history/contact_records.h"
 #include "client/runtime/runtime.h"
+#include "client/sessions/key_store.h"
+#include "client/timeline/model/consent.h"
 
 static void collect_id(void *arg, uint64_t id, struct bytes value)
 {
@@ -43,18 +45,43 @@ static bool encode_group(struct quipu *q, uint64_t group, struct buf *out)
 	return true;
 }
 
+/* The pins of strangers are limited, and their messages name their keys anyway. */
+static bool encode_pin(struct quipu *q, uint64_t account, struct buf *out)
+{
+	struct sessions_peer_info peer;
+
+	runtime_read_keys(q, account, &peer);
+	buf_u8(out, EXPORTED_PIN);
+	buf_u64(out, account);
+	buf_put(out, peer.fingerprint, sizeof peer.fingerprint);
+	buf_u8(out, peer.verified);
+	buf_u8(out, peer.changed);
+	return account != q->account && sessions_identity_tag(peer.fingerprint) &&
+	       (!peer.stranger || timeline_is_accepted(q, account));
+}
+
+static void collect_peer(void *arg, const struct client_row *row)
+{
+	buf_u64(arg, row->id);
+}
+
+/* The pins come first, because the new device trusts the server's keys until they arrive. */
 void contacts_export(struct quipu *q, void (*put)(void *arg, struct bytes record), void *arg)
 {
 	struct buf ids = BUF_INIT;
-	size_t at;
+	size_t at, pins_end;
 
+	db_store_rows(q->db, KEYSTORE_PEER, DB_ANY_ID, collect_peer, &ids);
+	pins_end = ids.len;
 	db_value_each(q->db, DB_VALUE_GROUP_INFO, collect_id, &ids);
 	db_value_each(q->db, DB_VALUE_PROFILE, collect_id, &ids);
 	for (at = 0; at < ids.len; at += 8) {
 		uint64_t id = get_u64(ids.data + at);
 		struct buf b = BUF_INIT;
 
-		if (is_group_id(id) ? encode_group(q, id, &b) : encode_profile(q, id, &b))
+		if (at < pins_end   ? encode_pin(q, id, &b) :
+		    is_group_id(id) ? encode_group(q, id, &b) :
+				      encode_profile(q, id, &b))
 			put(arg, buf_bytes(&b));
 		prim_wipe_buf(&b);
 	}
@@ -75,6 +102,13 @@ bool exported_record_decode(struct exported_record *r, struct bytes bytes)
 		r->member = cursor_u8(&c);
 		return !c.bad && is_group_id(r->id) &&
 		       group_details_decode(&r->details, bytes_of(c.p, cursor_left(&c)));
+	}
+	if (type == EXPORTED_PIN) {
+		r->type = EXPORTED_PIN;
+		cursor_copy(&c, r->pin.fingerprint, sizeof r->pin.fingerprint);
+		r->pin.verified = cursor_u8(&c);
+		r->pin.changed = cursor_u8(&c);
+		return !c.bad && r->id && !is_group_id(r->id);
 	}
 	r->type = EXPORTED_PROFILE;
 	key.data = cursor_lv(&c, bytes.len, &key.len);
@@ -106,6 +140,8 @@ void contacts_import(struct quipu *q, struct bytes record)
 		return;
 	if (r.type == EXPORTED_GROUP)
 		import_group(q, &r);
-	else
+	else if (r.type == EXPORTED_PROFILE)
 		profiles_import(q, r.id, &r.profile, &r.profile_key);
+	else if (r.id != q->account)
+		sessions_import_pin(q->sessions, r.id, &r.pin);
 }

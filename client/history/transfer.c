@@ -6,9 +6,9 @@
  * rejected, the sender waits and then returns to the position before that chunk. Importing is
  * idempotent.
  *
- * The first chunk carries group titles and profiles. No messages are read until it is back in this
- * device's inbox: by then the other device has published its keys, and the messages that were
- * encrypted before it was linked have arrived here.
+ * The first chunk carries pinned keys, group titles and profiles. No messages are read until it is
+ * back in this device's inbox: by then the other device has published its keys, and the messages
+ * that were encrypted before it was linked have arrived here.
  *
  * The last chunk is empty, and is sent only after all others have been acknowledged. If the
  * receiver has missed one of them by then, that chunk is lost, and the user is warned. The

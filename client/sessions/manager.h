@@ -12,8 +12,8 @@
  *
  * The session manager automatically:
  * - publishes the device list, and rotates and refills prekeys;
- * - pins each account's identity key on first use, and blocks sending to a verified peer
- *   whose key has changed until sessions_accept_identity() is called;
+ * - pins each account's identity key on first use, unless a pin was imported, and blocks sending
+ *   to a verified peer whose key has changed until sessions_accept_identity() is called;
  * - accepts only device lists that are correctly signed and newer than the stored one;
  * - re-encrypts a message after a device mismatch;
  * - requests missing sender keys, and serves such requests;
@@ -369,9 +369,9 @@ struct sessions_peer_info {
 	bool stranger;	 /* its keys are known only because it sent something unsolicited */
 	bool unproven;	 /* the latest key transparency check failed */
 	uint8_t aik[32]; /* public account identity key */
-	uint8_t fingerprint[DEVLIST_FINGERPRINT_LEN];
-	uint32_t epoch;	  /* version number of the device list */
-	unsigned devices; /* number of entries in device[] */
+	uint8_t fingerprint[DEVLIST_FINGERPRINT_LEN]; /* of the pin, which may precede the list */
+	uint32_t epoch;				      /* version number of the device list */
+	unsigned devices;			      /* number of entries in device[] */
 	struct {
 		uint32_t device;
 		uint8_t ik[32]; /* public identity key of the device */
@@ -398,6 +398,16 @@ int sessions_key_log_reset(struct session_manager *m, struct err *e);
  * safety numbers. Returns ERR_NOT_FOUND if no key is known, or a store error. */
 int sessions_accept_identity(struct session_manager *m, uint64_t account, bool verified,
 			     struct err *e);
+
+/* An identity key that another device or a backup has pinned. See struct sessions_peer_info. */
+struct sessions_pin {
+	uint8_t fingerprint[DEVLIST_FINGERPRINT_LEN];
+	bool verified, changed;
+};
+/* Merges the pin of an account other than the device's own. If the server returns another key,
+ * before or after this call, that is a change of identity. Repeating the call has no effect. */
+void sessions_import_pin(struct session_manager *m, uint64_t account,
+			 const struct sessions_pin *pin);
 
 /* Schedules a lookup of the account's latest device list. */
 void sessions_lookup(struct session_manager *m, uint64_t account);

@@ -1,6 +1,7 @@
 /* Stores the device lists of accounts, and the sessions with their devices. See peers.h. */
 #include "base/alloc.h"
 #include "client/sessions/in_flight.h"
+#include "client/sessions/inbound.h"
 #include "client/sessions/key_log.h"
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
@@ -8,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define ROW_VERSION 4
+#define ROW_VERSION 5
 /* Enough for one session with 300 skipped messages. Larger ones of a stranger are discarded. */
 #define STRANGER_SESSIONS_MAX (16 << 10)
 
@@ -35,6 +36,7 @@ void peers_store_entry(struct session_manager *m, const struct sessions_peer *pe
 
 	buf_u8(&b, ROW_VERSION);
 	buf_u8(&b, peer->flags);
+	buf_put(&b, peer->imported, sizeof peer->imported);
 	buf_u32(&b, peer->reset_day);
 	buf_u8(&b, peer->resets);
 	buf_u64(&b, peer->proven_ms);
@@ -100,6 +102,7 @@ static int decode_entry(struct sessions_peer *peer, const struct buf *b)
 	if (cursor_u8(&c) != ROW_VERSION)
 		return ERR_VERSION;
 	peer->flags = cursor_u8(&c);
+	cursor_copy(&c, peer->imported, sizeof peer->imported);
 	peer->reset_day = cursor_u32(&c);
 	peer->resets = cursor_u8(&c);
 	peer->proven_ms = cursor_u64(&c);
@@ -109,7 +112,7 @@ static int decode_entry(struct sessions_peer *peer, const struct buf *b)
 	if (c.bad)
 		return ERR_FORMAT;
 	if (!cursor_left(&c))
-		return 0; /* the pinned list was lost (row_repair.c) */
+		return 0; /* the pin was imported, or its list was lost (row_repair.c) */
 	rv = devlist_decode(&peer->list, c.p, cursor_left(&c), NULL);
 	peer->has_list = rv == 0;
 	return rv;
@@ -304,13 +307,15 @@ static void describe_peer(const struct sessions_peer *peer, struct sessions_peer
 	memset(out, 0, sizeof *out);
 	out->unproven = peer && peer->flags & PEER_FLAG_UNPROVEN;
 	out->stranger = peer && peer->flags & PEER_FLAG_STRANGER;
-	if (!peer || !peer->has_list)
+	if (!peer)
 		return;
-	out->known = true;
 	out->verified = peer->flags & PEER_FLAG_VERIFIED;
 	out->changed = peer->flags & PEER_FLAG_CHANGED;
+	memcpy(out->fingerprint, peers_pin(peer), sizeof out->fingerprint);
+	if (!peer->has_list)
+		return;
+	out->known = true;
 	memcpy(out->aik, peer->list.aik, sizeof out->aik);
-	memcpy(out->fingerprint, peer->list.fingerprint, sizeof out->fingerprint);
 	out->epoch = peer->list.epoch;
 	out->devices = peer->list.n;
 	for (i = 0; i < peer->list.n; i++) {
@@ -351,6 +356,32 @@ int sessions_accept_identity(struct session_manager *m, uint64_t account, bool v
 				(verified ? PEER_FLAG_VERIFIED : 0));
 	peers_store_entry(m, peer);
 	return m->cfg.store->ops->sync(m->cfg.store, e);
+}
+
+/* Nothing proves which of two different keys is the later one, so the difference counts as a
+ * change, and a lookup follows. */
+void sessions_import_pin(struct session_manager *m, uint64_t account,
+			 const struct sessions_pin *pin)
+{
+	struct sessions_peer *peer = peers_touch(m, account, ORIGIN_CONTACT);
+	bool reported = peer->flags & PEER_FLAG_CHANGED, differs;
+
+	if (peer->flags & PEER_FLAG_VERIFIED && !reported)
+		return; /* the user has verified the key that is pinned here */
+	if (!sessions_identity_tag(peers_pin(peer)))
+		memcpy(peer->imported, pin->fingerprint, sizeof peer->imported);
+	differs = memcmp(peers_pin(peer), pin->fingerprint, sizeof pin->fingerprint) != 0;
+	if (pin->verified)
+		peer->flags = (uint8_t)(peer->flags & ~PEER_FLAG_CHANGED) | PEER_FLAG_VERIFIED;
+	if (pin->changed || differs)
+		peer->flags |= PEER_FLAG_CHANGED;
+	peers_store_entry(m, peer);
+	if (!differs || !peer->has_list)
+		return;
+	inbound_lookup(m, account, ORIGIN_CONTACT);
+	if (!reported)
+		peers_report_change(m, peer, sessions_identity_tag(pin->fingerprint),
+				    "another device or a backup has a different key");
 }
 
 bool sessions_has_other_devices(const struct session_manager *m)

@@ -64,6 +64,8 @@ struct sessions_peer {
 	uint64_t account;
 	bool has_list;
 	struct devlist list;
+	/* Until there is a list: the fingerprint from sessions_import_pin(), or zeros. */
+	uint8_t imported[DEVLIST_FINGERPRINT_LEN];
 	/* The epoch of the first pinned list that had list.devices[i], or 0 for the very first. */
 	uint32_t listed_since[DEVLIST_DEVICES_MAX];
 	uint8_t flags;	    /* PEER_FLAG_* */
@@ -108,6 +110,12 @@ struct sessions_peer {
 	uint32_t sought_epoch; /* a group has named this list, and it was looked up since */
 	struct inbound_peer inbound;
 };
+
+/* Returns the fingerprint of the pinned identity key, which is zeros if there is none. */
+static inline const uint8_t *peers_pin(const struct sessions_peer *peer)
+{
+	return peer->has_list ? peer->list.fingerprint : peer->imported;
+}
 
 /* Makes the engine pass the messages that wait for this peer to the cipher again. */
 void peers_resume_messages(struct session_manager *m, const struct sessions_peer *peer);

@@ -18,7 +18,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (r.type == EXPORTED_PROFILE) {
 		profile_encode(&r.profile, &out);
 		AN(out.len < size && memcmp(out.data, data + size - out.len, out.len) == 0);
-	} else {
+	} else if (r.type == EXPORTED_GROUP) {
 		AN(r.details.title.len <= CONTENT_TITLE_MAX &&
 		   r.details.picture.len <= CONTENT_PICTURE_MAX);
 	}

@@ -77,6 +77,27 @@ static void pin_list(struct session_manager *m, struct sessions_peer *peer, cons
 	rights_on_list(m, l);
 }
 
+static void pin_first_list(struct session_manager *m, struct sessions_peer *peer,
+			   const struct devlist *l)
+{
+	uint64_t imported = sessions_identity_tag(peer->imported);
+	bool changed = imported ?
+			       memcmp(peer->imported, l->fingerprint, sizeof peer->imported) != 0 :
+			       peer->flags & PEER_FLAG_CHANGED;
+
+	if (changed)
+		peer->flags |= PEER_FLAG_CHANGED;
+	pin_list(m, peer, l);
+	if (peer->account == m->cfg.account)
+		m->own->unlisted = false;
+	else if (changed)
+		peers_report_change(
+			m, peer, imported,
+			imported ? NULL : "this device's copy of the previous key was corrupt");
+	else
+		sessions_emit(m, SESSIONS_EV_NEW_CONTACT, peer->account, NULL);
+}
+
 static bool lists_this_device(const struct session_manager *m, const struct devlist *l)
 {
 	const struct devlist_device *d = devlist_device(l, m->cfg.device);
@@ -118,14 +139,7 @@ int device_lists_accept(struct session_manager *m, struct sessions_peer *peer, c
 		return ERR_NOT_FOUND;
 	}
 	if (!peer->has_list) {
-		pin_list(m, peer, &l);
-		if (peer->account == m->cfg.account)
-			m->own->unlisted = false;
-		else if (peer->flags & PEER_FLAG_CHANGED)
-			sessions_emit(m, SESSIONS_EV_IDENTITY, peer->account,
-				      "this device's copy of the previous key was corrupt");
-		else
-			sessions_emit(m, SESSIONS_EV_NEW_CONTACT, peer->account, NULL);
+		pin_first_list(m, peer, &l);
 		return 0;
 	}
 	step = classify_list(m, &peer->list, &l);

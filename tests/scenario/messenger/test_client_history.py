@@ -216,3 +216,20 @@ def test_new_identity_cannot_alter_the_history_of_a_linked_device(node, work_dir
         users.run("bob", *command)
         for device in "alice", "tablet":
             assert [m["text"] for m in timeline(users, device, "--sync")] == ["genuine"]
+
+
+@pytest.mark.parametrize("device", ["tablet", "alice"], ids=["linked", "restored"])
+def test_new_device_notices_that_a_verified_identity_has_changed(node, work_dir, device):
+    users, numbers = register_pair(node, work_dir)
+    users.run("alice", "safety", "bob", "verified")
+    replace_phone(users, "bob", numbers["bob"])
+    if device == "tablet":
+        assert link(users, node, "alice", "tablet")["complete"]
+    else:
+        replace_phone(users, "alice", numbers["alice"])
+    refused = users.run(device, "send", "bob", "secret", want=1)
+    assert "safety number" in refused.stderr
+    assert users.run(device, "history", "bob").stdout.count("with bob changed") == 1
+    users.run(device, "safety", "bob", "verified")
+    users.run(device, "send", "bob", "checked")
+    assert timeline(users, "bob", "--sync")[-1]["text"] == "checked"

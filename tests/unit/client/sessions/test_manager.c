@@ -183,6 +183,80 @@ static void identity_change_blocks_sends_to_a_verified_contact(void **state)
 	assert_string_equal(received_text(bob), "one\n?\nthree\n");
 }
 
+static struct sessions_peer_info peer_of(struct sessions_fixture *f, unsigned i, unsigned other)
+{
+	struct sessions_peer_info info;
+
+	sessions_get_peer(f->devices[i].sessions, f->devices[other].account, &info);
+	return info;
+}
+
+static void look_up(struct sessions_fixture *f, unsigned i, unsigned other)
+{
+	sessions_lookup(f->devices[i].sessions, f->devices[other].account);
+	fixture_advance_ms(f, 1000);
+}
+
+static struct sessions_pin verified_pin_of(struct sessions_fixture *f, unsigned i)
+{
+	const struct sessions_peer_info own = peer_of(f, i, i);
+	struct sessions_pin pin = { .verified = true };
+
+	memcpy(pin.fingerprint, own.fingerprint, sizeof pin.fingerprint);
+	return pin;
+}
+
+/* Device 0 imports the pin first, and device 2 makes its lookup first. */
+static void imported_pin_exposes_another_key_before_or_after_the_lookup(void **state)
+{
+	struct sessions_fixture *f = *state;
+	const struct sessions_pin pin = verified_pin_of(f, 1);
+
+	register_again(f, 1);
+	fixture_advance_ms(f, 1000);
+	look_up(f, 2, 1);
+	for (unsigned i = 0; i <= 2; i += 2) {
+		for (unsigned repeat = 0; repeat < 2; repeat++) {
+			sessions_import_pin(f->devices[i].sessions, f->devices[1].account, &pin);
+			fixture_crash_device(f, i, SIZE_MAX);
+			fixture_send_text(f, i, 1, "secret");
+			fixture_advance_ms(f, 1000);
+		}
+		assert_int_equal(f->devices[i].identity_events, 1);
+		assert_string_equal(f->devices[i].problem, "identity-changed");
+	}
+	assert_string_equal(received_text(&f->devices[1]), "");
+}
+
+static void imported_pin_of_the_same_key_passes_on_only_its_status(void **state)
+{
+	struct sessions_fixture *f = *state;
+	struct sessions_pin pin = verified_pin_of(f, 1);
+
+	for (unsigned i = 0; i <= 2; i += 2) {
+		pin.changed = i;
+		sessions_import_pin(f->devices[i].sessions, f->devices[1].account, &pin);
+		look_up(f, i, 1);
+		assert_true(peer_of(f, i, 1).known && peer_of(f, i, 1).verified);
+		assert_int_equal(peer_of(f, i, 1).changed, pin.changed);
+		assert_int_equal(f->devices[i].identity_events, 0);
+	}
+}
+
+static void old_pin_does_not_undo_a_verification(void **state)
+{
+	struct sessions_fixture *f = *state;
+	const struct sessions_pin pin = verified_pin_of(f, 1);
+
+	register_again(f, 1);
+	fixture_advance_ms(f, 1000);
+	look_up(f, 0, 1);
+	AZ(sessions_accept_identity(f->devices[0].sessions, f->devices[1].account, true, NULL));
+	sessions_import_pin(f->devices[0].sessions, f->devices[1].account, &pin);
+	assert_false(peer_of(f, 0, 1).changed);
+	assert_int_equal(f->devices[0].identity_events, 0);
+}
+
 /* Bob loses his session. His next message, in a new session, repairs both directions. */
 static void renewal_replaces_a_lost_session(void **state)
 {
@@ -688,6 +762,9 @@ int main(void)
 		T(offline_recipient_receives_the_message_later),
 		T(crashes_lose_no_messages_and_reuse_no_keys),
 		T(identity_change_blocks_sends_to_a_verified_contact),
+		T(imported_pin_exposes_another_key_before_or_after_the_lookup),
+		T(imported_pin_of_the_same_key_passes_on_only_its_status),
+		T(old_pin_does_not_undo_a_verification),
 		T(renewal_replaces_a_lost_session),
 		T(linked_devices_receive_the_same_messages),
 		T(removed_device_does_not_block_delivery),
