@@ -75,17 +75,14 @@ int directory_parse_change(const void *json, size_t n,
 	return valid ? 0 : ERR_FORMAT;
 }
 
-static int parse_base64_array(const char *json, size_t n, const char *name,
-			      void (*item)(void *arg, const void *p, size_t n), void *arg)
+static int parse_base64_array(const json_t *list, void (*item)(void *arg, const void *p, size_t n),
+			      void *arg)
 {
-	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL), *list, *v;
+	int rv = json_is_array(list) ? 0 : ERR_FORMAT;
 	struct buf b = BUF_INIT;
-	int rv = 0;
+	json_t *v;
 	size_t i;
 
-	list = json_object_get(o, name);
-	if (!json_is_array(list))
-		rv = ERR_FORMAT;
 	json_array_foreach(list, i, v) {
 		const char *s = json_string_value(v);
 
@@ -97,7 +94,6 @@ static int parse_base64_array(const char *json, size_t n, const char *name,
 		item(arg, b.data, b.len);
 	}
 	buf_release(&b);
-	json_decref(o);
 	return rv;
 }
 
@@ -180,16 +176,25 @@ void directory_search_release(struct directory_search *s)
 	buf_release(&s->witnesses);
 }
 
-int directory_parse_changes(const char *json, size_t n,
+int directory_parse_changes(const char *json, size_t n, bool *complete,
 			    void (*item)(void *arg, const void *p, size_t n), void *arg)
 {
-	return parse_base64_array(json, n, "changes", item, arg);
+	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
+	int rv = parse_base64_array(json_object_get(o, "changes"), item, arg);
+
+	*complete = json_is_true(json_object_get(o, "complete"));
+	json_decref(o);
+	return rv;
 }
 
 int directory_parse_bundles(const char *json, size_t n,
 			    void (*item)(void *arg, const void *p, size_t n), void *arg)
 {
-	return parse_base64_array(json, n, "bundles", item, arg);
+	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
+	int rv = parse_base64_array(json_object_get(o, "bundles"), item, arg);
+
+	json_decref(o);
+	return rv;
 }
 
 static bool parse_positive_u32(const json_t *v, uint32_t *out)

@@ -31,8 +31,9 @@ int directory_parse_change(const void *json, size_t n,
 int directory_parse_last_change(const char *json, size_t n, uint32_t *epoch,
 				uint8_t hash[SHA256_LEN]);
 
-/* Parses the response to GET /v1/groups/{group}/changes. */
-int directory_parse_changes(const char *json, size_t n,
+/* Parses the response to GET /v1/groups/{group}/changes. Sets *complete if the page ends with the
+ * group's latest change. */
+int directory_parse_changes(const char *json, size_t n, bool *complete,
 			    void (*item)(void *arg, const void *p, size_t n), void *arg);
 
 /* GET /v1/groups/{group}/messages: appends the body of the record. Returns ERR_FORMAT if

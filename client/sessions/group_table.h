@@ -30,6 +30,7 @@ struct pending_group_change {
 	uint32_t last_epoch;
 	uint8_t hash[SHA256_LEN];
 	unsigned conflicts;   /* with the changes of others */
+	bool fetched;	      /* a fetch has reached the latest change since the last attempt */
 	bool committed;	      /* the server has accepted the change */
 	bool invite_mismatch; /* for a join: the invitation has the wrong change hash */
 };

@@ -22,6 +22,7 @@ struct sessions_request {
 	enum sessions_call call; /* CALL_NONE unless it is in flight */
 	uint64_t account;	 /* the account or group that it concerns */
 	uint32_t last;		 /* last prekey ID, or list epoch, being published */
+	uint32_t group_epoch;	 /* after which a fetch of changes starts */
 	unsigned devices;	 /* bit mask of the devices in a prekey claim */
 	bool is_upkeep;		 /* a group change is not the pending one (groups/upkeep.h) */
 	bool retry;		 /* the previous request for this account or group failed */

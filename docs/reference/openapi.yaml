@@ -5985,7 +5985,7 @@ components:
               $ref: '#/components/examples/disk-full'
     disk-full-or-draining-or-group-busy-or-unavailable-limited:
       description: '`disk-full`: The cluster is out of disk space; `draining`: The server is shutting
-        down; `group-busy`: Earlier group changes are still being delivered; `unavailable`: The shard
+        down; `group-busy`: Earlier group changes are still in progress; `unavailable`: The shard
         or a required service is unavailable'
       headers:
         Retry-After:
@@ -7114,7 +7114,7 @@ components:
     group-busy:
       value:
         type: /problems/group-busy
-        title: Earlier group changes are still being delivered
+        title: Earlier group changes are still in progress
         status: 503
     no-target:
       value:

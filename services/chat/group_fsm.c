@@ -2,7 +2,8 @@
  * of signed changes, and queries.
  *
  * Each change increments the group epoch. A send must name the current epoch, which shows that its
- * sender knew the current members.
+ * sender knew the current members. So must a change, and members could therefore prevent their own
+ * removal with a stream of changes. An admin that loses such a race gets the next epoch reserved.
  *
  * A `stamp` is the Lamport timestamp of a new record. */
 #include "services/chat/group_fsm.h"
@@ -18,6 +19,8 @@
 #include "services/chat/group_profiles.h"
 #include "services/chat/send.h"
 #include "services/events.h"
+
+#define RESERVATION_MS 10000 /* for an admin to fetch the latest changes and submit its own again */
 
 static struct group_row *group_row(struct fsm *m, uint64_t group)
 {
@@ -129,7 +132,6 @@ static int load_state(struct fsm *m, uint64_t group, struct groupstate *s, struc
 
 static void save_state(struct fsm *m, const struct groupstate *s)
 {
-	bool first = !group_row(m, s->group);
 	struct buf b = BUF_INIT;
 	struct group_row *row;
 
@@ -138,8 +140,6 @@ static void save_state(struct fsm *m, const struct groupstate *s)
 	memcpy(row->state, b.data, b.len);
 	row->epoch = s->epoch;
 	row->rules = s->rules;
-	if (first)
-		row->created_ms = m->time_ms;
 	buf_release(&b);
 }
 
@@ -201,6 +201,23 @@ static int issue_change(struct fsm *m, struct groupstate *s, enum groupchange_ac
 	return status;
 }
 
+static void set_reservation(struct fsm *m, uint64_t group, uint64_t until_ms)
+{
+	struct group_row *row = group_row(m, group);
+
+	row->reserved_until_ms = until_ms;
+	row_dirty(m->store, row);
+}
+
+/* Leaving is exempt, so that an admin cannot prevent it. It cannot be repeated without a join. */
+static bool awaits_admin(struct fsm *m, const struct groupchange *c)
+{
+	const struct group_row *row = group_row(m, c->group);
+
+	return row && c->action != GROUPCHANGE_LEAVE &&
+	       m->time_ms < fsm_checked_deadline(m, row->reserved_until_ms, RESERVATION_MS);
+}
+
 OP_HANDLER(chat_change_group)
 {
 	struct groupchange change;
@@ -208,6 +225,7 @@ OP_HANDLER(chat_change_group)
 	enum group_verdict verdict;
 	uint64_t stamp;
 	struct err ignored;
+	bool by_admin;
 
 	if (groupchange_decode(&change, req->change.data, req->change.len, &ignored) ||
 	    change.group != req->group || groupchange_is_server_issued(&change))
@@ -225,7 +243,10 @@ OP_HANDLER(chat_change_group)
 		res->epoch = state.epoch + 1;
 		return issue_change(m, &state, GROUPCHANGE_EVICTED, change.actor, 0, ctx->nonce);
 	}
+	by_admin = groupstate_role(&state, change.actor) == GROUP_ROLE_ADMIN;
 	verdict = groupstate_apply(&state, &change);
+	if (verdict == GROUP_STALE && by_admin)
+		set_reservation(m, req->group, m->time_ms + RESERVATION_MS);
 	if (verdict == GROUP_STALE || verdict == GROUP_FORKED) {
 		/* Only members and holders of the invite link may learn the current epoch. */
 		if (groupstate_role(&state, change.actor) == GROUP_ROLE_NONE &&
@@ -236,6 +257,8 @@ OP_HANDLER(chat_change_group)
 	}
 	if (verdict != GROUP_ACCEPTED)
 		return statuses[verdict];
+	if (!by_admin && awaits_admin(m, &change))
+		return ST_GROUP_BUSY;
 	/* Leaving and removal are exempt from the quota: each needs an earlier, charged add. */
 	if (change.action != GROUPCHANGE_LEAVE && change.action != GROUPCHANGE_REMOVE &&
 	    storage_quota_exhausted(m, change.actor, false))
@@ -244,6 +267,8 @@ OP_HANDLER(chat_change_group)
 		return ST_CLOCK;
 	if (commit_change(m, &state, &change, req->change.data, req->change.len, stamp, ctx->nonce))
 		return ST_GROUP_BUSY;
+	if (by_admin)
+		set_reservation(m, req->group, 0);
 	res->epoch = state.epoch;
 	res->copy_bytes = chat_group_copy_bytes(m, req->group, req->change.len);
 	return ST_OK;

@@ -7,10 +7,10 @@
 
 struct group_row {
 	uint32_t epoch;
-	uint32_t rules;	     /* GROUPRULES_* */
-	uint64_t last_n;     /* sequence number of the group's latest record */
-	uint64_t created_ms; /* Unix time */
-	uint8_t state[];     /* see groupstate_encode() */
+	uint32_t rules;		    /* GROUPRULES_* */
+	uint64_t last_n;	    /* sequence number of the group's latest record */
+	uint64_t reserved_until_ms; /* Unix time until which the next epoch is kept for an admin */
+	uint8_t state[];	    /* see groupstate_encode() */
 } PACKED;
 
 bool chat_group_exists(struct fsm *m, uint64_t group);

@@ -35,7 +35,7 @@ static void parse_json_bodies(const char *json, size_t n)
 	directory_parse_count(json, n, &one, &kem);
 	directory_parse_empty_devices(json, n, &epoch, devices, &count);
 	directory_parse_change(json, n, read_all_bytes, &sum);
-	directory_parse_changes(json, n, read_all_bytes, &sum);
+	directory_parse_changes(json, n, &(bool){ false }, read_all_bytes, &sum);
 	if (!directory_parse_body(json, n, &body))
 		read_all_bytes(&sum, body.data, body.len);
 	directory_parse_search(bytes_of(json, n), &search, &body);

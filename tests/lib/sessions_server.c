@@ -294,7 +294,7 @@ static unsigned get_changes(const struct sessions_fixture *f, const struct test_
 		buf_puts(out, "\"");
 		comma = ",";
 	}
-	buf_puts(out, "]}");
+	buf_puts(out, "],\"complete\":true}");
 	return 200;
 }
 

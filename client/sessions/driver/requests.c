@@ -229,17 +229,18 @@ static enum sessions_call next_group_call(struct session_manager *m, struct sess
 	}
 	if (clock_us(m->cfg.clock) < g->retry_us)
 		return CALL_NONE;
+	/* Other members can keep the fetches going, which must not delay their removal. */
+	if (groups_change_is_ready(m, g) &&
+	    (!g->want_changes || (g->pending && g->pending->fetched)))
+		return groups_prepare_change_request(m, g);
 	if (g->want_changes) {
+		m->request->group_epoch = g->state.epoch;
 		snprintf(m->request->path, sizeof m->request->path,
 			 "/v1/groups/%016" PRIx64 "/changes?from=%u&limit=500", g->group,
 			 g->state.epoch + 1);
 		return CALL_GET_GROUP_CHANGES;
 	}
-	if (groups_prepare_body_request(m, g))
-		return CALL_GET_GROUP_BODY;
-	if (!groups_change_is_ready(m, g))
-		return CALL_NONE;
-	return groups_prepare_change_request(m, g);
+	return groups_prepare_body_request(m, g) ? CALL_GET_GROUP_BODY : CALL_NONE;
 }
 
 static enum sessions_call next_call_of_groups(struct session_manager *m, enum origin origin)

@@ -219,6 +219,7 @@ static enum sessions_call prepare_pending_change(struct session_manager *m,
 	bool join = g->pending->change.action == GROUPCHANGE_JOIN;
 	bool is_member = groupstate_identity(&g->state, m->cfg.account).list_epoch;
 
+	g->pending->fetched = false;
 	if (invite_exists)
 		problem = group_verdict_name(GROUP_EXISTS);
 	else if (g->pending->invite_mismatch)

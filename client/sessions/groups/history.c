@@ -287,10 +287,10 @@ bool groups_on_changes_response(struct session_manager *m, struct sessions_group
 {
 	struct change_batch batch = { .sessions = m, .group = g };
 	uint32_t epoch = g->state.epoch;
-	bool is_page;
+	bool is_page, complete = false;
 
-	/* After a notice, neither a 404 nor an empty page shows that the state is current. */
-	if (status == 404 && m->request->outdated)
+	/* A notice that has arrived meanwhile may have admitted this account. */
+	if (status == 404 && (m->request->outdated || epoch != m->request->group_epoch))
 		return true;
 	if (status == 404) {
 		finish_fetch(m, g);
@@ -302,19 +302,24 @@ bool groups_on_changes_response(struct session_manager *m, struct sessions_group
 			resume_messages(m, g);
 		return true;
 	}
-	is_page = status == 200 && !directory_parse_changes(body, n, on_change, &batch);
+	is_page = status == 200 && !directory_parse_changes(body, n, &complete, on_change, &batch);
 	if (g->state.epoch != epoch)
 		groups_store(m, g);
 	if (batch.invalid) {
 		reject_history(m, g);
-	} else if (is_page && g->state.epoch == epoch && !m->request->outdated) {
-		/* An empty page means that the state is current. */
+		return true;
+	}
+	if (!is_page || !complete)
+		return is_page && g->state.epoch != m->request->group_epoch;
+	if (g->pending)
+		g->pending->fetched = true;
+	if (!m->request->outdated) {
 		finish_fetch(m, g);
 		rights_on_fetched(m, g);
 		forks_on_fetched(m, g);
 		resume_messages(m, g);
 	}
-	return is_page || batch.invalid;
+	return true;
 }
 
 void groups_on_change_committed(struct session_manager *m, struct sessions_group *g)
@@ -339,7 +344,7 @@ void sessions_on_group_notice(struct session_manager *m, uint64_t group, const v
 {
 	struct sessions_group *g = groups_find_or_add(m, group);
 	/* Use the change in the notice if possible, because a removed member cannot fetch it. */
-	uint32_t before = g->state.epoch, epoch = n ? apply_change(m, g, change, n) : 0;
+	uint32_t epoch = n ? apply_change(m, g, change, n) : 0;
 
 	if (!epoch) {
 		set_behind(m, g, true);
@@ -349,8 +354,6 @@ void sessions_on_group_notice(struct session_manager *m, uint64_t group, const v
 	rights_on_notice(m, g, epoch);
 	groups_store(m, g);
 	g->want_decrypt = true;
-	if (g->state.epoch != before)
-		in_flight_outdate(m, CALL_GET_GROUP_CHANGES, g->group);
 }
 
 bool sessions_forget_group(struct session_manager *m, uint64_t group)

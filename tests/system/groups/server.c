@@ -125,7 +125,8 @@ static void respond_to_fetch(struct victim *v, struct forged_response *response)
 			json_array_append_new(changes, json_bytes(v->offered.data, v->offered.len));
 		buf_clear(&v->offered);
 		json_decref(response->json);
-		*response = (struct forged_response){ 200, json_pack("{s:o}", "changes", changes) };
+		*response = (struct forged_response){ 200, json_pack("{s:o, s:b}", "changes",
+								     changes, "complete", true) };
 	}
 	if (response->status == 200)
 		v->fetched_us = now_us();

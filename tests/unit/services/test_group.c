@@ -35,14 +35,15 @@ static struct chat_change_group_response apply_change(struct cmd c)
 	return RESPONSE_OF(chat_change_group, apply_one(c));
 }
 
-/* Builds the next change, signed by ALICE's device 1. Its encoding remains in `signed_change`. */
-static struct cmd change_cmd(enum groupchange_action action, const uint64_t *targets, unsigned n,
-			     unsigned role)
+/* Builds the next change, signed by the actor's device 1. Its encoding remains in `signed_change`.
+ */
+static struct cmd change_cmd_of(uint64_t actor, enum groupchange_action action,
+				const uint64_t *targets, unsigned n, unsigned role)
 {
 	struct groupchange c;
 	struct groupstate after = client_state;
 
-	groupstate_init_change(&client_state, &c, action, ALICE, 1);
+	groupstate_init_change(&client_state, &c, action, actor, 1);
 	c.group = GROUP;
 	c.n = n;
 	c.role = (uint8_t)role;
@@ -54,6 +55,12 @@ static struct cmd change_cmd(enum groupchange_action action, const uint64_t *tar
 	if (groupstate_apply(&after, &c) == GROUP_ACCEPTED)
 		client_state = after;
 	return submit_cmd();
+}
+
+static struct cmd change_cmd(enum groupchange_action action, const uint64_t *targets, unsigned n,
+			     unsigned role)
+{
+	return change_cmd_of(ALICE, action, targets, n, role);
 }
 
 static void create_group(void)
@@ -166,6 +173,42 @@ static void test_invalid_changes_are_rejected(void **state)
 	assert_int_equal(apply_change(change_cmd(GROUPCHANGE_REMOVE, &dave, 1, 0)).status,
 			 ST_NO_TARGET);
 	assert_int_equal(n_records(), 1);
+}
+
+/* Submits a change on top of an earlier state, or of the current one. Returns the status. */
+static int submit_from(struct groupstate base, uint64_t actor, enum groupchange_action action)
+{
+	const struct groupstate current = client_state;
+	int status;
+
+	client_state = base;
+	status = apply_change(change_cmd_of(actor, action, NULL, 0, 0)).status;
+	if (status)
+		client_state = current;
+	return status;
+}
+
+static void test_admin_that_has_lost_a_race_gets_the_next_epoch(void **state)
+{
+	struct groupstate old;
+
+	(void)state;
+	create_group();
+	old = client_state;
+	assert_int_equal(submit_from(old, BOB, GROUPCHANGE_TIMER), ST_OK);
+	assert_int_equal(submit_from(old, CAROL, GROUPCHANGE_TIMER), ST_GROUP_EPOCH);
+	assert_int_equal(submit_from(client_state, BOB, GROUPCHANGE_TIMER), ST_OK);
+
+	assert_int_equal(submit_from(old, ALICE, GROUPCHANGE_TIMER), ST_GROUP_EPOCH);
+	assert_int_equal(submit_from(client_state, BOB, GROUPCHANGE_TIMER), ST_GROUP_BUSY);
+	assert_int_equal(submit_from(client_state, CAROL, GROUPCHANGE_LEAVE), ST_OK);
+	assert_int_equal(submit_from(client_state, ALICE, GROUPCHANGE_TIMER), ST_OK);
+	assert_int_equal(submit_from(client_state, BOB, GROUPCHANGE_TIMER), ST_OK);
+
+	/* The admin does not return. */
+	assert_int_equal(submit_from(old, ALICE, GROUPCHANGE_TIMER), ST_GROUP_EPOCH);
+	fx->time_ms += 10000;
+	assert_int_equal(submit_from(client_state, BOB, GROUPCHANGE_TIMER), ST_OK);
 }
 
 static void test_sends_require_membership_order_and_current_epoch(void **state)
@@ -504,6 +547,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(changes_determine_members_and_recipients),
 		T(invalid_changes_are_rejected),
+		T(admin_that_has_lost_a_race_gets_the_next_epoch),
 		T(sends_require_membership_order_and_current_epoch),
 		T(copies_are_applied_exactly_once_and_in_order),
 		T(copies_from_a_new_cluster_epoch_are_not_duplicates),

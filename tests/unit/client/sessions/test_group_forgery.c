@@ -293,7 +293,7 @@ static void member_leaves_a_group_whose_history_is_invalid(void **state)
 
 static void acceptance_of_a_change_whose_epoch_is_taken_is_no_success(void **state)
 {
-	static const char no_changes[] = "{\"changes\":[]}";
+	static const char no_changes[] = "{\"changes\":[],\"complete\":true}";
 	const struct groupchange other = make_change(GROUPCHANGE_DEVICE, MEMBER, NO_ONE);
 	struct client_request r;
 	unsigned post;
