@@ -162,6 +162,13 @@ static inline bool groupchange_sets_table_key(const struct groupchange *c)
 	       c->action == GROUPCHANGE_REKEY;
 }
 
+/* Returns true for the actions by which a member leaves, or loses its identity. */
+static inline bool groupchange_is_departure(const struct groupchange *c)
+{
+	return c->action == GROUPCHANGE_REMOVE || c->action == GROUPCHANGE_LEAVE ||
+	       c->action == GROUPCHANGE_EVICTED || c->action == GROUPCHANGE_REREGISTERED;
+}
+
 /* Returns true for the actions that bind their targets to identities. */
 static inline bool groupchange_admits(const struct groupchange *c)
 {

@@ -280,9 +280,7 @@ static void apply_change(struct groupstate *s, const struct groupchange *c)
 
 static void track_table_key(struct groupstate *s, const struct groupchange *c)
 {
-	s->departed |= c->action == GROUPCHANGE_REMOVE || c->action == GROUPCHANGE_LEAVE ||
-		       c->action == GROUPCHANGE_EVICTED || c->action == GROUPCHANGE_REREGISTERED ||
-		       c->action == GROUPCHANGE_APPROVE;
+	s->departed |= groupchange_is_departure(c) || c->action == GROUPCHANGE_APPROVE;
 	if (!groupchange_sets_table_key(c))
 		return;
 	s->departed = false;

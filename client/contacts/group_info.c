@@ -91,6 +91,7 @@ static void load_record(void *arg, uint64_t id, struct bytes value)
 void group_info_save(struct quipu *q, struct group_info *info)
 {
 	struct buf b = BUF_INIT;
+	uint8_t hash[SHA256_LEN];
 
 	buf_reserve(&b, sizeof *info);
 	buf_u8(&b, info->flags);
@@ -110,7 +111,10 @@ void group_info_save(struct quipu *q, struct group_info *info)
 	buf_put(&b, info->picture_hash, sizeof info->picture_hash);
 	buf_put(&b, info->table_key, sizeof info->table_key);
 	buf_put(&b, info->signed_title, info->signed_len);
-	db_value_put(q->db, DB_VALUE_GROUP_INFO, info->id, b.data, b.len);
+	sha256(b.data, b.len, hash);
+	if (memcmp(hash, info->saved_hash, sizeof hash) != 0)
+		db_value_put(q->db, DB_VALUE_GROUP_INFO, info->id, b.data, b.len);
+	memcpy(info->saved_hash, hash, sizeof hash);
 	prim_wipe_buf(&b);
 	info->checked = info->profiles_waiting = false;
 }

@@ -50,6 +50,7 @@ struct group_info {
 	uint8_t signed_title[CONTENT_TITLE_MAX];
 	/* The remaining fields are not stored. */
 	char title[QUIPU_NAME_MAX + 1]; /* normalized; empty if unknown or not a valid name */
+	uint8_t saved_hash[SHA256_LEN]; /* of the last write; most group changes need none */
 	bool checked;			/* the groups module has nothing to do before query_ms */
 	bool profiles_waiting;	      /* that check needs the current info, or the user's consent */
 	uint64_t profiles_checked_ms; /* steady time of the last check, or 0 */

@@ -217,17 +217,23 @@ static void introduce_targets(struct quipu *q, const struct groupstate *s, struc
 	prim_wipe(&k, sizeof k);
 }
 
+/* Loading the table drops the entries of former members. */
 static void update_table(struct quipu *q, const struct groupstate *s, const struct groupchange *c,
 			 bool restart)
 {
-	struct table *t = load_table(q, s);
-	bool stored = t->n || t->after;
+	bool introduces = groupchange_admits(c) && sessions_change_is_own(q->sessions, c) &&
+			  c->device == q->device && !s->departed;
+	struct table *t;
+	bool stored;
 
+	if (!restart && !introduces && !groupchange_is_departure(c))
+		return;
+	t = load_table(q, s);
+	stored = t->n || t->after;
 	for (size_t i = 0; restart && i < t->n; i++)
 		t->entries[i].uploaded = false;
 	t->after = restart ? 0 : t->after;
-	if (groupchange_admits(c) && sessions_change_is_own(q->sessions, c) &&
-	    c->device == q->device && !s->departed)
+	if (introduces)
 		introduce_targets(q, s, t, c);
 	if (stored || t->n)
 		store_table(q, s->group, t);
@@ -252,8 +258,7 @@ void member_profiles_on_change(struct quipu *q, struct group_info *info,
 		info->table_list_epoch = groupstate_identity(s, q->account).list_epoch;
 	if (c->action == GROUPCHANGE_REKEY && sessions_change_is_own(q->sessions, c))
 		on_own_rekey(q, info, s, c);
-	if (c->action != GROUPCHANGE_DEVICE)
-		update_table(q, s, c, rekeyed || admitted);
+	update_table(q, s, c, rekeyed || admitted);
 	if (!rekeyed && !admission)
 		return;
 	info->profile_checks = 0;
