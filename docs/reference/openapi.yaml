@@ -923,7 +923,7 @@ paths:
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
-          $ref: '#/components/responses/too-large-limited'
+          $ref: '#/components/responses/storage-quota-or-too-large-limited'
         '422':
           $ref: '#/components/responses/signature-limited'
         '429':

@@ -206,7 +206,7 @@ routes:
   PUT /v1/devices/link/{link}:
     summary: Add the device of a link request to the account
     response: {device: u32}
-    errors: [forbidden, not-found, too-many-devices, rate]
+    errors: [forbidden, not-found, too-many-devices, storage-quota, rate]
   DELETE /v1/devices/link/{link}:
     summary: Refuse a link request
     status: 204

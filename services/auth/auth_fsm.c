@@ -13,6 +13,7 @@
 #include "base/assert.h"
 #include "services/account/device_list_rows.h"
 #include "services/account/fanout_queue.h"
+#include "services/account/quota_fsm.h"
 #include "services/auth/rows.h"
 #include "services/auth/verification.h"
 #include "services/contact/contact_fsm.h"
@@ -288,6 +289,9 @@ OP_HANDLER(auth_link_device)
 			return ST_OK;
 		}
 	}
+	/* The device list would be refused, and later lists, such as a removal, wait behind it. */
+	if (storage_quota_exhausted(m, req->caller.account, false))
+		return ST_STORAGE_QUOTA;
 	st = account_add_device(m, req->caller.account, &res->device);
 	if (!st)
 		store_credentials(m, req->caller.account, res->device, req->auth_key,

@@ -222,16 +222,32 @@ static void delete_link(struct http_req *r)
 
 struct approval {
 	uint8_t id[16]; /* of the link request */
+	int refusal;	/* the status with which the account's shard has refused the device */
 };
 
-static void on_device_added(void *arg, const struct auth_link_device_response *res)
+static void on_refusal_recorded(void *arg, const struct auth_refuse_link_response *res)
 {
 	struct http_req *r = arg;
 
-	if (rest_failed(r, res->status))
-		return;
-	json_put_u64(http_begin_json(r), "device", res->device);
-	http_reply_json(r, 200);
+	(void)res;
+	http_problem_status(r, HTTP_STATE(r, approval)->refusal);
+}
+
+/* The new device is waiting for its grant, and learns of a limit only through its link request. */
+static void on_device_added(void *arg, const struct auth_link_device_response *res)
+{
+	struct http_req *r = arg;
+	struct approval *approval = HTTP_STATE(r, approval);
+	struct auth_refuse_link_request req;
+
+	if (res->status == ST_TOO_MANY_DEVICES || res->status == ST_STORAGE_QUOTA) {
+		approval->refusal = res->status;
+		memcpy(req.link_id, approval->id, sizeof req.link_id);
+		rest_call(r, auth_refuse_link(&req, on_refusal_recorded));
+	} else if (!rest_failed(r, res->status)) {
+		json_put_u64(http_begin_json(r), "device", res->device);
+		http_reply_json(r, 200);
+	}
 }
 
 static void on_request_claimed(void *arg, const struct auth_claim_link_response *res)

@@ -8,6 +8,8 @@ from support.api.http_client import call
 from support.client.users import Users, enter_link_code, link, show_link_code
 from support.mocks import network
 
+DEVICES_MAX = 6
+
 
 @pytest.fixture
 def users(node, work_dir):
@@ -122,6 +124,18 @@ def test_link_that_is_refused_after_the_listing_leaves_no_device(node, work_dir)
         assert_not_linked(users)
         token = users.token("alice")
         assert len(call(node.address, "GET", "/v1/devices", token=token)["devices"]) == 1
+
+
+def test_both_devices_learn_that_the_account_is_full(users, node):
+    for _ in range(DEVICES_MAX - 1):
+        node.admin("device-add", account=users.account("alice"))
+    tablet, code = show_link_code(users, "tablet")
+    tablet.type("yes")
+    primary = enter_link_code(users, "alice", code)
+    primary.end(want=1)
+    tablet.end(want=1)
+    assert primary.events[-1]["error"] == "too-many-devices"
+    assert tablet.events[-1]["error"] == "refused"
 
 
 def test_primary_device_revokes_a_device_that_an_operator_has_removed(users, node):

@@ -1,6 +1,7 @@
 /* Tests the authentication service in the state machine: phone number verification, registration,
  * refresh tokens and device linking. Phone number tags, IDs and hashes are written as one byte that
  * is repeated to the required length. */
+#include "services/account/quota_fsm.h"
 #include "services/auth/auth.h"
 #include "services/events.h"
 #include "tests/lib/fsm_fixture.h"
@@ -339,6 +340,19 @@ static void test_only_the_primary_device_links_devices(void **state)
 	assert_int_equal(RUN_REQUEST(auth_link_device, &a).status, ST_TOO_MANY_DEVICES);
 }
 
+static void test_linking_is_refused_over_the_storage_quota(void **state)
+{
+	struct auth_link_device_request a = { .caller = { ALICE, 1, 1 },
+					      .link_id = { 7 },
+					      .auth_key = { 50 } };
+
+	(void)state;
+	fx->quota.storage_bytes = 1000;
+	assert_int_equal(register_account(ALICE, 10, 1).status, ST_OK);
+	storage_quota_charge(&fx->m, ALICE, 1000);
+	assert_int_equal(RUN_REQUEST(auth_link_device, &a).status, ST_STORAGE_QUOTA);
+}
+
 static void test_erased_account_releases_its_number(void **state)
 {
 	struct cmd erase = OP_CMD(account_erase, ALICE);
@@ -476,6 +490,7 @@ int main(void)
 		T(refresh_rotates_token_and_detects_reuse),
 		T(link_request_is_claimed_by_one_account),
 		T(only_the_primary_device_links_devices),
+		T(linking_is_refused_over_the_storage_quota),
 		T(erased_account_releases_its_number),
 		T(number_change_detaches_the_old_number),
 		T(full_disks_block_only_operations_that_add_data),
