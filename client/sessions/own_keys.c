@@ -49,12 +49,8 @@ static uint32_t load_epoch(const struct session_manager *m, uint64_t row)
 
 void sessions_set_first_epoch(struct session_manager *m, uint32_t epoch)
 {
+	m->own->first_epoch = epoch;
 	store_epoch(m, FIRST_EPOCH_ROW, epoch);
-}
-
-uint32_t sessions_first_epoch(const struct session_manager *m)
-{
-	return load_epoch(m, FIRST_EPOCH_ROW);
 }
 
 void sessions_create_own_list(struct session_manager *m, const struct devlist *before)
@@ -165,6 +161,7 @@ int sessions_load_own_keys(struct session_manager *m, struct err *e)
 	if (!rv && sessions_row_get(m, KEYSTORE_KEYRING, 0, 0, &b) == 0)
 		rv = keyring_decode(&m->own->keyring, b.data, b.len, e);
 	prim_wipe_buf(&b);
+	m->own->first_epoch = load_epoch(m, FIRST_EPOCH_ROW);
 	m->own->published_epoch = load_epoch(m, PUBLISHED_EPOCH_ROW);
 	m->own->removal_epoch = load_epoch(m, REMOVAL_EPOCH_ROW);
 	m->own->replay_epoch = load_epoch(m, REPLAY_EPOCH_ROW);
@@ -254,13 +251,21 @@ bool sessions_disowns_list(const struct session_manager *m, const struct devlist
 	return memcmp(l->hash, kept.hash, sizeof kept.hash) != 0;
 }
 
+bool sessions_published_list(const struct session_manager *m, struct devlist *l)
+{
+	if (sessions_has_unpublished_list(m))
+		return !m->own->replay_epoch && load_earlier_list(m, m->own->published_epoch, l);
+	*l = peers_find(m, m->cfg.account)->list;
+	return true;
+}
+
 void sessions_next_own_list(struct session_manager *m, struct devlist *l)
 {
 	const struct devlist *current = &peers_find_or_add(m, m->cfg.account)->list;
 	uint32_t epoch = m->own->replay_epoch ? m->own->replay_epoch : m->own->published_epoch + 1;
 
 	/* After a re-registration, the first list of this device does not have epoch 1. */
-	epoch = (uint32_t)max_u64(epoch, sessions_first_epoch(m));
+	epoch = (uint32_t)max_u64(epoch, m->own->first_epoch);
 	if (epoch >= current->epoch || !load_earlier_list(m, epoch, l))
 		*l = *current;
 }

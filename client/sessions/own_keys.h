@@ -10,6 +10,7 @@ struct own_keys {
 	struct sign_key aik; /* account identity key; primary device only */
 	bool primary;
 	struct keyring keyring;
+	uint32_t first_epoch;	  /* of the first list that has this device, or 0 until then */
 	uint32_t published_epoch; /* of the latest list that the server has ever accepted */
 	uint32_t replay_epoch;	  /* of the next accepted list to publish again, or 0 */
 	bool rewound; /* the server has reported lost lists since the start or the last reset */
@@ -44,9 +45,7 @@ static inline bool sessions_has_unpublished_removal(const struct session_manager
 
 int sessions_load_own_keys(struct session_manager *m, struct err *e);
 void sessions_store_keyring(struct session_manager *m);
-/* Record and return the epoch of the first list that has this device, which is 0 until then. */
 void sessions_set_first_epoch(struct session_manager *m, uint32_t epoch);
-uint32_t sessions_first_epoch(const struct session_manager *m);
 /* Creates and signs a list of only this device. `before` is its predecessor, or NULL. */
 void sessions_create_own_list(struct session_manager *m, const struct devlist *before);
 /* Gives up the primary role: deletes the account identity key and the local device list, and
@@ -54,6 +53,9 @@ void sessions_create_own_list(struct session_manager *m, const struct devlist *b
  * both as a first list and as a re-registration. Afterwards, the user must link this device from
  * the account's primary device. */
 void sessions_resign_primary(struct session_manager *m);
+/* Copies the latest list that the server has accepted. Returns false if there is none, or if a
+ * restore has lost it. */
+bool sessions_published_list(const struct session_manager *m, struct devlist *l);
 /* Decodes the oldest unpublished device list. The server accepts lists only in order. */
 void sessions_next_own_list(struct session_manager *m, struct devlist *l);
 /* Publishes the accepted lists from `epoch` on again; 0 stops that. They are never signed anew,

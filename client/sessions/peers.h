@@ -117,6 +117,12 @@ static inline const uint8_t *peers_pin(const struct sessions_peer *peer)
 	return peer->has_list ? peer->list.fingerprint : peer->imported;
 }
 
+/* Returns true if a verified identity has changed. Nothing is sent until the user has reviewed it. */
+static inline bool peers_awaits_review(const struct sessions_peer *peer)
+{
+	return peer->flags & PEER_FLAG_VERIFIED && peer->flags & PEER_FLAG_CHANGED;
+}
+
 /* Makes the engine pass the messages that wait for this peer to the cipher again. */
 void peers_resume_messages(struct session_manager *m, const struct sessions_peer *peer);
 struct sessions_peer *peers_find(const struct session_manager *m, uint64_t account);

@@ -126,7 +126,7 @@ void state_key_adopt(struct session_manager *m, const struct devlist *l)
 
 uint32_t sessions_state_key_epoch(const struct session_manager *m)
 {
-	uint32_t epoch = sessions_first_epoch(m);
+	uint32_t epoch = m->own->first_epoch;
 	struct buf b = BUF_INIT;
 
 	if (!sessions_row_get(m, KEYSTORE_STATE_KEY, REPLACED_EPOCH_ROW, 0, &b) && b.len == 4)

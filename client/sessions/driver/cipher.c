@@ -263,7 +263,7 @@ static enum delivery_encrypt_result check_recipient(struct session_manager *m,
 		*problem = "no-keys";
 		return DELIVERY_ENCRYPT_REJECTED;
 	}
-	if ((peer->flags & PEER_FLAG_VERIFIED) && (peer->flags & PEER_FLAG_CHANGED)) {
+	if (peers_awaits_review(peer)) {
 		*problem = "identity-changed";
 		return DELIVERY_ENCRYPT_REJECTED;
 	}
@@ -513,7 +513,7 @@ static enum delivery_decrypt_result decrypt_from_device(struct session_manager *
 static enum delivery_decrypt_result handle_missing_key(struct session_manager *m,
 						       const struct delivery_in_envelope *envelope)
 {
-	uint32_t first_epoch = sessions_first_epoch(m);
+	uint32_t first_epoch = m->own->first_epoch;
 
 	if (first_epoch && envelope->list_epoch >= first_epoch)
 		return sessions_on_unreadable(m, &envelope->record,

@@ -66,7 +66,7 @@ static enum devlist_step classify_list(const struct session_manager *m,
 static void pin_list(struct session_manager *m, struct sessions_peer *peer, const struct devlist *l)
 {
 	peers_delete_sessions(m, peer, l);
-	if (peer->account == m->cfg.account && !sessions_first_epoch(m))
+	if (peer->account == m->cfg.account && !m->own->first_epoch)
 		sessions_set_first_epoch(m, l->epoch);
 	if (peer->account == m->cfg.account)
 		state_key_adopt(m, l);

@@ -228,6 +228,7 @@ static void on_own_response(struct session_manager *m, enum sessions_call call, 
 {
 	struct sessions_peer *own_account = peers_find_or_add(m, m->cfg.account);
 	uint32_t removed[DEVLIST_DEVICES_MAX];
+	struct devlist published;
 	unsigned n_removed;
 
 	m->own->status = status;
@@ -263,8 +264,8 @@ static void on_own_response(struct session_manager *m, enum sessions_call call, 
 		m->own->reregistering = false;
 		/* Use the epoch that was sent, because the local list may have changed since. */
 		sessions_on_list_published(m, m->request->last);
-		if (!sessions_has_unpublished_list(m))
-			rights_on_list(m, &own_account->list);
+		if (sessions_published_list(m, &published))
+			rights_on_list(m, &published);
 		on_peer_updated(m, own_account);
 	} else if (call == CALL_COUNT_PREKEYS) {
 		if (m->request->outdated)

@@ -37,7 +37,7 @@ static bool change_already_applied(const struct session_manager *m, const struct
 		return true;
 	switch (c->action) {
 	case GROUPCHANGE_JOIN: /* require the invite key too, to rule out a substituted group */
-		return sessions_group_has_member(m, g->group, m->cfg.account) &&
+		return !g->not_found && sessions_group_has_member(m, g->group, m->cfg.account) &&
 		       sessions_group_invite(m, g->group, &known);
 	case GROUPCHANGE_ROLE:
 		return groupstate_role(s, c->targets[0]) == c->role;
@@ -117,7 +117,7 @@ static const char *bind_identities(struct session_manager *m, const struct sessi
 			return "unavailable";
 		if (peer->flags & PEER_FLAG_UNPROVEN)
 			return "unproven";
-		if (peer->flags & PEER_FLAG_VERIFIED && peer->flags & PEER_FLAG_CHANGED)
+		if (peers_awaits_review(peer))
 			return "identity-changed";
 		if (is_promotion(c) && member.list_epoch &&
 		    !(peer->has_list && group_identity_owns(&member, &peer->list)))
@@ -217,7 +217,8 @@ static enum sessions_call prepare_pending_change(struct session_manager *m,
 			     !prim_is_zero(g->state.invite_key, sizeof g->state.invite_key);
 
 	bool join = g->pending->change.action == GROUPCHANGE_JOIN;
-	bool is_member = groupstate_identity(&g->state, m->cfg.account).list_epoch;
+	/* A former member cannot fetch its departure, and may not have read the notice yet. */
+	bool is_member = !g->not_found && groupstate_identity(&g->state, m->cfg.account).list_epoch;
 
 	g->pending->fetched = false;
 	if (invite_exists)

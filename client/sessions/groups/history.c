@@ -102,8 +102,7 @@ void groups_load_behind(struct session_manager *m, const struct client_row *row)
 
 static bool revokes_access(const struct groupchange *c)
 {
-	return c->action == GROUPCHANGE_REMOVE || c->action == GROUPCHANGE_LEAVE ||
-	       groupchange_is_server_issued(c);
+	return groupchange_is_departure(c) || c->action == GROUPCHANGE_DEVICE;
 }
 
 /* Other accounts cause this lookup, so it is rationed until a message waits for it. */
@@ -311,6 +310,7 @@ bool groups_on_changes_response(struct session_manager *m, struct sessions_group
 	}
 	if (!is_page || !complete)
 		return is_page && g->state.epoch != m->request->group_epoch;
+	g->not_found = false;
 	if (g->pending)
 		g->pending->fetched = true;
 	if (!m->request->outdated) {

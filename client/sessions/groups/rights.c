@@ -190,7 +190,7 @@ bool sessions_group_has_this_device(const struct session_manager *m, uint64_t gr
 {
 	return sessions_group_has_member(m, group, m->cfg.account) &&
 	       groupstate_identity(&groups_find(m, group)->state, m->cfg.account).list_epoch >=
-		       sessions_first_epoch(m);
+		       m->own->first_epoch;
 }
 
 bool sessions_group_had_member(const struct session_manager *m, uint64_t group, uint64_t account)
@@ -313,15 +313,16 @@ static void compare_newest_list(const struct session_manager *m, struct sessions
 				uint64_t account)
 {
 	const struct sessions_peer *peer = peers_find(m, account);
-	struct devlist unpinned;
+	struct devlist l;
 
-	if (peer && peer->has_list &&
-	    (account != m->cfg.account || !sessions_has_unpublished_list(m)))
-		start_revocation(m, g,
-				 removals_unpinned_list(m, peer, &unpinned) &&
-						 unpinned.epoch > peer->list.epoch ?
-					 &unpinned :
-					 &peer->list);
+	if (!peer || !peer->has_list)
+		return;
+	if (removals_unpinned_list(m, peer, &l) && l.epoch > peer->list.epoch)
+		start_revocation(m, g, &l);
+	else if (account != m->cfg.account)
+		start_revocation(m, g, &peer->list);
+	else if (sessions_published_list(m, &l))
+		start_revocation(m, g, &l);
 }
 
 void rights_on_list(struct session_manager *m, const struct devlist *l)

@@ -47,7 +47,7 @@ static bool keys_withheld(const struct session_manager *m, const struct sessions
 	if (!peer->has_list)
 		return !groupstate_identity(&g->state, peer->account).list_epoch;
 	return !sessions_group_has_member(m, g->group, peer->account) ||
-	       groups_list_is_withheld(m, g, peer);
+	       groups_list_is_withheld(m, g, peer) || peers_awaits_review(peer);
 }
 
 /* Returns the group whose key, title or message one-to-one content carries, or another ID. */

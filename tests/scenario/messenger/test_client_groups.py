@@ -371,3 +371,17 @@ def test_member_that_joins_and_is_erased_leaves_the_group_intact(users, node):
     users.run("alice", "group", "leave", group)
     users.run("bob", "-q", "follow", "--sync")
     assert roles(group_command(users, "bob", "members", group)) == {"me": "admin"}
+
+
+def test_member_that_has_not_seen_its_removal_joins_again(users):
+    group = group_command(users, "alice", "create", TITLE, "bob")["id"]
+    users.receive("bob")
+    users.run("alice", "group", "remove", group, "bob")
+    code = users.json("alice", "group", "invite", TITLE)[-1]["invitation"]
+    users.run("bob", "group", "join", code)
+    users.run("alice", "group", "remove", group, "bob")
+    users.run("bob", "group", "join", code, want=1)
+    code = users.json("alice", "group", "invite", TITLE)[-1]["invitation"]
+    users.run("bob", "group", "join", code)
+    users.run("bob", "send", group, "back again")
+    until(lambda: ("bob", "back again") in texts(users, "alice", group), "the message")

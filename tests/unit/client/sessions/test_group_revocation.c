@@ -1,5 +1,6 @@
 /* Tests what a hostile server can do in a group with a removed device or a replaced identity. */
 #include "client/sessions/groups/rights.h"
+#include "tests/lib/group_signer.h"
 #include "tests/unit/client/sessions/group_fixture.h"
 
 /* Gives the account another identity key with the same device, and tells no group. */
@@ -31,6 +32,21 @@ static void new_identity_of_an_admin_has_no_rights(void **state)
 	append(make_change(GROUPCHANGE_ADD, OWNER, INTRUDER));
 	assert_false(alice_shares_key_with(INTRUDER));
 	assert_int_not_equal(alice->alarms, 0);
+}
+
+static void changed_identity_gets_the_key_once_it_is_reviewed(void **state)
+{
+	struct test_device *member = &f.devices[MEMBER];
+
+	(void)state;
+	assert_true(alice_shares_key_with(MEMBER));
+	AZ(sessions_accept_identity(alice->sessions, member->account, true, NULL));
+	replace_identity(MEMBER);
+	notify(ALICE, make_change(GROUPCHANGE_REREGISTERED, MEMBER, NO_ONE));
+	notify(ALICE, make_change(GROUPCHANGE_APPROVE, OWNER, MEMBER));
+	assert_false(alice_shares_key_with(MEMBER));
+	AZ(sessions_accept_identity(alice->sessions, member->account, true, NULL));
+	assert_true(alice_shares_key_with(MEMBER));
 }
 
 static void queued_key_is_not_encrypted_for_a_later_identity(void **state)
@@ -576,6 +592,29 @@ static void group_messages_wait_while_the_server_refuses_a_removal(void **state)
 	assert_string_equal(received_text(&f.devices[MEMBER]), "held\n");
 }
 
+static void refusal_of_a_later_list_does_not_let_a_removed_device_sign(void **state)
+{
+	const struct sign_key key = group_signer_key(99);
+	struct client_request r;
+	struct groupchange late;
+	uint8_t proof[SIGN_LEN];
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, ALICE);
+	late = make_change(GROUPCHANGE_TIMER, LAPTOP, NO_ONE);
+	AZ(sessions_remove_device(alice->sessions, f.devices[LAPTOP].device, NULL));
+	devlist_prove(proof, alice->account, list_of(ALICE)->aik, key.public, &key);
+	AZ(sessions_add_device(alice->sessions, 9, key.public, key.public, proof, NULL));
+	sessions_on_response(alice->sessions, sessions_next_request(alice->sessions, &r), 200, "",
+			     0, 0);
+	assert_string_equal(r.path, "/v1/devices/list");
+	refuse_requests("/devices/list");
+	pass_hours(1);
+	assert_int_equal(
+		rights_apply(alice->sessions, groups_find(alice->sessions, f.group), &late),
+		GROUP_OLD_LIST);
+}
+
 static void list_in_a_change_ends_the_right_to_sign_in_other_groups(void **state)
 {
 	struct sessions_group *other = groups_find_or_add(alice->sessions, f.group ^ 1);
@@ -635,6 +674,7 @@ int main(void)
 		T(late_change_of_a_removed_device_is_recognized),
 		T(change_of_a_removed_device_that_was_never_pinned_is_recognized),
 		T(waiting_rekey_is_dropped_when_a_device_is_removed),
+		T(changed_identity_gets_the_key_once_it_is_reviewed),
 		T(queued_key_is_not_encrypted_for_a_later_identity),
 		T(earlier_list_does_not_postpone_a_removal),
 		T(backlog_of_a_removed_device_is_shown_for_an_hour_at_most),
@@ -645,6 +685,7 @@ int main(void)
 		T(number_of_a_removed_device_is_not_listed_again),
 		T(removal_between_two_failed_lookups_rotates_the_key),
 		T(group_messages_wait_while_the_server_refuses_a_removal),
+		T(refusal_of_a_later_list_does_not_let_a_removed_device_sign),
 		T(list_in_a_change_ends_the_right_to_sign_in_other_groups),
 		T(eviction_does_not_release_a_key_to_a_withheld_list),
 		T(erased_account_cannot_sign_although_the_group_was_not_told),
