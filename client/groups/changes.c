@@ -570,8 +570,8 @@ static void on_accepted(struct runtime_op *op, const struct runtime_response *r)
 		runtime_op_fail_response(op, r, "cannot accept the invitation");
 		return;
 	}
-	timeline_answer_invitation(op->q, ((struct change_op *)op)->group, true);
-	timeline_choose_group(op->q, ((struct change_op *)op)->group);
+	timeline_on_group_accepted(op->q, ((struct change_op *)op)->group,
+				   (uint64_t)json_integer_value(json_object_get(r->json, "n")));
 	runtime_op_succeed(op);
 }
 

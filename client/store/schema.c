@@ -36,7 +36,7 @@ static const char timeline_tables[] =
 	"CREATE TABLE conversations(id INTEGER PRIMARY KEY, n_received INT, n_sent INT,"
 	" n_pending INT, n_unread INT, requested INT, accepted INT, answered INT, read INT,"
 	" shared INT, sent_position INT, inviter INT, timer_row INT, waiting BLOB, expired INT,"
-	" adopted INT);"
+	" adopted INT, accepted_inbox INT);"
 	"CREATE INDEX conversations_unshared ON conversations(id) WHERE read > shared;"
 	"CREATE INDEX conversations_expired ON conversations(expired) WHERE expired <> 0;"
 	"CREATE TABLE group_admins(conversation INT, account INT, granted INT, revoked INT,"

@@ -3706,13 +3706,24 @@ paths:
           type: string
         example: 8d21c07be94f5a36
       responses:
-        '204':
+        '200':
           description: Success
           headers:
             RateLimit-Policy:
               $ref: '#/components/headers/RateLimit-Policy'
             RateLimit:
               $ref: '#/components/headers/RateLimit'
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  n:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                required:
+                - n
         '400':
           $ref: '#/components/responses/bad-request-limited'
         '401':

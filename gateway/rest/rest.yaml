@@ -418,7 +418,7 @@ routes:
     response: {invitations: [{group: id, inviter: id}]}
   PUT /v1/invitations/{group}:
     summary: Accept a group invitation
-    status: 204
+    response: {n: u53}
     errors: [not-found, disk-full]
   DELETE /v1/invitations/{group}:
     summary: Decline a pending group invitation

@@ -246,6 +246,7 @@ OP_HANDLER(contact_may_add)
 
 OP_HANDLER(contact_answer_invitation)
 {
+	res->last_n = account_get_row(m, req->caller.account)->last_n;
 	return invitation_resolve(m, req->caller.account, req->group, req->accept);
 }
 

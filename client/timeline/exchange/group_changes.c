@@ -150,7 +150,7 @@ void group_changes_on_notice(struct quipu *q, const struct client_record *r)
 	valid = is_group_id(r->group) && r->body.len &&
 		!groupchange_decode(&c, r->body.data, r->body.len, NULL) && c.group == r->group;
 	if (r->flags & CLIENT_RECORD_REQUEST && valid && adds_this_account(q, &c))
-		invitations_on_added(q, c.group, r->lamport, c.actor);
+		invitations_on_added(q, r, c.actor);
 	else if (r->flags & CLIENT_RECORD_REQUEST)
 		invitations_on_request(q, r);
 	else if (valid && adds_this_account(q, &c))

@@ -32,18 +32,20 @@ void invitations_close(struct quipu *q)
 
 /* ---- Records ----------------------------------------------------------------------------- */
 
-void invitations_on_added(struct quipu *q, uint64_t group, uint64_t lamport, uint64_t inviter)
+void invitations_on_added(struct quipu *q, const struct client_record *r, uint64_t inviter)
 {
 	struct summary s;
 
-	summary_get(q, group, &s);
-	if (lamport <= s.requested || lamport > LAMPORT_MAX)
+	summary_get(q, r->group, &s);
+	if (r->lamport <= s.requested || r->lamport > LAMPORT_MAX)
 		return;
-	s.requested = lamport;
+	s.requested = r->lamport;
+	if (r->n <= s.accepted_inbox)
+		s.accepted = max_u64(s.accepted, r->lamport);
 	if (s.inviter != inviter)
 		s.inviter = 0; /* until the addition is verified */
 	summary_put(q, &s);
-	runtime_emit_change(q, QUIPU_EVENT_CONVERSATION, group);
+	runtime_emit_change(q, QUIPU_EVENT_CONVERSATION, r->group);
 	q->timeline->invitations_checked = false;
 }
 
@@ -67,7 +69,7 @@ void invitations_on_request(struct quipu *q, const struct client_record *r)
 
 	summary_get(q, r->group, &s);
 	if (is_group_id(r->group))
-		invitations_on_added(q, r->group, r->lamport, s.requested ? s.inviter : 0);
+		invitations_on_added(q, r, s.requested ? s.inviter : 0);
 }
 
 /* ---- Answers ----------------------------------------------------------------------------- */
@@ -101,6 +103,19 @@ void timeline_answer_invitation(struct quipu *q, uint64_t group, bool accept)
 	/* After a failure, the group's next record closes the invitation on the other devices. */
 	account_state_update(q->sessions, &delta, NULL);
 	crdt_release(&delta);
+}
+
+void timeline_on_group_accepted(struct quipu *q, uint64_t group, uint64_t last_record)
+{
+	struct summary s;
+
+	if (!db_write(q->db))
+		return;
+	summary_get(q, group, &s);
+	s.accepted_inbox = last_record;
+	summary_put(q, &s);
+	timeline_answer_invitation(q, group, true);
+	timeline_choose_group(q, group);
 }
 
 void timeline_choose_group(struct quipu *q, uint64_t group)

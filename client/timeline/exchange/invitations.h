@@ -7,7 +7,7 @@
 void invitations_open(struct quipu *q);
 void invitations_close(struct quipu *q);
 /* Record a notice with the request flag that adds this account, and any other such group record. */
-void invitations_on_added(struct quipu *q, uint64_t group, uint64_t lamport, uint64_t inviter);
+void invitations_on_added(struct quipu *q, const struct client_record *r, uint64_t inviter);
 void invitations_on_request(struct quipu *q, const struct client_record *r);
 /* Records an addition without the request flag, which accepts the group. */
 void invitations_on_added_by_contact(struct quipu *q, uint64_t group, uint64_t lamport);
@@ -16,6 +16,9 @@ void invitations_poll(struct quipu *q);
 /* Records on all devices that the invitation to a group, if there is one, was accepted or declined.
  * Only in the holder. Begins the write transaction if necessary. */
 void timeline_answer_invitation(struct quipu *q, uint64_t group, bool accept);
+/* Records that the server has accepted an invitation for the user. The records up to this inbox
+ * number still have the request flag, and must not open the invitation again when they arrive. */
+void timeline_on_group_accepted(struct quipu *q, uint64_t group, uint64_t last_record);
 /* Records that the user has accepted a group, or asked to join or change it. See
  * group_was_chosen(). */
 void timeline_choose_group(struct quipu *q, uint64_t group);

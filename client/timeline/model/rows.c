@@ -61,17 +61,18 @@ void summary_get(struct quipu *q, uint64_t conversation, struct summary *s)
 	s->timer_row = db_u64(st, i++);
 	copy_blob(s->waiting, sizeof s->waiting - 1, db_blob(st, i++));
 	s->expired = db_u64(st, i++);
-	s->adopted = db_u64(st, i);
+	s->adopted = db_u64(st, i++);
+	s->accepted_inbox = db_u64(st, i);
 	db_done(st);
 }
 
 void summary_put(struct quipu *q, const struct summary *s)
 {
-	db_exec(q->db, "REPLACE INTO conversations VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
-		"iiiiiiiuiiiiibii", s->id, s->n_received, s->n_sent, s->n_pending, s->n_unread,
+	db_exec(q->db, "REPLACE INTO conversations VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
+		"iiiiiiiuiiiiibiii", s->id, s->n_received, s->n_sent, s->n_pending, s->n_unread,
 		s->requested, s->accepted, (unsigned)s->answered, s->read, s->shared,
 		s->sent_position, s->inviter, s->timer_row, s->waiting, strlen(s->waiting),
-		s->expired, s->adopted);
+		s->expired, s->adopted, s->accepted_inbox);
 }
 
 void expiry_announce(struct quipu *q, uint64_t conversation)

@@ -240,7 +240,8 @@ struct summary {
 	/* Highest Lamport timestamps of received messages with and without ROW_REQUEST. Accepting
 	 * an invitation, or writing to a group, raises the second too. */
 	uint64_t requested, accepted;
-	bool answered; /* this account has sent a message */
+	uint64_t accepted_inbox; /* the inbox's last record when the server accepted the group */
+	bool answered;		 /* this account has sent a message */
 	/* The read marker, and its value in the account state, which the holder updates. */
 	uint64_t read, shared;
 	uint64_t adopted;	/* the highest read marker that came from another device */

@@ -210,13 +210,22 @@ static void get_invitations(struct http_req *r)
 	rest_call(r, contact_get_invitations(&req, on_invitations));
 }
 
+static void on_invitation_accepted(void *arg, const struct contact_answer_invitation_response *res)
+{
+	if (rest_failed(arg, res->status))
+		return;
+	json_put_u64(http_begin_json(arg), "n", res->last_n);
+	http_reply_json(arg, 200);
+}
+
 static void resolve_invitation(struct http_req *r, bool accept)
 {
 	struct contact_answer_invitation_request req = { .caller = rest_caller(r),
 							 .accept = accept };
 
 	if (rest_parse_id(r->param, &req.group))
-		rest_call(r, contact_answer_invitation(&req, NULL));
+		rest_call(r,
+			  contact_answer_invitation(&req, accept ? on_invitation_accepted : NULL));
 	else
 		rest_bad_request(r, "the group ID must be 16 hex digits");
 }

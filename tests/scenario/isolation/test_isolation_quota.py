@@ -225,7 +225,7 @@ def test_an_invitation_can_be_accepted_or_declined(start):
     assert [m["flags"] for m in inbox(node, bob)] == [FLAG_REQUEST] * 2
     assert rest(node, bob, "GET", "/v1/invitations")[1]["invitations"] == [
         {"group": group, "inviter": f"{eve.account:016x}"} for group in (wanted, unwanted)]
-    assert rest(node, bob, "PUT", f"/v1/invitations/{wanted}")[0] == 204
+    assert rest(node, bob, "PUT", f"/v1/invitations/{wanted}")[0] == 200
     assert rest(node, bob, "DELETE", f"/v1/invitations/{unwanted}")[0] == 204
     assert rest(node, bob, "PUT", f"/v1/invitations/{unwanted}")[0] == 404
     assert rest(node, bob, "GET", "/v1/invitations")[1]["invitations"] == []

@@ -385,3 +385,16 @@ def test_member_that_has_not_seen_its_removal_joins_again(users):
     users.run("bob", "group", "join", code)
     users.run("bob", "send", group, "back again")
     until(lambda: ("bob", "back again") in texts(users, "alice", group), "the message")
+
+
+def test_unread_message_does_not_reopen_an_accepted_invitation(users, node):
+    People(node, users.home, names=("mallory",))
+    users.run("mallory", "contacts", "add", "bob", users.account("bob"))
+    group = group_command(users, "mallory", "create", TITLE, "bob")["id"]
+    until(lambda: any(chat.get("invitation") for chat in users.json("bob", "chats", "--sync")),
+          "the invitation")
+    users.run("mallory", "send", group, "unread")
+    users.run("bob", "group", "accept", group)
+    until(lambda: any(text == "unread" for _, text in texts(users, "bob", group)),
+          "the message")
+    assert not any(chat.get("invitation") for chat in users.json("bob", "chats"))

@@ -440,8 +440,8 @@ static int answer_invitation(struct app *a, const char *group, bool accept)
 	struct change c;
 	int rv = prepare(a, &c, group, NULL);
 
-	/* Messages that are fetched after the answer would look like a new invitation. */
-	if (!rv)
+	/* A decline covers only the records that this device has read. */
+	if (!rv && !accept)
 		rv = app_try_sync(a);
 	if (rv)
 		return rv;
