@@ -313,6 +313,22 @@ static void acceptance_of_a_change_whose_epoch_is_taken_is_no_success(void **sta
 	buf_release(&b);
 }
 
+static void hints_of_further_changes_do_not_delay_a_requested_change(void **state)
+{
+	static const char no_changes[] = "{\"changes\":[],\"complete\":true}";
+	const struct sessions_group_request request = { .action = GROUPCHANGE_TIMER, .number = 5 };
+	struct client_request r;
+	unsigned fetch;
+
+	(void)state;
+	AZ(sessions_group_change(alice->sessions, f.group, &request, NULL));
+	fetch = sessions_next_request(alice->sessions, &r);
+	sessions_on_group_notice(alice->sessions, f.group, NULL, 0);
+	sessions_on_response(alice->sessions, fetch, 200, no_changes, strlen(no_changes), 0);
+	AN(sessions_next_request(alice->sessions, &r));
+	assert_string_equal(r.method, "POST");
+}
+
 /* ---- Promotions -------------------------------------------------------------------------- */
 
 static void request_promotion(unsigned i)
@@ -408,6 +424,7 @@ int main(void)
 		T(another_account_cannot_start_the_history),
 		T(member_leaves_a_group_whose_history_is_invalid),
 		T(acceptance_of_a_change_whose_epoch_is_taken_is_no_success),
+		T(hints_of_further_changes_do_not_delay_a_requested_change),
 		T(statements_choose_no_successor_for_a_leaving_admin),
 		T(promotion_does_not_pass_to_a_substituted_identity),
 		T(false_identity_is_not_promoted),
