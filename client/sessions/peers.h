@@ -117,7 +117,7 @@ static inline const uint8_t *peers_pin(const struct sessions_peer *peer)
 	return peer->has_list ? peer->list.fingerprint : peer->imported;
 }
 
-/* Returns true if a verified identity has changed. Nothing is sent until the user has reviewed it. */
+/* Returns true if a verified identity has changed. Sends fail until the user has reviewed it. */
 static inline bool peers_awaits_review(const struct sessions_peer *peer)
 {
 	return peer->flags & PEER_FLAG_VERIFIED && peer->flags & PEER_FLAG_CHANGED;
