@@ -150,6 +150,8 @@ static const struct cli_option options[] = {
 
 /* Definitions of the common arguments, which the help of each command repeats. */
 #define ABOUT_CHAT "CHAT is the name or the 16-digit hex ID of a contact or a group."
+#define ABOUT_FETCHED \
+	"The command shows what this device has fetched; `quipu chats --sync` fetches changes."
 #define ABOUT_GROUP "GROUP is a group's name or ID, as shown by \"quipu group list\"."
 #define ABOUT_CONTACT "CONTACT is a contact's name or an account ID of 16 hex digits."
 #define ABOUT_DURATION "DURATION is a value such as 30s, 5m, 8h, 1d or 2w."
@@ -297,10 +299,10 @@ static const struct cli_command commands[] = {
 	  .description = "Creates a group with the given contacts. Other commands refer "
 			 "to the group by NAME.\n" ABOUT_CONTACT,
 	  .example = "quipu group create 'Trip to Rome' bob carol" },
-	{ "group list", "", "List your groups", RUN(cmd_group_list),
+	{ "group list", "", "List your groups", RUN(cmd_group_list), .description = ABOUT_FETCHED,
 	  .example = "quipu group list" },
 	{ "group members", "GROUP", "Show the members and rules of a group", RUN(cmd_group_members),
-	  .description = ABOUT_GROUP, .example = "quipu group members trip" },
+	  .description = ABOUT_GROUP " " ABOUT_FETCHED, .example = "quipu group members trip" },
 	{ "group add", "GROUP CONTACT...", "Add members", RUN(cmd_group_add),
 	  .description = ABOUT_GROUP " " ABOUT_CONTACT, .example = "quipu group add trip dave" },
 	{ "group remove", "GROUP CONTACT...", "Remove members", RUN(cmd_group_remove),
@@ -457,6 +459,7 @@ static const struct cli_command commands[] = {
 			 "DEVICE is a number listed by \"quipu devices\".",
 	  .example = "quipu link history 2" },
 	{ "devices", "", "List, add or remove your devices", RUN(cmd_devices),
+	  .description = "Only the primary device knows the names of the devices.",
 	  .example = "quipu devices" },
 	{ "devices add", "", "Link another device to your account", RUN(cmd_devices_add),
 	  .description =

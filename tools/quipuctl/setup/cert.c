@@ -62,8 +62,8 @@ static int ctl_cert_revoke(struct ctl *c)
 		      stderr);
 	if (!rv && !connected)
 		fprintf(stderr,
-			"quipuctl: %s; compare the name with \"quipuctl ca show\", because a "
-			"mistyped one revokes nothing\n",
+			"quipuctl: %s; compare the name with \"quipuctl ca show\" and \"quipuctl "
+			"workers\", because a mistyped one revokes nothing\n",
 			is_worker ? "no worker with this certificate was connected to the node" :
 				    "the cluster does not know which certificates were issued");
 	return rv;
