@@ -219,7 +219,7 @@ static int merge_block(struct quipu *q, struct restoring *r, struct quipu_error 
 		enum timeline_record result = TIMELINE_RECORD_NONE;
 
 		if (record.kind == ARCHIVE_CONTACT)
-			contacts_import(q, record.data);
+			contacts_import(q, record.data, true);
 		else if (record.kind == ARCHIVE_MESSAGE || record.kind == ARCHIVE_TIMELINE)
 			result = timeline_import(q, record.data);
 		r->messages += result == TIMELINE_RECORD_MESSAGE;

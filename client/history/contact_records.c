@@ -132,7 +132,7 @@ static void import_group(struct quipu *q, const struct exported_record *r)
 		group_info_save(q, info);
 }
 
-void contacts_import(struct quipu *q, struct bytes record)
+void contacts_import(struct quipu *q, struct bytes record, bool with_pins)
 {
 	struct exported_record r;
 
@@ -142,6 +142,6 @@ void contacts_import(struct quipu *q, struct bytes record)
 		import_group(q, &r);
 	else if (r.type == EXPORTED_PROFILE)
 		profiles_import(q, r.id, &r.profile, &r.profile_key);
-	else if (r.id != q->account)
+	else if (with_pins && r.id != q->account)
 		sessions_import_pin(q->sessions, r.id, &r.pin);
 }

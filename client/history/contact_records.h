@@ -27,8 +27,8 @@ bool exported_record_decode(struct exported_record *r, struct bytes bytes);
 
 /* Append and merge the pins, the group titles and the profiles that this device knows, for a backup
  * or a linked device. Each record passed to `put` is at most 32 KiB, and is merged on its own. Only
- * the holder can merge. */
+ * the holder can merge. Pins are ignored unless `with_pins` is set. */
 void contacts_export(struct quipu *q, void (*put)(void *arg, struct bytes record), void *arg);
-void contacts_import(struct quipu *q, struct bytes record);
+void contacts_import(struct quipu *q, struct bytes record, bool with_pins);
 
 #endif

@@ -60,6 +60,8 @@ _Static_assert(TIMELINE_RECORD_MAX <= 2 * SPLIT_AT, "a record must fit in two ch
 #define PREKEYS_PATIENCE_US 30000000 /* see `patience_us` */
 
 /* A place in the transfer, between two chunks. */
+#define FROM_THE_START 1 /* as `late`: the further transfer is complete, with the contacts */
+
 struct position {
 	struct timeline_cursor cursor;
 	uint64_t index;	   /* of the next chunk */
@@ -336,7 +338,7 @@ static void begin_further_transfer(struct quipu *q, struct sender *s)
 			      .floor = s->late,
 			      .horizon = s->horizon,
 			      .newest = s->newest,
-			      .next.contacts_done = true };
+			      .next.contacts_done = s->late != FROM_THE_START };
 }
 
 static bool may_send(const struct sender *s)
@@ -568,7 +570,7 @@ static void on_query(struct quipu *q, uint32_t device, struct bytes data)
 	for (const struct sender *s = t->senders; s < t->senders + t->n; s++) {
 		if (s->device == device && (!is_finished(s) || s->late)) {
 			next = *s;
-			next.late = 1;
+			next.late = FROM_THE_START;
 		}
 	}
 	store_sender(q, &next);
@@ -616,7 +618,8 @@ static void store_receiver(struct quipu *q, uint32_t device, const struct receiv
 	prim_wipe_buf(&b);
 }
 
-static void import_records(struct quipu *q, struct receiver *r, const struct buf *records)
+static void import_records(struct quipu *q, struct receiver *r, const struct buf *records,
+			   bool with_pins)
 {
 	struct cursor c = cursor_of(records->data, records->len);
 	struct archive_record record;
@@ -632,7 +635,7 @@ static void import_records(struct quipu *q, struct receiver *r, const struct buf
 		if (record.kind == ARCHIVE_CONTINUED)
 			continue;
 		if (record.kind == ARCHIVE_CONTACT)
-			contacts_import(q, record.data);
+			contacts_import(q, record.data, with_pins);
 		else if ((record.kind == ARCHIVE_MESSAGE || record.kind == ARCHIVE_TIMELINE) &&
 			 timeline_import(q, record.data) == TIMELINE_RECORD_INVALID)
 			r->invalid++;
@@ -640,6 +643,18 @@ static void import_records(struct quipu *q, struct receiver *r, const struct buf
 			r->messages += record.kind == ARCHIVE_MESSAGE;
 		buf_clear(&r->continued);
 	}
+}
+
+/* Only its pins count, because those of a stolen linked device would outlast the removal. */
+static bool is_primary_device(struct quipu *q, uint32_t device)
+{
+	struct sessions_peer_info me;
+
+	sessions_get_peer(q->sessions, q->account, &me);
+	for (unsigned i = 0; i < me.devices; i++)
+		if (me.device[i].device == device)
+			return me.device[i].primary;
+	return false;
 }
 
 static void on_chunk(struct quipu *q, uint32_t device, struct bytes chunk)
@@ -656,7 +671,8 @@ static void on_chunk(struct quipu *q, uint32_t device, struct bytes chunk)
 	if (archive_unpack(bytes_of(c.p, cursor_left(&c)), &records) == 0) {
 		struct receiver ignored = { 0 };
 
-		import_records(q, h.index == r.index ? &r : &ignored, &records);
+		import_records(q, h.index == r.index ? &r : &ignored, &records,
+			       is_primary_device(q, device));
 		r.index += h.index == r.index;
 		prim_wipe_buf(&ignored.continued);
 	}

@@ -405,7 +405,8 @@ struct sessions_pin {
 	bool verified, changed;
 };
 /* Merges the pin of an account other than the device's own. If the server returns another key,
- * before or after this call, that is a change of identity. Repeating the call has no effect. */
+ * before or after this call, that is a change of identity. The call has no effect once the user
+ * has verified the account on this device, or reviewed that change. */
 void sessions_import_pin(struct session_manager *m, uint64_t account,
 			 const struct sessions_pin *pin);
 

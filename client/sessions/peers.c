@@ -1,7 +1,6 @@
 /* Stores the device lists of accounts, and the sessions with their devices. See peers.h. */
 #include "base/alloc.h"
 #include "client/sessions/in_flight.h"
-#include "client/sessions/inbound.h"
 #include "client/sessions/key_log.h"
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
@@ -193,18 +192,6 @@ void peers_mark_unproven(struct session_manager *m, struct sessions_peer *peer, 
 	sessions_emit(m, SESSIONS_EV_ALARM, peer->account, reason);
 }
 
-void peers_report_change(struct session_manager *m, const struct sessions_peer *peer,
-			 uint64_t former, const char *reason)
-{
-	const struct sessions_event ev = { .type = SESSIONS_EV_IDENTITY,
-					   .account = peer->account,
-					   .reason = reason,
-					   .former_identity = former };
-
-	if (m->cfg.event)
-		m->cfg.event(m->cfg.arg, &ev);
-}
-
 uint64_t peers_proof_age_ms(const struct session_manager *m, const struct sessions_peer *peer)
 {
 	if (!peer->has_list || (peer->account == m->cfg.account && m->own->primary))
@@ -356,32 +343,6 @@ int sessions_accept_identity(struct session_manager *m, uint64_t account, bool v
 				(verified ? PEER_FLAG_VERIFIED : 0));
 	peers_store_entry(m, peer);
 	return m->cfg.store->ops->sync(m->cfg.store, e);
-}
-
-/* Nothing proves which of two different keys is the later one, so the difference counts as a
- * change, and a lookup follows. */
-void sessions_import_pin(struct session_manager *m, uint64_t account,
-			 const struct sessions_pin *pin)
-{
-	struct sessions_peer *peer = peers_touch(m, account, ORIGIN_CONTACT);
-	bool reported = peer->flags & PEER_FLAG_CHANGED, differs;
-
-	if (peer->flags & PEER_FLAG_VERIFIED && !reported)
-		return; /* the user has verified the key that is pinned here */
-	if (!sessions_identity_tag(peers_pin(peer)))
-		memcpy(peer->imported, pin->fingerprint, sizeof peer->imported);
-	differs = memcmp(peers_pin(peer), pin->fingerprint, sizeof pin->fingerprint) != 0;
-	if (pin->verified)
-		peer->flags = (uint8_t)(peer->flags & ~PEER_FLAG_CHANGED) | PEER_FLAG_VERIFIED;
-	if (pin->changed || differs)
-		peer->flags |= PEER_FLAG_CHANGED;
-	peers_store_entry(m, peer);
-	if (!differs || !peer->has_list)
-		return;
-	inbound_lookup(m, account, ORIGIN_CONTACT);
-	if (!reported)
-		peers_report_change(m, peer, sessions_identity_tag(pin->fingerprint),
-				    "another device or a backup has a different key");
 }
 
 bool sessions_has_other_devices(const struct session_manager *m)

@@ -137,9 +137,6 @@ void peers_store_sessions(struct session_manager *m, uint64_t account, uint32_t 
 			  const struct session_set *s);
 /* Raises an alarm, and blocks sending to the account until its list is proven again. */
 void peers_mark_unproven(struct session_manager *m, struct sessions_peer *peer, const char *reason);
-/* Emits SESSIONS_EV_IDENTITY. `former` is the tag of the key that was replaced. */
-void peers_report_change(struct session_manager *m, const struct sessions_peer *peer,
-			 uint64_t former, const char *reason);
 /* Returns the age of the proof of the peer's list. That is 0 if there is no list, or if this device
  * signs the lists itself, and huge if the clock has gone back. */
 uint64_t peers_proof_age_ms(const struct session_manager *m, const struct sessions_peer *peer);

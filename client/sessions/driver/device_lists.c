@@ -3,48 +3,63 @@
 #include "client/sessions/driver/device_lists.h"
 #include "client/sessions/groups/rights.h"
 #include "client/sessions/groups/sender_keys.h"
+#include "client/sessions/inbound.h"
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
 #include "client/sessions/removals.h"
 #include "client/sessions/state_key.h"
 
 /* A KEYSTORE_FORMER_IDENTITIES row has a fingerprint and the last pinned epoch (u32) for each
- * identity that was replaced. The server can cause any number of these, so none is evicted: the
+ * identity that was replaced; the epoch of an imported pin is 0. The server can cause any number of these, so none is evicted: the
  * entry after FORMER_MAX stands for every identity. */
 #define FORMER_MAX 32
 #define FORMER_LEN (DEVLIST_FINGERPRINT_LEN + 4)
 
-static void remember_former_identity(struct session_manager *m, const struct devlist *l)
+static void remember_former_identity(struct session_manager *m, uint64_t account,
+				     const uint8_t *fingerprint, uint32_t epoch)
 {
 	struct buf b = BUF_INIT;
 
-	sessions_row_get(m, KEYSTORE_FORMER_IDENTITIES, l->account, 0, &b);
+	sessions_row_get(m, KEYSTORE_FORMER_IDENTITIES, account, 0, &b);
 	if (b.len <= FORMER_MAX * FORMER_LEN) {
-		buf_put(&b, l->fingerprint, sizeof l->fingerprint);
-		buf_u32(&b, l->epoch);
-	} else if (get_u32(b.data + b.len - 4) < l->epoch) {
-		put_u32(b.data + b.len - 4, l->epoch);
+		buf_put(&b, fingerprint, DEVLIST_FINGERPRINT_LEN);
+		buf_u32(&b, epoch);
+	} else if (get_u32(b.data + b.len - 4) < epoch) {
+		put_u32(b.data + b.len - 4, epoch);
 	}
-	sessions_row_put(m, KEYSTORE_FORMER_IDENTITIES, l->account, 0, b.data, b.len);
+	sessions_row_put(m, KEYSTORE_FORMER_IDENTITIES, account, 0, b.data, b.len);
 	buf_release(&b);
 }
 
-/* Returns true if a former identity returns with a list that is no newer than its last one. That
- * list could have a removed device, under a safety number that the user has verified. */
-static bool revives_former_identity(const struct session_manager *m, const struct devlist *l)
+/* Returns true if the identity was replaced at this list epoch or a later one. */
+static bool is_former_identity(const struct session_manager *m, uint64_t account,
+			       const uint8_t *fingerprint, uint32_t epoch)
 {
 	struct buf b = BUF_INIT;
-	bool revives = false;
+	bool former = false;
 
-	sessions_row_get(m, KEYSTORE_FORMER_IDENTITIES, l->account, 0, &b);
+	sessions_row_get(m, KEYSTORE_FORMER_IDENTITIES, account, 0, &b);
 	for (size_t i = 0; i < b.len / FORMER_LEN; i++) {
 		const uint8_t *entry = b.data + i * FORMER_LEN;
 
-		if (i == FORMER_MAX || memcmp(entry, l->fingerprint, sizeof l->fingerprint) == 0)
-			revives |= l->epoch <= get_u32(entry + sizeof l->fingerprint);
+		if (i == FORMER_MAX || memcmp(entry, fingerprint, DEVLIST_FINGERPRINT_LEN) == 0)
+			former |= epoch <= get_u32(entry + DEVLIST_FINGERPRINT_LEN);
 	}
 	buf_release(&b);
-	return revives;
+	return former;
+}
+
+/* `former` is the tag of the key that was replaced. */
+static void report_change(struct session_manager *m, const struct sessions_peer *peer,
+			  uint64_t former, const char *reason)
+{
+	const struct sessions_event ev = { .type = SESSIONS_EV_IDENTITY,
+					   .account = peer->account,
+					   .reason = reason,
+					   .former_identity = former };
+
+	if (m->cfg.event)
+		m->cfg.event(m->cfg.arg, &ev);
 }
 
 /* Epochs order only the lists of one identity. The key log proves an earlier or conflicting epoch
@@ -56,7 +71,8 @@ static enum devlist_step classify_list(const struct session_manager *m,
 
 	if (memcmp(l->aik, pinned->aik, sizeof l->aik) == 0)
 		return step == DEVLIST_GAP ? DEVLIST_NEXT : step;
-	if (revives_former_identity(m, l))
+	/* Such a list could have a removed device, under a safety number that the user knows. */
+	if (is_former_identity(m, l->account, l->fingerprint, l->epoch))
 		return DEVLIST_OLDER;
 	if (step == DEVLIST_GAP || step == DEVLIST_OLDER || step == DEVLIST_FORKED)
 		return DEVLIST_REPLACED;
@@ -87,13 +103,15 @@ static void pin_first_list(struct session_manager *m, struct sessions_peer *peer
 
 	if (changed)
 		peer->flags |= PEER_FLAG_CHANGED;
+	if (changed && imported)
+		remember_former_identity(m, peer->account, peer->imported, 0);
 	pin_list(m, peer, l);
 	if (peer->account == m->cfg.account)
 		m->own->unlisted = false;
 	else if (changed)
-		peers_report_change(
-			m, peer, imported,
-			imported ? NULL : "this device's copy of the previous key was corrupt");
+		report_change(m, peer, imported,
+			      imported ? NULL :
+					 "this device's copy of the previous key was corrupt");
 	else
 		sessions_emit(m, SESSIONS_EV_NEW_CONTACT, peer->account, NULL);
 }
@@ -164,11 +182,12 @@ int device_lists_accept(struct session_manager *m, struct sessions_peer *peer, c
 		if (step == DEVLIST_REPLACED && m->engine)
 			delivery_cancel_automatic(m->engine, peer->account);
 		peer->flags |= PEER_FLAG_CHANGED;
-		remember_former_identity(m, &peer->list);
+		remember_former_identity(m, peer->account, peer->list.fingerprint,
+					 peer->list.epoch);
 		pin_list(m, peer, &l);
-		peers_report_change(
-			m, peer, former,
-			step == DEVLIST_ROTATED ? "signed by the previous identity key" : NULL);
+		report_change(m, peer, former,
+			      step == DEVLIST_ROTATED ? "signed by the previous identity key" :
+							NULL);
 		return 0;
 	case DEVLIST_OLDER:
 		/* Keep the newer list. After a restore, its primary device publishes it again. */
@@ -178,4 +197,38 @@ int device_lists_accept(struct session_manager *m, struct sessions_peer *peer, c
 	}
 	sessions_emit(m, SESSIONS_EV_ALARM, peer->account, devlist_step_name(step));
 	return ERR_SIGNATURE;
+}
+
+/* Nothing proves which of two different keys is the later one, so the difference counts as a
+ * change, and a lookup follows. The user's decisions on this device take precedence: a
+ * verification, and the review of a change. */
+void sessions_import_pin(struct session_manager *m, uint64_t account,
+			 const struct sessions_pin *pin)
+{
+	struct sessions_peer *peer = peers_touch(m, account, ORIGIN_CONTACT);
+	bool reported = peer->flags & PEER_FLAG_CHANGED, differs, former;
+
+	if (peer->flags & PEER_FLAG_VERIFIED)
+		return;
+	if (!sessions_identity_tag(peers_pin(peer)))
+		memcpy(peer->imported, pin->fingerprint, sizeof peer->imported);
+	differs = memcmp(peers_pin(peer), pin->fingerprint, sizeof pin->fingerprint) != 0;
+	former = is_former_identity(m, account, pin->fingerprint, 0);
+	if (differs && former && !reported)
+		return;
+	if (pin->verified)
+		peer->flags = (uint8_t)(peer->flags & ~PEER_FLAG_CHANGED) | PEER_FLAG_VERIFIED;
+	if (pin->changed || differs)
+		peer->flags |= PEER_FLAG_CHANGED;
+	peers_store_entry(m, peer);
+	if (peer->flags & PEER_FLAG_CHANGED)
+		groups_revoke_all_keys(m, account);
+	if (!differs || !peer->has_list)
+		return;
+	if (!former)
+		remember_former_identity(m, account, pin->fingerprint, 0);
+	inbound_lookup(m, account, ORIGIN_CONTACT);
+	if (!reported)
+		report_change(m, peer, sessions_identity_tag(pin->fingerprint),
+			      "another device or a backup has a different key");
 }

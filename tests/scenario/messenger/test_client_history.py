@@ -233,3 +233,14 @@ def test_new_device_notices_that_a_verified_identity_has_changed(node, work_dir,
     users.run(device, "safety", "bob", "verified")
     users.run(device, "send", "bob", "checked")
     assert timeline(users, "bob", "--sync")[-1]["text"] == "checked"
+
+
+def test_linked_device_cannot_verify_a_contact_for_the_primary(node, work_dir):
+    users, _ = register_pair(node, work_dir)
+    link(users, node, "alice", "tablet")
+    users.run("tablet", "safety", "bob", "verified")
+    users.run("tablet", "link", "history", 1)
+    users.run("alice", "-q", "--sync", "follow")
+    verified = {name: users.json(name, "safety", "bob")[-1]["verified"]
+                for name in ("alice", "tablet")}
+    assert verified == {"alice": False, "tablet": True}

@@ -34,6 +34,17 @@ static void new_identity_of_an_admin_has_no_rights(void **state)
 	assert_int_not_equal(alice->alarms, 0);
 }
 
+static void imported_pin_of_another_key_retires_the_sender_key(void **state)
+{
+	const struct sessions_pin pin = { .fingerprint = { 1 }, .verified = true };
+
+	(void)state;
+	assert_true(alice_shares_key_with(MEMBER));
+	sessions_import_pin(alice->sessions, f.devices[MEMBER].account, &pin);
+	assert_false(alice_shares_key_with(MEMBER));
+	assert_string_equal(received_text(&f.devices[MEMBER]), "secret\n");
+}
+
 static void changed_identity_gets_the_key_once_it_is_reviewed(void **state)
 {
 	struct test_device *member = &f.devices[MEMBER];
@@ -674,6 +685,7 @@ int main(void)
 		T(late_change_of_a_removed_device_is_recognized),
 		T(change_of_a_removed_device_that_was_never_pinned_is_recognized),
 		T(waiting_rekey_is_dropped_when_a_device_is_removed),
+		T(imported_pin_of_another_key_retires_the_sender_key),
 		T(changed_identity_gets_the_key_once_it_is_reviewed),
 		T(queued_key_is_not_encrypted_for_a_later_identity),
 		T(earlier_list_does_not_postpone_a_removal),

@@ -243,6 +243,41 @@ static void imported_pin_of_the_same_key_passes_on_only_its_status(void **state)
 	}
 }
 
+static void old_pin_does_not_undo_a_review(void **state)
+{
+	struct sessions_fixture *f = *state;
+	const struct sessions_pin pin = verified_pin_of(f, 1);
+
+	register_again(f, 1);
+	fixture_advance_ms(f, 1000);
+	look_up(f, 2, 1);
+	for (unsigned i = 0; i <= 2; i += 2) {
+		struct test_device *d = &f->devices[i];
+
+		sessions_import_pin(d->sessions, f->devices[1].account, &pin);
+		look_up(f, i, 1);
+		AZ(sessions_accept_identity(d->sessions, f->devices[1].account, false, NULL));
+		sessions_import_pin(d->sessions, f->devices[1].account, &pin);
+		assert_false(peer_of(f, i, 1).changed);
+		assert_int_equal(d->identity_events, 1);
+	}
+}
+
+static void pin_does_not_replace_the_review_of_a_change(void **state)
+{
+	struct sessions_fixture *f = *state;
+	struct sessions_pin pin;
+
+	look_up(f, 0, 1);
+	AZ(sessions_accept_identity(f->devices[0].sessions, f->devices[1].account, true, NULL));
+	register_again(f, 1);
+	fixture_advance_ms(f, 1000);
+	look_up(f, 0, 1);
+	pin = verified_pin_of(f, 1);
+	sessions_import_pin(f->devices[0].sessions, f->devices[1].account, &pin);
+	assert_true(peer_of(f, 0, 1).changed);
+}
+
 static void old_pin_does_not_undo_a_verification(void **state)
 {
 	struct sessions_fixture *f = *state;
@@ -764,6 +799,8 @@ int main(void)
 		T(identity_change_blocks_sends_to_a_verified_contact),
 		T(imported_pin_exposes_another_key_before_or_after_the_lookup),
 		T(imported_pin_of_the_same_key_passes_on_only_its_status),
+		T(old_pin_does_not_undo_a_review),
+		T(pin_does_not_replace_the_review_of_a_change),
 		T(old_pin_does_not_undo_a_verification),
 		T(renewal_replaces_a_lost_session),
 		T(linked_devices_receive_the_same_messages),
