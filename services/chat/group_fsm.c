@@ -140,6 +140,7 @@ static void save_state(struct fsm *m, const struct groupstate *s)
 	memcpy(row->state, b.data, b.len);
 	row->epoch = s->epoch;
 	row->rules = s->rules;
+	row->reserved_until_ms = 0;
 	buf_release(&b);
 }
 
@@ -201,11 +202,15 @@ static int issue_change(struct fsm *m, struct groupstate *s, enum groupchange_ac
 	return status;
 }
 
-static void set_reservation(struct fsm *m, uint64_t group, uint64_t until_ms)
+/* An epoch is reserved only once, so that repeating an old change cannot hold up the members. A
+ * rekey is often obsolete after a race, and would leave its reservation unused. */
+static void reserve_epoch(struct fsm *m, const struct groupchange *c)
 {
-	struct group_row *row = group_row(m, group);
+	struct group_row *row = group_row(m, c->group);
 
-	row->reserved_until_ms = until_ms;
+	if (c->action == GROUPCHANGE_REKEY || row->reserved_until_ms)
+		return;
+	row->reserved_until_ms = m->time_ms + RESERVATION_MS;
 	row_dirty(m->store, row);
 }
 
@@ -246,7 +251,7 @@ OP_HANDLER(chat_change_group)
 	by_admin = groupstate_role(&state, change.actor) == GROUP_ROLE_ADMIN;
 	verdict = groupstate_apply(&state, &change);
 	if (verdict == GROUP_STALE && by_admin)
-		set_reservation(m, req->group, m->time_ms + RESERVATION_MS);
+		reserve_epoch(m, &change);
 	if (verdict == GROUP_STALE || verdict == GROUP_FORKED) {
 		/* Only members and holders of the invite link may learn the current epoch. */
 		if (groupstate_role(&state, change.actor) == GROUP_ROLE_NONE &&
@@ -267,8 +272,6 @@ OP_HANDLER(chat_change_group)
 		return ST_CLOCK;
 	if (commit_change(m, &state, &change, req->change.data, req->change.len, stamp, ctx->nonce))
 		return ST_GROUP_BUSY;
-	if (by_admin)
-		set_reservation(m, req->group, 0);
 	res->epoch = state.epoch;
 	res->copy_bytes = chat_group_copy_bytes(m, req->group, req->change.len);
 	return ST_OK;

@@ -22,6 +22,7 @@
 #include <string.h>
 
 #define LEAVE_CONFLICTS_MAX 3 /* other members must not be able to keep this one from leaving */
+#define BUSY_RETRY_US 1000000 /* SESSIONS_TRIES_MAX of these outlast an epoch's reservation */
 
 /* ---- submitting a change ----------------------------------------------------------------- */
 
@@ -296,7 +297,6 @@ static bool prepare_retry(struct session_manager *m, struct sessions_group *g, c
 {
 	struct pending_group_change *pending = g->pending;
 
-	pending->conflicts++;
 	if (strcmp(problem, group_verdict_name(GROUP_OLD_LIST)) == 0)
 		look_up_lists(m, &pending->change);
 	else if (pending->change.action != GROUPCHANGE_JOIN ||
@@ -327,6 +327,7 @@ static void on_pending_change_response(struct session_manager *m, struct session
 {
 	const char *problem = parse_problem(body, n);
 	bool join = g->pending->change.action == GROUPCHANGE_JOIN;
+	bool is_conflict = status == 409 || status == 503;
 
 	if ((status == 200 || status == 201) && join) {
 		groups_request_changes(g);
@@ -336,8 +337,12 @@ static void on_pending_change_response(struct session_manager *m, struct session
 			groups_request_changes(g);
 		else
 			groups_on_change_committed(m, g);
-	} else if (status != 409 || g->tries++ >= SESSIONS_TRIES_MAX ||
-		   !prepare_retry(m, g, problem, body, n)) {
+	} else if (is_conflict && ++g->pending->conflicts > SESSIONS_TRIES_MAX) {
+		/* Sends and a leave wait for this change, so others must not prolong it for ever. */
+		groups_finish_change(m, g, strcmp(problem, "refused") ? problem : "group-busy");
+	} else if (status == 503) {
+		g->retry_us = clock_us(m->cfg.clock) + BUSY_RETRY_US;
+	} else if (!is_conflict || !prepare_retry(m, g, problem, body, n)) {
 		/* The server returns 404 to a non-member whose invite is invalid. */
 		groups_finish_change(m, g,
 				     join && status == 404 ? group_verdict_name(GROUP_BAD_INVITE) :

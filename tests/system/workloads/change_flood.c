@@ -74,6 +74,7 @@ static void finish(void)
 
 	if (!group || !task_until(flooder_knows_group, NULL, PATIENCE_US))
 		return;
+	AWAIT(admin, quipu_sync);
 	task_start(&world.cluster.sim, flood, NULL);
 	task_until(flood_has_begun, NULL, PATIENCE_US);
 	rv = AWAIT(admin, quipu_group_remove, group, &flooder->user->id, 1);

@@ -201,14 +201,17 @@ static void test_admin_that_has_lost_a_race_gets_the_next_epoch(void **state)
 
 	assert_int_equal(submit_from(old, ALICE, GROUPCHANGE_TIMER), ST_GROUP_EPOCH);
 	assert_int_equal(submit_from(client_state, BOB, GROUPCHANGE_TIMER), ST_GROUP_BUSY);
-	assert_int_equal(submit_from(client_state, CAROL, GROUPCHANGE_LEAVE), ST_OK);
 	assert_int_equal(submit_from(client_state, ALICE, GROUPCHANGE_TIMER), ST_OK);
 	assert_int_equal(submit_from(client_state, BOB, GROUPCHANGE_TIMER), ST_OK);
 
-	/* The admin does not return. */
-	assert_int_equal(submit_from(old, ALICE, GROUPCHANGE_TIMER), ST_GROUP_EPOCH);
-	fx->time_ms += 10000;
+	/* The admin can neither extend the reservation nor keep a member from leaving. */
+	for (unsigned i = 0; i < 2; i++) {
+		assert_int_equal(submit_from(old, ALICE, GROUPCHANGE_TIMER), ST_GROUP_EPOCH);
+		fx->time_ms += 5000;
+	}
 	assert_int_equal(submit_from(client_state, BOB, GROUPCHANGE_TIMER), ST_OK);
+	assert_int_equal(submit_from(old, ALICE, GROUPCHANGE_TIMER), ST_GROUP_EPOCH);
+	assert_int_equal(submit_from(client_state, CAROL, GROUPCHANGE_LEAVE), ST_OK);
 }
 
 static void test_sends_require_membership_order_and_current_epoch(void **state)

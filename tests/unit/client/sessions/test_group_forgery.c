@@ -313,6 +313,25 @@ static void acceptance_of_a_change_whose_epoch_is_taken_is_no_success(void **sta
 	buf_release(&b);
 }
 
+static void change_that_keeps_losing_fails_and_lets_the_member_leave(void **state)
+{
+	static const char no_changes[] = "{\"changes\":[],\"complete\":true}";
+	struct sessions_group_request request = { .action = GROUPCHANGE_TIMER, .number = 5 };
+	struct client_request r;
+
+	(void)state;
+	AZ(sessions_group_change(alice->sessions, f.group, &request, NULL));
+	sessions_on_response(alice->sessions, sessions_next_request(alice->sessions, &r), 200,
+			     no_changes, strlen(no_changes), 0);
+	refuse_requests("/changes");
+	alice->outage.body = "{\"type\":\"/problems/group-busy\"}";
+	for (unsigned s = 0; s < 60; s++)
+		fixture_advance_ms(&f, 1000);
+	assert_string_equal(alice->group_reject_reason, "group-busy");
+	request = (struct sessions_group_request){ .action = GROUPCHANGE_LEAVE };
+	AZ(sessions_group_change(alice->sessions, f.group, &request, NULL));
+}
+
 static void hints_of_further_changes_do_not_delay_a_requested_change(void **state)
 {
 	static const char no_changes[] = "{\"changes\":[],\"complete\":true}";
@@ -424,6 +443,7 @@ int main(void)
 		T(another_account_cannot_start_the_history),
 		T(member_leaves_a_group_whose_history_is_invalid),
 		T(acceptance_of_a_change_whose_epoch_is_taken_is_no_success),
+		T(change_that_keeps_losing_fails_and_lets_the_member_leave),
 		T(hints_of_further_changes_do_not_delay_a_requested_change),
 		T(statements_choose_no_successor_for_a_leaving_admin),
 		T(promotion_does_not_pass_to_a_substituted_identity),
