@@ -10,8 +10,8 @@
 #include "client/sessions/state_key.h"
 
 /* A KEYSTORE_FORMER_IDENTITIES row has a fingerprint and the last pinned epoch (u32) for each
- * identity that was replaced; the epoch of an imported pin is 0. The server can cause any number of these, so none is evicted: the
- * entry after FORMER_MAX stands for every identity. */
+ * identity that was replaced; the epoch of an imported pin is 0. The server can cause any number of
+ * these, so none is evicted: the entry after FORMER_MAX stands for every identity. */
 #define FORMER_MAX 32
 #define FORMER_LEN (DEVLIST_FINGERPRINT_LEN + 4)
 

@@ -338,7 +338,7 @@ static void on_pending_change_response(struct session_manager *m, struct session
 		else
 			groups_on_change_committed(m, g);
 	} else if (is_conflict && ++g->pending->conflicts > SESSIONS_TRIES_MAX) {
-		/* Sends and a leave wait for this change, so others must not prolong it for ever. */
+		/* Sends and a leave wait for this change, so it must not last for ever. */
 		groups_finish_change(m, g, strcmp(problem, "refused") ? problem : "group-busy");
 	} else if (status == 503) {
 		g->retry_us = clock_us(m->cfg.clock) + BUSY_RETRY_US;
