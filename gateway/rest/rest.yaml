@@ -384,7 +384,7 @@ routes:
     body: {change: bytes, "seen?": u53}
     example: {change: $next_change, seen: 0}
     response: GroupEpoch
-    errors: [clock, storage-quota, forbidden, role, link, not-found, unknown-recipient, list-epoch, group-epoch, group-history, group-full, member, no-target, signature, rate, group-busy]
+    errors: [clock, storage-quota, forbidden, role, link, not-found, unknown-recipient, list-epoch, group-epoch, group-history, group-full, member, no-target, signature, rate, group-busy, group-reserved]
   GET /v1/groups/{group}/changes:
     summary: Get a group's signed changes from an epoch
     query: {from: u32, limit: u32}

@@ -130,6 +130,11 @@ static int load_state(struct fsm *m, uint64_t group, struct groupstate *s, struc
 		       0;
 }
 
+static bool is_reserved(struct fsm *m, const struct group_row *row)
+{
+	return m->time_ms < fsm_checked_deadline(m, row->reserved_until_ms, RESERVATION_MS);
+}
+
 static void save_state(struct fsm *m, const struct groupstate *s)
 {
 	struct buf b = BUF_INIT;
@@ -140,7 +145,8 @@ static void save_state(struct fsm *m, const struct groupstate *s)
 	memcpy(row->state, b.data, b.len);
 	row->epoch = s->epoch;
 	row->rules = s->rules;
-	row->reserved_until_ms = 0;
+	if (!is_reserved(m, row))
+		row->reserved_until_ms = 0;
 	buf_release(&b);
 }
 
@@ -202,8 +208,9 @@ static int issue_change(struct fsm *m, struct groupstate *s, enum groupchange_ac
 	return status;
 }
 
-/* An epoch is reserved only once, so that repeating an old change cannot hold up the members. A
- * rekey is often obsolete after a race, and would leave its reservation unused. */
+/* A reservation ends with an admin's change or at its deadline. The next one needs a change in
+ * between, so that repeating an old change cannot hold up the members. A rekey is often obsolete
+ * after a race, and would leave its reservation unused. */
 static void reserve_epoch(struct fsm *m, const struct groupchange *c)
 {
 	struct group_row *row = group_row(m, c->group);
@@ -219,8 +226,7 @@ static bool awaits_admin(struct fsm *m, const struct groupchange *c)
 {
 	const struct group_row *row = group_row(m, c->group);
 
-	return row && c->action != GROUPCHANGE_LEAVE &&
-	       m->time_ms < fsm_checked_deadline(m, row->reserved_until_ms, RESERVATION_MS);
+	return row && c->action != GROUPCHANGE_LEAVE && is_reserved(m, row);
 }
 
 OP_HANDLER(chat_change_group)
@@ -263,7 +269,7 @@ OP_HANDLER(chat_change_group)
 	if (verdict != GROUP_ACCEPTED)
 		return statuses[verdict];
 	if (!by_admin && awaits_admin(m, &change))
-		return ST_GROUP_BUSY;
+		return ST_GROUP_RESERVED;
 	/* Leaving and removal are exempt from the quota: each needs an earlier, charged add. */
 	if (change.action != GROUPCHANGE_LEAVE && change.action != GROUPCHANGE_REMOVE &&
 	    storage_quota_exhausted(m, change.actor, false))
@@ -272,6 +278,8 @@ OP_HANDLER(chat_change_group)
 		return ST_CLOCK;
 	if (commit_change(m, &state, &change, req->change.data, req->change.len, stamp, ctx->nonce))
 		return ST_GROUP_BUSY;
+	if (by_admin) /* the row is dirty already */
+		group_row(m, req->group)->reserved_until_ms = 0;
 	res->epoch = state.epoch;
 	res->copy_bytes = chat_group_copy_bytes(m, req->group, req->change.len);
 	return ST_OK;

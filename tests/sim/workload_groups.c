@@ -294,7 +294,7 @@ static void on_response(struct router_call *call, int status, const struct fsm_r
 	router_free(call->router, call);
 	w->in_flight = false;
 	if (status || res->status == ST_DISK_FULL || res->status == ST_GROUP_BUSY ||
-	    res->status == ST_RATE)
+	    res->status == ST_GROUP_RESERVED || res->status == ST_RATE)
 		return;
 	if (res->status) {
 		handle_rejection(c, w, res->status);

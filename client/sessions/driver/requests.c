@@ -230,8 +230,7 @@ static enum sessions_call next_group_call(struct session_manager *m, struct sess
 	if (clock_us(m->cfg.clock) < g->retry_us)
 		return CALL_NONE;
 	/* Other members can keep the fetches going, which must not delay their removal. */
-	if (groups_change_is_ready(m, g) &&
-	    (!g->want_changes || (g->pending && g->pending->fetched)))
+	if (g->pending && (g->pending->fetched || !g->want_changes) && groups_change_is_ready(m, g))
 		return groups_prepare_change_request(m, g);
 	if (g->want_changes) {
 		m->request->group_epoch = g->state.epoch;
@@ -240,7 +239,9 @@ static enum sessions_call next_group_call(struct session_manager *m, struct sess
 			 g->state.epoch + 1);
 		return CALL_GET_GROUP_CHANGES;
 	}
-	return groups_prepare_body_request(m, g) ? CALL_GET_GROUP_BODY : CALL_NONE;
+	if (groups_prepare_body_request(m, g))
+		return CALL_GET_GROUP_BODY;
+	return groups_change_is_ready(m, g) ? groups_prepare_change_request(m, g) : CALL_NONE;
 }
 
 static enum sessions_call next_call_of_groups(struct session_manager *m, enum origin origin)

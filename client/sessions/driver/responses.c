@@ -293,12 +293,9 @@ static void on_group_response(struct session_manager *m, enum sessions_call call
 			      const char *body, size_t n, uint64_t retry_s)
 {
 	struct sessions_group *g = groups_find(m, m->request->account);
-	bool lost_race = status == 503 && call == CALL_POST_GROUP_CHANGE &&
-			 !m->request->is_upkeep &&
-			 directory_is_problem(body, n, "/problems/group-busy");
 
 	g->retry_us = 0;
-	if (client_status_is_transient(status) && !lost_race)
+	if (client_status_is_transient(status))
 		retry_group(m, g, retry_s);
 	else if (call == CALL_GET_GROUP_BODY)
 		groups_on_body_response(m, g, status, body, n);

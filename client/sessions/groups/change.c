@@ -22,7 +22,8 @@
 #include <string.h>
 
 #define LEAVE_CONFLICTS_MAX 3 /* other members must not be able to keep this one from leaving */
-#define BUSY_RETRY_US 1000000 /* SESSIONS_TRIES_MAX of these outlast an epoch's reservation */
+/* SESSIONS_TRIES_MAX of these outlast the reservation of an epoch for an admin. */
+#define RESERVED_RETRY_US 1000000
 
 /* ---- submitting a change ----------------------------------------------------------------- */
 
@@ -282,6 +283,11 @@ static const char *parse_problem(const char *body, size_t n)
 	return "refused";
 }
 
+static bool epoch_is_reserved(const char *body, size_t n)
+{
+	return directory_is_problem(body, n, "/problems/group-reserved");
+}
+
 /* The server accepts only the latest lists. */
 static void look_up_lists(struct session_manager *m, const struct groupchange *c)
 {
@@ -297,6 +303,8 @@ static bool prepare_retry(struct session_manager *m, struct sessions_group *g, c
 {
 	struct pending_group_change *pending = g->pending;
 
+	if (epoch_is_reserved(body, n))
+		return true;
 	if (strcmp(problem, group_verdict_name(GROUP_OLD_LIST)) == 0)
 		look_up_lists(m, &pending->change);
 	else if (pending->change.action != GROUPCHANGE_JOIN ||
@@ -327,7 +335,6 @@ static void on_pending_change_response(struct session_manager *m, struct session
 {
 	const char *problem = parse_problem(body, n);
 	bool join = g->pending->change.action == GROUPCHANGE_JOIN;
-	bool is_conflict = status == 409 || status == 503;
 
 	if ((status == 200 || status == 201) && join) {
 		groups_request_changes(g);
@@ -337,12 +344,10 @@ static void on_pending_change_response(struct session_manager *m, struct session
 			groups_request_changes(g);
 		else
 			groups_on_change_committed(m, g);
-	} else if (is_conflict && ++g->pending->conflicts > SESSIONS_TRIES_MAX) {
+	} else if (status == 409 && ++g->pending->conflicts > SESSIONS_TRIES_MAX) {
 		/* Sends and a leave wait for this change, so it must not last for ever. */
 		groups_finish_change(m, g, strcmp(problem, "refused") ? problem : "group-busy");
-	} else if (status == 503) {
-		g->retry_us = clock_us(m->cfg.clock) + BUSY_RETRY_US;
-	} else if (!is_conflict || !prepare_retry(m, g, problem, body, n)) {
+	} else if (status != 409 || !prepare_retry(m, g, problem, body, n)) {
 		/* The server returns 404 to a non-member whose invite is invalid. */
 		groups_finish_change(m, g,
 				     join && status == 404 ? group_verdict_name(GROUP_BAD_INVITE) :
@@ -353,6 +358,8 @@ static void on_pending_change_response(struct session_manager *m, struct session
 void groups_on_change_response(struct session_manager *m, struct sessions_group *g, unsigned status,
 			       const char *body, size_t n)
 {
+	if (epoch_is_reserved(body, n))
+		g->retry_us = clock_us(m->cfg.clock) + RESERVED_RETRY_US;
 	if (m->request->is_upkeep)
 		on_upkeep_response(m, g, status);
 	else

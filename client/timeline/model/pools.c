@@ -94,7 +94,8 @@ void pools_trim(struct quipu *q, enum row_pool pool, uint64_t author)
 
 #define SIMILAR_CONTROLS                                                                   \
 	" FROM messages INDEXED BY messages_target WHERE conversation = ? AND target <> 0" \
-	" AND target = ? AND effect = ? AND author = ? ORDER BY position DESC, id DESC"
+	" AND target = ? AND effect = ? AND author = ? AND identity = ?"                   \
+	" ORDER BY position DESC, id DESC"
 
 /* Only the latest edit of a message is visible. */
 static void charge_superseded_edits(struct quipu *q, const struct msgrow *edit)
@@ -106,8 +107,8 @@ static void charge_superseded_edits(struct quipu *q, const struct msgrow *edit)
 				    "SELECT id FROM (SELECT id, flags" SIMILAR_CONTROLS
 				    " LIMIT -1 OFFSET 1)"
 				    " WHERE NOT flags & ?",
-				    "iiuiu", edit->conversation, edit->target, edit->effect,
-				    edit->author, ROW_ORPHAN),
+				    "iiuiiu", edit->conversation, edit->target, edit->effect,
+				    edit->author, edit->identity, ROW_ORPHAN),
 			  &row)) {
 		row.flags |= ROW_ORPHAN;
 		msgrow_update(q, &row);
@@ -123,8 +124,9 @@ void pools_trim_controls(struct quipu *q, const struct msgrow *control)
 		return;
 	while (msgrow_get(q,
 			  db_scalar(q->db, "SELECT id" SIMILAR_CONTROLS " LIMIT 1 OFFSET ?",
-				    "iiuiu", control->conversation, control->target,
-				    control->effect, control->author, CONTROLS_MAX),
+				    "iiuiiu", control->conversation, control->target,
+				    control->effect, control->author, control->identity,
+				    CONTROLS_MAX),
 			  &row)) {
 		msgrow_erase_body(q, &row);
 		msgrow_delete(q, &row);

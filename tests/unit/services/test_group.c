@@ -200,7 +200,7 @@ static void test_admin_that_has_lost_a_race_gets_the_next_epoch(void **state)
 	assert_int_equal(submit_from(client_state, BOB, GROUPCHANGE_TIMER), ST_OK);
 
 	assert_int_equal(submit_from(old, ALICE, GROUPCHANGE_TIMER), ST_GROUP_EPOCH);
-	assert_int_equal(submit_from(client_state, BOB, GROUPCHANGE_TIMER), ST_GROUP_BUSY);
+	assert_int_equal(submit_from(client_state, BOB, GROUPCHANGE_TIMER), ST_GROUP_RESERVED);
 	assert_int_equal(submit_from(client_state, ALICE, GROUPCHANGE_TIMER), ST_OK);
 	assert_int_equal(submit_from(client_state, BOB, GROUPCHANGE_TIMER), ST_OK);
 
@@ -212,6 +212,7 @@ static void test_admin_that_has_lost_a_race_gets_the_next_epoch(void **state)
 	assert_int_equal(submit_from(client_state, BOB, GROUPCHANGE_TIMER), ST_OK);
 	assert_int_equal(submit_from(old, ALICE, GROUPCHANGE_TIMER), ST_GROUP_EPOCH);
 	assert_int_equal(submit_from(client_state, CAROL, GROUPCHANGE_LEAVE), ST_OK);
+	assert_int_equal(submit_from(client_state, BOB, GROUPCHANGE_TIMER), ST_GROUP_RESERVED);
 }
 
 static void test_sends_require_membership_order_and_current_epoch(void **state)

@@ -324,7 +324,8 @@ static void change_that_keeps_losing_fails_and_lets_the_member_leave(void **stat
 	sessions_on_response(alice->sessions, sessions_next_request(alice->sessions, &r), 200,
 			     no_changes, strlen(no_changes), 0);
 	refuse_requests("/changes");
-	alice->outage.body = "{\"type\":\"/problems/group-busy\"}";
+	alice->outage.status = 409;
+	alice->outage.body = "{\"type\":\"/problems/group-reserved\"}";
 	for (unsigned s = 0; s < 60; s++)
 		fixture_advance_ms(&f, 1000);
 	assert_string_equal(alice->group_reject_reason, "group-busy");

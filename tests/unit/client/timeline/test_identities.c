@@ -171,7 +171,8 @@ static void imported_message_is_protected_in_any_order(void **state)
 	alter(&other, OLD, old, "genuine");
 	pin(NEW, SESSIONS_EV_IDENTITY);
 	for (unsigned i = 0; i < 2; i++) {
-		alter(&f, NEW, old, "forged");
+		for (unsigned n = 0; n < 40; n++) /* more than a message keeps */
+			alter(&f, NEW, old, "forged");
 		alter(&f, NEW, old, "");
 		import_history();
 		assert_true(shows(BOB, "genuine*"));
