@@ -18,7 +18,7 @@
 #   make system-sim     the same with real clients and gateways (SEEDS=300, SEED=17)
 #   make hostile-sim    the same with a hostile server in every seed
 #   make scenario       end-to-end tests with real processes (ONLY=leader)
-#   make fuzz-smoke     replay the fuzz corpora under ASan and UBSan
+#   make fuzz-smoke     replay the fuzz corpora, here under ASan and UBSan
 #
 # Longer tests:
 #   make verify         the longer checks, once each; resumable (ONLY='tidy asan')
@@ -315,7 +315,7 @@ MEDIA_TESTS = $(if $(MEDIA_TOOLS),setup-media-tests)
 RUN_TESTS = $(Q)B=$(B) ONLY='$(ONLY)' SEEDS='$(SEEDS)' SEED='$(SEED)' ARGS='$(ARGS)' \
 	PYTHON=$(PYTHON) tools/dev/suites/tests
 
-# tools/dev/suites/tests builds these with MODE=asan.
+# tools/dev/suites/tests builds these. `make test` does without a second, sanitized build.
 replays: $(FUZZERS:%=$(B)/replay/%)
 
 # The scenario tests mostly wait, so the deterministic suites run alongside them.
@@ -364,6 +364,7 @@ SIMULATORS := $(if $(filter tsan,$(MODE)),,sim system-sim)
 .PHONY: tested
 tested: programs $(MEDIA_TESTS) $(UNITS:%=$(B)/%) $(SIMULATORS:%=$(B)/quipu-%)
 	$(RUN_TESTS) unit $(SIMULATORS) $(if $(SIMULATORS),hostile-sim) scenario
+fuzz-smoke: B = build/asan
 fuzz-smoke: | build/.setup build/deps/.done
 	$(RUN_TESTS) fuzz-smoke
 fuzz: $(FUZZERS:%=build/fuzz/fuzz_%)
