@@ -3300,7 +3300,7 @@ paths:
         '404':
           $ref: '#/components/responses/not-found-or-unknown-recipient-limited'
         '409':
-          $ref: '#/components/responses/group-epoch-or-group-full-or-group-history-or-list-epoch-or-member-or-no-target-limited'
+          $ref: '#/components/responses/group-epoch-or-group-full-or-group-history-or-group-reserved-or-list-epoch-or-member-or-no-target-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
@@ -5996,7 +5996,7 @@ components:
               $ref: '#/components/examples/disk-full'
     disk-full-or-draining-or-group-busy-or-unavailable-limited:
       description: '`disk-full`: The cluster is out of disk space; `draining`: The server is shutting
-        down; `group-busy`: Earlier group changes are still in progress; `unavailable`: The shard
+        down; `group-busy`: Earlier group changes are still being delivered; `unavailable`: The shard
         or a required service is unavailable'
       headers:
         Retry-After:
@@ -6351,11 +6351,12 @@ components:
           examples:
             group-epoch:
               $ref: '#/components/examples/group-epoch'
-    group-epoch-or-group-full-or-group-history-or-list-epoch-or-member-or-no-target-limited:
+    group-epoch-or-group-full-or-group-history-or-group-reserved-or-list-epoch-or-member-or-no-target-limited:
       description: '`group-epoch`: The group has changed; `group-full`: Member limit reached; `group-history`:
-        The change is not based on the group''s latest change; `list-epoch`: The device list does
-        not follow the latest one; `member`: Already a member of the group; `no-target`: The target
-        account is not a member of the group'
+        The change is not based on the group''s latest change; `group-reserved`: The next change of
+        the group is reserved for an admin; `list-epoch`: The device list does not follow the latest
+        one; `member`: Already a member of the group; `no-target`: The target account is not a member
+        of the group'
       headers:
         RateLimit-Policy:
           $ref: '#/components/headers/RateLimit-Policy'
@@ -6372,6 +6373,8 @@ components:
               $ref: '#/components/examples/group-full'
             group-history:
               $ref: '#/components/examples/group-history'
+            group-reserved:
+              $ref: '#/components/examples/group-reserved'
             list-epoch:
               $ref: '#/components/examples/list-epoch'
             member:
@@ -7125,7 +7128,7 @@ components:
     group-busy:
       value:
         type: /problems/group-busy
-        title: Earlier group changes are still in progress
+        title: Earlier group changes are still being delivered
         status: 503
     no-target:
       value:
@@ -7172,6 +7175,11 @@ components:
         type: /problems/deleted
         title: Deleted by retention
         status: 410
+    group-reserved:
+      value:
+        type: /problems/group-reserved
+        title: The next change of the group is reserved for an admin
+        status: 409
     subprotocol:
       value:
         type: /problems/subprotocol
