@@ -18,7 +18,7 @@
 #   make system-sim     the same with real clients and gateways (SEEDS=300, SEED=17)
 #   make hostile-sim    the same with a hostile server in every seed
 #   make scenario       end-to-end tests with real processes (ONLY=leader)
-#   make fuzz-smoke     replay the fuzz corpora, here under ASan and UBSan
+#   make fuzz-smoke     replay the fuzz corpora under ASan and UBSan
 #
 # Longer tests:
 #   make verify         the longer checks, once each; resumable (ONLY='tidy asan')
@@ -363,7 +363,7 @@ sanitize:
 SIMULATORS := $(if $(filter tsan,$(MODE)),,sim system-sim)
 .PHONY: tested
 tested: programs $(MEDIA_TESTS) $(UNITS:%=$(B)/%) $(SIMULATORS:%=$(B)/quipu-%)
-	$(RUN_TESTS) unit $(SIMULATORS) $(if $(SIMULATORS),hostile-sim) scenario
+	$(RUN_TESTS) unit $(SIMULATORS) $(if $(SIMULATORS),hostile-sim fuzz-smoke) scenario
 fuzz-smoke: B = build/asan
 fuzz-smoke: | build/.setup build/deps/.done
 	$(RUN_TESTS) fuzz-smoke
