@@ -155,7 +155,7 @@ static const struct problem {
 	  "cannot approve the member: the account has no keys yet" },
 	{ "unavailable", QUIPU_ERR_SERVER,
 	  "cannot change the group: a device list is unavailable; try again later" },
-	{ "group-busy", QUIPU_ERR_BUSY,
+	{ "group-contended", QUIPU_ERR_BUSY,
 	  "cannot change the group: other members keep changing it; try again later" },
 	{ "group-history", QUIPU_ERR_VERIFY,
 	  "the server returned a group change that failed verification" },

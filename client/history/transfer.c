@@ -58,10 +58,9 @@ _Static_assert(TIMELINE_RECORD_MAX <= 2 * SPLIT_AT, "a record must fit in two ch
 #define QUERY_MARGIN_MS 86400000 /* a message reaches different shards at different times */
 
 #define PREKEYS_PATIENCE_US 30000000 /* see `patience_us` */
-
-/* A place in the transfer, between two chunks. */
 #define FROM_THE_START 1 /* as `late`: the further transfer is complete, with the contacts */
 
+/* A place in the transfer, between two chunks. */
 struct position {
 	struct timeline_cursor cursor;
 	uint64_t index;	   /* of the next chunk */
@@ -645,7 +644,7 @@ static void import_records(struct quipu *q, struct receiver *r, const struct buf
 	}
 }
 
-/* Only its pins count, because those of a stolen linked device would outlast the removal. */
+/* Only the primary device's pins count. Those of a stolen device would outlast its removal. */
 static bool is_primary_device(struct quipu *q, uint32_t device)
 {
 	struct sessions_peer_info me;

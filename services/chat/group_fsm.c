@@ -3,7 +3,7 @@
  *
  * Each change increments the group epoch. A send must name the current epoch, which shows that its
  * sender knew the current members. So must a change, and members could therefore prevent their own
- * removal with a stream of changes. An admin that loses such a race gets the next epoch reserved.
+ * removal with a stream of changes. An admin that loses such a race gets the group reserved.
  *
  * A `stamp` is the Lamport timestamp of a new record. */
 #include "services/chat/group_fsm.h"
@@ -145,7 +145,7 @@ static void save_state(struct fsm *m, const struct groupstate *s)
 	memcpy(row->state, b.data, b.len);
 	row->epoch = s->epoch;
 	row->rules = s->rules;
-	if (!is_reserved(m, row))
+	if (!is_reserved(m, row)) /* a change after the deadline allows a new reservation */
 		row->reserved_until_ms = 0;
 	buf_release(&b);
 }

@@ -23,8 +23,8 @@ enum {
 	LINKING_KEM_SEED = 32,	/* the private key */
 	LINKING_NAME_MAX = 128, /* bytes */
 	LINKING_DIGITS = 6,
-	LINKING_KEY_LOG_MAX =
-		6000, /* bytes; enough for the most witnesses with the longest names */
+	/* In bytes; enough for the most witnesses with the longest names. */
+	LINKING_KEY_LOG_MAX = 6000,
 };
 
 /* The new device's public keys: for the KEM, for its identity and for authentication. */

@@ -229,8 +229,10 @@ static enum sessions_call next_group_call(struct session_manager *m, struct sess
 	}
 	if (clock_us(m->cfg.clock) < g->retry_us)
 		return CALL_NONE;
-	/* Other members can keep the fetches going, which must not delay their removal. */
-	if (g->pending && (g->pending->fetched || !g->want_changes) && groups_change_is_ready(m, g))
+	/* Other members can keep the fetches going, which must not delay their removal. A change
+	 * that keeps failing must not delay the fetches either. */
+	if (g->pending && !g->tries && (g->pending->fetched || !g->want_changes) &&
+	    groups_change_is_ready(m, g))
 		return groups_prepare_change_request(m, g);
 	if (g->want_changes) {
 		m->request->group_epoch = g->state.epoch;

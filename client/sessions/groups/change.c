@@ -346,7 +346,8 @@ static void on_pending_change_response(struct session_manager *m, struct session
 			groups_on_change_committed(m, g);
 	} else if (status == 409 && ++g->pending->conflicts > SESSIONS_TRIES_MAX) {
 		/* Sends and a leave wait for this change, so it must not last for ever. */
-		groups_finish_change(m, g, strcmp(problem, "refused") ? problem : "group-busy");
+		groups_finish_change(m, g,
+				     strcmp(problem, "refused") ? problem : "group-contended");
 	} else if (status != 409 || !prepare_retry(m, g, problem, body, n)) {
 		/* The server returns 404 to a non-member whose invite is invalid. */
 		groups_finish_change(m, g,

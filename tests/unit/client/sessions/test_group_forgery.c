@@ -328,7 +328,7 @@ static void change_that_keeps_losing_fails_and_lets_the_member_leave(void **stat
 	alice->outage.body = "{\"type\":\"/problems/group-reserved\"}";
 	for (unsigned s = 0; s < 60; s++)
 		fixture_advance_ms(&f, 1000);
-	assert_string_equal(alice->group_reject_reason, "group-busy");
+	assert_string_equal(alice->group_reject_reason, "group-contended");
 	request = (struct sessions_group_request){ .action = GROUPCHANGE_LEAVE };
 	AZ(sessions_group_change(alice->sessions, f.group, &request, NULL));
 }
