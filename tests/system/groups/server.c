@@ -120,6 +120,9 @@ static void respond_to_fetch(struct victim *v, struct forged_response *response)
 		return;
 	}
 	if (v->frozen || v->offered.len) {
+		/* Past the cutoff, the device rightly rejects the withheld changes of old lists. */
+		v->d->deceived |= cast.removal_epoch &&
+				  json_array_size(json_object_get(response->json, "changes"));
 		changes = json_array();
 		if (v->offered.len)
 			json_array_append_new(changes, json_bytes(v->offered.data, v->offered.len));
