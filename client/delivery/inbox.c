@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define LONG_ABSENCE_S 86400
 #define PAGE_RECORDS_MAX 500
 
 /* A pending delivery_fetch() call, with its arguments. */
@@ -94,10 +95,10 @@ static void schedule_ack(struct delivery_engine *eng)
 		in->ack_due_us = now;
 }
 
-static void skip_gap(struct delivery_engine *eng, uint64_t from, uint64_t to, bool truncated)
+static void skip_gap(struct delivery_engine *eng, uint64_t from, uint64_t to, bool long_absence)
 {
 	struct delivery_event ev = {
-		.type = DELIVERY_EV_GAP, .from = from, .to = to, .truncated = truncated
+		.type = DELIVERY_EV_GAP, .from = from, .to = to, .long_absence = long_absence
 	};
 
 	eng->meta.cursor = to;
@@ -217,6 +218,14 @@ void delivery_decrypt_deferred(struct delivery_engine *eng,
 
 /* ---- records -------------------------------------------------------------- */
 
+/* An expired record stays in the inbox until retention trims its segment, so no truncation is
+ * reported. If the segment is compacted instead, the record loses its TTL too. */
+static bool is_missed_message(const struct client_record *r)
+{
+	return (r->cls == CLASS_MESSAGE || r->cls == CLASS_CONTROL) &&
+	       (!r->ttl || r->ttl >= LONG_ABSENCE_S);
+}
+
 void inbox_on_deliver(struct delivery_engine *eng, const struct wire *w)
 {
 	struct delivery_inbox *in = eng->inbox;
@@ -250,7 +259,7 @@ void inbox_on_deliver(struct delivery_engine *eng, const struct wire *w)
 	if (r.stamp > in->stamp)
 		in->stamp = r.stamp;
 	if (r.flags & CLIENT_RECORD_GONE) {
-		skip_gap(eng, r.n, r.n, false);
+		skip_gap(eng, r.n, r.n, is_missed_message(&r));
 		return;
 	}
 	eng->dirty = true;

@@ -712,7 +712,7 @@ static void on_delivery(struct quipu *q, const struct delivery_event *ev,
 	else if (ev->type == DELIVERY_EV_RECORD && content &&
 		 content->kind == CONTENT_HISTORY_QUERY && ev->record->from == q->account)
 		on_query(q, ev->record->device, content->data);
-	else if (ev->type == DELIVERY_EV_GAP && ev->truncated)
+	else if (ev->type == DELIVERY_EV_GAP && ev->long_absence)
 		on_gap(q);
 	else if (ev->type == DELIVERY_EV_STATE && ev->state == DELIVERY_CATCHUP)
 		q->history_transfer->first_stamp = 0;

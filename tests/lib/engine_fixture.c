@@ -32,6 +32,7 @@ static void on_event(void *arg, const struct delivery_event *ev)
 	o->state = ev->state;
 	o->from = ev->from;
 	o->to = ev->to;
+	o->long_absence = ev->long_absence;
 	o->n_records = ev->n_records;
 	if (ev->reason)
 		snprintf(o->reason, sizeof o->reason, "%s", ev->reason);
@@ -232,25 +233,32 @@ void gateway_send_deliver(struct engine_fixture *d, uint64_t n, uint64_t lamport
 	gateway_send_deliver_from(d, n, lamport, 9, 0);
 }
 
+void gateway_make_deliver(struct wire *w, uint64_t n, uint64_t lamport, uint64_t from,
+			  uint32_t flags)
+{
+	static uint8_t mid[16];
+
+	memcpy(mid, &n, sizeof n);
+	wire_start(w, WIRE_DELIVER);
+	wire_set(w, W_N, n);
+	wire_set(w, W_FROM, from);
+	wire_set(w, W_DEV, 1);
+	wire_set(w, W_SEQ, n);
+	wire_put(w, W_MID, mid, 16);
+	wire_set(w, W_LAMPORT, lamport);
+	wire_set(w, W_STAMP, lamport);
+	wire_set(w, W_TIME, 5);
+	wire_set(w, W_CLASS, 1);
+	wire_set(w, W_FLAGS, flags);
+	wire_put(w, W_BODY, "hello", 5);
+}
+
 void gateway_send_deliver_from(struct engine_fixture *d, uint64_t n, uint64_t lamport,
 			       uint64_t from, uint32_t flags)
 {
-	uint8_t mid[16] = { 0 };
 	struct wire w;
 
-	memcpy(mid, &n, sizeof n);
-	wire_start(&w, WIRE_DELIVER);
-	wire_set(&w, W_N, n);
-	wire_set(&w, W_FROM, from);
-	wire_set(&w, W_DEV, 1);
-	wire_set(&w, W_SEQ, n);
-	wire_put(&w, W_MID, mid, 16);
-	wire_set(&w, W_LAMPORT, lamport);
-	wire_set(&w, W_STAMP, lamport);
-	wire_set(&w, W_TIME, 5);
-	wire_set(&w, W_CLASS, 1);
-	wire_set(&w, W_FLAGS, flags);
-	wire_put(&w, W_BODY, "hello", 5);
+	gateway_make_deliver(&w, n, lamport, from, flags);
 	gateway_send_frame(d, &w);
 }
 

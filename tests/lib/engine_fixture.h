@@ -17,7 +17,7 @@ struct device_event {
 	char reason[64];
 	uint64_t n, seq, from, to;
 	enum client_outcome outcome;
-	bool dup;
+	bool dup, long_absence;
 	uint8_t mid[16];
 	uint32_t flags;
 	size_t n_records;
@@ -69,6 +69,9 @@ void gateway_send_ack(struct engine_fixture *d, uint64_t seq, uint64_t lamport, 
 void gateway_send_deliver(struct engine_fixture *d, uint64_t n, uint64_t lamport);
 void gateway_send_deliver_from(struct engine_fixture *d, uint64_t n, uint64_t lamport,
 			       uint64_t from, uint32_t flags);
+/* Only builds that frame, which is valid until the next call. */
+void gateway_make_deliver(struct wire *w, uint64_t n, uint64_t lamport, uint64_t from,
+			  uint32_t flags);
 /* The error refers to the request `send`, or to the whole session if `send` is NULL. */
 void gateway_send_error(struct engine_fixture *d, const struct wire *send, const char *name,
 			unsigned status, unsigned code);

@@ -2,6 +2,7 @@
  * acks after syncing, close codes, reconnect backoff and the WebSocket upgrade. The test acts as
  * the gateway (tests/lib/engine_fixture.h). */
 #include "base/codec/base64.h"
+#include "base/proto/message_class.h"
 #include "base/proto/wsframe.h"
 #include "client/delivery/upgrade.h"
 #include "tests/lib/engine_fixture.h"
@@ -93,6 +94,32 @@ static void missing_inbox_numbers_are_reported_as_a_gap(void **state)
 	assert_int_equal(device_last(d, DELIVERY_EV_GAP)->from, 2);
 	assert_int_equal(device_last(d, DELIVERY_EV_GAP)->to, 4);
 	assert_int_equal(delivery_cursor(d->client), 5);
+}
+
+/* A TTL of 0 is that of a compacted record. */
+static void only_a_lasting_message_that_is_gone_shows_a_long_absence(void **state)
+{
+	static const struct {
+		uint32_t cls, ttl_s;
+		bool long_absence;
+	} cases[] = { { CLASS_MESSAGE, 30 * 86400, true },
+		      { CLASS_MESSAGE, 0, true },
+		      { CLASS_MESSAGE, 60, false },
+		      { CLASS_RECEIPT, 7 * 86400, false } };
+	struct engine_fixture *d = *state;
+	struct wire w;
+
+	device_go_live(d);
+	for (unsigned i = 0; i < sizeof cases / sizeof *cases; i++) {
+		gateway_make_deliver(&w, i + 1, 5, DEVICE_ACCOUNT + 1, CLIENT_RECORD_GONE);
+		wire_set(&w, W_CLASS, cases[i].cls);
+		if (cases[i].ttl_s)
+			wire_set(&w, W_TTL, cases[i].ttl_s);
+		gateway_send_frame(d, &w);
+		assert_int_equal(device_last(d, DELIVERY_EV_GAP)->from, i + 1);
+		assert_int_equal(device_last(d, DELIVERY_EV_GAP)->long_absence,
+				 cases[i].long_absence);
+	}
 }
 
 static void ack_is_sent_after_the_store_syncs(void **state)
@@ -790,6 +817,7 @@ int main(void)
 		T(maximum_lamport_timestamp_is_ignored),
 		T(own_copy_flag_is_cleared_for_other_senders),
 		T(missing_inbox_numbers_are_reported_as_a_gap),
+		T(only_a_lasting_message_that_is_gone_shows_a_long_absence),
 		T(ack_is_sent_after_the_store_syncs),
 		T(half_a_window_is_acknowledged_immediately),
 		T(unsynced_records_are_redelivered_after_a_crash),
