@@ -105,7 +105,7 @@ struct delivery_event {
 	const struct client_record *record;
 	const struct client_settled *settled;
 	uint64_t from, to;
-	bool long_absence; /* it has caused the gap, and not the short TTL of one record */
+	bool long_absence; /* retention has caused the gap, and not one record's own TTL */
 	/* The next four fields are set for DELIVERY_EV_PAGE. */
 	const struct client_record *records;
 	size_t n_records;

@@ -11,7 +11,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define LONG_ABSENCE_S 86400
 #define PAGE_RECORDS_MAX 500
 
 /* A pending delivery_fetch() call, with its arguments. */
@@ -218,12 +217,11 @@ void delivery_decrypt_deferred(struct delivery_engine *eng,
 
 /* ---- records -------------------------------------------------------------- */
 
-/* An expired record stays in the inbox until retention trims its segment, so no truncation is
- * reported. If the segment is compacted instead, the record loses its TTL too. */
+/* A message without a TTL of its own is gone only after retention has compacted its segment. One
+ * with a TTL is a disappearing message, which no other device would pass on. */
 static bool is_missed_message(const struct client_record *r)
 {
-	return (r->cls == CLASS_MESSAGE || r->cls == CLASS_CONTROL) &&
-	       (!r->ttl || r->ttl >= LONG_ABSENCE_S);
+	return (r->cls == CLASS_MESSAGE || r->cls == CLASS_CONTROL) && !r->ttl;
 }
 
 void inbox_on_deliver(struct delivery_engine *eng, const struct wire *w)

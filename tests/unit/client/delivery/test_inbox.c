@@ -96,16 +96,15 @@ static void missing_inbox_numbers_are_reported_as_a_gap(void **state)
 	assert_int_equal(delivery_cursor(d->client), 5);
 }
 
-/* A TTL of 0 is that of a compacted record. */
 static void only_a_lasting_message_that_is_gone_shows_a_long_absence(void **state)
 {
 	static const struct {
 		uint32_t cls, ttl_s;
 		bool long_absence;
-	} cases[] = { { CLASS_MESSAGE, 30 * 86400, true },
+	} cases[] = { { CLASS_CONTROL, 0, true },
 		      { CLASS_MESSAGE, 0, true },
-		      { CLASS_MESSAGE, 60, false },
-		      { CLASS_RECEIPT, 7 * 86400, false } };
+		      { CLASS_MESSAGE, 86400, false },
+		      { CLASS_RECEIPT, 0, false } };
 	struct engine_fixture *d = *state;
 	struct wire w;
 
