@@ -9,7 +9,7 @@ struct group_row {
 	uint32_t epoch;
 	uint32_t rules;		    /* GROUPRULES_* */
 	uint64_t last_n;	    /* sequence number of the group's latest record */
-	uint64_t reserved_until_ms; /* Unix time until which only admins may change the group */
+	uint64_t reserved_until_ms; /* Unix time until which the group is reserved for admins */
 	uint8_t state[];	    /* see groupstate_encode() */
 } PACKED;
 

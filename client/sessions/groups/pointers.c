@@ -57,6 +57,7 @@ void groups_on_body_response(struct session_manager *m, struct sessions_group *g
 	uint64_t record_n = p->entries[p->next++].n;
 	struct buf body = BUF_INIT;
 
+	g->tries = 0;
 	/* If the body is no longer available, the message is reported as unreadable. */
 	if (status == 200)
 		directory_parse_body(json, n, &body);
