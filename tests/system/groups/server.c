@@ -110,6 +110,25 @@ void group_server_replay(struct victim *v)
 
 /* ---- Responses --------------------------------------------------------------------------- */
 
+/* If such a change is withheld until the cutoff, the device rightly rejects it afterwards. */
+static bool has_change_of_old_list(const json_t *page)
+{
+	struct buf b = BUF_INIT;
+	struct groupchange c;
+	bool found = false;
+	json_t *item;
+	size_t i;
+
+	json_array_foreach(json_object_get(page, "changes"), i, item) {
+		buf_clear(&b);
+		found |= json_get_buf(item, &b) && !groupchange_decode(&c, b.data, b.len, NULL) &&
+			 c.device && c.actor == cast.attackers[LAPTOP].account &&
+			 c.list.epoch < cast.removal_epoch;
+	}
+	buf_release(&b);
+	return found;
+}
+
 static void respond_to_fetch(struct victim *v, struct forged_response *response)
 {
 	json_t *changes;
@@ -120,9 +139,7 @@ static void respond_to_fetch(struct victim *v, struct forged_response *response)
 		return;
 	}
 	if (v->frozen || v->offered.len) {
-		/* Past the cutoff, the device rightly rejects the withheld changes of old lists. */
-		v->d->deceived |= cast.removal_epoch &&
-				  json_array_size(json_object_get(response->json, "changes"));
+		v->d->deceived |= has_change_of_old_list(response->json);
 		changes = json_array();
 		if (v->offered.len)
 			json_array_append_new(changes, json_bytes(v->offered.data, v->offered.len));
