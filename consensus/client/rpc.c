@@ -6,6 +6,7 @@
 #include "consensus/runtime/node_core.h"
 #include "consensus/runtime/trace.h"
 #include "consensus/shard/leader_cache.h"
+#include "consensus/shard/shard.h"
 
 static void rpc_respond(struct node *n, const struct waiter *w, int status,
 			const struct fsm_result *r)
@@ -54,18 +55,22 @@ static void serve(struct node *n, uint64_t peer, struct cursor *c, bool is_query
 			    .connection = node_peer(n, peer)->connection,
 			    .id = cursor_u64(c) };
 	uint32_t shard = cursor_u32(c);
+	uint64_t term = is_query ? 0 : cursor_u64(c);
 	struct shard *s = node_find_shard(n, shard);
 	int rv = rejection_status(s, shard);
 
 	if (!is_permitted(n, peer, is_query, c))
 		rv = ERR_PERM;
+	else if (!is_query && !c->bad && s && term < s->term)
+		rv = ERR_NOT_LEADER;
 	else if (!c->bad && s && cursor_left(c) <= CMD_MAX)
 		rv = is_query ? shard_query(s, c->p, cursor_left(c), &w) :
 				shard_propose(s, c->p, cursor_left(c), &w, node_trace_received(n));
-	if (rv == ERR_NOT_LEADER)
-		leader_cache_redirect(n, s, peer);
 	if (rv)
 		rpc_respond(n, &w, rv, NULL);
+	/* The hint may name this node, which the response evicts from the peer's cache. */
+	if (rv == ERR_NOT_LEADER)
+		leader_cache_redirect(n, s, peer);
 }
 
 static void on_propose(void *arg, uint64_t peer, struct cursor *c)

@@ -2,12 +2,16 @@
  * serves them on the leader's node.
  *
  * Peer messages, little-endian, after the type byte:
- *   PROPOSE  request ID u64, shard u32, command
+ *   PROPOSE  request ID u64, shard u32, term u64, command
  *   QUERY    request ID u64, shard u32, query
  *   RESULT   request ID u64, status i32, result if the status is 0
  *
  * The client chooses the IDs. When a connection is lost, its commands fail with
- * ERR_UNKNOWN_OUTCOME and its queries with ERR_UNAVAILABLE. */
+ * ERR_UNKNOWN_OUTCOME and its queries with ERR_UNAVAILABLE.
+ *
+ * A command carries the latest term that its sender knew, and a leader of a later term refuses it.
+ * Otherwise an attempt that the network has held back could be applied after its retry at another
+ * leader, and undo the commands that followed. */
 #ifndef QUIPU_CONSENSUS_CLIENT_RPC_H
 #define QUIPU_CONSENSUS_CLIENT_RPC_H
 

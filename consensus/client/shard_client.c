@@ -248,7 +248,7 @@ static int forward_to_leader(struct shard *s, uint8_t type, const void *request,
 			     struct shard_call *c)
 {
 	struct node *n = s->node;
-	uint64_t peer = leader_cache_route(n, s);
+	uint64_t peer = leader_cache_route(n, s), term;
 	struct buf *msg;
 	int rv;
 
@@ -259,6 +259,10 @@ static int forward_to_leader(struct shard *s, uint8_t type, const void *request,
 	msg = node_message_begin(n, type);
 	buf_u64(msg, call_priv(c)->id);
 	buf_u32(msg, s->id);
+	if (type == MSG_PROPOSE) {
+		leader_cache_get(s, &term);
+		buf_u64(msg, term);
+	}
 	buf_put(msg, request, len);
 	if (type == MSG_PROPOSE && trace_is_active(&call_priv(c)->span))
 		node_trace_wrap(msg, &call_priv(c)->span.context);

@@ -134,7 +134,8 @@ void leader_cache_redirect(struct node *n, const struct shard *s, uint64_t peer)
 	uint64_t term, leader = leader_cache_get(s, &term);
 	struct buf *msg;
 
-	if (!leader || leader == peer || leader == node_id(n))
+	if (!leader || leader == peer ||
+	    (leader == node_id(n) && (!node_leads(n, s->id) || node_is_stopping(n))))
 		return;
 	msg = node_message_begin(n, MSG_LEADERS);
 	encode_entry(msg, s->id, leader, term);

@@ -26,7 +26,7 @@ uint64_t leader_cache_lookup(const struct node *n, uint32_t shard, uint64_t *ter
 /* Reports the status of a request to `peer`. ERR_NOT_LEADER and ERR_UNAVAILABLE evict the peer. */
 void leader_cache_on_status(struct node *n, uint32_t shard, uint64_t peer, int status);
 
-/* Sends a leader hint to a peer whose request was misdirected. */
+/* Sends a leader hint to a peer whose request was misdirected, or had an old term. */
 void leader_cache_redirect(struct node *n, const struct shard *s, uint64_t peer);
 
 /* Announces that this node has become the leader of `s`. */

@@ -73,8 +73,8 @@ class PeerConnection:
     def may_send(self, request):
         """Returns whether the node accepts a request for shard 0 as a command or as a query."""
         denied = []
-        for kind in (MSG_PROPOSE, MSG_QUERY):
-            self.send(struct.pack("<BQI", kind, 4711, 0) + request)
+        for kind, term in (MSG_PROPOSE, b"\xff" * 8), (MSG_QUERY, b""):
+            self.send(struct.pack("<BQI", kind, 4711, 0) + term + request)
             while (message := self.receive())[:9] != struct.pack("<BQ", MSG_RESULT, 4711):
                 pass
             denied.append(struct.unpack_from("<i", message, 9)[0] == ERR_PERM)

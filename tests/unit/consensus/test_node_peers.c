@@ -7,6 +7,7 @@
 #include "consensus/node_peers.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/runtime/owner.h"
+#include "consensus/shard/leader_cache.h"
 #include "services/client.h"
 #include "tests/lib/operation.h"
 #include "tests/lib/sim_cluster.h"
@@ -30,6 +31,7 @@ static struct fixture {
 	size_t queued;	/* reported size of the send queue */
 	int send_error; /* if nonzero, sending RECORDS fails with this error */
 	unsigned send_failures, starts, ends, replies, forwarded;
+	uint8_t last_type;
 	uint64_t last_id; /* ID in the last message sent */
 	int reply_status; /* status in the last RESULT */
 	uint64_t last_n;  /* sequence number of the last record sent */
@@ -53,6 +55,7 @@ static int net_send(struct net *net, uint64_t peer, const void *header, size_t l
 	assert_int_equal(peer, PEER);
 	assert_int_equal(n, 0);
 	fx->forwarded += type == PROPOSE;
+	fx->last_type = type;
 	fx->last_id = cursor_u64(&c);
 	if (type == RECORDS && fx->send_error) {
 		fx->send_failures++;
@@ -304,7 +307,7 @@ static void test_page_query_is_busy_while_send_queue_is_long(void **state)
 }
 
 /* Delivers a command from the peer without running the node, so the command is still pending. */
-static void forward_send(uint64_t request_id, uint64_t seq)
+static void forward_send(uint64_t request_id, uint64_t term, uint64_t seq)
 {
 	struct cmd c = make_send(seq);
 	struct buf b = BUF_INIT;
@@ -312,21 +315,40 @@ static void forward_send(uint64_t request_id, uint64_t seq)
 	buf_u8(&b, PROPOSE);
 	buf_u64(&b, request_id);
 	buf_u32(&b, 0);
+	buf_u64(&b, term);
 	cmd_encode(&b, &c);
 	node_dispatch_message(fx->node, PEER, b.data, b.len);
 	buf_release(&b);
+}
+
+static uint64_t current_term(void)
+{
+	uint64_t term;
+
+	leader_cache_lookup(fx->node, 0, &term);
+	return term;
+}
+
+static void test_command_of_an_earlier_term_is_refused_with_a_hint(void **state)
+{
+	(void)state;
+	forward_send(77, current_term() - 1, 1);
+	assert_int_equal(fx->reply_status, ERR_NOT_LEADER);
+	assert_int_equal(fx->last_type, MSG_LEADERS);
+	send_one(1);
+	assert_false(fx->result.send.dup);
 }
 
 /* A restarted peer reuses request IDs, and would take the response for that of a new request. */
 static void test_response_is_dropped_after_reconnection(void **state)
 {
 	(void)state;
-	forward_send(77, 1);
+	forward_send(77, current_term(), 1);
 	peer_table_disconnect(fx->node, PEER);
 	peer_table_connect(fx->node, PEER);
 	send_one(2); /* succeeds only after the peer's command was applied */
 	assert_int_equal(fx->replies, 0);
-	forward_send(77, 3);
+	forward_send(77, current_term(), 3);
 	send_one(4);
 	assert_int_equal(fx->replies, 1);
 	assert_int_equal(fx->reply_status, 0);
@@ -481,6 +503,7 @@ int main(void)
 		T(test_window_is_respected_after_send_failure),
 		T(test_page_query_is_busy_while_send_queue_is_long),
 		T(test_response_is_dropped_after_reconnection),
+		T(test_command_of_an_earlier_term_is_refused_with_a_hint),
 		T(test_malformed_command_is_not_proposed),
 		T(test_nearly_full_disk_rejects_sends),
 		T(test_corruption_during_apply_stops_only_the_shard),
