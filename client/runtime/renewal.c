@@ -3,9 +3,10 @@
  * The server decides whether a token is valid. A rejected token is renewed whatever the local
  * clock shows, which serves only to renew it before that happens.
  *
- * A refresh secret can be used once, and the server treats any other reuse as theft. Its successor
- * is therefore stored before the request is sent, the request is repeated unchanged until it has
- * been answered, and only the holder of the device sends it. */
+ * A refresh secret can be used once. Its successor is therefore stored before the request is sent,
+ * the request is repeated unchanged until it has been answered, and only the holder of the device
+ * sends it. If the secret has been used nevertheless, the device has been copied. It then removes
+ * itself from the account, because the copy may be a thief's. */
 #include "base/backoff.h"
 #include "client/runtime/credentials_impl.h"
 
@@ -29,8 +30,41 @@ static void accept_renewal(struct quipu *q, const char *token, json_int_t lifeti
 	credentials_on_new_token(q);
 }
 
+static void post_refresh(struct runtime_op *op, const uint8_t next_hash[SHA256_LEN],
+			 void (*on_response)(struct runtime_op *, const struct runtime_response *))
+{
+	const struct credentials *k = &op->q->runtime->auth->credentials;
+	uint8_t signature[SIGN_LEN];
+
+	sessions_sign_refresh(op->q->sessions, k->refresh, next_hash, signature);
+	runtime_op_request(
+		op,
+		&(struct runtime_request){
+			.method = "POST",
+			.repeatable = true,
+			.path = "/v1/tokens/refresh",
+			.anonymous = true,
+			.json = json_pack("{s:o,s:I,s:o,s:o,s:o}", "account", json_id(k->account),
+					  "device", (json_int_t)k->device, "present",
+					  json_bytes(k->refresh, sizeof k->refresh), "next",
+					  json_bytes(next_hash, SHA256_LEN), "signature",
+					  json_bytes(signature, sizeof signature)) },
+		on_response);
+}
+
+static void on_refusal(struct runtime_op *op, const struct runtime_response *r)
+{
+	/* The server deletes a removed device's refresh secret. The gateway of another cluster
+	 * gives the same response. */
+	if (r->status == 401 && strcmp(r->problem, "token-invalid") == 0)
+		credentials_stop(op->q, "device-unknown");
+	else if (!runtime_stop_if_removed(op->q, r->status, r->problem))
+		runtime_op_fail_response(op, r, "cannot renew the access token");
+}
+
 static void on_renewal_response(struct runtime_op *op, const struct runtime_response *r)
 {
+	static const uint8_t no_successor[SHA256_LEN];
 	const char *token = json_string_value(json_object_get(r->json, "token"));
 	struct quipu *q = op->q;
 
@@ -44,14 +78,10 @@ static void on_renewal_response(struct runtime_op *op, const struct runtime_resp
 			"cannot renew the access token: the new token is missing, malformed or "
 			"longer than %d bytes",
 			DELIVERY_TOKEN_MAX);
-	} else if (r->status == 403 && strcmp(r->problem, "device-removed") == 0) {
-		credentials_stop(q, "device-removed");
-	} else if (r->status == 401 && strcmp(r->problem, "token-invalid") == 0) {
-		/* The server deletes a removed device's refresh secret. The gateway of another
-		 * cluster gives the same response. */
-		credentials_stop(q, "device-unknown");
+	} else if (r->status == 409 && strcmp(r->problem, "token-used") == 0) {
+		post_refresh(op, no_successor, on_refusal);
 	} else {
-		runtime_op_fail_response(op, r, "cannot renew the access token");
+		on_refusal(op, r);
 	}
 }
 
@@ -79,7 +109,7 @@ static void request_renewal(struct runtime_op *op)
 {
 	struct quipu *q = op->q;
 	struct credentials *k = &q->runtime->auth->credentials;
-	uint8_t hash[SHA256_LEN], signature[SIGN_LEN];
+	uint8_t hash[SHA256_LEN];
 
 	if (!k->has_next) {
 		credentials_begin_update(q);
@@ -88,20 +118,7 @@ static void request_renewal(struct runtime_op *op)
 		credentials_store(q);
 	}
 	sha256(k->next, sizeof k->next, hash);
-	sessions_sign_refresh(q->sessions, k->refresh, hash, signature);
-	runtime_op_request(
-		op,
-		&(struct runtime_request){
-			.method = "POST",
-			.repeatable = true,
-			.path = "/v1/tokens/refresh",
-			.anonymous = true,
-			.json = json_pack("{s:o,s:I,s:o,s:o,s:o}", "account", json_id(k->account),
-					  "device", (json_int_t)k->device, "present",
-					  json_bytes(k->refresh, sizeof k->refresh), "next",
-					  json_bytes(hash, sizeof hash), "signature",
-					  json_bytes(signature, sizeof signature)) },
-		on_renewal_response);
+	post_refresh(op, hash, on_renewal_response);
 }
 
 void renewal_poll(struct quipu *q)

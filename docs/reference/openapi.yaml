@@ -570,6 +570,8 @@ paths:
           $ref: '#/components/responses/token-invalid-limited'
         '403':
           $ref: '#/components/responses/device-removed-limited'
+        '409':
+          $ref: '#/components/responses/token-used-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
@@ -6820,6 +6822,20 @@ components:
               $ref: '#/components/examples/token-invalid'
             token-missing:
               $ref: '#/components/examples/token-missing'
+    token-used-limited:
+      description: '`token-used`: The refresh token has been used already'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            token-used:
+              $ref: '#/components/examples/token-used'
     too-large:
       description: '`too-large`: Too large'
       content:
@@ -7105,6 +7121,11 @@ components:
         type: /problems/forbidden
         title: This device is not allowed to perform the operation
         status: 403
+    token-used:
+      value:
+        type: /problems/token-used
+        title: The refresh token has been used already
+        status: 409
     not-member:
       value:
         type: /problems/not-member

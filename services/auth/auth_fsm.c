@@ -246,10 +246,11 @@ static void record_activity(struct fsm *m, uint64_t account)
 	}
 }
 
-/* Reuse of an old token means that two parties hold it. The server cannot determine which is
- * legitimate, so it removes the device (RFC 9700, section 4.14). */
+/* An old token comes either from a delayed request or from a second holder (RFC 9700, section
+ * 4.14). Only the sender can tell which, so the device is removed only at its own request. */
 OP_HANDLER(auth_refresh)
 {
+	static const uint8_t no_successor[32];
 	struct credentials_row *credentials;
 
 	res->epoch = account_device_epoch(m, req->account, req->device);
@@ -257,14 +258,17 @@ OP_HANDLER(auth_refresh)
 	credentials = credentials_row(m, req->account, req->device);
 	if (!credentials || !res->epoch)
 		return ST_DEVICE_REMOVED;
+	if (auth_equal(req->next_hash, no_successor, 32)) {
+		AZ(account_remove_device(m, req->account, req->device));
+		return ST_DEVICE_REMOVED;
+	}
 	if (auth_equal(credentials->refresh_hash, req->next_hash, 32)) {
 		res->dup = true; /* a retry after a lost response */
 	} else if (auth_equal(credentials->refresh_hash, req->current_hash, 32)) {
 		memcpy(credentials->refresh_hash, req->next_hash, 32);
 		row_dirty(m->store, credentials);
 	} else {
-		AZ(account_remove_device(m, req->account, req->device));
-		return ST_DEVICE_REMOVED;
+		return ST_TOKEN_USED;
 	}
 	record_activity(m, req->account);
 	return ST_OK;

@@ -198,17 +198,17 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		for (i = 0; i < 2; i++)
 			apply(&r[i], &c, index, ms);
 		check_same_result(&r[0].results[0], &r[1].results[0]);
-		/* Repeat a successful refresh with a wrong token, which counts as token theft. */
+		/* Repeat a successful refresh with another successor, as a copy would. */
 		if (refresh && !r->results[0].status &&
 		    refresh->current_hash[0] != refresh->next_hash[0]) {
 			struct auth_refresh_request theft = *refresh;
 
-			theft.next_hash[0] ^= 0x80;
+			theft.next_hash[1] ^= 0x80;
 			c = encode_call(auth_refresh(&theft, NULL));
 			index++;
 			for (i = 0; i < 2; i++)
 				apply(&r[i], &c, index, ms);
-			AN(r[0].results[0].status == ST_DEVICE_REMOVED);
+			AN(r[0].results[0].status == ST_TOKEN_USED);
 			check_same_result(&r[0].results[0], &r[1].results[0]);
 		}
 		if (delay % 8 == 0) {

@@ -7,9 +7,10 @@
  * A refresh token is 32 random bytes that the device generates. The device saves the next
  * token, then sends the current token (`present`) and the SHA-256 of the next one. If `present`
  * matches the stored hash, the shard rotates it. If `next` matches, the request is a retry.
- * Anything else means that the token was copied and reused, and the shard removes the device.
+ * Anything else gets "token-used". A device that receives this for its current token has been
+ * copied, and sends a `next` of zeros, which removes it.
  *
- * So that a leaked old token alone cannot cause this, the device's auth key signs:
+ * So that a leaked token alone is useless, the device's auth key signs:
  *
  *   "quipu/1 refresh", 0, account u64, device u32 (big endian), present 32, next 32 */
 #include "base/crypto/hash.h"

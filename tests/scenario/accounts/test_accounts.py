@@ -229,11 +229,12 @@ def test_refresh_tokens(node, new_phone):
     assert call(address, "POST", "/v1/tokens/refresh", body).status == 200  # retry
     phone.refresh_secret = next_secret
     assert phone.refresh(address).status == 200
+    assert call(address, "POST", "/v1/tokens/refresh", body).problem == "token-used"  # delayed
     assert call(address, "GET", "/v1/account", token=phone.token).status == 200
     # A stolen refresh secret is useless without the device key, and does not revoke the device.
     other = new_phone()
     for wrong in (phone.refresh_body(b"x", key=other.auth),
-                  phone.refresh_body(b"x", first, other.auth),
+                  phone.refresh_body(None, first, other.auth),
                   {**phone.refresh_body(b"x"), "device": 9},
                   {**phone.refresh_body(b"x"), "account": "4f0c9a1be2d37715"}):
         result = call(address, "POST", "/v1/tokens/refresh", wrong)
@@ -248,6 +249,8 @@ def test_refresh_tokens(node, new_phone):
     async def reuse_old_secret():
         device = await connect(address, phone)
         result = call(address, "POST", "/v1/tokens/refresh", phone.refresh_body(b"x", first))
+        assert (result.status, result.problem) == (409, "token-used")
+        result = call(address, "POST", "/v1/tokens/refresh", phone.refresh_body(None, first))
         assert (result.status, result.problem) == (403, "device-removed")
         await wait_closed(device, 4403)
     run(reuse_old_secret())

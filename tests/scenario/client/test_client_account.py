@@ -132,7 +132,7 @@ def test_a_restored_directory_stops_and_recovers(node, work_dir, registered):
 
 
 def test_a_restored_refresh_secret_stops_the_device(own_node, work_dir):
-    """The server takes the reuse of a secret for theft, and removes the device."""
+    """A device whose secret has been used takes that for theft, and removes itself."""
     people = People(own_node, work_dir / "users")
     people.run("alice", "send", "bob", "one")
     shutil.copytree(people.home / "alice", work_dir / "copy")

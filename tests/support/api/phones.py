@@ -102,9 +102,10 @@ class Phone:
         return self
 
     def refresh_body(self, next_secret, present=None, key=None):
-        """Returns a signed token refresh request that rotates to `next_secret`."""
+        """Returns a signed token refresh request that rotates to `next_secret`. With None, the
+        request removes the device."""
         present = present or self.refresh_secret
-        next_hash = hashlib.sha256(next_secret).digest()
+        next_hash = hashlib.sha256(next_secret).digest() if next_secret else bytes(32)
         message = (b"quipu/1 refresh\0" + bytes.fromhex(self.account) +
                    self.device.to_bytes(4, "big") + present + next_hash)
         return {"account": self.account, "device": self.device,

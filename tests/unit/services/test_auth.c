@@ -257,9 +257,12 @@ static void test_refresh_rotates_token_and_detects_reuse(void **state)
 	checkpoint();
 	restart(true);
 	assert_true(refresh(ALICE, 1, 13, 14).dup);
-	/* Reuse of an older token indicates theft, so the device is removed. */
+	/* Neither a delayed request nor that of a copy changes anything. */
+	assert_int_equal(refresh(ALICE, 1, 12, 13).status, ST_TOKEN_USED);
+	assert_int_equal(refresh(ALICE, 1, 12, 15).status, ST_TOKEN_USED);
+	assert_true(refresh(ALICE, 1, 13, 14).dup);
 	fx->m.events = 0;
-	assert_int_equal(refresh(ALICE, 1, 12, 15).status, ST_DEVICE_REMOVED);
+	assert_int_equal(refresh(ALICE, 1, 12, 0).status, ST_DEVICE_REMOVED);
 	assert_true(fx->m.events & EVENT_DEVICE_REMOVED);
 	assert_int_equal(query_account(ALICE, 1).epoch, 2);
 	assert_int_equal(refresh(ALICE, 1, 14, 15).status, ST_DEVICE_REMOVED);
