@@ -73,11 +73,14 @@ static bool is_recipient(struct quipu *q, uint64_t conversation, uint64_t accoun
 	return !state || groupstate_role(state, account) != GROUP_ROLE_NONE;
 }
 
-/* Only a recipient can confirm a message. */
+/* Only a recipient can confirm a message. One that is being cancelled is hidden, but returns if the
+ * cancellation and the deletion both fail. */
 static bool may_confirm(struct quipu *q, const struct client_record *r, const struct msgrow *row)
 {
-	return msgrow_is_chat(row) && !(row->flags & ROW_REJECTED) && r->from != row->author &&
-	       is_recipient(q, row->conversation, r->from);
+	bool cancelling = row->flags & ROW_CANCELLED && message_kind(row->kind).composed;
+
+	return (msgrow_is_chat(row) || cancelling) && !(row->flags & ROW_REJECTED) &&
+	       r->from != row->author && is_recipient(q, row->conversation, r->from);
 }
 
 static bool account_has_confirmed(struct quipu *q, const struct msgrow *row, uint64_t account)

@@ -169,6 +169,28 @@ static void linking_a_device_gives_no_access_to_confirmed_messages(void **state)
 	assert_false(request_by(EVE, 2, id) || request_by(EVE, 3, id));
 }
 
+static void receipt_counts_while_its_message_is_being_cancelled(void **state)
+{
+	struct client_settled ack = { .to = EVE, .outcome = CLIENT_ACKED, .lamport = 5, .id = 77 };
+	uint64_t id = runtime_fixture_send(&f, EVE, "text");
+	struct msgrow deletion;
+
+	(void)state;
+	list_devices("ab");
+	runtime_fixture_advance(&f, 0);
+	/* With an unknown entry ID the engine settles nothing, as for a transmitted message. */
+	db_exec(f.db, "UPDATE messages SET seq = 77 WHERE id = ?", "i", id);
+	assert_int_equal(quipu_cancel_message(f.q, id, NULL), 0);
+	confirm(1, id);
+	memcpy(ack.mid, row_of(id).mid, sizeof ack.mid);
+	runtime_fixture_engine_event(
+		&f, &(struct delivery_event){ .type = DELIVERY_EV_SETTLED, .settled = &ack });
+	assert_true(msgrow_next_task(f.q, TASK_QUEUED, &deletion));
+	runtime_fixture_settle(&f, deletion.id, "unanswered");
+	assert_false(request_by(EVE, 1, id));
+	assert_true(request_by(EVE, 2, id));
+}
+
 static void receipt_without_an_acknowledgement_keeps_a_message_from_later_devices(void **state)
 {
 	uint64_t id = runtime_fixture_send(&f, EVE, "text");
@@ -413,6 +435,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(device_that_has_confirmed_a_message_cannot_get_it_again),
 		T(linking_a_device_gives_no_access_to_confirmed_messages),
+		T(receipt_counts_while_its_message_is_being_cancelled),
 		T(receipt_without_an_acknowledgement_keeps_a_message_from_later_devices),
 		T(receipt_of_one_member_does_not_affect_another),
 		T(message_id_depends_on_a_secret_of_the_device),
