@@ -225,10 +225,32 @@ static void on_record(struct quipu *q, const struct client_record *r, const stru
 	q->contact_list->outdated = true;
 }
 
+static void on_block_response(struct runtime_op *op, const struct runtime_response *r);
+
+/* The write is conditional, so that an attempt that a stalled gateway holds back cannot undo a later
+ * one. Other writes must not prevent a block, so the last attempt has no condition. */
+static void on_version_fetched(struct runtime_op *op, const struct runtime_response *r)
+{
+	struct contact_op *c = (struct contact_op *)op;
+
+	if (!r->ok) {
+		runtime_op_fail_response(op, r, "cannot update the contact");
+		return;
+	}
+	c->headers[0] = 0;
+	if (c->conflicts < IF_MATCH_CONFLICTS_MAX)
+		if_match_headers(c->headers, r);
+	request_status(c, on_block_response);
+}
+
 static void on_block_response(struct runtime_op *op, const struct runtime_response *r)
 {
-	const struct contact_op *c = (struct contact_op *)op;
+	struct contact_op *c = (struct contact_op *)op;
 
+	if (r->status == 412 && c->conflicts++ < IF_MATCH_CONFLICTS_MAX) {
+		request_list(op, on_version_fetched);
+		return;
+	}
 	if (!r->ok) {
 		runtime_op_fail_response(op, r, "cannot update the contact");
 		return;
@@ -253,7 +275,7 @@ int quipu_block(struct quipu *q, uint64_t account, bool blocked, struct quipu_op
 		return user->error.code;
 	c->account = account;
 	c->status = blocked ? STATUS_BLOCKED : contacts_is_named(q, account) ? STATUS_ACCEPTED : 0;
-	request_status(c, on_block_response);
+	request_list(&c->op, on_version_fetched);
 	return QUIPU_OK;
 }
 
