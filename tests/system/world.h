@@ -108,6 +108,7 @@ struct message {
 	bool confirmed; /* the call succeeded before any crash, so the message must not be lost */
 	bool cancelled; /* quipu_cancel_message() has succeeded */
 	bool withdrawn; /* the sender has cancelled or deleted it, so its text may be gone */
+	bool control_lost; /* an edit, reaction or deletion was reported as not resent, with cause */
 	/* The latest state that the sender has seen. */
 	enum quipu_delivery delivery;
 	char problem[40], waiting[40];
@@ -155,6 +156,8 @@ struct workload {
 	void (*on_event)(struct device *d, const struct quipu_event *event);
 	/* Observes each message that a device transmits, including automatic ones. */
 	void (*on_transmit)(struct device *d, uint64_t to, unsigned message_class);
+	/* Observes each HTTP request on its way to a gateway. */
+	void (*on_request)(struct device *d, const struct http_sim_request *request);
 	void (*on_reregistering)(struct user *u);
 	/* May exempt a message by what the timelines show, before the ledger checks it. */
 	void (*before_check)(struct message *m);

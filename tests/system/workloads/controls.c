@@ -47,7 +47,7 @@ static void check(void)
 		FOR_DEVICES(d) {
 			if (!is_between_friends(m) || m->to->lost_device ||
 			    m->from->user->lost_device || !(m->must_reach & BIT(d)) ||
-			    !m->on[d->index].rows || d->missed_messages)
+			    !m->on[d->index].rows || d->missed_messages || m->control_lost)
 				continue;
 			first = first ? first : d;
 			expect(m->on[d->index].state == m->on[first->index].state,

@@ -10,6 +10,7 @@
 static struct device_clock {
 	struct clock clock;
 	int64_t offset_ms;
+	bool leapt; /* it has been ahead by more than the resend window */
 } clocks[WORLD_DEVICES_MAX];
 
 static struct {
@@ -38,6 +39,7 @@ static void set_clock(const struct device *d)
 	if (d->user->scripted)
 		return;
 	clocks[d->index].offset_ms = one_in(2) ? error_ms : -error_ms;
+	clocks[d->index].leapt |= clocks[d->index].offset_ms >= RESEND_WINDOW_MS;
 	FOR_MESSAGES(m)
 		if (m->from == d && clocks[d->index].offset_ms >= messages[m->number].too_old_ms)
 			messages[m->number].aged = true;
@@ -73,6 +75,11 @@ static void on_event(struct device *d, const struct quipu_event *event)
 	if (!row || (row->kind != QUIPU_MESSAGE_UNDECRYPTABLE && !row->problem[0]))
 		return;
 	FOR_MESSAGES(m) {
+		if (row->control && clocks[d->index].leapt && !strcmp(row->problem, "not-resent") &&
+		    !memcmp(m->mid, row->target.mid, sizeof m->mid)) {
+			m->control_lost = true;
+			count("exempt: control not resent after a leap");
+		}
 		if (memcmp(m->mid, row->mid, sizeof m->mid))
 			continue;
 		if (row->kind == QUIPU_MESSAGE_UNDECRYPTABLE && d->user != m->from->user)
