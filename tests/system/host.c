@@ -113,6 +113,7 @@ static void start_attempt(struct request *r)
 	const struct client_request *q = &r->r;
 	bool fails = d->offline || is_withheld(r);
 	struct buf headers = BUF_INIT;
+	struct http_sim_request request;
 
 	r->timeout_us = now_us() + (fails ? MS : REQUEST_TIMEOUT_US);
 	run_at(r->host, r->timeout_us);
@@ -128,18 +129,18 @@ static void start_attempt(struct request *r)
 	if (q->idempotency_key)
 		buf_printf(&headers, "Idempotency-Key: %s\r\n", q->idempotency_key);
 	buf_u8(&headers, 0);
-	r->exchange = http_exchange_start(
-		server_port(1 + r->gateway),
-		&(struct http_sim_request){ .method = q->method,
-					    .target = q->path,
-					    .headers = (char *)headers.data,
-					    .body = q->body,
-					    .body_len = q->body ? q->body_len : 0,
-					    .address = 0xc6336401 + d->index,
-					    .latency_us = 1 +
-							  random_below(world.config.conn_max_us),
-					    .done = on_response,
-					    .arg = r });
+	request =
+		(struct http_sim_request){ .method = q->method,
+					   .target = q->path,
+					   .headers = (char *)headers.data,
+					   .body = q->body,
+					   .body_len = q->body ? q->body_len : 0,
+					   .address = 0xc6336401 + d->index,
+					   .latency_us = 1 + random_below(world.config.conn_max_us),
+					   .done = on_response,
+					   .arg = r };
+	CALL_WORKLOADS(on_request, r->host->d, &request);
+	r->exchange = http_exchange_start(server_port(1 + r->gateway), &request);
 	buf_release(&headers);
 }
 
