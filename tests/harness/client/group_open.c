@@ -187,6 +187,23 @@ static int populate(const struct harness_options *o, struct device_pool *primary
 	return failed ? e->code : 0;
 }
 
+/* Returns the time of one signature check. Those are half of the work, and take twice as long while
+ * another thread or virtual machine shares the core. */
+static double signature_us(void)
+{
+	const uint8_t seed[SIGN_SEED_LEN] = { 1 };
+	const unsigned rounds = 2000;
+	uint64_t begin_us = bench_now_us();
+	uint8_t signature[SIGN_LEN];
+	struct sign_key key;
+
+	sign_key_from_seed(&key, seed);
+	sign_key32(signature, seed, &key);
+	for (unsigned i = 0; i < rounds; i++)
+		AN(sign_verify_key32(signature, seed, key.public));
+	return (double)(bench_now_us() - begin_us) / rounds;
+}
+
 /* The primary device shares the thread, and sends its history meanwhile. */
 static int open_group(struct device_pool *primary, struct device_pool *linked, struct report *r,
 		      struct err *e)
@@ -208,6 +225,7 @@ static int open_group(struct device_pool *primary, struct device_pool *linked, s
 		return e->code;
 	report_real(r, "open_s", seconds_since(begin_us));
 	report_real(r, "open_cpu_s", (double)cpu_us / 1e6);
+	report_real(r, "signature_us", signature_us());
 	quipu_remove_device(primary->devices[0].q, linked->devices[0].number, &removal);
 	return pool_wait_op(primary, 0, &removal, e);
 }
