@@ -5,7 +5,7 @@
  * (u64) at which the server confirmed it. */
 #include "base/bytes.h"
 #include "client/account/account.h"
-#include "client/runtime/runtime.h"
+#include "client/runtime/if_match.h"
 
 #define CACHE_SIZE 9
 #define CACHE_LIFETIME_MS 600000
@@ -15,12 +15,15 @@ struct settings_op {
 	struct runtime_op common;
 	struct quipu_settings settings;
 	struct quipu_settings *out; /* may be NULL */
+	unsigned conflicts;
 };
 
 static const struct runtime_op_type settings_type = {
 	.size = sizeof(struct settings_op),
 	.needs = RUNTIME_ACTIVE,
 };
+
+static const struct runtime_request get_settings = { .method = "GET", .path = "/v1/settings" };
 
 static bool read_cache(struct quipu *q, bool *presence, uint64_t *time_ms)
 {
@@ -70,9 +73,7 @@ static bool start_fetch(struct quipu *q, struct quipu_settings *settings, struct
 	if (!op)
 		return false;
 	op->out = settings;
-	runtime_op_request(&op->common,
-			   &(struct runtime_request){ .method = "GET", .path = "/v1/settings" },
-			   on_fetched);
+	runtime_op_request(&op->common, &get_settings, on_fetched);
 	return true;
 }
 
@@ -81,10 +82,34 @@ int quipu_get_settings(struct quipu *q, struct quipu_settings *settings, struct 
 	return start_fetch(q, settings, user) ? QUIPU_OK : user->error.code;
 }
 
+static void on_saved(struct runtime_op *common, const struct runtime_response *r);
+
+static void on_version_fetched(struct runtime_op *common, const struct runtime_response *r)
+{
+	const struct quipu_settings *s = &((struct settings_op *)common)->settings;
+	char headers[IF_MATCH_SIZE];
+	struct runtime_request request = { .method = "PUT",
+					   .path = "/v1/settings",
+					   .headers = headers };
+
+	if (!r->ok) {
+		runtime_op_fail_response(common, r, "cannot save the settings");
+		return;
+	}
+	if_match_headers(headers, r);
+	request.json = json_pack("{s:b,s:b,s:b,s:b}", "receipts", s->receipts, "presence",
+				 s->presence, "requests", s->requests, "discovery", s->discovery);
+	runtime_op_request(common, &request, on_saved);
+}
+
 static void on_saved(struct runtime_op *common, const struct runtime_response *r)
 {
+	struct settings_op *op = (struct settings_op *)common;
+
 	if (r->ok)
-		finish_op((struct settings_op *)common);
+		finish_op(op);
+	else if (r->status == 412 && ++op->conflicts < IF_MATCH_CONFLICTS_MAX)
+		runtime_op_request(common, &get_settings, on_version_fetched);
 	else
 		runtime_op_fail_response(common, r, "cannot save the settings");
 }
@@ -92,14 +117,11 @@ static void on_saved(struct runtime_op *common, const struct runtime_response *r
 int quipu_set_settings(struct quipu *q, const struct quipu_settings *s, struct quipu_op *user)
 {
 	struct settings_op *op = runtime_op_start(q, &settings_type, user);
-	struct runtime_request request = { .method = "PUT", .path = "/v1/settings" };
 
 	if (!op)
 		return user->error.code;
 	op->settings = *s;
-	request.json = json_pack("{s:b,s:b,s:b,s:b}", "receipts", s->receipts, "presence",
-				 s->presence, "requests", s->requests, "discovery", s->discovery);
-	runtime_op_request(&op->common, &request, on_saved);
+	runtime_op_request(&op->common, &get_settings, on_version_fetched);
 	return QUIPU_OK;
 }
 

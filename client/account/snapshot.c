@@ -2,12 +2,11 @@
  * server, using ETags for optimistic concurrency control. This happens once a day and during
  * linking. */
 #include "client/account/account.h"
+#include "client/runtime/if_match.h"
 #include "client/sessions/account_state.h"
 
 #include <stdio.h>
 
-#define ATTEMPTS_MAX 4 /* another device may upload concurrently */
-#define ETAG_MAX 64
 #define CHECK_INTERVAL_US (3600ull * 1000000)
 #define OVERDUE_RETRY_US 60000000
 #define REQUEST_DELAY_US 5000000 /* lets the delta that caused a request be acknowledged first */
@@ -45,41 +44,21 @@ static void on_uploaded(struct runtime_op *common, const struct runtime_response
 
 	if (r->ok)
 		finish_sync(op);
-	else if (r->status == 412 && ++op->snapshot_attempts < ATTEMPTS_MAX)
+	else if (r->status == 412 && ++op->snapshot_attempts < IF_MATCH_CONFLICTS_MAX)
 		fetch_snapshot(op);
 	else
 		abandon_after_response(op, r);
 }
 
-/* Builds the request headers that replace exactly the snapshot in `fetched`. */
-static bool format_headers(char *out, size_t size, const struct runtime_response *fetched)
-{
-	static const char type[] = "Content-Type: application/json\r\n";
-	size_t i, n;
-	const char *etag = client_response_header(fetched->http, "etag", &n);
-
-	if (!fetched->ok) {
-		snprintf(out, size, "%sIf-None-Match: *\r\n", type);
-		return true;
-	}
-	if (!etag || n == 0 || n > ETAG_MAX)
-		return false;
-	for (i = 0; i < n; i++)
-		if (etag[i] <= ' ' || etag[i] > '~')
-			return false;
-	snprintf(out, size, "%sIf-Match: %.*s\r\n", type, (int)n, etag);
-	return true;
-}
-
 static void upload_snapshot(struct account_op *op, const struct runtime_response *fetched)
 {
-	char headers[64 + ETAG_MAX];
+	char headers[IF_MATCH_SIZE];
 	struct runtime_request request = { .method = "PUT",
 					   .path = "/v1/state",
 					   .headers = headers };
 	struct buf encrypted = BUF_INIT;
 
-	if (!format_headers(headers, sizeof headers, fetched)) {
+	if (!if_match_headers(headers, fetched)) {
 		abandon_sync(op, QUIPU_ERR_SERVER, "the response has no valid ETag");
 		return;
 	}

@@ -5,9 +5,8 @@
 #include "base/map.h"
 #include "client/contacts/backoff.h"
 #include "client/contacts/contact_list.h"
-#include "client/contacts/if_match.h"
 #include "client/contacts/names.h"
-#include "client/runtime/runtime.h"
+#include "client/runtime/if_match.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -227,8 +226,7 @@ static void on_record(struct quipu *q, const struct client_record *r, const stru
 
 static void on_block_response(struct runtime_op *op, const struct runtime_response *r);
 
-/* The write is conditional, so that an attempt that a stalled gateway holds back cannot undo a later
- * one. Other writes must not prevent a block, so the last attempt has no condition. */
+/* Other writes must not prevent a block, so the last attempt has no condition. */
 static void on_version_fetched(struct runtime_op *op, const struct runtime_response *r)
 {
 	struct contact_op *c = (struct contact_op *)op;

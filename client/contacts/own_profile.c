@@ -6,10 +6,10 @@
 #include "base/alloc.h"
 #include "client/contacts/backoff.h"
 #include "client/contacts/group_info.h"
-#include "client/contacts/if_match.h"
 #include "client/contacts/own_profile.h"
 #include "client/contacts/profile_fetch.h"
 #include "client/content/text.h"
+#include "client/runtime/if_match.h"
 #include "client/sessions/account_state.h"
 
 #include <stdlib.h>
