@@ -137,6 +137,8 @@ static const struct problem {
 } problems[] = {
 	{ "not-member", QUIPU_ERR_DENIED, "you are not a member of this group" },
 	{ "role", QUIPU_ERR_DENIED, "your role in the group does not allow this" },
+	{ "only-admin", QUIPU_ERR_DENIED,
+	  "you have become the only admin; promote another member first" },
 	{ "no-target", QUIPU_ERR_INVALID, "that account is not a member of the group" },
 	{ "member", QUIPU_ERR_INVALID, "that account is already a member of the group" },
 	{ "group-full", QUIPU_ERR_INVALID, "the group has reached its member limit" },

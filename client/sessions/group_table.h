@@ -26,6 +26,7 @@ struct pending_group_change {
 	struct invitation invite;	/* for a new invite: its seed */
 	bool only_if_absent;		/* for a new invite: do not replace an existing one */
 	struct group_identity promoted; /* for a promotion: the identity that the user meant */
+	bool expects_admin;		/* an admin resigns, and knew of another one */
 	/* For a join: the epoch and hash of the latest change, as reported by the server. */
 	uint32_t last_epoch;
 	uint8_t hash[SHA256_LEN];

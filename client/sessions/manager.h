@@ -287,7 +287,8 @@ uint64_t sessions_new_group_id(struct session_manager *m, const uint8_t nonce[SH
  * An admission looks up its accounts' identity keys first. Like a message, it is rejected with
  * "identity-changed" or "unproven" if one is in doubt. A promotion is rejected with
  * "member-replaced" if its target gets another identity key after this call, or has another one in
- * the group than in the key log. */
+ * the group than in the key log. An admin's leave or demotion of itself is rejected with
+ * "only-admin" if the device learns after this call that no other admin remains. */
 int sessions_group_change(struct session_manager *m, uint64_t group,
 			  const struct sessions_group_request *request, struct err *e);
 

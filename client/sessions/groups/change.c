@@ -209,6 +209,23 @@ static bool promoted_member_was_replaced(const struct sessions_group *g)
 	       !group_identity_equal(&now, &g->pending->promoted);
 }
 
+/* Returns true if the change ends its actor's role of admin. */
+static bool is_resignation(const struct groupstate *s, const struct groupchange *c)
+{
+	return groupstate_role(s, c->actor) == GROUP_ROLE_ADMIN &&
+	       (c->action == GROUPCHANGE_LEAVE ||
+		(c->action == GROUPCHANGE_ROLE && !is_promotion(c) && c->targets[0] == c->actor));
+}
+
+/* Returns true if the change would leave the other members without an admin. */
+static bool abandons_members(const struct groupstate *s, const struct groupchange *c)
+{
+	for (uint32_t i = 0; i < s->n; i++)
+		if (s->roles[i] == GROUP_ROLE_ADMIN && s->members[i] != c->actor)
+			return false;
+	return s->n > 1 && is_resignation(s, c);
+}
+
 static enum sessions_call prepare_pending_change(struct session_manager *m,
 						 struct sessions_group *g)
 {
@@ -229,6 +246,9 @@ static enum sessions_call prepare_pending_change(struct session_manager *m,
 		problem = "group-history";
 	else if (!applied && promoted_member_was_replaced(g))
 		problem = "member-replaced";
+	else if (!applied && is_member && g->pending->expects_admin &&
+		 abandons_members(&g->state, &g->pending->change))
+		problem = "only-admin";
 	else if (join && is_member && !applied)
 		problem = group_verdict_name(GROUP_BAD_INVITE);
 	if (applied || problem || !sign_pending_change(m, g, &problem)) {
@@ -420,6 +440,8 @@ int sessions_group_change(struct session_manager *m, uint64_t group,
 	add_targets(c, request->accounts, request->n);
 	memcpy(c->previous, request->nonce, sizeof c->previous);
 	look_up_lists(m, c);
+	g->pending->expects_admin = g->state.n > 1 && is_resignation(&g->state, c) &&
+				    !abandons_members(&g->state, c);
 	if (request->action == GROUPCHANGE_INVITE && request->invite) {
 		g->pending->invite = *request->invite;
 		groups_invite_public_key(c->data, request->invite);

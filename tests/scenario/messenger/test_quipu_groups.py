@@ -75,6 +75,12 @@ def test_only_admin_gives_up_its_role_only_with_force(users):
     assert "has no admin" in users.run("bob", "group", "remove", "friends", "carol", want=1).stderr
 
 
+def test_force_also_covers_a_departure_that_the_admin_has_not_seen(users):
+    group_command(users, "alice", "promote", "friends", "bob")
+    users.run("bob", "group", "leave", "friends")
+    users.run("alice", "group", "leave", "--force", "friends")
+
+
 @pytest.mark.parametrize("command", ["create many", "add friends", "remove friends"])
 def test_more_than_256_members_in_one_command_are_rejected(users, command):
     accounts = [f"{n:016x}" for n in range(1, 258)]

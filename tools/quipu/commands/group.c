@@ -255,6 +255,19 @@ static int check_admin_remains(struct app *a, uint64_t group)
 	return APP_OK;
 }
 
+/* Waits for the change. Returns true if the library has rejected it because the other admins are
+ * gone, and --force asks for the repetition that overrides that. */
+static bool must_repeat(struct app *a, struct change *c)
+{
+	a->connected = true;
+	while (!c->op.finished && !app_step(a))
+		;
+	if (!a->opt.force || strcmp(c->op.error.name, "only-admin") != 0)
+		return false;
+	c->op = app_op(a);
+	return true;
+}
+
 int cmd_group_leave(struct app *a, char **argv)
 {
 	struct change c;
@@ -264,7 +277,9 @@ int cmd_group_leave(struct app *a, char **argv)
 		rv = check_admin_remains(a, c.group);
 	if (rv)
 		return rv;
-	quipu_group_leave(a->q, c.group, &c.op);
+	do
+		quipu_group_leave(a->q, c.group, &c.op);
+	while (must_repeat(a, &c));
 	return app_wait(a, &c.op);
 }
 
@@ -277,7 +292,9 @@ static int set_role(struct app *a, char **argv, enum quipu_role role)
 		rv = check_admin_remains(a, c.group);
 	if (rv)
 		return rv;
-	quipu_group_set_role(a->q, c.group, c.accounts[0], role, &c.op);
+	do
+		quipu_group_set_role(a->q, c.group, c.accounts[0], role, &c.op);
+	while (must_repeat(a, &c));
 	return complete(a, &c);
 }
 

@@ -88,7 +88,37 @@ static void any_admin_changes_any_role(void **state)
 	}
 }
 
-/* Two admins change different rules concurrently, and both changes take effect. */
+static void resign_concurrently(struct sessions_fixture *f, struct sessions_group_request request)
+{
+	unsigned loser;
+
+	assert_string_equal(set_role(f, 0, 1, GROUP_ROLE_ADMIN), "");
+	for (unsigned i = 0; i < 2; i++) {
+		request.accounts = &f->devices[i].account;
+		assert_int_equal(
+			sessions_group_change(f->devices[i].sessions, f->group, &request, NULL), 0);
+	}
+	fixture_advance_ms(f, 3000);
+	loser = f->devices[0].group_reject_reason[0] ? 0 : 1;
+	request.accounts = &f->devices[loser].account;
+	assert_string_equal(f->devices[loser].group_reject_reason, "only-admin");
+	assert_int_equal(groupstate_role(group_state_on(f, 2), *request.accounts),
+			 GROUP_ROLE_ADMIN);
+	assert_string_equal(request_change(f, loser, &request), "");
+}
+
+static void second_of_two_leaving_admins_must_repeat_its_request(void **state)
+{
+	resign_concurrently(*state, (struct sessions_group_request){ .action = GROUPCHANGE_LEAVE });
+}
+
+static void second_of_two_self_demotions_must_be_repeated(void **state)
+{
+	resign_concurrently(*state, (struct sessions_group_request){ .action = GROUPCHANGE_ROLE,
+								     .n = 1,
+								     .role = GROUP_ROLE_MEMBER });
+}
+
 /* The removed member must first fetch the signer's keys, and can then no longer fetch changes. */
 static void removal_by_an_unknown_signer_is_applied(void **state)
 {
@@ -101,6 +131,7 @@ static void removal_by_an_unknown_signer_is_applied(void **state)
 			 GROUP_ROLE_NONE);
 }
 
+/* Two admins change different rules concurrently, and both changes take effect. */
 static void concurrent_rule_changes_both_apply(void **state)
 {
 	struct sessions_group_request request = { .action = GROUPCHANGE_RULES,
@@ -361,6 +392,8 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		T(any_admin_changes_any_role),
+		T(second_of_two_leaving_admins_must_repeat_its_request),
+		T(second_of_two_self_demotions_must_be_repeated),
 		T(removal_by_an_unknown_signer_is_applied),
 		T(concurrent_rule_changes_both_apply),
 		T(title_is_encrypted_and_verifiable),
