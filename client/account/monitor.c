@@ -10,7 +10,8 @@
  *
  * The server could log a false holder just before a registration, and show a contact the log up to
  * there. The owner cannot notice that, so the contact watches the numbers that it has found, until
- * a newer head must have reached it. Any further version is reported. */
+ * a newer head must have reached it. Another holder in any further version is reported. So is a
+ * number that is hidden at a check, because its real owner may have registered it as hidden. */
 #include "base/codec/big_endian.h"
 #include "base/minmax.h"
 #include "client/account/account.h"
@@ -39,7 +40,7 @@ struct audit_op {
 	struct audit_progress *progress; /* of the current label; points into `state` */
 	struct buf entries;		 /* struct quipu_key_log_entry[], oldest first */
 	struct buf due;			 /* struct keylog_label[] that remain to be checked */
-	struct keylog_label label;	 /* the one of those that is being checked */
+	struct keylog_label label;	 /* the one that is being checked */
 	unsigned pages;
 	unsigned restarts; /* of the monitor, when `state` was loaded */
 	bool discoverable;
@@ -219,6 +220,17 @@ static bool is_obsolete(const struct audit_op *op)
 	return op->restarts != op->base.common.q->account_module->monitor.restarts;
 }
 
+static void search_next_page(struct audit_op *op, const struct key_log_answer *a, uint32_t first,
+			     search_done *done)
+{
+	if (++op->pages > PAGES_MAX)
+		runtime_op_fail(&op->base.common, QUIPU_ERR_SERVER, "key-log-unchecked",
+				"%s: its history has %u versions", op->base.action,
+				a->proof.state.versions);
+	else
+		search_label(&op->base, op->label, first, done);
+}
+
 static void finish_label(struct audit_op *op);
 
 static void on_records(struct search_op *base, const struct key_log_answer *a)
@@ -243,19 +255,16 @@ static void on_records(struct search_op *base, const struct key_log_answer *a)
 		search_fail_with_alarm(base, op->finding);
 	else if (op->progress->versions >= a->proof.state.versions)
 		finish_label(op);
-	else if (++op->pages > PAGES_MAX)
-		runtime_op_fail(&base->common, QUIPU_ERR_SERVER, "key-log-unchecked",
-				"%s: its history has %u versions", base->action,
-				a->proof.state.versions);
 	else
-		search_label(base, current_label(op), op->progress->versions + 1, on_records);
+		search_next_page(op, a, op->progress->versions + 1, on_records);
 }
 
 /* The first search is for the latest version, because only that waits for recent changes. */
 static void start_label(struct audit_op *op, struct audit_progress *progress)
 {
 	op->progress = progress;
-	search_label(&op->base, current_label(op), 0, on_records);
+	op->label = current_label(op);
+	search_label(&op->base, op->label, 0, on_records);
 }
 
 /* ---- The numbers of other accounts ------------------------------------------------------- */
@@ -269,10 +278,25 @@ static void store_found(struct quipu *q, const struct found_number *found)
 	buf_release(&b);
 }
 
-/* Compares a proof of a number's label with an earlier lookup. Returns true if the number is still
- * watched. */
-static bool check_found_number(struct quipu *q, const uint8_t tag[16],
-			       const struct keylog_result *r)
+/* Returns true if the proof shows another holder, or none at present. Advances found->versions. */
+static bool holder_has_changed(struct found_number *found, const struct keylog_result *r)
+{
+	for (unsigned i = 0; i < r->n_records; i++) {
+		const uint8_t *value = r->records[i].value;
+		uint32_t version = r->first + i;
+
+		if (memcmp(value, found->value, SHA256_LEN) != 0 &&
+		    (!keymap_is_empty(value) || version == r->state.versions))
+			return true;
+		found->versions += version == found->versions + 1;
+	}
+	return r->state.versions < found->versions;
+}
+
+/* Compares a proof of a number's label with an earlier lookup. Returns the first version that has
+ * yet to be compared, or 0 if the number is not watched any more. */
+static uint32_t check_found_number(struct quipu *q, const uint8_t tag[16],
+				   const struct keylog_result *r)
 {
 	struct quipu_error notice;
 	struct found_number found;
@@ -282,9 +306,8 @@ static bool check_found_number(struct quipu *q, const uint8_t tag[16],
 
 	buf_release(&b);
 	if (!watched)
-		return false;
-	changed = r->state.versions != found.versions ||
-		  memcmp(found.value, keylog_last_value(r), SHA256_LEN) != 0;
+		return 0;
+	changed = holder_has_changed(&found, r);
 	if (changed) {
 		runtime_fail(&notice, QUIPU_ERR_VERIFY, "number-changed",
 			     "the phone number with which you found this account has since been "
@@ -292,13 +315,14 @@ static bool check_found_number(struct quipu *q, const uint8_t tag[16],
 			     "numbers");
 		security_store(q, found.account, &notice);
 	}
-	found.checked_ms = runtime_steady_ms(q);
+	if (found.versions == r->state.versions)
+		found.checked_ms = runtime_steady_ms(q);
 	watched = !changed && found.checked_ms < found.found_ms + WATCH_MS;
 	if (watched)
 		store_found(q, &found);
 	else
 		db_value_put(q->db, DB_VALUE_FOUND_NUMBER, get_be64(tag), NULL, 0);
-	return watched;
+	return watched ? found.versions + 1 : 0;
 }
 
 void monitor_on_number_proven(struct quipu *q, const uint8_t tag[16], uint64_t account,
@@ -353,8 +377,14 @@ static void check_next_label(struct search_op *base, const struct key_log_answer
 	struct audit_op *op = (struct audit_op *)base;
 	struct quipu *q = base->common.q;
 
-	if (previous && op->label.kind == KEYLOG_NUMBER)
-		check_found_number(q, op->label.id, &previous->proof);
+	if (previous && op->label.kind == KEYLOG_NUMBER) {
+		uint32_t next = check_found_number(q, op->label.id, &previous->proof);
+
+		if (next && next <= previous->proof.state.versions) {
+			search_next_page(op, previous, next, check_next_label);
+			return;
+		}
+	}
 	op->complete = !op->due.len;
 	if (op->due.len) {
 		op->due.len -= sizeof op->label;

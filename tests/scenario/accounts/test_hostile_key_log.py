@@ -145,6 +145,19 @@ def test_contact_learns_that_a_number_has_changed(attacker, value):
     assert attacker.warnings("alice").count("bob: the phone number with which you found") == 1
 
 
+@pytest.mark.parametrize("value, notices", [(b"x" * 32, 1), (EMPTY, 0)],
+                         ids=["reassigned", "hidden"])
+def test_number_that_is_shown_again_is_reported_only_after_another_holder(attacker, value, notices):
+    attacker.register("bob")
+    attacker.invite("alice")
+    attacker.users.run("alice", "contacts", "add", "bob", NUMBER)
+    attacker.log.append(attacker.number_label, EMPTY, repeat=20)    # more than one proof holds
+    attacker.log.append(attacker.number_label, value)
+    attacker.log.append(attacker.number_label, attacker.real_value(attacker.number_label))
+    output = attacker.users.run("alice", "find", NUMBER).stderr + attacker.warnings("alice")
+    assert output.count("with which you found") == notices and UNCHECKED not in output
+
+
 def test_registration_warns_if_the_number_is_not_proven(attacker):
     attacker.refuses = lambda label, query: label.startswith("number:")
     assert "has not proven that your phone number" in attacker.register("bob")
