@@ -363,16 +363,22 @@ static void send_next(struct quipu *q, struct sender *s)
 	runtime_wake(q);
 }
 
-static bool is_other_device(struct quipu *q, uint32_t device)
+enum device_kind { DEVICE_UNLISTED, DEVICE_LINKED, DEVICE_PRIMARY };
+
+static enum device_kind own_device_kind(struct quipu *q, uint32_t device)
 {
 	struct sessions_peer_info me;
-	unsigned i;
 
 	sessions_get_peer(q->sessions, q->account, &me);
-	for (i = 0; i < me.devices; i++)
+	for (unsigned i = 0; i < me.devices; i++)
 		if (me.device[i].device == device)
-			return device != q->device;
-	return false;
+			return me.device[i].primary ? DEVICE_PRIMARY : DEVICE_LINKED;
+	return DEVICE_UNLISTED;
+}
+
+static bool is_other_device(struct quipu *q, uint32_t device)
+{
+	return device != q->device && own_device_kind(q, device) != DEVICE_UNLISTED;
 }
 
 static void poll_senders(struct quipu *q)
@@ -644,18 +650,6 @@ static void import_records(struct quipu *q, struct receiver *r, const struct buf
 	}
 }
 
-/* Only the primary device's pins count. Those of a stolen device would outlast its removal. */
-static bool is_primary_device(struct quipu *q, uint32_t device)
-{
-	struct sessions_peer_info me;
-
-	sessions_get_peer(q->sessions, q->account, &me);
-	for (unsigned i = 0; i < me.devices; i++)
-		if (me.device[i].device == device)
-			return me.device[i].primary;
-	return false;
-}
-
 static void on_chunk(struct quipu *q, uint32_t device, struct bytes chunk)
 {
 	struct buf records = BUF_INIT;
@@ -670,8 +664,10 @@ static void on_chunk(struct quipu *q, uint32_t device, struct bytes chunk)
 	if (archive_unpack(bytes_of(c.p, cursor_left(&c)), &records) == 0) {
 		struct receiver ignored = { 0 };
 
+		/* Only the primary device's pins count. Those of a stolen device would outlast its
+		 * removal. */
 		import_records(q, h.index == r.index ? &r : &ignored, &records,
-			       is_primary_device(q, device));
+			       own_device_kind(q, device) == DEVICE_PRIMARY);
 		r.index += h.index == r.index;
 		prim_wipe_buf(&ignored.continued);
 	}
