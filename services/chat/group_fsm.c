@@ -211,7 +211,7 @@ static int issue_change(struct fsm *m, struct groupstate *s, enum groupchange_ac
 /* A reservation ends with an admin's change or at its deadline. The next one needs a change in
  * between, so that repeating an old change cannot hold up the members. A rekey is often obsolete
  * after a race, and would leave its reservation unused. */
-static void reserve_epoch(struct fsm *m, const struct groupchange *c)
+static void reserve_group(struct fsm *m, const struct groupchange *c)
 {
 	struct group_row *row = group_row(m, c->group);
 
@@ -257,7 +257,7 @@ OP_HANDLER(chat_change_group)
 	by_admin = groupstate_role(&state, change.actor) == GROUP_ROLE_ADMIN;
 	verdict = groupstate_apply(&state, &change);
 	if (verdict == GROUP_STALE && by_admin)
-		reserve_epoch(m, &change);
+		reserve_group(m, &change);
 	if (verdict == GROUP_STALE || verdict == GROUP_FORKED) {
 		/* Only members and holders of the invite link may learn the current epoch. */
 		if (groupstate_role(&state, change.actor) == GROUP_ROLE_NONE &&

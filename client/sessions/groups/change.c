@@ -22,7 +22,7 @@
 #include <string.h>
 
 #define LEAVE_CONFLICTS_MAX 3 /* other members must not be able to keep this one from leaving */
-/* SESSIONS_TRIES_MAX of these outlast the reservation of an epoch for an admin. */
+/* SESSIONS_TRIES_MAX of these outlast the reservation of a group for an admin. */
 #define RESERVED_RETRY_US 1000000
 
 /* ---- submitting a change ----------------------------------------------------------------- */
@@ -303,7 +303,7 @@ static const char *parse_problem(const char *body, size_t n)
 	return "refused";
 }
 
-static bool epoch_is_reserved(const char *body, size_t n)
+static bool group_is_reserved(const char *body, size_t n)
 {
 	return directory_is_problem(body, n, "/problems/group-reserved");
 }
@@ -323,7 +323,7 @@ static bool prepare_retry(struct session_manager *m, struct sessions_group *g, c
 {
 	struct pending_group_change *pending = g->pending;
 
-	if (epoch_is_reserved(body, n))
+	if (group_is_reserved(body, n))
 		return true;
 	if (strcmp(problem, group_verdict_name(GROUP_OLD_LIST)) == 0)
 		look_up_lists(m, &pending->change);
@@ -379,7 +379,7 @@ static void on_pending_change_response(struct session_manager *m, struct session
 void groups_on_change_response(struct session_manager *m, struct sessions_group *g, unsigned status,
 			       const char *body, size_t n)
 {
-	if (epoch_is_reserved(body, n))
+	if (group_is_reserved(body, n))
 		g->retry_us = clock_us(m->cfg.clock) + RESERVED_RETRY_US;
 	if (m->request->is_upkeep)
 		on_upkeep_response(m, g, status);
