@@ -1,6 +1,7 @@
 """Tests that linking needs consent on both devices, and that a removal revokes a device's keys."""
 
 import json
+import signal
 
 import pytest
 
@@ -37,14 +38,13 @@ def assert_not_linked(users):
 
 
 def test_primary_device_shows_the_name_and_links_only_after_a_yes(users):
-    for answer in "no\n", "\n":
+    for answer in "no\n", "\n", "":
         tablet, code = show_link_code(users, "tablet")
-        users.run("alice", "devices", "add", stdin=f"{code}\n{answer}", want=1)
+        asked = users.run("alice", "devices", "add", stdin=f" {code} \n{answer}", want=1)
+        assert 'Link "tablet"?' in asked.stdout
         tablet.end(want=1)
         assert tablet.events[-1]["error"] == "refused"
     tablet, code = show_link_code(users, "tablet")
-    asked = users.run("alice", "devices", "add", stdin=f" {code} \n", want=1)
-    assert 'Link "tablet"?' in asked.stdout
     assert_not_linked(users)
     primary = enter_link_code(users, "alice", code)
     tablet.wait_event(event="confirm", accountName="alice")
@@ -55,6 +55,17 @@ def test_primary_device_shows_the_name_and_links_only_after_a_yes(users):
     tablet.end()
     assert [d["name"] for d in users.json("alice", "devices")] == ["", "tablet"]
     assert "already used" in users.run("alice", "devices", "add", stdin=f"{code}\n", want=1).stderr
+
+
+def test_interrupt_at_the_question_ends_the_wait_of_the_primary_device(users):
+    tablet, code = show_link_code(users, "tablet")
+    primary = enter_link_code(users, "alice", code)
+    tablet.wait_event(event="confirm")
+    tablet.process.send_signal(signal.SIGINT)
+    primary.wait_event(error="refused")
+    primary.end(want=1)
+    tablet.end(want=3)
+    assert_not_linked(users)
 
 
 def test_onlooker_that_scans_first_is_exposed_on_both_devices(users):

@@ -13,6 +13,7 @@
 
 #define HISTORY_IDLE_MS 30000 /* how long the new device waits for more of the history */
 #define LIST_RETRY_MS 2000    /* how long `quipu devices` repeats a failing request */
+#define REFUSAL_MS 3000	      /* how long a failed command tries to inform the other device */
 
 struct transfer {
 	uint64_t messages;
@@ -41,10 +42,33 @@ static void show_linked(struct app *a, const struct quipu_link *link)
 	fflush(stdout);
 }
 
-/* Reads the answer to the question that was just printed. */
-static int confirm(struct app *a, const char *code, const struct quipu_link *link)
+static void on_idle(uv_timer_t *timer)
 {
+	uv_timer_stop(timer);
+	app_wake(timer->data);
+}
+
+/* Ends the other device's wait, which otherwise lasts until the code expires. */
+static void refuse(struct app *a, const char *code)
+{
+	static uv_timer_t patience; /* static because closing it completes in app_exit() */
 	struct quipu_op op = app_op(a);
+
+	uv_timer_init(&a->loop, &patience);
+	patience.data = a;
+	uv_timer_start(&patience, on_idle, REFUSAL_MS, 0);
+	quipu_link_refuse(a->q, code, &op);
+	/* app_step() does not wait after an interrupt or a timeout. */
+	while (!op.finished && uv_is_active((uv_handle_t *)&patience))
+		uv_run(&a->loop, UV_RUN_ONCE);
+	uv_close((uv_handle_t *)&patience, NULL);
+	if (!op.finished)
+		quipu_cancel(a->q, &op);
+}
+
+/* Reads the answer to the question that was just printed. */
+static int confirm(struct app *a, const struct quipu_link *link)
+{
 	char answer[INPUT_ANSWER_SIZE];
 	int rv;
 
@@ -55,10 +79,6 @@ static int confirm(struct app *a, const char *code, const struct quipu_link *lin
 	rv = input_ask(a, "confirmation", answer);
 	if (rv || strcasecmp(answer, "y") == 0 || strcasecmp(answer, "yes") == 0)
 		return rv;
-	/* After a failure, the other device waits until the code expires. */
-	quipu_link_refuse(a->q, code, &op);
-	if (app_await(a, &op))
-		return a->status;
 	return app_fail(a, "canceled", "the device was not linked, because the answer was not yes");
 }
 
@@ -127,7 +147,10 @@ static int ask_for_device(struct app *a, char code[INPUT_ANSWER_SIZE], struct qu
 		printf("A linked device can read all your messages. Never use a code that someone "
 		       "else sent you.\nLink \"%s\"?",
 		       view_safe(link->device_name));
-	return confirm(a, code, link);
+	rv = confirm(a, link);
+	if (rv)
+		refuse(a, code);
+	return rv;
 }
 
 /* Uses the stored device list, so that the user is not asked for a code in vain. */
@@ -235,7 +258,7 @@ static int request_link(struct app *a, char **code)
 	return APP_OK;
 }
 
-static int ask_for_account(struct app *a, const char *code)
+static int ask_for_account(struct app *a)
 {
 	struct quipu_op op = app_op(a);
 	struct quipu_link link;
@@ -249,13 +272,7 @@ static int ask_for_account(struct app *a, const char *code)
 		printf("This device will join the account of \"%s\" (%016" PRIx64 ").\n"
 		       "Does your primary device show the digits %.3s %.3s?",
 		       view_safe(link.account_name), link.account, link.digits, link.digits + 3);
-	return confirm(a, code, &link);
-}
-
-static void on_idle(uv_timer_t *timer)
-{
-	uv_timer_stop(timer);
-	app_wake(timer->data);
+	return confirm(a, &link);
 }
 
 static int receive_history(struct app *a)
@@ -292,7 +309,9 @@ int cmd_link(struct app *a, char **argv)
 	(void)argv;
 	rv = request_link(a, &code);
 	if (!rv)
-		rv = ask_for_account(a, code);
+		rv = ask_for_account(a);
+	if (rv && code)
+		refuse(a, code);
 	quipu_free(code);
 	if (rv)
 		return rv;
