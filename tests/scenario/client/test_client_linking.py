@@ -68,6 +68,14 @@ def test_interrupt_at_the_question_ends_the_wait_of_the_primary_device(users):
     assert_not_linked(users)
 
 
+def test_one_sync_shows_each_notice_once(node, users):
+    link(users, node, "alice", "tablet")
+    for text in "one", "two", "three":
+        users.run("tablet", "send", "bob", text)
+    users.run("alice", "devices", "remove", 2)
+    assert users.run("bob", "follow", "--sync").stderr.count("cannot decrypt a message") == 1
+
+
 def test_onlooker_that_scans_first_is_exposed_on_both_devices(users):
     tablet, code = show_link_code(users, "tablet")
     onlooker = enter_link_code(users, "bob", code)

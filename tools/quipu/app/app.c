@@ -1,6 +1,7 @@
 /* Opens the terminal client's device, runs its event loop, and reports errors and events. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/crypto/hash.h"
 #include "client/quipu_devices.h"
 #include "tools/quipu/app/app.h"
 #include "tools/quipu/app/view.h"
@@ -13,6 +14,7 @@
 #define HANDOVER_MIN_MS 5000 /* a busy holder may keep the device for a few seconds */
 #define BRIEF_SYNC_S 3
 #define NOTICE_MAX 1000		 /* bytes, before escaping */
+#define NOTICED_MAX 4096	 /* distinct notices that one sync remembers */
 #define PROGRESS_INTERVAL_MS 200 /* between progress reports */
 
 /* ---- Errors and notices ------------------------------------------------------------------ */
@@ -332,6 +334,23 @@ static void show_approvals(struct app *a)
 	map_init(&a->unapproved);
 }
 
+static bool is_syncing(struct app *a)
+{
+	return a->opt.sync || quipu_state(a->q, NULL) == QUIPU_STATE_SYNCING;
+}
+
+/* A backlog can cause the same event many times. Outside a sync, each one is news. */
+static bool is_repeated_in_sync(struct app *a, const struct quipu_event *ev)
+{
+	const struct hash_part parts[] = { { &ev->id, sizeof ev->id },
+					   { ev->error->message, strlen(ev->error->message) } };
+	uint8_t hash[SHA256_LEN];
+
+	sha256_parts(parts, 2, hash);
+	return is_syncing(a) && a->noticed.len < NOTICED_MAX &&
+	       map_put(&a->noticed, get_u64(hash), a);
+}
+
 static void show_security_event(struct app *a, const struct quipu_event *ev)
 {
 	const struct quipu_error *e = ev->error;
@@ -342,6 +361,8 @@ static void show_security_event(struct app *a, const struct quipu_event *ev)
 		map_put(&a->unapproved, ev->id, a);
 		return;
 	}
+	if (is_repeated_in_sync(a, ev))
+		return;
 	/* --quiet does not hide signs of an attack. */
 	if (!a->opt.quiet || !strcmp(e->name, "alarm") || !strcmp(e->name, "identity-changed") ||
 	    !strcmp(e->name, "group-conflict") || !strcmp(e->name, "number-changed"))
@@ -386,6 +407,10 @@ static void on_event(struct quipu *q, const struct quipu_event *ev, void *arg)
 	/* A command that ends after a sync displays them when it disconnects. */
 	if (a->unapproved.len && !a->opt.sync && quipu_state(a->q, NULL) == QUIPU_STATE_ONLINE)
 		show_approvals(a);
+	if (a->noticed.len && !is_syncing(a)) {
+		map_release(&a->noticed);
+		map_init(&a->noticed);
+	}
 	if (a->on_event)
 		a->on_event(a, ev);
 	app_wake(a);
@@ -594,6 +619,7 @@ bool app_probe_stopped(struct app *a)
 void app_init(struct app *a)
 {
 	map_init(&a->explained);
+	map_init(&a->noticed);
 	map_init(&a->unapproved);
 	AZ(uv_loop_init(&a->loop));
 	AZ(uv_timer_init(&a->loop, &a->deadline));
@@ -728,6 +754,7 @@ int app_exit(struct app *a, int status)
 	MAP_FOREACH(slot, &a->explained)
 		free(slot->val);
 	map_release(&a->explained);
+	map_release(&a->noticed);
 	map_release(&a->unapproved);
 	return status;
 }

@@ -79,6 +79,7 @@ struct app {
 	bool connected, deadline_set, stop_reported;
 	char last_warning[sizeof((struct quipu_error *)0)->name];
 	struct map explained;  /* by conversation, the last reason for a wait displayed */
+	struct map noticed;    /* the hashes of the security events of the current sync */
 	struct map unapproved; /* the set of groups for which show_approvals() is due */
 	struct progress bar;
 	char bar_label[300];
