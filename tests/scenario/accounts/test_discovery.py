@@ -48,6 +48,8 @@ def test_lookup_finds_registered_numbers_unless_opted_out(node, alice):
     registered = {i: Phone(numbers[i], codes).register(address) for i in (0, 70, 149)}
     result = lookup(alice, *numbers)
     assert result == {numbers[i]: phone.account for i, phone in registered.items()}
+    shown = alice.run("alice", "find", *numbers[:2])
+    assert numbers[0] in shown.stdout and f"no account found for {numbers[1]}" in shown.stderr
     log = (node.data / "../log").resolve()
     assert not log.exists() or numbers[1] not in log.read_text()
     # A contact can be added by number, ignoring punctuation, and is then shown by name.

@@ -150,7 +150,7 @@ def test_changed_key_for_number_lookups_raises_an_alert(node, users, proxy):
     for _ in range(2):
         assert "changed its key" in users.run("alice", "find", NUMBER, want=1).stderr
     users.run("alice", "monitor", "reset")
-    assert "no accounts found" in users.run("alice", "find", NUMBER, want=1).stderr
+    assert "no account found" in users.run("alice", "find", NUMBER, want=1).stderr
 
 
 # ---- Monitoring

@@ -58,6 +58,8 @@ int cmd_contacts(struct app *a, char **argv)
 
 /* ---- Finding phone numbers --------------------------------------------------------------- */
 
+#define NOT_FOUND "no account found for %s: the number is not registered or not discoverable"
+
 /* Opens the device and looks up n numbers. */
 static int find_numbers(struct app *a, char **numbers, size_t n, char (*e164)[QUIPU_NUMBER_SIZE],
 			uint64_t *accounts)
@@ -97,6 +99,8 @@ int cmd_find(struct app *a, char **argv)
 			view_event("number", "{s:s,s:o,s:s}", "number", e164[i], "account",
 				   accounts[i] ? view_id(accounts[i]) : json_null(), "name",
 				   contacts_name(a, accounts[i]));
+		else if (!accounts[i])
+			app_fail(a, NULL, NOT_FOUND, e164[i]);
 		if (!accounts[i])
 			continue;
 		matches++;
@@ -106,9 +110,6 @@ int cmd_find(struct app *a, char **argv)
 	}
 	if (!a->opt.json && matches)
 		table_print(&t, stdout);
-	else if (!a->opt.json)
-		app_fail(a, NULL,
-			 "no accounts found: the numbers are not registered or not discoverable");
 	table_drop(&t);
 	return matches ? APP_OK : APP_FAILED;
 }
@@ -149,10 +150,7 @@ int cmd_contacts_add(struct app *a, char **argv)
 	if (argv[1][0] == '+') {
 		rv = find_numbers(a, argv + 1, 1, &e164, &account);
 		if (!rv && !account)
-			return app_fail(a, "not-found",
-					"no account found for %s: the number is not registered or "
-					"not discoverable",
-					e164);
+			return app_fail(a, "not-found", NOT_FOUND, e164);
 	} else if (hex_decode(bytes, sizeof bytes, argv[1])) {
 		rv = app_open_chat(a, argv[1], &account);
 	} else {
