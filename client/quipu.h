@@ -473,7 +473,8 @@ int quipu_group_remove(struct quipu *q, uint64_t group, const uint64_t *accounts
  * admins that quipu_get_group() listed are gone. A second call then leaves nevertheless. */
 int quipu_group_leave(struct quipu *q, uint64_t group, struct quipu_op *op);
 /* An admin can promote and demote any approved member. Error: QUIPU_ERR_VERIFY if the member's
- * identity key is replaced before the promotion is signed. Demoting oneself can fail like leaving. */
+ * identity key is replaced before the promotion is signed. Demoting oneself can fail like
+ * quipu_group_leave(). */
 int quipu_group_set_role(struct quipu *q, uint64_t group, uint64_t account, enum quipu_role role,
 			 struct quipu_op *op);
 int quipu_group_set_rule(struct quipu *q, uint64_t group, enum quipu_rule rule, bool admins_only,

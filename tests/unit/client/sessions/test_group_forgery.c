@@ -372,6 +372,9 @@ static void statements_choose_no_successor_for_a_leaving_admin(void **state)
 	append_silently(make_change(GROUPCHANGE_REREGISTERED, ALICE, NO_ONE));
 	append_silently(make_change(GROUPCHANGE_REREGISTERED, MEMBER, NO_ONE));
 	pass_hours(1);
+	assert_string_equal(f.devices[OWNER].group_reject_reason, "only-admin");
+	fixture_change_group(&f, OWNER, f.group, GROUPCHANGE_LEAVE, 0);
+	pass_hours(1);
 	assert_int_equal(role_of(OWNER), GROUP_ROLE_NONE);
 	assert_int_equal(role_of(INTRUDER), GROUP_ROLE_MEMBER);
 }
