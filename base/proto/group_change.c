@@ -5,6 +5,8 @@
 #include "base/codec/big_endian.h"
 #include "base/codec/cbor.h"
 
+#define LATER_SIGNERS_MAX 512 /* further ones have all their signatures verified */
+
 /* The fields that each action allows. */
 static const struct action_schema {
 	uint16_t targets_min, targets_max, data_max;
@@ -326,13 +328,8 @@ static bool list_is_signed(const struct devlist *l, struct groupchange_cache *ca
 	return true;
 }
 
-int groupchange_verify(const struct groupchange *c, struct err *e)
-{
-	return groupchange_verify_cached(c, NULL, e);
-}
-
-int groupchange_verify_cached(const struct groupchange *c, struct groupchange_cache *cache,
-			      struct err *e)
+static int verify_change(const struct groupchange *c, struct groupchange_cache *cache,
+			 struct err *e)
 {
 	const struct devlist_device *d = devlist_device(&c->list, c->device);
 
@@ -346,6 +343,61 @@ int groupchange_verify_cached(const struct groupchange *c, struct groupchange_ca
 		return err_set(e, ERR_SIGNATURE, "the group change is not signed by device %u",
 			       c->device);
 	return 0;
+}
+
+int groupchange_verify(const struct groupchange *c, struct err *e)
+{
+	return verify_change(c, NULL, e);
+}
+
+/* The devices that have validly signed a later change of the chain. */
+struct later_signers {
+	size_t n;
+	struct {
+		uint8_t list_hash[SHA256_LEN];
+		uint32_t device;
+	} items[LATER_SIGNERS_MAX];
+};
+
+static bool is_authentic(const struct groupchange *c, struct later_signers *later,
+			 struct groupchange_cache *cache)
+{
+	/* The ID of a new group must be checked in any case. */
+	for (size_t i = 0; c->action != GROUPCHANGE_CREATE && i < later->n; i++)
+		if (!memcmp(later->items[i].list_hash, c->list.hash, SHA256_LEN) &&
+		    later->items[i].device == c->device)
+			return true;
+	if (verify_change(c, cache, NULL))
+		return false;
+	/* A joining device signs a hash that it has from the server, without seeing the chain. */
+	if (c->device && c->action != GROUPCHANGE_JOIN && later->n < LATER_SIGNERS_MAX) {
+		memcpy(later->items[later->n].list_hash, c->list.hash, SHA256_LEN);
+		later->items[later->n++].device = c->device;
+	}
+	return true;
+}
+
+size_t groupchange_verify_chain(const struct bytes *changes, size_t n,
+				struct groupchange_cache *cache)
+{
+	struct later_signers later = { 0 };
+	uint8_t expected_hash[SHA256_LEN] = { 0 };
+	uint32_t expected_epoch = 0;
+	size_t authentic = n;
+	struct groupchange c;
+
+	for (size_t i = n; i--;) {
+		bool decoded = !groupchange_decode(&c, changes[i].data, changes[i].len, NULL);
+
+		if (!decoded || c.epoch != expected_epoch ||
+		    memcmp(c.hash, expected_hash, SHA256_LEN))
+			later.n = 0;
+		if (!decoded || !is_authentic(&c, &later, cache))
+			authentic = i;
+		memcpy(expected_hash, c.previous, SHA256_LEN);
+		expected_epoch = c.epoch - 1;
+	}
+	return authentic;
 }
 
 bool groupchange_verify_invite(const struct groupchange *c, const uint8_t invite[SIGN_PUBLIC_LEN])

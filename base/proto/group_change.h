@@ -140,10 +140,11 @@ int groupchange_verify(const struct groupchange *c, struct err *e);
 struct groupchange_cache {
 	uint8_t lists[4096][SHA256_LEN];
 };
-/* Like groupchange_verify(), but halves the cost for a signer that has recurred. `c` must
- * come from groupchange_decode(). */
-int groupchange_verify_cached(const struct groupchange *c, struct groupchange_cache *cache,
-			      struct err *e);
+/* Returns how many of `n` encoded changes, from the first on, are authentic in the sense of
+ * groupchange_verify(). A signature covers the hash chain before it, so among consecutive changes
+ * only the last one of each device is verified (docs/decisions/0077-one-signature-per-signer.md). */
+size_t groupchange_verify_chain(const struct bytes *changes, size_t n,
+				struct groupchange_cache *cache);
 
 /* Returns true if `c` is a join signed by the given invite key. */
 bool groupchange_verify_invite(const struct groupchange *c, const uint8_t invite[SIGN_PUBLIC_LEN]);

@@ -18,6 +18,7 @@
 #include "client/sessions/driver/transparency.h"
 #include "client/sessions/group_table.h"
 #include "client/sessions/groups/change.h"
+#include "client/sessions/groups/history.h"
 #include "client/sessions/groups/pointers.h"
 #include "client/sessions/in_flight.h"
 #include "client/sessions/inbound.h"
@@ -237,8 +238,8 @@ static enum sessions_call next_group_call(struct session_manager *m, struct sess
 	if (g->want_changes) {
 		m->request->group_epoch = g->state.epoch;
 		snprintf(m->request->path, sizeof m->request->path,
-			 "/v1/groups/%016" PRIx64 "/changes?from=%u&limit=500", g->group,
-			 g->state.epoch + 1);
+			 "/v1/groups/%016" PRIx64 "/changes?from=%u&limit=%d", g->group,
+			 g->state.epoch + 1, GROUP_CHANGES_PAGE);
 		return CALL_GET_GROUP_CHANGES;
 	}
 	if (groups_prepare_body_request(m, g))

@@ -194,28 +194,28 @@ static void on_applied(struct session_manager *m, struct sessions_group *g,
 		groups_wipe_invite_seed(m, g);
 }
 
-static bool is_signed(struct session_manager *m, const struct groupchange *c)
+static size_t count_authentic(struct session_manager *m, const struct bytes *changes, size_t n)
 {
 	if (!m->signers)
 		m->signers = xcalloc(1, sizeof *m->signers);
-	return groupchange_verify_cached(c, m->signers, NULL) == 0;
+	return groupchange_verify_chain(changes, n, m->signers);
 }
 
 /* Returns the epoch of the change, or 0 if it is invalid or not the next one. A change that the
- * state includes already is ignored. The caller stores the state. */
-static uint32_t apply_change(struct session_manager *m, struct sessions_group *g, const void *bytes,
-			     size_t n)
+ * state includes already is ignored. `verified` means that its signature needs no further check. The caller stores the state. */
+static uint32_t apply_change(struct session_manager *m, struct sessions_group *g,
+			     struct bytes encoded, bool verified)
 {
 	bool member = groupstate_role(&g->state, m->cfg.account) != GROUP_ROLE_NONE;
 	bool was_unapproved = groupstate_unapproved(&g->state, m->cfg.account);
 	bool was_revoking = upkeep_must_revoke_invite(m, g);
 	struct groupchange c;
 
-	if (groupchange_decode(&c, bytes, n, NULL) || c.group != g->group)
+	if (groupchange_decode(&c, encoded.data, encoded.len, NULL) || c.group != g->group)
 		return 0;
 	if (c.epoch <= g->state.epoch)
 		return forks_hash_differs(m, g, c.epoch, c.hash) ? 0 : c.epoch;
-	if (c.epoch != g->state.epoch + 1 || !is_signed(m, &c) ||
+	if (c.epoch != g->state.epoch + 1 || !(verified || count_authentic(m, &encoded, 1)) ||
 	    groups_invite_hash_mismatch(g, &c) || rights_apply(m, g, &c) != GROUP_ACCEPTED)
 		return 0;
 	if (was_unapproved)
@@ -260,17 +260,33 @@ static void reject_history(struct session_manager *m, struct sessions_group *g)
 
 /* ---- requests ---------------------------------------------------------------------------- */
 
-struct change_batch {
-	struct session_manager *sessions;
-	struct sessions_group *group;
-	bool invalid;
-};
-
-static void on_change(void *arg, const void *p, size_t n)
+static void collect_change(void *batch, const void *p, size_t n)
 {
-	struct change_batch *batch = arg;
+	buf_lv(batch, p, n);
+}
 
-	batch->invalid = batch->invalid || !apply_change(batch->sessions, batch->group, p, n);
+/* Applies the collected changes, stores the state and releases `batch`. Returns false if it has
+ * stopped at an invalid change. */
+static bool apply_batch(struct session_manager *m, struct sessions_group *g, struct buf *batch)
+{
+	struct cursor c = cursor_of(batch->data, batch->len);
+	struct bytes changes[GROUP_CHANGES_PAGE];
+	uint32_t epoch = g->state.epoch;
+	bool valid = true;
+
+	while (valid && cursor_left(&c)) {
+		size_t n, authentic;
+
+		for (n = 0; n < GROUP_CHANGES_PAGE && cursor_left(&c); n++)
+			changes[n].data = cursor_lv(&c, SIZE_MAX, &changes[n].len);
+		authentic = count_authentic(m, changes, n);
+		for (size_t i = 0; valid && i < n; i++)
+			valid = apply_change(m, g, changes[i], i < authentic);
+	}
+	if (g->state.epoch != epoch)
+		groups_store(m, g);
+	buf_release(batch);
+	return valid;
 }
 
 static void finish_fetch(struct session_manager *m, struct sessions_group *g)
@@ -284,12 +300,11 @@ static void finish_fetch(struct session_manager *m, struct sessions_group *g)
 bool groups_on_changes_response(struct session_manager *m, struct sessions_group *g,
 				unsigned status, const char *body, size_t n)
 {
-	struct change_batch batch = { .sessions = m, .group = g };
-	uint32_t epoch = g->state.epoch;
+	struct buf batch = BUF_INIT;
 	bool is_page, complete = false;
 
 	/* A notice that has arrived meanwhile may have admitted this account. */
-	if (status == 404 && (m->request->outdated || epoch != m->request->group_epoch))
+	if (status == 404 && (m->request->outdated || g->state.epoch != m->request->group_epoch))
 		return true;
 	if (status == 404) {
 		finish_fetch(m, g);
@@ -301,10 +316,9 @@ bool groups_on_changes_response(struct session_manager *m, struct sessions_group
 			resume_messages(m, g);
 		return true;
 	}
-	is_page = status == 200 && !directory_parse_changes(body, n, &complete, on_change, &batch);
-	if (g->state.epoch != epoch)
-		groups_store(m, g);
-	if (batch.invalid) {
+	is_page = status == 200 &&
+		  !directory_parse_changes(body, n, &complete, collect_change, &batch);
+	if (!apply_batch(m, g, &batch)) {
 		reject_history(m, g);
 		return true;
 	}
@@ -324,14 +338,11 @@ bool groups_on_changes_response(struct session_manager *m, struct sessions_group
 
 void groups_on_change_committed(struct session_manager *m, struct sessions_group *g)
 {
-	struct change_batch batch = { .sessions = m, .group = g };
-	uint32_t epoch = g->state.epoch;
+	struct buf batch = BUF_INIT;
 
 	/* The request body still holds the signed change. */
-	directory_parse_change(m->request->body.data, m->request->body.len, on_change, &batch);
-	if (g->state.epoch != epoch)
-		groups_store(m, g);
-	if (batch.invalid)
+	directory_parse_change(m->request->body.data, m->request->body.len, collect_change, &batch);
+	if (!apply_batch(m, g, &batch))
 		reject_history(m, g);
 	else
 		groups_finish_change(m, g, NULL);
@@ -344,7 +355,7 @@ void sessions_on_group_notice(struct session_manager *m, uint64_t group, const v
 {
 	struct sessions_group *g = groups_find_or_add(m, group);
 	/* Use the change in the notice if possible, because a removed member cannot fetch it. */
-	uint32_t epoch = n ? apply_change(m, g, change, n) : 0;
+	uint32_t epoch = n ? apply_change(m, g, bytes_of(change, n), false) : 0;
 
 	if (!epoch) {
 		set_behind(m, g, true);

@@ -4,6 +4,8 @@
 
 #include "client/sessions/group_table.h"
 
+#define GROUP_CHANGES_PAGE 500 /* the server's limit for one response */
+
 int groups_load(struct session_manager *m, uint64_t group);
 void groups_store(struct session_manager *m, const struct sessions_group *g);
 void groups_free(struct sessions_group *g);

@@ -187,7 +187,7 @@ static int populate(const struct harness_options *o, struct device_pool *primary
 	return failed ? e->code : 0;
 }
 
-/* Returns the time of one signature check. Those are half of the work, and take twice as long while
+/* Returns the time of one signature check. They are much of the work, and take twice as long while
  * another thread or virtual machine shares the core. */
 static double signature_us(void)
 {

@@ -300,6 +300,82 @@ static void test_malformed_changes_are_rejected(void **state)
 	free(x);
 }
 
+#define CHAIN_MAX 3
+
+static size_t count_authentic(const struct groupchange *c, size_t n)
+{
+	static struct groupchange_cache cache;
+	struct buf encoded[CHAIN_MAX] = { 0 };
+	struct bytes changes[CHAIN_MAX];
+	size_t authentic;
+
+	for (size_t i = 0; i < n; i++) {
+		groupchange_encode(&encoded[i], &c[i]);
+		changes[i] = buf_bytes(&encoded[i]);
+	}
+	authentic = groupchange_verify_chain(changes, n, &cache);
+	for (size_t i = 0; i < n; i++)
+		buf_release(&encoded[i]);
+	return authentic;
+}
+
+/* Signs the change that follows c[-1]. */
+static void continue_chain(struct groupchange *c, enum groupchange_action action, uint64_t actor)
+{
+	*c = c[-1];
+	c->epoch++;
+	c->action = (uint8_t)action;
+	c->actor = actor;
+	memcpy(c->previous, c[-1].hash, SHA256_LEN);
+	sign_change(c, 50);
+}
+
+static void test_only_its_own_device_vouches_for_an_earlier_change(void **state)
+{
+	const struct sign_key wrong = group_signer_key(8);
+	struct groupchange *c = xcalloc(CHAIN_MAX, sizeof *c);
+	struct groupstate *s = new_group();
+
+	(void)state;
+	build_change(&(struct step){ "", GROUPCHANGE_TIMER, .actor = 1 }, s, &c[0]);
+	groupchange_sign(&c[0], &wrong, NULL);
+	continue_chain(&c[1], GROUPCHANGE_TIMER, 2);
+	assert_int_equal(count_authentic(c, 2), 0);
+	continue_chain(&c[2], GROUPCHANGE_TIMER, 1);
+	assert_int_equal(count_authentic(c, 3), 3);
+	/* The later signature is invalid. */
+	groupchange_sign(&c[2], &wrong, NULL);
+	assert_int_equal(count_authentic(c, 3), 0);
+	/* It was made without knowledge of the chain. */
+	continue_chain(&c[2], GROUPCHANGE_JOIN, 1);
+	assert_int_equal(count_authentic(c, 3), 0);
+	continue_chain(&c[2], GROUPCHANGE_LEAVE, 1);
+	c[2].epoch = GROUPCHANGE_ANY_EPOCH;
+	sign_change(&c[2], 0);
+	assert_int_equal(count_authentic(c, 3), 0);
+	/* It belongs to another chain. */
+	continue_chain(&c[2], GROUPCHANGE_TIMER, 1);
+	c[0].number = 60;
+	assert_int_equal(count_authentic(c, 3), 0);
+	/* The earlier change names another device of the account. */
+	c[0].device++;
+	groupchange_sign(&c[0], &wrong, NULL);
+	continue_chain(&c[1], GROUPCHANGE_TIMER, 1);
+	c[1].device = c[2].device;
+	sign_change(&c[1], 0);
+	assert_int_equal(count_authentic(&c[1], 1), 1);
+	assert_int_equal(count_authentic(c, 2), 0);
+	/* It claims the ID of another group. */
+	c[0] = c[2];
+	c[0].action = GROUPCHANGE_CREATE;
+	c[0].epoch = 1;
+	groupchange_sign(&c[0], &wrong, NULL);
+	continue_chain(&c[1], GROUPCHANGE_TIMER, 1);
+	assert_int_equal(count_authentic(c, 2), 0);
+	free(s);
+	free(c);
+}
+
 static void test_forged_signatures_are_rejected(void **state)
 {
 	static const struct step invite = { "", GROUPCHANGE_INVITE, 1, .data = "2" };
@@ -307,8 +383,6 @@ static void test_forged_signatures_are_rejected(void **state)
 	struct groupstate *s = new_group();
 	struct groupchange *c = xmalloc(sizeof *c), *x = xmalloc(sizeof *x);
 	struct sign_key key8 = group_signer_key(8), invite_key = group_signer_key(50);
-	static struct groupchange_cache cache;
-	struct buf encoded = BUF_INIT;
 
 	(void)state;
 	build_change(&invite, s, c);
@@ -321,12 +395,9 @@ static void test_forged_signatures_are_rejected(void **state)
 	groupchange_sign(x, &key8, &invite_key);
 	assert_int_equal(groupchange_verify(x, NULL), ERR_SIGNATURE);
 	/* A cache vouches neither for a similar list, nor for one that has failed before. */
-	groupchange_encode(&encoded, x);
-	assert_int_equal(groupchange_decode(x, encoded.data, encoded.len, NULL), 0);
-	buf_release(&encoded);
 	for (unsigned i = 0; i < 2; i++) {
-		assert_int_equal(groupchange_verify_cached(c, &cache, NULL), 0);
-		assert_int_equal(groupchange_verify_cached(x, &cache, NULL), ERR_SIGNATURE);
+		assert_int_equal(count_authentic(c, 1), 1);
+		assert_int_equal(count_authentic(x, 1), 0);
 	}
 	/* Account 8 replays the invite signature from account 7's join. */
 	memcpy(x, c, sizeof *x);
@@ -556,6 +627,7 @@ static void test_send_permission_follows_membership_and_rules(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_only_its_own_device_vouches_for_an_earlier_change),
 		cmocka_unit_test(test_scenario_matches_golden_file),
 		cmocka_unit_test(test_malformed_changes_are_rejected),
 		cmocka_unit_test(test_forged_signatures_are_rejected),
