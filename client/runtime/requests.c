@@ -52,7 +52,9 @@ static bool handle_authentication(struct runtime_op *op, const struct runtime_re
 		return false;
 	if (r->ok)
 		credentials_token_accepted(q);
-	if (r->status == 401 && strncmp(r->problem, "token-", 6) == 0 && !call->retried)
+	/* The response to HEAD has no body that could name the problem. */
+	if (r->status == 401 && !call->retried &&
+	    (strncmp(r->problem, "token-", 6) == 0 || strcmp(call->method, "HEAD") == 0))
 		runtime_token_rejected(q, call->token);
 	else if (!runtime_stop_if_removed(q, r->status, r->problem))
 		return false;

@@ -36,11 +36,13 @@ static void *request(struct runtime_host *h, const struct client_request *r,
 				  const char *error),
 		     void *arg)
 {
+	struct runtime_fixture *f = ((struct runtime_process *)h)->fixture;
+
 	(void)r;
-	(void)done;
-	(void)arg;
-	((struct runtime_process *)h)->fixture->in_flight++;
-	((struct runtime_process *)h)->fixture->requests++;
+	f->last_request.done = done;
+	f->last_request.arg = arg;
+	f->in_flight++;
+	f->requests++;
 	return h;
 }
 

@@ -42,6 +42,10 @@ struct runtime_fixture {
 	struct memory_files files;
 	struct attachment_host_ops attachment_ops;
 	struct runtime_transfer transfers[8];
+	struct {
+		void (*done)(void *arg, const struct client_response *response, const char *error);
+		void *arg;
+	} last_request; /* other than a transfer; the test may complete it */
 	struct runtime_process *lock_holder;
 	bool lock_wanted;	     /* the holder is asked to hand the device over */
 	unsigned in_flight;	     /* HTTP requests that were started and not canceled */

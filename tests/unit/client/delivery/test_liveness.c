@@ -281,11 +281,42 @@ static void late_request_is_repeated_once_if_that_is_safe(void **state)
 	runtime_fixture_advance(&f, 6000);
 	assert_int_equal(f.requests, 4);
 	assert_int_equal(f.discards, before + 1);
-	assert_int_equal(quipu_set_settings(f.q, &settings, &put), QUIPU_OK);
+	assert_int_equal(quipu_answer_invitation(f.q, 1ull << 63, true, &put), QUIPU_OK);
 	runtime_fixture_advance(&f, 0);
 	runtime_fixture_advance(&f, 6000);
 	assert_int_equal(f.requests, 5);
 	assert_int_equal(f.discards, before + 2);
+	runtime_fixture_release(&f);
+}
+
+static void fail_with_response(struct runtime_op *op, const struct runtime_response *r)
+{
+	runtime_op_fail_response(op, r, "cannot check");
+}
+
+/* The fixture's token cannot be renewed, so its rejection stops the device. */
+static void rejection_of_the_token_is_recognized_without_a_body(void **state)
+{
+	static const struct runtime_op_type type = { .size = sizeof(struct runtime_op),
+						     .needs = RUNTIME_ACTIVE };
+	static struct runtime_fixture f;
+	struct client_response response;
+	struct quipu_op op = { 0 };
+
+	(void)state;
+	runtime_fixture_init(&f, 1);
+	runtime_fixture_advance(&f, 0);
+	runtime_op_request(runtime_op_start(f.q, &type, &op),
+			   &(struct runtime_request){ .method = "HEAD", .path = "/v1/media/1" },
+			   fail_with_response);
+	runtime_fixture_advance(&f, 0);
+	client_response_init(&response);
+	assert_int_equal(client_response_parse(&response, "HTTP/1.1 401 No\r\n\r\n", "", 0, NULL),
+			 0);
+	f.last_request.done(f.last_request.arg, &response, "");
+	client_response_release(&response);
+	runtime_fixture_advance(&f, 0);
+	assert_string_equal(op.error.name, "token");
 	runtime_fixture_release(&f);
 }
 
@@ -348,6 +379,7 @@ int main(void)
 		T(long_round_trip_costs_at_most_one_connection),
 		T(stalled_process_reads_its_input_before_giving_up),
 		cmocka_unit_test(late_request_is_repeated_once_if_that_is_safe),
+		cmocka_unit_test(rejection_of_the_token_is_recognized_without_a_body),
 		cmocka_unit_test(only_a_change_of_addresses_is_reported),
 	};
 
