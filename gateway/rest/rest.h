@@ -104,7 +104,7 @@ bool rest_limit_device(struct http_req *r, const struct rate_limit *limit);
 bool rest_limit_address(struct http_req *r, const struct rate_limit *limit);
 
 /* Sets whether the account's phone number can be discovered, then responds with 204. */
-void rest_update_discovery(struct http_req *r, bool discoverable);
+void rest_update_discovery(struct http_req *r, bool discoverable, uint64_t settings_version);
 
 /* Issues an access token and writes "token" and "expires_in" (in seconds) to r->json. */
 void rest_put_token(struct http_req *r, uint64_t account, uint32_t device, uint32_t epoch);

@@ -8,8 +8,9 @@
 /* T_PHONE_NUMBER: the account to which a phone number belongs. */
 struct number_row {
 	uint64_t account;
-	uint64_t generation; /* incremented by each claim */
-	uint64_t mask;	     /* hides the account ID in the discovery directory */
+	uint64_t generation;	   /* incremented by each claim */
+	uint64_t mask;		   /* hides the account ID in the discovery directory */
+	uint64_t settings_version; /* that last listed or hid the number since its claim */
 } PACKED;
 
 /* A verification that is in progress. */

@@ -146,6 +146,7 @@ OP_HANDLER(auth_claim_number)
 		}
 		account = number->account;
 		generation = number->generation + 1;
+		number->settings_version = 0;
 		number->generation = generation;
 		row_dirty(m->store, number);
 		row = get_verification_row(m, req->tag);
@@ -176,6 +177,10 @@ OP_HANDLER(auth_set_discoverable)
 
 	if (!number || number->account != req->account)
 		return ST_NOT_FOUND;
+	if (req->settings_version < number->settings_version)
+		return ST_OK;
+	number->settings_version = req->settings_version;
+	row_dirty(m->store, number);
 	if (req->discoverable)
 		add_to_directory(m, req->tag, number);
 	else

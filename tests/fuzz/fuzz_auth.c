@@ -156,7 +156,7 @@ static struct cmd next_command(struct cursor *in)
 	case 13:
 		return OP_CMD(auth_charge_lookups, caller, m);
 	case 14:
-		return OP_CMD(auth_set_discoverable, { tag }, n, m > 1);
+		return OP_CMD(auth_set_discoverable, { tag }, n, m > 1, y);
 	}
 	if (fields & 1)
 		return OP_CMD(account_erase, account);

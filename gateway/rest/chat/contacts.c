@@ -276,7 +276,8 @@ static void on_settings_changed(void *arg, const struct contact_set_settings_res
 	struct http_req *r = arg;
 
 	if (change_succeeded(r, res->status, res->version))
-		rest_update_discovery(r, HTTP_STATE(r, settings_change)->discoverable);
+		rest_update_discovery(r, HTTP_STATE(r, settings_change)->discoverable,
+				      res->version);
 }
 
 static void put_settings(struct http_req *r)

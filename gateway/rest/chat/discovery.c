@@ -172,6 +172,7 @@ static void get_bucket(struct http_req *r)
 
 struct visibility_change {
 	bool discoverable;
+	uint64_t settings_version;
 };
 
 static void on_visibility_set(void *r, const struct auth_set_discoverable_response *res)
@@ -186,7 +187,8 @@ static void on_number_loaded(void *arg, const struct auth_get_account_response *
 	struct http_req *r = arg;
 	struct auth_set_discoverable_request req = {
 		.account = r->claims.account,
-		.discoverable = HTTP_STATE(r, visibility_change)->discoverable
+		.discoverable = HTTP_STATE(r, visibility_change)->discoverable,
+		.settings_version = HTTP_STATE(r, visibility_change)->settings_version
 	};
 
 	if (rest_failed(r, res->status))
@@ -198,11 +200,12 @@ static void on_number_loaded(void *arg, const struct auth_get_account_response *
 		rest_call(r, auth_set_discoverable(&req, on_visibility_set));
 }
 
-void rest_update_discovery(struct http_req *r, bool discoverable)
+void rest_update_discovery(struct http_req *r, bool discoverable, uint64_t settings_version)
 {
 	struct auth_get_account_request req = { rest_caller(r) };
 
 	HTTP_STATE(r, visibility_change)->discoverable = discoverable;
+	HTTP_STATE(r, visibility_change)->settings_version = settings_version;
 	rest_call(r, auth_get_account(&req, on_number_loaded));
 }
 

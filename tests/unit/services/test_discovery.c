@@ -47,10 +47,12 @@ static void register_number(uint64_t i, bool hidden)
 		apply_batch_expect_ok();
 }
 
-static void set_discoverable(uint64_t i, uint64_t account, uint64_t discoverable, int status)
+static void set_discoverable(uint64_t i, uint64_t account, bool discoverable, uint64_t version,
+			     int status)
 {
 	struct auth_set_discoverable_request a = { .account = account,
-						   .discoverable = discoverable };
+						   .discoverable = discoverable,
+						   .settings_version = version };
 
 	make_tag(a.tag, i);
 	assert_int_equal(RUN_REQUEST(auth_set_discoverable, &a).status, status);
@@ -133,20 +135,21 @@ static void test_hidden_number_is_not_found(void **state)
 	register_number(2, false);
 	apply_batch_expect_ok();
 	assert_int_equal(lookup(1, &entries), 0);
-	set_discoverable(1, account_id(1), 1, ST_OK);
-	set_discoverable(1, account_id(1), 1, ST_OK);
+	set_discoverable(1, account_id(1), true, 2, ST_OK);
+	set_discoverable(1, account_id(1), true, 2, ST_OK);
 	assert_int_equal(lookup(1, &entries), account_id(1));
 	assert_int_equal(entries, 1);
-	set_discoverable(1, account_id(1), 0, ST_OK);
-	set_discoverable(1, account_id(1), 0, ST_OK);
+	set_discoverable(1, account_id(1), false, 3, ST_OK);
+	set_discoverable(1, account_id(1), false, 3, ST_OK);
+	set_discoverable(1, account_id(1), true, 2, ST_OK); /* a delayed one */
 	assert_int_equal(lookup(1, &entries), 0);
 	/* Registering the number again keeps it hidden. */
 	register_number(1, false);
 	apply_batch_expect_ok();
 	assert_int_equal(lookup(1, &entries), 0);
 	/* Only the account that owns the number can change the setting. */
-	set_discoverable(2, account_id(1), 0, ST_NOT_FOUND);
-	set_discoverable(3, account_id(3), 1, ST_NOT_FOUND);
+	set_discoverable(2, account_id(1), false, 3, ST_NOT_FOUND);
+	set_discoverable(3, account_id(3), true, 2, ST_NOT_FOUND);
 	assert_int_equal(lookup(2, &entries), account_id(2));
 }
 
