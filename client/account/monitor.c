@@ -42,7 +42,8 @@ struct audit_op {
 	struct buf due;			 /* struct keylog_label[] that remain to be checked */
 	struct keylog_label label;	 /* the one that is being checked */
 	unsigned pages;
-	unsigned restarts; /* of the monitor, when `state` was loaded */
+	unsigned restarts;  /* of the monitor, when `state` was loaded */
+	bool reads_history; /* of a found number */
 	bool discoverable;
 	struct devlist previous; /* the list of the last entry in `entries` */
 	char finding[300];	 /* the first forged version, or empty */
@@ -220,17 +221,6 @@ static bool is_obsolete(const struct audit_op *op)
 	return op->restarts != op->base.common.q->account_module->monitor.restarts;
 }
 
-static void search_next_page(struct audit_op *op, const struct key_log_answer *a, uint32_t first,
-			     search_done *done)
-{
-	if (++op->pages > PAGES_MAX)
-		runtime_op_fail(&op->base.common, QUIPU_ERR_SERVER, "key-log-unchecked",
-				"%s: its history has %u versions", op->base.action,
-				a->proof.state.versions);
-	else
-		search_label(&op->base, op->label, first, done);
-}
-
 static void finish_label(struct audit_op *op);
 
 static void on_records(struct search_op *base, const struct key_log_answer *a)
@@ -255,8 +245,12 @@ static void on_records(struct search_op *base, const struct key_log_answer *a)
 		search_fail_with_alarm(base, op->finding);
 	else if (op->progress->versions >= a->proof.state.versions)
 		finish_label(op);
+	else if (++op->pages > PAGES_MAX)
+		runtime_op_fail(&base->common, QUIPU_ERR_SERVER, "key-log-unchecked",
+				"%s: its history has %u versions", base->action,
+				a->proof.state.versions);
 	else
-		search_next_page(op, a, op->progress->versions + 1, on_records);
+		search_label(base, op->label, op->progress->versions + 1, on_records);
 }
 
 /* The first search is for the latest version, because only that waits for recent changes. */
@@ -278,7 +272,7 @@ static void store_found(struct quipu *q, const struct found_number *found)
 	buf_release(&b);
 }
 
-/* Returns true if the proof shows another holder, or none at present. Advances found->versions. */
+/* Returns true if the proof shows another holder, or none at present, or if there are more new versions than one proof holds. Advances found->versions. */
 static bool holder_has_changed(struct found_number *found, const struct keylog_result *r)
 {
 	for (unsigned i = 0; i < r->n_records; i++) {
@@ -290,7 +284,8 @@ static bool holder_has_changed(struct found_number *found, const struct keylog_r
 			return true;
 		found->versions += version == found->versions + 1;
 	}
-	return r->state.versions < found->versions;
+	return r->state.versions < found->versions ||
+	       r->state.versions - found->versions > KEYLOG_RECORDS_MAX;
 }
 
 /* Compares a proof of a number's label with an earlier lookup. Returns the first version that has
@@ -380,8 +375,11 @@ static void check_next_label(struct search_op *base, const struct key_log_answer
 	if (previous && op->label.kind == KEYLOG_NUMBER) {
 		uint32_t next = check_found_number(q, op->label.id, &previous->proof);
 
-		if (next && next <= previous->proof.state.versions) {
-			search_next_page(op, previous, next, check_next_label);
+		/* A number gets one more search at most, so its owner cannot prolong the audit. */
+		op->reads_history = !op->reads_history && next &&
+				    next <= previous->proof.state.versions;
+		if (op->reads_history) {
+			search_label(base, op->label, next, check_next_label);
 			return;
 		}
 	}

@@ -145,13 +145,15 @@ def test_contact_learns_that_a_number_has_changed(attacker, value):
     assert attacker.warnings("alice").count("bob: the phone number with which you found") == 1
 
 
-@pytest.mark.parametrize("value, notices", [(b"x" * 32, 1), (EMPTY, 0)],
-                         ids=["reassigned", "hidden"])
-def test_number_that_is_shown_again_is_reported_only_after_another_holder(attacker, value, notices):
+@pytest.mark.parametrize("hidden, value, notices",
+                         [(14, b"x" * 32, 1), (14, EMPTY, 0), (20, b"x" * 32, 1)],
+                         ids=["reassigned", "hidden", "buried"])
+def test_number_that_is_shown_again_is_reported_only_after_another_holder(
+        attacker, hidden, value, notices):
     attacker.register("bob")
     attacker.invite("alice")
     attacker.users.run("alice", "contacts", "add", "bob", NUMBER)
-    attacker.log.append(attacker.number_label, EMPTY, repeat=20)    # more than one proof holds
+    attacker.log.append(attacker.number_label, EMPTY, repeat=hidden)
     attacker.log.append(attacker.number_label, value)
     attacker.log.append(attacker.number_label, attacker.real_value(attacker.number_label))
     output = attacker.users.run("alice", "find", NUMBER).stderr + attacker.warnings("alice")
