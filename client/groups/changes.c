@@ -589,7 +589,8 @@ static void on_declined(struct runtime_op *op, const struct runtime_response *r)
 		return;
 	}
 	timeline_answer_invitation(op->q, c->group, false);
-	submit(c, &(struct sessions_group_request){ .action = GROUPCHANGE_LEAVE });
+	submit(c,
+	       &(struct sessions_group_request){ .action = GROUPCHANGE_LEAVE, .declines = true });
 }
 
 int quipu_answer_invitation(struct quipu *q, uint64_t group, bool accept, struct quipu_op *user)

@@ -440,8 +440,8 @@ int sessions_group_change(struct session_manager *m, uint64_t group,
 	add_targets(c, request->accounts, request->n);
 	memcpy(c->previous, request->nonce, sizeof c->previous);
 	look_up_lists(m, c);
-	g->pending->expects_admin = g->state.n > 1 && is_resignation(&g->state, c) &&
-				    !abandons_members(&g->state, c);
+	g->pending->expects_admin = !request->declines && g->state.n > 1 &&
+				    is_resignation(&g->state, c) && !abandons_members(&g->state, c);
 	if (request->action == GROUPCHANGE_INVITE && request->invite) {
 		g->pending->invite = *request->invite;
 		groups_invite_public_key(c->data, request->invite);

@@ -79,6 +79,7 @@ def test_force_also_covers_a_departure_that_the_admin_has_not_seen(users):
     group_command(users, "alice", "promote", "friends", "bob")
     users.run("bob", "group", "leave", "friends")
     users.run("alice", "group", "leave", "--force", "friends")
+    assert "not a member" in users.run("alice", "send", "friends", "hello", want=1).stderr
 
 
 @pytest.mark.parametrize("command", ["create many", "add friends", "remove friends"])

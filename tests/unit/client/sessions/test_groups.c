@@ -112,6 +112,21 @@ static void second_of_two_leaving_admins_must_repeat_its_request(void **state)
 	resign_concurrently(*state, (struct sessions_group_request){ .action = GROUPCHANGE_LEAVE });
 }
 
+static void inviter_cannot_make_a_decline_fail_by_resigning(void **state)
+{
+	const struct sessions_group_request request = { .action = GROUPCHANGE_LEAVE,
+							.declines = true };
+	struct sessions_fixture *f = *state;
+
+	assert_string_equal(set_role(f, 0, 1, GROUP_ROLE_ADMIN), "");
+	for (unsigned i = 0; i < 2; i++)
+		assert_int_equal(
+			sessions_group_change(f->devices[i].sessions, f->group, &request, NULL), 0);
+	fixture_advance_ms(f, 3000);
+	for (unsigned i = 0; i < 2; i++)
+		assert_false(groupstate_role(group_state_on(f, 2), f->devices[i].account));
+}
+
 static void second_of_two_self_demotions_must_be_repeated(void **state)
 {
 	resign_concurrently(*state, (struct sessions_group_request){ .action = GROUPCHANGE_ROLE,
@@ -393,6 +408,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(any_admin_changes_any_role),
 		T(second_of_two_leaving_admins_must_repeat_its_request),
+		T(inviter_cannot_make_a_decline_fail_by_resigning),
 		T(second_of_two_self_demotions_must_be_repeated),
 		T(removal_by_an_unknown_signer_is_applied),
 		T(concurrent_rule_changes_both_apply),
