@@ -10,7 +10,7 @@ struct number_row {
 	uint64_t account;
 	uint64_t generation;	   /* incremented by each claim */
 	uint64_t mask;		   /* hides the account ID in the discovery directory */
-	uint64_t settings_version; /* that last listed or hid the number since its claim */
+	uint64_t settings_version; /* of the latest auth_set_discoverable */
 } PACKED;
 
 /* A verification that is in progress. */

@@ -146,7 +146,6 @@ OP_HANDLER(auth_claim_number)
 		}
 		account = number->account;
 		generation = number->generation + 1;
-		number->settings_version = 0;
 		number->generation = generation;
 		row_dirty(m->store, number);
 		row = get_verification_row(m, req->tag);
