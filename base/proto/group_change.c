@@ -389,6 +389,7 @@ size_t groupchange_verify_chain(const struct bytes *changes, size_t n,
 	for (size_t i = n; i--;) {
 		bool decoded = !groupchange_decode(&c, changes[i].data, changes[i].len, NULL);
 
+		/* The epochs keep a leave with GROUPCHANGE_ANY_EPOCH from covering anything. */
 		if (!decoded || c.epoch != expected_epoch ||
 		    memcmp(c.hash, expected_hash, SHA256_LEN))
 			later.n = 0;

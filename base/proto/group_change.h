@@ -127,7 +127,9 @@ int groupchange_decode(struct groupchange *c, const void *p, size_t n, struct er
 void groupchange_encode(struct buf *out, const struct groupchange *c);
 
 /* Sets the signatures and the hash. `identity` is the acting device's key, or NULL for a
- * server-issued change. `invite` is the invite key for a join, otherwise NULL. */
+ * server-issued change. `invite` is the invite key for a join, otherwise NULL. Except for a create,
+ * a join and GROUPCHANGE_ANY_EPOCH, `previous` must come from a verified state, because
+ * groupchange_verify_chain() relies on that. */
 void groupchange_sign(struct groupchange *c, const struct sign_key *identity,
 		      const struct sign_key *invite);
 
@@ -140,9 +142,9 @@ int groupchange_verify(const struct groupchange *c, struct err *e);
 struct groupchange_cache {
 	uint8_t lists[4096][SHA256_LEN];
 };
-/* Returns how many of `n` encoded changes, from the first on, are authentic in the sense of
- * groupchange_verify(). A signature covers the hash chain before it, so among consecutive changes
- * only the last one of each device is verified (docs/decisions/0077-one-signature-per-signer.md). */
+/* Returns how many of `n` encoded changes, from the first on, pass groupchange_verify() or are
+ * covered by a later one that does. A signature covers the earlier changes of its own device
+ * through the hash chain (docs/decisions/0077-one-signature-per-signer.md). */
 size_t groupchange_verify_chain(const struct bytes *changes, size_t n,
 				struct groupchange_cache *cache);
 

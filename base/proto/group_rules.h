@@ -89,7 +89,7 @@ const char *group_verdict_name(enum group_verdict v);
 
 /* Applies a change, or rejects it and leaves `s` unmodified. The initial state is all zeros.
  *
- * The caller must first call groupchange_verify(), and check that a server-issued change came
+ * The caller must first verify the signatures, and check that a server-issued change came
  * from the group's shard. This function verifies the invite signature of a join. */
 enum group_verdict groupstate_apply(struct groupstate *s, const struct groupchange *c);
 

@@ -272,7 +272,8 @@ static void store_found(struct quipu *q, const struct found_number *found)
 	buf_release(&b);
 }
 
-/* Returns true if the proof shows another holder, or none at present, or if there are more new versions than one proof holds. Advances found->versions. */
+/* Returns true if the proof shows another holder, or none at present, or if there are more new
+ * versions than one proof holds. Advances found->versions. */
 static bool holder_has_changed(struct found_number *found, const struct keylog_result *r)
 {
 	for (unsigned i = 0; i < r->n_records; i++) {

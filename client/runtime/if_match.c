@@ -6,8 +6,8 @@
 
 #define CONTENT_TYPE "Content-Type: application/json\r\n"
 
-/* The gateway's ETag is a decimal version. A proxy that compresses the response may mark it as weak,
- * or append the name of the encoding. */
+/* The gateway's ETag is a decimal version. A proxy that compresses the response may mark it as
+ * weak, or append the name of the encoding. */
 static bool parse_version(const struct runtime_response *r, char version[21])
 {
 	size_t n = 0;

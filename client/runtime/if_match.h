@@ -1,5 +1,6 @@
-/* The client's conditional writes to its account's REST resources (RFC 9110 section 13.1.1).
- * The condition also keeps an attempt that a stalled gateway has held back from undoing a later write. */
+/* The client's conditional writes to its account's REST resources (RFC 9110 section 13.1.1). The
+ * condition also keeps an attempt that a stalled gateway has held back from undoing a later
+ * write. */
 #ifndef QUIPU_CLIENT_RUNTIME_IF_MATCH_H
 #define QUIPU_CLIENT_RUNTIME_IF_MATCH_H
 

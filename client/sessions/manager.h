@@ -276,7 +276,7 @@ struct sessions_group_request {
 	/* Creates the invite only if the group has none. If it has one, the request succeeds
 	 * when this device knows the seed, and otherwise fails with "exists". */
 	bool only_if_absent;
-	bool declines; /* for a leave: the user has never taken part, so no admin need remain */
+	bool declines;		   /* a leave that declines an invitation needs no other admin */
 	uint8_t nonce[SHA256_LEN]; /* to create a group: random bytes */
 };
 /* Returns the ID of the group that this account creates with a nonce. */

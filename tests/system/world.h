@@ -108,7 +108,7 @@ struct message {
 	bool confirmed; /* the call succeeded before any crash, so the message must not be lost */
 	bool cancelled; /* quipu_cancel_message() has succeeded */
 	bool withdrawn; /* the sender has cancelled or deleted it, so its text may be gone */
-	bool control_lost; /* an edit, reaction or deletion was reported as not resent, with cause */
+	bool control_lost; /* a control message for it was reported as not resent, with cause */
 	/* The latest state that the sender has seen. */
 	enum quipu_delivery delivery;
 	char problem[40], waiting[40];

@@ -202,7 +202,8 @@ static size_t count_authentic(struct session_manager *m, const struct bytes *cha
 }
 
 /* Returns the epoch of the change, or 0 if it is invalid or not the next one. A change that the
- * state includes already is ignored. `verified` means that its signature needs no further check. The caller stores the state. */
+ * state includes already is ignored. `verified` means that its signature needs no further check.
+ * The caller stores the state. */
 static uint32_t apply_change(struct session_manager *m, struct sessions_group *g,
 			     struct bytes encoded, bool verified)
 {
@@ -266,23 +267,21 @@ static void collect_change(void *batch, const void *p, size_t n)
 }
 
 /* Applies the collected changes, stores the state and releases `batch`. Returns false if it has
- * stopped at an invalid change. */
+ * stopped at an invalid change, or if there are more than were requested. */
 static bool apply_batch(struct session_manager *m, struct sessions_group *g, struct buf *batch)
 {
 	struct cursor c = cursor_of(batch->data, batch->len);
 	struct bytes changes[GROUP_CHANGES_PAGE];
 	uint32_t epoch = g->state.epoch;
-	bool valid = true;
+	size_t n, authentic;
+	bool valid;
 
-	while (valid && cursor_left(&c)) {
-		size_t n, authentic;
-
-		for (n = 0; n < GROUP_CHANGES_PAGE && cursor_left(&c); n++)
-			changes[n].data = cursor_lv(&c, SIZE_MAX, &changes[n].len);
-		authentic = count_authentic(m, changes, n);
-		for (size_t i = 0; valid && i < n; i++)
-			valid = apply_change(m, g, changes[i], i < authentic);
-	}
+	for (n = 0; n < GROUP_CHANGES_PAGE && cursor_left(&c); n++)
+		changes[n].data = cursor_lv(&c, SIZE_MAX, &changes[n].len);
+	valid = !cursor_left(&c);
+	authentic = count_authentic(m, changes, n);
+	for (size_t i = 0; valid && i < n; i++)
+		valid = apply_change(m, g, changes[i], i < authentic);
 	if (g->state.epoch != epoch)
 		groups_store(m, g);
 	buf_release(batch);
