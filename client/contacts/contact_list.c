@@ -317,10 +317,13 @@ static void on_accepted(struct runtime_op *op, const struct runtime_response *r)
 /* The write is conditional, so that it cannot undo a block that another device has just made. */
 static void accept_next(struct contact_op *c, const struct runtime_response *r)
 {
+	char headers[IF_MATCH_SIZE];
+
 	c->account = next_to_accept(c->op.q, c->account);
 	c->status = STATUS_ACCEPTED;
-	if (r->ok)
-		if_match_headers(c->headers, r);
+	/* A write that has changed nothing returns no version, and the previous one stays. */
+	if (r->ok && if_match_headers(headers, r))
+		memcpy(c->headers, headers, sizeof headers);
 	if (c->account) {
 		request_status(c, on_accepted);
 	} else {

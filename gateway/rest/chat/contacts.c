@@ -138,9 +138,11 @@ static void get_contacts(struct http_req *r)
 	rest_call(r, contact_get_all(&req, on_contacts_loaded));
 }
 
+/* A write that changes nothing succeeds whatever its condition. The version may then include
+ * changes that the client has not seen, and must not become the condition of its next write. */
 static void on_contact_set(void *r, const struct contact_set_response *res)
 {
-	if (change_succeeded(r, res->status, res->version))
+	if (res->dup || change_succeeded(r, res->status, res->version))
 		http_reply(r, 204, NULL);
 }
 

@@ -73,6 +73,17 @@ def test_conditional_put_prevents_lost_settings_updates(cluster):
     assert call(one, a, "GET", "/v1/settings", If_None_Match=changed[1])[0] == 304
 
 
+def test_write_without_effect_returns_no_version_that_the_client_has_not_seen(cluster):
+    node = cluster.any()
+    (a, b), (ann,), (eve,) = *new_accounts(node, 1, devices=2), *new_accounts(node, 2)
+    set_contact(node, b, ann, accepted=True)
+    tag = call(node, a, "GET", "/v1/contacts")[1]
+    set_contact(node, b, eve, blocked=True)
+    assert call(node, a, "PUT", contact_path(ann), {"accepted": True}, If_Match=tag)[:2] == (
+        204, None)
+    assert call(node, a, "PUT", contact_path(eve), {"accepted": True}, If_Match=tag)[0] == 412
+
+
 def test_profile_is_visible_to_accounts_that_are_not_blocked(cluster):
     node = cluster.any()
     (ann,), (bob,) = new_accounts(node, 2)
