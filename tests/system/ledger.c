@@ -27,6 +27,7 @@ static struct message *add_message(struct device *from, struct user *to, uint64_
 			       .conversation = conversation,
 			       .size = SIZE_MIN + random_below(one_in(50) ? 20000 : 100),
 			       .queued_us = now_us(),
+			       .from_number = from->q ? quipu_account(from->q)->device : 0,
 			       .delivery = QUIPU_DELIVERY_PENDING,
 			       .may_reach = BIT(from->user) | possible };
 	FOR_USERS(u)
@@ -186,6 +187,9 @@ static void observe(struct device *d, struct message *m, const struct quipu_mess
 		trace("%s: m%u has delivery state %d %s", d->name, m->number, row->delivery,
 		      row->problem);
 	memcpy(m->mid, row->mid, sizeof m->mid);
+	/* A link can take effect although it has reported an error. */
+	if (quipu_account(d->q)->device > m->from_number)
+		m->from_relinked = true;
 	m->delivery = row->delivery;
 	snprintf(m->waiting, sizeof m->waiting, "%s", row->waiting);
 	snprintf(m->problem, sizeof m->problem, "%s", row->problem);
@@ -340,8 +344,8 @@ static void check_message(const struct message *m)
 			       "m%u was cancelled before it left, but reached %s", m->number,
 			       d->name);
 	} else if (!strcmp(m->problem, "outcome-unknown")) {
-		expect(m->queued_us < from->joined_us,
-		       "m%u is in doubt, but %s has not been linked since", m->number, from->name);
+		expect(m->from_relinked, "m%u is in doubt, but %s has not been linked since",
+		       m->number, from->name);
 	} else if (has_sender && !m->on[from->index].rows) {
 		expect(!m->confirmed || m->withdrawn, "%s has lost its message m%u", from->name,
 		       m->number);
