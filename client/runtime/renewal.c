@@ -30,13 +30,14 @@ static void accept_renewal(struct quipu *q, const char *token, json_int_t lifeti
 	credentials_on_new_token(q);
 }
 
-static void post_refresh(struct runtime_op *op, const uint8_t next_hash[SHA256_LEN],
+static void post_refresh(struct runtime_op *op, const uint8_t present[32],
+			 const uint8_t next_hash[SHA256_LEN],
 			 void (*on_response)(struct runtime_op *, const struct runtime_response *))
 {
 	const struct credentials *k = &op->q->runtime->auth->credentials;
 	uint8_t signature[SIGN_LEN];
 
-	sessions_sign_refresh(op->q->sessions, k->refresh, next_hash, signature);
+	sessions_sign_refresh(op->q->sessions, present, next_hash, signature);
 	runtime_op_request(
 		op,
 		&(struct runtime_request){
@@ -46,7 +47,7 @@ static void post_refresh(struct runtime_op *op, const uint8_t next_hash[SHA256_L
 			.anonymous = true,
 			.json = json_pack("{s:o,s:I,s:o,s:o,s:o}", "account", json_id(k->account),
 					  "device", (json_int_t)k->device, "present",
-					  json_bytes(k->refresh, sizeof k->refresh), "next",
+					  json_bytes(present, sizeof k->refresh), "next",
 					  json_bytes(next_hash, SHA256_LEN), "signature",
 					  json_bytes(signature, sizeof signature)) },
 		on_response);
@@ -62,7 +63,7 @@ static void on_refusal(struct runtime_op *op, const struct runtime_response *r)
 		runtime_op_fail_response(op, r, "cannot renew the access token");
 }
 
-static void on_renewal_response(struct runtime_op *op, const struct runtime_response *r)
+static void on_rotated(struct runtime_op *op, const struct runtime_response *r)
 {
 	static const uint8_t no_successor[SHA256_LEN];
 	const char *token = json_string_value(json_object_get(r->json, "token"));
@@ -79,10 +80,25 @@ static void on_renewal_response(struct runtime_op *op, const struct runtime_resp
 			"longer than %d bytes",
 			DELIVERY_TOKEN_MAX);
 	} else if (r->status == 409 && strcmp(r->problem, "token-used") == 0) {
-		post_refresh(op, no_successor, on_refusal);
+		post_refresh(op, q->runtime->auth->credentials.refresh, no_successor, on_refusal);
 	} else {
 		on_refusal(op, r);
 	}
+}
+
+/* A restored server may not know the current secret, and names a value to sign instead. */
+static void on_renewal_response(struct runtime_op *op, const struct runtime_response *r)
+{
+	const struct credentials *k = &op->q->runtime->auth->credentials;
+	uint8_t present[sizeof k->refresh], hash[SHA256_LEN];
+
+	if (r->status != 409 || strcmp(r->problem, "token-lost") != 0 ||
+	    !json_get_bytes(json_object_get(r->json, "present"), present, sizeof present)) {
+		on_rotated(op, r);
+		return;
+	}
+	sha256(k->next, sizeof k->next, hash);
+	post_refresh(op, present, hash, on_rotated);
 }
 
 static void end_renewal(struct quipu *q, const struct quipu_error *error)
@@ -118,7 +134,7 @@ static void request_renewal(struct runtime_op *op)
 		credentials_store(q);
 	}
 	sha256(k->next, sizeof k->next, hash);
-	post_refresh(op, hash, on_renewal_response);
+	post_refresh(op, k->refresh, hash, on_renewal_response);
 }
 
 void renewal_poll(struct quipu *q)

@@ -571,7 +571,7 @@ paths:
         '403':
           $ref: '#/components/responses/device-removed-limited'
         '409':
-          $ref: '#/components/responses/token-used-limited'
+          $ref: '#/components/responses/token-lost-or-token-used-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
@@ -6822,8 +6822,9 @@ components:
               $ref: '#/components/examples/token-invalid'
             token-missing:
               $ref: '#/components/examples/token-missing'
-    token-used-limited:
-      description: '`token-used`: The refresh token has been used already'
+    token-lost-or-token-used-limited:
+      description: '`token-lost`: The stored refresh token is from before a restore; `token-used`:
+        The refresh token has been used already'
       headers:
         RateLimit-Policy:
           $ref: '#/components/headers/RateLimit-Policy'
@@ -6834,6 +6835,8 @@ components:
           schema:
             $ref: '#/components/schemas/Problem'
           examples:
+            token-lost:
+              $ref: '#/components/examples/token-lost'
             token-used:
               $ref: '#/components/examples/token-used'
     too-large:
@@ -7125,6 +7128,11 @@ components:
       value:
         type: /problems/token-used
         title: The refresh token has been used already
+        status: 409
+    token-lost:
+      value:
+        type: /problems/token-lost
+        title: The stored refresh token is from before a restore
         status: 409
     not-member:
       value:

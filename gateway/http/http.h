@@ -63,8 +63,9 @@ struct http_req {
 	uint64_t length;		    /* Content-Length */
 	struct buf body;
 	struct token_claims claims; /* of the access token; zero without one */
-	uint64_t start_us;	    /* monotonic */
-	struct trace_span span;	    /* active if the request is sampled */
+	uint64_t signed_counter; /* with HTTP_AUTH_SIGNED: the device's, including this request */
+	uint64_t start_us;	 /* monotonic */
+	struct trace_span span;	 /* active if the request is sampled */
 
 	/* The shard call in flight. It is canceled if the request ends. */
 	struct router_call *call;

@@ -50,6 +50,7 @@ static void on_counter_advanced(void *arg, const struct auth_count_signed_respon
 {
 	struct http_req *r = arg;
 
+	r->signed_counter = res->counter;
 	if (res->status == ST_CHANGED)
 		send_challenge(r, res->counter, "another request has used the challenge");
 	else if (res->status)
@@ -118,6 +119,14 @@ static void verify_signature(struct http_req *r)
 	struct auth_get_signer_request req = { rest_caller(r) };
 
 	rest_call(r, auth_get_signer(&req, on_signer_loaded));
+}
+
+bool rest_signed_failed(struct http_req *r, int status)
+{
+	if (status != ST_CHANGED)
+		return rest_failed(r, status);
+	verify_signature(r); /* finds that the challenge has been used */
+	return true;
 }
 
 static void on_device_checked(void *arg, const struct account_get_response *res)

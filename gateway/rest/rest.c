@@ -255,6 +255,11 @@ struct caller rest_caller(const struct http_req *r)
 	return (struct caller){ r->claims.account, r->claims.device, r->claims.epoch };
 }
 
+uint32_t rest_cluster_epoch(const struct http_req *r)
+{
+	return shard_client_epoch(r->env->router->shards);
+}
+
 bool rest_failed(struct http_req *r, int status)
 {
 	if (status < 0)

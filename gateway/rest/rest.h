@@ -43,6 +43,9 @@ void rest_bad_request(struct http_req *r, const char *detail);
 /* Returns the device that the request's access token names. */
 struct caller rest_caller(const struct http_req *r);
 
+/* Returns the cluster epoch: see shard_client_epoch(). */
+uint32_t rest_cluster_epoch(const struct http_req *r);
+
 /* Runs an operation (services/operation.h), and charges a command to the caller's write rate.
  *
  * The callback receives `r` and the shard's response. If there is no response, or the write rate is
@@ -54,6 +57,10 @@ void rest_call_shard(struct http_req *r, uint32_t shard, struct op_call op);
 
 /* Responds with an error and returns true, unless `status` is ST_OK. */
 bool rest_failed(struct http_req *r, int status);
+
+/* Like rest_failed(), for a command that carries r->signed_counter. If a later signed request has
+ * overtaken it, the response is a new challenge, so that a device that still waits repeats it. */
+bool rest_signed_failed(struct http_req *r, int status);
 
 /* Ends r->call as rest_call() does. */
 router_cb rest_complete;

@@ -159,7 +159,7 @@ routes:
     body: {account: id, device: u32, present: bytes, next: bytes, signature: bytes}
     example: {account: $own_account, device: 1, present: $present, next: $next, signature: $signature}
     response: {token: text, expires_in: u32}
-    errors: [token-invalid, token-used, device-removed, rate]
+    errors: [token-invalid, token-used, token-lost, device-removed, rate]
   PUT /v1/accounts/me/lock:
     summary: Set or remove the registration lock
     body: {"salt?": bytes, "lock?": bytes}

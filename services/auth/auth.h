@@ -38,6 +38,18 @@
 /* The encrypted messages that two devices exchange through a link request, in this order. */
 enum auth_link_step { AUTH_LINK_OFFER, AUTH_LINK_ACCEPTANCE, AUTH_LINK_GRANT, AUTH_LINK_STEPS };
 
+enum auth_refresh_effect {
+	AUTH_REFRESH_USED,    /* refused: the token has been used */
+	AUTH_REFRESH_LOST,    /* refused: the device must present auth_epoch_token() instead */
+	AUTH_REFRESH_REPEATS, /* a retry of the latest rotation */
+	AUTH_REFRESH_ROTATES,
+	AUTH_REFRESH_REMOVES, /* the device asks for its own removal */
+};
+
+/* Writes the public value that replaces the refresh token in a device's first refresh of a cluster
+ * epoch. The device signs it, which shows that the request was made in that epoch. */
+void auth_epoch_token(uint32_t cluster_epoch, uint8_t token[32]);
+
 /* Returns the nonzero key that selects the shard of a link request. */
 static inline uint64_t auth_link_shard_key(const uint8_t id[16])
 {

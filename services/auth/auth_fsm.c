@@ -11,6 +11,7 @@
  * that the clock must have been wrong when it was written. */
 #include "services/auth/auth_fsm.h"
 #include "base/assert.h"
+#include "base/crypto/hash.h"
 #include "services/account/device_list_rows.h"
 #include "services/account/fanout_queue.h"
 #include "services/account/quota_fsm.h"
@@ -35,7 +36,7 @@ static struct credentials_row *credentials_row(struct fsm *m, uint64_t account, 
 
 static void store_credentials(struct fsm *m, uint64_t account, uint32_t device,
 			      const uint8_t auth_key[32], const uint8_t refresh_hash[32],
-			      const uint8_t link_id[16])
+			      const uint8_t link_id[16], uint32_t cluster_epoch)
 {
 	uint8_t key[12];
 	struct credentials_row *row;
@@ -45,6 +46,7 @@ static void store_credentials(struct fsm *m, uint64_t account, uint32_t device,
 	memcpy(row->auth_key, auth_key, 32);
 	memcpy(row->refresh_hash, refresh_hash, 32);
 	memcpy(row->link_id, link_id, 16);
+	row->cluster_epoch = cluster_epoch;
 }
 
 static void on_device_removed(struct fsm *m, uint64_t account, uint32_t device)
@@ -166,7 +168,8 @@ OP_HANDLER(auth_register)
 	d->cursor = inbox_end;
 	row_dirty(m->store, d);
 	account_update_floor(m, account);
-	store_credentials(m, account, res->device, req->auth_key, req->refresh_hash, no_link_id);
+	store_credentials(m, account, res->device, req->auth_key, req->refresh_hash, no_link_id,
+			  req->cluster_epoch);
 	row = row_put_id(m->store, T_REGISTRATION, account, sizeof *row);
 	memcpy(row->tag, req->tag, 16);
 	memcpy(row->identity, req->identity, 32);
@@ -190,12 +193,21 @@ static bool is_linked(struct fsm *m, const struct caller *caller)
 	return credentials && !auth_is_zero(credentials->link_id, 16);
 }
 
+/* Returns true if the device has signed another request since the one that advanced its counter to
+ * `counter`. A delayed command must not restore an earlier PIN, or a device that was removed. */
+static bool is_overtaken(struct fsm *m, const struct caller *caller, uint64_t counter)
+{
+	return account_get_device_row(m, caller->account, caller->device)->signed_count != counter;
+}
+
 OP_HANDLER(auth_set_lock)
 {
 	struct auth_row *row;
 
 	if (is_linked(m, &req->caller))
 		return ST_FORBIDDEN;
+	if (is_overtaken(m, &req->caller, req->counter))
+		return ST_CHANGED;
 	row = auth_row(m, req->caller.account);
 	if (!row)
 		return ST_NOT_FOUND; /* the account has no phone number */
@@ -246,11 +258,45 @@ static void record_activity(struct fsm *m, uint64_t account)
 	}
 }
 
+void auth_epoch_token(uint32_t cluster_epoch, uint8_t token[32])
+{
+	memset(token, 0, 32);
+	put_u32(token, cluster_epoch);
+}
+
+static bool is_epoch_token(const uint8_t hash[32], uint32_t cluster_epoch)
+{
+	uint8_t token[32], expected[SHA256_LEN];
+
+	auth_epoch_token(cluster_epoch, token);
+	sha256(token, sizeof token, expected);
+	return auth_equal(hash, expected, 32);
+}
+
 /* An old token comes either from a delayed request or from a second holder (RFC 9700, section
- * 4.14). Only the sender can tell which, so the device is removed only at its own request. */
+ * 4.14). Only the sender can tell which, so the device is removed only at its own request.
+ *
+ * A restore or an unsafe recovery may have lost rotations, so a hash from an earlier cluster epoch
+ * proves nothing, and would make a recorded request valid again. The auth key alone then
+ * authenticates one refresh. If a copy of the device makes that one, the device's own next refresh
+ * is refused as usual. */
+static enum auth_refresh_effect refresh_effect(const struct credentials_row *credentials,
+					       const uint8_t current_hash[32],
+					       const uint8_t next_hash[32], uint32_t cluster_epoch)
+{
+	if (auth_is_zero(next_hash, 32))
+		return AUTH_REFRESH_REMOVES;
+	if (credentials->cluster_epoch < cluster_epoch)
+		return is_epoch_token(current_hash, cluster_epoch) ? AUTH_REFRESH_ROTATES :
+								     AUTH_REFRESH_LOST;
+	if (auth_equal(credentials->refresh_hash, next_hash, 32))
+		return AUTH_REFRESH_REPEATS;
+	return auth_equal(credentials->refresh_hash, current_hash, 32) ? AUTH_REFRESH_ROTATES :
+									 AUTH_REFRESH_USED;
+}
+
 OP_HANDLER(auth_refresh)
 {
-	static const uint8_t no_successor[32];
 	struct credentials_row *credentials;
 
 	res->epoch = account_device_epoch(m, req->account, req->device);
@@ -258,17 +304,24 @@ OP_HANDLER(auth_refresh)
 	credentials = credentials_row(m, req->account, req->device);
 	if (!credentials || !res->epoch)
 		return ST_DEVICE_REMOVED;
-	if (auth_equal(req->next_hash, no_successor, 32)) {
+	switch (refresh_effect(credentials, req->current_hash, req->next_hash,
+			       req->cluster_epoch)) {
+	case AUTH_REFRESH_USED:
+		return ST_TOKEN_USED;
+	case AUTH_REFRESH_LOST:
+		return ST_TOKEN_LOST;
+	case AUTH_REFRESH_REPEATS:
+		res->dup = true;
+		break;
+	case AUTH_REFRESH_ROTATES:
+		memcpy(credentials->refresh_hash, req->next_hash, 32);
+		if (credentials->cluster_epoch < req->cluster_epoch)
+			credentials->cluster_epoch = req->cluster_epoch;
+		row_dirty(m->store, credentials);
+		break;
+	case AUTH_REFRESH_REMOVES:
 		AZ(account_remove_device(m, req->account, req->device));
 		return ST_DEVICE_REMOVED;
-	}
-	if (auth_equal(credentials->refresh_hash, req->next_hash, 32)) {
-		res->dup = true; /* a retry after a lost response */
-	} else if (auth_equal(credentials->refresh_hash, req->current_hash, 32)) {
-		memcpy(credentials->refresh_hash, req->next_hash, 32);
-		row_dirty(m->store, credentials);
-	} else {
-		return ST_TOKEN_USED;
 	}
 	record_activity(m, req->account);
 	return ST_OK;
@@ -293,13 +346,15 @@ OP_HANDLER(auth_link_device)
 			return ST_OK;
 		}
 	}
+	if (is_overtaken(m, &req->caller, req->counter))
+		return ST_CHANGED;
 	/* The device list would be refused, and later lists, such as a removal, wait behind it. */
 	if (storage_quota_exhausted(m, req->caller.account, false))
 		return ST_STORAGE_QUOTA;
 	st = account_add_device(m, req->caller.account, &res->device);
 	if (!st)
 		store_credentials(m, req->caller.account, res->device, req->auth_key,
-				  req->refresh_hash, req->link_id);
+				  req->refresh_hash, req->link_id, req->cluster_epoch);
 	return st;
 }
 
@@ -360,13 +415,17 @@ bool auth_endorses_list(struct fsm *m, const struct devlist *list)
 	return !account_device_epoch(m, list->account, device);
 }
 
-OP_HANDLER(auth_get_device)
+OP_HANDLER(auth_check_refresh)
 {
-	const struct credentials_row *credentials = credentials_row(m, req->account, req->device);
+	const struct credentials_row *credentials;
 
+	res->epoch = account_device_epoch(m, req->account, req->device);
+	credentials = credentials_row(m, req->account, req->device);
 	if (!credentials)
 		return ST_NOT_FOUND;
 	memcpy(res->auth_key, credentials->auth_key, 32);
+	res->effect = (uint8_t)refresh_effect(credentials, req->current_hash, req->next_hash,
+					      req->cluster_epoch);
 	return ST_OK;
 }
 

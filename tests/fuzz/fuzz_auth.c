@@ -138,13 +138,13 @@ static struct cmd next_command(struct cursor *in)
 	case 4:
 		return OP_CMD(auth_release_number, { tag }, n);
 	case 5:
-		return OP_CMD(auth_register, account, { tag }, n, { x }, { y }, { x }, { y });
+		return OP_CMD(auth_register, account, { tag }, n, { x }, { y }, { x }, { y }, 1);
 	case 6:
-		return OP_CMD(auth_set_lock, caller, { id }, { y });
+		return OP_CMD(auth_set_lock, caller, { id }, { y }, m - 1);
 	case 7:
-		return OP_CMD(auth_refresh, account, device, { x }, { y });
+		return OP_CMD(auth_refresh, account, device, { x }, { y }, 1);
 	case 8:
-		return OP_CMD(auth_link_device, caller, { id }, { y }, { x });
+		return OP_CMD(auth_link_device, caller, { id }, { y }, { x }, 1, m - 1);
 	case 9:
 		return OP_CMD(auth_create_link, { id }, text);
 	case 10:
@@ -170,7 +170,7 @@ static void check_invariants(struct replica *r)
 
 	for (account = 1; account <= ACCOUNTS; account++)
 		for (device = 1; device < 8; device++)
-			if (!READ(&r->m, auth_get_device, account, device).status)
+			if (!READ(&r->m, auth_check_refresh, account, .device = device).status)
 				AN(account_device_epoch(&r->m, account, device));
 }
 

@@ -61,9 +61,16 @@ static bool require_primary_device(struct http_req *r, const struct auth_get_acc
 
 /* ---- registration lock ------------------------------------------------------------------- */
 
+static void on_lock_set(void *r, const struct auth_set_lock_response *res)
+{
+	if (!rest_signed_failed(r, res->status))
+		http_reply(r, 204, NULL);
+}
+
 static void put_lock(struct http_req *r)
 {
-	struct auth_set_lock_request req = { .caller = rest_caller(r) };
+	struct auth_set_lock_request req = { .caller = rest_caller(r),
+					     .counter = r->signed_counter };
 	uint8_t lock[32];
 	json_t *o = rest_parse_body(r);
 
@@ -72,7 +79,7 @@ static void put_lock(struct http_req *r)
 		sha256(lock, 32, req.pin_hash);
 	json_decref(o);
 	if (!r->status)
-		rest_call(r, auth_set_lock(&req, NULL));
+		rest_call(r, auth_set_lock(&req, on_lock_set));
 }
 
 /* ---- changing the phone number ----------------------------------------------------------- */

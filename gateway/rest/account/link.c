@@ -244,7 +244,7 @@ static void on_device_added(void *arg, const struct auth_link_device_response *r
 		approval->refusal = res->status;
 		memcpy(req.link_id, approval->id, sizeof req.link_id);
 		rest_call(r, auth_refuse_link(&req, on_refusal_recorded));
-	} else if (!rest_failed(r, res->status)) {
+	} else if (!rest_signed_failed(r, res->status)) {
 		json_put_u64(http_begin_json(r), "device", res->device);
 		http_reply_json(r, 200);
 	}
@@ -254,7 +254,9 @@ static void on_request_claimed(void *arg, const struct auth_claim_link_response 
 {
 	struct http_req *r = arg;
 	const struct approval *approval = HTTP_STATE(r, approval);
-	struct auth_link_device_request req = { .caller = rest_caller(r) };
+	struct auth_link_device_request req = { .caller = rest_caller(r),
+						.cluster_epoch = rest_cluster_epoch(r),
+						.counter = r->signed_counter };
 
 	if (res->status || res->keys.len != REQ_LEN) {
 		http_problem_status(r, res->status ? res->status : ST_NOT_FOUND);

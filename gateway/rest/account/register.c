@@ -358,6 +358,7 @@ static void on_number_claimed(void *arg, const struct auth_claim_number_response
 		return;
 	s->req.account = res->account;
 	s->req.generation = res->generation;
+	s->req.cluster_epoch = rest_cluster_epoch(r);
 	rest_call(r, auth_register(&s->req, on_registered));
 }
 

@@ -8,7 +8,8 @@
  * token, then sends the current token (`present`) and the SHA-256 of the next one. If `present`
  * matches the stored hash, the shard rotates it. If `next` matches, the request is a retry.
  * Anything else gets "token-used". A device that receives this for its current token has been
- * copied, and sends a `next` of zeros, which removes it.
+ * copied, and sends a `next` of zeros, which removes it. If the stored hash is from before a
+ * restore, the response is "token-lost", with the value to send as `present` instead.
  *
  * So that a leaked token alone is useless, the device's auth key signs:
  *
@@ -25,23 +26,24 @@ static const struct rate_limit device_limit = { "refreshes", 60, 10000 };
 static const struct rate_limit address_limit = { "refreshes-address", 600, 100 };
 
 struct refresh_request {
-	uint64_t account;
-	uint32_t device;
+	struct auth_refresh_request command;
 	uint8_t present[32]; /* the current refresh token */
-	uint8_t next[32];    /* SHA-256 of the next one */
 	uint8_t signature[SIGN_LEN];
 };
 
-static void on_refreshed(void *arg, const struct auth_refresh_response *res)
+static void reply_with_token(struct http_req *r, uint32_t device_epoch)
 {
-	struct http_req *r = arg;
-	const struct refresh_request *refresh = HTTP_STATE(r, refresh_request);
+	const struct auth_refresh_request *command = &HTTP_STATE(r, refresh_request)->command;
 
-	if (rest_failed(r, res->status))
-		return;
 	http_begin_json(r);
-	rest_put_token(r, refresh->account, refresh->device, res->epoch);
+	rest_put_token(r, command->account, command->device, device_epoch);
 	http_reply_json(r, 200);
+}
+
+static void on_refreshed(void *r, const struct auth_refresh_response *res)
+{
+	if (!rest_failed(r, res->status))
+		reply_with_token(r, res->epoch);
 }
 
 static bool signature_is_valid(const struct refresh_request *refresh, const uint8_t key[32])
@@ -49,40 +51,74 @@ static bool signature_is_valid(const struct refresh_request *refresh, const uint
 	struct buf b = BUF_INIT;
 	bool valid;
 
-	sign_u64(&b, refresh->account);
-	sign_u32(&b, refresh->device);
+	sign_u64(&b, refresh->command.account);
+	sign_u32(&b, refresh->command.device);
 	buf_put(&b, refresh->present, 32);
-	buf_put(&b, refresh->next, 32);
+	buf_put(&b, refresh->command.next_hash, 32);
 	valid = sign_verify(refresh->signature, SIGN_REFRESH, b.data, b.len, key);
 	buf_release(&b);
 	return valid;
 }
 
-static void on_auth_key_loaded(void *arg, const struct auth_get_device_response *res)
+static void reply_token_lost(struct http_req *r, uint32_t cluster_epoch)
+{
+	uint8_t token[32];
+
+	auth_epoch_token(cluster_epoch, token);
+	json_put_base64url(http_begin_json(r), "present", token, sizeof token);
+	http_problem_extended(r, ST_TOKEN_LOST);
+}
+
+/* Only authenticated rotations count, and each address has its own bucket. Otherwise a copy of the
+ * device could keep the device from rotating its token, or from learning that it has been used. */
+static bool limit_rotations(struct http_req *r, const struct auth_refresh_request *command)
+{
+	uint8_t key[20] = { 0 };
+
+	put_u64(key, command->account);
+	put_u32(key + 8, command->device);
+	http_address(r, key + 12);
+	return rest_limit(r, &device_limit, key, sizeof key);
+}
+
+static void check_refresh(struct http_req *r, struct refresh_request *refresh);
+
+static void on_refresh_checked(void *arg, const struct auth_check_refresh_response *res)
 {
 	struct http_req *r = arg;
-	const struct refresh_request *refresh = HTTP_STATE(r, refresh_request);
-	struct auth_refresh_request req = { .account = refresh->account,
-					    .device = refresh->device };
+	struct refresh_request *refresh = HTTP_STATE(r, refresh_request);
 
 	/* Both failures get the same response, so that devices cannot be enumerated. */
-	if (res->status || !signature_is_valid(refresh, res->auth_key)) {
+	if (res->status || !signature_is_valid(refresh, res->auth_key))
 		http_auth_failed(r, "The token was rejected",
 				 "unknown device or invalid signature");
-		return;
-	}
-	/* The limit applies after authentication, so that an attacker cannot exhaust it. Its key
-	 * is the first 12 bytes of the struct: the account and the device. */
-	if (!rest_limit(r, &device_limit, refresh, 12))
-		return;
-	sha256(refresh->present, 32, req.current_hash);
-	memcpy(req.next_hash, refresh->next, 32);
-	rest_call(r, auth_refresh(&req, on_refreshed));
+	else if (refresh->command.cluster_epoch != rest_cluster_epoch(r))
+		check_refresh(r, refresh); /* the query has waited for a restored cluster */
+	else if (res->effect == AUTH_REFRESH_USED)
+		http_problem_status(r, ST_TOKEN_USED);
+	else if (res->effect == AUTH_REFRESH_LOST)
+		reply_token_lost(r, refresh->command.cluster_epoch);
+	else if (res->effect == AUTH_REFRESH_REPEATS)
+		reply_with_token(r, res->epoch);
+	else if (res->effect == AUTH_REFRESH_REMOVES || limit_rotations(r, &refresh->command))
+		rest_call(r, auth_refresh(&refresh->command, on_refreshed));
+}
+
+static void check_refresh(struct http_req *r, struct refresh_request *refresh)
+{
+	struct auth_refresh_request *command = &refresh->command;
+	struct auth_check_refresh_request req = { .account = command->account,
+						  .device = command->device };
+
+	sha256(refresh->present, 32, command->current_hash);
+	memcpy(req.current_hash, command->current_hash, 32);
+	memcpy(req.next_hash, command->next_hash, 32);
+	req.cluster_epoch = command->cluster_epoch = rest_cluster_epoch(r);
+	rest_call(r, auth_check_refresh(&req, on_refresh_checked));
 }
 
 static void post_refresh(struct http_req *r)
 {
-	struct auth_get_device_request req;
 	struct refresh_request *refresh = HTTP_STATE(r, refresh_request);
 	const char *account;
 	json_t *o, *device;
@@ -95,15 +131,14 @@ static void post_refresh(struct http_req *r)
 		return;
 	account = rest_get_string(r, o, "account", 16, true);
 	if (account &&
-	    (!rest_parse_id(account, &refresh->account) || !json_is_integer(device) ||
+	    (!rest_parse_id(account, &refresh->command.account) || !json_is_integer(device) ||
 	     json_integer_value(device) < 1 || json_integer_value(device) > UINT32_MAX)) {
 		rest_bad_request(r, "account must be 16 hex digits, and device a positive integer");
 	} else if (account && rest_get_fixed(r, o, "present", refresh->present, 32) &&
-		   rest_get_fixed(r, o, "next", refresh->next, 32) &&
+		   rest_get_fixed(r, o, "next", refresh->command.next_hash, 32) &&
 		   rest_get_fixed(r, o, "signature", refresh->signature, SIGN_LEN)) {
-		refresh->device = (uint32_t)json_integer_value(device);
-		req = (struct auth_get_device_request){ refresh->account, refresh->device };
-		rest_call(r, auth_get_device(&req, on_auth_key_loaded));
+		refresh->command.device = (uint32_t)json_integer_value(device);
+		check_refresh(r, refresh);
 	}
 	json_decref(o);
 }

@@ -206,8 +206,8 @@ void rest_update_discovery(struct http_req *r, bool discoverable, uint64_t setti
 
 	HTTP_STATE(r, visibility_change)->discoverable = discoverable;
 	/* A recovery can take the account's shard back to a lower version. */
-	HTTP_STATE(r, visibility_change)->settings_version =
-		(uint64_t)shard_client_epoch(r->env->router->shards) << 32 | settings_version;
+	HTTP_STATE(r, visibility_change)->settings_version = (uint64_t)rest_cluster_epoch(r) << 32 |
+							     settings_version;
 	rest_call(r, auth_get_account(&req, on_number_loaded));
 }
 

@@ -4,8 +4,10 @@ Covers verification, registration, token refresh, device linking, number changes
 """
 
 import base64
+import copy
 import json
 import os
+import shutil
 import subprocess
 
 import pytest
@@ -14,10 +16,12 @@ from support.api.device import Closed, Device
 from support.api.http_client import call
 from support.api.keyring import Keyring, b64
 from support.api.phones import Phone, SmsProvider, code_reader
+from support.ctl.backup import restore
 from support.host.terminal import Terminal
+from support.programs import ctl
 from support.server import Cluster, Node
 from support.testenv import BUILD
-from support.waiting import WAIT_S, run
+from support.waiting import WAIT_S, run, until
 
 NUMBERS = iter(f"+46 70 {n:03} {n % 97:02} 00" for n in range(1000))
 
@@ -256,6 +260,49 @@ def test_refresh_tokens(node, new_phone):
     run(reuse_old_secret())
     assert phone.refresh(address).status == 401
     assert call(address, "GET", "/v1/account", token=phone.token).problem == "device-removed"
+
+
+def test_copy_cannot_delay_its_lockout_by_exhausting_the_rate_limit(node, new_phone):
+    address = node.address
+    owner = new_phone().register(address)
+    thief = copy.copy(owner)
+    # A request that names the current token as its successor is a retry, and costs nothing.
+    for _ in range(70):
+        body = thief.refresh_body(thief.refresh_secret)
+        assert call(address, "POST", "/v1/tokens/refresh", body).status == 200
+    assert owner.refresh(address).status == 200
+    thief = copy.copy(owner)
+    until(lambda: thief.refresh(address).status == 429, "the rate limit")
+    assert owner.refresh(address).problem == "token-used"
+    result = call(address, "POST", "/v1/tokens/refresh", owner.refresh_body(None))
+    assert result.problem == "device-removed"
+    assert thief.refresh(address).status == 401
+
+
+def test_restore_makes_no_recorded_refresh_valid_again(node, new_phone, work_dir):
+    phone = new_phone().register(node.address)
+    ctl(node, "backup", "--to", work_dir / "backup")
+    secret = os.urandom(32)
+    recorded = phone.refresh_body(secret)
+    assert call(node.address, "POST", "/v1/tokens/refresh", recorded).status == 200
+    phone.refresh_secret = secret
+    assert phone.refresh(node.address).status == 200
+    restore(work_dir / "backup", "--data", work_dir / "restored")
+    for key in node.data.glob("*.key"):
+        shutil.copy(key, work_dir / "restored")
+    restored = Node(work_dir / "restored").start()
+    try:
+        address = restored.address
+        assert call(address, "POST", "/v1/tokens/refresh", recorded).problem == "token-lost"
+        lost = phone.refresh(address)
+        assert (lost.status, lost.problem) == (409, "token-lost")
+        phone.refresh_secret = base64.urlsafe_b64decode(lost["present"] + "=")
+        assert phone.refresh(address).status == 200
+        assert call(address, "POST", "/v1/tokens/refresh", recorded).problem == "token-used"
+        assert phone.refresh(address).status == 200
+        assert call(address, "GET", "/v1/account", token=phone.token).status == 200
+    finally:
+        restored.finish()
 
 
 def test_token_key_rotation_keeps_devices_logged_in(node, new_phone):

@@ -12,6 +12,7 @@ from support.api.device import Device
 from support.api.http_client import call
 from support.api.phones import Phone, code_reader
 from support.client.accounts import SETTINGS, People, replace_token_key
+from support.ctl.backup import restore
 from support.host.shim import Shim
 from support.host.terminal import Terminal
 from support.mocks import network
@@ -145,6 +146,24 @@ def test_a_restored_refresh_secret_stops_the_device(own_node, work_dir):
     check_stopped(people, "alice", "device-removed", ["one"])
     people.set_up_again()
     check_recovered(people, "alice", ["one"], ["one"])
+
+
+def test_a_device_stays_logged_in_when_the_server_loses_its_refreshes(own_node, work_dir):
+    people = People(own_node, work_dir / "users")
+    ctl(own_node, "backup", "--to", work_dir / "backup")
+    for _ in range(2):
+        replace_token_key(own_node)
+        people.run("alice", "settings")
+    own_node.stop()
+    own_node.data.rename(work_dir / "lost")
+    restore(work_dir / "backup", "--data", own_node.data)
+    for key in (work_dir / "lost").glob("*.key"):
+        shutil.copy(key, own_node.data)
+    own_node.start()
+    people.gateways("alice", [f"ws://{own_node.address}"])
+    for _ in range(2):
+        replace_token_key(own_node)
+        people.run("alice", "settings")
 
 
 @pytest.mark.parametrize("cause", ["device-removed", "device-unknown"])

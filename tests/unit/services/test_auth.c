@@ -1,6 +1,7 @@
 /* Tests the authentication service in the state machine: phone number verification, registration,
  * refresh tokens and device linking. Phone number tags, IDs and hashes are written as one byte that
  * is repeated to the required length. */
+#include "base/crypto/hash.h"
 #include "services/account/quota_fsm.h"
 #include "services/auth/auth.h"
 #include "services/events.h"
@@ -48,7 +49,7 @@ static struct auth_register_response register_account(uint64_t account, uint8_t 
 static struct auth_refresh_response refresh(uint64_t account, uint32_t device, uint8_t current,
 					    uint8_t next)
 {
-	return RUN(auth_refresh, account, device, REPEAT(32, current), REPEAT(32, next));
+	return RUN(auth_refresh, account, device, REPEAT(32, current), REPEAT(32, next), 0);
 }
 
 static void test_verified_code_allows_claiming_the_number(void **state)
@@ -188,7 +189,7 @@ static void test_reregistration_replaces_all_devices(void **state)
 
 static struct auth_set_lock_response set_lock(uint32_t device, uint8_t pin, uint32_t epoch)
 {
-	return RUN(auth_set_lock, { ALICE, device, epoch }, REPEAT(16, 0x5a), REPEAT(32, pin));
+	return RUN(auth_set_lock, { ALICE, device, epoch }, REPEAT(16, 0x5a), REPEAT(32, pin), 0);
 }
 
 static void test_registration_lock_requires_pin_until_idle(void **state)
@@ -267,6 +268,71 @@ static void test_refresh_rotates_token_and_detects_reuse(void **state)
 	assert_int_equal(query_account(ALICE, 1).epoch, 2);
 	assert_int_equal(refresh(ALICE, 1, 14, 15).status, ST_DEVICE_REMOVED);
 	assert_int_equal(n_rows(T_DEVICE_CREDENTIALS), 0);
+}
+
+static int refresh_in_epoch(uint32_t cluster_epoch, uint8_t current, uint8_t next)
+{
+	return RUN(auth_refresh, ALICE, 1, REPEAT(32, current), REPEAT(32, next), cluster_epoch)
+		.status;
+}
+
+static int refresh_with_epoch_token(uint32_t cluster_epoch, uint32_t token_epoch, uint8_t next)
+{
+	struct auth_refresh_request a = { ALICE, 1, { 0 }, REPEAT(32, next), cluster_epoch };
+	uint8_t token[32];
+
+	auth_epoch_token(token_epoch, token);
+	sha256(token, sizeof token, a.current_hash);
+	return RUN_REQUEST(auth_refresh, &a).status;
+}
+
+static void test_first_refresh_after_a_restore_signs_the_epoch(void **state)
+{
+	struct auth_register_request a = registration(10, 1);
+
+	(void)state;
+	a.cluster_epoch = 1;
+	assert_int_equal(RUN_REQUEST(auth_register, &a).status, ST_OK);
+	assert_int_equal(refresh_with_epoch_token(1, 1, 21), ST_TOKEN_USED);
+	/* No request from before the restore is accepted, even if it matches the backup. */
+	assert_int_equal(refresh_in_epoch(3, 12, 13), ST_TOKEN_LOST);
+	assert_int_equal(refresh_in_epoch(3, 20, 12), ST_TOKEN_LOST);
+	assert_int_equal(refresh_with_epoch_token(3, 2, 21), ST_TOKEN_LOST);
+	assert_int_equal(refresh_with_epoch_token(3, 3, 21), ST_OK);
+	assert_int_equal(refresh_in_epoch(3, 20, 21), ST_OK); /* after a lost response */
+	assert_int_equal(refresh_in_epoch(3, 12, 13), ST_TOKEN_USED);
+	/* A gateway with an outdated epoch does not make the value valid again. */
+	assert_int_equal(refresh_in_epoch(1, 21, 22), ST_OK);
+	assert_int_equal(refresh_with_epoch_token(3, 3, 31), ST_TOKEN_USED);
+}
+
+static void test_delayed_command_does_not_restore_an_earlier_lock(void **state)
+{
+	const struct caller alice = { ALICE, 1, 1 };
+	struct auth_register_request a = registration(30, 2);
+
+	(void)state;
+	assert_int_equal(register_account(ALICE, 10, 1).status, ST_OK);
+	assert_int_equal(RUN(auth_count_signed, alice, 0, 7).counter, 1);
+	assert_int_equal(RUN(auth_count_signed, alice, 1, 8).counter, 2);
+	assert_int_equal(RUN(auth_set_lock, alice, { 1 }, { 9 }, 2).status, ST_OK);
+	assert_int_equal(RUN(auth_set_lock, alice, .counter = 1).status, ST_CHANGED);
+	assert_int_equal(RUN_REQUEST(auth_register, &a).status, ST_LOCKED);
+}
+
+static void test_delayed_command_does_not_link_a_removed_device_again(void **state)
+{
+	const struct caller alice = { ALICE, 1, 1 };
+	const struct auth_link_device_request link = { alice, { 7 }, { 8 }, { 9 }, .counter = 1 };
+
+	(void)state;
+	assert_int_equal(register_account(ALICE, 10, 1).status, ST_OK);
+	assert_int_equal(RUN(auth_count_signed, alice, 0, 7).status, ST_OK);
+	assert_int_equal(RUN_REQUEST(auth_link_device, &link).device, 2);
+	assert_int_equal(RUN(auth_count_signed, alice, 1, 8).status, ST_OK);
+	assert_true(RUN_REQUEST(auth_link_device, &link).dup);
+	assert_int_equal(RUN(device_remove, ALICE, 2).status, ST_OK);
+	assert_int_equal(RUN_REQUEST(auth_link_device, &link).status, ST_CHANGED);
 }
 
 static int relay(uint64_t account, enum auth_link_step step, const char *message)
@@ -491,6 +557,9 @@ int main(void)
 		T(reregistration_replaces_all_devices),
 		T(registration_lock_requires_pin_until_idle),
 		T(refresh_rotates_token_and_detects_reuse),
+		T(first_refresh_after_a_restore_signs_the_epoch),
+		T(delayed_command_does_not_restore_an_earlier_lock),
+		T(delayed_command_does_not_link_a_removed_device_again),
 		T(link_request_is_claimed_by_one_account),
 		T(only_the_primary_device_links_devices),
 		T(linking_is_refused_over_the_storage_quota),
