@@ -78,6 +78,9 @@ static bool limit_rotations(struct http_req *r, const struct auth_refresh_reques
 	put_u64(key, command->account);
 	put_u32(key + 8, command->device);
 	http_address(r, key + 12);
+	/* An IPv6 site has 65,536 networks, which share a bucket. An IPv4 key starts with zeros. */
+	if (get_u16(key + 12))
+		put_u16(key + 18, 0);
 	return rest_limit(r, &device_limit, key, sizeof key);
 }
 
