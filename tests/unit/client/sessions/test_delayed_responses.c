@@ -6,7 +6,6 @@
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
 #include "tests/lib/group_signer.h"
-#include "client/sessions/own_keys.h"
 #include "tests/lib/sessions_fixture.h"
 
 #include <setjmp.h>
