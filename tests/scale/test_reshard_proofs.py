@@ -211,6 +211,7 @@ def messages(output):
 
 
 def test_groups_keep_their_offsets_and_read_added_partitions_from_the_start(cluster, work_dir):
+    cluster.wait_balanced()     # a new coordinator would repeat records that are not committed
     node = cluster.any()
     credential, output = node.auditor("acme"), work_dir / "output"
     [alice], [bob] = new_accounts(node, 2)
