@@ -27,7 +27,7 @@ static struct message *add_message(struct device *from, struct user *to, uint64_
 			       .conversation = conversation,
 			       .size = SIZE_MIN + random_below(one_in(50) ? 20000 : 100),
 			       .queued_us = now_us(),
-			       .from_number = from->q ? quipu_account(from->q)->device : 0,
+			       .from_number = from->q ? quipu_account(from->q)->device : UINT32_MAX,
 			       .delivery = QUIPU_DELIVERY_PENDING,
 			       .may_reach = BIT(from->user) | possible };
 	FOR_USERS(u)

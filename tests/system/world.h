@@ -105,7 +105,7 @@ struct message {
 	bool overtakable; /* it waits for an upload, so later messages may come first */
 	uint8_t mid[16];
 	uint64_t queued_us;
-	uint32_t from_number; /* of the sending device at that time */
+	uint32_t from_number; /* of the sending device then; UINT32_MAX if it was not running */
 	bool from_relinked;   /* that device has shown it under another number */
 	bool confirmed; /* the call succeeded before any crash, so the message must not be lost */
 	bool cancelled; /* quipu_cancel_message() has succeeded */
