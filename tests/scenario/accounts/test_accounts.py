@@ -279,6 +279,20 @@ def test_copy_cannot_delay_its_lockout_by_exhausting_the_rate_limit(node, new_ph
     assert thief.refresh(address).status == 401
 
 
+@pytest.mark.parametrize("site, other_site", [("2001:db8:1:{:x}::1", "2001:db8:2::1"),
+                                              ("192.0.2.1", "192.0.2.2")])
+def test_rotations_of_a_device_are_limited_per_site(work_dir, site, other_site):
+    node = Node(work_dir / "data", ["registration.provider=log", "gateway.forwarded=yes"]).start()
+    try:
+        address = node.address
+        phone = Phone("+46 70 111 22 33", code_reader(node)).register(address)
+        responses = (phone.refresh(address, X_Forwarded_For=site.format(n)) for n in range(200))
+        assert next(r for r in responses if r.status != 200)["bucket"] == "refreshes"
+        assert phone.refresh(address, X_Forwarded_For=other_site).status == 200
+    finally:
+        node.finish()
+
+
 def test_restore_makes_no_recorded_refresh_valid_again(node, new_phone, work_dir):
     phone = new_phone().register(node.address)
     ctl(node, "backup", "--to", work_dir / "backup")

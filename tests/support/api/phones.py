@@ -112,9 +112,10 @@ class Phone:
                 "present": b64(present), "next": b64(next_hash),
                 "signature": b64((key or self.auth).sign(message))}
 
-    def refresh(self, address):
+    def refresh(self, address, **headers):
         next_secret = os.urandom(32)
-        response = call(address, "POST", "/v1/tokens/refresh", self.refresh_body(next_secret))
+        response = call(address, "POST", "/v1/tokens/refresh", self.refresh_body(next_secret),
+                        **headers)
         if response.status == 200:
             self.refresh_secret = next_secret
             self.token = response["token"]
