@@ -2,14 +2,7 @@
  * were addressed must end up showing the same. */
 #include "tests/system/world.h"
 
-#include <string.h>
-
 #define RECENT 20 /* messages */
-
-static struct {
-	uint32_t deleters; /* the devices that have deleted the message */
-	bool not_resent;   /* its sender was notified that the deletion cannot be resent */
-} messages[MESSAGES_MAX];
 
 static bool is_between_friends(const struct message *m)
 {
@@ -39,39 +32,11 @@ static void step(void)
 	} else if (one_in(3)) {
 		count("deletions");
 		m->withdrawn = true;
-		messages[m->number - 1].deleters |= BIT(d);
 		CALL(d, quipu_delete, id, NULL);
 	} else {
 		count("edits");
 		CALL(d, quipu_edit, id, &(struct quipu_draft){ .text = text }, NULL);
 	}
-}
-
-static void on_event(struct device *d, const struct quipu_event *event)
-{
-	const struct quipu_message *row = event->message;
-
-	if (!row || row->kind != QUIPU_MESSAGE_DELETE || strcmp(row->problem, "not-resent") != 0)
-		return;
-	FOR_MESSAGES(m)
-		if (d->user == m->from->user && !memcmp(m->mid, row->target.mid, sizeof m->mid))
-			messages[m->number - 1].not_resent = true;
-}
-
-/* A deleted message is not resent, and neither is a deletion by a device that has been removed. A
- * recipient that could decrypt neither of them keeps the placeholder. */
-static void exempt_placeholders(struct message *m)
-{
-	uint32_t deleters = messages[m->number - 1].deleters;
-
-	if (!deleters || !messages[m->number - 1].not_resent)
-		return;
-	FOR_DEVICES(d)
-		if (deleters & BIT(d) && !d->missed_messages)
-			return;
-	FOR_DEVICES(d)
-		if (d->user != m->from->user && m->on[d->index].placeholder)
-			message_exempt(m, BIT(d), "undecryptable, and deleted by a removed device");
 }
 
 static void check(void)
@@ -97,7 +62,5 @@ const struct workload controls_workload = {
 	.percent = 40,
 	.step = step,
 	.pause_us = SECONDS,
-	.on_event = on_event,
-	.before_check = exempt_placeholders,
 	.check = check,
 };
