@@ -63,7 +63,7 @@ static void on_refusal(struct runtime_op *op, const struct runtime_response *r)
 		runtime_op_fail_response(op, r, "cannot renew the access token");
 }
 
-static void on_rotated(struct runtime_op *op, const struct runtime_response *r)
+static void on_token_response(struct runtime_op *op, const struct runtime_response *r)
 {
 	static const uint8_t no_successor[SHA256_LEN];
 	const char *token = json_string_value(json_object_get(r->json, "token"));
@@ -94,11 +94,11 @@ static void on_renewal_response(struct runtime_op *op, const struct runtime_resp
 
 	if (r->status != 409 || strcmp(r->problem, "token-lost") != 0 ||
 	    !json_get_bytes(json_object_get(r->json, "present"), present, sizeof present)) {
-		on_rotated(op, r);
+		on_token_response(op, r);
 		return;
 	}
 	sha256(k->next, sizeof k->next, hash);
-	post_refresh(op, present, hash, on_rotated);
+	post_refresh(op, present, hash, on_token_response);
 }
 
 static void end_renewal(struct quipu *q, const struct quipu_error *error)
