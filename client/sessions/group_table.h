@@ -82,6 +82,13 @@ struct group_upkeep {
 	uint32_t rekey_epoch, rekey_list_epoch;
 };
 
+/* Pages of a history that have been fetched, and wait to be verified with the following ones. */
+struct held_changes {
+	struct buf changes; /* each one preceded by its length */
+	uint32_t epoch;	    /* the next request starts after it */
+	unsigned pages;
+};
+
 struct sessions_group {
 	uint64_t group;
 	struct groupstate state;    /* its epoch is 0 until a change is verified */
@@ -104,6 +111,7 @@ struct sessions_group {
 	unsigned rechecks;   /* delayed fetches since then */
 	uint64_t recheck_us; /* time of the next delayed fetch, or 0 */
 	uint64_t checked_n;  /* a complete fetch began after this inbox number was deferred */
+	struct held_changes held;
 	struct group_pointers pointers;
 	unsigned tries;	   /* failed HTTP requests */
 	uint64_t retry_us; /* end of the backoff after a failed request */

@@ -88,6 +88,7 @@ struct sessions_fixture {
 	uint64_t group; /* the server supports only one group */
 	struct groupstate group_state;
 	struct buf changes;		 /* the group's changes, each with a length prefix */
+	unsigned changes_per_page;	 /* or 0 for no limit */
 	uint64_t false_time_ms;		 /* if not 0, the server stamps records with this time */
 	uint32_t record_flags;		 /* added to the flags of each delivered record */
 	unsigned refused_action;	 /* group changes of this kind get status 503 */

@@ -284,7 +284,9 @@ static unsigned get_changes(const struct sessions_fixture *f, const struct test_
 	if (!groupstate_role(&f->group_state, p->account))
 		return 404;
 	buf_puts(out, "{\"changes\":[");
-	for (index = 1; cursor_left(&c); index++) {
+	for (index = 1;
+	     cursor_left(&c) && !(f->changes_per_page && index >= from + f->changes_per_page);
+	     index++) {
 		const uint8_t *change = cursor_lv(&c, GROUPCHANGE_BYTES_MAX, &n);
 
 		if (index < from)
@@ -294,7 +296,7 @@ static unsigned get_changes(const struct sessions_fixture *f, const struct test_
 		buf_puts(out, "\"");
 		comma = ",";
 	}
-	buf_puts(out, "],\"complete\":true}");
+	buf_printf(out, "],\"complete\":%s}", cursor_left(&c) ? "false" : "true");
 	return 200;
 }
 

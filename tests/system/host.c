@@ -107,6 +107,18 @@ static bool is_withheld(const struct request *r)
 	return withheld && !strncmp(line, withheld, strlen(withheld));
 }
 
+/* No simulated history fills a page, so some seeds ask for short ones. The caller frees the result.
+ */
+static char *target_of(const char *path)
+{
+	const char *limit = strstr(path, "/changes?") ? strstr(path, "&limit=") : NULL;
+
+	if (!limit || world.config.seed % 8 != 7)
+		return xstrdup(path);
+	count("requests for short pages of group changes");
+	return xasprintf("%.*s&limit=3", (int)(limit - path), path);
+}
+
 static void start_attempt(struct request *r)
 {
 	const struct device *d = r->host->d;
@@ -114,6 +126,7 @@ static void start_attempt(struct request *r)
 	bool fails = d->offline || is_withheld(r);
 	struct buf headers = BUF_INIT;
 	struct http_sim_request request;
+	char *target;
 
 	r->timeout_us = now_us() + (fails ? MS : REQUEST_TIMEOUT_US);
 	run_at(r->host, r->timeout_us);
@@ -129,9 +142,10 @@ static void start_attempt(struct request *r)
 	if (q->idempotency_key)
 		buf_printf(&headers, "Idempotency-Key: %s\r\n", q->idempotency_key);
 	buf_u8(&headers, 0);
+	target = target_of(q->path);
 	request =
 		(struct http_sim_request){ .method = q->method,
-					   .target = q->path,
+					   .target = target,
 					   .headers = (char *)headers.data,
 					   .body = q->body,
 					   .body_len = q->body ? q->body_len : 0,
@@ -142,6 +156,7 @@ static void start_attempt(struct request *r)
 	CALL_WORKLOADS(on_request, r->host->d, &request);
 	r->exchange = http_exchange_start(server_port(1 + r->gateway), &request);
 	buf_release(&headers);
+	free(target);
 }
 
 static void abandon_attempt(struct request *r)

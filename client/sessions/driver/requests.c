@@ -239,7 +239,7 @@ static enum sessions_call next_group_call(struct session_manager *m, struct sess
 		m->request->group_epoch = g->state.epoch;
 		snprintf(m->request->path, sizeof m->request->path,
 			 "/v1/groups/%016" PRIx64 "/changes?from=%u&limit=%d", g->group,
-			 g->state.epoch + 1, GROUP_CHANGES_PAGE);
+			 (uint32_t)max_u64(g->state.epoch, g->held.epoch) + 1, GROUP_CHANGES_PAGE);
 		return CALL_GET_GROUP_CHANGES;
 	}
 	if (groups_prepare_body_request(m, g))

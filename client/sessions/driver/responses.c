@@ -295,14 +295,13 @@ static void on_group_response(struct session_manager *m, enum sessions_call call
 	struct sessions_group *g = groups_find(m, m->request->account);
 
 	g->retry_us = 0;
-	if (client_status_is_transient(status))
+	if (call == CALL_GET_GROUP_CHANGES ? !groups_on_changes_response(m, g, status, body, n) :
+					     client_status_is_transient(status))
 		retry_group(m, g, retry_s);
 	else if (call == CALL_GET_GROUP_BODY)
 		groups_on_body_response(m, g, status, body, n);
 	else if (call == CALL_POST_GROUP_CHANGE)
 		groups_on_change_response(m, g, status, body, n);
-	else if (!groups_on_changes_response(m, g, status, body, n))
-		retry_group(m, g, retry_s);
 }
 
 /* The other lookups in that shard would each take as long to fail, and groups wait for them. */

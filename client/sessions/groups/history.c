@@ -2,6 +2,7 @@
  * all that its verification needs (base/proto/group_change.h), so none waits for another request.
  */
 #include "base/alloc.h"
+#include "base/minmax.h"
 #include "client/sessions/deferred.h"
 #include "client/sessions/directory.h"
 #include "client/sessions/group_table.h"
@@ -21,6 +22,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* A batch costs one signature check per signer, so it spans several pages of a long history. */
+#define BATCH_PAGES_MAX 4
+#define BATCH_CHANGES_MAX (BATCH_PAGES_MAX * GROUP_CHANGES_PAGE)
+#define HELD_BYTES_MAX (1u << 20)
+
 /* The invite seed grants access to the group, so it is wiped. */
 static void free_pending_change(struct sessions_group *g)
 {
@@ -34,6 +40,7 @@ void groups_free(struct sessions_group *g)
 {
 	rights_release(&g->rights);
 	buf_release(&g->forks.hashes);
+	buf_release(&g->held.changes);
 	key_dist_release(&g->sender_key);
 	group_pointers_release(&g->pointers);
 	free(g->deferred.entries);
@@ -267,16 +274,16 @@ static void collect_change(void *batch, const void *p, size_t n)
 }
 
 /* Applies the collected changes, stores the state and releases `batch`. Returns false if it has
- * stopped at an invalid change, or if there are more than were requested. */
+ * stopped at an invalid change, or if there are more than BATCH_CHANGES_MAX. */
 static bool apply_batch(struct session_manager *m, struct sessions_group *g, struct buf *batch)
 {
 	struct cursor c = cursor_of(batch->data, batch->len);
-	struct bytes changes[GROUP_CHANGES_PAGE];
+	struct bytes changes[BATCH_CHANGES_MAX];
 	uint32_t epoch = g->state.epoch;
 	size_t n, authentic;
 	bool valid;
 
-	for (n = 0; n < GROUP_CHANGES_PAGE && cursor_left(&c); n++)
+	for (n = 0; n < BATCH_CHANGES_MAX && cursor_left(&c); n++)
 		changes[n].data = cursor_lv(&c, SIZE_MAX, &changes[n].len);
 	valid = !cursor_left(&c);
 	authentic = count_authentic(m, changes, n);
@@ -286,6 +293,23 @@ static bool apply_batch(struct session_manager *m, struct sessions_group *g, str
 		groups_store(m, g);
 	buf_release(batch);
 	return valid;
+}
+
+static void hold_change(void *arg, const void *p, size_t n)
+{
+	struct held_changes *held = arg;
+
+	collect_change(&held->changes, p, n);
+	held->epoch++;
+}
+
+/* The server can invent groups and stall their fetches, so only one of them may hold pages. */
+static bool may_hold(const struct session_manager *m, const struct held_changes *held)
+{
+	MAP_FOREACH(slot, &m->groups)
+		if (((const struct sessions_group *)slot->val)->held.pages)
+			return false;
+	return held->pages < BATCH_PAGES_MAX && held->changes.len <= HELD_BYTES_MAX;
 }
 
 static void finish_fetch(struct session_manager *m, struct sessions_group *g)
@@ -299,9 +323,22 @@ static void finish_fetch(struct session_manager *m, struct sessions_group *g)
 bool groups_on_changes_response(struct session_manager *m, struct sessions_group *g,
 				unsigned status, const char *body, size_t n)
 {
-	struct buf batch = BUF_INIT;
+	uint32_t requested_after = (uint32_t)max_u64(m->request->group_epoch, g->held.epoch);
+	struct held_changes held = g->held;
 	bool is_page, complete = false;
 
+	g->held = (struct held_changes){ 0 };
+	held.epoch = requested_after;
+	is_page = status == 200 && !directory_parse_changes(body, n, &complete, hold_change, &held);
+	held.pages++;
+	if (is_page && !complete && held.epoch > requested_after && may_hold(m, &held)) {
+		g->held = held;
+		return true;
+	}
+	if (!apply_batch(m, g, &held.changes)) {
+		reject_history(m, g);
+		return true;
+	}
 	/* A notice that has arrived meanwhile may have admitted this account. */
 	if (status == 404 && (m->request->outdated || g->state.epoch != m->request->group_epoch))
 		return true;
@@ -313,12 +350,6 @@ bool groups_on_changes_response(struct session_manager *m, struct sessions_group
 			groups_finish_change(m, g, g->pending->committed ? NULL : "not-member");
 		else
 			resume_messages(m, g);
-		return true;
-	}
-	is_page = status == 200 &&
-		  !directory_parse_changes(body, n, &complete, collect_change, &batch);
-	if (!apply_batch(m, g, &batch)) {
-		reject_history(m, g);
 		return true;
 	}
 	if (!is_page || !complete)

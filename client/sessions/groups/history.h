@@ -15,8 +15,9 @@ void groups_load_behind(struct session_manager *m, const struct client_row *row)
 void groups_on_change_committed(struct session_manager *m, struct sessions_group *g);
 /* Completes the pending change and notifies the application. `problem` is NULL on success. */
 void groups_finish_change(struct session_manager *m, struct sessions_group *g, const char *problem);
-/* Verifies and applies a fetched page of changes. Returns false if the response is no such page,
- * which is not evidence of an attack. */
+/* Handles the response to a fetch, or its failure. A page is held if more follow, and otherwise is
+ * verified and applied with the held ones. Returns false if the response is no page, which is not
+ * evidence of an attack. */
 bool groups_on_changes_response(struct session_manager *m, struct sessions_group *g,
 				unsigned status, const char *body, size_t n);
 

@@ -1,11 +1,13 @@
 /* Tests that an overloaded or unreachable server causes no security event, and that
  * nothing is lost once it recovers. */
+#include "client/sessions/group_table.h"
 #include "tests/lib/sessions_fixture.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <stdlib.h>
 /* cmocka needs the headers above. */
 #include <cmocka.h>
@@ -77,11 +79,50 @@ static void page_of_a_proxy_is_not_a_false_group_history(void **state)
 	check_outage("/changes", 403, "{\"message\":\"blocked by the firewall\"}");
 }
 
+/* Bob joins a group with a history of several batches. The page at `from` fails at first. */
+static void check_interrupted_history(unsigned from, unsigned status)
+{
+	struct sessions_fixture *f = start();
+	struct test_device *bob = &f->devices[BOB];
+	char path[32];
+
+	snprintf(path, sizeof path, "/changes?from=%u&", from);
+	f->changes_per_page = 2;
+	bob->outage = (struct fixture_outage){ .path = path, .body = "", .status = status };
+	fixture_create_group(f, ALICE, 1 << CAROL);
+	fixture_run(f);
+	for (unsigned i = 0; i <= 20; i++) {
+		fixture_change_group(f, ALICE, f->group,
+				     i % 2 ? GROUPCHANGE_REMOVE : GROUPCHANGE_ADD,
+				     1 << (i < 20 ? LAPTOP : BOB));
+		fixture_run(f);
+	}
+	fixture_send_group_text(f, ALICE, f->group, "to the group");
+	fixture_advance_ms(f, 60000);
+	assert_true(bob->outage.failures > 0);
+	assert_int_equal(groups_find(bob->sessions, f->group)->state.epoch, from - 1);
+	bob->outage.path = NULL;
+	fixture_advance_ms(f, 60000);
+	assert_string_equal(received_text(bob), "to the group\n");
+	assert_int_equal(sessions_group_state(bob->sessions, f->group)->epoch, 22);
+	finish_without_security_events(f);
+}
+
+static void history_of_many_pages_resumes_after_a_failure_at_any_page(void **state)
+{
+	(void)state;
+	for (unsigned from = 3; from <= 21; from += 2) {
+		check_interrupted_history(from, 503);
+		check_interrupted_history(from, 403);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(temporary_failures_are_retried_without_an_alert),
 		cmocka_unit_test(page_of_a_proxy_is_not_a_false_group_history),
+		cmocka_unit_test(history_of_many_pages_resumes_after_a_failure_at_any_page),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
