@@ -91,7 +91,7 @@ static void prepare_request(struct quipu *q, uint64_t id, bool renewed, struct b
 	}
 	if (renewed)
 		return;
-	if (row.problem[0] || !author_may_resend(q, &row)) {
+	if (row.problem[0] || row.flags & ROW_REPORTED_DELETED || !author_may_resend(q, &row)) {
 		count_try(q, id); /* there is no author to ask */
 		return;
 	}
@@ -245,6 +245,13 @@ uint64_t resend_deadline_us(struct quipu *q)
 
 /* ---- Receiving answers ------------------------------------------------------------------- */
 
+/* A deletion answer holds a DELETE whose ID and reference both name the requested message. */
+static bool is_deletion_answer(const struct msgrow *row, const struct content *c)
+{
+	return c->kind == CONTENT_DELETE && c->ref.sender == row->author &&
+	       !memcmp(c->ref.mid, row->mid, sizeof row->mid);
+}
+
 /* The content names the conversation as the answering account sees it. That of a copy from this
  * account's other device is known only from its content. */
 static bool matches_placeholder(struct quipu *q, const struct msgrow *row, const struct content *c,
@@ -253,7 +260,7 @@ static bool matches_placeholder(struct quipu *q, const struct msgrow *row, const
 	uint64_t to = from_own_device || is_group_id(row->conversation) ? row->conversation :
 									  q->account;
 
-	return content_fits_class(c, msgrow_class(row)) &&
+	return (content_fits_class(c, msgrow_class(row)) || is_deletion_answer(row, c)) &&
 	       content_matches_envelope(c, row->conversation ? to : c->conversation, row->mid) &&
 	       is_group_id(c->conversation) == is_group_id(row->conversation);
 }
@@ -263,6 +270,15 @@ static bool may_answer(struct quipu *q, const struct msgrow *row)
 	return !is_group_id(row->conversation) ||
 	       (author_may_resend(q, row) &&
 		sessions_group_has_member(q->sessions, row->conversation, row->author));
+}
+
+/* The deletion may be the work of a thief. The row therefore stays a placeholder, which is not
+ * exported, and which another device of this account can still replace. */
+static void mark_reported_deleted(struct quipu *q, struct msgrow *row)
+{
+	row->flags = (row->flags | ROW_REPORTED_DELETED) & ~(unsigned)ROW_UNREAD;
+	row->updated = counter_add(q, COUNTER_CHANGES, 1);
+	msgrow_update(q, row);
 }
 
 /* The message gets the place of the answer, unless receive_row() gives it the placeholder's. */
@@ -284,6 +300,11 @@ void resend_on_answer(struct quipu *q, const struct client_record *r, const stru
 	if (c->hash.len && !sessions_group_compare(q->sessions, row.conversation, r->from,
 						   c->version, c->hash.data))
 		return;
+	if (is_deletion_answer(&row, &resent)) {
+		if (!own)
+			mark_reported_deleted(q, &row);
+		return;
+	}
 	resend_cancel(q, &row);
 	original = receive_record_of(&row);
 	original.ttl = (uint32_t)(ttl - 1);

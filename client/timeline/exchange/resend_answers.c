@@ -145,17 +145,36 @@ static uint64_t budget_of(struct quipu *q, uint64_t account, bool contact)
 		min_u64(remaining(MEMBER_SHARE_BYTES, own), remaining(MEMBERS_BYTES_MAX, members)));
 }
 
-/* Returns why a message that the account should have cannot be resent, or NULL. A removed device
- * may have been stolen, so only the user can vouch for its messages to other accounts. */
-static const char *obstacle(struct quipu *q, const struct msgrow *row, uint64_t account,
-			    uint64_t budget)
+/* A removed device may have been stolen, so only the user can vouch for its messages to other
+ * accounts. Callers also check is_responsible(), which rules out the other listed devices. */
+static bool needs_user_to_vouch(const struct quipu *q, const struct msgrow *row, uint64_t account)
 {
-	if (row->device != q->device && account != q->account)
-		return "the device that sent it has been removed";
+	return row->device != q->device && account != q->account;
+}
+
+/* A deleted message is not resent, because its deletion replaces the placeholder. If a removed
+ * device has sent that deletion, the requester may never accept it, and gets a deletion answer.
+ * That is queued under the deletion's row. Returns true if *row has been replaced with that row. */
+static bool redirect_to_deletion(struct quipu *q, struct msgrow *row, uint64_t account)
+{
+	struct msgrow deletion;
+
+	if (row->deleted_by != q->account ||
+	    !msgrow_get(q, controls_latest(q, row, EFFECT_DELETE, q->account), &deletion) ||
+	    !needs_user_to_vouch(q, &deletion, account) || !was_meant_for(q, row, account))
+		return false;
+	*row = deletion;
+	return true;
+}
+
+/* Returns why a message that the account should have cannot be resent, or NULL. */
+static const char *obstacle(struct quipu *q, const struct msgrow *row, uint64_t account,
+			    uint64_t cost, uint64_t budget)
+{
 	/* The server's time alone must not give another account access to old history. */
 	if (account != q->account && msgrow_is_older_than(q, row, WINDOW_MS))
 		return "it is too old by this device's clock";
-	return row->bytes > budget ? "too much has been resent already" : NULL;
+	return cost > budget ? "too much has been resent already" : NULL;
 }
 
 /* Returns false if the message had the mark already, or is rejected. */
@@ -190,8 +209,13 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 	struct msgrow row;
 
 	for (size_t i = 0; i < content_message_count(c); i++) {
-		if (!msgrow_find(q, author, content_message(c, i), &row) ||
-		    !(relayed || is_responsible(q, &row)) || !is_owed(q, &row, r->from) ||
+		bool deleted;
+		uint64_t cost;
+
+		if (!msgrow_find(q, author, content_message(c, i), &row))
+			continue;
+		deleted = redirect_to_deletion(q, &row, r->from);
+		if (!(relayed || is_responsible(q, &row)) || !is_owed(q, &row, r->from) ||
 		    !receipts_device_may_lack(q, &row, r->from, r->device) ||
 		    is_answered(q, r, &row))
 			continue;
@@ -202,15 +226,19 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 		if (!has_budget)
 			budget = budget_of(q, payer, contact);
 		has_budget = true;
-		if ((cause = obstacle(q, &row, r->from, budget))) {
+		cost = deleted ? ROW_OVERHEAD_BYTES : row.bytes;
+		cause = !deleted && needs_user_to_vouch(q, &row, r->from) ?
+				"the device that sent it has been removed" :
+				obstacle(q, &row, r->from, cost, budget);
+		if (cause) {
 			refusal = !relayed && mark_not_resent(q, &row) ? cause : refusal;
 			continue;
 		}
-		budget -= row.bytes;
+		budget -= cost;
 		db_exec(q->db,
 			"INSERT INTO resend_answers VALUES(?, ?, ?, ?, ?, ?, 0, 1, 0)"
 			" ON CONFLICT DO UPDATE SET bytes = bytes + excluded.bytes, due = 1",
-			"iiiuui", r->from, row.id, payer, (unsigned)contact, row.bytes,
+			"iiiuui", r->from, row.id, payer, (unsigned)contact, cost,
 			runtime_steady_ms(q));
 		q->timeline->answers_us = 0;
 	}
@@ -235,13 +263,52 @@ static uint32_t answer_ttl_s(struct quipu *q, const struct msgrow *row)
 				 TTL_MAX_S);
 }
 
+/* Encodes a row as its recipients first got it. Returns false if its body is corrupt. */
+static bool encode_original(struct quipu *q, const struct msgrow *row, struct buf *out)
+{
+	struct buf stored = BUF_INIT;
+	struct content c;
+	bool intact = msgrow_read_body(q, row, &stored) && msgrow_decode_body(q, row, &stored, &c);
+
+	/* The conversation's timer was added after the body had been stored. */
+	if (intact && c.timer_s != row->timer_s && c.kind != CONTENT_UNKNOWN) {
+		c.timer_s = row->timer_s;
+		buf_reserve(out, stored.len + 16);
+		content_encode(&c, out, NULL);
+	} else if (intact) {
+		buf_put(out, stored.data, stored.len);
+	}
+	prim_wipe_buf(&stored);
+	return intact;
+}
+
+/* Encodes a DELETE whose ID and reference both name the target of `deletion`, and sets `mid` to
+ * that ID. It applies only to a placeholder, so it erases nothing that the requester has. */
+static bool encode_deletion_answer(struct quipu *q, const struct msgrow *deletion,
+				   uint8_t mid[CONTENT_MID_LEN], struct buf *out)
+{
+	struct content c = { .kind = CONTENT_DELETE,
+			     .conversation = deletion->conversation,
+			     .sent_ms = clock_wall_ms(q->clock),
+			     .ref.sender = q->account };
+	struct msgrow target;
+
+	if (deletion->effect != EFFECT_DELETE ||
+	    !msgrow_find_key(q, deletion->conversation, deletion->target, &target))
+		return false;
+	memcpy(mid, target.mid, sizeof target.mid);
+	memcpy(c.mid, mid, sizeof c.mid);
+	memcpy(c.ref.mid, mid, sizeof c.ref.mid);
+	return !content_encode(&c, out, NULL);
+}
+
 /* Sets *entry to the answer's ID in the outbox. Returns false if the outbox has refused it. */
 static bool send_answer(struct quipu *q, uint64_t account, const struct msgrow *row,
 			uint64_t *entry)
 {
-	struct content answer = { .kind = CONTENT_RESEND, .ref.sender = row->author }, c;
-	struct buf body = BUF_INIT, timed = BUF_INIT;
+	struct content answer = { .kind = CONTENT_RESEND, .ref.sender = row->author };
 	const struct groupstate *s = sessions_group_state(q->sessions, row->conversation);
+	struct buf body = BUF_INIT;
 	int rv = 0;
 
 	if (s) {
@@ -250,20 +317,14 @@ static bool send_answer(struct quipu *q, uint64_t account, const struct msgrow *
 	}
 	answer.identity = row->identity;
 	memcpy(answer.ref.mid, row->mid, sizeof row->mid);
-	if (msgrow_read_body(q, row, &body) && msgrow_decode_body(q, row, &body, &c)) {
+	if (needs_user_to_vouch(q, row, account) ?
+		    encode_deletion_answer(q, row, answer.ref.mid, &body) :
+		    encode_original(q, row, &body)) {
 		answer.data = buf_bytes(&body);
-		/* The conversation's timer was added after the body had been stored. */
-		if (c.timer_s != row->timer_s && c.kind != CONTENT_UNKNOWN) {
-			c.timer_s = row->timer_s;
-			buf_reserve(&timed, body.len + 16);
-			content_encode(&c, &timed, NULL);
-			answer.data = buf_bytes(&timed);
-		}
 		rv = sessions_send(q->sessions, account, &answer, answer_ttl_s(q, row), entry,
 				   NULL);
 	}
 	prim_wipe_buf(&body);
-	prim_wipe_buf(&timed);
 	return rv != ERR_FULL;
 }
 

@@ -41,6 +41,8 @@ void current_load(struct quipu *q, const struct msgrow *row, struct current *c)
 {
 	memset(c, 0, sizeof *c);
 	c->deleted_by = row->deleted_by;
+	if (!c->deleted_by && row->flags & ROW_REPORTED_DELETED)
+		c->deleted_by = row->author;
 	if (!c->deleted_by && row->flags & ROW_TARGETED &&
 	    controls_latest(q, row, EFFECT_DELETE, q->account))
 		c->deleted_by = q->account;

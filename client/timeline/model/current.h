@@ -12,7 +12,7 @@
 /* The content of a row with its latest edit applied. It is empty unless `readable` is set. */
 struct current {
 	bool readable, corrupt, edited;
-	uint64_t deleted_by; /* includes a deletion that this device has only queued */
+	uint64_t deleted_by; /* includes a deletion that is only queued here, or only reported */
 	struct content content;
 	struct buf body, edit; /* the storage of `content` */
 };

@@ -234,6 +234,8 @@ static void fill_content(struct quipu *q, void *result, const struct msgrow *row
 
 void message_fill(struct quipu *q, void *result, const struct msgrow *row, struct quipu_message *m)
 {
+	bool awaits_resend = row->kind == QUIPU_MESSAGE_UNDECRYPTABLE &&
+			     !(row->flags & ROW_REPORTED_DELETED);
 	struct current current;
 	struct summary s;
 
@@ -247,11 +249,10 @@ void message_fill(struct quipu *q, void *result, const struct msgrow *row, struc
 		summary_get(q, row->conversation, &s);
 		m->request = message_is_request(q, &s, row->lamport);
 	}
-	if (row->kind == QUIPU_MESSAGE_UNDECRYPTABLE && !*m->problem && row->flags & ROW_REQUEST &&
+	if (awaits_resend && !*m->problem && row->flags & ROW_REQUEST &&
 	    !timeline_is_accepted(q, row->conversation))
 		m->problem = "not-accepted";
-	if (row->kind == QUIPU_MESSAGE_UNDECRYPTABLE && !*m->problem &&
-	    resend_author_lost_right(q, row))
+	if (awaits_resend && !*m->problem && resend_author_lost_right(q, row))
 		m->problem = "sender-left";
 	if (row->flags & ROW_DELIVERED && is_group_id(row->conversation))
 		fill_receipts(q, result, row, m);

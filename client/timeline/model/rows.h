@@ -77,7 +77,8 @@ enum row_flag {
 	ROW_UNREAD = 32768,    /* no device of this account is known to have shown it */
 	ROW_ORPHAN = 65536,    /* a received control message that is superseded or has no target */
 	ROW_ACCEPTED = 131072, /* a request whose conversation is known to be accepted */
-	ROW_REMOVED_SIGNER = 262144, /* a group change; see sessions_signer_was_removed() */
+	ROW_REMOVED_SIGNER = 262144,   /* a group change; see sessions_signer_was_removed() */
+	ROW_REPORTED_DELETED = 524288, /* a placeholder that has got a deletion answer */
 };
 
 /* The rows that other accounts cause without the user's consent or knowledge (pools.c). */

@@ -1,4 +1,5 @@
 /* Tests that the timeline keeps the messages of an account's successive identities apart. */
+#include "base/proto/message_class.h"
 #include "client/api/modules.h"
 #include "client/sessions/peers.h"
 #include "client/timeline/export.h"
@@ -93,7 +94,8 @@ static void add_placeholder(struct runtime_fixture *to, struct client_record r)
 	AZ(runtime_leave(to->q, 0, NULL));
 }
 
-/* Answers the request for a placeholder. The answer claims that `target.identity` wrote it. */
+/* Answers the request for a placeholder, with a deletion answer if the text is empty. The answer
+ * claims that `target.identity` wrote it. */
 static void resend(struct client_record answer, struct client_record target, const char *text)
 {
 	struct content original = { .kind = CONTENT_TEXT,
@@ -106,6 +108,10 @@ static void resend(struct client_record answer, struct client_record target, con
 
 	memcpy(original.mid, target.mid, sizeof target.mid);
 	memcpy(c.ref.mid, target.mid, sizeof target.mid);
+	if (!*text) {
+		original.kind = CONTENT_DELETE;
+		original.ref = c.ref;
+	}
 	AZ(content_encode(&original, &body, NULL));
 	c.data = buf_bytes(&body);
 	runtime_fixture_deliver(&f, answer, &c);
@@ -191,6 +197,55 @@ static void resent_message_belongs_to_the_identity_that_resent_it(void **state)
 	assert_true(shows(BOB, "corrected*"));
 }
 
+static uint64_t shown_deleted_by(const struct client_record *r)
+{
+	struct quipu_message *m;
+	struct msgrow row;
+	uint64_t account;
+
+	assert_true(msgrow_find(f.q, BOB, r->mid, &row));
+	AZ(quipu_get_message(f.q, row.id, &m, NULL));
+	account = m->deleted_by;
+	quipu_free(m);
+	return account;
+}
+
+static void deletion_answer_erases_no_copy_of_the_message(void **state)
+{
+	struct client_record kept = post(&f, record_of(OLD, BOB), "genuine");
+	struct client_record lost = post(&other, record_of(OLD, BOB), "elsewhere");
+	struct timeline_cursor cursor = { 0 };
+	struct buf record = BUF_INIT;
+	unsigned exported = 0;
+
+	(void)state;
+	add_placeholder(&f, lost);
+	resend(record_of(OLD, BOB), kept, "");
+	resend(record_of(OLD, BOB), lost, "");
+	assert_true(shows(BOB, "genuine"));
+	assert_int_equal(shown_deleted_by(&lost), BOB);
+	while (timeline_export(f.q, &cursor, 0, &record) == TIMELINE_RECORD_MESSAGE)
+		exported++;
+	buf_release(&record);
+	assert_int_equal(exported, 1);
+	import_history();
+	assert_true(shows(BOB, "elsewhere"));
+	assert_int_equal(shown_deleted_by(&lost), 0);
+}
+
+/* The class of an undecryptable record is the server's claim. */
+static void deletion_answer_does_not_take_the_place_of_a_control_message(void **state)
+{
+	struct client_record lost = post(&other, record_of(OLD, BOB), "elsewhere");
+
+	(void)state;
+	lost.cls = CLASS_CONTROL;
+	add_placeholder(&f, lost);
+	resend(record_of(OLD, BOB), lost, "");
+	import_history();
+	assert_true(shows(BOB, "elsewhere"));
+}
+
 static void own_device_resends_a_message_with_its_identity(void **state)
 {
 	struct client_record r = record_of(OLD, BOB);
@@ -262,6 +317,8 @@ int main(void)
 		T(group_edit_of_the_former_identity_may_arrive_after_the_change),
 		T(imported_message_is_protected_in_any_order),
 		T(resent_message_belongs_to_the_identity_that_resent_it),
+		T(deletion_answer_erases_no_copy_of_the_message),
+		T(deletion_answer_does_not_take_the_place_of_a_control_message),
 		T(own_device_resends_a_message_with_its_identity),
 		T(false_deletion_does_not_spread_by_export),
 		T(one_notice_follows_the_imported_messages_of_each_former_identity),

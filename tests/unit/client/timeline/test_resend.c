@@ -322,6 +322,58 @@ static void request_for_the_message_of_a_removed_device_is_shown_to_the_user(voi
 	assert_string_equal(row_of(row.id).problem, "not-resent");
 }
 
+/* Returns the row of a deletion that a device of this account has sent to the group. */
+static uint64_t delete_from_removed_device(const struct msgrow *target)
+{
+	struct content deletion = { .kind = CONTENT_DELETE,
+				    .conversation = GROUP,
+				    .ref.sender = ME };
+	struct msgrow row;
+
+	memcpy(deletion.ref.mid, target->mid, sizeof deletion.ref.mid);
+	runtime_fixture_deliver(&f, runtime_fixture_record(&f, ME, GROUP), &deletion);
+	assert_true(msgrow_find(f.q, ME, deletion.mid, &row));
+	return row.id;
+}
+
+static void keep_content(void *plain, const struct client_entry *e)
+{
+	if (e->to == EVE && e->cls == CLASS_GROUP_KEY) {
+		buf_clear(plain);
+		AZ(sessions_decrypt_stored(f.q->sessions->cfg.vault, e->mid, e->body.data,
+					   e->body.len, plain));
+	}
+}
+
+static void message_deleted_by_a_removed_device_gets_a_deletion_answer(void **state)
+{
+	const struct msgrow message = row_of(sent(GROUP, "x"));
+	struct client_store *store = f.q->sessions->cfg.store;
+	struct content answer, resent;
+	struct buf plain = BUF_INIT;
+	struct client_meta meta;
+	uint64_t deletion;
+
+	(void)state;
+	change_group(GROUPCHANGE_ADD, BOB);
+	list_devices("ab");
+	confirm(1, message.id);
+	deletion = delete_from_removed_device(&message);
+	assert_false(request(BOB, message.id));
+	/* The deletion itself would also erase the copies that were decrypted. */
+	assert_false(request(EVE, deletion));
+	assert_string_equal(row_of(deletion).problem, "not-resent");
+	assert_true(request(EVE, message.id));
+	AZ(store->ops->load(store, &meta, keep_content, &plain, NULL));
+	AZ(content_decode(&answer, plain.data, plain.len, NULL));
+	AZ(content_decode(&resent, answer.data.data, answer.data.len, NULL));
+	assert_int_equal(resent.kind, CONTENT_DELETE);
+	assert_memory_equal(answer.ref.mid, message.mid, sizeof message.mid);
+	assert_memory_equal(resent.mid, message.mid, sizeof message.mid);
+	assert_memory_equal(resent.ref.mid, message.mid, sizeof message.mid);
+	buf_release(&plain);
+}
+
 static void trickle_of_undecryptable_records_causes_few_requests(void **state)
 {
 	(void)state;
@@ -445,6 +497,7 @@ int main(void)
 		T(waiting_answer_is_cancelled_by_a_deletion_or_a_removal),
 		T(greedy_members_leave_a_share_of_the_budget_for_others),
 		T(request_for_the_message_of_a_removed_device_is_shown_to_the_user),
+		T(message_deleted_by_a_removed_device_gets_a_deletion_answer),
 		T(trickle_of_undecryptable_records_causes_few_requests),
 		T(device_with_a_fast_clock_resends_and_edits),
 		T(request_is_repeated_although_the_clock_went_back_between_two_processes),
