@@ -91,7 +91,7 @@ static void prepare_request(struct quipu *q, uint64_t id, bool renewed, struct b
 	}
 	if (renewed)
 		return;
-	if (row.problem[0] || row.flags & ROW_REPORTED_DELETED || !author_may_resend(q, &row)) {
+	if (row.problem[0] || !author_may_resend(q, &row)) {
 		count_try(q, id); /* there is no author to ask */
 		return;
 	}
@@ -273,7 +273,7 @@ static bool may_answer(struct quipu *q, const struct msgrow *row)
 }
 
 /* The deletion may be the work of a thief. The row therefore stays a placeholder, which is not
- * exported, and which another device of this account can still replace. */
+ * exported, and which a copy from any device can still replace. */
 static void mark_reported_deleted(struct quipu *q, struct msgrow *row)
 {
 	row->flags = (row->flags | ROW_REPORTED_DELETED) & ~(unsigned)ROW_UNREAD;
@@ -301,7 +301,7 @@ void resend_on_answer(struct quipu *q, const struct client_record *r, const stru
 						   c->version, c->hash.data))
 		return;
 	if (is_deletion_answer(&row, &resent)) {
-		if (!own)
+		if (!own && !(row.flags & ROW_REPORTED_DELETED))
 			mark_reported_deleted(q, &row);
 		return;
 	}
