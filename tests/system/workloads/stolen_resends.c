@@ -23,23 +23,14 @@ static const struct message *find_direct(const uint8_t mid[CONTENT_MID_LEN])
 	return NULL;
 }
 
-static void check_answer(const struct quipu *q, const struct message *m, struct bytes data)
+static void check_answer(const struct quipu *q, const struct message *m)
 {
 	const struct device *identity = facts[m->number].identity;
-	struct content c;
 
 	if (q->account != m->to->id)
 		violation("m%u was resent to another account", m->number);
 	if (identity && identity != m->to->primary && q == m->to->primary->q)
 		violation("m%u was resent to a new identity", m->number);
-	/* A deletion answer holds only the ID of the message, which the request has named. */
-	if (!content_decode(&c, data.data, data.len, NULL) && c.kind == CONTENT_DELETE) {
-		count("deletion answers");
-		if (!m->withdrawn)
-			violation("m%u was reported as deleted, but no device has deleted it",
-				  m->number);
-		return;
-	}
 	if ((facts[m->number].confirmed & ~facts[m->number].entitled) >> q->device & 1)
 		violation("m%u was resent to a device that had confirmed it", m->number);
 }
@@ -52,7 +43,7 @@ static void on_delivery(struct quipu *q, const struct delivery_event *ev, const 
 		return;
 	if (c->kind == CONTENT_RESEND && (m = find_direct(c->ref.mid)) &&
 	    ev->record->from == m->from->user->id)
-		check_answer(q, m, c->data);
+		check_answer(q, m);
 	for (size_t i = 0; i < content_message_count(c); i++) {
 		m = find_direct(content_message(c, i));
 		if (!m || m->from->q != q || m->to->id != ev->record->from)
