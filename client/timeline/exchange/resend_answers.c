@@ -212,11 +212,11 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 		bool deleted;
 		uint64_t cost;
 
-		if (!msgrow_find(q, author, content_message(c, i), &row))
+		if (!msgrow_find(q, author, content_message(c, i), &row) ||
+		    !receipts_device_may_lack(q, &row, r->from, r->device))
 			continue;
 		deleted = redirect_to_deletion(q, &row, r->from);
 		if (!(relayed || is_responsible(q, &row)) || !is_owed(q, &row, r->from) ||
-		    !receipts_device_may_lack(q, &row, r->from, r->device) ||
 		    is_answered(q, r, &row))
 			continue;
 		/* An older message without a receipt has long been reported as unconfirmed. */
@@ -282,6 +282,12 @@ static bool encode_original(struct quipu *q, const struct msgrow *row, struct bu
 	return intact;
 }
 
+static bool find_deleted(struct quipu *q, const struct msgrow *deletion, struct msgrow *target)
+{
+	return deletion->effect == EFFECT_DELETE &&
+	       msgrow_find_key(q, deletion->conversation, deletion->target, target);
+}
+
 /* Encodes a DELETE whose ID and reference both name the target of `deletion`, and sets `mid` to
  * that ID. It applies only to a placeholder, so it erases nothing that the requester has. */
 static bool encode_deletion_answer(struct quipu *q, const struct msgrow *deletion,
@@ -293,8 +299,7 @@ static bool encode_deletion_answer(struct quipu *q, const struct msgrow *deletio
 			     .ref.sender = q->account };
 	struct msgrow target;
 
-	if (deletion->effect != EFFECT_DELETE ||
-	    !msgrow_find_key(q, deletion->conversation, deletion->target, &target))
+	if (!find_deleted(q, deletion, &target))
 		return false;
 	memcpy(mid, target.mid, sizeof target.mid);
 	memcpy(c.mid, mid, sizeof c.mid);
@@ -360,7 +365,7 @@ static bool answer_account(struct quipu *q, uint64_t account)
 /* A user's message can have a receipt too, if the server has withheld its acknowledgement. */
 bool resend_withholds(struct quipu *q, const struct client_entry *entry, uint32_t device)
 {
-	struct msgrow row;
+	struct msgrow row, requested;
 	uint64_t id;
 
 	if (!entry->automatic)
@@ -369,8 +374,14 @@ bool resend_withholds(struct quipu *q, const struct client_entry *entry, uint32_
 		       !receipts_device_may_lack(q, &row, entry->to, device);
 	id = db_scalar(q->db, "SELECT message FROM" QUEUED "WHERE entry <> 0 AND entry = ?", "i",
 		       entry->id);
-	return id && !(msgrow_get(q, id, &row) && is_owed(q, &row, entry->to) &&
-		       receipts_device_may_lack(q, &row, entry->to, device));
+	if (!id)
+		return false;
+	if (!msgrow_get(q, id, &row) || !is_owed(q, &row, entry->to))
+		return true;
+	requested = row;
+	if (needs_user_to_vouch(q, &row, entry->to) && !find_deleted(q, &row, &requested))
+		return true;
+	return !receipts_device_may_lack(q, &requested, entry->to, device);
 }
 
 /* The message may have been requested again meanwhile. */

@@ -34,8 +34,6 @@ bool resend_author_lost_right(struct quipu *q, const struct msgrow *row)
 
 void resend_cancel(struct quipu *q, const struct msgrow *row)
 {
-	if (row->flags & ROW_DELIVERED)
-		db_exec(q->db, "DELETE FROM unconfirmed_devices WHERE message = ?", "i", row->id);
 	if (row->kind == QUIPU_MESSAGE_UNDECRYPTABLE)
 		db_exec(q->db, "DELETE FROM resend_requests WHERE message = ?", "i", row->id);
 	else if (db_scalar(q->db,

@@ -374,6 +374,27 @@ static void message_deleted_by_a_removed_device_gets_a_deletion_answer(void **st
 	buf_release(&plain);
 }
 
+static void deletion_answer_goes_only_to_devices_that_may_lack_the_message(void **state)
+{
+	const struct msgrow message = row_of(sent(GROUP, "x"));
+	uint64_t deletion;
+
+	(void)state;
+	list_devices("abc");
+	confirm(1, message.id);
+	deletion = delete_from_removed_device(&message);
+	list_devices("abcd");
+	assert_false(request_by(EVE, 1, message.id) || request_by(EVE, 4, message.id));
+	assert_true(request_by(EVE, 2, message.id));
+	assert_true(can_read_answer(2, deletion) && can_read_answer(3, deletion));
+	confirm(3, message.id);
+	assert_false(can_read_answer(1, deletion) || can_read_answer(3, deletion) ||
+		     can_read_answer(4, deletion));
+	AZ(quipu_delete_locally(f.q, message.id, NULL));
+	assert_false(can_read_answer(2, deletion));
+	assert_false(db_scalar(f.db, "SELECT 1 FROM unconfirmed_devices", ""));
+}
+
 static void trickle_of_undecryptable_records_causes_few_requests(void **state)
 {
 	(void)state;
@@ -498,6 +519,7 @@ int main(void)
 		T(greedy_members_leave_a_share_of_the_budget_for_others),
 		T(request_for_the_message_of_a_removed_device_is_shown_to_the_user),
 		T(message_deleted_by_a_removed_device_gets_a_deletion_answer),
+		T(deletion_answer_goes_only_to_devices_that_may_lack_the_message),
 		T(trickle_of_undecryptable_records_causes_few_requests),
 		T(device_with_a_fast_clock_resends_and_edits),
 		T(request_is_repeated_although_the_clock_went_back_between_two_processes),
