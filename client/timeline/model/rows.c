@@ -532,13 +532,6 @@ static void delete_unused_request(struct quipu *q, uint64_t account)
 		"i", account);
 }
 
-/* The list outlives the body, because it also says which devices may get a deletion answer. */
-static void forget_unconfirmed_devices(struct quipu *q, const struct msgrow *r)
-{
-	if (r->flags & ROW_DELIVERED)
-		db_exec(q->db, "DELETE FROM unconfirmed_devices WHERE message = ?", "i", r->id);
-}
-
 void msgrow_delete(struct quipu *q, struct msgrow *r)
 {
 	db_exec(q->db, "DELETE FROM messages WHERE id = ?", "i", r->id);
@@ -548,7 +541,6 @@ void msgrow_delete(struct quipu *q, struct msgrow *r)
 	q->attachment_hooks->remove(q, r);
 	set_pool(q, r, POOL_NONE);
 	resend_cancel(q, r);
-	forget_unconfirmed_devices(q, r);
 }
 
 void msgrow_erase_body(struct quipu *q, struct msgrow *r)
@@ -576,7 +568,9 @@ void msgrow_make_tombstone(struct quipu *q, struct msgrow *r)
 	r->effect = EFFECT_NONE;
 	r->task = TASK_NONE;
 	msgrow_update(q, r);
-	forget_unconfirmed_devices(q, r);
+	/* Receipts outlive the body, because they also say who may get a deletion answer. */
+	if (r->flags & ROW_DELIVERED)
+		db_exec(q->db, "DELETE FROM unconfirmed_devices WHERE message = ?", "i", r->id);
 	if (is_group_id(r->conversation))
 		db_exec(q->db, "DELETE FROM group_receipts WHERE message = ?", "i", r->id);
 }

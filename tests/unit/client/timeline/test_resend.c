@@ -395,6 +395,33 @@ static void deletion_answer_goes_only_to_devices_that_may_lack_the_message(void 
 	assert_false(db_scalar(f.db, "SELECT 1 FROM unconfirmed_devices", ""));
 }
 
+static void receipts_for_a_placeholder_pass_to_the_copy_that_replaces_it(void **state)
+{
+	struct client_record r = runtime_fixture_record(&f, ME, GROUP);
+	struct content text = { .kind = CONTENT_TEXT,
+				.conversation = GROUP,
+				.text = bytes_text("x") };
+	struct content answer = { .kind = CONTENT_RESEND, .ref.sender = ME };
+	struct buf body = BUF_INIT;
+	struct msgrow message;
+
+	(void)state;
+	list_devices("ab");
+	report((struct sessions_event){ .type = SESSIONS_EV_UNREADABLE, .record = &r });
+	assert_true(msgrow_find(f.q, ME, r.mid, &message));
+	confirm(1, message.id);
+	memcpy(text.mid, r.mid, sizeof r.mid);
+	memcpy(answer.ref.mid, r.mid, sizeof r.mid);
+	AZ(content_encode(&text, &body, NULL));
+	answer.data = buf_bytes(&body);
+	runtime_fixture_deliver(&f, runtime_fixture_record(&f, ME, ME), &answer);
+	buf_release(&body);
+	assert_int_equal(row_of(message.id).kind, QUIPU_MESSAGE_TEXT);
+	delete_from_removed_device(&message);
+	assert_false(request_by(EVE, 1, message.id));
+	assert_true(request_by(EVE, 2, message.id));
+}
+
 static void trickle_of_undecryptable_records_causes_few_requests(void **state)
 {
 	(void)state;
@@ -520,6 +547,7 @@ int main(void)
 		T(request_for_the_message_of_a_removed_device_is_shown_to_the_user),
 		T(message_deleted_by_a_removed_device_gets_a_deletion_answer),
 		T(deletion_answer_goes_only_to_devices_that_may_lack_the_message),
+		T(receipts_for_a_placeholder_pass_to_the_copy_that_replaces_it),
 		T(trickle_of_undecryptable_records_causes_few_requests),
 		T(device_with_a_fast_clock_resends_and_edits),
 		T(request_is_repeated_although_the_clock_went_back_between_two_processes),
