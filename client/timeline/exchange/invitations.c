@@ -215,7 +215,7 @@ static void discard_invitation(struct quipu *q, uint64_t group)
 				    " WHERE conversation = ?",
 				    "i", group),
 			  &row)) {
-		msgrow_erase_body(q, &row);
+		msgrow_make_tombstone(q, &row);
 		msgrow_delete(q, &row);
 	}
 	resend_discard_floors(q, group, INT64_MAX);
