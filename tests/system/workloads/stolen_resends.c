@@ -23,9 +23,10 @@ static const struct message *find_direct(const uint8_t mid[CONTENT_MID_LEN])
 	return NULL;
 }
 
-static void check_answer(const struct quipu *q, const struct message *m)
+static void check_answer(const struct quipu *q, const struct message *m, struct bytes data)
 {
 	const struct device *identity = facts[m->number].identity;
+	struct content c;
 
 	if (q->account != m->to->id)
 		violation("m%u was resent to another account", m->number);
@@ -33,6 +34,11 @@ static void check_answer(const struct quipu *q, const struct message *m)
 		violation("m%u was resent to a new identity", m->number);
 	if ((facts[m->number].confirmed & ~facts[m->number].entitled) >> q->device & 1)
 		violation("m%u was resent to a device that had confirmed it", m->number);
+	if (content_decode(&c, data.data, data.len, NULL) || c.kind != CONTENT_DELETE)
+		return;
+	count("deletion answers");
+	if (!m->withdrawn)
+		violation("m%u was reported as deleted, but no device has deleted it", m->number);
 }
 
 static void on_delivery(struct quipu *q, const struct delivery_event *ev, const struct content *c)
@@ -43,7 +49,7 @@ static void on_delivery(struct quipu *q, const struct delivery_event *ev, const 
 		return;
 	if (c->kind == CONTENT_RESEND && (m = find_direct(c->ref.mid)) &&
 	    ev->record->from == m->from->user->id)
-		check_answer(q, m);
+		check_answer(q, m, c->data);
 	for (size_t i = 0; i < content_message_count(c); i++) {
 		m = find_direct(content_message(c, i));
 		if (!m || m->from->q != q || m->to->id != ev->record->from)
