@@ -215,6 +215,7 @@ static void discard_invitation(struct quipu *q, uint64_t group)
 				    " WHERE conversation = ?",
 				    "i", group),
 			  &row)) {
+		/* This drops the row's receipts, which msgrow_delete() keeps for a replacement. */
 		msgrow_make_tombstone(q, &row);
 		msgrow_delete(q, &row);
 	}

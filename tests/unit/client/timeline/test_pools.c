@@ -5,6 +5,7 @@
 #include "client/sessions/group_table.h"
 #include "client/sessions/groups/decrypt.h"
 #include "client/sessions/groups/history.h"
+#include "client/sessions/peers.h"
 #include "client/timeline/exchange/invitations.h"
 #include "client/timeline/model/consent.h"
 #include "tests/lib/group_signer.h"
@@ -258,6 +259,33 @@ static void flood_of_invitations_spares_other_inviters_and_accepted_groups(void 
 	assert_page(f, "", .conversation = GROUP + 2);
 }
 
+static void discarded_invitation_leaves_no_receipts(void **state)
+{
+	static const char count[] = "SELECT (SELECT count(*) FROM group_receipts)"
+				    " + (SELECT count(*) FROM unconfirmed_devices)";
+	struct runtime_fixture *f = *state;
+	struct client_record own = runtime_fixture_record(f, RUNTIME_FIXTURE_ACCOUNT, GROUP);
+	struct client_record receipt = runtime_fixture_record(f, EVE, EVE);
+	struct sessions_peer *eve = peers_find_or_add(f->q->sessions, EVE);
+
+	change_group(f, EVE, GROUP, GROUPCHANGE_CREATE, RUNTIME_FIXTURE_ACCOUNT, 1);
+	eve->has_list = true;
+	eve->list.n = 1;
+	eve->list.devices[0].device = receipt.device + 1;
+	own.lamport = 0; /* with any other timestamp, a message of this account keeps the group */
+	timeline_module.on_sessions(
+		f->q, &(struct sessions_event){ .type = SESSIONS_EV_UNREADABLE, .record = &own });
+	runtime_fixture_deliver(f, receipt,
+				&(struct content){ .kind = CONTENT_DELIVERED,
+						   .messages = bytes_of(own.mid, sizeof own.mid) });
+	assert_int_equal(db_scalar(f->db, count, ""), 2);
+	for (uint64_t i = 1; i <= 512; i++)
+		change_group(f, EVE, GROUP + i, GROUPCHANGE_CREATE, RUNTIME_FIXTURE_ACCOUNT, 1);
+	runtime_fixture_advance(f, 0);
+	assert_page(f, "", .conversation = GROUP);
+	assert_int_equal(db_scalar(f->db, count, ""), 0);
+}
+
 static void group_whose_first_notice_was_not_delivered_is_an_invitation(void **state)
 {
 	struct runtime_fixture *f = *state;
@@ -376,6 +404,7 @@ int main(void)
 		T(reactions_to_an_erased_message_leave_limited_tombstones),
 		T(changes_of_a_pending_invitation_are_limited),
 		T(flood_of_invitations_spares_other_inviters_and_accepted_groups),
+		T(discarded_invitation_leaves_no_receipts),
 		T(group_whose_first_notice_was_not_delivered_is_an_invitation),
 		T(accepting_an_account_accepts_only_its_own_invitations),
 		T(edits_that_are_never_shown_are_limited),
