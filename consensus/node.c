@@ -2,6 +2,7 @@
 #include "base/assert.h"
 #include "consensus/client/rpc.h"
 #include "consensus/client/subscription_client.h"
+#include "consensus/cluster/addresses.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/cluster/time_sync.h"
@@ -64,6 +65,7 @@ static void create_modules(struct node *n, struct node_modules *m)
 	m->time_sync = time_sync_create(n);
 	node_set_clock(n, node_clock(n)); /* Everything else uses cluster time. */
 	m->node_table_cache = node_table_cache_create(n);
+	addresses_start(n);
 	registration_start(n);
 	m->shard_table = shard_table_create(n);
 	m->replica_poller = replica_poller_create(n);
@@ -98,6 +100,7 @@ static void open_worker(struct node *n, struct node_modules *m)
 	m->time_sync = time_sync_create(n);
 	node_set_clock(n, node_clock(n));
 	m->node_table_cache = node_table_cache_create(n);
+	addresses_start(n);
 	m->shard_table = shard_table_create(n);
 	m->leader_cache = leader_cache_create(n);
 	m->slot_table = slot_table_create(n);

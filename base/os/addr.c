@@ -57,6 +57,11 @@ int addr_parse(struct addr *a, const char *text, struct err *e)
 	return 0;
 }
 
+bool addr_equal(const struct addr *a, const struct addr *b)
+{
+	return a->port == b->port && strcmp(a->host, b->host) == 0;
+}
+
 bool addr_is_loopback(const struct addr *a)
 {
 	struct in6_addr v6;

@@ -18,6 +18,9 @@ struct addr {
 /* Returns 0, or ERR_CONFIG if `text` is malformed. Port 0 (any free port) is accepted. */
 int addr_parse(struct addr *a, const char *text, struct err *e);
 
+/* Returns true if the hosts have the same text and the ports are equal. */
+bool addr_equal(const struct addr *a, const struct addr *b);
+
 /* Returns true for 127.0.0.0/8, ::1 and "localhost". */
 bool addr_is_loopback(const struct addr *a);
 

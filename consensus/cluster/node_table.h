@@ -2,8 +2,8 @@
  * certificates and the requested replica moves.
  *
  * The metadata shard holds the authoritative table. Its leader registers the bootstrap nodes,
- * and each node registers its own disk ID. Every node refreshes its copy periodically and saves
- * it in the file `members`, so that it can find its peers after a restart.
+ * and each node registers its own disk ID, address and rack. Every node refreshes its copy
+ * periodically and saves it in the file `members`, so that it can find its peers after a restart.
  *
  * Nodes also fetch the table from each other, because a joining node may not be connected to
  * the leader of the metadata shard. Peer messages, little-endian, after the type byte:

@@ -53,9 +53,10 @@ static bool disk_allowed(const struct cmd_node *c, const struct stored_node *old
 	return same || !node_row_has_disk(&old->row);
 }
 
-static bool successor_allowed(struct fsm *m, const struct node_row *row)
+/* A departing node can change its address even if its successor is no longer active. */
+static bool successor_allowed(struct fsm *m, const struct node_row *row, const struct node_row *old)
 {
-	if (!row->successor)
+	if (!row->successor || (row->successor == old->successor && row->state == old->state))
 		return true;
 	return (row->state == NODE_STATE_LEAVING || row->state == NODE_STATE_GONE) &&
 	       row->successor != row->id &&
@@ -96,9 +97,7 @@ static bool already_applied(const struct node_row *wanted, const struct node_row
 	if (wanted->state != stored->state)
 		return false;
 	return wanted->state == NODE_STATE_NONE ||
-	       (wanted->successor == stored->successor &&
-		!memcmp(wanted->disk_id, stored->disk_id, 16) &&
-		!strcmp(wanted->address, stored->address) && !strcmp(wanted->rack, stored->rack));
+	       (wanted->successor == stored->successor && node_row_same_identity(wanted, stored));
 }
 
 int node_fsm_apply(struct fsm *m, const struct cmd_node *c, struct node_set_result *r)
@@ -136,7 +135,7 @@ int node_fsm_apply(struct fsm *m, const struct cmd_node *c, struct node_set_resu
 		r->version = 0;
 		return FSM_OK;
 	}
-	if (!disk_allowed(c, &old) || !successor_allowed(m, &c->row))
+	if (!disk_allowed(c, &old) || !successor_allowed(m, &c->row, &old.row))
 		return FSM_WRONG_STATE;
 	r->version = raise_epoch(m, c->op == NODE_BOOTSTRAP ? c->row.id : 0);
 	save_node(m, c, &old, r->version);

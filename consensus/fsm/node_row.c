@@ -46,6 +46,12 @@ bool node_row_has_disk(const struct node_row *row)
 	return memcmp(row->disk_id, zero_id, 16) != 0;
 }
 
+bool node_row_same_identity(const struct node_row *a, const struct node_row *b)
+{
+	return !memcmp(a->disk_id, b->disk_id, 16) && !strcmp(a->address, b->address) &&
+	       !strcmp(a->rack, b->rack);
+}
+
 bool node_transition_allowed(enum node_state from, enum node_state to)
 {
 	if ((unsigned)from >= NODE_STATE_COUNT || (unsigned)to >= NODE_STATE_COUNT)

@@ -45,6 +45,9 @@ bool node_rack_valid(const char *p, size_t n);
 /* Returns true if the node has registered its disk ID. */
 bool node_row_has_disk(const struct node_row *row);
 
+/* Compares the fields that a node registers itself: its disk ID, address and rack. */
+bool node_row_same_identity(const struct node_row *a, const struct node_row *b);
+
 /* Returns true if NODE_SET permits this state transition. NODE_STATE_NONE stands for no row. */
 bool node_transition_allowed(enum node_state from, enum node_state to);
 

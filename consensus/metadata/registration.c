@@ -11,12 +11,16 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define RETRY_MS 1000 /* between two attempts to change the same version of this node's row */
+
 struct registration {
 	struct node *n;
 	/* Addresses of the bootstrap nodes. NULL disables their registration. */
 	char *address[RAFT_GROUP_VOTERS_MAX];
+	char *own_address, *own_rack;	/* see struct node_config */
 	struct shard_call query;	/* reads the table */
-	struct shard_call registration; /* registers a bootstrap node or the local disk */
+	struct shard_call registration; /* writes the row of a bootstrap node or of this node */
+	uint64_t proposed_version, proposed_ms; /* of the last attempt to change this node's row */
 	bool querying, registering;
 };
 
@@ -62,18 +66,27 @@ static void register_bootstrap_nodes(struct registration *state)
 	propose_row(state, NODE_BOOTSTRAP, &m);
 }
 
-/* Registers the local disk ID if the row has none. Only an operator may replace an existing
- * one. */
-static void register_disk(struct registration *state)
+/* Records this node's address and rack, and its disk ID if the row has none. Only an operator may
+ * replace a disk ID, and until then the row describes another disk. */
+static void register_self(struct registration *state, uint64_t now_ms)
 {
-	struct node_row m = node_table_get(state->n)->rows[node_id(state->n)];
-	static const uint8_t zero_id[16];
+	const struct node_row *stored = &node_table_get(state->n)->rows[node_id(state->n)];
+	const uint8_t *disk_id = node_config(state->n)->disk_id;
+	struct node_row m = *stored;
 
-	if (state->registering || m.state == NODE_STATE_NONE || node_row_has_disk(&m) ||
-	    memcmp(node_config(state->n)->disk_id, zero_id, 16) == 0 ||
-	    !node_transition_allowed(m.state, m.state))
+	if (state->registering || m.state == NODE_STATE_NONE ||
+	    (node_row_has_disk(&m) && memcmp(m.disk_id, disk_id, 16)) ||
+	    (m.version == state->proposed_version && now_ms < state->proposed_ms + RETRY_MS))
 		return;
-	memcpy(m.disk_id, node_config(state->n)->disk_id, 16);
+	memcpy(m.disk_id, disk_id, 16);
+	if (state->own_address)
+		snprintf(m.address, sizeof m.address, "%s", state->own_address);
+	if (state->own_rack)
+		snprintf(m.rack, sizeof m.rack, "%s", state->own_rack);
+	if (node_row_same_identity(&m, stored))
+		return;
+	state->proposed_version = m.version;
+	state->proposed_ms = now_ms;
 	propose_row(state, NODE_SET, &m);
 }
 
@@ -100,11 +113,10 @@ static void on_tick(void *arg, uint64_t now_ms)
 {
 	struct registration *state = arg;
 
-	(void)now_ms;
 	if (node_is_draining(state->n))
 		return;
 	register_bootstrap_nodes(state);
-	register_disk(state);
+	register_self(state, now_ms);
 	refresh_if_due(state);
 }
 
@@ -114,6 +126,8 @@ static void on_close(void *arg)
 
 	for (unsigned i = 0; i < RAFT_GROUP_VOTERS_MAX; i++)
 		free(state->address[i]);
+	free(state->own_address);
+	free(state->own_rack);
 	free(state);
 }
 
@@ -126,5 +140,9 @@ void registration_start(struct node *n)
 	for (unsigned i = 0; i < node_config(n)->n_bootstrap_nodes; i++)
 		if (node_config(n)->addresses[i])
 			state->address[i] = xstrdup(node_config(n)->addresses[i]);
+	if (node_config(n)->address)
+		state->own_address = xstrdup(node_config(n)->address);
+	if (node_config(n)->rack)
+		state->own_rack = xstrdup(node_config(n)->rack);
 	node_register(n, &ops, state);
 }

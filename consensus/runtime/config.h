@@ -43,6 +43,9 @@ struct node_config {
 	/* Peer addresses of the bootstrap nodes, copied by node_open(). If all are NULL, no
 	 * node table is created. */
 	const char *addresses[RAFT_GROUP_VOTERS_MAX];
+	/* This node's peer address and rack, which it records in the node table. They are copied by
+	 * node_open(), and NULL leaves the table's value unchanged. */
+	const char *address, *rack;
 	uint8_t disk_id[16]; /* ID of the data directory; zeros skip its registration */
 	bool joined;	     /* joined an existing cluster, initially without replicas */
 	uint32_t shards;     /* 0 selects 16 for a single node and 64 for a cluster */

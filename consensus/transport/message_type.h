@@ -64,6 +64,9 @@ enum peer_message_type {
 	MSG_DATAGRAM = 80,
 	MSG_SUB_DATAGRAM = 81,
 	MSG_SUB_FLAGS = 82,
+	/* cluster/addresses.h */
+	MSG_ADDRESS_REQUEST = 85,
+	MSG_ADDRESSES = 86,
 	/* cluster/time_sync.h */
 	MSG_TIME_REQUEST = 90,
 	MSG_TIME_RESPONSE = 91,

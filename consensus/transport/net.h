@@ -19,6 +19,7 @@
 #define NET_QUEUE_MAX (32u << 20)  /* bytes queued to one peer */
 /* Queue space that Raft entries may not use, so that responses and heartbeats always fit. */
 #define NET_QUEUE_RESERVE (4u << 20)
+#define NET_ADDRESS_MAX 64 /* bytes of a numeric host:port, including the NUL */
 
 struct entry;
 struct net;
@@ -33,6 +34,12 @@ struct net_ops {
 	void (*flush)(struct net *n);
 	bool (*is_up)(struct net *n, uint64_t peer);
 	size_t (*queued)(struct net *n, uint64_t peer);
+	/* Stores the numeric host:port at which the connected node `peer` can dial this node.
+	 * Returns false if that is unknown. NULL in a network without addresses. */
+	bool (*local_address)(struct net *n, uint64_t peer, char out[NET_ADDRESS_MAX]);
+	/* Adds `address` to those at which node `peer` is dialed, in place of the previous
+	 * suggestion. Ignores an invalid address and an unknown peer. NULL like local_address. */
+	void (*suggest_address)(struct net *n, uint64_t peer, const char *address);
 };
 
 struct net {

@@ -232,18 +232,20 @@ static void on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *ai)
 	for (it = ai; it; it = it->ai_next)
 		n++;
 	if (status < 0 || n == 0) {
-		err_set(&e, ERR_UNAVAILABLE, "cannot resolve %s: %s", c->peer->addr.host,
+		err_set(&e, ERR_UNAVAILABLE, "cannot resolve %s: %s",
+			c->peer->targets[c->target].addr.host,
 			status < 0 ? uv_strerror(status) : "no address");
 		uv_freeaddrinfo(ai);
 		peer_conn_fail(c, &e);
 		return;
 	}
 	/* Rotate through the addresses on successive attempts. */
-	pick = c->peer->attempts++ % n;
+	pick = c->peer->targets[c->target].attempts++ % n;
 	for (it = ai; pick--; it = it->ai_next)
 		;
 	addr_text(it->ai_addr, c->from, sizeof c->from);
 	c->state = CONNECT;
+	c->tx_ms = uv_now(c->net->loop);
 	c->creq.data = c;
 	rv = uv_tcp_connect(&c->creq, &c->tcp, it->ai_addr, on_connect);
 	uv_freeaddrinfo(ai);
@@ -253,25 +255,35 @@ static void on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *ai)
 	}
 }
 
+/* Dials the peer's next address, if it has any. */
 static void dial(struct peer_transport *t, struct transport_peer *p)
 {
 	struct addrinfo hints = { .ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV };
-	struct peer_conn *c = peer_conn_new(t, true);
+	enum address_source target = p->next_target;
+	const struct addr *a;
+	struct peer_conn *c;
 	char port[8];
 	int rv;
 
+	while (!(a = &p->targets[target].addr)->port) {
+		target = (target + 1) % ADDRESS_SOURCES;
+		if (target == p->next_target)
+			return;
+	}
+	p->next_target = (target + 1) % ADDRESS_SOURCES;
+	c = peer_conn_new(t, true);
+	c->target = target;
 	c->peer = p;
 	p->dial = c;
 	c->state = RESOLVE;
-	snprintf(c->from, sizeof c->from, "%.50s:%u", p->addr.host, p->addr.port);
-	snprintf(port, sizeof port, "%u", p->addr.port);
+	snprintf(c->from, sizeof c->from, "%.50s:%u", a->host, a->port);
+	snprintf(port, sizeof port, "%u", a->port);
 	c->gai.data = c;
-	rv = uv_getaddrinfo(t->loop, &c->gai, on_resolved, p->addr.host, port, &hints);
+	rv = uv_getaddrinfo(t->loop, &c->gai, on_resolved, a->host, port, &hints);
 	if (rv < 0) {
 		struct err e;
 
-		err_set(&e, ERR_UNAVAILABLE, "cannot resolve %s: %s", p->addr.host,
-			uv_strerror(rv));
+		err_set(&e, ERR_UNAVAILABLE, "cannot resolve %s: %s", a->host, uv_strerror(rv));
 		peer_conn_fail(c, &e);
 		return;
 	}
@@ -293,6 +305,10 @@ static void conn_tick(struct peer_conn *c, uint64_t now)
 		   c->peer->queue.queued == 0) {
 		peer_queue_put_empty(&c->peer->queue);
 		peer_conn_flush(c);
+	} else if (c->state == CONNECT && now >= c->tx_ms + PEER_CONNECT_MS) {
+		err_set(&e, ERR_TIMEOUT, "cannot connect to the peer: no response within %d ms",
+			PEER_CONNECT_MS);
+		peer_conn_fail(c, &e);
 	} else if (now >= c->deadline_ms) {
 		err_set(&e, ERR_TIMEOUT, "the peer handshake timed out after %d ms",
 			PEER_HANDSHAKE_MS);
@@ -325,9 +341,8 @@ static void on_timer(uv_timer_t *h)
 
 		/* A node that a worker found through a seed has no address until a node table lists
 		 * it. A node that is still waiting to join never sends a table. */
-		found_cluster |= p->conn && p->addr.port;
-		if (p->id > t->self && p->addr.port && !p->dropped && !p->dial &&
-		    now >= p->dial_at_ms)
+		found_cluster |= p->conn && p->targets[ADDRESS_IN_TABLE].addr.port;
+		if (p->id && !p->dropped && !p->dial && !p->conn && now >= p->dial_at_ms)
 			dial(t, p);
 	}
 	for (i = 0; i < t->n_seeds && !found_cluster; i++)
@@ -399,8 +414,6 @@ static size_t net_queued(struct net *n, uint64_t peer)
 	return p->queue.queued + p->conn->out.len - p->conn->out_at + p->conn->inflight.len -
 	       p->conn->inflight_at;
 }
-
-static const struct net_ops transport_ops = { net_send, net_flush, net_is_up, net_queued };
 
 /* ---- Configuration, opening and closing -------------------------------------------------- */
 
@@ -505,7 +518,7 @@ static int set_peers(struct peer_transport *t, const struct transport_config *cf
 		if (t->peers[id].id)
 			return err_set(e, ERR_CONFIG, "node %" PRIu64 " is listed twice as a peer",
 				       id);
-		t->peers[id].addr = a;
+		t->peers[id].targets[ADDRESS_CONFIGURED].addr = a;
 		t->peers[id].id = id;
 	}
 	return 0;
@@ -516,16 +529,74 @@ static int set_seeds(struct peer_transport *t, const struct transport_config *cf
 	AN(cfg->n_peers <= PEER_SEEDS_MAX);
 	for (; t->n_seeds < cfg->n_peers; t->n_seeds++) {
 		const char *text = cfg->peers[t->n_seeds].addr;
+		struct addr *a = &t->seeds[t->n_seeds].targets[ADDRESS_CONFIGURED].addr;
 
-		if (addr_parse(&t->seeds[t->n_seeds].addr, text, e))
+		if (addr_parse(a, text, e))
 			return err_wrap(e, "seed address");
-		if (!t->client && !addr_is_loopback(&t->seeds[t->n_seeds].addr))
+		if (!t->client && !addr_is_loopback(a))
 			return err_set(e, ERR_CONFIG,
 				       "cannot connect to %s: a non-loopback address requires TLS",
 				       text);
 	}
 	return 0;
 }
+
+/* An address that is new for a disconnected peer is dialed at once. */
+static void set_address(struct transport_peer *p, enum address_source source, const struct addr *a)
+{
+	bool known = false;
+
+	for (unsigned i = 0; i < ADDRESS_SOURCES; i++)
+		known |= addr_equal(&p->targets[i].addr, a);
+	p->targets[source].addr = *a;
+	if (known || p->conn)
+		return;
+	if (p->dial)
+		peer_conn_close(p->dial);
+	p->next_target = source;
+	p->retry_ms = p->dial_at_ms = 0;
+}
+
+static void net_suggest_address(struct net *n, uint64_t peer, const char *address)
+{
+	struct transport_peer *p = transport_find_peer(transport_of(n), peer);
+	struct addr a;
+	struct err e;
+
+	if (p && !parse_peer(transport_of(n), peer, address, &a, &e))
+		set_address(p, ADDRESS_SUGGESTED, &a);
+}
+
+/* A listener on all interfaces is reachable at the local address of the peer's connection. */
+static bool net_local_address(struct net *n, uint64_t peer, char out[NET_ADDRESS_MAX])
+{
+	struct peer_transport *t = transport_of(n);
+	struct transport_peer *p = transport_find_peer(t, peer);
+	struct sockaddr_storage ss;
+	struct sockaddr *sa = (struct sockaddr *)&ss;
+	int len = sizeof ss;
+
+	if (!p || !p->conn || uv_tcp_getsockname(&t->listener, sa, &len))
+		return false;
+	addr_text(sa, out, NET_ADDRESS_MAX);
+	if (strncmp(out, "0.0.0.0:", 8) && strncmp(out, "[::]:", 5))
+		return true;
+	len = sizeof ss;
+	if (uv_tcp_getsockname(&p->conn->tcp, sa, &len))
+		return false;
+	addr_text(sa, out, NET_ADDRESS_MAX);
+	snprintf(strrchr(out, ':'), sizeof ":65535", ":%u", t->port);
+	return true;
+}
+
+static const struct net_ops transport_ops = {
+	.send = net_send,
+	.flush = net_flush,
+	.is_up = net_is_up,
+	.queued = net_queued,
+	.local_address = net_local_address,
+	.suggest_address = net_suggest_address,
+};
 
 int transport_set_peer(struct net *n, uint64_t id, const char *addr, struct err *e)
 {
@@ -539,20 +610,12 @@ int transport_set_peer(struct net *n, uint64_t id, const char *addr, struct err 
 	if (id == t->self)
 		return err_set(e, ERR_CONFIG, "cannot add node %" PRIu64 " as its own peer", id);
 	p = &t->peers[id];
-	if (p->id && !p->dropped && p->addr.port == a.port && !strcmp(p->addr.host, a.host))
+	if (p->id && !p->dropped && addr_equal(&p->targets[ADDRESS_IN_TABLE].addr, &a))
 		return 0;
 	log_event(LOG_INFO, "peer_configured", "peer=%" PRIu64 " addr=%s", id, addr);
 	p->id = id;
 	p->dropped = false;
-	p->addr = a;
-	p->retry_ms = p->dial_at_ms = 0;
-	/* Abort any attempt to connect to the old address. */
-	if (p->dial && p->dial->state < UP) {
-		struct err moved;
-
-		err_set(&moved, ERR_CLOSED, "the peer's address has changed");
-		peer_conn_fail_later(p->dial, &moved);
-	}
+	set_address(p, ADDRESS_IN_TABLE, &a);
 	return 0;
 }
 

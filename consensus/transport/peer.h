@@ -1,11 +1,14 @@
 /* Implements struct net with one mutual TLS 1.3 connection per pair of nodes, shared by all
  * shards.
  *
- * The node with the lower ID dials. After the TLS handshake, each side sends a hello with its
- * protocol version, cluster, node ID and disk ID. Its certificate must come from the cluster's
- * CA and be named node-ID.CLUSTER.quipu. The dialer completes the handshake with a welcome, so
- * no message is delivered before both sides have accepted. A failed connection is redialed with
- * backoff.
+ * Both nodes dial, so it is enough that one knows the other's address. If the handshakes cross, the
+ * one that the lower ID dialed prevails. Successive attempts rotate through the peer's addresses
+ * from the configuration, from transport_set_peer() and from net_ops.suggest_address.
+ *
+ * After the TLS handshake, each side sends a hello with its protocol version, cluster, node ID and
+ * disk ID. Its certificate must come from the cluster's CA and be named node-ID.CLUSTER.quipu. The
+ * dialer completes the handshake with a welcome, so no message is delivered before both sides have
+ * accepted. A failed connection is redialed with backoff.
  *
  * A worker, which is a process without the log role, has no ID and does not listen. It dials every
  * node, and dials its seed addresses while it is connected to no node whose address it knows. Its
@@ -27,13 +30,14 @@
 #define PEER_CLUSTER_NAME_MAX 40
 #define PEER_KEEPALIVE_MS 500
 #define PEER_TIMEOUT_MS 2000
+#define PEER_CONNECT_MS 1000   /* time limit for TCP's handshake; the next address is tried then */
 #define PEER_HANDSHAKE_MS 5000 /* time limit for the whole handshake */
 #define PEER_SEEDS_MAX 9
 #define PEER_ACCEPTING_MAX 128 /* incoming handshakes in progress */
 #define PEER_RETRY_MIN_MS 50
 #define PEER_RETRY_MAX_MS 2000
-/* A peer that stops accepting TCP connections is probably restarting, and cannot dial back. For
- * PEER_RESTART_MS, nodes therefore use a lower maximum. */
+/* A peer that stops accepting TCP connections is probably restarting, and may not know this node's
+ * address. For PEER_RESTART_MS, nodes therefore use a lower maximum. */
 #define PEER_RESTART_MS 60000
 #define PEER_RESTART_RETRY_MAX_MS 200
 
@@ -103,8 +107,9 @@ int transport_reload(struct net *n, const struct tls_files *files, struct err *e
 /* Returns the Unix time at which this node's certificate expires, or 0 without TLS. */
 int64_t transport_cert_expires(const struct net *n);
 
-/* Adds a peer or changes its address. An established connection stays open. Returns 0, or an
- * error if the ID or address is invalid or the address requires TLS. */
+/* Adds a peer or changes its address. One from transport_config.peers stays in use as well, and an
+ * established connection stays open. Returns 0, or an error if the ID or address is invalid or the
+ * address requires TLS. */
 int transport_set_peer(struct net *n, uint64_t id, const char *addr, struct err *e);
 
 /* Removes a peer, if it exists. Its connection is closed, and new ones are rejected. */

@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "base/crypto/hash.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
 #include "consensus/transport/peer_uv.h"
@@ -40,9 +41,8 @@ static void on_conn_closed(uv_handle_t *h)
 	peer_conn_release(c);
 }
 
-static void redial_later(struct transport_peer *p, uint64_t max_ms)
+static void redial_later(struct peer_transport *t, struct transport_peer *p, uint64_t max_ms)
 {
-	struct peer_transport *t = p->dial->net;
 	uint64_t half;
 
 	p->retry_ms = p->retry_ms ? 2 * p->retry_ms : PEER_RETRY_MIN_MS;
@@ -64,17 +64,17 @@ void peer_conn_close(struct peer_conn *c)
 	AN(p || (!c->dialed && old_state != UP));
 	if (!c->dialed && old_state < UP)
 		t->n_accepting--;
-	if (c->dialed && !t->closing && !p->dropped) {
-		AN(p->dial == c);
+	if (p && !t->closing && !p->dropped) {
+		AN(!c->dialed || p->dial == c);
 		/* A connection that stayed up for a second resets the backoff. */
 		if (old_state == UP && uv_now(t->loop) - p->stats.up_since_ms > 1000)
 			p->retry_ms = 0;
 		if (old_state == UP && t->self)
 			p->restarting_until_ms = uv_now(t->loop) + PEER_RESTART_MS;
 		if (old_state == CONNECT && uv_now(t->loop) < p->restarting_until_ms)
-			redial_later(p, PEER_RESTART_RETRY_MAX_MS);
+			redial_later(t, p, PEER_RESTART_RETRY_MAX_MS);
 		else
-			redial_later(p, PEER_RETRY_MAX_MS);
+			redial_later(t, p, PEER_RETRY_MAX_MS);
 	}
 	if (c->dialed)
 		p->dial = NULL;
@@ -112,8 +112,8 @@ static void log_failure(const struct peer_conn *c, const struct transport_peer *
 			  err_name(e->code), log_quote(e->msg));
 }
 
-/* A peer's repeated failure is logged at debug level. Failures of unidentified connections are
- * logged at most once per second. */
+/* A repeated failure at one address of a peer is logged at debug level. Failures of unidentified
+ * connections are logged at most once per second. */
 void peer_conn_fail(struct peer_conn *c, const struct err *e)
 {
 	struct peer_transport *t = c->net;
@@ -133,10 +133,11 @@ void peer_conn_fail(struct peer_conn *c, const struct err *e)
 			t->rejection_log_ms = now;
 		}
 	} else {
-		bool repeated = c->state < UP && strncmp(p->stats.last_error, e->msg,
-							 sizeof p->stats.last_error - 1) == 0;
+		uint64_t *last = c->dialed ? &p->targets[c->target].last_error : &p->last_error;
+		uint64_t error = xxh3(e->msg, strlen(e->msg));
 
-		log_failure(c, p, e, repeated);
+		log_failure(c, p, e, c->state < UP && *last == error);
+		*last = error;
 		p->stats.rejected_locally = c->disk == REJECTED_LOCALLY;
 		/* A failure before the hello does not show that the peer now accepts the disk. */
 		if (c->disk == REJECTED_BY_PEER || c->state >= HELLO)
@@ -361,7 +362,11 @@ static void conn_up(struct peer_conn *c, struct transport_peer *p, uint64_t boot
 		if (c->state == CLOSED || t->closing)
 			return;
 	}
-	if (!c->dialed)
+	if (p->dial && p->dial != c)
+		peer_conn_close(p->dial);
+	if (c->dialed)
+		p->next_target = c->target;
+	else
 		t->n_accepting--;
 	c->peer = p;
 	c->from_peer = NULL;
@@ -369,7 +374,9 @@ static void conn_up(struct peer_conn *c, struct transport_peer *p, uint64_t boot
 	c->deadline_ms = UINT64_MAX;
 	p->conn = c;
 	p->boot = boot;
-	p->attempts = 0;
+	p->last_error = 0;
+	for (unsigned i = 0; i < ADDRESS_SOURCES; i++)
+		p->targets[i].last_error = p->targets[i].attempts = 0;
 	p->stats.up = true;
 	p->stats.rejected_locally = p->stats.rejected_by_peer = false;
 	p->stats.up_since_ms = uv_now(t->loop);
@@ -419,9 +426,6 @@ static int check_hello(struct peer_conn *c, const struct peer_hello *h,
 		return err_set(e, ERR_PERM,
 			       "node %" PRIu64 " responded at the address of node %" PRIu64,
 			       h->from, c->peer->id);
-	if (!c->dialed && h->from > t->self)
-		return err_set(e, ERR_PERM, "node %" PRIu64 " must not dial a node with a lower ID",
-			       h->from);
 	if (h->bootstrap_nodes && t->bootstrap_nodes && h->bootstrap_nodes != t->bootstrap_nodes)
 		return err_set(e, ERR_PERM,
 			       "node %" PRIu64 " has bootstrap node mask %" PRIx64
@@ -523,10 +527,10 @@ static int accept_node(struct peer_conn *c, const struct peer_hello *h, struct e
 	if (seed) {
 		if (p->dial)
 			peer_conn_close(p->dial);
-		redial_later(seed, PEER_RETRY_MAX_MS);
+		redial_later(c->net, seed, PEER_RETRY_MAX_MS);
 		seed->dial = NULL;
 		seed->retry_ms = 0;
-		seed->stats.last_error[0] = 0;
+		seed->targets[ADDRESS_CONFIGURED].last_error = 0;
 		p->id = h->from;
 		p->dropped = false;
 		p->dial = c;
@@ -545,6 +549,22 @@ static void on_worker_hello(struct peer_conn *c, const struct peer_hello *h)
 	if (!c->dialed)
 		send_rejection(c, &e);
 	peer_conn_fail(c, &e);
+}
+
+/* Of two handshakes that cross, the node with the lower ID continues only one, so that both nodes
+ * keep the same connection. Returns false if the accepted connection from `p` must be closed. */
+static bool yield_to_dialer(struct peer_transport *t, struct transport_peer *p, uint64_t boot)
+{
+	if (p->id < t->self)
+		return true;
+	if (p->conn)
+		return p->boot != boot;
+	if (p->dial && p->dial->state == HELLO)
+		return false;
+	if (p->dial)
+		peer_conn_close(p->dial);
+	p->dial_at_ms = uv_now(t->loop) + PEER_CONNECT_MS;
+	return true;
 }
 
 static void on_hello(struct peer_conn *c, const uint8_t *msg, size_t n)
@@ -568,6 +588,10 @@ static void on_hello(struct peer_conn *c, const uint8_t *msg, size_t n)
 		rv = check_hello(c, &h, &p, &e);
 	if (!rv)
 		rv = admit(c, &h, p, &e);
+	if (!rv && !c->dialed && !yield_to_dialer(c->net, p, h.boot)) {
+		peer_conn_close(c);
+		return;
+	}
 	/* This node must reject all peers. Still send its hello first, to learn whether the
 	 * dialer accepts its disk. */
 	if (rv == ERR_FAULTY && !c->dialed) {

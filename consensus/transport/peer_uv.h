@@ -14,12 +14,22 @@
 
 enum state { RESOLVE, CONNECT, TLS_HANDSHAKE, HELLO, AWAIT_WELCOME, UP, CLOSED };
 
+enum address_source { ADDRESS_CONFIGURED, ADDRESS_IN_TABLE, ADDRESS_SUGGESTED, ADDRESS_SOURCES };
+
+/* One of the addresses at which a peer may be listening. */
+struct dial_target {
+	struct addr addr;    /* port 0 if there is none */
+	unsigned attempts;   /* since the last success; selects the resolved address */
+	uint64_t last_error; /* hash of the reason for the last failure */
+};
+
 struct peer_conn {
 	struct list link; /* net->conns */
 	struct peer_transport *net;
 	struct transport_peer *peer; /* NULL for an accepted connection until it is UP */
 	/* For an accepted connection, the authenticated peer while the handshake completes. */
 	struct transport_peer *from_peer;
+	enum address_source target;				   /* of a dialed connection */
 	enum { DISK_OK, REJECTED_LOCALLY, REJECTED_BY_PEER } disk; /* which side rejected a disk */
 	uint64_t boot; /* from the peer's hello; changes when the peer restarts */
 	enum state state;
@@ -46,13 +56,14 @@ struct peer_conn {
 struct transport_peer {
 	uint64_t id;  /* 0 if the slot is unused */
 	bool dropped; /* removed; freed once its connections are closed */
-	struct addr addr;
+	struct dial_target targets[ADDRESS_SOURCES];
+	enum address_source next_target;
+	uint64_t last_error;	/* as in struct dial_target, for accepted connections */
 	struct peer_conn *conn; /* the established connection, or NULL */
 	struct peer_conn *dial; /* the outgoing connection, or NULL */
 	struct peer_queue queue;
 	uint64_t retry_ms, dial_at_ms; /* current backoff, and time of the next attempt */
 	uint64_t boot;		       /* of the last established connection */
-	unsigned attempts;	       /* since the last success; selects the resolved address */
 	uint64_t restarting_until_ms;  /* see PEER_RESTART_MS */
 	struct peer_stats stats;
 };

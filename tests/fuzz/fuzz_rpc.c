@@ -332,9 +332,10 @@ static void forge_message(struct script *s, struct cursor *c, bool changes)
 		buf_release(&m);
 		return;
 	}
-	/* Time synchronization messages and, from 250, node table and replica report messages. */
-	if (type >= 238) {
-		buf_u8(&m, (uint8_t)(type < 240 ? MSG_TIME_REQUEST + type % 2 :
+	/* Addresses, time synchronization and, from 250, node table and replica report messages. */
+	if (type >= 236) {
+		buf_u8(&m, (uint8_t)(type < 238 ? MSG_ADDRESS_REQUEST + type % 2 :
+				     type < 240 ? MSG_TIME_REQUEST + type % 2 :
 						  MSG_NODE_TABLE_EPOCH + type % 5));
 		buf_put(&m, p, len);
 		if (from != to)

@@ -123,7 +123,9 @@ static struct node *start_node(struct sim_cluster *cluster)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	static const struct net_ops ops = { discard, flush, is_up, queued };
+	static const struct net_ops ops = {
+		.send = discard, .flush = flush, .is_up = is_up, .queued = queued
+	};
 	static struct sim_cluster cluster;
 	static struct conf conf;
 	struct net node_net, worker_net = { .ops = &ops };

@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "log/entry.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -21,6 +22,7 @@ struct endpoint {
 	unsigned generation; /* incremented at each start */
 	bool alive;
 	struct net_sim_handshake handshake;
+	char suggested[NET_SIM_NODES + 1][NET_ADDRESS_MAX];
 };
 
 struct message {
@@ -60,6 +62,11 @@ struct net_sim {
 	uint32_t dropped_shard; /* plus 1, or 0 for none */
 	void (*tap)(void *arg, unsigned from, unsigned to, const uint8_t *p, size_t n);
 	void *tap_arg;
+	char address[NET_SIM_NODES + 1][NET_ADDRESS_MAX];
+	unsigned moves[NET_SIM_NODES + 1];
+	bool misconfigured[NET_SIM_NODES + 1][NET_SIM_NODES + 1]; /* by node, and then by peer */
+	const char *(*table)(void *arg, unsigned node, unsigned peer);
+	void *table_arg;
 };
 
 struct timer {
@@ -196,6 +203,17 @@ static bool run_handshake(struct net_sim *ns, unsigned a, unsigned b)
 	return !acceptor_rv && !dialer_rv && alive(ns, a) && alive(ns, b);
 }
 
+static bool knows_address(const struct net_sim *ns, unsigned node, unsigned peer)
+{
+	const char *listed;
+
+	if (!ns->misconfigured[node][peer] ||
+	    !strcmp(ns->ends[node]->suggested[peer], ns->address[peer]))
+		return true;
+	listed = ns->table(ns->table_arg, node, peer);
+	return listed && !strcmp(listed, ns->address[peer]);
+}
+
 static void on_dial(void *arg)
 {
 	struct timer t = *(struct timer *)arg;
@@ -205,7 +223,9 @@ static void on_dial(void *arg)
 	p->dialling = false;
 	if (p->up || !alive(t.ns, t.a) || !alive(t.ns, t.b))
 		return;
-	if (cut_between(t.ns, t.a, t.b) || !run_handshake(t.ns, t.a, t.b)) {
+	if (cut_between(t.ns, t.a, t.b) ||
+	    !(knows_address(t.ns, t.a, t.b) || knows_address(t.ns, t.b, t.a)) ||
+	    !run_handshake(t.ns, t.a, t.b)) {
 		pair_dial(t.ns, t.a, t.b);
 		return;
 	}
@@ -377,7 +397,30 @@ static size_t ns_queued(struct net *net, uint64_t id)
 	return e->ns->pipes[e->node][peer].queued;
 }
 
-static const struct net_ops net_sim_ops = { ns_send, ns_flush, ns_is_up, ns_queued };
+static bool ns_local_address(struct net *net, uint64_t id, char out[NET_ADDRESS_MAX])
+{
+	struct endpoint *e = (struct endpoint *)(void *)net;
+
+	(void)id;
+	memcpy(out, e->ns->address[e->node], NET_ADDRESS_MAX);
+	return true;
+}
+
+static void ns_suggest_address(struct net *net, uint64_t id, const char *address)
+{
+	struct endpoint *e = (struct endpoint *)(void *)net;
+
+	snprintf(e->suggested[net_sim_node(e->ns, id)], NET_ADDRESS_MAX, "%s", address);
+}
+
+static const struct net_ops net_sim_ops = {
+	.send = ns_send,
+	.flush = ns_flush,
+	.is_up = ns_is_up,
+	.queued = ns_queued,
+	.local_address = ns_local_address,
+	.suggest_address = ns_suggest_address,
+};
 
 /* ---- public interface -------------------------------------------------------------------- */
 
@@ -390,6 +433,8 @@ struct net_sim *net_sim_new(struct sim *s, unsigned n, const struct net_sim_conf
 	ns->sim = s;
 	ns->n = n;
 	ns->cfg = *cfg;
+	for (a = 1; a <= n; a++)
+		snprintf(ns->address[a], NET_ADDRESS_MAX, NET_SIM_FIRST_ADDRESS);
 	for (a = 1; cfg->far_us && a <= n; a++)
 		for (b = 1; b <= n; b++)
 			if (rand_below(&s->rand, 2))
@@ -421,6 +466,7 @@ struct net *net_sim_start(struct net_sim *ns, unsigned node)
 		e = ns->ends[node] = xcalloc(1, sizeof *e);
 	memset(&e->net, 0, sizeof e->net);
 	memset(&e->handshake, 0, sizeof e->handshake);
+	memset(e->suggested, 0, sizeof e->suggested);
 	e->net.ops = &net_sim_ops;
 	e->ns = ns;
 	e->node = node;
@@ -463,6 +509,31 @@ void net_sim_stop(struct net_sim *ns, unsigned node, bool reset)
 			pair_arm_timeout(ns, node, b, PEER_TIMEOUT_US);
 		}
 	}
+}
+
+void net_sim_set_table(struct net_sim *ns,
+		       const char *(*table)(void *arg, unsigned node, unsigned peer), void *arg)
+{
+	ns->table = table;
+	ns->table_arg = arg;
+}
+
+void net_sim_move(struct net_sim *ns, unsigned node)
+{
+	AN(ns->table && !alive(ns, node));
+	snprintf(ns->address[node], NET_ADDRESS_MAX, "moved-%u:1", ++ns->moves[node]);
+	for (unsigned other = 1; other <= ns->n; other++)
+		ns->misconfigured[other][node] = true;
+}
+
+const char *net_sim_new_address(const struct net_sim *ns, unsigned node)
+{
+	return ns->moves[node] ? ns->address[node] : NULL;
+}
+
+void net_sim_configure(struct net_sim *ns, unsigned node, unsigned peer)
+{
+	ns->misconfigured[node][peer] = false;
 }
 
 void net_sim_cut(struct net_sim *ns, unsigned a, unsigned b, bool cut)

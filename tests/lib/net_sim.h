@@ -11,6 +11,7 @@
 #include "tests/lib/sim.h"
 
 #define NET_SIM_NODES 9
+#define NET_SIM_FIRST_ADDRESS "simulated:1" /* of every node */
 
 struct net_sim;
 
@@ -47,6 +48,17 @@ void net_sim_set_handshake(struct net_sim *ns, unsigned node, const struct net_s
 /* Stops a node, which receives no more callbacks. Its peers disconnect immediately if `reset`
  * is true, and otherwise after a timeout. */
 void net_sim_stop(struct net_sim *ns, unsigned node, bool reset);
+
+/* Two nodes connect only if one has the other's address: from its configuration, as a suggestion,
+ * or from the `table` callback, which may return NULL. Initially all configurations are right. */
+void net_sim_set_table(struct net_sim *ns,
+		       const char *(*table)(void *arg, unsigned node, unsigned peer), void *arg);
+/* Gives a stopped node a new address. */
+void net_sim_move(struct net_sim *ns, unsigned node);
+/* Returns the node's address, or NULL if it has never moved. */
+const char *net_sim_new_address(const struct net_sim *ns, unsigned node);
+/* Writes the present address of `peer` into the configuration of `node`. */
+void net_sim_configure(struct net_sim *ns, unsigned node, unsigned peer);
 
 /* Blocks or unblocks traffic from a to b. The reverse direction is unaffected. */
 void net_sim_cut(struct net_sim *ns, unsigned a, unsigned b, bool cut);

@@ -95,7 +95,9 @@ static size_t fake_queued(struct net *net, uint64_t peer)
 	return 0;
 }
 
-static const struct net_ops fake_net_ops = { fake_send, fake_flush, fake_is_up, fake_queued };
+static const struct net_ops fake_net_ops = {
+	.send = fake_send, .flush = fake_flush, .is_up = fake_is_up, .queued = fake_queued
+};
 
 void fixture_clear_sent(struct raft_fixture *fx)
 {

@@ -2,6 +2,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/crypto/hash.h"
+#include "consensus/cluster/node_table.h"
 #include "consensus/cluster/time_sync.h"
 #include "consensus/node_info.h"
 #include "tests/lib/kv_mem.h"
@@ -92,6 +93,14 @@ static uint64_t node_wall_ms(struct clock *c)
 	       (uint64_t)((int64_t)(node_mono_us(c) - sn->cluster->sim.now_us) / 1000);
 }
 
+static const char *address_in_table(void *arg, unsigned node, unsigned peer)
+{
+	const struct sim_cluster *cluster = arg;
+	const struct node *n = cluster->nodes[node].node;
+
+	return n ? node_table_get(n)->rows[net_sim_id(cluster->net, peer)].address : NULL;
+}
+
 void sim_cluster_init(struct sim_cluster *cluster, const struct sim_cluster_config *cfg)
 {
 	unsigned i;
@@ -102,6 +111,7 @@ void sim_cluster_init(struct sim_cluster *cluster, const struct sim_cluster_conf
 	sim_init(&cluster->sim, cfg->seed);
 	list_init(&cluster->conns);
 	cluster->net = net_sim_new(&cluster->sim, cfg->nodes, &cfg->net);
+	net_sim_set_table(cluster->net, address_in_table, cluster);
 	if (!cfg->bootstrap_nodes)
 		cluster->cfg.bootstrap_nodes = cfg->nodes;
 	cluster->cfg.node.n_bootstrap_nodes = cluster->cfg.bootstrap_nodes;
@@ -110,7 +120,7 @@ void sim_cluster_init(struct sim_cluster *cluster, const struct sim_cluster_conf
 
 		if (i <= cluster->cfg.bootstrap_nodes) {
 			cluster->cfg.node.bootstrap_nodes[i - 1] = i;
-			cluster->cfg.node.addresses[i - 1] = "simulated:1";
+			cluster->cfg.node.addresses[i - 1] = NET_SIM_FIRST_ADDRESS;
 		}
 		sn->cluster = cluster;
 		sn->id = i;
@@ -272,6 +282,7 @@ bool sim_cluster_start(struct sim_cluster *cluster, unsigned node)
 	rand_seeded(&sn->rand, derive_seed(cluster->cfg.seed, node, sn->generation));
 	sn->disk = disk_sim_start(sn->disk_sim);
 	cfg.id = net_sim_id(cluster->net, node);
+	cfg.address = net_sim_new_address(cluster->net, node);
 	memset(cfg.disk_id, (int)node, 16);
 	cfg.journal.node_id = cfg.id;
 	cfg.joined = node > cluster->cfg.bootstrap_nodes;

@@ -11,11 +11,10 @@
 #define HEALED_CONN_MAX_US 2000 /* maximum client latency after the fault phase */
 
 static const char *const names[FAULTS] = {
-	"power",      "power-at",  "power-all", "kill",	      "stop",
-	"disk-error", "disk-slow", "split",	"isolate",    "one-way",
-	"bridge",     "transfer",  "conn",	"device",     "conn-all",
-	"disk-full",  "clock",	   "corrupt",	"power-some", "slow-reader",
-	"clock-step", "wipe",	   "member",	"bit-flip",   "clock-leap",
+	"power",    "power-at",	 "power-all", "kill",	 "stop",       "disk-error",  "disk-slow",
+	"split",    "isolate",	 "one-way",   "bridge",	 "transfer",   "conn",	      "device",
+	"conn-all", "disk-full", "clock",     "corrupt", "power-some", "slow-reader", "clock-step",
+	"wipe",	    "member",	 "bit-flip",  "address", "clock-leap",
 };
 
 const char *fault_name(enum fault f)
@@ -26,7 +25,7 @@ const char *fault_name(enum fault f)
 bool fault_needs_peers(enum fault f)
 {
 	return (f >= FAULT_SPLIT && f <= FAULT_TRANSFER) || f == FAULT_CORRUPT ||
-	       f == FAULT_POWER_SOME || f == FAULT_WIPE || f == FAULT_MEMBER;
+	       f == FAULT_POWER_SOME || f == FAULT_WIPE || f == FAULT_MEMBER || f == FAULT_ADDRESS;
 }
 
 struct job {
@@ -201,6 +200,24 @@ static void one_way(struct sim_faults *faults)
 	schedule(faults, 0, random_below(faults, FAULT_MAX_US), on_heal);
 }
 
+/* The configurations keep only the address of node 1 up to date, so the other nodes must find each
+ * other through it, even without a quorum. A node that has no row in the node table stays. */
+static void change_addresses(struct sim_faults *faults)
+{
+	struct sim_cluster *cluster = faults->cluster;
+	bool all = !random_below(faults, 3);
+
+	for (unsigned i = 1; i <= cluster->cfg.bootstrap_nodes; i++) {
+		if (!all && random_below(faults, 2))
+			continue;
+		if (sim_cluster_is_up(cluster, i))
+			sim_cluster_crash(cluster, i, SIM_CRASH_KILL);
+		net_sim_move(cluster->net, i);
+	}
+	for (unsigned i = 2; i <= cluster->cfg.nodes; i++)
+		net_sim_configure(cluster->net, i, 1);
+}
+
 /* ---- schedule ------------------------------------------------------------------------------ */
 
 /* A node that starts without a clock file or a majority has to trust its wall clock. */
@@ -308,6 +325,9 @@ static void inject_fault(struct sim_faults *faults, enum fault f)
 		break;
 	case FAULT_BIT_FLIP:
 		faults->bit_flips += sim_cluster_flip_bit(w, node);
+		break;
+	case FAULT_ADDRESS:
+		change_addresses(faults);
 		break;
 	case FAULT_CLOCK_LEAP:
 		leap_clock(faults, node);

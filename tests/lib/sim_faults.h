@@ -32,6 +32,7 @@ enum fault {
 	FAULT_WIPE,	  /* the last node restarts with an empty disk */
 	FAULT_MEMBER,	  /* replicas of a shard are added and removed */
 	FAULT_BIT_FLIP,	  /* a bit flips on disk, and a scrub must repair it */
+	FAULT_ADDRESS,	  /* some or all nodes restart at new addresses */
 	FAULT_CLOCK_LEAP, /* a wall clock steps by days or years, or is corrected */
 	FAULTS
 };

@@ -215,6 +215,8 @@ void params_draw(struct params *p, uint64_t seed)
 		p->cluster.net.last_node_id = (unsigned)PICK(&r, 64, 257, NODE_ID_MAX);
 	}
 	p->cluster.loop.shard_loops = (unsigned)PICK(&r, 0, 0, 1, 2, 3);
+	if (p->cluster.nodes > 1 && !rand_below(&r, 3))
+		p->weight[FAULT_ADDRESS] = 1 + (unsigned)rand_below(&r, 6);
 }
 
 #define PRINT(f, indent, fmt, ...) fprintf(f, "%s" fmt "\n", indent, __VA_ARGS__)

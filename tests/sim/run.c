@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/minmax.h"
 #include "consensus/cluster/feature.h"
+#include "consensus/cluster/node_table.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/node_info.h"
 #include "consensus/replica/install.h"
@@ -128,6 +129,25 @@ static bool bit_flips_repaired(struct run *r)
 	return true;
 }
 
+/* Every node's copy of the node table must list each node that has moved at its new address. */
+static bool addresses_converged(const struct run *r)
+{
+	const struct sim_cluster *cluster = &r->cluster;
+
+	for (unsigned i = 1; i <= cluster->cfg.nodes; i++) {
+		const char *address = net_sim_new_address(cluster->net, i);
+
+		for (unsigned k = 1; address && k <= cluster->cfg.nodes; k++) {
+			const struct sim_node *sn = &cluster->nodes[k];
+
+			if (!cluster->nodes[i].corrupt && !sn->corrupt &&
+			    strcmp(node_table_get(sn->node)->rows[i].address, address))
+				return false;
+		}
+	}
+	return true;
+}
+
 static bool converged(struct run *r)
 {
 	unsigned i, k;
@@ -141,7 +161,7 @@ static bool converged(struct run *r)
 	if (!bit_flips_repaired(r) || !features_converged(r) || !group_workload_converged(r) ||
 	    !consumer_workload_converged(r) || !key_workload_converged(r) ||
 	    !media_workload_converged(r) || !push_workload_converged(r) || !auditor_converged(r) ||
-	    !move_workload_converged(r))
+	    !move_workload_converged(r) || !addresses_converged(r))
 		return false;
 	r->upgraded = r->p.old_nodes != 0;
 	return replicas_converged(r);
@@ -230,6 +250,8 @@ static void report_hang(struct run *r)
 		}
 	if (!bit_flips_repaired(r))
 		run_fail(r, "a flipped bit was not repaired");
+	else if (!addresses_converged(r))
+		run_fail(r, "a node table lacks the new address of a node");
 	else if (erasure_pending(r))
 		run_fail(r, "the account was not erased");
 	else if (!move_workload_converged(r))

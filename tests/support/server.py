@@ -151,12 +151,16 @@ class Node:
         self.wrap = wrap
         self.program = QUIPUD
         self.args = ["--data", self.data, "--listen", "127.0.0.1:0"]
-        for setting in settings:
-            self.args += ["--set", setting]
+        self.set(*settings)
         self.args += args
         self.process = None
         self.port = None    # set only while the node is listening
         self._admin = None
+
+    def set(self, *settings):
+        """Overrides settings from the next start."""
+        for setting in settings:
+            self.args += ["--set", setting]
 
     def start(self, wait=True, **popen):
         assert self.process is None

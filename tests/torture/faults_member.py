@@ -1,4 +1,5 @@
-"""Membership faults: a wiped disk, a drained node, and a node that joins and leaves."""
+"""Membership faults: a wiped disk, a drained node, new addresses, and a node that joins and
+leaves."""
 
 import shutil
 import time
@@ -124,6 +125,34 @@ class Drained(Fault):
         return None if self.reactivated else f"node {self.node.n} could not be reactivated"
 
 
+class NewAddresses(Fault):
+    """Restarts some or all nodes at other peer addresses. The configurations of the other nodes
+    keep the old ones."""
+
+    kind = "address change"
+    duration_s = (0.1, 2.0)
+    REGISTER_S = 60.0
+
+    def choose_nodes(self):
+        return self.rng.sample(self.run.nodes, self.rng.randint(1, len(self.run.nodes)))
+
+    def begin(self):
+        peers = self.run.peers
+        for node in self.nodes:
+            peers[f"peers.{node.n}"] = f"{address(node.n)}:{self.rng.randrange(10000, 30000)}"
+        for node in self.nodes:
+            node.kill()
+            node.configure({**node.settings, **peers})
+
+    def verify(self):
+        for node in self.nodes:
+            new = self.run.peers[f"peers.{node.n}"]
+            if not self.run.wait_until(
+                    lambda: (get_row(self.run, node) or {}).get("address") == new, self.REGISTER_S):
+                return f"the node table does not list node {node.n} at {new}"
+        return None
+
+
 class JoinAndLeave(Fault):
     """Adds a node, waits until it is a voter, and removes it again. The Raft groups change
     membership under load, and possibly during a concurrent fault."""
@@ -206,4 +235,4 @@ class JoinAndLeave(Fault):
         return error and f"node {self.new_node.n}: {error}"
 
 
-ALL = [WipedDisk, Drained, JoinAndLeave]
+ALL = [WipedDisk, Drained, NewAddresses, JoinAndLeave]

@@ -26,6 +26,7 @@ class Node:
         self.control = Shim(run.work_dir / f"shim-{n}")
         self.log_path = run.directory / f"node-{n}.log"
         self.conf = run.work_dir / f"node-{n}.conf"
+        self.settings = {}
         self.process = None
         self.paused = False
         self.started = 0.0
@@ -33,6 +34,7 @@ class Node:
         self.crashes = 0        # unexpected exits
 
     def configure(self, settings):
+        self.settings = settings
         sections = {}
         for key, value in settings.items():
             section, name = key.split(".", 1)

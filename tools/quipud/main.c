@@ -381,6 +381,7 @@ static int open_node(struct quipud *q, struct err *e)
 	const struct conf *c = &q->conf;
 	struct node_config nc = {
 		.id = c->node.id,
+		.address = conf_peer_addr(c, c->node.id),
 		.shards = q->meta.shards,
 		.joined = q->meta.joined,
 		.election_ms = (unsigned)c->raft.election_timeout_ms,

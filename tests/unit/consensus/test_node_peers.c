@@ -93,7 +93,9 @@ static size_t net_queued(struct net *net, uint64_t peer)
 	return fx->queued;
 }
 
-static const struct net_ops ops = { net_send, net_flush, net_is_up, net_queued };
+static const struct net_ops ops = {
+	.send = net_send, .flush = net_flush, .is_up = net_is_up, .queued = net_queued
+};
 
 /* ---- Helpers ---- */
 

@@ -259,6 +259,77 @@ static void test_peers_can_change_at_runtime(void **state)
 	pair_close(&a, &b);
 }
 
+static void test_node_with_higher_id_dials_too(void **state)
+{
+	struct node_options s2 = n2_tls, s1 = { .cert = "n1", .peer = 2, .peer_port = 1 };
+	struct node a, b;
+
+	(void)state;
+	node_open(&a, 1, &s1);
+	s2.peer_port = transport_port(a.net);
+	node_open(&b, 2, &s2);
+	WAIT(&a, &b, is_up(&a, 2) && is_up(&b, 1));
+	pair_close(&a, &b);
+}
+
+static void set_peer(struct node *n, const struct node *peer)
+{
+	struct err e = { 0 };
+	char address[32];
+
+	snprintf(address, sizeof address, "127.0.0.1:%u", transport_port(peer->net));
+	assert_int_equal(transport_set_peer(n->net, peer->id, address, &e), 0);
+}
+
+/* Both nodes dial at once, and then advance in a random order. */
+static void test_crossing_handshakes_leave_one_connection(void **state)
+{
+	struct node_options s2 = n2_tls, s1 = { .cert = "n1", .peer = 2, .peer_port = 1 };
+	struct node a, b;
+	struct rand order;
+
+	(void)state;
+	s1.keepalive_ms = s2.keepalive_ms = 3; /* for a timer that dials without delay */
+	for (unsigned round = 0; round < 60; round++) {
+		rand_seeded(&order, round);
+		log_text[0] = 0;
+		node_open(&a, 1, &s1);
+		node_open(&b, 2, &s2);
+		set_peer(&a, &b);
+		set_peer(&b, &a);
+		for (unsigned i = 0; i < 100; i++)
+			poll_node(rand_below(&order, 2) ? &a : &b);
+		WAIT(&a, &b, is_up(&a, 2) && is_up(&b, 1));
+		assert_int_equal(send_counter(&a, 2, 0, 8), 0);
+		assert_int_equal(send_counter(&b, 1, 0, 8), 0);
+		WAIT(&a, &b, a.messages == 1 && b.messages == 1);
+		assert_int_equal(a.ups[2] + b.ups[1], 2);
+		pair_close(&a, &b);
+	}
+}
+
+static void test_wrong_addresses_do_not_hide_the_configured_one(void **state)
+{
+	struct node_options s1 = { .cert = "n1", .peer = 2 }, s3 = { .cert = "n3", .peer = 1 };
+	struct err e = { 0 };
+	struct node a, b, impostor;
+	char address[32];
+
+	(void)state;
+	node_open(&b, 2, &n2_tls);
+	node_open(&impostor, 3, &s3);
+	s1.peer_port = transport_port(b.net);
+	node_open(&a, 1, &s1);
+	assert_int_equal(transport_set_peer(a.net, 2, "127.0.0.1:1", &e), 0);
+	snprintf(address, sizeof address, "127.0.0.1:%u", transport_port(impostor.net));
+	a.net->ops->suggest_address(a.net, 2, address);
+	WAIT(&a, &impostor, strstr(log_text, "is for node-3.t.quipu, not for node-2.t.quipu"));
+	assert_int_equal(a.ups[2], 0);
+	WAIT(&a, &b, is_up(&a, 2) && is_up(&b, 1));
+	node_close(&impostor);
+	pair_close(&a, &b);
+}
+
 /* Closes the nodes at each stage of the handshake. AddressSanitizer detects any leak. */
 static void test_close_during_handshake_leaks_nothing(void **state)
 {
@@ -352,6 +423,10 @@ int main(void)
 		cmocka_unit_test_setup(test_reconnects_to_restarted_peer, setup_one),
 		cmocka_unit_test_setup(test_unresponsive_peer_times_out, setup_one),
 		cmocka_unit_test_setup(test_peers_can_change_at_runtime, setup_one),
+		cmocka_unit_test_setup(test_node_with_higher_id_dials_too, setup_one),
+		cmocka_unit_test_setup(test_crossing_handshakes_leave_one_connection, setup_one),
+		cmocka_unit_test_setup(test_wrong_addresses_do_not_hide_the_configured_one,
+				       setup_one),
 		cmocka_unit_test_setup(test_peer_removed_during_handshake_stays_out, setup_one),
 		cmocka_unit_test_setup(test_close_during_handshake_leaks_nothing, setup_one),
 		cmocka_unit_test_setup(test_throughput, setup_one),
