@@ -296,6 +296,14 @@ def interrupt_after(args, text):
     return terminal.text()
 
 
+def test_one_dead_gateway_of_several_is_not_an_outage(users, node):
+    users.gateways("alice", ["ws://127.0.0.1:9"] * 2 + [f"ws://{node.address}"])
+    for _ in range(6):      # the first gateway is chosen at random
+        result = subprocess.run(users.args("alice", "--sync", "follow"), capture_output=True,
+                                text=True, timeout=WAIT_S, check=True)
+        assert "not connected" not in result.stdout + result.stderr
+
+
 def test_without_a_server_messages_wait_in_the_outbox(users, node):
     address = f"ws://{node.address}"
     users.gateways("alice", ["ws://127.0.0.1:9"])

@@ -288,11 +288,16 @@ static void show_state(struct app *a, const struct quipu_event *ev)
 		report_stop(a, ev->error, true);
 		a->status = APP_FAILED;
 	} else if (ev->state == QUIPU_STATE_OFFLINE && ev->error && ev->error->code) {
+		/* Each attempt goes to the next gateway. */
+		if (ev->error->code == QUIPU_ERR_NETWORK &&
+		    ++a->failed_attempts < quipu_account(a->q)->n_gateways)
+			return;
 		if (!a->offline && a->connected)
 			app_notice(a, "not connected (%s)%s", ev->error->message, retry_hint(a));
 		a->offline = true;
 	} else if (ev->state == QUIPU_STATE_ONLINE || ev->state == QUIPU_STATE_STANDBY) {
 		a->offline = false;
+		a->failed_attempts = 0;
 	}
 }
 

@@ -66,11 +66,12 @@ struct app {
 	void *arg; /* the command's state */
 
 	uv_loop_t loop;
-	int status;	  /* not APP_OK once waiting must end; see app_step() */
-	bool interrupted; /* by SIGINT or SIGTERM */
-	bool offline;	  /* the last attempt to connect has failed */
-	bool warned;	  /* the library has reported that background work failed */
-	uint64_t chat;	  /* the conversation that the command is about, or 0 */
+	int status;		  /* not APP_OK once waiting must end; see app_step() */
+	bool interrupted;	  /* by SIGINT or SIGTERM */
+	bool offline;		  /* the last attempts to connect have failed, at every gateway */
+	unsigned failed_attempts; /* since the last connection */
+	bool warned;		  /* the library has reported that background work failed */
+	uint64_t chat;		  /* the conversation that the command is about, or 0 */
 
 	/* Private to app.c. */
 	uv_timer_t deadline;
