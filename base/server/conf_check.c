@@ -1,5 +1,6 @@
 /* Validates the roles of a quipud process and other combinations of settings, and derives values
  * from them. */
+#include "base/cluster/rack.h"
 #include "base/crypto/hash.h"
 #include "base/ipaddr.h"
 #include "base/os/addr.h"
@@ -293,6 +294,11 @@ int conf_check(const struct conf *c, struct err *e)
 				       "node.cluster \"%s\" must contain only letters, digits "
 				       "and hyphens, and must not start or end with a hyphen",
 				       c->node.cluster);
+	if (!rack_name_valid(c->node.rack, strlen(c->node.rack)))
+		return err_set(e, ERR_CONFIG,
+			       "node.rack \"%s\" must contain only letters, digits, dots, "
+			       "underscores and dashes",
+			       c->node.rack);
 	if (strcmp(c->node.log_format, "logfmt") != 0 && strcmp(c->node.log_format, "json") != 0)
 		return err_set(e, ERR_CONFIG, "node.log_format must be logfmt or json, not \"%s\"",
 			       c->node.log_format);

@@ -19,7 +19,7 @@
 
 struct node;
 
-#define NODE_TABLE_FILE_MAX (512u << 10) /* bytes */
+#define NODE_TABLE_FILE_MAX (640u << 10) /* bytes */
 #define NODE_TABLE_VERSION 1
 
 struct node_table {

@@ -21,24 +21,6 @@ bool node_address_valid(const char *p, size_t n)
 	return true;
 }
 
-static bool is_rack_char(char c)
-{
-	return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
-	       c == '.' || c == '_' || c == '-';
-}
-
-bool node_rack_valid(const char *p, size_t n)
-{
-	size_t i;
-
-	if (n > NODE_RACK_MAX)
-		return false;
-	for (i = 0; i < n; i++)
-		if (!is_rack_char(p[i]))
-			return false;
-	return true;
-}
-
 bool node_row_has_disk(const struct node_row *row)
 {
 	static const uint8_t zero_id[16];
@@ -68,7 +50,7 @@ bool node_transition_allowed(enum node_state from, enum node_state to)
 bool node_row_valid(const struct node_row *row)
 {
 	return node_address_valid(row->address, strlen(row->address)) &&
-	       node_rack_valid(row->rack, strlen(row->rack));
+	       rack_name_valid(row->rack, strlen(row->rack));
 }
 
 const char *node_state_name(enum node_state s)

@@ -5,11 +5,11 @@
 
 #include "base/cluster/limits.h"
 #include "base/cluster/node_set.h"
+#include "base/cluster/rack.h"
 #include "base/codec/schema.h"
 #include "base/cluster/cert_name.h"
 
 #define NODE_ADDRESS_MAX 300  /* length of host:port */
-#define NODE_RACK_MAX 32      /* length of a rack label */
 #define REVOKED_CERTS_MAX 512 /* they must fit into one row */
 
 enum node_state {
@@ -38,9 +38,6 @@ enum node_op {
 /* Validates an address: printable ASCII without spaces, double quotes or backslashes. It may be
  * empty. */
 bool node_address_valid(const char *p, size_t n);
-
-/* Validates a rack label: letters, digits, '.', '_' and '-'. It may be empty. */
-bool node_rack_valid(const char *p, size_t n);
 
 /* Returns true if the node has registered its disk ID. */
 bool node_row_has_disk(const struct node_row *row);

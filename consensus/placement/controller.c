@@ -45,7 +45,7 @@ bool controller_manages_placement(const struct node *n)
 {
 	const struct node_table *t = node_table_get(n);
 
-	return t->epoch && reconcile_membership_changed(t);
+	return t->epoch && reconcile_is_managed(t, node_config(n)->placement.replicas);
 }
 
 struct node_set controller_ineligible_nodes(const struct node *n)

@@ -749,6 +749,7 @@ void placement_plan(const struct placement_cluster *cluster, const struct placem
 	finish_moves(&p);
 	restore_replication(&p);
 	start_requested_moves(&p);
-	balance_replicas(&p);
+	if (!limits->keep_replicas)
+		balance_replicas(&p);
 	balance_leaders(&p);
 }

@@ -41,7 +41,7 @@ struct placement_node {
 	/* Preferred target for the replicas of a leaving or gone node, or 0 to let the planner
 	 * choose. */
 	uint16_t successor;
-	char rack[NODE_RACK_MAX + 1]; /* empty if the node shares no rack */
+	char rack[RACK_NAME_MAX + 1]; /* empty if the node shares no rack */
 };
 
 struct placement_replica {
@@ -73,6 +73,7 @@ struct placement_limits {
 	unsigned transfers_max; /* leadership transfers per plan */
 	unsigned replica_slack; /* difference in replica counts that causes a move; at least 2 */
 	unsigned leader_slack;	/* difference in leader counts that causes a transfer; at least 2 */
+	bool keep_replicas;	/* start no move for the sake of racks or replica counts */
 };
 extern const struct placement_limits placement_default_limits;
 

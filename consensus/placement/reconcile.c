@@ -16,10 +16,12 @@
 
 /* ---- Planner input ----------------------------------------------------------------------- */
 
-bool reconcile_membership_changed(const struct node_table *table)
+bool reconcile_is_managed(const struct node_table *table, unsigned replicas)
 {
 	unsigned id;
 
+	if (replicas && replicas < (unsigned)__builtin_popcountll(table->bootstrap_nodes))
+		return true;
 	for (id = 1; id < NODE_ID_LIMIT; id++) {
 		const struct node_row *m = &table->rows[id];
 
@@ -120,19 +122,13 @@ bool reconcile_shard(struct placement_shard *out, const struct shard_report *p)
 	return true;
 }
 
-struct placement_limits reconcile_limits(struct placement_cluster *cluster,
-					 enum reconcile_mode mode)
+static struct placement_limits limits_of(enum reconcile_mode mode)
 {
 	struct placement_limits limits = placement_default_limits;
-	unsigned id;
 
-	if (mode == RECONCILE_ALL)
-		return limits;
-	limits.replica_slack = SLACK_UNLIMITED;
+	limits.keep_replicas = mode != RECONCILE_ALL;
 	if (mode == RECONCILE_REQUIRED)
 		limits.leader_slack = SLACK_UNLIMITED;
-	for (id = 1; id < NODE_ID_LIMIT; id++)
-		cluster->node[id].rack[0] = 0;
 	return limits;
 }
 
@@ -149,7 +145,7 @@ unsigned reconcile_dry_run(struct placement_cluster *cluster, enum reconcile_mod
 			   void (*cb)(void *arg, const struct placement_step *s), void *arg,
 			   struct placement_plan *last)
 {
-	struct placement_limits limits = reconcile_limits(cluster, mode);
+	struct placement_limits limits = limits_of(mode);
 	unsigned n = 0, round, i;
 	uint32_t s;
 
@@ -270,7 +266,7 @@ int reconcile_validate_move(struct placement_cluster *cluster, enum reconcile_mo
 		return err_set(e, ERR_UNAVAILABLE, "the move of shard %u would not complete: %s",
 			       shard,
 			       last.n_stuck ? last.stuck[0].reason : "other moves take priority");
-	limits = reconcile_limits(cluster, mode);
+	limits = limits_of(mode);
 	placement_plan(cluster, &limits, &last);
 	if (last.n)
 		return err_set(e, ERR_INVALID,
@@ -315,7 +311,7 @@ static const char *move_obstacle(const struct reconcile *r, const struct move_re
 	const struct placement_replica *to = replica_on(s, request->move.to);
 	const struct node_row *target = &table->rows[request->move.to];
 
-	if (!reconcile_membership_changed(table))
+	if (!reconcile_is_managed(table, r->cfg.replicas))
 		return "the cluster has returned to its fixed placement";
 	/* A target that has its replica would be promoted anyway, in place of an arbitrary one. */
 	if (to ? !remains_in_cluster(target) : target->state != NODE_STATE_ACTIVE)
@@ -545,7 +541,7 @@ static void plan_and_execute(struct reconcile *r, uint64_t now_ms, const struct 
 {
 	struct placement_step removals[PLACEMENT_STEPS_MAX];
 	struct placement_limits limits;
-	bool managed = reconcile_membership_changed(table), degraded = false;
+	bool managed = reconcile_is_managed(table, r->cfg.replicas), degraded = false;
 	unsigned n = 0, i;
 	uint32_t s;
 
@@ -569,9 +565,9 @@ static void plan_and_execute(struct reconcile *r, uint64_t now_ms, const struct 
 	}
 	if (r->balance_ms && now_ms >= r->balance_ms)
 		r->balance_ms = 0;
-	limits = reconcile_limits(&r->cluster, managed && r->cfg.automatic ? RECONCILE_ALL :
-					       r->balance_ms		   ? RECONCILE_LEADERS :
-									     RECONCILE_REQUIRED);
+	limits = limits_of(managed && r->cfg.automatic ? RECONCILE_ALL :
+			   r->balance_ms	       ? RECONCILE_LEADERS :
+							 RECONCILE_REQUIRED);
 	if (r->balance_ms)
 		limits.transfers_max = RECONCILE_BALANCE_AT_ONCE;
 	placement_plan(&r->cluster, &limits, &r->plan);
@@ -636,7 +632,7 @@ void reconcile_tick(struct reconcile *r, uint64_t now_ms, bool is_controller,
 		enter_idle(r, now_ms + RECONCILE_ACT_MS);
 		return;
 	}
-	if (!reconcile_membership_changed(table))
+	if (!reconcile_is_managed(table, r->cfg.replicas))
 		r->balance_ms = 0;
 	if (r->epoch != table->epoch && r->state == RECONCILE_IDLE) {
 		r->epoch = table->epoch;

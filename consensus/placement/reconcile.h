@@ -10,9 +10,8 @@
  *
  * Requested moves are in the node table (docs/decisions/0020). The loop has no other durable state,
  * so a new controller restarts the timers, and loses a request to balance the leaders.
- * While the cluster consists of the nodes with which it was created (the bootstrap nodes), all
- * active and on their original disks, the loop moves nothing and only replaces voters that were
- * lost to corruption (docs/decisions/0018).
+ * While placement is fixed (see reconcile_is_managed()), the loop moves nothing and only replaces
+ * voters that were lost to corruption (docs/decisions/0018).
  *
  * This module does no I/O. Its owner calls reconcile_tick() and implements reconcile_ops. */
 #ifndef QUIPU_CONSENSUS_PLACEMENT_RECONCILE_H
@@ -132,8 +131,9 @@ void reconcile_balance(struct reconcile *r, uint64_t now_ms);
 /* ---- Building blocks, also used for dry runs --------------------------------------------- */
 
 /* Returns false while the cluster consists of its bootstrap nodes, all active and on their
- * original disks. Placement is then fixed, and the controller only restores lost voters. */
-bool reconcile_membership_changed(const struct node_table *table);
+ * original disks, and the configured value `replicas` gives each of them every shard. Placement is
+ * then fixed, and the controller only restores lost voters. */
+bool reconcile_is_managed(const struct node_table *table, unsigned replicas);
 
 /* Returns the target number of voters per shard, given the configured value `replicas`. */
 unsigned reconcile_factor(const struct node_table *table, unsigned replicas);
@@ -150,14 +150,10 @@ bool reconcile_shard(struct placement_shard *out, const struct shard_report *rep
 
 /* How much the planner may do on its own initiative. */
 enum reconcile_mode {
-	RECONCILE_REQUIRED, /* only what node states require; racks are ignored */
+	RECONCILE_REQUIRED, /* only what node states require */
 	RECONCILE_LEADERS,  /* also balance leaders */
 	RECONCILE_ALL,	    /* also balance replicas and spread them across racks */
 };
-
-/* Returns the planner limits for `mode`. Except for RECONCILE_ALL, it clears the rack labels. */
-struct placement_limits reconcile_limits(struct placement_cluster *cluster,
-					 enum reconcile_mode mode);
 
 /* Validates a move by simulating it on `cluster`, which is modified. Passes each step to `cb`,
  * which may be NULL, and stores the number of steps in *n. Returns 0 or:

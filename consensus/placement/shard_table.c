@@ -79,7 +79,7 @@ static unsigned replication_factor(const struct node *n)
 {
 	const struct node_table *t = node_table_get(n);
 
-	if (!reconcile_membership_changed(t) && !node_config(n)->joined)
+	if (!reconcile_is_managed(t, node_config(n)->placement.replicas) && !node_config(n)->joined)
 		return node_config(n)->n_bootstrap_nodes;
 	return reconcile_factor(t, node_config(n)->placement.replicas);
 }

@@ -382,6 +382,7 @@ static int open_node(struct quipud *q, struct err *e)
 	struct node_config nc = {
 		.id = c->node.id,
 		.address = conf_peer_addr(c, c->node.id),
+		.rack = c->node.rack,
 		.shards = q->meta.shards,
 		.joined = q->meta.joined,
 		.election_ms = (unsigned)c->raft.election_timeout_ms,

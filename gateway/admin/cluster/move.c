@@ -2,6 +2,7 @@
  * fresh view of the cluster. A move is then stored in the node table, and a request to balance is
  * forwarded to the placement controller (consensus/placement/reconcile.h). */
 #include "base/alloc.h"
+#include "consensus/placement/controller.h"
 #include "consensus/placement/membership_change.h"
 #include "consensus/placement/replica_report.h"
 #include "gateway/admin/cluster/placement.h"
@@ -91,7 +92,7 @@ static bool require_managed_placement(struct admin_req *r)
 	if (!t->epoch)
 		admin_fail(r, "unavailable",
 			   "the cluster's node table has not been created yet; retry");
-	else if (!reconcile_membership_changed(t))
+	else if (!controller_manages_placement(r->env->node))
 		admin_fail(r, "rejected",
 			   "cannot change placement: it is fixed while the cluster "
 			   "consists of its bootstrap nodes and all of them are active");
@@ -181,7 +182,7 @@ static void start_move(struct admin_req *r)
 	rv = reconcile_validate_move(&cluster, placement_mode(r), m.shard, m.from, m.to,
 				     admin_collect_step, &plan, &steps, &e);
 	free(cluster.shard);
-	if (!rv && get_flag(r, "dry_run") && reconcile_membership_changed(node_table_get(n))) {
+	if (!rv && get_flag(r, "dry_run") && controller_manages_placement(n)) {
 		respond_with_plan(r, &plan, unknown);
 		return;
 	}

@@ -183,6 +183,53 @@ static unsigned count_shards_at_risk(const struct node *n, unsigned factor)
 	return at_risk;
 }
 
+/* Lists the shards that would have no majority of their voters without the nodes in `lost`. */
+static json_t *shards_stopped_without(const struct node *n, const struct node_set *lost)
+{
+	json_t *list = json_array();
+
+	for (uint32_t i = 0; i < node_shard_count(n); i++) {
+		const struct shard_report *report = replica_report_get(n, i);
+		unsigned voters = 0, left = 0;
+
+		for (unsigned k = 0; k < report->n; k++) {
+			voters += report->member[k].voter;
+			left += report->member[k].voter &&
+				!node_set_has(lost, report->member[k].id);
+		}
+		if (report->known && left <= voters / 2)
+			json_array_append_new(list, json_integer(i));
+	}
+	return list;
+}
+
+static json_t *racks_json(const struct node *n)
+{
+	const struct node_row *rows = node_table_get(n)->rows;
+	struct node_set listed = { 0 };
+	json_t *racks = json_array();
+
+	for (unsigned first = 1; first < NODE_ID_LIMIT; first++) {
+		struct node_set members = { 0 };
+		json_t *ids;
+
+		if (!rows[first].rack[0] || node_set_has(&listed, first))
+			continue;
+		ids = json_array();
+		for (unsigned id = first; id < NODE_ID_LIMIT; id++) {
+			if (strcmp(rows[id].rack, rows[first].rack) != 0)
+				continue;
+			node_set_add(&members, id);
+			json_array_append_new(ids, json_integer(id));
+		}
+		listed = node_set_union(listed, members);
+		json_array_append_new(racks,
+				      json_pack("{s:s,s:o,s:o}", "name", rows[first].rack, "nodes",
+						ids, "stops", shards_stopped_without(n, &members)));
+	}
+	return racks;
+}
+
 static void respond_with_nodes(struct admin_req *r)
 {
 	struct node *n = r->env->node;
@@ -200,9 +247,10 @@ static void respond_with_nodes(struct admin_req *r)
 	admin_set_uint(o, "epoch", t->epoch);
 	admin_set_uint(o, "factor", factor);
 	admin_set_uint(o, "at_risk", count_shards_at_risk(n, factor));
-	admin_set_bool(o, "managed", t->epoch && reconcile_membership_changed(t));
+	admin_set_bool(o, "managed", controller_manages_placement(n));
 	admin_set_bool(o, "automatic", admin_placement_config(r->env)->automatic);
 	json_object_set_new(o, "nodes", list);
+	json_object_set_new(o, "racks", racks_json(n));
 	admin_ok(r, o);
 }
 
@@ -270,6 +318,24 @@ static bool check_existence(struct admin_req *r, unsigned id, bool exists)
 	return create != exists;
 }
 
+/* Fails the request if it would end a decommission as a side effect. */
+static bool check_state_change(struct admin_req *r, unsigned id, enum node_state from,
+			       enum node_state to)
+{
+	if (from != NODE_STATE_LEAVING || (to != NODE_STATE_CORDONED && to != NODE_STATE_DRAINING))
+		return true;
+	admin_fail(r, "wrong-state",
+		   "cannot cordon or drain node %u: it is being decommissioned; `quipuctl node "
+		   "uncordon %u` cancels that",
+		   id, id);
+	return false;
+}
+
+struct node_update {
+	struct node_row row; /* the proposed command points into it */
+	enum node_state previous;
+};
+
 static bool apply_request_to_row(struct admin_req *r, struct node_row *row, enum node_op *op)
 {
 	const char *op_name = json_string_value(json_object_get(r->in, "op"));
@@ -310,7 +376,6 @@ static bool apply_request_to_row(struct admin_req *r, struct node_row *row, enum
 		row->state = NODE_STATE_ACTIVE;
 	return read_text_field(r, "address", row->address, sizeof row->address,
 			       node_address_valid) &&
-	       read_text_field(r, "rack", row->rack, sizeof row->rack, node_rack_valid) &&
 	       read_disk_id(r, row, replace);
 }
 
@@ -318,6 +383,7 @@ static void on_row_written(struct router_call *c, int err, const struct fsm_resu
 {
 	struct admin_req *r = c->arg;
 	bool retried = c->outcome_unknown;
+	const struct node_update *update = r->state;
 	struct node_set_result written;
 
 	/* An earlier attempt may have succeeded before the cause of this rejection arose. */
@@ -336,13 +402,15 @@ static void on_row_written(struct router_call *c, int err, const struct fsm_resu
 	else if (res->status && res->status != ST_EXISTS)
 		admin_fail_status(r, res->status);
 	else if (admin_decoded(r, node_set_result_get(&written, res->data, res->len)))
-		admin_ok(r, json_pack("{s:I}", "version", (json_int_t)written.version));
+		admin_ok(r, json_pack("{s:I,s:s}", "version", (json_int_t)written.version,
+				      "previous_state", node_state_name(update->previous)));
 }
 
 static void on_table_read(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
-	struct node_row *row = r->state, stored;
+	struct node_update *update = r->state;
+	struct node_row *row = &update->row, stored;
 	enum node_op op;
 	struct nodes_result table;
 
@@ -357,7 +425,9 @@ static void on_table_read(struct router_call *c, int err, const struct fsm_resul
 	while (node_row_next(&table.rows, &stored))
 		if (stored.id == row->id && node_row_valid(&stored))
 			*row = stored;
-	if (!apply_request_to_row(r, row, &op))
+	update->previous = row->state;
+	if (!apply_request_to_row(r, row, &op) ||
+	    !check_state_change(r, row->id, update->previous, row->state))
 		return;
 	c = admin_new_call(r, on_row_written);
 	if (!c)
@@ -371,13 +441,13 @@ static void on_table_read(struct router_call *c, int err, const struct fsm_resul
 static void update_node(struct admin_req *r, uint64_t id)
 {
 	struct router_call *c;
-	struct node_row *row;
+	struct node_update *update;
 
 	c = admin_new_call(r, on_table_read);
 	if (!c)
 		return;
-	row = admin_state(r, sizeof *row); /* the proposed command points into it */
-	row->id = (uint16_t)id;
+	update = admin_state(r, sizeof *update);
+	update->row.id = (uint16_t)id;
 	c->shard = 0;
 	router_query(r->env->router, c, SYSTEM_QUERY_NODES);
 }
@@ -501,8 +571,18 @@ uint64_t admin_planner_input(struct admin_req *r, const struct node_table *t, st
 	memset(cluster, 0, sizeof *cluster);
 	cluster->n_shards = node_shard_count(n);
 	cluster->shard = xcalloc(cluster->n_shards, sizeof *cluster->shard);
-	for (i = 0; i < cluster->n_shards; i++)
-		unknown += !reconcile_shard(&cluster->shard[i], replica_report_get(n, i));
+	for (i = 0; i < cluster->n_shards; i++) {
+		struct placement_shard *s = &cluster->shard[i];
+
+		unknown += !reconcile_shard(s, replica_report_get(n, i));
+		s->held = t->moves[i].version;
+		/* The controller abandons a move whose target stops being active too early. */
+		if (t->rows[t->moves[i].to].state == NODE_STATE_ACTIVE ||
+		    placement_find_replica(s, t->moves[i].to) >= 0) {
+			s->from = t->moves[i].from;
+			s->to = t->moves[i].to;
+		}
+	}
 	reconcile_nodes(cluster, t, up, controller_ineligible_nodes(n),
 			admin_placement_config(r->env)->replicas);
 	return unknown;
@@ -544,6 +624,9 @@ static bool apply_hypothetical_change(struct admin_req *r, struct node_table *t,
 		admin_fail(r, "bad-request", "\"state\" must be a node state, such as \"active\"");
 		return false;
 	}
+	if (!check_state_change(r, row->id, node_table_get(r->env->node)->rows[id].state,
+				row->state))
+		return false;
 	if (json_object_get(r->in, "successor") &&
 	    !admin_require_uint(r, "successor", 0, NODE_ID_MAX, &successor))
 		return false;
@@ -554,7 +637,7 @@ static bool apply_hypothetical_change(struct admin_req *r, struct node_table *t,
 		return false;
 	}
 	row->successor = (uint16_t)successor;
-	return read_text_field(r, "rack", row->rack, sizeof row->rack, node_rack_valid);
+	return read_text_field(r, "rack", row->rack, sizeof row->rack, rack_name_valid);
 }
 
 static json_t *stuck_json(const struct placement_plan *p)
@@ -614,7 +697,7 @@ static void respond_with_plan(struct admin_req *r)
 	}
 	steps.list = json_array();
 	unknown = admin_planner_input(r, t, up, &cluster);
-	if (t->epoch && reconcile_membership_changed(t)) {
+	if (t->epoch && reconcile_is_managed(t, admin_placement_config(r->env)->replicas)) {
 		plan_lost_replicas(n, &cluster, &steps);
 		reconcile_dry_run(&cluster,
 				  admin_placement_config(r->env)->automatic ? RECONCILE_ALL :

@@ -67,8 +67,9 @@ def test_invalid_node_commands_are_rejected(three_nodes):
     assert "--addr" in ctl_output(node, "node", "add", "4", status=2)
     assert "in-use" in ctl_output(node, "node", "forget", "2", status=1)
     assert "new disk" in ctl_output(node, "node", "replace", "2", status=1)
-    assert "rack" in ctl_output(node, "node", "add", "5", "--addr", "h:1", "--rack", "a b",
-                                status=1)
+    assert "rack" in ctl_output(node, "node", "add", "5", "--dry-run", "--rack", "a b", status=1)
+    assert "node.rack" in ctl_output(node, "node", "add", "5", "--addr", "h:1", "--rack", "a",
+                                     status=2)
     assert "node" in ctl_output(node, "node", "explode", "2", status=2)
     # An update with a stale version fails.
     with Admin(node.data) as admin:
@@ -181,15 +182,30 @@ def test_only_one_of_identical_conditional_changes_succeeds(fresh_node):
     def change(admin):
         start.wait(WAIT_S)
         return admin.raw(json.dumps({"command": "node-set", "id": 1, "version": version,
-                                     "rack": f"rack-{version}"}).encode())
+                                     "state": state}).encode())
 
     start = threading.Barrier(2)
     until(lambda: [len(n["disk"]) for n in nodes(fresh_node).values()] == [32], "the disk ID")
     with ThreadPoolExecutor() as pool, Admin(fresh_node.data) as a, Admin(fresh_node.data) as b:
-        for _ in range(20):
+        for state in ("cordoned", "active") * 10:
             version = nodes(fresh_node)[1]["version"]
             errors = {response.get("error") for response in pool.map(change, (a, b))}
             assert errors == {None, "version-conflict"}
+
+
+def test_only_uncordon_cancels_a_decommission(fresh_node):
+    until(lambda: [len(n["disk"]) for n in nodes(fresh_node).values()] == [32], "the disk ID")
+    ctl_output(fresh_node, "node", "add", "2", "--addr", "127.0.0.1:9")
+    assert "decommission" not in ctl_output(fresh_node, "node", "uncordon", "2")
+    ctl_output(fresh_node, "node", "decommission", "2")
+    for command in (["cordon"], ["drain"], ["drain", "--dry-run"]):
+        assert "being decommissioned" in ctl_output(fresh_node, "node", *command, "2", status=1)
+    assert "decommission of node 2 is cancelled" in ctl_output(fresh_node, "node", "uncordon", "2")
+
+
+def test_wait_without_a_terminal_does_not_print_a_line_for_each_poll(fresh_node):
+    until(lambda: [len(n["disk"]) for n in nodes(fresh_node).values()] == [32], "the disk ID")
+    assert ctl_output(fresh_node, "node", "uncordon", "1", "--wait").count("0 of 0 steps") == 1
 
 
 def error_of(node, command, **fields):

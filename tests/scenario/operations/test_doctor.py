@@ -91,6 +91,9 @@ def healthy(n):
                    "journal": {"files_used": 2, "queued_bytes": 0}},
         "nodes": {"nodes": [{"id": i, "self": i == n, "up": True, "disk": "ok"}
                             for i in (1, 2, 3)]},
+        "node-list": {"factor": 3,
+                      "nodes": [{"id": i, "rack": f"r{i}", "replicas": 6} for i in (1, 2, 3)],
+                      "racks": [{"name": f"r{i}", "nodes": [i], "stops": []} for i in (1, 2, 3)]},
         "shards": {"shards": [
             {"shard": s, "role": "leader" if s % 3 + 1 == n else "follower",
              "leader": s % 3 + 1, "last": 9000, "faulty": False, "reason": "",
@@ -100,7 +103,7 @@ def healthy(n):
                             {"count": 100, "p50_us": 900, "p99_us": 5000}}},
         "config": {"config": {
             "raft.election_timeout": "1000ms", "raft.heartbeat_interval": "100ms",
-            "node.cluster": "c",
+            "node.cluster": "c", "placement.replicas": 0, "placement.automatic": True,
             "shards.count": 6, "journal.file_size": 64 << 20, "journal.max": 4 << 30,
             "journal.queue": 1 << 20, "store.dirty_max": 8 << 20,
             "gateway.max_connections": 1000, "gateway.insecure": False,
@@ -207,6 +210,7 @@ def old_worker(responses):
 def two_nodes(responses):
     for n in responses:
         del responses[n]["nodes"]["nodes"][2]
+        responses[n]["node-list"]["factor"] = 2
 
 
 def corrupt_single_node(responses):
@@ -303,7 +307,11 @@ CASES = [
     ("config", WARN, on_node_2(["config", "config", "gateway.insecure"], True), "insecure"),
     ("config", WARN, on_node_2(["config", "config", "disk.reserve"], 0), "disk.reserve"),
     ("config", WARN, on_node_2(["config", "config", "tls.ca"], ""), "not encrypted"),
-    ("config", WARN, two_nodes, "2 nodes survive no more"),
+    ("config", ERROR, on_node_2(["config", "config", "placement.replicas"], 5), "replicas differs"),
+    ("even-voters", WARN, two_nodes, "each shard has 2 voters"),
+    ("rack", WARN, lambda s: s[1]["node-list"]["racks"][1].update(stops=[4]),
+     "rack r2 (node 2) would stop 1 shard: 4"),
+    ("rack", WARN, lambda s: s[1]["node-list"]["nodes"][2].update(rack=""), "node.rack is not set"),
     ("config", ERROR, on_node_2(["config", "config", "raft.election_timeout"], "1500ms"),
      "election_timeout"),
 ]
@@ -313,7 +321,9 @@ def test_healthy_cluster_has_no_findings(fake):
     assert doctor(*fake.node_args) == (GOOD, [])
     text = subprocess.run([CTL, *fake.node_args, "doctor"], text=True,
                           capture_output=True, timeout=WAIT_S).stdout
-    assert text == f"0 findings, 3 nodes queried, {len(IDS)} checks\n"
+    racks = "".join(f"the loss of rack r{i} (node {i}) would leave every shard a majority of its "
+                    "voters\n" for i in (1, 2, 3))
+    assert text == f"{racks}\n0 findings, 3 nodes queried, {len(IDS)} checks\n"
 
 
 def test_missing_optional_fields_cause_no_findings(fake):
@@ -354,7 +364,7 @@ def test_every_check_has_a_case():
 def test_malformed_responses_are_tolerated(fake):
     """Malformed or missing fields cause neither a crash nor unbounded output."""
     for n, command in ((1, "nodes"), (2, "shards"), (3, "stats"), (1, "config"),
-                       (2, "push-status"), (3, "media")):
+                       (2, "push-status"), (3, "media"), (1, "node-list")):
         for malformed in ({}, {command: []}, {command: "x"}, {command: [{}, 7, None]},
                           {command: [{"id": -5, "up": True, "shard": 1 << 60, "voters": 3}]}):
             saved = copy.deepcopy(fake.responses[n][command])

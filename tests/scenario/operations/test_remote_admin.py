@@ -489,16 +489,40 @@ def test_viewers_cannot_use_up_the_connections_of_administrators(site):
         assert site.json("status", "--data", site.etc(2) / "data")["id"] == 2
 
 
+def test_node_add_writes_nothing_if_it_would_replace_files(site):
+    before = sorted(path for path in (site.dir / "prod").glob("*/*"))
+    key = (site.pki / "node-2.key").read_bytes()
+    for node, address, message in [(2, host(4), "already in the cluster"),
+                                   (4, host(3), "not empty"), (4, "../x", "invalid host")]:
+        assert message in site.run("node", "add", node, "--addr", f"{address}:9081",
+                                   "--dir", "prod", status=1).stderr
+    assert sorted(path for path in (site.dir / "prod").glob("*/*")) == before
+    assert (site.pki / "node-2.key").read_bytes() == key and 4 not in site.states()
+
+
 # This test changes the cluster, so it comes last.
-def test_status_discovers_a_node_that_was_added_later(site):
-    shutil.copytree(site.etc(3), site.etc(4), ignore=shutil.ignore_patterns("data", "cosign.key"))
-    conf = site.etc(4) / "quipud.conf"
-    conf.write_text(conf.read_text().replace(f"/{host(3)}/", f"/{host(4)}/")
-                    .replace(f"listen = {host(3)}", f"listen = {host(4)}"))
-    site.issue("node", 4)
-    for suffix in ("crt", "key"):
-        shutil.copy(site.pki / f"node-4.{suffix}", site.etc(4) / f"node.{suffix}")
-    site.run("node", "add", 4, "--addr", f"{host(4)}:9081")
+def test_one_command_adds_a_node_which_status_and_invite_then_use(site):
+    def gateways_of_new_user(name):
+        site.run("invite", name)
+        return json.loads((site.dir / "people" / name / "profile.json").read_text())["gateways"]
+
+    (site.etc(1) / "keys/provider.secret").write_text("added after cluster init")
+    output = site.run("node", "add", 4, "--addr", f"{host(4)}:9081", "--rack", "b",
+                      "--dir", "prod").stdout
+    assert f"quipud --config prod/{host(4)}/quipud.conf" in output
+    assert stat.S_IMODE((site.etc(4) / "keys/provider.secret").stat().st_mode) == 0o600
+    assert ((site.etc(4) / "keys/cosign.key").read_bytes() ==
+            (site.dir / "prod/secrets/cosign-4.key").read_bytes() !=
+            (site.etc(1) / "keys/cosign.key").read_bytes())
     until(lambda: site.states().get(4) == "unreachable", "the new member")
-    site.start(4, "--join", "--set", "node.id=4", "--set", f"peers.4={host(4)}:9081")
+    site.start(4, "--roles", "log,gateway")
     until(lambda: site.states().get(4) == "ready", "node 4")
+    until(lambda: site.json("node", "list")["nodes"][3]["rack"] == "b", "its rack")
+    assert not {"keys-differ", "wrong-key"} & {f["id"] for f in site.findings()}
+
+    tls = ssl.create_default_context(cafile=site.pki / "bundle.crt")
+    tls.wrap_socket(socket.create_connection((host(4), 8443)), server_hostname=host(4)).close()
+    assert gateways_of_new_user("carl") == [f"wss://{host(i)}:8443" for i in (0, 4)]
+    site.run("node", "decommission", 4)
+    until(lambda: site.json("node", "list")["nodes"][3]["state"] == "leaving", "the new state")
+    assert gateways_of_new_user("dora") == [f"wss://{host(0)}:8443"]

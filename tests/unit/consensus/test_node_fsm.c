@@ -395,9 +395,9 @@ static void test_address_and_rack_are_validated(void **state)
 	assert_false(node_address_valid("a\"", 2));
 	assert_true(node_address_valid(line, NODE_ADDRESS_MAX));
 	assert_false(node_address_valid(line, NODE_ADDRESS_MAX + 1));
-	assert_true(node_rack_valid(line, NODE_RACK_MAX));
-	assert_false(node_rack_valid(line, NODE_RACK_MAX + 1));
-	assert_false(node_rack_valid("a:b", 3));
+	assert_true(rack_name_valid(line, RACK_NAME_MAX));
+	assert_false(rack_name_valid(line, RACK_NAME_MAX + 1));
+	assert_false(rack_name_valid("a:b", 3));
 }
 
 #define ON_META(f) cmocka_unit_test_setup_teardown(f, setup_meta, teardown)

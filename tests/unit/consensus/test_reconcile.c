@@ -714,6 +714,54 @@ static void test_invalid_moves_are_rejected(void **state)
 	assert_int_equal(validate_move(s, 2, 4, &e), 0);
 }
 
+static void set_racks(const char *racks)
+{
+	for (unsigned i = 0; racks[i]; i++)
+		fx->t.rows[i + 1].rack[0] = racks[i];
+	fx->t.epoch++;
+}
+
+static void assert_one_replica_per_rack(void)
+{
+	for (const struct shard_report *p = fx->shard; p < fx->shard + SHARDS; p++) {
+		unsigned racks = 0;
+
+		for (unsigned k = 0; k < p->n; k++)
+			racks |= 1u << (fx->t.rows[p->member[k].id].rack[0] - 'a');
+		assert_int_equal(p->n, 3);
+		assert_int_equal(racks, 7);
+	}
+}
+
+static void test_bootstrap_nodes_spread_fewer_replicas_across_changing_racks(void **state)
+{
+	static const char *const layouts[] = { "aabbcc", "abcabc", "aaaabc" };
+
+	(void)state;
+	bootstrap(6, (struct reconcile_config){ .replicas = 3, .automatic = true });
+	for (unsigned i = 0; i < sizeof layouts / sizeof layouts[0]; i++) {
+		set_racks(layouts[i]);
+		run_for(300000);
+		assert_one_replica_per_rack();
+	}
+}
+
+static void test_manual_placement_replaces_a_replica_within_its_rack(void **state)
+{
+	(void)state;
+	bootstrap(3, (struct reconcile_config){ 0 });
+	for (uint16_t id = 4; id <= 6; id++)
+		set_node(id, NODE_STATE_ACTIVE);
+	set_racks("aabbcc");
+	run_for(60000);
+	assert_int_equal(fx->steps, 0);
+	set_racks("abcabc");
+	fx->t.rows[2].state = NODE_STATE_LEAVING;
+	run_for(300000);
+	assert_int_equal(replicas_on(2), 0);
+	assert_one_replica_per_rack();
+}
+
 /* A move that automatic rack balancing would undo is rejected in advance. */
 static void test_move_that_breaks_rack_diversity_is_rejected(void **state)
 {
@@ -834,6 +882,8 @@ int main(void)
 		T(test_move_is_abandoned_if_its_target_replaces_another_replica),
 		T(test_invalid_moves_are_rejected),
 		T(test_move_that_breaks_rack_diversity_is_rejected),
+		T(test_bootstrap_nodes_spread_fewer_replicas_across_changing_racks),
+		T(test_manual_placement_replaces_a_replica_within_its_rack),
 		T(test_move_to_leaving_node_is_abandoned),
 		T(test_balance_request_spreads_leaders_once),
 		T(test_next_move_replaces_a_complete_one),

@@ -4,6 +4,7 @@
 #include "tools/quipuctl/cluster/plan.h"
 #include "tools/quipuctl/common/fields.h"
 #include "tools/quipuctl/common/module.h"
+#include "tools/quipuctl/setup/new_node.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -12,10 +13,18 @@
 #define TABLE_WAIT_MS 10000 /* for a node table change to reach the connected node */
 
 static struct options {
-	const char *addr, *rack, *with, *disk;
+	const char *addr, *rack, *dir, *with, *disk;
 } opt;
 
 /* ---- Listing nodes ----------------------------------------------------------------------- */
+
+/* Returns true if the node is down, and its replicas are waiting for it. */
+static bool is_missed(const json_t *n)
+{
+	return !json_is_true(json_object_get(n, "up")) && ctl_uint(n, "replicas") &&
+	       !*ctl_string(n, "pending_disk") && strcmp(ctl_string(n, "state"), "gone") != 0 &&
+	       strcmp(ctl_string(n, "state"), "leaving") != 0;
+}
 
 static void print_next_steps(const json_t *o)
 {
@@ -34,11 +43,16 @@ static void print_next_steps(const json_t *o)
 			       " has no replicas left; stop it, then run `quipuctl node "
 			       "forget %" PRIu64 "`\n",
 			       ctl_uint(n, "id"), ctl_uint(n, "id"));
+		if (is_missed(n))
+			printf("node %" PRIu64
+			       " is down; restart it or, if it is lost, add a new node and run "
+			       "`quipuctl node replace %" PRIu64 " --with NEW`\n",
+			       ctl_uint(n, "id"), ctl_uint(n, "id"));
 	}
 	if (ctl_uint(o, "at_risk"))
 		printf("%" PRIu64
 		       " shards are under-replicated and would lose their quorum if another "
-		       "node failed; do not stop, wipe or replace a node until they have "
+		       "node failed; do not stop or wipe a running node until they have "
 		       "recovered\n",
 		       ctl_uint(o, "at_risk"));
 }
@@ -188,6 +202,8 @@ static int submit_change(struct ctl *c, json_t *request, const char *message, ui
 	version = ctl_uint(o, "version");
 	if (c->json && !c->wait)
 		return ctl_print_json(o);
+	if (!c->json && activates && !strcmp(ctl_string(o, "previous_state"), "leaving"))
+		printf("the decommission of node %" PRIu64 " is cancelled\n", id);
 	json_decref(o);
 	if (!c->json) {
 		printf("node %" PRIu64 " %s\n", id, message);
@@ -208,23 +224,77 @@ static json_t *build_node_request(const char *name, uint64_t id, const char *sta
 	return json_pack("{s:s,s:I,s:s}", "command", name, "id", (json_int_t)id, "state", state);
 }
 
+/* Generates the files of a new node in opt.dir, after a dry run has shown that its ID is free. */
+static int write_node_files(struct ctl *c, uint64_t id, struct buf *next_steps)
+{
+	json_t *request = build_node_request("plan", id, "active");
+	json_t *plan = NULL, *list = NULL, *config = NULL;
+	struct err e = { 0 };
+	int rv;
+
+	json_object_set_new(request, "create", json_true());
+	rv = ctl_call(c, request, &plan);
+	if (!rv)
+		rv = ctl_call(c, ctl_request("node-list"), &list);
+	if (!rv)
+		rv = ctl_call(c, ctl_request("config"), &config);
+	if (!rv) {
+		const struct new_node node = {
+			.dir = opt.dir,
+			.cluster = ctl_string(json_object_get(config, "config"), "node.cluster"),
+			.id = (unsigned)id,
+			.address = opt.addr,
+			.rack = opt.rack,
+			.members = json_object_get(list, "nodes"),
+		};
+
+		if (new_node_write(&node, next_steps, &e))
+			rv = ctl_fail(c, e.code, e.code == ERR_EXISTS ? "exists" : "cluster", &e);
+	}
+	json_decref(config);
+	json_decref(list);
+	json_decref(plan);
+	return rv;
+}
+
+static int add_node(struct ctl *c, uint64_t id, const char *message)
+{
+	json_t *o = build_node_request(c->dry_run ? "plan" : "node-set", id, "active");
+
+	json_object_set_new(o, "create", json_true());
+	if (c->dry_run) {
+		json_object_set_new(o, "rack", json_string(opt.rack ? opt.rack : ""));
+		return ctl_dry_run(c, o);
+	}
+	json_object_set_new(o, "address", json_string(opt.addr));
+	return submit_change(c, o, message, id);
+}
+
 static int ctl_node_add(struct ctl *c)
 {
+	struct buf message = BUF_INIT;
 	uint64_t id;
-	json_t *o;
+	int rv;
 
 	if (!ctl_parse_number("NODE", c->args[0], 1, NODE_ID_MAX, &id))
 		return CTL_USAGE;
 	if (!opt.addr && !c->dry_run)
 		return cli_usage_error("option --addr is required");
-	o = build_node_request(c->dry_run ? "plan" : "node-set", id, "active");
-	if (opt.rack)
-		json_object_set_new(o, "rack", json_string(opt.rack));
-	json_object_set_new(o, "create", json_true());
-	if (c->dry_run)
-		return ctl_dry_run(c, o);
-	json_object_set_new(o, "address", json_string(opt.addr));
-	return submit_change(c, o, "was added; start it with quipud --join", id);
+	if (opt.rack && !opt.dir && !c->dry_run)
+		return cli_usage_error("option --rack requires --dir or --dry-run; otherwise set "
+				       "node.rack in the node's configuration");
+	if (!opt.dir || c->dry_run)
+		return add_node(c, id, "was added; start it with quipud --join");
+	buf_puts(&message, "was added. ");
+	rv = write_node_files(c, id, &message);
+	buf_u8(&message, 0);
+	if (!rv && (rv = add_node(c, id, (const char *)message.data)) && !c->json)
+		fprintf(stderr,
+			"quipuctl: the node's files are in %s; if the node is not listed, "
+			"repeat the command without --dir and --rack\n",
+			opt.dir);
+	buf_release(&message);
+	return rv;
 }
 
 static int set_node_state(struct ctl *c, uint64_t id, const char *state, uint64_t successor,
@@ -357,8 +427,11 @@ static const struct cli_option option_table[] = {
 	{ "addr", 0, "HOST:PORT",
 	  "Address on which the node listens for peers (required except in a dry run).",
 	  CLI_STRING(struct options, addr) },
-	{ "rack", 0, "NAME", "The node's rack. A shard's replicas are spread across racks.",
+	{ "rack", 0, "NAME", "The node's rack, for the configuration that --dir generates.",
 	  CLI_STRING(struct options, rack) },
+	{ "dir", 0, "DIR",
+	  "Generate the node's files in this directory from \"quipuctl cluster init\".",
+	  CLI_STRING(struct options, dir), .id = "node-dir" },
 	{ "with", 0, "NODE",
 	  "Replace the entire node by moving its replicas to the node with this ID.",
 	  CLI_STRING(struct options, with) },
@@ -375,11 +448,13 @@ static const struct cli_command command_table[] = {
 	  .description = "\"up\" shows whether the queried node can reach a node, and "
 			 "\"disk\" how full that node's disk is.",
 	  .example = "quipuctl node list" },
-	{ "node add", "NODE", "Allow a new node to join the cluster", RUN(ctl_node_add),
-	  .options = "addr rack dry-run wait",
-	  .description = "NODE is the ID of the new node, from 1 to 1023. Afterwards, start the "
-			 "node with \"quipud --join\".",
-	  .example = "quipuctl node add 4 --addr 10.0.0.4:7400 --rack b" },
+	{ "node add", "NODE", "Add a node to the cluster", RUN(ctl_node_add),
+	  .options = "addr node-dir rack dry-run wait",
+	  .description = "NODE is the ID of the new node, from 1 to 1023. With --dir, the command "
+			 "issues its certificates and writes its /etc/quipu to DIR/HOST, with the "
+			 "settings and shared keys of an existing node. Otherwise configure the "
+			 "node yourself, and start it with \"quipud --join\".",
+	  .example = "quipuctl node add 4 --addr 10.0.0.4:9081 --rack b --dir prod" },
 	{ "node cordon", "NODE", "Stop placing new replicas on a node", RUN(ctl_node_cordon),
 	  .options = "dry-run wait",
 	  .description = "The node keeps running and keeps its replicas. Undo this with "
@@ -393,7 +468,8 @@ static const struct cli_command command_table[] = {
 	  .example = "quipuctl node drain 2 --wait" },
 	{ "node uncordon", "NODE", "Return a cordoned or drained node to normal service",
 	  RUN(ctl_node_uncordon), .options = "dry-run wait",
-	  .description = "The node can receive new replicas and lead shards again.\n" ABOUT_NODE,
+	  .description = "The node can receive new replicas and lead shards again. This also "
+			 "cancels a decommission.\n" ABOUT_NODE,
 	  .example = "quipuctl node uncordon 2" },
 	{ "node stop", "NODE", "Shut a node down gracefully", RUN(ctl_node_stop),
 	  .description = "The node transfers leadership of its shards, disconnects its clients "
@@ -403,7 +479,7 @@ static const struct cli_command command_table[] = {
 	{ "node decommission", "NODE", "Move all replicas off a node", RUN(ctl_node_decommission),
 	  .options = "dry-run wait",
 	  .description = "When the node has no replicas left, stop it and run \"quipuctl node "
-			 "forget\".\n" ABOUT_NODE,
+			 "forget\". Cancel it with \"quipuctl node uncordon\".\n" ABOUT_NODE,
 	  .example = "quipuctl node decommission 4 --wait" },
 	{ "node replace", "NODE", "Replace a node's disk or the entire node", RUN(ctl_node_replace),
 	  .options = "with disk dry-run wait",

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #define BAR_WIDTH 30
+#define LINE_INTERVAL_MS 10000	  /* between progress lines, without a terminal */
 #define RESUBMIT_INTERVAL_MS 5000 /* a new controller has lost a request to balance the leaders */
 
 void ctl_print_plan(const json_t *o)
@@ -44,12 +45,17 @@ int ctl_dry_run(struct ctl *c, json_t *request)
 	return ctl_show(c, request, ctl_print_plan);
 }
 
+static uint64_t next_line_ms; /* relative to the start of the current progress bar */
+
 void ctl_progress(const char *unit, uint64_t done, uint64_t total, uint64_t initial, uint64_t ms)
 {
 	double rate = ms && done > initial ? (double)(done - initial) * 1000 / (double)ms : 0;
 	bool tty = isatty(2);
 	unsigned filled, i;
 
+	if (!tty && ms < next_line_ms)
+		return;
+	next_line_ms = ms + LINE_INTERVAL_MS;
 	if (done > total)
 		done = total;
 	filled = total ? (unsigned)(BAR_WIDTH * done / total) : BAR_WIDTH;
@@ -64,6 +70,7 @@ void ctl_progress(const char *unit, uint64_t done, uint64_t total, uint64_t init
 
 void ctl_progress_end(void)
 {
+	next_line_ms = 0;
 	if (isatty(2))
 		fputc('\n', stderr);
 }

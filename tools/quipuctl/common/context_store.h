@@ -4,9 +4,10 @@
  *   {"current": NAME, "contexts": {NAME: {
  *       "addresses": ["HOST:PORT", ...], "discover": true,
  *       "ca": PATH, "cert": PATH, "key": PATH,
- *       "gateways": [URL, ...], "gateway_ca": PATH}}}
+ *       "gateways": [URL, ...], "node_gateways": true, "gateway_ca": PATH}}}
  *
- * The last two fields are optional defaults for `quipuctl invite`. The file holds no secret. */
+ * The last three fields are optional defaults for `quipuctl invite`. With "node_gateways", it adds
+ * the gateways of the cluster's present nodes to "gateways". The file holds no secret. */
 #ifndef QUIPU_TOOLS_QUIPUCTL_COMMON_CONTEXT_STORE_H
 #define QUIPU_TOOLS_QUIPUCTL_COMMON_CONTEXT_STORE_H
 

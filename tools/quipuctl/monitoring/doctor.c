@@ -139,6 +139,15 @@ static void collect_node(struct admin_node *a, unsigned i, void *arg)
 	}
 }
 
+/* Asks only one node, because it polls all the others. A node that is not ready may be cut off. */
+static void collect_node_list(struct doctor *d, struct admin_cluster *cluster)
+{
+	for (unsigned i = 0; i < d->n && !d->node_list; i++)
+		if (json_is_true(json_object_get(d->node[i].status, "ready")))
+			fetch_optional_state(&cluster->nodes[i], &d->node[i], "node-list",
+					     &d->node_list);
+}
+
 static void release_node(struct doctor_node *nd)
 {
 	json_decref(nd->status);
@@ -162,6 +171,7 @@ static void print_findings(const struct doctor *d)
 	json_t *f;
 	size_t i;
 
+	doctor_print_racks(d);
 	json_array_foreach(d->findings, i, f) {
 		printf("%s  %s  %s: %s\n", ctl_string(f, "severity"), ctl_string(f, "id"),
 		       ctl_string(f, "location"), ctl_string(f, "detail"));
@@ -202,18 +212,21 @@ static int ctl_doctor(struct ctl *c)
 	d->n = ctl_cluster(c)->n;
 	d->remote = c->context != NULL;
 	admin_cluster_for_each(ctl_cluster(c), collect_node, d);
+	collect_node_list(d, ctl_cluster(c));
 	doctor_run_checks(d);
 	sort_findings(d);
 	rv = status[d->worst];
 	if (c->json)
-		ctl_print_json(json_pack("{s:b,s:s,s:i,s:O}", "ok", 1, "worst",
+		ctl_print_json(json_pack("{s:b,s:s,s:i,s:O,s:O*}", "ok", 1, "worst",
 					 severity_names[d->worst], "queried", (int)d->n, "findings",
-					 d->findings));
+					 d->findings, "racks",
+					 json_object_get(d->node_list, "racks")));
 	else
 		print_findings(d);
 	for (i = 0; i < d->n; i++)
 		release_node(&d->node[i]);
 	json_decref(d->findings);
+	json_decref(d->node_list);
 	free(d);
 	return rv;
 }
@@ -222,11 +235,11 @@ static int ctl_doctor(struct ctl *c)
 
 static const struct cli_command command_table[] = {
 	{ "doctor", "", "Diagnose problems and suggest remedies", RUN_ON(CTL_ALL_NODES, ctl_doctor),
-	  .description =
-		  "Checks connectivity, quorum, replicas, disks, clocks, certificates "
-		  "and settings, and changes nothing. Checks all nodes of a context, or those "
-		  "given with --data. Exits with status 4 if there are warnings, or 5 if "
-		  "there are errors.",
+	  .description = "Checks connectivity, quorum, replicas, disks, clocks, certificates "
+			 "and settings, and shows what the loss of each rack would stop. It "
+			 "changes nothing. Checks all nodes of a context, or those "
+			 "given with --data. Exits with status 4 if there are warnings, or 5 if "
+			 "there are errors.",
 	  .example = "quipuctl doctor --data node1 --data node2 --data node3" },
 	{ 0 },
 };

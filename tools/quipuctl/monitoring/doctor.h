@@ -1,5 +1,5 @@
 /* Internal interface of quipuctl doctor. doctor.c collects the state of the nodes, and
- * doctor_checks.c and doctor_services.c analyze it. */
+ * the other doctor_*.c files analyze it. */
 #ifndef QUIPU_TOOLS_QUIPUCTL_MONITORING_DOCTOR_H
 #define QUIPU_TOOLS_QUIPUCTL_MONITORING_DOCTOR_H
 
@@ -31,8 +31,9 @@ struct doctor_node {
 struct doctor {
 	struct doctor_node node[NODE_ID_LIMIT];
 	unsigned n;
-	bool remote;	  /* the paths in the nodes' settings are not on this machine */
-	json_t *findings; /* array of {id, severity, location, detail, meaning, action} */
+	bool remote;	   /* the paths in the nodes' settings are not on this machine */
+	json_t *node_list; /* one node's response to node-list, or NULL */
+	json_t *findings;  /* array of {id, severity, location, detail, meaning, action} */
 	enum doctor_severity worst;
 };
 
@@ -51,6 +52,12 @@ bool doctor_has_role(const struct doctor_node *nd, const char *role);
 void doctor_check_push(struct doctor *d);
 void doctor_check_media(struct doctor *d);
 void doctor_check_audit(struct doctor *d);
+
+/* Checks the placement of the replicas on n_members nodes. Called by doctor_run_checks(). */
+void doctor_check_placement(struct doctor *d, unsigned n_members);
+
+/* Prints what the loss of each rack would stop. */
+void doctor_print_racks(const struct doctor *d);
 
 /* Runs all checks on the collected responses. */
 void doctor_run_checks(struct doctor *d);

@@ -484,11 +484,6 @@ static void check_config(struct doctor *d, struct doctor_node *nd, const char *n
 	check_key_locations(d, nd, name);
 	check_key_permissions(d, nd, name, "tls.key");
 	check_key_permissions(d, nd, name, "gateway.tls_key");
-	if (members > 1 && members % 2 == 0)
-		doctor_report(d, DOCTOR_CONFIG, DOCTOR_WARN, name,
-			      "an even number of nodes adds no fault tolerance: %zu nodes "
-			      "survive no more failures than %zu",
-			      members, members - 1);
 	if (members > 1 && !*text_setting(nd, "tls.ca"))
 		doctor_report(d, DOCTOR_CONFIG, DOCTOR_WARN, name,
 			      "peer connections are not encrypted because tls.ca is not set");
@@ -561,9 +556,10 @@ static void check_origin(struct doctor *d, const struct doctor_node *nd, const c
 
 static void check_nodes_agree(struct doctor *d)
 {
-	static const char *const shared_settings[] = { "raft.election_timeout",
-						       "raft.heartbeat_interval", "node.cluster",
-						       "shards.count" };
+	static const char *const shared_settings[] = {
+		"raft.election_timeout", "raft.heartbeat_interval", "node.cluster",
+		"shards.count",		 "placement.replicas",	    "placement.automatic"
+	};
 	const struct doctor_node *first = NULL;
 	char name[24];
 	unsigned i;
@@ -709,6 +705,7 @@ void doctor_run_checks(struct doctor *d)
 	check_keys_agree(d);
 	check_workers(d);
 	check_leader_balance(d, &members);
+	doctor_check_placement(d, members.n_members);
 	doctor_check_push(d);
 	doctor_check_media(d);
 	doctor_check_audit(d);

@@ -8,31 +8,25 @@
  * The command first builds and validates a plan, so that a mistake in its arguments leaves no
  * files behind. */
 #include "base/alloc.h"
-#include "base/crypto/secret.h"
 #include "base/os/addr.h"
-#include "base/os/file.h"
 #include "base/server/conf.h"
 #include "gateway/auth/token.h"
 #include "tools/quipuctl/common/context_store.h"
 #include "tools/quipuctl/common/module.h"
 #include "tools/quipuctl/setup/ca.h"
+#include "tools/quipuctl/setup/files.h"
 
-#include <dirent.h>
-#include <errno.h>
 #include <limits.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #define GATEWAY_PORT 8443
 #define PEER_PORT 9081
 #define ADMIN_PORT 9082
-#define CONFIG_DIR "/etc/quipu"
 #define DATA_DIR "/var/lib/quipu"
 #define HOSTS_MAX (CONF_PEERS_MAX + CLI_LIST_MAX)
-#define COPIED_FILE_MAX (1u << 20) /* bytes */
 
 static struct options {
 	const char *output, *admin_name, *cert, *key;
@@ -44,6 +38,7 @@ static struct options {
 struct host {
 	char name[ADDR_HOST_MAX];
 	unsigned id;	     /* 0 for a worker */
+	const char *rack;    /* of a node, or NULL */
 	const char *roles;   /* of a worker */
 	struct ca_leaf cert; /* of a worker */
 	bool is_gateway;
@@ -78,13 +73,6 @@ static const struct {
 
 #define N_SHARED_KEYS (sizeof shared_keys / sizeof shared_keys[0])
 
-/* Returns HOST:PORT, with brackets around an IPv6 address. The caller frees it. */
-static char *join_address(const char *host, unsigned port)
-{
-	return strchr(host, ':') ? xasprintf("[%s]:%u", host, port) :
-				   xasprintf("%s:%u", host, port);
-}
-
 static bool serves_clients(const struct host *h)
 {
 	return h->id || strstr(h->roles, "gateway");
@@ -110,20 +98,22 @@ static char *listen_address(const struct host *h, unsigned port)
 {
 	const char *any = strchr(h->name, ':') ? "::" : "0.0.0.0";
 
-	return join_address(opt.in_place ? h->name : any, port);
+	return setup_join_address(opt.in_place ? h->name : any, port);
 }
 
 static void set_node_settings(json_t *s, const struct plan *p, const struct host *h,
 			      const char *etc)
 {
 	set(s, "node.id", xasprintf("%u", h->id));
+	if (h->rack)
+		set(s, "node.rack", xstrdup(h->rack));
 	set(s, "node.data", opt.in_place ? xasprintf("%s/data", etc) : xstrdup(DATA_DIR));
 	set(s, "peers.listen", listen_address(h, PEER_PORT));
 	for (unsigned i = 0; i < p->n_nodes; i++) {
 		char name[24];
 
 		snprintf(name, sizeof name, "peers.%u", i + 1);
-		set(s, name, join_address(p->hosts[i].name, PEER_PORT));
+		set(s, name, setup_join_address(p->hosts[i].name, PEER_PORT));
 	}
 	set(s, "admin.listen", listen_address(h, ADMIN_PORT));
 }
@@ -133,7 +123,7 @@ static void set_worker_settings(json_t *s, const struct plan *p, const struct ho
 	struct buf seeds = BUF_INIT;
 
 	for (unsigned i = 0; i < p->n_nodes; i++) {
-		char *address = join_address(p->hosts[i].name, PEER_PORT);
+		char *address = setup_join_address(p->hosts[i].name, PEER_PORT);
 
 		buf_printf(&seeds, "%s%s", i ? "," : "", address);
 		free(address);
@@ -165,7 +155,7 @@ static void format_settings(struct buf *out, json_t *settings)
 
 static int plan_conf(const struct plan *p, struct host *h, struct err *e)
 {
-	char *etc = opt.in_place ? xasprintf("%s/%s", p->dir, h->name) : xstrdup(CONFIG_DIR);
+	char *etc = opt.in_place ? xasprintf("%s/%s", p->dir, h->name) : xstrdup(SETUP_CONFIG_DIR);
 	struct conf *conf = xmalloc(sizeof *conf);
 	const char *kind = h->id ? "node" : "worker";
 	json_t *s = json_object();
@@ -269,8 +259,12 @@ static int plan_hosts(struct plan *p, struct err *e)
 	if (p->n_nodes > CONF_PEERS_MAX)
 		return err_set(e, ERR_INVALID, "a new cluster can have at most %d nodes",
 			       CONF_PEERS_MAX);
-	for (int i = 1; !rv && i < c->n_args; i++)
-		rv = add_host(p, c->args[i], strlen(c->args[i]), NULL, e);
+	for (int i = 1; !rv && i < c->n_args; i++) {
+		size_t n = strcspn(c->args[i], "=");
+
+		p->hosts[i - 1].rack = c->args[i][n] ? c->args[i] + n + 1 : NULL;
+		rv = add_host(p, c->args[i], n, NULL, e);
+	}
 	for (unsigned i = 0; !rv && i < opt.workers.n; i++) {
 		const char *worker = opt.workers.items[i];
 		size_t n = strcspn(worker, "=");
@@ -359,52 +353,17 @@ __attribute__((format(printf, 3, 4))) static const char *output_path(char out[PA
 	return out;
 }
 
-/* Creates a directory, or accepts an existing empty one. */
-static int make_dir(const char *path, struct err *e)
-{
-	const struct dirent *entry;
-	bool empty = true;
-	DIR *d;
-
-	if ((mkdir(path, 0700) && errno != EEXIST) || !(d = opendir(path)))
-		return err_errno(e, errno, "cannot create directory %s", path);
-	while (empty && (entry = readdir(d)))
-		empty = file_is_volume_metadata(entry->d_name);
-	closedir(d);
-	if (empty)
-		return file_sync_parent(path, e);
-	return err_set(e, ERR_EXISTS, "%s is not empty; choose another directory with --dir", path);
-}
-
-static int write_file(const char *path, const void *p, size_t n, struct err *e)
-{
-	mode_t mode = strcmp(strrchr(path, '.'), ".key") == 0 ? 0600 : 0644;
-
-	return file_write_atomic(path, ".new", p, n, mode, FILE_NO_REPLACE | FILE_EXACT_MODE, e);
-}
-
-static int copy_file(const char *from, const char *to, struct err *e)
-{
-	struct buf b = BUF_INIT;
-	int rv = file_read_all(from, COPIED_FILE_MAX, &b, e);
-
-	if (!rv)
-		rv = write_file(to, b.data, b.len, e);
-	secret_release(&b);
-	return rv;
-}
-
 /* Copies a certificate and its key from pki/ to DIR/NAME.crt and DIR/NAME.key. */
 static int copy_pair(const struct plan *p, const struct ca_leaf *leaf, const char *dir,
 		     const char *name, struct err *e)
 {
 	char from[PATH_MAX], to[PATH_MAX];
-	int rv = copy_file(output_path(from, p, "pki/%s.crt", leaf->file),
-			   output_path(to, p, "%s/%s.crt", dir, name), e);
+	int rv = setup_copy_file(output_path(from, p, "pki/%s.crt", leaf->file),
+				 output_path(to, p, "%s/%s.crt", dir, name), e);
 
 	return rv ? rv :
-		    copy_file(output_path(from, p, "pki/%s.key", leaf->file),
-			      output_path(to, p, "%s/%s.key", dir, name), e);
+		    setup_copy_file(output_path(from, p, "pki/%s.key", leaf->file),
+				    output_path(to, p, "%s/%s.key", dir, name), e);
 }
 
 static int write_pki(const struct plan *p, struct err *e)
@@ -424,36 +383,24 @@ static int write_pki(const struct plan *p, struct err *e)
 	return rv || !*p->gateway.file ? rv : ca_issue(&ca, &p->gateway, e);
 }
 
-static int generate_key(const char *path, struct err *e)
-{
-	struct token_keys *keys = NULL;
-	uint8_t key[32];
-	int rv = strcmp(strrchr(path, '/'), "/token.key") == 0 ?
-			 token_keys_open(&keys, path, true, &rand_real, e) :
-			 secret_load_key(path, key, true, &rand_real, e);
-
-	token_keys_free(keys);
-	explicit_bzero(key, sizeof key);
-	return rv;
-}
-
 static int write_secrets(const struct plan *p, struct err *e)
 {
 	char from[PATH_MAX], to[PATH_MAX];
-	int rv = make_dir(output_path(to, p, "secrets"), e);
+	int rv = setup_make_dir(output_path(to, p, "secrets"), e);
 
 	if (!rv)
-		rv = copy_file(output_path(from, p, "pki/bundle.crt"),
-			       output_path(to, p, "secrets/ca.crt"), e);
+		rv = setup_copy_file(output_path(from, p, "pki/bundle.crt"),
+				     output_path(to, p, "secrets/ca.crt"), e);
 	for (unsigned i = 0; !rv && i < N_WORKER_ROLES; i++)
 		rv = copy_pair(p, &p->workers[i], "secrets", p->workers[i].file, e);
 	for (unsigned i = 0; !rv && i < p->n_nodes; i++) {
 		rv = copy_pair(p, &p->nodes[i], "secrets", p->nodes[i].file, e);
 		if (!rv)
-			rv = generate_key(output_path(to, p, "secrets/cosign-%u.key", i + 1), e);
+			rv = setup_generate_key(output_path(to, p, "secrets/cosign-%u.key", i + 1),
+						e);
 	}
 	for (unsigned i = 0; !rv && i < N_SHARED_KEYS; i++)
-		rv = generate_key(output_path(to, p, "secrets/%s", shared_keys[i].file), e);
+		rv = setup_generate_key(output_path(to, p, "secrets/%s", shared_keys[i].file), e);
 	return rv ? rv :
 		    token_keys_export_media(output_path(from, p, "secrets/token.key"),
 					    output_path(to, p, "secrets/token-media.key"), e);
@@ -462,59 +409,59 @@ static int write_secrets(const struct plan *p, struct err *e)
 static int write_host_keys(const struct plan *p, const struct host *h, struct err *e)
 {
 	char from[PATH_MAX], to[PATH_MAX];
-	int rv = make_dir(output_path(to, p, "%s/keys", h->name), e);
+	int rv = setup_make_dir(output_path(to, p, "%s/keys", h->name), e);
 
 	for (unsigned i = 0; !rv && i < N_SHARED_KEYS; i++) {
 		const char *file = shared_keys[i].file, *role = shared_keys[i].role;
 
 		if (serves_clients(h) || (role && strstr(h->roles, role)))
-			rv = copy_file(output_path(from, p, "secrets/%s", file),
-				       output_path(to, p, "%s/keys/%s", h->name, file), e);
+			rv = setup_copy_file(output_path(from, p, "secrets/%s", file),
+					     output_path(to, p, "%s/keys/%s", h->name, file), e);
 	}
 	if (!rv && !serves_clients(h) && strstr(h->roles, "media"))
-		rv = copy_file(output_path(from, p, "secrets/token-media.key"),
-			       output_path(to, p, "%s/keys/token.key", h->name), e);
+		rv = setup_copy_file(output_path(from, p, "secrets/token-media.key"),
+				     output_path(to, p, "%s/keys/token.key", h->name), e);
 	if (!rv && h->id)
-		rv = copy_file(output_path(from, p, "secrets/cosign-%u.key", h->id),
-			       output_path(to, p, "%s/keys/cosign.key", h->name), e);
+		rv = setup_copy_file(output_path(from, p, "secrets/cosign-%u.key", h->id),
+				     output_path(to, p, "%s/keys/cosign.key", h->name), e);
 	return rv;
 }
 
 static int write_host_certificates(const struct plan *p, const struct host *h, struct err *e)
 {
 	char from[PATH_MAX], to[PATH_MAX];
-	int rv = copy_file(output_path(from, p, "pki/bundle.crt"),
-			   output_path(to, p, "%s/bundle.crt", h->name), e);
+	int rv = setup_copy_file(output_path(from, p, "pki/bundle.crt"),
+				 output_path(to, p, "%s/bundle.crt", h->name), e);
 
 	if (!rv)
 		rv = h->id ? copy_pair(p, &p->nodes[h->id - 1], h->name, "node", e) :
 			     copy_pair(p, &h->cert, h->name, "worker", e);
 	if (rv || !opt.cert)
 		return rv ? rv : copy_pair(p, &p->gateway, h->name, "gateway", e);
-	rv = copy_file(opt.cert, output_path(to, p, "%s/gateway.crt", h->name), e);
-	return rv ? rv : copy_file(opt.key, output_path(to, p, "%s/gateway.key", h->name), e);
+	rv = setup_copy_file(opt.cert, output_path(to, p, "%s/gateway.crt", h->name), e);
+	return rv ? rv : setup_copy_file(opt.key, output_path(to, p, "%s/gateway.key", h->name), e);
 }
 
 static int write_host(const struct plan *p, const struct host *h, struct err *e)
 {
 	char path[PATH_MAX];
-	int rv = make_dir(output_path(path, p, "%s", h->name), e);
+	int rv = setup_make_dir(output_path(path, p, "%s", h->name), e);
 
 	if (!rv)
-		rv = write_file(output_path(path, p, "%s/quipud.conf", h->name), h->conf.data,
-				h->conf.len, e);
+		rv = setup_write_file(output_path(path, p, "%s/quipud.conf", h->name), h->conf.data,
+				      h->conf.len, e);
 	if (!rv)
 		rv = write_host_certificates(p, h, e);
 	return rv ? rv : write_host_keys(p, h, e);
 }
 
-/* Returns the --gateway URLs, or else those of the hosts with the gateway role. */
+/* Returns the --gateway URLs, or else those of the workers with the gateway role. */
 static json_t *gateway_urls(const struct plan *p)
 {
 	json_t *urls = ctl_string_array(opt.gateways.items, opt.gateways.n);
 
-	for (unsigned i = 0; !opt.gateways.n && i < p->n_hosts; i++) {
-		char *address = join_address(p->hosts[i].name, p->hosts[i].gateway_port);
+	for (unsigned i = p->n_nodes; !opt.gateways.n && i < p->n_hosts; i++) {
+		char *address = setup_join_address(p->hosts[i].name, p->hosts[i].gateway_port);
 
 		if (p->hosts[i].is_gateway && json_array_size(urls) < CTL_GATEWAYS_MAX)
 			json_array_append_new(urls, json_sprintf("wss://%s", address));
@@ -530,20 +477,22 @@ static int save_context(const struct plan *p, struct err *e)
 	json_t *addresses = json_array();
 
 	for (unsigned i = 0; i < p->n_nodes; i++) {
-		char *address = p->n_hosts ?
-					join_address(p->hosts[i].name, p->hosts[i].admin_port) :
-					join_address("127.0.0.1", ADMIN_PORT + i);
+		char *address = p->n_hosts ? setup_join_address(p->hosts[i].name,
+								p->hosts[i].admin_port) :
+					     setup_join_address("127.0.0.1", ADMIN_PORT + i);
 
 		json_array_append_new(addresses, json_string(address));
 		free(address);
 	}
 	output_path(ca, p, "pki/bundle.crt");
 	return context_add(p->context,
-			   json_pack("{s:o,s:b,s:s,s:s,s:s,s:o,s:s*}", "addresses", addresses,
+			   json_pack("{s:o,s:b,s:s,s:s,s:s,s:o,s:b,s:s*}", "addresses", addresses,
 				     "discover", p->n_hosts > 0, "ca", ca, "cert",
 				     output_path(cert, p, "pki/%s.crt", p->admin.file), "key",
 				     output_path(key, p, "pki/%s.key", p->admin.file), "gateways",
-				     gateway_urls(p), "gateway_ca", *p->gateway.file ? ca : NULL),
+				     gateway_urls(p), "node_gateways",
+				     !opt.gateways.n && p->n_hosts, "gateway_ca",
+				     *p->gateway.file ? ca : NULL),
 			   e);
 }
 
@@ -552,7 +501,7 @@ static int execute_plan(const struct plan *p, struct err *e)
 	int rv = context_check_new(p->context, e);
 
 	if (!rv)
-		rv = make_dir(p->dir, e);
+		rv = setup_make_dir(p->dir, e);
 	if (!rv)
 		rv = write_pki(p, e);
 	if (!rv)
@@ -675,17 +624,19 @@ static const struct cli_option option_table[] = {
 
 static const struct cli_command command_table[] = {
 	{ "cluster", "", "Set up a new cluster", .handler = NULL },
-	{ "cluster init", "NAME [HOST...]", "Generate a cluster's keys, certificates and settings",
+	{ "cluster init", "NAME [HOST[=RACK]...]",
+	  "Generate a cluster's keys, certificates and settings",
 	  RUN_ON(CTL_NO_NODE, ctl_cluster_init),
 	  .options = "cluster-dir nodes worker set public-gateway gateway-cert gateway-key admin "
 		     "in-place",
 	  .description =
-		  "Each HOST is the name or IP address of a log node. Writes the CA to "
+		  "Each HOST is the name or IP address of a log node, and RACK its rack or "
+		  "zone. Writes the CA to "
 		  "DIR/pki, the contents of each host's /etc/quipu to DIR/HOST, and the files "
 		  "for a Kubernetes Secret to DIR/secrets. Then saves and selects a context, "
 		  "named NAME unless --context is given, and prints the next steps. No "
 		  "existing file or context is overwritten.",
-	  .example = "quipuctl cluster init prod 10.0.0.1 10.0.0.2 10.0.0.3\n"
+	  .example = "quipuctl cluster init prod 10.0.0.1=a 10.0.0.2=b 10.0.0.3=c\n"
 		     "quipuctl cluster init prod a b c --worker d=gateway --set media.path=/mnt/q\n"
 		     "quipuctl cluster init prod --nodes 3" },
 	{ 0 },

@@ -27,6 +27,7 @@
 static struct options {
 	uint64_t ttl_s;
 	struct cli_list gateways;
+	bool node_gateways; /* `gateways` lacks those of the nodes */
 	const char *home, *ca;
 } opt = { .home = "./people" };
 
@@ -117,35 +118,69 @@ static int protect_account(struct ctl *c, uint64_t id, uint64_t device)
 
 /* Returns the URL of the node's own gateway, which the caller frees. A remote node that listens on
  * all interfaces is reached under the same host name as its admin port. */
-static char *node_gateway_url(const struct ctl *c, const char *listen, bool tls)
+static char *node_gateway_url(const struct admin_node *node, const char *listen, bool tls)
 {
 	const char *host = listen, *port = strrchr(listen, ':');
 
-	if (c->context && (!strncmp(listen, "0.0.0.0:", 8) || !strncmp(listen, "[::]:", 5)))
-		host = c->target->address;
+	if (node->identity && (!strncmp(listen, "0.0.0.0:", 8) || !strncmp(listen, "[::]:", 5)))
+		host = node->address;
 	return xasprintf("%s://%.*s%s", tls ? "wss" : "ws",
 			 port ? (int)(strrchr(host, ':') - host) : 0, host, port ? port : "");
 }
 
-static int find_node_gateway(struct ctl *c, char **url)
+/* Appends the node's gateway to `urls`, if the node has one and responds. */
+static void add_node_gateway(struct admin_node *node, json_t *urls)
 {
-	json_t *o, *conf = NULL;
-	int rv = ctl_call(c, ctl_request("status"), &o);
+	json_t *status = NULL, *conf = NULL;
+	char name[ADMIN_NAME_MAX], *url;
+	struct err e;
+
+	if (!node->error.code && !admin_node_call(node, ctl_request("status"), &status, name, &e) &&
+	    strstr(ctl_string(status, "roles"), "gateway") &&
+	    !admin_node_call(node, ctl_request("config"), &conf, name, &e)) {
+		url = node_gateway_url(
+			node, ctl_string(status, "listen"),
+			*ctl_string(json_object_get(conf, "config"), "gateway.tls_cert"));
+		json_array_append_new(urls, json_string(url));
+		free(url);
+	}
+	json_decref(conf);
+	json_decref(status);
+}
+
+static bool is_departing(const json_t *node_list, uint64_t id)
+{
+	const json_t *row;
+	size_t i;
+
+	json_array_foreach(json_object_get(node_list, "nodes"), i, row)
+		if (ctl_uint(row, "id") == id)
+			return !strcmp(ctl_string(row, "state"), "leaving") ||
+			       !strcmp(ctl_string(row, "state"), "gone");
+	return false;
+}
+
+/* Adds the gateways of the cluster's present nodes to opt.gateways. `urls` owns the strings. */
+static int add_node_gateways(struct ctl *c, json_t *urls)
+{
+	struct admin_cluster *cluster = ctl_cluster(c);
+	unsigned room = CTL_GATEWAYS_MAX - opt.gateways.n;
+	json_t *list, *url;
+	size_t i;
+	int rv = ctl_call(c, ctl_request("node-list"), &list);
 
 	if (rv)
 		return rv;
-	if (*ctl_string(o, "roles") && !strstr(ctl_string(o, "roles"), "gateway"))
-		rv = cli_usage_error(
-			"this node has no gateway role; name a gateway with --gateway");
-	else
-		rv = ctl_call(c, ctl_request("config"), &conf);
-	if (rv == CTL_OK)
-		*url = node_gateway_url(
-			c, ctl_string(o, "listen"),
-			*ctl_string(json_object_get(conf, "config"), "gateway.tls_cert"));
-	json_decref(conf);
-	json_decref(o);
-	return rv;
+	for (i = 0; i < cluster->n && json_array_size(urls) < room; i++)
+		if (!is_departing(list, cluster->nodes[i].id))
+			add_node_gateway(&cluster->nodes[i], urls);
+	json_decref(list);
+	json_array_foreach(urls, i, url)
+		opt.gateways.items[opt.gateways.n++] = json_string_value(url);
+	if (!opt.gateways.n)
+		return cli_usage_error(
+			"found no gateway role on a node; name a gateway with --gateway");
+	return CTL_OK;
 }
 
 /* Takes the defaults of --gateway and --ca from the context. Its CA belongs to its gateways. */
@@ -159,6 +194,8 @@ static void use_context_gateways(struct ctl *c)
 	json_array_foreach(json_object_get(c->context, "gateways"), i, url)
 		if (json_is_string(url) && opt.gateways.n < CTL_GATEWAYS_MAX)
 			opt.gateways.items[opt.gateways.n++] = json_string_value(url);
+	opt.node_gateways = !opt.gateways.n ||
+			    json_is_true(json_object_get(c->context, "node_gateways"));
 	if (!opt.ca)
 		opt.ca = json_string_value(json_object_get(c->context, "gateway_ca"));
 }
@@ -313,9 +350,9 @@ static int open_for_invite(struct ctl *c, const char *home, struct quipu **q)
 {
 	struct quipu_options options = { .directory = home,
 					 .create = true,
-					 .gateways = opt.gateways.items,
-					 .n_gateways = opt.gateways.n };
-	char *url = NULL, *ca = NULL;
+					 .gateways = opt.gateways.items };
+	char *ca = NULL;
+	json_t *urls;
 	struct quipu_error error;
 	struct err e;
 	int rv = CTL_OK;
@@ -331,16 +368,15 @@ static int open_for_invite(struct ctl *c, const char *home, struct quipu **q)
 		err_errno(&e, errno, "cannot use the CA certificate %s", opt.ca);
 		return ctl_fail(c, ERR_CONFIG, "ca", &e);
 	}
-	if (opt.gateways.n == 0) {
-		rv = find_node_gateway(c, &url);
-		options.gateways = (const char *const *)&url;
-		options.n_gateways = 1;
-	}
+	urls = json_array();
+	if (opt.node_gateways)
+		rv = add_node_gateways(c, urls);
+	options.n_gateways = opt.gateways.n;
 	if (rv == CTL_OK && open_directory(q, options, &error))
 		rv = fail_with(c, "profile", "", &error);
 	if (rv == CTL_OK && ca)
 		rv = embed_ca(c, q, options);
-	free(url);
+	json_decref(urls);
 	free(ca);
 	return rv;
 }
@@ -544,7 +580,7 @@ static const struct cli_option option_table[] = {
 	  CLI_NUMBER(struct options, ttl_s, 1, TOKEN_TTL_MAX_S), .id = "invite-ttl" },
 	{ "gateway", 'g', "URL",
 	  "Gateway to store in the profile, as ws://HOST:PORT or wss://HOST:PORT. May be "
-	  "repeated (default: those of the context, or a node's listen address).",
+	  "repeated (default: those of the context, or else those of the nodes).",
 	  CLI_LIST(struct options, gateways, CTL_GATEWAYS_MAX) },
 	{ "home", 'H', "DIR", "Directory with one profile directory per user (default: ./people).",
 	  CLI_STRING(struct options, home) },

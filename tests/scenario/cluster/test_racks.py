@@ -1,0 +1,62 @@
+"""Tests placement across racks, and how the tools report it (docs/operations/maintenance.md)."""
+
+from support.ctl.doctor import doctor
+from support.programs import ctl_output
+from support.server import Cluster
+from support.waiting import until
+
+
+def findings(node, check):
+    return [f["detail"] for f in doctor("--data", node.data)[1] if f["id"] == check]
+
+
+def racks(node):
+    return {rack["name"]: rack["nodes"] for rack in node.admin("node-list")["racks"]}
+
+
+def restart(node, *settings):
+    node.kill()
+    node.set(*settings)
+    node.start()
+
+
+def test_doctor_shows_what_each_rack_would_stop():
+    cluster = Cluster(4, shards=2)
+    for i, rack in {1: "a", 2: "a", 3: "b"}.items():
+        cluster.nodes[i].set(f"node.rack={rack}")
+    with cluster:
+        cluster.wait_balanced()
+        node = cluster.nodes[1]
+        until(lambda: racks(node) == {"a": [1, 2], "b": [3]}, "the configured racks")
+        assert findings(node, "even-voters") == ["each shard has 4 voters"]
+        assert findings(node, "rack") == [
+            "the loss of rack a (nodes 1 2) would stop 2 shards: 0 1",
+            "node.rack is not set, although other nodes have a rack"]
+        assert "rack b (node 3) would leave every shard a majority" in ctl_output(
+            node, "doctor", status=4)
+
+
+def test_replicas_follow_a_changed_rack_so_that_shards_survive_its_loss():
+    cluster = Cluster(4, ["placement.replicas=3"], shards=2)
+    for node, rack in zip(cluster.nodes.values(), "aabc"):
+        node.set(f"node.rack={rack}")
+    with cluster:
+        node = cluster.nodes[1]
+
+        def is_spread(expected):
+            listing = node.admin("node-list")
+            return (racks(node) == expected and not any(r["stops"] for r in listing["racks"]) and
+                    sum(row["replicas"] for row in listing["nodes"]) == 6)
+
+        until(lambda: is_spread({"a": [1, 2], "b": [3], "c": [4]}), "one replica in each rack")
+        restart(cluster.nodes[2], "node.rack=b")
+        restart(cluster.nodes[3], "node.rack=c")
+        until(lambda: is_spread({"a": [1], "b": [2], "c": [3, 4]}), "the replicas to move")
+        assert findings(node, "rack") == findings(node, "even-voters") == []
+
+        cluster.nodes[3].kill()
+        cluster.nodes[4].kill()
+        for shard in range(2):
+            cluster.leader_of(shard)
+        until(lambda: "node replace 3 --with NEW" in ctl_output(node, "node", "list"), "the remedy")
+        assert "or replace a node" not in ctl_output(node, "node", "list")
