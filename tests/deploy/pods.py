@@ -86,7 +86,7 @@ class Pod:
             if "value" in variable:
                 return variable["value"]
             path = variable["valueFrom"]["fieldRef"]["fieldPath"]
-            return self.labels[re.fullmatch(r"metadata\.labels\['(.*)'\]", path)[1]]
+            return self.labels.get(re.fullmatch(r"metadata\.labels\['(.*)'\]", path)[1], "")
 
         assert self.spec["enableServiceLinks"] is False
         return {variable["name"]: value(variable) for variable in self.container.get("env", [])}

@@ -85,11 +85,34 @@ def test_each_role_mounts_only_its_own_keys(helm):
     ({"config": {"node": {"loglevel": "debug"}}}, set(ROLES)),
     ({"push": {"config": {"push": {"timeout": "5s"}}}}, {"push"}),
     ({"log": {"config": {"journal": {"max": "8GiB"}}}}, {"log"}),
+    ({"log": {"racks": {"1": "a"}}}, {"log"}),
     ({"log": {"replicas": 5, "rejoin": [2]}}, set()),
 ])
 def test_a_change_restarts_only_the_roles_that_it_affects(helm, values, restarted):
     before, after = pod_templates(helm.render()), pod_templates(helm.render(values))
     assert {role for role in ROLES if before[role] != after[role]} == restarted
+
+
+def test_listed_racks_replace_the_zones_of_the_kubernetes_nodes(helm):
+    def variables(manifests):
+        (container,) = pod_templates(manifests)["log"]["spec"]["containers"]
+        return {variable["name"] for variable in container["env"]}
+
+    listed = helm.render({"log": {"racks": {"1": "a", "2": "b", "3": "c"}}})
+    assert "\nrack = b\n" in listed["ConfigMap", name_of("log")]["data"]["node-2.conf"]
+    assert variables(helm.render()) - variables(listed) == {"QUIPU_NODE_RACK"}
+
+
+@pytest.mark.parametrize("values, created, used", [
+    ({}, ["prod-quipu-log.chat"], "prod-quipu-log.chat"),
+    ({"priorityClassName": "storage"}, [], "storage"),
+    ({"priorityClass": {"create": False}}, [], None),
+])
+def test_only_log_pods_have_a_priority_class(helm, values, created, used):
+    manifests = helm.render({"log": values})
+    assert [name for kind, name in manifests if kind == "PriorityClass"] == created
+    assert {role: template["spec"].get("priorityClassName") for role, template in
+            pod_templates(manifests).items()} == {**dict.fromkeys(ROLES), "log": used}
 
 
 def test_empty_peer_lists_allow_nothing(helm):

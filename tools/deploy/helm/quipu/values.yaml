@@ -58,6 +58,12 @@ log:
   initialReplicas: 3
   # IDs of initial nodes that have lost their volume and must join the cluster again.
   rejoin: []
+  # A node's rack is the zone of its Kubernetes node. Before Kubernetes 1.35, a pod does not know its
+  # zone by default; list the zone of each node ID here instead, as in {"1": a, "2": b, "3": c}.
+  racks: {}
+  # Lets a log pod displace pods without a priority from the machine that has its volume. Creating
+  # the class needs cluster-wide rights. priorityClassName selects an existing class instead.
+  priorityClass: {create: true, value: 1000}
   # How long /readyz must succeed on a restarted node before the next node may be stopped.
   minReadySeconds: 30
   # required: never two pods on one Kubernetes node. preferred: avoid it if possible.

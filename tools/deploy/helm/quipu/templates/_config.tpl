@@ -24,6 +24,9 @@ node:
   keys: /etc/quipu/keys
   {{- if eq .role "log" }}
   id: {{ .id }}
+  {{- with get $values.racks (toString .id) }}
+  rack: {{ . | quote }}
+  {{- end }}
   data: /var/lib/quipu/data
   join: {{ or (gt .id (int $values.initialReplicas)) (has (toString .id) (toStrings $values.rejoin)) }}
   {{- end }}

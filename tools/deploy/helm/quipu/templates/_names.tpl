@@ -21,6 +21,11 @@ the additional key `role`, which `merge (dict "role" ROLE) $` creates.
 {{ .Values.existingSecret | default (print (include "quipu.clusterName" .) "-quipu-keys" | lower) }}
 {{- end -}}
 
+{{/* A PriorityClass belongs to no namespace, so its name includes that of the release. */}}
+{{- define "quipu.priorityClassName" -}}
+{{ include "quipu.name" . }}.{{ .Release.Namespace }}
+{{- end -}}
+
 {{/* The DNS name of the role's Service. */}}
 {{- define "quipu.host" -}}
 {{ include "quipu.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}

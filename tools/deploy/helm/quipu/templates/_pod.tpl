@@ -65,19 +65,34 @@ affinity:
   podAntiAffinity:
     preferredDuringSchedulingIgnoredDuringExecution:
       - weight: 100
-        podAffinityTerm: {{- toYaml $term | nindent 10 }}
+        podAffinityTerm:
+          {{- toYaml $term | nindent 10 }}
+          {{- if and (ne .role "log") (semverCompare ">=1.31-0" .Capabilities.KubeVersion.Version) }}
+          matchLabelKeys: [pod-template-hash]
+          {{- end }}
   {{- end }}
 topologySpreadConstraints:
   {{- if $values.topologySpreadConstraints }}
   {{- toYaml $values.topologySpreadConstraints | nindent 2 }}
   {{- else }}
-  - topologyKey: topology.kubernetes.io/zone
+  {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
+  - topologyKey: {{ . }}
     maxSkew: 1
     whenUnsatisfiable: ScheduleAnyway
     labelSelector: {{- toYaml $selector | nindent 6 }}
+    {{- if ne $.role "log" }}
+    # The pods that a rollout is about to remove must not count.
+    matchLabelKeys: [pod-template-hash]
+    {{- end }}
   {{- end }}
-{{- with pick $values "nodeSelector" "tolerations" "priorityClassName" }}
+  {{- end }}
+{{- with pick $values "nodeSelector" "tolerations" }}
 {{ toYaml . }}
+{{- end }}
+{{- if $values.priorityClassName }}
+priorityClassName: {{ $values.priorityClassName | quote }}
+{{- else if ($values.priorityClass).create }}
+priorityClassName: {{ include "quipu.priorityClassName" . }}
 {{- end }}
 {{- end -}}
 
@@ -100,6 +115,9 @@ metadata:
     {{- /* Log nodes differ only in their identity. Adding or rejoining one restarts no other. */}}
     {{- $context := merge (dict "id" 0) . }}
     checksum/config: {{ include "quipu.config" $context | sha256sum }}
+    {{- with $values.racks }}
+    checksum/racks: {{ toJson . | sha256sum }}
+    {{- end }}
     {{- if $sidecar }}
     # Peer connections have their own mutual TLS.
     traffic.sidecar.istio.io/excludeOutboundPorts: "9081"
@@ -137,6 +155,12 @@ spec:
         - name: NODE_ID
           valueFrom:
             fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
+        {{- if not $values.racks }}
+        # The API server copies this label from the Kubernetes node. Without it, the rack is empty.
+        - name: QUIPU_NODE_RACK
+          valueFrom:
+            fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
+        {{- end }}
         {{- end }}
         {{- with $values.env }}{{ toYaml . | nindent 8 }}{{ end }}
       {{- end }}
