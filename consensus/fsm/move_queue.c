@@ -3,6 +3,7 @@
 #include "base/minmax.h"
 #include "consensus/fsm/move_cmd.h"
 #include "consensus/fsm/move_queue.h"
+#include "consensus/fsm/transfer.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -122,6 +123,26 @@ void move_queue_query(struct fsm *m, struct buf *out)
 	r.moves = buf_bytes(&moves);
 	moves_result_put(out, &r);
 	buf_release(&moves);
+}
+
+uint64_t fsm_move_state(struct fsm *m)
+{
+	const struct slot_transfer *transfer = fsm_transfer(m);
+	uint64_t state[5 + MOVES_MAX] = { fsm_last_move(m), transfer ? transfer->phase : 0,
+					  transfer ? m->slots->changes_start : 0,
+					  fsm_shard_count(m), newest_id(m) };
+	struct slot_move move;
+
+	for (uint64_t id = oldest_id(m); load_move(m, id, &move); id++)
+		state[5 + id % MOVES_MAX] = move.phase;
+	return xxh3(state, sizeof state);
+}
+
+uint32_t fsm_key_shard(struct fsm *m, uint64_t key)
+{
+	const uint8_t *table = slot_table_row(m);
+
+	return table ? get_u16(table + TABLE_OWNERS + 2 * slot_of_key(key)) : 0;
 }
 
 /* ---- Commands ---------------------------------------------------------------------------- */

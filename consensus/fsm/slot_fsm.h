@@ -75,6 +75,13 @@ const struct slot_transfer *fsm_transfer(const struct fsm *m);
 /* Returns the ID of the latest move in which the shard took part, or 0. */
 uint64_t fsm_last_move(const struct fsm *m);
 
+/* Returns a hash that changes with each step of a move that the shard drives, receives or queues,
+ * and when the shard discards part of its change log. The progress of a copy does not change it. */
+uint64_t fsm_move_state(struct fsm *m);
+
+/* Returns the shard to which the slot table assigns `key`, given the metadata shard. */
+uint32_t fsm_key_shard(struct fsm *m, uint64_t key);
+
 /* ---- Rows -------------------------------------------------------------------------------- */
 
 #define SLOT_NONE UINT32_MAX

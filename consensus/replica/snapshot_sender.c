@@ -374,6 +374,25 @@ void node_backup_end(struct node *n, uint32_t shard)
 		snapshot_sender_discard(s);
 }
 
+int node_backup_entry(struct node *n, uint32_t shard, uint64_t index, struct entry **out,
+		      struct err *e)
+{
+	struct shard *s = node_shard(n, shard);
+
+	if (!shard_is_healthy(s))
+		return err_set(e, ERR_NOT_FOUND, "this node has no healthy replica of shard %u",
+			       shard);
+	if (index > store_meta(shard_store(s))->applied_index)
+		return err_set(e, ERR_AGAIN, "this node has not applied entry %" PRIu64 " yet",
+			       index);
+	return journal_read(node_journal(n), shard, index, out, e);
+}
+
+void node_backup_keep_entries(struct node *n)
+{
+	journal_keep_recent(node_journal(n), clock_us(node_env(n)->clock));
+}
+
 /* ---- Serving chunks ---------------------------------------------------------------------- */
 
 static void send_gone(struct node *n, const struct chunk_request *req)

@@ -60,6 +60,16 @@ bool node_backup_pinned(struct node *n, uint32_t shard, uint64_t id, struct node
  * and charges nothing, if the caller must wait. */
 bool node_backup_admit(struct node *n, uint32_t bytes);
 
+struct entry;
+/* Reads a committed entry from the journal, blocking on the disk. The caller owns the reference in
+ * *out. Returns 0, ERR_AGAIN if the local replica has yet to apply the entry, ERR_NOT_FOUND if
+ * there is no healthy replica or the journal no longer has the entry, or a read error. */
+int node_backup_entry(struct node *n, uint32_t shard, uint64_t index, struct entry **out,
+		      struct err *e);
+
+/* Keeps recent entries available to node_backup_entry(); see journal_keep_recent(). */
+void node_backup_keep_entries(struct node *n);
+
 /* Creates the subsystem and registers its handlers. node_close() frees it. */
 struct snapshot_sender *snapshot_sender_create(struct node *n);
 

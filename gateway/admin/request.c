@@ -52,6 +52,24 @@ bool admin_require_account(struct admin_req *r)
 	return admin_require_id(r, "account", &r->account);
 }
 
+bool admin_require_shard(struct admin_req *r, uint32_t *shard)
+{
+	uint64_t n;
+
+	if (!admin_require_uint(r, "shard", 0, node_shard_count(r->env->node) - 1, &n))
+		return false;
+	*shard = (uint32_t)n;
+	return true;
+}
+
+bool admin_require_backup(struct admin_req *r)
+{
+	if (r->session->backup_started)
+		return true;
+	admin_fail(r, "rejected", "send the command \"backup\" on this connection first");
+	return false;
+}
+
 bool admin_require_uint(struct admin_req *r, const char *name, uint64_t min, uint64_t max,
 			uint64_t *n)
 {

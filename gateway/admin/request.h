@@ -80,6 +80,12 @@ json_t *admin_id_json(uint64_t id);
 bool admin_require_uint(struct admin_req *r, const char *name, uint64_t min, uint64_t max,
 			uint64_t *n);
 
+/* Reads the request field "shard", which must be the number of an existing shard. */
+bool admin_require_shard(struct admin_req *r, uint32_t *shard);
+
+/* Checks that the connection has sent the command "backup", which is recorded for auditors. */
+bool admin_require_backup(struct admin_req *r);
+
 /* Parses a nonzero ID of 16 lowercase hex digits. Returns false for any other value. */
 bool admin_parse_id(const json_t *v, uint64_t *id);
 

@@ -414,6 +414,8 @@ uint64_t journal_tick(struct journal *j, uint64_t now_us)
 
 	if (j->ring.failed)
 		return UINT64_MAX;
+	if (now_us >= j->ring.keep.until_us)
+		j->ring.keep = (struct jring_keep){ 0 };
 	if (!j->writing && j->queue.head)
 		start_batch(j);
 	full = journal_stalled(j) ||
@@ -506,6 +508,18 @@ int journal_read(struct journal *j, uint32_t shard, uint64_t index, struct entry
 void journal_hold(struct journal *j, uint32_t shard, uint64_t index)
 {
 	jring_use_shard(&j->ring, shard)->hold = index;
+}
+
+void journal_keep_recent(struct journal *j, uint64_t now_us)
+{
+	struct jring_keep *keep = &j->ring.keep;
+
+	if (!keep->until_us || now_us - keep->next_us >= JOURNAL_KEEP_MIN_US) {
+		keep->from_seq = keep->next_seq;
+		keep->next_seq = j->ring.next_file_seq - 1;
+		keep->next_us = now_us;
+	}
+	keep->until_us = now_us + JOURNAL_KEEP_LEASE_US;
 }
 
 uint64_t journal_position(const struct journal *j)

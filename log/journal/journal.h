@@ -152,6 +152,14 @@ uint32_t journal_pinned_by(const struct journal *j);
  * max_bytes. UINT64_MAX releases the hold. */
 void journal_hold(struct journal *j, uint32_t shard, uint64_t index);
 
+#define JOURNAL_KEEP_MIN_US 60000000ull
+#define JOURNAL_KEEP_LEASE_US 600000000ull
+
+/* Retains the entries of all shards for a backup, within the same limit. They are kept from the
+ * previous call on, and for at least JOURNAL_KEEP_MIN_US after they were written. The hold ends
+ * JOURNAL_KEEP_LEASE_US after the last call. `now_us` is monotonic. */
+void journal_keep_recent(struct journal *j, uint64_t now_us);
+
 /* Applies disk pressure limits: the ring may grow by at most grow_bytes, and unless
  * accept_entries is set, journal_submit() rejects entries other than barriers. Initially there
  * are no limits. */

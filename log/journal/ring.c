@@ -2,8 +2,8 @@
  *
  * Files are recycled oldest first, so the live sequence numbers are consecutive. A file can be
  * recycled once every shard has checkpointed past its entries and they are not retained for a
- * lagging follower (journal_hold()). The helper thread preallocates new files by filling them
- * with zeros.
+ * lagging follower (journal_hold()) or a backup (journal_keep_recent()). The helper thread
+ * preallocates new files by filling them with zeros.
  *
  * An oversized ring shrinks by removing its oldest file. No file is recycled until the removal
  * is durable: if the removed file reappeared after a crash, recovery would find a gap after it. */
@@ -154,6 +154,8 @@ static bool file_is_recyclable(const struct jring *ring, const struct jfile *f, 
 
 	if (!f->file_seq)
 		return true;
+	if (!ignore_holds && ring->keep.until_us && f->file_seq >= ring->keep.from_seq)
+		return false;
 	for (s = 0; s < ring->n_shards; s++) {
 		const struct jindex *x = &ring->shards[s];
 
@@ -209,7 +211,7 @@ uint32_t jring_oldest(const struct jring *ring)
 uint32_t jring_next(const struct jring *ring)
 {
 	uint32_t oldest = jring_oldest(ring);
-	/* Ignore follower holds once the ring exceeds 3/4 of max_bytes. Disk pressure alone
+	/* Ignore holds once the ring exceeds 3/4 of max_bytes. Disk pressure alone
 	 * does not override them, because it may be temporary. */
 	bool ignore_holds = !below_max(ring) || ring_bytes(ring) * 4 > ring->cfg.max_bytes * 3;
 

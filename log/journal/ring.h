@@ -36,6 +36,13 @@ struct jring {
 	/* Recycle files up to this sequence number because of corruption; 0 for none. */
 	uint64_t recycle_through;
 
+	/* See journal_keep_recent(). All zeros if there is no such hold. */
+	struct jring_keep {
+		uint64_t from_seq;	    /* Files from this sequence number on are retained. */
+		uint64_t next_seq, next_us; /* The next from_seq, and when it was current. */
+		uint64_t until_us;
+	} keep;
+
 	struct jring_space *space; /* Private to ring.c. */
 };
 

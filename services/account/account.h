@@ -4,6 +4,8 @@
 
 #include "services/operation.h"
 
+#define REMOVAL_PAGE_MAX 1000 /* items in a response to removal_list */
+
 #define TABLE "services/account/account.tbl"
 #include "services/operation_declare.inc"
 

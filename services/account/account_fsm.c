@@ -11,6 +11,7 @@
 #include "base/codec/big_endian.h"
 #include "services/account/device_list_rows.h"
 #include "services/account/fanout_queue.h"
+#include "services/account/removal.h"
 #include "services/events.h"
 
 unsigned account_device_key(uint8_t key[12], uint64_t account, uint32_t device)
@@ -187,6 +188,7 @@ int account_revoke_device(struct fsm *m, uint64_t account, uint32_t device)
 	row_dirty(m->store, device_row);
 	account_update_floor(m, account);
 	services_device_removed(m, account, device);
+	removal_append(m, account, device);
 	fsm_raise(m, EVENT_DEVICE_REMOVED, account);
 	return ST_OK;
 }

@@ -62,6 +62,10 @@ int account_remove_device(struct fsm *m, uint64_t account, uint32_t device);
 /* Likewise, but leaves it to the caller to notify the account's groups. */
 int account_revoke_device(struct fsm *m, uint64_t account, uint32_t device);
 
+/* Erases an account permanently. Returns ST_OK, ST_NOT_FOUND, ST_HELD, or ST_EXISTS if it is
+ * already erased. */
+int account_erase_now(struct fsm *m, uint64_t account, const uint8_t nonce[16]);
+
 /* Sets or clears an ACCOUNT_* bit of an existing account. */
 void account_set_flag(struct fsm *m, uint64_t account, uint32_t flag, bool on);
 

@@ -5,6 +5,7 @@
 #include "services/account/account_fsm.h"
 #include "services/account/fanout_queue.h"
 #include "services/account/quota_fsm.h"
+#include "services/account/removal.h"
 #include "services/events.h"
 
 OP_HANDLER(account_hold)
@@ -26,9 +27,8 @@ OP_HANDLER(account_hold)
 /* Erases an account permanently: removes its devices, deletes its data in all services and notifies
  * its groups. The account row remains, marked ACCOUNT_ERASED, so that compaction deletes the
  * content of the account's records. */
-OP_HANDLER(account_erase)
+int account_erase_now(struct fsm *m, uint64_t account, const uint8_t nonce[16])
 {
-	uint64_t account = req->account;
 	struct account_row *row = account_get_row(m, account);
 	uint32_t devices[DEVICES_MAX];
 	unsigned i;
@@ -60,10 +60,16 @@ OP_HANDLER(account_erase)
 	}
 	services_account_erased(m, account);
 	quota_erase_account(m, account);
+	removal_append(m, account, 0);
 	fsm_raise(m, EVENT_DEVICE_REMOVED, account);
 	m->erased++;
 	fsm_key_verdict_changed(m, account);
-	fsm_add_record(m, RECORD_ERASE, ctx->nonce)->key = account;
+	fsm_add_record(m, RECORD_ERASE, nonce)->key = account;
 	chat_notify_groups(m, account, 0); /* device list epoch 0 announces an erasure */
 	return ST_OK;
+}
+
+OP_HANDLER(account_erase)
+{
+	return account_erase_now(m, req->account, ctx->nonce);
 }

@@ -1,5 +1,6 @@
 /* Tracks, in one row per shard, the records that group fan-out has yet to deliver. */
 #include "services/account/fanout_queue.h"
+#include "base/minmax.h"
 #include "base/proto/message_class.h"
 #include "services/events.h"
 
@@ -37,6 +38,17 @@ int chat_fanout_advance(struct fsm *m, uint64_t offset)
 		row_dirty(m->store, row);
 	}
 	return ST_OK;
+}
+
+void chat_fanout_rewind(struct fsm *m, uint64_t offset)
+{
+	uint64_t first = max_u64(offset, store_trim_offset(m->store));
+	struct fanout_row *row = fanout_row(m);
+
+	if (row && first < row->committed) {
+		row->committed = first;
+		row_dirty(m->store, row);
+	}
 }
 
 bool chat_fanout_pending(struct fsm *m, uint64_t *committed, uint64_t *end)

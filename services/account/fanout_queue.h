@@ -27,6 +27,9 @@ bool chat_fanout_pending(struct fsm *m, uint64_t *committed, uint64_t *end);
 /* Marks the records before `offset` as copied. Returns ST_OK, or ST_BAD_REQUEST beyond the end. */
 int chat_fanout_advance(struct fsm *m, uint64_t offset);
 
+/* Makes fan-out copy the retained records from `offset` on again. Only for a restore. */
+void chat_fanout_rewind(struct fsm *m, uint64_t offset);
+
 /* Appends a record that notifies the account's groups of a new device list, or of its erasure
  * if list_epoch is 0. Returns the record, or NULL if the account is in no group. */
 struct record *chat_notify_groups(struct fsm *m, uint64_t account, uint32_t list_epoch);

@@ -1,8 +1,10 @@
-/* Read-only queries for an account's devices and for pages of its inbox.
+/* Read-only queries for an account's devices, for pages of its inbox, and for the shard's position.
  *
  * An inbox numbers its records from 1 (the field `n`). A device's cursor is the highest number that
  * it has acknowledged, and its epoch is a counter that changes when its tokens are revoked. */
 #include "services/account/account_fsm.h"
+#include "services/account/fanout_queue.h"
+#include "services/account/removal.h"
 
 /* Returns the number of the account's latest inbox record, or 0. */
 uint64_t account_inbox_end(struct fsm *m, uint64_t account)
@@ -124,4 +126,21 @@ OP_HANDLER(inbox_read)
 	}
 	res->records = buf_bytes(&ctx->scratch);
 	return rv;
+}
+
+OP_HANDLER(shard_position)
+{
+	const struct slot_transfer *transfer = fsm_transfer(m);
+	uint64_t committed, end;
+
+	res->index = store_meta(m->store)->applied_index;
+	res->records = store_meta(m->store)->next_offset;
+	store_root(m->store, res->root);
+	res->removals = removal_count(m);
+	res->fanout = chat_fanout_pending(m, &committed, &end) ? committed : res->records;
+	res->shards = fsm_shard_count(m);
+	res->phase = transfer ? transfer->phase : TRANSFER_NONE;
+	res->target = transfer ? transfer->target : 0;
+	res->move_state = fsm_move_state(m);
+	return ST_OK;
 }

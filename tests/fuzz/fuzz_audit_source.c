@@ -24,7 +24,8 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 static const char catalog[] =
-	"{\"format\":2,\"shards\":1,\"initial_shards\":1,\"level\":1,\"epoch\":0,\"cluster_id\":"
+	"{\"format\":3,\"log\":{\"id\":\"0000000000000000\",\"first\":1,\"last\":1},"
+	"\"shards\":1,\"initial_shards\":1,\"level\":1,\"epoch\":0,\"cluster_id\":"
 	"\"00000000000000000000000000000000\",\"shard\":[{\"shard\":0,"
 	"\"files\":[" FILE_ENTRIES "]}]}";
 static const char *const files[] = { "manifest", "rows", "seg", "backup.json", "bundle" };

@@ -1,9 +1,9 @@
-/* Fuzzes the decoders of a cluster backup: the catalog, and the encryption of its files.
+/* Fuzzes the decoders of a cluster backup: the catalog, the log, and the encryption of its files.
  *
  * The fuzzer cannot forge ciphertext, so an encrypted file that is accepted must be the seed. */
 #include "base/assert.h"
-#include "tools/backup/catalog.h"
 #include "tools/backup/cipher.h"
+#include "tools/backup/log.h"
 
 #include <string.h>
 
@@ -32,6 +32,28 @@ static void parse_catalog(const uint8_t *data, size_t size)
 	json_decref(catalog);
 }
 
+/* The input is the part of a log file between its magic string and its checksum. */
+static void parse_log_file(const uint8_t *data, size_t size)
+{
+	struct backup_log_item item = { 0 };
+	uint8_t checksum[SHA256_LEN];
+	struct backup_run run;
+	struct bytes payload;
+	uint64_t term;
+
+	buf_puts(&item.stored, "QUIPUBL1");
+	buf_put(&item.stored, data, size);
+	sha256(item.stored.data, item.stored.len, checksum);
+	buf_put(&item.stored, checksum, sizeof checksum);
+	if (!backup_log_decode(&item, NULL)) {
+		AN(backup_point_shards(&item.file.point) <= SHARDS_MAX);
+		while (backup_run_next(&item.file.runs, &run))
+			while (backup_take_entry(&run.entries, &term, &payload))
+				AN(term && payload.len && payload.len < size);
+	}
+	buf_release(&item.stored);
+}
+
 static void decrypt_file(const uint8_t *data, size_t size)
 {
 	static const uint8_t secret[32];
@@ -54,6 +76,7 @@ static void decrypt_file(const uint8_t *data, size_t size)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	parse_catalog(data, size);
+	parse_log_file(data, size);
 	decrypt_file(data, size);
 	return 0;
 }

@@ -6,14 +6,13 @@
 #define QUIPU_TOOLS_BACKUP_BACKEND_H
 
 #include "base/buf.h"
-#include "base/err.h"
+#include "tools/backup/catalog.h"
 
 #include <stdbool.h>
 
 struct backup_backend;
 
-/* Receives one path of a listing. An error ends the listing. */
-typedef int backup_list_cb(void *arg, const char *path, struct err *e);
+#define BACKUP_TOKEN_LEN 32
 
 struct backup_backend_ops {
 	/* Lists the files. A directory that cannot be part of a backup is listed like a file. */
@@ -37,7 +36,8 @@ struct backup_backend_ops {
 
 struct backup_backend {
 	const struct backup_backend_ops *ops;
-	char *name; /* the directory, or the URL without its parameters */
+	char *name;			  /* the directory, or the URL without its parameters */
+	char token[BACKUP_TOKEN_LEN + 1]; /* identifies the holder of a bucket's lock */
 	/* If set, it is called at least every few seconds during a slow operation. */
 	void (*heartbeat)(void *arg);
 	void *heartbeat_arg;

@@ -25,9 +25,10 @@ static struct dir_backend *to_dir(struct backup_backend *b)
 	return (struct dir_backend *)(void *)b;
 }
 
-static bool is_shard_directory(const char *path)
+static bool is_backup_directory(const char *path)
 {
-	return strspn(path, "0123456789") == 4 && (!path[4] || !strcmp(path + 4, "/seg"));
+	return !strcmp(path, "log") ||
+	       (strspn(path, "0123456789") == 4 && (!path[4] || !strcmp(path + 4, "/seg")));
 }
 
 /* `prefix` is empty or ends with a slash. */
@@ -43,7 +44,7 @@ static int list_below(struct backup_backend *b, const char *prefix, backup_list_
 		char *path = xasprintf("%s%s", prefix, de->d_name), *below = xasprintf("%s/", path);
 		struct stat st;
 
-		if (is_shard_directory(path) &&
+		if (is_backup_directory(path) &&
 		    !fstatat(dirfd(d), de->d_name, &st, AT_SYMLINK_NOFOLLOW) && S_ISDIR(st.st_mode))
 			rv = list_below(b, below, cb, arg, e);
 		else if (!file_is_volume_metadata(de->d_name))

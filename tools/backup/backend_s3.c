@@ -14,12 +14,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define TOKEN_LEN 32
-
 struct s3_backend {
 	struct backup_backend backend; /* must be first */
 	struct s3_client *client;
-	char token[TOKEN_LEN + 1];
 };
 
 static struct s3_backend *to_s3(struct backup_backend *b)
@@ -43,13 +40,13 @@ static int bucket_read(struct backup_backend *b, const char *path, uint64_t offs
 static int bucket_lock(struct backup_backend *b, struct err *e)
 {
 	struct s3_backend *s = to_s3(b);
-	uint8_t random[TOKEN_LEN / 2];
+	uint8_t random[BACKUP_TOKEN_LEN / 2];
 	int rv;
 
 	rand_fill(&rand_real, random, sizeof random);
-	hex_encode(s->token, random, sizeof random);
-	s3_upload_begin(s->client, BACKUP_LOCK, TOKEN_LEN);
-	rv = s3_upload_append(s->client, s->token, TOKEN_LEN, e);
+	hex_encode(b->token, random, sizeof random);
+	s3_upload_begin(s->client, BACKUP_LOCK, BACKUP_TOKEN_LEN);
+	rv = s3_upload_append(s->client, b->token, BACKUP_TOKEN_LEN, e);
 	if (!rv)
 		rv = s3_upload_finish(s->client, e);
 	s3_upload_discard(s->client);
@@ -60,9 +57,10 @@ static int check_lock(struct backup_backend *b, struct err *e)
 {
 	struct buf token = BUF_INIT;
 	uint64_t size;
-	int rv = bucket_read(b, BACKUP_LOCK, 0, TOKEN_LEN, &token, &size, e);
+	int rv = bucket_read(b, BACKUP_LOCK, 0, BACKUP_TOKEN_LEN, &token, &size, e);
 
-	if (!rv && (token.len != TOKEN_LEN || memcmp(token.data, to_s3(b)->token, TOKEN_LEN)))
+	if (!rv &&
+	    (token.len != BACKUP_TOKEN_LEN || memcmp(token.data, b->token, BACKUP_TOKEN_LEN)))
 		rv = err_set(e, ERR_LOCKED,
 			     "cannot write to %s: another backup has started to write to it",
 			     b->name);

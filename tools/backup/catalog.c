@@ -53,6 +53,35 @@ bool backup_is_snapshot_file(const char *path)
 	return false;
 }
 
+void backup_log_name(const char *id, uint64_t number, char out[BACKUP_PATH_MAX])
+{
+	snprintf(out, BACKUP_PATH_MAX, "log/%s-%012" PRIu64 ".log", id, number);
+}
+
+static bool is_log_id(const char *text)
+{
+	return strspn(text, "0123456789abcdef") == BACKUP_LOG_ID - 1;
+}
+
+bool backup_is_log_file(const char *path)
+{
+	const char *number;
+
+	if (strncmp(path, "log/", 4) || !is_log_id(path + 4) || path[3 + BACKUP_LOG_ID] != '-')
+		return false;
+	number = path + 4 + BACKUP_LOG_ID;
+	return strspn(number, "0123456789") == 12 &&
+	       (!strcmp(number + 12, ".log") || !strcmp(number + 12, ".log.part"));
+}
+
+uint64_t backup_log_number(const char *path, const char *id)
+{
+	if (!backup_is_log_file(path) || strncmp(path + 4, id, BACKUP_LOG_ID - 1) ||
+	    strstr(path, ".part"))
+		return 0;
+	return strtoull(path + 4 + BACKUP_LOG_ID, NULL, 10);
+}
+
 /* ---- backup.json ------------------------------------------------------------------- */
 
 /* Returns the path of a file entry, or NULL if it is invalid or could escape the directory. */
@@ -107,6 +136,24 @@ uint32_t backup_initial_shards(const json_t *catalog)
 	return is_u32(n) ? (uint32_t)json_integer_value(n) : 0;
 }
 
+struct backup_log_range backup_log_range(const json_t *catalog)
+{
+	const json_t *log = json_object_get(catalog, "log");
+	const char *id = json_string_value(json_object_get(log, "id"));
+
+	return (struct backup_log_range){
+		.id = id ? id : "",
+		.first = (uint64_t)json_integer_value(json_object_get(log, "first")),
+		.last = (uint64_t)json_integer_value(json_object_get(log, "last")),
+	};
+}
+
+static bool log_range_is_valid(struct backup_log_range log)
+{
+	return is_log_id(log.id) && !log.id[BACKUP_LOG_ID - 1] && log.first &&
+	       log.first <= log.last && log.last <= U53_MAX;
+}
+
 /* Returns a description of the first violated rule, or NULL if the catalog is valid. */
 static const char *validate_catalog(const json_t *o)
 {
@@ -124,6 +171,8 @@ static const char *validate_catalog(const json_t *o)
 		return "\"initial_shards\" must be from 1 to \"shards\"";
 	if (!is_u32(json_object_get(o, "level")) || !is_u32(json_object_get(o, "epoch")))
 		return "level and epoch must be unsigned 32-bit numbers";
+	if (!log_range_is_valid(backup_log_range(o)))
+		return "\"log\" must have an ID and a range of files";
 	json_array_foreach(list, i, s) {
 		error = validate_shard_entry(s, seen, n);
 		if (error)

@@ -1,5 +1,6 @@
 /* The catalog and the file names of a backup (docs/reference/disk-format.md). The catalog,
- * backup.json, lists every file of the backup with the size and SHA-256 hash of its plaintext. */
+ * backup.json, lists every file of the snapshots with the size and SHA-256 hash of its plaintext,
+ * and names the log that follows them (log.h). */
 #ifndef QUIPU_TOOLS_BACKUP_CATALOG_H
 #define QUIPU_TOOLS_BACKUP_CATALOG_H
 
@@ -8,12 +9,16 @@
 
 #include <jansson.h>
 
-#define BACKUP_FORMAT 2
+#define BACKUP_FORMAT 3
 #define BACKUP_JSON "backup.json"
 #define BACKUP_LOCK "lock"
 #define BACKUP_JSON_MAX (256u << 20) /* bytes */
 #define BACKUP_PATH_MAX 128	     /* buffer size for a path relative to the backup */
 #define BACKUP_SHA 65		     /* buffer size for a SHA-256 hash in hexadecimal */
+#define BACKUP_LOG_ID 17	     /* buffer size for the ID of a log in hexadecimal */
+
+/* Receives one path of a listing. An error ends the listing. */
+typedef int backup_list_cb(void *arg, const char *path, struct err *e);
 
 /* Builds the relative path for file number `file` of a snapshot (log/snapshot/snapshot.h). The path
  * identifies the contents: an unchanged file has the same path in every backup, which makes
@@ -23,6 +28,23 @@ void backup_manifest_name(const struct snap_manifest *m, char out[BACKUP_PATH_MA
 
 /* Returns true if `path` has the form of a snapshot file in a backup, or of its temporary file. */
 bool backup_is_snapshot_file(const char *path);
+
+/* Builds the relative path of a log file. Numbers start at 1. */
+void backup_log_name(const char *id, uint64_t number, char out[BACKUP_PATH_MAX]);
+
+/* Returns the number of the file `path` if it belongs to the log `id`, and otherwise 0. */
+uint64_t backup_log_number(const char *path, const char *id);
+
+/* Returns true if `path` has the form of a file of any log, or of its temporary file. */
+bool backup_is_log_file(const char *path);
+
+/* The log that a catalog names. */
+struct backup_log_range {
+	const char *id; /* borrowed */
+	uint64_t first; /* the oldest file that a restore needs */
+	uint64_t last;	/* the first restore point after all snapshots; later files may exist */
+};
+struct backup_log_range backup_log_range(const json_t *catalog);
 
 /* Parses a catalog and validates its shard and file lists. The caller owns *out. Returns 0,
  * ERR_FORMAT, ERR_VERSION, or ERR_PERM if the catalog is encrypted. */

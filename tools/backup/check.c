@@ -75,16 +75,35 @@ static bool root_equals(const tlog_hash root, const json_t *hex)
 	       !strcmp(hex_encode(text, root, SHA256_LEN), json_string_value(hex));
 }
 
+static uint64_t previous_records(const struct backup_check *c)
+{
+	return (uint64_t)json_integer_value(json_object_get(c->previous, "records"));
+}
+
+static int refuse_history(const struct backup_check *c, struct err *e)
+{
+	return err_set(e, ERR_EXISTS,
+		       "the source's log (%" PRIu64 " records) does not continue the log in the "
+		       "existing backup (%" PRIu64 " records); " BACKUP_HISTORY_ADVICE,
+		       c->manifest->leaves, previous_records(c));
+}
+
+int backup_check_manifest(const struct backup_check *c, struct err *e)
+{
+	if (!previous_records(c) || c->manifest->leaves > previous_records(c) ||
+	    root_equals(c->manifest->root, json_object_get(c->previous, "root")))
+		return 0;
+	return refuse_history(c, e);
+}
+
 static bool continues_history(struct backup_check *c, struct tree_prefix *previous)
 {
 	const json_t *exact = json_object_get(c->previous, "root");
 	const json_t *aligned = json_object_get(c->previous, "aligned_root");
 	tlog_hash root;
 
-	if (!previous->size)
-		return true;
-	if (c->manifest->leaves <= previous->size)
-		return root_equals(c->manifest->root, exact);
+	if (!previous->size || c->manifest->leaves <= previous->size)
+		return !backup_check_manifest(c, NULL);
 	if (tree_prefix_root(previous, root))
 		return root_equals(root, exact);
 	if (json_string_length(aligned) && aligned_root(previous, root))
@@ -95,12 +114,11 @@ static bool continues_history(struct backup_check *c, struct tree_prefix *previo
 
 static int verify_file(struct backup_check *c, struct file_pass *p, struct err *e)
 {
-	uint64_t records = (uint64_t)json_integer_value(json_object_get(c->previous, "records"));
 	struct snap_stream stream = { read_bytes, on_row, p, c->tree };
 	char path[BACKUP_PATH_MAX];
 	tlog_hash root;
 
-	p->previous.size = records;
+	p->previous.size = previous_records(c);
 	p->current.size = c->manifest->leaves;
 	if (snap_verify_file(c->manifest, (uint32_t)c->file, &stream, e)) {
 		backup_name(c->manifest, (uint32_t)c->file, path);
@@ -110,11 +128,7 @@ static int verify_file(struct backup_check *c, struct file_pass *p, struct err *
 	if (c->file)
 		return 0;
 	if (!continues_history(c, &p->previous))
-		return err_set(e, ERR_EXISTS,
-			       "the source's log (%" PRIu64 " records) does not continue the log "
-			       "in the existing backup (%" PRIu64
-			       " records); " BACKUP_HISTORY_ADVICE,
-			       c->manifest->leaves, records);
+		return refuse_history(c, e);
 	if (aligned_root(&p->current, root))
 		hex_encode(c->aligned_root, root, SHA256_LEN);
 	return 0;

@@ -26,6 +26,10 @@ struct backup_check {
 	struct frontier tree; /* see struct snap_stream */
 };
 
+/* Compares the logs as far as the manifest allows, for a caller that may not check file 0. Returns
+ * 0 or ERR_EXISTS. */
+int backup_check_manifest(const struct backup_check *check, struct err *e);
+
 /* Reads all `bytes` bytes of a file from `source`, and checks them unless `check` is NULL. Returns
  * 0, the source's error, ERR_CORRUPT, or ERR_EXISTS if the log does not continue `previous`. */
 int backup_check_file(struct backup_check *check, uint64_t bytes, backup_source_cb *source,

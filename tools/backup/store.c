@@ -27,7 +27,7 @@ struct backup_store {
 	json_t *previous; /* the catalog that an update replaces, or NULL */
 
 	/* During an update. The JSON objects are maps whose keys are paths. */
-	json_t *present; /* the snapshot files that exist */
+	json_t *present; /* the snapshot and log files that exist */
 	json_t *listed;	 /* the entries of the current catalog; NULL if there is none */
 };
 
@@ -60,6 +60,18 @@ int backup_store_open(struct backup_store **out, const struct backup_options *op
 	s->backend->heartbeat_arg = options->heartbeat_arg;
 	*out = s;
 	return 0;
+}
+
+int backup_store_share(struct backup_store **out, const struct backup_store *s, struct err *e)
+{
+	struct backup_options options = s->options;
+	int rv;
+
+	options.progress = NULL;
+	rv = backup_store_open(out, &options, e);
+	if (!rv)
+		memcpy((*out)->backend->token, s->backend->token, BACKUP_TOKEN_LEN);
+	return rv;
 }
 
 void backup_store_close(struct backup_store *s)
@@ -222,11 +234,22 @@ static int check_file(struct file_reader *r, struct backup_check *check, struct 
 	return rv;
 }
 
+int backup_get(struct backup_store *s, const char *path, size_t max, struct buf *out, struct err *e)
+{
+	struct file_reader r = reader_of(s, path, 0, NULL);
+
+	return read_whole(&r, max, out, e);
+}
+
+int backup_list(struct backup_store *s, backup_list_cb *cb, void *arg, struct err *e)
+{
+	return s->backend->ops->list(s->backend, cb, arg, e);
+}
+
 int backup_load(struct backup_store *s, json_t **out, struct err *e)
 {
-	struct file_reader r = reader_of(s, BACKUP_JSON, 0, NULL);
 	struct buf text = BUF_INIT;
-	int rv = read_whole(&r, BACKUP_JSON_MAX, &text, e);
+	int rv = backup_get(s, BACKUP_JSON, BACKUP_JSON_MAX, &text, e);
 
 	*out = NULL;
 	if (!rv && backup_parse(text.data, text.len, out, e))
@@ -280,49 +303,6 @@ int backup_manifest(struct backup_store *s, const json_t *shard, struct snap_man
 		snap_release(m);
 	buf_release(&bytes);
 	return rv;
-}
-
-/* Counts an invalid file. Returns an error only if the bucket has failed, and not the file. */
-static int count_failure(const struct err *failure, unsigned *n_failed, struct err *e)
-{
-	if (failure->code == ERR_UNAVAILABLE || !(*n_failed)++)
-		*e = *failure;
-	return failure->code == ERR_UNAVAILABLE ? ERR_UNAVAILABLE : 0;
-}
-
-static int verify_shard(struct backup_store *s, const json_t *shard, unsigned *n_failed,
-			struct err *e)
-{
-	struct snap_manifest m;
-	struct backup_check check = { .manifest = &m };
-	const json_t *entry;
-	struct err failure;
-	size_t i;
-	int rv = 0;
-
-	if (backup_manifest(s, shard, &m, &failure))
-		return count_failure(&failure, n_failed, e);
-	json_array_foreach(json_object_get(shard, "files"), i, entry) {
-		struct file_reader r = reader_of_entry(s, entry);
-
-		check.file = json_integer_value(json_object_get(entry, "file"));
-		if (check_file(&r, &check, &failure) && (rv = count_failure(&failure, n_failed, e)))
-			break;
-	}
-	snap_release(&m);
-	return rv;
-}
-
-int backup_verify(struct backup_store *s, const json_t *catalog, unsigned *n_failed, struct err *e)
-{
-	const json_t *shard;
-	size_t i;
-
-	*n_failed = 0;
-	json_array_foreach(json_object_get(catalog, "shard"), i, shard)
-		if (verify_shard(s, shard, n_failed, e))
-			return e->code;
-	return *n_failed ? ERR_CORRUPT : 0;
 }
 
 /* ---- Writing ----------------------------------------------------------------------------- */
@@ -423,7 +403,7 @@ static int on_listed_file(void *arg, const char *path, struct err *e)
 	if (json_object_size(s->present) == LISTED_FILES_MAX)
 		return err_set(e, ERR_TOO_LARGE, "cannot list %s: it has more than %d files",
 			       s->backend->name, LISTED_FILES_MAX);
-	if (backup_is_snapshot_file(path)) {
+	if (backup_is_snapshot_file(path) || backup_is_log_file(path)) {
 		json_object_set_new(s->present, path, json_true());
 		return 0;
 	}
@@ -441,7 +421,7 @@ static int list_files(struct backup_store *s, struct err *e)
 {
 	json_decref(s->present);
 	s->present = json_object();
-	return s->backend->ops->list(s->backend, on_listed_file, s, e);
+	return backup_list(s, on_listed_file, s, e);
 }
 
 static void index_catalog(struct backup_store *s, const json_t *catalog)
@@ -501,6 +481,11 @@ int backup_update_begin(struct backup_store *s, const json_t *cluster, struct er
 	return rv ? rv : inspect_destination(s, cluster, e);
 }
 
+const json_t *backup_current(const struct backup_store *s)
+{
+	return s->previous;
+}
+
 const json_t *backup_previous_shard(const struct backup_store *s, uint32_t shard)
 {
 	const json_t *entry;
@@ -521,9 +506,8 @@ bool backup_reuse(struct backup_store *s, const char *path, uint64_t bytes,
 
 	if (!json_object_get(s->present, path))
 		return false;
-	/* A listed object passed its check when it was written. */
-	if (backup_entry_bytes(entry) == bytes && s3_is_url(s->options.location) &&
-	    !s->options.check_objects) {
+	/* A listed file passed its check when it was written. */
+	if (backup_entry_bytes(entry) == bytes && s->options.trust_catalog) {
 		memcpy(sha, backup_entry_sha(entry), BACKUP_SHA);
 		report_progress(s, bytes, false);
 		return true;
@@ -574,18 +558,41 @@ int backup_update_commit(struct backup_store *s, const json_t *catalog, struct e
 		rv = check_restorable(s, &text, e);
 	if (!rv)
 		rv = backup_put(s, BACKUP_JSON, &text, sha, e);
+	if (!rv) {
+		json_decref(s->previous);
+		s->previous = json_deep_copy(catalog);
+	}
+	index_catalog(s, s->previous);
 	free(json);
 	return rv;
 }
 
-int backup_update_prune(struct backup_store *s, struct err *e)
+int backup_remove(struct backup_store *s, const char *path, struct err *e)
+{
+	return s->backend->ops->remove(s->backend, path, e);
+}
+
+static bool is_obsolete(const struct backup_store *s, const char *path, bool keep_sealed)
+{
+	struct backup_log_range log = backup_log_range(s->previous);
+
+	if (backup_is_log_file(path))
+		return !s->previous || backup_log_number(path, log.id) < log.first;
+	if (keep_sealed && strstr(path, "/seg/") && !strstr(path, ".open."))
+		return false;
+	return backup_is_snapshot_file(path) && !json_object_get(s->listed, path);
+}
+
+int backup_update_prune(struct backup_store *s, bool keep_sealed, struct err *e)
 {
 	const json_t *value;
 	const char *path;
+	void *next;
 	int rv = 0;
 
-	json_object_foreach(s->present, path, value)
-		if (!rv && backup_is_snapshot_file(path) && !json_object_get(s->listed, path))
-			rv = s->backend->ops->remove(s->backend, path, e);
+	json_object_foreach_safe(s->present, next, path,
+				 value) if (!rv && is_obsolete(s, path, keep_sealed) &&
+					    !(rv = backup_remove(s, path, e)))
+		json_object_del(s->present, path);
 	return rv;
 }

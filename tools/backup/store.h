@@ -1,4 +1,4 @@
-/* Reads, verifies and updates a cluster backup in a directory or an S3 bucket, with optional
+/* Reads and updates a cluster backup in a directory or an S3 bucket, with optional
  * encryption. Callers see only plaintext.
  *
  * An update never changes an intact file of the previous backup. It adds the new files, replaces
@@ -24,9 +24,8 @@ struct backup_options {
 	/* Counts the bytes that are verified, reused or written, and limits the rate of writing.
 	 * May be NULL. */
 	struct progress *progress;
-	/* An update reads each existing file of a directory before it reuses the file. With this
-	 * flag, it also downloads the objects of a bucket. */
-	bool check_objects;
+	/* An update reuses the files that the previous catalog lists without reading them. */
+	bool trust_catalog;
 	/* If set, it is called at least every few seconds during a slow operation. */
 	void (*heartbeat)(void *arg);
 	void *heartbeat_arg;
@@ -35,6 +34,9 @@ struct backup_options {
 /* Loads the keys, but does not access the backup yet. Copies *options. */
 int backup_store_open(struct backup_store **out, const struct backup_options *options,
 		      struct err *e);
+/* Opens the backup of `s` again, so that two files can be written at a time. The new store shares
+ * the lock that `s` holds, and neither reports progress nor limits its rate. */
+int backup_store_share(struct backup_store **out, const struct backup_store *s, struct err *e);
 void backup_store_close(struct backup_store *s); /* `s` may be NULL */
 
 /* Returns the location without its parameters, for messages. */
@@ -49,9 +51,13 @@ int backup_load(struct backup_store *s, json_t **out, struct err *e);
 int backup_manifest(struct backup_store *s, const json_t *shard, struct snap_manifest *m,
 		    struct err *e);
 
-/* Checks every file of `catalog` as a restore does. If some are missing or invalid, returns
- * ERR_CORRUPT, counts them in *n_failed and describes the first one in `e`. */
-int backup_verify(struct backup_store *s, const json_t *catalog, unsigned *n_failed, struct err *e);
+/* Appends the contents of a file that the catalog does not list. Errors: ERR_NOT_FOUND,
+ * ERR_CORRUPT, and ERR_FORMAT if it has more than `max` bytes. */
+int backup_get(struct backup_store *s, const char *path, size_t max, struct buf *out,
+	       struct err *e);
+
+/* Passes the paths of all files to `cb`, in any order. */
+int backup_list(struct backup_store *s, backup_list_cb *cb, void *arg, struct err *e);
 
 /* Copies the file of the catalog entry `entry` to `path` in another store, if it is intact. */
 int backup_copy(struct backup_store *from, const json_t *entry, struct backup_store *to,
@@ -63,6 +69,9 @@ int backup_copy(struct backup_store *from, const json_t *entry, struct backup_st
  * a cluster with the same "cluster_id" and "shards" as the object `cluster`. Fails like
  * backup_load(), or with ERR_EXISTS or ERR_LOCKED. */
 int backup_update_begin(struct backup_store *s, const json_t *cluster, struct err *e);
+
+/* Returns the catalog (borrowed) that the next commit replaces, or NULL. */
+const json_t *backup_current(const struct backup_store *s);
 
 /* Returns a shard's entry (borrowed) in the catalog that the update replaces, or NULL. */
 const json_t *backup_previous_shard(const struct backup_store *s, uint32_t shard);
@@ -83,7 +92,10 @@ int backup_put(struct backup_store *s, const char *path, const struct buf *conte
  * that it agrees with its manifests. The caller must have called backup_set_checksum(). */
 int backup_update_commit(struct backup_store *s, const json_t *catalog, struct err *e);
 
-/* After a commit, deletes the files of earlier and interrupted backups. Keeps unrelated files. */
-int backup_update_prune(struct backup_store *s, struct err *e);
+int backup_remove(struct backup_store *s, const char *path, struct err *e);
+
+/* Deletes the files of earlier and interrupted backups, and keeps unrelated files. With
+ * `keep_sealed`, it also keeps the sealed segments, which the next update may reuse. */
+int backup_update_prune(struct backup_store *s, bool keep_sealed, struct err *e);
 
 #endif

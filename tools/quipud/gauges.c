@@ -138,6 +138,7 @@ void gauges_init(const struct conf *conf)
 
 	start_s = clock_wall_ms(&clock_real) / 1000;
 	metric_series_add(metric_series(M_BUILD_INFO, identity), 1);
+	metric_set(M_BACKUP_EXPECTED, conf->backup.location[0] != 0);
 	/* Prometheus sees no increase in a counter whose first sample is 1. */
 	for (size_t i = 0; i < sizeof corruptions / sizeof corruptions[0]; i++)
 		metric_add_label(M_CORRUPTIONS_DETECTED, corruptions[i], 0);

@@ -31,20 +31,6 @@
 
 #define READ_BACKLOG_MAX 4 /* unsent responses per connection; bounds the memory for reads */
 
-static bool require_shard(struct admin_req *r, uint32_t *shard)
-{
-	const json_t *v = json_object_get(r->in, "shard");
-	json_int_t n = json_integer_value(v);
-
-	if (!json_is_integer(v) || n < 0 || n >= node_shard_count(r->env->node)) {
-		admin_fail(r, "bad-request", "\"shard\" must be a number below %u",
-			   node_shard_count(r->env->node));
-		return false;
-	}
-	*shard = (uint32_t)n;
-	return true;
-}
-
 void admin_backup(struct admin_req *r)
 {
 	json_t *o = json_object(), *nodes = json_array();
@@ -87,7 +73,7 @@ void admin_backup_index(struct admin_req *r)
 	struct router_call *c;
 	uint32_t shard;
 
-	if (!require_shard(r, &shard))
+	if (!admin_require_shard(r, &shard))
 		return;
 	c = admin_new_call(r, on_read_index);
 	if (!c)
@@ -106,7 +92,7 @@ void admin_backup_shard(struct admin_req *r)
 	uint32_t shard;
 	int rv;
 
-	if (!require_shard(r, &shard))
+	if (!admin_require_shard(r, &shard))
 		return;
 	if (!json_is_integer(v) || json_integer_value(v) < 1) {
 		admin_fail(r, "bad-request",
@@ -223,7 +209,7 @@ static bool parse_read(struct admin_req *r, struct file_read *job)
 		return false;
 	}
 	job->snapshot = get_be64(id);
-	if (!require_shard(r, &job->shard) ||
+	if (!admin_require_shard(r, &job->shard) ||
 	    !require_pinned(r, job->shard, job->snapshot, &info) ||
 	    !admin_require_uint(r, "file", 0, snap_files(info.manifest) - 1, &file))
 		return false;
@@ -241,11 +227,7 @@ void admin_backup_read(struct admin_req *r)
 {
 	struct file_read parsed = { .r = r }, *job;
 
-	if (!r->session->backup_started) {
-		admin_fail(r, "rejected", "send the command \"backup\" on this connection first");
-		return;
-	}
-	if (!parse_read(r, &parsed))
+	if (!admin_require_backup(r) || !parse_read(r, &parsed))
 		return;
 	if (admin_backlog(r) > READ_BACKLOG_MAX ||
 	    !node_backup_admit(r->env->node, (uint32_t)parsed.length)) {
@@ -265,7 +247,7 @@ void admin_backup_end(struct admin_req *r)
 {
 	uint32_t shard;
 
-	if (!require_shard(r, &shard))
+	if (!admin_require_shard(r, &shard))
 		return;
 	node_backup_end(r->env->node, shard);
 	metric_set(M_BACKUP_LAST, clock_wall_ms(r->env->clock) / 1000);

@@ -8,16 +8,6 @@
 
 #include <stdlib.h>
 
-static bool require_shard(struct admin_req *r, uint32_t *shard)
-{
-	uint64_t n;
-
-	if (!admin_require_uint(r, "shard", 0, node_shard_count(r->env->node) - 1, &n))
-		return false;
-	*shard = (uint32_t)n;
-	return true;
-}
-
 static void respond(struct admin_req *r, int rv, const char *reason)
 {
 	if (!rv)
@@ -79,7 +69,7 @@ void admin_scrub(struct admin_req *r)
 	int rv;
 
 	if (single_shard) {
-		if (!require_shard(r, &i))
+		if (!admin_require_shard(r, &i))
 			return;
 		end = i + 1;
 	}
@@ -108,7 +98,7 @@ void admin_repair(struct admin_req *r)
 	struct err e = { 0 };
 	uint32_t shard;
 
-	if (!require_shard(r, &shard))
+	if (!admin_require_shard(r, &shard))
 		return;
 	if (force && !json_is_boolean(force))
 		admin_fail(r, "bad-request", "\"force\" must be true or false");
@@ -170,7 +160,7 @@ void admin_verify(struct admin_req *r)
 	struct node_verify *v;
 	uint32_t shard;
 
-	if (!require_shard(r, &shard))
+	if (!admin_require_shard(r, &shard))
 		return;
 	v = xcalloc(1, sizeof *v);
 	v->cb = on_verified;

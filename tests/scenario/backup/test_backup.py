@@ -17,8 +17,8 @@ import pytest
 from support.api.device import device_of, new_accounts
 from support.api.traffic import Sender, read_all
 from support.audit.forgery import write_catalog
-from support.ctl.backup import backup, files, restore, verify
-from support.programs import quipuctl
+from support.ctl.backup import backup, catalog, config, files, restore, settings_of, verify
+from support.programs import ctl_json, quipuctl
 from support.server import Admin, AdminError, Cluster, Node, Process
 from support.testenv import WAIT_S
 from support.waiting import until
@@ -74,8 +74,9 @@ def test_second_backup_is_incremental(backed_up, tmp_path):
     incremental = backup(cluster, dest)     # nothing was written in between
     assert incremental["reused"] > 0
     verify(dest)
-    listed = {f["path"] for s in json.loads((dest / "backup.json").read_text())["shard"]
-              for f in s["files"]}
+    listed = {f["path"] for s in catalog(dest)["shard"] for f in s["files"]}
+    log = catalog(dest)["log"]
+    listed |= {f"log/{log['id']}-{n:012}.log" for n in range(log["first"], log["last"] + 1)}
     assert {str(p) for p in files(dest)} == listed | {"backup.json", "lock"}
 
 
@@ -201,8 +202,7 @@ def test_summary_states_the_start_time_although_shards_are_empty(node, tmp_path)
                    quipuctl("backup", "verify", tmp_path / "to")):
         stated = re.search(r"complete up to (\S+)Z$", result.stdout).group(1)
         assert started <= datetime.fromisoformat(stated + "+00:00").timestamp() <= time.time()
-    catalog = json.loads((tmp_path / "to/backup.json").read_text())
-    assert min(s["clock"] for s in catalog["shard"]) == 0
+    assert min(s["clock"] for s in catalog(tmp_path / "to")["shard"]) == 0
 
 
 def pin_snapshot(admin):
@@ -248,6 +248,9 @@ def test_node_serves_only_the_files_of_a_pinned_snapshot(node):
                 admin("backup-read", **request | changes)
 
         assert_refused('send the command "backup"')     # which is recorded for auditors
+        for command in ("backup-entries", "backup-removals"):
+            with pytest.raises(AdminError, match='send the command "backup"'):
+                admin(command, shard=0, first=1, last=1, end=1)
         admin("backup")
         rows = urlsafe_b64decode(admin("backup-read", **request)["data"] + "==")
         assert rows.startswith(b"QUIPURS1") and len(rows) == request["length"]
@@ -284,24 +287,6 @@ def test_node_limits_the_rate_of_reads(tmp_path):
 
 
 # ---- restore ----------------------------------------------------------------------
-
-def config(path, settings):
-    """Writes a list of --set values as a configuration file."""
-    sections = {}
-    for setting in settings:
-        name, value = setting.split("=", 1)
-        section, key = name.split(".", 1)
-        sections.setdefault(section, []).append(f"{key} = {value}")
-    path.write_text("".join(f"[{s}]\n" + "\n".join(rows) + "\n"
-                            for s, rows in sections.items()))
-    return path
-
-
-def settings_of(node):
-    args = list(map(str, node.args))
-    return [args[i + 1] for i, a in enumerate(args) if a == "--set"] + \
-        [f"node.data={node.data}"]
-
 
 def assert_consistent_prefix(inbox, original, before):
     """The restored inbox is a prefix of the original one, and contains every message that was
@@ -383,6 +368,55 @@ def test_restore_into_three_nodes(backed_up, tmp_path):
         cluster.nodes[1].kill()
         cluster.nodes[1].start(wait=False)
         cluster.wait_ready()
+
+
+def test_nodes_whose_peers_differ_are_not_restored_into_separate_clusters(tmp_path):
+    """Node 3 has joined and node 2 has left, so no two configurations have the same [peers]."""
+    dest = tmp_path / "to"
+    with Cluster(n=2, shards=1) as cluster:
+        ctl_json(cluster.any(), "node", "add", 3, "--addr", cluster.peer_address(3))
+        cluster.joining_node(3).start()
+        ctl_json(cluster.any(), "node", "decommission", 2, "--wait")
+        cluster.nodes.pop(2).kill()
+        if any(n["id"] == 2 for n in cluster.any().admin("node-list")["nodes"]):
+            ctl_json(cluster.any(), "node", "forget", 2)
+        account, _ = cluster.any().account()
+        backup(cluster, dest)
+        for node in cluster.running():
+            node.kill()
+            shutil.rmtree(node.data)
+
+        def attempt(node, *args):
+            return quipuctl("restore", "--from", dest, "--epoch", 7, *args, "--config",
+                            config(tmp_path / "n.ini", settings_of(node)))
+
+        for node in cluster.nodes.values():
+            refused = attempt(node)
+            assert refused.returncode == 1 and "but the backup has 1,3" in refused.stderr
+            assert "--nodes lists 1,3" in attempt(node, "--nodes", "1,3").stderr
+            assert not node.data.exists()
+        peers = re.findall(r"^(\d+) = (\S+)$", refused.stderr, re.M)
+        assert peers == [(str(i), cluster.peer_address(i)) for i in (1, 3)]
+        for node in cluster.nodes.values():
+            others = [s for s in settings_of(node) if not s.startswith("peers.")]
+            path = config(tmp_path / f"{node.data.name}.ini",
+                          others + [f"peers.{i}={address}" for i, address in peers])
+            restore(dest, "--config", path, "--epoch", 7)
+            node.args = ["--config", path, "--listen", "127.0.0.1:0"]
+        for node in cluster.nodes.values():
+            node.start(wait=False)
+        cluster.wait_ready()
+        assert cluster.nodes[3].admin("device-add", account=account)["device"] == 2
+
+
+def test_other_nodes_than_those_of_the_backup_must_be_named(backed_up, tmp_path):
+    old, dest, *_ = backed_up
+    path = config(tmp_path / "n.ini", [f"node.data={tmp_path}/data", "node.id=7",
+                                       f"peers.7={old.peer_address(7)}", f"tls.ca={old.dir}/ca.crt",
+                                       f"tls.cert={old.dir}/node-1.crt",
+                                       f"tls.key={old.dir}/node-1.key"])
+    assert "--nodes" in quipuctl("restore", "--from", dest, "--config", path).stderr
+    assert restore(dest, "--config", path, "--nodes", "7")["node"] == 7
 
 
 def test_restore_of_a_corrupt_backup_leaves_no_usable_node(backed_up, tmp_path):

@@ -2,24 +2,22 @@
 tests/scale/test_split.py covers clusters and crashes."""
 
 import asyncio
-import json
 import os
 import re
 import resource
 import select
 import socket
 import subprocess
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import pytest
 
 from support.api.device import new_accounts
 from support.api.traffic import read_inbox, send_all
-from support.ctl.backup import restore, verify
+from support.ctl.backup import admin_relay, restore
 from support.ctl.shards import shares
 from support.node_state import actions
-from support.programs import ctl_json, quipuctl
+from support.programs import CTL, ctl_json, quipuctl, run
 from support.server import AdminError, Node
 from support.testenv import BUILD, WAIT_S
 from support.waiting import until
@@ -104,24 +102,23 @@ def test_cancelled_move_fails_the_waiting_command_and_can_be_repeated(small):
     assert "already serves" in quipuctl("--data", small.data, "slots", "cancel", "2").stderr
 
 
-def test_backup_fails_if_slots_move_between_its_snapshots(small, work_dir):
-    dest, path = work_dir / "backup", str(work_dir / "relay.sock")
-    first = ctl_json(small, "backup", "--to", dest)
-    with (socket.socket(socket.AF_UNIX) as relay, socket.socket(socket.AF_UNIX) as upstream,
-          ThreadPoolExecutor() as pool):
-        relay.bind(path)
-        relay.listen()
-        relay.settimeout(WAIT_S)
-        upstream.connect(str(small.data / "admin.sock"))
-        backup = pool.submit(quipuctl, "--socket", path, "backup", "--to", dest)
-        with relay.accept()[0] as client, upstream.makefile("rb") as responses:
-            for line in client.makefile("rb"):
-                if json.loads(line) == {"command": "backup-index", "shard": 1}:
-                    ctl_json(small, "slots", "move", "0-99", "0", "--all", "--wait")
-                upstream.sendall(line)
-                client.sendall(responses.readline())
-    assert backup.result().returncode == 1 and "during resharding" in backup.result().stderr
-    assert verify(dest)["started_ms"] == first["started_ms"]
+def test_backup_is_complete_although_slots_move_between_its_snapshots(small, work_dir):
+    accounts = [small.account()[0] for _ in range(24)]
+    assert {small.admin("account", account=a)["shard"] for a in accounts} == {0, 1}
+
+    def move_before_the_second_snapshot(request, forward):
+        if request == {"command": "backup-index", "shard": 1}:
+            ctl_json(small, "slots", "move", "0-16383", "0", "--all", "--wait")
+        return forward()
+
+    with admin_relay(work_dir / "relay", small, move_before_the_second_snapshot):
+        run([CTL, "--socket", work_dir / "relay", "backup", "--to", work_dir / "backup"])
+    restore(work_dir / "backup", "--data", work_dir / "restored")
+    restored = Node(work_dir / "restored", [f"node.keys={small.data}"]).start()
+    try:
+        assert {restored.admin("account", account=a)["shard"] for a in accounts} == {0}
+    finally:
+        restored.finish()
 
 
 def test_shard_is_not_added_without_descriptors(fresh_node):

@@ -177,7 +177,7 @@ class BackupLog(Log):
                 len(frames), records[-1].lamport, records[-1].time) + self.chain +
                 msglog.root(leaves[:end]) + index[-8:]).ljust(PAGE - 8, b"\0"))
         self.open_segment = (NONE, 0, 0) if sealed else (base, size, size - PAGE)
-        self.rows[SEGMENT, be64(base)] = struct.pack("<4Q2I", number, end, size, size - PAGE,
+        self.rows[SEGMENT, be64(base)] = struct.pack("<4Q2I8x", number, end, size, size - PAGE,
                                                      generation, sealed)
         name = f"seg/{base:016x}.{generation}.{end}{'' if sealed else '.open'}"
         return (struct.pack("<4Q2I", base, end, size, len(index), generation, sealed) + self.chain,
@@ -243,6 +243,9 @@ class BackupLog(Log):
     def _write_files(self, files, root):
         for old in self.entry["files"]:
             (self.directory / old["path"]).unlink()
+        for path in self.directory.glob("log/*.log"):      # the restore point
+            data = path.read_bytes()[:-32].replace(bytes.fromhex(self.entry["root"]), root)
+            path.write_bytes(data + sha256(data))
         self.entry.update(records=self.end, root=root.hex(), files=[])
         for number, (name, data) in enumerate(files, -1):
             if data:

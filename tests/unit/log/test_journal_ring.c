@@ -446,6 +446,50 @@ static void test_checkpoints_are_requested_before_the_ring_is_nearly_full(void *
 	free(fx);
 }
 
+/* Fills one more file with entries that a checkpoint covers. */
+static void fill_file(struct fixture *fx)
+{
+	uint64_t seq = journal_ring(fx->j)->next_file_seq;
+
+	while (journal_ring(fx->j)->next_file_seq == seq) {
+		write_entry(fx, 0);
+		write_checkpoint(fx, 0);
+	}
+}
+
+/* Fills enough files to recycle all that are not held. Returns true if the entry remains. */
+static bool survives_recycling(struct fixture *fx, uint64_t index)
+{
+	for (unsigned i = journal_ring(fx->j)->n_files + 1; i; i--)
+		fill_file(fx);
+	return journal_term(fx->j, 0, index) != 0;
+}
+
+static void test_entries_are_kept_for_a_backup_until_it_advances_or_its_lease_ends(void **state)
+{
+	struct fixture *fx = xmalloc(sizeof *fx);
+	uint64_t recent;
+
+	(void)state;
+	fixture_init_sized(fx, 1, 256u << 10, 200, 1u << 20);
+	journal_keep_recent(fx->j, fx->sim.now_us);
+	fill_file(fx);
+	assert_true(survives_recycling(fx, 1));
+
+	recent = journal_shard(fx->j, 0)->last_index + 1;
+	journal_keep_recent(fx->j, fx->sim.now_us + JOURNAL_KEEP_MIN_US);
+	assert_true(survives_recycling(fx, 1));
+	journal_keep_recent(fx->j, fx->sim.now_us + 3 * JOURNAL_KEEP_MIN_US);
+	journal_keep_recent(fx->j, fx->sim.now_us + 3 * JOURNAL_KEEP_MIN_US + 1);
+	assert_false(survives_recycling(fx, 1));
+	assert_int_not_equal(journal_term(fx->j, 0, recent), 0);
+
+	journal_tick(fx->j, fx->sim.now_us + 4 * JOURNAL_KEEP_MIN_US + JOURNAL_KEEP_LEASE_US);
+	assert_false(survives_recycling(fx, recent));
+	fixture_free(fx);
+	free(fx);
+}
+
 /* Shard 0 has one entry in the first file, which is never checkpointed. `discard` is written to the
  * same file or to the next. Returns true if damage to a later batch of the first file, as from a
  * power failure during its recycling, makes a shard faulty. */
@@ -590,6 +634,8 @@ int main(void)
 		cmocka_unit_test(test_pinning_shard_has_priority),
 		cmocka_unit_test(test_priority_entries_are_split_into_batches),
 		cmocka_unit_test(test_full_ring_grows_and_shrinks_again),
+		cmocka_unit_test(
+			test_entries_are_kept_for_a_backup_until_it_advances_or_its_lease_ends),
 		cmocka_unit_test(test_growing_ring_is_not_idle),
 		cmocka_unit_test(test_checkpoints_are_requested_before_the_ring_is_nearly_full),
 		cmocka_unit_test(

@@ -5,7 +5,7 @@
 #include "base/crypto/secret.h"
 #include "base/os/file.h"
 #include "tools/backup/cipher.h"
-#include "tools/backup/store.h"
+#include "tools/backup/log.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -56,9 +56,13 @@ static void test_invalid_backup_json_is_rejected(void **state)
 		const char *original, *replacement;
 		int code;
 	} changes[] = {
-		{ "\"format\": 2", "\"format\": 1", ERR_VERSION },
-		{ "\"format\": 2", "\"format\": 3", ERR_VERSION },
-		{ "\"format\": 2", "\"format\": \"2\"", ERR_FORMAT },
+		{ "\"format\": 3", "\"format\": 2", ERR_VERSION },
+		{ "\"format\": 3", "\"format\": 4", ERR_VERSION },
+		{ "\"format\": 3", "\"format\": \"3\"", ERR_FORMAT },
+		{ "\"log\"", "\"other\"", ERR_FORMAT },
+		{ "\"id\": \"0123", "\"id\": \"../3", ERR_FORMAT },
+		{ "\"first\": 3", "\"first\": 0", ERR_FORMAT },
+		{ "\"last\": 4", "\"last\": 2", ERR_FORMAT },
 		{ "\"shards\": 2", "\"shards\": 3", ERR_FORMAT },
 		{ "\"shards\": 2", "\"shards\": 0", ERR_FORMAT },
 		{ "\"shards\": 2", "\"shards\": 4294967298", ERR_FORMAT },
@@ -226,6 +230,9 @@ static void test_unusable_catalog_is_not_committed(void **state)
 	buf_puts(&manifest, "not a manifest");
 	assert_int_equal(backup_put(store, "0000/m.snap", &manifest, sha, &e), 0);
 	json_object_set_new(catalog, "shards", json_integer(1));
+	json_object_set_new(
+		catalog, "log",
+		json_pack("{s:s,s:i,s:i}", "id", "0123456789abcdef", "first", 1, "last", 1));
 	json_array_append_new(json_object_get(catalog, "shard"),
 			      json_pack("{s:i,s:[{s:i,s:s,s:i,s:s}]}", "shard", 0, "files", "file",
 					-1, "path", "0000/m.snap", "bytes", (int)manifest.len,
@@ -241,6 +248,35 @@ static void test_unusable_catalog_is_not_committed(void **state)
 	backup_store_close(store);
 	buf_release(&manifest);
 	json_decref(catalog);
+}
+
+static void test_golden_log_file_is_decoded_unless_it_is_damaged(void **state)
+{
+	struct backup_log_item item = { 0 };
+	struct backup_position position;
+	struct removal removal;
+	struct backup_run run;
+	struct bytes payload;
+	uint64_t term;
+
+	(void)state;
+	item.stored.data = (uint8_t *)read_text("tests/golden/format/backup.log", &item.stored.len);
+	assert_int_equal(backup_log_decode(&item, NULL), 0);
+	assert_true(backup_run_next(&item.file.runs, &run));
+	assert_true(backup_take_entry(&run.entries, &term, &payload));
+	assert_true(run.shard == 1 && run.first == 5 && term == 2 && payload.len == 1);
+	assert_false(backup_take_entry(&run.entries, &term, &payload));
+	assert_true(removal_next(&item.file.removals, &removal));
+	assert_true(removal.account == 9 && removal.device == 3);
+	assert_int_equal(item.file.point.time_ms, 1000);
+	assert_true(backup_position_next(&item.file.point.positions, &position));
+	assert_int_equal(position.index, 4);
+	for (size_t i = 0; i < item.stored.len; i++) {
+		item.stored.data[i] ^= 1;
+		assert_int_not_equal(backup_log_decode(&item, NULL), 0);
+		item.stored.data[i] ^= 1;
+	}
+	free(item.stored.data);
 }
 
 /* Decrypts a file with a key whose 32 bytes are all `key_byte`, in pieces of 1,000 bytes. */
@@ -318,6 +354,7 @@ int main(void)
 		cmocka_unit_test(test_file_names_identify_their_contents),
 		cmocka_unit_test(test_only_intact_files_are_copied),
 		cmocka_unit_test(test_unusable_catalog_is_not_committed),
+		cmocka_unit_test(test_golden_log_file_is_decoded_unless_it_is_damaged),
 		cmocka_unit_test(test_golden_encrypted_file_needs_its_key_and_its_path),
 		cmocka_unit_test(test_chunks_cannot_be_dropped_or_reordered),
 	};

@@ -1,6 +1,10 @@
-/* quipuctl backup: takes an incremental backup of a running cluster.
+/* quipuctl backup: takes an incremental backup of a running cluster, once or continuously.
  *
- * Shards are copied one at a time, with these admin commands (gateway/admin/cluster/backup.c):
+ * A backup consists of a snapshot of each shard, and a log of the Raft entries that lead from the
+ * snapshots to a common restore point (archiver.h). A continuous backup keeps appending restore
+ * points to the log, also while it replaces the snapshots.
+ *
+ * Snapshots are copied one at a time, with these admin commands (gateway/admin/cluster/backup.c):
  *
  *   backup-index   returns a Raft index that covers all acknowledged writes
  *   backup-shard   makes a node with a healthy replica pin a snapshot that includes that index
@@ -8,59 +12,67 @@
  *   backup-end     releases the snapshot
  *
  * If a node fails or sends a corrupt file, the shard starts again with a snapshot from the next
- * node. Files that are already stored are reused, whichever node or earlier run they came from.
- *
- * The snapshots are taken at different times, so a slot that moved in between would be in two of
- * them or in none. The catalog is therefore written only if no move overlapped the backup. */
+ * node. Files that are already stored are reused, whichever node or earlier run they came from. */
+#include "base/alloc.h"
 #include "base/clock.h"
-#include "base/codec/base64.h"
 #include "base/codec/hex.h"
 #include "base/minmax.h"
 #include "base/timestamp.h"
 #include "gateway/admin/admin.h"
-#include "tools/backup/store.h"
+#include "media/s3/config.h"
+#include "tools/lib/duration.h"
+#include "tools/quipuctl/backup/archiver.h"
 #include "tools/quipuctl/backup/backup.h"
 #include "tools/quipuctl/common/module.h"
 #include "tools/quipuctl/services/audit.h"
 
 #include <inttypes.h>
+#include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-#define ROUNDS_MAX 4 /* attempts per shard and node */
-#define ROUND_DELAY_US 1000000
-#define POLL_DELAY_US 20000
 #define SNAPSHOT_TIMEOUT_US 120000000ull
 #define BUSY_TIMEOUT_US 120000000ull
 #define RENEW_INTERVAL_US 5000000ull
+#define INTERVAL_MAX_S 300	       /* well below JOURNAL_KEEP_LEASE_US */
+#define SNAPSHOT_INTERVAL_MAX_S 86400  /* bounds how long erased content stays in the backup */
+#define LOG_BYTES_MIN (64u << 20)      /* a smaller log never causes new snapshots */
+#define SNAPSHOT_RETRY_US 600000000ull /* after a failure, while the log continues */
+#define RETRY_MAX_S 16		       /* longest delay after other failures */
+#define GIVE_UP_US 600000000ull	       /* without a new restore point */
 
-struct backup_flags backup_flags = { .rate_mib = 64 };
+struct backup_flags backup_flags = { .rate_mib = 64,
+				     .interval_s = 15,
+				     .snapshot_interval_s = SNAPSHOT_INTERVAL_MAX_S };
 
-/* The failure of an admin request, as ctl_fail() takes it. */
-struct failure {
-	char name[ADMIN_NAME_MAX];
-	struct err err;
+/* What a continuous backup remembers when it starts again after a failure. */
+struct follow_state {
+	bool needs_new_log;
+	uint64_t snapshot_retry_us; /* earliest time of the next snapshots */
+	uint64_t advanced_us;	    /* when the backup got its latest restore point */
 };
 
 struct backup_job {
 	struct ctl *c;
-	struct admin_node *nodes; /* `error` is set if the node's last connection has failed */
-	unsigned n_nodes;
-	bool started[NODE_ID_MAX]; /* "backup" has been sent on the node's current connection */
-	unsigned node;		   /* index of the node in use */
-	json_t *cluster; /* response to the admin command "backup", which describes the cluster */
-	uint64_t last_move; /* ID of the latest slot move when the backup began */
-	json_t *shards;	    /* catalog entries of the shards copied so far */
+	struct follow_state *follow; /* NULL unless the backup is continuous */
+	struct backup_source source;
 	struct backup_store *store;
+	struct archiver archiver;
+	uint64_t round_due_us;
+
+	/* While snapshots are copied: */
+	json_t *shards; /* catalog entries of the shards copied so far */
 	struct progress progress;
 	uint64_t bytes, reused;	 /* of these shards: the size, and the part that was not copied */
 	struct shard_copy *copy; /* the snapshot that is pinned, or NULL */
 };
 
-/* One attempt to copy a shard from the node in use. */
+/* One attempt to copy a shard from one node. */
 struct shard_copy {
 	struct backup_job *job;
+	unsigned node;
 	uint32_t shard;
 	uint32_t file; /* the file that is being read */
 	struct snap_manifest manifest;
@@ -68,75 +80,56 @@ struct shard_copy {
 	json_t *files; /* catalog entries */
 	uint64_t bytes, reused;
 	uint64_t renewed_us;
-	bool node_failed; /* otherwise, an error concerns the destination */
-	struct failure failure;
+	struct failure *failure;
+	bool source_failed; /* read_from_node() has described an error in `failure` */
 };
 
-/* ---- Admin requests ---------------------------------------------------------------------- */
+/* ---- Restore points ---------------------------------------------------------------------- */
 
-/* Sends the command "backup". The node records it for auditors, and only then serves files on
- * this connection. */
-static int start_session(struct backup_job *job, struct failure *f)
+/* Returns true if the stored catalog names the log that is being written. */
+static bool log_is_current(const struct backup_job *job)
 {
-	struct admin_node *node = &job->nodes[job->node];
-	json_t *cluster = NULL;
-	int rv = admin_node_call(node, ctl_add_claims(job->c, ctl_request("backup")), &cluster,
-				 f->name, &f->err);
+	return !strcmp(backup_log_range(backup_current(job->store)).id, job->archiver.log.id);
+}
 
-	if (!rv && !job->cluster)
-		job->cluster = json_incref(cluster);
-	if (!rv &&
-	    (strcmp(ctl_string(cluster, "cluster_id"), ctl_string(job->cluster, "cluster_id")) ||
-	     ctl_uint(cluster, "epoch") != ctl_uint(job->cluster, "epoch")))
-		rv = err_set(&f->err, ERR_INVALID,
-			     "%s belongs to another cluster, or to another epoch of this one",
-			     node->address);
-	json_decref(cluster);
-	job->started[job->node] = !rv;
-	node->error = rv ? f->err : (struct err){ 0 };
+static void report_progress(struct backup_job *job)
+{
+	bool advanced = job->follow && log_is_current(job);
+
+	if (advanced)
+		job->follow->advanced_us = clock_us(&clock_real);
+	archiver_report(&job->archiver, advanced ? backup_current(job->store) : NULL);
+}
+
+static int run_round(struct backup_job *job, struct failure *f)
+{
+	int rv;
+
+	job->round_due_us = clock_us(&clock_real) + backup_flags.interval_s * 1000000;
+	rv = archiver_round(&job->archiver, f);
+	if (!rv)
+		report_progress(job);
 	return rv;
 }
 
-static bool has_session(const struct backup_job *job)
+/* Keeps the log up to date while a snapshot is copied. A later round makes up for a failed node. */
+static int run_round_if_due(struct backup_job *job, struct failure *f)
 {
-	const struct admin_client *client = job->nodes[job->node].client;
-
-	return job->started[job->node] && client && !admin_client_is_closed(client);
+	if (clock_us(&clock_real) < job->round_due_us || !run_round(job, f))
+		return 0;
+	if (!f->by_node)
+		return f->err.code;
+	fprintf(stderr, "quipuctl: warning: %s\n", f->err.msg);
+	job->round_due_us = clock_us(&clock_real) + backup_flags.interval_s * 1000000;
+	archiver_report(&job->archiver, NULL);
+	return 0;
 }
 
-/* Sends a request, of which it takes ownership, to the node in use. */
-static int call_node(struct backup_job *job, json_t *request, json_t **response, struct failure *f)
+/* ---- Copying one shard ------------------------------------------------------------------- */
+
+static int call_node(struct shard_copy *s, json_t *request, json_t **response)
 {
-	struct admin_node *node = &job->nodes[job->node];
-	int rv = has_session(job) ? 0 : start_session(job, f);
-
-	if (rv) {
-		json_decref(request);
-		return rv;
-	}
-	rv = admin_node_call(node, request, response, f->name, &f->err);
-	if (rv && !f->name[0])
-		node->error = f->err;
-	if (rv && !strcmp(f->name, "rejected")) /* The connection may have been replaced. */
-		job->started[job->node] = false;
-	return rv;
-}
-
-/* Sends a request whose outcome does not matter, unless the connection has been lost. */
-static void notify_node(struct backup_job *job, json_t *request)
-{
-	struct failure ignored;
-	json_t *response;
-
-	if (!has_session(job))
-		json_decref(request);
-	else if (!call_node(job, request, &response, &ignored))
-		json_decref(response);
-}
-
-static json_t *shard_request(const char *command, uint32_t shard)
-{
-	return json_pack("{s:s,s:I}", "command", command, "shard", (json_int_t)shard);
+	return source_call(&s->job->source, s->node, request, response, s->failure);
 }
 
 static json_t *read_request(const struct shard_copy *s, uint32_t file, uint64_t offset,
@@ -157,38 +150,29 @@ static void renew_snapshot(void *arg)
 
 	if (!job->copy || clock_us(&clock_real) - job->copy->renewed_us < RENEW_INTERVAL_US)
 		return;
-	notify_node(job, read_request(job->copy, 0, 0, 1));
+	source_notify(&job->source, job->copy->node, read_request(job->copy, 0, 0, 1));
 	job->copy->renewed_us = clock_us(&clock_real);
-}
-
-/* ---- Copying one shard ------------------------------------------------------------------- */
-
-static int decode_field(const json_t *response, const char *name, struct buf *out, struct err *e)
-{
-	const json_t *text = json_object_get(response, name);
-
-	if (!json_string_length(text) ||
-	    !base64url_get(out, json_string_value(text), json_string_length(text)))
-		return err_set(e, ERR_FORMAT, "invalid response: \"%s\" is not base64url", name);
-	return 0;
 }
 
 /* Waits for a snapshot that includes `index`, and returns its encoded manifest. */
 static int pin_snapshot(struct shard_copy *s, uint64_t index, struct buf *manifest)
 {
 	uint64_t deadline_us = clock_us(&clock_real) + SNAPSHOT_TIMEOUT_US;
-	struct err *e = &s->failure.err;
+	struct err *e = &s->failure->err;
 
-	for (; clock_us(&clock_real) < deadline_us; usleep(POLL_DELAY_US)) {
-		json_t *request = shard_request("backup-shard", s->shard), *response;
-		int rv;
+	for (; clock_us(&clock_real) < deadline_us; usleep(SOURCE_POLL_DELAY_US)) {
+		json_t *request, *response;
+		int rv = run_round_if_due(s->job, s->failure);
 
+		if (rv)
+			return rv;
+		request = source_request("backup-shard", s->shard);
 		json_object_set_new(request, "index", json_integer((json_int_t)index));
-		rv = call_node(s->job, request, &response, &s->failure);
+		rv = call_node(s, request, &response);
 		if (rv)
 			return rv;
 		rv = json_is_true(json_object_get(response, "ready")) ?
-			     decode_field(response, "manifest", manifest, e) :
+			     source_decode(response, "manifest", manifest, e) :
 			     ERR_AGAIN;
 		json_decref(response);
 		if (rv != ERR_AGAIN)
@@ -199,29 +183,54 @@ static int pin_snapshot(struct shard_copy *s, uint64_t index, struct buf *manife
 		       SNAPSHOT_TIMEOUT_US / 1000000);
 }
 
-static int read_from_node(void *arg, uint64_t offset, struct buf *out, struct err *e)
+static int read_piece(struct shard_copy *s, uint64_t offset, struct buf *out)
 {
-	struct shard_copy *s = arg;
-	uint64_t left = snap_file_bytes(&s->manifest, s->file) - offset;
+	uint64_t length = min_u64(snap_file_bytes(&s->manifest, s->file) - offset,
+				  ADMIN_BACKUP_READ_MAX);
 	uint64_t deadline_us = clock_us(&clock_real) + BUSY_TIMEOUT_US;
 	json_t *response;
 	int rv;
 
-	while ((rv = call_node(
-			s->job,
-			read_request(s, s->file, offset, min_u64(left, ADMIN_BACKUP_READ_MAX)),
-			&response, &s->failure)) &&
-	       !strcmp(s->failure.name, "busy") && clock_us(&clock_real) < deadline_us)
-		usleep(POLL_DELAY_US);
-	s->renewed_us = clock_us(&clock_real);
-	if (!rv) {
-		rv = decode_field(response, "data", out, &s->failure.err);
-		json_decref(response);
+	for (;; usleep(SOURCE_POLL_DELAY_US)) {
+		rv = run_round_if_due(s->job, s->failure);
+		if (!rv)
+			rv = call_node(s, read_request(s, s->file, offset, length), &response);
+		s->renewed_us = clock_us(&clock_real);
+		if (!rv)
+			break;
+		if (strcmp(s->failure->name, "busy") || s->renewed_us >= deadline_us)
+			return rv;
 	}
-	s->node_failed = rv != 0;
-	if (rv)
-		*e = s->failure.err;
+	rv = source_decode(response, "data", out, &s->failure->err);
+	json_decref(response);
 	return rv;
+}
+
+static int read_from_node(void *arg, uint64_t offset, struct buf *out, struct err *e)
+{
+	struct shard_copy *s = arg;
+	int rv = read_piece(s, offset, out);
+
+	s->source_failed = rv != 0;
+	if (rv)
+		*e = s->failure->err;
+	return rv;
+}
+
+static int fail_copy(struct shard_copy *s, json_int_t file, const struct err *e)
+{
+	s->failure->err = *e;
+	if (s->source_failed)
+		return e->code;
+	if (e->code != ERR_CORRUPT || file < 0)
+		return failure_of_destination(s->failure);
+	s->failure->by_node = true;
+	snprintf(s->failure->name, sizeof s->failure->name, "corrupt");
+	fprintf(stderr,
+		"quipuctl: warning: %s sent a corrupt file; "
+		"run \"quipuctl scrub %u\" on that node\n",
+		s->job->source.nodes[s->node].address, s->shard);
+	return e->code;
 }
 
 /* Stores a file, unless it is already stored. `file` is -1 for the manifest. */
@@ -249,18 +258,8 @@ static int copy_file(struct shard_copy *s, json_int_t file, const struct buf *ma
 		s->reused += bytes;
 	else
 		rv = backup_write(store, path, bytes, read_from_node, s, &s->check, sha, &e);
-	if (rv == ERR_CORRUPT && file >= 0) {
-		s->node_failed = true;
-		snprintf(s->failure.name, sizeof s->failure.name, "corrupt");
-		fprintf(stderr,
-			"quipuctl: warning: %s sent a corrupt file; "
-			"run \"quipuctl scrub %u\" on that node\n",
-			s->job->nodes[s->job->node].address, s->shard);
-	}
-	if (rv) {
-		s->failure.err = e;
-		return rv;
-	}
+	if (rv)
+		return fail_copy(s, file, &e);
 	s->bytes += bytes;
 	json_array_insert_new(s->files, file < 0 ? 0 : json_array_size(s->files),
 			      json_pack("{s:I,s:s,s:I,s:s}", "file", file, "path", path, "bytes",
@@ -274,8 +273,8 @@ static void add_to_catalog(struct shard_copy *s, uint64_t clock)
 	const char *aligned_root = s->check.aligned_root;
 	char root[65];
 
-	/* The rows of an unchanged shard are not read from a bucket. */
-	if (m->leaves == ctl_uint(s->check.previous, "records"))
+	/* The rows of an unchanged shard may not have been read. */
+	if (!*aligned_root && m->leaves == ctl_uint(s->check.previous, "records"))
 		aligned_root =
 			json_string_value(json_object_get(s->check.previous, "aligned_root"));
 	if (s->check.history_unknown)
@@ -294,124 +293,85 @@ static void add_to_catalog(struct shard_copy *s, uint64_t clock)
 	s->job->reused += s->reused;
 }
 
-static int copy_shard(struct shard_copy *s)
+/* Returns the history that the shard must continue, in the form of a catalog entry, or NULL. The
+ * backup's latest restore point may have more records than its snapshot. */
+static json_t *previous_history(const struct backup_job *job, uint32_t shard)
 {
-	struct backup_job *job = s->job;
-	struct buf manifest = BUF_INIT;
-	json_t *position = NULL;
-	int rv = call_node(job, shard_request("backup-index", s->shard), &position, &s->failure);
+	json_t *entry = json_deep_copy(backup_previous_shard(job->store, shard));
+	struct bytes list = job->archiver.previous.file.point.positions;
+	uint64_t records = ctl_uint(entry, "records");
+	struct backup_position position;
+	char root[BACKUP_SHA];
 
-	if (!rv)
-		rv = pin_snapshot(s, ctl_uint(position, "index"), &manifest);
-	s->node_failed = rv != 0;
-	if (!rv) {
-		job->copy = s;
-		s->renewed_us = clock_us(&clock_real);
-		s->files = json_array();
-		s->check.manifest = &s->manifest;
-		s->check.previous = backup_previous_shard(job->store, s->shard);
-		for (json_int_t file = 0; !rv && file < snap_files(&s->manifest); file++)
-			rv = copy_file(s, file, &manifest);
-		if (!rv) /* last, so that a refused snapshot leaves no file behind */
-			rv = copy_file(s, -1, &manifest);
+	for (uint32_t i = 0; i <= shard; i++)
+		if (!backup_position_next(&list, &position))
+			return entry;
+	if (position.records <= records)
+		return entry;
+	if (!entry)
+		entry = json_object();
+	if (position.records / TREE_ROW_HASHES != records / TREE_ROW_HASHES)
+		json_object_del(entry, "aligned_root");
+	json_object_set_new(entry, "records", json_integer((json_int_t)position.records));
+	json_object_set_new(entry, "root", json_string(hex_encode(root, position.root, 32)));
+	return entry;
+}
+
+static int copy_snapshot(struct shard_copy *s, const struct buf *manifest, uint64_t clock)
+{
+	json_t *previous = previous_history(s->job, s->shard);
+	int rv = 0;
+
+	s->files = json_array();
+	s->check = (struct backup_check){ .manifest = &s->manifest, .previous = previous };
+	if (backup_check_manifest(&s->check, &s->failure->err))
+		rv = failure_of_destination(s->failure);
+	for (json_int_t file = 0; !rv && file < snap_files(&s->manifest); file++) {
+		rv = run_round_if_due(s->job, s->failure);
 		if (!rv)
-			add_to_catalog(s, ctl_uint(position, "clock"));
-		job->copy = NULL;
-		notify_node(job, shard_request("backup-end", s->shard));
-		json_decref(s->files);
-		snap_release(&s->manifest);
+			rv = copy_file(s, file, manifest);
 	}
-	json_decref(position);
-	buf_release(&manifest);
+	if (!rv) /* last, so that a refused snapshot leaves no file behind */
+		rv = copy_file(s, -1, manifest);
+	if (!rv)
+		add_to_catalog(s, clock);
+	json_decref(s->files);
+	json_decref(previous);
 	return rv;
 }
 
-/* Tries the nodes in turn, starting with the one that served the previous shard. The first round
- * skips nodes that have failed, because each may cost a timeout. Returns the exit status. */
-static int back_up_shard(struct backup_job *job, uint32_t shard)
+/* Copies the next shard from one node. */
+static int copy_shard(void *arg, unsigned node, struct failure *f)
 {
-	struct failure reported = { 0 };
+	struct backup_job *job = arg;
+	struct shard_copy s = { .job = job,
+				.node = node,
+				.shard = (uint32_t)json_array_size(job->shards),
+				.failure = f };
 	uint64_t done = job->progress.done;
+	struct buf manifest = BUF_INIT;
+	json_t *position = NULL;
+	int rv = call_node(&s, source_request("backup-index", s.shard), &position);
 
-	for (unsigned i = 0; i < ROUNDS_MAX * job->n_nodes; i++) {
-		struct shard_copy s = { .job = job, .shard = shard };
-
-		if (i)
-			job->node = (job->node + 1) % job->n_nodes;
-		if (i < job->n_nodes && job->nodes[job->node].error.code)
-			continue;
-		if (i && i % job->n_nodes == 0)
-			usleep(ROUND_DELAY_US);
-		if (!copy_shard(&s))
-			return CTL_OK;
-		job->progress.done = done;
-		err_wrap(&s.failure.err, "cannot back up shard %u", shard);
-		if (!s.node_failed)
-			return ctl_fail(job->c, ERR_INVALID, s.failure.name, &s.failure.err);
-		/* That a node has no replica is the least useful explanation. */
-		if (!reported.err.code || strcmp(s.failure.name, "not-found"))
-			reported = s.failure;
+	if (!rv)
+		rv = pin_snapshot(&s, ctl_uint(position, "index"), &manifest);
+	if (!rv) {
+		job->copy = &s;
+		s.renewed_us = clock_us(&clock_real);
+		archiver_add_snapshot(&job->archiver, s.shard, s.manifest.index);
+		rv = copy_snapshot(&s, &manifest, ctl_uint(position, "clock"));
+		job->copy = NULL;
+		source_notify(&job->source, node, source_request("backup-end", s.shard));
+		snap_release(&s.manifest);
 	}
-	return ctl_fail(job->c, reported.err.code, reported.name, &reported.err);
+	if (rv)
+		job->progress.done = done;
+	json_decref(position);
+	buf_release(&manifest);
+	return rv ? err_wrap(&f->err, "cannot back up shard %u", s.shard) : 0;
 }
 
 /* ---- The whole cluster ------------------------------------------------------------------- */
-
-/* Starts a session with the first node that responds. Returns the exit status. */
-static int find_node(struct backup_job *job)
-{
-	struct failure f = { 0 };
-
-	for (job->node = 0; job->node < job->n_nodes; job->node++)
-		if (!job->nodes[job->node].error.code && !start_session(job, &f))
-			return CTL_OK;
-	return f.err.code ? ctl_fail(job->c, f.err.code, f.name, &f.err) :
-			    ctl_fail_node(job->c, &job->nodes[0]);
-}
-
-/* Sends the command "slots", a linearizable read of the shard count and the moves.
- * Returns the exit status. */
-static int read_layout(struct backup_job *job, json_t **out)
-{
-	struct failure f = { 0 };
-
-	for (unsigned i = 1; i <= ROUNDS_MAX * job->n_nodes; i++) {
-		*out = NULL;
-		if (!call_node(job, ctl_request("slots"), out, &f))
-			return CTL_OK;
-		job->node = (job->node + 1) % job->n_nodes;
-		if (i % job->n_nodes == 0)
-			usleep(ROUND_DELAY_US);
-	}
-	err_wrap(&f.err, "cannot back up shard 0");
-	return ctl_fail(job->c, f.err.code, f.name, &f.err);
-}
-
-/* Fails if a move is unfinished, or if a move or a shard has been added since the call with
- * `first` set. Returns the exit status. */
-static int check_no_resharding(struct backup_job *job, bool first)
-{
-	json_t *layout = NULL;
-	struct err e;
-	int status = read_layout(job, &layout);
-
-	if (status)
-		return status;
-	if (first) {
-		job->last_move = ctl_uint(layout, "last_move");
-		json_object_set(job->cluster, "shards", json_object_get(layout, "shards"));
-	}
-	if (ctl_uint(layout, "unfinished") || ctl_uint(layout, "last_move") != job->last_move ||
-	    ctl_uint(layout, "shards") != ctl_uint(job->cluster, "shards")) {
-		err_set(&e, ERR_BUSY,
-			"cannot back up during resharding; any previous backup "
-			"remains valid. Run \"quipuctl slots status --wait\" and "
-			"repeat the backup");
-		status = ctl_fail(job->c, e.code, "busy", &e);
-	}
-	json_decref(layout);
-	return status;
-}
 
 /* Estimates the size of the backup for the progress display. Returns 0 if it is unknown. */
 static uint64_t estimate_size(struct backup_job *job)
@@ -421,7 +381,8 @@ static uint64_t estimate_size(struct backup_job *job)
 	json_t *o, *s;
 	size_t i;
 
-	if (call_node(job, ctl_request("retention"), &o, &ignored))
+	if (source_call(&job->source, job->source.preferred, ctl_request("retention"), &o,
+			&ignored))
 		return 0;
 	json_array_foreach(json_object_get(o, "shards"), i, s)
 		sum += ctl_uint(s, "bytes");
@@ -429,105 +390,254 @@ static uint64_t estimate_size(struct backup_job *job)
 	return sum;
 }
 
-static int commit_catalog(struct backup_job *job, uint64_t started_ms, struct err *e)
+static int commit_catalog(struct backup_job *job, uint64_t started_ms, uint64_t first_log_file,
+			  struct err *e)
 {
+	const json_t *cluster = job->source.cluster;
+	const struct archiver *archiver = &job->archiver;
 	json_t *o = json_pack(
-		"{s:I,s:s,s:s,s:I,s:I,s:I,s:I,s:I,s:I,s:O}", "format", (json_int_t)BACKUP_FORMAT,
-		"cluster", ctl_string(job->cluster, "cluster"), "cluster_id",
-		ctl_string(job->cluster, "cluster_id"), "shards",
-		(json_int_t)ctl_uint(job->cluster, "shards"), "level",
-		(json_int_t)ctl_uint(job->cluster, "level"), "epoch",
-		(json_int_t)ctl_uint(job->cluster, "epoch"), "started_ms", (json_int_t)started_ms,
+		"{s:I,s:s,s:s,s:I,s:I,s:I,s:I,s:I,s:I,s:{s:s,s:I,s:I},s:O}", "format",
+		(json_int_t)BACKUP_FORMAT, "cluster", ctl_string(cluster, "cluster"), "cluster_id",
+		ctl_string(cluster, "cluster_id"), "shards",
+		(json_int_t)json_array_size(job->shards), "level",
+		(json_int_t)archiver->cut.point.level, "epoch",
+		(json_int_t)ctl_uint(cluster, "epoch"), "started_ms", (json_int_t)started_ms,
 		"ended_ms", (json_int_t)clock_wall_ms(&clock_real), "bytes", (json_int_t)job->bytes,
-		"shard", job->shards);
+		"log", "id", archiver->log.id, "first", (json_int_t)first_log_file, "last",
+		(json_int_t)archiver->log.next - 1, "shard", job->shards);
 	int rv;
 
-	json_object_set(o, "initial_shards", json_object_get(job->cluster, "initial_shards"));
+	json_object_set(o, "initial_shards", json_object_get(cluster, "initial_shards"));
 	backup_set_checksum(o);
 	rv = backup_update_commit(job->store, o, e);
 	json_decref(o);
 	return rv;
 }
 
-static int print_summary(struct backup_job *job, uint64_t started_ms)
+static void print_summary(struct backup_job *job, uint64_t started_ms)
 {
 	const char *to = backup_store_name(job->store);
-	uint64_t copied = job->bytes - job->reused;
-	char begun[TIMESTAMP_SIZE];
+	uint64_t copied = job->bytes - job->reused, complete_ms = job->archiver.cut.point.time_ms;
+	char complete[TIMESTAMP_SIZE];
 
+	timestamp_format(complete, complete_ms);
 	if (job->c->json)
-		return ctl_print_json(
-			json_pack("{s:b,s:o*,s:I,s:I,s:I,s:I,s:I}", "ok", 1, "to", json_string(to),
-				  "shards", (json_int_t)json_array_size(job->shards), "bytes",
-				  (json_int_t)job->bytes, "copied", (json_int_t)copied, "reused",
-				  (json_int_t)job->reused, "started_ms", (json_int_t)started_ms));
-	timestamp_format(begun, started_ms);
-	printf("backed up %zu shards, %.1f MiB (%.1f MiB new); complete up to %s\n",
-	       json_array_size(job->shards), (double)job->bytes / (1 << 20),
-	       (double)copied / (1 << 20), begun);
-	return CTL_OK;
+		ctl_print_json(json_pack(
+			"{s:b,s:o*,s:I,s:I,s:I,s:I,s:I,s:I}", "ok", 1, "to", json_string(to),
+			"shards", (json_int_t)json_array_size(job->shards), "bytes",
+			(json_int_t)job->bytes, "copied", (json_int_t)copied, "reused",
+			(json_int_t)job->reused, "started_ms", (json_int_t)started_ms,
+			"complete_ms", (json_int_t)complete_ms));
+	else
+		printf("backed up %zu shards, %.1f MiB (%.1f MiB new); complete up to %s\n",
+		       json_array_size(job->shards), (double)job->bytes / (1 << 20),
+		       (double)copied / (1 << 20), complete);
+	fflush(stdout);
 }
 
-static int back_up_cluster(struct backup_job *job)
+static void prune(struct backup_job *job, bool keep_sealed)
+{
+	struct err e;
+
+	if (backup_update_prune(job->store, keep_sealed, &e))
+		fprintf(stderr, "quipuctl: warning: obsolete files remain: %s\n", e.msg);
+}
+
+/* Stores new snapshots of all shards and a restore point, and deletes what they replace. */
+static int take_snapshots(struct backup_job *job, struct failure *f)
 {
 	uint64_t started_ms = clock_wall_ms(&clock_real);
-	struct err e;
-	int status = find_node(job);
+	uint64_t first_log_file = archiver_begin_snapshots(&job->archiver);
 
-	if (!status)
-		status = check_no_resharding(job, true);
-	if (status)
-		return status;
-	if (backup_update_begin(job->store, job->cluster, &e))
-		return ctl_fail(job->c, ERR_INVALID, "", &e);
-	job->c->target = &job->nodes[job->node];
+	if (job->follow) /* Repeated failures must not fill the destination. */
+		prune(job, true);
+	job->c->target = &job->source.nodes[job->source.preferred];
 	if (ctl_await_checkpoints(job->c))
 		fputs("quipuctl: warning: the newest records have no signed checkpoint, so they "
 		      "cannot be verified from this backup; see quipuctl audit status\n",
 		      stderr);
+	json_array_clear(job->shards);
+	job->bytes = job->reused = 0;
 	progress_begin(&job->progress, "backup", estimate_size(job), job->c->json);
-	for (uint32_t i = 0; i < ctl_uint(job->cluster, "shards") && !status; i++)
-		status = back_up_shard(job, i);
-	if (!status)
-		status = check_no_resharding(job, false);
-	if (status)
-		return status;
+	while (json_array_size(job->shards) < backup_point_shards(&job->archiver.cut.point))
+		if (source_try_nodes(&job->source, copy_shard, job, f))
+			return f->err.code;
 	progress_end(&job->progress);
 	job->progress.quiet = true;
-	if (commit_catalog(job, started_ms, &e))
-		return ctl_fail(job->c, ERR_INVALID, "", &e);
-	if (backup_update_prune(job->store, &e))
-		fprintf(stderr, "quipuctl: warning: obsolete files remain: %s\n", e.msg);
-	return print_summary(job, started_ms);
+	archiver_follow_all(&job->archiver);
+	if (run_round(job, f))
+		return f->err.code;
+	if (commit_catalog(job, started_ms, first_log_file, &f->err))
+		return failure_of_destination(f);
+	report_progress(job);
+	prune(job, false);
+	print_summary(job, started_ms);
+	return 0;
+}
+
+/* ---- Continuous backup ------------------------------------------------------------------- */
+
+/* Snapshots replace the log when it has reached their size. That bounds the storage and the time
+ * of a restore, and copies at most one byte of snapshots for each byte of log. */
+static bool snapshots_are_due(const struct backup_job *job)
+{
+	const json_t *catalog = backup_current(job->store);
+	uint64_t age_ms = clock_wall_ms(&clock_real) - ctl_uint(catalog, "started_ms");
+
+	return clock_us(&clock_real) >= job->follow->snapshot_retry_us &&
+	       (age_ms >= backup_flags.snapshot_interval_s * 1000 ||
+		job->archiver.log.bytes >= max_u64(ctl_uint(catalog, "bytes"), LOG_BYTES_MIN));
+}
+
+static int replace_snapshots(struct backup_job *job, struct failure *f)
+{
+	uint64_t delay_us = min_u64(SNAPSHOT_RETRY_US, backup_flags.snapshot_interval_s * 1000000);
+	int rv = take_snapshots(job, f);
+
+	if (rv)
+		job->follow->snapshot_retry_us = clock_us(&clock_real) + delay_us;
+	return rv;
+}
+
+static void sleep_until(uint64_t due_us)
+{
+	for (uint64_t now_us; (now_us = clock_us(&clock_real)) < due_us;)
+		usleep((useconds_t)min_u64(due_us - now_us, 500000));
+}
+
+/* Returns 0 when the members of the cluster have changed, so that the caller finds the new ones. */
+static int follow_log(struct backup_job *job, struct failure *f)
+{
+	const struct buf *nodes = &job->archiver.cut.nodes;
+	uint64_t members = xxh3(nodes->data, nodes->len);
+	int rv = log_is_current(job) ? run_round(job, f) : take_snapshots(job, f);
+
+	job->follow->needs_new_log = !log_is_current(job);
+	while (!rv && members == xxh3(nodes->data, nodes->len)) {
+		sleep_until(job->round_due_us);
+		rv = run_round(job, f);
+		if (!rv && snapshots_are_due(job))
+			rv = replace_snapshots(job, f);
+	}
+	job->follow->needs_new_log |= rv == ERR_TRUNCATED;
+	return rv;
+}
+
+static int run_job(struct backup_job *job, struct failure *f)
+{
+	struct backup_options options = {
+		.location = backup_flags.to,
+		.key_file = backup_flags.encryption_key,
+		.progress = &job->progress,
+		.trust_catalog = !backup_flags.checksums &&
+				 (job->follow || s3_is_url(backup_flags.to)),
+		.heartbeat = renew_snapshot,
+		.heartbeat_arg = job,
+	};
+
+	if (backup_store_open(&job->store, &options, &f->err))
+		return failure_of_destination(f);
+	if (source_open(&job->source, job->c, f))
+		return f->err.code;
+	if (backup_update_begin(job->store, job->source.cluster, &f->err))
+		return failure_of_destination(f);
+	if (archiver_open(&job->archiver, &job->source, job->store,
+			  job->follow && !job->follow->needs_new_log, f))
+		return f->err.code;
+	job->round_due_us = clock_us(&clock_real) + backup_flags.interval_s * 1000000;
+	return job->follow ? follow_log(job, f) : take_snapshots(job, f);
+}
+
+static int back_up(struct ctl *c, struct follow_state *follow, struct failure *f)
+{
+	struct backup_job *job = xcalloc(1, sizeof *job);
+	int rv;
+
+	job->c = c;
+	job->follow = follow;
+	job->shards = json_array();
+	job->progress.rate = backup_flags.rate_mib << 20;
+	rv = run_job(job, f);
+	archiver_close(&job->archiver);
+	backup_store_close(job->store);
+	source_close(&job->source);
+	json_decref(job->shards);
+	free(job);
+	return rv;
+}
+
+/* Returns true if repeating the attempt cannot help, or would disturb another backup. */
+static bool is_permanent(const struct failure *f)
+{
+	int code = f->err.code;
+
+	return !strcmp(f->name, "forbidden") ||
+	       (!f->by_node && (code == ERR_EXISTS || code == ERR_LOCKED || code == ERR_PERM ||
+				code == ERR_CONFIG || code == ERR_VERSION || code == ERR_FORMAT));
+}
+
+/* A backup can be interrupted at any point. The first process of a container needs a handler. */
+static void exit_at_once(int signal_number)
+{
+	(void)signal_number;
+	_exit(CTL_OK);
+}
+
+/* Exits after a long outage too, so that the supervisor restarts it with current certificates. */
+static int back_up_continuously(struct ctl *c)
+{
+	struct follow_state follow = { .advanced_us = clock_us(&clock_real) };
+	unsigned delay_s = 1;
+
+	signal(SIGTERM, exit_at_once);
+	for (;;) {
+		uint64_t advanced_us = follow.advanced_us;
+		struct failure f = { 0 };
+
+		if (!back_up(c, &follow, &f))
+			continue;
+		if (is_permanent(&f) || clock_us(&clock_real) - follow.advanced_us > GIVE_UP_US)
+			return failure_report(c, &f);
+		delay_s = follow.advanced_us != advanced_us ?
+				  1 :
+				  (unsigned)min_u64(2 * delay_s, RETRY_MAX_S);
+		fprintf(stderr, "quipuctl: warning: %s; retrying in %u s\n", f.err.msg, delay_s);
+		sleep(delay_s);
+	}
 }
 
 static int ctl_backup(struct ctl *c)
 {
-	struct backup_job job = { .c = c, .progress = { .rate = backup_flags.rate_mib << 20 } };
-	struct backup_options options = { .location = backup_flags.to,
-					  .key_file = backup_flags.encryption_key,
-					  .progress = &job.progress,
-					  .check_objects = backup_flags.checksums,
-					  .heartbeat = renew_snapshot,
-					  .heartbeat_arg = &job };
-	struct err e;
-	int status;
+	struct failure f = { 0 };
 
 	if (!backup_flags.to)
 		return cli_usage_error("option --to is required");
-	if (backup_store_open(&job.store, &options, &e))
-		return ctl_fail(c, ERR_INVALID, "", &e);
-	job.nodes = ctl_cluster(c)->nodes;
-	job.n_nodes = ctl_cluster(c)->n;
-	job.shards = json_array();
-	status = back_up_cluster(&job);
-	backup_store_close(job.store);
-	json_decref(job.cluster);
-	json_decref(job.shards);
-	return status;
+	if (backup_flags.follow)
+		return back_up_continuously(c);
+	return back_up(c, NULL, &f) ? failure_report(c, &f) : CTL_OK;
 }
 
 /* ---- Command line --------------------------------------------------------------------------- */
+
+static int parse_interval(const char *value, uint64_t max_s, uint64_t *seconds, struct err *e)
+{
+	if (duration_parse(value, seconds) && *seconds <= max_s)
+		return 0;
+	return err_set(e, ERR_INVALID, "expected a duration from 1s to %s, such as 30s",
+		       duration_format(max_s));
+}
+
+static int set_interval(void *flags, const char *value, struct err *e)
+{
+	return parse_interval(value, INTERVAL_MAX_S, &((struct backup_flags *)flags)->interval_s,
+			      e);
+}
+
+static int set_snapshot_interval(void *flags, const char *value, struct err *e)
+{
+	return parse_interval(value, SNAPSHOT_INTERVAL_MAX_S,
+			      &((struct backup_flags *)flags)->snapshot_interval_s, e);
+}
 
 static const struct cli_option option_table[] = {
 	{ "to", 0, "LOCATION", "Directory or S3 URL to write the backup to (required).",
@@ -535,9 +645,17 @@ static const struct cli_option option_table[] = {
 	{ "encryption-key", 0, "FILE",
 	  "Key with which the backup is encrypted, from \"quipuctl backup keygen\".",
 	  CLI_STRING(struct backup_flags, encryption_key) },
+	{ "follow", 0, NULL, "Keep running, and keep the backup up to date.",
+	  CLI_FLAG(struct backup_flags, follow), .id = "backup-follow" },
+	{ "interval", 0, "DURATION", "Time between two restore points (default: 15s; at most 5m).",
+	  CLI_CUSTOM(set_interval), .id = "backup-interval" },
+	{ "snapshot-interval", 0, "DURATION",
+	  "With --follow, replace the snapshots at least this often, which deletes expired and "
+	  "erased data from the backup (default and maximum: 24h).",
+	  CLI_CUSTOM(set_snapshot_interval) },
 	{ "checksums", 0, NULL,
-	  "Download the objects of the previous backup in S3, and replace those that are corrupt. "
-	  "Files in a directory are always checked.",
+	  "Read the files of the previous backup, and replace those that are corrupt. This is the "
+	  "default for a directory, except with --follow.",
 	  CLI_FLAG(struct backup_flags, checksums), .id = "backup-checksums" },
 	{ "rate", 0, "N", "Copy at most N MiB per second; 0 means unlimited (default: 64).",
 	  CLI_NUMBER(struct backup_flags, rate_mib, 0, 100000) },
@@ -545,9 +663,12 @@ static const struct cli_option option_table[] = {
 };
 
 static const struct cli_command command_table[] = {
-	{ "backup", "", "Back up a running cluster", RUN_ON(CTL_ALL_NODES, ctl_backup),
-	  .options = "to encryption-key rate backup-checksums",
+	{ "backup", "", "Back up a running cluster, once or continuously",
+	  RUN_ON(CTL_ALL_NODES, ctl_backup),
+	  .options = "to encryption-key backup-follow backup-interval snapshot-interval rate "
+		     "backup-checksums",
 	  .description = "Copies a snapshot of every shard from a node that has a replica, and "
+			 "then the Raft entries up to a common restore point. It "
 			 "continues with another node if one fails. With local sockets, repeat "
 			 "--data until the given nodes together have every shard. If the "
 			 "destination contains an earlier backup, only new files are "

@@ -1,9 +1,9 @@
-/* The options that the quipuctl commands backup, restore and their subcommands share. */
+/* What the quipuctl commands backup, restore and their subcommands share. */
 #ifndef QUIPU_TOOLS_QUIPUCTL_BACKUP_BACKUP_H
 #define QUIPU_TOOLS_QUIPUCTL_BACKUP_BACKUP_H
 
-#include <stdbool.h>
-#include <stdint.h>
+#include "tools/backup/store.h"
+#include "tools/quipuctl/common/ctl.h"
 
 #define ABOUT_LOCATION                                                                    \
 	"LOCATION is a directory, or s3://BUCKET/PREFIX?key=FILE with the parameters of " \
@@ -13,7 +13,13 @@
 extern struct backup_flags {
 	const char *to, *encryption_key; /* NULL if absent */
 	uint64_t rate_mib;		 /* per second; 0 is unlimited */
-	bool checksums;
+	uint64_t interval_s, snapshot_interval_s;
+	bool checksums, follow;
 } backup_flags;
+
+/* Prints "LOCATION `outcome`" and a description of a backup whose latest restore point has the Unix
+ * time complete_ms. May change `catalog`. Returns CTL_OK. */
+int backup_print(const struct ctl *c, const struct backup_store *store, const char *outcome,
+		 json_t *catalog, uint64_t complete_ms);
 
 #endif

@@ -1,8 +1,8 @@
-/* quipuctl's backup commands that need no running node: backup verify, download and keygen. */
+/* quipuctl's backup commands that need no running node: backup download and keygen. */
 #include "base/crypto/secret.h"
 #include "base/timestamp.h"
 #include "media/s3/config.h"
-#include "tools/backup/store.h"
+#include "tools/backup/log.h"
 #include "tools/quipuctl/backup/backup.h"
 #include "tools/quipuctl/common/module.h"
 
@@ -11,48 +11,23 @@
 #include <string.h>
 #include <unistd.h>
 
-/* Prints "LOCATION `outcome`" and a description of the backup. */
-static int print_backup(const struct ctl *c, const struct backup_store *store, const char *outcome,
-			json_t *catalog)
+int backup_print(const struct ctl *c, const struct backup_store *store, const char *outcome,
+		 json_t *catalog, uint64_t complete_ms)
 {
-	char begun[TIMESTAMP_SIZE];
+	char complete[TIMESTAMP_SIZE];
 
 	if (c->json) {
 		json_object_del(catalog, "shard");
+		json_object_set_new(catalog, "complete_ms", json_integer((json_int_t)complete_ms));
 		json_object_set_new(catalog, "ok", json_true());
 		return ctl_print_json(json_incref(catalog));
 	}
-	timestamp_format(begun, ctl_uint(catalog, "started_ms"));
+	timestamp_format(complete, complete_ms);
 	printf("%s %s: cluster %s, %" PRIu64 " shards, %.1f MiB; complete up to %s\n",
 	       backup_store_name(store), outcome, ctl_string(catalog, "cluster"),
-	       ctl_uint(catalog, "shards"), (double)ctl_uint(catalog, "bytes") / (1 << 20), begun);
+	       ctl_uint(catalog, "shards"), (double)ctl_uint(catalog, "bytes") / (1 << 20),
+	       complete);
 	return CTL_OK;
-}
-
-static int ctl_backup_verify(struct ctl *c)
-{
-	struct progress progress = { 0 };
-	struct backup_options options = { c->args[0], backup_flags.encryption_key,
-					  .progress = &progress };
-	struct backup_store *store = NULL;
-	json_t *catalog = NULL;
-	unsigned n_failed = 0;
-	struct err e;
-	int rv = backup_store_open(&store, &options, &e);
-
-	if (!rv)
-		rv = backup_load(store, &catalog, &e);
-	if (!rv) {
-		progress_begin(&progress, "verify", ctl_uint(catalog, "bytes"), c->json);
-		rv = backup_verify(store, catalog, &n_failed, &e);
-		progress_end(&progress);
-	}
-	if (n_failed)
-		fprintf(stderr, "quipuctl: %u files failed verification\n", n_failed);
-	rv = rv ? ctl_fail(c, ERR_INVALID, "", &e) : print_backup(c, store, "is intact", catalog);
-	json_decref(catalog);
-	backup_store_close(store);
-	return rv;
 }
 
 static int download_file(struct backup_store *from, const json_t *entry, struct backup_store *to,
@@ -90,7 +65,29 @@ static int download_shard(struct backup_store *from, const json_t *shard, struct
 	return rv;
 }
 
-static int download_backup(struct backup_store *from, const json_t *catalog,
+/* Copies the log up to file `last`. Files that the copy already has are not read from the
+ * source. */
+static int download_log(struct backup_store *from, const json_t *catalog, uint64_t last,
+			struct backup_store *to, struct err *e)
+{
+	struct backup_log_range log = backup_log_range(catalog);
+	struct backup_log_item item = { 0 };
+	char path[BACKUP_PATH_MAX], sha[BACKUP_SHA];
+	int rv = 0;
+
+	for (uint64_t number = log.first; !rv && number <= last; number++) {
+		if (!backup_log_read(to, log.id, number, &item, e))
+			continue;
+		backup_log_name(log.id, number, path);
+		rv = backup_log_read(from, log.id, number, &item, e);
+		if (!rv)
+			rv = backup_put(to, path, &item.stored, sha, e);
+	}
+	buf_release(&item.stored);
+	return rv;
+}
+
+static int download_backup(struct backup_store *from, const json_t *catalog, uint64_t last_log_file,
 			   struct backup_store *to, struct err *e)
 {
 	const json_t *shard;
@@ -101,8 +98,10 @@ static int download_backup(struct backup_store *from, const json_t *catalog,
 		if (!rv)
 			rv = download_shard(from, shard, to, e);
 	if (!rv)
+		rv = download_log(from, catalog, last_log_file, to, e);
+	if (!rv)
 		rv = backup_update_commit(to, catalog, e);
-	return rv ? rv : backup_update_prune(to, e);
+	return rv ? rv : backup_update_prune(to, false, e);
 }
 
 static int ctl_backup_download(struct ctl *c)
@@ -112,6 +111,7 @@ static int ctl_backup_download(struct ctl *c)
 					 .key_file = backup_flags.encryption_key };
 	struct backup_options destination = { .location = c->args[1], .progress = &progress };
 	struct backup_store *from = NULL, *to = NULL;
+	struct backup_log_item latest = { 0 };
 	json_t *catalog = NULL;
 	struct err e;
 	int rv;
@@ -122,13 +122,17 @@ static int ctl_backup_download(struct ctl *c)
 	if (!rv)
 		rv = backup_load(from, &catalog, &e);
 	if (!rv)
+		rv = backup_log_latest(from, catalog, &latest, &e);
+	if (!rv)
 		rv = backup_store_open(&to, &destination, &e);
 	if (!rv) {
 		progress_begin(&progress, "download", ctl_uint(catalog, "bytes"), c->json);
-		rv = download_backup(from, catalog, to, &e);
+		rv = download_backup(from, catalog, latest.number, to, &e);
 		progress_end(&progress);
 	}
-	rv = rv ? ctl_fail(c, ERR_INVALID, "", &e) : print_backup(c, to, "is ready", catalog);
+	rv = rv ? ctl_fail(c, ERR_INVALID, "", &e) :
+		  backup_print(c, to, "is ready", catalog, latest.file.point.time_ms);
+	buf_release(&latest.stored);
 	json_decref(catalog);
 	backup_store_close(to);
 	backup_store_close(from);
@@ -156,10 +160,6 @@ static int ctl_backup_keygen(struct ctl *c)
 }
 
 static const struct cli_command command_table[] = {
-	{ "backup verify", "LOCATION", "Verify every file, record and state row of a backup",
-	  RUN_ON(CTL_NO_NODE, ctl_backup_verify), .options = "encryption-key",
-	  .description = "Does not need a running node. " ABOUT_LOCATION,
-	  .example = "quipuctl backup verify /backup/quipu" },
 	{ "backup download", "LOCATION DIR", "Make an unencrypted local copy of a backup",
 	  RUN_ON(CTL_NO_NODE, ctl_backup_download), .options = "encryption-key rate",
 	  .description = "quipu-audit can read the copy. Repeating the command copies only new "

@@ -1,9 +1,15 @@
-/* quipuctl restore: builds the data directory of one bootstrap node from a backup. It runs
- * offline. See consensus/recovery/restore.h for the design. */
+/* quipuctl restore builds the data directory of one bootstrap node from a backup, and quipuctl
+ * backup verify does the same in a scratch directory. Both run offline.
+ *
+ * The snapshots are imported and brought up to the backup's latest restore point (replay.h). The
+ * results are exported again, and become the replicas of a new cluster as
+ * consensus/recovery/restore.h describes. */
 #include "base/alloc.h"
 #include "base/codec/hex.h"
+#include "base/minmax.h"
 #include "base/os/file.h"
 #include "base/server/conf.h"
+#include "base/timestamp.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/fsm/cmd.h"
 #include "consensus/raft/raft_group.h"
@@ -11,9 +17,9 @@
 #include "consensus/transport/peer_disks.h"
 #include "log/meta/node_meta.h"
 #include "log/meta/replica_meta.h"
-#include "tools/backup/store.h"
 #include "tools/quipuctl/backup/backup.h"
 #include "tools/quipuctl/backup/journal_sync.h"
+#include "tools/quipuctl/backup/replay.h"
 #include "tools/quipuctl/common/module.h"
 
 #include <dirent.h>
@@ -26,8 +32,10 @@
 #include <unistd.h>
 #include <uv.h>
 
+#define SCRATCH_JOURNAL_FILE (4u << 20) /* bytes */
+
 static struct options {
-	const char *from, *config;
+	const char *from, *config, *nodes, *removals, *removals_key, *scratch;
 	uint32_t epoch;
 } opt;
 
@@ -35,7 +43,12 @@ struct restore_job {
 	struct ctl *c;
 	struct conf conf;
 	struct backup_store *source, *data_dir;
-	json_t *backup; /* contents of backup.json */
+	json_t *backup;		       /* contents of backup.json */
+	struct backup_log_item latest; /* holds the restore point */
+	struct buf removals;	       /* a list of struct removal, from a later backup */
+	uint64_t removals_ms;	       /* Unix time up to which removals are known */
+	unsigned repeated;	       /* number of removals that the backup lacked */
+	bool names_bad_files;	       /* check each file by itself, to name one that is corrupt */
 	uv_loop_t loop;
 	struct disk *disk;
 	struct journal *journal;
@@ -43,7 +56,7 @@ struct restore_job {
 	uint64_t bootstrap_nodes[CONF_PEERS_MAX], bootstrap_mask;
 	struct nodemeta meta;
 	struct peer_disks peer_disks;
-	struct snap_manifest *manifests; /* per shard; only shard, index and term are set */
+	struct snap_manifest *manifests; /* per shard */
 	uint32_t shards;
 	struct journal_req *reqs; /* two per shard */
 	struct progress progress;
@@ -56,7 +69,6 @@ struct restore_job {
 static int load_config(struct restore_job *r, struct err *e)
 {
 	struct conf *c = &r->conf;
-	unsigned i;
 	int rv = conf_load(c, opt.config, e);
 
 	if (!rv && (!opt.config || r->c->socket_given)) {
@@ -67,18 +79,66 @@ static int load_config(struct restore_job *r, struct err *e)
 		if (slash)
 			*slash = 0;
 	}
-	if (!rv)
-		rv = conf_check(c, e);
-	if (!rv)
-		rv = conf_bootstrap_nodes(c, &r->bootstrap_mask, e);
-	if (rv)
-		return rv;
+	return rv ? rv : conf_check(c, e);
+}
+
+static struct node_set former_nodes(const struct restore_job *r)
+{
+	struct node_set set = { 0 };
+	struct backup_node node;
+
+	for (struct bytes list = r->latest.file.point.nodes; backup_node_next(&list, &node);)
+		node_set_add(&set, node.id);
+	return set;
+}
+
+static void print_former_peers(const struct restore_job *r)
+{
+	struct backup_node node;
+
+	fputs("The cluster of the backup had these nodes:\n\n[peers]\n", stderr);
+	for (struct bytes list = r->latest.file.point.nodes; backup_node_next(&list, &node);)
+		fprintf(stderr, "%u = %s\n", node.id, *node.address ? node.address : "HOST:PORT");
+	fputc('\n', stderr);
+}
+
+/* The nodes are restored separately, and would not form a cluster if their [peers] differed, as
+ * they do after nodes were added or replaced. Each must therefore match a list that all nodes
+ * share. */
+static int check_peers(const struct restore_job *r, struct node_set expected, struct err *e)
+{
+	struct node_set configured = { 0 };
+	char a[64], b[64];
+
+	node_set_add(&configured, r->conf.node.id);
+	for (unsigned i = 0; i < r->conf.n_peers; i++)
+		node_set_add(&configured, r->conf.peer[i].id);
+	if (node_set_equal(configured, expected) || (!r->conf.n_peers && !opt.nodes))
+		return 0;
+	node_set_format(configured, a, sizeof a);
+	node_set_format(expected, b, sizeof b);
+	if (opt.nodes)
+		return err_set(e, ERR_CONFIG,
+			       "cannot restore: [peers] lists the nodes %s, but --nodes lists %s",
+			       a, b);
+	print_former_peers(r);
+	return err_set(e, ERR_CONFIG,
+		       "cannot restore: [peers] lists the nodes %s, but the backup has %s; use the "
+		       "same [peers] on all nodes, and name other nodes with --nodes",
+		       a, b);
+}
+
+static int choose_nodes(struct restore_job *r, struct err *e)
+{
+	const struct conf *c = &r->conf;
+	int rv = conf_bootstrap_nodes(c, &r->bootstrap_mask, e);
+
 	r->rc.n_bootstrap_nodes = c->n_peers ? c->n_peers : 1;
 	r->bootstrap_nodes[0] = c->node.id;
-	for (i = 0; i < c->n_peers; i++)
+	for (unsigned i = 0; i < c->n_peers; i++)
 		r->bootstrap_nodes[i] = c->peer[i].id;
 	r->rc.bootstrap_nodes = r->bootstrap_nodes;
-	return 0;
+	return rv;
 }
 
 static int check_compatibility(struct restore_job *r, struct err *e)
@@ -89,17 +149,16 @@ static int check_compatibility(struct restore_job *r, struct err *e)
 
 	conf_cluster_id(&r->conf, id);
 	hex_encode(hex, id, 16);
-	r->shards = (uint32_t)ctl_uint(b, "shards");
 	if (strcmp(hex, ctl_string(b, "cluster_id")))
 		return err_set(e, ERR_CONFIG,
 			       "cannot restore: the backup belongs to cluster %s, but "
 			       "node.cluster is %s",
 			       ctl_string(b, "cluster"), r->conf.node.cluster);
-	if (ctl_uint(b, "level") > FEATURE_MAX)
+	if (r->latest.file.point.level > FEATURE_MAX)
 		return err_set(e, ERR_VERSION,
-			       "cannot restore: the backup needs feature level %" PRIu64
-			       ", but this version supports only level %u",
-			       ctl_uint(b, "level"), FEATURE_MAX);
+			       "cannot restore: the backup needs feature level %u, "
+			       "but this version supports only level %u",
+			       r->latest.file.point.level, FEATURE_MAX);
 	if (r->conf.shards.count && r->conf.shards.count != backup_initial_shards(b))
 		return err_set(e, ERR_CONFIG,
 			       "cannot restore: the cluster was created with %u shards, but "
@@ -144,51 +203,169 @@ static int check_directory_empty(const char *path, struct err *e)
 	return rv;
 }
 
-/* ---- Shard files ------------------------------------------------------------------------- */
+/* ---- Removals of a later backup ---------------------------------------------------------- */
 
-static int copy_file(struct restore_job *r, const json_t *shard, const struct snap_manifest *m,
-		     uint32_t file, struct err *e)
+static int collect_removals(void *arg, const struct backup_log_item *item, struct err *e)
 {
-	char path[BACKUP_PATH_MAX];
-
-	if (!snap_file_bytes(m, file))
-		return 0;
-	snap_file_path(m, file, RESTORE_GENERATION, path, sizeof path);
-	if (!file) /* file 0 of a snapshot holds the rows */
-		snprintf(strrchr(path, '/'), 32, "/" RESTORE_ROWS);
-	return backup_copy(r->source, backup_file(shard, file), r->data_dir, path, NULL, e);
+	(void)e;
+	buf_put(arg, item->file.removals.data, item->file.removals.len);
+	return 0;
 }
 
-static int install_shard(struct restore_job *r, const json_t *shard, struct err *e)
+static int read_removals(struct restore_job *r, struct backup_store *store, struct err *e)
 {
+	struct backup_log_item latest = { 0 };
+	json_t *catalog;
+	int rv = backup_load(store, &catalog, e);
+
+	if (!rv && strcmp(ctl_string(catalog, "cluster_id"), ctl_string(r->backup, "cluster_id")))
+		rv = err_set(e, ERR_CONFIG, "%s belongs to cluster %s", backup_store_name(store),
+			     ctl_string(catalog, "cluster"));
+	if (!rv)
+		rv = backup_log_latest(store, catalog, &latest, e);
+	if (!rv)
+		rv = backup_log_walk(store, catalog, latest.number, collect_removals, &r->removals,
+				     e);
+	r->removals_ms = max_u64(r->removals_ms, latest.file.point.time_ms);
+	buf_release(&latest.stored);
+	json_decref(catalog);
+	return rv;
+}
+
+/* A restore fails if they cannot be read, because it would silently let stolen devices back in. */
+static int load_removals(struct restore_job *r, struct err *e)
+{
+	struct backup_options options = {
+		.location = opt.removals ? opt.removals : r->conf.backup.location,
+		.key_file = opt.removals_key ? opt.removals_key : backup_flags.encryption_key,
+	};
+	struct backup_store *store = NULL;
+	int rv;
+
+	r->removals_ms = r->latest.file.point.time_ms;
+	if (!*options.location || !strcmp(options.location, "none") ||
+	    !strcmp(options.location, opt.from))
+		return 0;
+	rv = backup_store_open(&store, &options, e);
+	if (!rv)
+		rv = read_removals(r, store, e);
+	backup_store_close(store);
+	if (rv)
+		err_wrap(e, "cannot read the latest erasures and device removals (see --removals)");
+	return rv;
+}
+
+/* ---- Shard files ------------------------------------------------------------------------- */
+
+static int copy_files(struct restore_job *r, const json_t *shard, const struct snap_manifest *m,
+		      struct err *e)
+{
+	struct backup_check check = { .manifest = m };
+	char path[BACKUP_PATH_MAX];
+	int rv = 0;
+
+	for (uint32_t file = 0; !rv && file < snap_files(m); file++) {
+		snap_file_path(m, file, RESTORE_GENERATION, path, sizeof path);
+		check.file = file;
+		if (snap_file_bytes(m, file))
+			rv = backup_copy(r->source, backup_file(shard, file), r->data_dir, path,
+					 r->names_bad_files ? &check : NULL, e);
+	}
+	return rv;
+}
+
+static int import_snapshot(struct restore_job *r, const json_t *shard, struct err *e)
+{
+	struct snap_check *check;
 	struct snap_manifest m;
-	uint32_t i, id;
+	bool done = false;
 	int rv = backup_manifest(r->source, shard, &m, e);
 
 	if (rv)
 		return rv;
-	id = m.shard;
-	if (id != ctl_uint(shard, "shard") || id >= r->shards || r->manifests[id].index ||
-	    memcmp(m.cluster_id, r->meta.cluster_id, 16))
-		rv = err_set(e, ERR_CORRUPT,
-			     "the manifest of shard %" PRIu64
-			     " is a duplicate, or belongs to another shard or cluster",
-			     ctl_uint(shard, "shard"));
+	if (m.shard >= r->shards || memcmp(m.cluster_id, r->meta.cluster_id, 16))
+		rv = err_set(e, ERR_CORRUPT, "the manifest belongs to another cluster");
 	if (!rv)
-		rv = r->disk->ops->mkdir(r->disk, "shards", e);
+		rv = snap_dir_create(r->disk, m.shard, RESTORE_GENERATION, e);
 	if (!rv)
-		rv = snap_dir_create(r->disk, id, RESTORE_GENERATION, e);
-	for (i = 0; !rv && i < snap_files(&m); i++)
-		rv = copy_file(r, shard, &m, i, e);
-	if (!rv)
-		rv = restore_shard(r->disk, &kv_lmdb, NULL, &r->rc, &m, e);
-	if (!rv) {
-		r->manifests[id].shard = id;
-		r->manifests[id].index = m.index;
-		r->manifests[id].term = m.term;
-	}
+		rv = copy_files(r, shard, &m, e);
+	check = snap_check_new(r->disk, &kv_lmdb, NULL, &m, RESTORE_GENERATION);
+	while (!rv && !done)
+		rv = snap_check_step(check, &done, e);
+	snap_check_free(check);
 	snap_release(&m);
-	return rv ? err_wrap(e, "shard %u", id) : 0;
+	return rv ? err_wrap(e, "shard %u", m.shard) : 0;
+}
+
+static struct store_config store_config_of(const struct restore_job *r)
+{
+	const struct conf *c = &r->conf;
+	struct store_config config = {
+		.generation = RESTORE_GENERATION,
+		.segment_bytes = c->store.segment_size,
+		.dirty_max_bytes = c->store.dirty_max,
+		.cache = { c->cache.rows, c->cache.log, c->cache.index },
+	};
+
+	memcpy(config.cluster_id, r->meta.cluster_id, 16);
+	return config;
+}
+
+static int replay_log(struct restore_job *r, struct err *e)
+{
+	struct replay_config config = { .loop = &r->loop,
+					.disk = r->disk,
+					.store = store_config_of(r),
+					.initial_shards = backup_initial_shards(r->backup),
+					.point = &r->latest.file.point };
+	struct replay *replay;
+	int rv = replay_open(&replay, &config, e);
+
+	if (!rv)
+		rv = backup_log_walk(r->source, r->backup, r->latest.number, replay_file, replay,
+				     e);
+	if (!rv)
+		rv = replay_finish(replay, e);
+	if (!rv)
+		rv = replay_removals(replay, buf_bytes(&r->removals), &r->repeated, e);
+	for (uint32_t shard = 0; !rv && shard < r->shards; shard++)
+		rv = replay_export(replay, shard, &r->manifests[shard], e);
+	replay_close(replay);
+	return rv;
+}
+
+static int install_shards(struct restore_job *r, struct err *e)
+{
+	const json_t *shard;
+	size_t i;
+	int rv = r->disk->ops->mkdir(r->disk, "shards", e);
+
+	progress_begin(&r->progress, "restore", ctl_uint(r->backup, "bytes"), r->c->json);
+	json_array_foreach(json_object_get(r->backup, "shard"), i, shard)
+		if (!rv)
+			rv = import_snapshot(r, shard, e);
+	progress_end(&r->progress);
+	if (!rv)
+		rv = replay_log(r, e);
+	for (uint32_t id = 0; !rv && id < r->shards; id++)
+		if (restore_shard(r->disk, &kv_lmdb, NULL, &r->rc, &r->manifests[id], e))
+			rv = err_wrap(e, "shard %u", id);
+	return rv ? rv : r->disk->ops->fsync_dir(r->disk, "shards", e);
+}
+
+/* Opens each replica as a node does at its start. */
+static int check_replicas(struct restore_job *r, struct err *e)
+{
+	struct store_config config = store_config_of(r);
+
+	for (config.shard = 0; config.shard < r->shards; config.shard++) {
+		struct store *store;
+
+		if (store_open(&store, r->disk, &kv_lmdb, NULL, &config, e))
+			return err_wrap(e, "cannot open the restored shard %u", config.shard);
+		store_close(store);
+	}
+	return 0;
 }
 
 /* ---- Journal ----------------------------------------------------------------------------- */
@@ -255,15 +432,13 @@ static int record_added_shards(struct restore_job *r, struct err *e)
 
 static int populate_directory(struct restore_job *r, struct err *e)
 {
-	const json_t *s;
-	size_t k;
-	int rv = 0;
+	int rv;
 
 	r->manifests = xcalloc(r->shards, sizeof *r->manifests);
 	conf_cluster_id(&r->conf, r->meta.cluster_id);
 	r->meta.node_id = r->conf.node.id;
 	rand_fill(&rand_real, r->meta.disk_id, 16);
-	r->meta.feature_level = (uint32_t)ctl_uint(r->backup, "level");
+	r->meta.feature_level = r->latest.file.point.level;
 	r->meta.cluster_epoch = r->rc.epoch;
 	r->meta.shards = backup_initial_shards(r->backup);
 	r->meta.added_shards = r->shards - r->meta.shards;
@@ -271,13 +446,10 @@ static int populate_directory(struct restore_job *r, struct err *e)
 	/* The peer disk file must exist before any data does. The peers' disk IDs are recorded
 	 * when they first connect. */
 	rv = peer_disks_open(&r->peer_disks, r->disk, &r->meta, e);
-	progress_begin(&r->progress, "restore", ctl_uint(r->backup, "bytes"), r->c->json);
-	json_array_foreach(json_object_get(r->backup, "shard"), k, s)
-		if (!rv)
-			rv = install_shard(r, s, e);
-	progress_end(&r->progress);
 	if (!rv)
-		rv = r->disk->ops->fsync_dir(r->disk, "shards", e);
+		rv = install_shards(r, e);
+	if (!rv)
+		rv = check_replicas(r, e);
 	if (!rv)
 		rv = create_journal(r, e);
 	if (!rv && r->meta.added_shards)
@@ -288,33 +460,30 @@ static int populate_directory(struct restore_job *r, struct err *e)
 	return rv;
 }
 
-static int open_stores(struct restore_job *r, struct err *e)
+static int open_backup(struct restore_job *r, const char *location, struct err *e)
 {
-	struct backup_options source = { .location = opt.from,
-					 .key_file = backup_flags.encryption_key };
-	struct backup_options data_dir = { .location = r->conf.node.data,
-					   .progress = &r->progress };
-	int rv = backup_store_open(&r->source, &source, e);
+	struct backup_options options = { .location = location,
+					  .key_file = backup_flags.encryption_key };
+	int rv = backup_store_open(&r->source, &options, e);
 
-	return rv ? rv : backup_store_open(&r->data_dir, &data_dir, e);
-}
-
-static int run_restore(struct restore_job *r, struct err *e)
-{
-	int rv = load_config(r, e);
-
-	if (!rv)
-		rv = ctl_check_data_owner(r->conf.node.data, e);
-	if (!rv)
-		rv = open_stores(r, e);
 	if (!rv)
 		rv = backup_load(r->source, &r->backup, e);
 	if (!rv)
-		rv = check_compatibility(r, e);
-	if (!rv)
-		rv = choose_epoch(r, e);
-	if (!rv)
-		rv = check_directory_empty(r->conf.node.data, e);
+		rv = backup_log_latest(r->source, r->backup, &r->latest, e);
+	if (rv)
+		return rv;
+	r->shards = backup_point_shards(&r->latest.file.point);
+	if (r->shards < ctl_uint(r->backup, "shards"))
+		return err_set(e, ERR_CORRUPT, "the restore point of %s lacks some shards",
+			       backup_store_name(r->source));
+	return 0;
+}
+
+static int create_directory(struct restore_job *r, struct err *e)
+{
+	struct backup_options options = { .location = r->conf.node.data, .progress = &r->progress };
+	int rv = backup_store_open(&r->data_dir, &options, e);
+
 	if (rv)
 		return rv;
 	uv_loop_init(&r->loop);
@@ -332,38 +501,138 @@ static int run_restore(struct restore_job *r, struct err *e)
 	return rv;
 }
 
+static void release_job(struct restore_job *r)
+{
+	for (uint32_t shard = 0; r->manifests && shard < r->shards; shard++)
+		snap_release(&r->manifests[shard]);
+	free(r->manifests);
+	free(r->reqs);
+	json_decref(r->backup);
+	buf_release(&r->latest.stored);
+	buf_release(&r->removals);
+	backup_store_close(r->source);
+	backup_store_close(r->data_dir);
+}
+
+/* ---- quipuctl restore -------------------------------------------------------------------- */
+
+static int run_restore(struct restore_job *r, struct node_set nodes, struct err *e)
+{
+	int rv = load_config(r, e);
+
+	if (!rv)
+		rv = ctl_check_data_owner(r->conf.node.data, e);
+	if (!rv)
+		rv = open_backup(r, opt.from, e);
+	if (!rv)
+		rv = check_compatibility(r, e);
+	if (!rv)
+		rv = check_peers(r, opt.nodes ? nodes : former_nodes(r), e);
+	if (!rv)
+		rv = choose_nodes(r, e);
+	if (!rv)
+		rv = choose_epoch(r, e);
+	if (!rv)
+		rv = check_directory_empty(r->conf.node.data, e);
+	if (!rv)
+		rv = load_removals(r, e);
+	return rv ? rv : create_directory(r, e);
+}
+
+static int print_restored(const struct restore_job *r)
+{
+	uint64_t complete_ms = r->latest.file.point.time_ms;
+	char complete[TIMESTAMP_SIZE], removals[TIMESTAMP_SIZE];
+
+	if (r->c->json)
+		return ctl_print_json(json_pack(
+			"{s:b,s:I,s:s,s:I,s:I,s:I,s:I,s:I}", "ok", 1, "node",
+			(json_int_t)r->conf.node.id, "data", r->conf.node.data, "shards",
+			(json_int_t)r->shards, "epoch", (json_int_t)r->rc.epoch, "complete_ms",
+			(json_int_t)complete_ms, "removals_ms", (json_int_t)r->removals_ms,
+			"removals_repeated", (json_int_t)r->repeated));
+	timestamp_format(complete, complete_ms);
+	timestamp_format(removals, r->removals_ms);
+	printf("restored %s for node %" PRIu64 " (cluster size %u): %u shards, cluster epoch %u\n"
+	       "The data is complete up to %s.\n",
+	       r->conf.node.data, r->conf.node.id, r->rc.n_bootstrap_nodes, r->shards, r->rc.epoch,
+	       complete);
+	if (r->repeated)
+		printf("Repeated %u later erasures and device removals.\n", r->repeated);
+	printf("Accounts that were erased and devices that were removed after %s work again.\n",
+	       removals);
+	if (r->rc.n_bootstrap_nodes > 1)
+		puts("Restore the other nodes with the same options before you start any node, and "
+		     "check that they print the same times.");
+	return CTL_OK;
+}
+
 static int ctl_restore(struct ctl *c)
 {
 	struct restore_job r = { .c = c, .progress = { .rate = backup_flags.rate_mib << 20 } };
+	struct node_set nodes = { 0 };
 	struct err e;
-	int rv;
+	int status;
 
 	if (!opt.from)
 		return cli_usage_error("option --from is required");
-	rv = run_restore(&r, &e);
-	if (rv) {
-		rv = ctl_fail(c, ERR_INVALID, "", &e);
-	} else if (c->json) {
-		rv = ctl_print_json(json_pack("{s:b,s:I,s:s,s:I,s:I,s:I}", "ok", 1, "node",
-					      (json_int_t)r.conf.node.id, "data", r.conf.node.data,
-					      "shards", (json_int_t)r.shards, "epoch",
-					      (json_int_t)r.rc.epoch, "started_ms",
-					      (json_int_t)ctl_uint(r.backup, "started_ms")));
-	} else {
-		printf("restored %s for node %" PRIu64
-		       " (cluster size %u): %u shards, cluster epoch %u\n",
-		       r.conf.node.data, r.conf.node.id, r.rc.n_bootstrap_nodes, r.shards,
-		       r.rc.epoch);
-		if (r.rc.n_bootstrap_nodes > 1)
-			puts("Restore the other nodes with the same backup and --epoch before you "
-			     "start any node.");
-	}
-	free(r.manifests);
-	free(r.reqs);
-	json_decref(r.backup);
-	backup_store_close(r.source);
-	backup_store_close(r.data_dir);
+	if (opt.nodes && !ctl_parse_nodes("--nodes", opt.nodes, &nodes))
+		return CTL_USAGE;
+	status = run_restore(&r, nodes, &e) ? ctl_fail(c, ERR_INVALID, "", &e) : print_restored(&r);
+	release_job(&r);
+	return status;
+}
+
+/* ---- quipuctl backup verify -------------------------------------------------------------- */
+
+/* Configures a single node of the backup's cluster, in a new directory. */
+static int configure_scratch(struct restore_job *r, struct err *e)
+{
+	const char *tmp = getenv("TMPDIR");
+	const char *parent = opt.scratch ? opt.scratch : tmp && *tmp ? tmp : "/var/tmp";
+	struct conf *c = &r->conf;
+	int rv = conf_load(c, NULL, e);
+
+	if (rv)
+		return rv;
+	snprintf(c->node.cluster, sizeof c->node.cluster, "%s", ctl_string(r->backup, "cluster"));
+	c->journal.file_size = SCRATCH_JOURNAL_FILE;
+	snprintf(c->node.data, sizeof c->node.data, "%s/quipu-verify-XXXXXX", parent);
+	if (!mkdtemp(c->node.data))
+		return err_errno(e, errno, "cannot create a scratch directory in %s", parent);
+	return 0;
+}
+
+static int restore_into_scratch(struct restore_job *r, struct err *e)
+{
+	int rv = configure_scratch(r, e);
+
+	if (rv)
+		return rv;
+	rv = check_compatibility(r, e);
+	if (!rv)
+		rv = choose_nodes(r, e);
+	if (!rv)
+		rv = choose_epoch(r, e);
+	if (!rv)
+		rv = create_directory(r, e);
+	ctl_remove_tree(r->conf.node.data);
 	return rv;
+}
+
+static int ctl_backup_verify(struct ctl *c)
+{
+	struct restore_job r = { .c = c, .names_bad_files = true };
+	struct err e;
+	int status;
+
+	if (open_backup(&r, c->args[0], &e) || restore_into_scratch(&r, &e))
+		status = ctl_fail(c, ERR_INVALID, "", &e);
+	else
+		status = backup_print(c, r.source, "can be restored", r.backup,
+				      r.latest.file.point.time_ms);
+	release_job(&r);
+	return status;
 }
 
 /* ---- Command line --------------------------------------------------------------------------- */
@@ -380,13 +649,34 @@ static const struct cli_option option_table[] = {
 	  "Unix time, which is the default for a single node. The nodes of a cluster require this "
 	  "option, and all need the same value.",
 	  CLI_NUMBER(struct options, epoch, 2, UINT32_MAX) },
+	{ "nodes", 0, "IDS",
+	  "Comma-separated IDs of all nodes that you restore (default: the nodes that the cluster "
+	  "had). [peers] must list exactly these.",
+	  CLI_STRING(struct options, nodes), .id = "restore-nodes" },
+	{ "removals", 0, "LOCATION",
+	  "A later backup, whose erasures and device removals are repeated, or \"none\" (default: "
+	  "the setting backup.location).",
+	  CLI_STRING(struct options, removals) },
+	{ "removals-key", 0, "FILE",
+	  "Key with which that backup is encrypted (default: that of --encryption-key).",
+	  CLI_STRING(struct options, removals_key) },
+	{ "scratch", 0, "DIR",
+	  "Directory with enough space for the restored data (default: $TMPDIR or /var/tmp).",
+	  CLI_STRING(struct options, scratch) },
 	{ 0 },
 };
 
 static const struct cli_command command_table[] = {
+	{ "backup verify", "LOCATION", "Check that a backup can be restored",
+	  RUN_ON(CTL_NO_NODE, ctl_backup_verify), .options = "encryption-key scratch",
+	  .description = "Restores the backup into a temporary directory, compares each shard's "
+			 "Merkle root with the one that the cluster reported, opens the shards, "
+			 "and deletes the directory. Does not need a running node. " ABOUT_LOCATION,
+	  .example = "quipuctl backup verify /backup/quipu" },
 	{ "restore", "", "Create a node's data directory from a backup",
 	  RUN_ON(CTL_LOCAL_DISK, ctl_restore),
-	  .options = "from encryption-key restore-config epoch rate",
+	  .options = "from encryption-key restore-config epoch restore-nodes removals "
+		     "removals-key rate",
 	  .description = "Run this while the node is stopped. Its data directory must be "
 			 "empty. Restore all nodes from the same backup before you start any "
 			 "of them.",

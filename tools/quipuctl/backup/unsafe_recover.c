@@ -66,22 +66,10 @@ struct recovery {
 
 static int parse_dead_nodes(const char *s, struct node_set *dead)
 {
-	char *copy = xstrdup(s ? s : ""), *save = NULL, *p;
-	uint64_t id;
-	int rv = 0;
-
-	*dead = (struct node_set){ 0 };
-	for (p = strtok_r(copy, ",", &save); p && !rv; p = strtok_r(NULL, ",", &save)) {
-		if (ctl_parse_number("--dead", p, 1, NODE_ID_LIMIT - 1, &id))
-			node_set_add(dead, id);
-		else
-			rv = CTL_USAGE;
-	}
-	free(copy);
-	if (!rv && node_set_is_empty(*dead))
-		rv = cli_usage_error(
+	if (!s)
+		return cli_usage_error(
 			"option --dead is required and must list the permanently lost nodes");
-	return rv;
+	return ctl_parse_nodes("--dead", s, dead) ? 0 : CTL_USAGE;
 }
 
 static void on_fatal(void *arg, const struct err *e)

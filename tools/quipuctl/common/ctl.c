@@ -1,8 +1,10 @@
 /* Helpers that quipuctl commands share: admin requests, error reporting and argument parsing. */
+#include "base/alloc.h"
 #include "base/clock.h"
 #include "tools/quipuctl/common/ctl.h"
 
 #include <inttypes.h>
+#include <ftw.h>
 #include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -39,6 +41,19 @@ int ctl_fail(const struct ctl *c, int rv, const char *name, const struct err *e)
 		      "or see \"quipuctl context --help\"\n",
 		      stderr);
 	return CTL_UNREACHABLE;
+}
+
+static int remove_entry(const char *path, const struct stat *st, int type, struct FTW *walk)
+{
+	(void)st;
+	(void)type;
+	(void)walk;
+	return remove(path);
+}
+
+void ctl_remove_tree(const char *path)
+{
+	nftw(path, remove_entry, 1, FTW_DEPTH | FTW_PHYS);
 }
 
 int ctl_check_data_owner(const char *path, struct err *e)
@@ -163,6 +178,19 @@ int ctl_execute(struct ctl *c, json_t *request, const char *text)
 	puts(text);
 	json_decref(o);
 	return CTL_OK;
+}
+
+bool ctl_parse_nodes(const char *name, const char *s, struct node_set *set)
+{
+	char *copy = xstrdup(s), *rest = copy;
+	bool valid = true;
+	uint64_t id;
+
+	*set = (struct node_set){ 0 };
+	while (rest && (valid = ctl_parse_number(name, strsep(&rest, ","), 1, NODE_ID_MAX, &id)))
+		node_set_add(set, id);
+	free(copy);
+	return valid;
 }
 
 json_t *ctl_account_json(uint64_t account)

@@ -3,6 +3,7 @@
 #define QUIPU_TOOLS_QUIPUCTL_COMMON_CTL_H
 
 #include "base/cluster/limits.h"
+#include "base/cluster/node_set.h"
 #include "base/err.h"
 #include "tools/lib/admin_cluster.h"
 #include "tools/lib/cli.h"
@@ -108,6 +109,9 @@ int ctl_fail(const struct ctl *c, int rv, const char *name, const struct err *e)
  * runs as root and the directory belongs to another user, and otherwise 0. */
 int ctl_check_data_owner(const char *path, struct err *e);
 
+/* Deletes a directory and its contents, as far as possible. Follows no symbolic link. */
+void ctl_remove_tree(const char *path);
+
 /* Prints `o` as one line of JSON, releases it and returns CTL_OK. */
 int ctl_print_json(json_t *o);
 
@@ -117,6 +121,7 @@ void ctl_label_json(uint64_t node_id);
 /* These parse an argument. On failure they print a usage error and return false. */
 bool ctl_parse_account(const char *s, uint64_t *id);
 bool ctl_parse_number(const char *name, const char *s, uint64_t min, uint64_t max, uint64_t *v);
+bool ctl_parse_nodes(const char *name, const char *s, struct node_set *set); /* such as "1,3" */
 
 /* Returns a new JSON string with the account ID as 16 hexadecimal digits. */
 json_t *ctl_account_json(uint64_t account);

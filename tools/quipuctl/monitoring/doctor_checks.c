@@ -2,6 +2,7 @@
  * and skipped by all other checks. */
 #include "base/alloc.h"
 #include "base/crypto/secret.h"
+#include "base/minmax.h"
 #include "base/server/conf.h"
 #include "base/server/key_files.h"
 #include "gateway/routing/router.h"
@@ -17,6 +18,8 @@
 #define DAY_S 86400
 #define CERT_WARN_S (30 * DAY_S)
 #define CERT_ERROR_S (7 * DAY_S)
+#define BACKUP_WARN_S 60
+#define BACKUP_SNAPSHOT_WARN_S (2 * DAY_S)
 #define CLOCK_WARN_MS 500
 #define CLOCK_ERROR_MS 30000 /* significant compared with the lifetime of a token */
 #define LAG_WARN 2000	     /* entries; at most 256 are normally in flight */
@@ -677,6 +680,44 @@ static void check_workers(struct doctor *d)
 	}
 }
 
+/* Returns the seconds since the Unix time in a metric, or UINT64_MAX if the metric is 0. */
+static uint64_t metric_age_s(const struct doctor_node *nd, const char *name)
+{
+	uint64_t then_s = nested_uint(nd->stats, "stats", name);
+	uint64_t now_s = ctl_uint(nd->status, "now_ms") / 1000;
+
+	return then_s ? now_s - min_u64(now_s, then_s) : UINT64_MAX;
+}
+
+/* The backup reports to every node that it can reach, so the latest report counts. */
+static void check_backup(struct doctor *d)
+{
+	uint64_t age_s = UINT64_MAX, snapshot_age_s = UINT64_MAX, uptime_s = 0;
+	bool expected = false;
+
+	FOR_EACH_REACHABLE(d, nd) {
+		expected |= *text_setting(nd, "backup.location") != 0;
+		age_s = min_u64(age_s, metric_age_s(nd, "backup_complete_seconds"));
+		snapshot_age_s = min_u64(snapshot_age_s,
+					 metric_age_s(nd, "backup_snapshot_seconds"));
+		uptime_s = max_u64(uptime_s, ctl_uint(nd->status, "uptime_s"));
+	}
+	if (!expected && age_s <= BACKUP_WARN_S)
+		doctor_report(d, DOCTOR_CONFIG, DOCTOR_WARN, "cluster",
+			      "a continuous backup is running, but backup.location is not set, so "
+			      "nothing would report its failure");
+	else if (expected && age_s == UINT64_MAX && uptime_s > BACKUP_WARN_S)
+		doctor_report(d, DOCTOR_BACKUP, DOCTOR_WARN, "cluster",
+			      "no continuous backup has reported since the nodes started");
+	else if (expected && age_s != UINT64_MAX && age_s > BACKUP_WARN_S)
+		doctor_report(d, DOCTOR_BACKUP, DOCTOR_WARN, "cluster",
+			      "the continuous backup is %" PRIu64 " s behind", age_s);
+	else if (expected && age_s != UINT64_MAX && snapshot_age_s > BACKUP_SNAPSHOT_WARN_S)
+		doctor_report(d, DOCTOR_BACKUP, DOCTOR_WARN, "cluster",
+			      "the snapshots of the continuous backup are %" PRIu64 " hours old",
+			      snapshot_age_s / 3600);
+}
+
 void doctor_run_checks(struct doctor *d)
 {
 	struct membership members;
@@ -706,6 +747,7 @@ void doctor_run_checks(struct doctor *d)
 	check_workers(d);
 	check_leader_balance(d, &members);
 	doctor_check_placement(d, members.n_members);
+	check_backup(d);
 	doctor_check_push(d);
 	doctor_check_media(d);
 	doctor_check_audit(d);

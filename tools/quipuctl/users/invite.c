@@ -11,7 +11,6 @@
 
 #include <ctype.h>
 #include <errno.h>
-#include <ftw.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -489,14 +488,6 @@ static int set_up_user(struct ctl *c, struct quipu *q, const char *name, const c
 	return CTL_OK;
 }
 
-static int remove_entry(const char *path, const struct stat *st, int type, struct FTW *walk)
-{
-	(void)st;
-	(void)type;
-	(void)walk;
-	return remove(path);
-}
-
 static int ctl_invite(struct ctl *c)
 {
 	struct quipu *q = NULL;
@@ -515,7 +506,7 @@ static int ctl_invite(struct ctl *c)
 	discard = is_new && q && !quipu_account(q)->id;
 	quipu_close(q);
 	if (discard)
-		nftw(home, remove_entry, 1, FTW_DEPTH | FTW_PHYS);
+		ctl_remove_tree(home);
 	free(home);
 	return rv;
 }

@@ -1,0 +1,215 @@
+/* Admin commands with which a backup follows the shards' Raft logs (docs/decisions/0087).
+ * tools/quipuctl/backup/archiver.c is the client.
+ *
+ *   backup-positions  Returns how far each shard's leader has applied its log.
+ *   backup-entries    Returns committed entries from this node's journal.
+ *   backup-removals   Returns part of a shard's list of removed devices and erased accounts.
+ *   backup-progress   Makes this node keep its recent entries, and reports the backup's age. */
+#include "base/codec/base64.h"
+#include "base/codec/hex.h"
+#include "base/minmax.h"
+#include "base/server/metric.h"
+#include "consensus/cluster/feature.h"
+#include "consensus/cluster/node_table.h"
+#include "consensus/replica/snapshot_sender.h"
+#include "consensus/runtime/subsystem.h"
+#include "gateway/admin/commands.h"
+#include "gateway/routing/shard_batch.h"
+#include "log/entry.h"
+#include "services/account/account.h"
+
+#include <stdlib.h>
+
+/* A response ends with the entry that reaches a limit. The event loop reads the entries. */
+#define ENTRY_BYTES_MAX (256u << 10)
+#define ENTRIES_MAX 512
+
+static json_t *base64_json(struct bytes bytes)
+{
+	struct buf text = BUF_INIT;
+	json_t *string;
+
+	base64url_put(&text, bytes.data, bytes.len);
+	string = json_stringn(text.len ? (char *)text.data : "", text.len);
+	buf_release(&text);
+	return string;
+}
+
+/* ---- backup-positions -------------------------------------------------------------------- */
+
+struct position_job {
+	struct admin_req *r;
+	struct shard_batch batch;
+	json_t *shards; /* an array, in which null stands for a missing response */
+};
+
+static struct position_job *to_job(struct shard_batch *batch)
+{
+	return container_of(batch, struct position_job, batch);
+}
+
+static void free_job(struct admin_req *r)
+{
+	struct position_job *job = r->state;
+
+	shard_batch_cancel(&job->batch);
+	json_decref(job->shards);
+	free(job);
+}
+
+static void on_position(void *arg, const struct shard_position_response *res)
+{
+	struct position_job *job = to_job(arg);
+	char root[2 * sizeof res->root + 1];
+	json_t *o;
+
+	if (res->status)
+		return;
+	o = json_pack("{s:s,s:o}", "root", hex_encode(root, res->root, sizeof res->root),
+		      "move_state", admin_id_json(res->move_state));
+	admin_set_uint(o, "index", res->index);
+	admin_set_uint(o, "records", res->records);
+	admin_set_uint(o, "removals", res->removals);
+	admin_set_uint(o, "fanout", res->fanout);
+	admin_set_uint(o, "shards", res->shards);
+	admin_set_uint(o, "phase", res->phase);
+	admin_set_uint(o, "target", res->target);
+	json_array_set_new(job->shards, job->batch.shard, o);
+}
+
+static void query_position(struct shard_batch *batch, uint32_t shard)
+{
+	(void)shard;
+	json_array_append_new(to_job(batch)->shards, json_null());
+	shard_batch_call(batch, shard_position(NULL, on_position));
+}
+
+/* Lists the cluster's members. This node may be missing from the table of a new cluster. */
+static json_t *members_json(const struct admin_env *env)
+{
+	const struct node_table *table = node_table_get(env->node);
+	json_t *list = json_array();
+
+	for (unsigned id = 1; id <= NODE_ID_MAX; id++) {
+		const struct node_row *row = &table->rows[id];
+		bool self = id == node_id(env->node);
+		char disk[33];
+
+		if (!self && (row->state == NODE_STATE_NONE || row->state == NODE_STATE_GONE))
+			continue;
+		hex_encode(disk, self ? node_config(env->node)->disk_id : row->disk_id, 16);
+		json_array_append_new(list, json_pack("{s:i,s:s,s:s}", "id", (int)id, "disk_id",
+						      disk, "address", row->address));
+	}
+	return list;
+}
+
+static void respond_with_positions(struct shard_batch *batch)
+{
+	struct position_job *job = to_job(batch);
+	struct node_feature_info feature;
+	json_t *position;
+	size_t shard;
+
+	json_array_foreach(job->shards, shard, position) {
+		if (json_is_null(position)) {
+			admin_fail(job->r, "unavailable",
+				   "the leader of shard %zu does not respond", shard);
+			return;
+		}
+	}
+	node_feature_info(job->r->env->node, &feature);
+	admin_ok(job->r, json_pack("{s:O,s:o,s:I}", "shards", job->shards, "nodes",
+				   members_json(job->r->env), "level", (json_int_t)feature.level));
+}
+
+void admin_backup_positions(struct admin_req *r)
+{
+	static const struct shard_batch_ops ops = { .visit = query_position,
+						    .done = respond_with_positions };
+	struct position_job *job = admin_state(r, sizeof *job);
+
+	job->r = r;
+	job->shards = json_array();
+	r->cleanup = free_job;
+	shard_batch_start(&job->batch, &ops, r->env->router);
+}
+
+/* ---- backup-entries and backup-removals -------------------------------------------------- */
+
+/* Appends entries from `first` up to at most `last`, each as its term and its payload. */
+static int read_entries(struct node *node, uint32_t shard, uint64_t first, uint64_t last,
+			struct buf *out, struct err *e)
+{
+	last = min_u64(last, first + ENTRIES_MAX - 1);
+	for (uint64_t index = first; index <= last && out->len < ENTRY_BYTES_MAX; index++) {
+		struct entry *entry;
+		int rv = node_backup_entry(node, shard, index, &entry, e);
+
+		if (rv)
+			return out->len ? 0 : rv;
+		buf_varint(out, entry->term);
+		buf_lv(out, entry_payload(entry), entry->len);
+		entry_unref(entry);
+	}
+	return 0;
+}
+
+void admin_backup_entries(struct admin_req *r)
+{
+	struct buf entries = BUF_INIT;
+	uint64_t first, last;
+	uint32_t shard;
+	struct err e;
+	int rv;
+
+	if (!admin_require_backup(r) || !admin_require_shard(r, &shard) ||
+	    !admin_require_uint(r, "first", 1, U53_MAX, &first) ||
+	    !admin_require_uint(r, "last", first, U53_MAX, &last))
+		return;
+	if (admin_backlog(r) > 1) {
+		admin_fail(r, "busy", "another request is pending on this connection");
+		return;
+	}
+	rv = read_entries(r->env->node, shard, first, last, &entries, &e);
+	if (rv)
+		admin_fail(r, rv == ERR_AGAIN ? "unavailable" : "not-found", "%s", e.msg);
+	else
+		admin_ok(r, json_pack("{s:o}", "entries", base64_json(buf_bytes(&entries))));
+	buf_release(&entries);
+}
+
+static void on_removals(void *r, const struct removal_list_response *res)
+{
+	if (!admin_failed(r, res->status))
+		admin_ok(r, json_pack("{s:o}", "removals", base64_json(res->removals)));
+}
+
+void admin_backup_removals(struct admin_req *r)
+{
+	struct removal_list_request req;
+	uint32_t shard;
+
+	if (admin_require_backup(r) && admin_require_shard(r, &shard) &&
+	    admin_require_uint(r, "first", 0, U53_MAX, &req.first) &&
+	    admin_require_uint(r, "end", req.first, U53_MAX, &req.end))
+		admin_call(r, shard, removal_list(&req, on_removals));
+}
+
+/* ---- backup-progress --------------------------------------------------------------------- */
+
+/* The client sends ages instead of times, because its clock may differ from the cluster's. */
+void admin_backup_progress(struct admin_req *r)
+{
+	uint64_t now_s = clock_wall_ms(r->env->clock) / 1000, age_s, snapshot_age_s;
+
+	if (json_object_get(r->in, "age_s")) {
+		if (!admin_require_uint(r, "age_s", 0, U53_MAX, &age_s) ||
+		    !admin_require_uint(r, "snapshot_age_s", 0, U53_MAX, &snapshot_age_s))
+			return;
+		metric_set(M_BACKUP_COMPLETE, now_s - min_u64(age_s, now_s));
+		metric_set(M_BACKUP_SNAPSHOT, now_s - min_u64(snapshot_age_s, now_s));
+	}
+	node_backup_keep_entries(r->env->node);
+	admin_ok(r, NULL);
+}

@@ -1,0 +1,159 @@
+"""Tests quipuctl backup --follow (docs/operations/backup.md). test_backup_log.py tests what a
+restore does with the log."""
+
+import os
+import shutil
+import signal
+
+import pytest
+
+from support.api.device import new_accounts
+from support.api.traffic import Sender, read_all, send
+from support.ctl.backup import catalog, files, following, restore, verify, wait_backed_up
+from support.ctl.doctor import doctor
+from support.programs import ctl_json
+from support.server import Cluster
+from support.testenv import WAIT_S
+from support.waiting import in_thread, retry_if_file_vanishes, run, until
+
+UNLIMITED = ["quota.write_rate=0", "sends.burst=0", "sends.non_contact_burst=0"]
+
+
+def restored_bodies(start, dest, recipient, *settings):
+    restore(dest, "--data", dest.parent / "restored")
+    node = start(*settings, name="restored")
+    return [record["body"] for record in run(read_all(node.address, recipient))]
+
+
+def test_backup_follows_a_cluster_under_load_through_failures(start, work_dir):
+    dest = work_dir / "backup"
+
+    async def scenario(cluster):
+        nodes = cluster.running()
+        sender.start(4)
+        await sender.wait_acks(20)
+        with following(nodes, dest):
+            first = catalog(dest)
+            await sender.wait_acks(20)
+            nodes[0].kill()     # from which the backup reads
+            await sender.wait_acks(20)
+            await in_thread(wait_backed_up, nodes)
+        await sender.wait_acks(20)      # while no backup runs
+        with following(nodes, dest):
+            await sender.wait_acks(20)
+            acknowledged = sender.bodies()
+            await in_thread(wait_backed_up, nodes)
+        await sender.finish()
+        assert catalog(dest) == first, "only the log was written"
+        return acknowledged
+
+    with Cluster(shards=4) as cluster:
+        (source,), (recipient,) = new_accounts(cluster.any(), 2)
+        sender = Sender(cluster, source, recipient)
+        acknowledged = run(scenario(cluster), 10 * WAIT_S)
+        shutil.copy(cluster.dir / "token.key", work_dir / "keys")
+    bodies = restored_bodies(start, dest, recipient, "shards.count=4")
+    assert len(bodies) >= len(acknowledged) and bodies == sender.bodies()[:len(bodies)]
+
+
+def test_log_advances_while_a_snapshot_is_copied(start, work_dir):
+    node, dest = start(*UNLIMITED), work_dir / "backup"
+    (sender,), (recipient,) = new_accounts(node, 2)
+    with following([node], dest, "--snapshot-interval", "1s", "--rate", "1"):
+        send(node, sender, [(recipient.account, os.urandom(60_000)) for _ in range(200)])
+
+        @retry_if_file_vanishes
+        def large_file_is_incomplete():
+            return any(p.stat().st_size > 2 << 20 for p in dest.glob("0000/seg/*.part"))
+
+        until(large_file_is_incomplete, "a snapshot with the new records", 3 * WAIT_S)
+        before = catalog(dest)
+        send(node, sender, [(recipient.account, b"meanwhile")])
+        wait_backed_up([node])
+    assert catalog(dest) == before
+    assert restored_bodies(start, dest, recipient)[200:] == [b"meanwhile"]
+
+
+def test_erased_content_and_old_files_leave_the_backup(start, work_dir):
+    node, dest = start("retain.period=1s"), work_dir / "backup"
+    (sender,), (erased,), (kept,) = new_accounts(node, 3)
+    secret, other = os.urandom(64), os.urandom(64)
+
+    @retry_if_file_vanishes
+    def stored():
+        return b"".join(files(dest).values())
+
+    ctl_json(node, "backup", "--to", work_dir / "older")
+    with following([node], dest, "--snapshot-interval", "2s"):
+        send(node, sender, [(erased.account, secret), (kept.account, other)])
+        until(lambda: secret in stored(), "the message to reach the backup")
+        node.admin("account-erase", account=f"{erased.account:016x}")
+        until(lambda: secret not in stored(), "the message to leave the backup", 3 * WAIT_S)
+        until(lambda: len(list(dest.glob("0000/rows-*"))) == 1 and
+              len(list(dest.glob("log/*"))) <= 3, "the deletion of obsolete files")
+    assert restored_bodies(start, dest, kept) == [other]
+    # The log file that recorded the erasure has been deleted, but a later one repeats it.
+    assert restore(work_dir / "older", "--removals", dest, "--data",
+                   work_dir / "from-older")["removals_repeated"] == 1
+
+
+@pytest.mark.parametrize("journal, continues", [("64MiB", True), ("8MiB", False)],
+                         ids=["kept", "recycled"])
+def test_backup_catches_up_after_a_pause(start, work_dir, journal, continues):
+    node = start(*UNLIMITED, "journal.file_size=1MiB", f"journal.max={journal}",
+                 "journal.queue=2MiB", "checkpoint.applied_size=256KiB",
+                 "checkpoint.journal_growth=1MiB")
+    (sender,), (recipient,) = new_accounts(node, 2)
+    dest, bodies = work_dir / "backup", [os.urandom(60_000) for _ in range(320)]
+    with following([node], dest) as process:
+        log = catalog(dest)["log"]["id"]
+        process.process.send_signal(signal.SIGSTOP)
+        send(node, sender, [(recipient.account, body) for body in bodies])
+        process.process.send_signal(signal.SIGCONT)
+        wait_backed_up([node])
+        assert (catalog(dest)["log"]["id"] == log) == continues
+        assert process.terminate() == 0
+    assert restored_bodies(start, dest, recipient) == bodies
+
+
+def test_cluster_that_lost_its_disks_does_not_replace_the_backup(start, work_dir):
+    node, dest = start(), work_dir / "backup"
+    with following([node], dest) as process:
+        (sender,), (recipient,) = new_accounts(node, 2)
+        send(node, sender, [(recipient.account, b"only in the log")])
+        wait_backed_up([node])
+        process.process.send_signal(signal.SIGSTOP)
+        node.kill()
+        shutil.rmtree(node.data)
+        new_accounts(node.start(), 30)      # Its Raft log is now the longer one.
+        process.process.send_signal(signal.SIGCONT)
+        assert process.end(3 * WAIT_S) == 1 and "restore it from this backup" in process.log
+    assert restored_bodies(start, dest, recipient) == [b"only in the log"]
+
+
+def test_backup_continues_after_the_cluster_was_restored_from_it(start, work_dir):
+    node, dest = start(), work_dir / "backup"
+    with following([node], dest):
+        node.account()
+        wait_backed_up([node])
+        node.kill()
+        shutil.rmtree(node.data)
+        epoch = restore(dest, "--data", node.data)["epoch"]
+        wait_backed_up([node.start()])
+    assert verify(dest)["epoch"] == epoch
+
+
+def test_doctor_and_metrics_report_the_age(start, work_dir):
+    def findings(node):
+        return [f["detail"] for f in doctor("--data", node.data)[1] if "backup" in f["detail"]]
+
+    node = start(f"backup.location={work_dir}/backup")
+    assert node.admin("stats")["stats"]["backup_expected"] == 1
+    for age, snapshot_age, expected in ((5, 80000, None), (90, 80000, " s behind"),
+                                        (5, 180000, "50 hours old")):
+        node.admin("backup-progress", age_s=age, snapshot_age_s=snapshot_age)
+        assert [expected in f for f in findings(node)] == [True] * bool(expected)
+    unconfigured = start(name="unconfigured")
+    assert not findings(unconfigured)
+    unconfigured.admin("backup-progress", age_s=5, snapshot_age_s=5)
+    assert "backup.location is not set" in findings(unconfigured)[0]

@@ -1,0 +1,231 @@
+"""Tests what a restore does with the log of a backup: that the shards fit together, that damage is
+detected, and that later removals are repeated (docs/decisions/0087 and 0088)."""
+
+import hashlib
+import os
+import shutil
+
+import pytest
+
+from support.api.device import Closed, device_of, hex_id, new_accounts
+from support.api.group import CREATE, Group, publish_devices
+from support.api.traffic import read_all, send
+from support.ctl.backup import (admin_relay, catalog, config, files, following, restore, verify,
+                                wait_backed_up)
+from support.programs import CTL, ctl_json, quipuctl, run as run_program
+from support.server import AdminError
+from support.waiting import retry_if_file_vanishes, run, until
+
+TWO = "shards.count=2"
+
+
+def inbox(node, device):
+    return [record.get("body") for record in run(read_all(node.address, device))]
+
+
+def is_locked_out(node, device):
+    try:
+        inbox(node, device)
+    except Closed:
+        return True
+    return False
+
+
+def device_in_shard(node, shard):
+    while True:
+        (device,), = new_accounts(node, 1)
+        if node.admin("account", account=hex_id(device))["shard"] == shard:
+            return device
+
+
+def back_up_through(relay, dest):
+    run_program([CTL, "--socket", relay, "backup", "--to", dest])
+
+
+# ---- Removals
+
+
+def test_older_backup_does_not_bring_back_removed_devices_or_erased_accounts(start, work_dir):
+    node, older, live = start(TWO), work_dir / "older", work_dir / "live"
+    (stolen, owner), (erased, _), (held, _) = new_accounts(node, 3, devices=2)
+    secret = os.urandom(64)
+    send(node, owner, [(erased.account, secret)])
+    node.admin("account-hold", account=hex_id(held), on=True)
+    ctl_json(node, "backup", "--to", older)
+    with following([node], live):
+        linked = device_of(node, hex_id(owner),
+                           node.admin("device-add", account=hex_id(owner))["device"])
+        (newcomer,), = new_accounts(node, 1)
+        node.admin("account-hold", account=hex_id(held), on=False)
+        for device in (stolen, linked):
+            node.admin("device-remove", account=hex_id(device), device=device.number)
+        for device in (erased, held, newcomer):
+            node.admin("account-erase", account=hex_id(device))
+        wait_backed_up([node])
+    node.finish()
+    # They need none of the later backup's snapshots.
+    shutil.rmtree(live / "0000")
+
+    def restore_as(name, location, *args):
+        path = config(work_dir / "n.ini", [f"node.data={work_dir / name}",
+                                           f"backup.location={location}"])
+        return quipuctl("restore", "--from", older, "--config", path, "--epoch", 5, *args)
+
+    refused = restore_as("absent", work_dir / "unmounted")
+    assert refused.returncode == 1 and "--removals" in refused.stderr
+    assert not (work_dir / "absent").exists()
+    assert restore_as("without", live, "--removals", "none").returncode == 0
+    assert not is_locked_out(start(TWO, name="without"), stolen)
+
+    for name in ("restored", "twin"):
+        assert "Repeated 5 later" in restore_as(name, live).stdout
+    segments = [{path: data for path, data in files(work_dir / name).items()
+                 if path.suffix == ".seg"} for name in ("restored", "twin")]
+    assert segments[0] == segments[1] and secret in b"".join(segments[0].values())
+    restored = start(TWO, "retain.period=1s", name="restored")
+    assert all(is_locked_out(restored, d) for d in (stolen, linked, erased, held, newcomer))
+    assert not is_locked_out(restored, owner)
+    # Their tokens are still valid, so their numbers must not be reused.
+    assert restored.admin("device-add", account=hex_id(owner))["device"] > linked.number
+    with pytest.raises(AdminError, match="exists"):
+        restored.admin("account-add", id=hex_id(newcomer))
+    until(retry_if_file_vanishes(
+        lambda: all(secret not in p.read_bytes() for p in restored.data.rglob("*.seg"))),
+        "the deletion of the erased content")
+    # The backups of the restored cluster know of the removals too.
+    ctl_json(restored, "backup", "--to", work_dir / "next")
+    assert restore(older, "--removals", work_dir / "next", "--data",
+                   work_dir / "again")["removals_repeated"] == 5
+
+
+# ---- Consistency between shards
+
+
+def test_group_message_is_not_lost_if_fan_out_overtakes_the_restore_point(start, work_dir):
+    """The member's shard is always read before the copy arrives, and the group's shard is read
+    after the copy was confirmed, except for the first time."""
+    node = start(TWO)
+    (author,), = new_accounts(node, 1)
+    keys = publish_devices(node, [author])
+    members = [device_in_shard(node, 0), device_in_shard(node, 1)]
+    while True:
+        group = Group()
+        group.apply(node, author, keys, CREATE, members)
+        if shard_of_group(node, author, group) == 1:
+            break
+    readings, state = [], {"armed": False}
+
+    def handle(request, forward):
+        state["armed"] |= request == {"command": "backup-end", "shard": 1}
+        if request["command"] != "backup-positions" or not state["armed"]:
+            return forward()
+        if not readings:
+            node.admin("consumer-pause", consumer="fanout")
+            send(node, author, [(group.id, b"in flight")], gepoch=1)
+        readings.append(forward())
+        if len(readings) == 2:
+            node.admin("consumer-resume", consumer="fanout")
+            until(lambda: not fanout_lag(node), "fan-out")
+        return readings[-1]
+
+    with admin_relay(work_dir / "relay", node, handle):
+        back_up_through(work_dir / "relay", work_dir / "backup")
+    assert len(readings) == 3
+    restore(work_dir / "backup", "--data", work_dir / "restored")
+    restored = start(TWO, name="restored")
+    restored.admin("consumer-resume", consumer="fanout")
+    until(lambda: not fanout_lag(restored), "fan-out")
+    assert all(b"in flight" in inbox(restored, member) for member in members)
+
+
+def fanout_lag(node):
+    return node.admin("consumers", consumer="fanout")["consumers"][0]["lag"]
+
+
+def shard_of_group(node, author, group):
+    """Finds the shard whose fan-out is held up by a message to the group."""
+    until(lambda: not fanout_lag(node), "fan-out")
+    node.admin("consumer-pause", consumer="fanout")
+    send(node, author, [(group.id, b"probe")], gepoch=1)
+    shards = node.admin("consumers", consumer="fanout")["consumers"][0]["shards"]
+    node.admin("consumer-resume", consumer="fanout")
+    until(lambda: not fanout_lag(node), "fan-out")
+    return next(s["shard"] for s in shards if s["lag"])
+
+
+def test_restore_point_is_chosen_again_if_slots_move_while_it_is_read(start, work_dir):
+    node = start(TWO)
+    device, readings, state = device_in_shard(node, 1), [], {"armed": False}
+
+    def handle(request, forward):
+        state["armed"] |= request == {"command": "backup-end", "shard": 1}
+        if request["command"] == "backup-positions" and state["armed"]:
+            readings.append(request)
+            if len(readings) == 3:      # Shard 0 would lack the slots that shard 1 has deleted.
+                ctl_json(node, "slots", "move", "0-16383", "0", "--all", "--wait")
+        return forward()
+
+    with admin_relay(work_dir / "relay", node, handle):
+        back_up_through(work_dir / "relay", work_dir / "backup")
+    restore(work_dir / "backup", "--data", work_dir / "restored")
+    assert start(TWO, name="restored").admin("account", account=hex_id(device))["shard"] == 0
+
+
+def test_restored_cluster_finishes_the_move_to_a_shard_that_has_no_snapshot(start, work_dir):
+    node, dest = start(), work_dir / "backup"
+    (sender,), (stolen,), *recipients = new_accounts(node, 18)
+    messages = [(device.account, b"first") for device, in recipients]
+    with following([node], dest):
+        send(node, sender, messages)
+        node.admin("consumer-pause", consumer="fanout")     # keeps the move from finishing
+        ctl_json(node, "shard", "split", 0)
+        until(lambda: node.admin("slots")["moves"][0]["rows"], "the copy")
+        send(node, sender, [(account, b"second") for account, _ in messages])
+        wait_backed_up([node])
+    assert catalog(dest)["shards"] == 1
+    node.admin("device-remove", account=hex_id(stolen), device=stolen.number)
+    ctl_json(node, "backup", "--to", work_dir / "later")
+    assert restore(dest, "--removals", work_dir / "later", "--data",
+                   work_dir / "restored")["shards"] == 2
+    restored = start(name="restored")
+    restored.admin("consumer-resume", consumer="fanout")
+    assert ctl_json(restored, "slots", "status", "--wait")["moves"][0]["phase"] == "done"
+    assert {restored.admin("account", account=hex_id(d))["shard"] for d, in recipients} == {0, 1}
+    assert all(inbox(restored, device) == [b"first", b"second"] for device, in recipients)
+    assert is_locked_out(restored, stolen)
+
+
+# ---- Damage
+
+
+def test_verification_replays_the_log_and_detects_its_damage(start, work_dir):
+    node, dest, scratch = start(), work_dir / "backup", work_dir / "scratch"
+    (sender,), (recipient,) = new_accounts(node, 2)
+    body = os.urandom(64)
+    with following([node], dest):
+        send(node, sender, [(recipient.account, body)])
+        wait_backed_up([node])
+        node.account()
+        wait_backed_up([node])
+    log = sorted(dest.glob("log/*.log"))
+    victim = next(path for path in log if body in path.read_bytes())
+    original, latest = victim.read_bytes(), verify(dest)["complete_ms"]
+    scratch.mkdir()
+
+    def assert_rejected(reason):
+        result = quipuctl("backup", "verify", dest, "--scratch", scratch)
+        assert result.returncode == 1 and reason in result.stderr, result.stderr
+        assert not os.listdir(scratch)
+
+    forged = original.replace(body, bytes(64))
+    victim.write_bytes(forged)
+    assert_rejected(f"{victim.name} is corrupt")
+    victim.unlink()
+    assert_rejected(f"{victim.name} is missing")
+    victim.write_bytes(forged[:-32] + hashlib.sha256(forged[:-32]).digest())
+    assert_rejected("does not follow the previous one")
+    for path in log[log.index(victim) + 1:]:
+        path.unlink()
+    assert_rejected("does not match the restore point")
+    victim.unlink()     # What precedes the damage can still be restored.
+    assert verify(dest)["complete_ms"] < latest

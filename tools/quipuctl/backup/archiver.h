@@ -1,0 +1,50 @@
+/* Copies the shards' Raft entries and removals from a running cluster to the log of a backup
+ * (tools/backup/log.h), in rounds that each end with a restore point.
+ *
+ * Functions that return int return 0, or an error code that `f` describes. ERR_TRUNCATED means
+ * that the log cannot be continued, so that the backup needs a new log and new snapshots. */
+#ifndef QUIPU_TOOLS_QUIPUCTL_BACKUP_ARCHIVER_H
+#define QUIPU_TOOLS_QUIPUCTL_BACKUP_ARCHIVER_H
+
+#include "tools/quipuctl/backup/cut.h"
+
+struct archiver {
+	struct backup_source *source;
+	struct backup_store *store; /* a second handle, so a round can interrupt another file */
+	struct backup_log_writer log;
+	struct backup_cut cut;		 /* of the latest round */
+	struct backup_log_item previous; /* the backup's latest point when it was opened, if any */
+	struct buf known_nodes; /* backup_point.nodes of the history that the log follows */
+	/* The entries of the shards below this number are copied. In a new log, the others have no
+	 * snapshot yet. */
+	uint32_t followed;
+	struct {
+		uint64_t index, removals; /* copied so far */
+	} shards[SHARDS_MAX];
+};
+
+/* Prepares a zeroed archiver for the locked backup `store`. With `resume`, it continues the
+ * backup's log if that belongs to this cluster, and otherwise it starts a new log. Always call
+ * archiver_close() afterwards. */
+int archiver_open(struct archiver *a, struct backup_source *source, struct backup_store *store,
+		  bool resume, struct failure *f);
+void archiver_close(struct archiver *a);
+
+/* Starts the part of the log that the next catalog will name. Returns its first file. */
+uint64_t archiver_begin_snapshots(struct archiver *a);
+
+/* Reports the snapshot of a shard. Call it for the shards in ascending order. */
+void archiver_add_snapshot(struct archiver *a, uint32_t shard, uint64_t index);
+
+/* Reports that there will be no more snapshots. Other shards are copied from their first entry. */
+void archiver_follow_all(struct archiver *a);
+
+/* Chooses a restore point, and stores everything up to it. After a failure with f->by_node,
+ * another round may follow. */
+int archiver_round(struct archiver *a, struct failure *f);
+
+/* Makes all nodes keep their recent entries. Unless `catalog` is NULL, also reports to them that a
+ * continuous backup with that catalog is complete up to the latest round. */
+void archiver_report(struct archiver *a, const json_t *catalog);
+
+#endif

@@ -1,0 +1,43 @@
+/* Applies the log of a backup (tools/backup/log.h) to its imported snapshots, with the state
+ * machine that the nodes run. The result depends only on the input, so all restored nodes are
+ * equal.
+ *
+ * Call the functions in the order below. They block, and return 0 or an error code. */
+#ifndef QUIPU_TOOLS_QUIPUCTL_BACKUP_REPLAY_H
+#define QUIPU_TOOLS_QUIPUCTL_BACKUP_REPLAY_H
+
+#include "tools/backup/log.h"
+
+#include <uv.h>
+
+struct replay;
+
+struct replay_config {
+	uv_loop_t *loop; /* of `disk` */
+	struct disk *disk;
+	struct store_config store; /* `shard` and `shared` need not be set */
+	uint32_t initial_shards;
+	const struct backup_point *point; /* where the replay ends; borrowed */
+};
+
+/* Opens all shards of the restore point. One that was added after the snapshots starts empty. Sets
+ * *out even if it fails. */
+int replay_open(struct replay **out, const struct replay_config *config, struct err *e);
+
+/* A backup_log_cb, whose `arg` is the replay. Skips the entries that a snapshot includes. */
+int replay_file(void *arg, const struct backup_log_item *item, struct err *e);
+
+/* Checks that every shard has reached the restore point with the Merkle root that the cluster
+ * reported, and rewinds fan-out as the point demands. Returns ERR_CORRUPT if not. */
+int replay_finish(struct replay *r, struct err *e);
+
+/* Repeats those of a list of struct removal that are not in effect, and counts them. */
+int replay_removals(struct replay *r, struct bytes removals, unsigned *repeated, struct err *e);
+
+/* Closes a shard, and leaves its directory as restore_shard() expects it. The caller releases
+ * `manifest`. */
+int replay_export(struct replay *r, uint32_t shard, struct snap_manifest *manifest, struct err *e);
+
+void replay_close(struct replay *r);
+
+#endif
