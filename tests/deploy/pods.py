@@ -94,7 +94,6 @@ class Pod:
     def podman_arguments(self, image):
         pod, container = self.spec["securityContext"], self.container["securityContext"]
         environment = self.environment()
-        assert "command" not in self.container
         return [
             "run", "--rm", f"--name={self.id}", f"--hostname={self.name}", "--pull=never",
             f"--network=ns:/run/netns/{self.id}", "--no-hosts", "--http-proxy=false",
@@ -103,6 +102,7 @@ class Pod:
             f"--user={pod['runAsUser']}:{pod['runAsGroup']}", f"--group-add={pod['fsGroup']}",
             f"--read-only={container['readOnlyRootFilesystem']}", "--read-only-tmpfs=false",
             f"--security-opt=no-new-privileges={not container['allowPrivilegeEscalation']}",
+            *[f"--entrypoint={program}" for program in self.container.get("command", [])],
             *[f"--cap-drop={name}" for name in container["capabilities"]["drop"]],
             *[f"--env={name}={value}" for name, value in environment.items()],
             *[f"--volume={self.mounts[m['mountPath']]}:{m['mountPath']}" +

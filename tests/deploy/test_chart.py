@@ -40,6 +40,8 @@ def test_chart_passes_lint_and_has_the_version_of_the_server(helm):
     ({"log": {"replicas": 2}}, "must not be less than log.initialReplicas"),
     ({"media": {"persistence": {"enabled": False}}}, "attachments need storage"),
     ({"media": {"s3": {"url": "s3://bucket"}}}, "requires media.s3.existingSecret"),
+    ({"backup": {"existingClaim": "backups"}}, "requires backup.existingSecret"),
+    ({"backup": {"existingClaim": "backups", "s3": {"url": "s3://b"}}}, "only one of"),
     ({"istio": {"enabled": True}}, "requires istio.hosts"),
     ({"ingress": {"enabled": True}}, "requires ingress.host"),
 ])
@@ -64,6 +66,21 @@ def test_server_accepts_every_rendered_configuration(helm, work_dir):
     assert joining == [2, 4, 5, 6, 7, 8, 9]
     assert "[web]\nenabled = no" in settings["gateway", "quipud.conf"]
     assert "eu-north-1&key=/etc/quipu/keys/s3.key" in settings["media", "quipud.conf"]
+
+
+def test_backup_pod_can_reach_the_nodes_which_expect_it_but_lack_its_keys(helm):
+    assert ("Deployment", name_of("backup")) not in helm.render()
+    manifests = helm.render({"backup": {"existingSecret": "backup-secret",
+                                        "s3": {"url": "s3://backups/prod?region=eu-north-1"}}})
+    pod = workload(manifests, "backup")["spec"]["template"]
+    location = "s3://backups/prod?region=eu-north-1&key=/etc/quipu/backup/s3.key"
+    assert f"--to={location}" in pod["spec"]["containers"][0]["args"]
+    assert f"[backup]\nlocation = {location}\n" in \
+        manifests["ConfigMap", name_of("log")]["data"]["node-1.conf"]
+    assert {"ports": [{"port": 9082}],
+            "from": [{"podSelector": {"matchLabels": pod["metadata"]["labels"]}}]} in \
+        manifests["NetworkPolicy", name_of("log")]["spec"]["ingress"]
+    assert "backup-secret" not in json.dumps(pod_templates(manifests))
 
 
 def test_each_role_mounts_only_its_own_keys(helm):

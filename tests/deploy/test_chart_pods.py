@@ -7,6 +7,7 @@ directory.
 import io
 import json
 import os
+import re
 import shutil
 import ssl
 import subprocess
@@ -250,6 +251,27 @@ def test_web_app_works(deployment):
                     "/core.spec"], check=True, stdin=subprocess.DEVNULL, timeout=3 * START_S,
                    env={**os.environ, "QUIPU_WEB_URL": f"https://{deployment.https}",
                         "QUIPU_SMS_LOG": str(deployment.dir / "sms.log")})
+
+
+def test_backup_pod_writes_a_backup_that_can_be_restored(deployment, helm):
+    """Follows docs/operations/kubernetes.md."""
+    pki, secret = deployment.dir / "init/pki", deployment.dir / "backup-secret"
+    secret.mkdir()
+    quipuctl(deployment.dir, "ca", "issue", "admin", "backup", "--dir", pki)
+    quipuctl(deployment.dir, "backup", "keygen", secret / "backup.key")
+    for name in "admin-backup.crt", "admin-backup.key":
+        shutil.copy(pki / name, secret)
+    deployment.secrets["backup"] = secret
+    deployment.manifests = helm.render({
+        **VALUES, "backup": {"existingSecret": "backup", "existingClaim": "backups"}})
+    pod = deployment.start(workload(deployment.manifests, "backup"))
+    until(lambda: all(re.search(rb"^quipu_backup_complete_seconds [1-9]",
+                                call_raw(f"{node.ip}:8080", "GET", "/metrics").content, re.M)
+                      for node in deployment.of("log")), "a report to every node", START_S)
+    deployment.delete(pod)
+    assert "can be restored" in quipuctl(deployment.dir, "backup", "verify",
+                                         deployment.dir / "backups/live",
+                                         "--encryption-key", secret / "backup.key")
 
 
 def test_log_nodes_can_be_added_and_replaced(deployment, helm):

@@ -8,10 +8,10 @@ import pytest
 from PIL import Image
 
 from debian_host import Host, run
-from support.testenv import BUILD, ROOT
+from support.testenv import BUILD, ROOT, WAIT_S
 from support.waiting import until
 
-UNIT = ROOT / "tools/deploy/systemd/quipud.service"
+UNITS = sorted((ROOT / "tools/deploy/systemd").glob("*.service"))
 CTL = "quipuctl --data /var/lib/quipu"
 EXPOSURE_MAX = 15   # tenths of the score of `systemd-analyze security`, where 100 is unconfined
 
@@ -20,8 +20,9 @@ def test_lintian_reports_no_errors_or_warnings(packages):
     run("lintian", "--allow-root", "--fail-on", "error,warning", *packages.values())
 
 
-def test_systemd_analyze_rates_the_unit_as_confined():
-    run("systemd-analyze", "security", "--offline=true", f"--threshold={EXPOSURE_MAX}", UNIT)
+@pytest.mark.parametrize("unit", UNITS, ids=lambda path: path.stem)
+def test_systemd_analyze_rates_the_unit_as_confined(unit):
+    run("systemd-analyze", "security", "--offline=true", f"--threshold={EXPOSURE_MAX}", unit)
 
 
 @pytest.fixture(scope="module")
@@ -47,6 +48,26 @@ def http(host, *curl_arguments, **options):
 def test_systemd_accepts_the_installed_unit(host):
     result = host.sh("systemd-analyze verify --recursive-errors=no --man=no quipud.service 2>&1")
     assert result == ""
+
+
+def test_backup_service_runs_confined_and_is_restarted(host):
+    def property_of(name):
+        return host.sh(f"systemctl show --value --property {name} quipu-backup").strip()
+
+    verify = "quipuctl backup verify /var/lib/quipu-backup/live"
+    host.sh("""mkdir /etc/quipu-backup
+               echo LOCATION=/var/lib/quipu-backup/live >/etc/quipu-backup/environment
+               echo OPTIONS=--data /var/lib/quipu --interval 1s >>/etc/quipu-backup/environment
+               systemctl start quipu-backup""")
+    try:
+        until(lambda: host.sh(verify, check=False).returncode == 0, "the first backup")
+        host.sh(f"kill -KILL {property_of('MainPID')}")
+        stopped_at = host.sh(verify)
+        until(lambda: host.sh(verify) != stopped_at, "a later restore point", 3 * WAIT_S)
+        assert property_of("NRestarts") == "1"
+    finally:
+        # The nodes remember the backup, and doctor would report it.
+        host.sh("systemctl stop quipu-backup; systemctl restart quipud")
 
 
 def test_server_runs_confined_with_its_keys_outside_the_data_directory(host):

@@ -9,6 +9,7 @@ import re
 import pytest
 
 from javascript import HERE, PageServer, install_packages, needs_node_20
+from minio import Minio
 from seaweed import WEED, Seaweed
 from support.server import Node
 from support.testenv import BUILD, ROOT
@@ -59,17 +60,29 @@ def two_users(server):
     return server.new_user(), server.new_user()
 
 
-@pytest.fixture(scope="session", params=[
-    pytest.param(Swift, id="swift"),
-    pytest.param(Seaweed, id="seaweed", marks=pytest.mark.skipif(
-        not WEED, reason="no weed (SeaweedFS) on the PATH"))])
-def service(request, tmp_path_factory):
-    """A running S3-compatible service."""
+SERVICES = [pytest.param(Swift, id="swift"),
+            pytest.param(Seaweed, id="seaweed", marks=pytest.mark.skipif(
+                not WEED, reason="no weed (SeaweedFS) on the PATH"))]
+
+
+def run_service(request, tmp_path_factory):
     s = request.param(tmp_path_factory.mktemp("service"))
     try:
         yield s.start()
     finally:
         s.stop()
+
+
+@pytest.fixture(scope="session", params=SERVICES)
+def service(request, tmp_path_factory):
+    """A running S3-compatible service."""
+    yield from run_service(request, tmp_path_factory)
+
+
+@pytest.fixture(scope="session", params=[*SERVICES, pytest.param(Minio, id="minio")])
+def backup_service(request, tmp_path_factory):
+    """The same, or one that only the backup tests support."""
+    yield from run_service(request, tmp_path_factory)
 
 
 @pytest.fixture(scope="session")

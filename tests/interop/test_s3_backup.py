@@ -10,6 +10,7 @@ import pytest
 from bucket import Bucket
 from support.api.device import new_accounts
 from support.api.traffic import read_all
+from support.ctl.backup import following, wait_backed_up
 from support.programs import quipuctl
 from support.server import Node
 from support.testenv import BUILD, WAIT_S
@@ -59,6 +60,11 @@ def source(tmp_path_factory):
 
 
 @pytest.fixture
+def service(backup_service):
+    return backup_service
+
+
+@pytest.fixture
 def bucket(service, tmp_path):
     b = Bucket(service, tmp_path)
     b.url = b.setting.removeprefix("media.store=").replace("timeout_s=1", f"timeout_s={WAIT_S}")
@@ -82,6 +88,7 @@ def test_backup_is_incremental_and_can_be_restored_and_audited(source, bucket, t
     succeed("backup", "download", bucket.url, tmp_path / "copy", *key)
     catalog = json.loads((tmp_path / "copy/backup.json").read_text())
     assert bucket.names() == {"backup.json", "lock",
+                              *(f"log/{p.name}" for p in (tmp_path / "copy/log").iterdir()),
                               *(f["path"] for f in catalog["shard"][0]["files"])}
     (tmp_path / "trust").write_text(quipuctl("--data", source.node.data, "audit", "trust").stdout)
     for location, status in ((tmp_path / "copy", 0), (bucket.url, 2)):
@@ -90,6 +97,26 @@ def test_backup_is_incremental_and_can_be_restored_and_audited(source, bucket, t
         assert audit.returncode == status, audit.stdout + audit.stderr
     assert "quipuctl backup download" in audit.stdout + audit.stderr
 
+    succeed("restore", "--from", bucket.url, "--data", tmp_path / "data", *key)
+    restored = Node(tmp_path / "data", [f"tokens.key={source.node.data}/token.key"]).start()
+    try:
+        inbox = asyncio.run(read_all(restored.address, source.recipient))
+        assert [record["body"] for record in inbox] == source.bodies
+    finally:
+        restored.finish()
+
+
+def test_continuous_backup_resumes_and_yields_to_another_writer(source, bucket, tmp_path):
+    key = ["--encryption-key", tmp_path / "backup.key"]
+    succeed("backup", "keygen", tmp_path / "backup.key")
+    with following([source.node], bucket.url, *key) as first:
+        snapshots = {name for name in bucket.names() if not name.startswith("log/")}
+        source.send(300)    # more than one log file holds
+        with following([source.node], bucket.url, *key):
+            assert first.end() == 1 and "another backup has started" in first.log
+            source.send(1)
+            wait_backed_up([source.node])
+    assert {name for name in bucket.names() if not name.startswith("log/")} == snapshots
     succeed("restore", "--from", bucket.url, "--data", tmp_path / "data", *key)
     restored = Node(tmp_path / "data", [f"tokens.key={source.node.data}/token.key"]).start()
     try:

@@ -265,6 +265,29 @@ groups:
             {{ $value | humanizeDuration }}.
           runbook_url: https://docs.example.org/quipu/operations/runbooks.md#slow-fsync
 
+      # The backup reports to each node that it can reach. The gauges are 0 before the first report.
+      - alert: QuipuBackupBehind
+        expr: |
+          time() - max by (quipu_cluster) (quipu_backup_complete_seconds) > 60
+          and max by (quipu_cluster) (quipu_backup_expected) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The continuous backup of {{ $labels.quipu_cluster }} has fallen behind.
+          runbook_url: https://docs.example.org/quipu/operations/runbooks.md#backup-behind
+
+      - alert: QuipuBackupSnapshotsOld
+        expr: |
+          time() - max by (quipu_cluster) (quipu_backup_snapshot_seconds > 0) > 2 * 86400
+          and max by (quipu_cluster) (quipu_backup_expected) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The snapshots in the continuous backup of {{ $labels.quipu_cluster }} are
+            {{ $value | humanizeDuration }} old.
+          runbook_url: https://docs.example.org/quipu/operations/runbooks.md#backup-behind
+
       - alert: QuipuCertificateExpiring
         expr: instance:quipu_cert_seconds < 14 * 86400
         for: 10m

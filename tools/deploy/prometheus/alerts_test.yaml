@@ -538,6 +538,50 @@ tests:
             labels: 'ALERTS{alertname="QuipuSlotMovePauses",alertstate="firing",
               severity="warning",quipu_cluster="bad"}'
 
+  - name: QuipuBackupBehind
+    interval: 15s
+    input_series:
+      - series: quipu_backup_expected{quipu_cluster="bad",instance="a"}
+        values: 1x40
+      - series: quipu_backup_expected{quipu_cluster="good",instance="a"}
+        values: 1x40
+      - series: quipu_backup_expected{quipu_cluster="unconfigured",instance="a"}
+        values: 0x40
+      - series: quipu_backup_complete_seconds{quipu_cluster="bad",instance="a"}
+        values: 0+15x20 300x19
+      - series: quipu_backup_complete_seconds{quipu_cluster="good",instance="a"}
+        values: 0+15x40
+      - series: quipu_backup_complete_seconds{quipu_cluster="good",instance="restarted"}
+        values: 0x40
+      - series: quipu_backup_complete_seconds{quipu_cluster="unconfigured",instance="a"}
+        values: 0x40
+    promql_expr_test:
+      - expr: ALERTS{alertname="QuipuBackupBehind",alertstate="firing"}
+        eval_time: 8m
+        exp_samples:
+          - value: 1
+            labels: 'ALERTS{alertname="QuipuBackupBehind",alertstate="firing",
+              severity="warning",quipu_cluster="bad"}'
+
+  - name: QuipuBackupSnapshotsOld
+    interval: 5m
+    input_series:
+      - series: quipu_backup_expected{quipu_cluster="bad",instance="a"}
+        values: 1x600
+      - series: quipu_backup_expected{quipu_cluster="good",instance="a"}
+        values: 1x600
+      - series: quipu_backup_snapshot_seconds{quipu_cluster="bad",instance="a"}
+        values: 1x600
+      - series: quipu_backup_snapshot_seconds{quipu_cluster="good",instance="a"}
+        values: 1x300 86400x299
+    promql_expr_test:
+      - expr: ALERTS{alertname="QuipuBackupSnapshotsOld",alertstate="firing"}
+        eval_time: 49h
+        exp_samples:
+          - value: 1
+            labels: 'ALERTS{alertname="QuipuBackupSnapshotsOld",alertstate="firing",
+              severity="warning",quipu_cluster="bad"}'
+
   - name: QuipuCacheHitRatioLow
     interval: 1m
     input_series:

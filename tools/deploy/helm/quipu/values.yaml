@@ -135,6 +135,22 @@ media:
     requests: {cpu: 250m, memory: 256Mi}
     limits: {memory: 1Gi}
 
+# The continuous backup runs if s3.url or existingClaim is set. It also accepts env, podAnnotations,
+# nodeSelector, tolerations, affinity and priorityClassName.
+backup:
+  # A Secret with admin-backup.crt, admin-backup.key, backup.key and, for S3, s3.key.
+  existingSecret: ""
+  s3:
+    # s3://BUCKET/PREFIX?region=REGION, with the parameters of media.store except `key`.
+    url: ""
+  # A volume to back up to instead. It should not depend on the storage of the log nodes.
+  existingClaim: ""
+  # More options of `quipuctl backup`, such as --rate=128.
+  args: []
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+    limits: {memory: 1Gi}
+
 podDisruptionBudgets:
   enabled: true
 

@@ -57,6 +57,10 @@ admin:
   listen: "{{ $any }}:9082"
 audit:
   key: /etc/quipu/keys/cosign-{{ .id }}.key
+{{- with include "quipu.backupLocation" . }}
+backup:
+  location: {{ quote . }}
+{{- end }}
 {{- else }}
 peers:
   seeds: {{ include "quipu.host" (merge (dict "role" "log") .) }}:9081

@@ -54,3 +54,22 @@ labels:
   app.kubernetes.io/managed-by: {{ .Release.Service }}
   helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{- end -}}
+
+{{- define "quipu.image" -}}
+{{- with .Values.image -}}
+{{ .repository }}{{ if .digest }}@{{ .digest }}{{ else }}:{{ .tag | default $.Chart.AppVersion }}{{ end }}
+{{- end -}}
+{{- end -}}
+
+{{/* The destination of the continuous backup, or nothing if there is none. */}}
+{{- define "quipu.backupLocation" -}}
+{{- with .Values.backup -}}
+{{- if and .s3.url .existingClaim -}}
+{{- fail "set only one of backup.s3.url and backup.existingClaim" -}}
+{{- else if .s3.url -}}
+{{ .s3.url }}{{ contains "?" .s3.url | ternary "&" "?" }}key=/etc/quipu/backup/s3.key
+{{- else if .existingClaim -}}
+/var/lib/quipu-backup/live
+{{- end -}}
+{{- end -}}
+{{- end -}}

@@ -140,11 +140,7 @@ spec:
   {{- include "quipu.scheduling" . | nindent 2 }}
   containers:
     - name: quipud
-      {{- if $image.digest }}
-      image: "{{ $image.repository }}@{{ $image.digest }}"
-      {{- else }}
-      image: "{{ $image.repository }}:{{ $image.tag | default .Chart.AppVersion }}"
-      {{- end }}
+      image: {{ include "quipu.image" . | quote }}
       imagePullPolicy: {{ $image.pullPolicy }}
       args:
         - --roles={{ .role }}

@@ -17,6 +17,12 @@ spec:
       from:
         - podSelector:
             matchLabels: {{- include "quipu.selector" $ | nindent 14 }}
+    {{- if include "quipu.backupLocation" $ }}
+    - ports: [{port: 9082}]
+      from:
+        - podSelector:
+            matchLabels: {{- include "quipu.selector" (merge (dict "role" "backup") $) | nindent 14 }}
+    {{- end }}
     {{- with $policy.admin }}
     - ports: [{port: 9082}]
       from: {{- toYaml . | nindent 8 }}

@@ -1,0 +1,67 @@
+"""Runs MinIO from conda-forge on loopback, as a real S3 service for the backup tests. It has the
+part of the interface of swift.py that they need, and uses curl to sign its own requests."""
+import os
+import re
+import subprocess
+
+import requests
+
+from support.conda import conda_program
+from support.waiting import until
+from swift import free_ports
+
+WAIT_S = 60
+
+
+class Minio:
+    key_id = "tester"
+    secret = "a-secret-of-the-tests"
+
+    def __init__(self, directory):
+        self.directory = directory
+        self.program = conda_program("minio-server", "minio")
+        self.address, self.console = (f"127.0.0.1:{port}" for port in free_ports(2))
+        self.process = None
+
+    def start(self):
+        with open(self.directory / "log", "ab") as log:
+            self.process = subprocess.Popen(
+                [self.program, "server", self.directory / "data", "--address", self.address,
+                 "--console-address", self.console],
+                stdout=log, stderr=log, stdin=subprocess.DEVNULL,
+                env={**os.environ, "HOME": str(self.directory), "MINIO_UPDATE": "off",
+                     "MINIO_BROWSER": "off", "MINIO_ROOT_USER": self.key_id,
+                     "MINIO_ROOT_PASSWORD": self.secret})
+        until(self._is_ready, "MinIO to start", WAIT_S)
+        return self
+
+    def _is_ready(self):
+        assert self.process.poll() is None, (self.directory / "log").read_text()
+        try:
+            return requests.get(f"http://{self.address}/minio/health/cluster", timeout=WAIT_S).ok
+        except requests.ConnectionError:
+            return False
+
+    def _request(self, method, path, content=b""):
+        return subprocess.run(
+            ["curl", "--silent", "--fail", "--noproxy", "*", "--request", method,
+             "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{self.key_id}:{self.secret}",
+             "--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD",
+             *(["--data-binary", "@-"] if method == "PUT" else []),
+             f"http://{self.address}/{path}"],
+            input=content, stdout=subprocess.PIPE, check=True, timeout=WAIT_S).stdout
+
+    def create_bucket(self, bucket):
+        self._request("PUT", bucket)
+
+    def put(self, bucket, name, content):
+        self._request("PUT", f"{bucket}/{name}", content)
+
+    def names(self, bucket):
+        listing = self._request("GET", bucket).decode()
+        assert "<IsTruncated>false" in listing
+        return re.findall(r"<Key>(.*?)</Key>", listing)
+
+    def stop(self):
+        self.process.kill()
+        self.process.wait(WAIT_S)
