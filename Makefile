@@ -29,6 +29,7 @@
 #   make fuzz-api       send boundary values to a sanitized cluster (MINUTES=30, SEED=n)
 #   make sanitize       unit and scenario under ASan with UBSan, and TSan; simulators under ASan
 #   make torture        inject faults into real nodes; needs root (MINUTES=30, SEED=n)
+#   make gray-failures  measure what slow nodes and partial partitions cost clients; needs root
 #   make client-crash   kill clients at random points, and fill their disks (KILLS=500, SEED=n)
 #   make upgrade        rolling upgrade from an older build (FROM=COMMIT)
 #   make model          check the model of the group rules with Spin
@@ -384,6 +385,9 @@ MINUTES ?= 30
 torture: programs $(B)/torture-shim.so setup-torture
 	$(Q)B=$(B) PYTHON=$(PYTHON) tools/dev/suites/torture --minutes $(MINUTES) \
 		$(if $(SEED),--seed $(SEED)) $(ARGS)
+.PHONY: gray-failures
+gray-failures: programs $(B)/torture-shim.so setup-torture
+	$(Q)B=$(B) PYTHON=$(PYTHON) tools/dev/suites/torture --table $(ARGS)
 .PHONY: model
 model: setup-model
 	$(Q)tools/dev/suites/model

@@ -1,5 +1,6 @@
 /* Opens and closes a node: its built-in subsystems, its journal and its shards. */
 #include "base/assert.h"
+#include "consensus/client/proxy.h"
 #include "consensus/client/rpc.h"
 #include "consensus/client/subscription_client.h"
 #include "consensus/cluster/addresses.h"
@@ -7,6 +8,8 @@
 #include "consensus/cluster/slot_table.h"
 #include "consensus/cluster/time_sync.h"
 #include "consensus/cluster/workers.h"
+#include "consensus/health/link_health.h"
+#include "consensus/health/node_health.h"
 #include "consensus/leader/proposal.h"
 #include "consensus/leader/query.h"
 #include "consensus/leader/stream.h"
@@ -17,6 +20,7 @@
 #include "consensus/node_drain.h"
 #include "consensus/node_peers.h"
 #include "consensus/placement/controller.h"
+#include "consensus/placement/failover.h"
 #include "consensus/placement/leader_balancer.h"
 #include "consensus/placement/membership_change.h"
 #include "consensus/placement/replica_report.h"
@@ -48,6 +52,8 @@ static void create_base_modules(struct node *n, struct node_modules *m)
 {
 	m->peer_table = peer_table_create(n);
 	m->cold_read_queue = cold_read_queue_create(n);
+	m->link_health = link_health_create(n);
+	m->node_health = node_health_create(n);
 	m->shard_set = shard_set_create(n);
 	m->checkpointer = checkpointer_create(n);
 	m->shutdown = shutdown_create(n);
@@ -79,6 +85,7 @@ static void create_modules(struct node *n, struct node_modules *m)
 	m->leader_cache = leader_cache_create(n);
 	m->slot_table = slot_table_create(n);
 	m->leader_balancer = leader_balancer_create(n);
+	failover_start(n);
 	m->disk_monitor = disk_monitor_create(n);
 	m->repairer = repairer_create(n);
 	m->installer = installer_create(n);
@@ -88,6 +95,7 @@ static void create_modules(struct node *n, struct node_modules *m)
 	m->subscription_server = subscription_server_create(n);
 	m->subscription_client = subscription_client_create(n);
 	m->worker_list = worker_list_create(n);
+	m->proxy = proxy_create(n);
 	rpc_server_register(n);
 	shard_trace_register(n);
 }

@@ -56,7 +56,10 @@ uint64_t node_deadline_us(const struct node *n);
 void node_tick(struct node *n);
 
 /* Returns true if the slot table and the leader of every shard are known, and no local replica
- * is faulty. A worker needs the leaders of only half of the shards. */
+ * is faulty. */
 bool node_ready(const struct node *n);
+
+/* Returns true if the slot table is known, and the leader of at least one shard can be reached. */
+bool node_can_serve(const struct node *n);
 
 #endif

@@ -16,8 +16,7 @@
 #include <stdio.h>
 #include <string.h>
 
-/* Fills in a bitmap of the shards that readiness depends on. A shard that has just been added
- * serves no client, and its first election must not make every node unready at once. */
+/* Fills in a bitmap of the shards that serve clients. One that has just been added does not. */
 static void find_serving_shards(const struct node *n, uint8_t serving[SHARD_BITMAP_BYTES])
 {
 	bool grown = node_shard_count(n) > node_initial_shard_count(n);
@@ -28,31 +27,20 @@ static void find_serving_shards(const struct node *n, uint8_t serving[SHARD_BITM
 		shard_bitmap_set(serving, slot_table_lookup(n, slot));
 }
 
-/* All workers see the same leaders. If each of them failed its readiness check for one leaderless
- * shard, the load balancer would make the other shards unavailable too. */
-static bool worker_ready(const struct node *n, const uint8_t *serving)
+bool node_can_serve(const struct node *n)
 {
-	uint32_t led = 0, count = 0;
-	uint64_t term;
-
-	for (uint32_t i = 0; i < node_shard_count(n); i++) {
-		if (!shard_bitmap_test(serving, i))
-			continue;
-		count++;
-		led += node_can_send(n, leader_cache_get(node_shard(n, i), &term));
-	}
-	return shard_client_can_route(node_modules(n)->shard_client) && 2 * led >= count;
+	for (uint32_t i = 0; slot_table_epoch(n) && i < node_shard_count(n); i++)
+		if (leader_cache_is_reachable(node_shard(n, i)))
+			return true;
+	return false;
 }
 
 bool node_ready(const struct node *n)
 {
 	uint8_t serving[SHARD_BITMAP_BYTES];
-	uint32_t i;
 
 	find_serving_shards(n, serving);
-	if (node_is_worker(n))
-		return worker_ready(n, serving);
-	for (i = 0; i < node_shard_count(n); i++) {
+	for (uint32_t i = 0; i < node_shard_count(n); i++) {
 		uint64_t term;
 
 		if (node_shard(n, i)->faulty ||

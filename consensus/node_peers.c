@@ -1,5 +1,6 @@
 /* Passes the transport's connection events and messages to the Raft groups and subsystems. */
 #include "base/server/logf.h"
+#include "consensus/client/proxy.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/node_table.h"
 #include "consensus/cluster/time_sync.h"
@@ -40,7 +41,8 @@ void node_dispatch_message(void *arg, uint64_t peer, const uint8_t *p, size_t le
 		return;
 	if (peer < NODE_ID_LIMIT && feature_peer_fenced(n, peer) && (!len || p[0] != MSG_FEATURES))
 		return;
-	peer_table_dispatch(n, peer, &c);
+	if (!proxy_handle_response(n, peer, p, len))
+		peer_table_dispatch(n, peer, &c);
 }
 
 void node_announce_draining(struct node *n, uint64_t to)

@@ -68,6 +68,7 @@ struct gateway_info {
 	uint64_t uptime_s;
 	uint64_t sessions; /* established WebSocket sessions */
 	uint32_t http_connections, media_transfers;
+	uint32_t stuck_loops;	 /* see gateway_loops_stuck() */
 	uint64_t cert_expires_s; /* Unix time; 0 without a certificate */
 };
 

@@ -90,6 +90,8 @@ struct disk_ops {
 	/* Calls w->done() on the event loop when the loads of all earlier try_pread() calls have
 	 * ended. Does not block. w->run must be NULL. */
 	void (*after_loads)(struct disk *d, struct disk_work *w);
+	/* The same, but also waits for one read from the device, for callers that time it. */
+	void (*probe_read)(struct disk *d, struct disk_work *w);
 };
 
 struct disk {

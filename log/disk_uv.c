@@ -23,6 +23,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -47,6 +48,7 @@ struct job {
 	struct disk_write *write;
 	struct disk_work *work;
 	struct disk_file *file; /* To load, or to flush if `len` is 0. There is no callback. */
+	struct disk_uv *probed; /* With `work`: the disk whose device to read first. */
 	uint64_t offset, len;
 	uint64_t due_ns; /* The uv_hrtime() before which it does not run, or 0. */
 	int status;
@@ -58,6 +60,7 @@ struct job_queue {
 };
 
 struct worker {
+	const char *name; /* Of the thread. */
 	pthread_t thread;
 	bool started, stop;
 	uv_cond_t wake;
@@ -473,8 +476,22 @@ static int uv_space(struct disk *d, uint64_t *free_bytes, uint64_t *total_bytes,
 
 /* ---- Worker threads ---------------------------------------------------------------------- */
 
+/* Evicts the lock file from the page cache and reads it again. Errors are left for real reads to
+ * report. */
+static void read_device(const struct disk_uv *u)
+{
+	char byte;
+
+	if (u->lock_fd < 0 || posix_fadvise(u->lock_fd, 0, 0, POSIX_FADV_DONTNEED))
+		return;
+	while (pread(u->lock_fd, &byte, 1, 0) < 0 && errno == EINTR)
+		;
+}
+
 static void job_run(struct job *j)
 {
+	if (j->probed)
+		read_device(j->probed);
 	if (j->file) {
 		if (j->len)
 			load_range(j->file, j->offset, j->len);
@@ -520,6 +537,7 @@ static void *worker_main(void *arg)
 	struct worker *w = arg;
 	struct disk_uv *u = w->disk;
 
+	prctl(PR_SET_NAME, w->name);
 	pthread_mutex_lock(&u->mutex);
 	for (struct job *j; (j = next_job(w));) {
 		pthread_mutex_unlock(&u->mutex);
@@ -618,6 +636,15 @@ static void uv_after_loads(struct disk *d, struct disk_work *w)
 	worker_submit(to_disk_uv(d), &to_disk_uv(d)->loader, j);
 }
 
+static void uv_probe_read(struct disk *d, struct disk_work *w)
+{
+	struct job *j = xcalloc(1, sizeof *j);
+
+	j->work = w;
+	j->probed = to_disk_uv(d);
+	worker_submit(to_disk_uv(d), &to_disk_uv(d)->loader, j);
+}
+
 static const struct disk_ops disk_uv_ops = {
 	.open = uv_open_file,
 	.close = uv_close_file,
@@ -637,6 +664,7 @@ static const struct disk_ops disk_uv_ops = {
 	.write_sync = uv_write_sync,
 	.work = uv_work_submit,
 	.after_loads = uv_after_loads,
+	.probe_read = uv_probe_read,
 };
 
 /* Makes the root's own directory entry durable. If the root already existed, its parent may be
@@ -701,6 +729,10 @@ int disk_uv_open_existing(struct disk **out, void *loop, const char *root, struc
 	u->disk.root = xstrdup(full);
 	u->loop = loop;
 	u->lock_fd = -1;
+	u->writer.name = "disk-writer";
+	u->helper.name = "disk-helper";
+	u->flusher.name = "disk-flusher";
+	u->loader.name = "disk-loader";
 	u->done_tail = &u->done;
 	AZ(pthread_mutex_init(&u->mutex, NULL));
 	AZ(uv_async_init(u->loop, &u->async, on_async));

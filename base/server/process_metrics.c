@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #define RUSAGE_BLOCK 512 /* bytes per unit of ru_inblock */
@@ -48,6 +49,14 @@ static uint64_t microseconds(struct timeval t)
 	return (uint64_t)t.tv_sec * 1000000 + (uint64_t)t.tv_usec;
 }
 
+uint64_t process_thread_cpu_us(void)
+{
+	struct timespec t = { 0 };
+
+	clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
+	return (uint64_t)t.tv_sec * 1000000 + (uint64_t)t.tv_nsec / 1000;
+}
+
 void process_metrics_update(uint64_t start_s)
 {
 	struct rusage usage;
@@ -58,9 +67,8 @@ void process_metrics_update(uint64_t start_s)
 			   microseconds(usage.ru_utime) + microseconds(usage.ru_stime));
 		metric_set(M_PAGE_CACHE_MISS_BYTES, (uint64_t)usage.ru_inblock * RUSAGE_BLOCK);
 	}
-	if (gettid() == getpid() && getrusage(RUSAGE_THREAD, &usage) == 0)
-		metric_set(M_MAIN_LOOP_CPU,
-			   microseconds(usage.ru_utime) + microseconds(usage.ru_stime));
+	if (gettid() == getpid())
+		metric_set(M_MAIN_LOOP_CPU, process_thread_cpu_us());
 	if (getrlimit(RLIMIT_NOFILE, &limit) == 0)
 		metric_set(M_PROCESS_MAX_FDS, limit.rlim_cur);
 	metric_set(M_PROCESS_OPEN_FDS, count_descriptors());

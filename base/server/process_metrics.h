@@ -8,4 +8,7 @@
  * /proc, the memory and descriptor counts are 0. Always call it from the same thread. */
 void process_metrics_update(uint64_t start_s);
 
+/* Returns the CPU time that the calling thread has used. */
+uint64_t process_thread_cpu_us(void);
+
 #endif

@@ -35,8 +35,8 @@ static int rejection_status(const struct shard *s, uint32_t shard)
 	return !s && shard < SHARDS_MAX ? ERR_UNAVAILABLE : ERR_FORMAT;
 }
 
-static bool is_permitted(const struct node *n, uint64_t peer, bool is_query,
-			 const struct cursor *request)
+bool rpc_is_permitted(const struct node *n, uint64_t peer, bool is_query,
+		      const struct cursor *request)
 {
 	const struct node_env *env = node_env(n);
 
@@ -59,7 +59,7 @@ static void serve(struct node *n, uint64_t peer, struct cursor *c, bool is_query
 	struct shard *s = node_find_shard(n, shard);
 	int rv = rejection_status(s, shard);
 
-	if (!is_permitted(n, peer, is_query, c))
+	if (!rpc_is_permitted(n, peer, is_query, c))
 		rv = ERR_PERM;
 	else if (!is_query && !c->bad && s && term < s->term)
 		rv = ERR_NOT_LEADER;

@@ -15,12 +15,17 @@
 #ifndef QUIPU_CONSENSUS_CLIENT_RPC_H
 #define QUIPU_CONSENSUS_CLIENT_RPC_H
 
+#include "base/cursor.h"
 #include "consensus/client/shard_client.h"
 
 /* ---- Server ---- */
 
 /* Registers the handlers for requests from peers. */
 void rpc_server_register(struct node *n);
+
+/* Returns true if `peer` is a node, or a worker whose roles allow the command or query. */
+bool rpc_is_permitted(const struct node *n, uint64_t peer, bool is_query,
+		      const struct cursor *request);
 
 /* ---- Client functions for use inside consensus/ ---- */
 

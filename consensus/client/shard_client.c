@@ -1,6 +1,7 @@
 /* Commands and queries of the shard client. A request goes directly to a shard that this node
  * leads, and otherwise to the leader's node (rpc.h). */
 #include "base/alloc.h"
+#include "consensus/client/proxy.h"
 #include "consensus/client/relay_impl.h"
 #include "consensus/client/rpc.h"
 #include "consensus/client/shard_client.h"
@@ -21,7 +22,7 @@
 
 struct forwarded_call {
 	struct shard_call *call; /* NULL if the slot is free */
-	uint64_t peer;
+	struct route route;
 	uint32_t generation; /* incremented when the slot is freed */
 	uint32_t next_free;
 	uint32_t shard;
@@ -39,6 +40,7 @@ struct shard_client {
 	struct buf request; /* see shard_client_request_buffer() */
 	struct call_table forwarded;
 	struct shard_call *done_head, **done_tail; /* failed calls that await their callback */
+	uint64_t route_version;			   /* at the last check of the forwarded calls */
 	uint64_t calls;				   /* number of requests in flight */
 };
 
@@ -62,7 +64,7 @@ static inline struct call_priv *call_priv(struct shard_call *c)
 
 /* ---- Table of forwarded calls ---- */
 
-static uint64_t call_table_add(struct call_table *r, void *call, uint32_t shard, uint64_t peer,
+static uint64_t call_table_add(struct call_table *r, void *call, uint32_t shard, struct route route,
 			       bool is_query, uint32_t *slot)
 {
 	uint32_t i = r->free_head;
@@ -82,7 +84,7 @@ static uint64_t call_table_add(struct call_table *r, void *call, uint32_t shard,
 	entry = &r->slots[i];
 	entry->call = call;
 	entry->shard = shard;
-	entry->peer = peer;
+	entry->route = route;
 	entry->is_query = is_query;
 	*slot = i + 1;
 	return i | (uint64_t)entry->generation << 20;
@@ -104,7 +106,7 @@ static struct forwarded_call *call_table_find(struct call_table *r, uint64_t pee
 
 	/* A response to a cancelled call matches no slot. */
 	if (i >= r->used || !r->slots[i].call || r->slots[i].generation != id >> 20 ||
-	    r->slots[i].peer != peer)
+	    r->slots[i].route.peer != peer)
 		return NULL;
 	return &r->slots[i];
 }
@@ -148,6 +150,7 @@ static void shard_call_complete(struct node *n, struct shard_call *c, const stru
 		return;
 	}
 	end_span(c, NULL);
+	leader_cache_track_outage(node_shard(n, call_priv(c)->shard), 0);
 	node_client(n)->calls--;
 	c->cb(c, 0, r);
 }
@@ -181,7 +184,10 @@ static bool on_poll(void *arg)
 			node_client(n)->done_tail = &node_client(n)->done_head;
 		progress = true;
 		node_client(n)->calls--;
-		c->cb(c, call_priv(c)->status, NULL);
+		c->cb(c,
+		      leader_cache_track_outage(node_shard(n, call_priv(c)->shard),
+						call_priv(c)->status),
+		      NULL);
 	}
 	return progress;
 }
@@ -198,7 +204,7 @@ static void on_result(void *arg, uint64_t peer, struct cursor *c)
 	if (!entry || c->bad)
 		return;
 	call = entry->call;
-	leader_cache_on_status(n, entry->shard, peer, status);
+	leader_cache_on_status(n, entry->shard, entry->route.leader, status);
 	release_slot(n, call);
 	if (!status && fsm_result_decode(&r, c->p, cursor_left(c), NULL))
 		status = ERR_UNKNOWN_OUTCOME;
@@ -208,22 +214,38 @@ static void on_result(void *arg, uint64_t peer, struct cursor *c)
 		shard_call_complete(n, call, &r);
 }
 
+static void abandon_call(struct node *n, struct forwarded_call *entry)
+{
+	struct shard_call *call = entry->call;
+
+	release_slot(n, call);
+	shard_call_defer(n, call, entry->is_query ? ERR_UNAVAILABLE : ERR_UNKNOWN_OUTCOME);
+}
+
 static void on_peer_down(void *arg, uint64_t peer)
 {
-	struct node *n = arg;
-	uint32_t i;
+	const struct call_table *table = &node_client(arg)->forwarded;
 
-	for (i = 0; i < node_client(n)->forwarded.used; i++) {
-		struct forwarded_call *entry = &node_client(n)->forwarded.slots[i];
-		struct shard_call *call;
-		int status;
+	for (uint32_t i = 0; i < table->used; i++)
+		if (table->slots[i].call && table->slots[i].route.peer == peer)
+			abandon_call(arg, &table->slots[i]);
+}
 
-		if (!entry->call || entry->peer != peer)
-			continue;
-		call = entry->call;
-		status = entry->is_query ? ERR_UNAVAILABLE : ERR_UNKNOWN_OUTCOME;
-		release_slot(n, call);
-		shard_call_defer(n, call, status);
+/* Fails the calls that wait on a poor link, if their retry can take a better route. */
+static void on_tick(void *arg, uint64_t now_ms)
+{
+	struct shard_client *client = node_client(arg);
+
+	(void)now_ms;
+	if (client->route_version == leader_cache_version(arg))
+		return;
+	client->route_version = leader_cache_version(arg);
+	for (uint32_t i = 0; i < client->forwarded.used; i++) {
+		struct forwarded_call *entry = &client->forwarded.slots[i];
+
+		if (entry->call &&
+		    leader_cache_should_abandon(node_shard(arg, entry->shard), entry->route))
+			abandon_call(arg, entry);
 	}
 }
 
@@ -248,15 +270,16 @@ static int forward_to_leader(struct shard *s, uint8_t type, const void *request,
 			     struct shard_call *c)
 {
 	struct node *n = s->node;
-	uint64_t peer = leader_cache_route(n, s), term;
+	struct route route = leader_cache_route(s);
+	uint64_t term;
 	struct buf *msg;
 	int rv;
 
-	if (!peer)
+	if (!route.peer)
 		return ERR_NOT_LEADER;
-	call_priv(c)->id = call_table_add(&node_client(n)->forwarded, c, s->id, peer,
+	call_priv(c)->id = call_table_add(&node_client(n)->forwarded, c, s->id, route,
 					  type == MSG_QUERY, &call_priv(c)->remote);
-	msg = node_message_begin(n, type);
+	msg = proxy_message_begin(n, route, type);
 	buf_u64(msg, call_priv(c)->id);
 	buf_u32(msg, s->id);
 	if (type == MSG_PROPOSE) {
@@ -266,7 +289,7 @@ static int forward_to_leader(struct shard *s, uint8_t type, const void *request,
 	buf_put(msg, request, len);
 	if (type == MSG_PROPOSE && trace_is_active(&call_priv(c)->span))
 		node_trace_wrap(msg, &call_priv(c)->span.context);
-	rv = node_message_send(n, peer);
+	rv = node_message_send(n, route.peer);
 	if (!rv)
 		return 0;
 	release_slot(n, c);
@@ -478,6 +501,7 @@ static void on_close(void *arg)
 
 static const struct subsystem_ops handlers = {
 	.poll = on_poll,
+	.tick = on_tick,
 	.peer_down = on_peer_down,
 	.close = on_close,
 };

@@ -51,6 +51,7 @@ uint32_t shard_client_feature_level(const struct shard_client *client);
  *   ERR_BUSY, ERR_FULL   not applied: a queue is full or the feature level too low; retry later
  *   ERR_NOSPACE          not applied: a majority of the voters is short of disk space
  *   ERR_UNAVAILABLE      not applied: the leader is unreachable
+ *   ERR_NO_LEADER        not applied: no leader has been reachable for five election timeouts
  *   ERR_FORMAT           not applied: the request is malformed */
 struct shard_call {
 	void (*cb)(struct shard_call *c, int status, const struct fsm_result *r);

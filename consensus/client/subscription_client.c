@@ -3,10 +3,12 @@
  * is a small best-effort message that bypasses the log. Each operation runs locally if this node
  * leads the shard, and is otherwise sent to the leader. */
 #include "base/alloc.h"
+#include "consensus/client/proxy.h"
 #include "consensus/client/relay_impl.h"
 #include "consensus/client/rpc.h"
 #include "consensus/client/subscription_client.h"
 #include "consensus/cluster/slot_table.h"
+#include "consensus/health/link_health.h"
 #include "consensus/leader/stream.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/runtime/trace.h"
@@ -24,13 +26,16 @@ struct subscription_client {
 	struct list ended;    /* subscriptions whose end() callback is due */
 	struct list poll_end; /* during a poll, follows the entries of `ended` that it handles */
 	uint64_t count, last_id;
+	uint64_t proxied;	/* subscriptions whose route has a proxy */
+	uint64_t route_version; /* at the last check of the routes */
 };
 
 /* Stored in shard_subscription.priv. */
 struct sub_state {
 	struct list link;      /* in `remote` or `ended` */
 	struct stream *stream; /* set if this node is the leader */
-	uint64_t peer, id;     /* set if a peer is the leader */
+	struct route route;    /* set if another node is the leader */
+	uint64_t id;	       /* likewise */
 	uint32_t shard;
 	int end_status;
 };
@@ -55,7 +60,7 @@ static struct shard_subscription *sub_of(struct list *link)
 
 static struct buf *begin_message(struct node *n, uint8_t type, const struct sub_state *state)
 {
-	struct buf *message = node_message_begin(n, type);
+	struct buf *message = proxy_message_begin(n, state->route, type);
 
 	buf_u64(message, state->id);
 	return message;
@@ -65,13 +70,16 @@ static void detach_from_leader(struct node *n, struct sub_state *state)
 {
 	if (state->stream)
 		stream_close(state->stream);
-	if (state->peer) {
+	if (state->route.peer) {
+		node_modules(n)->subscription_client->proxied -= state->route.peer !=
+								 state->route.leader;
 		map_del(&node_modules(n)->subscription_client->by_id, state->id);
 		begin_message(n, MSG_UNSUB, state);
-		node_message_send(n, state->peer);
+		node_message_send(n, state->route.peer);
 	}
 	state->stream = NULL;
-	state->peer = state->id = 0;
+	state->route = (struct route){ 0 };
+	state->id = 0;
 	list_remove(&state->link);
 	node_request_poll(n);
 }
@@ -104,15 +112,15 @@ static int subscribe_remote(struct subscription_client *subs, struct shard_subsc
 {
 	struct sub_state *state = state_of(sub);
 	struct node *n = subs->node;
+	struct route route = leader_cache_route(node_shard(n, state->shard));
 	struct buf *message;
 
-	state->peer = leader_cache_route(n, node_shard(n, state->shard));
-	if (!state->peer)
+	if (!route.peer)
 		return ERR_NOT_LEADER;
-	if (subscription_peer_overloaded(n, state->peer)) {
-		state->peer = 0;
+	if (subscription_peer_overloaded(n, route.peer))
 		return ERR_UNAVAILABLE;
-	}
+	state->route = route;
+	subs->proxied += route.peer != route.leader;
 	state->id = ++subs->last_id;
 	map_put(&subs->by_id, state->id, sub);
 	list_append(&subs->remote, &state->link);
@@ -124,7 +132,7 @@ static int subscribe_remote(struct subscription_client *subs, struct shard_subsc
 	buf_u64(message, sub->from);
 	buf_u64(message, sub->session_ms);
 	buf_u8(message, sub->yields);
-	return node_message_send(n, state->peer) ? ERR_UNAVAILABLE : 0;
+	return node_message_send(n, state->route.peer) ? ERR_UNAVAILABLE : 0;
 }
 
 void shard_client_subscribe(struct shard_client *client, uint32_t shard,
@@ -172,14 +180,14 @@ static void send_credit(struct node *n, struct shard_subscription *sub, uint64_t
 	node_request_poll(n);
 	if (state->stream) {
 		stream_credit(state->stream, acked, sub->window, pause);
-	} else if (state->peer) {
+	} else if (state->route.peer) {
 		struct buf *message = begin_message(n, MSG_CREDIT, state);
 
 		buf_u64(message, acked);
 		buf_u32(message, sub->window);
 		buf_u8(message, (uint8_t)pause);
 		/* Lost credit could stall the stream forever, so make the client resubscribe. */
-		if (node_message_send(n, state->peer) == ERR_FULL)
+		if (node_message_send(n, state->route.peer) == ERR_FULL)
 			subscription_client_end(n, sub, ERR_UNAVAILABLE);
 	}
 }
@@ -213,9 +221,9 @@ void shard_client_set_flags(struct shard_client *client, struct shard_subscripti
 		relay_set_flags(shard_client_relay(client), sub, flags);
 	} else if (state->stream) {
 		stream_set_flags(state->stream, flags);
-	} else if (state->peer) {
+	} else if (state->route.peer) {
 		buf_u8(begin_message(shard_client_node(client), MSG_SUB_FLAGS, state), flags);
-		node_message_send(shard_client_node(client), state->peer);
+		node_message_send(shard_client_node(client), state->route.peer);
 	}
 }
 
@@ -224,7 +232,7 @@ void shard_client_send_datagram(struct shard_client *client, uint32_t shard, con
 {
 	struct buf *message;
 	struct node *n = shard_client_node(client);
-	uint64_t peer;
+	struct route route;
 
 	if (shard_client_relay(client)) {
 		relay_send_datagram(shard_client_relay(client), shard, data, len);
@@ -235,13 +243,13 @@ void shard_client_send_datagram(struct shard_client *client, uint32_t shard, con
 		shard_receive_datagram(node_shard(n, shard), data, len);
 		return;
 	}
-	peer = leader_cache_route(n, node_shard(n, shard));
-	if (!peer || subscription_peer_congested(n, peer))
+	route = leader_cache_route(node_shard(n, shard));
+	if (!route.peer || subscription_peer_congested(n, route.peer))
 		return;
-	message = node_message_begin(n, MSG_DATAGRAM);
+	message = proxy_message_begin(n, route, MSG_DATAGRAM);
 	buf_u32(message, shard);
 	buf_put(message, data, len);
-	node_message_send(n, peer);
+	node_message_send(n, route.peer);
 }
 
 /* ---- Peer messages ----------------------------------------------------------------------- */
@@ -252,7 +260,7 @@ static struct shard_subscription *find_sub(struct subscription_client *subs, uin
 {
 	struct shard_subscription *sub = map_get(&subs->by_id, cursor_u64(body));
 
-	return sub && !body->bad && state_of(sub)->peer == peer ? sub : NULL;
+	return sub && !body->bad && state_of(sub)->route.peer == peer ? sub : NULL;
 }
 
 static void on_start(void *arg, uint64_t peer, struct cursor *body)
@@ -311,7 +319,8 @@ static void on_end(void *arg, uint64_t peer, struct cursor *body)
 
 	if (!sub)
 		return;
-	leader_cache_on_status(subs->node, state_of(sub)->shard, peer, status);
+	leader_cache_on_status(subs->node, state_of(sub)->shard, state_of(sub)->route.leader,
+			       status);
 	subscription_client_end(subs->node, sub, body->bad || !status ? ERR_UNAVAILABLE : status);
 }
 
@@ -340,8 +349,29 @@ static void on_peer_down(void *arg, uint64_t peer)
 	struct subscription_client *subs = arg;
 
 	LIST_FOREACH_SAFE(l, &subs->remote)
-		if (state_of(sub_of(l))->peer == peer)
+		if (state_of(sub_of(l))->route.peer == peer)
 			subscription_client_end(subs->node, sub_of(l), ERR_UNAVAILABLE);
+}
+
+/* Ends the subscriptions for which there is a better route: one without a poor link, or a direct
+ * one that has recovered. */
+static void on_tick(void *arg, uint64_t now_ms)
+{
+	struct subscription_client *subs = arg;
+	struct node *n = subs->node;
+
+	(void)now_ms;
+	if (subs->route_version == leader_cache_version(n) || (!subs->proxied && !link_any_poor(n)))
+		return;
+	subs->route_version = leader_cache_version(n);
+	LIST_FOREACH_SAFE(l, &subs->remote) {
+		const struct sub_state *state = state_of(sub_of(l));
+		struct route r = state->route;
+
+		if (leader_cache_should_abandon(node_shard(n, state->shard), r) ||
+		    (r.peer != r.leader && link_get(n, node_id(n), r.leader) == LINK_GOOD))
+			subscription_client_end(n, sub_of(l), ERR_UNAVAILABLE);
+	}
 }
 
 static void on_close(void *arg)
@@ -356,6 +386,7 @@ struct subscription_client *subscription_client_create(struct node *n)
 {
 	static const struct subsystem_ops ops = {
 		.poll = on_poll,
+		.tick = on_tick,
 		.peer_down = on_peer_down,
 		.close = on_close,
 	};

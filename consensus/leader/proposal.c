@@ -4,6 +4,7 @@
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/time_sync.h"
 #include "consensus/leader/proposal.h"
+#include "consensus/runtime/loop.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/disk_monitor.h"
 #include "consensus/shard/shard_set.h"
@@ -141,8 +142,10 @@ int shard_propose(struct shard *s, const void *cmd, size_t len, const struct wai
 	rv = disk_monitor_admit(s, cost.needs_space);
 	if (rv)
 		return rv;
-	if (store_is_full(s))
+	if (store_is_full(s)) {
+		node_loop(s->node)->store_full_us = clock_us(node_env(s->node)->clock);
 		return ERR_BUSY;
+	}
 	if (!s->batches)
 		s->batches = xcalloc(1, sizeof *s->batches);
 	b = &s->batches->open;

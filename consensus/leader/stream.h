@@ -31,6 +31,9 @@
 /* Delivery to a peer's subscribers pauses while its send queue exceeds this many bytes. */
 #define SUB_NET_BACKLOG_MAX (4u << 20)
 
+/* Marks the IDs that a proxy (consensus/client/proxy.h) has chosen for another client. */
+#define PROXY_ID_BIT (1ull << 63)
+
 enum stream_pause { STREAM_RESUME = 0, STREAM_PAUSE = 1, STREAM_UNCHANGED = 2 };
 
 struct node;

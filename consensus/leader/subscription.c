@@ -597,6 +597,7 @@ static void on_subscribe(void *arg, uint64_t peer, struct cursor *body)
 	request.subscriber.next_seq = cursor_u64(body);
 	request.subscriber.session_ms = cursor_u64(body);
 	request.subscriber.yields = cursor_u8(body);
+	request.subscriber.proxied = request.id & PROXY_ID_BIT;
 	if (!cursor_done(body) || shard >= node_shard_count(n) || map_get(&server->remote, key) ||
 	    server->remote.len >= SUBSCRIPTIONS_MAX) {
 		send_end(n, peer, request.id, ERR_UNAVAILABLE);

@@ -21,6 +21,7 @@ struct subscriber {
 	uint64_t session_ms; /* orders the reader's sessions; the reader may choose it */
 	uint32_t reader;     /* distinguishes the readers of a key */
 	bool yields;	     /* must not replace a session that began later */
+	bool proxied;	     /* a client's attempts on different routes can overtake each other */
 	uint8_t flags;	     /* set by shard_client_set_flags() */
 };
 

@@ -3,6 +3,7 @@
  * node's report of its replicas, and sends the planned membership changes to the shard leaders. */
 #include "base/alloc.h"
 #include "consensus/client/rpc.h"
+#include "consensus/health/node_health.h"
 #include "consensus/placement/controller.h"
 #include "consensus/placement/membership_change.h"
 #include "consensus/placement/replica_report.h"
@@ -53,10 +54,11 @@ struct node_set controller_ineligible_nodes(const struct node *n)
 	struct node_set ineligible = { 0 };
 
 	for (uint64_t id = 1; id < NODE_ID_LIMIT; id++)
-		if (id == node_id(n) ?
-			    node_is_draining(n) || disk_monitor_level(n) >= PRESSURE_REFUSE :
-			    node_peer(n, id)->draining ||
-				    disk_monitor_peer_level(n, id) >= PRESSURE_REFUSE)
+		if (health_cause_of(n, id) != HEALTH_OK ||
+		    (id == node_id(n) ?
+			     node_is_draining(n) || disk_monitor_level(n) >= PRESSURE_REFUSE :
+			     node_peer(n, id)->draining ||
+				     disk_monitor_peer_level(n, id) >= PRESSURE_REFUSE))
 			node_set_add(&ineligible, id);
 	return ineligible;
 }

@@ -112,8 +112,15 @@ static int request_empty_replica(struct shard *s, uint64_t id, struct err *e)
 
 static int transfer_leadership(struct shard *s, uint64_t to, struct err *e)
 {
-	int rv = raft_group_transfer(s->group, to);
+	int rv;
 
+	if (node_can_send(s->node, to) && shard_transfer_is_harmful(s, to))
+		return err_set(
+			e, ERR_BUSY,
+			"cannot transfer the leadership of shard %u to node %" PRIu64
+			": the node is degraded, or its links to the other replicas are poor",
+			s->id, to);
+	rv = raft_group_transfer(s->group, to);
 	if (rv)
 		return err_set(e, rv,
 			       "cannot transfer the leadership of shard %u to node %" PRIu64 ": %s",
@@ -239,7 +246,7 @@ static void submit_change(struct node *n, uint32_t shard, uint8_t op, uint64_t i
 		execute_change(n, change);
 		return;
 	}
-	peer = leader_cache_route(n, change->shard);
+	peer = leader_cache_route_directly(change->shard);
 	if (peer)
 		forward_change(n, change, peer);
 	else

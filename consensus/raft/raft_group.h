@@ -163,6 +163,10 @@ bool raft_group_leader_ready(const struct raft_group *g);
  * ERR_NOT_LEADER, ERR_BUSY or ERR_NOT_FOUND. */
 int raft_group_transfer(struct raft_group *g, uint64_t to);
 
+/* The same, but does not wait for a membership change, which this replica may be unable to apply.
+ * The change then ends with ERR_UNKNOWN_OUTCOME. */
+int raft_group_transfer_urgently(struct raft_group *g, uint64_t to);
+
 /* ---- Quiescence (consensus/shard/quiescence.h) ------------------------------------------- */
 
 /* Stops the timer of a leader that has been idle for an election timeout, if its connected

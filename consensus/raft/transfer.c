@@ -39,10 +39,17 @@ void transfer_poll(struct raft_group *g)
 
 int raft_group_transfer(struct raft_group *g, uint64_t to)
 {
+	/* A transfer would leave the outcome of a pending membership change unknown. */
+	if (group_is_leader(g) && change_is_unapplied(g))
+		return ERR_BUSY;
+	return raft_group_transfer_urgently(g, to);
+}
+
+int raft_group_transfer_urgently(struct raft_group *g, uint64_t to)
+{
 	if (!group_is_leader(g))
 		return ERR_NOT_LEADER;
-	/* A transfer would leave the outcome of a pending membership change unknown. */
-	if (g->transfer->to || raft_transferee(&g->raft) || change_is_unapplied(g))
+	if (g->transfer->to || raft_transferee(&g->raft))
 		return ERR_BUSY;
 	if (to == g->cfg.self || !conf_has_voter(&g->raft.configuration, to))
 		return ERR_NOT_FOUND;

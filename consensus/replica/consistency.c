@@ -436,7 +436,7 @@ void node_verify(struct node *n, uint32_t shard, struct node_verify *call)
 	} else if (s->role == RAFT_GROUP_LEADER) {
 		v->status = start_check(s, &requester, now_ms);
 	} else {
-		v->peer = leader_cache_route(n, s);
+		v->peer = leader_cache_route_directly(s);
 		msg = node_message_begin(n, MSG_VERIFY_REQUEST);
 		buf_u64(msg, v->id);
 		buf_u32(msg, shard);

@@ -83,6 +83,8 @@ struct node_env {
 	struct net *net;		     /* NULL on a single node */
 	struct shard_threads *shard_threads; /* if NULL, the node's own loop applies entries */
 	struct clock *clock;
+	/* Returns the CPU time of the calling thread. If NULL, computing takes no time. */
+	uint64_t (*thread_cpu_us)(void);
 	struct rand *rand;
 	/* The recorded disk IDs of the peers, whose file the node scrubs. May be NULL. */
 	struct peer_disks *peer_disks;

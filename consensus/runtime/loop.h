@@ -18,6 +18,7 @@ struct node_loop {
 	bool poll_requested;	/* see node_request_poll() */
 	uint64_t next_tick_ms;	/* monotonic time at which the tick() handlers are due */
 	unsigned helper_jobs;	/* see node_work_submit() */
+	uint64_t store_full_us; /* when a command was last refused until the next checkpoint */
 	struct buf page;	/* records for a query or subscription; empty between uses */
 };
 

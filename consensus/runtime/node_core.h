@@ -31,6 +31,9 @@ struct node_modules {
 	struct consistency_checker *consistency_checker;
 	struct scrubber *scrubber;
 	struct file_scrubber *file_scrubber;
+	struct link_health *link_health;
+	struct node_health *node_health;
+	struct proxy *proxy;
 	struct leader_cache *leader_cache;
 	struct slot_table *slot_table;
 	struct leader_balancer *leader_balancer;
@@ -60,6 +63,7 @@ const struct subsystem *node_subsystems(const struct node *n);
 
 struct node_peer {
 	uint64_t connected_ms; /* monotonic time of the connection, or 0 while disconnected */
+	uint64_t received;     /* messages */
 	uint32_t connection;   /* incremented at each disconnection, to detect stale requests */
 	bool draining;	       /* the peer is shutting down and must not become a leader */
 };

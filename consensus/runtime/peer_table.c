@@ -107,6 +107,7 @@ void peer_table_dispatch(struct node *n, uint64_t peer, struct cursor *message)
 	uint8_t type = cursor_u8(message);
 	const struct message_handler *handler = &state_of(n)->handlers[type];
 
+	state_of(n)->peers[peer].received++;
 	if (peer >= NODE_ID_LIMIT &&
 	    !net_worker_has_role(node_env(n)->net, peer, handler->worker_roles)) {
 		log_event(LOG_WARN, "peer_message_invalid",

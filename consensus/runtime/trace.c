@@ -5,16 +5,14 @@
 
 #include <string.h>
 
-#define ENVELOPE_LEN 25
-
 void node_trace_wrap(struct buf *message, const struct trace_context *context)
 {
 	size_t len = message->len;
 
 	if (!context->span_id)
 		return;
-	buf_extend(message, ENVELOPE_LEN);
-	memmove(message->data + ENVELOPE_LEN, message->data, len);
+	buf_extend(message, NODE_TRACE_ENVELOPE);
+	memmove(message->data + NODE_TRACE_ENVELOPE, message->data, len);
 	message->data[0] = MSG_TRACED;
 	put_u64(message->data + 1, context->trace_id[0]);
 	put_u64(message->data + 9, context->trace_id[1]);

@@ -15,6 +15,8 @@
 #include "base/buf.h"
 #include "base/trace/trace.h"
 
+#define NODE_TRACE_ENVELOPE 25 /* bytes before the inner message */
+
 struct node;
 
 /* Wraps the complete peer message in `message` in an envelope with `context`. Does nothing if the

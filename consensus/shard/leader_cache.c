@@ -1,5 +1,8 @@
 /* Caches and announces the leaders of shards, so that every node can route requests to them. */
 #include "base/alloc.h"
+#include "base/minmax.h"
+#include "consensus/health/link_health.h"
+#include "consensus/health/node_health.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/leader_cache.h"
 #include "consensus/shard/shard.h"
@@ -9,13 +12,18 @@
 #include <string.h>
 
 #define ENTRY_SIZE 20 /* bytes */
+#define OUTAGE_ELECTIONS 5
+#define OUTAGE_MIN_MS 5000
 
 struct leader_entry {
 	uint64_t leader, term; /* from the latest announcement or hint */
 	uint64_t guess;	       /* peer to try while no leader is known */
+	uint64_t outage_ms;    /* since when requests have found no leader, or 0 */
 };
 
 struct leader_cache {
+	uint64_t changes;		      /* of leaders */
+	uint64_t link_version;		      /* at the last check for unreachable leaders */
 	bool announcement_due[PEER_ID_LIMIT]; /* the last announcement could not be sent */
 	struct leader_entry shards[];
 };
@@ -44,31 +52,148 @@ uint64_t leader_cache_lookup(const struct node *n, uint32_t shard, uint64_t *ter
 	return leader_cache_get(node_shard(n, shard), term);
 }
 
-/* Returns a connected peer to try. The guess stays the same until that peer rejects a request. */
-static uint64_t guess_leader(struct node *n, struct shard *s)
-{
-	unsigned i;
+/* ---- Routes ------------------------------------------------------------------------------ */
 
-	for (i = 0; i < NODE_ID_LIMIT; i++) {
+/* Returns the state of the worse link of a route. A degraded proxy counts as a lossy link. */
+static enum link_state route_state(const struct node *n, struct route r)
+{
+	enum link_state first = link_get(n, node_id(n), r.peer), second;
+
+	if (r.peer == r.leader)
+		return first;
+	second = link_get(n, r.peer, r.leader);
+	if (second == LINK_GOOD && health_cause_of(n, r.peer) != HEALTH_OK)
+		second = LINK_LOSSY;
+	return first > second ? first : second;
+}
+
+/* Returns the best route to another node, or zeros. Shards spread over equally good proxies. */
+static struct route route_to(const struct shard *s, uint64_t leader)
+{
+	const struct node *n = s->node;
+	struct route best = { (uint16_t)leader, (uint16_t)leader };
+	enum link_state best_state;
+	uint32_t best_rank = 0;
+
+	if (!leader || leader == node_id(n))
+		return (struct route){ 0 };
+	best_state = route_state(n, best);
+	if (best_state == LINK_GOOD)
+		return best;
+	FOREACH_NODE(id, node_connected_nodes(n)) {
+		struct route r = { id, (uint16_t)leader };
+		enum link_state state = route_state(n, r);
+		uint32_t rank = (id + s->id) * 0x9e3779b9u;
+
+		if (state > best_state ||
+		    (state == best_state && (best.peer == leader || rank < best_rank)))
+			continue;
+		best = r;
+		best_state = state;
+		best_rank = rank;
+	}
+	return best_state == LINK_DOWN ? (struct route){ 0 } : best;
+}
+
+static struct route known_route(const struct shard *s)
+{
+	uint64_t term;
+
+	return route_to(s, leader_cache_get(s, &term));
+}
+
+/* Returns a connected peer to try, which is not a silent one if there is a choice. The guess stays
+ * the same until that peer rejects a request. */
+static uint64_t guess_leader(struct shard *s)
+{
+	const struct node *n = s->node;
+	uint64_t best = 0;
+
+	for (unsigned i = 0; i < NODE_ID_LIMIT; i++) {
 		uint64_t peer = (entry_of(s)->guess + i) % NODE_ID_LIMIT;
 
 		if (!node_can_send(n, peer))
 			continue;
-		entry_of(s)->guess = peer;
-		return peer;
+		best = peer;
+		if (link_get(n, node_id(n), peer) != LINK_SILENT)
+			break;
 	}
-	return 0;
+	return entry_of(s)->guess = best;
 }
 
-uint64_t leader_cache_route(struct node *n, struct shard *s)
+/* A healthy replica soon learns a new leader from Raft, but only if it is connected to it. */
+static bool learns_leader_from_raft(const struct shard *s)
 {
-	uint64_t term, peer = leader_cache_get(s, &term);
+	const struct raft_group_conf *conf;
 
-	if (node_can_send(n, peer))
-		return peer;
-	/* A healthy replica will soon learn the new leader from Raft. */
-	return shard_is_healthy(s) ? 0 : guess_leader(n, s);
+	if (!shard_is_healthy(s))
+		return false;
+	conf = raft_group_conf(s->group);
+	for (unsigned i = 0; i < conf->n; i++)
+		if (link_get(s->node, node_id(s->node), conf->members[i].id) != LINK_GOOD)
+			return false;
+	return true;
 }
+
+struct route leader_cache_route(struct shard *s)
+{
+	struct route r = known_route(s);
+
+	if (!r.peer && !learns_leader_from_raft(s))
+		r.peer = r.leader = (uint16_t)guess_leader(s);
+	return r;
+}
+
+uint64_t leader_cache_route_directly(struct shard *s)
+{
+	uint64_t leader = leader_cache_route(s).leader;
+
+	return node_can_send(s->node, leader) ? leader : 0;
+}
+
+bool leader_cache_is_reachable(const struct shard *s)
+{
+	return node_leads(s->node, s->id) || known_route(s).peer;
+}
+
+bool leader_cache_should_abandon(const struct shard *s, struct route current)
+{
+	enum link_state state = route_state(s->node, current);
+	struct route best;
+
+	if (state == LINK_GOOD)
+		return false;
+	if (node_leads(s->node, s->id))
+		return true;
+	best = known_route(s);
+	return best.peer && route_state(s->node, best) < state;
+}
+
+uint64_t leader_cache_version(const struct node *n)
+{
+	return state_of(n)->changes + link_version(n);
+}
+
+int leader_cache_track_outage(const struct shard *s, int status)
+{
+	struct leader_entry *entry = entry_of(s);
+	uint64_t now_ms;
+
+	if (status != ERR_NOT_LEADER && status != ERR_UNAVAILABLE) {
+		entry->outage_ms = 0;
+		return status;
+	}
+	now_ms = node_now_ms(s->node);
+	if (!entry->outage_ms)
+		entry->outage_ms = now_ms;
+	return now_ms - entry->outage_ms <
+			       max_u64(OUTAGE_MIN_MS,
+				       OUTAGE_ELECTIONS * node_config(s->node)->election_ms) ?
+		       status :
+		       ERR_NO_LEADER;
+}
+
+/* ---- Announcements and hints ------------------------------------------------------------- */
 
 void leader_cache_on_status(struct node *n, uint32_t shard, uint64_t peer, int status)
 {
@@ -89,8 +214,11 @@ static void update_entry(struct node *n, uint32_t shard, uint64_t leader, uint64
 
 	if (term < entry->term || leader >= NODE_ID_LIMIT || !term)
 		return;
-	if (entry->leader != leader || entry->term != term)
-		node_request_poll(n);
+	if (entry->leader == leader && entry->term == term)
+		return;
+	node_request_poll(n);
+	state_of(n)->changes++;
+	entry->outage_ms = 0;
 	entry->leader = leader;
 	entry->term = term;
 }
@@ -120,6 +248,8 @@ void leader_cache_announce(struct shard *s)
 	uint64_t peer;
 	struct buf *msg;
 
+	state_of(n)->changes++;
+	entry_of(s)->outage_ms = 0;
 	if (!node_env(n)->net)
 		return;
 	msg = node_message_begin(n, MSG_LEADERS);
@@ -134,8 +264,8 @@ void leader_cache_redirect(struct node *n, const struct shard *s, uint64_t peer)
 	uint64_t term, leader = leader_cache_get(s, &term);
 	struct buf *msg;
 
-	if (!leader || leader == peer ||
-	    (leader == node_id(n) && (!node_leads(n, s->id) || node_is_stopping(n))))
+	if (leader == peer || !leader_cache_is_reachable(s) ||
+	    (leader == node_id(n) && node_is_stopping(n)))
 		return;
 	msg = node_message_begin(n, MSG_LEADERS);
 	encode_entry(msg, s->id, leader, term);
@@ -178,12 +308,26 @@ static void on_peer_down(void *arg, uint64_t peer)
 		memset(state_of(n)->shards, 0, SHARDS_MAX * sizeof state_of(n)->shards[0]);
 }
 
+/* Forgets the leaders that were reached through a proxy which has lost its own link to them. */
+static void forget_unreachable_leaders(struct node *n)
+{
+	state_of(n)->link_version = link_version(n);
+	for (uint32_t i = 0; i < node_shard_count(n); i++) {
+		struct shard *s = node_shard(n, i);
+
+		if (entry_of(s)->leader != node_id(n) && !route_to(s, entry_of(s)->leader).peer)
+			entry_of(s)->leader = 0;
+	}
+}
+
 static void on_tick(void *arg, uint64_t now_ms)
 {
 	struct node *n = arg;
 	uint64_t peer;
 
 	(void)now_ms;
+	if (state_of(n)->link_version != link_version(n))
+		forget_unreachable_leaders(n);
 	for (peer = 1; peer < PEER_ID_LIMIT; peer++)
 		if (state_of(n)->announcement_due[peer] && node_peer(n, peer)->connected_ms)
 			announce_led_shards(n, peer);

@@ -1,6 +1,7 @@
 /* Inspects the local replica of a shard, and stops it when it becomes faulty. */
 #include "base/server/logf.h"
 #include "base/server/metric.h"
+#include "consensus/health/node_health.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/batch.h"
 #include "consensus/shard/shard.h"
@@ -74,13 +75,23 @@ bool node_peer_can_lead(struct node *n, struct shard *s, uint64_t peer, uint64_t
 	unsigned i;
 
 	if (!node_peer(n, peer)->connected_ms || node_peer(n, peer)->draining ||
-	    now_ms - node_peer(n, peer)->connected_ms < up_ms)
+	    now_ms - node_peer(n, peer)->connected_ms < up_ms || shard_transfer_is_harmful(s, peer))
 		return false;
 	raft_group_info(s->group, &gi);
 	for (i = 0; i < gi.n_voters; i++)
 		if (gi.voters[i] == peer)
 			return gi.match[i] + RAFT_GROUP_INFLIGHT_MAX >= gi.last_index;
 	return false;
+}
+
+bool shard_transfer_is_harmful(const struct shard *s, uint64_t peer)
+{
+	const struct node *n = s->node;
+	const struct raft_group_conf *conf = raft_group_conf(s->group);
+
+	if (health_cause_of(n, peer) != HEALTH_OK)
+		return true;
+	return !health_can_lead(n, conf, peer) && health_can_lead(n, conf, node_id(n));
 }
 
 bool shard_has_open_batch(const struct shard *s)

@@ -97,8 +97,12 @@ void shard_mark_faulty(struct shard *s, enum shard_fault fault, const struct err
 bool shard_has_open_batch(const struct shard *s);
 bool shard_has_proposals(const struct shard *s);
 
+/* Returns true if `peer` is degraded, or has poor links to the voters of `s` and this node has not.
+ * The local replica must be healthy. */
+bool shard_transfer_is_harmful(const struct shard *s, uint64_t peer);
+
 /* Returns true if `peer` can take over `s`, which this node leads: it is a caught-up voter, is not
- * draining, and has been connected for at least up_ms. */
+ * draining, has been connected for at least up_ms, and the transfer is not harmful. */
 bool node_peer_can_lead(struct node *n, struct shard *s, uint64_t peer, uint64_t now_ms,
 			uint64_t up_ms);
 

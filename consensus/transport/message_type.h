@@ -22,6 +22,11 @@ enum peer_message_type {
 	MSG_DRAINING = 25,
 	/* shard/disk_monitor.h */
 	MSG_DISK_PRESSURE = 26,
+	/* health/link_health.h and health/node_health.h */
+	MSG_LINKS = 27,
+	MSG_HEALTH = 28,
+	/* consensus/client/proxy.h */
+	MSG_PROXY_REQUEST = 29,
 	/* replica/install.h */
 	MSG_SNAPSHOT_OFFER = 32,
 	MSG_SNAPSHOT_GET = 33,

@@ -12,6 +12,7 @@
 #include "base/buf.h"
 #include "base/cluster/limits.h"
 #include "base/cluster/role.h"
+#include "base/os/tcp_stats.h"
 
 #include <stdbool.h>
 
@@ -34,6 +35,8 @@ struct net_ops {
 	void (*flush)(struct net *n);
 	bool (*is_up)(struct net *n, uint64_t peer);
 	size_t (*queued)(struct net *n, uint64_t peer);
+	/* Optional. Stores the statistics of the current connection to `peer`, if there is one. */
+	void (*link_stats)(struct net *n, uint64_t peer, struct tcp_stats *out);
 	/* Stores the numeric host:port at which the connected node `peer` can dial this node.
 	 * Returns false if that is unknown. NULL in a network without addresses. */
 	bool (*local_address)(struct net *n, uint64_t peer, char out[NET_ADDRESS_MAX]);

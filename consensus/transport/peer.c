@@ -415,6 +415,15 @@ static size_t net_queued(struct net *n, uint64_t peer)
 	       p->conn->inflight_at;
 }
 
+static void net_link_stats(struct net *n, uint64_t peer, struct tcp_stats *out)
+{
+	struct transport_peer *p = transport_find_peer(transport_of(n), peer);
+	uv_os_fd_t fd;
+
+	if (p && p->conn && !uv_fileno((uv_handle_t *)&p->conn->tcp, &fd))
+		tcp_stats_get(fd, out);
+}
+
 /* ---- Configuration, opening and closing -------------------------------------------------- */
 
 static int check_own_cert(const struct peer_transport *t, const struct tls_ctx *ctx, struct err *e)
@@ -594,6 +603,7 @@ static const struct net_ops transport_ops = {
 	.flush = net_flush,
 	.is_up = net_is_up,
 	.queued = net_queued,
+	.link_stats = net_link_stats,
 	.local_address = net_local_address,
 	.suggest_address = net_suggest_address,
 };

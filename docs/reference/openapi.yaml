@@ -52,7 +52,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal'
         '503':
-          $ref: '#/components/responses/disk-rejected-or-draining-or-no-leader-or-worker-refused-or-wrong-key'
+          $ref: '#/components/responses/degraded-or-disk-rejected-or-draining-or-no-leader-or-worker-refused-or-wrong-key'
         '431':
           description: The request header is too large
   /metrics:
@@ -5737,6 +5737,31 @@ components:
           examples:
             contacts-full:
               $ref: '#/components/examples/contacts-full'
+    degraded-or-disk-rejected-or-draining-or-no-leader-or-worker-refused-or-wrong-key:
+      description: '`degraded`: The node is much slower than the others; `disk-rejected`: Peers have
+        rejected this node''s disk; `draining`: The server is shutting down; `no-leader`: The process
+        is starting, or reaches no shard leader; `worker-refused`: The log nodes refuse this worker;
+        `wrong-key`: The server has a wrong key file'
+      headers:
+        Retry-After:
+          $ref: '#/components/headers/Retry-After'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            degraded:
+              $ref: '#/components/examples/degraded'
+            disk-rejected:
+              $ref: '#/components/examples/disk-rejected'
+            draining:
+              $ref: '#/components/examples/draining'
+            no-leader:
+              $ref: '#/components/examples/no-leader'
+            worker-refused:
+              $ref: '#/components/examples/worker-refused'
+            wrong-key:
+              $ref: '#/components/examples/wrong-key'
     deleted-limited:
       description: '`deleted`: Deleted by retention'
       headers:
@@ -6080,28 +6105,6 @@ components:
               $ref: '#/components/examples/draining'
             unavailable:
               $ref: '#/components/examples/unavailable'
-            wrong-key:
-              $ref: '#/components/examples/wrong-key'
-    disk-rejected-or-draining-or-no-leader-or-worker-refused-or-wrong-key:
-      description: '`disk-rejected`: Peers have rejected this node''s disk; `draining`: The server
-        is shutting down; `no-leader`: Some shard has no leader, or a replica is faulty; `worker-refused`:
-        The log nodes refuse this worker; `wrong-key`: The server has a wrong key file'
-      headers:
-        Retry-After:
-          $ref: '#/components/headers/Retry-After'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            disk-rejected:
-              $ref: '#/components/examples/disk-rejected'
-            draining:
-              $ref: '#/components/examples/draining'
-            no-leader:
-              $ref: '#/components/examples/no-leader'
-            worker-refused:
-              $ref: '#/components/examples/worker-refused'
             wrong-key:
               $ref: '#/components/examples/wrong-key'
     draining:
@@ -7334,6 +7337,11 @@ components:
         type: /problems/busy
         title: The server is busy
         status: 503
+    degraded:
+      value:
+        type: /problems/degraded
+        title: The node is much slower than the others
+        status: 503
     disk-rejected:
       value:
         type: /problems/disk-rejected
@@ -7347,7 +7355,7 @@ components:
     no-leader:
       value:
         type: /problems/no-leader
-        title: Some shard has no leader, or a replica is faulty
+        title: The process is starting, or reaches no shard leader
         status: 503
     not-cosigned:
       value:

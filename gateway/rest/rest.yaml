@@ -88,9 +88,10 @@ problems:
   upgrade-required: [426, This resource requires WebSocket version 13]
   internal: [500, Internal error]
   busy: [503, The server is busy]
+  degraded: [503, The node is much slower than the others]
   disk-rejected: [503, Peers have rejected this node's disk]
   draining: [503, The server is shutting down]
-  no-leader: [503, "Some shard has no leader, or a replica is faulty"]
+  no-leader: [503, "The process is starting, or reaches no shard leader"]
   not-cosigned: [503, The witnesses have not cosigned the key log]
   not-signed: [503, No signed checkpoint exists yet]
   unavailable: [503, The shard or a required service is unavailable]
@@ -102,7 +103,7 @@ routes:
   GET /readyz:
     summary: Check that the node can serve clients
     type: text/plain
-    errors: [no-leader, disk-rejected, draining, worker-refused, wrong-key]
+    errors: [no-leader, degraded, disk-rejected, draining, worker-refused, wrong-key]
   GET /metrics: {summary: Get Prometheus metrics (loopback and private networks only), type: text/plain, errors: [forbidden]}
   GET /.well-known/jwks.json:
     summary: Get the public keys that verify access tokens

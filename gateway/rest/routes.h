@@ -56,12 +56,13 @@ enum readiness {
 	READINESS_DISK_REJECTED,  /* peers have recorded a different disk ID for this node */
 	READINESS_WRONG_KEY,	  /* gateway/routing/key_check.h */
 	READINESS_WORKER_REFUSED, /* by the log nodes, as after a revocation */
+	READINESS_DEGRADED,	  /* consensus/health/node_health.h */
 	READINESS_NO_LEADER,
 };
 
 /* Supplies the state of the process to /readyz and /metrics. */
 struct health_source {
-	/* Fills `detail` for READINESS_DISK_REJECTED and READINESS_WORKER_REFUSED. */
+	/* Fills `detail` for a rejected disk, a refused worker and a degraded node. */
 	enum readiness (*readiness)(void *arg, char detail[READINESS_DETAIL_MAX]);
 	void (*update_gauges)(void *arg);
 	void *arg;

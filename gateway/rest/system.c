@@ -35,9 +35,12 @@ static void get_readyz(struct http_req *r)
 			     "Peers have recorded a different disk ID for this node", detail);
 	else if (readiness == READINESS_WORKER_REFUSED)
 		http_problem(r, 503, "worker-refused", "The log nodes refuse this worker", detail);
+	else if (readiness == READINESS_DEGRADED)
+		http_problem(r, 503, "degraded", "This node is much slower than the others",
+			     detail);
 	else
 		http_problem(r, 503, "no-leader",
-			     "A shard has no leader, or a local replica is faulty", NULL);
+			     "This process is starting, or reaches no shard leader", NULL);
 }
 
 /* Metrics are not public: on a quiet server, the counters reveal the timing of individual

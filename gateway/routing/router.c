@@ -10,6 +10,7 @@
 #include <string.h>
 
 #define SLAB_CALLS 64
+#define NO_LEADER_RETRIES 3 /* they pace a caller that starts again at once */
 #define CEILING_RETRIES_MAX 2
 #define CEILING_WAIT_MAX_MS (TIME_POLL_MS * 3 / 2)
 /* A pooled call keeps its body buffer up to this size. */
@@ -392,6 +393,11 @@ static void on_response(struct service_call *call, int status, const struct fsm_
 	case ERR_FULL:
 	case ERR_UNAVAILABLE:
 		break;
+	case ERR_NO_LEADER: /* A long wait would use up the calls that other shards need. */
+		if (c->attempts < NO_LEADER_RETRIES)
+			break;
+		fail_call(c);
+		return;
 	case ERR_NOSPACE: /* reported like a rejection by the shard */
 		c->cb(c, 0, &(struct fsm_result){ .status = ST_DISK_FULL });
 		return;

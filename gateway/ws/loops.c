@@ -15,6 +15,8 @@
 /* A worker's main loop has no shards. It also runs sessions, unless it has to relay the requests of
  * more than this many gateway loops. */
 #define WORKER_SHARES_UP_TO 2
+#define SLEEP_MAX_US 1000000
+#define STUCK_US 3000000       /* how late a loop must be to count as stuck */
 #define BUDGET_CHECK_US 100000 /* longest sleep of a loop that holds buffers */
 
 enum control_type {
@@ -42,6 +44,7 @@ struct gateway_loop {
 	uv_async_t wakeup;
 	atomic_bool stopping;
 	atomic_uint connections; /* including those in the control queue */
+	_Atomic uint64_t due_us; /* when the loop should run next, or 0 before it has started */
 	/* Used by the gateway loop while its thread runs. */
 	uv_loop_t uv;
 	uv_prepare_t prepare;
@@ -151,6 +154,8 @@ static void arm_timer(struct gateway_loop *l)
 		due_us = min_u64(due_us, now_us + BUDGET_CHECK_US);
 	if (ws_server_deadline_ms(l->ws) <= due_us / 1000)
 		due_us = ws_server_deadline_ms(l->ws) * 1000;
+	due_us = min_u64(due_us, now_us + SLEEP_MAX_US);
+	atomic_store(&l->due_us, max_u64(due_us, now_us));
 	uv_update_time(&l->uv);
 	uv_timer_start(&l->timer, on_timer, due_us > now_us ? (due_us - now_us - 1) / 1000 + 1 : 0,
 		       0);
@@ -304,6 +309,22 @@ void gateway_loops_close(struct gateway_loops *all)
 
 /* ---- The main loop ---- */
 
+static bool is_stuck(struct gateway_loop *l)
+{
+	uint64_t due_us = atomic_load(&l->due_us);
+
+	return due_us && clock_us(l->all->io->clock) > due_us + STUCK_US;
+}
+
+unsigned gateway_loops_stuck(const struct gateway_loops *all)
+{
+	unsigned count = 0;
+
+	for (unsigned i = 0; i < all->n; i++)
+		count += is_stuck(all->loop[i]);
+	return count;
+}
+
 /* Returns NULL for the main loop. */
 static struct gateway_loop *least_loaded(struct gateway_loops *all)
 {
@@ -313,7 +334,7 @@ static struct gateway_loop *least_loaded(struct gateway_loops *all)
 	for (unsigned i = 0; i < all->n; i++) {
 		uint32_t connections = atomic_load(&all->loop[i]->connections);
 
-		if (connections <= fewest) {
+		if (connections <= fewest && !is_stuck(all->loop[i])) {
 			fewest = connections;
 			best = all->loop[i];
 		}

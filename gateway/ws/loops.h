@@ -25,6 +25,8 @@ void gateway_loops_close(struct gateway_loops *loops);
 /* Like ws_server_accept(), but chooses the loop. */
 void gateway_loops_accept(struct gateway_loops *loops, int fd, struct tls_conn *tls,
 			  uint64_t client, enum wire_format format, const uint8_t *p, size_t n);
+/* Returns the number of loops that are seconds overdue. They receive no new connections. */
+unsigned gateway_loops_stuck(const struct gateway_loops *loops);
 /* Sends each gateway loop a copy of the token keys. Call it before the first connection. */
 void gateway_loops_set_keys(struct gateway_loops *loops, const struct token_keys *keys);
 /* Calls ws_server_drain() on every loop. */

@@ -6,6 +6,7 @@
  * of a batch and ring.c selects the file. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/minmax.h"
 #include "base/list.h"
 #include "base/server/metric.h"
 #include "log/journal/format.h"
@@ -525,6 +526,19 @@ void journal_keep_recent(struct journal *j, uint64_t now_us)
 uint64_t journal_position(const struct journal *j)
 {
 	return j->stats.bytes;
+}
+
+struct journal_timing journal_timing(const struct journal *j)
+{
+	return (struct journal_timing){ .started_us = j->writing ? j->write_start_us : 0,
+					.completed_us = j->stats.sync_end_us,
+					.elapsed_us = j->stats.sync_us_last,
+					.waits_for_space = !j->writing && j->queue.head };
+}
+
+void journal_probe(struct journal *j)
+{
+	j->idle_at_us = min_u64(j->idle_at_us, clock_us(j->ring.clock));
 }
 
 void journal_stats(const struct journal *j, struct journal_stats *out)

@@ -171,6 +171,18 @@ uint64_t journal_grown_bytes(const struct journal *j);
 /* Returns the number of bytes written since the journal was opened. */
 uint64_t journal_position(const struct journal *j);
 
+/* Times are monotonic, and 0 if there is no such batch. */
+struct journal_timing {
+	uint64_t started_us;		   /* Of the batch that is being written. */
+	uint64_t completed_us, elapsed_us; /* Of the latest durable batch. */
+	bool waits_for_space;		   /* Requests are queued, but none can be written. */
+};
+struct journal_timing journal_timing(const struct journal *j);
+
+/* Makes the next journal_tick() write an empty batch if the journal is idle, which measures the
+ * disk. */
+void journal_probe(struct journal *j);
+
 struct journal_stats {
 	uint64_t batches, requests, entries, bytes, syncs;
 	uint64_t files, files_used, queued_bytes;

@@ -41,7 +41,12 @@ static int replace_previous_session(struct node *node, uint32_t shard, const str
 		return 0;
 	if (sub->yields && previous->session_ms > sub->session_ms)
 		return ERR_EXISTS;
-	subscriber_end(previous, ERR_EXISTS);
+	/* The new subscription may be an abandoned attempt of the same session, which must then
+	 * subscribe again instead of closing. */
+	subscriber_end(previous, previous->session_ms == sub->session_ms &&
+						 (previous->proxied || sub->proxied) ?
+					 ERR_UNAVAILABLE :
+					 ERR_EXISTS);
 	return 0;
 }
 

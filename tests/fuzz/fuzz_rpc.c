@@ -343,8 +343,9 @@ static void forge_message(struct script *s, struct cursor *c, bool changes)
 		buf_release(&m);
 		return;
 	}
-	if (type >= 200 && type < 203) { /* quiescence */
-		buf_u8(&m, (uint8_t)(MSG_QUIESCE + type - 200));
+	if (type >= 200 && type < 206) { /* quiescence; links, health and proxying */
+		buf_u8(&m,
+		       (uint8_t)(type < 203 ? MSG_QUIESCE + type - 200 : MSG_LINKS + type - 203));
 		buf_put(&m, p, len);
 		if (from != to)
 			node_dispatch_message(s->cluster.nodes[to].node, from, m.data, m.len);

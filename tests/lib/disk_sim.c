@@ -559,6 +559,21 @@ void disk_sim_set_total(struct disk_sim *ds, uint64_t bytes)
 	ds->cfg.total_bytes = bytes;
 }
 
+void disk_sim_stall_reads(struct disk_sim *ds, uint64_t us)
+{
+	ds->read_stall_us = us;
+}
+
+void disk_sim_hang_writes(struct disk_sim *ds, uint64_t us)
+{
+	ds->writes_resume_us = ds->sim->now_us + us;
+}
+
+void disk_sim_hang_work(struct disk_sim *ds, uint64_t us)
+{
+	ds->work_resume_us = ds->sim->now_us + us;
+}
+
 void disk_sim_stall(struct disk_sim *ds, uint64_t us)
 {
 	ds->stall_us = us;

@@ -68,6 +68,13 @@ void disk_sim_set_total(struct disk_sim *ds, uint64_t bytes);
 /* Adds `us` to the latency of later asynchronous writes; 0 removes the delay. */
 void disk_sim_stall(struct disk_sim *ds, uint64_t us);
 
+/* Adds `us` to the latency of later loads (after_loads() and probe_read()). */
+void disk_sim_stall_reads(struct disk_sim *ds, uint64_t us);
+
+/* Completes no asynchronous write, or no background job, for `us` from now. */
+void disk_sim_hang_writes(struct disk_sim *ds, uint64_t us);
+void disk_sim_hang_work(struct disk_sim *ds, uint64_t us);
+
 /* These corrupt a file's durable and cached data by flipping a bit or zeroing a range. They
  * return false if the file or offset does not exist. */
 bool disk_sim_flip(struct disk_sim *ds, const char *path, uint64_t off, unsigned bit);

@@ -87,6 +87,7 @@ struct disk_sim {
 	size_t n_changes, cap_changes;
 	struct process *processes; /* newest first */
 	uint64_t used_bytes, ops_done, stall_us;
+	uint64_t read_stall_us, writes_resume_us, work_resume_us;
 	uint64_t crash_at, fail_at;
 	int fail_code;
 	uint64_t read_fail_at; /* counts down on reads that match the prefix */

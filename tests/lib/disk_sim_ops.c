@@ -397,12 +397,17 @@ static uint64_t rand_between(struct rand *r, uint64_t lo, uint64_t hi)
 	return lo + (hi > lo ? rand_below(r, hi - lo + 1) : 0);
 }
 
+static uint64_t time_until(const struct disk_sim *ds, uint64_t at_us)
+{
+	return at_us > ds->sim->now_us ? at_us - ds->sim->now_us : 0;
+}
+
 static void ds_write_sync(struct disk *d, struct disk_write *w)
 {
 	struct process *p = process_of(d);
 	struct disk_sim *ds = p->ds;
 	uint64_t us = rand_between(&ds->rand, ds->cfg.write_min_us, ds->cfg.write_max_us) +
-		      ds->stall_us;
+		      ds->stall_us + time_until(ds, ds->writes_resume_us);
 	struct job *j;
 
 	if (p->gone)
@@ -467,7 +472,9 @@ static void schedule_work(struct process *p, struct job *j)
 
 	j->armed = true;
 	sim_after(ds->sim, ds->node,
-		  rand_between(&ds->rand, ds->cfg.work_min_us, ds->cfg.work_max_us), on_work, j);
+		  rand_between(&ds->rand, ds->cfg.work_min_us, ds->cfg.work_max_us) +
+			  time_until(ds, ds->work_resume_us),
+		  on_work, j);
 }
 
 static void ds_work(struct disk *d, struct disk_work *w)
@@ -502,8 +509,9 @@ static void ds_after_loads(struct disk *d, struct disk_work *w)
 
 	*j = (struct job){ .process = process_of(d), .work = w };
 	sim_after(ds->sim, ds->node,
-		  rand_between(&ds->rand, ds->cfg.write_min_us, ds->cfg.write_max_us), on_loaded,
-		  j);
+		  rand_between(&ds->rand, ds->cfg.write_min_us, ds->cfg.write_max_us) +
+			  ds->read_stall_us,
+		  on_loaded, j);
 }
 
 const struct disk_ops disk_sim_ops = {
@@ -525,4 +533,5 @@ const struct disk_ops disk_sim_ops = {
 	.write_sync = ds_write_sync,
 	.work = ds_work,
 	.after_loads = ds_after_loads,
+	.probe_read = ds_after_loads,
 };

@@ -12,6 +12,7 @@
 #include <string.h>
 
 #define PEER_TIMEOUT_US 2000000
+#define RETRANSMIT_US 200000
 #define RETRY_MIN_US 50000
 #define RETRY_MAX_US 500000
 
@@ -38,6 +39,9 @@ struct pipe {
 	uint64_t last_us; /* arrival time of the last message sent */
 	uint64_t extra_delay_us;
 	size_t queued; /* bytes in flight */
+	bool open;     /* the sender has been notified of the current connection */
+	unsigned loss_permille;
+	struct tcp_stats stats; /* of the current connection */
 	bool cut;
 	struct message **held; /* messages blocked by a partition, in order */
 	size_t n_held, cap_held;
@@ -111,6 +115,8 @@ static void pipe_clear(struct pipe *p)
 		free(p->held[i]);
 	p->n_held = 0;
 	p->queued = 0;
+	p->open = false;
+	p->stats = (struct tcp_stats){ 0 };
 }
 
 static void start_timer(struct net_sim *ns, unsigned owner, unsigned a, unsigned b,
@@ -145,8 +151,10 @@ static void notify_up(void *arg)
 	struct timer t = *(struct timer *)arg;
 
 	free(arg);
-	if (same_generation(&t) && pair_of(t.ns, t.a, t.b)->epoch == t.epoch)
-		t.ns->ends[t.a]->net.on_up(t.ns->ends[t.a]->net.arg, net_sim_id(t.ns, t.b));
+	if (!same_generation(&t) || pair_of(t.ns, t.a, t.b)->epoch != t.epoch)
+		return;
+	t.ns->pipes[t.a][t.b].open = true;
+	t.ns->ends[t.a]->net.on_up(t.ns->ends[t.a]->net.arg, net_sim_id(t.ns, t.b));
 }
 
 static void pair_down(struct net_sim *ns, unsigned a, unsigned b)
@@ -346,7 +354,7 @@ static int ns_send(struct net *net, uint64_t id, const void *head, size_t len,
 	for (i = 0; i < n_entries; i++)
 		total += entries[i]->len;
 	AN(total <= NET_MESSAGE_MAX);
-	if (!e->alive || !pair_of(ns, e->node, peer)->up)
+	if (!e->alive || !p->open)
 		return ERR_CLOSED;
 	if (p->queued + total > NET_QUEUE_MAX - (n_entries ? NET_QUEUE_RESERVE : 0))
 		return ERR_FULL;
@@ -366,6 +374,11 @@ static int ns_send(struct net *net, uint64_t id, const void *head, size_t len,
 	     rand_below(&ns->sim->rand, c->delay_max_us - c->delay_min_us + 1);
 	if (rand_permille(&ns->sim->rand, c->slow_permille))
 		us += rand_below(&ns->sim->rand, c->slow_us + 1);
+	p->stats.sent++;
+	while (p->loss_permille && rand_permille(&ns->sim->rand, p->loss_permille)) {
+		p->stats.lost++;
+		us += RETRANSMIT_US;
+	}
 	us += ns->sim->now_us;
 	if (us < p->last_us)
 		us = p->last_us; /* preserve the order of messages */
@@ -386,7 +399,7 @@ static bool ns_is_up(struct net *net, uint64_t id)
 	unsigned peer = net_sim_node(e->ns, id);
 
 	return e->alive && peer >= 1 && peer <= e->ns->n && peer != e->node &&
-	       pair_of(e->ns, e->node, peer)->up;
+	       e->ns->pipes[e->node][peer].open;
 }
 
 static size_t ns_queued(struct net *net, uint64_t id)
@@ -395,6 +408,14 @@ static size_t ns_queued(struct net *net, uint64_t id)
 	unsigned peer = net_sim_node(e->ns, id);
 
 	return e->ns->pipes[e->node][peer].queued;
+}
+
+static void ns_link_stats(struct net *net, uint64_t id, struct tcp_stats *out)
+{
+	struct endpoint *e = (struct endpoint *)(void *)net;
+
+	if (ns_is_up(net, id))
+		*out = e->ns->pipes[e->node][net_sim_node(e->ns, id)].stats;
 }
 
 static bool ns_local_address(struct net *net, uint64_t id, char out[NET_ADDRESS_MAX])
@@ -418,6 +439,7 @@ static const struct net_ops net_sim_ops = {
 	.flush = ns_flush,
 	.is_up = ns_is_up,
 	.queued = ns_queued,
+	.link_stats = ns_link_stats,
 	.local_address = ns_local_address,
 	.suggest_address = ns_suggest_address,
 };
@@ -547,6 +569,11 @@ void net_sim_cut(struct net_sim *ns, unsigned a, unsigned b, bool cut)
 		pair_arm_timeout(ns, a, b, PEER_TIMEOUT_US);
 	else if (p->n_held)
 		start_timer(ns, b, a, b, 0, on_release);
+}
+
+void net_sim_set_loss(struct net_sim *ns, unsigned a, unsigned b, unsigned permille)
+{
+	ns->pipes[a][b].loss_permille = permille;
 }
 
 void net_sim_heal_all(struct net_sim *ns)

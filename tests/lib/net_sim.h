@@ -62,6 +62,9 @@ void net_sim_configure(struct net_sim *ns, unsigned node, unsigned peer);
 
 /* Blocks or unblocks traffic from a to b. The reverse direction is unaffected. */
 void net_sim_cut(struct net_sim *ns, unsigned a, unsigned b, bool cut);
+/* Makes this share of the messages from a to b wait for a retransmission. */
+void net_sim_set_loss(struct net_sim *ns, unsigned a, unsigned b, unsigned permille);
+/* Ends all cuts. */
 void net_sim_heal_all(struct net_sim *ns);
 bool net_sim_is_cut(const struct net_sim *ns, unsigned a, unsigned b);
 bool net_sim_is_up(const struct net_sim *ns, unsigned a, unsigned b);

@@ -2,6 +2,7 @@
  * insertion order. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/minmax.h"
 #include "base/crypto/hash.h"
 #include "base/server/logf.h"
 #include "tests/lib/sim.h"
@@ -46,9 +47,8 @@ static bool earlier(const struct sim_event *a, const struct sim_event *b)
 	return a->at_us < b->at_us || (a->at_us == b->at_us && a->order < b->order);
 }
 
-void sim_after(struct sim *s, int owner, uint64_t delay_us, void (*fn)(void *), void *arg)
+static void push_event(struct sim *s, struct sim_event e)
 {
-	struct sim_event e = { s->now_us + delay_us, s->order++, fn, arg, owner };
 	size_t i;
 
 	if (s->n == s->cap) {
@@ -58,6 +58,17 @@ void sim_after(struct sim *s, int owner, uint64_t delay_us, void (*fn)(void *), 
 	for (i = s->n++; i && earlier(&e, &s->heap[(i - 1) / 2]); i = (i - 1) / 2)
 		s->heap[i] = s->heap[(i - 1) / 2];
 	s->heap[i] = e;
+}
+
+void sim_after(struct sim *s, int owner, uint64_t delay_us, void (*fn)(void *), void *arg)
+{
+	push_event(s, (struct sim_event){ s->now_us + delay_us, s->order++, fn, arg, owner });
+}
+
+void sim_pause(struct sim *s, int owner, uint64_t us)
+{
+	AN(owner > 0 && owner < SIM_OWNERS);
+	s->paused_until_us[owner] = max_u64(s->paused_until_us[owner], s->now_us + us);
 }
 
 bool sim_step(struct sim *s, int *owner)
@@ -81,6 +92,13 @@ bool sim_step(struct sim *s, int *owner)
 		s->heap[i] = last;
 	AN(top.at_us >= s->now_us);
 	s->now_us = top.at_us;
+	if (top.owner > 0 && top.owner < SIM_OWNERS && top.at_us < s->paused_until_us[top.owner]) {
+		/* It keeps its order, so the messages of a connection do too. */
+		top.at_us = s->paused_until_us[top.owner];
+		push_event(s, top);
+		*owner = -1;
+		return true;
+	}
 	s->events++;
 	*owner = top.owner;
 	top.fn(top.arg);

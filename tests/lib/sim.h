@@ -16,6 +16,8 @@ struct sim_sched {
 	void (*after)(struct sim_sched *s, uint64_t delay_us, void (*fn)(void *arg), void *arg);
 };
 
+#define SIM_OWNERS 16 /* only these nodes can be paused */
+
 struct sim_event {
 	uint64_t at_us, order;
 	void (*fn)(void *arg);
@@ -32,6 +34,7 @@ struct sim {
 	size_t n, cap;
 	uint64_t order, events;
 	uint64_t trace_hash;
+	uint64_t paused_until_us[SIM_OWNERS];
 	bool verbose;
 };
 
@@ -52,6 +55,9 @@ void sim_after(struct sim *s, int owner, uint64_t delay_us, void (*fn)(void *), 
 /* Advances time to the next event, runs it and sets *owner. Returns false if the queue is
  * empty. */
 bool sim_step(struct sim *s, int *owner);
+
+/* Postpones the events of node `owner` for `us` from now, as if its process got no CPU. */
+void sim_pause(struct sim *s, int owner, uint64_t us);
 
 /* Advances time without running any event, as if every machine had been suspended. */
 void sim_skip(struct sim *s, uint64_t us);

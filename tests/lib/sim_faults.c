@@ -8,13 +8,14 @@
 
 #include <stdlib.h>
 
+#define GRAY_MAX_US 6000000
 #define HEALED_CONN_MAX_US 2000 /* maximum client latency after the fault phase */
 
 static const char *const names[FAULTS] = {
 	"power",    "power-at",	 "power-all", "kill",	 "stop",       "disk-error",  "disk-slow",
 	"split",    "isolate",	 "one-way",   "bridge",	 "transfer",   "conn",	      "device",
 	"conn-all", "disk-full", "clock",     "corrupt", "power-some", "slow-reader", "clock-step",
-	"wipe",	    "member",	 "bit-flip",  "address", "clock-leap",
+	"wipe",	    "member",	 "bit-flip",  "address", "clock-leap", "gray",
 };
 
 const char *fault_name(enum fault f)
@@ -25,7 +26,8 @@ const char *fault_name(enum fault f)
 bool fault_needs_peers(enum fault f)
 {
 	return (f >= FAULT_SPLIT && f <= FAULT_TRANSFER) || f == FAULT_CORRUPT ||
-	       f == FAULT_POWER_SOME || f == FAULT_WIPE || f == FAULT_MEMBER || f == FAULT_ADDRESS;
+	       f == FAULT_POWER_SOME || f == FAULT_WIPE || f == FAULT_MEMBER ||
+	       f == FAULT_ADDRESS || f == FAULT_GRAY;
 }
 
 struct job {
@@ -218,6 +220,64 @@ static void change_addresses(struct sim_faults *faults)
 		net_sim_configure(cluster->net, i, 1);
 }
 
+/* ---- gray failures ------------------------------------------------------------------------ */
+
+struct gray {
+	struct sim_cluster *cluster;
+	enum gray_fault fault;
+	unsigned node;
+	uint64_t end_us;
+};
+
+static void set_gray(const struct gray *g, bool on)
+{
+	struct sim_cluster *w = g->cluster;
+	unsigned next = g->node % w->cfg.nodes + 1;
+
+	if (g->fault == GRAY_WRITES_SLOW)
+		disk_sim_stall(w->nodes[g->node].disk_sim, on ? 50000 : 0);
+	if (g->fault == GRAY_READS_SLOW)
+		disk_sim_stall_reads(w->nodes[g->node].disk_sim, on ? 50000 : 0);
+	for (unsigned peer = 1; peer <= w->cfg.nodes; peer++)
+		if (g->fault == GRAY_NODE_LOSSY || (g->fault == GRAY_LINK_LOSSY && peer == next))
+			net_sim_set_loss(w->net, g->node, peer, on ? 100 : 0);
+	if (g->fault == GRAY_LINK_CUT || g->fault == GRAY_LINK_ONE_WAY)
+		net_sim_cut(w->net, g->node, next, on);
+	if (g->fault == GRAY_LINK_CUT)
+		net_sim_cut(w->net, next, g->node, on);
+}
+
+/* Runs every 100 ms, which is the period of a CPU quota. */
+static void continue_gray(void *arg)
+{
+	struct gray *g = arg;
+	bool on = g->cluster->sim.now_us < g->end_us;
+
+	set_gray(g, on);
+	if (!on) {
+		free(g);
+		return;
+	}
+	if (g->fault == GRAY_CPU_STARVED)
+		sim_pause(&g->cluster->sim, (int)g->node, 95000);
+	sim_after(&g->cluster->sim, -1, 100000, continue_gray, g);
+}
+
+void sim_gray_fault(struct sim_cluster *cluster, enum gray_fault fault, unsigned node, uint64_t us)
+{
+	struct gray *g = xmalloc(sizeof *g);
+
+	sim_trace(&cluster->sim, "gray fault %d on node %u", (int)fault, node);
+	if (fault == GRAY_WRITES_HANG)
+		disk_sim_hang_writes(cluster->nodes[node].disk_sim, us);
+	if (fault == GRAY_HELPER_STUCK)
+		disk_sim_hang_work(cluster->nodes[node].disk_sim, us);
+	if (fault == GRAY_LOOP_STUCK)
+		sim_pause(&cluster->sim, (int)node, us);
+	*g = (struct gray){ cluster, fault, node, cluster->sim.now_us + us };
+	continue_gray(g);
+}
+
 /* ---- schedule ------------------------------------------------------------------------------ */
 
 /* A node that starts without a clock file or a majority has to trust its wall clock. */
@@ -328,6 +388,10 @@ static void inject_fault(struct sim_faults *faults, enum fault f)
 		break;
 	case FAULT_ADDRESS:
 		change_addresses(faults);
+		break;
+	case FAULT_GRAY:
+		sim_gray_fault(w, (enum gray_fault)random_below(faults, GRAY_FAULTS), node,
+			       GRAY_MAX_US - random_below(faults, FAULT_MAX_US));
 		break;
 	case FAULT_CLOCK_LEAP:
 		leap_clock(faults, node);

@@ -34,8 +34,27 @@ enum fault {
 	FAULT_BIT_FLIP,	  /* a bit flips on disk, and a scrub must repair it */
 	FAULT_ADDRESS,	  /* some or all nodes restart at new addresses */
 	FAULT_CLOCK_LEAP, /* a wall clock steps by days or years, or is corrected */
+	FAULT_GRAY,	  /* an enum gray_fault lasts long enough for the cluster to react */
 	FAULTS
 };
+
+enum gray_fault {
+	GRAY_WRITES_HANG,
+	GRAY_WRITES_SLOW,
+	GRAY_READS_SLOW,
+	GRAY_HELPER_STUCK,
+	GRAY_LOOP_STUCK, /* its connections stay open */
+	GRAY_CPU_STARVED,
+	GRAY_NODE_LOSSY,
+	/* These affect only the link to the next node. */
+	GRAY_LINK_LOSSY,
+	GRAY_LINK_CUT,
+	GRAY_LINK_ONE_WAY,
+	GRAY_FAULTS
+};
+
+/* Gives a node a gray failure for `us` from now. */
+void sim_gray_fault(struct sim_cluster *cluster, enum gray_fault fault, unsigned node, uint64_t us);
 
 bool fault_needs_peers(enum fault f);
 const char *fault_name(enum fault f);

@@ -183,6 +183,8 @@ void params_draw(struct params *p, uint64_t seed)
 		p->cluster.node.store.dirty_max_bytes = 6 << 10;
 	if (!rand_below(&r, 3))
 		p->weight[FAULT_BIT_FLIP] = 1 + (unsigned)rand_below(&r, 8);
+	if (p->cluster.nodes > 1 && rand_below(&r, 2))
+		p->weight[FAULT_GRAY] = 2 + (unsigned)rand_below(&r, 8);
 	p->groups = rand_below(&r, 2);
 	p->push = p->groups && rand_below(&r, 2);
 	p->push_delay_max_us = PICK(&r, 10000, 200000, 3000000);

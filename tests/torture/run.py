@@ -45,8 +45,8 @@ from support.mocks import push_service
 from support.server import AdminError
 from support.testenv import ROOT
 from torture import (auditor, check_media, check_push, checker, faults, faults_corruption,
-                     faults_disk, faults_member, faults_net, faults_reshard, faults_store, history,
-                     linearizability, summary, testbed)
+                     faults_disk, faults_gray, faults_member, faults_net, faults_reshard,
+                     faults_store, history, linearizability, summary, testbed)
 from torture.cluster_monitor import ClusterMonitor
 from torture.node import GATEWAY, KAFKA, PEER, Node
 from torture.schedule import Schedule
@@ -54,7 +54,7 @@ from torture.schedule import Schedule
 HERE = Path(__file__).resolve().parent
 
 
-KINDS = [*faults.ALL, *faults_net.ALL, *faults_disk.ALL, *faults_corruption.ALL,
+KINDS = [*faults.ALL, *faults_net.ALL, *faults_disk.ALL, *faults_gray.ALL, *faults_corruption.ALL,
          *faults_member.ALL, *faults_reshard.ALL, *faults_store.ALL]
 EXIT_SKIPPED = 77
 
@@ -546,7 +546,7 @@ def print_report(report, directory):
     return not (other_count or counts["lost"] or counts["duplicated"] or counts["reordered"])
 
 
-def parse_args():
+def parse_args(arguments=None):
     p = argparse.ArgumentParser(add_help=False, usage=__doc__.split("\n\n")[1])
     p.add_argument("-h", "--help", action="store_true")
     p.add_argument("--minutes", type=float, default=30)
@@ -566,7 +566,7 @@ def parse_args():
     p.add_argument("--directory")
     p.add_argument("--keep", action="store_true")
     p.add_argument("--list", action="store_true")
-    args = p.parse_args()
+    args = p.parse_args(arguments)
     if args.help:
         print(__doc__)
         sys.exit(0)

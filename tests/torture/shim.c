@@ -20,17 +20,19 @@
 #include <unistd.h>
 
 struct control {
-	_Atomic uint32_t no_sync;	/* 1: syncs return success without syncing */
-	_Atomic uint32_t sync_delay_ms; /* delay before each sync */
-	_Atomic uint32_t fail_sync;	/* n > 0: the nth sync from now fails with EIO */
-	_Atomic uint32_t fail_write;	/* the same for writes to regular files */
-	_Atomic int64_t clock_ms;	/* offset added to the wall clock */
-	_Atomic uint64_t syncs;		/* output: number of sync calls */
-	_Atomic uint64_t failed;	/* output: number of injected failures */
-	_Atomic uint32_t fail_store;	/* countdown for writes and syncs on the media store */
-	_Atomic uint32_t manual_ms;	/* n > 0: the monotonic clock stays at stopped_ms + n */
-	_Atomic uint64_t stopped_ms;	/* output: the monotonic time when it was stopped */
-	_Atomic uint64_t closed_polls;	/* output: epoll_ctl() calls with a closed descriptor */
+	_Atomic uint32_t no_sync;	 /* 1: syncs return success without syncing */
+	_Atomic uint32_t sync_delay_ms;	 /* delay before each sync */
+	_Atomic uint32_t fail_sync;	 /* n > 0: the nth sync from now fails with EIO */
+	_Atomic uint32_t fail_write;	 /* the same for writes to regular files */
+	_Atomic int64_t clock_ms;	 /* offset added to the wall clock */
+	_Atomic uint64_t syncs;		 /* output: number of sync calls */
+	_Atomic uint64_t failed;	 /* output: number of injected failures */
+	_Atomic uint32_t fail_store;	 /* countdown for writes and syncs on the media store */
+	_Atomic uint32_t manual_ms;	 /* n > 0: the monotonic clock stays at stopped_ms + n */
+	_Atomic uint64_t stopped_ms;	 /* output: the monotonic time when it was stopped */
+	_Atomic uint64_t closed_polls;	 /* output: epoll_ctl() calls with a closed descriptor */
+	_Atomic uint32_t write_delay_ms; /* delay before each pwrite() and pwritev() */
+	_Atomic uint32_t read_delay_ms;	 /* delay before each pread() */
 };
 
 static struct control no_faults;
@@ -97,20 +99,22 @@ static int write_fails(int fd)
 								       &control->fail_write);
 }
 
+static void delay(uint32_t ms)
+{
+	struct timespec t = { ms / 1000, ms % 1000 * 1000000l };
+
+	if (ms)
+		nanosleep(&t, NULL); /* style: sleep, simulates a slow disk */
+}
+
 /* ---- syncs ------------------------------------------------------------------------ */
 
 enum sync { PROCEED, SKIP, FAIL };
 
 static enum sync before_sync(int fd)
 {
-	uint32_t ms = atomic_load(&control->sync_delay_ms);
-
 	atomic_fetch_add(&control->syncs, 1);
-	if (ms) {
-		struct timespec t = { ms / 1000, ms % 1000 * 1000000l };
-
-		nanosleep(&t, NULL); /* style: sleep, simulates a slow disk */
-	}
+	delay(control->sync_delay_ms);
 	if (countdown_expired(is_on_store(fd) ? &control->fail_store : &control->fail_sync))
 		return FAIL;
 	return atomic_load(&control->no_sync) ? SKIP : PROCEED;
@@ -183,6 +187,7 @@ ssize_t pwrite(int fd, const void *p, size_t n, off_t at)
 {
 	ssize_t (*f)(int, const void *, size_t, off_t) = real_function("pwrite");
 
+	delay(control->write_delay_ms);
 	WRITE(fd, f(fd, p, n, at))
 }
 
@@ -190,6 +195,7 @@ ssize_t pwritev(int fd, const struct iovec *iov, int n, off_t at)
 {
 	ssize_t (*f)(int, const struct iovec *, int, off_t) = real_function("pwritev");
 
+	delay(control->write_delay_ms);
 	WRITE(fd, f(fd, iov, n, at))
 }
 
@@ -198,6 +204,16 @@ ssize_t writev(int fd, const struct iovec *iov, int n)
 	ssize_t (*f)(int, const struct iovec *, int) = real_function("writev");
 
 	WRITE(fd, f(fd, iov, n))
+}
+
+/* ---- reads ------------------------------------------------------------------------ */
+
+ssize_t pread(int fd, void *p, size_t n, off_t at)
+{
+	ssize_t (*f)(int, void *, size_t, off_t) = real_function("pread");
+
+	delay(control->read_delay_ms);
+	return f(fd, p, n, at);
 }
 
 /* ---- the wall clock --------------------------------------------------------------- */

@@ -15,6 +15,7 @@
 #include "base/os/process.h"
 #include "base/server/conf.h"
 #include "base/server/logf.h"
+#include "base/server/process_metrics.h"
 #include "base/version.h"
 #include "consensus/cluster/admission.h"
 #include "consensus/cluster/workers.h"
@@ -110,7 +111,7 @@ static void run_iteration(struct quipud *q)
 	gateway_resume(roles_gateway(q->roles));
 	node_poll(q->node);
 	roles_flush(q->roles);
-	if (!q->ready && node_ready(q->node)) {
+	if (!q->ready && roles_have_started(q->roles)) {
 		const char *address = gateway_info(roles_gateway(q->roles)).address;
 
 		q->ready = true;
@@ -434,6 +435,7 @@ static int open_node(struct quipud *q, struct err *e)
 		.shard_threads = q->shard_threads,
 		.clock = &clock_real,
 		.rand = &rand_real,
+		.thread_cpu_us = process_thread_cpu_us,
 		.peer_disks = &q->peer_disks,
 		.fatal = on_fatal,
 		.fatal_arg = q,

@@ -5,6 +5,8 @@
 #include "base/trace/otlp.h"
 #include "consensus/cluster/time_sync.h"
 #include "consensus/node.h"
+#include "consensus/health/link_health.h"
+#include "consensus/health/node_health.h"
 #include "consensus/node_info.h"
 #include "consensus/runtime/subsystem.h"
 #include "consensus/transport/peer.h"
@@ -28,6 +30,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define START_WAIT_MS 10000 /* for the leaders of the remaining shards */
+
 struct roles {
 	struct roles_env env;
 	struct clock *clock;
@@ -44,7 +48,8 @@ struct roles {
 	struct health_source health;
 	struct cert_watch certs;
 	struct load_sample load;
-	bool stopping;
+	uint64_t serving_since_ms; /* when a shard could first be served, or 0 */
+	bool started, stopping;
 };
 
 /* ---- checkpoint keys ---- */
@@ -140,15 +145,45 @@ int roles_reload(struct roles *r, struct err *e)
 
 /* ---- health checks and metrics ---- */
 
+bool roles_have_started(struct roles *r)
+{
+	if (r->started || !node_can_serve(r->env.node))
+		return r->started;
+	if (!r->serving_since_ms)
+		r->serving_since_ms = clock_ms(r->clock);
+	r->started = node_ready(r->env.node) ||
+		     clock_ms(r->clock) >= r->serving_since_ms + START_WAIT_MS;
+	return r->started;
+}
+
+static bool is_degraded(const struct roles *r, char detail[READINESS_DETAIL_MAX])
+{
+	const struct node *node = r->env.node;
+	enum health_cause cause = health_cause_of(node, node_id(node));
+
+	if (health_should_shed_clients(node))
+		snprintf(detail, READINESS_DETAIL_MAX, "node %" PRIu64 ": %s: %s", node_id(node),
+			 health_cause_name(cause), health_cause_text(cause));
+	else if (gateway_info(r->gateway).stuck_loops)
+		snprintf(detail, READINESS_DETAIL_MAX, "a gateway loop is stuck");
+	else
+		return false;
+	return true;
+}
+
+/* Readiness describes this process. If it depended on every shard, one without a quorum would make
+ * the load balancer remove all processes. */
 static enum readiness check_readiness(void *arg, char detail[READINESS_DETAIL_MAX])
 {
-	const struct roles *r = arg;
+	struct roles *r = arg;
 
 	if (r->stopping)
 		return READINESS_DRAINING;
 	if (key_check_wrong_key(gateway_key_check(r->gateway)).file)
 		return READINESS_WRONG_KEY;
-	if (node_ready(r->env.node))
+	if (is_degraded(r, detail))
+		return READINESS_DEGRADED;
+	if (roles_have_started(r) && node_can_serve(r->env.node))
 		return READINESS_OK;
 	if (r->env.net && transport_disk_rejections(r->env.net, detail))
 		return READINESS_DISK_REJECTED;
@@ -156,6 +191,13 @@ static enum readiness check_readiness(void *arg, char detail[READINESS_DETAIL_MA
 	if (r->env.net)
 		transport_refusal(r->env.net, detail);
 	return *detail ? READINESS_WORKER_REFUSED : READINESS_NO_LEADER;
+}
+
+static bool is_ready(void *arg)
+{
+	char detail[READINESS_DETAIL_MAX];
+
+	return check_readiness(arg, detail) == READINESS_OK;
 }
 
 /* Returns 0 without a certificate and 1 for an expired one, so that alerts can distinguish them. */
@@ -174,7 +216,8 @@ static void update_gauges(void *arg)
 	char detail[READINESS_DETAIL_MAX];
 	struct node_info ni;
 
-	gauges_update(r->env.node, r->env.conf, check_readiness(arg, detail) == READINESS_OK);
+	gauges_update(r->env.node, r->env.conf, is_ready(arg));
+	metric_set(M_STUCK_LOOPS, gi.stuck_loops);
 	metric_set(M_PEER_CERT_SECONDS, seconds_until_expiry(peer_cert_expiry(r), now_s));
 	metric_set(M_GATEWAY_CERT_SECONDS, seconds_until_expiry(gi.cert_expires_s, now_s));
 	if (node_is_worker(r->env.node))
@@ -182,6 +225,10 @@ static void update_gauges(void *arg)
 	node_info(r->env.node, &ni);
 	metric_set(M_PEER_REJECTED_BY,
 		   r->env.net ? transport_disk_rejections(r->env.net, detail) : 0);
+	metric_set(M_STUCK_PEER, 0);
+	for (unsigned i = 0; i < ni.n_nodes; i++)
+		if (link_peer_is_stuck(r->env.node, ni.nodes[i]))
+			metric_set(M_STUCK_PEER, ni.nodes[i]);
 	metric_set(M_SHARDS_LED, ni.led);
 	metric_set(M_SHARDS_FAULTY, ni.faulty);
 	metric_set(M_DIRTY_BYTES, ni.dirty_bytes);
@@ -232,6 +279,7 @@ static int open_admin(struct roles *r, struct err *e)
 		.rotate_audit_key = rotate_audit_key,
 		.stop = on_admin_stop,
 		.is_stopping = is_stopping,
+		.is_ready = is_ready,
 		.update_gauges = update_gauges,
 		.arg = r,
 	};

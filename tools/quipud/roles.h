@@ -27,6 +27,9 @@ void roles_close(struct roles *r);
 /* Returns the gateway, which the caller resumes and drains. */
 struct gateway *roles_gateway(struct roles *r);
 
+/* Returns true once the leaders of all shards have been known, or those of some for ten seconds. */
+bool roles_have_started(struct roles *r);
+
 /* Writes the output of this loop iteration to the clients. */
 void roles_flush(struct roles *r);
 

@@ -3,6 +3,8 @@
 #include "base/codec/hex.h"
 #include "base/server/metric.h"
 #include "base/version.h"
+#include "consensus/health/link_health.h"
+#include "consensus/health/node_health.h"
 #include "consensus/node_info.h"
 #include "consensus/placement/membership_change.h"
 #include "consensus/recovery/recovery_state.h"
@@ -96,7 +98,7 @@ void admin_status(struct admin_req *r)
 	admin_set_uint(o, "uptime_s", gi.uptime_s);
 	admin_set_uint(o, "now_ms", clock_wall_ms(&clock_real));
 	json_object_set_new(o, "clock", admin_clock_status(env->node));
-	admin_set_bool(o, "ready", !env->is_stopping(env->arg) && node_ready(env->node));
+	admin_set_bool(o, "ready", env->is_ready(env->arg));
 	admin_set_bool(o, "draining", env->is_stopping(env->arg));
 	admin_set_uint(o, "shards", ni.shards);
 	admin_set_uint(o, "present", ni.present);
@@ -105,6 +107,7 @@ void admin_status(struct admin_req *r)
 	admin_set_uint(o, "calls", ni.calls);
 	admin_set_uint(o, "subs", ni.subs);
 	admin_set_uint(o, "sessions", gi.sessions);
+	admin_set_uint(o, "stuck_loops", gi.stuck_loops);
 	admin_set_uint(o, "http", gi.http_connections);
 	admin_set_uint(o, "sends_open", env->router->n_open);
 	admin_set_string(o, "listen", gi.address);
@@ -130,6 +133,22 @@ void admin_status(struct admin_req *r)
 	admin_ok(r, o);
 }
 
+static void add_health(json_t *o, const struct node *n, uint64_t id)
+{
+	const struct health_report *report = health_get(n, id);
+	json_t *delays;
+
+	admin_set_string(o, "link", link_state_name(link_get(n, node_id(n), id)));
+	admin_set_bool(o, "stuck", link_peer_is_stuck(n, id));
+	if (!report)
+		return;
+	admin_set_string(o, "health", health_cause_name(report->cause));
+	delays = json_object();
+	for (enum health_cause cause = 0; cause < HEALTH_OK; cause++)
+		admin_set_uint(delays, health_cause_name(cause), report->delay_us[cause] / 1000);
+	json_object_set_new(o, "delay_ms", delays);
+}
+
 void admin_nodes(struct admin_req *r)
 {
 	struct node_info ni;
@@ -144,6 +163,7 @@ void admin_nodes(struct admin_req *r)
 		admin_set_bool(o, "self", ni.nodes[i] == ni.id);
 		admin_set_bool(o, "up", ni.node_up[i]);
 		admin_set_string(o, "disk", disk_pressure_name(ni.node_pressure[i]));
+		add_health(o, r->env->node, ni.nodes[i]);
 		json_array_append_new(list, o);
 	}
 	admin_ok(r, json_pack("{s:o}", "nodes", list));

@@ -24,13 +24,15 @@ from support.testenv import ROOT, WAIT_S
 from support.waiting import until
 
 MSG_RAFT, MSG_PROPOSE, MSG_QUERY, MSG_RESULT, MSG_FEATURES, MSG_TRACED = 1, 16, 17, 18, 60, 76
+MSG_SUB, MSG_END, MSG_PROXY_REQUEST = 19, 24, 29
 CMD_OPERATION, CMD_SEND, ERR_PERM = 31, 4, -1986
 OPERATIONS = json.loads((ROOT / "tests/golden/format/operations.json").read_text())
 
 # Adding to one of these sets is a security decision.
 COMMON_MESSAGES = {"PROPOSE": MSG_PROPOSE, "QUERY": MSG_QUERY, "SLOT_TABLE_REQUEST": 46,
                    "NODE_TABLE_REQUEST": 73, "TRACED": MSG_TRACED, "TIME_REQUEST": 90,
-                   "WORKER_LOAD": 119, "WORKER_INFO": 120, "ADDRESS_REQUEST": 85}
+                   "WORKER_LOAD": 119, "WORKER_INFO": 120, "ADDRESS_REQUEST": 85,
+                   "PROXY_REQUEST": MSG_PROXY_REQUEST}
 ROLE_MESSAGES = {
     "gateway": {"SUB": 19, "CREDIT": 20, "UNSUB": 21, "DATAGRAM": 80, "SUB_FLAGS": 82},
     "push": {"PUSH_PROVIDERS": 121, "PUSH_RESULT": 123},
@@ -70,11 +72,11 @@ class PeerConnection:
     def receive(self):
         return self.file.read(struct.unpack("<I", self.file.read(4))[0])
 
-    def may_send(self, request):
+    def may_send(self, request, envelope=b""):
         """Returns whether the node accepts a request for shard 0 as a command or as a query."""
         denied = []
         for kind, term in (MSG_PROPOSE, b"\xff" * 8), (MSG_QUERY, b""):
-            self.send(struct.pack("<BQI", kind, 4711, 0) + term + request)
+            self.send(envelope + struct.pack("<BQI", kind, 4711, 0) + term + request)
             while (message := self.receive())[:9] != struct.pack("<BQ", MSG_RESULT, 4711):
                 pass
             denied.append(struct.unpack_from("<i", message, 9)[0] == ERR_PERM)
@@ -99,10 +101,10 @@ def stolen(cluster, roles):
     return PeerConnection(cluster, cluster.worker_certificate(roles))
 
 
-def permitted_operations(cluster, roles):
+def permitted_operations(cluster, roles, envelope=b""):
     with stolen(cluster, roles) as peer:
         return {name for name, sample in OPERATIONS.items()
-                if peer.may_send(bytes.fromhex(sample["request"]))}
+                if peer.may_send(bytes.fromhex(sample["request"]), envelope)}
 
 
 def is_refused(cluster, certificate, node):
@@ -159,6 +161,17 @@ def test_only_a_gateway_sends_messages_and_no_worker_sends_system_requests(clust
     with stolen(cluster, role) as peer:
         types = {t for t in range(256) if t != CMD_OPERATION and peer.may_send(bytes([t, 1]))}
     assert types == ({CMD_SEND} if role == "gateway" else set())
+
+
+@pytest.mark.parametrize("role", ROLE_MESSAGES)
+def test_a_proxy_gives_a_worker_no_further_rights(cluster, role):
+    to_leader = struct.pack("<BH", MSG_PROXY_REQUEST, 1)
+    assert permitted_operations(cluster, role, to_leader) == permitted_operations(cluster, role)
+    with stolen(cluster, role) as peer:
+        peer.send(to_leader + struct.pack("<BQ", MSG_SUB, 4711))
+        while (message := peer.receive())[:9] != struct.pack("<BQ", MSG_END, 4711):
+            pass
+        assert (struct.unpack_from("<i", message, 9)[0] == ERR_PERM) == (role != "gateway")
 
 
 def test_a_push_worker_can_run_no_operation(cluster):

@@ -10,7 +10,6 @@ import subprocess
 
 import pytest
 
-from support.api import http_client
 from support.api.device import new_accounts
 from support.server import AdminError, Cluster, Node
 from support.testenv import BUILD, WAIT_S
@@ -23,12 +22,6 @@ def flip(path, offset):
     data = bytearray(path.read_bytes())
     data[offset] ^= 0x10
     path.write_bytes(data)
-
-
-def readyz(node):
-    response = http_client.call(node.address, "GET", "/readyz")
-    assert response.status == 200 or response["type"] == "/problems/no-leader"
-    return response.status
 
 
 async def send_all(node, a, b, texts):
@@ -74,7 +67,6 @@ def expect_faulty(node, *words):
         assert word in line
     bad = faulty_shards(node)
     assert bad and all(s["reason"] for s in bad)
-    assert not node.admin("status")["ready"] and readyz(node) == 503
     assert node.admin("status")["faulty"] == len(bad)
     return bad
 

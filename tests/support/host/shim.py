@@ -14,7 +14,8 @@ class Shim:
     FIELDS = {"no_sync": ("I", 0), "sync_delay_ms": ("I", 4), "fail_sync": ("I", 8),
               "fail_write": ("I", 12), "clock_ms": ("q", 16), "syncs": ("Q", 24),
               "failed": ("Q", 32), "fail_store": ("I", 40), "manual_ms": ("I", 44),
-              "stopped_ms": ("Q", 48), "closed_polls": ("Q", 56)}
+              "stopped_ms": ("Q", 48), "closed_polls": ("Q", 56),
+              "write_delay_ms": ("I", 64), "read_delay_ms": ("I", 68)}
 
     def __init__(self, path):
         self.path = Path(path)

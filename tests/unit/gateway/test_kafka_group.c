@@ -517,8 +517,7 @@ static void test_unreachable_shard_is_an_error_and_not_a_missing_offset(void **s
 	(void)state;
 	move_leader(1, 2);
 	assert_int_equal(fetch(a, 1), -1);
-	net_sim_cut(cluster->net, 1, 2, true);
-	net_sim_cut(cluster->net, 2, 1, true);
+	net_sim_drop_shard(cluster->net, 1);
 	assert_int_equal(fetch(a, 1), -1 - KAFKA_COORDINATOR_LOAD_IN_PROGRESS);
 }
 

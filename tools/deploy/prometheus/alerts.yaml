@@ -255,6 +255,48 @@ groups:
             Most lookups miss the {{ $labels.cache }} cache of {{ $labels.instance }}.
           runbook_url: https://docs.example.org/quipu/operations/runbooks.md#cache-misses
 
+      - alert: QuipuNodeDegraded
+        expr: quipu_node_degraded == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} is much slower than the other nodes ({{ $labels.cause }}), and has
+            given up its leaderships.
+          runbook_url: https://docs.example.org/quipu/operations/runbooks.md#degraded-node
+
+      - alert: QuipuNodeStuck
+        expr: max by (quipu_cluster) (quipu_stuck_peer) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $value }} has stopped responding, although its host is reachable.
+          runbook_url: https://docs.example.org/quipu/operations/runbooks.md#degraded-node
+
+      - alert: QuipuGatewayLoopStuck
+        expr: quipu_gateway_loops_stuck > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A thread that serves WebSocket clients on {{ $labels.instance }} is stuck.
+          runbook_url: https://docs.example.org/quipu/operations/runbooks.md#degraded-node
+
+      - alert: QuipuDiskHung
+        expr: quipu_node_delay_milliseconds{cause=~"disk-.*"} > 10000
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A {{ $labels.cause }} on {{ $labels.instance }} does not complete.
+          runbook_url: https://docs.example.org/quipu/operations/runbooks.md#degraded-node
+
+      - alert: QuipuLossyLink
+        expr: quipu_peer_links_lossy > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} loses packets on its connections to {{ $value }} nodes."
+          runbook_url: https://docs.example.org/quipu/operations/runbooks.md#degraded-node
+
       - alert: QuipuSlowFsync
         expr: histogram_quantile(0.99, rate(quipu_journal_fsync_seconds_bucket[5m])) > 0.25
         for: 10m

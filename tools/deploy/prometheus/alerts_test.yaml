@@ -301,6 +301,81 @@ tests:
             labels: 'ALERTS{alertname="QuipuMediaDiskFillingUp",alertstate="firing",
               severity="warning",quipu_cluster="bad"}'
 
+  - name: QuipuNodeDegraded
+    interval: 1m
+    input_series:
+      - series: quipu_node_degraded{quipu_cluster="bad",instance="a",cause="disk-write"}
+        values: 1x10
+      - series: quipu_node_degraded{quipu_cluster="good",instance="a",cause="disk-write"}
+        values: 0x10
+    promql_expr_test:
+      - expr: ALERTS{alertname="QuipuNodeDegraded",alertstate="firing"}
+        eval_time: 10m
+        exp_samples:
+          - value: 1
+            labels: 'ALERTS{alertname="QuipuNodeDegraded",alertstate="firing",
+              severity="warning",quipu_cluster="bad",instance="a",cause="disk-write"}'
+
+  - name: QuipuNodeStuck
+    interval: 1m
+    input_series:
+      - series: quipu_stuck_peer{quipu_cluster="bad",instance="a"}
+        values: 3x10
+      - series: quipu_stuck_peer{quipu_cluster="good",instance="a"}
+        values: 0x10
+    promql_expr_test:
+      - expr: ALERTS{alertname="QuipuNodeStuck",alertstate="firing"}
+        eval_time: 10m
+        exp_samples:
+          - value: 1
+            labels: 'ALERTS{alertname="QuipuNodeStuck",alertstate="firing",
+              severity="warning",quipu_cluster="bad"}'
+
+  - name: QuipuGatewayLoopStuck
+    interval: 1m
+    input_series:
+      - series: quipu_gateway_loops_stuck{quipu_cluster="bad",instance="a"}
+        values: 1x10
+      - series: quipu_gateway_loops_stuck{quipu_cluster="good",instance="a"}
+        values: 0x10
+    promql_expr_test:
+      - expr: ALERTS{alertname="QuipuGatewayLoopStuck",alertstate="firing"}
+        eval_time: 10m
+        exp_samples:
+          - value: 1
+            labels: 'ALERTS{alertname="QuipuGatewayLoopStuck",alertstate="firing",
+              severity="warning",quipu_cluster="bad",instance="a"}'
+
+  - name: QuipuDiskHung
+    interval: 1m
+    input_series:
+      - series: quipu_node_delay_milliseconds{quipu_cluster="bad",instance="a",cause="disk-write"}
+        values: 60000x10
+      - series: quipu_node_delay_milliseconds{quipu_cluster="good",instance="a",cause="disk-write"}
+        values: 200x10
+    promql_expr_test:
+      - expr: ALERTS{alertname="QuipuDiskHung",alertstate="firing"}
+        eval_time: 10m
+        exp_samples:
+          - value: 1
+            labels: 'ALERTS{alertname="QuipuDiskHung",alertstate="firing",
+              severity="critical",quipu_cluster="bad",instance="a",cause="disk-write"}'
+
+  - name: QuipuLossyLink
+    interval: 1m
+    input_series:
+      - series: quipu_peer_links_lossy{quipu_cluster="bad",instance="a"}
+        values: 1x10
+      - series: quipu_peer_links_lossy{quipu_cluster="good",instance="a"}
+        values: 0x10
+    promql_expr_test:
+      - expr: ALERTS{alertname="QuipuLossyLink",alertstate="firing"}
+        eval_time: 10m
+        exp_samples:
+          - value: 1
+            labels: 'ALERTS{alertname="QuipuLossyLink",alertstate="firing",
+              severity="warning",quipu_cluster="bad",instance="a"}'
+
   - name: QuipuSlowFsync
     interval: 1m
     input_series:

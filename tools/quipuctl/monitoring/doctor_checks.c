@@ -27,7 +27,8 @@
 #define LIMIT_WARN_PERCENT 80
 #define PINNED_PERCENT 75    /* of journal.max */
 #define REBALANCE_GRACE_S 90 /* time that leadership needs to rebalance after a start */
-#define FSYNC_MIN_COUNT 50   /* samples needed for a meaningful percentile */
+#define HUNG_WRITE_MS 5000
+#define FSYNC_MIN_COUNT 50 /* samples needed for a meaningful percentile */
 
 #define FOR_EACH_REACHABLE(d, nd)                                               \
 	for (struct doctor_node *nd = (d)->node; nd < (d)->node + (d)->n; nd++) \
@@ -123,6 +124,63 @@ static void check_nodes(struct doctor *d, const struct membership *members)
 	if (members->n_members && members->n_up <= members->n_members / 2)
 		doctor_report(d, DOCTOR_NO_QUORUM, DOCTOR_ERROR, "cluster", "%u of %u nodes are up",
 			      members->n_up, members->n_members);
+}
+
+/* `n` is the entry for node `id` in some node's list. Returns true if there is a finding. */
+static bool check_node_health(struct doctor *d, const json_t *n, uint64_t id, bool is_up)
+{
+	const char *cause = json_string_value(json_object_get(n, "health"));
+	char name[24];
+
+	id_name(id, name);
+	if (!is_up && json_is_true(json_object_get(n, "stuck")))
+		doctor_report(
+			d, DOCTOR_DEGRADED, DOCTOR_ERROR, name,
+			"stuck: the process stopped responding while its host was reachable; "
+			"a thread is blocked, as by a hung disk, or the process is suspended");
+	else if (cause && !strcmp(cause, "network"))
+		doctor_report(d, DOCTOR_DEGRADED, DOCTOR_ERROR, name,
+			      "network: most of its peer connections lose packets or are slow");
+	else if (cause && strcmp(cause, "ok") != 0)
+		doctor_report(d, DOCTOR_DEGRADED, DOCTOR_ERROR, name,
+			      "%s: the delay is now %" PRIu64 " ms", cause,
+			      nested_uint(n, "delay_ms", cause));
+	else if (nested_uint(n, "delay_ms", "disk-write") > HUNG_WRITE_MS)
+		doctor_report(d, DOCTOR_FSYNC, DOCTOR_ERROR, name,
+			      "a journal write takes %" PRIu64 " ms or more",
+			      nested_uint(n, "delay_ms", "disk-write"));
+	else
+		return false;
+	return true;
+}
+
+/* Peers report on a node too, because a degraded node may not respond itself. */
+static void check_health(struct doctor *d, const struct membership *members)
+{
+	bool reported[NODE_ID_LIMIT] = { false };
+	char name[24];
+
+	FOR_EACH_REACHABLE(d, nd) {
+		json_t *n;
+		size_t i;
+
+		if (ctl_uint(nd->status, "stuck_loops"))
+			doctor_report(d, DOCTOR_DEGRADED, DOCTOR_ERROR, doctor_node_name(nd, name),
+				      "stuck: a gateway loop has not run for seconds");
+		json_array_foreach(json_object_get(nd->nodes, "nodes"), i, n) {
+			uint64_t id = ctl_uint(n, "id");
+
+			if (id >= NODE_ID_LIMIT)
+				continue;
+			if (!reported[id])
+				reported[id] = check_node_health(d, n, id, members->up[id]);
+			if ((id > ctl_uint(nd->status, "id") || d->n == 1) &&
+			    !strcmp(ctl_string(n, "link"), "lossy"))
+				doctor_report(d, DOCTOR_LINK, DOCTOR_WARN,
+					      doctor_node_name(nd, name),
+					      "the link to node %" PRIu64, id);
+		}
+	}
 }
 
 /* Reports each node with a rejected disk once, preferring its own report to that of a peer. */
@@ -725,6 +783,7 @@ void doctor_run_checks(struct doctor *d)
 
 	merge_membership(d, &members);
 	check_nodes(d, &members);
+	check_health(d, &members);
 	check_rejected_disks(d);
 	check_recovered(d);
 	check_leaders(d);

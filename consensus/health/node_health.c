@@ -1,0 +1,290 @@
+/* Compares this node's recent delays with those of its peers.
+ *
+ * The comparison is biased against a verdict. The node takes the delay that it reached during two
+ * thirds of the window, whereas its peers report what they reached during one third. When all nodes
+ * slow down together, each therefore learns of the others before its own delay counts. */
+#include "base/alloc.h"
+#include "base/server/logf.h"
+#include "base/server/metric.h"
+#include "consensus/health/delay_probe.h"
+#include "consensus/health/link_health.h"
+#include "consensus/runtime/hold_down.h"
+#include "consensus/runtime/node_core.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define SAMPLE_MS 100
+#define WINDOW_SAMPLES 24
+/* After a pause of all nodes, their reports need time to arrive. */
+#define CONFIRM_SAMPLES 5
+#define REPORT_MS 300
+#define DEGRADED_RATIO 8  /* to the delays of the peers */
+#define RECOVERED_RATIO 4 /* a degraded node must also get below half of the floor */
+
+static const struct {
+	const char *name, *text;
+	uint32_t floor_us;
+	enum metric degraded, delay;
+} causes[] = {
+#define X(id, name, floor_ms, text) { name, text, floor_ms * 1000, M_DEGRADED_##id, M_DELAY_##id },
+	HEALTH_CAUSES(X)
+#undef X
+};
+
+struct node_health {
+	struct node *node;
+	struct delay_probe *probe; /* NULL on a worker */
+	uint32_t window[HEALTH_OK][WINDOW_SAMPLES];
+	uint64_t sample; /* number of the last one, which is the time divided by SAMPLE_MS */
+	unsigned slow_samples;
+	struct hold_down degraded;
+	uint64_t report_ms;
+	struct node_set reporting, degraded_nodes;
+	struct health_report reports[NODE_ID_LIMIT];
+};
+
+const char *health_cause_name(enum health_cause cause)
+{
+	return cause == HEALTH_OK ? "ok" : causes[cause].name;
+}
+
+const char *health_cause_text(enum health_cause cause)
+{
+	return cause == HEALTH_OK ? "ok" : causes[cause].text;
+}
+
+const struct health_report *health_get(const struct node *n, uint64_t id)
+{
+	const struct node_health *h = node_modules(n)->node_health;
+
+	return node_set_has(&h->reporting, id) ? &h->reports[id] : NULL;
+}
+
+enum health_cause health_cause_of(const struct node *n, uint64_t id)
+{
+	return health_get(n, id) ? health_get(n, id)->cause : HEALTH_OK;
+}
+
+static bool is_majority(const struct node *n, unsigned peers)
+{
+	return 2 * peers > node_set_count(*node_connected_nodes(n)) + 1;
+}
+
+bool health_should_shed_clients(const struct node *n)
+{
+	unsigned healthy = 0;
+
+	if (health_cause_of(n, node_id(n)) == HEALTH_OK)
+		return false;
+	FOREACH_NODE(id, node_connected_nodes(n))
+		healthy += health_cause_of(n, id) == HEALTH_OK;
+	return is_majority(n, healthy);
+}
+
+bool health_can_lead(const struct node *n, const struct raft_group_conf *conf, uint64_t id)
+{
+	unsigned voters = 0, usable = 0;
+
+	for (unsigned i = 0; i < conf->n; i++) {
+		uint64_t member = conf->members[i].id;
+
+		voters += conf->members[i].voter;
+		usable += conf->members[i].voter && health_cause_of(n, member) == HEALTH_OK &&
+			  link_get(n, id, member) == LINK_GOOD;
+	}
+	return health_cause_of(n, id) == HEALTH_OK && 2 * usable > voters;
+}
+
+bool health_is_impaired(const struct node *n)
+{
+	return link_any_poor(n) || !node_set_is_empty(node_modules(n)->node_health->degraded_nodes);
+}
+
+/* ---- Reports ----------------------------------------------------------------------------- */
+
+static void set_cause(struct node_health *h, uint64_t id, enum health_cause cause)
+{
+	AN(id < NODE_ID_LIMIT);
+	h->reports[id].cause = cause;
+	if (cause == HEALTH_OK)
+		node_set_remove(&h->degraded_nodes, id);
+	else
+		node_set_add(&h->degraded_nodes, id);
+}
+
+static void send_reports(struct node_health *h, uint64_t now_ms)
+{
+	const struct health_report *own = &h->reports[node_id(h->node)];
+	struct buf *msg = node_message_begin(h->node, MSG_HEALTH);
+
+	h->report_ms = now_ms - now_ms % SAMPLE_MS + REPORT_MS;
+	buf_u8(msg, (uint8_t)own->cause);
+	for (unsigned i = 0; i < HEALTH_OK; i++)
+		buf_u32(msg, own->delay_us[i]);
+	for (uint64_t peer = 1; peer < PEER_ID_LIMIT; peer++)
+		if (node_peer(h->node, peer)->connected_ms)
+			node_message_send(h->node, peer);
+}
+
+static void on_report(void *arg, uint64_t peer, struct cursor *c)
+{
+	struct node_health *h = arg;
+	struct health_report report = { .cause = cursor_u8(c) };
+
+	for (unsigned i = 0; i < HEALTH_OK; i++)
+		report.delay_us[i] = cursor_u32(c);
+	if (c->bad || report.cause > HEALTH_OK) {
+		node_log_malformed(peer, MSG_HEALTH);
+		return;
+	}
+	if (report.cause != health_cause_of(h->node, peer))
+		log_event(report.cause == HEALTH_OK ? LOG_INFO : LOG_WARN, "peer_health",
+			  "peer=%" PRIu64 " cause=%s", peer, health_cause_name(report.cause));
+	h->reports[peer] = report;
+	set_cause(h, peer, report.cause);
+	node_set_add(&h->reporting, peer);
+}
+
+/* ---- The verdict ------------------------------------------------------------------------- */
+
+static int compare_delays(const void *a, const void *b)
+{
+	uint32_t x = *(const uint32_t *)a, y = *(const uint32_t *)b;
+
+	return (x > y) - (x < y);
+}
+
+/* Returns true if a majority of the nodes reports less than delay_us for the cause. */
+static bool majority_is_below(const struct node_health *h, enum health_cause cause,
+			      uint32_t delay_us)
+{
+	const struct node *n = h->node;
+	unsigned below = 0;
+
+	FOREACH_NODE(id, node_connected_nodes(n))
+		below += health_get(n, id) && h->reports[id].delay_us[cause] < delay_us &&
+			 link_get(n, node_id(n), id) != LINK_SILENT;
+	return is_majority(n, below);
+}
+
+/* Updates the node's reported delay for the cause. Returns true if it is a fault. */
+static bool evaluate(struct node_health *h, enum health_cause cause)
+{
+	struct health_report *own = &h->reports[node_id(h->node)];
+	uint32_t sorted[WINDOW_SAMPLES], sustained_us, floor_us = causes[cause].floor_us;
+
+	memcpy(sorted, h->window[cause], sizeof sorted);
+	qsort(sorted, WINDOW_SAMPLES, sizeof *sorted, compare_delays);
+	own->delay_us[cause] = sorted[WINDOW_SAMPLES * 2 / 3];
+	metric_set(causes[cause].delay, own->delay_us[cause] / 1000);
+	sustained_us = sorted[WINDOW_SAMPLES / 3];
+	if (own->cause == cause)
+		return sustained_us >= floor_us / 2 &&
+		       majority_is_below(h, cause, sustained_us / RECOVERED_RATIO);
+	if (cause == HEALTH_BACKGROUND && !delay_probe_background_matters(h->probe))
+		return false;
+	return sustained_us >= floor_us &&
+	       majority_is_below(h, cause, sustained_us / DEGRADED_RATIO);
+}
+
+static void change_verdict(struct node_health *h, enum health_cause cause)
+{
+	const struct health_report *own = &h->reports[node_id(h->node)];
+
+	if (own->cause != HEALTH_OK)
+		metric_set(causes[own->cause].degraded, 0);
+	set_cause(h, node_id(h->node), cause);
+	h->report_ms = 0;
+	if (cause == HEALTH_OK) {
+		log_event(LOG_INFO, "node_recovered", "node=%" PRIu64, node_id(h->node));
+		return;
+	}
+	metric_set(causes[cause].degraded, 1);
+	log_event(LOG_ERROR, "node_degraded", "node=%" PRIu64 " cause=%s delay_ms=%u",
+		  node_id(h->node), causes[cause].name, own->delay_us[cause] / 1000);
+}
+
+static void update_verdict(struct node_health *h, uint64_t now_ms)
+{
+	enum health_cause cause = HEALTH_OK, current = health_cause_of(h->node, node_id(h->node));
+	bool faulty;
+
+	for (unsigned i = HEALTH_OK; i-- > 0;)
+		if (evaluate(h, i))
+			cause = i;
+	h->slow_samples = cause == HEALTH_OK ? 0 : h->slow_samples + 1;
+	faulty = h->slow_samples >= CONFIRM_SAMPLES;
+	hold_down_update(&h->degraded, faulty, now_ms);
+	if (faulty ? cause != current : !h->degraded.active && current != HEALTH_OK)
+		change_verdict(h, faulty ? cause : HEALTH_OK);
+}
+
+/* ---- Sampling ---------------------------------------------------------------------------- */
+
+static uint64_t next_deadline_ms(void *arg)
+{
+	struct node_health *h = arg;
+
+	return min_u64((h->sample + 1) * SAMPLE_MS, delay_probe_deadline_ms(h->probe));
+}
+
+static void on_timer(void *arg, uint64_t now_ms)
+{
+	struct node_health *h = arg;
+	uint64_t sample = now_ms / SAMPLE_MS;
+	uint32_t delay_us[HEALTH_OK];
+
+	if (now_ms < next_deadline_ms(h))
+		return;
+	delay_probe_timer(h->probe, h->sample ? next_deadline_ms(h) : now_ms, now_ms);
+	if (sample == h->sample)
+		return;
+	delay_probe_sample(h->probe, delay_us);
+	/* A sample that comes late also stands for those that were missed. */
+	for (uint64_t i = 0; i < min_u64(sample - h->sample, WINDOW_SAMPLES); i++)
+		for (unsigned cause = 0; cause < HEALTH_OK; cause++)
+			h->window[cause][(sample - i) % WINDOW_SAMPLES] = delay_us[cause];
+	h->sample = sample;
+	update_verdict(h, now_ms);
+	if (now_ms >= h->report_ms && !node_is_detached(h->node))
+		send_reports(h, now_ms);
+}
+
+static void on_peer_down(void *arg, uint64_t peer)
+{
+	struct node_health *h = arg;
+
+	node_set_remove(&h->reporting, peer);
+	set_cause(h, peer, HEALTH_OK);
+}
+
+static void on_close(void *arg)
+{
+	struct node_health *h = arg;
+
+	free(h->probe);
+	free(h);
+}
+
+struct node_health *node_health_create(struct node *n)
+{
+	static const struct subsystem_ops worker_ops = { .peer_down = on_peer_down,
+							 .close = on_close };
+	static const struct subsystem_ops node_ops = { .deadline_ms = next_deadline_ms,
+						       .timer = on_timer,
+						       .peer_down = on_peer_down,
+						       .close = on_close };
+	struct node_health *h = xcalloc(1, sizeof *h);
+
+	h->node = n;
+	node_register(n, node_is_worker(n) ? &worker_ops : &node_ops, h);
+	node_register_message(n, MSG_HEALTH, on_report, h);
+	if (node_is_worker(n))
+		return h;
+	h->probe = delay_probe_new(n);
+	set_cause(h, node_id(n), HEALTH_OK);
+	node_set_add(&h->reporting, node_id(n));
+	return h;
+}

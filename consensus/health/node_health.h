@@ -1,0 +1,65 @@
+/* Detects that this node is much slower than the others, and learns the same about its peers
+ * (docs/decisions/0079-gray-failures.md).
+ *
+ * Each node measures a few delays. It is degraded while one of them is long, and is much shorter on
+ * a majority of the nodes. A node decides only about itself. If all nodes are slow, none is
+ * degraded.
+ *
+ * A node sends HEALTH to each node and worker three times per second. The body is the enum
+ * health_cause (u8), followed by the delay of each cause in microseconds (u32, little-endian).
+ * Further bytes are ignored. */
+#ifndef QUIPU_CONSENSUS_HEALTH_NODE_HEALTH_H
+#define QUIPU_CONSENSUS_HEALTH_NODE_HEALTH_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* X(ID, "name", floor in milliseconds, "description"). A delay below the floor is never a fault. If
+ * several causes apply, the first is reported, because it also lengthens the later delays. */
+#define HEALTH_CAUSES(X)                                                               \
+	X(LOOP, "event-loop", 40, "the event loop waits for a CPU or is blocked")      \
+	X(WRITE, "disk-write", 20, "journal writes and syncs are slow or hang")        \
+	X(READ, "disk-read", 20, "disk reads are slow or hang")                        \
+	X(BACKGROUND, "background", 1000, "checkpoints and other disk jobs are stuck") \
+	X(NETWORK, "network", 100, "most peer connections lose packets or are slow")
+
+enum health_cause {
+#define X(id, name, floor_ms, description) HEALTH_##id,
+	HEALTH_CAUSES(X)
+#undef X
+		HEALTH_OK /* also the number of causes */
+};
+
+struct health_report {
+	enum health_cause cause;
+	uint32_t delay_us[HEALTH_OK]; /* reached during a third of the last 2.4 seconds */
+};
+
+struct node;
+struct raft_group_conf;
+
+/* Return the name and the description from HEALTH_CAUSES, or "ok". */
+const char *health_cause_name(enum health_cause cause);
+const char *health_cause_text(enum health_cause cause);
+
+/* Returns the latest report of this node or another one, or NULL if that node has sent none on its
+ * current connection. A worker has no report of its own. */
+const struct health_report *health_get(const struct node *n, uint64_t id);
+
+/* Returns the reason for which node `id` is degraded, or HEALTH_OK. */
+enum health_cause health_cause_of(const struct node *n, uint64_t id);
+
+/* Returns true if this node is degraded, and most nodes are not and so can take its clients. */
+bool health_should_shed_clients(const struct node *n);
+
+/* Returns true if node `id`, as the leader of `conf`, could commit without any degraded node or
+ * poor link. */
+bool health_can_lead(const struct node *n, const struct raft_group_conf *conf, uint64_t id);
+
+/* Returns true if health_can_lead() may be false for a shard that this node leads. */
+bool health_is_impaired(const struct node *n);
+
+/* Creates the subsystem and registers its handlers. node_close() frees it. */
+struct node_health *node_health_create(struct node *n);
+
+#endif

@@ -1,0 +1,62 @@
+/* Gives up the leaderships that this node cannot serve well. See failover.h. */
+#include "base/alloc.h"
+#include "base/server/metric.h"
+#include "consensus/health/node_health.h"
+#include "consensus/placement/failover.h"
+#include "consensus/runtime/node_core.h"
+#include "consensus/shard/shard.h"
+#include "consensus/shard/shard_set.h"
+
+#include <stdlib.h>
+
+struct failover {
+	struct node *node;
+	uint64_t retry_ms[SHARDS_MAX];
+};
+
+/* Returns the voter that should take over, or 0. Different shards choose different voters. */
+static uint64_t choose_successor(struct shard *s, uint64_t now_ms)
+{
+	const struct raft_group_conf *conf = raft_group_conf(s->group);
+	uint64_t candidates[RAFT_GROUP_MEMBERS_MAX];
+	unsigned n = 0;
+
+	for (unsigned i = 0; i < conf->n; i++)
+		if (node_peer_can_lead(s->node, s, conf->members[i].id, now_ms, 0) &&
+		    health_can_lead(s->node, conf, conf->members[i].id))
+			candidates[n++] = conf->members[i].id;
+	return n ? candidates[s->id / conf->n % n] : 0;
+}
+
+static void on_tick(void *arg, uint64_t now_ms)
+{
+	struct failover *f = arg;
+	struct node *n = f->node;
+
+	if (!health_is_impaired(n))
+		return;
+	for (uint32_t i = 0; i < node_shard_count(n); i++) {
+		struct shard *s = node_shard(n, i);
+		uint64_t to;
+
+		if (!node_leads(n, i) || now_ms < f->retry_ms[i] ||
+		    health_can_lead(n, raft_group_conf(s->group), node_id(n)))
+			continue;
+		to = choose_successor(s, now_ms);
+		if (!to || raft_group_transfer_urgently(s->group, to))
+			continue;
+		/* A transfer blocks writes for up to an election timeout. If it fails, they get a
+		 * turn before the next one. */
+		f->retry_ms[i] = now_ms + node_config(n)->election_ms * 3 / 2;
+		metric_add(M_FAILOVERS, 1);
+	}
+}
+
+void failover_start(struct node *n)
+{
+	static const struct subsystem_ops ops = { .tick = on_tick, .close = free };
+	struct failover *f = xcalloc(1, sizeof *f);
+
+	f->node = n;
+	node_register(n, &ops, f);
+}
