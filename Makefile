@@ -36,6 +36,7 @@
 #   make mutants        check that the tests detect each bug in tests/mutants
 #   make interop        test against third-party clients and servers
 #   make test-deploy    package, image, Helm chart and monitoring; needs root (ONLY=package)
+#   make test-kube      the Helm chart on three kubelets, under restarts and failures; needs root
 #   make fresh          check `make run` and `make test` on a minimal Debian; needs root
 #   make wasm           compile the client library to WebAssembly and test it under Node
 #   make bench          benchmarks (ARGS=publish, or ARGS=--help for the list)
@@ -300,7 +301,8 @@ $(DEPS_LIBS): build/deps/.done ;
 
 # This must be a static pattern rule, because make skips implicit rules for phony targets.
 SETUPS = setup-media-tests setup-fuzz setup-format setup-tidy setup-fresh setup-interop setup-model \
-	setup-torture setup-wasm setup-web-tests setup-web-all setup-deploy setup-image setup-publish
+	setup-torture setup-wasm setup-web-tests setup-web-all setup-deploy setup-image setup-publish \
+	setup-kube
 .PHONY: $(SETUPS)
 $(SETUPS): setup-%:
 	$(Q)tools/dev/setup $*
@@ -381,6 +383,9 @@ interop: programs $(PEERS:%=$(B)/%) setup-interop
 .PHONY: test-deploy
 test-deploy: programs $(WEB:%=%-tests) setup-deploy
 	$(RUN_TESTS) deploy
+.PHONY: test-kube
+test-kube: programs setup-kube
+	$(RUN_TESTS) kube
 MINUTES ?= 30
 torture: programs $(B)/torture-shim.so setup-torture
 	$(Q)B=$(B) PYTHON=$(PYTHON) tools/dev/suites/torture --minutes $(MINUTES) \

@@ -54,6 +54,10 @@ projected:
 {{- $values := index .Values .role -}}
 {{- $selector := dict "matchLabels" (include "quipu.selector" . | fromYaml) -}}
 {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector -}}
+{{- /* The pods that a rollout is about to remove must not count. */ -}}
+{{- if and (ne .role "log") (semverCompare ">=1.31-0" .Capabilities.KubeVersion.Version) -}}
+{{- $_ := set $term "matchLabelKeys" (list "pod-template-hash") -}}
+{{- end -}}
 affinity:
   {{- if $values.affinity }}
   {{- toYaml $values.affinity | nindent 2 }}
@@ -65,11 +69,7 @@ affinity:
   podAntiAffinity:
     preferredDuringSchedulingIgnoredDuringExecution:
       - weight: 100
-        podAffinityTerm:
-          {{- toYaml $term | nindent 10 }}
-          {{- if and (ne .role "log") (semverCompare ">=1.31-0" .Capabilities.KubeVersion.Version) }}
-          matchLabelKeys: [pod-template-hash]
-          {{- end }}
+        podAffinityTerm: {{- toYaml $term | nindent 10 }}
   {{- end }}
 topologySpreadConstraints:
   {{- if $values.topologySpreadConstraints }}
@@ -81,7 +81,6 @@ topologySpreadConstraints:
     whenUnsatisfiable: ScheduleAnyway
     labelSelector: {{- toYaml $selector | nindent 6 }}
     {{- if ne $.role "log" }}
-    # The pods that a rollout is about to remove must not count.
     matchLabelKeys: [pod-template-hash]
     {{- end }}
   {{- end }}
