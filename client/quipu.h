@@ -416,7 +416,7 @@ struct quipu_key_log {
  * Error: QUIPU_ERR_VERIFY if the log has, or had, a forged entry. */
 int quipu_audit_keys(struct quipu *q, struct quipu_key_log **log, struct quipu_op *op);
 /* Forgets the server's key log and clears its fork alarm. Call it only after the operator has
- * announced a restore, or a change of witnesses. */
+ * announced new witnesses or a new key for the log. A restore from a backup needs no call. */
 int quipu_reset_key_log(struct quipu *q, struct quipu_error *error);
 
 /* ---- Groups ------------------------------------------------------------------------------ */
@@ -862,9 +862,9 @@ enum quipu_event_type {
 	QUIPU_EVENT_TYPING,   /* account `id` is typing in `conversation`, until `time_ms` */
 	/* The user should know about account or group `id`. `error` has the text, and one of the
 	 * names "identity-changed", "devices-changed", "alarm", "group-conflict", "number-changed",
-	 * "not-linked", "unreadable" and "approval". Every open process receives
-	 * "identity-changed", "alarm", "group-conflict" and "number-changed". If none has an event
-	 * callback, they wait for the next one that does. */
+	 * "server-restored", "not-linked", "unreadable" and "approval". Every open process receives
+	 * "identity-changed", "alarm", "group-conflict", "number-changed" and "server-restored". If
+	 * none has an event callback, they wait for the next one that does. */
 	QUIPU_EVENT_SECURITY,
 	/* Background work failed with `error`. It is retried unless the name is "upload-failed". */
 	QUIPU_EVENT_WARNING, /* `id` is the message whose file could not be forwarded, or 0 */

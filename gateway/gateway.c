@@ -142,6 +142,7 @@ static void open_websocket_server(struct gateway *g, struct shard_client *shards
 		.rand = g->io.rand,
 		.verify = verify_token,
 		.verify_arg = g,
+		.log_key = &g->log_key,
 		.hello_timeout_ms = (uint32_t)g->conf->gateway.hello_timeout_ms,
 		.heartbeat_s = (uint32_t)g->conf->gateway.heartbeat_interval_s,
 		.window_max = SESSION_WINDOW_MAX,

@@ -52,6 +52,8 @@
 #define GROUPCHANGE_TARGETS_MAX 256
 #define GROUPCHANGE_DATA_MAX 512 /* Enough for an encrypted title. */
 #define GROUPCHANGE_BYTES_MAX 9722
+/* A gateway's MAC by which it recognizes a change that the group has accepted before. */
+#define GROUPCHANGE_SEAL_LEN 16
 /* The epoch of a leave that continues no history. The shard issues an eviction in its place. */
 #define GROUPCHANGE_ANY_EPOCH UINT32_MAX
 

@@ -31,7 +31,7 @@ enum wire_side { WIRE_CLIENT = 1, WIRE_SERVER = 2, WIRE_BOTH = 3 };
 enum wire_field {
 #define FIELD(key, NAME, name, type, max) W_##NAME = key,
 #include "base/proto/wire.tbl"
-	WIRE_FIELDS = 52
+	WIRE_FIELDS = 53
 };
 /* Frame types, such as WIRE_HELLO. */
 enum wire_frame {

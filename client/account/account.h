@@ -88,6 +88,8 @@ void monitor_on_number_proven(struct quipu *q, const uint8_t tag[16], uint64_t a
 /* Starts the daily audit if it is due. */
 void monitor_start(struct quipu *q);
 void monitor_warn_if_failing(struct quipu *q);
+/* Audits the labels from their start, after a restore or a reset has replaced the key log. */
+void monitor_on_new_log(struct quipu *q);
 void monitor_poll(struct quipu *q);
 uint64_t monitor_deadline_us(struct quipu *q);
 

@@ -166,7 +166,9 @@ static struct device_op *start_change(struct quipu *q, const char *action, struc
 static bool note_active_devices(struct runtime_op *op, const struct runtime_response *r)
 {
 	const json_t *list = json_object_get(r->json, "devices"), *v;
+	const json_t *epoch = json_object_get(r->json, "epoch");
 	uint32_t active[DEVLIST_DEVICES_MAX];
+	struct sessions_peer_info own;
 	unsigned n = 0;
 	size_t i;
 
@@ -179,6 +181,10 @@ static bool note_active_devices(struct runtime_op *op, const struct runtime_resp
 				"cannot fetch the account's devices: malformed server response");
 		return false;
 	}
+	/* A server that has lost lists has not removed their devices. */
+	runtime_read_keys(op->q, op->q->account, &own);
+	if (epoch && json_integer_value(epoch) < own.epoch)
+		return true;
 	json_array_foreach(list, i, v)
 		active[n++] = (uint32_t)json_integer_value(json_object_get(v, "device"));
 	sessions_set_registered_devices(op->q->sessions, active, n);
@@ -424,12 +430,16 @@ static void on_device_allocated(struct runtime_op *common, const struct runtime_
 	}
 }
 
+/* The server assigns no number while it lacks a list, which may have that number. */
 static void allocate_device(struct account_op *op)
 {
-	char path[LINK_PATH_SIZE];
+	char path[LINK_PATH_SIZE], query[16];
+	struct sessions_peer_info own;
 	const struct runtime_request request = { .method = "PUT", .path = path, .sign = true };
 
-	link_relay_path((struct link_op *)op, "", "", path);
+	runtime_read_keys(op->common.q, op->common.q->account, &own);
+	snprintf(query, sizeof query, "list=%u", own.epoch);
+	link_relay_path((struct link_op *)op, "?", query, path);
 	runtime_op_request(&op->common, &request, on_device_allocated);
 }
 

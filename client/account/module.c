@@ -41,6 +41,12 @@ static void on_new_device(struct quipu *q, const struct runtime_new_device *d)
 	monitor_restart(q, d->grant ? "" : registration_number(q->account_module));
 }
 
+static void on_sessions(struct quipu *q, const struct sessions_event *ev)
+{
+	if (ev->type == SESSIONS_EV_RESTORED)
+		monitor_on_new_log(q);
+}
+
 /* Other users cannot write to this device until its keys are published. */
 static bool is_busy(struct quipu *q)
 {
@@ -59,5 +65,6 @@ const struct runtime_module account_module = {
 	.poll = poll_module,
 	.deadline_us = deadline_us,
 	.on_new_device = on_new_device,
+	.on_sessions = on_sessions,
 	.busy = is_busy,
 };

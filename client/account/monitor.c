@@ -215,7 +215,7 @@ static void resume_audit(struct runtime_op *common)
 	runtime_wake(common->q);
 }
 
-/* Returns true if the audit's progress belongs to a log that the user has discarded. */
+/* Returns true if the audit's progress belongs to a log that has been replaced. */
 static bool is_obsolete(const struct audit_op *op)
 {
 	return op->restarts != op->base.common.q->account_module->monitor.restarts;
@@ -582,20 +582,25 @@ uint64_t monitor_deadline_us(struct quipu *q)
 	return a->monitor.check_us;
 }
 
-int quipu_reset_key_log(struct quipu *q, struct quipu_error *error)
+/* A new baseline would excuse whatever the server has logged since the last audit. */
+void monitor_on_new_log(struct quipu *q)
 {
-	int rv = runtime_enter(q, RUNTIME_ACCOUNT | RUNTIME_DEVICE, error);
-	struct monitor_state state;
-	struct err e;
+	const struct monitor_state state = load_state(q);
 
-	if (rv)
-		return rv;
-	state = load_state(q);
-	/* A new baseline would excuse whatever the server has logged since the last audit. */
 	restart(q, state.number,
 		(struct monitor_state){ .evaluated = state.evaluated,
 					.keys.baseline = state.keys.baseline,
 					.directory.baseline = state.directory.baseline });
+}
+
+int quipu_reset_key_log(struct quipu *q, struct quipu_error *error)
+{
+	int rv = runtime_enter(q, RUNTIME_ACCOUNT | RUNTIME_DEVICE, error);
+	struct err e;
+
+	if (rv)
+		return rv;
+	monitor_on_new_log(q);
 	if (sessions_key_log_reset(q->sessions, &e))
 		rv = runtime_fail_err(error, &e);
 	return runtime_leave(q, rv, error);

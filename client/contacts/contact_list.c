@@ -17,6 +17,7 @@ enum {
 	STATUS_ACCEPTED = 1,
 	STATUS_BLOCKED = 2,
 	STATUS_REFUSED = 4, /* the server has refused to accept the account */
+	STATUS_LOST = 8,    /* a restore may have lost the other bits, so they must be sent again */
 };
 
 /* The state of the background work. It starts as zeros. */
@@ -80,7 +81,8 @@ static void forget_accounts(struct quipu *q, uint8_t mask, const struct map *kee
 
 	select_accounts(q, mask, &ids);
 	for (at = 0; at < ids.len; at += 8)
-		if (!keep || !map_get(keep, get_u64(ids.data + at)))
+		if (!keep || (!map_get(keep, get_u64(ids.data + at)) &&
+			      !(get_status(q, get_u64(ids.data + at)) & STATUS_LOST)))
 			set_status(q, get_u64(ids.data + at), 0);
 	buf_release(&ids);
 }
@@ -104,7 +106,8 @@ static bool store_list(struct quipu *q, const json_t *response)
 		map_put(&listed, account, q);
 		if (json_is_true(json_object_get(item, "blocked")))
 			set_status(q, account, STATUS_BLOCKED);
-		else if (json_is_true(json_object_get(item, "accepted")))
+		else if (json_is_true(json_object_get(item, "accepted")) &&
+			 get_status(q, account) != (STATUS_BLOCKED | STATUS_LOST))
 			set_status(q, account, STATUS_ACCEPTED);
 	}
 	forget_accounts(q, STATUS_ACCEPTED | STATUS_BLOCKED, &listed);
@@ -129,7 +132,8 @@ void contact_list_blocked(struct quipu *q, struct buf *ids)
 
 void contact_list_recheck(struct quipu *q, uint64_t account)
 {
-	set_status(q, account, get_status(q, account) & STATUS_BLOCKED);
+	set_status(q, account,
+		   get_status(q, account) & STATUS_BLOCKED ? get_status(q, account) : 0);
 }
 
 static void on_started(struct quipu *q)
@@ -299,6 +303,18 @@ static uint64_t next_to_accept(struct quipu *q, uint64_t after)
 	return 0;
 }
 
+/* Returns an account whose status must be sent again, or 0. */
+static uint64_t next_lost(struct quipu *q)
+{
+	struct buf ids = BUF_INIT;
+	uint64_t account;
+
+	select_accounts(q, STATUS_LOST, &ids);
+	account = ids.len ? get_u64(ids.data) : 0;
+	buf_release(&ids);
+	return account;
+}
+
 static void retry_later(struct runtime_op *op, const struct runtime_response *r)
 {
 	struct backoff *backoff = &op->q->contact_list->backoff;
@@ -320,7 +336,9 @@ static void accept_next(struct contact_op *c, const struct runtime_response *r)
 	char headers[IF_MATCH_SIZE];
 
 	c->account = next_to_accept(c->op.q, c->account);
-	c->status = STATUS_ACCEPTED;
+	if (!c->account)
+		c->account = next_lost(c->op.q);
+	c->status = contacts_is_blocked(c->op.q, c->account) ? STATUS_BLOCKED : STATUS_ACCEPTED;
 	/* A write that has changed nothing returns no version, and the previous one stays. */
 	if (r->ok && if_match_headers(headers, r))
 		memcpy(c->headers, headers, sizeof headers);
@@ -360,7 +378,9 @@ static void on_accepted(struct runtime_op *op, const struct runtime_response *r)
 			     "cannot add contact %016" PRIx64 " on the server: %s", c->account,
 			     *r->detail ? r->detail : r->problem);
 	c->conflicts = 0;
-	if (!contacts_is_blocked(op->q, c->account))
+	if (contacts_is_blocked(op->q, c->account))
+		set_status(op->q, c->account, STATUS_BLOCKED);
+	else
 		set_status(op->q, c->account, r->ok ? STATUS_ACCEPTED : STATUS_REFUSED);
 	accept_next(c, r);
 }
@@ -386,7 +406,7 @@ static void on_poll(struct quipu *q)
 	if (!list->checked || list->checksum != checksum) {
 		list->checked = true;
 		list->checksum = checksum;
-		list->pending = list->outdated || next_to_accept(q, 0) != 0;
+		list->pending = list->outdated || next_to_accept(q, 0) || next_lost(q);
 	}
 	if (!list->pending || !backoff_elapsed(&list->backoff, q))
 		return;
@@ -412,6 +432,19 @@ static void on_delivery(struct quipu *q, const struct delivery_event *ev, const 
 		q->contact_list->backoff = (struct backoff){ 0 };
 }
 
+/* Where the server and the copy differ, a block takes precedence. */
+static void on_sessions(struct quipu *q, const struct sessions_event *ev)
+{
+	struct buf ids = BUF_INIT;
+
+	if (ev->type != SESSIONS_EV_RESTORED)
+		return;
+	select_accounts(q, STATUS_ACCEPTED | STATUS_BLOCKED, &ids);
+	for (const uint8_t *id = ids.data; id < ids.data + ids.len; id += 8)
+		set_status(q, get_u64(id), get_status(q, get_u64(id)) | STATUS_LOST);
+	buf_release(&ids);
+}
+
 static uint64_t deadline_us(struct quipu *q)
 {
 	return backoff_deadline_us(&q->contact_list->backoff, q);
@@ -428,6 +461,7 @@ const struct runtime_module contact_list_module = {
 	.open = on_open,
 	.started = on_started,
 	.on_delivery = on_delivery,
+	.on_sessions = on_sessions,
 	.poll = on_poll,
 	.deadline_us = deadline_us,
 	.busy = is_busy,

@@ -408,10 +408,25 @@ static void on_new_key(struct quipu *q)
 	prim_wipe_buf(&storage);
 }
 
+/* The server may have lost the version that it was known to have. */
+static void on_restored(struct quipu *q)
+{
+	struct profile_key k;
+
+	profile_key_get(q, q->account, &k);
+	k.version = k.version != 0;
+	if (k.version)
+		profile_key_put(q, q->account, &k);
+	q->own_profile->loaded = false;
+	prim_wipe(&k, sizeof k);
+}
+
 static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 {
 	if (ev->type == SESSIONS_EV_STATE_KEY)
 		on_new_key(q);
+	else if (ev->type == SESSIONS_EV_RESTORED)
+		on_restored(q);
 }
 
 static void on_outgoing(struct quipu *q, uint64_t to, struct content *c)

@@ -68,7 +68,8 @@ static uint64_t nonempty_fields(const struct content *c)
 	       (c->group ? F(GROUP) : 0) | (c->picture.len ? F(PICTURE) : 0) |
 	       (c->version ? F(VERSION) : 0) | (c->hash.len ? F(HASH) : 0) |
 	       (c->call.outcome ? F(CALL) : 0) | (c->table_key.len ? F(TABLE_KEY) : 0) |
-	       (c->recipient.len ? F(RECIPIENT) : 0) | (c->identity ? F(IDENTITY) : 0);
+	       (c->recipient.len ? F(RECIPIENT) : 0) | (c->identity ? F(IDENTITY) : 0) |
+	       (c->lamport ? F(LAMPORT) : 0) | (c->time_ms ? F(TIME) : 0);
 }
 
 static size_t text_max(enum content_kind kind)
@@ -195,6 +196,10 @@ static void encode_fields(struct buf *b, const struct content *c, uint64_t prese
 		fields_put_bytes(b, CONTENT_F_RECIPIENT, c->recipient.data, c->recipient.len);
 	if (present & F(IDENTITY))
 		fields_put_uint(b, CONTENT_F_IDENTITY, c->identity);
+	if (present & F(LAMPORT))
+		fields_put_uint(b, CONTENT_F_LAMPORT, c->lamport);
+	if (present & F(TIME))
+		fields_put_uint(b, CONTENT_F_TIME, c->time_ms);
 }
 
 int content_encode(const struct content *c, struct buf *out, struct err *e)
@@ -323,6 +328,10 @@ static uint64_t decode_fields(struct fields *f, struct content *c, uint64_t know
 		c->recipient = fields_bytes(f, GROUP_IDENTITY_LEN);
 	if (TAKE(IDENTITY))
 		c->identity = fields_uint(f, UINT64_MAX);
+	if (TAKE(LAMPORT))
+		c->lamport = fields_uint(f, UINT64_MAX);
+	if (TAKE(TIME))
+		c->time_ms = fields_uint(f, UINT64_MAX);
 #undef TAKE
 	fields_skip_rest(f, CONTENT_FIELDS - 1);
 	return present;

@@ -35,6 +35,8 @@
  *                      meant
  *   24 identity u      the tag of the identity key that authenticated another account's resent
  *                      message: the first 8 bytes of its fingerprint, little-endian
+ *   25 lamport u       the Lamport timestamp of a resent message that the server may have lost
+ *   26 time u          the server's Unix time in ms of that message
  *
  * A reader skips the fields and flags that it does not know. In a kind that it does not know, it
  * still reads fields 2 to 4, 6, 8, 16 and 17, which mean the same in all kinds. See "Formats that
@@ -90,6 +92,8 @@ enum content_field {
 	CONTENT_F_TABLE_KEY,
 	CONTENT_F_RECIPIENT,
 	CONTENT_F_IDENTITY,
+	CONTENT_F_LAMPORT,
+	CONTENT_F_TIME,
 	CONTENT_FIELDS
 };
 
@@ -128,7 +132,7 @@ struct content {
 	struct bytes head;	  /* KEYLOG_GOSSIP_LEN bytes, or empty */
 	uint64_t profile_version; /* 0 if there is no profile */
 	uint8_t profile_key[CONTENT_PROFILE_KEY_LEN];
-	uint64_t group, version, identity;
+	uint64_t group, version, identity, lamport, time_ms;
 	struct bytes picture, hash, table_key, recipient;
 	struct {
 		uint32_t outcome; /* 0 if the field is absent */

@@ -149,6 +149,11 @@ uint64_t delivery_server_time_ms(const struct delivery_engine *eng)
 		       0;
 }
 
+uint32_t delivery_epoch(const struct delivery_engine *eng)
+{
+	return eng->meta.epoch;
+}
+
 uint64_t delivery_lamport(const struct delivery_engine *eng)
 {
 	return eng->meta.lamport;
@@ -403,7 +408,7 @@ static void build_hello(struct delivery_engine *eng)
 	wire_set(w, W_WINDOW, eng->cfg.window ? eng->cfg.window : DELIVERY_WINDOW);
 	if (eng->meta.has_cursor) {
 		wire_set(w, W_EPOCH, eng->meta.epoch);
-		wire_set(w, W_CURSOR, eng->meta.cursor);
+		wire_set(w, W_CURSOR, inbox_to_server(eng, eng->meta.cursor));
 	}
 }
 

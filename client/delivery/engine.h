@@ -29,6 +29,8 @@
  * - A destination that does not accept messages delays no other by more than DELIVERY_OVERDUE_MS.
  * - Inbox records are delivered to the application once and in order. They are acknowledged
  *   only after the store has synced them.
+ * - Inbox numbers never repeat. If a restore rewinds the inbox, the engine adds a constant to the
+ *   server's numbers from then on.
  * - The Lamport clock exceeds every timestamp received. It is sent in the `seen` field. */
 #ifndef QUIPU_CLIENT_DELIVERY_ENGINE_H
 #define QUIPU_CLIENT_DELIVERY_ENGINE_H
@@ -103,6 +105,7 @@ struct delivery_event {
 	enum delivery_state state;
 	const char *reason;
 	const struct client_record *record;
+	struct bytes seal; /* of a group's notice, if the server has sent one */
 	const struct client_settled *settled;
 	uint64_t from, to;
 	bool long_absence; /* retention has caused the gap, and not one record's own TTL */
@@ -248,6 +251,8 @@ size_t delivery_outbox_unblocked(const struct delivery_engine *eng);
 uint64_t delivery_cursor(
 	const struct delivery_engine *eng); /* number of the last inbox record processed */
 uint64_t delivery_lamport(const struct delivery_engine *eng);
+/* Returns the cluster epoch that the gateway has last reported, without a proof, or 0. */
+uint32_t delivery_epoch(const struct delivery_engine *eng);
 /* Estimates the server's Unix time without the local wall clock. Returns 0 until connected. */
 uint64_t delivery_server_time_ms(const struct delivery_engine *eng);
 uint64_t delivery_inbox_end(

@@ -85,12 +85,16 @@ bool outbox_next(struct delivery_engine *eng);
 void outbox_on_ack(struct delivery_engine *eng, const struct wire *w);
 /* Returns true if the error frame refers to an outgoing message. */
 bool outbox_on_error(struct delivery_engine *eng, const struct wire *w);
+/* Makes the cipher encrypt each message again. Call it while none is in flight. */
+void outbox_discard_envelopes(struct delivery_engine *eng);
 void outbox_disconnected(struct delivery_engine *eng);
 size_t outbox_in_flight(const struct delivery_engine *eng);
 uint64_t outbox_deadline(const struct delivery_engine *eng);
 void outbox_tick(struct delivery_engine *eng);
 
 void inbox_open(struct delivery_engine *eng);
+/* Converts an inbox number of this device to the server's. */
+uint64_t inbox_to_server(const struct delivery_engine *eng, uint64_t n);
 bool inbox_is_fetching(const struct delivery_engine *eng);
 uint64_t inbox_deadline_us(const struct delivery_engine *eng);
 void inbox_on_welcome(struct delivery_engine *eng, const struct wire *w);

@@ -5,6 +5,7 @@
  * as a gap. After half a window of records or DELIVERY_RECV_DELAY_MS, the store is synced and the
  * cursor is acknowledged with a recv frame. */
 #include "base/alloc.h"
+#include "base/minmax.h"
 #include "base/proto/message_class.h"
 #include "client/delivery/engine_impl.h"
 
@@ -49,11 +50,23 @@ uint64_t delivery_inbox_end(const struct delivery_engine *eng)
 	return eng->inbox->end;
 }
 
+uint64_t inbox_to_server(const struct delivery_engine *eng, uint64_t n)
+{
+	return n - min_u64(n, eng->meta.skipped);
+}
+
+/* Reads an inbox number of the server. 0 means that there is none. */
+static uint64_t read_number(const struct delivery_engine *eng, const struct wire *w,
+			    enum wire_field field)
+{
+	return wire_u(w, field) ? min_u64(wire_u(w, field) + eng->meta.skipped, WIRE_U_MAX) : 0;
+}
+
 static void decode_record(const struct delivery_engine *eng, const struct wire *w,
 			  struct client_record *r)
 {
 	memset(r, 0, sizeof *r);
-	r->n = wire_u(w, W_N);
+	r->n = read_number(eng, w, W_N);
 	r->from = wire_u(w, W_FROM);
 	r->seq = wire_u(w, W_SEQ);
 	r->lamport = wire_u(w, W_LAMPORT);
@@ -112,9 +125,8 @@ void inbox_on_welcome(struct delivery_engine *eng, const struct wire *w)
 	struct delivery_inbox *in = eng->inbox;
 	struct wire_bytes reason = w->b[W_REASON];
 	bool resumed = wire_u(w, W_RESUMED);
-	uint64_t oldest = wire_u(w, W_TRUNCATED);
+	uint64_t oldest;
 
-	in->end = wire_u(w, W_N);
 	if (wire_u(w, W_WINDOW))
 		in->window = (uint32_t)w->u[W_WINDOW];
 	if (!resumed && wire_has(w, W_REASON) && reason.n == 8 &&
@@ -132,8 +144,14 @@ void inbox_on_welcome(struct delivery_engine *eng, const struct wire *w)
 		 * server's cursor. Stored records remain, and unsettled messages keep their
 		 * sequence numbers. */
 		in->start_pending = !wire_has(w, W_CURSOR);
-		eng->meta.cursor = wire_u(w, W_CURSOR);
+		eng->meta.cursor = max_u64(eng->meta.cursor, wire_u(w, W_CURSOR));
+		eng->meta.skipped = eng->meta.cursor - wire_u(w, W_CURSOR);
 	}
+	in->end = read_number(eng, w, W_N);
+	oldest = read_number(eng, w, W_TRUNCATED);
+	/* The envelopes may be for devices and group states that the server has lost. */
+	if (eng->meta.epoch && eng->meta.epoch != wire_u(w, W_EPOCH))
+		outbox_discard_envelopes(eng);
 	if (!resumed || eng->meta.epoch != wire_u(w, W_EPOCH) || !eng->meta.has_cursor) {
 		eng->meta.epoch = (uint32_t)wire_u(w, W_EPOCH);
 		/* If the server gave no cursor, there is none to store yet. */
@@ -235,6 +253,8 @@ void inbox_on_deliver(struct delivery_engine *eng, const struct wire *w)
 	decode_record(eng, w, &r);
 	if (r.n == 0)
 		return;
+	if (wire_has(w, W_SEAL))
+		ev.seal = bytes_of(w->b[W_SEAL].p, w->b[W_SEAL].n);
 	if (in->start_pending) {
 		in->start_pending = false;
 		eng->meta.has_cursor = true;
@@ -309,7 +329,7 @@ bool inbox_next(struct delivery_engine *eng)
 		in->ack_due_us = 0;
 		in->acked = eng->meta.cursor;
 		wire_start(w, WIRE_RECV);
-		wire_set(w, W_CURSOR, eng->meta.cursor);
+		wire_set(w, W_CURSOR, inbox_to_server(eng, eng->meta.cursor));
 		return true;
 	}
 	for (i = 0; i < in->n_fetch && !eng->closing && !eng->draining; i++) {
@@ -322,7 +342,9 @@ bool inbox_next(struct delivery_engine *eng)
 		wire_start(w, WIRE_SYNC);
 		wire_set(w, W_ID, f->id);
 		wire_set(w, W_LIMIT, f->limit);
-		wire_set(w, f->before ? W_BEFORE : W_CURSOR, f->before ? f->before : f->cursor);
+		wire_set(w, f->before ? W_BEFORE : W_CURSOR,
+			 f->before ? max_u64(inbox_to_server(eng, f->before), 1) :
+				     inbox_to_server(eng, f->cursor));
 		return true;
 	}
 	return false;
@@ -405,7 +427,7 @@ void inbox_on_page(struct delivery_engine *eng, const struct wire *w)
 	delivery_observe_timestamps(eng, max_lamport, max_stamp);
 	ev.records = recs;
 	ev.n_records = n;
-	ev.next = wire_u(w, W_NEXT);
+	ev.next = read_number(eng, w, W_NEXT);
 	ev.complete = wire_u(w, W_COMPLETE);
 	delivery_emit(eng, &ev);
 	free(item);

@@ -661,6 +661,19 @@ static bool requeue_for_encryption(struct delivery_engine *eng, struct outbox_it
 	return true;
 }
 
+void outbox_discard_envelopes(struct delivery_engine *eng)
+{
+	MAP_FOREACH(slot, &eng->outbox->by_seq) {
+		struct outbox_item *item = slot->val;
+
+		if (!item->e.envelope.body.data)
+			continue;
+		client_out_envelope_release(&item->e.envelope);
+		outbox_requeue(eng->outbox, item);
+		outbox_store(eng, item);
+	}
+}
+
 /* The recipient has the message that the void was to replace. The copy for this account's other
  * devices may still be missing, and only a retry of the message itself adds it. */
 static void on_void_conflict(struct delivery_engine *eng, struct outbox_item *item)

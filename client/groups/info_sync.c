@@ -558,6 +558,8 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 		group_info_delete(q, ev->account);
 	if (ev->type == SESSIONS_EV_GROUP_DENIED)
 		on_denied(q, ev->account);
+	if (ev->type == SESSIONS_EV_RESTORED)
+		on_gap(q);
 	if (ev->type == SESSIONS_EV_GROUP_REJECTED)
 		db_value_put(q->db, DB_VALUE_GROUP_DRAFT, ev->account, NULL, 0);
 }

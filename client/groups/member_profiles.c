@@ -217,11 +217,11 @@ static void introduce_targets(struct quipu *q, const struct groupstate *s, struc
 	prim_wipe(&k, sizeof k);
 }
 
-/* Loading the table drops the entries of former members. */
+/* Loading the table drops the entries of former members. For a restart, `c` may be NULL. */
 static void update_table(struct quipu *q, const struct groupstate *s, const struct groupchange *c,
 			 bool restart)
 {
-	bool introduces = groupchange_admits(c) && sessions_change_is_own(q->sessions, c) &&
+	bool introduces = c && groupchange_admits(c) && sessions_change_is_own(q->sessions, c) &&
 			  c->device == q->device && !s->departed;
 	struct table *t;
 	bool stored;
@@ -596,9 +596,25 @@ static void on_consent(struct quipu *q, uint64_t conversation)
 	runtime_wake(q);
 }
 
+/* The server may have lost entries, and reuses their positions. */
+static void restart_tables(struct quipu *q)
+{
+	const struct group_table *groups = group_table(q);
+
+	for (size_t i = 0; i < groups->n; i++) {
+		const struct groupstate *s = sessions_group_state(q->sessions,
+								  groups->items[i]->id);
+
+		if (s)
+			update_table(q, s, NULL, true);
+	}
+}
+
 static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 {
-	if (ev->type == SESSIONS_EV_STATE_KEY)
+	if (ev->type == SESSIONS_EV_RESTORED)
+		restart_tables(q);
+	if (ev->type == SESSIONS_EV_STATE_KEY || ev->type == SESSIONS_EV_RESTORED)
 		group_table_check_profiles(q);
 }
 

@@ -20,7 +20,8 @@
  * that message. The sender's state is therefore kept until the other device is removed.
  *
  * A device that was away for longer than the server retains messages finds a gap in its inbox. It
- * then asks the other devices for a transfer of what has happened since its last record. */
+ * then asks the other devices for a transfer of what has happened since its last record. After a
+ * restore of the server it does the same, from the time of the backup. */
 #include "base/alloc.h"
 #include "base/backoff.h"
 #include "base/minmax.h"
@@ -504,19 +505,25 @@ int quipu_send_history(struct quipu *q, uint32_t device, struct quipu_error *err
 
 /* ---- Filling gaps ------------------------------------------------------------------------ */
 
+static void schedule_query(struct quipu *q, uint64_t since_ms)
+{
+	uint8_t since[8];
+
+	if (load_senders(q)->query_due)
+		return;
+	put_be64(since, since_ms);
+	db_value_put(q->db, DB_VALUE_HISTORY_TRANSFER, QUERY_ID, since, sizeof since);
+	q->history_transfer->query_due = true;
+}
+
 static void on_gap(struct quipu *q)
 {
 	uint64_t last_ms = db_scalar(q->db,
 				     "SELECT time_ms FROM messages WHERE inbox <> 0 AND lane <> ?"
 				     " ORDER BY id DESC",
 				     "u", LANE_GAP);
-	uint8_t since[8];
 
-	if (load_senders(q)->query_due)
-		return;
-	put_be64(since, last_ms - min_u64(last_ms, QUERY_MARGIN_MS));
-	db_value_put(q->db, DB_VALUE_HISTORY_TRANSFER, QUERY_ID, since, sizeof since);
-	q->history_transfer->query_due = true;
+	schedule_query(q, last_ms - min_u64(last_ms, QUERY_MARGIN_MS));
 }
 
 /* A device that has just been linked must receive the whole history. */
@@ -718,6 +725,8 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 {
 	if (ev->type == SESSIONS_EV_STATE_UNREADABLE)
 		repeat_query(q);
+	else if (ev->type == SESSIONS_EV_RESTORED)
+		schedule_query(q, ev->time_ms);
 }
 
 static void on_poll(struct quipu *q)

@@ -213,9 +213,14 @@ void runtime_token_rejected(struct quipu *q, const char *token)
 
 bool runtime_stop_if_removed(struct quipu *q, unsigned status, const char *problem)
 {
-	if (status != 403 || strcmp(problem, "device-removed") != 0)
+	if (status == 403 && strcmp(problem, "device-removed") == 0)
+		credentials_stop(q, "device-removed");
+	/* A linked device waits until the primary device has added it again. */
+	else if (strcmp(problem, "device-lost") == 0 && q->sessions &&
+		 sessions_is_primary(q->sessions))
+		credentials_stop(q, "device-unknown");
+	else
 		return false;
-	credentials_stop(q, "device-removed");
 	return true;
 }
 

@@ -19,6 +19,8 @@ void dispatch_delivery_event(void *arg, const struct delivery_event *ev)
 		sessions_on_group_notice(q->sessions, r->group, r->body.data, r->body.len);
 	else if (r && r->cls == CLASS_EVENT)
 		sessions_refresh(q->sessions);
+	if (r && r->cls == CLASS_EVENT && r->group && ev->seal.len)
+		sessions_on_group_seal(q->sessions, r->group, r->body, ev->seal);
 	ops_on_delivery(q, ev);
 	q->runtime->depth--;
 	runtime_wake(q);
@@ -61,7 +63,7 @@ static void report_security(struct quipu *q, const struct sessions_event *ev, co
 	runtime_fail(&error, QUIPU_ERR_VERIFY, name, "%s%s%s%s", text, ev->reason ? " (" : "",
 		     ev->reason ? ev->reason : "", ev->reason ? ")" : "");
 	if (ev->type == SESSIONS_EV_IDENTITY || ev->type == SESSIONS_EV_ALARM ||
-	    ev->type == SESSIONS_EV_GROUP_CONFLICT)
+	    ev->type == SESSIONS_EV_GROUP_CONFLICT || ev->type == SESSIONS_EV_RESTORED)
 		security_store(q, ev->account, &error);
 	else
 		runtime_emit(q, &(struct quipu_event){ .type = QUIPU_EVENT_SECURITY,
@@ -97,6 +99,9 @@ static void on_sessions_event(void *arg, const struct sessions_event *ev)
 						 "reports a different history of a group. Either "
 						 "the server shows the members different "
 						 "histories, or this report is false" },
+		[SESSIONS_EV_RESTORED] = { "server-restored",
+					   "the server reports that it was restored from a backup. "
+					   "This device sends again what was lost" },
 		[SESSIONS_EV_UNLISTED] = { "not-linked",
 					   "this device is not linked to its account, so it "
 					   "cannot send or read encrypted messages" },

@@ -12,7 +12,7 @@
 	(1ull << KEYSTORE_PEER | 1ull << KEYSTORE_GROUP | 1ull << KEYSTORE_GROUP_EPOCHS |    \
 	 1ull << KEYSTORE_KEY_LOG | 1ull << KEYSTORE_UPLOAD | 1ull << KEYSTORE_INVITATION |  \
 	 1ull << KEYSTORE_ACCOUNT_STATE | 1ull << KEYSTORE_GOSSIP | 1ull << KEYSTORE_LABEL | \
-	 1ull << KEYSTORE_FORMER_IDENTITIES)
+	 1ull << KEYSTORE_FORMER_IDENTITIES | 1ull << KEYSTORE_SEALED_CHANGE)
 
 int runtime_check_replaceable(struct quipu *q, struct quipu_error *error)
 {

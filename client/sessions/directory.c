@@ -2,6 +2,7 @@
 #include "base/cluster/slot.h"
 #include "base/codec/base64.h"
 #include "base/codec/json_writer.h"
+#include "base/proto/group_change.h"
 #include "client/sessions/directory.h"
 #include "client/store/store.h"
 
@@ -44,6 +45,17 @@ void directory_encode_change(struct buf *body, const struct buf *change, uint64_
 	struct json_writer w = json_writer_open(body);
 
 	json_put_base64url(&w, "change", change->data, change->len);
+	json_put_u64(&w, "seen", seen);
+	json_writer_close(&w);
+}
+
+void directory_encode_replay(struct buf *body, struct bytes change, const uint8_t *seal,
+			     uint64_t seen)
+{
+	struct json_writer w = json_writer_open(body);
+
+	json_put_base64url(&w, "change", change.data, change.len);
+	json_put_base64url(&w, "seal", seal, GROUPCHANGE_SEAL_LEN);
 	json_put_u64(&w, "seen", seen);
 	json_writer_close(&w);
 }
@@ -120,6 +132,27 @@ int directory_parse_last_change(const char *json, size_t n, uint32_t *epoch,
 	return valid ? 0 : ERR_FORMAT;
 }
 
+int directory_parse_seals(struct bytes json, const char *field, struct buf *seals)
+{
+	json_t *o = json_loadb((const char *)json.data, json.len, JSON_REJECT_DUPLICATES, NULL);
+	bool valid = parse_base64(json_object_get(o, field), seals) && seals->len;
+
+	json_decref(o);
+	return valid ? 0 : ERR_FORMAT;
+}
+
+int directory_parse_replay(struct bytes json, uint32_t *epoch, bool *blocked)
+{
+	json_t *o = json_loadb((const char *)json.data, json.len, JSON_REJECT_DUPLICATES, NULL);
+	const json_t *v = json_object_get(o, "gepoch");
+	json_int_t number = json_is_integer(v) ? json_integer_value(v) : -1;
+
+	*epoch = (uint32_t)number;
+	*blocked = json_is_true(json_object_get(o, "blocked"));
+	json_decref(o);
+	return number >= 0 && number <= UINT32_MAX ? 0 : ERR_FORMAT;
+}
+
 static bool parse_head(const json_t *o, struct directory_search *s)
 {
 	const json_t *head = json_object_get(o, "head"), *v;
@@ -137,6 +170,7 @@ static bool parse_head(const json_t *o, struct directory_search *s)
 		buf_put(&s->head, json_string_value(head), json_string_length(head));
 		memcpy(s->key, b.data, sizeof s->key);
 		s->shards = (uint32_t)shards;
+		s->lost_since_ms = (uint64_t)json_integer_value(json_object_get(o, "lost_since"));
 		s->quorum = (uint8_t)quorum;
 	}
 	buf_clear(&b);

@@ -27,6 +27,13 @@ void directory_encode_change(struct buf *body, const struct buf *change, uint64_
 int directory_parse_change(const void *json, size_t n,
 			   void (*item)(void *arg, const void *p, size_t n), void *arg);
 
+/* Encode the body of POST /v1/groups/{group}/replay, and parse its response. */
+void directory_encode_replay(struct buf *body, struct bytes change, const uint8_t *seal,
+			     uint64_t seen);
+int directory_parse_replay(struct bytes json, uint32_t *epoch, bool *blocked);
+/* Parses the field of a response that has the seals of its group changes. */
+int directory_parse_seals(struct bytes json, const char *field, struct buf *seals);
+
 /* Parses the epoch and hash of the group's latest change from a conflict response. */
 int directory_parse_last_change(const char *json, size_t n, uint32_t *epoch,
 				uint8_t hash[SHA256_LEN]);
@@ -45,7 +52,8 @@ struct directory_search {
 	struct buf proof;
 	struct buf head; /* the signed tree head; without it, the remaining fields are zeros */
 	uint8_t key[32]; /* the log's public key */
-	uint8_t signature[64]; /* over the request's nonce */
+	uint8_t signature[64];	/* over the request's nonce */
+	uint64_t lost_since_ms; /* after a restore; 0 if unknown */
 	uint32_t shards;
 	uint8_t quorum;
 	struct buf witnesses; /* their verifier keys, each with a varint length */

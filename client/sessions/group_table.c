@@ -65,6 +65,24 @@ void groups_request_changes(struct sessions_group *g)
 	g->tries = 0;
 }
 
+void groups_set_behind(struct session_manager *m, struct sessions_group *g, bool behind)
+{
+	if (g->behind != behind)
+		sessions_row_put(m, KEYSTORE_GROUP_EPOCHS, g->group, GROUP_ROW_BEHIND, "\1",
+				 behind);
+	g->behind = behind;
+}
+
+void groups_start_replay(struct session_manager *m, struct sessions_group *g)
+{
+	g->replay.wanted = true;
+	g->replay.epoch = 0;
+	groups_set_behind(m, g, true);
+	groups_request_changes(g);
+	in_flight_outdate(m, CALL_GET_GROUP_CHANGES, g->group);
+	in_flight_outdate(m, CALL_REPLAY_GROUP_CHANGE, g->group);
+}
+
 void groups_start_fetch(struct session_manager *m, struct sessions_group *g, bool *fetching)
 {
 	if (g->not_found || g->invalid_history || !groupstate_role(&g->state, m->cfg.account) ||

@@ -82,6 +82,13 @@ struct group_upkeep {
 	uint32_t rekey_epoch, rekey_list_epoch;
 };
 
+/* See groups/replay.h. Nothing is stored, because `behind` restarts a replay. */
+struct group_replay {
+	bool wanted;
+	uint32_t epoch;		/* of the change to offer next; 0 for the latest one */
+	uint32_t refused_epoch; /* in which the server has last refused a message */
+};
+
 /* Pages of a history that have been fetched, and wait to be verified with the following ones. */
 struct held_changes {
 	struct buf changes; /* each one preceded by its length */
@@ -112,6 +119,7 @@ struct sessions_group {
 	uint64_t recheck_us; /* time of the next delayed fetch, or 0 */
 	uint64_t checked_n;  /* a complete fetch began after this inbox number was deferred */
 	struct held_changes held;
+	struct group_replay replay;
 	struct group_pointers pointers;
 	unsigned tries;	   /* failed HTTP requests */
 	uint64_t retry_us; /* end of the backoff after a failed request */
@@ -135,6 +143,9 @@ bool groups_list_is_withheld(const struct session_manager *m, const struct sessi
 /* Returns the origin to which the group's requests and lookups are charged. */
 enum origin groups_origin(const struct session_manager *m, const struct sessions_group *g);
 void groups_request_changes(struct sessions_group *g);
+void groups_set_behind(struct session_manager *m, struct sessions_group *g, bool behind);
+/* Requests a fetch, and before it a replay (groups/replay.h). */
+void groups_start_replay(struct session_manager *m, struct sessions_group *g);
 /* Starts a fetch and sets *fetching, unless the fetch that set it is still in progress. Does
  * nothing if the server would refuse. Sends fail in that case, and otherwise wait for the fetch. */
 void groups_start_fetch(struct session_manager *m, struct sessions_group *g, bool *fetching);

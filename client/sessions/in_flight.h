@@ -15,15 +15,16 @@ enum sessions_call {
 	CALL_COUNT_PREKEYS,
 	CALL_GET_GROUP_CHANGES,
 	CALL_POST_GROUP_CHANGE,
-	CALL_GET_GROUP_BODY
+	CALL_GET_GROUP_BODY,
+	CALL_REPLAY_GROUP_CHANGE
 };
 
 struct sessions_request {
 	enum sessions_call call; /* CALL_NONE unless it is in flight */
 	uint64_t account;	 /* the account or group that it concerns */
 	uint32_t last;		 /* last prekey ID, or list epoch, being published */
-	uint32_t group_epoch;	 /* after which a fetch of changes starts */
-	unsigned devices;	 /* bit mask of the devices in a prekey claim */
+	uint32_t group_epoch;	 /* after which a fetch starts, or of a replayed change */
+	unsigned devices;	 /* bit mask of those in a prekey claim, or that a list keeps */
 	bool is_upkeep;		 /* a group change is not the pending one (groups/upkeep.h) */
 	bool retry;		 /* the previous request for this account or group failed */
 	/* The same data was requested again after the request was sent. The response may predate

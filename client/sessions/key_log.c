@@ -8,6 +8,7 @@
 #include "client/sessions/key_log.h"
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
+#include "client/sessions/restore.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -90,15 +91,21 @@ static void collect_label_row(void *rows, const struct client_row *row)
 			sizeof *row);
 }
 
-void key_log_reset(struct session_manager *m)
+static void delete_labels(struct session_manager *m)
 {
-	struct key_log_row row = { .reset_s = sessions_now_ms(m) / 1000 };
 	struct buf rows = BUF_INIT;
 
 	key_rows_each(&m->rows, collect_label_row, &rows);
 	for (size_t at = 0; at < rows.len; at += sizeof(struct client_row))
 		sessions_write_row(m, (const void *)(rows.data + at));
 	buf_release(&rows);
+}
+
+void key_log_reset(struct session_manager *m)
+{
+	struct key_log_row row = { .reset_s = sessions_now_ms(m) / 1000 };
+
+	delete_labels(m);
 	memcpy(row.former_key, m->log->row.pinned ? m->log->row.key : m->log->row.former_key,
 	       sizeof row.former_key);
 	m->log->row = row;
@@ -113,6 +120,18 @@ const struct keylog_head *key_log_head(const struct session_manager *m, const ui
 {
 	*key = m->log->row.key;
 	return m->log->row.pinned ? &m->log->head : NULL;
+}
+
+bool key_log_expects_restore(const struct session_manager *m)
+{
+	return m->log->row.pinned && m->engine && delivery_epoch(m->engine) > m->log->head.epoch;
+}
+
+bool key_log_follows_restore(const struct session_manager *m)
+{
+	uint64_t restored_s = m->log->row.restored_s;
+
+	return restored_s && sessions_now_ms(m) / 1000 < restored_s + RESET_GRACE_S;
 }
 
 /* Compares the shards that the IDs mapped to when the cluster was created. Resharding may have
@@ -284,6 +303,41 @@ bool key_log_import(struct session_manager *m, const struct linking_grant *g)
 	return true;
 }
 
+/* ---- Restores ---------------------------------------------------------------------------- */
+
+/* The pinned keys and witnesses stay. So does the key for phone numbers, because under another one
+ * a number has a label that its owner does not monitor. */
+static void follow_restore(struct session_manager *m, const struct keylog_head *head,
+			   const struct directory_search *response)
+{
+	struct keylog_label_state number_key = load_label(m, number_key_label);
+	struct key_log_row *row = &m->log->row;
+
+	delete_labels(m);
+	number_key.since = number_key.checked = 0;
+	if (number_key.versions)
+		store_label(m, &number_key_label, make_label_row(&number_key_label, &number_key));
+	memmove(row->former_epochs + 1, row->former_epochs,
+		sizeof row->former_epochs - sizeof *row->former_epochs);
+	row->former_epochs[0] = m->log->head.epoch;
+	row->n_former += row->n_former < KEY_LOG_FORMER_EPOCHS;
+	row->restored_s = sessions_now_ms(m) / 1000;
+	m->log->generation++;
+	m->log->reuse_until_us = 0;
+	pin_head(m, head, response);
+	restore_begin(m, response->lost_since_ms);
+}
+
+/* Messages from before a restore have heads of a log that is gone. The head of an epoch that this
+ * device has never seen is not excused, because that epoch may have existed only for its sender. */
+static bool predates_restore(const struct session_manager *m, const struct keylog_head *head)
+{
+	for (uint32_t i = 0; i < m->log->row.n_former; i++)
+		if (head->epoch == m->log->row.former_epochs[i])
+			return key_log_follows_restore(m);
+	return false;
+}
+
 /* ---- Gossip ------------------------------------------------------------------------------ */
 
 void key_log_attach_head(const struct session_manager *m, struct content *c)
@@ -319,11 +373,11 @@ static void report_other_log(struct session_manager *m, struct sessions_peer *pe
 	sessions_emit(m, SESSIONS_EV_ALARM, peer->account, reason);
 }
 
-/* After a restore from a backup, a peer with an epoch that this device never saw must reset. */
+/* A peer in an earlier epoch has yet to follow a restore, and will then see this log. */
 static void mark_forked(struct session_manager *m, struct sessions_peer *peer,
 			const struct keylog_head *head)
 {
-	if (head->epoch < m->log->row.first_epoch) {
+	if (head->epoch < m->log->head.epoch) {
 		report_other_log(m, peer,
 				 "this contact sees a key log that the server has replaced; either "
 				 "the server was restored from a backup, or it is dishonest");
@@ -355,16 +409,18 @@ bool key_log_on_gossip(struct session_manager *m, struct sessions_peer *peer,
 	keylog_gossip_get(&head, gossip);
 	if (!m->log->row.pinned || !head.size || same_tree(&head, &m->log->head) ||
 	    peer->flags & PEER_FLAG_FORKED ||
-	    !memcmp(head.root, peer->gossip_root, sizeof head.root) || predates_reset(m, &head))
+	    !memcmp(head.root, peer->gossip_root, sizeof head.root) || predates_reset(m, &head) ||
+	    predates_restore(m, &head))
 		return false;
 	if (head.size > KEYLOG_SIZE_MAX || !keylog_head_is_signed(&head, m->log->row.key)) {
 		/* Any device can invent such a head. */
 		report_other_log(m, peer,
 				 "this contact claims to see a key log with another signing key; "
 				 "either the contact or the server is dishonest");
-	} else if (head.size == m->log->head.size) {
+	} else if (head.size == m->log->head.size && head.epoch <= m->log->head.epoch) {
 		mark_forked(m, peer, &head);
-	} else if (!read_gossip(m, peer, &pending) || pending.size < head.size) {
+	} else if (!read_gossip(m, peer, &pending) || pending.epoch < head.epoch ||
+		   (pending.epoch == head.epoch && pending.size < head.size)) {
 		/* The row keeps the server from stalling the check until the process exits. */
 		sessions_row_put(m, KEYSTORE_GOSSIP, peer->account, 0, gossip, KEYLOG_GOSSIP_LEN);
 		peer->has_gossip = true;
@@ -414,7 +470,9 @@ uint32_t key_log_own_epoch(const struct session_manager *m)
 		return 0;
 	if (m->own->primary)
 		return m->own->published_epoch;
-	return own_account && own_account->has_list ? own_account->list.epoch : 0;
+	return own_account && own_account->has_list && !(own_account->flags & PEER_FLAG_RESTORED) ?
+		       own_account->list.epoch :
+		       0;
 }
 
 void key_log_prepare(struct session_manager *m, struct key_log_search *s, struct keylog_label label,
@@ -425,7 +483,8 @@ void key_log_prepare(struct session_manager *m, struct key_log_search *s, struct
 						 .from = m->log->head.size,
 						 .first = first },
 				      .pinned = m->log->head,
-				      .reuse = clock_us(m->cfg.clock) < m->log->reuse_until_us,
+				      .reuse = clock_us(m->cfg.clock) < m->log->reuse_until_us &&
+					       !key_log_expects_restore(m),
 				      .nonce = 1 + rand_below(m->cfg.rand, KEYLOG_SIZE_MAX),
 				      .generation = m->log->generation };
 	if (keylog_label_account(&label) == m->cfg.account && !first)
@@ -441,9 +500,10 @@ void key_log_format_path(const struct key_log_search *s, char path[KEY_LOG_PATH_
 
 	snprintf(path, KEY_LOG_PATH_SIZE,
 		 "/v1/transparency/search?label=%s&from=%" PRIu64 "&peer=%" PRIu64 "&since=%" PRIu64
-		 "&checked=%" PRIu64 "&versions=%u&first=%u&reuse=%d&nonce=%" PRIu64,
+		 "&checked=%" PRIu64 "&versions=%u&first=%u&epoch=%u&reuse=%d&nonce=%" PRIu64,
 		 keylog_label_text(&q->label, label), q->from, q->peer, q->known.since,
-		 q->known.checked, q->known.versions, q->first, s->reuse, s->nonce);
+		 q->known.checked, q->known.versions, q->first, s->pinned.epoch, s->reuse,
+		 s->nonce);
 }
 
 static enum key_log_verdict refuse(enum key_log_verdict verdict, struct err *e, const char *reason)
@@ -514,11 +574,10 @@ static enum key_log_verdict read_head(const struct session_manager *m,
 	if (pin->pinned && memcmp(head->cluster, pin->cluster, sizeof pin->cluster) != 0)
 		return refuse(KEY_LOG_CONTRADICTED, e,
 			      "the server returned the key log of another cluster");
-	/* Witnesses treat each epoch as a log of its own, and so would cosign a fork in another.
-	 * Peers would take a fork in an earlier epoch for the log from before a restore. */
-	if (head->epoch < s->pinned.epoch || (pin->quorum && head->epoch != s->pinned.epoch))
+	/* Peers would take a fork in an earlier epoch for the log from before a restore. */
+	if (head->epoch < s->pinned.epoch)
 		return refuse(KEY_LOG_CONTRADICTED, e,
-			      "the key log was replaced, as by a restore from a backup");
+			      "the server returned a key log that a restore has replaced");
 	verdict = check_cosignatures(m, &note, response, e);
 	if (verdict == KEY_LOG_PROVEN &&
 	    !keylog_verify_nonce(response->signature, head, s->nonce, key))
@@ -598,6 +657,12 @@ static enum key_log_verdict verify_response(struct session_manager *m,
 
 	if (trust != KEY_LOG_PROVEN && trust != KEY_LOG_OUTDATED)
 		return trust;
+	if (m->log->row.pinned && head.epoch > s->pinned.epoch) {
+		if (trust != KEY_LOG_PROVEN)
+			return KEY_LOG_NOT_COSIGNED;
+		follow_restore(m, &head, response);
+		return refuse(KEY_LOG_SUPERSEDED, e, "the server was restored from a backup");
+	}
 	verdict = check_proof(s, &head, &response->proof, out, e);
 	if (verdict == KEY_LOG_PROVEN)
 		verdict = commit(m, s, &head, response, out, e);

@@ -3,7 +3,8 @@
  *
  * The first search pins the log's signing key and cluster, and the first one that names witnesses
  * pins those. A linked device starts from the pins of the primary device. Every later head must be
- * signed by them, and extend the pinned head. Searches may overlap. They perform no I/O themselves:
+ * signed by them, and either extend the pinned head or have a later cluster epoch, which is a
+ * restore (restore.h). Searches may overlap. They perform no I/O themselves:
  * send the request of key_log_format_path(), and pass a response with status 200 to
  * key_log_verify(). */
 #ifndef QUIPU_CLIENT_SESSIONS_KEY_LOG_H
@@ -15,7 +16,8 @@
 struct sessions_peer;
 
 #define KEY_LOG_COSIGNATURE_MAX_AGE_S 86400 /* by this device's clock */
-#define KEY_LOG_PATH_SIZE 256
+#define KEY_LOG_PATH_SIZE 280
+#define KEY_LOG_FORMER_EPOCHS 8
 
 void key_log_open(struct session_manager *m);
 void key_log_free(struct session_manager *m);
@@ -34,6 +36,10 @@ bool key_log_import(struct session_manager *m, const struct linking_grant *g);
 
 /* Returns the pinned head and sets *key to the log's public key, or returns NULL. */
 const struct keylog_head *key_log_head(const struct session_manager *m, const uint8_t **key);
+/* Returns true if the gateway reports a later cluster epoch than the pinned head has. */
+bool key_log_expects_restore(const struct session_manager *m);
+/* Returns true during the 30 days after this device has followed a restore. */
+bool key_log_follows_restore(const struct session_manager *m);
 /* Returns true if two accounts or groups are assumed to be in one shard. */
 bool key_log_same_shard(const struct session_manager *m, uint64_t a, uint64_t b);
 
@@ -66,7 +72,7 @@ enum key_log_verdict {
 	KEY_LOG_OUTDATED,     /* proven, but by a replayed head or with old cosignatures */
 	KEY_LOG_SUPERSEDED,   /* another search has finished first; repeat this one */
 	KEY_LOG_MALFORMED,    /* this and the next one prove nothing, not even an attack */
-	KEY_LOG_NOT_COSIGNED, /* by the pinned witnesses */
+	KEY_LOG_NOT_COSIGNED, /* by the pinned witnesses; for a restore, not recently */
 	KEY_LOG_CONTRADICTED, /* the response is forged, or contradicts an earlier one */
 };
 

@@ -73,6 +73,9 @@ enum sessions_event_type {
 	/* The account state was updated at `time_ms`, so read markers may have advanced. */
 	SESSIONS_EV_READ_MARKERS,
 	SESSIONS_EV_STATE_KEY, /* the state key was replaced, because a device was removed */
+	/* The server was restored from a backup, and may have lost what it had accepted since its
+	 * Unix time `time_ms` (restore.h). */
+	SESSIONS_EV_RESTORED,
 	SESSIONS_EV_FORGOTTEN, /* a stranger's keys are about to be discarded, to make room */
 	/* sessions_open() found a corrupt row, whose content `reason` describes. The row was
 	 * either restored from its spare copy or discarded (row_repair.c). */
@@ -318,6 +321,9 @@ bool sessions_is_revoking_invites(const struct session_manager *m);
  * n is 0 if the change is not included. */
 void sessions_on_group_notice(struct session_manager *m, uint64_t group, const void *change,
 			      size_t n);
+/* Follows the previous call if the notice has the server's seal (groups/replay.h). */
+void sessions_on_group_seal(struct session_manager *m, uint64_t group, struct bytes change,
+			    struct bytes seal);
 
 enum sessions_group_status {
 	SESSIONS_GROUP_CURRENT,	 /* no newer change is known to exist */
@@ -393,8 +399,11 @@ void sessions_read_peer(const struct vault *v, const struct client_row *row,
 			struct sessions_peer_info *out);
 
 /* Discards the pinned key log, so that the next one is trusted on first use. Call it only when the
- * user has reliably learned that the cluster was restored, or has other witnesses. */
+ * user has reliably learned that the cluster has another key for it, or other witnesses. */
 int sessions_key_log_reset(struct session_manager *m, struct err *e);
+
+/* Returns true from the first sign of a restore until 30 days after its proof. */
+bool sessions_is_after_restore(const struct session_manager *m);
 
 /* Accepts an account's current identity key. `verified` records whether the user compared
  * safety numbers. Returns ERR_NOT_FOUND if no key is known, or a store error. */

@@ -127,6 +127,10 @@ int peers_load_entry(struct session_manager *m, uint64_t account)
 		rv = decode_entry(peer, &b);
 	/* If the last key transparency check failed, repeat it before rejecting a send. */
 	peer->recheck_proof = true;
+	if (peer->flags & PEER_FLAG_RESTORED && !(peer->flags & PEER_FLAG_STRANGER)) {
+		peer->list_outdated = true;
+		peer->inbound.origin = ORIGIN_MEMBER;
+	}
 	buf_release(&b);
 	return rv;
 }

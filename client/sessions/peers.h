@@ -45,6 +45,7 @@ enum {
 	PEER_FLAG_STRANGER = 16,
 	PEER_FLAG_FOREIGN_LOG = 32, /* an alarm said that it sees a replaced or unsigned log */
 	PEER_FLAG_ERASED = 64,	    /* the key log has proven its erasure, first at proven_ms */
+	PEER_FLAG_RESTORED = 128,   /* since a restore, the key log has not had the pinned list */
 };
 
 #define PEER_REMOVALS_MAX (2 * DEVLIST_DEVICES_MAX)
@@ -121,6 +122,14 @@ static inline const uint8_t *peers_pin(const struct sessions_peer *peer)
 static inline bool peers_awaits_review(const struct sessions_peer *peer)
 {
 	return peer->flags & PEER_FLAG_VERIFIED && peer->flags & PEER_FLAG_CHANGED;
+}
+
+/* Returns true if messages must wait until the key log has the pinned list again. Those to an
+ * erased or unproven account fail instead. */
+static inline bool peers_awaits_replay(const struct sessions_peer *peer)
+{
+	return peer->flags & PEER_FLAG_RESTORED &&
+	       !(peer->flags & (PEER_FLAG_ERASED | PEER_FLAG_UNPROVEN));
 }
 
 /* Makes the engine pass the messages that wait for this peer to the cipher again. */

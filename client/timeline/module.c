@@ -103,6 +103,8 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 		   db_write(q->db)) {
 		resend_on_identity_change(q, ev->account);
 		identities_on_change(q, ev->account, ev->former_identity);
+	} else if (ev->type == SESSIONS_EV_RESTORED && db_write(q->db)) {
+		resend_on_restore(q, ev->time_ms);
 	} else if (ev->type == SESSIONS_EV_NEW_CONTACT && db_write(q->db)) {
 		identities_on_first_key(q, ev->account);
 	}

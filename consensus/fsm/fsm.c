@@ -26,6 +26,16 @@ uint32_t fsm_cluster_epoch(struct fsm *m)
 	return row ? get_u32(row) : 1;
 }
 
+struct restore_row fsm_last_restore(struct fsm *m)
+{
+	const void *row = row_get(m->store, SYSTEM_TABLE_META, "restore", 7, NULL);
+	struct restore_row restore = { 0 };
+
+	if (row)
+		memcpy(&restore, row, sizeof restore);
+	return restore;
+}
+
 static int apply_feature(struct fsm *m, const struct system_cmd *c)
 {
 	const uint8_t *row;

@@ -247,6 +247,16 @@ int fsm_query(struct fsm *m, const uint8_t *query, size_t len, struct fsm_result
 uint64_t fsm_node_table_epoch(struct fsm *m, uint64_t *bootstrap_nodes);
 /* Returns the cluster epoch (consensus/cluster/feature.h), given the metadata shard. */
 uint32_t fsm_cluster_epoch(struct fsm *m);
+
+/* The row "restore" in SYSTEM_TABLE_META, which a restore writes to every shard of its backup. */
+struct restore_row {
+	uint32_t epoch;	       /* the cluster epoch that it has started */
+	uint32_t backup_epoch; /* that of the backup */
+	uint64_t backup_ms;    /* the backup has all that was acknowledged before this Unix time */
+};
+
+/* Returns the shard's latest restore, or zeros. */
+struct restore_row fsm_last_restore(struct fsm *m);
 /* Returns the current shard count, or 0 unless `m` is an initialized metadata shard. */
 uint32_t fsm_shard_count(struct fsm *m);
 /* Returns true if all retention policies have been set, as they are after SYSTEM_CMD_INHERIT. */

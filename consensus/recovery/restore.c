@@ -7,6 +7,11 @@
 
 #include <string.h>
 
+/* Devices keep the Lamport timestamps of the lost records, so new ones must be higher. The epoch is
+ * a Unix time in seconds. No shard sustains this rate, and the highest epoch stays below the
+ * ceiling (decision 30). */
+#define LAMPORT_PER_EPOCH (1u << 19)
+
 uint32_t restore_epoch(uint32_t old, uint64_t wall_ms)
 {
 	return (uint32_t)min_u64(max_u64(old + 1ull, wall_ms / 1000), UINT32_MAX);
@@ -24,9 +29,14 @@ int restore_shard(struct disk *disk, const struct kv_ops *kv, void *kv_arg,
 		  const struct restore_config *config, struct snap_manifest *m, struct err *e)
 {
 	uint8_t epoch_row[8] = { 0 };
-	struct snap_put put = { SYSTEM_TABLE_META, 5, 8, "epoch", epoch_row };
+	const struct restore_row row = { config->epoch, config->backup_epoch, config->backup_ms };
+	const struct snap_put puts[] = { { SYSTEM_TABLE_META, 7, sizeof row, "restore", &row },
+					 { SYSTEM_TABLE_META, 5, 8, "epoch", epoch_row } };
 	struct buf conf = BUF_INIT;
-	struct snap_edit edit = { .drop = should_drop_row, .puts = &put, .n_puts = !m->shard };
+	struct snap_edit edit = { .drop = should_drop_row,
+				  .puts = puts,
+				  .n_puts = m->shard ? 1 : 2,
+				  .min_clock = (uint64_t)config->epoch * LAMPORT_PER_EPOCH };
 	struct snap_check *check;
 	bool done = false;
 	int rv;

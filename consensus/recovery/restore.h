@@ -26,6 +26,8 @@ struct restore_config {
 	const uint64_t *bootstrap_nodes; /* node IDs, at least one */
 	unsigned n_bootstrap_nodes;
 	uint32_t epoch; /* must exceed the backup's cluster epoch */
+	uint32_t backup_epoch;
+	uint64_t backup_ms; /* see struct restore_row */
 };
 
 /* Returns the cluster epoch that follows `old`: the Unix time in seconds, but at least old + 1. It

@@ -672,6 +672,11 @@ components:
             type: integer
             minimum: 0
             maximum: 9007199254740991
+          seal:
+            type: string
+            pattern: ^[A-Za-z0-9_-]*$
+            minLength: 22
+            maxLength: 22
         required:
         - t
         - n
@@ -1186,6 +1191,11 @@ components:
           type: integer
           minimum: 0
           maximum: 9007199254740991
+        seal:
+          type: string
+          pattern: ^[A-Za-z0-9_-]*$
+          minLength: 22
+          maxLength: 22
       required:
       - n
       - flags

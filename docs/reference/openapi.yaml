@@ -583,7 +583,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/accounts/me/lock:
@@ -646,7 +646,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/accounts/me/number:
@@ -710,7 +710,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-or-wrong-key-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-or-wrong-key-limited'
         '431':
           description: The request header is too large
   /v1/devices/link:
@@ -883,6 +883,13 @@ paths:
         schema:
           type: string
         example: YHzq1mVBTK2c0y1vS1n3Xw
+      - name: list
+        in: query
+        required: false
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
       - name: Quipu-Signature
         in: header
         required: false
@@ -921,7 +928,7 @@ paths:
         '404':
           $ref: '#/components/responses/not-found-limited'
         '409':
-          $ref: '#/components/responses/too-many-devices-limited'
+          $ref: '#/components/responses/list-epoch-or-too-many-devices-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
@@ -933,7 +940,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
     delete:
@@ -1029,7 +1036,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/devices/link/{link}/acceptance:
@@ -1144,7 +1151,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/account:
@@ -1224,7 +1231,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/devices/list:
@@ -1235,6 +1242,13 @@ paths:
       - token: []
       parameters:
       - name: replay
+        in: query
+        required: false
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
+      - name: keep
         in: query
         required: false
         schema:
@@ -1288,7 +1302,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/devices:
@@ -1358,7 +1372,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/keys:
@@ -1415,7 +1429,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/keys/count:
@@ -1452,7 +1466,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/keys/check:
@@ -1530,7 +1544,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/keys/{account}:
@@ -1612,7 +1626,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/keys/{account}/take:
@@ -1712,7 +1726,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/transparency/search:
@@ -1770,6 +1784,13 @@ paths:
           type: integer
           minimum: 0
           maximum: 4294967295
+      - name: epoch
+        in: query
+        required: false
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
       - name: reuse
         in: query
         required: false
@@ -1805,6 +1826,10 @@ paths:
                     items:
                       type: string
                       pattern: ^[A-Za-z0-9_-]*$
+                  lost_since:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
                   head:
                     type: string
                   signature:
@@ -1843,7 +1868,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-not-cosigned-or-unavailable-or-wrong-key-limited'
+          $ref: '#/components/responses/device-lost-or-draining-or-not-cosigned-or-unavailable-or-wrong-key-limited'
         '431':
           description: The request header is too large
   /v1/transparency/head:
@@ -2074,7 +2099,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/busy-or-disk-full-or-draining-or-mailbox-full-or-unavailable-limited'
+          $ref: '#/components/responses/busy-or-device-lost-or-disk-full-or-draining-or-mailbox-full-or-unavailable-limited'
         '431':
           description: The request header is too large
   /api/messages/{account}:
@@ -2143,7 +2168,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/busy-or-disk-full-or-draining-or-mailbox-full-or-unavailable-limited'
+          $ref: '#/components/responses/busy-or-device-lost-or-disk-full-or-draining-or-mailbox-full-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/messages/proof:
@@ -2200,7 +2225,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-not-signed-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-draining-or-not-signed-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/sync:
@@ -2265,7 +2290,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/sync/ack:
@@ -2313,7 +2338,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/audit/trust:
@@ -3155,7 +3180,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/groups/{group}:
@@ -3245,7 +3270,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/groups/{group}/changes:
@@ -3302,7 +3327,7 @@ paths:
         '404':
           $ref: '#/components/responses/not-found-or-unknown-recipient-limited'
         '409':
-          $ref: '#/components/responses/group-epoch-or-group-full-or-group-history-or-group-reserved-or-list-epoch-or-member-or-no-target-limited'
+          $ref: '#/components/responses/group-epoch-or-group-full-or-group-history-or-group-reserved-or-group-restoring-or-list-epoch-or-member-or-no-target-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
         '413':
@@ -3316,7 +3341,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-group-busy-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-group-busy-or-unavailable-limited'
         '431':
           description: The request header is too large
     get:
@@ -3363,6 +3388,9 @@ paths:
                     items:
                       type: string
                       pattern: ^[A-Za-z0-9_-]*$
+                  seals:
+                    type: string
+                    pattern: ^[A-Za-z0-9_-]*$
                   next:
                     type: integer
                     minimum: 0
@@ -3371,6 +3399,7 @@ paths:
                     type: boolean
                 required:
                 - changes
+                - seals
                 - next
                 - complete
         '400':
@@ -3390,7 +3419,93 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+  /v1/groups/{group}/replay:
+    post:
+      summary: Append a change again that a restore has lost
+      description: Repeating this request changes nothing if the group has the change.
+      operationId: postGroupsGroupReplay
+      security:
+      - token: []
+      parameters:
+      - name: group
+        in: path
+        required: true
+        schema:
+          type: string
+        example: 8d21c07be94f5a36
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                change:
+                  type: string
+                  pattern: ^[A-Za-z0-9_-]*$
+                seal:
+                  type: string
+                  pattern: ^[A-Za-z0-9_-]*$
+                seen:
+                  type: integer
+                  minimum: 0
+                  maximum: 9007199254740991
+              required:
+              - change
+              - seal
+            example:
+              change: pAEbgAAAAAAAAAECAg
+              seal: Rk9mS0x2cTN4WjhhYjJjZA
+              seen: 0
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  gepoch:
+                    type: integer
+                    minimum: 0
+                    maximum: 4294967295
+                  blocked:
+                    type: boolean
+                required:
+                - gepoch
+                - blocked
+        '400':
+          $ref: '#/components/responses/bad-request-or-clock-limited'
+        '401':
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
+        '403':
+          $ref: '#/components/responses/device-removed-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '409':
+          $ref: '#/components/responses/group-history-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '415':
+          $ref: '#/components/responses/media-type-limited'
+        '422':
+          $ref: '#/components/responses/signature-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-group-busy-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/groups/{group}/messages:
@@ -3453,7 +3568,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/busy-or-disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/busy-or-device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
     get:
@@ -3505,7 +3620,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/groups/{group}/profile-keys:
@@ -3570,7 +3685,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
     get:
@@ -3637,7 +3752,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/invitations:
@@ -3691,7 +3806,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/invitations/{group}:
@@ -3743,7 +3858,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
     delete:
@@ -3783,7 +3898,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/contacts/{account}:
@@ -3855,7 +3970,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
     delete:
@@ -3909,7 +4024,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/contacts:
@@ -3961,7 +4076,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
         '304':
@@ -4025,7 +4140,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
     get:
@@ -4069,7 +4184,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
         '304':
@@ -4179,7 +4294,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
     get:
@@ -4227,7 +4342,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
     delete:
@@ -4259,7 +4374,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/discovery/evaluate:
@@ -4331,7 +4446,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-or-wrong-key-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-or-wrong-key-limited'
         '431':
           description: The request header is too large
   /v1/discovery/{prefix}:
@@ -4386,7 +4501,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-or-wrong-key-limited'
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-or-wrong-key-limited'
         '431':
           description: The request header is too large
   /v1/calls/relay:
@@ -4441,7 +4556,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/profile:
@@ -4506,7 +4621,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
     get:
@@ -4558,7 +4673,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
         '304':
@@ -4622,7 +4737,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
         '304':
@@ -4694,7 +4809,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
     get:
@@ -4748,7 +4863,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
         '304':
@@ -4806,7 +4921,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/tokens:
@@ -4851,7 +4966,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/accounts/me:
@@ -4898,7 +5013,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/media:
@@ -5021,7 +5136,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/media/{media}:
@@ -5318,7 +5433,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/media/{media}/url:
@@ -5374,7 +5489,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/draining-or-unavailable-limited'
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/pictures:
@@ -5463,7 +5578,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal-limited'
         '503':
-          $ref: '#/components/responses/busy-or-disk-full-or-draining-or-unavailable-limited'
+          $ref: '#/components/responses/busy-or-device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/pictures/{picture}:
@@ -5632,10 +5747,11 @@ components:
               $ref: '#/components/examples/bad-request'
             subprotocol:
               $ref: '#/components/examples/subprotocol'
-    busy-or-disk-full-or-draining-or-mailbox-full-or-unavailable-limited:
-      description: '`busy`: The server is busy; `disk-full`: The cluster is out of disk space; `draining`:
-        The server is shutting down; `mailbox-full`: Mailbox is full; `unavailable`: The shard or
-        a required service is unavailable'
+    busy-or-device-lost-or-disk-full-or-draining-or-mailbox-full-or-unavailable-limited:
+      description: '`busy`: The server is busy; `device-lost`: The device was added after the backup
+        that was restored; `disk-full`: The cluster is out of disk space; `draining`: The server is
+        shutting down; `mailbox-full`: Mailbox is full; `unavailable`: The shard or a required service
+        is unavailable'
       headers:
         Retry-After:
           $ref: '#/components/headers/Retry-After'
@@ -5650,12 +5766,40 @@ components:
           examples:
             busy:
               $ref: '#/components/examples/busy'
+            device-lost:
+              $ref: '#/components/examples/device-lost'
             disk-full:
               $ref: '#/components/examples/disk-full'
             draining:
               $ref: '#/components/examples/draining'
             mailbox-full:
               $ref: '#/components/examples/mailbox-full'
+            unavailable:
+              $ref: '#/components/examples/unavailable'
+    busy-or-device-lost-or-disk-full-or-draining-or-unavailable-limited:
+      description: '`busy`: The server is busy; `device-lost`: The device was added after the backup
+        that was restored; `disk-full`: The cluster is out of disk space; `draining`: The server is
+        shutting down; `unavailable`: The shard or a required service is unavailable'
+      headers:
+        Retry-After:
+          $ref: '#/components/headers/Retry-After'
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            busy:
+              $ref: '#/components/examples/busy'
+            device-lost:
+              $ref: '#/components/examples/device-lost'
+            disk-full:
+              $ref: '#/components/examples/disk-full'
+            draining:
+              $ref: '#/components/examples/draining'
             unavailable:
               $ref: '#/components/examples/unavailable'
     busy-or-disk-full-or-draining-or-unavailable-limited:
@@ -5776,6 +5920,179 @@ components:
           examples:
             deleted:
               $ref: '#/components/examples/deleted'
+    device-lost-or-disk-full-or-draining-or-group-busy-or-unavailable-limited:
+      description: '`device-lost`: The device was added after the backup that was restored; `disk-full`:
+        The cluster is out of disk space; `draining`: The server is shutting down; `group-busy`: Earlier
+        group changes are still being delivered; `unavailable`: The shard or a required service is
+        unavailable'
+      headers:
+        Retry-After:
+          $ref: '#/components/headers/Retry-After'
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            device-lost:
+              $ref: '#/components/examples/device-lost'
+            disk-full:
+              $ref: '#/components/examples/disk-full'
+            draining:
+              $ref: '#/components/examples/draining'
+            group-busy:
+              $ref: '#/components/examples/group-busy'
+            unavailable:
+              $ref: '#/components/examples/unavailable'
+    device-lost-or-disk-full-or-draining-or-unavailable-limited:
+      description: '`device-lost`: The device was added after the backup that was restored; `disk-full`:
+        The cluster is out of disk space; `draining`: The server is shutting down; `unavailable`:
+        The shard or a required service is unavailable'
+      headers:
+        Retry-After:
+          $ref: '#/components/headers/Retry-After'
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            device-lost:
+              $ref: '#/components/examples/device-lost'
+            disk-full:
+              $ref: '#/components/examples/disk-full'
+            draining:
+              $ref: '#/components/examples/draining'
+            unavailable:
+              $ref: '#/components/examples/unavailable'
+    device-lost-or-disk-full-or-draining-or-unavailable-or-wrong-key-limited:
+      description: '`device-lost`: The device was added after the backup that was restored; `disk-full`:
+        The cluster is out of disk space; `draining`: The server is shutting down; `unavailable`:
+        The shard or a required service is unavailable; `wrong-key`: The server has a wrong key file'
+      headers:
+        Retry-After:
+          $ref: '#/components/headers/Retry-After'
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            device-lost:
+              $ref: '#/components/examples/device-lost'
+            disk-full:
+              $ref: '#/components/examples/disk-full'
+            draining:
+              $ref: '#/components/examples/draining'
+            unavailable:
+              $ref: '#/components/examples/unavailable'
+            wrong-key:
+              $ref: '#/components/examples/wrong-key'
+    device-lost-or-draining-or-not-cosigned-or-unavailable-or-wrong-key-limited:
+      description: '`device-lost`: The device was added after the backup that was restored; `draining`:
+        The server is shutting down; `not-cosigned`: The witnesses have not cosigned the key log;
+        `unavailable`: The shard or a required service is unavailable; `wrong-key`: The server has
+        a wrong key file'
+      headers:
+        Retry-After:
+          $ref: '#/components/headers/Retry-After'
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            device-lost:
+              $ref: '#/components/examples/device-lost'
+            draining:
+              $ref: '#/components/examples/draining'
+            not-cosigned:
+              $ref: '#/components/examples/not-cosigned'
+            unavailable:
+              $ref: '#/components/examples/unavailable'
+            wrong-key:
+              $ref: '#/components/examples/wrong-key'
+    device-lost-or-draining-or-not-signed-or-unavailable-limited:
+      description: '`device-lost`: The device was added after the backup that was restored; `draining`:
+        The server is shutting down; `not-signed`: No signed checkpoint exists yet; `unavailable`:
+        The shard or a required service is unavailable'
+      headers:
+        Retry-After:
+          $ref: '#/components/headers/Retry-After'
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            device-lost:
+              $ref: '#/components/examples/device-lost'
+            draining:
+              $ref: '#/components/examples/draining'
+            not-signed:
+              $ref: '#/components/examples/not-signed'
+            unavailable:
+              $ref: '#/components/examples/unavailable'
+    device-lost-or-draining-or-unavailable-limited:
+      description: '`device-lost`: The device was added after the backup that was restored; `draining`:
+        The server is shutting down; `unavailable`: The shard or a required service is unavailable'
+      headers:
+        Retry-After:
+          $ref: '#/components/headers/Retry-After'
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            device-lost:
+              $ref: '#/components/examples/device-lost'
+            draining:
+              $ref: '#/components/examples/draining'
+            unavailable:
+              $ref: '#/components/examples/unavailable'
+    device-lost-or-draining-or-unavailable-or-wrong-key-limited:
+      description: '`device-lost`: The device was added after the backup that was restored; `draining`:
+        The server is shutting down; `unavailable`: The shard or a required service is unavailable;
+        `wrong-key`: The server has a wrong key file'
+      headers:
+        Retry-After:
+          $ref: '#/components/headers/Retry-After'
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            device-lost:
+              $ref: '#/components/examples/device-lost'
+            draining:
+              $ref: '#/components/examples/draining'
+            unavailable:
+              $ref: '#/components/examples/unavailable'
+            wrong-key:
+              $ref: '#/components/examples/wrong-key'
     device-mismatch-or-gap-or-seq-conflict-or-settled-limited:
       description: '`device-mismatch`: The devices do not match the account''s device list; `gap`:
         The preceding send has not been stored yet; `seq-conflict`: Sequence number used for another
@@ -6021,30 +6338,6 @@ components:
           examples:
             disk-full:
               $ref: '#/components/examples/disk-full'
-    disk-full-or-draining-or-group-busy-or-unavailable-limited:
-      description: '`disk-full`: The cluster is out of disk space; `draining`: The server is shutting
-        down; `group-busy`: Earlier group changes are still being delivered; `unavailable`: The shard
-        or a required service is unavailable'
-      headers:
-        Retry-After:
-          $ref: '#/components/headers/Retry-After'
-        RateLimit-Policy:
-          $ref: '#/components/headers/RateLimit-Policy'
-        RateLimit:
-          $ref: '#/components/headers/RateLimit'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            disk-full:
-              $ref: '#/components/examples/disk-full'
-            draining:
-              $ref: '#/components/examples/draining'
-            group-busy:
-              $ref: '#/components/examples/group-busy'
-            unavailable:
-              $ref: '#/components/examples/unavailable'
     disk-full-or-draining-or-unavailable:
       description: '`disk-full`: The cluster is out of disk space; `draining`: The server is shutting
         down; `unavailable`: The shard or a required service is unavailable'
@@ -6183,27 +6476,6 @@ components:
               $ref: '#/components/examples/draining'
             unavailable:
               $ref: '#/components/examples/unavailable'
-    draining-or-unavailable-or-wrong-key-limited:
-      description: '`draining`: The server is shutting down; `unavailable`: The shard or a required
-        service is unavailable; `wrong-key`: The server has a wrong key file'
-      headers:
-        Retry-After:
-          $ref: '#/components/headers/Retry-After'
-        RateLimit-Policy:
-          $ref: '#/components/headers/RateLimit-Policy'
-        RateLimit:
-          $ref: '#/components/headers/RateLimit'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            draining:
-              $ref: '#/components/examples/draining'
-            unavailable:
-              $ref: '#/components/examples/unavailable'
-            wrong-key:
-              $ref: '#/components/examples/wrong-key'
     exists-limited:
       description: '`exists`: Already exists'
       headers:
@@ -6356,12 +6628,12 @@ components:
           examples:
             group-epoch:
               $ref: '#/components/examples/group-epoch'
-    group-epoch-or-group-full-or-group-history-or-group-reserved-or-list-epoch-or-member-or-no-target-limited:
-      description: '`group-epoch`: The group has changed; `group-full`: Member limit reached; `group-history`:
+    ? group-epoch-or-group-full-or-group-history-or-group-reserved-or-group-restoring-or-list-epoch-or-member-or-no-target-limited
+    : description: '`group-epoch`: The group has changed; `group-full`: Member limit reached; `group-history`:
         The change is not based on the group''s latest change; `group-reserved`: The next change of
-        the group is reserved for an admin; `list-epoch`: The device list does not follow the latest
-        one; `member`: Already a member of the group; `no-target`: The target account is not a member
-        of the group'
+        the group is reserved for an admin; `group-restoring`: The group waits for the changes that
+        a restore has lost; `list-epoch`: The device list does not follow the latest one; `member`:
+        Already a member of the group; `no-target`: The target account is not a member of the group'
       headers:
         RateLimit-Policy:
           $ref: '#/components/headers/RateLimit-Policy'
@@ -6380,12 +6652,28 @@ components:
               $ref: '#/components/examples/group-history'
             group-reserved:
               $ref: '#/components/examples/group-reserved'
+            group-restoring:
+              $ref: '#/components/examples/group-restoring'
             list-epoch:
               $ref: '#/components/examples/list-epoch'
             member:
               $ref: '#/components/examples/member'
             no-target:
               $ref: '#/components/examples/no-target'
+    group-history-limited:
+      description: '`group-history`: The change is not based on the group''s latest change'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            group-history:
+              $ref: '#/components/examples/group-history'
     held-limited:
       description: '`held`: The data is under an audit hold'
       headers:
@@ -6462,6 +6750,23 @@ components:
           examples:
             length-required:
               $ref: '#/components/examples/length-required'
+    list-epoch-or-too-many-devices-limited:
+      description: '`list-epoch`: The device list does not follow the latest one; `too-many-devices`:
+        Device limit reached'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            list-epoch:
+              $ref: '#/components/examples/list-epoch'
+            too-many-devices:
+              $ref: '#/components/examples/too-many-devices'
     media-quota-or-too-large-limited:
       description: '`media-quota`: The upload exceeds the account''s media quota; `too-large`: Too
         large'
@@ -6865,20 +7170,6 @@ components:
           examples:
             too-large:
               $ref: '#/components/examples/too-large'
-    too-many-devices-limited:
-      description: '`too-many-devices`: Device limit reached'
-      headers:
-        RateLimit-Policy:
-          $ref: '#/components/headers/RateLimit-Policy'
-        RateLimit:
-          $ref: '#/components/headers/RateLimit'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            too-many-devices:
-              $ref: '#/components/examples/too-many-devices'
     tus-version:
       description: '`tus-version`: Tus-Resumable: 1.0.0 is needed'
       content:
@@ -7137,6 +7428,11 @@ components:
         type: /problems/token-lost
         title: The stored refresh token is from before a restore
         status: 409
+    device-lost:
+      value:
+        type: /problems/device-lost
+        title: The device was added after the backup that was restored
+        status: 503
     not-member:
       value:
         type: /problems/not-member
@@ -7207,6 +7503,11 @@ components:
         type: /problems/deleted
         title: Deleted by retention
         status: 410
+    group-restoring:
+      value:
+        type: /problems/group-restoring
+        title: The group waits for the changes that a restore has lost
+        status: 409
     group-reserved:
       value:
         type: /problems/group-reserved
@@ -7502,6 +7803,9 @@ components:
           type: integer
           minimum: 0
           maximum: 4294967295
+        seal:
+          type: string
+          pattern: ^[A-Za-z0-9_-]*$
       required:
       - group
       - gepoch
@@ -7800,6 +8104,11 @@ components:
           type: integer
           minimum: 0
           maximum: 9007199254740991
+        seal:
+          type: string
+          pattern: ^[A-Za-z0-9_-]*$
+          minLength: 22
+          maxLength: 22
       required:
       - n
       - flags

@@ -226,7 +226,9 @@ void rest_check_device(struct http_req *r, void (*cb)(void *, const struct accou
 
 bool rest_device_is_active(struct http_req *r, int status, uint32_t epoch)
 {
-	return !rest_failed(r, status || epoch != r->claims.epoch ? ST_DEVICE_REMOVED : ST_OK);
+	if (status != ST_DEVICE_LOST && (status || epoch != r->claims.epoch))
+		status = ST_DEVICE_REMOVED;
+	return !rest_failed(r, status);
 }
 
 /* Sets the write rate bucket that r->call is charged to. If it is empty, ends the call and fails.

@@ -44,6 +44,7 @@ samples:
   present: q1ZwUeIJYH0n2mVQ8b6qvYHjvYqDk1o4pS0m3n7b9wE
   push_auth: BTBZMqHH6r4Tts7J_aSIgg
   refresh: n4bQgYhMfWWaL-qgxVrQFaO_TxsrC4Is0V1sFbDwCgg
+  seal: Rk9mS0x2cTN4WjhhYjJjZA
   shard: 0
   signature: c2lnbmVkIGJ5IHRoZSBkZXZpY2UncyBhdXRoIGtleQ
   tile: 000.p/1
@@ -58,7 +59,7 @@ shapes:
   Token: {account: id, device: u32, token: text, expires_in: u32}
   Prekeys: {onetime: u32, kem: u32, onetime_id: u32, kem_id: u32, signed: {"*": u32}, last_resort: u32}
   Epoch: {epoch: u32}
-  GroupEpoch: {group: id, gepoch: u32}
+  GroupEpoch: {group: id, gepoch: u32, "seal?": bytes}
   Settings: {"receipts?": bool, "presence?": bool, "requests?": bool, "discovery?": bool}
 
 problems:
@@ -160,7 +161,7 @@ routes:
     body: {account: id, device: u32, present: bytes, next: bytes, signature: bytes}
     example: {account: $own_account, device: 1, present: $present, next: $next, signature: $signature}
     response: {token: text, expires_in: u32}
-    errors: [token-invalid, token-used, token-lost, device-removed, rate]
+    errors: [token-invalid, token-used, token-lost, device-removed, device-lost, rate]
   PUT /v1/accounts/me/lock:
     summary: Set or remove the registration lock
     body: {"salt?": bytes, "lock?": bytes}
@@ -206,8 +207,9 @@ routes:
     errors: [forbidden, not-found, exists, rate]
   PUT /v1/devices/link/{link}:
     summary: Add the device of a link request to the account
+    query: {list: u32}
     response: {device: u32}
-    errors: [forbidden, not-found, too-many-devices, storage-quota, rate]
+    errors: [list-epoch, forbidden, not-found, too-many-devices, storage-quota, rate]
   DELETE /v1/devices/link/{link}:
     summary: Refuse a link request
     status: 204
@@ -218,7 +220,7 @@ routes:
     response: {account: id, device: u32, epoch: u32, shard: u32, n: u53, oldest: u53, cursor: u53, devices: [u32]}
   PUT /v1/devices/list:
     summary: Publish the account's next signed device list
-    query: {replay: u32}
+    query: {replay: u32, keep: u32}
     body: {list: bytes}
     example: {list: $list}
     response: Epoch
@@ -255,9 +257,9 @@ routes:
 
   GET /v1/transparency/search:
     summary: Get a label's latest value or history in the key log, with its proof
-    query: {label: text, from: u53, peer: u53, since: u53, checked: u53, versions: u32, first: u32, reuse: u32, nonce: u53}
+    query: {label: text, from: u53, peer: u53, since: u53, checked: u53, versions: u32, first: u32, epoch: u32, reuse: u32, nonce: u53}
     query_example: {label: "account:4f0c9a1be2d37715"}
-    response: {proof: bytes, lists: [bytes], "head?": text, "signature?": bytes, "key?": bytes, "shards?": u32, "quorum?": u32, "witnesses?": [text]}
+    response: {proof: bytes, lists: [bytes], "lost_since?": u53, "head?": text, "signature?": bytes, "key?": bytes, "shards?": u32, "quorum?": u32, "witnesses?": [text]}
     errors: [rate, not-cosigned, unavailable, wrong-key]
   GET /v1/transparency/head:
     summary: Get the signed tree head of the key log
@@ -385,11 +387,18 @@ routes:
     body: {change: bytes, "seen?": u53}
     example: {change: $next_change, seen: 0}
     response: GroupEpoch
-    errors: [clock, storage-quota, forbidden, role, link, not-found, unknown-recipient, list-epoch, group-epoch, group-history, group-full, member, no-target, signature, rate, group-busy, group-reserved]
+    errors: [clock, storage-quota, forbidden, role, link, not-found, unknown-recipient, list-epoch, group-epoch, group-history, group-full, member, no-target, signature, rate, group-busy, group-reserved, group-restoring]
+  POST /v1/groups/{group}/replay:
+    summary: Append a change again that a restore has lost
+    retry: Changes nothing if the group has the change
+    body: {change: bytes, seal: bytes, "seen?": u53}
+    example: {change: $next_change, seal: $seal, seen: 0}
+    response: {gepoch: u32, blocked: bool}
+    errors: [clock, not-found, group-history, signature, rate, group-busy]
   GET /v1/groups/{group}/changes:
     summary: Get a group's signed changes from an epoch
     query: {from: u32, limit: u32}
-    response: {changes: [bytes], next: u53, complete: bool}
+    response: {changes: [bytes], seals: bytes, next: u53, complete: bool}
     errors: [not-found]
   PUT /v1/groups/{group}/messages:
     summary: Send a message to a group

@@ -10,8 +10,10 @@
  * treats all earlier records as acknowledged, so it is given only the unused part of the
  * window. */
 #include "base/minmax.h"
+#include "base/proto/message_class.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
+#include "gateway/auth/group_seal.h"
 #include "gateway/messaging/deliver.h"
 #include "gateway/session/output.h"
 
@@ -302,6 +304,7 @@ static void on_end(struct shard_subscription *sub, int reason);
 static void on_record(struct shard_subscription *sub, const struct record *r)
 {
 	struct ws_session *s = sub->arg;
+	uint8_t seal[GROUPCHANGE_SEAL_LEN];
 	struct wire w;
 
 	/* Drop duplicates, and records that were in flight when the cursor was rejected. */
@@ -322,6 +325,11 @@ static void on_record(struct shard_subscription *sub, const struct record *r)
 	if (r->n > s->inbox.acked) {
 		deliver_build_frame(&w, r, s->device, r->ttl ? clock_expiry_ms(s->env->clock) : 0,
 				    &s->env->scratch);
+		if (r->cls == CLASS_EVENT && wire_has(&w, W_GROUP) && wire_has(&w, W_BODY) &&
+		    s->env->log_key) {
+			group_seal(seal, s->env->log_key, bytes_of(r->payload, r->payload_len));
+			wire_put(&w, W_SEAL, seal, sizeof seal);
+		}
 		session_send_frame(s, &w);
 		metric_add(M_DELIVERIES, 1);
 	}

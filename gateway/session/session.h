@@ -58,6 +58,7 @@ struct session_env {
 	enum token_status (*verify)(void *arg, const char *token, size_t len, uint64_t now_s,
 				    struct token_claims *claims, const char **reason);
 	void *verify_arg;
+	const struct sign_key *log_key; /* seals group changes; may be NULL */
 	uint32_t hello_timeout_ms, heartbeat_s;
 	uint32_t window_max;		 /* upper bound for session_inbox.window */
 	uint32_t cluster_epoch;		 /* see shard_client_epoch() */

@@ -3,6 +3,7 @@
  * other rows, so it is patched in place after the single pass. */
 #include "base/alloc.h"
 #include "base/bytes.h"
+#include "base/minmax.h"
 #include "log/snapshot/snapshot_impl.h"
 #include "log/store/files.h"
 #include "log/store/row_format.h"
@@ -12,6 +13,7 @@
 #include <string.h>
 
 #define CHUNK (256u << 10)
+#define META_CLOCK 24u
 #define META_DIGEST 48u /* Offset of the digest in the metadata row; see meta_row_encode(). */
 
 struct edit {
@@ -78,6 +80,7 @@ static int edit_meta(struct edit *x, const uint8_t *val, uint32_t vlen, struct e
 	memcpy(x->meta, val, prefix_len);
 	memcpy(x->meta + prefix_len, edits->conf, edits->conf_len);
 	put_u32(x->meta + 4, edits->conf_len);
+	put_u64(x->meta + META_CLOCK, max_u64(get_u64(val + META_CLOCK), edits->min_clock));
 	put_row(x, (const uint8_t *)"\0meta", 5, x->meta, x->meta_len, 0);
 	return 0;
 }

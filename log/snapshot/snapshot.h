@@ -122,6 +122,7 @@ struct snap_edit {
 	bool (*drop)(unsigned table, const void *key, unsigned klen);
 	const struct snap_put *puts; /* Rows to insert or replace. */
 	unsigned n_puts;
+	uint64_t min_clock; /* The Lamport clock is raised to at least this value. */
 };
 /* Applies `edits` to the row stream named `from` in the shard directory, writes the result as
  * file 0 without syncing it, and deletes `from`. Updates `m` except for its ID. Returns 0,

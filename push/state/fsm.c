@@ -470,7 +470,7 @@ OP_HANDLER(push_get_endpoint)
 
 	res->device_epoch = account_device_epoch(m, req->account, req->device);
 	if (!res->device_epoch)
-		return ST_DEVICE_REMOVED;
+		return account_inactive_status(m, req->account, req->device);
 	entry = find_device_entry(m, req->account, req->device);
 	if (!entry)
 		return ST_NOT_FOUND;

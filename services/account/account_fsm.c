@@ -72,6 +72,14 @@ uint64_t account_device_cursor(struct fsm *m, uint64_t account, uint32_t device)
 	return row ? row->cursor : 0;
 }
 
+int account_inactive_status(struct fsm *m, uint64_t account, uint32_t device)
+{
+	return account_exists(m, account) && device >= account_get_row(m, account)->next_device &&
+			       fsm_last_restore(m).epoch ?
+		       ST_DEVICE_LOST :
+		       ST_DEVICE_REMOVED;
+}
+
 bool account_caller_active(struct fsm *m, const struct caller *caller)
 {
 	return caller->epoch &&

@@ -81,6 +81,9 @@ uint32_t account_device_epoch(struct fsm *m, uint64_t account, uint32_t device);
 /* Returns true if the device exists and its access token has not been revoked. */
 bool account_caller_active(struct fsm *m, const struct caller *caller);
 
+/* Returns why a device is not active: ST_DEVICE_LOST if a restore may have lost it, in which case
+ * the account's primary device can add it again, and otherwise ST_DEVICE_REMOVED. */
+int account_inactive_status(struct fsm *m, uint64_t account, uint32_t device);
 /* Returns the device's cursor, or 0 if the device is unknown. */
 uint64_t account_device_cursor(struct fsm *m, uint64_t account, uint32_t device);
 

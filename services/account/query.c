@@ -41,7 +41,9 @@ static int read_account(struct fsm *m, uint64_t account, uint32_t reader,
 		return ST_OK;
 	reading = account_get_device_row(m, account, reader);
 	if (!reading)
-		return ST_NOT_FOUND;
+		return account_inactive_status(m, account, reader) == ST_DEVICE_LOST ?
+			       ST_DEVICE_LOST :
+			       ST_NOT_FOUND;
 	r->cursor = reading->cursor;
 	r->epoch = reading->epoch;
 	return reading->flags & DEVICE_REMOVED ? ST_DEVICE_REMOVED : ST_OK;

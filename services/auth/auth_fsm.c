@@ -327,6 +327,19 @@ OP_HANDLER(auth_refresh)
 	return ST_OK;
 }
 
+/* The refresh token is unknown, which cluster epoch 0 expresses; see refresh_effect(). */
+void auth_restore_device(struct fsm *m, uint64_t account, const struct devlist_device *d)
+{
+	static const uint8_t no_token[32], some_link_id[16] = { 1 };
+	struct account_row *row = account_get_row(m, account);
+	uint32_t device;
+
+	row->next_device = d->device;
+	row_dirty(m->store, row);
+	if (account_add_device(m, account, &device) == ST_OK)
+		store_credentials(m, account, device, d->auth, no_token, some_link_id, 0);
+}
+
 /* A retry returns the device that was already added. */
 OP_HANDLER(auth_link_device)
 {
@@ -348,6 +361,9 @@ OP_HANDLER(auth_link_device)
 	}
 	if (is_overtaken(m, &req->caller, req->counter))
 		return ST_CHANGED;
+	/* A lost list may have the next device number. */
+	if (req->list_epoch > device_list_epoch(m, req->caller.account))
+		return ST_LIST_EPOCH;
 	/* The device list would be refused, and later lists, such as a removal, wait behind it. */
 	if (storage_quota_exhausted(m, req->caller.account, false))
 		return ST_STORAGE_QUOTA;
@@ -422,7 +438,7 @@ OP_HANDLER(auth_check_refresh)
 	res->epoch = account_device_epoch(m, req->account, req->device);
 	credentials = credentials_row(m, req->account, req->device);
 	if (!credentials)
-		return ST_NOT_FOUND;
+		return account_inactive_status(m, req->account, req->device);
 	memcpy(res->auth_key, credentials->auth_key, 32);
 	res->effect = (uint8_t)refresh_effect(credentials, req->current_hash, req->next_hash,
 					      req->cluster_epoch);

@@ -10,4 +10,7 @@
  * verifies the signatures. */
 bool auth_endorses_list(struct fsm *m, const struct devlist *list);
 
+/* Adds a linked device again, for which account_inactive_status() is ST_DEVICE_LOST. */
+void auth_restore_device(struct fsm *m, uint64_t account, const struct devlist_device *d);
+
 #endif

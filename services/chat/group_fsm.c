@@ -9,18 +9,21 @@
 #include "services/chat/group_fsm.h"
 #include "base/cluster/slot.h"
 #include "base/codec/big_endian.h"
+#include "base/minmax.h"
 #include "base/proto/group_rules.h"
 #include "base/proto/message_class.h"
 #include "services/account/quota_fsm.h"
 #include "services/audit/consumer_fsm.h"
 #include "services/chat/fanin.h"
 #include "services/chat/group_copy.h"
+#include "services/chat/group_hold.h"
 #include "services/chat/group_members.h"
 #include "services/chat/group_profiles.h"
 #include "services/chat/send.h"
 #include "services/events.h"
 
 #define RESERVATION_MS 10000 /* for an admin to fetch the latest changes and submit its own again */
+#define REPLAY_RECORDS_MAX 64 /* postponed notices that one command appends */
 
 static struct group_row *group_row(struct fsm *m, uint64_t group)
 {
@@ -46,7 +49,7 @@ int chat_group_check_send(struct fsm *m, const struct cmd_send *s, struct send_r
 	}
 	if (s->cls == CLASS_MESSAGE && role < GROUP_ROLE_ADMIN && row->rules & GROUPRULES_SEND)
 		return ST_ROLE;
-	if (s->group_epoch != row->epoch) {
+	if (s->group_epoch != row->epoch || row->has_postponed) {
 		r->group_epoch = row->epoch;
 		return ST_GROUP_EPOCH;
 	}
@@ -143,6 +146,8 @@ static void save_state(struct fsm *m, const struct groupstate *s)
 	groupstate_encode(&b, s);
 	row = row_put_id(m->store, T_GROUP, s->group, sizeof *row + (uint32_t)b.len);
 	memcpy(row->state, b.data, b.len);
+	if (s->epoch == 1)
+		row->restore_epoch = fsm_last_restore(m).epoch;
 	row->epoch = s->epoch;
 	row->rules = s->rules;
 	if (!is_reserved(m, row)) /* a change after the deadline allows a new reservation */
@@ -229,6 +234,14 @@ static bool awaits_admin(struct fsm *m, const struct groupchange *c)
 	return row && c->action != GROUPCHANGE_LEAVE && is_reserved(m, row);
 }
 
+/* A member's request ends the wait for postponed notices; see chat_replay_change. */
+static bool is_restoring(struct fsm *m, uint64_t group)
+{
+	struct group_row *row = group_row(m, group);
+
+	return row && (group_hold_check(m, row) || row->has_postponed);
+}
+
 OP_HANDLER(chat_change_group)
 {
 	struct groupchange change;
@@ -251,6 +264,8 @@ OP_HANDLER(chat_change_group)
 		return ST_OK;
 	}
 	if (change.action == GROUPCHANGE_LEAVE && change.epoch == GROUPCHANGE_ANY_EPOCH) {
+		if (groupstate_role(&state, change.actor) && is_restoring(m, req->group))
+			return ST_GROUP_RESTORING;
 		res->epoch = state.epoch + 1;
 		return issue_change(m, &state, GROUPCHANGE_EVICTED, change.actor, 0, ctx->nonce);
 	}
@@ -268,6 +283,8 @@ OP_HANDLER(chat_change_group)
 	}
 	if (verdict != GROUP_ACCEPTED)
 		return statuses[verdict];
+	if (is_restoring(m, req->group))
+		return ST_GROUP_RESTORING;
 	if (!by_admin && awaits_admin(m, &change))
 		return ST_GROUP_RESERVED;
 	/* Leaving and removal are exempt from the quota: each needs an earlier, charged add. */
@@ -290,18 +307,77 @@ OP_HANDLER(chat_change_group)
 int chat_group_apply_notice(struct fsm *m, uint64_t group, const struct chat_notice_request *notice,
 			    const uint8_t nonce[16], struct err *e)
 {
-	enum groupchange_action action = notice->list_epoch ? GROUPCHANGE_DEVICE :
-							      GROUPCHANGE_EVICTED;
+	const struct member_notice n = { notice->account, notice->list_epoch,
+					 notice->reregistered };
 	struct groupstate state;
 
 	if (load_state(m, group, &state, e))
 		return e->code;
-	/* The new holder may have been admitted before this notice has arrived. */
-	if (notice->reregistered &&
-	    groupstate_admitted_before(&state, notice->account, notice->list_epoch))
-		action = GROUPCHANGE_REREGISTERED;
-	issue_change(m, &state, action, notice->account, notice->list_epoch, nonce);
+	if (groupstate_role(&state, n.account) && is_restoring(m, group))
+		group_hold_update(m, &state, &n);
+	else
+		issue_change(m, &state, member_notice_action(&state, &n), n.account, n.list_epoch,
+			     nonce);
 	return 0;
+}
+
+static int issue_postponed(struct fsm *m, uint64_t group, const uint8_t nonce[16], struct err *e)
+{
+	struct groupstate state;
+	struct member_notice n;
+
+	for (unsigned i = 0; i < REPLAY_RECORDS_MAX && group_hold_take(m, group, &n); i++) {
+		if (load_state(m, group, &state, e))
+			return e->code;
+		issue_change(m, &state, member_notice_action(&state, &n), n.account, n.list_epoch,
+			     nonce);
+	}
+	return 0;
+}
+
+/* The change has passed the gateway's checks, the quota and the reservation the first time. */
+static int append_again(struct fsm *m, struct groupstate *state, const struct groupchange *change,
+			const struct chat_replay_change_request *req, const uint8_t nonce[16],
+			uint64_t *retry_ms)
+{
+	uint64_t stamp;
+
+	if (groupstate_apply(state, change) != GROUP_ACCEPTED)
+		return ST_GROUP_HISTORY;
+	if (chat_next_timestamp(m, req->seen, 0, &stamp, retry_ms))
+		return ST_CLOCK;
+	if (commit_change(m, state, change, req->change.data, req->change.len, stamp, nonce))
+		return ST_GROUP_BUSY;
+	group_hold_start(m, group_row(m, req->group));
+	group_hold_update(m, state, NULL);
+	return ST_OK;
+}
+
+OP_HANDLER(chat_replay_change)
+{
+	struct groupchange change;
+	struct groupstate state;
+	int rv = ST_OK;
+
+	if (groupchange_decode(&change, req->change.data, req->change.len, NULL) ||
+	    change.group != req->group)
+		return ST_BAD_REQUEST;
+	if (load_state(m, req->group, &state, ctx->err))
+		return ctx->err->code;
+	if (change.epoch == state.epoch + 1)
+		rv = append_again(m, &state, &change, req, ctx->nonce, &res->retry_ms);
+	else if (change.epoch <= state.epoch &&
+		 !change_already_applied(m, &state, &change, req->change))
+		rv = ST_GROUP_HISTORY;
+	if (rv || !state.group)
+		return rv;
+	/* A caller that is ahead is about to replay more. */
+	if (!group_hold_check(m, group_row(m, req->group)) && change.epoch <= state.epoch)
+		rv = issue_postponed(m, req->group, ctx->nonce, ctx->err);
+	res->epoch = (uint32_t)min_u64(state.epoch, change.epoch);
+	res->blocked = group_row(m, req->group)->epoch == change.epoch &&
+		       group_row(m, req->group)->has_postponed;
+	return rv;
 }
 
 /* A non-member must not learn that the group exists. A corrupt store may lack the group's row. */
@@ -441,6 +517,8 @@ static void estimate_cost(const struct operation *op, const void *request,
 		payload_bytes = copy->members.len / 8 * (copy->headers.len + copy->body.len);
 	} else if (op == &chat_notice_op) {
 		cost->records = (unsigned)(notice->groups.len / 8);
+	} else if (op == &chat_replay_change_op) {
+		cost->records = REPLAY_RECORDS_MAX;
 	}
 	cost->extra_bytes =
 		(uint32_t)((size_t)cost->records * CHAT_RECORD_OVERHEAD + payload_bytes);

@@ -10,6 +10,9 @@ struct group_row {
 	uint32_t rules;		    /* GROUPRULES_* */
 	uint64_t last_n;	    /* sequence number of the group's latest record */
 	uint64_t reserved_until_ms; /* Unix time until which the group is reserved for admins */
+	uint64_t held_until_ms;	    /* this and the next two: see group_hold.h */
+	uint32_t restore_epoch;	    /* of the latest restore for which it was held */
+	uint8_t has_postponed;	    /* its T_GROUP_POSTPONED row exists */
 	uint8_t state[];	    /* see groupstate_encode() */
 } PACKED;
 

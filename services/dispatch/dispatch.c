@@ -84,8 +84,9 @@ static int check_target(struct fsm *m, const struct decoded_operation *d)
 	if (target.key &&
 	    !(d->op->is_query ? fsm_key_readable(m, target.key) : fsm_key_writable(m, target.key)))
 		return ST_MOVED;
-	return target.caller && !account_caller_active(m, target.caller) ? ST_DEVICE_REMOVED :
-									   ST_OK;
+	if (target.caller && !account_caller_active(m, target.caller))
+		return account_inactive_status(m, target.caller->account, target.caller->device);
+	return ST_OK;
 }
 
 /* Sets r->status and appends the response to `out`. Returns 0 or a store error. */

@@ -7,8 +7,9 @@
  * ST_DEVICE_STALE.
  *
  * After a restore from a backup, the primary device replays the lost lists. Contacts have pinned
- * those, so they are stored as they are, and their inactive devices count as removed. So is a list
- * that was refused for such a device, because an epoch has only one signed list. */
+ * those, so they are stored as they are. A lost device that the primary device still lists becomes
+ * active again, and other inactive devices count as removed. A list that was refused for such a
+ * device is stored likewise, because an epoch has only one signed list. */
 #include "services/keys/device_list.h"
 #include "services/account/account_fsm.h"
 #include "services/account/device_list_rows.h"
@@ -215,6 +216,15 @@ static void remove_dropped_devices(struct fsm *m, const struct devlist *l)
 	}
 }
 
+/* Only a number that was never assigned qualifies, so a removed device cannot return. */
+static void restore_lost_devices(struct fsm *m, const struct devlist *l, unsigned keep)
+{
+	for (uint32_t i = 0; i < l->n; i++)
+		if (keep >> i & 1 && !(l->devices[i].flags & DEVLIST_PRIMARY) &&
+		    account_inactive_status(m, l->account, l->devices[i].device) == ST_DEVICE_LOST)
+			auth_restore_device(m, l->account, &l->devices[i]);
+}
+
 OP_HANDLER(keys_store_list)
 {
 	const uint8_t *p = req->list.data;
@@ -229,7 +239,7 @@ OP_HANDLER(keys_store_list)
 	if (devlist_decode(&l, p, n, &e) || l.account != req->account)
 		return ST_BAD_REQUEST;
 	if (!device_is_active(m, req->account, req->device))
-		return ST_DEVICE_REMOVED;
+		return account_inactive_status(m, req->account, req->device);
 	st = check_list_succession(m, &l);
 	res->epoch = st == ST_OK ? l.epoch : device_list_epoch(m, req->account);
 	if (st == ST_EXISTS) /* a retry after a lost response */
@@ -248,6 +258,7 @@ OP_HANDLER(keys_store_list)
 	if (new_identity && !replace_identity(m, &old, &l))
 		return ST_IDENTITY;
 	remove_dropped_devices(m, &l);
+	restore_lost_devices(m, &l, req->keep);
 	store_list(m, &l, p, n);
 	res->groups = charge_list(m, req->account, n);
 	keylog_enqueue(m, keylog_account_label(l.account));

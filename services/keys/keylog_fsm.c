@@ -173,6 +173,16 @@ static bool client_is_ahead(struct fsm *m, const struct keylog_query *q, uint64_
 	return (size < q->from && q->from <= end) || (size < q->peer && q->peer <= end);
 }
 
+/* Only the latest restore is recorded, and an unsafe recovery is not. */
+static uint64_t lost_since_ms(struct fsm *m, uint32_t epoch)
+{
+	const struct restore_row restore = fsm_last_restore(m);
+
+	return restore.epoch == fsm_cluster_epoch(m) && restore.backup_epoch <= epoch ?
+		       restore.backup_ms :
+		       0;
+}
+
 OP_HANDLER(keys_log_prove)
 {
 	struct keylog_query q = { .known = { .versions = req->versions,
@@ -193,7 +203,9 @@ OP_HANDLER(keys_log_prove)
 		return ST_WRONG_STATE;
 	keylog_label_parse(&q.label, req->label);
 	read_latest(m, reader.path, size, &res->latest);
-	if (req->reuse && q.from <= size && q.peer <= q.from) {
+	if (req->epoch && req->epoch != fsm_cluster_epoch(m)) {
+		res->lost_since_ms = lost_since_ms(m, req->epoch);
+	} else if (req->reuse && q.from <= size && q.peer <= q.from) {
 		read_latest(m, reader.path, q.from, &pinned);
 		res->reused = pinned.versions == res->latest.versions;
 	}

@@ -26,7 +26,8 @@ struct recent_claim {
 
 struct prekey_row {
 	uint32_t last_id[POOLS]; /* the highest ID ever published */
-	uint64_t notified_low;	 /* 1 if the device was notified that its prekeys are running out */
+	uint32_t notified_low;	 /* 1 if the device was notified that its prekeys are running out */
+	uint32_t restore_epoch;	 /* of the latest restore when the row was written, or 0 */
 	uint64_t first[POOLS];	 /* position of the next unclaimed key */
 	uint64_t end[POOLS];	 /* position after the last key */
 	uint64_t kept[POOLS];	 /* first position that is still stored */
@@ -53,8 +54,10 @@ struct device_prekeys {
 	struct prekey_row row;
 };
 
+/* A restore loses claims, so any one-time key of its backup may have been used. */
 static void load_prekeys(struct device_prekeys *c, struct fsm *m, uint64_t account, uint32_t device)
 {
+	uint32_t restore_epoch = fsm_last_restore(m).epoch;
 	uint8_t key[12];
 	const struct prekey_row *row;
 	uint32_t len;
@@ -66,6 +69,11 @@ static void load_prekeys(struct device_prekeys *c, struct fsm *m, uint64_t accou
 		      &len);
 	c->found = row && len == sizeof c->row;
 	c->row = c->found ? *row : (struct prekey_row){ 0 };
+	if (c->row.restore_epoch >= restore_epoch)
+		return;
+	c->row.restore_epoch = restore_epoch;
+	c->row.n_claims = 0;
+	memcpy(c->row.first, c->row.end, sizeof c->row.first);
 }
 
 static void save_prekeys(struct device_prekeys *c)
@@ -487,7 +495,7 @@ OP_HANDLER(keys_get_counts)
 	struct device_prekeys c;
 
 	if (!account_device_epoch(m, req->account, req->device))
-		return ST_DEVICE_REMOVED;
+		return account_inactive_status(m, req->account, req->device);
 	load_prekeys(&c, m, req->account, req->device);
 	res->counts = count_prekeys(&c);
 	return ST_OK;

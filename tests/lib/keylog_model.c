@@ -275,20 +275,20 @@ void keylog_model_search(const struct keylog_model *log, const char *path, uint6
 	struct buf proof = BUF_INIT;
 	const struct model_entry *e;
 	char label[KEYLOG_LABEL_SIZE];
-	uint32_t first, reuse;
+	uint32_t first, epoch, reuse;
 	uint64_t nonce;
 
 	AN(sscanf(path,
 		  "/v1/transparency/search?label=%39[^&]&from=%" SCNu64 "&peer=%" SCNu64
 		  "&since=%" SCNu64 "&checked=%" SCNu64
-		  "&versions=%u&first=%u&reuse=%u&nonce=%" SCNu64,
+		  "&versions=%u&first=%u&epoch=%u&reuse=%u&nonce=%" SCNu64,
 		  label, &q.from, &q.peer, &q.known.since, &q.known.checked, &q.known.versions,
-		  &q.first, &reuse, &nonce) == 9);
+		  &q.first, &epoch, &reuse, &nonce) == 10);
 	AN(keylog_label_parse(&q.label, label));
 	keylog_label_path(&q.label, v.path);
 	pinned = v;
 	pinned.size = q.from;
-	if (reuse && q.peer <= q.from && q.from <= v.size &&
+	if (reuse && epoch == log->epoch && q.peer <= q.from && q.from <= v.size &&
 	    leaf_of(&pinned).versions == leaf_of(&v).versions)
 		v = pinned;
 	else

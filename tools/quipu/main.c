@@ -510,15 +510,15 @@ static const struct cli_command commands[] = {
 		  "If you do not recognize a change, someone else has your identity key or your "
 		  "phone number. Register the number again, and set a PIN with \"quipu lock\".",
 	  .example = "quipu monitor" },
-	{ "monitor reset", "", "Reset key transparency checks after a server restore",
+	{ "monitor reset", "", "Accept new witnesses or a new key for the key log",
 	  RUN(cmd_monitor_reset),
 	  .description = "This device remembers the state of the server's key transparency "
-			 "log, and refuses to send messages if the log has been rewound. "
-			 "Restoring the server from a backup rewinds the log, but so could an "
-			 "attack. This command discards the remembered state, so that the "
-			 "server's current log is accepted.\n"
-			 "Use it only after the server's operator has announced a restore, or "
-			 "a change of witnesses.",
+			 "log, with its key and its witnesses, and refuses to send messages if "
+			 "the server contradicts them. This command discards the remembered "
+			 "state, so that the server's current log is accepted, even if it is "
+			 "part of an attack.\n"
+			 "Use it only after the server's operator has announced such a change. "
+			 "A restore from a backup does not need it.",
 	  .example = "quipu monitor reset" },
 	{ 0 },
 };

@@ -337,6 +337,13 @@ void keyring_mark_published(struct keyring *keyring, uint32_t last_id, uint64_t 
 	}
 }
 
+void keyring_mark_unpublished(struct keyring *keyring)
+{
+	for (struct keyring_key *k = keyring->keys; k < keyring->keys + keyring->n; k++)
+		if (!is_one_time(k->kind) && k == newest_key(keyring, k->kind))
+			k->published = false;
+}
+
 bool keyring_is_replay(const struct keyring *keyring, const uint8_t id[KEYRING_HANDSHAKE_ID])
 {
 	unsigned i;

@@ -101,6 +101,8 @@ uint32_t keyring_prepare_upload(const struct keyring *keyring, const struct devi
 
 /* Records that the server has accepted all keys up to last_id, and retires their predecessors. */
 void keyring_mark_published(struct keyring *keyring, uint32_t last_id, uint64_t now_ms);
+/* Makes the current signed and last-resort prekeys part of the next upload. */
+void keyring_mark_unpublished(struct keyring *keyring);
 bool keyring_delete_used(struct keyring *keyring); /* returns true if the keyring changed */
 
 /* ---- used by session.c and session_set.c ------------------------------------------------- */

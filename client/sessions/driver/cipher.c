@@ -12,6 +12,7 @@
 #include "client/sessions/group_table.h"
 #include "client/sessions/groups/decrypt.h"
 #include "client/sessions/groups/received_keys.h"
+#include "client/sessions/groups/replay.h"
 #include "client/sessions/groups/sender_keys.h"
 #include "client/sessions/inbound.h"
 #include "client/sessions/own_keys.h"
@@ -63,7 +64,7 @@ static unsigned omissible_devices(const struct session_manager *m, const struct 
 
 static bool proof_has_expired(const struct session_manager *m, const struct sessions_peer *peer)
 {
-	return peers_proof_age_ms(m, peer) > PROOF_LIFETIME_MS;
+	return peers_proof_age_ms(m, peer) > PROOF_LIFETIME_MS || peer->flags & PEER_FLAG_RESTORED;
 }
 
 /* Adds the devices of an account that have a session, and requests prekeys for the others. Those
@@ -194,6 +195,8 @@ static enum delivery_encrypt_result await_directory(const struct sessions_peer *
 		*problem = "not-cosigned";
 	else if (peer->want_list && peer->no_recent_proof)
 		*problem = "no-recent-proof";
+	else if (peer->tries > 1 && peers_awaits_replay(peer))
+		*problem = "restoring";
 	else
 		*problem = peer->tries > 1 ? "unavailable" : NULL;
 	return DELIVERY_ENCRYPT_DEFERRED;
@@ -306,7 +309,8 @@ static enum delivery_encrypt_result on_encrypt(struct delivery_cipher *c,
 	if (me->want_list || m->own->reregistering)
 		return await_directory(me, problem);
 	if (m->own->primary &&
-	    m->own->published_epoch < min_u64(m->own->mismatched_epoch, me->list.epoch) &&
+	    (m->own->replay_epoch ||
+	     m->own->published_epoch < min_u64(m->own->mismatched_epoch, me->list.epoch)) &&
 	    (peer == me || is_copied_to_own_devices(e->cls))) {
 		*problem = m->own->tries > 1 ? "unavailable" : NULL;
 		return DELIVERY_ENCRYPT_DEFERRED;
@@ -378,6 +382,7 @@ static void on_mismatch(struct delivery_cipher *c, const struct client_entry *e,
 
 	if (is_group_id(e->to)) {
 		groups_request_changes(groups_find_or_add(m, e->to));
+		replay_on_mismatch(m, groups_find(m, e->to));
 		return;
 	}
 	peer = peers_find_or_add(m, mismatch->own ? m->cfg.account : e->to);

@@ -63,7 +63,7 @@ static void report_change(struct session_manager *m, const struct sessions_peer 
 }
 
 /* Epochs order only the lists of one identity. The key log proves an earlier or conflicting epoch
- * only after the user has reset it, as after a restore from a backup. */
+ * only after a restore from a backup, or after the user has reset it. */
 static enum devlist_step classify_list(const struct session_manager *m,
 				       const struct devlist *pinned, const struct devlist *l)
 {
@@ -77,6 +77,12 @@ static enum devlist_step classify_list(const struct session_manager *m,
 	if (step == DEVLIST_GAP || step == DEVLIST_OLDER || step == DEVLIST_FORKED)
 		return DEVLIST_REPLACED;
 	return step;
+}
+
+bool device_lists_is_older(const struct session_manager *m, const struct sessions_peer *peer,
+			   const struct devlist *l)
+{
+	return peer->has_list && classify_list(m, &peer->list, l) == DEVLIST_OLDER;
 }
 
 static void pin_list(struct session_manager *m, struct sessions_peer *peer, const struct devlist *l)

@@ -5,7 +5,7 @@
  *   PUT  /v1/keys                     publish prekeys
  *   GET  /v1/transparency/search      fetch a device list with its proof
  *   POST /v1/keys/{account}/take      claim prekeys for new sessions
- *   GET, POST /v1/groups/...          fetch and submit group changes
+ *   GET, POST /v1/groups/...          fetch, submit and replay group changes
  *
  * Requests that only another account has caused are made within the budget of their origin
  * (inbound.h). The lookups for contacts come before those of groups, and everything else last.
@@ -20,11 +20,13 @@
 #include "client/sessions/groups/change.h"
 #include "client/sessions/groups/history.h"
 #include "client/sessions/groups/pointers.h"
+#include "client/sessions/groups/replay.h"
 #include "client/sessions/in_flight.h"
 #include "client/sessions/inbound.h"
 #include "client/sessions/key_log.h"
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
+#include "client/sessions/restore.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -47,6 +49,8 @@ static bool may_start(const struct session_manager *m, uint64_t account, bool re
 
 	if (is_group_id(account) && sessions_list_is_provisional(m))
 		return false; /* this account's identity is not settled */
+	if (is_group_id(account) && restore_is_unconfirmed(m))
+		return false; /* the group may need a replay first */
 	FOR_EACH_IN_FLIGHT(r, m) {
 		if (key_log_same_shard(m, r->account, account))
 			return false;
@@ -132,6 +136,10 @@ static bool prepare_list_upload(struct session_manager *m)
 	buf_clear(&m->request->body);
 	directory_encode_list(&m->request->body, &list);
 	m->request->last = next.epoch;
+	m->request->devices = 0;
+	for (unsigned i = 0; i < next.n; i++)
+		if (devlist_device(&own_account->list, next.devices[i].device))
+			m->request->devices |= 1u << i;
 	buf_release(&list);
 	return true;
 }
@@ -230,6 +238,8 @@ static enum sessions_call next_group_call(struct session_manager *m, struct sess
 	}
 	if (clock_us(m->cfg.clock) < g->retry_us)
 		return CALL_NONE;
+	if (replay_prepare_request(m, g))
+		return CALL_REPLAY_GROUP_CHANGE;
 	/* Other members can keep the fetches going, which must not delay their removal. A change
 	 * that keeps failing must not delay the fetches either. */
 	if (g->pending && !g->tries && (g->pending->fetched || !g->want_changes) &&
@@ -338,7 +348,7 @@ unsigned sessions_next_request(struct session_manager *m, struct client_request 
 {
 	/* Indexed by enum sessions_call. */
 	static const char *const method[] = { "",    "GET", "POST", "PUT", "PUT",
-					      "GET", "GET", "POST", "GET" };
+					      "GET", "GET", "POST", "GET", "POST" };
 	unsigned slot = 0;
 	enum sessions_call call;
 
@@ -359,8 +369,12 @@ unsigned sessions_next_request(struct session_manager *m, struct client_request 
 	m->request->last_deferred = m->deferred->last_n;
 	switch (call) {
 	case CALL_PUT_LIST:
-		snprintf(m->request->path, sizeof m->request->path, "/v1/devices/list%s",
-			 m->own->replay_epoch || m->own->lists_name_inactive ? "?replay=1" : "");
+		if (m->own->replay_epoch)
+			snprintf(m->request->path, sizeof m->request->path,
+				 "/v1/devices/list?replay=1&keep=%u", m->request->devices);
+		else
+			snprintf(m->request->path, sizeof m->request->path, "/v1/devices/list%s",
+				 m->own->lists_name_inactive ? "?replay=1" : "");
 		break;
 	case CALL_PUT_KEYS:
 		snprintf(m->request->path, sizeof m->request->path, "/v1/keys");
@@ -368,6 +382,7 @@ unsigned sessions_next_request(struct session_manager *m, struct client_request 
 	case CALL_GET_GROUP_CHANGES:
 	case CALL_POST_GROUP_CHANGE:
 	case CALL_GET_GROUP_BODY:
+	case CALL_REPLAY_GROUP_CHANGE:
 		break; /* next_group_call() has set the path */
 	case CALL_COUNT_PREKEYS:
 		snprintf(m->request->path, sizeof m->request->path, "/v1/keys/count");
@@ -448,6 +463,8 @@ uint64_t sessions_deadline_us(const struct session_manager *m)
 
 void sessions_on_connected(struct session_manager *m)
 {
+	if (key_log_expects_restore(m))
+		sessions_lookup(m, m->cfg.account); /* messages wait for it */
 	if (!m->in_flight->network_failed)
 		return;
 	m->in_flight->network_failed = false;
@@ -474,7 +491,8 @@ void sessions_refresh(struct session_manager *m)
 
 size_t sessions_pending_count(const struct session_manager *m)
 {
-	size_t n = 0;
+	const struct sessions_peer *me = peers_find(m, m->cfg.account);
+	size_t n = restore_is_unconfirmed(m) && me->tries < OUTAGE_TRIES;
 
 	MAP_FOREACH(slot, &m->peers) {
 		const struct sessions_peer *peer = slot->val;

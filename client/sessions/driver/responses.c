@@ -16,6 +16,7 @@
 #include "client/sessions/groups/decrypt.h"
 #include "client/sessions/groups/history.h"
 #include "client/sessions/groups/pointers.h"
+#include "client/sessions/groups/replay.h"
 #include "client/sessions/groups/rights.h"
 #include "client/sessions/in_flight.h"
 #include "client/sessions/key_log.h"
@@ -151,8 +152,10 @@ static void on_list_response(struct session_manager *m, struct sessions_peer *pe
 	peer->list_outdated = m->request->outdated;
 	peer->looked_up_n = m->request->last_deferred;
 	/* An outdated proof is enough for reading messages, but not for sending. */
-	if (verdict == KEY_LOG_OUTDATED && peer->want_list &&
-	    (!peer->has_list || peers_proof_age_ms(m, peer) > PROOF_LIFETIME_MS)) {
+	if (peer->want_list &&
+	    (peers_awaits_replay(peer) ||
+	     (verdict == KEY_LOG_OUTDATED &&
+	      (!peer->has_list || peers_proof_age_ms(m, peer) > PROOF_LIFETIME_MS)))) {
 		retry_deferred(m, peer);
 		retry_or_fail(m, peer, 503, 0);
 		return;
@@ -218,8 +221,10 @@ static bool on_list_rejected(struct session_manager *m, unsigned status, const c
 		return first;
 	}
 	/* The server has a later list, or one that the kept lists do not follow. */
-	if (replaying)
+	if (replaying) {
 		sessions_replay_lists(m, 0);
+		peers_resume_messages(m, peers_find(m, m->cfg.account));
+	}
 	return replaying;
 }
 
@@ -295,6 +300,11 @@ static void on_group_response(struct session_manager *m, enum sessions_call call
 	struct sessions_group *g = groups_find(m, m->request->account);
 
 	g->retry_us = 0;
+	if (call == CALL_REPLAY_GROUP_CHANGE) {
+		if (!replay_on_response(m, g, status, bytes_of(body, n)))
+			retry_group(m, g, retry_s);
+		return;
+	}
 	if (call == CALL_GET_GROUP_CHANGES ? !groups_on_changes_response(m, g, status, body, n) :
 					     client_status_is_transient(status))
 		retry_group(m, g, retry_s);
@@ -325,6 +335,7 @@ bool sessions_failure_expected(const struct session_manager *m, unsigned request
 		return status == 409 || status == 404;
 	case CALL_GET_GROUP_CHANGES:
 	case CALL_POST_GROUP_CHANGE:
+	case CALL_REPLAY_GROUP_CHANGE:
 	case CALL_GET_GROUP_BODY: /* the group code handles or reports rejections */
 		return status >= 400 && !client_status_is_transient(status);
 	default:
@@ -348,8 +359,7 @@ void sessions_on_response(struct session_manager *m, unsigned request, unsigned 
 		peer->not_cosigned = not_cosigned;
 	if (status == 503 && !not_cosigned)
 		on_shard_unavailable(m, r->account);
-	if (call == CALL_GET_GROUP_CHANGES || call == CALL_POST_GROUP_CHANGE ||
-	    call == CALL_GET_GROUP_BODY)
+	if (call >= CALL_GET_GROUP_CHANGES)
 		on_group_response(m, call, status, body, n, retry_s);
 	else if (call >= CALL_PUT_LIST)
 		on_own_response(m, call, status, body, n, retry_s);

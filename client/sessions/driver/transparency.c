@@ -88,6 +88,21 @@ static void accept_list(struct session_manager *m, struct sessions_peer *peer, s
 	}
 }
 
+/* Returns true if the restored log has yet to reach the pinned list, or the erasure that followed
+ * it. Any other list is a change, which is verified as usual. */
+static bool log_is_behind(const struct session_manager *m, const struct sessions_peer *peer,
+			  const struct key_log_answer *a)
+{
+	struct devlist l;
+
+	if (!a->lists[0].len)
+		return !a->proof.n_records;
+	if (devlist_decode(&l, a->lists[0].data, a->lists[0].len, NULL))
+		return false;
+	return device_lists_is_older(m, peer, &l) ||
+	       (peer->flags & PEER_FLAG_ERASED && devlist_compare(&peer->list, &l) == DEVLIST_SAME);
+}
+
 static void accept_answer(struct session_manager *m, struct sessions_peer *peer,
 			  const struct key_log_answer *a, bool recent)
 {
@@ -97,10 +112,17 @@ static void accept_answer(struct session_manager *m, struct sessions_peer *peer,
 		peer->flags &= (uint8_t)~PEER_FLAG_UNPROVEN;
 	else if (peer->want_list)
 		peers_mark_unproven(m, peer, KEY_LOG_FORKED);
+	if (peer->flags & PEER_FLAG_RESTORED && log_is_behind(m, peer, a))
+		return;
 	if (!list.len && a->proof.n_records)
 		accept_erasure(m, peer);
 	else
 		accept_list(m, peer, list, recent);
+	if (recent && peer->flags & PEER_FLAG_RESTORED) {
+		peer->flags &= (uint8_t)~PEER_FLAG_RESTORED;
+		if (list.len && memcmp(keylog_last_value(&a->proof), peer->list.hash, SHA256_LEN))
+			peer->flags |= PEER_FLAG_UNPROVEN; /* the list has raised an alarm */
+	}
 	peer->not_found = !list.len && !peer->has_list;
 	if (peer->has_list)
 		peers_store_entry(m, peer);

@@ -12,6 +12,7 @@
 #include "client/sessions/groups/change.h"
 #include "client/sessions/groups/history.h"
 #include "client/sessions/groups/invites.h"
+#include "client/sessions/groups/replay.h"
 #include "client/sessions/groups/upkeep.h"
 #include "client/sessions/in_flight.h"
 #include "client/sessions/own_keys.h"
@@ -24,6 +25,7 @@
 #define LEAVE_CONFLICTS_MAX 3 /* other members must not be able to keep this one from leaving */
 /* SESSIONS_TRIES_MAX of these outlast the reservation of a group for an admin. */
 #define RESERVED_RETRY_US 1000000
+#define RESTORING_RETRY_US 5000000
 
 /* ---- submitting a change ----------------------------------------------------------------- */
 
@@ -379,12 +381,21 @@ static void on_pending_change_response(struct session_manager *m, struct session
 void groups_on_change_response(struct session_manager *m, struct sessions_group *g, unsigned status,
 			       const char *body, size_t n)
 {
+	bool restoring = status == 409 &&
+			 directory_is_problem(body, n, "/problems/group-restoring");
+
 	if (group_is_reserved(body, n))
 		g->retry_us = clock_us(m->cfg.clock) + RESERVED_RETRY_US;
 	if (m->request->is_upkeep)
 		on_upkeep_response(m, g, status);
+	else if (restoring)
+		g->retry_us = clock_us(m->cfg.clock) + RESTORING_RETRY_US;
 	else
 		on_pending_change_response(m, g, status, body, n);
+	if (restoring) /* only a replay makes the server apply the notices that it has postponed */
+		groups_start_replay(m, g);
+	else if (status == 200 || status == 201)
+		replay_keep_submitted(m, g, bytes_of(body, n));
 }
 
 /* ---- application interface --------------------------------------------------------------- */

@@ -11,6 +11,7 @@
 #include "client/sessions/groups/invites.h"
 #include "client/sessions/groups/pointers.h"
 #include "client/sessions/groups/received_keys.h"
+#include "client/sessions/groups/replay.h"
 #include "client/sessions/groups/rights.h"
 #include "client/sessions/groups/sender_keys.h"
 #include "client/sessions/groups/upkeep.h"
@@ -26,6 +27,7 @@
 #define BATCH_PAGES_MAX 4
 #define BATCH_CHANGES_MAX (BATCH_PAGES_MAX * GROUP_CHANGES_PAGE)
 #define HELD_BYTES_MAX (1u << 20)
+#define INVALID_CHANGE "the server returned a group change that failed verification"
 
 /* The invite seed grants access to the group, so it is wiped. */
 static void free_pending_change(struct sessions_group *g)
@@ -86,14 +88,6 @@ int groups_load(struct session_manager *m, uint64_t group)
 	return rv;
 }
 
-static void set_behind(struct session_manager *m, struct sessions_group *g, bool behind)
-{
-	if (g->behind != behind)
-		sessions_row_put(m, KEYSTORE_GROUP_EPOCHS, g->group, GROUP_ROW_BEHIND, "\1",
-				 behind);
-	g->behind = behind;
-}
-
 void groups_load_behind(struct session_manager *m, const struct client_row *row)
 {
 	struct sessions_group *g;
@@ -101,7 +95,7 @@ void groups_load_behind(struct session_manager *m, const struct client_row *row)
 	if (row->sub != GROUP_ROW_BEHIND)
 		return;
 	g = groups_find_or_add(m, row->id);
-	g->behind = true;
+	g->behind = g->replay.wanted = true;
 	groups_request_changes(g);
 }
 
@@ -254,12 +248,11 @@ void groups_finish_change(struct session_manager *m, struct sessions_group *g, c
 	resume_messages(m, g);
 }
 
-static void reject_history(struct session_manager *m, struct sessions_group *g)
+void groups_reject_history(struct session_manager *m, struct sessions_group *g, const char *reason)
 {
 	g->want_changes = false;
 	g->invalid_history = true;
-	sessions_emit(m, SESSIONS_EV_ALARM, g->group,
-		      "the server returned a group change that failed verification");
+	sessions_emit(m, SESSIONS_EV_ALARM, g->group, reason);
 	if (g->pending && g->pending->change.action != GROUPCHANGE_LEAVE)
 		groups_finish_change(m, g, "group-history");
 	else
@@ -317,7 +310,7 @@ static void finish_fetch(struct session_manager *m, struct sessions_group *g)
 	g->want_changes = false;
 	g->checked_n = m->request->last_deferred;
 	if (!g->recheck_us)
-		set_behind(m, g, false);
+		groups_set_behind(m, g, false);
 }
 
 bool groups_on_changes_response(struct session_manager *m, struct sessions_group *g,
@@ -336,9 +329,11 @@ bool groups_on_changes_response(struct session_manager *m, struct sessions_group
 		return true;
 	}
 	if (!apply_batch(m, g, &held.changes)) {
-		reject_history(m, g);
+		groups_reject_history(m, g, INVALID_CHANGE);
 		return true;
 	}
+	if (is_page && held.epoch > requested_after)
+		replay_keep_page(m, g, bytes_of(body, n));
 	/* A notice that has arrived meanwhile may have admitted this account. */
 	if (status == 404 && (m->request->outdated || g->state.epoch != m->request->group_epoch))
 		return true;
@@ -373,7 +368,7 @@ void groups_on_change_committed(struct session_manager *m, struct sessions_group
 	/* The request body still holds the signed change. */
 	directory_parse_change(m->request->body.data, m->request->body.len, collect_change, &batch);
 	if (!apply_batch(m, g, &batch))
-		reject_history(m, g);
+		groups_reject_history(m, g, INVALID_CHANGE);
 	else
 		groups_finish_change(m, g, NULL);
 }
@@ -388,13 +383,19 @@ void sessions_on_group_notice(struct session_manager *m, uint64_t group, const v
 	uint32_t epoch = n ? apply_change(m, g, bytes_of(change, n), false) : 0;
 
 	if (!epoch) {
-		set_behind(m, g, true);
+		groups_set_behind(m, g, true);
 		groups_on_hint(m, g);
 		return;
 	}
 	rights_on_notice(m, g, epoch);
 	groups_store(m, g);
 	g->want_decrypt = true;
+}
+
+void sessions_on_group_seal(struct session_manager *m, uint64_t group, struct bytes change,
+			    struct bytes seal)
+{
+	replay_keep(m, groups_find_or_add(m, group), change, seal);
 }
 
 bool sessions_forget_group(struct session_manager *m, uint64_t group)
@@ -405,6 +406,7 @@ bool sessions_forget_group(struct session_manager *m, uint64_t group)
 		return false;
 	deferred_discard(m, &g->deferred);
 	received_keys_delete(m, g);
+	replay_forget(m, g);
 	sessions_row_put(m, KEYSTORE_GROUP, group, 0, NULL, 0);
 	sessions_row_put(m, KEYSTORE_INVITATION, group, 0, NULL, 0);
 	for (uint32_t sub = 0; sub <= forks_hash_row(g->state.epoch); sub++)

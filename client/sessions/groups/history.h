@@ -9,6 +9,8 @@
 int groups_load(struct session_manager *m, uint64_t group);
 void groups_store(struct session_manager *m, const struct sessions_group *g);
 void groups_free(struct sessions_group *g);
+/* Raises an alarm, and refuses sends and changes other than a leave. */
+void groups_reject_history(struct session_manager *m, struct sessions_group *g, const char *reason);
 /* Resumes the fetch that a KEYSTORE_GROUP_EPOCHS row shows to be unfinished. */
 void groups_load_behind(struct session_manager *m, const struct client_row *row);
 /* Applies the change in m->request->body after the server has accepted it. */

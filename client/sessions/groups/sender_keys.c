@@ -12,6 +12,7 @@
 #include "client/sessions/outgoing.h"
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
+#include "client/sessions/restore.h"
 
 #include <limits.h>
 #include <string.h>
@@ -280,11 +281,14 @@ static enum delivery_encrypt_result check_may_send(struct session_manager *m,
 	*problem = NULL;
 	rights_poll(m, g);
 	/* Until the server accepts a removal, the removed device can still add members. */
-	if (g->want_changes || g->pending || m->own->reregistering ||
-	    sessions_has_unpublished_removal(m) || upkeep_must_revoke_invite(m, g)) {
+	if (g->want_changes || g->pending || m->own->reregistering || m->own->replay_epoch ||
+	    restore_is_unconfirmed(m) || sessions_has_unpublished_removal(m) ||
+	    upkeep_must_revoke_invite(m, g)) {
 		*problem = g->tries > 1 || g->upkeep.revocations > 1 || m->own->tries > 1 ?
 				   "unavailable" :
 				   NULL;
+		if (g->replay.wanted && g->tries > 1)
+			*problem = "restoring";
 		return DELIVERY_ENCRYPT_DEFERRED;
 	}
 	if (g->invalid_history)

@@ -8,9 +8,12 @@
  * repetitions also go to this account's other devices, since the author may never answer.
  *
  * Requests and answers are one-to-one messages of the group key class, also for a group message or
- * a copy from this account's other device. An answer counts only if it was requested. */
+ * a copy from this account's other device. An answer counts only if it was requested, or
+ * after a restore of the server, which may have lost the message without a trace. */
 #include "base/minmax.h"
 #include "base/token_bucket.h"
+#include "client/contacts/contact_list.h"
+#include "client/timeline/exchange/receipts.h"
 #include "client/timeline/exchange/receive.h"
 #include "client/timeline/exchange/resend.h"
 #include "client/timeline/model/consent.h"
@@ -281,6 +284,58 @@ static void mark_reported_deleted(struct quipu *q, struct msgrow *row)
 	msgrow_update(q, row);
 }
 
+/* The group's state may be behind, if the server has lost its changes too. */
+static bool may_have_sent_to_group(struct quipu *q, const struct client_record *lost,
+				   const struct content *answer)
+{
+	const struct groupstate *s = sessions_group_state(q->sessions, lost->group);
+
+	return answer->hash.len &&
+	       (!s || s->epoch < answer->version || groupstate_may_send(s, lost->from, lost->cls));
+}
+
+/* Stores the placeholder that the lost record would have left if it had been undecryptable. If the
+ * answer cannot be accepted yet, the message is thus requested later. */
+static void add_lost_record(struct quipu *q, const struct client_record *r, const struct content *c)
+{
+	struct client_record lost = *r;
+	struct content resent;
+	struct summary s;
+	struct msgrow row;
+
+	if (!c->lamport || c->ref.sender != r->from || !sessions_is_after_restore(q->sessions) ||
+	    !content_read(&resent, &q->format, c->data))
+		return;
+	/* The server may have dropped the message for a block that it has lost. */
+	if (contacts_is_blocked(q, r->from))
+		return;
+	if (msgrow_find(q, r->from, c->ref.mid, &row)) {
+		if (q->send_receipts)
+			receipts_enqueue(q, &row, false); /* the first one may be lost */
+		return;
+	}
+	memcpy(lost.mid, c->ref.mid, sizeof lost.mid);
+	lost.lamport = min_u64(c->lamport, r->lamport);
+	lost.time_ms = c->time_ms;
+	lost.seq = 0;
+	if (resent.kind == CONTENT_UNKNOWN)
+		lost.cls = resent.ref.sender ? CLASS_CONTROL : CLASS_MESSAGE;
+	else
+		lost.cls = (uint8_t)content_class(resent.kind);
+	if (is_group_id(resent.conversation)) {
+		lost.group = resent.conversation;
+		if (!may_have_sent_to_group(q, &lost, c))
+			return;
+		/* Only the server's own records show that a group needs no consent. */
+		summary_get(q, lost.group, &s);
+		lost.flags = sessions_group_state(q->sessions, lost.group) &&
+					     !invitations_is_open(q, &s) ?
+				     0 :
+				     CLIENT_RECORD_REQUEST;
+	}
+	resend_on_unreadable(q, &lost, "");
+}
+
 /* The message gets the place of the answer, unless receive_row() gives it the placeholder's. */
 void resend_on_answer(struct quipu *q, const struct client_record *r, const struct content *c)
 {
@@ -290,6 +345,7 @@ void resend_on_answer(struct quipu *q, const struct client_record *r, const stru
 	struct msgrow row;
 	uint64_t ttl;
 
+	add_lost_record(q, r, c);
 	if (!msgrow_find(q, own ? c->ref.sender : r->from, c->ref.mid, &row) ||
 	    !(ttl = db_scalar(q->db, "SELECT ttl + 1 FROM resend_requests WHERE message = ?", "i",
 			      row.id)) ||

@@ -197,6 +197,16 @@ static bool is_answered(struct quipu *q, const struct client_record *r, const st
 			 "iii", r->n, r->from, row->id);
 }
 
+static void queue_answer(struct quipu *q, uint64_t account, const struct msgrow *row,
+			 uint64_t payer, bool contact, uint64_t cost)
+{
+	db_exec(q->db,
+		"INSERT INTO resend_answers VALUES(?, ?, ?, ?, ?, ?, 0, 1, 0)"
+		" ON CONFLICT DO UPDATE SET bytes = bytes + excluded.bytes, due = 1",
+		"iiiuui", account, row->id, payer, (unsigned)contact, cost, runtime_steady_ms(q));
+	q->timeline->answers_us = 0;
+}
+
 /* An author can make this account's devices ask each other, so it pays for those answers too. */
 void resend_on_request(struct quipu *q, const struct client_record *r, const struct content *c)
 {
@@ -235,12 +245,7 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 			continue;
 		}
 		budget -= cost;
-		db_exec(q->db,
-			"INSERT INTO resend_answers VALUES(?, ?, ?, ?, ?, ?, 0, 1, 0)"
-			" ON CONFLICT DO UPDATE SET bytes = bytes + excluded.bytes, due = 1",
-			"iiiuui", r->from, row.id, payer, (unsigned)contact, cost,
-			runtime_steady_ms(q));
-		q->timeline->answers_us = 0;
+		queue_answer(q, r->from, &row, payer, contact, cost);
 	}
 	if (refusal)
 		runtime_warn(q, QUIPU_ERR_DENIED, "not-resent",
@@ -248,6 +253,85 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 			     " could not decrypt a message, which cannot be "
 			     "resent: %s",
 			     r->from, refusal);
+}
+
+/* ---- Restores ---------------------------------------------------------------------------- */
+
+#define SENT_SINCE " FROM messages INDEXED BY messages_settled WHERE settled <> 0 AND settled >= ?"
+
+static bool some_device_may_lack(struct quipu *q, const struct msgrow *row, uint64_t account)
+{
+	struct sessions_peer_info peer;
+
+	sessions_get_peer(q->sessions, account, &peer);
+	for (unsigned i = 0; i < peer.devices; i++)
+		if ((account != q->account || peer.device[i].device != q->device) &&
+		    receipts_device_may_lack(q, row, account, peer.device[i].device))
+			return true;
+	return false;
+}
+
+/* Treats the messages as if the account had requested them, with the same checks and limits. */
+static void resend_to(struct quipu *q, uint64_t account, const struct buf *ids)
+{
+	bool contact = account == q->account || timeline_is_accepted(q, account);
+	uint64_t budget = budget_of(q, account, contact);
+	struct msgrow row;
+
+	for (size_t at = 0; at < ids->len; at += 8) {
+		if (!msgrow_get(q, get_u64(ids->data + at), &row) || row.device != q->device ||
+		    !is_owed(q, &row, account) || !some_device_may_lack(q, &row, account))
+			continue;
+		if (obstacle(q, &row, account, row.bytes, budget)) {
+			mark_not_resent(q, &row);
+			continue;
+		}
+		budget -= row.bytes;
+		queue_answer(q, account, &row, account, contact, row.bytes);
+	}
+}
+
+static void resend_conversation(struct quipu *q, uint64_t conversation, uint64_t first)
+{
+	sqlite3_stmt *s = db_query(q->db, "SELECT id" SENT_SINCE " AND conversation = ?", "ii",
+				   first, conversation);
+	const struct groupstate *group = sessions_group_state(q->sessions, conversation);
+	struct buf ids = BUF_INIT;
+
+	while (db_step(q->db, s))
+		buf_u64(&ids, db_u64(s, 0));
+	resend_to(q, q->account, &ids);
+	if (!is_group_id(conversation))
+		resend_to(q, conversation, &ids);
+	for (uint32_t i = 0; group && i < group->n; i++)
+		if (group->members[i] != q->account)
+			resend_to(q, group->members[i], &ids);
+	buf_release(&ids);
+}
+
+/* A recipient remembers a message that it has erased for 31 days, so no older one is sent. The
+ * messages after the first count whatever their times, which come from different clocks. */
+void resend_on_restore(struct quipu *q, uint64_t since_ms)
+{
+	uint64_t now_ms = runtime_server_time_ms(q), first;
+	uint64_t age_ms = min_u64(remaining(now_ms, since_ms), TTL_MAX_S * 1000ull);
+	struct buf conversations = BUF_INIT;
+	sqlite3_stmt *s;
+
+	/* Answers are lost too, and can be for older messages. */
+	db_exec(q->db, "UPDATE resend_answers SET due = 1 WHERE time_ms >= ? AND entry = 0", "i",
+		remaining(runtime_steady_ms(q), age_ms));
+	q->timeline->answers_us = 0;
+	first = db_scalar(q->db, "SELECT min(settled)" SENT_SINCE " AND time_ms >= ?", "ui", 1,
+			  remaining(now_ms, age_ms));
+	if (!first)
+		return;
+	s = db_query(q->db, "SELECT DISTINCT conversation" SENT_SINCE, "i", first);
+	while (db_step(q->db, s))
+		buf_u64(&conversations, db_u64(s, 0));
+	for (size_t at = 0; at < conversations.len; at += 8)
+		resend_conversation(q, get_u64(conversations.data + at), first);
+	buf_release(&conversations);
 }
 
 /* ---- Answering --------------------------------------------------------------------------- */
@@ -321,6 +405,11 @@ static bool send_answer(struct quipu *q, uint64_t account, const struct msgrow *
 		answer.hash = bytes_of(s->hash, sizeof s->hash);
 	}
 	answer.identity = row->identity;
+	if (row->author == q->account && row->device == q->device &&
+	    sessions_is_after_restore(q->sessions)) {
+		answer.lamport = row->lamport;
+		answer.time_ms = row->time_ms;
+	}
 	memcpy(answer.ref.mid, row->mid, sizeof row->mid);
 	if (needs_user_to_vouch(q, row, account) ?
 		    encode_deletion_answer(q, row, answer.ref.mid, &body) :
@@ -387,8 +476,9 @@ bool resend_withholds(struct quipu *q, const struct client_entry *entry, uint32_
 /* The message may have been requested again meanwhile. */
 void resend_on_settled(struct quipu *q, const struct client_settled *d)
 {
-	if (db_exec(q->db, "UPDATE" QUEUED "SET entry = 0 WHERE entry <> 0 AND entry = ?", "i",
-		    d->id))
+	if (db_exec(q->db,
+		    "UPDATE" QUEUED "SET entry = 0, time_ms = ? WHERE entry <> 0 AND entry = ?",
+		    "ii", runtime_steady_ms(q), d->id))
 		q->timeline->answers_us = 0;
 }
 

@@ -14,5 +14,7 @@ void resend_on_identity_change(struct quipu *q, uint64_t account);
 bool resend_withholds(struct quipu *q, const struct client_entry *entry, uint32_t device);
 void resend_on_settled(struct quipu *q, const struct client_settled *d);
 void resend_send_answers(struct quipu *q);
+/* Resends what this device has sent since a time of the server, which may have lost it. */
+void resend_on_restore(struct quipu *q, uint64_t since_ms);
 
 #endif

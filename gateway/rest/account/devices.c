@@ -58,7 +58,7 @@ static void get_devices(struct http_req *r)
 struct list_update {
 	const struct buf *encoded;
 	struct devlist list;
-	uint64_t replay;
+	uint64_t replay, keep;
 };
 
 static void on_list_stored(void *arg, const struct keys_store_list_response *res)
@@ -86,7 +86,8 @@ static void propose_list(struct http_req *r)
 {
 	const struct buf *list = HTTP_STATE(r, list_update)->encoded;
 	struct keys_store_list_request req = { r->claims.account, r->claims.device, buf_bytes(list),
-					       HTTP_STATE(r, list_update)->replay != 0 };
+					       HTTP_STATE(r, list_update)->replay != 0,
+					       (uint8_t)HTTP_STATE(r, list_update)->keep };
 
 	rest_call(r, keys_store_list(&req, on_list_stored));
 }
@@ -130,12 +131,14 @@ static void put_list(struct http_req *r)
 	if (!update->encoded)
 		return;
 	http_query_u64(r, "replay", 1, &update->replay, &invalid);
+	http_query_u64(r, "keep", (1u << DEVLIST_DEVICES_MAX) - 1, &update->keep, &invalid);
 	if (devlist_decode(&update->list, update->encoded->data, update->encoded->len, &e))
 		rest_bad_request(r, e.msg);
 	else if (update->list.account != r->claims.account)
 		rest_bad_request(r, "the device list belongs to another account");
 	else if (invalid)
-		rest_bad_request(r, "replay must be 0 or 1");
+		rest_bad_request(
+			r, "replay must be 0 or 1, and keep a bit mask of the list's devices");
 	else if (wait_ms)
 		http_rate_limited(r, "group-statements", wait_ms);
 	else if (!rest_limit_device(r, &limit))

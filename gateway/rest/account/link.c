@@ -221,8 +221,9 @@ static void delete_link(struct http_req *r)
 /* ---- the primary device ------------------------------------------------------------------ */
 
 struct approval {
-	uint8_t id[16]; /* of the link request */
-	int refusal;	/* the status with which the account's shard has refused the device */
+	uint8_t id[16];	     /* of the link request */
+	uint64_t list_epoch; /* of the caller's device list, or 0 */
+	int refusal;	     /* the status with which the account's shard has refused the device */
 };
 
 static void on_refusal_recorded(void *arg, const struct auth_refuse_link_response *res)
@@ -256,6 +257,7 @@ static void on_request_claimed(void *arg, const struct auth_claim_link_response 
 	const struct approval *approval = HTTP_STATE(r, approval);
 	struct auth_link_device_request req = { .caller = rest_caller(r),
 						.cluster_epoch = rest_cluster_epoch(r),
+						.list_epoch = (uint32_t)approval->list_epoch,
 						.counter = r->signed_counter };
 
 	if (res->status || res->keys.len != REQ_LEN) {
@@ -272,7 +274,13 @@ static void put_link(struct http_req *r)
 {
 	struct auth_claim_link_request req = { .account = r->claims.account };
 	struct approval *approval = HTTP_STATE(r, approval);
+	bool invalid = false;
 
+	http_query_u64(r, "list", UINT32_MAX, &approval->list_epoch, &invalid);
+	if (invalid) {
+		rest_bad_request(r, "list must be the epoch of a device list");
+		return;
+	}
 	if (!parse_link_id(r, approval->id) || !rest_limit_account(r, &approval_limit))
 		return;
 	memcpy(req.link_id, approval->id, 16);

@@ -149,7 +149,8 @@ static void on_endpoint_loaded(void *arg, const struct push_get_endpoint_respons
 	enum push_kind kind = 0;
 
 	if (res->device_epoch != r->claims.epoch || res->status == ST_DEVICE_REMOVED) {
-		http_problem_status(r, ST_DEVICE_REMOVED);
+		http_problem_status(r, res->status == ST_DEVICE_LOST ? res->status :
+								       ST_DEVICE_REMOVED);
 		return;
 	}
 	if (res->endpoint.len)

@@ -91,8 +91,10 @@ static void on_refresh_checked(void *arg, const struct auth_check_refresh_respon
 	struct http_req *r = arg;
 	struct refresh_request *refresh = HTTP_STATE(r, refresh_request);
 
-	/* Both failures get the same response, so that devices cannot be enumerated. */
-	if (res->status || !signature_is_valid(refresh, res->auth_key))
+	/* The two failures get the same response, so that devices cannot be enumerated. */
+	if (res->status == ST_DEVICE_LOST)
+		http_problem_status(r, res->status);
+	else if (res->status || !signature_is_valid(refresh, res->auth_key))
 		http_auth_failed(r, "The token was rejected",
 				 "unknown device or invalid signature");
 	else if (refresh->command.cluster_epoch != rest_cluster_epoch(r))

@@ -2,6 +2,7 @@
  *
  *   POST /v1/groups                          Creates a group from {change, seen}.
  *   POST /v1/groups/{id}/changes             Applies {change, seen}; returns the group epoch.
+ *   POST /v1/groups/{id}/replay              Applies {change, seal, seen} again after a restore.
  *   GET  /v1/groups/{id}                     Returns the members, roles and rules.
  *   GET  /v1/groups/{id}/changes?from,limit  Returns the signed changes, for verification.
  *   GET  /v1/groups/{id}/messages?offset     Returns the message that a pointer record refers to.
@@ -17,6 +18,7 @@
 #include "base/cursor.h"
 #include "base/proto/devlist.h"
 #include "base/proto/group_rules.h"
+#include "gateway/auth/group_seal.h"
 #include "gateway/messaging/deliver.h"
 #include "gateway/rest/rest.h"
 #include "gateway/rest/routes.h"
@@ -29,6 +31,7 @@
 static const struct rate_limit change_limit = { "group-changes", 60, 1000 };
 /* Removing a device causes a rekey in each group, which must not delay the user's own changes. */
 static const struct rate_limit rekey_limit = { "group-rekeys", 1000, 10000 };
+static const struct rate_limit replay_limit = { "group-replays", 5000, 100 };
 static const struct rate_limit profile_key_limit = { "profile-keys", 300, 1000 };
 
 /* Parses the group ID in the path. Returns false after responding with 404. */
@@ -49,6 +52,17 @@ struct change_request {
 	unsigned checked; /* number of targets */
 };
 
+/* A leave that continues no history is not itself part of it. */
+static void put_seal(struct http_req *r, const struct change_request *request)
+{
+	uint8_t seal[GROUPCHANGE_SEAL_LEN];
+
+	if (request->change.epoch == GROUPCHANGE_ANY_EPOCH)
+		return;
+	group_seal(seal, r->env->log_key, buf_bytes(request->encoded));
+	json_put_base64url(&r->json, "seal", seal, sizeof seal);
+}
+
 static void on_change_applied(void *arg, const struct chat_change_group_response *res)
 {
 	struct http_req *r = arg;
@@ -64,6 +78,7 @@ static void on_change_applied(void *arg, const struct chat_change_group_response
 		http_begin_json(r);
 		json_put_id(&r->json, "group", HTTP_STATE(r, change_request)->change.group);
 		json_put_u64(&r->json, "gepoch", res->epoch);
+		put_seal(r, HTTP_STATE(r, change_request));
 		http_reply_json(r, res->epoch == 1 ? 201 : 200);
 	}
 }
@@ -163,28 +178,33 @@ static void check_next_target(struct http_req *r)
 	}
 }
 
+/* Reads the change and `seen`. Returns false after responding with an error. */
+static bool parse_change(struct http_req *r, json_t *in)
+{
+	struct change_request *request = HTTP_STATE(r, change_request);
+	const char *text = rest_get_string(r, in, "change", 2 * GROUPCHANGE_BYTES_MAX, true);
+	struct buf *encoded = request->encoded = http_buffer(r);
+
+	request->seen = (uint64_t)json_integer_value(json_object_get(in, "seen"));
+	if (!text)
+		return false;
+	if (base64url_get(encoded, text, strlen(text)) &&
+	    !groupchange_decode(&request->change, encoded->data, encoded->len, NULL) &&
+	    request->seen <= WIRE_U_MAX)
+		return true;
+	rest_bad_request(r, "change must be a signed group change in base64url, and seen must be a "
+			    "non-negative integer");
+	return false;
+}
+
 /* `group` is 0 when creating a group, whose ID is then taken from the change. */
 static void submit_change(struct http_req *r, uint64_t group)
 {
-	struct change_request *request = HTTP_STATE(r, change_request);
-	struct groupchange *gc = &request->change;
-	const char *text;
-	struct err e;
-	json_t *in;
+	const struct groupchange *gc = &HTTP_STATE(r, change_request)->change;
+	json_t *in = rest_parse_body(r);
 
-	in = rest_parse_body(r);
-	if (!in)
-		return;
-	text = rest_get_string(r, in, "change", 2 * GROUPCHANGE_BYTES_MAX, true);
-	request->encoded = http_buffer(r);
-	request->seen = (uint64_t)json_integer_value(json_object_get(in, "seen"));
-	if (!text) {
+	if (!in || !parse_change(r, in)) {
 		/* The error response has been sent. */
-	} else if (!base64url_get(request->encoded, text, strlen(text)) ||
-		   groupchange_decode(gc, request->encoded->data, request->encoded->len, &e) ||
-		   request->seen > WIRE_U_MAX) {
-		rest_bad_request(r, "change must be a signed group change in base64url, and seen "
-				    "must be a non-negative integer");
 	} else if (gc->actor != r->claims.account || gc->device != r->claims.device) {
 		http_problem_status(r, ST_FORBIDDEN);
 	} else if (group ? gc->group != group : gc->action != GROUPCHANGE_CREATE) {
@@ -208,6 +228,50 @@ static void post_change(struct http_req *r)
 
 	if (parse_group_id(r, &group))
 		submit_change(r, group);
+}
+
+/* ---- replaying changes ------------------------------------------------------------------- */
+
+static void on_change_replayed(void *arg, const struct chat_replay_change_response *res)
+{
+	struct http_req *r = arg;
+
+	if (rest_failed(r, res->status))
+		return;
+	json_put_u64(http_begin_json(r), "gepoch", res->epoch);
+	json_put_bool(&r->json, "blocked", res->blocked);
+	http_reply_json(r, 200);
+}
+
+static bool is_sealed(struct http_req *r, const json_t *seal, struct bytes change)
+{
+	struct buf *given = http_buffer(r);
+
+	return json_is_string(seal) &&
+	       base64url_get(given, json_string_value(seal), json_string_length(seal)) &&
+	       group_seal_is_valid(buf_bytes(given), r->env->log_key, change);
+}
+
+/* Any device may replay, because the backup may lack its membership. */
+static void post_replay(struct http_req *r)
+{
+	const struct change_request *request = HTTP_STATE(r, change_request);
+	struct chat_replay_change_request req = { 0 };
+	json_t *in;
+
+	if (!parse_group_id(r, &req.group) || !rest_limit_account(r, &replay_limit))
+		return;
+	in = rest_parse_body(r);
+	if (in && parse_change(r, in)) {
+		req.change = buf_bytes(request->encoded);
+		req.seen = request->seen;
+		if (is_sealed(r, json_object_get(in, "seal"), req.change))
+			rest_call(r, chat_replay_change(&req, on_change_replayed));
+		else
+			http_problem(r, 422, "signature", "The signature is invalid",
+				     "the seal is not this server's for the change");
+	}
+	json_decref(in);
 }
 
 /* ---- group state ------------------------------------------------------------------------- */
@@ -257,6 +321,7 @@ static void get_group(struct http_req *r)
 static void on_changes_loaded(void *arg, const struct chat_get_changes_response *res)
 {
 	struct http_req *r = arg;
+	struct buf *seals = http_buffer(r);
 	struct chat_signed_change item;
 	struct json_writer *w;
 
@@ -265,6 +330,9 @@ static void on_changes_loaded(void *arg, const struct chat_get_changes_response 
 	w = http_begin_json(r);
 	json_put_u64(w, "next", res->next);
 	json_put_bool(w, "complete", res->complete);
+	for (struct bytes changes = res->changes; chat_signed_change_next(&changes, &item);)
+		group_seal(buf_extend(seals, GROUPCHANGE_SEAL_LEN), r->env->log_key, item.change);
+	json_put_base64url(w, "seals", seals->data, seals->len);
 	json_begin_array(w, "changes");
 	for (struct bytes changes = res->changes; chat_signed_change_next(&changes, &item);)
 		json_put_base64url(w, NULL, item.change.data, item.change.len);
@@ -386,6 +454,7 @@ static const struct http_route routes[] = {
 	{ "GET", "/v1/groups/{}", get_group, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
 	{ "GET", "/v1/groups/{}/changes", get_changes, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
 	{ "POST", "/v1/groups/{}/changes", post_change, HTTP_AUTH_DEVICE, HTTP_BODY_KEYS },
+	{ "POST", "/v1/groups/{}/replay", post_replay, HTTP_AUTH_DEVICE, HTTP_BODY_KEYS },
 	{ "GET", "/v1/groups/{}/messages", get_record, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
 	{ "GET", "/v1/groups/{}/profile-keys", get_profile_keys, HTTP_AUTH_DEVICE, HTTP_BODY_NONE },
 	{ "PUT", "/v1/groups/{}/profile-keys", put_profile_keys, HTTP_AUTH_DEVICE, HTTP_BODY_KEYS },

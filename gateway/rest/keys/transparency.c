@@ -117,6 +117,8 @@ static void on_search_result(void *arg, const struct keys_log_prove_response *re
 	http_begin_json(r);
 	if (!res->reused)
 		put_tree_head(r, &res->tree, HTTP_STATE(r, search)->nonce);
+	if (res->lost_since_ms)
+		json_put_u64(&r->json, "lost_since", res->lost_since_ms);
 	json_put_base64url(&r->json, "proof", res->proof.data, res->proof.len);
 	json_begin_array(&r->json, "lists");
 	for (struct bytes lists = res->lists; keys_signed_list_next(&lists, &item);)
@@ -127,7 +129,7 @@ static void on_search_result(void *arg, const struct keys_log_prove_response *re
 static bool parse_search(struct http_req *r, struct keys_log_prove_request *req)
 {
 	const char *text = http_query_param(r, "label");
-	uint64_t versions = 0, first = 0, reuse = 0;
+	uint64_t versions = 0, first = 0, reuse = 0, epoch = 0;
 	struct keylog_label label;
 	bool invalid = false;
 
@@ -142,15 +144,17 @@ static bool parse_search(struct http_req *r, struct keys_log_prove_request *req)
 	http_query_u64(r, "checked", KEYLOG_SIZE_MAX, &req->checked, &invalid);
 	http_query_u64(r, "versions", UINT32_MAX, &versions, &invalid);
 	http_query_u64(r, "first", UINT32_MAX, &first, &invalid);
+	http_query_u64(r, "epoch", UINT32_MAX, &epoch, &invalid);
 	http_query_u64(r, "reuse", 1, &reuse, &invalid);
 	http_query_u64(r, "nonce", KEYLOG_SIZE_MAX, &HTTP_STATE(r, search)->nonce, &invalid);
 	req->versions = (uint32_t)versions;
 	req->first = (uint32_t)first;
+	req->epoch = (uint32_t)epoch;
 	req->reuse = reuse;
 	req->witnessed = has_witnesses(r);
 	if (invalid)
 		rest_bad_request(r, "from, peer, since, checked and nonce must be below 2^53, "
-				    "versions and first below 2^32, and reuse 0 or 1");
+				    "versions, first and epoch below 2^32, and reuse 0 or 1");
 	return !invalid;
 }
 

@@ -84,7 +84,7 @@ NAMES = sorted(p.stem for p in GOLDEN.glob("*.json"))
 
 
 def test_wire_table_is_parsed_completely():
-    assert len(FIELDS) == 52
+    assert len(FIELDS) == 53
     assert len(FRAMES) == 20
     assert FRAMES[8] == ("recv", "CLIENT", {"CURSOR"})
 

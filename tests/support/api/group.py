@@ -42,6 +42,7 @@ class Group:
         self.nonce = os.urandom(32)
         self.gepoch = 0
         self.last = None        # encoding of the last accepted change
+        self.seal = None        # the server's, of that change
 
     @property
     def path(self):
@@ -82,6 +83,7 @@ class Group:
         assert status == (200 if self.gepoch else 201), response
         self.gepoch += 1
         self.last = change
+        self.seal = response.pop("seal")
         assert response == {"group": f"{self.id:016x}", "gepoch": self.gepoch}
 
     def history(self, node, device):

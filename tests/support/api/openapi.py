@@ -115,6 +115,8 @@ class ExampleValues:
         """Saves the values from a response that later examples need."""
         if (method, path) == ("POST", "/v1/media"):
             self.live["media"] = fields["Location"].rsplit("/", 1)[-1]
+        if (method, path) == ("POST", "/v1/groups/{group}/changes"):
+            self.live["seal"] = response["seal"]
         if (method, path) == ("POST", "/v1/pictures"):
             self.live["picture"] = response["id"]
         if (method, path) == ("POST", "/v1/verification"):

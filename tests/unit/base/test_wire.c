@@ -770,6 +770,7 @@ static void largest_deliver_frame_fits_size_bound(void **state)
 	memset(kind, 1, sizeof kind);
 	wire_put(&w, W_KIND, kind, 32);
 	wire_put(&w, W_MID, bytes, 16);
+	wire_put(&w, W_SEAL, bytes, 16);
 	wire_put(&w, W_BODY, bytes, sizeof bytes);
 	wire_make_key(&part, &key);
 	wire_put(&w, W_KEY, part.data, part.len);

@@ -132,8 +132,8 @@ def filled(example, samples):
 # Problems common to each class of route. `errors` in rest.yaml lists the specific ones.
 ANY = ["bad-request", "length-required", "too-large", "internal"]
 SIGNED = ["signature-required", "no-device-key", "signature", "rate"]
-BEARER = ["token-missing", "token-expired", "token-invalid", "device-removed", "unavailable",
-          "rate"]
+BEARER = ["token-missing", "token-expired", "token-invalid", "device-removed", "device-lost",
+          "unavailable", "rate"]
 AUDITOR = ["token-missing", "token-invalid", "not-found", "unavailable", "rate"]
 BODY = ["media-type", "unavailable", "disk-full"]
 

@@ -41,8 +41,8 @@ static const char *find_hint(struct app *a, uint64_t conversation, const char *n
 		{ "identity-changed", "; verify it with `quipu safety`" },
 		{ "metadata", "; use --original to send it unchanged, including any location and "
 			      "time metadata" },
-		{ "no-recent-proof", "; if the operator has replaced the witnesses or restored a "
-				     "backup, run `quipu monitor reset`" },
+		{ "no-recent-proof", "; if the operator has replaced the witnesses, run "
+				     "`quipu monitor reset`" },
 		{ "role", "; `quipu group members` lists the admins" },
 	};
 
@@ -370,7 +370,8 @@ static void show_security_event(struct app *a, const struct quipu_event *ev)
 		return;
 	/* --quiet does not hide signs of an attack. */
 	if (!a->opt.quiet || !strcmp(e->name, "alarm") || !strcmp(e->name, "identity-changed") ||
-	    !strcmp(e->name, "group-conflict") || !strcmp(e->name, "number-changed"))
+	    !strcmp(e->name, "group-conflict") || !strcmp(e->name, "number-changed") ||
+	    !strcmp(e->name, "server-restored"))
 		app_fail(a, NULL, "%s: %s%s", view_name(a, ev->id), e->message,
 			 find_hint(a, ev->id, e->name));
 }

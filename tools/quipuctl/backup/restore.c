@@ -172,6 +172,8 @@ static int choose_epoch(struct restore_job *r, struct err *e)
 {
 	uint32_t old = (uint32_t)ctl_uint(r->backup, "epoch");
 
+	r->rc.backup_epoch = old;
+	r->rc.backup_ms = r->latest.file.point.time_ms;
 	r->rc.epoch = opt.epoch ? opt.epoch : restore_epoch(old, clock_wall_ms(&clock_real));
 	if (!opt.epoch && r->rc.n_bootstrap_nodes > 1)
 		return err_set(e, ERR_INVALID,

@@ -177,7 +177,7 @@ function NoticeBanner({
   return (
     <Banner
       icon={ShieldAlert}
-      tone={problem.name === 'approval' ? 'warning' : 'danger'}
+      tone={['approval', 'server-restored'].includes(problem.name) ? 'warning' : 'danger'}
       title={t('account.banner.security')}
       text={t(`account.security.${kind}`, { name })}
       onDismiss={onDismiss}

@@ -1,4 +1,4 @@
-// Lets the user accept the server's key log after a restore, or a change of its witnesses.
+// Lets the user accept the server's key log after a change of its key or its witnesses.
 import { engine } from '../engine/client';
 import { t } from '../i18n';
 import { confirm } from '../ui/dialog';

@@ -13,6 +13,7 @@ const STORED = [
   'alarm',
   'group-conflict',
   'number-changed',
+  'server-restored',
   'identity-changed',
   'approval',
   'not-linked',

@@ -270,7 +270,7 @@ static void cursor_mismatch_stops_the_client(void **state)
 	}
 }
 
-static void new_epoch_resets_the_cursor_and_resends(void **state)
+static void new_epoch_continues_the_numbers_and_resends(void **state)
 {
 	struct engine_fixture *d = *state;
 
@@ -284,9 +284,15 @@ static void new_epoch_resets_the_cursor_and_resends(void **state)
 	device_expect(d, WIRE_HELLO);
 	gateway_send_welcome(d, false, "epoch", 0);
 	assert_int_equal(delivery_state(d->client), DELIVERY_CATCHUP);
-	assert_int_equal(delivery_cursor(d->client), 0);
+	assert_int_equal(delivery_cursor(d->client), 2);
 	device_expect(d, WIRE_SEND);
 	assert_int_equal(d->w.u[W_SEQ], 1);
+	gateway_send_deliver(d, 1, 7);
+	assert_int_equal(delivery_cursor(d->client), 3);
+	device_disconnect(d);
+	device_connect(d);
+	device_expect(d, WIRE_HELLO);
+	assert_int_equal(d->w.u[W_CURSOR], 1);
 }
 
 static void close_acknowledges_stored_records(void **state)
@@ -522,7 +528,7 @@ int main(void)
 		T(ping_gets_a_pong),
 		T(dial_and_hello_time_out),
 		cmocka_unit_test(cursor_mismatch_stops_the_client),
-		T(new_epoch_resets_the_cursor_and_resends),
+		T(new_epoch_continues_the_numbers_and_resends),
 		T(close_acknowledges_stored_records),
 		T(malformed_frame_causes_a_reconnect),
 		cmocka_unit_test(upgrade_response_is_validated),

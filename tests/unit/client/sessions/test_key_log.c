@@ -267,7 +267,8 @@ static void backdated_heads_do_not_hide_a_fork_after_a_reset(void **state)
 	expect_alarm(alice, "see different key logs");
 }
 
-/* Both sides of a fork would then take the other for a contact that has yet to reset. */
+/* Both sides of a fork would then take the other for a contact that has yet to follow a
+ * restore. */
 static void server_cannot_lower_the_epoch(void **state)
 {
 	(void)state;
@@ -275,10 +276,10 @@ static void server_cannot_lower_the_epoch(void **state)
 	send_text(ALICE, CAROL, "hello");
 	f.key_log.epoch--;
 	send_text(ALICE, BOB, "hello");
-	expect_alarm(alice, "was replaced");
+	expect_alarm(alice, "a restore has replaced");
 }
 
-static void contact_that_has_not_reset_after_a_restore_is_not_blocked(void **state)
+static void contact_that_has_not_followed_a_restore_is_not_blocked(void **state)
 {
 	(void)state;
 	fork_for_alice(2, 0);
@@ -298,7 +299,66 @@ static void server_cannot_excuse_a_fork_by_raising_the_epoch(void **state)
 	fork_log.epoch++;
 	update_carol();
 	send_text(CAROL, ALICE, "after");
-	expect_alarm(alice, "see different key logs");
+	assert_true(key_log_follows_restore(alice->sessions)); /* which her user is told */
+	send_text(ALICE, CAROL, "reply");
+	expect_alarm(carol, "see different key logs");
+	/* The others' heads pass for ones from before the restore, but not for ever. */
+	pass_time(31 * DAY_MS);
+	sessions_lookup(bob->sessions, alice->account);
+	pass_time(0);
+	send_text(BOB, ALICE, "later");
+	expect_alarm(alice, "has replaced");
+}
+
+/* Alice sees a restore to the log as it was before change(), and must not use Bob's list in it. */
+static void restore_to_before(void (*change)(void))
+{
+	send_text(ALICE, BOB, "one");
+	keylog_model_copy(&fork_log, &f.key_log);
+	change();
+	sessions_lookup(alice->sessions, bob->account);
+	pass_time(0);
+	fork_log.epoch++;
+	alice->key_log = &fork_log;
+	sessions_lookup(alice->sessions, carol->account);
+	pass_time(0);
+	assert_true(key_log_follows_restore(alice->sessions));
+	fixture_crash_device(&f, ALICE, SIZE_MAX);
+	send_text(ALICE, BOB, "two");
+	assert_string_equal(received_text(bob), "one\n");
+	expect_no_alarms();
+}
+
+static void remove_laptop(void)
+{
+	assert_int_equal(sessions_remove_device(bob->sessions, f.devices[LAPTOP].device, NULL), 0);
+	pass_time(0);
+}
+
+static void restore_does_not_revive_a_removed_device(void **state)
+{
+	(void)state;
+	fixture_link_device(&f, LAPTOP, BOB);
+	pass_time(0);
+	restore_to_before(remove_laptop);
+	keylog_model_release(&fork_log);
+	keylog_model_copy(&fork_log, &f.key_log);
+	fork_log.epoch++;
+	pass_time(0);
+	assert_string_equal(received_text(bob), "one\ntwo\n");
+	assert_null(strstr(received_text(&f.devices[LAPTOP]), "two"));
+}
+
+static void erase_bob(void)
+{
+	keylog_model_add_list(&f.key_log, bob->account, bytes_of(NULL, 0));
+}
+
+static void restore_does_not_revive_an_erased_account(void **state)
+{
+	(void)state;
+	restore_to_before(erase_bob);
+	assert_string_equal(alice->problem, "unknown-recipient");
 }
 
 /* ---- Contradictions ---------------------------------------------------------------------- */
@@ -431,13 +491,20 @@ static void cosignature_must_be_recent(void **state)
 	expect_first_message_to_wait();
 }
 
-static void witnessed_log_cannot_move_to_another_epoch(void **state)
+static void restore_needs_the_pinned_witness(void **state)
 {
 	(void)state;
 	pin_witness();
-	f.key_log.epoch++;
+	fork_for_alice(0, 0);
+	fork_log.epoch++;
+	fork_log.witness = fork_log.key;
 	send_text(ALICE, BOB, "hello");
-	expect_alarm(alice, "was replaced");
+	assert_false(key_log_follows_restore(alice->sessions));
+	assert_string_equal(received_text(bob), "");
+	fork_log.witness = f.key_log.witness;
+	pass_time(0);
+	assert_true(key_log_follows_restore(alice->sessions));
+	assert_string_equal(received_text(bob), "hello\n");
 }
 
 /* ---- Linking ----------------------------------------------------------------------------- */
@@ -630,8 +697,10 @@ int main(void)
 		T(heads_with_the_former_key_are_ignored_after_a_reset),
 		T(backdated_heads_do_not_hide_a_fork_after_a_reset),
 		T(server_cannot_lower_the_epoch),
-		T(contact_that_has_not_reset_after_a_restore_is_not_blocked),
+		T(contact_that_has_not_followed_a_restore_is_not_blocked),
 		T(server_cannot_excuse_a_fork_by_raising_the_epoch),
+		T(restore_does_not_revive_a_removed_device),
+		T(restore_does_not_revive_an_erased_account),
 		T(own_list_missing_from_the_log_raises_an_alarm),
 		T(replayed_head_makes_the_first_message_wait),
 		T(outdated_head_suffices_for_reading),
@@ -641,7 +710,7 @@ int main(void)
 		T(pinned_witness_cannot_be_dropped),
 		T(pinned_witness_cannot_be_replaced),
 		T(cosignature_must_be_recent),
-		T(witnessed_log_cannot_move_to_another_epoch),
+		T(restore_needs_the_pinned_witness),
 		T(linked_device_accepts_no_other_log),
 		T(linked_device_requires_the_pinned_witness),
 		T(linked_device_accepts_no_other_key_for_numbers),
