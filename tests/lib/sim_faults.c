@@ -67,7 +67,7 @@ static void on_restart(void *arg)
 		j.faults->cluster->nodes[j.node].old_version = false; /* upgrade the node */
 	sim_cluster_start(j.faults->cluster, j.node);
 	/* Sometimes cut the power again during recovery. */
-	if (!j.faults->healed && sim_cluster_is_up(j.faults->cluster, j.node) &&
+	if (!j.faults->healed && sim_cluster_is_up(j.faults->cluster, j.node) && j.faults->weight &&
 	    j.faults->weight[FAULT_POWER_AT] && !random_below(j.faults, 8))
 		sim_cluster_crash_at(j.faults->cluster, j.node, 1 + random_below(j.faults, 20));
 }

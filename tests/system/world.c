@@ -121,8 +121,8 @@ static bool list_has(const char *list, const char *name)
 
 static bool is_selected(const struct workload *w, const struct run_options *options)
 {
-	bool drawn = (!w->hostile || options->hostile) && random_below(100) < w->percent &&
-		     !w->known_fault;
+	bool drawn = (!w->hostile || options->hostile) && !w->known_fault &&
+		     random_below(100) < w->percent;
 
 	return !list_has(options->without, w->name) &&
 	       (list_has(options->with, w->name) || (drawn && !options->only));
