@@ -27,10 +27,12 @@
 #include "consensus/placement/shard_table.h"
 #include "consensus/recovery/recovery_state.h"
 #include "consensus/replica/checkpoint.h"
+#include "consensus/replica/conflict.h"
 #include "consensus/replica/consistency.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/repair.h"
 #include "consensus/replica/replica.h"
+#include "consensus/replica/reversion.h"
 #include "consensus/replica/runner.h"
 #include "consensus/replica/scrub_node.h"
 #include "consensus/replica/snapshot_sender.h"
@@ -76,6 +78,8 @@ static void create_modules(struct node *n, struct node_modules *m)
 	m->shard_table = shard_table_create(n);
 	m->replica_poller = replica_poller_create(n);
 	m->replica_manager = replica_manager_create(n);
+	m->reversion = reversion_create(n);
+	m->conflict_checker = conflict_checker_create(n);
 	m->recovery_state = recovery_state_create(n);
 	m->controller = controller_create(n);
 	m->change_router = change_router_create(n);
@@ -189,6 +193,8 @@ int node_open(struct node **out, const struct node_config *cfg, const struct nod
 		rv = node_table_open(n, e);
 	if (!rv)
 		rv = node_open_journal(n, e);
+	if (!rv)
+		rv = reversion_open(n, e);
 	if (!rv)
 		rv = open_shards(n, e);
 	if (rv) {

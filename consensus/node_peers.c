@@ -7,6 +7,7 @@
 #include "consensus/cluster/workers.h"
 #include "consensus/node_peers.h"
 #include "consensus/replica/install.h"
+#include "consensus/replica/reversion.h"
 #include "consensus/runtime/owner.h"
 #include "consensus/shard/disk_monitor.h"
 #include "consensus/shard/shard_set.h"
@@ -19,7 +20,7 @@ static void on_raft_message(void *arg, uint64_t peer, struct cursor *c)
 	struct shard *s = node_find_shard(n, cursor_u32(c));
 	struct err e = { 0 };
 
-	if (!s || !shard_is_healthy(s) || c->bad)
+	if (!s || !shard_is_healthy(s) || c->bad || !reversion_trusts(n, peer))
 		return;
 	if (raft_group_receive(s->group, peer, c->p, cursor_left(c), &e))
 		log_event(LOG_WARN, "peer_message_invalid", "peer=%" PRIu64 " shard=%u reason=%s",
@@ -94,6 +95,7 @@ static void on_peer_up(void *arg, uint64_t peer)
 	/* The order of these calls is the order of the first messages on the connection. The
 	 * peer needs the feature level and epoch before anything that depends on them. */
 	feature_peer_up(n, peer);
+	reversion_peer_up(n, peer);
 	if (node_is_draining(n))
 		node_announce_draining(n, peer);
 	disk_monitor_peer_up(n, peer);

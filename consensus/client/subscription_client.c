@@ -337,9 +337,14 @@ static bool on_poll(void *arg)
 	list_append(&subs->ended, &subs->poll_end);
 	while ((l = list_pop(&subs->ended)) != &subs->poll_end) {
 		struct shard_subscription *sub = sub_of(l);
+		int status = state_of(sub)->end_status;
 
+		/* A working leader also ends subscriptions with ERR_UNAVAILABLE. */
+		if (status == ERR_NOT_LEADER)
+			status = leader_cache_track_outage(
+				node_shard(subs->node, state_of(sub)->shard), status);
 		subs->count--;
-		sub->end(sub, state_of(sub)->end_status);
+		sub->end(sub, status);
 	}
 	return true;
 }

@@ -27,6 +27,7 @@
  * them. end() is the last callback. It reports an error of the policy or the store, or one of
  * these:
  *   ERR_NOT_LEADER, ERR_UNAVAILABLE  subscribe again, from the next sequence number
+ *   ERR_NO_LEADER                    likewise, but the shard has had no leader for seconds
  *   ERR_MOVED                        likewise, after looking up the key's shard again
  *   ERR_TRUNCATED                    retention has deleted the next record */
 struct shard_subscription {

@@ -343,6 +343,11 @@ static int boot_start(struct raft_group *g, const struct raft_group_boot *boot, 
 	if (rv)
 		return err_set(e, ERR_FAULTY, "cannot start Raft: %s", raft_strerror(rv));
 	update_role(g);
+	if (boot->commit_index > g->commit && boot->commit_index <= g->durable &&
+	    log_term(g, boot->commit_index) == boot->commit_term) {
+		g->raft.commit_index = boot->commit_index;
+		update_commit(g);
+	}
 	return 0;
 }
 

@@ -49,7 +49,18 @@ void group_fail(struct raft_group *g, const char *reason)
 	if (g->stopped)
 		return;
 	log_event(LOG_ERROR, "raft_stopped", "shard=%u reason=%s", g->cfg.shard, log_quote(reason));
+	g->failure = reason;
 	stop_serving(g);
+}
+
+const char *raft_group_failure(const struct raft_group *g)
+{
+	return g->failure;
+}
+
+bool raft_group_has_conflict(const struct raft_group *g)
+{
+	return g->conflict;
 }
 
 void raft_group_stop(struct raft_group *g)
@@ -178,6 +189,15 @@ static void configurations_commit(struct raft_group *g)
 	}
 }
 
+/* libraft's commit index can move backward (B3), so keep the maximum. */
+void update_commit(struct raft_group *g)
+{
+	if (raft_commit_index(&g->raft) <= g->commit)
+		return;
+	g->commit = raft_commit_index(&g->raft);
+	configurations_commit(g);
+}
+
 /* Responses to a leader's last heartbeats arrive after it has quiesced. */
 static bool ends_quiescence(const struct raft_group *g, const struct raft_event *ev)
 {
@@ -227,11 +247,7 @@ int core_step_entries(struct raft_group *g, struct raft_event *ev, struct entry 
 			msg_send(g, &u.messages.batch[i]);
 	if (u.flags & (RAFT_UPDATE_STATE))
 		update_role(g);
-	/* libraft's commit index can move backward (B3), so keep the maximum. */
-	if (raft_commit_index(&g->raft) > g->commit) {
-		g->commit = raft_commit_index(&g->raft);
-		configurations_commit(g);
-	}
+	update_commit(g);
 	return 0;
 }
 
@@ -574,6 +590,12 @@ void raft_group_info(const struct raft_group *g, struct raft_group_info *out)
 	out->removed = raft_group_is_removed(g);
 	out->dropped_stale = g->dropped_stale;
 	out->dropped_rejections = g->dropped_rejections;
+}
+
+uint64_t raft_group_applied(const struct raft_group *g, uint64_t *term)
+{
+	*term = g->applied_term;
+	return g->applied;
 }
 
 static uint64_t lowest_match(const struct raft_group *g)

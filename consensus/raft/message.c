@@ -556,6 +556,21 @@ static void append_in_runs(struct raft_group *g, uint64_t from, const struct app
 	} while (at < a->n && !g->stopped && g->cache.last >= a->prev + at);
 }
 
+/* Returns true if the leader's log cannot contain the entries that are committed here. Terms never
+ * decrease along a log, so this also works for entries that have been compacted. */
+static bool append_contradicts_commit(const struct raft_group *g, const struct append *a)
+{
+	for (uint32_t i = 0; i <= a->n && a->prev + i <= g->commit; i++) {
+		uint64_t index = a->prev + i;
+		uint64_t term = i ? get_u64(a->table + (i - 1) * APPEND_ROW) : a->prev_term;
+		uint64_t own = log_term(g, index < g->snap_index ? g->snap_index : index);
+
+		if (own && (index < g->snap_index ? term > own : term != own))
+			return true;
+	}
+	return false;
+}
+
 static int on_append(struct raft_group *g, uint64_t from, struct cursor *c, struct err *e)
 {
 	struct entry *small[16], **es = small;
@@ -574,6 +589,11 @@ static int on_append(struct raft_group *g, uint64_t from, struct cursor *c, stru
 		log_event(LOG_ERROR, "two_leaders", "shard=%u term=%" PRIu64 " peer=%" PRIu64,
 			  g->cfg.shard, a.term, from);
 		return msg_reject(e, from, "AppendEntries from a second leader in the same term");
+	}
+	if (append_contradicts_commit(g, &a)) {
+		g->conflict = true;
+		group_fail(g, "the leader's log contradicts committed entries");
+		return 0;
 	}
 	raft_group_wake(g);
 	g->leader_contact_ms = group_now(g);

@@ -68,6 +68,8 @@ struct raft_group_boot {
 	const void *conf;
 	uint32_t conf_len;
 	uint64_t conf_index;
+	/* An entry that is known to be committed, or zeros. It is ignored unless the log has it. */
+	uint64_t commit_index, commit_term;
 };
 
 struct raft_group_ops {
@@ -300,6 +302,15 @@ struct raft_group_info {
 	uint64_t dropped_rejections; /* rejections below the follower's match index */
 };
 void raft_group_info(const struct raft_group *g, struct raft_group_info *out);
+
+/* Returns the index of the last applied entry, and stores its term. */
+uint64_t raft_group_applied(const struct raft_group *g, uint64_t *term);
+
+/* Returns the reason, a static string, for which the group has stopped by itself, or NULL. */
+const char *raft_group_failure(const struct raft_group *g);
+
+/* Returns true if that reason is a leader whose log contradicts entries that are committed here. */
+bool raft_group_has_conflict(const struct raft_group *g);
 
 /* Returns the highest index that is durable in the local journal. */
 uint64_t raft_group_durable_index(const struct raft_group *g);

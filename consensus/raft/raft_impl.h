@@ -84,6 +84,8 @@ struct raft_group {
 	void *arg;
 	bool frozen, discarded; /* see raft_group_freeze() and raft_group_discard() */
 	bool stopped;		/* the group has stopped permanently */
+	const char *failure;	/* see raft_group_failure() */
+	bool conflict;		/* see raft_group_has_conflict() */
 	uint64_t now_ms;	/* never decreases */
 	uint64_t hold_until_ms; /* after a restart, vote requests are ignored until then */
 	bool early_election;	/* the election timeout is short: the leader disconnected */
@@ -138,7 +140,9 @@ struct group_core *core_state_new(void);
 void update_role(struct raft_group *g);			/* after a step that changed the state */
 void changes_add(struct raft_group *g, uint64_t index); /* appends to g->changes */
 void expire_leader(struct raft_group *g);
-/* Logs `reason` and stops the group permanently. */
+/* Adopts libraft's commit index if it has advanced. */
+void update_commit(struct raft_group *g);
+/* Logs `reason`, a static string, and stops the group permanently. */
 void group_fail(struct raft_group *g, const char *reason);
 /* Updates and returns g->now_ms. */
 uint64_t group_now(struct raft_group *g);

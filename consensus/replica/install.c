@@ -18,6 +18,7 @@
 #include "base/server/metric.h"
 #include "consensus/cluster/slot_table.h"
 #include "consensus/replica/checkpoint.h"
+#include "consensus/replica/conflict.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/install_impl.h"
 #include "consensus/replica/repair.h"
@@ -245,6 +246,10 @@ static void quiesce_replica(struct install *in)
 		install_end(in);
 		return;
 	}
+	if (conflict_check_is_pending(s)) {
+		raft_group_freeze(s->group, false);
+		return;
+	}
 	raft_group_freeze(s->group, true);
 	if (store_checkpoint_running(shard_store(s)) || snapshot_sender_busy(s))
 		return;
@@ -271,7 +276,7 @@ static void quarantine_files(struct disk_work *w)
 	struct install *in = w->arg;
 
 	in->status = repair_quarantine(node_env(in->node)->disk, in->shard->id, in->generation - 1,
-				       &in->quarantine_id, &in->err);
+				       false, &in->quarantine_id, &in->err);
 }
 
 static void finish_repair(struct install *in)

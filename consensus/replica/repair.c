@@ -6,6 +6,7 @@
 #include "base/cursor.h"
 #include "base/server/logf.h"
 #include "consensus/replica/checkpoint.h"
+#include "consensus/replica/conflict.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/repair.h"
 #include "consensus/replica/replica.h"
@@ -48,8 +49,7 @@ static struct repair_shard *shard_state(const struct shard *s)
 
 /* ---- The corrupt replica ----------------------------------------------------------------- */
 
-/* Closes the Raft group and the store once they are idle. Returns true if they are closed. */
-static bool try_close_replica(struct shard *s)
+bool repair_try_close(struct shard *s)
 {
 	if (!s->group && !s->store)
 		return true;
@@ -100,13 +100,13 @@ void repair_tick(struct shard *s, uint64_t now_ms)
 	struct node *n = s->node;
 
 	if (shard_state(s)->trusted && s->fault == FAULT_DIVERGED && !replica_is_retiring(s) &&
-	    !node_is_stopping(n) && !install_running(s) && try_close_replica(s)) {
+	    !node_is_stopping(n) && !install_running(s) && repair_try_close(s)) {
 		shard_state(s)->trusted = false;
 		shard_reopen(s);
 		return;
 	}
 	if (s->fault != FAULT_STATE || replica_is_retiring(s) || !node_env(n)->net ||
-	    node_is_stopping(n) || install_running(s) || !try_close_replica(s))
+	    node_is_stopping(n) || install_running(s) || !repair_try_close(s))
 		return;
 	if (now_ms >= shard_state(s)->next_request_ms && now_ms >= install_retry_ms(s))
 		request_snapshot(s, now_ms);
@@ -215,7 +215,9 @@ int node_trust_replica(struct node *n, uint32_t shard, struct err *e)
 struct quarantine_job {
 	struct disk *disk;
 	uint32_t shard, generation;
-	const char *dir; /* the directory being moved */
+	const char *dir;    /* the directory being moved */
+	bool syncs;	    /* the files have records that no checkpoint has synced */
+	const char *target; /* where its files go */
 	/* Existing quarantine IDs, and the newest. */
 	unsigned numbers[2 * REPAIR_QUARANTINE_MAX], n, last;
 	unsigned delete_through; /* IDs up to this one are deleted */
@@ -255,6 +257,18 @@ static void delete_if_expired(void *arg, const char *name, bool is_dir)
 		job->rv = job->disk->ops->unlink(job->disk, path, job->e);
 }
 
+static int sync_file(struct disk *d, const char *path, struct err *e)
+{
+	struct disk_file *file;
+	int rv = d->ops->open(d, path, DISK_WRITE, &file, e);
+
+	if (rv)
+		return rv;
+	rv = d->ops->fdatasync(file, e);
+	d->ops->close(file);
+	return rv;
+}
+
 static void quarantine_file(void *arg, const char *name, bool is_dir)
 {
 	struct quarantine_job *job = arg;
@@ -263,23 +277,28 @@ static void quarantine_file(void *arg, const char *name, bool is_dir)
 	if (is_dir || job->rv)
 		return;
 	snprintf(from, sizeof from, "%s/%s", job->dir, name);
-	snprintf(to, sizeof to, QUARANTINE_DIR "/%06u-%04u-%u-%s", job->last, job->shard,
+	snprintf(to, sizeof to, "%s/%06u-%04u-%u-%s", job->target, job->last, job->shard,
 		 job->generation, name);
-	job->rv = job->disk->ops->rename(job->disk, from, to, job->e);
+	if (job->syncs)
+		job->rv = sync_file(job->disk, from, job->e);
+	if (!job->rv)
+		job->rv = job->disk->ops->rename(job->disk, from, to, job->e);
 }
 
-int repair_quarantine(struct disk *d, uint32_t shard, uint32_t generation, unsigned *n,
-		      struct err *e)
+int repair_quarantine(struct disk *d, uint32_t shard, uint32_t generation, bool is_conflict,
+		      unsigned *n, struct err *e)
 {
 	static const char *const dirs[] = { "", "/seg" };
 	struct quarantine_job job = { .disk = d, .shard = shard, .generation = generation, .e = e };
 	char dir[64];
 	unsigned i;
 
-	job.rv = d->ops->mkdir(d, QUARANTINE_DIR, e);
+	job.syncs = is_conflict;
+	job.target = is_conflict ? CONFLICTS_DIR : QUARANTINE_DIR;
+	job.rv = d->ops->mkdir(d, job.target, e);
 	if (!job.rv)
-		job.rv = d->ops->list(d, QUARANTINE_DIR, collect_quarantine_id, &job, e);
-	if (!job.rv && job.n >= REPAIR_QUARANTINE_MAX) {
+		job.rv = d->ops->list(d, job.target, collect_quarantine_id, &job, e);
+	if (!job.rv && !is_conflict && job.n >= REPAIR_QUARANTINE_MAX) {
 		job.delete_through = job.numbers[job.n - REPAIR_QUARANTINE_MAX];
 		job.rv = d->ops->list(d, QUARANTINE_DIR, delete_if_expired, &job, e);
 	}
@@ -292,7 +311,7 @@ int repair_quarantine(struct disk *d, uint32_t shard, uint32_t generation, unsig
 			job.rv = d->ops->fsync_dir(d, dir, e);
 	}
 	if (!job.rv)
-		job.rv = d->ops->fsync_dir(d, QUARANTINE_DIR, e);
+		job.rv = d->ops->fsync_dir(d, job.target, e);
 	return job.rv;
 }
 

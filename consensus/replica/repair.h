@@ -45,11 +45,16 @@ bool repair_accepts_snapshot(const struct shard *s, const struct snap_manifest *
 void repair_record(const struct shard *s, const struct snap_manifest *m, uint32_t generation,
 		   struct journal_req *r);
 
-/* Moves the files of a shard directory to quarantine/ID-SHARD-GENERATION-NAME, deletes the
- * oldest sets beyond REPAIR_QUARANTINE_MAX, and stores the new ID in *n. Blocks, so call it on
- * the helper thread. Returns 0 or a disk error. */
-int repair_quarantine(struct disk *d, uint32_t shard, uint32_t generation, unsigned *n,
-		      struct err *e);
+/* Closes the Raft group and the store of a faulty replica once they are idle. Returns true if they
+ * are closed. */
+bool repair_try_close(struct shard *s);
+
+/* Moves the files of a shard directory to quarantine/ID-SHARD-GENERATION-NAME, deletes the oldest
+ * sets beyond REPAIR_QUARANTINE_MAX, and stores the new ID in *n. With is_conflict, it moves them
+ * to CONFLICTS_DIR instead, and deletes nothing. Blocks, so call it on the helper thread. Returns 0
+ * or a disk error. */
+int repair_quarantine(struct disk *d, uint32_t shard, uint32_t generation, bool is_conflict,
+		      unsigned *n, struct err *e);
 
 /* Returns the name of the current repair phase, or "" if the replica needs no repair. */
 const char *repair_state(const struct shard *s);

@@ -14,6 +14,7 @@
 #include "base/server/logf.h"
 #include "consensus/replica/checkpoint.h"
 #include "consensus/replica/install.h"
+#include "consensus/replica/repair.h"
 #include "consensus/replica/replica.h"
 #include "consensus/replica/runner.h"
 #include "consensus/runtime/node_core.h"
@@ -49,6 +50,13 @@ struct replica_lifecycle {
 	struct journal_req discard;
 };
 
+struct keep_job {
+	struct disk_work work;
+	struct shard *shard; /* NULL unless the job is running */
+	uint32_t generation;
+	struct err err;
+};
+
 struct replica_manager {
 	struct node *node;
 	struct replicameta meta; /* current contents, possibly not yet saved */
@@ -60,6 +68,7 @@ struct replica_manager {
 	struct replicameta write_copy; /* the contents that the helper thread is writing */
 	int status;
 	struct err err;
+	struct keep_job keep;
 	struct replica_lifecycle shards[];
 };
 
@@ -170,12 +179,55 @@ static void discard_log(struct shard *s)
 	}
 }
 
+static uint32_t current_generation(const struct shard *s)
+{
+	uint32_t i = journal_shard(node_journal(s->node), s->id)->generation;
+
+	return i ? i : 1;
+}
+
+static void keep_files(struct disk_work *w)
+{
+	struct keep_job *job = w->arg;
+	unsigned number;
+
+	job->err.code = repair_quarantine(node_env(job->shard->node)->disk, job->shard->id,
+					  job->generation, true, &number, &job->err);
+}
+
+static void on_files_kept(struct disk_work *w)
+{
+	struct keep_job *job = w->arg;
+	struct shard *s = job->shard;
+
+	job->shard = NULL;
+	node_work_finished(s->node);
+	if (!job->err.code) {
+		state_of(s->node)->meta.shard[s->id].keep_files = false;
+		replica_manager_rewrite(s->node);
+	} else if (job->err.code != ERR_NOSPACE) {
+		node_fatal(s->node, &job->err);
+	}
+}
+
+static void start_keeping(struct shard *s)
+{
+	struct keep_job *job = &state_of(s->node)->keep;
+
+	if (job->shard || !replica_loss_is_durable(s) || install_running(s) || !repair_try_close(s))
+		return;
+	*job = (struct keep_job){ .work = { .run = keep_files, .done = on_files_kept, .arg = job },
+				  .shard = s,
+				  .generation = current_generation(s) };
+	node_work_submit(s->node, &job->work);
+}
+
 static void quiesce_replica(struct shard *s)
 {
 	if (s->group) {
 		raft_group_freeze(s->group, true);
 	}
-	if (!install_abort_transfers(s) || checkpoint_is_recording(s) ||
+	if (!install_abort_transfers(s) || replica_keeps_files(s) || checkpoint_is_recording(s) ||
 	    (s->store && store_checkpoint_running(shard_store(s))))
 		return;
 	shard_state(s)->phase = RETIRE_SAVING;
@@ -338,11 +390,44 @@ bool replica_loss_is_durable(const struct shard *s)
 	return shard_state(s)->state_lost && state_is_durable(s);
 }
 
-static uint32_t current_generation(const struct shard *s)
+void replica_give_up(struct shard *s, const struct err *cause)
 {
-	uint32_t i = journal_shard(node_journal(s->node), s->id)->generation;
+	if (s->absent || shard_state(s)->phase || shard_state(s)->state_lost ||
+	    !has_other_replicas(s))
+		return;
+	shard_fail(s, FAULT_LOG, cause);
+	install_abort_transfers(s);
+	replica_mark_state_lost(s);
+	node_request_tick(s->node);
+}
 
-	return i ? i : 1;
+void replica_keep_files(struct shard *s)
+{
+	state_of(s->node)->meta.shard[s->id].keep_files = true;
+}
+
+bool replica_keeps_files(const struct shard *s)
+{
+	return state_of(s->node)->meta.shard[s->id].keep_files;
+}
+
+void replica_forbid_bootstrap(struct node *n, uint32_t count)
+{
+	struct replicameta *m = &state_of(n)->meta;
+
+	for (uint32_t i = node_initial_shard_count(n); i < count; i++) {
+		if (m->shard[i].state != REPLICA_INITIAL ||
+		    (i < node_shard_count(n) && !node_shard(n, i)->absent))
+			continue;
+		m->shard[i].state = REPLICA_ABSENT;
+		state_of(n)->shards[i].creating = false;
+		m->seq++;
+	}
+}
+
+bool replica_states_are_durable(const struct node *n)
+{
+	return state_of(n)->durable == state_of(n)->meta.seq;
 }
 
 static void on_replica_failed(void *arg, uint32_t shard)
@@ -426,6 +511,8 @@ static void on_tick(void *arg, uint64_t now_ms)
 		if (!shard_state(s)->phase && shard_is_healthy(s) && !node_is_stopping(n) &&
 		    raft_group_is_removed(s->group))
 			shard_state(s)->phase = RETIRE_QUIESCING;
+		if (replica_keeps_files(s) && !node_is_stopping(n))
+			start_keeping(s);
 		/* During shutdown, the early phases are left for the next start. */
 		if (shard_state(s)->phase &&
 		    (!node_is_stopping(n) || shard_state(s)->phase >= RETIRE_DISCARDING))

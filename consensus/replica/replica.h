@@ -40,7 +40,23 @@ void replica_request_creation(struct node *n, uint32_t shard, uint64_t peer);
  * the replica is the only one of its shard. */
 void replica_mark_state_lost(struct shard *s);
 
-/* Returns true once that loss is durable in replicas.meta, and may therefore be reported. */
+/* Stops a replica that has other replicas, and records its state as lost. Does nothing
+ * otherwise. */
+void replica_give_up(struct shard *s, const struct err *cause);
+
+/* Arranges for the replica's files to move to CONFLICTS_DIR after it has been given up. The second function
+ * returns true until they have. */
+void replica_keep_files(struct shard *s);
+bool replica_keeps_files(const struct shard *s);
+
+/* Prevents initial replicas of the added shards below `count` that this data directory does not
+ * have yet. A reverted directory has forgotten that it had them. */
+void replica_forbid_bootstrap(struct node *n, uint32_t count);
+
+/* Returns true if replicas.meta has all changes so far. */
+bool replica_states_are_durable(const struct node *n);
+
+/* Returns true once a loss of state is durable in replicas.meta, and may therefore be reported. */
 bool replica_loss_is_durable(const struct shard *s);
 
 /* Returns true if the replica's current directory was found corrupt. This is saved, so that a

@@ -8,9 +8,11 @@
 #include "consensus/leader/query.h"
 #include "consensus/leader/stream.h"
 #include "consensus/replica/checkpoint.h"
+#include "consensus/replica/conflict.h"
 #include "consensus/replica/consistency.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/replica.h"
+#include "consensus/replica/reversion.h"
 #include "consensus/replica/runner.h"
 #include "consensus/replica/scrub.h"
 #include "consensus/runtime/loop.h"
@@ -147,12 +149,26 @@ static bool run_group(struct shard *s)
 	return raft_group_run_requests(s->group);
 }
 
+static void on_group_failed(struct shard *s)
+{
+	struct err cause;
+
+	err_set(&cause, ERR_FAULTY, "Raft has stopped until the node is restarted: %s",
+		raft_group_failure(s->group));
+	if (raft_group_has_conflict(s->group))
+		conflict_found(s);
+	else
+		shard_fail(s, FAULT_RAFT, &cause);
+}
+
 bool shard_poll(struct shard *s)
 {
 	bool progressed = false;
 
 	if (shard_loop_is_busy(s->loop) && shard_is_healthy(s) && must_apply_now(s))
 		shard_loop_join(s->loop);
+	if (shard_is_healthy(s) && raft_group_failure(s->group) && !node_is_halted(s->node))
+		on_group_failed(s);
 	if (!shard_is_healthy(s) || node_is_halted(s->node))
 		return false;
 	if (s->traces)
@@ -199,6 +215,7 @@ static int open_group(struct shard *s, struct err *e)
 		.conf_index = m->conf_index,
 	};
 
+	reversion_fill_boot(n, s->id, &boot);
 	boot.n_voters = s->initial_voters = replica_initial_voters(s, boot.voters);
 	return raft_group_open(&s->group, &gc, &boot, node_journal(n), node_env(n)->net,
 			       node_env(n)->clock, node_env(n)->rand, &shard_group_ops, s, e);
@@ -215,8 +232,8 @@ int shard_open(struct shard *s, struct err *e)
 	/* A recorded loss of Raft state is permanent, even if the journal is now valid. */
 	if (replica_state_lost(s)) {
 		err_set(&cause, ERR_FAULTY,
-			"journal corruption may have destroyed Raft votes or "
-			"entries; the replica is waiting to be replaced");
+			"the replica may have lost Raft votes or entries, or conflicts with "
+			"its leader; it is waiting to be replaced");
 		shard_mark_faulty(s, FAULT_LOG, &cause);
 		return 0;
 	}

@@ -25,6 +25,8 @@ struct node_modules {
 	struct shard_table *shard_table;
 	struct replica_poller *replica_poller;
 	struct replica_manager *replica_manager;
+	struct reversion *reversion;
+	struct conflict_checker *conflict_checker;
 	struct recovery_state *recovery_state;
 	struct controller *controller;
 	struct change_router *change_router;

@@ -18,6 +18,7 @@ void shard_mark_faulty(struct shard *s, enum shard_fault fault, const struct err
 {
 	const char *kind = fault == FAULT_LOG	   ? "journal" :
 			   fault == FAULT_DIVERGED ? "diverged" :
+			   fault == FAULT_RAFT	   ? "raft" :
 						     "state";
 
 	s->faulty = true;

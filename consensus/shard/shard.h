@@ -22,6 +22,7 @@ enum shard_fault {
 	FAULT_STATE,	/* its rows or segments are corrupt, but its journal is intact */
 	FAULT_LOG,	/* its journal is corrupt, so votes or entries may be lost */
 	FAULT_DIVERGED, /* the replicas have diverged, and no majority agrees */
+	FAULT_RAFT,	/* its Raft group has stopped, until the node restarts */
 };
 
 struct shard {

@@ -54,6 +54,12 @@ enum peer_message_type {
 	MSG_HASH_MISMATCH = 55,
 	MSG_VERIFY_REQUEST = 56,
 	MSG_VERIFY_RESPONSE = 57,
+	/* replica/reversion.h and replica/conflict.h */
+	MSG_DISK_HISTORY = 170,
+	MSG_DISK_POSITION = 171,
+	MSG_DISK_VERDICT = 172,
+	MSG_PREFIX_REQUEST = 173,
+	MSG_PREFIX_RESPONSE = 174,
 	/* cluster/feature.h */
 	MSG_FEATURES = 60,
 	/* cluster/node_table.h and placement/replica_report.h */

@@ -357,6 +357,12 @@ static void on_end(struct shard_subscription *sub, int reason)
 	case ERR_NOT_FOUND:
 		session_fail(s, P_DEVICE_REMOVED, SESSION_NO_ID, CLOSE_REMOVED, NULL);
 		return;
+	case ERR_NO_LEADER:
+		/* The attempts leave time for a peer to name the leader. */
+		if (s->state != SESSION_OPEN || s->inbox.subscribe_attempts < 2)
+			break;
+		session_fail(s, P_NO_LEADER, s->hello_id, CLOSE_OVERLOADED, NULL);
+		return;
 	case ERR_NOT_LEADER:
 	case ERR_MOVED:
 	case ERR_UNAVAILABLE:

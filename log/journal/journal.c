@@ -42,6 +42,7 @@ struct journal {
 	uint64_t *entry_offsets; /* File offsets of its entries. */
 	unsigned n_entry_offsets, cap_entry_offsets;
 
+	uint64_t last_request_batch;
 	uint64_t idle_at_us;  /* When to write an empty batch, or UINT64_MAX. */
 	uint64_t rejected_us; /* When entries were last rejected for lack of space. */
 	bool no_entries;      /* Reject new entries because of disk pressure. */
@@ -356,8 +357,10 @@ static void on_written(struct disk_write *w, int status, const struct err *e)
 	j->stats.sync_end_us = j->write_start_us + us;
 	metric_observe_us(M_FSYNC_SECONDS, us);
 	j->w_head = NULL;
-	if (r)
+	if (r) {
 		j->idle_at_us = clock_us(j->ring.clock) + IDLE_US;
+		j->last_request_batch = journal_last_batch(j);
+	}
 	for (next = r; next; next = jreq_priv(next)->next)
 		apply_durable_request(j, next, &at);
 	for (; r; r = next) {
@@ -526,6 +529,16 @@ void journal_keep_recent(struct journal *j, uint64_t now_us)
 uint64_t journal_position(const struct journal *j)
 {
 	return j->stats.bytes;
+}
+
+uint64_t journal_last_batch(const struct journal *j)
+{
+	return j->ring.next_batch - 1 - j->writing;
+}
+
+uint64_t journal_last_request_batch(const struct journal *j)
+{
+	return j->last_request_batch;
 }
 
 struct journal_timing journal_timing(const struct journal *j)

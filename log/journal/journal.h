@@ -171,6 +171,11 @@ uint64_t journal_grown_bytes(const struct journal *j);
 /* Returns the number of bytes written since the journal was opened. */
 uint64_t journal_position(const struct journal *j);
 
+/* Return the number of the last durable batch, and that of the last one with requests since
+ * journal_open(), or 0. Recovery can mistake a corrupt empty batch at the end for a torn write. */
+uint64_t journal_last_batch(const struct journal *j);
+uint64_t journal_last_request_batch(const struct journal *j);
+
 /* Times are monotonic, and 0 if there is no such batch. */
 struct journal_timing {
 	uint64_t started_us;		   /* Of the batch that is being written. */

@@ -2,8 +2,8 @@
  *
  *      0  8 magic QUIPURP1       8  4 version         12  4 file size
  *     16  8 sequence number     24 16 cluster ID      40  8 node ID
- *     64 36 for each shard: state u8, 3 zeros, corrupt generation u32, replica ID u64, and the node
- *           IDs of the initial voters as u16, padded with zeros
+ *     64 36 for each shard: state u8, keep files u8, 2 zeros, corrupt generation u32, replica ID
+ *           u64, and the node IDs of the initial voters as u16, padded with zeros
  *  end-8  8 XXH3-64 of all preceding bytes */
 #include "log/meta/replica_meta.h"
 #include "base/alloc.h"
@@ -62,6 +62,7 @@ size_t replicameta_encode(const struct replicameta *m, uint8_t *out)
 		uint8_t *row = out + SHARDS_AT + i * ROW_SIZE;
 
 		row[0] = (uint8_t)m->shard[i].state;
+		row[1] = m->shard[i].keep_files;
 		put_u32(row + 4, m->shard[i].corrupt_generation);
 		put_u64(row + 8, m->shard[i].replica_id);
 		for (unsigned k = replicameta_voters(m, i, NULL); k--;)
@@ -111,6 +112,7 @@ int replicameta_decode(struct replicameta *m, const uint8_t *p, size_t n, struct
 				       "shard %u: invalid state %u for replica ID %016" PRIx64, i,
 				       state, replica_id);
 		m->shard[i].state = (enum replica_state)state;
+		m->shard[i].keep_files = row[1];
 		m->shard[i].replica_id = replica_id;
 		m->shard[i].corrupt_generation = get_u32(row + 4);
 		if (!decode_voters(m->shard[i].voters, row + ROW_VOTERS_AT))

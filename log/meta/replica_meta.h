@@ -28,6 +28,7 @@ struct replicameta {
 	uint8_t cluster_id[16];
 	struct {
 		enum replica_state state;
+		bool keep_files;     /* The lost replica has records that no other replica has. */
 		uint64_t replica_id; /* Non-zero for a replica created at run time, otherwise 0. */
 		/* The generation of a shard directory that was found corrupt and must not be
 		 * used again, or 0. */

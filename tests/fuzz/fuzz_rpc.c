@@ -27,6 +27,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 size_t fuzz_prefix_step = 7; /* each input starts a cluster; see replay.c */
 
 enum { CALLS_MAX = 16, SUBS_MAX = 4, STEPS_MAX = 64 };
+enum { HISTORY_LEN = 552 };
 enum { MSG_FIRST = 16, MSG_LAST = 24, CHANGES_FIRST = 40, CHANGES_LAST = 47 };
 enum { CHANGES_MAX = 8 };
 
@@ -338,6 +339,17 @@ static void forge_message(struct script *s, struct cursor *c, bool changes)
 				     type < 240 ? MSG_TIME_REQUEST + type % 2 :
 						  MSG_NODE_TABLE_EPOCH + type % 5));
 		buf_put(&m, p, len);
+		if (from != to)
+			node_dispatch_message(s->cluster.nodes[to].node, from, m.data, m.len);
+		buf_release(&m);
+		return;
+	}
+	if (type >= 206 && type < 211) { /* reverted disks */
+		buf_u8(&m, (uint8_t)(MSG_DISK_HISTORY + type - 206));
+		buf_put(&m, p, len);
+		/* A history is longer than a script's message. */
+		if (m.data[0] == MSG_DISK_HISTORY)
+			memset(buf_extend(&m, HISTORY_LEN - len), 0, HISTORY_LEN - len);
 		if (from != to)
 			node_dispatch_message(s->cluster.nodes[to].node, from, m.data, m.len);
 		buf_release(&m);

@@ -482,6 +482,34 @@ struct disk_sim *disk_sim_new(struct sim *s, int node, uint64_t seed,
 	return ds;
 }
 
+static struct inode *inode_copy(struct disk_sim *to, const struct inode *from)
+{
+	struct inode *i = inode_new();
+	uint8_t *bytes = xmalloc(from->size + 1);
+
+	inode_resize(to, i, from->size);
+	inode_read(from, 0, bytes, from->size);
+	inode_write(i, 0, bytes, from->size);
+	inode_sync(i);
+	i->extra = from->extra ? from->extra->copy(from->extra) : NULL;
+	free(bytes);
+	return i;
+}
+
+struct disk_sim *disk_sim_copy(struct disk_sim *ds)
+{
+	struct disk_sim *copy = disk_sim_new(ds->sim, ds->node, rand_u64(&ds->rand), &ds->cfg);
+
+	copy->cfg.total_bytes = 1ull << 40;
+	for (const struct name *name = ds->now.v; name < ds->now.v + ds->now.n; name++) {
+		struct inode *i = name->inode ? inode_copy(copy, name->inode) : NULL;
+
+		names_set(copy, &copy->now, name->path, i);
+		names_set(copy, &copy->durable, name->path, i);
+	}
+	return copy;
+}
+
 void disk_sim_configure(struct disk_sim *ds, const struct disk_sim_config *cfg)
 {
 	ds->cfg = *cfg;

@@ -34,6 +34,9 @@ extern const struct disk_sim_config disk_sim_fast;
 struct disk_sim *disk_sim_new(struct sim *s, int node, uint64_t seed,
 			      const struct disk_sim_config *cfg);
 
+/* Returns a new disk on which the current contents of `ds` are durable, like a volume snapshot. */
+struct disk_sim *disk_sim_copy(struct disk_sim *ds);
+
 /* Frees the disk. None of its events may run afterwards. */
 void disk_sim_free(struct disk_sim *ds);
 
@@ -96,6 +99,7 @@ void disk_sim_stats(const struct disk_sim *ds, struct disk_sim_stats *out);
 /* Data attached to an inode and freed with it. kv_mem stores its rows here. */
 struct disk_sim_extra {
 	void (*drop)(struct disk_sim_extra *x);
+	struct disk_sim_extra *(*copy)(struct disk_sim_extra *x);
 };
 struct disk_sim_extra **disk_sim_extra(struct disk_file *f);
 

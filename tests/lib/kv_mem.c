@@ -78,6 +78,15 @@ static void image_drop(struct disk_sim_extra *x)
 	free(im);
 }
 
+static struct disk_sim_extra *image_copy(struct disk_sim_extra *x)
+{
+	struct image *im = xmalloc(sizeof *im);
+
+	*im = *(struct image *)(void *)x;
+	im->version->refs++;
+	return &im->extra;
+}
+
 static int key_cmp(const void *a, size_t an, const void *b, size_t bn)
 {
 	int c = memcmp(a, b, an < bn ? an : bn);
@@ -124,7 +133,7 @@ static int km_open(void *arg, struct disk *disk, const char *path, struct kv **o
 	if (!*x) {
 		struct image *im = xcalloc(1, sizeof *im);
 
-		im->extra.drop = image_drop;
+		im->extra = (struct disk_sim_extra){ image_drop, image_copy };
 		im->version = version_new(0);
 		*x = &im->extra;
 	}

@@ -449,6 +449,29 @@ bool sim_cluster_wipe(struct sim_cluster *cluster, unsigned node)
 	return true;
 }
 
+void sim_cluster_snapshot(struct sim_cluster *cluster, unsigned node)
+{
+	struct sim_node *sn = &cluster->nodes[node];
+
+	AN(!sn->snapshot && !sn->old_disk);
+	if (sn->node)
+		sim_cluster_crash(cluster, node, SIM_CRASH_KILL);
+	sn->snapshot = disk_sim_copy(sn->disk_sim);
+}
+
+void sim_cluster_revert(struct sim_cluster *cluster, unsigned node)
+{
+	struct sim_node *sn = &cluster->nodes[node];
+
+	sim_trace(&cluster->sim, "revert %u", node);
+	sn->reverted = sn->corrupt = sn->corrupt_journal = sn->expect_exit = true;
+	if (sn->node)
+		sim_cluster_crash(cluster, node, SIM_CRASH_KILL);
+	sn->old_disk = sn->disk_sim;
+	sn->disk_sim = sn->snapshot;
+	sn->snapshot = NULL;
+}
+
 /* Checks that no peer accepts a connection from a node whose disk was wiped. */
 static void check_wiped_nodes_isolated(struct sim_cluster *cluster)
 {
@@ -532,6 +555,8 @@ void sim_cluster_release(struct sim_cluster *cluster)
 		;
 	for (i = 1; i <= cluster->cfg.nodes; i++) {
 		disk_sim_free(cluster->nodes[i].disk_sim);
+		if (cluster->nodes[i].snapshot)
+			disk_sim_free(cluster->nodes[i].snapshot);
 		if (cluster->nodes[i].old_disk)
 			disk_sim_free(cluster->nodes[i].old_disk);
 	}

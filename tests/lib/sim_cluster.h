@@ -81,7 +81,8 @@ struct sim_node {
 	struct sim_cluster *cluster;
 	unsigned id;
 	unsigned generation;		      /* incremented at each start and crash */
-	struct disk_sim *disk_sim, *old_disk; /* the current disk, and the one replaced by a wipe */
+	struct disk_sim *disk_sim, *old_disk; /* the current disk, and the one that it replaced */
+	struct disk_sim *snapshot;	      /* see sim_cluster_snapshot() */
 	struct peer_disks peer_disks;
 	struct sim_bit_flip flip;
 	struct disk *disk;
@@ -104,6 +105,7 @@ struct sim_node {
 	bool full;		  /* the disk is full, so startup may fail too */
 	bool corrupt;		  /* the disk has permanent corruption */
 	bool wiped;		  /* the disk was replaced; peers must reject the node */
+	bool reverted;		  /* the disk was replaced by its snapshot */
 	bool corrupt_journal;	  /* the corruption affects the journal */
 	bool corrupt_meta;	  /* it affects a file outside the journal and shards */
 	bool bad_journal_headers; /* startup failed on corrupt journal file headers */
@@ -174,6 +176,10 @@ void sim_cluster_undo_journal_flip(struct sim_cluster *cluster, unsigned node);
  * verify_peer_disks. Returns false without effect if the disk was already wiped, or if a peer
  * is down or has not recorded the old disk ID. */
 bool sim_cluster_wipe(struct sim_cluster *cluster, unsigned node);
+/* The first kills the node and copies its disk. The second kills it and replaces its disk with that
+ * copy, which counts as corruption of its journal. Each works once per node. */
+void sim_cluster_snapshot(struct sim_cluster *cluster, unsigned node);
+void sim_cluster_revert(struct sim_cluster *cluster, unsigned node);
 bool sim_cluster_is_up(const struct sim_cluster *cluster, unsigned node);
 
 /* Runs one event and polls the node that it affected. Returns false if no event is left. */

@@ -1,9 +1,12 @@
 /* Server faults of the simulated cluster. See sim_faults.h. */
 #include "base/alloc.h"
+#include "base/bytes.h"
 #include "consensus/node_info.h"
 #include "consensus/placement/membership_change.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/shard.h"
+#include "log/meta/progress_meta.h"
+#include "log/mirrored_file.h"
 #include "tests/lib/sim_faults.h"
 
 #include <stdlib.h>
@@ -15,7 +18,7 @@ static const char *const names[FAULTS] = {
 	"power",    "power-at",	 "power-all", "kill",	 "stop",       "disk-error",  "disk-slow",
 	"split",    "isolate",	 "one-way",   "bridge",	 "transfer",   "conn",	      "device",
 	"conn-all", "disk-full", "clock",     "corrupt", "power-some", "slow-reader", "clock-step",
-	"wipe",	    "member",	 "bit-flip",  "address", "clock-leap", "gray",
+	"wipe",	    "member",	 "bit-flip",  "address", "clock-leap", "gray",	      "revert",
 };
 
 const char *fault_name(enum fault f)
@@ -27,7 +30,7 @@ bool fault_needs_peers(enum fault f)
 {
 	return (f >= FAULT_SPLIT && f <= FAULT_TRANSFER) || f == FAULT_CORRUPT ||
 	       f == FAULT_POWER_SOME || f == FAULT_WIPE || f == FAULT_MEMBER ||
-	       f == FAULT_ADDRESS || f == FAULT_GRAY;
+	       f == FAULT_ADDRESS || f == FAULT_GRAY || f == FAULT_REVERT;
 }
 
 struct job {
@@ -310,6 +313,40 @@ static void leap_clock(struct sim_faults *faults, unsigned node)
 		  (int)(sn->wall_leap_ms / 86400000));
 }
 
+/* Returns the start of node `of` that `sn` has durably recorded. A save writes the second copy
+ * after the first is durable. */
+static uint64_t recorded_start(struct sim_node *sn, uint64_t of)
+{
+	static struct mirrored_file file;
+	static struct progress_meta meta;
+
+	if (!sn->node || sn->frozen ||
+	    mirrored_read(&file, &progress_meta_format, sn->disk, NULL) || file.status[1] ||
+	    progress_meta_decode(&meta, file.bytes[1], get_u32(file.bytes[1] + 12), NULL))
+		return 0;
+	return of == sn->id ? meta.history.starts : meta.peers[of].start;
+}
+
+/* Guarantee 1 holds only if every peer would notice the reversion. */
+static void snapshot_or_revert(struct sim_faults *faults)
+{
+	struct sim_cluster *w = faults->cluster;
+	struct sim_node *last = &w->nodes[w->cfg.nodes];
+
+	if (!last->node || last->old_disk)
+		return;
+	if (!last->snapshot) {
+		faults->snapshot_start = recorded_start(last, last->id);
+		if (faults->snapshot_start)
+			sim_cluster_snapshot(w, last->id);
+		return;
+	}
+	for (unsigned i = 1; i < last->id; i++)
+		if (recorded_start(&w->nodes[i], last->id) <= faults->snapshot_start)
+			return;
+	sim_cluster_revert(w, last->id);
+}
+
 static void inject_fault(struct sim_faults *faults, enum fault f)
 {
 	unsigned node = random_node(faults);
@@ -388,6 +425,9 @@ static void inject_fault(struct sim_faults *faults, enum fault f)
 		break;
 	case FAULT_ADDRESS:
 		change_addresses(faults);
+		break;
+	case FAULT_REVERT:
+		snapshot_or_revert(faults);
 		break;
 	case FAULT_GRAY:
 		sim_gray_fault(w, (enum gray_fault)random_below(faults, GRAY_FAULTS), node,

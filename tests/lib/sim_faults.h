@@ -35,6 +35,7 @@ enum fault {
 	FAULT_ADDRESS,	  /* some or all nodes restart at new addresses */
 	FAULT_CLOCK_LEAP, /* a wall clock steps by days or years, or is corrected */
 	FAULT_GRAY,	  /* an enum gray_fault lasts long enough for the cluster to react */
+	FAULT_REVERT,	  /* the last node's disk is copied, or replaced by that copy */
 	FAULTS
 };
 
@@ -72,6 +73,7 @@ struct sim_faults {
 
 	bool healed;
 	uint64_t injected[FAULTS], restarts, wipes, bit_flips;
+	uint64_t snapshot_start; /* the last node's number of starts when its disk was copied */
 	int64_t wall_off_max_ms; /* largest offset that FAULT_CLOCK has set */
 };
 

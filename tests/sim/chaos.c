@@ -157,8 +157,14 @@ void chaos_start(struct run *r)
 
 void chaos_node_down(struct run *r, unsigned node)
 {
-	for (uint32_t i = 0; i < RUN_SHARDS_MAX; i++)
+	for (uint32_t i = 0; i < RUN_SHARDS_MAX; i++) {
 		r->applied[node][i] = UINT64_MAX;
+		/* The entries that a reverted disk has lost still count toward past commits. */
+		if (r->cluster.nodes[node].reverted && r->stored[node][i] > r->retired[node][i])
+			r->retired[node][i] = r->stored[node][i];
+	}
+	r->coverage.seen[COVER_REVERTED] += r->cluster.nodes[node].reverted &&
+					    r->cluster.nodes[node].snapshot;
 	r->changing[node] = false;
 	sim_faults_node_down(&r->faults, node);
 }

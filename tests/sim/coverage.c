@@ -19,6 +19,7 @@ static const char *const names[COVER_END] = {
 	[COVER_INSTALLING] = "polls: installing snapshot",
 	[COVER_INSTALLED] = "snapshots installed",
 	[COVER_UPGRADED] = "feature levels raised",
+	[COVER_REVERTED] = "disks reverted",
 	[COVER_WIPED] = "disks wiped",
 	[COVER_REPAIRED] = "replicas rebuilt",
 	[COVER_CREATED] = "replicas created",

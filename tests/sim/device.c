@@ -155,8 +155,10 @@ void device_pump(struct device *d)
 		}
 		if (delivery_wants_dial(d->client)) {
 			AN(!d->conn);
-			d->conn = sim_conn_open(w, 1 + (unsigned)rand_below(&d->rand, w->cfg.nodes),
-						&conn_ops, d);
+			/* Chance alone could keep choosing a node that stays isolated. */
+			d->dials += d->run->quiet ? 1 :
+						    (unsigned)rand_below(&d->rand, w->cfg.nodes);
+			d->conn = sim_conn_open(w, 1 + d->dials % w->cfg.nodes, &conn_ops, d);
 			continue;
 		}
 		buf_clear(&out);

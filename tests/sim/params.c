@@ -183,6 +183,12 @@ void params_draw(struct params *p, uint64_t seed)
 		p->cluster.node.store.dirty_max_bytes = 6 << 10;
 	if (!rand_below(&r, 3))
 		p->weight[FAULT_BIT_FLIP] = 1 + (unsigned)rand_below(&r, 8);
+	/* A reverted disk counts as corrupt, so it needs the precautions for that fault. */
+	if (p->cluster.nodes > 2 && p->weight[FAULT_CORRUPT] && !p->weight[FAULT_WIPE] &&
+	    seed % 2) {
+		p->weight[FAULT_REVERT] = 25;
+		p->weight[FAULT_CORRUPT] = 1;
+	}
 	if (p->cluster.nodes > 1 && rand_below(&r, 2))
 		p->weight[FAULT_GRAY] = 2 + (unsigned)rand_below(&r, 8);
 	p->groups = rand_below(&r, 2);

@@ -86,6 +86,7 @@ enum cover {
 	COVER_INSTALLING,
 	COVER_INSTALLED,
 	COVER_UPGRADED,
+	COVER_REVERTED,
 	COVER_WIPED,
 	COVER_REPAIRED,
 	COVER_CREATED,
@@ -212,7 +213,8 @@ struct device {
 	struct store_mem store;
 	struct delivery_engine *client; /* NULL while the device is down */
 	struct sim_conn *conn;
-	bool open; /* conn is established */
+	bool open;	/* conn is established */
+	unsigned dials; /* selects the node */
 	struct rand rand;
 	uint64_t armed_us;
 	unsigned generation; /* incremented at each start and crash */

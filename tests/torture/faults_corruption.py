@@ -6,11 +6,13 @@ other fault is injected until the node has been repaired.
 """
 
 import os
+import shutil
 import struct
 import time
 
 from support import certs
 from support.server import AdminError
+from torture import testbed
 from torture.faults import Fault
 from torture.node import NoResponse
 from torture.testbed import address
@@ -332,6 +334,40 @@ class JournalCorruption(RepairableCorruption):
         return self.flip_bit(path, JOURNAL_HEADER, last_batch(self.node.data)[1])
 
 
+class OldDisk(Fault):
+    """Copies a node's data directory, lets the node run on, and then returns it to the copy."""
+
+    kind = "old disk"
+    duration_s = (0.1, 1.0)
+    loses_data = exclusive = True
+
+    def begin(self):
+        node, run, copy = self.node, self.run, self.run.work_dir / "old-disk"
+        node.kill()
+        testbed.run("cp", "-a", str(node.data), str(copy))
+        node.start()
+        now = time.monotonic()
+        run.wait_until(lambda: run.monitor.caught_up_at(now), 180)
+        node.kill()
+        shutil.rmtree(node.data)
+        testbed.run("mv", str(copy), str(node.data))
+        testbed.run("sync", "--file-system", str(node.data))
+
+    def is_replaced(self):
+        try:
+            status = self.node.admin("status")
+        except (AdminError, NoResponse):
+            return False
+        return ("reverted" in status and not status["faulty"] and
+                status["present"] == status["shards"] and
+                self.run.monitor.voters_are(self.run.nodes))
+
+    def verify(self):
+        if not self.run.wait_until(self.is_replaced, 180):
+            return f"the replicas on the old disk of node {self.node.n} were not replaced"
+        return None
+
+
 class NewCertificate(Fault):
     """Issues new peer and gateway certificates, which the node loads without a restart."""
 
@@ -359,4 +395,4 @@ class NewCertificate(Fault):
 
 
 ALL = [TornTail, LostTail, MetaCorruption, IndexCorruption, SegmentCorruption, StateCorruption,
-       JournalCorruption, LostFile, NewCertificate]
+       JournalCorruption, LostFile, OldDisk, NewCertificate]

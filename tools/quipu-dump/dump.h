@@ -32,7 +32,8 @@ void out_corruption(struct dump *d, const char *file, uint64_t offset, const cha
 /* Prints the n bytes of a node's metadata file. Returns an error if they are corrupt. */
 typedef int dump_meta_fn(struct dump *d, const char *path, const uint8_t *p, size_t n,
 			 struct err *e);
-dump_meta_fn dump_nodemeta, dump_replicameta, dump_recovered, dump_node_table, dump_peer_disks;
+dump_meta_fn dump_nodemeta, dump_replicameta, dump_progress, dump_recovered, dump_node_table,
+	dump_peer_disks;
 
 /* Dumps the journal in `dir`, restricted to the file named `only` unless that is NULL. */
 int dump_journal(struct dump *d, const char *dir, const char *only, struct err *e);

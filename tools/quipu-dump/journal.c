@@ -7,6 +7,7 @@
 #include "consensus/transport/peer_disks.h"
 #include "log/journal/journal.h"
 #include "log/meta/node_meta.h"
+#include "log/meta/progress_meta.h"
 #include "log/meta/recovery_marker.h"
 #include "log/meta/replica_meta.h"
 #include "services/command.h"
@@ -35,6 +36,31 @@ int dump_nodemeta(struct dump *d, const char *path, const uint8_t *p, size_t n, 
 	out_uint(d, "shards", m.shards);
 	out_end(d);
 	return 0;
+}
+
+int dump_progress(struct dump *d, const char *path, const uint8_t *p, size_t n, struct err *e)
+{
+	struct progress_meta *m = xmalloc(sizeof *m);
+	int rv = progress_meta_decode(m, p, n, e);
+
+	if (!rv && !d->quiet) {
+		out_begin(d, "progress", path, 0);
+		out_uint(d, "generation", m->history.generation);
+		out_uint(d, "starts", m->history.starts);
+		out_end(d);
+		for (unsigned id = 1; id < NODE_ID_LIMIT; id++) {
+			if (!m->peers[id].start)
+				continue;
+			out_begin(d, "peer-progress", path, 0);
+			out_uint(d, "node", id);
+			out_uint(d, "generation", m->peers[id].generation);
+			out_uint(d, "start", m->peers[id].start);
+			out_uint(d, "batch", m->peers[id].position);
+			out_end(d);
+		}
+	}
+	free(m);
+	return rv;
 }
 
 int dump_replicameta(struct dump *d, const char *path, const uint8_t *p, size_t n, struct err *e)

@@ -31,7 +31,7 @@ static const struct cli_program program = {
 		"Prints one item per line and continues past corrupt data where "
 		"possible. Directories are searched recursively. No file is modified.\n"
 		"Supported files are node metadata (\"node.meta\", \"members\", "
-		"\"peers.meta\", \"replicas.meta\", \"recovery.meta\"), the journal (*.jnl), "
+		"\"peers.meta\", \"progress.meta\", \"replicas.meta\", \"recovery.meta\"), the journal (*.jnl), "
 		"segments (*.seg), segment indexes (*.idx), the state store (state.mdb) "
 		"and a client's database (device.db). See docs/reference/disk-format.md "
 		"for the formats.",
@@ -86,6 +86,8 @@ static int dump_file(struct dump *d, const char *path, const char *name, struct 
 		return dump_meta(d, path, dump_replicameta, e);
 	if (!strncmp(name, "recovery.meta", 13))
 		return dump_meta(d, path, dump_recovered, e);
+	if (!strncmp(name, "progress.meta", 13))
+		return dump_meta(d, path, dump_progress, e);
 	if (!strcmp(name, "members"))
 		return dump_meta(d, path, dump_node_table, e);
 	if (!strncmp(name, "peers.meta", 10))
@@ -115,8 +117,8 @@ static bool is_supported_file(const char *name)
 {
 	return !strncmp(name, "node.meta", 9) || !strcmp(name, "members") ||
 	       !strncmp(name, "replicas.meta", 13) || !strncmp(name, "recovery.meta", 13) ||
-	       !strncmp(name, "peers.meta", 10) || has_suffix(name, ".seg") ||
-	       has_suffix(name, ".idx") || has_suffix(name, ".mdb") ||
+	       !strncmp(name, "peers.meta", 10) || !strncmp(name, "progress.meta", 13) ||
+	       has_suffix(name, ".seg") || has_suffix(name, ".idx") || has_suffix(name, ".mdb") ||
 	       has_suffix(name, "device.db");
 }
 

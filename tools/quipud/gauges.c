@@ -133,7 +133,7 @@ static void update_shards(struct node *node, const struct conf *conf)
 
 void gauges_init(const struct conf *conf)
 {
-	static const char *const corruptions[] = { "journal", "state", "diverged" };
+	static const char *const corruptions[] = { "journal", "state", "diverged", "raft" };
 	const char *identity[] = { QUIPU_VERSION, conf->node.roles };
 
 	start_s = clock_wall_ms(&clock_real) / 1000;

@@ -8,6 +8,7 @@
 #include "consensus/health/link_health.h"
 #include "consensus/health/node_health.h"
 #include "consensus/node_info.h"
+#include "consensus/replica/conflict.h"
 #include "consensus/runtime/subsystem.h"
 #include "consensus/transport/peer.h"
 #include "gateway/admin/admin.h"
@@ -229,6 +230,7 @@ static void update_gauges(void *arg)
 	for (unsigned i = 0; i < ni.n_nodes; i++)
 		if (link_peer_is_stuck(r->env.node, ni.nodes[i]))
 			metric_set(M_STUCK_PEER, ni.nodes[i]);
+	metric_set(M_CONFLICTS, conflict_files_exist(r->env.node));
 	metric_set(M_SHARDS_LED, ni.led);
 	metric_set(M_SHARDS_FAULTY, ni.faulty);
 	metric_set(M_DIRTY_BYTES, ni.dirty_bytes);

@@ -8,6 +8,8 @@
 #include "consensus/node_info.h"
 #include "consensus/placement/membership_change.h"
 #include "consensus/recovery/recovery_state.h"
+#include "consensus/replica/conflict.h"
+#include "consensus/replica/reversion.h"
 #include "consensus/transport/peer.h"
 #include "gateway/admin/cluster/clock.h"
 #include "gateway/admin/commands.h"
@@ -83,6 +85,19 @@ static void add_wrong_key(const struct admin_env *env, json_t *o)
 			json_pack("{s:s,s:o}", "file", key.file, "key_id", admin_id_json(key.id)));
 }
 
+static void add_reversion(const struct admin_env *env, json_t *o)
+{
+	struct reversion_status status = reversion_status(env->node);
+
+	admin_set_bool(o, "conflicts", conflict_files_exist(env->node));
+	if (status.found_by)
+		json_object_set_new(
+			o, "reverted",
+			json_pack("{s:I,s:I,s:i}", "by", (json_int_t)status.found_by, "age_s",
+				  (json_int_t)(node_now_ms(env->node) - status.found_ms) / 1000,
+				  "kept", (int)status.kept));
+}
+
 void admin_status(struct admin_req *r)
 {
 	const struct admin_env *env = r->env;
@@ -118,6 +133,7 @@ void admin_status(struct admin_req *r)
 	add_disk_rejections(env, rejected);
 	json_object_set_new(o, "disk_rejected", rejected);
 	add_recovery_status(env, o);
+	add_reversion(env, o);
 	add_wrong_key(env, o);
 	admin_set_uint(journal, "batches", ni.journal.batches);
 	admin_set_uint(journal, "requests", ni.journal.requests);

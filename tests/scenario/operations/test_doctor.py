@@ -245,6 +245,11 @@ CASES = [
      "empty"),
     ("disk-rejected", ERROR, on_node_2(["status", "disk_rejected"], {"by": 0, "peers": [3]}),
      "node 2 rejects its disk ID"),
+    ("disk-reverted", WARN, on_node_2(["status", "reverted"], {"by": 1, "age_s": 9, "kept": 0}),
+     "by node 1"),
+    ("disk-reverted", ERROR, on_node_2(["status", "reverted"], {"by": 1, "age_s": 9, "kept": 4}),
+     "4 replicas"),
+    ("history-conflict", ERROR, on_node_2(["status", "conflicts"], True), "/conflicts"),
     ("unsafe-recovered", WARN, on_node_2(["status", "recovered"], {
         "epoch": 65543, "dead": "2,3", "shards": 6, "acknowledged": False}),
      "6 shards were recovered without nodes 2,3"),

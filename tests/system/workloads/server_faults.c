@@ -28,7 +28,8 @@ static void configure(void)
 	for (enum fault f = 0; f < FAULTS; f++)
 		if (random_below(10) < kinds && (world.config.nodes > 1 || !fault_needs_peers(f)))
 			weight[f] = 1 + (unsigned)random_below(10);
-	weight[FAULT_CORRUPT] = weight[FAULT_WIPE] = weight[FAULT_MEMBER] = 0;
+	weight[FAULT_CORRUPT] = weight[FAULT_WIPE] = weight[FAULT_MEMBER] = weight[FAULT_REVERT] =
+		0;
 	weight[FAULT_DEVICE] = 0; /* see crashes.c */
 	/* A single node has only its own clock, which decides when tokens and links expire. */
 	if (world.config.nodes == 1)

@@ -167,7 +167,8 @@ static void on_end(struct shard_subscription *sub, int status)
 {
 	struct client *c = sub->arg;
 
-	assert_true(status == ERR_NOT_LEADER || status == ERR_UNAVAILABLE);
+	assert_true(status == ERR_NOT_LEADER || status == ERR_NO_LEADER ||
+		    status == ERR_UNAVAILABLE);
 	sim_after(&cluster->sim, (int)c->node, 50000, subscribe, c);
 }
 

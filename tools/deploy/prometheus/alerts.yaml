@@ -255,6 +255,13 @@ groups:
             Most lookups miss the {{ $labels.cache }} cache of {{ $labels.instance }}.
           runbook_url: https://docs.example.org/quipu/operations/runbooks.md#cache-misses
 
+      - alert: QuipuHistoryConflict
+        expr: quipu_history_conflicts > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} holds acknowledged messages that their shard has lost."
+          runbook_url: https://docs.example.org/quipu/operations/runbooks.md#history-conflict
+
       - alert: QuipuNodeDegraded
         expr: quipu_node_degraded == 1
         for: 1m

@@ -301,6 +301,19 @@ tests:
             labels: 'ALERTS{alertname="QuipuMediaDiskFillingUp",alertstate="firing",
               severity="warning",quipu_cluster="bad"}'
 
+  - name: QuipuHistoryConflict
+    interval: 1m
+    input_series:
+      - {series: 'quipu_history_conflicts{quipu_cluster="bad",instance="a"}', values: 1x10}
+      - {series: 'quipu_history_conflicts{quipu_cluster="good",instance="a"}', values: 0x10}
+    promql_expr_test:
+      - expr: ALERTS{alertname="QuipuHistoryConflict",alertstate="firing"}
+        eval_time: 1m
+        exp_samples:
+          - value: 1
+            labels: 'ALERTS{alertname="QuipuHistoryConflict",alertstate="firing",
+              severity="critical",quipu_cluster="bad",instance="a"}'
+
   - name: QuipuNodeDegraded
     interval: 1m
     input_series:

@@ -27,6 +27,7 @@
 #define LIMIT_WARN_PERCENT 80
 #define PINNED_PERCENT 75    /* of journal.max */
 #define REBALANCE_GRACE_S 90 /* time that leadership needs to rebalance after a start */
+#define REVERTED_REPORT_S 3600
 #define HUNG_WRITE_MS 5000
 #define FSYNC_MIN_COUNT 50 /* samples needed for a meaningful percentile */
 
@@ -215,6 +216,27 @@ static void check_rejected_disks(struct doctor *d)
 				      "node %" PRIu64 " rejects its disk ID",
 				      ctl_uint(nd->status, "id"));
 		}
+	}
+}
+
+static void check_reversions(struct doctor *d)
+{
+	char name[24];
+
+	FOR_EACH_REACHABLE(d, nd) {
+		const json_t *r = json_object_get(nd->status, "reverted");
+
+		if (r && ctl_uint(r, "age_s") < REVERTED_REPORT_S)
+			doctor_report(d, DOCTOR_REVERTED,
+				      ctl_uint(r, "kept") ? DOCTOR_ERROR : DOCTOR_WARN,
+				      doctor_node_name(nd, name),
+				      "detected by node %" PRIu64 "; %" PRIu64
+				      " replicas had already rejoined",
+				      ctl_uint(r, "by"), ctl_uint(r, "kept"));
+		if (json_is_true(json_object_get(nd->status, "conflicts")))
+			doctor_report(d, DOCTOR_CONFLICT, DOCTOR_ERROR, doctor_node_name(nd, name),
+				      "the records are kept in %s/conflicts",
+				      text_setting(nd, "node.data"));
 	}
 }
 
@@ -785,6 +807,7 @@ void doctor_run_checks(struct doctor *d)
 	check_nodes(d, &members);
 	check_health(d, &members);
 	check_rejected_disks(d);
+	check_reversions(d);
 	check_recovered(d);
 	check_leaders(d);
 	check_corruption(d, &members);

@@ -1,0 +1,297 @@
+/* Tests simulated clusters in which the disk of node 3 goes back in time. */
+#include "base/bytes.h"
+#include "consensus/replica/conflict.h"
+#include "consensus/replica/reversion.h"
+#include "consensus/shard/shard.h"
+#include "log/meta/progress_meta.h"
+#include "tests/lib/operation.h"
+#include "tests/lib/three_nodes.h"
+
+#include <stdio.h>
+
+enum { SHARDS = 1, OLD = 3, BODY_LEN = 16 };
+
+static uint64_t accounts; /* created so far */
+static unsigned pending;
+
+static struct node *node_at(unsigned i)
+{
+	return cluster->nodes[i].node;
+}
+
+static struct node_shard_info replica(unsigned node)
+{
+	struct node_shard_info info;
+
+	node_shard_info(node_at(node), 0, &info);
+	return info;
+}
+
+static bool never(void)
+{
+	return false;
+}
+
+static bool nothing_is_pending(void)
+{
+	return !pending;
+}
+
+static void on_done(struct router_call *call, int status, const struct fsm_result *r)
+{
+	assert_int_equal(status, 0);
+	assert_true(r->status == ST_OK || r->status == ST_EXISTS);
+	router_free(call->router, call);
+	pending--;
+}
+
+/* The body is incompressible, so that it can be found in a segment. */
+static const uint8_t *body_of(uint64_t account)
+{
+	static uint8_t body[BODY_LEN];
+	struct rand rand;
+
+	rand_seeded(&rand, account);
+	rand_fill(&rand, body, sizeof body);
+	return body;
+}
+
+/* Appends one record through `node`. */
+static void write_record(unsigned node)
+{
+	struct router_call *call;
+
+	accounts++;
+	for (unsigned step = 0; step < 3; step++) {
+		call = router_alloc(&cluster->nodes[node].route);
+		call->id = accounts;
+		call->cb = on_done;
+		call->cmd = step ? OP_CMD(device_add, accounts) : OP_CMD(account_add, accounts);
+		if (step == 2)
+			call->cmd = (struct cmd){ .type = CMD_SEND,
+						  .send = { .to = accounts,
+							    .from = 1000 + accounts,
+							    .device = 1,
+							    .cls = 1,
+							    .seq = 1,
+							    .mid = { 1 },
+							    .body = body_of(accounts),
+							    .body_len = BODY_LEN } };
+		pending++;
+		assert_int_equal(router_propose(call->router, call), 0);
+		sim_cluster_poll(cluster, node);
+		assert_true(run_until(nothing_is_pending, 20 * S));
+	}
+}
+
+static void write_records(unsigned node, unsigned count)
+{
+	while (count--)
+		write_record(node);
+	run_until(never, 2 * S); /* progress.meta is saved every second */
+}
+
+static void crash(unsigned node)
+{
+	sim_cluster_crash(cluster, node, SIM_CRASH_POWER);
+}
+
+static void start(unsigned node)
+{
+	assert_true(sim_cluster_start(cluster, node));
+}
+
+static bool replicas_agree(void)
+{
+	struct node_shard_info first = replica(1);
+
+	for (unsigned i = 1; i <= 3; i++) {
+		struct node_shard_info info = replica(i);
+
+		if (!info.present || info.faulty || info.raft.n_voters != 3 || !info.raft.leader ||
+		    memcmp(info.root, first.root, sizeof info.root) != 0)
+			return false;
+	}
+	return true;
+}
+
+static bool old_replica_is_replaced(void)
+{
+	return node_shard(node_at(OLD), 0)->replica_id && replicas_agree();
+}
+
+static bool first_replica_is_replaced(void)
+{
+	return node_shard(node_at(1), 0)->replica_id && replicas_agree();
+}
+
+static void start_cluster(uint64_t seed)
+{
+	accounts = 0;
+	start_three_nodes(seed, SHARDS, true);
+	write_records(1, 2);
+	run_until(never, 5 * S);
+}
+
+static void take_snapshot(void)
+{
+	sim_cluster_snapshot(cluster, OLD);
+	start(OLD);
+}
+
+static void test_history_contains_only_points_that_the_disk_has_reached(void **state)
+{
+	struct disk_history h = { .generation = 1 };
+
+	(void)state;
+	disk_history_add_start(&h, 11, 0);
+	disk_history_add_start(&h, 22, 50);
+#define CONTAINS(generation, start, nonce, position) \
+	disk_history_contains(&h, 90,                \
+			      &(struct disk_point){ { 0 }, generation, start, nonce, position })
+	assert_true(CONTAINS(1, 1, 11, 50));
+	assert_false(CONTAINS(1, 1, 11, 51)); /* although the journal has passed it since */
+	assert_true(CONTAINS(1, 2, 22, 90));
+	assert_false(CONTAINS(1, 2, 22, 91));
+	assert_false(CONTAINS(1, 2, 33, 0));
+	assert_false(CONTAINS(1, 3, 33, 0));
+	assert_true(CONTAINS(0, 3, 33, 999));
+	assert_false(CONTAINS(2, 1, 11, 0));
+	for (unsigned i = 0; i < PROGRESS_STARTS_MAX; i++)
+		disk_history_add_start(&h, i, 90);
+	assert_true(CONTAINS(1, 2, 22, 60));
+}
+
+static void test_restarts_are_no_reversion(void **state)
+{
+	(void)state;
+	start_cluster(1);
+	crash(2);
+	for (unsigned i = 0; i < PROGRESS_STARTS_MAX + 2; i++) {
+		write_record(1);
+		crash(OLD);
+		start(OLD);
+	}
+	start(2);
+	write_records(2, 1);
+	assert_true(replicas_agree());
+	assert_int_equal(reversion_status(node_at(OLD)).found_by, 0);
+}
+
+static void test_reverted_replica_is_replaced(void **state)
+{
+	uint64_t records;
+
+	(void)state;
+	start_cluster(2);
+	take_snapshot();
+	write_records(1, 3);
+	records = replica(1).records;
+	sim_cluster_revert(cluster, OLD);
+	start(OLD);
+	assert_true(run_until(old_replica_is_replaced, 30 * S));
+	assert_int_equal(replica(OLD).records, records);
+	assert_int_equal(reversion_status(node_at(OLD)).kept, 0);
+	for (unsigned i = 1; i <= 3; i++)
+		assert_false(conflict_files_exist(node_at(i)));
+}
+
+/* Node 2 lacks the last records, but has seen node 3 start after the snapshot. */
+static void test_lagging_peer_with_evidence_elects_no_leader_with_it(void **state)
+{
+	uint64_t records;
+
+	(void)state;
+	start_cluster(3);
+	take_snapshot();
+	write_records(1, 1);
+	crash(2);
+	write_records(1, 3);
+	records = replica(1).records;
+	crash(1);
+	sim_cluster_revert(cluster, OLD);
+	start(2);
+	start(OLD);
+	run_until(never, 10 * S);
+	assert_int_equal(replica(2).raft.leader, 0);
+	start(1);
+	assert_true(run_until(old_replica_is_replaced, 30 * S));
+	assert_int_equal(replica(2).records, records);
+}
+
+/* Adds the accounts whose message is in the file to a bit mask. */
+static void find_bodies(void *found, const char *name, bool is_dir)
+{
+	static uint8_t bytes[1 << 16];
+	struct disk *disk = cluster->nodes[1].disk;
+	struct disk_file *file;
+	char path[128];
+	size_t len;
+
+	if (is_dir || !strstr(name, ".seg"))
+		return;
+	snprintf(path, sizeof path, CONFLICTS_DIR "/%s", name);
+	assert_int_equal(disk->ops->open(disk, path, DISK_READ, &file, NULL), 0);
+	assert_int_equal(disk->ops->pread(file, bytes, sizeof bytes, 0, &len, NULL), 0);
+	disk->ops->close(file);
+	for (uint64_t account = 1; account <= accounts; account++)
+		if (memmem(bytes, len, body_of(account), BODY_LEN))
+			*(uint64_t *)found |= 1ull << account;
+}
+
+/* Node 1 alone has some acknowledged records while nodes 2 and 3 continue without them. If node 1
+ * wins an election first, nodes 2 and 3 use its term again. */
+static void check_conflict(bool reuses_term, unsigned lost, unsigned later)
+{
+	uint64_t acknowledged, kept = 0, records;
+
+	start_cluster(4);
+	crash(2);
+	take_snapshot();
+	if (reuses_term) {
+		crash(1);
+		start(1);
+	}
+	write_records(1, lost);
+	acknowledged = (2ull << accounts) - 2;
+	crash(1);
+	sim_cluster_revert(cluster, OLD);
+	start(2);
+	start(OLD);
+	write_records(2, later);
+	records = replica(2).records;
+	start(1);
+	assert_true(run_until(first_replica_is_replaced, 30 * S));
+	assert_int_equal(replica(1).records, records);
+	assert_int_equal(reversion_status(node_at(OLD)).kept, SHARDS);
+	crash(1);
+	start(1);
+	assert_true(conflict_files_exist(node_at(1)));
+	cluster->nodes[1].disk->ops->list(cluster->nodes[1].disk, CONFLICTS_DIR, find_bodies, &kept,
+					  NULL);
+	assert_int_equal(kept & acknowledged, acknowledged);
+	teardown(NULL);
+}
+
+static void test_records_that_the_shard_has_lost_are_kept(void **state)
+{
+	(void)state;
+	for (unsigned reuses_term = 0; reuses_term < 2; reuses_term++) {
+		check_conflict(reuses_term, 5, 1);
+		check_conflict(reuses_term, 2, 6);
+	}
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_history_contains_only_points_that_the_disk_has_reached),
+		cmocka_unit_test_teardown(test_restarts_are_no_reversion, teardown),
+		cmocka_unit_test_teardown(test_reverted_replica_is_replaced, teardown),
+		cmocka_unit_test_teardown(test_lagging_peer_with_evidence_elects_no_leader_with_it,
+					  teardown),
+		cmocka_unit_test(test_records_that_the_shard_has_lost_are_kept),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
