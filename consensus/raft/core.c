@@ -153,7 +153,8 @@ void update_role(struct raft_group *g)
 			p->probe_seq = 0;
 	}
 	if (!leads && g->core->was_leader) {
-		reads_fail_unconfirmed(g, ERR_NOT_LEADER);
+		/* A confirmed read fails too, because it would wait for a disk that may hang. */
+		reads_fail_all(g, ERR_NOT_LEADER);
 		transfer_cancel(g);
 	}
 	g->core->was_leader = leads;

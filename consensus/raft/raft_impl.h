@@ -248,8 +248,6 @@ void log_evict(struct raft_group *g);
 
 /* read.c */
 struct group_reads *reads_new(void);
-/* Fail the reads that a majority has not confirmed yet, and all reads. */
-void reads_fail_unconfirmed(struct raft_group *g, int status);
 void reads_fail_all(struct raft_group *g, int status);
 void reads_on_probe_result(struct raft_group *g, uint64_t from, uint64_t term, uint64_t seq);
 bool reads_want_run(const struct raft_group *g);

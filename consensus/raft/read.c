@@ -52,15 +52,10 @@ static void reads_fail(struct raft_group *g, struct read_queue *q, int status)
 	}
 }
 
-void reads_fail_unconfirmed(struct raft_group *g, int status)
+void reads_fail_all(struct raft_group *g, int status)
 {
 	reads_fail(g, &g->reads->queued, status);
 	reads_fail(g, &g->reads->probing, status);
-}
-
-void reads_fail_all(struct raft_group *g, int status)
-{
-	reads_fail_unconfirmed(g, status);
 	reads_fail(g, &g->reads->confirmed, status);
 }
 

@@ -27,6 +27,7 @@ from torture.node import GATEWAY
 WAIT_MAX_S, RATIO_MAX = 5.0, 3.0
 CLIENTS_PER_NODE, PAUSE_S = 16, 0.2
 SICK = 1
+RELAPSE_S = 31  # an earlier fault would lengthen the recovery (consensus/runtime/hold_down.h)
 
 # The title, the fault, its attributes, and whether the clients of the sick node count as well.
 ROWS = [
@@ -132,7 +133,7 @@ class Measurement:
         fault = kind(run, run.rng)
         vars(fault).update(attributes, nodes=run.nodes[:1], pair=run.nodes[:2])
         start = time.monotonic()
-        run.sleep(self.seconds)
+        run.sleep(max(self.seconds, RELAPSE_S))
         began = time.monotonic()
         fault.begin()
         run.sleep(WAIT_MAX_S)

@@ -97,13 +97,15 @@ static void on_acked(struct router_call *call, int status, const struct fsm_resu
 		  send_next, c);
 }
 
-static void send_next(void *arg)
+static void on_device_checked(struct router_call *call, int status, const struct fsm_result *r)
 {
-	struct client *c = arg;
-	struct router_call *call;
+	struct client *c = call->arg;
 
-	if (!traffic.running)
+	if (status) {
+		on_acked(call, status, r);
 		return;
+	}
+	router_free(call->router, call);
 	call = router_alloc(&cluster->nodes[c->node].route);
 	call->id = c->account;
 	call->cb = on_acked;
@@ -118,6 +120,22 @@ static void send_next(void *arg)
 					    .body = (const uint8_t *)"text",
 					    .body_len = 4 };
 	put_u64(call->cmd.send.mid, c->acked + 1);
+	assert_int_equal(router_propose(call->router, call), 0);
+}
+
+/* As over REST, a query precedes each send. */
+static void send_next(void *arg)
+{
+	struct client *c = arg;
+	struct router_call *call;
+
+	if (!traffic.running)
+		return;
+	call = router_alloc(&cluster->nodes[c->node].route);
+	call->id = c->account;
+	call->cb = on_device_checked;
+	call->arg = c;
+	call->cmd = OP_CMD(account_get, c->account, .device = 1);
 	c->sent_us = cluster->sim.now_us;
 	assert_int_equal(router_propose(call->router, call), 0);
 }
