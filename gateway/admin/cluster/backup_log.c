@@ -5,8 +5,8 @@
  *   backup-entries    Returns committed entries from this node's journal.
  *   backup-removals   Returns part of a shard's list of removed devices and erased accounts.
  *   backup-progress   Makes this node keep its recent entries, and reports the backup's age. */
-#include "base/codec/base64.h"
 #include "base/codec/hex.h"
+#include "base/codec/json_writer.h"
 #include "base/minmax.h"
 #include "base/server/metric.h"
 #include "consensus/cluster/feature.h"
@@ -21,18 +21,20 @@
 #include <stdlib.h>
 
 /* A response ends with the entry that reaches a limit. The event loop reads the entries. */
-#define ENTRY_BYTES_MAX (256u << 10)
-#define ENTRIES_MAX 512
+#define ENTRY_BYTES_MAX (1u << 20)
+#define ENTRIES_MAX 2048
 
-static json_t *base64_json(struct bytes bytes)
+static void respond_with_bytes(struct admin_req *r, const char *name, struct bytes bytes)
 {
-	struct buf text = BUF_INIT;
-	json_t *string;
+	struct buf line = BUF_INIT;
+	struct json_writer w = json_writer_open(&line);
 
-	base64url_put(&text, bytes.data, bytes.len);
-	string = json_stringn(text.len ? (char *)text.data : "", text.len);
-	buf_release(&text);
-	return string;
+	json_put_bool(&w, "ok", true);
+	json_put_base64url(&w, name, bytes.data, bytes.len);
+	json_writer_close(&w);
+	buf_u8(&line, '\n');
+	admin_respond_encoded(r, &line);
+	buf_release(&line);
 }
 
 /* ---- backup-positions -------------------------------------------------------------------- */
@@ -175,14 +177,14 @@ void admin_backup_entries(struct admin_req *r)
 	if (rv)
 		admin_fail(r, rv == ERR_AGAIN ? "unavailable" : "not-found", "%s", e.msg);
 	else
-		admin_ok(r, json_pack("{s:o}", "entries", base64_json(buf_bytes(&entries))));
+		respond_with_bytes(r, "entries", buf_bytes(&entries));
 	buf_release(&entries);
 }
 
 static void on_removals(void *r, const struct removal_list_response *res)
 {
 	if (!admin_failed(r, res->status))
-		admin_ok(r, json_pack("{s:o}", "removals", base64_json(res->removals)));
+		respond_with_bytes(r, "removals", res->removals);
 }
 
 void admin_backup_removals(struct admin_req *r)

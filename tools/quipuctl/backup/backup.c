@@ -112,16 +112,23 @@ static int run_round(struct backup_job *job, struct failure *f)
 	return rv;
 }
 
-/* Keeps the log up to date while a snapshot is copied. A later round makes up for a failed node. */
+/* Keeps the log up to date while a snapshot is copied. A later round makes up for a failed node.
+ * Slow rounds still leave a third of each interval to the snapshot. */
 static int run_round_if_due(struct backup_job *job, struct failure *f)
 {
-	if (clock_us(&clock_real) < job->round_due_us || !run_round(job, f))
+	int rv;
+
+	if (clock_us(&clock_real) < job->round_due_us)
 		return 0;
-	if (!f->by_node)
-		return f->err.code;
-	fprintf(stderr, "quipuctl: warning: %s\n", f->err.msg);
-	job->round_due_us = clock_us(&clock_real) + backup_flags.interval_s * 1000000;
-	archiver_report(&job->archiver, NULL);
+	rv = run_round(job, f);
+	if (rv && !f->by_node)
+		return rv;
+	if (rv) {
+		fprintf(stderr, "quipuctl: warning: %s\n", f->err.msg);
+		archiver_report(&job->archiver, NULL);
+	}
+	job->round_due_us = max_u64(job->round_due_us,
+				    clock_us(&clock_real) + backup_flags.interval_s * 1000000 / 3);
 	return 0;
 }
 

@@ -148,7 +148,7 @@ backup:
   # More options of `quipuctl backup`, such as --rate=128.
   args: []
   resources:
-    requests: {cpu: 100m, memory: 256Mi}
+    requests: {cpu: 500m, memory: 256Mi}
     limits: {memory: 1Gi}
 
 podDisruptionBudgets:
