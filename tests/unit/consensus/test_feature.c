@@ -278,10 +278,10 @@ static void test_old_release_rejects_newer_data_directory(void **state)
  * it learns the new level. */
 static void test_old_release_exits_on_learning_newer_level(void **state)
 {
-
 	(void)state;
 	start_cluster(1u << 3, false);
 	sim_cluster_crash(cluster, 3, SIM_CRASH_KILL);
+	run_for(3000000); /* node 3 may have been the leader */
 	assert_int_equal(raise_level(1).result, FSM_OK);
 	assert_true(sim_cluster_start(cluster, 3));
 	run_for(3000000);

@@ -161,6 +161,15 @@ static bool ready(void)
 	return true;
 }
 
+/* A later transfer of leadership would restart the grace period. */
+static bool balanced(void)
+{
+	for (uint32_t shard = 0; shard < 4; shard++)
+		if (!node_leads(cluster->nodes[1 + shard % 3].node, shard))
+			return false;
+	return true;
+}
+
 static void start_cluster(void)
 {
 	struct cmd c = OP_CMD(account_add, BOB);
@@ -174,7 +183,7 @@ static void start_cluster(void)
 	cluster->started = on_started;
 	for (i = 1; i <= 3; i++)
 		on_started(NULL, i);
-	assert_true(run_until(ready, 20 * S));
+	assert_true(run_until(balanced, 20 * S) && run_until(ready, 20 * S));
 	propose(&c);
 	c = OP_CMD(device_add, c.account);
 	assert_int_equal(RESPONSE_OF(device_add, *propose(&c)).device, 1);
