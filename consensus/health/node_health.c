@@ -38,6 +38,7 @@ struct node_health {
 	struct delay_probe *probe; /* NULL on a worker */
 	uint32_t window[HEALTH_OK][WINDOW_SAMPLES];
 	uint64_t sample; /* number of the last one, which is the time divided by SAMPLE_MS */
+	unsigned newest; /* its place in the window */
 	unsigned slow_samples;
 	struct hold_down degraded;
 	uint64_t report_ms;
@@ -242,10 +243,13 @@ static void on_timer(void *arg, uint64_t now_ms)
 	if (sample == h->sample)
 		return;
 	delay_probe_sample(h->probe, delay_us);
-	/* A sample that comes late also stands for those that were missed. */
-	for (uint64_t i = 0; i < min_u64(sample - h->sample, WINDOW_SAMPLES); i++)
+	/* A sample that comes late also stands for those that were missed, but a single pause,
+	 * which is over by now, must not fill the window. */
+	for (uint64_t i = 0; i < min_u64(sample - h->sample, WINDOW_SAMPLES / 3); i++) {
+		h->newest = (h->newest + 1) % WINDOW_SAMPLES;
 		for (unsigned cause = 0; cause < HEALTH_OK; cause++)
-			h->window[cause][(sample - i) % WINDOW_SAMPLES] = delay_us[cause];
+			h->window[cause][h->newest] = delay_us[cause];
+	}
 	h->sample = sample;
 	update_verdict(h, now_ms);
 	if (now_ms >= h->report_ms && !node_is_detached(h->node))

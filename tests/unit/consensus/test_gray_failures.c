@@ -375,6 +375,15 @@ static void test_one_slow_write_moves_no_leadership(void **state)
 	assert_int_equal(sum_of_terms(), terms);
 }
 
+static void test_node_is_healthy_after_a_single_pause(void **state)
+{
+	(void)state;
+	start_cluster(1, false);
+	sim_gray_fault(cluster, GRAY_LOOP_STUCK, SICK, 5 * S);
+	run_for(8 * S);
+	assert_true(sick_node_is_healthy());
+}
+
 static void test_idle_node_notices_that_its_disk_has_recovered(void **state)
 {
 	(void)state;
@@ -454,6 +463,7 @@ int main(void)
 		TEST(test_both_sides_of_a_one_way_partition_are_served),
 		TEST(test_no_node_steps_down_if_most_are_slow),
 		TEST(test_one_slow_write_moves_no_leadership),
+		TEST(test_node_is_healthy_after_a_single_pause),
 		TEST(test_idle_node_notices_that_its_disk_has_recovered),
 		TEST(test_relapsing_node_stays_away_for_longer_each_time),
 		TEST(test_shard_without_quorum_fails_only_its_own_requests_and_at_once),
