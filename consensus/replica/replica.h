@@ -44,8 +44,8 @@ void replica_mark_state_lost(struct shard *s);
  * otherwise. */
 void replica_give_up(struct shard *s, const struct err *cause);
 
-/* Arranges for the replica's files to move to CONFLICTS_DIR after it has been given up. The second function
- * returns true until they have. */
+/* Arranges for the replica's files to move to CONFLICTS_DIR after it has been given up. The second
+ * function returns true until they have. */
 void replica_keep_files(struct shard *s);
 bool replica_keeps_files(const struct shard *s);
 

@@ -144,7 +144,7 @@ static struct cmd next_command(struct cursor *in)
 	case 7:
 		return OP_CMD(auth_refresh, account, device, { x }, { y }, 1);
 	case 8:
-		return OP_CMD(auth_link_device, caller, { id }, { y }, { x }, 1, m - 1);
+		return OP_CMD(auth_link_device, caller, { id }, { y }, { x }, 1, 0, m - 1);
 	case 9:
 		return OP_CMD(auth_create_link, { id }, text);
 	case 10:

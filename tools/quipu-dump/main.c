@@ -31,7 +31,8 @@ static const struct cli_program program = {
 		"Prints one item per line and continues past corrupt data where "
 		"possible. Directories are searched recursively. No file is modified.\n"
 		"Supported files are node metadata (\"node.meta\", \"members\", "
-		"\"peers.meta\", \"progress.meta\", \"replicas.meta\", \"recovery.meta\"), the journal (*.jnl), "
+		"\"peers.meta\", \"progress.meta\", \"replicas.meta\", "
+		"\"recovery.meta\"), the journal (*.jnl), "
 		"segments (*.seg), segment indexes (*.idx), the state store (state.mdb) "
 		"and a client's database (device.db). See docs/reference/disk-format.md "
 		"for the formats.",

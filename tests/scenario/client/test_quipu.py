@@ -457,7 +457,9 @@ def test_quipuctl_commands_on_a_single_node(node, work_dir):
     assert query("status")["ready"]
     (entry,) = query("node", "list")["peers"]
     assert entry.pop("disk") in ("ok", "warn")
-    assert entry == {"id": 1, "self": True, "up": True}
+    assert "disk-write" in entry.pop("delay_ms")
+    assert entry == {"id": 1, "self": True, "up": True, "link": "good", "stuck": False,
+                     "health": "ok"}
     assert {s["leader"] for s in query("shard", "list")["shards"]} == {1}
     assert query("replica", "list", 3)["shards"][0]["shard"] == 3
     assert query("config")["config"]["node.id"] == 1

@@ -45,7 +45,7 @@ def workers_of(node):
 
 
 def test_gateways_find_all_nodes_through_one_seed_and_leave_no_trace(cluster):
-    table = cluster.any().admin("nodes")["nodes"]
+    table = [(n["id"], n["up"]) for n in cluster.any().admin("nodes")["nodes"]]
     first, second = cluster.worker("gateway").start(), cluster.worker("gateway").start()
     chat(first, second)
     for node in cluster.running():
@@ -54,7 +54,7 @@ def test_gateways_find_all_nodes_through_one_seed_and_leave_no_trace(cluster):
     second.kill()
     for node in cluster.running():
         until(lambda: not workers_of(node), "the workers to be gone")
-    assert cluster.any().admin("nodes")["nodes"] == table
+    assert [(n["id"], n["up"]) for n in cluster.any().admin("nodes")["nodes"]] == table
 
 
 def test_top_shows_the_traffic_of_workers(cluster):

@@ -23,8 +23,10 @@ WITH_TOKEN = [(method, path) for method, path, operation in ROUTES
 WITH_AUDITOR = [route for route in ROUTES if {"auditor": []} in route[2]["security"]]
 # Any account that knows a media ID may use these routes.
 MEDIA_READS = [("POST", "/v1/media/{media}/url"), ("GET", "/v1/media/{media}")]
+# So may any account that has a change with the server's seal, which only members receive.
+REPLAY = ("POST", "/v1/groups/{group}/replay")
 OWNED = [route for route in WITH_TOKEN if re.search("{(group|link|media)}", route[1]) and
-         route not in MEDIA_READS]
+         route not in [*MEDIA_READS, REPLAY]]
 
 
 @pytest.fixture(scope="module")
@@ -89,6 +91,15 @@ def test_foreign_resource_is_indistinguishable_from_a_missing_one(values, method
     foreign = call(values, method, path, outsider.token, offset=3)
     absent = call(values, method, path, outsider.token, offset=3, **unknown_ids)
     assert foreign == absent and foreign[0] >= 400
+
+
+def test_replay_without_the_seal_does_not_reveal_that_a_group_exists(values):
+    (outsider,), = new_accounts(values.node, 1)
+    body = {"change": values["next_change"], "seal": "A" * len(values["seal"])}
+    for group in values["group"], "f" * 16:
+        status, _, content, _ = send(values.node.address, "POST", REPLAY[1].format(group=group),
+                                     body, outsider.token, {})
+        assert (status, json.loads(content)["type"]) == (422, "/problems/signature")
 
 
 def test_audit_routes_reject_everything_but_a_valid_auditor_credential(values):

@@ -51,7 +51,9 @@ def test_status(node, admin):
 def test_nodes_and_leaders(admin):
     (one,) = admin("nodes")["nodes"]
     assert one.pop("disk") in ("ok", "warn")
-    assert one == {"id": 1, "self": True, "up": True}
+    assert "disk-write" in one.pop("delay_ms")
+    assert one == {"id": 1, "self": True, "up": True, "link": "good", "stuck": False,
+                   "health": "ok"}
     assert admin("leaders")["leaders"] == [{"shard": i, "leader": 1}
                                            for i in range(16)]
 
