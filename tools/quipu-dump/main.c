@@ -27,15 +27,14 @@ static const struct cli_program program = {
 	.name = "quipu-dump",
 	.summary = "Print and verify the contents of Quipu data files",
 	.args = "FILE|DIRECTORY...",
-	.description =
-		"Prints one item per line and continues past corrupt data where "
-		"possible. Directories are searched recursively. No file is modified.\n"
-		"Supported files are node metadata (\"node.meta\", \"members\", "
-		"\"peers.meta\", \"progress.meta\", \"replicas.meta\", "
-		"\"recovery.meta\"), the journal (*.jnl), "
-		"segments (*.seg), segment indexes (*.idx), the state store (state.mdb) "
-		"and a client's database (device.db). See docs/reference/disk-format.md "
-		"for the formats.",
+	.description = "Prints one item per line and continues past corrupt data where "
+		       "possible. Directories are searched recursively. No file is modified.\n"
+		       "Supported files are node metadata (\"node.meta\", \"members\", "
+		       "\"peers.meta\", \"progress.meta\", \"replicas.meta\", "
+		       "\"recovery.meta\"), the journal (*.jnl), "
+		       "segments (*.seg), segment indexes (*.idx), the state store (state.mdb) "
+		       "and a client's database (device.db). See docs/reference/disk-format.md "
+		       "for the formats.",
 	.example = "quipu-dump --quiet ./data\n"
 		   "quipu-dump --json ./data/node.meta",
 	.exit_status = "0 All files are intact.\n"
