@@ -92,6 +92,9 @@ struct disk_ops {
 	void (*after_loads)(struct disk *d, struct disk_work *w);
 	/* The same, but also waits for one read from the device, for callers that time it. */
 	void (*probe_read)(struct disk *d, struct disk_work *w);
+	/* Like after_loads(), for the flushes of DISK_WRITE_BEHIND files that are due. NULL if the
+	 * implementation does not buffer writes. */
+	void (*after_flushes)(struct disk *d, struct disk_work *w);
 };
 
 struct disk {

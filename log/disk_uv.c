@@ -645,6 +645,14 @@ static void uv_probe_read(struct disk *d, struct disk_work *w)
 	worker_submit(to_disk_uv(d), &to_disk_uv(d)->loader, j);
 }
 
+static void uv_after_flushes(struct disk *d, struct disk_work *w)
+{
+	struct job *j = xcalloc(1, sizeof *j);
+
+	j->work = w;
+	worker_submit(to_disk_uv(d), &to_disk_uv(d)->flusher, j);
+}
+
 static const struct disk_ops disk_uv_ops = {
 	.open = uv_open_file,
 	.close = uv_close_file,
@@ -665,6 +673,7 @@ static const struct disk_ops disk_uv_ops = {
 	.work = uv_work_submit,
 	.after_loads = uv_after_loads,
 	.probe_read = uv_probe_read,
+	.after_flushes = uv_after_flushes,
 };
 
 /* Makes the root's own directory entry durable. If the root already existed, its parent may be

@@ -8,10 +8,11 @@
 
 #define PROBE_INTERVAL_US 1000000
 /* A measurement stands until the next one, so one above SUSPECT_US is repeated sooner. */
-#define SUSPECT_US 10000
+#define SUSPECT_US 4000
 #define SUSPECT_INTERVAL_US 300000
 #define BUSY_US 1000000 /* after a write, the loop is timed at the finest granularity */
 #define JOB_MAX_US 60000000
+#define FLUSH_MAX_US 10000000
 #define LOSSY_DELAY_US 200000 /* the minimum retransmission timeout of TCP on Linux */
 
 /* A job that only measures how long one of the disk's threads takes to complete it. */
@@ -24,7 +25,7 @@ struct thread_probe {
 
 struct delay_probe {
 	struct node *node;
-	struct thread_probe read, background;
+	struct thread_probe read, background, flush;
 	uint64_t deadline_ms;
 	uint64_t cpu_us; /* of the loop's thread, at the last timer */
 	/* The longest lateness of a timer since the last sample, with and without the time in which
@@ -46,7 +47,7 @@ struct delay_probe *delay_probe_new(struct node *n)
 {
 	struct delay_probe *p = xcalloc(1, sizeof *p);
 
-	p->node = p->read.node = p->background.node = n;
+	p->node = p->read.node = p->background.node = p->flush.node = n;
 	p->deadline_ms = UINT64_MAX;
 	return p;
 }
@@ -126,7 +127,8 @@ bool delay_probe_background_matters(const struct delay_probe *p)
 {
 	struct journal *journal = node_journal(p->node);
 
-	return probe_delay_us(&p->background) > JOB_MAX_US || journal_nearly_full(journal) ||
+	return probe_delay_us(&p->background) > JOB_MAX_US ||
+	       probe_delay_us(&p->flush) > FLUSH_MAX_US || journal_nearly_full(journal) ||
 	       journal_timing(journal).waits_for_space ||
 	       node_loop(p->node)->store_full_us > p->background.started_us;
 }
@@ -148,12 +150,14 @@ static uint64_t network_delay_us(const struct node *n)
 void delay_probe_sample(struct delay_probe *p, uint32_t delay_us[HEALTH_OK])
 {
 	struct node *n = p->node;
+	const struct disk_ops *disk = node_env(n)->disk->ops;
+	uint64_t job_us = max_u64(probe_delay_us(&p->background), probe_delay_us(&p->flush));
 	/* The loop notices the completion of a disk operation as late as it runs its timers. */
 	const uint64_t delays[HEALTH_OK] = {
 		[HEALTH_LOOP] = p->stall_us,
 		[HEALTH_WRITE] = subtract(write_delay_us(n), p->lag_us),
 		[HEALTH_READ] = subtract(probe_delay_us(&p->read), p->lag_us),
-		[HEALTH_BACKGROUND] = subtract(probe_delay_us(&p->background), p->lag_us),
+		[HEALTH_BACKGROUND] = subtract(job_us, p->lag_us),
 		[HEALTH_NETWORK] = network_delay_us(n),
 	};
 
@@ -162,6 +166,8 @@ void delay_probe_sample(struct delay_probe *p, uint32_t delay_us[HEALTH_OK])
 	p->lag_us = p->stall_us = 0;
 	if (node_is_stopping(n))
 		return;
-	start_probe(&p->read, NULL, node_env(n)->disk->ops->probe_read);
-	start_probe(&p->background, run_nothing, node_env(n)->disk->ops->work);
+	start_probe(&p->read, NULL, disk->probe_read);
+	start_probe(&p->background, run_nothing, disk->work);
+	if (disk->after_flushes)
+		start_probe(&p->flush, NULL, disk->after_flushes);
 }

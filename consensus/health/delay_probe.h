@@ -17,7 +17,7 @@ void delay_probe_timer(struct delay_probe *p, uint64_t due_ms, uint64_t now_ms);
 /* Stores the delay of each cause since the last call, and starts the probes that are due. */
 void delay_probe_sample(struct delay_probe *p, uint32_t delay_us[HEALTH_OK]);
 
-/* Returns true if writes wait for the helper thread, or one of its jobs is implausibly long. Other
+/* Returns true if writes wait for the helper thread, or a job or flush is implausibly long. Other
  * long jobs, such as a large checkpoint, are no fault. */
 bool delay_probe_background_matters(const struct delay_probe *p);
 

@@ -18,8 +18,8 @@
  * several causes apply, the first is reported, because it also lengthens the later delays. */
 #define HEALTH_CAUSES(X)                                                               \
 	X(LOOP, "event-loop", 40, "the event loop waits for a CPU or is blocked")      \
-	X(WRITE, "disk-write", 20, "journal writes and syncs are slow or hang")        \
-	X(READ, "disk-read", 20, "disk reads are slow or hang")                        \
+	X(WRITE, "disk-write", 8, "journal writes and syncs are slow or hang")         \
+	X(READ, "disk-read", 8, "disk reads are slow or hang")                         \
 	X(BACKGROUND, "background", 1000, "checkpoints and other disk jobs are stuck") \
 	X(NETWORK, "network", 100, "most peer connections lose packets or are slow")
 

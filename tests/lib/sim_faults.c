@@ -238,9 +238,9 @@ static void set_gray(const struct gray *g, bool on)
 	unsigned next = g->node % w->cfg.nodes + 1;
 
 	if (g->fault == GRAY_WRITES_SLOW)
-		disk_sim_stall(w->nodes[g->node].disk_sim, on ? 50000 : 0);
+		disk_sim_stall(w->nodes[g->node].disk_sim, on ? 15000 : 0);
 	if (g->fault == GRAY_READS_SLOW)
-		disk_sim_stall_reads(w->nodes[g->node].disk_sim, on ? 50000 : 0);
+		disk_sim_stall_reads(w->nodes[g->node].disk_sim, on ? 15000 : 0);
 	for (unsigned peer = 1; peer <= w->cfg.nodes; peer++)
 		if (g->fault == GRAY_NODE_LOSSY || (g->fault == GRAY_LINK_LOSSY && peer == next))
 			net_sim_set_loss(w->net, g->node, peer, on ? 100 : 0);
