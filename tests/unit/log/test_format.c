@@ -8,6 +8,7 @@
 #include "log/journal/format.h"
 #include "log/meta/node_meta.h"
 #include "log/meta/recovery_marker.h"
+#include "log/meta/progress_meta.h"
 #include "log/meta/replica_meta.h"
 #include "log/mirrored_file.h"
 #include "log/store/store.h"
@@ -141,6 +142,27 @@ static void test_replicameta_matches_golden_bytes(void **state)
 	replicameta_encode(&m, bytes);
 	assert_int_equal(replicameta_decode(&got, bytes, sizeof bytes, &e), 0);
 	assert_memory_equal(&got, &m, sizeof m);
+}
+
+static void test_progress_meta_matches_golden_bytes(void **state)
+{
+	static struct progress_meta m = { .seq = 9, .history.generation = 2 }, got;
+	struct buf file = BUF_INIT;
+	struct err e;
+
+	(void)state;
+	disk_history_add_start(&m.history, 0x1111, 0);
+	disk_history_add_start(&m.history, 0x2222, 70);
+	m.peers[3] = (struct disk_point){ { 1, 2, 3 }, 1, 5, 0x3333, 800 };
+	m.committed[2].index = 41;
+	m.committed[2].term = 6;
+	progress_meta_encode(&m, &file);
+	assert_golden_bytes("progress.meta", file.data, file.len);
+	assert_int_equal(progress_meta_decode(&got, file.data, file.len, &e), 0);
+	assert_memory_equal(&got, &m, sizeof m);
+	file.data[file.len / 2] ^= 1;
+	assert_int_equal(progress_meta_decode(&got, file.data, file.len, &e), ERR_CHECKSUM);
+	buf_release(&file);
 }
 
 static void sample_recovery_marker(struct recovery_marker *r)
@@ -550,6 +572,7 @@ int main(void)
 		cmocka_unit_test(test_nodemeta_survives_one_corrupt_copy),
 		cmocka_unit_test(test_replicameta_matches_golden_bytes),
 		cmocka_unit_test(test_replicameta_survives_one_corrupt_copy),
+		cmocka_unit_test(test_progress_meta_matches_golden_bytes),
 		cmocka_unit_test(test_meta_files_grow_with_the_shard_count),
 		cmocka_unit_test(test_recovery_marker_format_and_repair),
 		cmocka_unit_test(test_clock_file_matches_golden_bytes),
