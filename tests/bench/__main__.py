@@ -28,6 +28,7 @@ BENCHMARKS = {
     "idle": (command("idle"), "memory per idle connection"),
     "restart": (single.restart, "restart of a node with 1 GiB of segments after SIGKILL"),
     "failover": (single.failover, "recovery from SIGKILL and from SIGTERM"),
+    "saturation": (single.saturation, "ten minutes of full load must move no leadership"),
     "catchup": (single.catchup, "a node that missed 1 GiB; CATCHUP_RATE sets snapshot.rate"),
     "soak": (single.soak, "a plot of disk and memory use with a one-minute TTL"),
     "keys": (single.keys, "registration, and sessions between new accounts"),

@@ -1,6 +1,7 @@
 """The benchmarks that only prepare a cluster for one command of quipu-bench or quipu-harness."""
 
 import os
+import sys
 import time
 from pathlib import Path
 
@@ -113,3 +114,16 @@ def web(options):
                        messages=(100_000, "size of the history")).parse_args(options)
     run("tests/web/node_modules/.bin/playwright", "test", "-c", "tests/web/bench", stdout=None,
         env=dict(os.environ, QUIPU_BENCH_MESSAGES=str(args.messages), QUIPU_BUILD=str(BUILD)))
+
+
+def saturation(options):
+    """Fails if a node mistakes overload for a fault. The TTL bounds the disk space."""
+    with Cluster("retain.period=5s store.segment_size=8MiB") as cluster:
+        cluster.ctl("retention", "ttl", "60s")
+        before = cluster.wait_for_stable_leaders()
+        report = cluster.bench("publish", "-q", "-n", 4096, "-b", 256, "-t", 600, *options)
+        elections, failovers = cluster.metrics("raft_elections_total", "leadership_failovers_total")
+        print_report("saturation", acks_per_s=report["acks_per_s"], ack_p99_us=report["ack_p99_us"],
+                     elections=elections - before, failovers=failovers)
+        if elections != before or failovers:
+            sys.exit("bench: the load moved leaderships")

@@ -14,6 +14,7 @@ class ClusterMonitor(threading.Thread):
     def __init__(self, nodes):
         super().__init__(daemon=True)
         self.nodes = nodes
+        self.is_replicated_everywhere = "placement.replicas" not in nodes[0].settings
         self.lock = threading.Lock()
         self.shards = {node.n: None for node in nodes}  # each node's latest shard report
         self.ready = {node.n: False for node in nodes}
@@ -56,7 +57,7 @@ class ClusterMonitor(threading.Thread):
         the previous poll."""
         return report is not None and len(report) >= len(self.committed) and all(
             not s["faulty"] and s["applied"] >= self.committed.get(n, 0)
-            for n, s in report.items())
+            for n, s in report.items() if self.is_replicated_everywhere or s["role"] != "absent")
 
     def caught_up_at(self, after):
         """Returns the time since which all nodes have been caught up, but at least `after`.

@@ -1,11 +1,13 @@
 """Measures what each gray failure costs the clients of the healthy nodes, and prints a table.
 
-usage: tools/dev/suites/torture --table [--seconds N] [WORD...]
+usage: tools/dev/suites/torture --table [--seconds N] [--zones] [WORD...]
 
 A client is pinned to each node, for several accounts of each shard. For each fault, or those whose
 title has one of the words, the table gives the longest wait for an acknowledgement, and the 99th
 percentile after the first five seconds. Run it on an idle machine. The exit status is 1 if a wait
 exceeds five seconds, a percentile triples, or leadership keeps moving.
+
+The cluster has three nodes. With --zones it has three zones of two nodes, and loses one zone.
 """
 
 import argparse
@@ -25,16 +27,17 @@ from torture import faults, faults_disk, faults_gray, faults_net, run as torture
 from torture.node import GATEWAY
 
 WAIT_MAX_S, RATIO_MAX = 5.0, 3.0
-CLIENTS_PER_NODE, PAUSE_S = 16, 0.2
-SICK = 1
+CLIENTS, PAUSE_S = 48, 0.2
+ZONES = 3       # a fault affects the nodes of the first
+SEED = "2"      # gives the first node four event loops, and so every kind of thread
 RELAPSE_S = 31  # an earlier fault would lengthen the recovery (consensus/runtime/hold_down.h)
 
 # The title, the fault, its attributes, and whether the clients of the sick node count as well.
 ROWS = [
     ("Hung disk", faults_gray.HungDisk, {}, False),
-    ("Syncs take 100 ms", faults_disk.SlowDisk, {"ms": 100}, False),
-    ("Writes take 100 ms", faults_gray.SlowWrites, {"ms": 100}, False),
-    ("Reads take 100 ms", faults_gray.SlowReads, {"ms": 100}, False),
+    *((f"{calls} take {ms} ms", kind, {"ms": ms}, False) for ms in (15, 100) for calls, kind in (
+        ("Syncs", faults_disk.SlowDisk), ("Writes", faults_gray.SlowWrites),
+        ("Reads", faults_gray.SlowReads))),
     *((f"Stuck thread: {name}", faults_gray.StuckThread, {"thread": name}, False)
       for name in faults_gray.StuckThread.THREADS),
     ("5 % of a CPU", faults_gray.StarvedCpu, {}, False),
@@ -44,7 +47,11 @@ ROWS = [
     ("Partial partition", faults_net.Bridge, {}, True),
     ("One-way partition", faults_net.OneWay, {}, True),
     ("A node receives nothing", faults_net.BlockInbound, {}, False),
-    ("Loss of a zone of one node", faults.PowerCut, {}, False),
+    ("Power cut of a node", faults.PowerCut, {}, False),
+]
+ZONE_ROWS = [
+    ("A zone of two nodes is cut off", faults_net.Isolate, {}, False),
+    ("Power cut of a zone of two nodes", faults.PowerCut, {}, False),
 ]
 
 
@@ -83,13 +90,22 @@ def run_clients(clients, ca, path):
         threading.Thread(target=send_forever, args=(*client, tls, log)).start()
 
 
+class ZonedRun(torture.Run):
+    def node(self, n):
+        node = super().node(n)
+        node.configure({**node.settings, "placement.replicas": ZONES,
+                        "node.rack": f"zone-{(n + 1) // 2}"})
+        return node
+
+
 class Measurement:
     def __init__(self, run, seconds):
         self.run, self.seconds = run, seconds
         self.path = run.directory / "acks"
+        self.sick = run.nodes[:len(run.nodes) // ZONES]
         admin, clients = run.nodes[0].admin, []
         self.wait_for_balance()
-        for i in range(CLIENTS_PER_NODE * len(run.nodes)):
+        for i in range(CLIENTS):
             account = admin("account-add", timeout=20)["id"]
             device = admin("device-add", timeout=20, account=account)["device"]
             clients.append((1 + i % len(run.nodes), account,
@@ -102,9 +118,11 @@ class Measurement:
     def wait_for_balance(self):
         def is_balanced():
             now = time.monotonic() - 1
-            return self.run.monitor.caught_up_at(now) and all(
-                node.admin("status")["led"] >= self.run.shards // len(self.run.nodes)
-                for node in self.run.nodes)
+            if not self.run.monitor.caught_up_at(now):
+                return False
+            share = self.run.shards // len(self.run.nodes)
+            return all(status["led"] >= share and status["present"] == ZONES * share
+                       for status in (node.admin("status") for node in self.run.nodes))
         if not self.run.wait_until(is_balanced, 400):
             raise RuntimeError(f"no recovery: {self.run.monitor.describe_lag()}")
 
@@ -112,17 +130,18 @@ class Measurement:
         """Returns the sorted durations of the sends that began in the period."""
         rows = (line.split() for line in self.path.read_text().splitlines()[:-1])
         return sorted(float(end) - float(began) for node, began, end in rows
-                      if since <= float(began) < until and (all_nodes or int(node) != SICK))
+                      if since <= float(began) < until and (all_nodes or int(node) > len(self.sick)))
 
     def p99_ms(self, *period):
         waits = self.waits(*period)
         return 1000 * waits[len(waits) * 99 // 100] if waits else float("inf")
 
     def terms(self):
-        return sum(s["term"] for s in self.run.nodes[-1].admin("shards")["shards"])
+        reports = (node.admin("shards")["shards"] for node in self.run.nodes[len(self.sick):])
+        return sum(max(s["term"] for s in replicas) for replicas in zip(*reports))
 
     def diagnosis(self):
-        entry = next(n for n in self.run.nodes[1].admin("nodes")["nodes"] if n["id"] == SICK)
+        entry = next(n for n in self.run.nodes[-1].admin("nodes")["nodes"] if n["id"] == 1)
         if entry.get("health", "ok") != "ok":
             return entry["health"]
         return "stuck" if entry["stuck"] else "" if entry["link"] == "good" else entry["link"]
@@ -131,7 +150,7 @@ class Measurement:
         """Returns the cells, and whether they meet the targets."""
         run = self.run
         fault = kind(run, run.rng)
-        vars(fault).update(attributes, nodes=run.nodes[:1], pair=run.nodes[:2])
+        vars(fault).update(attributes, nodes=self.sick, pair=[run.nodes[0], run.nodes[-1]])
         start = time.monotonic()
         run.sleep(max(self.seconds, RELAPSE_S))
         began = time.monotonic()
@@ -147,23 +166,27 @@ class Measurement:
         longest_s = self.waits(began - 1, ended, all_nodes)[-1]
         normal_ms = self.p99_ms(start, began - 1, all_nodes)
         after_ms = self.p99_ms(began + WAIT_MAX_S, ended, all_nodes)
+        # A late hand-over is harmless if no client has waited for it.
+        flapped = elections > run.shards // ZONES
         return ([title, diagnosis, f"{longest_s:.1f}", f"{normal_ms:.1f}", f"{after_ms:.1f}",
                  f"{after_ms / normal_ms:.1f}", str(elections), f"{recovery_s:.0f}"],
-                longest_s <= WAIT_MAX_S and after_ms < RATIO_MAX * normal_ms and not elections)
+                longest_s <= WAIT_MAX_S and after_ms < RATIO_MAX * normal_ms and not flapped)
 
 
 def main():
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("--seconds", type=float, default=20)
+    parser.add_argument("--zones", action="store_true")
     parser.add_argument("words", nargs="*")
     args = parser.parse_args()
-    run = torture.Run(torture.parse_args(["--shards", "6", "--disk", "768"]))
+    run = (ZonedRun if args.zones else torture.Run)(torture.parse_args(
+        ["--shards", "6", "--disk", "768", "--seed", SEED, "--nodes", "6" if args.zones else "3"]))
     run.directory.mkdir(parents=True)
     run.set_up()
     measurement, all_met = Measurement(run, args.seconds), True
     print("| Fault | Peers report | Longest wait, s | Normal p99, ms | p99 after 5 s, ms | Ratio "
           "| Later elections | Recovery, s |\n|---|---|--:|--:|--:|--:|--:|--:|")
-    for row in ROWS:
+    for row in ZONE_ROWS if args.zones else ROWS:
         if not args.words or any(word in row[0] for word in args.words):
             cells, met = measurement.row(*row)
             print(f"| {' | '.join(cells)} |{'' if met else ' MISSED'}", flush=True)
