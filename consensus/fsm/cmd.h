@@ -20,6 +20,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#define RESTRICTION_SUBJECT_MAX 95 /* characters */
 #define CMD_MAX (100u << 10)	   /* bytes in an encoded command */
 #define RESULT_DATA_MAX (1u << 20) /* bytes of data in a result */
 #define TTL_MAX_S (30u * 86400)	   /* longest lifetime of a record, and the default */

@@ -45,6 +45,7 @@ enum system_table {
 	SYSTEM_TABLE_DEPARTED = 9,
 	SYSTEM_TABLE_VERDICT_QUEUE = 10,
 	SYSTEM_TABLE_RETAIN = 20,
+	SYSTEM_TABLE_RESTRICTION = 78,
 };
 
 /* Application-defined settings that the leader copies from its configuration into each batch. */

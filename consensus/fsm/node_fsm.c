@@ -6,7 +6,10 @@
  * The revoked certificates and the requested replica moves share the epoch, so that they reach
  * every node with the table. */
 #include "consensus/fsm/fsm_impl.h"
+#include "consensus/fsm/restriction.h"
 
+#include <ctype.h>
+#include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
@@ -167,6 +170,16 @@ static void save_revoked(struct fsm *m, const struct buf *certs)
 	raise_epoch(m, 0);
 }
 
+static void record_revocation(struct fsm *m, const struct cmd_revoke *c)
+{
+	struct restriction r = { 0 };
+
+	snprintf(r.subject, sizeof r.subject, "revocation of %s", c->name);
+	for (char *p = r.subject; *p; p++)
+		*p = (char)tolower((unsigned char)*p);
+	restriction_record_system(m, r, &(struct system_cmd){ SYSTEM_CMD_REVOKE, .revoke = *c });
+}
+
 int node_fsm_revoke(struct fsm *m, const struct cmd_revoke *c)
 {
 	struct buf certs = BUF_INIT;
@@ -195,8 +208,10 @@ int node_fsm_revoke(struct fsm *m, const struct cmd_revoke *c)
 		memcpy(cert.name, c->name, sizeof cert.name);
 		revoked_cert_put(&certs, &cert);
 	}
-	if (status == FSM_OK)
+	if (status == FSM_OK) {
 		save_revoked(m, &certs);
+		record_revocation(m, c);
+	}
 	buf_release(&certs);
 	return status;
 }

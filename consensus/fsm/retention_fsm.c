@@ -3,6 +3,7 @@
  * This code reads no segment. It trusts the leader's scan (retention.c), provided that the
  * retention policy has not changed since the scan began. */
 #include "consensus/fsm/fsm_impl.h"
+#include "consensus/fsm/restriction.h"
 #include "consensus/fsm/transfer.h"
 
 struct policy_row {
@@ -49,6 +50,17 @@ static int apply_duration(struct fsm *m, const char *key, uint64_t ms)
 	put_u64(row_put(m->store, SYSTEM_TABLE_RETAIN, key, (unsigned)strlen(key), 8), ms);
 	fsm_invalidate_scans(m);
 	return FSM_OK;
+}
+
+/* An operator sets the policy in all shards, starting with shard 0. */
+static int apply_minimum(struct fsm *m, const struct cmd_retain *c)
+{
+	const struct restriction r = { .subject = "minimum retention", .all_shards = true };
+
+	if (m->shard == 0)
+		restriction_record_system(m, r,
+					  &(struct system_cmd){ SYSTEM_CMD_RETAIN, .retain = *c });
+	return apply_duration(m, MINIMUM_ROW, c->ttl_ms);
 }
 
 uint64_t fsm_minimum_retention_ms(struct fsm *m)
@@ -227,7 +239,7 @@ int retention_fsm_apply(struct fsm *m, const struct cmd_retain *c, const uint8_t
 	case RETAIN_EXPIRE:
 		return apply_expire(m, c);
 	case RETAIN_MINIMUM:
-		return apply_duration(m, MINIMUM_ROW, c->ttl_ms);
+		return apply_minimum(m, c);
 	case RETAIN_CONSUMER_HOLD:
 		return apply_duration(m, CONSUMER_HOLD_ROW, c->ttl_ms);
 	case RETAIN_POLICY:

@@ -4,7 +4,7 @@
 
 #include "services/operation.h"
 
-#define REMOVAL_PAGE_MAX 1000 /* items in a response to removal_list */
+#define RESTRICTION_PAGE_MAX 250 /* items in a response to restriction_list */
 
 #define TABLE "services/account/account.tbl"
 #include "services/operation_declare.inc"

@@ -10,14 +10,12 @@
 
 OP_HANDLER(account_hold)
 {
-	struct account_row *row = account_get_row(m, req->account);
-	uint32_t flags;
-
-	if (!row || row->flags & ACCOUNT_ERASED)
+	if (req->create)
+		account_create(m, req->account);
+	if (!account_exists(m, req->account))
 		return ST_NOT_FOUND;
-	flags = row->flags & ~ACCOUNT_HELD;
-	row->flags = req->held ? flags | ACCOUNT_HELD : flags;
-	row_dirty(m->store, row);
+	account_set_flag(m, req->account, ACCOUNT_HELD, req->held);
+	removal_append_hold(m, req->account, req->held);
 	/* A scan that began before this change may have classified held records as dead. */
 	fsm_invalidate_scans(m);
 	fsm_key_verdict_changed(m, req->account);

@@ -2,9 +2,9 @@
  *
  * An inbox numbers its records from 1 (the field `n`). A device's cursor is the highest number that
  * it has acknowledged, and its epoch is a counter that changes when its tokens are revoked. */
+#include "consensus/fsm/restriction.h"
 #include "services/account/account_fsm.h"
 #include "services/account/fanout_queue.h"
-#include "services/account/removal.h"
 
 /* Returns the number of the account's latest inbox record, or 0. */
 uint64_t account_inbox_end(struct fsm *m, uint64_t account)
@@ -138,7 +138,7 @@ OP_HANDLER(shard_position)
 	res->index = store_meta(m->store)->applied_index;
 	res->records = store_meta(m->store)->next_offset;
 	store_root(m->store, res->root);
-	res->removals = removal_count(m);
+	res->restrictions = restriction_count(m);
 	res->fanout = chat_fanout_pending(m, &committed, &end) ? committed : res->records;
 	res->shards = fsm_shard_count(m);
 	res->phase = transfer ? transfer->phase : TRANSFER_NONE;

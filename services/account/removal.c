@@ -1,49 +1,50 @@
-/* Keeps the list of removals and erasures, and repeats them in a restored shard. Row 0 of T_REMOVAL
- * holds the length of the list, and row n its n-th item. */
+/* Lists an account's restrictions (removal.h), and repeats removals in a restored shard. */
 #include "services/account/removal.h"
 #include "base/minmax.h"
+#include "consensus/fsm/restriction.h"
 #include "services/account/account_fsm.h"
 
-struct removal_row {
-	uint64_t account;
-	uint32_t device;
-} PACKED;
+#include <stdio.h>
 
-uint64_t removal_count(struct fsm *m)
+static void record(struct fsm *m, const char *subject, struct op_call call)
 {
-	const uint8_t *row = row_get_id(m->store, T_REMOVAL, 0, NULL);
+	struct buf command = BUF_INIT;
+	struct restriction r = { .key = operation_cmd(call, &command).account };
 
-	return row ? get_u64(row) : 0;
+	snprintf(r.subject, sizeof r.subject, "%s", subject);
+	r.command = buf_bytes(&command);
+	restriction_record(m, r);
+	buf_release(&command);
 }
 
 void removal_append(struct fsm *m, uint64_t account, uint32_t device)
 {
-	uint64_t count = removal_count(m) + 1;
-	struct removal_row *row;
+	char subject[32] = "erasure";
 
-	put_u64(row_put_id(m->store, T_REMOVAL, 0, 8), count);
-	row = row_put_id(m->store, T_REMOVAL, count, sizeof *row);
-	*row = (struct removal_row){ account, device };
+	if (device)
+		snprintf(subject, sizeof subject, "removal of device %u", device);
+	record(m, subject,
+	       removal_repeat(&(struct removal_repeat_request){ account, device }, NULL));
 }
 
-OP_HANDLER(removal_list)
+void removal_append_hold(struct fsm *m, uint64_t account, bool held)
 {
-	uint64_t end = min_u64(min_u64(req->end, removal_count(m)), req->first + REMOVAL_PAGE_MAX);
+	struct account_hold_request request = { account, held, .create = held };
 
-	for (uint64_t i = req->first; i < end; i++) {
-		const struct removal_row *row = row_get_id(m->store, T_REMOVAL, i + 1, NULL);
-
-		if (!row) {
-			store_report_missing_row(m->store, T_REMOVAL);
-			return store_check(m->store, ctx->err);
-		}
-		removal_put(&ctx->scratch, &(struct removal){ row->account, row->device });
-	}
-	res->removals = buf_bytes(&ctx->scratch);
-	return ST_OK;
+	record(m, "hold", account_hold(&request, NULL));
 }
 
-bool removal_is_in_effect(struct fsm *m, const struct removal *removal)
+OP_HANDLER(restriction_list)
+{
+	int rv = restriction_read(m, req->first,
+				  min_u64(req->end, req->first + RESTRICTION_PAGE_MAX),
+				  &ctx->scratch, ctx->err);
+
+	res->restrictions = buf_bytes(&ctx->scratch);
+	return rv;
+}
+
+static bool is_in_effect(struct fsm *m, const struct removal_repeat_request *removal)
 {
 	const struct account_row *account = account_get_row(m, removal->account);
 	const struct device_row *device;
@@ -74,17 +75,15 @@ static void add_removed_device(struct fsm *m, uint64_t account, uint32_t device)
 
 OP_HANDLER(removal_repeat)
 {
-	const struct removal *removal = &req->removal;
-
-	if (removal_is_in_effect(m, removal))
-		return ST_OK;
-	account_create(m, removal->account); /* in case it is newer than the backup */
-	if (!removal->device) {
+	if (is_in_effect(m, req))
+		return ST_EXISTS;
+	account_create(m, req->account); /* in case it is newer than the backup */
+	if (!req->device) {
 		/* The erasure proves that any hold was released. */
-		account_set_flag(m, removal->account, ACCOUNT_HELD, false);
-		return account_erase_now(m, removal->account, ctx->nonce);
+		account_set_flag(m, req->account, ACCOUNT_HELD, false);
+		return account_erase_now(m, req->account, ctx->nonce);
 	}
-	if (account_remove_device(m, removal->account, removal->device) == ST_NOT_FOUND)
-		add_removed_device(m, removal->account, removal->device);
+	if (account_remove_device(m, req->account, req->device) == ST_NOT_FOUND)
+		add_removed_device(m, req->account, req->device);
 	return ST_OK;
 }

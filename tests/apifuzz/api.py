@@ -38,7 +38,7 @@ ADMIN_COMMANDS = {
     "backup-end": {"shard": "u32"},
     "backup-positions": {},
     "backup-entries": {"shard": "u32", "first": "u53", "last": "u53"},
-    "backup-removals": {"shard": "u32", "first": "u53", "end": "u53"},
+    "backup-restrictions": {"shard": "u32", "first": "u53", "end": "u53"},
     "backup-progress": {"age_s?": "u53", "snapshot_age_s?": "u53"},
     "feature-raise": {"level": "u32"},
     "media-verify": {"bytes?": "bool"},

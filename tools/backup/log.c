@@ -172,7 +172,7 @@ int backup_log_append(struct backup_log_writer *w, const struct backup_point *po
 {
 	struct backup_log_file file = { .earlier_bytes = w->bytes,
 					.runs = buf_bytes(&w->runs),
-					.removals = buf_bytes(&w->removals) };
+					.restrictions = buf_bytes(&w->restrictions) };
 	char path[BACKUP_PATH_MAX], sha[BACKUP_SHA];
 	uint8_t checksum[SHA256_LEN];
 	struct buf stored = BUF_INIT;
@@ -192,7 +192,7 @@ int backup_log_append(struct backup_log_writer *w, const struct backup_point *po
 		w->bytes += stored.len;
 		memcpy(w->previous, checksum, SHA256_LEN);
 		buf_clear(&w->runs);
-		buf_clear(&w->removals);
+		buf_clear(&w->restrictions);
 	}
 	buf_release(&stored);
 	return rv;
@@ -201,5 +201,5 @@ int backup_log_append(struct backup_log_writer *w, const struct backup_point *po
 void backup_log_release(struct backup_log_writer *w)
 {
 	buf_release(&w->runs);
-	buf_release(&w->removals);
+	buf_release(&w->restrictions);
 }

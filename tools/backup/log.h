@@ -1,5 +1,5 @@
 /* The log of a cluster backup: the Raft entries that follow its snapshots, and the cluster's
- * removed devices and erased accounts (docs/decisions/0087, docs/reference/disk-format.md).
+ * restrictions (docs/decisions/0087, docs/reference/disk-format.md).
  *
  * The log is a sequence of numbered files that are linked by their checksums. The catalog names its
  * first file and is not rewritten when a file is added. A file may end with a restore point. A
@@ -10,7 +10,7 @@
 #define QUIPU_TOOLS_BACKUP_LOG_H
 
 #include "base/crypto/hash.h"
-#include "services/account/account.h"
+#include "consensus/fsm/cmd.h"
 #include "tools/backup/store.h"
 
 #define TABLE "tools/backup/log.tbl"
@@ -55,7 +55,7 @@ struct backup_log_writer {
 	uint64_t next;		      /* number of the next file */
 	uint8_t previous[SHA256_LEN]; /* checksum of the latest file */
 	uint64_t bytes;		      /* written since the caller last reset this field */
-	struct buf runs, removals;    /* the caller appends the items of the next file */
+	struct buf runs, restrictions;    /* the caller appends the items of the next file */
 };
 
 /* Starts a new log, which no catalog names yet. */
@@ -66,7 +66,7 @@ void backup_log_begin(struct backup_log_writer *w, struct backup_store *s);
 int backup_log_resume(struct backup_log_writer *w, struct backup_store *s, const json_t *catalog,
 		      const struct backup_log_item *latest, struct err *e);
 
-/* Stores `runs`, `removals` and `point`, which may be NULL, as the next file. */
+/* Stores `runs`, `restrictions` and `point`, which may be NULL, as the next file. */
 int backup_log_append(struct backup_log_writer *w, const struct backup_point *point, struct err *e);
 
 void backup_log_release(struct backup_log_writer *w);

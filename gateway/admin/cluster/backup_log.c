@@ -1,10 +1,10 @@
 /* Admin commands with which a backup follows the shards' Raft logs (docs/decisions/0087).
  * tools/quipuctl/backup/archiver.c is the client.
  *
- *   backup-positions  Returns how far each shard's leader has applied its log.
- *   backup-entries    Returns committed entries from this node's journal.
- *   backup-removals   Returns part of a shard's list of removed devices and erased accounts.
- *   backup-progress   Makes this node keep its recent entries, and reports the backup's age. */
+ *   backup-positions     Returns how far each shard's leader has applied its log.
+ *   backup-entries       Returns committed entries from this node's journal.
+ *   backup-restrictions  Returns part of a shard's list of restrictions.
+ *   backup-progress      Makes this node keep its recent entries, and reports the backup's age. */
 #include "base/codec/hex.h"
 #include "base/codec/json_writer.h"
 #include "base/minmax.h"
@@ -71,7 +71,7 @@ static void on_position(void *arg, const struct shard_position_response *res)
 		      "move_state", admin_id_json(res->move_state));
 	admin_set_uint(o, "index", res->index);
 	admin_set_uint(o, "records", res->records);
-	admin_set_uint(o, "removals", res->removals);
+	admin_set_uint(o, "restrictions", res->restrictions);
 	admin_set_uint(o, "fanout", res->fanout);
 	admin_set_uint(o, "shards", res->shards);
 	admin_set_uint(o, "phase", res->phase);
@@ -137,7 +137,7 @@ void admin_backup_positions(struct admin_req *r)
 	shard_batch_start(&job->batch, &ops, r->env->router);
 }
 
-/* ---- backup-entries and backup-removals -------------------------------------------------- */
+/* ---- backup-entries and backup-restrictions -------------------------------------------------- */
 
 /* Appends entries from `first` up to at most `last`, each as its term and its payload. */
 static int read_entries(struct node *node, uint32_t shard, uint64_t first, uint64_t last,
@@ -181,21 +181,21 @@ void admin_backup_entries(struct admin_req *r)
 	buf_release(&entries);
 }
 
-static void on_removals(void *r, const struct removal_list_response *res)
+static void on_restrictions(void *r, const struct restriction_list_response *res)
 {
 	if (!admin_failed(r, res->status))
-		respond_with_bytes(r, "removals", res->removals);
+		respond_with_bytes(r, "restrictions", res->restrictions);
 }
 
-void admin_backup_removals(struct admin_req *r)
+void admin_backup_restrictions(struct admin_req *r)
 {
-	struct removal_list_request req;
+	struct restriction_list_request req;
 	uint32_t shard;
 
 	if (admin_require_backup(r) && admin_require_shard(r, &shard) &&
 	    admin_require_uint(r, "first", 0, U53_MAX, &req.first) &&
 	    admin_require_uint(r, "end", req.first, U53_MAX, &req.end))
-		admin_call(r, shard, removal_list(&req, on_removals));
+		admin_call(r, shard, restriction_list(&req, on_restrictions));
 }
 
 /* ---- backup-progress --------------------------------------------------------------------- */

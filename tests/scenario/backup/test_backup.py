@@ -248,7 +248,7 @@ def test_node_serves_only_the_files_of_a_pinned_snapshot(node):
                 admin("backup-read", **request | changes)
 
         assert_refused('send the command "backup"')     # which is recorded for auditors
-        for command in ("backup-entries", "backup-removals"):
+        for command in ("backup-entries", "backup-restrictions"):
             with pytest.raises(AdminError, match='send the command "backup"'):
                 admin(command, shard=0, first=1, last=1, end=1)
         admin("backup")

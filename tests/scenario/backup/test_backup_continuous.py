@@ -93,8 +93,8 @@ def test_erased_content_and_old_files_leave_the_backup(start, work_dir):
               len(list(dest.glob("log/*"))) <= 3, "the deletion of obsolete files")
     assert restored_bodies(start, dest, kept) == [other]
     # The log file that recorded the erasure has been deleted, but a later one repeats it.
-    assert restore(work_dir / "older", "--removals", dest, "--data",
-                   work_dir / "from-older")["removals_repeated"] == 1
+    assert restore(work_dir / "older", "--restrictions", dest, "--data",
+                   work_dir / "from-older")["restrictions_repeated"] == 1
 
 
 @pytest.mark.parametrize("journal, continues", [("64MiB", True), ("8MiB", False)],

@@ -1,5 +1,5 @@
 """Tests what a restore does with the log of a backup: that the shards fit together, that damage is
-detected, and that later removals are repeated (docs/decisions/0087 and 0088)."""
+detected, and that later restrictions are repeated (docs/decisions/0087 and 0088)."""
 
 import hashlib
 import os
@@ -42,7 +42,7 @@ def back_up_through(relay, dest):
     run_program([CTL, "--socket", relay, "backup", "--to", dest])
 
 
-# ---- Removals
+# ---- Restrictions
 
 
 def test_older_backup_does_not_bring_back_removed_devices_or_erased_accounts(start, work_dir):
@@ -72,13 +72,13 @@ def test_older_backup_does_not_bring_back_removed_devices_or_erased_accounts(sta
         return quipuctl("restore", "--from", older, "--config", path, "--epoch", 5, *args)
 
     refused = restore_as("absent", work_dir / "unmounted")
-    assert refused.returncode == 1 and "--removals" in refused.stderr
+    assert refused.returncode == 1 and "--restrictions" in refused.stderr
     assert not (work_dir / "absent").exists()
-    assert restore_as("without", live, "--removals", "none").returncode == 0
+    assert restore_as("without", live, "--restrictions", "none").returncode == 0
     assert not is_locked_out(start(TWO, name="without"), stolen)
 
     for name in ("restored", "twin"):
-        assert "Repeated 5 later" in restore_as(name, live).stdout
+        assert "Repeated 6 later" in restore_as(name, live).stdout
     segments = [{path: data for path, data in files(work_dir / name).items()
                  if path.suffix == ".seg"} for name in ("restored", "twin")]
     assert segments[0] == segments[1] and secret in b"".join(segments[0].values())
@@ -94,8 +94,54 @@ def test_older_backup_does_not_bring_back_removed_devices_or_erased_accounts(sta
         "the deletion of the erased content")
     # The backups of the restored cluster know of the removals too.
     ctl_json(restored, "backup", "--to", work_dir / "next")
-    assert restore(older, "--removals", work_dir / "next", "--data",
-                   work_dir / "again")["removals_repeated"] == 5
+    assert restore(older, "--restrictions", work_dir / "next", "--data",
+                   work_dir / "again")["restrictions_repeated"] == 6
+
+
+def test_older_backup_gets_the_latest_holds_revocations_and_minimum_retention(start, work_dir):
+    node, older, later = start(TWO), work_dir / "older", work_dir / "later"
+    held, released, briefly = (hex_id(device_in_shard(node, 1)) for _ in range(3))
+
+    def hold(account, *changes):
+        for on in changes:
+            node.admin("account-hold", account=account, on=on)
+
+    def is_held(node, account):
+        try:
+            node.admin("account-erase", account=account)
+        except AdminError as e:
+            assert e.error == "held"
+            return True
+        return False
+
+    def restrictions(node):
+        return ([is_held(node, a) for a in (held, released, briefly, new)],
+                [cert["name"] for cert in node.admin("cert-revoked")["revoked"]],
+                [shard["minimum_s"] for shard in node.admin("retention")["shards"]])
+
+    until(lambda: node.admin("node-list")["nodes"], "the node table")
+    hold(released, True)
+    node.admin("cert-revoke", name="admin-returned.quipu.quipu")
+    ctl_json(node, "backup", "--to", older)
+    new = hex_id(device_in_shard(node, 0))
+    hold(briefly, True)
+    hold(held, True, False)
+    ctl_json(node, "slots", "move", "0-16383", "0", "--all", "--wait")     # to another list
+    hold(held, True)
+    hold(briefly, False)
+    hold(released, False)
+    hold(new, True)
+    node.admin("cert-reinstate", name="admin-RETURNED.quipu.quipu")
+    node.admin("cert-revoke", name="admin-stolen.quipu.quipu")
+    node.admin("retention-minimum", seconds=86400)
+    ctl_json(node, "backup", "--to", later)
+    # The second restore shows that an older list does not undo a newer state.
+    for name, source, other in ("forward", older, later), ("backward", later, older):
+        restore(source, "--restrictions", other, "--data", work_dir / name)
+        restored = start(TWO, name=name)
+        until(lambda: restored.admin("node-list")["nodes"], "the node table")
+        assert restrictions(restored) == ([True, False, False, True], ["admin-stolen.quipu.quipu"],
+                                          [86400, 86400])
 
 
 # ---- Consistency between shards
@@ -185,7 +231,7 @@ def test_restored_cluster_finishes_the_move_to_a_shard_that_has_no_snapshot(star
     assert catalog(dest)["shards"] == 1
     node.admin("device-remove", account=hex_id(stolen), device=stolen.number)
     ctl_json(node, "backup", "--to", work_dir / "later")
-    assert restore(dest, "--removals", work_dir / "later", "--data",
+    assert restore(dest, "--restrictions", work_dir / "later", "--data",
                    work_dir / "restored")["shards"] == 2
     restored = start(name="restored")
     restored.admin("consumer-resume", consumer="fanout")

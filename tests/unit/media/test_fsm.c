@@ -217,12 +217,12 @@ static void test_hold_postpones_deletion(void **state)
 	(void)state;
 	media_id_generate(id, BOB, &rng);
 	create_upload(BOB, id, 10);
-	assert_int_equal(RUN(account_hold, BOB, true).status, ST_OK);
+	assert_int_equal(RUN(account_hold, BOB, .held = true).status, ST_OK);
 	drop(BOB, id);
 	assert_int_equal(count_expired(), 1);
 	assert_false(sweep(id));
 	assert_int_equal(count_expired(), 0); /* postponed by one day */
-	assert_int_equal(RUN(account_hold, BOB, false).status, ST_OK);
+	assert_int_equal(RUN(account_hold, BOB, .held = false).status, ST_OK);
 	fx->time_ms += DAY_MS;
 	assert_int_equal(count_expired(), 1);
 	assert_true(sweep(id));

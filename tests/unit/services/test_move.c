@@ -561,7 +561,7 @@ static void holds_and_erasure_reach_all_former_owners(void **state)
 	assert_int_equal(verdict_of(&delivered, 0), VERDICT_HELD);
 	pending = send_message(2, 10);
 	move_to(0);
-	assert_int_equal(RUN(account_hold, account, false).status, ST_OK);
+	assert_int_equal(RUN(account_hold, account, .held = false).status, ST_OK);
 	AWAIT(verdict_of(&delivered, 0) == VERDICT_DEAD && verdict_of(&pending, 0) == VERDICT_LIVE);
 	assert_int_equal(verdict_of(&pending, 1000), VERDICT_DEAD);
 	assert_int_equal(RUN(account_erase, account).status, ST_OK);

@@ -14,7 +14,7 @@ static struct cmd retain(unsigned op, uint64_t base, uint64_t end)
 
 static struct cmd hold(uint64_t account, bool on)
 {
-	return OP_CMD(account_hold, account, on);
+	return OP_CMD(account_hold, account, .held = on);
 }
 
 static struct cmd erase(uint64_t account)

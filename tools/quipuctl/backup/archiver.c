@@ -40,7 +40,7 @@ static int resume_log(struct archiver *a, const json_t *catalog, struct failure 
 
 	for (uint32_t shard = 0; backup_position_next(&list, &position); shard++) {
 		a->shards[shard].index = position.index;
-		a->shards[shard].removals = position.removals;
+		a->shards[shard].restrictions = position.restrictions;
 	}
 	archiver_follow_all(a);
 	return backup_log_resume(&a->log, a->store, catalog, &a->previous, &f->err) ?
@@ -98,9 +98,9 @@ void archiver_close(struct archiver *a)
 
 uint64_t archiver_begin_snapshots(struct archiver *a)
 {
-	/* The earlier files will be deleted, so the next ones must repeat all removals. */
+	/* The earlier files will be deleted, so the next ones must repeat all restrictions. */
 	for (uint32_t shard = 0; shard < SHARDS_MAX; shard++)
-		a->shards[shard].removals = 0;
+		a->shards[shard].restrictions = 0;
 	a->log.bytes = 0;
 	return a->log.next;
 }
@@ -122,7 +122,7 @@ void archiver_follow_all(struct archiver *a)
 
 static int flush_if_full(struct archiver *a, struct failure *f)
 {
-	if (a->log.runs.len + a->log.removals.len < FILE_BYTES)
+	if (a->log.runs.len + a->log.restrictions.len < FILE_BYTES)
 		return 0;
 	return backup_log_append(&a->log, NULL, &f->err) ? failure_of_destination(f) : 0;
 }
@@ -195,34 +195,34 @@ static int copy_entries(struct archiver *a, uint32_t shard, uint64_t last, struc
 	return rv;
 }
 
-static int add_removals(struct archiver *a, uint32_t shard, const json_t *response, struct err *e)
+static int add_restrictions(struct archiver *a, uint32_t shard, const json_t *response, struct err *e)
 {
 	struct buf page = BUF_INIT;
-	struct removal removal;
-	int rv = source_decode(response, "removals", &page, e);
+	struct restriction restriction;
+	int rv = source_decode(response, "restrictions", &page, e);
 	struct bytes list = buf_bytes(&page);
 
-	for (; !rv && removal_next(&list, &removal); a->shards[shard].removals++)
-		removal_put(&a->log.removals, &removal);
+	for (; !rv && restriction_next(&list, &restriction); a->shards[shard].restrictions++)
+		restriction_put(&a->log.restrictions, &restriction);
 	if (!rv && list.len)
-		rv = err_set(e, ERR_FORMAT, "invalid response to backup-removals");
+		rv = err_set(e, ERR_FORMAT, "invalid response to backup-restrictions");
 	buf_release(&page);
 	return rv;
 }
 
-static int copy_removals(struct archiver *a, uint32_t shard, uint64_t end, struct failure *f)
+static int copy_restrictions(struct archiver *a, uint32_t shard, uint64_t end, struct failure *f)
 {
 	int rv = 0;
 
-	while (!rv && a->shards[shard].removals < end) {
-		json_t *request = source_request("backup-removals", shard), *response = NULL;
+	while (!rv && a->shards[shard].restrictions < end) {
+		json_t *request = source_request("backup-restrictions", shard), *response = NULL;
 
 		json_object_set_new(request, "first",
-				    json_integer((json_int_t)a->shards[shard].removals));
+				    json_integer((json_int_t)a->shards[shard].restrictions));
 		json_object_set_new(request, "end", json_integer((json_int_t)end));
 		rv = source_call_any(a->source, request, &response, f);
 		if (!rv)
-			rv = add_removals(a, shard, response, &f->err);
+			rv = add_restrictions(a, shard, response, &f->err);
 		if (!rv)
 			rv = flush_if_full(a, f);
 		json_decref(response);
@@ -247,7 +247,7 @@ int archiver_round(struct archiver *a, struct failure *f)
 	for (uint32_t shard = 0; shard < a->followed && backup_position_next(&list, &position);
 	     shard++)
 		if (copy_entries(a, shard, position.index, f) ||
-		    copy_removals(a, shard, position.removals, f))
+		    copy_restrictions(a, shard, position.restrictions, f))
 			return err_wrap(&f->err, "cannot continue the backup's log of shard %u",
 					shard);
 	return backup_log_append(&a->log, &a->cut.point, &f->err) ? failure_of_destination(f) : 0;

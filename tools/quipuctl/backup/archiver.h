@@ -1,4 +1,4 @@
-/* Copies the shards' Raft entries and removals from a running cluster to the log of a backup
+/* Copies the shards' Raft entries and restrictions from a running cluster to the log of a backup
  * (tools/backup/log.h), in rounds that each end with a restore point.
  *
  * Functions that return int return 0, or an error code that `f` describes. ERR_TRUNCATED means
@@ -19,7 +19,7 @@ struct archiver {
 	 * snapshot yet. */
 	uint32_t followed;
 	struct {
-		uint64_t index, removals; /* copied so far */
+		uint64_t index, restrictions; /* copied so far */
 	} shards[SHARDS_MAX];
 };
 

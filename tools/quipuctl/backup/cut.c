@@ -30,7 +30,7 @@ static const json_t *position_of(const json_t *reading, uint64_t shard)
 }
 
 /* Returns true between the freeze of a move's slots and their arrival. No shard could then apply a
- * removal to them during a restore. */
+ * restriction to them during a restore. */
 static bool is_handing_over(const json_t *reading, const json_t *position)
 {
 	const json_t *target = position_of(reading, ctl_uint(position, "target"));
@@ -68,7 +68,7 @@ static void put_position(struct buf *out, json_t *const readings[READINGS], uint
 	struct backup_position position = {
 		.index = ctl_uint(o, "index"),
 		.records = ctl_uint(o, "records"),
-		.removals = ctl_uint(o, "removals"),
+		.restrictions = ctl_uint(o, "restrictions"),
 		.fanout = ctl_uint(position_of(readings[FIRST], shard), "fanout"),
 	};
 

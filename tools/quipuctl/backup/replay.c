@@ -2,12 +2,12 @@
  * the entries of all shards, so all stores are open at once, and share their caches. */
 #include "tools/quipuctl/backup/replay.h"
 #include "base/alloc.h"
+#include "consensus/fsm/restriction.h"
 #include "consensus/fsm/transfer.h"
 #include "consensus/raft/raft_group.h"
 #include "consensus/recovery/restore.h"
 #include "log/store/files.h"
 #include "services/account/fanout_queue.h"
-#include "services/account/removal.h"
 #include "services/dispatch/dispatch.h"
 #include "tools/quipud/service_list.h"
 
@@ -23,6 +23,7 @@ struct replay {
 	struct record records[FSM_RECORDS_MAX];
 	struct fsm_result results[BATCH_COMMANDS_MAX];
 	struct buf result_data;
+	struct buf restrictions; /* of the log; a partial point has more than its shards */
 	uint32_t n_shards;
 	struct fsm shards[]; /* `store` is NULL while a shard is closed */
 };
@@ -81,6 +82,7 @@ void replay_close(struct replay *r)
 	for (uint32_t shard = 0; shard < r->n_shards; shard++)
 		close_shard(&r->shards[shard]);
 	buf_release(&r->result_data);
+	buf_release(&r->restrictions);
 	free(r);
 }
 
@@ -162,6 +164,7 @@ int replay_file(void *arg, const struct backup_log_item *item, struct err *e)
 		return err_wrap(e, "cannot replay log file %" PRIu64 " in shard %u", item->number,
 				run.shard);
 	}
+	buf_put(&r->restrictions, item->file.restrictions.data, item->file.restrictions.len);
 	uv_run(r->config.loop, UV_RUN_NOWAIT);
 	return 0;
 }
@@ -186,7 +189,7 @@ int replay_finish(struct replay *r, struct err *e)
 	return 0;
 }
 
-/* ---- Removals ---------------------------------------------------------------------------- */
+/* ---- Restrictions ------------------------------------------------------------------------ */
 
 /* Returns the shard that applies commands for the account, or NULL. The slot table may still name
  * the source of a move whose target has taken over. */
@@ -202,47 +205,119 @@ static struct fsm *find_owner(struct replay *r, uint64_t account)
 }
 
 /* The nonce only salts the Merkle leaf of a record without a payload, so it can be derived. */
-static int repeat_removal(struct replay *r, struct fsm *m, const struct removal *removal,
-			  struct err *e)
+static int apply_command(struct replay *r, struct fsm *m, struct bytes command, struct err *e)
 {
 	const struct backup_point *point = r->config.point;
 	struct batch_header header = { .time_ms = point->time_ms,
 				       .level = point->level,
 				       .count = 1 };
-	struct buf command = BUF_INIT, batch = BUF_INIT;
+	struct buf batch = BUF_INIT;
 	uint8_t nonce[SHA256_LEN];
-	int rv;
+	int rv, status;
 
-	operation_cmd(removal_repeat(&(struct removal_repeat_request){ *removal }, NULL), &command);
 	sha256(command.data, command.len, nonce);
 	batch_header_encode(&batch, &header);
 	buf_put(&batch, nonce, 16);
 	buf_lv(&batch, command.data, command.len);
 	rv = apply_entry(r, m, store_meta(m->store)->applied_term, buf_bytes(&batch), e);
-	if (!rv && m->results[0].status)
-		rv = err_set(e, ERR_INVALID, "shard %u returned status %d", m->shard,
-			     m->results[0].status);
-	buf_release(&command);
 	buf_release(&batch);
+	status = rv ? FSM_OK : m->results[0].status;
+	if (status != FSM_OK && status != FSM_EXISTS && status != FSM_NOT_FOUND)
+		return err_set(e, ERR_INVALID, "shard %u returned status %d", m->shard, status);
 	return rv;
 }
 
-int replay_removals(struct replay *r, struct bytes removals, unsigned *repeated, struct err *e)
+/* Lists the original first, so that the item which the command adds does not get the earlier time
+ * of the restore point. */
+static int repeat_restriction(struct replay *r, const struct restriction *item, unsigned *repeated,
+			      struct err *e)
 {
-	struct removal removal;
+	struct fsm *owner = item->key ? find_owner(r, item->key) : r->shards;
 
-	while (removal_next(&removals, &removal)) {
-		struct fsm *m = find_owner(r, removal.account);
-
-		if (m && removal_is_in_effect(m, &removal))
-			continue;
-		if (m ? repeat_removal(r, m, &removal, e) :
-			err_set(e, ERR_CORRUPT, "no shard serves the account"))
-			return err_wrap(e, "cannot repeat a removal in account %016" PRIx64,
-					removal.account);
-		++*repeated;
-	}
+	if (!owner)
+		return err_set(e, ERR_CORRUPT, "no shard serves the account");
+	restriction_append(owner, item);
+	for (struct fsm *m = r->shards; m < r->shards + r->n_shards; m++)
+		if ((m == owner || item->all_shards) && apply_command(r, m, item->command, e))
+			return e->code;
+	*repeated += r->results[0].status == FSM_OK;
 	return 0;
+}
+
+struct candidate {
+	struct restriction item;
+	bool is_restored; /* a restored shard lists it */
+};
+
+static int compare_subjects(const struct restriction *a, const struct restriction *b)
+{
+	return a->key != b->key ? (a->key < b->key ? -1 : 1) : strcmp(a->subject, b->subject);
+}
+
+static int by_time(const void *left, const void *right)
+{
+	const struct candidate *a = left, *b = right;
+
+	if (a->item.time_ms != b->item.time_ms)
+		return a->item.time_ms < b->item.time_ms ? -1 : 1;
+	return a->is_restored != b->is_restored ? a->is_restored - b->is_restored :
+						  compare_subjects(&a->item, &b->item);
+}
+
+static int by_subject_and_time(const void *left, const void *right)
+{
+	const struct candidate *a = left, *b = right;
+	int order = compare_subjects(&a->item, &b->item);
+
+	return order ? order : by_time(a, b);
+}
+
+static void add_candidates(struct buf *candidates, struct bytes list, bool is_restored)
+{
+	struct candidate candidate = { .is_restored = is_restored };
+
+	while (restriction_next(&list, &candidate.item))
+		buf_put(candidates, &candidate, sizeof candidate);
+}
+
+/* Keeps the latest candidate of each subject, unless it is restored already. Returns their number,
+ * and leaves them in their original order. */
+static size_t select_missing(struct candidate *all, size_t n)
+{
+	size_t kept = 0;
+
+	if (!n)
+		return 0;
+	qsort(all, n, sizeof *all, by_subject_and_time);
+	for (size_t i = 0; i < n; i++)
+		if (!all[i].is_restored &&
+		    (i + 1 == n || compare_subjects(&all[i].item, &all[i + 1].item)))
+			all[kept++] = all[i];
+	qsort(all, kept, sizeof *all, by_time);
+	return kept;
+}
+
+int replay_restrictions(struct replay *r, struct bytes list, unsigned *repeated, struct err *e)
+{
+	struct buf restored = BUF_INIT, candidates = BUF_INIT;
+	struct candidate *missing;
+	size_t n;
+	int rv = 0;
+
+	for (uint32_t shard = 0; !rv && shard < r->n_shards; shard++)
+		rv = restriction_read(&r->shards[shard], 0, UINT64_MAX, &restored, e);
+	add_candidates(&candidates, buf_bytes(&restored), true);
+	add_candidates(&candidates, buf_bytes(&r->restrictions), false);
+	add_candidates(&candidates, list, false);
+	missing = (struct candidate *)candidates.data;
+	n = select_missing(missing, candidates.len / sizeof *missing);
+	for (size_t i = 0; !rv && i < n; i++)
+		if (repeat_restriction(r, &missing[i].item, repeated, e))
+			rv = err_wrap(e, "cannot repeat the %s (account %016" PRIx64 ")",
+				      missing[i].item.subject, missing[i].item.key);
+	buf_release(&candidates);
+	buf_release(&restored);
+	return rv;
 }
 
 /* ---- Exporting --------------------------------------------------------------------------- */

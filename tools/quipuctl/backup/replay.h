@@ -31,8 +31,9 @@ int replay_file(void *arg, const struct backup_log_item *item, struct err *e);
  * reported, and rewinds fan-out as the point demands. Returns ERR_CORRUPT if not. */
 int replay_finish(struct replay *r, struct err *e);
 
-/* Repeats those of a list of struct removal that are not in effect, and counts them. */
-int replay_removals(struct replay *r, struct bytes removals, unsigned *repeated, struct err *e);
+/* Repeats those restrictions of the log and of `list` that the shards lack and that no later one
+ * supersedes. Counts those that have changed the state. */
+int replay_restrictions(struct replay *r, struct bytes list, unsigned *repeated, struct err *e);
 
 /* Closes a shard, and leaves its directory as restore_shard() expects it. The caller releases
  * `manifest`. */

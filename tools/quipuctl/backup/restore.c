@@ -35,7 +35,7 @@
 #define SCRATCH_JOURNAL_FILE (4u << 20) /* bytes */
 
 static struct options {
-	const char *from, *config, *nodes, *removals, *removals_key, *scratch;
+	const char *from, *config, *nodes, *restrictions, *restrictions_key, *scratch;
 	uint32_t epoch;
 } opt;
 
@@ -45,9 +45,9 @@ struct restore_job {
 	struct backup_store *source, *data_dir;
 	json_t *backup;		       /* contents of backup.json */
 	struct backup_log_item latest; /* holds the restore point */
-	struct buf removals;	       /* a list of struct removal, from a later backup */
-	uint64_t removals_ms;	       /* Unix time up to which removals are known */
-	unsigned repeated;	       /* number of removals that the backup lacked */
+	struct buf restrictions; /* a list of struct restriction, from a later backup */
+	uint64_t restrictions_ms;	       /* Unix time up to which restrictions are known */
+	unsigned repeated;	       /* number of restrictions that the backup lacked */
 	bool names_bad_files;	       /* check each file by itself, to name one that is corrupt */
 	uv_loop_t loop;
 	struct disk *disk;
@@ -205,16 +205,16 @@ static int check_directory_empty(const char *path, struct err *e)
 	return rv;
 }
 
-/* ---- Removals of a later backup ---------------------------------------------------------- */
+/* ---- Restrictions of a later backup ------------------------------------------------------ */
 
-static int collect_removals(void *arg, const struct backup_log_item *item, struct err *e)
+static int collect_restrictions(void *arg, const struct backup_log_item *item, struct err *e)
 {
 	(void)e;
-	buf_put(arg, item->file.removals.data, item->file.removals.len);
+	buf_put(arg, item->file.restrictions.data, item->file.restrictions.len);
 	return 0;
 }
 
-static int read_removals(struct restore_job *r, struct backup_store *store, struct err *e)
+static int read_restrictions(struct restore_job *r, struct backup_store *store, struct err *e)
 {
 	struct backup_log_item latest = { 0 };
 	json_t *catalog;
@@ -226,34 +226,34 @@ static int read_removals(struct restore_job *r, struct backup_store *store, stru
 	if (!rv)
 		rv = backup_log_latest(store, catalog, &latest, e);
 	if (!rv)
-		rv = backup_log_walk(store, catalog, latest.number, collect_removals, &r->removals,
+		rv = backup_log_walk(store, catalog, latest.number, collect_restrictions, &r->restrictions,
 				     e);
-	r->removals_ms = max_u64(r->removals_ms, latest.file.point.time_ms);
+	r->restrictions_ms = max_u64(r->restrictions_ms, latest.file.point.time_ms);
 	buf_release(&latest.stored);
 	json_decref(catalog);
 	return rv;
 }
 
 /* A restore fails if they cannot be read, because it would silently let stolen devices back in. */
-static int load_removals(struct restore_job *r, struct err *e)
+static int load_restrictions(struct restore_job *r, struct err *e)
 {
 	struct backup_options options = {
-		.location = opt.removals ? opt.removals : r->conf.backup.location,
-		.key_file = opt.removals_key ? opt.removals_key : backup_flags.encryption_key,
+		.location = opt.restrictions ? opt.restrictions : r->conf.backup.location,
+		.key_file = opt.restrictions_key ? opt.restrictions_key : backup_flags.encryption_key,
 	};
 	struct backup_store *store = NULL;
 	int rv;
 
-	r->removals_ms = r->latest.file.point.time_ms;
+	r->restrictions_ms = r->latest.file.point.time_ms;
 	if (!*options.location || !strcmp(options.location, "none") ||
 	    !strcmp(options.location, opt.from))
 		return 0;
 	rv = backup_store_open(&store, &options, e);
 	if (!rv)
-		rv = read_removals(r, store, e);
+		rv = read_restrictions(r, store, e);
 	backup_store_close(store);
 	if (rv)
-		err_wrap(e, "cannot read the latest erasures and device removals (see --removals)");
+		err_wrap(e, "cannot read the latest restrictions, such as removals and holds (see --restrictions)");
 	return rv;
 }
 
@@ -329,7 +329,7 @@ static int replay_log(struct restore_job *r, struct err *e)
 	if (!rv)
 		rv = replay_finish(replay, e);
 	if (!rv)
-		rv = replay_removals(replay, buf_bytes(&r->removals), &r->repeated, e);
+		rv = replay_restrictions(replay, buf_bytes(&r->restrictions), &r->repeated, e);
 	for (uint32_t shard = 0; !rv && shard < r->shards; shard++)
 		rv = replay_export(replay, shard, &r->manifests[shard], e);
 	replay_close(replay);
@@ -511,7 +511,7 @@ static void release_job(struct restore_job *r)
 	free(r->reqs);
 	json_decref(r->backup);
 	buf_release(&r->latest.stored);
-	buf_release(&r->removals);
+	buf_release(&r->restrictions);
 	backup_store_close(r->source);
 	backup_store_close(r->data_dir);
 }
@@ -537,32 +537,31 @@ static int run_restore(struct restore_job *r, struct node_set nodes, struct err 
 	if (!rv)
 		rv = check_directory_empty(r->conf.node.data, e);
 	if (!rv)
-		rv = load_removals(r, e);
+		rv = load_restrictions(r, e);
 	return rv ? rv : create_directory(r, e);
 }
 
 static int print_restored(const struct restore_job *r)
 {
 	uint64_t complete_ms = r->latest.file.point.time_ms;
-	char complete[TIMESTAMP_SIZE], removals[TIMESTAMP_SIZE];
+	char complete[TIMESTAMP_SIZE], known[TIMESTAMP_SIZE];
 
 	if (r->c->json)
 		return ctl_print_json(json_pack(
 			"{s:b,s:I,s:s,s:I,s:I,s:I,s:I,s:I}", "ok", 1, "node",
 			(json_int_t)r->conf.node.id, "data", r->conf.node.data, "shards",
 			(json_int_t)r->shards, "epoch", (json_int_t)r->rc.epoch, "complete_ms",
-			(json_int_t)complete_ms, "removals_ms", (json_int_t)r->removals_ms,
-			"removals_repeated", (json_int_t)r->repeated));
+			(json_int_t)complete_ms, "restrictions_ms", (json_int_t)r->restrictions_ms,
+			"restrictions_repeated", (json_int_t)r->repeated));
 	timestamp_format(complete, complete_ms);
-	timestamp_format(removals, r->removals_ms);
+	timestamp_format(known, r->restrictions_ms);
 	printf("restored %s for node %" PRIu64 " (cluster size %u): %u shards, cluster epoch %u\n"
 	       "The data is complete up to %s.\n",
 	       r->conf.node.data, r->conf.node.id, r->rc.n_bootstrap_nodes, r->shards, r->rc.epoch,
 	       complete);
 	if (r->repeated)
-		printf("Repeated %u later erasures and device removals.\n", r->repeated);
-	printf("Accounts that were erased and devices that were removed after %s work again.\n",
-	       removals);
+		printf("Repeated %u later restrictions.\n", r->repeated);
+	printf("Repeat any erasures, device removals, holds and certificate revocations made after %s.\n", known);
 	if (r->rc.n_bootstrap_nodes > 1)
 		puts("Restore the other nodes with the same options before you start any node, and "
 		     "check that they print the same times.");
@@ -655,13 +654,12 @@ static const struct cli_option option_table[] = {
 	  "Comma-separated IDs of all nodes that you restore (default: the nodes that the cluster "
 	  "had). [peers] must list exactly these.",
 	  CLI_STRING(struct options, nodes), .id = "restore-nodes" },
-	{ "removals", 0, "LOCATION",
-	  "A later backup, whose erasures and device removals are repeated, or \"none\" (default: "
-	  "the setting backup.location).",
-	  CLI_STRING(struct options, removals) },
-	{ "removals-key", 0, "FILE",
+	{ "restrictions", 0, "LOCATION",
+	  "A later backup, whose erasures, device removals, holds, certificate revocations and minimum retention are repeated, or \"none\" (default: the setting backup.location).",
+	  CLI_STRING(struct options, restrictions) },
+	{ "restrictions-key", 0, "FILE",
 	  "Key with which that backup is encrypted (default: that of --encryption-key).",
-	  CLI_STRING(struct options, removals_key) },
+	  CLI_STRING(struct options, restrictions_key) },
 	{ "scratch", 0, "DIR",
 	  "Directory with enough space for the restored data (default: $TMPDIR or /var/tmp).",
 	  CLI_STRING(struct options, scratch) },
@@ -677,8 +675,8 @@ static const struct cli_command command_table[] = {
 	  .example = "quipuctl backup verify /backup/quipu" },
 	{ "restore", "", "Create a node's data directory from a backup",
 	  RUN_ON(CTL_LOCAL_DISK, ctl_restore),
-	  .options = "from encryption-key restore-config epoch restore-nodes removals "
-		     "removals-key rate",
+	  .options = "from encryption-key restore-config epoch restore-nodes restrictions "
+		     "restrictions-key rate",
 	  .description = "Run this while the node is stopped. Its data directory must be "
 			 "empty. Restore all nodes from the same backup before you start any "
 			 "of them.",
