@@ -110,15 +110,15 @@ static void respond_with_positions(struct shard_batch *batch)
 {
 	struct position_job *job = to_job(batch);
 	struct node_feature_info feature;
+	bool any = false;
 	json_t *position;
 	size_t shard;
 
-	json_array_foreach(job->shards, shard, position) {
-		if (json_is_null(position)) {
-			admin_fail(job->r, "unavailable",
-				   "the leader of shard %zu does not respond", shard);
-			return;
-		}
+	json_array_foreach(job->shards, shard, position)
+		any |= !json_is_null(position);
+	if (!any) {
+		admin_fail(job->r, "unavailable", "no shard has a leader that responds");
+		return;
 	}
 	node_feature_info(job->r->env->node, &feature);
 	admin_ok(job->r, json_pack("{s:O,s:o,s:I}", "shards", job->shards, "nodes",

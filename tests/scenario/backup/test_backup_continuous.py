@@ -7,11 +7,11 @@ import signal
 
 import pytest
 
-from support.api.device import new_accounts
+from support.api.device import device_in_shard, hex_id, new_accounts
 from support.api.traffic import Sender, read_all, send
 from support.ctl.backup import catalog, files, following, restore, verify, wait_backed_up
 from support.ctl.doctor import doctor
-from support.programs import ctl_json
+from support.programs import ctl_json, quipuctl
 from support.server import Cluster
 from support.testenv import WAIT_S
 from support.waiting import in_thread, retry_if_file_vanishes, run, until
@@ -54,6 +54,45 @@ def test_backup_follows_a_cluster_under_load_through_failures(start, work_dir):
         shutil.copy(cluster.dir / "token.key", work_dir / "keys")
     bodies = restored_bodies(start, dest, recipient, "shards.count=4")
     assert len(bodies) >= len(acknowledged) and bodies == sender.bodies()[:len(bodies)]
+
+
+def test_other_shards_advance_while_one_has_no_quorum(start, work_dir):
+    dest = work_dir / "backup"
+    with Cluster(n=1, shards=3, settings=["placement.automatic=no", "placement.replicas=1"]) as cluster:
+        one = cluster.nodes[1]
+        stolen, recipient, sender = (device_in_shard(one, shard) for shard in (0, 1, 2))
+        until(lambda: one.admin("node-list")["nodes"], "the node table")
+        ctl_json(one, "node", "add", 2, "--addr", cluster.peer_address(2))
+        two = cluster.joining_node(2).start()
+        until(lambda: quipuctl("--data", one.data, "shard", "move", 2, 1, 2, "--wait").returncode == 0,
+              "the move of shard 2")
+
+        def send_and_wait(body):
+            send(one, stolen, [(recipient.account, body)])
+            until(lambda: any(body in p.read_bytes() for p in dest.glob("log/*.log")),
+                  "the message to reach the backup", 3 * WAIT_S)
+
+        with following([one, two], dest):
+            two.kill()
+            send_and_wait(b"during the outage")
+        complete_ms = verify(dest)["complete_ms"]
+        with following([one], dest, wait=False):
+            send_and_wait(b"after a restart of the backup")
+            one.admin("device-remove", account=hex_id(stolen), device=stolen.number)
+            until(lambda: any(b"removal of" in p.read_bytes() for p in dest.glob("log/*.log")),
+                  "the removal to reach the backup", 3 * WAIT_S)
+            shutil.copytree(dest, work_dir / "partial", ignore=shutil.ignore_patterns("*.part"))
+            assert verify(work_dir / "partial")["complete_ms"] == complete_ms
+            two.start()
+        with following([one, two], dest):
+            assert verify(dest)["complete_ms"] > complete_ms
+        shutil.copy(cluster.dir / "token.key", work_dir / "keys")
+    # Shard 0 has stayed behind, so the restore has to repeat its removal.
+    assert restore(work_dir / "partial", "--data", work_dir / "data")["restrictions_repeated"] == 1
+    restored = start("shards.count=3", name="data")
+    assert [record["body"] for record in run(read_all(restored.address, recipient))] == [
+        b"during the outage", b"after a restart of the backup"]
+    assert restored.admin("account", account=hex_id(sender))["shard"] == 2
 
 
 def test_log_advances_while_a_snapshot_is_copied(start, work_dir):

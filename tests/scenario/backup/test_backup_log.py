@@ -4,10 +4,11 @@ detected, and that later restrictions are repeated (docs/decisions/0087 and 0088
 import hashlib
 import os
 import shutil
+import threading
 
 import pytest
 
-from support.api.device import Closed, device_of, hex_id, new_accounts
+from support.api.device import Closed, device_in_shard, device_of, hex_id, new_accounts
 from support.api.group import CREATE, Group, publish_devices
 from support.api.traffic import read_all, send
 from support.ctl.backup import (admin_relay, catalog, config, files, following, restore, verify,
@@ -29,13 +30,6 @@ def is_locked_out(node, device):
     except Closed:
         return True
     return False
-
-
-def device_in_shard(node, shard):
-    while True:
-        (device,), = new_accounts(node, 1)
-        if node.admin("account", account=hex_id(device))["shard"] == shard:
-            return device
 
 
 def back_up_through(relay, dest):
@@ -215,6 +209,31 @@ def test_restore_point_is_chosen_again_if_slots_move_while_it_is_read(start, wor
         back_up_through(work_dir / "relay", work_dir / "backup")
     restore(work_dir / "backup", "--data", work_dir / "restored")
     assert start(TWO, name="restored").admin("account", account=hex_id(device))["shard"] == 0
+
+
+def test_partial_point_omits_a_slot_move_that_shard_0_lacks(start, work_dir):
+    node, dest, outage = start("shards.count=4"), work_dir / "backup", threading.Event()
+    moved, other = device_in_shard(node, 1), device_in_shard(node, 3)
+
+    def handle(request, forward):
+        response = forward()
+        if request["command"] == "backup-positions" and outage.is_set():
+            response["shards"][0] = None
+        return response
+
+    with admin_relay(work_dir / "relay", node, handle), \
+            following([], dest, "--socket", work_dir / "relay", wait=False):
+        wait_backed_up([node])
+        outage.set()
+        ctl_json(node, "slots", "move", "4096-8191", "2", "--wait")
+        assert node.admin("account", account=hex_id(moved))["shard"] == 2
+        send(node, moved, [(moved.account, b"lost"), (other.account, b"saved in a partial point")])
+        until(lambda: any(b"saved in a" in p.read_bytes() for p in dest.glob("log/*.log")),
+              "a partial point")
+    restore(dest, "--data", work_dir / "restored")
+    restored = start("shards.count=4", name="restored")
+    assert restored.admin("account", account=hex_id(moved))["shard"] == 1
+    assert inbox(restored, moved) == [] and inbox(restored, other) == [b"saved in a partial point"]
 
 
 def test_restored_cluster_finishes_the_move_to_a_shard_that_has_no_snapshot(start, work_dir):

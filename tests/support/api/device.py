@@ -269,3 +269,10 @@ def new_accounts(node, n, devices=1):
 
 def hex_id(device):
     return f"{device.account:016x}"
+
+
+def device_in_shard(node, shard):
+    while True:
+        (device,), = new_accounts(node, 1)
+        if node.admin("account", account=hex_id(device))["shard"] == shard:
+            return device

@@ -58,13 +58,14 @@ def settings_of(node):
 
 
 @contextmanager
-def following(nodes, dest, *args):
-    """Runs a continuous backup, and yields its Process once the backup is complete."""
+def following(nodes, dest, *args, wait=True):
+    """Runs a continuous backup, and yields its Process, with `wait` once the backup is complete."""
     data = [a for node in nodes for a in ("--data", node.data)]
     process = Process([*data, "backup", "--follow", "--to", dest, "--interval", "1s", *args],
                       program=CTL)
     try:
-        wait_backed_up(nodes)
+        if wait:
+            wait_backed_up(nodes)
         yield process
     except BaseException:
         print(process.log)

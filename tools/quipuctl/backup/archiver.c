@@ -43,6 +43,7 @@ static int resume_log(struct archiver *a, const json_t *catalog, struct failure 
 		a->shards[shard].restrictions = position.restrictions;
 	}
 	archiver_follow_all(a);
+	cut_assign(&a->cut, &a->previous.file.point);
 	return backup_log_resume(&a->log, a->store, catalog, &a->previous, &f->err) ?
 		       failure_of_destination(f) :
 		       0;
@@ -70,7 +71,16 @@ int archiver_open(struct archiver *a, struct backup_source *source, struct backu
 	if (backup_store_share(&a->store, store, &f->err))
 		return failure_of_destination(f);
 	archiver_report(a, NULL);
-	if ((catalog && load_previous(a, catalog, f)) || cut_take(&a->cut, source, f))
+	if (catalog && load_previous(a, catalog, f))
+		return f->err.code;
+	resume = resume && previous->positions.len &&
+		 ctl_uint(catalog, "epoch") == ctl_uint(source->cluster, "epoch");
+	if (resume)
+		cut_assign(&a->cut, previous);
+	if (cut_take(&a->cut, source, resume, f))
+		return f->err.code;
+	resume = resume && share_a_disk(previous->nodes, a->cut.point.nodes);
+	if (!resume && a->cut.point.partial_ms && cut_take(&a->cut, source, false, f))
 		return f->err.code;
 	if (backup_point_shards(&a->cut.point) < backup_point_shards(previous)) {
 		err_set(&f->err, ERR_EXISTS,
@@ -80,8 +90,7 @@ int archiver_open(struct archiver *a, struct backup_source *source, struct backu
 		return failure_of_destination(f);
 	}
 	remember_nodes(a);
-	if (resume && ctl_uint(catalog, "epoch") == ctl_uint(source->cluster, "epoch") &&
-	    share_a_disk(previous->nodes, a->cut.point.nodes))
+	if (resume)
 		return resume_log(a, catalog, f);
 	backup_log_begin(&a->log, a->store);
 	return 0;
@@ -230,12 +239,12 @@ static int copy_restrictions(struct archiver *a, uint32_t shard, uint64_t end, s
 	return rv;
 }
 
-int archiver_round(struct archiver *a, struct failure *f)
+int archiver_round(struct archiver *a, bool allow_partial, struct failure *f)
 {
 	struct backup_position position;
 	struct bytes list;
 
-	if (cut_take(&a->cut, a->source, f))
+	if (cut_take(&a->cut, a->source, allow_partial, f))
 		return f->err.code;
 	if (!share_a_disk(buf_bytes(&a->known_nodes), a->cut.point.nodes)) {
 		err_set(&f->err, ERR_TRUNCATED,

@@ -40,8 +40,9 @@ void archiver_add_snapshot(struct archiver *a, uint32_t shard, uint64_t index);
 void archiver_follow_all(struct archiver *a);
 
 /* Chooses a restore point, and stores everything up to it. After a failure with f->by_node,
- * another round may follow. */
-int archiver_round(struct archiver *a, struct failure *f);
+ * another round may follow. `allow_partial` (see cut_take()) requires that the previous round has
+ * succeeded or the log was resumed, and that no snapshots have begun since. */
+int archiver_round(struct archiver *a, bool allow_partial, struct failure *f);
 
 /* Makes all nodes keep their recent entries. Unless `catalog` is NULL, also reports to them that a
  * continuous backup with that catalog is complete up to the latest round. */

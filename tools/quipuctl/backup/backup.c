@@ -101,12 +101,12 @@ static void report_progress(struct backup_job *job)
 	archiver_report(&job->archiver, advanced ? backup_current(job->store) : NULL);
 }
 
-static int run_round(struct backup_job *job, struct failure *f)
+static int run_round(struct backup_job *job, bool allow_partial, struct failure *f)
 {
 	int rv;
 
 	job->round_due_us = clock_us(&clock_real) + backup_flags.interval_s * 1000000;
-	rv = archiver_round(&job->archiver, f);
+	rv = archiver_round(&job->archiver, allow_partial, f);
 	if (!rv)
 		report_progress(job);
 	return rv;
@@ -120,7 +120,10 @@ static int run_round_if_due(struct backup_job *job, struct failure *f)
 
 	if (clock_us(&clock_real) < job->round_due_us)
 		return 0;
-	rv = run_round(job, f);
+	rv = run_round(job, false, f);
+	/* The snapshots cannot be completed now, but the log can continue without them. */
+	if (rv == ERR_AGAIN && job->follow && log_is_current(job))
+		return failure_of_destination(f);
 	if (rv && !f->by_node)
 		return rv;
 	if (rv) {
@@ -472,7 +475,7 @@ static int take_snapshots(struct backup_job *job, struct failure *f)
 	progress_end(&job->progress);
 	job->progress.quiet = true;
 	archiver_follow_all(&job->archiver);
-	if (run_round(job, f))
+	if (run_round(job, false, f))
 		return f->err.code;
 	if (commit_catalog(job, started_ms, first_log_file, &f->err))
 		return failure_of_destination(f);
@@ -491,7 +494,8 @@ static bool snapshots_are_due(const struct backup_job *job)
 	const json_t *catalog = backup_current(job->store);
 	uint64_t age_ms = clock_wall_ms(&clock_real) - ctl_uint(catalog, "started_ms");
 
-	return clock_us(&clock_real) >= job->follow->snapshot_retry_us &&
+	return !job->archiver.cut.point.partial_ms &&
+	       clock_us(&clock_real) >= job->follow->snapshot_retry_us &&
 	       (age_ms >= backup_flags.snapshot_interval_s * 1000 ||
 		job->archiver.log.bytes >= max_u64(ctl_uint(catalog, "bytes"), LOG_BYTES_MIN));
 }
@@ -517,12 +521,12 @@ static int follow_log(struct backup_job *job, struct failure *f)
 {
 	const struct buf *nodes = &job->archiver.cut.nodes;
 	uint64_t members = xxh3(nodes->data, nodes->len);
-	int rv = log_is_current(job) ? run_round(job, f) : take_snapshots(job, f);
+	int rv = log_is_current(job) ? run_round(job, true, f) : take_snapshots(job, f);
 
 	job->follow->needs_new_log = !log_is_current(job);
 	while (!rv && members == xxh3(nodes->data, nodes->len)) {
 		sleep_until(job->round_due_us);
-		rv = run_round(job, f);
+		rv = run_round(job, true, f);
 		if (!rv && snapshots_are_due(job))
 			rv = replace_snapshots(job, f);
 	}

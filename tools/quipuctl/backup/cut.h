@@ -13,9 +13,16 @@ struct backup_cut {
 	struct buf positions, nodes;
 };
 
-/* Replaces `cut` with a point that includes all acknowledged writes. Returns 0, or an error code
- * that `f` describes. */
-int cut_take(struct backup_cut *cut, struct backup_source *source, struct failure *f);
+/* Replaces `cut` with a point that includes all acknowledged writes. If that is impossible for some
+ * seconds, and with `allow_partial`, it instead advances the point in `cut` as far as the shards
+ * still fit together. Returns 0, or an error code that `f` describes; ERR_AGAIN means that the point
+ * could only be partial. */
+int cut_take(struct backup_cut *cut, struct backup_source *source, bool allow_partial,
+	     struct failure *f);
+
+/* Replaces `cut` with a copy of a stored point. */
+void cut_assign(struct backup_cut *cut, const struct backup_point *point);
+
 void cut_release(struct backup_cut *cut);
 
 #endif

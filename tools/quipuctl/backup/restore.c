@@ -559,6 +559,10 @@ static int print_restored(const struct restore_job *r)
 	       "The data is complete up to %s.\n",
 	       r->conf.node.data, r->conf.node.id, r->rc.n_bootstrap_nodes, r->shards, r->rc.epoch,
 	       complete);
+	if (r->latest.file.point.partial_ms) {
+		timestamp_format(complete, r->latest.file.point.partial_ms);
+		printf("Some shards are complete up to %s.\n", complete);
+	}
 	if (r->repeated)
 		printf("Repeated %u later restrictions.\n", r->repeated);
 	printf("Repeat any erasures, device removals, holds and certificate revocations made after %s.\n", known);
