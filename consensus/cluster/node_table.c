@@ -145,7 +145,7 @@ void node_table_peer_up(struct node *n, uint64_t peer)
 
 /* ---- Refreshing the table ---------------------------------------------------------------- */
 
-static void adopt_table(struct node_table_cache *cache, const struct node_table *t)
+static void adopt_table(struct node_table_cache *cache, struct node_table *t)
 {
 	struct node *n = cache->n;
 	unsigned id, rows = 0;
@@ -155,6 +155,10 @@ static void adopt_table(struct node_table_cache *cache, const struct node_table 
 		return;
 	for (id = 1; id < NODE_ID_LIMIT; id++) {
 		rows += t->rows[id].state != NODE_STATE_NONE;
+		/* After a restore, a row has no address until its node has started. */
+		if (t->rows[id].state != NODE_STATE_NONE && !t->rows[id].address[0])
+			memcpy(t->rows[id].address, cache->table.rows[id].address,
+			       sizeof t->rows[id].address);
 		/* A changed row makes an earlier rejection obsolete. */
 		if (t->rows[id].version != cache->table.rows[id].version)
 			node_set_remove(&cache->rejected, id);

@@ -246,6 +246,9 @@ int fsm_query(struct fsm *m, const uint8_t *query, size_t len, struct fsm_result
 /* Returns the epoch of the metadata shard's node table, or 0 if there is none. Also returns
  * the bootstrap nodes, one bit per node ID. */
 uint64_t fsm_node_table_epoch(struct fsm *m, uint64_t *bootstrap_nodes);
+/* Replaces the metadata shard's node table with that of a new cluster of these bootstrap nodes,
+ * which have no address or disk yet. The revoked certificates remain. Only for a restore. */
+void fsm_reset_node_table(struct fsm *m, uint64_t bootstrap_nodes);
 /* Returns the cluster epoch (consensus/cluster/feature.h), given the metadata shard. */
 uint32_t fsm_cluster_epoch(struct fsm *m);
 

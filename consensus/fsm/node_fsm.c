@@ -145,6 +145,19 @@ int node_fsm_apply(struct fsm *m, const struct cmd_node *c, struct node_set_resu
 	return FSM_OK;
 }
 
+void fsm_reset_node_table(struct fsm *m, uint64_t bootstrap_nodes)
+{
+	struct cmd_node c = { NODE_BOOTSTRAP, { .state = NODE_STATE_ACTIVE } };
+	struct node_set_result ignored;
+
+	for (uint64_t row = 0; row < MOVE_ROW(SHARDS_MAX); row++)
+		if (row_get_id(m->store, SYSTEM_TABLE_NODE, row, NULL))
+			row_del_id(m->store, SYSTEM_TABLE_NODE, row);
+	for (c.row.id = 1; c.row.id <= BOOTSTRAP_ID_MAX; c.row.id++)
+		if (bootstrap_nodes >> c.row.id & 1)
+			node_fsm_apply(m, &c, &ignored);
+}
+
 /* Returns a LIST of revoked_cert, which is valid until the next access to the store. */
 static struct bytes load_revoked(struct fsm *m)
 {

@@ -33,7 +33,7 @@ int restore_shard(struct disk *disk, const struct kv_ops *kv, void *kv_arg,
 	const struct snap_put puts[] = { { SYSTEM_TABLE_META, 7, sizeof row, "restore", &row },
 					 { SYSTEM_TABLE_META, 5, 8, "epoch", epoch_row } };
 	struct buf conf = BUF_INIT;
-	struct snap_edit edit = { .drop = should_drop_row,
+	struct snap_edit edit = { .drop = config->has_node_table ? NULL : should_drop_row,
 				  .puts = puts,
 				  .n_puts = m->shard ? 1 : 2,
 				  .min_clock = (uint64_t)config->epoch * LAMPORT_PER_EPOCH };

@@ -27,6 +27,7 @@ struct restore_config {
 	unsigned n_bootstrap_nodes;
 	uint32_t epoch; /* must exceed the backup's cluster epoch */
 	uint32_t backup_epoch;
+	bool has_node_table; /* the caller has reset it; otherwise the nodes create a new one */
 	uint64_t backup_ms; /* see struct restore_row */
 };
 

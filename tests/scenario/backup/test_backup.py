@@ -370,43 +370,42 @@ def test_restore_into_three_nodes(backed_up, tmp_path):
         cluster.wait_ready()
 
 
-def test_nodes_whose_peers_differ_are_not_restored_into_separate_clusters(tmp_path):
-    """Node 3 has joined and node 2 has left, so no two configurations have the same [peers]."""
+def test_nodes_whose_peers_differ_are_restored_into_one_cluster(tmp_path):
+    """Nodes 3 and 4 have joined and node 2 has left, so no [peers] lists exactly the members."""
     dest = tmp_path / "to"
     with Cluster(n=2, shards=1) as cluster:
-        ctl_json(cluster.any(), "node", "add", 3, "--addr", cluster.peer_address(3))
-        cluster.joining_node(3).start()
+        for i in 3, 4:
+            ctl_json(cluster.any(), "node", "add", i, "--addr", cluster.peer_address(i))
+            cluster.joining_node(i).start()
         ctl_json(cluster.any(), "node", "decommission", 2, "--wait")
         cluster.nodes.pop(2).kill()
         if any(n["id"] == 2 for n in cluster.any().admin("node-list")["nodes"]):
             ctl_json(cluster.any(), "node", "forget", 2)
         account, _ = cluster.any().account()
+        cluster.any().admin("cert-revoke", name="admin-stolen.quipu.quipu")
         backup(cluster, dest)
-        for node in cluster.running():
+        for node in cluster.nodes.values():
             node.kill()
             shutil.rmtree(node.data)
+            restore(dest, "--config", config(tmp_path / "n.ini", settings_of(node)), "--epoch", 7)
+        one, three, four = cluster.nodes.values()
 
-        def attempt(node, *args):
-            return quipuctl("restore", "--from", dest, "--epoch", 7, *args, "--config",
-                            config(tmp_path / "n.ini", settings_of(node)))
+        def addresses(node):
+            return {row["id"]: row["address"] for row in node.admin("node-list")["nodes"]}
 
-        for node in cluster.nodes.values():
-            refused = attempt(node)
-            assert refused.returncode == 1 and "but the backup has 1,3" in refused.stderr
-            assert "--nodes lists 1,3" in attempt(node, "--nodes", "1,3").stderr
-            assert not node.data.exists()
-        peers = re.findall(r"^(\d+) = (\S+)$", refused.stderr, re.M)
-        assert peers == [(str(i), cluster.peer_address(i)) for i in (1, 3)]
-        for node in cluster.nodes.values():
-            others = [s for s in settings_of(node) if not s.startswith("peers.")]
-            path = config(tmp_path / f"{node.data.name}.ini",
-                          others + [f"peers.{i}={address}" for i, address in peers])
-            restore(dest, "--config", path, "--epoch", 7)
-            node.args = ["--config", path, "--listen", "127.0.0.1:0"]
-        for node in cluster.nodes.values():
+        one.start(wait=False)
+        assert len(one.admin("cert-revoked")["revoked"]) == 1, "before there is a quorum"
+        three.start()
+        until(lambda: addresses(three)[3], "node 3 to record its address")
+        # The saved node tables must still lead to the node that has not started.
+        for node in one, three:
+            node.finish()
+        for node in one, three, four:
             node.start(wait=False)
         cluster.wait_ready()
-        assert cluster.nodes[3].admin("device-add", account=account)["device"] == 2
+        until(lambda: all(addresses(node) == {i: cluster.peer_address(i) for i in (1, 3, 4)}
+                          for node in cluster.running()), "the same members on all nodes")
+        assert four.admin("device-add", account=account)["device"] == 2
 
 
 def test_other_nodes_than_those_of_the_backup_must_be_named(backed_up, tmp_path):

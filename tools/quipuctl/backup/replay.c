@@ -322,6 +322,21 @@ int replay_restrictions(struct replay *r, struct bytes list, unsigned *repeated,
 
 /* ---- Exporting --------------------------------------------------------------------------- */
 
+int replay_reset_nodes(struct replay *r, uint64_t bootstrap_nodes, struct node_table *out,
+		       struct err *e)
+{
+	static const uint8_t query[] = { SYSTEM_QUERY_NODES };
+	struct fsm_result result;
+	int rv;
+
+	r->shards[0].time_ms = r->config.point->time_ms;
+	fsm_reset_node_table(&r->shards[0], bootstrap_nodes);
+	rv = fsm_query(&r->shards[0], query, sizeof query, &result, &r->result_data, e);
+	if (!rv && !node_table_fill(out, result.data, result.len))
+		rv = err_set(e, ERR_CORRUPT, "the node table of shard 0 is malformed");
+	return rv;
+}
+
 int replay_export(struct replay *r, uint32_t shard, struct snap_manifest *manifest, struct err *e)
 {
 	struct disk *disk = r->config.disk;

@@ -6,6 +6,7 @@
 #ifndef QUIPU_TOOLS_QUIPUCTL_BACKUP_REPLAY_H
 #define QUIPU_TOOLS_QUIPUCTL_BACKUP_REPLAY_H
 
+#include "consensus/cluster/node_table.h"
 #include "tools/backup/log.h"
 
 #include <uv.h>
@@ -34,6 +35,10 @@ int replay_finish(struct replay *r, struct err *e);
 /* Repeats those restrictions of the log and of `list` that the shards lack and that no later one
  * supersedes. Counts those that have changed the state. */
 int replay_restrictions(struct replay *r, struct bytes list, unsigned *repeated, struct err *e);
+
+/* Gives the metadata shard the node table of a new cluster, and returns it in the zeroed `out`. */
+int replay_reset_nodes(struct replay *r, uint64_t bootstrap_nodes, struct node_table *out,
+		       struct err *e);
 
 /* Closes a shard, and leaves its directory as restore_shard() expects it. The caller releases
  * `manifest`. */

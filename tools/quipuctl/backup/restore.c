@@ -54,6 +54,8 @@ struct restore_job {
 	struct journal *journal;
 	struct restore_config rc;
 	uint64_t bootstrap_nodes[CONF_PEERS_MAX], bootstrap_mask;
+	/* By index in bootstrap_nodes; empty if [peers] has the address. */
+	char addresses[CONF_PEERS_MAX][NODE_ADDRESS_MAX + 1];
 	struct nodemeta meta;
 	struct peer_disks peer_disks;
 	struct snap_manifest *manifests; /* per shard */
@@ -92,53 +94,57 @@ static struct node_set former_nodes(const struct restore_job *r)
 	return set;
 }
 
-static void print_former_peers(const struct restore_job *r)
+/* The nodes are restored separately, and must agree on the members. [peers] cannot name them,
+ * because it differs between the nodes once some were added or replaced. */
+static int choose_nodes(struct restore_job *r, struct node_set nodes, struct err *e)
 {
-	struct backup_node node;
+	const char *source = opt.nodes ? "--nodes" : "the backup";
+	char list[64];
 
-	fputs("The cluster of the backup had these nodes:\n\n[peers]\n", stderr);
-	for (struct bytes list = r->latest.file.point.nodes; backup_node_next(&list, &node);)
-		fprintf(stderr, "%u = %s\n", node.id, *node.address ? node.address : "HOST:PORT");
-	fputc('\n', stderr);
-}
-
-/* The nodes are restored separately, and would not form a cluster if their [peers] differed, as
- * they do after nodes were added or replaced. Each must therefore match a list that all nodes
- * share. */
-static int check_peers(const struct restore_job *r, struct node_set expected, struct err *e)
-{
-	struct node_set configured = { 0 };
-	char a[64], b[64];
-
-	node_set_add(&configured, r->conf.node.id);
-	for (unsigned i = 0; i < r->conf.n_peers; i++)
-		node_set_add(&configured, r->conf.peer[i].id);
-	if (node_set_equal(configured, expected) || (!r->conf.n_peers && !opt.nodes))
-		return 0;
-	node_set_format(configured, a, sizeof a);
-	node_set_format(expected, b, sizeof b);
-	if (opt.nodes)
+	if (!r->conf.n_peers && !opt.nodes) {
+		nodes = (struct node_set){ 0 };
+		node_set_add(&nodes, r->conf.node.id);
+	}
+	node_set_format(nodes, list, sizeof list);
+	if (!node_set_has(&nodes, r->conf.node.id))
 		return err_set(e, ERR_CONFIG,
-			       "cannot restore: [peers] lists the nodes %s, but --nodes lists %s",
-			       a, b);
-	print_former_peers(r);
-	return err_set(e, ERR_CONFIG,
-		       "cannot restore: [peers] lists the nodes %s, but the backup has %s; use the "
-		       "same [peers] on all nodes, and name other nodes with --nodes",
-		       a, b);
+			       "cannot restore node %" PRIu64 ": %s lists the nodes %s; name all "
+			       "nodes that you restore with --nodes",
+			       r->conf.node.id, source, list);
+	r->bootstrap_mask = node_set_mask(nodes);
+	if (node_set_count(nodes) > CONF_PEERS_MAX ||
+	    !node_set_equal(nodes, node_set_from_mask(r->bootstrap_mask)))
+		return err_set(e, ERR_CONFIG,
+			       "cannot restore the nodes %s: choose at most %d with IDs up to %d "
+			       "with --nodes, and add the others afterwards",
+			       list, CONF_PEERS_MAX, BOOTSTRAP_ID_MAX);
+	FOREACH_NODE(id, &nodes)
+		r->bootstrap_nodes[r->rc.n_bootstrap_nodes++] = id;
+	r->rc.bootstrap_nodes = r->bootstrap_nodes;
+	return 0;
 }
 
-static int choose_nodes(struct restore_job *r, struct err *e)
+/* Takes the addresses that [peers] lacks from the backup. It takes no others, so that a trial
+ * restore on other machines does not contact the running cluster. */
+static int find_addresses(struct restore_job *r, struct err *e)
 {
-	const struct conf *c = &r->conf;
-	int rv = conf_bootstrap_nodes(c, &r->bootstrap_mask, e);
+	for (unsigned i = 0; i < r->rc.n_bootstrap_nodes; i++) {
+		uint64_t id = r->bootstrap_nodes[i];
+		struct bytes list = r->latest.file.point.nodes;
+		struct backup_node node;
 
-	r->rc.n_bootstrap_nodes = c->n_peers ? c->n_peers : 1;
-	r->bootstrap_nodes[0] = c->node.id;
-	for (unsigned i = 0; i < c->n_peers; i++)
-		r->bootstrap_nodes[i] = c->peer[i].id;
-	r->rc.bootstrap_nodes = r->bootstrap_nodes;
-	return rv;
+		if (id == r->conf.node.id || conf_peer_addr(&r->conf, id))
+			continue;
+		while (r->conf.n_peers && backup_node_next(&list, &node))
+			if (node.id == id)
+				memcpy(r->addresses[i], node.address, sizeof node.address);
+		if (!*r->addresses[i])
+			return err_set(e, ERR_CONFIG,
+				       "cannot restore: the address of node %" PRIu64
+				       " is unknown; add it to [peers]",
+				       id);
+	}
+	return 0;
 }
 
 static int check_compatibility(struct restore_job *r, struct err *e)
@@ -313,6 +319,26 @@ static struct store_config store_config_of(const struct restore_job *r)
 	return config;
 }
 
+/* The node's own copy of the table lets it find its peers, and reject revoked certificates, before
+ * the cluster has a quorum. */
+static int create_node_table(struct restore_job *r, struct replay *replay, struct err *e)
+{
+	struct node_table *table = xcalloc(1, sizeof *table);
+	struct buf file = BUF_INIT;
+	int rv = replay_reset_nodes(replay, r->bootstrap_mask, table, e);
+
+	r->rc.has_node_table = true;
+	for (unsigned i = 0; i < r->rc.n_bootstrap_nodes; i++)
+		memcpy(table->rows[r->bootstrap_nodes[i]].address, r->addresses[i],
+		       sizeof r->addresses[i]);
+	node_table_encode(&file, table, r->meta.cluster_id);
+	if (!rv)
+		rv = disk_replace_file(r->disk, "members", "members.new", file.data, file.len, e);
+	buf_release(&file);
+	free(table);
+	return rv;
+}
+
 static int replay_log(struct restore_job *r, struct err *e)
 {
 	struct replay_config config = { .loop = &r->loop,
@@ -330,6 +356,8 @@ static int replay_log(struct restore_job *r, struct err *e)
 		rv = replay_finish(replay, e);
 	if (!rv)
 		rv = replay_restrictions(replay, buf_bytes(&r->restrictions), &r->repeated, e);
+	if (!rv)
+		rv = create_node_table(r, replay, e);
 	for (uint32_t shard = 0; !rv && shard < r->shards; shard++)
 		rv = replay_export(replay, shard, &r->manifests[shard], e);
 	replay_close(replay);
@@ -529,9 +557,9 @@ static int run_restore(struct restore_job *r, struct node_set nodes, struct err 
 	if (!rv)
 		rv = check_compatibility(r, e);
 	if (!rv)
-		rv = check_peers(r, opt.nodes ? nodes : former_nodes(r), e);
+		rv = choose_nodes(r, opt.nodes ? nodes : former_nodes(r), e);
 	if (!rv)
-		rv = choose_nodes(r, e);
+		rv = find_addresses(r, e);
 	if (!rv)
 		rv = choose_epoch(r, e);
 	if (!rv)
@@ -566,6 +594,10 @@ static int print_restored(const struct restore_job *r)
 	if (r->repeated)
 		printf("Repeated %u later restrictions.\n", r->repeated);
 	printf("Repeat any erasures, device removals, holds and certificate revocations made after %s.\n", known);
+	for (unsigned i = 0; i < r->rc.n_bootstrap_nodes; i++)
+		if (*r->addresses[i])
+			printf("Node %" PRIu64 " is not in [peers], and is expected at %s.\n",
+			       r->bootstrap_nodes[i], r->addresses[i]);
 	if (r->rc.n_bootstrap_nodes > 1)
 		puts("Restore the other nodes with the same options before you start any node, and "
 		     "check that they print the same times.");
@@ -616,7 +648,7 @@ static int restore_into_scratch(struct restore_job *r, struct err *e)
 		return rv;
 	rv = check_compatibility(r, e);
 	if (!rv)
-		rv = choose_nodes(r, e);
+		rv = choose_nodes(r, former_nodes(r), e);
 	if (!rv)
 		rv = choose_epoch(r, e);
 	if (!rv)
@@ -656,7 +688,7 @@ static const struct cli_option option_table[] = {
 	  CLI_NUMBER(struct options, epoch, 2, UINT32_MAX) },
 	{ "nodes", 0, "IDS",
 	  "Comma-separated IDs of all nodes that you restore (default: the nodes that the cluster "
-	  "had). [peers] must list exactly these.",
+	  "had).",
 	  CLI_STRING(struct options, nodes), .id = "restore-nodes" },
 	{ "restrictions", 0, "LOCATION",
 	  "A later backup, whose erasures, device removals, holds, certificate revocations and minimum retention are repeated, or \"none\" (default: the setting backup.location).",
