@@ -318,10 +318,16 @@ static bool check_existence(struct admin_req *r, unsigned id, bool exists)
 	return create != exists;
 }
 
-/* Fails the request if it would end a decommission as a side effect. */
+/* Fails the request if it would end a decommission or a cordon as a side effect. */
 static bool check_state_change(struct admin_req *r, unsigned id, enum node_state from,
 			       enum node_state to)
 {
+	if (json_is_true(json_object_get(r->in, "undrain")) && from != NODE_STATE_DRAINING &&
+	    from != NODE_STATE_ACTIVE) {
+		admin_fail(r, "wrong-state", "cannot undrain node %u: it is %s, not draining", id,
+			   node_state_name(from));
+		return false;
+	}
 	if (from != NODE_STATE_LEAVING || (to != NODE_STATE_CORDONED && to != NODE_STATE_DRAINING))
 		return true;
 	admin_fail(r, "wrong-state",

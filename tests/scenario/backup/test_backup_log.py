@@ -225,7 +225,7 @@ def test_partial_point_omits_a_slot_move_that_shard_0_lacks(start, work_dir):
             following([], dest, "--socket", work_dir / "relay", wait=False):
         wait_backed_up([node])
         outage.set()
-        ctl_json(node, "slots", "move", "4096-8191", "2", "--wait")
+        ctl_json(node, "slots", "move", "0-16383", "2", "--from", "1", "--wait")
         assert node.admin("account", account=hex_id(moved))["shard"] == 2
         send(node, moved, [(moved.account, b"lost"), (other.account, b"saved in a partial point")])
         until(lambda: any(b"saved in a" in p.read_bytes() for p in dest.glob("log/*.log")),

@@ -55,6 +55,10 @@ def test_cordon_drain_and_uncordon_change_the_node_state(three_nodes):
     until(lambda: nodes(one)[2]["state"] == "draining", "draining")
     ctl_output(one, "node", "uncordon", "2")
     until(lambda: nodes(other)[2]["state"] == "active", "active again")
+    ctl_output(one, "node", "drain", "2")
+    until(lambda: nodes(other)[2]["state"] == "draining", "draining again")
+    ctl_output(one, "node", "undrain", "2")
+    until(lambda: nodes(other)[2]["state"] == "active", "the end of the drain")
 
 
 def test_invalid_node_commands_are_rejected(three_nodes):
@@ -200,6 +204,7 @@ def test_only_uncordon_cancels_a_decommission(fresh_node):
     ctl_output(fresh_node, "node", "decommission", "2")
     for command in (["cordon"], ["drain"], ["drain", "--dry-run"]):
         assert "being decommissioned" in ctl_output(fresh_node, "node", *command, "2", status=1)
+    assert "is leaving, not draining" in ctl_output(fresh_node, "node", "undrain", "2", status=1)
     assert "decommission of node 2 is cancelled" in ctl_output(fresh_node, "node", "uncordon", "2")
 
 

@@ -390,6 +390,18 @@ static int ctl_node_drain(struct ctl *c)
 	return run_state_command(c, "draining", "is transferring leadership to other nodes");
 }
 
+static int ctl_node_undrain(struct ctl *c)
+{
+	json_t *o;
+	uint64_t id;
+
+	if (!ctl_parse_number("NODE", c->args[0], 1, NODE_ID_MAX, &id))
+		return CTL_USAGE;
+	o = build_node_request(c->dry_run ? "plan" : "node-set", id, "active");
+	json_object_set_new(o, "undrain", json_true());
+	return c->dry_run ? ctl_dry_run(c, o) : submit_change(c, o, "can lead shards again", id);
+}
+
 static int ctl_node_decommission(struct ctl *c)
 {
 	return run_state_command(c, "leaving", "is moving its replicas to other nodes");
@@ -463,9 +475,13 @@ static const struct cli_command command_table[] = {
 	{ "node drain", "NODE", "Move shard leadership off a node before a restart",
 	  RUN(ctl_node_drain), .options = "dry-run wait",
 	  .description = "The node keeps running and keeps its replicas, but receives no new "
-			 "ones. Undo this with \"quipuctl node uncordon\". To shut a node down, "
+			 "ones. Undo this with \"quipuctl node undrain\". To shut a node down, "
 			 "use \"quipuctl node stop\" instead.\n" ABOUT_NODE,
 	  .example = "quipuctl node drain 2 --wait" },
+	{ "node undrain", "NODE", "Return a drained node to normal service", RUN(ctl_node_undrain),
+	  .options = "dry-run wait",
+	  .description = "Unlike \"quipuctl node uncordon\", this fails if the node has been cordoned or decommissioned meanwhile, so it suits a restart script.\n" ABOUT_NODE,
+	  .example = "quipuctl node undrain 2 --wait" },
 	{ "node uncordon", "NODE", "Return a cordoned or drained node to normal service",
 	  RUN(ctl_node_uncordon), .options = "dry-run wait",
 	  .description = "The node can receive new replicas and lead shards again. This also "
