@@ -123,7 +123,7 @@ class LossyLink(NetFault):
         return f"{self.percent} % from node {self.pair[1].n}"
 
     def rules(self, node):
-        return [f"ip saddr {self.pair[1].netns.address} "
+        return [f"ip saddr {self.pair[1].netns.peer_range} "
                 f"numgen random mod 100 < {self.percent} drop"], []
 
 

@@ -7,7 +7,7 @@ import time
 from support.server import AdminError
 from torture.faults import Fault
 from torture.node import PEER, NoResponse
-from torture.testbed import address
+from torture.testbed import peer_host
 
 
 def admin_via_peer(run, node, command, **params):
@@ -126,8 +126,8 @@ class Drained(Fault):
 
 
 class NewAddresses(Fault):
-    """Restarts some or all nodes at other peer addresses. The configurations of the other nodes
-    keep the old ones."""
+    """Restarts some or all nodes at other IP addresses and ports, without DNS. The configurations
+    of the other nodes keep the old ones."""
 
     kind = "address change"
     duration_s = (0.1, 2.0)
@@ -139,7 +139,9 @@ class NewAddresses(Fault):
     def begin(self):
         peers = self.run.peers
         for node in self.nodes:
-            peers[f"peers.{node.n}"] = f"{address(node.n)}:{self.rng.randrange(10000, 30000)}"
+            node.netns.change_peer_host()
+            port = self.rng.choice((PEER, self.rng.randrange(10000, 30000)))
+            peers[f"peers.{node.n}"] = f"{node.netns.peer_host}:{port}"
         for node in self.nodes:
             node.kill()
             node.configure({**node.settings, **peers})
@@ -187,7 +189,7 @@ class JoinAndLeave(Fault):
 
     def _add(self):
         return update_row(self.run, self.new_node, create=True, state="active",
-                          address=f"{address(self.new_node.n)}:{PEER}")
+                          address=f"{peer_host(self.new_node.n)}:{PEER}")
 
     def _is_voter(self):
         """Returns whether any shard's leader lists the new node as a voter."""

@@ -33,11 +33,11 @@ class NetFault(Fault):
 
 
 def drop_from(nodes):
-    return [f"ip saddr {node.netns.address} drop" for node in nodes]
+    return [f"ip saddr {node.netns.peer_range} drop" for node in nodes]
 
 
 def drop_to(nodes):
-    return [f"ip daddr {node.netns.address} drop" for node in nodes]
+    return [f"ip daddr {node.netns.peer_range} drop" for node in nodes]
 
 
 class Isolate(NetFault):
@@ -117,7 +117,7 @@ class PacketLoss(NetFault):
         return f"{self.percent} %"
 
     def rules(self, node):
-        return [f"ip saddr {n.netns.address} numgen random mod 100 < {self.percent} drop"
+        return [f"ip saddr {n.netns.peer_range} numgen random mod 100 < {self.percent} drop"
                 for n in self.others(node)], []
 
 

@@ -187,7 +187,7 @@ class Run:
         certs.leaf(self.work_dir, "push-service", "push-service", addresses=[testbed.HARNESS])
         self.push_settings = dict(line.split("=", 1)
                                   for line in push_service.settings(self.work_dir))
-        self.peers = {f"peers.{n}": f"{testbed.address(n)}:{PEER}" for n in numbers}
+        self.peers = {f"peers.{n}": f"{testbed.peer_host(n)}:{PEER}" for n in numbers}
         for n in numbers:
             self.nodes.append(self.node(n))
         # The first node creates the token key, and the others read it.
@@ -233,7 +233,7 @@ class Run:
             "push.allow_private_hosts": "yes", "push.ca": self.work_dir / "ca.crt",
             "push.timeout": "5000ms",
             "push.grace": "1000ms", "push.min_interval": "2s", **self.push_settings,
-            **self.peers, f"peers.{n}": f"{testbed.address(n)}:{PEER}"})
+            **self.peers, f"peers.{n}": f"{testbed.peer_host(n)}:{PEER}"})
         return node
 
     def enable_data_loss(self):

@@ -27,6 +27,11 @@ def address(n):
     return f"{NET}.{n}"
 
 
+def peer_host(n, suffix=1):
+    """Returns an address of node n for its peers. Unlike its address for clients, it can change."""
+    return f"10.9.{n}.{suffix}"
+
+
 HARNESS = address(254)
 CLIENTS = [address(n) for n in range(100, 250)]     # nodes use the addresses below 100
 CLIENT_RANGE = f"{address(100)}-{HARNESS}"
@@ -57,16 +62,25 @@ class NetNamespace:
         self.n = n
         self.name = f"q{n}"
         self.address = address(n)
+        self.peer_host = peer_host(n)
+        self.peer_range = f"{peer_host(n, 0)}/24"
         run("ip", "netns", "add", self.name)
         run("ip", "link", "add", f"p{n}", "type", "veth", "peer", "name", "v0",
             "netns", self.name)
         run("ip", "link", "set", f"p{n}", "master", "br0", "up")
         self._ip("addr", "add", f"{self.address}/24", "dev", "v0")
+        self._ip("addr", "add", f"{self.peer_host}/16", "dev", "v0")
         self._ip("link", "set", "v0", "up")
         self._ip("link", "set", "lo", "up")
 
     def _ip(self, *args):
         run("ip", "-n", self.name, *args)
+
+    def change_peer_host(self):
+        """Packets to the old address get no response, not even a reset."""
+        self._ip("addr", "del", f"{self.peer_host}/16", "dev", "v0")
+        self.peer_host = peer_host(self.n, int(self.peer_host.split(".")[3]) % 250 + 1)
+        self._ip("addr", "add", f"{self.peer_host}/16", "dev", "v0")
 
     @property
     def command_prefix(self):

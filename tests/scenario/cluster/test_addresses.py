@@ -46,6 +46,25 @@ def test_nodes_move_one_by_one_and_then_all_at_once():
         wait_for_addresses(cluster, addresses)
 
 
+def test_workers_follow_their_only_seed_to_another_ip_address():
+    with namespace("ip link set lo up", "--net") as inside:
+        cluster = Cluster(shards=2)
+        for node in cluster.nodes.values():
+            node.wrap = inside
+        with cluster:
+            addresses = {i: cluster.peer_address(i) for i in cluster.nodes}
+            worker = cluster.worker("gateway")
+            worker.wrap = inside
+            worker.start()
+            wait_for_worker(cluster)
+            cluster.nodes[1].kill()
+            addresses[1] = addresses[1].replace(cluster.host, "127.0.0.2")
+            cluster.nodes[1].set(f"peers.1={addresses[1]}")
+            cluster.nodes[1].start()
+            wait_for_addresses(cluster, addresses)
+            wait_for_worker(cluster)
+
+
 def test_worker_finds_a_node_whose_registered_address_leads_elsewhere():
     """This is how a replaced pod appears to a process whose DNS cache is stale."""
     with namespace("ip link set lo up", "--net") as inside:
