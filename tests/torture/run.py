@@ -44,7 +44,7 @@ from support import certs
 from support.mocks import push_service
 from support.server import AdminError
 from support.testenv import ROOT
-from torture import (auditor, check_media, check_push, checker, faults, faults_corruption,
+from torture import (auditor, backup, check_media, check_push, checker, faults, faults_corruption,
                      faults_disk, faults_gray, faults_member, faults_net, faults_reshard,
                      faults_store, history, linearizability, summary, testbed)
 from torture.cluster_monitor import ClusterMonitor
@@ -119,7 +119,8 @@ class Run:
         self.extra_nodes = []       # added temporarily by membership faults
         self.store = None           # the shared file system of the media store
         self.workloads = []
-        self.auditor = None
+        self.accounts = []          # of the message workload
+        self.auditor = self.backup = None
         self.violations = []        # (name, text), excluding those found by checker.py
         self.expected_dead = set()  # nodes that the current fault is expected to terminate
         self.deadline = None
@@ -154,6 +155,8 @@ class Run:
                 raise RuntimeError(f"a workload exited; see {workload.errors.name}")
         if self.auditor:
             self.auditor.poll()
+        if self.backup:
+            self.backup.poll()
 
     def wait_until(self, condition, timeout_s):
         if self.args.self_test:
@@ -288,7 +291,7 @@ class Run:
         push_workers = [new_account(1)[0] for _ in range(self.args.push_workers)]
         offline = [new_account(self.rng.choice((1, 1, 2)))
                    for _ in range(self.args.offline_accounts)]
-        account_ids = list(accounts)
+        account_ids = self.accounts = list(accounts)
         recipients = {a: self.rng.sample([b for b in account_ids if b != a], 4)
                       for a in account_ids}
         for i in range(self.args.processes):
@@ -401,6 +404,8 @@ class Run:
             self.report_violation("diverged", str(self.monitor.find_divergence()))
         if self.auditor:
             self.auditor.finish()
+        if self.backup:
+            self.backup.finish()
         self.monitor.stopped = True
         self.monitor.join(10)
         for node in self.nodes:
@@ -455,6 +460,8 @@ class Run:
         self.check_disks(message_checker.acks)
         if self.auditor:
             self.auditor.check_replay(message_checker.acks)
+        if self.backup:
+            self.backup.check_trials(message_checker)
         verdicts = list(linear_checker.check())
         linear_summary = linearizability.summary(verdicts)
         for text in linear_summary["bad"]:
@@ -483,6 +490,7 @@ class Run:
             "problems": dict(self.problems), "linear": linear_summary,
             "media": self.media_checker.stats(), "push": self.push_checker.stats(),
             "audit": self.auditor and self.auditor.stats, "skipped": skipped,
+            "backup": self.backup and self.backup.stats,
             "violations": {name: message_checker.counts[name]
                            for name in checker.VIOLATION_NAMES},
             "other_violations": [f"{name}: {text}" for name, text in self.violations],
@@ -531,6 +539,9 @@ def print_report(report, directory):
         print(f"audit: {audit['replayed']} records replayed; {audit['verified']} runs of verify "
               f"passed and {audit['unchecked']} could not check; {audit['signer_changes']} signer "
               f"changes; {audit['alarms']} alarms")
+    if trials := report["backup"]:
+        print(f"backup: {trials['restores']} trial restores, {trials['partial']} of a partial "
+              f"point and {trials['with_moves']} with a slot move")
     for name, texts in report["examples"].items():
         for text in texts[:5]:
             print(f"  {name}: {text}")
@@ -609,6 +620,7 @@ def main():
         # The self-test rolls the log back, so an alarm would be correct.
         if not args.self_test:
             run.auditor = auditor.Auditor(run)
+            run.backup = backup.Backup(run)
         run.inject_faults(kinds)
         run.settle()
         message_checker, outage_tracker, linear_summary = run.check_histories()
@@ -632,6 +644,8 @@ def main():
             workload.process.kill()
         if run.auditor:
             run.auditor.kill()
+        if run.backup:
+            run.backup.kill()
         for node in (*run.nodes, *run.extra_nodes):
             node.kill()
         for node in (*run.nodes, *run.extra_nodes):

@@ -576,10 +576,10 @@ static int print_restored(const struct restore_job *r)
 
 	if (r->c->json)
 		return ctl_print_json(json_pack(
-			"{s:b,s:I,s:s,s:I,s:I,s:I,s:I,s:I}", "ok", 1, "node",
+			"{s:b,s:I,s:s,s:I,s:I,s:I,s:I,s:I,s:I}", "ok", 1, "node",
 			(json_int_t)r->conf.node.id, "data", r->conf.node.data, "shards",
 			(json_int_t)r->shards, "epoch", (json_int_t)r->rc.epoch, "complete_ms",
-			(json_int_t)complete_ms, "restrictions_ms", (json_int_t)r->restrictions_ms,
+			(json_int_t)complete_ms, "partial_ms", (json_int_t)r->latest.file.point.partial_ms, "restrictions_ms", (json_int_t)r->restrictions_ms,
 			"restrictions_repeated", (json_int_t)r->repeated));
 	timestamp_format(complete, complete_ms);
 	timestamp_format(known, r->restrictions_ms);
