@@ -1,6 +1,6 @@
 """Runs the chart on three kubelets (`make test-kube`), and disrupts it while clients send.
 
-The tests share one cluster, and the last one destroys a machine. The logs of Kubernetes and of the
+The tests share one cluster, and one of the last destroys a machine. The logs of Kubernetes and of the
 pods stay in pytest's temporary directory.
 """
 
@@ -23,7 +23,8 @@ from kube_cluster import MACHINES, KubeCluster, machine_wide_settings, own_cgrou
 from support.api.device import new_accounts
 from support.api.keyring import b64
 from support.api.traffic import read_all
-from support.programs import CTL
+from support.ctl.backup import verify
+from support.programs import CTL, run
 from support.server import Node
 from support.testenv import WAIT_S
 from support.waiting import until
@@ -33,7 +34,7 @@ SEND_INTERVAL_S = 0.2
 STALL_MAX_S = 5
 ROLLOUT_S = 600
 SHARDS = 8
-REPLICAS = {"log": 3, "gateway": 3, "push": 2, "media": 2}
+REPLICAS = {"log": 3, "gateway": 3, "push": 2, "media": 2, "backup": 1}
 VALUES = {
     # All clients have one address, and send more than people do.
     "config": {"gateway": {"connect_burst": 0}, "sends": {"burst": 0, "non_contact_burst": 0},
@@ -42,6 +43,8 @@ VALUES = {
     # With these requests, the surplus pods of a rollout fit on every machine.
     "gateway": {"resources": {"requests": {"cpu": "100m"}}},
     "media": {"resources": {"requests": {"cpu": "100m"}}, "persistence": {"storageClass": "local"}},
+    "backup": {"existingSecret": "backup", "existingClaim": "backups",
+               "resources": {"requests": {"cpu": "50m"}}},
 }
 
 
@@ -61,8 +64,24 @@ class Release:
         cluster.run("config", "set-context", "--current", "--namespace", NAMESPACE)
         cluster.run("create", "secret", "generic", name_of("keys"),
                     f"--from-file={cluster.dir}/{RELEASE}/secrets")
+        self.prepare_backup()
         self.deploy(VALUES)
         self.address = cluster.get("service", name_of("gateway"))["spec"]["clusterIP"] + ":8080"
+
+    def prepare_backup(self):
+        """Follows docs/operations/kubernetes.md. The volume is on a machine that survives."""
+        cluster, pki = self.cluster, self.cluster.dir / RELEASE / "pki"
+        self.backup_key = cluster.dir / "backup.key"
+        run([CTL, "ca", "issue", "admin", "backup", "--dir", pki])
+        run([CTL, "backup", "keygen", self.backup_key])
+        cluster.run("create", "secret", "generic", "backup", *(f"--from-file={path}" for path in (
+            self.backup_key, pki / "admin-backup.crt", pki / "admin-backup.key")))
+        self.backup = cluster.add_volume("backups", "ReadWriteOnce", [1]) / "live"
+        cluster.create("v1", "PersistentVolumeClaim", "backups", spec={
+            "accessModes": ["ReadWriteOnce"], "storageClassName": "local", "volumeName": "backups",
+            "resources": {"requests": {"storage": "1Gi"}}})
+        until(lambda: cluster.get("pvc", "backups")["status"]["phase"] == "Bound", "the claim",
+              ROLLOUT_S, 1)
 
     def deploy(self, values):
         self.helm.run("upgrade", "--install", RELEASE, CHART, "--kubeconfig",
@@ -237,3 +256,9 @@ def test_loss_of_a_machine_stalls_nothing(release):
         release.cluster.destroy_machine(3)
         until(lambda: "machine-3" not in release.cluster.ready_machines() and is_withdrawn(),
               "Kubernetes to notice the loss", ROLLOUT_S, 2)
+
+
+def test_backup_has_followed_the_cluster_through_all_of_this(release):
+    now_ms = time.time() * 1000
+    until(lambda: verify(release.backup, "--encryption-key",
+                         release.backup_key)["complete_ms"] > now_ms, "a later restore point", 60, 5)

@@ -19,8 +19,8 @@ def backup(cluster, dest, *args):
     return json.loads(result.stdout)
 
 
-def verify(dest):
-    result = quipuctl("--json", "backup", "verify", dest)
+def verify(dest, *args):
+    result = quipuctl("--json", "backup", "verify", dest, *args)
     assert result.returncode == 0, result.stderr
     return json.loads(result.stdout)
 
