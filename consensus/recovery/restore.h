@@ -28,7 +28,7 @@ struct restore_config {
 	uint32_t epoch; /* must exceed the backup's cluster epoch */
 	uint32_t backup_epoch;
 	bool has_node_table; /* the caller has reset it; otherwise the nodes create a new one */
-	uint64_t backup_ms; /* see struct restore_row */
+	uint64_t backup_ms;  /* see struct restore_row */
 };
 
 /* Returns the cluster epoch that follows `old`: the Unix time in seconds, but at least old + 1. It

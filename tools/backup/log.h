@@ -52,10 +52,10 @@ int backup_log_walk(struct backup_store *s, const json_t *catalog, uint64_t last
 struct backup_log_writer {
 	struct backup_store *store;
 	char id[BACKUP_LOG_ID];
-	uint64_t next;		      /* number of the next file */
-	uint8_t previous[SHA256_LEN]; /* checksum of the latest file */
-	uint64_t bytes;		      /* written since the caller last reset this field */
-	struct buf runs, restrictions;    /* the caller appends the items of the next file */
+	uint64_t next;		       /* number of the next file */
+	uint8_t previous[SHA256_LEN];  /* checksum of the latest file */
+	uint64_t bytes;		       /* written since the caller last reset this field */
+	struct buf runs, restrictions; /* the caller appends the items of the next file */
 };
 
 /* Starts a new log, which no catalog names yet. */

@@ -85,7 +85,10 @@ void admin_account_hold(struct admin_req *r)
 	if (!json_is_boolean(on))
 		admin_fail(r, "bad-request", "\"on\" must be true or false");
 	else
-		update_account(r, account_hold(&(struct account_hold_request){ r->account, .held = json_is_true(on) }, NULL));
+		update_account(
+			r, account_hold(&(struct account_hold_request){ r->account,
+									.held = json_is_true(on) },
+					NULL));
 }
 
 /* ---- Setting a policy, one shard at a time ---------------------------------------------- */

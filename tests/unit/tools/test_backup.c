@@ -267,7 +267,8 @@ static void test_golden_log_file_is_decoded_unless_it_is_damaged(void **state)
 	assert_true(run.shard == 1 && run.first == 5 && term == 2 && payload.len == 1);
 	assert_false(backup_take_entry(&run.entries, &term, &payload));
 	assert_true(restriction_next(&item.file.restrictions, &restriction));
-	assert_true(restriction.key == 9 && restriction.time_ms == 7 && restriction.command.len == 1);
+	assert_true(restriction.key == 9 && restriction.time_ms == 7 &&
+		    restriction.command.len == 1);
 	assert_string_equal(restriction.subject, "hold");
 	assert_int_equal(item.file.point.time_ms, 1000);
 	assert_true(backup_position_next(&item.file.point.positions, &position));

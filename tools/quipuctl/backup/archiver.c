@@ -204,7 +204,8 @@ static int copy_entries(struct archiver *a, uint32_t shard, uint64_t last, struc
 	return rv;
 }
 
-static int add_restrictions(struct archiver *a, uint32_t shard, const json_t *response, struct err *e)
+static int add_restrictions(struct archiver *a, uint32_t shard, const json_t *response,
+			    struct err *e)
 {
 	struct buf page = BUF_INIT;
 	struct restriction restriction;

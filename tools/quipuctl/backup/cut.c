@@ -206,8 +206,8 @@ int cut_take(struct backup_cut *cut, struct backup_source *source, bool allow_pa
 	     struct failure *f)
 {
 	uint64_t started_ms = clock_wall_ms(&clock_real);
-	uint64_t deadline_us =
-		clock_us(&clock_real) + (allow_partial ? PARTIAL_TIMEOUT_US : COMPLETE_TIMEOUT_US);
+	uint64_t deadline_us = clock_us(&clock_real) +
+			       (allow_partial ? PARTIAL_TIMEOUT_US : COMPLETE_TIMEOUT_US);
 	json_t *reading = NULL;
 	int rv;
 

@@ -45,8 +45,8 @@ struct restore_job {
 	struct backup_store *source, *data_dir;
 	json_t *backup;		       /* contents of backup.json */
 	struct backup_log_item latest; /* holds the restore point */
-	struct buf restrictions; /* a list of struct restriction, from a later backup */
-	uint64_t restrictions_ms;	       /* Unix time up to which restrictions are known */
+	struct buf restrictions;       /* a list of struct restriction, from a later backup */
+	uint64_t restrictions_ms;      /* Unix time up to which restrictions are known */
 	unsigned repeated;	       /* number of restrictions that the backup lacked */
 	bool names_bad_files;	       /* check each file by itself, to name one that is corrupt */
 	uv_loop_t loop;
@@ -232,8 +232,8 @@ static int read_restrictions(struct restore_job *r, struct backup_store *store, 
 	if (!rv)
 		rv = backup_log_latest(store, catalog, &latest, e);
 	if (!rv)
-		rv = backup_log_walk(store, catalog, latest.number, collect_restrictions, &r->restrictions,
-				     e);
+		rv = backup_log_walk(store, catalog, latest.number, collect_restrictions,
+				     &r->restrictions, e);
 	r->restrictions_ms = max_u64(r->restrictions_ms, latest.file.point.time_ms);
 	buf_release(&latest.stored);
 	json_decref(catalog);
@@ -245,7 +245,8 @@ static int load_restrictions(struct restore_job *r, struct err *e)
 {
 	struct backup_options options = {
 		.location = opt.restrictions ? opt.restrictions : r->conf.backup.location,
-		.key_file = opt.restrictions_key ? opt.restrictions_key : backup_flags.encryption_key,
+		.key_file = opt.restrictions_key ? opt.restrictions_key :
+						   backup_flags.encryption_key,
 	};
 	struct backup_store *store = NULL;
 	int rv;
@@ -259,7 +260,9 @@ static int load_restrictions(struct restore_job *r, struct err *e)
 		rv = read_restrictions(r, store, e);
 	backup_store_close(store);
 	if (rv)
-		err_wrap(e, "cannot read the latest restrictions, such as removals and holds (see --restrictions)");
+		err_wrap(
+			e,
+			"cannot read the latest restrictions, such as removals and holds (see --restrictions)");
 	return rv;
 }
 
@@ -575,12 +578,14 @@ static int print_restored(const struct restore_job *r)
 	char complete[TIMESTAMP_SIZE], known[TIMESTAMP_SIZE];
 
 	if (r->c->json)
-		return ctl_print_json(json_pack(
-			"{s:b,s:I,s:s,s:I,s:I,s:I,s:I,s:I,s:I}", "ok", 1, "node",
-			(json_int_t)r->conf.node.id, "data", r->conf.node.data, "shards",
-			(json_int_t)r->shards, "epoch", (json_int_t)r->rc.epoch, "complete_ms",
-			(json_int_t)complete_ms, "partial_ms", (json_int_t)r->latest.file.point.partial_ms, "restrictions_ms", (json_int_t)r->restrictions_ms,
-			"restrictions_repeated", (json_int_t)r->repeated));
+		return ctl_print_json(json_pack("{s:b,s:I,s:s,s:I,s:I,s:I,s:I,s:I,s:I}", "ok", 1,
+						"node", (json_int_t)r->conf.node.id, "data",
+						r->conf.node.data, "shards", (json_int_t)r->shards,
+						"epoch", (json_int_t)r->rc.epoch, "complete_ms",
+						(json_int_t)complete_ms, "partial_ms",
+						(json_int_t)r->latest.file.point.partial_ms,
+						"restrictions_ms", (json_int_t)r->restrictions_ms,
+						"restrictions_repeated", (json_int_t)r->repeated));
 	timestamp_format(complete, complete_ms);
 	timestamp_format(known, r->restrictions_ms);
 	printf("restored %s for node %" PRIu64 " (cluster size %u): %u shards, cluster epoch %u\n"
@@ -593,7 +598,8 @@ static int print_restored(const struct restore_job *r)
 	}
 	if (r->repeated)
 		printf("Repeated %u later restrictions.\n", r->repeated);
-	printf("Repeat any erasures, device removals, holds and certificate revocations made after %s.\n", known);
+	printf("Repeat any erasures, device removals, holds and certificate revocations made after %s.\n",
+	       known);
 	for (unsigned i = 0; i < r->rc.n_bootstrap_nodes; i++)
 		if (*r->addresses[i])
 			printf("Node %" PRIu64 " is not in [peers], and is expected at %s.\n",
