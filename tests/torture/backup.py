@@ -6,6 +6,7 @@ messages that were acknowledged before the point.
 """
 
 import json
+import math
 import shutil
 import subprocess
 import threading
@@ -128,9 +129,13 @@ class Backup(threading.Thread):
         self.process = None
 
     def check_trials(self, message_checker):
+        def is_missing(mid, ends):
+            to = message_checker.sends[mid][0].to
+            return ends[to] < message_checker.number_of[to].get((mid, 0), math.inf)
+
         for complete, ends in self.trials:
             lost = [mid for mid, ack in message_checker.acks.items()
-                    if ack.t < complete and ends[message_checker.sends[mid][0].to] < ack.n]
+                    if ack.t < complete and is_missing(mid, ends)]
             if lost:
                 self._fail(f"the point at {complete - self.torture.began:.1f} s lacks {len(lost)} "
                            f"acked messages: {lost[:5]}")

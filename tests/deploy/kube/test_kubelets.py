@@ -1,7 +1,7 @@
 """Runs the chart on three kubelets (`make test-kube`), and disrupts it while clients send.
 
-The tests share one cluster, and one of the last destroys a machine. The logs of Kubernetes and of the
-pods stay in pytest's temporary directory.
+The tests share one cluster, and one of the last destroys a machine. The logs of Kubernetes and of
+the pods stay in pytest's temporary directory.
 """
 
 import asyncio
@@ -260,5 +260,5 @@ def test_loss_of_a_machine_stalls_nothing(release):
 
 def test_backup_has_followed_the_cluster_through_all_of_this(release):
     now_ms = time.time() * 1000
-    until(lambda: verify(release.backup, "--encryption-key",
-                         release.backup_key)["complete_ms"] > now_ms, "a later restore point", 60, 5)
+    until(lambda: verify(release.backup, "--encryption-key", release.backup_key)["complete_ms"] >
+          now_ms, "a later restore point", 60, 5)

@@ -58,14 +58,15 @@ def test_backup_follows_a_cluster_under_load_through_failures(start, work_dir):
 
 def test_other_shards_advance_while_one_has_no_quorum(start, work_dir):
     dest = work_dir / "backup"
-    with Cluster(n=1, shards=3, settings=["placement.automatic=no", "placement.replicas=1"]) as cluster:
+    settings = ["placement.automatic=no", "placement.replicas=1"]
+    with Cluster(n=1, shards=3, settings=settings) as cluster:
         one = cluster.nodes[1]
         stolen, recipient, sender = (device_in_shard(one, shard) for shard in (0, 1, 2))
         until(lambda: one.admin("node-list")["nodes"], "the node table")
         ctl_json(one, "node", "add", 2, "--addr", cluster.peer_address(2))
         two = cluster.joining_node(2).start()
-        until(lambda: quipuctl("--data", one.data, "shard", "move", 2, 1, 2, "--wait").returncode == 0,
-              "the move of shard 2")
+        until(lambda: quipuctl("--data", one.data, "shard", "move", 2, 1, 2, "--wait").returncode
+              == 0, "the move of shard 2")
 
         def send_and_wait(body):
             send(one, stolen, [(recipient.account, body)])

@@ -15,8 +15,8 @@ struct backup_cut {
 
 /* Replaces `cut` with a point that includes all acknowledged writes. If that is impossible for some
  * seconds, and with `allow_partial`, it instead advances the point in `cut` as far as the shards
- * still fit together. Returns 0, or an error code that `f` describes; ERR_AGAIN means that the point
- * could only be partial. */
+ * still fit together. Returns 0, or an error code that `f` describes; ERR_AGAIN means that the
+ * point could only be partial. */
 int cut_take(struct backup_cut *cut, struct backup_source *source, bool allow_partial,
 	     struct failure *f);
 

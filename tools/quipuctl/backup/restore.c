@@ -260,9 +260,7 @@ static int load_restrictions(struct restore_job *r, struct err *e)
 		rv = read_restrictions(r, store, e);
 	backup_store_close(store);
 	if (rv)
-		err_wrap(
-			e,
-			"cannot read the latest restrictions, such as removals and holds (see --restrictions)");
+		err_wrap(e, "cannot read the latest removals and holds (see --restrictions)");
 	return rv;
 }
 
@@ -598,7 +596,8 @@ static int print_restored(const struct restore_job *r)
 	}
 	if (r->repeated)
 		printf("Repeated %u later restrictions.\n", r->repeated);
-	printf("Repeat any erasures, device removals, holds and certificate revocations made after %s.\n",
+	printf("Repeat any erasures, device removals, holds and certificate "
+	       "revocations made after %s.\n",
 	       known);
 	for (unsigned i = 0; i < r->rc.n_bootstrap_nodes; i++)
 		if (*r->addresses[i])
@@ -697,7 +696,8 @@ static const struct cli_option option_table[] = {
 	  "had).",
 	  CLI_STRING(struct options, nodes), .id = "restore-nodes" },
 	{ "restrictions", 0, "LOCATION",
-	  "A later backup, whose erasures, device removals, holds, certificate revocations and minimum retention are repeated, or \"none\" (default: the setting backup.location).",
+	  "A later backup, whose erasures, device removals, holds, certificate revocations and "
+	  "minimum retention are repeated, or \"none\" (default: the setting backup.location).",
 	  CLI_STRING(struct options, restrictions) },
 	{ "restrictions-key", 0, "FILE",
 	  "Key with which that backup is encrypted (default: that of --encryption-key).",

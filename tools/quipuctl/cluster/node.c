@@ -480,8 +480,9 @@ static const struct cli_command command_table[] = {
 	  .example = "quipuctl node drain 2 --wait" },
 	{ "node undrain", "NODE", "Return a drained node to normal service", RUN(ctl_node_undrain),
 	  .options = "dry-run wait",
-	  .description =
-		  "Unlike \"quipuctl node uncordon\", this fails if the node has been cordoned or decommissioned meanwhile, so it suits a restart script.\n" ABOUT_NODE,
+	  .description = "Unlike \"quipuctl node uncordon\", this fails if the node has "
+			 "been cordoned or decommissioned meanwhile, so it "
+			 "suits a restart script.\n" ABOUT_NODE,
 	  .example = "quipuctl node undrain 2 --wait" },
 	{ "node uncordon", "NODE", "Return a cordoned or drained node to normal service",
 	  RUN(ctl_node_uncordon), .options = "dry-run wait",
