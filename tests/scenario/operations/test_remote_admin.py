@@ -203,7 +203,8 @@ def test_cluster_init_overwrites_neither_files_nor_contexts(laptop):
     laptop.run("cluster", "init", "prod", "a")
     key = (laptop.dir / "prod/pki/ca.key").read_text()
     again = ["cluster", "init", "prod", "a"]
-    assert "already exists" in laptop.run(*again, "--dir", "other", status=1).stderr
+    assert laptop.run(*again, "--dir", "other", status=1).stderr.startswith(
+        'quipuctl: the context "prod" already exists')
     assert "not empty" in laptop.run(*again, "--context", "other", status=1).stderr
     assert (laptop.dir / "prod/pki/ca.key").read_text() == key
     assert sorted(os.listdir(laptop.dir)) == ["config", "prod"]

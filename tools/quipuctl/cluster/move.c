@@ -100,7 +100,7 @@ static int fail_abandoned(const struct ctl *c, const struct move *m)
 		"cannot move shard %" PRIu64 ": the controller has abandoned the request; see "
 		"placement_abandoned in the log of shard 0's leader",
 		m->shard);
-	return ctl_fail(c, e.code, "rejected", &e);
+	return ctl_fail_locally(c, "rejected", &e);
 }
 
 static int wait_for_move(struct ctl *c, struct move *m)

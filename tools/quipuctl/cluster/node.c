@@ -249,7 +249,7 @@ static int write_node_files(struct ctl *c, uint64_t id, struct buf *next_steps)
 		};
 
 		if (new_node_write(&node, next_steps, &e))
-			rv = ctl_fail(c, e.code, e.code == ERR_EXISTS ? "exists" : "cluster", &e);
+			rv = ctl_fail_locally(c, e.code == ERR_EXISTS ? "exists" : "cluster", &e);
 	}
 	json_decref(config);
 	json_decref(list);

@@ -144,7 +144,7 @@ static int update_progress(struct ctl *c, struct plan_progress *progress, const 
 	} else if (now_ms - progress->missing_ms >= CTL_WAIT_RETRY_MS) {
 		err_set(&e, ERR_UNAVAILABLE, "cannot complete the placement: node %u is down",
 			missing);
-		return ctl_fail(c, e.code, "unavailable", &e);
+		return ctl_fail_locally(c, "unavailable", &e);
 	}
 	return CTL_OK;
 }

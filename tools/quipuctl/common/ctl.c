@@ -28,11 +28,23 @@ json_t *ctl_add_claims(const struct ctl *c, json_t *request)
 	return request;
 }
 
-int ctl_fail(const struct ctl *c, int rv, const char *name, const struct err *e)
+static void print_json_error(const struct ctl *c, const char *name, const struct err *e)
 {
 	if (c->json)
-		ctl_print_json(json_pack("{s:b,s:s,s:s}", "ok", 0, "error",
-					 *name ? name : err_name(rv), "detail", e->msg));
+		ctl_print_json(
+			json_pack("{s:b,s:s,s:s}", "ok", 0, "error", name, "detail", e->msg));
+}
+
+int ctl_fail_locally(const struct ctl *c, const char *name, const struct err *e)
+{
+	print_json_error(c, name, e);
+	fprintf(stderr, "quipuctl: %s\n", e->msg);
+	return CTL_FAILED;
+}
+
+int ctl_fail(const struct ctl *c, int rv, const char *name, const struct err *e)
+{
+	print_json_error(c, *name ? name : err_name(rv), e);
 	fprintf(stderr, "quipuctl: %s%s%s\n", name, *name ? ": " : "", e->msg);
 	if (*name || rv == ERR_CONFIG || rv == ERR_FORMAT || rv == ERR_INVALID)
 		return CTL_FAILED;

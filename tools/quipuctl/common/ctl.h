@@ -105,6 +105,10 @@ int ctl_show(struct ctl *c, json_t *request, void (*show)(const json_t *o));
  * name from the node's response, or "" if there was none. */
 int ctl_fail(const struct ctl *c, int rv, const char *name, const struct err *e);
 
+/* Prints an error that did not come from a node, and returns CTL_FAILED. `name` identifies it in
+ * the output of --json. */
+int ctl_fail_locally(const struct ctl *c, const char *name, const struct err *e);
+
 /* Call this before creating files in the data directory `path`. Returns ERR_INVALID if the process
  * runs as root and the directory belongs to another user, and otherwise 0. */
 int ctl_check_data_owner(const char *path, struct err *e);

@@ -43,7 +43,7 @@ int ctl_select_cluster(struct ctl *c, bool use_contexts)
 		return cli_usage_error("--context cannot be combined with --data or --socket");
 	if (use_contexts && !c->n_sockets && (name || !data) &&
 	    (context_load(&c->context, name, &e) || (c->context && use_context(c, &e))))
-		return ctl_fail(c, e.code, "context", &e);
+		return ctl_fail_locally(c, "context", &e);
 	/* A command that is meant for a development node must never reach a production cluster. */
 	if (c->context && !name && access("data/node.meta", F_OK) == 0)
 		return cli_usage_error("a context is selected, but ./data is also a node's data "
@@ -98,7 +98,7 @@ int ctl_select_node(struct ctl *c, uint64_t id)
 	err_set(&e, ERR_NOT_FOUND,
 		"node %" PRIu64 " is not a member of the cluster, or the context lacks its address",
 		id);
-	return ctl_fail(c, e.code, "not-found", &e);
+	return ctl_fail_locally(c, "not-found", &e);
 }
 
 /* Tries the known addresses in turn. A node that is not ready is chosen only if none is ready,

@@ -50,7 +50,7 @@ static int save_credential(struct ctl *c, json_t *response)
 			  &revoke_error))
 		json_decref(revoked);
 	err_wrap(&e, "cannot save the credential");
-	return ctl_fail(c, rv, "rejected", &e);
+	return ctl_fail_locally(c, "rejected", &e);
 }
 
 /* Only the credential goes to standard output, so that it can be redirected to a file. */
@@ -85,7 +85,7 @@ static int ctl_auditor_grant(struct ctl *c)
 		struct err e;
 
 		err_set(&e, ERR_EXISTS, "cannot grant a credential: %s already exists", opt.output);
-		return ctl_fail(c, ERR_EXISTS, "exists", &e);
+		return ctl_fail_locally(c, "exists", &e);
 	}
 	request = auditor_request("auditor-grant", c->args[0]);
 	if (seconds)

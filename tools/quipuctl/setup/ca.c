@@ -51,7 +51,7 @@ static bool ca_file_exists(const struct ca_options *o, const char *name)
 
 static int report_failure(const struct ctl *c, int rv, const struct err *e)
 {
-	ctl_fail(c, ERR_CONFIG,
+	ctl_fail_locally(c,
 		 rv == ERR_EXISTS    ? "exists" :
 		 rv == ERR_NOT_FOUND ? "not-found" :
 				       "ca",

@@ -559,7 +559,7 @@ static int ctl_cluster_init(struct ctl *c)
 	if (make_plan(p, &e))
 		rv = cli_usage_error("%s", e.msg);
 	else if (execute_plan(p, &e))
-		rv = ctl_fail(c, e.code, e.code == ERR_EXISTS ? "exists" : "cluster", &e);
+		rv = ctl_fail_locally(c, e.code == ERR_EXISTS ? "exists" : "cluster", &e);
 	else if (c->json)
 		ctl_print_json(
 			json_pack("{s:b,s:s,s:s}", "ok", 1, "dir", p->dir, "context", p->context));

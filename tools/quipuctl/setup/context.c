@@ -16,7 +16,7 @@ static struct options {
 static int report(const struct ctl *c, int rv, const struct err *e, const char *result)
 {
 	if (rv)
-		return ctl_fail(c, rv, "context", e);
+		return ctl_fail_locally(c, "context", e);
 	if (c->json)
 		return ctl_print_json(json_pack("{s:b,s:s}", "ok", 1, "context", c->args[0]));
 	printf("%s %s\n", result, c->args[0]);
@@ -39,7 +39,7 @@ static int ctl_context_add(struct ctl *c)
 		if (addr_parse(&address, c->args[i], &e))
 			return cli_usage_error("invalid ADDRESS: %s", e.msg);
 	if (admin_identity_load(&identity, &files, &e))
-		return ctl_fail(c, e.code, "context", &e);
+		return ctl_fail_locally(c, "context", &e);
 	admin_identity_release(&identity);
 	context = json_pack(
 		"{s:o,s:b,s:s,s:s,s:s,s:o,s:s*}", "addresses",
@@ -96,7 +96,7 @@ static int ctl_context_list(struct ctl *c)
 	json_t *all;
 
 	if (context_load_all(&all, &e))
-		return ctl_fail(c, e.code, "context", &e);
+		return ctl_fail_locally(c, "context", &e);
 	if (c->json)
 		ctl_print_json(json_pack("{s:b,s:O?,s:O}", "ok", 1, "current",
 					 json_object_get(all, "current"), "contexts",

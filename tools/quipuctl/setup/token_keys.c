@@ -19,7 +19,7 @@ static int change_token_keys(struct ctl *c, enum token_step step)
 	int rv = token_keys_rotate(c->args[0], step, &rand_real, &e);
 
 	if (rv)
-		return ctl_fail(c, rv, "rejected", &e);
+		return ctl_fail_locally(c, "rejected", &e);
 	if (c->json)
 		return ctl_print_json(json_pack("{s:b,s:s}", "ok", 1, "step", names[step]));
 	printf("%s\nCopy the file to all nodes and run `quipuctl reload` on each.%s\n",
@@ -53,7 +53,7 @@ static int ctl_token_keys_export(struct ctl *c)
 	int rv = token_keys_export_media(c->args[0], c->args[1], &e);
 
 	if (rv)
-		return ctl_fail(c, rv, "rejected", &e);
+		return ctl_fail_locally(c, "rejected", &e);
 	if (c->json)
 		return ctl_print_json(json_pack("{s:b}", "ok", 1));
 	printf("Wrote %s. Install it as token.key on the media workers.\n", c->args[1]);

@@ -286,7 +286,7 @@ static int fail_with(const struct ctl *c, const char *name, const char *context,
 	struct err e;
 
 	err_set(&e, ERR_CONFIG, "%s%s", context, error->message);
-	return ctl_fail(c, ERR_CONFIG, name, &e);
+	return ctl_fail_locally(c, name, &e);
 }
 
 static int open_directory(struct quipu **q, struct quipu_options options, struct quipu_error *error)
@@ -332,7 +332,7 @@ static int embed_ca(struct ctl *c, struct quipu **q, struct quipu_options option
 	int rv = copy_certificates(options.ca_file, copy, &e);
 
 	if (rv) {
-		rv = ctl_fail(c, ERR_CONFIG, "ca", &e);
+		rv = ctl_fail_locally(c, "ca", &e);
 	} else {
 		quipu_close(*q);
 		*q = NULL;
@@ -365,7 +365,7 @@ static int open_for_invite(struct ctl *c, const char *home, struct quipu **q)
 	*q = NULL;
 	if (opt.ca && !(options.ca_file = ca = realpath(opt.ca, NULL))) {
 		err_errno(&e, errno, "cannot use the CA certificate %s", opt.ca);
-		return ctl_fail(c, ERR_CONFIG, "ca", &e);
+		return ctl_fail_locally(c, "ca", &e);
 	}
 	urls = json_array();
 	if (opt.node_gateways)
@@ -431,7 +431,7 @@ static int recover_account(struct ctl *c, struct quipu *q, const char *home, uin
 		return CTL_OK; /* the device needs only a new token */
 	else
 		return replace_devices(c, quipu_account(q)->id, device);
-	return ctl_fail(c, ERR_EXISTS, "exists", &e);
+	return ctl_fail_locally(c, "exists", &e);
 }
 
 /* Publishes the device's keys, so that others can write to the user before the device first
