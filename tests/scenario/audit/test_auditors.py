@@ -69,6 +69,16 @@ def test_grant_refuses_to_overwrite_a_file(node, work_dir):
     assert "new" not in auditors(node)
 
 
+def test_grant_replaces_the_file_of_an_obsolete_credential_but_not_of_a_valid_one(node, work_dir):
+    path = work_dir / "credential"
+    path.write_text("renewed:obsolete\n")
+    assert ctl(node, "auditor", "grant", "renewed", "--output", path).returncode == 0
+    valid = path.read_text()
+    assert valid.startswith("renewed:") and "obsolete" not in valid
+    assert ctl(node, "auditor", "grant", "renewed", "--output", path).returncode == 1
+    assert path.read_text() == valid
+
+
 @pytest.mark.parametrize("fields", [{}, {"name": ""}, {"name": "a:b"}, {"name": "x" * 33},
                                     {"name": 1}, {"name": "a", "seconds": 0}])
 def test_invalid_grant_is_rejected(node, fields):

@@ -1,6 +1,7 @@
 /* The quipuctl commands that grant, revoke and list auditor credentials. */
 #include "base/alloc.h"
 #include "base/crypto/secret.h"
+#include "base/os/file.h"
 #include "base/timestamp.h"
 #include "tools/lib/duration.h"
 #include "tools/lib/table.h"
@@ -10,6 +11,8 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+
+#define CREDENTIAL_FILE_MAX 256 /* bytes */
 
 static struct options {
 	const char *expires, *output;
@@ -71,6 +74,19 @@ static void show_grant(const json_t *o)
 		      stderr);
 }
 
+/* A node grants a credential only if the auditor has no valid one, so its earlier one is obsolete. */
+static bool may_write_output(const char *auditor)
+{
+	struct buf text = BUF_INIT;
+	size_t n = strlen(auditor);
+	struct err e;
+	int rv = file_read_all(opt.output, CREDENTIAL_FILE_MAX, &text, &e);
+	bool is_own = !rv && text.len > n && !memcmp(text.data, auditor, n) && text.data[n] == ':';
+
+	secret_release(&text);
+	return is_own || access(opt.output, F_OK) != 0;
+}
+
 static int ctl_auditor_grant(struct ctl *c)
 {
 	json_t *request, *o;
@@ -81,10 +97,10 @@ static int ctl_auditor_grant(struct ctl *c)
 		return cli_usage_error("invalid value \"%s\" for --expires: expected a duration "
 				       "such as 12h, 30d or 52w",
 				       opt.expires);
-	if (opt.output && access(opt.output, F_OK) == 0) {
+	if (opt.output && !may_write_output(c->args[0])) {
 		struct err e;
 
-		err_set(&e, ERR_EXISTS, "cannot grant a credential: %s already exists", opt.output);
+		err_set(&e, ERR_EXISTS, "cannot grant a credential: %s already exists, and is not a credential of %s", opt.output, c->args[0]);
 		return ctl_fail_locally(c, "exists", &e);
 	}
 	request = auditor_request("auditor-grant", c->args[0]);
@@ -135,7 +151,8 @@ static const struct cli_option option_table[] = {
 	  "Lifetime of the credential, such as 12h, 90d or 52w (default: 30d).",
 	  CLI_STRING(struct options, expires) },
 	{ "output", 'o', "FILE",
-	  "Write the credential to a new FILE, with mode 0600, instead of printing it.",
+	  "Write the credential to FILE, with mode 0600, instead of printing it. FILE must be new, "
+	  "or hold an earlier credential of this auditor.",
 	  CLI_STRING(struct options, output), .id = "credential-output" },
 	{ 0 },
 };
