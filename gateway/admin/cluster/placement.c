@@ -318,10 +318,18 @@ static bool check_existence(struct admin_req *r, unsigned id, bool exists)
 	return create != exists;
 }
 
-/* Fails the request if it would end a decommission or a cordon as a side effect. */
+/* Fails the request if it would skip a decommission, or end a decommission or a cordon as a side
+ * effect. */
 static bool check_state_change(struct admin_req *r, unsigned id, enum node_state from,
 			       enum node_state to)
 {
+	if (to == NODE_STATE_NONE && !node_transition_allowed(from, to)) {
+		admin_fail(r, "wrong-state",
+			   "cannot forget node %u: it is %s; run `quipuctl node decommission %u` "
+			   "first",
+			   id, node_state_name(from), id);
+		return false;
+	}
 	if (json_is_true(json_object_get(r->in, "undrain")) && from != NODE_STATE_DRAINING &&
 	    from != NODE_STATE_ACTIVE) {
 		admin_fail(r, "wrong-state", "cannot undrain node %u: it is %s, not draining", id,
@@ -340,6 +348,7 @@ static bool check_state_change(struct admin_req *r, unsigned id, enum node_state
 struct node_update {
 	struct node_row row; /* the proposed command points into it */
 	enum node_state previous;
+	enum node_op op;
 };
 
 static bool apply_request_to_row(struct admin_req *r, struct node_row *row, enum node_op *op)
@@ -382,7 +391,26 @@ static bool apply_request_to_row(struct admin_req *r, struct node_row *row, enum
 		row->state = NODE_STATE_ACTIVE;
 	return read_text_field(r, "address", row->address, sizeof row->address,
 			       node_address_valid) &&
+	       read_text_field(r, "rack", row->rack, sizeof row->rack, rack_name_valid) &&
 	       read_disk_id(r, row, replace);
+}
+
+static void explain_wrong_state(struct admin_req *r, const struct node_update *update)
+{
+	const struct node_row *row = &update->row;
+
+	if (update->op == NODE_SET && !node_transition_allowed(update->previous, row->state))
+		admin_fail(r, "wrong-state", "cannot change node %u from %s to %s", row->id,
+			   node_state_name(update->previous), node_state_name(row->state));
+	else if (row->successor)
+		admin_fail(r, "wrong-state",
+			   "cannot replace node %u: node %u is not another active node", row->id,
+			   row->successor);
+	else
+		admin_fail(r, "wrong-state",
+			   "cannot change the disk of node %u: only `quipuctl node replace` does "
+			   "that, and only to a disk that the node has not had",
+			   row->id);
 }
 
 static void on_row_written(struct router_call *c, int err, const struct fsm_result *res)
@@ -399,10 +427,7 @@ static void on_row_written(struct router_call *c, int err, const struct fsm_resu
 		return;
 	node_table_refresh(r->env->node);
 	if (res->status == ST_WRONG_STATE)
-		admin_fail(r, "wrong-state",
-			   "cannot update node %" PRIu64
-			   ": its current state or disk ID does not allow this change",
-			   (uint64_t)json_integer_value(json_object_get(r->in, "id")));
+		explain_wrong_state(r, update);
 	else if (res->status == ST_EXISTS && !retried) /* another request made the same change */
 		admin_fail_status(r, ST_CHANGED);
 	else if (res->status && res->status != ST_EXISTS)
@@ -417,7 +442,6 @@ static void on_table_read(struct router_call *c, int err, const struct fsm_resul
 	struct admin_req *r = c->arg;
 	struct node_update *update = r->state;
 	struct node_row *row = &update->row, stored;
-	enum node_op op;
 	struct nodes_result table;
 
 	if (!admin_call_succeeded(r, err, res) ||
@@ -432,7 +456,7 @@ static void on_table_read(struct router_call *c, int err, const struct fsm_resul
 		if (stored.id == row->id && node_row_valid(&stored))
 			*row = stored;
 	update->previous = row->state;
-	if (!apply_request_to_row(r, row, &op) ||
+	if (!apply_request_to_row(r, row, &update->op) ||
 	    !check_state_change(r, row->id, update->previous, row->state))
 		return;
 	c = admin_new_call(r, on_row_written);
@@ -441,7 +465,7 @@ static void on_table_read(struct router_call *c, int err, const struct fsm_resul
 	/* Version 0 recurs after a removal, which a retried creation could therefore undo. */
 	c->at_most_once = !row->version;
 	router_propose_system(c, 0,
-			      &(struct system_cmd){ SYSTEM_CMD_NODE_SET, .node = { op, *row } });
+			      &(struct system_cmd){ SYSTEM_CMD_NODE_SET, .node = { update->op, *row } });
 }
 
 static void update_node(struct admin_req *r, uint64_t id)
@@ -470,9 +494,9 @@ static void remove_node_if_empty(struct admin_req *r)
 		unknown += !replica_report_get(n, i)->known;
 	if (replicas)
 		admin_fail(r, "in-use",
-			   "node %" PRIu64
-			   " still has %u replicas: wait until they have been moved",
-			   id, replicas);
+			   "cannot forget node %" PRIu64 ": it still has %u replicas; run `quipuctl "
+			   "node decommission %" PRIu64 " --wait` first",
+			   id, replicas, id);
 	else if (unknown)
 		admin_fail(r, "unavailable",
 			   "cannot remove the node: %u shards have no reachable leader "

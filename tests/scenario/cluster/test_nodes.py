@@ -85,6 +85,18 @@ def test_invalid_node_commands_are_rejected(three_nodes):
         admin("node-set", id=3, state="active")
 
 
+def test_errors_lead_through_undoing_a_node_add(three_nodes):
+    wait_node_table(three_nodes)
+    node = three_nodes.nodes[1]
+    ctl_output(node, "node", "add", "7", "--addr", "127.0.0.1:1")
+    assert "node decommission 7" in ctl_output(node, "node", "forget", "7", status=1)
+    assert "node 8 is not another active node" in ctl_output(node, "node", "replace", "7",
+                                                             "--with", "8", status=1)
+    ctl_output(node, "node", "decommission", "7")
+    ctl_output(node, "node", "forget", "7")
+    until(lambda: 7 not in nodes(node), "the removal")
+
+
 def test_dry_run_shows_the_plan_and_changes_nothing(three_nodes):
     wait_node_table(three_nodes)
     node = three_nodes.nodes[1]

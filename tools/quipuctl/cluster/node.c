@@ -262,10 +262,9 @@ static int add_node(struct ctl *c, uint64_t id, const char *message)
 	json_t *o = build_node_request(c->dry_run ? "plan" : "node-set", id, "active");
 
 	json_object_set_new(o, "create", json_true());
-	if (c->dry_run) {
-		json_object_set_new(o, "rack", json_string(opt.rack ? opt.rack : ""));
+	json_object_set_new(o, "rack", json_string(opt.rack ? opt.rack : ""));
+	if (c->dry_run)
 		return ctl_dry_run(c, o);
-	}
 	json_object_set_new(o, "address", json_string(opt.addr));
 	return submit_change(c, o, message, id);
 }
