@@ -85,6 +85,16 @@ def test_install_host_refuses_to_replace_the_keys_of_another_cluster(hosts):
     assert (node.sh("grep -r '' /etc/quipu | sort"), node.service("MainPID")) == before
 
 
+def test_install_host_can_prepare_a_host_without_starting_it(hosts):
+    node, operator = hosts[NODES[0]], hosts["workstation"]
+    node.sh("systemctl disable --now quipud; rm /etc/quipu/node.key")
+    operator.sh(f"quipu-install-host --no-start prod/{NODES[0]}", "admin")
+    node.sh("test -e /etc/quipu/node.key")
+    assert (node.service("ActiveState"), node.service("UnitFileState")) == ("inactive", "disabled")
+    operator.sh(f"quipu-install-host prod/{NODES[0]}", "admin")
+    until(lambda: node.service("ActiveState") == "active", "the node is ready")
+
+
 def test_unit_runs_a_worker_and_install_host_reports_a_failed_start(hosts):
     host = hosts["workstation"]
     host.sh(f"""mkdir worker; cat >worker/quipud.conf
