@@ -345,6 +345,11 @@ struct gateway_info gateway_info(const struct gateway *g)
 	};
 }
 
+bool gateway_cert_covers(const struct gateway *g, const char *host)
+{
+	return g->credentials.tls && tls_ctx_covers(g->credentials.tls, host);
+}
+
 /* ---- event loop ---- */
 
 void gateway_resume(struct gateway *g)

@@ -74,6 +74,8 @@ struct gateway_info {
 
 /* Returns the gateway's current status. */
 struct gateway_info gateway_info(const struct gateway *g);
+/* Returns true if the gateway has a certificate that is valid for `host`. */
+bool gateway_cert_covers(const struct gateway *g, const char *host);
 /* Returns the token keys, which are valid until the next gateway_set_credentials(). */
 const struct token_keys *gateway_token_keys(const struct gateway *g);
 /* Return the resources and the admission policy that other listeners share with the gateway. */

@@ -363,6 +363,17 @@ int64_t tls_ctx_expires(const struct tls_ctx *ctx)
 	return earliest;
 }
 
+bool tls_ctx_covers(const struct tls_ctx *ctx, const char *host)
+{
+	X509 *cert = SSL_CTX_get0_certificate(ctx->ssl);
+	int rv = X509_check_ip_asc(cert, host, 0);
+
+	if (rv < 0) /* not an IP address */
+		rv = X509_check_host(cert, host, 0, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS, NULL);
+	ERR_clear_error();
+	return rv == 1;
+}
+
 int tls_verify_client(struct tls *t, const struct tls_ctx *ctx, int64_t *expires_s, struct err *e)
 {
 	X509_STORE_CTX *sc = X509_STORE_CTX_new();

@@ -54,6 +54,10 @@ int tls_ctx_local_name(const struct tls_ctx *ctx, char name[TLS_NAME_MAX], struc
  * TLS_CLIENT. */
 int64_t tls_ctx_expires(const struct tls_ctx *ctx);
 
+/* Returns true if the local certificate is valid for a DNS name or an IP address. Not for
+ * TLS_CLIENT. */
+bool tls_ctx_covers(const struct tls_ctx *ctx, const char *host);
+
 /* Creates a connection. For TLS_CLIENT, `host` is the expected DNS name or IP address;
  * otherwise it is NULL. Returns 0 or ERR_TLS. */
 int tls_new(struct tls **out, struct tls_ctx *ctx, const char *host, struct err *e);

@@ -19,6 +19,7 @@ ADMIN_COMMANDS = {
     "account-hold": {"account": "id", "on": "bool"},
     "account-protect": {"account": "id", "device": "u32"},
     "token": {"account": "id", "device": "u32", "ttl?": "u32", "epoch?": "u32"},
+    "certs": {"host?": "text"},
     "shards": {"shard?": "u32"},
     "placement": {"shard?": "u32"},
     "transfer": {"shard": "u32", "to": "u32"},

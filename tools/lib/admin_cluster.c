@@ -189,13 +189,13 @@ static int compare_nodes(const void *a, const void *b)
 	return strcmp(x->address, y->address);
 }
 
-void admin_cluster_discover(struct admin_cluster *c, bool add_members)
+bool admin_cluster_discover(struct admin_cluster *c, bool add_members)
 {
 	json_t *addresses[NODE_ID_LIMIT] = { NULL };
-	bool has_members = false;
+	bool has_members = false, had_obsolete = false;
 
 	if (!c->identity.tls)
-		return;
+		return false;
 	probe_cluster(c, addresses);
 	for (uint64_t id = 1; id <= NODE_ID_MAX; id++) {
 		has_members |= addresses[id] != NULL;
@@ -206,10 +206,14 @@ void admin_cluster_discover(struct admin_cluster *c, bool add_members)
 	qsort(c->nodes, c->n, sizeof c->nodes[0], compare_nodes);
 	/* Every member has an entry by now, so an unreachable address that belongs to none of them
 	 * is an alias or a node that has left. */
-	for (unsigned i = c->n; i-- > 0;)
+	for (unsigned i = c->n; i-- > 0;) {
 		if (c->nodes[i].id ? i && c->nodes[i - 1].id == c->nodes[i].id :
-				     add_members && has_members)
+				     add_members && has_members) {
+			had_obsolete |= c->nodes[i].error.code != 0;
 			remove_node(c, i);
+		}
+	}
 	for (uint64_t id = 1; id <= NODE_ID_MAX; id++)
 		json_decref(addresses[id]);
+	return had_obsolete;
 }

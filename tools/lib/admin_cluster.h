@@ -35,8 +35,8 @@ void admin_cluster_keep_only(struct admin_cluster *c, const struct admin_node *n
 /* Connects to all nodes of a remote cluster in parallel, and leaves one entry per node, sorted by
  * ID, including the unreachable ones. With `add_members`, the entries are the cluster's current
  * members; otherwise only the given addresses are used. Invalidates pointers to nodes. Does nothing
- * for sockets. */
-void admin_cluster_discover(struct admin_cluster *c, bool add_members);
+ * for sockets. Returns true if it has removed an address that does not work. */
+bool admin_cluster_discover(struct admin_cluster *c, bool add_members);
 
 /* Calls fn(&c->nodes[i], i, arg) for all nodes in parallel threads, and waits for the calls. */
 void admin_cluster_for_each(struct admin_cluster *c,

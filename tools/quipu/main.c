@@ -442,6 +442,12 @@ static const struct cli_command commands[] = {
 		     "quipu login --token \"$TOKEN\"" },
 	{ "whoami", "", "Show your name, account and device", RUN(cmd_whoami),
 	  .example = "quipu whoami" },
+	{ "server", "", "Show or change the addresses of your server", RUN(cmd_server),
+	  .options = "gateway ca",
+	  .description = "--gateway replaces all stored addresses. Use it when the server has "
+			 "moved; it does not move your account to another server.",
+	  .example = "quipu server\n"
+		     "quipu server --gateway wss://chat.example.org" },
 	{ "token", "", "Print an access token for the REST API", RUN(cmd_token),
 	  .description = "The token is renewed first if it is about to expire. Keep it secret.",
 	  .example = "quipu token" },

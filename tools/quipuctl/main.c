@@ -189,8 +189,7 @@ int main(int argc, char **argv)
 	assemble_program();
 	call = cli_parse(&program, argc, argv, &c);
 	rv = run_command(&c, &call);
-	admin_cluster_release(&c.cluster);
-	json_decref(c.context);
+	ctl_release_cluster(&c);
 	for (unsigned i = 0; i < c.n_sockets; i++)
 		free(c.sockets[i]);
 	if (fflush(stdout) || ferror(stdout)) {

@@ -89,7 +89,10 @@ void admin_certs(struct admin_req *r)
 {
 	json_t *o = cert_expiry_json(r->env);
 	json_t *keys = key_fingerprints_json(r->env->conf, r->env->gateway);
+	const char *host = json_string_value(json_object_get(r->in, "host"));
 
+	if (host)
+		admin_set_bool(o, "gateway_covers", gateway_cert_covers(r->env->gateway, host));
 	add_revocations(keys, node_table_get(r->env->node));
 	json_object_set_new(o, "keys", keys);
 	json_object_set_new(o, "now",

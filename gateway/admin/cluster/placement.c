@@ -464,8 +464,8 @@ static void on_table_read(struct router_call *c, int err, const struct fsm_resul
 		return;
 	/* Version 0 recurs after a removal, which a retried creation could therefore undo. */
 	c->at_most_once = !row->version;
-	router_propose_system(c, 0,
-			      &(struct system_cmd){ SYSTEM_CMD_NODE_SET, .node = { update->op, *row } });
+	router_propose_system(
+		c, 0, &(struct system_cmd){ SYSTEM_CMD_NODE_SET, .node = { update->op, *row } });
 }
 
 static void update_node(struct admin_req *r, uint64_t id)
@@ -494,7 +494,8 @@ static void remove_node_if_empty(struct admin_req *r)
 		unknown += !replica_report_get(n, i)->known;
 	if (replicas)
 		admin_fail(r, "in-use",
-			   "cannot forget node %" PRIu64 ": it still has %u replicas; run `quipuctl "
+			   "cannot forget node %" PRIu64
+			   ": it still has %u replicas; run `quipuctl "
 			   "node decommission %" PRIu64 " --wait` first",
 			   id, replicas, id);
 	else if (unknown)

@@ -21,7 +21,7 @@ from support.ctl.remote import Laptop
 from support.node_state import actions
 from support.programs import run
 from support.server import QUIPUD, Admin, Process, make_temp_dir, remove_dir
-from support.testenv import ROOT, WAIT_S
+from support.testenv import BUILD, ROOT, WAIT_S
 from support.waiting import until
 
 ADMIN_PORT = 9082
@@ -494,19 +494,52 @@ def test_node_add_writes_nothing_if_it_would_replace_files(site):
     before = sorted(path for path in (site.dir / "prod").glob("*/*"))
     key = (site.pki / "node-2.key").read_bytes()
     for node, address, message in [(2, host(4), "already in the cluster"),
-                                   (4, host(3), "not empty"), (4, "../x", "invalid host")]:
+                                   (4, host(3), "run `quipuctl node replace 3`"),
+                                   (4, host(0), "worker"), (4, "../x", "invalid host")]:
         assert message in site.run("node", "add", node, "--addr", f"{address}:9081",
                                    "--dir", "prod", status=1).stderr
     assert sorted(path for path in (site.dir / "prod").glob("*/*")) == before
     assert (site.pki / "node-2.key").read_bytes() == key and 4 not in site.states()
 
 
-# This test changes the cluster, so it comes last.
-def test_one_command_adds_a_node_which_status_and_invite_then_use(site):
-    def gateways_of_new_user(name):
-        site.run("invite", name)
-        return json.loads((site.dir / "people" / name / "profile.json").read_text())["gateways"]
+@pytest.mark.parametrize("command", [("status",), ("shard", "list")])
+def test_context_loses_an_obsolete_address(site, command):
+    addresses = [f"{host(i)}:{ADMIN_PORT}" for i in (6, 2)]
+    with site.context("stale", site.pki / "admin-root", *addresses):
+        assert "obsolete address" in site.run(*command).stderr
+        assert site.addresses("stale") == [f"{host(i)}:{ADMIN_PORT}" for i in (1, 2, 3)]
+        assert site.run(*command).stderr == ""
+    with site.context("fixed", site.pki / "admin-root", *addresses, "--no-discovery"):
+        site.run(*command, status=None)
+        assert site.addresses("fixed") == addresses
 
+
+def test_set_address_changes_only_that_address(laptop):
+    def conf(name):
+        return (laptop.dir / "prod" / name / "quipud.conf").read_text()
+
+    laptop.run("cluster", "init", "prod", "n1=a", "n2=b", "xn2=c", "--worker", "w=gateway")
+    before = {name: conf(name) for name in ("n1", "n2", "w")}
+    for node, address, message in [(2, "n1:9081", "already exists"), (4, "n4:9081", "no quipud"),
+                                   (2, "../x:9081", "invalid host")]:
+        assert message in laptop.run("node", "set-address", node, address, "--dir", "prod",
+                                     status=1).stderr
+    assert laptop.run("node", "set-address", 2, "new:9081", "--dir", "prod").stdout.endswith(
+        "quipu-install-host prod/new\n")
+    for old, new in [("n1", "n1"), ("n2", "new"), ("w", "w")]:
+        assert conf(new) == re.sub(r"\bn2:", "new:", before[old]) != before[old]
+    assert not (laptop.dir / "prod/n2").exists()
+    assert laptop.addresses("prod") == ["n1:9082", "new:9082", "xn2:9082"]
+
+
+# ---- tests that change the cluster, and therefore come last ----
+
+def gateways_of_new_user(site, name):
+    site.run("invite", name)
+    return json.loads((site.dir / "people" / name / "profile.json").read_text())["gateways"]
+
+
+def test_one_command_adds_a_node_which_status_and_invite_then_use(site):
     (site.etc(1) / "keys/provider.secret").write_text("added after cluster init")
     output = site.run("node", "add", 4, "--addr", f"{host(4)}:9081", "--rack", "b",
                       "--dir", "prod").stdout
@@ -516,6 +549,7 @@ def test_one_command_adds_a_node_which_status_and_invite_then_use(site):
             (site.dir / "prod/secrets/cosign-4.key").read_bytes() !=
             (site.etc(1) / "keys/cosign.key").read_bytes())
     until(lambda: site.states().get(4) == "unreachable", "the new member")
+    until(lambda: site.json("node", "list")["nodes"][3]["rack"] == "b", "its rack before its start")
     site.start(4, "--roles", "log,gateway")
     until(lambda: site.states().get(4) == "ready", "node 4")
     until(lambda: site.json("node", "list")["nodes"][3]["rack"] == "b", "its rack")
@@ -523,7 +557,57 @@ def test_one_command_adds_a_node_which_status_and_invite_then_use(site):
 
     tls = ssl.create_default_context(cafile=site.pki / "bundle.crt")
     tls.wrap_socket(socket.create_connection((host(4), 8443)), server_hostname=host(4)).close()
-    assert gateways_of_new_user("carl") == [f"wss://{host(i)}:8443" for i in (0, 4)]
+    assert gateways_of_new_user(site, "carl") == [f"wss://{host(i)}:8443" for i in (0, 4)]
+
+
+def test_one_command_moves_a_node_and_its_users_can_follow(site):
+    def restart():
+        site.start(4, "--roles", "log,gateway", like=5)
+        until(lambda: [(n["state"], n["address"]) for n in site.json("status", status=None)["nodes"]
+                       if n["id"] == 4] == [("ready", f"{host(5)}:{ADMIN_PORT}")], "the moved node")
+
+    def carl(*args):
+        return run([BUILD / "quipu", "--home", site.dir / "people/carl", *args]).stdout
+
+    old = {name: (site.etc(4) / name).read_text() for name in ("gateway.crt", "gateway.key")}
+    site.processes[4].terminate()
+    site.run("node", "set-address", 4, f"{host(5)}:9081", "--dir", "prod")
+    restart()
+    assert gateways_of_new_user(site, "erik") == [f"wss://{host(i)}:8443" for i in (0, 5)]
+    assert host(4) in carl("server")
+    carl("server", "--gateway", f"wss://{host(5)}:8443")
+    assert carl("server") == f"wss://{host(5)}:8443\n"
+    carl("profile", "name", "Carl")
+
+    with site.replaced(site.etc(5) / "gateway.crt", old["gateway.crt"]):
+        key = (site.etc(5) / "gateway.key").read_text()
+        (site.etc(5) / "gateway.key").write_text(old["gateway.key"])
+        site.run("reload", "--node", 4)
+        assert gateways_of_new_user(site, "fred") == [f"wss://{host(0)}:8443"]
+        (site.etc(5) / "gateway.key").write_text(key)
+
+
+def test_invite_omits_a_departing_node(site):
     site.run("node", "decommission", 4)
     until(lambda: site.json("node", "list")["nodes"][3]["state"] == "leaving", "the new state")
-    assert gateways_of_new_user("dora") == [f"wss://{host(0)}:8443"]
+    assert gateways_of_new_user(site, "dora") == [f"wss://{host(0)}:8443"]
+
+
+def test_node_add_takes_over_the_host_or_the_id_of_a_former_node(site):
+    def add(node, i, *args, status=0):
+        return site.run("node", "add", node, "--addr", f"{host(i)}:9081", "--dir", "prod", *args,
+                        status=status)
+
+    def undo(node):
+        site.run("node", "decommission", node)
+        site.run("node", "forget", node)
+        until(lambda: len(site.json("node", "list")["nodes"]) == 4, "the removal")
+
+    assert "--rack is required" in add(7, 6, status=1).stderr
+    add(7, 6, "--rack", "c")
+    undo(7)
+    assert "former node 7" in add(7, 7, "--rack", "c").stdout and not site.etc(6).exists()
+    undo(7)
+    assert "former node 7" in add(8, 7, "--rack", "c").stdout
+    assert "id = 8\n" in (site.etc(7) / "quipud.conf").read_text()
+    assert len(list(site.dir.glob("prod/retired/*/node.key"))) == 2

@@ -23,6 +23,9 @@ class Laptop:
     def json(self, *args, status=0, **env):
         return json.loads(self.run("--json", *args, status=status, **env).stdout)
 
+    def addresses(self, context):
+        return self.json("context", "list")["contexts"][context]["addresses"]
+
     def states(self, *args, status=None):
         return {n["id"]: n["state"] for n in self.json("status", *args, status=status)["nodes"]}
 

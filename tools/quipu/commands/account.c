@@ -44,6 +44,30 @@ int cmd_whoami(struct app *a, char **argv)
 	return rv;
 }
 
+int cmd_server(struct app *a, char **argv)
+{
+	const struct quipu_account *me;
+	json_t *urls;
+	int rv = app_open(a);
+
+	(void)argv;
+	if (!rv && (a->opt.n_gateways || a->opt.ca))
+		rv = app_create(a);
+	if (rv)
+		return rv;
+	me = quipu_account(a->q);
+	urls = json_array();
+	for (unsigned i = 0; i < me->n_gateways; i++) {
+		json_array_append_new(urls, json_string(me->gateways[i]));
+		if (!a->opt.json)
+			puts(view_safe(me->gateways[i]));
+	}
+	if (a->opt.json)
+		view_event("server", "{s:O}", "gateways", urls);
+	json_decref(urls);
+	return APP_OK;
+}
+
 /* ---- Registration ------------------------------------------------------------------------ */
 
 /* Fails if the directory holds a working device. Only the server can tell that the device has

@@ -20,8 +20,8 @@ command_fn cmd_group_create, cmd_group_list, cmd_group_members, cmd_group_add, c
 command_fn cmd_contacts, cmd_contacts_add, cmd_contacts_remove, cmd_find, cmd_accept, cmd_block,
 	cmd_unblock;
 command_fn cmd_profile, cmd_profile_name, cmd_profile_picture, cmd_group_picture;
-command_fn cmd_register, cmd_login, cmd_whoami, cmd_token, cmd_lock, cmd_settings, cmd_backup,
-	cmd_restore;
+command_fn cmd_register, cmd_login, cmd_whoami, cmd_server, cmd_token, cmd_lock, cmd_settings,
+	cmd_backup, cmd_restore;
 command_fn cmd_link, cmd_link_history, cmd_devices, cmd_devices_add, cmd_devices_remove;
 command_fn cmd_safety, cmd_monitor, cmd_monitor_reset;
 

@@ -296,6 +296,32 @@ static int ctl_node_add(struct ctl *c)
 	return rv;
 }
 
+static int ctl_node_set_address(struct ctl *c)
+{
+	struct new_node node = { .dir = opt.dir,
+				 .address = c->args[1],
+				 .context = c->context_name };
+	struct buf next_steps = BUF_INIT;
+	struct err e = { 0 };
+	int rv = CTL_OK;
+	uint64_t id;
+
+	if (!ctl_parse_number("NODE", c->args[0], 1, NODE_ID_MAX, &id))
+		return CTL_USAGE;
+	if (!opt.dir)
+		return cli_usage_error("option --dir is required");
+	node.id = (unsigned)id;
+	if (new_node_set_address(&node, &next_steps, &e))
+		rv = ctl_fail_locally(c, e.code == ERR_EXISTS ? "exists" : "cluster", &e);
+	else if (c->json)
+		ctl_print_json(json_pack("{s:b}", "ok", 1));
+	else
+		printf("The files of node %u now have the address %s. %.*s\n", node.id,
+		       node.address, (int)next_steps.len, next_steps.data);
+	buf_release(&next_steps);
+	return rv;
+}
+
 static int set_node_state(struct ctl *c, uint64_t id, const char *state, uint64_t successor,
 			  const char *message)
 {
@@ -441,7 +467,7 @@ static const struct cli_option option_table[] = {
 	{ "rack", 0, "NAME", "The node's rack, for the configuration that --dir generates.",
 	  CLI_STRING(struct options, rack) },
 	{ "dir", 0, "DIR",
-	  "Generate the node's files in this directory from \"quipuctl cluster init\".",
+	  "Write the node's files in this directory from \"quipuctl cluster init\".",
 	  CLI_STRING(struct options, dir), .id = "node-dir" },
 	{ "with", 0, "NODE",
 	  "Replace the entire node by moving its replicas to the node with this ID.",
@@ -466,6 +492,13 @@ static const struct cli_command command_table[] = {
 			 "settings and shared keys of an existing node. Otherwise configure the "
 			 "node yourself, and start it with \"quipud --join\".",
 	  .example = "quipuctl node add 4 --addr 10.0.0.4:9081 --rack b --dir prod" },
+	{ "node set-address", "NODE HOST:PORT", "Prepare a node's files for another address",
+	  RUN_ON(CTL_NO_NODE, ctl_node_set_address), .options = "node-dir",
+	  .description = "Renames the node's directory in DIR, issues its gateway certificate for "
+			 "the new host, and replaces the address in all configuration files there "
+			 "and in the context. The node announces the address when it starts with "
+			 "these files.\n" ABOUT_NODE,
+	  .example = "quipuctl node set-address 3 10.0.0.13:9081 --dir prod" },
 	{ "node cordon", "NODE", "Stop placing new replicas on a node", RUN(ctl_node_cordon),
 	  .options = "dry-run wait",
 	  .description = "The node keeps running and keeps its replicas. Undo this with "

@@ -46,7 +46,8 @@ struct reshard {
 
 /* ---- Requests ---------------------------------------------------------------------------- */
 
-#define REFUSE(job, e, ...) (err_set(e, ERR_INVALID, __VA_ARGS__), ctl_fail_locally((job)->c, "rejected", e))
+#define REFUSE(job, e, ...) \
+	(err_set(e, ERR_INVALID, __VA_ARGS__), ctl_fail_locally((job)->c, "rejected", e))
 
 static int refresh(struct reshard *job, bool owners)
 {

@@ -193,6 +193,23 @@ int context_add(const char *name, json_t *context, struct err *e)
 	return rv;
 }
 
+int context_set_addresses(json_t *context, json_t *addresses, struct err *e)
+{
+	const char *name;
+	struct store s;
+	json_t *saved;
+	int rv = open_store(&s, true, e);
+
+	json_object_foreach(s.contexts, name, saved)
+		if (json_equal(saved, context))
+			json_object_set(saved, "addresses", addresses);
+	if (!rv)
+		rv = save_store(&s, e);
+	json_object_set_new(context, "addresses", addresses);
+	close_store(&s);
+	return rv ? err_wrap(e, "cannot update the addresses of the context") : 0;
+}
+
 int context_use(const char *name, struct err *e)
 {
 	struct store s;

@@ -27,6 +27,11 @@ int context_check_new(const char *name, struct err *e);
  * of `context`. Returns 0, ERR_EXISTS, ERR_CONFIG or a file error. */
 int context_add(const char *name, json_t *context, struct err *e);
 
+/* Replaces the addresses in `context`, which is from context_load(), and in the file, unless the
+ * saved context has changed meanwhile. Takes ownership of `addresses`. Returns 0, ERR_CONFIG or a
+ * file error. */
+int context_set_addresses(json_t *context, json_t *addresses, struct err *e);
+
 /* Make a context the current one, or delete it. Return 0, ERR_NOT_FOUND, ERR_CONFIG or a file
  * error. */
 int context_use(const char *name, struct err *e);

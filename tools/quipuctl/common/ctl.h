@@ -51,8 +51,13 @@ struct ctl {
 int ctl_select_cluster(struct ctl *c, bool use_contexts);
 
 /* Returns all nodes: the given sockets, the node that --node names, or the nodes of the context's
- * cluster, including unreachable ones. With a context, the first call discovers them. */
+ * cluster, including unreachable ones. With a context, the first call discovers them, and
+ * replaces obsolete addresses in the saved context. */
 struct admin_cluster *ctl_cluster(struct ctl *c);
+
+/* Closes the connections and frees the context. Calls ctl_cluster() first if the command has had to
+ * skip an address. */
+void ctl_release_cluster(struct ctl *c);
 
 /* Directs further requests to a node of the context. Fails like ctl_select_cluster(). */
 int ctl_select_node(struct ctl *c, uint64_t id);

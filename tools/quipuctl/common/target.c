@@ -6,6 +6,7 @@
 #include "tools/quipuctl/common/ctl.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -61,15 +62,53 @@ int ctl_select_cluster(struct ctl *c, bool use_contexts)
 	return CTL_OK;
 }
 
+static bool may_discover(const struct ctl *c)
+{
+	return json_is_true(json_object_get(c->context, "discover"));
+}
+
+/* Replaces the context's addresses only with a complete set that works from this machine. */
+static void save_addresses(struct ctl *c)
+{
+	json_t *addresses;
+	struct err e;
+
+	for (unsigned i = 0; i < c->cluster.n; i++)
+		if (c->cluster.nodes[i].error.code)
+			return;
+	addresses = json_array();
+	for (unsigned i = 0; i < c->cluster.n; i++)
+		json_array_append_new(addresses, json_string(c->cluster.nodes[i].address));
+	if (context_set_addresses(c->context, addresses, &e))
+		fprintf(stderr, "quipuctl: warning: %s\n", e.msg);
+	else
+		fputs("quipuctl: the context had an obsolete address, and now lists the present "
+		      "nodes\n",
+		      stderr);
+}
+
 struct admin_cluster *ctl_cluster(struct ctl *c)
 {
 	if (c->context && !c->discovered) {
-		admin_cluster_discover(&c->cluster,
-				       json_is_true(json_object_get(c->context, "discover")));
+		if (admin_cluster_discover(&c->cluster, may_discover(c)) && may_discover(c))
+			save_addresses(c);
 		c->discovered = true;
 		c->target = NULL;
 	}
 	return &c->cluster;
+}
+
+void ctl_release_cluster(struct ctl *c)
+{
+	/* An obsolete first address would delay every later command. */
+	if (may_discover(c) && !c->discovered && c->target && c->cluster.nodes[0].error.code) {
+		/* Discovery skips a node that is connected. */
+		admin_client_free(c->target->client);
+		c->target->client = NULL;
+		ctl_cluster(c);
+	}
+	admin_cluster_release(&c->cluster);
+	json_decref(c->context);
 }
 
 int ctl_fail_node(const struct ctl *c, const struct admin_node *node)
@@ -111,7 +150,7 @@ static int try_known_nodes(struct ctl *c, char name[ADMIN_NAME_MAX], struct err 
 	for (unsigned i = 0; !ready && i < c->cluster.n; i++) {
 		struct admin_node *node = &c->cluster.nodes[i];
 		char failure_name[ADMIN_NAME_MAX];
-		struct err failure;
+		struct err failure = { 0 };
 		json_t *status;
 
 		node->timeout_ms = ADMIN_CONNECT_TIMEOUT_MS;
@@ -127,6 +166,9 @@ static int try_known_nodes(struct ctl *c, char name[ADMIN_NAME_MAX], struct err 
 			*e = failure;
 			rv = failure.code;
 		}
+		/* Discovery need not wait for this address again. */
+		if (!c->discovered && !*failure_name)
+			node->error = node->client ? (struct err){ 0 } : failure;
 		node->timeout_ms = 0;
 	}
 	return c->target ? 0 : rv;

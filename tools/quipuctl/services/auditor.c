@@ -74,7 +74,7 @@ static void show_grant(const json_t *o)
 		      stderr);
 }
 
-/* A node grants a credential only if the auditor has no valid one, so its earlier one is obsolete. */
+/* A grant succeeds only if the auditor's earlier credential is no longer valid. */
 static bool may_write_output(const char *auditor)
 {
 	struct buf text = BUF_INIT;
@@ -100,7 +100,10 @@ static int ctl_auditor_grant(struct ctl *c)
 	if (opt.output && !may_write_output(c->args[0])) {
 		struct err e;
 
-		err_set(&e, ERR_EXISTS, "cannot grant a credential: %s already exists, and is not a credential of %s", opt.output, c->args[0]);
+		err_set(&e, ERR_EXISTS,
+			"cannot grant a credential: %s already exists, and is not "
+			"a credential of %s",
+			opt.output, c->args[0]);
 		return ctl_fail_locally(c, "exists", &e);
 	}
 	request = auditor_request("auditor-grant", c->args[0]);

@@ -51,12 +51,11 @@ static bool ca_file_exists(const struct ca_options *o, const char *name)
 
 static int report_failure(const struct ctl *c, int rv, const struct err *e)
 {
-	ctl_fail_locally(c,
-		 rv == ERR_EXISTS    ? "exists" :
-		 rv == ERR_NOT_FOUND ? "not-found" :
-				       "ca",
-		 e);
-	return CTL_FAILED;
+	return ctl_fail_locally(c,
+				rv == ERR_EXISTS    ? "exists" :
+				rv == ERR_NOT_FOUND ? "not-found" :
+						      "ca",
+				e);
 }
 
 static int read_ca(const struct ca_options *o, struct pki_pair *ca, struct err *e)

@@ -29,9 +29,7 @@ int setup_make_dir(const char *path, struct err *e)
 	closedir(d);
 	if (empty)
 		return file_sync_parent(path, e);
-	return err_set(e, ERR_EXISTS,
-		       "%s is not empty; move it away, or choose another directory with --dir",
-		       path);
+	return err_set(e, ERR_EXISTS, "%s is not empty; move it away", path);
 }
 
 int setup_write_file(const char *path, const void *p, size_t n, struct err *e)

@@ -1,10 +1,12 @@
-/* Generates the files of a new node. Its host directory is derived from that of an existing node,
- * the model, so that it has the settings and keys that the operator has added since `cluster
- * init`. */
+/* Generates the files of a new node, or of a node that moves to another address. Its host directory
+ * is derived from an existing one, the model, so that it has the settings and keys that the
+ * operator has added since `cluster init`. The model of a node that moves is its own directory. */
 #include "base/alloc.h"
+#include "base/minmax.h"
 #include "base/os/addr.h"
 #include "base/os/file.h"
 #include "base/server/conf.h"
+#include "tools/quipuctl/common/context_store.h"
 #include "tools/quipuctl/common/ctl.h"
 #include "tools/quipuctl/setup/ca.h"
 #include "tools/quipuctl/setup/files.h"
@@ -22,11 +24,14 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#define RETIRED_DIR "retired"
+
 struct job {
 	const struct new_node *node;
 	struct addr address;	  /* node->address */
 	char model[NAME_MAX + 1]; /* the name of the model's directory, or empty */
 	struct conf model_conf;
+	const char *old_address; /* of a node that moves, in model_conf; NULL for a new node */
 	struct buf model_text, conf_text; /* the two files quipud.conf */
 	struct ca_leaf cert;
 	struct ca_leaf gateway; /* its `file` is empty if the model's certificate is copied */
@@ -45,6 +50,58 @@ __attribute__((format(printf, 3, 4))) static const char *path_in(char out[PATH_M
 	vsnprintf(out + n, (size_t)(PATH_MAX - n), fmt, ap);
 	va_end(ap);
 	return out;
+}
+
+/* ---- Host directories -------------------------------------------------------------------- */
+
+struct host {
+	const char *name;
+	struct conf conf;
+	struct buf text; /* of quipud.conf, with a NUL */
+};
+
+typedef int host_fn(struct job *job, struct host *host, struct err *e);
+
+static bool is_host(const struct job *job, const char *name)
+{
+	char path[PATH_MAX];
+
+	return *name != '.' && access(path_in(path, job, "%s/quipud.conf", name), F_OK) == 0;
+}
+
+static int visit_host(struct job *job, const char *name, host_fn *fn, struct err *e)
+{
+	struct host *host = xcalloc(1, sizeof *host);
+	char path[PATH_MAX];
+	int rv = file_read_all(path_in(path, job, "%s/quipud.conf", name), SETUP_FILE_MAX,
+			       &host->text, e);
+
+	host->name = name;
+	conf_init(&host->conf);
+	if (!rv)
+		rv = conf_parse(&host->conf, (const char *)host->text.data, host->text.len, path,
+				e);
+	buf_u8(&host->text, 0);
+	if (!rv)
+		rv = fn(job, host, e);
+	buf_release(&host->text);
+	free(host);
+	return rv;
+}
+
+static int for_each_host(struct job *job, host_fn *fn, struct err *e)
+{
+	const struct dirent *entry;
+	DIR *d = opendir(job->node->dir);
+	int rv = 0;
+
+	if (!d)
+		return err_errno(e, errno, "cannot open directory %s", job->node->dir);
+	while (!rv && (entry = readdir(d)))
+		if (is_host(job, entry->d_name))
+			rv = visit_host(job, entry->d_name, fn, e);
+	closedir(d);
+	return rv;
 }
 
 /* ---- The model --------------------------------------------------------------------------- */
@@ -66,50 +123,53 @@ static uint64_t model_rank(const struct job *job, const struct conf *conf)
 	return conf->node.id + (is_member(job, conf->node.id) ? 0 : NODE_ID_LIMIT);
 }
 
-static int consider_model(struct job *job, const char *name, struct err *e)
+static void set_model(struct job *job, const struct host *host)
 {
-	struct conf *conf = xmalloc(sizeof *conf);
-	struct buf text = BUF_INIT;
-	char path[PATH_MAX];
-	int rv = file_read_all(path_in(path, job, "%s/quipud.conf", name), SETUP_FILE_MAX, &text,
-			       e);
-
-	conf_init(conf);
-	if (!rv)
-		rv = conf_parse(conf, (const char *)text.data, text.len, path, e);
-	if (!rv && conf_has_role(conf, ROLE_LOG) &&
-	    (!*job->model || model_rank(job, conf) < model_rank(job, &job->model_conf))) {
-		snprintf(job->model, sizeof job->model, "%s", name);
-		job->model_conf = *conf;
-		buf_clear(&job->model_text);
-		buf_put(&job->model_text, text.data, text.len);
-		buf_u8(&job->model_text, 0);
-	}
-	buf_release(&text);
-	free(conf);
-	return rv;
+	snprintf(job->model, sizeof job->model, "%s", host->name);
+	job->model_conf = host->conf;
+	buf_clear(&job->model_text);
+	buf_put(&job->model_text, host->text.data, host->text.len);
 }
 
-static bool is_host(const struct job *job, const char *name)
+/* Also checks that the new node's directory is free, or belongs to a node that has left. */
+static int consider_model(struct job *job, struct host *host, struct err *e)
 {
-	char path[PATH_MAX];
+	const struct conf *conf = &host->conf;
+	bool is_node = conf_has_role(conf, ROLE_LOG),
+	     is_same = !strcmp(host->name, job->address.host);
 
-	return *name != '.' && access(path_in(path, job, "%s/quipud.conf", name), F_OK) == 0;
+	if (is_same && !is_node)
+		return err_set(e, ERR_EXISTS, "%s/%s belongs to a worker; move it away",
+			       job->node->dir, host->name);
+	if (is_same && is_member(job, conf->node.id))
+		return err_set(e, ERR_EXISTS,
+			       "%s/%s belongs to node %" PRIu64 "; if its machine was replaced, "
+			       "install that directory, and run `quipuctl node replace %" PRIu64
+			       "` instead",
+			       job->node->dir, host->name, conf->node.id, conf->node.id);
+	if (is_node && (!*job->model || model_rank(job, conf) < model_rank(job, &job->model_conf)))
+		set_model(job, host);
+	return 0;
 }
 
-static int find_model(struct job *job, struct err *e)
+/* Moves the directory of a former node away if the new one takes its host or its ID. */
+static int retire_predecessor(struct job *job, struct host *host, struct err *e)
 {
-	const struct dirent *entry;
-	DIR *d = opendir(job->node->dir);
-	int rv = 0;
+	char from[PATH_MAX], to[PATH_MAX];
 
-	if (!d)
-		return err_errno(e, errno, "cannot open directory %s", job->node->dir);
-	while (!rv && (entry = readdir(d)))
-		if (is_host(job, entry->d_name))
-			rv = consider_model(job, entry->d_name, e);
-	closedir(d);
-	return rv;
+	if (!conf_has_role(&host->conf, ROLE_LOG) ||
+	    (strcmp(host->name, job->address.host) && host->conf.node.id != job->node->id))
+		return 0;
+	path_in(from, job, "%s", host->name);
+	mkdir(path_in(to, job, RETIRED_DIR), 0700);
+	path_in(to, job, RETIRED_DIR "/%s-XXXXXX", host->name);
+	if (!mkdtemp(to) || rename(from, to))
+		return err_errno(e, errno, "cannot move %s to %s", from, to);
+	if (!strcmp(job->model, host->name))
+		snprintf(job->model, sizeof job->model, RETIRED_DIR "%s", strrchr(to, '/'));
+	buf_printf(job->next_steps, "The files of the former node %" PRIu64 " are now in %s.\n",
+		   host->conf.node.id, to);
+	return 0;
 }
 
 /* ---- quipud.conf ------------------------------------------------------------------------- */
@@ -155,6 +215,21 @@ static void put_own_address(struct job *job, const char *section, const char *ke
 	free(text);
 }
 
+/* Copies a line, with the moving node's new peer address in place of the old one. */
+static void put_with_new_address(const struct job *job, struct buf *out, const char *line)
+{
+	while (*line) {
+		size_t n = max_u64(strcspn(line, " \t=,"), 1);
+
+		if (n == strlen(job->old_address) && !memcmp(line, job->old_address, n))
+			buf_puts(out, job->node->address);
+		else
+			buf_put(out, line, n);
+		line += n;
+	}
+	buf_u8(out, '\n');
+}
+
 /* Copies one line of the model, with the new host in its own addresses and directory. */
 static void put_line(struct job *job, const char *section, const char *line)
 {
@@ -170,6 +245,8 @@ static void put_line(struct job *job, const char *section, const char *line)
 	else if (dir)
 		buf_printf(&job->conf_text, "%.*s/%s/%s\n", (int)(dir - line), line,
 			   job->address.host, dir + strlen(model_dir));
+	else if (job->old_address)
+		put_with_new_address(job, &job->conf_text, line);
 	else if (!strcmp(section, "node") ?
 			 strcmp(key, "id") && strcmp(key, "join") && strcmp(key, "rack") :
 			 strcmp(section, "peers") ||
@@ -182,7 +259,8 @@ static int plan_conf(struct job *job, struct err *e)
 {
 	char section[64] = "", *rest = (char *)job->model_text.data, *line;
 	struct conf *conf = xmalloc(sizeof *conf);
-	bool has_identity = false, has_peers = false;
+	/* A node that moves keeps its identity and its peers. */
+	bool has_identity = job->old_address != NULL, has_peers = has_identity;
 	int rv;
 
 	while ((line = strsep(&rest, "\n")) && (rest || *line)) {
@@ -252,7 +330,7 @@ static int plan_gateway_certificate(struct job *job, struct err *e)
 		return rv == ERR_NOT_FOUND ? 0 : rv;
 	X509_NAME_get_text_by_NID(X509_get_issuer_name(cert), NID_organizationName, issuer,
 				  sizeof issuer);
-	if (strcmp(issuer, job->node->cluster) == 0)
+	if (strcmp(issuer, job->model_conf.node.cluster) == 0)
 		rv = name_gateway(job, cert, e);
 	else if (X509_check_host(cert, host, 0, 0, NULL) != 1 &&
 		 X509_check_ip_asc(cert, host, 0) != 1)
@@ -268,7 +346,7 @@ static int issue_certificates(const struct job *job, struct err *e)
 {
 	char dir[PATH_MAX];
 	const struct ca_options ca = { .dir = path_in(dir, job, "pki"), .force = true };
-	int rv = ca_issue(&ca, &job->cert, e);
+	int rv = *job->cert.file ? ca_issue(&ca, &job->cert, e) : 0;
 
 	return rv || !*job->gateway.file ? rv : ca_issue(&ca, &job->gateway, e);
 }
@@ -337,26 +415,48 @@ static int write_host(const struct job *job, struct err *e)
 	return rv ? rv : copy_other_files(job, "keys", e);
 }
 
+static int parse_address(struct job *job, struct err *e)
+{
+	char san[2 * ADDR_HOST_MAX] = "";
+
+	if (addr_parse(&job->address, job->node->address, e))
+		return e->code;
+	if (!pki_san_add(san, sizeof san, job->address.host))
+		return err_set(e, ERR_INVALID,
+			       "invalid host \"%s\": expected a host name or an IP address",
+			       job->address.host);
+	return 0;
+}
+
+static bool cluster_has_racks(const struct job *job)
+{
+	const json_t *member;
+	size_t i;
+
+	json_array_foreach(job->node->members, i, member)
+		if (*ctl_string(member, "rack"))
+			return true;
+	return false;
+}
+
 static int make_plan(struct job *job, struct err *e)
 {
-	char id[16], path[PATH_MAX], cluster[PKI_CLUSTER_MAX + 1], san[2 * ADDR_HOST_MAX] = "";
+	char id[16], path[PATH_MAX], cluster[PKI_CLUSTER_MAX + 1];
 	X509 *ca;
 
 	snprintf(id, sizeof id, "%u", job->node->id);
-	if (addr_parse(&job->address, job->node->address, e) ||
-	    pki_read_cert(path_in(path, job, "pki/bundle.crt"), &ca, e))
+	if (parse_address(job, e) || pki_read_cert(path_in(path, job, "pki/bundle.crt"), &ca, e))
 		return e->code;
 	pki_name(ca, NID_organizationName, cluster, sizeof cluster);
 	X509_free(ca);
 	if (strcmp(cluster, job->node->cluster) != 0)
 		return err_set(e, ERR_CONFIG, "%s belongs to the cluster %s, not to %s",
 			       job->node->dir, cluster, job->node->cluster);
-	if (!pki_san_add(san, sizeof san, job->address.host))
-		return err_set(e, ERR_INVALID,
-			       "invalid host \"%s\": expected a host name or an IP address",
-			       job->address.host);
-	if (ca_name_member(&job->cert, CERT_NODE, id, 0, cluster, e) || find_model(job, e))
+	if (ca_name_member(&job->cert, CERT_NODE, id, 0, cluster, e) ||
+	    for_each_host(job, consider_model, e))
 		return e->code;
+	if (*job->model && !job->node->rack && cluster_has_racks(job))
+		return err_set(e, ERR_INVALID, "the other nodes have racks, so --rack is required");
 	if (!*job->model && job->node->rack)
 		return err_set(e, ERR_INVALID,
 			       "%s has no configuration files to which --rack could apply",
@@ -366,11 +466,13 @@ static int make_plan(struct job *job, struct err *e)
 	return 0;
 }
 
-static int execute_plan(const struct job *job, struct err *e)
+static int execute_plan(struct job *job, struct err *e)
 {
 	char path[PATH_MAX];
-	int rv = *job->model ? setup_make_dir(path_in(path, job, "%s", job->address.host), e) : 0;
+	int rv = for_each_host(job, retire_predecessor, e);
 
+	if (!rv && *job->model)
+		rv = setup_make_dir(path_in(path, job, "%s", job->address.host), e);
 	if (!rv)
 		rv = issue_certificates(job, e);
 	if (!rv)
@@ -392,26 +494,147 @@ static void put_next_steps(const struct job *job)
 		buf_printf(job->next_steps, "Start it:\n\n  quipud --config %s/%s/quipud.conf &",
 			   dir, host);
 	else
-		buf_printf(
-			job->next_steps,
-			"Install and start it over SSH:\n\n  quipu-install-host %s/%s quipu_*.deb",
-			dir, host);
+		buf_printf(job->next_steps,
+			   "Install and start it over SSH:\n\n  quipu-install-host %s/%s%s", dir,
+			   host, job->old_address ? "" : " quipu_*.deb");
 }
 
-int new_node_write(const struct new_node *node, struct buf *next_steps, struct err *e)
+/* ---- Changing an address ----------------------------------------------------------------- */
+
+static int find_own_directory(struct job *job, struct host *host, struct err *e)
+{
+	if (!conf_has_role(&host->conf, ROLE_LOG) || host->conf.node.id != job->node->id)
+		return 0;
+	if (*job->model)
+		return err_set(e, ERR_CONFIG, "%s has two directories for it, %s and %s",
+			       job->node->dir, job->model, host->name);
+	set_model(job, host);
+	return 0;
+}
+
+static int plan_move(struct job *job, struct err *e)
+{
+	char path[PATH_MAX];
+
+	if (parse_address(job, e) || for_each_host(job, find_own_directory, e))
+		return e->code;
+	job->old_address = *job->model ? conf_peer_addr(&job->model_conf, job->node->id) : NULL;
+	if (!job->old_address)
+		return err_set(e, ERR_NOT_FOUND, "%s has no quipud.conf with its address",
+			       job->node->dir);
+	if (plan_conf(job, e))
+		return e->code;
+	if (!strcmp(job->model, job->address.host))
+		return 0;
+	if (access(path_in(path, job, "%s", job->address.host), F_OK) == 0)
+		return err_set(e, ERR_EXISTS, "%s already exists; move it away", path);
+	return plan_gateway_certificate(job, e);
+}
+
+static int replace_conf(const struct job *job, const char *host, const struct buf *text,
+			struct err *e)
+{
+	char path[PATH_MAX];
+	struct stat st;
+
+	if (stat(path_in(path, job, "%s/quipud.conf", host), &st))
+		return err_errno(e, errno, "cannot read %s", path);
+	return file_write_atomic(path, ".new", text->data, text->len, st.st_mode & 0777,
+				 FILE_EXACT_MODE, e);
+}
+
+/* The other hosts need the new address only if all nodes move, or for a restore. */
+static int update_other_host(struct job *job, struct host *host, struct err *e)
+{
+	char *rest = (char *)host->text.data, *line;
+	struct buf text = BUF_INIT;
+	int rv;
+
+	if (!strcmp(host->name, job->model) || !strstr(rest, job->old_address))
+		return 0;
+	while ((line = strsep(&rest, "\n")) && (rest || *line))
+		put_with_new_address(job, &text, line);
+	rv = replace_conf(job, host->name, &text, e);
+	buf_release(&text);
+	return rv;
+}
+
+/* Discovery would find the node, but not if all nodes move. */
+static int update_context(const struct job *job, struct err *e)
+{
+	struct addr old, admin, saved;
+	json_t *context, *addresses, *item;
+	int rv = context_load(&context, job->node->context, e);
+	size_t i;
+
+	if (rv || !context || addr_parse(&old, job->old_address, NULL) ||
+	    addr_parse(&admin, job->model_conf.admin.listen, NULL)) {
+		json_decref(context);
+		return rv;
+	}
+	addresses = json_deep_copy(json_object_get(context, "addresses"));
+	json_array_foreach(addresses, i, item) {
+		char *moved = setup_join_address(job->address.host,
+						 admin.port + job->address.port - old.port);
+
+		if (json_is_string(item) && !addr_parse(&saved, json_string_value(item), NULL) &&
+		    !strcmp(saved.host, old.host) && saved.port == admin.port)
+			json_string_set(item, moved);
+		free(moved);
+	}
+	rv = context_set_addresses(context, addresses, e);
+	json_decref(context);
+	return rv;
+}
+
+/* The node's own file changes last, so that the command can be repeated after a failure. */
+static int execute_move(struct job *job, struct err *e)
+{
+	char from[PATH_MAX], to[PATH_MAX];
+
+	if (issue_certificates(job, e) || update_context(job, e) ||
+	    for_each_host(job, update_other_host, e) ||
+	    (*job->gateway.file && copy_pair(job, &job->gateway, job->model, "gateway", e)) ||
+	    replace_conf(job, job->model, &job->conf_text, e))
+		return e->code;
+	if (rename(path_in(from, job, "%s", job->model), path_in(to, job, "%s", job->address.host)))
+		return err_errno(e, errno, "cannot rename %s to %s", from, to);
+	return file_sync_parent(to, e);
+}
+
+/* ---- Entry points ------------------------------------------------------------------------ */
+
+typedef int step_fn(struct job *job, struct err *e);
+
+static int run_job(const struct new_node *node, step_fn *plan, step_fn *execute,
+		   struct buf *next_steps, struct err *e)
 {
 	struct job *job = xcalloc(1, sizeof *job);
 	int rv;
 
 	job->node = node;
 	job->next_steps = next_steps;
-	rv = make_plan(job, e);
+	rv = plan(job, e);
 	if (!rv)
-		rv = execute_plan(job, e);
+		rv = execute(job, e);
 	if (!rv)
 		put_next_steps(job);
 	buf_release(&job->model_text);
 	buf_release(&job->conf_text);
 	free(job);
-	return rv ? err_wrap(e, "cannot generate the files of node %u", node->id) : 0;
+	return rv;
+}
+
+int new_node_write(const struct new_node *node, struct buf *next_steps, struct err *e)
+{
+	if (run_job(node, make_plan, execute_plan, next_steps, e))
+		return err_wrap(e, "cannot generate the files of node %u", node->id);
+	return 0;
+}
+
+int new_node_set_address(const struct new_node *node, struct buf *next_steps, struct err *e)
+{
+	if (run_job(node, plan_move, execute_move, next_steps, e))
+		return err_wrap(e, "cannot change the address of node %u", node->id);
+	return 0;
 }

@@ -2,12 +2,14 @@
  * the admin socket, and the user's directory through libquipu. */
 #include "base/alloc.h"
 #include "base/clock.h"
+#include "base/os/addr.h"
 #include "base/os/file.h"
 #include "base/rand.h"
 #include "client/quipu.h"
 #include "client/quipu_devices.h"
 #include "gateway/auth/token.h"
 #include "tools/quipuctl/common/module.h"
+#include "tools/quipuctl/setup/files.h"
 
 #include <ctype.h>
 #include <errno.h>
@@ -115,36 +117,51 @@ static int protect_account(struct ctl *c, uint64_t id, uint64_t device)
 				 NULL);
 }
 
-/* Returns the URL of the node's own gateway, which the caller frees. A remote node that listens on
- * all interfaces is reached under the same host name as its admin port. */
-static char *node_gateway_url(const struct admin_node *node, const char *listen, bool tls)
+/* Finds the address of the node's gateway. A remote node that listens on all interfaces is reached
+ * under the same host name as its admin port. Returns false if the node has no gateway. */
+static bool locate_gateway(struct admin_node *node, struct addr *out)
 {
-	const char *host = listen, *port = strrchr(listen, ':');
+	char name[ADMIN_NAME_MAX];
+	json_t *status = NULL;
+	struct addr admin;
+	struct err e;
+	bool found = !node->error.code &&
+		     !admin_node_call(node, ctl_request("status"), &status, name, &e) &&
+		     strstr(ctl_string(status, "roles"), "gateway") &&
+		     !addr_parse(out, ctl_string(status, "listen"), NULL);
 
-	if (node->identity && (!strncmp(listen, "0.0.0.0:", 8) || !strncmp(listen, "[::]:", 5)))
-		host = node->address;
-	return xasprintf("%s://%.*s%s", tls ? "wss" : "ws",
-			 port ? (int)(strrchr(host, ':') - host) : 0, host, port ? port : "");
+	if (found && node->identity &&
+	    (!strcmp(out->host, "0.0.0.0") || !strcmp(out->host, "::")) &&
+	    !addr_parse(&admin, node->address, NULL))
+		memcpy(out->host, admin.host, sizeof out->host);
+	json_decref(status);
+	return found;
 }
 
-/* Appends the node's gateway to `urls`, if the node has one and responds. */
+/* Appends the node's gateway to `urls`, unless clients would reject its certificate. */
 static void add_node_gateway(struct admin_node *node, json_t *urls)
 {
-	json_t *status = NULL, *conf = NULL;
-	char name[ADMIN_NAME_MAX], *url;
+	char name[ADMIN_NAME_MAX], *address;
+	struct addr gateway;
+	json_t *certs;
 	struct err e;
+	bool tls;
 
-	if (!node->error.code && !admin_node_call(node, ctl_request("status"), &status, name, &e) &&
-	    strstr(ctl_string(status, "roles"), "gateway") &&
-	    !admin_node_call(node, ctl_request("config"), &conf, name, &e)) {
-		url = node_gateway_url(
-			node, ctl_string(status, "listen"),
-			*ctl_string(json_object_get(conf, "config"), "gateway.tls_cert"));
-		json_array_append_new(urls, json_string(url));
-		free(url);
-	}
-	json_decref(conf);
-	json_decref(status);
+	if (!locate_gateway(node, &gateway) ||
+	    admin_node_call(node, json_pack("{s:s,s:s}", "command", "certs", "host", gateway.host),
+			    &certs, name, &e))
+		return;
+	address = setup_join_address(gateway.host, gateway.port);
+	tls = ctl_uint(certs, "gateway_expires") != 0;
+	if (!tls || json_is_true(json_object_get(certs, "gateway_covers")))
+		json_array_append_new(urls, json_sprintf("%s://%s", tls ? "wss" : "ws", address));
+	else
+		fprintf(stderr,
+			"quipuctl: warning: omitting the gateway %s, because its certificate does "
+			"not cover %s\n",
+			address, gateway.host);
+	free(address);
+	json_decref(certs);
 }
 
 static bool is_departing(const json_t *node_list, uint64_t id)
@@ -178,7 +195,7 @@ static int add_node_gateways(struct ctl *c, json_t *urls)
 		opt.gateways.items[opt.gateways.n++] = json_string_value(url);
 	if (!opt.gateways.n)
 		return cli_usage_error(
-			"found no gateway role on a node; name a gateway with --gateway");
+			"found no usable gateway on a node; name a gateway with --gateway");
 	return CTL_OK;
 }
 
