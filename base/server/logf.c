@@ -10,15 +10,18 @@
 #include "base/server/logf.h"
 
 #include <ctype.h>
+#include <poll.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 #define FIELDS_MAX 1024
-#define HEADER_MAX 160	  /* the time, the level and the event name */
-#define JSON_ESCAPE_MAX 6 /* one byte can become \u001f */
+#define HEADER_MAX 160	   /* the time, the level and the event name */
+#define READER_WAIT_MS 300 /* well below the election timeout */
+#define JSON_ESCAPE_MAX 6  /* one byte can become \u001f */
 
 /* A line is built on the stack, because a failed allocation is logged too. */
 struct line {
@@ -142,6 +145,25 @@ static void put_json_fields(struct line *line, const char *fmt, const char *text
 
 /* ---- Events ---- */
 
+/* Returns false if the line must be dropped, because stderr is a full pipe or socket. Only the
+ * first such line waits for the reader. The caller holds the lock of stderr. */
+static bool reader_keeps_up(void)
+{
+	static unsigned dropped;
+	struct pollfd out = { .fd = STDERR_FILENO, .events = POLLOUT };
+	unsigned lines = dropped;
+
+	if (!poll(&out, 1, dropped ? 0 : READER_WAIT_MS)) {
+		dropped++;
+		return false;
+	}
+	if (!lines)
+		return true;
+	dropped = 0;
+	log_event(LOG_ERROR, "log_lines_dropped", "lines=%u", lines);
+	return reader_keeps_up();
+}
+
 void log_event(enum log_level level, const char *event, const char *fmt, ...)
 {
 	static const char *const names[] = { "debug", "info", "warn", "error" };
@@ -176,7 +198,10 @@ void log_event(enum log_level level, const char *event, const char *fmt, ...)
 		return;
 	}
 	line.text[line.len] = '\n';
-	fwrite(line.text, 1, line.len + 1, stderr);
+	flockfile(stderr); /* Another thread could otherwise take the last space. */
+	if (reader_keeps_up())
+		fwrite(line.text, 1, line.len + 1, stderr);
+	funlockfile(stderr);
 }
 
 void log_exit_reason(const char *prefix, const char *reason)

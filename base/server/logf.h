@@ -4,7 +4,9 @@
  *   ts=2026-01-02T03:04:05.678Z level=info event=leader shard=1 term=2
  *
  * Declare every event in base/server/event.tbl, which generates docs/reference/events.md. Pass
- * values that may contain spaces through log_quote(). Never log message bodies, tokens or keys. */
+ * values that may contain spaces through log_quote(). Never log message bodies, tokens or keys.
+ *
+ * While the reader of stderr has stopped, lines are dropped and counted. */
 #ifndef QUIPU_BASE_SERVER_LOGF_H
 #define QUIPU_BASE_SERVER_LOGF_H
 

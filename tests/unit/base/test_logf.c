@@ -8,6 +8,7 @@
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include <cmocka.h>
 
@@ -101,6 +102,33 @@ static void test_failed_assertion_is_json(void **state)
 	assert_non_null(strstr(field("reason"), "a \"message\" at "));
 }
 
+static void test_stopped_reader_does_not_block_the_process(void **state)
+{
+	static char text[1 << 17];
+	int ends[2], original = dup(STDERR_FILENO);
+	ssize_t before, after;
+
+	(void)state;
+	assert_int_equal(pipe(ends), 0);
+	dup2(ends[1], STDERR_FILENO);
+	log_set_format(LOG_FORMAT_LOGFMT);
+	log_set_sink(NULL, NULL);
+	for (unsigned i = 0; i < 5000; i++)
+		log_event(LOG_INFO, "sample", "n=%u", i);
+	before = read(ends[0], text, sizeof text);
+	log_event(LOG_INFO, "sample", "n=last");
+	after = read(ends[0], text, sizeof text - 1);
+	log_set_sink(keep_line, NULL);
+	dup2(original, STDERR_FILENO);
+	close(original);
+	close(ends[0]);
+	close(ends[1]);
+	assert_true(before > 0 && after > 0);
+	text[after] = 0;
+	assert_non_null(strstr(text, "event=log_lines_dropped lines="));
+	assert_non_null(strstr(text, "n=last"));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -108,6 +136,7 @@ int main(void)
 		cmocka_unit_test(test_json_has_the_original_values),
 		cmocka_unit_test(test_json_is_valid_for_any_value),
 		cmocka_unit_test(test_failed_assertion_is_json),
+		cmocka_unit_test(test_stopped_reader_does_not_block_the_process),
 	};
 
 	log_set_sink(keep_line, NULL);
