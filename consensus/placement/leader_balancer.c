@@ -12,16 +12,22 @@
 #include <stdlib.h>
 
 #define MIN_UPTIME_MS 3000 /* a peer must be connected this long before it leads */
+/* A failing transfer blocks writes and membership changes, so its retries become rarer. */
 #define TRANSFER_RETRY_MS 5000
+#define RETRY_DOUBLINGS_MAX 5
 #define PASS_INTERVAL_MS 200
 #define PASS_TRANSFERS_MAX 4
+
+struct transfer_attempts {
+	uint64_t retry_ms;
+	uint64_t term;	   /* of the last attempt */
+	unsigned failures; /* in that term */
+};
 
 struct leader_balancer {
 	uint64_t next_pass_ms;
 	uint32_t next_shard; /* round-robin position */
-	struct {
-		uint64_t retry_ms;
-	} shards[];
+	struct transfer_attempts shards[];
 };
 
 static struct leader_balancer *state_of(const struct node *n)
@@ -79,6 +85,15 @@ void leader_balancer_dry_run(const struct placement_cluster *cluster,
 	}
 }
 
+static void schedule_retry(const struct shard *s, uint64_t now_ms)
+{
+	struct transfer_attempts *a = &state_of(s->node)->shards[s->id];
+
+	a->failures = a->term == s->term ? a->failures + (a->failures < RETRY_DOUBLINGS_MAX) : 0;
+	a->term = s->term;
+	a->retry_ms = now_ms + ((uint64_t)TRANSFER_RETRY_MS << a->failures);
+}
+
 /* Transfers only a few shards per pass, because requests to a shard stall during its transfer. */
 static void on_tick(void *arg, uint64_t now_ms)
 {
@@ -103,7 +118,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 		to = choose_leader(n, s, now_ms);
 		if (!to)
 			continue;
-		state_of(n)->shards[i].retry_ms = now_ms + TRANSFER_RETRY_MS;
+		schedule_retry(s, now_ms);
 		moved += !raft_group_transfer(s->group, to);
 	}
 }

@@ -81,7 +81,8 @@ bool node_peer_can_lead(struct node *n, struct shard *s, uint64_t peer, uint64_t
 	raft_group_info(s->group, &gi);
 	for (i = 0; i < gi.n_voters; i++)
 		if (gi.voters[i] == peer)
-			return gi.match[i] + RAFT_GROUP_INFLIGHT_MAX >= gi.last_index;
+			return gi.match[i] &&
+			       gi.match[i] + RAFT_GROUP_INFLIGHT_MAX >= gi.last_index;
 	return false;
 }
 

@@ -102,8 +102,9 @@ bool shard_has_proposals(const struct shard *s);
  * The local replica must be healthy. */
 bool shard_transfer_is_harmful(const struct shard *s, uint64_t peer);
 
-/* Returns true if `peer` can take over `s`, which this node leads: it is a caught-up voter, is not
- * draining, has been connected for at least up_ms, and the transfer is not harmful. */
+/* Returns true if `peer` can take over `s`, which this node leads: it is a voter that has responded
+ * in this term and caught up, is not draining, has been connected for at least up_ms, and the
+ * transfer is not harmful. */
 bool node_peer_can_lead(struct node *n, struct shard *s, uint64_t peer, uint64_t now_ms,
 			uint64_t up_ms);
 
