@@ -6,6 +6,7 @@
 #include "consensus/cluster/time_sync.h"
 #include "consensus/cluster/workers.h"
 #include "consensus/node_peers.h"
+#include "consensus/replica/conflict.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/reversion.h"
 #include "consensus/runtime/owner.h"
@@ -19,10 +20,15 @@ static void on_raft_message(void *arg, uint64_t peer, struct cursor *c)
 	struct node *n = arg;
 	struct shard *s = node_find_shard(n, cursor_u32(c));
 	struct err e = { 0 };
+	int rv;
 
-	if (!s || !shard_is_healthy(s) || c->bad || !reversion_trusts(n, peer))
+	if (!s || !shard_is_healthy(s) || c->bad || !reversion_trusts(n, peer) ||
+	    !conflict_is_compatible(s, peer))
 		return;
-	if (raft_group_receive(s->group, peer, c->p, cursor_left(c), &e))
+	rv = raft_group_receive(s->group, peer, c->p, cursor_left(c), &e);
+	if (rv == ERR_CORRUPT)
+		conflict_suspect(s, peer);
+	if (rv)
 		log_event(LOG_WARN, "peer_message_invalid", "peer=%" PRIu64 " shard=%u reason=%s",
 			  peer, s->id, log_quote(e.msg));
 }

@@ -231,6 +231,8 @@ int core_step_entries(struct raft_group *g, struct raft_event *ev, struct entry 
 	group_notify(g);
 	rv = raft_step(&g->raft, ev, &u);
 	if (rv) {
+		/* libraft stops if a leader contradicts an entry that is committed here. */
+		g->conflict |= rv == RAFT_SHUTDOWN && ev->type == RAFT_RECEIVE;
 		if (ev->type != RAFT_SUBMIT && ev->type != RAFT_TRANSFER)
 			group_fail(g, raft_strerror(rv));
 		return rv;

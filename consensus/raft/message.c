@@ -556,18 +556,21 @@ static void append_in_runs(struct raft_group *g, uint64_t from, const struct app
 	} while (at < a->n && !g->stopped && g->cache.last >= a->prev + at);
 }
 
-/* Returns true if the leader's log cannot contain the entries that are committed here. Terms never
- * decrease along a log, so this also works for entries that have been compacted. */
+/* Terms never decrease along a log, so this also works for entries that have been compacted. */
+bool raft_group_excludes(const struct raft_group *g, uint64_t index, uint64_t term)
+{
+	uint64_t own = log_term(g, index < g->snap_index ? g->snap_index : index);
+
+	return own && (index < g->snap_index ? term > own : term != own);
+}
+
 static bool append_contradicts_commit(const struct raft_group *g, const struct append *a)
 {
-	for (uint32_t i = 0; i <= a->n && a->prev + i <= g->commit; i++) {
-		uint64_t index = a->prev + i;
-		uint64_t term = i ? get_u64(a->table + (i - 1) * APPEND_ROW) : a->prev_term;
-		uint64_t own = log_term(g, index < g->snap_index ? g->snap_index : index);
-
-		if (own && (index < g->snap_index ? term > own : term != own))
+	for (uint32_t i = 0; i <= a->n && a->prev + i <= g->commit; i++)
+		if (raft_group_excludes(g, a->prev + i,
+					i ? get_u64(a->table + (i - 1) * APPEND_ROW) :
+					    a->prev_term))
 			return true;
-	}
 	return false;
 }
 
@@ -590,11 +593,8 @@ static int on_append(struct raft_group *g, uint64_t from, struct cursor *c, stru
 			  g->cfg.shard, a.term, from);
 		return msg_reject(e, from, "AppendEntries from a second leader in the same term");
 	}
-	if (append_contradicts_commit(g, &a)) {
-		g->conflict = true;
-		group_fail(g, "the leader's log contradicts committed entries");
-		return 0;
-	}
+	if (append_contradicts_commit(g, &a))
+		return err_set(e, ERR_CORRUPT, "the leader's log contradicts committed entries");
 	raft_group_wake(g);
 	g->leader_contact_ms = group_now(g);
 	append_trim(g, &a);

@@ -104,8 +104,8 @@ int raft_group_open(struct raft_group **out, const struct raft_group_config *cfg
 /* Frees the group. None of its journal requests may be in flight. */
 void raft_group_close(struct raft_group *g);
 
-/* Handles a message from node `from`. `p` starts after the RAFT_MSG_HEADER bytes. Returns 0, or
- * ERR_PROTOCOL if the message is malformed. */
+/* Handles a message from node `from`. `p` starts after the RAFT_MSG_HEADER bytes. Returns 0,
+ * ERR_PROTOCOL if the message is malformed, or ERR_CORRUPT if it contradicts committed entries. */
 int raft_group_receive(struct raft_group *g, uint64_t from, const uint8_t *p, size_t n,
 		       struct err *e);
 
@@ -311,6 +311,9 @@ const char *raft_group_failure(const struct raft_group *g);
 
 /* Returns true if that reason is a leader whose log contradicts entries that are committed here. */
 bool raft_group_has_conflict(const struct raft_group *g);
+
+/* Returns true if the local log shows that the entry at `index` does not have this term. */
+bool raft_group_excludes(const struct raft_group *g, uint64_t index, uint64_t term);
 
 /* Returns the highest index that is durable in the local journal. */
 uint64_t raft_group_durable_index(const struct raft_group *g);

@@ -1,4 +1,4 @@
-/* Compares each follower's records with its leader's after a disk has gone back in time. */
+/* Compares the histories of a shard's replicas after a disk has gone back in time. */
 #include "base/alloc.h"
 #include "base/server/logf.h"
 #include "consensus/replica/conflict.h"
@@ -11,26 +11,52 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define REQUEST_MS 500
+#define REQUEST_MS 300
+#define DISPUTE_MS 10000 /* longer than the interval between the elections of a stuck shard */
+
+struct comparison {
+	struct node_set compatible;
+	struct node_set asked; /* in the current period of REQUEST_MS */
+};
 
 struct conflict_checker {
 	struct node *node;
-	bool any_pending, pending[SHARDS_MAX];
-	uint64_t request_ms;
+	struct comparison *shards; /* SHARDS_MAX of them; NULL until there is a reason to compare */
+	uint64_t request_ms, dispute_until_ms;
 };
+
+struct position {
+	uint64_t current_term, index, term, records;
+	const uint8_t *root;
+};
+
+static struct conflict_checker *state_of(const struct node *n)
+{
+	return node_modules(n)->conflict_checker;
+}
+
+static void start_comparing(struct conflict_checker *checker)
+{
+	if (!checker->shards)
+		checker->shards = xcalloc(SHARDS_MAX, sizeof *checker->shards);
+}
 
 void conflict_check_all(struct node *n)
 {
-	struct conflict_checker *checker = node_modules(n)->conflict_checker;
-
-	checker->any_pending = true;
-	for (uint32_t i = 0; i < node_shard_count(n); i++)
-		checker->pending[i] = shard_is_healthy(node_shard(n, i));
+	free(state_of(n)->shards);
+	state_of(n)->shards = NULL;
+	start_comparing(state_of(n));
 }
 
-bool conflict_check_is_pending(const struct shard *s)
+void conflict_suspect(struct shard *s, uint64_t peer)
 {
-	return node_modules(s->node)->conflict_checker->pending[s->id];
+	start_comparing(state_of(s->node));
+	node_set_remove(&state_of(s->node)->shards[s->id].compatible, peer);
+}
+
+bool conflict_is_undecided(const struct node *n)
+{
+	return node_now_ms(n) < state_of(n)->dispute_until_ms;
 }
 
 void conflict_found(struct shard *s)
@@ -64,105 +90,172 @@ bool conflict_files_exist(struct node *n)
 	return found;
 }
 
-/* ---- The leader -------------------------------------------------------------------------- */
+/* ---- Positions --------------------------------------------------------------------------- */
+
+static void put_position(struct buf *out, struct shard *s)
+{
+	struct store *store = shard_store(s);
+	struct raft_group_info info;
+
+	raft_group_info(s->group, &info);
+	buf_u64(out, info.term);
+	buf_u64(out, store_meta(store)->applied_index);
+	buf_u64(out, store_meta(store)->applied_term);
+	buf_u64(out, store_meta(store)->next_offset);
+	store_root(store, buf_extend(out, sizeof(tlog_hash)));
+}
+
+static void get_position(struct position *p, struct cursor *c)
+{
+	p->current_term = cursor_u64(c);
+	p->index = cursor_u64(c);
+	p->term = cursor_u64(c);
+	p->records = cursor_u64(c);
+	p->root = cursor_bytes(c, sizeof(tlog_hash));
+}
 
 /* A root that retention has made unavailable counts as matching. */
-static bool has_prefix(struct store *store, uint64_t records, const uint8_t *root)
+static bool has_records(struct store *store, const struct position *p)
 {
 	struct tree_reader tree = store_tree_reader(store);
 	tlog_hash own;
 
-	if (records > store_meta(store)->next_offset)
+	if (!p->records || p->records > store_meta(store)->next_offset)
+		return !p->records;
+	tlog_root(p->records, tree_read, &tree, own);
+	return tree.missing || !memcmp(own, p->root, sizeof own);
+}
+
+/* Returns true if this replica can tell that the position is not part of its history. */
+static bool excludes(struct shard *s, const struct position *p)
+{
+	struct store *store = shard_store(s);
+	struct raft_group_info info;
+
+	raft_group_info(s->group, &info);
+	if (p->index <= store_meta(store)->applied_index)
+		return raft_group_excludes(s->group, p->index, p->term) || !has_records(store, p);
+	/* A leader has every committed entry (the Leader Completeness Property of Raft). */
+	return info.role == RAFT_GROUP_LEADER && info.term >= p->current_term &&
+	       (p->index > info.last_index || raft_group_excludes(s->group, p->index, p->term));
+}
+
+/* Returns true if the shard continues with the history of this replica: it leads, and a majority of
+ * the voters has acknowledged all that it has applied. */
+static bool prevails(struct shard *s)
+{
+	const struct node_set *compatible = &state_of(s->node)->shards[s->id].compatible;
+	struct raft_group_info info;
+	unsigned support = 0;
+
+	raft_group_info(s->group, &info);
+	for (unsigned i = 0; i < info.n_voters; i++)
+		support += info.voters[i] == node_id(s->node) ||
+			   (node_set_has(compatible, info.voters[i]) &&
+			    info.match[i] >= info.applied_index);
+	return info.role == RAFT_GROUP_LEADER && 2 * support > info.n_voters;
+}
+
+/* ---- Messages ---------------------------------------------------------------------------- */
+
+bool conflict_is_compatible(struct shard *s, uint64_t peer)
+{
+	struct conflict_checker *checker = state_of(s->node);
+	struct buf *msg;
+
+	if (!checker->shards || peer == node_id(s->node) ||
+	    node_set_has(&checker->shards[s->id].compatible, peer))
+		return true;
+	if (!shard_is_healthy(s) || !node_can_send(s->node, peer) ||
+	    node_set_has(&checker->shards[s->id].asked, peer))
 		return false;
-	tlog_root(records, tree_read, &tree, own);
-	return !records || tree.missing || !memcmp(own, root, sizeof own);
+	node_set_add(&checker->shards[s->id].asked, peer);
+	msg = node_message_begin(s->node, MSG_PREFIX_REQUEST);
+	buf_u32(msg, s->id);
+	put_position(msg, s);
+	node_message_send(s->node, peer);
+	return false;
 }
 
 static void on_request(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct conflict_checker *checker = arg;
 	struct shard *s = node_find_shard(checker->node, cursor_u32(c));
-	uint64_t term = cursor_u64(c), index = cursor_u64(c), records = cursor_u64(c);
-	const uint8_t *root = cursor_bytes(c, sizeof(tlog_hash));
-	struct raft_group_info info;
+	struct position position;
 	struct buf *msg;
 	bool conflict;
 
+	get_position(&position, c);
 	if (!cursor_done(c)) {
 		node_log_malformed(peer, MSG_PREFIX_REQUEST);
 		return;
 	}
+	start_comparing(checker);
 	if (!s || !shard_is_healthy(s))
 		return;
-	raft_group_info(s->group, &info);
-	if (info.role != RAFT_GROUP_LEADER || info.term != term ||
-	    (info.applied_index < index && index <= info.last_index))
-		return;
-	/* A leader has every committed entry (the Leader Completeness Property of Raft). */
-	conflict = index > info.last_index || !has_prefix(shard_store(s), records, root);
+	conflict = excludes(s, &position);
 	msg = node_message_begin(s->node, MSG_PREFIX_RESPONSE);
 	buf_u32(msg, s->id);
 	buf_u8(msg, conflict);
+	buf_u8(msg, prevails(s));
+	put_position(msg, s);
 	node_message_send(s->node, peer);
-}
-
-/* ---- The follower ------------------------------------------------------------------------ */
-
-static void send_request(struct shard *s)
-{
-	struct store *store = shard_store(s);
-	struct buf *msg = node_message_begin(s->node, MSG_PREFIX_REQUEST);
-	struct raft_group_info info;
-
-	raft_group_info(s->group, &info);
-	buf_u32(msg, s->id);
-	buf_u64(msg, info.term);
-	buf_u64(msg, store_meta(store)->applied_index);
-	buf_u64(msg, store_meta(store)->next_offset);
-	store_root(store, buf_extend(msg, sizeof(tlog_hash)));
-	node_message_send(s->node, s->leader);
+	/* An idle leader learns only in this way which replicas support it. */
+	FOREACH_NODE(id, node_connected_nodes(s->node))
+		if (node_leads(s->node, s->id))
+			conflict_is_compatible(s, id);
 }
 
 static void on_response(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct conflict_checker *checker = arg;
 	struct shard *s = node_find_shard(checker->node, cursor_u32(c));
-	bool conflict = cursor_u8(c);
+	bool conflict = cursor_u8(c), peer_prevails = cursor_u8(c);
+	struct position position;
 
+	get_position(&position, c);
 	if (!cursor_done(c)) {
 		node_log_malformed(peer, MSG_PREFIX_RESPONSE);
 		return;
 	}
-	if (!s || !checker->pending[s->id])
+	if (!s || !shard_is_healthy(s) || !checker->shards)
 		return;
-	checker->pending[s->id] = false;
-	if (conflict && shard_is_healthy(s))
+	if (!conflict && !excludes(s, &position))
+		node_set_add(&checker->shards[s->id].compatible, peer);
+	else if (peer_prevails)
 		conflict_found(s);
+	else if (!s->leader)
+		checker->dispute_until_ms = node_now_ms(s->node) + DISPUTE_MS;
 }
 
+/* An idle shard has no Raft messages that would start the comparison. */
 static void on_tick(void *arg, uint64_t now_ms)
 {
 	struct conflict_checker *checker = arg;
-	struct node *n = checker->node;
 
-	if (!checker->any_pending || now_ms < checker->request_ms)
+	if (!checker->shards || now_ms < checker->request_ms)
 		return;
 	checker->request_ms = now_ms + REQUEST_MS;
-	checker->any_pending = false;
-	for (uint32_t i = 0; i < node_shard_count(n); i++) {
-		struct shard *s = node_shard(n, i);
+	for (uint32_t i = 0; i < node_shard_count(checker->node); i++) {
+		struct shard *s = node_shard(checker->node, i);
 
-		/* A leader may not know yet that it has been replaced, so it stays pending. */
-		checker->pending[i] &= shard_is_healthy(s);
-		checker->any_pending |= checker->pending[i];
-		if (checker->pending[i] && node_can_send(n, s->leader))
-			send_request(s);
+		checker->shards[i].asked = (struct node_set){ 0 };
+		if (s->leader)
+			conflict_is_compatible(s, s->leader);
 	}
+}
+
+static void on_close(void *arg)
+{
+	struct conflict_checker *checker = arg;
+
+	free(checker->shards);
+	free(checker);
 }
 
 struct conflict_checker *conflict_checker_create(struct node *n)
 {
-	static const struct subsystem_ops ops = { .tick = on_tick, .close = free };
+	static const struct subsystem_ops ops = { .tick = on_tick, .close = on_close };
 	struct conflict_checker *checker = xcalloc(1, sizeof *checker);
 
 	checker->node = n;

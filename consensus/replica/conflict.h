@@ -2,16 +2,22 @@
  * disk has helped to elect the leader (reversion.h). Such a replica is replaced, and its files are
  * kept in conflicts/ until an operator deletes them.
  *
- * Raft notices a conflict only between entries of different terms, and a reverted node can cause a
- * term to be used twice. After a reversion, each follower therefore also asks its leader whether
- * its records are a prefix of the leader's. Peer messages, little-endian, after the type byte:
+ * A reverted node can also cause a term to be used twice, and Raft cannot tell such histories
+ * apart. After any sign of a reversion, a replica therefore ignores the Raft messages of another
+ * one until it has found that one's history to be a prefix of its own, or the reverse. Incompatible
+ * replicas thus neither vote for each other nor mix their entries. A replica gives up once it
+ * conflicts with a leader that a majority supports. Peer messages, little-endian, after the type
+ * byte:
  *
- *   PREFIX_REQUEST   shard u32, term u64, applied index u64, records u64, Merkle root (32 bytes)
- *   PREFIX_RESPONSE  shard u32, conflict u8. A leader that cannot tell yet does not respond. */
+ *   PREFIX_REQUEST   shard u32, position
+ *   PREFIX_RESPONSE  shard u32, conflict u8, the sender is such a leader u8, position
+ *   position         current term, index and term of the last applied entry, and number of records
+ *                    (u64 each), Merkle root (32 bytes) */
 #ifndef QUIPU_CONSENSUS_REPLICA_CONFLICT_H
 #define QUIPU_CONSENSUS_REPLICA_CONFLICT_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
 #define CONFLICTS_DIR "conflicts"
 
@@ -21,8 +27,15 @@ struct shard;
 /* Starts the comparison for all local replicas. */
 void conflict_check_all(struct node *n);
 
-/* Returns true until it has ended for `s`. No snapshot may replace the replica meanwhile. */
-bool conflict_check_is_pending(const struct shard *s);
+/* Repeats it for one replica of a peer. */
+void conflict_suspect(struct shard *s, uint64_t peer);
+
+/* Returns true if `s` may accept Raft messages and snapshots from node `peer`. If not, it asks for
+ * a comparison. */
+bool conflict_is_compatible(struct shard *s, uint64_t peer);
+
+/* Returns true if a shard has recently had no leader, and replicas with different histories. */
+bool conflict_is_undecided(const struct node *n);
 
 /* Stops a healthy replica that has a conflict, and arranges for its files to be kept. */
 void conflict_found(struct shard *s);

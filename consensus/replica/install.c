@@ -246,7 +246,7 @@ static void quiesce_replica(struct install *in)
 		install_end(in);
 		return;
 	}
-	if (conflict_check_is_pending(s)) {
+	if (!conflict_is_compatible(s, in->peer)) {
 		raft_group_freeze(s->group, false);
 		return;
 	}

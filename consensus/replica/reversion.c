@@ -33,6 +33,7 @@ struct reversion {
 	uint64_t saved_generation;  /* in the last completed save */
 	uint64_t saving_generation; /* in the current one */
 	struct reversion_status status;
+	bool rejoined[SHARDS_MAX]; /* has_rejoined() has been true since the start */
 
 	/* The current connections */
 	struct node_set verified;    /* their histories contain what this node remembers */
@@ -287,7 +288,7 @@ static void give_up_replicas(struct reversion *r, uint64_t peer, uint32_t shard_
 		" has detected; the replica is waiting to be replaced",
 		peer);
 	for (uint32_t i = 0; i < node_shard_count(n); i++) {
-		if (has_rejoined(r, node_shard(n, i)))
+		if (r->rejoined[i] || has_rejoined(r, node_shard(n, i)))
 			r->status.kept++;
 		else
 			replica_give_up(node_shard(n, i), &cause);
@@ -347,6 +348,8 @@ static void on_tick(void *arg, uint64_t now_ms)
 	}
 	send_position(r, false);
 	note_commits(r);
+	FOREACH_ACTIVE_SHARD(i, r->node)
+		r->rejoined[i] = r->rejoined[i] || has_rejoined(r, node_shard(r->node, i));
 	save_if_due(r, now_ms);
 }
 

@@ -39,7 +39,10 @@ static bool nothing_is_pending(void)
 
 static void on_done(struct router_call *call, int status, const struct fsm_result *r)
 {
-	assert_int_equal(status, 0);
+	if (status) { /* The leader has changed. */
+		assert_int_equal(router_propose(call->router, call), 0);
+		return;
+	}
 	assert_true(r->status == ST_OK || r->status == ST_EXISTS);
 	router_free(call->router, call);
 	pending--;
@@ -196,6 +199,19 @@ static void test_reverted_replica_is_replaced(void **state)
 		assert_false(conflict_files_exist(node_at(i)));
 }
 
+static void test_shard_without_records_survives_a_reversion(void **state)
+{
+	(void)state;
+	start_three_nodes(5, SHARDS, true);
+	run_until(never, 5 * S);
+	take_snapshot();
+	run_until(never, 3 * S);
+	assert_int_equal(replica(1).records, 0);
+	sim_cluster_revert(cluster, OLD);
+	start(OLD);
+	assert_true(run_until(old_replica_is_replaced, 30 * S));
+}
+
 /* Node 2 lacks the last records, but has seen node 3 start after the snapshot. */
 static void test_lagging_peer_with_evidence_elects_no_leader_with_it(void **state)
 {
@@ -239,31 +255,63 @@ static void find_bodies(void *found, const char *name, bool is_dir)
 			*(uint64_t *)found |= 1ull << account;
 }
 
-/* Node 1 alone has some acknowledged records while nodes 2 and 3 continue without them. If node 1
- * wins an election first, nodes 2 and 3 use its term again. */
-static void check_conflict(bool reuses_term, unsigned lost, unsigned later)
+static void cut_off_old_node(bool cut)
+{
+	net_sim_cut(cluster->net, 1, OLD, cut);
+	net_sim_cut(cluster->net, OLD, 1, cut);
+}
+
+/* Moves the leadership up to three times among the running nodes. */
+static void change_leaders(struct rand *rand, unsigned a, unsigned b)
+{
+	for (uint64_t n = rand_below(rand, 4); n; n--) {
+		uint64_t leader;
+
+		run_until(never, S);
+		leader = replica(a).raft.leader;
+		if (leader == a || leader == b)
+			raft_group_transfer(node_shard(node_at((unsigned)leader), 0)->group,
+					    leader == a ? b : a);
+		run_until(never, S / 2);
+		if (rand_below(rand, 2))
+			write_record(a);
+	}
+}
+
+/* Node 1 alone has some acknowledged records while nodes 2 and 3 continue without them. The seed
+ * decides which history is longer, which has the later term, and whether both use the same one. */
+static void check_conflict(uint64_t seed)
 {
 	uint64_t acknowledged, kept = 0, records;
+	struct rand rand;
 
-	start_cluster(4);
+	rand_seeded(&rand, seed);
+	start_cluster(seed);
 	crash(2);
 	take_snapshot();
-	if (reuses_term) {
-		crash(1);
-		start(1);
-	}
-	write_records(1, lost);
+	change_leaders(&rand, 1, OLD);
+	write_records(1, 1 + (unsigned)rand_below(&rand, 8));
 	acknowledged = (2ull << accounts) - 2;
 	crash(1);
 	sim_cluster_revert(cluster, OLD);
 	start(2);
 	start(OLD);
-	write_records(2, later);
+	change_leaders(&rand, 2, OLD);
+	write_records(2, 1 + (unsigned)rand_below(&rand, 8));
 	records = replica(2).records;
+	/* Node 1 may meet the leader before it meets the evidence. */
+	cut_off_old_node(rand_below(&rand, 2));
 	start(1);
-	assert_true(run_until(first_replica_is_replaced, 30 * S));
-	assert_int_equal(replica(1).records, records);
-	assert_int_equal(reversion_status(node_at(OLD)).kept, SHARDS);
+	for (uint64_t n = rand_below(&rand, 6); n; n--, records++) {
+		run_until(never, rand_below(&rand, S / 2));
+		write_record(2);
+	}
+	cut_off_old_node(false);
+	if (!run_until(first_replica_is_replaced, 60 * S))
+		fail_msg("seed %u: the shard has not recovered", (unsigned)seed);
+	/* Before the evidence arrives, node 2 may also accept the end of the other history. */
+	assert_true(replica(1).records >= records);
+	assert_int_equal(node_shard(node_at(2), 0)->replica_id, 0);
 	crash(1);
 	start(1);
 	assert_true(conflict_files_exist(node_at(1)));
@@ -276,10 +324,8 @@ static void check_conflict(bool reuses_term, unsigned lost, unsigned later)
 static void test_records_that_the_shard_has_lost_are_kept(void **state)
 {
 	(void)state;
-	for (unsigned reuses_term = 0; reuses_term < 2; reuses_term++) {
-		check_conflict(reuses_term, 5, 1);
-		check_conflict(reuses_term, 2, 6);
-	}
+	for (uint64_t seed = 1; seed <= 120; seed++)
+		check_conflict(seed);
 }
 
 int main(void)
@@ -289,6 +335,8 @@ int main(void)
 		cmocka_unit_test_teardown(test_restarts_are_no_reversion, teardown),
 		cmocka_unit_test_teardown(test_reverted_replica_is_replaced, teardown),
 		cmocka_unit_test_teardown(test_lagging_peer_with_evidence_elects_no_leader_with_it,
+					  teardown),
+		cmocka_unit_test_teardown(test_shard_without_records_survives_a_reversion,
 					  teardown),
 		cmocka_unit_test(test_records_that_the_shard_has_lost_are_kept),
 	};
