@@ -89,6 +89,9 @@ struct peer_stats {
 	char address[64];		     /* of the established connection */
 	char certificate[CERT_NAME_MAX + 1]; /* its name; empty without TLS */
 	char last_error[160];		     /* reason for the last failure; empty while up */
+	/* The last process that was refused because it has the ID of the connected one. */
+	char duplicate_address[64];
+	uint64_t duplicate_ms; /* monotonic; 0 if there was none during this connection */
 };
 
 /* Starts listening and dialing. `loop` is a uv_loop_t, and all calls must come from its thread.

@@ -381,6 +381,7 @@ static void conn_up(struct peer_conn *c, struct transport_peer *p, uint64_t boot
 	p->stats.rejected_locally = p->stats.rejected_by_peer = false;
 	p->stats.up_since_ms = uv_now(t->loop);
 	p->stats.connects++;
+	p->stats.duplicate_ms = 0;
 	p->stats.last_error[0] = 0;
 	t->rejections = 0;
 	memcpy(p->stats.address, c->from, sizeof p->stats.address);
@@ -434,6 +435,19 @@ static int check_hello(struct peer_conn *c, const struct peer_hello *h,
 			       h->from, h->bootstrap_nodes, t->bootstrap_nodes);
 	*peer = p;
 	return check_name(c, h->from, e);
+}
+
+/* A node that has restarted must wait until its previous connection has closed or timed out. If
+ * that does not happen, two processes have the same ID, and the first keeps its place. */
+static int check_duplicate(struct peer_conn *c, const struct peer_hello *h,
+			   struct transport_peer *p, struct err *e)
+{
+	if (!p->conn || p->boot == h->boot)
+		return 0;
+	memcpy(p->stats.duplicate_address, c->from, sizeof p->stats.duplicate_address);
+	p->stats.duplicate_ms = uv_now(c->net->loop);
+	return err_set(e, ERR_PERM, "another process is connected as node %" PRIu64 ", from %s",
+		       p->id, p->stats.address);
 }
 
 /* Checks the peer's disk. This check runs last, because it records the disk permanently. */
@@ -553,13 +567,11 @@ static void on_worker_hello(struct peer_conn *c, const struct peer_hello *h)
 
 /* Of two handshakes that cross, the node with the lower ID continues only one, so that both nodes
  * keep the same connection. Returns false if the accepted connection from `p` must be closed. */
-static bool yield_to_dialer(struct peer_transport *t, struct transport_peer *p, uint64_t boot)
+static bool yield_to_dialer(struct peer_transport *t, struct transport_peer *p)
 {
 	if (p->id < t->self)
 		return true;
-	if (p->conn)
-		return p->boot != boot;
-	if (p->dial && p->dial->state == HELLO)
+	if (p->conn || (p->dial && p->dial->state == HELLO))
 		return false;
 	if (p->dial)
 		peer_conn_close(p->dial);
@@ -587,8 +599,10 @@ static void on_hello(struct peer_conn *c, const uint8_t *msg, size_t n)
 	if (!rv)
 		rv = check_hello(c, &h, &p, &e);
 	if (!rv)
+		rv = check_duplicate(c, &h, p, &e);
+	if (!rv)
 		rv = admit(c, &h, p, &e);
-	if (!rv && !c->dialed && !yield_to_dialer(c->net, p, h.boot)) {
+	if (!rv && !c->dialed && !yield_to_dialer(c->net, p)) {
 		peer_conn_close(c);
 		return;
 	}

@@ -7,7 +7,7 @@ from support.api.device import new_accounts
 from support.api.traffic import send
 from support.ctl.doctor import ERROR, doctor, ids
 from support.programs import json_lines, run_program
-from support.server import Cluster
+from support.server import Cluster, Node
 from support.waiting import until
 
 
@@ -36,3 +36,22 @@ def test_lost_records_are_reported_and_can_be_exported(work_dir):
         records = json_lines(run_program("quipu-dump", "--json", "--payload",
                                          witness.data / "conflicts").stdout)
         assert b"only node 1 keeps this".hex() in str(records)
+
+
+def test_running_copy_of_a_node_is_refused_and_named(work_dir):
+    with Cluster(shards=1) as cluster:
+        observer, _, original = cluster.nodes.values()
+        until(lambda: all(n["up"] for n in original.admin("nodes")["nodes"]), "the connections")
+        with original.paused():
+            shutil.copytree(original.data, work_dir / "copy",
+                            ignore=shutil.ignore_patterns("*.sock"))
+        copy = Node(work_dir / "copy", args=original.args[4:])
+        copy.set(f"peers.3={cluster.peer_address(4)}")
+        copy.start(wait=False)
+        try:
+            until(lambda: "duplicate-node" in ids(doctor("-d", observer.data)[1]), "the finding")
+            assert not copy.admin("status")["ready"]
+            original.account()
+            assert "disk_reverted" not in original.process.log
+        finally:
+            copy.kill()
