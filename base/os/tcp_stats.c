@@ -15,6 +15,7 @@ void tcp_stats_get(int fd, struct tcp_stats *out)
 		return;
 	/* A duplicate SACK (RFC 2883) shows that the original segment did arrive. */
 	*out = (struct tcp_stats){ .sent = info.tcpi_data_segs_out,
+				   .received = info.tcpi_segs_in,
 				   .lost = info.tcpi_total_retrans - info.tcpi_dsack_dups,
 				   .rtt_us = info.tcpi_rtt };
 }

@@ -13,7 +13,6 @@
 #define BUSY_US 1000000 /* after a write, the loop is timed at the finest granularity */
 #define JOB_MAX_US 60000000
 #define FLUSH_MAX_US 10000000
-#define LOSSY_DELAY_US 200000 /* the minimum retransmission timeout of TCP on Linux */
 
 /* A job that only measures how long one of the disk's threads takes to complete it. */
 struct thread_probe {
@@ -144,7 +143,7 @@ static uint64_t network_delay_us(const struct node *n)
 		links++;
 		lossy += link_get(n, node_id(n), id) == LINK_LOSSY;
 	}
-	return lossy > 1 && 2 * lossy > links ? LOSSY_DELAY_US : 0;
+	return lossy > 1 && 2 * lossy > links ? LINK_LOSSY_DELAY_US : 0;
 }
 
 void delay_probe_sample(struct delay_probe *p, uint32_t delay_us[HEALTH_OK])

@@ -17,15 +17,28 @@
 #define LOSS_SHARE 0.01
 #define LOSS_SEGMENTS_MIN 4.0 /* fewer losses do not make a link lossy, but keep it so */
 #define RTT_MAX_US 300000
+/* A shorter round trip is a fault if it has grown by this ratio. Delayed acknowledgements alone can
+ * add 40 ms. */
+#define RTT_GROWTH 8
+#define RTT_GROWN_MIN_US 80000
+#define CUT_MS 2000   /* for the other nodes to report that they have lost a peer too */
+#define FLAP_MS 30000 /* a second timeout of a link within this time makes it lossy */
 
 struct link {
-	struct hold_down lossy; /* outlasts a connection, because heavy loss breaks it repeatedly */
+	/* These outlast a connection, because heavy loss breaks it repeatedly. */
+	struct hold_down lossy;
+	uint32_t best_rtt_us; /* 0 if unknown */
+	uint64_t flap_until_ms;
+	bool flapped; /* since the last sample */
+
 	double sent, lost;
 	struct tcp_stats stats; /* at the last sample */
 	uint64_t received;	/* likewise; see struct node_peer */
 	unsigned silent_samples;
 	bool lost_while_silent;
-	bool stuck; /* see link_peer_is_stuck() */
+	uint64_t down_ms;   /* when the last connection ended */
+	bool host_responds; /* its kernel has sent segments during the silence */
+	bool stuck;	    /* see link_peer_is_stuck() */
 	bool lossy_for_peer;
 	bool report_due;
 	uint8_t *reported; /* the peer's enum link_state per node, or NULL before its first LINKS */
@@ -70,9 +83,20 @@ enum link_state link_get(const struct node *n, uint64_t from, uint64_t to)
 		       h->links[from].silent_samples >= SILENT_SAMPLES ? LINK_SILENT : LINK_GOOD);
 }
 
+bool link_is_cut(const struct node *n, uint64_t id)
+{
+	if (link_get(n, node_id(n), id) != LINK_DOWN ||
+	    node_now_ms(n) < node_modules(n)->link_health->links[id].down_ms + CUT_MS)
+		return false;
+	FOREACH_NODE(other, node_connected_nodes(n))
+		if (link_get(n, other, id) < LINK_SILENT)
+			return true;
+	return false;
+}
+
 bool link_peer_is_stuck(const struct node *n, uint64_t id)
 {
-	return node_modules(n)->link_health->links[id].stuck;
+	return node_modules(n)->link_health->links[id].stuck && !link_is_cut(n, id);
 }
 
 bool link_any_poor(const struct node *n)
@@ -149,7 +173,7 @@ static bool sample_loss(struct link_health *h, uint64_t peer, uint64_t now_ms)
 	struct net *net = node_env(h->node)->net;
 	struct link *l = &h->links[peer];
 	struct tcp_stats stats = l->stats;
-	bool loses;
+	bool loses, slow, flapped = l->flapped;
 
 	if (net->ops->link_stats)
 		net->ops->link_stats(net, peer, &stats);
@@ -157,10 +181,17 @@ static bool sample_loss(struct link_health *h, uint64_t peer, uint64_t now_ms)
 	l->lost += (int32_t)(stats.lost - l->stats.lost) - l->lost * DECAY;
 	l->lost_while_silent = l->silent_samples &&
 			       (l->lost_while_silent || stats.lost != l->stats.lost);
+	l->host_responds = l->silent_samples >= SILENT_SAMPLES / 2 &&
+			   (l->host_responds || stats.received != l->stats.received);
 	l->stats = stats;
 	loses = l->lost >= l->sent * LOSS_SHARE &&
 		l->lost >= (l->lossy.active ? 1 : LOSS_SEGMENTS_MIN);
-	if (!hold_down_update(&l->lossy, loses || stats.rtt_us > RTT_MAX_US, now_ms))
+	if (stats.rtt_us && (!l->best_rtt_us || stats.rtt_us < l->best_rtt_us))
+		l->best_rtt_us = stats.rtt_us;
+	slow = stats.rtt_us > RTT_MAX_US ||
+	       stats.rtt_us > max_u64(RTT_GROWN_MIN_US, RTT_GROWTH * (uint64_t)l->best_rtt_us);
+	l->flapped = false;
+	if (!hold_down_update(&l->lossy, loses || slow || flapped, now_ms))
 		return false;
 	if (l->lossy.active)
 		log_event(LOG_WARN, "link_lossy", "peer=%" PRIu64 " lost=%.0f sent=%.0f rtt_ms=%u",
@@ -215,6 +246,7 @@ static void on_peer_up(void *arg, uint64_t peer)
 	struct link *l = &h->links[peer];
 
 	l->stuck = false;
+	l->flapped &= node_now_ms(h->node) < l->flap_until_ms;
 	/* The verdict ages while there is no connection to sample. */
 	hold_down_update(&l->lossy, false, node_now_ms(h->node));
 	on_own_link_changed(h);
@@ -224,10 +256,16 @@ static void on_peer_down(void *arg, uint64_t peer)
 {
 	struct link_health *h = arg;
 	struct link *l = &h->links[peer];
+	uint64_t now_ms = node_now_ms(h->node);
+	bool timed_out = l->silent_samples >= SILENT_SAMPLES;
 
 	free(l->reported);
 	*l = (struct link){ .lossy = l->lossy,
-			    .stuck = l->silent_samples >= SILENT_SAMPLES && !l->lost_while_silent };
+			    .best_rtt_us = l->best_rtt_us,
+			    .down_ms = now_ms,
+			    .flap_until_ms = timed_out ? now_ms + FLAP_MS : l->flap_until_ms,
+			    .flapped = timed_out && now_ms < l->flap_until_ms,
+			    .stuck = timed_out && l->host_responds && !l->lost_while_silent };
 	on_own_link_changed(h);
 }
 

@@ -1,8 +1,9 @@
 /* Rates the connections of this process, and learns how each node rates its own
  * (docs/decisions/0079-gray-failures.md).
  *
- * A link is lossy if TCP retransmits on it, or has a very long round trip. Only the sender sees its
- * retransmissions, so a link is lossy if either end finds it so.
+ * A link is lossy if TCP retransmits on it, if its round trip is very long or much longer than it
+ * used to be, or if it keeps timing out. Only the sender sees its retransmissions, so a link is
+ * lossy if either end finds it so.
  *
  * A node sends LINKS to each node and worker when they connect, and after each change. The body is
  * whether the sender's own measurements find the link to the recipient lossy (u8), followed by the
@@ -12,6 +13,8 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+
+#define LINK_LOSSY_DELAY_US 200000 /* the minimum retransmission timeout of TCP on Linux */
 
 struct node;
 
@@ -30,6 +33,9 @@ const char *link_state_name(enum link_state state);
  * must be below NODE_ID_LIMIT. The links of a node that has not reported them are down, and those
  * of a silent node are silent. */
 enum link_state link_get(const struct node *n, uint64_t from, uint64_t to);
+
+/* Returns true if this process has no connection to node `id`, although one of its peers has. */
+bool link_is_cut(const struct node *n, uint64_t id);
 
 /* Returns true if the last connection to node `id` timed out although its host still acknowledged
  * the packets. The process was then blocked or suspended. */

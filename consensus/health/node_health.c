@@ -20,8 +20,15 @@
 /* After a pause of all nodes, their reports need time to arrive. */
 #define CONFIRM_SAMPLES 5
 #define REPORT_MS 300
-#define DEGRADED_RATIO 8  /* to the delays of the peers */
-#define RECOVERED_RATIO 4 /* a degraded node must also get below half of the floor */
+/* Ratios to the delays of the peers. To recover, a node must get below half of its ratio or
+ * floor. */
+#define DEGRADED_RATIO 8
+#define LONG_RATIO 4 /* applies from LONG_DELAY_US */
+#define LONG_DELAY_US 1000000
+/* Stalls that are too short for the window are a fault if they recur. */
+#define STALL_US 250000
+#define STALLS 3
+#define STALL_PERIOD_MS 15000
 
 static const struct {
 	const char *name, *text;
@@ -33,12 +40,20 @@ static const struct {
 #undef X
 };
 
+struct stall_history {
+	bool ongoing;
+	uint32_t length_us;	    /* of the latest stall */
+	uint64_t expiry_ms[STALLS]; /* of the latest stalls, newest first */
+	uint64_t pause_expiry_ms;   /* of the latest delay of half a stall */
+};
+
 struct node_health {
 	struct node *node;
 	struct delay_probe *probe; /* NULL on a worker */
 	uint32_t window[HEALTH_OK][WINDOW_SAMPLES];
 	uint64_t sample; /* number of the last one, which is the time divided by SAMPLE_MS */
 	unsigned newest; /* its place in the window */
+	struct stall_history stalls[HEALTH_OK];
 	unsigned slow_samples;
 	struct hold_down degraded;
 	uint64_t report_ms;
@@ -98,6 +113,44 @@ bool health_can_lead(const struct node *n, const struct raft_group_conf *conf, u
 	return health_cause_of(n, id) == HEALTH_OK && 2 * usable > voters;
 }
 
+static uint64_t longest_delay_us(const struct node *n, uint64_t id)
+{
+	const struct health_report *report = health_get(n, id);
+	uint64_t longest_us = 0;
+
+	for (unsigned i = 0; report && i < HEALTH_OK; i++)
+		if (i != HEALTH_BACKGROUND || report->cause == i)
+			longest_us = max_u64(longest_us, report->delay_us[i]);
+	return longest_us;
+}
+
+static int compare_delays(const void *a, const void *b)
+{
+	uint32_t x = *(const uint32_t *)a, y = *(const uint32_t *)b;
+
+	return (x > y) - (x < y);
+}
+
+uint32_t health_commit_delay_us(const struct node *n, const struct raft_group_conf *conf,
+				uint64_t id)
+{
+	static const uint32_t link_us[] = { [LINK_LOSSY] = LINK_LOSSY_DELAY_US,
+					    [LINK_SILENT] = UINT32_MAX,
+					    [LINK_DOWN] = UINT32_MAX };
+	uint32_t delays_us[RAFT_GROUP_MEMBERS_MAX];
+	unsigned voters = 0;
+
+	for (unsigned i = 0; i < conf->n; i++) {
+		uint64_t member = conf->members[i].id;
+
+		if (conf->members[i].voter)
+			delays_us[voters++] = (uint32_t)max_u64(longest_delay_us(n, member),
+								link_us[link_get(n, id, member)]);
+	}
+	qsort(delays_us, voters, sizeof *delays_us, compare_delays);
+	return (uint32_t)max_u64(delays_us[voters / 2], longest_delay_us(n, id));
+}
+
 bool health_is_impaired(const struct node *n)
 {
 	return link_any_poor(n) || !node_set_is_empty(node_modules(n)->node_health->degraded_nodes);
@@ -124,6 +177,7 @@ static void send_reports(struct node_health *h, uint64_t now_ms)
 	buf_u8(msg, (uint8_t)own->cause);
 	for (unsigned i = 0; i < HEALTH_OK; i++)
 		buf_u32(msg, own->delay_us[i]);
+	buf_u8(msg, own->paused);
 	for (uint64_t peer = 1; peer < PEER_ID_LIMIT; peer++)
 		if (node_peer(h->node, peer)->connected_ms)
 			node_message_send(h->node, peer);
@@ -136,6 +190,7 @@ static void on_report(void *arg, uint64_t peer, struct cursor *c)
 
 	for (unsigned i = 0; i < HEALTH_OK; i++)
 		report.delay_us[i] = cursor_u32(c);
+	report.paused = cursor_u8(c);
 	if (c->bad || report.cause > HEALTH_OK) {
 		node_log_malformed(peer, MSG_HEALTH);
 		return;
@@ -150,44 +205,85 @@ static void on_report(void *arg, uint64_t peer, struct cursor *c)
 
 /* ---- The verdict ------------------------------------------------------------------------- */
 
-static int compare_delays(const void *a, const void *b)
-{
-	uint32_t x = *(const uint32_t *)a, y = *(const uint32_t *)b;
-
-	return (x > y) - (x < y);
-}
-
-/* Returns true if a majority of the nodes reports less than delay_us for the cause. */
+/* Returns true if a majority of the nodes reports less than delay_us for the cause. A node that
+ * only such a peer reaches has sent no report, and is assumed to be like that peer. */
 static bool majority_is_below(const struct node_health *h, enum health_cause cause,
 			      uint32_t delay_us)
 {
 	const struct node *n = h->node;
-	unsigned below = 0;
+	struct node_set below = { 0 }, remote = { 0 };
 
 	FOREACH_NODE(id, node_connected_nodes(n))
-		below += health_get(n, id) && h->reports[id].delay_us[cause] < delay_us &&
-			 link_get(n, node_id(n), id) != LINK_SILENT;
-	return is_majority(n, below);
+		if (health_get(n, id) && h->reports[id].delay_us[cause] < delay_us &&
+		    link_get(n, node_id(n), id) != LINK_SILENT)
+			node_set_add(&below, id);
+	if (is_majority(n, node_set_count(below)))
+		return true;
+	FOREACH_NODE(id, &below)
+		for (uint64_t other = 1; other < NODE_ID_LIMIT; other++)
+			if (other != node_id(n) && link_get(n, node_id(n), other) == LINK_DOWN &&
+			    link_get(n, id, other) == LINK_GOOD)
+				node_set_add(&remote, other);
+	return 2 * node_set_count(below) + node_set_count(remote) >
+	       node_set_count(*node_connected_nodes(n)) + 1;
+}
+
+static void track_stalls(struct node_health *h, enum health_cause cause, uint32_t delay_us,
+			 uint64_t now_ms)
+{
+	struct health_report *own = &h->reports[node_id(h->node)];
+	struct stall_history *s = &h->stalls[cause];
+
+	if (causes[cause].floor_us > STALL_US)
+		return;
+	if (delay_us >= STALL_US && !s->ongoing) {
+		memmove(s->expiry_ms + 1, s->expiry_ms, (STALLS - 1) * sizeof *s->expiry_ms);
+		s->expiry_ms[0] = now_ms + STALL_PERIOD_MS;
+	}
+	s->ongoing = delay_us >= (s->ongoing ? causes[cause].floor_us : STALL_US);
+	if (delay_us >= STALL_US)
+		s->length_us = delay_us;
+	if (delay_us >= STALL_US / 2)
+		s->pause_expiry_ms = now_ms + STALL_PERIOD_MS;
+	own->paused &= (uint8_t)~(1u << cause);
+	own->paused |= (uint8_t)((now_ms < s->pause_expiry_ms) << cause);
+}
+
+/* Returns true if this node keeps stalling, while a majority has not even paused. */
+static bool stalls_recur(const struct node_health *h, enum health_cause cause)
+{
+	const struct node *n = h->node;
+	unsigned steady = 0;
+
+	if (node_now_ms(n) >= h->stalls[cause].expiry_ms[STALLS - 1])
+		return false;
+	FOREACH_NODE(id, node_connected_nodes(n))
+		steady += health_get(n, id) && !(h->reports[id].paused & 1u << cause);
+	return is_majority(n, steady);
 }
 
 /* Updates the node's reported delay for the cause. Returns true if it is a fault. */
 static bool evaluate(struct node_health *h, enum health_cause cause)
 {
 	struct health_report *own = &h->reports[node_id(h->node)];
-	uint32_t sorted[WINDOW_SAMPLES], sustained_us, floor_us = causes[cause].floor_us;
+	uint32_t sorted[WINDOW_SAMPLES], sustained_us, ratio, floor_us = causes[cause].floor_us;
 
 	memcpy(sorted, h->window[cause], sizeof sorted);
 	qsort(sorted, WINDOW_SAMPLES, sizeof *sorted, compare_delays);
 	own->delay_us[cause] = sorted[WINDOW_SAMPLES * 2 / 3];
 	metric_set(causes[cause].delay, own->delay_us[cause] / 1000);
 	sustained_us = sorted[WINDOW_SAMPLES / 3];
+	if (stalls_recur(h, cause)) {
+		own->delay_us[cause] = h->stalls[cause].length_us;
+		return true;
+	}
+	ratio = sustained_us >= LONG_DELAY_US ? LONG_RATIO : DEGRADED_RATIO;
 	if (own->cause == cause)
 		return sustained_us >= floor_us / 2 &&
-		       majority_is_below(h, cause, sustained_us / RECOVERED_RATIO);
+		       majority_is_below(h, cause, sustained_us / (ratio / 2));
 	if (cause == HEALTH_BACKGROUND && !delay_probe_background_matters(h->probe))
 		return false;
-	return sustained_us >= floor_us &&
-	       majority_is_below(h, cause, sustained_us / DEGRADED_RATIO);
+	return sustained_us >= floor_us && majority_is_below(h, cause, sustained_us / ratio);
 }
 
 static void change_verdict(struct node_health *h, enum health_cause cause)
@@ -250,6 +346,8 @@ static void on_timer(void *arg, uint64_t now_ms)
 		for (unsigned cause = 0; cause < HEALTH_OK; cause++)
 			h->window[cause][h->newest] = delay_us[cause];
 	}
+	for (unsigned cause = 0; cause < HEALTH_OK; cause++)
+		track_stalls(h, cause, delay_us[cause], now_ms);
 	h->sample = sample;
 	update_verdict(h, now_ms);
 	if (now_ms >= h->report_ms && !node_is_detached(h->node))

@@ -6,8 +6,8 @@
  * degraded.
  *
  * A node sends HEALTH to each node and worker three times per second. The body is the enum
- * health_cause (u8), followed by the delay of each cause in microseconds (u32, little-endian).
- * Further bytes are ignored. */
+ * health_cause (u8), the delay of each cause in microseconds (u32, little-endian), and the field
+ * `paused` of struct health_report (u8). Further bytes are ignored. */
 #ifndef QUIPU_CONSENSUS_HEALTH_NODE_HEALTH_H
 #define QUIPU_CONSENSUS_HEALTH_NODE_HEALTH_H
 
@@ -21,7 +21,7 @@
 	X(WRITE, "disk-write", 8, "journal writes and syncs are slow or hang")         \
 	X(READ, "disk-read", 8, "disk reads are slow or hang")                         \
 	X(BACKGROUND, "background", 1000, "checkpoints and other disk jobs are stuck") \
-	X(NETWORK, "network", 100, "most peer connections lose packets or are slow")
+	X(NETWORK, "network", 100, "most peer connections are lossy, slow or flap")
 
 enum health_cause {
 #define X(id, name, floor_ms, description) HEALTH_##id,
@@ -33,6 +33,7 @@ enum health_cause {
 struct health_report {
 	enum health_cause cause;
 	uint32_t delay_us[HEALTH_OK]; /* reached during a third of the last 2.4 seconds */
+	uint8_t paused; /* bit 1 << cause: that delay has reached 125 ms in the last 15 seconds */
 };
 
 struct node;
@@ -55,6 +56,11 @@ bool health_should_shed_clients(const struct node *n);
 /* Returns true if node `id`, as the leader of `conf`, could commit without any degraded node or
  * poor link. */
 bool health_can_lead(const struct node *n, const struct raft_group_conf *conf, uint64_t id);
+
+/* Estimates how long a commit would take with node `id` as the leader of `conf`, from the reported
+ * delays and links. Returns UINT32_MAX if it reaches no majority. */
+uint32_t health_commit_delay_us(const struct node *n, const struct raft_group_conf *conf,
+				uint64_t id);
 
 /* Returns true if health_can_lead() may be false for a shard that this node leads. */
 bool health_is_impaired(const struct node *n);

@@ -38,6 +38,7 @@ struct message {
 struct pipe {
 	uint64_t last_us; /* arrival time of the last message sent */
 	uint64_t extra_delay_us;
+	uint32_t fault_delay_us;
 	size_t queued; /* bytes in flight */
 	bool open;     /* the sender has been notified of the current connection */
 	unsigned loss_permille;
@@ -370,11 +371,12 @@ static int ns_send(struct net *net, uint64_t id, const void *head, size_t len,
 	}
 	if (ns->tap)
 		ns->tap(ns->tap_arg, e->node, peer, m->data, total);
-	us = c->delay_min_us + p->extra_delay_us +
+	us = c->delay_min_us + p->extra_delay_us + p->fault_delay_us +
 	     rand_below(&ns->sim->rand, c->delay_max_us - c->delay_min_us + 1);
 	if (rand_permille(&ns->sim->rand, c->slow_permille))
 		us += rand_below(&ns->sim->rand, c->slow_us + 1);
 	p->stats.sent++;
+	p->stats.rtt_us = 1000 + p->fault_delay_us + ns->pipes[peer][e->node].fault_delay_us;
 	while (p->loss_permille && rand_permille(&ns->sim->rand, p->loss_permille)) {
 		p->stats.lost++;
 		us += RETRANSMIT_US;
@@ -574,6 +576,11 @@ void net_sim_cut(struct net_sim *ns, unsigned a, unsigned b, bool cut)
 void net_sim_set_loss(struct net_sim *ns, unsigned a, unsigned b, unsigned permille)
 {
 	ns->pipes[a][b].loss_permille = permille;
+}
+
+void net_sim_set_delay(struct net_sim *ns, unsigned a, unsigned b, uint32_t us)
+{
+	ns->pipes[a][b].fault_delay_us = us;
 }
 
 void net_sim_heal_all(struct net_sim *ns)

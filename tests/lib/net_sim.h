@@ -64,6 +64,8 @@ void net_sim_configure(struct net_sim *ns, unsigned node, unsigned peer);
 void net_sim_cut(struct net_sim *ns, unsigned a, unsigned b, bool cut);
 /* Makes this share of the messages from a to b wait for a retransmission. */
 void net_sim_set_loss(struct net_sim *ns, unsigned a, unsigned b, unsigned permille);
+/* Delays the messages from a to b by a further `us`, which TCP's statistics show. */
+void net_sim_set_delay(struct net_sim *ns, unsigned a, unsigned b, uint32_t us);
 /* Ends all cuts. */
 void net_sim_heal_all(struct net_sim *ns);
 bool net_sim_is_cut(const struct net_sim *ns, unsigned a, unsigned b);

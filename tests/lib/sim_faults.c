@@ -230,6 +230,7 @@ struct gray {
 	enum gray_fault fault;
 	unsigned node;
 	uint64_t end_us;
+	unsigned steps; /* of continue_gray() */
 };
 
 static void set_gray(const struct gray *g, bool on)
@@ -241,9 +242,18 @@ static void set_gray(const struct gray *g, bool on)
 		disk_sim_stall(w->nodes[g->node].disk_sim, on ? 15000 : 0);
 	if (g->fault == GRAY_READS_SLOW)
 		disk_sim_stall_reads(w->nodes[g->node].disk_sim, on ? 15000 : 0);
-	for (unsigned peer = 1; peer <= w->cfg.nodes; peer++)
+	if (g->fault == GRAY_WRITES_STALL && on && g->steps % 30 == 0)
+		disk_sim_hang_writes(w->nodes[g->node].disk_sim, 1000000);
+	for (unsigned peer = 1; peer <= w->cfg.nodes; peer++) {
 		if (g->fault == GRAY_NODE_LOSSY || (g->fault == GRAY_LINK_LOSSY && peer == next))
 			net_sim_set_loss(w->net, g->node, peer, on ? 100 : 0);
+		if (g->fault == GRAY_NODE_DELAYED)
+			net_sim_set_delay(w->net, g->node, peer, on ? 100000 : 0);
+		if (g->fault == GRAY_NODE_FLAPS && peer != g->node) {
+			net_sim_cut(w->net, g->node, peer, on && g->steps % 100 < 30);
+			net_sim_cut(w->net, peer, g->node, on && g->steps % 100 < 30);
+		}
+	}
 	if (g->fault == GRAY_LINK_CUT || g->fault == GRAY_LINK_ONE_WAY)
 		net_sim_cut(w->net, g->node, next, on);
 	if (g->fault == GRAY_LINK_CUT)
@@ -257,6 +267,7 @@ static void continue_gray(void *arg)
 	bool on = g->cluster->sim.now_us < g->end_us;
 
 	set_gray(g, on);
+	g->steps++;
 	if (!on) {
 		free(g);
 		return;
@@ -277,7 +288,7 @@ void sim_gray_fault(struct sim_cluster *cluster, enum gray_fault fault, unsigned
 		disk_sim_hang_work(cluster->nodes[node].disk_sim, us);
 	if (fault == GRAY_LOOP_STUCK)
 		sim_pause(&cluster->sim, (int)node, us);
-	*g = (struct gray){ cluster, fault, node, cluster->sim.now_us + us };
+	*g = (struct gray){ cluster, fault, node, cluster->sim.now_us + us, 0 };
 	continue_gray(g);
 }
 

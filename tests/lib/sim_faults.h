@@ -46,7 +46,10 @@ enum gray_fault {
 	GRAY_HELPER_STUCK,
 	GRAY_LOOP_STUCK, /* its connections stay open */
 	GRAY_CPU_STARVED,
+	GRAY_WRITES_STALL, /* for a second out of three */
+	GRAY_NODE_DELAYED,
 	GRAY_NODE_LOSSY,
+	GRAY_NODE_FLAPS, /* it is cut off for three seconds out of ten */
 	/* These affect only the link to the next node. */
 	GRAY_LINK_LOSSY,
 	GRAY_LINK_CUT,

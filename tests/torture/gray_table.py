@@ -130,7 +130,8 @@ class Measurement:
         """Returns the sorted durations of the sends that began in the period."""
         rows = (line.split() for line in self.path.read_text().splitlines()[:-1])
         return sorted(float(end) - float(began) for node, began, end in rows
-                      if since <= float(began) < until and (all_nodes or int(node) > len(self.sick)))
+                      if since <= float(began) < until
+                      and (all_nodes or int(node) > len(self.sick)))
 
     def p99_ms(self, *period):
         waits = self.waits(*period)

@@ -216,6 +216,7 @@ static void update_gauges(void *arg)
 	uint64_t now_s = clock_wall_ms(r->clock) / 1000;
 	char detail[READINESS_DETAIL_MAX];
 	struct node_info ni;
+	unsigned cut = 0;
 
 	gauges_update(r->env.node, r->env.conf, is_ready(arg));
 	metric_set(M_STUCK_LOOPS, gi.stuck_loops);
@@ -227,9 +228,12 @@ static void update_gauges(void *arg)
 	metric_set(M_PEER_REJECTED_BY,
 		   r->env.net ? transport_disk_rejections(r->env.net, detail) : 0);
 	metric_set(M_STUCK_PEER, 0);
-	for (unsigned i = 0; i < ni.n_nodes; i++)
+	for (unsigned i = 0; i < ni.n_nodes; i++) {
 		if (link_peer_is_stuck(r->env.node, ni.nodes[i]))
 			metric_set(M_STUCK_PEER, ni.nodes[i]);
+		cut += link_is_cut(r->env.node, ni.nodes[i]);
+	}
+	metric_set(M_LINKS_CUT, cut);
 	metric_set(M_CONFLICTS, conflict_files_exist(r->env.node));
 	metric_set(M_SHARDS_LED, ni.led);
 	metric_set(M_SHARDS_FAULTY, ni.faulty);

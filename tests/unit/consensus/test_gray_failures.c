@@ -334,6 +334,7 @@ FAULT_TEST(test_node_with_stuck_helper_is_avoided, GRAY_HELPER_STUCK, HEALTH_BAC
 FAULT_TEST(test_node_with_stuck_loop_is_avoided, GRAY_LOOP_STUCK, HEALTH_OK)
 FAULT_TEST(test_node_without_cpu_is_avoided, GRAY_CPU_STARVED, HEALTH_LOOP)
 FAULT_TEST(test_node_with_packet_loss_is_avoided, GRAY_NODE_LOSSY, HEALTH_NETWORK)
+FAULT_TEST(test_node_with_grown_latency_is_avoided, GRAY_NODE_DELAYED, HEALTH_NETWORK)
 FAULT_TEST(test_lossy_link_is_avoided, GRAY_LINK_LOSSY, HEALTH_OK)
 FAULT_TEST(test_both_sides_of_a_partial_partition_are_served, GRAY_LINK_CUT, HEALTH_OK)
 FAULT_TEST(test_both_sides_of_a_one_way_partition_are_served, GRAY_LINK_ONE_WAY, HEALTH_OK)
@@ -359,6 +360,50 @@ static void test_no_node_steps_down_if_most_are_slow(void **state)
 				assert_int_equal(sum_of_terms(), terms);
 			stop_cluster(NULL);
 		}
+	}
+}
+
+/* Each occurrence alone is too short for a verdict, or ends with a new connection. */
+static void test_node_with_a_recurring_fault_stays_away(void **state)
+{
+	(void)state;
+	for (unsigned flaps = 0; flaps < 2; flaps++) {
+		uint64_t normal_us, terms;
+
+		start_cluster(1, false);
+		traffic.ignored_node = SICK;
+		normal_us = measure_p99(5 * S);
+		sim_gray_fault(cluster, flaps ? GRAY_NODE_FLAPS : GRAY_WRITES_STALL, SICK, 60 * S);
+		run_for(flaps ? 18 * S : 8 * S);
+		terms = sum_of_terms();
+		assert_in_range(measure_p99(40 * S), 1, 3 * normal_us);
+		assert_int_equal(sum_of_terms(), terms);
+		assert_int_equal(health_cause_of(node_at(3), SICK),
+				 flaps ? HEALTH_NETWORK : HEALTH_WRITE);
+		assert_true(run_until(is_balanced, 120 * S));
+		stop_cluster(NULL);
+	}
+}
+
+/* No voter is flawless, but the two others can still commit. */
+static void test_hung_node_yields_despite_a_second_fault(void **state)
+{
+	static const struct {
+		enum gray_fault fault;
+		unsigned node;
+	} others[] = { { GRAY_WRITES_SLOW, 2 }, { GRAY_LINK_LOSSY, 2 }, { GRAY_LINK_CUT, SICK } };
+
+	(void)state;
+	for (unsigned i = 0; i < sizeof others / sizeof *others; i++) {
+		start_cluster(i + 1, false);
+		traffic.ignored_node = SICK;
+		sim_gray_fault(cluster, others[i].fault, others[i].node, 40 * S);
+		run_for(8 * S);
+		sim_gray_fault(cluster, GRAY_WRITES_HANG, SICK, 30 * S);
+		measure_p99(25 * S);
+		assert_int_equal(led_by(SICK), 0);
+		assert_in_range(traffic.longest_us, 1, WAIT_MAX_US);
+		stop_cluster(NULL);
 	}
 }
 
@@ -439,11 +484,13 @@ static void test_isolated_node_cannot_serve(void **state)
 	(void)state;
 	start_cluster(1, false);
 	sim_gray_fault(cluster, GRAY_LINK_CUT, SICK, 10 * S);
-	run_for(5 * S);
+	run_for(6 * S);
 	assert_true(node_can_serve(node_at(SICK)));
+	assert_true(link_is_cut(node_at(SICK), SICK % NODES + 1));
 	sim_gray_fault(cluster, GRAY_LINK_CUT, NODES, 10 * S);
-	run_for(4 * S);
+	run_for(7 * S / 2);
 	assert_false(node_can_serve(node_at(SICK)));
+	assert_false(link_is_cut(node_at(SICK), SICK % NODES + 1));
 }
 
 #define TEST(name) cmocka_unit_test_teardown(name, stop_cluster)
@@ -462,6 +509,9 @@ int main(void)
 		TEST(test_both_sides_of_a_partial_partition_are_served),
 		TEST(test_both_sides_of_a_one_way_partition_are_served),
 		TEST(test_no_node_steps_down_if_most_are_slow),
+		TEST(test_node_with_a_recurring_fault_stays_away),
+		TEST(test_node_with_grown_latency_is_avoided),
+		TEST(test_hung_node_yields_despite_a_second_fault),
 		TEST(test_one_slow_write_moves_no_leadership),
 		TEST(test_node_is_healthy_after_a_single_pause),
 		TEST(test_idle_node_notices_that_its_disk_has_recovered),

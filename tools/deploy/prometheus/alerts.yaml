@@ -304,6 +304,14 @@ groups:
           summary: "{{ $labels.instance }} loses packets on its connections to {{ $value }} nodes."
           runbook_url: https://docs.example.org/quipu/operations/runbooks.md#degraded-node
 
+      - alert: QuipuLinkCut
+        expr: quipu_peer_links_cut > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach {{ $value }} nodes that other nodes reach."
+          runbook_url: https://docs.example.org/quipu/operations/runbooks.md#degraded-node
+
       - alert: QuipuSlowFsync
         expr: histogram_quantile(0.99, rate(quipu_journal_fsync_seconds_bucket[5m])) > 0.25
         for: 10m

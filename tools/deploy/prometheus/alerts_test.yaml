@@ -389,6 +389,21 @@ tests:
             labels: 'ALERTS{alertname="QuipuLossyLink",alertstate="firing",
               severity="warning",quipu_cluster="bad",instance="a"}'
 
+  - name: QuipuLinkCut
+    interval: 1m
+    input_series:
+      - series: quipu_peer_links_cut{quipu_cluster="bad",instance="a"}
+        values: 1x10
+      - series: quipu_peer_links_cut{quipu_cluster="good",instance="a"}
+        values: 0x10
+    promql_expr_test:
+      - expr: ALERTS{alertname="QuipuLinkCut",alertstate="firing"}
+        eval_time: 10m
+        exp_samples:
+          - value: 1
+            labels: 'ALERTS{alertname="QuipuLinkCut",alertstate="firing",
+              severity="warning",quipu_cluster="bad",instance="a"}'
+
   - name: QuipuSlowFsync
     interval: 1m
     input_series:
