@@ -236,7 +236,7 @@ static void respond_with_nodes(struct admin_req *r)
 	const struct node_table *t = node_table_get(n);
 	json_t *o = json_object(), *list = json_array();
 	struct node_info ni;
-	unsigned id, factor = 0;
+	unsigned id, factor = 0, moving = 0;
 
 	node_info(n, &ni);
 	for (id = 1; id < NODE_ID_LIMIT; id++)
@@ -244,8 +244,11 @@ static void respond_with_nodes(struct admin_req *r)
 			json_array_append_new(list, node_json(n, &t->rows[id], ni.id));
 	if (t->epoch)
 		factor = reconcile_factor(t, admin_placement_config(r->env)->replicas);
+	for (uint32_t i = 0; i < node_shard_count(n); i++)
+		moving += replica_report_get(n, i)->n > factor;
 	admin_set_uint(o, "epoch", t->epoch);
 	admin_set_uint(o, "factor", factor);
+	admin_set_uint(o, "moving", moving);
 	admin_set_uint(o, "at_risk", count_shards_at_risk(n, factor));
 	admin_set_bool(o, "managed", controller_manages_placement(n));
 	admin_set_bool(o, "automatic", admin_placement_config(r->env)->automatic);

@@ -89,6 +89,7 @@ static void add_reversion(const struct admin_env *env, json_t *o)
 {
 	struct reversion_status status = reversion_status(env->node);
 
+	admin_set_bool(o, "conflict_undecided", conflict_is_undecided(env->node));
 	admin_set_bool(o, "conflicts", conflict_files_exist(env->node));
 	if (status.found_by)
 		json_object_set_new(
@@ -154,7 +155,8 @@ static void add_health(json_t *o, const struct node *n, uint64_t id)
 	const struct health_report *report = health_get(n, id);
 	json_t *delays;
 
-	admin_set_string(o, "link", link_state_name(link_get(n, node_id(n), id)));
+	admin_set_string(o, "link",
+			 link_is_cut(n, id) ? "cut" : link_state_name(link_get(n, node_id(n), id)));
 	admin_set_bool(o, "stuck", link_peer_is_stuck(n, id));
 	if (!report)
 		return;
@@ -163,6 +165,15 @@ static void add_health(json_t *o, const struct node *n, uint64_t id)
 	for (enum health_cause cause = 0; cause < HEALTH_OK; cause++)
 		admin_set_uint(delays, health_cause_name(cause), report->delay_us[cause] / 1000);
 	json_object_set_new(o, "delay_ms", delays);
+}
+
+static void add_duplicate(json_t *o, const struct admin_env *env, uint64_t id)
+{
+	struct peer_stats stats;
+
+	if (env->net && !transport_stats(env->net, id, &stats) && stats.up && stats.duplicate_ms &&
+	    node_now_ms(env->node) < stats.duplicate_ms + 3 * PEER_RETRY_MAX_MS)
+		admin_set_string(o, "duplicate", stats.duplicate_address);
 }
 
 void admin_nodes(struct admin_req *r)
@@ -180,6 +191,7 @@ void admin_nodes(struct admin_req *r)
 		admin_set_bool(o, "up", ni.node_up[i]);
 		admin_set_string(o, "disk", disk_pressure_name(ni.node_pressure[i]));
 		add_health(o, r->env->node, ni.nodes[i]);
+		add_duplicate(o, r->env, ni.nodes[i]);
 		json_array_append_new(list, o);
 	}
 	admin_ok(r, json_pack("{s:o}", "nodes", list));

@@ -100,7 +100,7 @@ def healthy(n):
              "voters": [{"id": i, "match": 9000} for i in (1, 2, 3)]}
             for s in range(6)]},
         "stats": {"stats": {"connections": 10, "dirty_bytes": 0, "journal_fsync_seconds":
-                            {"count": 100, "p50_us": 900, "p99_us": 5000}}},
+                            {"count": 1000, "p50_us": 900, "p99_us": 5000}}},
         "config": {"config": {
             "raft.election_timeout": "1000ms", "raft.heartbeat_interval": "100ms",
             "node.cluster": "c", "placement.replicas": 0, "placement.automatic": True,
@@ -231,11 +231,33 @@ def old_server(responses):
     responses[2]["status"]["version"] = "0.9"
 
 
+def isolate_node_2(responses):
+    for node, response in responses.items():
+        for peer in response["nodes"]["nodes"]:
+            peer["up"] = (node == 2) == (peer["id"] == 2)
+    responses[2]["status"]["clock"] = {"source": "no-majority", "suspended": True}
+
+
+def node_3_down(responses):
+    on_all_nodes(["nodes", "nodes", 2, "up"], False)(responses)
+    responses[3]["nodes"]["nodes"] = []
+
+
+def add_node_4(responses):
+    for response in responses.values():
+        response["nodes"]["nodes"].append({"id": 4, "up": False})
+        response["node-list"]["nodes"].append({"id": 4, "disk": "", "replicas": 0})
+
+
 HOUR = 3600_000
 CASES = [
     ("unreachable", ERROR, on_node_2(["shards"], "disconnect"), "closed the connection"),
-    ("node-down", WARN, on_node_2(["nodes", "nodes", 0, "up"], False), "node 1, although"),
-    ("node-down", ERROR, on_all_nodes(["nodes", "nodes", 2, "up"], False), "no node has"),
+    ("partition", ERROR, isolate_node_2, "connected to no other node"),
+    ("node-not-started", WARN, add_node_4, "never connected"),
+    ("partition", WARN, on_node_2(["nodes", "nodes", 0, "up"], False), "node 1, although"),
+    ("node-down", ERROR, node_3_down, "no node has"),
+    ("duplicate-node", ERROR, on_node_2(["nodes", "nodes", 2, "duplicate"], "10.0.0.9:7400"),
+     "10.0.0.9"),
     ("degraded", ERROR, on_all_nodes(["nodes", "nodes", 2, "health"], "disk-read"), "disk-read"),
     ("degraded", ERROR, on_node_2(["status", "stuck_loops"], 1), "a gateway loop"),
     ("lossy-link", WARN, on_node_2(["nodes", "nodes", 2, "link"], "lossy"), "to node 3"),

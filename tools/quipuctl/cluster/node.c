@@ -26,12 +26,25 @@ static bool is_missed(const json_t *n)
 	       strcmp(ctl_string(n, "state"), "leaving") != 0;
 }
 
+static const json_t *find_node(const json_t *nodes, uint64_t id)
+{
+	const json_t *n;
+	size_t i;
+
+	json_array_foreach(nodes, i, n)
+		if (ctl_uint(n, "id") == id)
+			return n;
+	return NULL;
+}
+
 static void print_next_steps(const json_t *o)
 {
 	const json_t *n;
 	size_t i;
 
 	json_array_foreach(json_object_get(o, "nodes"), i, n) {
+		const json_t *peer = find_node(json_object_get(o, "peers"), ctl_uint(n, "id"));
+
 		if (*ctl_string(n, "pending_disk"))
 			printf("node %" PRIu64
 			       " is trying to connect with a new disk (%s); run `quipuctl "
@@ -43,7 +56,12 @@ static void print_next_steps(const json_t *o)
 			       " has no replicas left; stop it, then run `quipuctl node "
 			       "forget %" PRIu64 "`\n",
 			       ctl_uint(n, "id"), ctl_uint(n, "id"));
-		if (is_missed(n))
+		if (!strcmp(ctl_string(peer, "link"), "cut"))
+			printf("node %" PRIu64
+			       " is running, but the queried node cannot reach it; check the "
+			       "network between them\n",
+			       ctl_uint(n, "id"));
+		else if (is_missed(n))
 			printf("node %" PRIu64
 			       " is down; restart it or, if it is lost, add a new node and run "
 			       "`quipuctl node replace %" PRIu64 " --with NEW`\n",
@@ -57,17 +75,6 @@ static void print_next_steps(const json_t *o)
 		       ctl_uint(o, "at_risk"));
 }
 
-static const json_t *find_node(const json_t *nodes, uint64_t id)
-{
-	const json_t *n;
-	size_t i;
-
-	json_array_foreach(nodes, i, n)
-		if (ctl_uint(n, "id") == id)
-			return n;
-	return NULL;
-}
-
 /* A new cluster has no node table before its first election, so the rows then are the peers. */
 static void print_nodes(const json_t *o)
 {
@@ -78,7 +85,7 @@ static void print_nodes(const json_t *o)
 
 	if (rows == peers)
 		puts("the cluster's node table has not been created yet");
-	table_init(&t, "node state up replicas leads disk rack address");
+	table_init(&t, "node state up replicas leads disk health rack address");
 	json_array_foreach(rows, i, n) {
 		const json_t *peer = find_node(peers, ctl_uint(n, "id"));
 
@@ -88,6 +95,7 @@ static void print_nodes(const json_t *o)
 		ctl_add_number_cell(&t, n, "replicas");
 		ctl_add_number_cell(&t, n, "leads");
 		ctl_add_value_cell(&t, json_object_get(peer, "disk"));
+		ctl_add_value_cell(&t, json_object_get(peer, "health"));
 		table_cell(&t, "%s", *ctl_string(n, "rack") ? ctl_string(n, "rack") : "-");
 		table_cell(&t, "%s", *ctl_string(n, "address") ? ctl_string(n, "address") : "-");
 	}

@@ -29,7 +29,7 @@
 #define REBALANCE_GRACE_S 90 /* time that leadership needs to rebalance after a start */
 #define REVERTED_REPORT_S 3600
 #define HUNG_WRITE_MS 5000
-#define FSYNC_MIN_COUNT 50 /* samples needed for a meaningful percentile */
+#define FSYNC_MIN_COUNT 500 /* with fewer samples, a single stall decides the percentile */
 
 #define FOR_EACH_REACHABLE(d, nd)                                               \
 	for (struct doctor_node *nd = (d)->node; nd < (d)->node + (d)->n; nd++) \
@@ -65,9 +65,18 @@ static const char *id_name(uint64_t id, char out[24])
 
 /* ---- Membership and connectivity --------------------------------------------------------- */
 
+/* Returns 0 if the node has reported no valid ID. */
+static uint64_t node_id_of(const struct doctor_node *nd)
+{
+	uint64_t id = ctl_uint(nd->status, "id");
+
+	return id < NODE_ID_LIMIT ? id : 0;
+}
+
 /* The combined view of all queried nodes. A node is up if any of them reports it as up. */
 struct membership {
 	bool member[NODE_ID_LIMIT], up[NODE_ID_LIMIT];
+	bool connected[NODE_ID_LIMIT]; /* to at least one other node */
 	unsigned n_members, n_up;
 };
 
@@ -85,10 +94,55 @@ static void merge_membership(struct doctor *d, struct membership *members)
 				continue;
 			members->n_members += !members->member[id];
 			members->member[id] = true;
-			if (!json_is_true(json_object_get(n, "up")) || members->up[id])
+			if (!json_is_true(json_object_get(n, "up")) &&
+			    strcmp(ctl_string(n, "link"), "cut") != 0)
 				continue;
+			members->n_up += !members->up[id];
 			members->up[id] = true;
-			members->n_up++;
+			if (id != node_id_of(nd))
+				members->connected[id] = members->connected[node_id_of(nd)] = true;
+		}
+	}
+}
+
+static bool awaits_first_start(const struct doctor *d, uint64_t id)
+{
+	const json_t *row;
+	size_t i;
+
+	json_array_foreach(json_object_get(d->node_list, "nodes"), i, row)
+		if (ctl_uint(row, "id") == id)
+			return !*ctl_string(row, "disk") && !ctl_uint(row, "replicas");
+	return false;
+}
+
+/* Reports the missing connections between running nodes. A rejected disk has its own finding. */
+static void check_partitions(struct doctor *d, const struct membership *members)
+{
+	char name[24];
+
+	FOR_EACH_REACHABLE(d, nd) {
+		json_t *n;
+		size_t i;
+
+		if (!members->connected[node_id_of(nd)]) {
+			if (members->n_up > 1 && members->up[node_id_of(nd)] &&
+			    !nested_uint(nd->status, "disk_rejected", "by"))
+				doctor_report(d, DOCTOR_PARTITION, DOCTOR_ERROR,
+					      doctor_node_name(nd, name),
+					      "it is running, but is connected to no other node");
+			continue;
+		}
+		json_array_foreach(json_object_get(nd->nodes, "nodes"), i, n) {
+			uint64_t id = ctl_uint(n, "id");
+
+			if (id < NODE_ID_LIMIT && members->connected[id] &&
+			    !json_is_true(json_object_get(n, "up")))
+				doctor_report(d, DOCTOR_PARTITION, DOCTOR_WARN,
+					      doctor_node_name(nd, name),
+					      "not connected to node %" PRIu64
+					      ", although other nodes are",
+					      id);
 		}
 	}
 }
@@ -102,25 +156,15 @@ static void check_nodes(struct doctor *d, const struct membership *members)
 		if (d->node[i].error[0])
 			doctor_report(d, DOCTOR_UNREACHABLE, DOCTOR_ERROR, d->node[i].address, "%s",
 				      d->node[i].error);
-	for (i = 1; i < NODE_ID_LIMIT; i++)
-		if (members->member[i] && !members->up[i])
+	for (i = 1; i < NODE_ID_LIMIT; i++) {
+		if (!members->member[i] || members->up[i])
+			continue;
+		if (awaits_first_start(d, i))
+			doctor_report(d, DOCTOR_NOT_STARTED, DOCTOR_WARN, id_name(i, name),
+				      "it has never connected");
+		else
 			doctor_report(d, DOCTOR_NODE_DOWN, DOCTOR_ERROR, id_name(i, name),
 				      "no node has a connection to it");
-	FOR_EACH_REACHABLE(d, nd) {
-		json_t *n;
-		size_t k;
-
-		json_array_foreach(json_object_get(nd->nodes, "nodes"), k, n) {
-			uint64_t id = ctl_uint(n, "id");
-
-			if (id < NODE_ID_LIMIT && members->up[id] &&
-			    !json_is_true(json_object_get(n, "up")))
-				doctor_report(d, DOCTOR_NODE_DOWN, DOCTOR_WARN,
-					      doctor_node_name(nd, name),
-					      "not connected to node %" PRIu64
-					      ", although other nodes are",
-					      id);
-		}
 	}
 	if (members->n_members && members->n_up <= members->n_members / 2)
 		doctor_report(d, DOCTOR_NO_QUORUM, DOCTOR_ERROR, "cluster", "%u of %u nodes are up",
@@ -134,17 +178,20 @@ static bool check_node_health(struct doctor *d, const json_t *n, uint64_t id, bo
 	char name[24];
 
 	id_name(id, name);
-	if (!is_up && json_is_true(json_object_get(n, "stuck")))
+	if (json_object_get(n, "duplicate"))
+		doctor_report(d, DOCTOR_DUPLICATE, DOCTOR_ERROR, name, "a second process is at %s",
+			      ctl_string(n, "duplicate"));
+	else if (!is_up && json_is_true(json_object_get(n, "stuck")))
 		doctor_report(
 			d, DOCTOR_DEGRADED, DOCTOR_ERROR, name,
 			"stuck: the process stopped responding while its host was reachable; "
 			"a thread is blocked, as by a hung disk, or the process is suspended");
 	else if (cause && !strcmp(cause, "network"))
 		doctor_report(d, DOCTOR_DEGRADED, DOCTOR_ERROR, name,
-			      "network: most of its peer connections lose packets or are slow");
+			      "network: most of its peer connections are lossy, slow or flapping");
 	else if (cause && strcmp(cause, "ok") != 0)
 		doctor_report(d, DOCTOR_DEGRADED, DOCTOR_ERROR, name,
-			      "%s: the delay is now %" PRIu64 " ms", cause,
+			      "%s: its latest delay is %" PRIu64 " ms", cause,
 			      nested_uint(n, "delay_ms", cause));
 	else if (nested_uint(n, "delay_ms", "disk-write") > HUNG_WRITE_MS)
 		doctor_report(d, DOCTOR_FSYNC, DOCTOR_ERROR, name,
@@ -233,6 +280,10 @@ static void check_reversions(struct doctor *d)
 				      "detected by node %" PRIu64 "; %" PRIu64
 				      " replicas had already rejoined",
 				      ctl_uint(r, "by"), ctl_uint(r, "kept"));
+		if (json_is_true(json_object_get(nd->status, "conflict_undecided")))
+			doctor_report(d, DOCTOR_CONFLICT, DOCTOR_ERROR, doctor_node_name(nd, name),
+				      "replicas have different histories, and neither has a "
+				      "majority; start all nodes that are down");
 		if (json_is_true(json_object_get(nd->status, "conflicts")))
 			doctor_report(d, DOCTOR_CONFLICT, DOCTOR_ERROR, doctor_node_name(nd, name),
 				      "the records are kept in %s/conflicts",
@@ -598,17 +649,18 @@ static const char *format_skew(char out[32], int64_t ms)
 	return out;
 }
 
-static void check_clock(struct doctor *d, struct doctor_node *nd, const char *name)
+/* A node without peers cannot verify its clock, which is then not the fault. */
+static void check_clock(struct doctor *d, struct doctor_node *nd, const char *name, bool cut_off)
 {
 	const json_t *clock = json_object_get(nd->status, "clock");
 	int64_t skew = json_integer_value(json_object_get(clock, "skew_ms"));
 	const char *baseline = "the cluster time";
 	char text[32];
 
-	if (json_is_true(json_object_get(clock, "suspended")))
+	if (!cut_off && json_is_true(json_object_get(clock, "suspended")))
 		doctor_report(d, DOCTOR_EXPIRY, DOCTOR_WARN, name, "%s (skew %s)",
 			      ctl_string(clock, "reason"), format_skew(text, skew));
-	else if (!strcmp(ctl_string(clock, "source"), "no-majority"))
+	else if (!cut_off && !strcmp(ctl_string(clock, "source"), "no-majority"))
 		doctor_report(d, DOCTOR_CLOCK, DOCTOR_WARN, name,
 			      "no majority of the nodes currently agrees on the time");
 	if (strcmp(ctl_string(clock, "source"), "majority") || imaxabs(skew) <= CLOCK_WARN_MS) {
@@ -805,6 +857,7 @@ void doctor_run_checks(struct doctor *d)
 
 	merge_membership(d, &members);
 	check_nodes(d, &members);
+	check_partitions(d, &members);
 	check_health(d, &members);
 	check_rejected_disks(d);
 	check_reversions(d);
@@ -816,7 +869,8 @@ void doctor_run_checks(struct doctor *d)
 	FOR_EACH_REACHABLE(d, nd) {
 		doctor_node_name(nd, name);
 		check_journal(d, nd, name);
-		check_clock(d, nd, name);
+		check_clock(d, nd, name,
+			    members.n_members > 1 && !members.connected[node_id_of(nd)]);
 		check_cert(d, nd, name, "peer_expires", "peer");
 		check_cert(d, nd, name, "gateway_expires", "gateway");
 		check_limits(d, nd, name);

@@ -60,8 +60,10 @@ static void check_racks(struct doctor *d)
 
 	json_array_foreach(racks, i, item)
 		if (json_array_size(racks) > 1 && json_array_size(json_object_get(item, "stops")))
-			doctor_report(d, DOCTOR_RACK, DOCTOR_WARN, "cluster", "%s",
-				      describe_loss(&text, item));
+			doctor_report(d, DOCTOR_RACK, DOCTOR_WARN, "cluster", "%s%s",
+				      describe_loss(&text, item),
+				      ctl_uint(d->node_list, "moving") ? "; replicas are moving" :
+									 "");
 	buf_release(&text);
 	json_array_foreach(json_object_get(d->node_list, "nodes"), i, item) {
 		if (!json_array_size(racks) || *ctl_string(item, "rack") ||

@@ -114,8 +114,8 @@ static json_t *node_row(const struct admin_node *node, const json_t *status)
 	return row;
 }
 
-/* Adds to each row whether any queried node has a peer connection to that node, and adds rows for
- * the members that were not queried. */
+/* Adds to each row whether any queried node has a peer connection to that node, and its health.
+ * Adds rows for the members that were not queried. */
 static void merge_peer_view(json_t *rows, const json_t *response)
 {
 	json_t *peer, *row = NULL;
@@ -132,6 +132,8 @@ static void merge_peer_view(json_t *rows, const json_t *response)
 		}
 		if (!json_is_true(json_object_get(row, "up")))
 			json_object_set(row, "up", json_object_get(peer, "up"));
+		if (json_object_get(peer, "health"))
+			json_object_set(row, "health", json_object_get(peer, "health"));
 	}
 }
 
@@ -147,7 +149,7 @@ static void print_nodes(const json_t *rows)
 	size_t i;
 
 	table_init(&t, "node address state up roles version uptime_s replicas led faulty sessions "
-		       "disk");
+		       "disk health");
 	json_array_foreach(rows, i, row) {
 		const json_t *up = json_object_get(row, "up"), *disk = json_object_get(row, "disk");
 
@@ -170,6 +172,7 @@ static void print_nodes(const json_t *rows)
 				   ctl_string(disk, "level"));
 		else
 			table_cell(&t, "-");
+		table_cell(&t, "%s", text_or_dash(row, "health"));
 	}
 	table_print(&t, stdout);
 }
