@@ -618,13 +618,21 @@ paths:
                   pattern: ^[A-Za-z0-9_-]*$
             example: {}
       responses:
-        '204':
+        '200':
           description: Success
           headers:
             RateLimit-Policy:
               $ref: '#/components/headers/RateLimit-Policy'
             RateLimit:
               $ref: '#/components/headers/RateLimit'
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  seal:
+                    type: string
+                    pattern: ^[A-Za-z0-9_-]*$
         '400':
           $ref: '#/components/responses/bad-request-limited'
         '401':
@@ -680,13 +688,21 @@ paths:
             example:
               verification: Ac9xQ1mKp0Tz
       responses:
-        '204':
+        '200':
           description: Success
           headers:
             RateLimit-Policy:
               $ref: '#/components/headers/RateLimit-Policy'
             RateLimit:
               $ref: '#/components/headers/RateLimit'
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  seal:
+                    type: string
+                    pattern: ^[A-Za-z0-9_-]*$
         '400':
           $ref: '#/components/responses/bad-request-limited'
         '401':
@@ -711,6 +727,57 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-or-wrong-key-limited'
+        '431':
+          description: The request header is too large
+  /v1/accounts/replay:
+    post:
+      summary: Return a registration that a restore may have lost
+      description: Repeating this request has no further effect.
+      operationId: postAccountsReplay
+      security: []
+      parameters: []
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                seal:
+                  type: string
+                  pattern: ^[A-Za-z0-9_-]*$
+                token:
+                  type: string
+            example:
+              seal: ZW5jcnlwdGVkIHJlZ2lzdHJhdGlvbg
+      responses:
+        '204':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '403':
+          $ref: '#/components/responses/device-removed-or-forbidden-limited'
+        '409':
+          $ref: '#/components/responses/superseded-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '415':
+          $ref: '#/components/responses/media-type-limited'
+        '422':
+          $ref: '#/components/responses/signature-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/devices/link:
@@ -4055,11 +4122,16 @@ paths:
               schema:
                 type: object
                 properties:
+                  epoch:
+                    type: integer
+                    minimum: 0
+                    maximum: 4294967295
                   contacts:
                     type: array
                     items:
                       $ref: '#/components/schemas/Contact'
                 required:
+                - epoch
                 - contacts
         '400':
           $ref: '#/components/responses/bad-request-limited'
@@ -4091,6 +4163,13 @@ paths:
       security:
       - token: []
       parameters:
+      - name: replay
+        in: query
+        required: false
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
       - name: If-Match
         in: header
         required: false
@@ -7066,6 +7145,20 @@ components:
               $ref: '#/components/examples/storage-quota'
             too-large:
               $ref: '#/components/examples/too-large'
+    superseded-limited:
+      description: '`superseded`: The phone number has a newer registration'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            superseded:
+              $ref: '#/components/examples/superseded'
     token-expired-or-token-invalid-or-token-missing:
       description: '`token-expired`: The access token has expired; `token-invalid`: The token was
         rejected; `token-missing`: The access token is missing'
@@ -7743,6 +7836,9 @@ components:
           type: integer
           minimum: 0
           maximum: 4294967295
+        seal:
+          type: string
+          pattern: ^[A-Za-z0-9_-]*$
       required:
       - account
       - device

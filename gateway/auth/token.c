@@ -451,6 +451,8 @@ void token_create(const struct token_keys *k, const struct token_claims *c, stru
 	json_put_string(&w, "iss", TOKEN_ISSUER);
 	json_put_base64url(&w, "jti", jti, sizeof jti);
 	json_put_string(&w, "scope", "device");
+	if (c->sole)
+		json_put_u64(&w, "sole", 1);
 	json_put_id(&w, "sub", c->account);
 	json_writer_close(&w);
 	base64url_put(out, part.data, part.len);
@@ -576,6 +578,7 @@ static enum token_status validate_claims(const json_t *o, uint64_t now_s, struct
 	c->epoch = (uint32_t)dep;
 	c->issued_s = iat;
 	c->expires_s = exp;
+	c->sole = json_integer_value(json_object_get(o, "sole")) == 1;
 	*reason = "the token is valid";
 	return TOKEN_OK;
 }

@@ -4,6 +4,8 @@
  *   payload  {"aud":AUDIENCE,"dep":DEVICE_EPOCH,"did":DEVICE,"exp":S,"iat":S,
  *             "iss":ISSUER,"jti":RANDOM,"scope":"device","sub":ACCOUNT_HEX}
  *
+ * The payload may also have "sole":1; see struct token_claims.
+ *
  * The device epoch is a counter in the account's shard. Incrementing it revokes the device's
  * tokens. token_verify() does not check it; the caller compares it with the shard's value.
  *
@@ -40,6 +42,7 @@ struct token_claims {
 	uint32_t device;
 	uint32_t epoch;		      /* device epoch (the `dep` claim) */
 	uint64_t issued_s, expires_s; /* Unix time */
+	bool sole; /* an operator has issued it while the account had no other device */
 };
 
 enum token_status {

@@ -113,6 +113,10 @@ bool rest_limit_address(struct http_req *r, const struct rate_limit *limit);
 /* Sets whether the account's phone number can be discovered, then responds with 204. */
 void rest_update_discovery(struct http_req *r, bool discoverable, uint64_t settings_version);
 
+/* Writes the "seal" of a registration to r->json. */
+struct auth_registration;
+void rest_put_seal(struct http_req *r, const struct auth_registration *registration);
+
 /* Issues an access token and writes "token" and "expires_in" (in seconds) to r->json. */
 void rest_put_token(struct http_req *r, uint64_t account, uint32_t device, uint32_t epoch);
 

@@ -44,6 +44,7 @@ samples:
   present: q1ZwUeIJYH0n2mVQ8b6qvYHjvYqDk1o4pS0m3n7b9wE
   push_auth: BTBZMqHH6r4Tts7J_aSIgg
   refresh: n4bQgYhMfWWaL-qgxVrQFaO_TxsrC4Is0V1sFbDwCgg
+  registration_seal: ZW5jcnlwdGVkIHJlZ2lzdHJhdGlvbg
   seal: Rk9mS0x2cTN4WjhhYjJjZA
   shard: 0
   signature: c2lnbmVkIGJ5IHRoZSBkZXZpY2UncyBhdXRoIGtleQ
@@ -56,7 +57,7 @@ samples:
 shapes:
   ShardBounds: {shard: u32, start: u53, end: u53, signed: u53, lamport: u53}
   Contact: {account: id, accepted: bool, blocked: bool}
-  Token: {account: id, device: u32, token: text, expires_in: u32}
+  Token: {account: id, device: u32, token: text, expires_in: u32, "seal?": bytes}
   Prekeys: {onetime: u32, kem: u32, onetime_id: u32, kem_id: u32, signed: {"*": u32}, last_resort: u32}
   Epoch: {epoch: u32}
   GroupEpoch: {group: id, gepoch: u32, "seal?": bytes}
@@ -166,14 +167,21 @@ routes:
     summary: Set or remove the registration lock
     body: {"salt?": bytes, "lock?": bytes}
     example: {}
-    status: 204
+    response: {"seal?": bytes}
     errors: [forbidden, not-found]
   PUT /v1/accounts/me/number:
     summary: Move the account to another verified number
     body: {verification: text}
     example: {verification: $other_verification}
-    status: 204
+    response: {"seal?": bytes}
     errors: [forbidden, not-found, not-verified, exists, wrong-key]
+  POST /v1/accounts/replay:
+    summary: Return a registration that a restore may have lost
+    retry: Has no further effect
+    body: {"seal?": bytes, "token?": text}
+    example: {seal: $registration_seal}
+    status: 204
+    errors: [signature, forbidden, device-removed, superseded, rate]
   POST /v1/devices/link:
     summary: Create a link request for a new device
     retry: Creates another request; the previous one expires
@@ -444,7 +452,7 @@ routes:
     etag: true
   GET /v1/contacts:
     summary: List accepted and blocked accounts
-    response: {contacts: [Contact]}
+    response: {epoch: u32, contacts: [Contact]}
     etag: true
   DELETE /v1/contacts/{account}:
     summary: Remove an account from the accepted and blocked lists
@@ -452,6 +460,7 @@ routes:
     etag: true
   PUT /v1/settings:
     summary: Replace the privacy settings; omitted ones default to true
+    query: {replay: u53}
     body: Settings
     example: {receipts: false}
     status: 204

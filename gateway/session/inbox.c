@@ -353,6 +353,9 @@ static void on_end(struct shard_subscription *sub, int reason)
 	case ERR_EXISTS:
 		session_close(s, CLOSE_REPLACED, "connected elsewhere");
 		return;
+	case ERR_NO_SESSION:
+		session_close(s, CLOSE_LOST, "lost in a restore");
+		return;
 	case ERR_PERM:
 	case ERR_NOT_FOUND:
 		session_fail(s, P_DEVICE_REMOVED, SESSION_NO_ID, CLOSE_REMOVED, NULL);

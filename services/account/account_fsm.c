@@ -9,10 +9,13 @@
  * tokens. `list_epoch` counts the changes to the account's set of devices. */
 #include "services/account/account_fsm.h"
 #include "base/codec/big_endian.h"
+#include "base/minmax.h"
 #include "services/account/device_list_rows.h"
 #include "services/account/fanout_queue.h"
 #include "services/account/removal.h"
 #include "services/events.h"
+
+#define VERSION_EPOCH_SHIFT 20 /* keeps versions below 2^53 */
 
 unsigned account_device_key(uint8_t key[12], uint64_t account, uint32_t device)
 {
@@ -74,10 +77,24 @@ uint64_t account_device_cursor(struct fsm *m, uint64_t account, uint32_t device)
 
 int account_inactive_status(struct fsm *m, uint64_t account, uint32_t device)
 {
-	return account_exists(m, account) && device >= account_get_row(m, account)->next_device &&
-			       fsm_last_restore(m).epoch ?
+	const struct account_row *row;
+
+	if (!fsm_last_restore(m).epoch || account_get_device_row(m, account, device))
+		return ST_DEVICE_REMOVED;
+	row = account_get_row(m, account);
+	return !row || (!(row->flags & ACCOUNT_ERASED) && device >= row->next_device) ?
 		       ST_DEVICE_LOST :
 		       ST_DEVICE_REMOVED;
+}
+
+uint32_t account_new_device_epoch(struct fsm *m)
+{
+	return (uint32_t)max_u64(fsm_last_restore(m).epoch, DEVICE_FIRST_EPOCH);
+}
+
+uint64_t account_next_version(struct fsm *m, uint64_t version)
+{
+	return max_u64(version + 1, (uint64_t)fsm_last_restore(m).epoch << VERSION_EPOCH_SHIFT);
 }
 
 bool account_caller_active(struct fsm *m, const struct caller *caller)
@@ -135,7 +152,7 @@ void account_update_floor(struct fsm *m, uint64_t account)
 	}
 }
 
-int account_add_device(struct fsm *m, uint64_t account, uint32_t *device)
+int account_add_device(struct fsm *m, uint64_t account, uint32_t epoch, uint32_t *device)
 {
 	struct account_row *row = account_get_row(m, account);
 	struct device_row *added;
@@ -151,7 +168,11 @@ int account_add_device(struct fsm *m, uint64_t account, uint32_t *device)
 			break;
 	if (i == DEVICES_MAX)
 		return ST_TOO_MANY_DEVICES;
-	number = row->next_device;
+	/* A restore can repeat the removal of a device whose predecessors it has lost. */
+	for (number = *device ? *device : row->next_device;
+	     account_get_device_row(m, account, number); number++)
+		continue;
+	row = account_get_row(m, account);
 	/* The first device receives all pending messages. A linked device starts at the end of
 	 * the inbox and gets the history from another device. */
 	first_cursor = row->n_devices ? row->last_n : 0;
@@ -164,7 +185,7 @@ int account_add_device(struct fsm *m, uint64_t account, uint32_t *device)
 			sizeof *added);
 	added->cursor = first_cursor;
 	added->created_ms = m->time_ms;
-	added->epoch = DEVICE_FIRST_EPOCH;
+	added->epoch = epoch;
 	*device = number;
 	return ST_OK;
 }
@@ -219,9 +240,10 @@ OP_HANDLER(account_add)
 
 OP_HANDLER(device_add)
 {
-	int status = account_add_device(m, req->account, &res->device);
+	uint32_t epoch = account_new_device_epoch(m);
+	int status = account_add_device(m, req->account, epoch, &res->device);
 
-	res->epoch = status ? 0 : DEVICE_FIRST_EPOCH;
+	res->epoch = status ? 0 : epoch;
 	return status;
 }
 

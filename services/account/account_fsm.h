@@ -52,9 +52,14 @@ struct device_row *account_get_device_row(struct fsm *m, uint64_t account, uint3
 /* Creates an account without devices. Returns ST_OK or ST_EXISTS. */
 int account_create(struct fsm *m, uint64_t account);
 
-/* Adds a device and stores its number in *device. Returns ST_OK, ST_NOT_FOUND or
- * ST_TOO_MANY_DEVICES. */
-int account_add_device(struct fsm *m, uint64_t account, uint32_t *device);
+/* Adds a device with this epoch. *device is the number of a lost device, or else 0 and receives the
+ * next one. Returns ST_OK, ST_NOT_FOUND or ST_TOO_MANY_DEVICES. */
+int account_add_device(struct fsm *m, uint64_t account, uint32_t epoch, uint32_t *device);
+/* Returns the epoch for a device that is not added by linking. It rises with each restore, so the
+ * token of a lost device is not valid for a later one with the same number. */
+uint32_t account_new_device_epoch(struct fsm *m);
+/* Returns the successor of a version, which also exceeds all versions that a restore has lost. */
+uint64_t account_next_version(struct fsm *m, uint64_t version);
 
 /* Removes a device, runs the hooks and notifies the account's groups. Returns ST_OK or
  * ST_NOT_FOUND. */
@@ -81,8 +86,8 @@ uint32_t account_device_epoch(struct fsm *m, uint64_t account, uint32_t device);
 /* Returns true if the device exists and its access token has not been revoked. */
 bool account_caller_active(struct fsm *m, const struct caller *caller);
 
-/* Returns why a device is not active: ST_DEVICE_LOST if a restore may have lost it, in which case
- * the account's primary device can add it again, and otherwise ST_DEVICE_REMOVED. */
+/* Returns why a device is not active: ST_DEVICE_LOST if a restore may have lost it or its
+ * account, in which case it can be added again, and otherwise ST_DEVICE_REMOVED. */
 int account_inactive_status(struct fsm *m, uint64_t account, uint32_t device);
 /* Returns the device's cursor, or 0 if the device is unknown. */
 uint64_t account_device_cursor(struct fsm *m, uint64_t account, uint32_t device);

@@ -17,10 +17,13 @@ uint64_t account_inbox_end(struct fsm *m, uint64_t account)
 static int read_account(struct fsm *m, uint64_t account, uint32_t reader,
 			struct account_get_response *r)
 {
-	struct account_row *row = account_get_row(m, account);
+	const struct account_row *row;
 	const struct device_row *reading;
 	unsigned i, at, count = 0;
 
+	if (reader && account_inactive_status(m, account, reader) == ST_DEVICE_LOST)
+		return ST_DEVICE_LOST;
+	row = account_get_row(m, account);
 	if (!row || (row->flags & ACCOUNT_ERASED && !reader))
 		return ST_NOT_FOUND;
 	r->inbox_end = row->last_n;
@@ -41,9 +44,7 @@ static int read_account(struct fsm *m, uint64_t account, uint32_t reader,
 		return ST_OK;
 	reading = account_get_device_row(m, account, reader);
 	if (!reading)
-		return account_inactive_status(m, account, reader) == ST_DEVICE_LOST ?
-			       ST_DEVICE_LOST :
-			       ST_NOT_FOUND;
+		return ST_NOT_FOUND;
 	r->cursor = reading->cursor;
 	r->epoch = reading->epoch;
 	return reading->flags & DEVICE_REMOVED ? ST_DEVICE_REMOVED : ST_OK;

@@ -55,16 +55,13 @@ static bool is_in_effect(struct fsm *m, const struct removal_repeat_request *rem
 	return device && device->flags & DEVICE_REMOVED;
 }
 
-/* The device was added after the backup. Its token is still valid, so no other device may get its
- * number. */
+/* The device was added after the backup. Its token is still valid, so its row keeps the number from
+ * other devices. Lower numbers stay open for the lost devices that have them. */
 static void add_removed_device(struct fsm *m, uint64_t account, uint32_t device)
 {
-	struct account_row *owner = account_get_row(m, account);
 	struct device_row *row;
 	uint8_t key[12];
 
-	owner->next_device = (uint32_t)max_u64(owner->next_device, device + 1ull);
-	row_dirty(m->store, owner);
 	row = row_put(m->store, T_DEVICE, key, account_device_key(key, account, device),
 		      sizeof *row);
 	row->created_ms = m->time_ms;

@@ -12,6 +12,7 @@
 #include "services/auth/auth_fsm.h"
 #include "base/assert.h"
 #include "base/crypto/hash.h"
+#include "base/minmax.h"
 #include "services/account/device_list_rows.h"
 #include "services/account/fanout_queue.h"
 #include "services/account/quota_fsm.h"
@@ -20,6 +21,8 @@
 #include "services/contact/contact_fsm.h"
 
 #define DAY_MS 86400000ull
+
+static const uint8_t no_link_id[16], no_token[32];
 
 static struct auth_row *auth_row(struct fsm *m, uint64_t account)
 {
@@ -102,6 +105,40 @@ static int check_registration_lock(struct fsm *m, struct auth_row *row, const ui
 	return ST_LOCKED;
 }
 
+/* Describes the registration, as it concerns an active device that was not linked. */
+static struct auth_registration describe(struct fsm *m, uint64_t account, uint32_t device)
+{
+	struct auth_registration r = { .account = account,
+				       .device = device,
+				       .epoch = account_device_epoch(m, account, device),
+				       .inbox_start = account_previous_owner_end(m, account) };
+	const struct credentials_row *credentials = credentials_row(m, account, device);
+	const struct auth_row *row;
+
+	if (credentials)
+		memcpy(r.auth_key, credentials->auth_key, sizeof r.auth_key);
+	row = auth_row(m, account);
+	r.version = row->version;
+	r.generation = row->generation;
+	memcpy(r.tag, row->tag, sizeof r.tag);
+	memcpy(r.mask, row->mask, sizeof r.mask);
+	memcpy(r.pin_salt, row->pin_salt, sizeof r.pin_salt);
+	memcpy(r.pin_hash, row->pin_hash, sizeof r.pin_hash);
+	memcpy(r.identity, row->identity, sizeof r.identity);
+	return r;
+}
+
+/* Returns the account's row, which it may create, for a change that needs a new seal. */
+static struct auth_row *change_row(struct fsm *m, uint64_t account)
+{
+	struct auth_row *row = auth_row(m, account);
+	uint64_t version = account_next_version(m, row ? row->version : 0);
+
+	row = row_put_id(m->store, T_REGISTRATION, account, sizeof *row);
+	row->version = version;
+	return row;
+}
+
 /* Handles a retried registration by returning the device that the first attempt created. */
 static int repeat_registration(struct fsm *m, const struct auth_row *row,
 			       const struct auth_register_request *req,
@@ -116,6 +153,7 @@ static int repeat_registration(struct fsm *m, const struct auth_row *row,
 	res->dup = true;
 	res->device = device;
 	res->epoch = account_device_epoch(m, req->account, device);
+	res->registration = describe(m, req->account, device);
 	return ST_OK;
 }
 
@@ -131,13 +169,32 @@ static void remove_all_devices(struct fsm *m, uint64_t account)
 	}
 }
 
+/* Makes a new device the only one. *device is as for account_add_device(). */
+static void replace_devices(struct fsm *m, uint64_t account, uint32_t epoch, uint32_t *device)
+{
+	account_create(m, account);
+	remove_all_devices(m, account);
+	AZ(account_add_device(m, account, epoch, device));
+}
+
+/* Hides what belongs to the number's previous owner, up to this inbox number, from the device. */
+static void start_afresh(struct fsm *m, uint64_t account, uint32_t device, uint64_t inbox_start)
+{
+	struct device_row *d;
+
+	put_u64(row_put_id(m->store, T_INBOX_START, account, 8), inbox_start);
+	d = account_get_device_row(m, account, device);
+	d->cursor = inbox_start;
+	row_dirty(m->store, d);
+	account_update_floor(m, account);
+	contact_reset_account(m, account);
+}
+
 OP_HANDLER(auth_register)
 {
-	static const uint8_t no_link_id[16];
-	uint64_t account = req->account, inbox_end;
+	uint64_t account = req->account;
 	bool lock_expired = false;
 	struct auth_row *row;
-	struct device_row *d;
 	const struct account_row *existing = account_get_row(m, account);
 	int st;
 
@@ -157,21 +214,14 @@ OP_HANDLER(auth_register)
 			return st;
 		lock_expired = account_idle_ms(m, row) >= AUTH_LOCK_IDLE_MS;
 	}
-	if (!account_get_row(m, account))
-		AZ(account_create(m, account));
-	remove_all_devices(m, account);
-	AZ(account_add_device(m, account, &res->device));
-	res->epoch = DEVICE_FIRST_EPOCH;
-	inbox_end = account_inbox_end(m, account);
-	put_u64(row_put_id(m->store, T_INBOX_START, account, 8), inbox_end);
-	d = account_get_device_row(m, account, res->device);
-	d->cursor = inbox_end;
-	row_dirty(m->store, d);
-	account_update_floor(m, account);
+	res->epoch = account_new_device_epoch(m);
+	replace_devices(m, account, res->epoch, &res->device);
+	start_afresh(m, account, res->device, account_inbox_end(m, account));
 	store_credentials(m, account, res->device, req->auth_key, req->refresh_hash, no_link_id,
 			  req->cluster_epoch);
-	row = row_put_id(m->store, T_REGISTRATION, account, sizeof *row);
+	row = change_row(m, account);
 	memcpy(row->tag, req->tag, 16);
+	memcpy(row->mask, req->mask, 8);
 	memcpy(row->identity, req->identity, 32);
 	row->generation = req->generation;
 	row->seen_ms = m->time_ms;
@@ -180,7 +230,7 @@ OP_HANDLER(auth_register)
 		memset(row->pin_hash, 0, 32);
 	row_dirty(m->store, row);
 	chat_notify_new_identity(m, account, device_list_epoch(m, account) + 1);
-	contact_reset_account(m, account);
+	res->registration = describe(m, account, res->device);
 	return ST_OK;
 }
 
@@ -208,13 +258,13 @@ OP_HANDLER(auth_set_lock)
 		return ST_FORBIDDEN;
 	if (is_overtaken(m, &req->caller, req->counter))
 		return ST_CHANGED;
-	row = auth_row(m, req->caller.account);
-	if (!row)
+	if (!auth_row(m, req->caller.account))
 		return ST_NOT_FOUND; /* the account has no phone number */
+	row = change_row(m, req->caller.account);
 	memcpy(row->pin_salt, req->pin_salt, 16);
 	memcpy(row->pin_hash, req->pin_hash, 32);
 	row->lock_full_ms = 0;
-	row_dirty(m->store, row);
+	res->registration = describe(m, req->caller.account, req->caller.device);
 	return ST_OK;
 }
 
@@ -225,11 +275,87 @@ OP_HANDLER(auth_change_number)
 
 	if (is_linked(m, &req->caller))
 		return ST_FORBIDDEN;
-	row = row_put_id(m->store, T_REGISTRATION, req->caller.account, sizeof *row);
+	row = change_row(m, req->caller.account);
 	memcpy(row->tag, req->tag, 16);
+	memcpy(row->mask, req->mask, 8);
 	row->generation = req->generation;
 	row->seen_ms = m->time_ms;
-	row_dirty(m->store, row);
+	res->registration = describe(m, req->caller.account, req->caller.device);
+	return ST_OK;
+}
+
+/* Returns ST_OK if the device is active, ST_DEVICE_LOST if it may be added again, or
+ * ST_DEVICE_REMOVED. Its epoch and then its number order a device among those of its account. */
+static int replayed_device_status(struct fsm *m, const struct auth_registration *r)
+{
+	const struct caller caller = { r->account, r->device, r->epoch };
+
+	if (account_caller_active(m, &caller))
+		return is_linked(m, &caller) ? ST_DEVICE_REMOVED : ST_OK;
+	for (unsigned i = 0; i < DEVICES_MAX && account_get_row(m, r->account); i++)
+		if (account_device_epoch(m, r->account,
+					 account_get_row(m, r->account)->devices[i]) > r->epoch)
+			return ST_DEVICE_REMOVED;
+	return r->account && r->device ? account_inactive_status(m, r->account, r->device) :
+					 ST_DEVICE_REMOVED;
+}
+
+static bool is_outdated(struct fsm *m, const struct auth_registration *r)
+{
+	const struct auth_row *row = auth_row(m, r->account);
+
+	return row && row->version > r->version;
+}
+
+OP_HANDLER(auth_check_replay)
+{
+	int st = replayed_device_status(m, &req->registration);
+	uint32_t settings;
+	uint64_t seen_ms;
+
+	contact_lookup(m, req->registration.account, 0, &settings, &seen_ms);
+	res->undiscoverable = settings & SETTING_UNDISCOVERABLE;
+	res->outdated = st == ST_OK && is_outdated(m, &req->registration);
+	return st == ST_DEVICE_LOST ? ST_OK : st;
+}
+
+/* Groups get no notice: their members replay the original one, and the device's list causes
+ * another. Cluster epoch 0 marks the refresh token as unknown; see refresh_effect(). */
+OP_HANDLER(auth_replay)
+{
+	const struct auth_registration *r = &req->registration;
+	bool registered = !auth_is_zero(r->auth_key, sizeof r->auth_key);
+	int st = replayed_device_status(m, r);
+	uint32_t device = r->device;
+	struct auth_row *row;
+
+	if (st == ST_DEVICE_REMOVED || (st == ST_OK && is_outdated(m, r)))
+		return st;
+	if (st == ST_DEVICE_LOST) {
+		replace_devices(m, r->account, r->epoch, &device);
+		contact_ensure_row(m, r->account); /* as quipuctl invite does */
+	}
+	if (registered && !credentials_row(m, r->account, device)) {
+		start_afresh(m, r->account, device,
+			     min_u64(r->inbox_start, account_inbox_end(m, r->account)));
+		store_credentials(m, r->account, device, r->auth_key, no_token, no_link_id, 0);
+	}
+	if (!r->version)
+		return ST_OK;
+	row = row_put_id(m->store, T_REGISTRATION, r->account, sizeof *row);
+	res->changes_number = row->version && !auth_equal(row->tag, r->tag, 16);
+	memcpy(res->former_tag, row->tag, 16);
+	memcpy(row->tag, r->tag, 16);
+	memcpy(row->mask, r->mask, 8);
+	memcpy(row->pin_salt, r->pin_salt, 16);
+	memcpy(row->pin_hash, r->pin_hash, 32);
+	memcpy(row->identity, r->identity, 32);
+	row->device = registered ? device : 0;
+	row->generation = r->generation;
+	row->version = r->version;
+	/* A repetition is no activity, or the holder of a seal could keep the lock alive. */
+	if (st == ST_DEVICE_LOST || !row->seen_ms)
+		row->seen_ms = m->time_ms;
 	return ST_OK;
 }
 
@@ -330,13 +456,10 @@ OP_HANDLER(auth_refresh)
 /* The refresh token is unknown, which cluster epoch 0 expresses; see refresh_effect(). */
 void auth_restore_device(struct fsm *m, uint64_t account, const struct devlist_device *d)
 {
-	static const uint8_t no_token[32], some_link_id[16] = { 1 };
-	struct account_row *row = account_get_row(m, account);
-	uint32_t device;
+	static const uint8_t some_link_id[16] = { 1 };
+	uint32_t device = d->device;
 
-	row->next_device = d->device;
-	row_dirty(m->store, row);
-	if (account_add_device(m, account, &device) == ST_OK)
+	if (account_add_device(m, account, DEVICE_FIRST_EPOCH, &device) == ST_OK)
 		store_credentials(m, account, device, d->auth, no_token, some_link_id, 0);
 }
 
@@ -367,7 +490,7 @@ OP_HANDLER(auth_link_device)
 	/* The device list would be refused, and later lists, such as a removal, wait behind it. */
 	if (storage_quota_exhausted(m, req->caller.account, false))
 		return ST_STORAGE_QUOTA;
-	st = account_add_device(m, req->caller.account, &res->device);
+	st = account_add_device(m, req->caller.account, DEVICE_FIRST_EPOCH, &res->device);
 	if (!st)
 		store_credentials(m, req->caller.account, res->device, req->auth_key,
 				  req->refresh_hash, req->link_id, req->cluster_epoch);

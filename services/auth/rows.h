@@ -5,12 +5,13 @@
 #include "services/account/account_fsm.h"
 #include "services/auth/auth.h"
 
-/* T_PHONE_NUMBER: the account to which a phone number belongs. */
+/* T_PHONE_NUMBER: the account to which a phone number belongs. See also released_key(). */
 struct number_row {
 	uint64_t account;
-	uint64_t generation;	   /* incremented by each claim */
+	uint64_t generation;	   /* rises with each claim, also across a release */
 	uint64_t mask;		   /* hides the account ID in the discovery directory */
 	uint64_t settings_version; /* of the latest auth_set_discoverable */
+	uint32_t cluster_epoch;	   /* likewise */
 } PACKED;
 
 /* A verification that is in progress. */
@@ -41,6 +42,8 @@ struct auth_row {
 	uint64_t seen_ms;      /* time of the latest token refresh */
 	uint64_t lock_full_ms; /* time at which the bucket of PIN attempts is full */
 	uint32_t device;       /* the device that the registration created */
+	uint8_t mask[8];       /* as in struct number_row */
+	uint64_t version;      /* rises with each registration, new number and new lock */
 } PACKED;
 
 /* T_DEVICE_CREDENTIALS: the credentials of a device. */

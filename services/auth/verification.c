@@ -4,6 +4,7 @@
  *
  * fsm_checked_deadline() returns a stored time, or 0 (long past) if it lies so far in the future
  * that the clock must have been wrong when it was written. */
+#include "base/minmax.h"
 #include "services/auth/verification.h"
 #include "services/auth/discovery.h"
 #include "services/auth/link_request.h"
@@ -121,6 +122,34 @@ static void add_to_directory(struct fsm *m, const uint8_t tag[16], const struct 
 	auth_directory_add(m, tag, masked_id);
 }
 
+/* A later claim must have a higher generation than any before it, but a released number leaves no
+ * row. All numbers with one shard key therefore share a row with their highest released one. */
+static void released_key(uint8_t key[16], const uint8_t tag[16])
+{
+	memset(key, 0xff, 16);
+	key[0] = tag[0] | 0xff >> AUTH_PREFIX_BITS_MIN;
+}
+
+static uint64_t released_generation(struct fsm *m, const uint8_t tag[16])
+{
+	const struct number_row *row;
+	uint8_t key[16];
+
+	released_key(key, tag);
+	row = row_get(m->store, T_PHONE_NUMBER, key, 16, NULL);
+	return row ? row->generation : 0;
+}
+
+static void assign_number(struct fsm *m, const uint8_t tag[16], struct number_row number,
+			  bool undiscoverable)
+{
+	row_set(m->store, T_PHONE_NUMBER, tag, 16, &number, sizeof number);
+	if (!undiscoverable)
+		add_to_directory(m, tag, &number);
+	else if (auth_directory_find(m, tag))
+		auth_directory_remove(m, tag);
+}
+
 OP_HANDLER(auth_claim_number)
 {
 	struct verify_row *row = get_verification_row(m, req->tag);
@@ -137,15 +166,17 @@ OP_HANDLER(auth_claim_number)
 	if (!number || number->account != account) {
 		/* This is the verification's first claim, or the number was released since. */
 		if (!number) {
-			number = row_put(m->store, T_PHONE_NUMBER, req->tag, 16, sizeof *number);
-			number->account = req->account;
-			number->mask = get_u64(req->mask);
-			if (!req->undiscoverable)
-				add_to_directory(m, req->tag, number);
+			const struct number_row first = { .account = req->account,
+							  .generation =
+								  released_generation(m, req->tag),
+							  .mask = get_u64(req->mask) };
+
+			assign_number(m, req->tag, first, req->undiscoverable);
 			number = row_get(m->store, T_PHONE_NUMBER, req->tag, 16, NULL);
 		}
 		account = number->account;
-		generation = number->generation + 1;
+		generation = account_next_version(m, number->generation);
+		number = row_get(m->store, T_PHONE_NUMBER, req->tag, 16, NULL);
 		number->generation = generation;
 		row_dirty(m->store, number);
 		row = get_verification_row(m, req->tag);
@@ -161,11 +192,35 @@ OP_HANDLER(auth_claim_number)
 
 OP_HANDLER(auth_release_number)
 {
-	struct number_row *number = row_get(m->store, T_PHONE_NUMBER, req->tag, 16, NULL);
+	struct number_row released = { .generation = released_generation(m, req->tag) };
+	const struct number_row *number = row_get(m->store, T_PHONE_NUMBER, req->tag, 16, NULL);
+	uint8_t key[16];
 
-	if (number && number->account == req->account) {
-		row_del(m->store, T_PHONE_NUMBER, req->tag, 16);
-		auth_directory_remove(m, req->tag);
+	if (!number || number->account != req->account)
+		return ST_OK;
+	released.generation = max_u64(released.generation, number->generation);
+	released_key(key, req->tag);
+	row_set(m->store, T_PHONE_NUMBER, key, 16, &released, sizeof released);
+	row_del(m->store, T_PHONE_NUMBER, req->tag, 16);
+	auth_directory_remove(m, req->tag);
+	return ST_OK;
+}
+
+OP_HANDLER(auth_replay_number)
+{
+	const struct auth_registration *r = &req->registration;
+	struct number_row *number = row_get(m->store, T_PHONE_NUMBER, r->tag, 16, NULL);
+	const struct number_row replayed = { .account = r->account,
+					     .generation = r->generation,
+					     .mask = get_u64(r->mask) };
+
+	if (number && number->account == r->account) {
+		number->generation = max_u64(number->generation, r->generation);
+		row_dirty(m->store, number);
+	} else if (number && number->generation >= r->generation) {
+		return ST_SUPERSEDED;
+	} else {
+		assign_number(m, r->tag, replayed, req->undiscoverable);
 	}
 	return ST_OK;
 }
@@ -176,8 +231,11 @@ OP_HANDLER(auth_set_discoverable)
 
 	if (!number || number->account != req->account)
 		return ST_NOT_FOUND;
-	if (req->settings_version < number->settings_version)
+	if (req->cluster_epoch == number->cluster_epoch ?
+		    req->settings_version < number->settings_version :
+		    req->cluster_epoch < number->cluster_epoch)
 		return ST_OK;
+	number->cluster_epoch = req->cluster_epoch;
 	number->settings_version = req->settings_version;
 	row_dirty(m->store, number);
 	if (req->discoverable)

@@ -233,6 +233,11 @@ OP_HANDLER(chat_copy)
 		delivery.leaves = get_u64(req->members.data + at) & CHAT_LEAVES;
 		if (!fanin_accept(&fanin, delivery.account))
 			continue;
+		/* A restore has lost the member's account, whose device will return it. */
+		if (!account_get_row(m, delivery.account) && fsm_last_restore(m).epoch) {
+			account_create(m, delivery.account);
+			contact_ensure_row(m, delivery.account);
+		}
 		rv = append_copy(m, req, &delivery, ctx->nonce, ctx->err);
 		if (!rv && delivery.change)
 			report_missed_list(m, &change, delivery.account);

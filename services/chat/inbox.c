@@ -67,8 +67,10 @@ static int admit_device(struct node *node, struct fsm *fsm, struct subscriber *s
 	rv = fsm_query(fsm, encoded.data, encoded.len, start, data, &e);
 	buf_release(&encoded);
 	account = account_get_decode(rv, start);
-	if (rv || account.status < 0 || account.status == ST_DEVICE_LOST)
+	if (rv || account.status < 0)
 		return rv == ERR_AGAIN ? rv : ERR_UNAVAILABLE;
+	if (account.status == ST_DEVICE_LOST)
+		return ERR_NO_SESSION;
 	if (account.status)
 		return account.status == ST_NOT_FOUND && !account.n_devices ? ERR_NOT_FOUND :
 									      ERR_PERM;

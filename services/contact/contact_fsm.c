@@ -189,15 +189,19 @@ OP_HANDLER(contact_set)
 
 OP_HANDLER(contact_set_settings)
 {
+	uint64_t first = account_next_version(m, 0); /* since the latest restore */
 	struct contacts_row *row = get_contacts_row(m, req->caller.account);
+	uint64_t version = row ? row->settings_version : 0;
 
-	res->version = row ? row->settings_version : 0;
-	if (row && row->settings == req->settings)
+	res->version = version;
+	if (row && row->settings == req->settings && version >= (req->lost ? req->lost : first))
 		return ST_OK;
-	if (!contact_version_matches(req->expect, res->version, row != NULL))
+	if (req->lost ? req->lost <= version || req->lost >= first :
+			!contact_version_matches(req->expect, version, row != NULL))
 		return ST_IF_MATCH;
-	row = contact_ensure_row(m, req->caller.account);
-	res->version = row->settings_version + 1;
+	version = contact_ensure_row(m, req->caller.account)->settings_version;
+	res->version = req->lost ? req->lost : account_next_version(m, version);
+	row = get_contacts_row(m, req->caller.account);
 	row->settings = req->settings;
 	row->settings_version = res->version;
 	fsm_raise(m, EVENT_PRESENCE, req->caller.account);

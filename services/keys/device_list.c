@@ -44,9 +44,13 @@ static bool all_devices_removed(struct fsm *m, const struct devlist *l)
 }
 
 /* No earlier list vouches for this identity. Without this check, a token stolen between
- * registration and the first list could publish the thief's keys for the account. */
-static int check_new_identity(struct fsm *m, const struct devlist *l)
+ * registration and the first list could publish the thief's keys for the account. After a restore,
+ * the registered device also replays the lists of the identities before it, whose devices are gone.
+ * Those have lower numbers than `replayer`, which is otherwise 0. */
+static int check_new_identity(struct fsm *m, const struct devlist *l, uint32_t replayer)
 {
+	if (l->devices[l->n - 1].device < replayer && all_devices_removed(m, l))
+		return ST_OK;
 	return auth_endorses_list(m, l) ? ST_OK : ST_IDENTITY;
 }
 
@@ -80,7 +84,7 @@ static bool replace_identity(struct fsm *m, const struct devlist *old, const str
 	return true;
 }
 
-static int check_list_succession(struct fsm *m, const struct devlist *l)
+static int check_list_succession(struct fsm *m, const struct devlist *l, uint32_t replayer)
 {
 	uint32_t len, epoch = device_list_epoch(m, l->account);
 	const uint8_t *row = epoch ? device_list_row(m, l->account, epoch, &len) : NULL;
@@ -88,7 +92,7 @@ static int check_list_succession(struct fsm *m, const struct devlist *l)
 	struct err e;
 
 	if (!row)
-		return l->epoch == 1 ? check_new_identity(m, l) : ST_LIST_EPOCH;
+		return l->epoch == 1 ? check_new_identity(m, l, replayer) : ST_LIST_EPOCH;
 	if (devlist_decode(&old, row, len, &e))
 		return ST_LIST_EPOCH; /* the stored list is corrupt */
 	switch (devlist_compare(&old, l)) {
@@ -98,7 +102,8 @@ static int check_list_succession(struct fsm *m, const struct devlist *l)
 	case DEVLIST_ROTATED:
 		return ST_OK;
 	case DEVLIST_REPLACED:
-		return all_devices_removed(m, &old) ? check_new_identity(m, l) : ST_IDENTITY;
+		return all_devices_removed(m, &old) ? check_new_identity(m, l, replayer) :
+						      ST_IDENTITY;
 	case DEVLIST_REUSED:
 		return ST_IDENTITY;
 	case DEVLIST_FOREIGN:
@@ -240,7 +245,8 @@ OP_HANDLER(keys_store_list)
 		return ST_BAD_REQUEST;
 	if (!device_is_active(m, req->account, req->device))
 		return account_inactive_status(m, req->account, req->device);
-	st = check_list_succession(m, &l);
+	st = check_list_succession(m, &l,
+				   req->replay && fsm_last_restore(m).epoch ? req->device : 0);
 	res->epoch = st == ST_OK ? l.epoch : device_list_epoch(m, req->account);
 	if (st == ST_EXISTS) /* a retry after a lost response */
 		return ST_OK;

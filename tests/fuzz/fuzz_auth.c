@@ -138,7 +138,8 @@ static struct cmd next_command(struct cursor *in)
 	case 4:
 		return OP_CMD(auth_release_number, { tag }, n);
 	case 5:
-		return OP_CMD(auth_register, account, { tag }, n, { x }, { y }, { x }, { y }, 1);
+		return OP_CMD(auth_register, account, { tag }, n, { x }, { y }, { x }, { y }, 1,
+			      { 0 });
 	case 6:
 		return OP_CMD(auth_set_lock, caller, { id }, { y }, m - 1);
 	case 7:
@@ -152,11 +153,11 @@ static struct cmd next_command(struct cursor *in)
 	case 11:
 		return OP_CMD(auth_relay_link, { id }, n, (uint8_t)(m % AUTH_LINK_STEPS), text);
 	case 12:
-		return OP_CMD(auth_change_number, caller, { tag }, m);
+		return OP_CMD(auth_change_number, caller, { tag }, m, { 0 });
 	case 13:
 		return OP_CMD(auth_charge_lookups, caller, m);
 	case 14:
-		return OP_CMD(auth_set_discoverable, { tag }, n, m > 1, y);
+		return OP_CMD(auth_set_discoverable, { tag }, n, m > 1, y, 1);
 	}
 	if (fields & 1)
 		return OP_CMD(account_erase, account);

@@ -40,7 +40,7 @@ static void apply_command(struct model *m, struct cursor *in)
 			m->flags[peer] = flags;
 		break;
 	case 2:
-		if (!RUN(contact_set_settings, bob, flags, expect).status) {
+		if (!RUN(contact_set_settings, bob, flags, expect, 0).status) {
 			m->settings = flags;
 			m->filtering = true;
 		}

@@ -235,7 +235,7 @@ static enum token_status verify(void *arg, const char *token, size_t len, uint64
 		*reason = "not a simulator token";
 		return TOKEN_INVALID;
 	}
-	*claims = (struct token_claims){ account, device, epoch, now_s, now_s + 86400 };
+	*claims = (struct token_claims){ account, device, epoch, now_s, now_s + 86400, false };
 	return TOKEN_OK;
 }
 

@@ -145,13 +145,13 @@ void admin_account(struct admin_req *r)
 
 /* ---- Tokens ------------------------------------------------------------------------------ */
 
-static void respond_with_token(struct admin_req *r, uint32_t epoch)
+static void respond_with_token(struct admin_req *r, uint32_t epoch, bool sole)
 {
 	const json_t *ttl = json_object_get(r->in, "ttl");
 	uint64_t seconds = ttl ? (uint64_t)json_integer_value(ttl) : TOKEN_TTL_S;
-	struct token_claims c = { .account = r->account,
-				  .device = request_of(r)->device,
-				  .epoch = epoch };
+	struct token_claims c = {
+		.account = r->account, .device = request_of(r)->device, .epoch = epoch, .sole = sole
+	};
 	struct buf b = BUF_INIT;
 
 	c.issued_s = clock_wall_ms(r->env->clock) / 1000;
@@ -167,7 +167,7 @@ static void on_device_epoch(void *arg, const struct account_get_response *res)
 	struct admin_req *r = arg;
 
 	if (!admin_failed(r, res->status))
-		respond_with_token(r, res->epoch);
+		respond_with_token(r, res->epoch, res->n_devices == 1);
 }
 
 void admin_token(struct admin_req *r)
@@ -181,5 +181,5 @@ void admin_token(struct admin_req *r)
 	if (!json_object_get(r->in, "epoch"))
 		query_account(r, on_device_epoch);
 	else if (admin_require_uint(r, "epoch", 0, UINT32_MAX, &n))
-		respond_with_token(r, (uint32_t)n);
+		respond_with_token(r, (uint32_t)n, false);
 }

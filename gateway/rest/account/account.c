@@ -59,12 +59,19 @@ static bool require_primary_device(struct http_req *r, const struct auth_get_acc
 	return !rest_failed(r, res->linked ? ST_FORBIDDEN : res->status);
 }
 
+static void reply_with_seal(struct http_req *r, const struct auth_registration *registration)
+{
+	http_begin_json(r);
+	rest_put_seal(r, registration);
+	http_reply_json(r, 200);
+}
+
 /* ---- registration lock ------------------------------------------------------------------- */
 
 static void on_lock_set(void *r, const struct auth_set_lock_response *res)
 {
 	if (!rest_signed_failed(r, res->status))
-		http_reply(r, 204, NULL);
+		reply_with_seal(r, &res->registration);
 }
 
 static void put_lock(struct http_req *r)
@@ -87,33 +94,41 @@ static void put_lock(struct http_req *r)
 struct number_change {
 	uint8_t old_tag[16]; /* see verification_token.tag; zeros if the account had no number */
 	struct verification_token token;
+	struct auth_registration registration;
 };
 
 /* If this step is lost, the next registration of the number notices the stale claim and releases
- * it. */
-static void release_old_number(struct http_req *r, const uint8_t tag[16])
+ * it. Returns false if the account had no number. */
+static bool release_old_number(struct http_req *r, const uint8_t tag[16],
+			       void (*cb)(void *, const struct auth_release_number_response *))
 {
 	static const uint8_t none[16];
 	struct auth_release_number_request req = { .account = r->claims.account };
 
+	if (memcmp(tag, none, 16) == 0)
+		return false;
 	memcpy(req.tag, tag, 16);
-	if (memcmp(req.tag, none, 16) == 0)
-		http_reply(r, 204, NULL);
-	else
-		rest_call(r, auth_release_number(&req, NULL));
+	rest_call(r, auth_release_number(&req, cb));
+	return true;
+}
+
+static void on_old_number_released(void *r, const struct auth_release_number_response *res)
+{
+	if (!rest_failed(r, res->status))
+		reply_with_seal(r, &HTTP_STATE(r, number_change)->registration);
 }
 
 static void on_number_changed(void *arg, const struct auth_change_number_response *res)
 {
 	struct http_req *r = arg;
-	const struct number_change *change = HTTP_STATE(r, number_change);
+	struct number_change *change = HTTP_STATE(r, number_change);
 
-	if (res->status)
-		http_problem_status(r, res->status);
-	else if (memcmp(change->old_tag, change->token.tag, 16) == 0)
-		http_reply(r, 204, NULL);
-	else
-		release_old_number(r, change->old_tag);
+	if (rest_failed(r, res->status))
+		return;
+	change->registration = res->registration;
+	if (memcmp(change->old_tag, change->token.tag, 16) == 0 ||
+	    !release_old_number(r, change->old_tag, on_old_number_released))
+		reply_with_seal(r, &change->registration);
 }
 
 static void on_number_claimed(void *arg, const struct auth_claim_number_response *res)
@@ -129,6 +144,7 @@ static void on_number_claimed(void *arg, const struct auth_claim_number_response
 		return;
 	}
 	memcpy(req.tag, change->token.tag, 16);
+	memcpy(req.mask, change->token.mask, 8);
 	rest_call(r, auth_change_number(&req, on_number_changed));
 }
 
@@ -188,8 +204,8 @@ static void on_erased(void *arg, const struct account_erase_response *res)
 
 	if (res->status && res->status != ST_EXISTS)
 		http_problem_status(r, res->status);
-	else
-		release_old_number(r, HTTP_STATE(r, erasure)->number_tag);
+	else if (!release_old_number(r, HTTP_STATE(r, erasure)->number_tag, NULL))
+		http_reply(r, 204, NULL);
 }
 
 static void on_account_for_erase(void *arg, const struct auth_get_account_response *res)

@@ -345,6 +345,7 @@ static void on_registered(void *arg, const struct auth_register_response *res)
 		json_put_id(&r->json, "account", s->req.account);
 		json_put_u64(&r->json, "device", res->device);
 		rest_put_token(r, s->req.account, res->device, res->epoch);
+		rest_put_seal(r, &res->registration);
 		http_reply_json(r, 201);
 	}
 }
@@ -392,6 +393,7 @@ static void post_account(struct http_req *r)
 	    rest_get_fixed(r, o, "refresh", s->req.refresh_hash, 32) &&
 	    (!json_object_get(o, "lock") || rest_get_fixed(r, o, "lock", lock, 32))) {
 		memcpy(s->req.tag, s->token.tag, 16);
+		memcpy(s->req.mask, s->token.mask, 8);
 		if (json_object_get(o, "lock"))
 			sha256(lock, 32, s->req.pin_hash);
 		if (!sign_public_key_valid(s->req.identity) ||

@@ -118,7 +118,8 @@ static void on_contacts_loaded(void *arg, const struct contact_get_all_response 
 		return;
 	if (reply_if_unchanged(r, res->version))
 		return;
-	json_begin_array(http_begin_json(r), "contacts");
+	json_put_u64(http_begin_json(r), "epoch", rest_cluster_epoch(r));
+	json_begin_array(&r->json, "contacts");
 	for (offset = 0; offset < res->contacts.len; offset += CONTACT_SIZE) {
 		uint32_t flags = get_u32(res->contacts.data + offset + 8);
 
@@ -288,14 +289,19 @@ static void put_settings(struct http_req *r)
 	static const struct rate_limit limit = { "settings", 50, 600000 };
 	struct auto_accept *auto_accept = r->context;
 	struct contact_set_settings_request req = { .caller = rest_caller(r) };
-	bool receipts = true, presence = true, requests = true, discovery = true;
+	bool receipts = true, presence = true, requests = true, discovery = true, invalid = false;
 	json_t *o = rest_parse_body(r);
 
 	if (!o)
 		return;
-	if (parse_flag(r, o, "receipts", &receipts) && parse_flag(r, o, "presence", &presence) &&
-	    parse_flag(r, o, "requests", &requests) && parse_flag(r, o, "discovery", &discovery) &&
-	    parse_precondition(r, &req.expect) && rest_limit_device(r, &limit)) {
+	http_query_u64(r, "replay", U53_MAX, &req.lost, &invalid);
+	if (invalid) {
+		rest_bad_request(r, "replay must be a version of the settings");
+	} else if (parse_flag(r, o, "receipts", &receipts) &&
+		   parse_flag(r, o, "presence", &presence) &&
+		   parse_flag(r, o, "requests", &requests) &&
+		   parse_flag(r, o, "discovery", &discovery) &&
+		   parse_precondition(r, &req.expect) && rest_limit_device(r, &limit)) {
 		req.settings = (receipts ? 0u : SETTING_NO_RECEIPTS) |
 			       (presence ? 0u : SETTING_HIDE_PRESENCE) |
 			       (requests ? 0u : SETTING_OPEN) |

@@ -188,7 +188,9 @@ static void on_number_loaded(void *arg, const struct auth_get_account_response *
 	struct auth_set_discoverable_request req = {
 		.account = r->claims.account,
 		.discoverable = HTTP_STATE(r, visibility_change)->discoverable,
-		.settings_version = HTTP_STATE(r, visibility_change)->settings_version
+		.settings_version = HTTP_STATE(r, visibility_change)->settings_version,
+		/* A recovery can take the account's shard back to a lower version. */
+		.cluster_epoch = rest_cluster_epoch(r),
 	};
 
 	if (rest_failed(r, res->status))
@@ -205,9 +207,7 @@ void rest_update_discovery(struct http_req *r, bool discoverable, uint64_t setti
 	struct auth_get_account_request req = { rest_caller(r) };
 
 	HTTP_STATE(r, visibility_change)->discoverable = discoverable;
-	/* A recovery can take the account's shard back to a lower version. */
-	HTTP_STATE(r, visibility_change)->settings_version = (uint64_t)rest_cluster_epoch(r) << 32 |
-							     settings_version;
+	HTTP_STATE(r, visibility_change)->settings_version = settings_version;
 	rest_call(r, auth_get_account(&req, on_number_loaded));
 }
 

@@ -422,7 +422,7 @@ def test_registration_lock(node, new_phone):
     phone = new_phone().register(address)
     salt, lock = os.urandom(16), os.urandom(32)
     path = "/v1/accounts/me/lock"
-    assert phone.signed(address, "PUT", path, {"salt": b64(salt), "lock": b64(lock)}).status == 204
+    assert phone.signed(address, "PUT", path, {"salt": b64(salt), "lock": b64(lock)}).status == 200
     thief = Phone(phone.number, phone.codes)
     thief.verify(address)
     for extra in ({}, {"lock": b64(os.urandom(32))}, {"lock": b64(salt * 2)}):
@@ -432,7 +432,7 @@ def test_registration_lock(node, new_phone):
     assert phone.refresh(address).status == 200
     assert thief.create_account(address, lock=b64(lock)).status == 201
     assert phone.signed(address, "PUT", path, {}).problem == "device-removed"
-    assert thief.signed(address, "PUT", path, {}).status == 204
+    assert thief.signed(address, "PUT", path, {}).status == 200
 
 
 def test_device_linking(node, new_phone):
@@ -483,7 +483,7 @@ def test_number_change(node, new_phone):
     assert move(duplicate.verification).problem == "exists"
     new.verify(address)
     for _ in range(2):
-        assert move(new.verification).status == 204
+        assert move(new.verification).status == 200
     assert call(address, "GET", "/v1/account", token=phone.token).status == 200
     # The old number is free again, and the new one resolves to the account.
     assert Phone(phone.number, phone.codes).register(address).account != phone.account

@@ -64,7 +64,7 @@ def test_lookup_finds_registered_numbers_unless_opted_out(node, alice):
     # The opt-out survives a number change and a re-registration.
     other = Phone("+46 70 123 05 00", codes)
     other.verify(address)
-    assert registered[0].change_number(address, other.verification).status == 204
+    assert registered[0].change_number(address, other.verification).status == 200
     reregistered = Phone(other.number, codes).register(address)
     assert reregistered.account == registered[0].account
     assert lookup(alice, numbers[70], "+46701230500") == {numbers[70]: registered[70].account}

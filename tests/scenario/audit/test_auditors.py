@@ -226,13 +226,13 @@ def use_every_secret(node):
 
     assert anna.refresh(address).status == 200
     assert anna.signed(address, "PUT", "/v1/accounts/me/lock", {
-        "salt": b64(secrets["lock salt"]), "lock": b64(secrets["lock"])}).status == 204
+        "salt": b64(secrets["lock salt"]), "lock": b64(secrets["lock"])}).status == 200
     link = secrets["link request"] = tablet.request_link(address)
     assert call(address, "PUT", f"/v1/devices/link/{link}/offer",
                 {"message": b64(secrets["link offer"])}, anna.token).status == 204
     assert anna.signed(address, "PUT", f"/v1/devices/link/{link}").status == 200
     new_number.verify(address)
-    assert anna.change_number(address, new_number.verification).status == 204
+    assert anna.change_number(address, new_number.verification).status == 200
     successor = Phone(bert.number, codes).register(address)
     node.admin("account-erase", account=operator_made)
 

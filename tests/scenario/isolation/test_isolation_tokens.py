@@ -98,15 +98,15 @@ def test_a_signature_covers_the_whole_request(node, owner):
     for malformed in "!", challenge, "A" * 2000:
         assert clear_pin(node, owner, malformed).status == 400
     # The failed attempts did not use up the owner's challenge.
-    assert clear_pin(node, owner, signer.header(*request)).status == 204
+    assert clear_pin(node, owner, signer.header(*request)).status == 200
 
 
 def test_a_signature_is_accepted_once(node, owner):
     signature = owner.signer().header(challenge_for(node, owner), "PUT", LOCK_PATH, {})
     with ThreadPoolExecutor(8) as pool:
         statuses = pool.map(lambda _: clear_pin(node, owner, signature).status, range(8))
-    assert sorted(statuses) == [204] + [403] * 7
-    assert owner.signed(node.address, "PUT", LOCK_PATH, LOCK).status == 204
+    assert sorted(statuses) == [200] + [403] * 7
+    assert owner.signed(node.address, "PUT", LOCK_PATH, LOCK).status == 200
     assert clear_pin(node, owner, signature).problem == "signature-required"
     thief = Phone(owner.number, owner.codes)
     thief.verify(node.address)
@@ -115,7 +115,7 @@ def test_a_signature_is_accepted_once(node, owner):
 
 def test_an_unused_challenge_expires(node, owner):
     counter, issued_ms = struct.unpack("<QQ", unb64(challenge_for(node, owner)))
-    for age_ms, status in (121_000, 403), (-3_600_000, 403), (1000, 204):
+    for age_ms, status in (121_000, 403), (-3_600_000, 403), (1000, 200):
         challenge = b64(struct.pack("<QQ", counter, issued_ms - age_ms))
         signature = owner.signer().header(challenge, "PUT", LOCK_PATH, {})
         assert clear_pin(node, owner, signature).status == status

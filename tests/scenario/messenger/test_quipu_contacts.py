@@ -250,7 +250,7 @@ def test_registering_a_locked_number_requires_the_pin(work_dir):
         code = code_reader(node)
         phone = Phone("+4915112345678", code).register(node.address)
         assert phone.signed(node.address, "PUT", "/v1/accounts/me/lock",
-                            {"salt": b64(SALT), "lock": b64(LOCK)}).status == 204
+                            {"salt": b64(SALT), "lock": b64(LOCK)}).status == 200
 
         def quipu(home, *args):
             if "register" in args:

@@ -124,6 +124,7 @@ class ExampleValues:
         elif (method, path) == ("POST", "/v1/accounts"):
             self.phone.account, self.phone.device = response["account"], response["device"]
             self.phone.token = response["token"]
+            self.live["registration_seal"] = response["seal"]
             self.signers[self.phone.token] = self.phone.signer()
         elif (method, path) == ("POST", "/v1/devices/link"):
             self.live["link"] = response["id"]

@@ -92,7 +92,7 @@ class Phone:
         response = call(address, "POST", "/v1/accounts", self.registration_body(**extra))
         if response.status == 201:
             self.account, self.device = response["account"], response["device"]
-            self.token = response["token"]
+            self.token, self.seal = response["token"], response["seal"]
         return response
 
     def register(self, address, **extra):

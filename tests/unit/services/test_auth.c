@@ -468,7 +468,8 @@ static void test_number_change_detaches_the_old_number(void **state)
 
 	(void)state;
 	assert_int_equal(register_account(ALICE, 10, 7).status, ST_OK);
-	assert_int_equal(RUN(auth_change_number, { ALICE, 1, 1 }, REPEAT(16, 2), 1).status, ST_OK);
+	assert_int_equal(RUN(auth_change_number, { ALICE, 1, 1 }, REPEAT(16, 2), 1, { 0 }).status,
+			 ST_OK);
 	/* The new owner of the old number does not get the account. */
 	assert_int_equal(RUN_REQUEST(auth_register, &old).status, ST_GONE);
 	assert_int_equal(query_account(ALICE, 1).status, ST_OK);

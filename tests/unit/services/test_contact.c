@@ -43,7 +43,7 @@ static void test_non_contact_messages_are_marked_as_requests(void **state)
 {
 	(void)state;
 	add_users();
-	assert_int_equal(RUN(contact_set_settings, bob, 0, 0).status, ST_OK);
+	assert_int_equal(RUN(contact_set_settings, bob, 0, 0, 0).status, ST_OK);
 	assert_send(1, 1, 1, REQUEST);
 	assert_send(2, 2, 2, REQUEST);
 	assert_send(3, 4, 3, REQUEST);
@@ -53,7 +53,7 @@ static void test_non_contact_messages_are_marked_as_requests(void **state)
 	assert_send(5, 1, 5, 0);
 	assert_int_equal(set_contact(ALICE, 0).status, ST_OK);
 	assert_send(6, 1, 6, REQUEST);
-	assert_int_equal(RUN(contact_set_settings, bob, SETTING_OPEN, 0).status, ST_OK);
+	assert_int_equal(RUN(contact_set_settings, bob, SETTING_OPEN, 0, 0).status, ST_OK);
 	assert_send(7, 1, 7, 0);
 }
 
@@ -81,7 +81,7 @@ static void test_blocked_sender_is_acked_but_not_delivered(void **state)
 	assert_int_equal(apply_one(send_seq(4)).send.n, 0);
 	assert_int_equal(set_contact(ALICE, CONTACT_ACCEPTED).status, ST_OK);
 	assert_send(5, 1, 2, 0); /* inbox numbers remain consecutive */
-	assert_int_equal(RUN(contact_set_settings, bob, SETTING_NO_RECEIPTS, 0).status, ST_OK);
+	assert_int_equal(RUN(contact_set_settings, bob, SETTING_NO_RECEIPTS, 0, 0).status, ST_OK);
 	assert_send(6, 2, 0, 0);
 	assert_send(7, 1, 3, 0);
 }
@@ -146,15 +146,15 @@ static void test_outdated_version_is_rejected(void **state)
 	add_users();
 	assert_int_equal(RUN(contact_get_settings, bob).version, 0);
 	assert_int_equal(RUN(contact_get_settings, bob).settings, SETTING_OPEN);
-	r = RUN(contact_set_settings, bob, SETTING_HIDE_PRESENCE, 1);
+	r = RUN(contact_set_settings, bob, SETTING_HIDE_PRESENCE, 1, 0);
 	assert_int_equal(r.status, ST_OK);
 	assert_int_equal(r.version, 2);
-	assert_int_equal(RUN(contact_set_settings, bob, SETTING_HIDE_PRESENCE, 1).status,
+	assert_int_equal(RUN(contact_set_settings, bob, SETTING_HIDE_PRESENCE, 1, 0).status,
 			 ST_OK); /* a retry succeeds */
-	r = RUN(contact_set_settings, bob, 0, 1);
+	r = RUN(contact_set_settings, bob, 0, 1, 0);
 	assert_int_equal(r.status, ST_IF_MATCH);
 	assert_int_equal(r.version, 2);
-	assert_int_equal(RUN(contact_set_settings, bob, 0, 3).version, 3);
+	assert_int_equal(RUN(contact_set_settings, bob, 0, 3, 0).version, 3);
 	set = RUN(contact_set, bob, .other = ALICE, .expect = 9, .flags = CONTACT_BLOCKED);
 	assert_int_equal(set.status, ST_IF_MATCH);
 	set = RUN(contact_set, bob, .other = ALICE, .expect = set.version + 1,
@@ -193,7 +193,7 @@ static void test_last_seen_is_recorded_unless_hidden(void **state)
 	assert_int_equal(contact_lookup(&fx->m, BOB, ALICE, &settings, &seen), CONTACT_ACCEPTED);
 	assert_int_equal(seen, 77000);
 	assert_int_equal(settings, 0);
-	assert_int_equal(RUN(contact_set_settings, bob, SETTING_HIDE_PRESENCE, 0).status, ST_OK);
+	assert_int_equal(RUN(contact_set_settings, bob, SETTING_HIDE_PRESENCE, 0, 0).status, ST_OK);
 	assert_int_equal(RUN(contact_mark_seen, bob).status, ST_OK);
 	assert_int_equal(contact_lookup(&fx->m, BOB, CAROL, &settings, &seen), 0);
 	assert_int_equal(seen, 0);

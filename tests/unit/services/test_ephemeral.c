@@ -112,7 +112,7 @@ static void propose_until_ok(struct cmd c)
 
 static void set_settings(uint64_t account, uint32_t settings)
 {
-	propose_until_ok(OP_CMD(contact_set_settings, { account, 1, 1 }, settings, 0));
+	propose_until_ok(OP_CMD(contact_set_settings, { account, 1, 1 }, settings, 0, 0));
 }
 
 static void set_contact(uint64_t account, uint64_t other, uint32_t flags)

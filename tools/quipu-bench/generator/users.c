@@ -190,8 +190,9 @@ static int issue_tokens(const struct options *o, struct user *u, size_t n, struc
 	if (rv)
 		return rv;
 	for (i = 0; i < n; i++) {
-		struct token_claims c = { u[i].account, u[i].device, u[i].epoch, now,
-					  now + TOKEN_TTL_BENCH_S };
+		struct token_claims c = {
+			u[i].account, u[i].device, u[i].epoch, now, now + TOKEN_TTL_BENCH_S, false
+		};
 		size_t len;
 
 		buf_clear(&b);
