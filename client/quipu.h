@@ -851,10 +851,11 @@ int quipu_restore(struct quipu *q, const char *path, const char *passphrase, uin
 enum quipu_event_type {
 	QUIPU_EVENT_STATE, /* `state` changed; `error` as from quipu_state() */
 	/* `message` is new: received, sent by any process or device of this account, or a control
-	 * message. Transferred and restored history causes no such events. */
+	 * message. Transferred and restored history causes no such events. An undecryptable
+	 * message causes another one, with the same ID and `resent`, when it becomes readable. */
 	QUIPU_EVENT_MESSAGE,
 	QUIPU_EVENT_SETTLED, /* `message`, queued on this device, is now sent or rejected */
-	/* `message` was edited, deleted, resent or reacted to, or has a new receipt. */
+	/* `message` was edited, deleted or reacted to, or has a new receipt. */
 	QUIPU_EVENT_UPDATED,
 	QUIPU_EVENT_EXPIRED,  /* messages of conversation `id` expired or were deleted locally */
 	QUIPU_EVENT_PROFILE,  /* account `id` was verified, or its profile or group `id` changed */
@@ -862,9 +863,9 @@ enum quipu_event_type {
 	QUIPU_EVENT_TYPING,   /* account `id` is typing in `conversation`, until `time_ms` */
 	/* The user should know about account or group `id`. `error` has the text, and one of the
 	 * names "identity-changed", "devices-changed", "alarm", "group-conflict", "number-changed",
-	 * "server-restored", "not-linked", "unreadable" and "approval". Every open process receives
-	 * "identity-changed", "alarm", "group-conflict", "number-changed" and "server-restored". If
-	 * none has an event callback, they wait for the next one that does. */
+	 * "server-restored", "keys-withdrawn", "not-linked", "unreadable" and "approval". Every
+	 * open process receives all of them except "devices-changed" and the last three. If none
+	 * has an event callback, they wait for the next one that does. */
 	QUIPU_EVENT_SECURITY,
 	/* Background work failed with `error`. It is retried unless the name is "upload-failed". */
 	QUIPU_EVENT_WARNING, /* `id` is the message whose file could not be forwarded, or 0 */

@@ -17,6 +17,8 @@ struct account {
 	struct {
 		bool checked;	   /* this process has inspected the cache */
 		bool wanted;	   /* the cache is empty or old */
+		bool lost;	   /* a restore may have lost the cached settings */
+		bool repairing;	   /* an operation is comparing them with the server's */
 		uint64_t retry_us; /* no background request starts before this time */
 	} settings;
 	struct {
@@ -95,6 +97,8 @@ uint64_t monitor_deadline_us(struct quipu *q);
 
 /* settings.c */
 void settings_poll(struct quipu *q);
+uint64_t settings_deadline_us(struct quipu *q);
+void settings_on_restore(struct quipu *q);
 /* Returns true if the privacy settings are known to allow sharing presence. If they are unknown
  * or old, the holder fetches them in the background. */
 bool account_shares_presence(struct quipu *q);

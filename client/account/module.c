@@ -33,7 +33,7 @@ static uint64_t deadline_us(struct quipu *q)
 		return monitor_deadline_us(q);
 	return min_u64(
 		min_u64(q->account_module->snapshot.check_us, q->account_module->devices.check_us),
-		monitor_deadline_us(q));
+		min_u64(monitor_deadline_us(q), settings_deadline_us(q)));
 }
 
 static void on_new_device(struct quipu *q, const struct runtime_new_device *d)
@@ -43,8 +43,10 @@ static void on_new_device(struct quipu *q, const struct runtime_new_device *d)
 
 static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 {
-	if (ev->type == SESSIONS_EV_RESTORED)
-		monitor_on_new_log(q);
+	if (ev->type != SESSIONS_EV_RESTORED)
+		return;
+	monitor_on_new_log(q);
+	settings_on_restore(q);
 }
 
 /* Other users cannot write to this device until its keys are published. */
@@ -54,6 +56,7 @@ static bool is_busy(struct quipu *q)
 	unsigned status;
 
 	return q->account_module->snapshot.running || q->account_module->monitor.running ||
+	       runtime_is_replaying(q) || q->account_module->settings.repairing ||
 	       monitor_deadline_us(q) <= clock_us(q->clock) || q->account_module->devices.running ||
 	       (m && !sessions_published(m) && !sessions_unlisted(m) &&
 		!sessions_publish_failures(m, &status));

@@ -11,11 +11,15 @@
  * The server could log a false holder just before a registration, and show a contact the log up to
  * there. The owner cannot notice that, so the contact watches the numbers that it has found, until
  * a newer head must have reached it. Another holder in any further version is reported. So is a
- * number that is hidden at a check, because its real owner may have registered it as hidden. */
+ * number that is hidden at a check, because its real owner may have registered it as hidden.
+ *
+ * A restore discards the end of the log. A watched number must then lead to the same account again
+ * within a day, and the audit looks for the lists that this device has used (used_lists.h). */
 #include "base/codec/big_endian.h"
 #include "base/minmax.h"
 #include "client/account/account.h"
 #include "client/account/key_search.h"
+#include "client/sessions/used_lists.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -42,8 +46,8 @@ struct audit_op {
 	struct buf due;			 /* struct keylog_label[] that remain to be checked */
 	struct keylog_label label;	 /* the one that is being checked */
 	unsigned pages;
-	unsigned restarts;  /* of the monitor, when `state` was loaded */
-	bool reads_history; /* of a found number */
+	unsigned restarts; /* of the monitor, when `state` was loaded */
+	unsigned searches; /* for the history of `label` */
 	bool discoverable;
 	struct devlist previous; /* the list of the last entry in `entries` */
 	char finding[300];	 /* the first forged version, or empty */
@@ -196,6 +200,8 @@ static void audit_version(struct audit_op *op, const struct key_log_answer *a, u
 
 	if (!harmless && (progress->owned || entry.epoch >= progress->baseline))
 		note_forgery(op, &entry, a->lists[i]);
+	if (audits_keys(op))
+		sessions_keep_predecessor(op->base.common.q->sessions, a->lists[i]);
 	op->discoverable = own && !audits_keys(op);
 	if (entry.epoch != progress->versions + 1)
 		return;
@@ -289,6 +295,18 @@ static bool holder_has_changed(struct found_number *found, const struct keylog_r
 	       r->state.versions - found->versions > KEYLOG_RECORDS_MAX;
 }
 
+/* Likewise after a restore, for a proof of the latest version. The owner gets a day to return. */
+static bool holder_is_lost(struct quipu *q, struct found_number *found,
+			   const struct keylog_result *r)
+{
+	if (keymap_is_empty(keylog_last_value(r)))
+		return runtime_steady_ms(q) - found->restored_ms >= AUDIT_INTERVAL_MS;
+	found->restored_ms = 0;
+	found->found_ms = runtime_steady_ms(q);
+	found->versions = r->state.versions;
+	return memcmp(keylog_last_value(r), found->value, SHA256_LEN) != 0;
+}
+
 /* Compares a proof of a number's label with an earlier lookup. Returns the first version that has
  * yet to be compared, or 0 if the number is not watched any more. */
 static uint32_t check_found_number(struct quipu *q, const uint8_t tag[16],
@@ -303,7 +321,7 @@ static uint32_t check_found_number(struct quipu *q, const uint8_t tag[16],
 	buf_release(&b);
 	if (!watched)
 		return 0;
-	changed = holder_has_changed(&found, r);
+	changed = found.restored_ms ? holder_is_lost(q, &found, r) : holder_has_changed(&found, r);
 	if (changed) {
 		runtime_fail(&notice, QUIPU_ERR_VERIFY, "number-changed",
 			     "the phone number with which you found this account has since been "
@@ -311,14 +329,16 @@ static uint32_t check_found_number(struct quipu *q, const uint8_t tag[16],
 			     "numbers");
 		security_store(q, found.account, &notice);
 	}
-	if (found.versions == r->state.versions)
+	if (found.versions == r->state.versions && !found.restored_ms)
 		found.checked_ms = runtime_steady_ms(q);
 	watched = !changed && found.checked_ms < found.found_ms + WATCH_MS;
 	if (watched)
 		store_found(q, &found);
 	else
 		db_value_put(q->db, DB_VALUE_FOUND_NUMBER, get_be64(tag), NULL, 0);
-	return watched ? found.versions + 1 : 0;
+	if (!watched)
+		return 0;
+	return found.restored_ms ? UINT32_MAX : found.versions + 1;
 }
 
 void monitor_on_number_proven(struct quipu *q, const uint8_t tag[16], uint64_t account,
@@ -343,7 +363,7 @@ static void add_if_due(void *arg, uint64_t id, struct bytes value)
 
 	(void)id;
 	if (!found_number_get(&found, value.data, value.len) ||
-	    (!op->out &&
+	    (!op->out && !found.restored_ms &&
 	     runtime_steady_ms(op->base.common.q) + found.found_ms < 2 * found.checked_ms))
 		return;
 	label = keylog_number_label(found.tag);
@@ -368,22 +388,38 @@ static void return_result(struct audit_op *op)
 	*op->out = log;
 }
 
+/* Returns the version from which the label's history must be read, or 0 if the label is checked. */
+static uint32_t next_version(struct audit_op *op, const struct keylog_result *previous)
+{
+	struct quipu *q = op->base.common.q;
+	uint64_t account = keylog_label_account(&op->label);
+	uint32_t next = 0;
+
+	if (account)
+		next = used_lists_first_unproven(q->sessions, account);
+	else if (op->label.kind == KEYLOG_NUMBER)
+		next = check_found_number(q, op->label.id, previous);
+	/* A number gets one more search at most, so its owner cannot prolong the audit. */
+	if (next > previous->state.versions || op->searches++ == (account ? USED_LISTS_MAX : 1))
+		return 0;
+	return next;
+}
+
 static void check_next_label(struct search_op *base, const struct key_log_answer *previous)
 {
 	struct audit_op *op = (struct audit_op *)base;
-	struct quipu *q = base->common.q;
+	uint32_t next;
 
-	if (previous && op->label.kind == KEYLOG_NUMBER) {
-		uint32_t next = check_found_number(q, op->label.id, &previous->proof);
-
-		/* A number gets one more search at most, so its owner cannot prolong the audit. */
-		op->reads_history = !op->reads_history && next &&
-				    next <= previous->proof.state.versions;
-		if (op->reads_history) {
-			search_label(base, op->label, next, check_next_label);
-			return;
-		}
+	if (is_obsolete(op)) {
+		resume_audit(&base->common);
+		return;
 	}
+	next = previous ? next_version(op, &previous->proof) : 0;
+	if (next) {
+		search_label(base, op->label, next, check_next_label);
+		return;
+	}
+	op->searches = 0;
 	op->complete = !op->due.len;
 	if (op->due.len) {
 		op->due.len -= sizeof op->label;
@@ -450,7 +486,7 @@ static void poll_audit(struct runtime_op *common)
 				op->base.action);
 		return;
 	}
-	if (op->started || (op->out && account_awaits_publication(q)) ||
+	if (op->started || runtime_is_replaying(q) || (op->out && account_awaits_publication(q)) ||
 	    (op->out && sessions_unlisted(q->sessions) &&
 	     sessions_lookup_pending(q->sessions, q->account)))
 		return;
@@ -470,6 +506,9 @@ static void poll_audit(struct runtime_op *common)
 	else if (!op->out && !key_log_own_epoch(q->sessions))
 		runtime_op_fail(common, QUIPU_ERR_SERVER, "publish",
 				"%s: the device list is not published", op->base.action);
+	else if (runtime_replay_is_due(q)) /* the number may still have its previous holder */
+		runtime_op_fail(common, QUIPU_ERR_SERVER, "restoring", "%s: %s", op->base.action,
+				quipu_explain("restoring"));
 	else
 		start_label(op, &op->state.keys);
 }
@@ -582,15 +621,35 @@ uint64_t monitor_deadline_us(struct quipu *q)
 	return a->monitor.check_us;
 }
 
-/* A new baseline would excuse whatever the server has logged since the last audit. */
+static void collect_found(void *all, uint64_t id, struct bytes value)
+{
+	struct found_number found;
+
+	(void)id;
+	if (found_number_get(&found, value.data, value.len) && !found.restored_ms)
+		buf_put(all, &found, sizeof found);
+}
+
+/* A new baseline would excuse whatever the server has logged since the last audit, and a new count
+ * of attempts would postpone the warning. */
 void monitor_on_new_log(struct quipu *q)
 {
-	const struct monitor_state state = load_state(q);
+	const struct monitor_state old = load_state(q);
+	struct monitor_state state = old;
+	struct buf all = BUF_INIT;
 
-	restart(q, state.number,
-		(struct monitor_state){ .evaluated = state.evaluated,
-					.keys.baseline = state.keys.baseline,
-					.directory.baseline = state.directory.baseline });
+	state.keys = (struct audit_progress){ .baseline = old.keys.baseline };
+	state.directory = (struct audit_progress){ .baseline = old.directory.baseline };
+	state.audited_ms = 0;
+	restart(q, old.number, state);
+	db_value_each(q->db, DB_VALUE_FOUND_NUMBER, collect_found, &all);
+	for (size_t at = 0; at < all.len; at += sizeof(struct found_number)) {
+		struct found_number *found = (void *)(all.data + at);
+
+		found->restored_ms = max_u64(runtime_steady_ms(q), 1);
+		store_found(q, found);
+	}
+	buf_release(&all);
 }
 
 int quipu_reset_key_log(struct quipu *q, struct quipu_error *error)

@@ -234,12 +234,14 @@ static void install_account(struct register_op *op, const json_t *response)
 	const struct registration *reg = registration_of(common);
 	const char *account = json_string_value(json_object_get(response, "account"));
 	json_int_t device = json_integer_value(json_object_get(response, "device"));
-	struct runtime_new_device d = { .device = (uint32_t)device,
-					.name = op->name,
-					.token = json_string_value(
-						json_object_get(response, "token")),
-					.refresh = reg->refresh,
-					.identity = &reg->identity };
+	struct runtime_new_device d = {
+		.device = (uint32_t)device,
+		.name = op->name,
+		.token = json_string_value(json_object_get(response, "token")),
+		.seal = json_string_value(json_object_get(response, "seal")),
+		.refresh = reg->refresh,
+		.identity = &reg->identity
+	};
 	struct quipu_error error;
 
 	if (!account || !runtime_parse_id(account, &d.account) || quipu_is_group(d.account) ||
@@ -372,6 +374,7 @@ int quipu_register_finish(struct quipu *q, const char *code, const char *pin, co
 
 static void on_lock_changed(struct runtime_op *op, const struct runtime_response *r)
 {
+	runtime_keep_seal(op->q, r->json);
 	if (r->ok)
 		runtime_op_succeed(op);
 	else if (strcmp(r->problem, "forbidden") == 0)

@@ -1,55 +1,109 @@
-/* The privacy settings. The server stores and enforces them. This device caches the presence
- * setting, so that it does not send typing signals that the user has turned off.
- *
- * The cache is the value DB_VALUE_SETTINGS: the setting (u8), then the Unix time in milliseconds
- * (u64) at which the server confirmed it. */
-#include "base/bytes.h"
+/* The privacy settings. The server stores and enforces them. This device caches them, so that it
+ * does not send typing signals that the user has turned off, and can return them after a restore.
+ * Their version decides between the copies of several devices. */
 #include "client/account/account.h"
 #include "client/runtime/if_match.h"
 
-#define CACHE_SIZE 9
+#include <inttypes.h>
+#include <stdio.h>
+
 #define CACHE_LIFETIME_MS 600000
 #define FETCH_INTERVAL_US (60ull * 1000000) /* between background requests */
+
+#define TABLE "client/account/settings.tbl"
+#include "base/codec/schema_declare.inc"
+#define TABLE "client/account/settings.tbl"
+#include "base/codec/schema_define.inc"
 
 struct settings_op {
 	struct runtime_op common;
 	struct quipu_settings settings;
 	struct quipu_settings *out; /* may be NULL */
 	unsigned conflicts;
+	uint64_t replayed; /* the version that it has returned to the server, or 0 */
 };
+
+static void release_op(struct runtime_op *op)
+{
+	op->q->account_module->settings.repairing = false;
+	runtime_wake(op->q);
+}
 
 static const struct runtime_op_type settings_type = {
 	.size = sizeof(struct settings_op),
 	.needs = RUNTIME_ACTIVE,
+	.release = release_op,
 };
 
 static const struct runtime_request get_settings = { .method = "GET", .path = "/v1/settings" };
 
-static bool read_cache(struct quipu *q, bool *presence, uint64_t *time_ms)
+static struct settings_cache read_cache(struct quipu *q)
 {
+	struct settings_cache cache;
 	struct buf b = BUF_INIT;
-	bool found = db_value_get(q->db, DB_VALUE_SETTINGS, 0, &b) == 0 && b.len == CACHE_SIZE;
 
-	*presence = found && b.data[0];
-	*time_ms = found ? get_u64(b.data + 1) : 0;
+	if (db_value_get(q->db, DB_VALUE_SETTINGS, 0, &b) ||
+	    !settings_cache_get(&cache, b.data, b.len))
+		cache = (struct settings_cache){ 0 };
 	buf_release(&b);
-	return found;
+	return cache;
 }
 
-static void finish_op(struct settings_op *op)
+static void write_cache(struct quipu *q, const struct settings_cache *cache)
+{
+	struct buf b = BUF_INIT;
+
+	settings_cache_put(&b, cache);
+	db_value_put(q->db, DB_VALUE_SETTINGS, 0, b.data, b.len);
+	buf_release(&b);
+	q->account_module->settings.lost = cache->lost;
+}
+
+static json_t *encode(const struct quipu_settings *s)
+{
+	return json_pack("{s:b,s:b,s:b,s:b}", "receipts", s->receipts, "presence", s->presence,
+			 "requests", s->requests, "discovery", s->discovery);
+}
+
+static void finish_op(struct settings_op *op, const struct runtime_response *r)
 {
 	struct quipu *q = op->common.q;
-	uint8_t cache[CACHE_SIZE] = { op->settings.presence };
+	const struct quipu_settings *s = &op->settings;
 
-	put_u64(cache + 1, clock_wall_ms(q->clock));
-	db_value_put(q->db, DB_VALUE_SETTINGS, 0, cache, sizeof cache);
+	write_cache(q, &(struct settings_cache){ s->receipts, s->presence, s->requests,
+						 s->discovery, if_match_version(r),
+						 clock_wall_ms(q->clock), false });
 	if (op->out)
 		*op->out = op->settings;
 	runtime_op_succeed(&op->common);
 }
 
+static void on_fetched(struct runtime_op *common, const struct runtime_response *r);
+
+static void on_replayed(struct runtime_op *common, const struct runtime_response *r)
+{
+	if (client_status_is_transient(r->status))
+		runtime_op_fail_response(common, r, "cannot return the settings after a restore");
+	else
+		runtime_op_request(common, &get_settings, on_fetched);
+}
+
+static void replay(struct settings_op *op, const struct settings_cache *c)
+{
+	const struct quipu_settings s = { c->receipts, c->presence, c->requests, c->discovery };
+	char path[48];
+
+	op->replayed = c->version;
+	snprintf(path, sizeof path, "/v1/settings?replay=%" PRIu64, c->version);
+	runtime_op_request(
+		&op->common,
+		&(struct runtime_request){ .method = "PUT", .path = path, .json = encode(&s) },
+		on_replayed);
+}
+
 static void on_fetched(struct runtime_op *common, const struct runtime_response *r)
 {
+	const struct settings_cache cache = read_cache(common->q);
 	struct settings_op *op = (struct settings_op *)common;
 	int receipts, presence, requests, discovery;
 
@@ -60,9 +114,11 @@ static void on_fetched(struct runtime_op *common, const struct runtime_response 
 					   "discovery", &discovery)) {
 		runtime_op_fail(common, QUIPU_ERR_SERVER, "settings",
 				"cannot fetch the settings: malformed server response");
+	} else if (if_match_version(r) < cache.version && op->replayed != cache.version) {
+		replay(op, &cache);
 	} else {
 		op->settings = (struct quipu_settings){ receipts, presence, requests, discovery };
-		finish_op(op);
+		finish_op(op, r);
 	}
 }
 
@@ -97,8 +153,7 @@ static void on_version_fetched(struct runtime_op *common, const struct runtime_r
 		return;
 	}
 	if_match_headers(headers, r);
-	request.json = json_pack("{s:b,s:b,s:b,s:b}", "receipts", s->receipts, "presence",
-				 s->presence, "requests", s->requests, "discovery", s->discovery);
+	request.json = encode(s);
 	runtime_op_request(common, &request, on_saved);
 }
 
@@ -107,7 +162,7 @@ static void on_saved(struct runtime_op *common, const struct runtime_response *r
 	struct settings_op *op = (struct settings_op *)common;
 
 	if (r->ok)
-		finish_op(op);
+		finish_op(op, r);
 	else if (r->status == 412 && ++op->conflicts < IF_MATCH_CONFLICTS_MAX)
 		runtime_op_request(common, &get_settings, on_version_fetched);
 	else
@@ -127,32 +182,47 @@ int quipu_set_settings(struct quipu *q, const struct quipu_settings *s, struct q
 
 bool account_shares_presence(struct quipu *q)
 {
+	const struct settings_cache cache = read_cache(q);
 	struct account *a = q->account_module;
-	uint64_t time_ms;
-	bool presence;
 
-	read_cache(q, &presence, &time_ms);
 	/* The difference wraps, and so counts as old, if the clock was set back. */
-	if (clock_wall_ms(q->clock) - time_ms > CACHE_LIFETIME_MS && !a->settings.wanted) {
+	if (clock_wall_ms(q->clock) - cache.time_ms > CACHE_LIFETIME_MS && !a->settings.wanted) {
 		a->settings.wanted = true;
 		runtime_wake(q);
 	}
-	return presence;
+	return cache.presence;
+}
+
+void settings_on_restore(struct quipu *q)
+{
+	struct settings_cache cache = read_cache(q);
+
+	cache.lost = true;
+	write_cache(q, &cache);
+	q->account_module->settings.retry_us = 0;
 }
 
 void settings_poll(struct quipu *q)
 {
 	struct account *a = q->account_module;
-	uint64_t time_ms;
-	bool presence;
 
-	/* Fill an empty cache early, so that the first keystroke is not ignored. */
-	if (!a->settings.checked && !read_cache(q, &presence, &time_ms))
-		a->settings.wanted = true;
-	a->settings.checked = true;
-	if (a->settings.wanted && clock_us(q->clock) >= a->settings.retry_us) {
+	if (!a->settings.checked) {
+		const struct settings_cache cache = read_cache(q);
+
+		/* Fill an empty cache early, so that the first keystroke is not ignored. */
+		a->settings.wanted |= !cache.time_ms;
+		a->settings.lost = cache.lost;
+		a->settings.checked = true;
+	}
+	if ((a->settings.wanted || a->settings.lost) &&
+	    clock_us(q->clock) >= a->settings.retry_us) {
 		a->settings.retry_us = clock_us(q->clock) + FETCH_INTERVAL_US;
-		start_fetch(q, NULL, NULL);
+		a->settings.repairing = start_fetch(q, NULL, NULL) && a->settings.lost;
 	}
 	a->settings.wanted = false;
+}
+
+uint64_t settings_deadline_us(struct quipu *q)
+{
+	return q->account_module->settings.lost ? q->account_module->settings.retry_us : UINT64_MAX;
 }

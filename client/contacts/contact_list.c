@@ -1,17 +1,20 @@
 /* Blocks and accepts accounts on the server, and keeps a copy of the result. See contact_list.h.
  *
  * DB_VALUE_CONTACT holds one byte of STATUS_* bits per account. ID 0 holds the identity key of the
- * device for which the copy was made. */
+ * device for which the copy was made. DB_VALUE_BLOCKS_RETURNED holds the server's time (u64) until
+ * which it may have lacked the blocks because of a restore. */
 #include "base/map.h"
 #include "client/contacts/backoff.h"
 #include "client/contacts/contact_list.h"
 #include "client/contacts/names.h"
 #include "client/runtime/if_match.h"
+#include "client/sessions/key_log.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
-#define CONTACTS_MAX 5000 /* the server's limit */
+#define CONTACTS_MAX 5000   /* the server's limit */
+#define CLOCK_ERROR_MS 2000 /* of the estimate of the server's time */
 
 enum {
 	STATUS_ACCEPTED = 1,
@@ -87,6 +90,14 @@ static void forget_accounts(struct quipu *q, uint8_t mask, const struct map *kee
 	buf_release(&ids);
 }
 
+static bool predates_restore(struct quipu *q, json_int_t cluster_epoch)
+{
+	const uint8_t *key;
+	const struct keylog_head *head = q->sessions ? key_log_head(q->sessions, &key) : NULL;
+
+	return head && cluster_epoch > (json_int_t)head->epoch;
+}
+
 /* Replaces the copy with a response to GET /v1/contacts. Returns false if that is malformed. */
 static bool store_list(struct quipu *q, const json_t *response)
 {
@@ -96,6 +107,9 @@ static bool store_list(struct quipu *q, const json_t *response)
 
 	if (!json_is_array(list) || json_array_size(list) > CONTACTS_MAX)
 		return false;
+	/* A restored server's list must not replace the copy before that is marked as lost. */
+	if (predates_restore(q, json_integer_value(json_object_get(response, "epoch"))))
+		return true;
 	map_init(&listed);
 	json_array_foreach(list, i, item) {
 		const char *id = json_string_value(json_object_get(item, "account"));
@@ -125,6 +139,31 @@ bool contacts_is_blocked(struct quipu *q, uint64_t account)
 	return !is_group_id(account) && get_status(q, account) & STATUS_BLOCKED;
 }
 
+static uint64_t blocks_returned_ms(struct quipu *q)
+{
+	struct buf b = BUF_INIT;
+	int rv = db_value_get(q->db, DB_VALUE_BLOCKS_RETURNED, 0, &b);
+	uint64_t ms = rv == 0 && b.len == 8 ? get_u64(b.data) : 0;
+
+	buf_release(&b);
+	return ms;
+}
+
+static void set_blocks_returned_ms(struct quipu *q, uint64_t ms)
+{
+	uint8_t value[8];
+
+	put_u64(value, ms);
+	db_value_put(q->db, DB_VALUE_BLOCKS_RETURNED, 0, value, sizeof value);
+}
+
+/* At other times the server decides, because another device may have lifted the block. */
+bool contacts_block_was_lost(struct quipu *q, const struct client_record *r)
+{
+	return sessions_is_after_restore(q->sessions) && contacts_is_blocked(q, r->from) &&
+	       (key_log_expects_restore(q->sessions) || r->time_ms <= blocks_returned_ms(q));
+}
+
 void contact_list_blocked(struct quipu *q, struct buf *ids)
 {
 	select_accounts(q, STATUS_BLOCKED, ids);
@@ -145,6 +184,8 @@ static void on_started(struct quipu *q)
 	    memcmp(b.data, key, b.len) != 0) {
 		forget_accounts(q, STATUS_ACCEPTED | STATUS_REFUSED, NULL);
 		db_value_put(q->db, DB_VALUE_CONTACT, 0, key, SIGN_PUBLIC_LEN);
+		/* Only a device that has the earlier devices' blocks can return them. */
+		q->contact_list->outdated = q->device > 1;
 	}
 	q->contact_list->checked = false;
 	buf_release(&b);
@@ -345,6 +386,9 @@ static void accept_next(struct contact_op *c, const struct runtime_response *r)
 	if (c->account) {
 		request_status(c, on_accepted);
 	} else {
+		if (blocks_returned_ms(c->op.q) == UINT64_MAX)
+			set_blocks_returned_ms(c->op.q,
+					       runtime_server_time_ms(c->op.q) + CLOCK_ERROR_MS);
 		c->op.q->contact_list->backoff = (struct backoff){ 0 };
 		runtime_op_succeed(&c->op);
 	}
@@ -408,7 +452,8 @@ static void on_poll(struct quipu *q)
 		list->checksum = checksum;
 		list->pending = list->outdated || next_to_accept(q, 0) || next_lost(q);
 	}
-	if (!list->pending || !backoff_elapsed(&list->backoff, q))
+	if (!list->pending || !backoff_elapsed(&list->backoff, q) || !runtime_is_connected(q) ||
+	    key_log_expects_restore(q->sessions))
 		return;
 	op = runtime_op_start(q, &type, NULL);
 	list->running = op != NULL;
@@ -442,6 +487,8 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 	select_accounts(q, STATUS_ACCEPTED | STATUS_BLOCKED, &ids);
 	for (const uint8_t *id = ids.data; id < ids.data + ids.len; id += 8)
 		set_status(q, get_u64(id), get_status(q, get_u64(id)) | STATUS_LOST);
+	set_blocks_returned_ms(q, ids.len ? UINT64_MAX : 0);
+	q->contact_list->outdated = true;
 	buf_release(&ids);
 }
 

@@ -17,5 +17,8 @@ void contact_list_blocked(struct quipu *q, struct buf *ids);
 /* These consult this device's copy of the server's list. */
 bool contacts_is_accepted(struct quipu *q, uint64_t account);
 bool contacts_is_blocked(struct quipu *q, uint64_t account);
+/* Returns true for a record of a blocked account that the server has accepted only because a
+ * restore had lost the block. Only in the holder. */
+bool contacts_block_was_lost(struct quipu *q, const struct client_record *r);
 
 #endif

@@ -261,6 +261,8 @@ void delivery_on_closed(struct delivery_engine *eng, unsigned code)
 	}
 	if (eng->reason[0])
 		snprintf(reason, sizeof reason, "%s", eng->reason);
+	else if (eng->link->code == 4404)
+		snprintf(reason, sizeof reason, "device-lost");
 	else if (eng->link->code)
 		snprintf(reason, sizeof reason, "close %u", eng->link->code);
 	else

@@ -250,6 +250,8 @@ size_t delivery_outbox_len(const struct delivery_engine *eng);
 size_t delivery_outbox_unblocked(const struct delivery_engine *eng);
 uint64_t delivery_cursor(
 	const struct delivery_engine *eng); /* number of the last inbox record processed */
+/* Converts an inbox number of the server to that of this device. */
+uint64_t delivery_inbox_number(const struct delivery_engine *eng, uint64_t n);
 uint64_t delivery_lamport(const struct delivery_engine *eng);
 /* Returns the cluster epoch that the gateway has last reported, without a proof, or 0. */
 uint32_t delivery_epoch(const struct delivery_engine *eng);

@@ -55,11 +55,16 @@ uint64_t inbox_to_server(const struct delivery_engine *eng, uint64_t n)
 	return n - min_u64(n, eng->meta.skipped);
 }
 
+uint64_t delivery_inbox_number(const struct delivery_engine *eng, uint64_t n)
+{
+	return n ? min_u64(n + eng->meta.skipped, WIRE_U_MAX) : 0;
+}
+
 /* Reads an inbox number of the server. 0 means that there is none. */
 static uint64_t read_number(const struct delivery_engine *eng, const struct wire *w,
 			    enum wire_field field)
 {
-	return wire_u(w, field) ? min_u64(wire_u(w, field) + eng->meta.skipped, WIRE_U_MAX) : 0;
+	return delivery_inbox_number(eng, wire_u(w, field));
 }
 
 static void decode_record(const struct delivery_engine *eng, const struct wire *w,

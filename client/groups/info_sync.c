@@ -17,6 +17,7 @@
 #include "client/groups/info_sync.h"
 #include "client/groups/member_profiles.h"
 #include "client/runtime/runtime.h"
+#include "client/timeline/exchange/group_changes.h"
 #include "client/timeline/model/consent.h"
 
 #include <inttypes.h>
@@ -430,6 +431,21 @@ static void on_gap(struct quipu *q)
 	}
 }
 
+/* The announcements of the lost changes are lost too, and their author may not be online again to
+ * answer a query. */
+static void on_restore(struct quipu *q, uint64_t since_ms)
+{
+	const struct group_table *t = group_table(q);
+
+	on_gap(q);
+	for (size_t i = 0; i < t->n; i++) {
+		if (!group_changes_made_since(q, t->items[i]->id, since_ms))
+			continue;
+		t->items[i]->flags |= GROUP_ANNOUNCE;
+		group_info_save(q, t->items[i]);
+	}
+}
+
 /* An invitation may have been withdrawn before any of its changes was fetched. */
 static void on_denied(struct quipu *q, uint64_t group)
 {
@@ -559,7 +575,7 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 	if (ev->type == SESSIONS_EV_GROUP_DENIED)
 		on_denied(q, ev->account);
 	if (ev->type == SESSIONS_EV_RESTORED)
-		on_gap(q);
+		on_restore(q, ev->time_ms);
 	if (ev->type == SESSIONS_EV_GROUP_REJECTED)
 		db_value_put(q->db, DB_VALUE_GROUP_DRAFT, ev->account, NULL, 0);
 }

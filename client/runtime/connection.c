@@ -156,6 +156,10 @@ void connection_on_delivery(struct quipu *q, const struct delivery_event *ev)
 		runtime_fail(&c->offline, QUIPU_ERR_NETWORK, "network", "%s",
 			     *cause ? cause : ev->reason);
 		c->report_outage = true;
+		if (strcmp(ev->reason, "device-lost") == 0) {
+			c->report_outage = !credentials_replay(q);
+			runtime_stop_if_removed(q, 0, ev->reason);
+		}
 		if (delivery_connection_is_dead(q->engine))
 			discard_connections(q, true);
 	} else if (ev->state == DELIVERY_CATCHUP) {

@@ -73,6 +73,7 @@ void credentials_retry(struct quipu *q)
 	if (!is_permanent(auth->stop.name))
 		memset(&auth->stop, 0, sizeof auth->stop);
 	auth->renew_retry_us = 0;
+	auth->replay_refused = false;
 }
 
 static void adopt_stored_stop(struct quipu *q)
@@ -193,6 +194,46 @@ const struct quipu_account *quipu_account(struct quipu *q)
 	return &auth->account;
 }
 
+/* ---- The registration -------------------------------------------------------------------- */
+
+void runtime_keep_seal(struct quipu *q, const json_t *response)
+{
+	const char *seal = json_string_value(json_object_get(response, "seal"));
+	struct credentials *k = &q->runtime->auth->credentials;
+
+	if (!seal)
+		return;
+	credentials_begin_update(q);
+	snprintf(k->seal, sizeof k->seal, "%s", seal);
+	credentials_store(q);
+}
+
+bool runtime_replay_is_due(const struct quipu *q)
+{
+	return q->runtime->auth->credentials.replay_due;
+}
+
+bool runtime_is_replaying(const struct quipu *q)
+{
+	return runtime_replay_is_due(q) && !q->runtime->auth->renew_error.code;
+}
+
+/* An operator's token serves as its own seal. */
+bool credentials_replay(struct quipu *q)
+{
+	struct credentials *k = &q->runtime->auth->credentials;
+
+	if ((k->renewable && !*k->seal) || q->runtime->auth->replay_refused)
+		return false;
+	if (!k->replay_due) {
+		credentials_begin_update(q);
+		k->replay_due = true;
+		credentials_store(q);
+		runtime_wake(q);
+	}
+	return true;
+}
+
 /* ---- Access token ------------------------------------------------------------------------ */
 
 const char *runtime_token(struct quipu *q)
@@ -216,7 +257,7 @@ bool runtime_stop_if_removed(struct quipu *q, unsigned status, const char *probl
 	if (status == 403 && strcmp(problem, "device-removed") == 0)
 		credentials_stop(q, "device-removed");
 	/* A linked device waits until the primary device has added it again. */
-	else if (strcmp(problem, "device-lost") == 0 && q->sessions &&
+	else if (strcmp(problem, "device-lost") == 0 && !credentials_replay(q) && q->sessions &&
 		 sessions_is_primary(q->sessions))
 		credentials_stop(q, "device-unknown");
 	else
@@ -231,6 +272,9 @@ const struct quipu_error *credentials_token_error(const struct quipu *q)
 
 void credentials_token_accepted(struct quipu *q)
 {
+	if (runtime_replay_is_due(q))
+		return;
+	q->runtime->auth->replay_refused = false;
 	q->runtime->auth->renewals = 0;
 	q->runtime->auth->renew_retry_us = 0;
 }
@@ -238,13 +282,14 @@ void credentials_token_accepted(struct quipu *q)
 uint64_t credentials_deadline_us(struct quipu *q)
 {
 	const struct authentication *auth = q->runtime->auth;
+	bool replay = auth->credentials.replay_due;
 
-	if (!auth->credentials.renewable || auth->stop.code || auth->renewal)
+	if ((!auth->credentials.renewable && !replay) || auth->stop.code || auth->renewal)
 		return UINT64_MAX;
 	if (!auth->renewal_wanted && !(q->runtime->want_connection && q->runtime->locked) &&
 	    !ops_count(q).need_token)
 		return UINT64_MAX;
-	return max_u64(auth->token_rejected ? 0 : auth->renew_us,
+	return max_u64(auth->token_rejected || replay ? 0 : auth->renew_us,
 		       max_u64(auth->renew_retry_us, q->runtime->lock_retry_us));
 }
 

@@ -15,6 +15,7 @@ struct authentication {
 	struct runtime_op *renewal;
 	bool token_rejected;	 /* the server rejected the current token */
 	bool renewal_wanted;	 /* a caller of runtime_token_rejected() awaits the next attempt */
+	bool replay_refused;	 /* the server does not take the registration back */
 	uint64_t renew_us;	 /* when the token should be renewed */
 	uint64_t renew_retry_us; /* end of the backoff between renewals */
 	unsigned renewals;	 /* attempts since the server last accepted a token */

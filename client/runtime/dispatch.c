@@ -63,7 +63,8 @@ static void report_security(struct quipu *q, const struct sessions_event *ev, co
 	runtime_fail(&error, QUIPU_ERR_VERIFY, name, "%s%s%s%s", text, ev->reason ? " (" : "",
 		     ev->reason ? ev->reason : "", ev->reason ? ")" : "");
 	if (ev->type == SESSIONS_EV_IDENTITY || ev->type == SESSIONS_EV_ALARM ||
-	    ev->type == SESSIONS_EV_GROUP_CONFLICT || ev->type == SESSIONS_EV_RESTORED)
+	    ev->type == SESSIONS_EV_GROUP_CONFLICT || ev->type == SESSIONS_EV_RESTORED ||
+	    ev->type == SESSIONS_EV_WITHDRAWN)
 		security_store(q, ev->account, &error);
 	else
 		runtime_emit(q, &(struct quipu_event){ .type = QUIPU_EVENT_SECURITY,
@@ -102,6 +103,10 @@ static void on_sessions_event(void *arg, const struct sessions_event *ev)
 		[SESSIONS_EV_RESTORED] = { "server-restored",
 					   "the server reports that it was restored from a backup. "
 					   "This device sends again what was lost" },
+		[SESSIONS_EV_WITHDRAWN] = { "keys-withdrawn",
+					    "keys that this device has used were lost in a "
+					    "restore, and their owner has not returned them. They "
+					    "may have been false; compare safety numbers" },
 		[SESSIONS_EV_UNLISTED] = { "not-linked",
 					   "this device is not linked to its account, so it "
 					   "cannot send or read encrypted messages" },
@@ -119,8 +124,14 @@ static void on_sessions_event(void *arg, const struct sessions_event *ev)
 	if (ev->type == SESSIONS_EV_ROW_RESTORED)
 		runtime_warn(q, QUIPU_ERR_STORAGE, "repaired",
 			     "repaired a corrupt record of the device database (%s)", ev->reason);
+	if (ev->type == SESSIONS_EV_GROUP_HELD)
+		runtime_warn(q, QUIPU_ERR_SERVER, "restoring",
+			     "cannot change the group yet: %s. That usually takes three minutes",
+			     quipu_explain("restoring"));
 	if (!q->sessions)
 		return; /* it is still loading */
+	if (ev->type == SESSIONS_EV_RESTORED)
+		credentials_replay(q);
 	q->runtime->depth++;
 	CALL_MODULES(q, on_sessions, ev);
 	ops_on_sessions(q, ev);

@@ -2,6 +2,7 @@
 #include "client/runtime/if_match.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #define CONTENT_TYPE "Content-Type: application/json\r\n"
@@ -29,4 +30,11 @@ bool if_match_headers(char headers[IF_MATCH_SIZE], const struct runtime_response
 	snprintf(headers, IF_MATCH_SIZE, CONTENT_TYPE "%s",
 		 r->status == 404 ? "If-None-Match: *\r\n" : "");
 	return r->status == 404;
+}
+
+uint64_t if_match_version(const struct runtime_response *r)
+{
+	char version[21];
+
+	return r->ok && parse_version(r, version) ? strtoull(version, NULL, 10) : 0;
 }

@@ -13,5 +13,7 @@
  * creates the resource after a 404. Returns false if `r` has no valid ETag; the request is then
  * unconditional. */
 bool if_match_headers(char headers[IF_MATCH_SIZE], const struct runtime_response *r);
+/* Returns the version in the ETag of `r`, or 0. */
+uint64_t if_match_version(const struct runtime_response *r);
 
 #endif

@@ -6,7 +6,10 @@
  * A refresh secret can be used once. Its successor is therefore stored before the request is sent,
  * the request is repeated unchanged until it has been answered, and only the holder of the device
  * sends it. If the secret has been used nevertheless, the device has been copied. It then removes
- * itself from the account, because the copy may be a thief's. */
+ * itself from the account, because the copy may be a thief's.
+ *
+ * After a restore, the same operation first returns the device's registration (decision 90),
+ * because all requests wait for it. */
 #include "base/backoff.h"
 #include "client/runtime/credentials_impl.h"
 
@@ -14,6 +17,11 @@
 
 #define RENEW_RETRY_MIN_MS 250
 #define RENEW_RETRY_MAX_MS 30000
+
+struct renewal_op {
+	struct runtime_op op;
+	bool replayed;
+};
 
 static void accept_renewal(struct quipu *q, const char *token, json_int_t lifetime_s)
 {
@@ -86,12 +94,19 @@ static void on_token_response(struct runtime_op *op, const struct runtime_respon
 	}
 }
 
+static void request_replay(struct runtime_op *op);
+
 /* A restored server may not know the current secret, and names a value to sign instead. */
 static void on_renewal_response(struct runtime_op *op, const struct runtime_response *r)
 {
 	const struct credentials *k = &op->q->runtime->auth->credentials;
 	uint8_t present[sizeof k->refresh], hash[SHA256_LEN];
 
+	if (strcmp(r->problem, "device-lost") == 0 && !((struct renewal_op *)op)->replayed &&
+	    credentials_replay(op->q)) {
+		request_replay(op);
+		return;
+	}
 	if (r->status != 409 || strcmp(r->problem, "token-lost") != 0 ||
 	    !json_get_bytes(json_object_get(r->json, "present"), present, sizeof present)) {
 		on_token_response(op, r);
@@ -137,9 +152,48 @@ static void request_renewal(struct runtime_op *op)
 	post_refresh(op, k->refresh, hash, on_renewal_response);
 }
 
+/* After a refusal, the next response that reports the device as lost or removed stops it. */
+static void on_replay_response(struct runtime_op *op, const struct runtime_response *r)
+{
+	struct quipu *q = op->q;
+	struct authentication *auth = q->runtime->auth;
+
+	if (client_status_is_transient(r->status)) {
+		runtime_op_fail_response(op, r, "cannot return the registration after a restore");
+		return;
+	}
+	credentials_begin_update(q);
+	auth->credentials.replay_due = false;
+	credentials_store(q);
+	auth->replay_refused = !r->ok;
+	if (q->engine && delivery_state(q->engine) == DELIVERY_IDLE)
+		delivery_resume(q->engine);
+	if (auth->credentials.renewable &&
+	    (auth->token_rejected || auth->renew_us <= runtime_now(q)))
+		request_renewal(op);
+	else
+		runtime_op_succeed(op);
+}
+
+static void request_replay(struct runtime_op *op)
+{
+	const struct credentials *k = &op->q->runtime->auth->credentials;
+	const struct runtime_request request = {
+		.method = "POST",
+		.path = "/v1/accounts/replay",
+		.json = *k->seal ? json_pack("{s:s}", "seal", k->seal) :
+				   json_pack("{s:s}", "token", k->token),
+		.anonymous = true,
+		.repeatable = true,
+	};
+
+	((struct renewal_op *)op)->replayed = true;
+	runtime_op_request(op, &request, on_replay_response);
+}
+
 void renewal_poll(struct quipu *q)
 {
-	static const struct runtime_op_type type = { .size = sizeof(struct runtime_op),
+	static const struct runtime_op_type type = { .size = sizeof(struct renewal_op),
 						     .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE,
 						     .release = release_renewal };
 	struct quipu_error error;
@@ -154,7 +208,9 @@ void renewal_poll(struct quipu *q)
 	if (credentials_deadline_us(q) > runtime_now(q))
 		return;
 	q->runtime->auth->renewal = runtime_op_start(q, &type, NULL);
-	if (q->runtime->auth->renewal)
+	if (q->runtime->auth->renewal && runtime_replay_is_due(q))
+		request_replay(q->runtime->auth->renewal);
+	else if (q->runtime->auth->renewal)
 		request_renewal(q->runtime->auth->renewal);
 }
 

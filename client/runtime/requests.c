@@ -56,7 +56,9 @@ static bool handle_authentication(struct runtime_op *op, const struct runtime_re
 	if (r->status == 401 && !call->retried &&
 	    (strncmp(r->problem, "token-", 6) == 0 || strcmp(call->method, "HEAD") == 0))
 		runtime_token_rejected(q, call->token);
-	else if (!runtime_stop_if_removed(q, r->status, r->problem))
+	else if ((call->retried || strcmp(r->problem, "device-lost") != 0 ||
+		  !credentials_replay(q)) &&
+		 !runtime_stop_if_removed(q, r->status, r->problem))
 		return false;
 	if (!op->finished) {
 		call->retried = true;

@@ -312,6 +312,14 @@ void runtime_token_rejected(struct quipu *q, const char *token);
  * operations that need RUNTIME_ACTIVE. Their stored work resumes if the device is linked again. */
 bool runtime_stop_if_removed(struct quipu *q, unsigned status, const char *problem);
 
+#define RUNTIME_SEAL_MAX 400 /* characters */
+/* Keeps the seal of this device's registration, if the response has one. */
+void runtime_keep_seal(struct quipu *q, const json_t *response);
+/* Returns true until the server has answered the replay of that registration after a restore. */
+bool runtime_replay_is_due(const struct quipu *q);
+/* Likewise, but false once an attempt has failed. */
+bool runtime_is_replaying(const struct quipu *q);
+
 /* Returns QUIPU_ERR_EXISTS unless the device has no account or is stopped. */
 int runtime_check_replaceable(struct quipu *q, struct quipu_error *error);
 
@@ -320,6 +328,7 @@ struct runtime_new_device {
 	uint32_t device;
 	const char *name;
 	const char *token;	/* may be NULL */
+	const char *seal;	/* likewise */
 	const uint8_t *refresh; /* 32 bytes */
 	const struct device_identity *identity;
 	const struct linking_grant *grant; /* NULL after registration */

@@ -12,7 +12,8 @@
 	(1ull << KEYSTORE_PEER | 1ull << KEYSTORE_GROUP | 1ull << KEYSTORE_GROUP_EPOCHS |    \
 	 1ull << KEYSTORE_KEY_LOG | 1ull << KEYSTORE_UPLOAD | 1ull << KEYSTORE_INVITATION |  \
 	 1ull << KEYSTORE_ACCOUNT_STATE | 1ull << KEYSTORE_GOSSIP | 1ull << KEYSTORE_LABEL | \
-	 1ull << KEYSTORE_FORMER_IDENTITIES | 1ull << KEYSTORE_SEALED_CHANGE)
+	 1ull << KEYSTORE_FORMER_IDENTITIES | 1ull << KEYSTORE_SEALED_CHANGE |               \
+	 1ull << KEYSTORE_USED_LISTS)
 
 int runtime_check_replaceable(struct quipu *q, struct quipu_error *error)
 {
@@ -73,6 +74,7 @@ static int replace_device(struct quipu *q, const struct runtime_new_device *d,
 	if (q->account)
 		db_store_reset(q->db, KEPT_TABLES);
 	snprintf(k.token, sizeof k.token, "%s", d->token ? d->token : "");
+	snprintf(k.seal, sizeof k.seal, "%s", d->seal ? d->seal : "");
 	if (d->refresh)
 		memcpy(k.refresh, d->refresh, sizeof k.refresh);
 	auth->credentials = k;

@@ -33,6 +33,7 @@ struct pending_group_change {
 	unsigned conflicts;   /* with the changes of others */
 	bool fetched;	      /* a fetch has reached the latest change since the last attempt */
 	bool committed;	      /* the server has accepted the change */
+	bool held;	      /* SESSIONS_EV_GROUP_HELD has been emitted */
 	bool invite_mismatch; /* for a join: the invitation has the wrong change hash */
 };
 

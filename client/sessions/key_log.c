@@ -9,6 +9,7 @@
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
 #include "client/sessions/restore.h"
+#include "client/sessions/used_lists.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -17,6 +18,8 @@
 
 #define REUSE_US (60 * 1000000ull)
 #define RESET_GRACE_S (30 * 86400)
+#define HEAD_SKEW_S 600 /* between the clocks of a lost cluster and the restored one */
+#define BACKLOG_OPEN UINT64_MAX
 
 #define TABLE "client/sessions/key_log.tbl"
 #include "base/codec/schema_declare.inc"
@@ -239,6 +242,7 @@ void key_log_forget_account(struct session_manager *m, uint64_t account)
 
 	sessions_row_put(m, KEYSTORE_LABEL, key.id, key.sub, NULL, 0);
 	sessions_row_put(m, KEYSTORE_GOSSIP, account, 0, NULL, 0);
+	sessions_row_put(m, KEYSTORE_USED_LISTS, account, 0, NULL, 0);
 }
 
 struct due_labels {
@@ -265,7 +269,8 @@ void key_log_list_due(const struct session_manager *m, struct buf *labels)
 	MAP_FOREACH(slot, &m->peers) {
 		const struct keylog_label label = keylog_account_label(slot->key);
 
-		if (((const struct sessions_peer *)slot->val)->has_gossip)
+		if (((const struct sessions_peer *)slot->val)->has_gossip ||
+		    used_lists_first_unproven(m, slot->key))
 			buf_put(labels, &label, sizeof label);
 	}
 }
@@ -296,6 +301,7 @@ bool key_log_import(struct session_manager *m, const struct linking_grant *g)
 		return false;
 	if (key_log_load(m) == 0 && m->log->row.pinned)
 		return true;
+	granted.log.backlog_end = 0; /* a new device starts at the end of the inbox */
 	adopt_row(m->log, &granted.log);
 	store_row(m);
 	if (granted.number_key.versions)
@@ -310,32 +316,58 @@ bool key_log_import(struct session_manager *m, const struct linking_grant *g)
 static void follow_restore(struct session_manager *m, const struct keylog_head *head,
 			   const struct directory_search *response)
 {
-	struct keylog_label_state number_key = load_label(m, number_key_label);
 	struct key_log_row *row = &m->log->row;
 
 	delete_labels(m);
-	number_key.since = number_key.checked = 0;
-	if (number_key.versions)
-		store_label(m, &number_key_label, make_label_row(&number_key_label, &number_key));
 	memmove(row->former_epochs + 1, row->former_epochs,
 		sizeof row->former_epochs - sizeof *row->former_epochs);
 	row->former_epochs[0] = m->log->head.epoch;
 	row->n_former += row->n_former < KEY_LOG_FORMER_EPOCHS;
 	row->restored_s = sessions_now_ms(m) / 1000;
+	row->restored_head_s = head->time_s;
+	row->backlog_end = BACKLOG_OPEN;
 	m->log->generation++;
 	m->log->reuse_until_us = 0;
 	pin_head(m, head, response);
 	restore_begin(m, response->lost_since_ms);
 }
 
-/* Messages from before a restore have heads of a log that is gone. The head of an epoch that this
- * device has never seen is not excused, because that epoch may have existed only for its sender. */
-static bool predates_restore(const struct session_manager *m, const struct keylog_head *head)
+bool key_log_awaits_backlog(const struct session_manager *m)
+{
+	return m->log->row.backlog_end == BACKLOG_OPEN;
+}
+
+void key_log_poll(struct session_manager *m)
+{
+	if (!key_log_awaits_backlog(m) || delivery_state(m->engine) != DELIVERY_LIVE ||
+	    delivery_epoch(m->engine) != m->log->head.epoch)
+		return;
+	m->log->row.backlog_end = delivery_cursor(m->engine);
+	store_row(m);
+	delivery_keys_ready(m->engine, 0);
+}
+
+/* An epoch that this device has never seen does not count, because it may have existed only for
+ * the sender of the head. */
+static bool is_former_epoch(const struct session_manager *m, uint32_t epoch)
 {
 	for (uint32_t i = 0; i < m->log->row.n_former; i++)
-		if (head->epoch == m->log->row.former_epochs[i])
-			return key_log_follows_restore(m);
+		if (epoch == m->log->row.former_epochs[i])
+			return true;
 	return false;
+}
+
+/* Returns true if a record with the head of a former epoch can be from the backup. A direct message
+ * was then in the inbox from the start, which needs no clock. A group's shard may copy its messages
+ * later, so only their dates remain. */
+static bool predates_restore(const struct session_manager *m, const struct keylog_head *head,
+			     const struct client_record *r)
+{
+	const struct key_log_row *row = &m->log->row;
+
+	return key_log_follows_restore(m) &&
+	       (r->n <= row->backlog_end ||
+		(r->group && head->time_s <= row->restored_head_s + HEAD_SKEW_S));
 }
 
 /* ---- Gossip ------------------------------------------------------------------------------ */
@@ -347,6 +379,20 @@ void key_log_attach_head(const struct session_manager *m, struct content *c)
 
 	c->head = m->log->row.pinned && shown ? bytes_of(m->log->row.head, KEYLOG_GOSSIP_LEN) :
 						bytes_of(NULL, 0);
+}
+
+void key_log_update_head(const struct session_manager *m, struct buf *content)
+{
+	struct keylog_head head;
+	struct content c;
+
+	if (!m->log->row.n_former || !content_read(&c, &m->cfg.format, buf_bytes(content)) ||
+	    !c.head.len)
+		return;
+	keylog_gossip_get(&head, c.head.data);
+	if (head.epoch < m->log->head.epoch)
+		memcpy(content->data + (c.head.data - content->data), m->log->row.head,
+		       KEYLOG_GOSSIP_LEN);
 }
 
 /* Contacts that have not reset yet still send heads of the discarded log. That log has an earlier
@@ -402,15 +448,21 @@ static bool read_gossip(const struct session_manager *m, const struct sessions_p
 }
 
 bool key_log_on_gossip(struct session_manager *m, struct sessions_peer *peer,
-		       const uint8_t gossip[KEYLOG_GOSSIP_LEN])
+		       const struct client_record *r, const uint8_t gossip[KEYLOG_GOSSIP_LEN])
 {
 	struct keylog_head head = m->log->head, pending;
 
 	keylog_gossip_get(&head, gossip);
+	if (is_former_epoch(m, head.epoch)) {
+		if (!predates_restore(m, &head, r))
+			report_other_log(m, peer,
+					 "this contact still sees the key log from before the "
+					 "restore; either the contact or the server is dishonest");
+		return false;
+	}
 	if (!m->log->row.pinned || !head.size || same_tree(&head, &m->log->head) ||
 	    peer->flags & PEER_FLAG_FORKED ||
-	    !memcmp(head.root, peer->gossip_root, sizeof head.root) || predates_reset(m, &head) ||
-	    predates_restore(m, &head))
+	    !memcmp(head.root, peer->gossip_root, sizeof head.root) || predates_reset(m, &head))
 		return false;
 	if (head.size > KEYLOG_SIZE_MAX || !keylog_head_is_signed(&head, m->log->row.key)) {
 		/* Any device can invent such a head. */
@@ -489,6 +541,8 @@ void key_log_prepare(struct session_manager *m, struct key_log_search *s, struct
 				      .generation = m->log->generation };
 	if (keylog_label_account(&label) == m->cfg.account && !first)
 		s->own_epoch = key_log_own_epoch(m);
+	s->needs_lists = label.kind == KEYLOG_ACCOUNT &&
+			 (!first || keylog_label_account(&label) == m->cfg.account);
 	s->gossiping_peer = find_gossip(m, keylog_label_account(&label), &s->peer_head);
 	s->query.peer = s->gossiping_peer ? s->peer_head.size : 0;
 }
@@ -586,7 +640,7 @@ static enum key_log_verdict read_head(const struct session_manager *m,
 }
 
 /* Assigns each record its list. Returns false unless they match. */
-static bool match_lists(struct key_log_answer *a)
+static bool match_lists(struct key_log_answer *a, bool *incomplete)
 {
 	struct cursor c = cursor_of(a->storage.data, a->storage.len);
 
@@ -595,6 +649,7 @@ static bool match_lists(struct key_log_answer *a)
 
 		if (keymap_is_empty(a->proof.records[i].value))
 			continue;
+		*incomplete = cursor_done(&c);
 		a->lists[i].data = cursor_lv(&c, DEVLIST_BYTES_MAX, &a->lists[i].len);
 		if (c.bad || devlist_decode(&list, a->lists[i].data, a->lists[i].len, NULL) ||
 		    list.epoch != a->proof.first + i ||
@@ -604,19 +659,23 @@ static bool match_lists(struct key_log_answer *a)
 	return cursor_done(&c);
 }
 
-static enum key_log_verdict check_proof(const struct key_log_search *s,
+static enum key_log_verdict check_proof(const struct session_manager *m,
+					const struct key_log_search *s,
 					const struct keylog_head *head, const struct buf *proof,
 					struct key_log_answer *out, struct err *e)
 {
 	const struct keylog_query *q = &s->query;
 	int rv = keylog_verify(&out->proof, buf_bytes(proof), q, head, s->pinned.root,
 			       s->peer_head.root, e);
+	bool incomplete = false;
 
 	if (rv)
 		return rv == ERR_FORMAT ? KEY_LOG_MALFORMED : KEY_LOG_CONTRADICTED;
-	if (q->label.kind == KEYLOG_ACCOUNT && !match_lists(out))
-		return refuse(KEY_LOG_CONTRADICTED, e,
-			      "the device list from the server does not match the key log");
+	/* A backup can have the log's entry without the list, which its owner then returns. */
+	if (s->needs_lists && !match_lists(out, &incomplete))
+		return refuse(incomplete && key_log_follows_restore(m) ? KEY_LOG_MALFORMED :
+									 KEY_LOG_CONTRADICTED,
+			      e, "the device list from the server does not match the key log");
 	/* Under another key, a number has a label that its owner does not monitor. */
 	if (q->label.kind == KEYLOG_OPRF_KEY && q->known.versions &&
 	    out->proof.state.versions != q->known.versions)
@@ -626,6 +685,18 @@ static enum key_log_verdict check_proof(const struct key_log_search *s,
 	return KEY_LOG_PROVEN;
 }
 
+/* A restore may log the key again, at another position. Returns false for another key. */
+static bool pin_number_key(struct session_manager *m, const struct keylog_result *r)
+{
+	uint8_t *pinned = m->log->row.number_key;
+
+	if (!keymap_is_empty(pinned))
+		return memcmp(pinned, keylog_last_value(r), SHA256_LEN) == 0;
+	memcpy(pinned, keylog_last_value(r), SHA256_LEN);
+	store_row(m);
+	return true;
+}
+
 /* Stores a verified response, unless it says nothing about the state that another has left. */
 static enum key_log_verdict commit(struct session_manager *m, const struct key_log_search *s,
 				   const struct keylog_head *head,
@@ -633,6 +704,7 @@ static enum key_log_verdict commit(struct session_manager *m, const struct key_l
 				   const struct key_log_answer *a, struct err *e)
 {
 	const struct keylog_head *pinned = &m->log->head;
+	uint64_t account = keylog_label_account(&s->query.label);
 	bool is_current = same_tree(pinned, &s->pinned) || same_tree(pinned, head);
 
 	if (m->log->row.pinned && head->size == pinned->size && !same_tree(head, pinned))
@@ -641,9 +713,14 @@ static enum key_log_verdict commit(struct session_manager *m, const struct key_l
 	if ((!is_current && !same_tree(head, &s->pinned)) ||
 	    load_label(m, s->query.label).checked != s->query.known.checked)
 		return refuse(KEY_LOG_SUPERSEDED, e, "the key log keeps changing");
+	if (s->query.label.kind == KEYLOG_OPRF_KEY && !pin_number_key(m, &a->proof))
+		return refuse(KEY_LOG_CONTRADICTED, e,
+			      "the server has changed its key for looking up phone numbers");
 	if (is_current && response->head.len)
 		pin_head(m, head, response);
 	store_label(m, &s->query.label, make_label_row(&s->query.label, &a->proof.state));
+	if (account && account != m->cfg.account)
+		used_lists_on_proof(m, account, &a->proof);
 	return KEY_LOG_PROVEN;
 }
 
@@ -663,7 +740,7 @@ static enum key_log_verdict verify_response(struct session_manager *m,
 		follow_restore(m, &head, response);
 		return refuse(KEY_LOG_SUPERSEDED, e, "the server was restored from a backup");
 	}
-	verdict = check_proof(s, &head, &response->proof, out, e);
+	verdict = check_proof(m, s, &head, &response->proof, out, e);
 	if (verdict == KEY_LOG_PROVEN)
 		verdict = commit(m, s, &head, response, out, e);
 	if (verdict != KEY_LOG_PROVEN)

@@ -40,6 +40,11 @@ const struct keylog_head *key_log_head(const struct session_manager *m, const ui
 bool key_log_expects_restore(const struct session_manager *m);
 /* Returns true during the 30 days after this device has followed a restore. */
 bool key_log_follows_restore(const struct session_manager *m);
+/* Returns true from a restore until this device has read the restored inbox. Only those messages
+ * may have a head from before the restore. The device sends nothing meanwhile, or the server could
+ * put off that limit without cost. key_log_poll() ends the wait. */
+bool key_log_awaits_backlog(const struct session_manager *m);
+void key_log_poll(struct session_manager *m);
 /* Returns true if two accounts or groups are assumed to be in one shard. */
 bool key_log_same_shard(const struct session_manager *m, uint64_t a, uint64_t b);
 
@@ -51,7 +56,8 @@ struct key_log_search {
 	struct keylog_head pinned;
 	uint64_t gossiping_peer; /* whose tree head the search checks, or 0 */
 	struct keylog_head peer_head;
-	bool reuse; /* the pinned head is so new that the server need not sign another */
+	bool reuse;	  /* the pinned head is so new that the server need not sign another */
+	bool needs_lists; /* the response must have the device list of each record */
 	uint64_t nonce;
 	uint32_t generation;
 	uint32_t own_epoch; /* for this account's label: that of a list that must be in the log */
@@ -78,7 +84,7 @@ enum key_log_verdict {
 
 struct key_log_answer {
 	struct keylog_result proof;
-	/* For an account, the encoded list of each record, or an empty range for an erasure. */
+	/* With search.needs_lists, the list of each record, or an empty range for an erasure. */
 	struct bytes lists[KEYLOG_RECORDS_MAX];
 	bool lacks_own_list; /* the log ends before search.own_epoch */
 	struct buf storage;  /* the caller releases it, whatever the verdict */
@@ -98,8 +104,8 @@ void key_log_distrust(struct session_manager *m, uint64_t account, const char *r
 
 /* ---- Labels ------------------------------------------------------------------------------ */
 
-/* Appends each struct keylog_label that must be checked again, because the log has grown or
- * its account has sent a tree head. */
+/* Appends each struct keylog_label that must be checked again, because the log has grown,
+ * its account has sent a tree head, or a restore may have discarded its lists. */
 void key_log_list_due(const struct session_manager *m, struct buf *labels);
 void key_log_forget_account(struct session_manager *m, uint64_t account);
 
@@ -108,12 +114,14 @@ void key_log_forget_account(struct session_manager *m, uint64_t account);
 /* Adds the pinned head to every message, edit, reaction and resend. If only some had it, the server
  * could drop or corrupt those. */
 void key_log_attach_head(const struct session_manager *m, struct content *c);
+/* Replaces the head in encoded content that was queued before a restore. */
+void key_log_update_head(const struct session_manager *m, struct buf *content);
 
 /* Examines a peer's tree head. Returns true if the server must prove that it is consistent with the
  * pinned one. Every search then asks for one such proof, until none is left. A peer that sees
  * another log stays unproven until the user resets the log, because each fork has valid proofs. */
 bool key_log_on_gossip(struct session_manager *m, struct sessions_peer *peer,
-		       const uint8_t gossip[KEYLOG_GOSSIP_LEN]);
+		       const struct client_record *r, const uint8_t gossip[KEYLOG_GOSSIP_LEN]);
 #define KEY_LOG_FORKED "this contact and this device see different key logs from the server"
 
 #endif

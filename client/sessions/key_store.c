@@ -33,6 +33,7 @@ static const struct {
 	[KEYSTORE_UNPINNED_LIST] = { .content = "a contact's newest device list",
 				     .has_spare = true },
 	[KEYSTORE_SEALED_CHANGE] = { .content = "a group's recent change", .on_demand = true },
+	[KEYSTORE_USED_LISTS] = { .content = "a contact's proven device lists", .has_spare = true },
 	[KEYSTORE_EARLY_KEYS] = { .content = "a key for an unknown group", .on_demand = true },
 };
 

@@ -36,6 +36,7 @@ enum sessions_table {
 	KEYSTORE_FORMER_IDENTITIES, /* (account, 0): see driver/device_lists.c */
 	KEYSTORE_UNPINNED_LIST,	    /* (account, 0): see removals_on_unproven_list() */
 	KEYSTORE_SEALED_CHANGE,	    /* (group, epoch in a ring): see groups/replay.c */
+	KEYSTORE_USED_LISTS,	    /* (account, 0): see used_lists.c */
 	/* Not a table. The number is part of the context (struct vault_context) with which stored
 	 * message bodies are encrypted, so that a body cannot be decrypted as a key store row. */
 	KEYSTORE_CONTENT = 64,

@@ -76,7 +76,9 @@ enum sessions_event_type {
 	/* The server was restored from a backup, and may have lost what it had accepted since its
 	 * Unix time `time_ms` (restore.h). */
 	SESSIONS_EV_RESTORED,
-	SESSIONS_EV_FORGOTTEN, /* a stranger's keys are about to be discarded, to make room */
+	SESSIONS_EV_WITHDRAWN,	/* a list of `account` has not returned since (used_lists.h) */
+	SESSIONS_EV_GROUP_HELD, /* the pending change of group `account` waits because of it */
+	SESSIONS_EV_FORGOTTEN,	/* a stranger's keys are about to be discarded, to make room */
 	/* sessions_open() found a corrupt row, whose content `reason` describes. The row was
 	 * either restored from its spare copy or discarded (row_repair.c). */
 	SESSIONS_EV_ROW_RESTORED,
@@ -442,6 +444,9 @@ bool sessions_ready(const struct session_manager *m); /* this device's keys are 
 /* Returns true if this is the primary device, and `l` conflicts with the lists that it has kept. A
  * valid signature does not rule that out: a list that the server has rejected is signed anew. */
 bool sessions_disowns_list(const struct session_manager *m, const struct devlist *l);
+/* Keeps a proven list of this account's earlier identities. The server accepts lists only in order,
+ * so after a restore this device may have to publish it before its own. */
+void sessions_keep_predecessor(struct session_manager *m, struct bytes list);
 bool sessions_unlisted(const struct session_manager *m); /* see SESSIONS_EV_UNLISTED */
 const struct sessions_counts *sessions_counts(const struct session_manager *m);
 

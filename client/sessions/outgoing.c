@@ -70,6 +70,15 @@ int outgoing_send(struct session_manager *m, uint64_t to, struct content *c, uin
 	return rv ? rv : commit_rv;
 }
 
+int outgoing_load(const struct session_manager *m, const struct client_entry *e, struct buf *out)
+{
+	int rv = sessions_decrypt_stored(m->cfg.vault, e->mid, e->body.data, e->body.len, out);
+
+	if (!rv && out->len)
+		key_log_update_head(m, out);
+	return rv;
+}
+
 int sessions_send_heartbeat(struct session_manager *m, uint64_t account)
 {
 	uint8_t mid[16];

@@ -237,6 +237,17 @@ static bool load_earlier_list(const struct session_manager *m, uint32_t epoch, s
 	return found;
 }
 
+void sessions_keep_predecessor(struct session_manager *m, struct bytes list)
+{
+	struct devlist l, kept;
+
+	if (m->own->primary && list.len && !devlist_decode(&l, list.data, list.len, NULL) &&
+	    l.epoch < m->own->first_epoch &&
+	    m->own->published_epoch - l.epoch < EARLIER_LISTS_MAX &&
+	    !load_earlier_list(m, l.epoch, &kept))
+		keep_earlier_list(m, &l);
+}
+
 bool sessions_disowns_list(const struct session_manager *m, const struct devlist *l)
 {
 	const struct sessions_peer *own_account = peers_find(m, m->cfg.account);
@@ -265,7 +276,8 @@ void sessions_next_own_list(struct session_manager *m, struct devlist *l)
 	uint32_t epoch = m->own->replay_epoch ? m->own->replay_epoch : m->own->published_epoch + 1;
 
 	/* After a re-registration, the first list of this device does not have epoch 1. */
-	epoch = (uint32_t)max_u64(epoch, m->own->first_epoch);
+	if (!m->own->replay_epoch || !load_earlier_list(m, epoch, l))
+		epoch = (uint32_t)max_u64(epoch, m->own->first_epoch);
 	if (epoch >= current->epoch || !load_earlier_list(m, epoch, l))
 		*l = *current;
 }

@@ -17,7 +17,9 @@
 static void require_new_proof(struct session_manager *m, struct sessions_peer *peer)
 {
 	peer->has_gossip = false;
-	peer->removed_mask = 0;
+	/* A claim that preceded the proof of the restore may have failed for a lost account. */
+	peer->removed_mask = peer->no_prekeys_mask = 0;
+	peer->claim_refused = false;
 	if (!peer->has_list || (peer->account == m->cfg.account && m->own->primary))
 		return;
 	peer->flags |= PEER_FLAG_RESTORED;
@@ -36,6 +38,8 @@ static void publish_keys_again(struct session_manager *m)
 	m->own->prekeys_counted = false;
 	in_flight_outdate(m, CALL_COUNT_PREKEYS, m->cfg.account);
 	m->own->maintenance_us = 0;
+	/* A request that preceded the proof of the restore has failed for lack of the lists. */
+	m->own->retry_us = m->own->tries = 0;
 }
 
 static void restart_group(struct session_manager *m, struct sessions_group *g)

@@ -4,7 +4,9 @@
  * `settled`, `updated` and `expired` hold the number of the latest change of that kind. A process
  * only remembers up to which number it has delivered events, and a durable consumer stores the
  * number that it has acknowledged. Several changes of one kind to one row may result in a single
- * event. An imported row causes none, unless its record arrives too, which sets `announced`. */
+ * event. An imported row causes none, unless its record arrives too, which sets `announced`. So
+ * does a message that replaces a placeholder. Its insertion then causes no event any more, so a
+ * consumer gets the text once, whenever it reads. */
 #include "client/timeline/events.h"
 #include "client/timeline/exchange/receipts.h"
 #include "client/timeline/model/message.h"
@@ -111,12 +113,11 @@ static bool is_wanted(struct quipu *q, const struct change *c, const struct msgr
 	if (row->lane == LANE_HIDDEN || msgrow_has_expired(q, row))
 		return false;
 	if (c->type == QUIPU_EVENT_MESSAGE)
-		return true;
-	/* This round has already delivered the extended gap or the resent text. */
+		return c->number != row->id || !(row->flags & ROW_RESENT);
+	/* This round has already delivered the extended gap or the decoded content. */
 	if (row->id > start && (row->kind == QUIPU_MESSAGE_GAP || c->number <= t->opened))
 		return false;
-	return c->number > t->opened || row->flags & (ROW_RESENT | ROW_UPGRADED) ||
-	       row->kind == QUIPU_MESSAGE_GAP;
+	return c->number > t->opened || row->flags & ROW_UPGRADED || row->kind == QUIPU_MESSAGE_GAP;
 }
 
 /* Returns NULL if the change causes no event. */

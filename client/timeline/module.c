@@ -38,6 +38,7 @@ static void on_invalidate(struct quipu *q)
 	struct timeline *t = q->timeline;
 
 	t->format_checked = t->answers_checked = t->invitations_checked = false;
+	t->recalls_checked = false;
 	t->requests_ms = t->answers_us = 0;
 	events_invalidate(q);
 	receipts_invalidate(q);
@@ -61,6 +62,8 @@ static void on_record(struct quipu *q, const struct client_record *r, const stru
 {
 	if (r->cls == CLASS_EVENT)
 		group_changes_on_notice(q, r);
+	else if (contacts_block_was_lost(q, r))
+		return;
 	else if (c && c->kind == CONTENT_RETRY)
 		resend_on_request(q, r, c);
 	else if (c && c->kind == CONTENT_RESEND)
@@ -95,7 +98,8 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 		resend_on_unseen_group_change(q, ev->change);
 	} else if (ev->type == SESSIONS_EV_INVITATION && db_write(q->db)) {
 		invitations_on_request(q, ev->record);
-	} else if (ev->type == SESSIONS_EV_UNREADABLE && db_write(q->db)) {
+	} else if (ev->type == SESSIONS_EV_UNREADABLE && !contacts_block_was_lost(q, ev->record) &&
+		   db_write(q->db)) {
 		resend_on_unreadable(q, ev->record, "");
 	} else if (ev->type == SESSIONS_EV_SENDER_GONE && db_write(q->db)) {
 		resend_on_unreadable(q, ev->record, "sender-gone");
@@ -105,6 +109,7 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 		identities_on_change(q, ev->account, ev->former_identity);
 	} else if (ev->type == SESSIONS_EV_RESTORED && db_write(q->db)) {
 		resend_on_restore(q, ev->time_ms);
+		invitations_on_restore(q);
 	} else if (ev->type == SESSIONS_EV_NEW_CONTACT && db_write(q->db)) {
 		identities_on_first_key(q, ev->account);
 	}
@@ -120,6 +125,7 @@ static void on_poll(struct quipu *q)
 {
 	unsupported_decode(q);
 	unsupported_replay(q);
+	queue_recall(q);
 	queue_drain(q);
 	invitations_poll(q);
 	read_times_send(q);

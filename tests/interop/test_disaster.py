@@ -101,7 +101,8 @@ def test_cluster_is_restored_from_minio_and_every_message_arrives_once(location,
     key = ["--encryption-key", tmp_path / "backup.key"]
     quipuctl("backup", "keygen", key[1])
     cluster = Cluster(shards=4, settings=["audit.checkpoint_interval=20ms",
-                                          "gateway.connect_burst=0", "sends.burst=0"])
+                                          "gateway.connect_burst=0", "sends.burst=0",
+                                          "registration.provider=log"])
     for i, node in cluster.nodes.items():       # The addresses must survive the restore.
         node.args[node.args.index("--listen") + 1] = f"{cluster.host}:{cluster.base + 8 + i}"
     with cluster, ExitStack() as stack:
@@ -124,7 +125,10 @@ def test_cluster_is_restored_from_minio_and_every_message_arrives_once(location,
             users.run("bob", "devices", "remove", 3)
             traffic.wait_rounds(2)
             wait_backed_up(nodes)
-        # The backup has stopped, so the restore loses this device and the next messages.
+        # The backup has stopped, so the restore loses this account, device and the next messages.
+        users.register("dave", "+4915112345601")
+        users.run("alice", "contacts", "add", "dave", users.account("dave"))
+        users.run("alice", "send", "dave", "welcome")
         link(users, nodes[0], "carol", "laptop")
         first_round = {"laptop": traffic.rounds + 1}
         stay_online("laptop")
@@ -135,6 +139,9 @@ def test_cluster_is_restored_from_minio_and_every_message_arrives_once(location,
         traffic.wait_rounds(1)
         rebuild(cluster, tmp_path / "keys", location, *key)
         assert "was removed" in users.run("stolen", "--sync", "follow", want=1).stderr
+        stay_online("dave")
+        until(lambda: [m.get("text") for m in users.json("dave", "history")] == ["welcome"],
+              "the lost account's message", 6 * WAIT_S, 0.5)
         traffic.wait_rounds(3)
         traffic.close()
 

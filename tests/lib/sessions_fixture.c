@@ -66,6 +66,7 @@ static void on_sessions_event(void *arg, const struct sessions_event *ev)
 	p->alarms += ev->type == SESSIONS_EV_ALARM;
 	if (ev->type == SESSIONS_EV_ALARM)
 		snprintf(p->alarm, sizeof p->alarm, "%s", ev->reason);
+	p->withdrawn += ev->type == SESSIONS_EV_WITHDRAWN;
 	p->conflicts += ev->type == SESSIONS_EV_GROUP_CONFLICT;
 	p->rows_restored += ev->type == SESSIONS_EV_ROW_RESTORED;
 	p->rows_lost += ev->type == SESSIONS_EV_ROW_LOST;
@@ -333,6 +334,11 @@ static uint64_t inbox_end(const struct sessions_fixture *f, uint64_t account)
 	return n;
 }
 
+static uint32_t cluster_epoch(const struct sessions_fixture *f, const struct test_device *p)
+{
+	return (p->key_log ? p->key_log : &f->key_log)->epoch;
+}
+
 static void on_hello(struct sessions_fixture *f, struct test_device *p, const struct wire *h)
 {
 	struct buf limits = BUF_INIT;
@@ -342,7 +348,7 @@ static void on_hello(struct sessions_fixture *f, struct test_device *p, const st
 	wire_start(&m, WIRE_WELCOME);
 	wire_set(&m, W_ID, h->u[W_ID]);
 	wire_put(&m, W_SESSION, "0123456789abcdef", 16);
-	wire_set(&m, W_EPOCH, 1);
+	wire_set(&m, W_EPOCH, cluster_epoch(f, p));
 	wire_set(&m, W_N, inbox_end(f, p->account));
 	wire_set(&m, W_RESUMED, wire_has(h, W_CURSOR));
 	wire_set(&m, W_HEARTBEAT, 60);
@@ -604,8 +610,11 @@ static bool serve_connection(struct sessions_fixture *f, struct test_device *p)
 	struct buf b = BUF_INIT;
 	struct wire m;
 	bool busy = false;
+	bool restored = delivery_state(p->client) >= DELIVERY_CATCHUP &&
+			delivery_epoch(p->client) != cluster_epoch(f, p);
 
-	if (delivery_has_connection(p->client) && (p->offline || delivery_wants_close(p->client))) {
+	if (delivery_has_connection(p->client) &&
+	    (p->offline || restored || delivery_wants_close(p->client))) {
 		delivery_on_closed(p->client, 0);
 		p->connected = false;
 	}

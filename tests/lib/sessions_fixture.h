@@ -39,7 +39,7 @@ struct test_device {
 	unsigned settled, rejected; /* sends that were settled, and those among them rejected */
 	unsigned identity_events, device_list_events, alarms,
 		unreadable;		   /* session manager events */
-	unsigned conflicts;		   /* likewise */
+	unsigned conflicts, withdrawn;	   /* likewise */
 	unsigned rows_restored, rows_lost; /* likewise */
 	unsigned keys_missed;	      /* unreadable messages that still wait for their sender key */
 	char alarm[128];	      /* reason of the last alarm */

@@ -15,6 +15,8 @@
 #include "client/sessions/groups/replay.h"
 #include "client/sessions/groups/sender_keys.h"
 #include "client/sessions/inbound.h"
+#include "client/sessions/key_log.h"
+#include "client/sessions/outgoing.h"
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
 #include "client/sessions/removals.h"
@@ -26,6 +28,7 @@
 #define TARGETS_MAX (2 * DEVLIST_DEVICES_MAX)
 #define EARLY_CLAIMS_MAX 10
 /* How long account state waits for the prekeys of a device that is being linked. */
+#define RESTORE_PATIENCE_MS (30 * DAY_MS) /* as long as an inbox would keep the message */
 #define STATE_PATIENCE_MS 10000
 #define STATE_PATIENCE_CLAIMS 4 /* their backoffs add up to less than that time */
 
@@ -160,7 +163,7 @@ static int encrypt_for_targets(struct session_manager *m, struct targets *t,
 {
 	struct buf plain = BUF_INIT;
 	unsigned i, failed;
-	int rv = sessions_decrypt_stored(m->cfg.vault, e->mid, e->body.data, e->body.len, &plain);
+	int rv = outgoing_load(m, e, &plain);
 	const struct sessions_peer *peer = peers_find(m, e->to);
 	unsigned excluded = !rv && e->cls == CLASS_GROUP_KEY ?
 				    groups_excluded_devices(m, peer, buf_bytes(&plain)) :
@@ -284,17 +287,18 @@ static bool must_await_prekeys(const struct session_manager *m, const struct tar
 			 sessions_now_ms(m) - e->composed_ms < STATE_PATIENCE_MS);
 }
 
-static enum delivery_encrypt_result on_encrypt(struct delivery_cipher *c,
-					       const struct client_entry *e,
-					       struct client_out_envelope *out,
-					       const char **problem)
+static enum delivery_encrypt_result encrypt_entry(struct session_manager *m,
+						  const struct client_entry *e,
+						  struct client_out_envelope *out,
+						  const char **problem)
 {
-	struct session_manager *m = as_sessions(c);
 	struct sessions_peer *peer, *me = peers_find_or_add(m, m->cfg.account);
 	enum delivery_encrypt_result result;
 	struct targets *t;
 	bool complete;
 
+	if (key_log_awaits_backlog(m))
+		return DELIVERY_ENCRYPT_DEFERRED;
 	if (is_group_id(e->to))
 		return groups_encrypt(m, e, out, problem);
 	peer = peers_find_or_add(m, e->to);
@@ -348,6 +352,22 @@ static enum delivery_encrypt_result on_encrypt(struct delivery_cipher *c,
 	}
 	free_targets(t);
 	return result;
+}
+
+/* The device that could return what a restore has lost may be gone. */
+static enum delivery_encrypt_result on_encrypt(struct delivery_cipher *c,
+					       const struct client_entry *e,
+					       struct client_out_envelope *out,
+					       const char **problem)
+{
+	enum delivery_encrypt_result result = encrypt_entry(as_sessions(c), e, out, problem);
+
+	if (result != DELIVERY_ENCRYPT_DEFERRED || !*problem ||
+	    strcmp(*problem, "restoring") != 0 ||
+	    sessions_now_ms(as_sessions(c)) < e->composed_ms + RESTORE_PATIENCE_MS)
+		return result;
+	*problem = "not-restored";
+	return DELIVERY_ENCRYPT_REJECTED;
 }
 
 bool sessions_reach_device(struct session_manager *m, uint32_t device)
@@ -584,7 +604,7 @@ static void check_sender_in_key_log(struct session_manager *m, const struct clie
 		return;
 	transparency_renew(m, peer, origin);
 	if (content_read(&c, &m->cfg.format, buf_bytes(content)))
-		transparency_on_gossip(m, peer, &c, origin);
+		transparency_on_gossip(m, peer, r, &c, origin);
 }
 
 static enum delivery_decrypt_result on_decrypt(struct delivery_cipher *c,

@@ -6,6 +6,7 @@
 #include "client/sessions/groups/sender_keys.h"
 #include "client/sessions/in_flight.h"
 #include "client/sessions/inbound.h"
+#include "client/sessions/key_log.h"
 #include "client/sessions/outgoing.h"
 #include "client/sessions/peers.h"
 #include "client/sessions/removals.h"
@@ -114,6 +115,7 @@ bool sessions_poll(struct session_manager *m)
 
 	if (!m->engine)
 		return false;
+	key_log_poll(m);
 	removals_poll(m);
 	MAP_FOREACH(slot, &m->groups) {
 		progress |= groups_retry_decryption(m, slot->val);

@@ -70,7 +70,9 @@ static void on_bundle(void *arg, const void *bytes, size_t n)
 			peers_store_sessions(m, ctx->peer->account, d->device, &s);
 			ctx->peer->renew_mask &= ~peers_device_bit(ctx->peer, b->device);
 			ctx->session_mask |= peers_device_bit(ctx->peer, b->device);
-		} else {
+		} else if (!(ctx->peer->flags & PEER_FLAG_RESTORED) &&
+			   !key_log_expects_restore(m)) {
+			/* Otherwise another device may have got the number of a lost one. */
 			sessions_emit(m, SESSIONS_EV_ALARM, ctx->peer->account, e.msg);
 		}
 		session_set_release(&s);

@@ -20,13 +20,14 @@
 /* ---- gossip ------------------------------------------------------------------------------ */
 
 void transparency_on_gossip(struct session_manager *m, struct sessions_peer *peer,
-			    const struct content *c, enum origin origin)
+			    const struct client_record *r, const struct content *c,
+			    enum origin origin)
 {
 	uint64_t interval_us = origin == ORIGIN_CONTACT ? CONTACT_GOSSIP_US : MEMBER_GOSSIP_US;
 	uint64_t now_us = clock_us(m->cfg.clock);
 
 	/* Beyond the limit, the head waits for another search, at the latest the daily audit's. */
-	if (c->head.len && key_log_on_gossip(m, peer, c->head.data) &&
+	if (c->head.len && key_log_on_gossip(m, peer, r, c->head.data) &&
 	    !token_bucket_take(&peer->gossip_us, now_us, GOSSIP_BURST, interval_us))
 		inbound_lookup(m, peer->account, origin);
 }
@@ -99,6 +100,9 @@ static bool log_is_behind(const struct session_manager *m, const struct sessions
 		return !a->proof.n_records;
 	if (devlist_decode(&l, a->lists[0].data, a->lists[0].len, NULL))
 		return false;
+	/* This device may never have seen the identity before the pinned one. */
+	if (l.epoch < peer->list.epoch && l.devices[l.n - 1].device < peer->list.devices[0].device)
+		return true;
 	return device_lists_is_older(m, peer, &l) ||
 	       (peer->flags & PEER_FLAG_ERASED && devlist_compare(&peer->list, &l) == DEVLIST_SAME);
 }

@@ -16,7 +16,8 @@ void transparency_renew(struct session_manager *m, struct sessions_peer *peer, e
 
 /* Schedules the check of the tree head, if any, in content from a peer. */
 void transparency_on_gossip(struct session_manager *m, struct sessions_peer *peer,
-			    const struct content *c, enum origin origin);
+			    const struct client_record *r, const struct content *c,
+			    enum origin origin);
 /* Resumes such a check, for which a KEYSTORE_GOSSIP row exists. */
 void transparency_load_gossip(struct session_manager *m, uint64_t account);
 

@@ -384,6 +384,8 @@ void groups_on_change_response(struct session_manager *m, struct sessions_group 
 	bool restoring = status == 409 &&
 			 directory_is_problem(body, n, "/problems/group-restoring");
 
+	if (restoring)
+		replay_on_hold(m, g);
 	if (group_is_reserved(body, n))
 		g->retry_us = clock_us(m->cfg.clock) + RESERVED_RETRY_US;
 	if (m->request->is_upkeep)

@@ -337,6 +337,12 @@ bool groups_on_changes_response(struct session_manager *m, struct sessions_group
 	/* A notice that has arrived meanwhile may have admitted this account. */
 	if (status == 404 && (m->request->outdated || g->state.epoch != m->request->group_epoch))
 		return true;
+	/* Another member has yet to replay a change that this device lacks. */
+	if ((status == 404 || (is_page && held.epoch == requested_after)) && g->replay.epoch &&
+	    !g->pending && sessions_is_after_restore(m)) {
+		groups_start_replay(m, g);
+		return false;
+	}
 	if (status == 404) {
 		finish_fetch(m, g);
 		g->not_found = true;

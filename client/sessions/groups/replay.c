@@ -92,6 +92,14 @@ void replay_on_mismatch(struct session_manager *m, struct sessions_group *g)
 	g->replay.refused_epoch = g->state.epoch;
 }
 
+void replay_on_hold(struct session_manager *m, struct sessions_group *g)
+{
+	if (!g->pending || g->pending->held)
+		return;
+	g->pending->held = true;
+	sessions_emit(m, SESSIONS_EV_GROUP_HELD, g->group, NULL);
+}
+
 bool replay_prepare_request(struct session_manager *m, struct sessions_group *g)
 {
 	uint32_t epoch = g->replay.epoch ? g->replay.epoch : g->state.epoch;
@@ -137,6 +145,8 @@ bool replay_on_response(struct session_manager *m, struct sessions_group *g, uns
 	}
 	g->replay.epoch = reached < g->state.epoch ? reached + 1 : 0;
 	g->replay.wanted = g->replay.epoch || blocked;
+	if (blocked)
+		replay_on_hold(m, g);
 	/* The server must not keep the device busy by forgetting what it has accepted. */
 	return !blocked && (reached >= offered || was_first);
 }

@@ -20,6 +20,8 @@ void replay_forget(struct session_manager *m, const struct sessions_group *g);
 
 /* Call it when the server has refused a message for its group epoch. */
 void replay_on_mismatch(struct session_manager *m, struct sessions_group *g);
+/* Call it when the server waits for lost changes. Reports that once for a pending change. */
+void replay_on_hold(struct session_manager *m, struct sessions_group *g);
 /* Fills in m->request and returns true, if there is a change to offer. */
 bool replay_prepare_request(struct session_manager *m, struct sessions_group *g);
 /* Returns false if the next request needs a backoff. */

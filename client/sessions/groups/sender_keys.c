@@ -327,7 +327,7 @@ enum delivery_encrypt_result groups_encrypt(struct session_manager *m, const str
 		return DELIVERY_ENCRYPT_DEFERRED;
 	}
 	memcpy(from.state_hash, g->state.hash, sizeof from.state_hash);
-	rv = sessions_decrypt_stored(m->cfg.vault, e->mid, e->body.data, e->body.len, &plain);
+	rv = outgoing_load(m, e, &plain);
 	buf_clear(&m->ciphertext);
 	if (!rv)
 		rv = sender_key_encrypt(&g->sender_key.key, &from, plain.data, plain.len,

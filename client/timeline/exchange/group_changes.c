@@ -150,7 +150,9 @@ void group_changes_on_notice(struct quipu *q, const struct client_record *r)
 	valid = is_group_id(r->group) && r->body.len &&
 		!groupchange_decode(&c, r->body.data, r->body.len, NULL) && c.group == r->group;
 	if (r->flags & CLIENT_RECORD_REQUEST && valid && adds_this_account(q, &c))
-		invitations_on_added(q, r, c.actor);
+		invitations_on_added(q, r, c.actor,
+				     find_change(q, c.group, c.hash, &row) &&
+					     (row.inbox || row.flags & ROW_IMPORTED));
 	else if (r->flags & CLIENT_RECORD_REQUEST)
 		invitations_on_request(q, r);
 	else if (valid && adds_this_account(q, &c))
@@ -292,4 +294,12 @@ void group_changes_check_deletions(struct quipu *q)
 		msgrow_update(q, &row);
 		controls_apply(q, &row, !concealed);
 	}
+}
+
+bool group_changes_made_since(struct quipu *q, uint64_t group, uint64_t since_ms)
+{
+	return db_scalar(q->db,
+			 "SELECT 1 FROM messages INDEXED BY messages_conversation"
+			 " WHERE conversation = ? AND kind = ? AND author = ? AND time_ms >= ?",
+			 "iuii", group, QUIPU_MESSAGE_GROUP_CHANGE, q->account, since_ms);
 }

@@ -11,5 +11,7 @@ bool group_changes_import(struct quipu *q, const struct groupchange *c, uint64_t
 			  uint64_t time_ms);
 /* Decides the deletions by admins. Only in the holder, when it has caught up. */
 void group_changes_check_deletions(struct quipu *q);
+/* Returns true if this account has changed the group since a time of the server. */
+bool group_changes_made_since(struct quipu *q, uint64_t group, uint64_t since_ms);
 
 #endif

@@ -3,7 +3,10 @@
  * The server flags the records of such a group, and summary.requested is the timestamp of the
  * latest. An answer covers the records up to a timestamp, so an account that is added again is
  * asked again. The account state carries the answers to the other devices. As on the server, a user
- * also accepts a group by writing to it, by changing it, or by accepting its inviter. */
+ * also accepts a group by writing to it, by changing it, or by accepting its inviter.
+ *
+ * A restore can make the server forget an acceptance, or repeat an addition. Such records do not
+ * ask the user again. The device accepts the group on the server instead. */
 #include "base/map.h"
 #include "base/minmax.h"
 #include "client/sessions/account_state.h"
@@ -12,35 +15,47 @@
 #include "client/timeline/model/resend_rows.h"
 #include "client/timeline/model/state.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+
 /* Twice the server's limit, which does not count the invitations that were withdrawn. */
 #define UNACCEPTED_GROUPS_MAX 512
 
 struct invitations {
-	struct buf awaited_groups; /* u64 each; checked again when one is current */
-	uint64_t consent_checksum; /* of the names and acceptances in the account state */
+	struct buf awaited_groups;   /* u64 each; checked again when one is current */
+	struct map lost_acceptances; /* groups to accept on the server again */
+	uint64_t consent_checksum;   /* of the names and acceptances in the account state */
 };
 
 void invitations_open(struct quipu *q)
 {
 	q->timeline->invitations = runtime_alloc(q, sizeof(struct invitations));
+	map_init(&q->timeline->invitations->lost_acceptances);
 }
 
 void invitations_close(struct quipu *q)
 {
 	buf_release(&q->timeline->invitations->awaited_groups);
+	map_release(&q->timeline->invitations->lost_acceptances);
 }
 
 /* ---- Records ----------------------------------------------------------------------------- */
 
-void invitations_on_added(struct quipu *q, const struct client_record *r, uint64_t inviter)
+void invitations_on_added(struct quipu *q, const struct client_record *r, uint64_t inviter,
+			  bool is_repeated)
 {
 	struct summary s;
+	bool was_accepted;
 
 	summary_get(q, r->group, &s);
 	if (r->lamport <= s.requested || r->lamport > LAMPORT_MAX)
 		return;
+	was_accepted = is_repeated && sessions_is_after_restore(q->sessions) &&
+		       !invitations_lacks_consent(q, &s, s.requested);
+	if (was_accepted)
+		map_put(&q->timeline->invitations->lost_acceptances, r->group, q);
 	s.requested = r->lamport;
-	if (r->n <= s.accepted_inbox)
+	if (r->n <= s.accepted_inbox || was_accepted)
 		s.accepted = max_u64(s.accepted, r->lamport);
 	if (s.inviter != inviter)
 		s.inviter = 0; /* until the addition is verified */
@@ -69,7 +84,9 @@ void invitations_on_request(struct quipu *q, const struct client_record *r)
 
 	summary_get(q, r->group, &s);
 	if (is_group_id(r->group))
-		invitations_on_added(q, r, s.requested ? s.inviter : 0);
+		invitations_on_added(q, r, s.requested ? s.inviter : 0,
+				     s.requested && sessions_group_has_member(q->sessions, r->group,
+									      q->account));
 }
 
 /* ---- Answers ----------------------------------------------------------------------------- */
@@ -112,7 +129,7 @@ void timeline_on_group_accepted(struct quipu *q, uint64_t group, uint64_t last_r
 	if (!db_write(q->db))
 		return;
 	summary_get(q, group, &s);
-	s.accepted_inbox = last_record;
+	s.accepted_inbox = delivery_inbox_number(q->engine, last_record);
 	summary_put(q, &s);
 	timeline_answer_invitation(q, group, true);
 	timeline_choose_group(q, group);
@@ -129,6 +146,48 @@ void timeline_choose_group(struct quipu *q, uint64_t group)
 	crdt_raise(&delta, CRDT_CHOSEN, crdt_conversation_key(key, group), 1);
 	account_state_update(q->sessions, &delta, NULL);
 	crdt_release(&delta);
+}
+
+/* The server drops the records of an open invitation whose inviter is blocked, so this cannot wait
+ * for one. */
+void invitations_on_restore(struct quipu *q)
+{
+	sqlite3_stmt *s = db_query(q->db, "SELECT id FROM conversations WHERE requested", "");
+
+	while (db_step(q->db, s))
+		if (is_group_id(db_u64(s, 0)))
+			map_put(&q->timeline->invitations->lost_acceptances, db_u64(s, 0), q);
+}
+
+/* After a failure, the group's next record causes another attempt. */
+static void on_accepted_again(struct runtime_op *op, const struct runtime_response *r)
+{
+	(void)r;
+	runtime_op_succeed(op);
+}
+
+static void repeat_acceptances(struct quipu *q)
+{
+	static const struct runtime_op_type type = { .size = sizeof(struct runtime_op),
+						     .needs = RUNTIME_ACTIVE };
+	struct map *groups = &q->timeline->invitations->lost_acceptances;
+	char path[40];
+
+	if (!groups->len)
+		return;
+	MAP_FOREACH(slot, groups) {
+		struct runtime_op *op = timeline_is_accepted(q, slot->key) ?
+						runtime_op_start(q, &type, NULL) :
+						NULL;
+
+		snprintf(path, sizeof path, "/v1/invitations/%016" PRIx64, slot->key);
+		if (op)
+			runtime_op_request(
+				op, &(struct runtime_request){ .method = "PUT", .path = path },
+				on_accepted_again);
+	}
+	map_release(groups);
+	map_init(groups);
 }
 
 static bool has_accepted_inviter(struct quipu *q, const struct summary *s)
@@ -245,6 +304,7 @@ void invitations_poll(struct quipu *q)
 	uint64_t checksum = state->checksums[CRDT_INVITATION] * 31 + state->checksums[CRDT_NAME];
 	struct timeline *t = q->timeline;
 
+	repeat_acceptances(q);
 	if (checksum != t->invitations->consent_checksum)
 		runtime_consent_changed(q, 0); /* another device may have given it */
 	t->invitations->consent_checksum = checksum;

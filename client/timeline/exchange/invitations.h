@@ -6,9 +6,13 @@
 
 void invitations_open(struct quipu *q);
 void invitations_close(struct quipu *q);
-/* Record a notice with the request flag that adds this account, and any other such group record. */
-void invitations_on_added(struct quipu *q, const struct client_record *r, uint64_t inviter);
+/* Record a notice with the request flag that adds this account, and any other such group record.
+ * is_repeated means that this device has had a notice of the same addition. */
+void invitations_on_added(struct quipu *q, const struct client_record *r, uint64_t inviter,
+			  bool is_repeated);
 void invitations_on_request(struct quipu *q, const struct client_record *r);
+/* Accepts the accepted groups on the server again. */
+void invitations_on_restore(struct quipu *q);
 /* Records an addition without the request flag, which accepts the group. */
 void invitations_on_added_by_contact(struct quipu *q, uint64_t group, uint64_t lamport);
 /* Records implied acceptances, and discards excess groups. Only in the holder. */

@@ -2,13 +2,17 @@
  * one transaction with the engine's own writes, so a crash neither loses nor repeats a message.
  *
  * The outbox is kept in memory and loaded at each start, so a long backlog stays in the queue. Each
- * conversation moves on its own. */
+ * conversation moves on its own.
+ *
+ * After a restore, the messages that the server has lost go first. The later ones are recalled from
+ * the outbox, like cancelled ones, and wait in the queue. */
 #include "client/sessions/account_state.h"
 #include "client/timeline/exchange/queue.h"
 #include "client/timeline/exchange/receipts.h"
 #include "client/timeline/exchange/resend_answers.h"
 #include "client/timeline/model/controls.h"
 #include "client/timeline/model/resend_rows.h"
+#include "client/timeline/model/state.h"
 
 #include <stdio.h>
 
@@ -200,6 +204,14 @@ void queue_on_waiting(struct quipu *q, uint64_t conversation, const char *reason
 	runtime_emit_change(q, QUIPU_EVENT_TIMELINE, conversation);
 }
 
+static void requeue(struct quipu *q, struct msgrow *row)
+{
+	row->task = TASK_QUEUED;
+	row->flags &= ~(unsigned)ROW_RECALLED;
+	row->seq = 0;
+	msgrow_update(q, row);
+}
+
 void queue_on_settled(struct quipu *q, const struct client_settled *d)
 {
 	struct msgrow row;
@@ -215,10 +227,13 @@ void queue_on_settled(struct quipu *q, const struct client_settled *d)
 					     " WHERE task <> 0 AND task = ? AND seq = ?",
 					     "ui", TASK_OUTBOX, d->id),
 				   &row);
-	if (found && row.task == TASK_OUTBOX && row.seq == d->id)
-		settle(q, &row, d);
-	else
+	if (!found || row.task != TASK_OUTBOX || row.seq != d->id)
 		resend_on_settled(q, d);
+	else if ((row.flags & (ROW_RECALLED | ROW_CANCELLED)) == ROW_RECALLED &&
+		 d->outcome != CLIENT_ACKED && !strcmp(d->problem, "cancelled"))
+		requeue(q, &row);
+	else
+		settle(q, &row, d);
 	/* The stored reason may be that of an earlier holder, which this engine does not know. */
 	queue_on_waiting(q, d->to, delivery_waiting(q->engine, d->to));
 }
@@ -266,7 +281,50 @@ static void send_row(struct quipu *q, struct msgrow *row)
 	}
 }
 
-/* Finds the next conversation, from *id on, that has a queued message and room in the outbox. The
+void queue_mark_recalled(struct quipu *q, uint64_t conversation)
+{
+	db_exec(q->db,
+		"UPDATE messages INDEXED BY messages_task SET flags = flags | ?"
+		" WHERE task <> 0 AND task = ? AND conversation = ?",
+		"uui", ROW_RECALLED, TASK_OUTBOX, conversation);
+	q->timeline->recalls_checked = false;
+}
+
+/* Cancelling writes the table, so the list is read first. */
+void queue_recall(struct quipu *q)
+{
+	struct buf entries = BUF_INIT;
+	sqlite3_stmt *s;
+
+	if (q->timeline->recalls_checked)
+		return;
+	q->timeline->recalls_checked = true;
+	s = db_query(q->db,
+		     "SELECT conversation, seq FROM messages INDEXED BY messages_task"
+		     " WHERE task <> 0 AND task = ? AND flags & ?",
+		     "uu", TASK_OUTBOX, ROW_RECALLED);
+	while (db_step(q->db, s)) {
+		buf_u64(&entries, db_u64(s, 0));
+		buf_u64(&entries, db_u64(s, 1));
+	}
+	for (size_t at = 0; at < entries.len && db_write(q->db); at += 16)
+		delivery_cancel(q->engine, get_u64(entries.data + at),
+				get_u64(entries.data + at + 8));
+	buf_release(&entries);
+}
+
+static bool must_wait(struct quipu *q, uint64_t conversation)
+{
+	struct msgrow first;
+
+	return !delivery_has_room(q->engine, conversation, false) ||
+	       (sessions_is_after_restore(q->sessions) &&
+		(resend_holds_back(q, conversation) ||
+		 (msgrow_first_task(q, TASK_OUTBOX, conversation, &first) &&
+		  first.flags & ROW_RECALLED)));
+}
+
+/* Finds the next conversation, from *id on, that has a queued message which need not wait. The
  * database orders IDs as signed numbers. */
 static bool next_conversation(struct quipu *q, int64_t *id)
 {
@@ -278,7 +336,7 @@ static bool next_conversation(struct quipu *q, int64_t *id)
 			" WHERE task <> 0 AND task = ? AND conversation >= ?"
 			" ORDER BY conversation",
 			"ui", TASK_QUEUED, (uint64_t)*id);
-		if (*id && delivery_has_room(q->engine, (uint64_t)*id, false))
+		if (*id && !must_wait(q, (uint64_t)*id))
 			return true;
 		if (!*id || *id == INT64_MAX)
 			break;
@@ -306,13 +364,6 @@ void queue_drain(struct quipu *q)
 }
 
 /* ---- A new link -------------------------------------------------------------------------- */
-
-static void requeue(struct quipu *q, struct msgrow *row)
-{
-	row->task = TASK_QUEUED;
-	row->seq = 0;
-	msgrow_update(q, row);
-}
 
 static void requeue_if_untransmitted(void *arg, const struct client_entry *entry)
 {

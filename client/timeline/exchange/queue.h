@@ -4,7 +4,10 @@
 
 #include "client/timeline/model/rows.h"
 
-/* The next four work only in the holder. */
+/* The next six work only in the holder. */
+/* Marks the conversation's messages in the outbox, which queue_recall() then takes back. */
+void queue_mark_recalled(struct quipu *q, uint64_t conversation);
+void queue_recall(struct quipu *q);
 bool queue_can_drain(struct quipu *q);
 void queue_drain(struct quipu *q);
 void queue_on_settled(struct quipu *q, const struct client_settled *d);

@@ -49,10 +49,8 @@ static bool inherits_position(const struct msgrow *row, const struct msgrow *sto
 /* A resent message takes the place of the copy that could not be decrypted. */
 static void take_place(struct quipu *q, struct msgrow *row, struct msgrow *stored)
 {
-	if (!(row->flags & ROW_IMPORTED) || stored->kind == QUIPU_MESSAGE_UNDECRYPTABLE) {
+	if (stored->kind == QUIPU_MESSAGE_UNDECRYPTABLE)
 		row->flags |= ROW_RESENT;
-		row->updated = counter_add(q, COUNTER_CHANGES, 1);
-	}
 	row->flags &= ~(unsigned)ROW_IMPORTED;
 	row->flags |= stored->flags & (ROW_IMPORTED | ROW_DELIVERED | ROW_READ);
 	row->id = stored->id;
@@ -160,11 +158,28 @@ void receive_insert(struct quipu *q, struct msgrow *row, struct bytes body)
 	insert_and_apply(q, row, body, true);
 }
 
-/* Causes QUIPU_EVENT_MESSAGE, once, for a message whose import has overtaken its record. */
-static void announce_import(struct quipu *q, const struct msgrow *row)
+void receive_announce(struct quipu *q, const struct msgrow *row)
 {
 	db_exec(q->db, "UPDATE messages SET announced = ? WHERE id = ? AND announced IS NULL", "ii",
 		counter_add(q, COUNTER_CHANGES, 1), row->id);
+}
+
+/* A restore can lose both a message that has arrived and its acknowledgement. Its sender repeats
+ * it, and knows only the second timestamp, like every device that lacked the message. */
+static void adopt_later_timestamp(struct quipu *q, struct msgrow *stored, const struct msgrow *row)
+{
+	if (!sessions_is_after_restore(q->sessions) || row->flags & ROW_AS_ADMIN ||
+	    stored->lane != row->lane || stored->conversation != row->conversation ||
+	    stored->device != row->device || stored->lamport >= row->lamport ||
+	    msgrow_is_pending(stored))
+		return;
+	stored->position = row->position;
+	stored->lamport = row->lamport;
+	stored->time_ms = row->time_ms;
+	stored->updated = counter_add(q, COUNTER_CHANGES, 1);
+	msgrow_update(q, stored);
+	controls_apply(q, stored, true);
+	runtime_emit_change(q, QUIPU_EVENT_TIMELINE, stored->conversation);
 }
 
 bool receive_row(struct quipu *q, struct msgrow *row, struct bytes body)
@@ -175,14 +190,18 @@ bool receive_row(struct quipu *q, struct msgrow *row, struct bytes body)
 	if (msgrow_find(q, row->author, row->mid, &stored)) {
 		if (!may_replace(q, &stored, row)) {
 			if (announce && stored.flags & ROW_IMPORTED)
-				announce_import(q, &stored);
+				receive_announce(q, &stored);
 			queue_on_copy(q, &stored, row);
+			if (announce)
+				adopt_later_timestamp(q, &stored, row);
 			*row = stored;
 			return false;
 		}
 		take_place(q, row, &stored);
 	}
 	insert_and_apply(q, row, body, announce);
+	if (row->flags & ROW_RESENT)
+		receive_announce(q, row);
 	return true;
 }
 

@@ -20,5 +20,8 @@ bool receive_placeholder(struct quipu *q, const struct client_record *r, const c
 void receive_insert(struct quipu *q, struct msgrow *row, struct bytes body);
 /* Returns a record like the one from which a row was made, without its body. */
 struct client_record receive_record_of(const struct msgrow *row);
+/* Causes QUIPU_EVENT_MESSAGE, once, for a row whose insertion did not: one that has replaced a
+ * placeholder, or whose import has overtaken its record. */
+void receive_announce(struct quipu *q, const struct msgrow *row);
 
 #endif

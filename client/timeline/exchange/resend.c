@@ -310,6 +310,8 @@ static void add_lost_record(struct quipu *q, const struct client_record *r, cons
 	if (contacts_is_blocked(q, r->from))
 		return;
 	if (msgrow_find(q, r->from, c->ref.mid, &row)) {
+		if (row.flags & ROW_IMPORTED)
+			receive_announce(q, &row);
 		if (q->send_receipts)
 			receipts_enqueue(q, &row, false); /* the first one may be lost */
 		return;

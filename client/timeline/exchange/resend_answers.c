@@ -11,6 +11,7 @@
 #include "base/minmax.h"
 #include "base/proto/message_class.h"
 #include "client/contacts/contact_list.h"
+#include "client/timeline/exchange/queue.h"
 #include "client/timeline/exchange/receipts.h"
 #include "client/timeline/exchange/resend_answers.h"
 #include "client/timeline/model/consent.h"
@@ -197,13 +198,16 @@ static bool is_answered(struct quipu *q, const struct client_record *r, const st
 			 "iii", r->n, r->from, row->id);
 }
 
+/* Until the answer for a `lost` message is settled, `lost_in` is its conversation. */
 static void queue_answer(struct quipu *q, uint64_t account, const struct msgrow *row,
-			 uint64_t payer, bool contact, uint64_t cost)
+			 uint64_t payer, bool contact, uint64_t cost, bool lost)
 {
 	db_exec(q->db,
-		"INSERT INTO resend_answers VALUES(?, ?, ?, ?, ?, ?, 0, 1, 0)"
-		" ON CONFLICT DO UPDATE SET bytes = bytes + excluded.bytes, due = 1",
-		"iiiuui", account, row->id, payer, (unsigned)contact, cost, runtime_steady_ms(q));
+		"INSERT INTO resend_answers VALUES(?, ?, ?, ?, ?, ?, 0, 1, 0, ?)"
+		" ON CONFLICT DO UPDATE SET bytes = bytes + excluded.bytes, due = 1,"
+		" lost_in = lost_in | excluded.lost_in",
+		"iiiuuii", account, row->id, payer, (unsigned)contact, cost, runtime_steady_ms(q),
+		lost ? row->conversation : 0);
 	q->timeline->answers_us = 0;
 }
 
@@ -245,7 +249,7 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 			continue;
 		}
 		budget -= cost;
-		queue_answer(q, r->from, &row, payer, contact, cost);
+		queue_answer(q, r->from, &row, payer, contact, cost, false);
 	}
 	if (refusal)
 		runtime_warn(q, QUIPU_ERR_DENIED, "not-resent",
@@ -258,6 +262,8 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 /* ---- Restores ---------------------------------------------------------------------------- */
 
 #define SENT_SINCE " FROM messages INDEXED BY messages_settled WHERE settled <> 0 AND settled >= ?"
+#define LOST_IN \
+	" FROM resend_answers INDEXED BY resend_answers_lost WHERE lost_in <> 0 AND lost_in = ?"
 
 static bool some_device_may_lack(struct quipu *q, const struct msgrow *row, uint64_t account)
 {
@@ -287,7 +293,7 @@ static void resend_to(struct quipu *q, uint64_t account, const struct buf *ids)
 			continue;
 		}
 		budget -= row.bytes;
-		queue_answer(q, account, &row, account, contact, row.bytes);
+		queue_answer(q, account, &row, account, contact, row.bytes, true);
 	}
 }
 
@@ -307,6 +313,21 @@ static void resend_conversation(struct quipu *q, uint64_t conversation, uint64_t
 		if (group->members[i] != q->account)
 			resend_to(q, group->members[i], &ids);
 	buf_release(&ids);
+	if (db_scalar(q->db, "SELECT 1" LOST_IN, "i", conversation))
+		queue_mark_recalled(q, conversation);
+}
+
+/* A recipient whose messages wait for a known reason must not delay those of the others. */
+bool resend_holds_back(struct quipu *q, uint64_t conversation)
+{
+	sqlite3_stmt *s = db_query(q->db, "SELECT DISTINCT account" LOST_IN, "i", conversation);
+
+	while (db_step(q->db, s))
+		if (!*delivery_waiting(q->engine, db_u64(s, 0))) {
+			db_done(s);
+			return true;
+		}
+	return false;
 }
 
 /* A recipient remembers a message that it has erased for 31 days, so no older one is sent. The
@@ -427,15 +448,16 @@ static bool send_answer(struct quipu *q, uint64_t account, const struct msgrow *
 
 /* Returns false if some answers must wait. The request is checked again, because the message may
  * have been deleted or the account removed since. */
-static bool answer_account(struct quipu *q, uint64_t account)
+static bool answer_account(struct quipu *q, uint64_t account, bool only_lost)
 {
 	struct msgrow row;
 	uint64_t id;
 
-	while ((id = db_scalar(q->db,
-			       "SELECT message" DUE
-			       " AND account = ? AND entry = 0 ORDER BY message",
-			       "i", account)) &&
+	while ((id = db_scalar(
+			q->db,
+			"SELECT message" DUE
+			" AND account = ? AND entry = 0 AND (lost_in OR NOT ?) ORDER BY message",
+			"iu", account, (unsigned)only_lost)) &&
 	       db_write(q->db)) {
 		uint64_t entry = 0;
 
@@ -444,8 +466,8 @@ static bool answer_account(struct quipu *q, uint64_t account)
 		     !send_answer(q, account, &row, &entry)))
 			return false;
 		db_exec(q->db,
-			"UPDATE resend_answers SET due = 0, horizon = ?, entry = ?"
-			" WHERE account = ? AND message = ?",
+			"UPDATE resend_answers SET due = 0, horizon = ?1, entry = ?2,"
+			" lost_in = iif(?2, lost_in, 0) WHERE account = ?3 AND message = ?4",
 			"iiii", delivery_inbox_end(q->engine), entry, account, id);
 	}
 	return true;
@@ -477,7 +499,8 @@ bool resend_withholds(struct quipu *q, const struct client_entry *entry, uint32_
 void resend_on_settled(struct quipu *q, const struct client_settled *d)
 {
 	if (db_exec(q->db,
-		    "UPDATE" QUEUED "SET entry = 0, time_ms = ? WHERE entry <> 0 AND entry = ?",
+		    "UPDATE" QUEUED "SET entry = 0, time_ms = ?, lost_in = iif(due, lost_in, 0)"
+		    " WHERE entry <> 0 AND entry = ?",
 		    "ii", runtime_steady_ms(q), d->id))
 		q->timeline->answers_us = 0;
 }
@@ -506,7 +529,7 @@ static void cancel_obsolete_answers(struct quipu *q)
 void resend_send_answers(struct quipu *q)
 {
 	uint64_t account = 0;
-	bool done = true;
+	bool done = true, caught_up = runtime_caught_up(q);
 
 	if (!q->timeline->answers_checked)
 		cancel_obsolete_answers(q);
@@ -514,10 +537,14 @@ void resend_send_answers(struct quipu *q)
 	if (q->timeline->answers_us == UINT64_MAX)
 		return;
 	q->timeline->answers_us = 0;
-	if (!runtime_caught_up(q))
-		return; /* the rest of the inbox may remove the account from a group */
+	/* The rest of the inbox may remove the account from a group. New messages wait for the lost
+	 * ones, so those must not wait for another account's records. */
+	if (!caught_up &&
+	    (delivery_state(q->engine) != DELIVERY_LIVE || !sessions_is_after_restore(q->sessions)))
+		return;
 	while ((account = db_scalar(q->db, "SELECT account" DUE " AND account > ? ORDER BY account",
 				    "i", account)))
-		done = answer_account(q, account) && done;
-	q->timeline->answers_us = done ? UINT64_MAX : clock_us(q->clock) + OUTBOX_RETRY_US;
+		done = answer_account(q, account, !caught_up) && done;
+	if (caught_up)
+		q->timeline->answers_us = done ? UINT64_MAX : clock_us(q->clock) + OUTBOX_RETRY_US;
 }

@@ -16,5 +16,7 @@ void resend_on_settled(struct quipu *q, const struct client_settled *d);
 void resend_send_answers(struct quipu *q);
 /* Resends what this device has sent since a time of the server, which may have lost it. */
 void resend_on_restore(struct quipu *q, uint64_t since_ms);
+/* Returns true while the conversation's new messages would overtake those. */
+bool resend_holds_back(struct quipu *q, uint64_t conversation);
 
 #endif

@@ -32,7 +32,7 @@ static void decode_row(struct quipu *q, struct msgrow *kept)
 	if (read_known(q, kept, &body, &c)) {
 		if (msgrow_set_received(q, &row, &c, buf_bytes(&body), msgrow_class(kept),
 					&stored)) {
-			row.flags |= ROW_UPGRADED;
+			row.flags = (row.flags | ROW_UPGRADED) & ~(unsigned)ROW_RESENT;
 			row.updated = counter_add(q, COUNTER_CHANGES, 1);
 			msgrow_delete(q, kept);
 			receive_insert(q, &row, buf_bytes(&stored));

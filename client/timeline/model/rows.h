@@ -79,6 +79,7 @@ enum row_flag {
 	ROW_ACCEPTED = 131072, /* a request whose conversation is known to be accepted */
 	ROW_REMOVED_SIGNER = 262144,   /* a group change; see sessions_signer_was_removed() */
 	ROW_REPORTED_DELETED = 524288, /* a placeholder that has got a deletion answer */
+	ROW_RECALLED = 1048576,	       /* it must return from the outbox to the queue */
 };
 
 /* The rows that other accounts cause without the user's consent or knowledge (pools.c). */

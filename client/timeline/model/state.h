@@ -14,6 +14,7 @@ struct timeline {
 	 * unknown, and UINT64_MAX that there is none. */
 	uint64_t requests_ms, answers_us;
 	bool answers_checked;	  /* see resend_recheck_answers() */
+	bool recalls_checked;	  /* the engine has withdrawn each ROW_RECALLED */
 	bool invitations_checked; /* invitations_poll() has nothing to do */
 	bool warned_of_requests;  /* that message requests are being discarded */
 

@@ -7,12 +7,18 @@ import pytest
 
 from support.api.device import new_accounts
 from support.api.group import CREATE, REMOVE, TIMER, Group
+from support.api.http_client import call
 from support.api.keyring import Keyring, b64, rest
+from support.api.phones import Phone, code_reader
 from support.client.users import Users, link, security_alerts
 from support.mocks.proxy import Proxy
-from support.programs import ctl, run
+from support.programs import ctl, json_lines, run
 from support.server import Node
 from support.testenv import BUILD
+
+SETTINGS = ["shards.count=2", "registration.provider=log", "registration.address_codes=100",
+            "registration.number_codes=100"]
+NUMBER, OTHER_NUMBER = "+4915112345601", "+4915112345602"
 
 
 class Site:
@@ -20,21 +26,21 @@ class Site:
 
     def __init__(self, work_dir):
         self.dir, self.restores = work_dir, 0
-        self.node = Node(work_dir / "data", ["shards.count=2"]).start()
+        self.node = Node(work_dir / "data", SETTINGS).start()
         self.users = Users(self.node, work_dir / "users", names=("alice", "bob", "carol"))
 
-    def back_up(self):
-        ctl(self.node, "backup", "--to", self.dir / "backup")
+    def back_up(self, name="backup"):
+        ctl(self.node, "backup", "--to", self.dir / name)
 
-    def restore(self, *returning):
+    def restore(self, *returning, restrictions="none"):
         self.restores += 1
         data = self.dir / f"restored{self.restores}"
         self.node.finish()
         run([BUILD / "quipuctl", "restore", "--from", self.dir / "backup", "--data", data,
-             "--epoch", 10 * self.restores])
+             "--epoch", 10 * self.restores, "--restrictions", restrictions])
         for key in self.node.data.glob("*.key"):
             shutil.copy(key, data)
-        self.node = self.users.node = Node(data, ["shards.count=2"]).start()
+        self.node = self.users.node = Node(data, SETTINGS).start()
         for home in self.users.home.iterdir():
             if home.is_dir():
                 self.users.gateways(home.name, [f"ws://{self.node.address}"])
@@ -63,6 +69,16 @@ class Site:
         self.users.run(name, "--sync", "follow", want=1)
         self.users.run(name, "login", "--token", token)
         self.users.run(name, "--sync", "follow")
+
+    def phone(self, number):
+        return Phone(number, lambda number: code_reader(self.node)(number))
+
+    def replay(self, **body):
+        return call(self.node.address, "POST", "/v1/accounts/replay", body)
+
+    def find(self, number):
+        result = self.quietly("alice", "--json", "find", number)
+        return next(each["account"] for each in json_lines(result.stdout) if "number" in each)
 
     def epochs(self, name):
         return [each["epoch"] for each in self.users.json(name, "monitor")[:-1]]
@@ -178,14 +194,181 @@ def test_lost_messages_arrive_once(site):
     assert site.texts("carol", "alice") == ["lost"]
 
 
+@pytest.mark.parametrize("first", ["bob", "alice"])
+def test_follow_prints_lost_messages_once_and_before_later_ones(site, first):
+    users = site.users
+    site.delivers("alice", "bob", "bob", "old")
+    site.back_up()
+    users.run("alice", "group", "create", "hikers", "bob")
+    for chat in "bob", "hikers":
+        for text in "1", "2":
+            users.run("alice", "send", chat, f"{chat} {text}")
+    site.restore(*[first] if first == "bob" else [])
+    with closing(Proxy(site.node.address)) as proxy:
+        proxy.drops = lambda path: True
+        users.gateways("alice", [f"ws://{proxy.address}"])
+        for chat in "bob", "hikers":
+            users.run("alice", "--timeout", 0.3, "send", chat, f"{chat} 3", want=3)
+    users.gateways("alice", [f"ws://{site.node.address}"])
+    site.quietly("alice", "flush")
+
+    texts = [each["text"] for each in users.json("bob", "--sync", "follow") if each.get("text")]
+    for chat in "bob", "hikers":
+        assert [each for each in texts if chat in each] == [f"{chat} {n}" for n in (1, 2, 3)]
+    assert "hikers" in users.run("bob", "group", "list").stdout
+    held = users.run("alice", "--timeout", 2, "group", "rename", "hikers", "rowers", want=3)
+    assert "cannot change the group yet: the server was restored" in held.stderr
+
+
 def test_block_survives(site):
     site.delivers("alice", "bob", "bob", "welcome")
     site.back_up()
     site.users.run("bob", "block", "alice")
     site.users.run("alice", "send", "bob", "dropped")
-    site.restore("alice", "bob")
+    site.restore("alice")
+    site.users.run("alice", "send", "bob", "before the block is back")
+    site.quietly("bob", "--sync", "follow")
     site.users.run("alice", "send", "bob", "unwelcome")
     assert site.texts("bob", "alice") == ["welcome"]
+
+
+def test_accepted_invitation_stays_accepted(site):
+    users = site.users
+    users.register("dave", NUMBER)
+    users.run("alice", "contacts", "add", "dave", users.account("dave"))
+    site.back_up()
+    users.run("alice", "group", "create", "hikers", "dave")
+    users.run("dave", "--sync", "follow")
+    group = users.json("dave", "group", "invitations")[0]["group"]
+    users.run("dave", "group", "accept", group)
+    site.delivers("alice", "hikers", "dave", "before")
+
+    site.restore("alice")
+    site.delivers("alice", "hikers", "dave", "after")
+    assert users.json("dave", "group", "invitations") == []
+    assert not any(each.get("request") for each in users.json("dave", "history", group))
+
+
+def test_accounts_that_were_created_after_the_backup_return(site):
+    users = site.users
+    site.back_up()
+    users.register("dave", NUMBER)
+    link(users, site.node, "dave", "tablet")
+    ctl(site.node, "--home", users.home, "-g", f"ws://{site.node.address}", "invite", "erin")
+    for name in "dave", "erin":
+        users.run("alice", "contacts", "add", name, users.account(name))
+        users.run(name, "contacts", "add", "alice", users.account("alice"))
+    users.run("alice", "group", "create", "hikers", "dave", "erin")
+    assert site.find(NUMBER) == users.account("dave")
+    for chat in "dave", "erin", "hikers":
+        users.run("alice", "send", chat, "lost")
+
+    site.restore("alice")
+    for name in "dave", "erin", "alice":
+        assert "number" not in site.quietly(name, "--sync", "follow").stderr
+    for name in "dave", "tablet", "erin":
+        site.delivers("alice", "hikers", name, f"for {name}")
+    group = users.json("alice", "history", "hikers")[0]["conversation"]
+    for name in "dave", "tablet", "erin":
+        assert site.texts(name, "alice") == ["lost"]
+        assert site.texts(name, group)[0] == "lost"
+    assert site.find(NUMBER) == users.account("dave")
+    site.quietly("dave", "monitor")
+    ctl(site.node, "--home", users.home, "-g", f"ws://{site.node.address}", "invite", "fred")
+    site.delivers("fred", users.account("dave"), "dave", "invited after the restore")
+
+
+def test_new_identity_returns_with_the_lists_before_it(site):
+    users = site.users
+    users.register("first", NUMBER)
+    users.run("alice", "contacts", "add", "dave", users.account("first"))
+    site.back_up()
+    link(users, site.node, "first", "tablet")
+    for name in "second", "dave":
+        users.register(name, NUMBER)
+    site.delivers("alice", "dave", "dave", "new keys")
+
+    site.restore("dave", "alice")
+    assert site.epochs("dave")[:4] == [1, 2, 3, 4]
+    site.delivers("alice", "dave", "dave", "restored")
+    for name in "first", "tablet", "second":
+        users.run(name, "--sync", "follow", want=1)
+
+
+def test_lock_and_latest_settings_return(site):
+    users = site.users
+    users.register("dave", NUMBER)
+    link(users, site.node, "dave", "tablet")
+    site.back_up()
+    (site.dir / "pin").write_text("123456")
+    users.run("dave", "--pin-file", site.dir / "pin", "lock")
+    users.run("tablet", "settings", "receipts", "off")
+    users.run("tablet", "settings", "presence", "off")
+    users.run("dave", "settings", "discovery", "off")
+    expected = users.json("dave", "settings")
+
+    site.restore("dave", "tablet")
+    assert call(site.node.address, "GET", "/v1/settings", token=users.token("dave"))["discovery"] \
+        is False
+    assert users.json("tablet", "settings") == expected
+    assert users.account("dave") not in users.run("alice", "find", NUMBER, want=1).stdout
+    thief = site.phone(NUMBER)
+    thief.verify(site.node.address)
+    assert thief.create_account(site.node.address).problem == "registration-lock"
+
+
+@pytest.mark.parametrize("former_owner_first", [True, False])
+def test_number_returns_to_its_last_owner(site, former_owner_first):
+    for _ in range(3):
+        former = site.phone(NUMBER).register(site.node.address)
+    site.back_up()
+    new_number = site.phone(OTHER_NUMBER)
+    new_number.verify(site.node.address)
+    moved = former.change_number(site.node.address, new_number.verification)["seal"]
+    owner = site.phone(NUMBER).register(site.node.address)
+
+    site.restore()
+    seals = [former.seal, owner.seal] if former_owner_first else [owner.seal, former.seal]
+    assert [site.replay(seal=each).status for each in seals] == [204, 204 if former_owner_first
+                                                                 else 409]
+    for seal in moved, former.seal:
+        assert site.replay(seal=seal).status == 204
+    assert [site.find(NUMBER), site.find(OTHER_NUMBER)] == [owner.account, former.account]
+
+
+def test_seal_is_useless_after_a_removal_an_erasure_or_a_later_registration(site):
+    kept = site.phone("+4915112345603").register(site.node.address)
+    site.back_up()
+    removed, erased, overtaken, replaced = (
+        site.phone(number).register(site.node.address)
+        for number in (NUMBER, OTHER_NUMBER, "+4915112345604", kept.number))
+    assert removed.signed(site.node.address, "DELETE", "/v1/tokens").status == 204
+    assert erased.signed(site.node.address, "DELETE", "/v1/accounts/me").status == 204
+    site.back_up("later")
+
+    site.restore(restrictions=site.dir / "later")
+    address = site.node.address
+    site.phone(overtaken.number).register(address)
+    # It gets the lost device's number, but that device's token does not become valid.
+    assert site.phone(kept.number).register(address).device == replaced.device
+    assert call(address, "GET", "/v1/account", token=replaced.token).problem == "device-removed"
+    assert [site.replay(seal=each.seal).problem for each in (removed, erased, replaced, overtaken)
+            ] == ["device-removed"] * 3 + ["superseded"]
+    assert site.replay(seal=overtaken.seal[:-2] + "AA").problem == "signature"
+    assert site.replay(token=overtaken.token).problem == "forbidden"
+    assert overtaken.refresh(address).problem == "device-lost"
+
+
+def test_linked_device_returns_although_the_removal_of_a_later_one_is_repeated(site):
+    site.back_up()
+    for name in "tablet", "stolen":
+        link(site.users, site.node, "bob", name)
+    site.users.run("bob", "devices", "remove", 3)
+    site.back_up("later")
+
+    site.restore("bob", "alice", "tablet", restrictions=site.dir / "later")
+    site.delivers("alice", "bob", "tablet", "restored")
+    assert "was removed" in site.users.run("stolen", "--sync", "follow", want=1).stderr
 
 
 def test_groups_get_their_lost_changes_back(site):

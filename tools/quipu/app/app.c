@@ -371,7 +371,7 @@ static void show_security_event(struct app *a, const struct quipu_event *ev)
 	/* --quiet does not hide signs of an attack. */
 	if (!a->opt.quiet || !strcmp(e->name, "alarm") || !strcmp(e->name, "identity-changed") ||
 	    !strcmp(e->name, "group-conflict") || !strcmp(e->name, "number-changed") ||
-	    !strcmp(e->name, "server-restored"))
+	    !strcmp(e->name, "server-restored") || !strcmp(e->name, "keys-withdrawn"))
 		app_fail(a, NULL, "%s: %s%s", view_name(a, ev->id), e->message,
 			 find_hint(a, ev->id, e->name));
 }

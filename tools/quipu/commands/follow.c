@@ -81,10 +81,9 @@ static void on_event(struct app *a, const struct quipu_event *ev)
 	const struct quipu_message *m = ev->message;
 
 	if (ev->type == QUIPU_EVENT_MESSAGE) {
-		consume(a, ev, m->id > f->replayed_id && should_print(a, m));
-	} else if (ev->type == QUIPU_EVENT_UPDATED && (m->resent || m->kind == QUIPU_MESSAGE_GAP)) {
-		/* The text of an undecryptable message has arrived, or a gap has grown. */
-		consume(a, ev, true);
+		consume(a, ev, (m->id > f->replayed_id || m->resent) && should_print(a, m));
+	} else if (ev->type == QUIPU_EVENT_UPDATED && m->kind == QUIPU_MESSAGE_GAP) {
+		consume(a, ev, true); /* it has grown */
 	} else if (ev->type == QUIPU_EVENT_UPDATED && a->opt.all && !f->done) {
 		view_message(a, "updated", m);
 		output_flush();

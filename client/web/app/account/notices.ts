@@ -14,6 +14,7 @@ const STORED = [
   'group-conflict',
   'number-changed',
   'server-restored',
+  'keys-withdrawn',
   'identity-changed',
   'approval',
   'not-linked',

@@ -80,7 +80,9 @@ export function useMessage(id: number): Message | null | undefined {
         .then((result) => active && setMessage(result));
     void read();
     const subscriptions = [
-      onEvent('messages', ({ updated }) => updated.some((m) => m.id === id) && read()),
+      onEvent('messages', ({ added, updated }) => {
+        if ([...added, ...updated].some((m) => m.id === id)) read();
+      }),
       onEvent('timeline', read),
     ];
     return () => {

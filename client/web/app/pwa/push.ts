@@ -5,7 +5,7 @@
 import i18next from 'i18next';
 import { create } from 'zustand';
 import { EngineError } from '../engine/api';
-import { profile } from '../engine/client';
+import { onEvent, profile } from '../engine/client';
 import { t } from '../i18n';
 import { usePreferences } from '../preferences';
 import { getMe, useSession } from '../state/session';
@@ -110,6 +110,7 @@ export function startPush(): void {
     (now, before) => now.notifications !== before.notifications && registerAgain(),
   );
   useNotificationPermission.subscribe(registerAgain);
+  onEvent('security', ({ problem }) => problem.name === 'server-restored' && registerAgain());
   i18next.on('languageChanged', schedule);
   navigator.serviceWorker.addEventListener('message', ({ data }) => {
     if (data?.type === 'subscription-changed') registerAgain();

@@ -2,6 +2,7 @@
  * missing cosignatures and failing requests. */
 #include "client/sessions/key_log.h"
 #include "client/sessions/peers.h"
+#include "client/sessions/used_lists.h"
 #include "tests/lib/sessions_fixture.h"
 
 #include <setjmp.h>
@@ -291,23 +292,81 @@ static void contact_that_has_not_followed_a_restore_is_not_blocked(void **state)
 	assert_string_equal(received_text(carol), "reply\n");
 }
 
+/* Only Alice sees a restore, to a log that shares all its entries with the real one. */
+static void fake_restore_for_alice(void)
+{
+	sessions_lookup(alice->sessions, carol->account);
+	pass_time(0);
+	fork_for_alice(0, 0);
+	fork_log.epoch++;
+	sessions_lookup(alice->sessions, bob->account);
+	pass_time(0);
+	assert_true(key_log_follows_restore(alice->sessions));
+}
+
+/* Carol's head is dated before the restore, as the server could make any head. */
 static void server_cannot_excuse_a_fork_by_raising_the_epoch(void **state)
 {
 	(void)state;
 	send_text(CAROL, ALICE, "before");
-	fork_for_alice(2, 1);
-	fork_log.epoch++;
-	update_carol();
+	fake_restore_for_alice();
+	expect_no_alarms();
+	fixture_crash_device(&f, ALICE, SIZE_MAX);
 	send_text(CAROL, ALICE, "after");
-	assert_true(key_log_follows_restore(alice->sessions)); /* which her user is told */
+	expect_alarm(alice, "from before the restore");
+	grow(&fork_log, 2, 1);
+	sessions_lookup(alice->sessions, bob->account);
+	pass_time(0);
 	send_text(ALICE, CAROL, "reply");
 	expect_alarm(carol, "see different key logs");
-	/* The others' heads pass for ones from before the restore, but not for ever. */
-	pass_time(31 * DAY_MS);
-	sessions_lookup(bob->sessions, alice->account);
+}
+
+static void group_message_exposes_a_faked_restore_by_its_date(void **state)
+{
+	(void)state;
+	fixture_create_group(&f, CAROL, 1 << ALICE);
 	pass_time(0);
-	send_text(BOB, ALICE, "later");
-	expect_alarm(alice, "has replaced");
+	fake_restore_for_alice();
+	fixture_send_group_text(&f, CAROL, f.group, "perhaps copied late");
+	pass_time(3600000);
+	assert_non_null(strstr(received_text(alice), "late"));
+	expect_no_alarms();
+	update_carol();
+	fixture_send_group_text(&f, CAROL, f.group, "after");
+	pass_time(0);
+	expect_alarm(alice, "from before the restore");
+}
+
+static void nothing_is_sent_while_the_server_prolongs_the_backlog_of_a_restore(void **state)
+{
+	(void)state;
+	alice->never_caught_up = true;
+	fake_restore_for_alice();
+	send_text(ALICE, BOB, "hello");
+	assert_string_equal(received_text(bob), "");
+	alice->never_caught_up = false;
+	fixture_crash_device(&f, ALICE, SIZE_MAX);
+	pass_time(0);
+	assert_string_equal(received_text(bob), "hello\n");
+}
+
+static void messages_from_before_a_real_restore_raise_no_alarm(void **state)
+{
+	(void)state;
+	send_text(CAROL, ALICE, "one");
+	alice->offline = true;
+	send_text(CAROL, ALICE, "in the backup");
+	carol->offline = true;
+	send_text(CAROL, ALICE, "queued");
+	f.key_log.epoch++;
+	alice->offline = false;
+	sessions_lookup(alice->sessions, bob->account);
+	pass_time(0);
+	carol->offline = false;
+	sessions_lookup(carol->sessions, carol->account); /* as after the gateway's welcome */
+	pass_time(0);
+	assert_string_equal(received_text(alice), "one\nin the backup\nqueued\n");
+	expect_no_alarms();
 }
 
 /* Alice sees a restore to the log as it was before change(), and must not use Bob's list in it. */
@@ -347,6 +406,80 @@ static void restore_does_not_revive_a_removed_device(void **state)
 	pass_time(0);
 	assert_string_equal(received_text(bob), "one\ntwo\n");
 	assert_null(strstr(received_text(&f.devices[LAPTOP]), "two"));
+}
+
+static void link_laptop(void)
+{
+	fixture_link_device(&f, LAPTOP, BOB);
+	pass_time(0);
+}
+
+static void look_up_bob_after(uint64_t ms)
+{
+	pass_time(ms);
+	sessions_lookup(alice->sessions, bob->account);
+	pass_time(0);
+}
+
+static void list_that_stays_missing_after_a_restore_is_reported(void **state)
+{
+	(void)state;
+	restore_to_before(link_laptop);
+	look_up_bob_after(DAY_MS / 2);
+	assert_int_equal(alice->withdrawn, 0);
+	fork_log.epoch++; /* another restore does not extend the time */
+	look_up_bob_after(DAY_MS / 2);
+	look_up_bob_after(0);
+	assert_int_equal(alice->withdrawn, 1);
+}
+
+static void message_does_not_wait_for_ever_for_a_lost_list(void **state)
+{
+	(void)state;
+	restore_to_before(link_laptop);
+	pass_time(29 * DAY_MS);
+	assert_int_equal(alice->rejected, 0);
+	pass_time(DAY_MS);
+	assert_string_equal(alice->problem, "not-restored");
+}
+
+static void list_that_is_replaced_after_a_restore_is_reported(void **state)
+{
+	struct devlist other;
+	struct sign_key aik;
+	struct buf b = BUF_INIT;
+
+	(void)state;
+	restore_to_before(link_laptop);
+	other = peers_find(alice->sessions, bob->account)->list;
+	aik = *sessions_account_key(bob->sessions);
+	other.day++;
+	devlist_sign(&other, &aik);
+	devlist_encode(&b, &other);
+	keylog_model_add_list(&fork_log, bob->account, buf_bytes(&b));
+	buf_release(&b);
+	look_up_bob_after(0);
+	assert_int_equal(alice->withdrawn, 1);
+}
+
+static void link_and_remove_laptop(void)
+{
+	link_laptop();
+	look_up_bob_after(0);
+	remove_laptop();
+}
+
+/* The audit asks for that version, so a real list cannot cover up a false one before it. */
+static void every_list_that_was_used_must_return_after_a_restore(void **state)
+{
+	(void)state;
+	restore_to_before(link_and_remove_laptop);
+	keylog_model_release(&fork_log);
+	keylog_model_copy(&fork_log, &f.key_log);
+	fork_log.epoch++;
+	look_up_bob_after(2 * DAY_MS);
+	assert_int_equal(alice->withdrawn, 0);
+	assert_int_equal(used_lists_first_unproven(alice->sessions, bob->account), 2);
 }
 
 static void erase_bob(void)
@@ -699,7 +832,14 @@ int main(void)
 		T(server_cannot_lower_the_epoch),
 		T(contact_that_has_not_followed_a_restore_is_not_blocked),
 		T(server_cannot_excuse_a_fork_by_raising_the_epoch),
+		T(group_message_exposes_a_faked_restore_by_its_date),
+		T(nothing_is_sent_while_the_server_prolongs_the_backlog_of_a_restore),
+		T(messages_from_before_a_real_restore_raise_no_alarm),
 		T(restore_does_not_revive_a_removed_device),
+		T(message_does_not_wait_for_ever_for_a_lost_list),
+		T(list_that_stays_missing_after_a_restore_is_reported),
+		T(list_that_is_replaced_after_a_restore_is_reported),
+		T(every_list_that_was_used_must_return_after_a_restore),
 		T(restore_does_not_revive_an_erased_account),
 		T(own_list_missing_from_the_log_raises_an_alarm),
 		T(replayed_head_makes_the_first_message_wait),

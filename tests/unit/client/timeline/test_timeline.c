@@ -475,7 +475,7 @@ static void resend_replaces_the_undecryptable_copy_once(void **state)
 	deliver(f, resend_of(f, a));
 	deliver(f, resend_of(f, b));
 	assert_page(f, "a+x - !", 0);
-	assert_string_equal(runtime_fixture_events(&f->main), "updated a+x\n");
+	assert_string_equal(runtime_fixture_events(&f->main), "message a+x\n");
 	assert_int_equal(conversation(f, BOB).n_unread, 2);
 }
 
@@ -609,10 +609,24 @@ static void consumer_resumes_after_the_last_message_that_it_took(void **state)
 	receive(f, BOB, "c");
 	runtime_process_open(&bot, f, "bot");
 	bot.defer_at = "b";
-	assert_string_equal(runtime_fixture_events(&bot), "updated resent\nmessage a\n");
+	assert_string_equal(runtime_fixture_events(&bot), "message resent\nmessage a\n");
 	runtime_process_close(&bot);
 	runtime_process_open(&bot, f, "bot");
 	assert_string_equal(runtime_fixture_events(&bot), "message b\nmessage c\n");
+	runtime_process_close(&bot);
+}
+
+static void consumer_that_missed_the_placeholder_gets_a_resent_message_once(void **state)
+{
+	struct runtime_fixture *f = *state;
+	struct input lost = make(f, BOB, BOB, CONTENT_TEXT, "resent", NULL);
+	struct runtime_process bot;
+
+	runtime_process_open(&bot, f, "bot");
+	deliver_undecryptable(f, lost);
+	receive(f, BOB, "a");
+	deliver(f, resend_of(f, lost));
+	assert_string_equal(runtime_fixture_events(&bot), "message a\nmessage resent\n");
 	runtime_process_close(&bot);
 }
 
@@ -752,7 +766,7 @@ static void import_restores_the_final_state_without_new_message_events(void **st
 	assert_int_equal(copy_history(f, &copy), 0);
 	assert_page(&copy, "A*+x - - mine", 0);
 	/* The application has been told that this one was undecryptable. */
-	assert_string_equal(runtime_fixture_events(&copy.main), "updated A*+x\n");
+	assert_string_equal(runtime_fixture_events(&copy.main), "message A*+x\n");
 	assert_int_equal(stored_bodies(&copy), 5);
 	assert_true(newest(&copy)->delivery == QUIPU_DELIVERY_READ &&
 		    newest(&copy)->n_receipts == 1);
@@ -901,6 +915,7 @@ int main(void)
 		T(search_ignores_case_and_sees_only_current_text),
 		T(every_process_gets_the_events),
 		T(consumer_resumes_after_the_last_message_that_it_took),
+		T(consumer_that_missed_the_placeholder_gets_a_resent_message_once),
 		T(request_ends_with_an_answer_or_a_name),
 		T(receipts_are_batched_and_go_only_to_contacts),
 		T(only_the_recipient_can_confirm_a_message),
