@@ -98,7 +98,7 @@ struct user *account_pick_expendable(void)
 {
 	struct user *u = random_user(NULL);
 
-	if (u->index < 2 || u->busy || u->erased)
+	if (u->index < 2 || u->busy || u->erased || u->unknown_to_server)
 		return NULL;
 	u->busy = true;
 	u->friends = 0;

@@ -5,6 +5,7 @@
  * reason that the sender can see, and a workload that explains it. */
 #include "tests/system/world.h"
 #include "base/crypto/hash.h"
+#include "client/timeline/model/rows.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -200,6 +201,31 @@ static bool is_same_stream(const struct message *a, const struct message *b)
 	return a->from == b->from && a->conversation == b->conversation;
 }
 
+static void on_placeholder_event(struct device *d, const struct quipu_message *row)
+{
+	count("messages undecryptable at first");
+	FOR_MESSAGES(m)
+		if (m->from->user->id == row->author && !memcmp(m->mid, row->mid, sizeof m->mid))
+			m->on[d->index].announced_undecryptable = true;
+}
+
+/* Also after a restore, a recipient's events follow the order of sending. A group's lost messages
+ * take another way than those in the backup, and so can be late. So can the record of a message
+ * that another device has supplied. */
+static void check_event_order(struct device *d, const struct message *m)
+{
+	struct msgrow row;
+
+	if (m->to != d->user || m->overtakable || m->on[d->index].announced_undecryptable ||
+	    m->on[d->index].event_us || !(m->must_reach & BIT(d)) ||
+	    (msgrow_get(d->q, m->on[d->index].id, &row) && row.flags & ROW_IMPORTED))
+		return;
+	FOR_MESSAGES(later)
+		if (later > m && is_same_stream(later, m) && later->on[d->index].event_us)
+			violation("%s got the event for m%u before that for m%u", d->name,
+				  later->number, m->number);
+}
+
 void ledger_on_event(struct device *d, const struct quipu_event *event)
 {
 	const struct quipu_message *row = event->message;
@@ -210,13 +236,16 @@ void ledger_on_event(struct device *d, const struct quipu_event *event)
 		trace("%s: receives a message of kind %d from %016llx.%u", d->name, row->kind,
 		      (unsigned long long)row->author, row->device);
 	if (row && event->type == QUIPU_EVENT_MESSAGE && row->kind == QUIPU_MESSAGE_UNDECRYPTABLE)
-		count("messages undecryptable at first");
+		on_placeholder_event(d, row);
 	if (!m || d->user->scripted)
 		return;
 	observe(d, m, row);
 	if (event->type == QUIPU_EVENT_SETTLED && row->delivery == QUIPU_DELIVERY_REJECTED)
 		count("rejected: %s", row->problem);
-	if (!s->event_us) {
+	if (event->type == QUIPU_EVENT_MESSAGE)
+		check_event_order(d, m);
+	/* An application that handles only new messages must get each of them. */
+	if (!s->event_us && (event->type == QUIPU_EVENT_MESSAGE || !row->resent)) {
 		trace("%s: shows m%u", d->name, m->number);
 		count("messages shown");
 		s->event_us = now_us();

@@ -43,13 +43,14 @@ struct user {
 	struct device *primary; /* NULL until then */
 	/* Only the workload that created this user acts for it, and its devices are not checked. */
 	bool scripted;
-	bool busy;	      /* a task is changing the account's devices */
-	bool erased;	      /* its erasure has begun */
-	bool lost_device;     /* one of its devices has been retired */
-	bool reregistering;   /* a new device is taking over the account */
-	uint32_t group_mates; /* users with whom it may have shared a group */
-	uint32_t accepted;    /* users whom this user has tried to name, answer or write to */
-	uint32_t blocked;     /* users whom it has ever tried to block */
+	bool busy;		/* a task is changing the account's devices */
+	bool erased;		/* its erasure has begun */
+	bool lost_device;	/* one of its devices has been retired */
+	bool unknown_to_server; /* a restore has lost the account, so its number is free */
+	bool reregistering;	/* a new device is taking over the account */
+	uint32_t group_mates;	/* users with whom it may have shared a group */
+	uint32_t accepted;	/* users whom this user has tried to name, answer or write to */
+	uint32_t blocked;	/* users whom it has ever tried to block */
 	uint32_t friends; /* contacts in both directions since the setup, whom it never blocks */
 };
 
@@ -92,7 +93,8 @@ struct sighting {
 	uint64_t state;	   /* hash of its text, reactions and deletion there */
 	uint64_t id;	   /* on this device, or 0 */
 	uint64_t event_us; /* of the first QUIPU_EVENT_MESSAGE, or 0 */
-	unsigned event_generation; /* of the device, at the latest one */
+	bool announced_undecryptable; /* an event has shown its placeholder */
+	unsigned event_generation;    /* of the device, at the latest one */
 };
 
 struct message {
@@ -161,6 +163,8 @@ struct workload {
 	/* Observes each HTTP request on its way to a gateway. */
 	void (*on_request)(struct device *d, const struct http_sim_request *request);
 	void (*on_reregistering)(struct user *u);
+	/* The cluster is being replaced by a backup, which lacks what happened since backup_us. */
+	void (*on_restore)(uint64_t backup_us);
 	/* May exempt a message by what the timelines show, before the ledger checks it. */
 	void (*before_check)(struct message *m);
 	/* For a hostile workload: may change, drop or invent the response to a request. Set

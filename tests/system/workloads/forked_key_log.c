@@ -1,5 +1,9 @@
 /* A hostile server shows one device a fork of the key log, signed with the real key. One direct or
- * group message between that device and a contact, in either direction, must raise an alert. */
+ * group message between that device and a contact, in either direction, must raise an alert.
+ *
+ * The fork may pose as a restore, which only that device sees. The contact's next direct message
+ * must then raise the alert. If that restore has lost the contact's entries, as it would to
+ * withdraw false ones, the device must report both the keys and the number, without any message. */
 #include "tests/system/world.h"
 #include "gateway/rest/routes.h"
 #include "services/keys/keylog.h"
@@ -10,18 +14,9 @@
 static struct device *victim, *contact, *recipient;
 static struct keylog_model fork_log;
 static uint64_t group;
-static bool is_alerted;
-
-static void setup(void)
-{
-	victim = account_new_scripted(true);
-	contact = account_new_scripted(true);
-	account_name_contact(victim, contact->user);
-	account_name_contact(contact, victim->user);
-	AWAIT(victim, quipu_sync);
-	if (one_in(2))
-		AZ(AWAIT(contact, quipu_group_create, "group", NULL, &victim->user->id, 1, &group));
-}
+static enum { FORK, FAKED_RESTORE, WITHDRAWAL, ATTACKS } attack;
+static uint64_t size_without_contact;
+static bool is_alerted, misses_keys, misses_number;
 
 static struct fsm *find_key_log(void)
 {
@@ -34,6 +29,18 @@ static struct fsm *find_key_log(void)
 		}
 }
 
+static void setup(void)
+{
+	victim = account_new_scripted(true);
+	size_without_contact = keylog_store_size(find_key_log());
+	contact = account_new_scripted(true);
+	account_name_contact(victim, contact->user);
+	account_name_contact(contact, victim->user);
+	AWAIT(victim, quipu_sync);
+	if (one_in(2))
+		AZ(AWAIT(contact, quipu_group_create, "group", NULL, &victim->user->id, 1, &group));
+}
+
 static void fork_key_log(void)
 {
 	struct keylog_reader reader = { .m = find_key_log() };
@@ -42,7 +49,9 @@ static void fork_key_log(void)
 	keylog_model_init(&fork_log, 0);
 	AZ(transparency_load_key(&fork_log.key, &world.conf, &world.rand, NULL));
 	conf_cluster_id(&world.conf, fork_log.cluster);
-	while (fork_log.size < keylog_store_size(reader.m)) {
+	fork_log.epoch = fsm_cluster_epoch(reader.m) + (attack != FORK);
+	while (fork_log.size <
+	       (attack == WITHDRAWAL ? size_without_contact : keylog_store_size(reader.m))) {
 		keylog_store_source(&reader).read_entry(&reader, fork_log.size, &entry);
 		keylog_model_append(&fork_log, entry.path, &entry.record);
 	}
@@ -86,18 +95,61 @@ static void on_response(struct device *d, const struct client_request *request,
 	buf_release(&json);
 }
 
+static bool on_frame(struct device *d, struct wire *w)
+{
+	if (d == victim && fork_log.size && w->u[W_T] == WIRE_WELCOME)
+		wire_set(w, W_EPOCH, fork_log.epoch);
+	return true;
+}
+
 static void on_event(struct device *d, const struct quipu_event *event)
 {
-	is_alerted |= d == recipient && event->type == QUIPU_EVENT_SECURITY &&
-		      strstr(event->error->message, "see different key logs");
+	if (event->type != QUIPU_EVENT_SECURITY)
+		return;
+	is_alerted |= d == recipient && !strcmp(event->error->name, "alarm") &&
+		      strstr(event->error->message,
+			     attack == FORK ? "see different key logs" : "from before the restore");
+	misses_keys |= d == victim && !strcmp(event->error->name, "keys-withdrawn");
+	misses_number |= d == victim && !strcmp(event->error->name, "number-changed");
+}
+
+static void send_across(struct device *sender)
+{
+	recipient = sender == victim ? contact : victim;
+	CALL(sender, quipu_send, group && attack == FORK ? group : recipient->user->id,
+	     &(struct quipu_draft){ .text = "hello" }, NULL);
+}
+
+static void fake_restore(void)
+{
+	const char *number = contact->user->number;
+	uint64_t found;
+
+	count(attack == WITHDRAWAL ? "hostile server: restores that withdraw" :
+				     "hostile server: restores for one device");
+	if (AWAIT(victim, quipu_find, &number, 1, &found) ||
+	    AWAIT(victim, quipu_refresh_keys, contact->user->id))
+		violation("%s cannot look up its contact", victim->name);
+	device_switch_off(victim);
+	victim->deceived = true;
+	fork_key_log();
+	device_start(victim);
+	task_sleep(MINUTES);
+	if (attack == FAKED_RESTORE)
+		send_across(contact);
+	else
+		sim_skip(&world.cluster.sim, 2 * DAYS);
 }
 
 static void finish(void)
 {
-	struct device *sender = one_in(2) ? victim : contact;
-
 	if (!eventually(ledger_check))
 		return;
+	attack = random_below(ATTACKS);
+	if (attack != FORK) {
+		fake_restore();
+		return;
+	}
 	count(group ? "hostile server: key log forks, in a group" :
 		      "hostile server: key log forks");
 	fork_key_log();
@@ -107,24 +159,26 @@ static void finish(void)
 	if (AWAIT(victim, quipu_refresh_keys, contact->user->id) ||
 	    AWAIT(contact, quipu_refresh_keys, victim->user->id))
 		violation("a fork of the key log is not consistent in itself");
-	recipient = sender == victim ? contact : victim;
-	CALL(sender, quipu_send, group ? group : recipient->user->id,
-	     &(struct quipu_draft){ .text = "hello" }, NULL);
+	send_across(one_in(2) ? victim : contact);
 }
 
 static void check(void)
 {
 	expect(!recipient || is_alerted, "%s has not noticed the fork of the key log",
 	       recipient ? recipient->name : "");
+	expect(attack != WITHDRAWAL || (misses_keys && misses_number),
+	       "%s has not noticed that a restore has withdrawn %s", victim->name,
+	       misses_keys ? "a number" : "keys");
 }
 
 const struct workload forked_key_log_workload = {
 	.name = "forked_key_log",
-	.percent = 20,
+	.percent = 35,
 	.hostile = true,
 	.setup = setup,
 	.finish = finish,
 	.check = check,
 	.on_event = on_event,
 	.on_response = on_response,
+	.on_frame = on_frame,
 };

@@ -54,8 +54,8 @@ static void check(void)
 static void on_event(struct device *d, const struct quipu_event *event)
 {
 	(void)d;
-	if (event->type == QUIPU_EVENT_UPDATED && event->message->resent)
-		count("updates of resent messages");
+	if (event->type == QUIPU_EVENT_MESSAGE && event->message->resent)
+		count("events for resent messages");
 }
 
 const struct workload lost_keys_workload = {

@@ -17,8 +17,8 @@ static void step(void)
 	count("registrations");
 	other = random_user(u);
 	number = other->number;
-	if (!AWAIT(u->primary, quipu_find, &number, 1, &found) && found != other->id &&
-	    !other->erased && !other->busy)
+	if (!other->unknown_to_server && !AWAIT(u->primary, quipu_find, &number, 1, &found) &&
+	    found != other->id && !other->erased && !other->busy && !other->unknown_to_server)
 		violation("%s finds the wrong account for a phone number", u->primary->name);
 }
 

@@ -7,6 +7,8 @@
 #include "consensus/runtime/node_core.h"
 #include "log/meta/node_meta.h"
 #include "services/account/account_fsm.h"
+#include "services/auth/rows.h"
+#include "services/contact/contact_fsm.h"
 #include "tests/lib/kv_mem.h"
 #include "tests/system/world.h"
 
@@ -33,6 +35,12 @@ static uint32_t witnesses; /* devices that belonged to an account during the lat
 static uint32_t informed;  /* devices that have reported it */
 /* The number under which each device has last learned of its removal, or 0. */
 static uint32_t removed_number[WORLD_DEVICES_MAX];
+static bool settled_unaware[MESSAGES_MAX + 1]; /* before its sender had noticed a restore */
+static uint32_t lost_accounts;		       /* users whose registration a restore has lost */
+static uint32_t lost_before_backup;	       /* those whose account had not returned by then */
+static uint32_t erased_before_backup;	       /* users */
+/* What the first user, who never registers again, has last set. */
+static enum choice { UNKNOWN, OFF, ON } presence, lock;
 
 /* ---- Backups ----------------------------------------------------------------------------- */
 
@@ -59,6 +67,24 @@ static bool find_leader(void *arg)
 			return true;
 	}
 	return false;
+}
+
+/* Returns the state of the leader that has the account, or NULL. */
+static struct fsm *shard_of(uint64_t account)
+{
+	for (uint32_t shard = 0; shard < world.config.node.shards; shard++) {
+		struct source s = { .shard = shard };
+
+		if (find_leader(&s) &&
+		    account_get_row(shard_fsm(node_shard(s.sn->node, shard)), account))
+			return shard_fsm(node_shard(s.sn->node, shard));
+	}
+	return NULL;
+}
+
+static bool is_erased(uint64_t account)
+{
+	return shard_of(account) && !account_exists(shard_of(account), account);
 }
 
 static bool has_checkpoint(void *arg)
@@ -113,6 +139,13 @@ static bool take_backup(void)
 
 	AN(world.config.node.shards <= SHARDS);
 	backup.started_us = now_us();
+	lost_before_backup = 0;
+	FOR_USERS(u) {
+		if (u->erased && is_erased(u->id))
+			erased_before_backup |= BIT(u);
+		if (u->unknown_to_server)
+			lost_before_backup |= BIT(u);
+	}
 	backup.started_ms = clock_wall_ms(&world.cluster.sim.clock);
 	for (uint32_t i = 0; i < world.config.node.shards; i++) {
 		struct source s = { .shard = (first + i) % world.config.node.shards };
@@ -202,8 +235,11 @@ static void write_journal(struct disk *disk, unsigned node, struct journal_req *
 static struct disk_sim *restore_disk(unsigned node, uint32_t epoch)
 {
 	const struct node_config *c = &world.cluster.cfg.node;
-	const struct restore_config config = { c->bootstrap_nodes, c->n_bootstrap_nodes, epoch,
-					       backup.epoch, backup.started_ms };
+	const struct restore_config config = { .bootstrap_nodes = c->bootstrap_nodes,
+					       .n_bootstrap_nodes = c->n_bootstrap_nodes,
+					       .epoch = epoch,
+					       .backup_epoch = backup.epoch,
+					       .backup_ms = backup.started_ms };
 	struct nodemeta meta = { .node_id = node,
 				 .feature_level = backup.feature_level,
 				 .cluster_epoch = epoch,
@@ -232,13 +268,9 @@ static struct disk_sim *restore_disk(unsigned node, uint32_t epoch)
 /* See "What a restore loses" in docs/operations/backup.md. */
 static void on_request(struct device *d, const struct http_sim_request *request)
 {
-	static const char *const irreplaceable[] = { "/v1/verification", "/v1/accounts",
-						     "/v1/media" };
-
 	(void)d;
-	for (size_t i = 0; i < sizeof irreplaceable / sizeof *irreplaceable; i++)
-		if (strcmp(request->method, "GET") && strstr(request->target, irreplaceable[i]))
-			irreplaceable_us = now_us();
+	if (strcmp(request->method, "GET") && strstr(request->target, "/v1/media"))
+		irreplaceable_us = now_us();
 }
 
 /* A device that misses a whole epoch rightly raises an alarm at a message from that epoch. */
@@ -248,9 +280,24 @@ static bool may_restore(void)
 		if (device_is_active(d) && witnesses & ~informed & BIT(d))
 			return false;
 	FOR_USERS(u)
-		if (u->erased || u->reregistering || !u->id)
+		if ((u->erased && !(erased_before_backup & BIT(u))) || u->reregistering || !u->id)
 			return false;
 	return irreplaceable_us + REQUEST_LIFETIME_US < backup.started_us;
+}
+
+static bool backup_has_account(const struct user *u)
+{
+	FOR_DEVICES(d)
+		if (d->user == u && d->joined_us && d->joined_us < backup.started_us)
+			return !(lost_before_backup & BIT(u));
+	return false;
+}
+
+static void lose_registration(struct user *u)
+{
+	count("registrations lost by a restore");
+	lost_accounts |= BIT(u);
+	u->unknown_to_server = !backup_has_account(u);
 }
 
 /* The disks of the old cluster stay allocated, because pending events refer to them. */
@@ -265,12 +312,33 @@ static void replace_cluster(struct disk_sim **disks)
 		world.cluster.nodes[i].disk_sim = disks[i];
 	}
 	witnesses = informed = 0;
-	FOR_DEVICES(d)
-		if (device_is_active(d))
-			witnesses |= BIT(d);
+	FOR_DEVICES(d) {
+		if (!device_is_active(d))
+			continue;
+		witnesses |= BIT(d);
+		if (d == d->user->primary &&
+		    (d->joined_us > backup.started_us || lost_before_backup & BIT(d->user)))
+			lose_registration(d->user);
+	}
+	CALL_WORKLOADS(on_restore, backup.started_us);
 	FOR_MESSAGES(m)
 		if (m->queued_us > backup.started_us && m->delivery >= QUIPU_DELIVERY_SENT)
 			count("messages lost by a restore");
+}
+
+static void change_account(void)
+{
+	struct device *d = random_device(world.users), *primary = world.users[0].primary;
+	const struct quipu_settings settings = { true, one_in(2), true, true };
+	static bool failed; /* the request may still take effect at any time */
+
+	if (d && !failed) {
+		failed = AWAIT(d, quipu_set_settings, &settings);
+		presence = failed ? UNKNOWN : settings.presence ? ON : OFF;
+	}
+	/* Hashing a PIN takes real time. */
+	if (lock != ON && one_in(4) && !AWAIT(primary, quipu_set_registration_lock, "123456"))
+		lock = ON;
 }
 
 static void step(void)
@@ -280,6 +348,7 @@ static void step(void)
 
 	if (n_restores == RESTORES_MAX || !take_backup())
 		return;
+	change_account();
 	task_sleep(random_below(15 * SECONDS));
 	epoch = restore_epoch(backup.epoch, clock_wall_ms(&world.cluster.sim.clock));
 	for (unsigned i = 1; i <= world.config.nodes; i++)
@@ -293,14 +362,20 @@ static void on_event(struct device *d, const struct quipu_event *event)
 	if (event->type == QUIPU_EVENT_STATE && event->state == QUIPU_STATE_STOPPED &&
 	    !strcmp(event->error->name, "device-removed"))
 		removed_number[d->index] = quipu_account(d->q)->device;
+	if (event->type == QUIPU_EVENT_SETTLED && witnesses & ~informed & BIT(d) &&
+	    message_of(event->message))
+		settled_unaware[message_of(event->message)->number] = true;
 	if (event->type != QUIPU_EVENT_SECURITY || strcmp(event->error->name, "server-restored"))
 		return;
-	if (!n_restores)
+	if (!n_restores && !d->deceived)
 		violation("%s reports a restore that has not happened", d->name);
 	informed |= BIT(d);
+	if (d == d->user->primary)
+		d->user->unknown_to_server = false;
 }
 
-/* A message can arrive first in the history that another device sends, which causes no event. */
+/* A sender that has never seen a lost device leaves it out. The message then arrives in the history
+ * that another device sends, which causes no event. */
 static void before_check(struct message *m)
 {
 	FOR_DEVICES(d) {
@@ -314,35 +389,103 @@ static void before_check(struct message *m)
 	}
 }
 
+/* A sender that has never seen the new identity of an account uses the restored one. */
+static void on_send(struct message *m)
+{
+	struct sessions_peer_info known, current;
+
+	if (!m->to || !(lost_accounts & BIT(m->to)) || !device_is_up(m->to->primary))
+		return;
+	runtime_read_keys(m->from->q, m->to->id, &known);
+	runtime_read_keys(m->to->primary->q, m->to->id, &current);
+	if (m->to->lost_device &&
+	    memcmp(known.fingerprint, current.fingerprint, sizeof known.fingerprint))
+		message_exempt(m, devices_of(m->to), "a restore has lost the identity");
+}
+
 static bool server_accepts(uint64_t account, uint32_t device)
 {
-	for (uint32_t shard = 0; shard < world.config.node.shards; shard++) {
-		struct source s = { .shard = shard };
+	return shard_of(account) && account_device_epoch(shard_of(account), account, device);
+}
 
-		if (find_leader(&s) &&
-		    account_device_epoch(shard_fsm(node_shard(s.sn->node, shard)), account, device))
-			return true;
+/* A registration can get the number of a lost device, with another epoch. */
+static bool is_reassigned(const struct user *u, uint32_t number)
+{
+	return device_is_up(u->primary) && quipu_account(u->primary->q)->device == number;
+}
+
+static void check_account(void)
+{
+	const uint64_t id = world.users[0].id;
+	struct fsm *m = shard_of(id);
+	const struct auth_row *row;
+	uint32_t settings;
+	uint64_t seen_ms;
+
+	expect(m, "the first user's shard has no leader");
+	if (!m)
+		return;
+	contact_lookup(m, id, 0, &settings, &seen_ms);
+	expect(presence != (settings & SETTING_HIDE_PRESENCE ? ON : OFF),
+	       "a restore has undone a privacy setting");
+	row = row_get_id(m->store, T_REGISTRATION, id, NULL);
+	expect(lock != ON || !prim_is_zero(row->pin_hash, sizeof row->pin_hash),
+	       "a restore has removed a registration lock");
+}
+
+static void check_returned(void)
+{
+	FOR_USERS(u)
+		expect(!u->unknown_to_server, "the account of %s has not returned",
+		       u->primary->name);
+}
+
+static void finish(void)
+{
+	if (!n_restores || !eventually(ledger_check) || !eventually(check_returned))
+		return;
+	FOR_USERS(u) {
+		const char *number = u->number;
+		uint64_t found;
+
+		if (!u->erased && !u->scripted &&
+		    !AWAIT(world.users[0].primary, quipu_find, &number, 1, &found) &&
+		    found != u->id)
+			violation("the number of %s has not returned", u->primary->name);
 	}
-	return false;
 }
 
 static void check(void)
 {
+	check_account();
+	check_returned();
 	FOR_DEVICES(d) {
 		expect(!device_is_active(d) || !(witnesses & ~informed & BIT(d)),
 		       "%s has not told its user about the restore", d->name);
 		expect(!removed_number[d->index] ||
+			       is_reassigned(d->user, removed_number[d->index]) ||
 			       !server_accepts(d->user->id, removed_number[d->index]),
 		       "%s was removed, and is back", d->name);
 	}
 }
 
+/* A sender that has never had the account's keys, or has not noticed the restore, cannot know that
+ * the account will return. */
+static bool explains(const struct message *m)
+{
+	return m->to && lost_accounts & BIT(m->to) &&
+	       (!strcmp(m->problem, "no-keys") ||
+		(settled_unaware[m->number] && !strcmp(m->problem, "unknown-recipient")));
+}
+
 const struct workload restore_workload = {
 	.name = "restore",
-	.known_fault = "after a restore, an accepted invitation can reopen, and a blocked account "
-		       "can write until the block is sent again",
+	.percent = 15,
 	.step = step,
 	.pause_us = 3 * SECONDS,
+	.finish = finish,
+	.explains = explains,
+	.on_send = on_send,
 	.check = check,
 	.before_check = before_check,
 	.on_event = on_event,
