@@ -246,6 +246,9 @@ static void on_peer_up(void *arg, uint64_t peer)
 	struct link *l = &h->links[peer];
 
 	l->stuck = false;
+	/* A node that has restarted or been away for long may have moved. */
+	if (node_now_ms(h->node) >= l->flap_until_ms)
+		l->best_rtt_us = 0;
 	l->flapped &= node_now_ms(h->node) < l->flap_until_ms;
 	/* The verdict ages while there is no connection to sample. */
 	hold_down_update(&l->lossy, false, node_now_ms(h->node));
