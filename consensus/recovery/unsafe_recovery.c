@@ -129,9 +129,10 @@ int recover_inspect(const struct recover_env *env, uint32_t shard, struct recove
 		return 0;
 	r->present = true;
 	r->log_unknown = true;
-	if (recorded == REPLICA_STATE_LOST) {
-		mark_unusable(r, "the replica awaits replacement: its journal was corrupt, or an "
-				 "earlier recovery chose a longer log on another node");
+	if (recorded >= REPLICA_STATE_LOST) {
+		mark_unusable(
+			r, "the replica awaits replacement: its journal was corrupt or old, or an "
+			   "earlier recovery chose a longer log on another node");
 		return 0;
 	}
 	if (js->faulty) {

@@ -12,11 +12,13 @@
 #include <string.h>
 
 #define REQUEST_MS 300
+#define DISPUTE_ELECTIONS 3
 #define DISPUTE_MS 10000 /* longer than the interval between the elections of a stuck shard */
 
 struct comparison {
 	struct node_set compatible;
 	struct node_set asked; /* in the current period of REQUEST_MS */
+	uint64_t dispute_since_ms, dispute_until_ms;
 };
 
 struct conflict_checker {
@@ -206,6 +208,25 @@ static void on_request(void *arg, uint64_t peer, struct cursor *c)
 			conflict_is_compatible(s, id);
 }
 
+/* The shard has no leader, and a replica has another history. If that lasts, the shard needs the
+ * vote of the reverted replica, whose absence can no longer prevent a loss. */
+static void on_disputed(struct shard *s)
+{
+	struct conflict_checker *checker = state_of(s->node);
+	struct comparison *state = &checker->shards[s->id];
+	uint64_t now_ms = node_now_ms(s->node);
+
+	if (now_ms >= state->dispute_until_ms)
+		state->dispute_since_ms = now_ms;
+	checker->dispute_until_ms = state->dispute_until_ms = now_ms + DISPUTE_MS;
+	if (now_ms <
+	    state->dispute_since_ms + DISPUTE_ELECTIONS * node_config(s->node)->election_ms)
+		return;
+	buf_u32(node_message_begin(s->node, MSG_DISPUTE), s->id);
+	FOREACH_NODE(id, node_connected_nodes(s->node))
+		node_message_send(s->node, id);
+}
+
 static void on_response(void *arg, uint64_t peer, struct cursor *c)
 {
 	struct conflict_checker *checker = arg;
@@ -225,7 +246,21 @@ static void on_response(void *arg, uint64_t peer, struct cursor *c)
 	else if (peer_prevails)
 		conflict_found(s);
 	else if (!s->leader)
-		checker->dispute_until_ms = node_now_ms(s->node) + DISPUTE_MS;
+		on_disputed(s);
+}
+
+static void on_dispute(void *arg, uint64_t peer, struct cursor *c)
+{
+	struct conflict_checker *checker = arg;
+	struct shard *s = node_find_shard(checker->node, cursor_u32(c));
+
+	if (!cursor_done(c)) {
+		node_log_malformed(peer, MSG_DISPUTE);
+		return;
+	}
+	start_comparing(checker);
+	if (s)
+		replica_reinstate(s);
 }
 
 /* An idle shard has no Raft messages that would start the comparison. */
@@ -262,5 +297,6 @@ struct conflict_checker *conflict_checker_create(struct node *n)
 	node_register(n, &ops, checker);
 	node_register_message(n, MSG_PREFIX_REQUEST, on_request, checker);
 	node_register_message(n, MSG_PREFIX_RESPONSE, on_response, checker);
+	node_register_message(n, MSG_DISPUTE, on_dispute, checker);
 	return checker;
 }

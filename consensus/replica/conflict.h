@@ -6,11 +6,13 @@
  * apart. After any sign of a reversion, a replica therefore ignores the Raft messages of another
  * one until it has found that one's history to be a prefix of its own, or the reverse. Incompatible
  * replicas thus neither vote for each other nor mix their entries. A replica gives up once it
- * conflicts with a leader that a majority supports. Peer messages, little-endian, after the type
- * byte:
+ * conflicts with a leader that a majority supports. If neither history has a majority, a replica
+ * that was given up because of the reversion returns and decides. Peer messages, little-endian,
+ * after the type byte:
  *
  *   PREFIX_REQUEST   shard u32, position
  *   PREFIX_RESPONSE  shard u32, conflict u8, the sender is such a leader u8, position
+ *   DISPUTE          shard u32; it has had two histories and no leader for some time
  *   position         current term, index and term of the last applied entry, and number of records
  *                    (u64 each), Merkle root (32 bytes) */
 #ifndef QUIPU_CONSENSUS_REPLICA_CONFLICT_H

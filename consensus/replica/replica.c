@@ -401,6 +401,27 @@ void replica_give_up(struct shard *s, const struct err *cause)
 	node_request_tick(s->node);
 }
 
+void replica_give_up_reverted(struct shard *s, const struct err *cause)
+{
+	bool was_healthy = shard_is_healthy(s);
+
+	replica_give_up(s, cause);
+	if (was_healthy && shard_state(s)->state_lost)
+		set_replica_state(s, REPLICA_REVERTED, s->replica_id);
+}
+
+void replica_reinstate(struct shard *s)
+{
+	if (state_of(s->node)->meta.shard[s->id].state != REPLICA_REVERTED ||
+	    shard_state(s)->phase || node_is_stopping(s->node) || install_running(s) ||
+	    !repair_try_close(s))
+		return;
+	shard_state(s)->state_lost = false;
+	set_replica_state(s, s->replica_id ? REPLICA_PRESENT : REPLICA_INITIAL, s->replica_id);
+	log_event(LOG_WARN, "replica_reinstated", "shard=%u", s->id);
+	shard_reopen(s);
+}
+
 void replica_keep_files(struct shard *s)
 {
 	state_of(s->node)->meta.shard[s->id].keep_files = true;
@@ -568,7 +589,7 @@ int replica_manager_load(struct node *n, struct err *e)
 				       "replicas.meta is missing; nothing was changed",
 				       i);
 		s->absent = state == REPLICA_ABSENT || replica_never_existed(s);
-		shard_state(s)->state_lost = state == REPLICA_STATE_LOST;
+		shard_state(s)->state_lost = state >= REPLICA_STATE_LOST;
 		s->replica_id = r->meta.shard[i].replica_id;
 		node_activate_shard(n, i); /* to resume an interrupted retirement */
 		/* Discard the log again if its discard record is missing or may be corrupt. */

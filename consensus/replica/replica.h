@@ -44,6 +44,11 @@ void replica_mark_state_lost(struct shard *s);
  * otherwise. */
 void replica_give_up(struct shard *s, const struct err *cause);
 
+/* The same for a replica whose disk went back in time. The second function undoes it, unless the
+ * replica is being replaced or is still busy. */
+void replica_give_up_reverted(struct shard *s, const struct err *cause);
+void replica_reinstate(struct shard *s);
+
 /* Arranges for the replica's files to move to CONFLICTS_DIR after it has been given up. The second
  * function returns true until they have. */
 void replica_keep_files(struct shard *s);

@@ -33,7 +33,6 @@ struct reversion {
 	uint64_t saved_generation;  /* in the last completed save */
 	uint64_t saving_generation; /* in the current one */
 	struct reversion_status status;
-	bool rejoined[SHARDS_MAX]; /* has_rejoined() has been true since the start */
 
 	/* The current connections */
 	struct node_set verified;    /* their histories contain what this node remembers */
@@ -101,6 +100,14 @@ static void save_if_due(struct reversion *r, uint64_t now_ms)
 	node_work_submit(r->node, &r->work);
 }
 
+static bool has_seen_reversion(const struct progress_meta *m)
+{
+	for (uint64_t id = 1; id < NODE_ID_LIMIT; id++)
+		if (m->peers[id].generation)
+			return true;
+	return m->history.generation != 0;
+}
+
 int reversion_open(struct node *n, struct err *e)
 {
 	struct reversion *r = state_of(n);
@@ -112,6 +119,8 @@ int reversion_open(struct node *n, struct err *e)
 	rv = progress_meta_load(node_env(n)->disk, &r->meta, e);
 	if (rv)
 		return rv;
+	if (has_seen_reversion(&r->meta))
+		conflict_check_all(n);
 	previous = r->meta.history;
 	r->saved_generation = r->next_generation = previous.generation;
 	disk_history_add_start(&r->meta.history, rand_u64(node_env(n)->rand),
@@ -288,10 +297,10 @@ static void give_up_replicas(struct reversion *r, uint64_t peer, uint32_t shard_
 		" has detected; the replica is waiting to be replaced",
 		peer);
 	for (uint32_t i = 0; i < node_shard_count(n); i++) {
-		if (r->rejoined[i] || has_rejoined(r, node_shard(n, i)))
+		if (has_rejoined(r, node_shard(n, i)))
 			r->status.kept++;
 		else
-			replica_give_up(node_shard(n, i), &cause);
+			replica_give_up_reverted(node_shard(n, i), &cause);
 	}
 	replica_forbid_bootstrap(n, shard_count);
 	log_event(LOG_ERROR, "disk_reverted", "peer=%" PRIu64 " replicas_kept=%u", peer,
@@ -348,8 +357,6 @@ static void on_tick(void *arg, uint64_t now_ms)
 	}
 	send_position(r, false);
 	note_commits(r);
-	FOREACH_ACTIVE_SHARD(i, r->node)
-		r->rejoined[i] = r->rejoined[i] || has_rejoined(r, node_shard(r->node, i));
 	save_if_due(r, now_ms);
 }
 

@@ -60,6 +60,7 @@ enum peer_message_type {
 	MSG_DISK_VERDICT = 172,
 	MSG_PREFIX_REQUEST = 173,
 	MSG_PREFIX_RESPONSE = 174,
+	MSG_DISPUTE = 175,
 	/* cluster/feature.h */
 	MSG_FEATURES = 60,
 	/* cluster/node_table.h and placement/replica_report.h */

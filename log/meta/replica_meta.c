@@ -106,8 +106,8 @@ int replicameta_decode(struct replicameta *m, const uint8_t *p, size_t n, struct
 		uint8_t state = row[0];
 		uint64_t replica_id = get_u64(row + 8);
 
-		if (state > REPLICA_STATE_LOST || (state != REPLICA_STATE_LOST &&
-						   (state == REPLICA_PRESENT) != (replica_id != 0)))
+		if (state > REPLICA_REVERTED ||
+		    (state < REPLICA_STATE_LOST && (state == REPLICA_PRESENT) != (replica_id != 0)))
 			return err_set(e, ERR_FORMAT,
 				       "shard %u: invalid state %u for replica ID %016" PRIx64, i,
 				       state, replica_id);

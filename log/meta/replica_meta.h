@@ -20,6 +20,8 @@ enum replica_state {
 	/* Durable Raft state may be lost. The replica must not take part in Raft under this ID,
 	 * and waits to be replaced. */
 	REPLICA_STATE_LOST = 3,
+	/* Likewise, but only because the disk went back in time. Its files are consistent. */
+	REPLICA_REVERTED = 4,
 };
 
 struct replicameta {

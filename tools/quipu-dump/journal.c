@@ -83,6 +83,7 @@ int dump_replicameta(struct dump *d, const char *path, const uint8_t *p, size_t 
 			out_string(d, "state",
 				   m->shard[i].state == REPLICA_PRESENT	   ? "present" :
 				   m->shard[i].state == REPLICA_STATE_LOST ? "state-lost" :
+				   m->shard[i].state == REPLICA_REVERTED   ? "reverted" :
 				   m->shard[i].state == REPLICA_ABSENT	   ? "absent" :
 				   m->shard[i].voters[0]		   ? "initial-voter" :
 									     "unspecified");

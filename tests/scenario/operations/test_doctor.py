@@ -271,6 +271,7 @@ CASES = [
      "by node 1"),
     ("disk-reverted", ERROR, on_node_2(["status", "reverted"], {"by": 1, "age_s": 9, "kept": 4}),
      "4 replicas"),
+    ("history-disputed", ERROR, on_node_2(["status", "conflict_undecided"], True), "another"),
     ("history-conflict", ERROR, on_node_2(["status", "conflicts"], True), "/conflicts"),
     ("unsafe-recovered", WARN, on_node_2(["status", "recovered"], {
         "epoch": 65543, "dead": "2,3", "shards": 6, "acknowledged": False}),

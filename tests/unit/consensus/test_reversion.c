@@ -2,6 +2,7 @@
 #include "base/bytes.h"
 #include "consensus/replica/conflict.h"
 #include "consensus/replica/reversion.h"
+#include "consensus/runtime/node_core.h"
 #include "consensus/shard/shard.h"
 #include "log/meta/progress_meta.h"
 #include "tests/lib/operation.h"
@@ -123,9 +124,17 @@ static bool old_replica_is_replaced(void)
 	return node_shard(node_at(OLD), 0)->replica_id && replicas_agree();
 }
 
-static bool first_replica_is_replaced(void)
+/* Returns the one of nodes 1 and 2 whose replica has been replaced, or 0. */
+static unsigned loser(void)
 {
-	return node_shard(node_at(1), 0)->replica_id && replicas_agree();
+	return node_shard(node_at(1), 0)->replica_id ? 1 :
+	       node_shard(node_at(2), 0)->replica_id ? 2 :
+						       0;
+}
+
+static bool conflict_is_resolved(void)
+{
+	return loser() && replicas_agree();
 }
 
 static void start_cluster(uint64_t seed)
@@ -239,7 +248,7 @@ static void test_lagging_peer_with_evidence_elects_no_leader_with_it(void **stat
 static void find_bodies(void *found, const char *name, bool is_dir)
 {
 	static uint8_t bytes[1 << 16];
-	struct disk *disk = cluster->nodes[1].disk;
+	struct disk *disk = cluster->nodes[loser()].disk;
 	struct disk_file *file;
 	char path[128];
 	size_t len;
@@ -259,6 +268,27 @@ static void cut_off_old_node(bool cut)
 {
 	net_sim_cut(cluster->net, 1, OLD, cut);
 	net_sim_cut(cluster->net, OLD, 1, cut);
+}
+
+/* A virtual machine returns to a snapshot that includes its memory, so the process has no new start
+ * and has followed a leader all along. */
+static void test_process_that_went_back_in_time_keeps_no_replica(void **state)
+{
+	(void)state;
+	start_cluster(1);
+	buf_u64(node_message_begin(node_at(OLD), MSG_DISK_POSITION), 1000000);
+	assert_int_equal(node_message_send(node_at(OLD), 1), 0);
+	sim_cluster_poll(cluster, OLD);
+	run_until(never, S / 10);
+	cut_off_old_node(true);
+	crash(2);
+	run_until(never, 5 * S);
+	cut_off_old_node(false);
+	run_until(never, 5 * S);
+	assert_int_equal(reversion_status(node_at(OLD)).found_by, 1);
+	assert_int_equal(reversion_status(node_at(OLD)).kept, 0);
+	start(2);
+	assert_true(run_until(old_replica_is_replaced, 30 * S));
 }
 
 /* Moves the leadership up to three times among the running nodes. */
@@ -282,8 +312,10 @@ static void change_leaders(struct rand *rand, unsigned a, unsigned b)
  * decides which history is longer, which has the later term, and whether both use the same one. */
 static void check_conflict(uint64_t seed)
 {
-	uint64_t acknowledged, kept = 0, records;
+	uint64_t acknowledged[3], kept = 0;
+	struct disk *disk;
 	struct rand rand;
+	unsigned lost;
 
 	rand_seeded(&rand, seed);
 	start_cluster(seed);
@@ -291,33 +323,38 @@ static void check_conflict(uint64_t seed)
 	take_snapshot();
 	change_leaders(&rand, 1, OLD);
 	write_records(1, 1 + (unsigned)rand_below(&rand, 8));
-	acknowledged = (2ull << accounts) - 2;
+	acknowledged[1] = (2ull << accounts) - 2;
 	crash(1);
 	sim_cluster_revert(cluster, OLD);
 	start(2);
 	start(OLD);
 	change_leaders(&rand, 2, OLD);
 	write_records(2, 1 + (unsigned)rand_below(&rand, 8));
-	records = replica(2).records;
+	acknowledged[2] = (2ull << accounts) - 2 - acknowledged[1];
 	/* Node 1 may meet the leader before it meets the evidence. */
 	cut_off_old_node(rand_below(&rand, 2));
+	if (seed % 3 == 0) { /* The reverted node gets its verdict before it has a leader. */
+		crash(OLD);
+		run_until(never, rand_below(&rand, 3 * S));
+		start(OLD);
+	}
 	start(1);
-	for (uint64_t n = rand_below(&rand, 6); n; n--, records++) {
+	for (uint64_t n = rand_below(&rand, 6); n; n--) {
 		run_until(never, rand_below(&rand, S / 2));
 		write_record(2);
 	}
 	cut_off_old_node(false);
-	if (!run_until(first_replica_is_replaced, 60 * S))
+	if (!run_until(conflict_is_resolved, 60 * S))
 		fail_msg("seed %u: the shard has not recovered", (unsigned)seed);
-	/* Before the evidence arrives, node 2 may also accept the end of the other history. */
-	assert_true(replica(1).records >= records);
-	assert_int_equal(node_shard(node_at(2), 0)->replica_id, 0);
-	crash(1);
-	start(1);
-	assert_true(conflict_files_exist(node_at(1)));
-	cluster->nodes[1].disk->ops->list(cluster->nodes[1].disk, CONFLICTS_DIR, find_bodies, &kept,
-					  NULL);
-	assert_int_equal(kept & acknowledged, acknowledged);
+	lost = loser();
+	assert_true(lost == 1 || seed % 3 == 0);
+	assert_int_equal(node_shard(node_at(3 - lost), 0)->replica_id, 0);
+	crash(lost);
+	start(lost);
+	assert_true(conflict_files_exist(node_at(lost)));
+	disk = cluster->nodes[lost].disk;
+	disk->ops->list(disk, CONFLICTS_DIR, find_bodies, &kept, NULL);
+	assert_int_equal(kept & acknowledged[lost], acknowledged[lost]);
 	teardown(NULL);
 }
 
@@ -337,6 +374,8 @@ int main(void)
 		cmocka_unit_test_teardown(test_lagging_peer_with_evidence_elects_no_leader_with_it,
 					  teardown),
 		cmocka_unit_test_teardown(test_shard_without_records_survives_a_reversion,
+					  teardown),
+		cmocka_unit_test_teardown(test_process_that_went_back_in_time_keeps_no_replica,
 					  teardown),
 		cmocka_unit_test(test_records_that_the_shard_has_lost_are_kept),
 	};

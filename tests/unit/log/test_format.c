@@ -138,6 +138,7 @@ static void test_replicameta_matches_golden_bytes(void **state)
 	for (i = 0; i < sizeof bytes; i++)
 		assert_int_not_equal(replicameta_decode(&got, bytes, i, &e), 0);
 	m.shard[1].state = m.shard[5].state = REPLICA_STATE_LOST;
+	m.shard[3].state = REPLICA_REVERTED;
 	m.shard[2].corrupt_generation = 3; /* allowed for a bootstrap replica too */
 	replicameta_encode(&m, bytes);
 	assert_int_equal(replicameta_decode(&got, bytes, sizeof bytes, &e), 0);

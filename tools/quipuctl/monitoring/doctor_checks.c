@@ -281,9 +281,8 @@ static void check_reversions(struct doctor *d)
 				      " replicas had already rejoined",
 				      ctl_uint(r, "by"), ctl_uint(r, "kept"));
 		if (json_is_true(json_object_get(nd->status, "conflict_undecided")))
-			doctor_report(d, DOCTOR_CONFLICT, DOCTOR_ERROR, doctor_node_name(nd, name),
-				      "replicas have different histories, and neither has a "
-				      "majority; start all nodes that are down");
+			doctor_report(d, DOCTOR_DISPUTED, DOCTOR_ERROR, doctor_node_name(nd, name),
+				      "a peer's replica has another history");
 		if (json_is_true(json_object_get(nd->status, "conflicts")))
 			doctor_report(d, DOCTOR_CONFLICT, DOCTOR_ERROR, doctor_node_name(nd, name),
 				      "the records are kept in %s/conflicts",
