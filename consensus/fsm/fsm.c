@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/cluster/slot.h"
+#include "base/crypto/hash.h"
 #include "base/cursor.h"
 #include "base/minmax.h"
 #include "consensus/fsm/fsm.h"
@@ -24,6 +25,30 @@ uint32_t fsm_cluster_epoch(struct fsm *m)
 	const uint8_t *row = row_get(m->store, SYSTEM_TABLE_META, "epoch", 5, NULL);
 
 	return row ? get_u32(row) : 1;
+}
+
+uint64_t fsm_history(struct fsm *m)
+{
+	const uint8_t *row = row_get(m->store, SYSTEM_TABLE_META, FSM_HISTORY_KEY,
+				     strlen(FSM_HISTORY_KEY), NULL);
+
+	return row ? get_u64(row) : 0;
+}
+
+uint64_t fsm_history_extend(uint64_t history, uint64_t index, struct bytes payload)
+{
+	const uint64_t parts[] = { history, index, xxh3(payload.data, payload.len) };
+
+	return xxh3(parts, sizeof parts);
+}
+
+static void record_history(struct fsm *m, struct entry *e)
+{
+	uint64_t history = fsm_history_extend(fsm_history(m), e->index,
+					      bytes_of(entry_payload(e), e->len));
+
+	put_u64(row_put(m->store, SYSTEM_TABLE_META, FSM_HISTORY_KEY, strlen(FSM_HISTORY_KEY), 8),
+		history);
 }
 
 struct restore_row fsm_last_restore(struct fsm *m)
@@ -331,6 +356,7 @@ int fsm_apply(struct fsm *m, struct entry *e, unsigned *n, struct err *err)
 	transfer_log_changes(m);
 	if (m->result_data->len)
 		attach_result_data(m, *n);
+	record_history(m, e);
 	rv = store_append(m->store, e->term, e->index, m->recs, m->n_recs, err);
 	return rv || !m->roll ? rv : store_roll(m->store, err);
 }

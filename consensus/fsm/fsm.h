@@ -247,10 +247,22 @@ int fsm_query(struct fsm *m, const uint8_t *query, size_t len, struct fsm_result
  * the bootstrap nodes, one bit per node ID. */
 uint64_t fsm_node_table_epoch(struct fsm *m, uint64_t *bootstrap_nodes);
 /* Replaces the metadata shard's node table with that of a new cluster of these bootstrap nodes,
- * which have no address or disk yet. The revoked certificates remain. Only for a restore. */
+ * which have no address or disk yet. The revoked certificates and the default number of replicas
+ * remain. Only for a restore. */
 void fsm_reset_node_table(struct fsm *m, uint64_t bootstrap_nodes);
+/* Returns the number of voters per shard if placement.replicas is 0, given these fields of a struct
+ * node_table. */
+unsigned node_default_replicas(uint64_t bootstrap_nodes, unsigned original_replicas);
 /* Returns the cluster epoch (consensus/cluster/feature.h), given the metadata shard. */
 uint32_t fsm_cluster_epoch(struct fsm *m);
+
+/* A shard's *history hash* covers all command entries that it has applied, with their indexes. It
+ * tells two Raft logs apart where indexes, terms and records do not, as after disks have gone back
+ * in time. It starts at 0, and is no protection against forgery. */
+#define FSM_HISTORY_KEY "history" /* in SYSTEM_TABLE_META; the value is a u64 */
+uint64_t fsm_history(struct fsm *m);
+/* Returns the history hash after the command entry `payload` at `index`. Any thread. */
+uint64_t fsm_history_extend(uint64_t history, uint64_t index, struct bytes payload);
 
 /* The row "restore" in SYSTEM_TABLE_META, which a restore writes to every shard of its backup. */
 struct restore_row {

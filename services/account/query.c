@@ -145,5 +145,6 @@ OP_HANDLER(shard_position)
 	res->phase = transfer ? transfer->phase : TRANSFER_NONE;
 	res->target = transfer ? transfer->target : 0;
 	res->move_state = fsm_move_state(m);
+	res->history = fsm_history(m);
 	return ST_OK;
 }

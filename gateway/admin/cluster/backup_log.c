@@ -67,8 +67,9 @@ static void on_position(void *arg, const struct shard_position_response *res)
 
 	if (res->status)
 		return;
-	o = json_pack("{s:s,s:o}", "root", hex_encode(root, res->root, sizeof res->root),
-		      "move_state", admin_id_json(res->move_state));
+	o = json_pack("{s:s,s:o,s:o}", "root", hex_encode(root, res->root, sizeof res->root),
+		      "move_state", admin_id_json(res->move_state), "history",
+		      admin_id_json(res->history));
 	admin_set_uint(o, "index", res->index);
 	admin_set_uint(o, "records", res->records);
 	admin_set_uint(o, "restrictions", res->restrictions);
