@@ -57,6 +57,9 @@ class Minio:
     def put(self, bucket, name, content):
         self._request("PUT", f"{bucket}/{name}", content)
 
+    def delete(self, bucket, name):
+        self._request("DELETE", f"{bucket}/{name}")
+
     def names(self, bucket):
         listing = self._request("GET", bucket).decode()
         assert "<IsTruncated>false" in listing

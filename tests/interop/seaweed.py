@@ -68,6 +68,9 @@ class Seaweed:
     def put(self, bucket, name, content):
         assert self.filer("PUT", f"buckets/{bucket}/{name}", data=content).ok
 
+    def delete(self, bucket, name):
+        assert self.filer("DELETE", f"buckets/{bucket}/{name}").ok
+
     def _files(self, directory):
         response = self.filer("GET", directory + "/", params={"limit": 100_000},
                               headers={"Accept": "application/json"})

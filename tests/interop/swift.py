@@ -154,6 +154,9 @@ class Swift:
     def put(self, bucket, name, content):
         self.native("PUT", f"{bucket}/{name}", content)
 
+    def delete(self, bucket, name):
+        self.native("DELETE", f"{bucket}/{name}")
+
     def names(self, bucket):
         return self.native("GET", bucket).decode().split()
 

@@ -126,6 +126,15 @@ def test_continuous_backup_resumes_and_yields_to_another_writer(source, bucket, 
         restored.finish()
 
 
+def test_continuous_backup_replaces_deleted_objects(source, service, bucket):
+    with following([source.node], bucket.url):
+        for prefix in "0000/rows-", "log/":
+            victim = min(name for name in bucket.names() if name.startswith(prefix))
+            service.delete(bucket.bucket, "q/" + victim)
+            wait_backed_up([source.node])
+            succeed("backup", "verify", bucket.url)
+
+
 def test_corrupt_object_is_detected_and_replaced(source, service, bucket):
     succeed(*source.backup(bucket.url))
     victim = next(name for name in bucket.names() if name.endswith(".idx"))

@@ -6,10 +6,12 @@
  * has the "aligned root", at a multiple of TREE_ROW_HASHES records, which needs none of them. */
 #include "base/codec/hex.h"
 #include "base/minmax.h"
+#include "consensus/fsm/fsm.h"
 #include "log/store/row_format.h"
 #include "tools/backup/check.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 struct file_pass {
@@ -20,6 +22,7 @@ struct file_pass {
 	struct buf block;
 	size_t used; /* bytes of `block` that the verifier has read */
 	struct tree_prefix previous, current;
+	uint64_t history;
 };
 
 static int next_block(struct file_pass *p)
@@ -54,6 +57,9 @@ static void on_row(void *arg, unsigned table, const void *key, unsigned klen, co
 {
 	struct file_pass *p = arg;
 
+	if (table == SYSTEM_TABLE_META && klen == strlen(FSM_HISTORY_KEY) &&
+	    !memcmp(key, FSM_HISTORY_KEY, klen) && vlen == sizeof p->history)
+		p->history = get_u64(val);
 	if (table != T_STORE_TREE)
 		return;
 	tree_prefix_add_row(&p->previous, key, klen, val, vlen);
@@ -129,6 +135,7 @@ static int verify_file(struct backup_check *c, struct file_pass *p, struct err *
 		return 0;
 	if (!continues_history(c, &p->previous))
 		return refuse_history(c, e);
+	snprintf(c->history, sizeof c->history, "%016" PRIx64, p->history);
 	if (aligned_root(&p->current, root))
 		hex_encode(c->aligned_root, root, SHA256_LEN);
 	return 0;

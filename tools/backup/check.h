@@ -21,6 +21,7 @@ struct backup_check {
 
 	/* Results of checking file 0. */
 	char aligned_root[BACKUP_SHA]; /* for the catalog; empty if unknown */
+	char history[17];	       /* fsm_history() in hexadecimal, for the catalog */
 	bool history_unknown;	       /* the snapshot has no hash to compare with `previous` */
 
 	struct frontier tree; /* see struct snap_stream */

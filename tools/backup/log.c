@@ -137,6 +137,46 @@ int backup_log_walk(struct backup_store *s, const json_t *catalog, uint64_t last
 	return rv;
 }
 
+struct file_census {
+	json_t *unseen; /* a map whose keys are paths; it omits the log */
+	struct backup_log_range log;
+	uint64_t log_files; /* seen so far in that range */
+};
+
+static int count_file(void *arg, const char *path, struct err *e)
+{
+	struct file_census *census = arg;
+	uint64_t number = backup_log_number(path, census->log.id);
+
+	(void)e;
+	census->log_files += number >= census->log.first && number <= census->log.last;
+	json_object_del(census->unseen, path);
+	return 0;
+}
+
+int backup_log_check_files(struct backup_store *s, const json_t *catalog, uint64_t last,
+			   struct err *e)
+{
+	struct file_census census = { .unseen = json_pack("{s:n,s:n}", BACKUP_JSON, BACKUP_LOCK),
+				      .log = backup_log_range(catalog) };
+	const json_t *shard, *entry;
+	size_t i, k;
+	int rv;
+
+	census.log.last = last;
+	json_array_foreach(json_object_get(catalog, "shard"), i, shard)
+		json_array_foreach(json_object_get(shard, "files"), k, entry)
+			json_object_set_new(census.unseen, backup_entry_path(entry), json_null());
+	rv = backup_list(s, count_file, &census, e);
+	if (!rv && json_object_size(census.unseen))
+		rv = err_set(e, ERR_NOT_FOUND, "%s/%s is missing", backup_store_name(s),
+			     json_object_iter_key(json_object_iter(census.unseen)));
+	if (!rv && census.log_files <= last - census.log.first)
+		rv = err_set(e, ERR_NOT_FOUND, "a file in %s/log is missing", backup_store_name(s));
+	json_decref(census.unseen);
+	return rv;
+}
+
 /* ---- Writing ----------------------------------------------------------------------------- */
 
 void backup_log_begin(struct backup_log_writer *w, struct backup_store *s)

@@ -48,6 +48,11 @@ typedef int backup_log_cb(void *arg, const struct backup_log_item *item, struct 
 int backup_log_walk(struct backup_store *s, const json_t *catalog, uint64_t last, backup_log_cb *cb,
 		    void *arg, struct err *e);
 
+/* Checks with one listing that the catalog, the lock, the snapshots and the log up to file `last`
+ * exist. Returns ERR_NOT_FOUND otherwise. */
+int backup_log_check_files(struct backup_store *s, const json_t *catalog, uint64_t last,
+			   struct err *e);
+
 /* Appends files to a log. */
 struct backup_log_writer {
 	struct backup_store *store;

@@ -171,6 +171,100 @@ def test_cluster_that_lost_its_disks_does_not_replace_the_backup(start, work_dir
     assert restored_bodies(start, dest, recipient) == [b"only in the log"]
 
 
+def copy_disk(node, work_dir):
+    """Returns a function that restarts the node from its present data directory."""
+    with node.paused():
+        shutil.copytree(node.data, work_dir / "old-disk", ignore=shutil.ignore_patterns("*.sock"))
+
+    def revert():
+        node.kill()
+        shutil.rmtree(node.data)
+        (work_dir / "old-disk").rename(node.data)
+        node.start()
+    return revert
+
+
+@pytest.mark.parametrize("damaged", [False, True], ids=["intact", "damaged"])
+def test_reverted_disk_does_not_replace_the_only_copy_of_lost_records(start, work_dir, damaged):
+    node, dest = start(), work_dir / "backup"
+    (sender,), (recipient,) = new_accounts(node, 2)
+    revert = copy_disk(node, work_dir)
+    with following([node], dest):
+        send(node, sender, [(recipient.account, b"only in the log")])
+        wait_backed_up([node])
+        wait_backed_up([node])
+    revert()
+    new_accounts(node, 30)      # Its Raft log is now the longer one.
+    newest = max(dest.glob("log/*.log"))
+    if damaged:
+        newest.write_bytes(b"damaged")
+    for _ in range(2):      # A supervisor restarts the backup.
+        with following([node], dest, wait=False) as process:
+            assert process.end(3 * WAIT_S) == 1 and "does not continue the log" in process.log
+    assert not node.admin("stats")["stats"]["backup_complete_seconds"]
+    if damaged:
+        newest.unlink()
+    assert restored_bodies(start, dest, recipient) == [b"only in the log"]
+
+
+def test_backup_starts_anew_if_a_reverted_disk_has_lost_no_records(start, work_dir):
+    """Neither the indexes nor the Merkle roots show that the Raft logs have diverged."""
+    node, dest = start(), work_dir / "backup"
+    (sender,), (recipient,) = new_accounts(node, 2)
+
+    async def acknowledge():
+        applied = node.admin("shards")["shards"][0]["applied"]
+        await recipient.connect(node.address)
+        await recipient.wait_inbox(1)
+        await recipient.stream.put("recv", cursor=recipient.cursor)
+        await in_thread(until, lambda: node.admin("shards")["shards"][0]["applied"] > applied,
+                        "the acknowledgment")
+        await recipient.close()
+
+    send(node, sender, [(recipient.account, b"acknowledged")])
+    with following([node], dest):
+        log = catalog(dest)["log"]["id"]
+        revert = copy_disk(node, work_dir)
+        run(acknowledge())      # a Raft entry without a record
+        wait_backed_up([node])
+    revert()
+    for i in range(20):
+        send(node, sender, [(recipient.account, b"%d" % i)])
+    with following([node], dest):
+        assert catalog(dest)["log"]["id"] != log
+    assert restored_bodies(start, dest, recipient)[1:] == [b"%d" % i for i in range(20)]
+
+
+def test_backup_replaces_files_that_have_disappeared(start, work_dir):
+    node, dest = start(), work_dir / "backup"
+    (sender,), (recipient,) = new_accounts(node, 2)
+    send(node, sender, [(recipient.account, b"kept")])
+
+    def assert_heals():
+        wait_backed_up([node])
+        verify(dest)
+
+    with following([node], dest) as process:
+        for lose in (lambda: dest.rename(work_dir / "unmounted") and dest.mkdir(exist_ok=True),
+                     lambda: next(dest.glob("0000/rows-*")).unlink()):
+            process.process.send_signal(signal.SIGSTOP)
+            lose()
+            process.process.send_signal(signal.SIGCONT)
+            assert_heals()
+    min(dest.glob("log/*.log")).unlink()
+    with following([node], dest, wait=False):
+        assert_heals()
+    assert restored_bodies(start, dest, recipient) == [b"kept"]
+
+
+def test_backup_that_cannot_heal_withdraws_its_report(start, work_dir):
+    node, dest = start(), work_dir / "backup"
+    with following([node], dest):
+        (dest / "unrelated").touch()
+        (dest / "backup.json").unlink()
+        until(lambda: not node.admin("stats")["stats"]["backup_complete_seconds"], "the report")
+
+
 def test_backup_continues_after_the_cluster_was_restored_from_it(start, work_dir):
     node, dest = start(), work_dir / "backup"
     with following([node], dest):

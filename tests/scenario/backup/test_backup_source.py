@@ -11,9 +11,9 @@ import pytest
 
 from support.api.device import new_accounts
 from support.audit.forgery import TREE, write_catalog
-from support.ctl.backup import backup, files, restore, verify
+from support.ctl.backup import admin_relay, backup, files, restore, verify
 from support.programs import quipuctl
-from support.server import Cluster, Node
+from support.server import Admin, Cluster, Node
 from support.waiting import until
 
 SETTINGS = ["store.segment_size=64KiB", "audit.checkpoint_interval=20ms", "journal.file_size=1MiB"]
@@ -157,3 +157,28 @@ def test_history_is_compared_after_records_and_leaf_hashes_have_expired(start, w
     assert_refused(node, work_dir / "unrelated")
     assert "no hashes" not in back_up(node, work_dir / "own")
     restore(work_dir / "own", "--data", work_dir / "restored")
+
+
+def test_snapshot_with_another_history_than_the_log_is_refused(start, work_dir):
+    node, dest = start("node"), work_dir / "to"
+    back_up(node, dest)
+    before = files(dest)
+    node.finish()
+    shutil.copytree(node.data, work_dir / "fork")
+    fork = start("fork")
+    new_accounts(node.start(), 1)
+    new_accounts(fork, 20)
+
+    def handle(request, forward):
+        if request["command"] == "backup-end":
+            new_accounts(node, 60)      # The restore point follows the snapshot.
+        if request["command"] in ("backup-shard", "backup-read"):
+            return replica.raw(json.dumps(request).encode())
+        return forward()
+
+    with Admin(fork.data) as replica, admin_relay(work_dir / "relay", node, handle):
+        replica.raw(b'{"command": "backup"}')
+        result = quipuctl("backup", "--socket", work_dir / "relay", "--to", dest)
+    assert result.returncode == 1 and "has another history" in result.stderr, result.stderr
+    assert files(dest).items() >= before.items()
+    verify(dest)

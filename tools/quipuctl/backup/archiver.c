@@ -2,63 +2,84 @@
  * gateway/admin/cluster/backup_log.c. Any replica can supply a committed entry, so each request may
  * go to another node. */
 #include "tools/quipuctl/backup/archiver.h"
+#include "base/alloc.h"
 #include "base/clock.h"
 #include "base/minmax.h"
+#include "consensus/fsm/fsm.h"
+#include "consensus/raft/raft_group.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #define FILE_BYTES (16u << 20) /* at which a round continues in another file */
 #define APPLY_WAIT_US 500000   /* for a follower to apply an entry, before another node is tried */
 #define REPORT_TIMEOUT_MS 3000
+#define DAMAGED_FILES_MAX 256	/* at the end of a log, in the search for an intact point */
+#define LISTING_SLOW_US 1000000 /* above which not every round has a listing */
+#define LISTING_PAUSE_FACTOR 10 /* bounds the share of time that is spent on listings */
 
-/* The cluster ID is only a hash of the cluster's name. A cluster that has lost all of its disks and
- * started empty has the same ID and epoch, and soon the same Raft indexes. */
-static bool share_a_disk(struct bytes nodes, struct bytes other_nodes)
+static void report_damage(struct archiver *a);
+
+/* Makes the log start after the positions of `point`. */
+static void start_at(struct archiver *a, const struct backup_point *point)
 {
-	static const uint8_t unknown[16];
-	struct backup_node a, b;
+	struct bytes list = point->positions;
+	struct backup_position position;
 
-	while (backup_node_next(&nodes, &a))
-		for (struct bytes list = other_nodes; backup_node_next(&list, &b);)
-			if (!memcmp(a.disk_id, b.disk_id, 16) && memcmp(a.disk_id, unknown, 16))
-				return true;
-	return false;
-}
-
-static void remember_nodes(struct archiver *a)
-{
-	buf_clear(&a->known_nodes);
-	buf_put(&a->known_nodes, a->cut.nodes.data, a->cut.nodes.len);
+	for (uint32_t shard = 0; backup_position_next(&list, &position); shard++) {
+		a->shards[shard].tail = (struct log_tail){ position.index, position.history };
+		a->shards[shard].restrictions = position.restrictions;
+	}
 }
 
 static int resume_log(struct archiver *a, const json_t *catalog, struct failure *f)
 {
-	struct bytes list = a->previous.file.point.positions;
-	struct backup_position position;
-
-	for (uint32_t shard = 0; backup_position_next(&list, &position); shard++) {
-		a->shards[shard].index = position.index;
-		a->shards[shard].restrictions = position.restrictions;
-	}
-	archiver_follow_all(a);
+	start_at(a, &a->previous.file.point);
 	cut_assign(&a->cut, &a->previous.file.point);
 	return backup_log_resume(&a->log, a->store, catalog, &a->previous, &f->err) ?
 		       failure_of_destination(f) :
 		       0;
 }
 
-/* A damaged log is replaced, like any other damaged file. */
-static int load_previous(struct archiver *a, const json_t *catalog, struct failure *f)
+static bool is_damage(int rv)
 {
-	int rv = backup_log_latest(a->store, catalog, &a->previous, &f->err);
+	return rv == ERR_CORRUPT || rv == ERR_FORMAT || rv == ERR_NOT_FOUND;
+}
 
-	if (rv != ERR_CORRUPT && rv != ERR_FORMAT && rv != ERR_NOT_FOUND)
-		return rv ? failure_of_destination(f) : 0;
-	fprintf(stderr, "quipuctl: warning: replacing a damaged log: %s\n", f->err.msg);
+/* The log may be the only copy of records that the cluster has lost, so the new snapshots must
+ * extend the latest point that is still readable. */
+static int find_intact_point(struct archiver *a, const json_t *catalog, struct err *e)
+{
+	struct backup_log_range log = backup_log_range(catalog);
+	uint64_t number = a->previous.number;
+
+	for (unsigned i = 0; i < DAMAGED_FILES_MAX && number > log.first; i++) {
+		int rv = backup_log_read(a->store, log.id, --number, &a->previous, e);
+
+		if (rv ? !is_damage(rv) : a->previous.file.point.positions.len > 0)
+			return rv;
+	}
 	a->previous.file = (struct backup_log_file){ 0 };
 	return 0;
+}
+
+/* Clears *resume if the backup is damaged. New snapshots and a new log then replace it. */
+static int load_previous(struct archiver *a, const json_t *catalog, bool *resume, struct err *e)
+{
+	int rv = backup_log_latest(a->store, catalog, &a->previous, e);
+	bool has_point = !rv;
+
+	if (has_point && *resume)
+		rv = backup_log_check_files(a->store, catalog, a->previous.number, e);
+	if (!is_damage(rv))
+		return rv;
+	fprintf(stderr, "quipuctl: warning: replacing a damaged backup: %s\n", e->msg);
+	if (*resume)
+		report_damage(a);
+	*resume = false;
+	return has_point ? 0 : find_intact_point(a, catalog, e);
 }
 
 int archiver_open(struct archiver *a, struct backup_source *source, struct backup_store *store,
@@ -70,17 +91,17 @@ int archiver_open(struct archiver *a, struct backup_source *source, struct backu
 	a->source = source;
 	if (backup_store_share(&a->store, store, &f->err))
 		return failure_of_destination(f);
-	archiver_report(a, NULL);
-	if (catalog && load_previous(a, catalog, f))
-		return f->err.code;
+	if (resume && !catalog)
+		report_damage(a);
+	else
+		archiver_report(a, NULL);
+	if (catalog && load_previous(a, catalog, &resume, &f->err))
+		return failure_of_destination(f);
 	resume = resume && previous->positions.len &&
 		 ctl_uint(catalog, "epoch") == ctl_uint(source->cluster, "epoch");
 	if (resume)
 		cut_assign(&a->cut, previous);
 	if (cut_take(&a->cut, source, resume, f))
-		return f->err.code;
-	resume = resume && share_a_disk(previous->nodes, a->cut.point.nodes);
-	if (!resume && a->cut.point.partial_ms && cut_take(&a->cut, source, false, f))
 		return f->err.code;
 	if (backup_point_shards(&a->cut.point) < backup_point_shards(previous)) {
 		err_set(&f->err, ERR_EXISTS,
@@ -89,9 +110,9 @@ int archiver_open(struct archiver *a, struct backup_source *source, struct backu
 			backup_store_name(store));
 		return failure_of_destination(f);
 	}
-	remember_nodes(a);
 	if (resume)
 		return resume_log(a, catalog, f);
+	start_at(a, &a->cut.point);
 	backup_log_begin(&a->log, a->store);
 	return 0;
 }
@@ -102,7 +123,6 @@ void archiver_close(struct archiver *a)
 	backup_store_close(a->store);
 	cut_release(&a->cut);
 	buf_release(&a->previous.stored);
-	buf_release(&a->known_nodes);
 }
 
 uint64_t archiver_begin_snapshots(struct archiver *a)
@@ -112,19 +132,6 @@ uint64_t archiver_begin_snapshots(struct archiver *a)
 		a->shards[shard].restrictions = 0;
 	a->log.bytes = 0;
 	return a->log.next;
-}
-
-void archiver_add_snapshot(struct archiver *a, uint32_t shard, uint64_t index)
-{
-	if (shard < a->followed)
-		return;
-	a->shards[shard].index = index;
-	a->followed = shard + 1;
-}
-
-void archiver_follow_all(struct archiver *a)
-{
-	a->followed = SHARDS_MAX;
 }
 
 /* ---- Rounds ------------------------------------------------------------------------------ */
@@ -143,18 +150,38 @@ struct entry_request {
 	uint64_t last;
 };
 
+/* Skips the entries that `tail` includes, and all after a gap. Returns false if one is
+ * malformed. */
+static bool extend_tail(struct log_tail *tail, struct backup_run run)
+{
+	struct bytes payload;
+	uint64_t term;
+
+	for (uint64_t index = run.first; backup_take_entry(&run.entries, &term, &payload);
+	     index++) {
+		if (index != tail->index + 1)
+			continue;
+		tail->index = index;
+		if (payload.data[0] == RAFT_GROUP_COMMAND)
+			tail->history = fsm_history_extend(tail->history, index, payload);
+	}
+	return !run.entries.len;
+}
+
+static bool ends_at(struct log_tail tail, const struct backup_position *position)
+{
+	return tail.index == position->index && tail.history == position->history;
+}
+
 static int add_run(const struct entry_request *r, const struct buf *entries, struct err *e)
 {
-	uint64_t *index = &r->archiver->shards[r->shard].index, count = 0, term;
-	struct backup_run run = { r->shard, *index + 1, buf_bytes(entries) };
-	struct bytes rest = run.entries, payload;
+	struct log_tail tail = r->archiver->shards[r->shard].tail;
+	struct backup_run run = { r->shard, tail.index + 1, buf_bytes(entries) };
 
-	while (backup_take_entry(&rest, &term, &payload))
-		count++;
-	if (rest.len || count > r->last - *index)
+	if (!extend_tail(&tail, run) || tail.index > r->last)
 		return err_set(e, ERR_FORMAT, "invalid response to backup-entries");
 	backup_run_put(&r->archiver->log.runs, &run);
-	*index += count;
+	r->archiver->shards[r->shard].tail = tail;
 	return 0;
 }
 
@@ -167,7 +194,7 @@ static int fetch_entries(void *arg, unsigned node, struct failure *f)
 	int rv;
 
 	json_object_set_new(request, "first",
-			    json_integer((json_int_t)r->archiver->shards[r->shard].index + 1));
+			    json_integer((json_int_t)r->archiver->shards[r->shard].tail.index + 1));
 	json_object_set_new(request, "last", json_integer((json_int_t)r->last));
 	while ((rv = source_call(r->archiver->source, node, json_incref(request), &response, f)) &&
 	       !strcmp(f->name, "unavailable") && clock_us(&clock_real) < deadline_us)
@@ -183,16 +210,13 @@ static int fetch_entries(void *arg, unsigned node, struct failure *f)
 	return rv;
 }
 
-static int copy_entries(struct archiver *a, uint32_t shard, uint64_t last, struct failure *f)
+static int copy_entries(struct archiver *a, uint32_t shard, const struct backup_position *to,
+			struct failure *f)
 {
-	struct entry_request request = { a, shard, last };
+	struct entry_request request = { a, shard, to->index };
 	int rv = 0;
 
-	if (last < a->shards[shard].index) {
-		err_set(&f->err, ERR_TRUNCATED, "its Raft log is shorter than the backup's");
-		return failure_of_destination(f);
-	}
-	while (!rv && a->shards[shard].index < last) {
+	while (!rv && a->shards[shard].tail.index < to->index) {
 		rv = source_try_nodes(a->source, fetch_entries, &request, f);
 		if (rv && !strcmp(f->name, "not-found")) {
 			f->err.code = ERR_TRUNCATED;
@@ -201,7 +225,10 @@ static int copy_entries(struct archiver *a, uint32_t shard, uint64_t last, struc
 		if (!rv)
 			rv = flush_if_full(a, f);
 	}
-	return rv;
+	if (rv || ends_at(a->shards[shard].tail, to))
+		return rv;
+	err_set(&f->err, ERR_TRUNCATED, "its Raft log lacks entries that the backup has");
+	return failure_of_destination(f);
 }
 
 static int add_restrictions(struct archiver *a, uint32_t shard, const json_t *response,
@@ -247,20 +274,52 @@ int archiver_round(struct archiver *a, bool allow_partial, struct failure *f)
 
 	if (cut_take(&a->cut, a->source, allow_partial, f))
 		return f->err.code;
-	if (!share_a_disk(buf_bytes(&a->known_nodes), a->cut.point.nodes)) {
-		err_set(&f->err, ERR_TRUNCATED,
-			"cannot continue the backup's log: all nodes have new disks");
-		return failure_of_destination(f);
-	}
-	remember_nodes(a);
 	list = a->cut.point.positions;
-	for (uint32_t shard = 0; shard < a->followed && backup_position_next(&list, &position);
-	     shard++)
-		if (copy_entries(a, shard, position.index, f) ||
+	for (uint32_t shard = 0; backup_position_next(&list, &position); shard++)
+		if (copy_entries(a, shard, &position, f) ||
 		    copy_restrictions(a, shard, position.restrictions, f))
 			return err_wrap(&f->err, "cannot continue the backup's log of shard %u",
 					shard);
 	return backup_log_append(&a->log, &a->cut.point, &f->err) ? failure_of_destination(f) : 0;
+}
+
+/* ---- Checking new snapshots -------------------------------------------------------------- */
+
+static int extend_tails(void *arg, const struct backup_log_item *item, struct err *e)
+{
+	struct log_tail *tails = arg;
+	struct backup_run run;
+
+	(void)e;
+	for (struct bytes list = item->file.runs; backup_run_next(&list, &run);)
+		extend_tail(&tails[run.shard], run);
+	return 0;
+}
+
+/* A snapshot and the entries may come from different replicas, or from before and after a disk has
+ * gone back in time. This follows the steps of a restore, but computes only the history hashes. */
+int archiver_check_snapshots(const struct archiver *a, const json_t *catalog, struct err *e)
+{
+	struct log_tail *tails = xcalloc(SHARDS_MAX, sizeof *tails);
+	struct bytes list = a->cut.point.positions;
+	struct backup_position position;
+	const json_t *entry;
+	size_t shard;
+	int rv;
+
+	json_array_foreach(json_object_get(catalog, "shard"), shard, entry)
+		tails[shard] = (struct log_tail){
+			ctl_uint(entry, "index"), strtoull(ctl_string(entry, "history"), NULL, 16)
+		};
+	rv = backup_log_walk(a->store, catalog, a->log.next - 1, extend_tails, tails, e);
+	for (shard = 0; !rv && backup_position_next(&list, &position); shard++)
+		if (!ends_at(tails[shard], &position))
+			rv = err_set(
+				e, ERR_CORRUPT,
+				"the snapshot of shard %zu has another history than its leader",
+				shard);
+	free(tails);
+	return rv ? err_wrap(e, "cannot complete the backup") : 0;
 }
 
 /* ---- Reports ----------------------------------------------------------------------------- */
@@ -295,9 +354,40 @@ static void send_report(struct admin_node *node, unsigned i, void *arg)
 	admin_client_free(temporary.client);
 }
 
+static void broadcast(struct archiver *a, json_t *request)
+{
+	struct report report = { a->source, request };
+
+	admin_cluster_for_each(ctl_cluster(a->source->c), send_report, &report);
+	json_decref(request);
+}
+
+/* Withdraws the earlier reports, with an age that exceeds the Unix time. */
+static void report_damage(struct archiver *a)
+{
+	broadcast(a, json_pack("{s:s,s:I,s:I}", "command", "backup-progress", "age_s",
+			       (json_int_t)U53_MAX, "snapshot_age_s", (json_int_t)U53_MAX));
+}
+
+int archiver_check_files(struct archiver *a, const json_t *catalog, struct failure *f)
+{
+	uint64_t started_us = clock_us(&clock_real), took_us;
+	int rv;
+
+	if (started_us < a->listing_due_us)
+		return 0;
+	rv = backup_log_check_files(a->store, catalog, a->log.next - 1, &f->err);
+	took_us = clock_us(&clock_real) - started_us;
+	if (took_us > LISTING_SLOW_US)
+		a->listing_due_us = started_us + took_us * LISTING_PAUSE_FACTOR;
+	if (rv == ERR_NOT_FOUND)
+		report_damage(a);
+	return rv ? failure_of_destination(f) : 0;
+}
+
 void archiver_report(struct archiver *a, const json_t *catalog)
 {
-	struct report report = { a->source, ctl_request("backup-progress") };
+	json_t *request = ctl_request("backup-progress");
 
 	if (catalog) {
 		uint64_t now_ms = clock_wall_ms(&clock_real);
@@ -305,10 +395,9 @@ void archiver_report(struct archiver *a, const json_t *catalog)
 		uint64_t snapshot_age_s =
 			(now_ms - min_u64(now_ms, ctl_uint(catalog, "started_ms"))) / 1000;
 
-		json_object_set_new(report.request, "age_s", json_integer((json_int_t)age_s));
-		json_object_set_new(report.request, "snapshot_age_s",
+		json_object_set_new(request, "age_s", json_integer((json_int_t)age_s));
+		json_object_set_new(request, "snapshot_age_s",
 				    json_integer((json_int_t)snapshot_age_s));
 	}
-	admin_cluster_for_each(ctl_cluster(a->source->c), send_report, &report);
-	json_decref(report.request);
+	broadcast(a, request);
 }

@@ -8,24 +8,28 @@
 
 #include "tools/quipuctl/backup/cut.h"
 
+/* The end of a shard's Raft log. */
+struct log_tail {
+	uint64_t index;
+	uint64_t history; /* fsm_history() at `index` */
+};
+
 struct archiver {
 	struct backup_source *source;
 	struct backup_store *store; /* a second handle, so a round can interrupt another file */
 	struct backup_log_writer log;
 	struct backup_cut cut;		 /* of the latest round */
 	struct backup_log_item previous; /* the backup's latest point when it was opened, if any */
-	struct buf known_nodes; /* backup_point.nodes of the history that the log follows */
-	/* The entries of the shards below this number are copied. In a new log, the others have no
-	 * snapshot yet. */
-	uint32_t followed;
+	uint64_t listing_due_us;
 	struct {
-		uint64_t index, restrictions; /* copied so far */
+		struct log_tail tail;  /* of the entries copied so far */
+		uint64_t restrictions; /* number copied so far */
 	} shards[SHARDS_MAX];
 };
 
 /* Prepares a zeroed archiver for the locked backup `store`. With `resume`, it continues the
- * backup's log if that belongs to this cluster, and otherwise it starts a new log. Always call
- * archiver_close() afterwards. */
+ * backup's log if no file is missing and the epoch is the same, and otherwise it starts a new log.
+ * Always call archiver_close() afterwards. */
 int archiver_open(struct archiver *a, struct backup_source *source, struct backup_store *store,
 		  bool resume, struct failure *f);
 void archiver_close(struct archiver *a);
@@ -33,16 +37,19 @@ void archiver_close(struct archiver *a);
 /* Starts the part of the log that the next catalog will name. Returns its first file. */
 uint64_t archiver_begin_snapshots(struct archiver *a);
 
-/* Reports the snapshot of a shard. Call it for the shards in ascending order. */
-void archiver_add_snapshot(struct archiver *a, uint32_t shard, uint64_t index);
-
-/* Reports that there will be no more snapshots. Other shards are copied from their first entry. */
-void archiver_follow_all(struct archiver *a);
-
 /* Chooses a restore point, and stores everything up to it. After a failure with f->by_node,
  * another round may follow. `allow_partial` (see cut_take()) requires that the previous round has
  * succeeded or the log was resumed, and that no snapshots have begun since. */
 int archiver_round(struct archiver *a, bool allow_partial, struct failure *f);
+
+/* Checks that the stored log leads from the snapshots of the new `catalog` to the latest round.
+ * Returns 0, ERR_CORRUPT if a snapshot has another history, or the error of reading the log. */
+int archiver_check_snapshots(const struct archiver *a, const json_t *catalog, struct err *e);
+
+/* Checks that the destination still has all files of `catalog` and of the log. If not, it tells the
+ * nodes that there is no backup, and returns ERR_NOT_FOUND. Skips the check if listings are slow
+ * and the previous one was recent. */
+int archiver_check_files(struct archiver *a, const json_t *catalog, struct failure *f);
 
 /* Makes all nodes keep their recent entries. Unless `catalog` is NULL, also reports to them that a
  * continuous backup with that catalog is complete up to the latest round. */

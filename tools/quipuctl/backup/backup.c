@@ -92,13 +92,16 @@ static bool log_is_current(const struct backup_job *job)
 	return !strcmp(backup_log_range(backup_current(job->store)).id, job->archiver.log.id);
 }
 
-static void report_progress(struct backup_job *job)
+static int report_progress(struct backup_job *job, struct failure *f)
 {
 	bool advanced = job->follow && log_is_current(job);
 
+	if (advanced && archiver_check_files(&job->archiver, backup_current(job->store), f))
+		return f->err.code;
 	if (advanced)
 		job->follow->advanced_us = clock_us(&clock_real);
 	archiver_report(&job->archiver, advanced ? backup_current(job->store) : NULL);
+	return 0;
 }
 
 static int run_round(struct backup_job *job, bool allow_partial, struct failure *f)
@@ -107,9 +110,7 @@ static int run_round(struct backup_job *job, bool allow_partial, struct failure 
 
 	job->round_due_us = clock_us(&clock_real) + backup_flags.interval_s * 1000000;
 	rv = archiver_round(&job->archiver, allow_partial, f);
-	if (!rv)
-		report_progress(job);
-	return rv;
+	return rv ? rv : report_progress(job, f);
 }
 
 /* Keeps the log up to date while a snapshot is copied. A later round makes up for a failed node.
@@ -281,6 +282,8 @@ static void add_to_catalog(struct shard_copy *s, uint64_t clock)
 {
 	const struct snap_manifest *m = &s->manifest;
 	const char *aligned_root = s->check.aligned_root;
+	const char *history = *s->check.history ? s->check.history :
+						  ctl_string(s->check.previous, "history");
 	char root[65];
 
 	/* The rows of an unchanged shard may not have been read. */
@@ -293,12 +296,12 @@ static void add_to_catalog(struct shard_copy *s, uint64_t clock)
 			"with the previous backup\n",
 			s->shard);
 	json_array_append_new(s->job->shards,
-			      json_pack("{s:I,s:I,s:I,s:I,s:I,s:s,s:s*,s:O}", "shard",
+			      json_pack("{s:I,s:I,s:I,s:I,s:I,s:s,s:s*,s:s,s:O}", "shard",
 					(json_int_t)s->shard, "index", (json_int_t)m->index, "term",
 					(json_int_t)m->term, "records", (json_int_t)m->leaves,
 					"clock", (json_int_t)clock, "root",
 					hex_encode(root, m->root, 32), "aligned_root", aligned_root,
-					"files", s->files));
+					"history", history, "files", s->files));
 	s->job->bytes += s->bytes;
 	s->job->reused += s->reused;
 }
@@ -368,7 +371,6 @@ static int copy_shard(void *arg, unsigned node, struct failure *f)
 	if (!rv) {
 		job->copy = &s;
 		s.renewed_us = clock_us(&clock_real);
-		archiver_add_snapshot(&job->archiver, s.shard, s.manifest.index);
 		rv = copy_snapshot(&s, &manifest, ctl_uint(position, "clock"));
 		job->copy = NULL;
 		source_notify(&job->source, node, source_request("backup-end", s.shard));
@@ -419,7 +421,9 @@ static int commit_catalog(struct backup_job *job, uint64_t started_ms, uint64_t 
 
 	json_object_set(o, "initial_shards", json_object_get(cluster, "initial_shards"));
 	backup_set_checksum(o);
-	rv = backup_update_commit(job->store, o, e);
+	rv = archiver_check_snapshots(archiver, o, e);
+	if (!rv)
+		rv = backup_update_commit(job->store, o, e);
 	json_decref(o);
 	return rv;
 }
@@ -474,12 +478,12 @@ static int take_snapshots(struct backup_job *job, struct failure *f)
 			return f->err.code;
 	progress_end(&job->progress);
 	job->progress.quiet = true;
-	archiver_follow_all(&job->archiver);
 	if (run_round(job, false, f))
 		return f->err.code;
 	if (commit_catalog(job, started_ms, first_log_file, &f->err))
 		return failure_of_destination(f);
-	report_progress(job);
+	if (report_progress(job, f))
+		return f->err.code;
 	prune(job, false);
 	print_summary(job, started_ms);
 	return 0;

@@ -86,6 +86,7 @@ static struct backup_position parse_position(const json_t *o)
 		.records = ctl_uint(o, "records"),
 		.restrictions = ctl_uint(o, "restrictions"),
 		.move_state = strtoull(ctl_string(o, "move_state"), NULL, 16),
+		.history = strtoull(ctl_string(o, "history"), NULL, 16),
 	};
 
 	hex_decode(position.root, sizeof position.root, ctl_string(o, "root"));
