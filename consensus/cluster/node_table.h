@@ -25,6 +25,8 @@ struct node;
 struct node_table {
 	uint64_t epoch;		  /* grows with each change; 0 if no table is known */
 	uint64_t bootstrap_nodes; /* one bit per node ID, including nodes that have left */
+	/* The default number of replicas before a restore made all nodes bootstrap nodes, or 0. */
+	uint32_t original_replicas;
 	struct node_row rows[NODE_ID_LIMIT]; /* indexed by node ID */
 	struct revoked_cert revoked[REVOKED_CERTS_MAX];
 	unsigned n_revoked;

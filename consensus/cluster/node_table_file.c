@@ -37,9 +37,10 @@ void node_table_encode(struct buf *out, const struct node_table *table,
 	for (unsigned shard = 0; shard < SHARDS_MAX; shard++)
 		if (table->moves[shard].version)
 			replica_move_put(&moves, &table->moves[shard]);
-	nodes_result_put(out, &(struct nodes_result){ table->epoch, table->bootstrap_nodes,
-						      buf_bytes(&rows), buf_bytes(&revoked),
-						      buf_bytes(&moves) });
+	nodes_result_put(out,
+			 &(struct nodes_result){ table->epoch, table->bootstrap_nodes,
+						 buf_bytes(&rows), buf_bytes(&revoked),
+						 buf_bytes(&moves), table->original_replicas });
 	buf_release(&moves);
 	buf_release(&revoked);
 	buf_release(&rows);
@@ -59,6 +60,7 @@ bool node_table_fill(struct node_table *table, const uint8_t *p, size_t n)
 		return false;
 	table->epoch = nodes.epoch;
 	table->bootstrap_nodes = nodes.bootstrap_nodes;
+	table->original_replicas = nodes.original_replicas;
 	for (uint16_t last = 0; node_row_next(&nodes.rows, &row); last = row.id) {
 		if (row.id <= last || !row.state || !row.version || !node_row_valid(&row))
 			return false;

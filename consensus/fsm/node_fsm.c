@@ -19,14 +19,22 @@
 struct nodes_row {
 	uint64_t epoch;
 	uint64_t bootstrap_nodes; /* one bit per node ID */
+	uint64_t original_replicas;
 } PACKED;
+
+static struct nodes_row load_header(struct fsm *m)
+{
+	const struct nodes_row *header = row_get_id(m->store, SYSTEM_TABLE_NODE, 0, NULL);
+
+	return header ? *header : (struct nodes_row){ 0 };
+}
 
 uint64_t fsm_node_table_epoch(struct fsm *m, uint64_t *bootstrap_nodes)
 {
-	struct nodes_row *header = row_get_id(m->store, SYSTEM_TABLE_NODE, 0, NULL);
+	struct nodes_row header = load_header(m);
 
-	*bootstrap_nodes = header ? header->bootstrap_nodes : 0;
-	return header ? header->epoch : 0;
+	*bootstrap_nodes = header.bootstrap_nodes;
+	return header.epoch;
 }
 
 /* Yields zeros, and thus NODE_STATE_NONE, if the node has no row. */
@@ -145,9 +153,17 @@ int node_fsm_apply(struct fsm *m, const struct cmd_node *c, struct node_set_resu
 	return FSM_OK;
 }
 
+unsigned node_default_replicas(uint64_t bootstrap_nodes, unsigned original_replicas)
+{
+	unsigned n = (unsigned)__builtin_popcountll(bootstrap_nodes);
+
+	return original_replicas ? original_replicas : n > 1 ? n : 3;
+}
+
 void fsm_reset_node_table(struct fsm *m, uint64_t bootstrap_nodes)
 {
 	struct cmd_node c = { NODE_BOOTSTRAP, { .state = NODE_STATE_ACTIVE } };
+	struct nodes_row old = load_header(m), *header;
 	struct node_set_result ignored;
 
 	for (uint64_t row = 0; row < MOVE_ROW(SHARDS_MAX); row++)
@@ -156,6 +172,9 @@ void fsm_reset_node_table(struct fsm *m, uint64_t bootstrap_nodes)
 	for (c.row.id = 1; c.row.id <= BOOTSTRAP_ID_MAX; c.row.id++)
 		if (bootstrap_nodes >> c.row.id & 1)
 			node_fsm_apply(m, &c, &ignored);
+	header = row_put_id(m->store, SYSTEM_TABLE_NODE, 0, sizeof *header);
+	header->original_replicas = node_default_replicas(old.bootstrap_nodes,
+							  (unsigned)old.original_replicas);
 }
 
 /* Returns a LIST of revoked_cert, which is valid until the next access to the store. */
@@ -283,6 +302,7 @@ int node_fsm_query(struct fsm *m, struct buf *out)
 		if (move.version)
 			replica_move_put(&moves, &move);
 	}
+	r.original_replicas = (uint32_t)load_header(m).original_replicas;
 	r.rows = buf_bytes(&rows);
 	r.moves = buf_bytes(&moves);
 	r.revoked = load_revoked(m);

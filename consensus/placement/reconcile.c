@@ -5,6 +5,7 @@
 #include "base/assert.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
+#include "consensus/fsm/fsm.h"
 #include "consensus/placement/reconcile.h"
 #include "consensus/runtime/subsystem.h"
 
@@ -16,11 +17,24 @@
 
 /* ---- Planner input ----------------------------------------------------------------------- */
 
+/* A restore empties the rows, and each node registers its address and its rack together. Removing
+ * surplus replicas before that could leave a shard's majority in one rack. */
+static bool awaits_restored_node(const struct node_table *table)
+{
+	for (unsigned id = 1; table->original_replicas && id <= BOOTSTRAP_ID_MAX; id++)
+		if (node_mask_has(table->bootstrap_nodes, id) && !*table->rows[id].address)
+			return true;
+	return false;
+}
+
 bool reconcile_is_managed(const struct node_table *table, unsigned replicas)
 {
 	unsigned id;
 
-	if (replicas && replicas < (unsigned)__builtin_popcountll(table->bootstrap_nodes))
+	if (!replicas)
+		replicas = table->original_replicas;
+	if (replicas && replicas < (unsigned)__builtin_popcountll(table->bootstrap_nodes) &&
+	    !awaits_restored_node(table))
 		return true;
 	for (id = 1; id < NODE_ID_LIMIT; id++) {
 		const struct node_row *m = &table->rows[id];
@@ -64,13 +78,12 @@ static bool remains_in_cluster(const struct node_row *m)
 
 unsigned reconcile_factor(const struct node_table *table, unsigned replicas)
 {
-	unsigned n_bootstrap = (unsigned)__builtin_popcountll(table->bootstrap_nodes);
 	unsigned id, n = 0;
 
 	for (id = 1; id < NODE_ID_LIMIT; id++)
 		n += remains_in_cluster(&table->rows[id]);
 	if (!replicas)
-		replicas = n_bootstrap > 1 ? n_bootstrap : 3;
+		replicas = node_default_replicas(table->bootstrap_nodes, table->original_replicas);
 	if (replicas > n)
 		replicas = n;
 	if (replicas >= PLACEMENT_REPLICAS_MAX)
