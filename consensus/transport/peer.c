@@ -733,6 +733,7 @@ int transport_open(struct net **out, void *loop, const struct transport_config *
 	memcpy(t->disk_id, cfg->disk_id, sizeof t->disk_id);
 	t->joined = cfg->joined;
 	t->bootstrap_nodes = cfg->bootstrap_nodes;
+	t->restore_id = cfg->restore_id;
 	t->shards = cfg->shards;
 	t->roles = cfg->roles;
 	t->admit = cfg->admit;

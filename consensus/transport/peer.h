@@ -66,6 +66,7 @@ struct transport_config {
 	uint8_t disk_id[16];	     /* random ID of this node's data directory */
 	bool joined;		     /* this node joined after the cluster was created */
 	uint64_t bootstrap_nodes;    /* the original nodes, one bit per ID; 0 if unknown */
+	uint64_t restore_id;	     /* see struct nodemeta */
 	uint32_t shards;	     /* the cluster's shard count; 0 if unknown */
 	struct peer_admission admit; /* optional */
 	uint8_t cluster_id[16];

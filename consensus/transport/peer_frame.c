@@ -22,6 +22,7 @@ void peer_hello_put(struct buf *out, const struct peer_hello *h)
 	buf_put(out, h->disk_id, sizeof h->disk_id);
 	buf_u64(out, h->bootstrap_nodes);
 	buf_u32(out, h->shards);
+	buf_u64(out, h->restore_id);
 }
 
 void peer_rejection_put(struct buf *out, bool for_disk, const char *reason)
@@ -81,6 +82,7 @@ int peer_hello_get(struct peer_hello *h, const uint8_t *p, size_t n, struct err 
 	cursor_copy(&c, h->disk_id, sizeof h->disk_id);
 	h->bootstrap_nodes = cursor_u64(&c);
 	h->shards = cursor_u32(&c);
+	h->restore_id = cursor_u64(&c);
 	h->joined = flags & FLAG_JOINED;
 	h->worker = flags & FLAG_WORKER;
 	if (!cursor_done(&c) || flags & ~(FLAG_JOINED | FLAG_WORKER))

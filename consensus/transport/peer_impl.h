@@ -10,12 +10,12 @@
 /* Each side's first frame is a hello or a rejection. The dialer then sends a
  * welcome or a rejection. */
 #define PEER_HELLO_MAX 256     /* bytes of any handshake frame */
-#define PEER_HELLO_LEN 76      /* bytes of a hello */
+#define PEER_HELLO_LEN 84      /* bytes of a hello */
 #define PEER_REJECTION_MAX 200 /* bytes of text */
 
 /* A hello is: magic "QPLK", version u16, flags u16 (1: joined, 2: worker), cluster ID (16 bytes),
  * sender u64, recipient u64, a nonce u64 that changes at each restart, disk
- * ID (16 bytes), bootstrap node bitmask u64, shard count u32.
+ * ID (16 bytes), bootstrap node bitmask u64, shard count u32, restore ID u64.
  *
  * A worker sends 0 as the sender, and also as the recipient if it dials a seed. It sends no
  * welcome.
@@ -31,6 +31,7 @@ struct peer_hello {
 	bool joined, worker;
 	uint64_t bootstrap_nodes;
 	uint32_t shards;
+	uint64_t restore_id;
 	bool disk_rejected; /* set with ERR_PERM if the peer rejected the disk */
 };
 

@@ -312,7 +312,8 @@ static int send_hello(struct peer_conn *c, uint64_t to, struct err *e)
 				.joined = t->joined,
 				.worker = !t->self,
 				.bootstrap_nodes = t->bootstrap_nodes,
-				.shards = t->shards };
+				.shards = t->shards,
+				.restore_id = t->restore_id };
 	struct buf frame = BUF_INIT;
 	int rv;
 
@@ -433,6 +434,13 @@ static int check_hello(struct peer_conn *c, const struct peer_hello *h,
 			       ", but this node has %" PRIx64
 			       "; the [peers] settings differed when the nodes first started",
 			       h->from, h->bootstrap_nodes, t->bootstrap_nodes);
+	/* Their replicas would differ at the same Raft index. */
+	if (h->restore_id && t->restore_id && h->restore_id != t->restore_id)
+		return err_set(e, ERR_PERM,
+			       "nodes %" PRIu64 " and %" PRIu64
+			       " were restored from different restore points, or with different "
+			       "restrictions or epochs",
+			       h->from, t->self);
 	*peer = p;
 	return check_name(c, h->from, e);
 }

@@ -74,7 +74,7 @@ struct peer_transport {
 	struct rand *rand;
 	uint64_t boot; /* random; lets peers detect a restart of this node */
 	/* Copied from struct transport_config. */
-	uint64_t self, bootstrap_nodes;
+	uint64_t self, bootstrap_nodes, restore_id;
 	uint8_t cluster_id[16], disk_id[16];
 	uint32_t shards;
 	unsigned roles;

@@ -19,8 +19,9 @@ struct nodemeta {
 	uint64_t bootstrap_nodes; /* Bitmap of the initial node IDs; 0 if `joined`. */
 	uint32_t shards;	  /* Initial number of shards; 0 if unknown. */
 	uint32_t added_shards;	  /* Shards added since then, as far as this node knows. */
+	uint64_t restore_id;	  /* Identifies the state that quipuctl restore wrote here, or 0. */
 };
-_Static_assert(sizeof(struct nodemeta) == 72, "the struct is stored as it is");
+_Static_assert(sizeof(struct nodemeta) == 80, "the struct is stored as it is");
 
 extern const struct mirrored_format nodemeta_format;
 

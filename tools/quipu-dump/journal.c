@@ -33,6 +33,8 @@ int dump_nodemeta(struct dump *d, const char *path, const uint8_t *p, size_t n, 
 	out_uint(d, "level", m.feature_level);
 	out_uint(d, "epoch", m.cluster_epoch);
 	out_uint(d, "bootstrap_nodes", m.bootstrap_nodes);
+	if (m.restore_id)
+		out_uint(d, "restore_id", m.restore_id);
 	out_uint(d, "shards", m.shards);
 	out_end(d);
 	return 0;

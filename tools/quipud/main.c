@@ -327,6 +327,7 @@ static int open_transport(struct quipud *q, struct err *e)
 	config.joined = q->meta.joined;
 	config.bootstrap_nodes = q->meta.bootstrap_nodes;
 	config.shards = q->meta.shards;
+	config.restore_id = q->meta.restore_id;
 	config.admit = peers_admit(&q->peers);
 	memcpy(config.disk_id, q->meta.disk_id, sizeof config.disk_id);
 	q->peers.disks = &q->peer_disks;

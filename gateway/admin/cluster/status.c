@@ -10,6 +10,7 @@
 #include "consensus/recovery/recovery_state.h"
 #include "consensus/replica/conflict.h"
 #include "consensus/replica/reversion.h"
+#include "consensus/runtime/subsystem.h"
 #include "consensus/transport/peer.h"
 #include "gateway/admin/cluster/clock.h"
 #include "gateway/admin/commands.h"
@@ -133,6 +134,9 @@ void admin_status(struct admin_req *r)
 	json_object_set_new(o, "disk", disk);
 	add_disk_rejections(env, rejected);
 	json_object_set_new(o, "disk_rejected", rejected);
+	if (node_config(env->node)->meta.restore_id)
+		json_object_set_new(o, "restore_id",
+				    admin_id_json(node_config(env->node)->meta.restore_id));
 	add_recovery_status(env, o);
 	add_reversion(env, o);
 	add_wrong_key(env, o);

@@ -408,6 +408,57 @@ def test_nodes_whose_peers_differ_are_restored_into_one_cluster(tmp_path):
         assert four.admin("device-add", account=account)["device"] == 2
 
 
+def test_restore_keeps_the_number_of_replicas_of_a_cluster_that_has_grown(tmp_path):
+    def voters():
+        return [len(s["voters"]) for node in cluster.running()
+                for s in node.admin("shards")["shards"] if s["role"] == "leader"]
+
+    with Cluster(shards=2) as cluster:
+        ctl_json(cluster.any(), "node", "add", 4, "--addr", cluster.peer_address(4))
+        cluster.joining_node(4).start()
+        for epoch in 7, 8:      # The backup of a restored cluster has the number too.
+            backup(cluster, tmp_path / str(epoch))
+            for node in cluster.nodes.values():
+                node.kill()
+                shutil.rmtree(node.data)
+                restore(tmp_path / str(epoch), "--epoch", epoch,
+                        "--config", config(tmp_path / "n.ini", settings_of(node)))
+            *others, last = cluster.nodes.values()
+            for node in others:
+                node.start(wait=False)
+            cluster.wait_ready()
+            assert not others[0].admin("node-list")["managed"], "the last rack is still unknown"
+            last.start()
+            assert last.admin("node-list")["factor"] == 3
+            until(lambda: voters() == [3, 3], "three voters per shard", 3 * WAIT_S)
+
+
+def test_node_that_was_restored_differently_is_refused_until_it_is_restored_again(tmp_path):
+    older, later = tmp_path / "older", tmp_path / "later"
+
+    def restore_node(node, restrictions):
+        node.kill()
+        shutil.rmtree(node.data)
+        return restore(older, "--config", config(tmp_path / "n.ini", settings_of(node)),
+                       "--epoch", 7, "--restrictions", restrictions)["restore_id"]
+
+    with Cluster(shards=1) as cluster:
+        one, two, three = cluster.nodes.values()
+        account, _ = one.account()
+        backup(cluster, older)
+        one.admin("account-erase", account=account)
+        backup(cluster, later)
+        assert restore_node(one, later) == restore_node(two, later) != restore_node(three, "none")
+        for node in one, two, three:
+            node.start(wait=False)
+        three.process.wait_line("were restored from different")
+        assert "restore-differs" in quipuctl("--data", one.data, "--data", three.data,
+                                             "doctor").stdout
+        restore_node(three, later)
+        three.start(wait=False)
+        cluster.wait_ready()
+
+
 def test_other_nodes_than_those_of_the_backup_must_be_named(backed_up, tmp_path):
     old, dest, *_ = backed_up
     path = config(tmp_path / "n.ini", [f"node.data={tmp_path}/data", "node.id=7",

@@ -294,3 +294,49 @@ def test_verification_replays_the_log_and_detects_its_damage(start, work_dir):
     assert_rejected("does not match the restore point")
     victim.unlink()     # What precedes the damage can still be restored.
     assert verify(dest)["complete_ms"] < latest
+
+
+def read_varint(data, at):
+    value = shift = 0
+    while True:
+        value, shift, at = value | (data[at] & 127) << shift, shift + 7, at + 1
+        if data[at - 1] < 128:
+            return value, at
+
+
+def test_forged_or_deleted_restriction_is_detected(start, work_dir):
+    node, older, later = start(), work_dir / "older", work_dir / "later"
+    (stolen, _), = new_accounts(node, 1, devices=2)
+    ctl_json(node, "backup", "--to", older)
+    node.admin("device-remove", account=hex_id(stolen), device=stolen.number)
+    ctl_json(node, "backup", "--to", later)
+    output = quipuctl("restore", "--from", older, "--restrictions", later,
+                      "--data", work_dir / "restored").stdout
+    assert f"(account {hex_id(stolen)})" in output and "is not encrypted" in output
+
+    # See struct backup_log_file in tools/backup/log.tbl.
+    path, = later.glob("log/*.log")
+    data = path.read_bytes()[:-32]
+    fields, at = read_varint(data, 8)
+    assert fields & 11 == 8, "the first file of its log has restrictions"
+    if fields & 4:
+        at = sum(read_varint(data, at))
+    length, start_of_list = read_varint(data, at)
+    genuine, rest = data[start_of_list:][:length], data[start_of_list + length:]
+
+    def store(head, restrictions):
+        size = len(restrictions)
+        size = bytes([size] if size < 128 else [size & 127 | 128, size >> 7])
+        contents = head + (size + restrictions if restrictions else b"") + rest
+        path.write_bytes(contents + hashlib.sha256(contents).digest())
+
+    def restore_error():
+        return quipuctl("restore", "--from", older, "--restrictions", later,
+                        "--data", work_dir / "refused").stderr
+
+    store(data[:at], genuine + genuine.replace(b"removal", b"forgery"))
+    assert "which no shard has applied" in quipuctl("backup", "verify", later).stderr
+    assert "lists more than" in restore_error()
+    store(data[:8] + bytes([fields & ~8]) + data[9:at], b"")
+    assert "omits the removal" in quipuctl("backup", "verify", later).stderr
+    assert "omits some" in restore_error()

@@ -62,8 +62,8 @@ class PeerConnection:
                                           server_hostname=f"node-{node}.quipu.quipu")
         self.file = self.socket.makefile("rb")
         cluster_id = hashlib.sha256(b"quipu cluster\0quipu").digest()[:16]
-        self.send(b"QPLK" + struct.pack("<HH16sQQQ16sQI", 1, 0 if sender else 2, cluster_id,
-                                        sender, node, 1, b"", 0, 0))
+        self.send(b"QPLK" + struct.pack("<HH16sQQQ16sQIQ", 1, 0 if sender else 2, cluster_id,
+                                        sender, node, 1, b"", 0, 0, 0))
         self.response = self.receive()
 
     def send(self, message):

@@ -249,6 +249,11 @@ def add_node_4(responses):
         response["node-list"]["nodes"].append({"id": 4, "disk": "", "replicas": 0})
 
 
+def restore_differently(responses):
+    for n in responses:
+        responses[n]["status"]["restore_id"] = "0b" if n == 3 else "0a"
+
+
 HOUR = 3600_000
 CASES = [
     ("unreachable", ERROR, on_node_2(["shards"], "disconnect"), "closed the connection"),
@@ -258,6 +263,7 @@ CASES = [
     ("node-down", ERROR, node_3_down, "no node has"),
     ("duplicate-node", ERROR, on_node_2(["nodes", "nodes", 2, "duplicate"], "10.0.0.9:7400"),
      "10.0.0.9"),
+    ("restore-differs", ERROR, restore_differently, "that of node 1 is 0a"),
     ("degraded", ERROR, on_all_nodes(["nodes", "nodes", 2, "health"], "disk-read"), "disk-read"),
     ("degraded", ERROR, on_node_2(["status", "stuck_loops"], 1), "a gateway loop"),
     ("lossy-link", WARN, on_node_2(["nodes", "nodes", 2, "link"], "lossy"), "to node 3"),

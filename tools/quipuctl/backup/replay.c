@@ -12,6 +12,7 @@
 #include "tools/quipud/service_list.h"
 
 #include <inttypes.h>
+#include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -179,7 +180,8 @@ int replay_finish(struct replay *r, struct err *e)
 		uint8_t root[32];
 
 		store_root(m->store, root);
-		if (applied != position.index || memcmp(root, position.root, sizeof root))
+		if (applied != position.index || memcmp(root, position.root, sizeof root) ||
+		    fsm_history(m) != position.history)
 			return err_set(e, ERR_CORRUPT,
 				       "shard %u at index %" PRIu64
 				       " does not match the restore point at index %" PRIu64,
@@ -229,8 +231,8 @@ static int apply_command(struct replay *r, struct fsm *m, struct bytes command, 
 
 /* Lists the original first, so that the item which the command adds does not get the earlier time
  * of the restore point. */
-static int repeat_restriction(struct replay *r, const struct restriction *item, unsigned *repeated,
-			      struct err *e)
+static int repeat_restriction(struct replay *r, const struct restriction *item,
+			      struct buf *repeated, struct err *e)
 {
 	struct fsm *owner = item->key ? find_owner(r, item->key) : r->shards;
 
@@ -240,7 +242,8 @@ static int repeat_restriction(struct replay *r, const struct restriction *item, 
 	for (struct fsm *m = r->shards; m < r->shards + r->n_shards; m++)
 		if ((m == owner || item->all_shards) && apply_command(r, m, item->command, e))
 			return e->code;
-	*repeated += r->results[0].status == FSM_OK;
+	if (r->results[0].status == FSM_OK)
+		restriction_put(repeated, item);
 	return 0;
 }
 
@@ -297,7 +300,58 @@ static size_t select_missing(struct candidate *all, size_t n)
 	return kept;
 }
 
-int replay_restrictions(struct replay *r, struct bytes list, unsigned *repeated, struct err *e)
+/* Returns a map whose keys are the encodings of the items. */
+static json_t *index_restrictions(struct bytes list)
+{
+	json_t *set = json_object();
+	struct restriction item;
+
+	for (struct bytes at = list; restriction_next(&list, &item); at = list)
+		json_object_setn_new_nocheck(set, (const char *)at.data, at.len - list.len,
+					     json_null());
+	return set;
+}
+
+uint64_t replay_count_distinct(struct bytes restrictions)
+{
+	json_t *set = index_restrictions(restrictions);
+	uint64_t count = json_object_size(set);
+
+	json_decref(set);
+	return count;
+}
+
+/* Returns true, and the first such item, if `list` has one that `other` lacks. */
+static bool find_extra(struct bytes list, struct bytes other, struct restriction *item)
+{
+	json_t *set = index_restrictions(other);
+	bool found = false;
+
+	for (struct bytes at = list; !found && restriction_next(&list, item); at = list)
+		found = !json_object_getn(set, (const char *)at.data, at.len - list.len);
+	json_decref(set);
+	return found;
+}
+
+/* The restore of an older backup relies on the log's list, without replaying anything. */
+static int check_listed(struct replay *r, struct bytes restored, struct err *e)
+{
+	struct bytes logged = buf_bytes(&r->restrictions);
+	struct restriction item;
+
+	if (find_extra(restored, logged, &item))
+		return err_set(e, ERR_CORRUPT,
+			       "the backup's log omits the %s (account %016" PRIx64 ")",
+			       item.subject, item.key);
+	if (!r->config.point->partial_ms && find_extra(logged, restored, &item))
+		return err_set(e, ERR_CORRUPT,
+			       "the backup's log lists the %s (account %016" PRIx64
+			       "), which no shard has applied",
+			       item.subject, item.key);
+	return 0;
+}
+
+int replay_restrictions(struct replay *r, struct bytes list, struct buf *repeated, struct err *e)
 {
 	struct buf restored = BUF_INIT, candidates = BUF_INIT;
 	struct candidate *missing;
@@ -306,6 +360,8 @@ int replay_restrictions(struct replay *r, struct bytes list, unsigned *repeated,
 
 	for (uint32_t shard = 0; !rv && shard < r->n_shards; shard++)
 		rv = restriction_read(&r->shards[shard], 0, UINT64_MAX, &restored, e);
+	if (!rv)
+		rv = check_listed(r, buf_bytes(&restored), e);
 	add_candidates(&candidates, buf_bytes(&restored), true);
 	add_candidates(&candidates, buf_bytes(&r->restrictions), false);
 	add_candidates(&candidates, list, false);
@@ -318,6 +374,15 @@ int replay_restrictions(struct replay *r, struct bytes list, unsigned *repeated,
 	buf_release(&candidates);
 	buf_release(&restored);
 	return rv;
+}
+
+uint64_t replay_history(struct replay *r)
+{
+	uint64_t sum = 0;
+
+	for (struct fsm *m = r->shards; m < r->shards + r->n_shards; m++)
+		sum += fsm_history(m) + store_meta(m->store)->applied_index;
+	return sum;
 }
 
 /* ---- Exporting --------------------------------------------------------------------------- */

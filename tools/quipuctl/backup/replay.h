@@ -33,8 +33,15 @@ int replay_file(void *arg, const struct backup_log_item *item, struct err *e);
 int replay_finish(struct replay *r, struct err *e);
 
 /* Repeats those restrictions of the log and of `list` that the shards lack and that no later one
- * supersedes. Counts those that have changed the state. */
-int replay_restrictions(struct replay *r, struct bytes list, unsigned *repeated, struct err *e);
+ * supersedes. Appends those that have changed the state to `repeated`, as a LIST. Returns
+ * ERR_CORRUPT if the log's restrictions are not those that the shards have listed. */
+int replay_restrictions(struct replay *r, struct bytes list, struct buf *repeated, struct err *e);
+
+/* Returns the number of different items in a LIST of restrictions. */
+uint64_t replay_count_distinct(struct bytes restrictions);
+
+/* Returns a hash of the commands that all shards have applied, including repeated ones. */
+uint64_t replay_history(struct replay *r);
 
 /* Gives the metadata shard the node table of a new cluster, and returns it in the zeroed `out`. */
 int replay_reset_nodes(struct replay *r, uint64_t bootstrap_nodes, struct node_table *out,

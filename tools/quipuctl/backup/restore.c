@@ -22,6 +22,7 @@
 #include "tools/quipuctl/backup/replay.h"
 #include "tools/quipuctl/common/module.h"
 
+#include <ctype.h>
 #include <dirent.h>
 #include <errno.h>
 #include <inttypes.h>
@@ -47,7 +48,8 @@ struct restore_job {
 	struct backup_log_item latest; /* holds the restore point */
 	struct buf restrictions;       /* a list of struct restriction, from a later backup */
 	uint64_t restrictions_ms;      /* Unix time up to which restrictions are known */
-	unsigned repeated;	       /* number of restrictions that the backup lacked */
+	struct buf repeated;	       /* those that the restored state lacked */
+	bool has_plain_restrictions;   /* `restrictions` are not authenticated */
 	bool names_bad_files;	       /* check each file by itself, to name one that is corrupt */
 	uv_loop_t loop;
 	struct disk *disk;
@@ -220,6 +222,33 @@ static int collect_restrictions(void *arg, const struct backup_log_item *item, s
 	return 0;
 }
 
+static uint64_t count_restrictions(struct bytes list)
+{
+	struct restriction item;
+	uint64_t count = 0;
+
+	while (restriction_next(&list, &item))
+		count++;
+	return count;
+}
+
+/* Without the shards, a log's list can only be compared with the lengths in its restore point. The
+ * log repeats the list whenever new snapshots begin. */
+static int check_restriction_count(struct bytes logged, const struct backup_point *point,
+				   struct err *e)
+{
+	struct backup_position position;
+	uint64_t expected = 0;
+
+	for (struct bytes list = point->positions; backup_position_next(&list, &position);)
+		expected += position.restrictions;
+	if (count_restrictions(logged) < expected)
+		return err_set(e, ERR_CORRUPT, "its log omits some of them");
+	if (replay_count_distinct(logged) > expected)
+		return err_set(e, ERR_CORRUPT, "its log lists more than the shards have applied");
+	return 0;
+}
+
 static int read_restrictions(struct restore_job *r, struct backup_store *store, struct err *e)
 {
 	struct backup_log_item latest = { 0 };
@@ -234,6 +263,8 @@ static int read_restrictions(struct restore_job *r, struct backup_store *store, 
 	if (!rv)
 		rv = backup_log_walk(store, catalog, latest.number, collect_restrictions,
 				     &r->restrictions, e);
+	if (!rv)
+		rv = check_restriction_count(buf_bytes(&r->restrictions), &latest.file.point, e);
 	r->restrictions_ms = max_u64(r->restrictions_ms, latest.file.point.time_ms);
 	buf_release(&latest.stored);
 	json_decref(catalog);
@@ -259,9 +290,14 @@ static int load_restrictions(struct restore_job *r, struct err *e)
 	if (!rv)
 		rv = read_restrictions(r, store, e);
 	backup_store_close(store);
-	if (rv)
-		err_wrap(e, "cannot read the latest removals and holds (see --restrictions)");
-	return rv;
+	r->has_plain_restrictions = !options.key_file;
+	if (rv && !opt.restrictions)
+		return err_wrap(
+			e, "cannot read the latest removals and holds from backup.location; pass "
+			   "--restrictions with a copy of the newest backup, which may be that of "
+			   "--from");
+	return rv ? err_wrap(e, "cannot read the latest removals and holds from --restrictions") :
+		    0;
 }
 
 /* ---- Shard files ------------------------------------------------------------------------- */
@@ -340,6 +376,14 @@ static int create_node_table(struct restore_job *r, struct replay *replay, struc
 	return rv;
 }
 
+/* Nodes with different IDs refuse each other, because they do not start from the same state. */
+static uint64_t restore_id(const struct restore_job *r, struct replay *replay)
+{
+	const uint64_t parts[] = { replay_history(replay), r->rc.backup_ms, r->rc.epoch };
+
+	return xxh3(parts, sizeof parts) | 1;
+}
+
 static int replay_log(struct restore_job *r, struct err *e)
 {
 	struct replay_config config = { .loop = &r->loop,
@@ -357,8 +401,10 @@ static int replay_log(struct restore_job *r, struct err *e)
 		rv = replay_finish(replay, e);
 	if (!rv)
 		rv = replay_restrictions(replay, buf_bytes(&r->restrictions), &r->repeated, e);
-	if (!rv)
+	if (!rv) {
+		r->meta.restore_id = restore_id(r, replay);
 		rv = create_node_table(r, replay, e);
+	}
 	for (uint32_t shard = 0; !rv && shard < r->shards; shard++)
 		rv = replay_export(replay, shard, &r->manifests[shard], e);
 	replay_close(replay);
@@ -541,6 +587,7 @@ static void release_job(struct restore_job *r)
 	json_decref(r->backup);
 	buf_release(&r->latest.stored);
 	buf_release(&r->restrictions);
+	buf_release(&r->repeated);
 	backup_store_close(r->source);
 	backup_store_close(r->data_dir);
 }
@@ -570,20 +617,42 @@ static int run_restore(struct restore_job *r, struct node_set nodes, struct err 
 	return rv ? rv : create_directory(r, e);
 }
 
+static void print_repeated(const struct restore_job *r)
+{
+	struct bytes list = buf_bytes(&r->repeated);
+	char when[TIMESTAMP_SIZE];
+	struct restriction item;
+
+	printf("Repeated %" PRIu64 " later restrictions:\n", count_restrictions(list));
+	while (restriction_next(&list, &item)) {
+		timestamp_format(when, item.time_ms);
+		for (char *p = item.subject; *p; p++)
+			*p = isprint((unsigned char)*p) ? *p : '?';
+		printf("  %s  %s", when, item.subject);
+		if (item.key)
+			printf(" (account %016" PRIx64 ")", item.key);
+		putchar('\n');
+	}
+	if (r->has_plain_restrictions)
+		puts("Their backup is not encrypted, so anyone who could write to it could have "
+		     "forged them.");
+}
+
 static int print_restored(const struct restore_job *r)
 {
 	uint64_t complete_ms = r->latest.file.point.time_ms;
-	char complete[TIMESTAMP_SIZE], known[TIMESTAMP_SIZE];
+	char complete[TIMESTAMP_SIZE], known[TIMESTAMP_SIZE], id[17];
 
+	snprintf(id, sizeof id, "%016" PRIx64, r->meta.restore_id);
 	if (r->c->json)
-		return ctl_print_json(json_pack("{s:b,s:I,s:s,s:I,s:I,s:I,s:I,s:I,s:I}", "ok", 1,
-						"node", (json_int_t)r->conf.node.id, "data",
-						r->conf.node.data, "shards", (json_int_t)r->shards,
-						"epoch", (json_int_t)r->rc.epoch, "complete_ms",
-						(json_int_t)complete_ms, "partial_ms",
-						(json_int_t)r->latest.file.point.partial_ms,
-						"restrictions_ms", (json_int_t)r->restrictions_ms,
-						"restrictions_repeated", (json_int_t)r->repeated));
+		return ctl_print_json(json_pack(
+			"{s:b,s:I,s:s,s:I,s:I,s:I,s:I,s:I,s:I,s:s}", "ok", 1, "node",
+			(json_int_t)r->conf.node.id, "data", r->conf.node.data, "shards",
+			(json_int_t)r->shards, "epoch", (json_int_t)r->rc.epoch, "complete_ms",
+			(json_int_t)complete_ms, "partial_ms",
+			(json_int_t)r->latest.file.point.partial_ms, "restrictions_ms",
+			(json_int_t)r->restrictions_ms, "restrictions_repeated",
+			(json_int_t)count_restrictions(buf_bytes(&r->repeated)), "restore_id", id));
 	timestamp_format(complete, complete_ms);
 	timestamp_format(known, r->restrictions_ms);
 	printf("restored %s for node %" PRIu64 " (cluster size %u): %u shards, cluster epoch %u\n"
@@ -594,18 +663,19 @@ static int print_restored(const struct restore_job *r)
 		timestamp_format(complete, r->latest.file.point.partial_ms);
 		printf("Some shards are complete up to %s.\n", complete);
 	}
-	if (r->repeated)
-		printf("Repeated %u later restrictions.\n", r->repeated);
-	printf("Repeat any erasures, device removals, holds and certificate "
-	       "revocations made after %s.\n",
+	if (r->repeated.len)
+		print_repeated(r);
+	printf("Repeat any erasures, device removals, holds and certificate revocations made "
+	       "after %s.\n",
 	       known);
 	for (unsigned i = 0; i < r->rc.n_bootstrap_nodes; i++)
 		if (*r->addresses[i])
 			printf("Node %" PRIu64 " is not in [peers], and is expected at %s.\n",
 			       r->bootstrap_nodes[i], r->addresses[i]);
 	if (r->rc.n_bootstrap_nodes > 1)
-		puts("Restore the other nodes with the same options before you start any node, and "
-		     "check that they print the same times.");
+		printf("Restore the other nodes with the same options before you start any "
+		       "node. They must print the same restore ID, %s.\n",
+		       id);
 	return CTL_OK;
 }
 

@@ -147,6 +147,24 @@ static void check_partitions(struct doctor *d, const struct membership *members)
 	}
 }
 
+static void check_restores_agree(struct doctor *d)
+{
+	const struct doctor_node *first = NULL;
+	char name[24];
+
+	FOR_EACH_REACHABLE(d, nd) {
+		const char *id = ctl_string(nd->status, "restore_id");
+
+		if (*id && !first)
+			first = nd;
+		if (*id && strcmp(id, ctl_string(first->status, "restore_id")) != 0)
+			doctor_report(d, DOCTOR_RESTORE, DOCTOR_ERROR, doctor_node_name(nd, name),
+				      "its restore ID is %s, but that of node %" PRIu64 " is %s",
+				      id, ctl_uint(first->status, "id"),
+				      ctl_string(first->status, "restore_id"));
+	}
+}
+
 static void check_nodes(struct doctor *d, const struct membership *members)
 {
 	char name[24];
@@ -839,7 +857,8 @@ static void check_backup(struct doctor *d)
 			      "nothing would report its failure");
 	else if (expected && age_s == UINT64_MAX && uptime_s > BACKUP_WARN_S)
 		doctor_report(d, DOCTOR_BACKUP, DOCTOR_WARN, "cluster",
-			      "no continuous backup has reported since the nodes started");
+			      "no continuous backup has reported since the nodes started, "
+			      "or it has found its destination damaged");
 	else if (expected && age_s != UINT64_MAX && age_s > BACKUP_WARN_S)
 		doctor_report(d, DOCTOR_BACKUP, DOCTOR_WARN, "cluster",
 			      "the continuous backup is %" PRIu64 " s behind", age_s);
@@ -855,6 +874,7 @@ void doctor_run_checks(struct doctor *d)
 	char name[24];
 
 	merge_membership(d, &members);
+	check_restores_agree(d);
 	check_nodes(d, &members);
 	check_partitions(d, &members);
 	check_health(d, &members);
