@@ -3,11 +3,12 @@
 import contextlib
 import json
 import re
+import time
 
 import pytest
 
 from debian_host import Host, connect
-from guide import commands_of
+from guide import blocks_of, commands_of
 from support.testenv import ROOT
 from support.waiting import until
 
@@ -15,6 +16,7 @@ COMMANDS_MAX = 10
 NODES = [f"node{n}.example.org" for n in (1, 2, 3)]
 ADDRESSES = {name: f"192.0.2.{n}" for n, name in enumerate(["workstation", *NODES], 1)}
 CLUSTER_COMMANDS = commands_of("Install a three-node cluster")
+BACKUP_GUIDE = ROOT / "docs/operations/backup.md"
 SMOKE_TEST = (ROOT / "tools/deploy/smoke-test").read_text()
 
 WORKER_CONF = """
@@ -107,3 +109,50 @@ def test_unit_runs_a_worker_and_install_host_reports_a_failed_start(hosts):
     until(lambda: host.service("ActiveState") == "active", "the worker is ready")
     host.sh("bash -s ws://127.0.0.1:80", "admin", input=SMOKE_TEST)
     assert host.sh("ls -A /var/lib/quipu") == ""
+
+
+def test_backup_guide_restores_its_continuous_backup(hosts):
+    """The workstation is the backup host, and the last node is lost with its installation."""
+    operator, nodes = hosts["workstation"], [hosts[name] for name in NODES]
+    _, start_backup = blocks_of("Back up continuously", BACKUP_GUIDE)
+    change_owner, restore, start_node = blocks_of("Restore a backup", BACKUP_GUIDE)
+    verify = """quipuctl backup verify /var/lib/quipu-backup/live \\
+                    --encryption-key /etc/quipu-backup/backup.key --json"""
+
+    def wait_backed_up():
+        now_ms = time.time() * 1000
+        until(lambda: json.loads(operator.sh(verify, check=False).stdout or "{}")
+              .get("complete_ms", 0) > now_ms, "a later restore point", 120)
+
+    def wait_active():
+        until(lambda: all(node.service("ActiveState") == "active" for node in nodes), "the nodes")
+
+    operator.sh("""quipuctl ca issue admin backup --dir prod/pki
+                   cp prod/pki/{admin-backup.crt,admin-backup.key,bundle.crt} .""", "admin")
+    operator.sh(re.sub(r"10\.0\.0\.(\d)", r"node\1.example.org", start_backup), "admin")
+    for name in NODES:
+        operator.sh(f"""printf '[backup]\\nlocation = /var/lib/quipu-backup/live\\n' \\
+                            >>prod/{name}/quipud.conf
+                        quipu-install-host prod/{name}""", "admin")
+        wait_active()
+    operator.sh("quipuctl invite bob; quipu --home people/bob devices", "admin")
+    wait_backed_up()
+
+    operator.sh("systemctl stop quipu-backup")
+    for node in nodes:
+        node.sh("systemctl stop quipud")
+    nodes[-1].sh("systemctl disable quipud; rm -rf /var/lib/quipu /etc/quipu; apt-get purge quipu")
+    operator.sh(f"quipu-install-host --no-start prod/{NODES[-1]} quipu_*.deb", "admin")
+    epoch, restore_ids = int(time.time()), set()
+    for name in NODES:
+        operator.sh(f"""sudo tar -c -C /var/lib/quipu-backup live -C /etc/quipu-backup backup.key |
+                        ssh {name} 'sudo mkdir /backup && sudo tar -xo -C /backup'""", "admin")
+        output = hosts[name].sh(f"EPOCH={epoch}\n{change_owner}{restore}", "admin")
+        restore_ids.add(re.search(r"restore ID, (\w+)", output)[1])
+    assert len(restore_ids) == 1
+    for node in nodes:
+        node.sh(start_node, "admin")
+    wait_active()
+    operator.sh("quipu --home people/bob devices", "admin")
+    operator.sh("systemctl start quipu-backup")
+    wait_backed_up()
