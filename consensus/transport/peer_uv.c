@@ -138,7 +138,6 @@ void peer_conn_fail(struct peer_conn *c, const struct err *e)
 
 		log_failure(c, p, e, c->state < UP && *last == error);
 		*last = error;
-		p->stats.rejected_locally = c->disk == REJECTED_LOCALLY;
 		/* A failure before the hello does not show that the peer now accepts the disk. */
 		if (c->disk == REJECTED_BY_PEER || c->state >= HELLO)
 			p->stats.rejected_by_peer = c->disk == REJECTED_BY_PEER;
@@ -471,6 +470,7 @@ static int admit(struct peer_conn *c, const struct peer_hello *h, struct transpo
 	if (!a->admit)
 		return 0;
 	rv = a->admit(a->arg, p->id, h->disk_id, h->joined, e);
+	p->stats.rejected_locally = rv == ERR_PERM;
 	if (rv == ERR_PERM) {
 		c->disk = REJECTED_LOCALLY;
 		metric_add(M_PEER_DISKS_REJECTED, 1);
