@@ -123,7 +123,7 @@ def test_health_checks_cover_exactly_the_nodes_in_the_table(three_nodes):
         return {n["id"]: n["up"] for n in node.admin("nodes")["nodes"]}
     ctl_output(node, "node", "add", "4", "--addr", "127.0.0.1:1")
     until(lambda: up() == {1: True, 2: True, 3: True, 4: False}, "a node that is down")
-    assert "node 4: no node has a connection to it" in ctl_output(node, "doctor", status=5)
+    assert "node 4: it has never connected" in ctl_output(node, "doctor", status=4)
     ctl_output(node, "node", "decommission", "4")
     ctl_output(node, "node", "forget", "4")
     until(lambda: sorted(up()) == [1, 2, 3], "node 4 to be dropped from the list")
