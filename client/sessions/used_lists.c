@@ -69,8 +69,14 @@ static void add_latest(const struct session_manager *m, struct used_lists *lists
 	for (size_t i = 0; i < lists->n; i++)
 		if (lists->items[i].version == latest.version)
 			return;
-	if (lists->n == USED_LISTS_MAX)
-		memmove(lists->items, lists->items + 1, --lists->n * sizeof latest);
+	if (lists->n == USED_LISTS_MAX) {
+		size_t i = 0;
+
+		/* Newer lists must not displace one that has yet to return. */
+		while (i < lists->n - 1 && lists->items[i].cluster_epoch < latest.cluster_epoch)
+			i++;
+		memmove(lists->items + i, lists->items + i + 1, (--lists->n - i) * sizeof latest);
+	}
 	memcpy(latest.hash, keylog_last_value(r), SHA256_LEN);
 	lists->items[lists->n++] = latest;
 }
@@ -79,19 +85,24 @@ void used_lists_on_proof(struct session_manager *m, uint64_t account, const stru
 {
 	const struct used_lists old = load(m, account);
 	bool has_latest = r->n_records && r->first + r->n_records - 1 == r->state.versions;
-	/* An erasure deletes the lists. If it is false, the owner's audit raises the alarm. */
 	bool erased = has_latest && keymap_is_empty(keylog_last_value(r)), withdrawn = false;
 	struct used_lists kept = { 0 };
 
-	for (size_t i = 0; !erased && i < old.n; i++) {
+	for (size_t i = 0; i < old.n; i++) {
 		struct used_list list = old.items[i];
 
+		/* An erased account publishes nothing again. Only a further restore can hide a
+		 * false erasure from its owner, and then the lists are due again. */
+		if (erased) {
+			list.cluster_epoch = pinned_epoch(m);
+			list.missing_ms = 0;
+		}
 		if (is_withdrawn(m, &list, r))
 			withdrawn = true;
 		else
 			kept.items[kept.n++] = list;
 	}
-	if (has_latest && !erased)
+	if (has_latest)
 		add_latest(m, &kept, r);
 	if (kept.n != old.n || memcmp(kept.items, old.items, sizeof old.items) != 0)
 		sessions_row_put(m, KEYSTORE_USED_LISTS, account, 0, kept.items,

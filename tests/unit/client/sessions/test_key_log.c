@@ -494,6 +494,33 @@ static void restore_does_not_revive_an_erased_account(void **state)
 	assert_string_equal(alice->problem, "unknown-recipient");
 }
 
+static void link_laptop_and_erase_bob(void)
+{
+	link_laptop();
+	look_up_bob_after(0);
+	erase_bob();
+}
+
+static void false_erasure_does_not_excuse_a_missing_list(void **state)
+{
+	(void)state;
+	restore_to_before(link_laptop_and_erase_bob);
+	look_up_bob_after(DAY_MS);
+	look_up_bob_after(DAY_MS);
+	assert_int_equal(alice->withdrawn, 1);
+}
+
+static void repeated_erasure_excuses_a_missing_list(void **state)
+{
+	(void)state;
+	restore_to_before(link_laptop_and_erase_bob);
+	keylog_model_add_list(&fork_log, bob->account, bytes_of(NULL, 0));
+	look_up_bob_after(DAY_MS);
+	look_up_bob_after(DAY_MS);
+	assert_int_equal(alice->withdrawn, 0);
+	assert_int_equal(used_lists_first_unproven(alice->sessions, bob->account), 0);
+}
+
 /* ---- Contradictions ---------------------------------------------------------------------- */
 
 static void own_list_missing_from_the_log_raises_an_alarm(void **state)
@@ -841,6 +868,8 @@ int main(void)
 		T(list_that_is_replaced_after_a_restore_is_reported),
 		T(every_list_that_was_used_must_return_after_a_restore),
 		T(restore_does_not_revive_an_erased_account),
+		T(false_erasure_does_not_excuse_a_missing_list),
+		T(repeated_erasure_excuses_a_missing_list),
 		T(own_list_missing_from_the_log_raises_an_alarm),
 		T(replayed_head_makes_the_first_message_wait),
 		T(outdated_head_suffices_for_reading),
