@@ -209,18 +209,21 @@ static void on_request(void *arg, uint64_t peer, struct cursor *c)
 }
 
 /* The shard has no leader, and a replica has another history. If that lasts, the shard needs the
- * vote of the reverted replica, whose absence can no longer prevent a loss. */
-static void on_disputed(struct shard *s)
+ * vote of the reverted replica. But if one side has all records of both, that vote could lose some,
+ * while an operator can keep them all. Only the side with more records can tell. */
+static void on_disputed(struct shard *s, const struct position *p)
 {
 	struct conflict_checker *checker = state_of(s->node);
 	struct comparison *state = &checker->shards[s->id];
-	uint64_t now_ms = node_now_ms(s->node);
+	uint64_t now_ms = node_now_ms(s->node), records = store_meta(shard_store(s))->next_offset;
 
 	if (now_ms >= state->dispute_until_ms)
 		state->dispute_since_ms = now_ms;
 	checker->dispute_until_ms = state->dispute_until_ms = now_ms + DISPUTE_MS;
 	if (now_ms <
 	    state->dispute_since_ms + DISPUTE_ELECTIONS * node_config(s->node)->election_ms)
+		return;
+	if (records < p->records || (records > p->records && has_records(shard_store(s), p)))
 		return;
 	buf_u32(node_message_begin(s->node, MSG_DISPUTE), s->id);
 	FOREACH_NODE(id, node_connected_nodes(s->node))
@@ -246,7 +249,7 @@ static void on_response(void *arg, uint64_t peer, struct cursor *c)
 	else if (peer_prevails)
 		conflict_found(s);
 	else if (!s->leader)
-		on_disputed(s);
+		on_disputed(s, &position);
 }
 
 static void on_dispute(void *arg, uint64_t peer, struct cursor *c)

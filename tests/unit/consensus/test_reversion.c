@@ -291,6 +291,38 @@ static void test_process_that_went_back_in_time_keeps_no_replica(void **state)
 	assert_true(run_until(old_replica_is_replaced, 30 * S));
 }
 
+static void test_reverted_replica_elects_no_history_that_only_lacks_records(void **state)
+{
+	struct router_call *call;
+
+	(void)state;
+	start_cluster(1);
+	crash(2);
+	take_snapshot();
+	write_records(1, 5);
+	crash(1);
+	sim_cluster_revert(cluster, OLD);
+	start(2);
+	start(OLD);
+	call = router_alloc(&cluster->nodes[2].route);
+	call->id = 99;
+	call->cb = on_done;
+	call->cmd = OP_CMD(account_add, 99); /* appends no record */
+	pending++;
+	assert_int_equal(router_propose(call->router, call), 0);
+	sim_cluster_poll(cluster, 2);
+	assert_true(run_until(nothing_is_pending, 20 * S));
+	run_until(never, 2 * S);
+	crash(2);
+	run_until(never, 5 * S);
+	start(1);
+	run_until(never, 5 * S);
+	start(2);
+	run_until(never, 30 * S);
+	assert_int_equal(replica(1).records, 7);
+	assert_true(conflict_is_undecided(node_at(1)));
+}
+
 /* Moves the leadership up to three times among the running nodes. */
 static void change_leaders(struct rand *rand, unsigned a, unsigned b)
 {
@@ -377,6 +409,8 @@ int main(void)
 					  teardown),
 		cmocka_unit_test_teardown(test_process_that_went_back_in_time_keeps_no_replica,
 					  teardown),
+		cmocka_unit_test_teardown(
+			test_reverted_replica_elects_no_history_that_only_lacks_records, teardown),
 		cmocka_unit_test(test_records_that_the_shard_has_lost_are_kept),
 	};
 
