@@ -111,6 +111,7 @@ struct message {
 	bool from_relinked;   /* that device has shown it under another number */
 	bool confirmed; /* the call succeeded before any crash, so the message must not be lost */
 	bool cancelled; /* quipu_cancel_message() has succeeded */
+	bool predates_restore;
 	bool withdrawn; /* the sender has cancelled or deleted it, so its text may be gone */
 	bool control_lost; /* a control message for it was reported as not resent, with cause */
 	/* The latest state that the sender has seen. */

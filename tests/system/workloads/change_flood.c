@@ -12,6 +12,7 @@ static struct device *admin, *flooder;
 static uint64_t group;
 static unsigned accepted;
 static bool stopped;
+static bool restored;
 
 static bool flooder_knows_group(void *arg)
 {
@@ -75,6 +76,8 @@ static void finish(void)
 	if (!group || !task_until(flooder_knows_group, NULL, PATIENCE_US))
 		return;
 	AWAIT(admin, quipu_sync);
+	if (restored) /* Groups then accept no change for three minutes. */
+		task_sleep(180 * SECONDS);
 	task_start(&world.cluster.sim, flood, NULL);
 	task_until(flood_has_begun, NULL, PATIENCE_US);
 	rv = AWAIT(admin, quipu_group_remove, group, &flooder->user->id, 1);
@@ -84,9 +87,16 @@ static void finish(void)
 			  accepted, rv);
 }
 
+static void on_restore(uint64_t backup_us)
+{
+	(void)backup_us;
+	restored = true;
+}
+
 const struct workload change_flood_workload = {
 	.name = "change_flood",
 	.percent = 10,
 	.setup = setup,
 	.finish = finish,
+	.on_restore = on_restore,
 };

@@ -321,9 +321,11 @@ static void replace_cluster(struct disk_sim **disks)
 			lose_registration(d->user);
 	}
 	CALL_WORKLOADS(on_restore, backup.started_us);
-	FOR_MESSAGES(m)
+	FOR_MESSAGES(m) {
 		if (m->queued_us > backup.started_us && m->delivery >= QUIPU_DELIVERY_SENT)
 			count("messages lost by a restore");
+		m->predates_restore = true;
+	}
 }
 
 static void change_account(void)
@@ -381,6 +383,9 @@ static void before_check(struct message *m)
 	FOR_DEVICES(d) {
 		struct sighting *s = &m->on[d->index];
 
+		/* A message that its sender has taken back is not sent again. */
+		if (m->withdrawn && m->predates_restore && !s->rows && !s->event_us)
+			m->must_reach &= ~BIT(d);
 		if (n_restores && s->rows && !s->event_us && m->must_reach & BIT(d) &&
 		    __builtin_popcount(devices_of(d->user)) + d->user->lost_device > 1) {
 			count("messages that another device supplied");
@@ -442,7 +447,9 @@ static void check_returned(void)
 
 static void finish(void)
 {
-	if (!n_restores || !eventually(ledger_check) || !eventually(check_returned))
+	/* Old devices show all messages only after the upgrade that ends their workload. */
+	if (!n_restores || !(world_has(&formats_workload) || eventually(ledger_check)) ||
+	    !eventually(check_returned))
 		return;
 	FOR_USERS(u) {
 		const char *number = u->number;
