@@ -1,16 +1,18 @@
-/* An LD_PRELOAD library that injects disk and clock faults into quipud.
+/* An LD_PRELOAD library that injects disk and clock faults into quipud and quipuctl.
  *
  * QUIPU_SHIM names a one-page file that holds struct control in native byte order. The test
  * harness maps the same file and changes the fields while the node runs. Without the file, or
  * with all fields 0, calls pass through unchanged. QUIPU_STORE names a directory on the media
  * store's file system, whose failures are controlled separately by fail_store.
  */
+#include <dirent.h>
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdatomic.h>
 #include <stdint.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/epoll.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -33,6 +35,7 @@ struct control {
 	_Atomic uint64_t closed_polls;	 /* output: epoll_ctl() calls with a closed descriptor */
 	_Atomic uint32_t write_delay_ms; /* delay before each pwrite() and pwritev() */
 	_Atomic uint32_t read_delay_ms;	 /* delay before each pread() */
+	_Atomic uint32_t unlisted_from; /* n > 0: see is_unlisted() */
 };
 
 static struct control no_faults;
@@ -214,6 +217,28 @@ ssize_t pread(int fd, void *p, size_t n, off_t at)
 
 	delay(control->read_delay_ms);
 	return f(fd, p, n, at);
+}
+
+/* A stale listing of a backup lacks its snapshots, and its log files from a number on. */
+static int is_unlisted(const char *name)
+{
+	const char *number = strchr(name, '-');
+	uint32_t from = control->unlisted_from;
+
+	return from && number &&
+	       (strstr(name, ".snap") ||
+		(strstr(name, ".log") && strtoul(number + 1, NULL, 10) >= from));
+}
+
+struct dirent *readdir(DIR *dir)
+{
+	struct dirent *(*f)(DIR *) = real_function("readdir");
+	struct dirent *entry;
+
+	do
+		entry = f(dir);
+	while (entry && is_unlisted(entry->d_name));
+	return entry;
 }
 
 /* ---- the wall clock --------------------------------------------------------------- */

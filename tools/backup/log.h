@@ -48,8 +48,22 @@ typedef int backup_log_cb(void *arg, const struct backup_log_item *item, struct 
 int backup_log_walk(struct backup_store *s, const json_t *catalog, uint64_t last, backup_log_cb *cb,
 		    void *arg, struct err *e);
 
-/* Checks with one listing that the catalog, the lock, the snapshots and the log up to file `last`
- * exist. Returns ERR_NOT_FOUND otherwise. */
+/* Identifies a file of a log. Zeros stand for no file. */
+struct backup_log_mark {
+	char id[BACKUP_LOG_ID];
+	uint64_t number;
+	uint8_t checksum[SHA256_LEN];
+};
+
+/* Reads the log up to file `last`, and checks its links. If `checked` belongs to this log, the
+ * files before it are skipped, and it must still be part of the log. Fails like
+ * backup_log_read(). */
+int backup_log_check_chain(struct backup_store *s, const json_t *catalog, uint64_t last,
+			   struct backup_log_mark checked, struct err *e);
+
+/* Checks that the catalog, the lock, the snapshots and the log up to file `last` exist, with one
+ * listing and a read of each file that it omits. Returns ERR_NOT_FOUND otherwise, and ERR_CORRUPT
+ * if it finds a restore point after `last`. */
 int backup_log_check_files(struct backup_store *s, const json_t *catalog, uint64_t last,
 			   struct err *e);
 
@@ -67,12 +81,16 @@ struct backup_log_writer {
 void backup_log_begin(struct backup_log_writer *w, struct backup_store *s);
 
 /* Continues the log of `catalog` after `latest`, the result of backup_log_latest(). Deletes the
- * files that follow it. */
+ * files that follow it, or returns ERR_CORRUPT if one of them has a restore point. */
 int backup_log_resume(struct backup_log_writer *w, struct backup_store *s, const json_t *catalog,
 		      const struct backup_log_item *latest, struct err *e);
 
-/* Stores `runs`, `restrictions` and `point`, which may be NULL, as the next file. */
+/* Stores `runs`, `restrictions` and `point`, which may be NULL, as the next file. Returns
+ * ERR_CORRUPT if that file exists. */
 int backup_log_append(struct backup_log_writer *w, const struct backup_point *point, struct err *e);
+
+/* Returns the writer's latest file. */
+struct backup_log_mark backup_log_written(const struct backup_log_writer *w);
 
 void backup_log_release(struct backup_log_writer *w);
 

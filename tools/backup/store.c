@@ -27,7 +27,7 @@ struct backup_store {
 	json_t *previous; /* the catalog that an update replaces, or NULL */
 
 	/* During an update. The JSON objects are maps whose keys are paths. */
-	json_t *present; /* the snapshot and log files that exist */
+	json_t *present; /* the snapshot and log files that pruning considers */
 	json_t *listed;	 /* the entries of the current catalog; NULL if there is none */
 };
 
@@ -239,6 +239,16 @@ int backup_get(struct backup_store *s, const char *path, size_t max, struct buf 
 	struct file_reader r = reader_of(s, path, 0, NULL);
 
 	return read_whole(&r, max, out, e);
+}
+
+int backup_probe(struct backup_store *s, const char *path, struct err *e)
+{
+	struct buf first_byte = BUF_INIT;
+	uint64_t size;
+	int rv = s->backend->ops->read(s->backend, path, 0, 1, &first_byte, &size, e);
+
+	buf_release(&first_byte);
+	return rv;
 }
 
 int backup_list(struct backup_store *s, backup_list_cb *cb, void *arg, struct err *e)
@@ -504,7 +514,7 @@ bool backup_reuse(struct backup_store *s, const char *path, uint64_t bytes,
 	struct file_reader r;
 	struct err ignored;
 
-	if (!json_object_get(s->present, path))
+	if (backup_probe(s, path, &ignored))
 		return false;
 	/* A listed file passed its check when it was written. */
 	if (backup_entry_bytes(entry) == bytes && s->options.trust_catalog) {
@@ -546,10 +556,8 @@ int backup_update_commit(struct backup_store *s, const json_t *catalog, struct e
 	index_catalog(s, catalog);
 	rv = list_files(s, e);
 	json_object_foreach(s->listed, path, entry)
-		if (!rv && !json_object_get(s->present, path))
-			rv = err_set(e, ERR_NOT_FOUND,
-				     "cannot complete the backup: %s/%s has disappeared",
-				     s->backend->name, path);
+		if (!rv && !json_object_get(s->present, path) && backup_probe(s, path, e))
+			rv = err_wrap(e, "cannot complete the backup");
 	if (!rv && text.len > BACKUP_JSON_MAX)
 		rv = err_set(e, ERR_TOO_LARGE,
 			     "cannot complete the backup: " BACKUP_JSON " would exceed %u MiB",

@@ -56,7 +56,11 @@ int backup_manifest(struct backup_store *s, const json_t *shard, struct snap_man
 int backup_get(struct backup_store *s, const char *path, size_t max, struct buf *out,
 	       struct err *e);
 
-/* Passes the paths of all files to `cb`, in any order. */
+/* Reads from a file, to find out whether it exists. Returns ERR_NOT_FOUND if it does not. */
+int backup_probe(struct backup_store *s, const char *path, struct err *e);
+
+/* Passes the paths of all files to `cb`, in any order. A listing is only a hint: it may omit new
+ * files and include deleted ones. Confirm it with backup_probe() before acting on it. */
 int backup_list(struct backup_store *s, backup_list_cb *cb, void *arg, struct err *e);
 
 /* Copies the file of the catalog entry `entry` to `path` in another store, if it is intact. */

@@ -1,6 +1,7 @@
 """Tests quipuctl backup --follow (docs/operations/backup.md). test_backup_log.py tests what a
 restore does with the log."""
 
+import hashlib
 import os
 import shutil
 import signal
@@ -11,6 +12,7 @@ from support.api.device import device_in_shard, hex_id, new_accounts
 from support.api.traffic import Sender, read_all, send
 from support.ctl.backup import catalog, files, following, restore, verify, wait_backed_up
 from support.ctl.doctor import doctor
+from support.host.shim import Shim
 from support.programs import ctl_json, quipuctl
 from support.server import Cluster
 from support.testenv import WAIT_S
@@ -255,6 +257,48 @@ def test_backup_replaces_files_that_have_disappeared(start, work_dir):
     with following([node], dest, wait=False):
         assert_heals()
     assert restored_bodies(start, dest, recipient) == [b"kept"]
+
+
+def test_stale_listing_neither_overwrites_files_nor_stops_the_reports(start, work_dir):
+    node, dest, shim = start(), work_dir / "backup", Shim(work_dir / "shim")
+    shim["unlisted_from"] = 2
+    with following([node], dest, wrap=shim.wrap) as first:
+        until(lambda: len(list(dest.glob("log/*.log"))) >= 2, "an unlisted file")
+    before = {path: path.read_bytes() for path in dest.glob("log/*.log")}
+    with following([node], dest, wrap=shim.wrap) as second:
+        pass
+    assert all(path.read_bytes() == contents for path, contents in before.items())
+    assert "missing" not in first.log + second.log
+    verify(dest)
+
+
+@pytest.mark.parametrize("damage", ["broken-link", "unlisted-gap", "lost-end"])
+def test_damaged_log_is_replaced_instead_of_resumed(start, work_dir, damage):
+    node, dest, shim = start(), work_dir / "backup", Shim(work_dir / "shim")
+
+    def wait_replaced():
+        until(lambda: catalog(dest)["log"]["id"] != log, "a new log")
+
+    with following([node], dest) as process:
+        log = catalog(dest)["log"]["id"]
+        until(lambda: len(list(dest.glob("log/*.log"))) >= 3, "three log files")
+        process.process.send_signal(signal.SIGSTOP)
+        _, second, *later = sorted(dest.glob("log/*.log"))
+        if damage == "lost-end":
+            for path in second, *later:
+                path.unlink()
+            process.process.send_signal(signal.SIGCONT)
+            wait_replaced()
+    if damage == "broken-link":
+        contents = bytearray(second.read_bytes()[:-32])
+        contents[20] ^= 1       # in the field `previous`
+        second.write_bytes(contents + hashlib.sha256(contents).digest())
+    elif damage == "unlisted-gap":
+        second.unlink()
+        shim["unlisted_from"] = 2
+    with following([node], dest, wait=False, wrap=shim.wrap):
+        wait_replaced()
+    verify(dest)
 
 
 def test_backup_that_cannot_heal_withdraws_its_report(start, work_dir):

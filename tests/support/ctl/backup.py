@@ -58,11 +58,11 @@ def settings_of(node):
 
 
 @contextmanager
-def following(nodes, dest, *args, wait=True):
+def following(nodes, dest, *args, wait=True, wrap=()):
     """Runs a continuous backup, and yields its Process, with `wait` once the backup is complete."""
     data = [a for node in nodes for a in ("--data", node.data)]
     process = Process([*data, "backup", "--follow", "--to", dest, "--interval", "1s", *args],
-                      program=CTL)
+                      wrap, program=CTL)
     try:
         if wait:
             wait_backed_up(nodes)

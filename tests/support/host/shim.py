@@ -15,7 +15,8 @@ class Shim:
               "fail_write": ("I", 12), "clock_ms": ("q", 16), "syncs": ("Q", 24),
               "failed": ("Q", 32), "fail_store": ("I", 40), "manual_ms": ("I", 44),
               "stopped_ms": ("Q", 48), "closed_polls": ("Q", 56),
-              "write_delay_ms": ("I", 64), "read_delay_ms": ("I", 68)}
+              "write_delay_ms": ("I", 64), "read_delay_ms": ("I", 68),
+              "unlisted_from": ("I", 72)}
 
     def __init__(self, path):
         self.path = Path(path)

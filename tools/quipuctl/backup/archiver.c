@@ -66,24 +66,27 @@ static int find_intact_point(struct archiver *a, const json_t *catalog, struct e
 }
 
 /* Clears *resume if the backup is damaged. New snapshots and a new log then replace it. */
-static int load_previous(struct archiver *a, const json_t *catalog, bool *resume, struct err *e)
+static int load_previous(struct archiver *a, const json_t *catalog,
+			 const struct backup_log_mark **resume, struct err *e)
 {
 	int rv = backup_log_latest(a->store, catalog, &a->previous, e);
 	bool has_point = !rv;
 
-	if (has_point && *resume)
+	if (!rv && *resume)
+		rv = backup_log_check_chain(a->store, catalog, a->previous.number, **resume, e);
+	if (!rv && *resume)
 		rv = backup_log_check_files(a->store, catalog, a->previous.number, e);
 	if (!is_damage(rv))
 		return rv;
 	fprintf(stderr, "quipuctl: warning: replacing a damaged backup: %s\n", e->msg);
 	if (*resume)
 		report_damage(a);
-	*resume = false;
+	*resume = NULL;
 	return has_point ? 0 : find_intact_point(a, catalog, e);
 }
 
 int archiver_open(struct archiver *a, struct backup_source *source, struct backup_store *store,
-		  bool resume, struct failure *f)
+		  const struct backup_log_mark *resume, struct failure *f)
 {
 	const json_t *catalog = backup_current(store);
 	const struct backup_point *previous = &a->previous.file.point;
@@ -97,11 +100,12 @@ int archiver_open(struct archiver *a, struct backup_source *source, struct backu
 		archiver_report(a, NULL);
 	if (catalog && load_previous(a, catalog, &resume, &f->err))
 		return failure_of_destination(f);
-	resume = resume && previous->positions.len &&
-		 ctl_uint(catalog, "epoch") == ctl_uint(source->cluster, "epoch");
+	if (!previous->positions.len ||
+	    ctl_uint(catalog, "epoch") != ctl_uint(source->cluster, "epoch"))
+		resume = NULL;
 	if (resume)
 		cut_assign(&a->cut, previous);
-	if (cut_take(&a->cut, source, resume, f))
+	if (cut_take(&a->cut, source, resume != NULL, f))
 		return f->err.code;
 	if (backup_point_shards(&a->cut.point) < backup_point_shards(previous)) {
 		err_set(&f->err, ERR_EXISTS,
@@ -380,7 +384,7 @@ int archiver_check_files(struct archiver *a, const json_t *catalog, struct failu
 	took_us = clock_us(&clock_real) - started_us;
 	if (took_us > LISTING_SLOW_US)
 		a->listing_due_us = started_us + took_us * LISTING_PAUSE_FACTOR;
-	if (rv == ERR_NOT_FOUND)
+	if (is_damage(rv))
 		report_damage(a);
 	return rv ? failure_of_destination(f) : 0;
 }

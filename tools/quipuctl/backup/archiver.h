@@ -27,11 +27,12 @@ struct archiver {
 	} shards[SHARDS_MAX];
 };
 
-/* Prepares a zeroed archiver for the locked backup `store`. With `resume`, it continues the
- * backup's log if no file is missing and the epoch is the same, and otherwise it starts a new log.
- * Always call archiver_close() afterwards. */
+/* Prepares a zeroed archiver for the locked backup `store`. If `resume` is not NULL, it continues
+ * the backup's log if that is intact and the epoch is the same, and otherwise it starts a new log.
+ * *resume is the latest point that this process has reported, or zeros. Always call
+ * archiver_close() afterwards. */
 int archiver_open(struct archiver *a, struct backup_source *source, struct backup_store *store,
-		  bool resume, struct failure *f);
+		  const struct backup_log_mark *resume, struct failure *f);
 void archiver_close(struct archiver *a);
 
 /* Starts the part of the log that the next catalog will name. Returns its first file. */
@@ -47,8 +48,8 @@ int archiver_round(struct archiver *a, bool allow_partial, struct failure *f);
 int archiver_check_snapshots(const struct archiver *a, const json_t *catalog, struct err *e);
 
 /* Checks that the destination still has all files of `catalog` and of the log. If not, it tells the
- * nodes that there is no backup, and returns ERR_NOT_FOUND. Skips the check if listings are slow
- * and the previous one was recent. */
+ * nodes that there is no backup, and fails like backup_log_check_files(). Skips the check if
+ * listings are slow and the previous one was recent. */
 int archiver_check_files(struct archiver *a, const json_t *catalog, struct failure *f);
 
 /* Makes all nodes keep their recent entries. Unless `catalog` is NULL, also reports to them that a

@@ -50,6 +50,7 @@ struct backup_flags backup_flags = { .rate_mib = 64,
 /* What a continuous backup remembers when it starts again after a failure. */
 struct follow_state {
 	bool needs_new_log;
+	struct backup_log_mark reported; /* the file with the latest reported point */
 	uint64_t snapshot_retry_us; /* earliest time of the next snapshots */
 	uint64_t advanced_us;	    /* when the backup got its latest restore point */
 };
@@ -98,8 +99,10 @@ static int report_progress(struct backup_job *job, struct failure *f)
 
 	if (advanced && archiver_check_files(&job->archiver, backup_current(job->store), f))
 		return f->err.code;
-	if (advanced)
+	if (advanced) {
 		job->follow->advanced_us = clock_us(&clock_real);
+		job->follow->reported = backup_log_written(&job->archiver.log);
+	}
 	archiver_report(&job->archiver, advanced ? backup_current(job->store) : NULL);
 	return 0;
 }
@@ -549,6 +552,7 @@ static int run_job(struct backup_job *job, struct failure *f)
 		.heartbeat = renew_snapshot,
 		.heartbeat_arg = job,
 	};
+	bool resume = job->follow && !job->follow->needs_new_log;
 
 	if (backup_store_open(&job->store, &options, &f->err))
 		return failure_of_destination(f);
@@ -557,7 +561,7 @@ static int run_job(struct backup_job *job, struct failure *f)
 	if (backup_update_begin(job->store, job->source.cluster, &f->err))
 		return failure_of_destination(f);
 	if (archiver_open(&job->archiver, &job->source, job->store,
-			  job->follow && !job->follow->needs_new_log, f))
+			  resume ? &job->follow->reported : NULL, f))
 		return f->err.code;
 	job->round_due_us = clock_us(&clock_real) + backup_flags.interval_s * 1000000;
 	return job->follow ? follow_log(job, f) : take_snapshots(job, f);
