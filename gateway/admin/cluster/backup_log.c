@@ -11,6 +11,7 @@
 #include "base/server/metric.h"
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/node_table.h"
+#include "consensus/cluster/time_sync.h"
 #include "consensus/replica/snapshot_sender.h"
 #include "consensus/runtime/subsystem.h"
 #include "gateway/admin/commands.h"
@@ -43,6 +44,7 @@ struct position_job {
 	struct admin_req *r;
 	struct shard_batch batch;
 	json_t *shards; /* an array, in which null stands for a missing response */
+	uint64_t started_ms; /* cluster time */
 };
 
 static struct position_job *to_job(struct shard_batch *batch)
@@ -122,8 +124,8 @@ static void respond_with_positions(struct shard_batch *batch)
 		return;
 	}
 	node_feature_info(job->r->env->node, &feature);
-	admin_ok(job->r, json_pack("{s:O,s:o,s:I}", "shards", job->shards, "nodes",
-				   members_json(job->r->env), "level", (json_int_t)feature.level));
+	admin_ok(job->r, json_pack("{s:O,s:o,s:I,s:I}", "shards", job->shards, "nodes",
+				   members_json(job->r->env), "level", (json_int_t)feature.level, "time_ms", (json_int_t)job->started_ms));
 }
 
 void admin_backup_positions(struct admin_req *r)
@@ -134,6 +136,7 @@ void admin_backup_positions(struct admin_req *r)
 
 	job->r = r;
 	job->shards = json_array();
+	job->started_ms = clock_wall_ms(node_clock(r->env->node));
 	r->cleanup = free_job;
 	shard_batch_start(&job->batch, &ops, r->env->router);
 }

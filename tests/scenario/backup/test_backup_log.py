@@ -5,6 +5,7 @@ import hashlib
 import os
 import shutil
 import threading
+import time
 
 import pytest
 
@@ -13,6 +14,7 @@ from support.api.group import CREATE, Group, publish_devices
 from support.api.traffic import read_all, send
 from support.ctl.backup import (admin_relay, catalog, config, files, following, restore, verify,
                                 wait_backed_up)
+from support.host.shim import Shim
 from support.programs import CTL, ctl_json, quipuctl, run as run_program
 from support.server import AdminError
 from support.waiting import retry_if_file_vanishes, run, until
@@ -136,6 +138,17 @@ def test_older_backup_gets_the_latest_holds_revocations_and_minimum_retention(st
         until(lambda: restored.admin("node-list")["nodes"], "the node table")
         assert restrictions(restored) == ([True, False, False, True], ["admin-stolen.quipu.quipu"],
                                           [86400, 86400])
+
+
+@pytest.mark.parametrize("minutes", [60, -60])
+def test_wrong_clock_of_the_backup_host_does_not_postdate_the_point(start, work_dir, minutes):
+    """Neither devices nor operators would repeat what they did before that time."""
+    node, dest, shim = start(), work_dir / "backup", Shim(work_dir / "shim")
+    shim.set_clock(minutes=minutes)
+    run_program([*shim.wrap, CTL, "--data", node.data, "backup", "--to", dest])
+    restored = restore(dest, "--data", work_dir / "restored")
+    assert restored["complete_ms"] == restored["restrictions_ms"]
+    assert abs(restored["complete_ms"] / 1000 - time.time() - min(minutes, 0) * 60) < 600
 
 
 # ---- Consistency between shards

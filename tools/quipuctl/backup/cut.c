@@ -146,13 +146,20 @@ static int finish_point(struct backup_cut *cut, const json_t *reading, struct er
 	return valid ? 0 : err_set(e, ERR_FORMAT, "invalid response to backup-positions");
 }
 
+/* Devices repeat only the messages after a point's time, and operators only the restrictions after
+ * it. A time that is too early is harmless, so the earlier of the two clocks counts. */
+static uint64_t time_of(const json_t *reading, uint64_t now_ms)
+{
+	return min_u64(now_ms, ctl_uint(reading, "time_ms"));
+}
+
 static int build_complete(struct backup_cut *cut, json_t *const readings[READINGS], uint64_t now_ms,
 			  struct err *e)
 {
 	buf_clear(&cut->positions);
 	for (uint32_t i = 0; position_of(readings[THIRD], i); i++)
 		put_position(&cut->positions, readings, i);
-	cut->point.time_ms = now_ms;
+	cut->point.time_ms = time_of(readings[FIRST], now_ms);
 	cut->point.partial_ms = 0;
 	return finish_point(cut, readings[THIRD], e);
 }
@@ -168,7 +175,14 @@ static int build_partial(struct backup_cut *cut, const json_t *reading, uint64_t
 	for (uint32_t i = 0; backup_position_next(&list, &position); i++)
 		put_partial_position(&cut->positions, position, position_of(reading, i), i);
 	buf_release(&previous);
-	cut->point.partial_ms = now_ms;
+	cut->point.partial_ms = time_of(reading, now_ms);
+	if (!cut->started_us) {
+		uint64_t time_ms = time_of(reading, clock_wall_ms(&clock_real));
+		uint64_t age_ms = time_ms - min_u64(time_ms, cut->point.time_ms);
+
+		/* Only differences of this time matter, so it may wrap around. */
+		cut->started_us = clock_us(&clock_real) - age_ms * 1000;
+	}
 	return finish_point(cut, reading, e);
 }
 
@@ -227,8 +241,6 @@ int cut_take(struct backup_cut *cut, struct backup_source *source, bool allow_pa
 
 void cut_assign(struct backup_cut *cut, const struct backup_point *point)
 {
-	uint64_t now_ms = clock_wall_ms(&clock_real);
-
 	buf_clear(&cut->positions);
 	buf_put(&cut->positions, point->positions.data, point->positions.len);
 	buf_clear(&cut->nodes);
@@ -236,8 +248,7 @@ void cut_assign(struct backup_cut *cut, const struct backup_point *point)
 	cut->point = *point;
 	cut->point.positions = buf_bytes(&cut->positions);
 	cut->point.nodes = buf_bytes(&cut->nodes);
-	/* Only differences of this time matter, so it may wrap around. */
-	cut->started_us = clock_us(&clock_real) - (now_ms - min_u64(now_ms, point->time_ms)) * 1000;
+	cut->started_us = 0; /* The age is unknown until cut_take() has read the cluster's time. */
 }
 
 void cut_release(struct backup_cut *cut)
