@@ -17,12 +17,13 @@
 
 /* ---- Planner input ----------------------------------------------------------------------- */
 
-/* A restore empties the rows, and each node registers its address and its rack together. Removing
- * surplus replicas before that could leave a shard's majority in one rack. */
+/* A restore empties the rows, and each node registers its disk ID and its rack together. Removing
+ * surplus replicas before that could leave a shard's majority in one rack. An address proves
+ * nothing, because the local table may have it from the backup. */
 static bool awaits_restored_node(const struct node_table *table)
 {
 	for (unsigned id = 1; table->original_replicas && id <= BOOTSTRAP_ID_MAX; id++)
-		if (node_mask_has(table->bootstrap_nodes, id) && !*table->rows[id].address)
+		if (node_mask_has(table->bootstrap_nodes, id) && !node_row_has_disk(&table->rows[id]))
 			return true;
 	return false;
 }

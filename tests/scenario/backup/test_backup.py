@@ -413,9 +413,14 @@ def test_restore_keeps_the_number_of_replicas_of_a_cluster_that_has_grown(tmp_pa
         return [len(s["voters"]) for node in cluster.running()
                 for s in node.admin("shards")["shards"] if s["role"] == "leader"]
 
+    def wait_registered(count):
+        until(lambda: all(sum(bool(row["disk"]) for row in node.admin("node-list")["nodes"])
+                          == count for node in cluster.running()), "the nodes to register")
+
     with Cluster(shards=2) as cluster:
         ctl_json(cluster.any(), "node", "add", 4, "--addr", cluster.peer_address(4))
         cluster.joining_node(4).start()
+        wait_registered(4)
         for epoch in 7, 8:      # The backup of a restored cluster has the number too.
             backup(cluster, tmp_path / str(epoch))
             for node in cluster.nodes.values():
@@ -427,6 +432,7 @@ def test_restore_keeps_the_number_of_replicas_of_a_cluster_that_has_grown(tmp_pa
             for node in others:
                 node.start(wait=False)
             cluster.wait_ready()
+            wait_registered(3)
             assert not others[0].admin("node-list")["managed"], "the last rack is still unknown"
             last.start()
             assert last.admin("node-list")["factor"] == 3
