@@ -89,6 +89,15 @@ static void query_position(struct shard_batch *batch, uint32_t shard)
 	shard_batch_call(batch, shard_position(NULL, on_position));
 }
 
+/* A node that was added but has never started must not become a voter of a restored cluster. */
+static bool is_member(const struct node_table *table, unsigned id)
+{
+	const struct node_row *row = &table->rows[id];
+
+	return row->state != NODE_STATE_NONE && row->state != NODE_STATE_GONE &&
+	       (node_row_has_disk(row) || node_mask_has(table->bootstrap_nodes, id));
+}
+
 /* Lists the cluster's members. This node may be missing from the table of a new cluster. */
 static json_t *members_json(const struct admin_env *env)
 {
@@ -100,7 +109,7 @@ static json_t *members_json(const struct admin_env *env)
 		bool self = id == node_id(env->node);
 		char disk[33];
 
-		if (!self && (row->state == NODE_STATE_NONE || row->state == NODE_STATE_GONE))
+		if (!self && !is_member(table, id))
 			continue;
 		hex_encode(disk, self ? node_config(env->node)->disk_id : row->disk_id, 16);
 		json_array_append_new(list, json_pack("{s:i,s:s,s:s}", "id", (int)id, "disk_id",

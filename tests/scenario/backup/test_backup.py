@@ -465,6 +465,20 @@ def test_node_that_was_restored_differently_is_refused_until_it_is_restored_agai
         cluster.wait_ready()
 
 
+def test_restore_id_covers_the_members_which_omit_a_node_that_never_started(tmp_path):
+    def restore_id(name, *args):
+        return restore(tmp_path / "to", "--config", path, "--data", tmp_path / name, "--epoch", 7,
+                       *args)["restore_id"]
+
+    with Cluster(n=2, shards=1) as cluster:
+        ctl_json(cluster.any(), "node", "add", 3, "--addr", cluster.peer_address(3))
+        until(lambda: all(len(node.admin("node-list")["nodes"]) == 3
+                          for node in cluster.running()), "the new row")
+        backup(cluster, tmp_path / "to")
+        path = config(tmp_path / "n.ini", settings_of(cluster.nodes[1]))
+        assert restore_id("a") == restore_id("b", "--nodes", "1,2") != restore_id("c", "--nodes", 1)
+
+
 def test_other_nodes_than_those_of_the_backup_must_be_named(backed_up, tmp_path):
     old, dest, *_ = backed_up
     path = config(tmp_path / "n.ini", [f"node.data={tmp_path}/data", "node.id=7",

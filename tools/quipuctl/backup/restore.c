@@ -379,7 +379,7 @@ static int create_node_table(struct restore_job *r, struct replay *replay, struc
 /* Nodes with different IDs refuse each other, because they do not start from the same state. */
 static uint64_t restore_id(const struct restore_job *r, struct replay *replay)
 {
-	const uint64_t parts[] = { replay_history(replay), r->rc.backup_ms, r->rc.epoch };
+	const uint64_t parts[] = { replay_history(replay), r->rc.backup_ms, r->rc.epoch, r->bootstrap_mask };
 
 	return xxh3(parts, sizeof parts) | 1;
 }
