@@ -23,7 +23,8 @@
 static bool awaits_restored_node(const struct node_table *table)
 {
 	for (unsigned id = 1; table->original_replicas && id <= BOOTSTRAP_ID_MAX; id++)
-		if (node_mask_has(table->bootstrap_nodes, id) && !node_row_has_disk(&table->rows[id]))
+		if (node_mask_has(table->bootstrap_nodes, id) &&
+		    !node_row_has_disk(&table->rows[id]))
 			return true;
 	return false;
 }

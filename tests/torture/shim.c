@@ -35,7 +35,7 @@ struct control {
 	_Atomic uint64_t closed_polls;	 /* output: epoll_ctl() calls with a closed descriptor */
 	_Atomic uint32_t write_delay_ms; /* delay before each pwrite() and pwritev() */
 	_Atomic uint32_t read_delay_ms;	 /* delay before each pread() */
-	_Atomic uint32_t unlisted_from; /* n > 0: see is_unlisted() */
+	_Atomic uint32_t unlisted_from;	 /* n > 0: see is_unlisted() */
 };
 
 static struct control no_faults;

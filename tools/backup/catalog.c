@@ -145,6 +145,8 @@ struct backup_log_range backup_log_range(const json_t *catalog)
 		.id = id ? id : "",
 		.first = (uint64_t)json_integer_value(json_object_get(log, "first")),
 		.last = (uint64_t)json_integer_value(json_object_get(log, "last")),
+		.earlier_bytes =
+			(uint64_t)json_integer_value(json_object_get(log, "earlier_bytes")),
 	};
 }
 

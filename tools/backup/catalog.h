@@ -43,6 +43,7 @@ struct backup_log_range {
 	const char *id; /* borrowed */
 	uint64_t first; /* the oldest file that a restore needs */
 	uint64_t last;	/* the first restore point after all snapshots; later files may exist */
+	uint64_t earlier_bytes; /* the size of the files before `first` */
 };
 struct backup_log_range backup_log_range(const json_t *catalog);
 

@@ -139,6 +139,12 @@ int backup_log_latest(struct backup_store *s, const json_t *catalog, struct back
 	return rv ? rv : err_set(e, ERR_CORRUPT, "%s has no restore point", backup_store_name(s));
 }
 
+uint64_t backup_log_bytes(const json_t *catalog, const struct backup_log_item *latest)
+{
+	return latest->file.earlier_bytes + latest->stored.len -
+	       backup_log_range(catalog).earlier_bytes;
+}
+
 static int walk_range(struct backup_store *s, struct backup_log_range range, backup_log_cb *cb,
 		      void *arg, struct err *e)
 {

@@ -42,6 +42,9 @@ int backup_log_read(struct backup_store *s, const char *id, uint64_t number,
 int backup_log_latest(struct backup_store *s, const json_t *catalog, struct backup_log_item *out,
 		      struct err *e);
 
+/* Returns the size of the catalog's log up to and including the file `latest`. */
+uint64_t backup_log_bytes(const json_t *catalog, const struct backup_log_item *latest);
+
 /* Passes the files from the catalog's first one up to number `last` to `cb`, and checks their
  * links. An error of `cb` ends the walk. */
 typedef int backup_log_cb(void *arg, const struct backup_log_item *item, struct err *e);
@@ -73,7 +76,7 @@ struct backup_log_writer {
 	char id[BACKUP_LOG_ID];
 	uint64_t next;		       /* number of the next file */
 	uint8_t previous[SHA256_LEN];  /* checksum of the latest file */
-	uint64_t bytes;		       /* written since the caller last reset this field */
+	uint64_t bytes;		       /* size of all files so far */
 	struct buf runs, restrictions; /* the caller appends the items of the next file */
 };
 

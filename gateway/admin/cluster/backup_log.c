@@ -43,7 +43,7 @@ static void respond_with_bytes(struct admin_req *r, const char *name, struct byt
 struct position_job {
 	struct admin_req *r;
 	struct shard_batch batch;
-	json_t *shards; /* an array, in which null stands for a missing response */
+	json_t *shards;	     /* an array, in which null stands for a missing response */
 	uint64_t started_ms; /* cluster time */
 };
 
@@ -134,7 +134,8 @@ static void respond_with_positions(struct shard_batch *batch)
 	}
 	node_feature_info(job->r->env->node, &feature);
 	admin_ok(job->r, json_pack("{s:O,s:o,s:I,s:I}", "shards", job->shards, "nodes",
-				   members_json(job->r->env), "level", (json_int_t)feature.level, "time_ms", (json_int_t)job->started_ms));
+				   members_json(job->r->env), "level", (json_int_t)feature.level,
+				   "time_ms", (json_int_t)job->started_ms));
 }
 
 void admin_backup_positions(struct admin_req *r)

@@ -113,6 +113,10 @@ def test_log_advances_while_a_snapshot_is_copied(start, work_dir):
         send(node, sender, [(recipient.account, b"meanwhile")])
         wait_backed_up([node])
     assert catalog(dest) == before
+    # The interrupted replacement has not reset the size, which decides when the next one is due.
+    sizes = [p.stat().st_size for p in sorted(dest.glob(f"log/{before['log']['id']}-*.log"))
+             if int(p.stem.split("-")[1]) >= before["log"]["first"]]
+    assert verify(dest)["log_bytes"] == sum(sizes)
     assert restored_bodies(start, dest, recipient)[200:] == [b"meanwhile"]
 
 

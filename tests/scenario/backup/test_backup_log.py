@@ -260,7 +260,7 @@ def test_restored_cluster_finishes_the_move_to_a_shard_that_has_no_snapshot(star
         until(lambda: node.admin("slots")["moves"][0]["rows"], "the copy")
         send(node, sender, [(account, b"second") for account, _ in messages])
         wait_backed_up([node])
-    assert catalog(dest)["shards"] == 1
+    assert catalog(dest)["shards"] == 1 and verify(dest)["shards"] == 2
     node.admin("device-remove", account=hex_id(stolen), device=stolen.number)
     ctl_json(node, "backup", "--to", work_dir / "later")
     assert restore(dest, "--restrictions", work_dir / "later", "--data",

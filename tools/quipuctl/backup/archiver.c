@@ -129,13 +129,14 @@ void archiver_close(struct archiver *a)
 	buf_release(&a->previous.stored);
 }
 
-uint64_t archiver_begin_snapshots(struct archiver *a)
+struct backup_log_range archiver_begin_snapshots(struct archiver *a)
 {
 	/* The earlier files will be deleted, so the next ones must repeat all restrictions. */
 	for (uint32_t shard = 0; shard < SHARDS_MAX; shard++)
 		a->shards[shard].restrictions = 0;
-	a->log.bytes = 0;
-	return a->log.next;
+	return (struct backup_log_range){ .id = a->log.id,
+					  .first = a->log.next,
+					  .earlier_bytes = a->log.bytes };
 }
 
 /* ---- Rounds ------------------------------------------------------------------------------ */

@@ -35,8 +35,8 @@ int archiver_open(struct archiver *a, struct backup_source *source, struct backu
 		  const struct backup_log_mark *resume, struct failure *f);
 void archiver_close(struct archiver *a);
 
-/* Starts the part of the log that the next catalog will name. Returns its first file. */
-uint64_t archiver_begin_snapshots(struct archiver *a);
+/* Starts the part of the log that the next catalog will name. Returns it without its end. */
+struct backup_log_range archiver_begin_snapshots(struct archiver *a);
 
 /* Chooses a restore point, and stores everything up to it. After a failure with f->by_node,
  * another round may follow. `allow_partial` (see cut_take()) requires that the previous round has

@@ -51,8 +51,8 @@ struct backup_flags backup_flags = { .rate_mib = 64,
 struct follow_state {
 	bool needs_new_log;
 	struct backup_log_mark reported; /* the file with the latest reported point */
-	uint64_t snapshot_retry_us; /* earliest time of the next snapshots */
-	uint64_t advanced_us;	    /* when the backup got its latest restore point */
+	uint64_t snapshot_retry_us;	 /* earliest time of the next snapshots */
+	uint64_t advanced_us;		 /* when the backup got its latest restore point */
 };
 
 struct backup_job {
@@ -405,21 +405,22 @@ static uint64_t estimate_size(struct backup_job *job)
 	return sum;
 }
 
-static int commit_catalog(struct backup_job *job, uint64_t started_ms, uint64_t first_log_file,
+static int commit_catalog(struct backup_job *job, uint64_t started_ms, struct backup_log_range log,
 			  struct err *e)
 {
 	const json_t *cluster = job->source.cluster;
 	const struct archiver *archiver = &job->archiver;
 	json_t *o = json_pack(
-		"{s:I,s:s,s:s,s:I,s:I,s:I,s:I,s:I,s:I,s:{s:s,s:I,s:I},s:O}", "format",
+		"{s:I,s:s,s:s,s:I,s:I,s:I,s:I,s:I,s:I,s:{s:s,s:I,s:I,s:I},s:O}", "format",
 		(json_int_t)BACKUP_FORMAT, "cluster", ctl_string(cluster, "cluster"), "cluster_id",
 		ctl_string(cluster, "cluster_id"), "shards",
 		(json_int_t)json_array_size(job->shards), "level",
 		(json_int_t)archiver->cut.point.level, "epoch",
 		(json_int_t)ctl_uint(cluster, "epoch"), "started_ms", (json_int_t)started_ms,
 		"ended_ms", (json_int_t)clock_wall_ms(&clock_real), "bytes", (json_int_t)job->bytes,
-		"log", "id", archiver->log.id, "first", (json_int_t)first_log_file, "last",
-		(json_int_t)archiver->log.next - 1, "shard", job->shards);
+		"log", "id", log.id, "earlier_bytes", (json_int_t)log.earlier_bytes, "first",
+		(json_int_t)log.first, "last", (json_int_t)archiver->log.next - 1, "shard",
+		job->shards);
 	int rv;
 
 	json_object_set(o, "initial_shards", json_object_get(cluster, "initial_shards"));
@@ -464,7 +465,7 @@ static void prune(struct backup_job *job, bool keep_sealed)
 static int take_snapshots(struct backup_job *job, struct failure *f)
 {
 	uint64_t started_ms = clock_wall_ms(&clock_real);
-	uint64_t first_log_file = archiver_begin_snapshots(&job->archiver);
+	struct backup_log_range log = archiver_begin_snapshots(&job->archiver);
 
 	if (job->follow) /* Repeated failures must not fill the destination. */
 		prune(job, true);
@@ -483,7 +484,7 @@ static int take_snapshots(struct backup_job *job, struct failure *f)
 	job->progress.quiet = true;
 	if (run_round(job, false, f))
 		return f->err.code;
-	if (commit_catalog(job, started_ms, first_log_file, &f->err))
+	if (commit_catalog(job, started_ms, log, &f->err))
 		return failure_of_destination(f);
 	if (report_progress(job, f))
 		return f->err.code;
@@ -500,11 +501,12 @@ static bool snapshots_are_due(const struct backup_job *job)
 {
 	const json_t *catalog = backup_current(job->store);
 	uint64_t age_ms = clock_wall_ms(&clock_real) - ctl_uint(catalog, "started_ms");
+	uint64_t log_bytes = job->archiver.log.bytes - backup_log_range(catalog).earlier_bytes;
 
 	return !job->archiver.cut.point.partial_ms &&
 	       clock_us(&clock_real) >= job->follow->snapshot_retry_us &&
 	       (age_ms >= backup_flags.snapshot_interval_s * 1000 ||
-		job->archiver.log.bytes >= max_u64(ctl_uint(catalog, "bytes"), LOG_BYTES_MIN));
+		log_bytes >= max_u64(ctl_uint(catalog, "bytes"), LOG_BYTES_MIN));
 }
 
 static int replace_snapshots(struct backup_job *job, struct failure *f)

@@ -2,7 +2,7 @@
 #ifndef QUIPU_TOOLS_QUIPUCTL_BACKUP_BACKUP_H
 #define QUIPU_TOOLS_QUIPUCTL_BACKUP_BACKUP_H
 
-#include "tools/backup/store.h"
+#include "tools/backup/log.h"
 #include "tools/quipuctl/common/ctl.h"
 
 #define ABOUT_LOCATION                                                                    \
@@ -17,9 +17,9 @@ extern struct backup_flags {
 	bool checksums, follow;
 } backup_flags;
 
-/* Prints "LOCATION `outcome`" and a description of a backup whose latest restore point has the Unix
- * time complete_ms. May change `catalog`. Returns CTL_OK. */
+/* Prints "LOCATION `outcome`" and a description of a backup whose latest restore point is in the
+ * file `latest`. May change `catalog`. Returns CTL_OK. */
 int backup_print(const struct ctl *c, const struct backup_store *store, const char *outcome,
-		 json_t *catalog, uint64_t complete_ms);
+		 json_t *catalog, const struct backup_log_item *latest);
 
 #endif

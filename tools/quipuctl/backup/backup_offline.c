@@ -6,26 +6,31 @@
 #include "tools/quipuctl/backup/backup.h"
 #include "tools/quipuctl/common/module.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 int backup_print(const struct ctl *c, const struct backup_store *store, const char *outcome,
-		 json_t *catalog, uint64_t complete_ms)
+		 json_t *catalog, const struct backup_log_item *latest)
 {
+	uint64_t complete_ms = latest->file.point.time_ms;
+	uint64_t log_bytes = backup_log_bytes(catalog, latest);
+	uint32_t shards = backup_point_shards(&latest->file.point);
 	char complete[TIMESTAMP_SIZE];
 
 	if (c->json) {
 		json_object_del(catalog, "shard");
+		json_object_set_new(catalog, "shards", json_integer(shards));
+		json_object_set_new(catalog, "log_bytes", json_integer((json_int_t)log_bytes));
 		json_object_set_new(catalog, "complete_ms", json_integer((json_int_t)complete_ms));
 		json_object_set_new(catalog, "ok", json_true());
 		return ctl_print_json(json_incref(catalog));
 	}
 	timestamp_format(complete, complete_ms);
-	printf("%s %s: cluster %s, %" PRIu64 " shards, %.1f MiB; complete up to %s\n",
-	       backup_store_name(store), outcome, ctl_string(catalog, "cluster"),
-	       ctl_uint(catalog, "shards"), (double)ctl_uint(catalog, "bytes") / (1 << 20),
+	printf("%s %s: cluster %s, %u shards, %.1f MiB of snapshots and %.1f MiB of log; "
+	       "complete up to %s\n",
+	       backup_store_name(store), outcome, ctl_string(catalog, "cluster"), shards,
+	       (double)ctl_uint(catalog, "bytes") / (1 << 20), (double)log_bytes / (1 << 20),
 	       complete);
 	return CTL_OK;
 }
@@ -131,7 +136,7 @@ static int ctl_backup_download(struct ctl *c)
 		progress_end(&progress);
 	}
 	rv = rv ? ctl_fail(c, ERR_INVALID, "", &e) :
-		  backup_print(c, to, "is ready", catalog, latest.file.point.time_ms);
+		  backup_print(c, to, "is ready", catalog, &latest);
 	buf_release(&latest.stored);
 	json_decref(catalog);
 	backup_store_close(to);

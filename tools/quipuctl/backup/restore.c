@@ -379,7 +379,8 @@ static int create_node_table(struct restore_job *r, struct replay *replay, struc
 /* Nodes with different IDs refuse each other, because they do not start from the same state. */
 static uint64_t restore_id(const struct restore_job *r, struct replay *replay)
 {
-	const uint64_t parts[] = { replay_history(replay), r->rc.backup_ms, r->rc.epoch, r->bootstrap_mask };
+	const uint64_t parts[] = { replay_history(replay), r->rc.backup_ms, r->rc.epoch,
+				   r->bootstrap_mask };
 
 	return xxh3(parts, sizeof parts) | 1;
 }
@@ -741,8 +742,7 @@ static int ctl_backup_verify(struct ctl *c)
 	if (open_backup(&r, c->args[0], &e) || restore_into_scratch(&r, &e))
 		status = ctl_fail(c, ERR_INVALID, "", &e);
 	else
-		status = backup_print(c, r.source, "can be restored", r.backup,
-				      r.latest.file.point.time_ms);
+		status = backup_print(c, r.source, "can be restored", r.backup, &r.latest);
 	release_job(&r);
 	return status;
 }
