@@ -237,9 +237,23 @@ static uint64_t backoff_ms(struct delivery_engine *eng)
 	return wait;
 }
 
+/* After all gateways but one have been skipped, the link may just be slow. */
+static bool may_skip_gateway(const struct delivery_engine *eng)
+{
+	return eng->state == DELIVERY_DIAL && !eng->link->connected &&
+	       eng->link->skipped + 1 < eng->cfg.n_gateways;
+}
+
+static uint64_t dial_deadline_us(const struct delivery_engine *eng)
+{
+	return eng->since_us +
+	       (may_skip_gateway(eng) ? GATEWAY_SKIP_MS : DELIVERY_DIAL_MS) * US_PER_MS;
+}
+
 void delivery_on_closed(struct delivery_engine *eng, unsigned code)
 {
 	uint64_t now = delivery_now(eng);
+	bool skips = may_skip_gateway(eng) && now >= dial_deadline_us(eng);
 	char reason[sizeof eng->reason];
 
 	AN(eng->has_connection);
@@ -267,7 +281,8 @@ void delivery_on_closed(struct delivery_engine *eng, unsigned code)
 		snprintf(reason, sizeof reason, "close %u", eng->link->code);
 	else
 		snprintf(reason, sizeof reason, "connection lost");
-	eng->link->dial_us = now + backoff_ms(eng) * US_PER_MS;
+	eng->link->skipped += skips;
+	eng->link->dial_us = now + (skips ? 0 : backoff_ms(eng) * US_PER_MS);
 	if (eng->cfg.n_gateways)
 		eng->link->gateway = (eng->link->gateway + 1) % eng->cfg.n_gateways;
 	delivery_set_state(eng, DELIVERY_IDLE, reason);
@@ -485,7 +500,7 @@ uint64_t delivery_deadline_us(const struct delivery_engine *eng)
 	if (eng->want_close)
 		return UINT64_MAX;
 	if (eng->state < DELIVERY_CATCHUP)
-		return eng->since_us + DELIVERY_DIAL_MS * US_PER_MS;
+		return dial_deadline_us(eng);
 	deadline = liveness_deadline_us(eng);
 	if (eng->draining)
 		deadline = min_u64(deadline, eng->link->drain_us);
@@ -500,7 +515,7 @@ void delivery_tick(struct delivery_engine *eng)
 	if (eng->state == DELIVERY_STOPPED || eng->state == DELIVERY_IDLE || eng->want_close)
 		return;
 	if (eng->state < DELIVERY_CATCHUP) {
-		if (now >= eng->since_us + DELIVERY_DIAL_MS * US_PER_MS)
+		if (now >= dial_deadline_us(eng))
 			delivery_disconnect(eng, 1000,
 					    eng->state == DELIVERY_HELLO ? "welcome timed out" :
 					    eng->link->connected	 ? "upgrade timed out" :

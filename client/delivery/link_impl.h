@@ -13,11 +13,12 @@ struct delivery_link {
 	bool close_sent;	   /* the WebSocket close frame is queued */
 	bool resuming;		   /* leave STOPPED once the old connection has closed */
 	unsigned gateway, attempt; /* index in gateways[]; exponent of the backoff */
-	unsigned code;		   /* close code received */
-	uint64_t dial_us;	   /* time of the next connection attempt */
-	uint64_t retry_ms;	   /* delay requested by the gateway; overrides the backoff */
-	bool has_retry;		   /* retry_ms is set */
-	bool error_backoff;	   /* add DELIVERY_ERROR_BACKOFF_MS to the next backoff */
+	unsigned skipped;   /* gateways that GATEWAY_SKIP_MS has ended since the last connection */
+	unsigned code;	    /* close code received */
+	uint64_t dial_us;   /* time of the next connection attempt */
+	uint64_t retry_ms;  /* delay requested by the gateway; overrides the backoff */
+	bool has_retry;	    /* retry_ms is set */
+	bool error_backoff; /* add DELIVERY_ERROR_BACKOFF_MS to the next backoff */
 
 	/* session */
 	uint64_t pong_id; /* ID of the gateway's latest ping */

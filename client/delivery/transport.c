@@ -20,6 +20,7 @@ void delivery_on_connect(struct delivery_engine *eng)
 {
 	AN(eng->has_connection && !eng->link->connected);
 	eng->link->connected = true;
+	eng->link->skipped = 0;
 	if (eng->state != DELIVERY_DIAL)
 		return; /* the application called delivery_close() meanwhile */
 	eng->since_us = delivery_now(eng);

@@ -49,4 +49,8 @@ int gateway_url_parse(struct gateway_url *u, const char *text, struct err *e);
 /* Returns 0 if gateway_url_parse() accepts all `n` URLs, or else its first error. */
 int gateway_urls_check(const char *const *urls, unsigned n, struct err *e);
 
+/* Time for connecting to a gateway while another one has not been tried. As in RFC 8305, an address
+ * that drops packets then causes only a short delay, but the attempts do not overlap. */
+#define GATEWAY_SKIP_MS 2000
+
 #endif

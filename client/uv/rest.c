@@ -20,6 +20,7 @@ struct server {
 	struct http_pool *pool; /* NULL until the first request */
 	char **gateways, *ca;
 	unsigned n_gateways, preferred; /* `preferred` is the index to try first */
+	unsigned skipped;		/* attempts that GATEWAY_SKIP_MS has ended */
 	bool failed;	       /* the last attempt failed, so idle connections may be dead */
 	uint64_t discarded_ms; /* connections from before this time may be dead; 0 if none */
 	unsigned refs;
@@ -44,6 +45,7 @@ struct call {
 	uint64_t body_remaining; /* bytes of the streamed request body still to send */
 	unsigned gateway, tried; /* the current index, and the number that have failed */
 	uint64_t started_ms;	 /* of the current attempt */
+	bool may_skip;		 /* the current attempt must connect within GATEWAY_SKIP_MS */
 	unsigned challenges;	 /* signed so far */
 	struct buf signature;	 /* storage for request.signature */
 	struct gateway_url url;	 /* of the gateway or of the redirect target */
@@ -250,6 +252,10 @@ static void start_attempt(struct call *c)
 	c->started_ms = clock_ms(&clock_real);
 	curl_easy_setopt(easy, CURLOPT_FRESH_CONNECT, (long)s->failed);
 	limit_connection_age(c);
+	c->may_skip = !c->streaming && !c->redirect_path &&
+		      s->skipped + c->tried + 1 < s->n_gateways;
+	if (c->may_skip)
+		curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, (long)GATEWAY_SKIP_MS);
 	if (c->streaming) {
 		/* A separate connection keeps a large transfer from delaying other requests. */
 		curl_easy_setopt(easy, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
@@ -322,23 +328,36 @@ static bool sign_challenge(struct call *c)
 	return true;
 }
 
-static bool fail_over(struct call *c)
+/* Returns true if the attempt has run into GATEWAY_SKIP_MS, whose timer may fire a little early. */
+static bool is_skipped(const struct call *c)
+{
+	long sent = 0;
+
+	curl_easy_getinfo(c->transfer.easy, CURLINFO_REQUEST_SIZE, &sent);
+	return c->may_skip && !sent && clock_ms(&clock_real) - c->started_ms > GATEWAY_SKIP_MS / 2;
+}
+
+/* A skipped gateway may only be slow, so it does not count as tried. */
+static bool fail_over(struct call *c, bool skipped)
 {
 	struct server *s = c->r->server;
 
 	if (c->redirect_path)
 		return false;
 	s->preferred = c->gateway = (c->gateway + 1) % s->n_gateways;
-	return !c->streaming && ++c->tried < s->n_gateways;
+	s->skipped += skipped;
+	return skipped || (!c->streaming && ++c->tried < s->n_gateways);
 }
 
 static void on_completed(struct http_transfer *t, bool ok)
 {
 	struct call *c = container_of(t, struct call, transfer);
 	struct client_rest *r = c->r;
+	bool skipped;
 
 	if (r->closing)
 		return; /* on_scheduled() follows */
+	skipped = is_skipped(c);
 	/* A server may reject an upload and close the connection before it has read the body. */
 	if (c->stream.read_body && c->response.header_len && c->response.status >= 400)
 		ok = true;
@@ -350,7 +369,7 @@ static void on_completed(struct http_transfer *t, bool ok)
 	end_attempt(c);
 	r->server->failed = !ok;
 	if (fall_back_to_gateway(c, ok) ||
-	    (ok ? follow_redirect(c) || sign_challenge(c) : fail_over(c))) {
+	    (ok ? follow_redirect(c) || sign_challenge(c) : fail_over(c, skipped))) {
 		start_attempt(c);
 		return;
 	}
@@ -478,7 +497,7 @@ void client_rest_close(struct client_rest *r, void (*closed)(void *arg), void *a
 	r->closed = closed;
 	r->arg = arg;
 	if (r->call && is_unresponsive(r->call))
-		fail_over(r->call); /* for the next request */
+		fail_over(r->call, false); /* for the next request */
 	if (r->call)
 		http_transfer_schedule(&r->call->transfer);
 	else

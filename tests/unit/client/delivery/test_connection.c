@@ -246,6 +246,31 @@ static void dial_and_hello_time_out(void **state)
 	assert_true(delivery_wants_close(d->client));
 }
 
+static void unresponsive_gateway_is_skipped_but_a_slow_link_gets_time(void **state)
+{
+	struct engine_fixture d;
+	const char *first, *second;
+
+	(void)state;
+	engine_fixture_init(&d, 3);
+	d.byte_mode = true;
+	device_open(&d);
+	first = delivery_wants_dial(d.client);
+	assert_int_equal(delivery_deadline_us(d.client), d.now_us + GATEWAY_SKIP_MS * 1000ull);
+	device_advance_ms(&d, GATEWAY_SKIP_MS);
+	assert_true(delivery_wants_close(d.client));
+	delivery_on_closed(d.client, 0);
+	second = delivery_wants_dial(d.client);
+	assert_non_null(second);
+	assert_string_not_equal(first, second);
+	device_advance_ms(&d, DELIVERY_DIAL_MS - 1);
+	assert_false(delivery_wants_close(d.client));
+	delivery_on_connect(d.client);
+	device_advance_ms(&d, DELIVERY_DIAL_MS - 1);
+	assert_false(delivery_wants_close(d.client));
+	engine_fixture_release(&d);
+}
+
 static void cursor_mismatch_stops_the_client(void **state)
 {
 	static const char *const reason[] = { "rollback", "ahead" };
@@ -527,6 +552,7 @@ int main(void)
 		T(idle_connection_is_pinged_and_closed_without_a_pong),
 		T(ping_gets_a_pong),
 		T(dial_and_hello_time_out),
+		cmocka_unit_test(unresponsive_gateway_is_skipped_but_a_slow_link_gets_time),
 		cmocka_unit_test(cursor_mismatch_stops_the_client),
 		T(new_epoch_continues_the_numbers_and_resends),
 		T(close_acknowledges_stored_records),
