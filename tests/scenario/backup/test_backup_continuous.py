@@ -291,7 +291,10 @@ def test_damaged_log_is_replaced_instead_of_resumed(start, work_dir, damage):
         if damage == "lost-end":
             for path in second, *later:
                 path.unlink()
+            node.kill()     # The backup resumes without having noticed the loss.
             process.process.send_signal(signal.SIGCONT)
+            process.wait_line("retrying")
+            node.start()
             wait_replaced()
     if damage == "broken-link":
         contents = bytearray(second.read_bytes()[:-32])
