@@ -263,6 +263,7 @@ static void run_phases(void *arg)
 	enter_phase(PHASE_FINISH, "finish");
 	CALL_WORKLOADS(finish);
 	if (eventually(check_all)) {
+		CALL_WORKLOADS(after_checks);
 		task_sleep(AFTERMATH_US);
 		eventually(check_all);
 	}

@@ -112,7 +112,7 @@ struct message {
 	bool confirmed; /* the call succeeded before any crash, so the message must not be lost */
 	bool cancelled; /* quipu_cancel_message() has succeeded */
 	bool predates_restore;
-	bool withdrawn; /* the sender has cancelled or deleted it, so its text may be gone */
+	bool withdrawn;	   /* the sender has cancelled or deleted it, so its text may be gone */
 	bool control_lost; /* a control message for it was reported as not resent, with cause */
 	/* The latest state that the sender has seen. */
 	enum quipu_delivery delivery;
@@ -156,6 +156,7 @@ struct workload {
 	void (*finish)(void);
 	/* Reports with expect() what is not yet true. It is repeated until everything is. */
 	void (*check)(void);
+	void (*after_checks)(void); /* runs once, when all checks have first held */
 	/* May change the configuration with which the application on `d` is about to start. */
 	void (*on_open)(struct device *d, struct runtime_config *config);
 	void (*on_event)(struct device *d, const struct quipu_event *event);

@@ -445,11 +445,9 @@ static void check_returned(void)
 		       u->primary->name);
 }
 
-static void finish(void)
+static void check_numbers(void)
 {
-	/* Old devices show all messages only after the upgrade that ends their workload. */
-	if (!n_restores || !(world_has(&formats_workload) || eventually(ledger_check)) ||
-	    !eventually(check_returned))
+	if (!n_restores)
 		return;
 	FOR_USERS(u) {
 		const char *number = u->number;
@@ -490,7 +488,7 @@ const struct workload restore_workload = {
 	.percent = 15,
 	.step = step,
 	.pause_us = 3 * SECONDS,
-	.finish = finish,
+	.after_checks = check_numbers,
 	.explains = explains,
 	.on_send = on_send,
 	.check = check,
