@@ -170,6 +170,15 @@ bool sessions_group_has_member(const struct session_manager *m, uint64_t group, 
 	       (account == m->cfg.account || !groups_list_is_withheld(m, g, peer));
 }
 
+bool sessions_group_awaits_list(const struct session_manager *m, uint64_t group, uint64_t account)
+{
+	const struct sessions_group *g = groups_find(m, group);
+	const struct sessions_peer *peer = peers_find(m, account);
+
+	return g && peer && peer->has_list && account != m->cfg.account &&
+	       groups_list_is_withheld(m, g, peer);
+}
+
 bool sessions_change_is_own(const struct session_manager *m, const struct groupchange *c)
 {
 	const struct sessions_peer *own = peers_find(m, m->cfg.account);

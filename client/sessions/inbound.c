@@ -89,6 +89,15 @@ void inbound_lookup(struct session_manager *m, uint64_t account, enum origin ori
 	in_flight_outdate(m, CALL_GET_LIST, account);
 }
 
+void sessions_seek_member_list(struct session_manager *m, uint64_t account)
+{
+	const struct sessions_peer *peer = peers_find_or_add(m, account);
+
+	/* Only a full bucket is used, so that the account's records need not wait for a token. */
+	if (!peer->list_outdated && peer->inbound.lookups_us <= clock_us(m->cfg.clock))
+		inbound_lookup(m, account, ORIGIN_MEMBER);
+}
+
 void inbound_expedite_lookup(struct sessions_peer *peer)
 {
 	peer->want_list |= peer->list_outdated;

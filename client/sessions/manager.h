@@ -58,8 +58,9 @@ enum sessions_event_type {
 	SESSIONS_EV_SENDER_GONE, /* likewise, but the sender's account no longer exists */
 	/* A state message or history chunk that was encrypted for this device is undecryptable. */
 	SESSIONS_EV_STATE_UNREADABLE,
-	SESSIONS_EV_GROUP_DONE,	    /* the requested change of group `account` succeeded */
-	SESSIONS_EV_GROUP_REJECTED, /* it failed; `reason` is the problem name */
+	SESSIONS_EV_ANSWER_UNREADABLE, /* `record` is undecryptable, and may be a resent message */
+	SESSIONS_EV_GROUP_DONE,	       /* the requested change of group `account` succeeded */
+	SESSIONS_EV_GROUP_REJECTED,    /* it failed; `reason` is the problem name */
 	/* `change`, made by any member, was verified and applied to group `account`. */
 	SESSIONS_EV_GROUP_CHANGE,
 	SESSIONS_EV_UNSEEN_CHANGE, /* likewise, but this account was no member at the time */
@@ -141,6 +142,8 @@ int sessions_send_heartbeat(struct session_manager *m, uint64_t account);
 /* Returns true if a record may cause an automatic message: its sender is not blocked, and either
  * the server or this device knows that the user has accepted its conversation. */
 bool sessions_may_respond(const struct session_manager *m, const struct client_record *r);
+/* Also returns true if the sender is not blocked, and is a member of an accepted group. */
+bool sessions_may_request(const struct session_manager *m, const struct client_record *r);
 
 /* Starts a new session with a device, unless its account has caused SESSIONS_RESETS_MAX renewals
  * today. This claims a prekey, which the account can notice. */
@@ -344,6 +347,11 @@ bool sessions_group_denied(const struct session_manager *m, uint64_t group);
 bool sessions_group_has_member(const struct session_manager *m, uint64_t group, uint64_t account);
 /* Likewise, but also for a recent member. */
 bool sessions_group_had_member(const struct session_manager *m, uint64_t group, uint64_t account);
+/* Returns true while the server has not supplied the device list that the group names for the
+ * account. sessions_group_has_member() is false meanwhile. */
+bool sessions_group_awaits_list(const struct session_manager *m, uint64_t group, uint64_t account);
+/* Looks up a member's device list again, in the background and at a limited rate. */
+void sessions_seek_member_list(struct session_manager *m, uint64_t account);
 /* Returns false while the state predates this device's membership. */
 bool sessions_group_has_this_device(const struct session_manager *m, uint64_t group);
 /* Takes a state that a member has named in a one-to-one message. Causes SESSIONS_EV_GROUP_CONFLICT

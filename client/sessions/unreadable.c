@@ -22,12 +22,24 @@ enum delivery_decrypt_result sessions_report_unreadable(struct session_manager *
 	return DELIVERY_DECRYPT_FAILED;
 }
 
+bool sessions_may_request(const struct session_manager *m, const struct client_record *r)
+{
+	return sessions_may_respond(m, r) ||
+	       (groups_share_accepted(m, r->from) && !inbound_is_blocked(m, r->from));
+}
+
 /* A record of the group key class may have been a sender key. The others of that class are repeated
  * by their senders or on request, which needs a working session. Receipts are best effort. */
 enum delivery_decrypt_result sessions_on_unreadable(struct session_manager *m,
 						    const struct client_record *r,
 						    const char *reason)
 {
+	const struct sessions_event ev = { .type = SESSIONS_EV_ANSWER_UNREADABLE,
+					   .account = r->from,
+					   .record = r };
+
+	if (r->cls == CLASS_GROUP_KEY && !r->group && m->cfg.event)
+		m->cfg.event(m->cfg.arg, &ev);
 	if (r->cls == CLASS_STATE && r->from == m->cfg.account)
 		account_state_on_unreadable(m, r->device);
 	if (r->cls == CLASS_GROUP_KEY && !r->group &&

@@ -64,6 +64,8 @@ static void on_record(struct quipu *q, const struct client_record *r, const stru
 		group_changes_on_notice(q, r);
 	else if (contacts_block_was_lost(q, r))
 		return;
+	else if (c && c->kind == CONTENT_RETRY && c->reason == CONTENT_MISSED_ANSWER)
+		resend_on_missed_answer(q, r);
 	else if (c && c->kind == CONTENT_RETRY)
 		resend_on_request(q, r, c);
 	else if (c && c->kind == CONTENT_RESEND)
@@ -101,6 +103,8 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 	} else if (ev->type == SESSIONS_EV_UNREADABLE && !contacts_block_was_lost(q, ev->record) &&
 		   db_write(q->db)) {
 		resend_on_unreadable(q, ev->record, "");
+	} else if (ev->type == SESSIONS_EV_ANSWER_UNREADABLE) {
+		resend_on_unreadable_answer(q, ev->record);
 	} else if (ev->type == SESSIONS_EV_SENDER_GONE && db_write(q->db)) {
 		resend_on_unreadable(q, ev->record, "sender-gone");
 	} else if (ev->type == SESSIONS_EV_IDENTITY && ev->account != q->account &&
@@ -109,6 +113,7 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 		identities_on_change(q, ev->account, ev->former_identity);
 	} else if (ev->type == SESSIONS_EV_RESTORED && db_write(q->db)) {
 		resend_on_restore(q, ev->time_ms);
+		resend_repeat_missed(q);
 		invitations_on_restore(q);
 	} else if (ev->type == SESSIONS_EV_NEW_CONTACT && db_write(q->db)) {
 		identities_on_first_key(q, ev->account);

@@ -170,9 +170,9 @@ static int encrypt_for_targets(struct session_manager *m, struct targets *t,
 				    0;
 
 	for (i = 0; i < t->n_recipient; i++)
-		t->to[i].withheld |= excluded & peers_device_bit(peer, t->remote[i].device) ||
-				     (m->cfg.withholds &&
-				      m->cfg.withholds(m->cfg.arg, e, t->remote[i].device));
+		t->to[i].withheld |= (m->cfg.withholds &&
+				      m->cfg.withholds(m->cfg.arg, e, t->remote[i].device)) ||
+				     excluded & peers_device_bit(peer, t->remote[i].device);
 	buf_clear(&m->ciphertext);
 	if (!rv)
 		rv = envelope_encrypt(&m->own->self, t->to, t->n, plain.len ? plain.data : NULL,

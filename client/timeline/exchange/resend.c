@@ -9,7 +9,9 @@
  *
  * Requests and answers are one-to-one messages of the group key class, also for a group message or
  * a copy from this account's other device. An answer counts only if it was requested, or
- * after a restore of the server, which may have lost the message without a trace. */
+ * after a restore of the server, which may have lost the message without a trace. If such an answer
+ * is undecryptable, the message's ID is unknown. `resend_missed` then has the device that sent it,
+ * whose account is asked to repeat all its unconfirmed answers. */
 #include "base/minmax.h"
 #include "base/token_bucket.h"
 #include "client/contacts/contact_list.h"
@@ -41,6 +43,22 @@ void resend_on_unreadable(struct quipu *q, const struct client_record *r, const 
 	db_exec(q->db, "INSERT OR IGNORE INTO resend_requests VALUES(?, ?, ?, ?, ?, 0, 0)", "iiiuu",
 		row.id, row.conversation, row.author, r->ttl,
 		(unsigned)sessions_may_respond(q->sessions, r));
+	q->timeline->requests_ms = 0;
+}
+
+void resend_on_unreadable_answer(struct quipu *q, const struct client_record *r)
+{
+	if (!sessions_is_after_restore(q->sessions) || contacts_is_blocked(q, r->from) ||
+	    !db_write(q->db))
+		return;
+	db_exec(q->db, "REPLACE INTO resend_missed VALUES(?, ?, ?, 1)", "iuu", r->from, r->device,
+		(unsigned)!sessions_may_request(q->sessions, r));
+	q->timeline->requests_ms = 0;
+}
+
+void resend_repeat_missed(struct quipu *q)
+{
+	db_exec(q->db, "UPDATE resend_missed SET due_ms = 1 WHERE due_ms IS NULL", "");
 	q->timeline->requests_ms = 0;
 }
 
@@ -196,6 +214,54 @@ static void pace_round(struct quipu *q, uint64_t account, uint64_t now_ms)
 			"iii", now_ms + wait_ms, now_ms, account);
 }
 
+/* Returns the row's next due_ms: 0 while consent is missing, or UINT64_MAX if it is done. The
+ * session manager has already renewed the session, unless the request was `held`. */
+static uint64_t request_missed(struct quipu *q, const struct client_record *r, bool held,
+			       uint64_t now_ms)
+{
+	struct content c = { .kind = CONTENT_RETRY, .reason = CONTENT_MISSED_ANSWER };
+	uint64_t wait_ms, seq;
+
+	if (!sessions_may_request(q->sessions, r))
+		return 0;
+	wait_ms = take_token(q, r->from, now_ms, AUTHOR_BURST, AUTHOR_REFILL_MS);
+	if (wait_ms)
+		return now_ms + wait_ms;
+	if (held)
+		sessions_renew_session(q->sessions, r->from, r->device);
+	return sessions_send(q->sessions, r->from, &c, 0, &seq, NULL) ? now_ms + OUTBOX_RETRY_MS :
+									UINT64_MAX;
+}
+
+static void send_missed_requests(struct quipu *q, uint64_t now_ms)
+{
+	if (!sessions_is_after_restore(q->sessions) &&
+	    db_scalar(q->db, "SELECT 1 FROM resend_missed", "") && db_write(q->db))
+		db_exec(q->db, "DELETE FROM resend_missed", "");
+	for (;;) {
+		sqlite3_stmt *s = db_query(q->db,
+					   "SELECT account, device, held FROM resend_missed"
+					   " WHERE due_ms BETWEEN 1 AND ?",
+					   "i", now_ms);
+		struct client_record r = { 0 };
+		bool held;
+
+		if (!db_step(q->db, s))
+			return;
+		r.from = db_u64(s, 0);
+		r.device = (uint32_t)db_u64(s, 1);
+		held = db_u64(s, 2);
+		r.flags = held ? CLIENT_RECORD_REQUEST : 0;
+		db_done(s);
+		if (!db_write(q->db) ||
+		    !db_exec(q->db,
+			     "UPDATE resend_missed SET due_ms = nullif(?, -1)"
+			     " WHERE account = ? AND device = ?",
+			     "iiu", request_missed(q, &r, held, now_ms), r.from, r.device))
+			return;
+	}
+}
+
 static void send_due_requests(struct quipu *q, uint64_t now_ms)
 {
 	sqlite3_stmt *s = db_query(q->db, "SELECT DISTINCT account" DUE, "i", now_ms);
@@ -226,10 +292,16 @@ void resend_send_requests(struct quipu *q)
 	if (now_ms < t->requests_ms)
 		return;
 	/* The rest of the inbox may hold the answers, or further failures of the same session. */
-	if (runtime_caught_up(q))
+	if (runtime_caught_up(q)) {
+		send_missed_requests(q, now_ms);
 		send_due_requests(q, now_ms);
-	t->requests_ms = db_scalar(q->db,
-				   "SELECT min(due_ms) FROM resend_requests WHERE due_ms > 0", "");
+	}
+	t->requests_ms =
+		db_scalar(q->db,
+			  "SELECT min(due) FROM"
+			  " (SELECT min(due_ms) AS due FROM resend_requests WHERE due_ms > 0"
+			  " UNION ALL SELECT min(due_ms) FROM resend_missed WHERE due_ms > 0)",
+			  "");
 	if (!t->requests_ms)
 		t->requests_ms = UINT64_MAX;
 }

@@ -7,6 +7,10 @@
 /* Stores the placeholder of an undecryptable record, and schedules the request for its message.
  * `problem` is empty, or names the reason for which its author cannot be asked. */
 void resend_on_unreadable(struct quipu *q, const struct client_record *r, const char *problem);
+/* After a restore, schedules a request for all that the record's sender has resent unasked. */
+void resend_on_unreadable_answer(struct quipu *q, const struct client_record *r);
+/* Repeats those requests, which another restore may have lost. */
+void resend_repeat_missed(struct quipu *q);
 /* Handles CONTENT_RESEND. */
 void resend_on_answer(struct quipu *q, const struct client_record *r, const struct content *c);
 void resend_send_requests(struct quipu *q);

@@ -66,6 +66,14 @@ void resend_on_unseen_group_change(struct quipu *q, const struct groupchange *c)
 		resend_on_group_change(q, c);
 }
 
+/* After a restore, a member's list is missing until its primary device has published it again. An
+ * answer waits for that list, which may remove the devices that it would be encrypted for. */
+static bool awaits_list(struct quipu *q, const struct msgrow *row, uint64_t account)
+{
+	return sessions_is_after_restore(q->sessions) &&
+	       sessions_group_awaits_list(q->sessions, row->conversation, account);
+}
+
 static bool was_meant_for(struct quipu *q, const struct msgrow *row, uint64_t account)
 {
 	const struct groupstate *s = is_group_id(row->conversation) ?
@@ -74,7 +82,8 @@ static bool was_meant_for(struct quipu *q, const struct msgrow *row, uint64_t ac
 
 	if (account == q->account)
 		return true;
-	if (s ? !sessions_group_has_member(q->sessions, s->group, account) :
+	if (s ? !sessions_group_has_member(q->sessions, s->group, account) &&
+			    !awaits_list(q, row, account) :
 		row->conversation != account)
 		return false;
 	return !(row->flags & ROW_IMPORTED) && !contacts_is_blocked(q, account) &&
@@ -355,6 +364,27 @@ void resend_on_restore(struct quipu *q, uint64_t since_ms)
 	buf_release(&conversations);
 }
 
+/* The requester cannot name the messages, so it gets all that it may lack of those that were resent
+ * to its account. The limit on their age is that of resend_on_restore(). */
+void resend_on_missed_answer(struct quipu *q, const struct client_record *r)
+{
+	struct buf ids = BUF_INIT;
+	struct msgrow row;
+	sqlite3_stmt *s;
+
+	if (!sessions_is_after_restore(q->sessions))
+		return;
+	s = db_query(q->db, "SELECT message FROM resend_answers WHERE account = ?", "i", r->from);
+	while (db_step(q->db, s))
+		if (msgrow_get(q, db_u64(s, 0), &row) && row.author == q->account &&
+		    row.time_ms + TTL_MAX_S * 1000ull > runtime_server_time_ms(q) &&
+		    receipts_device_may_lack(q, &row, r->from, r->device) &&
+		    !is_answered(q, r, &row))
+			buf_u64(&ids, row.id);
+	resend_to(q, r->from, &ids);
+	buf_release(&ids);
+}
+
 /* ---- Answering --------------------------------------------------------------------------- */
 
 /* The answer for a disappearing message must not outlive it, in the outbox or on the server. */
@@ -451,26 +481,36 @@ static bool send_answer(struct quipu *q, uint64_t account, const struct msgrow *
 static bool answer_account(struct quipu *q, uint64_t account, bool only_lost)
 {
 	struct msgrow row;
-	uint64_t id;
+	uint64_t id = 0;
+	bool done = true;
 
-	while ((id = db_scalar(
-			q->db,
-			"SELECT message" DUE
-			" AND account = ? AND entry = 0 AND (lost_in OR NOT ?) ORDER BY message",
-			"iu", account, (unsigned)only_lost)) &&
+	while ((id = db_scalar(q->db,
+			       "SELECT message" DUE " AND account = ? AND entry = 0"
+			       " AND (lost_in OR NOT ?) AND message > ? ORDER BY message",
+			       "iui", account, (unsigned)only_lost, id)) &&
 	       db_write(q->db)) {
+		bool owed = msgrow_get(q, id, &row) && is_owed(q, &row, account);
 		uint64_t entry = 0;
 
+		if (owed && awaits_list(q, &row, account)) {
+			/* The group's later messages must not wait for one member. */
+			db_exec(q->db,
+				"UPDATE resend_answers SET lost_in = 0"
+				" WHERE account = ? AND message = ? AND lost_in",
+				"ii", account, id);
+			sessions_seek_member_list(q->sessions, account);
+			done = false;
+			continue;
+		}
 		if (!delivery_has_room(q->engine, account, true) ||
-		    (msgrow_get(q, id, &row) && is_owed(q, &row, account) &&
-		     !send_answer(q, account, &row, &entry)))
+		    (owed && !send_answer(q, account, &row, &entry)))
 			return false;
 		db_exec(q->db,
 			"UPDATE resend_answers SET due = 0, horizon = ?1, entry = ?2,"
 			" lost_in = iif(?2, lost_in, 0) WHERE account = ?3 AND message = ?4",
 			"iiii", delivery_inbox_end(q->engine), entry, account, id);
 	}
-	return true;
+	return done;
 }
 
 /* A user's message can have a receipt too, if the server has withheld its acknowledgement. */
@@ -489,6 +529,12 @@ bool resend_withholds(struct quipu *q, const struct client_entry *entry, uint32_
 		return false;
 	if (!msgrow_get(q, id, &row) || !is_owed(q, &row, entry->to))
 		return true;
+	/* No device can read this answer, so another one must follow. */
+	if (awaits_list(q, &row, entry->to)) {
+		db_exec(q->db, "UPDATE" QUEUED "SET due = 1 WHERE entry <> 0 AND entry = ?", "i",
+			entry->id);
+		return true;
+	}
 	requested = row;
 	if (needs_user_to_vouch(q, &row, entry->to) && !find_deleted(q, &row, &requested))
 		return true;

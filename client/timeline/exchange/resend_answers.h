@@ -4,7 +4,9 @@
 
 #include "client/timeline/model/rows.h"
 
-/* Handles CONTENT_RETRY. */
+/* Handles a CONTENT_RETRY with the reason CONTENT_MISSED_ANSWER. */
+void resend_on_missed_answer(struct quipu *q, const struct client_record *r);
+/* Handles any other CONTENT_RETRY. */
 void resend_on_request(struct quipu *q, const struct client_record *r, const struct content *c);
 /* These end an account's right to request the earlier messages of a group, or all of them. */
 void resend_on_group_change(struct quipu *q, const struct groupchange *c);

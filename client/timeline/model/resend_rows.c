@@ -20,6 +20,7 @@ void resend_discard_floors(struct quipu *q, uint64_t group, uint64_t until)
 void resend_on_new_device(struct quipu *q)
 {
 	db_exec(q->db, "DELETE FROM resend_requests", "");
+	db_exec(q->db, "DELETE FROM resend_missed", "");
 	db_exec(q->db, "DELETE FROM resend_answers", "");
 }
 
@@ -51,6 +52,8 @@ void timeline_on_consent(struct quipu *q, uint64_t conversation)
 			"UPDATE resend_requests SET due_ms = 1"
 			" WHERE due_ms = 0 AND ?1 IN (0, conversation, account)",
 			"i", conversation);
+	if (db_scalar(q->db, "SELECT 1 FROM resend_missed WHERE due_ms = 0", ""))
+		db_exec(q->db, "UPDATE resend_missed SET due_ms = 1 WHERE due_ms = 0", "");
 	q->timeline->requests_ms = 0;
 	q->timeline->invitations_checked = false;
 	resend_recheck_answers(q);

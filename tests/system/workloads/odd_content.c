@@ -32,7 +32,7 @@ static void set_field(struct content *c, enum content_field field, const struct 
 	} else if (field == CONTENT_F_DATA) {
 		c->data = bytes_of(junk, 1 + random_below(sizeof junk));
 	} else if (field == CONTENT_F_REASON) {
-		c->reason = (uint32_t)(CONTENT_UNDECRYPTABLE + random_below(3));
+		c->reason = (uint32_t)(CONTENT_UNDECRYPTABLE + random_below(4));
 	} else if (field == CONTENT_F_GROUP) {
 		c->group = m->to ? random_below(UINT64_MAX) | 1ull << 63 : m->conversation;
 	} else if (field == CONTENT_F_VERSION) {

@@ -50,6 +50,10 @@ static void on_delivery(struct quipu *q, const struct delivery_event *ev, const 
 	if (c->kind == CONTENT_RESEND && (m = find_direct(c->ref.mid)) &&
 	    ev->record->from == m->from->user->id)
 		check_answer(q, m, c->data);
+	if (c->kind == CONTENT_RETRY && c->reason == CONTENT_MISSED_ANSWER)
+		FOR_MESSAGES(sent)
+			if (sent->from->q == q && sent->to && sent->to->id == ev->record->from)
+				facts[sent->number].entitled |= ~facts[sent->number].confirmed;
 	for (size_t i = 0; i < content_message_count(c); i++) {
 		m = find_direct(content_message(c, i));
 		if (!m || m->from->q != q || m->to->id != ev->record->from)
