@@ -69,7 +69,7 @@ static uint64_t nonempty_fields(const struct content *c)
 	       (c->version ? F(VERSION) : 0) | (c->hash.len ? F(HASH) : 0) |
 	       (c->call.outcome ? F(CALL) : 0) | (c->table_key.len ? F(TABLE_KEY) : 0) |
 	       (c->recipient.len ? F(RECIPIENT) : 0) | (c->identity ? F(IDENTITY) : 0) |
-	       (c->lamport ? F(LAMPORT) : 0) | (c->time_ms ? F(TIME) : 0);
+	       (c->lamport ? F(LAMPORT) : 0) | (c->time_ms ? F(TIME) : 0) | (c->cls ? F(CLASS) : 0);
 }
 
 static size_t text_max(enum content_kind kind)
@@ -200,6 +200,8 @@ static void encode_fields(struct buf *b, const struct content *c, uint64_t prese
 		fields_put_uint(b, CONTENT_F_LAMPORT, c->lamport);
 	if (present & F(TIME))
 		fields_put_uint(b, CONTENT_F_TIME, c->time_ms);
+	if (present & F(CLASS))
+		fields_put_uint(b, CONTENT_F_CLASS, c->cls);
 }
 
 int content_encode(const struct content *c, struct buf *out, struct err *e)
@@ -332,6 +334,8 @@ static uint64_t decode_fields(struct fields *f, struct content *c, uint64_t know
 		c->lamport = fields_uint(f, UINT64_MAX);
 	if (TAKE(TIME))
 		c->time_ms = fields_uint(f, UINT64_MAX);
+	if (TAKE(CLASS))
+		c->cls = fields_uint(f, UINT64_MAX);
 #undef TAKE
 	fields_skip_rest(f, CONTENT_FIELDS - 1);
 	return present;

@@ -220,6 +220,9 @@ static void check_event_order(struct device *d, const struct message *m)
 	    m->on[d->index].event_us || !(m->must_reach & BIT(d)) ||
 	    (msgrow_get(d->q, m->on[d->index].id, &row) && row.flags & ROW_IMPORTED))
 		return;
+	/* Its record was undecryptable, and was replaced before the placeholder's event. */
+	if (msgrow_get(d->q, m->on[d->index].id, &row) && row.flags & ROW_RESENT && row.seq)
+		return;
 	/* A lost message is not resent during a block, but another restore can still cause that. */
 	if (m->predates_restore && m->from->user->blocked & BIT(d->user))
 		return;

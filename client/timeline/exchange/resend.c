@@ -393,7 +393,7 @@ static void add_lost_record(struct quipu *q, const struct client_record *r, cons
 	lost.time_ms = c->time_ms;
 	lost.seq = 0;
 	if (resent.kind == CONTENT_UNKNOWN)
-		lost.cls = resent.ref.sender ? CLASS_CONTROL : CLASS_MESSAGE;
+		lost.cls = c->cls == CLASS_CONTROL ? CLASS_CONTROL : CLASS_MESSAGE;
 	else
 		lost.cls = (uint8_t)content_class(resent.kind);
 	if (is_group_id(resent.conversation)) {

@@ -460,6 +460,7 @@ static bool send_answer(struct quipu *q, uint64_t account, const struct msgrow *
 	    sessions_is_after_restore(q->sessions)) {
 		answer.lamport = row->lamport;
 		answer.time_ms = row->time_ms;
+		answer.cls = msgrow_class(row);
 	}
 	memcpy(answer.ref.mid, row->mid, sizeof row->mid);
 	if (needs_user_to_vouch(q, row, account) ?
