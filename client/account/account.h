@@ -99,6 +99,8 @@ uint64_t monitor_deadline_us(struct quipu *q);
 void settings_poll(struct quipu *q);
 uint64_t settings_deadline_us(struct quipu *q);
 void settings_on_restore(struct quipu *q);
+/* Keeps a hidden number from being listed before the settings have returned. */
+void settings_on_replay(struct quipu *q, json_t *request);
 /* Returns true if the privacy settings are known to allow sharing presence. If they are unknown
  * or old, the holder fetches them in the background. */
 bool account_shares_presence(struct quipu *q);

@@ -69,5 +69,6 @@ const struct runtime_module account_module = {
 	.deadline_us = deadline_us,
 	.on_new_device = on_new_device,
 	.on_sessions = on_sessions,
+	.on_replay = settings_on_replay,
 	.busy = is_busy,
 };

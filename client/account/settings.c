@@ -202,6 +202,14 @@ void settings_on_restore(struct quipu *q)
 	q->account_module->settings.retry_us = 0;
 }
 
+void settings_on_replay(struct quipu *q, json_t *request)
+{
+	const struct settings_cache cache = read_cache(q);
+
+	if (cache.version)
+		json_object_set_new(request, "discovery", json_boolean(cache.discovery));
+}
+
 void settings_poll(struct quipu *q)
 {
 	struct account *a = q->account_module;

@@ -218,6 +218,7 @@ void quipu_connect(struct quipu *q)
 		runtime_op_succeed(c->disconnect);
 	c->disconnect = NULL;
 	q->runtime->want_connection = true;
+	credentials_contest_removal(q);
 	q->runtime->lock_retry_us = 0;
 	if (q->engine && delivery_state(q->engine) == DELIVERY_IDLE)
 		delivery_resume(q->engine);

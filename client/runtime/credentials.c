@@ -234,6 +234,14 @@ bool credentials_replay(struct quipu *q)
 	return true;
 }
 
+/* After a restore, another device may have taken this one's number. Only the seal shows which of
+ * them is the later one. */
+void credentials_contest_removal(struct quipu *q)
+{
+	if (stop_is_removal(q->runtime->auth->credentials.stop))
+		credentials_replay(q);
+}
+
 /* ---- Access token ------------------------------------------------------------------------ */
 
 const char *runtime_token(struct quipu *q)

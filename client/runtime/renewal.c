@@ -187,6 +187,7 @@ static void request_replay(struct runtime_op *op)
 		.repeatable = true,
 	};
 
+	CALL_MODULES(op->q, on_replay, request.json);
 	((struct renewal_op *)op)->replayed = true;
 	runtime_op_request(op, &request, on_replay_response);
 }

@@ -87,6 +87,8 @@ struct runtime_module {
 	void (*on_delivery)(struct quipu *q, const struct delivery_event *ev,
 			    const struct content *content);
 	void (*on_sessions)(struct quipu *q, const struct sessions_event *ev);
+	/* The device returns its registration after a restore. The hook may add fields. */
+	void (*on_replay)(struct quipu *q, json_t *request);
 	/* A chat message is about to enter the outbox. The hook may add fields. */
 	void (*on_outgoing)(struct quipu *q, uint64_t to, struct content *c);
 

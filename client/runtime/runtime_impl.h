@@ -114,6 +114,8 @@ void credentials_set_stop(struct quipu *q, const char *name);
 void credentials_token_accepted(struct quipu *q);
 /* Schedules the replay of this device's registration. Returns false if it has nothing to replay. */
 bool credentials_replay(struct quipu *q);
+/* Likewise, if the server has reported the device as removed. Call it when connecting. */
+void credentials_contest_removal(struct quipu *q);
 /* Returns true while requests should wait for a renewal. */
 bool credentials_renewing(struct quipu *q);
 uint64_t credentials_deadline_us(struct quipu *q);

@@ -61,6 +61,14 @@ struct restore_row fsm_last_restore(struct fsm *m)
 	return restore;
 }
 
+void fsm_inherit_restore(struct fsm *m, uint32_t epoch)
+{
+	const struct restore_row restore = { .epoch = epoch };
+
+	if (epoch > fsm_last_restore(m).epoch)
+		row_set(m->store, SYSTEM_TABLE_META, "restore", 7, &restore, sizeof restore);
+}
+
 static int apply_feature(struct fsm *m, const struct system_cmd *c)
 {
 	const uint8_t *row;

@@ -273,6 +273,8 @@ struct restore_row {
 
 /* Returns the shard's latest restore, or zeros. */
 struct restore_row fsm_last_restore(struct fsm *m);
+/* Passes the epoch of a restore to a shard that was added since, and receives restored slots. */
+void fsm_inherit_restore(struct fsm *m, uint32_t epoch);
 /* Returns the current shard count, or 0 unless `m` is an initialized metadata shard. */
 uint32_t fsm_shard_count(struct fsm *m);
 /* Returns true if all retention policies have been set, as they are after SYSTEM_CMD_INHERIT. */

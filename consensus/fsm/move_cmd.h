@@ -21,8 +21,8 @@ enum move_op {
 
 	/* For the source and the target: */
 	MOVE_OP_START, /* id, source, target; data is the slot set */
-	/* The same, and term. Starts or resumes the import, and invalidates all chunks in flight.
-	 * Returns the next step and the position of the last chunk. */
+	/* The same, term and restore_epoch. Starts or resumes the import, and invalidates all
+	 * chunks in flight. Returns the next step and the position of the last chunk. */
 	MOVE_OP_OPEN,
 	MOVE_OP_CHUNK, /* id, step; data is the position after the chunk (lv), then items */
 	/* id, phase (enum transfer_phase); for RELEASED offset and change, for SETTLING lamport */

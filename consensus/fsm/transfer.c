@@ -292,6 +292,7 @@ static int apply_open(struct fsm *m, const struct move_cmd *c, struct move_resul
 	if (!m->slots || c->id != m->slots->transfer.id ||
 	    m->slots->transfer.phase != TRANSFER_IMPORTING || c->term < m->slots->term)
 		return FSM_WRONG_STATE;
+	fsm_inherit_restore(m, c->restore_epoch);
 	m->slots->term = c->term;
 	m->slots->step += STEPS_PER_OPEN;
 	save_state(m);

@@ -275,6 +275,7 @@ static void open_import(struct task *t, const struct slot_transfer *transfer)
 			      .source = transfer->source,
 			      .target = transfer->target,
 			      .term = node_shard(node_of(t), t->base.shard)->term,
+			      .restore_epoch = fsm_last_restore(consumer_fsm(&t->base)).epoch,
 			      .data = { transfer->slots.bits, sizeof transfer->slots.bits } };
 
 	cancel_requests(t, FIRST_CHUNK, REQUESTS);

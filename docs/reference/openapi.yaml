@@ -748,6 +748,8 @@ paths:
                   pattern: ^[A-Za-z0-9_-]*$
                 token:
                   type: string
+                discovery:
+                  type: boolean
             example:
               seal: ZW5jcnlwdGVkIHJlZ2lzdHJhdGlvbg
       responses:

@@ -178,7 +178,7 @@ routes:
   POST /v1/accounts/replay:
     summary: Return a registration that a restore may have lost
     retry: Has no further effect
-    body: {"seal?": bytes, "token?": text}
+    body: {"seal?": bytes, "token?": text, "discovery?": bool}
     example: {seal: $registration_seal}
     status: 204
     errors: [signature, forbidden, device-removed, superseded, rate]

@@ -1,6 +1,6 @@
 /* Applies the commands that create accounts, add and remove devices, and advance cursors.
  *
- * Device numbers are never reused, and a removed device keeps its row. The lowest cursor among
+ * Only a restore can reuse a device number. A removed device keeps its row. The lowest cursor among
  * an account's devices is its "floor": records up to it no longer count toward mailbox limits
  * and may be deleted.
  *
@@ -89,12 +89,27 @@ int account_inactive_status(struct fsm *m, uint64_t account, uint32_t device)
 
 uint32_t account_new_device_epoch(struct fsm *m)
 {
-	return (uint32_t)max_u64(fsm_last_restore(m).epoch, DEVICE_FIRST_EPOCH);
+	return (uint32_t)min_u64(max_u64(fsm_last_restore(m).epoch, DEVICE_FIRST_EPOCH),
+				 DEVICE_LINKED_EPOCH - 1);
 }
 
 uint64_t account_next_version(struct fsm *m, uint64_t version)
 {
 	return max_u64(version + 1, (uint64_t)fsm_last_restore(m).epoch << VERSION_EPOCH_SHIFT);
+}
+
+bool account_is_from_later_restore(struct fsm *m, uint32_t epoch, uint64_t version)
+{
+	return epoch > account_new_device_epoch(m) ||
+	       version >> VERSION_EPOCH_SHIFT > fsm_last_restore(m).epoch;
+}
+
+void account_raise_rank(struct fsm *m, uint64_t account, uint64_t rank)
+{
+	struct account_row *row = account_get_row(m, account);
+
+	row->latest_rank = max_u64(row->latest_rank, rank);
+	row_dirty(m->store, row);
 }
 
 bool account_caller_active(struct fsm *m, const struct caller *caller)
@@ -170,22 +185,23 @@ int account_add_device(struct fsm *m, uint64_t account, uint32_t epoch, uint32_t
 		return ST_TOO_MANY_DEVICES;
 	/* A restore can repeat the removal of a device whose predecessors it has lost. */
 	for (number = *device ? *device : row->next_device;
-	     account_get_device_row(m, account, number); number++)
+	     !*device && account_get_device_row(m, account, number); number++)
 		continue;
+	account_raise_rank(m, account, device_rank(epoch, number));
 	row = account_get_row(m, account);
 	/* The first device receives all pending messages. A linked device starts at the end of
 	 * the inbox and gets the history from another device. */
 	first_cursor = row->n_devices ? row->last_n : 0;
 	row->devices[i] = number;
-	row->next_device = number + 1;
+	row->next_device = (uint32_t)max_u64(row->next_device, number + 1);
 	row->n_devices++;
 	row->list_epoch++;
 	row_dirty(m->store, row);
 	added = row_put(m->store, T_DEVICE, key, account_device_key(key, account, number),
 			sizeof *added);
-	added->cursor = first_cursor;
-	added->created_ms = m->time_ms;
-	added->epoch = epoch;
+	*added = (struct device_row){ .cursor = first_cursor,
+				      .created_ms = m->time_ms,
+				      .epoch = epoch };
 	*device = number;
 	return ST_OK;
 }
@@ -194,6 +210,7 @@ int account_revoke_device(struct fsm *m, uint64_t account, uint32_t device)
 {
 	struct account_row *row = account_get_row(m, account);
 	struct device_row *device_row;
+	uint32_t epoch;
 	unsigned i;
 
 	if (!row)
@@ -212,12 +229,12 @@ int account_revoke_device(struct fsm *m, uint64_t account, uint32_t device)
 		store_report_missing_row(m->store, T_DEVICE);
 		return ST_OK; /* the batch fails, and the replica is repaired */
 	}
-	device_row->epoch++;
+	epoch = device_row->epoch++;
 	device_row->flags |= DEVICE_REMOVED;
 	row_dirty(m->store, device_row);
 	account_update_floor(m, account);
 	services_device_removed(m, account, device);
-	removal_append(m, account, device);
+	removal_append(m, (struct removal_repeat_request){ account, device, epoch });
 	fsm_raise(m, EVENT_DEVICE_REMOVED, account);
 	return ST_OK;
 }

@@ -16,6 +16,7 @@ struct account_row {
 	uint32_t list_epoch; /* device list epoch */
 	uint32_t flags;	     /* ACCOUNT_* bits */
 	uint32_t devices[DEVICES_MAX]; /* device numbers; 0 is a free slot */
+	uint64_t latest_rank;	       /* the highest device_rank() so far; it never falls */
 } PACKED;
 #define ACCOUNT_HELD 1u		   /* an audit hold prevents deletion */
 #define ACCOUNT_ERASED 2u	   /* permanently erased */
@@ -35,6 +36,15 @@ struct device_row {
 } PACKED;
 #define DEVICE_REMOVED 1u
 #define DEVICE_FIRST_EPOCH 1
+#define DEVICE_ANY_EPOCH 0		/* of a removed device whose epoch is unknown */
+#define DEVICE_LINKED_EPOCH 0xc0000000u /* the lowest epoch of a linked device, and of no other */
+
+/* Orders an account's registrations in time, even across restores (decision 90). A device that an
+ * operator has added counts as one. A linked device does not, and has rank 0. */
+static inline uint64_t device_rank(uint32_t epoch, uint32_t device)
+{
+	return epoch < DEVICE_LINKED_EPOCH ? (uint64_t)epoch << 32 | device : 0;
+}
 
 /* Builds the row key of a device and returns its length. Keys are big-endian, so that the rows
  * of one account are adjacent. */
@@ -52,14 +62,19 @@ struct device_row *account_get_device_row(struct fsm *m, uint64_t account, uint3
 /* Creates an account without devices. Returns ST_OK or ST_EXISTS. */
 int account_create(struct fsm *m, uint64_t account);
 
-/* Adds a device with this epoch. *device is the number of a lost device, or else 0 and receives the
- * next one. Returns ST_OK, ST_NOT_FOUND or ST_TOO_MANY_DEVICES. */
+/* Adds a device with this epoch. *device is the number of a lost device, which must not be active,
+ * or else 0 and receives the next one. Returns ST_OK, ST_NOT_FOUND or ST_TOO_MANY_DEVICES. */
 int account_add_device(struct fsm *m, uint64_t account, uint32_t epoch, uint32_t *device);
 /* Returns the epoch for a device that is not added by linking. It rises with each restore, so the
  * token of a lost device is not valid for a later one with the same number. */
 uint32_t account_new_device_epoch(struct fsm *m);
 /* Returns the successor of a version, which also exceeds all versions that a restore has lost. */
 uint64_t account_next_version(struct fsm *m, uint64_t version);
+/* Returns true if only a cluster that was restored later than this one can have assigned the
+ * device epoch or the version. */
+bool account_is_from_later_restore(struct fsm *m, uint32_t epoch, uint64_t version);
+/* Raises `latest_rank` of an existing account to `rank`. */
+void account_raise_rank(struct fsm *m, uint64_t account, uint64_t rank);
 
 /* Removes a device, runs the hooks and notifies the account's groups. Returns ST_OK or
  * ST_NOT_FOUND. */

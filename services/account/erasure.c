@@ -58,7 +58,7 @@ int account_erase_now(struct fsm *m, uint64_t account, const uint8_t nonce[16])
 	}
 	services_account_erased(m, account);
 	quota_erase_account(m, account);
-	removal_append(m, account, 0);
+	removal_append(m, (struct removal_repeat_request){ .account = account });
 	fsm_raise(m, EVENT_DEVICE_REMOVED, account);
 	m->erased++;
 	fsm_key_verdict_changed(m, account);
@@ -69,5 +69,7 @@ int account_erase_now(struct fsm *m, uint64_t account, const uint8_t nonce[16])
 
 OP_HANDLER(account_erase)
 {
+	if (req->create)
+		account_create(m, req->account);
 	return account_erase_now(m, req->account, ctx->nonce);
 }

@@ -17,14 +17,13 @@ static void record(struct fsm *m, const char *subject, struct op_call call)
 	buf_release(&command);
 }
 
-void removal_append(struct fsm *m, uint64_t account, uint32_t device)
+void removal_append(struct fsm *m, struct removal_repeat_request removal)
 {
 	char subject[32] = "erasure";
 
-	if (device)
-		snprintf(subject, sizeof subject, "removal of device %u", device);
-	record(m, subject,
-	       removal_repeat(&(struct removal_repeat_request){ account, device }, NULL));
+	if (removal.device)
+		snprintf(subject, sizeof subject, "removal of device %u", removal.device);
+	record(m, subject, removal_repeat(&removal, NULL));
 }
 
 void removal_append_hold(struct fsm *m, uint64_t account, bool held)
@@ -47,31 +46,43 @@ OP_HANDLER(restriction_list)
 static bool is_in_effect(struct fsm *m, const struct removal_repeat_request *removal)
 {
 	const struct account_row *account = account_get_row(m, removal->account);
+	uint64_t latest = account ? account->latest_rank : 0;
 	const struct device_row *device;
 
 	if (account && account->flags & ACCOUNT_ERASED)
 		return true;
 	device = account_get_device_row(m, removal->account, removal->device);
-	return device && device->flags & DEVICE_REMOVED;
+	if (!device || device->epoch == DEVICE_ANY_EPOCH)
+		return device != NULL;
+	if (removal->epoch == DEVICE_ANY_EPOCH ||
+	    device_rank(removal->epoch, removal->device) > latest)
+		return false;
+	/* The latest registration may have taken the number from the removed device. */
+	return device->flags & DEVICE_REMOVED ||
+	       (device->epoch != removal->epoch &&
+		device_rank(device->epoch, removal->device) == latest);
 }
 
-/* The device was added after the backup. Its token is still valid, so its row keeps the number from
- * other devices. Lower numbers stay open for the lost devices that have them. */
-static void add_removed_device(struct fsm *m, uint64_t account, uint32_t device)
+/* The device was added after the backup. Contacts may know its keys, so its row keeps the number
+ * from new devices. Lower numbers stay open for the lost devices that have them. */
+static void add_removed_device(struct fsm *m, const struct removal_repeat_request *removal)
 {
 	struct device_row *row;
 	uint8_t key[12];
 
-	row = row_put(m->store, T_DEVICE, key, account_device_key(key, account, device),
-		      sizeof *row);
+	account_raise_rank(m, removal->account, device_rank(removal->epoch, removal->device));
+	row = row_put(m->store, T_DEVICE, key,
+		      account_device_key(key, removal->account, removal->device), sizeof *row);
 	row->created_ms = m->time_ms;
-	row->epoch = DEVICE_FIRST_EPOCH + 1;
+	row->epoch = removal->epoch;
 	row->flags = DEVICE_REMOVED;
-	removal_append(m, account, device);
+	removal_append(m, *removal);
 }
 
 OP_HANDLER(removal_repeat)
 {
+	uint32_t epoch = account_device_epoch(m, req->account, req->device);
+
 	if (is_in_effect(m, req))
 		return ST_EXISTS;
 	account_create(m, req->account); /* in case it is newer than the backup */
@@ -80,7 +91,8 @@ OP_HANDLER(removal_repeat)
 		account_set_flag(m, req->account, ACCOUNT_HELD, false);
 		return account_erase_now(m, req->account, ctx->nonce);
 	}
-	if (account_remove_device(m, req->account, req->device) == ST_NOT_FOUND)
-		add_removed_device(m, req->account, req->device);
+	if (account_remove_device(m, req->account, req->device) == ST_NOT_FOUND ||
+	    epoch != req->epoch)
+		add_removed_device(m, req);
 	return ST_OK;
 }

@@ -6,8 +6,7 @@
 #include "services/account/account.h"
 #include "services/service.h"
 
-/* `device` is 0 for an erasure. */
-void removal_append(struct fsm *m, uint64_t account, uint32_t device);
+void removal_append(struct fsm *m, struct removal_repeat_request removal);
 
 void removal_append_hold(struct fsm *m, uint64_t account, bool held);
 

@@ -284,20 +284,28 @@ OP_HANDLER(auth_change_number)
 	return ST_OK;
 }
 
-/* Returns ST_OK if the device is active, ST_DEVICE_LOST if it may be added again, or
- * ST_DEVICE_REMOVED. Its epoch and then its number order a device among those of its account. */
+/* Returns ST_OK if the device is active, ST_DEVICE_LOST if it is later than all registrations that
+ * the account knows, ST_SIGNATURE if it is from a later restore, or ST_DEVICE_REMOVED. */
 static int replayed_device_status(struct fsm *m, const struct auth_registration *r)
 {
 	const struct caller caller = { r->account, r->device, r->epoch };
+	const struct device_row *device;
+	const struct account_row *account;
 
+	if (account_is_from_later_restore(m, r->epoch, r->version))
+		return ST_SIGNATURE;
 	if (account_caller_active(m, &caller))
-		return is_linked(m, &caller) ? ST_DEVICE_REMOVED : ST_OK;
-	for (unsigned i = 0; i < DEVICES_MAX && account_get_row(m, r->account); i++)
-		if (account_device_epoch(m, r->account,
-					 account_get_row(m, r->account)->devices[i]) > r->epoch)
-			return ST_DEVICE_REMOVED;
-	return r->account && r->device ? account_inactive_status(m, r->account, r->device) :
-					 ST_DEVICE_REMOVED;
+		return ST_OK;
+	if (!r->account || !r->device || !r->epoch || !fsm_last_restore(m).epoch)
+		return ST_DEVICE_REMOVED;
+	device = account_get_device_row(m, r->account, r->device);
+	if (device && device->epoch == DEVICE_ANY_EPOCH)
+		return ST_DEVICE_REMOVED;
+	account = account_get_row(m, r->account);
+	if (account && (account->flags & ACCOUNT_ERASED ||
+			account->latest_rank >= device_rank(r->epoch, r->device)))
+		return ST_DEVICE_REMOVED;
+	return ST_DEVICE_LOST;
 }
 
 static bool is_outdated(struct fsm *m, const struct auth_registration *r)
@@ -315,6 +323,7 @@ OP_HANDLER(auth_check_replay)
 
 	contact_lookup(m, req->registration.account, 0, &settings, &seen_ms);
 	res->undiscoverable = settings & SETTING_UNDISCOVERABLE;
+	res->has_settings = contact_has_settings(m, req->registration.account);
 	res->outdated = st == ST_OK && is_outdated(m, &req->registration);
 	return st == ST_DEVICE_LOST ? ST_OK : st;
 }
@@ -329,7 +338,7 @@ OP_HANDLER(auth_replay)
 	uint32_t device = r->device;
 	struct auth_row *row;
 
-	if (st == ST_DEVICE_REMOVED || (st == ST_OK && is_outdated(m, r)))
+	if (st == ST_OK ? is_outdated(m, r) : st != ST_DEVICE_LOST)
 		return st;
 	if (st == ST_DEVICE_LOST) {
 		replace_devices(m, r->account, r->epoch, &device);
@@ -453,13 +462,20 @@ OP_HANDLER(auth_refresh)
 	return ST_OK;
 }
 
+/* The epoch derives from the auth key, which the device list has too. It thus survives a restore,
+ * and differs from that of a lost device with the same number. */
+static uint32_t linked_epoch(const uint8_t auth_key[32])
+{
+	return DEVICE_LINKED_EPOCH | get_u32(auth_key) >> 3;
+}
+
 /* The refresh token is unknown, which cluster epoch 0 expresses; see refresh_effect(). */
 void auth_restore_device(struct fsm *m, uint64_t account, const struct devlist_device *d)
 {
 	static const uint8_t some_link_id[16] = { 1 };
 	uint32_t device = d->device;
 
-	if (account_add_device(m, account, DEVICE_FIRST_EPOCH, &device) == ST_OK)
+	if (account_add_device(m, account, linked_epoch(d->auth), &device) == ST_OK)
 		store_credentials(m, account, device, d->auth, no_token, some_link_id, 0);
 }
 
@@ -490,7 +506,7 @@ OP_HANDLER(auth_link_device)
 	/* The device list would be refused, and later lists, such as a removal, wait behind it. */
 	if (storage_quota_exhausted(m, req->caller.account, false))
 		return ST_STORAGE_QUOTA;
-	st = account_add_device(m, req->caller.account, DEVICE_FIRST_EPOCH, &res->device);
+	st = account_add_device(m, req->caller.account, linked_epoch(req->auth_key), &res->device);
 	if (!st)
 		store_credentials(m, req->caller.account, res->device, req->auth_key,
 				  req->refresh_hash, req->link_id, req->cluster_epoch);

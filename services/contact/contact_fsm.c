@@ -221,6 +221,13 @@ OP_HANDLER(contact_mark_seen)
 	return ST_OK;
 }
 
+bool contact_has_settings(struct fsm *m, uint64_t account)
+{
+	const struct contacts_row *row = get_contacts_row(m, account);
+
+	return row && row->settings_version;
+}
+
 OP_HANDLER(contact_get_settings)
 {
 	const struct contacts_row *row = get_contacts_row(m, req->caller.account);

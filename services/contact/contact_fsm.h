@@ -49,4 +49,7 @@ bool contact_is_blocked(struct fsm *m, uint64_t account, uint64_t other);
 /* Resets the accepted contacts, profile and state of an account after a registration. */
 void contact_reset_account(struct fsm *m, uint64_t account);
 
+/* Returns true if the account has stored privacy settings in place of the defaults. */
+bool contact_has_settings(struct fsm *m, uint64_t account);
+
 #endif

@@ -122,7 +122,7 @@ static struct cmd next_command(struct cursor *in)
 	uint8_t tag = 1 + (ids & 1), id = fields >> 6, x = fields & 3, y = fields >> 2 & 3;
 	uint32_t device = ids >> 4 & 7, n = op >> 4 & 7, m = 1 + (op >> 7);
 	uint64_t account = 1 + ids % ACCOUNTS;
-	struct caller caller = { account, device, n };
+	struct caller caller = { account, device, n == 7 ? DEVICE_LINKED_EPOCH : n };
 	struct bytes text = bytes_of("abc", fields >> 4 & 3);
 
 	switch (op % 16) {
@@ -160,7 +160,7 @@ static struct cmd next_command(struct cursor *in)
 		return OP_CMD(auth_set_discoverable, { tag }, n, m > 1, y, 1);
 	}
 	if (fields & 1)
-		return OP_CMD(account_erase, account);
+		return OP_CMD(account_erase, .account = account);
 	return OP_CMD(auth_count_signed, caller, y, m);
 }
 

@@ -299,7 +299,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	apply_batch();
 	for (i = 0; i < STEPS_MAX && cursor_left(&c); i++)
 		step(&c);
-	erase = OP_CMD(account_erase, BOB);
+	erase = OP_CMD(account_erase, .account = BOB);
 	add_command(&erase);
 	apply_batch();
 	for (i = 0; i < 2; i++)

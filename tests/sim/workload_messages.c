@@ -212,8 +212,9 @@ void message_workload_erase(struct run *r)
 	r->erased = r->ids[r->p.accounts - 1];
 	c->cb = on_erased;
 	c->arg = r;
-	AZ(router_start(&sn->route, c,
-			account_erase(&(struct account_erase_request){ r->erased }, NULL)));
+	AZ(router_start(
+		&sn->route, c,
+		account_erase(&(struct account_erase_request){ .account = r->erased }, NULL)));
 	sim_cluster_poll(&r->cluster, node);
 }
 

@@ -109,7 +109,7 @@ struct user *account_pick_expendable(void)
 
 void account_erase_user(struct user *u)
 {
-	const struct cmd erase = OP_CMD(account_erase, u->id);
+	const struct cmd erase = OP_CMD(account_erase, .account = u->id);
 	int status;
 
 	u->erased = true;

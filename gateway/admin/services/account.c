@@ -87,13 +87,21 @@ void admin_device_add(struct admin_req *r)
 			r, device_add(&(struct device_add_request){ r->account }, on_device_added));
 }
 
-static void on_device_removed(void *arg, const struct device_remove_response *res)
+static void finish_removal(struct admin_req *r, int status)
 {
-	struct admin_req *r = arg;
-
-	if (!admin_failed(r, res->status))
+	if (!admin_failed(r, status))
 		admin_ok(r, json_pack("{s:o,s:I}", "account", admin_id_json(r->account), "device",
 				      (json_int_t)request_of(r)->device));
+}
+
+static void on_device_removed(void *r, const struct device_remove_response *res)
+{
+	finish_removal(r, res->status);
+}
+
+static void on_removal_repeated(void *r, const struct removal_repeat_response *res)
+{
+	finish_removal(r, res->status == ST_EXISTS ? ST_OK : res->status);
 }
 
 static bool require_device(struct admin_req *r)
@@ -109,11 +117,19 @@ static bool require_device(struct admin_req *r)
 void admin_device_remove(struct admin_req *r)
 {
 	struct device_remove_request req;
+	struct removal_repeat_request lost;
 
 	if (!require_device(r))
 		return;
 	req = (struct device_remove_request){ r->account, request_of(r)->device };
-	propose_command(r, device_remove(&req, on_device_removed));
+	lost = (struct removal_repeat_request){ .account = req.account, .device = req.device };
+	if (!json_is_true(json_object_get(r->in, "lost")))
+		propose_command(r, device_remove(&req, on_device_removed));
+	else if (req.device > INT32_MAX)
+		admin_fail(r, "bad-request",
+			   "cannot remove the device: its number exceeds 2^31 - 1");
+	else
+		propose_command(r, removal_repeat(&lost, on_removal_repeated));
 }
 
 static void on_account_read(void *arg, const struct account_get_response *res)

@@ -71,9 +71,11 @@ static void update_account(struct admin_req *r, struct op_call op)
 
 void admin_account_erase(struct admin_req *r)
 {
+	bool lost = json_is_true(json_object_get(r->in, "lost"));
+
 	if (require_retention(r) && admin_require_account(r))
-		update_account(r,
-			       account_erase(&(struct account_erase_request){ r->account }, NULL));
+		update_account(r, account_erase(&(struct account_erase_request){ r->account, lost },
+						NULL));
 }
 
 void admin_account_hold(struct admin_req *r)

@@ -211,7 +211,7 @@ static void on_erased(void *arg, const struct account_erase_response *res)
 static void on_account_for_erase(void *arg, const struct auth_get_account_response *res)
 {
 	struct http_req *r = arg;
-	struct account_erase_request req = { r->claims.account };
+	struct account_erase_request req = { .account = r->claims.account };
 
 	if (!require_primary_device(r, res))
 		return;

@@ -1,6 +1,6 @@
 /* The route with which a device returns its registration after a restore (decision 90).
  *
- *   POST /v1/accounts/replay   Takes {seal}, or the {token} that an operator has issued.
+ *   POST /v1/accounts/replay   Takes {seal, discovery}, or the {token} that an operator has issued.
  *
  * It needs no other credential, because it only repeats what the server has done before. The
  * account's shard first checks the registration, so that a removed device cannot obtain a number.
@@ -14,6 +14,11 @@
 #include <string.h>
 
 static const struct rate_limit address_limit = { "registration-replays", 600, 100 };
+
+struct replay {
+	struct auth_registration registration;
+	bool hidden; /* according to the device's copy of the settings, which returns later */
+};
 
 void rest_put_seal(struct http_req *r, const struct auth_registration *registration)
 {
@@ -29,7 +34,7 @@ static void on_replayed(void *arg, const struct auth_replay_response *res)
 {
 	struct http_req *r = arg;
 	struct auth_release_number_request req = {
-		.account = HTTP_STATE(r, auth_registration)->account
+		.account = HTTP_STATE(r, replay)->registration.account
 	};
 
 	if (rest_failed(r, res->status))
@@ -43,7 +48,7 @@ static void on_replayed(void *arg, const struct auth_replay_response *res)
 
 static void replay_account(struct http_req *r)
 {
-	struct auth_replay_request req = { *HTTP_STATE(r, auth_registration) };
+	struct auth_replay_request req = { HTTP_STATE(r, replay)->registration };
 
 	rest_call(r, auth_replay(&req, on_replayed));
 }
@@ -57,8 +62,10 @@ static void on_number_replayed(void *r, const struct auth_replay_number_response
 static void on_checked(void *arg, const struct auth_check_replay_response *res)
 {
 	struct http_req *r = arg;
-	struct auth_replay_number_request req = { *HTTP_STATE(r, auth_registration),
-						  res->undiscoverable };
+	const struct replay *replay = HTTP_STATE(r, replay);
+	struct auth_replay_number_request req = { replay->registration,
+						  res->has_settings ? res->undiscoverable :
+								      replay->hidden };
 
 	if (rest_failed(r, res->status))
 		return;
@@ -101,7 +108,7 @@ static void read_token(struct http_req *r, const json_t *text, struct auth_regis
 
 static void post_replay(struct http_req *r)
 {
-	struct auth_registration *registration = HTTP_STATE(r, auth_registration);
+	struct auth_registration *registration = &HTTP_STATE(r, replay)->registration;
 	json_t *o = rest_limit_address(r, &address_limit) ? rest_parse_body(r) : NULL;
 
 	if (json_is_string(json_object_get(o, "seal")))
@@ -110,6 +117,7 @@ static void post_replay(struct http_req *r)
 		read_token(r, json_object_get(o, "token"), registration);
 	else if (o)
 		rest_bad_request(r, "seal or token must be a string");
+	HTTP_STATE(r, replay)->hidden = json_is_false(json_object_get(o, "discovery"));
 	json_decref(o);
 	if (!r->status)
 		rest_call(r, auth_check_replay(&(struct auth_check_replay_request){ *registration },

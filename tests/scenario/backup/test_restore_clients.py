@@ -359,6 +359,62 @@ def test_seal_is_useless_after_a_removal_an_erasure_or_a_later_registration(site
     assert overtaken.refresh(address).problem == "device-lost"
 
 
+def test_later_registration_evicts_a_thief_who_has_taken_its_device_number(site):
+    users = site.users
+    users.register("thief", NUMBER)
+    site.back_up()
+    users.register("owner", NUMBER)
+    site.restore("thief")
+    link(users, site.node, "thief", "spare")
+
+    assert "was removed" in users.run("owner", "--sync", "follow", want=1).stderr
+    assert "quipu register" in users.run("owner", "flush", want=1).stderr
+    for name in "thief", "spare":
+        assert "was removed" in users.run(name, "--sync", "follow", want=1).stderr
+    # The thief's device list has taken the place of the owner's.
+    users.register("again", NUMBER)
+    site.delivers("alice", users.account("again"), "again", "recovered")
+
+
+def test_operator_repeats_removals_of_lost_accounts_and_devices(site):
+    kept = site.phone(NUMBER).register(site.node.address)
+    site.back_up()
+    stolen, erased = (site.phone(each).register(site.node.address)
+                      for each in (NUMBER, OTHER_NUMBER))
+    site.restore()
+    ctl(site.node, "device", "remove", stolen.account, stolen.device, "--lost")
+    ctl(site.node, "account", "erase", erased.account, "--permanent", "--lost")
+    site.back_up("later")
+    for again in False, True:
+        if again:
+            site.restore(restrictions=site.dir / "later")
+        for phone in stolen, erased:
+            assert site.replay(seal=phone.seal).problem == "device-removed"
+        assert call(site.node.address, "GET", "/v1/account", token=kept.token).status == 200
+
+
+def test_accounts_return_to_shards_that_were_added_after_the_restore(site):
+    site.back_up()
+    phones = [site.phone(f"+49151123457{i:02}").register(site.node.address) for i in range(12)]
+    site.restore()
+    ctl(site.node, "shard", "split", "--count", 4, "--wait")
+    assert {site.replay(seal=each.seal).status for each in phones} == {204}
+
+
+def test_hidden_number_is_not_listed_before_the_settings_return(site):
+    users = site.users
+    site.back_up()
+    users.register("dave", NUMBER)
+    users.run("dave", "settings", "discovery", "off")
+    site.restore("alice")
+    with closing(Proxy(site.node.address)) as proxy:
+        proxy.drops = lambda path: path.startswith("/v1/settings")
+        users.gateways("dave", [f"ws://{proxy.address}"])
+        site.quietly("dave", "--sync", "follow")
+    ctl(site.node, "account", "show", users.account("dave"))
+    assert users.account("dave") not in users.run("alice", "find", NUMBER, want=1).stdout
+
+
 def test_linked_device_returns_although_the_removal_of_a_later_one_is_repeated(site):
     site.back_up()
     for name in "tablet", "stolen":

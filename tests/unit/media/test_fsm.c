@@ -240,7 +240,7 @@ static void test_account_erasure_expires_its_objects(void **state)
 	}
 	finish(BOB, ids);
 	checkpoint();
-	assert_int_equal(RUN(account_erase, BOB).status, ST_OK);
+	assert_int_equal(RUN(account_erase, .account = BOB).status, ST_OK);
 	assert_int_equal(create_upload(BOB, ids, 1).status, ST_DEVICE_REMOVED);
 	assert_int_equal(count_expired(), 3);
 	for (i = 0; i < 3; i++)

@@ -222,7 +222,7 @@ static void test_stuck_upload_can_be_retried_at_the_target(void **state)
 
 static void test_target_deletes_the_objects_of_an_account_erased_before_the_move(void **state)
 {
-	const struct cmd erase = OP_CMD(account_erase, OWNER);
+	const struct cmd erase = OP_CMD(account_erase, .account = OWNER);
 	uint8_t id[MEDIA_ID];
 
 	(void)state;

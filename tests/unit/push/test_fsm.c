@@ -134,7 +134,7 @@ static void test_device_removal_deletes_endpoint_and_retries(void **state)
 	assert_int_equal(apply_one(send_seq(2)).status, ST_OK);
 	assert_backlog(1, 1, 0);
 	assert_int_equal(register_endpoint(BOB, 2, "again").status, ST_OK);
-	assert_int_equal(apply_one(OP_CMD(account_erase, BOB)).status, ST_OK);
+	assert_int_equal(apply_one(OP_CMD(account_erase, .account = BOB)).status, ST_OK);
 	assert_null(push_fsm_endpoint(&fx->m, BOB, 2, &len));
 	assert_int_equal(device_state(2).device, 0);
 }

@@ -2,6 +2,7 @@
  * refresh tokens and device linking. Phone number tags, IDs and hashes are written as one byte that
  * is repeated to the required length. */
 #include "base/crypto/hash.h"
+#include "services/account/account_fsm.h"
 #include "services/account/quota_fsm.h"
 #include "services/auth/auth.h"
 #include "services/events.h"
@@ -335,6 +336,85 @@ static void test_delayed_command_does_not_link_a_removed_device_again(void **sta
 	assert_int_equal(RUN_REQUEST(auth_link_device, &link).status, ST_CHANGED);
 }
 
+/* Returns the status of a seal whose device has registered in this restore epoch. */
+static int replay(uint32_t device, uint32_t epoch)
+{
+	const struct auth_registration r = { ALICE, device, epoch, .auth_key = { 1 } };
+
+	return RUN(auth_replay, r).status;
+}
+
+static bool is_active(uint32_t device, uint32_t epoch)
+{
+	return RUN(auth_get_account, { ALICE, device, epoch }).status == ST_OK;
+}
+
+/* The backup has device 1, and the restore has epoch 20. */
+static void restore_alice(void)
+{
+	assert_int_equal(register_account(ALICE, 10, 1).status, ST_OK);
+	assert_int_equal(replay(2, 1), ST_DEVICE_REMOVED);
+	fsm_inherit_restore(&fx->m, 20);
+}
+
+static void test_seal_takes_its_number_from_a_linked_device(void **state)
+{
+	uint32_t linked;
+
+	(void)state;
+	restore_alice();
+	assert_int_equal(
+		RUN(auth_link_device, { ALICE, 1, 1 }, { 7 }, { 8 }, .refresh_hash = REPEAT(32, 9))
+			.device,
+		2);
+	linked = refresh(ALICE, 2, 9, 10).epoch;
+	assert_true(is_active(2, linked) && !is_active(2, 1));
+	assert_int_equal(replay(2, 1), ST_OK);
+	assert_true(is_active(2, 1) && !is_active(2, linked) && !is_active(1, 1));
+	/* Another restore repeats the linked device's removal. */
+	assert_int_equal(RUN(removal_repeat, ALICE, 2, linked).status, ST_EXISTS);
+	assert_true(is_active(2, 1));
+}
+
+static void test_seals_are_ordered_by_epoch_and_then_number(void **state)
+{
+	(void)state;
+	restore_alice();
+	assert_int_equal(replay(2, 1), ST_OK);
+	assert_int_equal(replay(3, 1), ST_OK);
+	assert_int_equal(replay(2, 1), ST_DEVICE_REMOVED);
+	assert_int_equal(replay(2, 10), ST_OK);
+	assert_int_equal(replay(4, 1), ST_DEVICE_REMOVED);
+	assert_true(is_active(2, 10) && !is_active(3, 1));
+	assert_int_equal(register_account(ALICE, 20, 2).device, 4);
+}
+
+static void test_registration_outranks_earlier_seals_after_its_removal(void **state)
+{
+	(void)state;
+	restore_alice();
+	assert_int_equal(RUN(removal_repeat, ALICE, 3, 10).status, ST_OK);
+	assert_int_equal(RUN(removal_repeat, ALICE, 3, 10).status, ST_EXISTS);
+	assert_int_equal(replay(3, 10), ST_DEVICE_REMOVED);
+	assert_int_equal(replay(5, 1), ST_DEVICE_REMOVED);
+	assert_int_equal(register_account(ALICE, 20, 2).device, 2);
+	assert_int_equal(RUN(device_remove, ALICE, 2).status, ST_OK);
+	assert_int_equal(replay(5, 10), ST_DEVICE_REMOVED);
+	assert_int_equal(replay(2, 20), ST_DEVICE_REMOVED);
+}
+
+static void test_seal_from_a_later_restore_is_refused(void **state)
+{
+	const struct auth_registration changed = { ALICE, 1, 1, .version = 21ull << 20 };
+
+	(void)state;
+	restore_alice();
+	assert_int_equal(replay(2, 21), ST_SIGNATURE);
+	assert_int_equal(RUN(auth_check_replay, changed).status, ST_SIGNATURE);
+	assert_int_equal(RUN(auth_replay, changed).status, ST_SIGNATURE);
+	assert_true(is_active(1, 1));
+}
+
 static int relay(uint64_t account, enum auth_link_step step, const char *message)
 {
 	return RUN(auth_relay_link, { 7 }, account, (uint8_t)step, bytes_text(message)).status;
@@ -394,13 +474,14 @@ static void test_only_the_primary_device_links_devices(void **state)
 	r = RUN_REQUEST(auth_link_device, &a);
 	assert_true(r.dup);
 	assert_int_equal(r.device, 2);
-	assert_int_equal(refresh(ALICE, 2, 51, 52).status, ST_OK);
+	a.caller.epoch = refresh(ALICE, 2, 51, 52).epoch;
+	assert_true(a.caller.epoch >= DEVICE_LINKED_EPOCH);
 	/* A linked device can neither link another device nor set the registration lock. */
 	memset(a.link_id, 8, 16);
 	a.caller.device = 2;
 	assert_int_equal(RUN_REQUEST(auth_link_device, &a).status, ST_FORBIDDEN);
-	a.caller.device = 1;
-	assert_int_equal(set_lock(2, 9, 1).status, ST_FORBIDDEN);
+	assert_int_equal(set_lock(2, 9, a.caller.epoch).status, ST_FORBIDDEN);
+	a.caller = (struct caller){ ALICE, 1, 1 };
 	for (i = 3; i <= DEVICES_MAX; i++) {
 		memset(a.link_id, (int)(i + 10), 16);
 		assert_int_equal(RUN_REQUEST(auth_link_device, &a).device, i);
@@ -424,7 +505,7 @@ static void test_linking_is_refused_over_the_storage_quota(void **state)
 
 static void test_erased_account_releases_its_number(void **state)
 {
-	struct cmd erase = OP_CMD(account_erase, ALICE);
+	struct cmd erase = OP_CMD(account_erase, .account = ALICE);
 	struct auth_release_number_request a = { .tag = REPEAT(16, 1) };
 	struct auth_claim_number_response r;
 
@@ -561,6 +642,10 @@ int main(void)
 		T(first_refresh_after_a_restore_signs_the_epoch),
 		T(delayed_command_does_not_restore_an_earlier_lock),
 		T(delayed_command_does_not_link_a_removed_device_again),
+		T(seal_takes_its_number_from_a_linked_device),
+		T(seals_are_ordered_by_epoch_and_then_number),
+		T(registration_outranks_earlier_seals_after_its_removal),
+		T(seal_from_a_later_restore_is_refused),
 		T(link_request_is_claimed_by_one_account),
 		T(only_the_primary_device_links_devices),
 		T(linking_is_refused_over_the_storage_quota),

@@ -356,7 +356,7 @@ static void test_erasure_deletes_all_contact_rows(void **state)
 	assert_int_equal(set_contact(ALICE, CONTACT_BLOCKED).status, ST_OK);
 	assert_int_equal(set_profile("one", 1).version, 1);
 	assert_int_equal(upload_state(5, 70000, 1).version, 1);
-	c = OP_CMD(account_erase, BOB);
+	c = OP_CMD(account_erase, .account = BOB);
 	assert_int_equal(apply_one(c).status, ST_OK);
 	assert_int_equal(n_rows(T_CONTACTS), 0);
 	assert_int_equal(n_rows(T_PROFILE), 0);

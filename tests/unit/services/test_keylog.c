@@ -407,7 +407,7 @@ static void test_every_device_list_and_the_erasure_are_logged(void **state)
 	checkpoint();
 	restart(true);
 	publish_list(&bob); /* which the erasure deletes before it is logged */
-	assert_int_equal(apply_one(OP_CMD(account_erase, BOB)).status, ST_OK);
+	assert_int_equal(apply_one(OP_CMD(account_erase, .account = BOB)).status, ST_OK);
 	logged = relay(keylog_account_label(BOB));
 	assert_int_equal(logged.versions, 4);
 	assert_true(keymap_is_empty(logged.value));

@@ -584,7 +584,7 @@ static void test_device_removal_deletes_its_prekeys(void **state)
 	t = make_claim(3);
 	t.per_requester = (struct keys_limit){ 6, 600000 };
 	claim(t);
-	erase = OP_CMD(account_erase, BOB);
+	erase = OP_CMD(account_erase, .account = BOB);
 	assert_int_equal(apply_one(erase).status, ST_OK);
 	assert_int_equal(count_key_rows(), 0);
 	assert_int_equal(claim(make_claim(4)).status, ST_UNKNOWN_RECIPIENT);

@@ -564,7 +564,7 @@ static void holds_and_erasure_reach_all_former_owners(void **state)
 	assert_int_equal(RUN(account_hold, account, .held = false).status, ST_OK);
 	AWAIT(verdict_of(&delivered, 0) == VERDICT_DEAD && verdict_of(&pending, 0) == VERDICT_LIVE);
 	assert_int_equal(verdict_of(&pending, 1000), VERDICT_DEAD);
-	assert_int_equal(RUN(account_erase, account).status, ST_OK);
+	assert_int_equal(RUN(account_erase, .account = account).status, ST_OK);
 	AWAIT(verdict_of(&delivered, 0) == VERDICT_ERASED &&
 	      verdict_of(&pending, 0) == VERDICT_ERASED);
 }
@@ -582,7 +582,7 @@ static void unavailable_former_owner_does_not_block_erasure_at_the_others(void *
 	for (unsigned i = 1; i <= 3; i++)
 		row_put(node_local_fsm(cluster->nodes[i].node, 2)->store,
 			SYSTEM_TABLE_VERDICT_QUEUE, key, sizeof key, 9);
-	assert_int_equal(RUN(account_erase, account).status, ST_OK);
+	assert_int_equal(RUN(account_erase, .account = account).status, ST_OK);
 	AWAIT(verdict_of(&ack, 0) == VERDICT_ERASED);
 	assert_non_null(
 		row_get(fsm_of(2)->store, SYSTEM_TABLE_VERDICT_QUEUE, key, sizeof key, &len));
@@ -623,9 +623,9 @@ static void every_moving_table_has_a_rule(void **state)
 
 static void command_matches_its_golden_bytes(void **state)
 {
-	static const uint8_t golden[] = { 21, 0xff, 0xff, 0x3f, 7,  1,	2,   3,	 4,  5,	 6,
-					  7,  8,    9,	  10,	11, 12, 13,  14, 15, 16, 17,
-					  3,  7,    0,	  1,	2,  1,	'k', 1,	 'v' };
+	static const uint8_t golden[] = { 21, 0xff, 0xff, 0x7f, 7,  1,	2,  3,	 4,  5,	 6,
+					  7,  8,    9,	  10,	18, 11, 12, 13,	 14, 15, 16,
+					  17, 3,    7,	  0,	1,  2,	1,  'k', 1,  'v' };
 	struct chunk_item item;
 	struct move_cmd c;
 	struct cursor in;
@@ -634,6 +634,7 @@ static void command_matches_its_golden_bytes(void **state)
 	for (size_t len = 0; len <= sizeof golden; len++)
 		assert_int_equal(move_cmd_decode(&c, golden, len), len == sizeof golden);
 	assert_true(c.op == MOVE_OP_CHUNK && c.id == 1 && c.step == 7 && c.version == 17);
+	assert_int_equal(c.restore_epoch, 18);
 	in = cursor_of(c.data.data + 1, c.data.len - 1);
 	assert_true(chunk_item_next(&item, &in));
 	assert_true(item.row.table == 2 && *item.row.key == 'k' && *item.row.value == 'v');

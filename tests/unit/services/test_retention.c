@@ -19,7 +19,7 @@ static struct cmd hold(uint64_t account, bool on)
 
 static struct cmd erase(uint64_t account)
 {
-	return OP_CMD(account_erase, account);
+	return OP_CMD(account_erase, .account = account);
 }
 
 static struct record_summary summary_at(uint64_t offset)

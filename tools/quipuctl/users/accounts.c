@@ -9,7 +9,7 @@
 
 static struct options {
 	uint64_t ttl_s;
-	bool permanent;
+	bool permanent, lost;
 } opt;
 
 static int ctl_account_show(struct ctl *c)
@@ -95,11 +95,11 @@ static int ctl_account_erase(struct ctl *c)
 			"erasing an account cannot be undone: confirm with --permanent");
 	if (!ctl_parse_account(c->args[0], &id))
 		return CTL_USAGE;
-	return ctl_execute(
-		c,
-		json_pack("{s:s,s:o}", "command", "account-erase", "account", ctl_account_json(id)),
-		"erased the account; its records will be deleted in the "
-		"background");
+	return ctl_execute(c,
+			   json_pack("{s:s,s:o,s:b}", "command", "account-erase", "account",
+				     ctl_account_json(id), "lost", opt.lost),
+			   "erased the account; its records will be deleted in the "
+			   "background");
 }
 
 static int change_device(struct ctl *c, bool add)
@@ -115,6 +115,8 @@ static int change_device(struct ctl *c, bool add)
 			    ctl_account_json(id));
 	if (!add)
 		json_object_set_new(request, "device", json_integer((json_int_t)device));
+	if (opt.lost)
+		json_object_set_new(request, "lost", json_true());
 	rv = ctl_call(c, request, &o);
 	if (rv)
 		return rv;
@@ -162,6 +164,9 @@ static const struct cli_option option_table[] = {
 	  CLI_NUMBER(struct options, ttl_s, 1, TOKEN_TTL_MAX_S) },
 	{ "permanent", 0, NULL, "Confirm that the erasure cannot be undone (required).",
 	  CLI_FLAG(struct options, permanent) },
+	{ "lost", 0, NULL,
+	  "Apply even if a restore has lost the account or device, so that it cannot return.",
+	  CLI_FLAG(struct options, lost) },
 	{ 0 },
 };
 
@@ -183,7 +188,7 @@ static const struct cli_command command_table[] = {
 			 "releases it.\n" ABOUT_ACCOUNT,
 	  .example = "quipuctl account hold 1f0c6a52d93be470 on" },
 	{ "account erase", "ACCOUNT", "Permanently delete an account's devices and inbox",
-	  RUN(ctl_account_erase), .options = "permanent",
+	  RUN(ctl_account_erase), .options = "permanent lost",
 	  .description = "Requires --permanent. The account's stored messages are deleted in "
 			 "the background.\n" ABOUT_ACCOUNT,
 	  .example = "quipuctl account erase 1f0c6a52d93be470 --permanent" },
@@ -198,7 +203,7 @@ static const struct cli_command command_table[] = {
 	  RUN(ctl_device_add), .description = ABOUT_ACCOUNT,
 	  .example = "quipuctl device add 1f0c6a52d93be470" },
 	{ "device remove", "ACCOUNT DEVICE", "Remove a device and close its connections",
-	  RUN(ctl_device_remove),
+	  RUN(ctl_device_remove), .options = "lost",
 	  .description =
 		  "The device's encryption keys are revoked when the account's "
 		  "primary device next starts, or within an hour if that is connected. "
