@@ -45,10 +45,37 @@ void doctor_report(struct doctor *d, enum doctor_check check, enum doctor_severi
 		d->worst = severity;
 }
 
+const json_t *doctor_field(const json_t *o, const char *outer, const char *name)
+{
+	return json_object_get(json_object_get(o, outer), name);
+}
+
+uint64_t doctor_uint(const json_t *o, const char *outer, const char *name)
+{
+	return (uint64_t)json_integer_value(doctor_field(o, outer, name));
+}
+
+uint64_t doctor_uint_setting(const struct doctor_node *nd, const char *name)
+{
+	return doctor_uint(nd->config, "config", name);
+}
+
+const char *doctor_text_setting(const struct doctor_node *nd, const char *name)
+{
+	const char *s = json_string_value(doctor_field(nd->config, "config", name));
+
+	return s ? s : "";
+}
+
+const char *doctor_id_name(uint64_t id, char out[24])
+{
+	snprintf(out, 24, "node %" PRIu64, id);
+	return out;
+}
+
 const char *doctor_node_name(const struct doctor_node *nd, char out[24])
 {
-	snprintf(out, 24, "node %" PRIu64, ctl_uint(nd->status, "id"));
-	return out;
+	return doctor_id_name(ctl_uint(nd->status, "id"), out);
 }
 
 bool doctor_has_role(const struct doctor_node *nd, const char *role)

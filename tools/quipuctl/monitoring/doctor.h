@@ -37,16 +37,43 @@ struct doctor {
 	enum doctor_severity worst;
 };
 
+/* The combined view of all queried nodes. A node is up if any of them reports it as up. */
+struct doctor_membership {
+	bool member[NODE_ID_LIMIT], up[NODE_ID_LIMIT];
+	bool connected[NODE_ID_LIMIT]; /* to at least one other node */
+	unsigned n_members, n_up;
+};
+
+/* An unreachable node is reported once, and skipped by all other checks. */
+#define FOR_EACH_REACHABLE(d, nd)                                               \
+	for (struct doctor_node *nd = (d)->node; nd < (d)->node + (d)->n; nd++) \
+		if (!nd->error[0])
+
+/* Return o[outer][name], or NULL or 0 if it is missing. */
+const json_t *doctor_field(const json_t *o, const char *outer, const char *name);
+uint64_t doctor_uint(const json_t *o, const char *outer, const char *name);
+
+/* Return a setting of the node, or 0 or "" if the node has not reported it. */
+uint64_t doctor_uint_setting(const struct doctor_node *nd, const char *name);
+const char *doctor_text_setting(const struct doctor_node *nd, const char *name);
+
 /* Records a finding. `location` names the affected node, socket or cluster. */
 void doctor_report(struct doctor *d, enum doctor_check check, enum doctor_severity severity,
 		   const char *location, const char *fmt, ...)
 	__attribute__((format(printf, 5, 6)));
 
-/* Formats the location of a finding on a reachable node, and returns `out`. */
+/* Format the location of a finding on any node or on a reachable one, and return `out`. */
+const char *doctor_id_name(uint64_t id, char out[24]);
 const char *doctor_node_name(const struct doctor_node *nd, char out[24]);
 
 /* Returns true if the node has a role such as "push". */
 bool doctor_has_role(const struct doctor_node *nd, const char *role);
+
+/* Fills in `members`, and checks them. Called by doctor_run_checks(). */
+void doctor_check_membership(struct doctor *d, struct doctor_membership *members);
+
+/* Returns true if the node has peers, but is connected to none of them. */
+bool doctor_is_isolated(const struct doctor_membership *members, const struct doctor_node *nd);
 
 /* Check push notifications, media storage and checkpoints. Called by doctor_run_checks(). */
 void doctor_check_push(struct doctor *d);

@@ -69,8 +69,8 @@ static void check_racks(struct doctor *d)
 		if (!json_array_size(racks) || *ctl_string(item, "rack") ||
 		    !ctl_uint(item, "replicas"))
 			continue;
-		snprintf(name, sizeof name, "node %" PRIu64, ctl_uint(item, "id"));
-		doctor_report(d, DOCTOR_RACK, DOCTOR_WARN, name,
+		doctor_report(d, DOCTOR_RACK, DOCTOR_WARN,
+			      doctor_id_name(ctl_uint(item, "id"), name),
 			      "node.rack is not set, although other nodes have a rack");
 	}
 }
