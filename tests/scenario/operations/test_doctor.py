@@ -399,7 +399,8 @@ def test_each_fault_triggers_exactly_its_check(fake, check, severity, change, de
 
 
 def test_every_check_has_a_case():
-    assert set(IDS) == {check for check, *_ in CASES} | {"no-quorum"}
+    """cert-host needs a context, and is in test_remote_admin.py."""
+    assert set(IDS) == {check for check, *_ in CASES} | {"no-quorum", "cert-host"}
 
 
 def test_malformed_responses_are_tolerated(fake):

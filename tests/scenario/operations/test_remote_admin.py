@@ -569,6 +569,10 @@ def test_one_command_moves_a_node_and_its_users_can_follow(site):
     def carl(*args):
         return run([BUILD / "quipu", "--home", site.dir / "people/carl", *args]).stdout
 
+    def uncovered():
+        return [(f["location"], f["detail"].split()[-1]) for f in site.findings()
+                if f["id"] == "cert-host"]
+
     old = {name: (site.etc(4) / name).read_text() for name in ("gateway.crt", "gateway.key")}
     site.processes[4].terminate()
     site.run("node", "set-address", 4, f"{host(5)}:9081", "--dir", "prod")
@@ -578,12 +582,17 @@ def test_one_command_moves_a_node_and_its_users_can_follow(site):
     carl("server", "--gateway", f"wss://{host(5)}:8443")
     assert carl("server") == f"wss://{host(5)}:8443\n"
     carl("profile", "name", "Carl")
+    assert uncovered() == []
 
     with site.replaced(site.etc(5) / "gateway.crt", old["gateway.crt"]):
         key = (site.etc(5) / "gateway.key").read_text()
         (site.etc(5) / "gateway.key").write_text(old["gateway.key"])
         site.run("reload", "--node", 4)
         assert gateways_of_new_user(site, "fred") == [f"wss://{host(0)}:8443"]
+        assert uncovered() == [("node 4", host(5))]
+        with site.context("balanced", site.pki / "admin-root", f"{host(1)}:{ADMIN_PORT}",
+                          "--gateway", "wss://chat.example.org:443"):
+            assert uncovered() == []
         (site.etc(5) / "gateway.key").write_text(key)
 
 

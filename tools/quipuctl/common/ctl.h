@@ -5,6 +5,7 @@
 #include "base/cluster/limits.h"
 #include "base/cluster/node_set.h"
 #include "base/err.h"
+#include "base/os/addr.h"
 #include "tools/lib/admin_cluster.h"
 #include "tools/lib/cli.h"
 
@@ -61,6 +62,15 @@ void ctl_release_cluster(struct ctl *c);
 
 /* Directs further requests to a node of the context. Fails like ctl_select_cluster(). */
 int ctl_select_node(struct ctl *c, uint64_t id);
+
+/* Returns true if invitations list the nodes' own gateways by default, and false if the context
+ * names all gateways, such as a load balancer. */
+bool ctl_uses_node_gateways(const struct ctl *c);
+
+/* Finds the address of a node's gateway in its response to "status". A remote node that listens on
+ * all interfaces is reached under the same host name as its admin port. Returns false if the node
+ * has no gateway. */
+bool ctl_locate_gateway(const struct admin_node *node, const json_t *status, struct addr *out);
 
 /* Prints node->error and returns its exit status. */
 int ctl_fail_node(const struct ctl *c, const struct admin_node *node);

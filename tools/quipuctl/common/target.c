@@ -140,6 +140,25 @@ int ctl_select_node(struct ctl *c, uint64_t id)
 	return ctl_fail_locally(c, "not-found", &e);
 }
 
+bool ctl_uses_node_gateways(const struct ctl *c)
+{
+	return !json_array_size(json_object_get(c->context, "gateways")) ||
+	       json_is_true(json_object_get(c->context, "node_gateways"));
+}
+
+bool ctl_locate_gateway(const struct admin_node *node, const json_t *status, struct addr *out)
+{
+	struct addr admin;
+
+	if (!strstr(ctl_string(status, "roles"), "gateway") ||
+	    addr_parse(out, ctl_string(status, "listen"), NULL))
+		return false;
+	if (node->identity && (!strcmp(out->host, "0.0.0.0") || !strcmp(out->host, "::")) &&
+	    !addr_parse(&admin, node->address, NULL))
+		memcpy(out->host, admin.host, sizeof out->host);
+	return true;
+}
+
 /* Tries the known addresses in turn. A node that is not ready is chosen only if none is ready,
  * because it may be cut off from the others. */
 static int try_known_nodes(struct ctl *c, char name[ADMIN_NAME_MAX], struct err *e)

@@ -132,8 +132,10 @@ static void fetch_optional_state(struct admin_node *a, struct doctor_node *nd, c
 
 static void collect_node(struct admin_node *a, unsigned i, void *arg)
 {
-	struct doctor_node *nd = &((struct doctor *)arg)->node[i];
+	struct doctor *d = arg;
+	struct doctor_node *nd = &d->node[i];
 	uint64_t before, after;
+	json_t *certs;
 
 	nd->address = a->address;
 	if (a->error.code || admin_node_connect(a, &a->error)) {
@@ -153,7 +155,10 @@ static void collect_node(struct admin_node *a, unsigned i, void *arg)
 	fetch_state(a, nd, "shards", &nd->shards);
 	fetch_state(a, nd, "stats", &nd->stats);
 	fetch_state(a, nd, "config", &nd->config);
-	fetch_state(a, nd, "certs", &nd->certs);
+	certs = ctl_request("certs");
+	if (d->node_gateways && ctl_locate_gateway(a, nd->status, &nd->gateway))
+		json_object_set_new(certs, "host", json_string(nd->gateway.host));
+	send_request(a, nd, certs, &nd->certs);
 	fetch_state(a, nd, "workers", &nd->workers);
 	/* The "status" field keeps this request from starting a scrub. */
 	send_request(a, nd, json_pack("{s:s,s:b}", "command", "scrub", "status", 1), &nd->scrub);
@@ -238,6 +243,7 @@ static int ctl_doctor(struct ctl *c)
 	d->findings = json_array();
 	d->n = ctl_cluster(c)->n;
 	d->remote = c->context != NULL;
+	d->node_gateways = c->context && ctl_uses_node_gateways(c);
 	admin_cluster_for_each(ctl_cluster(c), collect_node, d);
 	collect_node_list(d, ctl_cluster(c));
 	doctor_run_checks(d);

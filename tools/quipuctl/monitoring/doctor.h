@@ -4,6 +4,7 @@
 #define QUIPU_TOOLS_QUIPUCTL_MONITORING_DOCTOR_H
 
 #include "base/cluster/limits.h"
+#include "base/os/addr.h"
 
 #include <jansson.h>
 #include <stdbool.h>
@@ -25,15 +26,17 @@ struct doctor_node {
 	char error[256];     /* the connection error, or empty if the node was reachable */
 	json_t *status, *nodes, *shards, *stats, *config, *certs, *scrub, *push, *media, *audit;
 	json_t *workers;
-	int64_t skew_ms; /* the node's clock minus the local clock, corrected for latency */
+	struct addr gateway; /* as invitations list it; the host is empty if they do not */
+	int64_t skew_ms;     /* the node's clock minus the local clock, corrected for latency */
 };
 
 struct doctor {
 	struct doctor_node node[NODE_ID_LIMIT];
 	unsigned n;
-	bool remote;	   /* the paths in the nodes' settings are not on this machine */
-	json_t *node_list; /* one node's response to node-list, or NULL */
-	json_t *findings;  /* array of {id, severity, location, detail, meaning, action} */
+	bool remote;	    /* the paths in the nodes' settings are not on this machine */
+	bool node_gateways; /* the context shows that clients connect to the nodes directly */
+	json_t *node_list;  /* one node's response to node-list, or NULL */
+	json_t *findings;   /* array of {id, severity, location, detail, meaning, action} */
 	enum doctor_severity worst;
 };
 

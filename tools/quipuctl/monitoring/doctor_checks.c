@@ -247,6 +247,14 @@ static void check_cert(struct doctor *d, struct doctor_node *nd, const char *nam
 			      (expires - now) / DAY_S);
 }
 
+static void check_gateway_host(struct doctor *d, const struct doctor_node *nd, const char *name)
+{
+	if (ctl_uint(nd->certs, "gateway_expires") &&
+	    json_is_false(json_object_get(nd->certs, "gateway_covers")))
+		doctor_report(d, DOCTOR_CERT_HOST, DOCTOR_WARN, name,
+			      "the gateway certificate does not cover %s", nd->gateway.host);
+}
+
 static void check_limit(struct doctor *d, const char *name, const char *label, uint64_t used,
 			uint64_t limit)
 {
@@ -589,6 +597,7 @@ void doctor_run_checks(struct doctor *d)
 		check_clock(d, nd, name, doctor_is_isolated(&members, nd));
 		check_cert(d, nd, name, "peer_expires", "peer");
 		check_cert(d, nd, name, "gateway_expires", "gateway");
+		check_gateway_host(d, nd, name);
 		check_limits(d, nd, name);
 		check_config(d, nd, name);
 		check_origin(d, nd, name);

@@ -117,37 +117,20 @@ static int protect_account(struct ctl *c, uint64_t id, uint64_t device)
 				 NULL);
 }
 
-/* Finds the address of the node's gateway. A remote node that listens on all interfaces is reached
- * under the same host name as its admin port. Returns false if the node has no gateway. */
-static bool locate_gateway(struct admin_node *node, struct addr *out)
-{
-	char name[ADMIN_NAME_MAX];
-	json_t *status = NULL;
-	struct addr admin;
-	struct err e;
-	bool found = !node->error.code &&
-		     !admin_node_call(node, ctl_request("status"), &status, name, &e) &&
-		     strstr(ctl_string(status, "roles"), "gateway") &&
-		     !addr_parse(out, ctl_string(status, "listen"), NULL);
-
-	if (found && node->identity &&
-	    (!strcmp(out->host, "0.0.0.0") || !strcmp(out->host, "::")) &&
-	    !addr_parse(&admin, node->address, NULL))
-		memcpy(out->host, admin.host, sizeof out->host);
-	json_decref(status);
-	return found;
-}
-
 /* Appends the node's gateway to `urls`, unless clients would reject its certificate. */
 static void add_node_gateway(struct admin_node *node, json_t *urls)
 {
 	char name[ADMIN_NAME_MAX], *address;
 	struct addr gateway;
-	json_t *certs;
+	json_t *status = NULL, *certs;
 	struct err e;
 	bool tls;
+	bool found = !node->error.code &&
+		     !admin_node_call(node, ctl_request("status"), &status, name, &e) &&
+		     ctl_locate_gateway(node, status, &gateway);
 
-	if (!locate_gateway(node, &gateway) ||
+	json_decref(status);
+	if (!found ||
 	    admin_node_call(node, json_pack("{s:s,s:s}", "command", "certs", "host", gateway.host),
 			    &certs, name, &e))
 		return;
@@ -210,8 +193,7 @@ static void use_context_gateways(struct ctl *c)
 	json_array_foreach(json_object_get(c->context, "gateways"), i, url)
 		if (json_is_string(url) && opt.gateways.n < CTL_GATEWAYS_MAX)
 			opt.gateways.items[opt.gateways.n++] = json_string_value(url);
-	opt.node_gateways = !opt.gateways.n ||
-			    json_is_true(json_object_get(c->context, "node_gateways"));
+	opt.node_gateways = ctl_uses_node_gateways(c);
 	if (!opt.ca)
 		opt.ca = json_string_value(json_object_get(c->context, "gateway_ca"));
 }
