@@ -98,7 +98,7 @@ def test_decommission_waits_for_a_node_that_restarts(settled):
 
 @pytest.mark.skipif(SANITIZED, reason="sanitizers reject a preloaded library")
 @pytest.mark.parametrize("lost, warning, error, status", [
-    (4, "waiting for node 4 to reconnect", "node 4 is down", 1),
+    (4, "waiting for node 4 to reconnect", "node 4 is unreachable", 1),
     (1, "; retrying", "no server is listening", 3)], ids=["receiver", "queried"])
 def test_wait_fails_two_minutes_after_a_node_is_lost(settled, lost, warning, error, status):
     clock, four = Shim(settled.dir / "shim"), settled.joining_node(4)

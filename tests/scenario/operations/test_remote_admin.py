@@ -308,6 +308,23 @@ def test_node_stop_reaches_the_named_node(site):
     until(lambda: set(site.states().values()) == {"ready"}, "all nodes")
 
 
+def test_node_list_tells_an_isolated_node_from_a_stopped_one(site, work_dir):
+    site.processes[2].terminate()
+    until(lambda: "node 2 is unreachable; restart it" in site.run("node", "list").stdout, "advice")
+    # Its peers dial another port, and it has no node table with their real addresses.
+    settings = [f"node.data={work_dir}/data", f"peers.listen={host(2)}:9091",
+                f"peers.1={host(1)}:9091", f"peers.3={host(3)}:9091"]
+    site.start(2, *(arg for setting in settings for arg in ("--set", setting)))
+    try:
+        until(lambda: site.states()[2] == "not ready", "the admin port")
+        output = site.run("node", "list").stdout
+        assert "node 2 is running, but" in output and "restart" not in output
+    finally:
+        site.processes[2].kill()
+        site.start(2)
+    until(lambda: set(site.states().values()) == {"ready"}, "all nodes")
+
+
 def test_hung_node_is_reported_and_avoided(site):
     site.processes[1].process.send_signal(signal.SIGSTOP)
     try:

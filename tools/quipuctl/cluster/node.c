@@ -18,7 +18,7 @@ static struct options {
 
 /* ---- Listing nodes ----------------------------------------------------------------------- */
 
-/* Returns true if the node is down, and its replicas are waiting for it. */
+/* Returns true if the node is not connected, and its replicas are waiting for it. */
 static bool is_missed(const json_t *n)
 {
 	return !json_is_true(json_object_get(n, "up")) && ctl_uint(n, "replicas") &&
@@ -37,7 +37,18 @@ static const json_t *find_node(const json_t *nodes, uint64_t id)
 	return NULL;
 }
 
-static void print_next_steps(const json_t *o)
+/* Only a context has the addresses of the other nodes' admin ports. */
+static bool admin_port_responds(struct ctl *c, uint64_t id)
+{
+	const struct admin_cluster *cluster = ctl_cluster(c);
+
+	for (unsigned i = 0; i < cluster->n; i++)
+		if (cluster->nodes[i].id == id)
+			return cluster->nodes[i].client && !cluster->nodes[i].error.code;
+	return false;
+}
+
+static void print_next_steps(struct ctl *c, const json_t *o)
 {
 	const json_t *n;
 	size_t i;
@@ -56,15 +67,17 @@ static void print_next_steps(const json_t *o)
 			       " has no replicas left; stop it, then run `quipuctl node "
 			       "forget %" PRIu64 "`\n",
 			       ctl_uint(n, "id"), ctl_uint(n, "id"));
-		if (!strcmp(ctl_string(peer, "link"), "cut"))
+		if (!strcmp(ctl_string(peer, "link"), "cut") ||
+		    (is_missed(n) && admin_port_responds(c, ctl_uint(n, "id"))))
 			printf("node %" PRIu64
 			       " is running, but the queried node cannot reach it; check the "
 			       "network between them\n",
 			       ctl_uint(n, "id"));
 		else if (is_missed(n))
 			printf("node %" PRIu64
-			       " is down; restart it or, if it is lost, add a new node and run "
-			       "`quipuctl node replace %" PRIu64 " --with NEW`\n",
+			       " is unreachable; restart it, check the network or, if it is lost, "
+			       "add a new node and run `quipuctl node replace %" PRIu64
+			       " --with NEW`\n",
 			       ctl_uint(n, "id"), ctl_uint(n, "id"));
 	}
 	if (ctl_uint(o, "at_risk"))
@@ -76,7 +89,7 @@ static void print_next_steps(const json_t *o)
 }
 
 /* A new cluster has no node table before its first election, so the rows then are the peers. */
-static void print_nodes(const json_t *o)
+static void print_nodes(struct ctl *c, const json_t *o)
 {
 	const json_t *peers = json_object_get(o, "peers"), *n;
 	const json_t *rows = ctl_uint(o, "epoch") ? json_object_get(o, "nodes") : peers;
@@ -100,7 +113,7 @@ static void print_nodes(const json_t *o)
 		table_cell(&t, "%s", *ctl_string(n, "address") ? ctl_string(n, "address") : "-");
 	}
 	table_print(&t, stdout);
-	print_next_steps(o);
+	print_next_steps(c, o);
 }
 
 static int ctl_node_list(struct ctl *c)
@@ -118,7 +131,7 @@ static int ctl_node_list(struct ctl *c)
 		return rv;
 	if (c->json)
 		return ctl_print_json(o);
-	print_nodes(o);
+	print_nodes(c, o);
 	json_decref(o);
 	return CTL_OK;
 }

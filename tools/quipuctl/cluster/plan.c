@@ -142,8 +142,8 @@ static int update_progress(struct ctl *c, struct plan_progress *progress, const 
 			fprintf(stderr, "waiting for node %u to reconnect\n", missing);
 		}
 	} else if (now_ms - progress->missing_ms >= CTL_WAIT_RETRY_MS) {
-		err_set(&e, ERR_UNAVAILABLE, "cannot complete the placement: node %u is down",
-			missing);
+		err_set(&e, ERR_UNAVAILABLE,
+			"cannot complete the placement: node %u is unreachable", missing);
 		return ctl_fail_locally(c, "unavailable", &e);
 	}
 	return CTL_OK;
