@@ -29,6 +29,7 @@
 #define STALL_US 250000
 #define STALLS 3
 #define STALL_PERIOD_MS 15000
+#define HUNG_US 10000000 /* as in the alert QuipuDiskHung */
 
 static const struct {
 	const char *name, *text;
@@ -88,15 +89,31 @@ static bool is_majority(const struct node *n, unsigned peers)
 	return 2 * peers > node_set_count(*node_connected_nodes(n)) + 1;
 }
 
-bool health_should_shed_clients(const struct node *n)
+/* Returns the disk operation that has taken at least min_us on node `id`, or HEALTH_OK. */
+static enum health_cause hung_operation(const struct node *n, uint64_t id, uint32_t min_us)
 {
-	unsigned healthy = 0;
+	const struct health_report *report = health_get(n, id);
 
-	if (health_cause_of(n, node_id(n)) == HEALTH_OK)
-		return false;
-	FOREACH_NODE(id, node_connected_nodes(n))
+	if (report && report->delay_us[HEALTH_WRITE] >= min_us)
+		return HEALTH_WRITE;
+	return report && report->delay_us[HEALTH_READ] >= min_us ? HEALTH_READ : HEALTH_OK;
+}
+
+enum health_cause health_unready_cause(const struct node *n)
+{
+	enum health_cause hung = hung_operation(n, node_id(n), HUNG_US);
+	unsigned working = 0, healthy = 0;
+
+	FOREACH_NODE(id, node_connected_nodes(n)) {
+		/* The lower limit allows for the age of the report if all disks hang at once. */
+		if (hung_operation(n, id, HUNG_US / 2) != HEALTH_OK)
+			continue;
+		working++;
 		healthy += health_cause_of(n, id) == HEALTH_OK;
-	return is_majority(n, healthy);
+	}
+	if (hung != HEALTH_OK && working)
+		return hung;
+	return is_majority(n, healthy) ? health_cause_of(n, node_id(n)) : HEALTH_OK;
 }
 
 bool health_can_lead(const struct node *n, const struct raft_group_conf *conf, uint64_t id)

@@ -50,8 +50,10 @@ const struct health_report *health_get(const struct node *n, uint64_t id);
 /* Returns the reason for which node `id` is degraded, or HEALTH_OK. */
 enum health_cause health_cause_of(const struct node *n, uint64_t id);
 
-/* Returns true if this node is degraded, and most nodes are not and so can take its clients. */
-bool health_should_shed_clients(const struct node *n);
+/* Returns the reason for which this node should leave its clients to others, or HEALTH_OK. A
+ * degraded node does so if most nodes are healthy, and a node whose disk has hung for ten seconds
+ * if the disk of any peer works. Some node therefore always keeps its clients. */
+enum health_cause health_unready_cause(const struct node *n);
 
 /* Returns true if node `id`, as the leader of `conf`, could commit without any degraded node or
  * poor link. */

@@ -160,9 +160,9 @@ bool roles_have_started(struct roles *r)
 static bool is_degraded(const struct roles *r, char detail[READINESS_DETAIL_MAX])
 {
 	const struct node *node = r->env.node;
-	enum health_cause cause = health_cause_of(node, node_id(node));
+	enum health_cause cause = health_unready_cause(node);
 
-	if (health_should_shed_clients(node))
+	if (cause != HEALTH_OK)
 		snprintf(detail, READINESS_DETAIL_MAX, "node %" PRIu64 ": %s: %s", node_id(node),
 			 health_cause_name(cause), health_cause_text(cause));
 	else if (gateway_info(r->gateway).stuck_loops)

@@ -309,7 +309,7 @@ static void check_fault(enum gray_fault fault, enum health_cause cause)
 	assert_in_range(traffic.longest_us, 1, WAIT_MAX_US);
 	assert_int_equal(sum_of_terms(), terms);
 	assert_int_equal(health_cause_of(node_at(3), SICK), cause);
-	assert_int_equal(health_should_shed_clients(node_at(SICK)), cause != HEALTH_OK);
+	assert_int_equal(health_unready_cause(node_at(SICK)), cause);
 	if (fault != GRAY_LOOP_STUCK) /* it has not noticed anything */
 		assert_int_equal(led_by(SICK), is_link ? SHARDS / NODES : 0);
 	for (unsigned i = 2; i <= NODES; i++)
@@ -354,7 +354,8 @@ static void test_no_node_steps_down_if_most_are_slow(void **state)
 			for (unsigned step = 0; step < 100; step++) {
 				run_for(S / 10);
 				for (unsigned i = 1; i <= NODES; i++)
-					assert_false(health_should_shed_clients(node_at(i)));
+					assert_int_equal(health_unready_cause(node_at(i)),
+							 HEALTH_OK);
 			}
 			if (fault != GRAY_NODE_LOSSY) /* lost heartbeats cause elections */
 				assert_int_equal(sum_of_terms(), terms);
@@ -403,6 +404,57 @@ static void test_hung_node_yields_despite_a_second_fault(void **state)
 		measure_p99(25 * S);
 		assert_int_equal(led_by(SICK), 0);
 		assert_in_range(traffic.longest_us, 1, WAIT_MAX_US);
+		stop_cluster(NULL);
+	}
+}
+
+/* Checks throughout that a load balancer would keep at least one node. */
+static void run_with_a_ready_node(uint64_t us)
+{
+	for (uint64_t t = 0; t < us; t += S / 10) {
+		unsigned ready = 0;
+
+		run_for(S / 10);
+		for (unsigned i = 1; i <= NODES; i++)
+			ready += node_at(i) && health_unready_cause(node_at(i)) == HEALTH_OK;
+		assert_true(ready > 0);
+	}
+}
+
+static void test_hung_node_is_unready_despite_a_second_fault(void **state)
+{
+	static const enum gray_fault others[] = { GRAY_WRITES_HANG, GRAY_READS_SLOW,
+						  GRAY_LOOP_STUCK, GRAY_CPU_STARVED,
+						  GRAY_NODE_LOSSY };
+
+	(void)state;
+	for (unsigned i = 0; i < sizeof others / sizeof *others; i++) {
+		start_cluster(i + 1, false);
+		traffic.ignored_node = SICK;
+		sim_gray_fault(cluster, others[i], 2, 60 * S);
+		run_for(5 * S);
+		sim_gray_fault(cluster, GRAY_WRITES_HANG, SICK, 20 * S);
+		run_with_a_ready_node(15 * S);
+		assert_int_equal(health_unready_cause(node_at(SICK)), HEALTH_WRITE);
+		assert_int_equal(health_unready_cause(node_at(3)), HEALTH_OK);
+		run_with_a_ready_node(20 * S);
+		assert_int_equal(health_unready_cause(node_at(SICK)), HEALTH_OK);
+		stop_cluster(NULL);
+	}
+}
+
+static void test_one_node_stays_ready_if_all_are_faulty(void **state)
+{
+	static const enum gray_fault last[] = { GRAY_WRITES_HANG, GRAY_CPU_STARVED };
+
+	(void)state;
+	for (unsigned i = 0; i < sizeof last / sizeof *last; i++) {
+		start_cluster(i + 1, false);
+		run_for(3 * S);
+		for (unsigned node = 1; node <= NODES; node++)
+			sim_gray_fault(cluster, node < NODES ? GRAY_WRITES_HANG : last[i], node,
+				       30 * S);
+		run_with_a_ready_node(25 * S);
 		stop_cluster(NULL);
 	}
 }
@@ -512,6 +564,8 @@ int main(void)
 		TEST(test_node_with_a_recurring_fault_stays_away),
 		TEST(test_node_with_grown_latency_is_avoided),
 		TEST(test_hung_node_yields_despite_a_second_fault),
+		TEST(test_hung_node_is_unready_despite_a_second_fault),
+		TEST(test_one_node_stays_ready_if_all_are_faulty),
 		TEST(test_one_slow_write_moves_no_leadership),
 		TEST(test_node_is_healthy_after_a_single_pause),
 		TEST(test_idle_node_notices_that_its_disk_has_recovered),
