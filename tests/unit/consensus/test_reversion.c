@@ -8,6 +8,7 @@
 #include "tests/lib/operation.h"
 #include "tests/lib/three_nodes.h"
 
+#include <limits.h>
 #include <stdio.h>
 
 enum { SHARDS = 1, OLD = 3, BODY_LEN = 16 };
@@ -264,6 +265,29 @@ static void find_bodies(void *found, const char *name, bool is_dir)
 			*(uint64_t *)found |= 1ull << account;
 }
 
+static bool add_account(void *found, const struct record *r)
+{
+	if (r->key <= accounts && r->payload_len == BODY_LEN &&
+	    memcmp(r->payload, body_of(r->key), BODY_LEN) == 0)
+		*(uint64_t *)found |= 1ull << r->key;
+	return true;
+}
+
+/* Returns a bit mask of the accounts whose message is in the node's replica. */
+static uint64_t accounts_in_log(unsigned node)
+{
+	struct store *store = shard_store(node_shard(node_at(node), 0));
+	uint64_t found = 0;
+
+	assert_int_equal(store_read(store, 0, UINT_MAX, add_account, &found, NULL), 0);
+	return found;
+}
+
+static uint64_t all_accounts(void)
+{
+	return (2ull << accounts) - 2;
+}
+
 static void cut_off_old_node(bool cut)
 {
 	net_sim_cut(cluster->net, 1, OLD, cut);
@@ -344,25 +368,26 @@ static void change_leaders(struct rand *rand, unsigned a, unsigned b)
  * decides which history is longer, which has the later term, and whether both use the same one. */
 static void check_conflict(uint64_t seed)
 {
-	uint64_t acknowledged[3], kept = 0;
+	uint64_t common, acknowledged[3], later, kept = 0;
 	struct disk *disk;
 	struct rand rand;
 	unsigned lost;
 
 	rand_seeded(&rand, seed);
 	start_cluster(seed);
+	common = all_accounts();
 	crash(2);
 	take_snapshot();
 	change_leaders(&rand, 1, OLD);
 	write_records(1, 1 + (unsigned)rand_below(&rand, 8));
-	acknowledged[1] = (2ull << accounts) - 2;
+	acknowledged[1] = all_accounts();
 	crash(1);
 	sim_cluster_revert(cluster, OLD);
 	start(2);
 	start(OLD);
 	change_leaders(&rand, 2, OLD);
 	write_records(2, 1 + (unsigned)rand_below(&rand, 8));
-	acknowledged[2] = (2ull << accounts) - 2 - acknowledged[1];
+	acknowledged[2] = all_accounts() - acknowledged[1];
 	/* Node 1 may meet the leader before it meets the evidence. */
 	cut_off_old_node(rand_below(&rand, 2));
 	if (seed % 3 == 0) { /* The reverted node gets its verdict before it has a leader. */
@@ -381,6 +406,10 @@ static void check_conflict(uint64_t seed)
 	lost = loser();
 	assert_true(lost == 1 || seed % 3 == 0);
 	assert_int_equal(node_shard(node_at(3 - lost), 0)->replica_id, 0);
+	later = all_accounts() - acknowledged[1] - acknowledged[2];
+	for (unsigned i = 1; i <= 3; i++)
+		assert_int_equal((common | acknowledged[3 - lost] | later) & ~accounts_in_log(i),
+				 0);
 	crash(lost);
 	start(lost);
 	assert_true(conflict_files_exist(node_at(lost)));
