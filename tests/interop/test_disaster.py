@@ -102,7 +102,8 @@ def test_cluster_is_restored_from_minio_and_every_message_arrives_once(location,
     quipuctl("backup", "keygen", key[1])
     cluster = Cluster(shards=4, settings=["audit.checkpoint_interval=20ms",
                                           "gateway.connect_burst=0", "sends.burst=0",
-                                          "registration.provider=log"])
+                                          "registration.provider=log",
+                                          f"registration.key={tmp_path}/number.key"])
     for i, node in cluster.nodes.items():       # The addresses must survive the restore.
         node.args[node.args.index("--listen") + 1] = f"{cluster.host}:{cluster.base + 8 + i}"
     with cluster, ExitStack() as stack:
