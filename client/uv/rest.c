@@ -20,7 +20,6 @@ struct server {
 	struct http_pool *pool; /* NULL until the first request */
 	char **gateways, *ca;
 	unsigned n_gateways, preferred; /* `preferred` is the index to try first */
-	unsigned skipped;		/* attempts that GATEWAY_SKIP_MS has ended */
 	bool failed;	       /* the last attempt failed, so idle connections may be dead */
 	uint64_t discarded_ms; /* connections from before this time may be dead; 0 if none */
 	unsigned refs;
@@ -44,6 +43,7 @@ struct call {
 	struct client_stream stream;
 	uint64_t body_remaining; /* bytes of the streamed request body still to send */
 	unsigned gateway, tried; /* the current index, and the number that have failed */
+	unsigned skipped;	 /* attempts that GATEWAY_SKIP_MS has ended */
 	uint64_t started_ms;	 /* of the current attempt */
 	bool may_skip;		 /* the current attempt must connect within GATEWAY_SKIP_MS */
 	unsigned challenges;	 /* signed so far */
@@ -253,7 +253,7 @@ static void start_attempt(struct call *c)
 	curl_easy_setopt(easy, CURLOPT_FRESH_CONNECT, (long)s->failed);
 	limit_connection_age(c);
 	c->may_skip = !c->streaming && !c->redirect_path &&
-		      s->skipped + c->tried + 1 < s->n_gateways;
+		      c->skipped + c->tried + 1 < s->n_gateways;
 	if (c->may_skip)
 		curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, (long)GATEWAY_SKIP_MS);
 	if (c->streaming) {
@@ -345,7 +345,7 @@ static bool fail_over(struct call *c, bool skipped)
 	if (c->redirect_path)
 		return false;
 	s->preferred = c->gateway = (c->gateway + 1) % s->n_gateways;
-	s->skipped += skipped;
+	c->skipped += skipped;
 	return skipped || (!c->streaming && ++c->tried < s->n_gateways);
 }
 

@@ -239,18 +239,22 @@ static void gateway_that_does_not_connect_is_skipped_early(void **state)
 	const struct client_request request = { .method = "GET", .path = "/v1/x" };
 	struct fixture *f = *state;
 	const char *urls[] = { f->url, f->url };
-	uint64_t started_ms = clock_ms(&clock_real);
-	int ignored;
 
 	assert_int_equal(client_rest_open(&f->rest, &f->loop, urls, 2, f->ca, NULL), 0);
-	assert_true(client_rest_call(f->rest, &request, on_response, f));
-	RUN_UNTIL(f, (ignored = accept(f->listener, NULL, NULL)) >= 0);
-	accept_tls(f);
-	assert_true(clock_ms(&clock_real) - started_ms < REST_CALL_MS);
-	respond(f, "GET /prefix/v1/x HTTP/1.1", "HTTP/1.1 204 x\r\n\r\n");
-	RUN_UNTIL(f, f->responses == 1);
-	assert_int_equal(f->status, 204);
-	close(ignored);
+	for (unsigned call = 1; call <= 2; call++) {
+		uint64_t started_ms = clock_ms(&clock_real);
+		int ignored;
+
+		assert_true(client_rest_call(f->rest, &request, on_response, f));
+		RUN_UNTIL(f, (ignored = accept(f->listener, NULL, NULL)) >= 0);
+		accept_tls(f);
+		assert_true(clock_ms(&clock_real) - started_ms < REST_CALL_MS);
+		respond(f, "GET /prefix/v1/x HTTP/1.1",
+			"HTTP/1.1 204 x\r\nConnection: close\r\n\r\n");
+		RUN_UNTIL(f, f->responses == call);
+		assert_int_equal(f->status, 204);
+		close(ignored);
+	}
 	client_rest_close(f->rest, NULL, NULL);
 }
 
