@@ -41,6 +41,22 @@ static uint32_t pinned_epoch(const struct session_manager *m)
 	return head ? head->epoch : 0;
 }
 
+/* Returns the index of the list to drop: the lowest version, if possible one that is proven in
+ * `epoch`. The owner cannot publish a later version without seeing the earlier ones. */
+static size_t least_needed(const struct used_lists *lists, uint32_t epoch)
+{
+	const struct used_list *least = lists->items;
+
+	for (const struct used_list *l = least + 1; l < lists->items + lists->n; l++) {
+		bool proven = l->cluster_epoch >= epoch;
+
+		if (proven != (least->cluster_epoch >= epoch) ? proven :
+								l->version < least->version)
+			least = l;
+	}
+	return (size_t)(least - lists->items);
+}
+
 /* Updates a list from the proof. Returns true if the log has given it up. */
 static bool is_withdrawn(const struct session_manager *m, struct used_list *list,
 			 const struct keylog_result *r)
@@ -70,11 +86,8 @@ static void add_latest(const struct session_manager *m, struct used_lists *lists
 		if (lists->items[i].version == latest.version)
 			return;
 	if (lists->n == USED_LISTS_MAX) {
-		size_t i = 0;
+		size_t i = least_needed(lists, latest.cluster_epoch);
 
-		/* Newer lists must not displace one that has yet to return. */
-		while (i < lists->n - 1 && lists->items[i].cluster_epoch < latest.cluster_epoch)
-			i++;
 		memmove(lists->items + i, lists->items + i + 1, (--lists->n - i) * sizeof latest);
 	}
 	memcpy(latest.hash, keylog_last_value(r), SHA256_LEN);

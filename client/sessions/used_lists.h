@@ -9,7 +9,7 @@
 #include "base/proto/keylog_proof.h"
 #include "client/sessions/manager.h"
 
-#define USED_LISTS_MAX 8 /* per account; the oldest proven one is dropped */
+#define USED_LISTS_MAX 8 /* per account; the lowest versions are dropped, proven ones first */
 
 /* Takes a proof of the account's label under the pinned head, and remembers its latest version.
  * Emits SESSIONS_EV_WITHDRAWN, once per list, if the log has another list in the place of one that

@@ -482,6 +482,34 @@ static void every_list_that_was_used_must_return_after_a_restore(void **state)
 	assert_int_equal(used_lists_first_unproven(alice->sessions, bob->account), 2);
 }
 
+/* Shows Alice a proof of a version of some account's list, whose hash starts with `hash`. */
+static void prove_list(uint32_t version, uint8_t hash)
+{
+	static struct keylog_result r;
+
+	r = (struct keylog_result){ .first = version, .n_records = 1, .state.versions = version };
+	r.records[0].value[0] = hash;
+	used_lists_on_proof(alice->sessions, UINT32_MAX, &r);
+}
+
+static void restores_do_not_displace_the_newest_used_list(void **state)
+{
+	const uint32_t newest = 20 + USED_LISTS_MAX;
+
+	(void)state;
+	send_text(ALICE, BOB, "one");
+	for (uint32_t version = 21; version <= newest; version++)
+		prove_list(version, 1);
+	for (uint32_t version = 20; version >= 20 - USED_LISTS_MAX; version--) {
+		f.key_log.epoch++;
+		look_up_bob_after(0);
+		prove_list(version, 1);
+	}
+	assert_int_equal(alice->withdrawn, 0);
+	prove_list(newest, 2);
+	assert_int_equal(alice->withdrawn, 1);
+}
+
 static void erase_bob(void)
 {
 	keylog_model_add_list(&f.key_log, bob->account, bytes_of(NULL, 0));
@@ -867,6 +895,7 @@ int main(void)
 		T(list_that_stays_missing_after_a_restore_is_reported),
 		T(list_that_is_replaced_after_a_restore_is_reported),
 		T(every_list_that_was_used_must_return_after_a_restore),
+		T(restores_do_not_displace_the_newest_used_list),
 		T(restore_does_not_revive_an_erased_account),
 		T(false_erasure_does_not_excuse_a_missing_list),
 		T(repeated_erasure_excuses_a_missing_list),
