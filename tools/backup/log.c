@@ -19,6 +19,7 @@
 #define MAGIC "QUIPUBL1"
 #define MAGIC_LEN 8
 #define FILE_MAX (64u << 20) /* bytes */
+#define TAIL_FILES 8	     /* that a resume reads, while the nodes must keep their entries */
 
 bool backup_take_entry(struct bytes *entries, uint64_t *term, struct bytes *payload)
 {
@@ -195,7 +196,8 @@ int backup_log_check_chain(struct backup_store *s, const json_t *catalog, uint64
 	if (checked.number > last)
 		return err_set(e, ERR_NOT_FOUND, "log file %" PRIu64 " of %s is missing",
 			       checked.number, backup_store_name(s));
-	range.first = max_u64(range.first, checked.number);
+	range.first = max_u64(range.first, checked.number ? checked.number :
+							    last - min_u64(last, TAIL_FILES - 1));
 	range.last = last;
 	return walk_range(s, range, compare_with_mark, &checked, e);
 }

@@ -58,8 +58,8 @@ struct backup_log_mark {
 	uint8_t checksum[SHA256_LEN];
 };
 
-/* Reads the log up to file `last`, and checks its links. If `checked` belongs to this log, the
- * files before it are skipped, and it must still be part of the log. Fails like
+/* Reads the last few files of the log up to file `last`, and checks their links. If `checked`
+ * belongs to this log, it starts there instead, and that file must be unchanged. Fails like
  * backup_log_read(). */
 int backup_log_check_chain(struct backup_store *s, const json_t *catalog, uint64_t last,
 			   struct backup_log_mark checked, struct err *e);

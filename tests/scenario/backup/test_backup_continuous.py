@@ -308,6 +308,18 @@ def test_damaged_log_is_replaced_instead_of_resumed(start, work_dir, damage):
     verify(dest)
 
 
+def test_restart_reads_only_the_end_of_the_log(start, work_dir):
+    """Reading a day's log could take longer than the nodes keep their entries."""
+    node, dest = start(), work_dir / "backup"
+    with following([node], dest):
+        log = catalog(dest)["log"]["id"]
+        until(lambda: len(list(dest.glob("log/*.log"))) >= 10, "ten log files", 3 * WAIT_S)
+    min(dest.glob("log/*.log")).write_bytes(b"damaged")
+    with following([node], dest):
+        assert catalog(dest)["log"]["id"] == log
+    assert "is corrupt" in quipuctl("backup", "verify", dest).stderr
+
+
 def test_backup_that_cannot_heal_withdraws_its_report(start, work_dir):
     node, dest = start(), work_dir / "backup"
     with following([node], dest):

@@ -604,7 +604,8 @@ static void exit_at_once(int signal_number)
 	_exit(CTL_OK);
 }
 
-/* Exits after a long outage too, so that the supervisor restarts it with current certificates. */
+/* Exits after a long outage too, so that the supervisor restarts it with current certificates. It
+ * first tries a new log if it needs one, because the next process would not know that. */
 static int back_up_continuously(struct ctl *c)
 {
 	struct follow_state follow = { .advanced_us = clock_us(&clock_real) };
@@ -613,11 +614,13 @@ static int back_up_continuously(struct ctl *c)
 	signal(SIGTERM, exit_at_once);
 	for (;;) {
 		uint64_t advanced_us = follow.advanced_us;
+		bool tries_new_log = follow.needs_new_log, is_overdue;
 		struct failure f = { 0 };
 
 		if (!back_up(c, &follow, &f))
 			continue;
-		if (is_permanent(&f) || clock_us(&clock_real) - follow.advanced_us > GIVE_UP_US)
+		is_overdue = clock_us(&clock_real) - follow.advanced_us > GIVE_UP_US;
+		if (is_permanent(&f) || (is_overdue && (tries_new_log || !follow.needs_new_log)))
 			return failure_report(c, &f);
 		delay_s = follow.advanced_us != advanced_us ?
 				  1 :
