@@ -62,6 +62,7 @@ static void send_encode(struct buf *out, const struct cmd_send *s)
 	put_u64(p, s->to);
 	put_u64(p + 8, s->from);
 	buf_varint(out, s->device);
+	buf_varint(out, s->device_epoch);
 	buf_u8(out, s->part);
 	buf_u8(out, s->cls);
 	buf_varint(out, s->flags);
@@ -106,6 +107,7 @@ static int send_decode(struct cmd_send *s, struct cursor *c, struct err *e)
 	s->to = cursor_u64(c);
 	s->from = cursor_u64(c);
 	s->device = cursor_varint32(c);
+	s->device_epoch = cursor_varint32(c);
 	s->part = cursor_u8(c);
 	s->cls = cursor_u8(c);
 	s->flags = cursor_varint32(c);

@@ -64,6 +64,7 @@ struct cmd_send {
 	uint32_t group_epoch;			/* if `to` is a group: its current epoch */
 	const uint8_t *headers, *body;		/* per-device encrypted keys; the ciphertext */
 	uint32_t headers_len, body_len;
+	uint32_t device_epoch; /* of the sending device, whose number a restore can assign again */
 };
 
 /* A decoded command. `type` determines which of the other fields are used. */

@@ -52,15 +52,15 @@ static int copy_group_send(struct router_call *c, const struct wire *w)
 	return rv;
 }
 
-int send_build_command(struct router_call *c, const struct wire *send, uint64_t account,
-		       uint32_t device)
+int send_build_command(struct router_call *c, const struct wire *send, struct caller sender)
 {
 	struct cmd_send *m = &c->cmd.send;
 
 	c->cmd.type = CMD_SEND;
 	m->to = c->id = send->u[W_TO];
-	m->from = account;
-	m->device = device;
+	m->from = sender.account;
+	m->device = sender.device;
+	m->device_epoch = sender.epoch;
 	m->cls = (uint8_t)send->u[W_CLASS];
 	m->flags = (uint32_t)wire_u(send, W_FLAGS) & (DELIVER_URGENT | DELIVER_ACCEPT);
 	m->ttl = (uint32_t)wire_u(send, W_TTL);

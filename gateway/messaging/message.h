@@ -29,8 +29,7 @@ struct send_position send_position_of(const struct send_result *res);
  * call owns copies of all bytes, so router_propose() cannot fail for it.
  * Returns 0, ERR_TOO_LARGE if the per-device keys exceed RECORD_HEADERS_MAX, or ERR_FULL if
  * the router has no buffer space. The caller owns the call in every case. */
-int send_build_command(struct router_call *c, const struct wire *send, uint64_t account,
-		       uint32_t device);
+int send_build_command(struct router_call *c, const struct wire *send, struct caller sender);
 /* Whether the sender's other devices, if there are any, receive a copy of this send. */
 bool send_needs_own_copy(const struct cmd_send *m);
 /* Turns the acknowledged call `c` into the command for that copy (part 1). */

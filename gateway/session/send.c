@@ -288,7 +288,7 @@ static int start_send(struct ws_session *s, const struct wire *w)
 		return ERR_FULL;
 	send = send_of(c);
 	memset(send, 0, sizeof *send);
-	rv = send_build_command(c, w, s->account, s->device);
+	rv = send_build_command(c, w, (struct caller){ s->account, s->device, s->epoch });
 	if (rv) {
 		router_free(s->env->router, c);
 		return rv;

@@ -45,10 +45,37 @@ static uint32_t dedupe_search(const uint8_t *set, uint32_t count, uint64_t id)
 	return i;
 }
 
-unsigned dedupe_key(uint8_t key[DEDUPE_KEY], uint64_t account, uint32_t device, uint64_t seq)
+/* After a restore, a device can take the number of another one (decision 90), whose sends must not
+ * count as its own. Each holder of the number therefore has its own row. The key has the holder's
+ * position, from 0, instead of its epoch, because retention knows only the fields of a record. */
+static uint8_t *get_holder_row(struct fsm *m, const struct cmd_send *s, uint32_t holder,
+			       uint8_t key[DEDUPE_KEY], uint32_t *len)
 {
-	put_be32(key + account_device_key(key, account, device), seq_lane(seq));
-	return DEDUPE_KEY;
+	put_be32(key + account_device_key(key, s->from, s->device),
+		 holder * SEND_LANES + seq_lane(s->seq));
+	return row_get(m->store, T_DEDUPE, key, DEDUPE_KEY, len);
+}
+
+uint8_t *dedupe_row_get(struct fsm *m, const struct cmd_send *s, uint8_t key[DEDUPE_KEY],
+			uint32_t *len)
+{
+	for (uint32_t holder = 0;; holder++) {
+		uint8_t *row = get_holder_row(m, s, holder, key, len);
+
+		if (!row || get_u32(row + DEDUPE_EPOCH) == s->device_epoch)
+			return row;
+	}
+}
+
+uint8_t *dedupe_row_create(struct fsm *m, const struct cmd_send *s, const uint8_t key[DEDUPE_KEY],
+			   uint32_t *len)
+{
+	uint8_t *row;
+
+	*len = DEDUPE_SLOTS + 2 * DEDUPE_SLOT_SIZE;
+	row = row_put(m->store, T_DEDUPE, key, DEDUPE_KEY, *len);
+	put_u32(row + DEDUPE_EPOCH, s->device_epoch);
+	return row;
 }
 
 bool dedupe_row_find(const uint8_t *row, uint64_t id, uint64_t *offset)
@@ -67,12 +94,15 @@ bool dedupe_row_find(const uint8_t *row, uint64_t id, uint64_t *offset)
 bool dedupe_contains(struct fsm *m, uint64_t account, uint32_t device, uint64_t send_id,
 		     uint64_t offset)
 {
+	const struct cmd_send s = { .from = account, .device = device, .seq = send_id >> 1 };
 	uint8_t key[DEDUPE_KEY];
 	uint64_t stored_offset;
-	const uint8_t *row = row_get(m->store, T_DEDUPE, key,
-				     dedupe_key(key, account, device, send_id >> 1), NULL);
+	const uint8_t *row;
 
-	return row && dedupe_row_find(row, send_id, &stored_offset) && stored_offset == offset;
+	for (uint32_t holder = 0; (row = get_holder_row(m, &s, holder, key, NULL)); holder++)
+		if (dedupe_row_find(row, send_id, &stored_offset) && stored_offset == offset)
+			return true;
+	return false;
 }
 
 void dedupe_insert(struct fsm *m, const struct cmd_send *s, uint8_t *row, uint32_t len,
@@ -116,12 +146,13 @@ void dedupe_insert(struct fsm *m, const struct cmd_send *s, uint8_t *row, uint32
  * A full set spans more than a client's window (SEND_WINDOW). Evicted sends have therefore been
  * acknowledged, and one shard's floor is valid in every shard. */
 
-/* Writes varints: the floor, and for each send the increase of the ID and the shard. */
+/* Writes varints: the epoch, the floor, and for each send the increase of the ID and the shard. */
 static void export_dedupe_set(struct fsm *m, const struct moved_row *row, struct buf *value)
 {
 	const uint8_t *slot = row->value + DEDUPE_SLOTS;
 	uint64_t previous_id = 0;
 
+	buf_varint(value, get_u32(row->value + DEDUPE_EPOCH));
 	buf_varint(value, get_u64(row->value + DEDUPE_FLOOR));
 	for (uint32_t i = get_u32(row->value + DEDUPE_COUNT); i > 0;
 	     i--, slot += DEDUPE_SLOT_SIZE) {
@@ -143,18 +174,20 @@ static void raise_dedupe_floor(struct fsm *m, uint8_t *row, uint64_t seq)
 static void merge_dedupe_set(struct fsm *m, const struct moved_row *moved)
 {
 	struct cursor in = cursor_of(moved->value, moved->len);
-	uint32_t len = DEDUPE_SLOTS + 2 * DEDUPE_SLOT_SIZE;
 	struct cmd_send s = { 0 };
 	uint64_t id = 0, offset;
-	uint8_t *row;
+	uint8_t key[DEDUPE_KEY], *row;
+	uint32_t len;
 
 	if (moved->key_len != DEDUPE_KEY || !moved->value)
 		return;
 	s.from = get_be64(moved->key);
 	s.device = get_be32(moved->key + 8);
-	row = row_get(m->store, T_DEDUPE, moved->key, DEDUPE_KEY, &len);
+	s.seq = seq_of(get_be32(moved->key + 12) % SEND_LANES, 0);
+	s.device_epoch = cursor_varint32(&in);
+	row = dedupe_row_get(m, &s, key, &len);
 	if (!row)
-		row = row_put(m->store, T_DEDUPE, moved->key, DEDUPE_KEY, len);
+		row = dedupe_row_create(m, &s, key, &len);
 	raise_dedupe_floor(m, row, cursor_varint(&in));
 	while (!in.bad && cursor_left(&in)) {
 		uint64_t shard;
@@ -167,8 +200,8 @@ static void merge_dedupe_set(struct fsm *m, const struct moved_row *moved)
 		    id < get_u64(row + DEDUPE_SLOTS))
 			raise_dedupe_floor(m, row, id >> 1);
 		else
-			dedupe_insert(m, &s, row, len, moved->key, id, DEDUPE_ELSEWHERE | shard);
-		row = row_get(m->store, T_DEDUPE, moved->key, DEDUPE_KEY, &len);
+			dedupe_insert(m, &s, row, len, key, id, DEDUPE_ELSEWHERE | shard);
+		row = row_get(m->store, T_DEDUPE, key, DEDUPE_KEY, &len);
 	}
 }
 

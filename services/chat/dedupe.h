@@ -14,6 +14,7 @@
 enum dedupe_row {
 	DEDUPE_FLOOR = 0,  /* u64, highest evicted seq; sends up to it can no longer be retried */
 	DEDUPE_COUNT = 8,  /* u32, slots in use */
+	DEDUPE_EPOCH = 12, /* u32, of the device */
 	DEDUPE_SLOTS = 16, /* ascending slots: send ID (u64), record offset (u64) */
 	DEDUPE_SLOT_SIZE = 16,
 };
@@ -31,9 +32,16 @@ enum dedupe_result_row {
 	DEDUPE_RESULT_ROW = 48,
 };
 
-/* Builds the key of the T_DEDUPE row that covers `seq`, and returns its length. */
 #define DEDUPE_KEY 16
-unsigned dedupe_key(uint8_t key[DEDUPE_KEY], uint64_t account, uint32_t device, uint64_t seq);
+
+/* Returns the T_DEDUPE row that covers the send, or NULL. Sets `key` to the key that the row has or
+ * must get, and *len to the length of an existing row. */
+uint8_t *dedupe_row_get(struct fsm *m, const struct cmd_send *s, uint8_t key[DEDUPE_KEY],
+			uint32_t *len);
+
+/* Creates the empty row for which dedupe_row_get() has returned NULL, and sets *len. */
+uint8_t *dedupe_row_create(struct fsm *m, const struct cmd_send *s, const uint8_t key[DEDUPE_KEY],
+			   uint32_t *len);
 
 /* Looks up the send ID `id` (see enum dedupe_row) in a T_DEDUPE row. If it is present, returns true
  * and sets *offset to the offset of its record. */

@@ -268,7 +268,7 @@ static int apply_moved_send(struct fsm *m, const struct cmd_send *s, struct send
 	const uint8_t *row;
 	uint64_t offset;
 
-	row = row_get(m->store, T_DEDUPE, key, dedupe_key(key, s->from, s->device, s->seq), NULL);
+	row = dedupe_row_get(m, s, key, NULL);
 	if (row && dedupe_row_find(row, s->seq << 1 | s->part, &offset))
 		return acknowledge_duplicate(m, s, offset, r, e);
 	r->status = row && s->seq <= get_u64(row + DEDUPE_FLOOR) ? ST_SETTLED : ST_MOVED;
@@ -293,8 +293,7 @@ int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint8_t nonce
 
 		recipient_exists = account && !(account->flags & ACCOUNT_ERASED);
 	}
-	dedupe_key(key, s->from, s->device, s->seq);
-	row = row_get(m->store, T_DEDUPE, key, DEDUPE_KEY, &len);
+	row = dedupe_row_get(m, s, key, &len);
 	if (row && dedupe_row_find(row, id, &offset))
 		return acknowledge_duplicate(m, s, offset, r, e);
 	/* This check precedes the one for gaps. Earlier sends to an unknown recipient were
@@ -333,12 +332,10 @@ int chat_apply_send(struct fsm *m, const struct cmd_send *s, const uint8_t nonce
 		rec->headers_len = rec->payload_len = 0;
 	/* A dropped message costs its full size, or the quota would reveal a block. */
 	storage_quota_charge(m, s->from, s->headers_len + s->body_len);
-	if (!row) {
-		len = DEDUPE_SLOTS + 2 * DEDUPE_SLOT_SIZE;
-		row = row_put(m->store, T_DEDUPE, key, DEDUPE_KEY, len);
-	} else {
+	if (!row)
+		row = dedupe_row_create(m, s, key, &len);
+	else
 		row = row_get(m->store, T_DEDUPE, key, DEDUPE_KEY, &len);
-	}
 	dedupe_insert(m, s, row, len, key, id, rec->offset);
 	if (fsm_key_state(m, s->to) == SLOT_COPYING)
 		fsm_resend_row(m, T_DEDUPE, key, DEDUPE_KEY);

@@ -293,6 +293,7 @@ static void dump_command(struct dump *d, const char *file, uint64_t at, const ui
 		out_id(d, "to", c.send.to);
 		out_id(d, "from", c.send.from);
 		out_uint(d, "device", c.send.device);
+		out_uint(d, "device_epoch", c.send.device_epoch);
 		out_uint(d, "part", c.send.part);
 		out_uint(d, "seq", c.send.seq);
 		out_uint(d, "after", c.send.after);

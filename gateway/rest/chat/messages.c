@@ -96,7 +96,7 @@ static void propose_send(struct http_req *r)
 	c = rest_begin_call(r, send->to, on_send_applied);
 	if (!c)
 		goto out;
-	rv = send_build_command(c, &w, r->claims.account, r->claims.device);
+	rv = send_build_command(c, &w, rest_caller(r));
 	if (rv == ERR_TOO_LARGE) {
 		rest_end_call(r, 0);
 		http_problem(r, 413, "too-large", "Too large",

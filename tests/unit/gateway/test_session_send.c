@@ -18,6 +18,7 @@ static void send_is_acked_when_part_0_is_appended(void **state)
 	assert_int_equal(m->to, BOB);
 	assert_int_equal(m->from, ALICE);
 	assert_int_equal(m->device, 1);
+	assert_int_equal(m->device_epoch, 1);
 	assert_int_equal(m->part, 0);
 	assert_int_equal(m->cls, 1);
 	assert_int_equal(m->seq, 7);

@@ -289,6 +289,21 @@ static void inbox_cursor_and_acknowledgements_survive_repeated_moves(void **stat
 	}
 }
 
+static void devices_with_one_number_keep_their_acknowledgements_across_moves(void **state)
+{
+	struct cmd_send later = { account, SENDER, 1, .cls = 1, .seq = 1, .device_epoch = 20 };
+
+	(void)state;
+	send_message(1, 100);
+	move_to(2);
+	assert_int_equal(COMMAND(.type = CMD_SEND, .send = later), ST_OK);
+	assert_false(result.send.dup);
+	move_to(1);
+	assert_int_equal(COMMAND(.type = CMD_SEND, .send = later), ST_OK);
+	assert_true(result.send.dup && result.send.shard == 2);
+	assert_true(send_message(1, 100).send.dup && result.send.shard == 1);
+}
+
 static void move_resumes_after_a_power_cut_in_each_phase(void **state)
 {
 	uint64_t hash;
@@ -652,6 +667,7 @@ int main(void)
 		TEST(impossible_moves_and_dry_runs_change_nothing),
 		TEST(queue_is_bounded_and_recognizes_retries),
 		TEST(inbox_cursor_and_acknowledgements_survive_repeated_moves),
+		TEST(devices_with_one_number_keep_their_acknowledgements_across_moves),
 		TEST(move_resumes_after_a_power_cut_in_each_phase),
 		TEST(cancelled_move_is_discarded_and_can_be_repeated),
 		TEST(freeze_is_abandoned_when_the_target_stalls),

@@ -160,6 +160,29 @@ static void test_retry_after_trim_gets_the_original_ack(void **state)
 	buf_release(&b);
 }
 
+/* After a restore, a device can take the number of another one. */
+static void test_devices_with_one_number_are_deduplicated_separately(void **state)
+{
+	struct cmd later = send_seq(1);
+	struct result first, retry;
+	uint64_t offset;
+
+	(void)state;
+	add_users();
+	for (unsigned i = 0; i <= DEDUPE_SET_MAX; i++)
+		assert_int_equal(apply_status(send_after(1000 + i, 0)), ST_OK);
+	assert_int_equal(apply_status(later), ST_SETTLED);
+	later.send.device_epoch = 20;
+	offset = n_records();
+	first = apply_one(later);
+	assert_int_equal(first.status, ST_OK);
+	/* A delayed send of the former holder changes nothing for the later one. */
+	assert_int_equal(apply_status(send_after(2000, 0)), ST_OK);
+	retry = apply_one(later);
+	assert_same_ack(&retry, &first);
+	assert_true(dedupe_contains(&fx->m, ALICE, 1, 1 << 1, offset));
+}
+
 static void test_erased_account_rejects_new_commands(void **state)
 {
 	struct result r;
@@ -287,6 +310,7 @@ int main(void)
 		T(records_expire_by_ttl_or_ack_unless_held),
 		T(trim_with_stale_retention_epoch_is_rejected),
 		T(retry_after_trim_gets_the_original_ack),
+		T(devices_with_one_number_are_deduplicated_separately),
 		T(erased_account_rejects_new_commands),
 		T(expired_records_leave_the_inbox_but_stay_in_the_log),
 		T(roll_seals_the_active_segment),

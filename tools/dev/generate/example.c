@@ -38,6 +38,7 @@ int main(void)
 	c.send.to = 0x4f0c9a1be2d37715;
 	c.send.from = 0x11d3f00000000001;
 	c.send.device = 1;
+	c.send.device_epoch = 1;
 	c.send.cls = 1;
 	c.send.seq = 1007;
 	c.send.after = 1006;
