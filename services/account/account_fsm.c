@@ -98,17 +98,23 @@ uint64_t account_next_version(struct fsm *m, uint64_t version)
 	return max_u64(version + 1, (uint64_t)fsm_last_restore(m).epoch << VERSION_EPOCH_SHIFT);
 }
 
+uint64_t account_version_epoch(uint64_t version)
+{
+	return version >> VERSION_EPOCH_SHIFT;
+}
+
 bool account_is_from_later_restore(struct fsm *m, uint32_t epoch, uint64_t version)
 {
 	return epoch > account_new_device_epoch(m) ||
-	       version >> VERSION_EPOCH_SHIFT > fsm_last_restore(m).epoch;
+	       account_version_epoch(version) > fsm_last_restore(m).epoch;
 }
 
-void account_raise_rank(struct fsm *m, uint64_t account, uint64_t rank)
+void account_raise_rank(struct fsm *m, uint64_t account, struct rank rank)
 {
 	struct account_row *row = account_get_row(m, account);
 
-	row->latest_rank = max_u64(row->latest_rank, rank);
+	if (rank_exceeds(rank, row->latest_rank))
+		row->latest_rank = rank;
 	row_dirty(m->store, row);
 }
 
@@ -167,7 +173,8 @@ void account_update_floor(struct fsm *m, uint64_t account)
 	}
 }
 
-int account_add_device(struct fsm *m, uint64_t account, uint32_t epoch, uint32_t *device)
+int account_add_device(struct fsm *m, uint64_t account, uint32_t epoch, uint64_t origin,
+		       uint32_t *device)
 {
 	struct account_row *row = account_get_row(m, account);
 	struct device_row *added;
@@ -187,7 +194,9 @@ int account_add_device(struct fsm *m, uint64_t account, uint32_t epoch, uint32_t
 	for (number = *device ? *device : row->next_device;
 	     !*device && account_get_device_row(m, account, number); number++)
 		continue;
-	account_raise_rank(m, account, device_rank(epoch, number));
+	if (!origin)
+		origin = device_order(epoch, number);
+	account_raise_rank(m, account, device_rank(origin, epoch, number));
 	row = account_get_row(m, account);
 	/* The first device receives all pending messages. A linked device starts at the end of
 	 * the inbox and gets the history from another device. */
@@ -199,18 +208,35 @@ int account_add_device(struct fsm *m, uint64_t account, uint32_t epoch, uint32_t
 	row_dirty(m->store, row);
 	added = row_put(m->store, T_DEVICE, key, account_device_key(key, account, number),
 			sizeof *added);
-	*added = (struct device_row){ .cursor = first_cursor,
-				      .created_ms = m->time_ms,
-				      .epoch = epoch };
+	*added = (struct device_row){
+		.cursor = first_cursor, .created_ms = m->time_ms, .epoch = epoch, .origin = origin
+	};
 	*device = number;
 	return ST_OK;
+}
+
+/* Returns the origin of a removed device's rank, or 0 if an active device has a lower rank. The
+ * repetition of a removal must not outrank a device that has survived it. */
+static uint64_t removal_origin(struct fsm *m, uint64_t account, struct rank removed)
+{
+	for (unsigned i = 0; i < DEVICES_MAX; i++) {
+		uint32_t device = account_get_row(m, account)->devices[i];
+		const struct device_row *row = device ? account_get_device_row(m, account, device) :
+							NULL;
+
+		if (row && row->origin &&
+		    rank_exceeds(removed, device_rank(row->origin, row->epoch, device)))
+			return 0;
+	}
+	return removed.origin;
 }
 
 int account_revoke_device(struct fsm *m, uint64_t account, uint32_t device)
 {
 	struct account_row *row = account_get_row(m, account);
 	struct device_row *device_row;
-	uint32_t epoch;
+	struct removal_repeat_request removal = { .account = account, .device = device };
+	struct rank rank;
 	unsigned i;
 
 	if (!row)
@@ -229,12 +255,14 @@ int account_revoke_device(struct fsm *m, uint64_t account, uint32_t device)
 		store_report_missing_row(m->store, T_DEVICE);
 		return ST_OK; /* the batch fails, and the replica is repaired */
 	}
-	epoch = device_row->epoch++;
+	removal.epoch = device_row->epoch++;
+	rank = device_rank(device_row->origin, removal.epoch, device);
 	device_row->flags |= DEVICE_REMOVED;
 	row_dirty(m->store, device_row);
 	account_update_floor(m, account);
 	services_device_removed(m, account, device);
-	removal_append(m, (struct removal_repeat_request){ account, device, epoch });
+	removal.origin = removal_origin(m, account, rank);
+	removal_append(m, removal);
 	fsm_raise(m, EVENT_DEVICE_REMOVED, account);
 	return ST_OK;
 }
@@ -258,7 +286,7 @@ OP_HANDLER(account_add)
 OP_HANDLER(device_add)
 {
 	uint32_t epoch = account_new_device_epoch(m);
-	int status = account_add_device(m, req->account, epoch, &res->device);
+	int status = account_add_device(m, req->account, epoch, 0, &res->device);
 
 	res->epoch = status ? 0 : epoch;
 	return status;

@@ -7,6 +7,13 @@
 #include "services/account/account.h"
 #include "services/service.h"
 
+/* Orders an account's registrations, even across restores (decision 90). A device that an operator
+ * has added counts as one. A linked device does not, and has zeros. */
+struct rank {
+	uint64_t origin; /* `order` of the registration on whose authority this one rests */
+	uint64_t order;	 /* device_order(), which decides between equal origins */
+} PACKED;
+
 struct account_row {
 	uint32_t next_device; /* number of the next new device */
 	uint32_t n_devices;
@@ -16,7 +23,7 @@ struct account_row {
 	uint32_t list_epoch; /* device list epoch */
 	uint32_t flags;	     /* ACCOUNT_* bits */
 	uint32_t devices[DEVICES_MAX]; /* device numbers; 0 is a free slot */
-	uint64_t latest_rank;	       /* the highest device_rank() so far; it never falls */
+	struct rank latest_rank;       /* the highest so far; it never falls */
 } PACKED;
 #define ACCOUNT_HELD 1u		   /* an audit hold prevents deletion */
 #define ACCOUNT_ERASED 2u	   /* permanently erased */
@@ -33,17 +40,27 @@ struct device_row {
 	uint32_t epoch;			  /* incremented to revoke access tokens */
 	uint32_t flags;			  /* DEVICE_REMOVED */
 	uint64_t signed_count, signed_id; /* signed requests so far; ID of the latest one */
+	uint64_t origin;		  /* of its rank */
 } PACKED;
 #define DEVICE_REMOVED 1u
 #define DEVICE_FIRST_EPOCH 1
 #define DEVICE_ANY_EPOCH 0		/* of a removed device whose epoch is unknown */
 #define DEVICE_LINKED_EPOCH 0xc0000000u /* the lowest epoch of a linked device, and of no other */
 
-/* Orders an account's registrations in time, even across restores (decision 90). A device that an
- * operator has added counts as one. A linked device does not, and has rank 0. */
-static inline uint64_t device_rank(uint32_t epoch, uint32_t device)
+/* Orders an account's devices in time, even across restores. It is 0 for a linked device. */
+static inline uint64_t device_order(uint32_t epoch, uint32_t device)
 {
 	return epoch < DEVICE_LINKED_EPOCH ? (uint64_t)epoch << 32 | device : 0;
+}
+
+static inline struct rank device_rank(uint64_t origin, uint32_t epoch, uint32_t device)
+{
+	return (struct rank){ origin, origin ? device_order(epoch, device) : 0 };
+}
+
+static inline bool rank_exceeds(struct rank a, struct rank b)
+{
+	return a.origin != b.origin ? a.origin > b.origin : a.order > b.order;
 }
 
 /* Builds the row key of a device and returns its length. Keys are big-endian, so that the rows
@@ -63,18 +80,22 @@ struct device_row *account_get_device_row(struct fsm *m, uint64_t account, uint3
 int account_create(struct fsm *m, uint64_t account);
 
 /* Adds a device with this epoch. *device is the number of a lost device, which must not be active,
- * or else 0 and receives the next one. Returns ST_OK, ST_NOT_FOUND or ST_TOO_MANY_DEVICES. */
-int account_add_device(struct fsm *m, uint64_t account, uint32_t epoch, uint32_t *device);
+ * or else 0 and receives the next one. `origin` is that of its rank, or 0 if it is its own. Returns
+ * ST_OK, ST_NOT_FOUND or ST_TOO_MANY_DEVICES. */
+int account_add_device(struct fsm *m, uint64_t account, uint32_t epoch, uint64_t origin,
+		       uint32_t *device);
 /* Returns the epoch for a device that is not added by linking. It rises with each restore, so the
  * token of a lost device is not valid for a later one with the same number. */
 uint32_t account_new_device_epoch(struct fsm *m);
 /* Returns the successor of a version, which also exceeds all versions that a restore has lost. */
 uint64_t account_next_version(struct fsm *m, uint64_t version);
+/* Returns the epoch of the restore after which a version was assigned, or 0. */
+uint64_t account_version_epoch(uint64_t version);
 /* Returns true if only a cluster that was restored later than this one can have assigned the
  * device epoch or the version. */
 bool account_is_from_later_restore(struct fsm *m, uint32_t epoch, uint64_t version);
 /* Raises `latest_rank` of an existing account to `rank`. */
-void account_raise_rank(struct fsm *m, uint64_t account, uint64_t rank);
+void account_raise_rank(struct fsm *m, uint64_t account, struct rank rank);
 
 /* Removes a device, runs the hooks and notifies the account's groups. Returns ST_OK or
  * ST_NOT_FOUND. */

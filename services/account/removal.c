@@ -43,10 +43,15 @@ OP_HANDLER(restriction_list)
 	return rv;
 }
 
+static struct rank rank_of(const struct removal_repeat_request *removal)
+{
+	return device_rank(removal->origin, removal->epoch, removal->device);
+}
+
 static bool is_in_effect(struct fsm *m, const struct removal_repeat_request *removal)
 {
 	const struct account_row *account = account_get_row(m, removal->account);
-	uint64_t latest = account ? account->latest_rank : 0;
+	struct rank latest = account ? account->latest_rank : (struct rank){ 0 };
 	const struct device_row *device;
 
 	if (account && account->flags & ACCOUNT_ERASED)
@@ -54,13 +59,12 @@ static bool is_in_effect(struct fsm *m, const struct removal_repeat_request *rem
 	device = account_get_device_row(m, removal->account, removal->device);
 	if (!device || device->epoch == DEVICE_ANY_EPOCH)
 		return device != NULL;
-	if (removal->epoch == DEVICE_ANY_EPOCH ||
-	    device_rank(removal->epoch, removal->device) > latest)
+	if (removal->epoch == DEVICE_ANY_EPOCH || rank_exceeds(rank_of(removal), latest))
 		return false;
 	/* The latest registration may have taken the number from the removed device. */
 	return device->flags & DEVICE_REMOVED ||
 	       (device->epoch != removal->epoch &&
-		device_rank(device->epoch, removal->device) == latest);
+		device_order(device->epoch, removal->device) == latest.order);
 }
 
 /* The device was added after the backup. Contacts may know its keys, so its row keeps the number
@@ -70,7 +74,7 @@ static void add_removed_device(struct fsm *m, const struct removal_repeat_reques
 	struct device_row *row;
 	uint8_t key[12];
 
-	account_raise_rank(m, removal->account, device_rank(removal->epoch, removal->device));
+	account_raise_rank(m, removal->account, rank_of(removal));
 	row = row_put(m->store, T_DEVICE, key,
 		      account_device_key(key, removal->account, removal->device), sizeof *row);
 	row->created_ms = m->time_ms;

@@ -22,6 +22,8 @@
 #define AUTH_SESSIONS 4	     /* concurrent verifications per number */
 /* A registration lock expires when the account has been idle for this long. */
 #define AUTH_LOCK_IDLE_MS (7ull * 86400 * 1000)
+/* A seal cannot evict devices that were in use this long after it was issued. */
+#define AUTH_SEAL_MS (60ull * 86400 * 1000)
 #define AUTH_LOCK_TRIES 10	   /* PIN attempts per day */
 #define AUTH_LOOKUPS_PER_DAY 5000  /* discovery lookups per account and day */
 #define AUTH_LINK_MS 300000u	   /* lifetime of a link request */

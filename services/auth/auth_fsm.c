@@ -111,14 +111,19 @@ static struct auth_registration describe(struct fsm *m, uint64_t account, uint32
 	struct auth_registration r = { .account = account,
 				       .device = device,
 				       .epoch = account_device_epoch(m, account, device),
+				       .issued_ms = m->time_ms,
 				       .inbox_start = account_previous_owner_end(m, account) };
 	const struct credentials_row *credentials = credentials_row(m, account, device);
+	const struct device_row *device_row;
 	const struct auth_row *row;
 
 	if (credentials)
 		memcpy(r.auth_key, credentials->auth_key, sizeof r.auth_key);
+	device_row = account_get_device_row(m, account, device);
+	r.origin = device_row ? device_row->origin : 0;
 	row = auth_row(m, account);
 	r.version = row->version;
+	r.inherits_until_ms = row->inherits_until_ms;
 	r.generation = row->generation;
 	memcpy(r.tag, row->tag, sizeof r.tag);
 	memcpy(r.mask, row->mask, sizeof r.mask);
@@ -169,12 +174,13 @@ static void remove_all_devices(struct fsm *m, uint64_t account)
 	}
 }
 
-/* Makes a new device the only one. *device is as for account_add_device(). */
-static void replace_devices(struct fsm *m, uint64_t account, uint32_t epoch, uint32_t *device)
+/* Makes a new device the only one. The arguments are those of account_add_device(). */
+static void replace_devices(struct fsm *m, uint64_t account, uint32_t epoch, uint64_t origin,
+			    uint32_t *device)
 {
 	account_create(m, account);
 	remove_all_devices(m, account);
-	AZ(account_add_device(m, account, epoch, device));
+	AZ(account_add_device(m, account, epoch, origin, device));
 }
 
 /* Hides what belongs to the number's previous owner, up to this inbox number, from the device. */
@@ -196,13 +202,14 @@ OP_HANDLER(auth_register)
 	bool lock_expired = false;
 	struct auth_row *row;
 	const struct account_row *existing = account_get_row(m, account);
+	uint64_t latest_origin = existing ? existing->latest_rank.origin : 0, origin = 0;
 	int st;
 
 	if (existing && existing->flags & ACCOUNT_ERASED)
 		return ST_GONE;
 	row = auth_row(m, account);
-	/* The account has changed its number, and the old number has not been released yet. */
-	if (row && !auth_equal(row->tag, req->tag, 16))
+	/* The account has another number or none, and this one has not been released yet. */
+	if (row ? !auth_equal(row->tag, req->tag, 16) : latest_origin != 0)
 		return ST_GONE;
 	if (row && req->generation < row->generation)
 		return ST_SUPERSEDED;
@@ -213,9 +220,11 @@ OP_HANDLER(auth_register)
 		if (st)
 			return st;
 		lock_expired = account_idle_ms(m, row) >= AUTH_LOCK_IDLE_MS;
+		if (m->time_ms < row->inherits_until_ms)
+			origin = latest_origin;
 	}
 	res->epoch = account_new_device_epoch(m);
-	replace_devices(m, account, res->epoch, &res->device);
+	replace_devices(m, account, res->epoch, origin, &res->device);
 	start_afresh(m, account, res->device, account_inbox_end(m, account));
 	store_credentials(m, account, res->device, req->auth_key, req->refresh_hash, no_link_id,
 			  req->cluster_epoch);
@@ -268,9 +277,14 @@ OP_HANDLER(auth_set_lock)
 	return ST_OK;
 }
 
-/* Also assigns the first number of an account that an operator created. */
+/* Also assigns the first number of an account that an operator created.
+ *
+ * The number is only as trustworthy as the device. A lost seal may outrank a device from before the
+ * restore, and must then also outrank those who register with this number. */
 OP_HANDLER(auth_change_number)
 {
+	uint64_t origin = account_get_row(m, req->caller.account)->latest_rank.origin;
+	bool predates_restore = origin < device_order(account_new_device_epoch(m), 0);
 	struct auth_row *row;
 
 	if (is_linked(m, &req->caller))
@@ -280,11 +294,26 @@ OP_HANDLER(auth_change_number)
 	memcpy(row->mask, req->mask, 8);
 	row->generation = req->generation;
 	row->seen_ms = m->time_ms;
+	row->inherits_until_ms = predates_restore ? m->time_ms + AUTH_SEAL_MS : 0;
 	res->registration = describe(m, req->caller.account, req->caller.device);
 	return ST_OK;
 }
 
-/* Returns ST_OK if the device is active, ST_DEVICE_LOST if it is later than all registrations that
+static struct rank rank_of(const struct auth_registration *r)
+{
+	return device_rank(r->origin ? r->origin : device_order(r->epoch, r->device), r->epoch,
+			   r->device);
+}
+
+/* Only use by other devices ages a seal, so it survives an old backup and a long absence. */
+static bool has_expired(struct fsm *m, const struct auth_registration *r)
+{
+	const struct auth_row *row = auth_row(m, r->account);
+
+	return row && fsm_checked_deadline(m, row->seen_ms, 0) > r->issued_ms + AUTH_SEAL_MS;
+}
+
+/* Returns ST_OK if the device is active, ST_DEVICE_LOST if it outranks all registrations that
  * the account knows, ST_SIGNATURE if it is from a later restore, or ST_DEVICE_REMOVED. */
 static int replayed_device_status(struct fsm *m, const struct auth_registration *r)
 {
@@ -299,13 +328,13 @@ static int replayed_device_status(struct fsm *m, const struct auth_registration 
 	if (!r->account || !r->device || !r->epoch || !fsm_last_restore(m).epoch)
 		return ST_DEVICE_REMOVED;
 	device = account_get_device_row(m, r->account, r->device);
-	if (device && device->epoch == DEVICE_ANY_EPOCH)
+	if (device && (device->epoch == DEVICE_ANY_EPOCH || device->epoch == r->epoch))
 		return ST_DEVICE_REMOVED;
 	account = account_get_row(m, r->account);
-	if (account && (account->flags & ACCOUNT_ERASED ||
-			account->latest_rank >= device_rank(r->epoch, r->device)))
+	if (account &&
+	    (account->flags & ACCOUNT_ERASED || !rank_exceeds(rank_of(r), account->latest_rank)))
 		return ST_DEVICE_REMOVED;
-	return ST_DEVICE_LOST;
+	return has_expired(m, r) ? ST_DEVICE_REMOVED : ST_DEVICE_LOST;
 }
 
 static bool is_outdated(struct fsm *m, const struct auth_registration *r)
@@ -328,6 +357,20 @@ OP_HANDLER(auth_check_replay)
 	return st == ST_DEVICE_LOST ? ST_OK : st;
 }
 
+/* An operator's token names no number. The backup's number stays, unless the evicted devices have
+ * changed the registration since the restore. */
+static void drop_later_number(struct fsm *m, const struct auth_registration *r,
+			      struct auth_replay_response *res)
+{
+	const struct auth_row *row = auth_row(m, r->account);
+
+	if (!row || account_version_epoch(row->version) <= r->epoch)
+		return;
+	res->changes_number = true;
+	memcpy(res->former_tag, row->tag, 16);
+	row_del_id(m->store, T_REGISTRATION, r->account);
+}
+
 /* Groups get no notice: their members replay the original one, and the device's list causes
  * another. Cluster epoch 0 marks the refresh token as unknown; see refresh_effect(). */
 OP_HANDLER(auth_replay)
@@ -341,8 +384,10 @@ OP_HANDLER(auth_replay)
 	if (st == ST_OK ? is_outdated(m, r) : st != ST_DEVICE_LOST)
 		return st;
 	if (st == ST_DEVICE_LOST) {
-		replace_devices(m, r->account, r->epoch, &device);
+		replace_devices(m, r->account, r->epoch, r->origin, &device);
 		contact_ensure_row(m, r->account); /* as quipuctl invite does */
+		if (!r->version)
+			drop_later_number(m, r, res);
 	}
 	if (registered && !credentials_row(m, r->account, device)) {
 		start_afresh(m, r->account, device,
@@ -362,6 +407,7 @@ OP_HANDLER(auth_replay)
 	row->device = registered ? device : 0;
 	row->generation = r->generation;
 	row->version = r->version;
+	row->inherits_until_ms = r->inherits_until_ms;
 	/* A repetition is no activity, or the holder of a seal could keep the lock alive. */
 	if (st == ST_DEVICE_LOST || !row->seen_ms)
 		row->seen_ms = m->time_ms;
@@ -475,7 +521,7 @@ void auth_restore_device(struct fsm *m, uint64_t account, const struct devlist_d
 	static const uint8_t some_link_id[16] = { 1 };
 	uint32_t device = d->device;
 
-	if (account_add_device(m, account, linked_epoch(d->auth), &device) == ST_OK)
+	if (account_add_device(m, account, linked_epoch(d->auth), 0, &device) == ST_OK)
 		store_credentials(m, account, device, d->auth, no_token, some_link_id, 0);
 }
 
@@ -506,7 +552,8 @@ OP_HANDLER(auth_link_device)
 	/* The device list would be refused, and later lists, such as a removal, wait behind it. */
 	if (storage_quota_exhausted(m, req->caller.account, false))
 		return ST_STORAGE_QUOTA;
-	st = account_add_device(m, req->caller.account, linked_epoch(req->auth_key), &res->device);
+	st = account_add_device(m, req->caller.account, linked_epoch(req->auth_key), 0,
+				&res->device);
 	if (!st)
 		store_credentials(m, req->caller.account, res->device, req->auth_key,
 				  req->refresh_hash, req->link_id, req->cluster_epoch);

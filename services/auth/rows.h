@@ -44,6 +44,9 @@ struct auth_row {
 	uint32_t device;       /* the device that the registration created */
 	uint8_t mask[8];       /* as in struct number_row */
 	uint64_t version;      /* rises with each registration, new number and new lock */
+	/* A device from before a restore has set the number. Until this time, a registration
+	 * therefore inherits the origin of the account's rank. */
+	uint64_t inherits_until_ms;
 } PACKED;
 
 /* T_DEVICE_CREDENTIALS: the credentials of a device. */

@@ -103,7 +103,8 @@ static void read_token(struct http_req *r, const json_t *text, struct auth_regis
 	else
 		*out = (struct auth_registration){ .account = claims.account,
 						   .device = claims.device,
-						   .epoch = claims.epoch };
+						   .epoch = claims.epoch,
+						   .issued_ms = claims.issued_s * 1000 };
 }
 
 static void post_replay(struct http_req *r)

@@ -368,12 +368,31 @@ def test_later_registration_evicts_a_thief_who_has_taken_its_device_number(site)
     link(users, site.node, "thief", "spare")
 
     assert "was removed" in users.run("owner", "--sync", "follow", want=1).stderr
-    assert "quipu register" in users.run("owner", "flush", want=1).stderr
+    warnings = users.run("owner", "flush").stderr
+    assert "keys for this account that are not its own" in warnings and "not linked" in warnings
     for name in "thief", "spare":
         assert "was removed" in users.run(name, "--sync", "follow", want=1).stderr
     # The thief's device list has taken the place of the owner's.
     users.register("again", NUMBER)
     site.delivers("alice", users.account("again"), "again", "recovered")
+
+
+def test_later_registration_evicts_a_thief_who_has_registered_with_another_number(site):
+    stolen = site.phone(NUMBER).register(site.node.address)
+    site.back_up()
+    owner = site.phone(NUMBER).register(site.node.address)
+    site.restore()
+    address, thief = site.node.address, site.phone(OTHER_NUMBER)
+    thief.verify(address)
+    assert stolen.change_number(address, thief.verification).status == 200
+    thief = site.phone(OTHER_NUMBER).register(address)
+    assert thief.account == owner.account
+
+    assert site.replay(seal=owner.seal).status == 204
+    assert site.replay(seal=thief.seal).problem == "device-removed"
+    assert site.phone(OTHER_NUMBER).register(address).account != owner.account
+    assert call(address, "GET", "/v1/account", token=owner.token).status == 200
+    assert site.find(NUMBER) == owner.account
 
 
 def test_operator_repeats_removals_of_lost_accounts_and_devices(site):

@@ -2,6 +2,7 @@
  * refresh tokens and device linking. Phone number tags, IDs and hashes are written as one byte that
  * is repeated to the required length. */
 #include "base/crypto/hash.h"
+#include "consensus/fsm/restriction.h"
 #include "services/account/account_fsm.h"
 #include "services/account/quota_fsm.h"
 #include "services/auth/auth.h"
@@ -339,7 +340,8 @@ static void test_delayed_command_does_not_link_a_removed_device_again(void **sta
 /* Returns the status of a seal whose device has registered in this restore epoch. */
 static int replay(uint32_t device, uint32_t epoch)
 {
-	const struct auth_registration r = { ALICE, device, epoch, .auth_key = { 1 } };
+	const struct auth_registration r = { ALICE, device, epoch, .issued_ms = fx->time_ms,
+					     .auth_key = { 1 } };
 
 	return RUN(auth_replay, r).status;
 }
@@ -372,7 +374,7 @@ static void test_seal_takes_its_number_from_a_linked_device(void **state)
 	assert_int_equal(replay(2, 1), ST_OK);
 	assert_true(is_active(2, 1) && !is_active(2, linked) && !is_active(1, 1));
 	/* Another restore repeats the linked device's removal. */
-	assert_int_equal(RUN(removal_repeat, ALICE, 2, linked).status, ST_EXISTS);
+	assert_int_equal(RUN(removal_repeat, ALICE, 2, .epoch = linked).status, ST_EXISTS);
 	assert_true(is_active(2, 1));
 }
 
@@ -391,16 +393,143 @@ static void test_seals_are_ordered_by_epoch_and_then_number(void **state)
 
 static void test_registration_outranks_earlier_seals_after_its_removal(void **state)
 {
+	const uint64_t origin = device_order(10, 3);
+
 	(void)state;
 	restore_alice();
-	assert_int_equal(RUN(removal_repeat, ALICE, 3, 10).status, ST_OK);
-	assert_int_equal(RUN(removal_repeat, ALICE, 3, 10).status, ST_EXISTS);
+	assert_int_equal(RUN(removal_repeat, ALICE, 3, 10, origin).status, ST_OK);
+	assert_int_equal(RUN(removal_repeat, ALICE, 3, 10, origin).status, ST_EXISTS);
 	assert_int_equal(replay(3, 10), ST_DEVICE_REMOVED);
 	assert_int_equal(replay(5, 1), ST_DEVICE_REMOVED);
 	assert_int_equal(register_account(ALICE, 20, 2).device, 2);
 	assert_int_equal(RUN(device_remove, ALICE, 2).status, ST_OK);
 	assert_int_equal(replay(5, 10), ST_DEVICE_REMOVED);
 	assert_int_equal(replay(2, 20), ST_DEVICE_REMOVED);
+}
+
+/* The caller moves ALICE to the number `tag`, and then registers with it. Returns the seal. */
+static struct auth_registration register_with_new_number(struct caller caller, uint8_t tag)
+{
+	struct auth_register_request request = registration(tag, 2);
+	struct auth_register_response res;
+
+	assert_int_equal(RUN(auth_change_number, caller, REPEAT(16, tag), .generation = 1).status,
+			 ST_OK);
+	memset(request.tag, tag, 16);
+	res = RUN_REQUEST(auth_register, &request);
+	assert_int_equal(res.status, ST_OK);
+	return res.registration;
+}
+
+static void test_new_number_does_not_let_a_device_outrank_a_lost_seal(void **state)
+{
+	const struct auth_registration owner = { ALICE,
+						 2,
+						 1,
+						 .issued_ms = fx->time_ms,
+						 .version = 2,
+						 .tag = REPEAT(16, 1),
+						 .auth_key = { 1 } };
+	struct auth_registration thief;
+
+	(void)state;
+	restore_alice();
+	thief = register_with_new_number((struct caller){ ALICE, 1, 1 }, 40);
+	thief = register_with_new_number((struct caller){ ALICE, thief.device, thief.epoch }, 50);
+	assert_int_equal(RUN(auth_replay, owner).status, ST_OK);
+	assert_true(is_active(2, 1) && !is_active(thief.device, thief.epoch));
+	fsm_inherit_restore(&fx->m, 30);
+	assert_int_equal(RUN(auth_replay, thief).status, ST_DEVICE_REMOVED);
+	/* The owner's number has its own authority again. */
+	assert_int_equal(register_account(ALICE, 20, 3).status, ST_OK);
+	assert_int_equal(replay(9, 20), ST_DEVICE_REMOVED);
+}
+
+static void test_seals_with_one_origin_are_ordered_in_time(void **state)
+{
+	struct auth_registration later;
+
+	(void)state;
+	restore_alice();
+	later = register_with_new_number((struct caller){ ALICE, 1, 1 }, 40);
+	later.device++;
+	fsm_inherit_restore(&fx->m, 30);
+	assert_int_equal(RUN(auth_replay, later).status, ST_OK);
+	assert_true(is_active(3, 20) && !is_active(2, 20));
+}
+
+static void test_operators_token_drops_only_a_number_from_after_the_restore(void **state)
+{
+	struct auth_registration token = { ALICE, 2, 1, .issued_ms = fx->time_ms };
+	struct auth_register_request thief = registration(40, 3);
+
+	(void)state;
+	restore_alice();
+	assert_false(RUN(auth_replay, token).changes_number);
+	assert_int_equal(RUN(auth_get_account, { ALICE, 2, 1 }).tag[0], 1);
+	register_with_new_number((struct caller){ ALICE, 2, 1 }, 40);
+	token.device++;
+	assert_int_equal(RUN(auth_replay, token).former_tag[0], 40);
+	memset(thief.tag, 40, 16);
+	assert_int_equal(RUN_REQUEST(auth_register, &thief).status, ST_GONE);
+	assert_true(is_active(3, 1));
+}
+
+/* Repeats the shard's only restriction, a removal, for an account that the shard lacks. */
+static void repeat_removal_for(uint64_t account)
+{
+	struct removal_repeat_request removal;
+	struct schema_reader reader = { 0 };
+	struct buf list = BUF_INIT;
+	struct restriction item;
+
+	assert_int_equal(restriction_read(&fx->m, 0, 1, &list, NULL), 0);
+	assert_true(restriction_next(&(struct bytes){ list.data, list.len }, &item));
+	reader.in = cursor_of(item.command.data + 2, item.command.len - 2); /* after the number */
+	assert_int_equal(schema_read_all(&reader, removal_repeat_request_schema(), &removal), 0);
+	removal.account = account;
+	assert_int_equal(RUN_REQUEST(removal_repeat, &removal).status, ST_OK);
+	buf_release(&list);
+}
+
+static void test_repeated_removal_spares_the_devices_that_have_survived_it(void **state)
+{
+	(void)state;
+	assert_int_equal(register_account(BOB, 10, 1).status, ST_OK);
+	assert_int_equal(RUN(device_add, BOB).device, 2);
+	assert_int_equal(RUN(device_remove, BOB, 2).status, ST_OK);
+	fsm_inherit_restore(&fx->m, 20);
+	repeat_removal_for(ALICE);
+	assert_int_equal(replay(2, 1), ST_DEVICE_REMOVED);
+	assert_int_equal(replay(1, 1), ST_OK);
+	assert_int_equal(replay(2, 1), ST_DEVICE_REMOVED);
+}
+
+static void test_repeated_removal_of_the_last_device_outranks_earlier_seals(void **state)
+{
+	(void)state;
+	fsm_inherit_restore(&fx->m, 10);
+	assert_int_equal(register_account(BOB, 10, 1).status, ST_OK);
+	assert_int_equal(RUN(device_remove, BOB, 1).status, ST_OK);
+	fsm_inherit_restore(&fx->m, 20);
+	repeat_removal_for(ALICE);
+	assert_int_equal(replay(2, 1), ST_DEVICE_REMOVED);
+}
+
+static void test_seal_expires_only_while_other_devices_use_the_account(void **state)
+{
+	const struct auth_registration seal = { ALICE, 2, 1, .issued_ms = fx->time_ms };
+
+	(void)state;
+	restore_alice();
+	fx->time_ms += AUTH_SEAL_MS / 2;
+	assert_int_equal(refresh(ALICE, 1, 12, 13).status, ST_OK);
+	fx->time_ms += AUTH_SEAL_MS;
+	assert_int_equal(RUN(account_add, BOB).status, ST_OK);
+	assert_int_equal(RUN(auth_check_replay, seal).status, ST_OK);
+	assert_int_equal(refresh(ALICE, 1, 13, 14).status, ST_OK);
+	assert_int_equal(RUN(auth_check_replay, seal).status, ST_DEVICE_REMOVED);
+	assert_int_equal(RUN(auth_replay, seal).status, ST_DEVICE_REMOVED);
 }
 
 static void test_seal_from_a_later_restore_is_refused(void **state)
@@ -645,6 +774,12 @@ int main(void)
 		T(seal_takes_its_number_from_a_linked_device),
 		T(seals_are_ordered_by_epoch_and_then_number),
 		T(registration_outranks_earlier_seals_after_its_removal),
+		T(new_number_does_not_let_a_device_outrank_a_lost_seal),
+		T(seals_with_one_origin_are_ordered_in_time),
+		T(operators_token_drops_only_a_number_from_after_the_restore),
+		T(repeated_removal_spares_the_devices_that_have_survived_it),
+		T(repeated_removal_of_the_last_device_outranks_earlier_seals),
+		T(seal_expires_only_while_other_devices_use_the_account),
 		T(seal_from_a_later_restore_is_refused),
 		T(link_request_is_claimed_by_one_account),
 		T(only_the_primary_device_links_devices),
