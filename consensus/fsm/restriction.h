@@ -11,7 +11,8 @@
 
 /* Lists the effect of the current command. Sets r.time_ms, so that it exceeds that of every earlier
  * item. r.command must have that effect in any earlier state of the cluster, or fail with
- * FSM_EXISTS or FSM_NOT_FOUND if there is nothing to do. */
+ * FSM_EXISTS or FSM_NOT_FOUND if there is nothing to do. A restore repeats only the commands that
+ * tools/quipuctl/backup/replay.c can describe. */
 void restriction_record(struct fsm *m, struct restriction r);
 
 /* Likewise for a system command, which takes the place of r.command. */

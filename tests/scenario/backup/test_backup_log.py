@@ -347,6 +347,13 @@ def test_forged_or_deleted_restriction_is_detected(start, work_dir):
         return quipuctl("restore", "--from", older, "--restrictions", later,
                         "--data", work_dir / "refused").stderr
 
+    store(data[:at], genuine.replace(b"removal", b"forgery"))
+    assert f"removal of device {stolen.number} " in quipuctl(
+        "restore", "--from", older, "--restrictions", later, "--data", work_dir / "renamed").stdout
+    removal_repeat, device_remove = bytes([31, 21]), bytes([31, 6])     # services/operation.h
+    store(data[:at], genuine.replace(removal_repeat, device_remove))
+    assert "is not such a restriction" in quipuctl(
+        "restore", "--from", older, "--restrictions", later, "--data", work_dir / "other").stderr
     store(data[:at], genuine + genuine.replace(b"removal", b"forgery"))
     assert "which no shard has applied" in quipuctl("backup", "verify", later).stderr
     assert "lists more than" in restore_error()

@@ -7,6 +7,7 @@
 #include "consensus/raft/raft_group.h"
 #include "consensus/recovery/restore.h"
 #include "log/store/files.h"
+#include "services/account/account.h"
 #include "services/account/fanout_queue.h"
 #include "services/dispatch/dispatch.h"
 #include "tools/quipud/service_list.h"
@@ -229,13 +230,63 @@ static int apply_command(struct replay *r, struct fsm *m, struct bytes command, 
 	return rv;
 }
 
+static bool describe_operation(struct restriction *item)
+{
+	struct decoded_operation d;
+	const struct removal_repeat_request *removal = (const void *)&d.request;
+	const struct account_hold_request *hold = (const void *)&d.request;
+
+	if (services_decode(quipu_services, &d, item->command.data, item->command.len, NULL))
+		return false;
+	if (d.op == &account_hold_op)
+		snprintf(item->subject, sizeof item->subject, "%s",
+			 hold->held ? "hold" : "release of the hold");
+	else if (d.op != &removal_repeat_op)
+		return false;
+	else if (removal->device)
+		snprintf(item->subject, sizeof item->subject, "removal of device %u",
+			 removal->device);
+	else
+		snprintf(item->subject, sizeof item->subject, "%s", "erasure");
+	item->key = d.op->target(&d.request).key;
+	return true;
+}
+
+/* Derives the key, the scope and a description (in `subject`) from the command alone, so that a
+ * forged item cannot pose as another one. Returns false unless the command is a restriction. */
+static bool describe_command(struct restriction *item)
+{
+	struct system_cmd c;
+
+	item->key = 0;
+	item->all_shards = false;
+	if (!cmd_is_system(item->command.data, item->command.len))
+		return describe_operation(item);
+	if (system_cmd_decode(&c, item->command.data, item->command.len, NULL))
+		return false;
+	if (c.type == SYSTEM_CMD_REVOKE) {
+		snprintf(item->subject, sizeof item->subject, "%s of %s",
+			 c.revoke.reinstate ? "reinstatement" : "revocation", c.revoke.name);
+		return true;
+	}
+	item->all_shards = true;
+	snprintf(item->subject, sizeof item->subject, "minimum retention of %" PRIu64 " s",
+		 c.retain.ttl_ms / 1000);
+	return c.type == SYSTEM_CMD_RETAIN && c.retain.op == RETAIN_MINIMUM;
+}
+
 /* Lists the original first, so that the item which the command adds does not get the earlier time
  * of the restore point. */
 static int repeat_restriction(struct replay *r, const struct restriction *item,
 			      struct buf *repeated, struct err *e)
 {
-	struct fsm *owner = item->key ? find_owner(r, item->key) : r->shards;
+	struct restriction described = *item;
+	struct fsm *owner;
 
+	if (!describe_command(&described) || described.key != item->key ||
+	    described.all_shards != item->all_shards)
+		return err_set(e, ERR_CORRUPT, "its command is not such a restriction");
+	owner = item->key ? find_owner(r, item->key) : r->shards;
 	if (!owner)
 		return err_set(e, ERR_CORRUPT, "no shard serves the account");
 	restriction_append(owner, item);
@@ -243,7 +294,7 @@ static int repeat_restriction(struct replay *r, const struct restriction *item,
 		if ((m == owner || item->all_shards) && apply_command(r, m, item->command, e))
 			return e->code;
 	if (r->results[0].status == FSM_OK)
-		restriction_put(repeated, item);
+		restriction_put(repeated, &described);
 	return 0;
 }
 

@@ -33,8 +33,9 @@ int replay_file(void *arg, const struct backup_log_item *item, struct err *e);
 int replay_finish(struct replay *r, struct err *e);
 
 /* Repeats those restrictions of the log and of `list` that the shards lack and that no later one
- * supersedes. Appends those that have changed the state to `repeated`, as a LIST. Returns
- * ERR_CORRUPT if the log's restrictions are not those that the shards have listed. */
+ * supersedes. Appends those that have changed the state to `repeated`, as a LIST whose subjects
+ * describe their commands. Returns ERR_CORRUPT if the log's restrictions are not those that the
+ * shards have listed, or if a command is not a restriction. */
 int replay_restrictions(struct replay *r, struct bytes list, struct buf *repeated, struct err *e);
 
 /* Returns the number of different items in a LIST of restrictions. */
