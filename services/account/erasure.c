@@ -69,7 +69,6 @@ int account_erase_now(struct fsm *m, uint64_t account, const uint8_t nonce[16])
 
 OP_HANDLER(account_erase)
 {
-	if (req->create)
-		account_create(m, req->account);
+	res->was_unknown = req->create && account_create(m, req->account) == ST_OK;
 	return account_erase_now(m, req->account, ctx->nonce);
 }

@@ -87,6 +87,8 @@ OP_HANDLER(removal_repeat)
 {
 	uint32_t epoch = account_device_epoch(m, req->account, req->device);
 
+	res->had_account = account_get_row(m, req->account) != NULL;
+	res->had_device = account_get_device_row(m, req->account, req->device) != NULL;
 	if (is_in_effect(m, req))
 		return ST_EXISTS;
 	account_create(m, req->account); /* in case it is newer than the backup */

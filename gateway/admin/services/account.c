@@ -87,21 +87,26 @@ void admin_device_add(struct admin_req *r)
 			r, device_add(&(struct device_add_request){ r->account }, on_device_added));
 }
 
-static void finish_removal(struct admin_req *r, int status)
+/* `unknown` names what the shard did not have, or is NULL. */
+static void finish_removal(struct admin_req *r, int status, const char *unknown)
 {
 	if (!admin_failed(r, status))
-		admin_ok(r, json_pack("{s:o,s:I}", "account", admin_id_json(r->account), "device",
-				      (json_int_t)request_of(r)->device));
+		admin_ok(r,
+			 json_pack("{s:o,s:I,s:s*}", "account", admin_id_json(r->account), "device",
+				   (json_int_t)request_of(r)->device, "unknown", unknown));
 }
 
 static void on_device_removed(void *r, const struct device_remove_response *res)
 {
-	finish_removal(r, res->status);
+	finish_removal(r, res->status, NULL);
 }
 
 static void on_removal_repeated(void *r, const struct removal_repeat_response *res)
 {
-	finish_removal(r, res->status == ST_EXISTS ? ST_OK : res->status);
+	finish_removal(r, res->status == ST_EXISTS ? ST_OK : res->status,
+		       !res->had_account ? "account" :
+		       !res->had_device	 ? "device" :
+					   NULL);
 }
 
 static bool require_device(struct admin_req *r)

@@ -53,14 +53,18 @@ void admin_retention(struct admin_req *r)
 static void on_account_updated(struct router_call *c, int err, const struct fsm_result *res)
 {
 	struct admin_req *r = c->arg;
-	bool retried_erase = c->op.op == &account_erase_op && c->attempts > 0;
+	bool is_erasure = c->op.op == &account_erase_op,
+	     retried_erase = is_erasure && c->attempts > 0;
+	struct account_erase_response erased = { 0 };
 
 	if (!admin_finish_call(r, err, res))
 		return;
+	if (is_erasure)
+		operation_response(&account_erase_op, err, res, &erased);
 	if (res->status && !(res->status == ST_EXISTS && retried_erase))
 		admin_fail_status(r, res->status);
 	else
-		admin_ok(r, NULL);
+		admin_ok(r, json_pack("{s:s*}", "unknown", erased.was_unknown ? "account" : NULL));
 }
 
 static void update_account(struct admin_req *r, struct op_call op)

@@ -401,8 +401,13 @@ def test_operator_repeats_removals_of_lost_accounts_and_devices(site):
     stolen, erased = (site.phone(each).register(site.node.address)
                       for each in (NUMBER, OTHER_NUMBER))
     site.restore()
-    ctl(site.node, "device", "remove", stolen.account, stolen.device, "--lost")
-    ctl(site.node, "account", "erase", erased.account, "--permanent", "--lost")
+    assert "no such device" in ctl(site.node, "device", "remove", stolen.account, stolen.device,
+                                   "--lost").stdout
+    assert "no such account" in ctl(site.node, "account", "erase", erased.account, "--permanent",
+                                    "--lost").stdout
+    assert "no such account" in ctl(site.node, "device", "remove", "1" * 16, 1, "--lost").stdout
+    assert "removed device 1" in ctl(site.node, "device", "remove", site.users.account("carol"), 1,
+                                     "--lost").stdout
     site.back_up("later")
     for again in False, True:
         if again:
@@ -410,6 +415,25 @@ def test_operator_repeats_removals_of_lost_accounts_and_devices(site):
         for phone in stolen, erased:
             assert site.replay(seal=phone.seal).problem == "device-removed"
         assert call(site.node.address, "GET", "/v1/account", token=kept.token).status == 200
+
+
+def test_seal_from_a_trial_with_its_own_keys_is_refused(site):
+    site.phone(NUMBER).register(site.node.address)
+    site.back_up()
+    data = site.dir / "trial"
+    run([BUILD / "quipuctl", "restore", "--from", site.dir / "backup", "--data", data,
+         "--epoch", 5, "--restrictions", "none"])
+    shutil.copy(site.node.data / "number.key", data)
+    trial = Node(data, SETTINGS).start()
+    try:
+        call(trial.address, "GET", "/v1/transparency/head")
+        key_id = trial.process.wait_line(r"event=wrong_key .*?\bid=(\w{16})")[1]
+        ctl(trial, "key", "accept", "log.key", key_id, "--alert-users")
+        phone = Phone(NUMBER, code_reader(trial)).register(trial.address)
+    finally:
+        trial.finish()
+    site.restore()
+    assert site.replay(seal=phone.seal).problem == "signature"
 
 
 def test_accounts_return_to_shards_that_were_added_after_the_restore(site):

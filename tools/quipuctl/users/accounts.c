@@ -86,6 +86,24 @@ static int ctl_account_hold(struct ctl *c)
 				"released the hold");
 }
 
+/* --lost accepts any ID, so a typing error would otherwise look like a success. */
+static bool print_if_unknown(const json_t *o)
+{
+	const char *unknown = json_string_value(json_object_get(o, "unknown"));
+
+	if (unknown)
+		printf("the cluster had no such %s, so check the arguments for typing errors; the "
+		       "restriction applies if a restore has lost it\n",
+		       unknown);
+	return unknown != NULL;
+}
+
+static void print_erased(const json_t *o)
+{
+	if (!print_if_unknown(o))
+		puts("erased the account; its records will be deleted in the background");
+}
+
 static int ctl_account_erase(struct ctl *c)
 {
 	uint64_t id;
@@ -95,11 +113,10 @@ static int ctl_account_erase(struct ctl *c)
 			"erasing an account cannot be undone: confirm with --permanent");
 	if (!ctl_parse_account(c->args[0], &id))
 		return CTL_USAGE;
-	return ctl_execute(c,
-			   json_pack("{s:s,s:o,s:b}", "command", "account-erase", "account",
-				     ctl_account_json(id), "lost", opt.lost),
-			   "erased the account; its records will be deleted in the "
-			   "background");
+	return ctl_show(c,
+			json_pack("{s:s,s:o,s:b}", "command", "account-erase", "account",
+				  ctl_account_json(id), "lost", opt.lost),
+			print_erased);
 }
 
 static int change_device(struct ctl *c, bool add)
@@ -124,7 +141,7 @@ static int change_device(struct ctl *c, bool add)
 		return ctl_print_json(o);
 	if (add)
 		printf("%" PRIu64 "\n", ctl_uint(o, "device"));
-	else
+	else if (!print_if_unknown(o))
 		printf("removed device %" PRIu64 "\n", device);
 	json_decref(o);
 	return CTL_OK;
