@@ -90,12 +90,15 @@ class Release:
     def pods(self):
         return self.cluster.get("pods")["items"]
 
-    def pod_ids(self):
-        return {pod["metadata"]["uid"] for pod in self.pods()}
+    def pods_of(self, *roles):
+        return [pod for pod in self.pods()
+                if pod["metadata"]["name"].startswith(tuple(map(name_of, roles)))]
+
+    def pod_ids(self, roles):
+        return {pod["metadata"]["uid"] for pod in self.pods_of(*roles)}
 
     def machines_of(self, role):
-        return [pod["spec"]["nodeName"] for pod in self.pods()
-                if pod["metadata"]["name"].startswith(name_of(role))]
+        return [pod["spec"]["nodeName"] for pod in self.pods_of(role)]
 
     def wait_ready(self, replaced=frozenset()):
         """Waits until all pods exist and are ready, and none has an ID in `replaced`."""
@@ -205,14 +208,14 @@ def release(image, helm, conda_tool, tmp_path_factory):
 
 def test_log_nodes_take_their_racks_from_the_zones(release):
     zones = {int(pod["metadata"]["name"][-1]): pod["spec"]["nodeName"].replace("machine", "zone")
-             for pod in release.pods() if pod["metadata"]["name"].startswith(name_of("log"))}
+             for pod in release.pods_of("log")}
     with release.node() as node:
         assert {row["id"]: row["rack"] for row in node.admin("node-list")["nodes"]} == zones
 
 
 def test_restart_of_all_roles_at_once_stalls_nothing_and_keeps_pods_apart(release):
     with uninterrupted_traffic(release):
-        old = release.pod_ids()
+        old = release.pod_ids(REPLICAS)
         release.cluster.run("rollout", "restart", "deployments,statefulsets")
         release.wait_ready(old)
     assert {role: len(set(release.machines_of(role))) for role in REPLICAS} == REPLICAS
@@ -220,7 +223,7 @@ def test_restart_of_all_roles_at_once_stalls_nothing_and_keeps_pods_apart(releas
 
 def test_upgrade_stalls_nothing(release):
     with uninterrupted_traffic(release):
-        old = release.pod_ids()
+        old = release.pod_ids(REPLICAS.keys() - {"backup"})     # which does not read `config`
         release.deploy({**VALUES, "config": {**VALUES["config"], "scrub": {"interval": "1h"}}})
         release.wait_ready(old)
 
