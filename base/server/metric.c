@@ -12,9 +12,9 @@
 
 #define LABELS_MAX 256 /* size of the text of a series' labels, such as a="x",b="y" */
 
-enum kind { COUNTER, GAUGE, HISTOGRAM };
+enum kind { COUNTER, GAUGE, DURATION, HISTOGRAM };
 
-static const char *const kind_names[] = { "counter", "gauge", "histogram" };
+static const char *const kind_names[] = { "counter", "gauge", "gauge", "histogram" };
 
 /* The buckets of histograms with labels. They are few, because each series repeats them. */
 static const struct {
@@ -40,6 +40,7 @@ static const struct {
 enum {
 #define X_COUNTER(id)
 #define X_GAUGE(id)
+#define X_DURATION(id)
 #define X_HISTOGRAM(id) H_##id,
 #define X(kind, id, name, help, label) X_##kind(id)
 #include "base/server/metric.tbl"
@@ -265,7 +266,8 @@ static void put_sample(struct buf *out, enum metric m, const char *labels, uint6
 	buf_printf(out, "%s%s%s", prefix_of(m), rows[m].name, suffix_of(m));
 	if (*labels)
 		buf_printf(out, "{%s}", labels);
-	if (rows[m].kind == COUNTER && strstr(rows[m].name, "_seconds"))
+	if (rows[m].kind == DURATION ||
+	    (rows[m].kind == COUNTER && strstr(rows[m].name, "_seconds")))
 		buf_printf(out, " %.6f\n", (double)value / 1e6);
 	else
 		buf_printf(out, " %" PRIu64 "\n", value);

@@ -288,7 +288,7 @@ static bool evaluate(struct node_health *h, enum health_cause cause)
 	memcpy(sorted, h->window[cause], sizeof sorted);
 	qsort(sorted, WINDOW_SAMPLES, sizeof *sorted, compare_delays);
 	own->delay_us[cause] = sorted[WINDOW_SAMPLES * 2 / 3];
-	metric_set(causes[cause].delay, own->delay_us[cause] / 1000);
+	metric_set(causes[cause].delay, own->delay_us[cause]);
 	sustained_us = sorted[WINDOW_SAMPLES / 3];
 	if (stalls_recur(h, cause)) {
 		own->delay_us[cause] = h->stalls[cause].length_us;

@@ -166,6 +166,7 @@ static void hist_COUNTER(json_t *o, const char *name, enum metric m)
 	(void)m;
 }
 #define hist_GAUGE hist_COUNTER
+#define hist_DURATION hist_COUNTER
 
 static void hist_HISTOGRAM(json_t *o, const char *name, enum metric m)
 {

@@ -385,9 +385,10 @@ static void stat_HISTOGRAM(json_t *o, const char *name, enum metric m, const cha
 				      (json_int_t)h.max));
 }
 #define stat_GAUGE stat_COUNTER
+#define stat_DURATION(o, name, m, label)
 
-/* Only /metrics reports the metrics with variable labels, and the CPU time, which is not an
- * integer. */
+/* Only /metrics reports the metrics with variable labels, and the durations and CPU times, which
+ * are not integers. */
 void admin_stats(struct admin_req *r)
 {
 	json_t *o = json_object();

@@ -56,6 +56,14 @@ static void assert_rendered(const char *expected)
 	buf_release(&text);
 }
 
+static void duration_is_a_gauge_in_seconds(void **state)
+{
+	(void)state;
+	metric_set(M_DELAY_WRITE, 8500);
+	assert_rendered("# TYPE quipu_node_delay_seconds gauge\n");
+	assert_rendered("quipu_node_delay_seconds{cause=\"disk-write\"} 0.008500\n");
+}
+
 static void histogram_buckets_are_cumulative_and_inclusive(void **state)
 {
 	struct metric_series *s = metric_series(M_HTTP_SECONDS, (const char *[]){ "GET", "/\"" });
@@ -86,6 +94,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(concurrent_updates_are_not_lost),
+		cmocka_unit_test(duration_is_a_gauge_in_seconds),
 		cmocka_unit_test(histogram_buckets_are_cumulative_and_inclusive),
 		cmocka_unit_test(series_beyond_the_limit_are_merged),
 	};

@@ -289,7 +289,7 @@ groups:
           runbook_url: https://docs.example.org/quipu/operations/runbooks.md#degraded-node
 
       - alert: QuipuDiskHung
-        expr: quipu_node_delay_milliseconds{cause=~"disk-.*"} > 10000
+        expr: quipu_node_delay_seconds{cause=~"disk-.*"} > 10
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -362,10 +362,10 @@ tests:
   - name: QuipuDiskHung
     interval: 1m
     input_series:
-      - series: quipu_node_delay_milliseconds{quipu_cluster="bad",instance="a",cause="disk-write"}
-        values: 60000x10
-      - series: quipu_node_delay_milliseconds{quipu_cluster="good",instance="a",cause="disk-write"}
-        values: 200x10
+      - series: quipu_node_delay_seconds{quipu_cluster="bad",instance="a",cause="disk-write"}
+        values: 60x10
+      - series: quipu_node_delay_seconds{quipu_cluster="good",instance="a",cause="disk-write"}
+        values: 0.2x10
     promql_expr_test:
       - expr: ALERTS{alertname="QuipuDiskHung",alertstate="firing"}
         eval_time: 10m
