@@ -47,9 +47,11 @@ bool groups_share_accepted(const struct session_manager *m, uint64_t account)
 
 bool groups_may_show_placeholder(const struct session_manager *m, const struct client_record *r)
 {
-	const struct groupstate *s = sessions_group_state(m, r->group);
+	const struct sessions_group *g = groups_find(m, r->group);
 
-	return !s || groupstate_may_send(s, r->from, r->cls);
+	/* Part of a first fetch shows no more than none, if the server refuses the rest. */
+	return !g || !g->state.epoch || (g->not_found && !g->rights.cutoff_epoch) ||
+	       groupstate_may_send(&g->state, r->from, r->cls);
 }
 
 enum origin groups_origin(const struct session_manager *m, const struct sessions_group *g)

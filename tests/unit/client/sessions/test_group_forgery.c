@@ -32,6 +32,26 @@ static void former_member_cannot_write_after_the_notice(void **state)
 	assert_string_equal(received_text(alice), "");
 }
 
+static void refused_history_excuses_an_unknown_sender_only_after_a_first_fetch(void **state)
+{
+	struct writer w;
+
+	(void)state;
+	for (unsigned first_fetch = 0; first_fetch < 2; first_fetch++) {
+		alice->outage.path = NULL;
+		if (first_fetch) {
+			assert_true(sessions_forget_group(alice->sessions, f.group));
+			append(make_change(GROUPCHANGE_TIMER, OWNER, NO_ONE));
+		}
+		w = new_writer(INTRUDER);
+		w.context.gepoch++;
+		refuse_requests("/changes");
+		alice->outage.status = 404;
+		inject(&w);
+		assert_int_equal(alice->unreadable, first_fetch);
+	}
+}
+
 static void pointer_admits_only_a_body_that_existed_before_it(void **state)
 {
 	struct writer w = new_writer(MEMBER);
@@ -430,6 +450,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(outsider_cannot_write_in_any_epoch),
 		T(former_member_cannot_write_after_the_notice),
+		T(refused_history_excuses_an_unknown_sender_only_after_a_first_fetch),
 		T(pointer_admits_only_a_body_that_existed_before_it),
 		T(withholding_the_notice_gains_an_hour),
 		T(endless_inbox_gains_one_more_hour),
