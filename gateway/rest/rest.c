@@ -264,10 +264,13 @@ uint32_t rest_cluster_epoch(const struct http_req *r)
 
 bool rest_failed(struct http_req *r, int status)
 {
-	if (status < 0)
+	if (status < 0) {
 		http_problem_call(r, status);
-	else if (status)
-		http_problem_status(r, status);
+	} else if (status) {
+		/* A client that has yet to notice a restore must not take the refusal as final. */
+		json_put_u64(http_begin_json(r), "cluster_epoch", rest_cluster_epoch(r));
+		http_problem_extended(r, status);
+	}
 	return status != ST_OK;
 }
 

@@ -345,6 +345,15 @@ bool sessions_failure_expected(const struct session_manager *m, unsigned request
 	}
 }
 
+/* What a restore has lost returns only after this device has noticed that restore. */
+static bool may_be_lost(const struct session_manager *m, const char *problem, size_t n)
+{
+	const uint8_t *key;
+	const struct keylog_head *head = key_log_head(m, &key);
+
+	return head && directory_problem_epoch(problem, n) > head->epoch;
+}
+
 void sessions_on_response(struct session_manager *m, unsigned request, unsigned status,
 			  const char *body, size_t n, uint64_t retry_s)
 {
@@ -354,6 +363,8 @@ void sessions_on_response(struct session_manager *m, unsigned request, unsigned 
 	bool not_cosigned = status == 503 &&
 			    directory_is_problem(body, n, "/problems/not-cosigned");
 
+	if (status == 404 && may_be_lost(m, body, n))
+		status = 500;
 	m->request = r;
 	r->call = CALL_NONE;
 	m->in_flight->network_failed |= status == 0;
