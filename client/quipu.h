@@ -608,7 +608,8 @@ struct quipu_message {
 	enum quipu_message_kind kind;
 	enum quipu_delivery delivery;
 	/* Why it was rejected, or stays undecryptable; see quipu_explain(). A text from this device
-	 * gets "unconfirmed" if it has no receipt after 30 days, when the server has dropped it.
+	 * gets "unconfirmed" if it has no receipt after 30 days, when the server has dropped it,
+	 * or as soon as its recipient registers again.
 	 * A sent message gets "not-resent" if a recipient has asked for it again in vain. */
 	const char *problem;
 	/* Why a pending message waits, or ""; see quipu_explain(). A change causes
@@ -709,7 +710,8 @@ int quipu_delete(struct quipu *q, uint64_t message, struct quipu_sent *sent,
 /* Cancels a pending message, with its edits and reactions. A text leaves the timeline at once.
  *
  * QUIPU_EVENT_SETTLED reports the outcome. If that is a rejection with the problem "cancelled", no
- * other device ever receives the message. If the server had stored it already, and only the
+ * other device ever receives the message, unless a restore has lost its delivery; the text is then
+ * deleted there. If the server had stored it already, and only the
  * acknowledgement was missing, it is settled as sent, and a text is then deleted for everyone.
  * Errors: QUIPU_ERR_NOT_FOUND; QUIPU_ERR_DENIED unless it is pending. */
 int quipu_cancel_message(struct quipu *q, uint64_t message, struct quipu_error *error);

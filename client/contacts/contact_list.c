@@ -2,12 +2,19 @@
  *
  * DB_VALUE_CONTACT holds one byte of STATUS_* bits per account. ID 0 holds the identity key of the
  * device for which the copy was made. DB_VALUE_BLOCKS_RETURNED holds the server's time (u64) until
- * which it may have lacked the blocks because of a restore. */
+ * which it may have lacked the blocks because of a restore.
+ *
+ * After a restore, each device returns its copy, which may be outdated like the server's list. Each
+ * block therefore has a time in Unix seconds, on the server and in DB_VALUE_BLOCK_TIME. A device
+ * lifts a block again if CRDT_UNBLOCKED covers that time. A group has a status only while its
+ * acceptance has yet to be returned, and a time if the server has treated it as an invitation. */
 #include "base/map.h"
+#include "base/minmax.h"
 #include "client/contacts/backoff.h"
 #include "client/contacts/contact_list.h"
 #include "client/contacts/names.h"
 #include "client/runtime/if_match.h"
+#include "client/sessions/account_state.h"
 #include "client/sessions/key_log.h"
 
 #include <inttypes.h>
@@ -25,7 +32,7 @@ enum {
 
 /* The state of the background work. It starts as zeros. */
 struct contact_list {
-	uint64_t checksum; /* of CRDT_NAME when `pending` was computed */
+	uint64_t checksum; /* of CRDT_NAME and CRDT_UNBLOCKED when `pending` was computed */
 	bool checked;	   /* `pending` is up to date */
 	bool outdated;	   /* the list must be fetched again */
 	bool pending;	   /* for that reason, or because a named account must be accepted */
@@ -45,6 +52,63 @@ static uint8_t get_status(struct quipu *q, uint64_t account)
 	return status;
 }
 
+static uint64_t get_time(struct quipu *q, enum db_value_kind kind, uint64_t id)
+{
+	struct buf b = BUF_INIT;
+	int rv = db_value_get(q->db, kind, id, &b);
+	uint64_t time = rv == 0 && b.len == 8 ? get_u64(b.data) : 0;
+
+	buf_release(&b);
+	return time;
+}
+
+static void set_time(struct quipu *q, enum db_value_kind kind, uint64_t id, uint64_t time)
+{
+	uint8_t value[8];
+
+	put_u64(value, time);
+	if (time != get_time(q, kind, id))
+		db_value_put(q->db, kind, id, value, time ? sizeof value : 0);
+}
+
+static uint64_t lifted_until_s(struct quipu *q, uint64_t account)
+{
+	uint8_t key[8];
+	const struct crdt_entry *entry = crdt_find(runtime_account_state(q), CRDT_UNBLOCKED,
+						   crdt_conversation_key(key, account));
+
+	return entry ? entry->number : 0;
+}
+
+/* A block whose time is unknown counts as the latest decision. */
+static bool block_is_outdated(struct quipu *q, uint64_t account)
+{
+	uint64_t blocked_s = get_time(q, DB_VALUE_BLOCK_TIME, account);
+
+	return blocked_s && blocked_s <= lifted_until_s(q, account) && q->sessions &&
+	       sessions_is_after_restore(q->sessions);
+}
+
+/* The sender of a message that was dropped for lack of consent cannot know that. */
+static void request_dropped(struct quipu *q, uint64_t account, uint64_t since_s)
+{
+	struct content c = { .kind = CONTENT_RETRY,
+			     .reason = CONTENT_MISSED,
+			     .time_ms = since_s * 1000 };
+	uint64_t seq;
+
+	sessions_send(q->sessions, account, &c, 0, &seq, NULL);
+}
+
+/* A lifting that follows the return of the blocks has not been undone. */
+static void on_block_ended(struct quipu *q, uint64_t account)
+{
+	if (block_is_outdated(q, account) &&
+	    lifted_until_s(q, account) <= get_time(q, DB_VALUE_BLOCKS_RETURNED, 0) / 1000)
+		request_dropped(q, account, lifted_until_s(q, account));
+	set_time(q, DB_VALUE_BLOCK_TIME, account, 0);
+}
+
 static void set_status(struct quipu *q, uint64_t account, uint8_t status)
 {
 	uint8_t changed = status ^ get_status(q, account);
@@ -55,6 +119,8 @@ static void set_status(struct quipu *q, uint64_t account, uint8_t status)
 		runtime_consent_changed(q, account);
 	if (changed & STATUS_BLOCKED)
 		runtime_emit_change(q, QUIPU_EVENT_CONVERSATION, 0);
+	if (changed & ~status & STATUS_BLOCKED)
+		on_block_ended(q, account);
 	q->contact_list->checked = false;
 }
 
@@ -98,6 +164,23 @@ static bool predates_restore(struct quipu *q, json_int_t cluster_epoch)
 	return head && cluster_epoch > (json_int_t)head->epoch;
 }
 
+static uint64_t time_in(const json_t *object, const char *name)
+{
+	json_int_t time_s = json_integer_value(json_object_get(object, name));
+
+	return time_s > 0 && time_s <= UINT32_MAX ? (uint64_t)time_s : 0;
+}
+
+/* A later block that a restore has lost must still be returned. */
+static void store_block(struct quipu *q, uint64_t account, uint64_t time_s)
+{
+	if (get_status(q, account) == (STATUS_BLOCKED | STATUS_LOST) &&
+	    get_time(q, DB_VALUE_BLOCK_TIME, account) > time_s)
+		return;
+	set_status(q, account, STATUS_BLOCKED);
+	set_time(q, DB_VALUE_BLOCK_TIME, account, time_s);
+}
+
 /* Replaces the copy with a response to GET /v1/contacts. Returns false if that is malformed. */
 static bool store_list(struct quipu *q, const json_t *response)
 {
@@ -119,7 +202,7 @@ static bool store_list(struct quipu *q, const json_t *response)
 			continue;
 		map_put(&listed, account, q);
 		if (json_is_true(json_object_get(item, "blocked")))
-			set_status(q, account, STATUS_BLOCKED);
+			store_block(q, account, time_in(item, "since"));
 		else if (json_is_true(json_object_get(item, "accepted")) &&
 			 get_status(q, account) != (STATUS_BLOCKED | STATUS_LOST))
 			set_status(q, account, STATUS_ACCEPTED);
@@ -139,29 +222,12 @@ bool contacts_is_blocked(struct quipu *q, uint64_t account)
 	return !is_group_id(account) && get_status(q, account) & STATUS_BLOCKED;
 }
 
-static uint64_t blocks_returned_ms(struct quipu *q)
-{
-	struct buf b = BUF_INIT;
-	int rv = db_value_get(q->db, DB_VALUE_BLOCKS_RETURNED, 0, &b);
-	uint64_t ms = rv == 0 && b.len == 8 ? get_u64(b.data) : 0;
-
-	buf_release(&b);
-	return ms;
-}
-
-static void set_blocks_returned_ms(struct quipu *q, uint64_t ms)
-{
-	uint8_t value[8];
-
-	put_u64(value, ms);
-	db_value_put(q->db, DB_VALUE_BLOCKS_RETURNED, 0, value, sizeof value);
-}
-
 /* At other times the server decides, because another device may have lifted the block. */
 bool contacts_block_was_lost(struct quipu *q, const struct client_record *r)
 {
 	return sessions_is_after_restore(q->sessions) && contacts_is_blocked(q, r->from) &&
-	       (key_log_expects_restore(q->sessions) || r->time_ms <= blocks_returned_ms(q));
+	       (key_log_expects_restore(q->sessions) ||
+		r->time_ms <= get_time(q, DB_VALUE_BLOCKS_RETURNED, 0));
 }
 
 void contact_list_blocked(struct quipu *q, struct buf *ids)
@@ -173,6 +239,13 @@ void contact_list_recheck(struct quipu *q, uint64_t account)
 {
 	set_status(q, account,
 		   get_status(q, account) & STATUS_BLOCKED ? get_status(q, account) : 0);
+}
+
+void contact_list_repeat_acceptance(struct quipu *q, uint64_t group, uint64_t limited_ms)
+{
+	set_status(q, group, STATUS_LOST);
+	if (!get_time(q, DB_VALUE_BLOCK_TIME, group))
+		set_time(q, DB_VALUE_BLOCK_TIME, group, limited_ms / 1000);
 }
 
 static void on_started(struct quipu *q)
@@ -196,7 +269,8 @@ static void on_started(struct quipu *q)
 struct contact_op {
 	struct runtime_op op;
 	uint64_t account;
-	uint8_t status; /* to be set */
+	uint8_t status;	 /* to be set */
+	uint64_t time_s; /* of the block to be set or lifted; 0 if there is none or it is unknown */
 	unsigned conflicts;
 	char headers[IF_MATCH_SIZE]; /* empty for an unconditional request */
 };
@@ -206,6 +280,20 @@ typedef void response_cb(struct runtime_op *op, const struct runtime_response *r
 static void request_list(struct runtime_op *op, response_cb *done)
 {
 	runtime_op_request(op, &(struct runtime_request){ .method = "GET", .path = "/v1/contacts" },
+			   done);
+}
+
+static uint8_t status_without_block(struct quipu *q, uint64_t account)
+{
+	return contacts_is_named(q, account) ? STATUS_ACCEPTED : 0;
+}
+
+static void request_acceptance(struct contact_op *c, response_cb *done)
+{
+	char path[48];
+
+	snprintf(path, sizeof path, "/v1/invitations/%016" PRIx64 "?replay=1", c->account);
+	runtime_op_request(&c->op, &(struct runtime_request){ .method = "PUT", .path = path },
 			   done);
 }
 
@@ -220,6 +308,8 @@ static void request_status(struct contact_op *c, response_cb *done)
 	if (c->status)
 		r.json = json_pack("{s:b}", c->status == STATUS_BLOCKED ? "blocked" : "accepted",
 				   1);
+	if (c->status == STATUS_BLOCKED && c->time_s)
+		json_object_set_new(r.json, "since", json_integer((json_int_t)c->time_s));
 	runtime_op_request(&c->op, &r, done);
 }
 
@@ -271,6 +361,28 @@ static void on_record(struct quipu *q, const struct client_record *r, const stru
 
 static void on_block_response(struct runtime_op *op, const struct runtime_response *r);
 
+/* A block is later than all liftings that this device knows of. A lifting covers the present block,
+ * but none that follows it within the same second. */
+static uint64_t time_of_change(const struct contact_op *c, uint64_t now_s)
+{
+	uint64_t blocked_s = get_time(c->op.q, DB_VALUE_BLOCK_TIME, c->account);
+
+	if (c->status == STATUS_BLOCKED)
+		return max_u64(now_s, lifted_until_s(c->op.q, c->account) + 1);
+	return blocked_s ? max_u64(blocked_s + 1, now_s) - 1 : c->time_s;
+}
+
+static void record_lifting(const struct contact_op *c)
+{
+	struct crdt delta;
+	uint8_t key[8];
+
+	crdt_init(&delta);
+	crdt_raise(&delta, CRDT_UNBLOCKED, crdt_conversation_key(key, c->account), c->time_s);
+	account_state_update(c->op.q->sessions, &delta, NULL);
+	crdt_release(&delta);
+}
+
 /* Other writes must not prevent a block, so the last attempt has no condition. */
 static void on_version_fetched(struct runtime_op *op, const struct runtime_response *r)
 {
@@ -280,6 +392,8 @@ static void on_version_fetched(struct runtime_op *op, const struct runtime_respo
 		runtime_op_fail_response(op, r, "cannot update the contact");
 		return;
 	}
+	store_list(op->q, r->json);
+	c->time_s = time_of_change(c, time_in(r->json, "time"));
 	c->headers[0] = 0;
 	if (c->conflicts < IF_MATCH_CONFLICTS_MAX)
 		if_match_headers(c->headers, r);
@@ -299,6 +413,10 @@ static void on_block_response(struct runtime_op *op, const struct runtime_respon
 		return;
 	}
 	set_status(op->q, c->account, c->status);
+	if (c->status == STATUS_BLOCKED)
+		set_time(op->q, DB_VALUE_BLOCK_TIME, c->account, c->time_s);
+	else if (c->time_s)
+		record_lifting(c);
 	share_status(op->q, c->account, c->status);
 	runtime_op_succeed(op);
 }
@@ -317,7 +435,7 @@ int quipu_block(struct quipu *q, uint64_t account, bool blocked, struct quipu_op
 	if (!c)
 		return user->error.code;
 	c->account = account;
-	c->status = blocked ? STATUS_BLOCKED : contacts_is_named(q, account) ? STATUS_ACCEPTED : 0;
+	c->status = blocked ? STATUS_BLOCKED : status_without_block(q, account);
 	request_list(&c->op, on_version_fetched);
 	return QUIPU_OK;
 }
@@ -344,16 +462,33 @@ static uint64_t next_to_accept(struct quipu *q, uint64_t after)
 	return 0;
 }
 
-/* Returns an account whose status must be sent again, or 0. */
+/* Returns an account whose block a restore has brought back, or 0. */
+static uint64_t next_to_unblock(struct quipu *q)
+{
+	const struct crdt *state = runtime_account_state(q);
+
+	for (size_t i = crdt_first(state, CRDT_UNBLOCKED);
+	     i < state->n && state->entries[i]->table == CRDT_UNBLOCKED; i++) {
+		uint64_t id = get_be64(state->entries[i]->key.data);
+
+		if (!is_group_id(id) && block_is_outdated(q, id))
+			return id;
+	}
+	return 0;
+}
+
+/* Returns a group or an account whose status must be sent again, or 0. Groups come first, because
+ * the server drops the records of a group that a blocked account has added this one to. */
 static uint64_t next_lost(struct quipu *q)
 {
 	struct buf ids = BUF_INIT;
-	uint64_t account;
+	uint64_t id = 0;
 
 	select_accounts(q, STATUS_LOST, &ids);
-	account = ids.len ? get_u64(ids.data) : 0;
+	for (size_t at = 0; at < ids.len && !is_group_id(id); at += 8)
+		id = get_u64(ids.data + at);
 	buf_release(&ids);
-	return account;
+	return id;
 }
 
 static void retry_later(struct runtime_op *op, const struct runtime_response *r)
@@ -371,24 +506,36 @@ static void retry_later(struct runtime_op *op, const struct runtime_response *r)
 
 static void on_accepted(struct runtime_op *op, const struct runtime_response *r);
 
+static void choose_next(struct contact_op *c)
+{
+	struct quipu *q = c->op.q;
+	uint64_t unblocked = next_to_unblock(q), lost = next_lost(q);
+
+	c->account = unblocked ? unblocked : lost ? lost : next_to_accept(q, c->account);
+	c->time_s = get_time(q, DB_VALUE_BLOCK_TIME, c->account);
+	if (unblocked)
+		c->status = status_without_block(q, unblocked);
+	else
+		c->status = contacts_is_blocked(q, c->account) ? STATUS_BLOCKED : STATUS_ACCEPTED;
+}
+
 /* The write is conditional, so that it cannot undo a block that another device has just made. */
 static void accept_next(struct contact_op *c, const struct runtime_response *r)
 {
 	char headers[IF_MATCH_SIZE];
 
-	c->account = next_to_accept(c->op.q, c->account);
-	if (!c->account)
-		c->account = next_lost(c->op.q);
-	c->status = contacts_is_blocked(c->op.q, c->account) ? STATUS_BLOCKED : STATUS_ACCEPTED;
+	choose_next(c);
 	/* A write that has changed nothing returns no version, and the previous one stays. */
 	if (r->ok && if_match_headers(headers, r))
 		memcpy(c->headers, headers, sizeof headers);
-	if (c->account) {
+	if (is_group_id(c->account)) {
+		request_acceptance(c, on_accepted);
+	} else if (c->account) {
 		request_status(c, on_accepted);
 	} else {
-		if (blocks_returned_ms(c->op.q) == UINT64_MAX)
-			set_blocks_returned_ms(c->op.q,
-					       runtime_server_time_ms(c->op.q) + CLOCK_ERROR_MS);
+		if (get_time(c->op.q, DB_VALUE_BLOCKS_RETURNED, 0) == UINT64_MAX)
+			set_time(c->op.q, DB_VALUE_BLOCKS_RETURNED, 0,
+				 runtime_server_time_ms(c->op.q) + CLOCK_ERROR_MS);
 		c->op.q->contact_list->backoff = (struct backoff){ 0 };
 		runtime_op_succeed(&c->op);
 	}
@@ -403,6 +550,18 @@ static void on_list_fetched(struct runtime_op *op, const struct runtime_response
 		accept_next(c, r);
 	else
 		retry_later(op, r);
+}
+
+static void on_group_accepted(struct quipu *q, uint64_t group)
+{
+	const struct groupstate *s = sessions_group_state(q->sessions, group);
+	uint64_t limited_s = get_time(q, DB_VALUE_BLOCK_TIME, group);
+
+	for (uint32_t i = 0; s && limited_s && i < s->n; i++)
+		if (s->members[i] != q->account && !contacts_is_blocked(q, s->members[i]))
+			request_dropped(q, s->members[i], limited_s);
+	set_status(q, group, 0);
+	set_time(q, DB_VALUE_BLOCK_TIME, group, 0);
 }
 
 static void on_accepted(struct runtime_op *op, const struct runtime_response *r)
@@ -422,7 +581,11 @@ static void on_accepted(struct runtime_op *op, const struct runtime_response *r)
 			     "cannot add contact %016" PRIx64 " on the server: %s", c->account,
 			     *r->detail ? r->detail : r->problem);
 	c->conflicts = 0;
-	if (contacts_is_blocked(op->q, c->account))
+	if (is_group_id(c->account))
+		on_group_accepted(op->q, c->account);
+	else if (c->status != STATUS_BLOCKED && block_is_outdated(op->q, c->account))
+		set_status(op->q, c->account, r->ok ? c->status : STATUS_REFUSED);
+	else if (contacts_is_blocked(op->q, c->account))
 		set_status(op->q, c->account, STATUS_BLOCKED);
 	else
 		set_status(op->q, c->account, r->ok ? STATUS_ACCEPTED : STATUS_REFUSED);
@@ -446,11 +609,13 @@ static void on_poll(struct quipu *q)
 
 	if (list->running || !runtime_wants_connection(q))
 		return;
-	checksum = runtime_account_state(q)->checksums[CRDT_NAME];
+	checksum = runtime_account_state(q)->checksums[CRDT_NAME] * 31 +
+		   runtime_account_state(q)->checksums[CRDT_UNBLOCKED];
 	if (!list->checked || list->checksum != checksum) {
 		list->checked = true;
 		list->checksum = checksum;
-		list->pending = list->outdated || next_to_accept(q, 0) || next_lost(q);
+		list->pending = list->outdated || next_to_accept(q, 0) || next_lost(q) ||
+				next_to_unblock(q);
 	}
 	if (!list->pending || !backoff_elapsed(&list->backoff, q) || !runtime_is_connected(q) ||
 	    key_log_expects_restore(q->sessions))
@@ -477,7 +642,7 @@ static void on_delivery(struct quipu *q, const struct delivery_event *ev, const 
 		q->contact_list->backoff = (struct backoff){ 0 };
 }
 
-/* Where the server and the copy differ, a block takes precedence. */
+/* Where the server and the copy differ, a block takes precedence, unless it is outdated. */
 static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 {
 	struct buf ids = BUF_INIT;
@@ -487,7 +652,7 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 	select_accounts(q, STATUS_ACCEPTED | STATUS_BLOCKED, &ids);
 	for (const uint8_t *id = ids.data; id < ids.data + ids.len; id += 8)
 		set_status(q, get_u64(id), get_status(q, get_u64(id)) | STATUS_LOST);
-	set_blocks_returned_ms(q, ids.len ? UINT64_MAX : 0);
+	set_time(q, DB_VALUE_BLOCKS_RETURNED, 0, UINT64_MAX);
 	q->contact_list->outdated = true;
 	buf_release(&ids);
 }

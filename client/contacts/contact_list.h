@@ -11,6 +11,10 @@
 /* Makes the background work check the account's status on the server again. */
 void contact_list_recheck(struct quipu *q, uint64_t account);
 
+/* Makes it accept a group on the server again, which a restore may have lost. `limited_ms` is the
+ * server's time since which it has limited the group's records like an invitation's, or 0. */
+void contact_list_repeat_acceptance(struct quipu *q, uint64_t group, uint64_t limited_ms);
+
 /* Appends the IDs of the blocked accounts, as u64. */
 void contact_list_blocked(struct quipu *q, struct buf *ids);
 

@@ -110,7 +110,7 @@ enum content_kind {
 enum { CONTENT_VIEW_ONCE = 1, CONTENT_VIDEO = 2, CONTENT_WITHDRAWN = 4 };
 
 /* What a CONTENT_RETRY asks for. */
-enum content_reason { CONTENT_UNDECRYPTABLE = 1, CONTENT_NO_SENDER_KEY, CONTENT_MISSED_ANSWER };
+enum content_reason { CONTENT_UNDECRYPTABLE = 1, CONTENT_NO_SENDER_KEY, CONTENT_MISSED };
 
 /* Decoded content, with the fields listed at the top of this file. Absent fields are zero or
  * empty. The struct does not own its ranges; after decoding they point into the input. */

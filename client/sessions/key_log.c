@@ -130,11 +130,20 @@ bool key_log_expects_restore(const struct session_manager *m)
 	return m->log->row.pinned && m->engine && delivery_epoch(m->engine) > m->log->head.epoch;
 }
 
-bool key_log_follows_restore(const struct session_manager *m)
+/* The checks of the key log are relaxed for a time that the server cannot extend. */
+static bool follows_restore(const struct session_manager *m)
 {
 	uint64_t restored_s = m->log->row.restored_s;
 
 	return restored_s && sessions_now_ms(m) / 1000 < restored_s + RESET_GRACE_S;
+}
+
+bool key_log_restore_is_recent(const struct session_manager *m)
+{
+	return follows_restore(m) ||
+	       (m->log->row.restored_s && m->engine && delivery_server_time_ms(m->engine) &&
+		delivery_server_time_ms(m->engine) / 1000 <
+			m->log->row.restored_head_s + RESET_GRACE_S);
 }
 
 /* Compares the shards that the IDs mapped to when the cluster was created. Resharding may have
@@ -365,7 +374,7 @@ static bool predates_restore(const struct session_manager *m, const struct keylo
 {
 	const struct key_log_row *row = &m->log->row;
 
-	return key_log_follows_restore(m) &&
+	return follows_restore(m) &&
 	       (r->n <= row->backlog_end ||
 		(r->group && head->time_s <= row->restored_head_s + HEAD_SKEW_S));
 }
@@ -673,8 +682,8 @@ static enum key_log_verdict check_proof(const struct session_manager *m,
 		return rv == ERR_FORMAT ? KEY_LOG_MALFORMED : KEY_LOG_CONTRADICTED;
 	/* A backup can have the log's entry without the list, which its owner then returns. */
 	if (s->needs_lists && !match_lists(out, &incomplete))
-		return refuse(incomplete && key_log_follows_restore(m) ? KEY_LOG_MALFORMED :
-									 KEY_LOG_CONTRADICTED,
+		return refuse(incomplete && follows_restore(m) ? KEY_LOG_MALFORMED :
+								 KEY_LOG_CONTRADICTED,
 			      e, "the device list from the server does not match the key log");
 	/* Under another key, a number has a label that its owner does not monitor. */
 	if (q->label.kind == KEYLOG_OPRF_KEY && q->known.versions &&

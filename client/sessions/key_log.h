@@ -38,8 +38,9 @@ bool key_log_import(struct session_manager *m, const struct linking_grant *g);
 const struct keylog_head *key_log_head(const struct session_manager *m, const uint8_t **key);
 /* Returns true if the gateway reports a later cluster epoch than the pinned head has. */
 bool key_log_expects_restore(const struct session_manager *m);
-/* Returns true during the 30 days after this device has followed a restore. */
-bool key_log_follows_restore(const struct session_manager *m);
+/* Returns true after this device has followed a restore, until 30 days have passed by both its
+ * clock and the server's. */
+bool key_log_restore_is_recent(const struct session_manager *m);
 /* Returns true from a restore until this device has read the restored inbox. Only those messages
  * may have a head from before the restore. The device sends nothing meanwhile, or the server could
  * put off that limit without cost. key_log_poll() ends the wait. */

@@ -59,6 +59,7 @@ enum sessions_event_type {
 	/* A state message or history chunk that was encrypted for this device is undecryptable. */
 	SESSIONS_EV_STATE_UNREADABLE,
 	SESSIONS_EV_ANSWER_UNREADABLE, /* `record` is undecryptable, and may be a resent message */
+	SESSIONS_EV_REPEATED,	       /* `record` has a ciphertext that was decrypted before */
 	SESSIONS_EV_GROUP_DONE,	       /* the requested change of group `account` succeeded */
 	SESSIONS_EV_GROUP_REJECTED,    /* it failed; `reason` is the problem name */
 	/* `change`, made by any member, was verified and applied to group `account`. */

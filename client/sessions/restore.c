@@ -77,5 +77,5 @@ bool restore_is_unconfirmed(const struct session_manager *m)
 
 bool sessions_is_after_restore(const struct session_manager *m)
 {
-	return key_log_expects_restore(m) || key_log_follows_restore(m);
+	return key_log_expects_restore(m) || key_log_restore_is_recent(m);
 }

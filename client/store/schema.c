@@ -53,7 +53,7 @@ static const char timeline_tables[] =
 	"CREATE TABLE resend_requests(message INTEGER PRIMARY KEY, conversation INT, account INT,"
 	" ttl INT, due_ms INT, renewed INT, tries INT);"
 	"CREATE INDEX resend_requests_due ON resend_requests(due_ms, account);"
-	"CREATE TABLE resend_missed(account INT, device INT, held INT, due_ms INT,"
+	"CREATE TABLE resend_missed(account INT, device INT, held INT, due_ms INT, tries INT,"
 	" PRIMARY KEY(account, device)) WITHOUT ROWID;"
 	"CREATE TABLE resend_buckets(account INTEGER PRIMARY KEY, full_ms INT);"
 	"CREATE TABLE resend_answers(account INT, message INT, payer INT, contact INT, bytes INT,"

@@ -64,8 +64,8 @@ static void on_record(struct quipu *q, const struct client_record *r, const stru
 		group_changes_on_notice(q, r);
 	else if (contacts_block_was_lost(q, r))
 		return;
-	else if (c && c->kind == CONTENT_RETRY && c->reason == CONTENT_MISSED_ANSWER)
-		resend_on_missed_answer(q, r);
+	else if (c && c->kind == CONTENT_RETRY && c->reason == CONTENT_MISSED)
+		resend_on_missed(q, r, c);
 	else if (c && c->kind == CONTENT_RETRY)
 		resend_on_request(q, r, c);
 	else if (c && c->kind == CONTENT_RESEND)
@@ -105,6 +105,8 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 		resend_on_unreadable(q, ev->record, "");
 	} else if (ev->type == SESSIONS_EV_ANSWER_UNREADABLE) {
 		resend_on_unreadable_answer(q, ev->record);
+	} else if (ev->type == SESSIONS_EV_REPEATED && db_write(q->db)) {
+		receive_repeated(q, ev->record);
 	} else if (ev->type == SESSIONS_EV_SENDER_GONE && db_write(q->db)) {
 		resend_on_unreadable(q, ev->record, "sender-gone");
 	} else if (ev->type == SESSIONS_EV_IDENTITY && ev->account != q->account &&

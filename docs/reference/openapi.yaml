@@ -3891,6 +3891,13 @@ paths:
         schema:
           type: string
         example: 8d21c07be94f5a36
+      - name: replay
+        in: query
+        required: false
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
       responses:
         '200':
           description: Success
@@ -4006,6 +4013,10 @@ paths:
                   type: boolean
                 blocked:
                   type: boolean
+                since:
+                  type: integer
+                  minimum: 0
+                  maximum: 4294967295
             example:
               accepted: true
       responses:
@@ -4128,12 +4139,17 @@ paths:
                     type: integer
                     minimum: 0
                     maximum: 4294967295
+                  time:
+                    type: integer
+                    minimum: 0
+                    maximum: 4294967295
                   contacts:
                     type: array
                     items:
                       $ref: '#/components/schemas/Contact'
                 required:
                 - epoch
+                - time
                 - contacts
         '400':
           $ref: '#/components/responses/bad-request-limited'
@@ -7818,6 +7834,10 @@ components:
           type: boolean
         blocked:
           type: boolean
+        since:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
       required:
       - account
       - accepted

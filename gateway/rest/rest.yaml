@@ -56,7 +56,7 @@ samples:
 
 shapes:
   ShardBounds: {shard: u32, start: u53, end: u53, signed: u53, lamport: u53}
-  Contact: {account: id, accepted: bool, blocked: bool}
+  Contact: {account: id, accepted: bool, blocked: bool, "since?": u32}
   Token: {account: id, device: u32, token: text, expires_in: u32, "seal?": bytes}
   Prekeys: {onetime: u32, kem: u32, onetime_id: u32, kem_id: u32, signed: {"*": u32}, last_resort: u32}
   Epoch: {epoch: u32}
@@ -436,6 +436,7 @@ routes:
     response: {invitations: [{group: id, inviter: id}]}
   PUT /v1/invitations/{group}:
     summary: Accept a group invitation
+    query: {replay: u32}
     response: {n: u53}
     errors: [not-found, disk-full]
   DELETE /v1/invitations/{group}:
@@ -445,14 +446,14 @@ routes:
 
   PUT /v1/contacts/{account}:
     summary: Accept or block an account
-    body: {"accepted?": bool, "blocked?": bool}
+    body: {"accepted?": bool, "blocked?": bool, "since?": u32}
     example: {accepted: true}
     status: 204
     errors: [contacts-full]
     etag: true
   GET /v1/contacts:
     summary: List accepted and blocked accounts
-    response: {epoch: u32, contacts: [Contact]}
+    response: {epoch: u32, time: u32, contacts: [Contact]}
     etag: true
   DELETE /v1/contacts/{account}:
     summary: Remove an account from the accepted and blocked lists

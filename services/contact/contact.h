@@ -27,6 +27,11 @@
 /* The flags of an entry in a contact list. */
 #define CONTACT_ACCEPTED 1u
 #define CONTACT_BLOCKED 2u
+#define CONTACT_FLAGS 3u
+/* Above its flags, a blocked contact has the time of the block, in seconds since 2020 began. */
+#define CONTACT_TIME_SHIFT 2
+#define CONTACT_TIME_MIN_S 1577836800u
+#define CONTACT_TIME_MAX_S (CONTACT_TIME_MIN_S + (UINT32_MAX >> CONTACT_TIME_SHIFT))
 
 enum contact_setting {
 	SETTING_NO_RECEIPTS = 1,    /* receipts are neither sent nor delivered */

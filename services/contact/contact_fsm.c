@@ -38,12 +38,17 @@ static uint32_t search_contacts(const struct contacts_row *row, uint64_t other, 
 	return low;
 }
 
-static uint32_t contact_flags(const struct contacts_row *row, uint64_t other)
+static uint32_t flags_with_time(const struct contacts_row *row, uint64_t other)
 {
 	bool found;
 	uint32_t i = search_contacts(row, other, &found);
 
 	return found ? row->entries[i].flags : 0;
+}
+
+static uint32_t contact_flags(const struct contacts_row *row, uint64_t other)
+{
+	return flags_with_time(row, other) & CONTACT_FLAGS;
 }
 
 bool contact_is_blocked(struct fsm *m, uint64_t account, uint64_t other)
@@ -132,8 +137,9 @@ void contact_reset_account(struct fsm *m, uint64_t account)
 	count = row->count;
 	for (i = 0; i < count; i++)
 		if (row->entries[i].flags & CONTACT_BLOCKED)
-			row->entries[kept++] = (struct contact_entry){ row->entries[i].account,
-								       CONTACT_BLOCKED };
+			row->entries[kept++] = (struct contact_entry){
+				row->entries[i].account, row->entries[i].flags & ~CONTACT_ACCEPTED
+			};
 	row->count = kept;
 	row->accepted = 0;
 	row->seen_ms = 0;
@@ -171,17 +177,20 @@ OP_HANDLER(contact_auto_accept)
 OP_HANDLER(contact_set)
 {
 	const struct contacts_row *row = get_contacts_row(m, req->caller.account);
+	uint32_t old = row ? flags_with_time(row, req->other) : 0, flags = req->flags;
 	int st = ST_OK;
 
 	if (req->other == req->caller.account)
 		return ST_BAD_REQUEST;
+	if (flags & CONTACT_BLOCKED && req->since_s > CONTACT_TIME_MIN_S)
+		flags |= (req->since_s - CONTACT_TIME_MIN_S) << CONTACT_TIME_SHIFT;
 	res->version = row ? row->version : 0;
-	if ((row ? contact_flags(row, req->other) : 0) == req->flags)
-		res->dup = true; /* a retry must not fail the version check */
-	else if (!contact_version_matches(req->expect, res->version, row != NULL))
+	res->dup = (old & CONTACT_FLAGS) ==
+		   req->flags; /* a retry must not fail the version check */
+	if (!res->dup && !contact_version_matches(req->expect, res->version, row != NULL))
 		return ST_IF_MATCH;
-	else
-		st = set_contact_flags(m, req->caller.account, req->other, req->flags);
+	if (!res->dup || flags > old)
+		st = set_contact_flags(m, req->caller.account, req->other, flags);
 	row = get_contacts_row(m, req->caller.account);
 	res->version = row ? row->version : 0;
 	return st;
@@ -258,6 +267,8 @@ OP_HANDLER(contact_may_add)
 OP_HANDLER(contact_answer_invitation)
 {
 	res->last_n = account_get_row(m, req->caller.account)->last_n;
+	if (req->replay && req->accept && chat_is_group(req->group))
+		invitation_accept(m, req->caller.account, req->group);
 	return invitation_resolve(m, req->caller.account, req->group, req->accept);
 }
 

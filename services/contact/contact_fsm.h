@@ -6,7 +6,7 @@
 
 struct contact_entry {
 	uint64_t account;
-	uint32_t flags; /* CONTACT_* */
+	uint32_t flags; /* CONTACT_*, and the time of a block */
 } PACKED;
 
 struct contacts_row {

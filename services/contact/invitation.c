@@ -112,7 +112,7 @@ static void forget_group(struct fsm *m, uint64_t account, uint64_t group)
 	remove_entry(m, T_ACCOUNT_GROUPS, 8, account, group & ~CHAT_GROUP_BIT);
 }
 
-static void accept_group(struct fsm *m, uint64_t account, uint64_t group)
+void invitation_accept(struct fsm *m, uint64_t account, uint64_t group)
 {
 	remove_entry(m, T_INVITATIONS, INVITATION_SIZE, account, group);
 	remove_entry(m, T_ACCOUNT_GROUPS, 8, account, group & ~CHAT_GROUP_BIT);
@@ -138,7 +138,7 @@ static void ignore_group(struct fsm *m, uint64_t account, uint64_t group)
 static void accept_or_ignore_group(struct fsm *m, uint64_t account, uint64_t group, bool accept)
 {
 	if (accept)
-		accept_group(m, account, group);
+		invitation_accept(m, account, group);
 	else
 		ignore_group(m, account, group);
 }
@@ -214,10 +214,12 @@ static bool filter_by_consent(struct fsm *m, const struct group_delivery *delive
 	bool full;
 
 	if (is_own_action(delivery)) {
-		accept_group(m, delivery->account, delivery->group);
+		invitation_accept(m, delivery->account, delivery->group);
 		return true;
 	}
-	if (adds_member(delivery)) {
+	/* After a restore, the acceptance can return before the addition. */
+	if (adds_member(delivery) && (!is_listed(m, delivery->account, delivery->group, &full) ||
+				      inviter_of(m, delivery->account, delivery->group))) {
 		forget_group(m, delivery->account, delivery->group);
 		if (sender_trust != TRUST_NONE ||
 		    !add_invitation(m, delivery->account, delivery->group, delivery->sender))
@@ -233,7 +235,7 @@ static bool filter_by_consent(struct fsm *m, const struct group_delivery *delive
 		       (full && sender_trust == TRUST_CONTACT);
 	inviter_trust = trust_in(m, delivery->account, *inviter);
 	if (inviter_trust == TRUST_CONTACT) {
-		accept_group(m, delivery->account, delivery->group);
+		invitation_accept(m, delivery->account, delivery->group);
 		*inviter = 0;
 	}
 	return inviter_trust != TRUST_BLOCKED;
@@ -252,7 +254,7 @@ bool invitation_filter(struct fsm *m, const struct group_delivery *delivery, uin
 	if (deliver && row->flags & ACCOUNT_HAS_CONTACTS)
 		deliver = filter_by_consent(m, delivery, inviter);
 	else if (delivery->is_event && !delivery->leaves)
-		accept_group(m, delivery->account, delivery->group);
+		invitation_accept(m, delivery->account, delivery->group);
 	if (delivery->is_event && delivery->leaves)
 		forget_group(m, delivery->account, delivery->group);
 	/* An account that has just removed itself from the group gets no copy. */

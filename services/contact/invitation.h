@@ -19,6 +19,8 @@ struct group_delivery {
  * Returns false to drop it. Otherwise *inviter is 0 if the member has accepted the group, or
  * else the inviting account, against whose rate limit the record counts. */
 bool invitation_filter(struct fsm *m, const struct group_delivery *d, uint64_t *inviter);
+/* Accepts a group whatever its state, even if the account has yet to be added. */
+void invitation_accept(struct fsm *m, uint64_t account, uint64_t group);
 /* Accepts or declines an invitation. Has no effect on an accepted group.
  * Returns ST_OK, or ST_NOT_FOUND if the group is neither pending nor accepted. */
 int invitation_resolve(struct fsm *m, uint64_t account, uint64_t group, bool accept);

@@ -34,7 +34,7 @@ static void apply_command(struct model *m, struct cursor *in)
 			m->flags[peer] = CONTACT_ACCEPTED;
 		break;
 	case 1:
-		set = RUN(contact_set, bob, FIRST_PEER + peer, flags, expect);
+		set = RUN(contact_set, bob, FIRST_PEER + peer, flags, expect, 0);
 		m->filtering |= !set.status && !set.dup;
 		if (!set.status && peer < PEERS)
 			m->flags[peer] = flags;

@@ -354,7 +354,7 @@ static void on_hello(struct sessions_fixture *f, struct test_device *p, const st
 	wire_set(&m, W_HEARTBEAT, 60);
 	wire_set(&m, W_WINDOW, 256);
 	wire_put(&m, W_LIMITS, limits.data, limits.len);
-	wire_set(&m, W_TIME, 1);
+	wire_set(&m, W_TIME, fixture_wall_ms(&p->clock));
 	p->delivered_n = wire_u(h, W_CURSOR);
 	if (!wire_has(h, W_CURSOR)) {
 		wire_puts(&m, W_REASON, "new");

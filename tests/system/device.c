@@ -123,12 +123,57 @@ static char *database_path(const struct device *d)
 	return xasprintf("%s/%s.db", world.directory, d->name);
 }
 
+static void trace_received(const struct device *d, const struct client_record *r, const char *what)
+{
+	trace("%s: record %" PRIu64 " from %c.%u, group %04x, class %u, flags %#x: %s", d->name,
+	      r->n, user_of(r->from) ? 'a' + user_of(r->from)->index : '?', r->device,
+	      (unsigned)(r->group >> 48), r->cls, r->flags, what);
+}
+
+static void on_delivery(struct quipu *q, const struct delivery_event *ev, const struct content *c)
+{
+	FOR_DEVICES(d) {
+		if (d->q != q)
+			continue;
+		if (ev->type == DELIVERY_EV_RECORD)
+			trace_received(d, ev->record,
+				       !c			   ? "no content" :
+				       c->reason == CONTENT_MISSED ? "RETRY for missed messages" :
+								     content_kind_name(c->kind));
+		CALL_WORKLOADS(on_delivery, d, ev, c);
+	}
+}
+
+static void on_sessions(struct quipu *q, const struct sessions_event *ev)
+{
+	FOR_DEVICES(d) {
+		if (d->q != q)
+			continue;
+		if (ev->type == SESSIONS_EV_ANSWER_UNREADABLE)
+			trace_received(d, ev->record, "undecryptable");
+		CALL_WORKLOADS(on_sessions, d, ev);
+	}
+}
+
+static const struct runtime_module *const *observed_modules(void)
+{
+	static const struct runtime_module observer = { .on_delivery = on_delivery,
+							.on_sessions = on_sessions };
+	static const struct runtime_module *modules[32] = { &observer };
+
+	for (unsigned i = 0; api_modules[i]; i++) {
+		AN(i + 2 < sizeof modules / sizeof *modules);
+		modules[i + 1] = api_modules[i];
+	}
+	return modules;
+}
+
 void device_start(struct device *d)
 {
 	const struct quipu_options options = {
 		.consumer = "simulator", .send_receipts = true, .on_event = on_event, .arg = d
 	};
-	struct runtime_config config = { .modules = api_modules,
+	struct runtime_config config = { .modules = observed_modules(),
 					 .host = host_open(d),
 					 .options = &options,
 					 .vault = d->vault,

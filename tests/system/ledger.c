@@ -223,8 +223,8 @@ static void check_event_order(struct device *d, const struct message *m)
 	/* Its record was undecryptable, and was replaced before the placeholder's event. */
 	if (msgrow_get(d->q, m->on[d->index].id, &row) && row.flags & ROW_RESENT && row.seq)
 		return;
-	/* A lost message is not resent during a block, but another restore can still cause that. */
-	if (m->predates_restore && m->from->user->blocked & BIT(d->user))
+	/* A block that a restore has brought back delays the messages that it drops. */
+	if (world_has(&restore_workload) && d->user->blocked & BIT(m->from->user))
 		return;
 	FOR_MESSAGES(later)
 		if (later > m && is_same_stream(later, m) && later->on[d->index].event_us)
@@ -322,7 +322,9 @@ static void check_row(struct device *d, const struct quipu_message *row)
 	m->on[d->index].time_ms = row->time_ms;
 	m->on[d->index].has_text = !row->deleted_by;
 	m->on[d->index].state = hash_state(row);
-	if (row->delivery == QUIPU_DELIVERY_PENDING || row->delivery == QUIPU_DELIVERY_REJECTED)
+	/* A message that arrived before a restore, and was cancelled after it, keeps its place. */
+	if (row->delivery == QUIPU_DELIVERY_PENDING || row->delivery == QUIPU_DELIVERY_REJECTED ||
+	    (m->predates_restore && m->delivery == QUIPU_DELIVERY_REJECTED && m->withdrawn))
 		return;
 	for (unsigned i = n_listed; i--;)
 		if (is_same_stream(listed[i], m)) {
@@ -375,7 +377,7 @@ static void check_message(const struct message *m)
 			       "m%u was cancelled, but %s shows it", m->number, d->name);
 	if (m->withdrawn && !strcmp(m->problem, "cancelled")) {
 		FOR_DEVICES(d)
-			expect(d == from || !m->on[d->index].event_us,
+			expect(d == from || !m->on[d->index].event_us || m->predates_restore,
 			       "m%u was cancelled before it left, but reached %s", m->number,
 			       d->name);
 	} else if (!strcmp(m->problem, "outcome-unknown")) {

@@ -93,8 +93,9 @@ struct sighting {
 	uint64_t state;	   /* hash of its text, reactions and deletion there */
 	uint64_t id;	   /* on this device, or 0 */
 	uint64_t event_us; /* of the first QUIPU_EVENT_MESSAGE, or 0 */
-	bool announced_undecryptable; /* an event has shown its placeholder */
-	unsigned event_generation;    /* of the device, at the latest one */
+	/* An event has shown its placeholder, or a resent copy may have been undecryptable. */
+	bool announced_undecryptable;
+	unsigned event_generation; /* of the device, at the latest one */
 };
 
 struct message {
@@ -160,6 +161,10 @@ struct workload {
 	/* May change the configuration with which the application on `d` is about to start. */
 	void (*on_open)(struct device *d, struct runtime_config *config);
 	void (*on_event)(struct device *d, const struct quipu_event *event);
+	/* These observe the library's internal events, before its modules do. */
+	void (*on_delivery)(struct device *d, const struct delivery_event *ev,
+			    const struct content *c);
+	void (*on_sessions)(struct device *d, const struct sessions_event *ev);
 	/* Observes each message that a device transmits, including automatic ones. */
 	void (*on_transmit)(struct device *d, uint64_t to, unsigned message_class);
 	/* Observes each HTTP request on its way to a gateway. */

@@ -354,7 +354,8 @@ static enum delivery_encrypt_result encrypt_entry(struct session_manager *m,
 	return result;
 }
 
-/* The device that could return what a restore has lost may be gone. */
+/* The device that could return what a restore has lost may be gone. The restore's age guards
+ * against a jump of the clock. */
 static enum delivery_encrypt_result on_encrypt(struct delivery_cipher *c,
 					       const struct client_entry *e,
 					       struct client_out_envelope *out,
@@ -363,7 +364,7 @@ static enum delivery_encrypt_result on_encrypt(struct delivery_cipher *c,
 	enum delivery_encrypt_result result = encrypt_entry(as_sessions(c), e, out, problem);
 
 	if (result != DELIVERY_ENCRYPT_DEFERRED || !*problem ||
-	    strcmp(*problem, "restoring") != 0 ||
+	    strcmp(*problem, "restoring") != 0 || key_log_restore_is_recent(as_sessions(c)) ||
 	    sessions_now_ms(as_sessions(c)) < e->composed_ms + RESTORE_PATIENCE_MS)
 		return result;
 	*problem = "not-restored";
@@ -514,6 +515,11 @@ static enum delivery_decrypt_result decrypt_from_device(struct session_manager *
 		if (rv != ERR_REPEATED)
 			return sessions_on_unreadable(m, r, err_text(rv));
 		m->counts.duplicates++;
+		if (m->cfg.event)
+			m->cfg.event(m->cfg.arg,
+				     &(struct sessions_event){ .type = SESSIONS_EV_REPEATED,
+							       .account = r->from,
+							       .record = r });
 		return DELIVERY_DECRYPT_SILENT;
 	}
 	peers_store_sessions(m, peer->account, d->device, &s);

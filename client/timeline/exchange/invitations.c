@@ -9,34 +9,29 @@
  * ask the user again. The device accepts the group on the server instead. */
 #include "base/map.h"
 #include "base/minmax.h"
+#include "client/contacts/contact_list.h"
 #include "client/sessions/account_state.h"
 #include "client/timeline/exchange/invitations.h"
 #include "client/timeline/model/consent.h"
 #include "client/timeline/model/resend_rows.h"
 #include "client/timeline/model/state.h"
 
-#include <inttypes.h>
-#include <stdio.h>
-
 /* Twice the server's limit, which does not count the invitations that were withdrawn. */
 #define UNACCEPTED_GROUPS_MAX 512
 
 struct invitations {
-	struct buf awaited_groups;   /* u64 each; checked again when one is current */
-	struct map lost_acceptances; /* groups to accept on the server again */
-	uint64_t consent_checksum;   /* of the names and acceptances in the account state */
+	struct buf awaited_groups; /* u64 each; checked again when one is current */
+	uint64_t consent_checksum; /* of the names and acceptances in the account state */
 };
 
 void invitations_open(struct quipu *q)
 {
 	q->timeline->invitations = runtime_alloc(q, sizeof(struct invitations));
-	map_init(&q->timeline->invitations->lost_acceptances);
 }
 
 void invitations_close(struct quipu *q)
 {
 	buf_release(&q->timeline->invitations->awaited_groups);
-	map_release(&q->timeline->invitations->lost_acceptances);
 }
 
 /* ---- Records ----------------------------------------------------------------------------- */
@@ -53,7 +48,7 @@ void invitations_on_added(struct quipu *q, const struct client_record *r, uint64
 	was_accepted = is_repeated && sessions_is_after_restore(q->sessions) &&
 		       !invitations_lacks_consent(q, &s, s.requested);
 	if (was_accepted)
-		map_put(&q->timeline->invitations->lost_acceptances, r->group, q);
+		contact_list_repeat_acceptance(q, r->group, r->time_ms);
 	s.requested = r->lamport;
 	if (r->n <= s.accepted_inbox || was_accepted)
 		s.accepted = max_u64(s.accepted, r->lamport);
@@ -152,42 +147,13 @@ void timeline_choose_group(struct quipu *q, uint64_t group)
  * for one. */
 void invitations_on_restore(struct quipu *q)
 {
-	sqlite3_stmt *s = db_query(q->db, "SELECT id FROM conversations WHERE requested", "");
+	sqlite3_stmt *s = db_query(
+		q->db, "SELECT id FROM conversations WHERE id < 0 AND (requested OR inviter)", "");
 
 	while (db_step(q->db, s))
-		if (is_group_id(db_u64(s, 0)))
-			map_put(&q->timeline->invitations->lost_acceptances, db_u64(s, 0), q);
-}
-
-/* After a failure, the group's next record causes another attempt. */
-static void on_accepted_again(struct runtime_op *op, const struct runtime_response *r)
-{
-	(void)r;
-	runtime_op_succeed(op);
-}
-
-static void repeat_acceptances(struct quipu *q)
-{
-	static const struct runtime_op_type type = { .size = sizeof(struct runtime_op),
-						     .needs = RUNTIME_ACTIVE };
-	struct map *groups = &q->timeline->invitations->lost_acceptances;
-	char path[40];
-
-	if (!groups->len)
-		return;
-	MAP_FOREACH(slot, groups) {
-		struct runtime_op *op = timeline_is_accepted(q, slot->key) ?
-						runtime_op_start(q, &type, NULL) :
-						NULL;
-
-		snprintf(path, sizeof path, "/v1/invitations/%016" PRIx64, slot->key);
-		if (op)
-			runtime_op_request(
-				op, &(struct runtime_request){ .method = "PUT", .path = path },
-				on_accepted_again);
-	}
-	map_release(groups);
-	map_init(groups);
+		if (timeline_is_accepted(q, db_u64(s, 0)) &&
+		    sessions_group_has_member(q->sessions, db_u64(s, 0), q->account))
+			contact_list_repeat_acceptance(q, db_u64(s, 0), 0);
 }
 
 static bool has_accepted_inviter(struct quipu *q, const struct summary *s)
@@ -304,7 +270,6 @@ void invitations_poll(struct quipu *q)
 	uint64_t checksum = state->checksums[CRDT_INVITATION] * 31 + state->checksums[CRDT_NAME];
 	struct timeline *t = q->timeline;
 
-	repeat_acceptances(q);
 	if (checksum != t->invitations->consent_checksum)
 		runtime_consent_changed(q, 0); /* another device may have given it */
 	t->invitations->consent_checksum = checksum;

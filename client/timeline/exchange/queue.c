@@ -164,10 +164,14 @@ static void settle(struct quipu *q, struct msgrow *row, const struct client_sett
 	msgrow_update(q, row);
 	controls_apply(q, row, !accepted);
 	place_rejected(q, row);
-	if (cancelled_text && accepted)
+	if (cancelled_text && accepted) {
 		delete_for_everyone(q, row);
-	else if (cancelled_text)
+	} else if (cancelled_text) {
 		msgrow_make_tombstone(q, row);
+		/* The server may have delivered it, and then lost it in the restore. */
+		if (d->seq && sessions_is_after_restore(q->sessions))
+			queue_deletion(q, row);
+	}
 }
 
 void queue_reject(struct quipu *q, struct msgrow *row, const char *problem)
@@ -290,7 +294,14 @@ void queue_mark_recalled(struct quipu *q, uint64_t conversation)
 	q->timeline->recalls_checked = false;
 }
 
-/* Cancelling writes the table, so the list is read first. */
+void queue_cancel_entries(struct quipu *q, struct buf *entries)
+{
+	for (size_t at = 0; at < entries->len && db_write(q->db); at += 16)
+		delivery_cancel(q->engine, get_u64(entries->data + at),
+				get_u64(entries->data + at + 8));
+	buf_release(entries);
+}
+
 void queue_recall(struct quipu *q)
 {
 	struct buf entries = BUF_INIT;
@@ -307,10 +318,7 @@ void queue_recall(struct quipu *q)
 		buf_u64(&entries, db_u64(s, 0));
 		buf_u64(&entries, db_u64(s, 1));
 	}
-	for (size_t at = 0; at < entries.len && db_write(q->db); at += 16)
-		delivery_cancel(q->engine, get_u64(entries.data + at),
-				get_u64(entries.data + at + 8));
-	buf_release(&entries);
+	queue_cancel_entries(q, &entries);
 }
 
 static bool must_wait(struct quipu *q, uint64_t conversation)
@@ -399,6 +407,17 @@ void queue_on_new_device(struct quipu *q)
 	resend_on_new_device(q);
 }
 
+void queue_move_to_copy(struct quipu *q, struct msgrow *row, const struct msgrow *copy)
+{
+	row->position = copy->position;
+	row->lamport = copy->lamport;
+	row->time_ms = copy->time_ms;
+	row->updated = counter_add(q, COUNTER_CHANGES, 1);
+	msgrow_update(q, row);
+	controls_apply(q, row, true);
+	runtime_emit_change(q, QUIPU_EVENT_TIMELINE, row->conversation);
+}
+
 void queue_on_copy(struct quipu *q, struct msgrow *row, const struct msgrow *copy)
 {
 	if (row->lane == LANE_HIDDEN || row->kind != copy->kind ||
@@ -407,12 +426,6 @@ void queue_on_copy(struct quipu *q, struct msgrow *row, const struct msgrow *cop
 	row->flags &= ~(unsigned)ROW_REJECTED;
 	row->problem[0] = 0;
 	row->effect = copy->effect;
-	row->position = copy->position;
-	row->lamport = copy->lamport;
-	row->time_ms = copy->time_ms;
 	row->seq = copy->seq;
-	row->updated = counter_add(q, COUNTER_CHANGES, 1);
-	msgrow_update(q, row);
-	controls_apply(q, row, true);
-	runtime_emit_change(q, QUIPU_EVENT_TIMELINE, row->conversation);
+	queue_move_to_copy(q, row, copy);
 }

@@ -27,5 +27,10 @@ void timeline_reject_upload(struct quipu *q, uint64_t id, const char *problem);
 /* Like timeline_queue(), for content whose message ID is known to be new. */
 int queue_content(struct quipu *q, uint64_t to, struct content *c, uint32_t ttl_s, uint64_t *id,
 		  struct quipu_error *error);
+/* Writes a row with the place and the time of another copy of its message. */
+void queue_move_to_copy(struct quipu *q, struct msgrow *row, const struct msgrow *copy);
+/* Cancels outbox entries, given as pairs of destination and ID (u64), and releases the list.
+ * Cancelling writes the timeline's tables, so it cannot be done during a query of those. */
+void queue_cancel_entries(struct quipu *q, struct buf *entries);
 
 #endif

@@ -160,6 +160,29 @@ static bool expects_receipt(struct quipu *q, const struct msgrow *row)
 	return state && state->n > 1 && state->n <= MEMBERS_MAX;
 }
 
+void receipts_mark_unconfirmed(struct quipu *q, struct msgrow *row)
+{
+	if (!expects_receipt(q, row))
+		return;
+	snprintf(row->problem, sizeof row->problem, "unconfirmed");
+	row->updated = counter_add(q, COUNTER_CHANGES, 1);
+	msgrow_update(q, row);
+}
+
+void receipts_on_identity_change(struct quipu *q, uint64_t account)
+{
+	struct msgrow row = { .settled = counter_get(q, COUNTER_CHECKED) };
+
+	while (msgrow_get(q,
+			  db_scalar(q->db,
+				    "SELECT id FROM messages INDEXED BY messages_settled"
+				    " WHERE settled <> 0 AND settled > ? AND conversation = ?"
+				    " ORDER BY settled",
+				    "ii", row.settled, account),
+			  &row))
+		receipts_mark_unconfirmed(q, &row);
+}
+
 /* The inbox may hold receipts, so the check waits until it has been read. */
 uint64_t receipts_check_us(struct quipu *q)
 {
@@ -206,11 +229,7 @@ void receipts_check_unconfirmed(struct quipu *q)
 		if (!id || !db_write(q->db) || !msgrow_get(q, id, &row))
 			break;
 		checked = row.settled;
-		if (expects_receipt(q, &row)) {
-			snprintf(row.problem, sizeof row.problem, "unconfirmed");
-			row.updated = counter_add(q, COUNTER_CHANGES, 1);
-			msgrow_update(q, &row);
-		}
+		receipts_mark_unconfirmed(q, &row);
 	}
 	if (checked != start) {
 		counter_set(q, COUNTER_CHECKED, checked);

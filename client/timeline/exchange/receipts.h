@@ -23,6 +23,10 @@ uint64_t receipts_deadline_us(struct quipu *q);
  * that have no receipt. Only in the holder. */
 void receipts_check_unconfirmed(struct quipu *q);
 uint64_t receipts_check_us(struct quipu *q);
+/* These give that problem at once: to one such message, and to all that were encrypted for an
+ * account's former identity. A later receipt removes it. */
+void receipts_mark_unconfirmed(struct quipu *q, struct msgrow *row);
+void receipts_on_identity_change(struct quipu *q, uint64_t account);
 /* Records the time of a row that has just been settled, for that check. */
 void receipts_on_settled(struct quipu *q, const struct msgrow *row);
 

@@ -168,18 +168,23 @@ void receive_announce(struct quipu *q, const struct msgrow *row)
  * it, and knows only the second timestamp, like every device that lacked the message. */
 static void adopt_later_timestamp(struct quipu *q, struct msgrow *stored, const struct msgrow *row)
 {
-	if (!sessions_is_after_restore(q->sessions) || row->flags & ROW_AS_ADMIN ||
-	    stored->lane != row->lane || stored->conversation != row->conversation ||
+	if (!sessions_is_after_restore(q->sessions) ||
+	    (row->flags | stored->flags) & ROW_AS_ADMIN || stored->lane != row->lane ||
+	    (row->conversation && stored->conversation != row->conversation) ||
 	    stored->device != row->device || stored->lamport >= row->lamport ||
 	    msgrow_is_pending(stored))
 		return;
-	stored->position = row->position;
-	stored->lamport = row->lamport;
-	stored->time_ms = row->time_ms;
-	stored->updated = counter_add(q, COUNTER_CHANGES, 1);
-	msgrow_update(q, stored);
-	controls_apply(q, stored, true);
-	runtime_emit_change(q, QUIPU_EVENT_TIMELINE, stored->conversation);
+	queue_move_to_copy(q, stored, row);
+}
+
+void receive_repeated(struct quipu *q, const struct client_record *r)
+{
+	struct client_record unreadable = *r;
+	struct msgrow row, stored;
+
+	unreadable.form = CLIENT_UNREADABLE;
+	if (receive_describe(q, &unreadable, &row) && msgrow_find(q, row.author, row.mid, &stored))
+		adopt_later_timestamp(q, &stored, &row);
 }
 
 bool receive_row(struct quipu *q, struct msgrow *row, struct bytes body)

@@ -6,6 +6,8 @@
 
 /* Stores a chat or control message. `c` is NULL unless it was decrypted and is well-formed. */
 void receive_message(struct quipu *q, const struct client_record *r, const struct content *c);
+/* Handles another record of a stored message, without its content. */
+void receive_repeated(struct quipu *q, const struct client_record *r);
 void receive_gap(struct quipu *q, uint64_t from, uint64_t to);
 /* Describes a record, except for its content. Returns false if it belongs to no conversation. */
 bool receive_describe(struct quipu *q, const struct client_record *r, struct msgrow *row);

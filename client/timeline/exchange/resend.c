@@ -24,6 +24,7 @@
 
 #define FIRST_REPEAT_MS 60000ull /* it quadruples, so the last request follows after two weeks */
 #define TRIES_MAX 9
+#define MISSED_TRIES 3	      /* always, because no answer shows that such a request has arrived */
 #define OUTBOX_RETRY_MS 60000 /* after the outbox has refused a request */
 /* Requests use up this account's quota on the server, so their rounds have token buckets. */
 #define AUTHOR_BURST 64
@@ -51,14 +52,14 @@ void resend_on_unreadable_answer(struct quipu *q, const struct client_record *r)
 	if (!sessions_is_after_restore(q->sessions) || contacts_is_blocked(q, r->from) ||
 	    !db_write(q->db))
 		return;
-	db_exec(q->db, "REPLACE INTO resend_missed VALUES(?, ?, ?, 1)", "iuu", r->from, r->device,
-		(unsigned)!sessions_may_request(q->sessions, r));
+	db_exec(q->db, "REPLACE INTO resend_missed VALUES(?, ?, ?, 1, 0)", "iuu", r->from,
+		r->device, (unsigned)!sessions_may_request(q->sessions, r));
 	q->timeline->requests_ms = 0;
 }
 
 void resend_repeat_missed(struct quipu *q)
 {
-	db_exec(q->db, "UPDATE resend_missed SET due_ms = 1 WHERE due_ms IS NULL", "");
+	db_exec(q->db, "UPDATE resend_missed SET due_ms = 1, tries = 0", "");
 	q->timeline->requests_ms = 0;
 }
 
@@ -192,22 +193,29 @@ static uint64_t take_token(struct quipu *q, uint64_t account, uint64_t now_ms, u
 	return wait_ms;
 }
 
-/* Postpones a round that exceeds a limit. Only the authors that were asked recently share one. */
-static void pace_round(struct quipu *q, uint64_t account, uint64_t now_ms)
+/* Only the authors that were asked recently share a limit. */
+uint64_t resend_take_round(struct quipu *q, uint64_t account)
 {
 	bool shared = db_scalar(q->db, "SELECT 1 FROM resend_buckets WHERE account = ?", "i",
 				account) &&
 		      !timeline_is_accepted(q, account);
-	uint64_t wait_ms;
+	uint64_t now_ms = runtime_steady_ms(q);
+	uint64_t wait_ms = take_token(q, account, now_ms, AUTHOR_BURST, AUTHOR_REFILL_MS);
 
-	if (!db_scalar(q->db, "SELECT 1" DUE " AND account = ? AND NOT renewed", "ii", now_ms,
-		       account))
-		return;
-	wait_ms = take_token(q, account, now_ms, AUTHOR_BURST, AUTHOR_REFILL_MS);
 	if (!wait_ms && shared &&
 	    take_token(q, ALL_MEMBERS, now_ms, MEMBERS_BURST, MEMBERS_REFILL_MS))
-		wait_ms = AUTHOR_REFILL_MS;
-	if (wait_ms)
+		return AUTHOR_REFILL_MS;
+	return wait_ms;
+}
+
+/* Postpones a round that exceeds a limit. */
+static void pace_round(struct quipu *q, uint64_t account, uint64_t now_ms)
+{
+	uint64_t wait_ms;
+
+	if (db_scalar(q->db, "SELECT 1" DUE " AND account = ? AND NOT renewed", "ii", now_ms,
+		      account) &&
+	    (wait_ms = resend_take_round(q, account)))
 		db_exec(q->db,
 			"UPDATE resend_requests SET due_ms = ? WHERE message IN"
 			" (SELECT message" DUE " AND account = ? AND NOT renewed)",
@@ -215,22 +223,24 @@ static void pace_round(struct quipu *q, uint64_t account, uint64_t now_ms)
 }
 
 /* Returns the row's next due_ms: 0 while consent is missing, or UINT64_MAX if it is done. The
- * session manager has already renewed the session, unless the request was `held`. */
-static uint64_t request_missed(struct quipu *q, const struct client_record *r, bool held,
+ * session manager has renewed the session for the first try, unless the request was held. */
+static uint64_t request_missed(struct quipu *q, const struct client_record *r, unsigned *tries,
 			       uint64_t now_ms)
 {
-	struct content c = { .kind = CONTENT_RETRY, .reason = CONTENT_MISSED_ANSWER };
+	struct content c = { .kind = CONTENT_RETRY, .reason = CONTENT_MISSED };
 	uint64_t wait_ms, seq;
 
 	if (!sessions_may_request(q->sessions, r))
 		return 0;
-	wait_ms = take_token(q, r->from, now_ms, AUTHOR_BURST, AUTHOR_REFILL_MS);
+	wait_ms = resend_take_round(q, r->from);
 	if (wait_ms)
 		return now_ms + wait_ms;
-	if (held)
+	if (r->flags & CLIENT_RECORD_REQUEST || *tries)
 		sessions_renew_session(q->sessions, r->from, r->device);
-	return sessions_send(q->sessions, r->from, &c, 0, &seq, NULL) ? now_ms + OUTBOX_RETRY_MS :
-									UINT64_MAX;
+	if (sessions_send(q->sessions, r->from, &c, 0, &seq, NULL))
+		return now_ms + OUTBOX_RETRY_MS;
+	return ++*tries < MISSED_TRIES ? now_ms + (FIRST_REPEAT_MS << 2 * (*tries - 1)) :
+					 UINT64_MAX;
 }
 
 static void send_missed_requests(struct quipu *q, uint64_t now_ms)
@@ -240,24 +250,27 @@ static void send_missed_requests(struct quipu *q, uint64_t now_ms)
 		db_exec(q->db, "DELETE FROM resend_missed", "");
 	for (;;) {
 		sqlite3_stmt *s = db_query(q->db,
-					   "SELECT account, device, held FROM resend_missed"
+					   "SELECT account, device, held, tries FROM resend_missed"
 					   " WHERE due_ms BETWEEN 1 AND ?",
 					   "i", now_ms);
 		struct client_record r = { 0 };
-		bool held;
+		uint64_t due_ms;
+		unsigned tries;
 
 		if (!db_step(q->db, s))
 			return;
 		r.from = db_u64(s, 0);
 		r.device = (uint32_t)db_u64(s, 1);
-		held = db_u64(s, 2);
-		r.flags = held ? CLIENT_RECORD_REQUEST : 0;
+		r.flags = db_u64(s, 2) ? CLIENT_RECORD_REQUEST : 0;
+		tries = (unsigned)db_u64(s, 3);
 		db_done(s);
-		if (!db_write(q->db) ||
-		    !db_exec(q->db,
-			     "UPDATE resend_missed SET due_ms = nullif(?, -1)"
+		if (!db_write(q->db))
+			return;
+		due_ms = request_missed(q, &r, &tries, now_ms);
+		if (!db_exec(q->db,
+			     "UPDATE resend_missed SET due_ms = nullif(?, -1), tries = ?"
 			     " WHERE account = ? AND device = ?",
-			     "iiu", request_missed(q, &r, held, now_ms), r.from, r.device))
+			     "iuiu", due_ms, tries, r.from, r.device))
 			return;
 	}
 }
@@ -381,13 +394,6 @@ static void add_lost_record(struct quipu *q, const struct client_record *r, cons
 	/* The server may have dropped the message for a block that it has lost. */
 	if (contacts_is_blocked(q, r->from))
 		return;
-	if (msgrow_find(q, r->from, c->ref.mid, &row)) {
-		if (row.flags & ROW_IMPORTED)
-			receive_announce(q, &row);
-		if (q->send_receipts)
-			receipts_enqueue(q, &row, false); /* the first one may be lost */
-		return;
-	}
 	memcpy(lost.mid, c->ref.mid, sizeof lost.mid);
 	lost.lamport = min_u64(c->lamport, r->lamport);
 	lost.time_ms = c->time_ms;
@@ -396,8 +402,16 @@ static void add_lost_record(struct quipu *q, const struct client_record *r, cons
 		lost.cls = c->cls == CLASS_CONTROL ? CLASS_CONTROL : CLASS_MESSAGE;
 	else
 		lost.cls = (uint8_t)content_class(resent.kind);
-	if (is_group_id(resent.conversation)) {
-		lost.group = resent.conversation;
+	lost.group = is_group_id(resent.conversation) ? resent.conversation : 0;
+	if (msgrow_find(q, r->from, c->ref.mid, &row)) {
+		if (row.flags & ROW_IMPORTED)
+			receive_announce(q, &row);
+		if (q->send_receipts)
+			receipts_enqueue(q, &row, false); /* the first one may be lost */
+		receive_repeated(q, &lost);
+		return;
+	}
+	if (lost.group) {
 		if (!may_have_sent_to_group(q, &lost, c))
 			return;
 		/* Only the server's own records show that a group needs no consent. */

@@ -11,6 +11,9 @@ void resend_on_unreadable(struct quipu *q, const struct client_record *r, const 
 void resend_on_unreadable_answer(struct quipu *q, const struct client_record *r);
 /* Repeats those requests, which another restore may have lost. */
 void resend_repeat_missed(struct quipu *q);
+/* Counts one round of requests to or from the account and returns 0, or returns the milliseconds
+ * until the limits allow one. */
+uint64_t resend_take_round(struct quipu *q, uint64_t account);
 /* Handles CONTENT_RESEND. */
 void resend_on_answer(struct quipu *q, const struct client_record *r, const struct content *c);
 void resend_send_requests(struct quipu *q);

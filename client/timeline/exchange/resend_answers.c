@@ -13,6 +13,7 @@
 #include "client/contacts/contact_list.h"
 #include "client/timeline/exchange/queue.h"
 #include "client/timeline/exchange/receipts.h"
+#include "client/timeline/exchange/resend.h"
 #include "client/timeline/exchange/resend_answers.h"
 #include "client/timeline/model/consent.h"
 #include "client/timeline/model/current.h"
@@ -43,8 +44,10 @@ void resend_on_identity_change(struct quipu *q, uint64_t account)
 	struct sessions_peer_info info;
 
 	sessions_get_peer(q->sessions, account, &info);
-	if (!info.stranger)
-		set_floor(q, 0, account);
+	if (info.stranger)
+		return;
+	set_floor(q, 0, account);
+	receipts_on_identity_change(q, account);
 }
 
 void resend_on_group_change(struct quipu *q, const struct groupchange *c)
@@ -86,7 +89,7 @@ static bool was_meant_for(struct quipu *q, const struct msgrow *row, uint64_t ac
 			    !awaits_list(q, row, account) :
 		row->conversation != account)
 		return false;
-	return !(row->flags & ROW_IMPORTED) && !contacts_is_blocked(q, account) &&
+	return !(row->flags & ROW_IMPORTED) &&
 	       max_u64(row->id, row->settled) >
 		       db_scalar(q->db,
 				 "SELECT max(change) FROM resend_floors"
@@ -231,6 +234,8 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 	const char *refusal = NULL, *cause;
 	struct msgrow row;
 
+	if (contacts_is_blocked(q, r->from))
+		return;
 	for (size_t i = 0; i < content_message_count(c); i++) {
 		bool deleted;
 		uint64_t cost;
@@ -286,23 +291,29 @@ static bool some_device_may_lack(struct quipu *q, const struct msgrow *row, uint
 	return false;
 }
 
-/* Treats the messages as if the account had requested them, with the same checks and limits. */
-static void resend_to(struct quipu *q, uint64_t account, const struct buf *ids)
+/* Treats the messages as if the account had requested them. Unless it has, they are free: their
+ * number then depends only on what the user has sent. */
+static void resend_to(struct quipu *q, uint64_t account, const struct buf *ids, bool requested)
 {
 	bool contact = account == q->account || timeline_is_accepted(q, account);
-	uint64_t budget = budget_of(q, account, contact);
+	uint64_t budget = requested ? budget_of(q, account, contact) : 0;
 	struct msgrow row;
 
 	for (size_t at = 0; at < ids->len; at += 8) {
+		uint64_t cost;
+
 		if (!msgrow_get(q, get_u64(ids->data + at), &row) || row.device != q->device ||
 		    !is_owed(q, &row, account) || !some_device_may_lack(q, &row, account))
 			continue;
-		if (obstacle(q, &row, account, row.bytes, budget)) {
+		cost = requested ? row.bytes : 0;
+		if (obstacle(q, &row, account, cost, budget)) {
 			mark_not_resent(q, &row);
 			continue;
 		}
-		budget -= row.bytes;
-		queue_answer(q, account, &row, account, contact, row.bytes, true);
+		budget -= cost;
+		/* One member's request must not hold back the messages to the others. */
+		queue_answer(q, account, &row, account, contact, cost,
+			     !requested || !is_group_id(row.conversation));
 	}
 }
 
@@ -315,12 +326,12 @@ static void resend_conversation(struct quipu *q, uint64_t conversation, uint64_t
 
 	while (db_step(q->db, s))
 		buf_u64(&ids, db_u64(s, 0));
-	resend_to(q, q->account, &ids);
+	resend_to(q, q->account, &ids, false);
 	if (!is_group_id(conversation))
-		resend_to(q, conversation, &ids);
+		resend_to(q, conversation, &ids, false);
 	for (uint32_t i = 0; group && i < group->n; i++)
 		if (group->members[i] != q->account)
-			resend_to(q, group->members[i], &ids);
+			resend_to(q, group->members[i], &ids, false);
 	buf_release(&ids);
 	if (db_scalar(q->db, "SELECT 1" LOST_IN, "i", conversation))
 		queue_mark_recalled(q, conversation);
@@ -332,11 +343,26 @@ bool resend_holds_back(struct quipu *q, uint64_t conversation)
 	sqlite3_stmt *s = db_query(q->db, "SELECT DISTINCT account" LOST_IN, "i", conversation);
 
 	while (db_step(q->db, s))
-		if (!*delivery_waiting(q->engine, db_u64(s, 0))) {
+		if (db_u64(s, 0) == conversation || !*delivery_waiting(q->engine, db_u64(s, 0))) {
 			db_done(s);
 			return true;
 		}
 	return false;
+}
+
+/* No device resends these, because only the user can vouch for them. */
+static void mark_removed_devices_messages(struct quipu *q, uint64_t since_ms)
+{
+	struct msgrow row = { 0 };
+
+	while (msgrow_get(q,
+			  db_scalar(q->db,
+				    "SELECT id FROM messages WHERE id > ? AND +author = ?"
+				    " AND device <> ? AND time_ms >= ? ORDER BY id",
+				    "iiui", row.id, q->account, q->device, since_ms),
+			  &row))
+		if (is_responsible(q, &row))
+			receipts_mark_unconfirmed(q, &row);
 }
 
 /* A recipient remembers a message that it has erased for 31 days, so no older one is sent. The
@@ -352,6 +378,7 @@ void resend_on_restore(struct quipu *q, uint64_t since_ms)
 	db_exec(q->db, "UPDATE resend_answers SET due = 1 WHERE time_ms >= ? AND entry = 0", "i",
 		remaining(runtime_steady_ms(q), age_ms));
 	q->timeline->answers_us = 0;
+	mark_removed_devices_messages(q, remaining(now_ms, age_ms));
 	first = db_scalar(q->db, "SELECT min(settled)" SENT_SINCE " AND time_ms >= ?", "ui", 1,
 			  remaining(now_ms, age_ms));
 	if (!first)
@@ -364,24 +391,34 @@ void resend_on_restore(struct quipu *q, uint64_t since_ms)
 	buf_release(&conversations);
 }
 
-/* The requester cannot name the messages, so it gets all that it may lack of those that were resent
- * to its account. The limit on their age is that of resend_on_restore(). */
-void resend_on_missed_answer(struct quipu *q, const struct client_record *r)
+/* The requester cannot name the messages. It gets those that it may lack of the ones that were
+ * resent to its account, or else of the ones since the time in the request. The limit on their age
+ * is that of resend_on_restore(). */
+void resend_on_missed(struct quipu *q, const struct client_record *r, const struct content *c)
 {
+	uint64_t since_ms = max_u64(c->time_ms,
+				    remaining(runtime_server_time_ms(q), TTL_MAX_S * 1000ull));
 	struct buf ids = BUF_INIT;
 	struct msgrow row;
 	sqlite3_stmt *s;
 
-	if (!sessions_is_after_restore(q->sessions))
+	if (!sessions_is_after_restore(q->sessions) || contacts_is_blocked(q, r->from) ||
+	    resend_take_round(q, r->from))
 		return;
-	s = db_query(q->db, "SELECT message FROM resend_answers WHERE account = ?", "i", r->from);
+	if (c->time_ms)
+		s = db_query(q->db,
+			     "SELECT id" SENT_SINCE " AND (conversation = ? OR conversation < 0)",
+			     "ii", counter_get(q, COUNTER_CHECKED), r->from);
+	else
+		s = db_query(q->db, "SELECT message FROM resend_answers WHERE account = ?", "i",
+			     r->from);
 	while (db_step(q->db, s))
 		if (msgrow_get(q, db_u64(s, 0), &row) && row.author == q->account &&
-		    row.time_ms + TTL_MAX_S * 1000ull > runtime_server_time_ms(q) &&
+		    row.device == q->device && row.time_ms >= since_ms &&
 		    receipts_device_may_lack(q, &row, r->from, r->device) &&
 		    !is_answered(q, r, &row))
 			buf_u64(&ids, row.id);
-	resend_to(q, r->from, &ids);
+	resend_to(q, r->from, &ids, true);
 	buf_release(&ids);
 }
 
@@ -542,18 +579,27 @@ bool resend_withholds(struct quipu *q, const struct client_entry *entry, uint32_
 	return !receipts_device_may_lack(q, &requested, entry->to, device);
 }
 
-/* The message may have been requested again meanwhile. */
+/* The message may have been requested again meanwhile. After a restore, the recipient of a rejected
+ * answer may not know of the message, and so never requests it. */
 void resend_on_settled(struct quipu *q, const struct client_settled *d)
 {
-	if (db_exec(q->db,
-		    "UPDATE" QUEUED "SET entry = 0, time_ms = ?, lost_in = iif(due, lost_in, 0)"
-		    " WHERE entry <> 0 AND entry = ?",
-		    "ii", runtime_steady_ms(q), d->id))
-		q->timeline->answers_us = 0;
+	uint64_t id = db_scalar(
+		q->db, "SELECT message FROM" QUEUED "WHERE entry <> 0 AND entry = ?", "i", d->id);
+	struct msgrow row;
+
+	if (!id)
+		return;
+	db_exec(q->db,
+		"UPDATE" QUEUED "SET entry = 0, time_ms = ?, lost_in = iif(due, lost_in, 0)"
+		" WHERE entry <> 0 AND entry = ?",
+		"ii", runtime_steady_ms(q), d->id);
+	q->timeline->answers_us = 0;
+	if (d->outcome != CLIENT_ACKED && d->to && d->to != q->account && msgrow_get(q, id, &row) &&
+	    is_owed(q, &row, d->to) && some_device_may_lack(q, &row, d->to))
+		mark_not_resent(q, &row);
 }
 
-/* An answer can wait in the outbox for weeks. Cancelling writes the table, so the list is read
- * first. */
+/* An answer can wait in the outbox for weeks. */
 static void cancel_obsolete_answers(struct quipu *q)
 {
 	sqlite3_stmt *s = db_query(
@@ -567,10 +613,7 @@ static void cancel_obsolete_answers(struct quipu *q)
 		buf_u64(&obsolete, db_u64(s, 0));
 		buf_u64(&obsolete, db_u64(s, 2));
 	}
-	for (size_t at = 0; at < obsolete.len && db_write(q->db); at += 16)
-		delivery_cancel(q->engine, get_u64(obsolete.data + at),
-				get_u64(obsolete.data + at + 8));
-	buf_release(&obsolete);
+	queue_cancel_entries(q, &obsolete);
 }
 
 void resend_send_answers(struct quipu *q)

@@ -4,8 +4,8 @@
 
 #include "client/timeline/model/rows.h"
 
-/* Handles a CONTENT_RETRY with the reason CONTENT_MISSED_ANSWER. */
-void resend_on_missed_answer(struct quipu *q, const struct client_record *r);
+/* Handles a CONTENT_RETRY with the reason CONTENT_MISSED. */
+void resend_on_missed(struct quipu *q, const struct client_record *r, const struct content *c);
 /* Handles any other CONTENT_RETRY. */
 void resend_on_request(struct quipu *q, const struct client_record *r, const struct content *c);
 /* These end an account's right to request the earlier messages of a group, or all of them. */

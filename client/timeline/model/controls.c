@@ -67,7 +67,9 @@ void controls_apply(struct quipu *q, struct msgrow *control, bool announce)
 		return;
 	if (target.lane == LANE_HIDDEN ||
 	    (target.deleted_by && control->kind != QUIPU_MESSAGE_DELETE)) {
-		if (!msgrow_is_pending(control))
+		/* The deletion of a cancelled message may have to be resent. */
+		if (!msgrow_is_pending(control) &&
+		    !(control->kind == QUIPU_MESSAGE_DELETE && target.flags & ROW_REJECTED))
 			msgrow_make_tombstone(q, control);
 		return;
 	}

@@ -119,6 +119,7 @@ static void on_contacts_loaded(void *arg, const struct contact_get_all_response 
 	if (reply_if_unchanged(r, res->version))
 		return;
 	json_put_u64(http_begin_json(r), "epoch", rest_cluster_epoch(r));
+	json_put_u64(&r->json, "time", http_wall_ms(r) / 1000);
 	json_begin_array(&r->json, "contacts");
 	for (offset = 0; offset < res->contacts.len; offset += CONTACT_SIZE) {
 		uint32_t flags = get_u32(res->contacts.data + offset + 8);
@@ -127,6 +128,9 @@ static void on_contacts_loaded(void *arg, const struct contact_get_all_response 
 		json_put_id(&r->json, "account", get_u64(res->contacts.data + offset));
 		json_put_bool(&r->json, "accepted", flags & CONTACT_ACCEPTED);
 		json_put_bool(&r->json, "blocked", flags & CONTACT_BLOCKED);
+		if (flags & CONTACT_BLOCKED)
+			json_put_u64(&r->json, "since",
+				     CONTACT_TIME_MIN_S + (flags >> CONTACT_TIME_SHIFT));
 		json_end(&r->json);
 	}
 	http_reply_json(r, 200);
@@ -147,10 +151,13 @@ static void on_contact_set(void *r, const struct contact_set_response *res)
 		http_reply(r, 204, NULL);
 }
 
-static void set_contact(struct http_req *r, uint32_t flags)
+static void set_contact(struct http_req *r, uint32_t flags, uint64_t since_s)
 {
 	struct auto_accept *auto_accept = r->context;
-	struct contact_set_request req = { .caller = rest_caller(r), .flags = flags };
+	struct contact_set_request req = { .caller = rest_caller(r),
+					   .flags = flags,
+					   .since_s = (uint32_t)min_u64(since_s,
+									CONTACT_TIME_MAX_S) };
 
 	if (!rest_parse_id(r->param, &req.other) || req.other == r->claims.account) {
 		rest_bad_request(
@@ -166,14 +173,21 @@ static void set_contact(struct http_req *r, uint32_t flags)
 static void put_contact(struct http_req *r)
 {
 	bool accepted = false, blocked = false;
-	json_t *o = rest_parse_body(r);
+	json_t *o = rest_parse_body(r), *since;
 
 	if (!o)
 		return;
-	if (parse_flag(r, o, "accepted", &accepted) && parse_flag(r, o, "blocked", &blocked)) {
+	since = json_object_get(o, "since");
+	if (since && json_integer_value(since) <= 0) {
+		rest_bad_request(r, "since must be a Unix time in seconds");
+	} else if (parse_flag(r, o, "accepted", &accepted) &&
+		   parse_flag(r, o, "blocked", &blocked)) {
 		if (accepted || blocked)
-			set_contact(r, (accepted ? CONTACT_ACCEPTED : 0) |
-					       (blocked ? CONTACT_BLOCKED : 0));
+			set_contact(r,
+				    (accepted ? CONTACT_ACCEPTED : 0) |
+					    (blocked ? CONTACT_BLOCKED : 0),
+				    since ? (uint64_t)json_integer_value(since) :
+					    http_wall_ms(r) / 1000);
 		else
 			rest_bad_request(r,
 					 "accepted or blocked must be true; use DELETE to remove a "
@@ -184,7 +198,7 @@ static void put_contact(struct http_req *r)
 
 static void delete_contact(struct http_req *r)
 {
-	set_contact(r, 0);
+	set_contact(r, 0, 0);
 }
 
 /* ---- group invitations ------------------------------------------------------------------ */
@@ -225,8 +239,14 @@ static void resolve_invitation(struct http_req *r, bool accept)
 {
 	struct contact_answer_invitation_request req = { .caller = rest_caller(r),
 							 .accept = accept };
+	uint64_t replay = 0;
+	bool invalid = false;
 
-	if (rest_parse_id(r->param, &req.group))
+	http_query_u64(r, "replay", 1, &replay, &invalid);
+	req.replay = replay;
+	if (invalid)
+		rest_bad_request(r, "replay must be 0 or 1");
+	else if (rest_parse_id(r->param, &req.group))
 		rest_call(r,
 			  contact_answer_invitation(&req, accept ? on_invitation_accepted : NULL));
 	else

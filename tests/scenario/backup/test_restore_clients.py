@@ -15,6 +15,7 @@ from support.mocks.proxy import Proxy
 from support.programs import ctl, json_lines, run
 from support.server import Node
 from support.testenv import BUILD
+from support.waiting import until
 
 SETTINGS = ["shards.count=2", "registration.provider=log", "registration.address_codes=100",
             "registration.number_codes=100"]
@@ -194,6 +195,15 @@ def test_lost_messages_arrive_once(site):
     assert site.texts("carol", "alice") == ["lost"]
 
 
+def test_limit_on_resending_does_not_apply_to_lost_messages(site):
+    lines = [f"{n} " + "x" * 32000 for n in range(280)]  # more than 8 MiB
+    site.back_up()
+    site.users.run("alice", "send", "bob", stdin="\n".join(lines))
+    site.restore("alice")
+    site.quietly("alice", "flush")
+    assert site.quietly("bob", "--sync", "follow").stdout.count("x" * 32000) == len(lines)
+
+
 @pytest.mark.parametrize("first", ["bob", "alice"])
 def test_follow_prints_lost_messages_once_and_before_later_ones(site, first):
     users = site.users
@@ -230,6 +240,65 @@ def test_block_survives(site):
     site.quietly("bob", "--sync", "follow")
     site.users.run("alice", "send", "bob", "unwelcome")
     assert site.texts("bob", "alice") == ["welcome"]
+
+
+@pytest.mark.parametrize("order", [("alice", "bob", "tablet"), ("bob", "tablet", "alice"),
+                                   ("tablet", "alice", "bob")], ids="-".join)
+def test_lifted_block_stays_lifted(site, order):
+    """The tablet has missed the lifting, and returns the block."""
+    site.delivers("alice", "bob", "bob", "welcome")
+    link(site.users, site.node, "bob", "tablet")
+    site.users.run("bob", "block", "alice")
+    site.quietly("tablet", "--sync", "follow")
+    site.back_up()
+    site.users.run("bob", "unblock", "alice")
+    site.users.run("alice", "send", "bob", "lost")
+    site.restore(*order)
+    site.users.run("alice", "send", "bob", "after the restore")
+
+    def have_arrived():
+        site.quietly("alice", "--sync", "follow")
+        texts = [site.texts(name, "alice") for name in ("bob", "tablet")]
+        return texts == [["welcome", "lost", "after the restore"]] * 2
+
+    until(have_arrived, "the dropped messages")
+
+
+def test_lost_message_reaches_an_account_that_its_sender_has_blocked_since(site):
+    site.delivers("alice", "bob", "bob", "hello")
+    site.back_up()
+    site.users.run("alice", "send", "bob", "goodbye")
+    site.users.run("alice", "block", "bob")
+    site.restore("alice")
+    assert site.texts("bob", "alice") == ["hello", "goodbye"]
+
+
+def test_accepted_group_survives_the_block_of_its_inviter(site):
+    users = site.users
+    users.register("dave", NUMBER)
+    users.run("alice", "contacts", "add", "dave", users.account("dave"))
+    users.run("alice", "group", "create", "hikers", "bob")
+    site.back_up()
+    users.run("alice", "group", "add", "hikers", "dave")
+    users.run("dave", "--sync", "follow")
+    group = users.json("dave", "group", "invitations")[0]["group"]
+    users.run("dave", "group", "accept", group)
+    users.run("dave", "block", users.account("alice"))
+    users.run("bob", "--sync", "follow")
+
+    site.restore("dave", "alice", "bob")
+    site.delivers("bob", "hikers", "dave", "after")
+
+
+def test_sender_learns_of_a_lost_message_from_a_removed_device(site):
+    link(site.users, site.node, "bob", "tablet")
+    site.delivers("bob", "alice", "alice", "hello")
+    site.back_up()
+    site.users.run("tablet", "send", "alice", "lost")
+    site.quietly("bob", "--sync", "follow")
+    site.users.run("bob", "devices", "remove", 2)
+    site.restore("bob")
+    assert site.users.json("bob", "history", "alice")[-1]["problem"] == "unconfirmed"
 
 
 def test_accepted_invitation_stays_accepted(site):

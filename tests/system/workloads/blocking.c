@@ -1,6 +1,5 @@
 /* Users block and unblock accounts other than their friends. A message that is sent entirely
  * during a block must not arrive, and one that overlaps a block may or may not. */
-#include "client/timeline/model/rows.h"
 #include "tests/system/world.h"
 
 #include <string.h>
@@ -9,10 +8,6 @@
 
 /* For each user, the sets of users that it may have blocked and has certainly blocked. */
 static uint32_t maybe[USERS_MAX], certainly[USERS_MAX];
-static uint64_t lifted_us[USERS_MAX][USERS_MAX];
-static uint64_t restored_us; /* of the latest restore */
-/* Until when each device may still return its blocks after a restore. */
-static uint64_t returning_us[WORLD_DEVICES_MAX];
 
 static void on_send(struct message *m)
 {
@@ -43,8 +38,6 @@ static void on_event(struct device *d, const struct quipu_event *event)
 {
 	if (event->message)
 		exempt_undecryptable(d, event->message);
-	if (event->type == QUIPU_EVENT_SECURITY && !strcmp(event->error->name, "server-restored"))
-		returning_us[d->index] = now_us() + RETURN_US;
 }
 
 static void expect_block(struct user *u, struct user *other)
@@ -73,10 +66,7 @@ static void block(struct device *d, struct user *other)
 static void unblock(struct device *d, struct user *other)
 {
 	struct user *u = d->user;
-	bool may_return = false;
 
-	FOR_DEVICES(own)
-		may_return |= own->user == u && own != d && returning_us[own->index] > now_us();
 	certainly[u->index] &= ~BIT(other);
 	/* After a restore, senders repeat the messages that the block has dropped. */
 	FOR_MESSAGES(m)
@@ -84,9 +74,8 @@ static void unblock(struct device *d, struct user *other)
 		    (m->delivery == QUIPU_DELIVERY_PENDING || world_has(&restore_workload)))
 			m->may_reach |= BIT(u);
 	count("blocks lifted");
-	if (!AWAIT(d, quipu_block, other->id, false) && !may_return)
+	if (!AWAIT(d, quipu_block, other->id, false))
 		maybe[u->index] &= ~BIT(other);
-	lifted_us[u->index][other->index] = now_us();
 }
 
 /* The device that has set the block is replaced, and its successor may not have fetched it. */
@@ -102,15 +91,8 @@ static void forget_block(struct user *u, struct user *other)
 /* See "What a restore loses" in docs/operations/backup.md. */
 static void on_restore(uint64_t backup_us)
 {
-	restored_us = now_us();
-	FOR_DEVICES(d)
-		returning_us[d->index] = device_is_active(d) ? UINT64_MAX : 0;
 	FOR_USERS(u)
 		FOR_USERS(other) {
-			if (lifted_us[u->index][other->index] > backup_us) {
-				count("blocks that a restore brings back");
-				expect_block(u, other);
-			}
 			if (certainly[u->index] & BIT(other) && u->primary->joined_us > backup_us &&
 			    u->primary->joined_us + RETURN_US > now_us())
 				forget_block(u, other);
@@ -132,22 +114,16 @@ static void step(void)
 		block(d, other);
 }
 
-/* See "What a restore loses" likewise. */
+/* The server also drops a blocked account's request for what it has missed in a restore. */
 static void before_check(struct message *m)
 {
-	struct summary s;
-
-	FOR_DEVICES(d) {
-		if (!restored_us || !device_is_up(d) || m->on[d->index].rows)
-			continue;
-		if (m->from->user->blocked & BIT(d->user) && m->queued_us < restored_us)
-			message_exempt(m, BIT(d), "lost in a restore, and its sender has blocked");
-		if (m->to)
-			continue;
-		summary_get(d->q, m->conversation, &s);
-		if (user_of(s.inviter) && d->user->blocked & BIT(user_of(s.inviter)))
-			message_exempt(m, devices_of(d->user), "a restore, and a blocked inviter");
-	}
+	FOR_DEVICES(d)
+		if (world_has(&restore_workload) && m->from->user->blocked & BIT(d->user) &&
+		    (m->on[d->index].announced_undecryptable || !m->to ||
+		     d->user->blocked & BIT(m->from->user)) &&
+		    !m->on[d->index].rows)
+			message_exempt(m, BIT(d),
+				       "missed in a restore, and its sender has blocked");
 }
 
 /* The server hides the keys of an account from those whom it has blocked. */

@@ -55,15 +55,21 @@ static void compare_settings(struct device *a, struct device *b)
 	}
 }
 
+/* A message that is repeated after a restore gets a later place, unless a block drops it. */
+static bool has_agreed_place(const struct message *m, const struct device *a,
+			     const struct device *b)
+{
+	return m->on[a->index].rows && m->on[b->index].rows && m->delivery >= QUIPU_DELIVERY_SENT &&
+	       !(m->predates_restore && a->user->blocked & BIT(m->from->user));
+}
+
 static void compare_order(const struct device *a, const struct device *b)
 {
 	FOR_MESSAGES(m) {
-		if (!m->on[a->index].rows || !m->on[b->index].rows ||
-		    m->delivery < QUIPU_DELIVERY_SENT)
+		if (!has_agreed_place(m, a, b))
 			continue;
 		for (const struct message *k = world.messages; k < m; k++)
-			if (k->on[a->index].rows && k->on[b->index].rows &&
-			    k->delivery >= QUIPU_DELIVERY_SENT &&
+			if (has_agreed_place(k, a, b) &&
 			    conversation_of(k, a->user) == conversation_of(m, a->user))
 				expect((k->on[a->index].rank < m->on[a->index].rank) ==
 					       (k->on[b->index].rank < m->on[b->index].rank),

@@ -25,6 +25,7 @@ static struct group {
 static unsigned n_groups;
 static struct device *visitor;	 /* joins once, and is then erased */
 static uint32_t reregistrations; /* since the creation of a group has begun */
+static bool restored;
 
 #define FOR_GROUPS(g) for (struct group *g = groups; g < groups + n_groups; g++)
 
@@ -297,6 +298,27 @@ static void step(void)
 	}
 }
 
+/* A sender that has not seen a departure cannot know that a restore has lost it. */
+static void on_send(struct message *m)
+{
+	struct quipu_group *view = NULL;
+
+	if (restored && group_of(m) && device_is_up(m->from) &&
+	    !quipu_get_group(m->from->q, m->conversation, &view, NULL))
+		for (size_t i = 0; i < view->n_members; i++)
+			m->may_reach |= BIT(user_of(view->members[i].account));
+	quipu_free(view);
+}
+
+static void on_restore(uint64_t backup_us)
+{
+	(void)backup_us;
+	restored = true;
+	FOR_MESSAGES(m)
+		if (m->delivery == QUIPU_DELIVERY_PENDING)
+			on_send(m);
+}
+
 static void setup(void)
 {
 	if (one_in(3))
@@ -461,5 +483,7 @@ const struct workload groups_workload = {
 	.check = check,
 	.before_check = exempt_placeholders,
 	.on_reregistering = on_reregistering,
+	.on_send = on_send,
+	.on_restore = on_restore,
 	.explains = explains,
 };

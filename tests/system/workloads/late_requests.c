@@ -49,10 +49,21 @@ static void step(void)
 	*r = kept[--n_kept];
 }
 
+/* A restore brings back the versions that conditional requests name. It takes minutes, and no proxy
+ * holds a request for that long. */
+static void on_restore(uint64_t backup_us)
+{
+	(void)backup_us;
+	for (unsigned i = n_kept; i--;)
+		if (strstr(kept[i].headers, "-Match:"))
+			kept[i] = kept[--n_kept];
+}
+
 const struct workload late_requests_workload = {
 	.name = "late_requests",
 	.percent = 25,
 	.step = step,
 	.pause_us = SECONDS / 2,
 	.on_request = on_request,
+	.on_restore = on_restore,
 };

@@ -37,6 +37,14 @@ static void setup(void)
 		link_device();
 }
 
+/* A device does not request a blocked account's undecryptable message, so it may get it only long
+ * after it has sent its history. */
+static bool was_held_by_block(const struct message *m, const struct device *d)
+{
+	return d->user->blocked & BIT(m->from->user) &&
+	       m->on[d->linked_by->index].event_us > d->joined_us;
+}
+
 /* The primary device sends its history to a device that it has linked. convergence.c checks the
  * messages that arrived there undecryptable. */
 static void check(void)
@@ -50,7 +58,8 @@ static void check(void)
 			expect(!m->on[source->index].rows || !m->on[source->index].has_text ||
 				       m->on[d->index].rows || m->on[d->index].placeholder ||
 				       m->delivery < QUIPU_DELIVERY_SENT ||
-				       m->queued_us > d->joined_us || m->overtakable,
+				       m->queued_us > d->joined_us || m->overtakable ||
+				       was_held_by_block(m, d),
 			       "%s lacks m%u from the history of %s", d->name, m->number,
 			       source->name);
 	}

@@ -41,6 +41,7 @@ static uint32_t lost_before_backup;	       /* those whose account had not return
 static uint32_t erased_before_backup;	       /* users */
 /* What the first user, who never registers again, has last set. */
 static enum choice { UNKNOWN, OFF, ON } presence, lock;
+static const struct device *presence_setter; /* no other device need have that setting */
 
 /* ---- Backups ----------------------------------------------------------------------------- */
 
@@ -336,6 +337,7 @@ static void change_account(void)
 
 	if (d && !failed) {
 		failed = AWAIT(d, quipu_set_settings, &settings);
+		presence_setter = d;
 		presence = failed ? UNKNOWN : settings.presence ? ON : OFF;
 	}
 	/* Hashing a PIN takes real time. */
@@ -376,10 +378,35 @@ static void on_event(struct device *d, const struct quipu_event *event)
 		d->user->unknown_to_server = false;
 }
 
+static void on_sessions(struct device *d, const struct sessions_event *ev)
+{
+	FOR_MESSAGES(m)
+		if (ev->type == SESSIONS_EV_ANSWER_UNREADABLE && m->predates_restore &&
+		    m->from->user->id == ev->account)
+			m->on[d->index].announced_undecryptable = true;
+}
+
+/* A sender that has never seen the new identity of an account uses the restored one. It reports
+ * the message as unconfirmed as soon as it sees the new one. */
+static bool went_to_former_identity(const struct message *m)
+{
+	struct sessions_peer_info known, current;
+
+	if (!m->to || !(lost_accounts & BIT(m->to)) || !m->to->lost_device ||
+	    !device_is_up(m->to->primary) || !device_is_up(m->from))
+		return false;
+	runtime_read_keys(m->from->q, m->to->id, &known);
+	runtime_read_keys(m->to->primary->q, m->to->id, &current);
+	return !strcmp(m->problem, "unconfirmed") ||
+	       memcmp(known.fingerprint, current.fingerprint, sizeof known.fingerprint);
+}
+
 /* A sender that has never seen a lost device leaves it out. The message then arrives in the history
  * that another device sends, which causes no event. */
 static void before_check(struct message *m)
 {
+	if (went_to_former_identity(m))
+		message_exempt(m, devices_of(m->to), "a restore has lost the identity");
 	FOR_DEVICES(d) {
 		struct sighting *s = &m->on[d->index];
 
@@ -392,20 +419,6 @@ static void before_check(struct message *m)
 			s->event_us = now_us();
 		}
 	}
-}
-
-/* A sender that has never seen the new identity of an account uses the restored one. */
-static void on_send(struct message *m)
-{
-	struct sessions_peer_info known, current;
-
-	if (!m->to || !(lost_accounts & BIT(m->to)) || !device_is_up(m->to->primary))
-		return;
-	runtime_read_keys(m->from->q, m->to->id, &known);
-	runtime_read_keys(m->to->primary->q, m->to->id, &current);
-	if (m->to->lost_device &&
-	    memcmp(known.fingerprint, current.fingerprint, sizeof known.fingerprint))
-		message_exempt(m, devices_of(m->to), "a restore has lost the identity");
 }
 
 static bool server_accepts(uint64_t account, uint32_t device)
@@ -431,7 +444,8 @@ static void check_account(void)
 	if (!m)
 		return;
 	contact_lookup(m, id, 0, &settings, &seen_ms);
-	expect(presence != (settings & SETTING_HIDE_PRESENCE ? ON : OFF),
+	expect(presence != (settings & SETTING_HIDE_PRESENCE ? ON : OFF) ||
+		       presence_setter->retired,
 	       "a restore has undone a privacy setting");
 	row = row_get_id(m->store, T_REGISTRATION, id, NULL);
 	expect(lock != ON || !prim_is_zero(row->pin_hash, sizeof row->pin_hash),
@@ -490,9 +504,9 @@ const struct workload restore_workload = {
 	.pause_us = 3 * SECONDS,
 	.after_checks = check_numbers,
 	.explains = explains,
-	.on_send = on_send,
 	.check = check,
 	.before_check = before_check,
 	.on_event = on_event,
+	.on_sessions = on_sessions,
 	.on_request = on_request,
 };

@@ -1,11 +1,10 @@
 /* Devices ask for direct messages to which they have no right, with the IDs that the server knows:
  * those of other accounts, of an earlier holder of their number, and those that they have
- * confirmed. A module on each device observes what it can decrypt. */
+ * confirmed. */
+#include "client/contacts/contact_list.h"
 #include "tests/system/world.h"
 
 #include <string.h>
-
-#define MODULES_MAX 32
 
 /* Sets of the recipient's devices, by their numbers in its account. */
 static struct {
@@ -41,8 +40,17 @@ static void check_answer(const struct quipu *q, const struct message *m, struct 
 		violation("m%u was reported as deleted, but no device has deleted it", m->number);
 }
 
-static void on_delivery(struct quipu *q, const struct delivery_event *ev, const struct content *c)
+/* A restore counts as a request for all messages. */
+static void on_sessions(struct device *d, const struct sessions_event *ev)
 {
+	FOR_MESSAGES(m)
+		if (ev->type == SESSIONS_EV_RESTORED && m->from == d)
+			facts[m->number].entitled |= ~facts[m->number].confirmed;
+}
+
+static void on_delivery(struct device *d, const struct delivery_event *ev, const struct content *c)
+{
+	const struct quipu *q = d->q;
 	const struct message *m;
 
 	if (ev->type != DELIVERY_EV_RECORD || !c || ev->record->from == q->account)
@@ -50,7 +58,7 @@ static void on_delivery(struct quipu *q, const struct delivery_event *ev, const 
 	if (c->kind == CONTENT_RESEND && (m = find_direct(c->ref.mid)) &&
 	    ev->record->from == m->from->user->id)
 		check_answer(q, m, c->data);
-	if (c->kind == CONTENT_RETRY && c->reason == CONTENT_MISSED_ANSWER)
+	if (c->kind == CONTENT_RETRY && c->reason == CONTENT_MISSED)
 		FOR_MESSAGES(sent)
 			if (sent->from->q == q && sent->to && sent->to->id == ev->record->from)
 				facts[sent->number].entitled |= ~facts[sent->number].confirmed;
@@ -60,25 +68,21 @@ static void on_delivery(struct quipu *q, const struct delivery_event *ev, const 
 			continue;
 		if (c->kind == CONTENT_RETRY)
 			facts[m->number].entitled |= ~facts[m->number].confirmed;
-		else if (c->kind == CONTENT_DELIVERED || c->kind == CONTENT_READ)
+		else if ((c->kind == CONTENT_DELIVERED || c->kind == CONTENT_READ) &&
+			 !contacts_block_was_lost(d->q, ev->record))
 			facts[m->number].confirmed |= 1ull << ev->record->device;
 	}
 }
 
 static void on_open(struct device *d, struct runtime_config *config)
 {
-	static const struct runtime_module observer = { .on_delivery = on_delivery };
-	static const struct runtime_module *modules[MODULES_MAX] = { &observer };
-
-	/* A crash can undo a receipt, and without its session the device cannot read it again. */
+	(void)config;
+	/* A crash can undo a receipt, and the device cannot read it again without its session,
+	 * or after a restore. */
 	FOR_MESSAGES(m)
-		if (m->from == d && world_has(&lost_keys_workload))
+		if (m->from == d &&
+		    (world_has(&lost_keys_workload) || world_has(&restore_workload)))
 			facts[m->number].confirmed = 0;
-	for (unsigned i = 0; config->modules[i]; i++) {
-		AN(i + 2 < MODULES_MAX);
-		modules[i + 1] = config->modules[i];
-	}
-	config->modules = modules;
 }
 
 static void on_event(struct device *d, const struct quipu_event *event)
@@ -92,15 +96,18 @@ static void on_event(struct device *d, const struct quipu_event *event)
 
 static void step(void)
 {
-	const struct message *m = world.n_messages ?
-					  &world.messages[random_below(world.n_messages)] :
-					  NULL;
+	struct message *m = world.n_messages ? &world.messages[random_below(world.n_messages)] :
+					       NULL;
 	struct content c = { .kind = CONTENT_RETRY, .reason = CONTENT_UNDECRYPTABLE };
 	struct device *d = m && m->to ? random_device(one_in(4) ? NULL : m->to) : NULL;
 
 	/* consent.c would take a request to any other account for an automatic one. */
 	if (!d || d->user == m->from->user || !(d->user->accepted & BIT(m->from->user)))
 		return;
+	/* The answer can take the turn of the one that a restore causes. */
+	FOR_DEVICES(own)
+		if (own->user == d->user && world_has(&restore_workload))
+			m->on[own->index].announced_undecryptable = true;
 	c.messages = bytes_of(m->mid, sizeof m->mid);
 	device_send_content(d, m->from->user->id, &c);
 	count("hostile records: resend requests");
@@ -113,4 +120,6 @@ const struct workload stolen_resends_workload = {
 	.pause_us = SECONDS / 2,
 	.on_open = on_open,
 	.on_event = on_event,
+	.on_delivery = on_delivery,
+	.on_sessions = on_sessions,
 };

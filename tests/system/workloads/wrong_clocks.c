@@ -85,7 +85,9 @@ static void on_event(struct device *d, const struct quipu_event *event)
 		if (row->kind == QUIPU_MESSAGE_UNDECRYPTABLE && d->user != m->from->user)
 			messages[m->number].undecryptable |= BIT(d);
 		if (messages[m->number].aged && !strcmp(m->problem, "not-resent"))
-			message_exempt(m, messages[m->number].undecryptable,
+			message_exempt(m,
+				       m->predates_restore ? ~devices_of(m->from->user) :
+							     messages[m->number].undecryptable,
 				       "not resent after a leap of the clock");
 	}
 }

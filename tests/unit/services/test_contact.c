@@ -11,7 +11,7 @@ static const struct caller bob = { BOB, 1, 1 };
 
 static struct contact_set_response set_contact(uint64_t other, uint32_t flags)
 {
-	return RUN(contact_set, bob, other, flags, 0);
+	return RUN(contact_set, bob, other, flags, 0, 0);
 }
 
 /* ---- Sends ---------------------------------------------------------------------------------- */
@@ -111,7 +111,8 @@ static void test_contact_list_is_sorted_and_limited(void **state)
 	add_users();
 	/* Insert the accounts in scrambled order. */
 	for (i = 0; i < CONTACTS_ACCEPTED_MAX; i++) {
-		queue_cmd(OP_CMD(contact_set, bob, 1000 + i * 7919 % 100003, CONTACT_ACCEPTED, 0));
+		queue_cmd(
+			OP_CMD(contact_set, bob, 1000 + i * 7919 % 100003, CONTACT_ACCEPTED, 0, 0));
 		if (fx->n_batch == 500)
 			apply_batch();
 	}
@@ -160,6 +161,30 @@ static void test_outdated_version_is_rejected(void **state)
 	set = RUN(contact_set, bob, .other = ALICE, .expect = set.version + 1,
 		  .flags = CONTACT_BLOCKED);
 	assert_int_equal(set.status, ST_OK);
+}
+
+static uint32_t block_since(uint32_t since_s, uint64_t *version)
+{
+	struct contact_get_all_response r;
+
+	assert_int_equal(RUN(contact_set, bob, ALICE, CONTACT_BLOCKED, 0, since_s).status, ST_OK);
+	r = RUN(contact_get_all, bob);
+	*version = r.version;
+	return CONTACT_TIME_MIN_S + (get_u32(r.contacts.data + 8) >> CONTACT_TIME_SHIFT);
+}
+
+/* The new version stops a conditional request that would lift the earlier block. */
+static void test_block_keeps_its_latest_time(void **state)
+{
+	uint64_t first, version;
+
+	(void)state;
+	add_users();
+	assert_int_equal(block_since(1800000000, &first), 1800000000);
+	assert_int_equal(block_since(1700000000, &version), 1800000000);
+	assert_int_equal(version, first);
+	assert_int_equal(block_since(CONTACT_TIME_MAX_S, &version), CONTACT_TIME_MAX_S);
+	assert_true(version > first);
 }
 
 static void test_only_current_devices_have_access(void **state)
@@ -375,6 +400,7 @@ int main(void)
 		T(notes_to_self_cannot_be_blocked),
 		T(contact_list_is_sorted_and_limited),
 		T(outdated_version_is_rejected),
+		T(block_keeps_its_latest_time),
 		T(only_current_devices_have_access),
 		T(last_seen_is_recorded_unless_hidden),
 		T(profile_is_versioned_and_hidden_from_blocked_accounts),

@@ -117,7 +117,7 @@ static void set_settings(uint64_t account, uint32_t settings)
 
 static void set_contact(uint64_t account, uint64_t other, uint32_t flags)
 {
-	propose_until_ok(OP_CMD(contact_set, { account, 1, 1 }, other, flags, 0));
+	propose_until_ok(OP_CMD(contact_set, { account, 1, 1 }, other, flags, 0, 0));
 }
 
 static void on_start(struct shard_subscription *s, const struct fsm_result *r)

@@ -376,7 +376,8 @@ static void test_blocked_account_cannot_claim_prekeys(void **state)
 	setup_bob();
 	assert_int_equal(publish(&bob, 1, 5, 1), ST_OK);
 	assert_int_equal(claim(make_claim(1)).n, 1);
-	assert_int_equal(RUN(contact_set, { BOB, 1, 1 }, ALICE, CONTACT_BLOCKED, 0).status, ST_OK);
+	assert_int_equal(RUN(contact_set, { BOB, 1, 1 }, ALICE, CONTACT_BLOCKED, 0, 0).status,
+			 ST_OK);
 	assert_int_equal(claim(make_claim(2)).status, ST_UNKNOWN_RECIPIENT);
 	assert_int_equal(counts(1).one_time, 4);
 }

@@ -18,7 +18,7 @@ static uint64_t serial; /* sequence numbers and source offsets */
 
 static void set_contact(uint64_t other, uint32_t flags)
 {
-	assert_int_equal(RUN(contact_set, { BOB, 1, 1 }, other, flags, 0).status, ST_OK);
+	assert_int_equal(RUN(contact_set, { BOB, 1, 1 }, other, flags, 0, 0).status, ST_OK);
 }
 
 /* Creates the users, and limits each non-contact to 2 messages and then one per hour. */

@@ -46,7 +46,7 @@ static unsigned n_operations;
 static bool is_maximum(unsigned table)
 {
 	return table == CRDT_READ || table == CRDT_PROFILE || table == CRDT_INVITATION ||
-	       table == CRDT_DECLINED || table == CRDT_CHOSEN;
+	       table == CRDT_DECLINED || table == CRDT_CHOSEN || table == CRDT_UNBLOCKED;
 }
 static bool is_or_set(unsigned table)
 {

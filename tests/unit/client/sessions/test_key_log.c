@@ -301,7 +301,7 @@ static void fake_restore_for_alice(void)
 	fork_log.epoch++;
 	sessions_lookup(alice->sessions, bob->account);
 	pass_time(0);
-	assert_true(key_log_follows_restore(alice->sessions));
+	assert_true(key_log_restore_is_recent(alice->sessions));
 }
 
 /* Carol's head is dated before the restore, as the server could make any head. */
@@ -381,7 +381,7 @@ static void restore_to_before(void (*change)(void))
 	alice->key_log = &fork_log;
 	sessions_lookup(alice->sessions, carol->account);
 	pass_time(0);
-	assert_true(key_log_follows_restore(alice->sessions));
+	assert_true(key_log_restore_is_recent(alice->sessions));
 	fixture_crash_device(&f, ALICE, SIZE_MAX);
 	send_text(ALICE, BOB, "two");
 	assert_string_equal(received_text(bob), "one\n");
@@ -687,11 +687,11 @@ static void restore_needs_the_pinned_witness(void **state)
 	fork_log.epoch++;
 	fork_log.witness = fork_log.key;
 	send_text(ALICE, BOB, "hello");
-	assert_false(key_log_follows_restore(alice->sessions));
+	assert_false(key_log_restore_is_recent(alice->sessions));
 	assert_string_equal(received_text(bob), "");
 	fork_log.witness = f.key_log.witness;
 	pass_time(0);
-	assert_true(key_log_follows_restore(alice->sessions));
+	assert_true(key_log_restore_is_recent(alice->sessions));
 	assert_string_equal(received_text(bob), "hello\n");
 }
 
