@@ -445,6 +445,20 @@ static void test_new_number_does_not_let_a_device_outrank_a_lost_seal(void **sta
 	assert_int_equal(replay(9, 20), ST_DEVICE_REMOVED);
 }
 
+static void test_returned_number_does_not_let_a_device_outrank_a_lost_seal(void **state)
+{
+	struct auth_registration thief = { ALICE, 1, 1, .version = 2, .tag = REPEAT(16, 40) };
+	struct auth_register_request request = registration(40, 2);
+
+	(void)state;
+	restore_alice();
+	assert_true(RUN(auth_replay, thief).changes_number);
+	assert_int_equal(RUN(auth_replay, thief).status, ST_OK);
+	memset(request.tag, 40, 16);
+	assert_int_equal(RUN_REQUEST(auth_register, &request).status, ST_OK);
+	assert_int_equal(replay(2, 1), ST_OK);
+}
+
 static void test_seals_with_one_origin_are_ordered_in_time(void **state)
 {
 	struct auth_registration later;
@@ -775,6 +789,7 @@ int main(void)
 		T(seals_are_ordered_by_epoch_and_then_number),
 		T(registration_outranks_earlier_seals_after_its_removal),
 		T(new_number_does_not_let_a_device_outrank_a_lost_seal),
+		T(returned_number_does_not_let_a_device_outrank_a_lost_seal),
 		T(seals_with_one_origin_are_ordered_in_time),
 		T(operators_token_drops_only_a_number_from_after_the_restore),
 		T(repeated_removal_spares_the_devices_that_have_survived_it),
