@@ -71,7 +71,7 @@ static void print_next_steps(struct ctl *c, const json_t *o)
 		    (is_missed(n) && admin_port_responds(c, ctl_uint(n, "id"))))
 			printf("node %" PRIu64
 			       " is running, but the queried node cannot reach it; check the "
-			       "network between them\n",
+			       "network between them, and run `quipuctl doctor`\n",
 			       ctl_uint(n, "id"));
 		else if (is_missed(n))
 			printf("node %" PRIu64
