@@ -3,11 +3,13 @@
  * DB_VALUE_CONTACT holds one byte of STATUS_* bits per account. ID 0 holds the identity key of the
  * device for which the copy was made. DB_VALUE_BLOCKS_RETURNED holds the server's time (u64) until
  * which it may have lacked the blocks because of a restore.
+ * DB_VALUE_CONTACTS_EPOCH holds the cluster epoch of the copy, plus 1.
  *
- * After a restore, each device returns its copy, which may be outdated like the server's list. Each
- * block therefore has a time in Unix seconds, on the server and in DB_VALUE_BLOCK_TIME. A device
- * lifts a block again if CRDT_UNBLOCKED covers that time. A group has a status only while its
- * acceptance has yet to be returned, and a time if the server has treated it as an invitation. */
+ * After a restore, each device returns its copy, which may be outdated like the server's list. A
+ * block is therefore identified by its time in Unix seconds, on the server and in
+ * DB_VALUE_BLOCK_TIME. A device lifts it again if CRDT_UNBLOCKED has that very block. A group has a
+ * status only while its acceptance has yet to be returned, and a time if the server has treated it
+ * as an invitation. */
 #include "base/map.h"
 #include "base/minmax.h"
 #include "client/contacts/backoff.h"
@@ -52,76 +54,73 @@ static uint8_t get_status(struct quipu *q, uint64_t account)
 	return status;
 }
 
-static uint64_t get_time(struct quipu *q, enum db_value_kind kind, uint64_t id)
+static uint64_t get_number(struct quipu *q, enum db_value_kind kind, uint64_t id)
 {
 	struct buf b = BUF_INIT;
 	int rv = db_value_get(q->db, kind, id, &b);
-	uint64_t time = rv == 0 && b.len == 8 ? get_u64(b.data) : 0;
+	uint64_t number = rv == 0 && b.len == 8 ? get_u64(b.data) : 0;
 
 	buf_release(&b);
-	return time;
+	return number;
 }
 
-static void set_time(struct quipu *q, enum db_value_kind kind, uint64_t id, uint64_t time)
+static void set_number(struct quipu *q, enum db_value_kind kind, uint64_t id, uint64_t number)
 {
 	uint8_t value[8];
 
-	put_u64(value, time);
-	if (time != get_time(q, kind, id))
-		db_value_put(q->db, kind, id, value, time ? sizeof value : 0);
+	put_u64(value, number);
+	if (number != get_number(q, kind, id))
+		db_value_put(q->db, kind, id, value, number ? sizeof value : 0);
 }
 
-static uint64_t lifted_until_s(struct quipu *q, uint64_t account)
+static struct bytes block_key(uint8_t key[12], uint64_t account, uint64_t blocked_s)
 {
-	uint8_t key[8];
-	const struct crdt_entry *entry = crdt_find(runtime_account_state(q), CRDT_UNBLOCKED,
-						   crdt_conversation_key(key, account));
-
-	return entry ? entry->number : 0;
+	put_be64(key, account);
+	put_be32(key + 8, (uint32_t)blocked_s);
+	return bytes_of(key, 12);
 }
 
-/* A block whose time is unknown counts as the latest decision. */
+/* Returns when the user has lifted that block, or 0. */
+static uint64_t lifted_s(struct quipu *q, uint64_t account, uint64_t blocked_s)
+{
+	uint8_t key[12];
+	const struct crdt_entry *entry = crdt_find(runtime_account_state(q), CRDT_UNBLOCKED,
+						   block_key(key, account, blocked_s));
+
+	return entry && blocked_s ? entry->number : 0;
+}
+
 static bool block_is_outdated(struct quipu *q, uint64_t account)
 {
-	uint64_t blocked_s = get_time(q, DB_VALUE_BLOCK_TIME, account);
-
-	return blocked_s && blocked_s <= lifted_until_s(q, account) && q->sessions &&
-	       sessions_is_after_restore(q->sessions);
+	return lifted_s(q, account, get_number(q, DB_VALUE_BLOCK_TIME, account));
 }
 
-/* The sender of a message that was dropped for lack of consent cannot know that. */
-static void request_dropped(struct quipu *q, uint64_t account, uint64_t since_s)
+uint64_t contacts_dropped_since_s(struct quipu *q, uint64_t id)
 {
-	struct content c = { .kind = CONTENT_RETRY,
-			     .reason = CONTENT_MISSED,
-			     .time_ms = since_s * 1000 };
-	uint64_t seq;
+	uint64_t time_s = get_number(q, DB_VALUE_BLOCK_TIME, id);
 
-	sessions_send(q->sessions, account, &c, 0, &seq, NULL);
-}
-
-/* A lifting that follows the return of the blocks has not been undone. */
-static void on_block_ended(struct quipu *q, uint64_t account)
-{
-	if (block_is_outdated(q, account) &&
-	    lifted_until_s(q, account) <= get_time(q, DB_VALUE_BLOCKS_RETURNED, 0) / 1000)
-		request_dropped(q, account, lifted_until_s(q, account));
-	set_time(q, DB_VALUE_BLOCK_TIME, account, 0);
+	if (!time_s || get_status(q, id) & (STATUS_BLOCKED | STATUS_LOST))
+		return 0;
+	if (is_group_id(id))
+		return time_s;
+	/* A lifting that follows the return of the blocks has not been undone. */
+	time_s = lifted_s(q, id, time_s);
+	return time_s <= get_number(q, DB_VALUE_BLOCKS_RETURNED, 0) / 1000 ? time_s : 0;
 }
 
 static void set_status(struct quipu *q, uint64_t account, uint8_t status)
 {
 	uint8_t changed = status ^ get_status(q, account);
 
-	if (changed)
-		db_value_put(q->db, DB_VALUE_CONTACT, account, &status, status != 0);
-	if (changed)
-		runtime_consent_changed(q, account);
+	q->contact_list->checked = false;
+	if (!changed)
+		return;
+	db_value_put(q->db, DB_VALUE_CONTACT, account, &status, status != 0);
+	runtime_consent_changed(q, account);
 	if (changed & STATUS_BLOCKED)
 		runtime_emit_change(q, QUIPU_EVENT_CONVERSATION, 0);
-	if (changed & ~status & STATUS_BLOCKED)
-		on_block_ended(q, account);
-	q->contact_list->checked = false;
+	if (!(status & STATUS_BLOCKED) && !(is_group_id(account) && status))
+		set_number(q, DB_VALUE_BLOCK_TIME, account, 0);
 }
 
 struct selection {
@@ -156,29 +155,32 @@ static void forget_accounts(struct quipu *q, uint8_t mask, const struct map *kee
 	buf_release(&ids);
 }
 
-static bool predates_restore(struct quipu *q, json_int_t cluster_epoch)
+/* Only the holder can follow a restore, so any other process compares with the copy's epoch. */
+static bool predates_restore(struct quipu *q, uint64_t cluster_epoch)
 {
 	const uint8_t *key;
 	const struct keylog_head *head = q->sessions ? key_log_head(q->sessions, &key) : NULL;
+	uint64_t stored = get_number(q, DB_VALUE_CONTACTS_EPOCH, 0);
 
-	return head && cluster_epoch > (json_int_t)head->epoch;
+	return head ? cluster_epoch > head->epoch : stored && cluster_epoch + 1 > stored;
 }
 
-static uint64_t time_in(const json_t *object, const char *name)
+static uint64_t number_in(const json_t *object, const char *name)
 {
-	json_int_t time_s = json_integer_value(json_object_get(object, name));
+	json_int_t number = json_integer_value(json_object_get(object, name));
 
-	return time_s > 0 && time_s <= UINT32_MAX ? (uint64_t)time_s : 0;
+	return number > 0 && number <= UINT32_MAX ? (uint64_t)number : 0;
 }
 
-/* A later block that a restore has lost must still be returned. */
+/* A block that a restore has lost must still be returned if it is later, or of unknown time. */
 static void store_block(struct quipu *q, uint64_t account, uint64_t time_s)
 {
-	if (get_status(q, account) == (STATUS_BLOCKED | STATUS_LOST) &&
-	    get_time(q, DB_VALUE_BLOCK_TIME, account) > time_s)
+	uint64_t own_s = get_number(q, DB_VALUE_BLOCK_TIME, account);
+
+	if (get_status(q, account) == (STATUS_BLOCKED | STATUS_LOST) && (!own_s || own_s > time_s))
 		return;
 	set_status(q, account, STATUS_BLOCKED);
-	set_time(q, DB_VALUE_BLOCK_TIME, account, time_s);
+	set_number(q, DB_VALUE_BLOCK_TIME, account, time_s);
 }
 
 /* Replaces the copy with a response to GET /v1/contacts. Returns false if that is malformed. */
@@ -191,8 +193,9 @@ static bool store_list(struct quipu *q, const json_t *response)
 	if (!json_is_array(list) || json_array_size(list) > CONTACTS_MAX)
 		return false;
 	/* A restored server's list must not replace the copy before that is marked as lost. */
-	if (predates_restore(q, json_integer_value(json_object_get(response, "epoch"))))
+	if (predates_restore(q, number_in(response, "epoch")))
 		return true;
+	set_number(q, DB_VALUE_CONTACTS_EPOCH, 0, number_in(response, "epoch") + 1);
 	map_init(&listed);
 	json_array_foreach(list, i, item) {
 		const char *id = json_string_value(json_object_get(item, "account"));
@@ -202,7 +205,7 @@ static bool store_list(struct quipu *q, const json_t *response)
 			continue;
 		map_put(&listed, account, q);
 		if (json_is_true(json_object_get(item, "blocked")))
-			store_block(q, account, time_in(item, "since"));
+			store_block(q, account, number_in(item, "since"));
 		else if (json_is_true(json_object_get(item, "accepted")) &&
 			 get_status(q, account) != (STATUS_BLOCKED | STATUS_LOST))
 			set_status(q, account, STATUS_ACCEPTED);
@@ -227,7 +230,7 @@ bool contacts_block_was_lost(struct quipu *q, const struct client_record *r)
 {
 	return sessions_is_after_restore(q->sessions) && contacts_is_blocked(q, r->from) &&
 	       (key_log_expects_restore(q->sessions) ||
-		r->time_ms <= get_time(q, DB_VALUE_BLOCKS_RETURNED, 0));
+		r->time_ms <= get_number(q, DB_VALUE_BLOCKS_RETURNED, 0));
 }
 
 void contact_list_blocked(struct quipu *q, struct buf *ids)
@@ -244,8 +247,8 @@ void contact_list_recheck(struct quipu *q, uint64_t account)
 void contact_list_repeat_acceptance(struct quipu *q, uint64_t group, uint64_t limited_ms)
 {
 	set_status(q, group, STATUS_LOST);
-	if (!get_time(q, DB_VALUE_BLOCK_TIME, group))
-		set_time(q, DB_VALUE_BLOCK_TIME, group, limited_ms / 1000);
+	if (!get_number(q, DB_VALUE_BLOCK_TIME, group))
+		set_number(q, DB_VALUE_BLOCK_TIME, group, limited_ms / 1000);
 }
 
 static void on_started(struct quipu *q)
@@ -271,6 +274,7 @@ struct contact_op {
 	uint64_t account;
 	uint8_t status;	 /* to be set */
 	uint64_t time_s; /* of the block to be set or lifted; 0 if there is none or it is unknown */
+	uint64_t now_s;	 /* the server's time at the user's request */
 	unsigned conflicts;
 	char headers[IF_MATCH_SIZE]; /* empty for an unconditional request */
 };
@@ -361,24 +365,27 @@ static void on_record(struct quipu *q, const struct client_record *r, const stru
 
 static void on_block_response(struct runtime_op *op, const struct runtime_response *r);
 
-/* A block is later than all liftings that this device knows of. A lifting covers the present block,
- * but none that follows it within the same second. */
-static uint64_t time_of_change(const struct contact_op *c, uint64_t now_s)
+/* A new block must differ from those that were lifted. */
+static void choose_times(struct contact_op *c, uint64_t now_s)
 {
-	uint64_t blocked_s = get_time(c->op.q, DB_VALUE_BLOCK_TIME, c->account);
+	struct quipu *q = c->op.q;
 
-	if (c->status == STATUS_BLOCKED)
-		return max_u64(now_s, lifted_until_s(c->op.q, c->account) + 1);
-	return blocked_s ? max_u64(blocked_s + 1, now_s) - 1 : c->time_s;
+	c->now_s = now_s;
+	if (c->status == STATUS_BLOCKED) {
+		for (c->time_s = now_s; lifted_s(q, c->account, c->time_s);)
+			c->time_s++;
+	} else if (contacts_is_blocked(q, c->account)) {
+		c->time_s = get_number(q, DB_VALUE_BLOCK_TIME, c->account);
+	}
 }
 
 static void record_lifting(const struct contact_op *c)
 {
 	struct crdt delta;
-	uint8_t key[8];
+	uint8_t key[12];
 
 	crdt_init(&delta);
-	crdt_raise(&delta, CRDT_UNBLOCKED, crdt_conversation_key(key, c->account), c->time_s);
+	crdt_raise(&delta, CRDT_UNBLOCKED, block_key(key, c->account, c->time_s), c->now_s);
 	account_state_update(c->op.q->sessions, &delta, NULL);
 	crdt_release(&delta);
 }
@@ -393,7 +400,7 @@ static void on_version_fetched(struct runtime_op *op, const struct runtime_respo
 		return;
 	}
 	store_list(op->q, r->json);
-	c->time_s = time_of_change(c, time_in(r->json, "time"));
+	choose_times(c, number_in(r->json, "time"));
 	c->headers[0] = 0;
 	if (c->conflicts < IF_MATCH_CONFLICTS_MAX)
 		if_match_headers(c->headers, r);
@@ -414,7 +421,7 @@ static void on_block_response(struct runtime_op *op, const struct runtime_respon
 	}
 	set_status(op->q, c->account, c->status);
 	if (c->status == STATUS_BLOCKED)
-		set_time(op->q, DB_VALUE_BLOCK_TIME, c->account, c->time_s);
+		set_number(op->q, DB_VALUE_BLOCK_TIME, c->account, c->time_s);
 	else if (c->time_s)
 		record_lifting(c);
 	share_status(op->q, c->account, c->status);
@@ -465,16 +472,16 @@ static uint64_t next_to_accept(struct quipu *q, uint64_t after)
 /* Returns an account whose block a restore has brought back, or 0. */
 static uint64_t next_to_unblock(struct quipu *q)
 {
-	const struct crdt *state = runtime_account_state(q);
+	struct buf ids = BUF_INIT;
+	uint64_t id = 0;
 
-	for (size_t i = crdt_first(state, CRDT_UNBLOCKED);
-	     i < state->n && state->entries[i]->table == CRDT_UNBLOCKED; i++) {
-		uint64_t id = get_be64(state->entries[i]->key.data);
-
-		if (!is_group_id(id) && block_is_outdated(q, id))
-			return id;
-	}
-	return 0;
+	if (sessions_is_after_restore(q->sessions))
+		select_accounts(q, STATUS_BLOCKED, &ids);
+	for (size_t at = 0; at < ids.len && !id; at += 8)
+		if (block_is_outdated(q, get_u64(ids.data + at)))
+			id = get_u64(ids.data + at);
+	buf_release(&ids);
+	return id;
 }
 
 /* Returns a group or an account whose status must be sent again, or 0. Groups come first, because
@@ -509,10 +516,17 @@ static void on_accepted(struct runtime_op *op, const struct runtime_response *r)
 static void choose_next(struct contact_op *c)
 {
 	struct quipu *q = c->op.q;
-	uint64_t unblocked = next_to_unblock(q), lost = next_lost(q);
+	uint64_t unblocked = next_to_unblock(q), lost;
 
+	/* The user may have left the group on another device, and may have been invited again. */
+	while (is_group_id(lost = next_lost(q)) && db_write(q->db) &&
+	       !(sessions_group_has_member(q->sessions, lost, q->account) &&
+		 runtime_consent(q, lost) == SESSIONS_ACCEPTED)) {
+		set_number(q, DB_VALUE_BLOCK_TIME, lost, 0);
+		set_status(q, lost, 0);
+	}
 	c->account = unblocked ? unblocked : lost ? lost : next_to_accept(q, c->account);
-	c->time_s = get_time(q, DB_VALUE_BLOCK_TIME, c->account);
+	c->time_s = get_number(q, DB_VALUE_BLOCK_TIME, c->account);
 	if (unblocked)
 		c->status = status_without_block(q, unblocked);
 	else
@@ -533,9 +547,9 @@ static void accept_next(struct contact_op *c, const struct runtime_response *r)
 	} else if (c->account) {
 		request_status(c, on_accepted);
 	} else {
-		if (get_time(c->op.q, DB_VALUE_BLOCKS_RETURNED, 0) == UINT64_MAX)
-			set_time(c->op.q, DB_VALUE_BLOCKS_RETURNED, 0,
-				 runtime_server_time_ms(c->op.q) + CLOCK_ERROR_MS);
+		if (get_number(c->op.q, DB_VALUE_BLOCKS_RETURNED, 0) == UINT64_MAX)
+			set_number(c->op.q, DB_VALUE_BLOCKS_RETURNED, 0,
+				   runtime_server_time_ms(c->op.q) + CLOCK_ERROR_MS);
 		c->op.q->contact_list->backoff = (struct backoff){ 0 };
 		runtime_op_succeed(&c->op);
 	}
@@ -550,18 +564,6 @@ static void on_list_fetched(struct runtime_op *op, const struct runtime_response
 		accept_next(c, r);
 	else
 		retry_later(op, r);
-}
-
-static void on_group_accepted(struct quipu *q, uint64_t group)
-{
-	const struct groupstate *s = sessions_group_state(q->sessions, group);
-	uint64_t limited_s = get_time(q, DB_VALUE_BLOCK_TIME, group);
-
-	for (uint32_t i = 0; s && limited_s && i < s->n; i++)
-		if (s->members[i] != q->account && !contacts_is_blocked(q, s->members[i]))
-			request_dropped(q, s->members[i], limited_s);
-	set_status(q, group, 0);
-	set_time(q, DB_VALUE_BLOCK_TIME, group, 0);
 }
 
 static void on_accepted(struct runtime_op *op, const struct runtime_response *r)
@@ -582,7 +584,7 @@ static void on_accepted(struct runtime_op *op, const struct runtime_response *r)
 			     *r->detail ? r->detail : r->problem);
 	c->conflicts = 0;
 	if (is_group_id(c->account))
-		on_group_accepted(op->q, c->account);
+		set_status(op->q, c->account, 0);
 	else if (c->status != STATUS_BLOCKED && block_is_outdated(op->q, c->account))
 		set_status(op->q, c->account, r->ok ? c->status : STATUS_REFUSED);
 	else if (contacts_is_blocked(op->q, c->account))
@@ -590,6 +592,11 @@ static void on_accepted(struct runtime_op *op, const struct runtime_response *r)
 	else
 		set_status(op->q, c->account, r->ok ? STATUS_ACCEPTED : STATUS_REFUSED);
 	accept_next(c, r);
+}
+
+static void start_accepting(struct runtime_op *op)
+{
+	request_list(op, on_list_fetched);
 }
 
 static void release_accept(struct runtime_op *op)
@@ -601,7 +608,8 @@ static void release_accept(struct runtime_op *op)
 static void on_poll(struct quipu *q)
 {
 	static const struct runtime_op_type type = { .size = sizeof(struct contact_op),
-						     .needs = RUNTIME_ACTIVE,
+						     .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE,
+						     .resume = start_accepting,
 						     .release = release_accept };
 	struct contact_list *list = q->contact_list;
 	struct runtime_op *op;
@@ -620,11 +628,14 @@ static void on_poll(struct quipu *q)
 	if (!list->pending || !backoff_elapsed(&list->backoff, q) || !runtime_is_connected(q) ||
 	    key_log_expects_restore(q->sessions))
 		return;
+	/* The inbox may hold later decisions than those that are to be returned. */
+	if (sessions_is_after_restore(q->sessions) && delivery_state(q->engine) != DELIVERY_LIVE)
+		return;
 	op = runtime_op_start(q, &type, NULL);
 	list->running = op != NULL;
 	list->outdated = false;
 	if (op)
-		request_list(op, on_list_fetched);
+		start_accepting(op);
 }
 
 /* ---- Module ------------------------------------------------------------------------------- */
@@ -652,7 +663,7 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 	select_accounts(q, STATUS_ACCEPTED | STATUS_BLOCKED, &ids);
 	for (const uint8_t *id = ids.data; id < ids.data + ids.len; id += 8)
 		set_status(q, get_u64(id), get_status(q, get_u64(id)) | STATUS_LOST);
-	set_time(q, DB_VALUE_BLOCKS_RETURNED, 0, UINT64_MAX);
+	set_number(q, DB_VALUE_BLOCKS_RETURNED, 0, UINT64_MAX);
 	q->contact_list->outdated = true;
 	buf_release(&ids);
 }

@@ -15,6 +15,11 @@ void contact_list_recheck(struct quipu *q, uint64_t account);
  * server's time since which it has limited the group's records like an invitation's, or 0. */
 void contact_list_repeat_acceptance(struct quipu *q, uint64_t group, uint64_t limited_ms);
 
+/* For an on_consent() hook. If the change has repaired consent that a restore had lost, returns the
+ * server's time since which the messages of that account or group may have been dropped, or else
+ * 0. */
+uint64_t contacts_dropped_since_s(struct quipu *q, uint64_t id);
+
 /* Appends the IDs of the blocked accounts, as u64. */
 void contact_list_blocked(struct quipu *q, struct buf *ids);
 

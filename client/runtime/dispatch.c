@@ -159,6 +159,11 @@ void runtime_prepare_outgoing(struct quipu *q, uint64_t to, struct content *c)
 	CALL_MODULES(q, on_outgoing, to, c);
 }
 
+enum sessions_consent runtime_consent(struct quipu *q, uint64_t conversation)
+{
+	return consent(q, conversation);
+}
+
 void runtime_consent_changed(struct quipu *q, uint64_t conversation)
 {
 	CALL_MODULES(q, on_consent, conversation);

@@ -166,6 +166,8 @@ void runtime_read_keys(struct quipu *q, uint64_t account, struct sessions_peer_i
  * caused, and never for an automatic response. */
 void runtime_prepare_outgoing(struct quipu *q, uint64_t to, struct content *c);
 
+/* Returns the result of the consent() hook. */
+enum sessions_consent runtime_consent(struct quipu *q, uint64_t conversation);
 /* Runs the on_consent() hooks, after a conversation was accepted, blocked or unblocked. 0 stands
  * for any. */
 void runtime_consent_changed(struct quipu *q, uint64_t conversation);

@@ -114,6 +114,7 @@ enum db_value_kind {
 	DB_VALUE_GROUP_PROFILES = 16,  /* see client/groups/member_profiles.c */
 	DB_VALUE_BLOCKS_RETURNED = 17, /* ID 0: see client/contacts/contact_list.c */
 	DB_VALUE_BLOCK_TIME = 18,      /* by account: likewise */
+	DB_VALUE_CONTACTS_EPOCH = 19,  /* ID 0: likewise */
 	DB_VALUE_SETTINGS = 20,
 	DB_VALUE_DEVICE_NAME = 21,  /* by device number, on the primary device */
 	DB_VALUE_FOUND_NUMBER = 22, /* by the start of its tag: see client/account/monitor.tbl */

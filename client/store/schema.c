@@ -54,7 +54,7 @@ static const char timeline_tables[] =
 	" ttl INT, due_ms INT, renewed INT, tries INT);"
 	"CREATE INDEX resend_requests_due ON resend_requests(due_ms, account);"
 	"CREATE TABLE resend_missed(account INT, device INT, held INT, due_ms INT, tries INT,"
-	" PRIMARY KEY(account, device)) WITHOUT ROWID;"
+	" since_ms INT, PRIMARY KEY(account, device)) WITHOUT ROWID;"
 	"CREATE TABLE resend_buckets(account INTEGER PRIMARY KEY, full_ms INT);"
 	"CREATE TABLE resend_answers(account INT, message INT, payer INT, contact INT, bytes INT,"
 	" time_ms INT, horizon INT, due INT, entry INT, lost_in INT,"

@@ -58,6 +58,12 @@ static enum sessions_consent consent(struct quipu *q, uint64_t conversation)
 	return contacts_is_blocked(q, conversation) ? SESSIONS_BLOCKED : SESSIONS_PENDING;
 }
 
+static void on_consent(struct quipu *q, uint64_t conversation)
+{
+	resend_on_consent(q, conversation);
+	timeline_on_consent(q, conversation);
+}
+
 static void on_record(struct quipu *q, const struct client_record *r, const struct content *c)
 {
 	if (r->cls == CLASS_EVENT)
@@ -194,7 +200,7 @@ const struct runtime_module timeline_module = {
 	.on_new_device = on_new_device,
 	.consent = consent,
 	.withholds = resend_withholds,
-	.on_consent = timeline_on_consent,
+	.on_consent = on_consent,
 	.on_delivery = on_delivery,
 	.on_sessions = on_sessions,
 	.poll = on_poll,

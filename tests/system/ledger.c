@@ -224,7 +224,7 @@ static void check_event_order(struct device *d, const struct message *m)
 	if (msgrow_get(d->q, m->on[d->index].id, &row) && row.flags & ROW_RESENT && row.seq)
 		return;
 	/* A block that a restore has brought back delays the messages that it drops. */
-	if (world_has(&restore_workload) && d->user->blocked & BIT(m->from->user))
+	if (world.n_restores && d->user->blocked & BIT(m->from->user))
 		return;
 	FOR_MESSAGES(later)
 		if (later > m && is_same_stream(later, m) && later->on[d->index].event_us)

@@ -239,7 +239,7 @@ extern struct world {
 	struct user users[USERS_MAX];
 	struct device devices[WORLD_DEVICES_MAX];
 	struct message messages[MESSAGES_MAX];
-	unsigned n_users, n_devices, n_messages;
+	unsigned n_users, n_devices, n_messages, n_restores;
 } world;
 
 #define FOR_USERS(u) for (struct user *u = world.users; u < world.users + world.n_users; u++)

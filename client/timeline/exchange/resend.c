@@ -8,10 +8,12 @@
  * repetitions also go to this account's other devices, since the author may never answer.
  *
  * Requests and answers are one-to-one messages of the group key class, also for a group message or
- * a copy from this account's other device. An answer counts only if it was requested, or
- * after a restore of the server, which may have lost the message without a trace. If such an answer
- * is undecryptable, the message's ID is unknown. `resend_missed` then has the device that sent it,
- * whose account is asked to repeat all its unconfirmed answers. */
+ * a copy from this account's other device. An answer counts only if it was requested, or after a
+ * restore of the server, which may have lost the message without a trace. If such an answer is
+ * undecryptable, the message's ID is unknown. `resend_missed` then has the device that sent it,
+ * whose account is asked to repeat all its unconfirmed answers. A row without a device asks for the
+ * messages since a time instead, which were dropped while the restore had lost the user's
+ * consent. */
 #include "base/minmax.h"
 #include "base/token_bucket.h"
 #include "client/contacts/contact_list.h"
@@ -52,9 +54,35 @@ void resend_on_unreadable_answer(struct quipu *q, const struct client_record *r)
 	if (!sessions_is_after_restore(q->sessions) || contacts_is_blocked(q, r->from) ||
 	    !db_write(q->db))
 		return;
-	db_exec(q->db, "REPLACE INTO resend_missed VALUES(?, ?, ?, 1, 0)", "iuu", r->from,
+	db_exec(q->db, "REPLACE INTO resend_missed VALUES(?, ?, ?, 1, 0, 0)", "iuu", r->from,
 		r->device, (unsigned)!sessions_may_request(q->sessions, r));
 	q->timeline->requests_ms = 0;
+}
+
+static void request_dropped(struct quipu *q, uint64_t account, uint64_t since_s)
+{
+	if (account != q->account && !contacts_is_blocked(q, account))
+		db_exec(q->db,
+			"INSERT INTO resend_missed VALUES(?, 0, 0, 1, 0, ?) ON CONFLICT DO UPDATE"
+			" SET due_ms = 1, tries = 0, since_ms = min(since_ms, excluded.since_ms)",
+			"ii", account, since_s * 1000);
+}
+
+void resend_on_consent(struct quipu *q, uint64_t conversation)
+{
+	uint64_t since_s = conversation ? contacts_dropped_since_s(q, conversation) : 0;
+	const struct groupstate *s = since_s && is_group_id(conversation) ?
+					     runtime_group_state(q, conversation) :
+					     NULL;
+
+	/* The messages that a new block drops must not be requested after it. */
+	if (conversation && contacts_is_blocked(q, conversation))
+		db_exec(q->db, "DELETE FROM resend_missed WHERE account = ? AND device = 0", "i",
+			conversation);
+	if (since_s && !is_group_id(conversation))
+		request_dropped(q, conversation, since_s);
+	for (uint32_t i = 0; s && i < s->n; i++)
+		request_dropped(q, s->members[i], since_s);
 }
 
 void resend_repeat_missed(struct quipu *q)
@@ -227,7 +255,9 @@ static void pace_round(struct quipu *q, uint64_t account, uint64_t now_ms)
 static uint64_t request_missed(struct quipu *q, const struct client_record *r, unsigned *tries,
 			       uint64_t now_ms)
 {
-	struct content c = { .kind = CONTENT_RETRY, .reason = CONTENT_MISSED };
+	struct content c = { .kind = CONTENT_RETRY,
+			     .reason = CONTENT_MISSED,
+			     .time_ms = r->time_ms };
 	uint64_t wait_ms, seq;
 
 	if (!sessions_may_request(q->sessions, r))
@@ -250,8 +280,8 @@ static void send_missed_requests(struct quipu *q, uint64_t now_ms)
 		db_exec(q->db, "DELETE FROM resend_missed", "");
 	for (;;) {
 		sqlite3_stmt *s = db_query(q->db,
-					   "SELECT account, device, held, tries FROM resend_missed"
-					   " WHERE due_ms BETWEEN 1 AND ?",
+					   "SELECT account, device, held, tries, since_ms"
+					   " FROM resend_missed WHERE due_ms BETWEEN 1 AND ?",
 					   "i", now_ms);
 		struct client_record r = { 0 };
 		uint64_t due_ms;
@@ -263,6 +293,7 @@ static void send_missed_requests(struct quipu *q, uint64_t now_ms)
 		r.device = (uint32_t)db_u64(s, 1);
 		r.flags = db_u64(s, 2) ? CLIENT_RECORD_REQUEST : 0;
 		tries = (unsigned)db_u64(s, 3);
+		r.time_ms = db_u64(s, 4);
 		db_done(s);
 		if (!db_write(q->db))
 			return;

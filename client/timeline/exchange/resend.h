@@ -9,6 +9,8 @@
 void resend_on_unreadable(struct quipu *q, const struct client_record *r, const char *problem);
 /* After a restore, schedules a request for all that the record's sender has resent unasked. */
 void resend_on_unreadable_answer(struct quipu *q, const struct client_record *r);
+/* Schedules such requests for the messages that a block or an invitation has dropped by mistake. */
+void resend_on_consent(struct quipu *q, uint64_t conversation);
 /* Repeats those requests, which another restore may have lost. */
 void resend_repeat_missed(struct quipu *q);
 /* Counts one round of requests to or from the account and returns 0, or returns the milliseconds

@@ -77,6 +77,16 @@ static bool awaits_list(struct quipu *q, const struct msgrow *row, uint64_t acco
 	       sessions_group_awaits_list(q->sessions, row->conversation, account);
 }
 
+/* A block cancels what the account has requested, but not what a restore has lost, which is
+ * free. */
+static bool is_cancelled_by_block(struct quipu *q, const struct msgrow *row, uint64_t account)
+{
+	return contacts_is_blocked(q, account) &&
+	       db_scalar(q->db,
+			 "SELECT bytes FROM resend_answers WHERE account = ? AND message = ?", "ii",
+			 account, row->id);
+}
+
 static bool was_meant_for(struct quipu *q, const struct msgrow *row, uint64_t account)
 {
 	const struct groupstate *s = is_group_id(row->conversation) ?
@@ -89,7 +99,7 @@ static bool was_meant_for(struct quipu *q, const struct msgrow *row, uint64_t ac
 			    !awaits_list(q, row, account) :
 		row->conversation != account)
 		return false;
-	return !(row->flags & ROW_IMPORTED) &&
+	return !(row->flags & ROW_IMPORTED) && !is_cancelled_by_block(q, row, account) &&
 	       max_u64(row->id, row->settled) >
 		       db_scalar(q->db,
 				 "SELECT max(change) FROM resend_floors"
@@ -402,7 +412,7 @@ void resend_on_missed(struct quipu *q, const struct client_record *r, const stru
 	struct msgrow row;
 	sqlite3_stmt *s;
 
-	if (!sessions_is_after_restore(q->sessions) || contacts_is_blocked(q, r->from) ||
+	if (!sessions_is_after_restore(q->sessions) || !sessions_may_request(q->sessions, r) ||
 	    resend_take_round(q, r->from))
 		return;
 	if (c->time_ms)

@@ -242,6 +242,31 @@ def test_block_survives(site):
     assert site.texts("bob", "alice") == ["welcome"]
 
 
+def test_listing_the_blocks_before_the_first_sync_keeps_a_lost_block(site):
+    site.delivers("alice", "bob", "bob", "welcome")
+    site.back_up()
+    site.users.run("bob", "block", "alice")
+    site.restore()
+    assert "alice" in site.users.run("bob", "block").stdout
+    site.quietly("bob", "--sync", "follow")
+    site.users.run("alice", "send", "bob", "unwelcome")
+    assert site.texts("bob", "alice") == ["welcome"]
+
+
+def test_later_block_is_not_lifted_with_an_earlier_one(site):
+    """The tablet has seen only the first block and its lifting."""
+    site.delivers("alice", "bob", "bob", "welcome")
+    link(site.users, site.node, "bob", "tablet")
+    site.back_up()
+    for command in "block", "unblock":
+        site.users.run("tablet", command, "alice")
+    site.quietly("bob", "--sync", "follow")
+    site.users.run("bob", "block", "alice")
+    site.restore("bob", "tablet", "alice")
+    site.users.run("alice", "send", "bob", "unwelcome")
+    assert site.texts("tablet", "alice") == site.texts("bob", "alice") == ["welcome"]
+
+
 @pytest.mark.parametrize("order", [("alice", "bob", "tablet"), ("bob", "tablet", "alice"),
                                    ("tablet", "alice", "bob")], ids="-".join)
 def test_lifted_block_stays_lifted(site, order):

@@ -118,7 +118,7 @@ static void step(void)
 static void before_check(struct message *m)
 {
 	FOR_DEVICES(d)
-		if (world_has(&restore_workload) && m->from->user->blocked & BIT(d->user) &&
+		if (world.n_restores && m->from->user->blocked & BIT(d->user) &&
 		    (m->on[d->index].announced_undecryptable || !m->to ||
 		     d->user->blocked & BIT(m->from->user)) &&
 		    !m->on[d->index].rows)

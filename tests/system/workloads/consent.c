@@ -8,7 +8,7 @@ static void on_transmit(struct device *d, uint64_t to, unsigned message_class)
 	const struct user *u = d->user, *recipient = user_of(to);
 
 	/* A user who lifts a block consents to the request for what a restore has let it drop. */
-	if (recipient && u->blocked & BIT(recipient) && world_has(&restore_workload) &&
+	if (recipient && u->blocked & BIT(recipient) && world.n_restores &&
 	    message_class == CLASS_GROUP_KEY)
 		return;
 	/* The members of a group exchange keys. */

@@ -20,12 +20,13 @@ static struct group {
 	uint32_t unasked;  /* users whom a non-contact has approved, which shows no invitation */
 	uint32_t invite_known; /* the creator's devices that existed when its link was created */
 	uint32_t promoted;     /* users whom the creator has tried to promote */
+	/* For each device, the users that it did not list as members at the latest restore. */
+	uint32_t unlisted[WORLD_DEVICES_MAX];
 	bool changing;
 } groups[GROUPS_MAX];
 static unsigned n_groups;
 static struct device *visitor;	 /* joins once, and is then erased */
 static uint32_t reregistrations; /* since the creation of a group has begun */
-static bool restored;
 
 #define FOR_GROUPS(g) for (struct group *g = groups; g < groups + n_groups; g++)
 
@@ -298,22 +299,36 @@ static void step(void)
 	}
 }
 
+/* Returns the users that the device lists as members, or all if it cannot tell. */
+static uint32_t listed_users(const struct device *d, const struct group *g)
+{
+	struct quipu_group *view = NULL;
+	uint32_t users = 0;
+
+	if (!device_is_up(d) || quipu_get_group(d->q, g->id, &view, NULL))
+		return UINT32_MAX;
+	for (size_t i = 0; i < view->n_members; i++)
+		users |= BIT(user_of(view->members[i].account));
+	quipu_free(view);
+	return users;
+}
+
 /* A sender that has not seen a departure cannot know that a restore has lost it. */
 static void on_send(struct message *m)
 {
-	struct quipu_group *view = NULL;
+	const struct group *g = group_of(m);
 
-	if (restored && group_of(m) && device_is_up(m->from) &&
-	    !quipu_get_group(m->from->q, m->conversation, &view, NULL))
-		for (size_t i = 0; i < view->n_members; i++)
-			m->may_reach |= BIT(user_of(view->members[i].account));
-	quipu_free(view);
+	if (g && world.n_restores)
+		m->may_reach |= g->departed & listed_users(m->from, g) &
+				~g->unlisted[m->from->index];
 }
 
 static void on_restore(uint64_t backup_us)
 {
 	(void)backup_us;
-	restored = true;
+	FOR_GROUPS(g)
+		FOR_DEVICES(d)
+			g->unlisted[d->index] = ~listed_users(d, g);
 	FOR_MESSAGES(m)
 		if (m->delivery == QUIPU_DELIVERY_PENDING)
 			on_send(m);

@@ -29,7 +29,6 @@ static struct {
 	} shards[SHARDS];
 } backup;
 
-static unsigned n_restores;
 static uint64_t irreplaceable_us; /* of the latest request that no device would repeat */
 static uint32_t witnesses; /* devices that belonged to an account during the latest restore */
 static uint32_t informed;  /* devices that have reported it */
@@ -306,7 +305,7 @@ static void replace_cluster(struct disk_sim **disks)
 {
 	trace("the cluster is restored");
 	count("restores");
-	n_restores++;
+	world.n_restores++;
 	for (unsigned i = 1; i <= world.config.nodes; i++) {
 		if (sim_cluster_is_up(&world.cluster, i))
 			sim_cluster_crash(&world.cluster, i, SIM_CRASH_POWER);
@@ -350,7 +349,7 @@ static void step(void)
 	struct disk_sim *disks[SIM_NODES_MAX + 1];
 	uint32_t epoch;
 
-	if (n_restores == RESTORES_MAX || !take_backup())
+	if (world.n_restores == RESTORES_MAX || !take_backup())
 		return;
 	change_account();
 	task_sleep(random_below(15 * SECONDS));
@@ -371,7 +370,7 @@ static void on_event(struct device *d, const struct quipu_event *event)
 		settled_unaware[message_of(event->message)->number] = true;
 	if (event->type != QUIPU_EVENT_SECURITY || strcmp(event->error->name, "server-restored"))
 		return;
-	if (!n_restores && !d->deceived)
+	if (!world.n_restores && !d->deceived)
 		violation("%s reports a restore that has not happened", d->name);
 	informed |= BIT(d);
 	if (d == d->user->primary)
@@ -413,7 +412,7 @@ static void before_check(struct message *m)
 		/* A message that its sender has taken back is not sent again. */
 		if (m->withdrawn && m->predates_restore && !s->rows && !s->event_us)
 			m->must_reach &= ~BIT(d);
-		if (n_restores && s->rows && !s->event_us && m->must_reach & BIT(d) &&
+		if (world.n_restores && s->rows && !s->event_us && m->must_reach & BIT(d) &&
 		    __builtin_popcount(devices_of(d->user)) + d->user->lost_device > 1) {
 			count("messages that another device supplied");
 			s->event_us = now_us();
@@ -461,7 +460,7 @@ static void check_returned(void)
 
 static void check_numbers(void)
 {
-	if (!n_restores)
+	if (!world.n_restores)
 		return;
 	FOR_USERS(u) {
 		const char *number = u->number;

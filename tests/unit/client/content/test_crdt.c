@@ -53,11 +53,17 @@ static bool is_or_set(unsigned table)
 	return table == CRDT_LABEL;
 }
 
+static struct bytes key_in(unsigned table, uint8_t key[12], unsigned id)
+{
+	put_be64(key, id);
+	return bytes_of(key, table == CRDT_UNBLOCKED ? 12 : 8);
+}
+
 static void random_operation(struct crdt *change, const struct crdt *own, unsigned send,
 			     struct rand *r)
 {
 	struct operation *d = &operations[n_operations++];
-	uint8_t key_buf[8];
+	uint8_t key_buf[12] = { 0 };
 	struct bytes key;
 	size_t i;
 
@@ -66,7 +72,7 @@ static void random_operation(struct crdt *change, const struct crdt *own, unsign
 	d->key = (unsigned)rand_below(r, KEYS);
 	d->send = send;
 	d->number = rand_below(r, 1000);
-	key = crdt_conversation_key(key_buf, d->key);
+	key = key_in(d->table, key_buf, d->key);
 	if (is_maximum(d->table)) {
 		crdt_raise(change, d->table, key, d->number);
 	} else if (!is_or_set(d->table)) {
@@ -104,11 +110,11 @@ static bool was_removed(const struct operation *added, const uint8_t mid[CRDT_TA
 static void check_against_model(const struct crdt *doc, const struct sent *sent)
 {
 	unsigned table, key, i;
-	uint8_t key_buf[8];
+	uint8_t key_buf[12] = { 0 };
 
 	for (table = 1; table < CRDT_TABLES; table++)
 		for (key = 0; key < KEYS; key++) {
-			struct bytes at = crdt_conversation_key(key_buf, key);
+			struct bytes at = key_in(table, key_buf, key);
 			const struct operation *last = NULL;
 			const struct crdt_entry *entry;
 			bool present = false;
