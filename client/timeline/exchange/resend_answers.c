@@ -375,11 +375,19 @@ static void mark_removed_devices_messages(struct quipu *q, uint64_t since_ms)
 			receipts_mark_unconfirmed(q, &row);
 }
 
-/* A recipient remembers a message that it has erased for 31 days, so no older one is sent. The
- * messages after the first count whatever their times, which come from different clocks. */
+/* A recipient remembers a message that it has erased for 31 days, so no older one is sent. Either
+ * the gateway's clock or this device's can be ahead. */
+static uint64_t limit_age(struct quipu *q, uint64_t since_ms)
+{
+	uint64_t now_ms = min_u64(runtime_server_time_ms(q), clock_wall_ms(q->clock));
+
+	return max_u64(since_ms, remaining(now_ms, TTL_MAX_S * 1000ull));
+}
+
+/* The messages after the first count whatever their times, which come from different clocks. */
 void resend_on_restore(struct quipu *q, uint64_t since_ms)
 {
-	uint64_t now_ms = runtime_server_time_ms(q), first;
+	uint64_t now_ms = max_u64(runtime_server_time_ms(q), clock_wall_ms(q->clock)), first;
 	uint64_t age_ms = min_u64(remaining(now_ms, since_ms), TTL_MAX_S * 1000ull);
 	struct buf conversations = BUF_INIT;
 	sqlite3_stmt *s;
@@ -388,9 +396,9 @@ void resend_on_restore(struct quipu *q, uint64_t since_ms)
 	db_exec(q->db, "UPDATE resend_answers SET due = 1 WHERE time_ms >= ? AND entry = 0", "i",
 		remaining(runtime_steady_ms(q), age_ms));
 	q->timeline->answers_us = 0;
-	mark_removed_devices_messages(q, remaining(now_ms, age_ms));
+	mark_removed_devices_messages(q, limit_age(q, since_ms));
 	first = db_scalar(q->db, "SELECT min(settled)" SENT_SINCE " AND time_ms >= ?", "ui", 1,
-			  remaining(now_ms, age_ms));
+			  limit_age(q, since_ms));
 	if (!first)
 		return;
 	s = db_query(q->db, "SELECT DISTINCT conversation" SENT_SINCE, "i", first);
@@ -402,12 +410,10 @@ void resend_on_restore(struct quipu *q, uint64_t since_ms)
 }
 
 /* The requester cannot name the messages. It gets those that it may lack of the ones that were
- * resent to its account, or else of the ones since the time in the request. The limit on their age
- * is that of resend_on_restore(). */
+ * resent to its account, or else of the ones since the time in the request. */
 void resend_on_missed(struct quipu *q, const struct client_record *r, const struct content *c)
 {
-	uint64_t since_ms = max_u64(c->time_ms,
-				    remaining(runtime_server_time_ms(q), TTL_MAX_S * 1000ull));
+	uint64_t since_ms = limit_age(q, c->time_ms);
 	struct buf ids = BUF_INIT;
 	struct msgrow row;
 	sqlite3_stmt *s;

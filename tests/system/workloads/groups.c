@@ -356,6 +356,21 @@ static void calm(void)
 	AN(task_until(changes_have_ended, NULL, PATIENCE_US));
 }
 
+/* After a restore, a group records the notices about its members only when it is next used. */
+static void finish(void)
+{
+	FOR_GROUPS(g) {
+		struct device *sender = NULL;
+
+		FOR_DEVICES(d)
+			if (device_is_active(d) && device_is_up(d) && g->members & BIT(d->user) &&
+			    knows_group(d, g))
+				sender = d;
+		if (sender && world.n_restores)
+			message_send_to_group(sender, g->id, g->members, g->possible);
+	}
+}
+
 static bool explains(const struct message *m)
 {
 	const struct group *g = group_of(m);
@@ -495,6 +510,7 @@ const struct workload groups_workload = {
 	.step = step,
 	.pause_us = 700 * MS,
 	.calm = calm,
+	.finish = finish,
 	.check = check,
 	.before_check = exempt_placeholders,
 	.on_reregistering = on_reregistering,
