@@ -220,7 +220,8 @@ OP_HANDLER(auth_register)
 		if (st)
 			return st;
 		lock_expired = account_idle_ms(m, row) >= AUTH_LOCK_IDLE_MS;
-		if (m->time_ms < row->inherits_until_ms)
+		if (m->time_ms < row->inherits_until_ms &&
+		    latest_origin < device_order(account_new_device_epoch(m), 0))
 			origin = latest_origin;
 	}
 	res->epoch = account_new_device_epoch(m);
@@ -277,20 +278,12 @@ OP_HANDLER(auth_set_lock)
 	return ST_OK;
 }
 
-/* A number is only as trustworthy as the device that sets it. A lost seal may outrank a device from
- * before the restore, and must then also outrank those who register with its number. */
-static uint64_t inheritance_end_ms(struct fsm *m, uint64_t account)
-{
-	uint64_t origin = account_get_row(m, account)->latest_rank.origin;
-
-	return origin < device_order(account_new_device_epoch(m), 0) ? m->time_ms + AUTH_SEAL_MS :
-								       0;
-}
-
-/* Also assigns the first number of an account that an operator created. */
+/* Also assigns the first number of an account that an operator created.
+ *
+ * The number is only as trustworthy as the device. A lost seal may outrank a device from before the
+ * restore, and must then also outrank those who register with this number. */
 OP_HANDLER(auth_change_number)
 {
-	uint64_t inherits_until_ms = inheritance_end_ms(m, req->caller.account);
 	struct auth_row *row;
 
 	if (is_linked(m, &req->caller))
@@ -300,7 +293,7 @@ OP_HANDLER(auth_change_number)
 	memcpy(row->mask, req->mask, 8);
 	row->generation = req->generation;
 	row->seen_ms = m->time_ms;
-	row->inherits_until_ms = inherits_until_ms;
+	row->inherits_until_ms = m->time_ms + AUTH_SEAL_MS;
 	res->registration = describe(m, req->caller.account, req->caller.device);
 	return ST_OK;
 }
@@ -384,7 +377,6 @@ OP_HANDLER(auth_replay)
 	const struct auth_registration *r = &req->registration;
 	bool registered = !auth_is_zero(r->auth_key, sizeof r->auth_key);
 	int st = replayed_device_status(m, r);
-	uint64_t inherits_until_ms;
 	uint32_t device = r->device;
 	struct auth_row *row;
 
@@ -403,13 +395,7 @@ OP_HANDLER(auth_replay)
 	}
 	if (!r->version)
 		return ST_OK;
-	inherits_until_ms = inheritance_end_ms(m, r->account);
 	row = row_put_id(m->store, T_REGISTRATION, r->account, sizeof *row);
-	if (st == ST_DEVICE_LOST)
-		row->inherits_until_ms = 0;
-	else if (!auth_equal(row->tag, r->tag, 16))
-		row->inherits_until_ms = inherits_until_ms;
-	row->inherits_until_ms = max_u64(row->inherits_until_ms, r->inherits_until_ms);
 	res->changes_number = row->version && !auth_equal(row->tag, r->tag, 16);
 	memcpy(res->former_tag, row->tag, 16);
 	memcpy(row->tag, r->tag, 16);
@@ -420,6 +406,7 @@ OP_HANDLER(auth_replay)
 	row->device = registered ? device : 0;
 	row->generation = r->generation;
 	row->version = r->version;
+	row->inherits_until_ms = r->inherits_until_ms;
 	/* A repetition is no activity, or the holder of a seal could keep the lock alive. */
 	if (st == ST_DEVICE_LOST || !row->seen_ms)
 		row->seen_ms = m->time_ms;

@@ -445,14 +445,18 @@ static void test_new_number_does_not_let_a_device_outrank_a_lost_seal(void **sta
 	assert_int_equal(replay(9, 20), ST_DEVICE_REMOVED);
 }
 
+/* The restore loses the thief's registration and change of number, and the owner's recovery. */
 static void test_returned_number_does_not_let_a_device_outrank_a_lost_seal(void **state)
 {
-	struct auth_registration thief = { ALICE, 1, 1, .version = 2, .tag = REPEAT(16, 40) };
 	struct auth_register_request request = registration(40, 2);
+	struct auth_registration thief;
 
 	(void)state;
-	restore_alice();
-	assert_true(RUN(auth_replay, thief).changes_number);
+	assert_int_equal(register_account(BOB, 10, 1).status, ST_OK);
+	thief = RUN(auth_change_number, { BOB, 1, 1 }, REPEAT(16, 40), .generation = 1)
+			.registration;
+	thief.account = ALICE;
+	fsm_inherit_restore(&fx->m, 20);
 	assert_int_equal(RUN(auth_replay, thief).status, ST_OK);
 	memset(request.tag, 40, 16);
 	assert_int_equal(RUN_REQUEST(auth_register, &request).status, ST_OK);
