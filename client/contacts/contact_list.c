@@ -172,12 +172,13 @@ static uint64_t number_in(const json_t *object, const char *name)
 	return number > 0 && number <= UINT32_MAX ? (uint64_t)number : 0;
 }
 
-/* A block that a restore has lost must still be returned if it is later, or of unknown time. */
+/* A block that a restore has lost must replace the server's if that has been lifted. The clocks
+ * decide only if this device knows of no lifting. */
 static void store_block(struct quipu *q, uint64_t account, uint64_t time_s)
 {
-	uint64_t own_s = get_number(q, DB_VALUE_BLOCK_TIME, account);
-
-	if (get_status(q, account) == (STATUS_BLOCKED | STATUS_LOST) && (!own_s || own_s > time_s))
+	if (get_status(q, account) == (STATUS_BLOCKED | STATUS_LOST) &&
+	    !block_is_outdated(q, account) &&
+	    (lifted_s(q, account, time_s) || get_number(q, DB_VALUE_BLOCK_TIME, account) > time_s))
 		return;
 	set_status(q, account, STATUS_BLOCKED);
 	set_number(q, DB_VALUE_BLOCK_TIME, account, time_s);
@@ -341,14 +342,16 @@ int quipu_refresh_contacts(struct quipu *q, struct quipu_op *user)
 	return QUIPU_OK;
 }
 
-/* The other devices may have receipts for the account. The data is its ID (u64) and its status. */
+/* The other devices may have receipts for the account. The data is its ID (u64), its status, and
+ * the time of a block (u32). */
 static void share_status(struct quipu *q, uint64_t account, uint8_t status)
 {
-	uint8_t data[9] = { [8] = status };
+	uint8_t data[13] = { [8] = status };
 	struct content c = { .kind = CONTENT_CONTACT_STATUS, .data = bytes_of(data, sizeof data) };
 	uint64_t seq;
 
 	put_be64(data, account);
+	put_be32(data + 9, (uint32_t)get_number(q, DB_VALUE_BLOCK_TIME, account));
 	if (q->sessions && sessions_has_other_devices(q->sessions))
 		sessions_send(q->sessions, q->account, &c, 0, &seq, NULL);
 }
@@ -356,27 +359,30 @@ static void share_status(struct quipu *q, uint64_t account, uint8_t status)
 /* The message may be outdated, so it counts only until the list has been fetched. */
 static void on_record(struct quipu *q, const struct client_record *r, const struct content *c)
 {
-	if (c->kind != CONTENT_CONTACT_STATUS || r->from != q->account || c->data.len < 9 ||
+	if (c->kind != CONTENT_CONTACT_STATUS || r->from != q->account || c->data.len < 13 ||
 	    !get_be64(c->data.data))
 		return;
 	set_status(q, get_be64(c->data.data), c->data.data[8] & (STATUS_ACCEPTED | STATUS_BLOCKED));
+	if (c->data.data[8] & STATUS_BLOCKED)
+		set_number(q, DB_VALUE_BLOCK_TIME, get_be64(c->data.data),
+			   get_be32(c->data.data + 9));
 	q->contact_list->outdated = true;
 }
 
 static void on_block_response(struct runtime_op *op, const struct runtime_response *r);
 
-/* A new block must differ from those that were lifted. */
+/* A new block must differ from those that were lifted. A repeated one keeps its time. */
 static void choose_times(struct contact_op *c, uint64_t now_s)
 {
 	struct quipu *q = c->op.q;
 
 	c->now_s = now_s;
-	if (c->status == STATUS_BLOCKED) {
-		for (c->time_s = now_s; lifted_s(q, c->account, c->time_s);)
-			c->time_s++;
-	} else if (contacts_is_blocked(q, c->account)) {
+	if (contacts_is_blocked(q, c->account))
 		c->time_s = get_number(q, DB_VALUE_BLOCK_TIME, c->account);
-	}
+	else if (c->status == STATUS_BLOCKED)
+		c->time_s = now_s;
+	while (c->status == STATUS_BLOCKED && lifted_s(q, c->account, c->time_s))
+		c->time_s++;
 }
 
 static void record_lifting(const struct contact_op *c)
@@ -498,6 +504,13 @@ static uint64_t next_lost(struct quipu *q)
 	return id;
 }
 
+/* on_poll() decides when the work may go on. */
+static void restart_later(struct runtime_op *op)
+{
+	op->q->contact_list->outdated = true;
+	runtime_op_succeed(op);
+}
+
 static void retry_later(struct runtime_op *op, const struct runtime_response *r)
 {
 	struct backoff *backoff = &op->q->contact_list->backoff;
@@ -507,8 +520,7 @@ static void retry_later(struct runtime_op *op, const struct runtime_response *r)
 			     "cannot add a contact on the server: HTTP status %u %s", r->status,
 			     r->problem);
 	backoff_fail(backoff, op->q);
-	op->q->contact_list->outdated = true;
-	runtime_op_succeed(op);
+	restart_later(op);
 }
 
 static void on_accepted(struct runtime_op *op, const struct runtime_response *r);
@@ -560,7 +572,9 @@ static void on_list_fetched(struct runtime_op *op, const struct runtime_response
 	struct contact_op *c = (struct contact_op *)op;
 
 	c->account = 0;
-	if (r->ok && store_list(op->q, r->json))
+	if (r->ok && predates_restore(op->q, number_in(r->json, "epoch")))
+		retry_later(op, &(struct runtime_response){ 0 });
+	else if (r->ok && store_list(op->q, r->json))
 		accept_next(c, r);
 	else
 		retry_later(op, r);
@@ -594,11 +608,6 @@ static void on_accepted(struct runtime_op *op, const struct runtime_response *r)
 	accept_next(c, r);
 }
 
-static void start_accepting(struct runtime_op *op)
-{
-	request_list(op, on_list_fetched);
-}
-
 static void release_accept(struct runtime_op *op)
 {
 	op->q->contact_list->running = op->q->contact_list->checked = false;
@@ -609,7 +618,7 @@ static void on_poll(struct quipu *q)
 {
 	static const struct runtime_op_type type = { .size = sizeof(struct contact_op),
 						     .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE,
-						     .resume = start_accepting,
+						     .resume = restart_later,
 						     .release = release_accept };
 	struct contact_list *list = q->contact_list;
 	struct runtime_op *op;
@@ -635,7 +644,7 @@ static void on_poll(struct quipu *q)
 	list->running = op != NULL;
 	list->outdated = false;
 	if (op)
-		start_accepting(op);
+		request_list(op, on_list_fetched);
 }
 
 /* ---- Module ------------------------------------------------------------------------------- */

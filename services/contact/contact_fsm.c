@@ -189,7 +189,7 @@ OP_HANDLER(contact_set)
 		   req->flags; /* a retry must not fail the version check */
 	if (!res->dup && !contact_version_matches(req->expect, res->version, row != NULL))
 		return ST_IF_MATCH;
-	if (!res->dup || flags > old)
+	if (!res->dup || flags > old || (flags < old && req->expect == res->version + 1))
 		st = set_contact_flags(m, req->caller.account, req->other, flags);
 	row = get_contacts_row(m, req->caller.account);
 	res->version = row ? row->version : 0;

@@ -274,8 +274,10 @@ def test_lifted_block_stays_lifted(site, order):
     site.delivers("alice", "bob", "bob", "welcome")
     link(site.users, site.node, "bob", "tablet")
     site.users.run("bob", "block", "alice")
-    site.quietly("tablet", "--sync", "follow")
+    if order[0] != "bob":
+        site.quietly("tablet", "--sync", "follow")
     site.back_up()
+    site.users.run("bob", "block", "alice")
     site.users.run("bob", "unblock", "alice")
     site.users.run("alice", "send", "bob", "lost")
     site.restore(*order)

@@ -185,6 +185,9 @@ static void test_block_keeps_its_latest_time(void **state)
 	assert_int_equal(version, first);
 	assert_int_equal(block_since(CONTACT_TIME_MAX_S, &version), CONTACT_TIME_MAX_S);
 	assert_true(version > first);
+	assert_int_equal(RUN(contact_set, bob, ALICE, CONTACT_BLOCKED, version + 1, 0).status,
+			 ST_OK);
+	assert_int_equal(block_since(1700000000, &version), 1700000000);
 }
 
 static void test_only_current_devices_have_access(void **state)
