@@ -28,6 +28,9 @@ struct delivery_in_envelope {
 	const uint8_t *key;
 	uint32_t key_len;
 	uint32_t cutoff_epoch; /* set by the cipher when a group message arrives */
+	/* Set by the cipher for a resent message that waits for this group. The record's body is
+	 * then the content, and `key` is the identity key of the device that has encrypted it. */
+	uint64_t resent_group;
 };
 
 enum delivery_encrypt_result {

@@ -3,7 +3,7 @@
  * lost: it is reported as undecryptable, and its message is requested again. See inbound.h.
  *
  * A row holds origin u8, since_ms u64, reported u8, kind u8, list epoch u32, cutoff epoch u32,
- * offset u64, the length-prefixed key, and a struct client_record. */
+ * offset u64, resent group u64, the length-prefixed key, and a struct client_record. */
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "base/proto/wire.h"
@@ -27,6 +27,11 @@ static const struct {
 
 /* ---- Rows -------------------------------------------------------------------------------- */
 
+static uint64_t group_of(const struct delivery_in_envelope *envelope)
+{
+	return envelope->resent_group ? envelope->resent_group : envelope->record.group;
+}
+
 static void encode_row(struct buf *b, const struct deferred_entry *entry,
 		       const struct delivery_in_envelope *envelope)
 {
@@ -37,6 +42,7 @@ static void encode_row(struct buf *b, const struct deferred_entry *entry,
 	buf_u32(b, envelope->list_epoch);
 	buf_u32(b, envelope->cutoff_epoch);
 	buf_u64(b, envelope->offset);
+	buf_u64(b, envelope->resent_group);
 	buf_lv(b, envelope->key, envelope->key_len);
 	client_record_put(b, &envelope->record);
 }
@@ -56,6 +62,7 @@ static bool decode_row(const struct buf *b, struct deferred_entry *entry,
 	envelope->list_epoch = cursor_u32(&c);
 	envelope->cutoff_epoch = cursor_u32(&c);
 	envelope->offset = cursor_u64(&c);
+	envelope->resent_group = cursor_u64(&c);
 	envelope->key = cursor_lv(&c, WIRE_KEY_BYTES_MAX, &n);
 	envelope->key_len = (uint32_t)n;
 	if (c.bad || !client_record_get(&envelope->record, c.p, cursor_left(&c)))
@@ -63,7 +70,7 @@ static bool decode_row(const struct buf *b, struct deferred_entry *entry,
 	envelope->record.form = CLIENT_ENCRYPTED;
 	entry->n = envelope->record.n;
 	entry->from = envelope->record.from;
-	entry->group = envelope->record.group;
+	entry->group = group_of(envelope);
 	return entry->n && entry->origin < ORIGINS;
 }
 
@@ -105,9 +112,14 @@ static void add_entry(struct session_manager *m, struct deferred_entry entry, ui
 	struct deferred_queue *queue =
 		entry.group ? &groups_find_or_add(m, entry.group)->deferred :
 			      &peers_touch(m, entry.from, entry.origin)->inbound.deferred;
+	struct deferred_entry *slot = append(queue, &entry);
 
-	entry.bytes = 0;
-	set_bytes(m->deferred, append(queue, &entry), bytes);
+	/* An entry that comes from its sender's queue can be older than the last ones. */
+	for (; slot > queue->entries && slot[-1].n > entry.n; slot--)
+		*slot = slot[-1];
+	*slot = entry;
+	slot->bytes = 0;
+	set_bytes(m->deferred, slot, bytes);
 	m->deferred->last_n = max_u64(m->deferred->last_n, entry.n);
 }
 
@@ -161,16 +173,20 @@ enum delivery_decrypt_result deferred_keep(struct session_manager *m,
 {
 	const struct client_record *r = &envelope->record;
 	struct deferred *d = m->deferred;
-	struct deferred_entry added = { .n = r->n, .from = r->from, .group = r->group };
-	struct deferred_entry *entry = d->retrying ? d->retrying : &added;
+	struct deferred_entry added = { .n = r->n, .from = r->from, .group = group_of(envelope) };
+	/* A resent message moves to its group's queue once it has been decrypted. */
+	bool is_new = !d->retrying || d->retrying->group != added.group;
+	struct deferred_entry *entry = is_new ? &added : d->retrying;
 	struct buf row = BUF_INIT;
 	uint32_t bytes;
 	bool kept;
 
 	entry->key_id = key_id;
-	if (d->retrying && !d->fetched)
+	if (!is_new && !d->fetched)
 		return DELIVERY_DECRYPT_DEFERRED;
-	if (!d->retrying) {
+	if (is_new && d->retrying)
+		deferred_consume(m);
+	if (is_new) {
 		added.origin = inbound_origin(m, r);
 		added.since_ms = sessions_now_ms(m);
 	}
@@ -179,15 +195,15 @@ enum delivery_decrypt_result deferred_keep(struct session_manager *m,
 	kept = has_room(d, entry, bytes - entry->bytes);
 	if (kept)
 		sessions_row_put(m, KEYSTORE_DEFERRED, r->n, 0, row.data, row.len);
-	buf_release(&row);
+	prim_wipe_buf(&row);
 	if (!kept && r->group && !key_id && !groups_may_show_placeholder(m, r))
 		return DELIVERY_DECRYPT_SILENT;
 	if (!kept)
 		return sessions_on_unreadable(m, r, "too many messages are waiting for keys");
-	if (d->retrying)
-		set_bytes(d, entry, bytes);
-	else
+	if (is_new)
 		add_entry(m, added, bytes);
+	else
+		set_bytes(d, entry, bytes);
 	return DELIVERY_DECRYPT_DEFERRED;
 }
 
@@ -263,7 +279,7 @@ static void retry_entry(struct session_manager *m, struct deferred_entry *entry,
 		delivery_decrypt_deferred(m->engine, &envelope);
 	}
 	m->deferred->retrying = NULL;
-	buf_release(&row);
+	prim_wipe_buf(&row);
 }
 
 void deferred_retry(struct session_manager *m, struct deferred_queue *queue)

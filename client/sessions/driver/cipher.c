@@ -449,8 +449,6 @@ static bool handle_control_message(struct session_manager *m, struct sessions_pe
 	}
 	if (c->kind == CONTENT_TIMER)
 		account_state_on_timer(m, &envelope->record, c);
-	if (c->kind == CONTENT_RESEND)
-		return groups_reject_resend(m, &envelope->record, c);
 	if (c->kind == CONTENT_SENDER_KEY) {
 		received_keys_add(m, envelope->record.from, envelope->record.device, &c->data);
 		return true;
@@ -474,17 +472,43 @@ static bool matches_envelope(const struct session_manager *m,
 
 static enum delivery_decrypt_result validate_content(struct session_manager *m,
 						     struct sessions_peer *peer,
+						     const struct devlist_device *d,
 						     const struct delivery_in_envelope *envelope,
 						     struct buf *content)
 {
+	struct delivery_in_envelope decrypted = *envelope;
 	struct content c;
 
 	if (!content_read(&c, &m->cfg.format, bytes_of(content->data, content->len)) ||
 	    !matches_envelope(m, envelope, &c) || !content_fits_class(&c, envelope->record.cls) ||
 	    (envelope->record.cls == CLASS_STATE && envelope->record.from != m->cfg.account))
 		return sessions_on_invalid_content(m, envelope, content);
-	return handle_control_message(m, peer, envelope, &c) ? DELIVERY_DECRYPT_SILENT :
-							       DELIVERY_DECRYPT_OK;
+	if (c.kind != CONTENT_RESEND)
+		return handle_control_message(m, peer, envelope, &c) ? DELIVERY_DECRYPT_SILENT :
+								       DELIVERY_DECRYPT_OK;
+	decrypted.record.body = buf_bytes(content);
+	decrypted.key = d->identity;
+	decrypted.key_len = sizeof d->identity;
+	return groups_check_resend(m, &decrypted, &c);
+}
+
+/* The device's number may have passed to another identity while the message was deferred. */
+static enum delivery_decrypt_result retry_resent(struct session_manager *m,
+						 struct sessions_peer *peer,
+						 const struct devlist_device *d,
+						 const struct delivery_in_envelope *envelope,
+						 struct buf *content)
+{
+	enum delivery_decrypt_result result;
+
+	if (envelope->key_len != sizeof d->identity ||
+	    memcmp(envelope->key, d->identity, sizeof d->identity) != 0)
+		return DELIVERY_DECRYPT_SILENT;
+	buf_put(content, envelope->record.body.data, envelope->record.body.len);
+	result = validate_content(m, peer, d, envelope, content);
+	if (result != DELIVERY_DECRYPT_OK)
+		prim_wipe_buf(content);
+	return result;
 }
 
 static enum delivery_decrypt_result decrypt_from_device(struct session_manager *m,
@@ -531,7 +555,7 @@ static enum delivery_decrypt_result decrypt_from_device(struct session_manager *
 	m->counts.decrypted++;
 	if (decrypted.empty && r->cls != CLASS_MESSAGE)
 		return DELIVERY_DECRYPT_SILENT;
-	result = validate_content(m, peer, envelope, &decrypted.content);
+	result = validate_content(m, peer, d, envelope, &decrypted.content);
 	if (result == DELIVERY_DECRYPT_OK)
 		*content = decrypted.content;
 	else
@@ -563,7 +587,8 @@ static enum delivery_decrypt_result handle_unknown_device(
 	const struct sessions_peer *peer = peers_find(m, r->from);
 	enum delivery_decrypt_result result;
 
-	if (!m->deferred->retrying) {
+	/* A stranger can be forgotten while its resent message waits for a group. */
+	if (!m->deferred->retrying || !peer) {
 		result = deferred_keep(m, envelope, 0);
 		if (result == DELIVERY_DECRYPT_DEFERRED)
 			inbound_lookup(m, r->from, inbound_origin(m, r));
@@ -595,7 +620,8 @@ static enum delivery_decrypt_result decrypt_pairwise(struct session_manager *m,
 		return handle_unknown_device(m, envelope);
 	peers_touch(m, r->from, inbound_origin(m, r));
 	*tag = sessions_identity_tag(peer->list.fingerprint);
-	return decrypt_from_device(m, peer, d, envelope, content);
+	return envelope->resent_group ? retry_resent(m, peer, d, envelope, content) :
+					decrypt_from_device(m, peer, d, envelope, content);
 }
 
 /* A stranger causes no lookups beyond the one that its message needs. */

@@ -78,18 +78,50 @@ static enum delivery_decrypt_result await_list(struct session_manager *m,
 	return deferred_keep(m, envelope, 0);
 }
 
-bool groups_reject_resend(struct session_manager *m, const struct client_record *r,
-			  const struct content *answer)
+/* The deferred messages that are about to be retried may be lost ones, which come first. */
+static bool must_follow_deferred(const struct session_manager *m, const struct sessions_group *g)
 {
+	const struct deferred_entry *retrying = m->deferred->retrying;
+
+	return !(retrying && retrying->group) && g->want_decrypt && g->deferred.n &&
+	       sessions_is_after_restore(m);
+}
+
+/* A resent message travels one-to-one, and so can overtake the replayed changes that admit its
+ * sender or this account. They are not fetched, because only their notice shows whether the group
+ * needs the user's consent. */
+static bool precedes_admission(const struct session_manager *m, const struct sessions_group *g,
+			       const struct client_record *r, const struct content *answer)
+{
+	return r->from != m->cfg.account &&
+	       (!g || (g->state.epoch < answer->version &&
+		       !(groupstate_role(&g->state, m->cfg.account) &&
+			 groupstate_may_send(&g->state, r->from, (unsigned)answer->cls))));
+}
+
+enum delivery_decrypt_result groups_check_resend(struct session_manager *m,
+						 const struct delivery_in_envelope *decrypted,
+						 const struct content *answer)
+{
+	struct delivery_in_envelope kept = *decrypted;
+	const struct client_record *r = &kept.record;
+	/* Its recipient may not know of a message that a restore has lost, and request it again. */
+	bool lost = answer->lamport && answer->hash.len && sessions_is_after_restore(m);
 	const struct sessions_group *g;
 	struct content c;
 
-	if (!content_read(&c, &m->cfg.format, answer->data) ||
-	    !(g = groups_find(m, c.conversation)) ||
-	    !rights_need_newer_list(m, g, r, g->state.epoch, 0))
-		return false;
+	if (!content_read(&c, &m->cfg.format, answer->data) || !is_group_id(c.conversation))
+		return DELIVERY_DECRYPT_OK;
+	kept.resent_group = c.conversation;
+	g = groups_find(m, c.conversation);
+	if (lost && (precedes_admission(m, g, r, answer) || (g && must_follow_deferred(m, g))))
+		return deferred_keep(m, &kept, 0);
+	if (!g || !rights_need_newer_list(m, g, r, g->state.epoch, 0))
+		return DELIVERY_DECRYPT_OK;
+	if (lost)
+		return await_list(m, g, &kept);
 	inbound_lookup(m, r->from, groups_origin(m, g));
-	return true;
+	return DELIVERY_DECRYPT_SILENT;
 }
 
 void groups_on_lookup_done(struct session_manager *m, uint64_t account)
@@ -165,7 +197,9 @@ enum delivery_decrypt_result groups_decrypt(struct session_manager *m,
 	if (!sender_key_message_state(rec->body.data, rec->body.len, &from))
 		return report_without_epoch(m, rec, err_text(ERR_FORMAT));
 	if (from.gepoch <= g->state.epoch)
-		return decrypt_in_epoch(m, g, &envelope, &from, content, tag);
+		return must_follow_deferred(m, g) ?
+			       deferred_keep(m, &envelope, 0) :
+			       decrypt_in_epoch(m, g, &envelope, &from, content, tag);
 	return await_changes(m, g, rec->n) ?
 		       deferred_keep(m, &envelope, 0) :
 		       report_without_epoch(m, rec, "its group epoch does not exist");

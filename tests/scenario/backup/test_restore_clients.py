@@ -230,6 +230,35 @@ def test_follow_prints_lost_messages_once_and_before_later_ones(site, first):
     assert "cannot change the group yet: the server was restored" in held.stderr
 
 
+@pytest.mark.parametrize("lost, knows_keys", [("group", True), ("group", False),
+                                              ("addition", False)])
+def test_lost_messages_that_overtake_their_group_are_kept(site, lost, knows_keys):
+    """The author is offline when Bob learns of the group, so a request would not help."""
+    users = site.users
+    if knows_keys:
+        site.delivers("alice", "bob", "bob", "old")
+    if lost == "addition":
+        users.run("alice", "group", "create", "hikers", "carol")
+    site.back_up()
+    users.run("alice", "group", "add" if lost == "addition" else "create", "hikers", "bob")
+    for chat, text in ("hikers", "1"), ("hikers", "2"), ("bob", "last"):
+        users.run("alice", "send", chat, text)
+    site.restore("bob")
+    with closing(Proxy(site.node.address)) as proxy:
+        proxy.drops = lambda path: path.startswith("/v1/groups/")
+        users.gateways("alice", [f"ws://{proxy.address}"])
+        alice = users.start("alice", "--json", "follow")
+        until(lambda: "last" in site.texts("bob", "alice"), "the resent messages")
+        alice.kill()
+    users.gateways("alice", [f"ws://{site.node.address}"])
+    site.quietly("alice", "send", "hikers", "3")
+
+    bob = users.start("bob", "--json", "follow")
+    bob.wait_event(text="3")
+    bob.kill()
+    assert [each["text"] for each in bob.events if each.get("text")] == ["1", "2", "3"]
+
+
 def test_block_survives(site):
     site.delivers("alice", "bob", "bob", "welcome")
     site.back_up()
