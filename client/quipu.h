@@ -613,7 +613,8 @@ struct quipu_message {
 	 * A sent message gets "not-resent" if a recipient has asked for it again in vain. */
 	const char *problem;
 	/* Why a pending message waits, or ""; see quipu_explain(). A change causes
-	 * QUIPU_EVENT_TIMELINE, and QUIPU_EVENT_UPDATED for the oldest such message. */
+	 * QUIPU_EVENT_TIMELINE, and QUIPU_EVENT_UPDATED for the oldest such message. The wait
+	 * behind the conversation's lost messages ("restoring") causes no event of its own. */
 	const char *waiting;
 	uint64_t lamport;    /* Lamport timestamp, which orders the timeline; 0 while pending */
 	uint64_t position;   /* the timeline is sorted by (position, author, id) */

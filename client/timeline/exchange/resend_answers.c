@@ -286,8 +286,6 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 /* ---- Restores ---------------------------------------------------------------------------- */
 
 #define SENT_SINCE " FROM messages INDEXED BY messages_settled WHERE settled <> 0 AND settled >= ?"
-#define LOST_IN \
-	" FROM resend_answers INDEXED BY resend_answers_lost WHERE lost_in <> 0 AND lost_in = ?"
 
 static bool some_device_may_lack(struct quipu *q, const struct msgrow *row, uint64_t account)
 {
@@ -343,14 +341,15 @@ static void resend_conversation(struct quipu *q, uint64_t conversation, uint64_t
 		if (group->members[i] != q->account)
 			resend_to(q, group->members[i], &ids, false);
 	buf_release(&ids);
-	if (db_scalar(q->db, "SELECT 1" LOST_IN, "i", conversation))
+	if (resend_has_lost_messages(q, conversation))
 		queue_mark_recalled(q, conversation);
 }
 
 /* A recipient whose messages wait for a known reason must not delay those of the others. */
 bool resend_holds_back(struct quipu *q, uint64_t conversation)
 {
-	sqlite3_stmt *s = db_query(q->db, "SELECT DISTINCT account" LOST_IN, "i", conversation);
+	sqlite3_stmt *s = db_query(q->db, "SELECT DISTINCT account" RESEND_LOST_IN, "i",
+				   conversation);
 
 	while (db_step(q->db, s))
 		if (db_u64(s, 0) == conversation || !*delivery_waiting(q->engine, db_u64(s, 0))) {

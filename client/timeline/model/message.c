@@ -244,6 +244,9 @@ void message_fill(struct quipu *q, void *result, const struct msgrow *row, struc
 	if (msgrow_is_pending(row)) {
 		summary_get(q, row->conversation, &s);
 		m->waiting = copy_text(result, bytes_text(s.waiting));
+		if (!*m->waiting && (row->task == TASK_QUEUED || row->flags & ROW_RECALLED) &&
+		    resend_has_lost_messages(q, row->conversation))
+			m->waiting = "restoring";
 	}
 	if (m->request) {
 		summary_get(q, row->conversation, &s);

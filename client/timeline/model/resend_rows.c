@@ -33,6 +33,11 @@ bool resend_author_lost_right(struct quipu *q, const struct msgrow *row)
 	return s && !groupstate_may_send(s, row->author, msgrow_class(row));
 }
 
+bool resend_has_lost_messages(struct quipu *q, uint64_t conversation)
+{
+	return db_scalar(q->db, "SELECT 1" RESEND_LOST_IN, "i", conversation);
+}
+
 void resend_cancel(struct quipu *q, const struct msgrow *row)
 {
 	if (row->kind == QUIPU_MESSAGE_UNDECRYPTABLE)

@@ -1,6 +1,7 @@
 """Tests how real clients recover when a restore loses changes that they have seen."""
 
 import shutil
+import threading
 from contextlib import closing
 
 import pytest
@@ -63,7 +64,7 @@ class Site:
 
     def is_held(self, sender, chat, text):
         result = self.users.run(sender, "--timeout", 3, "send", chat, text, want=3)
-        assert "waits for other devices" in result.stderr and "safety number" not in result.stderr
+        assert "waits for devices" in result.stderr and "safety number" not in result.stderr
 
     def replace_device(self, name):
         token = ctl(self.node, "device", "replace", self.users.account(name)).stdout.strip()
@@ -257,6 +258,24 @@ def test_lost_messages_that_overtake_their_group_are_kept(site, lost, knows_keys
     bob.wait_event(text="3")
     bob.kill()
     assert [each["text"] for each in bob.events if each.get("text")] == ["1", "2", "3"]
+
+
+def test_message_that_waits_behind_lost_ones_has_a_reason(site):
+    users, released = site.users, threading.Event()
+    users.run("alice", "group", "create", "hikers", "bob")
+    site.back_up()
+    users.run("alice", "send", "hikers", "lost")
+    site.restore()
+    with closing(Proxy(site.node.address)) as proxy:
+        proxy.on_request = lambda path: users.account("bob") in path and released.wait()
+        users.gateways("alice", [f"ws://{proxy.address}"])
+        alice = users.start("alice", "--json", "follow")
+        alice.wait_event(event="security")
+        site.is_held("alice", "hikers", "later")
+        assert [each["waiting"] for each in users.json("alice", "outbox")] == ["restoring"]
+        released.set()
+        until(lambda: site.texts("bob", "hikers") == ["lost", "later"], "both messages")
+        alice.kill()
 
 
 def test_block_survives(site):
