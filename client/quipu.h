@@ -219,6 +219,7 @@ enum quipu_state {
 	 *   "rollback"        the directory was restored from an older copy (permanent)
 	 *   "device-removed"  the device was removed from its account, or the server has lost it
 	 *   "device-unknown"  the same, noticed only after its access token had expired
+	 *   "keys-displaced"  after a restore, the account has other keys (permanent)
 	 *   "token"           the server rejects the device's credentials
 	 *   "ahead"           the server has lost messages that this device has received
 	 *   "elsewhere"       a copy of this device has connected

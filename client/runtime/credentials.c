@@ -17,7 +17,7 @@
 
 static bool is_permanent(const char *name)
 {
-	return strcmp(name, "rollback") == 0;
+	return strcmp(name, "rollback") == 0 || strcmp(name, "keys-displaced") == 0;
 }
 
 /* These causes last until quipu_connect() retries, even across restarts. They are not permanent,

@@ -132,6 +132,8 @@ static void on_sessions_event(void *arg, const struct sessions_event *ev)
 		return; /* it is still loading */
 	if (ev->type == SESSIONS_EV_RESTORED)
 		credentials_replay(q);
+	if (ev->type == SESSIONS_EV_DISPLACED)
+		credentials_stop(q, "keys-displaced");
 	q->runtime->depth++;
 	CALL_MODULES(q, on_sessions, ev);
 	ops_on_sessions(q, ev);

@@ -49,6 +49,8 @@ enum sessions_event_type {
 	/* This device is not on the account's device list. The user must now link it from the
 	 * primary device. */
 	SESSIONS_EV_UNLISTED,
+	/* After a restore, another device list has taken the place of this primary device's. */
+	SESSIONS_EV_DISPLACED,
 	/* A device list lookup completed, whether or not it found a list. */
 	SESSIONS_EV_LOOKED_UP,
 	SESSIONS_EV_CAUGHT_UP, /* deferred work completed; see sessions_pending_count() */

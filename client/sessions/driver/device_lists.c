@@ -144,6 +144,16 @@ int device_lists_accept(struct session_manager *m, struct sessions_peer *peer, c
 			      "sign");
 		return ERR_SIGNATURE;
 	}
+	/* Lists are never signed anew, so this device's cannot return. The restore is only the
+	 * server's claim, and does not excuse the other keys. */
+	if (peer->account == m->cfg.account && m->own->replay_refused &&
+	    !lists_this_device(m, &l) && sessions_disowns_list(m, &l)) {
+		m->own->unlisted = true;
+		sessions_emit(m, SESSIONS_EV_ALARM, peer->account,
+			      "the key log has keys for this account that are not its own");
+		sessions_emit(m, SESSIONS_EV_DISPLACED, peer->account, NULL);
+		return ERR_NOT_FOUND;
+	}
 	/* This device may have a list of its account that the server lacks. */
 	if (peer->account == m->cfg.account && peer->has_list &&
 	    devlist_compare(&peer->list, &l) == DEVLIST_OLDER)

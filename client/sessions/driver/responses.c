@@ -225,6 +225,9 @@ static bool on_list_rejected(struct session_manager *m, unsigned status, const c
 	/* The server has a later list, or one that the kept lists do not follow. */
 	if (replaying) {
 		sessions_replay_lists(m, 0);
+		m->own->replay_refused = status == 409 && sessions_is_after_restore(m);
+		if (m->own->replay_refused)
+			sessions_lookup(m, m->cfg.account);
 		peers_resume_messages(m, peers_find(m, m->cfg.account));
 	}
 	return replaying;

@@ -503,22 +503,26 @@ def test_seal_is_useless_after_a_removal_an_erasure_or_a_later_registration(site
     assert overtaken.refresh(address).problem == "device-lost"
 
 
-def test_later_registration_evicts_a_thief_who_has_taken_its_device_number(site):
+@pytest.mark.parametrize("owner_has_linked", [False, True])
+def test_later_registration_evicts_a_thief_who_has_taken_its_device_number(site, owner_has_linked):
     users = site.users
     users.register("thief", NUMBER)
     site.back_up()
     users.register("owner", NUMBER)
+    if owner_has_linked:
+        link(users, site.node, "owner", "tablet")
     site.restore("thief")
     link(users, site.node, "thief", "spare")
 
     assert "was removed" in users.run("owner", "--sync", "follow", want=1).stderr
-    warnings = users.run("owner", "flush").stderr
-    assert "keys for this account that are not its own" in warnings and "not linked" in warnings
+    first = users.run("owner", "flush", want=1).stderr
+    assert "keys for this account that are not its own" in first
+    for report in first, users.run("owner", "send", users.account("alice"), "hi", want=1).stderr:
+        assert "have taken the place" in report and "run `quipu register` again" in report
     for name in "thief", "spare":
         assert "was removed" in users.run(name, "--sync", "follow", want=1).stderr
-    # The thief's device list has taken the place of the owner's.
-    users.register("again", NUMBER)
-    site.delivers("alice", users.account("again"), "again", "recovered")
+    users.register("owner", NUMBER)
+    site.delivers("alice", users.account("owner"), "owner", "recovered")
 
 
 def test_later_registration_evicts_a_thief_who_has_registered_with_another_number(site):

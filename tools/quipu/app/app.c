@@ -125,6 +125,8 @@ static const char *describe_recovery(struct app *a, const char *cause)
 		primary |= list->items[i].current && list->items[i].primary;
 	linked = list && list->n && !primary; /* damaged keys leave no list */
 	quipu_free(list);
+	if (!strcmp(cause, "keys-displaced"))
+		return "to recover, run `quipu register` again";
 	if (primary && removed)
 		return "your phone number was probably registered on another device. If that was "
 		       "not you, run `quipu register` again and set a PIN with `quipu lock`. "
