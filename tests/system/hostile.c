@@ -78,6 +78,8 @@ bool hostile_on_server_frame(struct device *d, struct wire *w)
 		passes = passes && (!(*x)->on_frame || (*x)->on_frame(d, w));
 	if (is_record && !passes)
 		blank_record(w);
+	if (w->u[W_T] == WIRE_WELCOME && !wire_u(w, W_RESUMED))
+		in->n = 0; /* after a restore, the device starts again from the real numbers */
 	shift(in, w, W_N, !is_record);
 	shift(in, w, W_TRUNCATED, false);
 	if (w->u[W_T] == WIRE_WELCOME)
