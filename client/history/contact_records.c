@@ -5,6 +5,7 @@
 #include "client/history/contact_records.h"
 #include "client/runtime/runtime.h"
 #include "client/sessions/key_store.h"
+#include "client/timeline/exchange/invitations.h"
 #include "client/timeline/model/consent.h"
 
 static void collect_id(void *arg, uint64_t id, struct bytes value)
@@ -32,14 +33,17 @@ static bool encode_group(struct quipu *q, uint64_t group, struct buf *out)
 	const struct groupstate *s = runtime_group_state(q, group);
 	struct buf picture = BUF_INIT;
 	struct group_details d;
+	struct summary summary;
 
 	if (!info)
 		return false;
+	summary_get(q, group, &summary);
 	group_info_get(q, info, &d, &picture);
 	buf_u8(out, EXPORTED_GROUP);
 	buf_u64(out, group);
 	buf_u8(out, info->suffix);
 	buf_u8(out, s ? groupstate_role(s, q->account) != 0 : (info->flags & GROUP_REFETCH) != 0);
+	buf_u64(out, timeline_is_accepted(q, group) ? 0 : summary.requested);
 	group_details_encode(&d, out);
 	prim_wipe_buf(&picture);
 	return true;
@@ -100,6 +104,7 @@ bool exported_record_decode(struct exported_record *r, struct bytes bytes)
 		r->type = EXPORTED_GROUP;
 		r->suffix = cursor_u8(&c);
 		r->member = cursor_u8(&c);
+		r->requested = cursor_u64(&c);
 		return !c.bad && is_group_id(r->id) &&
 		       group_details_decode(&r->details, bytes_of(c.p, cursor_left(&c)));
 	}
@@ -124,6 +129,10 @@ static void import_group(struct quipu *q, const struct exported_record *r)
 	const struct groupstate *s = runtime_group_state(q, r->id);
 	bool replace = s && !group_info_is_current(info, s) && group_details_match(&r->details, s);
 
+	/* The import may precede the first record that the server flags for this device. */
+	invitations_on_request(q, &(struct client_record){ .n = UINT64_MAX,
+							   .group = r->id,
+							   .lamport = r->requested });
 	if (!s)
 		info->flags |= r->member ? GROUP_REFETCH : GROUP_DENIED;
 	if (replace || !info->signed_len)

@@ -2,7 +2,7 @@
  * backup or a linked device. Integers are little-endian.
  *
  *   profile  1 u8 | account u64 | length-prefixed key (profile_store.h), or empty | profile
- *   group    2 u8 | group u64 | suffix u8 | member u8 | details (group_info.h)
+ *   group    2 u8 | group u64 | suffix u8 | member u8 | requested u64 | details (group_info.h)
  *   pin      3 u8 | account u64 | fingerprint (16) | verified u8 | changed u8 */
 #ifndef QUIPU_CLIENT_HISTORY_CONTACT_RECORDS_H
 #define QUIPU_CLIENT_HISTORY_CONTACT_RECORDS_H
@@ -17,7 +17,8 @@ struct exported_record {
 	struct profile_key profile_key;
 	struct user_profile profile;
 	uint8_t suffix;
-	bool member; /* this account belonged to the group at the time */
+	bool member;	    /* this account belonged to the group at the time */
+	uint64_t requested; /* the Lamport timestamp of an unanswered invitation, or 0 */
 	struct group_details details;
 	struct sessions_pin pin;
 };

@@ -8,7 +8,6 @@
  *
  * A reader ignores unknown types and flags, and anything after the body. */
 #include "client/timeline/exchange/group_changes.h"
-#include "client/timeline/exchange/invitations.h"
 #include "client/timeline/exchange/identities.h"
 #include "client/timeline/exchange/receipts.h"
 #include "client/timeline/exchange/receive.h"
@@ -175,11 +174,6 @@ static enum timeline_record import_change(struct quipu *q, const struct record *
 	if (groupchange_decode(&c, r->body.data, r->body.len, NULL) ||
 	    c.group != r->row.conversation || !is_group_id(c.group) || c.actor != r->row.author)
 		return TIMELINE_RECORD_INVALID;
-	/* The import may precede the first record that the server flags for this device. */
-	if (r->row.flags & ROW_REQUEST)
-		invitations_on_request(q, &(struct client_record){ .group = c.group,
-								   .lamport = r->row.lamport,
-								   .n = UINT64_MAX });
 	return group_changes_import(q, &c, r->row.lamport, r->row.time_ms) ? TIMELINE_RECORD_OTHER :
 									     TIMELINE_RECORD_NONE;
 }
