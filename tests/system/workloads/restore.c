@@ -273,6 +273,16 @@ static void on_request(struct device *d, const struct http_sim_request *request)
 		irreplaceable_us = now_us();
 }
 
+/* Restored nodes have only their clocks to agree on the time, which ends the hold of a group. */
+static bool most_clocks_are_right(void)
+{
+	unsigned wrong = 0;
+
+	for (unsigned i = 1; i <= world.config.nodes; i++)
+		wrong += world.cluster.nodes[i].wall_off_ms || world.cluster.nodes[i].wall_leap_ms;
+	return 2 * wrong < world.config.nodes;
+}
+
 /* A device that misses a whole epoch rightly raises an alarm at a message from that epoch. */
 static bool may_restore(void)
 {
@@ -282,7 +292,8 @@ static bool may_restore(void)
 	FOR_USERS(u)
 		if ((u->erased && !(erased_before_backup & BIT(u))) || u->reregistering || !u->id)
 			return false;
-	return irreplaceable_us + REQUEST_LIFETIME_US < backup.started_us;
+	return most_clocks_are_right() &&
+	       irreplaceable_us + REQUEST_LIFETIME_US < backup.started_us;
 }
 
 static bool backup_has_account(const struct user *u)
