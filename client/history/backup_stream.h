@@ -1,6 +1,6 @@
 /* The encrypted stream of a backup file (docs/reference/disk-format.md). Integers are big-endian.
  *
- *   file    "QUIPUBAK" | version (4) = 2 | length (4) | wrapped secret | frame... | empty frame
+ *   file    "QUIPUBAK" | version (4) = 4 | length (4) | wrapped secret | frame... | empty frame
  *   secret  file key (32) | account (8), wrapped with the passphrase (client/e2ee/key_wrap.h)
  *   frame   length (4) | XChaCha20-Poly1305 ciphertext and tag of a block
  *

@@ -8,6 +8,8 @@
 #include "client/timeline/exchange/invitations.h"
 #include "client/timeline/model/consent.h"
 
+#define INVITED 2 /* in place of `member` */
+
 static void collect_id(void *arg, uint64_t id, struct bytes value)
 {
 	(void)value;
@@ -34,6 +36,7 @@ static bool encode_group(struct quipu *q, uint64_t group, struct buf *out)
 	struct buf picture = BUF_INIT;
 	struct group_details d;
 	struct summary summary;
+	bool member, invited;
 
 	if (!info)
 		return false;
@@ -42,8 +45,11 @@ static bool encode_group(struct quipu *q, uint64_t group, struct buf *out)
 	buf_u8(out, EXPORTED_GROUP);
 	buf_u64(out, group);
 	buf_u8(out, info->suffix);
-	buf_u8(out, s ? groupstate_role(s, q->account) != 0 : (info->flags & GROUP_REFETCH) != 0);
-	buf_u64(out, timeline_is_accepted(q, group) ? 0 : summary.requested);
+	member = s ? groupstate_role(s, q->account) != 0 : (info->flags & GROUP_REFETCH) != 0;
+	invited = member && !timeline_is_accepted(q, group);
+	buf_u8(out, invited ? INVITED : member);
+	if (invited)
+		buf_u64(out, summary.requested);
 	group_details_encode(&d, out);
 	prim_wipe_buf(&picture);
 	return true;
@@ -95,7 +101,7 @@ void contacts_export(struct quipu *q, void (*put)(void *arg, struct bytes record
 bool exported_record_decode(struct exported_record *r, struct bytes bytes)
 {
 	struct cursor c = cursor_of(bytes.data, bytes.len);
-	uint8_t type = cursor_u8(&c);
+	uint8_t type = cursor_u8(&c), membership;
 	struct bytes key;
 
 	memset(r, 0, sizeof *r);
@@ -103,8 +109,9 @@ bool exported_record_decode(struct exported_record *r, struct bytes bytes)
 	if (type == EXPORTED_GROUP) {
 		r->type = EXPORTED_GROUP;
 		r->suffix = cursor_u8(&c);
-		r->member = cursor_u8(&c);
-		r->requested = cursor_u64(&c);
+		membership = cursor_u8(&c);
+		r->member = membership;
+		r->requested = membership == INVITED ? cursor_u64(&c) : 0;
 		return !c.bad && is_group_id(r->id) &&
 		       group_details_decode(&r->details, bytes_of(c.p, cursor_left(&c)));
 	}

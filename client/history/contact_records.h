@@ -2,7 +2,8 @@
  * backup or a linked device. Integers are little-endian.
  *
  *   profile  1 u8 | account u64 | length-prefixed key (profile_store.h), or empty | profile
- *   group    2 u8 | group u64 | suffix u8 | member u8 | requested u64 | details (group_info.h)
+ *   group    2 u8 | group u64 | suffix u8 | member u8 | details (group_info.h)
+ *            For an open invitation, `member` is 2, and is followed by `requested` (u64).
  *   pin      3 u8 | account u64 | fingerprint (16) | verified u8 | changed u8 */
 #ifndef QUIPU_CLIENT_HISTORY_CONTACT_RECORDS_H
 #define QUIPU_CLIENT_HISTORY_CONTACT_RECORDS_H
