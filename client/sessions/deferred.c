@@ -81,6 +81,12 @@ static uint64_t sender_bytes(const struct deferred *d, const struct deferred_ent
 	return (uintptr_t)map_get(&d->sender_bytes[entry->origin], entry->from);
 }
 
+/* The sender of a resent message can name a group that does not exist. */
+static uint32_t group_bytes(const struct session_manager *m, uint64_t group)
+{
+	return group && !groups_find(m, group) ? sizeof(struct sessions_group) : 0;
+}
+
 static bool has_room(const struct deferred *d, const struct deferred_entry *entry, uint64_t bytes)
 {
 	return sender_bytes(d, entry) + bytes <= limits[entry->origin].per_sender &&
@@ -148,7 +154,7 @@ void deferred_resume(struct session_manager *m)
 	for (size_t i = 0; i < loaded->n; i++) {
 		const struct deferred_entry *entry = &loaded->entries[i];
 
-		add_entry(m, *entry, entry->bytes);
+		add_entry(m, *entry, entry->bytes + group_bytes(m, entry->group));
 		if (entry->group)
 			groups_find(m, entry->group)->want_decrypt = true;
 		else
@@ -191,7 +197,7 @@ enum delivery_decrypt_result deferred_keep(struct session_manager *m,
 		added.since_ms = sessions_now_ms(m);
 	}
 	encode_row(&row, entry, envelope);
-	bytes = (uint32_t)row.len + OVERHEAD_BYTES;
+	bytes = (uint32_t)row.len + OVERHEAD_BYTES + group_bytes(m, added.group);
 	kept = has_room(d, entry, bytes - entry->bytes);
 	if (kept)
 		sessions_row_put(m, KEYSTORE_DEFERRED, r->n, 0, row.data, row.len);

@@ -83,8 +83,8 @@ static bool must_follow_deferred(const struct session_manager *m, const struct s
 {
 	const struct deferred_entry *retrying = m->deferred->retrying;
 
-	return !(retrying && retrying->group) && g->want_decrypt && g->deferred.n &&
-	       sessions_is_after_restore(m);
+	return !(retrying && retrying->group) && g->want_decrypt && !g->want_changes &&
+	       g->deferred.n && sessions_is_after_restore(m);
 }
 
 /* A resent message travels one-to-one, and so can overtake the replayed changes that admit its
