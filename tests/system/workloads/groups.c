@@ -497,10 +497,20 @@ static void exempt_placeholders(struct message *m)
 			message_exempt(m, BIT(d), "undecryptable, and the sender left");
 }
 
+/* A restore can lose a group that only a removed device knew. */
+static bool has_survived(const struct group *g)
+{
+	FOR_DEVICES(d)
+		if (device_is_active(d) && (!device_is_up(d) || runtime_group_state(d->q, g->id)))
+			return true;
+	return !world.n_restores;
+}
+
 static void check(void)
 {
 	FOR_GROUPS(g)
-		check_group(g);
+		if (has_survived(g))
+			check_group(g);
 }
 
 const struct workload groups_workload = {
