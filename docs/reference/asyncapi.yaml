@@ -1051,6 +1051,10 @@ components:
                 type: string
               instance:
                 type: string
+              cluster_epoch:
+                type: integer
+                minimum: 0
+                maximum: 4294967295
           id:
             type: integer
             minimum: 0

@@ -7956,6 +7956,10 @@ components:
           type: string
         instance:
           type: string
+        cluster_epoch:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
     Send:
       type: object
       properties:

@@ -19,7 +19,7 @@ SIMPLE = {"u32": U32, "u53": U53, "bool": {"type": "boolean"}, "text": {"type": 
 PROBLEM = {"type": "object", "required": ["type", "title", "status"], "properties": {
     "type": {"type": "string", "pattern": "^/problems/[a-z-]+$"},
     "title": {"type": "string"}, "status": {"type": "integer"},
-    "detail": {"type": "string"}, "instance": {"type": "string"}}}
+    "detail": {"type": "string"}, "instance": {"type": "string"}, "cluster_epoch": U32}}
 
 
 class NoAliasDumper(yaml.SafeDumper):
