@@ -11,7 +11,6 @@
  * status only while its acceptance has yet to be returned, and a time if the server has treated it
  * as an invitation. */
 #include "base/map.h"
-#include "base/minmax.h"
 #include "client/contacts/backoff.h"
 #include "client/contacts/contact_list.h"
 #include "client/contacts/names.h"
@@ -103,7 +102,7 @@ uint64_t contacts_dropped_since_s(struct quipu *q, uint64_t id)
 		return 0;
 	if (is_group_id(id))
 		return time_s;
-	/* A lifting that follows the return of the blocks has not been undone. */
+	/* The restore cannot have undone an unblocking that came after the blocks were back. */
 	time_s = lifted_s(q, id, time_s);
 	return time_s <= get_number(q, DB_VALUE_BLOCKS_RETURNED, 0) / 1000 ? time_s : 0;
 }

@@ -49,7 +49,7 @@ bool groups_may_show_placeholder(const struct session_manager *m, const struct c
 {
 	const struct sessions_group *g = groups_find(m, r->group);
 
-	/* Part of a first fetch shows no more than none, if the server refuses the rest. */
+	/* If the server cut the first fetch short, the state may lack genuine members. */
 	return !g || !g->state.epoch || (g->not_found && !g->rights.cutoff_epoch) ||
 	       groupstate_may_send(&g->state, r->from, r->cls);
 }
