@@ -221,12 +221,14 @@ static void set_flag(struct disk_work *w)
 
 static void test_cold_read_succeeds_after_its_load(void **state)
 {
+	enum { ATTEMPTS = 10 };
 	static uint8_t data[8 << 20], copy[sizeof data];
 	char *path = xasprintf("%s/file", fx->dir);
 	int fd = open(path, O_RDONLY | O_CLOEXEC);
 	bool loaded = false;
 	struct disk_work barrier = { .done = set_flag, .arg = &loaded };
 	size_t n_read;
+	int rv = ERR_AGAIN;
 
 	(void)state;
 	memset(data, 7, sizeof data);
@@ -236,11 +238,15 @@ static void test_cold_read_succeeds_after_its_load(void **state)
 	free(path);
 	if (!fx->disk->ops->try_pread(fx->file, copy, sizeof copy, 0, &n_read, NULL))
 		skip(); /* tmpfs, or a file system without RWF_NOWAIT */
-	fx->disk->ops->after_loads(fx->disk, &barrier);
-	uv_run(&fx->loop, UV_RUN_DEFAULT);
-	assert_true(loaded);
-	assert_int_equal(fx->disk->ops->try_pread(fx->file, copy, sizeof copy, 0, &n_read, NULL),
-			 0);
+	/* The kernel may evict a loaded page before the read, so callers retry. */
+	for (int attempt = 0; rv == ERR_AGAIN && attempt < ATTEMPTS; attempt++) {
+		loaded = false;
+		fx->disk->ops->after_loads(fx->disk, &barrier);
+		uv_run(&fx->loop, UV_RUN_DEFAULT);
+		assert_true(loaded);
+		rv = fx->disk->ops->try_pread(fx->file, copy, sizeof copy, 0, &n_read, NULL);
+	}
+	assert_int_equal(rv, 0);
 	assert_false(memcmp(copy, data, sizeof data));
 }
 
