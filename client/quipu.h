@@ -610,7 +610,8 @@ struct quipu_message {
 	enum quipu_delivery delivery;
 	/* Why it was rejected, or stays undecryptable; see quipu_explain(). A text from this device
 	 * gets "unconfirmed" if it has no receipt after 30 days, when the server has dropped it,
-	 * or as soon as its recipient registers again.
+	 * or as soon as its recipient registers again. So does a removed device's text that a
+	 * restore of the server may have lost.
 	 * A sent message gets "not-resent" if a recipient has asked for it again in vain. */
 	const char *problem;
 	/* Why a pending message waits, or ""; see quipu_explain(). A change causes

@@ -75,6 +75,7 @@ int account_copy_name(struct quipu *q, char out[QUIPU_NAME_MAX + 1], const char 
  * failure causes a warning at most. */
 void snapshot_sync(struct account_op *op, void (*next)(struct account_op *op));
 void snapshot_poll(struct quipu *q);
+void snapshot_on_restore(struct quipu *q);
 
 /* devices.c: call it only while the device is connected. */
 void devices_poll(struct quipu *q);

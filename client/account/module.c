@@ -47,6 +47,7 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 		return;
 	monitor_on_new_log(q);
 	settings_on_restore(q);
+	snapshot_on_restore(q);
 }
 
 /* Other users cannot write to this device until its keys are published. */

@@ -161,6 +161,13 @@ static const struct runtime_op_type daily_type = {
 	.release = release_daily,
 };
 
+/* A delay would let a short-lived process exit with state that only this device has. */
+void snapshot_on_restore(struct quipu *q)
+{
+	account_state_take_snapshot_request(q->sessions);
+	q->account_module->snapshot.check_us = 0;
+}
+
 void snapshot_poll(struct quipu *q)
 {
 	struct account *a = q->account_module;

@@ -8,8 +8,8 @@
  * After a restore, each device returns its copy, which may be outdated like the server's list. A
  * block is therefore identified by its time in Unix seconds, on the server and in
  * DB_VALUE_BLOCK_TIME. A device lifts it again if CRDT_UNBLOCKED has that very block. A group has a
- * status only while its acceptance has yet to be returned, and a time if the server has treated it
- * as an invitation. */
+ * status only while its acceptance has yet to be returned. DB_VALUE_LIMITED_SINCE then holds the
+ * time (u64, Unix seconds) since which the server has treated it as an invitation, if it has. */
 #include "base/map.h"
 #include "client/contacts/backoff.h"
 #include "client/contacts/contact_list.h"
@@ -96,14 +96,14 @@ static bool block_is_outdated(struct quipu *q, uint64_t account)
 
 uint64_t contacts_dropped_since_s(struct quipu *q, uint64_t id)
 {
-	uint64_t time_s = get_number(q, DB_VALUE_BLOCK_TIME, id);
+	uint64_t time_s;
 
-	if (!time_s || get_status(q, id) & (STATUS_BLOCKED | STATUS_LOST))
+	if (get_status(q, id) & (STATUS_BLOCKED | STATUS_LOST))
 		return 0;
 	if (is_group_id(id))
-		return time_s;
+		return get_number(q, DB_VALUE_LIMITED_SINCE, id);
 	/* The restore cannot have undone an unblocking that came after the blocks were back. */
-	time_s = lifted_s(q, id, time_s);
+	time_s = lifted_s(q, id, get_number(q, DB_VALUE_BLOCK_TIME, id));
 	return time_s <= get_number(q, DB_VALUE_BLOCKS_RETURNED, 0) / 1000 ? time_s : 0;
 }
 
@@ -118,8 +118,33 @@ static void set_status(struct quipu *q, uint64_t account, uint8_t status)
 	runtime_consent_changed(q, account);
 	if (changed & STATUS_BLOCKED)
 		runtime_emit_change(q, QUIPU_EVENT_CONVERSATION, 0);
-	if (!(status & STATUS_BLOCKED) && !(is_group_id(account) && status))
+	if (is_group_id(account) && !status)
+		set_number(q, DB_VALUE_LIMITED_SINCE, account, 0);
+}
+
+static void append_id(void *ids, uint64_t id, struct bytes value)
+{
+	(void)value;
+	buf_u64(ids, id);
+}
+
+/* The end of a block and its entry in CRDT_UNBLOCKED arrive in either order. After a restore, the
+ * block's time is kept until both have, because contacts_dropped_since_s() needs both. */
+static void forget_ended_blocks(struct quipu *q)
+{
+	struct buf ids = BUF_INIT;
+
+	db_value_each(q->db, DB_VALUE_BLOCK_TIME, append_id, &ids);
+	for (size_t at = 0; at < ids.len; at += 8) {
+		uint64_t account = get_u64(ids.data + at);
+
+		if (contacts_is_blocked(q, account) ||
+		    (sessions_is_after_restore(q->sessions) && !block_is_outdated(q, account)))
+			continue;
+		runtime_consent_changed(q, account);
 		set_number(q, DB_VALUE_BLOCK_TIME, account, 0);
+	}
+	buf_release(&ids);
 }
 
 struct selection {
@@ -247,8 +272,8 @@ void contact_list_recheck(struct quipu *q, uint64_t account)
 void contact_list_repeat_acceptance(struct quipu *q, uint64_t group, uint64_t limited_ms)
 {
 	set_status(q, group, STATUS_LOST);
-	if (!get_number(q, DB_VALUE_BLOCK_TIME, group))
-		set_number(q, DB_VALUE_BLOCK_TIME, group, limited_ms / 1000);
+	if (!get_number(q, DB_VALUE_LIMITED_SINCE, group))
+		set_number(q, DB_VALUE_LIMITED_SINCE, group, limited_ms / 1000);
 }
 
 static void on_started(struct quipu *q)
@@ -277,6 +302,8 @@ struct contact_op {
 	uint64_t now_s;	 /* the server's time at the user's request */
 	unsigned conflicts;
 	char headers[IF_MATCH_SIZE]; /* empty for an unconditional request */
+	struct buf todo;	     /* of the background work; see list_todo() */
+	size_t todo_offset;	     /* of the next ID */
 };
 
 typedef void response_cb(struct runtime_op *op, const struct runtime_response *r);
@@ -452,55 +479,77 @@ int quipu_block(struct quipu *q, uint64_t account, bool blocked, struct quipu_op
 	return QUIPU_OK;
 }
 
-/* ---- Accepting named accounts ------------------------------------------------------------ */
+/* ---- Accepting named accounts, and repairing a restore ----------------------------------- */
 
-/* Returns the lowest named account above `after` that has no status, or 0. */
-static uint64_t next_to_accept(struct quipu *q, uint64_t after)
+/* Returns true if a restore has brought back a block that the user has lifted. */
+static bool must_unblock(struct quipu *q, uint64_t account)
+{
+	return sessions_is_after_restore(q->sessions) && contacts_is_blocked(q, account) &&
+	       block_is_outdated(q, account);
+}
+
+static bool must_accept(struct quipu *q, uint64_t id)
+{
+	return !is_group_id(id) && id != q->account && contacts_is_named(q, id) &&
+	       !get_status(q, id);
+}
+
+/* Appends the IDs (u64) for which the server needs a request. Lost groups precede lost blocks,
+ * because the server drops the records of a group that a blocked account has added this one to. */
+static void list_todo(struct quipu *q, struct buf *todo)
 {
 	const struct crdt *state = runtime_account_state(q);
-	size_t i;
+	struct buf ids = BUF_INIT;
 
-	for (i = crdt_first(state, CRDT_NAME); i < state->n; i++) {
-		const struct crdt_entry *entry = state->entries[i];
+	select_accounts(q, STATUS_BLOCKED | STATUS_LOST, &ids);
+	for (size_t at = 0; at < ids.len; at += 8)
+		if (is_group_id(get_u64(ids.data + at)) || must_unblock(q, get_u64(ids.data + at)))
+			buf_put(todo, ids.data + at, 8);
+	buf_release(&ids);
+	select_accounts(q, STATUS_LOST, todo);
+	for (size_t i = crdt_first(state, CRDT_NAME);
+	     i < state->n && state->entries[i]->table == CRDT_NAME; i++)
+		if (must_accept(q, get_be64(state->entries[i]->key.data)))
+			buf_u64(todo, get_be64(state->entries[i]->key.data));
+}
+
+static bool has_todo(struct quipu *q)
+{
+	struct buf todo = BUF_INIT;
+	size_t len;
+
+	list_todo(q, &todo);
+	len = todo.len;
+	buf_release(&todo);
+	return len;
+}
+
+/* Returns the next ID that still needs a request, or 0. */
+static uint64_t next_todo(struct contact_op *c)
+{
+	struct quipu *q = c->op.q;
+
+	while (!db_error(q->db)) {
 		uint64_t id;
 
-		if (entry->table != CRDT_NAME)
-			break;
-		id = get_be64(entry->key.data);
-		if (entry->value.len && id > after && !is_group_id(id) && id != q->account &&
-		    !get_status(q, id))
+		if (c->todo_offset == c->todo.len) {
+			c->todo_offset = c->todo.len = 0;
+			list_todo(q, &c->todo);
+			if (!c->todo.len)
+				break;
+		}
+		id = get_u64(c->todo.data + c->todo_offset);
+		c->todo_offset += 8;
+		/* The user may have left on another device, and may have been invited again. */
+		if (is_group_id(id) && !(sessions_group_has_member(q->sessions, id, q->account) &&
+					 runtime_consent(q, id) == SESSIONS_ACCEPTED)) {
+			set_number(q, DB_VALUE_LIMITED_SINCE, id, 0);
+			set_status(q, id, 0);
+		}
+		if (get_status(q, id) & STATUS_LOST || must_unblock(q, id) || must_accept(q, id))
 			return id;
 	}
 	return 0;
-}
-
-/* Returns an account whose block a restore has brought back, or 0. */
-static uint64_t next_to_unblock(struct quipu *q)
-{
-	struct buf ids = BUF_INIT;
-	uint64_t id = 0;
-
-	if (sessions_is_after_restore(q->sessions))
-		select_accounts(q, STATUS_BLOCKED, &ids);
-	for (size_t at = 0; at < ids.len && !id; at += 8)
-		if (block_is_outdated(q, get_u64(ids.data + at)))
-			id = get_u64(ids.data + at);
-	buf_release(&ids);
-	return id;
-}
-
-/* Returns a group or an account whose status must be sent again, or 0. Groups come first, because
- * the server drops the records of a group that a blocked account has added this one to. */
-static uint64_t next_lost(struct quipu *q)
-{
-	struct buf ids = BUF_INIT;
-	uint64_t id = 0;
-
-	select_accounts(q, STATUS_LOST, &ids);
-	for (size_t at = 0; at < ids.len && !is_group_id(id); at += 8)
-		id = get_u64(ids.data + at);
-	buf_release(&ids);
-	return id;
 }
 
 /* on_poll() decides when the work may go on. */
@@ -527,19 +576,11 @@ static void on_accepted(struct runtime_op *op, const struct runtime_response *r)
 static void choose_next(struct contact_op *c)
 {
 	struct quipu *q = c->op.q;
-	uint64_t unblocked = next_to_unblock(q), lost;
 
-	/* The user may have left the group on another device, and may have been invited again. */
-	while (is_group_id(lost = next_lost(q)) && db_write(q->db) &&
-	       !(sessions_group_has_member(q->sessions, lost, q->account) &&
-		 runtime_consent(q, lost) == SESSIONS_ACCEPTED)) {
-		set_number(q, DB_VALUE_BLOCK_TIME, lost, 0);
-		set_status(q, lost, 0);
-	}
-	c->account = unblocked ? unblocked : lost ? lost : next_to_accept(q, c->account);
+	c->account = next_todo(c);
 	c->time_s = get_number(q, DB_VALUE_BLOCK_TIME, c->account);
-	if (unblocked)
-		c->status = status_without_block(q, unblocked);
+	if (must_unblock(q, c->account))
+		c->status = status_without_block(q, c->account);
 	else
 		c->status = contacts_is_blocked(q, c->account) ? STATUS_BLOCKED : STATUS_ACCEPTED;
 }
@@ -570,7 +611,7 @@ static void on_list_fetched(struct runtime_op *op, const struct runtime_response
 {
 	struct contact_op *c = (struct contact_op *)op;
 
-	c->account = 0;
+	c->todo_offset = c->todo.len = 0;
 	if (r->ok && predates_restore(op->q, number_in(r->json, "epoch")))
 		retry_later(op, &(struct runtime_response){ 0 });
 	else if (r->ok && store_list(op->q, r->json))
@@ -609,6 +650,7 @@ static void on_accepted(struct runtime_op *op, const struct runtime_response *r)
 
 static void release_accept(struct runtime_op *op)
 {
+	buf_release(&((struct contact_op *)op)->todo);
 	op->q->contact_list->running = op->q->contact_list->checked = false;
 	runtime_wake(op->q);
 }
@@ -628,10 +670,10 @@ static void on_poll(struct quipu *q)
 	checksum = runtime_account_state(q)->checksums[CRDT_NAME] * 31 +
 		   runtime_account_state(q)->checksums[CRDT_UNBLOCKED];
 	if (!list->checked || list->checksum != checksum) {
+		forget_ended_blocks(q);
 		list->checked = true;
 		list->checksum = checksum;
-		list->pending = list->outdated || next_to_accept(q, 0) || next_lost(q) ||
-				next_to_unblock(q);
+		list->pending = list->outdated || has_todo(q);
 	}
 	if (!list->pending || !backoff_elapsed(&list->backoff, q) || !runtime_is_connected(q) ||
 	    key_log_expects_restore(q->sessions))

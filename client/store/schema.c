@@ -57,7 +57,7 @@ static const char timeline_tables[] =
 	" since_ms INT, PRIMARY KEY(account, device)) WITHOUT ROWID;"
 	"CREATE TABLE resend_buckets(account INTEGER PRIMARY KEY, full_ms INT);"
 	"CREATE TABLE resend_answers(account INT, message INT, payer INT, contact INT, bytes INT,"
-	" time_ms INT, horizon INT, due INT, entry INT, lost_in INT,"
+	" time_ms INT, horizon INT, due INT, entry INT, lost_in INT, restored INT,"
 	" PRIMARY KEY(account, message))"
 	" WITHOUT ROWID;"
 	"CREATE INDEX resend_answers_due ON resend_answers(account) WHERE due;"

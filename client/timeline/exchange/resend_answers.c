@@ -30,6 +30,12 @@
 #define OUTBOX_RETRY_US 5000000	       /* after the outbox has refused an answer */
 #define TTL_MAX_S (30 * 86400)
 
+enum cause {
+	CAUSE_UNDECRYPTABLE, /* the recipient has requested the message by its ID */
+	CAUSE_MISSED,	     /* the recipient has requested all that it may lack */
+	CAUSE_RESTORE,	     /* there is no request, but the server may have lost the message */
+};
+
 /* ---- Who may ask ------------------------------------------------------------------------- */
 
 static void set_floor(struct quipu *q, uint64_t conversation, uint64_t account)
@@ -77,14 +83,14 @@ static bool awaits_list(struct quipu *q, const struct msgrow *row, uint64_t acco
 	       sessions_group_awaits_list(q->sessions, row->conversation, account);
 }
 
-/* A block cancels what the account has requested, but not what a restore has lost, which is
- * free. */
+/* A block cancels what the account has requested, but not what a restore has lost. */
 static bool is_cancelled_by_block(struct quipu *q, const struct msgrow *row, uint64_t account)
 {
 	return contacts_is_blocked(q, account) &&
-	       db_scalar(q->db,
-			 "SELECT bytes FROM resend_answers WHERE account = ? AND message = ?", "ii",
-			 account, row->id);
+	       db_scalar(
+		       q->db,
+		       "SELECT NOT restored FROM resend_answers WHERE account = ? AND message = ?",
+		       "ii", account, row->id);
 }
 
 static bool was_meant_for(struct quipu *q, const struct msgrow *row, uint64_t account)
@@ -220,16 +226,20 @@ static bool is_answered(struct quipu *q, const struct client_record *r, const st
 			 "iii", r->n, r->from, row->id);
 }
 
-/* Until the answer for a `lost` message is settled, `lost_in` is its conversation. */
+/* `lost_in` holds back the conversation's later messages until the answer is settled. One member's
+ * request must not do that to a group. */
 static void queue_answer(struct quipu *q, uint64_t account, const struct msgrow *row,
-			 uint64_t payer, bool contact, uint64_t cost, bool lost)
+			 uint64_t payer, bool contact, uint64_t cost, enum cause cause)
 {
+	bool lost = cause == CAUSE_RESTORE ||
+		    (cause == CAUSE_MISSED && !is_group_id(row->conversation));
+
 	db_exec(q->db,
-		"INSERT INTO resend_answers VALUES(?, ?, ?, ?, ?, ?, 0, 1, 0, ?)"
+		"INSERT INTO resend_answers VALUES(?, ?, ?, ?, ?, ?, 0, 1, 0, ?, ?)"
 		" ON CONFLICT DO UPDATE SET bytes = bytes + excluded.bytes, due = 1,"
-		" lost_in = lost_in | excluded.lost_in",
-		"iiiuuii", account, row->id, payer, (unsigned)contact, cost, runtime_steady_ms(q),
-		lost ? row->conversation : 0);
+		" lost_in = lost_in | excluded.lost_in, restored = restored | excluded.restored",
+		"iiiuuiiu", account, row->id, payer, (unsigned)contact, cost, runtime_steady_ms(q),
+		lost ? row->conversation : 0, (unsigned)(cause == CAUSE_RESTORE));
 	q->timeline->answers_us = 0;
 }
 
@@ -273,7 +283,7 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 			continue;
 		}
 		budget -= cost;
-		queue_answer(q, r->from, &row, payer, contact, cost, false);
+		queue_answer(q, r->from, &row, payer, contact, cost, CAUSE_UNDECRYPTABLE);
 	}
 	if (refusal)
 		runtime_warn(q, QUIPU_ERR_DENIED, "not-resent",
@@ -301,8 +311,9 @@ static bool some_device_may_lack(struct quipu *q, const struct msgrow *row, uint
 
 /* Treats the messages as if the account had requested them. Unless it has, they are free: their
  * number then depends only on what the user has sent. */
-static void resend_to(struct quipu *q, uint64_t account, const struct buf *ids, bool requested)
+static void resend_to(struct quipu *q, uint64_t account, const struct buf *ids, enum cause cause)
 {
+	bool requested = cause != CAUSE_RESTORE;
 	bool contact = account == q->account || timeline_is_accepted(q, account);
 	uint64_t budget = requested ? budget_of(q, account, contact) : 0;
 	struct msgrow row;
@@ -319,9 +330,7 @@ static void resend_to(struct quipu *q, uint64_t account, const struct buf *ids, 
 			continue;
 		}
 		budget -= cost;
-		/* One member's request must not hold back the messages to the others. */
-		queue_answer(q, account, &row, account, contact, cost,
-			     !requested || !is_group_id(row.conversation));
+		queue_answer(q, account, &row, account, contact, cost, cause);
 	}
 }
 
@@ -334,12 +343,12 @@ static void resend_conversation(struct quipu *q, uint64_t conversation, uint64_t
 
 	while (db_step(q->db, s))
 		buf_u64(&ids, db_u64(s, 0));
-	resend_to(q, q->account, &ids, false);
+	resend_to(q, q->account, &ids, CAUSE_RESTORE);
 	if (!is_group_id(conversation))
-		resend_to(q, conversation, &ids, false);
+		resend_to(q, conversation, &ids, CAUSE_RESTORE);
 	for (uint32_t i = 0; group && i < group->n; i++)
 		if (group->members[i] != q->account)
-			resend_to(q, group->members[i], &ids, false);
+			resend_to(q, group->members[i], &ids, CAUSE_RESTORE);
 	buf_release(&ids);
 	if (resend_has_lost_messages(q, conversation))
 		queue_mark_recalled(q, conversation);
@@ -409,7 +418,8 @@ void resend_on_restore(struct quipu *q, uint64_t since_ms)
 }
 
 /* The requester cannot name the messages. It gets those that it may lack of the ones that were
- * resent to its account, or else of the ones since the time in the request. */
+ * resent to its account. A request with a time is for all of the account's devices instead, because
+ * only the first one to return notices that the server has dropped the messages since then. */
 void resend_on_missed(struct quipu *q, const struct client_record *r, const struct content *c)
 {
 	uint64_t since_ms = limit_age(q, c->time_ms);
@@ -430,10 +440,10 @@ void resend_on_missed(struct quipu *q, const struct client_record *r, const stru
 	while (db_step(q->db, s))
 		if (msgrow_get(q, db_u64(s, 0), &row) && row.author == q->account &&
 		    row.device == q->device && row.time_ms >= since_ms &&
-		    receipts_device_may_lack(q, &row, r->from, r->device) &&
+		    (c->time_ms || receipts_device_may_lack(q, &row, r->from, r->device)) &&
 		    !is_answered(q, r, &row))
 			buf_u64(&ids, row.id);
-	resend_to(q, r->from, &ids, true);
+	resend_to(q, r->from, &ids, CAUSE_MISSED);
 	buf_release(&ids);
 }
 

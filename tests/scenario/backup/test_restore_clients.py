@@ -339,6 +339,30 @@ def test_lifted_block_stays_lifted(site, order):
     until(have_arrived, "the dropped messages")
 
 
+@pytest.mark.parametrize("saw_the_lifting", [True, False])
+def test_message_that_a_lifted_block_has_dropped_reaches_a_late_device(site, saw_the_lifting):
+    """The primary device has the message, and has repaired the list when the tablet returns."""
+    site.delivers("alice", "bob", "bob", "welcome")
+    link(site.users, site.node, "bob", "tablet")
+    site.users.run("bob", "block", "alice")
+    site.quietly("tablet", "--sync", "follow")
+    site.back_up()
+    site.users.run("bob", "unblock", "alice")
+    if saw_the_lifting:
+        site.quietly("tablet", "--sync", "follow")
+    site.users.run("alice", "send", "bob", "lost")
+    site.quietly("bob", "--sync", "--receipts", "follow")
+    site.quietly("alice", "--sync", "follow")
+    assert site.users.json("alice", "history", "bob")[-1]["delivery"] == "delivered"
+    site.restore("alice", "bob")
+
+    def has_arrived():
+        site.quietly("alice", "--sync", "follow")
+        return site.texts("tablet", "alice") == ["welcome", "lost"]
+
+    until(has_arrived, "the dropped message")
+
+
 def test_lost_message_reaches_an_account_that_its_sender_has_blocked_since(site):
     site.delivers("alice", "bob", "bob", "hello")
     site.back_up()
