@@ -1,4 +1,5 @@
-/* Keeps a cluster backup in a directory. A file is written as PATH.part and then renamed. */
+/* Keeps a cluster backup in a directory. A file is written as PATH.part and then renamed.
+ * Other users may be able to write there, so writes follow no symbolic link below the directory. */
 #include "base/alloc.h"
 #include "base/os/file.h"
 #include "tools/backup/backend.h"
@@ -16,7 +17,8 @@
 struct dir_backend {
 	struct backup_backend backend; /* must be first */
 	int lock_fd;
-	int fd; /* the file that is being written, or -1 */
+	int fd;	       /* the file that is being written, or -1 */
+	int parent_fd; /* its directory, or -1 */
 	char *path, *temp_path;
 };
 
@@ -102,7 +104,7 @@ static int dir_lock(struct backup_backend *b, struct err *e)
 	char *path = xasprintf("%s/" BACKUP_LOCK, b->name);
 	int rv = create_directory(b->name, e);
 
-	if (!rv && (d->lock_fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600)) < 0)
+	if (!rv && (d->lock_fd = open(path, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600)) < 0)
 		rv = err_errno(e, errno, "cannot open %s", path);
 	if (!rv && flock(d->lock_fd, LOCK_EX | LOCK_NB))
 		rv = err_set(e, ERR_LOCKED, "cannot lock %s: another backup is writing to it",
@@ -111,23 +113,43 @@ static int dir_lock(struct backup_backend *b, struct err *e)
 	return rv;
 }
 
+static const char *last_component(const char *path)
+{
+	return strrchr(path, '/') ? strrchr(path, '/') + 1 : path;
+}
+
+/* Opens the directory of a file in the backup. Returns -1 and sets errno on failure. */
+static int open_parent(const struct backup_backend *b, const char *name, bool create)
+{
+	int fd = open(b->name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+
+	for (const char *slash; fd >= 0 && (slash = strchr(name, '/')); name = slash + 1) {
+		char *child = xasprintf("%.*s", (int)(slash - name), name);
+		int parent = fd, error;
+
+		if (create && (mkdirat(parent, child, 0700) ? errno != EEXIST : fsync(parent)))
+			fd = -1;
+		else
+			fd = openat(parent, child, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+		error = errno;
+		close(parent);
+		free(child);
+		errno = error;
+	}
+	return fd;
+}
+
 static int dir_create(struct backup_backend *b, const char *name, uint64_t size, struct err *e)
 {
 	struct dir_backend *d = to_dir(b);
-	char *slash;
-	int rv = 0;
 
 	(void)size;
 	d->path = xasprintf("%s/%s", b->name, name);
 	d->temp_path = xasprintf("%s.part", d->path);
-	for (slash = d->path + strlen(b->name); !rv && (slash = strchr(slash + 1, '/'));) {
-		*slash = 0;
-		rv = create_directory(d->path, e);
-		*slash = '/';
-	}
-	if (rv)
-		return rv;
-	d->fd = open(d->temp_path, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
+	d->parent_fd = open_parent(b, name, true);
+	if (d->parent_fd >= 0)
+		d->fd = openat(d->parent_fd, last_component(d->temp_path),
+			       O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
 	return d->fd < 0 ? err_errno(e, errno, "cannot create %s", d->temp_path) : 0;
 }
 
@@ -139,10 +161,15 @@ static int dir_append(struct backup_backend *b, const void *p, size_t n, struct 
 static int dir_commit(struct backup_backend *b, struct err *e)
 {
 	struct dir_backend *d = to_dir(b);
-	int fd = d->fd;
 
+	if (fsync(d->fd) ||
+	    renameat(d->parent_fd, last_component(d->temp_path), d->parent_fd,
+		     last_component(d->path)) ||
+	    fsync(d->parent_fd))
+		return err_errno(e, errno, "cannot store %s", d->path);
+	close(d->fd);
 	d->fd = -1;
-	return file_install(fd, d->temp_path, d->path, 0, e);
+	return 0;
 }
 
 static void dir_discard(struct backup_backend *b)
@@ -151,21 +178,24 @@ static void dir_discard(struct backup_backend *b)
 
 	if (d->fd >= 0) {
 		close(d->fd);
-		unlink(d->temp_path);
+		unlinkat(d->parent_fd, last_component(d->temp_path), 0);
 	}
+	if (d->parent_fd >= 0)
+		close(d->parent_fd);
 	free(d->path);
 	free(d->temp_path);
 	d->path = d->temp_path = NULL;
-	d->fd = -1;
+	d->fd = d->parent_fd = -1;
 }
 
 static int dir_remove(struct backup_backend *b, const char *name, struct err *e)
 {
-	char *path = xasprintf("%s/%s", b->name, name);
-	int rv = unlink(path) && errno != ENOENT ? err_errno(e, errno, "cannot delete %s", path) :
-						   0;
+	int parent = open_parent(b, name, false), rv = 0;
 
-	free(path);
+	if ((parent < 0 || unlinkat(parent, last_component(name), 0)) && errno != ENOENT)
+		rv = err_errno(e, errno, "cannot delete %s/%s", b->name, name);
+	if (parent >= 0)
+		close(parent);
 	return rv;
 }
 
@@ -194,6 +224,6 @@ struct backup_backend *backup_backend_dir(const char *path)
 
 	d->backend.ops = &ops;
 	d->backend.name = xstrdup(path);
-	d->lock_fd = d->fd = -1;
+	d->lock_fd = d->fd = d->parent_fd = -1;
 	return &d->backend;
 }

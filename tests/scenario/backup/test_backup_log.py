@@ -74,7 +74,7 @@ def test_older_backup_does_not_bring_back_removed_devices_or_erased_accounts(sta
     assert not is_locked_out(start(TWO, name="without"), stolen)
 
     for name in ("restored", "twin"):
-        assert "Repeated 6 later" in restore_as(name, live).stdout
+        assert "were repeated: 6" in restore_as(name, live).stdout
     segments = [{path: data for path, data in files(work_dir / name).items()
                  if path.suffix == ".seg"} for name in ("restored", "twin")]
     assert segments[0] == segments[1] and secret in b"".join(segments[0].values())
@@ -149,6 +149,17 @@ def test_wrong_clock_of_the_backup_host_does_not_postdate_the_point(start, work_
     restored = restore(dest, "--data", work_dir / "restored")
     assert restored["complete_ms"] == restored["restrictions_ms"]
     assert abs(restored["complete_ms"] / 1000 - time.time() - min(minutes, 0) * 60) < 600
+
+
+@pytest.mark.parametrize("name", ["lock", "log", "0000"])
+def test_backup_does_not_write_through_a_link_in_its_destination(start, work_dir, name):
+    node, dest, outside = start(), work_dir / "backup", work_dir / "outside"
+    run_program([CTL, "--data", node.data, "backup", "--to", dest])
+    (dest / name).rename(work_dir / "moved")
+    outside.mkdir()
+    (dest / name).symlink_to(outside / "new" if name == "lock" else outside)
+    run_program([CTL, "--data", node.data, "backup", "--to", dest], want=1)
+    assert not list(outside.iterdir())
 
 
 # ---- Consistency between shards

@@ -624,7 +624,7 @@ static void print_repeated(const struct restore_job *r)
 	char when[TIMESTAMP_SIZE];
 	struct restriction item;
 
-	printf("Repeated %" PRIu64 " later restrictions:\n", count_restrictions(list));
+	printf("Later restrictions that were repeated: %" PRIu64 "\n", count_restrictions(list));
 	while (restriction_next(&list, &item)) {
 		timestamp_format(when, item.time_ms);
 		for (char *p = item.subject; *p; p++)
