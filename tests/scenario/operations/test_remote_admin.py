@@ -591,8 +591,10 @@ def test_one_command_moves_a_node_and_its_users_can_follow(site):
                 if f["id"] == "cert-host"]
 
     old = {name: (site.etc(4) / name).read_text() for name in ("gateway.crt", "gateway.key")}
+    move = ["node", "set-address", 4, f"{host(5)}:9081", "--dir", "prod"]
+    assert "stop it first" in site.run(*move, status=1).stderr
     site.processes[4].terminate()
-    site.run("node", "set-address", 4, f"{host(5)}:9081", "--dir", "prod")
+    site.run(*move)
     restart()
     assert gateways_of_new_user(site, "erik") == [f"wss://{host(i)}:8443" for i in (0, 5)]
     assert host(4) in carl("server")

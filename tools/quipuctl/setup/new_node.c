@@ -15,12 +15,14 @@
 #include <arpa/inet.h>
 #include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <openssl/x509v3.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -512,6 +514,18 @@ static int find_own_directory(struct job *job, struct host *host, struct err *e)
 	return 0;
 }
 
+/* The data of a node that runs in place is in the directory that is renamed. */
+static bool runs_in_place(const struct job *job)
+{
+	char path[PATH_MAX];
+	int fd = open(path_in(path, job, "%s/data/lock", job->model), O_RDONLY | O_CLOEXEC);
+	bool locked = fd >= 0 && flock(fd, LOCK_SH | LOCK_NB) < 0;
+
+	if (fd >= 0)
+		close(fd);
+	return locked;
+}
+
 static int plan_move(struct job *job, struct err *e)
 {
 	char path[PATH_MAX];
@@ -528,6 +542,9 @@ static int plan_move(struct job *job, struct err *e)
 		return 0;
 	if (access(path_in(path, job, "%s", job->address.host), F_OK) == 0)
 		return err_set(e, ERR_EXISTS, "%s already exists; move it away", path);
+	if (runs_in_place(job))
+		return err_set(e, ERR_LOCKED, "it is running in %s/%s; stop it first",
+			       job->node->dir, job->model);
 	return plan_gateway_certificate(job, e);
 }
 
