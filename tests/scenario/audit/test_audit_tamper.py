@@ -677,6 +677,7 @@ def test_restore_is_reported_until_it_is_accepted(work_dir):
             assert lost - 1 <= shard["lost_min"] <= shard["lost_max"] == lost
         assert "restore" in auditor.audit("--accept-epoch")["signer_changes"][-1]["change"]
         assert not auditor.audit()["findings"]
+        assert "records a restore" in auditor.verify(*auditor.server())["summary"]
         old = auditor.verify("--backup", backup, "--state", auditor.state, status=UNCHECKED)
         assert finding(old)[1] == "older"
     finally:

@@ -167,6 +167,8 @@ static void describe_signers(json_t *event, struct source *source, uint32_t shar
 	if (!source_query(source, shard, &request, &b, &e) &&
 	    !msglog_signers_parse(&previous, b.data, b.len, &e) &&
 	    !memcmp(previous.hash, set.previous, sizeof set.previous)) {
+		if (previous.id.epoch != set.id.epoch)
+			set_number(event, "previous_epoch", previous.id.epoch);
 		buf_clear(&b);
 		put_difference(&b, &previous, &set);
 		json_object_set_new(event, "change",
@@ -371,11 +373,27 @@ static json_t *notes_json(const struct audit_result *result, const json_t *shard
 	return notes;
 }
 
+/* Without a state from before a restore, only the log's own record shows it. */
+static void describe_last_restore(char *out, size_t size, const struct audit_result *result)
+{
+	const json_t *event;
+	size_t i;
+
+	json_array_foreach(result->signer_changes, i, event)
+		if (json_object_get(event, "previous_epoch"))
+			snprintf(out, size,
+				 " The log records a restore or recovery at %s (epoch %" PRIu64
+				 ").",
+				 get_text(event, "time"), get_number(event, "epoch"));
+}
+
 static json_t *summary_json(const struct audit_result *result, const json_t *shards,
 			    const json_t *findings)
 {
 	uint64_t records = total(shards, "records");
+	char restore[128] = "";
 
+	describe_last_restore(restore, sizeof restore, result);
 	switch (result_verdict(result)) {
 	case VERDICT_VERIFIED:
 		/* An accepted restore is the only finding that leaves this verdict. */
@@ -383,7 +401,7 @@ static json_t *summary_json(const struct audit_result *result, const json_t *sha
 			    "(shards read: %zu of %u).%s",
 			    records, records == 1 ? "record matches the" : "records match the",
 			    json_array_size(shards), result->tool->trust.shards,
-			    json_array_size(findings) ? " The restore is accepted." : "");
+			    json_array_size(findings) ? " The restore is accepted." : restore);
 	case VERDICT_RESTORED:
 		return text("If the operator confirms the restore, pass --accept-epoch once.");
 	default:
