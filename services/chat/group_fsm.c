@@ -264,7 +264,9 @@ OP_HANDLER(chat_change_group)
 		return ST_OK;
 	}
 	if (change.action == GROUPCHANGE_LEAVE && change.epoch == GROUPCHANGE_ANY_EPOCH) {
-		if (groupstate_role(&state, change.actor) && is_restoring(m, req->group))
+		/* The member may be unable to replay, so postponed notices do not delay this. */
+		if (groupstate_role(&state, change.actor) &&
+		    group_hold_check(m, group_row(m, req->group)))
 			return ST_GROUP_RESTORING;
 		res->epoch = state.epoch + 1;
 		return issue_change(m, &state, GROUPCHANGE_EVICTED, change.actor, 0, ctx->nonce);
@@ -364,6 +366,9 @@ OP_HANDLER(chat_replay_change)
 		return ST_BAD_REQUEST;
 	if (load_state(m, req->group, &state, ctx->err))
 		return ctx->err->code;
+	/* After a change of the log key no seal is valid, but the hold must still end. */
+	if (!req->sealed && !change_already_applied(m, &state, &change, req->change))
+		return ST_SIGNATURE;
 	if (change.epoch == state.epoch + 1)
 		rv = append_again(m, &state, &change, req, ctx->nonce, &res->retry_ms);
 	else if (change.epoch <= state.epoch &&

@@ -265,11 +265,8 @@ static void post_replay(struct http_req *r)
 	if (in && parse_change(r, in)) {
 		req.change = buf_bytes(request->encoded);
 		req.seen = request->seen;
-		if (is_sealed(r, json_object_get(in, "seal"), req.change))
-			rest_call(r, chat_replay_change(&req, on_change_replayed));
-		else
-			http_problem(r, 422, "signature", "The signature is invalid",
-				     "the seal is not this server's for the change");
+		req.sealed = is_sealed(r, json_object_get(in, "seal"), req.change);
+		rest_call(r, chat_replay_change(&req, on_change_replayed));
 	}
 	json_decref(in);
 }

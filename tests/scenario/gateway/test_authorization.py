@@ -11,6 +11,8 @@ import re
 import pytest
 
 from support.api.device import new_accounts
+from support.api.group import CREATE, Group
+from support.api.keyring import Keyring, b64
 from support.api.openapi import ROUTES, SOURCE, ExampleValues, example_of, send, substitute
 from support.mocks.push_service import settings
 from support.server import Node
@@ -23,7 +25,7 @@ WITH_TOKEN = [(method, path) for method, path, operation in ROUTES
 WITH_AUDITOR = [route for route in ROUTES if {"auditor": []} in route[2]["security"]]
 # Any account that knows a media ID may use these routes.
 MEDIA_READS = [("POST", "/v1/media/{media}/url"), ("GET", "/v1/media/{media}")]
-# So may any account that has a change with the server's seal, which only members receive.
+# So may any account that has one of the group's changes, which only members receive.
 REPLAY = ("POST", "/v1/groups/{group}/replay")
 OWNED = [route for route in WITH_TOKEN if re.search("{(group|link|media)}", route[1]) and
          route not in [*MEDIA_READS, REPLAY]]
@@ -95,8 +97,13 @@ def test_foreign_resource_is_indistinguishable_from_a_missing_one(values, method
 
 def test_replay_without_the_seal_does_not_reveal_that_a_group_exists(values):
     (outsider,), = new_accounts(values.node, 1)
-    body = {"change": values["next_change"], "seal": "A" * len(values["seal"])}
-    for group in values["group"], "f" * 16:
+    absent, keys = Group(), Keyring(outsider.account, [1])
+    keys.list()
+    creation = b64(absent.change(outsider, keys, CREATE))
+    known = values["next_change"]   # The group has this one, which only its members know.
+    forged = known[:-9] + ("B" if known[-9] == "A" else "A") + known[-8:]
+    for group, change in (values["group"], forged), (f"{absent.id:016x}", creation):
+        body = {"change": change, "seal": "A" * len(values["seal"])}
         status, _, content, _ = send(values.node.address, "POST", REPLAY[1].format(group=group),
                                      body, outsider.token, {})
         assert (status, json.loads(content)["type"]) == (422, "/problems/signature")
