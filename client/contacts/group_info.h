@@ -52,9 +52,9 @@ struct group_info {
 	char title[QUIPU_NAME_MAX + 1]; /* normalized; empty if unknown or not a valid name */
 	uint8_t saved_hash[SHA256_LEN]; /* of the last write; most group changes need none */
 	bool checked;			/* the groups module has nothing to do before query_ms */
-	bool profiles_waiting;	      /* that check needs the current info, or the user's consent */
-	uint64_t profiles_checked_ms; /* steady time of the last check, or 0 */
-	bool refetching;	      /* the fetch for GROUP_REFETCH has started */
+	bool profiles_waiting;		/* that check needs the table key, or the user's consent */
+	uint64_t profiles_checked_ms;	/* steady time of the last check, or 0 */
+	bool refetching;		/* the fetch for GROUP_REFETCH has started */
 };
 
 /* All records, sorted by ID. They are cached until the database changes externally. */

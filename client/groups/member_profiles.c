@@ -553,7 +553,7 @@ static void on_due(struct quipu *q, struct group_info *info)
 	if (!is_approved(s, q->account)) {
 		info->profiles_ms = 0;
 		group_info_save(q, info);
-	} else if (info->flags & GROUP_DENIED || !group_info_is_current(info, s) ||
+	} else if (info->flags & GROUP_DENIED ||
 		   !sessions_group_has_this_device(q->sessions, info->id) ||
 		   !timeline_is_accepted(q, info->id)) {
 		info->profiles_waiting = true;
