@@ -24,6 +24,13 @@ static const struct rule {
 #include "client/content/content.tbl"
 };
 
+unsigned content_resent_class(const struct content *answer, const struct content *resent)
+{
+	if (resent->kind != CONTENT_UNKNOWN)
+		return content_class(resent->kind);
+	return answer->cls == CLASS_CONTROL ? CLASS_CONTROL : CLASS_MESSAGE;
+}
+
 unsigned content_class(enum content_kind kind)
 {
 	AN(kind < CONTENT_KINDS);

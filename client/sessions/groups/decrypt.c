@@ -91,12 +91,13 @@ static bool must_follow_deferred(const struct session_manager *m, const struct s
  * sender or this account. They are not fetched, because only their notice shows whether the group
  * needs the user's consent. */
 static bool precedes_admission(const struct session_manager *m, const struct sessions_group *g,
-			       const struct client_record *r, const struct content *answer)
+			       const struct client_record *r, uint64_t epoch, unsigned cls)
 {
-	return r->from != m->cfg.account &&
-	       (!g || (g->state.epoch < answer->version &&
-		       !(groupstate_role(&g->state, m->cfg.account) &&
-			 groupstate_may_send(&g->state, r->from, (unsigned)answer->cls))));
+	if (r->from == m->cfg.account)
+		return false;
+	return !g || !g->state.epoch ||
+	       (g->state.epoch < epoch && !(groupstate_role(&g->state, m->cfg.account) &&
+					    groupstate_may_send(&g->state, r->from, cls)));
 }
 
 enum delivery_decrypt_result groups_check_resend(struct session_manager *m,
@@ -114,7 +115,9 @@ enum delivery_decrypt_result groups_check_resend(struct session_manager *m,
 		return DELIVERY_DECRYPT_OK;
 	kept.resent_group = c.conversation;
 	g = groups_find(m, c.conversation);
-	if (lost && (precedes_admission(m, g, r, answer) || (g && must_follow_deferred(m, g))))
+	if (lost &&
+	    (precedes_admission(m, g, r, answer->version, content_resent_class(answer, &c)) ||
+	     (g && must_follow_deferred(m, g))))
 		return deferred_keep(m, &kept, 0);
 	if (!g || !rights_need_newer_list(m, g, r, g->state.epoch, 0))
 		return DELIVERY_DECRYPT_OK;

@@ -400,14 +400,17 @@ static void mark_reported_deleted(struct quipu *q, struct msgrow *row)
 	msgrow_update(q, row);
 }
 
-/* The group's state may be behind, if the server has lost its changes too. */
+/* The session manager defers another account's message until the group has admitted its sender. */
 static bool may_have_sent_to_group(struct quipu *q, const struct client_record *lost,
 				   const struct content *answer)
 {
 	const struct groupstate *s = sessions_group_state(q->sessions, lost->group);
 
-	return answer->hash.len &&
-	       (!s || s->epoch < answer->version || groupstate_may_send(s, lost->from, lost->cls));
+	if (!answer->hash.len)
+		return false;
+	if (lost->from == q->account && (!s || s->epoch < answer->version))
+		return true;
+	return s && groupstate_may_send(s, lost->from, lost->cls);
 }
 
 /* Stores the placeholder that the lost record would have left if it had been undecryptable. If the
@@ -429,10 +432,7 @@ static void add_lost_record(struct quipu *q, const struct client_record *r, cons
 	lost.lamport = min_u64(c->lamport, r->lamport);
 	lost.time_ms = c->time_ms;
 	lost.seq = 0;
-	if (resent.kind == CONTENT_UNKNOWN)
-		lost.cls = c->cls == CLASS_CONTROL ? CLASS_CONTROL : CLASS_MESSAGE;
-	else
-		lost.cls = (uint8_t)content_class(resent.kind);
+	lost.cls = (uint8_t)content_resent_class(c, &resent);
 	lost.group = is_group_id(resent.conversation) ? resent.conversation : 0;
 	if (msgrow_find(q, r->from, c->ref.mid, &row)) {
 		if (row.flags & ROW_IMPORTED)
