@@ -157,6 +157,10 @@ void connection_on_delivery(struct quipu *q, const struct delivery_event *ev)
 			     *cause ? cause : ev->reason);
 		c->report_outage = true;
 		if (strcmp(ev->reason, "device-lost") == 0) {
+			runtime_fail(
+				&c->offline, QUIPU_ERR_NETWORK, "network",
+				"the server was restored from a backup that lacks this device, "
+				"and waits for the account's primary device");
 			c->report_outage = !credentials_replay(q);
 			runtime_stop_if_removed(q, 0, ev->reason);
 		}

@@ -22,12 +22,20 @@ unsigned key_requests_number(const struct quipu *q, const struct runtime_op *op)
 	return 0;
 }
 
+/* The connection state reports a lost device, and its lost list returns by itself. */
+static bool awaits_repair(struct quipu *q, const struct runtime_response *r)
+{
+	return !strcmp(r->problem, "device-lost") ||
+	       (!strcmp(r->problem, "not-listed") && sessions_is_after_restore(q->sessions));
+}
+
 static void on_key_response(struct runtime_op *op, const struct runtime_response *r)
 {
 	struct quipu *q = op->q;
 	unsigned request = key_requests_number(q, op);
 
 	if (!r->ok && !sessions_failure_expected(q->sessions, request, r->status) &&
+	    !awaits_repair(q, r) &&
 	    (r->status || !q->runtime->want_connection || runtime_caught_up(q)) &&
 	    connection_take_key_warning(q)) {
 		if (strcmp(r->problem, "not-cosigned") == 0)

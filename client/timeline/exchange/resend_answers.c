@@ -309,6 +309,14 @@ static bool some_device_may_lack(struct quipu *q, const struct msgrow *row, uint
 	return false;
 }
 
+/* Members that know of this refuse its answers, because it could claim any message. */
+static bool has_lost_right_to_send(struct quipu *q, const struct msgrow *row)
+{
+	const struct groupstate *s = sessions_group_state(q->sessions, row->conversation);
+
+	return s && !groupstate_may_send(s, q->account, msgrow_class(row));
+}
+
 /* Treats the messages as if the account had requested them. Unless it has, they are free: their
  * number then depends only on what the user has sent. */
 static void resend_to(struct quipu *q, uint64_t account, const struct buf *ids, enum cause cause)
@@ -329,6 +337,8 @@ static void resend_to(struct quipu *q, uint64_t account, const struct buf *ids, 
 			mark_not_resent(q, &row);
 			continue;
 		}
+		if (account != q->account && has_lost_right_to_send(q, &row))
+			mark_not_resent(q, &row);
 		budget -= cost;
 		queue_answer(q, account, &row, account, contact, cost, cause);
 	}
@@ -604,6 +614,13 @@ bool resend_withholds(struct quipu *q, const struct client_entry *entry, uint32_
 	return !receipts_device_may_lack(q, &requested, entry->to, device);
 }
 
+/* The sender of a group message does not learn which members refuse it. */
+static bool is_refused_by_member(const struct msgrow *row, const struct client_settled *d)
+{
+	return is_group_id(row->conversation) && d->problem &&
+	       !strcmp(d->problem, "unknown-recipient");
+}
+
 /* The message may have been requested again meanwhile. After a restore, the recipient of a rejected
  * answer may not know of the message, and so never requests it. */
 void resend_on_settled(struct quipu *q, const struct client_settled *d)
@@ -620,7 +637,8 @@ void resend_on_settled(struct quipu *q, const struct client_settled *d)
 		"ii", runtime_steady_ms(q), d->id);
 	q->timeline->answers_us = 0;
 	if (d->outcome != CLIENT_ACKED && d->to && d->to != q->account && msgrow_get(q, id, &row) &&
-	    is_owed(q, &row, d->to) && some_device_may_lack(q, &row, d->to))
+	    !is_refused_by_member(&row, d) && is_owed(q, &row, d->to) &&
+	    some_device_may_lack(q, &row, d->to))
 		mark_not_resent(q, &row);
 }
 

@@ -372,6 +372,38 @@ def test_lost_message_reaches_an_account_that_its_sender_has_blocked_since(site)
     assert site.texts("bob", "alice") == ["hello", "goodbye"]
 
 
+def test_member_that_has_blocked_the_sender_causes_no_failure_mark(site):
+    users = site.users
+    users.run("alice", "group", "create", "hikers", "bob", "carol")
+    users.run("carol", "block", "bob")
+    site.quietly("bob", "--sync", "follow")
+    site.delivers("bob", "hikers", "alice", "hello")
+    site.back_up()
+    site.restore("alice", "carol", "bob")
+    site.quietly("bob", "flush")
+    assert users.json("bob", "history", "hikers")[-1]["problem"] == ""
+
+
+def test_former_member_learns_that_its_lost_message_is_refused(site):
+    users = site.users
+    users.run("alice", "group", "create", "hikers", "bob", "carol")
+    site.quietly("bob", "--sync", "follow")
+    site.back_up()
+    site.delivers("bob", "hikers", "alice", "goodbye")
+    users.run("bob", "group", "leave", "hikers")
+    site.restore("alice", "bob")
+    assert [each["problem"] for each in users.json("bob", "history", "hikers")
+            if each.get("text") == "goodbye"] == ["not-resent"]
+
+
+def test_device_that_the_backup_lacks_explains_its_wait(site):
+    site.back_up()
+    link(site.users, site.node, "bob", "tablet")
+    site.restore()
+    stderr = site.users.run("tablet", "--timeout", 2, "flush", want=3).stderr
+    assert "waits for the account's primary device" in stderr and "HTTP status" not in stderr
+
+
 def test_accepted_group_survives_the_block_of_its_inviter(site):
     users = site.users
     users.register("dave", NUMBER)
@@ -686,3 +718,6 @@ def test_restored_group_accepts_only_sealed_changes_at_first(site):
     for _ in range(2):
         assert replay(group.last) == (200, {"gepoch": 2, "blocked": False})
     assert group.history(site.node, admin)[1:] == [group.last]
+    # A seal under a former log key must still let a member end the hold.
+    group.seal = "A" * len(group.seal)
+    assert replay(group.last) == (200, {"gepoch": 2, "blocked": False})

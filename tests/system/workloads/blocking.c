@@ -1,5 +1,6 @@
 /* Users block and unblock accounts other than their friends. A message that is sent entirely
  * during a block must not arrive, and one that overlaps a block may or may not. */
+#include "client/contacts/contact_list.h"
 #include "tests/system/world.h"
 
 #include <string.h>
@@ -8,6 +9,8 @@
 
 /* For each user, the sets of users that it may have blocked and has certainly blocked. */
 static uint32_t maybe[USERS_MAX], certainly[USERS_MAX];
+
+static uint64_t blocked_us[USERS_MAX][USERS_MAX]; /* when the latest block was confirmed */
 
 static void on_send(struct message *m)
 {
@@ -59,8 +62,10 @@ static void block(struct device *d, struct user *other)
 
 	expect_block(u, other);
 	count("blocks");
-	if (!AWAIT(d, quipu_block, other->id, true))
-		certainly[u->index] |= BIT(other);
+	if (AWAIT(d, quipu_block, other->id, true))
+		return;
+	certainly[u->index] |= BIT(other);
+	blocked_us[u->index][other->index] = now_us();
 }
 
 static void unblock(struct device *d, struct user *other)
@@ -78,7 +83,16 @@ static void unblock(struct device *d, struct user *other)
 		maybe[u->index] &= ~BIT(other);
 }
 
-/* The device that has set the block is replaced, and its successor may not have fetched it. */
+/* A device that has not heard of a lost block shows the messages until another one returns it. */
+static bool all_devices_know_block(const struct user *u, const struct user *other)
+{
+	FOR_DEVICES(d)
+		if (d->user == u && device_is_active(d) &&
+		    !(device_is_up(d) && contacts_is_blocked(d->q, other->id)))
+			return false;
+	return true;
+}
+
 static void forget_block(struct user *u, struct user *other)
 {
 	count("blocks that a restore may lose");
@@ -93,8 +107,13 @@ static void on_restore(uint64_t backup_us)
 {
 	FOR_USERS(u)
 		FOR_USERS(other) {
-			if (certainly[u->index] & BIT(other) && u->primary->joined_us > backup_us &&
-			    u->primary->joined_us + RETURN_US > now_us())
+			if (!(certainly[u->index] & BIT(other)))
+				continue;
+			/* A new primary device may not have fetched its predecessor's blocks. */
+			if ((u->primary->joined_us > backup_us &&
+			     u->primary->joined_us + RETURN_US > now_us()) ||
+			    (blocked_us[u->index][other->index] > backup_us &&
+			     !all_devices_know_block(u, other)))
 				forget_block(u, other);
 		}
 }

@@ -323,9 +323,12 @@ static void on_send(struct message *m)
 				~g->unlisted[m->from->index];
 }
 
+static uint64_t restored_us; /* of the latest restore */
+
 static void on_restore(uint64_t backup_us)
 {
 	(void)backup_us;
+	restored_us = now_us();
 	FOR_GROUPS(g)
 		FOR_DEVICES(d)
 			g->unlisted[d->index] = ~listed_users(d, g);
@@ -487,14 +490,18 @@ static void check_group(const struct group *g)
 }
 
 /* A former member could resend anything, so it may not resend at all. */
-static void exempt_placeholders(struct message *m)
+static void exempt_former_members(struct message *m)
 {
 	const struct group *g = group_of(m);
 
-	FOR_DEVICES(d)
-		if (g && g->departed & BIT(m->from->user) && m->on[d->index].placeholder &&
-		    d->user != m->from->user)
+	FOR_DEVICES(d) {
+		if (!g || !(g->departed & BIT(m->from->user)) || d->user == m->from->user)
+			continue;
+		if (m->on[d->index].placeholder)
 			message_exempt(m, BIT(d), "undecryptable, and the sender left");
+		else if (m->queued_us < restored_us && !m->on[d->index].event_us)
+			message_exempt(m, BIT(d), "lost in a restore, and the sender left");
+	}
 }
 
 /* A restore can lose a group that only a removed device knew. */
@@ -522,7 +529,7 @@ const struct workload groups_workload = {
 	.calm = calm,
 	.finish = finish,
 	.check = check,
-	.before_check = exempt_placeholders,
+	.before_check = exempt_former_members,
 	.on_reregistering = on_reregistering,
 	.on_send = on_send,
 	.on_restore = on_restore,
