@@ -24,6 +24,7 @@
 /* A response ends with the entry that reaches a limit. The event loop reads the entries. */
 #define ENTRY_BYTES_MAX (1u << 20)
 #define ENTRIES_MAX 2048
+#define READ_US_MAX 20000 /* for one response, because the reads block the event loop */
 
 static void respond_with_bytes(struct admin_req *r, const char *name, struct bytes bytes)
 {
@@ -157,6 +158,8 @@ void admin_backup_positions(struct admin_req *r)
 static int read_entries(struct node *node, uint32_t shard, uint64_t first, uint64_t last,
 			struct buf *out, struct err *e)
 {
+	uint64_t end_us = clock_us(node_clock(node)) + READ_US_MAX;
+
 	last = min_u64(last, first + ENTRIES_MAX - 1);
 	for (uint64_t index = first; index <= last && out->len < ENTRY_BYTES_MAX; index++) {
 		struct entry *entry;
@@ -167,6 +170,8 @@ static int read_entries(struct node *node, uint32_t shard, uint64_t first, uint6
 		buf_varint(out, entry->term);
 		buf_lv(out, entry_payload(entry), entry->len);
 		entry_unref(entry);
+		if (clock_us(node_clock(node)) > end_us)
+			break;
 	}
 	return 0;
 }

@@ -112,6 +112,7 @@ static int run_round(struct backup_job *job, bool allow_partial, struct failure 
 	int rv;
 
 	job->round_due_us = clock_us(&clock_real) + backup_flags.interval_s * 1000000;
+	job->source.waited_us = 0;
 	rv = archiver_round(&job->archiver, allow_partial, f);
 	return rv ? rv : report_progress(job, f);
 }

@@ -1,5 +1,6 @@
 /* Sends the admin requests of quipuctl backup, and fails over between nodes. */
 #include "tools/quipuctl/backup/source.h"
+#include "base/clock.h"
 #include "base/codec/base64.h"
 
 #include <stdio.h>
@@ -8,6 +9,8 @@
 
 /* A node that hangs delays a restore point by this much, and by as much again for the report. */
 #define RESPONSE_TIMEOUT_MS 15000
+/* A node that has used up this much of a round may be slow, so the next one takes over. */
+#define TURN_US 5000000
 
 int failure_of_destination(struct failure *f)
 {
@@ -72,6 +75,7 @@ void source_close(struct backup_source *s)
 	for (unsigned i = 0; i < s->n_nodes; i++) {
 		admin_client_free(s->nodes[i].client);
 		s->nodes[i].client = NULL;
+		s->nodes[i].id = 0; /* The next discovery may find it at another address. */
 		s->nodes[i].error = (struct err){ 0 };
 	}
 	json_decref(s->cluster);
@@ -80,6 +84,7 @@ void source_close(struct backup_source *s)
 int source_call(struct backup_source *s, unsigned i, json_t *request, json_t **response,
 		struct failure *f)
 {
+	uint64_t began_us = clock_us(&clock_real);
 	int rv = has_session(s, i) ? 0 : start_session(s, i, f);
 
 	f->by_node = true;
@@ -88,6 +93,8 @@ int source_call(struct backup_source *s, unsigned i, json_t *request, json_t **r
 		return rv;
 	}
 	rv = admin_node_call(&s->nodes[i], request, response, f->name, &f->err);
+	if (i == s->preferred)
+		s->waited_us += clock_us(&clock_real) - began_us;
 	if (rv && !f->name[0])
 		s->nodes[i].error = f->err;
 	/* The next connection needs a new session, and this one may have been replaced. */
@@ -117,8 +124,13 @@ int source_try_nodes(struct backup_source *s, source_attempt_cb *attempt, void *
 		     struct failure *f)
 {
 	struct failure reported = { 0 };
-	unsigned start = s->preferred;
+	unsigned start;
 
+	if (s->waited_us > TURN_US) {
+		s->preferred = (s->preferred + 1) % s->n_nodes;
+		s->waited_us = 0;
+	}
+	start = s->preferred;
 	for (unsigned i = 0; i < SOURCE_ROUNDS_MAX * s->n_nodes; i++) {
 		unsigned node = (start + i) % s->n_nodes;
 
@@ -129,6 +141,7 @@ int source_try_nodes(struct backup_source *s, source_attempt_cb *attempt, void *
 			usleep(SOURCE_ROUND_DELAY_US);
 		*f = (struct failure){ 0 };
 		if (!attempt(arg, node, f)) {
+			s->waited_us = node == s->preferred ? s->waited_us : 0;
 			s->preferred = node;
 			return 0;
 		}

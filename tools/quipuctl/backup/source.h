@@ -28,7 +28,8 @@ struct backup_source {
 	unsigned n_nodes;
 	bool started[NODE_ID_MAX]; /* "backup" has been sent on the node's current connection */
 	unsigned preferred;	   /* index of the node that responded last */
-	json_t *cluster;	   /* response to "backup", which describes the cluster */
+	uint64_t waited_us; /* for its responses; the caller resets it for each restore point */
+	json_t *cluster;    /* response to "backup", which describes the cluster */
 };
 
 /* The functions that return int return 0, or an error code that `f` describes. They take ownership
