@@ -110,9 +110,6 @@ static void on_sessions_event(void *arg, const struct sessions_event *ev)
 		[SESSIONS_EV_UNLISTED] = { "not-linked",
 					   "this device is not linked to its account, so it "
 					   "cannot send or read encrypted messages" },
-		[SESSIONS_EV_UNREADABLE] = { "unreadable",
-					     "cannot decrypt a message; it will appear "
-					     "if its sender can resend it" },
 		[SESSIONS_EV_ROW_LOST] = { "record-lost", "discarded a corrupt record of the "
 							  "device database" },
 	};

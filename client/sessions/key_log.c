@@ -374,9 +374,9 @@ static bool predates_restore(const struct session_manager *m, const struct keylo
 {
 	const struct key_log_row *row = &m->log->row;
 
-	return follows_restore(m) &&
-	       (r->n <= row->backlog_end ||
-		(r->group && head->time_s <= row->restored_head_s + HEAD_SKEW_S));
+	if (r->n <= row->backlog_end) /* The server can keep the backlog open. */
+		return !key_log_awaits_backlog(m) || follows_restore(m);
+	return follows_restore(m) && r->group && head->time_s <= row->restored_head_s + HEAD_SKEW_S;
 }
 
 /* ---- Gossip ------------------------------------------------------------------------------ */

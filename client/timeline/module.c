@@ -108,13 +108,13 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 		invitations_on_request(q, ev->record);
 	} else if (ev->type == SESSIONS_EV_UNREADABLE && !contacts_block_was_lost(q, ev->record) &&
 		   db_write(q->db)) {
-		resend_on_unreadable(q, ev->record, "");
+		resend_on_unreadable(q, ev->record, ev->reason);
 	} else if (ev->type == SESSIONS_EV_ANSWER_UNREADABLE) {
 		resend_on_unreadable_answer(q, ev->record);
 	} else if (ev->type == SESSIONS_EV_REPEATED && db_write(q->db)) {
 		receive_repeated(q, ev->record);
 	} else if (ev->type == SESSIONS_EV_SENDER_GONE && db_write(q->db)) {
-		resend_on_unreadable(q, ev->record, "sender-gone");
+		resend_on_sender_gone(q, ev->record);
 	} else if (ev->type == SESSIONS_EV_IDENTITY && ev->account != q->account &&
 		   db_write(q->db)) {
 		resend_on_identity_change(q, ev->account);

@@ -165,7 +165,8 @@ void receive_announce(struct quipu *q, const struct msgrow *row)
 }
 
 /* A restore can lose both a message that has arrived and its acknowledgement. Its sender repeats
- * it, and knows only the second timestamp, like every device that lacked the message. */
+ * it, and knows only the second timestamp, like every device that lacked the message. A device that
+ * the restore had lost gets that timestamp with its account's history. */
 static void adopt_later_timestamp(struct quipu *q, struct msgrow *stored, const struct msgrow *row)
 {
 	if (!sessions_is_after_restore(q->sessions) ||
@@ -197,7 +198,7 @@ bool receive_row(struct quipu *q, struct msgrow *row, struct bytes body)
 			if (announce && stored.flags & ROW_IMPORTED)
 				receive_announce(q, &stored);
 			queue_on_copy(q, &stored, row);
-			if (announce)
+			if (!(row->flags & ROW_REJECTED))
 				adopt_later_timestamp(q, &stored, row);
 			*row = stored;
 			return false;

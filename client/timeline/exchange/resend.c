@@ -37,16 +37,37 @@
 
 #define DUE " FROM resend_requests INDEXED BY resend_requests_due WHERE due_ms BETWEEN 1 AND ?"
 
-void resend_on_unreadable(struct quipu *q, const struct client_record *r, const char *problem)
+static bool add_request(struct quipu *q, const struct client_record *r, const char *problem)
 {
 	struct msgrow row;
 
 	if (!receive_placeholder(q, r, problem, &row) || !msgrow_get(q, row.id, &row))
-		return;
+		return false;
 	db_exec(q->db, "INSERT OR IGNORE INTO resend_requests VALUES(?, ?, ?, ?, ?, 0, 0)", "iiiuu",
 		row.id, row.conversation, row.author, r->ttl,
 		(unsigned)sessions_may_respond(q->sessions, r));
 	q->timeline->requests_ms = 0;
+	return true;
+}
+
+/* A record whose message is stored is no cause for a notice, and a restore repeats many of those.
+ * Neither is a stranger's, which could push the notices about contacts out of their queue. */
+void resend_on_unreadable(struct quipu *q, const struct client_record *r, const char *reason)
+{
+	struct quipu_error error;
+
+	if (!add_request(q, r, "") || !sessions_may_respond(q->sessions, r))
+		return;
+	runtime_fail(&error, QUIPU_ERR_VERIFY, "unreadable",
+		     "cannot decrypt a message; it will appear if its sender can resend it (%s)",
+		     reason ? reason : "unknown cause");
+	runtime_emit(q, &(struct quipu_event){
+				.type = QUIPU_EVENT_SECURITY, .id = r->from, .error = &error });
+}
+
+void resend_on_sender_gone(struct quipu *q, const struct client_record *r)
+{
+	add_request(q, r, "sender-gone");
 }
 
 void resend_on_unreadable_answer(struct quipu *q, const struct client_record *r)
@@ -452,7 +473,7 @@ static void add_lost_record(struct quipu *q, const struct client_record *r, cons
 				     0 :
 				     CLIENT_RECORD_REQUEST;
 	}
-	resend_on_unreadable(q, &lost, "");
+	add_request(q, &lost, "");
 }
 
 /* The message gets the place of the answer, unless receive_row() gives it the placeholder's. */

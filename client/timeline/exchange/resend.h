@@ -5,8 +5,10 @@
 #include "client/timeline/model/rows.h"
 
 /* Stores the placeholder of an undecryptable record, and schedules the request for its message.
- * `problem` is empty, or names the reason for which its author cannot be asked. */
-void resend_on_unreadable(struct quipu *q, const struct client_record *r, const char *problem);
+ * The security event "unreadable" includes `reason`, a sentence for the user. */
+void resend_on_unreadable(struct quipu *q, const struct client_record *r, const char *reason);
+/* The same without the event, for a record whose author cannot be asked. */
+void resend_on_sender_gone(struct quipu *q, const struct client_record *r);
 /* After a restore, schedules a request for all that the record's sender has resent unasked. */
 void resend_on_unreadable_answer(struct quipu *q, const struct client_record *r);
 /* Schedules such requests for the messages that a block or an invitation has dropped by mistake. */

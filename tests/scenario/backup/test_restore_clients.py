@@ -396,6 +396,17 @@ def test_former_member_learns_that_its_lost_message_is_refused(site):
             if each.get("text") == "goodbye"] == ["not-resent"]
 
 
+def test_group_message_that_the_backup_repeats_causes_no_notice(site):
+    site.users.run("alice", "group", "create", "hikers", "bob")
+    site.delivers("alice", "hikers", "bob", "first")
+    site.users.run("alice", "send", "hikers", "second")
+    site.users.run("carol", "whoami")   # waits for the fan-out
+    site.back_up()
+    site.quietly("bob", "--sync", "follow")
+    site.restore()
+    assert "cannot decrypt" not in site.quietly("bob", "--sync", "follow").stderr
+
+
 def test_device_that_the_backup_lacks_explains_its_wait(site):
     site.back_up()
     link(site.users, site.node, "bob", "tablet")

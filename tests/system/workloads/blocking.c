@@ -5,12 +5,13 @@
 
 #include <string.h>
 
-#define RETURN_US (5 * SECONDS)
-
 /* For each user, the sets of users that it may have blocked and has certainly blocked. */
 static uint32_t maybe[USERS_MAX], certainly[USERS_MAX];
 
 static uint64_t blocked_us[USERS_MAX][USERS_MAX]; /* when the latest block was confirmed */
+/* The blocks that a backup lacked, and those that each device knew of at the latest restore. */
+static uint32_t lost[USERS_MAX], known[DEVICES_MAX];
+static uint64_t restored_us;
 
 static void on_send(struct message *m)
 {
@@ -83,39 +84,39 @@ static void unblock(struct device *d, struct user *other)
 		maybe[u->index] &= ~BIT(other);
 }
 
-/* A device that has not heard of a lost block shows the messages until another one returns it. */
-static bool all_devices_know_block(const struct user *u, const struct user *other)
+/* See "What a restore loses" in docs/operations/backup.md. */
+static void on_restore(uint64_t backup_us)
 {
-	FOR_DEVICES(d)
-		if (d->user == u && device_is_active(d) &&
-		    !(device_is_up(d) && contacts_is_blocked(d->q, other->id)))
-			return false;
-	return true;
+	restored_us = now_us();
+	FOR_USERS(u)
+		FOR_USERS(other)
+			if (blocked_us[u->index][other->index] > backup_us)
+				lost[u->index] |= BIT(other);
+	FOR_DEVICES(d) {
+		known[d->index] = 0;
+		FOR_USERS(other)
+			if (device_is_active(d) && device_is_up(d) &&
+			    contacts_is_blocked(d->q, other->id))
+				known[d->index] |= BIT(other);
+	}
 }
 
-static void forget_block(struct user *u, struct user *other)
+/* A device that has not heard of a lost block shows the messages until another one returns it. */
+static void on_delivery(struct device *d, const struct delivery_event *ev, const struct content *c)
 {
-	count("blocks that a restore may lose");
+	struct user *u = d->user,
+		    *other = ev->type == DELIVERY_EV_RECORD ? user_of(ev->record->from) : NULL;
+
+	(void)c;
+	if (!other || ev->record->group || !(lost[u->index] & certainly[u->index] & BIT(other)) ||
+	    (known[d->index] & BIT(other) && d->joined_us < restored_us) ||
+	    contacts_is_blocked(d->q, other->id))
+		return;
+	count("blocks that a restore has lost");
 	certainly[u->index] &= ~BIT(other);
 	FOR_MESSAGES(m)
 		if (m->from->user == other && m->to == u)
 			m->may_reach |= BIT(u);
-}
-
-/* See "What a restore loses" in docs/operations/backup.md. */
-static void on_restore(uint64_t backup_us)
-{
-	FOR_USERS(u)
-		FOR_USERS(other) {
-			if (!(certainly[u->index] & BIT(other)))
-				continue;
-			/* A new primary device may not have fetched its predecessor's blocks. */
-			if ((u->primary->joined_us > backup_us &&
-			     u->primary->joined_us + RETURN_US > now_us()) ||
-			    (blocked_us[u->index][other->index] > backup_us &&
-			     !all_devices_know_block(u, other)))
-				forget_block(u, other);
-		}
 }
 
 static void step(void)
@@ -158,6 +159,7 @@ const struct workload blocking_workload = {
 	.step = step,
 	.pause_us = 3 * SECONDS,
 	.on_event = on_event,
+	.on_delivery = on_delivery,
 	.on_send = on_send,
 	.before_check = before_check,
 	.on_restore = on_restore,
