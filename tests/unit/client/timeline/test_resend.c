@@ -127,15 +127,16 @@ static void confirm(uint32_t device, uint64_t id)
 						   .messages = bytes_of(row.mid, sizeof row.mid) });
 }
 
+static uint64_t answer_entry(uint64_t id)
+{
+	return db_scalar(f.db, "SELECT entry FROM resend_answers WHERE message = ?", "i", id);
+}
+
 /* Asks as the session manager does when it encrypts the queued answer. */
 static bool can_read_answer(uint32_t device, uint64_t id)
 {
 	const struct sessions_config *cfg = &f.q->sessions->cfg;
-	const struct client_entry entry = {
-		.to = EVE,
-		.automatic = true,
-		.id = db_scalar(f.db, "SELECT entry FROM resend_answers WHERE message = ?", "i", id)
-	};
+	const struct client_entry entry = { .to = EVE, .automatic = true, .id = answer_entry(id) };
 
 	return !cfg->withholds(cfg->arg, &entry, device);
 }
@@ -245,6 +246,19 @@ static void new_identity_gets_only_the_messages_that_were_still_pending(void **s
 	assert_false(request(EVE, pending));
 }
 
+static void text_without_a_receipt_is_unconfirmed_once_the_identity_changes(void **state)
+{
+	uint64_t confirmed = sent(EVE, "a"), lost = sent(EVE, "b"), other = sent(BOB, "c");
+
+	(void)state;
+	list_devices("a");
+	confirm(1, confirmed);
+	report((struct sessions_event){ .type = SESSIONS_EV_IDENTITY, .account = EVE });
+	assert_string_equal(row_of(lost).problem, "unconfirmed");
+	assert_string_equal(row_of(confirmed).problem, "");
+	assert_string_equal(row_of(other).problem, "");
+}
+
 static void new_member_gets_only_the_messages_that_were_still_pending(void **state)
 {
 	uint64_t old = sent(GROUP, "old"), pending = runtime_fixture_send(&f, GROUP, "pending");
@@ -320,6 +334,33 @@ static void request_for_the_message_of_a_removed_device_is_shown_to_the_user(voi
 	assert_string_equal(row_of(row.id).problem, "");
 	assert_false(request(BOB, row.id));
 	assert_string_equal(row_of(row.id).problem, "not-resent");
+}
+
+/* Returns the problem of a message after its answer to Eve has had this outcome. */
+static const char *settle_answer(uint64_t id, enum client_outcome outcome)
+{
+	struct client_settled d = { .id = answer_entry(id), .to = EVE, .outcome = outcome };
+	static struct msgrow row;
+
+	d.problem = outcome == CLIENT_ACKED ? NULL : "no-keys";
+	runtime_fixture_engine_event(
+		&f, &(struct delivery_event){ .type = DELIVERY_EV_SETTLED, .settled = &d });
+	row = row_of(id);
+	return row.problem;
+}
+
+static void rejected_answer_marks_its_message_as_not_resent(void **state)
+{
+	uint64_t a = sent(EVE, "a"), b = sent(EVE, "b"), confirmed = sent(EVE, "c");
+
+	(void)state;
+	list_devices("ab");
+	assert_true(request(EVE, a) && request(EVE, b) && request(EVE, confirmed));
+	confirm(1, confirmed);
+	confirm(2, confirmed);
+	assert_string_equal(settle_answer(a, CLIENT_REJECTED), "not-resent");
+	assert_string_equal(settle_answer(b, CLIENT_ACKED), "");
+	assert_string_equal(settle_answer(confirmed, CLIENT_REJECTED), "");
 }
 
 /* Returns the row of a deletion that a device of this account has sent to the group. */
@@ -448,6 +489,23 @@ static void device_with_a_fast_clock_resends_and_edits(void **state)
 			 0);
 }
 
+static void restore_resends_the_last_30_days_although_the_gateways_clock_is_ahead(void **state)
+{
+	uint64_t since_ms = f.now_ms, old = sent(EVE, "old"), recent;
+
+	(void)state;
+	runtime_fixture_advance(&f, 31 * 86400000ull);
+	recent = sent(EVE, "recent");
+	/* The gateway has the fixture's time, so only its clock jumps. */
+	f.clock_error_ms = -YEAR_MS;
+	runtime_fixture_restart(&f, YEAR_MS);
+	runtime_fixture_go_live(&f);
+	list_devices("a");
+	report((struct sessions_event){ .type = SESSIONS_EV_RESTORED, .time_ms = since_ms });
+	assert_true(answer_entry(recent));
+	assert_false(answer_entry(old));
+}
+
 static void request_is_repeated_although_the_clock_went_back_between_two_processes(void **state)
 {
 	struct client_record r = runtime_fixture_record(&f, BOB, BOB);
@@ -540,16 +598,19 @@ int main(void)
 		T(receipt_of_one_member_does_not_affect_another),
 		T(message_id_depends_on_a_secret_of_the_device),
 		T(new_identity_gets_only_the_messages_that_were_still_pending),
+		T(text_without_a_receipt_is_unconfirmed_once_the_identity_changes),
 		T(new_member_gets_only_the_messages_that_were_still_pending),
 		T(member_that_joined_during_an_absence_gets_no_earlier_message),
 		T(waiting_answer_is_cancelled_by_a_deletion_or_a_removal),
 		T(greedy_members_leave_a_share_of_the_budget_for_others),
 		T(request_for_the_message_of_a_removed_device_is_shown_to_the_user),
+		T(rejected_answer_marks_its_message_as_not_resent),
 		T(message_deleted_by_a_removed_device_gets_a_deletion_answer),
 		T(deletion_answer_goes_only_to_devices_that_may_lack_the_message),
 		T(receipts_for_a_placeholder_pass_to_the_copy_that_replaces_it),
 		T(trickle_of_undecryptable_records_causes_few_requests),
 		T(device_with_a_fast_clock_resends_and_edits),
+		T(restore_resends_the_last_30_days_although_the_gateways_clock_is_ahead),
 		T(request_is_repeated_although_the_clock_went_back_between_two_processes),
 		T(message_of_unknown_outcome_is_resent_only_to_own_devices),
 		T(time_of_the_server_does_not_make_an_old_message_available),
