@@ -10,7 +10,9 @@ import pytest
 
 from support.api.device import device_in_shard, hex_id, new_accounts
 from support.api.traffic import Sender, read_all, send
-from support.ctl.backup import catalog, files, following, restore, verify, wait_backed_up
+from support.api.wire import b64, unb64
+from support.ctl.backup import (admin_relay, catalog, files, following, restore, verify,
+                                wait_backed_up)
 from support.ctl.doctor import doctor
 from support.host.shim import Shim
 from support.programs import ctl_json, quipuctl
@@ -318,6 +320,30 @@ def test_restart_reads_only_the_end_of_the_log(start, work_dir):
     with following([node], dest):
         assert catalog(dest)["log"]["id"] == log
     assert "is corrupt" in quipuctl("backup", "verify", dest).stderr
+
+
+def test_overdue_backup_starts_a_new_log_instead_of_giving_up(start, work_dir):
+    """Its successor would resume the old log too, and fail in the same way."""
+    node, dest, shim = start(), work_dir / "backup", Shim(work_dir / "shim")
+    ctl_json(node, "backup", "--to", dest)
+    log = catalog(dest)["log"]["id"]
+    node.account()
+
+    def handle(_, forward):
+        response = forward()
+        if "entries" in response and not shim["manual_ms"]:
+            shim.advance(11 * 60_000)
+            # A changed last entry shows that the node's Raft log has diverged.
+            entries = unb64(response["entries"])
+            response["entries"] = b64(entries[:-1] + bytes([entries[-1] ^ 1]))
+        return response
+
+    with admin_relay(work_dir / "relay", node, handle), \
+            following([], dest, "--socket", work_dir / "relay", wait=False,
+                      wrap=shim.wrap) as process:
+        process.wait_line("lacks entries that the backup has; retrying")
+        until(lambda: catalog(dest)["log"]["id"] != log, "a new log")
+    verify(dest)
 
 
 def test_backup_that_cannot_heal_withdraws_its_report(start, work_dir):
