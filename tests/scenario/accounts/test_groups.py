@@ -64,6 +64,8 @@ def test_members_see_one_order_and_non_members_see_nothing(node):
     hidden = rest(node, dave, "GET", group.path)
     del absent[1]["instance"], hidden[1]["instance"]
     assert hidden == absent and hidden[0] == 404
+    # A device that has yet to notice a restore recognizes it by the epoch, and tries again.
+    assert rest(node, dave, "GET", f"{group.path}/changes?from=1")[1]["cluster_epoch"] == 1
 
     async def scenario():
         everyone = [alice, tablet, bob, carol, dave]

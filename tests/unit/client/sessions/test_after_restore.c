@@ -1,0 +1,129 @@
+/* Tests how the session manager treats refusals and deferred messages after a restore of the
+ * server. test_key_log.c tests how it verifies the restore. */
+#include "tests/unit/client/sessions/group_fixture.h"
+
+#define STRANGER_BYTES_MAX (1 << 20) /* of deferred messages */
+
+static void allow_retries(unsigned n)
+{
+	for (unsigned i = 0; i < n; i++)
+		fixture_advance_ms(&f, SESSIONS_RETRY_MAX_MS);
+}
+
+static void restore_server(void)
+{
+	sessions_lookup(alice->sessions, f.devices[MEMBER].account); /* pins the key log */
+	fixture_run(&f);
+	f.key_log.epoch++;
+	sessions_lookup(alice->sessions, f.devices[OWNER].account);
+	allow_retries(4);
+	assert_true(sessions_is_after_restore(alice->sessions));
+}
+
+/* Alice's message needs a change that she has missed, and her fetch gets status 404. */
+static void send_and_get_refused(const char *problem)
+{
+	append_silently(make_change(GROUPCHANGE_ADD, OWNER, LAPTOP));
+	alice->outage =
+		(struct fixture_outage){ .path = "/changes", .status = 404, .body = problem };
+	fixture_send_group_text(&f, ALICE, f.group, "hello");
+	allow_retries(2 * SESSIONS_TRIES_MAX);
+}
+
+static void refusal_from_a_later_cluster_epoch_is_retried(void **state)
+{
+	(void)state;
+	send_and_get_refused("{\"cluster_epoch\":2}");
+	assert_int_equal(alice->rejected, 0);
+	assert_true(alice->outage.failures > SESSIONS_TRIES_MAX);
+	alice->outage.path = NULL;
+	allow_retries(1);
+	assert_string_equal(received_text(&f.devices[MEMBER]), "hello\n");
+}
+
+static void refusal_from_the_known_cluster_epoch_is_final(void **state)
+{
+	(void)state;
+	send_and_get_refused("{\"cluster_epoch\":1}");
+	assert_int_equal(alice->rejected, 1);
+}
+
+/* Sends Alice a message that the restore has supposedly lost. */
+static void resend_in(uint64_t group)
+{
+	static const uint8_t hash[SHA256_LEN];
+	struct test_device *sender = &f.devices[INTRUDER];
+	struct content text = { .kind = CONTENT_TEXT,
+				.conversation = group,
+				.text = bytes_text("x") };
+	struct content answer = { .kind = CONTENT_RESEND,
+				  .ref.sender = sender->account,
+				  .version = 1,
+				  .hash = bytes_of(hash, sizeof hash),
+				  .lamport = 1,
+				  .cls = CLASS_MESSAGE };
+	struct buf body = BUF_INIT;
+	uint64_t entry;
+
+	AZ(content_encode(&text, &body, NULL));
+	answer.data = buf_bytes(&body);
+	AZ(sessions_send(sender->sessions, alice->account, &answer, 0, &entry, NULL));
+	fixture_run(&f);
+	buf_release(&body);
+}
+
+static enum sessions_consent accept_none(void *arg, uint64_t conversation)
+{
+	(void)arg;
+	(void)conversation;
+	return SESSIONS_PENDING;
+}
+
+static void invented_groups_count_against_the_limit_of_their_sender(void **state)
+{
+	const uint64_t groups_max = STRANGER_BYTES_MAX / sizeof(struct sessions_group);
+	uint64_t invented = f.group;
+
+	(void)state;
+	restore_server();
+	f.record_flags = CLIENT_RECORD_REQUEST;
+	for (unsigned restarts = 0; restarts < 2; restarts++) {
+		alice->sessions->cfg.consent = accept_none;
+		for (unsigned i = 0; i <= groups_max; i++)
+			resend_in(++invented);
+		assert_in_range(alice->sessions->groups.len - 1, 1, groups_max);
+		fixture_crash_device(&f, ALICE, SIZE_MAX);
+	}
+}
+
+static void readable_message_does_not_wait_for_a_fetch_behind_a_deferred_one(void **state)
+{
+	struct writer prompt, late, sending;
+
+	(void)state;
+	restore_server();
+	prompt = new_writer(OWNER);
+	late = new_writer(MEMBER);
+	sender_key_generate(&late.key, 0, &f.devices[MEMBER].rand);
+	refuse_requests("/changes");
+	append(make_change(GROUPCHANGE_ADD, OWNER, LAPTOP));
+	sending = late;
+	assert_string_equal(inject(&sending), "");
+	share_key(&late, MEMBER); /* The deferred message now waits only for the fetch. */
+	assert_string_equal(inject(&prompt), "x\n");
+	alice->outage.path = NULL;
+	allow_retries(1);
+	assert_string_equal(received_text(alice), "x\nx\n");
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		T(refusal_from_a_later_cluster_epoch_is_retried),
+		T(refusal_from_the_known_cluster_epoch_is_final),
+		T(invented_groups_count_against_the_limit_of_their_sender),
+		T(readable_message_does_not_wait_for_a_fetch_behind_a_deferred_one),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
