@@ -198,7 +198,7 @@ enum delivery_decrypt_result deferred_keep(struct session_manager *m,
 	}
 	encode_row(&row, entry, envelope);
 	bytes = (uint32_t)row.len + OVERHEAD_BYTES + group_bytes(m, added.group);
-	kept = has_room(d, entry, bytes - entry->bytes);
+	kept = bytes <= entry->bytes || has_room(d, entry, bytes - entry->bytes);
 	if (kept)
 		sessions_row_put(m, KEYSTORE_DEFERRED, r->n, 0, row.data, row.len);
 	prim_wipe_buf(&row);

@@ -1,5 +1,6 @@
 /* Tests how the session manager treats refusals and deferred messages after a restore of the
  * server. test_key_log.c tests how it verifies the restore. */
+#include "client/sessions/deferred.h"
 #include "tests/unit/client/sessions/group_fixture.h"
 
 #define STRANGER_BYTES_MAX (1 << 20) /* of deferred messages */
@@ -116,6 +117,27 @@ static void readable_message_does_not_wait_for_a_fetch_behind_a_deferred_one(voi
 	assert_string_equal(received_text(alice), "x\nx\n");
 }
 
+/* The restart charges the pointer for its unknown group, so it can cost more than its body. */
+static void fetched_message_of_an_unknown_group_stays_deferred_after_a_restart(void **state)
+{
+	struct test_device *joiner = &f.devices[LAPTOP];
+	const struct deferred_queue *queue;
+
+	(void)state;
+	joiner->outage = (struct fixture_outage){ .path = "/groups", .status = 503, .body = "" };
+	f.drop_sender_keys = 100;
+	f.full_mailbox_account = joiner->account;
+	append(make_change(GROUPCHANGE_ADD, OWNER, LAPTOP));
+	fixture_send_group_text(&f, ALICE, f.group, "hello");
+	fixture_advance_ms(&f, 1000);
+	fixture_crash_device(&f, LAPTOP, SIZE_MAX);
+	joiner->outage.path = NULL;
+	fixture_advance_ms(&f, 1000);
+	assert_string_equal(received_text(joiner), "");
+	queue = &groups_find(joiner->sessions, f.group)->deferred;
+	assert_true(queue->n == 1 && queue->entries[0].key_id);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -123,6 +145,7 @@ int main(void)
 		T(refusal_from_the_known_cluster_epoch_is_final),
 		T(invented_groups_count_against_the_limit_of_their_sender),
 		T(readable_message_does_not_wait_for_a_fetch_behind_a_deferred_one),
+		T(fetched_message_of_an_unknown_group_stays_deferred_after_a_restart),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
