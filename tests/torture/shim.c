@@ -301,6 +301,14 @@ int gettimeofday(struct timeval *restrict tv, void *restrict zone)
 	return 0;
 }
 
+/* A manual clock makes the delay before a retry pointless. */
+unsigned sleep(unsigned seconds) /* style: sleep, this replaces the function */
+{
+	unsigned (*f)(unsigned) = real_function("sleep");
+
+	return f(control->manual_ms ? 0 : seconds);
+}
+
 /* ---- descriptors ------------------------------------------------------------------ */
 
 /* libuv ignores this error when a poll handle is closed after its descriptor. By then, the number
