@@ -113,10 +113,21 @@ static struct deferred_entry *append(struct deferred_queue *queue,
 	return &queue->entries[queue->n++];
 }
 
+static struct deferred_queue *group_queue(struct session_manager *m, uint64_t group)
+{
+	struct sessions_group *g = groups_find(m, group);
+
+	if (!g) {
+		g = groups_find_or_add(m, group);
+		g->only_deferred = true;
+	}
+	return &g->deferred;
+}
+
 static void add_entry(struct session_manager *m, struct deferred_entry entry, uint32_t bytes)
 {
 	struct deferred_queue *queue =
-		entry.group ? &groups_find_or_add(m, entry.group)->deferred :
+		entry.group ? group_queue(m, entry.group) :
 			      &peers_touch(m, entry.from, entry.origin)->inbound.deferred;
 	struct deferred_entry *slot = append(queue, &entry);
 

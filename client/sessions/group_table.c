@@ -23,8 +23,10 @@ struct sessions_group *groups_find_or_add(struct session_manager *m, uint64_t gr
 {
 	struct sessions_group *g = groups_find(m, group);
 
-	if (g)
+	if (g) {
+		g->only_deferred = false;
 		return g;
+	}
 	g = xcalloc(1, sizeof *g);
 	g->group = group;
 	load_invite(m, g);

@@ -115,6 +115,7 @@ struct sessions_group {
 	bool want_decrypt;		      /* deferred messages must be retried */
 	bool not_found;			      /* the server returned 404 for the group */
 	bool invalid_history;		      /* the server returned an invalid change */
+	bool only_deferred;		      /* the group exists only to hold `deferred` */
 	unsigned hints;	     /* calls of groups_on_hint() since the last applied change */
 	unsigned rechecks;   /* delayed fetches since then */
 	uint64_t recheck_us; /* time of the next delayed fetch, or 0 */

@@ -2,6 +2,7 @@
  * retries and key distribution of groups. */
 #include "client/sessions/groups/decrypt.h"
 #include "client/sessions/groups/forks.h"
+#include "client/sessions/groups/history.h"
 #include "client/sessions/groups/rights.h"
 #include "client/sessions/groups/sender_keys.h"
 #include "client/sessions/in_flight.h"
@@ -109,6 +110,22 @@ static bool poll_peers(struct session_manager *m)
 	return true;
 }
 
+/* A sender pays for an invented group only while its message is deferred. */
+static void free_unused_groups(struct session_manager *m)
+{
+	struct buf unused = BUF_INIT;
+
+	MAP_FOREACH(slot, &m->groups) {
+		const struct sessions_group *g = slot->val;
+
+		if (g->only_deferred && !g->deferred.n)
+			buf_u64(&unused, g->group);
+	}
+	for (size_t at = 0; at < unused.len; at += 8)
+		groups_free(map_del(&m->groups, get_u64(unused.data + at)));
+	buf_release(&unused);
+}
+
 bool sessions_poll(struct session_manager *m)
 {
 	bool progress = false;
@@ -123,5 +140,7 @@ bool sessions_poll(struct session_manager *m)
 		forks_poll(m, slot->val);
 		progress |= groups_distribute_key(m, slot->val);
 	}
+	if (progress)
+		free_unused_groups(m);
 	return poll_peers(m) || progress;
 }

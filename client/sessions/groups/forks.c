@@ -113,8 +113,10 @@ bool sessions_group_compare(struct session_manager *m, uint64_t group, uint64_t 
 				     .since_ms = sessions_now_ms(m) };
 	struct sessions_group *g = groups_find(m, group);
 
-	if (!g || epoch > UINT32_MAX)
-		return !g;
+	if (!g || g->only_deferred)
+		return true;
+	if (epoch > UINT32_MAX)
+		return false;
 	if (epoch <= g->state.epoch)
 		return forks_check_hash(m, g, member, claim.epoch, hash);
 	memcpy(claim.hash, hash, sizeof claim.hash);

@@ -50,10 +50,10 @@ static void refusal_from_the_known_cluster_epoch_is_final(void **state)
 }
 
 /* Sends Alice a message that the restore has supposedly lost. */
-static void resend_in(uint64_t group)
+static void resend_in(uint64_t group, unsigned from)
 {
 	static const uint8_t hash[SHA256_LEN];
-	struct test_device *sender = &f.devices[INTRUDER];
+	struct test_device *sender = &f.devices[from];
 	struct content text = { .kind = CONTENT_TEXT,
 				.conversation = group,
 				.text = bytes_text("x") };
@@ -91,10 +91,29 @@ static void invented_groups_count_against_the_limit_of_their_sender(void **state
 	for (unsigned restarts = 0; restarts < 2; restarts++) {
 		alice->sessions->cfg.consent = accept_none;
 		for (unsigned i = 0; i <= groups_max; i++)
-			resend_in(++invented);
+			resend_in(++invented, INTRUDER);
 		assert_in_range(alice->sessions->groups.len - 1, 1, groups_max);
 		fixture_crash_device(&f, ALICE, SIZE_MAX);
 	}
+}
+
+static void invented_group_is_freed_with_its_last_message(void **state)
+{
+	(void)state;
+	restore_server();
+	fixture_link_device(&f, LAPTOP, INTRUDER);
+	allow_retries(2);
+	resend_in(f.group + 1, LAPTOP);
+	resend_in(f.group + 2, INTRUDER);
+	assert_non_null(groups_find(alice->sessions, f.group + 1));
+	/* The sender makes Alice drop a deferred message by removing its device. */
+	fixture_remove_device(&f, LAPTOP);
+	AZ(sessions_remove_device(f.devices[INTRUDER].sessions, f.devices[LAPTOP].device, NULL));
+	allow_retries(1);
+	sessions_lookup(alice->sessions, f.devices[INTRUDER].account);
+	allow_retries(2);
+	assert_null(groups_find(alice->sessions, f.group + 1));
+	assert_non_null(groups_find(alice->sessions, f.group + 2));
 }
 
 static void readable_message_does_not_wait_for_a_fetch_behind_a_deferred_one(void **state)
@@ -144,6 +163,7 @@ int main(void)
 		T(refusal_from_a_later_cluster_epoch_is_retried),
 		T(refusal_from_the_known_cluster_epoch_is_final),
 		T(invented_groups_count_against_the_limit_of_their_sender),
+		T(invented_group_is_freed_with_its_last_message),
 		T(readable_message_does_not_wait_for_a_fetch_behind_a_deferred_one),
 		T(fetched_message_of_an_unknown_group_stays_deferred_after_a_restart),
 	};
