@@ -342,6 +342,11 @@ static void expect_nowhere(const struct message *m, const char *state)
 		       m->number, state, m->from->name, d->name);
 }
 
+bool message_may_keep_first_place(const struct message *m, const struct device *d)
+{
+	return m->predates_restore && d->user->blocked & BIT(m->from->user);
+}
+
 static void expect_everywhere(const struct message *m)
 {
 	FOR_DEVICES(d) {
@@ -352,7 +357,8 @@ static void expect_everywhere(const struct message *m)
 		expect(s->rows, "m%u from %s was sent, but %s does not show it", m->number,
 		       m->from->name, d->name);
 		/* The time decides whether an edit counts. */
-		expect(!device_is_active(m->from) || s->time_ms == m->on[m->from->index].time_ms,
+		expect(!device_is_active(m->from) || message_may_keep_first_place(m, d) ||
+			       s->time_ms == m->on[m->from->index].time_ms,
 		       "%s and %s show different times for m%u", d->name, m->from->name, m->number);
 		expect(s->event_us || m->withdrawn, "%s got no event for m%u", d->name, m->number);
 	}
@@ -393,6 +399,8 @@ static void check_message(const struct message *m)
 		       "m%u stays pending on %s, waiting for \"%s\"", m->number, from->name,
 		       m->waiting);
 	} else if (m->delivery == QUIPU_DELIVERY_REJECTED) {
+		if (from->user->erased) /* The copy to its own account may be refused. */
+			return;
 		expect(m->problem[0] && is_explained(m),
 		       "m%u from %s was rejected without cause: %s", m->number, from->name,
 		       m->problem);

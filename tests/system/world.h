@@ -397,6 +397,8 @@ void message_send_to_group(struct device *from, uint64_t group, uint32_t members
 struct message *message_of(const struct quipu_message *row);
 /* Returns the ID of the conversation in which `u` sees a message. */
 uint64_t conversation_of(const struct message *m, const struct user *u);
+/* A message that is repeated after a restore gets a later place, unless a block drops it. */
+bool message_may_keep_first_place(const struct message *m, const struct device *d);
 /* Cancels a pending message, if its sender is running. */
 void message_cancel(struct message *m);
 /* Releases devices from the duty to show a message. Each `reason` is counted in the summary. */

@@ -55,12 +55,11 @@ static void compare_settings(struct device *a, struct device *b)
 	}
 }
 
-/* A message that is repeated after a restore gets a later place, unless a block drops it. */
 static bool has_agreed_place(const struct message *m, const struct device *a,
 			     const struct device *b)
 {
 	return m->on[a->index].rows && m->on[b->index].rows && m->delivery >= QUIPU_DELIVERY_SENT &&
-	       !(m->predates_restore && a->user->blocked & BIT(m->from->user));
+	       !message_may_keep_first_place(m, a);
 }
 
 static void compare_order(const struct device *a, const struct device *b)

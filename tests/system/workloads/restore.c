@@ -15,8 +15,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define SHARDS 4      /* the most that a workload configures */
-#define FILES_MAX 128 /* per shard */
+#define SHARDS 4       /* the most that a workload configures */
+#define FILES_MAX 1024 /* per shard */
 #define RESTORES_MAX 2
 #define BACKUP_TIMEOUT_US (5 * SECONDS)
 #define REQUEST_LIFETIME_US (2 * SECONDS)
