@@ -29,7 +29,8 @@ def backed_up(cluster):
         certs.leaf(cluster.dir, "admin", "admin-ann.quipu.quipu")
         laptop.run("context", "add", "prod", *addresses, "--ca", cluster.dir / "ca.crt",
                    "--cert", cluster.dir / "admin.crt", "--key", cluster.dir / "admin.key")
-        process = Process(["backup", "--follow", "--to", cluster.dir / "backup", "--interval", "1s"],
+        dest = cluster.dir / "backup"
+        process = Process(["backup", "--follow", "--to", dest, "--interval", "1s"],
                           program=CTL, env=laptop.env)
         try:
             wait_backed_up(cluster.running())

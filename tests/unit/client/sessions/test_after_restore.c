@@ -50,7 +50,7 @@ static void refusal_from_the_known_cluster_epoch_is_final(void **state)
 }
 
 /* Sends Alice a message that the restore has supposedly lost. */
-static void resend_in(uint64_t group, unsigned from)
+static void resend_claiming(uint64_t group, unsigned from, uint32_t epoch, unsigned cls)
 {
 	static const uint8_t hash[SHA256_LEN];
 	struct test_device *sender = &f.devices[from];
@@ -59,10 +59,10 @@ static void resend_in(uint64_t group, unsigned from)
 				.text = bytes_text("x") };
 	struct content answer = { .kind = CONTENT_RESEND,
 				  .ref.sender = sender->account,
-				  .version = 1,
+				  .version = epoch,
 				  .hash = bytes_of(hash, sizeof hash),
 				  .lamport = 1,
-				  .cls = CLASS_MESSAGE };
+				  .cls = cls };
 	struct buf body = BUF_INIT;
 	uint64_t entry;
 
@@ -71,6 +71,29 @@ static void resend_in(uint64_t group, unsigned from)
 	AZ(sessions_send(sender->sessions, alice->account, &answer, 0, &entry, NULL));
 	fixture_run(&f);
 	buf_release(&body);
+}
+
+static void resend_in(uint64_t group, unsigned from)
+{
+	resend_claiming(group, from, 1, CLASS_MESSAGE);
+}
+
+static void resent_text_cannot_claim_a_class_that_its_sender_may_send(void **state)
+{
+	(void)state;
+	set_rules(GROUPRULES_SEND);
+	restore_server();
+	resend_claiming(f.group, MEMBER, 99, CLASS_CONTROL);
+	assert_int_equal(groups_find(alice->sessions, f.group)->deferred.n, 1);
+}
+
+static void resends_cannot_make_an_invented_group_known(void **state)
+{
+	(void)state;
+	restore_server();
+	for (unsigned i = 0; i < 2; i++)
+		resend_claiming(f.group + 1, INTRUDER, 0, CLASS_MESSAGE);
+	assert_int_equal(groups_find(alice->sessions, f.group + 1)->deferred.n, 2);
 }
 
 static enum sessions_consent accept_none(void *arg, uint64_t conversation)
@@ -162,6 +185,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(refusal_from_a_later_cluster_epoch_is_retried),
 		T(refusal_from_the_known_cluster_epoch_is_final),
+		T(resent_text_cannot_claim_a_class_that_its_sender_may_send),
+		T(resends_cannot_make_an_invented_group_known),
 		T(invented_groups_count_against_the_limit_of_their_sender),
 		T(invented_group_is_freed_with_its_last_message),
 		T(readable_message_does_not_wait_for_a_fetch_behind_a_deferred_one),
