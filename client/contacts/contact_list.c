@@ -386,7 +386,7 @@ static void share_status(struct quipu *q, uint64_t account, uint8_t status)
 static void on_record(struct quipu *q, const struct client_record *r, const struct content *c)
 {
 	if (c->kind != CONTENT_CONTACT_STATUS || r->from != q->account || c->data.len < 13 ||
-	    !get_be64(c->data.data))
+	    !get_be64(c->data.data) || is_group_id(get_be64(c->data.data)))
 		return;
 	set_status(q, get_be64(c->data.data), c->data.data[8] & (STATUS_ACCEPTED | STATUS_BLOCKED));
 	if (c->data.data[8] & STATUS_BLOCKED)
@@ -490,8 +490,13 @@ static bool must_unblock(struct quipu *q, uint64_t account)
 
 static bool must_accept(struct quipu *q, uint64_t id)
 {
-	return !is_group_id(id) && id != q->account && contacts_is_named(q, id) &&
+	return id && !is_group_id(id) && id != q->account && contacts_is_named(q, id) &&
 	       !get_status(q, id);
+}
+
+static bool needs_request(struct quipu *q, uint64_t id)
+{
+	return get_status(q, id) & STATUS_LOST || must_unblock(q, id) || must_accept(q, id);
 }
 
 /* Appends the IDs (u64) for which the server needs a request. Lost groups precede lost blocks,
@@ -502,9 +507,12 @@ static void list_todo(struct quipu *q, struct buf *todo)
 	struct buf ids = BUF_INIT;
 
 	select_accounts(q, STATUS_BLOCKED | STATUS_LOST, &ids);
-	for (size_t at = 0; at < ids.len; at += 8)
-		if (is_group_id(get_u64(ids.data + at)) || must_unblock(q, get_u64(ids.data + at)))
-			buf_put(todo, ids.data + at, 8);
+	for (size_t at = 0; at < ids.len; at += 8) {
+		uint64_t id = get_u64(ids.data + at);
+
+		if (is_group_id(id) ? needs_request(q, id) : must_unblock(q, id))
+			buf_u64(todo, id);
+	}
 	buf_release(&ids);
 	select_accounts(q, STATUS_LOST, todo);
 	for (size_t i = crdt_first(state, CRDT_NAME);
@@ -546,7 +554,7 @@ static uint64_t next_todo(struct contact_op *c)
 			set_number(q, DB_VALUE_LIMITED_SINCE, id, 0);
 			set_status(q, id, 0);
 		}
-		if (get_status(q, id) & STATUS_LOST || must_unblock(q, id) || must_accept(q, id))
+		if (needs_request(q, id))
 			return id;
 	}
 	return 0;
