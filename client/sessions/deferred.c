@@ -81,10 +81,13 @@ static uint64_t sender_bytes(const struct deferred *d, const struct deferred_ent
 	return (uintptr_t)map_get(&d->sender_bytes[entry->origin], entry->from);
 }
 
-/* The sender of a resent message can name a group that does not exist. */
+/* The sender of a resent message can name a group that does not exist. Any of the messages can keep
+ * it in memory, so each one pays. */
 static uint32_t group_bytes(const struct session_manager *m, uint64_t group)
 {
-	return group && !groups_find(m, group) ? sizeof(struct sessions_group) : 0;
+	const struct sessions_group *g = groups_find(m, group);
+
+	return group && (!g || g->only_deferred) ? sizeof(struct sessions_group) : 0;
 }
 
 static bool has_room(const struct deferred *d, const struct deferred_entry *entry, uint64_t bytes)

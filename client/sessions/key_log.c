@@ -5,6 +5,7 @@
 #include "base/codec/big_endian.h"
 #include "base/proto/message_class.h"
 #include "client/sessions/directory.h"
+#include "client/sessions/deferred.h"
 #include "client/sessions/key_log.h"
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
@@ -131,11 +132,16 @@ bool key_log_expects_restore(const struct session_manager *m)
 }
 
 /* The checks of the key log are relaxed for a time that the server cannot extend. */
-static bool follows_restore(const struct session_manager *m)
+static bool followed_restore(const struct session_manager *m, uint64_t time_ms)
 {
 	uint64_t restored_s = m->log->row.restored_s;
 
-	return restored_s && sessions_now_ms(m) / 1000 < restored_s + RESET_GRACE_S;
+	return restored_s && time_ms / 1000 < restored_s + RESET_GRACE_S;
+}
+
+static bool follows_restore(const struct session_manager *m)
+{
+	return followed_restore(m, sessions_now_ms(m));
 }
 
 bool key_log_restore_is_recent(const struct session_manager *m)
@@ -373,10 +379,13 @@ static bool predates_restore(const struct session_manager *m, const struct keylo
 			     const struct client_record *r)
 {
 	const struct key_log_row *row = &m->log->row;
+	/* The clock may have been corrected while the record was deferred. */
+	uint64_t arrived_ms = m->deferred->retrying ? m->deferred->retrying->since_ms :
+						      sessions_now_ms(m);
 
-	if (r->n <= row->backlog_end) /* The server can keep the backlog open. */
-		return !key_log_awaits_backlog(m) || follows_restore(m);
-	return follows_restore(m) && r->group && head->time_s <= row->restored_head_s + HEAD_SKEW_S;
+	return followed_restore(m, arrived_ms) &&
+	       (r->n <= row->backlog_end ||
+		(r->group && head->time_s <= row->restored_head_s + HEAD_SKEW_S));
 }
 
 /* ---- Gossip ------------------------------------------------------------------------------ */
