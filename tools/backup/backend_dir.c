@@ -147,9 +147,11 @@ static int dir_create(struct backup_backend *b, const char *name, uint64_t size,
 	d->path = xasprintf("%s/%s", b->name, name);
 	d->temp_path = xasprintf("%s.part", d->path);
 	d->parent_fd = open_parent(b, name, true);
-	if (d->parent_fd >= 0)
+	if (d->parent_fd >= 0) {
+		unlinkat(d->parent_fd, last_component(d->temp_path), 0);
 		d->fd = openat(d->parent_fd, last_component(d->temp_path),
-			       O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
+			       O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+	}
 	return d->fd < 0 ? err_errno(e, errno, "cannot create %s", d->temp_path) : 0;
 }
 
