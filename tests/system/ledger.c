@@ -399,7 +399,8 @@ static void check_message(const struct message *m)
 		       "m%u stays pending on %s, waiting for \"%s\"", m->number, from->name,
 		       m->waiting);
 	} else if (m->delivery == QUIPU_DELIVERY_REJECTED) {
-		if (from->user->erased) /* The copy to its own account may be refused. */
+		/* The copy to an erased sender's own account is refused. */
+		if (from->user->erased && !strcmp(m->problem, "unknown-recipient"))
 			return;
 		expect(m->problem[0] && is_explained(m),
 		       "m%u from %s was rejected without cause: %s", m->number, from->name,

@@ -198,8 +198,7 @@ bool receive_row(struct quipu *q, struct msgrow *row, struct bytes body)
 			if (announce && stored.flags & ROW_IMPORTED)
 				receive_announce(q, &stored);
 			queue_on_copy(q, &stored, row);
-			if (!(row->flags & ROW_REJECTED))
-				adopt_later_timestamp(q, &stored, row);
+			adopt_later_timestamp(q, &stored, row);
 			*row = stored;
 			return false;
 		}

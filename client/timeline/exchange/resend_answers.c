@@ -309,14 +309,6 @@ static bool some_device_may_lack(struct quipu *q, const struct msgrow *row, uint
 	return false;
 }
 
-/* Members that know of this refuse its answers, because it could claim any message. */
-static bool has_lost_right_to_send(struct quipu *q, const struct msgrow *row)
-{
-	const struct groupstate *s = sessions_group_state(q->sessions, row->conversation);
-
-	return s && !groupstate_may_send(s, q->account, msgrow_class(row));
-}
-
 /* Treats the messages as if the account had requested them. Unless it has, they are free: their
  * number then depends only on what the user has sent. */
 static void resend_to(struct quipu *q, uint64_t account, const struct buf *ids, enum cause cause)
@@ -337,8 +329,6 @@ static void resend_to(struct quipu *q, uint64_t account, const struct buf *ids, 
 			mark_not_resent(q, &row);
 			continue;
 		}
-		if (account != q->account && has_lost_right_to_send(q, &row))
-			mark_not_resent(q, &row);
 		budget -= cost;
 		queue_answer(q, account, &row, account, contact, cost, cause);
 	}
@@ -546,6 +536,16 @@ static bool send_answer(struct quipu *q, uint64_t account, const struct msgrow *
 	return rv != ERR_FULL;
 }
 
+/* Members that have seen this account lose its right to send refuse its answers. */
+static void mark_if_refused(struct quipu *q, struct msgrow *row, uint64_t account)
+{
+	const struct groupstate *s = sessions_group_state(q->sessions, row->conversation);
+
+	if (account != q->account && s && !groupstate_may_send(s, q->account, msgrow_class(row)) &&
+	    some_device_may_lack(q, row, account) && db_write(q->db))
+		mark_not_resent(q, row);
+}
+
 #define DUE " FROM resend_answers INDEXED BY resend_answers_due WHERE due"
 #define QUEUED " resend_answers INDEXED BY resend_answers_queued "
 
@@ -578,6 +578,8 @@ static bool answer_account(struct quipu *q, uint64_t account, bool only_lost)
 		if (!delivery_has_room(q->engine, account, true) ||
 		    (owed && !send_answer(q, account, &row, &entry)))
 			return false;
+		if (owed)
+			mark_if_refused(q, &row, account);
 		db_exec(q->db,
 			"UPDATE resend_answers SET due = 0, horizon = ?1, entry = ?2,"
 			" lost_in = iif(?2, lost_in, 0) WHERE account = ?3 AND message = ?4",
@@ -651,8 +653,10 @@ static void cancel_obsolete_answers(struct quipu *q)
 	struct msgrow row;
 
 	while (db_step(q->db, s)) {
-		if (msgrow_get(q, db_u64(s, 1), &row) && is_owed(q, &row, db_u64(s, 0)))
+		if (msgrow_get(q, db_u64(s, 1), &row) && is_owed(q, &row, db_u64(s, 0))) {
+			mark_if_refused(q, &row, db_u64(s, 0));
 			continue;
+		}
 		buf_u64(&obsolete, db_u64(s, 0));
 		buf_u64(&obsolete, db_u64(s, 2));
 	}

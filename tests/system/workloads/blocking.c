@@ -10,7 +10,7 @@ static uint32_t maybe[USERS_MAX], certainly[USERS_MAX];
 
 static uint64_t blocked_us[USERS_MAX][USERS_MAX]; /* when the latest block was confirmed */
 /* The blocks that a backup lacked, and those that each device knew of at the latest restore. */
-static uint32_t lost[USERS_MAX], known[DEVICES_MAX];
+static uint32_t lost[USERS_MAX], known[WORLD_DEVICES_MAX];
 static uint64_t restored_us;
 
 static void on_send(struct message *m)
@@ -66,6 +66,7 @@ static void block(struct device *d, struct user *other)
 	if (AWAIT(d, quipu_block, other->id, true))
 		return;
 	certainly[u->index] |= BIT(other);
+	lost[u->index] &= ~BIT(other);
 	blocked_us[u->index][other->index] = now_us();
 }
 
