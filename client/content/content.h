@@ -178,8 +178,8 @@ bool content_matches_envelope(const struct content *c, uint64_t to,
 
 /* Returns the record class of a valid kind, or 0 if it is sent as an ephemeral signal. */
 unsigned content_class(enum content_kind kind);
-/* Returns the record class of the content in a CONTENT_RESEND. The sender's claim counts only for an unknown
- * kind. */
+/* Returns the record class of the content in a CONTENT_RESEND. The sender's claim counts only for
+ * an unknown kind. */
 unsigned content_resent_class(const struct content *answer, const struct content *resent);
 /* Returns true if a record of this class may carry the content, as any may CONTENT_UNKNOWN. */
 bool content_fits_class(const struct content *c, unsigned cls);

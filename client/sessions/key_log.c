@@ -373,8 +373,8 @@ static bool is_former_epoch(const struct session_manager *m, uint32_t epoch)
 }
 
 /* Returns true if a record with the head of a former epoch can be from the backup. A direct message
- * was then in the inbox from the start, which needs no clock. A group's shard may copy its messages
- * later, so only their dates remain. */
+ * was then in the inbox from the start. A group's shard may copy its messages later, so only their
+ * dates remain. */
 static bool predates_restore(const struct session_manager *m, const struct keylog_head *head,
 			     const struct client_record *r)
 {

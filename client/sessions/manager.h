@@ -350,10 +350,6 @@ bool sessions_group_denied(const struct session_manager *m, uint64_t group);
 bool sessions_group_has_member(const struct session_manager *m, uint64_t group, uint64_t account);
 /* Likewise, but also for a recent member. */
 bool sessions_group_had_member(const struct session_manager *m, uint64_t group, uint64_t account);
-/* Returns true if the sender of a group's record could send it in that earlier epoch, and no notice
- * of a later one has arrived. A fetch can apply a change long before the inbox reaches it. */
-bool sessions_group_precedes_cutoff(struct session_manager *m, const struct client_record *r,
-				    uint64_t epoch);
 /* Returns true while the server has not supplied the device list that the group names for the
  * account. sessions_group_has_member() is false meanwhile. */
 bool sessions_group_awaits_list(const struct session_manager *m, uint64_t group, uint64_t account);

@@ -435,20 +435,6 @@ bool rights_account_may_send(const struct sessions_group *g, const struct client
 	       group_identity_equal(&current, identity);
 }
 
-bool sessions_group_precedes_cutoff(struct session_manager *m, const struct client_record *r,
-				    uint64_t epoch)
-{
-	struct sessions_group *g = groups_find(m, r->group);
-	const struct sessions_peer *peer = peers_find(m, r->from);
-	struct group_identity identity;
-
-	return g && peer && peer->has_list && epoch < g->state.epoch &&
-	       epoch >= rights_on_message(m, g) &&
-	       was_authorized(g, r, (uint32_t)epoch, &identity) &&
-	       group_identity_owns(&identity, &peer->list) &&
-	       identity.list_epoch <= peer->list.epoch;
-}
-
 bool rights_need_newer_list(const struct session_manager *m, const struct sessions_group *g,
 			    const struct client_record *r, uint32_t epoch, uint32_t cutoff_epoch)
 {

@@ -405,15 +405,11 @@ static bool matches_placeholder(struct quipu *q, const struct msgrow *row, const
 	       is_group_id(c->conversation) == is_group_id(row->conversation);
 }
 
-static bool may_answer(struct quipu *q, const struct msgrow *row, const struct content *answer)
+static bool may_answer(struct quipu *q, const struct msgrow *row)
 {
-	const struct client_record r = receive_record_of(row);
-
-	return !r.group ||
+	return !is_group_id(row->conversation) ||
 	       (author_may_resend(q, row) &&
-		sessions_group_has_member(q->sessions, r.group, row->author)) ||
-	       (answer->hash.len &&
-		sessions_group_precedes_cutoff(q->sessions, &r, answer->version));
+		sessions_group_has_member(q->sessions, row->conversation, row->author));
 }
 
 /* The deletion may be the work of a thief. The row therefore stays a placeholder, which is not
@@ -435,8 +431,7 @@ static bool may_have_sent_to_group(struct quipu *q, const struct client_record *
 		return false;
 	if (lost->from == q->account && (!s || s->epoch < answer->version))
 		return true;
-	return (s && groupstate_may_send(s, lost->from, lost->cls)) ||
-	       sessions_group_precedes_cutoff(q->sessions, lost, answer->version);
+	return s && groupstate_may_send(s, lost->from, lost->cls);
 }
 
 /* Stores the placeholder that the lost record would have left if it had been undecryptable. If the
@@ -494,7 +489,7 @@ void resend_on_answer(struct quipu *q, const struct client_record *r, const stru
 	if (!msgrow_find(q, own ? c->ref.sender : r->from, c->ref.mid, &row) ||
 	    !(ttl = db_scalar(q->db, "SELECT ttl + 1 FROM resend_requests WHERE message = ?", "i",
 			      row.id)) ||
-	    !(own || may_answer(q, &row, c)) || !content_read(&resent, &q->format, c->data) ||
+	    !(own || may_answer(q, &row)) || !content_read(&resent, &q->format, c->data) ||
 	    !matches_placeholder(q, &row, &resent, own))
 		return;
 	/* Otherwise the server could hide a fork by damaging each message that crosses it. */

@@ -36,6 +36,66 @@ enum cause {
 	CAUSE_RESTORE,	     /* there is no request, but the server may have lost the message */
 };
 
+/* ---- Messages that cannot be resent ------------------------------------------------------ */
+
+static bool some_device_may_lack(struct quipu *q, const struct msgrow *row, uint64_t account)
+{
+	struct sessions_peer_info peer;
+
+	sessions_get_peer(q->sessions, account, &peer);
+	for (unsigned i = 0; i < peer.devices; i++)
+		if ((account != q->account || peer.device[i].device != q->device) &&
+		    receipts_device_may_lack(q, row, account, peer.device[i].device))
+			return true;
+	return false;
+}
+
+/* Returns false if the message had the mark already, or is rejected. */
+static bool mark_not_resent(struct quipu *q, struct msgrow *row)
+{
+	if (row->flags & ROW_REJECTED || !strcmp(row->problem, "not-resent"))
+		return false;
+	snprintf(row->problem, sizeof row->problem, "not-resent");
+	row->updated = counter_add(q, COUNTER_CHANGES, 1);
+	msgrow_update(q, row);
+	return true;
+}
+
+/* A member refuses this account's answers once it has seen the account lose its right to send. */
+static void mark_if_refused(struct quipu *q, struct msgrow *row, uint64_t account)
+{
+	const struct groupstate *s = sessions_group_state(q->sessions, row->conversation);
+
+	if (account != q->account && s && !groupstate_may_send(s, q->account, msgrow_class(row)) &&
+	    some_device_may_lack(q, row, account))
+		mark_not_resent(q, row);
+}
+
+/* That can happen before the member reads an earlier answer. It shows a placeholder for a message
+ * that it has requested, but knows nothing of one that a restore has lost. */
+static void mark_unconfirmed_answers(struct quipu *q, uint64_t group)
+{
+	const struct groupstate *state = sessions_group_state(q->sessions, group);
+	struct buf answers = BUF_INIT;
+	struct msgrow row;
+	sqlite3_stmt *s;
+
+	if (!state || groupstate_may_send(state, q->account, CLASS_MESSAGE))
+		return;
+	s = db_query(q->db,
+		     "SELECT account, message FROM resend_answers WHERE restored AND time_ms >= ?"
+		     " AND (SELECT conversation FROM messages WHERE id = message) = ?",
+		     "ii", (uint64_t)(runtime_steady_ms(q) - WINDOW_MS), group);
+	while (db_step(q->db, s)) {
+		buf_u64(&answers, db_u64(s, 0));
+		buf_u64(&answers, db_u64(s, 1));
+	}
+	for (size_t at = 0; at < answers.len; at += 16)
+		if (msgrow_get(q, get_u64(answers.data + at + 8), &row))
+			mark_if_refused(q, &row, get_u64(answers.data + at));
+	buf_release(&answers);
+}
+
 /* ---- Who may ask ------------------------------------------------------------------------- */
 
 static void set_floor(struct quipu *q, uint64_t conversation, uint64_t account)
@@ -59,6 +119,7 @@ void resend_on_identity_change(struct quipu *q, uint64_t account)
 void resend_on_group_change(struct quipu *q, const struct groupchange *c)
 {
 	resend_recheck_answers(q);
+	mark_unconfirmed_answers(q, c->group);
 	if (c->action == GROUPCHANGE_JOIN)
 		set_floor(q, c->group, c->actor);
 	if (c->action == GROUPCHANGE_ADD || c->action == GROUPCHANGE_APPROVE)
@@ -206,17 +267,6 @@ static const char *obstacle(struct quipu *q, const struct msgrow *row, uint64_t 
 	return cost > budget ? "too much has been resent already" : NULL;
 }
 
-/* Returns false if the message had the mark already, or is rejected. */
-static bool mark_not_resent(struct quipu *q, struct msgrow *row)
-{
-	if (row->flags & ROW_REJECTED || !strcmp(row->problem, "not-resent"))
-		return false;
-	snprintf(row->problem, sizeof row->problem, "not-resent");
-	row->updated = counter_add(q, COUNTER_CHANGES, 1);
-	msgrow_update(q, row);
-	return true;
-}
-
 /* A request that was already in the inbox when the answer was queued is a repetition. */
 static bool is_answered(struct quipu *q, const struct client_record *r, const struct msgrow *row)
 {
@@ -296,18 +346,6 @@ void resend_on_request(struct quipu *q, const struct client_record *r, const str
 /* ---- Restores ---------------------------------------------------------------------------- */
 
 #define SENT_SINCE " FROM messages INDEXED BY messages_settled WHERE settled <> 0 AND settled >= ?"
-
-static bool some_device_may_lack(struct quipu *q, const struct msgrow *row, uint64_t account)
-{
-	struct sessions_peer_info peer;
-
-	sessions_get_peer(q->sessions, account, &peer);
-	for (unsigned i = 0; i < peer.devices; i++)
-		if ((account != q->account || peer.device[i].device != q->device) &&
-		    receipts_device_may_lack(q, row, account, peer.device[i].device))
-			return true;
-	return false;
-}
 
 /* Treats the messages as if the account had requested them. Unless it has, they are free: their
  * number then depends only on what the user has sent. */
@@ -536,16 +574,6 @@ static bool send_answer(struct quipu *q, uint64_t account, const struct msgrow *
 	return rv != ERR_FULL;
 }
 
-/* Members that have seen this account lose its right to send refuse its answers. */
-static void mark_if_refused(struct quipu *q, struct msgrow *row, uint64_t account)
-{
-	const struct groupstate *s = sessions_group_state(q->sessions, row->conversation);
-
-	if (account != q->account && s && !groupstate_may_send(s, q->account, msgrow_class(row)) &&
-	    some_device_may_lack(q, row, account) && db_write(q->db))
-		mark_not_resent(q, row);
-}
-
 #define DUE " FROM resend_answers INDEXED BY resend_answers_due WHERE due"
 #define QUEUED " resend_answers INDEXED BY resend_answers_queued "
 
@@ -653,10 +681,8 @@ static void cancel_obsolete_answers(struct quipu *q)
 	struct msgrow row;
 
 	while (db_step(q->db, s)) {
-		if (msgrow_get(q, db_u64(s, 1), &row) && is_owed(q, &row, db_u64(s, 0))) {
-			mark_if_refused(q, &row, db_u64(s, 0));
+		if (msgrow_get(q, db_u64(s, 1), &row) && is_owed(q, &row, db_u64(s, 0)))
 			continue;
-		}
 		buf_u64(&obsolete, db_u64(s, 0));
 		buf_u64(&obsolete, db_u64(s, 2));
 	}

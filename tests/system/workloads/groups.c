@@ -22,7 +22,6 @@ static struct group {
 	uint32_t promoted;     /* users whom the creator has tried to promote */
 	/* For each device, the users that it did not list as members at the latest restore. */
 	uint32_t unlisted[WORLD_DEVICES_MAX];
-	bool unaware[WORLD_DEVICES_MAX]; /* at a restore, it had not seen its own departure */
 	bool changing;
 } groups[GROUPS_MAX];
 static unsigned n_groups;
@@ -331,12 +330,8 @@ static void on_restore(uint64_t backup_us)
 	(void)backup_us;
 	restored_us = now_us();
 	FOR_GROUPS(g)
-		FOR_DEVICES(d) {
+		FOR_DEVICES(d)
 			g->unlisted[d->index] = ~listed_users(d, g);
-			g->unaware[d->index] |= g->departed & BIT(d->user) &&
-						(!device_is_up(d) ||
-						 listed_users(d, g) & BIT(d->user));
-		}
 	FOR_MESSAGES(m)
 		if (m->delivery == QUIPU_DELIVERY_PENDING)
 			on_send(m);
@@ -505,7 +500,7 @@ static void exempt_former_members(struct message *m)
 		if (m->on[d->index].placeholder)
 			message_exempt(m, BIT(d), "undecryptable, and the sender left");
 		else if (m->queued_us < restored_us && !m->on[d->index].event_us &&
-			 (!strcmp(m->problem, "not-resent") || g->unaware[m->from->index]))
+			 !strcmp(m->problem, "not-resent"))
 			message_exempt(m, BIT(d), "lost in a restore, and the sender left");
 	}
 }

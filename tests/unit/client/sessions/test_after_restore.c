@@ -96,22 +96,6 @@ static void resends_cannot_make_an_invented_group_known(void **state)
 	assert_int_equal(groups_find(alice->sessions, f.group + 1)->deferred.n, 2);
 }
 
-static void removed_member_may_resend_until_the_notice_arrives(void **state)
-{
-	const uint32_t epoch = alices_view()->epoch;
-	struct client_record r = { .group = f.group,
-				   .from = f.devices[MEMBER].account,
-				   .cls = CLASS_MESSAGE };
-
-	(void)state;
-	sessions_lookup(alice->sessions, r.from);
-	append(make_change(GROUPCHANGE_REMOVE, OWNER, MEMBER));
-	assert_true(sessions_group_precedes_cutoff(alice->sessions, &r, epoch));
-	assert_false(sessions_group_precedes_cutoff(alice->sessions, &r, epoch + 1));
-	notify(ALICE, make_change(GROUPCHANGE_ADD, OWNER, LAPTOP));
-	assert_false(sessions_group_precedes_cutoff(alice->sessions, &r, epoch));
-}
-
 static enum sessions_consent accept_none(void *arg, uint64_t conversation)
 {
 	(void)arg;
@@ -203,7 +187,6 @@ int main(void)
 		T(refusal_from_the_known_cluster_epoch_is_final),
 		T(resent_text_cannot_claim_a_class_that_its_sender_may_send),
 		T(resends_cannot_make_an_invented_group_known),
-		T(removed_member_may_resend_until_the_notice_arrives),
 		T(invented_groups_count_against_the_limit_of_their_sender),
 		T(invented_group_is_freed_with_its_last_message),
 		T(readable_message_does_not_wait_for_a_fetch_behind_a_deferred_one),

@@ -39,7 +39,8 @@ static void report_change(enum sessions_event_type type, enum groupchange_action
 	peers_find(f.q->sessions, target)->has_list = true;
 	groupstate_init_change(s, &c, action, ME, 1);
 	c.group = GROUP;
-	c.targets[c.n++] = target;
+	if (action != GROUPCHANGE_LEAVE)
+		c.targets[c.n++] = target;
 	group_signer_sign(&c, NULL);
 	assert_int_equal(groupstate_apply(s, &c), GROUP_ACCEPTED);
 	report((struct sessions_event){ .type = type, .account = GROUP, .change = &c });
@@ -489,6 +490,20 @@ static void device_with_a_fast_clock_resends_and_edits(void **state)
 			 0);
 }
 
+static void departure_marks_the_lost_messages_that_have_no_receipt(void **state)
+{
+	uint64_t since_ms = f.now_ms, confirmed = sent(GROUP, "x"), unconfirmed = sent(GROUP, "y");
+
+	(void)state;
+	list_devices("a");
+	report((struct sessions_event){ .type = SESSIONS_EV_RESTORED, .time_ms = since_ms });
+	confirm(1, confirmed);
+	assert_string_equal(row_of(unconfirmed).problem, "");
+	change_group(GROUPCHANGE_LEAVE, ME);
+	assert_string_equal(row_of(confirmed).problem, "");
+	assert_string_equal(row_of(unconfirmed).problem, "not-resent");
+}
+
 static void restore_resends_the_last_30_days_although_the_gateways_clock_is_ahead(void **state)
 {
 	uint64_t since_ms = f.now_ms, old = sent(EVE, "old"), recent;
@@ -610,6 +625,7 @@ int main(void)
 		T(receipts_for_a_placeholder_pass_to_the_copy_that_replaces_it),
 		T(trickle_of_undecryptable_records_causes_few_requests),
 		T(device_with_a_fast_clock_resends_and_edits),
+		T(departure_marks_the_lost_messages_that_have_no_receipt),
 		T(restore_resends_the_last_30_days_although_the_gateways_clock_is_ahead),
 		T(request_is_repeated_although_the_clock_went_back_between_two_processes),
 		T(message_of_unknown_outcome_is_resent_only_to_own_devices),
