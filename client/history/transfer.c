@@ -16,8 +16,8 @@
  * undecryptable.
  *
  * A group message can wait here for its sender's key while the history is read, yet be too old to
- * be in the other device's inbox. When it is decrypted, a further transfer goes back as far as
- * that message. The sender's state is therefore kept until the other device is removed.
+ * be in the other device's inbox. When that wait ends, a further transfer goes back as far as that
+ * message. The sender's state is therefore kept until the other device is removed.
  *
  * A device that was away for longer than the server retains messages finds a gap in its inbox. It
  * then asks the other devices for a transfer of what has happened since its last record. After a
@@ -727,6 +727,9 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 		repeat_query(q);
 	else if (ev->type == SESSIONS_EV_RESTORED)
 		schedule_query(q, ev->time_ms);
+	/* Its key may never come, but a third device may have supplied the message. */
+	else if (ev->type == SESSIONS_EV_UNREADABLE)
+		add_late_message(q, ev->record->lamport, ev->record->n, 0);
 }
 
 static void on_poll(struct quipu *q)
