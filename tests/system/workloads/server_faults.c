@@ -63,6 +63,13 @@ static void calm(void)
 		nodes[i].wall_off_ms = 0;
 }
 
+/* Wrong clocks on most nodes can end the hold of a group early; see docs/operations/backup.md. */
+static void on_restore(uint64_t backup_us)
+{
+	(void)backup_us;
+	weight[FAULT_CLOCK] = weight[FAULT_CLOCK_LEAP] = 0;
+}
+
 const struct workload server_faults_workload = {
 	.name = "server_faults",
 	.percent = 50,
@@ -70,4 +77,5 @@ const struct workload server_faults_workload = {
 	.step = step,
 	.pause_us = SECONDS,
 	.calm = calm,
+	.on_restore = on_restore,
 };
