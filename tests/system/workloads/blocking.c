@@ -25,25 +25,6 @@ static void on_send(struct message *m)
 	}
 }
 
-/* The server drops a blocked account's request to resend a message. */
-static void exempt_undecryptable(struct device *d, const struct quipu_message *row)
-{
-	const struct user *author = user_of(row->author);
-
-	if (row->kind != QUIPU_MESSAGE_UNDECRYPTABLE || !author ||
-	    !(author->blocked & BIT(d->user)))
-		return;
-	FOR_MESSAGES(m)
-		if (m->from->user == author && !memcmp(m->mid, row->mid, sizeof m->mid))
-			message_exempt(m, BIT(d), "undecryptable, and its sender has blocked");
-}
-
-static void on_event(struct device *d, const struct quipu_event *event)
-{
-	if (event->message)
-		exempt_undecryptable(d, event->message);
-}
-
 static void expect_block(struct user *u, struct user *other)
 {
 	u->blocked |= BIT(other);
@@ -52,9 +33,6 @@ static void expect_block(struct user *u, struct user *other)
 		FOR_DEVICES(own)
 			if (m->from->user == other && own->user == u && !m->on[own->index].event_us)
 				message_exempt(m, BIT(own), "the recipient blocked the sender");
-	FOR_DEVICES(theirs)
-		if (theirs->user == other && device_is_active(theirs) && device_is_up(theirs))
-			device_each_message(theirs, exempt_undecryptable);
 }
 
 static void block(struct device *d, struct user *other)
@@ -135,16 +113,20 @@ static void step(void)
 		block(d, other);
 }
 
-/* The server also drops a blocked account's request for what it has missed in a restore. */
+/* The server drops a blocked account's requests for undecryptable or missed messages. */
 static void before_check(struct message *m)
 {
-	FOR_DEVICES(d)
-		if (world.n_restores && m->from->user->blocked & BIT(d->user) &&
-		    (m->on[d->index].announced_undecryptable || !m->to ||
-		     d->user->blocked & BIT(m->from->user)) &&
-		    !m->on[d->index].rows)
+	FOR_DEVICES(d) {
+		const struct sighting *s = &m->on[d->index];
+
+		if (!(m->from->user->blocked & BIT(d->user)) || s->rows)
+			continue;
+		if (s->placeholder || s->announced_undecryptable)
+			message_exempt(m, BIT(d), "undecryptable, and its sender has blocked");
+		else if (world.n_restores && (!m->to || d->user->blocked & BIT(m->from->user)))
 			message_exempt(m, BIT(d),
 				       "missed in a restore, and its sender has blocked");
+	}
 }
 
 /* The server hides the keys of an account from those whom it has blocked. */
@@ -159,7 +141,6 @@ const struct workload blocking_workload = {
 	.percent = 30,
 	.step = step,
 	.pause_us = 3 * SECONDS,
-	.on_event = on_event,
 	.on_delivery = on_delivery,
 	.on_send = on_send,
 	.before_check = before_check,
