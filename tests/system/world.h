@@ -27,7 +27,7 @@
 #define USERS_MAX 24
 #define WORLD_DEVICES_MAX 32 /* of all users, including removed ones */
 #define MESSAGES_MAX 4096
-#define COUNTERS_MAX 200
+#define COUNTERS_MAX 1024
 #define PATIENCE_US (15 * MINUTES) /* longest wait for something that must happen eventually */
 
 #define PRINTF(n) __attribute__((format(printf, n, n + 1)))
