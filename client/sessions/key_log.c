@@ -4,6 +4,7 @@
 #include "base/cluster/slot.h"
 #include "base/codec/big_endian.h"
 #include "base/proto/message_class.h"
+#include "base/minmax.h"
 #include "client/sessions/directory.h"
 #include "client/sessions/deferred.h"
 #include "client/sessions/key_log.h"
@@ -379,10 +380,11 @@ static bool predates_restore(const struct session_manager *m, const struct keylo
 			     const struct client_record *r)
 {
 	const struct key_log_row *row = &m->log->row;
-	/* The clock may have been corrected while the record was deferred. */
-	uint64_t arrived_ms = m->deferred->retrying ? m->deferred->retrying->since_ms :
-						      sessions_now_ms(m);
+	uint64_t arrived_ms = sessions_now_ms(m);
 
+	/* The clock may have changed in either direction while the record was deferred. */
+	if (m->deferred->retrying)
+		arrived_ms = min_u64(arrived_ms, m->deferred->retrying->since_ms);
 	return followed_restore(m, arrived_ms) &&
 	       (r->n <= row->backlog_end ||
 		(r->group && head->time_s <= row->restored_head_s + HEAD_SKEW_S));
