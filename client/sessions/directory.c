@@ -298,7 +298,7 @@ int directory_parse_count(const char *json, size_t n, unsigned *one_time, unsign
 	return valid ? 0 : ERR_FORMAT;
 }
 
-uint64_t directory_problem_epoch(const char *json, size_t n)
+uint64_t directory_cluster_epoch(const char *json, size_t n)
 {
 	json_t *o = json_loadb(json, n, JSON_REJECT_DUPLICATES, NULL);
 	json_int_t epoch = json_integer_value(json_object_get(o, "cluster_epoch"));

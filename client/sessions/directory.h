@@ -84,7 +84,7 @@ int directory_parse_count(const char *json, size_t n, unsigned *one_time, unsign
 
 /* Returns true if an error response is a problem (RFC 9457) of this type. */
 bool directory_is_problem(const char *json, size_t n, const char *type);
-/* Returns the cluster epoch that a problem details object names, or 0. */
-uint64_t directory_problem_epoch(const char *json, size_t n);
+/* Returns the cluster epoch that a response names, or 0. */
+uint64_t directory_cluster_epoch(const char *json, size_t n);
 
 #endif

@@ -1653,6 +1653,10 @@ paths:
                     type: integer
                     minimum: 0
                     maximum: 4294967295
+                  cluster_epoch:
+                    type: integer
+                    minimum: 0
+                    maximum: 4294967295
                   lists:
                     type: array
                     items:
@@ -1675,6 +1679,7 @@ paths:
                       maximum: 4294967295
                 required:
                 - epoch
+                - cluster_epoch
                 - lists
                 - bundles
                 - empty
@@ -1759,6 +1764,10 @@ paths:
                     type: integer
                     minimum: 0
                     maximum: 4294967295
+                  cluster_epoch:
+                    type: integer
+                    minimum: 0
+                    maximum: 4294967295
                   bundles:
                     type: array
                     items:
@@ -1772,6 +1781,7 @@ paths:
                       maximum: 4294967295
                 required:
                 - epoch
+                - cluster_epoch
                 - bundles
                 - empty
         '400':

@@ -253,14 +253,14 @@ routes:
   GET /v1/keys/{account}:
     summary: Get an account's device lists and reusable prekeys
     query: {from: u32}
-    response: {epoch: u32, lists: [bytes], "next?": u32, bundles: [bytes], empty: [u32]}
+    response: {epoch: u32, cluster_epoch: u32, lists: [bytes], "next?": u32, bundles: [bytes], empty: [u32]}
     errors: [unknown-recipient]
   POST /v1/keys/{account}/take:
     summary: Claim prekey bundles with one-time keys
     retry: key
     body: {"devices?": [u32], "suites?": [u32]}
     example: {suites: [2]}
-    response: {epoch: u32, bundles: [bytes], empty: [u32]}
+    response: {epoch: u32, cluster_epoch: u32, bundles: [bytes], empty: [u32]}
     errors: [unknown-recipient, prekeys-empty]
 
   GET /v1/transparency/search:

@@ -42,11 +42,21 @@ static uint64_t backoff_deadline(struct session_manager *m, unsigned tries, uint
 	return clock_us(m->cfg.clock) + ms * 1000;
 }
 
+/* What a restore has lost returns only after this device has noticed that restore. */
+static bool may_be_lost(const struct session_manager *m, const char *body, size_t n)
+{
+	const uint8_t *key;
+	const struct keylog_head *head = key_log_head(m, &key);
+
+	return head && directory_cluster_epoch(body, n) > head->epoch;
+}
+
 struct response_context {
 	struct session_manager *sessions;
 	struct sessions_peer *peer;
-	unsigned present_mask; /* bit mask of the devices named in the response */
-	unsigned session_mask; /* of those with which a session was started */
+	unsigned present_mask;	/* bit mask of the devices named in the response */
+	unsigned session_mask;	/* of those with which a session was started */
+	bool unnoticed_restore; /* the response names a later cluster epoch */
 };
 
 static void on_bundle(void *arg, const void *bytes, size_t n)
@@ -71,7 +81,7 @@ static void on_bundle(void *arg, const void *bytes, size_t n)
 			ctx->peer->renew_mask &= ~peers_device_bit(ctx->peer, b->device);
 			ctx->session_mask |= peers_device_bit(ctx->peer, b->device);
 		} else if (!(ctx->peer->flags & PEER_FLAG_RESTORED) &&
-			   !key_log_expects_restore(m)) {
+			   !key_log_expects_restore(m) && !ctx->unnoticed_restore) {
 			/* Otherwise another device may have got the number of a lost one. */
 			sessions_emit(m, SESSIONS_EV_ALARM, ctx->peer->account, e.msg);
 		}
@@ -192,6 +202,7 @@ static void on_claim_response(struct session_manager *m, struct sessions_peer *p
 
 	memset(peer->claim_hash, 0, sizeof peer->claim_hash);
 	if (status == 200) {
+		ctx.unnoticed_restore = may_be_lost(m, body, n);
 		directory_parse_bundles(body, n, on_bundle, &ctx);
 		mark_removed_devices(&ctx, body, n);
 	}
@@ -346,15 +357,6 @@ bool sessions_failure_expected(const struct session_manager *m, unsigned request
 	default:
 		return status == 404;
 	}
-}
-
-/* What a restore has lost returns only after this device has noticed that restore. */
-static bool may_be_lost(const struct session_manager *m, const char *problem, size_t n)
-{
-	const uint8_t *key;
-	const struct keylog_head *head = key_log_head(m, &key);
-
-	return head && directory_problem_epoch(problem, n) > head->epoch;
 }
 
 void sessions_on_response(struct session_manager *m, unsigned request, unsigned status,

@@ -240,6 +240,8 @@ static void reply_with_bundles(struct http_req *r, uint32_t list_epoch, struct b
 	struct keys_bundle b;
 
 	json_put_u64(&r->json, "epoch", list_epoch);
+	/* After a restore, a device can have the number of one that the caller knows. */
+	json_put_u64(&r->json, "cluster_epoch", rest_cluster_epoch(r));
 	json_begin_array(&r->json, "bundles");
 	for (struct bytes rest = bundles; keys_bundle_next(&rest, &b);)
 		if (b.bundle.len)

@@ -106,7 +106,7 @@ def test_one_time_prekeys_are_claimed_only_once(node):
     [alice], [bob, phone] = new_accounts(node, 1) + new_accounts(node, 1, devices=2)
     publish_keys(node, [bob, phone])
     status, response = claim(node, alice, bob, Idempotency_Key="first")
-    assert status == 200 and response["empty"] == []
+    assert status == 200 and response["empty"] == [] and response["cluster_epoch"] == 1
     assert [(b.device, b.suite, b.onetime, b.kem_kind) for b in bundles(response)] == \
         [(1, 2, 1, 1), (2, 2, 101, 1)]
     assert claim(node, alice, bob, Idempotency_Key="first") == (status, response)
