@@ -16,8 +16,9 @@
  * undecryptable.
  *
  * A group message can wait here for its sender's key while the history is read, yet be too old to
- * be in the other device's inbox. When that wait ends, a further transfer goes back as far as that
- * message. The sender's state is therefore kept until the other device is removed.
+ * be in the other device's inbox. When it is decrypted, or a third device supplies it, a further
+ * transfer goes back as far as that message. The sender's state is therefore kept until the other
+ * device is removed.
  *
  * A device that was away for longer than the server retains messages finds a gap in its inbox. It
  * then asks the other devices for a transfer of what has happened since its last record. After a
@@ -445,13 +446,17 @@ static void on_settled(struct quipu *q, const struct client_settled *settled)
 }
 
 /* Schedules a further transfer to each device whose history was read while this message could not
- * be exported. It has an inbox number if it was received, and else a row ID. */
-static void add_late_message(struct quipu *q, uint64_t lamport, uint64_t inbox, uint64_t id)
+ * be exported. It has an inbox number if it was received, a row ID if it was sent, or else the
+ * device whose history had it. */
+static void add_late_message(struct quipu *q, uint64_t lamport, uint64_t inbox, uint64_t id,
+			     uint32_t source)
 {
 	uint64_t position = max_u64(position_of(min_u64(lamport, LAMPORT_MAX)), 1);
 	struct history_transfer *t = load_senders(q);
 
 	for (struct sender *s = t->senders; s < t->senders + t->n; s++) {
+		if (source && (s->device == source || !s->horizon))
+			continue;
 		if (inbox > s->horizon || id > s->newest || (s->late && s->late <= position))
 			continue;
 		s->late = position;
@@ -465,7 +470,7 @@ static void on_message(struct quipu *q, const struct client_record *r)
 	struct msgrow row = { .inbox = r->n, .lamport = r->lamport };
 
 	if (!r->replayed || msgrow_find(q, r->from, r->mid, &row))
-		add_late_message(q, row.lamport, row.inbox, 0);
+		add_late_message(q, row.lamport, row.inbox, 0, 0);
 }
 
 /* The server may have stored a pending message before the other device was linked. */
@@ -475,7 +480,7 @@ static void on_sent(struct quipu *q, const struct client_settled *d)
 
 	if (load_senders(q)->n && d->outcome == CLIENT_ACKED &&
 	    msgrow_find(q, q->account, d->mid, &row))
-		add_late_message(q, d->lamport, 0, row.id);
+		add_late_message(q, d->lamport, 0, row.id, 0);
 }
 
 void history_transfer_start(struct quipu *q, uint32_t device)
@@ -630,9 +635,23 @@ static void store_receiver(struct quipu *q, uint32_t device, const struct receiv
 	prim_wipe_buf(&b);
 }
 
-static void import_records(struct quipu *q, struct receiver *r, const struct buf *records,
-			   bool with_pins)
+/* Returns false if the record is invalid. Lowers *oldest to its timestamp if it is new. */
+static bool import_row(struct quipu *q, struct bytes record, uint64_t *oldest)
 {
+	enum timeline_record result = timeline_import(q, record);
+
+	if (result == TIMELINE_RECORD_MESSAGE || result == TIMELINE_RECORD_OTHER)
+		*oldest = min_u64(*oldest, timeline_record_lamport(record));
+	return result != TIMELINE_RECORD_INVALID;
+}
+
+static void import_records(struct quipu *q, struct receiver *r, const struct buf *records,
+			   uint32_t device)
+{
+	/* Only the primary device's pins count. Those of a stolen device would outlast its
+	 * removal. */
+	bool with_pins = own_device_kind(q, device) == DEVICE_PRIMARY;
+	uint64_t oldest = UINT64_MAX;
 	struct cursor c = cursor_of(records->data, records->len);
 	struct archive_record record;
 
@@ -649,12 +668,14 @@ static void import_records(struct quipu *q, struct receiver *r, const struct buf
 		if (record.kind == ARCHIVE_CONTACT)
 			contacts_import(q, record.data, with_pins);
 		else if ((record.kind == ARCHIVE_MESSAGE || record.kind == ARCHIVE_TIMELINE) &&
-			 timeline_import(q, record.data) == TIMELINE_RECORD_INVALID)
+			 !import_row(q, record.data, &oldest))
 			r->invalid++;
 		else
 			r->messages += record.kind == ARCHIVE_MESSAGE;
 		buf_clear(&r->continued);
 	}
+	if (oldest != UINT64_MAX)
+		add_late_message(q, oldest, 0, 0, device);
 }
 
 static void on_chunk(struct quipu *q, uint32_t device, struct bytes chunk)
@@ -671,10 +692,7 @@ static void on_chunk(struct quipu *q, uint32_t device, struct bytes chunk)
 	if (archive_unpack(bytes_of(c.p, cursor_left(&c)), &records) == 0) {
 		struct receiver ignored = { 0 };
 
-		/* Only the primary device's pins count. Those of a stolen device would outlast its
-		 * removal. */
-		import_records(q, h.index == r.index ? &r : &ignored, &records,
-			       own_device_kind(q, device) == DEVICE_PRIMARY);
+		import_records(q, h.index == r.index ? &r : &ignored, &records, device);
 		r.index += h.index == r.index;
 		prim_wipe_buf(&ignored.continued);
 	}
@@ -727,9 +745,6 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 		repeat_query(q);
 	else if (ev->type == SESSIONS_EV_RESTORED)
 		schedule_query(q, ev->time_ms);
-	/* Its key may never come, but a third device may have supplied the message. */
-	else if (ev->type == SESSIONS_EV_UNREADABLE)
-		add_late_message(q, ev->record->lamport, ev->record->n, 0);
 }
 
 static void on_poll(struct quipu *q)

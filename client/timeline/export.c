@@ -231,6 +231,13 @@ static enum timeline_record import_message(struct quipu *q, const struct record 
 	return msgrow_is_chat(&row) ? TIMELINE_RECORD_MESSAGE : TIMELINE_RECORD_OTHER;
 }
 
+uint64_t timeline_record_lamport(struct bytes record)
+{
+	struct record r;
+
+	return decode_record(record, &r) ? r.row.lamport : 0;
+}
+
 enum timeline_record timeline_import(struct quipu *q, struct bytes record)
 {
 	enum timeline_record result = TIMELINE_RECORD_INVALID;

@@ -30,5 +30,7 @@ enum timeline_record timeline_export(struct quipu *q, struct timeline_cursor *cu
 /* Validates a record and merges it in the open transaction, without causing message events. It
  * replaces an undecryptable or corrupt copy of the message, and never restores a deleted one. */
 enum timeline_record timeline_import(struct quipu *q, struct bytes record);
+/* Returns the Lamport timestamp of a record, or 0 if it is malformed. */
+uint64_t timeline_record_lamport(struct bytes record);
 
 #endif
