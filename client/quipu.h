@@ -612,7 +612,7 @@ struct quipu_message {
 	 * gets "unconfirmed" if it has no receipt after 30 days, when the server has dropped it,
 	 * or as soon as its recipient registers again. So does a removed device's text that a
 	 * restore of the server may have lost.
-	 * A sent message gets "not-resent" if a recipient has asked for it again in vain. */
+	 * A sent message gets "not-resent" if a recipient may lack it and it cannot be resent. */
 	const char *problem;
 	/* Why a pending message waits, or ""; see quipu_explain(). A change causes
 	 * QUIPU_EVENT_TIMELINE, and QUIPU_EVENT_UPDATED for the oldest such message. The wait

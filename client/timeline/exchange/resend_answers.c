@@ -30,6 +30,8 @@
 #define OUTBOX_RETRY_US 5000000	       /* after the outbox has refused an answer */
 #define TTL_MAX_S (30 * 86400)
 
+#define SENT_IN " WHERE sent_in <> 0 AND sent_in = ?"
+
 enum cause {
 	CAUSE_UNDECRYPTABLE, /* the recipient has requested the message by its ID */
 	CAUSE_MISSED,	     /* the recipient has requested all that it may lack */
@@ -71,31 +73,6 @@ static void mark_if_refused(struct quipu *q, struct msgrow *row, uint64_t accoun
 		mark_not_resent(q, row);
 }
 
-/* That can happen before the member reads an earlier answer. It shows a placeholder for a message
- * that it has requested, but knows nothing of one that a restore has lost. */
-static void mark_unconfirmed_answers(struct quipu *q, uint64_t group)
-{
-	const struct groupstate *state = sessions_group_state(q->sessions, group);
-	struct buf answers = BUF_INIT;
-	struct msgrow row;
-	sqlite3_stmt *s;
-
-	if (!state || groupstate_may_send(state, q->account, CLASS_MESSAGE))
-		return;
-	s = db_query(q->db,
-		     "SELECT account, message FROM resend_answers WHERE restored AND time_ms >= ?"
-		     " AND (SELECT conversation FROM messages WHERE id = message) = ?",
-		     "ii", (uint64_t)(runtime_steady_ms(q) - WINDOW_MS), group);
-	while (db_step(q->db, s)) {
-		buf_u64(&answers, db_u64(s, 0));
-		buf_u64(&answers, db_u64(s, 1));
-	}
-	for (size_t at = 0; at < answers.len; at += 16)
-		if (msgrow_get(q, get_u64(answers.data + at + 8), &row))
-			mark_if_refused(q, &row, get_u64(answers.data + at));
-	buf_release(&answers);
-}
-
 /* ---- Who may ask ------------------------------------------------------------------------- */
 
 static void set_floor(struct quipu *q, uint64_t conversation, uint64_t account)
@@ -114,26 +91,6 @@ void resend_on_identity_change(struct quipu *q, uint64_t account)
 		return;
 	set_floor(q, 0, account);
 	receipts_on_identity_change(q, account);
-}
-
-void resend_on_group_change(struct quipu *q, const struct groupchange *c)
-{
-	resend_recheck_answers(q);
-	mark_unconfirmed_answers(q, c->group);
-	if (c->action == GROUPCHANGE_JOIN)
-		set_floor(q, c->group, c->actor);
-	if (c->action == GROUPCHANGE_ADD || c->action == GROUPCHANGE_APPROVE)
-		for (uint32_t i = 0; i < c->n; i++)
-			set_floor(q, c->group, c->targets[i]);
-}
-
-void resend_on_unseen_group_change(struct quipu *q, const struct groupchange *c)
-{
-	struct summary s;
-
-	summary_get(q, c->group, &s);
-	if (s.sent_position)
-		resend_on_group_change(q, c);
 }
 
 /* After a restore, a member's list is missing until its primary device has published it again. An
@@ -207,6 +164,52 @@ static bool is_owed(struct quipu *q, const struct msgrow *row, uint64_t account)
 
 	return row->kind != QUIPU_MESSAGE_GROUP_CHANGE && !msgrow_is_pending(row) && !rejected &&
 	       !is_withdrawn(q, row) && was_meant_for(q, row, account);
+}
+
+/* A member may see this account lose its right to send before it reads an earlier answer. After a
+ * restore it then has not even a placeholder. `sent_in` is the group of such an answer. */
+static void mark_unconfirmed_answers(struct quipu *q, uint64_t group)
+{
+	const struct groupstate *state = sessions_group_state(q->sessions, group);
+	struct buf answers = BUF_INIT;
+	struct msgrow row;
+	sqlite3_stmt *s;
+
+	if (!state || groupstate_may_send(state, q->account, CLASS_MESSAGE))
+		return;
+	s = db_query(q->db,
+		     "SELECT account, message FROM resend_answers" SENT_IN " AND time_ms >= ?",
+		     "ii", group, (uint64_t)(runtime_steady_ms(q) - WINDOW_MS));
+	while (db_step(q->db, s)) {
+		buf_u64(&answers, db_u64(s, 0));
+		buf_u64(&answers, db_u64(s, 1));
+	}
+	db_exec(q->db, "UPDATE resend_answers SET sent_in = 0" SENT_IN, "i", group);
+	for (size_t at = 0; at < answers.len; at += 16)
+		if (msgrow_get(q, get_u64(answers.data + at + 8), &row) &&
+		    is_owed(q, &row, get_u64(answers.data + at)))
+			mark_if_refused(q, &row, get_u64(answers.data + at));
+	buf_release(&answers);
+}
+
+void resend_on_group_change(struct quipu *q, const struct groupchange *c)
+{
+	resend_recheck_answers(q);
+	mark_unconfirmed_answers(q, c->group);
+	if (c->action == GROUPCHANGE_JOIN)
+		set_floor(q, c->group, c->actor);
+	if (c->action == GROUPCHANGE_ADD || c->action == GROUPCHANGE_APPROVE)
+		for (uint32_t i = 0; i < c->n; i++)
+			set_floor(q, c->group, c->targets[i]);
+}
+
+void resend_on_unseen_group_change(struct quipu *q, const struct groupchange *c)
+{
+	struct summary s;
+
+	summary_get(q, c->group, &s);
+	if (s.sent_position)
+		resend_on_group_change(q, c);
 }
 
 /* ---- Receiving requests ------------------------------------------------------------------ */
@@ -285,7 +288,7 @@ static void queue_answer(struct quipu *q, uint64_t account, const struct msgrow 
 		    (cause == CAUSE_MISSED && !is_group_id(row->conversation));
 
 	db_exec(q->db,
-		"INSERT INTO resend_answers VALUES(?, ?, ?, ?, ?, ?, 0, 1, 0, ?, ?)"
+		"INSERT INTO resend_answers VALUES(?, ?, ?, ?, ?, ?, 0, 1, 0, ?, ?, 0)"
 		" ON CONFLICT DO UPDATE SET bytes = bytes + excluded.bytes, due = 1,"
 		" lost_in = lost_in | excluded.lost_in, restored = restored | excluded.restored",
 		"iiiuuiiu", account, row->id, payer, (unsigned)contact, cost, runtime_steady_ms(q),
@@ -610,8 +613,11 @@ static bool answer_account(struct quipu *q, uint64_t account, bool only_lost)
 			mark_if_refused(q, &row, account);
 		db_exec(q->db,
 			"UPDATE resend_answers SET due = 0, horizon = ?1, entry = ?2,"
-			" lost_in = iif(?2, lost_in, 0) WHERE account = ?3 AND message = ?4",
-			"iiii", delivery_inbox_end(q->engine), entry, account, id);
+			" lost_in = iif(?2, lost_in, 0), sent_in = iif(restored OR ?5, ?6, 0)"
+			" WHERE account = ?3 AND message = ?4",
+			"iiiiui", delivery_inbox_end(q->engine), entry, account, id,
+			(unsigned)sessions_is_after_restore(q->sessions),
+			owed && is_group_id(row.conversation) ? row.conversation : 0);
 	}
 	return done;
 }
