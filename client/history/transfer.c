@@ -446,17 +446,13 @@ static void on_settled(struct quipu *q, const struct client_settled *settled)
 }
 
 /* Schedules a further transfer to each device whose history was read while this message could not
- * be exported. It has an inbox number if it was received, a row ID if it was sent, or else the
- * device whose history had it. */
-static void add_late_message(struct quipu *q, uint64_t lamport, uint64_t inbox, uint64_t id,
-			     uint32_t source)
+ * be exported. It has an inbox number if it was received, and else a row ID. */
+static void add_late_message(struct quipu *q, uint64_t lamport, uint64_t inbox, uint64_t id)
 {
 	uint64_t position = max_u64(position_of(min_u64(lamport, LAMPORT_MAX)), 1);
 	struct history_transfer *t = load_senders(q);
 
 	for (struct sender *s = t->senders; s < t->senders + t->n; s++) {
-		if (source && (s->device == source || !s->horizon))
-			continue;
 		if (inbox > s->horizon || id > s->newest || (s->late && s->late <= position))
 			continue;
 		s->late = position;
@@ -470,7 +466,16 @@ static void on_message(struct quipu *q, const struct client_record *r)
 	struct msgrow row = { .inbox = r->n, .lamport = r->lamport };
 
 	if (!r->replayed || msgrow_find(q, r->from, r->mid, &row))
-		add_late_message(q, row.lamport, row.inbox, 0, 0);
+		add_late_message(q, row.lamport, row.inbox, 0);
+}
+
+/* A third device may have supplied the message while its record waited for a key. */
+static void on_unreadable(struct quipu *q, const struct client_record *r)
+{
+	struct msgrow row;
+
+	if (load_senders(q)->n && msgrow_find(q, r->from, r->mid, &row) && row.flags & ROW_IMPORTED)
+		add_late_message(q, row.lamport, r->n, 0);
 }
 
 /* The server may have stored a pending message before the other device was linked. */
@@ -480,7 +485,7 @@ static void on_sent(struct quipu *q, const struct client_settled *d)
 
 	if (load_senders(q)->n && d->outcome == CLIENT_ACKED &&
 	    msgrow_find(q, q->account, d->mid, &row))
-		add_late_message(q, d->lamport, 0, row.id, 0);
+		add_late_message(q, d->lamport, 0, row.id);
 }
 
 void history_transfer_start(struct quipu *q, uint32_t device)
@@ -635,23 +640,21 @@ static void store_receiver(struct quipu *q, uint32_t device, const struct receiv
 	prim_wipe_buf(&b);
 }
 
-/* Returns false if the record is invalid. Lowers *oldest to its timestamp if it is new. */
-static bool import_row(struct quipu *q, struct bytes record, uint64_t *oldest)
+/* Returns false if the record is invalid. One that replaces a placeholder has its inbox number. */
+static bool import_row(struct quipu *q, struct bytes record)
 {
 	enum timeline_record result = timeline_import(q, record);
+	struct msgrow row;
 
-	if (result == TIMELINE_RECORD_MESSAGE || result == TIMELINE_RECORD_OTHER)
-		*oldest = min_u64(*oldest, timeline_record_lamport(record));
+	if (result == TIMELINE_RECORD_MESSAGE && load_senders(q)->n &&
+	    timeline_find_record(q, record, &row) && row.inbox)
+		add_late_message(q, row.lamport, row.inbox, 0);
 	return result != TIMELINE_RECORD_INVALID;
 }
 
 static void import_records(struct quipu *q, struct receiver *r, const struct buf *records,
-			   uint32_t device)
+			   bool with_pins)
 {
-	/* Only the primary device's pins count. Those of a stolen device would outlast its
-	 * removal. */
-	bool with_pins = own_device_kind(q, device) == DEVICE_PRIMARY;
-	uint64_t oldest = UINT64_MAX;
 	struct cursor c = cursor_of(records->data, records->len);
 	struct archive_record record;
 
@@ -668,14 +671,12 @@ static void import_records(struct quipu *q, struct receiver *r, const struct buf
 		if (record.kind == ARCHIVE_CONTACT)
 			contacts_import(q, record.data, with_pins);
 		else if ((record.kind == ARCHIVE_MESSAGE || record.kind == ARCHIVE_TIMELINE) &&
-			 !import_row(q, record.data, &oldest))
+			 !import_row(q, record.data))
 			r->invalid++;
 		else
 			r->messages += record.kind == ARCHIVE_MESSAGE;
 		buf_clear(&r->continued);
 	}
-	if (oldest != UINT64_MAX)
-		add_late_message(q, oldest, 0, 0, device);
 }
 
 static void on_chunk(struct quipu *q, uint32_t device, struct bytes chunk)
@@ -692,7 +693,10 @@ static void on_chunk(struct quipu *q, uint32_t device, struct bytes chunk)
 	if (archive_unpack(bytes_of(c.p, cursor_left(&c)), &records) == 0) {
 		struct receiver ignored = { 0 };
 
-		import_records(q, h.index == r.index ? &r : &ignored, &records, device);
+		/* Only the primary device's pins count. Those of a stolen device would outlast its
+		 * removal. */
+		import_records(q, h.index == r.index ? &r : &ignored, &records,
+			       own_device_kind(q, device) == DEVICE_PRIMARY);
 		r.index += h.index == r.index;
 		prim_wipe_buf(&ignored.continued);
 	}
@@ -745,6 +749,8 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 		repeat_query(q);
 	else if (ev->type == SESSIONS_EV_RESTORED)
 		schedule_query(q, ev->time_ms);
+	else if (ev->type == SESSIONS_EV_UNREADABLE)
+		on_unreadable(q, ev->record);
 }
 
 static void on_poll(struct quipu *q)

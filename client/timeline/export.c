@@ -231,11 +231,11 @@ static enum timeline_record import_message(struct quipu *q, const struct record 
 	return msgrow_is_chat(&row) ? TIMELINE_RECORD_MESSAGE : TIMELINE_RECORD_OTHER;
 }
 
-uint64_t timeline_record_lamport(struct bytes record)
+bool timeline_find_record(struct quipu *q, struct bytes record, struct msgrow *row)
 {
 	struct record r;
 
-	return decode_record(record, &r) ? r.row.lamport : 0;
+	return decode_record(record, &r) && msgrow_find(q, r.row.author, r.row.mid, row);
 }
 
 enum timeline_record timeline_import(struct quipu *q, struct bytes record)

@@ -30,7 +30,9 @@ enum timeline_record timeline_export(struct quipu *q, struct timeline_cursor *cu
 /* Validates a record and merges it in the open transaction, without causing message events. It
  * replaces an undecryptable or corrupt copy of the message, and never restores a deleted one. */
 enum timeline_record timeline_import(struct quipu *q, struct bytes record);
-/* Returns the Lamport timestamp of a record, or 0 if it is malformed. */
-uint64_t timeline_record_lamport(struct bytes record);
+
+struct msgrow;
+/* Loads the stored row of the message that a record holds. Returns false if there is none. */
+bool timeline_find_record(struct quipu *q, struct bytes record, struct msgrow *row);
 
 #endif
