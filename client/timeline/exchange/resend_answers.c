@@ -30,8 +30,6 @@
 #define OUTBOX_RETRY_US 5000000	       /* after the outbox has refused an answer */
 #define TTL_MAX_S (30 * 86400)
 
-#define SENT_IN " WHERE sent_in <> 0 AND sent_in = ?"
-
 enum cause {
 	CAUSE_UNDECRYPTABLE, /* the recipient has requested the message by its ID */
 	CAUSE_MISSED,	     /* the recipient has requested all that it may lack */
@@ -178,17 +176,25 @@ static void mark_unconfirmed_answers(struct quipu *q, uint64_t group)
 	if (!state || groupstate_may_send(state, q->account, CLASS_MESSAGE))
 		return;
 	s = db_query(q->db,
-		     "SELECT account, message FROM resend_answers" SENT_IN " AND time_ms >= ?",
+		     "SELECT account, message FROM resend_answers"
+		     " WHERE sent_in <> 0 AND sent_in = ? AND time_ms >= ?",
 		     "ii", group, (uint64_t)(runtime_steady_ms(q) - WINDOW_MS));
 	while (db_step(q->db, s)) {
 		buf_u64(&answers, db_u64(s, 0));
 		buf_u64(&answers, db_u64(s, 1));
 	}
-	db_exec(q->db, "UPDATE resend_answers SET sent_in = 0" SENT_IN, "i", group);
-	for (size_t at = 0; at < answers.len; at += 16)
-		if (msgrow_get(q, get_u64(answers.data + at + 8), &row) &&
-		    is_owed(q, &row, get_u64(answers.data + at)))
-			mark_if_refused(q, &row, get_u64(answers.data + at));
+	for (size_t at = 0; at < answers.len; at += 16) {
+		uint64_t account = get_u64(answers.data + at), id = get_u64(answers.data + at + 8);
+		bool owed = msgrow_get(q, id, &row) && is_owed(q, &row, account);
+
+		if (owed && groupstate_may_send(state, q->account, msgrow_class(&row)))
+			continue;
+		if (owed)
+			mark_if_refused(q, &row, account);
+		db_exec(q->db,
+			"UPDATE resend_answers SET sent_in = 0 WHERE account = ? AND message = ?",
+			"ii", account, id);
+	}
 	buf_release(&answers);
 }
 
@@ -291,7 +297,7 @@ static void queue_answer(struct quipu *q, uint64_t account, const struct msgrow 
 		"INSERT INTO resend_answers VALUES(?, ?, ?, ?, ?, ?, 0, 1, 0, ?, ?, 0)"
 		" ON CONFLICT DO UPDATE SET bytes = bytes + excluded.bytes, due = 1,"
 		" lost_in = lost_in | excluded.lost_in, restored = restored | excluded.restored",
-		"iiiuuiiu", account, row->id, payer, (unsigned)contact, cost, runtime_steady_ms(q),
+		"iiiuiiiu", account, row->id, payer, (unsigned)contact, cost, runtime_steady_ms(q),
 		lost ? row->conversation : 0, (unsigned)(cause == CAUSE_RESTORE));
 	q->timeline->answers_us = 0;
 }
