@@ -13,8 +13,8 @@ from support.api.keyring import Keyring, b64, rest
 from support.api.phones import Phone, code_reader
 from support.client.users import Users, link, security_alerts
 from support.mocks.proxy import Proxy
-from support.programs import ctl, json_lines, run
-from support.server import Node
+from support.programs import QUIPU, ctl, json_lines, run
+from support.server import Node, Process
 from support.testenv import BUILD
 from support.waiting import until
 
@@ -411,8 +411,13 @@ def test_device_that_the_backup_lacks_explains_its_wait(site):
     site.back_up()
     link(site.users, site.node, "bob", "tablet")
     site.restore()
-    stderr = site.users.run("tablet", "--timeout", 2, "flush", want=3).stderr
-    assert "waits for the account's primary device" in stderr and "HTTP status" not in stderr
+    tablet = Process(site.users.args("tablet", "follow")[1:], program=QUIPU)
+    try:
+        tablet.wait_line("waits for the account's primary device")
+        site.quietly("bob", "--sync", "follow")
+        assert "HTTP status" not in tablet.log
+    finally:
+        tablet.kill()
 
 
 def test_accepted_group_survives_the_block_of_its_inviter(site):
