@@ -45,7 +45,8 @@ def test_older_backup_does_not_bring_back_removed_devices_or_erased_accounts(sta
     node, older, live = start(TWO), work_dir / "older", work_dir / "live"
     (stolen, owner), (erased, _), (held, _) = new_accounts(node, 3, devices=2)
     secret = os.urandom(64)
-    send(node, owner, [(erased.account, secret)])
+    (sender,), = new_accounts(node, 1)      # a second device would get a copy, which stays
+    send(node, sender, [(erased.account, secret)])
     node.admin("account-hold", account=hex_id(held), on=True)
     ctl_json(node, "backup", "--to", older)
     with following([node], live):
