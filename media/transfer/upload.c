@@ -1,11 +1,11 @@
 /* Writes a media upload to its staging file. One operation runs at a time on the upload's I/O
  * worker, and incoming data is buffered meanwhile.
  *
- * The file's length is the resume offset, so after a power loss it must not include unwritten
- * bytes. File systems write a new block before they extend the file, but give no such ordering
- * for an append within an existing block. Therefore only whole blocks are written while more
- * data is expected, and an upload that resumes inside a block completes it with a synchronous
- * write. tests/scenario/media/test_media_power.py checks this.
+ * The file's length cannot serve as the resume offset: after a power loss, it may include bytes that
+ * were never written. The offset is therefore stored in the file, as a u64 at the first multiple of
+ * eight after the object's bytes, where no sector boundary can tear it. It is written only after
+ * the bytes before it are durable. A store may overwrite it with the trailer of the complete object
+ * (media/store/store_fs.h), which reads as an offset beyond the end.
  *
  * The digest is computed as the data arrives. A resumed upload rereads the file once, at the
  * end.
@@ -23,11 +23,10 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
-#include <sys/uio.h>
 #include <unistd.h>
 
-#define BLOCK 4096u		   /* file system block size */
 #define WRITEBACK_BYTES (8u << 20) /* start writeback after this many bytes, to keep syncs short */
+#define SAVE_BYTES (64u << 20)	   /* store the offset after this many bytes of one request */
 #define PULL_BUF (64u << 10)	   /* the worker's buffer for socket reads */
 
 enum op { IDLE, OPEN, WRITE, PULL, SYNC, TRUNCATE, DIGEST, STORE, UNLOCK, CLOSE };
@@ -54,7 +53,7 @@ struct upload {
 	int socket;		     /* the socket for PULL, or -1 */
 	uint64_t pull_limit, pulled; /* bytes requested and read by PULL */
 	bool disconnected;
-	bool has_written;	  /* written to since it was opened or truncated */
+	uint64_t saved;		  /* the offset that is stored in the file */
 	uint64_t flushed, hashed; /* offsets reached by writeback and by `hash` */
 	struct digest *hash;	  /* SHA-256 of the whole object */
 	struct digest *sum;	  /* of the bytes since upload_start_checksum(), or NULL */
@@ -75,6 +74,21 @@ static bool is_still_linked(const struct upload *u, const struct stat *st)
 	return !fstatat(u->workers->staging, u->name, &now, 0) && now.st_ino == st->st_ino;
 }
 
+static uint64_t saved_offset_position(const struct upload *u)
+{
+	return (u->size + 7) / 8 * 8;
+}
+
+static int load_offset(struct upload *u)
+{
+	uint8_t saved[8] = { 0 };
+
+	if (pread(u->fd, saved, sizeof saved, (off_t)saved_offset_position(u)) < 0)
+		return set_io_error(u, "read");
+	u->offset = u->flushed = u->saved = get_u64(saved) < u->size ? get_u64(saved) : u->size;
+	return 0;
+}
+
 static int run_open(struct upload *u)
 {
 	struct stat st;
@@ -92,19 +106,16 @@ static int run_open(struct upload *u)
 	if (!is_still_linked(u, &st))
 		return err_set(&u->err, ERR_LOCKED, "upload %s was removed by another request",
 			       u->name);
-	/* A longer file already has its trailer (media/store/store_fs.h). */
-	u->offset = (uint64_t)st.st_size < u->size ? (uint64_t)st.st_size : u->size;
-	u->flushed = u->offset;
+	/* The previous writer may have crashed before its last offset was durable. */
 	if (st.st_size ? fdatasync(u->fd) : fsync(u->workers->staging))
 		return set_io_error(u, "sync");
-	return 0;
+	return load_offset(u);
 }
 
-static int write_all(struct upload *u, uint8_t *p, size_t n, uint64_t offset, int flags)
+static int write_all(struct upload *u, const uint8_t *p, size_t n, uint64_t offset)
 {
 	while (n) {
-		struct iovec iov = { p, n };
-		ssize_t got = pwritev2(u->fd, &iov, 1, (off_t)offset, flags);
+		ssize_t got = pwrite(u->fd, p, n, (off_t)offset);
 
 		if (got < 0 && errno == EINTR)
 			continue;
@@ -117,20 +128,26 @@ static int write_all(struct upload *u, uint8_t *p, size_t n, uint64_t offset, in
 	return 0;
 }
 
-static int write_at(struct upload *u, uint64_t offset, uint8_t *p, size_t n)
+/* Makes the bytes before `offset` durable, and then stores the offset, without syncing it. */
+static int save_offset(struct upload *u, uint64_t offset)
 {
-	size_t head = u->has_written || offset % BLOCK == 0 ? 0 : BLOCK - offset % BLOCK;
-	int rv = 0;
+	uint8_t saved[8];
 
-	if (head > n)
-		head = n;
-	if (head)
-		rv = write_all(u, p, head, offset, RWF_DSYNC);
-	if (!rv && n > head)
-		rv = write_all(u, p + head, n - head, offset + head, 0);
+	if (offset == u->saved)
+		return 0;
+	if (fdatasync(u->fd))
+		return set_io_error(u, "sync");
+	put_u64(saved, offset);
+	u->flushed = u->saved = offset;
+	return write_all(u, saved, sizeof saved, saved_offset_position(u));
+}
+
+static int write_at(struct upload *u, uint64_t offset, const uint8_t *p, size_t n)
+{
+	int rv = write_all(u, p, n, offset);
+
 	if (rv)
 		return rv;
-	u->has_written = true;
 	if (u->hashed == offset) {
 		if (!u->hash)
 			u->hash = digest_new(DIGEST_SHA256);
@@ -140,6 +157,8 @@ static int write_at(struct upload *u, uint64_t offset, uint8_t *p, size_t n)
 	if (u->sum)
 		digest_put(u->sum, p, n);
 	offset += n;
+	if (offset - u->saved >= SAVE_BYTES)
+		return save_offset(u, offset);
 	if (offset - u->flushed >= WRITEBACK_BYTES) {
 		sync_file_range(u->fd, (off_t)u->flushed, (off_t)(offset - u->flushed),
 				SYNC_FILE_RANGE_WRITE);
@@ -148,20 +167,14 @@ static int write_at(struct upload *u, uint64_t offset, uint8_t *p, size_t n)
 	return 0;
 }
 
-/* Reads from the socket and writes whole blocks. The caller cannot write during this operation,
- * so u->in is free to carry the partial block before and after it. */
 static int run_pull(struct upload *u)
 {
-	size_t room = PULL_BUF + u->in.len, buffered = u->in.len, partial, n;
-	uint8_t *p = xmalloc(room);
+	uint8_t *p = xmalloc(PULL_BUF);
 	int rv = 0;
 
-	if (buffered)
-		memcpy(p, u->in.data, buffered);
 	while (!rv && u->pulled < u->pull_limit) {
 		uint64_t left = u->pull_limit - u->pulled;
-		ssize_t got = read(u->socket, p + buffered,
-				   left < room - buffered ? (size_t)left : room - buffered);
+		ssize_t got = read(u->socket, p, left < PULL_BUF ? (size_t)left : PULL_BUF);
 
 		if (got < 0 && errno == EINTR)
 			continue;
@@ -169,20 +182,22 @@ static int run_pull(struct upload *u)
 			u->disconnected = !got || errno != EAGAIN;
 			break;
 		}
+		rv = write_at(u, u->offset, p, (size_t)got);
 		u->pulled += (uint64_t)got;
-		buffered += (size_t)got;
-		partial = (u->offset + buffered) % BLOCK;
-		if (buffered <= partial)
-			continue;
-		n = buffered - partial;
-		rv = write_at(u, u->offset, p, n);
-		u->offset += n;
-		buffered -= n;
-		memmove(p, p + n, buffered);
+		u->offset += (uint64_t)got;
 	}
-	buf_clear(&u->in);
-	buf_put(&u->in, p, buffered);
 	free(p);
+	return rv;
+}
+
+/* The offset of a complete upload is reported only after the store has the object, so it need not
+ * be durable. */
+static int run_sync(struct upload *u)
+{
+	int rv = save_offset(u, u->offset);
+
+	if (!rv && u->offset < u->size && fdatasync(u->fd))
+		return set_io_error(u, "sync");
 	return rv;
 }
 
@@ -195,12 +210,9 @@ static void reset_hash(struct upload *u)
 
 static int run_truncate(struct upload *u)
 {
-	if (ftruncate(u->fd, (off_t)u->truncate_to) || fdatasync(u->fd))
-		return set_io_error(u, "truncate");
-	u->offset = u->flushed = u->truncate_to;
-	u->has_written = false;
+	u->offset = u->truncate_to;
 	reset_hash(u);
-	return 0;
+	return run_sync(u);
 }
 
 static int run_digest(struct upload *u)
@@ -227,7 +239,7 @@ static int run_digest(struct upload *u)
 	u->hash = NULL;
 	u->hashed = 0;
 	if (!memcmp(got, u->digest, 32))
-		return 0;
+		return run_sync(u);
 	unlinkat(u->workers->staging, u->name, 0);
 	return err_set(&u->err, ERR_CHECKSUM, "upload %s does not match its declared digest",
 		       u->name);
@@ -239,6 +251,8 @@ static void run_close(struct upload *u)
 	 * upload. */
 	if (u->remove_file && u->fd >= 0)
 		unlinkat(u->workers->staging, u->name, 0);
+	else if (!u->status)
+		save_offset(u, u->offset); /* after a failure, the client resends more */
 	if (u->fd >= 0)
 		close(u->fd);
 	if (u->socket >= 0)
@@ -263,7 +277,7 @@ static void run_operation(struct disk_work *w)
 		rv = run_pull(u);
 		break;
 	case SYNC:
-		rv = fdatasync(u->fd) ? set_io_error(u, "sync") : 0;
+		rv = run_sync(u);
 		break;
 	case TRUNCATE:
 		rv = run_truncate(u);
@@ -294,14 +308,11 @@ static void start_operation(struct upload *u, enum op op)
 
 static void start_write(struct upload *u)
 {
-	size_t partial = u->ended || u->requested ? 0 : (u->offset + u->in.len) % BLOCK;
 	struct buf b = u->out;
 
 	u->out = u->in;
 	u->in = b;
 	buf_clear(&u->in);
-	u->out.len -= partial;
-	buf_put(&u->in, u->out.data + u->out.len, partial);
 	u->offset += u->out.len;
 	start_operation(u, WRITE);
 }
@@ -338,7 +349,7 @@ static void start_next_operation(struct upload *u)
 
 	if (u->running)
 		return;
-	if (u->in.len && !u->status && (op != PULL || u->ended) &&
+	if (u->in.len && !u->status &&
 	    (u->ended || op != IDLE || u->in.len >= UPLOAD_BUF / 4 * 3)) {
 		start_write(u);
 	} else if (u->ended) {

@@ -6,8 +6,8 @@
  * write has failed, done() may run before the operation returns.
  *
  * The staged file is locked with flock(2), which excludes other nodes on a shared directory and
- * is released by a crash. The file's length is the only record of progress. If a file system
- * leaves wrong bytes in it, the digest check fails and the client starts over. */
+ * is released by a crash. The file also records how many of its bytes are durable. If it is
+ * corrupted, the digest check fails and the client starts over. */
 #ifndef QUIPU_MEDIA_TRANSFER_UPLOAD_H
 #define QUIPU_MEDIA_TRANSFER_UPLOAD_H
 
@@ -32,7 +32,7 @@ struct upload *upload_new(struct io_workers *workers, struct media_store *s, con
 			  uint64_t size, const uint8_t digest[32],
 			  const struct upload_callbacks *callbacks);
 
-/* Opens or creates the staged file, locks it and makes its current length durable. */
+/* Opens or creates the staged file, locks it and makes its current offset durable. */
 void upload_open(struct upload *u);
 
 /* Returns the number of bytes received so far, including buffered ones. */

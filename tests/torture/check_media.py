@@ -5,15 +5,12 @@ Violations:
     lost            a completed upload could not be downloaded, or is missing from the store
     changed         a download returned different bytes than were uploaded
     failed          the server lost an upload in progress, or rejected valid data
-    offset_rewound  the server's upload offset went back by a block or more
+    offset_rewound  the server's upload offset went back
     orphan          a file without a row survived two garbage collection passes
     not_deleted     a deleted or expired upload is still in the store
     dangling        a row's object is missing or corrupt
 
 A row is the record of an object in its shard's replicated state.
-
-The offset may go back by less than a block because a partial last block is not durable
-(media/transfer/upload.c).
 """
 
 import collections
@@ -25,7 +22,6 @@ from torture.node import NoResponse
 
 VIOLATION_NAMES = ("lost", "changed", "failed", "offset_rewound", "orphan", "not_deleted",
                    "dangling")
-BLOCK = 4096
 TRAILER = struct.Struct("<8sQ32s")     # magic, size, digest (docs/reference/disk-format.md)
 TRAILER_LEN = 64
 # Long enough to expire every upload, even one that was created during a clock step.
@@ -58,7 +54,7 @@ class MediaChecker:
 
     def _on_offset(self, e):
         before = self.offsets.get(e.name, 0)
-        if e.offset <= before - BLOCK or (e.offset < before and e.name in self.completed):
+        if e.offset < before:
             self.report("offset_rewound", f"{e.name}: offset went from {before} to {e.offset}")
         self.counts["resumed"] += 0 < e.offset < self.created[e.name].size
         self.offsets[e.name] = e.offset

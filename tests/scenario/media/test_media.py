@@ -251,13 +251,33 @@ def test_head_finalizes_a_complete_upload(node):
     """Imitates a crash after the last byte was written but before the upload was marked final."""
     u = upload(node, 100000)
     u.create()
-    u.patch(0, 99999)
     name = u.url.rsplit("/", 1)[-1]
-    with open(node.data / "media/staging" / name, "ab") as f:
-        f.write(u.data[-1:])
+    (node.data / "media/staging" / name).write_bytes(u.data + len(u.data).to_bytes(8, "little"))
     assert u.get().status == 404
     assert u.offset() == len(u.data)
     assert u.get().content == u.data
+
+
+def test_upload_does_not_resume_after_bytes_that_were_never_synced(node):
+    """After a power cut, a file may have grown by blocks that read as zeros."""
+    u = upload(node, 100000)
+    u.create(u.data[:1000])
+    with open(node.data / "media/staging" / u.url.rsplit("/", 1)[-1], "r+b") as f:
+        f.seek(1000)
+        f.write(bytes(50000))
+    assert u.offset() == 1000
+    assert u.patch(1000).status == 204 and u.get().content == u.data
+
+
+def test_upload_resumes_after_the_bytes_of_an_aborted_request(node):
+    u = upload(node, 1 << 20)
+    u.create()
+    staged = node.data / "media/staging" / u.url.rsplit("/", 1)[-1]
+    with u.partial_patch(0, 300000):
+        until(lambda: staged.exists() and staged.stat().st_size >= 200000, "the first bytes")
+    response = until(lambda: (a := u.call("HEAD")).status == 200 and a, "the unlock")
+    assert 200000 <= response.offset <= 300000
+    assert u.patch(response.offset).status == 204 and u.get().content == u.data
 
 
 # ---- Rejected uploads --------------------------------------------------------------------

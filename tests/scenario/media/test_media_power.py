@@ -34,9 +34,10 @@ def run_power_cuts(work_dir):
         acked = u.patch(0, random.randrange(1 << 20)).offset
         s = u.partial_patch(acked, 3 << 20)
         staged = disk.path / "data/media/staging" / u.url.rsplit("/", 1)[-1]
-        until(lambda: staged.stat().st_size > acked + (1 << 20), "unsynced bytes in the file")
-        disk.cut()
+        until(lambda: staged.read_bytes().startswith(u.data[:acked + (1 << 20)]),
+              "unsynced bytes in the file")
         node.kill()
+        disk.cut()
         s.close()
         disk.unmount()
         disk.mount()

@@ -20,7 +20,7 @@ def violations_in(checker, events, *finish_args):
 
 UPLOADS = [
     ("create", "a", "d1", 9000), ("created", "a", "one", "d1", 9000), ("offset", "a", "one", 0),
-    ("offset", "a", "one", 5000), ("offset", "a", "one", 4096), ("offset", "a", "one", 9000),
+    ("offset", "a", "one", 5000), ("offset", "a", "one", 5000), ("offset", "a", "one", 9000),
     ("completed", "a", "one"), ("download", "a", "one", "g", 5, 50, "good"),
     ("create", "a", "d2", 10), ("created", "a", "two", "d2", 10), ("offset", "a", "two", 10),
     ("completed", "a", "two"), ("delete", "a", "two"), ("deleted", "a", "two"),
@@ -50,9 +50,9 @@ def test_detects_bad_download_or_upload_response(event, name):
     assert violations_in(MediaChecker(), [*UPLOADS, event], STORE) == {name}
 
 
-def test_detects_offset_rewound_by_a_block():
-    events = [e for e in UPLOADS if e != ("offset", "a", "one", 4096)]
-    events.insert(4, ("offset", "a", "one", 900))
+def test_detects_offset_rewound_by_a_byte():
+    events = list(UPLOADS)
+    events.insert(4, ("offset", "a", "one", 4999))
     assert violations_in(MediaChecker(), events, STORE) == {"offset_rewound"}
 
 
