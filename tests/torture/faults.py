@@ -127,6 +127,18 @@ class Restart(Fault):
 
 # ---- Power faults
 
+def cut_power(nodes, *shared_disks):
+    """Kills the nodes and cuts their disks. The signals come first (see Disk.cut()), and the
+    system calls that are in progress continue until the cut."""
+    for node in nodes:
+        if node.process:
+            node.process.kill()
+    for disk in (*shared_disks, *(node.disk for node in nodes)):
+        disk.cut()
+    for node in nodes:
+        node.kill()
+
+
 class PowerCut(Fault):
     kind = "power cut"
     weight = 2.0
@@ -138,10 +150,7 @@ class PowerCut(Fault):
         return super().choose_nodes()
 
     def begin(self):
-        for node in self.nodes:
-            node.disk.cut()
-        for node in self.nodes:
-            node.kill()
+        cut_power(self.nodes)
 
     def end(self):
         for node in self.nodes:
@@ -169,8 +178,7 @@ class PowerCutAll(PowerCut):
         return list(self.run.nodes)
 
     def begin(self):
-        self.run.store.cut()
-        super().begin()
+        cut_power(self.nodes, self.run.store)
 
     def end(self):
         self.run.store.unmount()

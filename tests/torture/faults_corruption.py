@@ -13,7 +13,7 @@ import time
 from support import certs
 from support.server import AdminError
 from torture import testbed
-from torture.faults import Fault
+from torture.faults import Fault, cut_power
 from torture.node import NoResponse
 from torture.testbed import address
 
@@ -106,7 +106,7 @@ class FileCorruption(Fault):
 
     def begin(self):
         node = self.node
-        node.cut_power()
+        cut_power([node])
         node.remount()
         if self.loses_data:
             self.run.wait_until(lambda: self.run.monitor.others_caught_up(node.n), 60)

@@ -5,7 +5,7 @@ import shutil
 import time
 
 from support.server import AdminError
-from torture.faults import Fault
+from torture.faults import Fault, cut_power
 from torture.node import PEER, NoResponse
 from torture.testbed import peer_host
 
@@ -63,7 +63,7 @@ class WipedDisk(Fault):
     def begin(self):
         node, run = self.node, self.run
         self.error = None
-        node.cut_power()
+        cut_power([node])
         node.remount()
         run.wait_until(lambda: run.monitor.others_caught_up(node.n), 60)
         shutil.rmtree(node.data)

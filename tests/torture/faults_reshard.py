@@ -4,7 +4,7 @@ import subprocess
 import time
 
 from support.server import AdminError
-from torture.faults import Fault
+from torture.faults import Fault, cut_power
 from torture.node import NoResponse
 
 SLOTS = 16384
@@ -102,7 +102,7 @@ class PowerCutDuringMove(SlotMove):
                not self._layout().get("unfinished")):
             time.sleep(0.005)
         time.sleep(self.delay_s)
-        self.node.cut_power()
+        cut_power([self.node])
         self.node.remount()
 
 

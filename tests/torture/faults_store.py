@@ -3,6 +3,7 @@
 import errno
 import os
 
+from support.waiting import until
 from torture.faults import Fault
 
 
@@ -62,7 +63,13 @@ class StorePowerCut(Fault):
         return list(self.run.nodes)
 
     def begin(self):
+        # A stopped thread has no fsync in progress (see Disk.cut()).
+        for node in self.nodes:
+            node.pause()
+        until(lambda: all(node.is_stopped() for node in self.nodes), "the nodes to stop")
         self.run.store.cut()
+        for node in self.nodes:
+            node.resume()
 
     def end(self):
         self.codes = {node.n: node.stop() for node in self.nodes}

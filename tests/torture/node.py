@@ -79,6 +79,11 @@ class Node:
         self.process.send_signal(signal.SIGSTOP)
         self.paused = True
 
+    def is_stopped(self):
+        """Returns True when pause() has taken effect in all threads."""
+        flags = os.WSTOPPED | os.WEXITED | os.WNOHANG | os.WNOWAIT
+        return os.waitid(os.P_PID, self.process.pid, flags) is not None
+
     def resume(self):
         if self.paused and self.up:
             self.process.send_signal(signal.SIGCONT)
@@ -100,10 +105,6 @@ class Node:
         code = self.process.wait(60)
         self.process, self.paused = None, False
         return code
-
-    def cut_power(self):
-        self.disk.cut()
-        self.kill()
 
     def remount(self):
         self.disk.unmount()

@@ -134,7 +134,8 @@ class Disk:
         self.mounted = False
 
     def cut(self):
-        """Simulates a power cut: unsynced data is lost, and further writes fail."""
+        """Simulates a power cut: unsynced data is lost, and further writes fail. An fsync that
+        is in progress may lose its data and still return success, so no process may survive one."""
         fd = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
         try:
             fcntl.ioctl(fd, SHUTDOWN, struct.pack("I", NO_FLUSH))
