@@ -445,19 +445,25 @@ static void on_settled(struct quipu *q, const struct client_settled *settled)
 	}
 }
 
+static void schedule_further_transfer(struct quipu *q, struct sender *s, uint64_t lamport)
+{
+	uint64_t position = max_u64(position_of(min_u64(lamport, LAMPORT_MAX)), 1);
+
+	if (s->late && s->late <= position)
+		return;
+	s->late = position;
+	store_sender(q, s);
+}
+
 /* Schedules a further transfer to each device whose history was read while this message could not
  * be exported. It has an inbox number if it was received, and else a row ID. */
 static void add_late_message(struct quipu *q, uint64_t lamport, uint64_t inbox, uint64_t id)
 {
-	uint64_t position = max_u64(position_of(min_u64(lamport, LAMPORT_MAX)), 1);
 	struct history_transfer *t = load_senders(q);
 
-	for (struct sender *s = t->senders; s < t->senders + t->n; s++) {
-		if (inbox > s->horizon || id > s->newest || (s->late && s->late <= position))
-			continue;
-		s->late = position;
-		store_sender(q, s);
-	}
+	for (struct sender *s = t->senders; s < t->senders + t->n; s++)
+		if (inbox <= s->horizon && id <= s->newest)
+			schedule_further_transfer(q, s, lamport);
 }
 
 /* A message can become readable long after its record: when its key arrives, or it is resent. */
@@ -469,13 +475,18 @@ static void on_message(struct quipu *q, const struct client_record *r)
 		add_late_message(q, row.lamport, row.inbox, 0);
 }
 
-/* A third device may have supplied the message while its record waited for a key. */
+/* A third device may have supplied the message while its record waited for a key. The sender may
+ * also be reusing the ID of an old message, which must not cause a transfer back to that one. */
 static void on_unreadable(struct quipu *q, const struct client_record *r)
 {
+	struct history_transfer *t = load_senders(q);
 	struct msgrow row;
 
-	if (load_senders(q)->n && msgrow_find(q, r->from, r->mid, &row) && row.flags & ROW_IMPORTED)
-		add_late_message(q, row.lamport, r->n, 0);
+	if (!t->n || !msgrow_find(q, r->from, r->mid, &row) || !(row.flags & ROW_IMPORTED))
+		return;
+	for (struct sender *s = t->senders; s < t->senders + t->n; s++)
+		if (r->n <= s->horizon && row.id > s->newest)
+			schedule_further_transfer(q, s, r->lamport);
 }
 
 /* The server may have stored a pending message before the other device was linked. */
@@ -646,10 +657,12 @@ static bool import_row(struct quipu *q, struct bytes record)
 	enum timeline_record result = timeline_import(q, record);
 	struct msgrow row;
 
-	if (result == TIMELINE_RECORD_MESSAGE && load_senders(q)->n &&
+	if (result == TIMELINE_RECORD_INVALID)
+		return false;
+	if (result != TIMELINE_RECORD_NONE && load_senders(q)->n &&
 	    timeline_find_record(q, record, &row) && row.inbox)
 		add_late_message(q, row.lamport, row.inbox, 0);
-	return result != TIMELINE_RECORD_INVALID;
+	return true;
 }
 
 static void import_records(struct quipu *q, struct receiver *r, const struct buf *records,
