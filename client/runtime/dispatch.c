@@ -80,8 +80,6 @@ static bool is_about_stranger(struct quipu *q, const struct sessions_event *ev)
 
 	if (!q->sessions)
 		return false;
-	if (ev->record)
-		return !sessions_may_respond(q->sessions, ev->record);
 	sessions_get_peer(q->sessions, ev->account, &info);
 	return info.stranger && consent(q, ev->account) != SESSIONS_ACCEPTED;
 }

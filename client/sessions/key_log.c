@@ -133,21 +133,16 @@ bool key_log_expects_restore(const struct session_manager *m)
 }
 
 /* The checks of the key log are relaxed for a time that the server cannot extend. */
-static bool followed_restore(const struct session_manager *m, uint64_t time_ms)
+static bool in_restore_grace(const struct session_manager *m, uint64_t time_ms)
 {
 	uint64_t restored_s = m->log->row.restored_s;
 
 	return restored_s && time_ms / 1000 < restored_s + RESET_GRACE_S;
 }
 
-static bool follows_restore(const struct session_manager *m)
-{
-	return followed_restore(m, sessions_now_ms(m));
-}
-
 bool key_log_restore_is_recent(const struct session_manager *m)
 {
-	return follows_restore(m) ||
+	return in_restore_grace(m, sessions_now_ms(m)) ||
 	       (m->log->row.restored_s && m->engine && delivery_server_time_ms(m->engine) &&
 		delivery_server_time_ms(m->engine) / 1000 <
 			m->log->row.restored_head_s + RESET_GRACE_S);
@@ -385,7 +380,7 @@ static bool predates_restore(const struct session_manager *m, const struct keylo
 	/* The clock may have changed in either direction while the record was deferred. */
 	if (m->deferred->retrying)
 		arrived_ms = min_u64(arrived_ms, m->deferred->retrying->since_ms);
-	return followed_restore(m, arrived_ms) &&
+	return in_restore_grace(m, arrived_ms) &&
 	       (r->n <= row->backlog_end ||
 		(r->group && head->time_s <= row->restored_head_s + HEAD_SKEW_S));
 }
@@ -693,8 +688,9 @@ static enum key_log_verdict check_proof(const struct session_manager *m,
 		return rv == ERR_FORMAT ? KEY_LOG_MALFORMED : KEY_LOG_CONTRADICTED;
 	/* A backup can have the log's entry without the list, which its owner then returns. */
 	if (s->needs_lists && !match_lists(out, &incomplete))
-		return refuse(incomplete && follows_restore(m) ? KEY_LOG_MALFORMED :
-								 KEY_LOG_CONTRADICTED,
+		return refuse(incomplete && in_restore_grace(m, sessions_now_ms(m)) ?
+				      KEY_LOG_MALFORMED :
+				      KEY_LOG_CONTRADICTED,
 			      e, "the device list from the server does not match the key log");
 	/* Under another key, a number has a label that its owner does not monitor. */
 	if (q->label.kind == KEYLOG_OPRF_KEY && q->known.versions &&

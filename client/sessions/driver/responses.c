@@ -43,7 +43,7 @@ static uint64_t backoff_deadline(struct session_manager *m, unsigned tries, uint
 }
 
 /* What a restore has lost returns only after this device has noticed that restore. */
-static bool may_be_lost(const struct session_manager *m, const char *body, size_t n)
+static bool names_unnoticed_restore(const struct session_manager *m, const char *body, size_t n)
 {
 	const uint8_t *key;
 	const struct keylog_head *head = key_log_head(m, &key);
@@ -202,7 +202,7 @@ static void on_claim_response(struct session_manager *m, struct sessions_peer *p
 
 	memset(peer->claim_hash, 0, sizeof peer->claim_hash);
 	if (status == 200) {
-		ctx.unnoticed_restore = may_be_lost(m, body, n);
+		ctx.unnoticed_restore = names_unnoticed_restore(m, body, n);
 		directory_parse_bundles(body, n, on_bundle, &ctx);
 		mark_removed_devices(&ctx, body, n);
 	}
@@ -368,7 +368,7 @@ void sessions_on_response(struct session_manager *m, unsigned request, unsigned 
 	bool not_cosigned = status == 503 &&
 			    directory_is_problem(body, n, "/problems/not-cosigned");
 
-	if (status == 404 && may_be_lost(m, body, n))
+	if (status == 404 && names_unnoticed_restore(m, body, n))
 		status = 500;
 	m->request = r;
 	r->call = CALL_NONE;
