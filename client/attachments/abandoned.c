@@ -40,7 +40,7 @@ void abandoned_add(struct quipu *q, const struct pending_upload *upload)
 	for (const struct pending_upload_file *f = upload->file; f < upload->file + upload->n; f++)
 		if (f->created)
 			db_exec(q->db, "INSERT OR IGNORE INTO abandoned_objects VALUES(?)", "b",
-				f->attachment.object, sizeof f->attachment.object);
+				DB_BLOB(f->attachment.object, sizeof f->attachment.object));
 }
 
 static void release(struct runtime_op *op)
@@ -58,8 +58,8 @@ static void on_response(struct runtime_op *op, const struct runtime_response *r)
 	a->deletion_failed = r->status != 204 && !refused;
 	a->deletion_retry = attachments_retry_after(op->q, RETRY_MS);
 	if (!a->deletion_failed)
-		db_exec(op->q->db, "DELETE FROM abandoned_objects WHERE object = ?", "b", d->object,
-			sizeof d->object);
+		db_exec(op->q->db, "DELETE FROM abandoned_objects WHERE object = ?", "b",
+			DB_BLOB(d->object, sizeof d->object));
 	runtime_op_succeed(op);
 }
 

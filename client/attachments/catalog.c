@@ -51,8 +51,8 @@ void catalog_set_step(struct quipu *q, struct attachment_row *row, enum fetch_st
 	db_exec(q->db,
 		"UPDATE attachments SET object = ?, step = ?, wanted = ?, answers = ?, due_ms = ?"
 		" WHERE id = ?",
-		"buuuii", row->object, sizeof row->object, step, (unsigned)row->wanted,
-		row->answers, due_ms, row->id);
+		"biiiii", DB_BLOB(row->object, sizeof row->object), step, row->wanted, row->answers,
+		due_ms, row->id);
 	runtime_emit_change(q, QUIPU_EVENT_ATTACHMENT, row->message);
 	attachments_wake(q);
 	if (step == FETCH_FAILED)
@@ -71,7 +71,7 @@ static void announce_file(struct quipu *q, uint64_t file)
 
 void catalog_set_stored(struct quipu *q, uint64_t file, bool stored)
 {
-	db_exec(q->db, "UPDATE files SET stored = ? WHERE id = ?", "ui", (unsigned)stored, file);
+	db_exec(q->db, "UPDATE files SET stored = ? WHERE id = ?", "ii", stored, file);
 	db_exec(q->db,
 		"UPDATE attachments SET step = 0, wanted = 0, answers = 0, due_ms = 0"
 		" WHERE file = ?",
@@ -87,7 +87,7 @@ static void want_all_copies(struct quipu *q, uint64_t file)
 	db_exec(q->db,
 		"UPDATE attachments SET step = ?, wanted = 1, answers = 0, due_ms = 0"
 		" WHERE file = ?",
-		"ui", FETCH_QUEUED, file);
+		"ii", FETCH_QUEUED, file);
 	announce_file(q, file);
 }
 
@@ -103,8 +103,9 @@ static void add_one(struct quipu *q, const struct msgrow *row, uint64_t id,
 		file = files_create(q, a);
 	db_exec(q->db, "UPDATE files SET unused = 0 WHERE id = ?", "i", file);
 	stored = db_scalar(q->db, "SELECT stored FROM files WHERE id = ?", "i", file);
-	db_exec(q->db, "INSERT INTO attachments VALUES(?, ?, ?, ?, ?, ?, ?, 0, 0, 0)", "iiiiibu",
-		id, row->id, row->conversation, row->author, file, a->object, sizeof a->object,
+	db_exec(q->db, "INSERT INTO attachments VALUES(?, ?, ?, ?, ?, ?, ?, 0, 0, 0)", "iiiiibi",
+		id, row->id, row->conversation, row->author, file,
+		DB_BLOB(a->object, sizeof a->object),
 		!stored && !old && limits_is_automatic(a) ? FETCH_QUEUED : FETCH_NONE);
 	/* A message of this device that does not come from an upload is a forward. */
 	if (!msgrow_is_pending(row) ||

@@ -42,8 +42,8 @@ void files_fingerprint(uint8_t hash[SHA256_LEN], const struct attachment *a)
 
 uint64_t files_find_fingerprint(struct quipu *q, const uint8_t hash[SHA256_LEN])
 {
-	return db_scalar(q->db, "SELECT id FROM files WHERE fingerprint = ?", "b", hash,
-			 (size_t)SHA256_LEN);
+	return db_scalar(q->db, "SELECT id FROM files WHERE fingerprint = ?", "b",
+			 DB_BLOB(hash, SHA256_LEN));
 }
 
 uint64_t files_find(struct quipu *q, const struct attachment *a)
@@ -64,8 +64,8 @@ void files_assign(struct quipu *q, uint64_t file, const struct attachment *a, ui
 	uint8_t hash[SHA256_LEN];
 
 	files_fingerprint(hash, a);
-	db_exec(q->db, "REPLACE INTO files VALUES(?, ?, ?, ?, ?, 0)", "ibiui", file, hash,
-		sizeof hash, attachment_encrypted_len(a->len), (unsigned)(upload != 0), upload);
+	db_exec(q->db, "REPLACE INTO files VALUES(?, ?, ?, ?, ?, 0)", "ibiii", file,
+		DB_BLOB(hash, sizeof hash), attachment_encrypted_len(a->len), upload != 0, upload);
 }
 
 /* Names are random, because a counter would repeat after a rollback. */

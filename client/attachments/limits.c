@@ -82,7 +82,7 @@ static uint64_t spent(struct quipu *q, enum budget budget, uint64_t account)
 	return db_scalar(q->db,
 			 "SELECT bytes FROM attachment_budgets"
 			 " WHERE day = ? AND budget = ? AND account = ?",
-			 "iui", today(q), budget, account);
+			 "iii", today(q), budget, account);
 }
 
 uint64_t limits_exhausted_until(struct quipu *q, enum budget budget, uint64_t account)
@@ -99,7 +99,7 @@ static void add_spent(struct quipu *q, enum budget budget, uint64_t account, uin
 	db_exec(q->db,
 		"INSERT INTO attachment_budgets VALUES(?, ?, ?, ?)"
 		" ON CONFLICT DO UPDATE SET bytes = bytes + excluded.bytes",
-		"iuii", today(q), budget, account, bytes);
+		"iiii", today(q), budget, account, bytes);
 }
 
 void limits_charge(struct quipu *q, enum budget budget, uint64_t account, uint64_t bytes)

@@ -287,8 +287,9 @@ static void add_resend(struct quipu *q, uint64_t account, const struct reference
 	if (!has_space_for(q, account))
 		return;
 	db_exec(q->db, "INSERT OR IGNORE INTO attachment_resends VALUES(NULL, ?, ?, ?, ?, ?, 0)",
-		"iibbi", account, ref->author, ref->mid, sizeof ref->mid, ref->fingerprint,
-		sizeof ref->fingerprint, (uint64_t)(runtime_steady_ms(q) + QUERY_WAIT_MS));
+		"iibbi", account, ref->author, DB_BLOB(ref->mid, sizeof ref->mid),
+		DB_BLOB(ref->fingerprint, sizeof ref->fingerprint),
+		runtime_steady_ms(q) + QUERY_WAIT_MS);
 	attachments_wake(q);
 }
 
@@ -305,7 +306,7 @@ void recovery_on_fetch_ended(struct quipu *q, uint64_t file)
 	db_exec(q->db,
 		"UPDATE attachment_resends SET due_ms = 0 WHERE due_ms <> 0 AND due_ms <= ?"
 		" AND fingerprint = (SELECT fingerprint FROM files WHERE id = ?)",
-		"ii", (uint64_t)(runtime_steady_ms(q) + 10 * RETRY_MS), file);
+		"ii", runtime_steady_ms(q) + 10 * RETRY_MS, file);
 }
 
 void recovery_on_record(struct quipu *q, const struct client_record *r, const struct content *c)
@@ -440,8 +441,8 @@ static void poll_resend(struct runtime_op *op)
 	rv = put_poll(&r->put, &cause);
 	if (rv == QUIPU_OK && db_write(q->db) && catalog_get(q, row.id, &row)) {
 		memcpy(row.object, r->put.tus.object, sizeof row.object);
-		db_exec(q->db, "UPDATE attachments SET object = ? WHERE file = ?", "bi", row.object,
-			sizeof row.object, row.file);
+		db_exec(q->db, "UPDATE attachments SET object = ? WHERE file = ?", "bi",
+			DB_BLOB(row.object, sizeof row.object), row.file);
 		supply(r, &message, &a, row.object);
 	} else if (rv != QUIPU_OK && rv != QUIPU_ERR_BUSY) {
 		fail_upload(r, message.id, rv, cause.message);

@@ -542,7 +542,7 @@ static void on_gap(struct quipu *q)
 	uint64_t last_ms = db_scalar(q->db,
 				     "SELECT time_ms FROM messages WHERE inbox <> 0 AND lane <> ?"
 				     " ORDER BY id DESC",
-				     "u", LANE_GAP);
+				     "i", LANE_GAP);
 
 	schedule_query(q, last_ms - min_u64(last_ms, QUERY_MARGIN_MS));
 }

@@ -11,7 +11,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -113,45 +112,36 @@ static void free_statements(struct db *db)
 	map_release(&db->statements);
 }
 
-static int bind_next(sqlite3_stmt *s, int index, char type, va_list *ap)
+static int bind_next(sqlite3_stmt *s, int index, char type, struct db_arguments *args)
 {
-	const void *p;
+	const uint64_t *word = args->words;
+	size_t n = type == 'b' ? 2 : 1;
 
+	AN((type == 'i' || type == 'b') && args->n >= n);
+	args->words += n;
+	args->n -= n;
 	if (type == 'i')
-		return sqlite3_bind_int64(s, index, (int64_t)va_arg(*ap, uint64_t));
-	if (type == 'u')
-		return sqlite3_bind_int64(s, index, va_arg(*ap, unsigned));
-	AN(type == 'b');
-	p = va_arg(*ap, const void *);
-	return sqlite3_bind_blob64(s, index, p, va_arg(*ap, size_t), SQLITE_STATIC);
+		return sqlite3_bind_int64(s, index, (int64_t)word[0]);
+	return sqlite3_bind_blob64(s, index, (const void *)(uintptr_t)word[0], word[1],
+				   SQLITE_STATIC);
 }
 
-static sqlite3_stmt *bind_all(struct db *db, const char *sql, const char *types, va_list *ap)
+sqlite3_stmt *db_query_with(struct db *db, const char *sql, struct db_arguments args)
 {
 	sqlite3_stmt *s = db->err.code ? NULL : find_or_prepare(db, sql);
 
 	if (!s || (!sqlite3_stmt_readonly(s) && !db_write(db)))
 		return NULL;
-	AN(strlen(types) == (size_t)sqlite3_bind_parameter_count(s));
-	for (int i = 0; types[i]; i++) {
-		int result = bind_next(s, i + 1, types[i], ap);
+	AN(strlen(args.types) == (size_t)sqlite3_bind_parameter_count(s));
+	for (int i = 0; args.types[i]; i++) {
+		int result = bind_next(s, i + 1, args.types[i], &args);
 
 		if (result != SQLITE_OK) {
 			fail(db, result, "query");
 			return NULL;
 		}
 	}
-	return s;
-}
-
-sqlite3_stmt *db_query(struct db *db, const char *sql, const char *types, ...)
-{
-	sqlite3_stmt *s;
-	va_list ap;
-
-	va_start(ap, types);
-	s = bind_all(db, sql, types, &ap);
-	va_end(ap);
+	AZ(args.n);
 	return s;
 }
 
@@ -185,31 +175,22 @@ sqlite3_stmt *db_snapshot(struct db *db)
 	return db_step(db, s) ? s : NULL;
 }
 
-uint64_t db_exec(struct db *db, const char *sql, const char *types, ...)
+uint64_t db_exec_with(struct db *db, const char *sql, struct db_arguments args)
 {
-	sqlite3_stmt *s;
-	va_list ap;
+	sqlite3_stmt *s = db_write(db) ? db_query_with(db, sql, args) : NULL;
 
-	if (!db_write(db))
+	if (!s)
 		return 0;
-	va_start(ap, types);
-	s = bind_all(db, sql, types, &ap);
-	va_end(ap);
 	while (db_step(db, s))
 		continue;
 	return db->err.code ? 0 : (uint64_t)sqlite3_changes64(db->sqlite);
 }
 
-uint64_t db_scalar(struct db *db, const char *sql, const char *types, ...)
+uint64_t db_scalar_with(struct db *db, const char *sql, struct db_arguments args)
 {
-	sqlite3_stmt *s;
-	uint64_t value;
-	va_list ap;
+	sqlite3_stmt *s = db_query_with(db, sql, args);
+	uint64_t value = db_step(db, s) ? db_u64(s, 0) : 0;
 
-	va_start(ap, types);
-	s = bind_all(db, sql, types, &ap);
-	va_end(ap);
-	value = db_step(db, s) ? db_u64(s, 0) : 0;
 	db_done(s);
 	return value;
 }

@@ -63,16 +63,30 @@ void db_scrub(struct db *db);
 
 /* ---- Statements -------------------------------------------------------------------------- */
 
+/* The parameters of a statement. They are passed as an array, so that the compiler widens each
+ * integer, also in WebAssembly, where size_t has 32 bits. */
+struct db_arguments {
+	const char *types;
+	const uint64_t *words;
+	size_t n; /* of `words` */
+};
+#define DB_WORDS(...) ((const uint64_t[]){ 0, __VA_ARGS__ })
+#define DB_ARGUMENTS(types, ...)                                  \
+	((struct db_arguments){ types, DB_WORDS(__VA_ARGS__) + 1, \
+				sizeof DB_WORDS(__VA_ARGS__) / 8 - 1 })
+#define DB_BLOB(data, len) (uintptr_t)(const void *){ data }, (len)
+
 /* Returns the prepared statement for `sql` with its parameters bound. Statements are cached by
- * the address of `sql`, which must be a string literal. Each letter of `types` consumes arguments:
+ * the address of `sql`, which must be a string literal. A string follows, with a letter for each of
+ * the further arguments:
  *
- *   i  uint64_t, stored as the int64 with the same bits
- *   u  unsigned
- *   b  const void *, size_t: a blob, borrowed until db_done(); NULL if the pointer is NULL
+ *   i  an integer, stored as the int64 with the bits of its uint64_t value
+ *   b  a DB_BLOB(), borrowed until db_done(); NULL if the pointer is NULL
  *
  * A statement that writes calls db_write(). The same `sql` may be issued again while it is being
  * stepped. Returns NULL after an error, which db_step() and db_done() accept. */
-sqlite3_stmt *db_query(struct db *db, const char *sql, const char *types, ...);
+#define db_query(db, sql, ...) db_query_with(db, sql, DB_ARGUMENTS(__VA_ARGS__))
+sqlite3_stmt *db_query_with(struct db *db, const char *sql, struct db_arguments args);
 /* Advances to the next row. Returns false, having reset the statement, at the end or on error. */
 bool db_step(struct db *db, sqlite3_stmt *s);
 /* Resets a statement that is abandoned before its last row. Harmless after the last row. */
@@ -81,9 +95,11 @@ void db_done(sqlite3_stmt *s);
  * caller must not write meanwhile. */
 sqlite3_stmt *db_snapshot(struct db *db);
 /* Calls db_write() and runs a statement. Returns the number of rows changed, or 0 on error. */
-uint64_t db_exec(struct db *db, const char *sql, const char *types, ...);
+#define db_exec(db, sql, ...) db_exec_with(db, sql, DB_ARGUMENTS(__VA_ARGS__))
+uint64_t db_exec_with(struct db *db, const char *sql, struct db_arguments args);
 /* Returns the first column of the first row, or 0 if there is none. */
-uint64_t db_scalar(struct db *db, const char *sql, const char *types, ...);
+#define db_scalar(db, sql, ...) db_scalar_with(db, sql, DB_ARGUMENTS(__VA_ARGS__))
+uint64_t db_scalar_with(struct db *db, const char *sql, struct db_arguments args);
 
 static inline uint64_t db_u64(sqlite3_stmt *s, int column)
 {

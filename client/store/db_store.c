@@ -69,8 +69,8 @@ static void write_meta(struct db *db)
 {
 	struct buf b = encode_column(client_meta_schema(), &db->buffered.meta);
 
-	db_exec(db, "REPLACE INTO counters (copy, data) VALUES (0, ?1), (1, ?1)", "b", b.data,
-		b.len);
+	db_exec(db, "REPLACE INTO counters (copy, data) VALUES (0, ?1), (1, ?1)", "b",
+		DB_BLOB(b.data, b.len));
 	buf_release(&b);
 }
 
@@ -79,11 +79,11 @@ static void write_row(void *arg, const struct client_row *r)
 	struct db *db = arg;
 
 	if (db_exec(db, "UPDATE key_store SET data = ? WHERE tbl = ? AND id = ? AND sub = ?",
-		    "buiu", r->value, (size_t)r->len, r->table, r->id, r->sub))
+		    "biii", DB_BLOB(r->value, r->len), r->table, r->id, r->sub))
 		db_mark_scrub(db);
 	else
 		db_exec(db, "INSERT INTO key_store (tbl, id, sub, data) VALUES (?, ?, ?, ?)",
-			"uiub", r->table, r->id, r->sub, r->value, (size_t)r->len);
+			"iiib", r->table, r->id, r->sub, DB_BLOB(r->value, r->len));
 }
 
 void db_store_discard(struct db *db)
@@ -198,7 +198,7 @@ static bool store_get_row(struct client_store *s, uint8_t table, uint64_t id, ui
 			  db_query(db,
 				   "SELECT tbl, id, sub, data FROM key_store"
 				   " WHERE tbl = ? AND id = ? AND sub = ?",
-				   "uiu", table, id, sub),
+				   "iii", table, id, sub),
 			  append_value, out);
 	return out->len > before;
 }
@@ -210,12 +210,12 @@ void db_store_rows(struct db *db, uint8_t table, uint64_t id,
 
 	db_store_flush(db);
 	if (id == DB_ANY_ID)
-		s = db_query(db, "SELECT tbl, id, sub, data FROM key_store WHERE tbl = ?", "u",
+		s = db_query(db, "SELECT tbl, id, sub, data FROM key_store WHERE tbl = ?", "i",
 			     table);
 	else
 		s = db_query(db,
 			     "SELECT tbl, id, sub, data FROM key_store WHERE tbl = ? AND id = ?",
-			     "ui", table, id);
+			     "ii", table, id);
 	pass_rows(db, s, row, arg);
 }
 
@@ -232,8 +232,8 @@ static int store_put(struct client_store *s, const struct client_entry *entry, s
 	b = encode_column(client_entry_schema(), &bare);
 	if (entry->envelope.body.data)
 		envelope = encode_column(stored_envelope_schema(), &stored);
-	db_exec(as_db(s), "REPLACE INTO outbox VALUES (?, ?, ?)", "ibb", entry->id, b.data, b.len,
-		envelope.data, envelope.len);
+	db_exec(as_db(s), "REPLACE INTO outbox VALUES (?, ?, ?)", "ibb", entry->id,
+		DB_BLOB(b.data, b.len), DB_BLOB(envelope.data, envelope.len));
 	buf_release(&b);
 	buf_release(&envelope);
 	client_meta_on_put(edit_meta(as_db(s)), entry);
@@ -267,7 +267,7 @@ static int store_row(struct client_store *s, const struct client_row *r, struct 
 	if (db_write(db))
 		key_rows_put(&db->buffered.rows, r);
 	if (r->len == 0 && db_exec(db, "DELETE FROM key_store WHERE tbl = ? AND id = ? AND sub = ?",
-				   "uiu", r->table, r->id, r->sub))
+				   "iii", r->table, r->id, r->sub))
 		db_mark_scrub(db);
 	return db_status(db, e);
 }

@@ -25,7 +25,7 @@ static int decrypt_value(const struct db *db, enum db_value_kind kind, uint64_t 
 
 int db_value_get(struct db *db, enum db_value_kind kind, uint64_t id, struct buf *out)
 {
-	sqlite3_stmt *s = db_query(db, "SELECT data FROM value WHERE kind = ? AND id = ?", "ui",
+	sqlite3_stmt *s = db_query(db, "SELECT data FROM value WHERE kind = ? AND id = ?", "ii",
 				   kind, id);
 	int rv;
 
@@ -42,13 +42,13 @@ void db_value_put(struct db *db, enum db_value_kind kind, uint64_t id, const voi
 	const struct vault_context context = value_context(key, kind, id);
 	struct buf stored = BUF_INIT;
 
-	if (db_exec(db, "DELETE FROM value WHERE kind = ? AND id = ?", "ui", kind, id))
+	if (db_exec(db, "DELETE FROM value WHERE kind = ? AND id = ?", "ii", kind, id))
 		db_mark_scrub(db);
 	if (n == 0)
 		return;
 	vault_encrypt(db->vault, &context, p, n, db->rand, &stored);
-	db_exec(db, "INSERT INTO value (kind, id, data) VALUES (?, ?, ?)", "uib", kind, id,
-		stored.data, stored.len);
+	db_exec(db, "INSERT INTO value (kind, id, data) VALUES (?, ?, ?)", "iib", kind, id,
+		DB_BLOB(stored.data, stored.len));
 	buf_release(&stored);
 }
 
@@ -57,7 +57,7 @@ void db_value_each(struct db *db, enum db_value_kind kind,
 {
 	/* IDs with the top bit set are stored as negative numbers. */
 	sqlite3_stmt *s = db_query(
-		db, "SELECT id, data FROM value WHERE kind = ? ORDER BY id < 0, id", "u", kind);
+		db, "SELECT id, data FROM value WHERE kind = ? ORDER BY id < 0, id", "i", kind);
 
 	while (db_step(db, s)) {
 		struct buf plain = BUF_INIT;

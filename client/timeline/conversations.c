@@ -41,7 +41,7 @@ _Static_assert(ROW_UNREAD == 32768 && ROW_ATTENDED == 2048 && LANE_VISIBLE == 0,
 	UNREAD " AND position BETWEEN ?2 AND ?3 AND id BETWEEN ?4 AND ?5" \
 	       " AND NOT (?6 AND" COUNTED " AND" TIMER_WAITS ")"
 #define RANGE_VALUES(s, r) \
-	(s)->id, (r)->first, (r)->last, (r)->min_id, (r)->max_id, (unsigned)(r)->skipped
+	(s)->id, (r)->first, (r)->last, (r)->min_id, (r)->max_id, (r)->skipped
 
 /* Messages that become read. All bounds are inclusive. */
 struct reading {
@@ -71,7 +71,7 @@ static void read_range(struct quipu *q, struct summary *s, const struct reading 
 		db_query(q->db,
 			 "SELECT id FROM messages INDEXED BY messages_unread WHERE" IN_RANGE
 			 " AND" COUNTED " ORDER BY position DESC",
-			 "iiiiiu", RANGE_VALUES(s, r));
+			 "iiiiii", RANGE_VALUES(s, r));
 	bool send_receipts = r->send_receipts;
 	struct msgrow row;
 
@@ -84,14 +84,14 @@ static void read_range(struct quipu *q, struct summary *s, const struct reading 
 		db_exec(q->db,
 			"INSERT INTO due_read_times SELECT NULL, author, mid, ?7 FROM messages"
 			" INDEXED BY messages_unread WHERE" IN_RANGE " AND" TIMER_WAITS,
-			"iiiiiui", RANGE_VALUES(s, r), r->at_ms);
+			"iiiiiii", RANGE_VALUES(s, r), r->at_ms);
 	db_exec(q->db,
 		"UPDATE messages INDEXED BY messages_unread SET flags = flags & ~32768,"
 		" expires_ms = CASE WHEN timer_s > 0 AND lane = 0"
 		" AND expires_ms NOT BETWEEN 1 AND ?7 + timer_s * 1000"
 		" THEN ?7 + timer_s * 1000 ELSE expires_ms END"
 		" WHERE" IN_RANGE,
-		"iiiiiui", RANGE_VALUES(s, r), r->at_ms);
+		"iiiiiii", RANGE_VALUES(s, r), r->at_ms);
 }
 
 /* A message that was stored after all those seen was not skipped, even if it sorts before them. */
@@ -203,7 +203,7 @@ static void share_markers(struct quipu *q)
 		return;
 	q->conversations->share_us = clock_us(q->clock) + SHARE_INTERVAL_US;
 	crdt_init(&delta);
-	s = db_query(q->db, "SELECT id, read" UNSHARED " ORDER BY id LIMIT ?", "u",
+	s = db_query(q->db, "SELECT id, read" UNSHARED " ORDER BY id LIMIT ?", "i",
 		     SHARE_MARKERS_MAX);
 	while (db_step(q->db, s))
 		crdt_raise(&delta, CRDT_READ, crdt_conversation_key(key, db_u64(s, 0)),
@@ -211,7 +211,7 @@ static void share_markers(struct quipu *q)
 	db_exec(q->db,
 		"UPDATE conversations SET shared = read"
 		" WHERE id IN (SELECT id" UNSHARED " ORDER BY id LIMIT ?)",
-		"u", SHARE_MARKERS_MAX);
+		"i", SHARE_MARKERS_MAX);
 	/* After a failure, the conversation's next marker covers this position too. */
 	account_state_update(q->sessions, &delta, NULL);
 	crdt_release(&delta);
@@ -440,7 +440,7 @@ static int collect_ids(struct quipu *q, struct map *ids, struct quipu_error *err
 		q->db,
 		"SELECT id FROM conversations c WHERE id <> 0 AND EXISTS (SELECT 1 FROM messages"
 		" INDEXED BY messages_conversation WHERE conversation = c.id AND lane = ?)",
-		"u", LANE_VISIBLE);
+		"i", LANE_VISIBLE);
 	while (db_step(q->db, s))
 		map_put(ids, db_u64(s, 0), q);
 	return QUIPU_OK;

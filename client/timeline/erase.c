@@ -60,7 +60,7 @@ int quipu_clear_conversation(struct quipu *q, uint64_t conversation, struct quip
 	s = db_query(q->db,
 		     "SELECT id FROM messages INDEXED BY messages_conversation"
 		     " WHERE conversation = ? AND lane = ?",
-		     "iu", conversation, LANE_VISIBLE);
+		     "ii", conversation, LANE_VISIBLE);
 	while (db_step(q->db, s))
 		buf_u64(&ids, db_u64(s, 0));
 	for (size_t at = 0; at < ids.len; at += 8)

@@ -33,14 +33,14 @@ static void store_position(struct quipu *q, uint64_t position)
 	db_exec(q->db,
 		"INSERT INTO consumers VALUES(?, ?)"
 		" ON CONFLICT DO UPDATE SET position = max(position, excluded.position)",
-		"bi", q->consumer, strlen(q->consumer), position);
+		"bi", DB_BLOB(q->consumer, strlen(q->consumer)), position);
 }
 
 /* Returns the position plus one, or 0 for a new consumer. */
 static uint64_t find_consumer(struct quipu *q)
 {
 	return db_scalar(q->db, "SELECT position + 1 FROM consumers WHERE name = ?", "b",
-			 q->consumer, strlen(q->consumer));
+			 DB_BLOB(q->consumer, strlen(q->consumer)));
 }
 
 void events_open(struct quipu *q)
@@ -88,7 +88,7 @@ static size_t read_changes(struct quipu *q, uint64_t end, struct change changes[
 		" UNION ALL SELECT expired, id, 3 FROM conversations"
 		" INDEXED BY conversations_expired"
 		" WHERE expired <> 0 AND expired > ?2 AND expired <= ?3 ORDER BY 1",
-		"iiiuu", t->delivered, t->delivered > t->opened ? t->delivered : t->opened, end,
+		"iiiii", t->delivered, t->delivered > t->opened ? t->delivered : t->opened, end,
 		LANE_HIDDEN, ROW_IMPORTED);
 	size_t n;
 

@@ -66,7 +66,7 @@ static void encode_receipts(struct quipu *q, const struct msgrow *row, struct bu
 	if (!(row->flags & ROW_DELIVERED) || !is_group_id(row->conversation))
 		return;
 	s = db_query(q->db, "SELECT account, read FROM group_receipts WHERE message = ? LIMIT ?",
-		     "iu", row->id, RECEIPTS_MAX);
+		     "ii", row->id, RECEIPTS_MAX);
 	for (; db_step(q->db, s); ++*count) {
 		buf_u64(out, db_u64(s, 0));
 		buf_u8(out, db_u64(s, 1) != 0);

@@ -50,8 +50,8 @@ void scan_open(struct scan *s, struct quipu *q, uint64_t conversation, unsigned 
 
 		if (!(lanes >> lane & 1))
 			continue;
-		s->lanes[lane] = db_query(q->db, sql[only != 0][ascending], "iuiii", only,
-					  (unsigned)lane, from->position, from->author, from->id);
+		s->lanes[lane] = db_query(q->db, sql[only != 0][ascending], "iiiii", only, lane,
+					  from->position, from->author, from->id);
 		advance_lane(s, lane);
 	}
 }

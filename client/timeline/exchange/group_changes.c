@@ -74,7 +74,7 @@ static void move_change(struct quipu *q, struct msgrow *row, uint64_t lamport, u
 	db_exec(q->db,
 		"UPDATE messages INDEXED BY messages_task SET task = ?"
 		" WHERE task <> 0 AND task = ? AND conversation = ?",
-		"uui", TASK_CHECK_ADMIN, TASK_AWAIT_NOTICE, row->conversation);
+		"iii", TASK_CHECK_ADMIN, TASK_AWAIT_NOTICE, row->conversation);
 }
 
 static bool adds_this_account(const struct quipu *q, const struct groupchange *c)
@@ -301,5 +301,5 @@ bool group_changes_made_since(struct quipu *q, uint64_t group, uint64_t since_ms
 	return db_scalar(q->db,
 			 "SELECT 1 FROM messages INDEXED BY messages_conversation"
 			 " WHERE conversation = ? AND kind = ? AND author = ? AND time_ms >= ?",
-			 "iuii", group, QUIPU_MESSAGE_GROUP_CHANGE, q->account, since_ms);
+			 "iiii", group, QUIPU_MESSAGE_GROUP_CHANGE, q->account, since_ms);
 }

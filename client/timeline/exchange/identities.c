@@ -82,7 +82,7 @@ void identities_on_first_key(struct quipu *q, uint64_t account)
 				"SELECT id FROM messages INDEXED BY messages_conversation"
 				" WHERE conversation = ? AND lane = ? AND identity NOT IN (0, ?)"
 				" ORDER BY position DESC",
-				"iui", account, LANE_VISIBLE, pinned_identity(q, account));
+				"iii", account, LANE_VISIBLE, pinned_identity(q, account));
 	struct msgrow row;
 
 	if (msgrow_get(q, id, &row))

@@ -86,7 +86,7 @@ static uint64_t first_unplaced(struct quipu *q, uint64_t conversation, enum row_
 	return db_scalar(q->db,
 			 "SELECT id FROM messages INDEXED BY messages_conversation"
 			 " WHERE conversation = ? AND lane = ? AND position >= ? ORDER BY position",
-			 "iui", conversation, lane, (uint64_t)POSITION_PENDING);
+			 "iii", conversation, lane, POSITION_PENDING);
 }
 
 /* A message that was rejected without a timestamp keeps its pending position until the messages
@@ -229,7 +229,7 @@ void queue_on_settled(struct quipu *q, const struct client_settled *d)
 				   db_scalar(q->db,
 					     "SELECT id FROM messages INDEXED BY messages_task"
 					     " WHERE task <> 0 AND task = ? AND seq = ?",
-					     "ui", TASK_OUTBOX, d->id),
+					     "ii", TASK_OUTBOX, d->id),
 				   &row);
 	if (!found || row.task != TASK_OUTBOX || row.seq != d->id)
 		resend_on_settled(q, d);
@@ -280,7 +280,7 @@ static void send_row(struct quipu *q, struct msgrow *row)
 		db_exec(q->db,
 			"UPDATE messages SET task = ?, device = ?, seq = ?, lamport = ?,"
 			" timer_s = ? WHERE id = ?",
-			"uuiiui", TASK_OUTBOX, row->device, row->seq, row->lamport, row->timer_s,
+			"iiiiii", TASK_OUTBOX, row->device, row->seq, row->lamport, row->timer_s,
 			row->id);
 	}
 }
@@ -290,7 +290,7 @@ void queue_mark_recalled(struct quipu *q, uint64_t conversation)
 	db_exec(q->db,
 		"UPDATE messages INDEXED BY messages_task SET flags = flags | ?"
 		" WHERE task <> 0 AND task = ? AND conversation = ?",
-		"uui", ROW_RECALLED, TASK_OUTBOX, conversation);
+		"iii", ROW_RECALLED, TASK_OUTBOX, conversation);
 	q->timeline->recalls_checked = false;
 }
 
@@ -313,7 +313,7 @@ void queue_recall(struct quipu *q)
 	s = db_query(q->db,
 		     "SELECT conversation, seq FROM messages INDEXED BY messages_task"
 		     " WHERE task <> 0 AND task = ? AND flags & ?",
-		     "uu", TASK_OUTBOX, ROW_RECALLED);
+		     "ii", TASK_OUTBOX, ROW_RECALLED);
 	while (db_step(q->db, s)) {
 		buf_u64(&entries, db_u64(s, 0));
 		buf_u64(&entries, db_u64(s, 1));
@@ -343,7 +343,7 @@ static bool next_conversation(struct quipu *q, int64_t *id)
 			"SELECT conversation FROM messages INDEXED BY messages_task"
 			" WHERE task <> 0 AND task = ? AND conversation >= ?"
 			" ORDER BY conversation",
-			"ui", TASK_QUEUED, (uint64_t)*id);
+			"ii", TASK_QUEUED, (uint64_t)*id);
 		if (*id && !must_wait(q, (uint64_t)*id))
 			return true;
 		if (!*id || *id == INT64_MAX)

@@ -53,8 +53,7 @@ void read_times_on_received(struct quipu *q, const struct client_record *r, cons
 
 	if (r->from != q->account)
 		return;
-	db_exec(q->db, "DELETE FROM read_times WHERE time_ms < ?", "i",
-		(uint64_t)(sent_ms - HIDDEN_ROW_MS));
+	db_exec(q->db, "DELETE FROM read_times WHERE time_ms < ?", "i", sent_ms - HIDDEN_ROW_MS);
 	for (size_t at = 0; at + ENTRY_LEN <= c->data.len; at += ENTRY_LEN) {
 		const uint8_t *entry = c->data.data + at;
 
@@ -73,7 +72,7 @@ bool read_times_due(struct quipu *q)
 
 static void send_batch(struct quipu *q)
 {
-	sqlite3_stmt *s = db_query(q->db, "SELECT * FROM due_read_times ORDER BY id LIMIT ?", "u",
+	sqlite3_stmt *s = db_query(q->db, "SELECT * FROM due_read_times ORDER BY id LIMIT ?", "i",
 				   ENTRIES_MAX);
 	uint64_t now_ms = clock_wall_ms(q->clock), last = 0, seq;
 	struct content c = { .kind = CONTENT_READ_TIMES };

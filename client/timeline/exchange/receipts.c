@@ -59,7 +59,7 @@ bool receipts_add(struct quipu *q, struct msgrow *row, uint64_t account, bool re
 	return db_exec(q->db,
 		       "INSERT INTO group_receipts VALUES(?, ?, ?)"
 		       " ON CONFLICT DO UPDATE SET read = 1 WHERE excluded.read > read",
-		       "iiu", row->id, account, (unsigned)read);
+		       "iii", row->id, account, read);
 }
 
 /* A device may have a group's history before it has the group's state. */
@@ -106,10 +106,11 @@ static void record_device(struct quipu *q, const struct client_record *r, const 
 
 		if (first && !sender)
 			db_exec(q->db, "REPLACE INTO unconfirmed_devices VALUES(?, ?, ?)", "iib",
-				row->id, r->from, peer.device[i].ik, sizeof peer.device[i].ik);
+				row->id, r->from,
+				DB_BLOB(peer.device[i].ik, sizeof peer.device[i].ik));
 		else if (!first && sender)
 			db_exec(q->db, "DELETE" UNCONFIRMED_DEVICE, "iib", row->id, r->from,
-				peer.device[i].ik, sizeof peer.device[i].ik);
+				DB_BLOB(peer.device[i].ik, sizeof peer.device[i].ik));
 	}
 }
 
@@ -124,7 +125,8 @@ bool receipts_device_may_lack(struct quipu *q, const struct msgrow *row, uint64_
 	for (unsigned i = 0; i < peer.devices; i++)
 		if (peer.device[i].device == device)
 			return db_scalar(q->db, "SELECT 1" UNCONFIRMED_DEVICE, "iib", row->id,
-					 account, peer.device[i].ik, sizeof peer.device[i].ik);
+					 account,
+					 DB_BLOB(peer.device[i].ik, sizeof peer.device[i].ik));
 	return false;
 }
 
@@ -197,7 +199,7 @@ void receipts_on_settled(struct quipu *q, const struct msgrow *row)
 
 	if (hour != q->timeline->receipts->send_hour)
 		db_exec(q->db, "INSERT OR IGNORE INTO send_hours VALUES(?, ?, ?)", "iii", hour,
-			(uint64_t)(runtime_server_time_ms(q) / HOUR_MS), row->settled);
+			runtime_server_time_ms(q) / HOUR_MS, row->settled);
 	q->timeline->receipts->send_hour = hour;
 }
 
@@ -218,7 +220,7 @@ void receipts_check_unconfirmed(struct quipu *q)
 	recent = db_scalar(q->db,
 			   "SELECT min(settled) FROM send_hours"
 			   " WHERE ?1 - hour <= ?3 OR abs(?2 - server_hour) <= ?3",
-			   "iiu", hour, server_hour, RETENTION_HOURS);
+			   "iii", hour, server_hour, RETENTION_HOURS);
 	for (; n < CHECK_BATCH; n++) {
 		uint64_t id = db_scalar(q->db,
 					"SELECT id FROM messages INDEXED BY messages_settled"
@@ -274,8 +276,8 @@ bool receipts_enqueue(struct quipu *q, const struct msgrow *row, bool read)
 		return true;
 	if (queue_length(q) >= QUEUE_MAX)
 		return false;
-	db_exec(q->db, "INSERT INTO due_receipts VALUES(NULL, ?, ?, ?)", "iub", row->author,
-		(unsigned)read, row->mid, sizeof row->mid);
+	db_exec(q->db, "INSERT INTO due_receipts VALUES(NULL, ?, ?, ?)", "iib", row->author, read,
+		DB_BLOB(row->mid, sizeof row->mid));
 	return true;
 }
 

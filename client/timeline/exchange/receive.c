@@ -73,7 +73,7 @@ static void set_read_state(struct quipu *q, struct msgrow *row, bool imported)
 		return;
 	if (row->lamport > db_scalar(q->db,
 				     "SELECT iif(?, read, adopted) FROM conversations WHERE id = ?",
-				     "ui", (unsigned)imported, row->conversation))
+				     "ii", imported, row->conversation))
 		row->flags |= ROW_UNREAD;
 	else
 		read_times_apply(row, clock_wall_ms(q->clock));
@@ -322,7 +322,7 @@ void receive_gap(struct quipu *q, uint64_t from, uint64_t to)
 	uint64_t last = db_scalar(q->db,
 				  "SELECT id FROM messages INDEXED BY messages_order WHERE lane = ?"
 				  " ORDER BY position DESC, author DESC, id DESC",
-				  "u", LANE_GAP);
+				  "i", LANE_GAP);
 	uint64_t position = position_end(msgrow_last_position(q, 0));
 	struct msgrow row;
 

@@ -43,9 +43,8 @@ static bool add_request(struct quipu *q, const struct client_record *r, const ch
 
 	if (!receive_placeholder(q, r, problem, &row) || !msgrow_get(q, row.id, &row))
 		return false;
-	db_exec(q->db, "INSERT OR IGNORE INTO resend_requests VALUES(?, ?, ?, ?, ?, 0, 0)", "iiiuu",
-		row.id, row.conversation, row.author, r->ttl,
-		(unsigned)sessions_may_respond(q->sessions, r));
+	db_exec(q->db, "INSERT OR IGNORE INTO resend_requests VALUES(?, ?, ?, ?, ?, 0, 0)", "iiiii",
+		row.id, row.conversation, row.author, r->ttl, sessions_may_respond(q->sessions, r));
 	q->timeline->requests_ms = 0;
 	return true;
 }
@@ -75,8 +74,8 @@ void resend_on_unreadable_answer(struct quipu *q, const struct client_record *r)
 	if (!sessions_is_after_restore(q->sessions) || contacts_is_blocked(q, r->from) ||
 	    !db_write(q->db))
 		return;
-	db_exec(q->db, "REPLACE INTO resend_missed VALUES(?, ?, ?, 1, 0, 0)", "iuu", r->from,
-		r->device, (unsigned)!sessions_may_request(q->sessions, r));
+	db_exec(q->db, "REPLACE INTO resend_missed VALUES(?, ?, ?, 1, 0, 0)", "iii", r->from,
+		r->device, !sessions_may_request(q->sessions, r));
 	q->timeline->requests_ms = 0;
 }
 
@@ -136,7 +135,7 @@ static void count_try(struct quipu *q, uint64_t id)
 	db_exec(q->db,
 		"UPDATE resend_requests SET renewed = 0, tries = tries + 1,"
 		" due_ms = iif(tries + 1 < ?, ? + (? << 2 * tries), NULL) WHERE message = ?",
-		"uiii", TRIES_MAX, runtime_steady_ms(q), (uint64_t)FIRST_REPEAT_MS, id);
+		"iiii", TRIES_MAX, runtime_steady_ms(q), FIRST_REPEAT_MS, id);
 }
 
 /* A round has two steps. The first starts a new session with the author, and its batch goes to this
@@ -211,8 +210,7 @@ static bool advance_requests(struct quipu *q, uint64_t account, uint64_t now_ms,
 	sqlite3_stmt *s = db_query(q->db,
 				   "SELECT message" DUE " AND account = ? AND renewed = ?"
 				   " LIMIT ?",
-				   "iiuu", now_ms, account, (unsigned)renewed,
-				   CONTENT_MESSAGES_MAX);
+				   "iiii", now_ms, account, renewed, CONTENT_MESSAGES_MAX);
 	uint64_t ids[CONTENT_MESSAGES_MAX];
 	struct batch b = { 0 };
 	size_t n = 0;
@@ -322,7 +320,7 @@ static void send_missed_requests(struct quipu *q, uint64_t now_ms)
 		if (!db_exec(q->db,
 			     "UPDATE resend_missed SET due_ms = nullif(?, -1), tries = ?"
 			     " WHERE account = ? AND device = ?",
-			     "iuiu", due_ms, tries, r.from, r.device))
+			     "iiii", due_ms, tries, r.from, r.device))
 			return;
 	}
 }

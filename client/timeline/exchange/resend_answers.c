@@ -178,7 +178,7 @@ static void mark_unconfirmed_answers(struct quipu *q, uint64_t group)
 	s = db_query(q->db,
 		     "SELECT account, message FROM resend_answers"
 		     " WHERE sent_in <> 0 AND sent_in = ? AND time_ms >= ?",
-		     "ii", group, (uint64_t)(runtime_steady_ms(q) - WINDOW_MS));
+		     "ii", group, runtime_steady_ms(q) - WINDOW_MS);
 	while (db_step(q->db, s)) {
 		buf_u64(&answers, db_u64(s, 0));
 		buf_u64(&answers, db_u64(s, 1));
@@ -231,7 +231,7 @@ static uint64_t budget_of(struct quipu *q, uint64_t account, bool contact)
 	uint64_t own, members;
 
 	db_exec(q->db, "DELETE FROM resend_answers WHERE time_ms < ? AND entry = 0", "i",
-		(uint64_t)(runtime_steady_ms(q) - WINDOW_MS));
+		runtime_steady_ms(q) - WINDOW_MS);
 	own = db_scalar(q->db, "SELECT sum(bytes) FROM resend_answers WHERE payer = ?", "i",
 			account);
 	members = contact ?
@@ -297,8 +297,8 @@ static void queue_answer(struct quipu *q, uint64_t account, const struct msgrow 
 		"INSERT INTO resend_answers VALUES(?, ?, ?, ?, ?, ?, 0, 1, 0, ?, ?, 0)"
 		" ON CONFLICT DO UPDATE SET bytes = bytes + excluded.bytes, due = 1,"
 		" lost_in = lost_in | excluded.lost_in, restored = restored | excluded.restored",
-		"iiiuiiiu", account, row->id, payer, (unsigned)contact, cost, runtime_steady_ms(q),
-		lost ? row->conversation : 0, (unsigned)(cause == CAUSE_RESTORE));
+		"iiiiiiii", account, row->id, payer, contact, cost, runtime_steady_ms(q),
+		lost ? row->conversation : 0, cause == CAUSE_RESTORE);
 	q->timeline->answers_us = 0;
 }
 
@@ -424,7 +424,7 @@ static void mark_removed_devices_messages(struct quipu *q, uint64_t since_ms)
 			  db_scalar(q->db,
 				    "SELECT id FROM messages WHERE id > ? AND +author = ?"
 				    " AND device <> ? AND time_ms >= ? ORDER BY id",
-				    "iiui", row.id, q->account, q->device, since_ms),
+				    "iiii", row.id, q->account, q->device, since_ms),
 			  &row))
 		if (is_responsible(q, &row))
 			receipts_mark_unconfirmed(q, &row);
@@ -452,7 +452,7 @@ void resend_on_restore(struct quipu *q, uint64_t since_ms)
 		remaining(runtime_steady_ms(q), age_ms));
 	q->timeline->answers_us = 0;
 	mark_removed_devices_messages(q, limit_age(q, since_ms));
-	first = db_scalar(q->db, "SELECT min(settled)" SENT_SINCE " AND time_ms >= ?", "ui", 1,
+	first = db_scalar(q->db, "SELECT min(settled)" SENT_SINCE " AND time_ms >= ?", "ii", 1,
 			  limit_age(q, since_ms));
 	if (!first)
 		return;
@@ -597,7 +597,7 @@ static bool answer_account(struct quipu *q, uint64_t account, bool only_lost)
 	while ((id = db_scalar(q->db,
 			       "SELECT message" DUE " AND account = ? AND entry = 0"
 			       " AND (lost_in OR NOT ?) AND message > ? ORDER BY message",
-			       "iui", account, (unsigned)only_lost, id)) &&
+			       "iii", account, only_lost, id)) &&
 	       db_write(q->db)) {
 		bool owed = msgrow_get(q, id, &row) && is_owed(q, &row, account);
 		uint64_t entry = 0;
@@ -621,8 +621,8 @@ static bool answer_account(struct quipu *q, uint64_t account, bool only_lost)
 			"UPDATE resend_answers SET due = 0, horizon = ?1, entry = ?2,"
 			" lost_in = iif(?2, lost_in, 0), sent_in = iif(restored OR ?5, ?6, 0)"
 			" WHERE account = ?3 AND message = ?4",
-			"iiiiui", delivery_inbox_end(q->engine), entry, account, id,
-			(unsigned)sessions_is_after_restore(q->sessions),
+			"iiiiii", delivery_inbox_end(q->engine), entry, account, id,
+			sessions_is_after_restore(q->sessions),
 			owed && is_group_id(row.conversation) ? row.conversation : 0);
 	}
 	return done;

@@ -39,7 +39,7 @@ static void decode_row(struct quipu *q, struct msgrow *kept)
 		}
 		/* An import has no effects outside the timeline, and neither has a deletion. */
 		if (!(row.flags & ROW_IMPORTED) && c.kind != CONTENT_DELETE)
-			db_exec(q->db, "UPDATE messages SET task = ? WHERE id = ?", "ui",
+			db_exec(q->db, "UPDATE messages SET task = ? WHERE id = ?", "ii",
 				TASK_REPLAY, row.id);
 	}
 	prim_wipe_buf(&body);
@@ -59,7 +59,7 @@ void unsupported_decode(struct quipu *q)
 			  db_scalar(q->db,
 				    "SELECT id FROM messages NOT INDEXED"
 				    " WHERE id > ? AND flags & ? ORDER BY id",
-				    "iu", row.id, ROW_KEPT),
+				    "ii", row.id, ROW_KEPT),
 			  &row))
 		decode_row(q, &row);
 	counter_set(q, COUNTER_FORMAT, content_format_level(&q->format));

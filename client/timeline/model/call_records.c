@@ -57,7 +57,7 @@ static bool has_simultaneous_call(struct quipu *q, const struct msgrow *row)
 			 " INDEXED BY messages_conversation WHERE conversation = ? AND lane = ?"
 			 " ORDER BY position DESC LIMIT ?)"
 			 " WHERE kind = ? AND author <> ? AND abs(time_ms - ?) < ?",
-			 "iuuuiiu", row->conversation, LANE_VISIBLE, SIMULTANEOUS_ROWS_MAX,
+			 "iiiiiii", row->conversation, LANE_VISIBLE, SIMULTANEOUS_ROWS_MAX,
 			 QUIPU_MESSAGE_CALL, row->author, row->time_ms, CALL_RING_MS);
 }
 

@@ -50,7 +50,7 @@ void controls_delete(struct quipu *q, struct msgrow *target, uint64_t deleted_by
 	/* A placeholder takes the identity of its deletion, which its export then passes on. */
 	if (!target->identity)
 		target->identity = db_scalar(
-			q->db, "SELECT identity" OF_TARGET " AND effect = ? AND author = ?", "iiui",
+			q->db, "SELECT identity" OF_TARGET " AND effect = ? AND author = ?", "iiii",
 			target->conversation, target->key, EFFECT_DELETE, target->author);
 	/* If several accounts delete a message, all devices name the same one. */
 	if (!target->deleted_by || deleted_by < target->deleted_by)
@@ -111,7 +111,7 @@ void controls_apply(struct quipu *q, struct msgrow *control, bool announce)
 
 static void adopt_orphans(struct quipu *q, const struct msgrow *target)
 {
-	sqlite3_stmt *s = db_query(q->db, "SELECT id" OF_TARGET " AND flags & ?", "iiu",
+	sqlite3_stmt *s = db_query(q->db, "SELECT id" OF_TARGET " AND flags & ?", "iii",
 				   target->conversation, target->key, ROW_ORPHAN);
 	struct buf ids = BUF_INIT;
 	struct msgrow control;
@@ -138,14 +138,14 @@ void controls_adopt(struct quipu *q, struct msgrow *target)
 	db_exec(q->db,
 		"UPDATE messages SET effect = 0 WHERE id IN"
 		" (SELECT id" OF_TARGET " AND effect = ? AND time_ms >= ?)",
-		"iiui", target->conversation, target->key, EFFECT_EDIT,
-		(uint64_t)(target->time_ms + EDIT_WINDOW_MS));
+		"iiii", target->conversation, target->key, EFFECT_EDIT,
+		target->time_ms + EDIT_WINDOW_MS);
 	if (target->identity)
 		db_exec(q->db,
 			"UPDATE messages SET effect = 0 WHERE id IN"
 			" (SELECT id" OF_TARGET
 			" AND effect <> ? AND author = ? AND identity <> ?)",
-			"iiuii", target->conversation, target->key, EFFECT_REACTION, target->author,
+			"iiiii", target->conversation, target->key, EFFECT_REACTION, target->author,
 			target->identity);
 	adopt_orphans(q, target);
 	/* The edits now share the lifetime of their target; see limit_orphaned_edit(). */
@@ -153,10 +153,10 @@ void controls_adopt(struct quipu *q, struct msgrow *target)
 		db_exec(q->db,
 			"UPDATE messages SET expires_ms = 0 WHERE id IN"
 			" (SELECT id" OF_TARGET " AND lane = ? AND expires_ms <> 0)",
-			"iiu", target->conversation, target->key, LANE_CONTROL);
+			"iii", target->conversation, target->key, LANE_CONTROL);
 	deleted_by = db_scalar(
 		q->db, "SELECT author" OF_TARGET " AND effect = ? AND task = 0 ORDER BY author",
-		"iiu", target->conversation, target->key, EFFECT_DELETE);
+		"iii", target->conversation, target->key, EFFECT_DELETE);
 	target->flags |= ROW_TARGETED;
 	call_records_update_flags(q, target);
 	if (deleted_by)

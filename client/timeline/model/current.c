@@ -7,7 +7,7 @@ uint64_t controls_latest(struct quipu *q, const struct msgrow *target, enum row_
 	return db_scalar(q->db,
 			 "SELECT id" OF_TARGET " AND effect = ? AND author = ?"
 			 " ORDER BY position DESC, id DESC",
-			 "iiui", target->conversation, target->key, effect, account);
+			 "iiii", target->conversation, target->key, effect, account);
 }
 
 uint64_t controls_next_account(struct quipu *q, const struct msgrow *target, enum row_effect effect,
@@ -15,7 +15,7 @@ uint64_t controls_next_account(struct quipu *q, const struct msgrow *target, enu
 {
 	return db_scalar(q->db,
 			 "SELECT author" OF_TARGET " AND effect = ? AND author > ? ORDER BY author",
-			 "iiui", target->conversation, target->key, effect, after);
+			 "iiii", target->conversation, target->key, effect, after);
 }
 
 static bool read_content(struct quipu *q, const struct msgrow *row, struct buf *body,

@@ -114,7 +114,7 @@ static void fill_receipts(struct quipu *q, void *result, const struct msgrow *ro
 	sqlite3_stmt *s = db_query(q->db,
 				   "SELECT account, read FROM group_receipts WHERE message = ?"
 				   " ORDER BY account LIMIT ?",
-				   "iu", row->id, ACCOUNTS_MAX);
+				   "ii", row->id, ACCOUNTS_MAX);
 	struct buf all = BUF_INIT;
 
 	for (; db_step(q->db, s); m->n_receipts++) {

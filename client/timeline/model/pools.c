@@ -21,7 +21,7 @@ static const struct {
 
 static uint64_t usage(struct quipu *q, enum row_pool pool, uint64_t author)
 {
-	return db_scalar(q->db, "SELECT bytes FROM pool_usage WHERE pool = ? AND author = ?", "ui",
+	return db_scalar(q->db, "SELECT bytes FROM pool_usage WHERE pool = ? AND author = ?", "ii",
 			 pool, author);
 }
 
@@ -35,7 +35,7 @@ static uint64_t excess_author(struct quipu *q, enum row_pool pool, uint64_t auth
 	return db_scalar(q->db,
 			 "SELECT author FROM pool_usage INDEXED BY pool_usage_bytes"
 			 " WHERE pool = ? AND author <> 0 ORDER BY bytes DESC",
-			 "u", pool);
+			 "i", pool);
 }
 
 /* Deletes what was derived from a group change that is being discarded. */
@@ -83,7 +83,7 @@ void pools_trim(struct quipu *q, enum row_pool pool, uint64_t author)
 			  db_scalar(q->db,
 				    "SELECT id FROM messages INDEXED BY messages_pool"
 				    " WHERE pool <> 0 AND pool = ? AND author = ? ORDER BY id",
-				    "ui", pool, excess),
+				    "ii", pool, excess),
 			  &row)) {
 		if (pool == POOL_REQUESTS)
 			discard_request(q, &row);
@@ -107,7 +107,7 @@ static void charge_superseded_edits(struct quipu *q, const struct msgrow *edit)
 				    "SELECT id FROM (SELECT id, flags" SIMILAR_CONTROLS
 				    " LIMIT -1 OFFSET 1)"
 				    " WHERE NOT flags & ?",
-				    "iiuiiu", edit->conversation, edit->target, edit->effect,
+				    "iiiiii", edit->conversation, edit->target, edit->effect,
 				    edit->author, edit->identity, ROW_ORPHAN),
 			  &row)) {
 		row.flags |= ROW_ORPHAN;
@@ -124,7 +124,7 @@ void pools_trim_controls(struct quipu *q, const struct msgrow *control)
 		return;
 	while (msgrow_get(q,
 			  db_scalar(q->db, "SELECT id" SIMILAR_CONTROLS " LIMIT 1 OFFSET ?",
-				    "iiuiiu", control->conversation, control->target,
+				    "iiiiii", control->conversation, control->target,
 				    control->effect, control->author, control->identity,
 				    CONTROLS_MAX),
 			  &row)) {

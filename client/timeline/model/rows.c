@@ -20,12 +20,12 @@ static void copy_blob(void *out, size_t size, struct bytes blob)
 
 uint64_t counter_get(struct quipu *q, enum timeline_counter counter)
 {
-	return db_scalar(q->db, "SELECT value FROM timeline_counters WHERE id = ?", "u", counter);
+	return db_scalar(q->db, "SELECT value FROM timeline_counters WHERE id = ?", "i", counter);
 }
 
 void counter_set(struct quipu *q, enum timeline_counter counter, uint64_t value)
 {
-	db_exec(q->db, "REPLACE INTO timeline_counters VALUES(?, ?)", "ui", counter, value);
+	db_exec(q->db, "REPLACE INTO timeline_counters VALUES(?, ?)", "ii", counter, value);
 }
 
 uint64_t counter_add(struct quipu *q, enum timeline_counter counter, int delta)
@@ -69,10 +69,10 @@ void summary_get(struct quipu *q, uint64_t conversation, struct summary *s)
 void summary_put(struct quipu *q, const struct summary *s)
 {
 	db_exec(q->db, "REPLACE INTO conversations VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
-		"iiiiiiiuiiiiibiii", s->id, s->n_received, s->n_sent, s->n_pending, s->n_unread,
-		s->requested, s->accepted, (unsigned)s->answered, s->read, s->shared,
-		s->sent_position, s->inviter, s->timer_row, s->waiting, strlen(s->waiting),
-		s->expired, s->adopted, s->accepted_inbox);
+		"iiiiiiiiiiiiibiii", s->id, s->n_received, s->n_sent, s->n_pending, s->n_unread,
+		s->requested, s->accepted, s->answered, s->read, s->shared, s->sent_position,
+		s->inviter, s->timer_row, DB_BLOB(s->waiting, strlen(s->waiting)), s->expired,
+		s->adopted, s->accepted_inbox);
 }
 
 void expiry_announce(struct quipu *q, uint64_t conversation)
@@ -138,9 +138,9 @@ static void add_usage(struct quipu *q, enum row_pool pool, uint64_t author, int6
 	db_exec(q->db,
 		"INSERT INTO pool_usage VALUES(?1, ?2, ?3), (?1, 0, ?3)"
 		" ON CONFLICT DO UPDATE SET bytes = bytes + ?3",
-		"uii", pool, author, (uint64_t)bytes);
+		"iii", pool, author, bytes);
 	if (bytes < 0)
-		db_exec(q->db, "DELETE FROM pool_usage WHERE pool = ? AND bytes <= 0", "u", pool);
+		db_exec(q->db, "DELETE FROM pool_usage WHERE pool = ? AND bytes <= 0", "i", pool);
 }
 
 static void set_pool(struct quipu *q, struct msgrow *r, enum row_pool pool)
@@ -165,8 +165,8 @@ static void store_counts(struct quipu *q, const struct summary *s)
 	if (!db_exec(q->db,
 		     "UPDATE conversations SET n_received = ?, n_sent = ?, n_pending = ?,"
 		     " n_unread = ?, requested = ?, accepted = ?, answered = ? WHERE id = ?",
-		     "iiiiiiui", s->n_received, s->n_sent, s->n_pending, s->n_unread, s->requested,
-		     s->accepted, (unsigned)s->answered, s->id))
+		     "iiiiiiii", s->n_received, s->n_sent, s->n_pending, s->n_unread, s->requested,
+		     s->accepted, s->answered, s->id))
 		summary_put(q, s);
 }
 
@@ -276,7 +276,8 @@ bool msgrow_find(struct quipu *q, uint64_t author, const uint8_t mid[16], struct
 		"INDEXED BY messages_key WHERE key = ? AND author = ? AND mid = ?";
 
 	return read_row(
-		q, db_query(q->db, sql, "iib", msgrow_key(q, author, mid), author, mid, (size_t)16),
+		q,
+		db_query(q->db, sql, "iib", msgrow_key(q, author, mid), author, DB_BLOB(mid, 16)),
 		r);
 }
 
@@ -293,7 +294,7 @@ bool msgrow_next_task(struct quipu *q, enum row_task task, struct msgrow *r)
 	static const char sql[] = SELECT_ROW
 		"INDEXED BY messages_task WHERE task <> 0 AND task = ? ORDER BY conversation, id";
 
-	return read_row(q, db_query(q->db, sql, "u", task), r);
+	return read_row(q, db_query(q->db, sql, "i", task), r);
 }
 
 bool msgrow_first_task(struct quipu *q, enum row_task task, uint64_t conversation, struct msgrow *r)
@@ -301,7 +302,7 @@ bool msgrow_first_task(struct quipu *q, enum row_task task, uint64_t conversatio
 	static const char sql[] = SELECT_ROW "INDEXED BY messages_task WHERE task <> 0 AND task = ?"
 					     " AND conversation = ? ORDER BY id";
 
-	return read_row(q, db_query(q->db, sql, "ui", task, conversation), r);
+	return read_row(q, db_query(q->db, sql, "ii", task, conversation), r);
 }
 
 bool msgrow_has_task(struct quipu *q, enum row_task task)
@@ -309,7 +310,7 @@ bool msgrow_has_task(struct quipu *q, enum row_task task)
 	return db_scalar(q->db,
 			 "SELECT 1 FROM messages INDEXED BY messages_task"
 			 " WHERE task <> 0 AND task = ?",
-			 "u", task);
+			 "i", task);
 }
 
 uint64_t msgrow_last_position(struct quipu *q, uint64_t conversation)
@@ -318,11 +319,11 @@ uint64_t msgrow_last_position(struct quipu *q, uint64_t conversation)
 		return db_scalar(q->db,
 				 "SELECT max(position) FROM messages INDEXED BY messages_order"
 				 " WHERE lane = ? AND position < ?",
-				 "ui", LANE_VISIBLE, (uint64_t)POSITION_PENDING);
+				 "ii", LANE_VISIBLE, POSITION_PENDING);
 	return db_scalar(q->db,
 			 "SELECT max(position) FROM messages INDEXED BY messages_conversation"
 			 " WHERE conversation = ? AND lane = ? AND position < ?",
-			 "iui", conversation, LANE_VISIBLE, (uint64_t)POSITION_PENDING);
+			 "iii", conversation, LANE_VISIBLE, POSITION_PENDING);
 }
 
 /* A timer change reaches the account state only when the holder sends it. */
@@ -466,13 +467,13 @@ int msgrow_set_content(const struct quipu *q, struct msgrow *r, const struct con
 /* ---- Writing ----------------------------------------------------------------------------- */
 
 /* The columns that msgrow_update() writes. */
-#define STATE_TYPES "uuuiiiuiiuiuuiiiiuiibui"
+#define STATE_TYPES "iiiiiiiiiiiiiiiiiiiibii"
 #define STATE_VALUES(r)                                                                           \
 	(r)->kind, (r)->lane, (r)->flags, (r)->position, (r)->lamport, (r)->time_ms, (r)->device, \
 		(r)->seq, (r)->inbox, (r)->shard, (r)->offset, (r)->task, (r)->timer_s,           \
 		(r)->expires_ms, (r)->deleted_by, (r)->attachment, (r)->target, (r)->effect,      \
-		(r)->settled, (r)->updated, (r)->problem, strlen((r)->problem), (r)->pool,        \
-		(r)->identity
+		(r)->settled, (r)->updated, DB_BLOB((r)->problem, strlen((r)->problem)),          \
+		(r)->pool, (r)->identity
 
 void msgrow_insert(struct quipu *q, struct msgrow *r, struct bytes body)
 {
@@ -500,8 +501,9 @@ void msgrow_insert(struct quipu *q, struct msgrow *r, struct bytes body)
 		" expires_ms, deleted_by, attachment, target, effect, settled, updated, problem,"
 		" pool, identity, body)"
 		" VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
-		"iiibi" STATE_TYPES "b", r->id, r->conversation, r->author, r->mid, sizeof r->mid,
-		r->key, STATE_VALUES(r), stored.data, stored.len);
+		"iiibi" STATE_TYPES "b", r->id, r->conversation, r->author,
+		DB_BLOB(r->mid, sizeof r->mid), r->key, STATE_VALUES(r),
+		DB_BLOB(stored.data, stored.len));
 	buf_release(&stored);
 	r->counted = 0;
 	set_counts(q, r, counts_of(q, r));

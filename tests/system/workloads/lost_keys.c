@@ -17,7 +17,7 @@ static void step(void)
 
 	if (!d || n_losses == LOSSES_MAX || db_in_transaction(d->db))
 		return;
-	rows = db_exec(d->db, "DELETE FROM key_store WHERE tbl = ?", "u", table);
+	rows = db_exec(d->db, "DELETE FROM key_store WHERE tbl = ?", "i", table);
 	if (db_commit(d->db, true, NULL) || !rows)
 		return;
 	n_losses++;

@@ -229,7 +229,7 @@ static void values_are_durable_and_selected_by_prefix(void **state)
 	assert_memory_equal(values->items[0].data, "a\0b", 4);
 	quipu_free(values);
 	assert_int_equal(db_scalar(f.db, "SELECT count(*) FROM value WHERE instr(data, ?)", "b",
-				   "draft", (size_t)5),
+				   DB_BLOB("draft", 5)),
 			 0);
 }
 

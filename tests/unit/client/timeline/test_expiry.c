@@ -35,7 +35,7 @@ static int teardown(void **state)
 /* Counts the stored bodies directly, because reading through the API would erase expired ones. */
 static uint64_t stored(struct runtime_fixture *f)
 {
-	return db_scalar(f->db, "SELECT count(body) FROM messages WHERE kind <> ?", "u",
+	return db_scalar(f->db, "SELECT count(body) FROM messages WHERE kind <> ?", "i",
 			 QUIPU_MESSAGE_TIMER);
 }
 

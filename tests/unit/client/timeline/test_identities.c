@@ -139,7 +139,7 @@ static bool shows(uint64_t conversation, const char *text)
 
 static uint64_t count_notices(void)
 {
-	return db_scalar(f.db, "SELECT count(*) FROM messages WHERE kind = ?", "u",
+	return db_scalar(f.db, "SELECT count(*) FROM messages WHERE kind = ?", "i",
 			 QUIPU_MESSAGE_IDENTITY_CHANGE);
 }
 
@@ -288,7 +288,7 @@ static void one_notice_follows_the_imported_messages_of_each_former_identity(voi
 	assert_int_equal(count_notices(), 2);
 	for (unsigned i = 0; i < 2; i++)
 		assert_true(db_scalar(f.db, "SELECT 1 FROM messages WHERE kind = ? AND lamport = ?",
-				      "ui", QUIPU_MESSAGE_IDENTITY_CHANGE, lamports[i]));
+				      "ii", QUIPU_MESSAGE_IDENTITY_CHANGE, lamports[i]));
 }
 
 static uint64_t notices_after_forgetting(uint32_t next_identity)
