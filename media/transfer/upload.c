@@ -5,7 +5,7 @@
  * were never written. The offset is therefore stored in the file, as a u64 at the first multiple of
  * eight after the object's bytes, where no sector boundary can tear it. It is written only after
  * the bytes before it are durable. A store may overwrite it with the trailer of the complete object
- * (media/store/store_fs.h), which reads as an offset beyond the end.
+ * (media/store/store_fs.h), which makes the file longer.
  *
  * The digest is computed as the data arrives. A resumed upload rereads the file once, at the
  * end.
@@ -79,12 +79,15 @@ static uint64_t saved_offset_position(const struct upload *u)
 	return (u->size + 7) / 8 * 8;
 }
 
-static int load_offset(struct upload *u)
+static int load_offset(struct upload *u, uint64_t file_size)
 {
 	uint8_t saved[8] = { 0 };
 
-	if (pread(u->fd, saved, sizeof saved, (off_t)saved_offset_position(u)) < 0)
+	if (file_size > saved_offset_position(u) + sizeof saved)
+		put_u64(saved, u->size);
+	else if (pread(u->fd, saved, sizeof saved, (off_t)saved_offset_position(u)) < 0)
 		return set_io_error(u, "read");
+	/* A power loss can leave the start of a trailer in the file without extending it. */
 	u->offset = u->flushed = u->saved = get_u64(saved) < u->size ? get_u64(saved) : u->size;
 	return 0;
 }
@@ -109,7 +112,7 @@ static int run_open(struct upload *u)
 	/* The previous writer may have crashed before its last offset was durable. */
 	if (st.st_size ? fdatasync(u->fd) : fsync(u->workers->staging))
 		return set_io_error(u, "sync");
-	return load_offset(u);
+	return load_offset(u, (uint64_t)st.st_size);
 }
 
 static int write_all(struct upload *u, const uint8_t *p, size_t n, uint64_t offset)
