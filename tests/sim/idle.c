@@ -42,7 +42,7 @@ void idle_check(struct run *r, const struct shard *s, unsigned node)
 	r->coverage.seen[COVER_QUIESCENT] += quiescent && !r->quiet;
 	if (!quiescent || !must_wake(r, s, node))
 		*since_us = 0;
-	else if (!*since_us)
+	else if (*since_us <= r->cluster.sim.paused_until_us[node]) /* a stuck loop cannot wake */
 		*since_us = now_us;
 	else if (now_us - *since_us > limit_us)
 		run_fail(
