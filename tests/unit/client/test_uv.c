@@ -95,6 +95,7 @@ static void accept_tls(struct fixture *f)
 	snprintf(path, sizeof path, "%s/web.key", f->dir);
 	assert_int_equal(SSL_CTX_use_PrivateKey_file(ctx, path, SSL_FILETYPE_PEM), 1);
 	RUN_UNTIL(f, (f->fd = accept4(f->listener, NULL, NULL, SOCK_NONBLOCK)) >= 0);
+	SSL_free(f->ssl);
 	f->ssl = SSL_new(ctx);
 	SSL_CTX_free(ctx);
 	SSL_set_fd(f->ssl, f->fd);
@@ -227,7 +228,6 @@ static void clients_share_a_connection_and_the_working_gateway(void **state)
 	/* The first connection stays open, but must not be used again. */
 	client_rest_discard_connections(second);
 	discarded = f->fd;
-	SSL_free(f->ssl);
 	assert_true(client_rest_call(second, &request, on_response, f));
 	accept_tls(f);
 	close(discarded);
