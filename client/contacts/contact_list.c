@@ -397,7 +397,8 @@ static void on_record(struct quipu *q, const struct client_record *r, const stru
 
 static void on_block_response(struct runtime_op *op, const struct runtime_response *r);
 
-/* A new block must differ from those that were lifted. A repeated one keeps its time. */
+/* A new block must differ from those that were lifted. A repeated one keeps its time, except after a
+ * restore, which may have brought back a block whose lifting only another device has seen. */
 static void choose_times(struct contact_op *c, uint64_t now_s)
 {
 	struct quipu *q = c->op.q;
@@ -405,8 +406,9 @@ static void choose_times(struct contact_op *c, uint64_t now_s)
 	c->now_s = now_s;
 	if (contacts_is_blocked(q, c->account))
 		c->time_s = get_number(q, DB_VALUE_BLOCK_TIME, c->account);
-	else if (c->status == STATUS_BLOCKED)
-		c->time_s = now_s;
+	if (c->status == STATUS_BLOCKED &&
+	    (!contacts_is_blocked(q, c->account) || sessions_is_after_restore(q->sessions)))
+		c->time_s = now_s == c->time_s ? now_s + 1 : now_s;
 	while (c->status == STATUS_BLOCKED && lifted_s(q, c->account, c->time_s))
 		c->time_s++;
 }

@@ -40,8 +40,7 @@ _Static_assert(ROW_UNREAD == 32768 && ROW_ATTENDED == 2048 && LANE_VISIBLE == 0,
 #define IN_RANGE                                                          \
 	UNREAD " AND position BETWEEN ?2 AND ?3 AND id BETWEEN ?4 AND ?5" \
 	       " AND NOT (?6 AND" COUNTED " AND" TIMER_WAITS ")"
-#define RANGE_VALUES(s, r) \
-	(s)->id, (r)->first, (r)->last, (r)->min_id, (r)->max_id, (r)->skipped
+#define RANGE_VALUES(s, r) (s)->id, (r)->first, (r)->last, (r)->min_id, (r)->max_id, (r)->skipped
 
 /* Messages that become read. All bounds are inclusive. */
 struct reading {

@@ -315,6 +315,22 @@ def test_later_block_is_not_lifted_with_an_earlier_one(site):
     assert site.texts("tablet", "alice") == site.texts("bob", "alice") == ["welcome"]
 
 
+def test_block_after_a_restore_is_not_lifted_with_a_returned_one(site):
+    """The tablet has missed the lifting, and has returned the block when its user repeats it."""
+    site.delivers("alice", "bob", "bob", "welcome")
+    link(site.users, site.node, "bob", "tablet")
+    site.back_up()
+    site.users.run("tablet", "block", "alice")
+    site.quietly("bob", "--sync", "follow")
+    site.users.run("bob", "unblock", "alice")
+    site.restore("tablet")
+    site.users.run("tablet", "block", "alice")
+    for name in "bob", "alice", "bob":
+        site.quietly(name, "--sync", "follow")
+    site.users.run("alice", "send", "bob", "unwelcome")
+    assert site.texts("tablet", "alice") == site.texts("bob", "alice") == ["welcome"]
+
+
 @pytest.mark.parametrize("order", [("alice", "bob", "tablet"), ("bob", "tablet", "alice"),
                                    ("tablet", "alice", "bob")], ids="-".join)
 def test_lifted_block_stays_lifted(site, order):
