@@ -12,6 +12,8 @@ static uint64_t blocked_us[USERS_MAX][USERS_MAX]; /* when the latest block was c
 /* The blocks that a backup lacked, and those that each device knew of at the latest restore. */
 static uint32_t lost[USERS_MAX], known[WORLD_DEVICES_MAX];
 static uint64_t restored_us;
+static uint32_t
+	limited; /* the users for which a restored server has treated a group as unaccepted */
 
 static void on_send(struct message *m)
 {
@@ -87,6 +89,8 @@ static void on_delivery(struct device *d, const struct delivery_event *ev, const
 		    *other = ev->type == DELIVERY_EV_RECORD ? user_of(ev->record->from) : NULL;
 
 	(void)c;
+	if (other && restored_us && ev->record->group && ev->record->flags & CLIENT_RECORD_REQUEST)
+		limited |= BIT(u);
 	if (!other || ev->record->group || !(lost[u->index] & certainly[u->index] & BIT(other)) ||
 	    (known[d->index] & BIT(other) && d->joined_us < restored_us) ||
 	    contacts_is_blocked(d->q, other->id))
@@ -123,7 +127,8 @@ static void before_check(struct message *m)
 			continue;
 		if (s->placeholder || s->announced_undecryptable)
 			message_exempt(m, BIT(d), "undecryptable, and its sender has blocked");
-		else if (world.n_restores && (!m->to || d->user->blocked & BIT(m->from->user)))
+		else if (world.n_restores && ((!m->to && limited & BIT(d->user)) ||
+					      d->user->blocked & BIT(m->from->user)))
 			message_exempt(m, BIT(d),
 				       "missed in a restore, and its sender has blocked");
 	}
