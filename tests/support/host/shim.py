@@ -2,14 +2,15 @@
 
 import mmap
 import struct
+import unittest
 from pathlib import Path
 
-from support.testenv import BUILD
+from support.testenv import BUILD, SANITIZED
 
 
 class Shim:
     """Accesses `struct control` of shim.c through a file that is shared with the programs that
-    run under the command prefix `wrap`."""
+    run under the command prefix `wrap`. In a sanitizer build, the first fault skips the test."""
 
     FIELDS = {"no_sync": ("I", 0), "sync_delay_ms": ("I", 4), "fail_sync": ("I", 8),
               "fail_write": ("I", 12), "clock_ms": ("q", 16), "syncs": ("Q", 24),
@@ -26,6 +27,8 @@ class Shim:
         self.wrap = ["env", f"LD_PRELOAD={BUILD / 'torture-shim.so'}", f"QUIPU_SHIM={path}"]
 
     def __setitem__(self, name, value):
+        if SANITIZED:
+            raise unittest.SkipTest("sanitizers reject a preloaded library")
         fmt, offset = self.FIELDS[name]
         struct.pack_into(fmt, self.map, offset, value)
 
