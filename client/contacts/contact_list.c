@@ -397,17 +397,19 @@ static void on_record(struct quipu *q, const struct client_record *r, const stru
 
 static void on_block_response(struct runtime_op *op, const struct runtime_response *r);
 
-/* A new block must differ from those that were lifted. A repeated one keeps its time, except after a
- * restore, which may have brought back a block whose lifting only another device has seen. */
-static void choose_times(struct contact_op *c, uint64_t now_s)
+/* A new block must differ from those that were lifted. A repeated one keeps its time, except after
+ * a restore, which may have brought back a block whose lifting only another device has seen. */
+static void choose_times(struct contact_op *c, const json_t *list)
 {
 	struct quipu *q = c->op.q;
+	uint64_t now_s = number_in(list, "time");
+	bool restored = sessions_is_after_restore(q->sessions) ||
+			predates_restore(q, number_in(list, "epoch"));
 
 	c->now_s = now_s;
 	if (contacts_is_blocked(q, c->account))
 		c->time_s = get_number(q, DB_VALUE_BLOCK_TIME, c->account);
-	if (c->status == STATUS_BLOCKED &&
-	    (!contacts_is_blocked(q, c->account) || sessions_is_after_restore(q->sessions)))
+	if (c->status == STATUS_BLOCKED && (!contacts_is_blocked(q, c->account) || restored))
 		c->time_s = now_s == c->time_s ? now_s + 1 : now_s;
 	while (c->status == STATUS_BLOCKED && lifted_s(q, c->account, c->time_s))
 		c->time_s++;
@@ -434,7 +436,7 @@ static void on_version_fetched(struct runtime_op *op, const struct runtime_respo
 		return;
 	}
 	store_list(op->q, r->json);
-	choose_times(c, number_in(r->json, "time"));
+	choose_times(c, r->json);
 	c->headers[0] = 0;
 	if (c->conflicts < IF_MATCH_CONFLICTS_MAX)
 		if_match_headers(c->headers, r);

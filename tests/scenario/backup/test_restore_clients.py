@@ -315,15 +315,16 @@ def test_later_block_is_not_lifted_with_an_earlier_one(site):
     assert site.texts("tablet", "alice") == site.texts("bob", "alice") == ["welcome"]
 
 
-def test_block_after_a_restore_is_not_lifted_with_a_returned_one(site):
-    """The tablet has missed the lifting, and has returned the block when its user repeats it."""
+@pytest.mark.parametrize("returning", [["tablet"], []], ids=["noticed", "unnoticed"])
+def test_block_after_a_restore_is_not_lifted_with_a_returned_one(site, returning):
+    """The tablet has missed the lifting, and still has the block when its user repeats it."""
     site.delivers("alice", "bob", "bob", "welcome")
     link(site.users, site.node, "bob", "tablet")
     site.back_up()
     site.users.run("tablet", "block", "alice")
     site.quietly("bob", "--sync", "follow")
     site.users.run("bob", "unblock", "alice")
-    site.restore("tablet")
+    site.restore(*returning)
     site.users.run("tablet", "block", "alice")
     for name in "bob", "alice", "bob":
         site.quietly(name, "--sync", "follow")
