@@ -17,7 +17,7 @@ from support.ctl.doctor import doctor
 from support.host.shim import Shim
 from support.programs import ctl_json, quipuctl
 from support.server import Cluster
-from support.testenv import WAIT_S
+from support.testenv import SANITIZED, WAIT_S
 from support.waiting import in_thread, retry_if_file_vanishes, run, until
 
 UNLIMITED = ["quota.write_rate=0", "sends.burst=0", "sends.non_contact_burst=0"]
@@ -322,6 +322,7 @@ def test_restart_reads_only_the_end_of_the_log(start, work_dir):
     assert "is corrupt" in quipuctl("backup", "verify", dest).stderr
 
 
+@pytest.mark.skipif(SANITIZED, reason="sanitizers reject a preloaded library")
 def test_overdue_backup_starts_a_new_log_instead_of_giving_up(start, work_dir):
     """Its successor would resume the old log too, and fail in the same way."""
     node, dest, shim = start(), work_dir / "backup", Shim(work_dir / "shim")
