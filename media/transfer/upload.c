@@ -1,11 +1,11 @@
 /* Writes a media upload to its staging file. One operation runs at a time on the upload's I/O
  * worker, and incoming data is buffered meanwhile.
  *
- * The file's length cannot serve as the resume offset: after a power loss, it may include bytes that
- * were never written. The offset is therefore stored in the file, as a u64 at the first multiple of
- * eight after the object's bytes, where no sector boundary can tear it. It is written only after
- * the bytes before it are durable. A store may overwrite it with the trailer of the complete object
- * (media/store/store_fs.h), which makes the file longer.
+ * The file's length cannot serve as the resume offset: after a power loss, it may include bytes
+ * that were never written. The offset is therefore stored in the file, as a u64 at the first
+ * multiple of eight after the object's bytes, where no sector boundary can tear it. It is written
+ * only after the bytes before it are durable. A store may overwrite it with the trailer of the
+ * complete object (media/store/store_fs.h), which makes the file longer.
  *
  * The digest is computed as the data arrives. A resumed upload rereads the file once, at the
  * end.
