@@ -182,6 +182,25 @@ def test_upload_survives_client_and_server_crashes(tmp_path):
         node.finish()
 
 
+def test_server_crash_loses_at_most_64_mib_of_a_long_request(tmp_path):
+    node = Node(tmp_path / "data", [*SETTINGS, "media.max=1GiB", "media.quota=1GiB"]).start()
+    try:
+        u = upload(node, 70 << 20)
+        u.create()
+        staged = node.data / "media/staging" / u.url.rsplit("/", 1)[-1]
+        with u.partial_patch(0, 68 << 20):
+            until(lambda: staged.exists() and staged.read_bytes().startswith(u.data[:68 << 20]),
+                  "the bytes in the file")
+            node.kill()
+        node.start()
+        u.address = node.address
+        offset = u.offset()
+        assert 64 << 20 <= offset <= 68 << 20
+        assert u.patch(offset).status == 204 and u.get().content == u.data
+    finally:
+        node.finish()
+
+
 def test_upload_resumes_after_graceful_restart(tmp_path):
     node = Node(tmp_path / "data", SETTINGS).start()
     try:
