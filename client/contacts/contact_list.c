@@ -397,8 +397,8 @@ static void on_record(struct quipu *q, const struct client_record *r, const stru
 
 static void on_block_response(struct runtime_op *op, const struct runtime_response *r);
 
-/* A new block must differ from those that were lifted. A repeated one keeps its time, except after
- * a restore, which may have brought back a block whose lifting only another device has seen. */
+/* The time identifies a block, so a new one must not reuse an earlier time. A repeated block
+ * keeps its time, except after a restore: another device may have lifted the restored block. */
 static void choose_times(struct contact_op *c, const json_t *list)
 {
 	struct quipu *q = c->op.q;

@@ -70,7 +70,7 @@ struct db_arguments {
 	const uint64_t *words;
 	size_t n; /* of `words` */
 };
-#define DB_WORDS(...) ((const uint64_t[]){ 0, __VA_ARGS__ })
+#define DB_WORDS(...) ((const uint64_t[]){ 0, __VA_ARGS__ }) /* 0 permits an empty list */
 #define DB_ARGUMENTS(types, ...)                                  \
 	((struct db_arguments){ types, DB_WORDS(__VA_ARGS__) + 1, \
 				sizeof DB_WORDS(__VA_ARGS__) / 8 - 1 })

@@ -255,7 +255,7 @@ static void run_close(struct upload *u)
 	if (u->remove_file && u->fd >= 0)
 		unlinkat(u->workers->staging, u->name, 0);
 	else if (!u->status)
-		save_offset(u, u->offset); /* after a failure, the client resends more */
+		save_offset(u, u->offset); /* on failure, the older offset stays */
 	if (u->fd >= 0)
 		close(u->fd);
 	if (u->socket >= 0)

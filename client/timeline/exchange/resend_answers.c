@@ -164,8 +164,8 @@ static bool is_owed(struct quipu *q, const struct msgrow *row, uint64_t account)
 	       !is_withdrawn(q, row) && was_meant_for(q, row, account);
 }
 
-/* A member may see this account lose its right to send before it reads an earlier answer. After a
- * restore it then has not even a placeholder. `sent_in` is the group of such an answer. */
+/* Reports messages that were resent after a restore (`sent_in` is their group) as undelivered, if
+ * this account may no longer send there. A member can reject them, and has no placeholder. */
 static void mark_unconfirmed_answers(struct quipu *q, uint64_t group)
 {
 	const struct groupstate *state = sessions_group_state(q->sessions, group);
