@@ -366,6 +366,36 @@ function scrollThrough(page: Page, step: number) {
   }, step);
 }
 
+/**
+ * Opens a chat, and scrolls up as soon as `text` is painted. Each frame takes at least `frameMs`, as
+ * on a slow device. Returns the largest unrequested movement of that message.
+ */
+async function openAndScroll(page: Page, conversation: string, text: string, frameMs: number) {
+  return (await appOf(page)).evaluate(
+    async ({ openConversation }, { conversation, text, frameMs }) => {
+      async function painted() {
+        await new Promise(requestAnimationFrame);
+        for (const end = performance.now() + frameMs; performance.now() < end;);
+        await new Promise((done) => setTimeout(done));
+      }
+      const find = () =>
+        [...document.querySelectorAll('article')].find((row) => row.innerText.includes(text));
+      openConversation(conversation);
+      while (!find()) await painted();
+      const [list, row] = [document.querySelector('[role=log]')!, find()!];
+      let jump = 0;
+      for (let i = 0; i < 3; i++) {
+        const expected = row.getBoundingClientRect().top + 90;
+        list.scrollTop -= 90;
+        await painted();
+        jump = Math.max(jump, Math.abs(row.getBoundingClientRect().top - expected));
+      }
+      return jump;
+    },
+    { conversation, text, frameMs },
+  );
+}
+
 test('a long timeline keeps its position', async ({ startServer, newUser }) => {
   // Concurrent messages are in the order of their arrival only if one shard timestamps them all.
   const server = await startServer({ 'shards.count': 1 });
@@ -405,28 +435,14 @@ test('a long timeline keeps its position', async ({ startServer, newUser }) => {
     }
   });
 
-  await test.step('a chat that has just opened scrolls without a jump', async () => {
-    await a.goBack();
-    await expect(log(a)).toBeHidden();
-    const app = await appOf(a);
-    const jump = await app.evaluate(async ({ openConversation }, id) => {
-      const painted = () => new Promise((done) => requestAnimationFrame(() => setTimeout(done)));
-      const top = (element: Element) => element.getBoundingClientRect().top;
-      const find = () =>
-        [...document.querySelectorAll('article')].find((row) => row.innerText.includes('[410]'));
-      openConversation(id);
-      while (!find()) await painted();
-      const [list, row] = [document.querySelector('[role=log]')!, find()!];
-      const expected = top(row) + 3 * 90;
-      for (let i = 0; i < 3; i++) {
-        list.scrollTop -= 90;
-        await painted();
-      }
-      return Math.abs(top(row) - expected);
-    }, bob.id);
-    expect(jump).toBeLessThan(2);
-    await toEnd.click();
-  });
+  for (const frameMs of [0, 160, 200, 300, 400]) {
+    await test.step(`a chat that has just opened does not jump (${frameMs} ms frames)`, async () => {
+      await a.goBack();
+      await expect(log(a)).toBeHidden();
+      expect(await openAndScroll(a, bob.id, '[410]', frameMs)).toBeLessThan(2);
+      await toEnd.click();
+    });
+  }
 
   const find = async (search: string) => (await alice.engine.getMessages({ search })).items[0].id;
 

@@ -1,6 +1,7 @@
 // The scrolling list of a conversation's messages.
 import { ChevronDown, CircleAlert, LockKeyhole } from 'lucide-react';
-import { useEffect, useState, type KeyboardEvent } from 'react';
+import { useEffect, useState, type KeyboardEvent, type RefObject } from 'react';
+import { flushSync } from 'react-dom';
 import { Virtualizer } from 'virtua';
 import { focusComposer } from '../composer/actions';
 import type { Conversation, Id, Message } from '../engine/api';
@@ -83,12 +84,20 @@ function Start() {
 }
 
 /** Returns the overscan. It starts at 0, so that the visible rows of a chat are painted first. */
-function useBufferSize(hasRows: boolean) {
+function useBufferSize(hasRows: boolean, element: RefObject<HTMLElement | null>) {
   const [size, setSize] = useState(0);
   useEffect(() => {
     if (!hasRows) return;
-    const timer = setTimeout(setSize, BUFFER_DELAY_MS, BUFFER_PX);
-    return () => clearTimeout(timer);
+    // Scrolling up to an unmeasured row causes a jump once the list has had no scroll event for
+    // 150 ms. A slow device needs longer to measure the overscan, so send events until it has.
+    const timer = setInterval(() => {
+      if (document.hidden) return; // No frames are rendered, so nothing would be measured.
+      // Before this event, the list would keep its previous range despite the new size.
+      element.current?.dispatchEvent(new Event('scroll'));
+      flushSync(() => setSize(BUFFER_PX));
+      requestAnimationFrame(() => requestAnimationFrame(() => clearInterval(timer)));
+    }, BUFFER_DELAY_MS);
+    return () => clearInterval(timer);
   }, [hasRows]);
   return size;
 }
@@ -99,7 +108,7 @@ export function Timeline(props: { conversation: Conversation; canSend: boolean }
   const view = useScroller(id, conversation.firstUnread);
   const { rows, element, list, scroller } = view;
   const marker = useReading(conversation, view);
-  const bufferSize = useBufferSize(!!rows);
+  const bufferSize = useBufferSize(!!rows, element);
   const [menu, setMenu] = useState<MenuRequest | null>(null);
   const [focused, setFocused] = useState(0);
   const focusedIndex = rows?.findIndex((row) => row.key === focused) ?? -1;
