@@ -37,10 +37,16 @@ CHATS = {"alice": ["bob", "friends"], "tablet": ["bob", "friends"],
          "bob": ["alice", "friends"], "carol": ["friends"]}
 
 
-def history(users, name):
+def is_undecryptable(event):
+    """Returns whether the event is a placeholder, or the warning that accompanies one."""
+    return (event.get("kind") == "undecryptable" or
+            event["event"] == "security" and event["problem"]["name"] == "unreadable")
+
+
+def history(users, name, ignore=lambda event: False):
     """Returns the texts on a device, oldest first, and checks that all are intact."""
     events = [e for e in users.json(name, "--sync", "-n", 10000000, "history")
-              if e.get("kind") != "group_change"]
+              if e.get("kind") != "group_change" and not ignore(e)]
     assert [e for e in events if e["event"] != "message" or e["kind"] != "text" or
             e["delivery"] in ("pending", "rejected")] == [], name
     return [e["text"] for e in events]
@@ -124,6 +130,8 @@ class Chaos:
             self.batches[name, chat].append((lines, done))
 
     def collect(self, name, events):
+        # A resend would later hide this. Only the laptop gets messages that were not meant for it.
+        assert name == "laptop" or not any(map(is_undecryptable, events)), name
         self.printed[name] |= {e["text"] for e in events if e["event"] == "message"}
 
     def keep_following(self, name, rng):
@@ -210,10 +218,11 @@ def run_round(node, home, rng, link_fuse):
     def converged():
         for name in devices * 2:    # the first pass drains the outboxes
             chaos.collect(name, users.json(name, "--sync", "--auto-ack", "follow"))
-        stored.update((name, by_stream(history(users, name))) for name in devices)
+        stored.update((name, by_stream(history(users, name))) for name in CHATS)
+        stored["laptop"] = by_stream(history(users, "laptop", ignore=is_undecryptable))
         return stored["laptop"] == stored["bob"]
-    # If a group message was encrypted just before the laptop was linked, the laptop requests the
-    # sender's key after 10 seconds. The checks below describe any remaining difference.
+    # If a message was encrypted before its sender knew the laptop, the laptop shows a placeholder
+    # and requests it, after up to 10 seconds. The checks below describe any remaining difference.
     deadline = time.monotonic() + WAIT_S
     until(lambda: converged() or time.monotonic() > deadline, "the laptop", 2 * WAIT_S)
     for stream in chaos.batches:
@@ -225,6 +234,7 @@ def run_round(node, home, rng, link_fuse):
             assert stored[name].get(stream, []) == expected, (name, stream)
             if name not in (sender, "laptop"):    # transferred history is not printed
                 assert set(expected) <= chaos.printed[name], (name, stream)
+    assert by_stream(history(users, "laptop")) == stored["laptop"]    # no placeholder remains
     return chaos.kills
 
 
