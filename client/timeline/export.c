@@ -222,7 +222,7 @@ static enum timeline_record import_message(struct quipu *q, const struct record 
 
 	row.flags |= ROW_IMPORTED;
 	row.deleted_by = 0; /* merge_state() deletes it, and any edits that came first */
-	is_new = receive_row(q, &row, r->body);
+	is_new = receive_row(q, &row, r->body, false);
 	if (msgrow_is_chat(&row))
 		merge_state(q, r, &row);
 	if (!is_new)

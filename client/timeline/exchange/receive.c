@@ -188,17 +188,18 @@ void receive_repeated(struct quipu *q, const struct client_record *r)
 		adopt_later_timestamp(q, &stored, &row);
 }
 
-bool receive_row(struct quipu *q, struct msgrow *row, struct bytes body)
+bool receive_row(struct quipu *q, struct msgrow *row, struct bytes body, bool replayed)
 {
 	bool announce = !(row->flags & ROW_IMPORTED);
 	struct msgrow stored;
 
 	if (msgrow_find(q, row->author, row->mid, &stored)) {
+		if (!replayed)
+			adopt_later_timestamp(q, &stored, row);
 		if (!may_replace(q, &stored, row)) {
 			if (announce && stored.flags & ROW_IMPORTED)
 				receive_announce(q, &stored);
 			queue_on_copy(q, &stored, row);
-			adopt_later_timestamp(q, &stored, row);
 			*row = stored;
 			return false;
 		}
@@ -301,7 +302,7 @@ void receive_message(struct quipu *q, const struct client_record *r, const struc
 		}
 		body = buf_bytes(&encoded);
 	}
-	if (receive_row(q, &row, body) && q->send_receipts)
+	if (receive_row(q, &row, body, r->replayed) && q->send_receipts)
 		receipts_enqueue(q, &row, false);
 	prim_wipe_buf(&encoded);
 }
@@ -313,7 +314,7 @@ bool receive_placeholder(struct quipu *q, const struct client_record *r, const c
 		return false;
 	row->kind = QUIPU_MESSAGE_UNDECRYPTABLE;
 	snprintf(row->problem, sizeof row->problem, "%s", problem);
-	receive_row(q, row, bytes_of(NULL, 0));
+	receive_row(q, row, bytes_of(NULL, 0), r->replayed);
 	return row->kind == QUIPU_MESSAGE_UNDECRYPTABLE && row->lane != LANE_HIDDEN;
 }
 

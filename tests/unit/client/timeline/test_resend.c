@@ -3,6 +3,7 @@
 #include "base/proto/message_class.h"
 #include "client/api/modules.h"
 #include "client/sessions/group_table.h"
+#include "client/sessions/key_log.h"
 #include "client/sessions/peers.h"
 #include "client/timeline/model/rows.h"
 #include "tests/lib/group_signer.h"
@@ -14,6 +15,9 @@
 #include <stdint.h>
 /* cmocka needs the headers above. */
 #include <cmocka.h>
+
+#define TABLE "client/sessions/key_log.tbl"
+#include "base/codec/schema_declare.inc"
 
 enum { ME = RUNTIME_FIXTURE_ACCOUNT, BOB = 0x200, EVE = 0x1000, MIB = 1 << 20 };
 #define YEAR_MS (365 * 86400000ll)
@@ -521,6 +525,63 @@ static void restore_resends_the_last_30_days_although_the_gateways_clock_is_ahea
 	assert_false(answer_entry(old));
 }
 
+static void follow_restore(void)
+{
+	struct buf row = BUF_INIT;
+
+	key_log_row_put(&row, &(struct key_log_row){ .restored_s = f.now_ms / 1000 });
+	sessions_row_put(f.q->sessions, KEYSTORE_KEY_LOG, 0, 0, row.data, row.len);
+	AZ(key_log_load(f.q->sessions));
+	buf_release(&row);
+}
+
+/* Delivers a message twice, first undecryptably. Returns true if it has the second timestamp. */
+static bool repetition_moves_placeholder(void)
+{
+	struct client_record first = runtime_fixture_record(&f, BOB, BOB), second;
+	struct content text = { .kind = CONTENT_TEXT, .conversation = ME, .text = bytes_text("x") };
+	struct msgrow row;
+
+	report((struct sessions_event){ .type = SESSIONS_EV_UNREADABLE, .record = &first });
+	runtime_fixture_advance(&f, 1000);
+	second = runtime_fixture_record(&f, BOB, BOB);
+	memcpy(second.mid, first.mid, sizeof first.mid);
+	runtime_fixture_deliver(&f, second, &text);
+	assert_true(msgrow_find(f.q, BOB, first.mid, &row));
+	assert_int_equal(row.kind, QUIPU_MESSAGE_TEXT);
+	return row.lamport == second.lamport && row.time_ms == second.time_ms;
+}
+
+static void repeated_message_moves_its_placeholder_only_after_a_restore(void **state)
+{
+	(void)state;
+	assert_false(repetition_moves_placeholder());
+	follow_restore();
+	assert_true(repetition_moves_placeholder());
+}
+
+static void answer_after_a_restore_keeps_the_place_of_its_placeholder(void **state)
+{
+	struct client_record r = runtime_fixture_record(&f, BOB, BOB);
+	struct content text = { .kind = CONTENT_TEXT, .conversation = ME, .text = bytes_text("x") };
+	struct content answer = { .kind = CONTENT_RESEND, .ref.sender = BOB };
+	struct buf body = BUF_INIT;
+	struct msgrow row;
+
+	(void)state;
+	follow_restore();
+	report((struct sessions_event){ .type = SESSIONS_EV_UNREADABLE, .record = &r });
+	memcpy(text.mid, r.mid, sizeof r.mid);
+	memcpy(answer.ref.mid, r.mid, sizeof r.mid);
+	AZ(content_encode(&text, &body, NULL));
+	answer.data = buf_bytes(&body);
+	runtime_fixture_deliver(&f, runtime_fixture_record(&f, BOB, BOB), &answer);
+	buf_release(&body);
+	assert_true(msgrow_find(f.q, BOB, r.mid, &row));
+	assert_int_equal(row.kind, QUIPU_MESSAGE_TEXT);
+	assert_int_equal(row.lamport, r.lamport);
+}
+
 static void request_is_repeated_although_the_clock_went_back_between_two_processes(void **state)
 {
 	struct client_record r = runtime_fixture_record(&f, BOB, BOB);
@@ -627,6 +688,8 @@ int main(void)
 		T(device_with_a_fast_clock_resends_and_edits),
 		T(departure_marks_the_lost_messages_that_have_no_receipt),
 		T(restore_resends_the_last_30_days_although_the_gateways_clock_is_ahead),
+		T(repeated_message_moves_its_placeholder_only_after_a_restore),
+		T(answer_after_a_restore_keeps_the_place_of_its_placeholder),
 		T(request_is_repeated_although_the_clock_went_back_between_two_processes),
 		T(message_of_unknown_outcome_is_resent_only_to_own_devices),
 		T(time_of_the_server_does_not_make_an_old_message_available),
