@@ -170,8 +170,10 @@ void receive_announce(struct quipu *q, const struct msgrow *row)
 static void adopt_later_timestamp(struct quipu *q, struct msgrow *stored, const struct msgrow *row)
 {
 	if (!sessions_is_after_restore(q->sessions) ||
-	    (row->flags | stored->flags) & ROW_AS_ADMIN || stored->lane != row->lane ||
-	    (row->conversation && stored->conversation != row->conversation) ||
+	    (row->flags | stored->flags) & ROW_AS_ADMIN || stored->lane == LANE_HIDDEN ||
+	    msgrow_class(stored) != msgrow_class(row) ||
+	    (row->conversation && stored->conversation &&
+	     stored->conversation != row->conversation) ||
 	    stored->device != row->device || stored->lamport >= row->lamport ||
 	    msgrow_is_pending(stored))
 		return;
@@ -194,11 +196,13 @@ bool receive_row(struct quipu *q, struct msgrow *row, struct bytes body, bool re
 	struct msgrow stored;
 
 	if (msgrow_find(q, row->author, row->mid, &stored)) {
+		bool replaces = may_replace(q, &stored, row);
+
+		if (!replaces && announce && stored.flags & ROW_IMPORTED)
+			receive_announce(q, &stored);
 		if (!replayed)
 			adopt_later_timestamp(q, &stored, row);
-		if (!may_replace(q, &stored, row)) {
-			if (announce && stored.flags & ROW_IMPORTED)
-				receive_announce(q, &stored);
+		if (!replaces) {
 			queue_on_copy(q, &stored, row);
 			*row = stored;
 			return false;

@@ -12,7 +12,7 @@ void receive_gap(struct quipu *q, uint64_t from, uint64_t to);
 /* Describes a record, except for its content. Returns false if it belongs to no conversation. */
 bool receive_describe(struct quipu *q, const struct client_record *r, struct msgrow *row);
 /* Stores a received or imported row, or lets it replace an unreadable copy, and applies it.
- * `replayed` means that the row's timestamp is not one that the server gave this message.
+ * A `replayed` row may have the timestamp of a resend's answer, which moves no stored message.
  * Returns false, having replaced *row with the stored one, if the message is known. */
 bool receive_row(struct quipu *q, struct msgrow *row, struct bytes body, bool replayed);
 /* Stores an undecryptable record as *row, unless its message is stored. Returns true if *row is

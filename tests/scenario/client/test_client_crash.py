@@ -1,5 +1,5 @@
 """Kills clients at random points and fills their disks. No message may be lost, duplicated,
-reordered or undecryptable.
+reordered or undecryptable. Only a device that is linked meanwhile may need a resend.
 
 QUIPU_KILLS sets the number of kills (`make client-crash` uses 500), and QUIPU_SEED the seed of
 the choices. The timing of a run cannot be reproduced.
@@ -130,8 +130,8 @@ class Chaos:
             self.batches[name, chat].append((lines, done))
 
     def collect(self, name, events):
-        # A resend would later hide this. Only the laptop gets messages that were not meant for it.
-        assert name == "laptop" or not any(map(is_undecryptable, events)), name
+        if name != "laptop":    # a resend must not conceal a lost key
+            assert [e for e in events if is_undecryptable(e) or e.get("resent")] == [], name
         self.printed[name] |= {e["text"] for e in events if e["event"] == "message"}
 
     def keep_following(self, name, rng):

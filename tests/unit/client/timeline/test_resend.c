@@ -536,28 +536,33 @@ static void follow_restore(void)
 }
 
 /* Delivers a message twice, first undecryptably. Returns true if it has the second timestamp. */
-static bool repetition_moves_placeholder(void)
+static bool repetition_moves_placeholder(uint64_t from, struct content c)
 {
-	struct client_record first = runtime_fixture_record(&f, BOB, BOB), second;
-	struct content text = { .kind = CONTENT_TEXT, .conversation = ME, .text = bytes_text("x") };
+	struct client_record first = runtime_fixture_record(&f, from, from), second;
 	struct msgrow row;
 
+	first.cls = (uint8_t)content_class(c.kind);
+	c.conversation = from == ME ? BOB : ME;
 	report((struct sessions_event){ .type = SESSIONS_EV_UNREADABLE, .record = &first });
 	runtime_fixture_advance(&f, 1000);
-	second = runtime_fixture_record(&f, BOB, BOB);
+	second = runtime_fixture_record(&f, from, from);
 	memcpy(second.mid, first.mid, sizeof first.mid);
-	runtime_fixture_deliver(&f, second, &text);
-	assert_true(msgrow_find(f.q, BOB, first.mid, &row));
-	assert_int_equal(row.kind, QUIPU_MESSAGE_TEXT);
+	runtime_fixture_deliver(&f, second, &c);
+	assert_true(msgrow_find(f.q, from, first.mid, &row));
+	assert_int_not_equal(row.kind, QUIPU_MESSAGE_UNDECRYPTABLE);
 	return row.lamport == second.lamport && row.time_ms == second.time_ms;
 }
 
 static void repeated_message_moves_its_placeholder_only_after_a_restore(void **state)
 {
+	const struct content text = { .kind = CONTENT_TEXT, .text = bytes_text("x") };
+
 	(void)state;
-	assert_false(repetition_moves_placeholder());
+	assert_false(repetition_moves_placeholder(BOB, text));
 	follow_restore();
-	assert_true(repetition_moves_placeholder());
+	assert_true(repetition_moves_placeholder(BOB, text));
+	assert_true(repetition_moves_placeholder(ME, text));
+	assert_true(repetition_moves_placeholder(BOB, (struct content){ .kind = CONTENT_TIMER }));
 }
 
 static void answer_after_a_restore_keeps_the_place_of_its_placeholder(void **state)
