@@ -57,11 +57,8 @@ bool run_replica_healthy(const struct run *r, unsigned node, uint32_t shard)
 
 static bool all_up(const struct run *r)
 {
-	unsigned i;
-
-	for (i = 1; i <= r->cluster.cfg.nodes; i++)
-		if (!r->cluster.nodes[i].corrupt &&
-		    (!sim_cluster_is_up(&r->cluster, i) || !node_ready(r->cluster.nodes[i].node)))
+	for (unsigned i = 1; i <= r->cluster.cfg.nodes; i++)
+		if (!r->cluster.nodes[i].corrupt && !sim_cluster_is_up(&r->cluster, i))
 			return false;
 	return true;
 }
@@ -81,7 +78,12 @@ static bool step_until(struct run *r, bool (*done)(struct run *r), uint64_t us)
 
 static bool ready(struct run *r)
 {
-	return all_up(r);
+	if (!all_up(r))
+		return false;
+	for (unsigned i = 1; i <= r->cluster.cfg.nodes; i++)
+		if (!r->cluster.nodes[i].corrupt && !node_ready(r->cluster.nodes[i].node))
+			return false;
+	return true;
 }
 
 /* ---- convergence ------------------------------------------------------------------ */
@@ -158,10 +160,12 @@ static bool converged(struct run *r)
 		for (k = 0; k < r->p.devices[i]; k++)
 			if (!device_converged(r, r->devices[i][k]))
 				return false;
-	if (!bit_flips_repaired(r) || !features_converged(r) || !group_workload_converged(r) ||
-	    !consumer_workload_converged(r) || !key_workload_converged(r) ||
-	    !media_workload_converged(r) || !push_workload_converged(r) || !auditor_converged(r) ||
-	    !move_workload_converged(r) || !addresses_converged(r))
+	/* ready() scans the slot table, so it follows the checks that usually fail. */
+	if (!bit_flips_repaired(r) || !ready(r) || !features_converged(r) ||
+	    !group_workload_converged(r) || !consumer_workload_converged(r) ||
+	    !key_workload_converged(r) || !media_workload_converged(r) ||
+	    !push_workload_converged(r) || !auditor_converged(r) || !move_workload_converged(r) ||
+	    !addresses_converged(r))
 		return false;
 	r->upgraded = r->p.old_nodes != 0;
 	return replicas_converged(r);
