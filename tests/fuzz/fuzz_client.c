@@ -87,7 +87,8 @@ static void drain(struct script *p)
 	unsigned n = 0;
 
 	while (device_next_frame(d)) {
-		uint64_t durable = d->mem.state.meta.cursor;
+		/* In the server's numbering, which a restore sets back. */
+		uint64_t durable = d->mem.state.meta.cursor - d->mem.state.meta.skipped;
 
 		AN(n++ < 2 * SEND_IN_FLIGHT_MAX);
 		if (d->w.u[W_T] == WIRE_SEND) {
