@@ -10,8 +10,8 @@ def findings(node, check):
     return [f["detail"] for f in doctor("--data", node.data)[1] if f["id"] == check]
 
 
-def racks(node):
-    return {rack["name"]: rack["nodes"] for rack in node.admin("node-list")["racks"]}
+def racks(listing):
+    return {rack["name"]: rack["nodes"] for rack in listing["racks"]}
 
 
 def restart(node, *settings):
@@ -27,7 +27,8 @@ def test_doctor_shows_what_each_rack_would_stop():
     with cluster:
         cluster.wait_balanced()
         node = cluster.nodes[1]
-        until(lambda: racks(node) == {"a": [1, 2], "b": [3]}, "the configured racks")
+        until(lambda: racks(node.admin("node-list")) == {"a": [1, 2], "b": [3]},
+              "the configured racks")
         assert findings(node, "even-voters") == ["each shard has 4 voters"]
         assert findings(node, "rack") == [
             "the loss of rack a (nodes 1 2) would stop 2 shards: 0 1",
@@ -44,9 +45,10 @@ def test_replicas_follow_a_changed_rack_so_that_shards_survive_its_loss():
         node = cluster.nodes[1]
 
         def is_spread(expected):
+            """The replicas must be balanced too, or one would still move within its rack."""
             listing = node.admin("node-list")
-            return (racks(node) == expected and not any(r["stops"] for r in listing["racks"]) and
-                    sum(row["replicas"] for row in listing["nodes"]) == 6)
+            return (racks(listing) == expected and not any(r["stops"] for r in listing["racks"]) and
+                    sorted(row["replicas"] for row in listing["nodes"]) == [1, 1, 2, 2])
 
         until(lambda: is_spread({"a": [1, 2], "b": [3], "c": [4]}), "one replica in each rack")
         restart(cluster.nodes[2], "node.rack=b")
