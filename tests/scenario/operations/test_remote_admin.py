@@ -261,14 +261,15 @@ def test_context_selection_has_a_fixed_precedence(laptop):
 
 def test_status_top_and_doctor_cover_all_nodes_and_workers(site):
     until(lambda: [w["nodes"] for w in site.json("workers")["workers"]] == [3], "the worker")
-    # Readiness can lapse after the start, for example while a busy machine degrades a node.
-    until(lambda: site.states() == {1: "ready", 2: "ready", 3: "ready"}, "all nodes to be ready")
+    states = site.states(status=0)
+    print(*(process.log for process in site.processes.values()), sep="\n\n")    # shown on failure
+    assert states == {1: "ready", 2: "ready", 3: "ready"}
     text = site.run("status").stdout
     assert all(f"{host(i)}:{ADMIN_PORT}" in text for i in (1, 2, 3)) and "gateway" in text
     top = site.json("top", "--once")
     assert [n["id"] for n in top["nodes"]] == [1, 2, 3] and len(top["workers"]) == 1
     assert site.json("doctor", status=None)["queried"] == 3
-    until(lambda: site.findings() == [], "a report without findings")
+    assert site.findings() == []
 
 
 def test_invited_users_reach_the_gateway_and_the_log_names_the_certificate(site):
