@@ -110,15 +110,24 @@ static void start_probe(struct thread_probe *probe, void (*run)(struct disk_work
 	submit(node_env(n)->disk, &probe->work);
 }
 
-static uint64_t write_delay_us(struct node *n)
+void delay_probe_refresh_write(struct delay_probe *p)
 {
+	struct node *n = p->node;
 	struct journal_timing journal = journal_timing(node_journal(n));
 
-	if (journal.started_us)
-		return max_u64(journal.elapsed_us, now_us(n) - journal.started_us);
-	if (journal.elapsed_us > SUSPECT_US && !node_is_stopping(n) &&
+	if (!journal.started_us && !node_is_stopping(n) &&
 	    now_us(n) >= journal.completed_us + SUSPECT_INTERVAL_US)
 		journal_probe(node_journal(n));
+}
+
+static uint64_t write_delay_us(struct delay_probe *p)
+{
+	struct journal_timing journal = journal_timing(node_journal(p->node));
+
+	if (journal.started_us)
+		return max_u64(journal.elapsed_us, now_us(p->node) - journal.started_us);
+	if (journal.elapsed_us > SUSPECT_US)
+		delay_probe_refresh_write(p);
 	return journal.elapsed_us;
 }
 
@@ -154,7 +163,7 @@ void delay_probe_sample(struct delay_probe *p, uint32_t delay_us[HEALTH_OK])
 	/* The loop notices the completion of a disk operation as late as it runs its timers. */
 	const uint64_t delays[HEALTH_OK] = {
 		[HEALTH_LOOP] = p->stall_us,
-		[HEALTH_WRITE] = subtract(write_delay_us(n), p->lag_us),
+		[HEALTH_WRITE] = subtract(write_delay_us(p), p->lag_us),
 		[HEALTH_READ] = subtract(probe_delay_us(&p->read), p->lag_us),
 		[HEALTH_BACKGROUND] = subtract(job_us, p->lag_us),
 		[HEALTH_NETWORK] = network_delay_us(n),

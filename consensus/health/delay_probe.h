@@ -17,6 +17,9 @@ void delay_probe_timer(struct delay_probe *p, uint64_t due_ms, uint64_t now_ms);
 /* Stores the delay of each cause since the last call, and starts the probes that are due. */
 void delay_probe_sample(struct delay_probe *p, uint32_t delay_us[HEALTH_OK]);
 
+/* Makes the journal write an empty batch, unless it has written in the last 300 ms. */
+void delay_probe_refresh_write(struct delay_probe *p);
+
 /* Returns true if writes wait for the helper thread, or a job or flush is implausibly long. Other
  * long jobs, such as a large checkpoint, are no fault. */
 bool delay_probe_background_matters(const struct delay_probe *p);

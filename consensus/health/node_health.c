@@ -2,7 +2,9 @@
  *
  * The comparison is biased against a verdict. The node takes the delay that it reached during two
  * thirds of the window, whereas its peers report what they reached during one third. When all nodes
- * slow down together, each therefore learns of the others before its own delay counts. */
+ * slow down together, each therefore learns of the others before its own delay counts. That
+ * leaves time even for an idle peer, which starts to measure its writes only at the node's report.
+ * A peer that has started since the window began does not count. */
 #include "base/alloc.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
@@ -53,6 +55,7 @@ struct node_health {
 	struct delay_probe *probe; /* NULL on a worker */
 	uint32_t window[HEALTH_OK][WINDOW_SAMPLES];
 	uint64_t sample; /* number of the last one, which is the time divided by SAMPLE_MS */
+	uint64_t first_sample;
 	unsigned newest; /* its place in the window */
 	struct stall_history stalls[HEALTH_OK];
 	unsigned slow_samples;
@@ -195,6 +198,7 @@ static void send_reports(struct node_health *h, uint64_t now_ms)
 	for (unsigned i = 0; i < HEALTH_OK; i++)
 		buf_u32(msg, own->delay_us[i]);
 	buf_u8(msg, own->paused);
+	buf_u32(msg, own->measured_ms);
 	for (uint64_t peer = 1; peer < PEER_ID_LIMIT; peer++)
 		if (node_peer(h->node, peer)->connected_ms)
 			node_message_send(h->node, peer);
@@ -208,6 +212,7 @@ static void on_report(void *arg, uint64_t peer, struct cursor *c)
 	for (unsigned i = 0; i < HEALTH_OK; i++)
 		report.delay_us[i] = cursor_u32(c);
 	report.paused = cursor_u8(c);
+	report.measured_ms = cursor_u32(c);
 	if (c->bad || report.cause > HEALTH_OK) {
 		node_log_malformed(peer, MSG_HEALTH);
 		return;
@@ -218,9 +223,18 @@ static void on_report(void *arg, uint64_t peer, struct cursor *c)
 	h->reports[peer] = report;
 	set_cause(h, peer, report.cause);
 	node_set_add(&h->reporting, peer);
+	/* This node's last write may be older than a slowdown of all disks. */
+	if (h->probe && report.delay_us[HEALTH_WRITE] >= causes[HEALTH_WRITE].floor_us)
+		delay_probe_refresh_write(h->probe);
 }
 
 /* ---- The verdict ------------------------------------------------------------------------- */
+
+/* Returns true if peer `id` has sent a report, and has been measuring for at least period_ms. */
+static bool has_measured(const struct node_health *h, uint64_t id, uint64_t period_ms)
+{
+	return health_get(h->node, id) && h->reports[id].measured_ms >= period_ms;
+}
 
 /* Returns true if a majority of the nodes reports less than delay_us for the cause. A node that
  * only such a peer reaches has sent no report, and is assumed to be like that peer. */
@@ -231,7 +245,8 @@ static bool majority_is_below(const struct node_health *h, enum health_cause cau
 	struct node_set below = { 0 }, remote = { 0 };
 
 	FOREACH_NODE(id, node_connected_nodes(n))
-		if (health_get(n, id) && h->reports[id].delay_us[cause] < delay_us &&
+		if (has_measured(h, id, (uint64_t)WINDOW_SAMPLES * SAMPLE_MS) &&
+		    h->reports[id].delay_us[cause] < delay_us &&
 		    link_get(n, node_id(n), id) != LINK_SILENT)
 			node_set_add(&below, id);
 	if (is_majority(n, node_set_count(below)))
@@ -270,12 +285,14 @@ static void track_stalls(struct node_health *h, enum health_cause cause, uint32_
 static bool stalls_recur(const struct node_health *h, enum health_cause cause)
 {
 	const struct node *n = h->node;
+	uint64_t now_ms = node_now_ms(n), oldest_expiry_ms = h->stalls[cause].expiry_ms[STALLS - 1];
 	unsigned steady = 0;
 
-	if (node_now_ms(n) >= h->stalls[cause].expiry_ms[STALLS - 1])
+	if (now_ms >= oldest_expiry_ms)
 		return false;
 	FOREACH_NODE(id, node_connected_nodes(n))
-		steady += health_get(n, id) && !(h->reports[id].paused & 1u << cause);
+		steady += has_measured(h, id, now_ms + STALL_PERIOD_MS - oldest_expiry_ms) &&
+			  !(h->reports[id].paused & 1u << cause);
 	return is_majority(n, steady);
 }
 
@@ -287,6 +304,8 @@ static bool evaluate(struct node_health *h, enum health_cause cause)
 
 	memcpy(sorted, h->window[cause], sizeof sorted);
 	qsort(sorted, WINDOW_SAMPLES, sizeof *sorted, compare_delays);
+	if (own->delay_us[cause] < floor_us && sorted[WINDOW_SAMPLES * 2 / 3] >= floor_us)
+		h->report_ms = 0; /* the peers must know before their own verdicts */
 	own->delay_us[cause] = sorted[WINDOW_SAMPLES * 2 / 3];
 	metric_set(causes[cause].delay, own->delay_us[cause]);
 	sustained_us = sorted[WINDOW_SAMPLES / 3];
@@ -365,7 +384,11 @@ static void on_timer(void *arg, uint64_t now_ms)
 	}
 	for (unsigned cause = 0; cause < HEALTH_OK; cause++)
 		track_stalls(h, cause, delay_us[cause], now_ms);
+	if (!h->sample)
+		h->first_sample = sample;
 	h->sample = sample;
+	h->reports[node_id(h->node)].measured_ms =
+		(uint32_t)min_u64((sample - h->first_sample) * SAMPLE_MS, UINT32_MAX);
 	update_verdict(h, now_ms);
 	if (now_ms >= h->report_ms && !node_is_detached(h->node))
 		send_reports(h, now_ms);

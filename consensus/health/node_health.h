@@ -6,8 +6,8 @@
  * degraded.
  *
  * A node sends HEALTH to each node and worker three times per second. The body is the enum
- * health_cause (u8), the delay of each cause in microseconds (u32, little-endian), and the field
- * `paused` of struct health_report (u8). Further bytes are ignored. */
+ * health_cause (u8), the delay of each cause in microseconds (u32, little-endian), and the fields
+ * `paused` (u8) and `measured_ms` (u32) of struct health_report. Further bytes are ignored. */
 #ifndef QUIPU_CONSENSUS_HEALTH_NODE_HEALTH_H
 #define QUIPU_CONSENSUS_HEALTH_NODE_HEALTH_H
 
@@ -34,6 +34,7 @@ struct health_report {
 	enum health_cause cause;
 	uint32_t delay_us[HEALTH_OK]; /* reached during a third of the last 2.4 seconds */
 	uint8_t paused; /* bit 1 << cause: that delay has reached 125 ms in the last 15 seconds */
+	uint32_t measured_ms; /* since the node's first sample, up to UINT32_MAX */
 };
 
 struct node;

@@ -7,6 +7,7 @@
 #include "consensus/cluster/slot_table.h"
 #include "consensus/health/link_health.h"
 #include "consensus/health/node_health.h"
+#include "consensus/runtime/node_core.h"
 #include "tests/lib/operation.h"
 #include "tests/lib/sim_faults.h"
 #include "tests/lib/three_nodes.h"
@@ -239,7 +240,7 @@ static void start_client(struct client *c, unsigned index)
 	sim_after(&cluster->sim, (int)c->node, 0, send_next, c);
 }
 
-static void start_cluster(uint64_t seed, bool needs_checkpoints)
+static void start_idle_cluster(uint64_t seed, bool needs_checkpoints)
 {
 	struct sim_cluster_config cfg = { .seed = seed,
 					  .nodes = NODES,
@@ -257,6 +258,11 @@ static void start_cluster(uint64_t seed, bool needs_checkpoints)
 	for (unsigned i = 1; i <= NODES; i++)
 		assert_true(sim_cluster_start(cluster, i));
 	assert_true(run_until(is_balanced, 20 * S));
+}
+
+static void start_cluster(uint64_t seed, bool needs_checkpoints)
+{
+	start_idle_cluster(seed, needs_checkpoints);
 	memset(&traffic, 0, sizeof traffic);
 	traffic.running = true;
 	for (unsigned i = 0; i < CLIENTS; i++)
@@ -362,6 +368,79 @@ static void test_no_node_steps_down_if_most_are_slow(void **state)
 			stop_cluster(NULL);
 		}
 	}
+}
+
+static bool any_node_is_degraded(void)
+{
+	for (unsigned i = 1; i <= NODES; i++)
+		if (node_at(i) && health_cause_of(node_at(i), i) != HEALTH_OK)
+			return true;
+	return false;
+}
+
+static void slow_down_all_nodes(enum gray_fault fault)
+{
+	for (unsigned i = 1; i <= NODES; i++)
+		sim_gray_fault(cluster, fault, i, 30 * S);
+}
+
+static void test_first_node_to_start_is_healthy_if_all_are_slow(void **state)
+{
+	static const enum gray_fault faults[] = { GRAY_WRITES_SLOW, GRAY_READS_SLOW,
+						  GRAY_CPU_STARVED };
+
+	(void)state;
+	for (uint64_t seed = 1; seed <= 24; seed++) {
+		start_idle_cluster(seed, false);
+		slow_down_all_nodes(faults[seed % 3]);
+		for (unsigned i = 2; i <= NODES; i++)
+			sim_cluster_crash(cluster, i, SIM_CRASH_KILL);
+		journal_probe(node_journal(node_at(1)));
+		run_for(3 * S + seed * S / 8);
+		for (unsigned i = 2; i <= NODES; i++)
+			assert_true(sim_cluster_start(cluster, i));
+		assert_false(run_until(any_node_is_degraded, 10 * S));
+		stop_cluster(NULL);
+	}
+}
+
+static void test_stalls_before_the_start_of_the_peers_are_no_fault(void **state)
+{
+	(void)state;
+	start_idle_cluster(1, false);
+	for (unsigned i = 2; i <= NODES; i++)
+		sim_cluster_crash(cluster, i, SIM_CRASH_KILL);
+	for (unsigned i = 0; i < 3; i++) {
+		sim_gray_fault(cluster, GRAY_LOOP_STUCK, 1, S / 2);
+		run_for(3 * S / 2);
+	}
+	for (unsigned i = 2; i <= NODES; i++)
+		assert_true(sim_cluster_start(cluster, i));
+	assert_false(run_until(any_node_is_degraded, 15 * S));
+}
+
+static void test_only_node_to_write_is_healthy_if_all_disks_are_slow(void **state)
+{
+	(void)state;
+	for (uint64_t seed = 1; seed <= 24; seed++) {
+		start_idle_cluster(seed, false);
+		run_for(5 * S + seed * S / 8);
+		slow_down_all_nodes(GRAY_WRITES_SLOW);
+		journal_probe(node_journal(node_at(1)));
+		assert_false(run_until(any_node_is_degraded, 10 * S));
+		stop_cluster(NULL);
+	}
+}
+
+static void test_slow_disk_is_detected_while_the_peers_are_idle(void **state)
+{
+	(void)state;
+	start_idle_cluster(1, false);
+	run_for(5 * S);
+	sim_gray_fault(cluster, GRAY_WRITES_SLOW, SICK, 30 * S);
+	journal_probe(node_journal(node_at(SICK)));
+	assert_true(run_until(any_node_is_degraded, 3 * S));
+	assert_false(run_until(sick_node_is_healthy, 25 * S));
 }
 
 /* Each occurrence alone is too short for a verdict, or ends with a new connection. */
@@ -561,6 +640,10 @@ int main(void)
 		TEST(test_both_sides_of_a_partial_partition_are_served),
 		TEST(test_both_sides_of_a_one_way_partition_are_served),
 		TEST(test_no_node_steps_down_if_most_are_slow),
+		TEST(test_first_node_to_start_is_healthy_if_all_are_slow),
+		TEST(test_stalls_before_the_start_of_the_peers_are_no_fault),
+		TEST(test_only_node_to_write_is_healthy_if_all_disks_are_slow),
+		TEST(test_slow_disk_is_detected_while_the_peers_are_idle),
 		TEST(test_node_with_a_recurring_fault_stays_away),
 		TEST(test_node_with_grown_latency_is_avoided),
 		TEST(test_hung_node_yields_despite_a_second_fault),
