@@ -86,14 +86,20 @@ static void record_disk(struct peers *p, const struct node_table *t, const struc
 		log_event(LOG_WARN, "peer_disks_save_failed", "reason=%s", log_quote(e.msg));
 }
 
+/* Returns true if node `id` stays a peer although it has no row. A worker does not know the
+ * bootstrap nodes. A new cluster lists them one by one, with two changes each: row and disk ID. */
+static bool keeps_unlisted_peer(const struct peers *p, const struct node_table *t, unsigned id)
+{
+	if (!node_is_worker(p->node))
+		return node_set_has(&p->configured, id);
+	return node_can_send(p->node, id) && !node_mask_has(t->bootstrap_nodes, id) &&
+	       t->epoch <= 2 * (uint64_t)__builtin_popcountll(t->bootstrap_nodes);
+}
+
 static void on_table_changed(void *arg)
 {
 	struct peers *p = arg;
 	const struct node_table *t = node_table_get(p->node);
-	/* The table of a new cluster does not list all bootstrap nodes yet. */
-	struct node_set expected = node_is_worker(p->node) && t->epoch < 2 * RAFT_GROUP_VOTERS_MAX ?
-					   node_set_from_mask(t->bootstrap_nodes) :
-					   p->configured;
 	unsigned id;
 
 	if (!t->epoch)
@@ -106,7 +112,7 @@ static void on_table_changed(void *arg)
 		if (id == node_id(p->node))
 			continue;
 		if (m->state == NODE_STATE_GONE ||
-		    (m->state == NODE_STATE_NONE && !node_set_has(&expected, id))) {
+		    (m->state == NODE_STATE_NONE && !keeps_unlisted_peer(p, t, id))) {
 			transport_remove_peer(p->net, id);
 			continue;
 		}

@@ -14,6 +14,7 @@ from support.api.http_client import call_raw
 from support.api.keyring import rest
 from support.api.phones import Phone
 from support.api.traffic import chat
+from support.programs import ctl_output
 from support.mocks import push_service
 from support.presets import log_nodes
 from support.server import QUIPUD, QUIPUD_NEXT, Process, remove_dir
@@ -216,6 +217,16 @@ def test_a_worker_keeps_dialing_its_seeds_after_reaching_a_node_that_has_not_joi
             gateway.wait_ready()
         finally:
             joining.kill()
+
+
+def test_a_worker_stops_dialing_a_bootstrap_node_that_was_removed():
+    with log_nodes(4, ["shards.count=2", "placement.replicas=3"]) as cluster:
+        gateway = cluster.worker("gateway").start()
+        gateway.process.wait_line("event=peer_configured peer=4")
+        ctl_output(cluster.nodes[1], "node", "decommission", "4", "--wait")
+        cluster.nodes[4].kill()
+        ctl_output(cluster.nodes[1], "node", "forget", "4")
+        gateway.process.wait_line("event=peer_removed peer=4")
 
 
 def test_the_feature_level_waits_for_old_workers():
