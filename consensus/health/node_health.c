@@ -3,8 +3,7 @@
  * The comparison is biased against a verdict. The node takes the delay that it reached during two
  * thirds of the window, whereas its peers report what they reached during one third. When all nodes
  * slow down together, each therefore learns of the others before its own delay counts. That
- * leaves time even for an idle peer, which starts to measure its writes only at the node's report.
- * A peer that has started since the window began does not count. */
+ * leaves time even for an idle peer, which measures its writes only after the node's report. */
 #include "base/alloc.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
@@ -87,9 +86,10 @@ enum health_cause health_cause_of(const struct node *n, uint64_t id)
 	return health_get(n, id) ? health_get(n, id)->cause : HEALTH_OK;
 }
 
-static bool is_majority(const struct node *n, unsigned peers)
+/* Returns true if `count` of the peers are a majority of them and this node. */
+static bool is_majority(unsigned count, const struct node_set *peers)
 {
-	return 2 * peers > node_set_count(*node_connected_nodes(n)) + 1;
+	return 2 * count > node_set_count(*peers) + 1;
 }
 
 /* Returns the disk operation that has taken at least min_us on node `id`, or HEALTH_OK. */
@@ -116,7 +116,9 @@ enum health_cause health_unready_cause(const struct node *n)
 	}
 	if (hung != HEALTH_OK && working)
 		return hung;
-	return is_majority(n, healthy) ? health_cause_of(n, node_id(n)) : HEALTH_OK;
+	if (!is_majority(healthy, node_connected_nodes(n)))
+		return HEALTH_OK;
+	return health_cause_of(n, node_id(n));
 }
 
 bool health_can_lead(const struct node *n, const struct raft_group_conf *conf, uint64_t id)
@@ -230,10 +232,19 @@ static void on_report(void *arg, uint64_t peer, struct cursor *c)
 
 /* ---- The verdict ------------------------------------------------------------------------- */
 
-/* Returns true if peer `id` has sent a report, and has been measuring for at least period_ms. */
-static bool has_measured(const struct node_health *h, uint64_t id, uint64_t period_ms)
+/* Returns the peers with which to compare the last period_ms. A peer that has started since then
+ * is left out, unless the node is already degraded: a peer's restart must not end a verdict. */
+static struct node_set comparable_peers(const struct node_health *h, enum health_cause cause,
+					uint64_t period_ms)
 {
-	return health_get(h->node, id) && h->reports[id].measured_ms >= period_ms;
+	const struct node *n = h->node;
+	struct node_set peers = { 0 };
+
+	FOREACH_NODE(id, node_connected_nodes(n))
+		if (!health_get(n, id) || h->reports[id].measured_ms >= period_ms ||
+		    health_cause_of(n, node_id(n)) == cause)
+			node_set_add(&peers, id);
+	return peers;
 }
 
 /* Returns true if a majority of the nodes reports less than delay_us for the cause. A node that
@@ -242,22 +253,21 @@ static bool majority_is_below(const struct node_health *h, enum health_cause cau
 			      uint32_t delay_us)
 {
 	const struct node *n = h->node;
+	struct node_set peers = comparable_peers(h, cause, (uint64_t)WINDOW_SAMPLES * SAMPLE_MS);
 	struct node_set below = { 0 }, remote = { 0 };
 
-	FOREACH_NODE(id, node_connected_nodes(n))
-		if (has_measured(h, id, (uint64_t)WINDOW_SAMPLES * SAMPLE_MS) &&
-		    h->reports[id].delay_us[cause] < delay_us &&
+	FOREACH_NODE(id, &peers)
+		if (health_get(n, id) && h->reports[id].delay_us[cause] < delay_us &&
 		    link_get(n, node_id(n), id) != LINK_SILENT)
 			node_set_add(&below, id);
-	if (is_majority(n, node_set_count(below)))
+	if (is_majority(node_set_count(below), &peers))
 		return true;
 	FOREACH_NODE(id, &below)
 		for (uint64_t other = 1; other < NODE_ID_LIMIT; other++)
 			if (other != node_id(n) && link_get(n, node_id(n), other) == LINK_DOWN &&
 			    link_get(n, id, other) == LINK_GOOD)
 				node_set_add(&remote, other);
-	return 2 * node_set_count(below) + node_set_count(remote) >
-	       node_set_count(*node_connected_nodes(n)) + 1;
+	return 2 * node_set_count(below) + node_set_count(remote) > node_set_count(peers) + 1;
 }
 
 static void track_stalls(struct node_health *h, enum health_cause cause, uint32_t delay_us,
@@ -286,14 +296,15 @@ static bool stalls_recur(const struct node_health *h, enum health_cause cause)
 {
 	const struct node *n = h->node;
 	uint64_t now_ms = node_now_ms(n), oldest_expiry_ms = h->stalls[cause].expiry_ms[STALLS - 1];
+	struct node_set peers;
 	unsigned steady = 0;
 
 	if (now_ms >= oldest_expiry_ms)
 		return false;
-	FOREACH_NODE(id, node_connected_nodes(n))
-		steady += has_measured(h, id, now_ms + STALL_PERIOD_MS - oldest_expiry_ms) &&
-			  !(h->reports[id].paused & 1u << cause);
-	return is_majority(n, steady);
+	peers = comparable_peers(h, cause, now_ms + STALL_PERIOD_MS - oldest_expiry_ms);
+	FOREACH_NODE(id, &peers)
+		steady += health_get(n, id) && !(h->reports[id].paused & 1u << cause);
+	return is_majority(steady, &peers);
 }
 
 /* Updates the node's reported delay for the cause. Returns true if it is a fault. */

@@ -443,6 +443,35 @@ static void test_slow_disk_is_detected_while_the_peers_are_idle(void **state)
 	assert_false(run_until(sick_node_is_healthy, 25 * S));
 }
 
+static void test_disk_that_hangs_at_the_start_is_detected(void **state)
+{
+	(void)state;
+	start_idle_cluster(1, false);
+	for (unsigned i = 1; i <= NODES; i++) {
+		sim_cluster_crash(cluster, i, SIM_CRASH_KILL);
+		assert_true(sim_cluster_start(cluster, i));
+	}
+	sim_gray_fault(cluster, GRAY_WRITES_HANG, SICK, 10 * S);
+	journal_probe(node_journal(node_at(SICK)));
+	assert_true(run_until(any_node_is_degraded, 4 * S));
+	run_for(10 * S);
+}
+
+static void test_node_stays_degraded_while_a_peer_restarts(void **state)
+{
+	(void)state;
+	for (unsigned hangs = 0; hangs < 2; hangs++) {
+		start_cluster(1, false);
+		sim_gray_fault(cluster, hangs ? GRAY_WRITES_HANG : GRAY_WRITES_STALL, SICK, 40 * S);
+		assert_true(run_until(any_node_is_degraded, 10 * S));
+		sim_cluster_crash(cluster, 2, SIM_CRASH_KILL);
+		assert_false(run_until(sick_node_is_healthy, 8 * S));
+		assert_true(sim_cluster_start(cluster, 2));
+		assert_false(run_until(sick_node_is_healthy, 15 * S));
+		stop_cluster(NULL);
+	}
+}
+
 /* Each occurrence alone is too short for a verdict, or ends with a new connection. */
 static void test_node_with_a_recurring_fault_stays_away(void **state)
 {
@@ -644,6 +673,8 @@ int main(void)
 		TEST(test_stalls_before_the_start_of_the_peers_are_no_fault),
 		TEST(test_only_node_to_write_is_healthy_if_all_disks_are_slow),
 		TEST(test_slow_disk_is_detected_while_the_peers_are_idle),
+		TEST(test_disk_that_hangs_at_the_start_is_detected),
+		TEST(test_node_stays_degraded_while_a_peer_restarts),
 		TEST(test_node_with_a_recurring_fault_stays_away),
 		TEST(test_node_with_grown_latency_is_avoided),
 		TEST(test_hung_node_yields_despite_a_second_fault),
