@@ -86,10 +86,9 @@ enum health_cause health_cause_of(const struct node *n, uint64_t id)
 	return health_get(n, id) ? health_get(n, id)->cause : HEALTH_OK;
 }
 
-/* Returns true if `count` of the peers are a majority of them and this node. */
-static bool is_majority(unsigned count, const struct node_set *peers)
+static bool is_majority(const struct node *n, unsigned peers)
 {
-	return 2 * count > node_set_count(*peers) + 1;
+	return 2 * peers > node_set_count(*node_connected_nodes(n)) + 1;
 }
 
 /* Returns the disk operation that has taken at least min_us on node `id`, or HEALTH_OK. */
@@ -116,9 +115,7 @@ enum health_cause health_unready_cause(const struct node *n)
 	}
 	if (hung != HEALTH_OK && working)
 		return hung;
-	if (!is_majority(healthy, node_connected_nodes(n)))
-		return HEALTH_OK;
-	return health_cause_of(n, node_id(n));
+	return is_majority(n, healthy) ? health_cause_of(n, node_id(n)) : HEALTH_OK;
 }
 
 bool health_can_lead(const struct node *n, const struct raft_group_conf *conf, uint64_t id)
@@ -232,19 +229,26 @@ static void on_report(void *arg, uint64_t peer, struct cursor *c)
 
 /* ---- The verdict ------------------------------------------------------------------------- */
 
-/* Returns the peers with which to compare the last period_ms. A peer that has started since then
- * is left out, unless the node is already degraded: a peer's restart must not end a verdict. */
-static struct node_set comparable_peers(const struct node_health *h, enum health_cause cause,
-					uint64_t period_ms)
+struct votes {
+	unsigned healthy, voters; /* this node is a voter too */
+};
+
+/* Counts the votes of the peers that seem healthy. A peer that has started within period_ms may
+ * not have measured the delay, so it abstains from a new verdict. It still confirms an old one. */
+static struct votes count_votes(const struct node_health *h, const struct node_set *healthy,
+				uint64_t period_ms)
 {
 	const struct node *n = h->node;
-	struct node_set peers = { 0 };
+	struct votes votes = { .voters = node_set_count(*node_connected_nodes(n)) + 1 };
 
-	FOREACH_NODE(id, node_connected_nodes(n))
-		if (!health_get(n, id) || h->reports[id].measured_ms >= period_ms ||
-		    health_cause_of(n, node_id(n)) == cause)
-			node_set_add(&peers, id);
-	return peers;
+	FOREACH_NODE(id, healthy) {
+		if (h->reports[id].measured_ms >= period_ms ||
+		    health_cause_of(n, node_id(n)) != HEALTH_OK)
+			votes.healthy++;
+		else
+			votes.voters--;
+	}
+	return votes;
 }
 
 /* Returns true if a majority of the nodes reports less than delay_us for the cause. A node that
@@ -253,21 +257,22 @@ static bool majority_is_below(const struct node_health *h, enum health_cause cau
 			      uint32_t delay_us)
 {
 	const struct node *n = h->node;
-	struct node_set peers = comparable_peers(h, cause, (uint64_t)WINDOW_SAMPLES * SAMPLE_MS);
 	struct node_set below = { 0 }, remote = { 0 };
+	struct votes votes;
 
-	FOREACH_NODE(id, &peers)
+	FOREACH_NODE(id, node_connected_nodes(n))
 		if (health_get(n, id) && h->reports[id].delay_us[cause] < delay_us &&
 		    link_get(n, node_id(n), id) != LINK_SILENT)
 			node_set_add(&below, id);
-	if (is_majority(node_set_count(below), &peers))
+	votes = count_votes(h, &below, (uint64_t)WINDOW_SAMPLES * SAMPLE_MS);
+	if (2 * votes.healthy > votes.voters)
 		return true;
 	FOREACH_NODE(id, &below)
 		for (uint64_t other = 1; other < NODE_ID_LIMIT; other++)
 			if (other != node_id(n) && link_get(n, node_id(n), other) == LINK_DOWN &&
 			    link_get(n, id, other) == LINK_GOOD)
 				node_set_add(&remote, other);
-	return 2 * node_set_count(below) + node_set_count(remote) > node_set_count(peers) + 1;
+	return votes.healthy && 2 * votes.healthy + node_set_count(remote) > votes.voters;
 }
 
 static void track_stalls(struct node_health *h, enum health_cause cause, uint32_t delay_us,
@@ -296,15 +301,16 @@ static bool stalls_recur(const struct node_health *h, enum health_cause cause)
 {
 	const struct node *n = h->node;
 	uint64_t now_ms = node_now_ms(n), oldest_expiry_ms = h->stalls[cause].expiry_ms[STALLS - 1];
-	struct node_set peers;
-	unsigned steady = 0;
+	struct node_set steady = { 0 };
+	struct votes votes;
 
 	if (now_ms >= oldest_expiry_ms)
 		return false;
-	peers = comparable_peers(h, cause, now_ms + STALL_PERIOD_MS - oldest_expiry_ms);
-	FOREACH_NODE(id, &peers)
-		steady += health_get(n, id) && !(h->reports[id].paused & 1u << cause);
-	return is_majority(steady, &peers);
+	FOREACH_NODE(id, node_connected_nodes(n))
+		if (health_get(n, id) && !(h->reports[id].paused & 1u << cause))
+			node_set_add(&steady, id);
+	votes = count_votes(h, &steady, now_ms + STALL_PERIOD_MS - oldest_expiry_ms);
+	return 2 * votes.healthy > votes.voters;
 }
 
 /* Updates the node's reported delay for the cause. Returns true if it is a fault. */

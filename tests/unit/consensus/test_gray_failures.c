@@ -130,7 +130,7 @@ static void send_next(void *arg)
 	struct client *c = arg;
 	struct router_call *call;
 
-	if (!traffic.running)
+	if (!traffic.running || !node_at(c->node))
 		return;
 	call = router_alloc(&cluster->nodes[c->node].route);
 	call->id = c->account;
@@ -472,6 +472,34 @@ static void test_node_stays_degraded_while_a_peer_restarts(void **state)
 	}
 }
 
+/* Of five nodes, SICK stalls three times and two run throughout. The others start in between. */
+static void test_new_peers_abstain_unless_they_stall_too(void **state)
+{
+	(void)state;
+	for (unsigned stall_too = 0; stall_too < 2; stall_too++) {
+		struct sim_cluster_config cfg = { .seed = 1, .nodes = 5 };
+
+		sim_cluster_config_small(&cfg);
+		cluster = xcalloc(1, sizeof *cluster);
+		sim_cluster_init(cluster, &cfg);
+		for (unsigned i = 1; i <= 3; i++)
+			assert_true(sim_cluster_start(cluster, i));
+		run_for(5 * S);
+		for (unsigned stall = 0; stall < 3; stall++) {
+			sim_gray_fault(cluster, GRAY_LOOP_STUCK, SICK, S / 2);
+			for (unsigned i = 4; i <= 5; i++) {
+				if (stall == 1)
+					assert_true(sim_cluster_start(cluster, i));
+				if (stall == 2 && stall_too)
+					sim_gray_fault(cluster, GRAY_LOOP_STUCK, i, S / 2);
+			}
+			run_for(3 * S);
+		}
+		assert_int_equal(sick_node_is_healthy(), stall_too);
+		stop_cluster(NULL);
+	}
+}
+
 /* Each occurrence alone is too short for a verdict, or ends with a new connection. */
 static void test_node_with_a_recurring_fault_stays_away(void **state)
 {
@@ -675,6 +703,7 @@ int main(void)
 		TEST(test_slow_disk_is_detected_while_the_peers_are_idle),
 		TEST(test_disk_that_hangs_at_the_start_is_detected),
 		TEST(test_node_stays_degraded_while_a_peer_restarts),
+		TEST(test_new_peers_abstain_unless_they_stall_too),
 		TEST(test_node_with_a_recurring_fault_stays_away),
 		TEST(test_node_with_grown_latency_is_avoided),
 		TEST(test_hung_node_yields_despite_a_second_fault),
