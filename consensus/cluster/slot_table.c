@@ -1,5 +1,5 @@
 /* Loads the slot table, which maps each of the 16,384 hash slots to a shard. A node reads it from
- * its replica of the metadata shard (shard 0), or fetches it from a peer if it has none. */
+ * its replica of the metadata shard (shard 0), or fetches it from a peer. */
 #include "base/alloc.h"
 #include "base/cluster/slot.h"
 #include "consensus/cluster/feature.h"
@@ -105,14 +105,14 @@ void node_load_metadata(struct node *n)
 		feature_load(n);
 }
 
-/* Requests a missing or outdated table from the peers in turn. */
+/* Requests a missing or outdated table from the peers in turn. A local replica of the metadata
+ * shard is no substitute: one that was never added to its group stays empty. */
 static void on_tick(void *arg, uint64_t now_ms)
 {
 	struct node *n = arg;
-	bool missing = !state_of(n)->epoch && !shard_is_healthy(node_shard(n, 0));
 	unsigned i;
 
-	if (!(missing || state_of(n)->outdated) || !node_env(n)->net ||
+	if ((state_of(n)->epoch && !state_of(n)->outdated) || !node_env(n)->net ||
 	    now_ms < state_of(n)->next_request_ms)
 		return;
 	for (i = 1; i <= NODE_ID_LIMIT; i++) {

@@ -368,6 +368,22 @@ static void test_node_without_replicas_restarts(void **state)
 	stop_cluster();
 }
 
+/* The controller can change its plan after a node has created a replica, which then stays empty. */
+static void test_node_with_an_empty_metadata_replica_restarts(void **state)
+{
+	(void)state;
+	start_cluster(2, 3, 4);
+	start_writers();
+	replica_request_creation(node_at(1), 0, 4);
+	run_for(2 * SECOND);
+	power_cut(4);
+	assert_true(sim_cluster_start(&fx->cluster, 4));
+	assert_true(shard_is_healthy(node_shard(node_at(4), 0)));
+	wait_for(all_ready, "not ready again", 30 * SECOND);
+	run_with_load(SECOND);
+	stop_cluster();
+}
+
 /* ---- Moving replicas ---- */
 
 static unsigned changes_ok;
@@ -668,6 +684,7 @@ int main(void)
 	static const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_node_without_replicas_forwards_requests),
 		cmocka_unit_test(test_node_without_replicas_restarts),
+		cmocka_unit_test(test_node_with_an_empty_metadata_replica_restarts),
 		cmocka_unit_test(test_shards_move_to_joined_nodes),
 		cmocka_unit_test(test_shards_move_despite_power_losses),
 	};
