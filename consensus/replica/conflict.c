@@ -19,6 +19,8 @@ struct comparison {
 	struct node_set compatible;
 	struct node_set asked; /* in the current period of REQUEST_MS */
 	uint64_t dispute_since_ms, dispute_until_ms;
+	bool started;
+	uint64_t unapplied_index; /* the last entry at the start, until it is applied; else 0 */
 };
 
 struct conflict_checker {
@@ -96,10 +98,14 @@ bool conflict_files_exist(struct node *n)
 
 static void put_position(struct buf *out, struct shard *s)
 {
+	struct comparison *state = &state_of(s->node)->shards[s->id];
 	struct store *store = shard_store(s);
 	struct raft_group_info info;
 
 	raft_group_info(s->group, &info);
+	if (!state->started && info.last_index > store_meta(store)->applied_index)
+		state->unapplied_index = info.last_index;
+	state->started = true;
 	buf_u64(out, info.term);
 	buf_u64(out, store_meta(store)->applied_index);
 	buf_u64(out, store_meta(store)->applied_term);
@@ -196,6 +202,8 @@ static void on_request(void *arg, uint64_t peer, struct cursor *c)
 	if (!s || !shard_is_healthy(s))
 		return;
 	conflict = excludes(s, &position);
+	if (conflict)
+		conflict_suspect(s, peer);
 	msg = node_message_begin(s->node, MSG_PREFIX_RESPONSE);
 	buf_u32(msg, s->id);
 	buf_u8(msg, conflict);
@@ -266,6 +274,17 @@ static void on_dispute(void *arg, uint64_t peer, struct cursor *c)
 		replica_reinstate(s);
 }
 
+/* A position covers only applied entries. Raft takes the rest of the log for the leader's if the
+ * term was used twice, so the comparison is repeated once that rest has been applied. */
+static void repeat_if_applied(struct comparison *state, struct shard *s)
+{
+	if (!state->unapplied_index || !shard_is_healthy(s) ||
+	    store_meta(shard_store(s))->applied_index < state->unapplied_index)
+		return;
+	state->unapplied_index = 0;
+	state->compatible = (struct node_set){ 0 };
+}
+
 /* An idle shard has no Raft messages that would start the comparison. */
 static void on_tick(void *arg, uint64_t now_ms)
 {
@@ -278,6 +297,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 		struct shard *s = node_shard(checker->node, i);
 
 		checker->shards[i].asked = (struct node_set){ 0 };
+		repeat_if_applied(&checker->shards[i], s);
 		if (s->leader)
 			conflict_is_compatible(s, s->leader);
 	}

@@ -426,12 +426,54 @@ static void test_records_that_the_shard_has_lost_are_kept(void **state)
 		check_conflict(seed);
 }
 
+static bool has_leader(void)
+{
+	return replica(OLD).raft.leader != 0;
+}
+
+/* Node 1 crashes before it saves its commit index. The records that it has applied at its return
+ * are therefore a prefix of the leader's, and only the rest of its log differs. */
+static void test_conflict_in_unapplied_entries_of_a_reused_term_is_found(void **state)
+{
+	unsigned reused = 0;
+
+	(void)state;
+	for (uint64_t seed = 1; seed <= 20; seed++) {
+		uint64_t term;
+
+		start_cluster(seed);
+		crash(2);
+		crash(1);
+		take_snapshot();
+		start(1);
+		assert_true(run_until(has_leader, 20 * S));
+		run_until(never, 2 * S); /* node 1 saves its evidence of this start */
+		write_record(1);
+		term = replica(1).raft.term;
+		crash(1);
+		sim_cluster_revert(cluster, OLD);
+		start(2);
+		start(OLD);
+		write_records(2, 3);
+		if (replica(2).raft.term == term) {
+			reused++;
+			start(1);
+			if (!run_until(conflict_is_resolved, 30 * S))
+				fail_msg("seed %u: the conflict was not resolved", (unsigned)seed);
+			assert_true(conflict_files_exist(node_at(loser())));
+		}
+		teardown(NULL);
+	}
+	assert_true(reused > 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_history_contains_only_points_that_the_disk_has_reached),
 		cmocka_unit_test_teardown(test_restarts_are_no_reversion, teardown),
 		cmocka_unit_test_teardown(test_reverted_replica_is_replaced, teardown),
+		cmocka_unit_test(test_conflict_in_unapplied_entries_of_a_reused_term_is_found),
 		cmocka_unit_test_teardown(test_lagging_peer_with_evidence_elects_no_leader_with_it,
 					  teardown),
 		cmocka_unit_test_teardown(test_shard_without_records_survives_a_reversion,
