@@ -21,6 +21,7 @@ struct comparison {
 	uint64_t dispute_since_ms, dispute_until_ms;
 	bool started;
 	uint64_t unapplied_index; /* the last entry at the start, until it is applied; else 0 */
+	uint64_t compared_index;  /* the applied index at the start or at the last repetition */
 };
 
 struct conflict_checker {
@@ -103,8 +104,10 @@ static void put_position(struct buf *out, struct shard *s)
 	struct raft_group_info info;
 
 	raft_group_info(s->group, &info);
-	if (!state->started && info.last_index > store_meta(store)->applied_index)
+	if (!state->started && info.last_index > store_meta(store)->applied_index) {
 		state->unapplied_index = info.last_index;
+		state->compared_index = store_meta(store)->applied_index;
+	}
 	state->started = true;
 	buf_u64(out, info.term);
 	buf_u64(out, store_meta(store)->applied_index);
@@ -152,16 +155,36 @@ static bool excludes(struct shard *s, const struct position *p)
  * the voters has acknowledged all that it has applied. */
 static bool prevails(struct shard *s)
 {
-	const struct node_set *compatible = &state_of(s->node)->shards[s->id].compatible;
+	const struct comparison *state = &state_of(s->node)->shards[s->id];
 	struct raft_group_info info;
 	unsigned support = 0;
 
 	raft_group_info(s->group, &info);
 	for (unsigned i = 0; i < info.n_voters; i++)
 		support += info.voters[i] == node_id(s->node) ||
-			   (node_set_has(compatible, info.voters[i]) &&
+			   (node_set_has(&state->compatible, info.voters[i]) &&
 			    info.match[i] >= info.applied_index);
-	return info.role == RAFT_GROUP_LEADER && 2 * support > info.n_voters;
+	return info.role == RAFT_GROUP_LEADER && 2 * support > info.n_voters &&
+	       !state->unapplied_index;
+}
+
+/* A position covers only applied entries. Raft takes the rest of the log for the leader's if the
+ * term was used twice, so the comparison is repeated while that rest is being applied. */
+static void repeat_if_applied(struct comparison *state, struct shard *s)
+{
+	struct raft_group_info info;
+	uint64_t applied_index;
+
+	if (!state->unapplied_index || !shard_is_healthy(s))
+		return;
+	applied_index = store_meta(shard_store(s))->applied_index;
+	if (applied_index == state->compared_index)
+		return;
+	state->compared_index = applied_index;
+	raft_group_info(s->group, &info);
+	if (applied_index >= state->unapplied_index || applied_index == info.last_index)
+		state->unapplied_index = 0;
+	state->compatible = (struct node_set){ 0 };
 }
 
 /* ---- Messages ---------------------------------------------------------------------------- */
@@ -201,6 +224,7 @@ static void on_request(void *arg, uint64_t peer, struct cursor *c)
 	start_comparing(checker);
 	if (!s || !shard_is_healthy(s))
 		return;
+	repeat_if_applied(&checker->shards[s->id], s);
 	conflict = excludes(s, &position);
 	if (conflict)
 		conflict_suspect(s, peer);
@@ -252,9 +276,12 @@ static void on_response(void *arg, uint64_t peer, struct cursor *c)
 	}
 	if (!s || !shard_is_healthy(s) || !checker->shards)
 		return;
-	if (!conflict && !excludes(s, &position))
+	if (!conflict && !excludes(s, &position)) {
 		node_set_add(&checker->shards[s->id].compatible, peer);
-	else if (peer_prevails)
+		return;
+	}
+	conflict_suspect(s, peer);
+	if (peer_prevails)
 		conflict_found(s);
 	else if (!s->leader)
 		on_disputed(s, &position);
@@ -272,17 +299,6 @@ static void on_dispute(void *arg, uint64_t peer, struct cursor *c)
 	start_comparing(checker);
 	if (s)
 		replica_reinstate(s);
-}
-
-/* A position covers only applied entries. Raft takes the rest of the log for the leader's if the
- * term was used twice, so the comparison is repeated once that rest has been applied. */
-static void repeat_if_applied(struct comparison *state, struct shard *s)
-{
-	if (!state->unapplied_index || !shard_is_healthy(s) ||
-	    store_meta(shard_store(s))->applied_index < state->unapplied_index)
-		return;
-	state->unapplied_index = 0;
-	state->compatible = (struct node_set){ 0 };
 }
 
 /* An idle shard has no Raft messages that would start the comparison. */

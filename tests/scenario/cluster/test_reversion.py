@@ -11,6 +11,10 @@ from support.server import Cluster, Node
 from support.waiting import until
 
 
+def records_of(node):
+    return node.admin("shards")["shards"][0]["records"]
+
+
 def test_lost_records_are_reported_and_can_be_exported(work_dir):
     with Cluster(shards=1) as cluster:
         witness, lagging, old = cluster.nodes.values()
@@ -20,7 +24,9 @@ def test_lost_records_are_reported_and_can_be_exported(work_dir):
         old.stop()
         shutil.copytree(old.data, work_dir / "copy")
         old.start()
+        before = records_of(witness)
         send(witness, alice, [(bob.account, b"only node 1 keeps this")])
+        until(lambda: records_of(witness) > before, "node 1 to learn of the commit")
         old.kill()
         witness.stop()
         shutil.rmtree(old.data)

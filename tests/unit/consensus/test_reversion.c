@@ -448,13 +448,14 @@ static void test_conflict_in_unapplied_entries_of_a_reused_term_is_found(void **
 		start(1);
 		assert_true(run_until(has_leader, 20 * S));
 		run_until(never, 2 * S); /* node 1 saves its evidence of this start */
-		write_record(1);
+		for (unsigned i = 0; i < (seed % 2 ? 1 : 5); i++) /* either log is the longer one */
+			write_record(1);
 		term = replica(1).raft.term;
 		crash(1);
 		sim_cluster_revert(cluster, OLD);
 		start(2);
 		start(OLD);
-		write_records(2, 3);
+		write_records(2, 2);
 		if (replica(2).raft.term == term) {
 			reused++;
 			start(1);
