@@ -370,12 +370,18 @@ def test_restore_into_three_nodes(backed_up, tmp_path):
         cluster.wait_ready()
 
 
+def add_node(cluster, i):
+    """Adds a row for node i. A new cluster is ready shortly before it has a node table."""
+    until(lambda: cluster.any().admin("node-list")["nodes"], "the node table")
+    ctl_json(cluster.any(), "node", "add", i, "--addr", cluster.peer_address(i))
+
+
 def test_nodes_whose_peers_differ_are_restored_into_one_cluster(tmp_path):
     """Nodes 3 and 4 have joined and node 2 has left, so no [peers] lists exactly the members."""
     dest = tmp_path / "to"
     with Cluster(n=2, shards=1) as cluster:
         for i in 3, 4:
-            ctl_json(cluster.any(), "node", "add", i, "--addr", cluster.peer_address(i))
+            add_node(cluster, i)
             cluster.joining_node(i).start()
         ctl_json(cluster.any(), "node", "decommission", 2, "--wait")
         cluster.nodes.pop(2).kill()
@@ -418,7 +424,7 @@ def test_restore_keeps_the_number_of_replicas_of_a_cluster_that_has_grown(tmp_pa
                           == count for node in cluster.running()), "the nodes to register")
 
     with Cluster(shards=2) as cluster:
-        ctl_json(cluster.any(), "node", "add", 4, "--addr", cluster.peer_address(4))
+        add_node(cluster, 4)
         cluster.joining_node(4).start()
         wait_registered(4)
         for epoch in 7, 8:      # The backup of a restored cluster has the number too.
@@ -471,7 +477,7 @@ def test_restore_id_covers_the_members_which_omit_a_node_that_never_started(tmp_
                        *args)["restore_id"]
 
     with Cluster(n=2, shards=1) as cluster:
-        ctl_json(cluster.any(), "node", "add", 3, "--addr", cluster.peer_address(3))
+        add_node(cluster, 3)
         until(lambda: all(len(node.admin("node-list")["nodes"]) == 3
                           for node in cluster.running()), "the new row")
         backup(cluster, tmp_path / "to")
