@@ -103,16 +103,16 @@ static bool is_bootstrap_node(const struct node *n, uint64_t id)
 	return false;
 }
 
-/* Returns true if the node table lists `id` as part of the cluster. Registering a bootstrap
- * node takes two table changes: one for its row and one for its disk ID. Until all of them can
- * have happened, a bootstrap node without a row counts as unregistered rather than as removed. */
+/* Returns true if the node table lists `id` as part of the cluster. Until all bootstrap nodes can
+ * have been registered, one without a row counts as unregistered rather than as removed. */
 static bool is_expected(const struct node *n, uint64_t id)
 {
 	const struct node_table *t = node_table_get(n);
 
 	return t->rows[id].state != NODE_STATE_NONE ?
 		       t->rows[id].state != NODE_STATE_GONE :
-		       t->epoch < 2 * (uint64_t)node_config(n)->n_bootstrap_nodes &&
+		       t->epoch < NODE_BOOTSTRAP_CHANGES *
+					       (uint64_t)node_config(n)->n_bootstrap_nodes &&
 			       is_bootstrap_node(n, id);
 }
 

@@ -87,13 +87,14 @@ static void record_disk(struct peers *p, const struct node_table *t, const struc
 }
 
 /* Returns true if node `id` stays a peer although it has no row. A worker does not know the
- * bootstrap nodes. A new cluster lists them one by one, with two changes each: row and disk ID. */
+ * bootstrap nodes. A new cluster lists them one by one. */
 static bool keeps_unlisted_peer(const struct peers *p, const struct node_table *t, unsigned id)
 {
 	if (!node_is_worker(p->node))
 		return node_set_has(&p->configured, id);
 	return node_can_send(p->node, id) && !node_mask_has(t->bootstrap_nodes, id) &&
-	       t->epoch <= 2 * (uint64_t)__builtin_popcountll(t->bootstrap_nodes);
+	       t->epoch <=
+		       NODE_BOOTSTRAP_CHANGES * (uint64_t)__builtin_popcountll(t->bootstrap_nodes);
 }
 
 static void on_table_changed(void *arg)

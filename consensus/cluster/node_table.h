@@ -21,6 +21,7 @@ struct node;
 
 #define NODE_TABLE_FILE_MAX (640u << 10) /* bytes */
 #define NODE_TABLE_VERSION 1
+#define NODE_BOOTSTRAP_CHANGES 2 /* table changes that register a bootstrap node: row and disk ID */
 
 struct node_table {
 	uint64_t epoch;		  /* grows with each change; 0 if no table is known */
