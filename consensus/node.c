@@ -29,6 +29,7 @@
 #include "consensus/replica/checkpoint.h"
 #include "consensus/replica/conflict.h"
 #include "consensus/replica/consistency.h"
+#include "consensus/replica/discarded.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/repair.h"
 #include "consensus/replica/replica.h"
@@ -80,6 +81,7 @@ static void create_modules(struct node *n, struct node_modules *m)
 	m->replica_manager = replica_manager_create(n);
 	m->reversion = reversion_create(n);
 	m->conflict_checker = conflict_checker_create(n);
+	m->discarded_entries = discarded_entries_create(n);
 	m->recovery_state = recovery_state_create(n);
 	m->controller = controller_create(n);
 	m->change_router = change_router_create(n);

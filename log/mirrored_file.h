@@ -8,7 +8,7 @@
 
 #include "log/disk.h"
 
-#define MIRRORED_SIZE_MAX (145u << 10)
+#define MIRRORED_SIZE_MAX (192u << 10)
 
 struct mirrored_format {
 	const char *names[2];

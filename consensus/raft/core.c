@@ -117,6 +117,8 @@ static void update_entries(struct raft_group *g, const struct raft_event *ev,
 	}
 	if (index <= g->cache.last) {
 		truncate = index;
+		if (g->ops->truncate)
+			g->ops->truncate(g->arg, index);
 		raft_cache_truncate(&g->cache, index);
 		while (g->n_changes && g->changes[g->n_changes - 1] >= index)
 			g->n_changes--;

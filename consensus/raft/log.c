@@ -110,6 +110,11 @@ struct entry *log_get(struct raft_group *g, uint64_t index)
 	return NULL;
 }
 
+struct entry *raft_group_entry(struct raft_group *g, uint64_t index)
+{
+	return index <= g->cache.last ? log_get(g, index) : NULL;
+}
+
 uint64_t log_term(const struct raft_group *g, uint64_t index)
 {
 	const struct entry *e = raft_cache_get(&g->cache, index);

@@ -89,6 +89,9 @@ struct raft_group_ops {
 	/* Required for quiescence, with the same restrictions as event(). Wakes the replica on
 	 * `peer`, and returns the monotonic time at which that node was last known to be alive. */
 	uint64_t (*wake_peer)(void *arg, uint64_t peer);
+	/* Optional. Reports that a leader's entries are about to replace those from `index` on. It
+	 * runs from raft_group_receive(), and must not change the group. */
+	void (*truncate)(void *arg, uint64_t index);
 };
 
 /* Loads the shard's term, vote and entries from the journal. A sole voter becomes leader
@@ -305,6 +308,10 @@ void raft_group_info(const struct raft_group *g, struct raft_group_info *out);
 
 /* Returns the index of the last applied entry, and stores its term. */
 uint64_t raft_group_applied(const struct raft_group *g, uint64_t *term);
+
+/* Returns a new reference to the entry at `index`, or NULL if the log lacks it or it is unreadable.
+ * May read the journal. */
+struct entry *raft_group_entry(struct raft_group *g, uint64_t index);
 
 /* Returns the reason, a static string, for which the group has stopped by itself, or NULL. */
 const char *raft_group_failure(const struct raft_group *g);

@@ -2,7 +2,9 @@
 #include "base/alloc.h"
 #include "base/server/logf.h"
 #include "consensus/replica/conflict.h"
+#include "consensus/replica/discarded.h"
 #include "consensus/replica/replica.h"
+#include "consensus/replica/reversion.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/shard.h"
 #include "consensus/shard/shard_set.h"
@@ -19,9 +21,9 @@ struct comparison {
 	struct node_set compatible;
 	struct node_set asked; /* in the current period of REQUEST_MS */
 	uint64_t dispute_since_ms, dispute_until_ms;
-	bool started;
-	uint64_t unapplied_index; /* the last entry at the start, until it is applied; else 0 */
-	uint64_t compared_index;  /* the applied index at the start or at the last repetition */
+	bool position_sent;
+	uint64_t unapplied_index; /* the last entry when it first was, until applied; else 0 */
+	uint64_t compared_index;  /* the applied index then, or at the last repetition */
 };
 
 struct conflict_checker {
@@ -71,6 +73,8 @@ void conflict_found(struct shard *s)
 	log_event(LOG_ERROR, "history_conflict", "shard=%u records=%" PRIu64, s->id, s->log_end);
 	err_set(&cause, ERR_FAULTY,
 		"the replica has acknowledged records that the leader lacks; its files are kept");
+	reversion_suspect_log(s);
+	discarded_save_suspects(s);
 	replica_give_up(s, &cause);
 	if (replica_state_lost(s))
 		replica_keep_files(s);
@@ -87,7 +91,7 @@ static void on_file(void *found, const char *name, bool is_dir)
 bool conflict_files_exist(struct node *n)
 {
 	struct disk *disk = node_env(n)->disk;
-	bool found = false;
+	bool found = discarded_is_saving(n);
 
 	for (uint32_t i = 0; i < node_shard_count(n); i++)
 		found |= replica_keeps_files(node_shard(n, i));
@@ -104,11 +108,11 @@ static void put_position(struct buf *out, struct shard *s)
 	struct raft_group_info info;
 
 	raft_group_info(s->group, &info);
-	if (!state->started && info.last_index > store_meta(store)->applied_index) {
+	if (!state->position_sent && info.last_index > store_meta(store)->applied_index) {
 		state->unapplied_index = info.last_index;
 		state->compared_index = store_meta(store)->applied_index;
 	}
-	state->started = true;
+	state->position_sent = true;
 	buf_u64(out, info.term);
 	buf_u64(out, store_meta(store)->applied_index);
 	buf_u64(out, store_meta(store)->applied_term);
@@ -184,7 +188,9 @@ static void repeat_if_applied(struct comparison *state, struct shard *s)
 	raft_group_info(s->group, &info);
 	if (applied_index >= state->unapplied_index || applied_index == info.last_index)
 		state->unapplied_index = 0;
-	state->compatible = (struct node_set){ 0 };
+	state->compatible = state->asked = (struct node_set){ 0 };
+	if (s->leader) /* at once, since the response to an older request may be under way */
+		conflict_is_compatible(s, s->leader);
 }
 
 /* ---- Messages ---------------------------------------------------------------------------- */

@@ -42,7 +42,8 @@ bool conflict_is_undecided(const struct node *n);
 /* Stops a healthy replica that has a conflict, and arranges for its files to be kept. */
 void conflict_found(struct shard *s);
 
-/* Returns true if the node holds the files of a replica with a conflict. Reads the disk. */
+/* Returns true if the node holds the files of a replica with a conflict, or discarded entries
+ * (discarded.h). Reads the disk. */
 bool conflict_files_exist(struct node *n);
 
 /* Creates the subsystem and registers its handlers. node_close() frees it. */

@@ -19,6 +19,7 @@
 #include "consensus/cluster/slot_table.h"
 #include "consensus/replica/checkpoint.h"
 #include "consensus/replica/conflict.h"
+#include "consensus/replica/discarded.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/install_impl.h"
 #include "consensus/replica/repair.h"
@@ -254,6 +255,7 @@ static void quiesce_replica(struct install *in)
 	if (store_checkpoint_running(shard_store(s)) || snapshot_sender_busy(s))
 		return;
 	snapshot_sender_discard(s); /* The export refers to the old directory. */
+	discarded_add(s, store_meta(shard_store(s))->applied_index + 1);
 	raft_group_discard(s->group);
 	submit_install_record(in);
 }

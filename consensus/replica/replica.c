@@ -13,9 +13,11 @@
 #include "base/alloc.h"
 #include "base/server/logf.h"
 #include "consensus/replica/checkpoint.h"
+#include "consensus/replica/discarded.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/repair.h"
 #include "consensus/replica/replica.h"
+#include "consensus/replica/reversion.h"
 #include "consensus/replica/runner.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/disk_monitor.h"
@@ -230,6 +232,9 @@ static void quiesce_replica(struct shard *s)
 	if (!install_abort_transfers(s) || replica_keeps_files(s) || checkpoint_is_recording(s) ||
 	    (s->store && store_checkpoint_running(shard_store(s))))
 		return;
+	if (shard_is_healthy(s))
+		discarded_save_suspects(s);
+	reversion_forget_log(s);
 	shard_state(s)->phase = RETIRE_SAVING;
 	set_replica_state(s, REPLICA_ABSENT, 0);
 }

@@ -2,6 +2,7 @@
 #include "base/alloc.h"
 #include "base/server/logf.h"
 #include "consensus/replica/conflict.h"
+#include "consensus/replica/discarded.h"
 #include "consensus/replica/replica.h"
 #include "consensus/replica/reversion.h"
 #include "consensus/runtime/node_core.h"
@@ -33,6 +34,8 @@ struct reversion {
 	uint64_t saved_generation;  /* in the last completed save */
 	uint64_t saving_generation; /* in the current one */
 	struct reversion_status status;
+
+	struct node_set reverted; /* peers whose last history was refused */
 
 	/* The current connections */
 	struct node_set verified;    /* their histories contain what this node remembers */
@@ -158,6 +161,67 @@ static void note_commits(struct reversion *r)
 
 /* ---- The disks of peers ------------------------------------------------------------------ */
 
+/* The latest configuration counts, because a returning replica may not have applied it. */
+static struct node_set latest_voters(const struct shard *s)
+{
+	struct node_set voters = { 0 };
+	struct raft_group_info info;
+
+	raft_group_info(s->group, &info);
+	for (unsigned i = 0; i < info.n_voters; i++)
+		node_set_add(&voters, info.voters[i]);
+	return voters;
+}
+
+struct node_set reversion_unchecked_voters(const struct shard *s)
+{
+	struct node_set voters = latest_voters(s);
+
+	FOREACH_NODE(id, &voters)
+		if (reversion_trusts(s->node, id))
+			node_set_remove(&voters, id);
+	return voters;
+}
+
+void reversion_suspect_log(struct shard *s)
+{
+	struct reversion *r = state_of(s->node);
+	struct raft_group_info info;
+
+	raft_group_info(s->group, &info);
+	r->meta.suspect[s->id].index = info.last_index;
+	r->meta.suspect[s->id].term = info.term;
+	r->dirty = true;
+}
+
+void reversion_forget_log(struct shard *s)
+{
+	struct reversion *r = state_of(s->node);
+
+	r->dirty |= r->meta.suspect[s->id].index != 0;
+	r->meta.suspect[s->id].index = r->meta.suspect[s->id].term = 0;
+}
+
+bool reversion_suspects(const struct node *n, const struct entry *e)
+{
+	const struct progress_meta *m = &state_of(n)->meta;
+
+	return e->index <= m->suspect[e->shard].index && e->term <= m->suspect[e->shard].term;
+}
+
+static void suspect_shards_of(struct node *n, uint64_t peer)
+{
+	for (uint32_t i = 0; i < node_shard_count(n); i++) {
+		struct node_set voters;
+
+		if (!shard_is_healthy(node_shard(n, i)))
+			continue;
+		voters = latest_voters(node_shard(n, i));
+		if (node_set_has(&voters, peer))
+			reversion_suspect_log(node_shard(n, i));
+	}
+}
+
 static void send_verdict(struct reversion *r, uint64_t peer, uint64_t generation, uint64_t needed)
 {
 	struct buf *msg = node_message_begin(r->node, MSG_DISK_VERDICT);
@@ -178,6 +242,7 @@ static void on_history(void *arg, uint64_t peer, struct cursor *c)
 	const uint8_t *disk_id = cursor_bytes(c, sizeof known->disk_id);
 	uint64_t position = cursor_u64(c);
 	struct disk_history history;
+	bool contained, new_reversion;
 
 	disk_history_get(&history, c);
 	if (!cursor_done(c)) {
@@ -187,7 +252,15 @@ static void on_history(void *arg, uint64_t peer, struct cursor *c)
 	/* The transport has admitted a different disk as a replacement. */
 	if (memcmp(disk_id, known->disk_id, sizeof known->disk_id) != 0)
 		*known = (struct disk_point){ 0 };
-	if (!disk_history_contains(&history, position, known)) {
+	contained = disk_history_contains(&history, position, known);
+	/* A later generation shows a reversion that another node has found. */
+	new_reversion = !node_set_has(&r->reverted, peer) &&
+			(!contained || (known->start && history.generation != known->generation));
+	discarded_peer_checked(r->node, peer, new_reversion);
+	if (new_reversion)
+		suspect_shards_of(r->node, peer);
+	if (!contained) {
+		node_set_add(&r->reverted, peer);
 		log_event(LOG_ERROR, "peer_disk_reverted",
 			  "peer=%" PRIu64 " known_start=%" PRIu64 " known_batch=%" PRIu64, peer,
 			  known->start, known->position);
@@ -202,6 +275,7 @@ static void on_history(void *arg, uint64_t peer, struct cursor *c)
 					      .nonce = history.start[0].nonce };
 	memcpy(known->disk_id, disk_id, sizeof known->disk_id);
 	r->dirty = true;
+	node_set_remove(&r->reverted, peer);
 	node_set_add(&r->verified, peer);
 	send_verdict(r, peer, history.generation, history.generation);
 }

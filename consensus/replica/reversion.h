@@ -13,13 +13,16 @@
 #ifndef QUIPU_CONSENSUS_REPLICA_REVERSION_H
 #define QUIPU_CONSENSUS_REPLICA_REVERSION_H
 
+#include "base/cluster/node_set.h"
 #include "base/err.h"
 
 #include <stdbool.h>
 #include <stdint.h>
 
+struct entry;
 struct node;
 struct raft_group_boot;
+struct shard;
 
 /* The last reversion of this node's disk since the process started. */
 struct reversion_status {
@@ -35,6 +38,17 @@ int reversion_open(struct node *n, struct err *e);
 
 /* Sets the last entry of the shard that is known to be committed. */
 void reversion_fill_boot(const struct node *n, uint32_t shard, struct raft_group_boot *boot);
+
+/* Records that the shard may lack acknowledged entries that are now in the log of this healthy
+ * replica. The second function returns true if `e` may be one of them, even after a restart. */
+void reversion_suspect_log(struct shard *s);
+bool reversion_suspects(const struct node *n, const struct entry *e);
+
+/* Ends that suspicion when the replica is deleted, so that its successor does not inherit it. */
+void reversion_forget_log(struct shard *s);
+
+/* Returns the voters of a healthy replica's latest configuration that are not trusted. */
+struct node_set reversion_unchecked_voters(const struct shard *s);
 
 /* Sends the history to a newly connected node. It must precede all Raft messages. */
 void reversion_peer_up(struct node *n, uint64_t peer);

@@ -10,6 +10,7 @@
 #include "consensus/replica/checkpoint.h"
 #include "consensus/replica/conflict.h"
 #include "consensus/replica/consistency.h"
+#include "consensus/replica/discarded.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/replica.h"
 #include "consensus/replica/reversion.h"
@@ -112,11 +113,17 @@ static void on_event(void *arg)
 	shard_schedule(arg);
 }
 
+static void on_truncate(void *arg, uint64_t index)
+{
+	discarded_add(arg, index);
+}
+
 static const struct raft_group_ops shard_group_ops = {
 	.apply = on_apply,
 	.state = on_state,
 	.event = on_event,
 	.wake_peer = quiescence_wake_peer,
+	.truncate = on_truncate,
 };
 
 /* ---- Event loop -------------------------------------------------------------------------- */

@@ -27,6 +27,7 @@ struct node_modules {
 	struct replica_manager *replica_manager;
 	struct reversion *reversion;
 	struct conflict_checker *conflict_checker;
+	struct discarded_entries *discarded_entries;
 	struct recovery_state *recovery_state;
 	struct controller *controller;
 	struct change_router *change_router;

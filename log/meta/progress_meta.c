@@ -13,7 +13,7 @@
 _Static_assert(sizeof(struct progress_meta) + 2 * SIZE_STEP <= MIRRORED_SIZE_MAX,
 	       "the file must fit in a struct mirrored_file");
 
-static const struct checked_format format = { "QUIPUPG1", "progress.meta file", 1 };
+static const struct checked_format format = { "QUIPUPG1", "progress.meta file", 2 };
 
 /* ---- Histories --------------------------------------------------------------------------- */
 
@@ -69,12 +69,14 @@ void progress_meta_encode(const struct progress_meta *m, struct buf *out)
 
 	buf_u64(&body, m->seq);
 	disk_history_put(&body, &m->history);
-	while (shards && !m->committed[shards - 1].index)
+	while (shards && !m->committed[shards - 1].index && !m->suspect[shards - 1].index)
 		shards--;
 	buf_u32(&body, shards);
 	for (uint32_t i = 0; i < shards; i++) {
 		buf_u64(&body, m->committed[i].index);
 		buf_u64(&body, m->committed[i].term);
+		buf_u64(&body, m->suspect[i].index);
+		buf_u64(&body, m->suspect[i].term);
 	}
 	for (uint16_t id = 1; id < NODE_ID_LIMIT; id++) {
 		const struct disk_point *point = &m->peers[id];
@@ -124,6 +126,8 @@ int progress_meta_decode(struct progress_meta *m, const uint8_t *p, size_t n, st
 	for (uint32_t i = 0; i < shards && i < SHARDS_MAX; i++) {
 		m->committed[i].index = cursor_u64(&c);
 		m->committed[i].term = cursor_u64(&c);
+		m->suspect[i].index = cursor_u64(&c);
+		m->suspect[i].term = cursor_u64(&c);
 	}
 	while ((id = cursor_u16(&c)) != 0 && id < NODE_ID_LIMIT)
 		decode_point(&m->peers[id], &c);

@@ -36,6 +36,10 @@ struct progress_meta {
 	struct {
 		uint64_t index, term;
 	} committed[SHARDS_MAX];
+	/* The last index and the current term when a reversion last affected the shard. */
+	struct {
+		uint64_t index, term;
+	} suspect[SHARDS_MAX];
 };
 
 extern const struct mirrored_format progress_meta_format;

@@ -10,7 +10,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	static const struct checked_format format = { "QUIPUPG1", "progress.meta file", 1 };
+	static const struct checked_format format = { "QUIPUPG1", "progress.meta file", 2 };
 	static struct progress_meta m;
 	struct buf first = BUF_INIT, second = BUF_INIT;
 	uint8_t file[4096];

@@ -35,6 +35,9 @@ typedef int dump_meta_fn(struct dump *d, const char *path, const uint8_t *p, siz
 dump_meta_fn dump_nodemeta, dump_replicameta, dump_progress, dump_recovered, dump_node_table,
 	dump_peer_disks;
 
+/* Dumps a file of discarded Raft entries (consensus/replica/discarded.h). */
+int dump_discarded(struct dump *d, const char *path, struct err *e);
+
 /* Dumps the journal in `dir`, restricted to the file named `only` unless that is NULL. */
 int dump_journal(struct dump *d, const char *dir, const char *only, struct err *e);
 

@@ -4,7 +4,9 @@
 #include "consensus/cluster/node_table.h"
 #include "consensus/fsm/fsm.h"
 #include "consensus/raft/raft_group.h"
+#include "consensus/replica/discarded.h"
 #include "consensus/transport/peer_disks.h"
+#include "log/journal/format.h"
 #include "log/journal/journal.h"
 #include "log/meta/node_meta.h"
 #include "log/meta/progress_meta.h"
@@ -459,5 +461,31 @@ int dump_journal(struct dump *d, const char *dir, const char *only, struct err *
 		out_uint(d, "records", j.records);
 		out_end(d);
 	}
+	return rv;
+}
+
+int dump_discarded(struct dump *d, const char *path, struct err *e)
+{
+	struct journal_record r;
+	uint8_t *p;
+	size_t n;
+	int rv = dump_read(d, path, UINT32_MAX, &p, &n, e);
+
+	for (size_t at = 0; !rv && at < n; at += r.total) {
+		if (jr_get(&r, p + at, n - at)) {
+			out_corruption(d, path, at, "the entry is truncated or fails its checksum");
+			break;
+		}
+		if (!d->quiet)
+			on_record(d, &(struct journal_walk_event){ .file = path,
+								   .offset = at,
+								   .shard = r.shard,
+								   .type = r.type,
+								   .term = r.term,
+								   .index = r.index,
+								   .payload = r.payload,
+								   .len = r.len });
+	}
+	free(p);
 	return rv;
 }

@@ -4,6 +4,7 @@
 #include "base/os/file.h"
 #include "base/os/process.h"
 #include "consensus/cluster/node_table.h"
+#include "consensus/replica/discarded.h"
 #include "tools/lib/cli.h"
 #include "tools/quipu-dump/dump.h"
 
@@ -27,14 +28,15 @@ static const struct cli_program program = {
 	.name = "quipu-dump",
 	.summary = "Print and verify the contents of Quipu data files",
 	.args = "FILE|DIRECTORY...",
-	.description = "Prints one item per line and continues past corrupt data where "
-		       "possible. Directories are searched recursively. No file is modified.\n"
-		       "Supported files are node metadata (\"node.meta\", \"members\", "
-		       "\"peers.meta\", \"progress.meta\", \"replicas.meta\", "
-		       "\"recovery.meta\"), the journal (*.jnl), "
-		       "segments (*.seg), segment indexes (*.idx), the state store (state.mdb) "
-		       "and a client's database (device.db). See docs/reference/disk-format.md "
-		       "for the formats.",
+	.description =
+		"Prints one item per line and continues past corrupt data where "
+		"possible. Directories are searched recursively. No file is modified.\n"
+		"Supported files are node metadata (\"node.meta\", \"members\", "
+		"\"peers.meta\", \"progress.meta\", \"replicas.meta\", "
+		"\"recovery.meta\"), the journal (*.jnl), discarded Raft entries (*.entries), "
+		"segments (*.seg), segment indexes (*.idx), the state store (state.mdb) "
+		"and a client's database (device.db). See docs/reference/disk-format.md "
+		"for the formats.",
 	.example = "quipu-dump --quiet ./data\n"
 		   "quipu-dump --json ./data/node.meta",
 	.exit_status = "0 All files are intact.\n"
@@ -100,6 +102,8 @@ static int dump_file(struct dump *d, const char *path, const char *name, struct 
 		return dump_state(d, path, e);
 	if (has_suffix(name, "device.db"))
 		return dump_device(d, path, e);
+	if (has_suffix(name, DISCARDED_SUFFIX))
+		return dump_discarded(d, path, e);
 	if (has_suffix(name, ".jnl")) {
 		char *dir = xstrdup(path), *slash = strrchr(dir, '/');
 		int rv;
@@ -119,7 +123,7 @@ static bool is_supported_file(const char *name)
 	       !strncmp(name, "replicas.meta", 13) || !strncmp(name, "recovery.meta", 13) ||
 	       !strncmp(name, "peers.meta", 10) || !strncmp(name, "progress.meta", 13) ||
 	       has_suffix(name, ".seg") || has_suffix(name, ".idx") || has_suffix(name, ".mdb") ||
-	       has_suffix(name, "device.db");
+	       has_suffix(name, "device.db") || has_suffix(name, DISCARDED_SUFFIX);
 }
 
 static int dump_directory(struct dump *d, const char *dir, struct err *e)

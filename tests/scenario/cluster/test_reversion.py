@@ -3,6 +3,8 @@ had evidence of it. tests/unit/consensus/test_reversion.c covers the detection."
 
 import shutil
 
+import pytest
+
 from support.api.device import new_accounts
 from support.api.traffic import send
 from support.ctl.doctor import ERROR, doctor, ids
@@ -15,7 +17,23 @@ def records_of(node):
     return node.admin("shards")["shards"][0]["records"]
 
 
-def test_lost_records_are_reported_and_can_be_exported(work_dir):
+def dump(path):
+    """Tolerates a file that is missing or being written."""
+    result = run_program("quipu-dump", "--json", "--payload", path, status=(0, 1, 3))
+    return json_lines(result.stdout)
+
+
+def saved_starts_of_node_3(node):
+    return max((item["start"] for item in dump(node.data / "progress.meta")
+                if item.get("node") == 3), default=0)
+
+
+def exported(node):
+    return str(dump(node.data / "conflicts"))
+
+
+@pytest.mark.parametrize("commit_saved", [True, False])
+def test_lost_records_are_reported_and_can_be_exported(work_dir, commit_saved):
     with Cluster(shards=1) as cluster:
         witness, lagging, old = cluster.nodes.values()
         cluster.wait_balanced()
@@ -25,10 +43,15 @@ def test_lost_records_are_reported_and_can_be_exported(work_dir):
         shutil.copytree(old.data, work_dir / "copy")
         old.start()
         before = records_of(witness)
+        until(lambda: saved_starts_of_node_3(witness) == 2, "node 1 to save its evidence")
         send(witness, alice, [(bob.account, b"only node 1 keeps this")])
-        until(lambda: records_of(witness) > before, "node 1 to learn of the commit")
-        old.kill()
-        witness.stop()
+        if commit_saved:
+            until(lambda: records_of(witness) > before, "node 1 to learn of the commit")
+            old.kill()
+            witness.stop()
+        else:
+            witness.kill()
+            old.kill()
         shutil.rmtree(old.data)
         shutil.move(work_dir / "copy", old.data)
         lagging.start(wait=False)
@@ -36,12 +59,10 @@ def test_lost_records_are_reported_and_can_be_exported(work_dir):
         send(old, carol, [(bob.account, b"written meanwhile")])
 
         witness.start(wait=False)
-        until(lambda: list(witness.data.glob("conflicts/*.seg")), "the kept files")
+        until(lambda: b"only node 1 keeps this".hex() in exported(witness), "the kept files")
         status, findings = doctor("-d", witness.data)
         assert status == ERROR and "history-conflict" in ids(findings)
-        records = json_lines(run_program("quipu-dump", "--json", "--payload",
-                                         witness.data / "conflicts").stdout)
-        assert b"only node 1 keeps this".hex() in str(records)
+        run_program("quipu-dump", "--quiet", witness.data / "conflicts")
 
 
 def test_running_copy_of_a_node_is_refused_and_named(work_dir):

@@ -1,6 +1,7 @@
 /* Tests simulated clusters in which the disk of node 3 goes back in time. */
 #include "base/bytes.h"
 #include "consensus/replica/conflict.h"
+#include "consensus/replica/discarded.h"
 #include "consensus/replica/reversion.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/shard.h"
@@ -245,16 +246,21 @@ static void test_lagging_peer_with_evidence_elects_no_leader_with_it(void **stat
 	assert_int_equal(replica(2).records, records);
 }
 
-/* Adds the accounts whose message is in the file to a bit mask. */
-static void find_bodies(void *found, const char *name, bool is_dir)
+struct search {
+	struct disk *disk;
+	uint64_t found;
+};
+
+static void find_bodies(void *arg, const char *name, bool is_dir)
 {
 	static uint8_t bytes[1 << 16];
-	struct disk *disk = cluster->nodes[loser()].disk;
+	struct search *search = arg;
+	struct disk *disk = search->disk;
 	struct disk_file *file;
 	char path[128];
 	size_t len;
 
-	if (is_dir || !strstr(name, ".seg"))
+	if (is_dir || (!strstr(name, ".seg") && !strstr(name, DISCARDED_SUFFIX)))
 		return;
 	snprintf(path, sizeof path, CONFLICTS_DIR "/%s", name);
 	assert_int_equal(disk->ops->open(disk, path, DISK_READ, &file, NULL), 0);
@@ -262,7 +268,16 @@ static void find_bodies(void *found, const char *name, bool is_dir)
 	disk->ops->close(file);
 	for (uint64_t account = 1; account <= accounts; account++)
 		if (memmem(bytes, len, body_of(account), BODY_LEN))
-			*(uint64_t *)found |= 1ull << account;
+			search->found |= 1ull << account;
+}
+
+/* Returns a bit mask of the accounts whose message the node has kept for the operator. */
+static uint64_t accounts_kept(unsigned node)
+{
+	struct search search = { .disk = cluster->nodes[node].disk };
+
+	search.disk->ops->list(search.disk, CONFLICTS_DIR, find_bodies, &search, NULL);
+	return search.found;
 }
 
 static bool add_account(void *found, const struct record *r)
@@ -288,10 +303,15 @@ static uint64_t all_accounts(void)
 	return (2ull << accounts) - 2;
 }
 
+static void cut_link(unsigned a, unsigned b, bool cut)
+{
+	net_sim_cut(cluster->net, a, b, cut);
+	net_sim_cut(cluster->net, b, a, cut);
+}
+
 static void cut_off_old_node(bool cut)
 {
-	net_sim_cut(cluster->net, 1, OLD, cut);
-	net_sim_cut(cluster->net, OLD, 1, cut);
+	cut_link(1, OLD, cut);
 }
 
 /* A virtual machine returns to a snapshot that includes its memory, so the process has no new start
@@ -368,8 +388,7 @@ static void change_leaders(struct rand *rand, unsigned a, unsigned b)
  * decides which history is longer, which has the later term, and whether both use the same one. */
 static void check_conflict(uint64_t seed)
 {
-	uint64_t common, acknowledged[3], later, kept = 0;
-	struct disk *disk;
+	uint64_t common, acknowledged[3], later;
 	struct rand rand;
 	unsigned lost;
 
@@ -410,12 +429,11 @@ static void check_conflict(uint64_t seed)
 	for (unsigned i = 1; i <= 3; i++)
 		assert_int_equal((common | acknowledged[3 - lost] | later) & ~accounts_in_log(i),
 				 0);
+	assert_false(reversion_suspects(node_at(lost), &(struct entry){ .term = 1, .index = 1 }));
 	crash(lost);
 	start(lost);
 	assert_true(conflict_files_exist(node_at(lost)));
-	disk = cluster->nodes[lost].disk;
-	disk->ops->list(disk, CONFLICTS_DIR, find_bodies, &kept, NULL);
-	assert_int_equal(kept & acknowledged[lost], acknowledged[lost]);
+	assert_int_equal(accounts_kept(lost) & acknowledged[lost], acknowledged[lost]);
 	teardown(NULL);
 }
 
@@ -468,6 +486,91 @@ static void test_conflict_in_unapplied_entries_of_a_reused_term_is_found(void **
 	assert_true(reused > 0);
 }
 
+static bool every_message_survives(void)
+{
+	uint64_t found = accounts_kept(1) | accounts_kept(2);
+
+	return replicas_agree() && (found | accounts_in_log(1)) == all_accounts();
+}
+
+/* Node 1, as leader or follower, crashes right after the last acknowledgement. */
+static void test_messages_whose_commit_was_not_saved_are_kept(void **state)
+{
+	unsigned replica_kept = 0;
+
+	(void)state;
+	for (uint64_t seed = 1; seed <= 60; seed++) {
+		struct rand rand;
+
+		rand_seeded(&rand, seed);
+		start_cluster(seed);
+		crash(2);
+		take_snapshot();
+		change_leaders(&rand, 1, OLD);
+		run_until(never, 3 * S); /* node 1 saves its evidence of this start */
+		for (uint64_t n = 1 + rand_below(&rand, 4); n; n--)
+			write_record(seed % 2 ? 1 : OLD);
+		crash(1);
+		sim_cluster_revert(cluster, OLD);
+		start(2);
+		start(OLD);
+		change_leaders(&rand, 2, OLD);
+		write_records(2, 1 + (unsigned)rand_below(&rand, 4));
+		cut_off_old_node(seed % 3 == 0); /* Node 1 meets the leader before the evidence. */
+		if (seed % 3 == 1) { /* Node 1 restarts between the evidence and the leader. */
+			cut_link(1, 2, true);
+			start(1);
+			run_until(never, 5 * S);
+			crash(1);
+			cut_link(1, 2, false);
+		}
+		start(1);
+		run_until(never, 5 * S);
+		cut_off_old_node(false);
+		if (!run_until(every_message_survives, 60 * S))
+			fail_msg("seed %u: an acknowledged message is gone", (unsigned)seed);
+		replica_kept += !loser();
+		teardown(NULL);
+	}
+	assert_true(replica_kept > 0);
+}
+
+/* Node 1 accepts a command as an isolated leader. Node 3 is away when the entry is overwritten. */
+static void test_overwritten_entries_are_not_kept_without_a_reversion(void **state)
+{
+	struct router_call *call;
+	uint64_t last_index;
+
+	(void)state;
+	start_cluster(1);
+	if (replica(1).raft.leader != 1)
+		raft_group_transfer(node_shard(node_at((unsigned)replica(1).raft.leader), 0)->group,
+				    1);
+	run_until(never, S / 2);
+	last_index = replica(1).raft.last_index;
+	crash(2);
+	crash(OLD);
+	call = router_alloc(&cluster->nodes[1].route);
+	call->id = 99;
+	call->cb = on_done;
+	call->cmd = OP_CMD(account_add, 99);
+	assert_int_equal(router_propose(call->router, call), 0);
+	sim_cluster_poll(cluster, 1);
+	run_until(never, S / 10);
+	assert_true(replica(1).raft.last_index > last_index);
+	crash(1);
+	start(2);
+	start(OLD);
+	write_records(2, 1);
+	crash(OLD);
+	start(1);
+	write_records(2, 1);
+	start(OLD);
+	write_records(2, 1);
+	assert_true(replicas_agree());
+	assert_false(conflict_files_exist(node_at(1)));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -484,6 +587,9 @@ int main(void)
 		cmocka_unit_test_teardown(
 			test_reverted_replica_elects_no_history_that_only_lacks_records, teardown),
 		cmocka_unit_test(test_records_that_the_shard_has_lost_are_kept),
+		cmocka_unit_test(test_messages_whose_commit_was_not_saved_are_kept),
+		cmocka_unit_test_teardown(test_overwritten_entries_are_not_kept_without_a_reversion,
+					  teardown),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

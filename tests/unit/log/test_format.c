@@ -157,6 +157,8 @@ static void test_progress_meta_matches_golden_bytes(void **state)
 	m.peers[3] = (struct disk_point){ { 1, 2, 3 }, 1, 5, 0x3333, 800 };
 	m.committed[2].index = 41;
 	m.committed[2].term = 6;
+	m.suspect[3].index = 17;
+	m.suspect[3].term = 4;
 	progress_meta_encode(&m, &file);
 	assert_golden_bytes("progress.meta", file.data, file.len);
 	assert_int_equal(progress_meta_decode(&got, file.data, file.len, &e), 0);

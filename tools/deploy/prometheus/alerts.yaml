@@ -259,7 +259,7 @@ groups:
         expr: quipu_history_conflicts > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} holds acknowledged messages that their shard has lost."
+          summary: "{{ $labels.instance }} holds messages that their shard may have lost."
           runbook_url: https://docs.example.org/quipu/operations/runbooks.md#history-conflict
 
       - alert: QuipuNodeDegraded

@@ -1,0 +1,37 @@
+/* Preserves discarded Raft entries that may have been acknowledged.
+ *
+ * A replica learns of a commit later than the client does. Raft may therefore discard its unapplied
+ * entries only because no leader can lack a committed one, which a reverted disk makes untrue
+ * (reversion.h). Raft proceeds as usual, but the discarded commands stay in memory until the disks
+ * of all the shard's voters have been checked. If one had gone back in time, they are written to
+ * CONFLICTS_DIR as journal records (docs/reference/disk-format.md).
+ *
+ * Call every function from the node's event loop. */
+#ifndef QUIPU_CONSENSUS_REPLICA_DISCARDED_H
+#define QUIPU_CONSENSUS_REPLICA_DISCARDED_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#define DISCARDED_SUFFIX ".entries"
+
+struct node;
+struct shard;
+
+/* Reports that a leader is about to replace a healthy replica's entries from `index` on. */
+void discarded_add(struct shard *s, uint64_t index);
+
+/* Saves the suspect unapplied entries (reversion_suspects()) of a healthy replica that is about to
+ * be deleted. It holds no others, because every removed replica has some. */
+void discarded_save_suspects(struct shard *s);
+
+/* Reports the result of checking the disk of node `peer` on a new connection. */
+void discarded_peer_checked(struct node *n, uint64_t peer, bool reverted);
+
+/* Returns true while entries wait to be written, as on a full disk. */
+bool discarded_is_saving(const struct node *n);
+
+/* Creates the subsystem and registers its handlers. node_close() frees it. */
+struct discarded_entries *discarded_entries_create(struct node *n);
+
+#endif
