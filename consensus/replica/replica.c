@@ -234,7 +234,6 @@ static void quiesce_replica(struct shard *s)
 		return;
 	if (shard_is_healthy(s))
 		discarded_save_suspects(s);
-	reversion_forget_log(s);
 	shard_state(s)->phase = RETIRE_SAVING;
 	set_replica_state(s, REPLICA_ABSENT, 0);
 }
@@ -254,6 +253,7 @@ static void close_replica(struct shard *s)
 		shard_retire_replica(s);
 		shard_state(s)->state_lost = false;
 	}
+	reversion_forget_log(s);
 	journal_hold(node_journal(n), s->id, UINT64_MAX);
 	shard_state(s)->phase = RETIRE_DELETING;
 	install_cleanup(s, journal_shard(node_journal(n), s->id)->generation);
