@@ -15,6 +15,7 @@
 #include <stdio.h>
 
 #define QUEUE_MAX 4096 /* receipts are best effort; any excess is dropped */
+#define EARLY_MAX 1024 /* receipts that wait for their messages; the oldest are dropped */
 #define HOUR_MS 3600000ull
 #define RETENTION_HOURS (30 * 24) /* the longest time for which a server keeps a message */
 #define CHECK_BATCH 1024
@@ -62,6 +63,12 @@ bool receipts_add(struct quipu *q, struct msgrow *row, uint64_t account, bool re
 		       "iii", row->id, account, read);
 }
 
+struct receipt {
+	uint64_t from;
+	uint32_t device;
+	bool read;
+};
+
 /* A device may have a group's history before it has the group's state. */
 static bool is_recipient(struct quipu *q, uint64_t conversation, uint64_t account)
 {
@@ -75,7 +82,7 @@ static bool is_recipient(struct quipu *q, uint64_t conversation, uint64_t accoun
 
 /* Only a recipient can confirm a message. One that is being cancelled is hidden, but returns if the
  * cancellation and the deletion both fail. */
-static bool may_confirm(struct quipu *q, const struct client_record *r, const struct msgrow *row)
+static bool may_confirm(struct quipu *q, const struct receipt *r, const struct msgrow *row)
 {
 	bool cancelling = row->flags & ROW_CANCELLED && message_kind(row->kind).composed;
 
@@ -95,7 +102,7 @@ static bool account_has_confirmed(struct quipu *q, const struct msgrow *row, uin
 /* The first receipt of an account fixes the set of its devices that may lack the message. A device
  * that is linked later gets the message with its account's history. Devices are identified by their
  * keys, because a thief of the account's identity key can list a new device under an old number. */
-static void record_device(struct quipu *q, const struct client_record *r, const struct msgrow *row)
+static void record_device(struct quipu *q, const struct receipt *r, const struct msgrow *row)
 {
 	bool first = !account_has_confirmed(q, row, r->from);
 	struct sessions_peer_info peer;
@@ -130,21 +137,75 @@ bool receipts_device_may_lack(struct quipu *q, const struct msgrow *row, uint64_
 	return false;
 }
 
+static void apply_receipt(struct quipu *q, const struct receipt *r, struct msgrow *row)
+{
+	if (!may_confirm(q, r, row))
+		return;
+	record_device(q, r, row);
+	if (!receipts_add(q, row, r->from, r->read))
+		return;
+	row->updated = counter_add(q, COUNTER_CHANGES, 1);
+	msgrow_update(q, row);
+}
+
+/* A receipt can overtake the copy of its message from this account's other device. */
+static void keep_early(struct quipu *q, const struct receipt *r, const uint8_t *mid)
+{
+	db_exec(q->db, "INSERT INTO early_receipts VALUES(NULL, ?, ?, ?, ?, ?)", "biiii",
+		DB_BLOB(mid, CONTENT_MID_LEN), r->from, r->device, r->read,
+		runtime_steady_ms(q) / HOUR_MS);
+	db_exec(q->db,
+		"DELETE FROM early_receipts WHERE id <= (SELECT max(id) FROM early_receipts) - ?",
+		"i", EARLY_MAX);
+}
+
 void receipts_on_received(struct quipu *q, const struct client_record *r, const struct content *c)
 {
+	const struct receipt receipt = { r->from, r->device, c->kind == CONTENT_READ };
 	struct msgrow row;
-	size_t i;
 
-	for (i = 0; i < content_message_count(c); i++) {
-		if (!msgrow_find(q, q->account, content_message(c, i), &row) ||
-		    !may_confirm(q, r, &row))
-			continue;
-		record_device(q, r, &row);
-		if (!receipts_add(q, &row, r->from, c->kind == CONTENT_READ))
-			continue;
-		row.updated = counter_add(q, COUNTER_CHANGES, 1);
-		msgrow_update(q, &row);
+	for (size_t i = 0; i < content_message_count(c); i++) {
+		/* The conversation of an undecryptable copy is unknown. */
+		if (msgrow_find(q, q->account, content_message(c, i), &row) && row.conversation)
+			apply_receipt(q, &receipt, &row);
+		else if (sessions_may_request(q->sessions, r))
+			keep_early(q, &receipt, content_message(c, i));
 	}
+}
+
+#define EXPIRED_EARLY " FROM early_receipts WHERE ? - hour > ?"
+
+static void prune_early(struct quipu *q, uint64_t hour)
+{
+	if (db_scalar(q->db, "SELECT 1" EXPIRED_EARLY, "ii", hour, RETENTION_HOURS) &&
+	    db_write(q->db))
+		db_exec(q->db, "DELETE" EXPIRED_EARLY, "ii", hour, RETENTION_HOURS);
+}
+
+static bool take_early(struct quipu *q, const struct msgrow *row, struct receipt *r)
+{
+	sqlite3_stmt *s = db_query(
+		q->db,
+		"SELECT id, account, device, read FROM early_receipts WHERE mid = ? ORDER BY id",
+		"b", DB_BLOB(row->mid, sizeof row->mid));
+	uint64_t id;
+
+	if (!db_step(q->db, s))
+		return false;
+	id = db_u64(s, 0);
+	*r = (struct receipt){ db_u64(s, 1), (uint32_t)db_u64(s, 2), db_u64(s, 3) };
+	db_done(s);
+	return db_exec(q->db, "DELETE FROM early_receipts WHERE id = ?", "i", id);
+}
+
+void receipts_on_copy(struct quipu *q, struct msgrow *row)
+{
+	struct receipt receipt;
+
+	if (row->author != q->account || !row->conversation)
+		return;
+	while (take_early(q, row, &receipt) && msgrow_get(q, row->id, row))
+		apply_receipt(q, &receipt, row);
 }
 
 /* ---- Messages that no recipient confirms ------------------------------------------------- */
@@ -216,6 +277,7 @@ void receipts_check_unconfirmed(struct quipu *q)
 	if (clock_us(q->clock) < q->timeline->receipts->check_us || !runtime_caught_up(q))
 		return;
 	q->timeline->receipts->check_us = clock_us(q->clock) + 1000 * HOUR_MS;
+	prune_early(q, hour);
 	checked = start = counter_get(q, COUNTER_CHECKED);
 	recent = db_scalar(q->db,
 			   "SELECT min(settled) FROM send_hours"

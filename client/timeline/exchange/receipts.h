@@ -7,6 +7,9 @@
 void receipts_open(struct quipu *q);
 void receipts_invalidate(struct quipu *q);
 void receipts_on_received(struct quipu *q, const struct client_record *r, const struct content *c);
+/* Applies the receipts that arrived before a stored message, if it is a copy from another device of
+ * the account, and updates *row. Only in the holder. */
+void receipts_on_copy(struct quipu *q, struct msgrow *row);
 /* Records a receipt in *row, which the caller writes. Returns true if it was news. */
 bool receipts_add(struct quipu *q, struct msgrow *row, uint64_t account, bool read);
 /* Returns false if the device has confirmed a sent message, or was linked after another device of

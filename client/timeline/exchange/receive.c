@@ -205,11 +205,15 @@ bool receive_row(struct quipu *q, struct msgrow *row, struct bytes body, bool re
 		if (!replaces) {
 			queue_on_copy(q, &stored, row);
 			*row = stored;
+			if (announce)
+				receipts_on_copy(q, row);
 			return false;
 		}
 		take_place(q, row, &stored);
 	}
 	insert_and_apply(q, row, body, announce);
+	if (announce)
+		receipts_on_copy(q, row);
 	if (row->flags & ROW_RESENT)
 		receive_announce(q, row);
 	return true;

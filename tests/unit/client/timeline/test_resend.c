@@ -468,6 +468,53 @@ static void receipts_for_a_placeholder_pass_to_the_copy_that_replaces_it(void **
 	assert_true(request_by(EVE, 2, message.id));
 }
 
+static void receipts_that_overtake_the_copy_of_their_message_count(void **state)
+{
+	struct client_record r = runtime_fixture_record(&f, ME, GROUP);
+	struct content text = { .kind = CONTENT_TEXT,
+				.conversation = GROUP,
+				.text = bytes_text("x") };
+	struct content receipt = { .kind = CONTENT_READ, .messages = bytes_of(r.mid, 16) };
+	struct client_record from_eve = runtime_fixture_record(&f, EVE, EVE);
+	struct msgrow message;
+
+	(void)state;
+	list_devices("ab");
+	from_eve.device = 1;
+	runtime_fixture_deliver(&f, runtime_fixture_record(&f, BOB, BOB), &receipt); /* no member */
+	runtime_fixture_deliver(&f, from_eve, &receipt);
+	memcpy(text.mid, r.mid, sizeof r.mid);
+	runtime_fixture_deliver(&f, r, &text);
+	assert_true(msgrow_find(f.q, ME, r.mid, &message));
+	assert_true(message.flags & ROW_READ);
+	assert_int_equal(db_scalar(f.db, "SELECT sum(account) FROM group_receipts", ""), EVE);
+	assert_false(db_scalar(f.db, "SELECT 1 FROM early_receipts", ""));
+	delete_from_removed_device(&message);
+	assert_false(request_by(EVE, 1, message.id));
+	assert_true(request_by(EVE, 2, message.id));
+}
+
+static void receipts_for_unknown_messages_are_limited(void **state)
+{
+	struct client_record stranger = runtime_fixture_record(&f, EVE + 1, EVE + 1);
+	uint64_t mid[2] = { 0 };
+
+	(void)state;
+	stranger.flags = CLIENT_RECORD_REQUEST;
+	while (mid[0]++ < 1100)
+		runtime_fixture_deliver(&f, runtime_fixture_record(&f, EVE, EVE),
+					&(struct content){ .kind = CONTENT_DELIVERED,
+							   .messages = bytes_of(mid, sizeof mid) });
+	runtime_fixture_deliver(&f, stranger,
+				&(struct content){ .kind = CONTENT_DELIVERED,
+						   .messages = bytes_of(mid, sizeof mid) });
+	assert_int_equal(
+		db_scalar(f.db, "SELECT count(*) FROM early_receipts WHERE account = ?", "i", EVE),
+		1024);
+	runtime_fixture_advance(&f, 31 * 86400000ull);
+	assert_false(db_scalar(f.db, "SELECT 1 FROM early_receipts", ""));
+}
+
 static void trickle_of_undecryptable_records_causes_few_requests(void **state)
 {
 	(void)state;
@@ -689,6 +736,8 @@ int main(void)
 		T(message_deleted_by_a_removed_device_gets_a_deletion_answer),
 		T(deletion_answer_goes_only_to_devices_that_may_lack_the_message),
 		T(receipts_for_a_placeholder_pass_to_the_copy_that_replaces_it),
+		T(receipts_that_overtake_the_copy_of_their_message_count),
+		T(receipts_for_unknown_messages_are_limited),
 		T(trickle_of_undecryptable_records_causes_few_requests),
 		T(device_with_a_fast_clock_resends_and_edits),
 		T(departure_marks_the_lost_messages_that_have_no_receipt),
