@@ -193,7 +193,8 @@ static void mark_removed_devices(struct response_context *ctx, const char *body,
 	ctx->peer->removed_mask |= ctx->sessions->request->devices & ~ctx->present_mask;
 }
 
-/* Status 409 means that no requested device has prekeys, and 404 that the claim is refused. */
+/* Status 409 means that no requested device has prekeys, and 404 that the claim is refused, unless
+ * a restore has lost the account. */
 static void on_claim_response(struct session_manager *m, struct sessions_peer *peer,
 			      unsigned status, const char *body, size_t n)
 {
@@ -211,7 +212,7 @@ static void on_claim_response(struct session_manager *m, struct sessions_peer *p
 	peer->no_prekeys_mask &= ~m->request->devices;
 	missing = m->request->devices & ~ctx.session_mask & ~peer->removed_mask;
 	if (missing) {
-		on_prekeys_missing(m, peer, missing, status == 404);
+		on_prekeys_missing(m, peer, missing, status == 404 && !peers_awaits_replay(peer));
 		peer->list_outdated = true; /* the list may have changed instead */
 	} else {
 		peer->empty_claims = peer->early_claims = 0;

@@ -49,6 +49,27 @@ static void refusal_from_the_known_cluster_epoch_is_final(void **state)
 	assert_int_equal(alice->rejected, 1);
 }
 
+static void claim_that_precedes_the_return_of_a_lost_account_is_repeated(void **state)
+{
+	const uint64_t lost = f.devices[LAPTOP].account;
+
+	(void)state;
+	sessions_lookup(alice->sessions, lost);
+	fixture_run(&f);
+	alice->outage = (struct fixture_outage){ .path = "/take", .status = 404, .body = "{}" };
+	alice->delay_responses = true;
+	fixture_send_text(&f, ALICE, LAPTOP, "hello");
+	fixture_run(&f);
+	assert_int_equal(alice->outage.failures, 1);
+	peers_find(alice->sessions, lost)->flags |= PEER_FLAG_RESTORED;
+	alice->outage.path = NULL;
+	alice->delay_responses = false;
+	fixture_deliver_response(&f, ALICE);
+	allow_retries(2);
+	assert_int_equal(alice->rejected, 0);
+	assert_string_equal(received_text(&f.devices[LAPTOP]), "hello\n");
+}
+
 /* Sends Alice a message that the restore has supposedly lost. */
 static void resend_claiming(uint64_t group, unsigned from, uint32_t epoch, unsigned cls)
 {
@@ -185,6 +206,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(refusal_from_a_later_cluster_epoch_is_retried),
 		T(refusal_from_the_known_cluster_epoch_is_final),
+		T(claim_that_precedes_the_return_of_a_lost_account_is_repeated),
 		T(resent_text_cannot_claim_a_class_that_its_sender_may_send),
 		T(resends_cannot_make_an_invented_group_known),
 		T(invented_groups_count_against_the_limit_of_their_sender),
