@@ -58,7 +58,8 @@ struct device_removal {
 	uint32_t device;
 	uint32_t list_epoch; /* of the list that showed the removal */
 	enum removal_phase phase;
-	uint64_t since_ms; /* Unix time at which the phase began */
+	uint64_t since_ms;    /* Unix time at which the phase began */
+	uint64_t earliest_us; /* see removals_earliest_cutoff_us() */
 };
 
 struct sessions_peer {

@@ -62,10 +62,17 @@ static void add_removal(struct sessions_peer *peer, const struct device_removal 
 	peer->removals[peer->n_removals++] = *r;
 }
 
+uint64_t removals_earliest_cutoff_us(const struct session_manager *m)
+{
+	return clock_us(m->cfg.clock) + REMOVAL_IN_FLIGHT_MS * 1000ull;
+}
+
 void removals_on_list(struct session_manager *m, struct sessions_peer *peer,
 		      const struct devlist *l)
 {
-	struct device_removal r = { .list_epoch = l->epoch, .since_ms = sessions_now_ms(m) };
+	struct device_removal r = { .list_epoch = l->epoch,
+				    .since_ms = sessions_now_ms(m),
+				    .earliest_us = removals_earliest_cutoff_us(m) };
 
 	/* An identity returns if the server had replaced it with a false one. */
 	for (unsigned i = peer->n_removals; i--;)
@@ -135,10 +142,12 @@ static bool advance(struct session_manager *m, struct sessions_peer *peer)
 		if (r->phase == REMOVAL_CUT_OFF)
 			continue;
 		if ((backlog && live) ||
-		    groups_has_elapsed(m, r->since_ms,
-				       backlog ? BACKLOG_MS : REMOVAL_IN_FLIGHT_MS)) {
+		    (clock_us(m->cfg.clock) >= r->earliest_us &&
+		     groups_has_elapsed(m, r->since_ms,
+					backlog ? BACKLOG_MS : REMOVAL_IN_FLIGHT_MS))) {
 			r->phase = backlog || live ? REMOVAL_CUT_OFF : REMOVAL_BACKLOG;
 			r->since_ms = sessions_now_ms(m);
+			r->earliest_us = removals_earliest_cutoff_us(m);
 			changed = true;
 		}
 		ahead |= r->phase != REMOVAL_CUT_OFF;

@@ -11,6 +11,11 @@
 
 #define REMOVAL_IN_FLIGHT_MS 120000 /* a request that a gateway has accepted commits within it */
 
+/* Returns the monotonic time before which a wait for a cutoff that begins now must not time out. It
+ * is not stored. Without it, a jump of the wall clock or a suspension could end the wait while
+ * genuine messages are held up behind a connection that only seems to be live. */
+uint64_t removals_earliest_cutoff_us(const struct session_manager *m);
+
 /* Records the pinned devices that a verified, newer list lacks, or all if it has another identity
  * key. Retires the sender keys that they may have. The caller stores the peer. */
 void removals_on_list(struct session_manager *m, struct sessions_peer *peer,

@@ -16,7 +16,9 @@ static uint64_t fixture_mono_us(struct clock *c)
 
 static uint64_t fixture_wall_ms(struct clock *c)
 {
-	return 1800000000000ull + ((struct test_device *)c)->fixture->now_us / 1000;
+	const struct test_device *p = (struct test_device *)c;
+
+	return 1800000000000ull + p->fixture->now_us / 1000 + p->clock_ahead_ms;
 }
 
 /* ---- application callbacks ------------------------------------------------ */

@@ -31,6 +31,7 @@ struct test_device {
 	struct vault *vault;
 	struct session_manager *sessions;
 	struct delivery_engine *client;
+	uint64_t clock_ahead_ms; /* of its wall clock */
 	bool offline, connected;
 	bool never_caught_up; /* the server withholds that frame */
 	bool removed;	      /* removed on the server, but still in the account's device list */

@@ -216,8 +216,10 @@ bool sessions_group_had_member(const struct session_manager *m, uint64_t group, 
 static void await_notice(const struct session_manager *m, struct sessions_group *g)
 {
 	if (g->rights.cutoff_epoch >= g->rights.notice_wait.epoch)
-		g->rights.notice_wait = (struct notice_wait){ .epoch = g->state.epoch,
-							      .since_ms = sessions_now_ms(m) };
+		g->rights.notice_wait =
+			(struct notice_wait){ .epoch = g->state.epoch,
+					      .since_ms = sessions_now_ms(m),
+					      .earliest_us = removals_earliest_cutoff_us(m) };
 }
 
 void rights_on_notice(const struct session_manager *m, struct sessions_group *g, uint32_t epoch)
@@ -232,7 +234,7 @@ static void check_notice_timeout(struct session_manager *m, struct sessions_grou
 {
 	struct notice_wait *wait = &g->rights.notice_wait;
 
-	if (g->rights.cutoff_epoch >= wait->epoch ||
+	if (g->rights.cutoff_epoch >= wait->epoch || clock_us(m->cfg.clock) < wait->earliest_us ||
 	    !groups_has_elapsed(m, wait->since_ms, NOTICE_TIMEOUT_MS))
 		return;
 	if (wait->extended || delivery_state(m->engine) == DELIVERY_LIVE) {
@@ -240,6 +242,7 @@ static void check_notice_timeout(struct session_manager *m, struct sessions_grou
 	} else {
 		wait->extended = true;
 		wait->since_ms = sessions_now_ms(m);
+		wait->earliest_us = removals_earliest_cutoff_us(m);
 	}
 	rights_store(m, g);
 }

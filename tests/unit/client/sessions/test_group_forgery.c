@@ -90,6 +90,19 @@ static void withholding_the_notice_gains_an_hour(void **state)
 	assert_string_equal(inject(&w), "");
 }
 
+static void jump_of_the_clock_does_not_replace_the_notice(void **state)
+{
+	struct writer w = new_writer(MEMBER);
+
+	(void)state;
+	append(make_change(GROUPCHANGE_REMOVE, OWNER, MEMBER));
+	alice->clock_ahead_ms = 2 * HOUR_MS;
+	fixture_advance_ms(&f, 1000);
+	assert_string_equal(inject(&w), "x\n");
+	fixture_advance_ms(&f, 120000);
+	assert_string_equal(inject(&w), "");
+}
+
 static void endless_inbox_gains_one_more_hour(void **state)
 {
 	struct writer w = new_writer(MEMBER);
@@ -453,6 +466,7 @@ int main(void)
 		T(refused_history_excuses_an_unknown_sender_only_after_a_first_fetch),
 		T(pointer_admits_only_a_body_that_existed_before_it),
 		T(withholding_the_notice_gains_an_hour),
+		T(jump_of_the_clock_does_not_replace_the_notice),
 		T(endless_inbox_gains_one_more_hour),
 		T(member_cannot_write_where_only_admins_may),
 		T(message_from_another_history_is_one_conflict_and_no_alarm),

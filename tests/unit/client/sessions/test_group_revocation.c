@@ -445,6 +445,18 @@ static void earlier_list_does_not_postpone_a_removal(void **state)
 	assert_string_equal(inject(&w), "");
 }
 
+static void jump_of_the_clock_does_not_cut_off_a_removed_device(void **state)
+{
+	struct writer w = removed_laptop();
+
+	(void)state;
+	alice->clock_ahead_ms = 2 * HOUR_MS;
+	fixture_advance_ms(&f, 1000);
+	assert_string_equal(inject(&w), "x\n");
+	fixture_advance_ms(&f, 120000);
+	assert_string_equal(inject(&w), "");
+}
+
 static void backlog_of_a_removed_device_is_shown_for_an_hour_at_most(void **state)
 {
 	struct writer w = removed_laptop();
@@ -689,6 +701,7 @@ int main(void)
 		T(changed_identity_gets_the_key_once_it_is_reviewed),
 		T(queued_key_is_not_encrypted_for_a_later_identity),
 		T(earlier_list_does_not_postpone_a_removal),
+		T(jump_of_the_clock_does_not_cut_off_a_removed_device),
 		T(backlog_of_a_removed_device_is_shown_for_an_hour_at_most),
 		T(withheld_fetch_does_not_keep_a_removed_device_writing),
 		T(refused_list_keeps_neither_a_removed_device_writing_nor_its_user_from_leaving),
