@@ -1,4 +1,5 @@
 /* Tracks the removed devices of peers, and the cutoff for their messages. See removals.h. */
+#include "base/minmax.h"
 #include "client/sessions/deferred.h"
 #include "client/sessions/group_table.h"
 #include "client/sessions/removals.h"
@@ -139,8 +140,12 @@ static bool advance(struct session_manager *m, struct sessions_peer *peer)
 		struct device_removal *r = &peer->removals[i];
 		bool backlog = r->phase == REMOVAL_BACKLOG;
 
-		if (r->phase == REMOVAL_CUT_OFF)
+		if (r->phase == REMOVAL_CUT_OFF) {
+			/* A cutoff in the future would admit every deferred message until then. */
+			changed |= r->since_ms > sessions_now_ms(m);
+			r->since_ms = min_u64(r->since_ms, sessions_now_ms(m));
 			continue;
+		}
 		if ((backlog && live) ||
 		    (clock_us(m->cfg.clock) >= r->earliest_us &&
 		     groups_has_elapsed(m, r->since_ms,

@@ -72,7 +72,7 @@ static bool is_withdrawn(const struct session_manager *m, struct used_list *list
 	}
 	if (list->version <= r->state.versions)
 		return false;
-	if (!list->missing_ms)
+	if (!list->missing_ms || list->missing_ms > sessions_now_ms(m))
 		list->missing_ms = sessions_now_ms(m);
 	return sessions_now_ms(m) - list->missing_ms >= DAY_MS;
 }

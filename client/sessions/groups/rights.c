@@ -38,7 +38,8 @@ struct revocation {
 	uint32_t enforced_epoch;	/* lists below it are revoked; 0 if none is */
 	uint32_t pending_epoch;		/* 0 if there is none */
 	uint64_t pending_since_ms;
-	bool fetching; /* the fetch that ends the pending state has begun; not stored */
+	uint64_t earliest_us; /* see removals_earliest_cutoff_us() */
+	bool fetching;	      /* the fetch that ends the pending state has begun; not stored */
 };
 
 /* ---- Storage ----------------------------------------------------------------------------- */
@@ -273,7 +274,8 @@ static bool list_is_below(uint32_t list_epoch, uint32_t limit)
 
 static bool is_overdue(const struct session_manager *m, const struct revocation *v)
 {
-	return v->pending_epoch && groups_has_elapsed(m, v->pending_since_ms, REMOVAL_IN_FLIGHT_MS);
+	return v->pending_epoch && clock_us(m->cfg.clock) >= v->earliest_us &&
+	       groups_has_elapsed(m, v->pending_since_ms, REMOVAL_IN_FLIGHT_MS);
 }
 
 /* Rejecting a genuine change would invalidate the rest of the history, so only a complete fetch
@@ -308,6 +310,7 @@ static bool start_revocation(const struct session_manager *m, struct sessions_gr
 			g, (struct revocation){ .account = l->account, .identity = identity });
 	v->pending_epoch = epoch;
 	v->pending_since_ms = sessions_now_ms(m);
+	v->earliest_us = removals_earliest_cutoff_us(m);
 	return true;
 }
 

@@ -457,6 +457,37 @@ static void jump_of_the_clock_does_not_cut_off_a_removed_device(void **state)
 	assert_string_equal(inject(&w), "");
 }
 
+static void correction_of_the_clock_does_not_reopen_a_cutoff(void **state)
+{
+	struct writer w = removed_laptop();
+
+	(void)state;
+	alice->clock_ahead_ms = 2 * HOUR_MS;
+	fixture_advance_ms(&f, 180000);
+	assert_string_equal(inject(&w), "");
+	alice->clock_ahead_ms = 0;
+	put_message(&w)->pointer = true;
+	fixture_advance_ms(&f, 60000);
+	assert_string_equal(received_text(alice), "");
+}
+
+static void jump_of_the_clock_revokes_no_change_in_flight(void **state)
+{
+	struct groupchange in_flight;
+
+	(void)state;
+	fixture_link_device(&f, LAPTOP, OWNER);
+	in_flight = make_change(GROUPCHANGE_ADD, OWNER, INTRUDER);
+	remove_laptop_secretly();
+	sessions_lookup(alice->sessions, f.devices[OWNER].account);
+	fixture_advance_ms(&f, 1000);
+	alice->clock_ahead_ms = 2 * HOUR_MS;
+	fixture_advance_ms(&f, 1000);
+	append(in_flight);
+	assert_int_equal(alice->alarms, 0);
+	assert_true(alice_shares_key_with(INTRUDER));
+}
+
 static void backlog_of_a_removed_device_is_shown_for_an_hour_at_most(void **state)
 {
 	struct writer w = removed_laptop();
@@ -702,6 +733,8 @@ int main(void)
 		T(queued_key_is_not_encrypted_for_a_later_identity),
 		T(earlier_list_does_not_postpone_a_removal),
 		T(jump_of_the_clock_does_not_cut_off_a_removed_device),
+		T(correction_of_the_clock_does_not_reopen_a_cutoff),
+		T(jump_of_the_clock_revokes_no_change_in_flight),
 		T(backlog_of_a_removed_device_is_shown_for_an_hour_at_most),
 		T(withheld_fetch_does_not_keep_a_removed_device_writing),
 		T(refused_list_keeps_neither_a_removed_device_writing_nor_its_user_from_leaving),
