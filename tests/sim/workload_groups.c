@@ -54,15 +54,17 @@ struct submission {
 	unsigned writer, group;
 	unsigned members; /* for a change: the writers that must receive it */
 	unsigned after;	  /* for a change: the members afterwards */
-	bool change, acked, found;
+	bool change, approves, acked, found;
 	uint64_t offset, lamport;
 };
 
 struct group_workload {
 	struct writer writers[WRITERS];
 	struct groupstate states[GROUPS];
-	unsigned lists[GROUPS][WRITERS]; /* device list records found in the group's log */
-	unsigned auth_steps;		 /* completed by REGISTRANT */
+	unsigned lists[GROUPS][WRITERS];	/* device list records found in the group's log */
+	unsigned admissions[GROUPS][WRITERS];	/* found in the group's log */
+	unsigned missed_lists[GROUPS][WRITERS]; /* notices with which admissions were answered */
+	unsigned auth_steps;			/* completed by REGISTRANT */
 	bool promoted[GROUPS], must_be_demoted[GROUPS];
 	bool listed; /* REGISTRANT has published the list with which groups admit it */
 	uint64_t ids[GROUPS];
@@ -160,6 +162,7 @@ static void begin_change(struct group_workload *c, struct writer *w)
 	memcpy(w->mid, gc.hash, 16);
 	submission = add_submission(c, w);
 	submission->change = true;
+	submission->approves = gc.action == GROUPCHANGE_APPROVE;
 	submission->after = members_of(c, &w->next);
 	submission->members = submission->after | members_of(c, s);
 }
@@ -486,19 +489,39 @@ bool group_workload_owns(const struct run *r, const struct record_info *k)
 
 /* ---- final checks ----------------------------------------------------------------- */
 
+/* Returns WRITERS if the account is no writer. */
+static unsigned writer_index(const struct group_workload *c, uint64_t account)
+{
+	unsigned i = 0;
+
+	while (i < WRITERS && c->writers[i].id != account)
+		i++;
+	return i;
+}
+
+/* The workload admits each member with its first device list. If there is a later one, the member's
+ * shard sends a notice to that group alone, once for each admission. */
+static void check_missed_list(struct run *r, const struct record_info *k, unsigned g)
+{
+	struct group_workload *c = r->groups;
+	unsigned i = writer_index(c, k->key);
+
+	if (i < WRITERS && k->kind == RECORD_DIRECTORY && !k->n &&
+	    get_u64(k->mid) == group_id(r, g) && ++c->missed_lists[g][i] > c->admissions[g][i])
+		run_fail(r, "shard %u offset %" PRIu64 ": the notice follows no admission",
+			 k->shard, k->offset);
+}
+
 static bool check_list(struct run *r, const struct record_info *k)
 {
 	struct group_workload *c = r->groups;
-	unsigned g = k->key == group_id(r, 0) ? 0 : 1, i;
-
-	for (i = 0; i < WRITERS; i++)
-		if (c->writers[i].id == k->sender)
-			break;
-	r->coverage.seen[COVER_GROUP_DEVICE_CHANGE]++;
+	unsigned g = k->key == group_id(r, 0) ? 0 : 1, i = writer_index(c, k->sender);
 	/* Each list, dropped device and re-registration appends one record. */
-	if (i < WRITERS &&
-	    ++c->lists[g][i] <= (i == REGISTRANT ? c->auth_steps / AUTH_STEPS + 1 :
-						   key_workload_notice_count(r, k->sender)))
+	unsigned notices = i == REGISTRANT ? c->auth_steps / AUTH_STEPS + 1 :
+					     key_workload_notice_count(r, k->sender);
+
+	r->coverage.seen[COVER_GROUP_DEVICE_CHANGE]++;
+	if (i < WRITERS && ++c->lists[g][i] <= notices + c->missed_lists[g][i])
 		return true;
 	run_fail(r, "shard %u offset %" PRIu64 ": unexpected device list record", k->shard,
 		 k->offset);
@@ -529,6 +552,9 @@ static unsigned check_group_record(struct run *r, const struct record_info *k, u
 			 k->offset);
 	if (!s->change)
 		return *members;
+	for (unsigned i = 0; i < WRITERS; i++)
+		r->groups->admissions[s->group][i] += (s->after & ~*members) >> i & 1 ||
+						      (s->approves && i == REGISTRANT);
 	*members = s->after;
 	return s->members;
 }
@@ -577,6 +603,7 @@ static void check_group(struct run *r, const struct history *h, unsigned g)
 	uint64_t n = 0;
 
 	for (k = 0; k < h->n; k++) {
+		check_missed_list(r, &h->v[k], g);
 		if (h->v[k].key != id || !h->v[k].n)
 			continue;
 		if (h->v[k].n != ++n)
