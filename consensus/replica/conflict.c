@@ -22,8 +22,10 @@ struct comparison {
 	struct node_set asked; /* in the current period of REQUEST_MS */
 	uint64_t dispute_since_ms, dispute_until_ms;
 	bool position_sent;
-	uint64_t unapplied_index; /* the last entry when it first was, until applied; else 0 */
-	uint64_t compared_index;  /* the applied index then, or at the last repetition */
+	/* The end of the log when the first position was sent, while that entry is unapplied;
+	 * otherwise 0. Until then, the comparison is repeated whenever the applied index has moved
+	 * on from compared_index. */
+	uint64_t unapplied_index, compared_index;
 };
 
 struct conflict_checker {

@@ -31,7 +31,7 @@ struct discarded_entries {
 	struct buf unsaved; /* for the next file */
 	struct buf file;    /* being written, or waiting for another attempt */
 	char path[96];
-	bool saving;
+	bool saving, delay_logged;
 	struct disk_work work;
 	struct err error;
 };
@@ -71,13 +71,21 @@ static void save(struct discarded_entries *d, struct entry *e)
 
 static void save_or_hold(struct shard *s, uint64_t index, struct node_set unchecked)
 {
-	for (struct entry *e; (e = raft_group_entry(s->group, index++)); entry_unref(e)) {
-		if (entry_payload(e)[0] != RAFT_GROUP_COMMAND)
+	struct raft_group_info info;
+
+	raft_group_info(s->group, &info);
+	for (; index <= info.last_index; index++) {
+		struct entry *e = raft_group_entry(s->group, index);
+
+		if (!e) /* unreadable, which has been logged */
 			continue;
-		if (reversion_suspects(s->node, e))
-			save(state_of(s->node), e);
-		else if (!node_set_is_empty(unchecked))
-			hold(state_of(s->node), e, unchecked);
+		if (entry_payload(e)[0] == RAFT_GROUP_COMMAND) {
+			if (reversion_suspects(s->node, e))
+				save(state_of(s->node), e);
+			else if (!node_set_is_empty(unchecked))
+				hold(state_of(s->node), e, unchecked);
+		}
+		entry_unref(e);
 	}
 }
 
@@ -138,7 +146,11 @@ static void on_file_written(struct disk_work *w)
 		buf_release(&d->file);
 	} else if (d->error.code != ERR_NOSPACE) {
 		node_fatal(d->node, &d->error);
+	} else if (!d->delay_logged) {
+		log_event(LOG_ERROR, "discarded_entries_unsaved", "file=%s bytes=%zu", d->path,
+			  d->file.len);
 	}
+	d->delay_logged = d->error.code != 0;
 }
 
 static void on_tick(void *arg, uint64_t now_ms)

@@ -1,10 +1,12 @@
 /* Preserves discarded Raft entries that may have been acknowledged.
  *
- * A replica learns of a commit later than the client does. Raft may therefore discard its unapplied
- * entries only because no leader can lack a committed one, which a reverted disk makes untrue
- * (reversion.h). Raft proceeds as usual, but the discarded commands stay in memory until the disks
- * of all the shard's voters have been checked. If one had gone back in time, they are written to
- * CONFLICTS_DIR as journal records (docs/reference/disk-format.md).
+ * Raft lets a leader overwrite the entries that a replica does not know to be committed. That is
+ * safe because every leader has all committed entries. A leader that was elected with the vote of a
+ * reverted disk (reversion.h) may lack some, and then overwrites acknowledged commands.
+ *
+ * Raft proceeds as usual, but the discarded commands stay in memory until the disks of all the
+ * shard's voters have been checked. If one had gone back in time, they are written to CONFLICTS_DIR
+ * as journal records (docs/reference/disk-format.md).
  *
  * Call every function from the node's event loop. */
 #ifndef QUIPU_CONSENSUS_REPLICA_DISCARDED_H
@@ -22,7 +24,8 @@ struct shard;
 void discarded_add(struct shard *s, uint64_t index);
 
 /* Saves the suspect unapplied entries (reversion_suspects()) of a healthy replica that is about to
- * be deleted. It holds no others, because every removed replica has some. */
+ * be deleted. Its other unapplied entries are not held for unchecked voters: it is normal for a
+ * removed replica to have unapplied entries that the shard has committed. */
 void discarded_save_suspects(struct shard *s);
 
 /* Reports the result of checking the disk of node `peer` on a new connection. */
