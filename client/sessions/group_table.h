@@ -42,10 +42,9 @@ enum { GROUP_ROW_RIGHTS, GROUP_ROW_BEHIND, GROUP_ROW_CLAIM, GROUP_ROW_UPKEEP, GR
 
 /* The wait for the notice of a change that this device has fetched or made itself. */
 struct notice_wait {
-	uint32_t epoch;	      /* the wait is over once the cutoff has reached it */
-	uint64_t since_ms;    /* Unix time */
-	uint64_t earliest_us; /* see removals_earliest_cutoff_us() */
-	bool extended;	      /* the timeout has been restarted once */
+	uint32_t epoch; /* the wait is over once the cutoff has reached it */
+	struct cutoff_wait timeout;
+	bool extended; /* the timeout has been restarted once */
 };
 
 /* See groups/rights.h. */

@@ -47,7 +47,7 @@ void peers_store_entry(struct session_manager *m, const struct sessions_peer *pe
 		buf_u32(&b, r->device);
 		buf_u32(&b, r->list_epoch);
 		buf_u8(&b, (uint8_t)r->phase);
-		buf_u64(&b, r->since_ms);
+		buf_u64(&b, r->wait.since_ms);
 	}
 	for (unsigned i = 0; i < DEVLIST_DEVICES_MAX; i++)
 		buf_varint(&b, peer->listed_since[i]);
@@ -89,7 +89,7 @@ static void decode_removals(struct sessions_peer *peer, struct cursor *c)
 		r->device = cursor_u32(c);
 		r->list_epoch = cursor_u32(c);
 		r->phase = cursor_u8(c);
-		r->since_ms = cursor_u64(c);
+		r->wait.since_ms = cursor_u64(c);
 	}
 }
 

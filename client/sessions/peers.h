@@ -50,6 +50,15 @@ enum {
 
 #define PEER_REMOVALS_MAX (2 * DEVLIST_DEVICES_MAX)
 
+/* A wait for records that were in flight when a device or member lost a right. */
+struct cutoff_wait {
+	uint64_t since_ms; /* Unix time */
+	/* The monotonic time before which it does not time out; not stored. Without it, a jump of the
+	 * wall clock or a suspension could end the wait while genuine records are held up behind a
+	 * connection that only seems to be live. */
+	uint64_t earliest_us;
+};
+
 enum removal_phase { REMOVAL_IN_FLIGHT, REMOVAL_BACKLOG, REMOVAL_CUT_OFF };
 
 /* See removals.h. */
@@ -58,8 +67,7 @@ struct device_removal {
 	uint32_t device;
 	uint32_t list_epoch; /* of the list that showed the removal */
 	enum removal_phase phase;
-	uint64_t since_ms;    /* Unix time at which the phase began */
-	uint64_t earliest_us; /* see removals_earliest_cutoff_us() */
+	struct cutoff_wait wait; /* begins with the phase */
 };
 
 struct sessions_peer {

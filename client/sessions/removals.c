@@ -63,17 +63,23 @@ static void add_removal(struct sessions_peer *peer, const struct device_removal 
 	peer->removals[peer->n_removals++] = *r;
 }
 
-uint64_t removals_earliest_cutoff_us(const struct session_manager *m)
+struct cutoff_wait cutoff_wait_begin(const struct session_manager *m)
 {
-	return clock_us(m->cfg.clock) + REMOVAL_IN_FLIGHT_MS * 1000ull;
+	return (struct cutoff_wait){ sessions_now_ms(m),
+				     clock_us(m->cfg.clock) + REMOVAL_IN_FLIGHT_MS * 1000ull };
+}
+
+bool cutoff_wait_is_over(const struct session_manager *m, const struct cutoff_wait *wait,
+			 uint64_t ms)
+{
+	return clock_us(m->cfg.clock) >= wait->earliest_us &&
+	       groups_has_elapsed(m, wait->since_ms, ms);
 }
 
 void removals_on_list(struct session_manager *m, struct sessions_peer *peer,
 		      const struct devlist *l)
 {
-	struct device_removal r = { .list_epoch = l->epoch,
-				    .since_ms = sessions_now_ms(m),
-				    .earliest_us = removals_earliest_cutoff_us(m) };
+	struct device_removal r = { .list_epoch = l->epoch, .wait = cutoff_wait_begin(m) };
 
 	/* An identity returns if the server had replaced it with a false one. */
 	for (unsigned i = peer->n_removals; i--;)
@@ -142,17 +148,14 @@ static bool advance(struct session_manager *m, struct sessions_peer *peer)
 
 		if (r->phase == REMOVAL_CUT_OFF) {
 			/* A cutoff in the future would admit every deferred message until then. */
-			changed |= r->since_ms > sessions_now_ms(m);
-			r->since_ms = min_u64(r->since_ms, sessions_now_ms(m));
+			changed |= r->wait.since_ms > sessions_now_ms(m);
+			r->wait.since_ms = min_u64(r->wait.since_ms, sessions_now_ms(m));
 			continue;
 		}
 		if ((backlog && live) ||
-		    (clock_us(m->cfg.clock) >= r->earliest_us &&
-		     groups_has_elapsed(m, r->since_ms,
-					backlog ? BACKLOG_MS : REMOVAL_IN_FLIGHT_MS))) {
+		    cutoff_wait_is_over(m, &r->wait, backlog ? BACKLOG_MS : REMOVAL_IN_FLIGHT_MS)) {
 			r->phase = backlog || live ? REMOVAL_CUT_OFF : REMOVAL_BACKLOG;
-			r->since_ms = sessions_now_ms(m);
-			r->earliest_us = removals_earliest_cutoff_us(m);
+			r->wait = cutoff_wait_begin(m);
 			changed = true;
 		}
 		ahead |= r->phase != REMOVAL_CUT_OFF;
@@ -174,7 +177,7 @@ bool removals_before_cutoff(const struct session_manager *m, const struct device
 {
 	const struct deferred_entry *deferred = m->deferred->retrying;
 
-	return r->phase != REMOVAL_CUT_OFF || (deferred && deferred->since_ms < r->since_ms);
+	return r->phase != REMOVAL_CUT_OFF || (deferred && deferred->since_ms < r->wait.since_ms);
 }
 
 bool removals_after_erasure(const struct session_manager *m, const struct sessions_peer *peer)

@@ -11,10 +11,12 @@
 
 #define REMOVAL_IN_FLIGHT_MS 120000 /* a request that a gateway has accepted commits within it */
 
-/* Returns the monotonic time before which a wait for a cutoff that begins now must not time out. It
- * is not stored. Without it, a jump of the wall clock or a suspension could end the wait while
- * genuine messages are held up behind a connection that only seems to be live. */
-uint64_t removals_earliest_cutoff_us(const struct session_manager *m);
+/* Returns a wait that begins now. */
+struct cutoff_wait cutoff_wait_begin(const struct session_manager *m);
+/* Returns true if `ms` have passed as for groups_has_elapsed(), and REMOVAL_IN_FLIGHT_MS on the
+ * monotonic clock unless the wait was loaded from storage. */
+bool cutoff_wait_is_over(const struct session_manager *m, const struct cutoff_wait *wait,
+			 uint64_t ms);
 
 /* Records the pinned devices that a verified, newer list lacks, or all if it has another identity
  * key. Retires the sender keys that they may have. The caller stores the peer. */

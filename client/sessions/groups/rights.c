@@ -37,9 +37,8 @@ struct revocation {
 	struct group_identity identity; /* that the member had then */
 	uint32_t enforced_epoch;	/* lists below it are revoked; 0 if none is */
 	uint32_t pending_epoch;		/* 0 if there is none */
-	uint64_t pending_since_ms;
-	uint64_t earliest_us; /* see removals_earliest_cutoff_us() */
-	bool fetching;	      /* the fetch that ends the pending state has begun; not stored */
+	struct cutoff_wait pending;
+	bool fetching; /* the fetch that ends the pending state has begun; not stored */
 };
 
 /* ---- Storage ----------------------------------------------------------------------------- */
@@ -93,7 +92,7 @@ void rights_store(struct session_manager *m, const struct sessions_group *g)
 	buf_u32(&b, r->readable_from);
 	buf_u32(&b, r->cutoff_epoch);
 	buf_u32(&b, r->notice_wait.epoch);
-	buf_u64(&b, r->notice_wait.since_ms);
+	buf_u64(&b, r->notice_wait.timeout.since_ms);
 	buf_u8(&b, r->notice_wait.extended);
 	buf_varint(&b, r->n_past_rules);
 	for (size_t i = 0; i < r->n_past_rules; i++) {
@@ -112,7 +111,7 @@ void rights_store(struct session_manager *m, const struct sessions_group *g)
 		group_identity_put(&b, &r->revocations[i].identity);
 		buf_u32(&b, r->revocations[i].enforced_epoch);
 		buf_u32(&b, r->revocations[i].pending_epoch);
-		buf_u64(&b, r->revocations[i].pending_since_ms);
+		buf_u64(&b, r->revocations[i].pending.since_ms);
 	}
 	sessions_row_put(m, KEYSTORE_GROUP_EPOCHS, g->group, GROUP_ROW_RIGHTS, b.data, b.len);
 	buf_release(&b);
@@ -129,7 +128,7 @@ void rights_load(struct session_manager *m, struct sessions_group *g)
 	r->readable_from = cursor_u32(&c);
 	r->cutoff_epoch = cursor_u32(&c);
 	r->notice_wait.epoch = cursor_u32(&c);
-	r->notice_wait.since_ms = cursor_u64(&c);
+	r->notice_wait.timeout.since_ms = cursor_u64(&c);
 	r->notice_wait.extended = cursor_u8(&c);
 	for (uint64_t n = cursor_varint(&c); n && !c.bad; n--) {
 		struct past_rules p = { .epoch = cursor_varint32(&c) };
@@ -151,7 +150,7 @@ void rights_load(struct session_manager *m, struct sessions_group *g)
 		group_identity_get(&c, &v.identity);
 		v.enforced_epoch = cursor_u32(&c);
 		v.pending_epoch = cursor_u32(&c);
-		v.pending_since_ms = cursor_u64(&c);
+		v.pending.since_ms = cursor_u64(&c);
 		add_revocation(g, v);
 	}
 	buf_release(&b);
@@ -217,10 +216,8 @@ bool sessions_group_had_member(const struct session_manager *m, uint64_t group, 
 static void await_notice(const struct session_manager *m, struct sessions_group *g)
 {
 	if (g->rights.cutoff_epoch >= g->rights.notice_wait.epoch)
-		g->rights.notice_wait =
-			(struct notice_wait){ .epoch = g->state.epoch,
-					      .since_ms = sessions_now_ms(m),
-					      .earliest_us = removals_earliest_cutoff_us(m) };
+		g->rights.notice_wait = (struct notice_wait){ .epoch = g->state.epoch,
+							      .timeout = cutoff_wait_begin(m) };
 }
 
 void rights_on_notice(const struct session_manager *m, struct sessions_group *g, uint32_t epoch)
@@ -235,15 +232,14 @@ static void check_notice_timeout(struct session_manager *m, struct sessions_grou
 {
 	struct notice_wait *wait = &g->rights.notice_wait;
 
-	if (g->rights.cutoff_epoch >= wait->epoch || clock_us(m->cfg.clock) < wait->earliest_us ||
-	    !groups_has_elapsed(m, wait->since_ms, NOTICE_TIMEOUT_MS))
+	if (g->rights.cutoff_epoch >= wait->epoch ||
+	    !cutoff_wait_is_over(m, &wait->timeout, NOTICE_TIMEOUT_MS))
 		return;
 	if (wait->extended || delivery_state(m->engine) == DELIVERY_LIVE) {
 		rights_on_notice(m, g, wait->epoch);
 	} else {
 		wait->extended = true;
-		wait->since_ms = sessions_now_ms(m);
-		wait->earliest_us = removals_earliest_cutoff_us(m);
+		wait->timeout = cutoff_wait_begin(m);
 	}
 	rights_store(m, g);
 }
@@ -274,8 +270,7 @@ static bool list_is_below(uint32_t list_epoch, uint32_t limit)
 
 static bool is_overdue(const struct session_manager *m, const struct revocation *v)
 {
-	return v->pending_epoch && clock_us(m->cfg.clock) >= v->earliest_us &&
-	       groups_has_elapsed(m, v->pending_since_ms, REMOVAL_IN_FLIGHT_MS);
+	return v->pending_epoch && cutoff_wait_is_over(m, &v->pending, REMOVAL_IN_FLIGHT_MS);
 }
 
 /* Rejecting a genuine change would invalidate the rest of the history, so only a complete fetch
@@ -309,8 +304,7 @@ static bool start_revocation(const struct session_manager *m, struct sessions_gr
 		v = add_revocation(
 			g, (struct revocation){ .account = l->account, .identity = identity });
 	v->pending_epoch = epoch;
-	v->pending_since_ms = sessions_now_ms(m);
-	v->earliest_us = removals_earliest_cutoff_us(m);
+	v->pending = cutoff_wait_begin(m);
 	return true;
 }
 

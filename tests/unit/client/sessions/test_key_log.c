@@ -433,6 +433,19 @@ static void list_that_stays_missing_after_a_restore_is_reported(void **state)
 	assert_int_equal(alice->withdrawn, 1);
 }
 
+static void step_back_of_the_clock_reports_no_missing_list(void **state)
+{
+	(void)state;
+	alice->clock_ahead_ms = 60000;
+	restore_to_before(link_laptop);
+	look_up_bob_after(0);
+	alice->clock_ahead_ms = 0;
+	look_up_bob_after(0);
+	assert_int_equal(alice->withdrawn, 0);
+	look_up_bob_after(DAY_MS);
+	assert_int_equal(alice->withdrawn, 1);
+}
+
 static void message_does_not_wait_for_ever_for_a_lost_list(void **state)
 {
 	(void)state;
@@ -891,6 +904,7 @@ int main(void)
 		T(nothing_is_sent_while_the_server_prolongs_the_backlog_of_a_restore),
 		T(messages_from_before_a_real_restore_raise_no_alarm),
 		T(restore_does_not_revive_a_removed_device),
+		T(step_back_of_the_clock_reports_no_missing_list),
 		T(message_does_not_wait_for_ever_for_a_lost_list),
 		T(list_that_stays_missing_after_a_restore_is_reported),
 		T(list_that_is_replaced_after_a_restore_is_reported),
