@@ -162,14 +162,18 @@ static void keep_early(struct quipu *q, const struct receipt *r, const uint8_t *
 void receipts_on_received(struct quipu *q, const struct client_record *r, const struct content *c)
 {
 	const struct receipt receipt = { r->from, r->device, c->kind == CONTENT_READ };
-	bool may_wait = sessions_may_request(q->sessions, r);
+	enum { UNCHECKED, KEEP, DROP } early = UNCHECKED; /* the check scans the groups */
 	struct msgrow row;
 
 	for (size_t i = 0; i < content_message_count(c); i++) {
 		/* The conversation of an undecryptable copy is unknown. */
-		if (msgrow_find(q, q->account, content_message(c, i), &row) && row.conversation)
+		if (msgrow_find(q, q->account, content_message(c, i), &row) && row.conversation) {
 			apply_receipt(q, &receipt, &row);
-		else if (may_wait)
+			continue;
+		}
+		if (early == UNCHECKED)
+			early = sessions_may_request(q->sessions, r) ? KEEP : DROP;
+		if (early == KEEP)
 			keep_early(q, &receipt, content_message(c, i));
 	}
 }

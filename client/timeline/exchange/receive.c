@@ -192,27 +192,27 @@ void receive_repeated(struct quipu *q, const struct client_record *r)
 
 bool receive_row(struct quipu *q, struct msgrow *row, struct bytes body, bool replayed)
 {
-	bool announce = !(row->flags & ROW_IMPORTED);
+	bool from_inbox = !(row->flags & ROW_IMPORTED);
 	struct msgrow stored;
 
 	if (msgrow_find(q, row->author, row->mid, &stored)) {
 		bool replaces = may_replace(q, &stored, row);
 
-		if (!replaces && announce && stored.flags & ROW_IMPORTED)
+		if (!replaces && from_inbox && stored.flags & ROW_IMPORTED)
 			receive_announce(q, &stored);
 		if (!replayed)
 			adopt_later_timestamp(q, &stored, row);
 		if (!replaces) {
 			queue_on_copy(q, &stored, row);
 			*row = stored;
-			if (announce)
+			if (from_inbox)
 				receipts_on_copy(q, row);
 			return false;
 		}
 		take_place(q, row, &stored);
 	}
-	insert_and_apply(q, row, body, announce);
-	if (announce)
+	insert_and_apply(q, row, body, from_inbox);
+	if (from_inbox)
 		receipts_on_copy(q, row);
 	if (row->flags & ROW_RESENT)
 		receive_announce(q, row);
