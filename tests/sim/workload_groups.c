@@ -516,8 +516,9 @@ static bool check_list(struct run *r, const struct record_info *k)
 {
 	struct group_workload *c = r->groups;
 	unsigned g = k->key == group_id(r, 0) ? 0 : 1, i = writer_index(c, k->sender);
-	/* Each list, dropped device and re-registration appends one record. */
-	unsigned notices = i == REGISTRANT ? c->auth_steps / AUTH_STEPS + 1 :
+	unsigned registrations = (c->auth_steps + AUTH_STEPS - 1) / AUTH_STEPS;
+	/* Each list, dropped device and registration appends one record. */
+	unsigned notices = i == REGISTRANT ? registrations + c->listed :
 					     key_workload_notice_count(r, k->sender);
 
 	r->coverage.seen[COVER_GROUP_DEVICE_CHANGE]++;
