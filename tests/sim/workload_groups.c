@@ -54,7 +54,7 @@ struct submission {
 	unsigned writer, group;
 	unsigned members; /* for a change: the writers that must receive it */
 	unsigned after;	  /* for a change: the members afterwards */
-	bool change, approves, acked, found;
+	bool change, acked, found;
 	uint64_t offset, lamport;
 };
 
@@ -162,7 +162,6 @@ static void begin_change(struct group_workload *c, struct writer *w)
 	memcpy(w->mid, gc.hash, 16);
 	submission = add_submission(c, w);
 	submission->change = true;
-	submission->approves = gc.action == GROUPCHANGE_APPROVE;
 	submission->after = members_of(c, &w->next);
 	submission->members = submission->after | members_of(c, s);
 }
@@ -499,8 +498,8 @@ static unsigned writer_index(const struct group_workload *c, uint64_t account)
 	return i;
 }
 
-/* The workload admits each member with its first device list. If there is a later one, the member's
- * shard sends a notice to that group alone, once for each admission. */
+/* An admission names list 1 of another identity than the key workload's. If the member has a later
+ * list, its shard sends a notice to that group alone, once for each admission. */
 static void check_missed_list(struct run *r, const struct record_info *k, unsigned g)
 {
 	struct group_workload *c = r->groups;
@@ -512,21 +511,32 @@ static void check_missed_list(struct run *r, const struct record_info *k, unsign
 			 k->shard, k->offset);
 }
 
-static bool check_list(struct run *r, const struct record_info *k)
+static bool count_list(struct run *r, const struct record_info *k)
 {
-	struct group_workload *c = r->groups;
-	unsigned g = k->key == group_id(r, 0) ? 0 : 1, i = writer_index(c, k->sender);
-	unsigned registrations = (c->auth_steps + AUTH_STEPS - 1) / AUTH_STEPS;
-	/* Each list, dropped device and registration appends one record. */
-	unsigned notices = i == REGISTRANT ? registrations + c->listed :
-					     key_workload_notice_count(r, k->sender);
+	unsigned g = k->key == group_id(r, 0) ? 0 : 1, i = writer_index(r->groups, k->sender);
 
 	r->coverage.seen[COVER_GROUP_DEVICE_CHANGE]++;
-	if (i < WRITERS && ++c->lists[g][i] <= notices + c->missed_lists[g][i])
-		return true;
-	run_fail(r, "shard %u offset %" PRIu64 ": unexpected device list record", k->shard,
-		 k->offset);
-	return false;
+	if (i < WRITERS)
+		r->groups->lists[g][i]++;
+	else
+		run_fail(r, "shard %u offset %" PRIu64 ": unexpected device list record", k->shard,
+			 k->offset);
+	return i < WRITERS;
+}
+
+/* Each list, dropped device, registration and missed list appends at most one record. Only the
+ * totals can be compared, because a record's timestamp may be lower than that of its notice. */
+static void check_list_count(struct run *r, unsigned g, unsigned i)
+{
+	const struct group_workload *c = r->groups;
+	unsigned registrations = (c->auth_steps + AUTH_STEPS - 1) / AUTH_STEPS;
+	unsigned notices = c->missed_lists[g][i] +
+			   (i == REGISTRANT ? registrations + c->listed :
+					      key_workload_notice_count(r, c->writers[i].id));
+
+	if (c->lists[g][i] > notices)
+		run_fail(r, "group %u has %u device list records of writer %u for %u notices", g,
+			 c->lists[g][i], i, notices);
 }
 
 /* Checks that a record in the group's shard was submitted, is unique and is at its acked
@@ -537,7 +547,7 @@ static unsigned check_group_record(struct run *r, const struct record_info *k, u
 
 	/* The shard itself appends a record when a member's device list changes. */
 	if (!s && k->kind == RECORD_DIRECTORY && !k->device)
-		return check_list(r, k) ? *members : 0;
+		return count_list(r, k) ? *members : 0;
 	if (!s || k->sender != r->groups->writers[s->writer].id ||
 	    k->key != group_id(r, s->group)) {
 		run_fail(r, "shard %u offset %" PRIu64 ": the group record was never submitted",
@@ -554,8 +564,7 @@ static unsigned check_group_record(struct run *r, const struct record_info *k, u
 	if (!s->change)
 		return *members;
 	for (unsigned i = 0; i < WRITERS; i++)
-		r->groups->admissions[s->group][i] += (s->after & ~*members) >> i & 1 ||
-						      (s->approves && i == REGISTRANT);
+		r->groups->admissions[s->group][i] += (s->after & ~*members) >> i & 1;
 	*members = s->after;
 	return s->members;
 }
@@ -622,6 +631,7 @@ static void check_group(struct run *r, const struct history *h, unsigned g)
 		struct record_info none = { .key = id, .lamport = UINT64_MAX };
 
 		check_inbox(r, h, i, &none, false, false, at);
+		check_list_count(r, g, i);
 	}
 }
 
