@@ -48,6 +48,7 @@ void peers_store_entry(struct session_manager *m, const struct sessions_peer *pe
 		buf_u32(&b, r->list_epoch);
 		buf_u8(&b, (uint8_t)r->phase);
 		buf_u64(&b, r->wait.since_ms);
+		buf_u64(&b, r->last_deferred);
 	}
 	for (unsigned i = 0; i < DEVLIST_DEVICES_MAX; i++)
 		buf_varint(&b, peer->listed_since[i]);
@@ -90,6 +91,7 @@ static void decode_removals(struct sessions_peer *peer, struct cursor *c)
 		r->list_epoch = cursor_u32(c);
 		r->phase = cursor_u8(c);
 		r->wait.since_ms = cursor_u64(c);
+		r->last_deferred = cursor_u64(c);
 	}
 }
 

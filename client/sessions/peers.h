@@ -53,9 +53,9 @@ enum {
 /* A wait for records that were in flight when a device or member lost a right. */
 struct cutoff_wait {
 	uint64_t since_ms; /* Unix time */
-	/* The monotonic time before which it does not time out; not stored. Without it, a jump of the
-	 * wall clock or a suspension could end the wait while genuine records are held up behind a
-	 * connection that only seems to be live. */
+	/* The monotonic time before which it does not time out; not stored. Without it, a jump of
+	 * the wall clock or a suspension could end the wait while genuine records are held up
+	 * behind a connection that only seems to be live. */
 	uint64_t earliest_us;
 };
 
@@ -68,6 +68,7 @@ struct device_removal {
 	uint32_t list_epoch; /* of the list that showed the removal */
 	enum removal_phase phase;
 	struct cutoff_wait wait; /* begins with the phase */
+	uint64_t last_deferred;	 /* deferred.last_n at the cutoff */
 };
 
 struct sessions_peer {

@@ -1,5 +1,4 @@
 /* Tracks the removed devices of peers, and the cutoff for their messages. See removals.h. */
-#include "base/minmax.h"
 #include "client/sessions/deferred.h"
 #include "client/sessions/group_table.h"
 #include "client/sessions/removals.h"
@@ -146,16 +145,13 @@ static bool advance(struct session_manager *m, struct sessions_peer *peer)
 		struct device_removal *r = &peer->removals[i];
 		bool backlog = r->phase == REMOVAL_BACKLOG;
 
-		if (r->phase == REMOVAL_CUT_OFF) {
-			/* A cutoff in the future would admit every deferred message until then. */
-			changed |= r->wait.since_ms > sessions_now_ms(m);
-			r->wait.since_ms = min_u64(r->wait.since_ms, sessions_now_ms(m));
+		if (r->phase == REMOVAL_CUT_OFF)
 			continue;
-		}
 		if ((backlog && live) ||
 		    cutoff_wait_is_over(m, &r->wait, backlog ? BACKLOG_MS : REMOVAL_IN_FLIGHT_MS)) {
 			r->phase = backlog || live ? REMOVAL_CUT_OFF : REMOVAL_BACKLOG;
 			r->wait = cutoff_wait_begin(m);
+			r->last_deferred = m->deferred->last_n;
 			changed = true;
 		}
 		ahead |= r->phase != REMOVAL_CUT_OFF;
@@ -177,7 +173,7 @@ bool removals_before_cutoff(const struct session_manager *m, const struct device
 {
 	const struct deferred_entry *deferred = m->deferred->retrying;
 
-	return r->phase != REMOVAL_CUT_OFF || (deferred && deferred->since_ms < r->wait.since_ms);
+	return r->phase != REMOVAL_CUT_OFF || (deferred && deferred->n <= r->last_deferred);
 }
 
 bool removals_after_erasure(const struct session_manager *m, const struct sessions_peer *peer)

@@ -471,6 +471,26 @@ static void correction_of_the_clock_does_not_reopen_a_cutoff(void **state)
 	assert_string_equal(received_text(alice), "");
 }
 
+static void step_back_of_the_clock_drops_no_message_from_before_a_cutoff(void **state)
+{
+	struct writer w;
+
+	(void)state;
+	alice->clock_ahead_ms = 2 * HOUR_MS;
+	w = removed_laptop();
+	refuse_requests("/messages");
+	put_message(&w)->pointer = true;
+	fixture_advance_ms(&f, 1000);
+	fixture_advance_ms(&f, 180000);
+	assert_string_equal(received_text(alice), "");
+	alice->clock_ahead_ms = 0;
+	assert_string_equal(inject(&w), "");
+	fixture_crash_device(&f, ALICE, SIZE_MAX);
+	refuse_requests(NULL);
+	pass_hours(1);
+	assert_string_equal(received_text(alice), "x\n");
+}
+
 static void jump_of_the_clock_revokes_no_change_in_flight(void **state)
 {
 	struct groupchange in_flight;
@@ -734,6 +754,7 @@ int main(void)
 		T(earlier_list_does_not_postpone_a_removal),
 		T(jump_of_the_clock_does_not_cut_off_a_removed_device),
 		T(correction_of_the_clock_does_not_reopen_a_cutoff),
+		T(step_back_of_the_clock_drops_no_message_from_before_a_cutoff),
 		T(jump_of_the_clock_revokes_no_change_in_flight),
 		T(backlog_of_a_removed_device_is_shown_for_an_hour_at_most),
 		T(withheld_fetch_does_not_keep_a_removed_device_writing),
