@@ -263,7 +263,7 @@ void inbox_on_deliver(struct delivery_engine *eng, const struct wire *w)
 	if (in->start_pending) {
 		in->start_pending = false;
 		eng->meta.has_cursor = true;
-		eng->meta.cursor = in->acked = r.n - 1;
+		eng->meta.cursor = in->acked = max_u64(eng->meta.cursor, r.n - 1);
 		if (!delivery_store_meta(eng))
 			return;
 	}

@@ -225,6 +225,35 @@ static void truncated_history_is_reported_as_a_gap(void **state)
 	assert_int_equal(device_count(d, DELIVERY_EV_GAP), 1);
 }
 
+/* Cutoffs rely on each record having a higher number than all earlier ones. */
+static void highest_inbox_number_is_not_used_twice(void **state)
+{
+	struct engine_fixture *d = *state;
+	struct buf limits = BUF_INIT;
+	struct wire w;
+
+	device_go_live(d);
+	gateway_send_deliver(d, WIRE_U_MAX, 5);
+	device_disconnect(d);
+	device_connect(d);
+	device_expect(d, WIRE_HELLO);
+	wire_make_limits(&limits, NULL, 0);
+	wire_start(&w, WIRE_WELCOME);
+	wire_set(&w, W_ID, d->w.u[W_ID]);
+	wire_put(&w, W_SESSION, "0123456789abcdef", 16);
+	wire_set(&w, W_EPOCH, 1);
+	wire_set(&w, W_N, 0);
+	wire_set(&w, W_RESUMED, 0);
+	wire_set(&w, W_HEARTBEAT, 60);
+	wire_set(&w, W_WINDOW, 8);
+	wire_put(&w, W_LIMITS, limits.data, limits.len);
+	wire_set(&w, W_TIME, 1);
+	gateway_send_frame(d, &w);
+	buf_release(&limits);
+	gateway_send_deliver(d, 1, 6);
+	assert_int_equal(device_count(d, DELIVERY_EV_RECORD), 1);
+}
+
 static void store_sync_failure_stops_the_client(void **state)
 {
 	struct engine_fixture *d = *state;
@@ -344,6 +373,7 @@ int main(void)
 		T(unsynced_records_are_redelivered_after_a_crash),
 		T(crash_between_sync_and_ack_causes_no_loss_or_duplicate),
 		T(truncated_history_is_reported_as_a_gap),
+		T(highest_inbox_number_is_not_used_twice),
 		T(store_sync_failure_stops_the_client),
 		T(store_write_failure_stops_the_client),
 		T(session_time_increases_across_a_crash_that_resets_the_clock),
