@@ -10,6 +10,7 @@ import sys
 import pytest
 
 from support import certs
+from support.host.shim import Shim
 from support.server import Node
 from support.testenv import BUILD, WAIT_S
 
@@ -33,11 +34,18 @@ def benchmark(work_dir, name, *options):
                                    env=env, text=True, timeout=6 * WAIT_S)
 
 
-def test_open_loop_counts_the_wait_of_delayed_messages(fresh_node):
-    # The warm-up is empty, and one send at a time cannot keep up with the schedule.
-    report = finish_load(start_load(fresh_node, "publish", "--inflight", 1, "--rate", 20000,
-                                    "--seconds", 1, "--warmup", 0))
-    assert report["acks"] >= 20000 - 1
+def test_open_loop_counts_the_wait_of_delayed_messages(work_dir):
+    disk = Shim(work_dir / "shim")
+    node = Node(work_dir / "data", wrap=disk.wrap)
+    # The warm-up is empty, and one send at a time cannot keep up with the schedule on any disk.
+    disk["sync_delay_ms"] = 5
+    node.start()
+    try:
+        report = finish_load(start_load(node, "publish", "--inflight", 1, "--rate", 500,
+                                        "--seconds", 1, "--warmup", 0))
+    finally:
+        node.finish()
+    assert report["acks"] >= 500 - 1 and report["seconds"] > 2
     # The last message was due after one second, so the rest of the run is its latency.
     assert report["ack_max_us"] >= 0.9e6 * (report["seconds"] - 1)
 
