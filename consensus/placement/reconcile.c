@@ -212,7 +212,7 @@ static int validate_target(const struct placement_cluster *cluster, uint16_t id,
 	if (n->state == NODE_STATE_DRAINING)
 		return err_set(e, ERR_UNAVAILABLE,
 			       "node %u does not accept replicas: it is draining, is shutting "
-			       "down, or has a full disk",
+			       "down, is degraded, or has a full disk",
 			       id);
 	if (n->state != NODE_STATE_ACTIVE)
 		return err_set(e, ERR_UNAVAILABLE, "node %u does not accept replicas: it is %s", id,
