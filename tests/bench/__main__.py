@@ -12,14 +12,15 @@ Environment:
 
 import sys
 
-from bench import (accounts, audit, baseline, blocked, connections, corpus, costs, loops, shards,
-                   single, tracing)
+from bench import (accounts, audit, baseline, blocked, connections, corpus, costs, loops,
+                   messenger, shards, single, tracing)
 from bench.common import workspace
 from bench.compare import run as compare
 from bench.single import command
 
 # Each function takes the list of options, and raises SystemExit if the benchmark fails.
 BENCHMARKS = {
+    "messenger": (messenger.main, "delivery latency and capacity under realistic traffic"),
     "publish": (command("publish"), "throughput and latency of acknowledged sends"),
     "chat": (command("chat"), "many online users who write to each other"),
     "delivery": (command("delivery"), "latency from a send to its delivery"),

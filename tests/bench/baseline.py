@@ -1,14 +1,17 @@
 """Compares this build with an older commit in alternating runs on clusters of three nodes.
-Each build is measured by its own quipu-bench."""
+Each build is measured by its own load generator."""
 
 import os
+import sys
 from contextlib import ExitStack
 from pathlib import Path
 
+from bench import messenger
 from bench.common.cluster import RESTART, Cluster
 from bench.common.options import make_parser, names_from
 from bench.common.results import Results, interleave, print_table
 from bench.common.workspace import DIR, run
+from bench.compare.systems import TLS_SETTINGS, create_certificate
 from bench.single import CATCHUP_SETTINGS, time_restart
 
 
@@ -42,7 +45,15 @@ def restart(cluster, args):
     return {"until ready (s)": seconds, "segments (MiB)": size >> 20}
 
 
+def realistic(cluster, args):
+    with messenger.connected_users(cluster, args.accounts, args.seconds) as offer:
+        if rate := messenger.highest_rate(offer):
+            return {"highest rate": rate}
+    sys.exit("bench: no rate meets the latency limit; is the machine idle?")
+
+
 PARTS = {
+    "messenger": (realistic, TLS_SETTINGS),
     "publish": (load("publish", "acks_per_s", "ack"), ""),
     "chat": (load("chat", "delivered_per_s", "delivery"), ""),
     "steady": (steady, ""),
@@ -69,7 +80,8 @@ def clusters_for_rounds(stack, trees, settings, rounds, reuse):
 
 def main(options):
     parser = make_parser("baseline", __doc__, rounds=(5, "runs of each build"),
-                         seconds=(10, "duration of publish, chat and fanout"),
+                         seconds=(10, "duration of messenger, publish, chat and fanout"),
+                         accounts=(100_000, "population of messenger"),
                          catchup_mib=(1024, "data that the stopped node misses"),
                          restart_mib=(1200, "minimum size of the segments at the restart"))
     parser.add_argument("--commit", default="HEAD",
@@ -78,8 +90,10 @@ def main(options):
                         default="steady,catchup,catchup-unthrottled,restart,fanout")
     args = parser.parse_args(options)
     old = args.commit if Path(args.commit, "Makefile").exists() else run(
-        "tools/dev/suites/build-commit", args.commit, "quipud", "quipuctl", "quipu-bench").strip()
+        "tools/dev/suites/build-commit", args.commit, "quipud", "quipuctl", "quipu-bench",
+        *(["quipu-harness"] if "messenger" in args.parts else [])).strip()
 
+    create_certificate()
     trees = {"old": old, "new": None}
     for part in args.parts:
         measure, settings = PARTS[part]

@@ -6,6 +6,7 @@
 
 #include <signal.h>
 #include <stdlib.h>
+#include <sys/resource.h>
 
 #define SECONDS_PER_ATTACK 15
 #define CORPUS " messages every seed" /* the options that select the messages of a corpus */
@@ -31,6 +32,11 @@ static const struct cli_option options[] = {
 	  NUMBER(stored, 1, BENCH_MESSAGES_MAX) },
 	{ "changes", 0, "N", "Number of changes in the group's history. Default: 10000.",
 	  NUMBER(changes, 1, 10000) },
+	{ "accounts", 0, "N", "Number of accounts. Default: 100000.",
+	  NUMBER(accounts, 100, 10 * BENCH_CONNECTIONS_MAX), .id = "population" },
+	{ "ca", 0, "FILE",
+	  "Connect with TLS. The gateways need certificates for their IP addresses from this CA.",
+	  STRING(common.ca) },
 	{ "seed", 0, "N", "Seed for generated data. Default: 1.", NUMBER(seed, 0, UINT32_MAX) },
 	{ "minutes", 0, "N", "Duration of the run. Overrides --seconds.",
 	  NUMBER(minutes, 1, 100000) },
@@ -96,6 +102,13 @@ static const struct cli_command commands[] = {
 			 "one attack; docs/internals/threat-model.md lists them. Each lasts 15 "
 			 "seconds by default.",
 	  .example = "quipu-harness abuse --only forged-tokens" },
+	{ "messenger", "[CORPUS]", "Measure delivery latency under realistic traffic",
+	  RUN(bench_messenger), .options = "population seconds ca seed stall" CLUSTER_OPTIONS,
+	  .description = "Creates accounts with contacts and groups, connects a tenth of them, and "
+			 "prints a report. Then reads one rate per line from standard input, in "
+			 "messages per second, and prints a report for each. CORPUS supplies the "
+			 "lengths of the texts (see the corpus command).",
+	  .example = "echo 500 | quipu-harness messenger --accounts 10000" },
 	{ "soak", "", "Track disk and memory use under a steady load", RUN(bench_soak),
 	  .options = "seconds minutes rate bytes connections ttl csv plot window" CLUSTER_OPTIONS,
 	  .description = "By default, 32 devices send a total of 200 messages of 512 bytes per "
@@ -220,6 +233,17 @@ static const char *const *parts_of(command_fn run)
 	return NULL;
 }
 
+/* Several commands open thousands of connections. */
+static void raise_file_limit(void)
+{
+	struct rlimit files;
+
+	if (getrlimit(RLIMIT_NOFILE, &files))
+		return;
+	files.rlim_cur = files.rlim_max;
+	setrlimit(RLIMIT_NOFILE, &files);
+}
+
 int main(int argc, char **argv)
 {
 	struct harness_options o = {
@@ -239,5 +263,6 @@ int main(int argc, char **argv)
 		return cli_usage_error("%s", e.msg);
 	setenv("no_proxy", "*", 1); /* HTTP requests take the same route as the generated load */
 	signal(SIGPIPE, SIG_IGN);
+	raise_file_limit();
 	return run(&o);
 }

@@ -9,17 +9,18 @@ import sys
 
 import pytest
 
+from bench.messenger import highest_rate
 from support import certs
 from support.host.shim import Shim
 from support.server import Node
 from support.testenv import BUILD, WAIT_S
 
 
-def start_load(node, *args):
+def start_load(node, *args, program="quipu-bench"):
     return subprocess.Popen(
-        [BUILD / "quipu-bench", *map(str, args), "--json", "--gateway", node.address,
+        [BUILD / program, *map(str, args), "--json", "--gateway", node.address,
          "--admin", node.data / "admin.sock", "--token-key", node.data / "token.key",
-         "--data", node.data], stdout=subprocess.PIPE)
+         "--data", node.data], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
 
 
 def finish_load(process):
@@ -63,6 +64,33 @@ def test_load_generator_chats_over_tls(work_dir):
         node.finish()
 
 
+def test_messenger_counts_the_wait_for_the_send_window(work_dir):
+    disk = Shim(work_dir / "shim")
+    node = Node(work_dir / "data", wrap=disk.wrap).start()
+    harness = start_load(node, "messenger", "--accounts", 100, "--seconds", 1,
+                         program="quipu-harness")
+    try:
+        assert json.loads(harness.stdout.readline())["online"] == 10
+        # Ten windows of 32 sends admit at most 1,600 messages per second. All 6,400 messages are
+        # due within two seconds, so the last one waits for at least two more.
+        disk["sync_delay_ms"] = 200
+        report = json.loads(harness.communicate(b"3200\n", timeout=10 * WAIT_S)[0])
+    finally:
+        disk["sync_delay_ms"] = 0
+        harness.kill()
+        harness.wait()
+        node.finish()
+    assert report["ok"] and report["messages"] == pytest.approx(6400, rel=0.05)
+    assert report["receipts"] == 2 * report["deliveries"] > 0
+    assert report["direct_delivery_max_us"] > 1.5e6 and report["group_delivery_max_us"] > 1.5e6
+
+
+@pytest.mark.parametrize("capacity, lowest", [(10, 0), (100, 91), (250, 250), (5000, 4580)])
+def test_search_finds_the_highest_rate(capacity, lowest):
+    found = highest_rate(lambda rate: {"delivery_p99_us": 49_999 if rate <= capacity else 50_000})
+    assert lowest <= found <= capacity
+
+
 def test_devices_reconnect_after_a_restart_of_the_workers(work_dir):
     output = benchmark(work_dir, "connections", "--connections", 600, "--workers", 2,
                        "--seconds", 1)
@@ -92,6 +120,7 @@ def test_plot_omits_a_rate_that_most_rounds_did_not_reach(work_dir):
     ("blocked --destinations 1 --messages 5 --rounds 1", r"^[1-9]\d* messages were waiting"),
     ("corpus --kill --messages 800 --rate 100", r"^reconnects +[1-9]"),
     ("corpus --blackout --messages 800 --rate 100", r"^reconnects +[1-9]"),
+    ("messenger --accounts 200 --seconds 1 --count-rate 100", r"^\| Raft entries applied \| [1-9]"),
     ("tracing --rounds 2 --seconds 1", r"^throughput_ratio +\d"),
 ])
 def test_driver_reports_its_result(work_dir, arguments, expected):

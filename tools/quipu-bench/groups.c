@@ -54,13 +54,16 @@ static int create_group(struct group_load *l, struct err *e)
 {
 	struct user owner = l->users[0];
 	struct setup_signer identity;
+	struct setup_client client;
 	int rv;
 
 	owner.token = l->devices[0].token;
-	rv = setup_identity(l->fleet.names[0], &owner, &identity, e);
-	return rv ? rv :
-		    setup_group(l->fleet.names[0], &owner, &identity, l->users + 1, l->n - 1,
-				&l->state, e);
+	setup_open(&client, l->fleet.names[0], NULL);
+	rv = setup_identity(&client, &owner, &identity, e);
+	if (!rv)
+		rv = setup_group(&client, &owner, &identity, l->users + 1, l->n - 1, &l->state, e);
+	setup_close(&client);
+	return rv;
 }
 
 /* ---- Sending and receiving --------------------------------------------------------------- */

@@ -25,7 +25,7 @@
 #define ADMINS 191
 
 struct history {
-	char *gateway;
+	struct setup_client client;
 	struct user *users;
 	struct setup_signer signers[OTHERS];
 	struct groupstate state;
@@ -50,7 +50,7 @@ static void add_target(struct history *h, unsigned member)
 
 static int submit(struct history *h, unsigned actor, struct err *e)
 {
-	return setup_change(h->gateway, &h->users[actor], &h->signers[actor], &h->change, &h->state,
+	return setup_change(&h->client, &h->users[actor], &h->signers[actor], &h->change, &h->state,
 			    e);
 }
 
@@ -66,9 +66,9 @@ static int create_members(const struct options *o, struct history *h, struct err
 
 	qsort(h->users, OTHERS, sizeof *h->users, compare_accounts);
 	for (unsigned i = 0; !rv && i < OTHERS; i++) {
-		rv = setup_identity(h->gateway, &h->users[i], &h->signers[i], e);
+		rv = setup_identity(&h->client, &h->users[i], &h->signers[i], e);
 		if (!rv && i > ADMINS)
-			rv = setup_contact(h->gateway, &h->users[i], h->users[1].account, false, e);
+			rv = setup_contact(&h->client, &h->users[i], h->users[1].account, false, e);
 	}
 	return rv;
 }
@@ -96,7 +96,7 @@ static int create_group(struct history *h, struct quipu *founder, struct err *e)
 		rv = submit(h, i - 1, e);
 	}
 	for (unsigned i = ADMINS + 1; !rv && i < OTHERS; i++)
-		rv = setup_contact(h->gateway, &h->users[i], h->users[0].account, true, e);
+		rv = setup_contact(&h->client, &h->users[i], h->users[0].account, true, e);
 	return rv;
 }
 
@@ -171,7 +171,7 @@ static int populate(const struct harness_options *o, struct device_pool *primary
 	uint64_t cpu_us = 0;
 	bool failed;
 
-	h->gateway = xasprintf("%.*s", (int)strcspn(o->common.gateways, ","), o->common.gateways);
+	setup_open(&h->client, o->common.gateways, NULL);
 	h->users = xcalloc(OTHERS, sizeof *h->users);
 	failed = create_members(&o->common, h, e) || pool_register(primary, NULL, 1, e) ||
 		 pool_check(quipu_set_contact(primary->devices[0].q, h->users[0].account, "owner",
@@ -182,7 +182,7 @@ static int populate(const struct harness_options *o, struct device_pool *primary
 		 await_epoch(primary, NULL, h->state.epoch, &cpu_us, e) || sync_device(primary, e);
 	pool_close_device(primary, 0);
 	users_free(h->users, OTHERS);
-	free(h->gateway);
+	setup_close(&h->client);
 	free(h);
 	return failed ? e->code : 0;
 }

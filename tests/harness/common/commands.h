@@ -17,6 +17,7 @@ struct harness_options {
 	bool json_frames;	 /* flood: use the JSON subprotocol */
 	bool encrypted;		 /* corpus: use end-to-end encryption */
 	unsigned groups;	 /* corpus --encrypted: number of groups */
+	unsigned accounts;	 /* messenger: size of the population */
 	unsigned stored;	 /* client: size of the large history */
 	unsigned changes;	 /* group-open: length of the history */
 	unsigned every;		 /* corpus: use every Nth message */
@@ -31,6 +32,7 @@ int bench_tap(const struct harness_options *o);
 int bench_abuse(const struct harness_options *o);
 int bench_soak(const struct harness_options *o);
 int bench_flood(const struct harness_options *o);
+int bench_messenger(const struct harness_options *o);
 int bench_media(const struct harness_options *o);
 int bench_push(const struct harness_options *o);
 int bench_failover(const struct harness_options *o);

@@ -7,7 +7,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/resource.h>
 
 int pool_check(int status, const struct quipu_error *error, struct err *e)
 {
@@ -165,12 +164,7 @@ int pool_wait_op(struct device_pool *pool, size_t i, struct quipu_op *op, struct
 void pool_open(struct device_pool *pool)
 {
 	char *copy = xstrdup(pool->gateways ? pool->gateways : pool->o->gateways), *save, *t;
-	struct rlimit files;
 
-	/* Each device has its own connections. */
-	AZ(getrlimit(RLIMIT_NOFILE, &files));
-	files.rlim_cur = files.rlim_max;
-	setrlimit(RLIMIT_NOFILE, &files);
 	for (t = strtok_r(copy, ",", &save); t && pool->n_urls < QUIPU_GATEWAYS_MAX;
 	     t = strtok_r(NULL, ",", &save))
 		pool->urls[pool->n_urls++] = xasprintf("%s%s",

@@ -6,6 +6,7 @@
 #include "base/rand.h"
 #include "client/store/store.h"
 #include "tests/harness/common/commands.h"
+#include "tests/harness/common/distributions.h"
 #include "tests/harness/common/traffic.h"
 
 #include <errno.h>
@@ -192,17 +193,10 @@ static int traffic_load(struct traffic *t, const char *path, uint32_t max, uint3
 #define RECIPIENTS 2699
 #define HOT_RECIPIENT_PERMILLE 215 /* in the corpus, 12,017 of 55,835 messages share a recipient */
 
-/* Returns a uniform random number in the open interval (0, 1). */
-static double random_unit(struct rand *r)
-{
-	return ((double)(rand_u64(r) >> 11) + 0.5) / 9007199254740992.0;
-}
-
 /* Draws a log-normal message size: median 36 bytes, 99th percentile 255, maximum 910. */
 static size_t random_size(struct rand *r)
 {
-	double z = sqrt(-2 * log(random_unit(r))) * cos(6.283185307179586 * random_unit(r));
-	double v = 36 * exp(0.842 * z);
+	double v = random_log_normal(r, 36, 0.842);
 
 	return v < 1 ? 1 : v > 910 ? 910 : (size_t)v;
 }
@@ -232,23 +226,6 @@ static void put_text(struct buf *out, size_t n, struct rand *r)
 		} while (!first);
 	}
 	out->len = end;
-}
-
-/* Draws an index below `n`. `sums` holds the cumulative weights. */
-static uint32_t pick_weighted(const double *sums, uint32_t n, struct rand *r)
-{
-	double v = random_unit(r) * sums[n - 1];
-	uint32_t lo = 0, hi = n - 1;
-
-	while (lo < hi) {
-		uint32_t mid = (lo + hi) / 2;
-
-		if (sums[mid] < v)
-			lo = mid + 1;
-		else
-			hi = mid;
-	}
-	return lo;
 }
 
 /* Generates `n` messages from 343 senders to at most 2,699 recipients, with the size

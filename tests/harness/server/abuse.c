@@ -18,7 +18,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/resource.h>
 #include <unistd.h>
 
 #define BYSTANDERS 48 /* senders; each has a recipient of its own */
@@ -114,8 +113,10 @@ static void on_ack(struct fleet_device *dev, struct pending_send *s, const struc
 static int connect_bystanders(struct abuse *abuse, struct err *e)
 {
 	int rv = users_create(&abuse->o->common, abuse->users, USERS, e);
+	struct setup_client client;
 	unsigned i;
 
+	setup_open(&client, abuse->fleet.names[0], NULL);
 	abuse->fleet.on_ack = on_ack;
 	abuse->fleet.arg = abuse;
 	for (i = 0; i < BYSTANDERS && !rv; i++) {
@@ -124,8 +125,9 @@ static int connect_bystanders(struct abuse *abuse, struct err *e)
 		device_init(&abuse->senders[i], &abuse->fleet, u->account, u->device,
 			    xstrdup(u->token), i);
 		device_connect(&abuse->senders[i]);
-		rv = setup_contact(abuse->fleet.names[0], u + BYSTANDERS, u->account, false, e);
+		rv = setup_contact(&client, u + BYSTANDERS, u->account, false, e);
 	}
+	setup_close(&client);
 	if (!rv && !fleet_wait_live(&abuse->fleet, BYSTANDERS, WAIT_MS))
 		rv = err_set(e, ERR_TIMEOUT, "cannot connect the bystanders: %s",
 			     abuse->fleet.stats.last_error);
@@ -285,15 +287,11 @@ int bench_abuse(const struct harness_options *o)
 	const struct attack *a;
 	struct servers servers;
 	struct err e = { 0 };
-	struct rlimit files;
 	int status = 0;
 	unsigned i;
 
 	if (!validate_selection(o))
 		return 2;
-	getrlimit(RLIMIT_NOFILE, &files);
-	files.rlim_cur = files.rlim_max;
-	setrlimit(RLIMIT_NOFILE, &files);
 	if (servers_open(&servers, &o->common, &e) || wait_for_stable_leaders(&servers, &e)) {
 		fprintf(stderr, "quipu-harness: abuse: %s\n", e.msg);
 		servers_close(&servers);

@@ -310,7 +310,13 @@ static int sync_large(struct attacker *a)
 
 static int block_attacker(struct attacker *a)
 {
-	return setup_contact(a->fleet.names[0], a->victim, a->accounts->account, true, &a->err);
+	struct setup_client client;
+	int rv;
+
+	setup_open(&client, a->fleet.names[0], NULL);
+	rv = setup_contact(&client, a->victim, a->accounts->account, true, &a->err);
+	setup_close(&client);
+	return rv;
 }
 
 /* Adds the victim to many groups, gets blocked by the victim, and writes to all of them. */
@@ -320,12 +326,17 @@ static int group_flood(struct attacker *a)
 	struct sends s = { groups, .gepoch = 1, .bytes = 1 };
 	struct groupstate *state = xcalloc(1, sizeof *state);
 	struct setup_signer identity;
-	int rv = setup_identity(a->fleet.names[0], a->accounts, &identity, &a->err);
+	struct setup_client client;
 	unsigned i;
+	int rv;
 
+	setup_open(&client, a->fleet.names[0], NULL);
+	rv = setup_identity(&client, a->accounts, &identity, &a->err);
+	setup_close(&client);
 	for (i = 0; i < GROUPS && i / GROUPS_PER_GATEWAY < a->fleet.n_gateways && !rv; i++) {
-		rv = setup_group(a->fleet.names[i / GROUPS_PER_GATEWAY], a->accounts, &identity,
-				 a->victim, 1, state, &a->err);
+		setup_open(&client, a->fleet.names[i / GROUPS_PER_GATEWAY], NULL);
+		rv = setup_group(&client, a->accounts, &identity, a->victim, 1, state, &a->err);
+		setup_close(&client);
 		groups[s.n_targets++] = state->group;
 	}
 	free(state);

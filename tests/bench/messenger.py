@@ -1,0 +1,166 @@
+"""Measures delivery latency against the offered load under realistic traffic, finds the highest
+rate whose p99 is under 50 ms, and counts the servers' work per message."""
+
+import json
+import math
+import os
+import re
+import shutil
+import subprocess
+import sys
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from bench.common.cluster import Cluster
+from bench.common.options import make_parser
+from bench.common.results import Results, print_table
+from bench.common.workspace import DIR, TIMEOUT_S, background, join, log
+from bench.compare.systems import CA, TLS_SETTINGS, create_certificate
+from support.corpus import CORPUS_ARGS
+from support.waiting import until
+
+P99_LIMIT_MS = 50
+FIRST_RATE, LOWEST_RATE = 250, 30
+BISECTIONS = 3      # narrow a factor of two to 9 %
+FANOUT_LAG = 'consumer_lag_records{consumer="fanout"}'
+# Each count is the sum of these metrics over the nodes.
+METRICS = {
+    "Raft entries applied": ["applied_entries_total"],
+    "Journal syncs": ["journal_batches_total"],
+    "Rows read": ['cache_hits_total{cache="row"}', 'cache_misses_total{cache="row"}'],
+    "Rows read from the state store": ['cache_misses_total{cache="row"}'],
+    "Misses in the auto-accept cache": ['cache_misses_total{cache="auto_accept"}'],
+    "Messages to peers": ["peer_out_messages_total"],
+    "Bytes to peers": ["peer_out_bytes_total"],
+    "Bytes to the journal": ["journal_bytes_total"],
+}
+
+
+def total_in_proc(cluster, files, field):
+    total = 0
+    for node in cluster.nodes:
+        for path in Path(f"/proc/{cluster.pid(node)}").glob(files):
+            with suppress(FileNotFoundError, ProcessLookupError):   # the thread has exited
+                total += int(re.search(rf"^{field}:\s+(\d+)", path.read_text(), re.M)[1])
+    return total
+
+
+def read_metrics(cluster):
+    return {title: sum(cluster.metrics(*names)) for title, names in METRICS.items()}
+
+
+def read_process_counters(cluster):
+    return {"Bytes to disk": total_in_proc(cluster, "io", "write_bytes"),
+            "Thread wake-ups": total_in_proc(cluster, "task/*/status", "voluntary_ctxt_switches"),
+            "Server CPU (µs)": 1e6 * sum(cluster.cpu_seconds())}
+
+
+def system_calls_per_message(cluster, offer, rate):
+    """Runs a step of its own, because counting slows the servers down."""
+    if shutil.which("perf"):
+        # perf starts its command when the counters run, and prints them when that exits.
+        with background("perf", "stat", "-x,", "-e", "raw_syscalls:sys_enter",
+                        "-p", join(map(cluster.pid, cluster.nodes)), "--", "sh", "-c", "echo; cat",
+                        stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                        stderr=subprocess.PIPE) as perf:
+            if perf.stdout.readline():
+                messages = offer(rate)["messages"]
+                if calls := re.search(r"^(\d+),.*sys_enter", perf.communicate()[1], re.M):
+                    return int(calls[1]) / messages
+    return "not counted: needs perf and root"
+
+
+@contextmanager
+def connected_users(cluster, accounts, seconds):
+    """Yields a function that offers a rate in messages per second, and returns the report."""
+    def read_report():
+        report = json.loads(harness.stdout.readline() or '{"failures": ["quipu-harness exited"]}')
+        if not report.get("ok"):
+            sys.exit("bench: " + "; ".join(report["failures"]))
+        return report
+
+    def offer(rate):
+        os.sync()
+        print(rate, file=harness.stdin, flush=True)
+        report = read_report()
+        until(lambda: cluster.metrics(FANOUT_LAG) == [0], "the copies for offline members",
+              TIMEOUT_S, interval=0.5)
+        log(f"{rate:,} messages per second: p99 {report['delivery_p99_us'] / 1000:.1f} ms")
+        return report
+
+    with background(*cluster.command("messenger", "--json", "--ca", CA, "--accounts", accounts,
+                                     "--seconds", seconds, *CORPUS_ARGS),
+                    stdin=subprocess.PIPE, stdout=subprocess.PIPE) as harness:
+        log(f"the set-up took {read_report()['seconds']:.0f} s")
+        offer(FIRST_RATE)   # not measured: background work from the set-up overlaps it
+        yield offer
+
+
+def highest_rate(offer):
+    """Returns the highest rate found with a p99 under the limit, or 0."""
+    good, bad = 0, math.inf
+
+    def attempt(rate):
+        nonlocal good, bad
+        if offer(rate)["delivery_p99_us"] < 1000 * P99_LIMIT_MS:
+            good = rate
+        else:
+            bad = rate
+
+    attempt(FIRST_RATE)
+    while bad == math.inf:
+        attempt(2 * good)
+    while not good and bad // 2 >= LOWEST_RATE:
+        attempt(bad // 2)
+    for _ in range(BISECTIONS if good else 0):
+        attempt(round(math.sqrt(good * bad)))
+    return good
+
+
+def work_per_message(cluster, offer, rate):
+    # The order keeps the cost of reading the metrics out of the process counters.
+    before = read_metrics(cluster) | read_process_counters(cluster)
+    report = offer(rate)
+    after = read_process_counters(cluster) | read_metrics(cluster)
+    counts = {"Deliveries": report["deliveries"], "Receipts": report["receipts"],
+              **{title: after[title] - before[title] for title in before}}
+    return {**{title: value / report["messages"] for title, value in counts.items()},
+            "System calls": system_calls_per_message(cluster, offer, rate)}
+
+
+def main(options):
+    parser = make_parser("messenger", __doc__, accounts=(100_000, "a tenth of them is online"),
+                         seconds=(10, "duration of each rate"),
+                         rounds=(1, "searches for the highest rate, on the same cluster"),
+                         count_rate=(500, "the rate at which the work per message is counted"))
+    parser.add_argument("--settings", default="", help="further settings of the servers")
+    args = parser.parse_args(options)
+
+    create_certificate()
+    results = Results(f"{DIR}.messenger.jsonl")
+    with (Cluster(f"{TLS_SETTINGS} {args.settings}") as cluster,
+          connected_users(cluster, args.accounts, args.seconds) as offer):
+        def offer_and_record(rate):
+            cpu_s = sum(cluster.cpu_seconds())
+            report = offer(rate)
+            results.add(**report, **{
+                "server CPU": 1e6 * (sum(cluster.cpu_seconds()) - cpu_s) / report["messages"],
+                "client CPU": report["client_cpu_us"] / report["messages"]})
+            return report
+
+        work = work_per_message(cluster, offer, args.count_rate)
+        results.add(**work)
+        for _ in range(args.rounds):
+            results.add(highest_rate=highest_rate(offer_and_record))
+
+    print_table(["Messages per second", "Ack p50 (ms)", "Delivery p50 (ms)", "Delivery p99 (ms)",
+                 "Without groups", "Server CPU (µs)", "Client CPU (µs)"],
+                [[f"{rate:,}",
+                  *(results.median(f"{name}_us", offered_per_s=rate) / 1000
+                    for name in ("ack_p50", "delivery_p50", "delivery_p99", "direct_delivery_p99")),
+                  *(results.median(f"{side} CPU", offered_per_s=rate)
+                    for side in ("server", "client"))]
+                 for rate in sorted(results.distinct("offered_per_s"))])
+    print_table([f"At {args.count_rate:,} per second", "Per message"], work.items())
+    print(f"\nHighest rate with p99 under {P99_LIMIT_MS} ms: "
+          f"{results.median_and_range('highest_rate')} messages per second")
