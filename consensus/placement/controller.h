@@ -15,7 +15,7 @@ struct node;
 bool controller_manages_placement(const struct node *n);
 
 /* Returns the nodes that should currently neither lead nor receive replicas.
- * Such a node is short of disk space or is shutting down. */
+ * Such a node is degraded, is short of disk space, or is shutting down. */
 struct node_set controller_ineligible_nodes(const struct node *n);
 
 /* Submits an operator's request to balance the leaders. Returns 0, ERR_NOT_LEADER if this node is
