@@ -118,7 +118,7 @@ def highest_rate(offer):
 
 
 def work_per_message(cluster, offer, rate):
-    # The order keeps the cost of reading the metrics out of the process counters.
+    # The order keeps the cost of these many scrapes out of the process counters.
     before = read_metrics(cluster) | read_process_counters(cluster)
     report = offer(rate)
     after = read_process_counters(cluster) | read_metrics(cluster)

@@ -18,6 +18,7 @@ void setup_open(struct setup_client *client, const char *gateway, const char *ca
 {
 	http_client_open(&client->http);
 	client->http.ca = ca;
+	client->retries = 0;
 	client->url = xasprintf("%s%.*s", ca ? "https://" : "", (int)strcspn(gateway, ","),
 				gateway);
 }
