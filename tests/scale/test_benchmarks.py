@@ -120,7 +120,8 @@ def test_plot_omits_a_rate_that_most_rounds_did_not_reach(work_dir):
     ("blocked --destinations 1 --messages 5 --rounds 1", r"^[1-9]\d* messages were waiting"),
     ("corpus --kill --messages 800 --rate 100", r"^reconnects +[1-9]"),
     ("corpus --blackout --messages 800 --rate 100", r"^reconnects +[1-9]"),
-    ("messenger --accounts 200 --seconds 1 --count-rate 100", r"^\| Raft entries applied \| [1-9]"),
+    ("messenger --accounts 200 --seconds 1 --count-rate 100",
+     r"(?s)^\| 250 \| .*^\| Raft entries applied \| [1-9].*^Highest rate .*: \d"),
     ("tracing --rounds 2 --seconds 1", r"^throughput_ratio +\d"),
 ])
 def test_driver_reports_its_result(work_dir, arguments, expected):
