@@ -81,7 +81,7 @@ def clusters_for_rounds(stack, trees, settings, rounds, reuse):
 def main(options):
     parser = make_parser("baseline", __doc__, rounds=(5, "runs of each build"),
                          seconds=(10, "duration of messenger, publish, chat and fanout"),
-                         accounts=(100_000, "population of messenger"),
+                         accounts=(100_000, "number of accounts in the messenger part"),
                          catchup_mib=(1024, "data that the stopped node misses"),
                          restart_mib=(1200, "minimum size of the segments at the restart"))
     parser.add_argument("--commit", default="HEAD",
@@ -93,7 +93,8 @@ def main(options):
         "tools/dev/suites/build-commit", args.commit, "quipud", "quipuctl", "quipu-bench",
         *(["quipu-harness"] if "messenger" in args.parts else [])).strip()
 
-    create_certificate()
+    if "messenger" in args.parts:
+        create_certificate()
     trees = {"old": old, "new": None}
     for part in args.parts:
         measure, settings = PARTS[part]

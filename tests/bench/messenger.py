@@ -118,7 +118,7 @@ def highest_rate(offer):
 
 
 def work_per_message(cluster, offer, rate):
-    # The order keeps the cost of these many scrapes out of the process counters.
+    # read_metrics() costs the servers CPU time, so it runs outside the measured interval.
     before = read_metrics(cluster) | read_process_counters(cluster)
     report = offer(rate)
     after = read_process_counters(cluster) | read_metrics(cluster)
@@ -129,7 +129,8 @@ def work_per_message(cluster, offer, rate):
 
 
 def main(options):
-    parser = make_parser("messenger", __doc__, accounts=(100_000, "a tenth of them is online"),
+    parser = make_parser("messenger", __doc__,
+                         accounts=(100_000, "number of accounts; 10 %% are online"),
                          seconds=(10, "duration of each rate"),
                          rounds=(1, "searches for the highest rate, on the same cluster"),
                          count_rate=(500, "the rate at which the work per message is counted"))
@@ -154,7 +155,7 @@ def main(options):
             results.add(highest_rate=highest_rate(offer_and_record))
 
     print_table(["Messages per second", "Ack p50 (ms)", "Delivery p50 (ms)", "Delivery p99 (ms)",
-                 "Without groups", "Server CPU (µs)", "Client CPU (µs)"],
+                 "Direct delivery p99 (ms)", "Server CPU (µs)", "Client CPU (µs)"],
                 [[f"{rate:,}",
                   *(results.median(f"{name}_us", offered_per_s=rate) / 1000
                     for name in ("ack_p50", "delivery_p50", "delivery_p99", "direct_delivery_p99")),
