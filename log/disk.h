@@ -42,7 +42,8 @@ struct disk_write {
 	uint64_t offset;
 	void (*cb)(struct disk_write *w, int status, const struct err *e);
 	void *arg;
-	void *priv[4]; /* Private to the implementation. */
+	uint64_t io_us; /* Set before `cb`: the duration of the system calls. */
+	void *priv[4];	/* Private to the implementation. */
 };
 
 /* A background job, such as a checkpoint. run() executes on the disk's helper thread, and

@@ -488,6 +488,17 @@ static void read_device(const struct disk_uv *u)
 		;
 }
 
+static void run_write(struct job *j)
+{
+	struct disk_write *w = j->write;
+	uint64_t start_ns = uv_hrtime();
+
+	j->status = write_vectored(w->file, w->iov, w->iovcnt, w->offset, &j->err);
+	if (!j->status)
+		j->status = uv_fdatasync(w->file, &j->err);
+	w->io_us = (uv_hrtime() - start_ns) / 1000;
+}
+
 static void job_run(struct job *j)
 {
 	if (j->probed)
@@ -505,10 +516,7 @@ static void job_run(struct job *j)
 			j->work->run(j->work);
 		return;
 	}
-	j->status = write_vectored(j->write->file, j->write->iov, j->write->iovcnt,
-				   j->write->offset, &j->err);
-	if (!j->status)
-		j->status = uv_fdatasync(j->write->file, &j->err);
+	run_write(j);
 }
 
 /* Waits for a job, with the mutex held. Returns NULL once a stopped worker has none left. */

@@ -20,7 +20,10 @@ struct batch_queue {
 	struct buf backlog;
 	char padding[CACHE_LINE]; /* keeps the consumer out of the backlog's cache line */
 	struct buf slots[BATCH_QUEUE_SLOTS];
+	uint64_t published_us[BATCH_QUEUE_SLOTS];
 	struct waker producer, consumer;
+	struct clock *clock; /* NULL unless the waits are measured */
+	enum metric waits;
 	atomic_uint published, released; /* numbers of batches */
 	atomic_bool producer_waits;
 };
@@ -32,6 +35,12 @@ struct batch_queue *batch_queue_new(struct waker producer, struct waker consumer
 	q->producer = producer;
 	q->consumer = consumer;
 	return q;
+}
+
+void batch_queue_measure(struct batch_queue *q, struct clock *clock, enum metric waits)
+{
+	q->clock = clock;
+	q->waits = waits;
 }
 
 void batch_queue_free(struct batch_queue *q)
@@ -85,6 +94,8 @@ bool batch_queue_flush(struct batch_queue *q)
 	slot = &q->slots[atomic_load(&q->published) % BATCH_QUEUE_SLOTS];
 	q->backlog = *slot;
 	*slot = batch;
+	if (q->clock)
+		q->published_us[slot - q->slots] = clock_us(q->clock);
 	atomic_fetch_add(&q->published, 1);
 	q->consumer.wake(q->consumer.arg);
 	return true;
@@ -109,6 +120,9 @@ void batch_queue_consume(struct batch_queue *q, batch_message_fn *fn, void *arg)
 	for (unsigned i = atomic_load(&q->released); i != end; i++) {
 		struct buf *slot = &q->slots[i % BATCH_QUEUE_SLOTS];
 
+		if (q->clock)
+			metric_observe_us(q->waits,
+					  clock_us(q->clock) - q->published_us[slot - q->slots]);
 		consume_batch(*slot, fn, arg);
 		buf_clear(slot);
 		if (slot->cap > BUFFER_KEEP_MAX)

@@ -11,6 +11,8 @@
 #define QUIPU_CONSENSUS_CLIENT_BATCH_QUEUE_H
 
 #include "base/buf.h"
+#include "base/clock.h"
+#include "base/server/metric.h"
 
 #include <stdbool.h>
 
@@ -37,6 +39,9 @@ struct batch_queue;
 /* The consumer is woken when a batch is published. The producer is woken when a slot becomes free
  * after a flush has failed. */
 struct batch_queue *batch_queue_new(struct waker producer, struct waker consumer);
+/* Makes the queue record in the histogram `waits` how long each published batch waits for the
+ * consumer. Both threads read `clock`. Call this before the queue is shared. */
+void batch_queue_measure(struct batch_queue *q, struct clock *clock, enum metric waits);
 /* Discards all messages. Neither thread may still use the queue. */
 void batch_queue_free(struct batch_queue *q);
 

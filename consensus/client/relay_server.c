@@ -318,6 +318,8 @@ struct relay_server *relay_server_new(struct shard_client *upstream,
 		.responses = batch_queue_new(config->server, config->client),
 		.system_clock = node_env(shard_client_node(upstream))->clock,
 	};
+	batch_queue_measure(s->channel.requests, s->channel.system_clock, M_STAGE_REQUEST_QUEUE);
+	batch_queue_measure(s->channel.responses, s->channel.system_clock, M_STAGE_RESPONSE_QUEUE);
 	return s;
 }
 

@@ -1,6 +1,7 @@
 /* Commands and queries of the shard client. A request goes directly to a shard that this node
  * leads, and otherwise to the leader's node (rpc.h). */
 #include "base/alloc.h"
+#include "base/server/metric.h"
 #include "consensus/client/proxy.h"
 #include "consensus/client/relay_impl.h"
 #include "consensus/client/rpc.h"
@@ -23,6 +24,7 @@
 struct forwarded_call {
 	struct shard_call *call; /* NULL if the slot is free */
 	struct route route;
+	uint64_t sent_us;
 	uint32_t generation; /* incremented when the slot is freed */
 	uint32_t next_free;
 	uint32_t shard;
@@ -65,7 +67,7 @@ static inline struct call_priv *call_priv(struct shard_call *c)
 /* ---- Table of forwarded calls ---- */
 
 static uint64_t call_table_add(struct call_table *r, void *call, uint32_t shard, struct route route,
-			       bool is_query, uint32_t *slot)
+			       bool is_query, uint64_t now_us, uint32_t *slot)
 {
 	uint32_t i = r->free_head;
 	struct forwarded_call *entry;
@@ -86,6 +88,7 @@ static uint64_t call_table_add(struct call_table *r, void *call, uint32_t shard,
 	entry->shard = shard;
 	entry->route = route;
 	entry->is_query = is_query;
+	entry->sent_us = now_us;
 	*slot = i + 1;
 	return i | (uint64_t)entry->generation << 20;
 }
@@ -204,6 +207,8 @@ static void on_result(void *arg, uint64_t peer, struct cursor *c)
 	if (!entry || c->bad)
 		return;
 	call = entry->call;
+	if (!entry->is_query)
+		metric_observe_us(M_STAGE_FORWARD, clock_us(node_env(n)->clock) - entry->sent_us);
 	leader_cache_on_status(n, entry->shard, entry->route.leader, status);
 	release_slot(n, call);
 	if (!status && fsm_result_decode(&r, c->p, cursor_left(c), NULL))
@@ -278,7 +283,8 @@ static int forward_to_leader(struct shard *s, uint8_t type, const void *request,
 	if (!route.peer)
 		return ERR_NOT_LEADER;
 	call_priv(c)->id = call_table_add(&node_client(n)->forwarded, c, s->id, route,
-					  type == MSG_QUERY, &call_priv(c)->remote);
+					  type == MSG_QUERY, clock_us(node_env(n)->clock),
+					  &call_priv(c)->remote);
 	msg = proxy_message_begin(n, route, type);
 	buf_u64(msg, call_priv(c)->id);
 	buf_u32(msg, s->id);

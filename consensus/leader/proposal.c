@@ -111,6 +111,7 @@ bool proposal_submit(struct shard *s)
 	*slot = *b;
 	slot->entry = e;
 	slot->submitted_us = clock_us(node_env(s->node)->clock);
+	metric_observe_us(M_STAGE_BATCH, slot->submitted_us - slot->opened_us);
 	*b = tmp;
 	s->batches->n_inflight++;
 	if (slot->traces.len)
@@ -154,6 +155,8 @@ int shard_propose(struct shard *s, const void *cmd, size_t len, const struct wai
 		if (!batch_has_room(s, len, &cost))
 			return ERR_BUSY;
 	}
+	if (!b->n)
+		b->opened_us = clock_us(node_env(s->node)->clock);
 	ARRAY_MAKE_ROOM(b->waiters, b->n, b->cap, 16);
 	b->waiters[b->n++] = *w;
 	shard_schedule(s);
@@ -170,6 +173,30 @@ static void remove_oldest(struct batches *all)
 {
 	all->head = (all->head + 1) % SHARD_INFLIGHT_MAX;
 	all->n_inflight--;
+	all->n_replicated -= all->n_replicated > 0;
+}
+
+void proposal_note_replicated(struct shard *s)
+{
+	struct batches *all = s->batches;
+
+	for (; all && all->n_replicated < all->n_inflight; all->n_replicated++) {
+		struct batch *b = batch_inflight(all, all->n_replicated);
+
+		if (b->entry->index > raft_group_applicable_index(s->group))
+			return;
+		b->replicated_us = clock_us(node_env(s->node)->clock);
+	}
+}
+
+static void record_latency(struct shard *s, const struct batch *b)
+{
+	uint64_t now_us = clock_us(node_env(s->node)->clock);
+	uint64_t replicated_us = s->batches->n_replicated ? b->replicated_us : now_us;
+
+	metric_observe_us(M_STAGE_REPLICATION, replicated_us - b->submitted_us);
+	metric_observe_us(M_STAGE_APPLY, now_us - replicated_us);
+	metric_observe_us(M_COMMIT_SECONDS, now_us - b->submitted_us);
 }
 
 void proposal_complete(struct shard *s, const struct entry *e, const struct applied_entry *applied)
@@ -183,7 +210,7 @@ void proposal_complete(struct shard *s, const struct entry *e, const struct appl
 	AN(b->n == applied->n_commands);
 	if (b->traces.len)
 		shard_trace_finished(s, b, 0, applied);
-	metric_observe_us(M_COMMIT_SECONDS, clock_us(node_env(n)->clock) - b->submitted_us);
+	record_latency(s, b);
 	for (unsigned i = 0; i < applied->n_commands; i++)
 		b->waiters[i].respond(n, &b->waiters[i], 0, &applied->results[i]);
 	batch_clear(b);

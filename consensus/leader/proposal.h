@@ -18,6 +18,9 @@ int shard_propose(struct shard *s, const void *cmd, size_t len, const struct wai
 /* Submits the open batch, which must not be empty. Returns false if it has to wait. */
 bool proposal_submit(struct shard *s);
 
+/* Notes the time at which the replication of submitted batches has ended, for the metrics. */
+void proposal_note_replicated(struct shard *s);
+
 /* Returns the results of the applied entry `e`, if this node submitted it. */
 void proposal_complete(struct shard *s, const struct entry *e, const struct applied_entry *applied);
 

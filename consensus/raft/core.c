@@ -420,7 +420,7 @@ static uint64_t leader_of(const struct raft_group *g)
 	return id;
 }
 
-static uint64_t apply_end(const struct raft_group *g)
+uint64_t raft_group_applicable_index(const struct raft_group *g)
 {
 	return g->commit < g->durable ? g->commit : g->durable;
 }
@@ -434,15 +434,17 @@ bool raft_group_state_changed(const struct raft_group *g)
 
 bool raft_group_wants_run(const struct raft_group *g)
 {
-	return (!g->stopped && g->applied < apply_end(g)) || raft_group_state_changed(g) ||
-	       reads_want_run(g) || change_wants_run(g);
+	return (!g->stopped && g->applied < raft_group_applicable_index(g)) ||
+	       raft_group_state_changed(g) || reads_want_run(g) || change_wants_run(g);
 }
 
 /* An entry must be both committed and locally durable, so that the state never gets ahead of this
  * node's journal. */
 uint64_t raft_group_apply_backlog(const struct raft_group *g)
 {
-	return !g->stopped && g->applied < apply_end(g) ? apply_end(g) - g->applied : 0;
+	return !g->stopped && g->applied < raft_group_applicable_index(g) ?
+		       raft_group_applicable_index(g) - g->applied :
+		       0;
 }
 
 struct entry *raft_group_unapplied_entry(struct raft_group *g, unsigned position)
@@ -500,7 +502,7 @@ void raft_group_run(struct raft_group *g)
 {
 	run_apply(g);
 	/* Report a state change only after all committed entries have been applied. */
-	if (g->stopped || g->applied >= apply_end(g))
+	if (g->stopped || g->applied >= raft_group_applicable_index(g))
 		run_state(g);
 	reads_run(g);
 	change_run(g);
@@ -537,8 +539,9 @@ void raft_group_checkpointed(struct raft_group *g, uint64_t index, uint64_t term
 	const struct raft_configuration *c = &g->raft.configuration_committed;
 
 	/* libraft aborts on a repeated index, or during an install (B8). */
-	if (g->stopped || index <= g->snap_index || index > apply_end(g) || index > g->applied ||
-	    g->raft.snapshot.installing || g->raft.configuration_committed_index > index)
+	if (g->stopped || index <= g->snap_index || index > raft_group_applicable_index(g) ||
+	    index > g->applied || g->raft.snapshot.installing ||
+	    g->raft.configuration_committed_index > index)
 		return;
 	AN(log_term(g, index) == term);
 	conf_copy(&m->configuration, c);

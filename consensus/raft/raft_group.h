@@ -129,6 +129,8 @@ void raft_group_run(struct raft_group *g);
 
 /* Returns true if the state() callback is pending. */
 bool raft_group_state_changed(const struct raft_group *g);
+/* Returns the highest index that is both committed and durable on this node. */
+uint64_t raft_group_applicable_index(const struct raft_group *g);
 /* Returns the number of entries that may be applied. */
 uint64_t raft_group_apply_backlog(const struct raft_group *g);
 /* Returns a new reference to the entry that comes `position` entries after the next one to apply,

@@ -17,15 +17,17 @@ struct batch {
 	/* Upper bounds on the output of the commands; see struct command_cost. */
 	unsigned records;
 	uint32_t extra_bytes;
-	struct entry *entry;   /* NULL until submitted */
-	uint64_t submitted_us; /* monotonic time of the submission */
-	struct buf traces;     /* of the sampled commands; see shard_trace.c */
+	struct entry *entry; /* NULL until submitted */
+	/* Monotonic times of the first command, the submission, and the end of the replication. */
+	uint64_t opened_us, submitted_us, replicated_us;
+	struct buf traces; /* of the sampled commands; see shard_trace.c */
 };
 
 struct batches {
 	struct batch open;			   /* collects new commands */
 	struct batch inflight[SHARD_INFLIGHT_MAX]; /* ring buffer */
 	unsigned head, n_inflight;
+	unsigned n_replicated; /* the oldest ones in flight, which only have to be applied */
 };
 
 /* Returns the batch that was submitted i places after the oldest unapplied one. */

@@ -42,6 +42,7 @@ struct journal {
 	uint64_t *entry_offsets; /* File offsets of its entries. */
 	unsigned n_entry_offsets, cap_entry_offsets;
 
+	uint64_t queued_us; /* Since when requests have waited for the next batch. */
 	uint64_t last_request_batch;
 	uint64_t idle_at_us;  /* When to write an empty batch, or UINT64_MAX. */
 	uint64_t rejected_us; /* When entries were last rejected for lack of space. */
@@ -294,6 +295,8 @@ static void start_batch(struct journal *j)
 		return;
 	j->w_head = batch.head;
 	write_batch(j, batch.records, batch.n_control);
+	metric_observe_us(M_STAGE_JOURNAL_QUEUE, j->write_start_us - j->queued_us);
+	j->queued_us = j->write_start_us;
 	/* Preallocate the next file once the current one is half full. */
 	if (j->ring.cur_off * 2 > j->ring.cfg.file_size && jring_next(&j->ring) == NONE)
 		jring_grow(&j->ring, j->ring.cur_off > j->ring.cfg.file_size / 8 * 5);
@@ -356,6 +359,8 @@ static void on_written(struct disk_write *w, int status, const struct err *e)
 	j->stats.sync_us_last = us;
 	j->stats.sync_end_us = j->write_start_us + us;
 	metric_observe_us(M_FSYNC_SECONDS, us);
+	metric_observe_us(M_STAGE_JOURNAL_SYNC, w->io_us);
+	metric_observe_us(M_STAGE_JOURNAL_HANDOVER, us - min_u64(us, w->io_us));
 	j->w_head = NULL;
 	if (r) {
 		j->idle_at_us = clock_us(j->ring.clock) + IDLE_US;
@@ -397,6 +402,8 @@ int journal_submit(struct journal *j, struct journal_req *r)
 			return ERR_FULL;
 		}
 	}
+	if (!j->queue.head)
+		j->queued_us = clock_us(j->ring.clock);
 	jqueue_push(&j->queue, r);
 	j->stats.requests++;
 	return 0;

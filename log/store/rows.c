@@ -458,6 +458,7 @@ static void copy_row(struct store *s, struct buf *batch, struct row *r)
 				    0 :
 				    row_checksum(r->table, key_of_row(r), r->klen, r->val, r->len);
 
+	metric_add(M_ROWS_WRITTEN, 1);
 	p[0] = r->table;
 	p[1] = r->klen;
 	p[2] = r->absent;

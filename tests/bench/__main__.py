@@ -13,7 +13,7 @@ Environment:
 import sys
 
 from bench import (accounts, audit, baseline, blocked, connections, corpus, costs, loops,
-                   messenger, shards, single, tracing)
+                   messenger, shards, single, stages, tracing)
 from bench.common import workspace
 from bench.compare import run as compare
 from bench.single import command
@@ -22,6 +22,7 @@ from bench.single import command
 BENCHMARKS = {
     "messenger": (messenger.main, "delivery latency and capacity under realistic traffic"),
     "publish": (command("publish"), "throughput and latency of acknowledged sends"),
+    "stages": (stages.main, "the time that a send spends in each stage, at several rates"),
     "chat": (command("chat"), "many online users who write to each other"),
     "delivery": (command("delivery"), "latency from a send to its delivery"),
     "sync": (single.sync, "reading a backlog, with a warm and a cold page cache"),

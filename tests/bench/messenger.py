@@ -29,6 +29,7 @@ METRICS = {
     "Journal syncs": ["journal_batches_total"],
     "Rows read": ['cache_hits_total{cache="row"}', 'cache_misses_total{cache="row"}'],
     "Rows read from the state store": ['cache_misses_total{cache="row"}'],
+    "Rows written by checkpoints": ["checkpoint_rows_total"],
     "Misses in the auto-accept cache": ['cache_misses_total{cache="auto_accept"}'],
     "Messages to peers": ["peer_out_messages_total"],
     "Bytes to peers": ["peer_out_bytes_total"],

@@ -417,6 +417,7 @@ static void ds_write_sync(struct disk *d, struct disk_write *w)
 	j = xcalloc(1, sizeof *j);
 	j->process = p;
 	j->write = w;
+	w->io_us = us;
 	queue_push(&p->writes, j);
 	schedule(p, &p->writes, j, us, on_written);
 }
