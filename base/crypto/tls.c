@@ -483,6 +483,13 @@ static int translate_error(struct tls *t, int ret, struct err *e)
 	return err_set(e, ERR_TLS, "TLS protocol error: %s", openssl_error());
 }
 
+/* SSL_get_error() needs an empty error queue. Testing the queue is much cheaper than clearing it. */
+static void clear_errors(void)
+{
+	if (ERR_peek_error())
+		ERR_clear_error();
+}
+
 static int advance_handshake(struct tls *t, struct err *e)
 {
 	int ret;
@@ -514,19 +521,20 @@ static int process_input(struct tls *t, struct buf *plain, struct err *e)
 		if (rv || !SSL_is_init_finished(t->ssl))
 			return rv;
 	}
-	for (;;) {
+	while (t->in_len || SSL_pending(t->ssl)) {
 		/* Read one record at a time, reserving no more space than the input can fill. */
 		size_t space = t->in_len + (size_t)SSL_pending(t->ssl) + 1;
 		int ret;
 
 		if (space > TLS_RECORD_MAX)
 			space = TLS_RECORD_MAX;
-		ERR_clear_error();
+		clear_errors();
 		ret = SSL_read(t->ssl, buf_reserve(plain, space), (int)space);
 		if (ret <= 0)
 			return translate_error(t, ret, e);
 		plain->len += (size_t)ret;
 	}
+	return 0;
 }
 
 int tls_feed(struct tls *t, const void *p, size_t n, struct buf *plain, struct buf *out,
@@ -569,7 +577,7 @@ int tls_write(struct tls *t, const void *p, size_t n, struct buf *out, struct er
 	while (n) {
 		int k = n > TLS_RECORD_MAX ? TLS_RECORD_MAX : (int)n, ret;
 
-		ERR_clear_error();
+		clear_errors();
 		ret = SSL_write(t->ssl, q, k);
 		if (ret <= 0) {
 			rv = translate_error(t, ret, e);
