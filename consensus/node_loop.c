@@ -41,10 +41,11 @@ void node_poll(struct node *n)
 	if (node_is_halted(n))
 		return;
 	shard_loops_start_jobs(shard_set_loops(n));
-	if (node_journal(n))
-		journal_flush(node_journal(n));
+	/* The peers come first, because the journal's thread can preempt this one when it wakes. */
 	if (node_env(n)->net)
 		node_env(n)->net->ops->flush(node_env(n)->net);
+	if (node_journal(n))
+		journal_flush(node_journal(n));
 }
 
 uint64_t node_deadline_us(const struct node *n)

@@ -756,7 +756,10 @@ static void on_read(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
 	deliver(c);
 	if (c->state == CLOSED)
 		return;
-	peer_conn_flush(c); /* send TLS and handshake responses */
+	/* Send TLS and handshake responses. Messages wait for the end of the loop iteration, so that
+	 * they share one write. */
+	if (c->out.len)
+		peer_conn_flush(c);
 	if (rv)
 		peer_conn_fail(c, &e);
 }

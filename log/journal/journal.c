@@ -2,8 +2,8 @@
  *
  * One commit batch is in flight at a time, and requests that arrive meanwhile form the next
  * one. A batch is a single vectored write followed by fdatasync. When it completes, the journal
- * updates its index, runs the callbacks and starts the next batch. queue.c selects the requests
- * of a batch and ring.c selects the file. */
+ * updates its index and runs the callbacks. The next journal_flush() starts the next batch. queue.c
+ * selects the requests of a batch and ring.c selects the file. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/minmax.h"
@@ -373,8 +373,6 @@ static void on_written(struct disk_write *w, int status, const struct err *e)
 		r->cb(r);
 	}
 	jring_shrink(&j->ring);
-	if (j->queue.head)
-		start_batch(j);
 }
 
 /* ---- Public interface -------------------------------------------------------------------- */

@@ -10,6 +10,13 @@ static void count_completion(struct journal_req *r)
 		++*(unsigned *)r->arg;
 }
 
+static void write_queue(struct fixture *fx)
+{
+	do
+		journal_flush(fx->j);
+	while (sim_step(&fx->sim, &(int){ 0 }));
+}
+
 /* The journal stalls only when the first queued request does not fit. It must write as much of the
  * queue as it can, because those requests may lead to space being freed. */
 static void test_journal_stalls_only_when_next_request_does_not_fit(void **state)
@@ -48,9 +55,7 @@ static void test_journal_stalls_only_when_next_request_does_not_fit(void **state
 			last[shard] += !rv;
 			if (!rv && rand_below(&fx->rand, 9))
 				continue;
-			journal_flush(fx->j);
-			while (sim_step(&fx->sim, &(int){ 0 }))
-				;
+			write_queue(fx);
 			if (rv && journal_queue(fx->j)->head)
 				break;
 		}
@@ -103,21 +108,15 @@ static void test_truncation_frees_space_in_full_ring(void **state)
 						.arg = &done };
 		assert_int_equal(journal_submit(fx->j, &reqs[n++]), 0);
 		entry_unref(e);
-		journal_flush(fx->j);
-		while (sim_step(&fx->sim, &(int){ 0 }))
-			;
+		write_queue(fx);
 	}
 	assert_int_equal(done, n - 1);
 	truncation[0].arg = truncation[1].arg = &done;
 	assert_int_equal(journal_submit(fx->j, &truncation[0]), 0);
-	journal_flush(fx->j);
-	while (sim_step(&fx->sim, &(int){ 0 }))
-		;
+	write_queue(fx);
 	assert_int_equal(done, n - 1);
 	assert_int_equal(journal_submit(fx->j, &truncation[1]), 0);
-	journal_flush(fx->j);
-	while (sim_step(&fx->sim, &(int){ 0 }))
-		;
+	write_queue(fx);
 	assert_int_equal(done, n + 2);
 	assert_true(journal_idle(fx->j));
 	assert_int_equal(journal_shard(fx->j, 0)->last_index, 0);
@@ -129,9 +128,7 @@ static void test_truncation_frees_space_in_full_ring(void **state)
 
 static void run_until_idle(struct fixture *fx)
 {
-	journal_flush(fx->j);
-	while (sim_step(&fx->sim, &(int){ 0 }))
-		;
+	write_queue(fx);
 }
 
 static int submit_entry(struct fixture *fx, struct journal_req *r, uint32_t shard, uint64_t index,
