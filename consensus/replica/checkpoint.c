@@ -20,7 +20,9 @@
 #define CKPT_DELETE_MS 2000	   /* minimum interval of checkpoints that only delete files */
 #define CKPT_BACKOFF_MAX_MS 600000 /* maximum backoff after failed deletions */
 #define JOURNAL_RELEASE_MS 1000
-#define CHECKPOINT_SEARCH_PER_MS 16 /* shards examined, on average, while none is due */
+/* While no shard is due, a search waits this long per examined shard, up to the maximum. */
+#define SEARCH_PAUSE_US 500ull
+#define SEARCH_PAUSE_MAX_MS 64
 
 /* Describes the last checkpoint of a replica, and what has happened since. */
 struct shard_checkpoint {
@@ -247,7 +249,8 @@ void checkpoint_start_due(struct node *n, uint64_t now_ms)
 	if (best != UINT32_MAX)
 		shard_checkpoint_start(node_shard(n, best));
 	else
-		state_of(n)->next_search_ms = now_ms + examined / CHECKPOINT_SEARCH_PER_MS;
+		state_of(n)->next_search_ms = now_ms + min_u64(examined * SEARCH_PAUSE_US / 1000,
+							       SEARCH_PAUSE_MAX_MS);
 }
 
 void checkpoint_on_open(struct shard *s)
