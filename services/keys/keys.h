@@ -12,16 +12,17 @@
 #include "services/operation.h"
 
 #define KEYS_TOKEN_LEN 16
-#define KEYS_ONE_TIME_MAX 200 /* one-time prekeys stored per device */
-#define KEYS_KEM_MAX 40	      /* one-time post-quantum (KEM) prekeys stored per device */
-#define KEYS_ONE_TIME_LOW 25  /* below this number the device is notified, once */
-#define KEYS_KEM_LOW 6	      /* the same for KEM prekeys */
-#define KEYS_CLAIMS_KEPT 16   /* recent claims per device that can be retried */
-#define KEYS_ADDRESSED_MAX 16 /* devices that one send may address */
-#define KEYS_CHECK_MAX 15     /* accounts in one keys_check */
-#define KEYS_KNOWN_LEN 16     /* each has its ID (u64) and the first 8 bytes of its list's hash */
-#define KEYS_DEQUEUE_MAX 64   /* labels in one keys_log_dequeue */
-#define KEYS_ENTRIES_MAX 1024 /* entries in one keys_log_entries */
+#define KEYS_ONE_TIME_MAX 200  /* one-time prekeys stored per device */
+#define KEYS_KEM_MAX 40	       /* one-time post-quantum (KEM) prekeys stored per device */
+#define KEYS_ONE_TIME_LOW 25   /* below this number the device is notified, once */
+#define KEYS_KEM_LOW 6	       /* the same for KEM prekeys */
+#define KEYS_CLAIMS_KEPT 16    /* recent claims per device that can be retried */
+#define KEYS_KEM_CLAIMS_KEPT 4 /* those whose retry also receives the same KEM key */
+#define KEYS_ADDRESSED_MAX 16  /* devices that one send may address */
+#define KEYS_CHECK_MAX 15      /* accounts in one keys_check */
+#define KEYS_KNOWN_LEN 16      /* each has its ID (u64) and the first 8 bytes of its list's hash */
+#define KEYS_DEQUEUE_MAX 64    /* labels in one keys_log_dequeue */
+#define KEYS_ENTRIES_MAX 1024  /* entries in one keys_log_entries */
 #define KEYS_LABEL_MAX (KEYLOG_LABEL_SIZE - 1)
 
 /* Returns the key that selects the shard of a label's account or number. */

@@ -2,7 +2,8 @@
  *
  * A device has two queues ("pools") of one-time prekeys: elliptic-curve keys, and post-quantum
  * KEM keys. A claim consumes the oldest keys of each device. The last KEYS_CLAIMS_KEPT claims are
- * recorded, so a retry receives the same keys.
+ * recorded, so a retry receives the same keys. KEM keys are large, and are kept for only the last
+ * KEYS_KEM_CLAIMS_KEPT claims. A later retry receives the last-resort key instead.
  *
  * Two token buckets, one per requester and one for all requesters, keep an attacker from
  * draining the pools. Their limits come from the gateway, inside the command. Without a token
@@ -37,11 +38,13 @@ struct prekey_row {
 } PACKED;
 #define POSITION_NONE UINT64_MAX
 
+/* A full row nearly fills a 4 KiB page of its own. Smaller rows would share B-tree pages, which
+ * splits leave half empty. */
 static const struct {
 	uint16_t len, per_row; /* len is the size of a key in bytes */
 } pools[POOLS + 1] = {
-	[POOL_CURVE] = { PREKEY_ONE_TIME_BYTES, 32 },
-	[POOL_KEM] = { PREKEY_KEM_BYTES, 1 },
+	[POOL_CURVE] = { PREKEY_ONE_TIME_BYTES, 112 },
+	[POOL_KEM] = { PREKEY_KEM_BYTES, 3 },
 	[POOL_LAST_RESORT] = { PREKEY_KEM_BYTES, 1 }, /* a single key, at position 0 */
 };
 
@@ -110,7 +113,7 @@ static bool pool_read(const struct device_prekeys *c, unsigned pool, uint64_t po
 	const uint8_t *row;
 	uint32_t len;
 
-	if (position == POSITION_NONE)
+	if (position == POSITION_NONE || (pool < POOLS && position < c->row.kept[pool]))
 		return false;
 	pool_key(key, c, pool, position / per_row);
 	row = row_get(c->m->store, T_ONE_TIME_PREKEY, key, POOL_KEY, &len);
@@ -359,18 +362,22 @@ static bool find_recent_claim(const struct device_prekeys *c,
 	return false;
 }
 
-/* Records a claim in the ring, and deletes the keys of the claim that it overwrites. */
+/* Records a claim in the ring, and deletes the keys that retries can no longer receive. */
 static void record_claim(struct device_prekeys *c, const struct keys_claim_request *claim,
 			 const uint64_t position[POOLS])
 {
-	uint64_t n = c->row.n_claims, old;
+	static const unsigned claims_kept[POOLS] = {
+		[POOL_CURVE] = KEYS_CLAIMS_KEPT, [POOL_KEM] = KEYS_KEM_CLAIMS_KEPT
+	};
+	uint64_t n = c->row.n_claims;
 	struct recent_claim *x = &c->row.claims[n % KEYS_CLAIMS_KEPT];
-	unsigned pool;
 
-	for (pool = 0; pool < POOLS; pool++) {
-		old = x->position[pool];
-		if (n >= KEYS_CLAIMS_KEPT && old != POSITION_NONE)
-			pool_trim(c, pool, old + 1);
+	for (unsigned pool = 0; pool < POOLS; pool++) {
+		const struct recent_claim *old =
+			&c->row.claims[(n - claims_kept[pool]) % KEYS_CLAIMS_KEPT];
+
+		if (n >= claims_kept[pool] && old->position[pool] != POSITION_NONE)
+			pool_trim(c, pool, old->position[pool] + 1);
 		x->position[pool] = position[pool];
 	}
 	memcpy(x->token, claim->token, KEYS_TOKEN_LEN);
@@ -418,8 +425,8 @@ static void encode_bundle(struct fsm *m, uint64_t account, uint32_t epoch,
 	memcpy(b.identity, listed->identity, sizeof b.identity);
 	b.signed_key = c.row.signed_key;
 	b.has_one_time = pool_read(&c, POOL_CURVE, position[POOL_CURVE], &b.one_time);
-	b.has_kem = position[POOL_KEM] == POSITION_NONE ||
-		    pool_read(&c, POOL_KEM, position[POOL_KEM], &b.kem);
+	b.has_kem = true;
+	pool_read(&c, POOL_KEM, position[POOL_KEM], &b.kem); /* or the last-resort key remains */
 	prekey_bundle_encode(out, &b);
 }
 

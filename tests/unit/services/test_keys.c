@@ -406,6 +406,13 @@ static void test_a_retry_gets_the_same_keys(void **state)
 	for (i = 3; i <= KEYS_CLAIMS_KEPT; i++) {
 		claim(make_claim(i));
 		g = claim(make_claim(1));
+		if (i > KEYS_KEM_CLAIMS_KEPT) {
+			assert_int_equal(first.bundles[0].kem.kind, PREKEY_ONE_TIME);
+			assert_true(g.bundles[0].has_kem);
+			assert_int_equal(g.bundles[0].kem.kind, PREKEY_LAST_RESORT);
+			for (unsigned k = 0; k < first.n; k++)
+				g.bundles[k].kem = first.bundles[k].kem;
+		}
 		assert_memory_equal(&g, &first, sizeof g);
 	}
 	assert_int_equal(counts(1).one_time, 100 - KEYS_CLAIMS_KEPT);
