@@ -1,13 +1,9 @@
-"""Tests the message checker (tests/torture/checker.py) on hand-written histories, and runs a
-short torture test on real nodes. `make torture` runs the long one."""
+"""Tests the message checker (tests/torture/checker.py) on hand-written histories."""
 
-import json
-import subprocess
 import zlib
 
 import pytest
 
-from support.testenv import BUILD, ROOT, SANITIZED
 from torture import checker
 from torture.history import Event
 
@@ -193,23 +189,3 @@ def test_detects_server_cursor_that_decreases_or_is_ahead(kept):
     for cursor in kept:
         history.welcome(f"{B}/1", cursor, 3)
     assert history.violations() == {"cursor"}
-
-
-@pytest.mark.skipif(SANITIZED, reason="sanitizers do not work with a preloaded library")
-def test_short_torture_run_has_no_violations(tmp_path):
-    work_dir = tmp_path / "torture"
-    result = subprocess.run(
-        [ROOT / "tools/dev/suites/torture", "--minutes", "0.6", "--rate", "120",
-         "--accounts", "12", "--seed", "1", "--directory", work_dir],
-        capture_output=True, text=True, timeout=600,
-        env={"B": str(BUILD), "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"})
-    if result.returncode == 77:
-        pytest.skip(result.stderr.strip() or result.stdout.strip())
-    assert result.returncode == 0, result.stdout[-6000:] + result.stderr[-2000:]
-    report = json.loads((work_dir / "report.json").read_text())
-    assert report["acked"] > 200 and report["faults"] >= 2, report
-    linear = report["linear"]
-    assert linear["operations"] > 40 and linear["accounts"] >= 2, linear
-    assert not linear["bad"] and not linear["undecided"], linear
-    assert report["media"]["completed"] and report["push"]["notifications"], report
-    assert report["audit"]["verified"] >= 2 and report["audit"]["replayed"] >= report["acked"]
