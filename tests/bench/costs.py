@@ -29,10 +29,16 @@ def record_costs(seconds):
 
 
 def account_costs():
+    """Measures the growth after the first accounts. The file also has free pages for the next
+    checkpoints, whose number store.dirty_max limits regardless of the number of accounts."""
+    sizes = []
     with Cluster(f"shards.count=1 {MANY_REGISTRATIONS}", nodes=1) as cluster:
-        cluster.bench("keys", "-q", "--connections", ACCOUNTS)
-        cluster.control("stop")
-        return dict(account_bytes=cluster.file_bytes("state.mdb") / ACCOUNTS)
+        for _ in range(4):
+            cluster.bench("keys", "-q", "--connections", ACCOUNTS)
+            cluster.control("stop")
+            sizes.append(cluster.file_bytes("state.mdb"))
+            cluster.control("start")
+    return dict(account_bytes=(sizes[-1] - sizes[0]) / (len(sizes) - 1) / ACCOUNTS)
 
 
 def connection_costs():

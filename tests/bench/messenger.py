@@ -98,12 +98,17 @@ def connected_users(cluster, accounts, seconds):
 
 
 def highest_rate(offer):
-    """Returns the highest rate found with a p99 under the limit, or 0."""
+    """Returns the highest rate found with a p99 under the limit, or 0. The majority of three steps
+    decides on a rate, so that one pause of the machine does not end the search."""
     good, bad = 0, math.inf
+
+    def is_met(rate):
+        return offer(rate)["delivery_p99_us"] < 1000 * P99_LIMIT_MS
 
     def attempt(rate):
         nonlocal good, bad
-        if offer(rate)["delivery_p99_us"] < 1000 * P99_LIMIT_MS:
+        verdicts = [is_met(rate), is_met(rate)]
+        if all(verdicts) or (any(verdicts) and is_met(rate)):
             good = rate
         else:
             bad = rate

@@ -1,6 +1,7 @@
 """Checks the load generator, and runs the scale benchmarks at small sizes. Their speed is not
 checked here."""
 
+import itertools
 import json
 import os
 import re
@@ -87,7 +88,9 @@ def test_messenger_counts_the_wait_for_the_send_window(work_dir):
 
 @pytest.mark.parametrize("capacity, lowest", [(10, 0), (100, 91), (250, 250), (5000, 4580)])
 def test_search_finds_the_highest_rate(capacity, lowest):
-    found = highest_rate(lambda rate: {"delivery_p99_us": 49_999 if rate <= capacity else 50_000})
+    steps = itertools.count()
+    found = highest_rate(lambda rate: {     # every fifth step meets a pause of the machine
+        "delivery_p99_us": 49_999 if next(steps) % 5 and rate <= capacity else 50_000})
     assert lowest <= found <= capacity
 
 
