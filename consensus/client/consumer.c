@@ -87,7 +87,9 @@ static void on_commit_result(struct shard_call *call, int status, const struct f
 static void propose_commit(struct consumer *c, struct consumer_shard *cs)
 {
 	cs->commit = COMMIT_PROPOSED;
-	cs->call = (struct shard_call){ .cb = on_commit_result, .arg = cs };
+	cs->call = (struct shard_call){ .cb = on_commit_result,
+					.arg = cs,
+					.deferrable = cs->task->defers_commits };
 	shard_client_propose(node_client(c->node), cs->shard->id, cs->command.data, cs->command.len,
 			     &cs->call);
 }

@@ -35,6 +35,7 @@ struct consumer_task {
 	uint32_t shard;
 	uint64_t leader_since_ms;
 	uint64_t read_offset; /* first record that has not been read */
+	bool defers_commits;  /* set by the consumer; see shard_call.deferrable */
 };
 
 /* The offsets [committed, end) of the records that may still need work. */

@@ -119,7 +119,7 @@ static int admit(const struct proxy *p, const struct exchange *x, struct cursor 
 	const struct node *n = p->node;
 
 	if (x->type != MSG_SUB)
-		cursor_bytes(&rest, x->type == MSG_QUERY ? 4 : 12); /* the shard and the term */
+		cursor_bytes(&rest, x->type == MSG_QUERY ? RPC_QUERY_FIELDS : RPC_PROPOSE_FIELDS);
 	if (rest.bad || cursor_left(&rest) > CMD_MAX)
 		return ERR_FORMAT;
 	if (x->type == MSG_SUB ? !may_subscribe(n, x->client) :

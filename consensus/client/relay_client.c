@@ -79,7 +79,9 @@ static bool admit_request(const struct relay_client *c, enum relay_request_type 
 void relay_call(struct relay_client *c, enum relay_request_type type, uint32_t shard,
 		const void *request, size_t len, struct shard_call *call)
 {
-	struct relay_request head = { .shard = shard, .trace = call->trace };
+	struct relay_request head = { .shard = shard,
+				      .deferrable = call->deferrable,
+				      .trace = call->trace };
 	struct call_state *state = call_state(call);
 	uint32_t index;
 

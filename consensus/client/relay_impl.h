@@ -37,6 +37,7 @@ enum relay_response_type {
 struct relay_request {
 	uint64_t id;
 	uint32_t shard;
+	bool deferrable;
 	struct trace_context trace;
 };
 

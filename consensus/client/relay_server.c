@@ -86,7 +86,9 @@ static void start_call(struct relay_server *s, const struct batch_message *m)
 	struct relayed_call *c = &s->calls[head->id % SHARD_CLIENT_CALLS_MAX];
 
 	AZ(c->id);
-	c->call = (struct shard_call){ .cb = on_result, .arg = s, .trace = head->trace };
+	c->call = (struct shard_call){
+		.cb = on_result, .arg = s, .trace = head->trace, .deferrable = head->deferrable
+	};
 	c->id = head->id;
 	c->is_query = m->type == RELAY_QUERY;
 	s->n_used += c == &s->calls[s->n_used];

@@ -2,7 +2,7 @@
  * serves them on the leader's node.
  *
  * Peer messages, little-endian, after the type byte:
- *   PROPOSE  request ID u64, shard u32, term u64, command
+ *   PROPOSE  request ID u64, shard u32, term u64, deferrable u8, command
  *   QUERY    request ID u64, shard u32, query
  *   RESULT   request ID u64, status i32, result if the status is 0
  *
@@ -17,6 +17,10 @@
 
 #include "base/cursor.h"
 #include "consensus/client/shard_client.h"
+
+/* Bytes between the request ID and the command or query. */
+#define RPC_PROPOSE_FIELDS 13
+#define RPC_QUERY_FIELDS 4
 
 /* ---- Server ---- */
 

@@ -57,7 +57,10 @@ struct shard_call {
 	void (*cb)(struct shard_call *c, int status, const struct fsm_result *r);
 	void *arg;
 	struct trace_context trace; /* the parent of the attempt's span, or zero */
-	void *priv[10];		    /* used by the client */
+	/* No user waits for the command, so it may wait briefly to share a Raft entry with later
+	 * ones. The order of commands is unchanged (consensus/leader/proposal.h). */
+	bool deferrable;
+	void *priv[10]; /* used by the client */
 };
 
 /* Returns an empty buffer in which to encode the next request, which saves an allocation. The

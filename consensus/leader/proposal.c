@@ -4,6 +4,7 @@
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/time_sync.h"
 #include "consensus/leader/proposal.h"
+#include "consensus/leader/stream.h"
 #include "consensus/runtime/loop.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/disk_monitor.h"
@@ -16,6 +17,7 @@
 struct proposer {
 	uint8_t nonces[4096]; /* random bytes, fetched in bulk to save system calls */
 	unsigned nonces_left; /* bytes */
+	uint64_t flush_ms;    /* when the deferred commands are due, or UINT64_MAX */
 };
 
 static void take_nonce(struct node *n, uint8_t out[16])
@@ -36,6 +38,8 @@ static void batch_clear(struct batch *b)
 	buf_clear(&b->bytes);
 	buf_clear(&b->traces);
 	b->n = b->records = b->extra_bytes = 0;
+	b->has_deferred = b->is_due = false;
+	b->opened_us = 0;
 	if (b->entry)
 		entry_unref(b->entry);
 	b->entry = NULL;
@@ -111,7 +115,10 @@ bool proposal_submit(struct shard *s)
 	*slot = *b;
 	slot->entry = e;
 	slot->submitted_us = clock_us(node_env(s->node)->clock);
-	metric_observe_us(M_STAGE_BATCH, slot->submitted_us - slot->opened_us);
+	if (slot->opened_us)
+		metric_observe_us(M_STAGE_BATCH, slot->submitted_us - slot->opened_us);
+	if (slot->has_deferred)
+		s->batches->deferred_index = e->index;
 	*b = tmp;
 	s->batches->n_inflight++;
 	if (slot->traces.len)
@@ -122,6 +129,32 @@ bool proposal_submit(struct shard *s)
 static bool store_is_full(const struct shard *s)
 {
 	return shard_loop_is_busy(s->loop) ? s->store_was_full : store_full(shard_store(s));
+}
+
+static void make_due(struct shard *s)
+{
+	s->batches->open.is_due = true;
+	shard_schedule(s);
+}
+
+static void defer_batch(struct shard *s)
+{
+	struct proposer *p = node_modules(s->node)->proposer;
+
+	s->batches->open.has_deferred = true;
+	if (p->flush_ms == UINT64_MAX)
+		p->flush_ms = (node_now_ms(s->node) / PROPOSAL_DEFER_MS + 1) * PROPOSAL_DEFER_MS;
+}
+
+uint64_t proposal_flush_deferred(struct shard *s)
+{
+	if (!s->batches)
+		return 0;
+	if (s->batches->open.has_deferred) {
+		make_due(s);
+		proposal_submit(s);
+	}
+	return s->batches->deferred_index;
 }
 
 int shard_propose(struct shard *s, const void *cmd, size_t len, const struct waiter *w,
@@ -155,11 +188,15 @@ int shard_propose(struct shard *s, const void *cmd, size_t len, const struct wai
 		if (!batch_has_room(s, len, &cost))
 			return ERR_BUSY;
 	}
-	if (!b->n)
-		b->opened_us = clock_us(node_env(s->node)->clock);
 	ARRAY_MAKE_ROOM(b->waiters, b->n, b->cap, 16);
 	b->waiters[b->n++] = *w;
-	shard_schedule(s);
+	if (w->deferrable && !shard_streams_include(s, cost.recipients)) {
+		defer_batch(s);
+	} else {
+		if (!b->opened_us)
+			b->opened_us = clock_us(node_env(s->node)->clock);
+		make_due(s);
+	}
 	b->records += cost.records;
 	b->extra_bytes += cost.extra_bytes;
 	take_nonce(s->node, buf_extend(&b->bytes, 16));
@@ -241,10 +278,28 @@ static void on_leadership(void *arg, uint32_t shard, bool leading)
 
 	if (leading || !s->batches)
 		return;
+	s->batches->deferred_index = 0;
 	/* Submitted entries may still commit under the next leader. */
 	for (; s->batches->n_inflight; remove_oldest(s->batches))
 		batch_fail(s, batch_inflight(s->batches, 0), ERR_UNKNOWN_OUTCOME);
 	batch_fail(s, &s->batches->open, ERR_NOT_LEADER);
+}
+
+static uint64_t next_deadline_ms(void *arg)
+{
+	return node_modules(arg)->proposer->flush_ms;
+}
+
+static void on_timer(void *arg, uint64_t now_ms)
+{
+	struct node *n = arg;
+
+	if (now_ms < next_deadline_ms(n))
+		return;
+	node_modules(n)->proposer->flush_ms = UINT64_MAX;
+	for (uint32_t shard = 0; shard < node_shard_count(n); shard++)
+		if (shard_has_open_batch(node_shard(n, shard)))
+			make_due(node_shard(n, shard));
 }
 
 static void on_close(void *arg)
@@ -264,8 +319,14 @@ static void on_close(void *arg)
 
 struct proposer *proposer_create(struct node *n)
 {
-	static const struct subsystem_ops ops = { .leadership = on_leadership, .close = on_close };
+	static const struct subsystem_ops ops = {
+		.deadline_ms = next_deadline_ms,
+		.timer = on_timer,
+		.leadership = on_leadership,
+		.close = on_close,
+	};
 	const struct node_config *cfg = node_config(n);
+	struct proposer *p = xcalloc(1, sizeof *p);
 
 	AN(cfg->batch_inflight <= SHARD_INFLIGHT_MAX);
 	/* Every replica must be able to apply this node's batches. A record is slightly larger
@@ -273,5 +334,6 @@ struct proposer *proposer_create(struct node *n)
 	AN(cfg->batch_records <= BATCH_COMMANDS_MAX);
 	AN(cfg->batch_bytes <= FRAME_RAW_MAX / 2);
 	node_register(n, &ops, n);
-	return xcalloc(1, sizeof(struct proposer));
+	p->flush_ms = UINT64_MAX;
+	return p;
 }

@@ -1,13 +1,17 @@
 /* Collects the commands for a shard into batches, submits each as one Raft entry, and returns
  * the results.
  *
- * Batching needs no timer. Up to batch_inflight entries are in flight, and the commands that
- * arrive meanwhile form the next batch. */
+ * Up to batch_inflight entries are in flight, and the commands that arrive meanwhile form the next
+ * batch. A batch of only deferrable commands (struct shard_call) stays open until another command
+ * or a read arrives, or until the next multiple of PROPOSAL_DEFER_MS. All shards then submit
+ * together, and share one journal sync and one write per peer. */
 #ifndef QUIPU_CONSENSUS_LEADER_PROPOSAL_H
 #define QUIPU_CONSENSUS_LEADER_PROPOSAL_H
 
 #include "base/trace/trace.h"
 #include "consensus/shard/shard_loop.h"
+
+#define PROPOSAL_DEFER_MS 40
 
 /* Copies a command into the open batch. Returns 0, and `w` later receives the result. Otherwise
  * returns ERR_FORMAT, ERR_NOT_LEADER, ERR_UNAVAILABLE, ERR_BUSY or ERR_NOSPACE, and does not
@@ -17,6 +21,11 @@ int shard_propose(struct shard *s, const void *cmd, size_t len, const struct wai
 
 /* Submits the open batch, which must not be empty. Returns false if it has to wait. */
 bool proposal_submit(struct shard *s);
+
+/* Submits the deferred commands, if the Raft group has room. Returns the index of the last submitted
+ * entry with such a command, or 0. A read waits briefly for that entry (struct raft_group_read), and
+ * so normally observes the commands. It need not, because they have not been acknowledged. */
+uint64_t proposal_flush_deferred(struct shard *s);
 
 /* Notes the time at which the replication of submitted batches has ended, for the metrics. */
 void proposal_note_replicated(struct shard *s);

@@ -1,6 +1,7 @@
 /* The read path of a shard's leader: linearizable queries. See query.h. */
 #include "base/alloc.h"
 #include "base/server/logf.h"
+#include "consensus/leader/proposal.h"
 #include "consensus/leader/query.h"
 #include "consensus/runtime/cold_read.h"
 #include "consensus/runtime/loop.h"
@@ -133,6 +134,7 @@ int shard_query(struct shard *s, const void *query, size_t len, const struct wai
 	rw->read.arg = rw;
 	list_append(&queries_of(s)->all, &rw->link);
 	s->pending_reads++;
+	rw->read.wanted_index = proposal_flush_deferred(s);
 	raft_group_read_index(s->group, &rw->read);
 	return 0;
 }

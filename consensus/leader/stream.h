@@ -23,6 +23,7 @@
 #ifndef QUIPU_CONSENSUS_LEADER_STREAM_H
 #define QUIPU_CONSENSUS_LEADER_STREAM_H
 
+#include "base/bytes.h"
 #include "base/list.h"
 #include "base/map.h"
 #include "base/trace/trace.h"
@@ -42,6 +43,9 @@ struct stream; /* the leader's state of one subscription */
 
 /* Registers the subsystem, which node_close() frees. */
 struct subscription_server *subscription_server_create(struct node *n);
+
+/* Returns true if one of the keys, which are u64, has a subscriber. */
+bool shard_streams_include(const struct shard *s, struct bytes keys);
 
 /* Wakes the streams of keys that have new records. */
 void shard_streams_notify(struct shard *s, const uint64_t *keys, size_t n_keys);

@@ -9,6 +9,7 @@
 #include "base/minmax.h"
 #include "base/server/logf.h"
 #include "consensus/fsm/slot_fsm.h"
+#include "consensus/leader/proposal.h"
 #include "consensus/leader/stream.h"
 #include "consensus/leader/subscription.h"
 #include "consensus/runtime/cold_read.h"
@@ -329,6 +330,7 @@ static struct stream *stream_open(struct shard *s, const struct stream *request)
 	wait->read.cb = on_read_index;
 	wait->read.arg = wait;
 	list_append(&server_of(s->node)->reads, &wait->link);
+	wait->read.wanted_index = proposal_flush_deferred(s);
 	raft_group_read_index(s->group, &wait->read);
 	return st;
 }
@@ -516,6 +518,14 @@ bool shard_streams_serve(struct shard *s)
 	return true;
 }
 
+bool shard_streams_include(const struct shard *s, struct bytes keys)
+{
+	for (size_t at = 0; at < keys.len; at += sizeof(uint64_t))
+		if (subscriber_first(s->node, s->id, get_u64(keys.data + at)))
+			return true;
+	return false;
+}
+
 void shard_streams_notify(struct shard *s, const uint64_t *keys, size_t n_keys)
 {
 	for (size_t i = 0; i < n_keys; i++)
@@ -660,15 +670,18 @@ static void on_datagram(void *arg, uint64_t peer, struct cursor *body)
 
 /* ---- Node events ------------------------------------------------------------------------- */
 
-/* A corrupt row must not count as a revocation. */
-static void end_revoked(const struct subscription_policy *policy, struct shard *s, uint64_t key)
+/* A corrupt row must not count as a change. */
+static void review_subscribers(const struct subscription_policy *policy, struct shard *s,
+			       uint64_t key)
 {
 	struct subscriber *sub, *next;
 
 	for (sub = subscriber_first(s->node, s->id, key); sub; sub = next) {
+		int status = policy->review(shard_fsm(s), sub);
+
 		next = subscriber_next(sub);
-		if (policy->is_revoked(shard_fsm(s), sub) && !store_check(shard_store(s), NULL))
-			subscriber_end(sub, ERR_PERM);
+		if (status && !store_check(shard_store(s), NULL))
+			subscriber_end(sub, status);
 	}
 }
 
@@ -700,8 +713,8 @@ static void on_fsm_events(void *arg, uint32_t shard, uint32_t events)
 		end_moved_streams(s);
 	for (size_t at = 0; at < keys->len; at += sizeof(uint64_t)) {
 		wake_observers(s, get_u64(keys->data + at));
-		if (server->policy && events & server->policy->revoke_events)
-			end_revoked(server->policy, s, get_u64(keys->data + at));
+		if (server->policy && events & server->policy->review_events)
+			review_subscribers(server->policy, s, get_u64(keys->data + at));
 	}
 	buf_clear(keys);
 }

@@ -22,6 +22,7 @@ struct subscriber {
 	uint32_t reader;     /* distinguishes the readers of a key */
 	bool yields;	     /* must not replace a session that began later */
 	bool proxied;	     /* a client's attempts on different routes can overtake each other */
+	uint8_t note;	     /* set by admit(), for review() */
 	uint8_t flags;	     /* set by shard_client_set_flags() */
 };
 
@@ -35,10 +36,10 @@ struct subscription_policy {
 		     struct fsm_result *start, struct buf *data);
 	/* Returns the sequence number of the key's newest record, or 0. */
 	uint64_t (*last_seq)(struct fsm *fsm, uint64_t key);
-	/* After a batch that raised one of revoke_events with fsm_raise(), each subscriber of
-	 * that key for which is_revoked() returns true ends with ERR_PERM. */
-	uint32_t revoke_events;
-	bool (*is_revoked)(struct fsm *fsm, const struct subscriber *subscriber);
+	/* Runs for each subscriber of a key, after a batch has raised one of review_events for that
+	 * key with fsm_raise(). Returns 0, or an error with which the subscription ends. */
+	uint32_t review_events;
+	int (*review)(struct fsm *fsm, const struct subscriber *subscriber);
 	/* Receives an unvalidated datagram for a shard that this node leads. May be NULL. */
 	void (*datagram)(struct node *node, struct fsm *fsm, const uint8_t *data, size_t len);
 };

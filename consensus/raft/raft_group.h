@@ -153,10 +153,14 @@ unsigned raft_group_capacity(const struct raft_group *g);
 
 /* A linearizable read (ReadIndex; dissertation, section 6.4). The callback receives status 0
  * once a quorum has confirmed the leadership and `index` has been applied, or else
- * ERR_NOT_LEADER or ERR_UNAVAILABLE. The caller keeps the struct valid until then. */
+ * ERR_NOT_LEADER or ERR_UNAVAILABLE. The caller keeps the struct valid until then.
+ *
+ * The read also waits until `wanted_index` has been applied, but for only about a heartbeat
+ * interval, so that reads continue while entries cannot commit. */
 struct raft_group_read {
 	void (*cb)(struct raft_group_read *r, int status, uint64_t index);
 	void *arg;
+	uint64_t wanted_index;	      /* 0 for none */
 	struct raft_group_read *next; /* private, as is priv */
 	uint64_t priv[3];
 };

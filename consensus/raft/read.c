@@ -3,7 +3,8 @@
  * A read (Raft dissertation, section 6.4) records the commit index and probes every voter for
  * its term. If a majority is still in the leader's term, no other leader existed when the read
  * began, and the read completes once that index is applied. Reads that arrive during a probe
- * round share the next round. A read's priv[0] holds its read index, or its error status. */
+ * round share the next round. A read's priv[0] holds its read index, or its error status, and
+ * priv[1] the time at which it stops waiting for its wanted index. */
 #include "base/alloc.h"
 #include "consensus/raft/raft_impl.h"
 
@@ -73,6 +74,7 @@ struct group_reads *reads_new(void)
 void raft_group_read_index(struct raft_group *g, struct raft_group_read *r)
 {
 	r->priv[0] = 0;
+	r->priv[1] = group_now(g) + g->cfg.heartbeat_ms;
 	if (g->stopped)
 		r->priv[0] = (uint64_t)(int64_t)ERR_UNAVAILABLE;
 	else if (!group_is_leader(g))
@@ -144,10 +146,17 @@ void reads_on_probe_result(struct raft_group *g, uint64_t from, uint64_t term, u
 	round_check(g);
 }
 
+static bool first_read_is_ready(const struct raft_group *g)
+{
+	const struct raft_group_read *r = g->reads->confirmed.head;
+
+	return r && r->priv[0] <= g->applied &&
+	       (r->wanted_index <= g->applied || g->now_ms >= r->priv[1]);
+}
+
 bool reads_want_run(const struct raft_group *g)
 {
-	return g->reads->failed.head || round_may_start(g) ||
-	       (g->reads->confirmed.head && g->reads->confirmed.head->priv[0] <= g->applied);
+	return g->reads->failed.head || round_may_start(g) || first_read_is_ready(g);
 }
 
 void reads_run(struct raft_group *g)
@@ -162,7 +171,7 @@ void reads_run(struct raft_group *g)
 		reads_resend(g, 0);
 		round_check(g);
 	}
-	while (g->reads->confirmed.head && g->reads->confirmed.head->priv[0] <= g->applied) {
+	while (first_read_is_ready(g)) {
 		r = reads_pop(&g->reads->confirmed);
 		r->cb(r, 0, r->priv[0]);
 	}

@@ -181,7 +181,7 @@ bool shard_poll(struct shard *s)
 	if (s->traces)
 		shard_trace_poll(s);
 	proposal_note_replicated(s);
-	if (shard_has_open_batch(s))
+	if (shard_has_due_batch(s))
 		progressed |= proposal_submit(s);
 	if (shard_loop_is_busy(s->loop)) {
 		shard_loop_enqueue(s);

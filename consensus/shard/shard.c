@@ -101,6 +101,11 @@ bool shard_has_open_batch(const struct shard *s)
 	return s->batches && s->batches->open.n;
 }
 
+bool shard_has_due_batch(const struct shard *s)
+{
+	return s->batches && s->batches->open.is_due;
+}
+
 bool shard_has_proposals(const struct shard *s)
 {
 	return s->batches && (s->batches->open.n || s->batches->n_inflight);

@@ -97,6 +97,8 @@ void shard_mark_faulty(struct shard *s, enum shard_fault fault, const struct err
 /* Return true if there are proposed commands that are not submitted yet, or not applied yet. */
 bool shard_has_open_batch(const struct shard *s);
 bool shard_has_proposals(const struct shard *s);
+/* Returns true if the open batch has commands that are not deferred any longer. */
+bool shard_has_due_batch(const struct shard *s);
 
 /* Returns true if `peer` is degraded, or has poor links to the voters of `s` and this node has not.
  * The local replica must be healthy. */

@@ -207,7 +207,7 @@ static void reschedule(struct node *n, struct shard *s)
 	if (due_ms != UINT64_MAX)
 		timer_wheel_arm(&set_of(n)->raft_timers, &member_of(s)->raft_timer, due_ms);
 	/* An open batch may be waiting for journal space, which the events of other shards free. */
-	if (shard_has_open_batch(s))
+	if (shard_has_due_batch(s))
 		list_append(&set_of(n)->blocked, &member_of(s)->poll_link);
 }
 

@@ -14,6 +14,7 @@ struct waiter {
 	uint64_t id; /* the remote caller's request ID */
 	uint32_t peer;
 	uint32_t connection; /* the peer's connection number when the request arrived */
+	bool deferrable;     /* see struct shard_call */
 };
 
 #endif

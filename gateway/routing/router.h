@@ -114,6 +114,12 @@ static inline void router_trace(struct router_call *c, const struct trace_span *
 	c->call.raw.trace = span->context;
 }
 
+/* Marks the call's command as deferrable (struct shard_call). */
+static inline void router_allow_deferral(struct router_call *c)
+{
+	c->call.raw.deferrable = true;
+}
+
 /* Returns a call that is not in flight to the pool. */
 void router_free(struct router *r, struct router_call *c);
 

@@ -278,6 +278,7 @@ static void on_start(struct shard_subscription *sub, const struct fsm_result *re
 	if (!session_check_device(s, r))
 		return;
 	session_set_device_count(s, r->n_devices);
+	s->inbox.has_other_devices = r->n_devices > 1;
 	if (s->state == SESSION_OPEN) {
 		send_welcome(s, r);
 	} else if (!s->inbox.cursor_rejected) {
@@ -477,6 +478,7 @@ static struct router_call *propose_cursor(struct ws_session *s, router_cb *cb)
 		return NULL;
 	c->payer = s->account;
 	c->cb = cb;
+	router_allow_deferral(c);
 	c->arg = s;
 	s->inbox.cursor_in_flight = req.cursor;
 	if (router_start(s->env->router, c, inbox_acknowledge(&req, NULL))) {

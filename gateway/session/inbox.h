@@ -31,8 +31,9 @@ struct session_inbox {
 	bool has_cursor, has_epoch; /* `hello` contained these fields */
 	/* `started` is set once the leader has accepted the subscription. */
 	bool subscribed, started;
-	bool cursor_rejected; /* the session stays subscribed but delivers no records */
-	bool paused;	      /* see session_pause() */
+	bool has_other_devices; /* valid while `started`, because a change ends the subscription */
+	bool cursor_rejected;	/* the session stays subscribed but delivers no records */
+	bool paused;		/* see session_pause() */
 };
 
 /* Subscribes at the cursor in `hello`, whose window must not be 0. */

@@ -2,15 +2,16 @@
  *
  * A direct message has up to two parts. Part 0 goes to the recipient's inbox. If the sender has
  * other devices, part 1 then puts a copy into the sender's inbox. Both parts carry the client's
- * seq, so the shards deduplicate any retry. The device count is cached for SESSION_INFO_MS and
- * refreshed in parallel with part 0. A group message is a single append to the group's shard,
- * whose fan-out includes the sender.
+ * seq, so the shards deduplicate any retry. The inbox subscription keeps the device count current.
+ * Without one, the count is cached for SESSION_INFO_MS and refreshed in parallel with part 0. A
+ * group message is a single append to the group's shard, whose fan-out includes the sender.
  *
  * The shard enforces the order per recipient: `after` names the previous send, and a send that
  * overtakes it gets ST_GAP. That send is parked until its predecessor completes, and all parked
  * sends for the recipient are then retried together, in order. With independent retries, a busy
  * device would never catch up, because each new send would again arrive too early. */
 #include "base/assert.h"
+#include "base/proto/message_class.h"
 #include "base/server/metric.h"
 #include "gateway/messaging/auto_accept.h"
 #include "gateway/messaging/message.h"
@@ -173,6 +174,8 @@ static bool info_is_stale(const struct ws_session *s, struct router_call *c)
 
 	if (has_own_keys && s->sends.n_devices < 2)
 		return send_of(c)->start_us / 1000 >= s->sends.info_ms;
+	if (s->inbox.started && s->inbox.has_other_devices == (s->sends.n_devices > 1))
+		return false;
 	return send_of(c)->start_us / 1000 > s->sends.info_ms + SESSION_INFO_MS;
 }
 
@@ -301,6 +304,8 @@ static int start_send(struct ws_session *s, const struct wire *w)
 	send->bytes = (uint32_t)c->body.len;
 	send->needs_copy = send_needs_own_copy(&c->cmd.send);
 	accepts = send_accepts_recipient(&c->cmd.send);
+	if (c->cmd.send.cls == CLASS_RECEIPT)
+		router_allow_deferral(c);
 	c->cb = on_part_done;
 	c->arg = s;
 	list_append(&s->sends.list, &send->link);

@@ -35,9 +35,9 @@
 #define SESSION_TOKEN_NOTICE_S 60	     /* time before expiry at which the client is warned */
 #define SESSION_CURSOR_MS 1000		     /* longest delay before a cursor is persisted */
 #define SESSION_CURSOR_RECORDS 1000	     /* acknowledgments that persist it immediately */
-#define SESSION_INFO_MS 5000		     /* maximum age of the cached device count */
-#define SESSION_PAGES_MAX 4		     /* sync requests in flight */
-#define SESSION_MESSAGE_MAX (128u << 10)     /* bytes of an incoming message */
+#define SESSION_INFO_MS 5000		 /* age limit of a device count without a subscription */
+#define SESSION_PAGES_MAX 4		 /* sync requests in flight */
+#define SESSION_MESSAGE_MAX (128u << 10) /* bytes of an incoming message */
 
 enum session_state {
 	SESSION_OPEN,

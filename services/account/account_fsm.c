@@ -212,6 +212,7 @@ int account_add_device(struct fsm *m, uint64_t account, uint32_t epoch, uint64_t
 		.cursor = first_cursor, .created_ms = m->time_ms, .epoch = epoch, .origin = origin
 	};
 	*device = number;
+	fsm_raise(m, EVENT_DEVICE_ADDED, account);
 	return ST_OK;
 }
 

@@ -9,6 +9,7 @@
 #include "base/assert.h"
 #include "base/map.h"
 #include "base/minmax.h"
+#include "base/proto/message_class.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
 #include "consensus/client/consumer.h"
@@ -27,6 +28,7 @@
 #define MOVED_RETRY_MS 20     /* retry interval while a recipient's slot is frozen */
 #define MOVED_ATTEMPTS 50     /* such retries before the usual backoff begins */
 #define LOG_INTERVAL_MS 10000 /* rate limit of each log event */
+#define DEFERRED_SHARE 8      /* deferrable jobs may fill one part in this many of the window */
 #define COMMIT_INTERVAL 256   /* records between commits while there is a backlog */
 
 /* A record that has not yet been delivered to all of its recipients. */
@@ -466,6 +468,17 @@ static struct chat_position job_position(const struct fanout_job *job)
 					       (job->item->is_notice ? UINT64_MAX : ~CHAT_LEAVES) };
 }
 
+/* The target shard defers a copy only if none of its recipients is connected. A backlog must not
+ * wait for the deferral, because that would limit the throughput to one window per period. */
+static bool may_defer(const struct fanout_job *job)
+{
+	const struct fanout_target *target = job->target;
+
+	return job->source->task.defers_commits && job->item->copy.cls != CLASS_EVENT &&
+	       target->in_flight < FANOUT_WINDOW_JOBS / DEFERRED_SHARE &&
+	       target->in_flight_bytes + job->copy_bytes <= FANOUT_WINDOW_BYTES / DEFERRED_SHARE;
+}
+
 static void job_send(struct fanout_task *source, struct fanout_job *job,
 		     const struct fanout_job *previous)
 {
@@ -482,6 +495,7 @@ static void job_send(struct fanout_task *source, struct fanout_job *job,
 					       .list_epoch = (uint32_t)copy.after,
 					       .reregistered = copy.flags &
 							       CHAT_FLAG_REREGISTERED };
+	job->call.raw.deferrable = may_defer(job);
 	job->sent = true;
 	job->target->in_flight++;
 	job->target->in_flight_bytes += job->copy_bytes;
@@ -519,7 +533,7 @@ static bool target_send(struct fanout_task *source, struct fanout_target *target
 
 /* ---- Consumer interface ------------------------------------------------------------------ */
 
-/* A slot move waits for the committed offset, so commits are not deferred during one. */
+/* A slot move waits for the committed offset, so COMMIT_INTERVAL does not apply during one. */
 static bool commit_offset(struct fanout_task *source)
 {
 	struct chat_commit_fanout_request req;
@@ -547,6 +561,8 @@ static bool poll_task(struct consumer_task *task)
 	bool progress = false;
 	struct list *l;
 
+	/* A slot move waits for the fan-out, and writes to its slots wait for the move. */
+	task->defers_commits = !fsm_transfer(consumer_fsm(task));
 	retire_items(source);
 	follow_slot_table(source);
 	while ((l = list_pop(&source->ready)))

@@ -519,6 +519,7 @@ static void estimate_cost(const struct operation *op, const void *request,
 
 	if (op == &chat_copy_op) {
 		cost->records = chat_copy_records_max(copy);
+		cost->recipients = copy->members;
 		payload_bytes = copy->members.len / 8 * (copy->headers.len + copy->body.len);
 	} else if (op == &chat_notice_op) {
 		cost->records = (unsigned)(notice->groups.len / 8);

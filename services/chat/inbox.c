@@ -74,6 +74,7 @@ static int admit_device(struct node *node, struct fsm *fsm, struct subscriber *s
 	if (account.status)
 		return account.status == ST_NOT_FOUND && !account.n_devices ? ERR_NOT_FOUND :
 									      ERR_PERM;
+	sub->note = account.n_devices > 1;
 	if (!sub->next_seq)
 		sub->next_seq = account.cursor + 1;
 	/* Skip trimmed records. The client detects the gap from inbox_oldest in `start`. */
@@ -82,9 +83,13 @@ static int admit_device(struct node *node, struct fsm *fsm, struct subscriber *s
 	return replace_previous_session(node, fsm->shard, sub);
 }
 
-static bool device_is_removed(struct fsm *fsm, const struct subscriber *sub)
+/* A session copies its sends to the account's other devices, and learns from the start of its
+ * subscription whether there are any. When that changes, it has to subscribe again. */
+static int review_device(struct fsm *fsm, const struct subscriber *sub)
 {
-	return !account_device_epoch(fsm, sub->key, sub->reader);
+	if (!account_device_epoch(fsm, sub->key, sub->reader))
+		return ERR_PERM;
+	return sub->note == (account_get_row(fsm, sub->key)->n_devices > 1) ? 0 : ERR_UNAVAILABLE;
 }
 
 /* ---- Ephemeral signals ------------------------------------------------------------------- */
@@ -156,8 +161,8 @@ void inbox_serve(struct node *node)
 	static const struct subscription_policy policy = {
 		.admit = admit_device,
 		.last_seq = account_inbox_end,
-		.revoke_events = EVENT_DEVICE_REMOVED,
-		.is_revoked = device_is_removed,
+		.review_events = EVENT_DEVICE_ADDED | EVENT_DEVICE_REMOVED,
+		.review = review_device,
 		.datagram = route_signal,
 	};
 

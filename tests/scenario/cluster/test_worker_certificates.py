@@ -75,8 +75,8 @@ class PeerConnection:
     def may_send(self, request, envelope=b""):
         """Returns whether the node accepts a request for shard 0 as a command or as a query."""
         denied = []
-        for kind, term in (MSG_PROPOSE, b"\xff" * 8), (MSG_QUERY, b""):
-            self.send(envelope + struct.pack("<BQI", kind, 4711, 0) + term + request)
+        for kind, fields in (MSG_PROPOSE, b"\xff" * 8 + b"\0"), (MSG_QUERY, b""):
+            self.send(envelope + struct.pack("<BQI", kind, 4711, 0) + fields + request)
             while (message := self.receive())[:9] != struct.pack("<BQ", MSG_RESULT, 4711):
                 pass
             denied.append(struct.unpack_from("<i", message, 9)[0] == ERR_PERM)

@@ -247,6 +247,21 @@ def test_device_added_during_a_connection_gets_the_next_copy(node):
     run(scenario())
 
 
+def test_session_learns_of_added_and_removed_devices_without_own_keys(node):
+    async def scenario():
+        (a,), (b,) = new_accounts(node, 2)
+
+        async def makes_copy(expected):
+            return ("n" in await a.send(b.account, b"text")) == expected
+        await a.connect(node.address)
+        added = node.admin("device-add", account=f"{a.account:016x}")["device"]
+        await until_async(lambda: makes_copy(True), "an own copy")
+        node.admin("device-remove", account=f"{a.account:016x}", device=added)
+        await until_async(lambda: makes_copy(False), "a send without an own copy")
+        await a.close()
+    run(scenario())
+
+
 def test_late_hello_of_an_earlier_session_does_not_close_the_current_one(node):
     async def scenario():
         (a,), = new_accounts(node, 1)

@@ -2,6 +2,7 @@
  * One simulated node runs with a fake network, through which the test plays its peer. */
 #include "base/alloc.h"
 #include "base/cursor.h"
+#include "consensus/leader/proposal.h"
 #include "consensus/leader/stream.h"
 #include "consensus/node_info.h"
 #include "consensus/node_peers.h"
@@ -309,7 +310,7 @@ static void test_page_query_is_busy_while_send_queue_is_long(void **state)
 }
 
 /* Delivers a command from the peer without running the node, so the command is still pending. */
-static void forward_send(uint64_t request_id, uint64_t term, uint64_t seq)
+static void forward_command(uint64_t request_id, uint64_t term, uint64_t seq, bool deferrable)
 {
 	struct cmd c = make_send(seq);
 	struct buf b = BUF_INIT;
@@ -318,9 +319,15 @@ static void forward_send(uint64_t request_id, uint64_t term, uint64_t seq)
 	buf_u64(&b, request_id);
 	buf_u32(&b, 0);
 	buf_u64(&b, term);
+	buf_u8(&b, deferrable);
 	cmd_encode(&b, &c);
 	node_dispatch_message(fx->node, PEER, b.data, b.len);
 	buf_release(&b);
+}
+
+static void forward_send(uint64_t request_id, uint64_t term, uint64_t seq)
+{
+	forward_command(request_id, term, seq, false);
 }
 
 static uint64_t current_term(void)
@@ -354,6 +361,83 @@ static void test_response_is_dropped_after_reconnection(void **state)
 	send_one(4);
 	assert_int_equal(fx->replies, 1);
 	assert_int_equal(fx->reply_status, 0);
+}
+
+/* Defers two sends, just after the time at which deferred commands were last due. */
+static void defer_two_sends(void)
+{
+	const uint64_t period_us = PROPOSAL_DEFER_MS * 1000;
+
+	run_for(100000);
+	while (clock_us(node_env(fx->node)->clock) % period_us > period_us / 4)
+		assert_true(sim_cluster_step(&fx->cluster));
+	forward_command(77, current_term(), 1, true);
+	sim_cluster_poll(&fx->cluster, 1);
+	forward_command(78, current_term(), 2, true);
+	sim_cluster_poll(&fx->cluster, 1);
+}
+
+static uint64_t last_index(void)
+{
+	struct raft_group_info info;
+
+	raft_group_info(node_shard(fx->node, 0)->group, &info);
+	return info.last_index;
+}
+
+static void test_deferred_commands_share_the_entry_of_the_next_command(void **state)
+{
+	uint64_t before;
+
+	(void)state;
+	defer_two_sends();
+	before = last_index();
+	run_for(10000);
+	assert_int_equal(fx->replies, 0);
+	send_one(3); /* succeeds only after its predecessors */
+	assert_int_equal(fx->replies, 2);
+	assert_int_equal(last_index(), before + 1);
+}
+
+static void test_deferred_commands_do_not_need_a_later_command(void **state)
+{
+	(void)state;
+	defer_two_sends();
+	run_for(PROPOSAL_DEFER_MS * 1000 + 20000);
+	assert_int_equal(fx->replies, 2);
+	assert_int_equal(fx->reply_status, 0);
+}
+
+static void on_account(struct service_call *c, int status, const struct fsm_result *r)
+{
+	(void)c;
+	fx->last_n = account_get_decode(status, r).inbox_end;
+}
+
+static void test_query_observes_deferred_commands(void **state)
+{
+	struct cmd query = OP_CMD(account_get, ACCOUNT, .device = 1);
+
+	(void)state;
+	defer_two_sends();
+	fx->call = (struct service_call){ .cb = on_account };
+	service_propose(node_client(fx->node), 0, &query, &fx->call);
+	run_for(20000);
+	assert_int_equal(fx->last_n, 2);
+}
+
+static void test_adding_a_second_device_ends_the_subscription_and_a_third_does_not(void **state)
+{
+	struct cmd add = OP_CMD(device_add, ACCOUNT);
+
+	(void)state;
+	subscribe(10);
+	assert_int_equal(propose(&add), 0);
+	assert_int_equal(fx->ends, 1);
+	fx->starts = 0;
+	subscribe(10);
+	assert_int_equal(propose(&add), 0);
+	assert_int_equal(fx->ends, 1);
 }
 
 static void test_malformed_command_is_not_proposed(void **state)
@@ -506,6 +590,10 @@ int main(void)
 		T(test_page_query_is_busy_while_send_queue_is_long),
 		T(test_response_is_dropped_after_reconnection),
 		T(test_command_of_an_earlier_term_is_refused_with_a_hint),
+		T(test_deferred_commands_share_the_entry_of_the_next_command),
+		T(test_deferred_commands_do_not_need_a_later_command),
+		T(test_query_observes_deferred_commands),
+		T(test_adding_a_second_device_ends_the_subscription_and_a_third_does_not),
 		T(test_malformed_command_is_not_proposed),
 		T(test_nearly_full_disk_rejects_sends),
 		T(test_corruption_during_apply_stops_only_the_shard),

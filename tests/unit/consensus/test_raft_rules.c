@@ -133,6 +133,37 @@ static void test_read_needs_majority_in_current_term(void **state)
 	fixture_close(&fx);
 }
 
+static void confirm_read(struct raft_group_read *rd)
+{
+	read_status = 1;
+	raft_group_read_index(fx.g, rd);
+	fixture_poll(&fx);
+	assert_int_equal(inject_probe_result(2, term(), fixture_last_sent(&fx, GM_PROBE, 2)->seq),
+			 0);
+}
+
+static void test_read_waits_briefly_for_its_wanted_index(void **state)
+{
+	struct raft_group_read rd = { .cb = on_read };
+
+	(void)state;
+	become_leader_with_entries(3);
+	assert_int_equal(fixture_submit(&fx, 1), 0);
+	fixture_run_ms(&fx, 5);
+	rd.wanted_index = info().last_index;
+	confirm_read(&rd);
+	assert_int_equal(read_status, 1);
+	assert_int_equal(inject_ack(&fx, 2, term(), 0, rd.wanted_index), 0);
+	assert_int_equal(read_status, 0);
+	/* This index never commits. */
+	rd.wanted_index++;
+	confirm_read(&rd);
+	assert_int_equal(read_status, 1);
+	fixture_run_ms(&fx, 2 * fx.g->cfg.heartbeat_ms);
+	assert_int_equal(read_status, 0);
+	fixture_close(&fx);
+}
+
 /* A new leader serves no reads until the entries that it inherited are committed. */
 static void test_read_waits_for_the_first_commit(void **state)
 {
@@ -236,6 +267,7 @@ static const struct CMUnitTest tests[] = {
 	T(test_restarted_replica_ignores_vote_requests),
 	T(test_isolated_candidate_keeps_its_term),
 	T(test_read_needs_majority_in_current_term),
+	T(test_read_waits_briefly_for_its_wanted_index),
 	T(test_read_waits_for_the_first_commit),
 	T(test_malformed_messages_are_rejected),
 	T(test_open_fails_if_store_and_journal_disagree),

@@ -118,12 +118,32 @@ static void receipts_and_notes_to_self_have_no_copy(void **state)
 	assert_int_equal(d->n_calls, 0);
 }
 
-static void device_changes_are_detected_within_5_s(void **state)
+static void subscription_keeps_the_device_count_current(void **state)
+{
+	struct session_fixture *d = *state;
+
+	establish_session(d, 1);
+	advance_ms(d, 5001);
+	send_one(d, 2, 1, 0);
+	assert_int_equal(d->n_calls, 1);
+	complete_send(d, 0, 50, 3);
+	expect(d, WIRE_ACK);
+	end_subscription(d, ERR_UNAVAILABLE);
+	advance_ms(d, 10);
+	confirm_subscription(d, 0, 0, 2);
+	send_one(d, 3, 2, 0);
+	complete_send(d, 0, 51, 4);
+	assert_int_equal(d->n_calls, 1);
+	assert_int_equal(d->calls[0].cmd.send.part, 1);
+}
+
+static void device_changes_are_detected_within_5_s_without_a_subscription(void **state)
 {
 	struct session_fixture *d = *state;
 	struct account_get_response info = { .epoch = 1, .n_devices = 2 };
 
 	establish_session(d, 1);
+	end_subscription(d, ERR_NOT_LEADER);
 	advance_ms(d, 5001);
 	send_one(d, 2, 1, 0);
 	assert_int_equal(d->n_calls, 2);
@@ -420,7 +440,8 @@ int main(void)
 		T(ack_waits_for_copy_to_other_devices),
 		T(each_part_carries_its_own_device_keys),
 		T(receipts_and_notes_to_self_have_no_copy),
-		T(device_changes_are_detected_within_5_s),
+		T(subscription_keeps_the_device_count_current),
+		T(device_changes_are_detected_within_5_s_without_a_subscription),
 		T(duplicate_send_is_acked_with_dup_flag),
 		T(unknown_outcome_is_retried_with_same_bytes),
 		T(timeout_error_reports_the_outcome),
