@@ -14,8 +14,8 @@ from pathlib import Path
 from bench.common.cluster import Cluster
 from bench.common.options import make_parser
 from bench.common.results import Results, print_table
-from bench.common.workspace import DIR, TIMEOUT_S, background, join, log
-from bench.compare.systems import CA, TLS_SETTINGS, create_certificate
+from bench.common.workspace import DIR, PROGRAMS, TIMEOUT_S, background, cpu_seconds, join, log, run
+from bench.compare.systems import CA, SYSTEMS, TLS_SETTINGS, create_certificate, install_peers
 from support.corpus import CORPUS_ARGS
 from support.waiting import until
 
@@ -23,6 +23,8 @@ P99_LIMIT_MS = 50
 FIRST_RATE, LOWEST_RATE = 250, 30
 BISECTIONS = 3      # narrow a factor of two to 9 %
 FANOUT_LAG = 'consumer_lag_records{consumer="fanout"}'
+LATENCIES = {"ack_p50": "Ack p50 (ms)", "delivery_p50": "Delivery p50 (ms)",
+             "delivery_p99": "Delivery p99 (ms)", "direct_delivery_p99": "Direct delivery p99 (ms)"}
 # Each count is the sum of these metrics over the nodes.
 METRICS = {
     "Raft entries applied": ["applied_entries_total"],
@@ -37,31 +39,27 @@ METRICS = {
 }
 
 
-def total_in_proc(cluster, files, field):
+def total_in_proc(pids, files, field):
     total = 0
-    for node in cluster.nodes:
-        for path in Path(f"/proc/{cluster.pid(node)}").glob(files):
+    for pid in pids:
+        for path in Path(f"/proc/{pid}").glob(files):
             with suppress(FileNotFoundError, ProcessLookupError):   # the thread has exited
                 total += int(re.search(rf"^{field}:\s+(\d+)", path.read_text(), re.M)[1])
     return total
 
 
-def read_metrics(cluster):
-    return {title: sum(cluster.metrics(*names)) for title, names in METRICS.items()}
+def read_process_counters(pids):
+    return {"Bytes to disk": total_in_proc(pids, "io", "write_bytes"),
+            "Thread wake-ups": total_in_proc(pids, "task/*/status", "voluntary_ctxt_switches"),
+            "Server CPU (µs)": 1e6 * sum(map(cpu_seconds, pids))}
 
 
-def read_process_counters(cluster):
-    return {"Bytes to disk": total_in_proc(cluster, "io", "write_bytes"),
-            "Thread wake-ups": total_in_proc(cluster, "task/*/status", "voluntary_ctxt_switches"),
-            "Server CPU (µs)": 1e6 * sum(cluster.cpu_seconds())}
-
-
-def system_calls_per_message(cluster, offer, rate):
+def system_calls_per_message(pids, offer, rate):
     """Runs a step of its own, because counting slows the servers down."""
     if shutil.which("perf"):
         # perf starts its command when the counters run, and prints them when that exits.
         with background("perf", "stat", "-x,", "-e", "raw_syscalls:sys_enter",
-                        "-p", join(map(cluster.pid, cluster.nodes)), "--", "sh", "-c", "echo; cat",
+                        "-p", join(pids), "--", "sh", "-c", "echo; cat",
                         stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                         stderr=subprocess.PIPE) as perf:
             if perf.stdout.readline():
@@ -72,29 +70,58 @@ def system_calls_per_message(cluster, offer, rate):
 
 
 @contextmanager
-def connected_users(cluster, accounts, seconds):
+def load_generator(command, settle=lambda: None):
     """Yields a function that offers a rate in messages per second, and returns the report."""
     def read_report():
-        report = json.loads(harness.stdout.readline() or '{"failures": ["quipu-harness exited"]}')
+        report = json.loads(generator.stdout.readline() or
+                            '{"failures": ["the load generator exited"]}')
         if not report.get("ok"):
             sys.exit("bench: " + "; ".join(report["failures"]))
         return report
 
     def offer(rate):
         os.sync()
-        print(rate, file=harness.stdin, flush=True)
+        print(rate, file=generator.stdin, flush=True)
         report = read_report()
-        until(lambda: cluster.metrics(FANOUT_LAG) == [0], "the copies for offline members",
-              TIMEOUT_S, interval=0.5)
+        settle()
         log(f"{rate:,} messages per second: p99 {report['delivery_p99_us'] / 1000:.1f} ms")
         return report
 
-    with background(*cluster.command("messenger", "--json", "--ca", CA, "--accounts", accounts,
-                                     "--seconds", seconds, *CORPUS_ARGS),
-                    stdin=subprocess.PIPE, stdout=subprocess.PIPE) as harness:
+    with background(*command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as generator:
         log(f"the set-up took {read_report()['seconds']:.0f} s")
         offer(FIRST_RATE)   # not measured: background work from the set-up overlaps it
         yield offer
+
+
+def connected_users(cluster, accounts, seconds):
+    return load_generator(
+        cluster.command("messenger", "--json", "--ca", CA, "--accounts", accounts,
+                        "--seconds", seconds, *CORPUS_ARGS),
+        lambda: until(lambda: cluster.metrics(FANOUT_LAG) == [0], "the copies for offline members",
+                      TIMEOUT_S, interval=0.5))
+
+
+@contextmanager
+def start_quipu(args):
+    """Yields the servers' processes, a function that reads their metrics, and the function of
+    load_generator()."""
+    with (Cluster(f"{TLS_SETTINGS} {args.settings}") as cluster,
+          connected_users(cluster, args.accounts, args.seconds) as offer):
+        yield ([cluster.pid(n) for n in cluster.nodes],
+               lambda: {title: sum(cluster.metrics(*names)) for title, names in METRICS.items()},
+               offer)
+
+
+@contextmanager
+def start_peer(args):
+    """Like start_quipu()."""
+    install_peers()
+    model = Path(f"{DIR}.messenger-model.json")
+    model.write_text(run(PROGRAMS / "quipu-harness", "messenger-model", "--accounts", args.accounts,
+                         *CORPUS_ARGS))
+    with (SYSTEMS[args.system].running(tls=True) as (pids, command),
+          load_generator(command("--model", model, "--ca", CA, "--seconds", args.seconds)) as offer):
+        yield pids, dict, offer
 
 
 def highest_rate(offer):
@@ -123,15 +150,15 @@ def highest_rate(offer):
     return good
 
 
-def work_per_message(cluster, offer, rate):
+def work_per_message(pids, read_metrics, offer, rate):
     # read_metrics() costs the servers CPU time, so it runs outside the measured interval.
-    before = read_metrics(cluster) | read_process_counters(cluster)
+    before = read_metrics() | read_process_counters(pids)
     report = offer(rate)
-    after = read_process_counters(cluster) | read_metrics(cluster)
+    after = read_process_counters(pids) | read_metrics()
     counts = {"Deliveries": report["deliveries"], "Receipts": report["receipts"],
               **{title: after[title] - before[title] for title in before}}
     return {**{title: value / report["messages"] for title, value in counts.items()},
-            "System calls": system_calls_per_message(cluster, offer, rate)}
+            "System calls": system_calls_per_message(pids, offer, rate)}
 
 
 def main(options):
@@ -140,31 +167,32 @@ def main(options):
                          seconds=(10, "duration of each rate"),
                          rounds=(1, "searches for the highest rate, on the same cluster"),
                          count_rate=(500, "the rate at which the work per message is counted"))
-    parser.add_argument("--settings", default="", help="further settings of the servers")
+    parser.add_argument("--settings", default="", help="further settings of Quipu's servers")
+    parser.add_argument("--system", default="quipu", help="the system that receives the traffic",
+                        choices=["quipu", "nats-fsync", "nats", "mosquitto"])
     args = parser.parse_args(options)
 
     create_certificate()
     results = Results(f"{DIR}.messenger.jsonl")
-    with (Cluster(f"{TLS_SETTINGS} {args.settings}") as cluster,
-          connected_users(cluster, args.accounts, args.seconds) as offer):
+    with (start_quipu if args.system == "quipu" else start_peer)(args) as (pids, metrics, offer):
         def offer_and_record(rate):
-            cpu_s = sum(cluster.cpu_seconds())
+            cpu_s = sum(map(cpu_seconds, pids))
             report = offer(rate)
             results.add(**report, **{
-                "server CPU": 1e6 * (sum(cluster.cpu_seconds()) - cpu_s) / report["messages"],
+                "server CPU": 1e6 * (sum(map(cpu_seconds, pids)) - cpu_s) / report["messages"],
                 "client CPU": report["client_cpu_us"] / report["messages"]})
             return report
 
-        work = work_per_message(cluster, offer, args.count_rate)
+        work = work_per_message(pids, metrics, offer, args.count_rate)
         results.add(**work)
         for _ in range(args.rounds):
             results.add(highest_rate=highest_rate(offer_and_record))
 
-    print_table(["Messages per second", "Ack p50 (ms)", "Delivery p50 (ms)", "Delivery p99 (ms)",
-                 "Direct delivery p99 (ms)", "Server CPU (µs)", "Client CPU (µs)"],
+    latencies = [name for name in LATENCIES if results.distinct(f"{name}_us")]
+    print_table(["Messages per second", *(LATENCIES[name] for name in latencies),
+                 "Server CPU (µs)", "Client CPU (µs)"],
                 [[f"{rate:,}",
-                  *(results.median(f"{name}_us", offered_per_s=rate) / 1000
-                    for name in ("ack_p50", "delivery_p50", "delivery_p99", "direct_delivery_p99")),
+                  *(results.median(f"{name}_us", offered_per_s=rate) / 1000 for name in latencies),
                   *(results.median(f"{side} CPU", offered_per_s=rate)
                     for side in ("server", "client"))]
                  for rate in sorted(results.distinct("offered_per_s"))])

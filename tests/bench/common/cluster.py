@@ -11,12 +11,11 @@ import signal
 import ssl
 import subprocess
 import sys
-import time
 import urllib.request
 from pathlib import Path
 
 from bench.common.results import parse_report
-from bench.common.workspace import BASE_PORT, DIR, PROGRAMS, TIMEOUT_S, join, log, run
+from bench.common.workspace import BASE_PORT, DIR, PROGRAMS, TIMEOUT_S, cpu_seconds, join, log, run
 from support import testenv
 from support.audit.readers import Readers
 from support.waiting import until
@@ -132,8 +131,7 @@ class Cluster:
 
     def cpu_seconds(self):
         """Returns the CPU time of each node."""
-        # This is the clock ID that clock_getcpuclockid(3) returns on Linux.
-        return [time.clock_gettime(~self.pid(n) << 3 | 2) for n in self.nodes]
+        return [cpu_seconds(self.pid(n)) for n in self.nodes]
 
     def pid(self, number):
         return int((self.dir / f"{number}/pid").read_text())

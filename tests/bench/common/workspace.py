@@ -8,6 +8,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 from support.testenv import BUILD, ROOT
@@ -69,6 +70,11 @@ def started(*command, ready_file, **options):
     with background(*command, "--ready-file", ready_file, **options) as process:
         until(lambda: ready_file.exists() or process.poll() is not None, ready_file, math.inf)
         yield process
+
+
+def cpu_seconds(pid):
+    # This is the clock ID that clock_getcpuclockid(3) returns on Linux.
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 def join(values):

@@ -82,7 +82,9 @@ class Peer(System):
                                     cwd=directory, stdout=output, stderr=output)
 
     @contextmanager
-    def start(self, tls):
+    def running(self, tls):
+        """Yields the IDs of the servers' processes, and a function that returns the command line
+        of peerload for some options."""
         ports, servers = PORTS[:self.nodes], []
 
         def ready():
@@ -90,23 +92,28 @@ class Peer(System):
                 sys.exit(f"bench: {self.program} exited; see the logs in {DATA}")
             return all(map(is_listening, ports))
 
-        def measure(_workload, seconds, *options):
-            return parse_report(run(
-                PEERLOAD, "--servers", join(f"127.0.0.1:{port}" for port in ports),
-                "--pids", join(server.pid for server in servers), "--seconds", seconds, *options,
-                *self.load_options, type(self).__name__.lower(), timeout=4 * seconds + TIMEOUT_S))
+        def command(*options):
+            return [PEERLOAD, "--servers", join(f"127.0.0.1:{port}" for port in ports),
+                    "--pids", join(server.pid for server in servers), *options,
+                    *self.load_options, type(self).__name__.lower()]
 
         shutil.rmtree(DATA, ignore_errors=True)
         try:
             for port in ports:
                 servers.append(self.launch(port, tls))
             until(ready, f"{self.program} to listen")
-            yield measure
+            yield [server.pid for server in servers], command
         finally:
             for server in servers:
                 server.kill()
                 server.wait()
         shutil.rmtree(DATA)
+
+    @contextmanager
+    def start(self, tls):
+        with self.running(tls) as (_, command):
+            yield lambda _workload, seconds, *options: parse_report(run(
+                *command("--seconds", seconds, *options), timeout=4 * seconds + TIMEOUT_S))
 
 
 class Redis(Peer):

@@ -33,6 +33,7 @@ int bench_abuse(const struct harness_options *o);
 int bench_soak(const struct harness_options *o);
 int bench_flood(const struct harness_options *o);
 int bench_messenger(const struct harness_options *o);
+int bench_messenger_model(const struct harness_options *o);
 int bench_media(const struct harness_options *o);
 int bench_push(const struct harness_options *o);
 int bench_failover(const struct harness_options *o);

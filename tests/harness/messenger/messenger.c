@@ -27,6 +27,7 @@
 
 #define ACCOUNTS_DEFAULT 100000
 #define KEY_KIND_RATCHET 2
+#define MODEL_MESSAGES 200000
 #define POLL_MS 5
 #define RATE_MAX 1000000
 #define STEP_SENDS_MAX 20000000 /* bounds the memory of a step */
@@ -177,13 +178,20 @@ static void submit(struct messenger *m, struct send *s)
 	send_backlog(m, &m->online[s->route.from]);
 }
 
+/* Draws a message, and returns the size of its body. */
+static uint32_t pick_message(struct messenger *m, struct route *route)
+{
+	*route = population_pick_route(&m->population, &m->rand);
+	return encrypted_bytes(m->texts.messages[rand_below(&m->rand, m->texts.n)].len,
+			       route->group);
+}
+
 static void send_message(struct messenger *m, uint64_t due_us)
 {
-	struct route route = population_pick_route(&m->population, &m->rand);
-	uint32_t text_bytes = m->texts.messages[rand_below(&m->rand, m->texts.n)].len;
+	struct route route;
+	uint32_t bytes = pick_message(m, &route);
 
-	submit(m,
-	       add_send(m, route, CLASS_MESSAGE, encrypted_bytes(text_bytes, route.group), due_us));
+	submit(m, add_send(m, route, CLASS_MESSAGE, bytes, due_us));
 }
 
 /* Returns the time at which the next read receipt is due, or UINT64_MAX. */
@@ -403,6 +411,12 @@ static int connect_users(struct messenger *m, struct err *e)
 	return 0;
 }
 
+static void generate_population(struct messenger *m, const struct harness_options *o)
+{
+	rand_seeded(&m->rand, o->seed + 1ull);
+	population_generate(&m->population, o->accounts ? o->accounts : ACCOUNTS_DEFAULT, o->seed);
+}
+
 static int prepare(struct messenger *m, const struct harness_options *o)
 {
 	uint64_t begin_us = bench_now_us();
@@ -412,9 +426,8 @@ static int prepare(struct messenger *m, const struct harness_options *o)
 
 	m->o = &o->common;
 	list_init(&m->read_receipts);
-	rand_seeded(&m->rand, o->seed + 1ull);
 	m->pool = bench_pool(BODY_MAX, o->seed);
-	population_generate(p, o->accounts ? o->accounts : ACCOUNTS_DEFAULT, o->seed);
+	generate_population(m, o);
 	report_init(&r, m->o, "messenger setup");
 	if (fleet_init(&m->fleet, m->o->gateways, m->o->window, &e) ||
 	    fleet_use_tls(&m->fleet, m->o->ca, &e) || traffic_from_options(&m->texts, o, &e) ||
@@ -444,4 +457,51 @@ int bench_messenger(const struct harness_options *o)
 	free(m->pool);
 	free(m);
 	return status;
+}
+
+/* ---- The same traffic for other servers (tests/bench/compare/peerload/messenger.go) ------- */
+
+static void print_groups(const struct population *p)
+{
+	for (const struct group *g = p->groups; g < p->groups + p->n_groups; g++) {
+		printf("%s{\"receipts\":%s,\"online\":[", g == p->groups ? "" : ",",
+		       g->members.n > RECEIPT_MEMBERS_MAX ? "false" : "true");
+		for (uint32_t i = 0; i < g->n_online; i++)
+			printf("%s%u", i ? "," : "", g->members.at[i]);
+		puts("]}");
+	}
+}
+
+/* The size of a direct message includes its key. */
+static void print_messages(struct messenger *m)
+{
+	for (unsigned i = 0; i < MODEL_MESSAGES; i++) {
+		struct route r;
+		uint32_t bytes = pick_message(m, &r);
+
+		printf("%s{\"from\":%u,\"to\":%u,\"group\":%s,\"bytes\":%u}\n", i ? "," : "",
+		       r.from, r.group ? (uint32_t)(r.group - m->population.groups) : r.to,
+		       r.group ? "true" : "false", r.group ? bytes : bytes + KEY_BYTES);
+	}
+}
+
+int bench_messenger_model(const struct harness_options *o)
+{
+	struct messenger m = { 0 };
+	struct err e;
+
+	if (traffic_from_options(&m.texts, o, &e)) {
+		fprintf(stderr, "messenger-model: %s\n", e.msg);
+		return 1;
+	}
+	generate_population(&m, o);
+	printf("{\"online\":%u,\"receipt_bytes\":%u,\"read_delay_us\":%u,\"groups\":[\n",
+	       m.population.n_online, RECEIPT_BYTES + KEY_BYTES, READ_DELAY_US);
+	print_groups(&m.population);
+	puts("],\"messages\":[");
+	print_messages(&m);
+	puts("]}");
+	population_release(&m.population);
+	traffic_release(&m.texts);
+	return 0;
 }

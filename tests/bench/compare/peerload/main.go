@@ -1,4 +1,4 @@
-// Command peerload applies the workloads of `quipu-bench publish` and `chat` to other servers,
+// Command peerload applies the workloads `publish`, `chat` and `messenger` to other servers,
 // through their client libraries. Their own load tools cannot follow a fixed schedule, or
 // do not count latency from the scheduled time.
 //
@@ -34,12 +34,13 @@ const (
 )
 
 var (
-	servers = flag.String("servers", "", "comma-separated list of HOST:PORT")
-	pids    = flag.String("pids", "", "comma-separated list of the server processes")
-	caFile  = flag.String("ca", "", "connect with TLS, and trust this CA")
-	seconds = flag.Int64("seconds", 10, "duration of the measurement")
-	warmup  = flag.Int64("warmup", 1000, "milliseconds of load before the measurement")
-	rate    = flag.Int64("rate", 0, "messages per second; 0 sends as fast as acks arrive")
+	servers   = flag.String("servers", "", "comma-separated list of HOST:PORT")
+	pids      = flag.String("pids", "", "comma-separated list of the server processes")
+	caFile    = flag.String("ca", "", "connect with TLS, and trust this CA")
+	seconds   = flag.Int64("seconds", 10, "duration of the measurement")
+	warmup    = flag.Int64("warmup", 1000, "milliseconds of load before the measurement")
+	rate      = flag.Int64("rate", 0, "messages per second; 0 sends as fast as acks arrive")
+	modelFile = flag.String("model", "", "nats, mosquitto: run the messenger workload of this file")
 	// These libraries multiplex senders, and their servers are faster with fewer connections.
 	shared = flag.Int("connections", 4, "nats, etcd: connections that the senders share")
 
@@ -191,14 +192,19 @@ func (l *load) drain() {
 
 func report(name string, value float64) { fmt.Printf("%-28s %.3f\n", name, value) }
 
-func (s *samples) report(name string) {
+// percentile returns microseconds.
+func (s *samples) percentile(name string, p int) float64 {
 	sorted := s.latencies
 	if len(sorted) == 0 {
 		log.Fatalf("no %s arrived during the measurement", name)
 	}
 	sort.Slice(sorted, func(i, k int) bool { return sorted[i] < sorted[k] })
+	return float64(sorted[len(sorted)*p/100]) / 1e3
+}
+
+func (s *samples) report(name string) {
 	for _, p := range []int{50, 99} {
-		report(fmt.Sprintf("%s_p%d_us", name, p), float64(sorted[len(sorted)*p/100])/1e3)
+		report(fmt.Sprintf("%s_p%d_us", name, p), s.percentile(name, p))
 	}
 }
 
@@ -241,11 +247,18 @@ func main() {
 	connect := map[string]func(*load, []string) driver{
 		"redis": connectRedis, "nats": connectNATS, "etcd": connectEtcd, "mosquitto": connectMQTT,
 	}[flag.Arg(0)]
-	if connect == nil {
+	connectUsers := map[string]func([]subscriber, []string) []publisher{
+		"nats": connectNATSUsers, "mosquitto": connectMQTTUsers,
+	}[flag.Arg(0)]
+	if connect == nil || *modelFile != "" && connectUsers == nil {
 		log.Fatal("usage: peerload OPTION... redis|nats|etcd|mosquitto")
 	}
 	debug.SetGCPercent(400) // leaves more of the CPU to the servers
 	rand.Read(pool)
+	if *modelFile != "" {
+		runMessenger(*modelFile, connectUsers, strings.Split(*servers, ","))
+		return
+	}
 	l := new(load)
 	l.driver = connect(l, strings.Split(*servers, ","))
 	l.measure()

@@ -17,6 +17,7 @@ import (
 	"net/netip"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 	"unsafe"
@@ -29,20 +30,16 @@ const (
 )
 
 type mqttUser struct {
+	subscriber
 	sync.Mutex
-	client     *C.struct_mosquitto
-	topic      *C.char
-	subscribed bool
-	acked      bool
-	start      time.Duration // of the message in flight
+	client *C.struct_mosquitto
+	// The callbacks run under the lock, so they only record their events.
+	subscriptions, acks int
+	payloads            [][]byte
 }
 
 // The callbacks of libmosquitto find their state here.
-var (
-	mqttLoad     *load
-	mqttUsers    [chatUsers]mqttUser
-	mqttByClient = map[*C.struct_mosquitto]*mqttUser{}
-)
+var mqttByClient = map[*C.struct_mosquitto]*mqttUser{}
 
 func checkMQTT(operation string, code C.int) {
 	if code != C.MOSQ_ERR_SUCCESS {
@@ -52,89 +49,109 @@ func checkMQTT(operation string, code C.int) {
 
 //export onSubscribe
 func onSubscribe(client *C.struct_mosquitto, arg unsafe.Pointer, id, n C.int, granted *C.int) {
-	mqttByClient[client].subscribed = true
+	mqttByClient[client].subscriptions++
 }
 
 //export onPublish
 func onPublish(client *C.struct_mosquitto, arg unsafe.Pointer, id C.int) {
-	mqttByClient[client].acked = true
+	mqttByClient[client].acks++
 }
 
 //export onMessage
 func onMessage(client *C.struct_mosquitto, arg unsafe.Pointer, m *C.struct_mosquitto_message) {
-	payload := unsafe.Slice((*byte)(m.payload), m.payloadlen)
-	mqttLoad.delivered(time.Duration(binary.LittleEndian.Uint64(payload)))
+	u := mqttByClient[client]
+	u.payloads = append(u.payloads, C.GoBytes(m.payload, m.payloadlen))
 }
 
-func (u *mqttUser) connect(server netip.AddrPort, topic string) {
-	u.client, u.topic = C.mosquitto_new(nil, true, nil), C.CString(topic)
+func cString(s string) *C.char { return (*C.char)(unsafe.Pointer(&append([]byte(s), 0)[0])) }
+
+func (u *mqttUser) connect(server netip.AddrPort) {
+	u.client = C.mosquitto_new(nil, true, nil)
 	mqttByClient[u.client] = u
 	C.mosquitto_int_option(u.client, C.MOSQ_OPT_TCP_NODELAY, 1)
 	C.mosquitto_subscribe_callback_set(u.client, (*[0]byte)(C.onSubscribe))
 	C.mosquitto_publish_callback_set(u.client, (*[0]byte)(C.onPublish))
 	C.mosquitto_message_callback_set(u.client, (*[0]byte)(C.onMessage))
 	if *caFile != "" {
-		checkMQTT("use TLS", C.mosquitto_tls_set(u.client, C.CString(*caFile), nil, nil, nil, nil))
+		checkMQTT("use TLS", C.mosquitto_tls_set(u.client, cString(*caFile), nil, nil, nil, nil))
 	}
 	checkMQTT("connect to mosquitto", C.mosquitto_connect(u.client,
-		C.CString(server.Addr().String()), C.int(server.Port()), keepaliveS))
-	checkMQTT("subscribe", C.mosquitto_subscribe(u.client, nil, u.topic, qos))
+		cString(server.Addr().String()), C.int(server.Port()), keepaliveS))
+	for _, topic := range u.topics {
+		checkMQTT("subscribe", C.mosquitto_subscribe(u.client, nil, cString(topic), qos))
+	}
+	for u.subscriptions < len(u.topics) {
+		sleepUntil(now() + 50*time.Microsecond)
+		checkMQTT("subscribe", C.mosquitto_loop_write(u.client, 1))
+		checkMQTT("subscribe", C.mosquitto_loop_read(u.client, 1))
+	}
 }
 
-func sendMQTT(sender int, start time.Duration) {
-	var payload [bodyBytes]byte
-	u, to := &mqttUsers[sender], (sender+1+rand.Intn(chatUsers-1))%chatUsers
-	copy(payload[:], body())
-	binary.LittleEndian.PutUint64(payload[:], uint64(start))
+func (u *mqttUser) publish(topic string, payload []byte) {
 	u.Lock()
-	u.start = start
-	checkMQTT("publish", C.mosquitto_publish(u.client, nil, mqttUsers[to].topic, bodyBytes,
-		unsafe.Pointer(&payload), qos, false))
-	u.Unlock()
+	defer u.Unlock()
+	checkMQTT("publish", C.mosquitto_publish(u.client, nil, cString(topic), C.int(len(payload)),
+		unsafe.Pointer(&payload[0]), qos, false))
 }
 
-// pollMQTT never waits for a socket to become writable, because each has one message in flight.
-func pollMQTT(epoll int) {
+// pollMQTT never waits for a socket to become writable, because each has few messages in flight.
+func pollMQTT(epoll int, users []mqttUser) {
 	events := make([]syscall.EpollEvent, 256)
 	for {
 		n, _ := syscall.EpollWait(epoll, events, -1)
 		for i := 0; i < n; i++ {
-			u := &mqttUsers[events[i].Fd]
+			u := &users[events[i].Fd]
 			u.Lock()
-			u.acked = false
+			u.acks, u.payloads = 0, u.payloads[:0]
 			checkMQTT("receive", C.mosquitto_loop_read(u.client, 1))
-			acked, start := u.acked, u.start
 			u.Unlock()
-			if acked {
-				mqttLoad.acked(int(events[i].Fd), start)
+			for _, payload := range u.payloads {
+				u.delivered(payload)
+			}
+			for k := 0; k < u.acks; k++ {
+				u.acked()
 			}
 		}
 	}
 }
 
-// connectMQTT subscribes each user to its own topic. Both directions use QoS 1.
-func connectMQTT(l *load, servers []string) driver {
-	mqttLoad = l
+// connectMQTTUsers gives each user a connection. Both directions use QoS 1.
+func connectMQTTUsers(subscribers []subscriber, servers []string) []publisher {
+	users, publishers := make([]mqttUser, len(subscribers)), make([]publisher, len(subscribers))
 	runtime.GOMAXPROCS(mqttLoops + 2) // a loop that waits in epoll must not delay the schedule
 	C.mosquitto_lib_init()
-	for i := range mqttUsers {
-		u := &mqttUsers[i]
-		u.connect(netip.MustParseAddrPort(servers[0]), fmt.Sprint("inbox/", i))
-		for !u.subscribed {
-			sleepUntil(now() + 50*time.Microsecond)
-			checkMQTT("subscribe", C.mosquitto_loop_write(u.client, 1))
-			checkMQTT("subscribe", C.mosquitto_loop_read(u.client, 1))
-		}
+	for i := range users {
+		users[i].subscriber, publishers[i] = subscribers[i], users[i].publish
+		users[i].connect(netip.MustParseAddrPort(servers[0]))
 	}
 	for loop := 0; loop < mqttLoops; loop++ {
 		epoll, err := syscall.EpollCreate1(0)
 		check("create an epoll instance", err)
-		for i := loop; i < chatUsers; i += mqttLoops {
+		for i := loop; i < len(users); i += mqttLoops {
 			check("poll a socket", syscall.EpollCtl(epoll, syscall.EPOLL_CTL_ADD,
-				int(C.mosquitto_socket(mqttUsers[i].client)),
+				int(C.mosquitto_socket(users[i].client)),
 				&syscall.EpollEvent{Events: syscall.EPOLLIN, Fd: int32(i)}))
 		}
-		go pollMQTT(epoll)
+		go pollMQTT(epoll, users)
 	}
-	return driver{senders: chatUsers, depth: 1, chat: true, send: sendMQTT}
+	return publishers
+}
+
+// connectMQTT subscribes each user to its own topic, and lets it write to random others.
+func connectMQTT(l *load, servers []string) driver {
+	var starts [chatUsers]atomic.Int64 // of each user's message in flight
+	users := make([]subscriber, chatUsers)
+	for i := range users {
+		user := i
+		users[i] = subscriber{[]string{fmt.Sprint("inbox/", i)},
+			func() { l.acked(user, time.Duration(starts[user].Load())) },
+			func(payload []byte) { l.delivered(time.Duration(binary.LittleEndian.Uint64(payload))) }}
+	}
+	publishers := connectMQTTUsers(users, servers)
+	return driver{senders: chatUsers, depth: 1, chat: true, send: func(sender int, start time.Duration) {
+		payload, to := append([]byte(nil), body()...), (sender+1+rand.Intn(chatUsers-1))%chatUsers
+		binary.LittleEndian.PutUint64(payload, uint64(start))
+		starts[sender].Store(int64(start))
+		publishers[sender](users[to].topics[0], payload)
+	}}
 }

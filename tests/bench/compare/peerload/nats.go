@@ -1,7 +1,9 @@
 package main
 
 import (
+	"bytes"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -10,20 +12,25 @@ import (
 // NATS is faster with one subject than with one for each recipient.
 const subject = "inbox"
 
-func dialNATS(server string) nats.JetStreamContext {
+func dialNATS(server string) *nats.Conn {
 	options := nats.GetDefaultOptions()
 	options.Url, options.TLSConfig, options.Secure = server, tlsConfig(), *caFile != ""
 	connection, err := options.Connect()
 	check("connect to NATS", err)
-	js, err := connection.JetStream()
+	return connection
+}
+
+func dialJetStream(server string) nats.JetStreamContext {
+	js, err := dialNATS(server).JetStream()
 	check("use JetStream", err)
 	return js
 }
 
 // createStream returns the name of the stream's leader, which is its port.
-func createStream(js nats.JetStreamContext, replicas int) (leader string) {
+func createStream(servers []string, subject string, republish *nats.RePublish) (leader string) {
+	js := dialJetStream(servers[0])
 	config := nats.StreamConfig{Name: "inboxes", Subjects: []string{subject},
-		Storage: nats.FileStorage, Replicas: replicas}
+		Storage: nats.FileStorage, Replicas: len(servers), RePublish: republish}
 	retry("create the stream", func() error {
 		info, err := js.AddStream(&config, nats.MaxWait(500*time.Millisecond))
 		if err != nil {
@@ -45,10 +52,10 @@ func connectNATS(l *load, servers []string) driver {
 		start time.Duration
 	}
 	var senders [publishers]func(time.Duration)
-	leader := "127.0.0.1:" + createStream(dialNATS(servers[0]), len(servers))
+	leader := "127.0.0.1:" + createStream(servers, subject, nil)
 	connections := make([]nats.JetStreamContext, *shared)
 	for i := range connections {
-		connections[i] = dialNATS(leader)
+		connections[i] = dialJetStream(leader)
 	}
 	for i := range senders {
 		js := connections[i%*shared]
@@ -71,4 +78,30 @@ func connectNATS(l *load, servers []string) driver {
 	}
 	return driver{senders: publishers, depth: perPublisher,
 		send: func(sender int, start time.Duration) { senders[sender](start) }}
+}
+
+// connectNATSUsers gives each user a connection to one of the servers. The stream republishes each
+// message once it is stored, which is much cheaper than a replicated consumer for each user.
+func connectNATSUsers(users []subscriber, servers []string) []publisher {
+	publishers := make([]publisher, len(users))
+	createStream(servers, "in.>", &nats.RePublish{Source: "in.>", Destination: "out.>"})
+	for i := range users {
+		user, connection, reply := users[i], dialNATS(servers[i%len(servers)]), fmt.Sprint("ack.", i)
+		_, err := connection.Subscribe(reply, func(m *nats.Msg) {
+			if len(m.Data) == 0 || bytes.Contains(m.Data, []byte(`"error"`)) {
+				check("publish", fmt.Errorf("the response is %q", m.Data))
+			}
+			user.acked()
+		})
+		check("subscribe", err)
+		for _, topic := range user.topics {
+			_, err = connection.Subscribe("out."+topic, func(m *nats.Msg) { user.delivered(m.Data) })
+			check("subscribe", err)
+		}
+		check("subscribe", connection.Flush())
+		publishers[i] = func(topic string, payload []byte) {
+			check("publish", connection.PublishRequest("in."+topic, reply, payload))
+		}
+	}
+	return publishers
 }
