@@ -1,19 +1,24 @@
-/* SHA-256 (FIPS 180-4) of two inputs at a time, with the x86 SHA extensions.
+/* SHA-256 (FIPS 180-4) of several inputs at a time: two with the x86 SHA extensions, or else eight
+ * with AVX-512. Xeons before Ice Lake have only the latter.
  *
- * Each round depends on the previous one, so a single hash leaves the CPU's SHA unit idle half of
- * the time. OpenSSL has no public interface that interleaves hashes. It still computes those
- * of long inputs, and all hashes on other CPUs and with other compilers. */
+ * Each round depends on the previous one, so a single hash leaves most of the CPU's units idle.
+ * OpenSSL has no public interface that interleaves hashes. It still computes those of long inputs,
+ * and all hashes on other CPUs and with other compilers. */
 #include "base/crypto/sha256_batch.h"
 
 /* Clang before version 19 cannot test for the SHA extensions. */
 #if defined(__x86_64__) && (!defined(__clang__) || __clang_major__ >= 19)
 #include "base/codec/big_endian.h"
+#include "base/minmax.h"
 
 #include <immintrin.h>
 #include <string.h>
 
 #define BLOCK ((size_t)64)
 #define PADDING_MIN 9 /* the byte 0x80 and the length */
+#define LANES 8
+#define INPUT_BLOCKS_MAX 12
+#define LANES_TARGET __attribute__((target("avx512vl")))
 #define SHA_TARGET __attribute__((target("sha,ssse3")))
 #define SHA_INLINE static inline __attribute__((always_inline)) SHA_TARGET
 
@@ -29,6 +34,8 @@ static const uint32_t round_constants[64] = {
 	0x748f82ee, 0x78a5636f, 0x84c87814, 0x8cc70208, 0x90befffa, 0xa4506ceb, 0xbef9a3f7,
 	0xc67178f2,
 };
+
+/* ---- SHA extensions ---------------------------------------------------------------------- */
 
 /* The working variables a to h, in the order of the SHA256RNDS2 instruction. */
 struct state {
@@ -100,10 +107,90 @@ SHA_TARGET static void hash_pair(const struct sha256_batch *b, unsigned i, unsig
 	}
 }
 
+/* ---- AVX-512 ----------------------------------------------------------------------------- */
+
+/* One word of each input. */
+typedef uint32_t lane_words __attribute__((vector_size(4 * LANES)));
+
+#define ROTR(x, n) ((x) >> (n) | (x) << (32 - (n)))
+
+/* Processes one block of each input (section 6.2.2). `w` has its words, and is overwritten. */
+LANES_TARGET static void compress_lanes(lane_words state[8], lane_words w[restrict 16])
+{
+	lane_words v[8];
+
+	memcpy(v, state, sizeof v);
+#pragma GCC unroll 64
+	for (size_t t = 0; t < 64; t++) {
+		/* The variables stay in place, and their names rotate. */
+		lane_words a = v[-t % 8], b = v[(1 - t) % 8], c = v[(2 - t) % 8],
+			   e = v[(4 - t) % 8];
+		lane_words f = v[(5 - t) % 8], g = v[(6 - t) % 8], h = v[(7 - t) % 8];
+		lane_words x = w[(t + 1) % 16], y = w[(t + 14) % 16];
+
+		if (t >= 16)
+			w[t % 16] += (ROTR(x, 7) ^ ROTR(x, 18) ^ x >> 3) + w[(t + 9) % 16] +
+				     (ROTR(y, 17) ^ ROTR(y, 19) ^ y >> 10);
+		h += (ROTR(e, 6) ^ ROTR(e, 11) ^ ROTR(e, 25)) + ((e & f) ^ (~e & g)) +
+		     round_constants[t] + w[t % 16];
+		v[(3 - t) % 8] += h;
+		v[(7 - t) % 8] = h + (ROTR(a, 2) ^ ROTR(a, 13) ^ ROTR(a, 22)) +
+				 ((a & b) ^ (a & c) ^ (b & c));
+	}
+	for (size_t i = 0; i < 8; i++)
+		state[i] += v[i];
+}
+
+/* Hashes n inputs, starting with input `first`. */
+LANES_TARGET static void hash_lanes(const struct sha256_batch *b, unsigned first, unsigned n)
+{
+	static const uint32_t initial[8] = { 0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a,
+					     0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19 };
+	const uint8_t *start = b->start + first;
+	lane_words state[8], w[16] = { 0 };
+
+	for (size_t i = 0; i < 8; i++)
+		state[i] = (lane_words){ 0 } + initial[i];
+	for (unsigned block = 0, left = n; left; block++) {
+		/* Gather instructions are slower, because of the microcode against Downfall. */
+		for (unsigned i = 0; i < n; i++) {
+			if (start[i] + block >= start[i + 1])
+				continue;
+#pragma GCC unroll 16
+			for (size_t t = 0; t < 16; t++)
+				w[t][i] = get_be32(b->blocks + (start[i] + block) * BLOCK + 4 * t);
+		}
+		compress_lanes(state, w);
+		for (unsigned i = 0; i < n; i++) {
+			if (start[i] + block + 1 != start[i + 1])
+				continue;
+			for (size_t k = 0; k < 8; k++)
+				put_be32(b->out[first + i] + 4 * k, state[k][i]);
+			left--;
+		}
+	}
+}
+
+/* ---- Batches ----------------------------------------------------------------------------- */
+
+/* Returns the number of inputs that this CPU hashes together. */
+static unsigned group_size(void)
+{
+	return __builtin_cpu_supports("sha") ? 2 : __builtin_cpu_supports("avx512vl") ? LANES : 1;
+}
+
 void sha256_batch_flush(struct sha256_batch *b)
 {
-	for (unsigned i = 0; i < b->n; i += 2)
-		hash_pair(b, i, i + 1 < b->n ? i + 1 : i);
+	for (unsigned i = 0; i < b->n; i += group_size()) {
+		const uint8_t *end = b->blocks + b->start[i + 1] * BLOCK;
+
+		if (group_size() == 2)
+			hash_pair(b, i, i + 1 < b->n ? i + 1 : i);
+		else if (i + 1 < b->n)
+			hash_lanes(b, i, (unsigned)min_u64(b->n - i, LANES));
+		else
+			sha256(b->blocks + b->start[i] * BLOCK, get_be64(end - 8) / 8, b->out[i]);
+	}
 	b->n = 0;
 }
 
@@ -116,12 +203,13 @@ void sha256_batch_add(struct sha256_batch *b, const struct hash_part *parts, siz
 	for (size_t i = 0; i < n; i++)
 		len += parts[i].n;
 	blocks = (len + PADDING_MIN + BLOCK - 1) / BLOCK;
-	if (blocks > SHA256_BATCH_BLOCKS / 2 || !__builtin_cpu_supports("sha")) {
+	if (blocks > INPUT_BLOCKS_MAX || group_size() == 1) {
 		sha256_parts(parts, n, out);
 		return;
 	}
-	/* The first input of a pair leaves room for a second one of the same size. */
-	if (b->start[b->n] + (b->n % 2 ? blocks : 2 * blocks) > SHA256_BATCH_BLOCKS)
+	/* The first input of a group leaves room for others of the same size. */
+	if (b->start[b->n] + (b->n % group_size() ? 1 : group_size()) * blocks >
+	    SHA256_BATCH_BLOCKS)
 		sha256_batch_flush(b);
 	p = b->blocks + b->start[b->n] * BLOCK;
 	end = p + blocks * BLOCK;

@@ -5,15 +5,21 @@
 
 #include "base/crypto/hash.h"
 
-#define SHA256_BATCH_BLOCKS 24
+#define SHA256_BATCH_BLOCKS 64
 
-/* All zeros is an empty batch. The fields are private. */
+/* The fields are private. */
 struct sha256_batch {
 	uint8_t blocks[SHA256_BATCH_BLOCKS * 64]; /* the padded inputs */
 	uint8_t *out[SHA256_BATCH_BLOCKS];
 	uint8_t start[SHA256_BATCH_BLOCKS + 1]; /* input i is the blocks before start[i + 1] */
 	unsigned n;
 };
+
+/* Makes the batch empty. This is faster than zeroing it. */
+static inline void sha256_batch_init(struct sha256_batch *b)
+{
+	b->n = b->start[0] = 0;
+}
 
 /* Adds the concatenation of n pieces, of any length. They are read before the call returns, and may
  * overlap `out`. The hash is written to `out` at any time until the next flush returns. */

@@ -23,7 +23,7 @@
  * The content hash is SHA-256(nonce | payload). */
 #define METADATA_MAX 176 /* The canonical part without the bytes of the headers. */
 #define HIDDEN_MAX 20
-#define CHUNK_LEAVES 32 /* Leaves that extend a tree together. */
+#define CHUNK_LEAVES 64 /* Leaves that extend a tree together. */
 
 static uint8_t *put_varint(uint8_t *p, uint64_t v)
 {
@@ -191,8 +191,9 @@ static void hash_entries(struct sha256_batch *batch, const struct record *recs, 
 void frame_encode_body(struct buf *raw, const struct record *recs, unsigned n, uint8_t *leaves)
 {
 	tlog_hash *hashes = (tlog_hash *)leaves;
-	struct sha256_batch batch = { .n = 0 };
+	struct sha256_batch batch;
 
+	sha256_batch_init(&batch);
 	hash_contents(&batch, recs, n, hashes);
 	hash_entries(&batch, recs, n, hashes);
 	buf_clear(raw);
@@ -449,10 +450,11 @@ void merkle_root(const uint8_t *leaves, uint64_t n, uint8_t out[32])
 static void add_chunk(struct frontier *t, const uint8_t *leaves, unsigned n,
 		      frontier_subtree_fn *completed, void *arg)
 {
-	struct sha256_batch batch = { .n = 0 };
+	struct sha256_batch batch;
 	tlog_hash nodes[CHUNK_LEAVES]; /* The level's n new nodes, of which nodes[0] is `first`. */
 	uint64_t first = t->size, unpaired = 0;
 
+	sha256_batch_init(&batch);
 	memcpy(nodes, leaves, n * sizeof *nodes);
 	t->size += n;
 	for (unsigned level = 1; n; level++) {

@@ -176,9 +176,10 @@ static void test_sha256_batch_matches_single_hashes(void **state)
 {
 	enum { LENGTHS = 907 };
 	uint8_t data[2 * LENGTHS], got[LENGTHS][SHA256_LEN], want[SHA256_LEN];
-	struct sha256_batch batch = { .n = 0 };
+	struct sha256_batch batch;
 
 	(void)state;
+	sha256_batch_init(&batch);
 	rand_fill(&rand_real, data, sizeof data);
 	for (size_t step = 1; step < LENGTHS; step += 37) {
 		for (size_t i = 0; i < LENGTHS; i++) {
