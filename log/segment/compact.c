@@ -31,6 +31,7 @@ int frame_compact(struct frame_compactor *fr, struct buf *out, const struct fram
 		  const uint8_t prev_chain[SHA256_LEN], const uint8_t *dead, uint64_t first,
 		  struct frame *new_frame)
 {
+	const struct record *hashed = NULL;
 	struct frame_iter it;
 	size_t start = out->len;
 	uint64_t n_redacted = 0;
@@ -53,9 +54,14 @@ int frame_compact(struct frame_compactor *fr, struct buf *out, const struct fram
 		if (!(r->flags & RECORD_REDACTED) && is_dead(dead, first + i)) {
 			uint8_t *content = fr->content + 32 * (size_t)i;
 
-			record_content_hash(r, content);
+			/* The copies of a group message point to the same payload. */
+			if (hashed && hashed->payload == r->payload)
+				memcpy(content, hashed->content_hash, SHA256_LEN);
+			else
+				record_content_hash(r, content);
 			r->flags |= RECORD_REDACTED;
 			r->content_hash = content;
+			hashed = r;
 		}
 		n_redacted += r->flags & RECORD_REDACTED;
 	}

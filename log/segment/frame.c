@@ -136,32 +136,113 @@ void record_leaf_hash(const struct record *r, uint8_t out[SHA256_LEN])
 	sha256(leaf, 1 + encode_entry(leaf + 1, r, content), out);
 }
 
-/* The fan-out copies of a group message share one payload buffer, which needs hashing only
- * once. */
-static bool has_same_content(const struct record *r, const struct record *previous)
+/* ---- Frame bodies ------------------------------------------------------------------------ */
+
+/* A body stores the copies of a group message once. Each further copy is a reference:
+ *
+ *   REFERENCE_BIT | the position of a full record in the body (u32),
+ *   key u64, n varint, message flags varint, increase of the Lamport timestamp varint
+ *
+ * All other fields are those of the full record. A reference is a record like any other, with its
+ * own offset and Merkle leaf. */
+#define REFERENCE_BIT (1u << 31)
+#define REFERENCE_MAX 40
+/* A message's copies differ in whether they have its body, and in whether they are redacted. */
+#define VARIANTS_MAX 4
+
+/* The full records of the latest message that has copies. */
+struct variants {
+	struct variant {
+		const struct record *record;
+		uint32_t position;
+	} at[VARIANTS_MAX];
+	unsigned n;
+};
+
+static bool same_bytes(const void *a, const void *b, size_t len)
 {
-	return r->payload && r->payload == previous->payload &&
-	       r->payload_len == previous->payload_len &&
-	       !((r->flags | previous->flags) & RECORD_REDACTED) &&
-	       !memcmp(r->nonce, previous->nonce, 16);
+	return a == b || !len || !memcmp(a, b, len);
 }
 
-static void hash_contents(struct sha256_batch *batch, const struct record *recs, unsigned n,
-			  tlog_hash *out)
+static bool same_source(const struct record *a, const struct record *b)
 {
+	return a->source_shard == b->source_shard && a->source_offset == b->source_offset &&
+	       a->source_lamport == b->source_lamport;
+}
+
+static bool same_content(const struct record *a, const struct record *b)
+{
+	if (a->flags & RECORD_REDACTED)
+		return same_bytes(a->content_hash, b->content_hash, SHA256_LEN);
+	return !memcmp(a->nonce, b->nonce, sizeof a->nonce) && a->payload_len == b->payload_len &&
+	       same_bytes(a->payload, b->payload, a->payload_len);
+}
+
+/* The records have the same source, and have not moved. */
+static bool can_refer_to(const struct record *r, const struct record *full)
+{
+	return r->flags == full->flags && r->kind == full->kind && r->cls == full->cls &&
+	       r->part == full->part && r->time_ms == full->time_ms && r->sender == full->sender &&
+	       r->device == full->device && r->seq == full->seq && r->after == full->after &&
+	       r->ttl == full->ttl && !memcmp(r->mid, full->mid, sizeof r->mid) &&
+	       r->headers_len == full->headers_len &&
+	       same_bytes(r->headers, full->headers, r->headers_len) && same_content(r, full);
+}
+
+/* Returns the full record to which `r` can refer. Otherwise returns NULL, and the caller stores `r`
+ * in full at `position`. */
+static const struct variant *find_variant(struct variants *v, const struct record *r,
+					  size_t position)
+{
+	if ((r->flags & (RECORD_HAS_SOURCE | RECORD_MOVED)) != RECORD_HAS_SOURCE)
+		return NULL;
+	if (v->n && !same_source(r, v->at[0].record))
+		v->n = 0;
+	for (unsigned i = 0; i < v->n; i++)
+		if (can_refer_to(r, v->at[i].record))
+			return &v->at[i];
+	if (v->n == VARIANTS_MAX)
+		v->n = 0;
+	v->at[v->n++] = (struct variant){ r, (uint32_t)position };
+	return NULL;
+}
+
+static void put_reference(struct buf *out, const struct record *r, const struct variant *full)
+{
+	uint8_t *p = buf_reserve(out, REFERENCE_MAX);
+
+	put_u32(p, REFERENCE_BIT | full->position);
+	put_u64(p + 4, r->key);
+	p = put_varint(put_varint(p + 12, r->n), r->msg_flags);
+	out->len = (size_t)(put_varint(p, r->lamport - full->record->lamport) - out->data);
+}
+
+/* Encodes the records, and computes their content hashes. */
+static void put_records(struct buf *raw, struct sha256_batch *batch, const struct record *recs,
+			unsigned n, tlog_hash *hashes)
+{
+	struct variants variants = { .n = 0 };
+
 	for (unsigned i = 0; i < n; i++) {
 		const struct record *r = &recs[i];
+		const struct variant *full = find_variant(&variants, r, raw->len);
 		struct hash_part parts[] = { { r->nonce, 16 }, { r->payload, r->payload_len } };
 
+		if (full) {
+			sha256_batch_flush(batch);
+			memcpy(hashes[i], hashes[full->record - recs], SHA256_LEN);
+			put_reference(raw, r, full);
+			continue;
+		}
 		if (r->flags & RECORD_REDACTED)
-			memcpy(out[i], r->content_hash, SHA256_LEN);
-		else if (!i || !has_same_content(r, r - 1))
-			sha256_batch_add(batch, parts, 2, out[i]);
+			memcpy(hashes[i], r->content_hash, SHA256_LEN);
+		else
+			sha256_batch_add(batch, parts, 2, hashes[i]);
+		/* Records from a forged frame could otherwise expand to gigabytes. */
+		if (raw->len <= FRAME_RAW_MAX)
+			record_encode(raw, r);
 	}
 	sha256_batch_flush(batch);
-	for (unsigned i = 1; i < n; i++)
-		if (has_same_content(&recs[i], &recs[i - 1]))
-			memcpy(out[i], out[i - 1], SHA256_LEN);
 }
 
 /* Replaces the content hash of each record by its record_leaf_hash(). */
@@ -194,17 +275,15 @@ void frame_encode_body(struct buf *raw, const struct record *recs, unsigned n, u
 	struct sha256_batch batch;
 
 	sha256_batch_init(&batch);
-	hash_contents(&batch, recs, n, hashes);
-	hash_entries(&batch, recs, n, hashes);
 	buf_clear(raw);
-	for (unsigned i = 0; i < n; i++)
-		record_encode(raw, &recs[i]);
+	put_records(raw, &batch, recs, n, hashes);
+	hash_entries(&batch, recs, n, hashes);
 }
 
 void frame_iter_init(struct frame_iter *it, const struct frame *f, const struct buf *raw)
 {
 	it->f = f;
-	it->p = raw->data;
+	it->start = it->p = raw->data;
 	it->end = raw->len ? raw->data + raw->len : raw->data; /* Avoids NULL + 0. */
 	it->i = 0;
 }
@@ -289,19 +368,60 @@ int record_get_entry(struct record *r, const void *p, size_t n)
 	return r->n || r->msg_flags || r->headers_len ? ERR_CORRUPT : 0;
 }
 
+static bool is_reference(struct cursor in)
+{
+	return cursor_u32(&in) & REFERENCE_BIT;
+}
+
+/* `start` is the first byte of the body. */
+static int get_reference(struct record *r, struct cursor *in, const uint8_t *start)
+{
+	struct cursor earlier = { start, in->p, false };
+
+	cursor_bytes(&earlier, cursor_u32(in) & ~REFERENCE_BIT);
+	if (earlier.bad || record_decode(r, &earlier))
+		return ERR_CORRUPT;
+	r->key = cursor_u64(in);
+	r->n = cursor_varint(in);
+	r->msg_flags = cursor_varint32(in);
+	r->lamport += cursor_varint(in);
+	return in->bad ? ERR_CORRUPT : 0;
+}
+
 int frame_next(struct frame_iter *it, struct record *r)
 {
 	struct cursor all = { it->p, it->end, false };
 
 	if (it->i == it->f->count)
 		return it->p == it->end ? 0 : ERR_CORRUPT;
-	if (record_decode(r, &all) ||
+	if ((is_reference(all) ? get_reference(r, &all, it->start) : record_decode(r, &all)) ||
 	    (r->flags & RECORD_REDACTED && !(it->f->flags & FRAME_HAS_REDACTED)))
 		return ERR_CORRUPT;
 	r->offset = it->f->base + it->i;
 	it->p = all.p;
 	it->i++;
 	return 1;
+}
+
+bool frame_copy_next(struct frame_iter *it, struct buf *out)
+{
+	struct cursor in = { it->p, it->end, false };
+	struct record r;
+
+	if (is_reference(in)) {
+		if (frame_next(it, &r) != 1)
+			return false;
+		if (out)
+			record_encode(out, &r);
+		return true;
+	}
+	if (!cursor_bytes(&in, cursor_u32(&in)) || in.bad)
+		return false;
+	if (out)
+		buf_put(out, it->p, (size_t)(in.p - it->p));
+	it->p = in.p;
+	it->i++;
+	return true;
 }
 
 /* Returns true if a sample of the data has about as many distinct bytes as random data, which has
@@ -321,7 +441,7 @@ static bool looks_random(const uint8_t *p, size_t len)
 	return distinct >= DISTINCT_MIN;
 }
 
-/* Returns false if the body is mostly ciphertext. The copies of a group message do compress. */
+/* Returns false if the body is mostly ciphertext. A group message counts once. */
 static bool may_compress(const struct record *recs, unsigned n, size_t raw_len)
 {
 	size_t random_bytes = 0;

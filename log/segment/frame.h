@@ -51,7 +51,8 @@ void record_leaf_hash(const struct record *r, uint8_t out[SHA256_LEN]);
 int record_get_entry(struct record *r, const void *p, size_t n);
 
 /* Replaces `raw` with the uncompressed encoding of n records, and writes their 32-byte leaf
- * hashes to `leaves`. */
+ * hashes to `leaves`. The copies of a group message share one stored payload. If `raw` exceeds
+ * FRAME_RAW_MAX, it may be incomplete. */
 void frame_encode_body(struct buf *raw, const struct record *recs, unsigned n, uint8_t *leaves);
 
 /* Appends a frame to `out`, given the results of frame_encode_body() and the previous chain
@@ -77,13 +78,17 @@ bool frame_verify_padding(const struct frame *f, const uint8_t *p);
 /* Iterates over the records of an uncompressed body. The records point into the body. */
 struct frame_iter {
 	const struct frame *f;
-	const uint8_t *p, *end;
+	const uint8_t *start, *p, *end;
 	uint32_t i;
 };
 void frame_iter_init(struct frame_iter *it, const struct frame *f, const struct buf *raw);
 
 /* Returns 1 with the next record in *r, 0 at the end, or ERR_CORRUPT. */
 int frame_next(struct frame_iter *it, struct record *r);
+
+/* Appends the next record to `out` as record_encode() would, or skips it if `out` is NULL. This is
+ * faster than frame_next(), because it validates less. Returns false if the body is corrupt. */
+bool frame_copy_next(struct frame_iter *it, struct buf *out);
 
 /* Computes the root over n leaf hashes (RFC 6962, section 2.1). n may be 0. */
 void merkle_root(const uint8_t *leaves, uint64_t n, uint8_t out[32]);

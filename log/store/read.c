@@ -28,6 +28,7 @@ static uint64_t frame_end(const struct segment *seg, const struct sindex *x, uin
 static void decode_cached_record(const struct cached_frame *c, uint32_t i, struct record *r)
 {
 	struct frame_iter it = { .f = &c->f,
+				 .start = c->raw.data,
 				 .p = c->raw.data + c->slots[i].off,
 				 .end = c->raw.data + c->raw.len,
 				 .i = i };
@@ -112,24 +113,22 @@ struct bulk_read {
 /* Copies the wanted records of the next frame in `in`. Returns false if it is corrupt. */
 static bool copy_frame(struct store *s, struct cursor *in, struct bulk_read *b)
 {
-	const uint8_t *header = in->p, *first;
-	struct cursor body;
+	const uint8_t *header = in->p;
+	struct frame_iter it;
 	struct frame f;
-	uint64_t offset;
 
 	if (frame_decode_header(&f, header, cursor_left(in)) || !cursor_bytes(in, f.length) ||
 	    b->next < f.base || b->next - f.base >= f.count || frame_unpack(&f, header, &s->raw))
 		return false;
-	body = cursor_of(s->raw.data, s->raw.len);
-	for (offset = f.base; offset < b->next; offset++)
-		cursor_bytes(&body, cursor_u32(&body));
-	first = body.p;
-	do
-		cursor_bytes(&body, cursor_u32(&body));
-	while (++b->next < min_u64(b->end, f.base + f.count) &&
-	       b->out->len + (size_t)(body.p - first) < b->full);
-	buf_put(b->out, first, (size_t)(body.p - first));
-	return !body.bad;
+	frame_iter_init(&it, &f, &s->raw);
+	while (f.base + it.i < b->next)
+		if (!frame_copy_next(&it, NULL))
+			return false;
+	do {
+		if (!frame_copy_next(&it, b->out))
+			return false;
+	} while (++b->next < min_u64(b->end, f.base + f.count) && b->out->len < b->full);
+	return true;
 }
 
 int store_read_encoded(struct store *s, uint64_t from, uint64_t end, size_t max_bytes,

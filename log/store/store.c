@@ -15,6 +15,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* The copy of a group message takes few bytes in a segment, but as much memory as any record in
+ * its index. This limits their number. */
+#define SEGMENT_BYTES_PER_RECORD 128
+
 /* ---- Opening and closing ----------------------------------------------------------------- */
 
 static void init_chain_hash(struct store *s)
@@ -225,7 +229,8 @@ int store_append(struct store *s, uint64_t term, uint64_t index, struct record *
 	s->stats.raw_bytes += s->raw.len;
 	sindex_add(s, seg->index, seg->base, &f, off, recs, n, false);
 	frame_cache_put(s, &f, &s->raw);
-	if (seg->raw_bytes >= s->cfg.segment_bytes)
+	if (seg->raw_bytes >= s->cfg.segment_bytes ||
+	    (seg->end - seg->base) * SEGMENT_BYTES_PER_RECORD >= s->cfg.segment_bytes)
 		return segment_seal(s, seg, e);
 	return 0;
 }

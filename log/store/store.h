@@ -33,8 +33,9 @@ struct store;
 struct store_config {
 	uint8_t cluster_id[16];
 	uint32_t shard;
-	uint32_t generation;	  /* Of the shard's directory; 0 means 1. */
-	uint64_t segment_bytes;	  /* Uncompressed size at which a segment is sealed. */
+	uint32_t generation; /* Of the shard's directory; 0 means 1. */
+	/* A segment is sealed at this uncompressed size, or at one record per 128 of these bytes. */
+	uint64_t segment_bytes;
 	uint64_t dirty_max_bytes; /* store_full() is true above twice this size. */
 	struct cache_sizes cache;
 	struct store_caches *shared; /* If NULL, the store has its own caches, sized by `cache`. */
@@ -268,7 +269,7 @@ int store_read(struct store *s, uint64_t from_offset, unsigned limit,
 	       bool (*cb)(void *arg, const struct record *r), void *arg, struct err *e);
 
 /* Appends records from [from, end) to `out` as record_encode() does, and sets *count.
- * This is for bulk reads: it does one disk read, decodes nothing and bypasses the frame cache. It
+ * This is for bulk reads: it does one disk read, decodes little and bypasses the frame cache. It
  * stops at the end of a segment or near max_bytes, but appends at least one record if from < end.
  * `end` must not exceed the size of the log. Returns as store_read() does. */
 int store_read_encoded(struct store *s, uint64_t from, uint64_t end, size_t max_bytes,

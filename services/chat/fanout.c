@@ -51,7 +51,7 @@ struct fanout_job {
 	struct fanout_target *target;
 	struct service_call call;
 	uint32_t n_members;
-	uint32_t copy_bytes; /* total size of the records that the command will append */
+	uint32_t copy_bytes; /* total size of the copies, as their recipients receive them */
 	bool sent;
 	uint8_t members[]; /* n_members IDs, u64 each */
 };
@@ -228,15 +228,11 @@ static void job_new(struct fanout_task *source, struct fanout_item *item,
 static void item_split(struct fanout_task *source, struct fanout_item *item,
 		       const uint64_t *members, unsigned n_members)
 {
-	uint32_t per_job = CHAT_COPY_BYTES_MAX /
-			   ((uint32_t)item->body.len + CHAT_HEADERS + CHAT_RECORD_OVERHEAD);
 	/* The top bit is a flag in a member's ID (CHAT_LEAVES), but part of a group's ID. */
 	uint64_t sorted[CHAT_RECIPIENTS_MAX], id_mask = item->is_notice ? UINT64_MAX : ~CHAT_LEAVES;
 	struct fanout_target *targets[CHAT_RECIPIENTS_MAX], *distinct[CHAT_RECIPIENTS_MAX];
 	uint32_t n_distinct = 0, i, at, count;
 
-	if (per_job > CHAT_MEMBERS_MAX)
-		per_job = CHAT_MEMBERS_MAX;
 	for (i = 0; i < n_members; i++) {
 		targets[i] = target_of(source, members[i] & id_mask);
 		if (!targets[i]->next++)
@@ -250,7 +246,7 @@ static void item_split(struct fanout_task *source, struct fanout_item *item,
 		sorted[targets[i]->next++] = members[i];
 	for (i = at = 0; i < n_distinct; i++) {
 		for (; at < distinct[i]->next; at += count) {
-			count = (uint32_t)min_u64(distinct[i]->next - at, per_job);
+			count = (uint32_t)min_u64(distinct[i]->next - at, CHAT_MEMBERS_MAX);
 			job_new(source, item, distinct[i], sorted + at, count);
 		}
 		distinct[i]->next = 0;

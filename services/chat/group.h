@@ -21,8 +21,6 @@
 #define CHAT_FLAG_POINTER 32u	  /* the body was left out; fetch it with chat_get_record */
 #define CHAT_FLAG_ACCEPT 64u	  /* set by the sender, whose user consents to the conversation */
 #define CHAT_PROFILE_ENTRY_LEN 48 /* a big-endian account ID and its encrypted profile key */
-/* Limit on the total size of the records that one chat_copy produces. */
-#define CHAT_COPY_BYTES_MAX BATCH_EXTRA_BYTES_MAX
 #define CHAT_RECORD_OVERHEAD FSM_RECORD_OVERHEAD /* bytes per copy, besides its body */
 
 #define TABLE "services/chat/group.tbl"

@@ -515,19 +515,17 @@ static void estimate_cost(const struct operation *op, const void *request,
 {
 	const struct chat_notice_request *notice = request;
 	const struct chat_copy_request *copy = request;
-	size_t payload_bytes = 0;
 
 	if (op == &chat_copy_op) {
 		cost->records = chat_copy_records_max(copy);
 		cost->recipients = copy->members;
-		payload_bytes = copy->members.len / 8 * (copy->headers.len + copy->body.len);
 	} else if (op == &chat_notice_op) {
 		cost->records = (unsigned)(notice->groups.len / 8);
 	} else if (op == &chat_replay_change_op) {
 		cost->records = REPLAY_RECORDS_MAX;
 	}
-	cost->extra_bytes =
-		(uint32_t)((size_t)cost->records * CHAT_RECORD_OVERHEAD + payload_bytes);
+	/* The copies share their payload, which the size of the command covers. */
+	cost->extra_bytes = cost->records * CHAT_RECORD_OVERHEAD;
 }
 
 static void fanout_position(struct fsm *m, struct consumer_state *state)

@@ -23,8 +23,27 @@ static void fix_checksums(uint8_t *p, size_t n)
 	put_u32(p + 4, (uint32_t)xxh3(p + 8, FRAME_HEADER - 8));
 }
 
-/* Checks that the records of a valid frame re-encode to the same bytes, and that redacting some
- * of them preserves the Merkle root and the hash chain. */
+/* The bodies may differ in which records are references. */
+static void check_same_records(const struct frame *f, const struct buf *a, const struct buf *b)
+{
+	struct buf from_a = BUF_INIT, from_b = BUF_INIT;
+	struct frame_iter in_a, in_b;
+	struct record r;
+
+	frame_iter_init(&in_a, f, a);
+	frame_iter_init(&in_b, f, b);
+	for (uint32_t i = 0; i < f->count; i++) {
+		AN(frame_copy_next(&in_a, &from_a) && frame_next(&in_b, &r) == 1);
+		record_encode(&from_b, &r);
+	}
+	AZ(frame_next(&in_b, &r));
+	AN(from_a.len == from_b.len && memcmp(from_a.data, from_b.data, from_a.len) == 0);
+	buf_release(&from_a);
+	buf_release(&from_b);
+}
+
+/* Checks that the records of a valid frame survive re-encoding, and that redacting some of them
+ * preserves the Merkle root and the hash chain. */
 static void check_reencode_and_compact(const struct frame *f, const uint8_t *header,
 				       const struct buf *raw, struct record *recs, unsigned n)
 {
@@ -38,8 +57,9 @@ static void check_reencode_and_compact(const struct frame *f, const uint8_t *hea
 	if (recs[0].lamport != f->lamport_first || recs[0].time_ms != f->time_ms)
 		goto out;
 	frame_encode_body(&body, recs, n, leaves);
-	AN(body.len == raw->len);
-	AN(memcmp(body.data, raw->data, raw->len) == 0);
+	if (body.len > FRAME_RAW_MAX)
+		goto out;
+	check_same_records(f, raw, &body);
 	/* Compaction probably fails here, because the input's root and chain are arbitrary. */
 	if (frame_compact(&fr, &out, f, header, raw, zero, dead, 0, &compacted))
 		AN(!out.len);

@@ -119,9 +119,16 @@ class Record(Metadata):
 
 
 def decode_records(data):
+    """Also resolves the references that the body of a frame can have."""
     reader, records = Reader(data), []
     while reader.left:
-        records.append(Record(reader))
+        if data[len(data) - reader.left + 3] & 0x80:
+            position, key = reader.unpack("<IQ")
+            full = Record(Reader(data[position - 2 ** 31:]))
+            records.append(full.changed(key=key, n=reader.varint(), msg_flags=reader.varint(),
+                                        lamport=full.lamport + reader.varint()))
+        else:
+            records.append(Record(reader))
     return records
 
 

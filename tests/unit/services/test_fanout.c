@@ -78,9 +78,9 @@ static void change_group(enum groupchange_action action, const uint64_t *targets
 	buf_release(&encoded);
 }
 
-static void send_to_group(uint64_t seq)
+static void send_bytes_to_group(uint64_t seq, uint32_t len)
 {
-	static uint8_t body[2000];
+	static uint8_t body[BODY_MAX];
 	struct cmd_send s = { .to = GROUP,
 			      .from = FIRST_ACCOUNT,
 			      .device = 1,
@@ -88,13 +88,18 @@ static void send_to_group(uint64_t seq)
 			      .seq = seq,
 			      .after = seq - 1,
 			      .body = body,
-			      .body_len = seq % 7 ? 20 : sizeof body };
+			      .body_len = len };
 	struct cmd c;
 
 	put_u64(s.mid, seq);
 	s.group_epoch = group_state.epoch;
 	c = (struct cmd){ .type = CMD_SEND, .send = s };
 	assert_int_equal(request(GROUP, &c)->status, ST_OK);
+}
+
+static void send_to_group(uint64_t seq)
+{
+	send_bytes_to_group(seq, seq % 7 ? 20 : 2000);
 }
 
 static uint64_t inbox_end(uint64_t account)
@@ -188,6 +193,23 @@ static void test_fanout_is_exactly_once_across_leader_crash(void **state)
 		assert_inbox(FIRST_ACCOUNT + i, MESSAGES + 3, 0);
 	assert_inbox(FIRST_ACCOUNT, MESSAGES + 3, 0);
 	assert_inbox(FIRST_ACCOUNT + MEMBERS, 1, 0);
+}
+
+/* Complete copies for the members of one shard would exceed the largest frame. */
+static void test_largest_message_reaches_many_members_of_a_shard(void **state)
+{
+	uint64_t members[MEMBERS - 1];
+
+	(void)state;
+	start_three_nodes(5, 2, false);
+	memset(&group_state, 0, sizeof group_state);
+	create_accounts();
+	for (unsigned i = 0; i < MEMBERS - 1; i++)
+		members[i] = FIRST_ACCOUNT + 1 + i;
+	change_group(GROUPCHANGE_CREATE, members, MEMBERS - 1);
+	send_bytes_to_group(1, BODY_MAX);
+	for (unsigned i = 0; i < MEMBERS; i++)
+		assert_inbox(FIRST_ACCOUNT + i, 2, 1);
 }
 
 static bool was_dropped(void)
@@ -516,6 +538,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		T(fanout_is_exactly_once_across_leader_crash),
+		T(largest_message_reaches_many_members_of_a_shard),
 		T(rejected_copy_does_not_block_fanout),
 		T(a_leader_that_lost_the_member_list_skips_no_message),
 		T(backlog_counts_messages_until_they_are_copied),
