@@ -6,6 +6,10 @@
  * transaction is open. It is therefore enlarged ahead of need, when the read transaction is
  * renewed.
  *
+ * LMDB keeps the memory for the pages of its largest transaction until the environment is closed.
+ * With many cold accounts that is a page per row in every shard, so the environment is reopened
+ * after a large transaction.
+ *
  * LMDB does not validate its pages. A read that crashes is abandoned and reports corruption. A
  * write cannot be abandoned, and a failed checkpoint terminates the process. Such a write leaves a
  * marker file, so that the next start repairs the replica instead of repeating the write. */
@@ -35,13 +39,15 @@
 #define MARKER_SUFFIX "-corrupt"
 #define UNWRITTEN_MAX (1ull << 30) /* plausible size of the free pages beyond the file's end */
 #define PAGE_SIZE_MIN 4096
-#define FREE_LIST_DBI 0 /* LMDB's own database of free pages */
+#define KEPT_PAGES_MAX 1024 /* a transaction that may have modified more is large */
+#define FREE_LIST_DBI 0	    /* LMDB's own database of free pages */
 
 struct kv {
 	MDB_env *env;
 	MDB_dbi dbi;
 	MDB_txn *read, *write;
 	pthread_mutex_t map_lock; /* held during walk_all(), and while the map is replaced */
+	uint64_t changes;	  /* puts and deletes in the last transaction */
 	bool overflowed;	  /* a transaction has filled the map */
 	bool commit_failed;	  /* kv_renew() must keep the read transaction */
 	char path[PATH_MAX];
@@ -270,6 +276,24 @@ static int map_file(void *arg)
 	return mdb_env_open(kv->env, kv->path, MDB_NOSUBDIR | MDB_NOTLS, 0600);
 }
 
+static int open_env(struct kv *kv, size_t map_bytes)
+{
+	int rc = mdb_env_create(&kv->env);
+
+	if (!rc)
+		rc = mdb_env_set_assert(kv->env, on_lmdb_assertion);
+	if (!rc)
+		rc = mdb_env_set_mapsize(kv->env, map_bytes);
+	return rc ? rc : fault_guard_run(map_file, kv, MDB_CORRUPTED);
+}
+
+static int begin_reading(struct kv *kv)
+{
+	int rc = mdb_txn_begin(kv->env, NULL, MDB_RDONLY, &kv->read);
+
+	return rc ? rc : mdb_dbi_open(kv->read, NULL, 0, &kv->dbi);
+}
+
 static int kv_open_env(void *arg, struct disk *disk, const char *path, struct kv **out,
 		       struct err *e)
 {
@@ -292,20 +316,12 @@ static int kv_open_env(void *arg, struct disk *disk, const char *path, struct kv
 		return rc;
 	}
 	fault_guard_install();
-	rc = mdb_env_create(&kv->env);
-	if (!rc)
-		rc = mdb_env_set_assert(kv->env, on_lmdb_assertion);
-	if (!rc)
-		rc = mdb_env_set_mapsize(kv->env, map);
-	if (!rc)
-		rc = fault_guard_run(map_file, kv, MDB_CORRUPTED);
+	rc = open_env(kv, map);
 	/* LMDB asks for a larger map than `map` only if a meta page overstates the file's size. */
 	if (rc == ENOMEM && exists && has_address_space(map + UNWRITTEN_MAX))
 		rc = MDB_CORRUPTED;
 	if (!rc)
-		rc = mdb_txn_begin(kv->env, NULL, MDB_RDONLY, &kv->read);
-	if (!rc)
-		rc = mdb_dbi_open(kv->read, NULL, 0, &kv->dbi);
+		rc = begin_reading(kv);
 	if (!rc && exists)
 		rc = check_pages(kv, (uint64_t)st.st_size);
 	if (rc) {
@@ -380,6 +396,7 @@ static int end_write(struct kv *kv, int rc, const char *operation, struct err *e
 
 static int kv_begin(struct kv *kv, struct err *e)
 {
+	kv->changes = 0;
 	fault_guard_mark_crash(kv->marker);
 	return end_write(kv, mdb_txn_begin(kv->env, NULL, 0, &kv->write), "begin", e);
 }
@@ -390,6 +407,7 @@ static int kv_put_row(struct kv *kv, const void *key, size_t klen, const void *v
 	MDB_val k = { klen, (void *)(uintptr_t)key };
 	MDB_val v = { vlen, (void *)(uintptr_t)val };
 
+	kv->changes++;
 	fault_guard_mark_crash(kv->marker);
 	return end_write(kv, mdb_put(kv->write, kv->dbi, &k, &v, 0), "put", e);
 }
@@ -399,6 +417,7 @@ static int kv_del_row(struct kv *kv, const void *key, size_t klen, struct err *e
 	MDB_val k = { klen, (void *)(uintptr_t)key };
 	int rc;
 
+	kv->changes++;
 	fault_guard_mark_crash(kv->marker);
 	rc = mdb_del(kv->write, kv->dbi, &k, NULL);
 	return end_write(kv, rc == MDB_NOTFOUND ? 0 : rc, "del", e);
@@ -423,12 +442,38 @@ static void kv_abort(struct kv *kv)
 	kv->write = NULL;
 }
 
+/* Reopening needs only the descriptors and the address space that closing has just released. If it
+ * fails nevertheless, the shard cannot continue, and its state is safe on disk. */
+static void release_pages(struct kv *kv)
+{
+	MDB_envinfo before, after;
+	int rc;
+
+	mdb_env_info(kv->env, &before);
+	if (min_u64(kv->changes, before.me_last_pgno) <= KEPT_PAGES_MAX ||
+	    pthread_mutex_trylock(&kv->map_lock))
+		return;
+	mdb_txn_abort(kv->read);
+	mdb_env_close(kv->env);
+	rc = open_env(kv, before.me_mapsize);
+	if (!rc)
+		rc = begin_reading(kv);
+	if (!rc && (mdb_env_info(kv->env, &after) || after.me_last_txnid != before.me_last_txnid))
+		rc = ESTALE;
+	if (rc) {
+		fprintf(stderr, "%s: cannot reopen the database: %s\n", kv->path, mdb_strerror(rc));
+		abort();
+	}
+	pthread_mutex_unlock(&kv->map_lock);
+}
+
 static void kv_renew(struct kv *kv)
 {
 	/* After a failed write of a meta page, LMDB starts no more transactions. The old one still
 	 * has the current rows, so it is renewed only if the map has to grow. */
 	if (kv->commit_failed)
 		return;
+	release_pages(kv);
 	mdb_txn_reset(kv->read);
 	grow_map(kv);
 	if (mdb_txn_renew(kv->read))

@@ -5,6 +5,7 @@
 #include "log/kv/kv.h"
 
 #include <fcntl.h>
+#include <malloc.h>
 #include <setjmp.h>
 #include <signal.h>
 #include <stdarg.h>
@@ -371,6 +372,42 @@ static void test_fault_in_a_callback_still_terminates_the_process(void **state)
 	assert_int_equal(access(marker, F_OK), -1);
 }
 
+static size_t heap_bytes(void)
+{
+	return mallinfo2().uordblks;
+}
+
+/* Under a sanitizer, the heap size is always 0. */
+static void test_large_commit_retains_no_memory(void **state)
+{
+	enum { LARGE_ROWS = 4000 };
+	static const uint8_t value[PAGE / 3] = { 2 };
+	struct err e = { 0 };
+	const void *val;
+	uint8_t key[8];
+	struct kv *kv;
+	size_t before, len;
+
+	(void)state;
+	write_file(intact.data, intact.len);
+	assert_int_equal(kv_lmdb.open(NULL, &disk, "state.mdb", &kv, &e), 0);
+	before = heap_bytes();
+	for (unsigned commit = 0; commit < 2; commit++) {
+		assert_int_equal(kv_lmdb.begin(kv, &e), 0);
+		for (unsigned row = 0; row < LARGE_ROWS; row++) {
+			make_key(key, row);
+			assert_int_equal(kv_lmdb.put(kv, key, 8, value, sizeof value - commit, &e),
+					 0);
+		}
+		assert_int_equal(kv_lmdb.commit(kv, &e), 0);
+		kv_lmdb.renew(kv);
+		assert_int_equal(kv_lmdb.get(kv, key, 8, &val, &len, &e), 0);
+		assert_int_equal(len, sizeof value - commit);
+		assert_in_range(heap_bytes(), 0, before + LARGE_ROWS * sizeof value / 2);
+	}
+	kv_lmdb.close(kv);
+}
+
 static void test_failed_write_of_the_meta_page_is_reported(void **state)
 {
 	struct err e = { 0 };
@@ -405,6 +442,7 @@ int main(void)
 		cmocka_unit_test(test_free_list_of_an_intact_file_is_accepted),
 		cmocka_unit_test(test_truncation_of_an_open_file_is_reported),
 		cmocka_unit_test(test_fault_in_a_callback_still_terminates_the_process),
+		cmocka_unit_test(test_large_commit_retains_no_memory),
 		cmocka_unit_test(test_failed_write_of_the_meta_page_is_reported),
 	};
 
