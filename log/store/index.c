@@ -123,6 +123,24 @@ void store_start_key(struct store *s, uint64_t key, uint64_t first)
 	put_u64(row + KEY_ROW, first);
 }
 
+static uintptr_t assigned_count(const struct store *s, uint64_t key)
+{
+	return (uintptr_t)map_get(&s->assigned, key);
+}
+
+uint64_t store_key_assigned(struct store *s, uint64_t key)
+{
+	return store_key_last(s, key) + assigned_count(s, key);
+}
+
+uint64_t store_key_assign(struct store *s, uint64_t key)
+{
+	uintptr_t count = assigned_count(s, key) + 1;
+
+	map_put(&s->assigned, key, (void *)count);
+	return store_key_last(s, key) + count;
+}
+
 /* Records `r` as the latest record of its key. Returns the base of the key's previous segment. */
 static uint64_t update_key_row(struct store *s, uint64_t base, const struct record *r)
 {
@@ -141,6 +159,7 @@ static uint64_t update_key_row(struct store *s, uint64_t base, const struct reco
 		}
 		row_dirty(s, row);
 	}
+	map_del(&s->assigned, r->key);
 	put_u64(row, r->n);
 	put_u64(row + 8, r->offset);
 	return get_u64(row + 24);

@@ -80,6 +80,7 @@ int store_open(struct store **out, struct disk *disk, const struct kv_ops *kv, v
 	store_dir_path(s->dir, cfg->shard, cfg->generation);
 	store_caches_init(&s->own_caches, &cfg->cache);
 	s->caches = cfg->shared ? cfg->shared : &s->own_caches;
+	map_init(&s->assigned);
 	rows_init(s);
 	frame_cache_init(s);
 	pending_deletes_init(s);
@@ -113,6 +114,7 @@ void store_close(struct store *s)
 	pending_deletes_close(s);
 	frame_cache_close(s);
 	rows_close(s);
+	map_release(&s->assigned);
 	buf_release(&s->raw);
 	buf_release(&s->out);
 	buf_release(&s->io);
@@ -228,6 +230,7 @@ int store_append(struct store *s, uint64_t term, uint64_t index, struct record *
 	s->stats.frames++;
 	s->stats.raw_bytes += s->raw.len;
 	sindex_add(s, seg->index, seg->base, &f, off, recs, n, false);
+	AZ(s->assigned.len);
 	frame_cache_put(s, &f, &s->raw);
 	if (seg->raw_bytes >= s->cfg.segment_bytes ||
 	    (seg->end - seg->base) * SEGMENT_BYTES_PER_RECORD >= s->cfg.segment_bytes)

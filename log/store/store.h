@@ -278,6 +278,13 @@ int store_read_encoded(struct store *s, uint64_t from, uint64_t end, size_t max_
 /* Returns the last inbox sequence number of `key`, or 0 if it has no records. Reads no segment. */
 uint64_t store_key_last(struct store *s, uint64_t key);
 
+/* Assigns the next inbox sequence number of `key`. The caller must pass a record with that number
+ * to the next store_append(). */
+uint64_t store_key_assign(struct store *s, uint64_t key);
+
+/* Like store_key_last(), but includes the numbers that have been assigned since the last append. */
+uint64_t store_key_assigned(struct store *s, uint64_t key);
+
 /* Returns true if none of the records of `key` is retained. Reads no segment. */
 bool store_key_is_empty(struct store *s, uint64_t key);
 

@@ -45,6 +45,7 @@ struct store {
 	struct frontier tree;
 	uint64_t trim;	      /* Offset of the first retained record. */
 	uint64_t inbox_start; /* See store_inbox_start(). */
+	struct map assigned;  /* Maps a key to the number of its records in the next append. */
 
 	/* The segments; see segments.h. */
 	struct segment *segs; /* Sorted by base. Only the last may be unsealed. */

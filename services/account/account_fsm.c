@@ -4,9 +4,9 @@
  * an account's devices is its "floor": records up to it no longer count toward mailbox limits
  * and may be deleted.
  *
- * A cursor is the highest inbox sequence number that a device has acknowledged, and `last_n` is the
- * number of the latest inbox record. A device's epoch (`epoch`) is incremented to revoke its access
- * tokens. `list_epoch` counts the changes to the account's set of devices. */
+ * A cursor is the highest inbox sequence number that a device has acknowledged. A device's epoch
+ * (`epoch`) is incremented to revoke its access tokens. `list_epoch` counts the changes to the
+ * account's set of devices. */
 #include "services/account/account_fsm.h"
 #include "base/codec/big_endian.h"
 #include "base/minmax.h"
@@ -197,10 +197,12 @@ int account_add_device(struct fsm *m, uint64_t account, uint32_t epoch, uint64_t
 	if (!origin)
 		origin = device_order(epoch, number);
 	account_raise_rank(m, account, device_rank(origin, epoch, number));
+	first_cursor = account_inbox_end(m, account);
 	row = account_get_row(m, account);
 	/* The first device receives all pending messages. A linked device starts at the end of
 	 * the inbox and gets the history from another device. */
-	first_cursor = row->n_devices ? row->last_n : 0;
+	if (!row->n_devices)
+		first_cursor = 0;
 	row->devices[i] = number;
 	row->next_device = (uint32_t)max_u64(row->next_device, number + 1);
 	row->n_devices++;
@@ -300,12 +302,11 @@ OP_HANDLER(device_remove)
 
 OP_HANDLER(inbox_acknowledge)
 {
-	struct account_row *row = account_get_row(m, req->account);
 	struct device_row *d;
 
-	if (!row)
+	if (!account_get_row(m, req->account))
 		return ST_NOT_FOUND;
-	if (req->cursor > row->last_n)
+	if (req->cursor > account_inbox_end(m, req->account))
 		return ST_AHEAD;
 	d = account_get_device_row(m, req->account, req->device);
 	if (!d)

@@ -14,10 +14,10 @@ struct rank {
 	uint64_t order;	 /* device_order(), which decides between equal origins */
 } PACKED;
 
+/* A message does not modify this row, because the store's index has the end of the inbox. */
 struct account_row {
 	uint32_t next_device; /* number of the next new device */
 	uint32_t n_devices;
-	uint64_t last_n;     /* sequence number of the latest inbox record */
 	uint64_t floor;	     /* inbox records up to this number are acknowledged or deleted */
 	uint64_t created_ms; /* Unix time */
 	uint32_t list_epoch; /* device list epoch */
@@ -113,8 +113,19 @@ void account_set_flag(struct fsm *m, uint64_t account, uint32_t flag, bool on);
 /* Raises `floor` of an existing account to the lowest cursor of its devices, if it has any. */
 void account_update_floor(struct fsm *m, uint64_t account);
 
-/* Returns the sequence number of the account's latest inbox record, or 0. */
-uint64_t account_inbox_end(struct fsm *m, uint64_t account);
+/* Returns the sequence number of the account's latest inbox record, or 0. It includes the records
+ * of the batch that is being applied. */
+static inline uint64_t account_inbox_end(struct fsm *m, uint64_t account)
+{
+	return store_key_assigned(m->store, account);
+}
+
+/* Returns the number of records above the floor of an existing account. */
+uint64_t account_unacknowledged(struct fsm *m, uint64_t account);
+
+/* Returns the sequence number for the record at `offset`, which the caller must add to the inbox of
+ * an existing account. */
+uint64_t account_inbox_append(struct fsm *m, uint64_t account, uint64_t offset);
 
 /* Returns the device's epoch, or 0 if the device is unknown or removed. */
 uint32_t account_device_epoch(struct fsm *m, uint64_t account, uint32_t device);

@@ -6,14 +6,6 @@
 #include "services/account/account_fsm.h"
 #include "services/account/fanout_queue.h"
 
-/* Returns the number of the account's latest inbox record, or 0. */
-uint64_t account_inbox_end(struct fsm *m, uint64_t account)
-{
-	struct account_row *row = account_get_row(m, account);
-
-	return row ? row->last_n : 0;
-}
-
 static int read_account(struct fsm *m, uint64_t account, uint32_t reader,
 			struct account_get_response *r)
 {
@@ -26,7 +18,6 @@ static int read_account(struct fsm *m, uint64_t account, uint32_t reader,
 	row = account_get_row(m, account);
 	if (!row || (row->flags & ACCOUNT_ERASED && !reader))
 		return ST_NOT_FOUND;
-	r->inbox_end = row->last_n;
 	r->inbox_oldest = 1;
 	r->n_devices = row->n_devices;
 	for (i = 0; i < DEVICES_MAX; i++) {
@@ -40,6 +31,7 @@ static int read_account(struct fsm *m, uint64_t account, uint32_t reader,
 			count++;
 		}
 	}
+	r->inbox_end = account_inbox_end(m, account);
 	if (!reader)
 		return ST_OK;
 	reading = account_get_device_row(m, account, reader);

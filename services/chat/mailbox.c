@@ -73,8 +73,8 @@ static bool reaches_limit(struct usage used, enum mailbox_pool pool)
 
 static bool pool_is_full(struct fsm *m, uint64_t account, enum mailbox_pool pool)
 {
-	const struct account_row *row = account_get_row(m, account);
-	uint64_t floor = row->floor, total = row->last_n - floor;
+	uint64_t floor = account_get_row(m, account)->floor;
+	uint64_t total = account_unacknowledged(m, account);
 	uint64_t limit = MAILBOX_RECORDS_MAX;
 	unsigned other;
 
@@ -133,36 +133,30 @@ static void extend_run(uint8_t *run, uint64_t n, uint32_t bytes)
 	put_u64(run + RUN_BYTES, get_u64(run + RUN_BYTES) + bytes);
 }
 
-/* `row` is the account's row. */
-static void set_last_number(struct fsm *m, struct account_row *row, uint64_t n)
+static uint64_t next_number(struct fsm *m, uint64_t account)
 {
-	row->last_n = n;
-	row_dirty(m->store, row);
-	services_record_appended(m, row->flags, store_meta(m->store)->next_offset + m->n_recs);
+	return account_inbox_append(m, account, store_meta(m->store)->next_offset + m->n_recs);
 }
 
 /* Counts the record that the caller is about to append, and returns its inbox number. */
 uint64_t mailbox_append(struct fsm *m, uint64_t account, enum mailbox_pool pool, uint32_t bytes)
 {
-	struct account_row *row = account_get_row(m, account);
-	uint64_t n = row->last_n + 1, floor = row->floor;
+	uint64_t n = next_number(m, account);
 
-	set_last_number(m, row, n);
 	if (pool != POOL_CONTACTS)
-		extend_run(current_run(m, account, pool, floor), n, bytes);
+		extend_run(current_run(m, account, pool, account_get_row(m, account)->floor), n,
+			   bytes);
 	return n;
 }
 
 uint64_t mailbox_try_append_copy(struct fsm *m, uint64_t account, uint32_t bytes)
 {
-	struct account_row *row = account_get_row(m, account);
+	uint64_t floor = account_get_row(m, account)->floor, n = account_inbox_end(m, account) + 1;
 	uint8_t *runs;
-	uint64_t n = row->last_n + 1, floor = row->floor;
 	uint32_t len;
 
 	if (n - floor > MAILBOX_RECORDS_MAX)
 		return 0;
-	row_dirty(m->store, row); /* keeps the pointer valid, because dirty rows are not evicted */
 	runs = pool_row(m, account, POOL_GROUPS, &len);
 	if (reaches_limit(sum_runs(runs, len, floor), POOL_GROUPS))
 		return 0;
@@ -173,8 +167,7 @@ uint64_t mailbox_try_append_copy(struct fsm *m, uint64_t account, uint32_t bytes
 	} else {
 		extend_run(current_run(m, account, POOL_GROUPS, floor), n, bytes);
 	}
-	set_last_number(m, row, n);
-	return n;
+	return next_number(m, account);
 }
 
 /* Raises the inbox floor of an existing account past its trimmed records. No device can acknowledge

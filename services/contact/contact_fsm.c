@@ -266,7 +266,7 @@ OP_HANDLER(contact_may_add)
 
 OP_HANDLER(contact_answer_invitation)
 {
-	res->last_n = account_get_row(m, req->caller.account)->last_n;
+	res->last_n = account_inbox_end(m, req->caller.account);
 	if (req->replay && req->accept && chat_is_group(req->group))
 		invitation_accept(m, req->caller.account, req->group);
 	return invitation_resolve(m, req->caller.account, req->group, req->accept);

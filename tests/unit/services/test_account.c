@@ -2,6 +2,7 @@
  * deterministic replay. The fixture (fsm_fixture.h) is one shard without Raft. Sends are tested in
  * test_send.c. */
 #include "services/account/account_fsm.h"
+#include "log/store/row_format.h"
 #include "services/chat/retention.h"
 #include "services/events.h"
 #include "tests/lib/fsm_fixture.h"
@@ -46,6 +47,39 @@ static void test_records_of_a_missing_account_row_do_not_expire(void **state)
 	assert_int_equal(chat_classify_record(&fx->m, &expired, 2000, 1000), VERDICT_DEAD);
 	row_del(fx->m.store, T_ACCOUNT, &(uint64_t){ __builtin_bswap64(BOB) }, 8);
 	assert_int_equal(chat_classify_record(&fx->m, &expired, 2000, 1000), VERDICT_LIVE);
+	assert_int_equal(store_check(fx->m.store, NULL), ERR_CORRUPT);
+}
+
+static void reject_account_row(void *arg, unsigned table, const void *key, unsigned klen)
+{
+	(void)arg, (void)key, (void)klen;
+	assert_int_not_equal(table, T_ACCOUNT);
+}
+
+static void test_send_modifies_no_account_row(void **state)
+{
+	const struct cmd first = send_seq(1);
+
+	(void)state;
+	add_users();
+	store_observe_rows(fx->m.store, reject_account_row, NULL);
+	batch_add(&first);
+	assert_int_equal(apply_one(send_seq(2)).status, ST_OK);
+	assert_int_equal(apply_one(send_seq(3)).status, ST_OK);
+	for (uint64_t i = 0; i < 3; i++)
+		assert_int_equal(record_at(i).n, i + 1);
+	assert_int_equal(query_account(BOB, 0).inbox_end, 3);
+}
+
+static void test_missing_index_row_does_not_restart_the_inbox(void **state)
+{
+	(void)state;
+	add_users();
+	apply_one(send_seq(1));
+	assert_int_equal(RUN(inbox_acknowledge, .account = BOB, .device = 1, .cursor = 1).status,
+			 ST_OK);
+	row_del_id(fx->m.store, T_STORE_INBOX_INDEX, BOB);
+	account_inbox_append(&fx->m, BOB, 1);
 	assert_int_equal(store_check(fx->m.store, NULL), ERR_CORRUPT);
 }
 
@@ -456,6 +490,8 @@ int main(void)
 		T(account_is_created_only_once),
 		T(a_missing_device_row_fails_the_store),
 		T(records_of_a_missing_account_row_do_not_expire),
+		T(send_modifies_no_account_row),
+		T(missing_index_row_does_not_restart_the_inbox),
 		T(device_numbers_are_never_reused),
 		T(low_and_high_device_numbers_are_listed),
 		T(device_removal_increments_device_epoch),

@@ -343,14 +343,10 @@ static void test_full_mailbox_receives_pointer_instead_of_body(void **state)
 {
 	uint64_t bob = BOB, i;
 	struct record r;
-	uint8_t *row;
 
 	(void)state;
 	add_users();
-	row = row_get(fx->m.store, T_ACCOUNT, &(uint64_t){ __builtin_bswap64(BOB) }, 8,
-		      &(uint32_t){ 0 });
-	put_u64(row + 8, MAILBOX_RECORDS_MAX); /* the account's last inbox number */
-	row_dirty(fx->m.store, row);
+	store_start_key(fx->m.store, BOB, MAILBOX_RECORDS_MAX + 1);
 	for (i = 1; i <= 2; i++) {
 		assert_int_equal(apply_one(copy_cmd(i, no_predecessor, &bob, 1, 1)).status, ST_OK);
 		r = record_at(i - 1);
