@@ -427,9 +427,7 @@ static void classify_record(struct retention_scan *scan, const struct record_sum
 		scan->bits[i / 8] |= (uint8_t)(1u << i % 8);
 		if (!record->redacted) {
 			scan->n_newly_dead++;
-			if (record->content_bytes > REDACTED_CONTENT_BYTES)
-				scan->reclaimable_bytes += record->content_bytes -
-							   REDACTED_CONTENT_BYTES;
+			scan->reclaimable_bytes += record->reclaimable_bytes;
 		}
 	}
 	if (may_trim_segment(scan))

@@ -446,7 +446,7 @@ static void kv_abort(struct kv *kv)
  * fails nevertheless, the shard cannot continue, and its state is safe on disk. */
 static void release_pages(struct kv *kv)
 {
-	MDB_envinfo before, after;
+	MDB_envinfo before;
 	int rc;
 
 	mdb_env_info(kv->env, &before);
@@ -458,7 +458,7 @@ static void release_pages(struct kv *kv)
 	rc = open_env(kv, before.me_mapsize);
 	if (!rc)
 		rc = begin_reading(kv);
-	if (!rc && (mdb_env_info(kv->env, &after) || after.me_last_txnid != before.me_last_txnid))
+	if (!rc && mdb_txn_id(kv->read) != before.me_last_txnid)
 		rc = ESTALE;
 	if (rc) {
 		fprintf(stderr, "%s: cannot reopen the database: %s\n", kv->path, mdb_strerror(rc));

@@ -2,6 +2,8 @@
  * record. The retention policy uses these summaries to decide which records to delete. */
 #include "log/segment/scan.h"
 #include "base/alloc.h"
+#include "base/map.h"
+#include "base/minmax.h"
 #include "log/segment/frame_reader.h"
 
 #include <inttypes.h>
@@ -42,8 +44,15 @@ void segment_scanner_free(struct segment_scanner *s)
 	free(s);
 }
 
-static void add_summary(struct segment_scanner *s, const struct record *r)
+static uint32_t share_of(uint32_t bytes, uint32_t copies)
 {
+	return (bytes + copies - 1) / copies;
+}
+
+/* `copies` records share the stored payload of `r`. */
+static void add_summary(struct segment_scanner *s, const struct record *r, uint32_t copies)
+{
+	uint32_t bytes = r->flags & RECORD_REDACTED ? 0 : sizeof r->nonce + r->payload_len;
 	struct record_summary *f;
 
 	ARRAY_MAKE_ROOM(s->summaries, s->n, s->cap, 1024);
@@ -59,15 +68,39 @@ static void add_summary(struct segment_scanner *s, const struct record *r)
 		.stamp = r->lamport,
 		.device = r->device,
 		.ttl = r->ttl,
-		.content_bytes = 16 + r->payload_len,
+		.content_bytes = share_of(bytes, copies),
+		.reclaimable_bytes = bytes > SHA256_LEN ? share_of(bytes - SHA256_LEN, copies) : 0,
 		.kind = r->kind,
 		.part = r->part,
 		.redacted = r->flags & RECORD_REDACTED,
 		.moved = r->flags & RECORD_MOVED,
 	};
 	memcpy(f->mid, r->mid, 16);
-	if (f->redacted)
-		f->content_bytes = 0;
+}
+
+/* Returns false if the frame's body is corrupt. */
+static bool summarize_frame(struct segment_scanner *s, const struct frame *f)
+{
+	struct map copies; /* maps the address of a payload to its number of records */
+	struct frame_iter it;
+	struct record r;
+	int rv;
+
+	map_init(&copies);
+	frame_iter_init(&it, f, &s->reader.raw);
+	while ((rv = frame_next(&it, &r)) == 1) {
+		uintptr_t key = (uintptr_t)r.payload;
+
+		if (r.flags & RECORD_HAS_SOURCE)
+			map_put(&copies, key, (void *)((uintptr_t)map_get(&copies, key) + 1));
+	}
+	frame_iter_init(&it, f, &s->reader.raw);
+	while (!rv && frame_next(&it, &r) == 1)
+		add_summary(
+			s, &r,
+			(uint32_t)max_u64((uintptr_t)map_get(&copies, (uintptr_t)r.payload), 1));
+	map_release(&copies);
+	return !rv;
 }
 
 int segment_scanner_step(struct segment_scanner *s, uint64_t budget,
@@ -78,22 +111,13 @@ int segment_scanner_step(struct segment_scanner *s, uint64_t budget,
 
 	s->n = 0;
 	do {
-		struct frame_iter it;
 		const uint8_t *header;
-		struct record r;
 		struct frame f;
 
 		at = s->reader.off;
 		rv = frame_reader_next(&s->reader, &f, &header, e);
-		if (rv == 1) {
-			int status;
-
-			frame_iter_init(&it, &f, &s->reader.raw);
-			while ((status = frame_next(&it, &r)) == 1)
-				add_summary(s, &r);
-			if (status)
-				rv = ERR_CORRUPT;
-		}
+		if (rv == 1 && !summarize_frame(s, &f))
+			rv = ERR_CORRUPT;
 	} while (rv == 1 && s->reader.off < until);
 	*summaries = s->summaries;
 	*n = s->n;

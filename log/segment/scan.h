@@ -9,15 +9,16 @@
 /* A record without its contents. Fields without a comment are as in struct record. */
 struct record_summary {
 	uint64_t offset, key, n, time_ms, sender, seq;
-	uint64_t lamport;	/* Lamport timestamp of the original, if this record is a copy. */
-	uint64_t stamp;		/* Lamport timestamp of this record. */
-	uint32_t device, ttl;	/* The TTL is in seconds; 0 selects the default. */
-	uint32_t content_bytes; /* Size of the nonce and payload; 0 if redacted. */
+	uint64_t lamport;     /* Lamport timestamp of the original, if this record is a copy. */
+	uint64_t stamp;	      /* Lamport timestamp of this record. */
+	uint32_t device, ttl; /* The TTL is in seconds; 0 selects the default. */
+	/* The size of the nonce and payload, and the part of it that redaction frees. Both are 0 if
+	 * redacted. The copies of a group message have equal shares of their stored payload. */
+	uint32_t content_bytes, reclaimable_bytes;
 	uint8_t kind, part, mid[16];
 	bool redacted;
 	bool moved; /* RECORD_MOVED is set, and time_ms is the time of the first append. */
 };
-#define REDACTED_CONTENT_BYTES 32u /* Size of the hash that replaces redacted content. */
 
 struct segment_scanner;
 /* Opens a segment file for scanning. `bytes` is its size without the footer. Returns 0 or a

@@ -30,6 +30,8 @@
 #define LOG_INTERVAL_MS 10000 /* rate limit of each log event */
 #define DEFERRED_SHARE 8      /* deferrable jobs may fill one part in this many of the window */
 #define COMMIT_INTERVAL 256   /* records between commits while there is a backlog */
+/* A job counts as at most this size, so that it never waits for deferred jobs to leave the window. */
+#define JOB_BYTES_MAX (FANOUT_WINDOW_BYTES - FANOUT_WINDOW_BYTES / DEFERRED_SHARE)
 
 /* A record that has not yet been delivered to all of its recipients. */
 struct fanout_item {
@@ -51,7 +53,7 @@ struct fanout_job {
 	struct fanout_target *target;
 	struct service_call call;
 	uint32_t n_members;
-	uint32_t copy_bytes; /* total size of the copies, as their recipients receive them */
+	uint32_t copy_bytes; /* size of the copies as they are delivered, up to JOB_BYTES_MAX */
 	bool sent;
 	uint8_t members[]; /* n_members IDs, u64 each */
 };
@@ -211,8 +213,8 @@ static void job_new(struct fanout_task *source, struct fanout_item *item,
 	job->item = item;
 	job->target = target;
 	job->n_members = n_members;
-	job->copy_bytes = n_members *
-			  ((uint32_t)item->body.len + CHAT_HEADERS + CHAT_RECORD_OVERHEAD);
+	job->copy_bytes = (uint32_t)min_u64(
+		n_members * (item->body.len + CHAT_HEADERS + CHAT_RECORD_OVERHEAD), JOB_BYTES_MAX);
 	for (i = 0; i < n_members; i++)
 		put_u64(job->members + 8 * i, members[i]);
 	item->pending_jobs++;

@@ -2,6 +2,7 @@
  * a complete record for each copy. */
 #include "base/rand.h"
 #include "log/segment/compact.h"
+#include "log/segment/scan.h"
 #include "log/store/store.h"
 #include "tests/lib/disk_fixture.h"
 #include "tests/lib/kv_mem.h"
@@ -241,6 +242,28 @@ static void check_encoded_reads(struct store *s)
 	buf_release(&out);
 }
 
+/* Retention decides by these sizes whether compaction is worthwhile. */
+static void check_summaries(struct store *s, struct disk *disk, uint64_t segment_bytes)
+{
+	const struct record_summary *summaries;
+	struct segment_scanner *scanner;
+	uint64_t content = 0, reclaimable = 0;
+	char path[96];
+	unsigned n;
+
+	store_segment_path(s, 0, path, sizeof path);
+	assert_int_equal(segment_scanner_open(&scanner, disk, path, segment_bytes, NULL), 0);
+	assert_int_equal(segment_scanner_step(scanner, segment_bytes, &summaries, &n, NULL), 0);
+	assert_int_equal(n, MEMBERS);
+	for (unsigned i = 0; i < n; i++) {
+		content += summaries[i].content_bytes;
+		reclaimable += summaries[i].reclaimable_bytes;
+	}
+	assert_in_range(content, sizeof body, sizeof body + 2 * MEMBERS);
+	assert_in_range(reclaimable, sizeof body, content);
+	segment_scanner_free(scanner);
+}
+
 static void test_store_returns_every_copy_and_limits_those_in_a_segment(void **state)
 {
 	const struct store_config cfg = { .segment_bytes = 128 * MEMBERS,
@@ -265,6 +288,7 @@ static void test_store_returns_every_copy_and_limits_those_in_a_segment(void **s
 				 0);
 	assert_int_equal(count, 2 * MEMBERS);
 	check_encoded_reads(s);
+	check_summaries(s, fx.disk, segment.bytes);
 	store_close(s);
 	disk_fixture_free(&fx);
 }
