@@ -8,12 +8,15 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"log"
 	"math/rand"
 	"os"
 	"strconv"
 	"sync"
 	"time"
 )
+
+const stallTimeout = 10 * time.Second
 
 // model is the output of `quipu-harness messenger-model`.
 type model struct {
@@ -56,6 +59,7 @@ type messenger struct {
 
 	sync.Mutex  // protects the state of the step, which follows
 	sends       []send
+	firstID     int // of sends[0]
 	measureFrom time.Duration
 	outstanding int // acks, deliveries, and read receipts that are not due yet
 	deliveries  int
@@ -69,7 +73,7 @@ func (r route) topic() string {
 	return fmt.Sprint("user-", r.To)
 }
 
-// submit publishes a message whose first bytes are its index in m.sends.
+// submit publishes a message whose first bytes are its ID.
 func (m *messenger) submit(s send) {
 	if s.Group {
 		s.undelivered = len(m.Groups[s.To].Online)
@@ -79,7 +83,7 @@ func (m *messenger) submit(s send) {
 	payload := make([]byte, s.Bytes)
 	copy(payload, pool[rand.Intn(poolBytes/2):])
 	m.Lock()
-	binary.LittleEndian.PutUint64(payload, uint64(len(m.sends)))
+	binary.LittleEndian.PutUint64(payload, uint64(m.firstID+len(m.sends)))
 	m.sends = append(m.sends, s)
 	m.outstanding += 1 + s.undelivered
 	m.Unlock()
@@ -95,7 +99,12 @@ func (m *messenger) addOutstanding(n int) int {
 
 func (m *messenger) delivered(user int, payload []byte) {
 	m.Lock()
-	s := &m.sends[binary.LittleEndian.Uint64(payload)]
+	index := int(binary.LittleEndian.Uint64(payload)) - m.firstID
+	if index < 0 { // from a step that has failed
+		m.Unlock()
+		return
+	}
+	s := &m.sends[index]
 	s.undelivered--
 	if s.undelivered == 0 && !s.receipt && s.due >= m.measureFrom {
 		m.latencies.latencies = append(m.latencies.latencies, now()-s.due)
@@ -118,13 +127,27 @@ func (m *messenger) delivered(user int, payload []byte) {
 	})
 }
 
+// drain waits while acks and deliveries keep arriving, and returns the number that did not.
+func (m *messenger) drain() int {
+	left := m.addOutstanding(0)
+	for progress := now(); left != 0 && now() < progress+stallTimeout; {
+		time.Sleep(10 * time.Millisecond)
+		if n := m.addOutstanding(0); n != left {
+			left, progress = n, now()
+		}
+	}
+	return left
+}
+
 // step offers a rate, and waits for all acks and deliveries. The warm-up lasts until read receipts
 // flow.
 func (m *messenger) step(rate float64) map[string]any {
 	self := strconv.Itoa(os.Getpid())
 	cpu, messages := cpuTime(self), 0
 	m.Lock()
-	m.sends, m.deliveries, m.latencies.latencies = nil, 0, nil
+	m.firstID += len(m.sends)
+	m.sends = make([]send, 0, 4*int(rate)*int(*seconds+1))
+	m.outstanding, m.deliveries, m.latencies.latencies = 0, 0, nil
 	m.measureFrom = now() + time.Duration(m.ReadDelayUs)*time.Microsecond
 	m.Unlock()
 	for due := now(); due < m.measureFrom+time.Duration(*seconds)*time.Second; messages++ {
@@ -133,13 +156,10 @@ func (m *messenger) step(rate float64) map[string]any {
 		m.next = (m.next + 1) % len(m.Messages)
 		due += time.Duration(rand.ExpFloat64() / rate * float64(time.Second))
 	}
-	retry("complete the step", func() error {
-		if n := m.addOutstanding(0); n != 0 {
-			return fmt.Errorf("%d acks and deliveries did not arrive", n)
-		}
-		return nil
-	})
-	return map[string]any{
+	lost := m.drain()
+	m.Lock()
+	defer m.Unlock()
+	report := map[string]any{
 		"ok": true, "offered_per_s": rate, "messages": messages,
 		"deliveries":      m.deliveries,
 		"receipts":        len(m.sends) - messages,
@@ -147,6 +167,11 @@ func (m *messenger) step(rate float64) map[string]any {
 		"delivery_p99_us": m.latencies.percentile("delivery", 99),
 		"client_cpu_us":   (cpuTime(self) - cpu).Microseconds(),
 	}
+	if lost != 0 { // an overloaded server rejects or drops messages, which fails only this rate
+		log.Printf("%d acks and deliveries did not arrive", lost)
+		report["delivery_p99_us"] = timeout.Microseconds()
+	}
+	return report
 }
 
 // runMessenger reads one rate per line from standard input, and prints a report for each.

@@ -88,10 +88,9 @@ func connectNATSUsers(users []subscriber, servers []string) []publisher {
 	for i := range users {
 		user, connection, reply := users[i], dialNATS(servers[i%len(servers)]), fmt.Sprint("ack.", i)
 		_, err := connection.Subscribe(reply, func(m *nats.Msg) {
-			if len(m.Data) == 0 || bytes.Contains(m.Data, []byte(`"error"`)) {
-				check("publish", fmt.Errorf("the response is %q", m.Data))
+			if len(m.Data) > 0 && !bytes.Contains(m.Data, []byte(`"error"`)) {
+				user.acked()
 			}
-			user.acked()
 		})
 		check("subscribe", err)
 		for _, topic := range user.topics {
