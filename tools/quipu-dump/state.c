@@ -93,6 +93,7 @@ static int read_rows(struct dump *d, const char *path)
 	MDB_dbi dbi;
 	MDB_cursor *c;
 	MDB_val k, v;
+	MDB_stat st;
 	uint64_t rows = 0, digest = 0, expected = 0;
 	int rc;
 
@@ -123,6 +124,10 @@ static int read_rows(struct dump *d, const char *path)
 			       "the digest of the rows does not match the one in the metadata row");
 	out_begin(d, "total", path, 0);
 	out_uint(d, "rows", rows);
+	if (!mdb_stat(txn, dbi, &st)) /* the rest of the file is free for later checkpoints */
+		out_uint(d, "used_bytes",
+			 (st.ms_branch_pages + st.ms_leaf_pages + st.ms_overflow_pages) *
+				 st.ms_psize);
 	out_id(d, "digest", digest);
 	out_end(d);
 	mdb_cursor_close(c);
