@@ -6,7 +6,9 @@
  *
  * A failure in any state leads to CLOSED, and the timer redials. A failure during send() or
  * flush() is only recorded, and the event loop closes the connection later, so that these calls
- * never run a callback. */
+ * never run a callback.
+ *
+ * The timer also moves busy connections to the peer thread (peer_thread.h), and quiet ones back. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/cluster/cert_name.h"
@@ -302,8 +304,10 @@ static void conn_tick(struct peer_conn *c, uint64_t now)
 			now - c->rx_ms);
 		peer_conn_fail(c, &e);
 	} else if (c->state == UP && now >= c->tx_ms + t->keepalive_ms && !c->writing &&
-		   c->peer->queue.queued == 0) {
+		   !peer_queue_len(&c->peer->queue)) {
+		peer_offload_lock(c->offload);
 		peer_queue_put_empty(&c->peer->queue);
+		peer_offload_unlock(c->offload);
 		peer_conn_flush(c);
 	} else if (c->state == CONNECT && now >= c->tx_ms + PEER_CONNECT_MS) {
 		err_set(&e, ERR_TIMEOUT, "cannot connect to the peer: no response within %d ms",
@@ -328,11 +332,15 @@ static void on_timer(uv_timer_t *h)
 	stall_ms = now - t->ticked_ms;
 	stall_ms = t->ticked_ms && stall_ms > 2 * t->tick_ms ? stall_ms - t->tick_ms : 0;
 	t->ticked_ms = now;
+	if (t->thread)
+		peer_thread_check(t->thread);
 	LIST_FOREACH(it, &t->conns) {
 		struct peer_conn *c = container_of(it, struct peer_conn, link);
 
 		c->rx_ms += stall_ms;
 		conn_tick(c, now);
+		if (t->thread && c->state == UP)
+			peer_conn_choose_thread(c);
 		if (t->closing)
 			return;
 	}
@@ -360,6 +368,8 @@ static void on_async(uv_async_t *h)
 
 		if (c->broken)
 			peer_conn_fail(c, &c->error);
+		else if (c->offload)
+			peer_conn_receive(c);
 	}
 }
 
@@ -369,19 +379,23 @@ static int net_send(struct net *n, uint64_t peer, const void *head, size_t len,
 		    struct entry *const *entries, unsigned n_entries)
 {
 	struct transport_peer *p = transport_find_peer(transport_of(n), peer);
-	size_t before;
+	uint64_t before, bytes;
 	int rv;
 
 	if (!p || !p->conn || p->conn->broken)
 		return ERR_CLOSED;
-	before = p->queue.queued;
+	before = p->queue.put_bytes;
+	peer_offload_lock(p->conn->offload);
 	rv = peer_queue_put(&p->queue, head, len, entries, n_entries);
+	peer_offload_unlock(p->conn->offload);
 	if (rv)
 		return rv;
+	bytes = p->queue.put_bytes - before - PEER_FRAME_HEADER;
+	p->conn->period_bytes += bytes;
 	p->stats.messages_out++;
-	p->stats.bytes_out += p->queue.queued - before - PEER_FRAME_HEADER;
+	p->stats.bytes_out += bytes;
 	metric_add(M_PEER_OUT_MESSAGES, 1);
-	metric_add(M_PEER_OUT_BYTES, p->queue.queued - before - PEER_FRAME_HEADER);
+	metric_add(M_PEER_OUT_BYTES, bytes);
 	return 0;
 }
 
@@ -393,7 +407,7 @@ static void net_flush(struct net *n)
 	LIST_FOREACH(it, &t->conns) {
 		struct peer_conn *c = container_of(it, struct peer_conn, link);
 
-		if (c->state == UP && c->peer->queue.queued)
+		if (c->state == UP && peer_queue_len(&c->peer->queue))
 			peer_conn_flush(c);
 	}
 }
@@ -411,8 +425,8 @@ static size_t net_queued(struct net *n, uint64_t peer)
 
 	if (!p || !p->conn)
 		return 0;
-	return p->queue.queued + p->conn->out.len - p->conn->out_at + p->conn->inflight.len -
-	       p->conn->inflight_at;
+	return peer_queue_len(&p->queue) + p->conn->out.len - p->conn->out_at +
+	       p->conn->inflight.len - p->conn->inflight_at;
 }
 
 static void net_link_stats(struct net *n, uint64_t peer, struct tcp_stats *out)
@@ -737,6 +751,7 @@ int transport_open(struct net **out, void *loop, const struct transport_config *
 	t->shards = cfg->shards;
 	t->roles = cfg->roles;
 	t->admit = cfg->admit;
+	t->offload_rate = cfg->offload_rate;
 	snprintf(t->cluster, sizeof t->cluster, "%s", cfg->cluster_name);
 	t->keepalive_ms = cfg->keepalive_ms ? cfg->keepalive_ms : PEER_KEEPALIVE_MS;
 	t->timeout_ms = cfg->timeout_ms ? cfg->timeout_ms : PEER_TIMEOUT_MS;
@@ -747,9 +762,12 @@ int transport_open(struct net **out, void *loop, const struct transport_config *
 	rv = open_tls(t, cfg, e);
 	if (!rv)
 		rv = t->self ? set_peers(t, cfg, e) : set_seeds(t, cfg, e);
+	if (!rv && t->offload_rate)
+		rv = peer_thread_open(&t->thread, &t->async, e);
 	if (!rv && t->self)
 		rv = open_socket(cfg->listen, !t->server, &t->port, &fd, e);
 	if (rv) {
+		peer_thread_close(t->thread);
 		net_release(t);
 		return rv;
 	}
@@ -778,6 +796,7 @@ void transport_close(struct net *n, void (*closed)(void *arg), void *arg)
 	t->closed_arg = arg;
 	LIST_FOREACH(it, &t->conns)
 		peer_conn_close(container_of(it, struct peer_conn, link));
+	peer_thread_close(t->thread);
 	uv_close((uv_handle_t *)&t->listener, on_handle_closed);
 	uv_close((uv_handle_t *)&t->timer, on_handle_closed);
 	uv_close((uv_handle_t *)&t->async, on_handle_closed);

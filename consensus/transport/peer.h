@@ -40,6 +40,8 @@
  * address. For PEER_RESTART_MS, nodes therefore use a lower maximum. */
 #define PEER_RESTART_MS 60000
 #define PEER_RESTART_RETRY_MAX_MS 200
+/* Bytes per second. Below this, waking another thread costs about as much as the I/O itself. */
+#define PEER_OFFLOAD_RATE (2u << 20)
 
 struct tls_files;
 
@@ -76,6 +78,9 @@ struct transport_config {
 	unsigned n_peers;
 	const char *ca, *cert, *key;	   /* PEM files; all NULL disables TLS */
 	unsigned keepalive_ms, timeout_ms; /* 0 selects the default */
+	/* A connection with this many bytes per second moves to the peer thread (peer_thread.h).
+	 * With 0, that thread is not started. */
+	uint64_t offload_rate;
 };
 
 struct peer_stats {
@@ -86,7 +91,7 @@ struct peer_stats {
 	uint64_t up_since_ms;  /* monotonic */
 	uint64_t connects;     /* connections established */
 	uint64_t bytes_out, messages_out;
-	uint64_t writes;		     /* socket writes */
+	uint64_t writes;		     /* socket writes by the main loop */
 	char address[64];		     /* of the established connection */
 	char certificate[CERT_NAME_MAX + 1]; /* its name; empty without TLS */
 	char last_error[160];		     /* reason for the last failure; empty while up */

@@ -2,11 +2,16 @@
 #ifndef QUIPU_CONSENSUS_TRANSPORT_PEER_IMPL_H
 #define QUIPU_CONSENSUS_TRANSPORT_PEER_IMPL_H
 
+#include "base/crypto/tls.h"
 #include "base/err.h"
 #include "consensus/transport/net.h"
 
+#include <stdatomic.h>
+
 #define PEER_VERSION 1
 #define PEER_FRAME_HEADER 4
+#define PEER_READ_BYTES (256u << 10) /* of one read from a socket */
+#define PEER_BURST_BYTES (1u << 20)  /* encrypted ahead of the socket */
 /* Each side's first frame is a hello or a rejection. The dialer then sends a
  * welcome or a rejection. */
 #define PEER_HELLO_MAX 256     /* bytes of any handshake frame */
@@ -51,7 +56,7 @@ int peer_frame_next(const uint8_t *p, size_t n, size_t max, const uint8_t **msg,
 		    size_t *used);
 
 /* The send queue is a list of pieces, so that entry payloads need not be copied. One batch is
- * filled while the other is drained. */
+ * filled while the other is drained, possibly by another thread (peer_thread.h). */
 struct peer_piece {
 	struct entry *entry; /* referenced; if NULL, the piece is in the batch's buffer */
 	size_t len;
@@ -67,8 +72,22 @@ struct peer_batch {
 
 struct peer_queue {
 	struct peer_batch fill, drain;
-	size_t queued; /* unsent bytes, at most NET_QUEUE_MAX */
+	/* Totals, each with one writer. Their difference is at most NET_QUEUE_MAX. */
+	uint64_t put_bytes;
+	_Atomic uint64_t taken_bytes;
 };
+
+/* Returns the number of queued bytes. Call it from the thread that fills the queue. */
+static inline size_t peer_queue_len(const struct peer_queue *q)
+{
+	return q->put_bytes - atomic_load_explicit(&q->taken_bytes, memory_order_relaxed);
+}
+
+/* Returns true if the batch that is being drained has bytes left. */
+static inline bool peer_queue_is_draining(const struct peer_queue *q)
+{
+	return q->drain.at < q->drain.n;
+}
 
 /* Queues a message. Returns 0, ERR_TOO_LARGE or ERR_FULL. */
 int peer_queue_put(struct peer_queue *q, const void *head, size_t len, struct entry *const *entries,
@@ -77,10 +96,16 @@ int peer_queue_put(struct peer_queue *q, const void *head, size_t len, struct en
 /* Queues a keepalive. */
 void peer_queue_put_empty(struct peer_queue *q);
 
-/* Returns the next bytes to send, valid until peer_queue_take(), or false if the queue is
- * empty. */
-bool peer_queue_peek(struct peer_queue *q, const uint8_t **p, size_t *n);
-void peer_queue_take(struct peer_queue *q, size_t n);
+/* Starts to drain the messages that have been queued so far. Returns false, and does nothing, while
+ * the previous batch has bytes left. This call alone accesses both batches. */
+bool peer_queue_next_batch(struct peer_queue *q);
+
+/* Takes about PEER_BURST_BYTES from the batch that is being drained, and appends them to `out`,
+ * encrypted unless `tls` is NULL. `stage` is scratch space of TLS_RECORD_MAX bytes. Returns 0 or
+ * ERR_TLS. */
+int peer_queue_encrypt(struct peer_queue *q, struct tls *tls, uint8_t *stage, struct buf *out,
+		       struct err *e);
+
 void peer_queue_clear(struct peer_queue *q);
 void peer_queue_release(struct peer_queue *q);
 

@@ -14,7 +14,7 @@
 #include <string.h>
 
 #define KEEP_PLAIN (1u << 20) /* an empty read buffer larger than this is freed */
-#define BURST (1u << 20)      /* bytes encrypted ahead of the socket */
+#define RATE_PERIOD_MS 200    /* over which the traffic of a connection is measured */
 
 /* ---- Closing ----------------------------------------------------------------------------- */
 
@@ -52,6 +52,20 @@ static void redial_later(struct peer_transport *t, struct transport_peer *p, uin
 	p->dial_at_ms = uv_now(t->loop) + half + rand_below(t->rand, half + 1);
 }
 
+/* Discards the input that the peer thread has read, because c->plain may be in use by deliver().
+ * Messages that were flushed just before a shutdown still get their chance to be written. */
+static void close_offload(struct peer_conn *c)
+{
+	struct buf discarded = BUF_INIT;
+	struct err e;
+	int rv = peer_offload_stop(c->offload, &discarded, &c->out, &e);
+
+	c->offload = NULL;
+	buf_release(&discarded);
+	if (!rv)
+		peer_conn_flush(c);
+}
+
 void peer_conn_close(struct peer_conn *c)
 {
 	struct peer_transport *t = c->net;
@@ -60,6 +74,8 @@ void peer_conn_close(struct peer_conn *c)
 
 	if (old_state == CLOSED)
 		return;
+	if (c->offload)
+		close_offload(c);
 	c->state = CLOSED;
 	AN(p || (!c->dialed && old_state != UP));
 	if (!c->dialed && old_state < UP)
@@ -158,38 +174,10 @@ void peer_conn_fail_later(struct peer_conn *c, const struct err *e)
 
 /* ---- Writing ----------------------------------------------------------------------------- */
 
-/* Encrypts about BURST bytes from the queue into `out`. Small pieces are combined into full TLS
- * records, and large ones are encrypted without a copy. */
 static int fill_output(struct peer_conn *c, struct err *e)
 {
-	struct peer_queue *q = &c->peer->queue;
-	size_t start = c->out.len, staged = 0, n, k;
-	uint8_t *stage = c->net->record_buffer;
-	const uint8_t *p;
-	int rv = 0;
-
-	while (!rv && c->out.len - start < BURST && peer_queue_peek(q, &p, &n)) {
-		if (!c->tls) {
-			k = n < BURST ? n : BURST;
-			buf_put(&c->out, p, k);
-		} else if (staged == 0 && n >= TLS_RECORD_MAX) {
-			k = n < BURST ? n - n % TLS_RECORD_MAX : BURST;
-			rv = tls_write(c->tls, p, k, &c->out, e);
-		} else {
-			k = TLS_RECORD_MAX - staged;
-			k = n < k ? n : k;
-			memcpy(stage + staged, p, k);
-			staged += k;
-			if (staged == TLS_RECORD_MAX) {
-				rv = tls_write(c->tls, stage, staged, &c->out, e);
-				staged = 0;
-			}
-		}
-		peer_queue_take(q, k);
-	}
-	if (!rv && staged)
-		rv = tls_write(c->tls, stage, staged, &c->out, e);
-	return rv;
+	peer_queue_next_batch(&c->peer->queue);
+	return peer_queue_encrypt(&c->peer->queue, c->tls, c->net->record_buffer, &c->out, e);
 }
 
 static void on_written(uv_write_t *req, int status)
@@ -243,6 +231,11 @@ void peer_conn_flush(struct peer_conn *c)
 	uv_buf_t b;
 	int n;
 
+	if (c->offload) {
+		c->tx_ms = uv_now(c->net->loop);
+		peer_offload_flush(c->offload);
+		return;
+	}
 	while (!c->writing && !c->broken && c->state != CLOSED) {
 		if (c->state == UP && fill_output(c, &e)) {
 			peer_conn_fail_later(c, &e);
@@ -271,9 +264,9 @@ void peer_conn_flush(struct peer_conn *c)
 		buf_clear(&c->out);
 		c->out_at = 0;
 	}
-	if (!c->writing && c->out.len == 0 && c->out.cap > 2 * BURST)
+	if (!c->writing && c->out.len == 0 && c->out.cap > 2 * PEER_BURST_BYTES)
 		buf_release(&c->out);
-	if (!c->writing && c->inflight.cap > 2 * BURST)
+	if (!c->writing && c->inflight.cap > 2 * PEER_BURST_BYTES)
 		buf_release(&c->inflight);
 }
 
@@ -702,6 +695,7 @@ static void deliver(struct peer_conn *c)
 		} else if (len) {
 			metric_add(M_PEER_IN_MESSAGES, 1);
 			metric_add(M_PEER_IN_BYTES, len);
+			c->period_bytes += len;
 			if (t->net.on_message)
 				t->net.on_message(t->net.arg, c->peer->id, msg, len);
 		}
@@ -756,12 +750,81 @@ static void on_read(uv_stream_t *s, ssize_t n, const uv_buf_t *b)
 	deliver(c);
 	if (c->state == CLOSED)
 		return;
-	/* Send TLS and handshake responses. Messages wait for the end of the loop iteration, so that
-	 * they share one write. */
+	/* Send TLS and handshake responses. Messages wait for the end of the loop iteration, so
+	 * that they share one write. */
 	if (c->out.len)
 		peer_conn_flush(c);
 	if (rv)
 		peer_conn_fail(c, &e);
+}
+
+static int start_reading(struct peer_conn *c, struct err *e)
+{
+	int rv = uv_read_start((uv_stream_t *)&c->tcp, on_alloc, on_read);
+
+	return rv < 0 ? err_set(e, ERR_IO, "cannot read from the peer: %s", uv_strerror(rv)) : 0;
+}
+
+/* ---- Offloading to the peer thread ------------------------------------------------------- */
+
+/* Delivers the bytes that the peer thread has added to the first `known` of c->plain, and then
+ * handles its status. */
+static void deliver_offloaded(struct peer_conn *c, size_t known, int status, const struct err *e)
+{
+	if (c->plain.len > known) {
+		c->rx_ms = uv_now(c->net->loop);
+		deliver(c);
+	}
+	if (status)
+		peer_conn_fail(c, e);
+}
+
+void peer_conn_receive(struct peer_conn *c)
+{
+	size_t known = c->plain.len;
+	struct err e;
+
+	deliver_offloaded(c, known, peer_offload_receive(c->offload, &c->plain, &e), &e);
+}
+
+static void move_to_thread(struct peer_conn *c)
+{
+	uv_os_fd_t fd;
+
+	AZ(c->out.len);
+	AZ(uv_fileno((uv_handle_t *)&c->tcp, &fd));
+	uv_read_stop((uv_stream_t *)&c->tcp);
+	c->offload = peer_offload_start(c->net->thread, fd, c->tls, &c->peer->queue);
+}
+
+static void move_to_main_loop(struct peer_conn *c)
+{
+	size_t known = c->plain.len;
+	struct err e;
+	int rv = peer_offload_stop(c->offload, &c->plain, &c->out, &e);
+
+	c->offload = NULL;
+	if (!rv)
+		rv = start_reading(c, &e);
+	if (!rv)
+		peer_conn_flush(c);
+	deliver_offloaded(c, known, rv, &e);
+}
+
+/* A connection returns at half of the rate, so that steady traffic does not move it repeatedly. */
+void peer_conn_choose_thread(struct peer_conn *c)
+{
+	uint64_t elapsed_ms = uv_now(c->net->loop) - c->period_start_ms, rate;
+
+	if (elapsed_ms < RATE_PERIOD_MS || c->writing || c->broken)
+		return;
+	rate = c->period_bytes * 1000 / elapsed_ms;
+	c->period_bytes = 0;
+	c->period_start_ms += elapsed_ms;
+	if (!c->offload && rate >= c->net->offload_rate)
+		move_to_thread(c);
+	else if (c->offload && rate < c->net->offload_rate / 2)
+		move_to_main_loop(c);
 }
 
 /* ---- Opening ----------------------------------------------------------------------------- */
@@ -778,7 +841,7 @@ struct peer_conn *peer_conn_new(struct peer_transport *t, bool dialed)
 	c->tcp_open = true;
 	t->open++;
 	c->deadline_ms = uv_now(t->loop) + PEER_HANDSHAKE_MS;
-	c->rx_ms = c->tx_ms = uv_now(t->loop);
+	c->rx_ms = c->tx_ms = c->period_start_ms = uv_now(t->loop);
 	return c;
 }
 
@@ -799,11 +862,8 @@ void peer_conn_start(struct peer_conn *c)
 		if (c->dialed)
 			rv = send_hello(c, c->peer->id, &e);
 	}
-	if (!rv) {
-		int s = uv_read_start((uv_stream_t *)&c->tcp, on_alloc, on_read);
-		if (s < 0)
-			rv = err_set(&e, ERR_IO, "cannot read from the peer: %s", uv_strerror(s));
-	}
+	if (!rv)
+		rv = start_reading(c, &e);
 	if (rv) {
 		peer_conn_fail(c, &e);
 		return;

@@ -7,10 +7,9 @@
 #include "base/crypto/tls.h"
 #include "consensus/transport/peer.h"
 #include "consensus/transport/peer_impl.h"
+#include "consensus/transport/peer_thread.h"
 
 #include <uv.h>
-
-#define PEER_READ_BYTES (256u << 10)
 
 enum state { RESOLVE, CONNECT, TLS_HANDSHAKE, HELLO, AWAIT_WELCOME, UP, CLOSED };
 
@@ -51,6 +50,9 @@ struct peer_conn {
 	uint64_t deadline_ms;	    /* of the handshake */
 	uint64_t rx_ms, tx_ms;	    /* times of the last read and write */
 	struct err error;	    /* reason for a deferred failure */
+	/* While this is not NULL, the peer thread uses the socket and `tls`, and `out` is empty. */
+	struct peer_offload *offload;
+	uint64_t period_start_ms, period_bytes; /* recent messages in both directions */
 };
 
 struct transport_peer {
@@ -82,6 +84,8 @@ struct peer_transport {
 	struct peer_admission admit;
 	char cluster[PEER_CLUSTER_NAME_MAX + 1];
 	unsigned keepalive_ms, timeout_ms, tick_ms;
+	uint64_t offload_rate;
+	struct peer_thread *thread;	 /* NULL if offload_rate is 0 */
 	struct tls_ctx *server, *client; /* NULL without TLS */
 	struct transport_peer peers[PEER_ID_LIMIT];
 	struct transport_peer seeds[PEER_SEEDS_MAX]; /* of a worker; their ID is 0 */
@@ -128,8 +132,15 @@ struct peer_conn *peer_conn_new(struct peer_transport *t, bool dialed);
 /* Starts the handshake on a connected socket. */
 void peer_conn_start(struct peer_conn *c);
 
-/* Writes queued data until the socket would block. */
+/* Writes queued data until the socket would block, or lets the peer thread do so. */
 void peer_conn_flush(struct peer_conn *c);
+
+/* Delivers the messages that the peer thread has read from an offloaded connection. */
+void peer_conn_receive(struct peer_conn *c);
+
+/* Moves an established connection to or from the peer thread, according to its recent traffic. It
+ * may deliver messages, so call it only from the timer. */
+void peer_conn_choose_thread(struct peer_conn *c);
 
 /* Closes the connection, and calls on_down() if it was established. */
 void peer_conn_close(struct peer_conn *c);

@@ -305,6 +305,7 @@ static struct transport_config common_transport_config(const struct conf *c)
 		.key = c->tls.key[0] ? c->tls.key : NULL,
 		.keepalive_ms = (unsigned)min_u64(PEER_KEEPALIVE_MS, c->peers.timeout_ms / 4),
 		.timeout_ms = (unsigned)c->peers.timeout_ms,
+		.offload_rate = platform_has_peer_thread(c) ? PEER_OFFLOAD_RATE : 0,
 	};
 
 	conf_cluster_id(c, config.cluster_id);

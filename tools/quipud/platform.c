@@ -24,6 +24,7 @@
 #define THREADS_NEEDED 18
 /* More loops would only wait for the main loop, which handles all of their requests. */
 #define AUTOMATIC_LOOPS_MAX 8
+#define PEER_THREAD_LOOPS_MIN 3
 #define OWN_NAME_WAIT_MS 60000
 #define OWN_NAME_RETRY_MS 250
 
@@ -92,11 +93,18 @@ void platform_choose_loops(struct conf *c)
 		c->node.loops = min_u64(cpu_count(), AUTOMATIC_LOOPS_MAX);
 }
 
+bool platform_has_peer_thread(const struct conf *c)
+{
+	return c->node.loops >= PEER_THREAD_LOOPS_MIN;
+}
+
 int platform_check_limits(const struct conf *c, struct err *e)
 {
+	unsigned threads = THREADS_NEEDED + (unsigned)c->node.loops - 1 +
+			   platform_has_peer_thread(c);
 	int rv = check_file_size(c, e);
 
-	return rv ? rv : process_check_threads(THREADS_NEEDED + (unsigned)c->node.loops - 1, e);
+	return rv ? rv : process_check_threads(threads, e);
 }
 
 /* ---- DNS --------------------------------------------------------------------------------- */

@@ -16,6 +16,9 @@ void watchdog_start(uv_loop_t *loop, uv_timer_t *timer);
 /* Sets node.loops to the number of event loops that the process will run. */
 void platform_choose_loops(struct conf *c);
 
+/* Returns true if the process has enough event loops, and therefore CPUs, for a peer thread. */
+bool platform_has_peer_thread(const struct conf *c);
+
 /* Returns 0, or ERR_CONFIG if the limit on threads or on file size would stop the server later. */
 int platform_check_limits(const struct conf *c, struct err *e);
 

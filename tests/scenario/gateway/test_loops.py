@@ -10,7 +10,7 @@ from support.api.contacts import call, set_contact
 from support.api.device import Closed, RequestError, Stream, device_of, new_accounts
 from support.api.http_client import call_raw
 from support.programs import ctl
-from support.server import Node
+from support.server import Cluster, Node
 from support.waiting import run, until_async
 
 GATEWAY_LOOPS = 3
@@ -69,6 +69,27 @@ def test_messages_cross_loops_in_order_and_every_loop_is_counted_and_drained(sta
         assert "event=drained left=0" in await asyncio.to_thread(node.stop)
         assert all(device.goodbye for device in ring)
     run(scenario())
+
+
+def test_busy_peer_connections_move_to_the_peer_thread():
+    async def scenario():
+        first, second = cluster.nodes.values()
+        (ann,), (bob,) = new_accounts(first, 2)
+        await ann.connect(first.address)
+        await bob.connect(second.address)
+        bodies = []
+
+        async def send_and_check():
+            offloaded = all(metric(n, "peer_connections_offloaded") for n in (first, second))
+            bodies.extend(os.urandom(60000) for _ in range(8))
+            await asyncio.gather(*(ann.send(bob.account, body) for body in bodies[-8:]))
+            return offloaded
+        await until_async(send_and_check, "offloaded connections")
+        await bob.wait_inbox(len(bodies))
+        assert bob.bodies() == bodies and not bob.duplicates
+        await close([ann, bob])
+    with Cluster(2, ["node.loops=3", "raft.election_timeout=500ms"], shards=1) as cluster:
+        run(scenario())
 
 
 def test_an_account_has_one_write_rate_on_all_loops(start):

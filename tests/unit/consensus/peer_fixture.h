@@ -88,6 +88,7 @@ struct node_options {
 	uint64_t peer;
 	uint16_t peer_port;
 	unsigned keepalive_ms, timeout_ms;
+	uint64_t offload_rate;
 	uint8_t cluster_byte;		  /* nonzero selects a different cluster ID */
 	struct fake_admission *admission; /* NULL: admit every peer */
 	uint64_t bootstrap_nodes;	  /* bit mask of node IDs */
@@ -138,6 +139,7 @@ static inline int node_try_open(struct node *n, uint64_t id, const struct node_o
 				      .n_peers = 1,
 				      .keepalive_ms = s->keepalive_ms,
 				      .timeout_ms = s->timeout_ms,
+				      .offload_rate = s->offload_rate,
 				      .bootstrap_nodes = s->bootstrap_nodes,
 				      .joined = s->cluster_byte == 0 && id == 3 };
 	int rv;
