@@ -24,8 +24,9 @@ void node_poll(struct node *n)
 	unsigned round;
 
 	loop->iteration++;
+	loop->read_cost = 0;
 	shard_loops_poll(shard_set_loops(n));
-	loop->applied_bytes = loop->read_cost = 0;
+	loop->applied_bytes = 0;
 	shard_set_retry_blocked(n);
 	for (round = 0; progress && round < POLL_ROUNDS_MAX && !node_is_halted(n) &&
 			loop->applied_bytes < POLL_APPLY_MAX && loop->read_cost < POLL_READ_MAX;

@@ -37,6 +37,7 @@
 
 enum stream_pause { STREAM_RESUME = 0, STREAM_PAUSE = 1, STREAM_UNCHANGED = 2 };
 
+struct applied_entry;
 struct node;
 struct shard;
 struct stream; /* the leader's state of one subscription */
@@ -47,8 +48,9 @@ struct subscription_server *subscription_server_create(struct node *n);
 /* Returns true if one of the keys, which are u64, has a subscriber. */
 bool shard_streams_include(const struct shard *s, struct bytes keys);
 
-/* Wakes the streams of keys that have new records. */
-void shard_streams_notify(struct shard *s, const uint64_t *keys, size_t n_keys);
+/* Sends the records of an entry to the streams that have caught up, which runs client callbacks,
+ * and wakes the other streams of their keys. */
+void shard_streams_notify(struct shard *s, const struct applied_entry *applied);
 /* Passes the queued datagrams to the policy, and sends one page to each ready stream, within the
  * read budget. Returns false if there was nothing to do. */
 bool shard_streams_serve(struct shard *s);

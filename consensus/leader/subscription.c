@@ -1,7 +1,8 @@
 /* The leader's end of subscriptions: streams the records of a key to local and remote clients.
  *
  * A stream starts with a Raft ReadIndex, so the policy admits it on current state. It has no
- * queue. When it is ready, one page is read from the store, limited by the client's window.
+ * queue. When it is ready, one page is read from the store, limited by the client's window. A
+ * stream that has caught up needs no read: it receives each record when its entry is applied.
  *
  * A stream can be closed while its ReadIndex is pending or from inside a client callback. It is
  * then only marked as closed, and the code that still refers to it frees it. */
@@ -18,6 +19,7 @@
 #include "consensus/runtime/trace.h"
 #include "consensus/shard/leader_cache.h"
 #include "consensus/shard/shard.h"
+#include "consensus/shard/shard_loop.h"
 #include "consensus/shard/shard_set.h"
 #include "consensus/shard/shard_trace.h"
 
@@ -26,6 +28,7 @@
 
 #define PAGE_RECORDS_MAX 256
 #define PAGE_BYTES_MAX (64u << 10)
+#define NEW_RECORD_COST 64	      /* bytes of the read budget, besides the data */
 #define DATAGRAM_QUEUE_MAX (1u << 20) /* bytes per shard */
 
 struct stream {
@@ -422,17 +425,30 @@ static void fail_read(struct stream *st, int status, const struct err *e)
 	shard_read_failed(s, status, e);
 }
 
-/* Sends one page, and requeues the stream if another page can follow. */
-static void send_page(struct stream *st)
+static int read_page(struct stream *st, struct err *e)
+{
+	struct store *store = shard_store(st->shard);
+	uint64_t first = st->subscriber.next_seq, oldest = 0;
+	unsigned limit = (unsigned)min_u64(PAGE_RECORDS_MAX, st->acked + st->window - first + 1);
+	int rv;
+
+	cold_read_begin(&st->cold, store);
+	rv = store_read_key(store, st->subscriber.key, first, limit, PAGE_BYTES_MAX, on_record, st,
+			    &oldest, e);
+	return cold_read_end(&st->cold, store, st->closed ? 0 : rv) ? 0 : rv;
+}
+
+/* Sends one page, and requeues the stream if another page can follow. The page is read from the
+ * store, unless the caller passes the stream's next record, which has just been applied. */
+static void send_page(struct stream *st, const struct record *record)
 {
 	struct shard *s = st->shard;
-	struct subscription_server *server = server_of(s->node);
-	uint64_t last = server->policy->last_seq(shard_fsm(s), st->subscriber.key);
-	uint64_t first = st->subscriber.next_seq, oldest = 0;
+	const struct subscription_policy *policy = server_of(s->node)->policy;
+	uint64_t last = record ? record->n : policy->last_seq(shard_fsm(s), st->subscriber.key);
+	uint64_t first = st->subscriber.next_seq;
 	struct err e = { 0 };
-	unsigned limit;
 	bool dropped;
-	int rv;
+	int rv = 0;
 
 	if (st->paused || first > min_u64(last, st->acked + st->window))
 		return;
@@ -440,13 +456,11 @@ static void send_page(struct stream *st)
 		wait_for_peer(st);
 		return;
 	}
-	limit = (unsigned)min_u64(PAGE_RECORDS_MAX, st->acked + st->window - first + 1);
 	st->pinned = true;
-	cold_read_begin(&st->cold, shard_store(s));
-	rv = store_read_key(shard_store(s), st->subscriber.key, first, limit, PAGE_BYTES_MAX,
-			    on_record, st, &oldest, &e);
-	if (cold_read_end(&st->cold, shard_store(s), st->closed ? 0 : rv))
-		rv = 0;
+	if (record)
+		on_record(st, record);
+	else
+		rv = read_page(st, &e);
 	dropped = !st->closed && flush_page(st) == ERR_FULL;
 	if (!stream_unpin(st))
 		return;
@@ -510,7 +524,7 @@ bool shard_streams_serve(struct shard *s)
 		else if (is_observer(st))
 			notify_observer(st);
 		else
-			send_page(st);
+			send_page(st, NULL);
 		cost = store_read_cost(shard_store(s)) - before;
 	}
 	list_remove(&end);
@@ -526,13 +540,54 @@ bool shard_streams_include(const struct shard *s, struct bytes keys)
 	return false;
 }
 
-void shard_streams_notify(struct shard *s, const uint64_t *keys, size_t n_keys)
+/* Sends a new record to a stream that has caught up, within the read budget of one shard per loop
+ * iteration. Otherwise the stream reads it from the store later. */
+static void offer_record(struct stream *st, const struct record *record)
 {
-	for (size_t i = 0; i < n_keys; i++)
-		for (struct stream *st = map_get(&streams_of(s)->by_key, keys[i]); st;
-		     st = st->next)
-			if (!is_observer(st))
-				stream_wake(st);
+	struct node_loop *loop = node_loop(st->shard->node);
+	uint64_t cost = NEW_RECORD_COST + record->headers_len + record->payload_len;
+
+	if (record->n != st->subscriber.next_seq || loop->read_cost + cost > SHARD_ROUND_READ_MAX) {
+		stream_wake(st);
+		return;
+	}
+	loop->read_cost += cost;
+	send_page(st, record);
+}
+
+static void notify_key(struct shard *s, uint64_t key, const struct record *record)
+{
+	struct list idle, *link;
+
+	/* Collect the streams first, because a client's callback may close any of them. */
+	list_init(&idle);
+	for (struct stream *st = map_get(&streams_of(s)->by_key, key); st; st = st->next) {
+		if (is_observer(st))
+			continue;
+		if (record && st->admitted && !st->pinned && list_empty(&st->link))
+			collect_stream(&idle, st);
+		else
+			stream_wake(st);
+	}
+	while ((link = list_pop(&idle)))
+		offer_record(container_of(link, struct stream, link), record);
+}
+
+/* Returns true if events that have not been reported yet may end streams. A removed device, for
+ * example, must not receive the records that follow its removal. */
+static bool streams_may_end(struct shard *s)
+{
+	const struct subscription_policy *policy = server_of(s->node)->policy;
+
+	return !policy || shard_fsm(s)->events & (policy->review_events | FSM_EVENT_SLOTS);
+}
+
+void shard_streams_notify(struct shard *s, const struct applied_entry *applied)
+{
+	size_t n_records = applied->n_records && !streams_may_end(s) ? applied->n_records : 0;
+
+	for (size_t i = 0; i < applied->n_keys; i++)
+		notify_key(s, applied->keys[i], i < n_records ? &applied->records[i] : NULL);
 }
 
 /* ---- Interface for the policy ------------------------------------------------------------ */

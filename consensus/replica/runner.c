@@ -73,7 +73,7 @@ static void on_apply(void *arg, struct entry *e)
 	disk_monitor_count_write(n, e->rec_len);
 	metric_add(M_APPLIED, 1);
 	proposal_complete(s, e, &applied);
-	shard_streams_notify(s, applied.keys, applied.n_keys);
+	shard_streams_notify(s, &applied);
 	if (applied.is_latest)
 		report_events(s);
 }

@@ -15,6 +15,7 @@
 #define JOB_ENTRIES_MAX 512
 #define JOB_BYTES_MAX (512u << 10)
 #define JOB_SHARD_ENTRIES_MAX 32
+#define JOB_RECORDS_MAX 1024 /* that are kept for subscribers */
 
 struct job_entry {
 	struct shard *shard; /* NULL if the entry was skipped or its replica has been closed */
@@ -25,6 +26,7 @@ struct job_entry {
 	uint64_t first_offset;
 	unsigned n_commands;
 	size_t results_at, outputs_at, data_at, keys_at, n_keys; /* in the loop's buffers */
+	size_t kept_at, n_kept;					 /* likewise */
 };
 
 struct shard_loop {
@@ -39,6 +41,7 @@ struct shard_loop {
 	struct job_entry job[JOB_ENTRIES_MAX + 1]; /* grouped by shard; a zeroed entry follows */
 	unsigned n_entries;
 	struct buf results, outputs, data, keys; /* of the job */
+	struct buf kept;			 /* its records for subscribers */
 	struct store_caches caches;
 	struct buf result_data; /* of the entry that is being applied */
 	struct record *records; /* likewise */
@@ -50,6 +53,25 @@ struct shard_loops {
 };
 
 /* ---- Applying, on the thread that owns the loop's state ---------------------------------- */
+
+static bool entry_contains(struct entry *e, const uint8_t *p, uint32_t len)
+{
+	return !len || (uintptr_t)p - (uintptr_t)entry_payload(e) < e->len;
+}
+
+/* A record is kept only if all of its data is in the entry, which lasts as long as the job. */
+static void report_record(struct shard_loop *l, struct job_entry *j, const struct record *r)
+{
+	if (j->n_kept == j->n_keys && l->kept.len < JOB_RECORDS_MAX * sizeof *r &&
+	    !(r->flags & (RECORD_MOVED | RECORD_REDACTED)) &&
+	    entry_contains(j->entry, r->payload, r->payload_len) &&
+	    entry_contains(j->entry, r->headers, r->headers_len)) {
+		buf_put(&l->kept, r, sizeof *r);
+		j->n_kept++;
+	}
+	buf_put(&l->keys, &r->key, sizeof r->key);
+	j->n_keys++;
+}
 
 static int apply_commands(struct shard_loop *l, struct job_entry *j, struct err *err)
 {
@@ -71,12 +93,9 @@ static int apply_commands(struct shard_loop *l, struct job_entry *j, struct err 
 		l->outputs.len += j->n_commands * sizeof *m->outputs;
 		buf_put(&l->data, l->result_data.data, l->result_data.len);
 	}
-	for (unsigned i = 0; j->needs_keys && i < m->n_recs; i++) {
-		if (m->recs[i].n) {
-			buf_put(&l->keys, &m->recs[i].key, sizeof(uint64_t));
-			j->n_keys++;
-		}
-	}
+	for (unsigned i = 0; j->needs_keys && i < m->n_recs; i++)
+		if (m->recs[i].n)
+			report_record(l, j, &m->recs[i]);
 	return 0;
 }
 
@@ -109,6 +128,7 @@ static void apply_entry(struct shard_loop *l, struct job_entry *j)
 	j->outputs_at = l->outputs.len;
 	j->data_at = l->data.len;
 	j->keys_at = l->keys.len;
+	j->kept_at = l->kept.len;
 	err.code = apply_by_type(l, j, &err);
 	if (err.code) {
 		j->error = xmalloc(sizeof err);
@@ -152,6 +172,7 @@ static void clear_job(struct shard_loop *l)
 	buf_clear(&l->outputs);
 	buf_clear(&l->data);
 	buf_clear(&l->keys);
+	buf_clear(&l->kept);
 }
 
 /* Takes over the reference to `e`. */
@@ -259,6 +280,8 @@ struct applied_entry shard_loop_outcome(struct shard *s, struct entry *e)
 		.first_offset = j->first_offset,
 		.keys = j->n_keys ? (const void *)(l->keys.data + j->keys_at) : NULL,
 		.n_keys = j->n_keys,
+		.records = j->n_kept ? (const void *)(l->kept.data + j->kept_at) : NULL,
+		.n_records = j->n_kept,
 		.is_latest = j[1].shard != s,
 	};
 	if (j->needs_results && j->n_commands && !j->error)
@@ -417,6 +440,7 @@ void shard_loops_free(struct shard_loops *all)
 		buf_release(&l->outputs);
 		buf_release(&l->data);
 		buf_release(&l->keys);
+		buf_release(&l->kept);
 		buf_release(&l->result_data);
 		free(l->records);
 	}

@@ -28,6 +28,9 @@ struct applied_entry {
 	/* The keys that have new records, but only if the shard has subscribers. */
 	const uint64_t *keys;
 	size_t n_keys;
+	/* The records of the first n_records keys. The others must be read from the store. */
+	const struct record *records;
+	size_t n_records;
 	bool is_latest; /* no later entry has been applied */
 };
 
