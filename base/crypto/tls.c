@@ -483,7 +483,7 @@ static int translate_error(struct tls *t, int ret, struct err *e)
 	return err_set(e, ERR_TLS, "TLS protocol error: %s", openssl_error());
 }
 
-/* SSL_get_error() needs an empty error queue. Testing the queue is much cheaper than clearing it. */
+/* SSL_get_error() needs an empty error queue. Testing it is much cheaper than clearing it. */
 static void clear_errors(void)
 {
 	if (ERR_peek_error())

@@ -22,9 +22,10 @@ int shard_propose(struct shard *s, const void *cmd, size_t len, const struct wai
 /* Submits the open batch, which must not be empty. Returns false if it has to wait. */
 bool proposal_submit(struct shard *s);
 
-/* Submits the deferred commands, if the Raft group has room. Returns the index of the last submitted
- * entry with such a command, or 0. A read waits briefly for that entry (struct raft_group_read), and
- * so normally observes the commands. It need not, because they have not been acknowledged. */
+/* Submits the deferred commands, if the Raft group has room. Returns the index of the last
+ * submitted entry with such a command, or 0. A read waits briefly for that entry (struct
+ * raft_group_read), and so normally observes the commands. It need not, because they have not been
+ * acknowledged. */
 uint64_t proposal_flush_deferred(struct shard *s);
 
 /* Notes the time at which the replication of submitted batches has ended, for the metrics. */

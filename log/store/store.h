@@ -34,7 +34,7 @@ struct store_config {
 	uint8_t cluster_id[16];
 	uint32_t shard;
 	uint32_t generation; /* Of the shard's directory; 0 means 1. */
-	/* A segment is sealed at this uncompressed size, or at one record per 128 of these bytes. */
+	/* A segment is sealed at this uncompressed size, or at one record per 128 such bytes. */
 	uint64_t segment_bytes;
 	uint64_t dirty_max_bytes; /* store_full() is true above twice this size. */
 	struct cache_sizes cache;

@@ -30,7 +30,7 @@
 #define LOG_INTERVAL_MS 10000 /* rate limit of each log event */
 #define DEFERRED_SHARE 8      /* deferrable jobs may fill one part in this many of the window */
 #define COMMIT_INTERVAL 256   /* records between commits while there is a backlog */
-/* A job counts as at most this size, so that it never waits for deferred jobs to leave the window. */
+/* A job counts as at most this size, so that it fits into the window beside deferred jobs. */
 #define JOB_BYTES_MAX (FANOUT_WINDOW_BYTES - FANOUT_WINDOW_BYTES / DEFERRED_SHARE)
 
 /* A record that has not yet been delivered to all of its recipients. */

@@ -119,8 +119,9 @@ def start_peer(args):
     model = Path(f"{DIR}.messenger-model.json")
     model.write_text(run(PROGRAMS / "quipu-harness", "messenger-model", "--accounts", args.accounts,
                          *CORPUS_ARGS))
+    options = "--model", model, "--ca", CA, "--seconds", args.seconds
     with (SYSTEMS[args.system].running(tls=True) as (pids, command),
-          load_generator(command("--model", model, "--ca", CA, "--seconds", args.seconds)) as offer):
+          load_generator(command(*options)) as offer):
         yield pids, dict, offer
 
 

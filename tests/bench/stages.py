@@ -19,7 +19,7 @@ def measure(cluster, rate, seconds):
     before = cluster.metrics(*METRICS)
     report = cluster.bench("publish", "-q", "--bytes", 256, "--seconds", seconds, "--rate", rate)
     change = {name: new - old for name, old, new in zip(METRICS, before, cluster.metrics(*METRICS))}
-    return {"Ack p50 (ms)": report["ack_p50_us"] / 1000, "Ack p99 (ms)": report["ack_p99_us"] / 1000,
+    return {**{f"Ack {p} (ms)": report[f"ack_{p}_us"] / 1000 for p in ("p50", "p99")},
             **{f"`{stage}` (ms)": 1000 * change[f"stage_{stage}_seconds_sum"] /
                max(change[f"stage_{stage}_seconds_count"], 1) for stage in STAGES},
             **{f"{title} per message": change[name] / change["acks_total"]
