@@ -483,6 +483,12 @@ static int translate_error(struct tls *t, int ret, struct err *e)
 	return err_set(e, ERR_TLS, "TLS protocol error: %s", openssl_error());
 }
 
+static int fail(struct tls *t, const char *reason, struct err *e)
+{
+	t->failed = true;
+	return err_set(e, ERR_TLS, "%s", reason);
+}
+
 /* SSL_get_error() needs an empty error queue. Testing it is much cheaper than clearing it. */
 static void clear_errors(void)
 {
@@ -547,7 +553,8 @@ int tls_feed(struct tls *t, const void *p, size_t n, struct buf *plain, struct b
 	t->received += n;
 	t->out = out;
 	rv = process_input(t, plain, e);
-	AN(rv || t->in_len == 0);
+	if (!rv && t->in_len)
+		rv = fail(t, "cannot read: TLS did not accept all of the input", e);
 	t->in = NULL;
 	t->in_len = 0;
 	t->out = NULL;
@@ -569,9 +576,11 @@ int tls_write(struct tls *t, const void *p, size_t n, struct buf *out, struct er
 	const uint8_t *q = p;
 	int rv = 0;
 
-	AN(tls_is_established(t) || t->failed);
 	if (t->failed)
 		return err_set(e, ERR_TLS, "the TLS connection has already failed");
+	/* The peer can cause this at any time, by sending a part of a KeyUpdate. */
+	if (!SSL_is_init_finished(t->ssl))
+		return fail(t, "cannot write: the peer's handshake message is incomplete", e);
 	t->out = out;
 	buf_reserve(out, n + (n / TLS_RECORD_MAX + 1) * 32);
 	while (n) {
@@ -581,7 +590,8 @@ int tls_write(struct tls *t, const void *p, size_t n, struct buf *out, struct er
 		ret = SSL_write(t->ssl, q, k);
 		if (ret <= 0) {
 			rv = translate_error(t, ret, e);
-			AN(rv); /* A write never waits for input. */
+			if (!rv)
+				rv = fail(t, "cannot write: TLS waits for the peer", e);
 			break;
 		}
 		q += ret;

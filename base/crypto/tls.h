@@ -78,8 +78,8 @@ bool tls_is_established(const struct tls *t);
 /* Estimates the memory that the peer's handshake messages occupy; 0 after the handshake. */
 size_t tls_handshake_bytes(const struct tls *t);
 
-/* Encrypts n bytes and appends them to `out`. Call it only after the handshake. Writes of
- * TLS_RECORD_MAX bytes are the most efficient. */
+/* Encrypts n bytes and appends them to `out`. Writes of TLS_RECORD_MAX bytes are the most
+ * efficient. Returns 0, or ERR_TLS unless the connection is established. */
 int tls_write(struct tls *t, const void *p, size_t n, struct buf *out, struct err *e);
 
 /* Appends a close_notify alert, if the connection is established. */

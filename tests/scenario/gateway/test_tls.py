@@ -3,8 +3,10 @@ reach the parser through a socket pair. After an upgrade the pair is closed, so 
 only one descriptor."""
 
 import asyncio
+import contextlib
 import json
 import os
+import re
 import signal
 import socket
 import ssl
@@ -13,6 +15,9 @@ import sys
 import textwrap
 
 import pytest
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from cryptography.hazmat.primitives.kdf.hkdf import HKDFExpand
 
 from support import certs
 from support.api import wire
@@ -427,3 +432,43 @@ def test_graceful_stop_sends_goodbye(work_dir):
         run(scenario())
     finally:
         node.finish()
+
+
+def seal_first_records(secret, records):
+    """Encrypts (content type, data) pairs with AES-GCM (RFC 8446, sections 5.2 and 7.3)."""
+    digest, key_len = {32: (hashes.SHA256(), 16), 48: (hashes.SHA384(), 32)}[len(secret)]
+
+    def expand(label, n):
+        return HKDFExpand(digest, n, bytes([0, n, 6 + len(label)]) + b"tls13 " + label + b"\0"
+                          ).derive(secret)
+
+    cipher, iv = AESGCM(expand(b"key", key_len)), int.from_bytes(expand(b"iv", 12), "big")
+    for number, (content_type, data) in enumerate(records):
+        header = b"\x17\3\3" + (len(data) + 17).to_bytes(2, "big")
+        yield header + cipher.encrypt((iv ^ number).to_bytes(12, "big"),
+                                      data + bytes([content_type]), header)
+
+
+@pytest.mark.parametrize("upgraded", [False, True], ids=["http", "websocket"])
+def test_incomplete_key_update_closes_only_its_connection(tls_node, work_dir, upgraded):
+    """The server must respond to the request while OpenSSL waits for the rest of the message."""
+    handshake, application = 22, 23
+    context = ssl.create_default_context(cafile=str(tls_node.ca))
+    context.keylog_filename = work_dir / "secrets"
+    with context.wrap_socket(socket.create_connection((tls_node.host, tls_node.port), WAIT_S),
+                             server_hostname="localhost") as s:
+        secret = re.search(r"CLIENT_TRAFFIC_SECRET_0 \w+ (\w+)", (work_dir / "secrets").read_text())
+        request = frame(9, b"ping") if upgraded else b"GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n"
+        records = list(seal_first_records(bytes.fromhex(secret[1]), [
+            *[(application, UPGRADE)] * upgraded, (application, request),
+            (handshake, b"\x18\0\0\1")]))
+        if upgraded:
+            socket.socket.sendall(s, records.pop(0))
+            read_until(s, b"\r\n\r\n")
+        socket.socket.sendall(s, b"".join(records))
+        with contextlib.suppress(ConnectionResetError):
+            while socket.socket.recv(s, 65536):
+                pass
+    with connect(tls_node) as s:
+        s.sendall(UPGRADE)
+        assert b" 101 " in read_until(s, b"\r\n\r\n")
