@@ -47,11 +47,9 @@ struct transport_peer *transport_find_peer(struct peer_transport *t, uint64_t id
 
 void transport_reap_peer(struct transport_peer *p)
 {
-	struct peer_queue queue = p->queue;
-
 	if (!p->dropped || p->conn || p->dial)
 		return;
-	peer_queue_release(&queue);
+	peer_queue_release(&p->queue);
 	memset(p, 0, sizeof *p);
 }
 
@@ -425,8 +423,8 @@ static size_t net_queued(struct net *n, uint64_t peer)
 
 	if (!p || !p->conn)
 		return 0;
-	return peer_queue_len(&p->queue) + p->conn->out.len - p->conn->out_at +
-	       p->conn->inflight.len - p->conn->inflight_at;
+	return peer_queue_len(&p->queue) + peer_offload_unsent(p->conn->offload) +
+	       p->conn->out.len - p->conn->out_at + p->conn->inflight.len - p->conn->inflight_at;
 }
 
 static void net_link_stats(struct net *n, uint64_t peer, struct tcp_stats *out)

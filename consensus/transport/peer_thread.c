@@ -19,6 +19,7 @@ struct peer_offload {
 	struct peer_thread *thread;
 	struct peer_queue *queue;
 	uint64_t flushed_bytes; /* the main loop's: queue->put_bytes at the last flush */
+	_Atomic size_t unsent;	/* the thread publishes the rest of `out` */
 	/* Protected by the mutex. */
 	struct buf received;
 	bool flushed; /* the batch that is being filled is due */
@@ -129,6 +130,7 @@ static void write_burst(struct peer_offload *o)
 		err_set(&o->error, ERR_CLOSED, "cannot write to the peer: %s", uv_strerror(-errno));
 	if (o->out_at == o->out.len)
 		o->out_at = o->out.len = 0;
+	o->unsent = o->out.len - o->out_at;
 }
 
 static void read_once(struct peer_offload *o)
@@ -312,6 +314,11 @@ void peer_offload_unlock(struct peer_offload *o)
 {
 	if (o)
 		uv_mutex_unlock(&o->thread->mutex);
+}
+
+size_t peer_offload_unsent(const struct peer_offload *o)
+{
+	return o ? o->unsent : 0;
 }
 
 void peer_offload_flush(struct peer_offload *o)

@@ -44,6 +44,9 @@ int peer_offload_stop(struct peer_offload *o, struct buf *plain, struct buf *uns
 void peer_offload_lock(struct peer_offload *o);
 void peer_offload_unlock(struct peer_offload *o);
 
+/* Returns the bytes that the thread has taken from the queue but not written. Accepts NULL. */
+size_t peer_offload_unsent(const struct peer_offload *o);
+
 /* Makes the thread write the queued messages. */
 void peer_offload_flush(struct peer_offload *o);
 

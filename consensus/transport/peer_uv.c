@@ -62,7 +62,7 @@ static void close_offload(struct peer_conn *c)
 
 	c->offload = NULL;
 	buf_release(&discarded);
-	if (!rv)
+	if (!rv && c->net->closing)
 		peer_conn_flush(c);
 }
 
