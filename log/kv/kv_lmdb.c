@@ -39,7 +39,7 @@
 #define MARKER_SUFFIX "-corrupt"
 #define UNWRITTEN_MAX (1ull << 30) /* plausible size of the free pages beyond the file's end */
 #define PAGE_SIZE_MIN 4096
-#define KEPT_PAGES_MAX 1024 /* a transaction that may have modified more is large */
+#define KEPT_PAGES_MAX 2048 /* a transaction that has copied more is large */
 #define FREE_LIST_DBI 0	    /* LMDB's own database of free pages */
 
 struct kv {
@@ -47,7 +47,6 @@ struct kv {
 	MDB_dbi dbi;
 	MDB_txn *read, *write;
 	pthread_mutex_t map_lock; /* held during walk_all(), and while the map is replaced */
-	uint64_t changes;	  /* puts and deletes in the last transaction */
 	bool overflowed;	  /* a transaction has filled the map */
 	bool commit_failed;	  /* kv_renew() must keep the read transaction */
 	char path[PATH_MAX];
@@ -396,7 +395,6 @@ static int end_write(struct kv *kv, int rc, const char *operation, struct err *e
 
 static int kv_begin(struct kv *kv, struct err *e)
 {
-	kv->changes = 0;
 	fault_guard_mark_crash(kv->marker);
 	return end_write(kv, mdb_txn_begin(kv->env, NULL, 0, &kv->write), "begin", e);
 }
@@ -407,7 +405,6 @@ static int kv_put_row(struct kv *kv, const void *key, size_t klen, const void *v
 	MDB_val k = { klen, (void *)(uintptr_t)key };
 	MDB_val v = { vlen, (void *)(uintptr_t)val };
 
-	kv->changes++;
 	fault_guard_mark_crash(kv->marker);
 	return end_write(kv, mdb_put(kv->write, kv->dbi, &k, &v, 0), "put", e);
 }
@@ -417,7 +414,6 @@ static int kv_del_row(struct kv *kv, const void *key, size_t klen, struct err *e
 	MDB_val k = { klen, (void *)(uintptr_t)key };
 	int rc;
 
-	kv->changes++;
 	fault_guard_mark_crash(kv->marker);
 	rc = mdb_del(kv->write, kv->dbi, &k, NULL);
 	return end_write(kv, rc == MDB_NOTFOUND ? 0 : rc, "del", e);
@@ -442,16 +438,27 @@ static void kv_abort(struct kv *kv)
 	kv->write = NULL;
 }
 
+/* A transaction's row in the free list counts the pages that it has replaced by copies. */
+static bool read_page_count(void *count, const void *key, size_t klen, const void *val, size_t vlen)
+{
+	(void)key, (void)klen;
+	if (vlen >= sizeof(size_t))
+		memcpy(count, val, sizeof(size_t));
+	return false;
+}
+
 /* Reopening needs only the descriptors and the address space that closing has just released. If it
  * fails nevertheless, the shard cannot continue, and its state is safe on disk. */
 static void release_pages(struct kv *kv)
 {
 	MDB_envinfo before;
+	size_t pages = 0;
 	int rc;
 
 	mdb_env_info(kv->env, &before);
-	if (min_u64(kv->changes, before.me_last_pgno) <= KEPT_PAGES_MAX ||
-	    pthread_mutex_trylock(&kv->map_lock))
+	walk_database(kv->read, FREE_LIST_DBI, &before.me_last_txnid, sizeof before.me_last_txnid,
+		      read_page_count, &pages);
+	if (pages <= KEPT_PAGES_MAX || pthread_mutex_trylock(&kv->map_lock))
 		return;
 	mdb_txn_abort(kv->read);
 	mdb_env_close(kv->env);
@@ -473,11 +480,11 @@ static void kv_renew(struct kv *kv)
 	 * has the current rows, so it is renewed only if the map has to grow. */
 	if (kv->commit_failed)
 		return;
-	release_pages(kv);
 	mdb_txn_reset(kv->read);
 	grow_map(kv);
 	if (mdb_txn_renew(kv->read))
 		abort(); /* Fails only if the API is misused. */
+	release_pages(kv);
 }
 
 const struct kv_ops kv_lmdb = {

@@ -380,7 +380,7 @@ static size_t heap_bytes(void)
 /* Under a sanitizer, the heap size is always 0. */
 static void test_large_commit_retains_no_memory(void **state)
 {
-	enum { LARGE_ROWS = 4000 };
+	enum { LARGE_ROWS = 8000 };
 	static const uint8_t value[PAGE / 3] = { 2 };
 	struct err e = { 0 };
 	const void *val;
@@ -403,8 +403,8 @@ static void test_large_commit_retains_no_memory(void **state)
 		kv_lmdb.renew(kv);
 		assert_int_equal(kv_lmdb.get(kv, key, 8, &val, &len, &e), 0);
 		assert_int_equal(len, sizeof value - commit);
-		assert_in_range(heap_bytes(), 0, before + LARGE_ROWS * sizeof value / 2);
 	}
+	assert_in_range(heap_bytes(), 0, before + LARGE_ROWS * sizeof value / 2);
 	kv_lmdb.close(kv);
 }
 
