@@ -7,9 +7,12 @@
  *
  * After a restore, each device returns its copy, which may be outdated like the server's list. A
  * block is therefore identified by its time in Unix seconds, on the server and in
- * DB_VALUE_BLOCK_TIME. A device lifts it again if CRDT_UNBLOCKED has that very block. A group has a
- * status only while its acceptance has yet to be returned. DB_VALUE_LIMITED_SINCE then holds the
- * time (u64, Unix seconds) since which the server has treated it as an invitation, if it has. */
+ * DB_VALUE_BLOCK_TIME. A device lifts it again if CRDT_UNBLOCKED has that very block, or one that
+ * has replaced it (CRDT_REBLOCKED).
+ *
+ * A group has a status only while its acceptance has yet to be returned. DB_VALUE_LIMITED_SINCE
+ * then holds the time (u64, Unix seconds) since which the server has treated it as an invitation,
+ * if it has. */
 #include "base/map.h"
 #include "client/contacts/backoff.h"
 #include "client/contacts/contact_list.h"
@@ -22,6 +25,7 @@
 #include <stdio.h>
 
 #define CONTACTS_MAX 5000   /* the server's limit */
+#define REPLACEMENTS_MAX 64 /* of one block that are followed; a clock step can make a cycle */
 #define CLOCK_ERROR_MS 2000 /* of the estimate of the server's time */
 
 enum {
@@ -33,11 +37,12 @@ enum {
 
 /* The state of the background work. It starts as zeros. */
 struct contact_list {
-	uint64_t checksum; /* of CRDT_NAME and CRDT_UNBLOCKED when `pending` was computed */
-	bool checked;	   /* `pending` is up to date */
-	bool outdated;	   /* the list must be fetched again */
-	bool pending;	   /* for that reason, or because a named account must be accepted */
-	bool running;	   /* an operation is doing so */
+	uint64_t
+		checksum; /* of the names and blocks in the account state when `pending` was computed */
+	bool checked;	  /* `pending` is up to date */
+	bool outdated; /* the list must be fetched again */
+	bool pending;  /* for that reason, or because a named account must be accepted */
+	bool running;  /* an operation is doing so */
 	struct backoff backoff;
 };
 
@@ -79,14 +84,25 @@ static struct bytes block_key(uint8_t key[12], uint64_t account, uint64_t blocke
 	return bytes_of(key, 12);
 }
 
-/* Returns when the user has lifted that block, or 0. */
-static uint64_t lifted_s(struct quipu *q, uint64_t account, uint64_t blocked_s)
+static uint64_t block_entry(struct quipu *q, unsigned table, uint64_t account, uint64_t blocked_s)
 {
 	uint8_t key[12];
-	const struct crdt_entry *entry = crdt_find(runtime_account_state(q), CRDT_UNBLOCKED,
+	const struct crdt_entry *entry = crdt_find(runtime_account_state(q), table,
 						   block_key(key, account, blocked_s));
 
-	return entry && blocked_s ? entry->number : 0;
+	return entry ? entry->number : 0;
+}
+
+/* Returns when the user has lifted that block or one that has replaced it, or 0. */
+static uint64_t lifted_s(struct quipu *q, uint64_t account, uint64_t blocked_s)
+{
+	uint64_t time_s = 0;
+
+	for (unsigned i = 0; i <= REPLACEMENTS_MAX && blocked_s && !time_s; i++) {
+		time_s = block_entry(q, CRDT_UNBLOCKED, account, blocked_s);
+		blocked_s = block_entry(q, CRDT_REBLOCKED, account, blocked_s);
+	}
+	return time_s;
 }
 
 static bool block_is_outdated(struct quipu *q, uint64_t account)
@@ -299,7 +315,8 @@ struct contact_op {
 	uint64_t account;
 	uint8_t status;	 /* to be set */
 	uint64_t time_s; /* of the block to be set or lifted; 0 if there is none or it is unknown */
-	uint64_t now_s;	 /* the server's time at the user's request */
+	uint64_t replaced_s; /* of the block that was in force, or 0 */
+	uint64_t now_s;	     /* the server's time at the user's request */
 	unsigned conflicts;
 	char headers[IF_MATCH_SIZE]; /* empty for an unconditional request */
 	struct buf todo;	     /* of the background work; see list_todo() */
@@ -408,20 +425,22 @@ static void choose_times(struct contact_op *c, const json_t *list)
 
 	c->now_s = now_s;
 	if (contacts_is_blocked(q, c->account))
-		c->time_s = get_number(q, DB_VALUE_BLOCK_TIME, c->account);
+		c->time_s = c->replaced_s = get_number(q, DB_VALUE_BLOCK_TIME, c->account);
 	if (c->status == STATUS_BLOCKED && (!contacts_is_blocked(q, c->account) || restored))
 		c->time_s = now_s == c->time_s ? now_s + 1 : now_s;
 	while (c->status == STATUS_BLOCKED && lifted_s(q, c->account, c->time_s))
 		c->time_s++;
 }
 
-static void record_lifting(const struct contact_op *c)
+/* Records the end of the block from `blocked_s` in CRDT_UNBLOCKED or CRDT_REBLOCKED. */
+static void record_end(const struct contact_op *c, unsigned table, uint64_t blocked_s,
+		       uint64_t time_s)
 {
 	struct crdt delta;
 	uint8_t key[12];
 
 	crdt_init(&delta);
-	crdt_raise(&delta, CRDT_UNBLOCKED, block_key(key, c->account, c->time_s), c->now_s);
+	crdt_raise(&delta, table, block_key(key, c->account, blocked_s), time_s);
 	account_state_update(c->op.q->sessions, &delta, NULL);
 	crdt_release(&delta);
 }
@@ -459,7 +478,9 @@ static void on_block_response(struct runtime_op *op, const struct runtime_respon
 	if (c->status == STATUS_BLOCKED)
 		set_number(op->q, DB_VALUE_BLOCK_TIME, c->account, c->time_s);
 	else if (c->time_s)
-		record_lifting(c);
+		record_end(c, CRDT_UNBLOCKED, c->time_s, c->now_s);
+	if (c->replaced_s && c->replaced_s != c->time_s)
+		record_end(c, CRDT_REBLOCKED, c->replaced_s, c->time_s);
 	share_status(op->q, c->account, c->status);
 	runtime_op_succeed(op);
 }
@@ -675,12 +696,14 @@ static void on_poll(struct quipu *q)
 						     .release = release_accept };
 	struct contact_list *list = q->contact_list;
 	struct runtime_op *op;
+	const uint64_t *checksums;
 	uint64_t checksum;
 
 	if (list->running || !runtime_wants_connection(q))
 		return;
-	checksum = runtime_account_state(q)->checksums[CRDT_NAME] * 31 +
-		   runtime_account_state(q)->checksums[CRDT_UNBLOCKED];
+	checksums = runtime_account_state(q)->checksums;
+	checksum = (checksums[CRDT_NAME] * 31 + checksums[CRDT_UNBLOCKED]) * 31 +
+		   checksums[CRDT_REBLOCKED];
 	if (!list->checked || list->checksum != checksum) {
 		forget_ended_blocks(q);
 		list->checked = true;

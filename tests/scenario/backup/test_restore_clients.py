@@ -356,6 +356,24 @@ def test_lifted_block_stays_lifted(site, order):
     until(have_arrived, "the dropped messages")
 
 
+def test_lifting_a_repeated_block_also_lifts_the_first(site):
+    """After a restore, the repeated block has a new time. The next restore returns the old one."""
+    site.delivers("alice", "bob", "bob", "welcome")
+    site.users.run("bob", "block", "alice")
+    site.back_up()
+    site.restore("bob", "alice")
+    for command in "block", "unblock":
+        site.users.run("bob", command, "alice")
+    site.restore()
+    site.users.run("alice", "send", "bob", "after the restores")
+
+    def has_arrived():
+        site.quietly("alice", "--sync", "follow")
+        return site.texts("bob", "alice") == ["welcome", "after the restores"]
+
+    until(has_arrived, "the message")
+
+
 @pytest.mark.parametrize("saw_the_lifting", [True, False])
 def test_message_that_a_lifted_block_has_dropped_reaches_a_late_device(site, saw_the_lifting):
     """The primary device has the message, and has repaired the list when the tablet returns."""

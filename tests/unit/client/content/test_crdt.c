@@ -46,7 +46,8 @@ static unsigned n_operations;
 static bool is_maximum(unsigned table)
 {
 	return table == CRDT_READ || table == CRDT_PROFILE || table == CRDT_INVITATION ||
-	       table == CRDT_DECLINED || table == CRDT_CHOSEN || table == CRDT_UNBLOCKED;
+	       table == CRDT_DECLINED || table == CRDT_CHOSEN || table == CRDT_UNBLOCKED ||
+	       table == CRDT_REBLOCKED;
 }
 static bool is_or_set(unsigned table)
 {
@@ -56,7 +57,7 @@ static bool is_or_set(unsigned table)
 static struct bytes key_in(unsigned table, uint8_t key[12], unsigned id)
 {
 	put_be64(key, id);
-	return bytes_of(key, table == CRDT_UNBLOCKED ? 12 : 8);
+	return bytes_of(key, table == CRDT_UNBLOCKED || table == CRDT_REBLOCKED ? 12 : 8);
 }
 
 static void random_operation(struct crdt *change, const struct crdt *own, unsigned send,
