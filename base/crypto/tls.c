@@ -24,6 +24,8 @@ struct tls {
 	size_t received; /* Total bytes passed to tls_feed(). */
 	struct buf *out; /* Borrowed during each call. */
 	bool client, failed;
+	/* Unlike SSL_is_init_finished(), this stays true while a KeyUpdate is incomplete. */
+	bool handshake_done;
 	bool closed; /* The peer has sent close_notify. */
 };
 
@@ -458,7 +460,7 @@ void tls_free(struct tls *t)
 
 bool tls_is_established(const struct tls *t)
 {
-	return !t->failed && SSL_is_init_finished(t->ssl);
+	return !t->failed && t->handshake_done;
 }
 
 /* Converts a failed OpenSSL call to an error code. Returns 0 if it only needs more input. */
@@ -502,6 +504,7 @@ static int advance_handshake(struct tls *t, struct err *e)
 
 	ERR_clear_error();
 	ret = SSL_do_handshake(t->ssl);
+	t->handshake_done |= ret == 1;
 	return ret == 1 ? 0 : translate_error(t, ret, e);
 }
 
@@ -566,7 +569,7 @@ size_t tls_handshake_bytes(const struct tls *t)
 	/* OpenSSL allocates a ClientHello's declared length as soon as it has its header. */
 	const size_t client_hello_max = 129u << 10;
 
-	if (tls_is_established(t))
+	if (t->handshake_done)
 		return 0;
 	return t->received + (SSL_get_state(t->ssl) == TLS_ST_SR_CLNT_HELLO ? client_hello_max : 0);
 }

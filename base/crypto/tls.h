@@ -79,7 +79,8 @@ bool tls_is_established(const struct tls *t);
 size_t tls_handshake_bytes(const struct tls *t);
 
 /* Encrypts n bytes and appends them to `out`. Writes of TLS_RECORD_MAX bytes are the most
- * efficient. Returns 0, or ERR_TLS unless the connection is established. */
+ * efficient. Returns 0, or ERR_TLS if the connection has failed or a handshake message
+ * is incomplete. */
 int tls_write(struct tls *t, const void *p, size_t n, struct buf *out, struct err *e);
 
 /* Appends a close_notify alert, if the connection is established. */

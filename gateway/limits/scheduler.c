@@ -264,7 +264,7 @@ void sched_set_buffered(struct scheduler *s, struct sched_conn *c, size_t bytes)
 		list_remove(&c->buffering);
 	s->bytes = s->bytes - c->bytes + bytes;
 	c->client->bytes = c->client->bytes - c->bytes + bytes;
-	c->bytes = (uint32_t)bytes;
+	c->bytes = bytes;
 }
 
 static void evict_conn(struct scheduler *s, struct sched_conn *c, const char *resource)

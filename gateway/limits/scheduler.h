@@ -67,7 +67,7 @@ struct sched_conn {
 	struct list link;      /* in client->conns */
 	struct list buffering; /* in scheduler.buffering */
 	struct list wait;      /* in client->waiting */
-	uint32_t bytes;	       /* buffered */
+	size_t bytes;	       /* buffered */
 	bool evicted;
 };
 
@@ -135,7 +135,7 @@ static inline bool sched_is_waiting(const struct sched_conn *c)
  * would make the client one of the largest holders. Admitting it would only displace a similar
  * client, so that neither finishes. */
 bool sched_may_buffer(const struct scheduler *s, const struct sched_conn *c, size_t bytes);
-/* Records that the connection now buffers `bytes` (below 4 GiB). Never evicts. */
+/* Records that the connection now buffers `bytes`. Never evicts. */
 void sched_set_buffered(struct scheduler *s, struct sched_conn *c, size_t bytes);
 
 /* Ends a loop iteration: resumes waiting connections and enforces the memory budget. */

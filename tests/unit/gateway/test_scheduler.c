@@ -211,6 +211,14 @@ static void test_shedding_spares_clients_with_few_connections(void **state)
 	assert_int_equal(conns[CONNS - 1].sched.client->connections, SCHED_CONNECTIONS_KEPT);
 }
 
+static void test_eviction_releases_more_than_four_gibibytes(void **state)
+{
+	(void)state;
+	add_conn(1, 0, SIZE_MAX / 2);
+	sched_run(&s);
+	assert_int_equal(s.bytes, 0);
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -220,6 +228,7 @@ int main(void)
 		TEST(test_idle_client_runs_ahead_of_the_backlog),
 		TEST(test_loop_sleeps_while_an_account_is_over_its_quota),
 		TEST(test_address_has_no_quota),
+		TEST(test_eviction_releases_more_than_four_gibibytes),
 		TEST(test_quota_outlives_connections_and_ignores_a_stall),
 		TEST(test_client_with_most_buffered_bytes_is_evicted_first),
 		TEST(test_shedding_spares_clients_with_few_connections),
