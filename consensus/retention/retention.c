@@ -53,6 +53,7 @@ struct retention_scan {
 	/* The findings. `bits` has one bit per record, set if compaction may redact it. */
 	uint8_t *bits;
 	uint64_t content_bytes, live_bytes, held_bytes, reclaimable_bytes, last_expiry_ms;
+	uint64_t needed_end;	       /* follows the last record so far that keeps its payload */
 	uint64_t n_live, n_newly_dead; /* record counts */
 	/* The number of dead records that are kept for readers of the log, and the Unix time
 	 * before which the minimum retention does not release all of them. */
@@ -411,6 +412,7 @@ static void classify_record(struct retention_scan *scan, const struct record_sum
 			scan->last_expiry_ms = expires_ms;
 		if (record->redacted) /* a redacted record stays redacted */
 			break;
+		scan->needed_end = record->offset + 1;
 		return;
 	case VERDICT_ERASED:
 		scan->erased |= !record->redacted;
@@ -420,6 +422,7 @@ static void classify_record(struct retention_scan *scan, const struct record_sum
 		if (!keep_for_readers(scan, record) || record->redacted)
 			break;
 		scan->live_bytes += record->content_bytes;
+		scan->needed_end = record->offset + 1;
 		return;
 	}
 	/* System records (n == 0) document deletions, so they are never redacted. */
@@ -427,7 +430,8 @@ static void classify_record(struct retention_scan *scan, const struct record_sum
 		scan->bits[i / 8] |= (uint8_t)(1u << i % 8);
 		if (!record->redacted) {
 			scan->n_newly_dead++;
-			scan->reclaimable_bytes += record->reclaimable_bytes;
+			if (scan->needed_end <= record->first_copy)
+				scan->reclaimable_bytes += record->reclaimable_bytes;
 		}
 	}
 	if (may_trim_segment(scan))

@@ -3,7 +3,6 @@
 #include "log/segment/scan.h"
 #include "base/alloc.h"
 #include "base/map.h"
-#include "base/minmax.h"
 #include "log/segment/frame_reader.h"
 
 #include <inttypes.h>
@@ -44,13 +43,13 @@ void segment_scanner_free(struct segment_scanner *s)
 	free(s);
 }
 
-static uint32_t share_of(uint32_t bytes, uint32_t copies)
-{
-	return (bytes + copies - 1) / copies;
-}
+/* The records of a frame that have the same stored payload. */
+struct copies {
+	uint64_t first, last; /* offsets */
+	uint32_t count;
+};
 
-/* `copies` records share the stored payload of `r`. */
-static void add_summary(struct segment_scanner *s, const struct record *r, uint32_t copies)
+static void add_summary(struct segment_scanner *s, const struct record *r, const struct copies *c)
 {
 	uint32_t bytes = r->flags & RECORD_REDACTED ? 0 : sizeof r->nonce + r->payload_len;
 	struct record_summary *f;
@@ -68,8 +67,10 @@ static void add_summary(struct segment_scanner *s, const struct record *r, uint3
 		.stamp = r->lamport,
 		.device = r->device,
 		.ttl = r->ttl,
-		.content_bytes = share_of(bytes, copies),
-		.reclaimable_bytes = bytes > SHA256_LEN ? share_of(bytes - SHA256_LEN, copies) : 0,
+		.content_bytes = (bytes + c->count - 1) / c->count,
+		.reclaimable_bytes =
+			bytes > SHA256_LEN && r->offset == c->last ? bytes - SHA256_LEN : 0,
+		.first_copy = c->first,
 		.kind = r->kind,
 		.part = r->part,
 		.redacted = r->flags & RECORD_REDACTED,
@@ -78,28 +79,41 @@ static void add_summary(struct segment_scanner *s, const struct record *r, uint3
 	memcpy(f->mid, r->mid, 16);
 }
 
+static void count_copy(struct map *by_payload, const struct record *r)
+{
+	struct copies *c = map_get(by_payload, (uintptr_t)r->payload);
+
+	if (!c) {
+		c = xcalloc(1, sizeof *c);
+		c->first = r->offset;
+		map_put(by_payload, (uintptr_t)r->payload, c);
+	}
+	c->last = r->offset;
+	c->count++;
+}
+
 /* Returns false if the frame's body is corrupt. */
 static bool summarize_frame(struct segment_scanner *s, const struct frame *f)
 {
-	struct map copies; /* maps the address of a payload to its number of records */
+	struct map by_payload; /* maps an address to a struct copies */
 	struct frame_iter it;
 	struct record r;
 	int rv;
 
-	map_init(&copies);
+	map_init(&by_payload);
 	frame_iter_init(&it, f, &s->reader.raw);
-	while ((rv = frame_next(&it, &r)) == 1) {
-		uintptr_t key = (uintptr_t)r.payload;
-
+	while ((rv = frame_next(&it, &r)) == 1)
 		if (r.flags & RECORD_HAS_SOURCE)
-			map_put(&copies, key, (void *)((uintptr_t)map_get(&copies, key) + 1));
-	}
+			count_copy(&by_payload, &r);
 	frame_iter_init(&it, f, &s->reader.raw);
-	while (!rv && frame_next(&it, &r) == 1)
-		add_summary(
-			s, &r,
-			(uint32_t)max_u64((uintptr_t)map_get(&copies, (uintptr_t)r.payload), 1));
-	map_release(&copies);
+	while (!rv && frame_next(&it, &r) == 1) {
+		const struct copies *c = map_get(&by_payload, (uintptr_t)r.payload);
+
+		add_summary(s, &r, c ? c : &(struct copies){ r.offset, r.offset, 1 });
+	}
+	MAP_FOREACH(slot, &by_payload)
+		free(slot->val);
+	map_release(&by_payload);
 	return !rv;
 }
 

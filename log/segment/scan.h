@@ -12,9 +12,13 @@ struct record_summary {
 	uint64_t lamport;     /* Lamport timestamp of the original, if this record is a copy. */
 	uint64_t stamp;	      /* Lamport timestamp of this record. */
 	uint32_t device, ttl; /* The TTL is in seconds; 0 selects the default. */
-	/* The size of the nonce and payload, and the part of it that redaction frees. Both are 0 if
-	 * redacted. The copies of a group message have equal shares of their stored payload. */
-	uint32_t content_bytes, reclaimable_bytes;
+	/* The size of the nonce and payload, or 0 if redacted. The copies of a group message have
+	 * equal shares of their stored payload. */
+	uint32_t content_bytes;
+	/* The space that is freed if all records from `first_copy` to this one are redacted. Only
+	 * the last copy of a payload has any. */
+	uint32_t reclaimable_bytes;
+	uint64_t first_copy; /* Offset of the first record with the same stored payload. */
 	uint8_t kind, part, mid[16];
 	bool redacted;
 	bool moved; /* RECORD_MOVED is set, and time_ms is the time of the first append. */

@@ -258,6 +258,8 @@ static void check_summaries(struct store *s, struct disk *disk, uint64_t segment
 	for (unsigned i = 0; i < n; i++) {
 		content += summaries[i].content_bytes;
 		reclaimable += summaries[i].reclaimable_bytes;
+		if (summaries[i].reclaimable_bytes) /* the last body, and the last pointer */
+			assert_true(i >= MEMBERS - 3 && summaries[i].first_copy == (i % 3 == 1));
 	}
 	assert_in_range(content, sizeof body, sizeof body + 2 * MEMBERS);
 	assert_in_range(reclaimable, sizeof body, content);
