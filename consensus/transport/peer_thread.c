@@ -116,6 +116,7 @@ static void write_burst(struct peer_offload *o)
 		if (peer_queue_encrypt(o->queue, o->tls, o->thread->record_buffer, &o->out,
 				       &o->error))
 			return;
+		o->unsent = o->out.len;
 		/* A sender may be waiting for the queue to shrink. */
 		if (o->out.len >= PEER_BURST_BYTES)
 			uv_async_send(o->thread->main_wakeup);
