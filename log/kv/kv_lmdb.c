@@ -8,7 +8,7 @@
  *
  * LMDB keeps the memory for the pages of its largest transaction until the environment is closed.
  * With many cold accounts that is a page per row in every shard, so the environment is reopened
- * after a large transaction.
+ * after a transaction that has copied many pages. New pages hold only the checkpoint's own rows.
  *
  * LMDB does not validate its pages. A read that crashes is abandoned and reports corruption. A
  * write cannot be abandoned, and a failed checkpoint terminates the process. Such a write leaves a
