@@ -117,7 +117,7 @@ def start_peer(args):
     """Like start_quipu()."""
     install_peers()
     model = Path(f"{DIR}.messenger-model.json")
-    model.write_text(run(PROGRAMS / "quipu-harness", "messenger-model", "--accounts", args.accounts,
+    model.write_text(run(PROGRAMS / "quipu-harness", "model", "--accounts", args.accounts,
                          *CORPUS_ARGS))
     options = "--model", model, "--ca", CA, "--seconds", args.seconds
     with (SYSTEMS[args.system].running(tls=True) as (pids, command),

@@ -109,11 +109,11 @@ static const struct cli_command commands[] = {
 			 "messages per second, and prints a report for each. CORPUS supplies the "
 			 "lengths of the texts (see the corpus command).",
 	  .example = "echo 500 | quipu-harness messenger --accounts 10000" },
-	{ "messenger-model", "[CORPUS]", "Print the traffic of the messenger command",
+	{ "model", "[CORPUS]", "Print the traffic of the messenger command",
 	  RUN(bench_messenger_model), .options = "population seed",
 	  .description = "Prints the groups and a sample of the messages as JSON, so that another "
 			 "program can offer the same traffic to another server.",
-	  .example = "quipu-harness messenger-model --accounts 10000" },
+	  .example = "quipu-harness model --accounts 10000" },
 	{ "soak", "", "Track disk and memory use under a steady load", RUN(bench_soak),
 	  .options = "seconds minutes rate bytes connections ttl csv plot window" CLUSTER_OPTIONS,
 	  .description = "By default, 32 devices send a total of 200 messages of 512 bytes per "

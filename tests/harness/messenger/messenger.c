@@ -491,7 +491,7 @@ int bench_messenger_model(const struct harness_options *o)
 	struct err e;
 
 	if (traffic_from_options(&m.texts, o, &e)) {
-		fprintf(stderr, "messenger-model: %s\n", e.msg);
+		fprintf(stderr, "model: %s\n", e.msg);
 		return 1;
 	}
 	generate_population(&m, o);

@@ -18,7 +18,7 @@ import (
 
 const stallTimeout = 10 * time.Second
 
-// model is the output of `quipu-harness messenger-model`.
+// model is the output of `quipu-harness model`.
 type model struct {
 	Online       int // the accounts below this number are connected
 	ReceiptBytes int `json:"receipt_bytes"`
