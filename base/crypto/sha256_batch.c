@@ -18,7 +18,13 @@
 #define PADDING_MIN 9 /* the byte 0x80 and the length */
 #define LANES 8
 #define INPUT_BLOCKS_MAX 12
-#define LANES_TARGET __attribute__((target("avx512vl")))
+/* A single 512-bit instruction, such as GCC would use for copies, lowers the clock rate of these
+ * CPUs for milliseconds. */
+#ifdef __clang__
+#define LANES_TARGET __attribute__((target("avx512vl,tune=skylake-avx512")))
+#else
+#define LANES_TARGET __attribute__((target("avx512vl,tune=skylake-avx512,prefer-vector-width=256")))
+#endif
 #define SHA_TARGET __attribute__((target("sha,ssse3")))
 #define SHA_INLINE static inline __attribute__((always_inline)) SHA_TARGET
 
