@@ -35,21 +35,22 @@ def _estimate(users):
     def cores(us_per_s):
         return ceil(us_per_s / 1e6 / use.utilization)
 
-    records = users * use.messages * use.records
-    rate = peak(records)
-    segments = REPLICAS * records * use.record_days * cost.segment_bytes
-    hashes = REPLICAS * records * use.hash_days * cost.hash_bytes
+    messages = users * use.messages * use.catch_up     # per day, in units of the benchmark's
+    rate = peak(messages)
+    segments = REPLICAS * messages * use.record_days * cost.segment_bytes
+    hashes = REPLICAS * messages * cost.records * use.hash_days * cost.hash_bytes
     state = REPLICAS * users * cost.account_bytes
     disk = segments + hashes + state
-    cpu_nodes = cores(rate * cost.record_cpu_us)
+    cpu_nodes = ceil(cores(rate * cost.message_cpu_us) / use.node_cores)
     disk_nodes = ceil(disk / use.utilization / (use.node_disk_tb * 1e12))
     nodes = max(REPLICAS, cpu_nodes, disk_nodes)
-    written = REPLICAS * (cost.journal_bytes + cost.segment_bytes + cost.hash_bytes)
+    written = REPLICAS * (cost.journal_bytes + cost.segment_bytes + cost.records * cost.hash_bytes)
     connections = users * use.online
     photo_bytes = users * use.photos * use.photo_bytes
     return {
-        "Records per second": _count(rate),
-        "Nodes for the CPU time, at one core each": _count(cpu_nodes),
+        "Messages per second": _count(peak(users * use.messages)),
+        "Cores for messages": _count(cores(rate * cost.message_cpu_us)),
+        "Nodes for the CPU time": _count(cpu_nodes),
         "Segments, on all replicas": _scaled(segments, "B"),
         "Merkle hashes, on all replicas": _scaled(hashes, "B"),
         "Account state, on all replicas": _scaled(state, "B"),
