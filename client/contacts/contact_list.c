@@ -38,7 +38,7 @@ enum {
 /* The state of the background work. It starts as zeros. */
 struct contact_list {
 	uint64_t
-		checksum; /* of the names and blocks in the account state when `pending` was computed */
+		checksum; /* of the names and blocks in the state when `pending` was computed */
 	bool checked;	  /* `pending` is up to date */
 	bool outdated; /* the list must be fetched again */
 	bool pending;  /* for that reason, or because a named account must be accepted */
