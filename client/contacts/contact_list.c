@@ -25,8 +25,9 @@
 #include <stdio.h>
 
 #define CONTACTS_MAX 5000   /* the server's limit */
-#define REPLACEMENTS_MAX 64 /* of one block that are followed; a clock step can make a cycle */
 #define CLOCK_ERROR_MS 2000 /* of the estimate of the server's time */
+/* Limits the chain of blocks that replace one another, which a clock step can make circular. */
+#define REPLACEMENTS_MAX 64
 
 enum {
 	STATUS_ACCEPTED = 1,
@@ -37,12 +38,11 @@ enum {
 
 /* The state of the background work. It starts as zeros. */
 struct contact_list {
-	uint64_t
-		checksum; /* of the names and blocks in the state when `pending` was computed */
-	bool checked;	  /* `pending` is up to date */
-	bool outdated; /* the list must be fetched again */
-	bool pending;  /* for that reason, or because a named account must be accepted */
-	bool running;  /* an operation is doing so */
+	uint64_t checksum; /* of the account's names and blocks when `pending` was computed */
+	bool checked;	   /* `pending` is up to date */
+	bool outdated;	   /* the list must be fetched again */
+	bool pending;	   /* for that reason, or because a named account must be accepted */
+	bool running;	   /* an operation is doing so */
 	struct backoff backoff;
 };
 

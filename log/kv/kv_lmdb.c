@@ -39,7 +39,7 @@
 #define MARKER_SUFFIX "-corrupt"
 #define UNWRITTEN_MAX (1ull << 30) /* plausible size of the free pages beyond the file's end */
 #define PAGE_SIZE_MIN 4096
-#define KEPT_PAGES_MAX 2048 /* a transaction that has copied more is large */
+#define KEPT_PAGES_MAX 2048 /* copied pages that do not justify a reopening */
 #define FREE_LIST_DBI 0	    /* LMDB's own database of free pages */
 
 struct kv {

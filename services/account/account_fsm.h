@@ -14,7 +14,7 @@ struct rank {
 	uint64_t order;	 /* device_order(), which decides between equal origins */
 } PACKED;
 
-/* A message does not modify this row, because the store's index has the end of the inbox. */
+/* The end of the inbox is in the store's index, so that most messages leave this row unchanged. */
 struct account_row {
 	uint32_t next_device; /* number of the next new device */
 	uint32_t n_devices;

@@ -378,7 +378,7 @@ static size_t heap_bytes(void)
 }
 
 /* Under a sanitizer, the heap size is always 0. */
-static void test_large_commit_retains_no_memory(void **state)
+static void test_rewriting_many_pages_retains_no_memory(void **state)
 {
 	enum { LARGE_ROWS = 8000 };
 	static const uint8_t value[PAGE / 3] = { 2 };
@@ -442,7 +442,7 @@ int main(void)
 		cmocka_unit_test(test_free_list_of_an_intact_file_is_accepted),
 		cmocka_unit_test(test_truncation_of_an_open_file_is_reported),
 		cmocka_unit_test(test_fault_in_a_callback_still_terminates_the_process),
-		cmocka_unit_test(test_large_commit_retains_no_memory),
+		cmocka_unit_test(test_rewriting_many_pages_retains_no_memory),
 		cmocka_unit_test(test_failed_write_of_the_meta_page_is_reported),
 	};
 
