@@ -8,7 +8,7 @@
  *
  * LMDB keeps the memory for the pages of its largest transaction until the environment is closed.
  * With many cold accounts that is a page per row in every shard, so the environment is reopened
- * after a transaction that has copied many pages. New pages hold only the checkpoint's own rows.
+ * after a transaction that has written many pages.
  *
  * LMDB does not validate its pages. A read that crashes is abandoned and reports corruption. A
  * write cannot be abandoned, and a failed checkpoint terminates the process. Such a write leaves a
@@ -39,7 +39,7 @@
 #define MARKER_SUFFIX "-corrupt"
 #define UNWRITTEN_MAX (1ull << 30) /* plausible size of the free pages beyond the file's end */
 #define PAGE_SIZE_MIN 4096
-#define KEPT_PAGES_MAX 2048 /* copied pages that do not justify a reopening */
+#define KEPT_PAGES_MAX 2048 /* written pages that do not justify a reopening */
 #define FREE_LIST_DBI 0	    /* LMDB's own database of free pages */
 
 struct kv {
@@ -49,6 +49,7 @@ struct kv {
 	pthread_mutex_t map_lock; /* held during walk_all(), and while the map is replaced */
 	bool overflowed;	  /* a transaction has filled the map */
 	bool commit_failed;	  /* kv_renew() must keep the read transaction */
+	size_t last_page_before;  /* the highest page number when the last write began */
 	char path[PATH_MAX];
 	char marker[PATH_MAX + sizeof MARKER_SUFFIX]; /* exists if a write has met corruption */
 };
@@ -395,6 +396,10 @@ static int end_write(struct kv *kv, int rc, const char *operation, struct err *e
 
 static int kv_begin(struct kv *kv, struct err *e)
 {
+	MDB_envinfo info;
+
+	mdb_env_info(kv->env, &info);
+	kv->last_page_before = info.me_last_pgno;
 	fault_guard_mark_crash(kv->marker);
 	return end_write(kv, mdb_txn_begin(kv->env, NULL, 0, &kv->write), "begin", e);
 }
@@ -458,6 +463,8 @@ static void release_pages(struct kv *kv)
 	mdb_env_info(kv->env, &before);
 	walk_database(kv->read, FREE_LIST_DBI, &before.me_last_txnid, sizeof before.me_last_txnid,
 		      read_page_count, &pages);
+	if (kv->last_page_before) /* new rows replace no pages, but may extend the file */
+		pages = max_u64(pages, before.me_last_pgno - kv->last_page_before);
 	if (pages <= KEPT_PAGES_MAX || pthread_mutex_trylock(&kv->map_lock))
 		return;
 	mdb_txn_abort(kv->read);

@@ -372,13 +372,17 @@ static void test_fault_in_a_callback_still_terminates_the_process(void **state)
 	assert_int_equal(access(marker, F_OK), -1);
 }
 
+/* Defined only under a sanitizer, which replaces the allocator. */
+size_t __sanitizer_get_current_allocated_bytes(void) __attribute__((weak));
+
 static size_t heap_bytes(void)
 {
-	return mallinfo2().uordblks;
+	return __sanitizer_get_current_allocated_bytes ? __sanitizer_get_current_allocated_bytes() :
+							 mallinfo2().uordblks;
 }
 
-/* Under a sanitizer, the heap size is always 0. */
-static void test_rewriting_many_pages_retains_no_memory(void **state)
+/* The first commit inserts the rows, and the second replaces them. */
+static void test_writing_many_pages_retains_no_memory(void **state)
 {
 	enum { LARGE_ROWS = 8000 };
 	static const uint8_t value[PAGE / 3] = { 2 };
@@ -403,8 +407,8 @@ static void test_rewriting_many_pages_retains_no_memory(void **state)
 		kv_lmdb.renew(kv);
 		assert_int_equal(kv_lmdb.get(kv, key, 8, &val, &len, &e), 0);
 		assert_int_equal(len, sizeof value - commit);
+		assert_in_range(heap_bytes(), 1, before + LARGE_ROWS * sizeof value / 2);
 	}
-	assert_in_range(heap_bytes(), 0, before + LARGE_ROWS * sizeof value / 2);
 	kv_lmdb.close(kv);
 }
 
@@ -442,7 +446,7 @@ int main(void)
 		cmocka_unit_test(test_free_list_of_an_intact_file_is_accepted),
 		cmocka_unit_test(test_truncation_of_an_open_file_is_reported),
 		cmocka_unit_test(test_fault_in_a_callback_still_terminates_the_process),
-		cmocka_unit_test(test_rewriting_many_pages_retains_no_memory),
+		cmocka_unit_test(test_writing_many_pages_retains_no_memory),
 		cmocka_unit_test(test_failed_write_of_the_meta_page_is_reported),
 	};
 
