@@ -27,6 +27,7 @@ static const char *const names[COVER_END] = {
 	[COVER_STATE_LOST] = "polls: Raft state lost",
 	[COVER_SINGLE_VOTER] = "polls: single voter",
 	[COVER_QUIESCENT] = "polls: quiescent under faults",
+	[COVER_DEFERRED] = "polls: commands deferred",
 	[COVER_IDLE_PARTITION] = "partitions while quiescent",
 	[COVER_DUP_ACK] = "duplicate acks",
 	[COVER_PAGE] = "history pages",

@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/crypto/hash.h"
+#include "consensus/leader/proposal.h"
 #include "consensus/node_info.h"
 #include "consensus/replica/install.h"
 #include "consensus/replica/replica.h"
@@ -276,6 +277,29 @@ static bool track_absence(struct run *r, const struct shard *s, unsigned node)
 	return s->absent;
 }
 
+/* Only deferrable commands are held back, and for one period at most (decision 93). The second
+ * period allows for a fast or slow clock and a late timer. */
+static void check_deferral(struct run *r, const struct shard *s, unsigned node)
+{
+	struct deferral *d = &r->deferrals[node][s->id];
+	const struct batch *b = s->batches ? &s->batches->open : NULL;
+	uint64_t now_us = r->cluster.sim.now_us;
+
+	if (!b || !b->n || b->is_due)
+		return;
+	r->coverage.seen[COVER_DEFERRED]++;
+	for (unsigned i = 0; i < b->n; i++)
+		if (!b->waiters[i].deferrable)
+			run_fail(r, "shard %u: node %u defers a command that must not wait", s->id,
+				 node);
+	if (d->nonce != get_u64(b->bytes.data) ||
+	    d->since_us <= r->cluster.sim.paused_until_us[node])
+		*d = (struct deferral){ get_u64(b->bytes.data), now_us };
+	else if (now_us - d->since_us > 2000 * PROPOSAL_DEFER_MS)
+		run_fail(r, "shard %u: node %u has deferred a command for %" PRIu64 " us", s->id,
+			 node, now_us - d->since_us);
+}
+
 void replicas_check(struct run *r, unsigned node)
 {
 	struct node *n = r->cluster.nodes[node].node;
@@ -293,6 +317,7 @@ void replicas_check(struct run *r, unsigned node)
 		if (disk_monitor_shard_level(s) == PRESSURE_READONLY)
 			r->readonly_us = r->cluster.sim.now_us;
 		idle_check(r, s, node);
+		check_deferral(r, s, node);
 		check_journal(r, s, node);
 		if (track_absence(r, s, node))
 			continue;

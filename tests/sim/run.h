@@ -93,6 +93,7 @@ enum cover {
 	COVER_RETIRED,
 	COVER_SINGLE_VOTER,
 	COVER_QUIESCENT,
+	COVER_DEFERRED,
 	COVER_IDLE_PARTITION,
 	COVER_STATE_LOST,
 	COVER_DUP_ACK,
@@ -275,6 +276,9 @@ struct run {
 	uint64_t retired[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
 	bool absent[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
 	uint64_t must_wake_us[SIM_NODES_MAX + 1][RUN_SHARDS_MAX]; /* see idle_check() */
+	struct deferral {
+		uint64_t nonce, since_us; /* of the first command in a leader's open batch */
+	} deferrals[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
 	/* Last observed durable index, term, checkpoint index and generation per replica. */
 	uint64_t stored[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
 	uint64_t term[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
