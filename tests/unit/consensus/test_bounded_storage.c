@@ -1,9 +1,10 @@
 /* Tests that retention bounds a shard's disk use, on one simulated node. No device acknowledges any
- * record, so records are deleted only when their TTL expires. */
+ * record unless a test says so, and records are deleted only when their TTL expires. */
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/shard.h"
+#include "services/chat/group.h"
 #include "services/client.h"
 #include "tests/lib/operation.h"
 #include "tests/lib/sim_cluster.h"
@@ -179,11 +180,69 @@ static void test_short_ttl_seals_open_segment_early(void **state)
 	stop_cluster();
 }
 
+enum { MEMBERS = 8, FIRST_MEMBER = 100 };
+
+static void copy_to_members(uint64_t offset)
+{
+	static uint8_t body[SEGMENT / 4];
+	uint8_t members[8 * MEMBERS], headers[CHAT_HEADERS];
+	struct chat_copy_request copy = { .group = CHAT_GROUP_BIT | 5,
+					  .source.offset = offset,
+					  .sender = ALICE,
+					  .device = 1,
+					  .seq = offset,
+					  .cls = 1,
+					  .kind = RECORD_MESSAGE,
+					  .members = { members, sizeof members },
+					  .headers = { headers, sizeof headers },
+					  .body = { body, sizeof body } };
+
+	chat_headers(headers, copy.group, 0);
+	rand_fill(&fx->cluster.sim.rand, body, sizeof body);
+	for (unsigned i = 0; i < MEMBERS; i++)
+		put_u64(members + 8 * i, FIRST_MEMBER + i);
+	fx->cmd = encode_call(chat_copy(&copy, NULL));
+	propose();
+}
+
+static struct store_segment oldest_segment_after_ack(uint64_t account, uint64_t n)
+{
+	struct store_segment segment;
+
+	fx->cmd = OP_CMD(inbox_acknowledge, account, 1, n);
+	propose();
+	run_for(120 * SECOND);
+	store_segment_info(node_shard(node(), SHARD)->store, 0, &segment);
+	return segment;
+}
+
+/* Rewriting the segment earlier would free nothing. */
+static void test_group_message_is_compacted_only_after_its_last_reader(void **state)
+{
+	struct store_segment segment;
+	uint64_t n = 0;
+
+	(void)state;
+	start_cluster(86400 * 1000);
+	for (unsigned i = 0; i < MEMBERS; i++)
+		add_account(FIRST_MEMBER + i);
+	send_to(BOB, 0); /* prevents a trim */
+	while (segment_count() < 2)
+		copy_to_members(++n);
+	for (unsigned i = 1; i < MEMBERS; i++)
+		assert_int_equal(oldest_segment_after_ack(FIRST_MEMBER + i, n).generation, 0);
+	segment = oldest_segment_after_ack(FIRST_MEMBER, n);
+	assert_int_equal(segment.generation, 1);
+	assert_true(segment.bytes < SEGMENT / 4);
+	stop_cluster();
+}
+
 int main(void)
 {
 	static const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_segments_are_trimmed_when_oldest_record_expires),
 		cmocka_unit_test(test_short_ttl_seals_open_segment_early),
+		cmocka_unit_test(test_group_message_is_compacted_only_after_its_last_reader),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
