@@ -45,10 +45,9 @@ def restart(cluster, args):
     return {"until ready (s)": seconds, "segments (MiB)": size >> 20}
 
 
-def realistic(cluster, args):
-    with messenger.connected_users(cluster, args.accounts, args.seconds) as offer:
-        if rate := messenger.highest_rate(offer):
-            return {"highest rate": rate}
+def realistic(offer, _args):
+    if rate := messenger.highest_rate(offer):
+        return {"highest rate": rate}
     sys.exit("bench: no rate meets the latency limit; is the machine idle?")
 
 
@@ -64,18 +63,25 @@ PARTS = {
 }
 
 
-def clusters_for_rounds(stack, trees, settings, rounds, reuse):
-    """Yields the round, the build and its cluster, which is new unless `reuse` is set."""
-    clusters = {}
-    for number, build in interleave(list(trees), rounds):
-        if not reuse:
+# Filling these parts' clusters takes much longer than a round, so each build keeps its cluster.
+REUSING_PARTS = {"messenger", "restart"}
+
+
+def subjects_for_rounds(stack, trees, part, args):
+    """Yields the round, the build, and its cluster or, for `messenger`, its load generator."""
+    subjects = {}
+    for number, build in interleave(list(trees), args.rounds):
+        if part not in REUSING_PARTS:
             stack.close()
-            clusters.clear()
+            subjects.clear()
         os.sync()
-        if build not in clusters:
-            clusters[build] = stack.enter_context(
-                Cluster(settings, tree=trees[build], position=len(clusters)))
-        yield number, build, clusters[build]
+        if build not in subjects:
+            subjects[build] = stack.enter_context(
+                Cluster(PARTS[part][1], tree=trees[build], position=len(subjects)))
+            if part == "messenger":
+                subjects[build] = stack.enter_context(
+                    messenger.connected_users(subjects[build], args.accounts, args.seconds))
+        yield number, build, subjects[build]
 
 
 def main(options):
@@ -97,13 +103,11 @@ def main(options):
         create_certificate()
     trees = {"old": old, "new": None}
     for part in args.parts:
-        measure, settings = PARTS[part]
+        measure, _ = PARTS[part]
         results = Results(f"{DIR}.baseline-{part}.jsonl")
         with ExitStack() as stack:
-            # Filling a cluster takes much longer than restarting one of its nodes.
-            for number, build, cluster in clusters_for_rounds(stack, trees, settings, args.rounds,
-                                                              reuse=part == "restart"):
-                figures = measure(cluster, args)
+            for number, build, subject in subjects_for_rounds(stack, trees, part, args):
+                figures = measure(subject, args)
                 results.add(build=build, round=number, **figures)
         print_table([part, Path(old).name, "This build", "Ratio"], [
             [field, *(results.median_and_range(field, build=build) for build in trees),
