@@ -58,7 +58,8 @@ struct shard_call {
 	void *arg;
 	struct trace_context trace; /* the parent of the attempt's span, or zero */
 	/* No user waits for the command, so it may wait briefly to share a Raft entry with later
-	 * ones. The order of commands is unchanged (consensus/leader/proposal.h). */
+	 * ones. The order of commands is unchanged (consensus/leader/proposal.h). Other accounts can
+	 * time the entry, so this must not depend on private state, such as presence. */
 	bool deferrable;
 	void *priv[10]; /* used by the client */
 };

@@ -114,8 +114,6 @@ struct command_cost {
 	unsigned records;
 	uint32_t extra_bytes; /* size of those records, beyond the size of the command */
 	bool needs_space;     /* reject the command when the disks are nearly full */
-	/* Keys (u64) within the command. It is not deferred if one of them has a subscriber. */
-	struct bytes recipients;
 };
 
 enum retain_verdict {

@@ -4,7 +4,6 @@
 #include "consensus/cluster/feature.h"
 #include "consensus/cluster/time_sync.h"
 #include "consensus/leader/proposal.h"
-#include "consensus/leader/stream.h"
 #include "consensus/runtime/loop.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/disk_monitor.h"
@@ -190,7 +189,7 @@ int shard_propose(struct shard *s, const void *cmd, size_t len, const struct wai
 	}
 	ARRAY_MAKE_ROOM(b->waiters, b->n, b->cap, 16);
 	b->waiters[b->n++] = *w;
-	if (w->deferrable && !shard_streams_include(s, cost.recipients)) {
+	if (w->deferrable) {
 		defer_batch(s);
 	} else {
 		if (!b->opened_us)

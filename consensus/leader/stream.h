@@ -45,9 +45,6 @@ struct stream; /* the leader's state of one subscription */
 /* Registers the subsystem, which node_close() frees. */
 struct subscription_server *subscription_server_create(struct node *n);
 
-/* Returns true if one of the keys, which are u64, has a subscriber. */
-bool shard_streams_include(const struct shard *s, struct bytes keys);
-
 /* Sends the records of an entry to the streams that have caught up, which runs client callbacks,
  * and wakes the other streams of their keys. */
 void shard_streams_notify(struct shard *s, const struct applied_entry *applied);

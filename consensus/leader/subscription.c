@@ -532,14 +532,6 @@ bool shard_streams_serve(struct shard *s)
 	return true;
 }
 
-bool shard_streams_include(const struct shard *s, struct bytes keys)
-{
-	for (size_t at = 0; at < keys.len; at += sizeof(uint64_t))
-		if (subscriber_first(s->node, s->id, get_u64(keys.data + at)))
-			return true;
-	return false;
-}
-
 /* Sends a new record to a stream that has caught up, within the read budget of one shard per loop
  * iteration. Otherwise the stream reads it from the store later. */
 static void offer_record(struct stream *st, const struct record *record)

@@ -9,7 +9,6 @@
 #include "base/assert.h"
 #include "base/map.h"
 #include "base/minmax.h"
-#include "base/proto/message_class.h"
 #include "base/server/logf.h"
 #include "base/server/metric.h"
 #include "consensus/client/consumer.h"
@@ -28,10 +27,7 @@
 #define MOVED_RETRY_MS 20     /* retry interval while a recipient's slot is frozen */
 #define MOVED_ATTEMPTS 50     /* such retries before the usual backoff begins */
 #define LOG_INTERVAL_MS 10000 /* rate limit of each log event */
-#define DEFERRED_SHARE 8      /* deferrable jobs may fill one part in this many of the window */
 #define COMMIT_INTERVAL 256   /* records between commits while there is a backlog */
-/* A job counts as at most this size, so that it fits into the window beside deferred jobs. */
-#define JOB_BYTES_MAX (FANOUT_WINDOW_BYTES - FANOUT_WINDOW_BYTES / DEFERRED_SHARE)
 
 /* A record that has not yet been delivered to all of its recipients. */
 struct fanout_item {
@@ -53,7 +49,7 @@ struct fanout_job {
 	struct fanout_target *target;
 	struct service_call call;
 	uint32_t n_members;
-	uint32_t copy_bytes; /* size of the copies as they are delivered, up to JOB_BYTES_MAX */
+	uint32_t copy_bytes; /* size of the copies as they are delivered */
 	bool sent;
 	uint8_t members[]; /* n_members IDs, u64 each */
 };
@@ -213,8 +209,8 @@ static void job_new(struct fanout_task *source, struct fanout_item *item,
 	job->item = item;
 	job->target = target;
 	job->n_members = n_members;
-	job->copy_bytes = (uint32_t)min_u64(
-		n_members * (item->body.len + CHAT_HEADERS + CHAT_RECORD_OVERHEAD), JOB_BYTES_MAX);
+	job->copy_bytes = n_members *
+			  ((uint32_t)item->body.len + CHAT_HEADERS + CHAT_RECORD_OVERHEAD);
 	for (i = 0; i < n_members; i++)
 		put_u64(job->members + 8 * i, members[i]);
 	item->pending_jobs++;
@@ -466,17 +462,6 @@ static struct chat_position job_position(const struct fanout_job *job)
 					       (job->item->is_notice ? UINT64_MAX : ~CHAT_LEAVES) };
 }
 
-/* The target shard defers a copy only if none of its recipients is connected. A backlog must not
- * wait for the deferral, because that would limit the throughput to one window per period. */
-static bool may_defer(const struct fanout_job *job)
-{
-	const struct fanout_target *target = job->target;
-
-	return job->source->task.defers_commits && job->item->copy.cls != CLASS_EVENT &&
-	       target->in_flight < FANOUT_WINDOW_JOBS / DEFERRED_SHARE &&
-	       target->in_flight_bytes + job->copy_bytes <= FANOUT_WINDOW_BYTES / DEFERRED_SHARE;
-}
-
 static void job_send(struct fanout_task *source, struct fanout_job *job,
 		     const struct fanout_job *previous)
 {
@@ -493,7 +478,6 @@ static void job_send(struct fanout_task *source, struct fanout_job *job,
 					       .list_epoch = (uint32_t)copy.after,
 					       .reregistered = copy.flags &
 							       CHAT_FLAG_REREGISTERED };
-	job->call.raw.deferrable = may_defer(job);
 	job->sent = true;
 	job->target->in_flight++;
 	job->target->in_flight_bytes += job->copy_bytes;

@@ -19,7 +19,7 @@
 
 /* Limits of the work that one source shard has read and not yet delivered. A large group spreads
  * over many shards, each of which needs enough copies to fill its batches. */
-#define FANOUT_BYTES_MAX (32u << 20) /* of the resulting copies; see JOB_BYTES_MAX */
+#define FANOUT_BYTES_MAX (32u << 20) /* of all resulting copies */
 #define FANOUT_MEMORY_MAX (8u << 20) /* of the records, which are held in memory once */
 #define FANOUT_JOBS_MAX 4096
 /* Limits of the commands in flight from one source shard to one target shard. */

@@ -518,7 +518,6 @@ static void estimate_cost(const struct operation *op, const void *request,
 
 	if (op == &chat_copy_op) {
 		cost->records = chat_copy_records_max(copy);
-		cost->recipients = copy->members;
 	} else if (op == &chat_notice_op) {
 		cost->records = (unsigned)(notice->groups.len / 8);
 	} else if (op == &chat_replay_change_op) {

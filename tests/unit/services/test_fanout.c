@@ -5,7 +5,6 @@
 #include "base/proto/group_rules.h"
 #include "base/server/metric.h"
 #include "consensus/cluster/feature.h"
-#include "consensus/leader/proposal.h"
 #include "consensus/node_info.h"
 #include "consensus/runtime/node_core.h"
 #include "consensus/shard/shard.h"
@@ -214,48 +213,6 @@ static void test_largest_message_reaches_many_members_of_a_shard(void **state)
 		assert_inbox(FIRST_ACCOUNT + i, 2, 1);
 }
 
-static struct shard *other_shard;
-
-static bool copy_is_deferred(void)
-{
-	return other_shard->batches->open.has_deferred;
-}
-
-static bool nothing_is_deferred(void)
-{
-	return !copy_is_deferred();
-}
-
-/* The copies of the large message exceed the window, which a deferred job already uses. */
-static void test_large_message_does_not_wait_for_a_deferred_copy(void **state)
-{
-	uint64_t members[MEMBERS - 1], period;
-	uint32_t shard;
-
-	(void)state;
-	start_three_nodes(5, 2, false);
-	memset(&group_state, 0, sizeof group_state);
-	create_accounts();
-	for (unsigned i = 0; i < MEMBERS - 1; i++)
-		members[i] = FIRST_ACCOUNT + 1 + i;
-	change_group(GROUPCHANGE_CREATE, members, MEMBERS - 1);
-	assert_inbox(members[0], 1, 0);
-	shard = 1 - node_shard_of(cluster->nodes[3].node, GROUP);
-	for (unsigned id = 1; id <= 3; id++)
-		if (node_leads(cluster->nodes[id].node, shard))
-			other_shard = node_shard(cluster->nodes[id].node, shard);
-	/* The second message is sent at the start of a period. */
-	for (unsigned seq = 1; seq <= 2; seq++) {
-		assert_true(run_until(nothing_is_deferred, S));
-		send_to_group(seq);
-		assert_true(run_until(copy_is_deferred, S));
-	}
-	period = node_now_ms(other_shard->node) / PROPOSAL_DEFER_MS;
-	send_bytes_to_group(3, BODY_MAX);
-	assert_true(run_until(nothing_is_deferred, S));
-	assert_int_equal(node_now_ms(other_shard->node) / PROPOSAL_DEFER_MS, period);
-}
-
 static bool was_dropped(void)
 {
 	return metric_get(M_FANOUT_DROPPED) > 0;
@@ -418,6 +375,23 @@ static void start_group(uint64_t cluster_seed)
 static bool never(void)
 {
 	return false;
+}
+
+static bool other_shard_defers(void)
+{
+	const struct node *n = cluster->nodes[leader(residents[1])].node;
+
+	return node_shard(n, shards[1])->batches->open.has_deferred;
+}
+
+/* The time of the entry would reveal whether a member is connected (decision 93). */
+static void test_copy_for_offline_members_is_not_deferred(void **state)
+{
+	(void)state;
+	start_group(3);
+	send_to_group(1);
+	assert_false(run_until(other_shard_defers, S));
+	assert_int_equal(inbox_end(residents[1]), 2);
 }
 
 /* Starts or ends a stall of the copies from shards[0] to `shard`, which rejects them while its
@@ -583,11 +557,11 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(fanout_is_exactly_once_across_leader_crash),
 		T(largest_message_reaches_many_members_of_a_shard),
-		T(large_message_does_not_wait_for_a_deferred_copy),
 		T(rejected_copy_does_not_block_fanout),
 		T(a_leader_that_lost_the_member_list_skips_no_message),
 		T(backlog_counts_messages_until_they_are_copied),
 		T(fanout_continues_in_new_cluster_epoch),
+		T(copy_for_offline_members_is_not_deferred),
 		T(member_that_is_ahead_of_its_new_shard_gets_no_duplicate),
 		T(member_that_is_behind_its_new_shard_misses_nothing),
 		T(moved_group_accepts_sends_but_delivers_its_backlog_first),
