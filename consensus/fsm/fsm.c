@@ -132,7 +132,8 @@ bool fsm_validate(const struct fsm_ops *ops, const void *arg, uint32_t feature_m
 		return false;
 	if (cmd[0] == SYSTEM_CMD_MOVE && move_cmd_get(&move, cmd + 1, len - 1) &&
 	    move.op == MOVE_OP_CHUNK)
-		/* Only the time and the Lamport timestamp of an imported record can grow. */
+		/* Only the time and the Lamport timestamp of an imported record can grow. A copy
+		 * remains a reference; see record_is_large_copy(). */
 		*cost = (struct command_cost){ .records = CHUNK_RECORDS_MAX,
 					       .extra_bytes = CHUNK_RECORDS_MAX * 20,
 					       .needs_space = true };

@@ -39,9 +39,24 @@ bool row_name_next(struct moved_row *row, struct cursor *in)
 	return !in->bad;
 }
 
-bool chunk_item_next(struct chunk_item *item, struct cursor *in)
+static bool get_record(struct chunk_item *item, struct cursor *in)
 {
 	struct record *record = &item->record;
+
+	if (item->type >= ITEM_COPY) {
+		*record = item->large_copy;
+		record_apply_difference(record, in);
+	} else if (record_decode(record, in)) {
+		return false;
+	} else if (record_is_large_copy(record)) {
+		item->large_copy = *record;
+	}
+	return record->flags & RECORD_MOVED && record->key && record->n &&
+	       record->first_lamport < LAMPORT_MAX;
+}
+
+bool chunk_item_next(struct chunk_item *item, struct cursor *in)
+{
 	size_t len = 0;
 
 	if (!cursor_left(in))
@@ -58,8 +73,9 @@ bool chunk_item_next(struct chunk_item *item, struct cursor *in)
 		break;
 	case ITEM_RECORD:
 	case ITEM_PENDING_RECORD:
-		if (record_decode(record, in) || !(record->flags & RECORD_MOVED) || !record->key ||
-		    !record->n || record->first_lamport >= LAMPORT_MAX)
+	case ITEM_COPY:
+	case ITEM_PENDING_COPY:
+		if (!get_record(item, in))
 			in->bad = true;
 		break;
 	default:
@@ -71,7 +87,7 @@ bool chunk_item_next(struct chunk_item *item, struct cursor *in)
 static bool operation_is_valid(const struct move_cmd *c)
 {
 	struct cursor in = cursor_of(c->data.data, c->data.len);
-	struct chunk_item item;
+	struct chunk_item item = { 0 };
 	unsigned records = 0;
 	size_t len;
 

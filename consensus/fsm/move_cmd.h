@@ -44,12 +44,16 @@ enum chunk_item_type {
 	ITEM_DELETED_ROW,    /* row name */
 	ITEM_RECORD,	     /* as record_encode() writes it */
 	ITEM_PENDING_RECORD, /* the same; see fsm_move_ops.record_pending */
+	ITEM_COPY,	     /* a record, as record_put_difference() writes it for `large_copy` */
+	ITEM_PENDING_COPY,
 };
 
+/* Zero it before reading the first item of a chunk. */
 struct chunk_item {
 	enum chunk_item_type type;
 	struct moved_row row;
 	struct record record;
+	struct record large_copy; /* the chunk's latest full record that is a large copy */
 };
 
 /* Appends the command, including its type byte. */

@@ -399,7 +399,7 @@ static void import_record(struct fsm *m, struct record *copy, bool pending)
 static int apply_chunk(struct fsm *m, const struct move_cmd *c)
 {
 	struct cursor in = cursor_of(c->data.data, c->data.len);
-	struct chunk_item item;
+	struct chunk_item item = { 0 };
 	size_t len;
 	const uint8_t *position = cursor_lv(&in, COPY_POSITION_MAX, &len);
 
@@ -410,7 +410,9 @@ static int apply_chunk(struct fsm *m, const struct move_cmd *c)
 	memcpy(put_state_row(m, "copied", len), position, len);
 	while (chunk_item_next(&item, &in)) {
 		if (item.type >= ITEM_RECORD)
-			import_record(m, &item.record, item.type == ITEM_PENDING_RECORD);
+			import_record(m, &item.record,
+				      item.type == ITEM_PENDING_RECORD ||
+					      item.type == ITEM_PENDING_COPY);
 		else
 			import_row(m, &item.row);
 	}

@@ -2,6 +2,7 @@
  * the shard's log of records. A row is always sent with its current value, so the target is up to
  * date when all three inputs are exhausted. */
 #include "base/alloc.h"
+#include "base/assert.h"
 #include "base/minmax.h"
 #include "consensus/fsm/former_owner.h"
 #include "consensus/fsm/transfer.h"
@@ -32,6 +33,7 @@ struct chunk {
 	struct fsm *fsm;
 	struct buf items, value;
 	unsigned records;
+	size_t large_copy; /* position in `items` of chunk_item.large_copy, or 0 */
 	uint64_t read_cost_limit;
 	bool full;
 };
@@ -198,6 +200,26 @@ static int add_changed_rows(struct chunk *c, struct err *e)
 	return 0;
 }
 
+static void put_record(struct chunk *c, const struct record *r, bool pending)
+{
+	if (c->large_copy && record_is_large_copy(r)) {
+		struct cursor in = cursor_of(c->items.data + c->large_copy,
+					     c->items.len - c->large_copy);
+		struct record full;
+
+		AZ(record_decode(&full, &in));
+		if (record_can_refer_to(r, &full)) {
+			buf_u8(&c->items, pending ? ITEM_PENDING_COPY : ITEM_COPY);
+			record_put_difference(&c->items, r, &full);
+			return;
+		}
+	}
+	buf_u8(&c->items, pending ? ITEM_PENDING_RECORD : ITEM_RECORD);
+	if (record_is_large_copy(r))
+		c->large_copy = c->items.len;
+	record_encode(&c->items, r);
+}
+
 static bool on_record(void *arg, const struct record *record)
 {
 	struct chunk *c = arg;
@@ -209,9 +231,7 @@ static bool on_record(void *arg, const struct record *record)
 		size_t start = c->items.len;
 
 		record_mark_moved(&copy, m->shard);
-		buf_u8(&c->items,
-		       m->ops->move->record_pending(m, record) ? ITEM_PENDING_RECORD : ITEM_RECORD);
-		record_encode(&c->items, &copy);
+		put_record(c, &copy, m->ops->move->record_pending(m, record));
 		c->records++;
 		if (!keep_item(c, start))
 			return false;

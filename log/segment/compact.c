@@ -59,9 +59,10 @@ int frame_compact(struct frame_compactor *fr, struct buf *out, const struct fram
 				memcpy(content, hashed->content_hash, SHA256_LEN);
 			else
 				record_content_hash(r, content);
+			if (record_is_large_copy(r))
+				hashed = r;
 			r->flags |= RECORD_REDACTED;
 			r->content_hash = content;
-			hashed = r;
 		}
 		n_redacted += r->flags & RECORD_REDACTED;
 	}

@@ -141,22 +141,24 @@ void record_leaf_hash(const struct record *r, uint8_t out[SHA256_LEN])
 /* A body stores the copies of a group message once. Each further copy is a reference:
  *
  *   REFERENCE_BIT | the position of a full record in the body (u32),
- *   key u64, n varint, message flags varint, increase of the Lamport timestamp varint
+ *   key u64, n varint, message flags varint, increase of the Lamport timestamp varint,
+ *   and if moved, the increases of the first offset and of the first Lamport timestamp (varints)
  *
  * All other fields are those of the full record. A reference is a record like any other, with its
  * own offset and Merkle leaf. */
 #define REFERENCE_BIT (1u << 31)
-#define REFERENCE_MAX 40
+#define DIFFERENCE_MAX 56
 /* A message's copies differ in whether they have its body, and in whether they are redacted. */
-#define VARIANTS_MAX 4
+#define SMALL_VARIANTS 3
 
-/* The full records of the latest message that has copies. */
+/* The full records to which a copy can refer. The last element is the latest large copy, so that
+ * no sequence of small ones can displace it. */
 struct variants {
 	struct variant {
 		const struct record *record;
 		uint32_t position;
-	} at[VARIANTS_MAX];
-	unsigned n;
+	} at[SMALL_VARIANTS + 1];
+	unsigned n_small; /* stored so far */
 };
 
 static bool same_bytes(const void *a, const void *b, size_t len)
@@ -178,10 +180,16 @@ static bool same_content(const struct record *a, const struct record *b)
 	       same_bytes(a->payload, b->payload, a->payload_len);
 }
 
-/* The records have the same source, and have not moved. */
-static bool can_refer_to(const struct record *r, const struct record *full)
+static bool same_first_append(const struct record *a, const struct record *b)
 {
-	return r->flags == full->flags && r->kind == full->kind && r->cls == full->cls &&
+	return !(a->flags & RECORD_MOVED) ||
+	       (a->first_shard == b->first_shard && a->first_time_ms == b->first_time_ms);
+}
+
+bool record_can_refer_to(const struct record *r, const struct record *full)
+{
+	return r->flags & RECORD_HAS_SOURCE && r->flags == full->flags && same_source(r, full) &&
+	       same_first_append(r, full) && r->kind == full->kind && r->cls == full->cls &&
 	       r->part == full->part && r->time_ms == full->time_ms && r->sender == full->sender &&
 	       r->device == full->device && r->seq == full->seq && r->after == full->after &&
 	       r->ttl == full->ttl && !memcmp(r->mid, full->mid, sizeof r->mid) &&
@@ -194,34 +202,47 @@ static bool can_refer_to(const struct record *r, const struct record *full)
 static const struct variant *find_variant(struct variants *v, const struct record *r,
 					  size_t position)
 {
-	if ((r->flags & (RECORD_HAS_SOURCE | RECORD_MOVED)) != RECORD_HAS_SOURCE)
+	if (!(r->flags & RECORD_HAS_SOURCE))
 		return NULL;
-	if (v->n && !same_source(r, v->at[0].record))
-		v->n = 0;
-	for (unsigned i = 0; i < v->n; i++)
-		if (can_refer_to(r, v->at[i].record))
+	for (unsigned i = 0; i <= SMALL_VARIANTS; i++)
+		if (v->at[i].record && record_can_refer_to(r, v->at[i].record))
 			return &v->at[i];
-	if (v->n == VARIANTS_MAX)
-		v->n = 0;
-	v->at[v->n++] = (struct variant){ r, (uint32_t)position };
+	v->at[record_is_large_copy(r) ? SMALL_VARIANTS : v->n_small++ % SMALL_VARIANTS] =
+		(struct variant){ r, (uint32_t)position };
 	return NULL;
 }
 
-static void put_reference(struct buf *out, const struct record *r, const struct variant *full)
+void record_put_difference(struct buf *out, const struct record *r, const struct record *full)
 {
-	uint8_t *p = buf_reserve(out, REFERENCE_MAX);
+	uint8_t *p = buf_reserve(out, DIFFERENCE_MAX);
 
-	put_u32(p, REFERENCE_BIT | full->position);
-	put_u64(p + 4, r->key);
-	p = put_varint(put_varint(p + 12, r->n), r->msg_flags);
-	out->len = (size_t)(put_varint(p, r->lamport - full->record->lamport) - out->data);
+	put_u64(p, r->key);
+	p = put_varint(put_varint(p + 8, r->n), r->msg_flags);
+	p = put_varint(p, r->lamport - full->lamport);
+	if (r->flags & RECORD_MOVED) {
+		p = put_varint(p, r->first_offset - full->first_offset);
+		p = put_varint(p, r->first_lamport - full->first_lamport);
+	}
+	out->len = (size_t)(p - out->data);
+}
+
+void record_apply_difference(struct record *r, struct cursor *in)
+{
+	r->key = cursor_u64(in);
+	r->n = cursor_varint(in);
+	r->msg_flags = cursor_varint32(in);
+	r->lamport += cursor_varint(in);
+	if (r->flags & RECORD_MOVED) {
+		r->first_offset += cursor_varint(in);
+		r->first_lamport += cursor_varint(in);
+	}
 }
 
 /* Encodes the records, and computes their content hashes. */
 static void put_records(struct buf *raw, struct sha256_batch *batch, const struct record *recs,
 			unsigned n, tlog_hash *hashes)
 {
-	struct variants variants = { .n = 0 };
+	struct variants variants = { .n_small = 0 };
 
 	for (unsigned i = 0; i < n; i++) {
 		const struct record *r = &recs[i];
@@ -231,7 +252,8 @@ static void put_records(struct buf *raw, struct sha256_batch *batch, const struc
 		if (full) {
 			sha256_batch_flush(batch);
 			memcpy(hashes[i], hashes[full->record - recs], SHA256_LEN);
-			put_reference(raw, r, full);
+			buf_u32(raw, REFERENCE_BIT | full->position);
+			record_put_difference(raw, r, full->record);
 			continue;
 		}
 		if (r->flags & RECORD_REDACTED)
@@ -381,10 +403,7 @@ static int get_reference(struct record *r, struct cursor *in, const uint8_t *sta
 	cursor_bytes(&earlier, cursor_u32(in) & ~REFERENCE_BIT);
 	if (earlier.bad || record_decode(r, &earlier))
 		return ERR_CORRUPT;
-	r->key = cursor_u64(in);
-	r->n = cursor_varint(in);
-	r->msg_flags = cursor_varint32(in);
-	r->lamport += cursor_varint(in);
+	record_apply_difference(r, in);
 	return in->bad ? ERR_CORRUPT : 0;
 }
 

@@ -50,6 +50,21 @@ void record_leaf_hash(const struct record *r, uint8_t out[SHA256_LEN]);
 /* Decodes the metadata of an entry, and zeroes the rest of `r`. Returns 0 or ERR_CORRUPT. */
 int record_get_entry(struct record *r, const void *p, size_t n);
 
+/* Returns true if `r` and `full` are copies of one group message, and differ only in the fields that
+ * record_put_difference() appends. */
+bool record_can_refer_to(const struct record *r, const struct record *full);
+void record_put_difference(struct buf *out, const struct record *r, const struct record *full);
+/* Turns the full record in `r` into the other copy. Sets in->bad if the input is malformed. */
+void record_apply_difference(struct record *r, struct cursor *in);
+
+/* A frame never repeats the payload of a large copy that can refer to the previous large copy. The
+ * pointer that a member with a full mailbox receives is not large. */
+static inline bool record_is_large_copy(const struct record *r)
+{
+	return r->flags & RECORD_HAS_SOURCE && !(r->flags & RECORD_REDACTED) &&
+	       r->payload_len > 128;
+}
+
 /* Replaces `raw` with the uncompressed encoding of n records, and writes their 32-byte leaf
  * hashes to `leaves`. The copies of a group message share one stored payload. If `raw` exceeds
  * FRAME_RAW_MAX, it may be incomplete. */

@@ -1,4 +1,4 @@
-/* Moves single slots in the cluster of three_nodes.h. Node 3 must be running. */
+/* Moves slots in the cluster of three_nodes.h. Node 3 must be running. */
 #ifndef QUIPU_TESTS_LIB_SLOT_MOVES_H
 #define QUIPU_TESTS_LIB_SLOT_MOVES_H
 
@@ -37,15 +37,14 @@ static inline bool move_responded(void)
 	return current_move.responded;
 }
 
-/* Queues a move of the key's slot. Retries while the slot's previous move is being completed. */
-static inline void start_move(uint64_t key, uint32_t target)
+/* Queues a move of `slots`, which include that of `key` and have one owner. Retries while their
+ * previous move is being completed. */
+static inline void start_move_of(const struct slot_set *slots, uint64_t key, uint32_t target)
 {
 	const uint64_t deadline_us = cluster->sim.now_us + 20 * S;
-	struct slot_set slots = { 0 };
 	struct buf cmd = BUF_INIT;
 
-	slot_set_add(&slots, slot_of_key(key));
-	move_encode_add(&cmd, ++current_move.token, owner_of(key), target, &slots, false);
+	move_encode_add(&cmd, ++current_move.token, owner_of(key), target, slots, false);
 	current_move.key = key;
 	current_move.target = target;
 	do {
@@ -60,6 +59,14 @@ static inline void start_move(uint64_t key, uint32_t target)
 		assert_true(run_until(move_responded, 20 * S));
 	} while (!current_move.accepted);
 	buf_release(&cmd);
+}
+
+static inline void start_move(uint64_t key, uint32_t target)
+{
+	struct slot_set slots = { 0 };
+
+	slot_set_add(&slots, slot_of_key(key));
+	start_move_of(&slots, key, target);
 }
 
 /* Returns true once the slot table names the target. */

@@ -121,14 +121,15 @@ static void test_reference_matches_golden_bytes(void **state)
 }
 
 /* Changes each byte of the struct in turn, so that this covers a field that is added later. */
-static void test_copies_that_differ_in_any_field_stay_different(void **state)
+static void change_each_field(uint8_t flags)
 {
 	struct buf raw = BUF_INIT;
 
-	(void)state;
 	recs[0] = copy_for(0, 10);
+	recs[0].flags |= flags;
 	for (size_t at = 0; at < sizeof *recs; at++) {
 		recs[1] = copy_for(1, 10);
+		recs[1].flags |= flags;
 		((uint8_t *)&recs[1])[at] ^= at == offsetof(struct record, flags) ? RECORD_MOVED :
 										    1;
 		recs[1].headers = recs[1].headers == recs[0].headers ? recs[0].headers : body;
@@ -137,6 +138,28 @@ static void test_copies_that_differ_in_any_field_stay_different(void **state)
 		recs[1].payload_len %= 256;
 		encode_and_verify(&raw, 2);
 	}
+	buf_release(&raw);
+}
+
+static void test_copies_that_differ_in_any_field_stay_different(void **state)
+{
+	(void)state;
+	change_each_field(0);
+	change_each_field(RECORD_MOVED);
+}
+
+/* The size limit of a slot move's chunk relies on this. */
+static void test_small_copies_of_other_messages_do_not_cause_a_second_body(void **state)
+{
+	struct buf raw = BUF_INIT;
+
+	(void)state;
+	for (unsigned i = 0; i < 100; i++) {
+		recs[i] = copy_for(i, i % 10 ? 1 : sizeof body);
+		recs[i].source_offset += i % 10;
+	}
+	encode_and_verify(&raw, 100);
+	assert_in_range(raw.len, sizeof body, 2 * sizeof body - 1);
 	buf_release(&raw);
 }
 
@@ -302,6 +325,7 @@ int main(void)
 		TEST(test_each_copy_has_its_own_leaf_and_the_body_is_stored_once),
 		TEST(test_reference_matches_golden_bytes),
 		TEST(test_copies_that_differ_in_any_field_stay_different),
+		TEST(test_small_copies_of_other_messages_do_not_cause_a_second_body),
 		TEST(test_reference_to_no_earlier_full_record_is_corrupt),
 		TEST(test_body_stays_until_its_last_copy_is_redacted),
 		TEST(test_store_returns_every_copy_and_limits_those_in_a_segment),

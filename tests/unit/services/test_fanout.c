@@ -92,6 +92,7 @@ static void send_bytes_to_group(uint64_t seq, uint32_t len)
 			      .body_len = len };
 	struct cmd c;
 
+	rand_fill(&cluster->sim.rand, body, len);
 	put_u64(s.mid, seq);
 	s.group_epoch = group_state.epoch;
 	c = (struct cmd){ .type = CMD_SEND, .send = s };
@@ -431,6 +432,46 @@ static void test_member_that_is_ahead_of_its_new_shard_gets_no_duplicate(void **
 		assert_inbox(FIRST_ACCOUNT + i, 3, 2);
 }
 
+static uint64_t segment_bytes(uint32_t shard)
+{
+	struct store_segment segment;
+	uint64_t total = 0;
+
+	for (uint32_t i = 0; i < store_segments(fsm_of(shard)->store); i++) {
+		store_segment_info(fsm_of(shard)->store, i, &segment);
+		total += segment.bytes;
+	}
+	return total;
+}
+
+static void test_moved_copies_still_share_their_body(void **state)
+{
+	struct slot_set slots = { 0 };
+	uint64_t before;
+	unsigned moving = 0;
+
+	(void)state;
+	start_group(3);
+	send_bytes_to_group(1, BODY_MAX);
+	assert_true(run_until(backlog_is_empty, 5 * S));
+	for (uint64_t id = FIRST_ACCOUNT; id < FIRST_ACCOUNT + MEMBERS; id++) {
+		if (owner_of(id) == shards[1]) {
+			slot_set_add(&slots, slot_of_key(id));
+			moving++;
+		}
+	}
+	assert_true(moving > 4);
+	/* The second move starts from moved records. */
+	for (unsigned target = 2; target <= 3; target++) {
+		before = segment_bytes(shards[target]);
+		start_move_of(&slots, residents[1], shards[target]);
+		assert_true(run_until(move_finished, 20 * S));
+		assert_in_range(segment_bytes(shards[target]) - before, BODY_MAX, 2 * BODY_MAX);
+	}
+	for (unsigned i = 0; i < MEMBERS; i++)
+		assert_inbox(FIRST_ACCOUNT + i, 2, 1);
+}
+
 static void test_member_that_is_behind_its_new_shard_misses_nothing(void **state)
 {
 	(void)state;
@@ -563,6 +604,7 @@ int main(void)
 		T(fanout_continues_in_new_cluster_epoch),
 		T(copy_for_offline_members_is_not_deferred),
 		T(member_that_is_ahead_of_its_new_shard_gets_no_duplicate),
+		T(moved_copies_still_share_their_body),
 		T(member_that_is_behind_its_new_shard_misses_nothing),
 		T(moved_group_accepts_sends_but_delivers_its_backlog_first),
 		T(fanout_is_exactly_once_across_moves_and_crashes),

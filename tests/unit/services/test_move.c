@@ -641,7 +641,7 @@ static void command_matches_its_golden_bytes(void **state)
 	static const uint8_t golden[] = { 21, 0xff, 0xff, 0x7f, 7,  1,	2,  3,	 4,  5,	 6,
 					  7,  8,    9,	  10,	18, 11, 12, 13,	 14, 15, 16,
 					  17, 3,    7,	  0,	1,  2,	1,  'k', 1,  'v' };
-	struct chunk_item item;
+	struct chunk_item item = { 0 };
 	struct move_cmd c;
 	struct cursor in;
 
