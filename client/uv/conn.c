@@ -4,6 +4,7 @@
 #include "base/alloc.h"
 #include "client/uv/http_pool.h"
 
+#include <poll.h>
 #include <stdlib.h>
 #include <sys/socket.h>
 
@@ -11,6 +12,7 @@
 /* Longest time for handling input in one loop iteration. The application gets its events only
  * afterwards, and one chunk of a history transfer can hold thousands of messages. */
 #define READ_SLICE_NS 100000000
+#define RETRY_MS 10    /* of a write for which TLS needs input */
 #define LINGER_MS 2000 /* time allowed for a graceful close */
 
 struct client_conn {
@@ -21,7 +23,7 @@ struct client_conn {
 	CURLSH *cache;
 	curl_socket_t fd;
 	uv_poll_t poll;	  /* initialized if `up` */
-	uv_timer_t timer; /* resumes reading, or limits a graceful close */
+	uv_timer_t timer; /* resumes reading or writing, or limits a graceful close */
 	int polled_events;
 	/* TLS requires that a blocked write be repeated with the same address and size. New output
 	 * therefore waits in `queued` until all of `sending` is sent. */
@@ -34,6 +36,7 @@ struct client_conn {
 };
 
 static void on_ready(uv_poll_t *poll, int status, int events);
+static void on_resume(uv_timer_t *t);
 
 /* ---- Closing ----------------------------------------------------------------------------- */
 
@@ -99,9 +102,17 @@ static CURLcode send_chunk(struct client_conn *c)
 	return result;
 }
 
+/* libcurl does not report why a write is blocked. If the socket is writable, TLS probably waits for
+ * the rest of a handshake message, and polling for writability would spin. */
+static bool write_needs_input(const struct client_conn *c)
+{
+	return poll(&(struct pollfd){ .fd = c->fd, .events = POLLOUT }, 1, 0) > 0;
+}
+
 static void flush(struct client_conn *c)
 {
 	CURLcode result = CURLE_OK;
+	size_t unsent = client_conn_unsent(c);
 	int events;
 
 	while (!result && client_conn_unsent(c))
@@ -115,6 +126,12 @@ static void flush(struct client_conn *c)
 	if (!result && c->shutting_down)
 		shutdown(c->fd, SHUT_WR);
 	events = UV_READABLE | (result ? UV_WRITABLE : 0);
+	if (result && !c->shutting_down && client_conn_unsent(c) == unsent &&
+	    write_needs_input(c)) {
+		events = UV_READABLE;
+		if (!uv_is_active((uv_handle_t *)&c->timer))
+			uv_timer_start(&c->timer, on_resume, RETRY_MS, 0);
+	}
 	if (events != c->polled_events)
 		uv_poll_start(&c->poll, events, on_ready);
 	c->polled_events = events;
@@ -158,7 +175,7 @@ static void on_resume(uv_timer_t *t)
 {
 	struct client_conn *c = t->data;
 
-	on_ready(&c->poll, 0, UV_READABLE);
+	on_ready(&c->poll, 0, UV_READABLE | UV_WRITABLE);
 }
 
 static void read_input(struct client_conn *c)

@@ -3,7 +3,9 @@ reach the parser through a socket pair. After an upgrade the pair is closed, so 
 only one descriptor."""
 
 import asyncio
+import base64
 import contextlib
+import hashlib
 import json
 import os
 import re
@@ -13,6 +15,7 @@ import ssl
 import subprocess
 import sys
 import textwrap
+from pathlib import Path
 
 import pytest
 from cryptography.hazmat.primitives import hashes
@@ -22,6 +25,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDFExpand
 from support import certs
 from support.api import wire
 from support.api.device import Closed, Stream, new_accounts
+from support.programs import QUIPU, ctl
 from support.server import Node, make_temp_dir, remove_dir
 from support.testenv import WAIT_S
 from support.waiting import run, until
@@ -434,6 +438,10 @@ def test_graceful_stop_sends_goodbye(work_dir):
         node.finish()
 
 
+HANDSHAKE, APPLICATION_DATA = 22, 23
+PARTIAL_KEY_UPDATE = b"\x18\0\0\1"
+
+
 def seal_first_records(secret, records):
     """Encrypts (content type, data) pairs with AES-GCM (RFC 8446, sections 5.2 and 7.3)."""
     digest, key_len = {32: (hashes.SHA256(), 16), 48: (hashes.SHA384(), 32)}[len(secret)]
@@ -452,7 +460,6 @@ def seal_first_records(secret, records):
 @pytest.mark.parametrize("upgraded", [False, True], ids=["http", "websocket"])
 def test_incomplete_key_update_closes_only_its_connection(tls_node, work_dir, upgraded):
     """The server must respond to the request while OpenSSL waits for the rest of the message."""
-    handshake, application = 22, 23
     context = ssl.create_default_context(cafile=str(tls_node.ca))
     context.keylog_filename = work_dir / "secrets"
     with context.wrap_socket(socket.create_connection((tls_node.host, tls_node.port), WAIT_S),
@@ -460,8 +467,8 @@ def test_incomplete_key_update_closes_only_its_connection(tls_node, work_dir, up
         secret = re.search(r"CLIENT_TRAFFIC_SECRET_0 \w+ (\w+)", (work_dir / "secrets").read_text())
         request = frame(9, b"ping") if upgraded else b"GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n"
         records = list(seal_first_records(bytes.fromhex(secret[1]), [
-            *[(application, UPGRADE)] * upgraded, (application, request),
-            (handshake, b"\x18\0\0\1")]))
+            *[(APPLICATION_DATA, UPGRADE)] * upgraded, (APPLICATION_DATA, request),
+            (HANDSHAKE, PARTIAL_KEY_UPDATE)]))
         if upgraded:
             socket.socket.sendall(s, records.pop(0))
             read_until(s, b"\r\n\r\n")
@@ -472,3 +479,41 @@ def test_incomplete_key_update_closes_only_its_connection(tls_node, work_dir, up
     with connect(tls_node) as s:
         s.sendall(UPGRADE)
         assert b" 101 " in read_until(s, b"\r\n\r\n")
+
+
+def upgrade_response(request):
+    key, protocol = (re.search(rb"(?i)sec-websocket-%s: ([^,\s]+)" % name, request)[1]
+                     for name in (b"key", b"protocol"))
+    accept = base64.b64encode(hashlib.sha1(key + b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11").digest())
+    return (b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
+            b"Sec-WebSocket-Accept: %s\r\nSec-WebSocket-Protocol: %s\r\n\r\n" % (accept, protocol))
+
+
+def test_client_sleeps_while_the_servers_key_update_is_incomplete(tls_node, work_dir):
+    """The client cannot write its hello, although its socket is writable."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(tls_node.ca.with_name("web.crt"), tls_node.ca.with_name("web.key"))
+    context.num_tickets, context.keylog_filename = 0, work_dir / "secrets"
+    ctl(tls_node, "-H", work_dir, "--ca", tls_node.ca, "invite", "alice")
+    with contextlib.ExitStack() as stack:
+        listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+        listener.settimeout(WAIT_S)
+        profile = work_dir / "alice/profile.json"
+        profile.write_text(json.dumps(json.loads(profile.read_text()) | {
+            "gateways": [f"wss://127.0.0.1:{listener.getsockname()[1]}"]}))
+        client = stack.enter_context(subprocess.Popen([QUIPU, "--home", profile.parent, "follow"],
+                                                      stdin=subprocess.DEVNULL))
+        stack.callback(client.kill)
+        request = b""
+        while b"/v1/stream" not in request:
+            s = stack.enter_context(context.wrap_socket(listener.accept()[0], server_side=True))
+            request = read_until(s, b"\r\n\r\n")
+        secret = re.findall(r"SERVER_TRAFFIC_SECRET_0 \w+ (\w+)", (work_dir / "secrets").read_text())
+        socket.socket.sendall(s, b"".join(seal_first_records(bytes.fromhex(secret[-1]), [
+            (APPLICATION_DATA, upgrade_response(request)), (HANDSHAKE, PARTIAL_KEY_UPDATE)])))
+
+        def sleeps():
+            status = Path(f"/proc/{client.pid}/status").read_text()
+            return int(re.search(r"^voluntary_ctxt_switches:\s+(\d+)", status, re.M)[1])
+        before = sleeps()
+        until(lambda: sleeps() > before + 50, "the client to sleep between its attempts")
