@@ -40,7 +40,9 @@
 #define UNWRITTEN_MAX (1ull << 30) /* plausible size of the free pages beyond the file's end */
 #define PAGE_SIZE_MIN 4096
 #define KEPT_PAGES_MAX 2048 /* written pages that do not justify a reopening */
-#define FREE_LIST_DBI 0	    /* LMDB's own database of free pages */
+#define REOPEN_ATTEMPTS 100
+#define REOPEN_RETRY_US 10000
+#define FREE_LIST_DBI 0 /* LMDB's own database of free pages */
 
 struct kv {
 	MDB_env *env;
@@ -452,8 +454,27 @@ static bool read_page_count(void *count, const void *key, size_t klen, const voi
 	return false;
 }
 
-/* Reopening needs only the descriptors and the address space that closing has just released. If it
- * fails nevertheless, the shard cannot continue, and its state is safe on disk. */
+/* Reopening needs only the descriptors and the address space that closing has just released, but
+ * another thread or process can take them for a moment. */
+static int reopen_env(struct kv *kv, size_t map_bytes)
+{
+	mdb_txn_abort(kv->read);
+	for (unsigned attempt = 1;; attempt++) {
+		int rc;
+
+		if (kv->env)
+			mdb_env_close(kv->env);
+		kv->env = NULL;
+		rc = open_env(kv, map_bytes);
+		if (!rc)
+			return begin_reading(kv);
+		if (attempt == REOPEN_ATTEMPTS || (rc != EMFILE && rc != ENFILE && rc != ENOMEM))
+			return rc;
+		usleep(REOPEN_RETRY_US);
+	}
+}
+
+/* If reopening fails, the shard cannot continue. Its state is safe on disk. */
 static void release_pages(struct kv *kv)
 {
 	MDB_envinfo before;
@@ -467,11 +488,7 @@ static void release_pages(struct kv *kv)
 		pages = max_u64(pages, before.me_last_pgno - kv->last_page_before);
 	if (pages <= KEPT_PAGES_MAX || pthread_mutex_trylock(&kv->map_lock))
 		return;
-	mdb_txn_abort(kv->read);
-	mdb_env_close(kv->env);
-	rc = open_env(kv, before.me_mapsize);
-	if (!rc)
-		rc = begin_reading(kv);
+	rc = reopen_env(kv, before.me_mapsize);
 	if (!rc && mdb_txn_id(kv->read) != before.me_last_txnid)
 		rc = ESTALE;
 	if (rc) {

@@ -381,34 +381,79 @@ static size_t heap_bytes(void)
 							 mallinfo2().uordblks;
 }
 
-/* The first commit inserts the rows, and the second replaces them. */
-static void test_writing_many_pages_retains_no_memory(void **state)
+enum { LARGE_ROWS = 8000, LARGE_VALUE = PAGE / 3 };
+
+static void commit_large_rows(struct kv *kv, size_t len)
 {
-	enum { LARGE_ROWS = 8000 };
-	static const uint8_t value[PAGE / 3] = { 2 };
+	static const uint8_t value[LARGE_VALUE] = { 2 };
+	struct err e = { 0 };
+	uint8_t key[8];
+
+	assert_int_equal(kv_lmdb.begin(kv, &e), 0);
+	for (unsigned row = 0; row < LARGE_ROWS; row++) {
+		make_key(key, row);
+		assert_int_equal(kv_lmdb.put(kv, key, 8, value, len, &e), 0);
+	}
+	assert_int_equal(kv_lmdb.commit(kv, &e), 0);
+}
+
+static void assert_large_rows(struct kv *kv, size_t expected_len)
+{
 	struct err e = { 0 };
 	const void *val;
 	uint8_t key[8];
+	size_t len;
+
+	make_key(key, LARGE_ROWS - 1);
+	assert_int_equal(kv_lmdb.get(kv, key, 8, &val, &len, &e), 0);
+	assert_int_equal(len, expected_len);
+}
+
+/* The first commit inserts the rows, and the second replaces them. */
+static void test_writing_many_pages_retains_no_memory(void **state)
+{
+	struct err e = { 0 };
 	struct kv *kv;
-	size_t before, len;
+	size_t before;
 
 	(void)state;
 	write_file(intact.data, intact.len);
 	assert_int_equal(kv_lmdb.open(NULL, &disk, "state.mdb", &kv, &e), 0);
 	before = heap_bytes();
 	for (unsigned commit = 0; commit < 2; commit++) {
-		assert_int_equal(kv_lmdb.begin(kv, &e), 0);
-		for (unsigned row = 0; row < LARGE_ROWS; row++) {
-			make_key(key, row);
-			assert_int_equal(kv_lmdb.put(kv, key, 8, value, sizeof value - commit, &e),
-					 0);
-		}
-		assert_int_equal(kv_lmdb.commit(kv, &e), 0);
+		commit_large_rows(kv, LARGE_VALUE - commit);
 		kv_lmdb.renew(kv);
-		assert_int_equal(kv_lmdb.get(kv, key, 8, &val, &len, &e), 0);
-		assert_int_equal(len, sizeof value - commit);
-		assert_in_range(heap_bytes(), 1, before + LARGE_ROWS * sizeof value / 2);
+		assert_large_rows(kv, LARGE_VALUE - commit);
+		assert_in_range(heap_bytes(), 1, before + LARGE_ROWS * LARGE_VALUE / 2);
 	}
+	kv_lmdb.close(kv);
+}
+
+static struct rlimit file_limit;
+
+static void restore_file_limit(int signal)
+{
+	(void)signal;
+	setrlimit(RLIMIT_NOFILE, &file_limit);
+}
+
+static void test_reopening_outlasts_a_brief_lack_of_descriptors(void **state)
+{
+	struct err e = { 0 };
+	struct kv *kv;
+
+	(void)state;
+	write_file(intact.data, intact.len);
+	assert_int_equal(kv_lmdb.open(NULL, &disk, "state.mdb", &kv, &e), 0);
+	commit_large_rows(kv, LARGE_VALUE);
+	assert_int_equal(getrlimit(RLIMIT_NOFILE, &file_limit), 0);
+	assert_int_equal(setrlimit(RLIMIT_NOFILE, &(struct rlimit){ 0, file_limit.rlim_max }), 0);
+	signal(SIGALRM, restore_file_limit);
+	ualarm(50000, 0);
+	kv_lmdb.renew(kv);
+	ualarm(0, 0);
+	restore_file_limit(0);
+	assert_large_rows(kv, LARGE_VALUE);
 	kv_lmdb.close(kv);
 }
 
@@ -447,6 +492,7 @@ int main(void)
 		cmocka_unit_test(test_truncation_of_an_open_file_is_reported),
 		cmocka_unit_test(test_fault_in_a_callback_still_terminates_the_process),
 		cmocka_unit_test(test_writing_many_pages_retains_no_memory),
+		cmocka_unit_test(test_reopening_outlasts_a_brief_lack_of_descriptors),
 		cmocka_unit_test(test_failed_write_of_the_meta_page_is_reported),
 	};
 
