@@ -168,7 +168,8 @@ def main(options):
                          seconds=(10, "duration of each rate"),
                          rounds=(1, "searches for the highest rate, on the same cluster"),
                          count_rate=(500, "the rate at which the work per message is counted"))
-    parser.add_argument("--settings", default="", help="further settings of Quipu's servers")
+    parser.add_argument("--settings", default="",
+                        help="further settings of Quipu's servers, as 'a.b=1 c.d=2'")
     parser.add_argument("--system", default="quipu", help="the system that receives the traffic",
                         choices=["quipu", "nats-fsync", "nats", "mosquitto"])
     args = parser.parse_args(options)

@@ -19,9 +19,13 @@ def measure(cluster, rate, seconds):
     before = cluster.metrics(*METRICS)
     report = cluster.bench("publish", "-q", "--bytes", 256, "--seconds", seconds, "--rate", rate)
     change = {name: new - old for name, old, new in zip(METRICS, before, cluster.metrics(*METRICS))}
+
+    def mean_ms(histogram):
+        count = change[f"{histogram}_count"]
+        return 1000 * change[f"{histogram}_sum"] / count if count else "no samples"
+
     return {**{f"Ack {p} (ms)": report[f"ack_{p}_us"] / 1000 for p in ("p50", "p99")},
-            **{f"`{stage}` (ms)": 1000 * change[f"stage_{stage}_seconds_sum"] /
-               max(change[f"stage_{stage}_seconds_count"], 1) for stage in STAGES},
+            **{f"`{stage}` (ms)": mean_ms(f"stage_{stage}_seconds") for stage in STAGES},
             **{f"{title} per message": change[name] / change["acks_total"]
                for title, name in COUNTS.items()},
             "Server CPU per message (µs)": report["server_cpu_us_per_message"]}
@@ -32,7 +36,7 @@ def main(options):
     parser.add_argument("--rates", default="1000,4000,16000", metavar="N,...",
                         type=lambda text: [positive(rate) for rate in text.split(",")],
                         help="offered messages per second")
-    parser.add_argument("--settings", default="", help="further settings of the servers")
+    parser.add_argument("--settings", default="", help="further settings of the servers, as 'a.b=1 c.d=2'")
     args = parser.parse_args(options)
     with Cluster(args.settings) as cluster:
         columns = [measure(cluster, rate, args.seconds) for rate in args.rates]
