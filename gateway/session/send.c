@@ -94,7 +94,8 @@ static void acknowledge_send(struct ws_session *s, struct router_call *c, uint64
 	metric_add(M_WS_SENDS_OK, 1);
 	if (send->position.dup)
 		metric_add(M_DUP_ACKS, 1);
-	metric_observe_us(M_ACK_SECONDS, clock_us(s->env->clock) - send->start_us);
+	if (c->cmd.send.cls != CLASS_RECEIPT) /* its deferral would hide the messages' latency */
+		metric_observe_us(M_ACK_SECONDS, clock_us(s->env->clock) - send->start_us);
 	TRACE_END(&send_of(c)->span, SPAN_WEBSOCKET_SEND);
 	finish_send(s, c);
 }

@@ -262,6 +262,18 @@ def test_session_learns_of_added_and_removed_devices_without_own_keys(node):
     run(scenario())
 
 
+def test_deferred_receipts_do_not_count_as_send_latency(node):
+    async def scenario():
+        (a,), (b,) = new_accounts(node, 2)
+        await a.connect(node.address)
+        before = node.admin("stats")["stats"]["ack_seconds"]["count"]
+        await a.send(b.account, b"receipt", cls=2)
+        await a.send(b.account, b"text")
+        assert node.admin("stats")["stats"]["ack_seconds"]["count"] == before + 1
+        await a.close()
+    run(scenario())
+
+
 def test_late_hello_of_an_earlier_session_does_not_close_the_current_one(node):
     async def scenario():
         (a,), = new_accounts(node, 1)
