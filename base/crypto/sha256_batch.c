@@ -154,6 +154,7 @@ LANES_TARGET static void hash_lanes(const struct sha256_batch *b, unsigned first
 					     0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19 };
 	const uint8_t *start = b->start + first;
 	lane_words state[8], w[16] = { 0 };
+	uint32_t words[16]; /* GCC does not inline get_be32() across LANES_TARGET */
 
 	for (size_t i = 0; i < 8; i++)
 		state[i] = (lane_words){ 0 } + initial[i];
@@ -162,16 +163,18 @@ LANES_TARGET static void hash_lanes(const struct sha256_batch *b, unsigned first
 		for (unsigned i = 0; i < n; i++) {
 			if (start[i] + block >= start[i + 1])
 				continue;
+			memcpy(words, b->blocks + (start[i] + block) * BLOCK, BLOCK);
 #pragma GCC unroll 16
 			for (size_t t = 0; t < 16; t++)
-				w[t][i] = get_be32(b->blocks + (start[i] + block) * BLOCK + 4 * t);
+				w[t][i] = __builtin_bswap32(words[t]);
 		}
 		compress_lanes(state, w);
 		for (unsigned i = 0; i < n; i++) {
 			if (start[i] + block + 1 != start[i + 1])
 				continue;
 			for (size_t k = 0; k < 8; k++)
-				put_be32(b->out[first + i] + 4 * k, state[k][i]);
+				words[k] = __builtin_bswap32(state[k][i]);
+			memcpy(b->out[first + i], words, SHA256_LEN);
 			left--;
 		}
 	}
