@@ -51,7 +51,7 @@ struct kv {
 	pthread_mutex_t map_lock; /* held during walk_all(), and while the map is replaced */
 	bool overflowed;	  /* a transaction has filled the map */
 	bool commit_failed;	  /* kv_renew() must keep the read transaction */
-	size_t last_page_before;  /* the highest page number when the last write began */
+	size_t pages_before;	  /* rows_pages() when the last write began */
 	char path[PATH_MAX];
 	char marker[PATH_MAX + sizeof MARKER_SUFFIX]; /* exists if a write has met corruption */
 };
@@ -396,12 +396,18 @@ static int end_write(struct kv *kv, int rc, const char *operation, struct err *e
 	return rc ? lmdb_err(kv, rc, operation, e) : 0;
 }
 
+/* Returns the number of pages that hold the committed rows. */
+static size_t rows_pages(const struct kv *kv)
+{
+	MDB_stat stat;
+
+	mdb_env_stat(kv->env, &stat);
+	return stat.ms_branch_pages + stat.ms_leaf_pages + stat.ms_overflow_pages;
+}
+
 static int kv_begin(struct kv *kv, struct err *e)
 {
-	MDB_envinfo info;
-
-	mdb_env_info(kv->env, &info);
-	kv->last_page_before = info.me_last_pgno;
+	kv->pages_before = rows_pages(kv);
 	fault_guard_mark_crash(kv->marker);
 	return end_write(kv, mdb_txn_begin(kv->env, NULL, 0, &kv->write), "begin", e);
 }
@@ -484,9 +490,9 @@ static void release_pages(struct kv *kv)
 	mdb_env_info(kv->env, &before);
 	walk_database(kv->read, FREE_LIST_DBI, &before.me_last_txnid, sizeof before.me_last_txnid,
 		      read_page_count, &pages);
-	if (kv->last_page_before) /* new rows replace no pages, but may extend the file */
-		pages = max_u64(pages, before.me_last_pgno - kv->last_page_before);
-	if (pages <= KEPT_PAGES_MAX || pthread_mutex_trylock(&kv->map_lock))
+	/* The transaction wrote as many pages as it replaced, plus those that it added. */
+	if (pages + rows_pages(kv) <= kv->pages_before + KEPT_PAGES_MAX ||
+	    pthread_mutex_trylock(&kv->map_lock))
 		return;
 	rc = reopen_env(kv, before.me_mapsize);
 	if (!rc && mdb_txn_id(kv->read) != before.me_last_txnid)
