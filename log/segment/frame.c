@@ -149,7 +149,7 @@ void record_leaf_hash(const struct record *r, uint8_t out[SHA256_LEN])
 #define REFERENCE_BIT (1u << 31)
 #define DIFFERENCE_MAX 56
 /* A message's copies differ in whether they have its body, and in whether they are redacted. */
-#define SMALL_VARIANTS 3
+#define SMALL_VARIANTS 4
 
 /* The full records to which a copy can refer. The last element is the latest large copy, so that
  * no sequence of small ones can displace it. */
