@@ -24,7 +24,7 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 static const char catalog[] =
-	"{\"format\":3,\"log\":{\"id\":\"0000000000000000\",\"first\":1,\"last\":1},"
+	"{\"log\":{\"id\":\"0000000000000000\",\"first\":1,\"last\":1},"
 	"\"shards\":1,\"initial_shards\":1,\"level\":1,\"epoch\":0,\"cluster_id\":"
 	"\"00000000000000000000000000000000\",\"shard\":[{\"shard\":0,"
 	"\"files\":[" FILE_ENTRIES "]}]}";
@@ -65,6 +65,7 @@ static int open_source(struct source **source, const uint8_t *data, size_t size,
 
 		AN(mkdtemp(dir));
 		AZ(atexit(remove_dir));
+		json_object_set_new(o, "format", json_integer(BACKUP_FORMAT));
 		backup_set_checksum(o);
 		AZ(json_dump_file(o, path_of("backup.json"), 0));
 		json_decref(o);
