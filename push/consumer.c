@@ -4,6 +4,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/server/metric.h"
+#include "consensus/fsm/slot_fsm.h"
 #include "consensus/shard/shard_trace.h"
 #include "push/consumer.h"
 #include "push/consumer_impl.h"
@@ -435,6 +436,10 @@ static bool commit_progress(struct consumer_task *task)
 		list_append(&pt->committing, l);
 	}
 	progress.reports = buf_bytes(body);
+	/* The time of an outcome shows whether a device is connected (decision 93). A backlog and a
+	 * slot move must not wait. */
+	task->defers_commits = list_empty(&pt->finished) && !handled &&
+			       !fsm_transfer(consumer_fsm(task));
 	service_commit(task, push_progress(&progress, NULL));
 	return true;
 }

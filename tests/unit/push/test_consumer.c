@@ -298,6 +298,21 @@ static bool any_received(void)
 }
 
 /* The provider delivers the notification, but the leader crashes before the response arrives. */
+static bool command_is_deferred(void)
+{
+	return node_shard(cluster->nodes[leader()].node, owner_of(BOB))->batches->open.has_deferred;
+}
+
+/* An immediate entry would show other accounts that the device is offline (decision 93). */
+static void test_outcome_is_a_deferred_command(void **state)
+{
+	(void)state;
+	start_cluster();
+	send_message(1);
+	assert_true(run_until(any_received, 20 * S));
+	assert_true(run_until(command_is_deferred, S / 10));
+}
+
 static void test_notification_repeated_after_failover_has_same_id(void **state)
 {
 	unsigned crashed;
@@ -720,6 +735,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(new_messages_are_coalesced_into_one_notification),
 		T(message_class_determines_delay_and_urgency),
+		T(outcome_is_a_deferred_command),
 		T(notification_repeated_after_failover_has_same_id),
 		T(restart_does_not_repeat_notifications),
 		T(retries_survive_provider_outage_and_leader_change),
