@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 ROOT = Path(__file__).resolve().parents[3]
 INPUTS = json.loads((ROOT / "docs/operations/capacity.json").read_text())
-SIZES = {"1 million users": 1e6, "100 million": 1e8, "2 billion": 2e9}
+SIZES = {"50,000 users": 5e4, "1 million": 1e6, "100 million": 1e8, "2 billion": 2e9}
 REPLICAS = 3
 GATEWAYS_MIN = 2
 DAY_S = 86400
