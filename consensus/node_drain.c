@@ -3,6 +3,7 @@
  * checkpoints and waits for outstanding disk I/O. */
 #include "base/alloc.h"
 #include "base/server/logf.h"
+#include "consensus/leader/proposal.h"
 #include "consensus/node.h"
 #include "consensus/node_drain.h"
 #include "consensus/node_peers.h"
@@ -55,7 +56,7 @@ static bool start_transfer(struct node *n, struct shard *s, uint64_t now_ms)
 		uint64_t to = gi.voters[(s->id + k) % gi.n_voters];
 
 		if (to != node_id(n) && node_peer_can_lead(n, s, to, now_ms, 0))
-			return raft_group_transfer(s->group, to) == 0;
+			return proposal_transfer_leadership(s, to) == 0;
 	}
 	return false;
 }

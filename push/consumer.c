@@ -4,7 +4,6 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/server/metric.h"
-#include "consensus/fsm/slot_fsm.h"
 #include "consensus/shard/shard_trace.h"
 #include "push/consumer.h"
 #include "push/consumer_impl.h"
@@ -416,6 +415,7 @@ static bool commit_progress(struct consumer_task *task)
 	uint64_t offset = committable_offset(pt);
 	struct push_progress_request progress = { .offset = offset };
 	unsigned n = 0;
+	bool urgent;
 
 	if (!consumer_can_commit(task))
 		return false;
@@ -437,9 +437,9 @@ static bool commit_progress(struct consumer_task *task)
 	}
 	progress.reports = buf_bytes(body);
 	/* The time of an outcome shows whether a device is connected (decision 93). A backlog and a
-	 * slot move must not wait. */
-	task->defers_commits = list_empty(&pt->finished) && !handled &&
-			       !fsm_transfer(consumer_fsm(task));
+	 * shutdown must not wait. */
+	urgent = !list_empty(&pt->finished) || handled || consumer_is_draining(task->consumer);
+	task->commit_deferral = urgent ? DEFER_NEVER : DEFER_FULLY;
 	service_commit(task, push_progress(&progress, NULL));
 	return true;
 }

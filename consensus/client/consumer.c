@@ -89,7 +89,7 @@ static void propose_commit(struct consumer *c, struct consumer_shard *cs)
 	cs->commit = COMMIT_PROPOSED;
 	cs->call = (struct shard_call){ .cb = on_commit_result,
 					.arg = cs,
-					.deferrable = cs->task->defers_commits };
+					.deferral = cs->task->commit_deferral };
 	shard_client_propose(node_client(c->node), cs->shard->id, cs->command.data, cs->command.len,
 			     &cs->call);
 }

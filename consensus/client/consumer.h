@@ -22,6 +22,7 @@
 #include "base/rand.h"
 #include "base/timer_wheel.h"
 #include "consensus/fsm/fsm.h"
+#include "consensus/shard/waiter.h"
 
 struct consumer;
 struct consumer_shard;
@@ -34,8 +35,8 @@ struct consumer_task {
 	struct consumer *consumer;
 	uint32_t shard;
 	uint64_t leader_since_ms;
-	uint64_t read_offset; /* first record that has not been read */
-	bool defers_commits;  /* set by the consumer; see shard_call.deferrable */
+	uint64_t read_offset;	       /* first record that has not been read */
+	enum deferral commit_deferral; /* set by the consumer */
 };
 
 /* The offsets [committed, end) of the records that may still need work. */

@@ -80,7 +80,7 @@ void relay_call(struct relay_client *c, enum relay_request_type type, uint32_t s
 		const void *request, size_t len, struct shard_call *call)
 {
 	struct relay_request head = { .shard = shard,
-				      .deferrable = call->deferrable,
+				      .deferral = call->deferral,
 				      .trace = call->trace };
 	struct call_state *state = call_state(call);
 	uint32_t index;

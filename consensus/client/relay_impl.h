@@ -37,7 +37,7 @@ enum relay_response_type {
 struct relay_request {
 	uint64_t id;
 	uint32_t shard;
-	bool deferrable;
+	enum deferral deferral;
 	struct trace_context trace;
 };
 

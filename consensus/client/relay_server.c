@@ -87,7 +87,7 @@ static void start_call(struct relay_server *s, const struct batch_message *m)
 
 	AZ(c->id);
 	c->call = (struct shard_call){
-		.cb = on_result, .arg = s, .trace = head->trace, .deferrable = head->deferrable
+		.cb = on_result, .arg = s, .trace = head->trace, .deferral = head->deferral
 	};
 	c->id = head->id;
 	c->is_query = m->type == RELAY_QUERY;

@@ -59,7 +59,7 @@ static void serve(struct node *n, uint64_t peer, struct cursor *c, bool is_query
 	struct shard *s = node_find_shard(n, shard);
 	int rv = rejection_status(s, shard);
 
-	w.deferrable = !is_query && cursor_u8(c);
+	w.deferral = is_query ? DEFER_NEVER : (enum deferral)cursor_u8(c);
 	if (!rpc_is_permitted(n, peer, is_query, c))
 		rv = ERR_PERM;
 	else if (!is_query && !c->bad && s && term < s->term)

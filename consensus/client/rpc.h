@@ -2,7 +2,7 @@
  * serves them on the leader's node.
  *
  * Peer messages, little-endian, after the type byte:
- *   PROPOSE  request ID u64, shard u32, term u64, deferrable u8, command
+ *   PROPOSE  request ID u64, shard u32, term u64, enum deferral u8, command
  *   QUERY    request ID u64, shard u32, query
  *   RESULT   request ID u64, status i32, result if the status is 0
  *

@@ -207,7 +207,7 @@ static void on_result(void *arg, uint64_t peer, struct cursor *c)
 	if (!entry || c->bad)
 		return;
 	call = entry->call;
-	if (!entry->is_query && !call->deferrable)
+	if (!entry->is_query && call->deferral == DEFER_NEVER)
 		metric_observe_us(M_STAGE_FORWARD, clock_us(node_env(n)->clock) - entry->sent_us);
 	leader_cache_on_status(n, entry->shard, entry->route.leader, status);
 	release_slot(n, call);
@@ -291,7 +291,7 @@ static int forward_to_leader(struct shard *s, uint8_t type, const void *request,
 	if (type == MSG_PROPOSE) {
 		leader_cache_get(s, &term);
 		buf_u64(msg, term);
-		buf_u8(msg, c->deferrable);
+		buf_u8(msg, (uint8_t)c->deferral);
 	}
 	buf_put(msg, request, len);
 	if (type == MSG_PROPOSE && trace_is_active(&call_priv(c)->span))
@@ -330,7 +330,7 @@ void shard_client_propose(struct shard_client *client, uint32_t shard, const voi
 	else if (s->role == RAFT_GROUP_LEADER)
 		rv = shard_propose(
 			s, cmd, len,
-			&(struct waiter){ on_local_result, .call = c, .deferrable = c->deferrable },
+			&(struct waiter){ on_local_result, .call = c, .deferral = c->deferral },
 			&call_priv(c)->span.context);
 	else
 		rv = forward_to_leader(s, MSG_PROPOSE, cmd, len, c);

@@ -11,6 +11,7 @@
 
 #include "base/trace/trace.h"
 #include "consensus/leader/shard_subscription.h"
+#include "consensus/shard/waiter.h"
 
 #define SHARD_CLIENT_CALLS_MAX 65536 /* requests in flight per client */
 
@@ -57,11 +58,8 @@ struct shard_call {
 	void (*cb)(struct shard_call *c, int status, const struct fsm_result *r);
 	void *arg;
 	struct trace_context trace; /* the parent of the attempt's span, or zero */
-	/* No user waits for the command, so it may wait briefly to share a Raft entry with later
-	 * ones. The order of commands is unchanged (consensus/leader/proposal.h). Other accounts can
-	 * time the entry, so this must not depend on private state, such as presence. */
-	bool deferrable;
-	void *priv[10]; /* used by the client */
+	enum deferral deferral;	    /* does not change the order of commands */
+	void *priv[10];		    /* used by the client */
 };
 
 /* Returns an empty buffer in which to encode the next request, which saves an allocation. The

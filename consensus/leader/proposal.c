@@ -37,7 +37,7 @@ static void batch_clear(struct batch *b)
 	buf_clear(&b->bytes);
 	buf_clear(&b->traces);
 	b->n = b->records = b->extra_bytes = 0;
-	b->has_deferred = b->is_due = false;
+	b->awaited_by_reads = b->is_due = false;
 	b->opened_us = 0;
 	if (b->entry)
 		entry_unref(b->entry);
@@ -116,8 +116,8 @@ bool proposal_submit(struct shard *s)
 	slot->submitted_us = clock_us(node_env(s->node)->clock);
 	if (slot->opened_us)
 		metric_observe_us(M_STAGE_BATCH, slot->submitted_us - slot->opened_us);
-	if (slot->has_deferred)
-		s->batches->deferred_index = e->index;
+	if (slot->awaited_by_reads)
+		s->batches->awaited_index = e->index;
 	*b = tmp;
 	s->batches->n_inflight++;
 	if (slot->traces.len)
@@ -136,24 +136,35 @@ static void make_due(struct shard *s)
 	shard_schedule(s);
 }
 
-static void defer_batch(struct shard *s)
+static void defer_batch(struct shard *s, enum deferral deferral)
 {
 	struct proposer *p = node_modules(s->node)->proposer;
 
-	s->batches->open.has_deferred = true;
+	s->batches->open.awaited_by_reads |= deferral == DEFER_UNTIL_READ;
 	if (p->flush_ms == UINT64_MAX)
 		p->flush_ms = (node_now_ms(s->node) / PROPOSAL_DEFER_MS + 1) * PROPOSAL_DEFER_MS;
 }
 
-uint64_t proposal_flush_deferred(struct shard *s)
+static void submit_early(struct shard *s)
+{
+	make_due(s);
+	proposal_submit(s);
+}
+
+uint64_t proposal_prepare_read(struct shard *s)
 {
 	if (!s->batches)
 		return 0;
-	if (s->batches->open.has_deferred) {
-		make_due(s);
-		proposal_submit(s);
-	}
-	return s->batches->deferred_index;
+	if (s->batches->open.awaited_by_reads)
+		submit_early(s);
+	return s->batches->awaited_index;
+}
+
+int proposal_transfer_leadership(struct shard *s, uint64_t to)
+{
+	if (shard_has_open_batch(s))
+		submit_early(s);
+	return raft_group_transfer(s->group, to);
 }
 
 int shard_propose(struct shard *s, const void *cmd, size_t len, const struct waiter *w,
@@ -189,8 +200,8 @@ int shard_propose(struct shard *s, const void *cmd, size_t len, const struct wai
 	}
 	ARRAY_MAKE_ROOM(b->waiters, b->n, b->cap, 16);
 	b->waiters[b->n++] = *w;
-	if (w->deferrable) {
-		defer_batch(s);
+	if (w->deferral != DEFER_NEVER) {
+		defer_batch(s, w->deferral);
 	} else {
 		if (!b->opened_us)
 			b->opened_us = clock_us(node_env(s->node)->clock);
@@ -277,7 +288,7 @@ static void on_leadership(void *arg, uint32_t shard, bool leading)
 
 	if (leading || !s->batches)
 		return;
-	s->batches->deferred_index = 0;
+	s->batches->awaited_index = 0;
 	/* Submitted entries may still commit under the next leader. */
 	for (; s->batches->n_inflight; remove_oldest(s->batches))
 		batch_fail(s, batch_inflight(s->batches, 0), ERR_UNKNOWN_OUTCOME);

@@ -2,9 +2,9 @@
  * the results.
  *
  * Up to batch_inflight entries are in flight, and the commands that arrive meanwhile form the next
- * batch. A batch of only deferrable commands (struct shard_call) stays open until another command
- * or a read arrives, or until the next multiple of PROPOSAL_DEFER_MS. All shards then submit
- * together, and share one journal sync and one write per peer. */
+ * batch. A batch of only deferrable commands (enum deferral) stays open until another command
+ * arrives, or until the next multiple of PROPOSAL_DEFER_MS. All shards then submit together, and
+ * share one journal sync and one write per peer. */
 #ifndef QUIPU_CONSENSUS_LEADER_PROPOSAL_H
 #define QUIPU_CONSENSUS_LEADER_PROPOSAL_H
 
@@ -22,11 +22,14 @@ int shard_propose(struct shard *s, const void *cmd, size_t len, const struct wai
 /* Submits the open batch, which must not be empty. Returns false if it has to wait. */
 bool proposal_submit(struct shard *s);
 
-/* Submits the deferred commands, if the Raft group has room. Returns the index of the last
+/* Submits any DEFER_UNTIL_READ commands, if the group has room. Returns the index of the last
  * submitted entry with such a command, or 0. A read waits briefly for that entry (struct
  * raft_group_read), and so normally observes the commands. It need not, because they have not been
  * acknowledged. */
-uint64_t proposal_flush_deferred(struct shard *s);
+uint64_t proposal_prepare_read(struct shard *s);
+
+/* Like raft_group_transfer(), but first submits the open batch, which the transfer would fail. */
+int proposal_transfer_leadership(struct shard *s, uint64_t to);
 
 /* Notes the time at which the replication of submitted batches has ended, for the metrics. */
 void proposal_note_replicated(struct shard *s);

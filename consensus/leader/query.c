@@ -134,7 +134,7 @@ int shard_query(struct shard *s, const void *query, size_t len, const struct wai
 	rw->read.arg = rw;
 	list_append(&queries_of(s)->all, &rw->link);
 	s->pending_reads++;
-	rw->read.wanted_index = proposal_flush_deferred(s);
+	rw->read.wanted_index = proposal_prepare_read(s);
 	raft_group_read_index(s->group, &rw->read);
 	return 0;
 }

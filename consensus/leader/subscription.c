@@ -333,7 +333,7 @@ static struct stream *stream_open(struct shard *s, const struct stream *request)
 	wait->read.cb = on_read_index;
 	wait->read.arg = wait;
 	list_append(&server_of(s->node)->reads, &wait->link);
-	wait->read.wanted_index = proposal_flush_deferred(s);
+	wait->read.wanted_index = proposal_prepare_read(s);
 	raft_group_read_index(s->group, &wait->read);
 	return st;
 }

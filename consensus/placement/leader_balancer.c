@@ -1,6 +1,7 @@
 /* Spreads leadership evenly by transferring each shard to a voter chosen by shard number. This runs
  * only while the cluster has its initial nodes; afterwards, the controller places the leaders. */
 #include "base/alloc.h"
+#include "consensus/leader/proposal.h"
 #include "consensus/placement/controller.h"
 #include "consensus/placement/leader_balancer.h"
 #include "consensus/replica/snapshot_sender.h"
@@ -119,7 +120,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 		if (!to)
 			continue;
 		schedule_retry(s, now_ms);
-		moved += !raft_group_transfer(s->group, to);
+		moved += !proposal_transfer_leadership(s, to);
 	}
 }
 

@@ -1,5 +1,6 @@
 /* Routes membership changes to the shard's leader, executes them there and returns the outcome. */
 #include "base/alloc.h"
+#include "consensus/leader/proposal.h"
 #include "consensus/placement/controller.h"
 #include "consensus/placement/membership_change.h"
 #include "consensus/replica/replica.h"
@@ -120,7 +121,7 @@ static int transfer_leadership(struct shard *s, uint64_t to, struct err *e)
 			"cannot transfer the leadership of shard %u to node %" PRIu64
 			": the node is degraded, or its links to the other replicas are poor",
 			s->id, to);
-	rv = raft_group_transfer(s->group, to);
+	rv = proposal_transfer_leadership(s, to);
 	if (rv)
 		return err_set(e, rv,
 			       "cannot transfer the leadership of shard %u to node %" PRIu64 ": %s",
@@ -263,7 +264,7 @@ int node_transfer(struct node *n, uint32_t shard, uint64_t to)
 {
 	if (shard >= node_shard_count(n) || !shard_is_healthy(node_shard(n, shard)))
 		return ERR_NOT_FOUND;
-	return raft_group_transfer(node_shard(n, shard)->group, to);
+	return proposal_transfer_leadership(node_shard(n, shard), to);
 }
 
 void node_transfer_to(struct node *n, uint32_t shard, uint64_t to, struct node_change_call *c)

@@ -21,16 +21,17 @@ struct batch {
 	/* Monotonic times of the first command that was not deferred (0 if there is none), the
 	 * submission, and the end of the replication. */
 	uint64_t opened_us, submitted_us, replicated_us;
-	bool has_deferred, is_due; /* it has a deferred command; it must be submitted */
-	struct buf traces;	   /* of the sampled commands; see shard_trace.c */
+	bool awaited_by_reads; /* it has a DEFER_UNTIL_READ command */
+	bool is_due;	       /* it must be submitted */
+	struct buf traces;     /* of the sampled commands; see shard_trace.c */
 };
 
 struct batches {
 	struct batch open;			   /* collects new commands */
 	struct batch inflight[SHARD_INFLIGHT_MAX]; /* ring buffer */
 	unsigned head, n_inflight;
-	uint64_t deferred_index; /* of the last submitted entry with a deferred command, or 0 */
-	unsigned n_replicated;	 /* the oldest ones in flight, which only have to be applied */
+	uint64_t awaited_index; /* of the last submitted batch that reads await, or 0 */
+	unsigned n_replicated;	/* the oldest ones in flight, which only have to be applied */
 };
 
 /* Returns the batch that was submitted i places after the oldest unapplied one. */

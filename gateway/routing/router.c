@@ -90,7 +90,7 @@ struct router_call *router_alloc(struct router *r)
 	c->call.cb = on_response;
 	c->call.arg = c;
 	c->call.raw.trace.span_id = 0;
-	c->call.raw.deferrable = false;
+	c->call.raw.deferral = DEFER_NEVER;
 	c->router = r;
 	c->cb = router_complete;
 	c->shard = ROUTER_BY_KEY;

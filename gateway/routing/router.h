@@ -114,10 +114,10 @@ static inline void router_trace(struct router_call *c, const struct trace_span *
 	c->call.raw.trace = span->context;
 }
 
-/* Marks the call's command as deferrable (struct shard_call). */
-static inline void router_allow_deferral(struct router_call *c)
+/* Lets the call's command wait for a later entry. */
+static inline void router_defer(struct router_call *c, enum deferral deferral)
 {
-	c->call.raw.deferrable = true;
+	c->call.raw.deferral = deferral;
 }
 
 /* Returns a call that is not in flight to the pool. */

@@ -306,7 +306,7 @@ static int start_send(struct ws_session *s, const struct wire *w)
 	send->needs_copy = send_needs_own_copy(&c->cmd.send);
 	accepts = send_accepts_recipient(&c->cmd.send);
 	if (c->cmd.send.cls == CLASS_RECEIPT)
-		router_allow_deferral(c);
+		router_defer(c, DEFER_FULLY);
 	c->cb = on_part_done;
 	c->arg = s;
 	list_append(&s->sends.list, &send->link);

@@ -438,7 +438,7 @@ static void propose_checkpoint(struct leadership *l, struct tally *cosignatures,
 		req.signers = complete_note(&r->set_text, &r->endorsements.lines);
 	metric_add(M_AUDIT_CHECKPOINTS, 1);
 	l->proposing = true;
-	l->call.raw.deferrable = !with_set;
+	l->call.raw.deferral = with_set ? DEFER_NEVER : DEFER_FULLY;
 	service_start(node_client(l->signer->node), l->shard,
 		      audit_store_checkpoint(&req, on_proposed), l, &l->call);
 }

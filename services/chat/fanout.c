@@ -544,7 +544,7 @@ static bool poll_task(struct consumer_task *task)
 	struct list *l;
 
 	/* A slot move waits for the fan-out, and writes to its slots wait for the move. */
-	task->defers_commits = !fsm_transfer(consumer_fsm(task));
+	task->commit_deferral = fsm_transfer(consumer_fsm(task)) ? DEFER_NEVER : DEFER_FULLY;
 	retire_items(source);
 	follow_slot_table(source);
 	while ((l = list_pop(&source->ready)))

@@ -289,7 +289,7 @@ static void check_deferral(struct run *r, const struct shard *s, unsigned node)
 		return;
 	r->coverage.seen[COVER_DEFERRED]++;
 	for (unsigned i = 0; i < b->n; i++)
-		if (!b->waiters[i].deferrable)
+		if (b->waiters[i].deferral == DEFER_NEVER)
 			run_fail(r, "shard %u: node %u defers a command that must not wait", s->id,
 				 node);
 	if (d->nonce != get_u64(b->bytes.data) ||

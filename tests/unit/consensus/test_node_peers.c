@@ -310,7 +310,8 @@ static void test_page_query_is_busy_while_send_queue_is_long(void **state)
 }
 
 /* Delivers a command from the peer without running the node, so the command is still pending. */
-static void forward_command(uint64_t request_id, uint64_t term, uint64_t seq, bool deferrable)
+static void forward_command(uint64_t request_id, uint64_t term, uint64_t seq,
+			    enum deferral deferral)
 {
 	struct cmd c = make_send(seq);
 	struct buf b = BUF_INIT;
@@ -319,7 +320,7 @@ static void forward_command(uint64_t request_id, uint64_t term, uint64_t seq, bo
 	buf_u64(&b, request_id);
 	buf_u32(&b, 0);
 	buf_u64(&b, term);
-	buf_u8(&b, deferrable);
+	buf_u8(&b, (uint8_t)deferral);
 	cmd_encode(&b, &c);
 	node_dispatch_message(fx->node, PEER, b.data, b.len);
 	buf_release(&b);
@@ -327,7 +328,7 @@ static void forward_command(uint64_t request_id, uint64_t term, uint64_t seq, bo
 
 static void forward_send(uint64_t request_id, uint64_t term, uint64_t seq)
 {
-	forward_command(request_id, term, seq, false);
+	forward_command(request_id, term, seq, DEFER_NEVER);
 }
 
 static uint64_t current_term(void)
@@ -364,16 +365,16 @@ static void test_response_is_dropped_after_reconnection(void **state)
 }
 
 /* Defers two sends, just after the time at which deferred commands were last due. */
-static void defer_two_sends(void)
+static void defer_two_sends(enum deferral deferral)
 {
 	const uint64_t period_us = PROPOSAL_DEFER_MS * 1000;
 
 	run_for(100000);
 	while (clock_us(node_env(fx->node)->clock) % period_us > period_us / 4)
 		assert_true(sim_cluster_step(&fx->cluster));
-	forward_command(77, current_term(), 1, true);
+	forward_command(77, current_term(), 1, deferral);
 	sim_cluster_poll(&fx->cluster, 1);
-	forward_command(78, current_term(), 2, true);
+	forward_command(78, current_term(), 2, deferral);
 	sim_cluster_poll(&fx->cluster, 1);
 }
 
@@ -390,7 +391,7 @@ static void test_deferred_commands_share_the_entry_of_the_next_command(void **st
 	uint64_t before;
 
 	(void)state;
-	defer_two_sends();
+	defer_two_sends(DEFER_FULLY);
 	before = last_index();
 	run_for(10000);
 	assert_int_equal(fx->replies, 0);
@@ -402,7 +403,7 @@ static void test_deferred_commands_share_the_entry_of_the_next_command(void **st
 static void test_deferred_commands_do_not_need_a_later_command(void **state)
 {
 	(void)state;
-	defer_two_sends();
+	defer_two_sends(DEFER_FULLY);
 	run_for(PROPOSAL_DEFER_MS * 1000 + 20000);
 	assert_int_equal(fx->replies, 2);
 	assert_int_equal(fx->reply_status, 0);
@@ -414,16 +415,30 @@ static void on_account(struct service_call *c, int status, const struct fsm_resu
 	fx->last_n = account_get_decode(status, r).inbox_end;
 }
 
-static void test_query_observes_deferred_commands(void **state)
+static uint64_t inbox_end_after_two_sends(enum deferral deferral)
 {
 	struct cmd query = OP_CMD(account_get, ACCOUNT, .device = 1);
 
-	(void)state;
-	defer_two_sends();
+	defer_two_sends(deferral);
+	fx->last_n = UINT64_MAX;
 	fx->call = (struct service_call){ .cb = on_account };
 	service_propose(node_client(fx->node), 0, &query, &fx->call);
 	run_for(20000);
-	assert_int_equal(fx->last_n, 2);
+	return fx->last_n;
+}
+
+static void test_query_observes_commands_that_are_deferred_until_a_read(void **state)
+{
+	(void)state;
+	assert_int_equal(inbox_end_after_two_sends(DEFER_UNTIL_READ), 2);
+}
+
+/* Otherwise its latency would show that such a command was pending. */
+static void test_query_does_not_wait_for_fully_deferred_commands(void **state)
+{
+	(void)state;
+	assert_int_equal(inbox_end_after_two_sends(DEFER_FULLY), 0);
+	assert_int_equal(fx->replies, 0);
 }
 
 static void test_adding_a_second_device_ends_the_subscription_and_a_third_does_not(void **state)
@@ -592,7 +607,8 @@ int main(void)
 		T(test_command_of_an_earlier_term_is_refused_with_a_hint),
 		T(test_deferred_commands_share_the_entry_of_the_next_command),
 		T(test_deferred_commands_do_not_need_a_later_command),
-		T(test_query_observes_deferred_commands),
+		T(test_query_observes_commands_that_are_deferred_until_a_read),
+		T(test_query_does_not_wait_for_fully_deferred_commands),
 		T(test_adding_a_second_device_ends_the_subscription_and_a_third_does_not),
 		T(test_malformed_command_is_not_proposed),
 		T(test_nearly_full_disk_rejects_sends),

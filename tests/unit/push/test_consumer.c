@@ -3,6 +3,7 @@
  * cover delays, coalescing, retries and leader failures. Most of them send to BOB's only device. */
 #include "base/alloc.h"
 #include "base/server/metric.h"
+#include "consensus/leader/proposal.h"
 #include "consensus/node_info.h"
 #include "consensus/placement/membership_change.h"
 #include "consensus/runtime/node_core.h"
@@ -297,10 +298,11 @@ static bool any_received(void)
 	return n_received > 0;
 }
 
-/* The provider delivers the notification, but the leader crashes before the response arrives. */
 static bool command_is_deferred(void)
 {
-	return node_shard(cluster->nodes[leader()].node, owner_of(BOB))->batches->open.has_deferred;
+	const struct shard *s = node_shard(cluster->nodes[leader()].node, owner_of(BOB));
+
+	return shard_has_open_batch(s) && s->batches->open.waiters[0].deferral == DEFER_FULLY;
 }
 
 /* An immediate entry would show other accounts that the device is offline (decision 93). */
@@ -311,8 +313,16 @@ static void test_outcome_is_a_deferred_command(void **state)
 	send_message(1);
 	assert_true(run_until(any_received, 20 * S));
 	assert_true(run_until(command_is_deferred, S / 10));
+	/* A planned change of the leader does not drop it. */
+	assert_int_equal(
+		proposal_transfer_leadership(
+			node_shard(cluster->nodes[leader()].node, owner_of(BOB)), leader() % 3 + 1),
+		0);
+	run_for(60 * S);
+	assert_int_equal(n_received, 1);
 }
 
+/* The provider delivers the notification, but the leader crashes before the response arrives. */
 static void test_notification_repeated_after_failover_has_same_id(void **state)
 {
 	unsigned crashed;

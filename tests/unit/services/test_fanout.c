@@ -137,6 +137,11 @@ static void assert_inbox(uint64_t account, unsigned n, uint64_t last_seq)
 	assert_int_equal(r.seq, last_seq);
 }
 
+static bool never(void)
+{
+	return false;
+}
+
 static bool all_nodes_ready(void)
 {
 	return node_ready(cluster->nodes[1].node) && node_ready(cluster->nodes[2].node) &&
@@ -334,6 +339,7 @@ static void test_fanout_continues_in_new_cluster_epoch(void **state)
 	create_accounts();
 	change_group(GROUPCHANGE_CREATE, members, 2);
 	assert_inbox(FIRST_ACCOUNT + 2, 1, 0);
+	run_until(never, S / 5); /* the followers apply the copies */
 
 	for (i = 1; i <= 3; i++) {
 		struct node *n = cluster->nodes[i].node;
@@ -373,16 +379,11 @@ static void start_group(uint64_t cluster_seed)
 	assert_true(run_until(backlog_is_empty, 5 * S));
 }
 
-static bool never(void)
-{
-	return false;
-}
-
 static bool other_shard_defers(void)
 {
-	const struct node *n = cluster->nodes[leader(residents[1])].node;
+	const struct shard *s = node_shard(cluster->nodes[leader(residents[1])].node, shards[1]);
 
-	return node_shard(n, shards[1])->batches->open.has_deferred;
+	return shard_has_open_batch(s) && !shard_has_due_batch(s);
 }
 
 /* The time of the entry would reveal whether a member is connected (decision 93). */
