@@ -133,7 +133,7 @@ bool fsm_validate(const struct fsm_ops *ops, const void *arg, uint32_t feature_m
 	if (cmd[0] == SYSTEM_CMD_MOVE && move_cmd_get(&move, cmd + 1, len - 1) &&
 	    move.op == MOVE_OP_CHUNK)
 		/* Only the time and the Lamport timestamp of an imported record can grow. A copy
-		 * remains a reference (see record_is_large_copy()), with up to three larger deltas. */
+		 * remains a reference (record_is_large_copy()), whose deltas can grow. */
 		*cost = (struct command_cost){ .records = CHUNK_RECORDS_MAX,
 					       .extra_bytes = CHUNK_RECORDS_MAX * 32,
 					       .needs_space = true };

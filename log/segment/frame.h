@@ -50,8 +50,8 @@ void record_leaf_hash(const struct record *r, uint8_t out[SHA256_LEN]);
 /* Decodes the metadata of an entry, and zeroes the rest of `r`. Returns 0 or ERR_CORRUPT. */
 int record_get_entry(struct record *r, const void *p, size_t n);
 
-/* Returns true if `r` and `full` are copies of one group message, and differ only in the fields that
- * record_put_difference() appends. */
+/* Returns true if `r` and `full` are copies of one group message, and differ only in the fields
+ * that record_put_difference() appends. */
 bool record_can_refer_to(const struct record *r, const struct record *full);
 void record_put_difference(struct buf *out, const struct record *r, const struct record *full);
 /* Turns the full record in `r` into the other copy. Sets in->bad if the input is malformed. */

@@ -36,7 +36,8 @@ def main(options):
     parser.add_argument("--rates", default="1000,4000,16000", metavar="N,...",
                         type=lambda text: [positive(rate) for rate in text.split(",")],
                         help="offered messages per second")
-    parser.add_argument("--settings", default="", help="further settings of the servers, as 'a.b=1 c.d=2'")
+    parser.add_argument("--settings", default="",
+                        help="further settings of the servers, as 'a.b=1 c.d=2'")
     args = parser.parse_args(options)
     with Cluster(args.settings) as cluster:
         columns = [measure(cluster, rate, args.seconds) for rate in args.rates]

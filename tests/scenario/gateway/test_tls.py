@@ -508,7 +508,8 @@ def test_client_sleeps_while_the_servers_key_update_is_incomplete(tls_node, work
         while b"/v1/stream" not in request:
             s = stack.enter_context(context.wrap_socket(listener.accept()[0], server_side=True))
             request = read_until(s, b"\r\n\r\n")
-        secret = re.findall(r"SERVER_TRAFFIC_SECRET_0 \w+ (\w+)", (work_dir / "secrets").read_text())
+        secret = re.findall(r"SERVER_TRAFFIC_SECRET_0 \w+ (\w+)",
+                            (work_dir / "secrets").read_text())
         socket.socket.sendall(s, b"".join(seal_first_records(bytes.fromhex(secret[-1]), [
             (APPLICATION_DATA, upgrade_response(request)), (HANDSHAKE, PARTIAL_KEY_UPDATE)])))
 
