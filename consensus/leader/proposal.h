@@ -28,7 +28,8 @@ bool proposal_submit(struct shard *s);
  * acknowledged. */
 uint64_t proposal_prepare_read(struct shard *s);
 
-/* Like raft_group_transfer(), but first submits the open batch, which the transfer would fail. */
+/* Like raft_group_transfer(), but first submits the open batch if the group has room. The
+ * transfer would fail its commands. */
 int proposal_transfer_leadership(struct shard *s, uint64_t to);
 
 /* Notes the time at which the replication of submitted batches has ended, for the metrics. */

@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "base/cursor.h"
 #include "base/server/logf.h"
+#include "consensus/leader/proposal.h"
 #include "consensus/replica/checkpoint.h"
 #include "consensus/replica/conflict.h"
 #include "consensus/replica/install.h"
@@ -184,7 +185,7 @@ int node_repair(struct node *n, uint32_t shard, struct err *e)
 	if (s->role == RAFT_GROUP_LEADER) {
 		for (peer = 1; peer < NODE_ID_LIMIT; peer++)
 			if (node_peer_can_lead(n, s, peer, node_now_ms(n), 0) &&
-			    !raft_group_transfer(s->group, peer))
+			    !proposal_transfer_leadership(s, peer))
 				break;
 		return err_set(e, ERR_BUSY,
 			       "cannot repair the replica while it is the leader; it is trying to "

@@ -94,7 +94,8 @@ static void propose_update(struct auto_accept *cache, struct router *r, uint64_t
 		return;
 	c->payer = account;
 	c->cb = on_applied;
-	router_defer(c, DEFER_UNTIL_READ); /* the recipient may ask for the profile at once */
+	/* An accepted recipient may request the profile at once. The last-seen time is private. */
+	router_defer(c, other ? DEFER_UNTIL_READ : DEFER_FULLY);
 	c->arg = cache;
 	ROUTER_STATE(c, pending_update)->other = other;
 	if (router_start(r, c, op))
