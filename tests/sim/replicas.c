@@ -281,7 +281,7 @@ static bool track_absence(struct run *r, const struct shard *s, unsigned node)
  * period allows for a fast or slow clock and a late timer. */
 static void check_deferral(struct run *r, const struct shard *s, unsigned node)
 {
-	struct deferral *d = &r->deferrals[node][s->id];
+	struct deferred_batch *d = &r->deferrals[node][s->id];
 	const struct batch *b = s->batches ? &s->batches->open : NULL;
 	uint64_t now_us = r->cluster.sim.now_us;
 
@@ -294,7 +294,7 @@ static void check_deferral(struct run *r, const struct shard *s, unsigned node)
 				 node);
 	if (d->nonce != get_u64(b->bytes.data) ||
 	    d->since_us <= r->cluster.sim.paused_until_us[node])
-		*d = (struct deferral){ get_u64(b->bytes.data), now_us };
+		*d = (struct deferred_batch){ get_u64(b->bytes.data), now_us };
 	else if (now_us - d->since_us > 2000 * PROPOSAL_DEFER_MS)
 		run_fail(r, "shard %u: node %u has deferred a command for %" PRIu64 " us", s->id,
 			 node, now_us - d->since_us);

@@ -276,7 +276,7 @@ struct run {
 	uint64_t retired[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
 	bool absent[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
 	uint64_t must_wake_us[SIM_NODES_MAX + 1][RUN_SHARDS_MAX]; /* see idle_check() */
-	struct deferral {
+	struct deferred_batch {
 		uint64_t nonce, since_us; /* of the first command in a leader's open batch */
 	} deferrals[SIM_NODES_MAX + 1][RUN_SHARDS_MAX];
 	/* Last observed durable index, term, checkpoint index and generation per replica. */
