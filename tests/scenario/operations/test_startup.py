@@ -217,7 +217,7 @@ def test_malformed_token_key_is_rejected(used_node):
 def bump_version(path, at=8):
     data = bytearray(path.read_bytes())
     version = int.from_bytes(data[at:at + 4], "little")
-    assert version == 1
+    assert 1 <= version < 10, "not a version field"
     data[at:at + 4] = (version + 10).to_bytes(4, "little")
     path.write_bytes(data)
 
