@@ -469,8 +469,7 @@ static void on_final_cursor_stored(struct router_call *c, int status, const stru
 	router_free(c->router, c);
 }
 
-static struct router_call *propose_cursor(struct ws_session *s, router_cb *cb,
-					  enum deferral deferral)
+static struct router_call *propose_cursor(struct ws_session *s, router_cb *cb)
 {
 	struct inbox_acknowledge_request req = { s->account, s->device, s->inbox.client_cursor };
 	struct router_call *c = router_alloc(s->env->router);
@@ -479,7 +478,7 @@ static struct router_call *propose_cursor(struct ws_session *s, router_cb *cb,
 		return NULL;
 	c->payer = s->account;
 	c->cb = cb;
-	router_defer(c, deferral);
+	router_defer(c, DEFER_FULLY);
 	c->arg = s;
 	s->inbox.cursor_in_flight = req.cursor;
 	if (router_start(s->env->router, c, inbox_acknowledge(&req, NULL))) {
@@ -496,7 +495,7 @@ void session_cursor_tick(struct ws_session *s, uint64_t now_ms)
 	s->inbox.cursor_ms = 0;
 	if (s->inbox.client_cursor <= s->inbox.proposed)
 		return;
-	s->inbox.cursor_call = propose_cursor(s, on_cursor_stored, DEFER_FULLY);
+	s->inbox.cursor_call = propose_cursor(s, on_cursor_stored);
 	if (!s->inbox.cursor_call) {
 		s->inbox.cursor_ms = now_ms + SESSION_CURSOR_MS;
 		session_arm_timer(s, s->inbox.cursor_ms);
@@ -509,9 +508,10 @@ void session_flush_cursor(struct ws_session *s)
 			s->inbox.cursor_rejected;
 
 	if (s->inbox.cursor_call) {
+		reported |= s->inbox.cursor_in_flight == s->inbox.client_cursor;
 		s->inbox.cursor_call->cb = on_final_cursor_stored;
 		s->inbox.cursor_call = NULL;
 	}
-	if (!reported) /* the device's next subscription should start after it */
-		propose_cursor(s, on_final_cursor_stored, DEFER_UNTIL_READ);
+	if (!reported)
+		propose_cursor(s, on_final_cursor_stored);
 }

@@ -175,6 +175,8 @@ static void cursor_is_committed_on_disconnect(void **state)
 	session_release(&d->s);
 	assert_int_equal(d->n_calls, 1);
 	assert_int_equal(REQUEST_OF(inbox_acknowledge, &d->calls[0].cmd)->cursor, 3);
+	/* A read that waited for it would show the disconnection to other accounts. */
+	assert_int_equal(d->calls[0].call->raw.deferral, DEFER_FULLY);
 	/* teardown() completes the call without a session and checks that it is freed. */
 }
 

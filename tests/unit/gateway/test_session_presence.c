@@ -271,6 +271,7 @@ static void only_a_send_with_the_accept_flag_accepts_the_recipient(void **state)
 	send_accepting(d, 2, 7, 0);
 	assert_int_equal(d->n_calls, 2);
 	assert_command(d, 1, OP_CMD(contact_auto_accept, { ALICE, 1, 1 }, BOB));
+	assert_int_equal(d->calls[1].call->raw.deferral, DEFER_UNTIL_READ);
 	complete_send(d, 0, 50, 3);
 	expect(d, WIRE_ACK); /* the ack does not wait for the contact command */
 	complete_call_with_status(d, 0, ST_OK);
@@ -288,6 +289,7 @@ static void only_a_send_with_the_accept_flag_accepts_the_recipient(void **state)
 	assert_int_equal(d->n_calls, 0);
 	send_presence(d, false);
 	assert_command(d, 0, OP_CMD(contact_mark_seen, { ALICE, 1, 1 }));
+	assert_int_equal(d->calls[0].call->raw.deferral, DEFER_FULLY);
 	complete_call_with_status(d, 0, ST_NOT_FOUND);
 	/* ST_NOT_FOUND means that the account has no contact rules, so no more commands follow. */
 	send_accepting(d, 5, 10, 9);

@@ -6,6 +6,7 @@
 #include "consensus/leader/proposal.h"
 #include "consensus/node_info.h"
 #include "consensus/placement/membership_change.h"
+#include "consensus/replica/repair.h"
 #include "consensus/runtime/node_core.h"
 #include "push/state/command.h"
 #include "push/state/fsm.h"
@@ -320,6 +321,21 @@ static void test_outcome_is_a_deferred_command(void **state)
 		0);
 	run_for(60 * S);
 	assert_int_equal(n_received, 1);
+}
+
+static void test_repair_of_the_leader_submits_deferred_outcomes(void **state)
+{
+	struct node *n;
+	struct err e;
+
+	(void)state;
+	start_cluster();
+	send_message(1);
+	assert_true(run_until(any_received, 20 * S));
+	assert_true(run_until(command_is_deferred, S / 10));
+	n = cluster->nodes[leader()].node;
+	assert_int_equal(node_repair(n, owner_of(BOB), &e), ERR_BUSY);
+	assert_false(shard_has_open_batch(node_shard(n, owner_of(BOB))));
 }
 
 /* The provider delivers the notification, but the leader crashes before the response arrives. */
@@ -746,6 +762,7 @@ int main(void)
 		T(new_messages_are_coalesced_into_one_notification),
 		T(message_class_determines_delay_and_urgency),
 		T(outcome_is_a_deferred_command),
+		T(repair_of_the_leader_submits_deferred_outcomes),
 		T(notification_repeated_after_failover_has_same_id),
 		T(restart_does_not_repeat_notifications),
 		T(retries_survive_provider_outage_and_leader_change),
