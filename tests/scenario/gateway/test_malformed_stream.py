@@ -8,6 +8,7 @@ import os
 import re
 import socket
 import struct
+import time
 
 import cbor2
 import pytest
@@ -432,11 +433,12 @@ def test_cursor_behind_the_acknowledged_one_is_reported_as_rollback(node):
         await b.wait_inbox(3)
         await b.close()
         stale = Device(b.account, b.number, b.token)
-        for _ in range(200):
+        end = time.monotonic() + WAIT_S
+        while True:     # a new session does not wait until the last one's cursor is stored
             stale.cursor, stale.epoch = 1, 1
             welcome = await stale.connect(node.address)
             await stale.close()
-            if not welcome["resumed"]:
+            if not welcome["resumed"] or time.monotonic() > end:
                 break
         assert welcome["reason"] == "rollback"
         with pytest.raises(Closed):

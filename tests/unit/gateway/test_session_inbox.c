@@ -180,6 +180,35 @@ static void cursor_is_committed_on_disconnect(void **state)
 	/* teardown() completes the call without a session and checks that it is freed. */
 }
 
+/* Ends a session that has acknowledged `last`, while its command for cursor 4 is in flight. */
+static void disconnect_with_cursor_in_flight(struct session_fixture *d, uint64_t last)
+{
+	establish_session(d, 1);
+	deliver_records(d, 1, 5);
+	ack_up_to(d, 4);
+	advance_ms(d, 1000);
+	assert_int_equal(d->n_calls, 1);
+	ack_up_to(d, last);
+	session_release(&d->s);
+}
+
+static void disconnect_does_not_repeat_the_cursor_in_flight(void **state)
+{
+	struct session_fixture *d = *state;
+
+	disconnect_with_cursor_in_flight(d, 4);
+	assert_int_equal(d->n_calls, 1);
+}
+
+static void disconnect_commits_a_cursor_beyond_the_one_in_flight(void **state)
+{
+	struct session_fixture *d = *state;
+
+	disconnect_with_cursor_in_flight(d, 5);
+	assert_int_equal(d->n_calls, 2);
+	assert_int_equal(REQUEST_OF(inbox_acknowledge, &d->calls[1].cmd)->cursor, 5);
+}
+
 static void recv_beyond_the_inbox_closes_4400(void **state)
 {
 	struct session_fixture *d = *state;
@@ -436,6 +465,8 @@ int main(void)
 		T(cursor_is_committed_once_per_second),
 		T(cursor_is_committed_immediately_after_1000_records),
 		T(cursor_is_committed_on_disconnect),
+		T(disconnect_does_not_repeat_the_cursor_in_flight),
+		T(disconnect_commits_a_cursor_beyond_the_one_in_flight),
 		T(recv_beyond_the_inbox_closes_4400),
 		T(the_window_moves_with_recv_and_credit),
 		T(a_full_window_without_progress_closes_1013),
