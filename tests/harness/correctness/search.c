@@ -95,10 +95,11 @@ static uint64_t search_range(struct search *s, int fd, uint64_t from, uint64_t t
 
 struct file_scan {
 	struct search *s;
-	uint64_t files, bytes, unpacked, found, found_unpacked;
+	uint64_t files, bytes, records, unpacked, found, found_unpacked;
 };
 
-/* Searches the compressed frames of a segment. Frames are aligned to 8 bytes. */
+/* Counts the records of a segment, and searches its compressed frames. Frames are aligned to
+ * 8 bytes. */
 static void search_frames(struct file_scan *scan, const uint8_t *p, size_t n)
 {
 	struct search *s = scan->s;
@@ -116,6 +117,7 @@ static void search_frames(struct file_scan *scan, const uint8_t *p, size_t n)
 			search_bytes(s, s->raw.data, s->raw.len);
 			scan->unpacked += s->raw.len;
 		}
+		scan->records += f.count;
 		at += f.length;
 	}
 	scan->found_unpacked += s->found - before;
@@ -202,6 +204,7 @@ static void search_files(struct search *s)
 	free(copy);
 	report_u64(&s->report, "files", scan.files);
 	report_u64(&s->report, "file_bytes", scan.bytes);
+	report_u64(&s->report, "records_in_segments", scan.records);
 	report_u64(&s->report, "bytes_unpacked", scan.unpacked);
 	report_u64(&s->report, "found_in_files", s->found - scan.found_unpacked);
 	report_u64(&s->report, "found_unpacked", scan.found_unpacked);
