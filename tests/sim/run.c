@@ -205,22 +205,15 @@ static uint64_t snapshot_chunks(struct run *r)
 	return total / SNAPSHOT_CHUNK_SIZE;
 }
 
-/* A device retries a blocked destination after an eighth of its wait so far (outbox.c), which
- * exceeds STUCK_US if a shard has been overloaded for long. */
-static uint64_t longest_backoff_us(const struct run *r)
-{
-	return min_u64(r->cluster.sim.now_us / 8, DELIVERY_BLOCKED_RETRY_MS * 1000ull);
-}
-
 /* Runs until the cluster converges, without a fixed deadline because networks and snapshots may
- * be slow. Returns false if there is no progress for STUCK_US beyond the devices' backoff. */
+ * be slow. Returns false after STUCK_US without progress. */
 static bool quiesce(struct run *r)
 {
 	uint64_t previous, progress = 0;
 
 	do {
 		previous = progress;
-		if (step_until(r, converged, STUCK_US + longest_backoff_us(r)))
+		if (step_until(r, converged, STUCK_US))
 			return true;
 		progress = r->check.acked + r->check.refused + r->check.delivered +
 			   r->check.workload_responses + push_workload_request_count(r) +
