@@ -93,31 +93,9 @@ static void add_node(const struct node *n, struct node_info *out, uint64_t id)
 						   disk_monitor_peer_level(n, id);
 }
 
-static bool is_bootstrap_node(const struct node *n, uint64_t id)
-{
-	unsigned i;
-
-	for (i = 0; i < node_config(n)->n_bootstrap_nodes; i++)
-		if (node_config(n)->bootstrap_nodes[i] == id)
-			return true;
-	return false;
-}
-
-/* Returns true if the node table lists `id` as part of the cluster. Until all bootstrap nodes can
- * have been registered, one without a row counts as unregistered rather than as removed. */
-static bool is_expected(const struct node *n, uint64_t id)
-{
-	const struct node_table *t = node_table_get(n);
-
-	return t->rows[id].state != NODE_STATE_NONE ?
-		       t->rows[id].state != NODE_STATE_GONE :
-		       t->epoch < NODE_BOOTSTRAP_CHANGES *
-					       (uint64_t)node_config(n)->n_bootstrap_nodes &&
-			       is_bootstrap_node(n, id);
-}
-
 void node_info(struct node *n, struct node_info *out)
 {
+	const struct node_set members = node_table_members(n);
 	uint64_t id;
 	uint32_t i;
 
@@ -125,7 +103,8 @@ void node_info(struct node *n, struct node_info *out)
 	out->id = node_id(n);
 	out->shards = node_shard_count(n);
 	for (id = 1; id < NODE_ID_LIMIT; id++)
-		if (id == node_id(n) || node_peer(n, id)->connected_ms || is_expected(n, id))
+		if (id == node_id(n) || node_peer(n, id)->connected_ms ||
+		    node_set_has(&members, id))
 			add_node(n, out, id);
 	for (i = 0; i < node_shard_count(n); i++) {
 		out->present += !node_shard(n, i)->absent;

@@ -82,23 +82,6 @@ static void on_request(void *arg, uint64_t peer, struct cursor *c)
 		node_message_send(state->n, peer); /* The peer repeats its request. */
 }
 
-/* Returns the members of the cluster. A new cluster needs a quorum to list its bootstrap nodes. */
-static struct node_set expected_nodes(const struct node *n)
-{
-	const struct node_table *table = node_table_get(n);
-	const struct node_config *config = node_config(n);
-	struct node_set nodes = { 0 };
-
-	for (unsigned i = 0; i < config->n_bootstrap_nodes; i++)
-		if (!node_mask_has(table->bootstrap_nodes, config->bootstrap_nodes[i]))
-			node_set_add(&nodes, config->bootstrap_nodes[i]);
-	for (unsigned id = 1; id < NODE_ID_LIMIT; id++)
-		if (table->rows[id].state != NODE_STATE_NONE &&
-		    table->rows[id].state != NODE_STATE_GONE)
-			node_set_add(&nodes, id);
-	return nodes;
-}
-
 static void on_tick(void *arg, uint64_t now_ms)
 {
 	struct addresses *state = arg;
@@ -109,7 +92,7 @@ static void on_tick(void *arg, uint64_t now_ms)
 	if (now_ms < state->request_ms || !node_has_connection(n))
 		return;
 	state->request_ms = now_ms + REQUEST_INTERVAL_MS;
-	missing = node_set_difference(expected_nodes(n), *node_connected_nodes(n));
+	missing = node_set_difference(node_table_members(n), *node_connected_nodes(n));
 	node_set_remove(&missing, node_id(n));
 	if (node_set_is_empty(missing))
 		return;

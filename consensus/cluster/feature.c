@@ -200,19 +200,10 @@ void feature_on_announcement(struct node *n, uint64_t peer, struct cursor *c)
 
 struct node_set feature_other_nodes(struct node *n)
 {
-	const struct node_table *t = node_table_get(n);
-	struct node_set nodes = { 0 };
+	struct node_set nodes = node_table_members(n);
 	struct raft_group_info gi;
 	unsigned i;
 
-	if (t->epoch)
-		for (i = 1; i < NODE_ID_LIMIT; i++)
-			if (t->rows[i].state != NODE_STATE_NONE &&
-			    t->rows[i].state != NODE_STATE_GONE)
-				node_set_add(&nodes, i);
-	if (node_set_is_empty(nodes))
-		for (i = 0; i < node_config(n)->n_bootstrap_nodes; i++)
-			node_set_add(&nodes, node_config(n)->bootstrap_nodes[i]);
 	if (shard_is_healthy(node_shard(n, 0))) {
 		raft_group_info(node_shard(n, 0)->group, &gi);
 		for (i = 0; i < gi.conf.n; i++)

@@ -55,6 +55,22 @@ const struct node_table *node_table_get(const struct node *n)
 	return &state_of(n)->table;
 }
 
+struct node_set node_table_members(const struct node *n)
+{
+	const struct node_table *table = node_table_get(n);
+	const struct node_config *config = node_config(n);
+	struct node_set nodes = { 0 };
+
+	for (unsigned i = 0; i < config->n_bootstrap_nodes; i++)
+		if (!node_mask_has(table->bootstrap_nodes, config->bootstrap_nodes[i]))
+			node_set_add(&nodes, config->bootstrap_nodes[i]);
+	for (unsigned id = 1; id < NODE_ID_LIMIT; id++)
+		if (table->rows[id].state != NODE_STATE_NONE &&
+		    table->rows[id].state != NODE_STATE_GONE)
+			node_set_add(&nodes, id);
+	return nodes;
+}
+
 void node_table_watch(struct node *n, void (*cb)(void *arg), void *arg)
 {
 	state_of(n)->cb = cb;

@@ -57,6 +57,10 @@ int node_table_load(struct node_table *table, struct disk *disk, const uint8_t c
 /* Returns the cached table. It is updated in place and valid until node_close(). */
 const struct node_table *node_table_get(const struct node *n);
 
+/* Returns the members of the cluster: the nodes of the table that are not gone, and the bootstrap
+ * nodes that it has yet to list. A new cluster serves requests while it registers those. */
+struct node_set node_table_members(const struct node *n);
+
 /* Sets the one callback that runs on the event loop after each change of the table. */
 void node_table_watch(struct node *n, void (*cb)(void *arg), void *arg);
 

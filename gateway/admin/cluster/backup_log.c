@@ -91,26 +91,28 @@ static void query_position(struct shard_batch *batch, uint32_t shard)
 }
 
 /* A node that was added but has never started must not become a voter of a restored cluster. */
-static bool is_member(const struct node_table *table, unsigned id)
+static bool has_never_started(const struct node_table *table, unsigned id)
 {
 	const struct node_row *row = &table->rows[id];
 
-	return row->state != NODE_STATE_NONE && row->state != NODE_STATE_GONE &&
-	       (node_row_has_disk(row) || node_mask_has(table->bootstrap_nodes, id));
+	return row->state != NODE_STATE_NONE && !node_row_has_disk(row) &&
+	       !node_mask_has(table->bootstrap_nodes, id);
 }
 
-/* Lists the cluster's members. This node may be missing from the table of a new cluster. */
+/* Lists the cluster's members. A node that has just joined may be missing from its own table. */
 static json_t *members_json(const struct admin_env *env)
 {
 	const struct node_table *table = node_table_get(env->node);
+	struct node_set members = node_table_members(env->node);
 	json_t *list = json_array();
 
-	for (unsigned id = 1; id <= NODE_ID_MAX; id++) {
+	node_set_add(&members, node_id(env->node));
+	FOREACH_NODE(id, &members) {
 		const struct node_row *row = &table->rows[id];
 		bool self = id == node_id(env->node);
 		char disk[33];
 
-		if (!self && !is_member(table, id))
+		if (!self && has_never_started(table, id))
 			continue;
 		hex_encode(disk, self ? node_config(env->node)->disk_id : row->disk_id, 16);
 		json_array_append_new(list, json_pack("{s:i,s:s,s:s}", "id", (int)id, "disk_id",
