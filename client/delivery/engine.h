@@ -64,7 +64,7 @@
 #define DELIVERY_RESEND_MS 20000	 /* retransmission timeout of a message */
 #define DELIVERY_RETRY_MIN_MS 200	 /* first backoff after a temporary rejection */
 #define DELIVERY_RETRY_MAX_MS 15000	 /* limit of that backoff, which doubles */
-#define DELIVERY_BLOCKED_RETRY_MS 300000 /* longest backoff of a destination that stays blocked */
+#define DELIVERY_BLOCKED_RETRY_MS 300000 /* longest backoff for a recipient's limit */
 #define DELIVERY_OVERDUE_MS 500	     /* how long other destinations wait for an acknowledgement */
 #define DELIVERY_REENCRYPTIONS_MAX 8 /* re-encryptions after a device mismatch */
 #define DELIVERY_WATCH_MAX 200	     /* accounts per delivery_watch() call */

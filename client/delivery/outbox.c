@@ -583,31 +583,36 @@ static bool bucket_is(const struct wire *w, const char *name)
 }
 
 /* Classifies a temporary rejection. One failure of the server is not reported, because it is
- * usually over by the next attempt. */
-static void explain_wait(struct delivery_engine *eng, struct outbox_destination *d,
+ * usually over by the next attempt. Returns true if the cause is one of the recipient's limits. */
+static bool explain_wait(struct delivery_engine *eng, struct outbox_destination *d,
 			 const struct wire *w, const char *name, unsigned status)
 {
-	if (!strcmp(name, "mailbox-full") || bucket_is(w, "non-contact-mailbox"))
-		outbox_set_waiting(eng, d, "mailbox-full", true);
-	else if (bucket_is(w, "sends") || bucket_is(w, "non-contact-silent"))
-		outbox_set_waiting(eng, d, "recipient-rate", true);
-	else if (status == 429)
+	bool is_full = !strcmp(name, "mailbox-full") || bucket_is(w, "non-contact-mailbox");
+
+	if (is_full || bucket_is(w, "sends") || bucket_is(w, "non-contact-silent")) {
+		outbox_set_waiting(eng, d, is_full ? "mailbox-full" : "recipient-rate", true);
+		return true;
+	}
+	if (status == 429)
 		outbox_set_waiting(eng, d, "account-rate", false);
 	else if (d->failures > 1)
 		outbox_set_waiting(eng, d, "unavailable",
 				   !strcmp(name, "unavailable") || !strcmp(name, "disk-full"));
+	return false;
 }
 
-/* Backs off exponentially, but for at least `server_ms`. A destination that stays blocked is then
- * retried at intervals of an eighth of its wait so far. */
-static void back_off(struct delivery_engine *eng, struct outbox_destination *d, uint64_t server_ms)
+/* Backs off exponentially, but for at least `server_ms`. A recipient's limit can hold for weeks, so
+ * its retries slow down to intervals of an eighth of the wait so far. The retries during an outage
+ * do not, because they would prolong it. */
+static void back_off(struct delivery_engine *eng, struct outbox_destination *d, uint64_t server_ms,
+		     bool is_recipient_limit)
 {
 	uint64_t now = delivery_now(eng);
 	uint64_t ms = backoff_delay(DELIVERY_RETRY_MIN_MS, DELIVERY_RETRY_MAX_MS, d->failures - 1);
 
 	if (d->failures == 1)
 		d->failed_us = now;
-	if (d->blocked)
+	if (is_recipient_limit)
 		ms = max_u64(ms, min_u64((now - d->failed_us) / 8000, DELIVERY_BLOCKED_RETRY_MS));
 	d->retry_us = now + max_u64(backoff_jitter_down(ms * 1000, eng->cfg.rand),
 				    min_u64(server_ms, DELIVERY_BACKOFF_MAX_MS) * 1000);
@@ -630,8 +635,7 @@ static void retry_later(struct delivery_engine *eng, struct outbox_item *item, c
 	d->window = 1;
 	if (item == outbox_first(d)) {
 		d->failures++;
-		explain_wait(eng, d, w, name, status);
-		back_off(eng, d, wire_u(w, W_RETRY_MS));
+		back_off(eng, d, wire_u(w, W_RETRY_MS), explain_wait(eng, d, w, name, status));
 	}
 	outbox_requeue(eng->outbox, item);
 }

@@ -569,6 +569,24 @@ static void blocked_destination_is_retried_less_often_as_its_wait_grows(void **s
 	assert_int_equal(device_count(d, DELIVERY_EV_WAITING), 1);
 }
 
+static void message_leaves_promptly_after_a_long_outage_of_its_shard(void **state)
+{
+	static const char *const problems[] = { "unavailable", "disk-full" };
+	struct engine_fixture *d = *state;
+	unsigned idle_s = 0;
+
+	device_go_live(d);
+	device_send(d, EVE, "x");
+	for (unsigned second = 0; second < 7200; second++) {
+		uint64_t before = d->request_ids[1];
+
+		serve_only_bob(d, problems[second / 3600]);
+		idle_s = d->request_ids[1] == before ? idle_s + 1 : 0;
+		assert_in_range(idle_s, 0, DELIVERY_RETRY_MAX_MS / 1000);
+		device_advance_ms(d, 1000);
+	}
+}
+
 static void automatic_messages_expire_and_are_limited_per_destination(void **state)
 {
 	struct engine_fixture *d = *state;
@@ -715,6 +733,7 @@ int main(void)
 		T(unanswered_automatic_messages_do_not_delay_the_user),
 		T(oldest_lane_is_given_up_when_none_is_free),
 		T(blocked_destination_is_retried_less_often_as_its_wait_grows),
+		T(message_leaves_promptly_after_a_long_outage_of_its_shard),
 		T(automatic_messages_expire_and_are_limited_per_destination),
 		T(cancelled_message_that_was_never_transmitted_is_not_sent),
 		T(cancelled_message_that_was_transmitted_is_replaced_by_a_void),
