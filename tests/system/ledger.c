@@ -344,7 +344,8 @@ static void expect_nowhere(const struct message *m, const char *state)
 
 bool message_may_keep_first_place(const struct message *m, const struct device *d)
 {
-	return m->predates_restore && d->user->blocked & BIT(m->from->user);
+	return m->predates_restore &&
+	       (d->user->blocked & BIT(m->from->user) || m->departed & BIT(d->user));
 }
 
 static void expect_everywhere(const struct message *m)

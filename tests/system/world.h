@@ -120,6 +120,7 @@ struct message {
 	char problem[40], waiting[40];
 	uint32_t must_reach; /* devices, if it is sent */
 	uint32_t may_reach;  /* users */
+	uint32_t departed;   /* users who began to leave its group while it was pending */
 	struct sighting on[WORLD_DEVICES_MAX];
 };
 
@@ -397,7 +398,8 @@ void message_send_to_group(struct device *from, uint64_t group, uint32_t members
 struct message *message_of(const struct quipu_message *row);
 /* Returns the ID of the conversation in which `u` sees a message. */
 uint64_t conversation_of(const struct message *m, const struct user *u);
-/* A message that is repeated after a restore gets a later place, unless a block drops it. */
+/* A message that is repeated after a restore gets a later place, unless a block drops it or the
+ * recipient has left the group. */
 bool message_may_keep_first_place(const struct message *m, const struct device *d);
 /* Cancels a pending message, if its sender is running. */
 void message_cancel(struct message *m);

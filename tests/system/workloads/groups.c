@@ -66,6 +66,9 @@ static void begin_leaving(struct group *g, struct user *u)
 {
 	g->members &= ~BIT(u);
 	g->departed |= BIT(u);
+	FOR_MESSAGES(m)
+		if (group_of(m) == g && m->delivery == QUIPU_DELIVERY_PENDING)
+			m->departed |= BIT(u);
 	/* A sender gives its key only to current members. */
 	FOR_MESSAGES(m)
 		FOR_DEVICES(d)
