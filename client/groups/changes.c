@@ -5,7 +5,7 @@
 #include "client/content/text.h"
 #include "client/groups/info_sync.h"
 #include "client/groups/member_profiles.h"
-#include "client/runtime/runtime.h"
+#include "client/runtime/if_match.h"
 #include "client/timeline/exchange/invitations.h"
 
 #include <inttypes.h>
@@ -128,6 +128,8 @@ struct change_op {
 	bool submitted, applied, leaves;
 	char **code;			      /* receives the invitation, if not NULL */
 	char title[INVITATION_TITLE_MAX + 1]; /* of the invitation that is being joined */
+	bool accepts;			      /* of quipu_answer_invitation() */
+	char headers[IF_MATCH_SIZE];	      /* the condition of that answer */
 };
 
 static const struct problem {
@@ -568,6 +570,18 @@ int quipu_get_invitations(struct quipu *q, struct quipu_invitations **list, stru
 	return QUIPU_OK;
 }
 
+static void request_invitation(struct change_op *c, const char *method,
+			       void (*done)(struct runtime_op *, const struct runtime_response *))
+{
+	char path[40];
+	const struct runtime_request request = { .method = method,
+						 .path = path,
+						 .headers = *c->headers ? c->headers : NULL };
+
+	snprintf(path, sizeof path, "/v1/invitations/%016" PRIx64, c->group);
+	runtime_op_request(&c->op, &request, done);
+}
+
 static void on_accepted(struct runtime_op *op, const struct runtime_response *r)
 {
 	if (!r->ok) {
@@ -593,14 +607,27 @@ static void on_declined(struct runtime_op *op, const struct runtime_response *r)
 	       &(struct sessions_group_request){ .action = GROUPCHANGE_LEAVE, .declines = true });
 }
 
+/* The condition keeps a late copy of the answer from answering the group's next invitation. */
+static void on_invitation(struct runtime_op *op, const struct runtime_response *r)
+{
+	struct change_op *c = (struct change_op *)op;
+
+	if (!r->ok && r->status != 404) {
+		runtime_op_fail_response(op, r,
+					 c->accepts ? "cannot accept the invitation" :
+						      "cannot decline the invitation");
+		return;
+	}
+	if_match_headers(c->headers, r);
+	request_invitation(c, c->accepts ? "PUT" : "DELETE",
+			   c->accepts ? on_accepted : on_declined);
+}
+
 int quipu_answer_invitation(struct quipu *q, uint64_t group, bool accept, struct quipu_op *user)
 {
 	static const struct runtime_op_type accept_type = {
 		.size = sizeof(struct change_op), .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE
 	};
-	char path[40];
-	const struct runtime_request request = { .method = accept ? "PUT" : "DELETE",
-						 .path = path };
 	struct change_op *c = NULL;
 
 	if (check_group_id(group, user))
@@ -608,7 +635,7 @@ int quipu_answer_invitation(struct quipu *q, uint64_t group, bool accept, struct
 	if (!c)
 		return user->error.code;
 	c->group = group;
-	snprintf(path, sizeof path, "/v1/invitations/%016" PRIx64, group);
-	runtime_op_request(&c->op, &request, accept ? on_accepted : on_declined);
+	c->accepts = accept;
+	request_invitation(c, "GET", on_invitation);
 	return QUIPU_OK;
 }

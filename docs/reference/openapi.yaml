@@ -3889,6 +3889,69 @@ paths:
         '431':
           description: The request header is too large
   /v1/invitations/{group}:
+    get:
+      summary: Get the pending invitation to a group
+      operationId: getInvitationsGroup
+      security:
+      - token: []
+      parameters:
+      - name: group
+        in: path
+        required: true
+        schema:
+          type: string
+        example: 8d21c07be94f5a36
+      - name: If-None-Match
+        in: header
+        required: false
+        description: Return 304 if the resource still has this ETag
+        schema:
+          type: string
+      responses:
+        '200':
+          description: Success
+          headers:
+            ETag:
+              $ref: '#/components/headers/ETag'
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  inviter:
+                    type: string
+                    pattern: ^[0-9a-f]{16}$
+                required:
+                - inviter
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
+        '403':
+          $ref: '#/components/responses/device-removed-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+        '304':
+          description: Not modified
+          headers:
+            ETag:
+              $ref: '#/components/headers/ETag'
     put:
       summary: Accept a group invitation
       operationId: putInvitationsGroup
@@ -3908,10 +3971,24 @@ paths:
           type: integer
           minimum: 0
           maximum: 4294967295
+      - name: If-Match
+        in: header
+        required: false
+        description: Fail with 412 unless the resource has this ETag
+        schema:
+          type: string
+      - name: If-None-Match
+        in: header
+        required: false
+        description: With `*`, fail with 412 if the resource exists
+        schema:
+          type: string
       responses:
         '200':
           description: Success
           headers:
+            ETag:
+              $ref: '#/components/headers/ETag'
             RateLimit-Policy:
               $ref: '#/components/headers/RateLimit-Policy'
             RateLimit:
@@ -3937,6 +4014,8 @@ paths:
           $ref: '#/components/responses/not-found-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
+        '412':
+          $ref: '#/components/responses/if-match-limited'
         '413':
           $ref: '#/components/responses/too-large-limited'
         '429':
@@ -3959,10 +4038,24 @@ paths:
         schema:
           type: string
         example: 8d21c07be94f5a36
+      - name: If-Match
+        in: header
+        required: false
+        description: Fail with 412 unless the resource has this ETag
+        schema:
+          type: string
+      - name: If-None-Match
+        in: header
+        required: false
+        description: With `*`, fail with 412 if the resource exists
+        schema:
+          type: string
       responses:
         '204':
           description: Success
           headers:
+            ETag:
+              $ref: '#/components/headers/ETag'
             RateLimit-Policy:
               $ref: '#/components/headers/RateLimit-Policy'
             RateLimit:
@@ -3977,6 +4070,8 @@ paths:
           $ref: '#/components/responses/not-found-limited'
         '411':
           $ref: '#/components/responses/length-required-limited'
+        '412':
+          $ref: '#/components/responses/if-match-limited'
         '413':
           $ref: '#/components/responses/too-large-limited'
         '429':

@@ -434,15 +434,22 @@ routes:
   GET /v1/invitations:
     summary: "List pending group invitations, oldest first"
     response: {invitations: [{group: id, inviter: id}]}
+  GET /v1/invitations/{group}:
+    summary: Get the pending invitation to a group
+    response: {inviter: id}
+    errors: [not-found]
+    etag: true
   PUT /v1/invitations/{group}:
     summary: Accept a group invitation
     query: {replay: u32}
     response: {n: u53}
     errors: [not-found, disk-full]
+    etag: true
   DELETE /v1/invitations/{group}:
     summary: Decline a pending group invitation
     status: 204
     errors: [not-found]
+    etag: true
 
   PUT /v1/contacts/{account}:
     summary: Accept or block an account

@@ -42,7 +42,7 @@ enum contact_setting {
 };
 
 #define CONTACT_SIZE 12	    /* bytes per contact, in responses and rows */
-#define INVITATION_SIZE 16  /* bytes per invitation */
+#define INVITATION_SIZE 20  /* bytes per invitation */
 #define INVITATIONS_MAX 256 /* pending for one account */
 
 #define TABLE "services/contact/contact.tbl"

@@ -269,7 +269,16 @@ OP_HANDLER(contact_answer_invitation)
 	res->last_n = account_inbox_end(m, req->caller.account);
 	if (req->replay && req->accept && chat_is_group(req->group))
 		invitation_accept(m, req->caller.account, req->group);
-	return invitation_resolve(m, req->caller.account, req->group, req->accept);
+	return invitation_resolve(m, req->caller.account, req->group, req->accept, req->expect);
+}
+
+OP_HANDLER(contact_get_invitation)
+{
+	const struct invitation_entry pending = invitation_get(m, req->caller.account, req->group);
+
+	res->version = pending.version;
+	res->inviter = pending.inviter;
+	return pending.inviter ? ST_OK : ST_NOT_FOUND;
 }
 
 OP_HANDLER(contact_get_invitations)

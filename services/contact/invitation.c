@@ -11,7 +11,8 @@
  * erasure. If there is no room to record an ignored group, the account is removed from it.
  *
  * A T_ACCOUNT_GROUPS row is a sorted array of group IDs. A T_INVITATIONS row is an array of
- * (group u64, inviter u64). */
+ * (group u64, inviter u64, version u32). The version is the epoch of the change that added the
+ * account, and distinguishes successive invitations to one group. */
 #include "services/contact/invitation.h"
 #include "base/proto/group_change.h"
 #include "base/proto/message_class.h"
@@ -95,14 +96,15 @@ static bool is_listed(struct fsm *m, uint64_t account, uint64_t group, bool *ful
 	return find_entry(row, len, 8, group) != NULL;
 }
 
-/* Returns the account that sent the pending invitation to `group`, or 0 if there is none. */
-static uint64_t inviter_of(struct fsm *m, uint64_t account, uint64_t group)
+struct invitation_entry invitation_get(struct fsm *m, uint64_t account, uint64_t group)
 {
 	uint32_t len;
 	uint8_t *row = account_row(m, T_INVITATIONS, account, &len);
 	const uint8_t *entry = find_entry(row, len, INVITATION_SIZE, group);
 
-	return entry ? get_u64(entry + 8) : 0;
+	if (!entry)
+		return (struct invitation_entry){ 0 };
+	return (struct invitation_entry){ get_u64(entry + 8), get_u32(entry + 16) };
 }
 
 static void forget_group(struct fsm *m, uint64_t account, uint64_t group)
@@ -165,8 +167,9 @@ static bool resolve_decided_invitation(struct fsm *m, uint64_t account)
 
 /* An inviter may have as many pending invitations as a non-contact may send messages. Returns
  * false if that limit is reached or the list is full. */
-static bool add_invitation(struct fsm *m, uint64_t account, uint64_t group, uint64_t inviter)
+static bool add_invitation(struct fsm *m, const struct group_delivery *addition)
 {
+	uint64_t account = addition->account, group = addition->group, inviter = addition->sender;
 	uint32_t len, at, pending = 0;
 	uint8_t *row = account_row(m, T_INVITATIONS, account, &len);
 
@@ -182,6 +185,7 @@ static bool add_invitation(struct fsm *m, uint64_t account, uint64_t group, uint
 	row = row_put_id(m->store, T_INVITATIONS, account, len + INVITATION_SIZE);
 	put_u64(row + len, group);
 	put_u64(row + len + 8, inviter);
+	put_u32(row + len + 16, addition->change->epoch);
 	list_group(m, account, group);
 	return true;
 }
@@ -218,18 +222,18 @@ static bool filter_by_consent(struct fsm *m, const struct group_delivery *delive
 		return true;
 	}
 	/* After a restore, the acceptance can return before the addition. */
-	if (adds_member(delivery) && (!is_listed(m, delivery->account, delivery->group, &full) ||
-				      inviter_of(m, delivery->account, delivery->group))) {
+	if (adds_member(delivery) &&
+	    (!is_listed(m, delivery->account, delivery->group, &full) ||
+	     invitation_get(m, delivery->account, delivery->group).inviter)) {
 		forget_group(m, delivery->account, delivery->group);
-		if (sender_trust != TRUST_NONE ||
-		    !add_invitation(m, delivery->account, delivery->group, delivery->sender))
+		if (sender_trust != TRUST_NONE || !add_invitation(m, delivery))
 			accept_or_ignore_group(m, delivery->account, delivery->group,
 					       sender_trust == TRUST_CONTACT);
 	}
 	/* Changes by a blocked member are delivered: they decide who receives keys. */
 	if (sender_trust == TRUST_BLOCKED && !delivery->is_event)
 		return false;
-	*inviter = inviter_of(m, delivery->account, delivery->group);
+	*inviter = invitation_get(m, delivery->account, delivery->group).inviter;
 	if (!*inviter) /* if T_ACCOUNT_GROUPS is full, the records of contacts are delivered */
 		return is_listed(m, delivery->account, delivery->group, &full) ||
 		       (full && sender_trust == TRUST_CONTACT);
@@ -261,17 +265,18 @@ bool invitation_filter(struct fsm *m, const struct group_delivery *delivery, uin
 	return deliver && m->n_recs == n_recs_before;
 }
 
-/* Accepts or declines a pending group. Returns ST_NOT_FOUND if it is neither pending nor
- * accepted. */
-int invitation_resolve(struct fsm *m, uint64_t account, uint64_t group, bool accept)
+int invitation_resolve(struct fsm *m, uint64_t account, uint64_t group, bool accept,
+		       uint64_t expect)
 {
+	const struct invitation_entry pending = invitation_get(m, account, group);
 	bool full;
 
-	if (inviter_of(m, account, group)) {
-		accept_or_ignore_group(m, account, group, accept);
-		return ST_OK;
-	}
-	return is_listed(m, account, group, &full) ? ST_OK : ST_NOT_FOUND;
+	if (!pending.inviter)
+		return is_listed(m, account, group, &full) ? ST_OK : ST_NOT_FOUND;
+	if (!contact_version_matches(expect, pending.version, true))
+		return ST_IF_MATCH;
+	accept_or_ignore_group(m, account, group, accept);
+	return ST_OK;
 }
 
 /* Appends the pending invitations, except those whose inviter is now trusted or blocked. */

@@ -15,6 +15,13 @@ struct group_delivery {
 	bool leaves;			  /* the member leaves the group with this record */
 };
 
+struct invitation_entry {
+	uint64_t inviter; /* 0 if no invitation is pending */
+	uint32_t version; /* the epoch of the group change that added the account */
+};
+
+/* Returns the pending invitation to a group. Changes no row. */
+struct invitation_entry invitation_get(struct fsm *m, uint64_t account, uint64_t group);
 /* Updates the member's groups and invitations, and decides whether the record is delivered.
  * Returns false to drop it. Otherwise *inviter is 0 if the member has accepted the group, or
  * else the inviting account, against whose rate limit the record counts. */
@@ -22,8 +29,10 @@ bool invitation_filter(struct fsm *m, const struct group_delivery *d, uint64_t *
 /* Accepts a group whatever its state, even if the account has yet to be added. */
 void invitation_accept(struct fsm *m, uint64_t account, uint64_t group);
 /* Accepts or declines an invitation. Has no effect on an accepted group.
- * Returns ST_OK, or ST_NOT_FOUND if the group is neither pending nor accepted. */
-int invitation_resolve(struct fsm *m, uint64_t account, uint64_t group, bool accept);
+ * Returns ST_OK, ST_NOT_FOUND if the group is neither pending nor accepted, or ST_IF_MATCH if it is
+ * pending and does not meet `expect` (contact.tbl). */
+int invitation_resolve(struct fsm *m, uint64_t account, uint64_t group, bool accept,
+		       uint64_t expect);
 /* Appends the pending invitations to `out` (contact_get_invitations). Changes no row. */
 void invitation_list(struct fsm *m, uint64_t account, struct buf *out);
 

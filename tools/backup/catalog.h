@@ -9,7 +9,7 @@
 
 #include <jansson.h>
 
-#define BACKUP_FORMAT 4
+#define BACKUP_FORMAT 5
 #define BACKUP_JSON "backup.json"
 #define BACKUP_LOCK "lock"
 #define BACKUP_JSON_MAX (256u << 20) /* bytes */

@@ -3,14 +3,15 @@
  *   GET         /v1/contacts             {contacts: [{account, accepted, blocked}]}
  *   PUT, DELETE /v1/contacts/{account}   {accepted, blocked}
  *   GET         /v1/invitations          {invitations: [{group, inviter}]}
+ *   GET         /v1/invitations/{group}  {inviter}
  *   PUT, DELETE /v1/invitations/{group}  accepts or declines the invitation
  *   GET, PUT    /v1/settings             {receipts, presence, requests, discovery}
  *   GET, PUT    /v1/profile              {profile}
  *   GET         /v1/profile/{account}    {profile}
  *   GET, PUT    /v1/state                {state}
  *
- * All resources except invitations have an ETag and support conditional requests (RFC 9110
- * section 13). The profile is read by other accounts, and the state by the account's own new
+ * All resources except the list of invitations have an ETag and support conditional requests (RFC
+ * 9110 section 13). The profile is read by other accounts, and the state by the account's own new
  * devices. Both are ciphertext in base64url; writing an empty string deletes them.
  *
  * The state can exceed the size limit of a command. It is therefore written in parts, committed
@@ -227,6 +228,31 @@ static void get_invitations(struct http_req *r)
 	rest_call(r, contact_get_invitations(&req, on_invitations));
 }
 
+/* Returns false after responding with 400. */
+static bool parse_group(struct http_req *r, uint64_t *group)
+{
+	if (rest_parse_id(r->param, group))
+		return true;
+	rest_bad_request(r, "the group ID must be 16 hex digits");
+	return false;
+}
+
+static void on_invitation(void *arg, const struct contact_get_invitation_response *res)
+{
+	if (rest_failed(arg, res->status) || reply_if_unchanged(arg, res->version))
+		return;
+	json_put_id(http_begin_json(arg), "inviter", res->inviter);
+	http_reply_json(arg, 200);
+}
+
+static void get_invitation(struct http_req *r)
+{
+	struct contact_get_invitation_request req = { .caller = rest_caller(r) };
+
+	if (parse_group(r, &req.group))
+		rest_call(r, contact_get_invitation(&req, on_invitation));
+}
+
 static void on_invitation_accepted(void *arg, const struct contact_answer_invitation_response *res)
 {
 	if (rest_failed(arg, res->status))
@@ -246,11 +272,9 @@ static void resolve_invitation(struct http_req *r, bool accept)
 	req.replay = replay;
 	if (invalid)
 		rest_bad_request(r, "replay must be 0 or 1");
-	else if (rest_parse_id(r->param, &req.group))
+	else if (parse_group(r, &req.group) && parse_precondition(r, &req.expect))
 		rest_call(r,
 			  contact_answer_invitation(&req, accept ? on_invitation_accepted : NULL));
-	else
-		rest_bad_request(r, "the group ID must be 16 hex digits");
 }
 
 static void accept_invitation(struct http_req *r)
@@ -515,6 +539,7 @@ static const struct http_route routes[] = {
 	{ "PUT", "/v1/contacts/{}", put_contact, HTTP_AUTH_TOKEN, HTTP_BODY_SMALL },
 	{ "DELETE", "/v1/contacts/{}", delete_contact, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
 	{ "GET", "/v1/invitations", get_invitations, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
+	{ "GET", "/v1/invitations/{}", get_invitation, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
 	{ "PUT", "/v1/invitations/{}", accept_invitation, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
 	{ "DELETE", "/v1/invitations/{}", decline_invitation, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },
 	{ "GET", "/v1/settings", get_settings, HTTP_AUTH_TOKEN, HTTP_BODY_NONE },

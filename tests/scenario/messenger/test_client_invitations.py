@@ -2,8 +2,10 @@
 
 import pytest
 
+from support.api.http_client import call_raw
 from support.client.files import send, states
 from support.client.users import Users, link
+from support.mocks import network
 from support.waiting import until
 
 
@@ -31,6 +33,40 @@ def test_a_declined_group_stays_closed_and_without_consent_until_it_is_joined(us
     code = users.json("eve", "group", "invite", "trip")[-1]["invitation"]
     users.run("alice", "group", "join", code)
     assert states(users, "alice") == ["stored"]
+
+
+class RecordingRelay(network.ReverseProxy):
+    """Keeps the last answer to an invitation in server.answer."""
+
+    def serve(self):
+        if self.headers["Upgrade"]:
+            return self.upgrade(self.path)
+        if self.command != "GET" and self.path.startswith("/v1/invitations/"):
+            self.server.answer = self.command, self.path, dict(self.headers)
+        self.relay(*self.fetch(self.path))
+
+
+@pytest.mark.parametrize("answers", [["accept"], ["decline"], ["accept", "accept"]], ids="-".join)
+def test_late_copy_of_an_answer_does_not_answer_the_next_invitation(node, work_dir, answers):
+    def invitations():
+        return users.json("alice", "group", "invitations")
+
+    with network.Server(RecordingRelay, node.address) as server:
+        users = Users(node, work_dir / "users", ("alice",), [f"ws://{server.address}"])
+        Users(node, users.home, names=("eve",))
+        users.run("eve", "group", "create", "trip", users.account("alice"))
+        group = until(invitations, "the invitation")[0]["group"]
+        for answer in answers:
+            users.run("alice", "group", answer, group)
+        if answer == "accept":
+            users.run("alice", "group", "leave", group)
+        users.run("eve", "group", "add", "trip", users.account("alice"))
+        until(invitations, "the second invitation")
+        method, path, headers = server.answer
+        assert call_raw(node.address, method, path, **headers).status == 412
+        assert invitations()
+        users.run("alice", "group", "accept", group)
+        assert not invitations()
 
 
 def test_writing_gives_consent_on_all_devices_but_only_for_one_membership(users, node, work_dir):

@@ -260,6 +260,14 @@ static void stalled_process_reads_its_input_before_giving_up(void **state)
 	assert_true(delivery_connection_is_dead(l.d.client));
 }
 
+static const struct runtime_op_type plain_op = { .size = sizeof(struct runtime_op),
+						 .needs = RUNTIME_ACTIVE };
+
+static void fail_with_response(struct runtime_op *op, const struct runtime_response *r)
+{
+	runtime_op_fail_response(op, r, "cannot check");
+}
+
 static void late_request_is_repeated_once_if_that_is_safe(void **state)
 {
 	struct quipu_settings settings = { 0 };
@@ -281,7 +289,9 @@ static void late_request_is_repeated_once_if_that_is_safe(void **state)
 	runtime_fixture_advance(&f, 6000);
 	assert_int_equal(f.requests, 4);
 	assert_int_equal(f.discards, before + 1);
-	assert_int_equal(quipu_answer_invitation(f.q, 1ull << 63, true, &put), QUIPU_OK);
+	runtime_op_request(runtime_op_start(f.q, &plain_op, &put),
+			   &(struct runtime_request){ .method = "PUT", .path = "/v1/settings" },
+			   fail_with_response);
 	runtime_fixture_advance(&f, 0);
 	runtime_fixture_advance(&f, 6000);
 	assert_int_equal(f.requests, 5);
@@ -289,16 +299,9 @@ static void late_request_is_repeated_once_if_that_is_safe(void **state)
 	runtime_fixture_release(&f);
 }
 
-static void fail_with_response(struct runtime_op *op, const struct runtime_response *r)
-{
-	runtime_op_fail_response(op, r, "cannot check");
-}
-
 /* The fixture's token cannot be renewed, so its rejection stops the device. */
 static void rejection_of_the_token_is_recognized_without_a_body(void **state)
 {
-	static const struct runtime_op_type type = { .size = sizeof(struct runtime_op),
-						     .needs = RUNTIME_ACTIVE };
 	static struct runtime_fixture f;
 	struct client_response response;
 	struct quipu_op op = { 0 };
@@ -306,7 +309,7 @@ static void rejection_of_the_token_is_recognized_without_a_body(void **state)
 	(void)state;
 	runtime_fixture_init(&f, 1);
 	runtime_fixture_advance(&f, 0);
-	runtime_op_request(runtime_op_start(f.q, &type, &op),
+	runtime_op_request(runtime_op_start(f.q, &plain_op, &op),
 			   &(struct runtime_request){ .method = "HEAD", .path = "/v1/media/1" },
 			   fail_with_response);
 	runtime_fixture_advance(&f, 0);
