@@ -7,6 +7,12 @@
 
 #define GROUPS_MAX 2
 
+/* A removed device can be linked again, so the time of its link is part of its identity. */
+struct signer {
+	const struct device *device; /* or NULL */
+	uint64_t joined_us;
+};
+
 static struct group {
 	uint64_t id;
 	struct user *creator;
@@ -22,6 +28,8 @@ static struct group {
 	uint32_t promoted;     /* users whom the creator has tried to promote */
 	/* For each device, the users that it did not list as members at the latest restore. */
 	uint32_t unlisted[WORLD_DEVICES_MAX];
+	/* For each user who was admitted without being asked, the device that has signed that. */
+	struct signer admitted_by[USERS_MAX];
 	bool changing;
 } groups[GROUPS_MAX];
 static unsigned n_groups;
@@ -50,8 +58,19 @@ static bool knows_group(struct device *d, const struct group *g)
 
 /* ---- Membership -------------------------------------------------------------------------- */
 
+static struct signer signer_of(const struct device *d)
+{
+	return (struct signer){ d, d->joined_us };
+}
+
+static bool was_removed(struct signer s)
+{
+	return s.device && (s.device->retired || s.device->joined_us != s.joined_us);
+}
+
 static void begin_joining(struct group *g, struct user *u)
 {
+	g->admitted_by[u->index].device = NULL;
 	g->possible |= BIT(u);
 	g->doubtful |= u->reregistering ? BIT(u) : 0;
 	FOR_USERS(other)
@@ -89,10 +108,13 @@ static void on_reregistering(struct user *u)
 
 static void approve(struct group *g, struct device *d, struct user *u)
 {
+	struct signer signer = signer_of(d);
+
 	if (u->reregistering || AWAIT(d, quipu_group_approve, g->id, u->id))
 		return;
 	count("members approved");
 	g->replaced &= ~BIT(u);
+	g->admitted_by[u->index] = signer;
 	g->unasked |= u->friends & BIT(g->creator) ? 0 : BIT(u);
 	g->members |= BIT(u) & ~g->doubtful;
 }
@@ -121,12 +143,14 @@ static void decline(struct group *g, struct device *d)
 }
 
 /* A user who was added by an account other than a contact must answer the invitation. */
-static void complete_joining(struct group *g, struct user *u, const struct user *inviter)
+static void complete_joining(struct group *g, struct user *u, struct signer inviter)
 {
 	struct membership x = { u->primary, g };
 	int rv = QUIPU_OK;
 
-	if (!(u->friends & BIT(inviter))) {
+	if (u->friends & BIT(inviter.device->user)) {
+		g->admitted_by[u->index] = inviter;
+	} else {
 		if (!task_until(has_learned_of_group, &x, MINUTES))
 			return;
 		if (one_in(4)) {
@@ -142,13 +166,15 @@ static void complete_joining(struct group *g, struct user *u, const struct user 
 
 static void add_member(struct group *g, struct device *d, struct user *u)
 {
+	struct signer signer = signer_of(d);
+
 	begin_joining(g, u);
 	if (AWAIT(d, quipu_group_add, g->id, &u->id, 1)) {
 		g->doubtful |= BIT(u);
 		return;
 	}
 	count("members added");
-	complete_joining(g, u, g->creator);
+	complete_joining(g, u, signer);
 }
 
 static void join_by_code(struct group *g, struct device *d, struct device *joiner)
@@ -253,10 +279,12 @@ static void create_group(void)
 	struct device *d = random_device(g.creator);
 	uint64_t ids[USERS_MAX];
 	uint32_t invited = 0;
+	struct signer signer;
 	size_t n = 0;
 
 	if (!d)
 		return;
+	signer = signer_of(d);
 	FOR_USERS(u)
 		if (u != g.creator && u->id && !u->scripted && !u->erased && !one_in(4)) {
 			ids[n++] = u->id;
@@ -278,7 +306,7 @@ static void create_group(void)
 	added = memcpy(&groups[n_groups++], &g, sizeof g);
 	FOR_USERS(u)
 		if (invited & BIT(u))
-			complete_joining(added, u, g.creator);
+			complete_joining(added, u, signer);
 	added->changing = false;
 }
 
@@ -427,6 +455,18 @@ static bool title_may_be_lost(const struct group *g)
 	       g->titled_by->joined_us > g->titled_us;
 }
 
+/* An addition by a contact stands for the user's consent only while its signer is in the contact's
+ * device list, because a removed device can still sign one (docs/internals/threat-model.md). */
+static bool consent_may_be_missing(const struct group *g, const struct user *u)
+{
+	if (g->unasked & BIT(u))
+		return true;
+	FOR_MESSAGES(m)
+		if (group_of(m) == g && m->from == u->primary && m->delivery >= QUIPU_DELIVERY_SENT)
+			return false;
+	return was_removed(g->admitted_by[u->index]);
+}
+
 /* Profile keys are exchanged only with the current title, and with their owner's consent. A profile
  * is named after its device. */
 static void check_names(const struct group *g, const struct device *d)
@@ -434,7 +474,8 @@ static void check_names(const struct group *g, const struct device *d)
 	FOR_USERS(u) {
 		struct quipu_profile *profile = NULL;
 
-		if (!(g->members & ~g->unasked & BIT(u)) || u->erased || title_may_be_lost(g))
+		if (!(g->members & BIT(u)) || u->erased || consent_may_be_missing(g, u) ||
+		    title_may_be_lost(g))
 			continue;
 		quipu_get_profile(d->q, u->id, &profile, NULL);
 		expect(profile && !strcmp(profile->name, u->primary->name),
