@@ -30,6 +30,9 @@
 #define OUTBOX_RETRY_US 5000000	       /* after the outbox has refused an answer */
 #define TTL_MAX_S (30 * 86400)
 
+#define DUE " FROM resend_answers INDEXED BY resend_answers_due WHERE due"
+#define QUEUED " resend_answers INDEXED BY resend_answers_queued "
+
 enum cause {
 	CAUSE_UNDECRYPTABLE, /* the recipient has requested the message by its ID */
 	CAUSE_MISSED,	     /* the recipient has requested all that it may lack */
@@ -397,8 +400,6 @@ static void resend_conversation(struct quipu *q, uint64_t conversation, uint64_t
 		if (group->members[i] != q->account)
 			resend_to(q, group->members[i], &ids, CAUSE_RESTORE);
 	buf_release(&ids);
-	if (resend_has_lost_messages(q, conversation))
-		queue_mark_recalled(q, conversation);
 }
 
 /* A recipient whose messages wait for a known reason must not delay those of the others. */
@@ -439,21 +440,40 @@ static uint64_t limit_age(struct quipu *q, uint64_t since_ms)
 	return max_u64(since_ms, remaining(now_ms, TTL_MAX_S * 1000ull));
 }
 
-/* The messages after the first count whatever their times, which come from different clocks. */
-void resend_on_restore(struct quipu *q, uint64_t since_ms)
+/* Answers are lost too, and can be for older messages. Those in the outbox would overtake the lost
+ * ones, so they are cancelled and become due with them. Each row forgets its entry first, because
+ * resend_on_settled() would take the cancellation for a failure. As in queue_answer(), an answer
+ * that a member has requested does not hold back its group. */
+static void repeat_answers(struct quipu *q, uint64_t since_ms)
 {
-	uint64_t now_ms = max_u64(runtime_server_time_ms(q), clock_wall_ms(q->clock)), first;
+	uint64_t now_ms = max_u64(runtime_server_time_ms(q), clock_wall_ms(q->clock));
 	uint64_t age_ms = min_u64(remaining(now_ms, since_ms), TTL_MAX_S * 1000ull);
+	sqlite3_stmt *s = db_query(q->db, "SELECT account, entry FROM" QUEUED "WHERE entry <> 0",
+				   "");
+	struct buf entries = BUF_INIT;
+
+	while (db_step(q->db, s)) {
+		buf_u64(&entries, db_u64(s, 0));
+		buf_u64(&entries, db_u64(s, 1));
+	}
+	db_exec(q->db,
+		"UPDATE resend_answers SET due = 1, entry = 0, lost_in = coalesce("
+		"(SELECT conversation FROM messages"
+		" WHERE id = message AND (restored OR conversation > 0)), 0)"
+		" WHERE time_ms >= ? OR entry <> 0",
+		"i", remaining(runtime_steady_ms(q), age_ms));
+	queue_cancel_entries(q, &entries);
+	q->timeline->answers_us = 0;
+}
+
+/* The messages after the first count whatever their times, which come from different clocks. */
+static void resend_messages(struct quipu *q, uint64_t since_ms)
+{
+	uint64_t first = db_scalar(q->db, "SELECT min(settled)" SENT_SINCE " AND time_ms >= ?",
+				   "ii", 1, since_ms);
 	struct buf conversations = BUF_INIT;
 	sqlite3_stmt *s;
 
-	/* Answers are lost too, and can be for older messages. */
-	db_exec(q->db, "UPDATE resend_answers SET due = 1 WHERE time_ms >= ? AND entry = 0", "i",
-		remaining(runtime_steady_ms(q), age_ms));
-	q->timeline->answers_us = 0;
-	mark_removed_devices_messages(q, limit_age(q, since_ms));
-	first = db_scalar(q->db, "SELECT min(settled)" SENT_SINCE " AND time_ms >= ?", "ii", 1,
-			  limit_age(q, since_ms));
 	if (!first)
 		return;
 	s = db_query(q->db, "SELECT DISTINCT conversation" SENT_SINCE, "i", first);
@@ -462,6 +482,26 @@ void resend_on_restore(struct quipu *q, uint64_t since_ms)
 	for (size_t at = 0; at < conversations.len; at += 8)
 		resend_conversation(q, get_u64(conversations.data + at), first);
 	buf_release(&conversations);
+}
+
+static void recall_later_messages(struct quipu *q)
+{
+	sqlite3_stmt *s = db_query(q->db,
+				   "SELECT DISTINCT lost_in FROM resend_answers"
+				   " INDEXED BY resend_answers_lost WHERE lost_in <> 0",
+				   "");
+
+	while (db_step(q->db, s))
+		queue_mark_recalled(q, db_u64(s, 0));
+}
+
+/* Nothing that is in the outbox may precede a lost message of its conversation. */
+void resend_on_restore(struct quipu *q, uint64_t since_ms)
+{
+	repeat_answers(q, since_ms);
+	mark_removed_devices_messages(q, limit_age(q, since_ms));
+	resend_messages(q, limit_age(q, since_ms));
+	recall_later_messages(q);
 }
 
 /* The requester cannot name the messages. It gets those that it may lack of the ones that were
@@ -582,9 +622,6 @@ static bool send_answer(struct quipu *q, uint64_t account, const struct msgrow *
 	prim_wipe_buf(&body);
 	return rv != ERR_FULL;
 }
-
-#define DUE " FROM resend_answers INDEXED BY resend_answers_due WHERE due"
-#define QUEUED " resend_answers INDEXED BY resend_answers_queued "
 
 /* Returns false if some answers must wait. The request is checked again, because the message may
  * have been deleted or the account removed since. */

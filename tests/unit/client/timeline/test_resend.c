@@ -582,6 +582,59 @@ static void follow_restore(void)
 	buf_release(&row);
 }
 
+static void restore_to(uint64_t since_ms)
+{
+	follow_restore();
+	report((struct sessions_event){ .type = SESSIONS_EV_RESTORED, .time_ms = since_ms });
+}
+
+static void acknowledge_answer(uint64_t id)
+{
+	const struct client_settled d = { .id = answer_entry(id),
+					  .to = EVE,
+					  .outcome = CLIENT_ACKED };
+
+	runtime_fixture_engine_event(
+		&f, &(struct delivery_event){ .type = DELIVERY_EV_SETTLED, .settled = &d });
+	runtime_fixture_advance(&f, 0);
+}
+
+static void second_restore_keeps_the_order_of_partly_resent_messages(void **state)
+{
+	uint64_t since_ms = f.now_ms, first = sent(EVE, "1"), second = sent(EVE, "2");
+	size_t backlog;
+
+	(void)state;
+	list_devices("a");
+	restore_to(since_ms);
+	acknowledge_answer(first);
+	backlog = delivery_backlog(f.q->engine, EVE);
+	restore_to(since_ms);
+	assert_true(answer_entry(first) && answer_entry(first) < answer_entry(second));
+	assert_int_equal(delivery_backlog(f.q->engine, EVE), backlog + 1);
+	assert_string_equal(row_of(second).problem, "");
+}
+
+static void later_message_waits_for_an_older_one_whose_answer_is_lost(void **state)
+{
+	uint64_t since_ms = f.now_ms, lost = sent(EVE, "lost"), later;
+
+	(void)state;
+	list_devices("a");
+	restore_to(since_ms);
+	runtime_fixture_advance(&f, 1000);
+	since_ms = f.now_ms; /* of a backup that has neither the message nor its answer */
+	acknowledge_answer(lost);
+	later = runtime_fixture_send(&f, EVE, "later");
+	runtime_fixture_advance(&f, 0);
+	assert_int_equal(row_of(later).task, TASK_OUTBOX);
+	restore_to(since_ms);
+	assert_true(answer_entry(lost));
+	assert_int_equal(row_of(later).task, TASK_QUEUED);
+	acknowledge_answer(lost);
+	assert_int_equal(row_of(later).task, TASK_OUTBOX);
+}
+
 /* Delivers a message twice, first undecryptably. Returns true if it has the second timestamp. */
 static bool repetition_moves_placeholder(uint64_t from, struct content c)
 {
@@ -742,6 +795,8 @@ int main(void)
 		T(device_with_a_fast_clock_resends_and_edits),
 		T(departure_marks_the_lost_messages_that_have_no_receipt),
 		T(restore_resends_the_last_30_days_although_the_gateways_clock_is_ahead),
+		T(second_restore_keeps_the_order_of_partly_resent_messages),
+		T(later_message_waits_for_an_older_one_whose_answer_is_lost),
 		T(repeated_message_moves_its_placeholder_only_after_a_restore),
 		T(answer_after_a_restore_keeps_the_place_of_its_placeholder),
 		T(request_is_repeated_although_the_clock_went_back_between_two_processes),
