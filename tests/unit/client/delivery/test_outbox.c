@@ -585,6 +585,14 @@ static void message_leaves_promptly_after_a_long_outage_of_its_shard(void **stat
 		assert_in_range(idle_s, 0, DELIVERY_RETRY_MAX_MS / 1000);
 		device_advance_ms(d, 1000);
 	}
+	/* The outage does not count as time for which the mailbox has been full. */
+	device_advance_ms(d, DELIVERY_RETRY_MAX_MS);
+	serve_only_bob(d, "mailbox-full");
+	device_advance_ms(d, DELIVERY_RETRY_MAX_MS);
+	while (device_next_frame(d))
+		if (d->w.u[W_T] == WIRE_SEND)
+			gateway_send_ack(d, d->w.u[W_SEQ], 1, false);
+	assert_int_equal(delivery_backlog(d->client, EVE), 0);
 }
 
 static void automatic_messages_expire_and_are_limited_per_destination(void **state)
