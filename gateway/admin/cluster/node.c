@@ -110,14 +110,12 @@ void admin_reload(struct admin_req *r)
 		admin_ok(r, cert_expiry_json(r->env));
 }
 
-/* Returns a node's peer address, or NULL. The node table is empty until the cluster has formed. */
+/* Returns a member's peer address, or NULL. A new cluster's node table lacks some at first. */
 static const char *member_address(const struct admin_env *env, uint64_t id)
 {
-	const struct node_table *table = node_table_get(env->node);
+	const char *listed = node_table_get(env->node)->rows[id].address;
 
-	if (table->epoch && table->rows[id].state == NODE_STATE_NONE)
-		return NULL;
-	return *table->rows[id].address ? table->rows[id].address : conf_peer_addr(env->conf, id);
+	return *listed ? listed : conf_peer_addr(env->conf, id);
 }
 
 /* Nodes do not exchange their admin addresses. Each node's admin port is assumed to be as far from
@@ -126,15 +124,16 @@ void admin_members(struct admin_req *r)
 {
 	const struct conf *c = r->env->conf;
 	const char *own = conf_peer_addr(c, c->node.id);
+	const struct node_set members = node_table_members(r->env->node);
 	json_t *list = json_array();
 	struct addr admin, self, peer;
 	bool known = own && !addr_parse(&admin, c->admin.listen, NULL) &&
 		     !addr_parse(&self, own, NULL);
 
-	for (uint64_t id = 1; known && id <= NODE_ID_MAX; id++) {
+	FOREACH_NODE(id, &members) {
 		const char *address = member_address(r->env, id);
 
-		if (!address || addr_parse(&peer, address, NULL))
+		if (!known || !address || addr_parse(&peer, address, NULL))
 			continue;
 		json_array_append_new(
 			list,

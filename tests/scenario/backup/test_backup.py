@@ -10,6 +10,7 @@ import re
 import shutil
 import time
 from base64 import urlsafe_b64decode
+from contextlib import suppress
 from datetime import datetime
 
 import pytest
@@ -469,6 +470,21 @@ def test_node_that_was_restored_differently_is_refused_until_it_is_restored_agai
         restore_node(three, later)
         three.start(wait=False)
         cluster.wait_ready()
+
+
+def test_backup_of_a_cluster_that_is_still_registering_its_nodes_lists_them_all():
+    class StartingCluster(Cluster):
+        def wait_ready(self):
+            pass
+
+    def is_registered():
+        for node in cluster.running():
+            with suppress(AdminError):      # No shard has a leader yet.
+                assert [row["id"] for row in node.admin("backup-positions")["nodes"]] == [1, 2, 3]
+        return len(cluster.any().admin("node-list")["nodes"]) == 3
+
+    with StartingCluster(shards=1) as cluster:
+        until(is_registered, "the registration")
 
 
 def test_restore_id_covers_the_members_which_omit_a_node_that_never_started(tmp_path):
