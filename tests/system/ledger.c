@@ -344,8 +344,14 @@ static void expect_nowhere(const struct message *m, const char *state)
 
 bool message_may_keep_first_place(const struct message *m, const struct device *d)
 {
-	return m->predates_restore &&
-	       (d->user->blocked & BIT(m->from->user) || m->departed & BIT(d->user));
+	return m->predates_restore && d->user->blocked & BIT(m->from->user);
+}
+
+/* A former member of a group does not get the message that its sender repeats after a restore. */
+static bool may_keep_first_time(const struct message *m, const struct device *d)
+{
+	return message_may_keep_first_place(m, d) ||
+	       (m->pending_at_restore && m->departed & BIT(d->user));
 }
 
 static void expect_everywhere(const struct message *m)
@@ -358,7 +364,7 @@ static void expect_everywhere(const struct message *m)
 		expect(s->rows, "m%u from %s was sent, but %s does not show it", m->number,
 		       m->from->name, d->name);
 		/* The time decides whether an edit counts. */
-		expect(!device_is_active(m->from) || message_may_keep_first_place(m, d) ||
+		expect(!device_is_active(m->from) || may_keep_first_time(m, d) ||
 			       s->time_ms == m->on[m->from->index].time_ms,
 		       "%s and %s show different times for m%u", d->name, m->from->name, m->number);
 		expect(s->event_us || m->withdrawn, "%s got no event for m%u", d->name, m->number);

@@ -113,6 +113,7 @@ struct message {
 	bool confirmed; /* the call succeeded before any crash, so the message must not be lost */
 	bool cancelled; /* quipu_cancel_message() has succeeded */
 	bool predates_restore;
+	bool pending_at_restore; /* so its sender may repeat it with another time */
 	bool withdrawn;	   /* the sender has cancelled or deleted it, so its text may be gone */
 	bool control_lost; /* a control message for it was reported as not resent, with cause */
 	/* The latest state that the sender has seen. */
@@ -398,8 +399,7 @@ void message_send_to_group(struct device *from, uint64_t group, uint32_t members
 struct message *message_of(const struct quipu_message *row);
 /* Returns the ID of the conversation in which `u` sees a message. */
 uint64_t conversation_of(const struct message *m, const struct user *u);
-/* A message that is repeated after a restore gets a later place, unless a block drops it or the
- * recipient has left the group. */
+/* A message that is repeated after a restore gets a later place, unless a block drops it. */
 bool message_may_keep_first_place(const struct message *m, const struct device *d);
 /* Cancels a pending message, if its sender is running. */
 void message_cancel(struct message *m);
