@@ -506,7 +506,8 @@ struct quipu_invitations {
 };
 int quipu_get_invitations(struct quipu *q, struct quipu_invitations **list, struct quipu_op *op);
 /* Declining also leaves the group. Wait for quipu_sync() first: messages that were sent before the
- * answer but are fetched after it set quipu_conversation.invitation again. */
+ * answer but are fetched after it set quipu_conversation.invitation again. Fails with the problem
+ * "invitation-changed" if the account is added again during the call. */
 int quipu_answer_invitation(struct quipu *q, uint64_t group, bool accept, struct quipu_op *op);
 
 /* ---- Messages ---------------------------------------------------------------------------- */

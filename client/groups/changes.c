@@ -582,10 +582,23 @@ static void request_invitation(struct change_op *c, const char *method,
 	runtime_op_request(&c->op, &request, done);
 }
 
+static void fail_answer(struct runtime_op *op, const struct runtime_response *r)
+{
+	const char *what = ((struct change_op *)op)->accepts ? "cannot accept the invitation" :
+							       "cannot decline the invitation";
+
+	if (r->status == 412)
+		runtime_op_fail(op, QUIPU_ERR_SERVER, "invitation-changed",
+				"%s: a new invitation to the group has just arrived; answer again",
+				what);
+	else
+		runtime_op_fail_response(op, r, what);
+}
+
 static void on_accepted(struct runtime_op *op, const struct runtime_response *r)
 {
 	if (!r->ok) {
-		runtime_op_fail_response(op, r, "cannot accept the invitation");
+		fail_answer(op, r);
 		return;
 	}
 	timeline_on_group_accepted(op->q, ((struct change_op *)op)->group,
@@ -599,7 +612,7 @@ static void on_declined(struct runtime_op *op, const struct runtime_response *r)
 	struct change_op *c = (struct change_op *)op;
 
 	if (!r->ok && r->status != 404) {
-		runtime_op_fail_response(op, r, "cannot decline the invitation");
+		fail_answer(op, r);
 		return;
 	}
 	timeline_answer_invitation(op->q, c->group, false);
@@ -613,9 +626,7 @@ static void on_invitation(struct runtime_op *op, const struct runtime_response *
 	struct change_op *c = (struct change_op *)op;
 
 	if (!r->ok && r->status != 404) {
-		runtime_op_fail_response(op, r,
-					 c->accepts ? "cannot accept the invitation" :
-						      "cannot decline the invitation");
+		fail_answer(op, r);
 		return;
 	}
 	if_match_headers(c->headers, r);

@@ -3974,21 +3974,21 @@ paths:
       - name: If-Match
         in: header
         required: false
-        description: Fail with 412 unless the resource has this ETag
+        description: Fail with 412 unless the resource has this ETag. Applies only if an invitation
+          is pending
         schema:
           type: string
       - name: If-None-Match
         in: header
         required: false
-        description: With `*`, fail with 412 if the resource exists
+        description: With `*`, fail with 412 if the resource exists. Applies only if an invitation
+          is pending
         schema:
           type: string
       responses:
         '200':
           description: Success
           headers:
-            ETag:
-              $ref: '#/components/headers/ETag'
             RateLimit-Policy:
               $ref: '#/components/headers/RateLimit-Policy'
             RateLimit:
@@ -4041,21 +4041,21 @@ paths:
       - name: If-Match
         in: header
         required: false
-        description: Fail with 412 unless the resource has this ETag
+        description: Fail with 412 unless the resource has this ETag. Applies only if an invitation
+          is pending
         schema:
           type: string
       - name: If-None-Match
         in: header
         required: false
-        description: With `*`, fail with 412 if the resource exists
+        description: With `*`, fail with 412 if the resource exists. Applies only if an invitation
+          is pending
         schema:
           type: string
       responses:
         '204':
           description: Success
           headers:
-            ETag:
-              $ref: '#/components/headers/ETag'
             RateLimit-Policy:
               $ref: '#/components/headers/RateLimit-Policy'
             RateLimit:

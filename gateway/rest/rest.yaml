@@ -8,6 +8,7 @@
 # Keys of a route that need explanation:
 #   errors    problem types beyond the common ones, from services/status.tbl or `problems`
 #   etag      the route supports conditional requests
+#   condition like etag, but only while this holds, and the response has no ETag
 #   retry     the effect of repeating a POST; "key" if it supports Idempotency-Key
 #   raw       the content type of a request body that is not JSON
 #   alt_auth  a credential that is accepted instead of an access token
@@ -444,12 +445,12 @@ routes:
     query: {replay: u32}
     response: {n: u53}
     errors: [not-found, disk-full]
-    etag: true
+    condition: an invitation is pending
   DELETE /v1/invitations/{group}:
     summary: Decline a pending group invitation
     status: 204
     errors: [not-found]
-    etag: true
+    condition: an invitation is pending
 
   PUT /v1/contacts/{account}:
     summary: Accept or block an account

@@ -267,7 +267,8 @@ OP_HANDLER(contact_may_add)
 OP_HANDLER(contact_answer_invitation)
 {
 	res->last_n = account_inbox_end(m, req->caller.account);
-	if (req->replay && req->accept && chat_is_group(req->group))
+	if (req->replay && req->accept && chat_is_group(req->group) &&
+	    !invitation_get(m, req->caller.account, req->group).inviter)
 		invitation_accept(m, req->caller.account, req->group);
 	return invitation_resolve(m, req->caller.account, req->group, req->accept, req->expect);
 }

@@ -36,13 +36,14 @@ def test_a_declined_group_stays_closed_and_without_consent_until_it_is_joined(us
 
 
 class RecordingRelay(network.ReverseProxy):
-    """Keeps the last answer to an invitation in server.answer."""
+    """Keeps the last answer to an invitation in server.answer, and calls server.delay() first."""
 
     def serve(self):
         if self.headers["Upgrade"]:
             return self.upgrade(self.path)
         if self.command != "GET" and self.path.startswith("/v1/invitations/"):
             self.server.answer = self.command, self.path, dict(self.headers)
+            getattr(self.server, "delay", lambda: None)()
         self.relay(*self.fetch(self.path))
 
 
@@ -64,9 +65,30 @@ def test_late_copy_of_an_answer_does_not_answer_the_next_invitation(node, work_d
         until(invitations, "the second invitation")
         method, path, headers = server.answer
         assert call_raw(node.address, method, path, **headers).status == 412
+        assert call_raw(node.address, method, f"{path}?replay=1", **headers).status == 412
         assert invitations()
         users.run("alice", "group", "accept", group)
         assert not invitations()
+
+
+@pytest.mark.parametrize("answer", ["accept", "decline"])
+def test_answer_that_crosses_a_new_invitation_is_reported(node, work_dir, answer):
+    def invite_again():
+        del server.delay
+        for action in "remove", "add":
+            users.run("eve", "group", action, "trip", users.account("alice"))
+        until(lambda: call_raw(node.address, "GET", server.answer[1],
+                               **server.answer[2]).headers["ETag"] == '"3"', "the new invitation")
+
+    with network.Server(RecordingRelay, node.address) as server:
+        users = Users(node, work_dir / "users", ("alice",), [f"ws://{server.address}"])
+        Users(node, users.home, names=("eve",))
+        users.run("eve", "group", "create", "trip", users.account("alice"))
+        group = until(lambda: users.json("alice", "group", "invitations"),
+                      "the invitation")[0]["group"]
+        server.delay = invite_again
+        assert "a new invitation" in users.run("alice", "group", answer, group, want=1).stderr
+        users.run("alice", "group", answer, group)
 
 
 def test_writing_gives_consent_on_all_devices_but_only_for_one_membership(users, node, work_dir):

@@ -230,10 +230,12 @@ def operation(method, path, auth, spec, samples, problems):
         {"name": n, "in": "query", "required": n in query, "schema": shape(of),
          **({"example": query[n]} if n in query else {})}
         for n, of in spec.get("query", {}).items()] + [
-        {"name": n, "in": "header", "required": False, "description": text,
+        {"name": n, "in": "header", "required": False,
+         "description": text + (f". Applies only if {spec['condition']}" if "condition" in spec
+                                else ""),
          "schema": {"type": "string"}}
         for n, text in CONDITIONS["GET" if method == "GET" else "PUT"].items()
-        if "etag" in spec] + [KEY] * keyed + [SIGNATURE] * signed + [
+        if {"etag", "condition"} & set(spec)] + [KEY] * keyed + [SIGNATURE] * signed + [
         {"name": n, "in": "header", "required": False, "schema": {"type": "string"},
          "example": example} for n, example in spec.get("headers", {}).items()]
     if "body" in spec:
@@ -250,7 +252,7 @@ def operation(method, path, auth, spec, samples, problems):
         errors += ["rate"]         # the account's byte rate
     if "unavailable" in errors:    # the server may stop while the request waits
         errors += ["draining"]
-    if "etag" in spec and method != "GET":
+    if {"etag", "condition"} & set(spec) and method != "GET":
         errors += ["if-match"]
     success = {"description": "Success", **headers(
         *["ETag"] * ("etag" in spec),
