@@ -30,9 +30,6 @@
 #define OUTBOX_RETRY_US 5000000	       /* after the outbox has refused an answer */
 #define TTL_MAX_S (30 * 86400)
 
-#define DUE " FROM resend_answers INDEXED BY resend_answers_due WHERE due"
-#define QUEUED " resend_answers INDEXED BY resend_answers_queued "
-
 enum cause {
 	CAUSE_UNDECRYPTABLE, /* the recipient has requested the message by its ID */
 	CAUSE_MISSED,	     /* the recipient has requested all that it may lack */
@@ -440,28 +437,48 @@ static uint64_t limit_age(struct quipu *q, uint64_t since_ms)
 	return max_u64(since_ms, remaining(now_ms, TTL_MAX_S * 1000ull));
 }
 
+/* The answer holds back later messages only if a device may lack it, and those of a group only if a
+ * restore has lost the message itself. */
+static void repeat_answer(struct quipu *q, uint64_t account, uint64_t id)
+{
+	struct msgrow row = { 0 };
+	bool due = msgrow_get(q, id, &row), lacked = due && some_device_may_lack(q, &row, account);
+
+	if (due && obstacle(q, &row, account, 0, 0)) {
+		due = false;
+		if (lacked && is_owed(q, &row, account))
+			mark_not_resent(q, &row);
+	}
+	db_exec(q->db,
+		"UPDATE resend_answers SET due = ?1, entry = 0,"
+		" lost_in = iif(restored OR ?2 > 0, ?2, 0) WHERE account = ?3 AND message = ?4",
+		"iiii", due, due && lacked ? row.conversation : 0, account, id);
+}
+
 /* Answers are lost too, and can be for older messages. Those in the outbox would overtake the lost
  * ones, so they are cancelled and become due with them. Each row forgets its entry first, because
- * resend_on_settled() would take the cancellation for a failure. As in queue_answer(), an answer
- * that a member has requested does not hold back its group. */
+ * resend_on_settled() would take the cancellation for a failure. */
 static void repeat_answers(struct quipu *q, uint64_t since_ms)
 {
 	uint64_t now_ms = max_u64(runtime_server_time_ms(q), clock_wall_ms(q->clock));
 	uint64_t age_ms = min_u64(remaining(now_ms, since_ms), TTL_MAX_S * 1000ull);
-	sqlite3_stmt *s = db_query(q->db, "SELECT account, entry FROM" QUEUED "WHERE entry <> 0",
-				   "");
-	struct buf entries = BUF_INIT;
+	sqlite3_stmt *s = db_query(q->db,
+				   "SELECT account, message, entry FROM resend_answers"
+				   " WHERE time_ms >= ? OR entry <> 0",
+				   "i", remaining(runtime_steady_ms(q), age_ms));
+	struct buf answers = BUF_INIT, entries = BUF_INIT;
 
 	while (db_step(q->db, s)) {
-		buf_u64(&entries, db_u64(s, 0));
-		buf_u64(&entries, db_u64(s, 1));
+		buf_u64(&answers, db_u64(s, 0));
+		buf_u64(&answers, db_u64(s, 1));
+		if (db_u64(s, 2)) {
+			buf_u64(&entries, db_u64(s, 0));
+			buf_u64(&entries, db_u64(s, 2));
+		}
 	}
-	db_exec(q->db,
-		"UPDATE resend_answers SET due = 1, entry = 0, lost_in = coalesce("
-		"(SELECT conversation FROM messages"
-		" WHERE id = message AND (restored OR conversation > 0)), 0)"
-		" WHERE time_ms >= ? OR entry <> 0",
-		"i", remaining(runtime_steady_ms(q), age_ms));
+	for (size_t at = 0; at < answers.len; at += 16)
+		repeat_answer(q, get_u64(answers.data + at), get_u64(answers.data + at + 8));
+	buf_release(&answers);
 	queue_cancel_entries(q, &entries);
 	q->timeline->answers_us = 0;
 }
@@ -622,6 +639,9 @@ static bool send_answer(struct quipu *q, uint64_t account, const struct msgrow *
 	prim_wipe_buf(&body);
 	return rv != ERR_FULL;
 }
+
+#define DUE " FROM resend_answers INDEXED BY resend_answers_due WHERE due"
+#define QUEUED " resend_answers INDEXED BY resend_answers_queued "
 
 /* Returns false if some answers must wait. The request is checked again, because the message may
  * have been deleted or the account removed since. */

@@ -635,6 +635,37 @@ static void later_message_waits_for_an_older_one_whose_answer_is_lost(void **sta
 	assert_int_equal(row_of(later).task, TASK_OUTBOX);
 }
 
+static void answer_with_a_receipt_holds_nothing_back_after_another_restore(void **state)
+{
+	uint64_t since_ms = f.now_ms, lost = sent(EVE, "lost"), later;
+
+	(void)state;
+	list_devices("a");
+	restore_to(since_ms);
+	acknowledge_answer(lost);
+	confirm(1, lost);
+	restore_to(since_ms);
+	later = runtime_fixture_send(&f, EVE, "later");
+	runtime_fixture_advance(&f, 0);
+	assert_int_equal(row_of(later).task, TASK_OUTBOX);
+}
+
+static void series_of_restores_does_not_resend_a_message_for_ever(void **state)
+{
+	uint64_t since_ms = f.now_ms, lost = sent(EVE, "lost");
+
+	(void)state;
+	list_devices("a");
+	for (unsigned i = 0; i < 3; i++) {
+		restore_to(since_ms);
+		acknowledge_answer(lost);
+		runtime_fixture_advance(&f, 25 * 86400000ull);
+	}
+	restore_to(since_ms);
+	assert_false(answer_entry(lost));
+	assert_string_equal(row_of(lost).problem, "not-resent");
+}
+
 /* Delivers a message twice, first undecryptably. Returns true if it has the second timestamp. */
 static bool repetition_moves_placeholder(uint64_t from, struct content c)
 {
@@ -797,6 +828,8 @@ int main(void)
 		T(restore_resends_the_last_30_days_although_the_gateways_clock_is_ahead),
 		T(second_restore_keeps_the_order_of_partly_resent_messages),
 		T(later_message_waits_for_an_older_one_whose_answer_is_lost),
+		T(answer_with_a_receipt_holds_nothing_back_after_another_restore),
+		T(series_of_restores_does_not_resend_a_message_for_ever),
 		T(repeated_message_moves_its_placeholder_only_after_a_restore),
 		T(answer_after_a_restore_keeps_the_place_of_its_placeholder),
 		T(request_is_repeated_although_the_clock_went_back_between_two_processes),
