@@ -610,10 +610,12 @@ static void back_off(struct delivery_engine *eng, struct outbox_destination *d, 
 	uint64_t now = delivery_now(eng);
 	uint64_t ms = backoff_delay(DELIVERY_RETRY_MIN_MS, DELIVERY_RETRY_MAX_MS, d->failures - 1);
 
-	if (d->failures == 1 || !d->is_limited || !is_recipient_limit)
-		d->limited_us = now;
-	d->is_limited = is_recipient_limit;
-	ms = max_u64(ms, min_u64((now - d->limited_us) / 8000, DELIVERY_BLOCKED_RETRY_MS));
+	if (d->failures == 1)
+		d->limited_us = 0;
+	if (is_recipient_limit) {
+		d->limited_us = d->limited_us ? d->limited_us : now;
+		ms = max_u64(ms, min_u64((now - d->limited_us) / 8000, DELIVERY_BLOCKED_RETRY_MS));
+	}
 	d->retry_us = now + max_u64(backoff_jitter_down(ms * 1000, eng->cfg.rand),
 				    min_u64(server_ms, DELIVERY_BACKOFF_MAX_MS) * 1000);
 	LIST_FOREACH(l, &d->items) {

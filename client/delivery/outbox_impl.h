@@ -55,8 +55,7 @@ struct outbox_destination {
 	bool accepted;	     /* it has accepted a message since loading; see detect_rollback */
 	bool awaits_keys;    /* until delivery_keys_ready() */
 	unsigned failures;   /* temporary rejections since the last acknowledgement */
-	bool is_limited;     /* the last of them was due to a limit of the recipient */
-	uint64_t limited_us; /* since when each of them has been */
+	uint64_t limited_us; /* time of the first of them for a recipient's limit, or 0 */
 	uint64_t retry_us;   /* end of the backoff, or 0 */
 	const char *waiting; /* see delivery_waiting() */
 	bool blocked;	     /* the cause of that wait is specific to this destination */
