@@ -124,12 +124,15 @@ void admin_members(struct admin_req *r)
 {
 	const struct conf *c = r->env->conf;
 	const char *own = conf_peer_addr(c, c->node.id);
-	const struct node_set members = node_table_members(r->env->node);
+	struct node_set members = node_table_members(r->env->node);
 	json_t *list = json_array();
 	struct addr admin, self, peer;
 	bool known = own && !addr_parse(&admin, c->admin.listen, NULL) &&
 		     !addr_parse(&self, own, NULL);
 
+	/* A joining node knows only its configuration until it has a node table. */
+	for (unsigned i = 0; !node_table_get(r->env->node)->epoch && i < c->n_peers; i++)
+		node_set_add(&members, c->peer[i].id);
 	FOREACH_NODE(id, &members) {
 		const char *address = member_address(r->env, id);
 

@@ -479,11 +479,15 @@ def test_backup_of_a_cluster_that_is_still_registering_its_nodes_lists_them_all(
 
     def is_registered():
         for node in cluster.running():
+            assert [row["id"] for row in node.admin("members")["members"]] == [1, 2, 3]
             with suppress(AdminError):      # No shard has a leader yet.
                 assert [row["id"] for row in node.admin("backup-positions")["nodes"]] == [1, 2, 3]
         return len(cluster.any().admin("node-list")["nodes"]) == 3
 
-    with StartingCluster(shards=1) as cluster:
+    cluster = StartingCluster(shards=1)
+    for i, node in cluster.nodes.items():
+        node.set(f"admin.listen={cluster.host}:{cluster.base + 8 + i}")
+    with cluster:
         until(is_registered, "the registration")
 
 
