@@ -1,5 +1,6 @@
 /* Groups whose members come and go while messages are in flight. A message must reach the users
  * who are members throughout its sending, and none who is a member at no time during it. */
+#include "client/contacts/group_info.h"
 #include "tests/system/world.h"
 
 #include <inttypes.h>
@@ -459,12 +460,16 @@ static bool title_may_be_lost(const struct group *g)
  * device list, because a removed device can still sign one (docs/internals/threat-model.md). */
 static bool consent_may_be_missing(const struct group *g, const struct user *u)
 {
+	const struct group_info *info = u->primary->q ? group_info_find(u->primary->q, g->id) :
+							NULL;
+
 	if (g->unasked & BIT(u))
 		return true;
 	FOR_MESSAGES(m)
-		if (group_of(m) == g && m->from == u->primary && m->delivery >= QUIPU_DELIVERY_SENT)
+		if (group_of(m) == g && m->from->user == u && m->on[u->primary->index].rows &&
+		    m->delivery >= QUIPU_DELIVERY_SENT)
 			return false;
-	return was_removed(g->admitted_by[u->index]);
+	return was_removed(g->admitted_by[u->index]) && !(info && info->flags & GROUP_CHOSEN);
 }
 
 /* Profile keys are exchanged only with the current title, and with their owner's consent. A profile
