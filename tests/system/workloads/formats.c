@@ -66,6 +66,8 @@ static void note_placeholder(struct device *d, const struct quipu_message *row)
 static void check_old_devices(void)
 {
 	ledger_read_timelines();
+	FOR_MESSAGES(m)
+		CALL_WORKLOADS(before_check, m); /* applies the exemptions */
 	FOR_DEVICES(d) {
 		if (!(old_devices & BIT(d)) || !device_is_active(d) || !device_is_up(d))
 			continue;

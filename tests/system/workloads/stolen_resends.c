@@ -22,18 +22,24 @@ static const struct message *find_direct(const uint8_t mid[CONTENT_MID_LEN])
 	return NULL;
 }
 
-static void check_answer(const struct quipu *q, const struct message *m, struct bytes data)
+/* `facts` has the receipts that the sender has seen. Once it is removed, the primary device answers,
+ * which may have missed some, but can only report a deletion. */
+static void check_answer(const struct quipu *q, const struct message *m, uint32_t answerer,
+			 struct bytes data)
 {
 	const struct device *identity = facts[m->number].identity;
 	struct content c;
+	bool is_deletion = !content_decode(&c, data.data, data.len, NULL) &&
+			   c.kind == CONTENT_DELETE;
 
 	if (q->account != m->to->id)
 		violation("m%u was resent to another account", m->number);
 	if (identity && identity != m->to->primary && q == m->to->primary->q)
 		violation("m%u was resent to a new identity", m->number);
-	if ((facts[m->number].confirmed & ~facts[m->number].entitled) >> q->device & 1)
+	if ((answerer == m->from_number || !is_deletion) &&
+	    (facts[m->number].confirmed & ~facts[m->number].entitled) >> q->device & 1)
 		violation("m%u was resent to a device that had confirmed it", m->number);
-	if (content_decode(&c, data.data, data.len, NULL) || c.kind != CONTENT_DELETE)
+	if (!is_deletion)
 		return;
 	count("deletion answers");
 	if (!m->withdrawn)
@@ -57,7 +63,7 @@ static void on_delivery(struct device *d, const struct delivery_event *ev, const
 		return;
 	if (c->kind == CONTENT_RESEND && (m = find_direct(c->ref.mid)) &&
 	    ev->record->from == m->from->user->id)
-		check_answer(q, m, c->data);
+		check_answer(q, m, ev->record->device, c->data);
 	if (c->kind == CONTENT_RETRY && c->reason == CONTENT_MISSED)
 		FOR_MESSAGES(sent)
 			if (sent->from->q == q && sent->to && sent->to->id == ev->record->from)
