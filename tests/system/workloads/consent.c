@@ -7,9 +7,10 @@ static void on_transmit(struct device *d, uint64_t to, unsigned message_class)
 {
 	const struct user *u = d->user, *recipient = user_of(to);
 
-	/* A user who lifts a block consents to the request for what a restore has let it drop. */
+	/* A user who lifts a block consents to the request for what a restore has let it drop.
+	 * If that request is cancelled, a void uses up its sequence number. */
 	if (recipient && u->blocked & BIT(recipient) && world.n_restores &&
-	    message_class == CLASS_GROUP_KEY)
+	    (message_class == CLASS_GROUP_KEY || message_class == CLASS_VOID))
 		return;
 	/* The members of a group exchange keys. */
 	if (!u->scripted && recipient && recipient != u &&

@@ -20,6 +20,7 @@ static void check_backlog(const struct message *probe)
 
 static void check_probes(void)
 {
+	ledger_read_timelines(); /* the event of an outcome is not repeated after a crash */
 	FOR_DEVICES(from) {
 		const struct message *m = probes[from->index];
 
