@@ -602,8 +602,8 @@ static bool explain_wait(struct delivery_engine *eng, struct outbox_destination 
 }
 
 /* Backs off exponentially, but for at least `server_ms`. A recipient's limit can hold for weeks, so
- * its retries slow down to intervals of an eighth of the time for which it has held. Those during an
- * outage keep their pace, so that the messages leave soon after it ends. */
+ * its retries slow down to intervals of an eighth of the time for which it has held. Those during
+ * an outage keep their pace, so that the messages leave soon after it ends. */
 static void back_off(struct delivery_engine *eng, struct outbox_destination *d, uint64_t server_ms,
 		     bool is_recipient_limit)
 {

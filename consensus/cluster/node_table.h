@@ -59,7 +59,7 @@ const struct node_table *node_table_get(const struct node *n);
 
 /* Returns the members of the cluster: the nodes of the table that are not gone, and the bootstrap
  * nodes that it has yet to list. A new cluster serves requests while it registers those.
- * Workers and nodes that have joined know no bootstrap nodes, and return only those of the table. */
+ * Workers and nodes that have joined know no bootstrap nodes, and list only those of the table. */
 struct node_set node_table_members(const struct node *n);
 
 /* Sets the one callback that runs on the event loop after each change of the table. */

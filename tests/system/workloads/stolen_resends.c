@@ -22,8 +22,8 @@ static const struct message *find_direct(const uint8_t mid[CONTENT_MID_LEN])
 	return NULL;
 }
 
-/* `facts` has the receipts that the sender has seen. Once it is removed, the primary device answers,
- * which may have missed some, but can only report a deletion. */
+/* `facts` has the receipts that the sender has seen. Once it is removed, the primary device
+ * answers, which may have missed some, but can only report a deletion. */
 static void check_answer(const struct quipu *q, const struct message *m, uint32_t answerer,
 			 struct bytes data)
 {
