@@ -23,12 +23,14 @@
 #define POLL_MS 1000
 #define HASHED_PREFIX "/assets/"
 
+/* Chromium applies connect-src to an image that starts to load during a `beforeunload` event, after
+ * which the user may stay. The two local schemes there cannot send anything. */
 static const char content_policy[] =
 	"default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; worker-src 'self'; "
 	"style-src 'self'; font-src 'self'; manifest-src 'self'; img-src 'self' blob: data:; "
 	"media-src 'self' blob: data:; base-uri 'none'; form-action 'none'; "
 	"frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types default; "
-	"connect-src 'self'";
+	"connect-src 'self' blob: data:";
 
 static const char permissions_policy[] =
 	"camera=(self), microphone=(self), display-capture=(), geolocation=(), payment=(), usb=()";

@@ -19,3 +19,14 @@ test('errors, policy violations and third-party requests are noticed', async ({
   }
   problems.allow(/./);
 });
+
+test('a local image that starts to load as the page is left is no violation', async ({
+  newDevice,
+}) => {
+  const { page } = await newDevice();
+  await page.evaluate(() => {
+    const urls = [URL.createObjectURL(new Blob(['x'])), 'data:image/webp;base64,AA'];
+    addEventListener('beforeunload', () => urls.forEach((url) => (new Image().src = url)));
+  });
+  await page.reload();
+});

@@ -116,7 +116,7 @@ def test_the_app_is_confined_and_the_api_is_inert(node):
     rules = dict(rule.split(" ", 1) for rule in policy.split("; "))
     assert rules["default-src"] == rules["frame-ancestors"] == rules["base-uri"] == "'none'"
     assert rules["script-src"] == "'self' 'wasm-unsafe-eval'"
-    assert rules["connect-src"] == "'self' https://cdn.example.org:8443"
+    assert rules["connect-src"] == "'self' blob: data: https://cdn.example.org:8443"
     assert rules["require-trusted-types-for"] == "'script'"
     assert headers["X-Content-Type-Options"] == "nosniff"
     assert headers["Referrer-Policy"] == "no-referrer"
