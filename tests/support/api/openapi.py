@@ -13,6 +13,7 @@ from support.api.keyring import Keyring, b64, pubkey, rest
 from support.api.phones import Phone, code_reader, signer_of
 from support.audit.audit_api import authorization
 from support.testenv import ROOT
+from support.waiting import until
 
 API = yaml.load((ROOT / "docs/reference/openapi.yaml").read_text(), yaml.CSafeLoader)
 SOURCE = yaml.load((ROOT / "gateway/rest/rest.yaml").read_text(), yaml.CSafeLoader)
@@ -63,7 +64,8 @@ class ExampleValues:
         keys, bob_keys = Keyring(self.alice.account, [1, 2]), Keyring(self.bob.account, [1])
         for path, body in (("/v1/devices/list", {"list": b64(bob_keys.list())}),
                            ("/v1/keys", {"keys": b64(bob_keys.prekeys(1))}),
-                           ("/v1/profile", {"profile": "AAAA"})):
+                           ("/v1/profile", {"profile": "AAAA"}),
+                           ("/v1/settings", {})):    # makes Alice's addition an invitation
             assert rest(node, self.bob, "PUT", path, body)[0] in (200, 204)
         self.signers = {self.alice.token: signer_of(self.alice, keys),
                         self.bob.token: signer_of(self.bob, bob_keys)}
@@ -106,7 +108,7 @@ class ExampleValues:
     def token(self, method, path):
         if path.startswith("/v1/audit/"):
             return self.auditor
-        if path == "/v1/tokens":
+        if path == "/v1/tokens" or path.startswith("/v1/invitations"):
             return self.bob.token
         uses_phone = path.startswith(("/v1/accounts/", "/v1/devices/link"))
         return self.phone.token if uses_phone else self.alice.token
@@ -117,6 +119,8 @@ class ExampleValues:
             self.live["media"] = fields["Location"].rsplit("/", 1)[-1]
         if (method, path) == ("POST", "/v1/groups/{group}/changes"):
             self.live["seal"] = response["seal"]
+            until(lambda: rest(self.node, self.bob, "GET", "/v1/invitations")[1]["invitations"],
+                  "the invitation")
         if (method, path) == ("POST", "/v1/pictures"):
             self.live["picture"] = response["id"]
         if (method, path) == ("POST", "/v1/verification"):
