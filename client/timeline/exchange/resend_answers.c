@@ -438,21 +438,23 @@ static uint64_t limit_age(struct quipu *q, uint64_t since_ms)
 }
 
 /* The answer holds back later messages only if a device may lack it, and those of a group only if a
- * restore has lost the message itself. */
+ * restore has lost the message itself. A device that has a placeholder for a message beyond the age
+ * limit requests it again. */
 static void repeat_answer(struct quipu *q, uint64_t account, uint64_t id)
 {
 	struct msgrow row = { 0 };
 	bool due = msgrow_get(q, id, &row), lacked = due && some_device_may_lack(q, &row, account);
 
-	if (due && obstacle(q, &row, account, 0, 0)) {
+	if (due && (row.time_ms < limit_age(q, 0) || obstacle(q, &row, account, 0, 0))) {
 		due = false;
-		if (lacked && is_owed(q, &row, account))
+		if (lacked && account != q->account && is_owed(q, &row, account))
 			mark_not_resent(q, &row);
 	}
 	db_exec(q->db,
-		"UPDATE resend_answers SET due = ?1, entry = 0,"
-		" lost_in = iif(restored OR ?2 > 0, ?2, 0) WHERE account = ?3 AND message = ?4",
-		"iiii", due, due && lacked ? row.conversation : 0, account, id);
+		"UPDATE resend_answers SET due = ?, entry = 0,"
+		" lost_in = iif(restored OR NOT ?, ?, 0) WHERE account = ? AND message = ?",
+		"iiiii", due, is_group_id(row.conversation), due && lacked ? row.conversation : 0,
+		account, id);
 }
 
 /* Answers are lost too, and can be for older messages. Those in the outbox would overtake the lost

@@ -650,16 +650,16 @@ static void answer_with_a_receipt_holds_nothing_back_after_another_restore(void 
 	assert_int_equal(row_of(later).task, TASK_OUTBOX);
 }
 
-static void series_of_restores_does_not_resend_a_message_for_ever(void **state)
+static void series_of_restores_resends_nothing_that_has_outlived_its_tombstone(void **state)
 {
 	uint64_t since_ms = f.now_ms, lost = sent(EVE, "lost");
 
 	(void)state;
 	list_devices("a");
-	for (unsigned i = 0; i < 3; i++) {
+	for (unsigned i = 0; i < 2; i++) {
 		restore_to(since_ms);
 		acknowledge_answer(lost);
-		runtime_fixture_advance(&f, 25 * 86400000ull);
+		runtime_fixture_advance(&f, HIDDEN_ROW_MS / 2);
 	}
 	restore_to(since_ms);
 	assert_false(answer_entry(lost));
@@ -829,7 +829,7 @@ int main(void)
 		T(second_restore_keeps_the_order_of_partly_resent_messages),
 		T(later_message_waits_for_an_older_one_whose_answer_is_lost),
 		T(answer_with_a_receipt_holds_nothing_back_after_another_restore),
-		T(series_of_restores_does_not_resend_a_message_for_ever),
+		T(series_of_restores_resends_nothing_that_has_outlived_its_tombstone),
 		T(repeated_message_moves_its_placeholder_only_after_a_restore),
 		T(answer_after_a_restore_keeps_the_place_of_its_placeholder),
 		T(request_is_repeated_although_the_clock_went_back_between_two_processes),
