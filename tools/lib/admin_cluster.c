@@ -193,16 +193,20 @@ bool admin_cluster_discover(struct admin_cluster *c, bool add_members)
 {
 	json_t *addresses[NODE_ID_LIMIT] = { NULL };
 	bool has_members = false, had_obsolete = false;
+	unsigned probed;
 
 	if (!c->identity.tls)
 		return false;
-	probe_cluster(c, addresses);
-	for (uint64_t id = 1; id <= NODE_ID_MAX; id++) {
-		has_members |= addresses[id] != NULL;
-		if (addresses[id])
-			add_member(c, id, json_string_value(addresses[id]), add_members);
-	}
-	probe_cluster(c, addresses);
+	/* A joining node knows only some of the members, which then name the others. */
+	do {
+		probed = c->n;
+		probe_cluster(c, addresses);
+		for (uint64_t id = 1; id <= NODE_ID_MAX; id++) {
+			has_members |= addresses[id] != NULL;
+			if (addresses[id])
+				add_member(c, id, json_string_value(addresses[id]), add_members);
+		}
+	} while (c->n > probed);
 	qsort(c->nodes, c->n, sizeof c->nodes[0], compare_nodes);
 	/* Every member has an entry by now, so an unreachable address that belongs to none of them
 	 * is an alias or a node that has left. */

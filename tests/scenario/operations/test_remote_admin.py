@@ -538,6 +538,22 @@ def test_context_loses_an_obsolete_address(site, command):
         assert site.addresses("fixed") == addresses
 
 
+def test_all_members_are_found_through_a_node_that_knows_only_one(site, work_dir):
+    certs.leaf(site.pki, "outsider", "node-7.prod.quipu")
+    settings = ["node.id=7", "node.cluster=prod", "node.roles=log", f"node.data={work_dir}/data",
+                f"node.keys={site.etc(1)}/keys", f"tls.ca={site.pki}/bundle.crt",
+                f"tls.cert={site.pki}/outsider.crt", f"tls.key={site.pki}/outsider.key",
+                f"peers.1={host(1)}:9081", f"peers.7={host(7)}:9081",
+                f"admin.listen={host(7)}:{ADMIN_PORT}"]
+    outsider = Process([arg for setting in settings for arg in ("--set", setting)])
+    try:
+        with site.context("outsider", site.pki / "admin-root", f"{host(7)}:{ADMIN_PORT}"):
+            until(lambda: site.states() == {1: "ready", 2: "ready", 3: "ready", 7: "not ready"},
+                  "a response from every node")
+    finally:
+        outsider.kill()
+
+
 def test_set_address_changes_only_that_address(laptop):
     def conf(name):
         return (laptop.dir / "prod" / name / "quipud.conf").read_text()
