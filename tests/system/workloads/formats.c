@@ -63,17 +63,27 @@ static void note_placeholder(struct device *d, const struct quipu_message *row)
 			placeholders[m->number - 1] |= BIT(d);
 }
 
+/* Returns the devices that must show a message now. The exemptions are not kept, because a message
+ * that an old device shows as unsupported looks missing to them. */
+static uint32_t required_devices(struct message *m)
+{
+	uint32_t all = m->must_reach, required;
+
+	CALL_WORKLOADS(before_check, m);
+	required = m->must_reach;
+	m->must_reach = all;
+	return required;
+}
+
 static void check_old_devices(void)
 {
 	ledger_read_timelines();
-	FOR_MESSAGES(m)
-		CALL_WORKLOADS(before_check, m); /* applies the exemptions */
 	FOR_DEVICES(d) {
 		if (!(old_devices & BIT(d)) || !device_is_active(d) || !device_is_up(d))
 			continue;
 		device_each_message(d, note_placeholder);
 		FOR_MESSAGES(m) {
-			if (!(m->must_reach & BIT(d)) || m->delivery < QUIPU_DELIVERY_SENT ||
+			if (!(required_devices(m) & BIT(d)) || m->delivery < QUIPU_DELIVERY_SENT ||
 			    m->withdrawn)
 				continue;
 			if (is_reply[m->number - 1])
