@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from support.server import Node, Process, own_address
+from support.server import Cluster, Node, Process, own_address
 from support.testenv import BUILD, WAIT_S
 from support.waiting import until
 
@@ -78,3 +78,17 @@ def test_node_cannot_become_a_bootstrap_node_later(pair):
     until(lambda: error in existing.process.log or error in joiner.process.log, error)
     assert existing.admin("status")["ready"]
     assert not any(s["role"] == "leader" for s in joiner.admin("shards")["shards"])
+
+
+def test_joined_node_without_a_node_table_reports_its_configured_peers_as_members():
+    with Cluster(n=1, shards=1) as cluster:
+        until(lambda: cluster.any().admin("node-list")["nodes"], "the node table")
+        cluster.any().admin("node-set", id=2, create=True, address=cluster.peer_address(2))
+        joiner = cluster.joining_node(2)
+        joiner.set(f"admin.listen={cluster.host}:{cluster.base + 10}")
+        joiner.start()
+        joiner.stop()
+        cluster.nodes[1].stop()
+        (joiner.data / "members").unlink(missing_ok=True)
+        joiner.start(wait=False)
+        assert [row["id"] for row in joiner.admin("members")["members"]] == [1, 2]

@@ -567,6 +567,17 @@ static void blocked_destination_is_retried_less_often_as_its_wait_grows(void **s
 	assert_in_range(attempts, 3600000 / DELIVERY_BLOCKED_RETRY_MS - 1,
 			2 * 3600000 / DELIVERY_BLOCKED_RETRY_MS);
 	assert_int_equal(device_count(d, DELIVERY_EV_WAITING), 1);
+
+	/* One failure of the server causes one early retry, and does not restart the wait. */
+	attempts = 0;
+	for (unsigned second = 0; second < 2 * DELIVERY_BLOCKED_RETRY_MS / 1000; second++) {
+		uint64_t before = d->request_ids[1];
+
+		serve_only_bob(d, attempts ? "mailbox-full" : "unavailable");
+		attempts += d->request_ids[1] != before;
+		device_advance_ms(d, 1000);
+	}
+	assert_in_range(attempts, 3, 6);
 }
 
 static void message_leaves_promptly_after_a_long_outage_of_its_shard(void **state)
