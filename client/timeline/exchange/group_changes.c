@@ -165,7 +165,7 @@ void group_changes_on_notice(struct quipu *q, const struct client_record *r)
 	}
 	init_change(q, &c, &row);
 	set_place(&row, r->lamport, r->time_ms, r->n);
-	msgrow_hide(q, &row);
+	msgrow_hide(q, &row, HIDDEN_ROW_MS);
 	insert_change(q, &c, &row);
 }
 

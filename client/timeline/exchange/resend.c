@@ -432,6 +432,15 @@ static bool may_have_sent_to_group(struct quipu *q, const struct client_record *
 	return s && groupstate_may_send(s, lost->from, lost->cls);
 }
 
+/* A message of this age that has no row may have been erased here, and must not reappear. Either
+ * the gateway's clock or this device's can be ahead. */
+static bool may_have_outlived_tombstone(struct quipu *q, uint64_t time_ms)
+{
+	uint64_t now_ms = min_u64(runtime_server_time_ms(q), clock_wall_ms(q->clock));
+
+	return now_ms > time_ms && now_ms - time_ms >= TOMBSTONE_MS;
+}
+
 /* Stores the placeholder that the lost record would have left if it had been undecryptable. If the
  * answer cannot be accepted yet, the message is thus requested later. */
 static void add_lost_record(struct quipu *q, const struct client_record *r, const struct content *c)
@@ -461,6 +470,8 @@ static void add_lost_record(struct quipu *q, const struct client_record *r, cons
 		receive_repeated(q, &lost);
 		return;
 	}
+	if (may_have_outlived_tombstone(q, lost.time_ms))
+		return;
 	if (lost.group) {
 		if (!may_have_sent_to_group(q, &lost, c))
 			return;

@@ -428,8 +428,8 @@ static void mark_removed_devices_messages(struct quipu *q, uint64_t since_ms)
 			receipts_mark_unconfirmed(q, &row);
 }
 
-/* A recipient remembers a message that it has erased for 31 days, so no older one is sent. Either
- * the gateway's clock or this device's can be ahead. */
+/* An older message would have expired on the server without the restore too. Either the gateway's
+ * clock or this device's can be ahead. */
 static uint64_t limit_age(struct quipu *q, uint64_t since_ms)
 {
 	uint64_t now_ms = min_u64(runtime_server_time_ms(q), clock_wall_ms(q->clock));
@@ -438,16 +438,15 @@ static uint64_t limit_age(struct quipu *q, uint64_t since_ms)
 }
 
 /* The answer holds back later messages only if a device may lack it, and those of a group only if a
- * restore has lost the message itself. A device that has a placeholder for a message beyond the age
- * limit requests it again. */
+ * restore has lost the message itself. */
 static void repeat_answer(struct quipu *q, uint64_t account, uint64_t id)
 {
 	struct msgrow row = { 0 };
 	bool due = msgrow_get(q, id, &row), lacked = due && some_device_may_lack(q, &row, account);
 
-	if (due && (row.time_ms < limit_age(q, 0) || obstacle(q, &row, account, 0, 0))) {
+	if (due && obstacle(q, &row, account, 0, 0)) {
 		due = false;
-		if (lacked && account != q->account && is_owed(q, &row, account))
+		if (lacked && is_owed(q, &row, account))
 			mark_not_resent(q, &row);
 	}
 	db_exec(q->db,

@@ -556,16 +556,16 @@ void msgrow_erase_body(struct quipu *q, struct msgrow *r)
 	resend_cancel(q, r);
 }
 
-void msgrow_hide(struct quipu *q, struct msgrow *r)
+void msgrow_hide(struct quipu *q, struct msgrow *r, uint64_t lifetime_ms)
 {
 	r->lane = LANE_HIDDEN;
-	r->expires_ms = clock_wall_ms(q->clock) + HIDDEN_ROW_MS;
+	r->expires_ms = clock_wall_ms(q->clock) + lifetime_ms;
 }
 
 void msgrow_make_tombstone(struct quipu *q, struct msgrow *r)
 {
 	msgrow_erase_body(q, r);
-	msgrow_hide(q, r);
+	msgrow_hide(q, r, TOMBSTONE_MS);
 	r->target = 0;
 	r->effect = EFFECT_NONE;
 	r->task = TASK_NONE;

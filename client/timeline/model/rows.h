@@ -24,6 +24,8 @@
 
 /* Longer than the server retains a message, so that no copy or edit can arrive afterwards. */
 #define HIDDEN_ROW_MS (31 * 86400000ull)
+/* After a restore, a message of up to 30 days is sent again, and the server retains it as long. */
+#define TOMBSTONE_MS (61 * 86400000ull)
 
 static inline uint64_t position_of(uint64_t lamport)
 {
@@ -195,7 +197,7 @@ void msgrow_delete(struct quipu *q, struct msgrow *r);
 /* Erases the body and the attachments. The caller then calls msgrow_update(). */
 void msgrow_erase_body(struct quipu *q, struct msgrow *r);
 /* Moves a row to LANE_HIDDEN without writing it, and schedules its deletion. */
-void msgrow_hide(struct quipu *q, struct msgrow *r);
+void msgrow_hide(struct quipu *q, struct msgrow *r, uint64_t lifetime_ms);
 /* Reduces a row to a tombstone, which stops late copies and edits from being stored. */
 void msgrow_make_tombstone(struct quipu *q, struct msgrow *r);
 

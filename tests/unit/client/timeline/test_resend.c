@@ -650,16 +650,16 @@ static void answer_with_a_receipt_holds_nothing_back_after_another_restore(void 
 	assert_int_equal(row_of(later).task, TASK_OUTBOX);
 }
 
-static void series_of_restores_resends_nothing_that_has_outlived_its_tombstone(void **state)
+static void series_of_restores_does_not_resend_a_message_for_ever(void **state)
 {
 	uint64_t since_ms = f.now_ms, lost = sent(EVE, "lost");
 
 	(void)state;
 	list_devices("a");
-	for (unsigned i = 0; i < 2; i++) {
+	for (unsigned i = 0; i < 3; i++) {
 		restore_to(since_ms);
 		acknowledge_answer(lost);
-		runtime_fixture_advance(&f, HIDDEN_ROW_MS / 2);
+		runtime_fixture_advance(&f, 25 * 86400000ull);
 	}
 	restore_to(since_ms);
 	assert_false(answer_entry(lost));
@@ -716,6 +716,46 @@ static void answer_after_a_restore_keeps_the_place_of_its_placeholder(void **sta
 	assert_true(msgrow_find(f.q, BOB, r.mid, &row));
 	assert_int_equal(row.kind, QUIPU_MESSAGE_TEXT);
 	assert_int_equal(row.lamport, r.lamport);
+}
+
+/* Delivers an unrequested answer for `original`. Returns true if the message is then shown. */
+static bool answer_shows(const struct client_record *original)
+{
+	struct content text = { .kind = CONTENT_TEXT, .conversation = ME, .text = bytes_text("x") };
+	struct content answer = { .kind = CONTENT_RESEND,
+				  .ref.sender = BOB,
+				  .lamport = original->lamport,
+				  .time_ms = original->time_ms };
+	struct buf body = BUF_INIT;
+	struct msgrow row;
+
+	follow_restore();
+	memcpy(text.mid, original->mid, sizeof text.mid);
+	memcpy(answer.ref.mid, original->mid, sizeof text.mid);
+	AZ(content_encode(&text, &body, NULL));
+	answer.data = buf_bytes(&body);
+	runtime_fixture_deliver(&f, runtime_fixture_record(&f, BOB, BOB), &answer);
+	buf_release(&body);
+	return msgrow_find(f.q, BOB, original->mid, &row) && row.lane != LANE_HIDDEN;
+}
+
+static void erased_message_never_reappears_through_an_answer_after_a_restore(void **state)
+{
+	const struct client_record erased = runtime_fixture_record(&f, BOB, BOB);
+	const struct client_record lost = runtime_fixture_record(&f, BOB, BOB);
+	struct msgrow row;
+
+	(void)state;
+	assert_true(answer_shows(&erased));
+	assert_true(msgrow_find(f.q, BOB, erased.mid, &row) && db_write(f.db));
+	msgrow_make_tombstone(f.q, &row);
+	for (unsigned day = 10; day <= 90; day += 10) {
+		runtime_fixture_advance(&f, 10 * 86400000ull);
+		assert_false(answer_shows(&erased));
+		if (day == 60)
+			assert_true(answer_shows(&lost));
+	}
+	assert_false(msgrow_find(f.q, BOB, erased.mid, &row));
 }
 
 static void request_is_repeated_although_the_clock_went_back_between_two_processes(void **state)
@@ -829,9 +869,10 @@ int main(void)
 		T(second_restore_keeps_the_order_of_partly_resent_messages),
 		T(later_message_waits_for_an_older_one_whose_answer_is_lost),
 		T(answer_with_a_receipt_holds_nothing_back_after_another_restore),
-		T(series_of_restores_resends_nothing_that_has_outlived_its_tombstone),
+		T(series_of_restores_does_not_resend_a_message_for_ever),
 		T(repeated_message_moves_its_placeholder_only_after_a_restore),
 		T(answer_after_a_restore_keeps_the_place_of_its_placeholder),
+		T(erased_message_never_reappears_through_an_answer_after_a_restore),
 		T(request_is_repeated_although_the_clock_went_back_between_two_processes),
 		T(message_of_unknown_outcome_is_resent_only_to_own_devices),
 		T(time_of_the_server_does_not_make_an_old_message_available),
