@@ -87,8 +87,9 @@ def test_joined_node_without_a_node_table_reports_its_configured_peers_as_member
         joiner = cluster.joining_node(2)
         joiner.set(f"admin.listen={cluster.host}:{cluster.base + 10}")
         joiner.start()
+        until((joiner.data / "members").exists, "the joiner's node table")
         joiner.stop()
         cluster.nodes[1].stop()
-        (joiner.data / "members").unlink(missing_ok=True)
+        (joiner.data / "members").unlink()
         joiner.start(wait=False)
         assert [row["id"] for row in joiner.admin("members")["members"]] == [1, 2]

@@ -77,14 +77,18 @@ static uint32_t required_devices(struct message *m)
 
 static void check_old_devices(void)
 {
+	static uint32_t required[MESSAGES_MAX];
+
 	ledger_read_timelines();
+	FOR_MESSAGES(m)
+		required[m->number - 1] = required_devices(m);
 	FOR_DEVICES(d) {
 		if (!(old_devices & BIT(d)) || !device_is_active(d) || !device_is_up(d))
 			continue;
 		device_each_message(d, note_placeholder);
 		FOR_MESSAGES(m) {
-			if (!(required_devices(m) & BIT(d)) || m->delivery < QUIPU_DELIVERY_SENT ||
-			    m->withdrawn)
+			if (!(required[m->number - 1] & BIT(d)) ||
+			    m->delivery < QUIPU_DELIVERY_SENT || m->withdrawn)
 				continue;
 			if (is_reply[m->number - 1])
 				expect(placeholders[m->number - 1] & BIT(d),
