@@ -24,8 +24,8 @@
 
 /* Longer than the server retains a message, so that no copy or edit can arrive afterwards. */
 #define HIDDEN_ROW_MS (31 * 86400000ull)
-/* After a restore, a message of up to 30 days is sent again, and the server retains it as long. */
-#define TOMBSTONE_MS (61 * 86400000ull)
+/* Restores can repeat a message for 60 days, and the server retains the copy for 30 more. */
+#define TOMBSTONE_MS (91 * 86400000ull)
 
 static inline uint64_t position_of(uint64_t lamport)
 {

@@ -183,7 +183,7 @@ static void edits_and_late_copies_expire_with_the_message(void **state)
 	deliver_edit(f, &r);
 	deliver_text(f, r, 60);
 	assert_int_equal(stored(f), 0);
-	runtime_fixture_advance(f, 62 * 24 * 60ull * MINUTE);
+	runtime_fixture_advance(f, 92 * 24 * 60ull * MINUTE);
 	assert_int_equal(db_scalar(f->db, "SELECT count(*) FROM messages", ""), 0);
 }
 

@@ -193,7 +193,7 @@ static void request_whose_messages_are_gone_leaves_nothing(void **state)
 	runtime_fixture_deliver(f, r, &c);
 	assert_int_equal(db_scalar(f->db, "SELECT count(*) FROM conversations", ""), 1);
 	for (int i = 0; i < 2; i++) /* the message expires, and then its tombstone */
-		runtime_fixture_advance(f, 62 * 86400000ull);
+		runtime_fixture_advance(f, 92 * 86400000ull);
 	assert_int_equal(db_scalar(f->db, "SELECT count(*) FROM conversations", ""), 0);
 }
 

@@ -749,10 +749,10 @@ static void erased_message_never_reappears_through_an_answer_after_a_restore(voi
 	assert_true(answer_shows(&erased));
 	assert_true(msgrow_find(f.q, BOB, erased.mid, &row) && db_write(f.db));
 	msgrow_make_tombstone(f.q, &row);
-	for (unsigned day = 10; day <= 90; day += 10) {
+	for (unsigned day = 10; day <= 120; day += 10) {
 		runtime_fixture_advance(&f, 10 * 86400000ull);
 		assert_false(answer_shows(&erased));
-		if (day == 60)
+		if (day == 90)
 			assert_true(answer_shows(&lost));
 	}
 	assert_false(msgrow_find(f.q, BOB, erased.mid, &row));
