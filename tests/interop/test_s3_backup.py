@@ -4,13 +4,15 @@ import json
 import os
 import signal
 import subprocess
+import threading
+from types import SimpleNamespace
 
 import pytest
 
 from bucket import Bucket
 from support.api.device import new_accounts
 from support.api.traffic import read_all
-from support.ctl.backup import following, wait_backed_up
+from support.ctl.backup import admin_relay, following, wait_backed_up
 from support.programs import quipuctl
 from support.server import Node
 from support.testenv import BUILD, WAIT_S
@@ -142,6 +144,31 @@ def test_corrupt_object_is_detected_and_replaced(source, service, bucket):
         service.put(bucket.bucket, "q/" + victim, content)
         fail(f"{victim} is truncated", "backup", "verify", bucket.url)
     succeed(*source.backup(bucket.url, "--checksums"))
+    succeed("backup", "verify", bucket.url)
+
+
+def test_continuous_backup_does_not_take_the_lock_back_when_it_retries(source, bucket, tmp_path):
+    def handle(request, forward):
+        if request["command"] == "backup-positions" and not running.is_set():
+            paused.set()
+            running.wait()
+        return forward()
+
+    running, paused = threading.Event(), threading.Event()
+    running.set()
+    with admin_relay(tmp_path / "admin.sock", source.node, handle), \
+            following([SimpleNamespace(data=tmp_path)], bucket.url, wait=False) as first:
+        wait_backed_up([source.node])
+        running.clear()
+        try:
+            until(paused.is_set, "the next round")
+            with following([source.node], bucket.url):
+                pass
+        finally:
+            running.set()
+        # The first process finds that its next log file exists, and starts again.
+        assert first.end() == 1
+        assert "retrying" in first.log and "another backup has started" in first.log
     succeed("backup", "verify", bucket.url)
 
 

@@ -12,8 +12,6 @@
 
 struct backup_backend;
 
-#define BACKUP_TOKEN_LEN 32
-
 struct backup_backend_ops {
 	/* Lists the files. A directory that cannot be part of a backup is listed like a file. */
 	int (*list)(struct backup_backend *b, backup_list_cb *cb, void *arg, struct err *e);
@@ -22,7 +20,8 @@ struct backup_backend_ops {
 	int (*read)(struct backup_backend *b, const char *path, uint64_t offset, size_t max,
 		    struct buf *out, uint64_t *size, struct err *e);
 	/* Excludes other writers until close(). Either this operation, or a later commit() or
-	 * remove() of the writer that lost, returns ERR_LOCKED. */
+	 * remove() of the writer that lost, returns ERR_LOCKED. A bucket's `token`, if it is set
+	 * already, is that of a lock which is to be resumed. */
 	int (*lock)(struct backup_backend *b, struct err *e);
 	/* These write one file of `size` bytes at a time. commit() makes it visible, atomically
 	 * and durably. discard() drops the file unless it was committed. */

@@ -37,22 +37,6 @@ static int bucket_read(struct backup_backend *b, const char *path, uint64_t offs
 	return rv == ERR_NOT_FOUND ? err_set(e, rv, "%s/%s is missing", b->name, path) : rv;
 }
 
-static int bucket_lock(struct backup_backend *b, struct err *e)
-{
-	struct s3_backend *s = to_s3(b);
-	uint8_t random[BACKUP_TOKEN_LEN / 2];
-	int rv;
-
-	rand_fill(&rand_real, random, sizeof random);
-	hex_encode(b->token, random, sizeof random);
-	s3_upload_begin(s->client, BACKUP_LOCK, BACKUP_TOKEN_LEN);
-	rv = s3_upload_append(s->client, b->token, BACKUP_TOKEN_LEN, e);
-	if (!rv)
-		rv = s3_upload_finish(s->client, e);
-	s3_upload_discard(s->client);
-	return rv;
-}
-
 static int check_lock(struct backup_backend *b, struct err *e)
 {
 	struct buf token = BUF_INIT;
@@ -65,6 +49,27 @@ static int check_lock(struct backup_backend *b, struct err *e)
 			     "cannot write to %s: another backup has started to write to it",
 			     b->name);
 	buf_release(&token);
+	return rv;
+}
+
+/* A writer that starts again after a failure must not displace one that has started since. */
+static int bucket_lock(struct backup_backend *b, struct err *e)
+{
+	struct s3_backend *s = to_s3(b);
+	uint8_t random[BACKUP_TOKEN_LEN / 2];
+	int rv;
+
+	if (!b->token[0]) {
+		rand_fill(&rand_real, random, sizeof random);
+		hex_encode(b->token, random, sizeof random);
+	} else if ((rv = check_lock(b, e)) != ERR_NOT_FOUND) {
+		return rv;
+	}
+	s3_upload_begin(s->client, BACKUP_LOCK, BACKUP_TOKEN_LEN);
+	rv = s3_upload_append(s->client, b->token, BACKUP_TOKEN_LEN, e);
+	if (!rv)
+		rv = s3_upload_finish(s->client, e);
+	s3_upload_discard(s->client);
 	return rv;
 }
 

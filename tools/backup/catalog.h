@@ -12,6 +12,7 @@
 #define BACKUP_FORMAT 5
 #define BACKUP_JSON "backup.json"
 #define BACKUP_LOCK "lock"
+#define BACKUP_TOKEN_LEN 32	     /* characters in the lock of a bucket */
 #define BACKUP_JSON_MAX (256u << 20) /* bytes */
 #define BACKUP_PATH_MAX 128	     /* buffer size for a path relative to the backup */
 #define BACKUP_SHA 65		     /* buffer size for a SHA-256 hash in hexadecimal */

@@ -485,9 +485,14 @@ int backup_update_begin(struct backup_store *s, const json_t *cluster, struct er
 	/* Locking writes a file, so a wrong destination must be rejected first. Only the state
 	 * that is read under the lock is reliable. */
 	int rv = inspect_destination(s, cluster, e);
+	char *token = s->options.lock_token;
 
+	if (token)
+		memcpy(s->backend->token, token, BACKUP_TOKEN_LEN);
 	if (!rv)
 		rv = s->backend->ops->lock(s->backend, e);
+	if (!rv && token)
+		memcpy(token, s->backend->token, BACKUP_TOKEN_LEN);
 	return rv ? rv : inspect_destination(s, cluster, e);
 }
 

@@ -13,6 +13,7 @@
 #ifndef QUIPU_TOOLS_BACKUP_STORE_H
 #define QUIPU_TOOLS_BACKUP_STORE_H
 
+#include "tools/backup/catalog.h"
 #include "tools/backup/check.h"
 #include "tools/lib/progress.h"
 
@@ -26,6 +27,10 @@ struct backup_options {
 	struct progress *progress;
 	/* An update reuses the files that the previous catalog lists without reading them. */
 	bool trust_catalog;
+	/* For a writer that updates the backup repeatedly: BACKUP_TOKEN_LEN + 1 bytes, zero at
+	 * first. An update then fails if another writer has locked the bucket since its last one.
+	 * May be NULL. */
+	char *lock_token;
 	/* If set, it is called at least every few seconds during a slow operation. */
 	void (*heartbeat)(void *arg);
 	void *heartbeat_arg;

@@ -50,6 +50,7 @@ struct backup_flags backup_flags = { .rate_mib = 64,
 /* What a continuous backup remembers when it starts again after a failure. */
 struct follow_state {
 	bool needs_new_log;
+	char lock_token[BACKUP_TOKEN_LEN + 1];
 	struct backup_log_mark reported; /* the file with the latest reported point */
 	uint64_t snapshot_retry_us;	 /* earliest time of the next snapshots */
 	uint64_t advanced_us;		 /* when the backup got its latest restore point */
@@ -552,6 +553,7 @@ static int run_job(struct backup_job *job, struct failure *f)
 		.progress = &job->progress,
 		.trust_catalog = !backup_flags.checksums &&
 				 (job->follow || s3_is_url(backup_flags.to)),
+		.lock_token = job->follow ? job->follow->lock_token : NULL,
 		.heartbeat = renew_snapshot,
 		.heartbeat_arg = job,
 	};
