@@ -29,6 +29,7 @@
 #include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 /* Room in the map for new rows. It reserves address space, not memory or disk. */
@@ -39,7 +40,8 @@
 #define MARKER_SUFFIX "-corrupt"
 #define UNWRITTEN_MAX (1ull << 30) /* plausible size of the free pages beyond the file's end */
 #define PAGE_SIZE_MIN 4096
-#define KEPT_PAGES_MAX 2048 /* written pages that do not justify a reopening */
+#define FULL_DISK_BYTES (1 << 20) /* a write can fail with this much still available */
+#define KEPT_PAGES_MAX 2048	  /* written pages that do not justify a reopening */
 #define REOPEN_ATTEMPTS 100
 #define REOPEN_RETRY_US 10000
 #define FREE_LIST_DBI 0 /* LMDB's own database of free pages */
@@ -387,10 +389,22 @@ static int kv_walk_all(struct kv *kv,
 	return rc ? lmdb_err(kv, rc, "walk", e) : 0;
 }
 
+static bool disk_is_full(const struct kv *kv)
+{
+	struct statvfs fs;
+
+	return !statvfs(kv->path, &fs) && fs.f_blocks &&
+	       (uint64_t)fs.f_bavail * fs.f_frsize < FULL_DISK_BYTES;
+}
+
 /* Ends a call that began with fault_guard_mark_crash(), and converts its LMDB status. */
 static int end_write(struct kv *kv, int rc, const char *operation, struct err *e)
 {
 	fault_guard_mark_crash(NULL);
+	/* A write that fills the disk is short, and LMDB reports that as EIO. */
+	if (rc == EIO && disk_is_full(kv))
+		return err_set(e, ERR_NOSPACE, "%s: LMDB %s failed with no space left: %s",
+			       kv->path, operation, mdb_strerror(rc));
 	if (indicates_corruption(rc))
 		close(open(kv->marker, O_WRONLY | O_CREAT | O_CLOEXEC, 0600));
 	return rc ? lmdb_err(kv, rc, operation, e) : 0;

@@ -6,12 +6,14 @@
 
 #include <fcntl.h>
 #include <malloc.h>
+#include <sched.h>
 #include <setjmp.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mount.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -480,6 +482,75 @@ static void test_failed_write_of_the_meta_page_is_reported(void **state)
 	kv_lmdb.close(kv);
 }
 
+static bool write_text(const char *file, const char *text)
+{
+	int fd = open(file, O_WRONLY | O_CLOEXEC);
+	bool written = fd >= 0 && write(fd, text, strlen(text)) > 0;
+
+	close(fd);
+	return written;
+}
+
+/* Mounts 4 MiB over `dir`, for this process only. */
+static bool mount_small_disk(void)
+{
+	char uid_map[32], gid_map[32];
+
+	snprintf(uid_map, sizeof uid_map, "0 %u 1", geteuid());
+	snprintf(gid_map, sizeof gid_map, "0 %u 1", getegid());
+	return !unshare(CLONE_NEWUSER | CLONE_NEWNS) &&
+	       write_text("/proc/self/setgroups", "deny") &&
+	       write_text("/proc/self/uid_map", uid_map) &&
+	       write_text("/proc/self/gid_map", gid_map) &&
+	       !mount("none", dir, "tmpfs", 0, "size=4m");
+}
+
+static int commit_large_row(struct kv *kv)
+{
+	static const uint8_t value[100 * PAGE];
+	struct err e = { 0 };
+	int rv;
+
+	kv_lmdb.renew(kv);
+	rv = kv_lmdb.begin(kv, &e);
+	if (!rv)
+		rv = kv_lmdb.put(kv, "k", 1, value, sizeof value, &e);
+	return rv ? rv : kv_lmdb.commit(kv, &e);
+}
+
+static bool commit_fails_until_space_is_freed(void)
+{
+	int filler = open(dir, O_TMPFILE | O_WRONLY | O_CLOEXEC, 0600);
+	struct err e = { 0 };
+	struct kv *kv;
+
+	if (filler < 0 || posix_fallocate(filler, 0, (4 << 20) - 50 * PAGE) ||
+	    kv_lmdb.open(NULL, &disk, "state.mdb", &kv, &e) || commit_large_row(kv) != ERR_NOSPACE)
+		return false;
+	close(filler);
+	if (commit_large_row(kv))
+		return false;
+	/* A short write with another cause remains an I/O error. */
+	signal(SIGXFSZ, SIG_IGN);
+	return !setrlimit(RLIMIT_FSIZE, &(struct rlimit){ 150 * PAGE, 150 * PAGE }) &&
+	       commit_large_row(kv) == ERR_IO;
+}
+
+static void test_disk_that_fills_during_a_write_is_reported_as_full(void **state)
+{
+	enum { UNSUPPORTED = 77 };
+	pid_t child = fork();
+	int status;
+
+	(void)state;
+	if (!child)
+		_exit(mount_small_disk() ? !commit_fails_until_space_is_freed() : UNSUPPORTED);
+	assert_int_equal(waitpid(child, &status, 0), child);
+	if (WIFEXITED(status) && WEXITSTATUS(status) == UNSUPPORTED)
+		skip();
+	assert_int_equal(status, 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -494,6 +565,7 @@ int main(void)
 		cmocka_unit_test(test_writing_many_pages_retains_no_memory),
 		cmocka_unit_test(test_reopening_outlasts_a_brief_lack_of_descriptors),
 		cmocka_unit_test(test_failed_write_of_the_meta_page_is_reported),
+		cmocka_unit_test(test_disk_that_fills_during_a_write_is_reported_as_full),
 	};
 
 	return cmocka_run_group_tests(tests, create_database, remove_database);
