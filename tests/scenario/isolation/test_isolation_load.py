@@ -326,6 +326,4 @@ def test_bystanders_can_send_during_every_attack_of_the_benchmark(fresh_node):
     results = [json.loads(line) for line in process.stdout.splitlines()]
     assert len(results) == 10, process.stderr
     for result in results:
-        # The volume of an attack that waits for acknowledgements depends on the machine's speed.
-        assert result["attacker_bytes"] > 10_000 or result["attacker_sends_acked"], result
-        assert result["bystander_failures"] == 0, result
+        assert result["attacker_bytes"] > 10_000 and result["bystander_failures"] == 0, result
