@@ -27,6 +27,7 @@
 #define WAIT_MS 15000
 #define SETTLE_S 6 /* election-free time that shows leader balancing has finished */
 #define SETTLE_MAX_S 90
+#define ATTACK_BYTES_MIN 16384
 #define ACK_P99_MAX_US 100000
 #define GROWTH_MAX (128u << 20)
 
@@ -146,13 +147,24 @@ static void sample_memory(struct abuse *abuse)
 	}
 }
 
+/* An attack lasts for --seconds. On a slow machine it continues for up to WAIT_MS more, until it
+ * has sent enough to count as an attack. */
+static bool attack_continues(const struct abuse *abuse)
+{
+	uint64_t elapsed_ms = abuse->sends * SEND_EVERY_US / 1000,
+		 duration_ms = abuse->o->common.seconds * 1000ull;
+
+	if (atomic_load(&abuse->attacker.bytes) < ATTACK_BYTES_MIN)
+		duration_ms += WAIT_MS;
+	return elapsed_ms < duration_ms;
+}
+
 static void run_bystanders(struct abuse *abuse)
 {
 	static const uint8_t body[256];
-	uint64_t start_us = bench_now_us(),
-		 total = abuse->o->common.seconds * 1000000ull / SEND_EVERY_US;
+	uint64_t start_us = bench_now_us();
 
-	for (; abuse->sends < total; abuse->sends++) {
+	for (; attack_continues(abuse); abuse->sends++) {
 		size_t i = abuse->sends % BYSTANDERS;
 		struct fleet_device *dev = &abuse->senders[i];
 
@@ -185,7 +197,7 @@ static void report_results(const struct abuse *abuse, struct report *r, uint64_t
 				 *hostile = &abuse->attacker.fleet.stats;
 	uint64_t failures = abuse->sends - abuse->ack.count + own->retries + own->reconnects;
 
-	report_u64(r, "attacker_bytes", abuse->attacker.http_bytes + hostile->bytes_out);
+	report_u64(r, "attacker_bytes", atomic_load(&abuse->attacker.bytes));
 	report_u64(r, "attacker_sends_acked", hostile->acks);
 	report_u64(r, "elections", elections);
 	report_u64(r, "bystander_sends", abuse->sends);

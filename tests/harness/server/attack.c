@@ -105,7 +105,7 @@ static bool pump_connection(struct attacker *a, const struct flood *f, struct fl
 	n = sendfile(c->fd, f->file, &c->at, (size_t)(c->end - c->at));
 	if (n < 0)
 		return errno == EAGAIN;
-	a->http_bytes += (size_t)n;
+	atomic_fetch_add(&a->bytes, (size_t)n);
 	if (c->at == c->end && f->stall)
 		watch_connection(f, c, EPOLL_CTL_MOD, EPOLLIN);
 	else if (c->at == c->end)
@@ -277,6 +277,7 @@ static int run_sends(struct attacker *a, struct sends *s)
 		for (; device_can_send(&dev) && (!s->count || i < s->count); i++)
 			device_send(&dev, s->targets[i % s->n_targets], 0, bench_body(pool, i),
 				    s->bytes, i);
+		atomic_store(&a->bytes, a->fleet.stats.bytes_out); /* HTTP floods come later */
 		if (s->count && (!dev.in_flight || bench_now_us() > until_us))
 			break;
 	}
