@@ -100,7 +100,7 @@ static const struct cli_command commands[] = {
 	  .description = "Runs a series of denial-of-service attacks while other accounts send "
 			 "messages, and fails if those see errors or high latency. --only selects "
 			 "one attack; docs/internals/threat-model.md lists them. Each lasts 15 "
-			 "seconds by default.",
+			 "seconds by default, or longer if it has sent too little by then.",
 	  .example = "quipu-harness abuse --only forged-tokens" },
 	{ "messenger", "[CORPUS]", "Measure delivery latency under realistic traffic",
 	  RUN(bench_messenger), .options = "population seconds ca seed stall" CLUSTER_OPTIONS,

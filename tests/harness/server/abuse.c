@@ -27,7 +27,7 @@
 #define WAIT_MS 15000
 #define SETTLE_S 6 /* election-free time that shows leader balancing has finished */
 #define SETTLE_MAX_S 90
-#define ATTACK_BYTES_MIN 16384
+#define ATTACK_BYTES_MIN 16384 /* an attack that sends less has tested nothing */
 #define ACK_P99_MAX_US 100000
 #define GROWTH_MAX (128u << 20)
 
@@ -196,8 +196,10 @@ static void report_results(const struct abuse *abuse, struct report *r, uint64_t
 	const struct fleet_stats *own = &abuse->fleet.stats,
 				 *hostile = &abuse->attacker.fleet.stats;
 	uint64_t failures = abuse->sends - abuse->ack.count + own->retries + own->reconnects;
+	uint64_t attacker_bytes = atomic_load(&abuse->attacker.bytes);
 
-	report_u64(r, "attacker_bytes", atomic_load(&abuse->attacker.bytes));
+	report_real(r, "seconds", (double)(abuse->sends * SEND_EVERY_US) / 1e6);
+	report_u64(r, "attacker_bytes", attacker_bytes);
 	report_u64(r, "attacker_sends_acked", hostile->acks);
 	report_u64(r, "elections", elections);
 	report_u64(r, "bystander_sends", abuse->sends);
@@ -205,6 +207,8 @@ static void report_results(const struct abuse *abuse, struct report *r, uint64_t
 	report_hist(r, "bystander_ack", &abuse->ack);
 	report_u64(r, "memory_growth_mib", abuse->growth >> 20);
 	report_real(r, "server_cpu_s", (double)servers_cpu_us(abuse->servers) / 1e6);
+	if (attacker_bytes < ATTACK_BYTES_MIN)
+		report_fail(r, "the attack sent fewer than %d bytes", ATTACK_BYTES_MIN);
 	if (elections)
 		report_fail(r, "the attack caused elections");
 	if (failures)
@@ -262,7 +266,6 @@ static int run_attack(const struct harness_options *o, const struct attack *atta
 	abuse->users = xcalloc(USERS, sizeof *abuse->users);
 	report_init(&r, &o->common, "abuse");
 	report_text(&r, "attack", attack->name);
-	report_u64(&r, "seconds", o->common.seconds);
 	if (measure_attack(abuse, &r, &e))
 		report_fail(&r, "%s", e.msg);
 	for (i = 0; i < BYSTANDERS && abuse->senders[i].fleet; i++)

@@ -251,6 +251,13 @@ static void make_void(struct fleet_device *dev, struct wire *w)
 	wire_put(w, W_KEYS, s->keys.data, s->keys.len);
 }
 
+static void poll_sends(struct attacker *a, const struct sends *s)
+{
+	fleet_poll(&a->fleet, 10);
+	if (!s->count)
+		atomic_store(&a->bytes, a->fleet.stats.bytes_out);
+}
+
 static int run_sends(struct attacker *a, struct sends *s)
 {
 	uint8_t *pool = bench_pool(MESSAGE_BYTES, 1); /* incompressible, like ciphertext */
@@ -273,11 +280,10 @@ static int run_sends(struct attacker *a, struct sends *s)
 		rv = err_set(&a->err, ERR_TIMEOUT, "cannot connect the attacker: %s",
 			     a->fleet.stats.last_error);
 	atomic_store(&a->started, !s->count);
-	for (i = 0; !rv && !atomic_load(&a->stop); fleet_poll(&a->fleet, 10)) {
+	for (i = 0; !rv && !atomic_load(&a->stop); poll_sends(a, s)) {
 		for (; device_can_send(&dev) && (!s->count || i < s->count); i++)
 			device_send(&dev, s->targets[i % s->n_targets], 0, bench_body(pool, i),
 				    s->bytes, i);
-		atomic_store(&a->bytes, a->fleet.stats.bytes_out); /* HTTP floods come later */
 		if (s->count && (!dev.in_flight || bench_now_us() > until_us))
 			break;
 	}

@@ -16,7 +16,7 @@ struct attacker {
 	const struct user *victim;   /* offline; a bystander also sends to this account */
 	atomic_bool started;	     /* set by the attack when its preparation is complete */
 	atomic_bool stop;	     /* set by the caller */
-	_Atomic uint64_t bytes;	     /* written to the gateways */
+	_Atomic uint64_t bytes;	     /* written to the gateways, without the preparation */
 	struct err err;
 };
 
