@@ -183,7 +183,10 @@ def test_signals_and_presence_cross_gateways(cluster):
 
         # Bob has accepted Ann but not Eve.
         await bob.stream.put("presence", presence=1)
-        await bob.request("ping")
+        # Ann's request can reach the leader before Bob's presence, which takes another gateway.
+        await ann.request("watch", accounts=[bob.account])
+        await ann.until(lambda: ann.events and ann.events[-1][1]["presence"] == 1)
+        ann.events.clear()
         await eve.request("watch", accounts=[bob.account])
         await ann.request("watch", accounts=[bob.account])
         await ann.until(lambda: ann.events)
