@@ -218,6 +218,10 @@ $(B)/quipud-next: $(call objects,$(call sources,tools/quipud) tests/upgrade/quip
 	@echo "  LINK    $@"
 	$(LINK) -Wl,--wrap=node_open
 
+# Lets TSan track the descriptors that openat() returns.
+$(addprefix build/tsan/,$(PROGRAMS) quipud-next quipu-harness $(UNITS)): \
+	build/tsan/obj/tests/support/tsan_openat.o
+
 # C programs that the interoperability tests drive.
 $(B)/tests/interop/%: $(B)/obj/tests/interop/%.o $(B)/libclient.a $(B)/libpush.a $(B)/libbase.a \
 		$(DEPS_LIBS)
