@@ -269,6 +269,9 @@ const struct quipu_account *quipu_account(struct quipu *q);
  * applies the same rules. Error: QUIPU_ERR_INVALID. */
 int quipu_normalize_number(const char *number, char e164[QUIPU_NUMBER_SIZE],
 			   struct quipu_error *error);
+/* Like that, but also accepts a national number of this account's own country, if it has one. */
+int quipu_complete_number(struct quipu *q, const char *number, char e164[QUIPU_NUMBER_SIZE],
+			  struct quipu_error *error);
 
 /* Asks the server to send a verification code to `number` by SMS. Errors: QUIPU_ERR_INVALID;
  * QUIPU_ERR_EXISTS if the device has an account and is not stopped; QUIPU_ERR_CHALLENGE, in which
@@ -311,7 +314,7 @@ struct quipu_settings {
 	bool receipts;	/* send and receive receipts */
 	bool presence;	/* share and see online status and typing */
 	bool requests;	/* treat messages from non-contacts as requests */
-	bool discovery; /* be found by phone number */
+	bool discovery; /* be found by phone number, and show it to those whom this account writes to */
 };
 int quipu_get_settings(struct quipu *q, struct quipu_settings *settings, struct quipu_op *op);
 int quipu_set_settings(struct quipu *q, const struct quipu_settings *settings, struct quipu_op *op);
@@ -342,21 +345,22 @@ int quipu_set_profile(struct quipu *q, const char *name, const struct quipu_pict
 struct quipu_contact {
 	uint64_t account;
 	const char *name; /* chosen by this user and shared by the user's devices; may be empty */
+	bool saved; /* by quipu_set_contact() */
 	bool blocked;
 };
 struct quipu_contacts {
 	size_t n;
 	const struct quipu_contact *items;
 };
-/* Lists the accounts that have a name or are blocked, sorted by name. */
+/* Lists the accounts that are saved or blocked, sorted by name. */
 int quipu_get_contacts(struct quipu *q, struct quipu_contacts **contacts,
 		       struct quipu_error *error);
 /* Fetches the block list, which another device may have changed. */
 int quipu_refresh_contacts(struct quipu *q, struct quipu_op *op);
 
-/* Names an account, or removes its name if `name` is NULL. A named account is a contact: the
- * server is told to accept its messages unless it is blocked. The name moves from any other
- * account that has it. Error: QUIPU_ERR_INVALID. */
+/* Saves an account as a contact, or removes it if `name` is NULL. The name may be empty, and need
+ * not be unique. The server is told to accept a contact's messages unless it is blocked, so this
+ * also accepts a message request. Error: QUIPU_ERR_INVALID. */
 int quipu_set_contact(struct quipu *q, uint64_t account, const char *name,
 		      struct quipu_error *error);
 
@@ -364,16 +368,25 @@ int quipu_set_contact(struct quipu *q, uint64_t account, const char *name,
 int quipu_block(struct quipu *q, uint64_t account, bool blocked, struct quipu_op *op);
 
 /* Returns the name of a contact or group, "me" for this account, or else the ID as 16 hex digits.
- * Names are unique: a group whose title is taken, or was chosen by a non-contact, gets the suffix
- * "-group". A group's name can therefore change, so store IDs rather than names.
+ * The results are unique: contacts with the same name become "NAME (ID)", and a group whose title is
+ * taken, or was chosen by a non-contact, gets the suffix "-group". They can therefore change, so
+ * store IDs rather than names.
  * The result stays valid during the next seven calls of this function. */
 const char *quipu_name(struct quipu *q, uint64_t id);
-/* The inverse of quipu_name(). Error: QUIPU_ERR_NOT_FOUND. */
+/* The inverse of quipu_name() and of quipu_get_number(). Errors: QUIPU_ERR_NOT_FOUND;
+ * QUIPU_ERR_INVALID if several contacts have the name. */
 int quipu_resolve(struct quipu *q, const char *name, uint64_t *id, struct quipu_error *error);
 
-/* Looks up 1 to QUIPU_FIND_MAX phone numbers, and verifies each account in the key transparency
- * log. accounts[i] becomes 0 if numbers[i] is not registered or not discoverable. The server learns
- * only the numbers that are found. Errors: QUIPU_ERR_INVALID, QUIPU_ERR_VERIFY. */
+/* Copies the phone number of an account, or returns false and "" if none is known. This account's own
+ * number needs no proof. Another's is known only if the key transparency log has led from it to that
+ * account, after quipu_find() or after a one-to-one message from it. The library repeats that
+ * check, so a number that is hidden or changed disappears. Changes cause QUIPU_EVENT_PROFILE. */
+bool quipu_get_number(struct quipu *q, uint64_t account, char e164[QUIPU_NUMBER_SIZE]);
+
+/* Looks up 1 to QUIPU_FIND_MAX phone numbers, in any form that quipu_complete_number() accepts, and
+ * verifies each account in the key transparency log. accounts[i] becomes 0 if numbers[i] is not
+ * registered or not discoverable. The server learns only the numbers that are found. Errors:
+ * QUIPU_ERR_INVALID, QUIPU_ERR_VERIFY. */
 int quipu_find(struct quipu *q, const char *const *numbers, size_t n, uint64_t *accounts,
 	       struct quipu_op *op);
 
@@ -632,7 +645,7 @@ struct quipu_message {
 	bool notice;	  /* it reports an event, such as a group change, and is never unread */
 	bool composed;	  /* a user wrote it, so it can be answered, reacted to and deleted */
 	bool resent;	  /* it was undecryptable, until its author sent it again */
-	bool request;	  /* from a non-contact, and not yet accepted by naming or answering it */
+	bool request;	  /* from a non-contact, and not yet accepted by saving or answering it */
 	bool invitation;  /* arrived while its group was a pending invitation */
 	bool mentions_me; /* this account is among `mentions` */
 	uint64_t deleted_by; /* the author or a group admin; 0 unless deleted for everyone */
@@ -864,7 +877,7 @@ enum quipu_event_type {
 	/* `message` was edited, deleted or reacted to, or has a new receipt. */
 	QUIPU_EVENT_UPDATED,
 	QUIPU_EVENT_EXPIRED,  /* messages of conversation `id` expired or were deleted locally */
-	QUIPU_EVENT_PROFILE,  /* account `id` was verified, or its profile or group `id` changed */
+	QUIPU_EVENT_PROFILE,  /* the profile, number or verification of `id` changed */
 	QUIPU_EVENT_PRESENCE, /* account `id` is `online`, or was last seen at `time_ms` (or 0) */
 	QUIPU_EVENT_TYPING,   /* account `id` is typing in `conversation`, until `time_ms` */
 	/* The user should know about account or group `id`. `error` has the text, and one of the

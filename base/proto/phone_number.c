@@ -307,3 +307,21 @@ const char *phone_number_parse(struct phone_number *number, const char *text)
 	number->mobile_length = has_mobile_length(plan, national);
 	return NULL;
 }
+
+const char *phone_number_parse_dialed(struct phone_number *number, const char *text,
+				      const char *home)
+{
+	char digits[DIGITS_MAX + 1], international[PHONE_INPUT_MAX + 3], *national;
+	const struct plan *plan = read_digits(digits, home) ? NULL : find_plan(digits, &national);
+	const char *exit_code;
+
+	snprintf(international, sizeof international, "+%s", text);
+	if (!plan || read_digits(digits, international))
+		return phone_number_parse(number, text);
+	exit_code = plan->code == 1 ? "011" : "00";
+	if (strncmp(digits, exit_code, strlen(exit_code)) == 0)
+		snprintf(international, sizeof international, "+%s", digits + strlen(exit_code));
+	else
+		snprintf(international, sizeof international, "+%u%s", plan->code, digits);
+	return phone_number_parse(number, international);
+}

@@ -26,4 +26,9 @@ struct phone_number {
  * static message that gives the cause. */
 const char *phone_number_parse(struct phone_number *number, const char *text);
 
+/* Also accepts a number as it is dialed in the country of `home`, a number in E.164 format: a
+ * national one, or an international one after 00 (011 in North America). `home` may be empty. */
+const char *phone_number_parse_dialed(struct phone_number *number, const char *text,
+				      const char *home);
+
 #endif

@@ -80,7 +80,24 @@ void snapshot_on_restore(struct quipu *q);
 /* devices.c: call it only while the device is connected. */
 void devices_poll(struct quipu *q);
 
+/* find.c: starts a background lookup of a number that an account has claimed. Returns false if it
+ * could not; otherwise numbers_on_check_ended() follows. */
+bool find_check_claim(struct quipu *q, const char *e164, uint64_t claimant);
+
+/* numbers.c */
+
+/* Records that the key log leads from a number to `holder`, which is 0 if nothing was proven.
+ * `claimant` is that of find_check_claim(), or 0 for a lookup by the user. */
+void numbers_on_lookup(struct quipu *q, const char *e164, uint64_t holder, uint64_t claimant);
+void numbers_on_check_ended(struct quipu *q, bool failed);
+/* Call it when this account's number, or its visibility, may have changed. */
+void numbers_on_own_change(struct quipu *q);
+
 /* monitor.c */
+
+/* Copies the number that this device has registered, or "". Returns true if the last audit has
+ * found it listed. */
+bool monitor_get_number(struct quipu *q, char e164[QUIPU_NUMBER_SIZE]);
 
 /* Makes the next audit start from the beginning. `number` is the account's, or empty. */
 void monitor_restart(struct quipu *q, const char *number);
@@ -102,6 +119,8 @@ uint64_t settings_deadline_us(struct quipu *q);
 void settings_on_restore(struct quipu *q);
 /* Keeps a hidden number from being listed before the settings have returned. */
 void settings_on_replay(struct quipu *q, json_t *request);
+/* Reads the cached setting and its version. Returns false if this device has never fetched it. */
+bool settings_get_discovery(struct quipu *q, bool *discovery, uint64_t *version);
 /* Returns true if the privacy settings are known to allow sharing presence. If they are unknown
  * or old, the holder fetches them in the background. */
 bool account_shares_presence(struct quipu *q);

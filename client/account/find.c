@@ -16,6 +16,8 @@ struct find_op {
 	size_t n, current;
 	unsigned bits; /* estimate of the bucket prefix length, which the server corrects */
 	uint64_t *accounts;
+	uint64_t claimant; /* of find_check_claim(), or 0 */
+	bool answered;
 };
 
 static void fail_malformed(struct find_op *op)
@@ -39,6 +41,9 @@ static bool search_bucket(struct find_op *op, const struct buf *entries)
 				     &op->claimed[i]) == ERR_FORMAT ||
 		    quipu_is_group(op->claimed[i]))
 			return false;
+		/* Asking for the proof would reveal a third party's number to the server. */
+		if (op->claimant && op->claimed[i] != op->claimant)
+			op->claimed[i] = 0;
 		op->searched[i] = true;
 	}
 	return true;
@@ -55,7 +60,7 @@ static void on_match_proven(struct search_op *base, const struct key_log_answer 
 	uint8_t claimed[SHA256_LEN];
 
 	discovery_log_value(number, op->claimed[op->current], claimed);
-	if (keymap_is_empty(logged)) {
+	if (keymap_is_empty(logged) || (op->claimant && memcmp(logged, claimed, sizeof claimed))) {
 		op->claimed[op->current] = 0;
 	} else if (memcmp(logged, claimed, sizeof claimed) != 0) {
 		runtime_op_fail(&base->common, QUIPU_ERR_VERIFY, "unproven",
@@ -65,8 +70,9 @@ static void on_match_proven(struct search_op *base, const struct key_log_answer 
 				number->e164);
 		return;
 	}
-	monitor_on_number_proven(base->common.q, number->tag, op->claimed[op->current],
-				 &answer->proof);
+	if (!op->claimant)
+		monitor_on_number_proven(base->common.q, number->tag, op->claimed[op->current],
+					 &answer->proof);
 	op->current++;
 	prove_next_match(op);
 }
@@ -81,7 +87,12 @@ static void prove_next_match(struct find_op *op)
 			     on_match_proven);
 		return;
 	}
-	memcpy(op->accounts, op->claimed, op->n * sizeof *op->accounts);
+	for (size_t i = 0; i < op->n; i++)
+		numbers_on_lookup(op->base.common.q, op->base.discovery.numbers[i].e164,
+				  op->claimed[i], op->claimant);
+	if (op->accounts)
+		memcpy(op->accounts, op->claimed, op->n * sizeof *op->accounts);
+	op->answered = true;
 	runtime_op_succeed(&op->base.common);
 }
 
@@ -134,15 +145,51 @@ static void on_evaluated(struct search_op *base)
 	fetch_next_bucket(op);
 }
 
+static void start_search(struct find_op *op, char (*e164)[QUIPU_NUMBER_SIZE], size_t n)
+{
+	struct err e;
+
+	op->n = n;
+	op->base.action = ACTION;
+	for (size_t i = 0; i < n; i++)
+		if (discovery_add(&op->base.discovery, e164[i], op->base.common.q->rand, &e)) {
+			runtime_op_fail_err(&op->base.common, &e);
+			return;
+		}
+	search_evaluate_numbers(&op->base, on_evaluated);
+}
+
+static void release_check(struct runtime_op *op)
+{
+	numbers_on_check_ended(op->q, !((struct find_op *)op)->answered);
+}
+
+/* The check does not delay a handover. It ends instead, and is repeated later. */
+bool find_check_claim(struct quipu *q, const char *e164, uint64_t claimant)
+{
+	static const struct runtime_op_type type = { .size = sizeof(struct find_op),
+						     .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE,
+						     .resume = runtime_op_succeed,
+						     .release = release_check };
+	struct find_op *op = runtime_op_start(q, &type, NULL);
+	char number[1][QUIPU_NUMBER_SIZE];
+
+	if (!op)
+		return false;
+	op->claimant = claimant;
+	snprintf(number[0], sizeof number[0], "%s", e164);
+	start_search(op, number, 1);
+	return true;
+}
+
 int quipu_find(struct quipu *q, const char *const *numbers, size_t n, uint64_t *accounts,
 	       struct quipu_op *user)
 {
 	static const struct runtime_op_type type = { .size = sizeof(struct find_op),
 						     .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE };
-	char e164[QUIPU_NUMBER_SIZE];
+	char e164[QUIPU_FIND_MAX][QUIPU_NUMBER_SIZE];
 	struct quipu_error error;
 	struct find_op *op;
-	struct err e;
 	size_t i;
 
 	if (n == 0 || n > QUIPU_FIND_MAX)
@@ -150,20 +197,13 @@ int quipu_find(struct quipu *q, const char *const *numbers, size_t n, uint64_t *
 					 ACTION ": expected 1 to %d numbers, not %zu",
 					 QUIPU_FIND_MAX, n);
 	for (i = 0; i < n; i++)
-		if (quipu_normalize_number(numbers[i], e164, &error))
+		if (quipu_complete_number(q, numbers[i], e164[i], &error))
 			return runtime_op_reject(user, error.code, error.name, "%s", error.message);
 	op = runtime_op_start(q, &type, user);
 	if (!op)
 		return user->error.code;
 	memset(accounts, 0, n * sizeof *accounts);
 	op->accounts = accounts;
-	op->n = n;
-	op->base.action = ACTION;
-	for (i = 0; i < n; i++)
-		if (discovery_add(&op->base.discovery, numbers[i], q->rand, &e)) {
-			runtime_op_fail_err(&op->base.common, &e);
-			return QUIPU_OK;
-		}
-	search_evaluate_numbers(&op->base, on_evaluated);
+	start_search(op, e164, n);
 	return QUIPU_OK;
 }

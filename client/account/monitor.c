@@ -46,9 +46,8 @@ struct audit_op {
 	struct buf due;			 /* struct keylog_label[] that remain to be checked */
 	struct keylog_label label;	 /* the one that is being checked */
 	unsigned pages;
-	unsigned restarts; /* of the monitor, when `state` was loaded */
-	unsigned searches; /* for the history of `label` */
-	bool discoverable;
+	unsigned restarts;	 /* of the monitor, when `state` was loaded */
+	unsigned searches;	 /* for the history of `label` */
 	struct devlist previous; /* the list of the last entry in `entries` */
 	char finding[300];	 /* the first forged version, or empty */
 };
@@ -72,6 +71,15 @@ static void store_state(struct quipu *q, const struct monitor_state *state)
 	monitor_state_put(&b, state);
 	db_value_put(q->db, DB_VALUE_MONITOR, 0, b.data, b.len);
 	buf_release(&b);
+	numbers_on_own_change(q);
+}
+
+bool monitor_get_number(struct quipu *q, char e164[QUIPU_NUMBER_SIZE])
+{
+	const struct monitor_state state = load_state(q);
+
+	memcpy(e164, state.number, QUIPU_NUMBER_SIZE);
+	return state.listed;
 }
 
 static void restart(struct quipu *q, const char *number, struct monitor_state state)
@@ -202,7 +210,8 @@ static void audit_version(struct audit_op *op, const struct key_log_answer *a, u
 		note_forgery(op, &entry, a->lists[i]);
 	if (audits_keys(op))
 		sessions_keep_predecessor(op->base.common.q->sessions, a->lists[i]);
-	op->discoverable = own && !audits_keys(op);
+	else
+		op->state.listed = own;
 	if (entry.epoch != progress->versions + 1)
 		return;
 	progress->versions++;
@@ -382,7 +391,7 @@ static void return_result(struct audit_op *op)
 	log->time_ms = head->time_s * 1000;
 	memcpy(log->key, key, sizeof log->key);
 	memcpy(log->number, op->state.number, sizeof log->number);
-	log->discoverable = op->discoverable;
+	log->discoverable = op->state.listed;
 	log->n = op->entries.len / sizeof *log->items;
 	log->items = result_copy(log, op->entries.data, op->entries.len);
 	*op->out = log;
@@ -494,6 +503,7 @@ static void poll_audit(struct runtime_op *common)
 	op->restarts = q->account_module->monitor.restarts;
 	op->state = load_state(q);
 	if (op->out) {
+		op->state.listed = false;
 		op->state.keys = (struct audit_progress){ .baseline = op->state.keys.baseline };
 		op->state.directory =
 			(struct audit_progress){ .baseline = op->state.directory.baseline };

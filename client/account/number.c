@@ -4,15 +4,30 @@
 
 _Static_assert(QUIPU_NUMBER_SIZE == PHONE_E164_SIZE, "both hold a number in E.164 format");
 
-int quipu_normalize_number(const char *number, char e164[QUIPU_NUMBER_SIZE],
-			   struct quipu_error *error)
+static int normalize(const char *number, const char *home, char e164[QUIPU_NUMBER_SIZE],
+		     struct quipu_error *error)
 {
 	struct phone_number parsed;
-	const char *cause = phone_number_parse(&parsed, number);
+	const char *cause = phone_number_parse_dialed(&parsed, number, home);
 
 	*e164 = 0;
 	if (cause)
 		return runtime_fail(error, QUIPU_ERR_INVALID, "number", "%s", cause);
 	memcpy(e164, parsed.e164, strlen(parsed.e164) + 1);
 	return QUIPU_OK;
+}
+
+int quipu_normalize_number(const char *number, char e164[QUIPU_NUMBER_SIZE],
+			   struct quipu_error *error)
+{
+	return normalize(number, "", e164, error);
+}
+
+int quipu_complete_number(struct quipu *q, const char *number, char e164[QUIPU_NUMBER_SIZE],
+			  struct quipu_error *error)
+{
+	char own[QUIPU_NUMBER_SIZE];
+
+	quipu_get_number(q, q->account, own);
+	return normalize(number, own, e164, error);
 }

@@ -57,6 +57,7 @@ static void write_cache(struct quipu *q, const struct settings_cache *cache)
 	db_value_put(q->db, DB_VALUE_SETTINGS, 0, b.data, b.len);
 	buf_release(&b);
 	q->account_module->settings.lost = cache->lost;
+	numbers_on_own_change(q);
 }
 
 static json_t *encode(const struct quipu_settings *s)
@@ -178,6 +179,15 @@ int quipu_set_settings(struct quipu *q, const struct quipu_settings *s, struct q
 	op->settings = *s;
 	runtime_op_request(&op->common, &get_settings, on_version_fetched);
 	return QUIPU_OK;
+}
+
+bool settings_get_discovery(struct quipu *q, bool *discovery, uint64_t *version)
+{
+	const struct settings_cache cache = read_cache(q);
+
+	*discovery = cache.discovery;
+	*version = cache.version;
+	return cache.time_ms;
 }
 
 bool account_shares_presence(struct quipu *q)

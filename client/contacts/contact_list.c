@@ -333,7 +333,7 @@ static void request_list(struct runtime_op *op, response_cb *done)
 
 static uint8_t status_without_block(struct quipu *q, uint64_t account)
 {
-	return contacts_is_named(q, account) ? STATUS_ACCEPTED : 0;
+	return contacts_is_saved(q, account) ? STATUS_ACCEPTED : 0;
 }
 
 static void request_acceptance(struct contact_op *c, response_cb *done)
@@ -515,7 +515,7 @@ static bool must_unblock(struct quipu *q, uint64_t account)
 
 static bool must_accept(struct quipu *q, uint64_t id)
 {
-	return id && !is_group_id(id) && id != q->account && contacts_is_named(q, id) &&
+	return id && !is_group_id(id) && id != q->account && contacts_is_saved(q, id) &&
 	       !get_status(q, id);
 }
 

@@ -1,5 +1,5 @@
-/* The contacts module: the names that the user gives to accounts. They are kept in the table
- * CRDT_NAME of the account state, which all devices of the account share. */
+/* The contacts module: the accounts that the user has saved, and their names. They are kept in the
+ * table CRDT_NAME of the account state, which all devices of the account share. */
 #include "client/contacts/contact_list.h"
 #include "client/contacts/group_info.h"
 #include "client/contacts/names.h"
@@ -39,38 +39,41 @@ const char *quipu_name(struct quipu *q, uint64_t id)
 int quipu_resolve(struct quipu *q, const char *name, uint64_t *id, struct quipu_error *error)
 {
 	int rv = runtime_enter(q, RUNTIME_ACCOUNT, error);
+	bool ambiguous;
 
 	if (rv)
 		return rv;
-	*id = names_resolve(q, name);
-	if (!*id)
+	*id = names_resolve(q, name, &ambiguous);
+	if (ambiguous)
+		rv = runtime_fail(error, QUIPU_ERR_INVALID, "ambiguous",
+				  "several contacts are named \"%s\": use a phone number or an "
+				  "account ID",
+				  name);
+	else if (!*id)
 		rv = runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
 				  "%s has no contact named \"%s\"", quipu_account(q)->name, name);
 	return runtime_leave(q, rv, error);
 }
 
-/* `name` is normalized, or empty to remove the name. */
+/* `name` is normalized or empty, or NULL to remove the contact. */
 static int write_name(struct quipu *q, uint64_t account, const char *name,
 		      struct quipu_error *error)
 {
-	uint64_t previous = *name ? names_resolve(q, name) : 0;
 	struct crdt delta;
 	uint8_t key[8];
 	struct err e;
 	int rv;
 
 	crdt_init(&delta);
-	if (previous && contacts_is_named(q, previous))
-		crdt_write(&delta, CRDT_NAME, crdt_conversation_key(key, previous), bytes_text(""));
-	if (*name || contacts_is_named(q, account))
+	if (name || contacts_is_saved(q, account))
 		crdt_write(&delta, CRDT_NAME, crdt_conversation_key(key, account),
-			   bytes_text(name));
+			   name && *name ? bytes_text(name) : bytes_of("", name != NULL));
 	rv = account_state_update(q->sessions, &delta, &e);
 	crdt_release(&delta);
 	if (rv)
 		return runtime_fail_err(error, &e);
 	names_keep_suffixes(q);
-	if (*name)
+	if (name)
 		contact_list_recheck(q, account);
 	return QUIPU_OK;
 }
@@ -78,6 +81,7 @@ static int write_name(struct quipu *q, uint64_t account, const char *name,
 int quipu_set_contact(struct quipu *q, uint64_t account, const char *name,
 		      struct quipu_error *error)
 {
+	bool named = name && *name;
 	struct buf text = BUF_INIT;
 	struct err e;
 	int rv;
@@ -85,24 +89,24 @@ int quipu_set_contact(struct quipu *q, uint64_t account, const char *name,
 	if (!account || account == q->account)
 		rv = runtime_fail(error, QUIPU_ERR_INVALID, "name", "cannot name %s",
 				  account ? "your own account" : "the account ID 0");
-	else if (name && text_normalize_name(&text, bytes_text(name), QUIPU_NAME_MAX, &e))
+	else if (named && text_normalize_name(&text, bytes_text(name), QUIPU_NAME_MAX, &e))
 		rv = runtime_fail(error, QUIPU_ERR_INVALID, "name", "invalid contact name: %s",
 				  e.msg);
-	else if (name && name_is_reserved((const char *)text.data))
+	else if (named && name_is_reserved((const char *)text.data))
 		rv = runtime_fail(error, QUIPU_ERR_INVALID, "name",
-				  "invalid contact name \"%s\": \"me\", account IDs and "
-				  "\"~NAME (ID)\" are reserved",
+				  "invalid contact name \"%s\": \"me\", account IDs, phone numbers "
+				  "and \"~NAME (ID)\" are reserved",
 				  (const char *)text.data);
 	else if ((rv = runtime_enter(q, RUNTIME_ACCOUNT | RUNTIME_DEVICE, error)) == QUIPU_OK)
-		rv = runtime_leave(q, write_name(q, account, name ? (char *)text.data : "", error),
-				   error);
+		rv = runtime_leave(
+			q, write_name(q, account, named ? (char *)text.data : name, error), error);
 	prim_wipe_buf(&text);
 	return rv;
 }
 
 /* ---- Listing ----------------------------------------------------------------------------- */
 
-static void append_named(struct quipu *q, struct buf *ids)
+static void append_saved(struct quipu *q, struct buf *ids)
 {
 	const struct crdt *state = runtime_account_state(q);
 	size_t i;
@@ -139,22 +143,23 @@ static struct quipu_contacts *list_contacts(struct quipu *q)
 	struct quipu_contacts *list = result_new(sizeof *list);
 	struct quipu_contact *items;
 	struct buf ids = BUF_INIT;
-	size_t at, named_len;
+	size_t at, saved_len;
 
-	append_named(q, &ids);
-	named_len = ids.len;
+	append_saved(q, &ids);
+	saved_len = ids.len;
 	contact_list_blocked(q, &ids);
 	items = result_alloc(list, (ids.len / 8 + 1) * sizeof *items);
 	for (at = 0; at < ids.len; at += 8) {
 		uint64_t id = get_u64(ids.data + at);
-		const char *name;
+		struct bytes name;
 
-		if (at >= named_len && contacts_is_named(q, id))
+		if (at >= saved_len && contacts_is_saved(q, id))
 			continue;
-		name = names_get(q, id);
+		name = names_get_chosen(q, id);
 		items[list->n++] = (struct quipu_contact){
 			.account = id,
-			.name = name ? result_copy(list, name, strlen(name)) : "",
+			.name = result_copy(list, name.data, name.len),
+			.saved = at < saved_len,
 			.blocked = contacts_is_blocked(q, id),
 		};
 	}

@@ -3,8 +3,10 @@
 #include "base/alloc.h"
 #include "base/map.h"
 #include "client/contacts/group_info.h"
+#include "client/contacts/number_store.h"
 #include "client/content/text.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -12,10 +14,13 @@
 
 struct name {
 	uint64_t id;
-	uint64_t lamport; /* when the user chose it */
-	unsigned suffix;  /* of a title */
+	size_t chosen_len; /* of the part of `text` that the user has chosen */
+	unsigned suffix;   /* of a title */
 	char text[];
 };
+
+/* The owner of a name that several contacts have. */
+static struct name shared_name;
 
 struct name_table {
 	struct map by_id;  /* owns the entries */
@@ -76,7 +81,8 @@ static uint64_t name_key(const char *name)
 	text_fold(&folded, bytes_text(name));
 	text = (const char *)folded.data;
 	reserved = strcmp(text, "me") == 0 || (text[0] == '~' && text[folded.len - 1] == ')') ||
-		   (folded.len == 16 && strspn(text, "0123456789abcdef") == 16);
+		   (folded.len == 16 && strspn(text, "0123456789abcdef") == 16) ||
+		   number_parse(text);
 	sha256(folded.data, folded.len, hash);
 	prim_wipe_buf(&folded);
 	return reserved ? 0 : get_u64(hash) | 1;
@@ -87,23 +93,51 @@ bool name_is_reserved(const char *name)
 	return name_key(name) == 0;
 }
 
-/* Two devices may give the same name to different accounts at once. The later one keeps it. */
-static void add_chosen(struct name_table *t, const struct crdt_entry *entry, const char *text)
+/* Returns true if another contact has the name. */
+static bool add_chosen(struct name_table *t, uint64_t id, const char *text)
 {
 	uint64_t key = name_key(text);
-	struct name *other = map_get(&t->by_key, key);
+	bool taken = map_get(&t->by_key, key);
 
-	if (!key || (other && other->lamport >= entry->number))
-		return;
-	if (other)
-		free(map_del(&t->by_id, other->id));
-	table_add(t, key, get_be64(entry->key.data), text)->lamport = entry->number;
+	if (!key)
+		return false;
+	table_add(t, key, id, text)->chosen_len = strlen(text);
+	if (taken)
+		map_put(&t->by_key, key, &shared_name);
+	return taken;
+}
+
+static void qualify_shared_names(struct name_table *t)
+{
+	struct buf shared = BUF_INIT;
+	char text[NAME_SIZE];
+
+	MAP_FOREACH(slot, &t->by_id)
+		if (map_get(&t->by_key, name_key(((struct name *)slot->val)->text)) == &shared_name)
+			buf_u64(&shared, slot->key);
+	for (size_t at = 0; at < shared.len; at += 8) {
+		struct name *name = map_del(&t->by_id, get_u64(shared.data + at));
+		uint64_t key;
+		bool taken;
+
+		snprintf(text, sizeof text, "%s (%016" PRIx64 ")", name->text, name->id);
+		key = name_key(text) | 1; /* "~NAME (ID)" is reserved, and resolves to nothing */
+		taken = map_get(&t->by_key, key);
+		table_add(t, key, name->id, text)->chosen_len = name->chosen_len;
+		if (taken)
+			map_put(&t->by_key, key, &shared_name);
+		prim_wipe(name->text, name->chosen_len);
+		free(name);
+	}
+	prim_wipe(text, sizeof text);
+	buf_release(&shared);
 }
 
 static void update_chosen(struct quipu *q, struct names *names)
 {
 	const struct crdt *state = runtime_account_state(q);
 	struct buf text = BUF_INIT;
+	bool shared = false;
 	size_t i;
 
 	if (names->checksum == state->checksums[CRDT_NAME])
@@ -117,8 +151,11 @@ static void update_chosen(struct quipu *q, struct names *names)
 		if (entry->table != CRDT_NAME)
 			break;
 		if (text_normalize_name(&text, entry->value, QUIPU_NAME_MAX, NULL) == 0)
-			add_chosen(&names->chosen, entry, (const char *)text.data);
+			shared |= add_chosen(&names->chosen, get_be64(entry->key.data),
+					     (const char *)text.data);
 	}
+	if (shared)
+		qualify_shared_names(&names->chosen);
 	prim_wipe_buf(&text);
 }
 
@@ -195,29 +232,42 @@ const char *names_get(struct quipu *q, uint64_t id)
 	return name ? name->text : NULL;
 }
 
-static uint64_t resolve_reserved(const struct quipu *q, const char *text)
+struct bytes names_get_chosen(struct quipu *q, uint64_t id)
+{
+	const struct name *name;
+
+	update_chosen(q, q->names);
+	name = map_get(&q->names->chosen.by_id, id);
+	return name ? bytes_of(name->text, name->chosen_len) : bytes_text("");
+}
+
+static uint64_t resolve_reserved(struct quipu *q, const char *text)
 {
 	struct buf folded = BUF_INIT;
 	uint64_t id;
 
 	text_fold(&folded, bytes_text(text));
 	if (!runtime_parse_id((const char *)folded.data, &id))
-		id = strcmp((const char *)folded.data, "me") == 0 ? q->account : 0;
+		id = strcmp((const char *)folded.data, "me") == 0 ?
+			     q->account :
+			     number_resolve(q, number_parse(text));
 	buf_release(&folded);
 	return id;
 }
 
-uint64_t names_resolve(struct quipu *q, const char *text)
+uint64_t names_resolve(struct quipu *q, const char *text, bool *ambiguous)
 {
 	struct names *names = q->names;
 	uint64_t key = name_key(text);
 	const struct name *name;
 
+	*ambiguous = false;
 	if (!key)
 		return resolve_reserved(q, text);
 	update_chosen(q, names);
 	update_titles(q, names);
 	name = find_key(names, key);
+	*ambiguous = name == &shared_name;
 	return name ? name->id : 0;
 }
 
@@ -238,7 +288,7 @@ void names_keep_suffixes(struct quipu *q)
 	}
 }
 
-bool contacts_is_named(struct quipu *q, uint64_t account)
+bool contacts_is_saved(struct quipu *q, uint64_t account)
 {
 	uint8_t key[8];
 	const struct crdt_entry *entry = crdt_find(runtime_account_state(q), CRDT_NAME,

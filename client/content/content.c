@@ -9,7 +9,7 @@
 #define F(name) (1ull << CONTENT_F_##name)
 #define ALWAYS_REQUIRED (F(KIND) | F(CONVERSATION) | F(MID) | F(SENT))
 #define ALWAYS_ALLOWED F(HEAD)
-#define TRANSMISSION_ONLY (F(HEAD) | F(PROFILE))
+#define TRANSMISSION_ONLY (F(HEAD) | F(PROFILE) | F(NUMBER))
 
 _Static_assert(CONTENT_KINDS <= 64 && CONTENT_FIELDS <= 64, "kinds and fields are bits of a mask");
 
@@ -20,7 +20,7 @@ static const struct rule {
 } rules[CONTENT_KINDS] = {
 	[CONTENT_UNKNOWN] = { "UNKNOWN", 0, 0, F(REF) | F(TIMER) | F(PROFILE) },
 #define X(num, NAME, class, timeline, required, optional) \
-	[num] = { #NAME, class, required, optional },
+	[num] = { #NAME, class, required, (optional) | (class == CLASS_MESSAGE ? F(NUMBER) : 0) },
 #include "client/content/content.tbl"
 };
 
@@ -76,7 +76,8 @@ static uint64_t nonempty_fields(const struct content *c)
 	       (c->version ? F(VERSION) : 0) | (c->hash.len ? F(HASH) : 0) |
 	       (c->call.outcome ? F(CALL) : 0) | (c->table_key.len ? F(TABLE_KEY) : 0) |
 	       (c->recipient.len ? F(RECIPIENT) : 0) | (c->identity ? F(IDENTITY) : 0) |
-	       (c->lamport ? F(LAMPORT) : 0) | (c->time_ms ? F(TIME) : 0) | (c->cls ? F(CLASS) : 0);
+	       (c->lamport ? F(LAMPORT) : 0) | (c->time_ms ? F(TIME) : 0) |
+	       (c->cls ? F(CLASS) : 0) | (c->number ? F(NUMBER) : 0);
 }
 
 static size_t text_max(enum content_kind kind)
@@ -209,6 +210,8 @@ static void encode_fields(struct buf *b, const struct content *c, uint64_t prese
 		fields_put_uint(b, CONTENT_F_TIME, c->time_ms);
 	if (present & F(CLASS))
 		fields_put_uint(b, CONTENT_F_CLASS, c->cls);
+	if (present & F(NUMBER))
+		fields_put_uint(b, CONTENT_F_NUMBER, c->number);
 }
 
 int content_encode(const struct content *c, struct buf *out, struct err *e)
@@ -343,6 +346,8 @@ static uint64_t decode_fields(struct fields *f, struct content *c, uint64_t know
 		c->time_ms = fields_uint(f, UINT64_MAX);
 	if (TAKE(CLASS))
 		c->cls = fields_uint(f, UINT64_MAX);
+	if (TAKE(NUMBER))
+		c->number = fields_uint(f, UINT64_MAX);
 #undef TAKE
 	fields_skip_rest(f, CONTENT_FIELDS - 1);
 	return present;

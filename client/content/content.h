@@ -38,6 +38,7 @@
  *   25 lamport u       the Lamport timestamp of a resent message that the server may have lost
  *   26 time u          the server's Unix time in ms of that message
  *   27 class u         the record class of that message, whose kind the reader may not know
+ *   28 number u        the E.164 digits of the sender's phone number, which the reader must verify
  *
  * A reader skips the fields and flags that it does not know. In a kind that it does not know, it
  * still reads fields 2 to 4, 6, 8, 16 and 17, which mean the same in all kinds. See "Formats that
@@ -96,6 +97,7 @@ enum content_field {
 	CONTENT_F_LAMPORT,
 	CONTENT_F_TIME,
 	CONTENT_F_CLASS,
+	CONTENT_F_NUMBER,
 	CONTENT_FIELDS
 };
 
@@ -134,7 +136,7 @@ struct content {
 	struct bytes head;	  /* KEYLOG_GOSSIP_LEN bytes, or empty */
 	uint64_t profile_version; /* 0 if there is no profile */
 	uint8_t profile_key[CONTENT_PROFILE_KEY_LEN];
-	uint64_t group, version, identity, lamport, time_ms, cls;
+	uint64_t group, version, identity, lamport, time_ms, cls, number;
 	struct bytes picture, hash, table_key, recipient;
 	struct {
 		uint32_t outcome; /* 0 if the field is absent */

@@ -268,7 +268,7 @@ static void on_info(struct quipu *q, uint64_t group, const struct content *c)
 	if (group_info_is_current(info, s) || !group_details_match(&d, s))
 		return;
 	names_set_group_info(q, info, &d,
-			     info->author == q->account || contacts_is_named(q, info->author) ? 0 :
+			     info->author == q->account || contacts_is_saved(q, info->author) ? 0 :
 												1);
 }
 

@@ -39,6 +39,7 @@ struct quipu {
 	struct contacts *contacts;
 	struct contact_list *contact_list;
 	struct names *names;
+	struct numbers *numbers;
 	struct group_table *group_table;
 	struct presence *presence;
 	struct timer_recovery *timer_recovery;

@@ -136,6 +136,7 @@ enum db_value_kind {
 	DB_VALUE_FOUND_NUMBER = 22,  /* by the start of its tag: see client/account/monitor.tbl */
 	DB_VALUE_MONITOR = 23,	     /* ID 0: see client/account/monitor.tbl */
 	DB_VALUE_LIMITED_SINCE = 24, /* by group: see client/contacts/contact_list.c */
+	DB_VALUE_NUMBER = 25,	     /* by account: see client/contacts/number_store.tbl */
 	DB_VALUE_HISTORY_TRANSFER = 30,
 	DB_VALUE_CALL = 35,	   /* ID 0: see client/calls/calls.c */
 	DB_VALUE_APPLICATION = 50, /* see client/runtime/values.c */

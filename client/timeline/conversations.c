@@ -428,7 +428,7 @@ static int collect_ids(struct quipu *q, struct map *ids, struct quipu_error *err
 	if (rv)
 		return rv;
 	for (i = 0; i < contacts->n; i++)
-		if (*contacts->items[i].name)
+		if (contacts->items[i].saved)
 			map_put(ids, contacts->items[i].account, q);
 	quipu_free(contacts);
 	groups = group_table(q);

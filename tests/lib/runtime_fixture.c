@@ -347,6 +347,7 @@ void runtime_fixture_deliver_encoded(struct runtime_fixture *f, struct client_re
 		c = &decoded;
 	delivery_advance_clock(f->q->engine, r.lamport);
 	AZ(runtime_enter(f->q, 0, NULL));
+	numbers_module.on_delivery(f->q, &ev, c);
 	timeline_module.on_delivery(f->q, &ev, c);
 	calls_module.on_delivery(f->q, &ev, c);
 	attachments_module.on_delivery(f->q, &ev, c);

@@ -44,12 +44,14 @@ test('contacts, message requests and safety numbers', async ({ newUser, newDevic
     await answer('Close');
   });
 
-  await test.step('a number in the search field becomes a contact', async () => {
+  await test.step('a number in the search field opens its chat', async () => {
     await sidebar.getByRole('searchbox').fill(bob.number);
-    await sidebar.getByRole('button', { name: 'Look up' }).click();
-    await answer('Add');
+    await sidebar.getByRole('button', { name: 'Message' }).click();
+    await main.getByRole('button', { name: 'Chat info' }).click();
+    await details.getByRole('button', { name: 'Add', exact: true }).click();
     await dialog.getByLabel('Name').fill('Bobby');
     await answer('Save');
+    await details.getByRole('button', { name: 'Close' }).click();
     await expect(row('Bobby')).toHaveAttribute('aria-current', 'true');
     await alice.send(bob, 'Hi, this is Alice');
   });
@@ -61,24 +63,16 @@ test('contacts, message requests and safety numbers', async ({ newUser, newDevic
     await expect(other.main).toContainText('is not in your contacts');
     await checkScreen(bob.page, 'chats-request');
     await other.main.getByRole('button', { name: 'Accept' }).click();
-    await expect(other.dialog.getByLabel('Name')).toHaveValue('Alice');
-    await other.answer('Save');
-    await expect(other.row('Alice')).not.toContainText('~');
     await expect(other.main.getByRole('textbox')).toBeVisible();
     await bob.send(alice, 'Hello Alice');
   });
 
-  await test.step("a stranger's name is inert, and cannot replace a contact", async () => {
+  await test.step("a stranger's name is inert", async () => {
     await mallory.send(alice, REVERSED);
     await sidebar.getByRole('button', { name: 'Message requests' }).click();
     await row(`~${MARKUP}`).click();
     await expect(page).toHaveTitle('Quipu');
-    await main.getByRole('button', { name: 'Accept' }).click();
-    await dialog.getByLabel('Name').fill('BOBBY');
-    await answer('Save');
-    await expect(dialog.getByRole('alert')).toContainText('already have a different contact');
-    await checkScreen(page, 'chats-name-taken');
-    await answer('Cancel');
+    await expect(main).toContainText('is not in your contacts');
     await page.keyboard.press('Control+i');
     await expect(details).toContainText('This person chose this name');
     await expectInert();

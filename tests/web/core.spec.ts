@@ -54,12 +54,8 @@ test('two people register, find each other and exchange text and a photo', async
 
   await test.step('Alice finds Bob and writes', async () => {
     await alice.getByRole('button', { name: 'New chat' }).click();
-    await alice.getByRole('button', { name: 'Find by phone number' }).click();
-    await alice.getByRole('textbox', { name: 'Phone numbers' }).fill(bobNumber);
-    await alice.getByRole('button', { name: 'Find', exact: true }).click();
-    await alice.getByRole('button', { name: /^Add/ }).click();
-    await alice.getByRole('textbox', { name: 'Name', exact: true }).fill('Bob');
-    await alice.getByRole('button', { name: 'Save' }).click();
+    await alice.getByRole('searchbox').fill(bobNumber);
+    await alice.getByRole('searchbox').press('Enter');
     await write(alice, 'Hello, Bob');
     await expect(ticks('Hello, Bob', /^(Sent|Delivered)$/)).toBeVisible();
   });
@@ -68,8 +64,6 @@ test('two people register, find each other and exchange text and a photo', async
     await bob.getByRole('button', { name: /Message requests/ }).click();
     await bob.getByRole('button', { name: /Hello, Bob/ }).click();
     await bob.getByRole('button', { name: 'Accept' }).click();
-    await bob.getByRole('textbox', { name: 'Name', exact: true }).fill('Alice');
-    await bob.getByRole('button', { name: 'Save' }).click();
     await write(bob, 'Hi, Alice');
     await expect(message(alice, 'Hi, Alice')).toBeVisible();
   });

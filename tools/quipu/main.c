@@ -149,11 +149,11 @@ static const struct cli_option options[] = {
 };
 
 /* Definitions of the common arguments, which the help of each command repeats. */
-#define ABOUT_CHAT "CHAT is the name or the 16-digit hex ID of a contact or a group."
+#define ABOUT_CHAT "CHAT is the name or the 16-digit hex ID of a contact or a group, or a phone number."
 #define ABOUT_FETCHED \
 	"The command shows what this device has fetched; `quipu chats --sync` fetches changes."
 #define ABOUT_GROUP "GROUP is a group's name or ID, as shown by \"quipu group list\"."
-#define ABOUT_CONTACT "CONTACT is a contact's name or an account ID of 16 hex digits."
+#define ABOUT_CONTACT "CONTACT is a contact's name or phone number, or an account ID of 16 hex digits."
 #define ABOUT_DURATION "DURATION is a value such as 30s, 5m, 8h, 1d or 2w."
 #define ABOUT_RECOVERY                                                                      \
 	"This also recovers a device that has stopped, and keeps its messages. --name and " \
@@ -375,13 +375,13 @@ static const struct cli_command commands[] = {
 
 	{ "contacts", "", "List, add or remove contacts", RUN(cmd_contacts), .section = "Contacts",
 	  .example = "quipu contacts" },
-	{ "contacts add", "NAME ACCOUNT|+NUMBER", "Add a contact by account ID or phone number",
+	{ "contacts add", "NAME ACCOUNT|NUMBER", "Add a contact by account ID or phone number",
 	  RUN(cmd_contacts_add), .text_from = 1,
 	  .description = "NAME is the name by which other commands refer to the contact. "
 			 "ACCOUNT is an ID of 16 hex digits, which the contact can see with "
-			 "\"quipu whoami\". +NUMBER is a phone number in international format.",
+			 "\"quipu whoami\". NUMBER is a phone number, with + and the country code unless it is of your own country.",
 	  .example = "quipu contacts add bob +4915112345678" },
-	{ "contacts remove", "NAME", "Remove a contact's name", RUN(cmd_contacts_remove),
+	{ "contacts remove", "NAME", "Remove a contact", RUN(cmd_contacts_remove),
 	  .text_from = 1,
 	  .description = "The account can still send you messages. To prevent that, use "
 			 "\"quipu block\".",
@@ -398,16 +398,15 @@ static const struct cli_command commands[] = {
 	  RUN(cmd_profile_picture),
 	  .description = "The image in FILE is scaled down, and its metadata is removed.",
 	  .example = "quipu profile picture me.jpg" },
-	{ "find", "+NUMBER...", "Find accounts by phone number", RUN(cmd_find),
+	{ "find", "NUMBER...", "Find accounts by phone number", RUN(cmd_find),
 	  .description = "Prints the account ID for each phone number that is registered and "
-			 "discoverable. Write the numbers in international format. The server "
+			 "discoverable. Numbers of other countries need + and the country code. The server "
 			 "learns only those that are found.",
 	  .example = "quipu find +4915112345678" },
 	{ "accept", "CONTACT [NAME]", "Accept a message request", RUN(cmd_accept), .text_from = 2,
 	  .description = "Messages from a sender whom you have neither accepted nor written to "
 			 "arrive as message requests, and the server limits their number. This "
-			 "command makes the sender a contact and saves it as NAME, which is "
-			 "required unless the sender already has a name.\n" ABOUT_CONTACT,
+			 "command makes the sender a contact, named NAME if that is given.\n" ABOUT_CONTACT,
 	  .example = "quipu accept 3f2a9c0d51b7e846 carol" },
 	{ "block", "[CONTACT]", "Block a contact, or list blocked contacts", RUN(cmd_block),
 	  .description = "You no longer receive the contact's messages, and the contact is not "

@@ -35,7 +35,7 @@ void identities_on_change(struct quipu *q, uint64_t account, uint64_t former)
 	struct summary s;
 
 	summary_get(q, account, &s);
-	if (last || s.n_pending || contacts_is_named(q, account))
+	if (last || s.n_pending || contacts_is_saved(q, account))
 		insert_notice(q, &notice);
 }
 

@@ -321,14 +321,14 @@ static bool may_send_receipt(struct quipu *q, const struct msgrow *row)
 		return false;
 	summary_get(q, row->conversation, &s);
 	if (!is_group_id(row->conversation))
-		return s.answered || contacts_is_named(q, row->author);
+		return s.answered || contacts_is_saved(q, row->author);
 	state = runtime_group_state(q, row->conversation);
 	if (!state || state->n > MEMBERS_MAX || message_is_request(q, &s, s.requested) ||
 	    groupstate_role(state, row->author) == GROUP_ROLE_NONE ||
 	    groupstate_role(state, q->account) == GROUP_ROLE_NONE)
 		return false;
 	return s.answered || s.inviter == q->account ||
-	       (s.inviter && contacts_is_named(q, s.inviter));
+	       (s.inviter && contacts_is_saved(q, s.inviter));
 }
 
 /* The table is only ever emptied as a whole, so its highest ID is its length. */

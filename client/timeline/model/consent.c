@@ -40,7 +40,7 @@ bool message_is_request(struct quipu *q, const struct summary *s, uint64_t lampo
 {
 	if (is_group_id(s->id))
 		return invitations_lacks_consent(q, s, lamport);
-	return lamport > s->accepted && !s->answered && !contacts_is_named(q, s->id);
+	return lamport > s->accepted && !s->answered && !contacts_is_saved(q, s->id);
 }
 
 bool timeline_is_accepted(struct quipu *q, uint64_t conversation)
@@ -52,7 +52,7 @@ bool timeline_is_accepted(struct quipu *q, uint64_t conversation)
 		return !message_is_request(q, &s, s.requested);
 	return !contacts_is_blocked(q, conversation) &&
 	       (conversation == q->account || s.answered || s.accepted > s.requested ||
-		contacts_is_named(q, conversation) || contacts_is_accepted(q, conversation));
+		contacts_is_saved(q, conversation) || contacts_is_accepted(q, conversation));
 }
 
 static bool has_written_to(struct quipu *q, uint64_t conversation)
@@ -71,7 +71,7 @@ static bool has_chosen_inviter(struct quipu *q, const struct group_info *info)
 
 	if (!info->inviter || info->inviter == q->account ||
 	    contacts_is_blocked(q, info->inviter) ||
-	    !(contacts_is_named(q, info->inviter) || has_written_to(q, info->inviter)))
+	    !(contacts_is_saved(q, info->inviter) || has_written_to(q, info->inviter)))
 		return false;
 	sessions_get_peer(q->sessions, info->inviter, &inviter);
 	if (inviter.epoch < info->inviter_identity.list_epoch)

@@ -458,7 +458,7 @@ int msgrow_set_content(const struct quipu *q, struct msgrow *r, const struct con
 	memcpy(stored.mid, r->mid, sizeof stored.mid);
 	stored.conversation = r->conversation;
 	/* The fields that concern only the transmission are not stored. */
-	stored.head.len = stored.profile_version = 0;
+	stored.head.len = stored.profile_version = stored.number = 0;
 	/* Growing the buffer would leave copies of the plaintext in freed memory. */
 	buf_reserve(body, c->attachments_n ? 2 * CONTENT_MAX : c->text.len + c->mentions.len + 256);
 	return content_encode(&stored, body, e);

@@ -70,6 +70,12 @@ static int block(struct bridge_call *c)
 	return quipu_block(c->q, param_id(c, "account"), param_bool(c, "blocked"), bridge_op(c));
 }
 
+static int complete_number(struct bridge_call *c)
+{
+	c->out = result_new(QUIPU_NUMBER_SIZE);
+	return quipu_complete_number(c->q, param_string(c, "number"), c->out, &c->error);
+}
+
 static int find_numbers(struct bridge_call *c)
 {
 	size_t n;
@@ -213,6 +219,7 @@ static const struct bridge_method methods[] = {
 	{ "refreshProfile", "account:id", refresh_profile, NULL },
 	{ "setContact", "account:id name?string", set_contact, NULL },
 	{ "block", "account:id blocked:bool", block, NULL },
+	{ "completeNumber", "number:string", complete_number, bridge_out_string },
 	{ "find", "numbers:strings", find_numbers, find_result },
 	{ "refreshKeys", "account:id", refresh_keys, NULL },
 	{ "getSafetyNumber", "account:id", get_safety_number, bridge_out_safety_number },

@@ -156,7 +156,7 @@ static void compare_contacts(struct quipu *q)
 	for (size_t i = 0; (before || pending.conversations.all) && i < now->n; i++) {
 		const struct quipu_contact *a = &now->items[i], *b = map_del(&old, a->account);
 
-		if (!b || a->blocked != b->blocked || strcmp(a->name, b->name) != 0)
+		if (!b || a->saved != b->saved || a->blocked != b->blocked || strcmp(a->name, b->name) != 0)
 			map_put(&pending.peers, a->account, q);
 	}
 	MAP_FOREACH(slot, &old)

@@ -31,28 +31,24 @@ json_t *json_status(struct quipu *q)
 			 json_from_number(account->device));
 }
 
-/* quipu_name() falls back to a title or an ID, neither of which is a contact name. */
-static const char *contact_name(struct quipu *q, uint64_t id)
-{
-	const char *name = q->account && contacts_is_named(q, id) ? quipu_name(q, id) : "";
-
-	return runtime_parse_id(name, &id) ? "" : name;
-}
-
 json_t *json_peer(struct quipu *q, uint64_t id, bool with_picture)
 {
 	struct quipu_profile *profile = NULL, shown = { 0 };
 	struct quipu_group *group = NULL;
-	json_t *peer;
+	struct bytes name = q->account ? names_get_chosen(q, id) : bytes_text("");
+	json_t *peer, *contact_name = json_from_text((const char *)name.data, name.len);
+	char number[QUIPU_NUMBER_SIZE];
 
 	if (quipu_is_group(id) && quipu_get_group(q, id, &group, NULL) == QUIPU_OK)
 		shown = (struct quipu_profile){ group->title, group->picture };
 	else if (!quipu_is_group(id) && quipu_get_profile(q, id, &profile, NULL) == QUIPU_OK)
 		shown = *profile;
-	peer = json_pack("{s:o, s:b, s:o, s:o, s:b, s:b}", "id", json_id(id), "isGroup",
-			 quipu_is_group(id), "contactName", json_from_string(contact_name(q, id)),
-			 "profileName", json_from_string(shown.name), "blocked",
-			 contacts_is_blocked(q, id), "left",
+	quipu_get_number(q, id, number);
+	peer = json_pack("{s:o, s:b, s:b, s:s, s:o, s:o, s:b, s:b}", "id", json_id(id), "isGroup",
+			 quipu_is_group(id), "isContact", q->account && contacts_is_saved(q, id),
+			 "number", number, "contactName", contact_name, "profileName",
+			 json_from_string(shown.name), "blocked", contacts_is_blocked(q, id),
+			 "left",
 			 group ? !group->role : quipu_is_group(id) && groups_is_denied(q, id));
 	if (with_picture)
 		json_object_set_new(peer, "picture", json_from_picture(&shown.picture));

@@ -34,11 +34,13 @@ def test_answered_invitation_is_no_longer_pending(node, work_dir, answer):
         assert "invitation" not in output.replace("[closed invitation]", "")
 
 
-def test_moving_a_name_to_another_account_is_reported(users):
+def test_name_of_two_contacts_is_reported_and_refers_to_neither(users):
     bob = users.account("bob")
     assert not users.run("alice", "contacts", "add", "Bob", bob).stderr
-    moved = users.run("alice", "contacts", "add", "BOB", "00000000000000aa")
-    assert f"{bob} has no name now" in moved.stderr
+    second = users.run("alice", "contacts", "add", "BOB", "00000000000000aa")
+    assert "several contacts are now named BOB" in second.stderr
+    assert "several contacts" in users.run("alice", "send", "bob", "secret", want=1).stderr
+    users.run("alice", "send", f"Bob ({bob})", "hello")
 
 
 def test_errors_name_only_what_the_user_can_see(users):

@@ -47,7 +47,8 @@ def test_message_request_from_a_non_contact_can_be_accepted(contacts):
     history = users.run("alice", "history").stdout
     assert f"~eve ({eve}) (message request): it is me" in history
     assert "bob: lunch?" in history
-    assert "contact needs a name" in users.run("alice", "accept", eve, want=2).stderr
+    assert f"~eve ({eve}) can now message you" in users.run("alice", "accept", eve).stdout
+    assert not conversations(users, "alice")[eve]["request"]
     assert users.json("alice", "accept", eve, "evelyn") == [
         {"event": "contact", "account": eve, "name": "evelyn", "status": "accepted"}]
     assert "evelyn: it is me" in users.run("alice", "history").stdout
@@ -188,7 +189,7 @@ def test_block_and_accept_inside_a_chat(contacts):
     outsiders.run("eve", "send", alice, "hello")
     users.run("alice", "--sync", "chats")
     chat = Terminal(users.args("alice", "chat", eve))
-    chat.expect("[connected]", chat.expect("/accept NAME"))
+    chat.expect("[connected]", chat.expect("/accept [NAME]"))
     assert f"~eve ({eve}) (message request): hello" in chat.text()
     chat.type("/block")
     chat.expect(f"[~eve ({eve}) is blocked")
@@ -196,8 +197,9 @@ def test_block_and_accept_inside_a_chat(contacts):
     # The chat must not overwrite a contact that another process adds in the meantime.
     users.run("alice", "contacts", "add", "someone", "00000000000000aa")
     chat.type("/accept")
+    chat.expect(f"[~eve ({eve}) can now message you.]")
     chat.type("/accept evelyn")
-    chat.expect("[evelyn can now message you.]", chat.expect("contact needs a name"))
+    chat.expect("[evelyn can now message you.]")
     outsiders.run("eve", "send", alice, "delivered")
     chat.expect("evelyn: delivered")
     chat.type("/quit")

@@ -103,11 +103,25 @@ static void compare_device_lists(struct device *a, struct device *b)
 	quipu_free(on_b);
 }
 
+static void expect_true_numbers(struct device *d)
+{
+	char shown[QUIPU_NUMBER_SIZE];
+
+	FOR_USERS(u)
+		if (u->id && quipu_get_number(d->q, u->id, shown)) {
+			count("phone numbers shown");
+			expect(!strcmp(shown, u->number), "%s shows %s as the number of %c", d->name,
+			       shown, 'a' + u->index);
+		}
+}
+
 static void check(void)
 {
 	FOR_DEVICES(d) {
 		struct device *primary = d->user->primary;
 
+		if (device_is_up(d))
+			expect_true_numbers(d);
 		if (d == primary || !device_is_active(d) || !device_is_up(d) ||
 		    !device_is_up(primary))
 			continue;

@@ -3,6 +3,7 @@
  * have accepted it as a contact, and others have not. */
 #include "tests/system/world.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 static struct device *attacker;
@@ -72,6 +73,8 @@ static void step(void)
 	for (enum content_field f = CONTENT_F_TEXT; f < CONTENT_FIELDS; f++)
 		if (fields >> f & 1)
 			set_field(&c, f, m);
+	if (content_class(c.kind) == CLASS_MESSAGE) /* a false claim */
+		c.number = PICK(0, 1, UINT64_MAX, strtoull(m->from->user->number, NULL, 10));
 	if (one_in(4)) /* the ID of another account's message */
 		memcpy(c.mid, m->mid, sizeof c.mid);
 	count("hostile records: odd content");

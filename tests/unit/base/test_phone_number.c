@@ -44,6 +44,30 @@ static void national_prefixes_are_removed(void **state)
 		assert_true(parse(cases[i][0], cases[i][1]).mobile_length);
 }
 
+static void numbers_are_accepted_as_dialed_at_home(void **state)
+{
+	static const char *const cases[][3] = {
+		{ "+491713920009", "0171 3920001", "+491713920001" },
+		{ "+491713920009", "0046 70 123 45 67", "+46701234567" },
+		{ "+491713920009", "+46 70 123 45 67", "+46701234567" },
+		{ "+12025550100", "(650) 253-0000", "+16502530000" },
+		{ "+12025550100", "1 650 253 0000", "+16502530000" },
+		{ "+12025550100", "011 46 70 123 45 67", "+46701234567" },
+		{ "+79123456780", "8 912 345-67-89", "+79123456789" },
+		{ "+390212345670", "02 1234 5678", "+390212345678" },
+		{ "+966501234560", "٠٥٠١٢٣٤٥٦٧", "+966501234567" },
+	};
+	struct phone_number number;
+
+	(void)state;
+	for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+		assert_null(phone_number_parse_dialed(&number, cases[i][1], cases[i][0]));
+		assert_string_equal(number.e164, cases[i][2]);
+	}
+	assert_non_null(phone_number_parse_dialed(&number, "0171 3920001", ""));
+	assert_non_null(phone_number_parse_dialed(&number, "555 012", "+12025550100"));
+}
+
 static void significant_digits_that_resemble_a_prefix_are_kept(void **state)
 {
 	(void)state;
@@ -111,6 +135,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(national_prefixes_are_removed),
+		cmocka_unit_test(numbers_are_accepted_as_dialed_at_home),
 		cmocka_unit_test(significant_digits_that_resemble_a_prefix_are_kept),
 		cmocka_unit_test(digits_and_punctuation_of_any_script_are_accepted),
 		cmocka_unit_test(impossible_numbers_are_rejected),

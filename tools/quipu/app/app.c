@@ -725,6 +725,23 @@ int app_resolve(struct app *a, const char *name, uint64_t *id)
 	return rv ? app_report(a, &e) : APP_OK;
 }
 
+/* Resolves a name, or else a phone number, which is looked up unless it is known. */
+static int resolve_chat(struct app *a, const char *name, uint64_t *id)
+{
+	char e164[QUIPU_NUMBER_SIZE];
+	struct quipu_op op = app_op(a);
+	int rv;
+
+	if (quipu_resolve(a->q, name, id, NULL) != QUIPU_ERR_NOT_FOUND ||
+	    quipu_complete_number(a->q, name, e164, NULL))
+		return app_resolve(a, name, id);
+	if (quipu_resolve(a->q, e164, id, NULL) == QUIPU_OK)
+		return APP_OK;
+	quipu_find(a->q, &name, 1, id, &op);
+	rv = app_wait(a, &op);
+	return rv || *id ? rv : app_fail(a, "not-found", APP_NUMBER_NOT_FOUND, e164);
+}
+
 int app_open_chat(struct app *a, const char *name, uint64_t *id)
 {
 	int rv = app_open(a);
@@ -735,7 +752,7 @@ int app_open_chat(struct app *a, const char *name, uint64_t *id)
 		app_disconnect(a);
 	}
 	if (!rv && name)
-		rv = app_resolve(a, name, id);
+		rv = resolve_chat(a, name, id);
 	a->chat = *id;
 	return rv;
 }

@@ -161,4 +161,7 @@ const char *app_explain(struct app *a, uint64_t conversation, const char *proble
 /* Ends the line of the progress bar, if one was drawn. */
 void app_end_progress(struct app *a);
 
+#define APP_NUMBER_NOT_FOUND \
+	"no account found for %s: the number is not registered or not discoverable"
+
 #endif

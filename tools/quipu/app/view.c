@@ -49,18 +49,20 @@ const char *view_name(struct app *a, uint64_t id)
 	struct quipu_profile *profile = NULL;
 	struct buf *b = next_scratch();
 	const char *name = quipu_name(a->q, id);
-	char hex[17];
+	char hex[17], number[QUIPU_NUMBER_SIZE];
 
 	snprintf(hex, sizeof hex, "%016" PRIx64, id);
-	if (!a->opt.json && !quipu_is_group(id) && strcmp(name, hex) == 0)
+	if (!a->opt.json && !quipu_is_group(id) && strcmp(name, hex) == 0) {
+		name = quipu_get_number(a->q, id, number) ? number : hex;
 		quipu_get_profile(a->q, id, &profile, NULL);
+	}
 	if (profile && *profile->name) {
 		buf_u8(b, '~');
 		view_escape(b, profile->name, strlen(profile->name), false);
 		/* Otherwise the name could contain the ID of another account in the same form. */
 		for (uint8_t *p = b->data; p < b->data + b->len; p++)
 			*p = *p == '(' ? '[' : *p == ')' ? ']' : *p;
-		buf_printf(b, " (%s)", hex);
+		buf_printf(b, " (%s)", name);
 	} else {
 		view_escape(b, name, strlen(name), false);
 	}

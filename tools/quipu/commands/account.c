@@ -363,6 +363,8 @@ int cmd_settings(struct app *a, char **argv)
 		*changed->value = strcmp(argv[1], "on") == 0;
 		quipu_set_settings(a->q, &values, &set);
 		rv = app_wait(a, &set);
+		if (!rv && changed->value == &values.discovery)
+			rv = app_try_sync(a); /* for the other devices */
 	}
 	if (!rv && a->opt.json)
 		view_print_event("settings", view_parse(quipu_settings_json(&values)));

@@ -125,7 +125,7 @@ static void explain_request(struct chat *c)
 {
 	if (!c->request_explained)
 		show_notice(c,
-			    "Message request: reply or type /accept NAME to accept it, or /block "
+			    "Message request: reply or type /accept [NAME] to accept it, or /block "
 			    "to block the sender");
 	c->request_explained = true;
 }
@@ -416,9 +416,7 @@ static void set_blocked(struct chat *c, bool blocked)
 
 static void accept_request(struct chat *c, const char *name)
 {
-	if (!*name && !*contacts_name(c->app, c->peer))
-		show_notice(c, "A new contact needs a name: /accept NAME");
-	else if (!*name || !contacts_set_name(c->app, c->peer, name))
+	if (!contacts_set_name(c->app, c->peer, name))
 		set_blocked(c, false);
 }
 
@@ -454,7 +452,7 @@ static void show_help(struct chat *c, bool requested)
 		show_notice(c, "Unknown command; nothing was sent");
 	show_notice(c, "Commands: /file [--original] PATH sends a file, /get [NUMBER] "
 		       "downloads one, /cancel withdraws the last message that is still waiting, "
-		       "/accept NAME accepts a message request, /block and "
+		       "/accept [NAME] accepts a message request, /block and "
 		       "/unblock apply to this contact, /status shows the connection state, "
 		       "/quit exits. Type // to start a message with a slash");
 }

@@ -31,10 +31,8 @@ command_fn cmd_safety, cmd_monitor, cmd_monitor_reset;
  * hold a stopped device, whose name and gateways are then the defaults. */
 int account_prepare(struct app *a, const char *command, bool needs_name);
 
-/* Returns the name of a contact, like quipu_name(), or "" if the account has none. */
-const char *contacts_name(struct app *a, uint64_t account);
-
-/* Calls quipu_set_contact(), and displays a notice if that takes the name from another contact. */
+/* Calls quipu_set_contact(), except that an empty name keeps an existing one. Displays a notice if
+ * another contact has the same name. */
 int contacts_set_name(struct app *a, uint64_t account, const char *name);
 
 /* Displays whether an account is accepted or blocked, after a change. */

@@ -7,7 +7,8 @@
 #include <inttypes.h>
 #include <string.h>
 
-const char *contacts_name(struct app *a, uint64_t account)
+/* Returns the name of a contact, like quipu_name(), or "" if the account has none. */
+static const char *contacts_name(struct app *a, uint64_t account)
 {
 	const char *name = account ? quipu_name(a->q, account) : "";
 	char hex[17];
@@ -16,9 +17,23 @@ const char *contacts_name(struct app *a, uint64_t account)
 	return strcmp(name, hex) ? name : "";
 }
 
+static bool is_saved(struct app *a, uint64_t account)
+{
+	struct quipu_contacts *list;
+	bool saved = false;
+
+	if (quipu_get_contacts(a->q, &list, NULL))
+		return false;
+	for (size_t i = 0; i < list->n; i++)
+		saved |= list->items[i].account == account && list->items[i].saved;
+	quipu_free(list);
+	return saved;
+}
+
 static int list_contacts(struct app *a, bool blocked)
 {
 	struct quipu_contacts *list;
+	char number[QUIPU_NUMBER_SIZE];
 	json_t *names;
 	struct quipu_error e;
 	struct table t;
@@ -26,15 +41,16 @@ static int list_contacts(struct app *a, bool blocked)
 	if (quipu_get_contacts(a->q, &list, &e))
 		return app_report(a, &e);
 	names = json_object();
-	table_init(&t, "name account");
+	table_init(&t, "name account number");
 	for (const struct quipu_contact *c = list->items; c < list->items + list->n; c++) {
-		if (blocked ? !c->blocked : !*c->name)
+		if (blocked ? !c->blocked : !c->saved)
 			continue;
 		if (blocked && a->opt.json)
 			contacts_show_status(a, c->account, true);
-		json_object_set_new(names, c->name, view_id(c->account));
+		json_object_set_new(names, quipu_name(a->q, c->account), view_id(c->account));
 		table_cell(&t, "%s", view_name(a, c->account));
 		table_cell(&t, "%016" PRIx64, c->account);
+		table_cell(&t, "%s", quipu_get_number(a->q, c->account, number) ? number : "-");
 	}
 	if (a->opt.json && !blocked)
 		view_event("contacts", "{s:O}", "contacts", names);
@@ -58,22 +74,19 @@ int cmd_contacts(struct app *a, char **argv)
 
 /* ---- Finding phone numbers --------------------------------------------------------------- */
 
-#define NOT_FOUND "no account found for %s: the number is not registered or not discoverable"
-
 /* Opens the device and looks up n numbers. */
 static int find_numbers(struct app *a, char **numbers, size_t n, char (*e164)[QUIPU_NUMBER_SIZE],
 			uint64_t *accounts)
 {
 	struct quipu_op op = app_op(a);
 	struct quipu_error e;
-	int rv;
+	int rv = app_open(a);
 
-	for (size_t i = 0; i < n; i++)
-		if (quipu_normalize_number(numbers[i], e164[i], &e))
-			return cli_usage_error("cannot look up \"%s\": %s", numbers[i], e.message);
-	rv = app_open(a);
 	if (rv)
 		return rv;
+	for (size_t i = 0; i < n; i++)
+		if (quipu_complete_number(a->q, numbers[i], e164[i], &e))
+			return cli_usage_error("cannot look up \"%s\": %s", numbers[i], e.message);
 	quipu_find(a->q, (const char *const *)numbers, n, accounts, &op);
 	return app_wait(a, &op);
 }
@@ -100,7 +113,7 @@ int cmd_find(struct app *a, char **argv)
 				   accounts[i] ? view_id(accounts[i]) : json_null(), "name",
 				   contacts_name(a, accounts[i]));
 		else if (!accounts[i])
-			app_fail(a, NULL, NOT_FOUND, e164[i]);
+			app_fail(a, NULL, APP_NUMBER_NOT_FOUND, e164[i]);
 		if (!accounts[i])
 			continue;
 		matches++;
@@ -119,16 +132,17 @@ int cmd_find(struct app *a, char **argv)
 int contacts_set_name(struct app *a, uint64_t account, const char *name)
 {
 	struct quipu_error e;
-	uint64_t previous;
+	uint64_t id;
 
-	if (!name || quipu_resolve(a->q, name, &previous, NULL))
-		previous = account;
+	if (name && !*name && is_saved(a, account))
+		return APP_OK;
 	if (quipu_set_contact(a->q, account, name, &e))
 		return app_report(a, &e);
-	if (previous != account && !quipu_is_group(previous))
-		app_notice(a,
-			   "the name %s has moved to this account; %016" PRIx64 " has no name now",
-			   view_name(a, account), previous);
+	if (name && quipu_resolve(a->q, name, &id, NULL) == QUIPU_ERR_INVALID)
+		app_notice(
+			a,
+			"several contacts are now named %s; use their numbers or IDs in commands",
+			view_safe(name));
 	return APP_OK;
 }
 
@@ -147,12 +161,12 @@ int cmd_contacts_add(struct app *a, char **argv)
 	uint8_t bytes[8];
 	int rv;
 
-	if (argv[1][0] == '+') {
+	if (hex_decode(bytes, sizeof bytes, argv[1])) {
+		rv = app_open_chat(a, argv[1], &account);
+	} else if (argv[1][0] == '+' || !argv[1][strspn(argv[1], "0123456789 ()-./")]) {
 		rv = find_numbers(a, argv + 1, 1, &e164, &account);
 		if (!rv && !account)
-			return app_fail(a, "not-found", NOT_FOUND, e164);
-	} else if (hex_decode(bytes, sizeof bytes, argv[1])) {
-		rv = app_open_chat(a, argv[1], &account);
+			return app_fail(a, "not-found", APP_NUMBER_NOT_FOUND, e164);
 	} else {
 		rv = cli_usage_error(
 			"invalid account \"%s\": expected 16 hex digits or a phone number",
@@ -179,7 +193,7 @@ int cmd_contacts_remove(struct app *a, char **argv)
 	uint64_t account;
 	int rv = open_contact(a, argv[0], &account);
 
-	if (!rv && !*contacts_name(a, account))
+	if (!rv && !is_saved(a, account))
 		return app_fail(a, "not-found", "cannot remove %s: it is not a contact", argv[0]);
 	return rv ? rv : set_name(a, account, NULL);
 }
@@ -188,19 +202,19 @@ int cmd_contacts_remove(struct app *a, char **argv)
 
 void contacts_show_status(struct app *a, uint64_t account, bool blocked)
 {
-	bool named = *contacts_name(a, account);
+	bool saved = is_saved(a, account);
 	char line[1000];
 
 	snprintf(line, sizeof line, "%s %s", view_name(a, account),
 		 blocked ? "is blocked. You will not receive their messages, and they will not be "
 			   "notified." :
-		 named	 ? "can now message you." :
+		 saved	 ? "can now message you." :
 			   "is unblocked. New messages will arrive as message requests.");
 	if (a->opt.json)
 		view_event("contact", "{s:o,s:s,s:s}", "account", view_id(account), "name",
 			   quipu_name(a->q, account), "status",
 			   blocked ? "blocked" :
-			   named   ? "accepted" :
+			   saved   ? "accepted" :
 				     "none");
 	else if (a->on_notice)
 		a->on_notice(a, line);
@@ -225,10 +239,8 @@ int cmd_accept(struct app *a, char **argv)
 	uint64_t account;
 	int rv = open_contact(a, argv[0], &account);
 
-	if (!rv && argv[1])
-		rv = set_name(a, account, argv[1]);
-	else if (!rv && !*contacts_name(a, account))
-		rv = cli_usage_error("a new contact needs a name: quipu accept %s NAME", argv[0]);
+	if (!rv)
+		rv = set_name(a, account, argv[1] ? argv[1] : "");
 	return rv ? rv : set_blocked(a, account, false);
 }
 

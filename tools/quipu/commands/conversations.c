@@ -86,7 +86,7 @@ static void print_chats(struct app *a, const struct quipu_conversations *list)
 	fflush(stdout);
 	if (requests)
 		app_notice(a, "you have message requests; read one with `quipu history ACCOUNT`, "
-			      "then run `quipu accept ACCOUNT NAME` or `quipu block ACCOUNT`");
+			      "then run `quipu accept ACCOUNT` or `quipu block ACCOUNT`");
 	if (invitations)
 		app_notice(a, "you have group invitations; run `quipu group accept GROUP` or "
 			      "`quipu group decline GROUP`");

@@ -40,7 +40,7 @@ static void count_message(struct app *a, const struct quipu_message *m)
 	if (m->request && !f->request_explained && !a->opt.json)
 		app_notice(a,
 			   "message request: reply or run `quipu accept %016" PRIx64
-			   " NAME` to accept it, or `quipu block` to block the sender",
+			   "` to accept it, or `quipu block` to block the sender",
 			   m->author);
 	f->request_explained |= m->request;
 	f->printed += m->kind != QUIPU_MESSAGE_GAP;

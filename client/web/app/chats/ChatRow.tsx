@@ -17,6 +17,7 @@ import { isolate, plainName } from '../ui/text';
 import { conversationMenu } from './actions';
 import { Highlight } from './Highlight';
 import { isMuted, useClock } from './model';
+import { PhoneNumber } from './PhoneNumber';
 
 const COUNT_MAX = 999;
 const DRAFT_CHARS = 200;
@@ -106,6 +107,11 @@ export const ChatRow = memo(function ChatRow({ chat, tabIndex, query }: Props) {
             </bdi>
             {chat.last && <span className="chats-time">{formatRecent(chat.last.timeMs)}</span>}
           </span>
+          {chat.request && chat.number && chat.profileName && (
+            <span className="chats-line">
+              <PhoneNumber number={chat.number} />
+            </span>
+          )}
           <span className="chats-line">
             <span className="chats-preview">
               <Preview chat={chat} open={open} />

@@ -1,11 +1,11 @@
 // The sidebar page that starts a chat from a contact, a phone number or an invite link.
 import { BookUser, Link, Phone, SearchX, Users } from 'lucide-react';
-import { useState } from 'react';
+import { useState, type KeyboardEvent } from 'react';
 import { t } from '../i18n';
 import { navigate, showChat } from '../state/navigation';
-import { EmptyState, Page, Row, SearchField } from '../ui/controls';
+import { EmptyState, ErrorText, Page, Row, SearchField, Spinner, useAction } from '../ui/controls';
 import { isolate } from '../ui/text';
-import { findByNumber, looksLikeNumber } from './discovery';
+import { findByNumber, looksLikeNumber, messageNumber } from './discovery';
 import { askForInvite, confirmJoin, findInviteCode } from './invite';
 import { filterByName, useContacts } from './model';
 import { ContactLabel } from './pickers';
@@ -13,22 +13,34 @@ import { arrowToList, RovingList } from './RovingList';
 
 export const hasSuggestion = (query: string) => !!findInviteCode(query) || looksLikeNumber(query);
 
+/** Lets Enter in a search field use its suggestion, and the arrow key enter the list. */
+export function onSearchKey(e: KeyboardEvent<HTMLInputElement>) {
+  if (e.key !== 'Enter' || e.nativeEvent.isComposing) return arrowToList(e);
+  e.preventDefault();
+  document.querySelector<HTMLElement>('.chats-suggestion button')?.click();
+}
+
 /** Offers to use a phone number or an invite link that was entered in a search field. */
 export function Suggestion({ query, onUse }: { query: string; onUse?: () => void }) {
+  const { busy, error, run } = useAction();
   if (!hasSuggestion(query)) return null;
   const isInvite = !!findInviteCode(query);
+  const use = async () => {
+    if (isInvite) void confirmJoin(query);
+    else await messageNumber(query);
+    onUse?.();
+  };
   return (
-    <div className="chats-actions">
+    <div className="chats-actions chats-suggestion" aria-busy={busy}>
       <Row
         icon={isInvite ? Link : Phone}
         title={
           isInvite ? t('chats.join.action') : t('chats.find.number', { number: isolate(query) })
         }
-        onClick={() => {
-          onUse?.();
-          void (isInvite ? confirmJoin(query) : findByNumber(query));
-        }}
+        trailing={busy && <Spinner size={18} />}
+        onClick={() => busy || run(use)}
       />
+      <ErrorText error={error} />
     </div>
   );
 }
@@ -43,12 +55,12 @@ export function NewChat() {
         data-initial-focus
         value={query}
         onChange={(e) => setQuery(e.target.value)}
-        onKeyDown={arrowToList}
+        onKeyDown={onSearchKey}
       />
-      <Suggestion query={query} />
+      <Suggestion key={query} query={query} />
       {!query && (
         <div className="chats-actions">
-          <Row icon={Phone} title={t('chats.find.title')} onClick={() => findByNumber()} />
+          <Row icon={Phone} title={t('chats.find.title')} onClick={findByNumber} />
           <Row
             icon={Users}
             title={t('chats.newGroup')}
@@ -73,7 +85,7 @@ export function NewChat() {
             )}
           </RovingList>
         </>
-      ) : (
+      ) : hasSuggestion(query) ? null : (
         <EmptyState
           icon={query ? SearchX : BookUser}
           title={t(query ? 'chats.noResults' : 'chats.noContacts')}

@@ -1,3 +1,4 @@
+import { BadgeCheck, CircleHelp } from 'lucide-react';
 import type { Conversation } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';
@@ -7,12 +8,12 @@ import { Button, ErrorText, useAction } from '../ui/controls';
 import { confirm } from '../ui/dialog';
 import { isolate } from '../ui/text';
 import { toggleBlock } from './actions';
-import { editContact } from './contacts';
 import { whenOnline } from './model';
+import { PhoneNumber } from './PhoneNumber';
 
 async function accept(c: Conversation) {
   if (c.isGroup) await engine.answerInvitation({ group: c.id, accept: true });
-  else if (!(await editContact(c))) return;
+  else await engine.setContact({ account: c.id, name: '' });
   if (useView.getState().sidebar === 'requests') navigate({ sidebar: 'chats' });
 }
 
@@ -29,6 +30,24 @@ async function discard(c: Conversation) {
   navigate({ conversation: null, details: null });
 }
 
+function Sender({ number }: { number: string }) {
+  return (
+    <div className="chats-sender" data-verified={!!number}>
+      {number ? (
+        <>
+          <BadgeCheck size={18} role="img" aria-label={t('chats.verifiedNumber')} />
+          <PhoneNumber number={number} />
+        </>
+      ) : (
+        <>
+          <CircleHelp size={18} aria-hidden />
+          {t('chats.noNumber')}
+        </>
+      )}
+    </div>
+  );
+}
+
 /** Replaces the composer for a message request, a group invitation or a blocked contact. */
 export function RequestBar({ conversation: c }: { conversation: Conversation }) {
   const { busy, error, run } = useAction();
@@ -38,6 +57,7 @@ export function RequestBar({ conversation: c }: { conversation: Conversation }) 
   return (
     <section className="chats-request" aria-label={t(`chats.bar.${kind}`)} aria-busy={busy}>
       <strong>{t(`chats.bar.${kind}Title`, { name: isolate(displayName(c)) })}</strong>
+      {kind === 'request' && <Sender number={c.number} />}
       <p>{t(`chats.bar.${kind}Text`)}</p>
       <ErrorText error={error} />
       <div className="chats-buttons">

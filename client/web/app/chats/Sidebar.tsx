@@ -17,9 +17,9 @@ import { Menu } from '../ui/Menu';
 import { ChatRow } from './ChatRow';
 import { askForInvite } from './invite';
 import { filterByName, folderOf, useChats } from './model';
-import { hasSuggestion, NewChat, Suggestion } from './NewChat';
+import { hasSuggestion, NewChat, onSearchKey, Suggestion } from './NewChat';
 import { NewGroup } from './NewGroup';
-import { arrowToList, RovingList } from './RovingList';
+import { RovingList } from './RovingList';
 import { SearchResults } from './search';
 import { showShortcuts } from './shortcuts';
 
@@ -163,9 +163,9 @@ function Home() {
           label={t('chats.search')}
           value={query}
           onChange={(e) => setQuery(e.target.value)}
-          onKeyDown={arrowToList}
+          onKeyDown={onSearchKey}
         />
-        <Suggestion query={query} onUse={() => setQuery('')} />
+        <Suggestion key={query} query={query} onUse={() => setQuery('')} />
         {!loaded ? (
           <Loading />
         ) : query.trim() ? (

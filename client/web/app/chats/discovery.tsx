@@ -1,6 +1,6 @@
 // Finds accounts by phone number. Each line of the input has numbers, or one number and a name.
 import { CircleAlert } from 'lucide-react';
-import { useEffect, useId, useRef, useState } from 'react';
+import { useId, useRef, useState } from 'react';
 import { Avatar } from '../avatar/Avatar';
 import type { Id } from '../engine/api';
 import { engine } from '../engine/client';
@@ -12,13 +12,16 @@ import { getMe } from '../state/session';
 import { Button, ErrorText, Row, useAction } from '../ui/controls';
 import { Dialog, showDialog } from '../ui/dialog';
 import { plainName } from '../ui/text';
-import { editContact } from './contacts';
+import { showError } from '../ui/toast';
 import { whenOnline } from './model';
+import { PhoneNumber } from './PhoneNumber';
 
 const FIND_MAX = 200; // QUIPU_FIND_MAX
 const NUMBER = /\+?\(?\p{Nd}[\p{Nd}\p{Zs}\p{Pd}().]{4,}\p{Nd}/gu;
 
-export const looksLikeNumber = (text: string) => text.match(NUMBER)?.[0] === text.trim();
+/** A number that is copied from an address book often has invisible direction marks. */
+export const looksLikeNumber = (text: string) =>
+  text.match(NUMBER)?.[0] === text.replace(/\p{Cf}/gu, '').trim();
 
 interface Entry {
   number: string;
@@ -39,7 +42,7 @@ async function lookUp(text: string): Promise<Entry[]> {
     throw new Error(t('chats.find.tooMany', { max: formatNumber(FIND_MAX) }));
   const checked = await Promise.all(
     parsed.map(({ number, name }) =>
-      engine.normalizeNumber({ number }).then(
+      engine.completeNumber({ number }).then(
         (e164): Entry => ({ number: e164, name, valid: true }),
         (): Entry => ({ number, name: '', valid: false }),
       ),
@@ -54,19 +57,26 @@ async function lookUp(text: string): Promise<Entry[]> {
   return entries.sort((a, b) => +!a.account - +!b.account);
 }
 
+/** Opens the chat with a number, or throws the reason why there is none. */
+export async function messageNumber(number: string): Promise<void> {
+  const [{ valid, account }] = await lookUp(number);
+  if (!account) throw new Error(t(valid ? 'chats.find.notFound' : 'chats.find.invalid'));
+  showChat(account);
+}
+
 interface ResultProps {
   entry: Entry;
-  /** Opens the chat as soon as the contact is added. */
   single: boolean;
   open: (id: Id) => void;
 }
 
 function Result({ entry: { number, name, valid, account }, single, open }: ResultProps) {
-  const contactName = plainName(usePeer(account)?.contactName ?? '');
+  const peer = usePeer(account);
+  const contactName = plainName(peer?.contactName ?? '');
   const title = (
     <span>
       {(contactName || name) && <bdi className="chats-name">{contactName || name}</bdi>}{' '}
-      <bdi dir="ltr">{number}</bdi>
+      {valid ? <PhoneNumber number={number} /> : <bdi dir="ltr">{number}</bdi>}
     </span>
   );
   if (!account || account === getMe()) {
@@ -74,30 +84,32 @@ function Result({ entry: { number, name, valid, account }, single, open }: Resul
     const icon = <CircleAlert className="chats-absent" aria-hidden />;
     return <Row leading={icon} title={title} detail={t(`chats.find.${reason}`)} />;
   }
-  const add = async () => {
-    const saved = await editContact({ id: account, contactName, profileName: name });
-    if (saved && single) open(account);
+  const canAdd = !single && !peer?.isContact;
+  const add = () => engine.setContact({ account, name });
+  const write = async () => {
+    if (name && !contactName) await add();
+    open(account);
   };
   return (
     <Row
       leading={<Avatar id={account} size={40} />}
       title={title}
-      detail={t(contactName ? 'chats.find.known' : 'chats.find.found')}
+      detail={t(peer?.isContact ? 'chats.find.known' : 'chats.find.found')}
       trailing={
         <Button
-          variant={contactName ? 'secondary' : 'primary'}
+          variant={peer?.isContact ? 'secondary' : 'primary'}
           autoFocus={single}
-          onClick={contactName ? () => open(account) : add}
+          onClick={() => (canAdd ? add() : write()).catch(showError)}
         >
-          {t(contactName ? 'chats.message' : 'chats.add')}
+          {t(canAdd ? 'chats.add' : 'chats.message')}
         </Button>
       }
     />
   );
 }
 
-function FindDialog({ initial, close }: { initial: string; close: () => void }) {
-  const [text, setText] = useState(initial);
+function FindDialog({ close }: { close: () => void }) {
+  const [text, setText] = useState('');
   const [entries, setEntries] = useState<Entry[]>([]);
   const { busy, error, run } = useAction();
   const id = useId();
@@ -108,7 +120,6 @@ function FindDialog({ initial, close }: { initial: string; close: () => void }) 
     input.current?.focus();
     void run(async () => setEntries(await lookUp(text)));
   };
-  useEffect(find, []);
   const open = (account: Id) => {
     close();
     showChat(account);
@@ -157,6 +168,4 @@ function FindDialog({ initial, close }: { initial: string; close: () => void }) 
   );
 }
 
-/** Opens the dialog, and looks up `initial` at once unless it is empty. */
-export const findByNumber = (initial = '') =>
-  showDialog((close) => <FindDialog initial={initial} close={() => close()} />);
+export const findByNumber = () => showDialog((close) => <FindDialog close={() => close()} />);

@@ -3,6 +3,7 @@ import { useDeferredValue, useMemo } from 'react';
 import { create } from 'zustand';
 import type { Conversation } from '../engine/api';
 import { locale, t } from '../i18n';
+import { searchDigits } from '../i18n/phone';
 import { useConversations } from '../state/conversations';
 import { displayName } from '../state/peers';
 import { getMe, useSession } from '../state/session';
@@ -15,7 +16,8 @@ setInterval(() => useClock.setState({ now: Date.now() }), CLOCK_MS);
 
 export const isMuted = (c: Conversation) => c.mutedUntilMs > Date.now();
 export const isRequest = (c: Conversation) => c.request || (c.invitation && !c.left);
-const isContact = (c: Conversation) => !c.isGroup && !!c.contactName;
+const isContact = (c: Conversation) =>
+  !c.isGroup && c.id !== getMe() && (c.isContact || c.sent + c.pending > 0);
 
 export type Folder = 'chats' | 'archive' | 'requests';
 
@@ -54,7 +56,7 @@ export function useChats(): Conversation[] {
 
 export const allConversations = () => Object.values(useConversations.getState().byId);
 
-/** Returns the contacts that are not blocked, sorted by name. */
+/** Returns the contacts and the other people that the user has written to, unless blocked. */
 export function useContacts(): Conversation[] {
   const byId = useConversations((s) => s.byId);
   return useMemo(
@@ -68,10 +70,15 @@ export function useContacts(): Conversation[] {
 
 export const fold = (text: string) => text.normalize('NFKD').replace(/\p{M}/gu, '').toLowerCase();
 
-/** Keeps the conversations whose name contains `query`, ignoring case and accents. */
+/** Keeps the conversations with `query` in a name, ignoring case and accents, or in the number. */
 export function filterByName(list: Conversation[], query: string): Conversation[] {
   const wanted = fold(query.trim());
-  return wanted ? list.filter((c) => fold(displayName(c)).includes(wanted)) : list;
+  const digits = searchDigits(query);
+  const matches = (c: Conversation) =>
+    fold(displayName(c)).includes(wanted) ||
+    fold(c.profileName).includes(wanted) ||
+    (digits && c.number.replace(/\D/g, '').includes(digits));
+  return wanted ? list.filter(matches) : list;
 }
 
 /** Fails while offline. Some operations would otherwise wait for the network without feedback. */

@@ -9,6 +9,7 @@ import { Button, EmptyState, SearchField } from '../ui/controls';
 import { Dialog, showDialog } from '../ui/dialog';
 import { Highlight } from './Highlight';
 import { filterByName, isRequest, useChats, useContacts } from './model';
+import { PhoneNumber } from './PhoneNumber';
 import { arrowToList, RovingList } from './RovingList';
 
 const SELECTED_MAX = 256; // GROUPCHANGE_TARGETS_MAX
@@ -16,9 +17,14 @@ const SELECTED_MAX = 256; // GROUPCHANGE_TARGETS_MAX
 export const ContactLabel = ({ contact, query }: { contact: Conversation; query: string }) => (
   <>
     <Avatar id={contact.id} size={40} />
-    <bdi className="chats-name truncate">
-      <Highlight text={displayName(contact)} query={query} />
-    </bdi>
+    <span className="chats-contact">
+      <bdi className="chats-name truncate">
+        <Highlight text={displayName(contact)} query={query} />
+      </bdi>
+      {contact.number && contact.number !== displayName(contact) && (
+        <PhoneNumber number={contact.number} />
+      )}
+    </span>
   </>
 );
 

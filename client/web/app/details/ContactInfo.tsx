@@ -10,7 +10,7 @@ import { engine } from '../engine/client';
 import { t } from '../i18n';
 import { useConversations } from '../state/conversations';
 import { openConversation } from '../state/navigation';
-import { useName } from '../state/peers';
+import { displayName, useName } from '../state/peers';
 import { Row, Section } from '../ui/controls';
 import { confirm } from '../ui/dialog';
 import { isolate, plainName } from '../ui/text';
@@ -52,17 +52,18 @@ function CommonGroups({ account }: { account: Id }) {
   );
 }
 
-function describeName({ contactName, profileName }: Conversation): string {
-  if (!contactName) return t(profileName ? 'details.selfChosen' : 'details.notContact');
+function describeName({ isContact, contactName, profileName }: Conversation): string {
+  if (!isContact) return t(profileName ? 'details.selfChosen' : 'details.notContact');
+  if (!contactName) return profileName && t('details.ownName');
   const differs = plainName(profileName) && plainName(profileName) !== plainName(contactName);
   return differs ? t('details.profileName', { name: isolate(profileName) }) : '';
 }
 
-async function removeContact({ id, contactName }: Conversation) {
+async function removeContact(chat: Conversation) {
   const title = t('details.removeContact');
-  const text = t('details.removeContactText', { name: isolate(contactName) });
+  const text = t('details.removeContactText', { name: isolate(displayName(chat)) });
   if (await confirm({ title, text, action: title, danger: true }))
-    await engine.setContact({ account: id, name: null }).catch(showError);
+    await engine.setContact({ account: chat.id, name: null }).catch(showError);
 }
 
 export function ContactInfo({ chat }: { chat: Conversation }) {
@@ -74,8 +75,8 @@ export function ContactInfo({ chat }: { chat: Conversation }) {
         subtitle={describeName(chat)}
       >
         <Tile
-          icon={chat.contactName ? Pencil : UserPlus}
-          label={t(chat.contactName ? 'details.rename' : 'chats.add')}
+          icon={chat.isContact ? Pencil : UserPlus}
+          label={t(chat.isContact ? 'details.rename' : 'chats.add')}
           onClick={() => editContact(chat)}
         />
       </Summary>
@@ -87,7 +88,7 @@ export function ContactInfo({ chat }: { chat: Conversation }) {
       <CommonGroups account={chat.id} />
       <Section>
         <ClearRow chat={chat} />
-        {chat.contactName && (
+        {chat.isContact && (
           <Row
             icon={UserMinus}
             title={t('details.removeContact')}

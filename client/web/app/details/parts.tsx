@@ -4,6 +4,7 @@ import type { ReactNode } from 'react';
 import { clearChat, toggleMute } from '../chats/actions';
 import { chooseOption } from '../chats/forms';
 import { isMuted, useClock, whenOnline } from '../chats/model';
+import { PhoneNumber } from '../chats/PhoneNumber';
 import { FOREVER, type Conversation } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';
@@ -45,6 +46,7 @@ export function Summary({ chat, picture, subtitle, children }: SummaryProps) {
     <div className="section details-summary">
       {picture}
       <h3 dir="auto">{displayName(chat)}</h3>
+      {chat.number && chat.number !== displayName(chat) && <PhoneNumber number={chat.number} />}
       {subtitle && <p>{subtitle}</p>}
       <div className="details-tiles">
         {children}

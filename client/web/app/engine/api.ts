@@ -37,6 +37,10 @@ export interface Status {
 export interface Peer {
   id: Id;
   isGroup: boolean;
+  /** The user has saved the account, with or without a name. */
+  isContact: boolean;
+  /** The phone number, if the key log has confirmed it. */
+  number: string;
   /** The name that this user gave the account. */
   contactName: string;
   /** The account's own profile name, or the title of the group. */

@@ -4,6 +4,7 @@ import { create } from 'zustand';
 import type { Conversation, Id } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
 import { showError } from '../ui/toast';
+import { withReadableName } from './peers';
 import { onSignIn } from './session';
 
 const REREAD_ALL_ABOVE = 50; // changed conversations
@@ -28,9 +29,10 @@ async function refresh(ids: Id[] | null) {
       const batch = stale === 'all' ? [] : [...stale];
       const all = stale === 'all' || batch.length > REREAD_ALL_ABOVE;
       stale = new Set();
-      const list = await (all
+      const read = await (all
         ? engine.getConversations()
         : Promise.all(batch.map((conversation) => engine.getConversation({ conversation }))));
+      const list = await Promise.all(read.map(withReadableName));
       // The list omits a conversation whose last message is gone. Its preview must not remain.
       const listed = new Set(list.map((c) => c.id));
       const cached = all ? Object.values(useConversations.getState().byId) : [];

@@ -6,6 +6,7 @@ import type { Group, Id, Peer } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
 import { isSafePicture } from '../files/images';
 import { t } from '../i18n';
+import { formatPhone } from '../i18n/phone';
 import { plainName } from '../ui/text';
 import { getMe, onSignIn } from './session';
 
@@ -34,9 +35,15 @@ function cached<T>(read: (id: Id) => Promise<T>) {
   return Object.assign(useValues, { load });
 }
 
+/** Formats the number of an account that has no name, because the number then serves as one. */
+export const withReadableName = async <T extends Omit<Peer, 'picture'>>(peer: T): Promise<T> =>
+  peer.number && !peer.contactName && !peer.profileName
+    ? { ...peer, number: await formatPhone(peer.number) }
+    : peer;
+
 /** Returns an account or a group, without its picture if that must not be displayed. */
 export async function readPeer(id: Id): Promise<Peer> {
-  const peer = await engine.getPeer({ id });
+  const peer = await withReadableName(await engine.getPeer({ id }));
   return !peer.picture || (await isSafePicture(peer.picture)) ? peer : { ...peer, picture: '' };
 }
 
@@ -49,7 +56,8 @@ export const useGroup = (id: Id | null | undefined) => useGroups(id ? [id] : [])
 
 /**
  * Returns the name to show for an account or a group, or "" while it is loading. A name that
- * another account chose for itself starts with "~", so that it cannot pass for a contact's.
+ * another account chose for itself starts with "~", so that it cannot pass for one that the
+ * user gave, or for a phone number.
  */
 export function displayName(peer: Omit<Peer, 'picture'> | undefined): string {
   if (!peer) return '';
@@ -57,6 +65,7 @@ export function displayName(peer: Omit<Peer, 'picture'> | undefined): string {
   return (
     plainName(peer.contactName) ||
     (ownChoice && !peer.isGroup && peer.id !== getMe() ? `~${ownChoice}` : ownChoice) ||
+    peer.number ||
     t(peer.isGroup ? 'common.unnamedGroup' : 'common.unknownContact')
   );
 }

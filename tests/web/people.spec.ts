@@ -1,0 +1,100 @@
+// Phone numbers, requests, and the state of chats and devices that an account's devices share.
+import { checkScreen, expect, introduce, POLL, test, type Device } from './lib';
+import { write } from './lib/chat';
+import { screenOf } from './lib/chats';
+
+/** "+12025550123" as "+1 202 555 0123", and as "(202) 555-0123". */
+const spaced = ({ number }: Device) => number.replace(/^(\+1)(...)(...)/, '$1 $2 $3 ');
+const national = ({ number }: Device) => number.replace(/^\+1(...)(...)/, '($1) $2-');
+
+async function link(primary: Device, device: Device): Promise<Device> {
+  const code = await device.engine.linkRequest({ deviceName: 'Second' });
+  await Promise.all([
+    primary.engine.linkApprove({ code }),
+    device.engine.linkAwait().then(() => device.engine.linkAccept()),
+  ]);
+  await device.page.reload();
+  await device.waitUntilOnline();
+  return device;
+}
+
+test('a number is enough to write, and shows who is writing', async ({ newUser, newDevice }) => {
+  const [alice, bob, eve] = await Promise.all(['Alice', 'Bob', 'Alice'].map((n) => newUser(n)));
+  const [alices, bobs] = [screenOf(alice.page), screenOf(bob.page)];
+  const hide = async (user: Device) =>
+    user.engine.setPrivacy({ ...(await user.engine.getPrivacy()), discovery: false });
+
+  await test.step('a national number and Enter open the chat', async () => {
+    await alices.sidebar.getByRole('button', { name: 'New chat' }).click();
+    const field = alices.sidebar.getByRole('searchbox');
+    await field.fill('(202) 555-0199');
+    await field.press('Enter');
+    await expect(alices.sidebar.getByRole('alert')).toContainText('Not on Quipu');
+    await checkScreen(alice.page, 'people-not-found');
+    await field.fill(national(bob));
+    await field.press('Enter');
+    await expect(alices.main.getByRole('heading', { name: spaced(bob) })).toBeVisible();
+    await write(alice.page, 'Hello, Bob');
+  });
+
+  await test.step('a request shows a verified number, or that it has none', async () => {
+    await hide(eve);
+    await eve.send(bob, 'It is me');
+    await bobs.sidebar.getByRole('button', { name: 'Message requests' }).click();
+    await bobs.row('~Alice').filter({ hasText: 'It is me' }).click();
+    await expect(bobs.main).toContainText('No verified phone number');
+    await bobs.row('~Alice').filter({ hasText: spaced(alice) }).click();
+    await expect(bobs.main.getByLabel('Message request')).toContainText(spaced(alice));
+    await checkScreen(bob.page, 'people-request');
+    await bobs.main.getByRole('button', { name: 'Accept' }).click();
+    await write(bob.page, 'Hello, Alice');
+    await expect(alices.row('~Bob')).toContainText('Hello, Alice');
+  });
+
+  await test.step('two contacts have one name, and differ in number and profile', async () => {
+    await bob.engine.setContact({ account: eve.id, name: 'Sam' });
+    await bobs.main.getByRole('button', { name: 'Chat info' }).click();
+    await expect(bobs.details).toContainText(spaced(alice));
+    await bobs.details.getByRole('button', { name: 'Rename' }).click();
+    await bobs.dialog.getByLabel('Name').fill('Sam');
+    await bobs.answer('Save');
+    await expect(bobs.row('Sam')).toHaveCount(2);
+    await checkScreen(bob.page, 'people-contact');
+    const results = bob.page.getByRole('list', { name: 'Search results' }).locator('.chats-row');
+    await bobs.sidebar.getByRole('searchbox').fill(national(alice));
+    await expect(results).toHaveText([/Hello, Alice/]);
+    await bobs.sidebar.getByRole('searchbox').fill('alic');
+    await expect(results).toHaveCount(2);
+  });
+
+  await test.step('a new device verifies the number, and hiding it takes effect', async () => {
+    const [bob2, alice2] = [await link(bob, await newDevice()), await link(alice, await newDevice())];
+    const numberOn = async (d: Device) => (await d.engine.getPeer({ id: alice.id })).number;
+    await expect.poll(() => numberOn(bob2), POLL).toBe(alice.number);
+    await screenOf(bob2.page).sidebar.getByRole('button', { name: 'New chat' }).click();
+    await expect(screenOf(bob2.page).sidebar).toContainText(spaced(alice));
+    await checkScreen(bob2.page, 'people-contacts');
+    await hide(alice);
+    // The linked device claims the number until the setting has reached it.
+    await expect.poll(() => alice2.send(bob, 'Hi').then(() => numberOn(bob2)), POLL).toBe('');
+    await expect(bobs.details).not.toContainText(spaced(alice));
+  });
+});
+
+test('a terminal writes to a national number, and shows the number of a request', async ({
+  newUser,
+  newTerminalUser,
+}) => {
+  const [alice, bob, carol] = await Promise.all([
+    newUser('Alice'),
+    newTerminalUser('Bob'),
+    newUser('Carol'),
+  ]);
+  await bob.run('send', national(alice), 'From the terminal');
+  await expect
+    .poll(async () => (await alice.engine.getPeer({ id: bob.id })).number, POLL)
+    .toBe(bob.number);
+  await carol.send(bob, 'Hello');
+  await expect.poll(() => bob.run('chats', '--sync'), POLL).toContain(`~Carol (${carol.number})`);
+  expect(await bob.run('accept', carol.number)).toContain('can now message you');
+});
