@@ -314,7 +314,7 @@ struct quipu_settings {
 	bool receipts;	/* send and receive receipts */
 	bool presence;	/* share and see online status and typing */
 	bool requests;	/* treat messages from non-contacts as requests */
-	bool discovery; /* be found by phone number, and show it to those whom this account writes to */
+	bool discovery; /* be found by phone number, and show it in one-to-one messages */
 };
 int quipu_get_settings(struct quipu *q, struct quipu_settings *settings, struct quipu_op *op);
 int quipu_set_settings(struct quipu *q, const struct quipu_settings *settings, struct quipu_op *op);
@@ -345,7 +345,7 @@ int quipu_set_profile(struct quipu *q, const char *name, const struct quipu_pict
 struct quipu_contact {
 	uint64_t account;
 	const char *name; /* chosen by this user and shared by the user's devices; may be empty */
-	bool saved; /* by quipu_set_contact() */
+	bool saved;	  /* by quipu_set_contact() */
 	bool blocked;
 };
 struct quipu_contacts {
@@ -368,18 +368,18 @@ int quipu_set_contact(struct quipu *q, uint64_t account, const char *name,
 int quipu_block(struct quipu *q, uint64_t account, bool blocked, struct quipu_op *op);
 
 /* Returns the name of a contact or group, "me" for this account, or else the ID as 16 hex digits.
- * The results are unique: contacts with the same name become "NAME (ID)", and a group whose title is
- * taken, or was chosen by a non-contact, gets the suffix "-group". They can therefore change, so
- * store IDs rather than names.
- * The result stays valid during the next seven calls of this function. */
+ * The results are unique: contacts with the same name become "NAME (ID)", and a group whose title
+ * is taken, or was chosen by a non-contact, gets the suffix "-group". They can therefore change, so
+ * store IDs rather than names. The result stays valid during the next seven calls of this
+ * function. */
 const char *quipu_name(struct quipu *q, uint64_t id);
 /* The inverse of quipu_name() and of quipu_get_number(). Errors: QUIPU_ERR_NOT_FOUND;
  * QUIPU_ERR_INVALID if several contacts have the name. */
 int quipu_resolve(struct quipu *q, const char *name, uint64_t *id, struct quipu_error *error);
 
-/* Copies the phone number of an account, or returns false and "" if none is known. This account's own
- * number needs no proof. Another's is known only if the key transparency log has led from it to that
- * account, after quipu_find() or after a one-to-one message from it. The library repeats that
+/* Copies the phone number of an account, or returns false and "" if none is known. This account's
+ * own number needs no proof. Another's is known only if the key transparency log has led from it to
+ * that account, after quipu_find() or after a one-to-one message from it. The library repeats that
  * check, so a number that is hidden or changed disappears. Changes cause QUIPU_EVENT_PROFILE. */
 bool quipu_get_number(struct quipu *q, uint64_t account, char e164[QUIPU_NUMBER_SIZE]);
 
@@ -698,7 +698,8 @@ struct quipu_sent {
 /* Queues a message. It is delivered exactly once and in order, across crashes and outages, and
  * QUIPU_EVENT_SETTLED reports the outcome. `sent` may be NULL. Errors: QUIPU_ERR_INVALID if the
  * text is empty, too long or not UTF-8; QUIPU_ERR_NOT_FOUND for `reply_to`; QUIPU_ERR_STOPPED.
- * A message to an unknown account, or to this one, is queued and then rejected.
+ * A message to an unknown account is queued and then rejected. One to this account is a note to
+ * self, which reaches its other devices.
  *
  * A group message can settle before the keys that decrypt it are sent. A program that exits after
  * sending should therefore wait for quipu_sync(). */
@@ -738,6 +739,10 @@ int quipu_cancel_message(struct quipu *q, uint64_t message, struct quipu_error *
 int quipu_delete_locally(struct quipu *q, uint64_t message, struct quipu_error *error);
 /* Does the same for all messages of a conversation, except the pending ones. */
 int quipu_clear_conversation(struct quipu *q, uint64_t conversation, struct quipu_error *error);
+/* Does that on all devices of this account, for the messages up to the newest one on this device,
+ * and unpins and hides the conversation until its next message. A contact stays a contact, and a
+ * member of a group stays a member. */
+int quipu_delete_conversation(struct quipu *q, uint64_t conversation, struct quipu_error *error);
 
 /* Returns the number of queued messages whose outcome is not known yet, including those whose
  * attachments are still being uploaded. */
@@ -799,8 +804,13 @@ struct quipu_conversation {
 	uint64_t id;
 	const char *name; /* as from quipu_name() */
 	uint64_t n_received, n_sent, n_pending, n_unread;
-	uint64_t first_unread;			/* ID of the oldest unread message, or 0 */
-	const struct quipu_message *last;	/* NULL if there are no messages */
+	uint64_t first_unread;		  /* ID of the oldest unread message, or 0 */
+	const struct quipu_message *last; /* NULL if there are no messages */
+	/* The latest reaction of another account to a message of this one, if it follows `last`. */
+	const struct quipu_message *reaction;
+	bool mentioned;	    /* an unread message mentions this account */
+	bool marked_unread; /* see quipu_set_unread() */
+	bool hidden; /* it does not belong in a list of chats: it was deleted, or has not begun */
 	bool request, invitation;		/* as in struct quipu_message */
 	bool blocked, pinned, archived, lapsed; /* lapsed: a declined or withdrawn invitation */
 	uint64_t muted_until_ms;		/* 0 if not muted; may be QUIPU_FOREVER */
@@ -828,6 +838,8 @@ int quipu_get_conversation(struct quipu *q, uint64_t id, struct quipu_conversati
  * `send_receipts`, contacts and trusted groups are informed. */
 int quipu_mark_read(struct quipu *q, uint64_t conversation, const uint64_t *seen, size_t n,
 		    bool send_receipts, struct quipu_error *error);
+/* Marks a conversation as unread, until the next quipu_mark_read(). Other accounts cannot tell. */
+int quipu_set_unread(struct quipu *q, uint64_t conversation, bool on, struct quipu_error *error);
 int quipu_set_muted(struct quipu *q, uint64_t conversation, uint64_t until_ms,
 		    struct quipu_error *error);
 int quipu_set_pinned(struct quipu *q, uint64_t conversation, bool on, struct quipu_error *error);

@@ -124,7 +124,7 @@ void quipu_typing(struct quipu *q, uint64_t id)
 	struct presence *p = q->presence;
 	bool request;
 
-	if (!id || !q->engine || typing_is_recent(q, id))
+	if (!id || id == q->account || !q->engine || typing_is_recent(q, id))
 		return;
 	if (quipu_get_conversation(q, id, &conversation, NULL))
 		conversation = NULL;

@@ -10,9 +10,11 @@
 #include "client/contacts/contact_list.h"
 #include "client/contacts/group_info.h"
 #include "client/sessions/account_state.h"
+#include "client/timeline/erase.h"
 #include "client/timeline/exchange/receipts.h"
 #include "client/timeline/expiry.h"
 #include "client/timeline/model/consent.h"
+#include "client/timeline/model/current.h"
 #include "client/timeline/model/message.h"
 #include "client/timeline/query.h"
 
@@ -20,18 +22,29 @@
 
 #define SHARE_INTERVAL_US 1000000
 #define SHARE_MARKERS_MAX 1024 /* per update of the account state */
+#define REACTION_SCAN_MAX 32   /* control messages that are searched for the latest reaction */
 
 _Static_assert(QUIPU_LABEL_MAX + 8 <= CRDT_KEY_MAX, "a label must fit in a key");
 
 struct conversations {
 	uint64_t share_us; /* earliest time of the next update of the account state */
 	bool has_checksum;
-	uint64_t checksum; /* of the names and settings, as last reported */
+	uint64_t checksum;		  /* of the names and settings, as last reported */
+	uint64_t deletions, last_checked; /* the checksum of CRDT_DELETED, and the last row's ID */
 };
+
+static struct bytes read_setting(const struct crdt *state, enum crdt_table table, uint64_t id)
+{
+	uint8_t key[8];
+	const struct crdt_entry *entry = crdt_find(state, table, crdt_conversation_key(key, id));
+
+	return entry ? entry->value : bytes_of(NULL, 0);
+}
 
 /* ---- Read markers ------------------------------------------------------------------------ */
 
-_Static_assert(ROW_UNREAD == 32768 && ROW_ATTENDED == 2048 && LANE_VISIBLE == 0,
+_Static_assert(ROW_UNREAD == 32768 && ROW_ATTENDED == 2048 && LANE_VISIBLE == 0 &&
+		       (ROW_UNREAD | ROW_MENTIONS_ME) == 2129920,
 	       "these values appear in SQL text");
 #define UNREAD " conversation = ?1 AND flags & 32768"
 /* Of those rows, the ones that rows.c counts as unread. */
@@ -137,6 +150,7 @@ int quipu_mark_read(struct quipu *q, uint64_t conversation, const uint64_t *seen
 				     .at_ms = clock_wall_ms(q->clock) };
 	struct summary s, before;
 	int rv = expiry_enter(q, RUNTIME_ACCOUNT, error);
+	bool marked;
 
 	if (rv)
 		return rv;
@@ -153,7 +167,11 @@ int quipu_mark_read(struct quipu *q, uint64_t conversation, const uint64_t *seen
 		summary_put(q, &s);
 		runtime_emit_change(q, QUIPU_EVENT_CONVERSATION, s.id);
 	}
-	return runtime_leave(q, QUIPU_OK, error);
+	marked = read_setting(runtime_account_state(q), CRDT_UNREAD, conversation).len;
+	rv = runtime_leave(q, QUIPU_OK, error);
+	if (!rv && marked)
+		rv = quipu_set_unread(q, conversation, false, error);
+	return rv == QUIPU_ERR_STOPPED ? QUIPU_OK : rv;
 }
 
 static void adopt_markers(struct quipu *q, uint64_t at_ms)
@@ -270,6 +288,11 @@ int quipu_set_archived(struct quipu *q, uint64_t conversation, bool on, struct q
 	return write_setting(q, conversation, CRDT_ARCHIVE, bytes_of("\1", on), error);
 }
 
+int quipu_set_unread(struct quipu *q, uint64_t conversation, bool on, struct quipu_error *error)
+{
+	return write_setting(q, conversation, CRDT_UNREAD, bytes_of("\1", on), error);
+}
+
 int quipu_set_label(struct quipu *q, uint64_t conversation, const char *label, bool on,
 		    struct quipu_error *error)
 {
@@ -330,14 +353,6 @@ static void fill_labels(void *result, const struct crdt *state, struct quipu_con
 	buf_release(&all);
 }
 
-static struct bytes read_setting(const struct crdt *state, enum crdt_table table, uint64_t id)
-{
-	uint8_t key[8];
-	const struct crdt_entry *entry = crdt_find(state, table, crdt_conversation_key(key, id));
-
-	return entry ? entry->value : bytes_of(NULL, 0);
-}
-
 static void fill_settings(struct quipu *q, void *result, struct quipu_conversation *c)
 {
 	const struct crdt *state = runtime_account_state(q);
@@ -345,6 +360,7 @@ static void fill_settings(struct quipu *q, void *result, struct quipu_conversati
 
 	c->pinned = read_setting(state, CRDT_PIN, c->id).len;
 	c->archived = read_setting(state, CRDT_ARCHIVE, c->id).len;
+	c->marked_unread = read_setting(state, CRDT_UNREAD, c->id).len;
 	if (mute.len == 8 && get_be64(mute.data) > clock_wall_ms(q->clock))
 		c->muted_until_ms = get_be64(mute.data);
 	fill_labels(result, state, c);
@@ -366,6 +382,47 @@ static const struct quipu_message *last_message(struct quipu *q, void *result, u
 	}
 	scan_close(&scan);
 	return m;
+}
+
+static bool is_current_reaction_to_me(struct quipu *q, const struct msgrow *row)
+{
+	struct msgrow target;
+
+	return row->effect == EFFECT_REACTION && row->author != q->account &&
+	       msgrow_find_key(q, row->conversation, row->target, &target) &&
+	       target.author == q->account && msgrow_is_chat(&target) &&
+	       controls_latest(q, &target, EFFECT_REACTION, row->author) == row->id;
+}
+
+static const struct quipu_message *last_reaction(struct quipu *q, void *result,
+						 const struct quipu_message *last)
+{
+	struct quipu_message *m = NULL;
+	struct timeline_cursor at;
+	struct scan scan;
+	struct msgrow row;
+
+	scan_open(&scan, q, last->conversation, 1u << LANE_CONTROL, NULL, false);
+	for (unsigned n = 0;
+	     n < REACTION_SCAN_MAX && !m && scan_next(&scan, &at) && at.position > last->position;
+	     n++) {
+		if (!msgrow_get(q, at.id, &row) || !is_current_reaction_to_me(q, &row))
+			continue;
+		m = result_alloc(result, sizeof *m);
+		message_fill(q, result, &row, m);
+		if (!m->text_size)
+			m = NULL;
+	}
+	scan_close(&scan);
+	return m;
+}
+
+static bool has_unread_mention(struct quipu *q, uint64_t conversation)
+{
+	return db_scalar(q->db,
+			 "SELECT 1 FROM messages INDEXED BY messages_mentions"
+			 " WHERE conversation = ? AND flags & 2129920 = 2129920 AND" COUNTED,
+			 "i", conversation);
 }
 
 static void fill_conversation(struct quipu *q, void *result, uint64_t id,
@@ -390,7 +447,11 @@ static void fill_conversation(struct quipu *q, void *result, uint64_t id,
 	c->blocked = !is_group_id(id) && contacts_is_blocked(q, id);
 	c->timer_s = conversation_timer_s(q, id);
 	c->last = last_message(q, result, id);
+	c->reaction = c->last ? last_reaction(q, result, c->last) : NULL;
+	c->mentioned = s.n_unread && has_unread_mention(q, id);
 	fill_settings(q, result, c);
+	c->hidden = !c->last && !c->pinned &&
+		    (erase_is_deleted(q, &s) || (!is_group_id(id) && !summary_newest(&s)));
 }
 
 int quipu_get_conversation(struct quipu *q, uint64_t id, struct quipu_conversation **conversation,
@@ -445,10 +506,15 @@ static int collect_ids(struct quipu *q, struct map *ids, struct quipu_error *err
 	return QUIPU_OK;
 }
 
+static uint64_t activity_ms(const struct quipu_conversation *c)
+{
+	return c->reaction ? c->reaction->time_ms : c->last ? c->last->time_ms : 0;
+}
+
 static int compare_conversations(const void *a, const void *b)
 {
 	const struct quipu_conversation *x = a, *y = b;
-	uint64_t tx = x->last ? x->last->time_ms : 0, ty = y->last ? y->last->time_ms : 0;
+	uint64_t tx = activity_ms(x), ty = activity_ms(y);
 
 	if (x->pinned != y->pinned)
 		return x->pinned ? -1 : 1;
@@ -497,9 +563,10 @@ static void on_open(struct quipu *q)
 
 static void report_settings(struct quipu *q)
 {
-	static const enum crdt_table tables[] = { CRDT_MUTE,	   CRDT_PIN,	 CRDT_ARCHIVE,
-						  CRDT_LABEL,	   CRDT_TIMER,	 CRDT_NAME,
-						  CRDT_INVITATION, CRDT_DECLINED };
+	static const enum crdt_table tables[] = { CRDT_MUTE,	   CRDT_PIN,	  CRDT_ARCHIVE,
+						  CRDT_LABEL,	   CRDT_TIMER,	  CRDT_NAME,
+						  CRDT_INVITATION, CRDT_DECLINED, CRDT_DELETED,
+						  CRDT_UNREAD };
 	struct conversations *c = q->conversations;
 	uint64_t checksum = 0;
 
@@ -515,6 +582,7 @@ static void report_settings(struct quipu *q)
 
 static void on_started(struct quipu *q)
 {
+	q->conversations->last_checked = 0;
 	report_settings(q);
 	adopt_markers(q, clock_wall_ms(q->clock));
 }
@@ -523,6 +591,18 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 {
 	if (ev->type == SESSIONS_EV_READ_MARKERS)
 		adopt_markers(q, ev->time_ms);
+}
+
+static void on_poll(struct quipu *q)
+{
+	uint64_t deletions = runtime_account_state(q)->checksums[CRDT_DELETED];
+	struct conversations *c = q->conversations;
+
+	if (deletions != c->deletions)
+		c->last_checked = 0;
+	c->deletions = deletions;
+	erase_apply_deletions(q, &c->last_checked);
+	share_markers(q);
 }
 
 static uint64_t deadline_us(struct quipu *q)
@@ -536,7 +616,7 @@ const struct runtime_module conversations_module = {
 	.open = on_open,
 	.started = on_started,
 	.on_sessions = on_sessions,
-	.poll = share_markers,
+	.poll = on_poll,
 	.committed = report_settings,
 	.deadline_us = deadline_us,
 	.busy = has_unshared_markers,

@@ -32,7 +32,7 @@ test('contacts, message requests and safety numbers', async ({ newUser, newDevic
     await expect(sidebar).toContainText('No contacts yet');
     await checkScreen(page, 'chats-new');
     await sidebar.getByRole('button', { name: 'Find by phone number' }).click();
-    await find(`${alice.number}\n+1 202 555 0199; ${REVERSED}\n5550123\nBobby, ${bob.number}`);
+    await find(`${alice.number}\n+1 202 555 0199; ${REVERSED}\n555012\nBobby, ${bob.number}`);
     await expect(dialog.getByRole('listitem')).toHaveText([
       /This is your own number/,
       /Bobby.*Uses Quipu/,
@@ -258,6 +258,7 @@ test('the chat list, by mouse, touch and keyboard', async ({ newUser }) => {
 
   await test.step('a long press opens the menu and not the chat', async () => {
     const phone = screenOf(carol.page);
+    await expect(phone.row('Bob')).toHaveCount(0);
     const { x, y } = (await phone.row('Alice').boundingBox())!;
     const input = await carol.context.newCDPSession(carol.page);
     const touchPoints = [{ x: x + 30, y: y + 30 }];
@@ -344,20 +345,23 @@ test('the chat list, by mouse, touch and keyboard', async ({ newUser }) => {
       await appOf(page)
     ).evaluate(({ engine }) =>
       Promise.all(
-        Array.from({ length: 500 }, (_, i) =>
-          engine.setContact({ account: `${1e15 + i}`, name: `Contact ${100 + i}` }),
-        ),
+        Array.from({ length: 500 }, async (_, i) => {
+          await engine.setContact({ account: `${1e15 + i}`, name: `Contact ${100 + i}` });
+          await engine.setPinned({ conversation: `${1e15 + i}`, on: true });
+        }),
       ),
     );
+    await alice.engine.setPinned({ conversation: bob.id, on: true });
     await expect(rows.first()).toHaveAttribute('aria-setsize', '502');
+    await expect(row('Bob').getByLabel('Pinned')).toBeVisible();
     await row('Bob').press('End');
     await expect(row('Contact 599')).toBeFocused();
     await expect(row('Contact 599')).toBeInViewport();
     expect(await rows.count()).toBeLessThan(40);
     await keyboard.press('Home');
-    await expect(row('Hiking club')).toBeFocused();
+    await expect(row('Bob')).toBeFocused();
     await act('Hiking club', 'Unpin');
-    await expect(rows.first()).toContainText('Bob');
+    await expect(rows.nth(1)).toContainText('Contact 100');
   });
 
   await test.step('a setting makes Enter start a new line', async () => {

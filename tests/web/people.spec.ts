@@ -98,3 +98,76 @@ test('a terminal writes to a national number, and shows the number of a request'
   await expect.poll(() => bob.run('chats', '--sync'), POLL).toContain(`~Carol (${carol.number})`);
   expect(await bob.run('accept', carol.number)).toContain('can now message you');
 });
+
+test('deleted chats, marks, mentions, reactions and notes reach all devices', async ({
+  newUser,
+  newDevice,
+}) => {
+  const [alice, bob] = await Promise.all([newUser('Alice'), newUser('Bob')]);
+  await introduce(alice, bob);
+  const first = screenOf(alice.page);
+  const act = async (chat: string, action: string) => {
+    await first.row(chat).click({ button: 'right' });
+    await first.choose(action);
+  };
+
+  await test.step('a contact is no row, and a note needs no second device', async () => {
+    await expect(first.sidebar).toContainText('Your chats will appear here');
+    await first.sidebar.getByRole('button', { name: 'New chat' }).click();
+    await first.sidebar.getByRole('button', { name: 'Note to self' }).click();
+    await write(alice.page, 'Buy milk');
+    await expect(first.row('Note to self').getByLabel('Sent')).toBeVisible();
+  });
+
+  const alice2 = await link(alice, await newDevice());
+  const second = screenOf(alice2.page);
+
+  await test.step('notes travel in both directions', async () => {
+    await second.row('Note to self').click();
+    await write(alice2.page, 'And bread');
+    await write(alice.page, 'And eggs');
+    for (const { main } of [first, second]) await expect(main.getByRole('article')).toHaveCount(3);
+    await first.main.getByRole('button', { name: 'Chat info' }).click();
+    await checkScreen(alice.page, 'people-notes');
+    await first.details.getByRole('button', { name: 'Close' }).click();
+  });
+
+  await test.step('the list shows a mention, a reaction and a mark', async () => {
+    const group = await bob.engine.groupCreate({ title: 'Trip', members: [alice.id] });
+    await bob.send(group, 'Hello');
+    await expect(first.row('Trip')).toContainText('Hello');
+    await expect(first.row('Trip').getByLabel('You were mentioned')).toBeHidden();
+    await bob.openChat(group);
+    const composer = bob.page.getByRole('textbox', { name: 'Message', exact: true });
+    await composer.pressSequentially('@Al');
+    await bob.page.getByRole('option', { name: /Alice/ }).click();
+    await composer.press('Enter');
+    await expect(first.row('Trip').getByLabel('You were mentioned')).toBeVisible();
+
+    await alice.send(bob, 'Lunch?');
+    const last = async () => (await bob.engine.getConversation({ conversation: alice.id })).last;
+    await expect.poll(last, POLL).toBeTruthy();
+    await bob.engine.react({ message: (await last())!.id, emoji: '👍' });
+    await expect(first.row('Bob')).toContainText(/Bob. reacted .👍. to “.Lunch\?.”/);
+    await act('Bob', 'Mark as unread');
+    await expect(second.row('Bob').getByLabel('Marked as unread')).toBeVisible();
+    await checkScreen(alice.page, 'people-marks');
+    await second.row('Bob').click();
+    await expect(first.row('Bob').getByLabel('Marked as unread')).toBeHidden();
+    await act('Trip', 'Mark as read');
+    await expect(second.row('Trip').getByLabel('You were mentioned')).toBeHidden();
+    await second.row('Note to self').click();
+  });
+
+  await test.step('a deleted chat returns with its next message only', async () => {
+    for (const chat of ['Trip', 'Bob']) {
+      await act(chat, 'Delete chat');
+      if (chat === 'Trip') await checkScreen(alice.page, 'people-delete');
+      await first.answer('Delete chat');
+      for (const { row } of [first, second]) await expect(row(chat)).toBeHidden();
+    }
+    await bob.send(alice, 'Are you there?');
+    await second.row('Bob').click();
+    await expect(second.main.getByRole('article')).toHaveText([/Are you there/]);
+  });
+});

@@ -126,7 +126,7 @@ static const struct cli_option options[] = {
 	  "List the incoming messages that the server still stores (default: the last 100).",
 	  FLAG(remote) },
 	{ "all", 'a', NULL, "Include control messages, such as edits and reactions.", FLAG(all) },
-	{ "all", 'a', NULL, "Include archived chats.", FLAG(all), .id = "all-chats" },
+	{ "all", 'a', NULL, "Include archived and deleted chats, and contacts without messages.", FLAG(all), .id = "all-chats" },
 	{ "all", 'a', NULL, "Cancel all waiting messages of the chat.", FLAG(all),
 	  .id = "all-waiting" },
 	{ "receipts", 0, NULL, "Send a delivery receipt for each message.", FLAG(receipts) },
@@ -172,6 +172,7 @@ static const struct cli_command commands[] = {
 			 "message. Exits when the server has acknowledged all messages. In a "
 			 "group, @NAME mentions a member.\n" ABOUT_CHAT,
 	  .example = "quipu send bob 'See you at 8'\n"
+		     "quipu send me 'A note to self'\n"
 		     "quipu send --file beach.jpg bob 'Our view'\n"
 		     "quipu send -- \"$CHAT\" \"$TEXT\"" },
 	{ "reply", "CHAT TEXT...", "Reply to the last message received", RUN(cmd_reply),
@@ -260,8 +261,16 @@ static const struct cli_command commands[] = {
 
 	{ "chats", "", "List your chats", RUN(cmd_chats), .section = "Chats",
 	  .options = "sync all-chats",
-	  .description = "Pinned chats come first, then the most recent ones.",
+	  .description = "Pinned chats come first, then the most recent ones. \"@\" marks an unread mention of you.",
 	  .example = "quipu chats --sync" },
+	{ "chats delete", "CHAT", "Delete a chat on all your devices", RUN(cmd_chats_delete),
+	  .description = "Deletes the messages of the chat, up to the newest one on this device. The "
+			 "other participants keep theirs. The chat returns with its next "
+			 "message.\n" ABOUT_CHAT,
+	  .example = "quipu chats delete bob" },
+	{ "unread", "CHAT", "Mark a chat as unread on all your devices", RUN(cmd_unread),
+	  .description = "The mark stays until you read the chat.\n" ABOUT_CHAT,
+	  .example = "quipu unread bob" },
 	{ "read", "CHAT", "Mark a chat as read on all your devices", RUN(cmd_read),
 	  .description = ABOUT_CHAT, .example = "quipu read bob" },
 	{ "mute", "CHAT [DURATION|off]", "Mute or unmute a chat", RUN(cmd_mute),

@@ -129,11 +129,11 @@ static bool is_copied_to_own_devices(uint8_t cls)
 	return cls == CLASS_MESSAGE || cls == CLASS_CONTROL;
 }
 
-/* An account may send itself heartbeats, retry requests, sender keys and account state. */
+/* An account may send itself everything except the signals of calls. */
 static bool may_send_to_self(uint8_t cls)
 {
-	return cls == CLASS_RECEIPT || cls == CLASS_CONTROL || cls == CLASS_GROUP_KEY ||
-	       cls == CLASS_STATE;
+	return cls == CLASS_MESSAGE || cls == CLASS_RECEIPT || cls == CLASS_CONTROL ||
+	       cls == CLASS_GROUP_KEY || cls == CLASS_STATE;
 }
 
 static void encode_keys(struct buf *b, const struct envelope_recipient *to, unsigned n,

@@ -6,6 +6,7 @@
  *
  * After a restore, the messages that the server has lost go first. The later ones are recalled from
  * the outbox, like cancelled ones, and wait in the queue. */
+#include "base/minmax.h"
 #include "client/sessions/account_state.h"
 #include "client/timeline/exchange/queue.h"
 #include "client/timeline/exchange/receipts.h"
@@ -216,6 +217,21 @@ static void requeue(struct quipu *q, struct msgrow *row)
 	msgrow_update(q, row);
 }
 
+/* The session manager rejects a note to self if the account has no other device. The note then
+ * needs no delivery, and gets its timestamp here. */
+static void settle_locally(struct quipu *q, struct msgrow *row, const struct client_settled *d)
+{
+	struct client_settled local = {
+		.outcome = CLIENT_ACKED,
+		.lamport = max_u64(delivery_lamport(q->engine), row->lamport) + 1,
+		.time_ms = runtime_server_time_ms(q),
+		.composed_ms = d->composed_ms
+	};
+
+	delivery_advance_clock(q->engine, local.lamport);
+	settle(q, row, &local);
+}
+
 void queue_on_settled(struct quipu *q, const struct client_settled *d)
 {
 	struct msgrow row;
@@ -236,6 +252,8 @@ void queue_on_settled(struct quipu *q, const struct client_settled *d)
 	else if ((row.flags & (ROW_RECALLED | ROW_CANCELLED)) == ROW_RECALLED &&
 		 d->outcome != CLIENT_ACKED && !strcmp(d->problem, "cancelled"))
 		requeue(q, &row);
+	else if (d->outcome != CLIENT_ACKED && !strcmp(d->problem, "yourself"))
+		settle_locally(q, &row, d);
 	else
 		settle(q, &row, d);
 	/* The stored reason may be that of an earlier holder, which this engine does not know. */

@@ -223,7 +223,7 @@ static bool expects_receipt(struct quipu *q, const struct msgrow *row)
 	    row->flags & ROW_DELIVERED || row->problem[0])
 		return false;
 	if (!is_group_id(row->conversation))
-		return true;
+		return row->conversation != q->account;
 	state = runtime_group_state(q, row->conversation);
 	return state && state->n > 1 && state->n <= MEMBERS_MAX;
 }

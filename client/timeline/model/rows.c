@@ -75,6 +75,11 @@ void summary_put(struct quipu *q, const struct summary *s)
 		s->adopted, s->accepted_inbox);
 }
 
+uint64_t summary_newest(const struct summary *s)
+{
+	return max_u64(max_u64(s->accepted, s->requested), s->sent_position >> 8);
+}
+
 void expiry_announce(struct quipu *q, uint64_t conversation)
 {
 	struct summary s;
@@ -428,6 +433,9 @@ static bool describe_content(const struct quipu *q, struct msgrow *r, const stru
 	r->lane = LANE_VISIBLE;
 	r->timer_s = unknown && cls != CLASS_MESSAGE ? 0 : c->timer_s;
 	r->n_attachments = c->attachments_n;
+	for (size_t i = 0; i < content_mention_count(c); i++)
+		if (content_mention(c, i) == q->account)
+			r->flags |= ROW_MENTIONS_ME;
 	if (cls == CLASS_CONTROL && !message_kind(r->kind).notice)
 		set_target(q, r, c);
 	return true;

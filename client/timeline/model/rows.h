@@ -82,6 +82,7 @@ enum row_flag {
 	ROW_REMOVED_SIGNER = 262144,   /* a group change; see sessions_signer_was_removed() */
 	ROW_REPORTED_DELETED = 524288, /* a placeholder that has got a deletion answer */
 	ROW_RECALLED = 1048576,	       /* it must return from the outbox to the queue */
+	ROW_MENTIONS_ME = 2097152,
 };
 
 /* The rows that other accounts cause without the user's consent or knowledge (pools.c). */
@@ -258,6 +259,9 @@ struct summary {
 /* A conversation without a row is all zeros except for its ID. */
 void summary_get(struct quipu *q, uint64_t conversation, struct summary *s);
 void summary_put(struct quipu *q, const struct summary *s);
+/* Returns the highest Lamport timestamp that was received, or sent from this device, or 0. It
+ * outlives the messages. */
+uint64_t summary_newest(const struct summary *s);
 
 /* Causes QUIPU_EVENT_EXPIRED in every process. */
 void expiry_announce(struct quipu *q, uint64_t conversation);

@@ -24,6 +24,7 @@ static struct {
 	} messages[MESSAGES_MAX];
 	size_t n_messages;
 	struct id_set timelines, conversations;
+	struct id_set reactions; /* the conversations with a new reaction to this account */
 	struct map peers;
 	struct quipu_contacts *contacts; /* as last reported */
 } pending;
@@ -80,6 +81,9 @@ static void on_message(struct quipu *q, const struct quipu_event *event)
 		if (quipu_get_message(q, m->id, &stored, NULL) == QUIPU_OK)
 			add_message(stored, false);
 		quipu_free(stored);
+	} else if (event->type == QUIPU_EVENT_MESSAGE && m->kind == QUIPU_MESSAGE_REACTION) {
+		if (m->author != q->account && m->target.author == q->account && m->text_size)
+			add_id(&pending.reactions, m->conversation);
 	} else if (event->type == QUIPU_EVENT_SETTLED && m->delivery == QUIPU_DELIVERY_REJECTED &&
 		   m->kind != QUIPU_MESSAGE_CALL_STATUS && strcmp(m->problem, "cancelled") != 0) {
 		runtime_fail(&error, QUIPU_ERR_SERVER, m->problem, "cannot change the message: %s",
@@ -156,7 +160,8 @@ static void compare_contacts(struct quipu *q)
 	for (size_t i = 0; (before || pending.conversations.all) && i < now->n; i++) {
 		const struct quipu_contact *a = &now->items[i], *b = map_del(&old, a->account);
 
-		if (!b || a->saved != b->saved || a->blocked != b->blocked || strcmp(a->name, b->name) != 0)
+		if (!b || a->saved != b->saved || a->blocked != b->blocked ||
+		    strcmp(a->name, b->name) != 0)
 			map_put(&pending.peers, a->account, q);
 	}
 	MAP_FOREACH(slot, &old)
@@ -194,8 +199,9 @@ static void clear_changes(void)
 		json_decref(pending.messages[--pending.n_messages].json);
 	map_release(&pending.timelines.ids);
 	map_release(&pending.conversations.ids);
+	map_release(&pending.reactions.ids);
 	map_release(&pending.peers);
-	pending.timelines.all = pending.conversations.all = false;
+	pending.reactions.all = pending.timelines.all = pending.conversations.all = false;
 }
 
 static void flush(struct quipu *q)
@@ -213,6 +219,8 @@ static void flush(struct quipu *q)
 		bridge_emit("peer", json_pack("{s:o}", "id", json_id(slot->key)));
 	if (pending.conversations.all || pending.conversations.ids.len)
 		emit_conversations(&pending.conversations);
+	MAP_FOREACH(slot, &pending.reactions.ids)
+		bridge_emit("reaction", json_pack("{s:o}", "id", json_id(slot->key)));
 	clear_changes();
 }
 

@@ -81,6 +81,11 @@ static int clear_conversation(struct bridge_call *c)
 	return quipu_clear_conversation(c->q, param_id(c, "conversation"), &c->error);
 }
 
+static int delete_conversation(struct bridge_call *c)
+{
+	return quipu_delete_conversation(c->q, param_id(c, "conversation"), &c->error);
+}
+
 static int get_messages(struct bridge_call *c)
 {
 	const struct quipu_query query = {
@@ -135,6 +140,11 @@ static int set_pinned(struct bridge_call *c)
 	return quipu_set_pinned(c->q, param_id(c, "conversation"), param_bool(c, "on"), &c->error);
 }
 
+static int set_unread(struct bridge_call *c)
+{
+	return quipu_set_unread(c->q, param_id(c, "conversation"), param_bool(c, "on"), &c->error);
+}
+
 static int set_archived(struct bridge_call *c)
 {
 	return quipu_set_archived(c->q, param_id(c, "conversation"), param_bool(c, "on"),
@@ -181,6 +191,7 @@ static const struct bridge_method methods[] = {
 	{ "deleteLocally", "message:uint", delete_locally, NULL },
 	/* Deletes the messages of a conversation from this device, except for queued ones. */
 	{ "clearConversation", "conversation:id", clear_conversation, NULL },
+	{ "deleteConversation", "conversation:id", delete_conversation, NULL },
 	{ "pendingCount", "", NULL, pending_count_result },
 	{ "getMessages",
 	  "conversation?id before?string after?string around?uint search?string "
@@ -192,6 +203,7 @@ static const struct bridge_method methods[] = {
 	{ "getConversation", "conversation:id", get_conversation, conversation_result },
 	/* See quipu_mark_read(). Sends read receipts if the privacy settings allow it. */
 	{ "markRead", "conversation:id seen?uints", mark_read, NULL },
+	{ "setUnread", "conversation:id on:bool", set_unread, NULL },
 	{ "setMuted", "conversation:id untilMs:uint", set_muted, NULL },
 	{ "setPinned", "conversation:id on:bool", set_pinned, NULL },
 	{ "setArchived", "conversation:id on:bool", set_archived, NULL },

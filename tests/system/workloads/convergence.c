@@ -11,7 +11,7 @@ static void step(void)
 {
 	struct device *d = random_device(NULL);
 	struct user *other = d ? random_user(d->user) : NULL;
-	uint64_t choice = random_below(4);
+	uint64_t choice = random_below(5);
 
 	if (!other)
 		return;
@@ -22,6 +22,8 @@ static void step(void)
 		CALL(d, quipu_set_muted, other->id, PICK(0, QUIPU_FOREVER));
 	else if (choice == 2)
 		CALL(d, quipu_set_label, other->id, one_in(2) ? "work" : "home", one_in(2));
+	else if (choice == 3)
+		CALL(d, quipu_set_unread, other->id, one_in(2));
 	else if (one_in(2))
 		account_name_contact(d, other);
 }
@@ -36,7 +38,7 @@ static void describe_conversation(struct device *d, const struct user *other, ch
 
 	for (size_t i = 0; i < view->n_labels; i++)
 		labels += xxh3(view->labels[i], strlen(view->labels[i]));
-	snprintf(out, 200, "name %s, pinned %d, muted %d, labels %04x", view->name, view->pinned,
+	snprintf(out, 200, "name %s, pinned %d, unread %d, muted %d, labels %04x", view->name, view->pinned, view->marked_unread,
 		 view->muted_until_ms != 0, (unsigned)labels & 0xffff);
 	quipu_free(c);
 }

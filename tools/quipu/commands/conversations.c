@@ -1,4 +1,4 @@
-/* `quipu chats`, and the commands that change the state of a chat: `read`, `mute`, `pin`,
+/* `quipu chats`, and the commands that change the state of a chat: `read`, `unread`, `mute`, `pin`,
  * `archive`, `label` and `timer`. A change takes effect on this device even while it is offline. */
 #include "base/clock.h"
 #include "tools/lib/duration.h"
@@ -19,6 +19,8 @@ static void put_item(struct buf *b, const char *text, const char *value)
 /* Fills the empty `b` with a text such as "pinned, muted #work", and returns it. */
 static const char *describe_state(struct buf *b, const struct quipu_conversation *c)
 {
+	if (c->marked_unread)
+		put_item(b, "marked as unread", "");
 	if (c->pinned)
 		put_item(b, "pinned", "");
 	if (c->archived)
@@ -46,13 +48,16 @@ static void add_chat_row(struct app *a, struct table *t, const struct quipu_conv
 		preview = "[closed invitation]";
 	} else if (c->request || c->invitation) {
 		preview = c->request ? "[message request]" : "[invitation]";
+	} else if (c->reaction) {
+		buf_printf(&excerpt, "%s reacted with ", view_name(a, c->reaction->author));
+		preview = view_escape(&excerpt, c->reaction->text, c->reaction->text_size, false);
 	} else if (c->last) {
 		if (c->last->delivery != QUIPU_DELIVERY_INCOMING && !c->last->change)
 			buf_puts(&excerpt, "me: ");
 		preview = view_excerpt(a, &excerpt, c->last);
 	}
 	table_cell(t, "%s", view_name(a, c->id));
-	table_cell(t, "%" PRIu64, c->n_unread);
+	table_cell(t, "%" PRIu64 "%s", c->n_unread, c->mentioned ? " @" : "");
 	table_cell(t, "%" PRIu64, c->n_pending);
 	table_cell(t, "%s", c->last ? view_time(c->last->time_ms) : "-");
 	table_cell(t, "%s%s%s%s", preview, *state ? "  (" : "", state, *state ? ")" : "");
@@ -71,9 +76,9 @@ static void print_chats(struct app *a, const struct quipu_conversations *list)
 			hidden++;
 		else if (a->opt.json)
 			view_print_event("conversation", view_parse(quipu_conversation_json(c)));
-		else
+		else if (!c->hidden || a->opt.all)
 			add_chat_row(a, &t, c);
-		requests += c->request && !c->blocked;
+		requests += c->request && !c->blocked && !c->hidden;
 		invitations += c->invitation;
 	}
 	if (a->opt.json) {
@@ -174,6 +179,29 @@ int cmd_read(struct app *a, char **argv)
 	if (quipu_mark_read(a->q, id, NULL, 0, false, &e))
 		return app_report(a, &e);
 	return share_change(a, id, "marked as read");
+}
+
+int cmd_unread(struct app *a, char **argv)
+{
+	struct quipu_error e;
+	uint64_t id;
+	int rv = app_open_chat(a, argv[0], &id);
+
+	if (rv)
+		return rv;
+	return quipu_set_unread(a->q, id, true, &e) ? app_report(a, &e) : share_change(a, id, NULL);
+}
+
+int cmd_chats_delete(struct app *a, char **argv)
+{
+	struct quipu_error e;
+	uint64_t id;
+	int rv = app_open_chat(a, argv[0], &id);
+
+	if (rv)
+		return rv;
+	return quipu_delete_conversation(a->q, id, &e) ? app_report(a, &e) :
+							 share_change(a, id, "deleted");
 }
 
 int cmd_mute(struct app *a, char **argv)

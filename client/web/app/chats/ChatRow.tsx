@@ -1,14 +1,14 @@
 // One conversation in the chat list or the search results, with its preview and unread count.
-import { Ban, BellOff, ChevronDown, Pin } from 'lucide-react';
+import { AtSign, Ban, BellOff, ChevronDown, Pin } from 'lucide-react';
 import { memo, useState } from 'react';
-import { Avatar } from '../avatar/Avatar';
-import type { Conversation, Id } from '../engine/api';
+import { ChatAvatar } from '../avatar/Avatar';
+import type { Conversation, Id, Message } from '../engine/api';
 import { t } from '../i18n';
 import { formatNumber, formatRecent } from '../i18n/format';
-import { MessagePreview, Ticks } from '../messages/preview';
+import { MessagePreview, Ticks, useReactionSummary } from '../messages/preview';
 import { useDraftText } from '../state/drafts';
 import { openConversation, useView } from '../state/navigation';
-import { displayName, useName, useNameOrYou } from '../state/peers';
+import { chatName, useName, useNameOrYou } from '../state/peers';
 import { useTyping } from '../state/presence';
 import { IconButton } from '../ui/controls';
 import { useLongPress } from '../ui/longPress';
@@ -16,7 +16,7 @@ import { Menu } from '../ui/Menu';
 import { isolate, plainName } from '../ui/text';
 import { conversationMenu } from './actions';
 import { Highlight } from './Highlight';
-import { isMuted, useClock } from './model';
+import { isMuted, isUnread, useClock } from './model';
 import { PhoneNumber } from './PhoneNumber';
 
 const COUNT_MAX = 999;
@@ -41,6 +41,10 @@ export function AuthorPrefix({ id }: { id: Id }) {
   );
 }
 
+const Reaction = ({ message }: { message: Message }) => (
+  <span className="truncate">{useReactionSummary(message)}</span>
+);
+
 function Preview({ chat, open }: { chat: Conversation; open: boolean }) {
   const [typist] = useTyping(chat.id);
   const name = isolate(useName(typist));
@@ -58,6 +62,7 @@ function Preview({ chat, open }: { chat: Conversation; open: boolean }) {
       </>
     );
   }
+  if (chat.reaction) return <Reaction message={chat.reaction} />;
   if (!last) return <span className="truncate">{t('chats.noMessages')}</span>;
   const written = last.composed && !last.deletedBy;
   const incoming = last.delivery === 'incoming';
@@ -85,8 +90,9 @@ export const ChatRow = memo(function ChatRow({ chat, tabIndex, query }: Props) {
   const [menuOpen, setMenuOpen] = useState(false);
   const longPress = useLongPress(() => setMenuOpen(true));
   const muted = isMuted(chat);
+  const latest = chat.reaction ?? chat.last;
   return (
-    <div className="chats-row" data-unread={chat.unread > 0} data-muted={muted}>
+    <div className="chats-row" data-unread={isUnread(chat)} data-muted={muted}>
       <button
         type="button"
         className="chats-open"
@@ -99,13 +105,13 @@ export const ChatRow = memo(function ChatRow({ chat, tabIndex, query }: Props) {
         }}
         {...longPress}
       >
-        <Avatar id={chat.id} />
+        <ChatAvatar id={chat.id} />
         <span className="chats-lines">
           <span className="chats-line">
             <bdi className="chats-name truncate">
-              <Highlight text={displayName(chat)} query={query} />
+              <Highlight text={chatName(chat)} query={query} />
             </bdi>
-            {chat.last && <span className="chats-time">{formatRecent(chat.last.timeMs)}</span>}
+            {latest && <span className="chats-time">{formatRecent(latest.timeMs)}</span>}
           </span>
           {chat.request && chat.number && chat.profileName && (
             <span className="chats-line">
@@ -120,7 +126,23 @@ export const ChatRow = memo(function ChatRow({ chat, tabIndex, query }: Props) {
               {chat.blocked && <Ban size={15} role="img" aria-label={t('chats.blocked')} />}
               {muted && <BellOff size={15} role="img" aria-label={t('chats.muted')} />}
               {chat.pinned && <Pin size={15} role="img" aria-label={t('chats.pinned')} />}
+              {chat.mentioned && (
+                <AtSign
+                  className="chats-accent"
+                  size={18}
+                  role="img"
+                  aria-label={t('chats.mentioned')}
+                />
+              )}
               {chat.unread > 0 && <UnreadBadge count={chat.unread} quiet={muted} />}
+              {chat.markedUnread && !chat.unread && (
+                <span
+                  className="badge chats-dot"
+                  data-quiet={muted}
+                  role="img"
+                  aria-label={t('chats.markedUnread')}
+                />
+              )}
             </span>
           </span>
         </span>

@@ -1,8 +1,9 @@
 // The sidebar page that starts a chat from a contact, a phone number or an invite link.
-import { BookUser, Link, Phone, SearchX, Users } from 'lucide-react';
+import { BookUser, Link, NotebookPen, Phone, SearchX, Users } from 'lucide-react';
 import { useState, type KeyboardEvent } from 'react';
 import { t } from '../i18n';
 import { navigate, showChat } from '../state/navigation';
+import { getMe } from '../state/session';
 import { EmptyState, ErrorText, Page, Row, SearchField, Spinner, useAction } from '../ui/controls';
 import { isolate } from '../ui/text';
 import { findByNumber, looksLikeNumber, messageNumber } from './discovery';
@@ -67,6 +68,7 @@ export function NewChat() {
             onClick={() => navigate({ sidebar: 'new-group' })}
           />
           <Row icon={Link} title={t('chats.join.withLink')} onClick={askForInvite} />
+          <Row icon={NotebookPen} title={t('chats.noteToSelf')} onClick={() => showChat(getMe())} />
         </div>
       )}
       {contacts.length ? (

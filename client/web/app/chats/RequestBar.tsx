@@ -26,7 +26,7 @@ async function discard(c: Conversation) {
   });
   if (!confirmed) return;
   if (c.isGroup) await whenOnline(() => engine.answerInvitation({ group: c.id, accept: false }));
-  await engine.clearConversation({ conversation: c.id });
+  await engine.deleteConversation({ conversation: c.id });
   navigate({ conversation: null, details: null });
 }
 

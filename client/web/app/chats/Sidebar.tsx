@@ -16,7 +16,7 @@ import { Button, EmptyState, IconButton, Page, Row, SearchField, Spinner } from 
 import { Menu } from '../ui/Menu';
 import { ChatRow } from './ChatRow';
 import { askForInvite } from './invite';
-import { filterByName, folderOf, useChats } from './model';
+import { filterByName, folderOf, isUnread, useChatRows, useDestinations } from './model';
 import { hasSuggestion, NewChat, onSearchKey, Suggestion } from './NewChat';
 import { NewGroup } from './NewGroup';
 import { RovingList } from './RovingList';
@@ -77,7 +77,7 @@ function Header() {
 function FolderLinks({ chats }: { chats: Conversation[] }) {
   const requests = chats.filter((c) => folderOf(c) === 'requests').length;
   const archived = chats.filter((c) => folderOf(c) === 'archive');
-  const unread = archived.filter((c) => c.unread).length;
+  const unread = archived.filter(isUnread).length;
   return (
     <div className="chats-folders">
       {requests > 0 && (
@@ -116,12 +116,13 @@ function NoChats({ filter }: { filter: Filter }) {
   );
 }
 
-function FilteredChats({ chats }: { chats: Conversation[] }) {
+function FilteredChats() {
+  const chats = useChatRows();
   const [filter, setFilter] = useState<Filter>('all');
   const current = useView((view) => view.conversation);
   // Opening a chat marks it as read, but must not remove its row from under the pointer.
   const wanted = (c: Conversation) =>
-    filter === 'unread' ? c.unread > 0 || c.id === current : filter === 'all' || c.isGroup;
+    filter === 'unread' ? isUnread(c) || c.id === current : filter === 'all' || c.isGroup;
   const shown = chats.filter((c) => folderOf(c) === 'chats' && wanted(c));
   return (
     <>
@@ -144,10 +145,20 @@ function FilteredChats({ chats }: { chats: Conversation[] }) {
   );
 }
 
+function Results({ query }: { query: string }) {
+  return (
+    <SearchResults
+      query={query}
+      chats={filterByName(useDestinations(), query)}
+      hideEmpty={hasSuggestion(query)}
+      onOpen={(message) => openConversation(message.conversation, message.id)}
+    />
+  );
+}
+
 function Home() {
   const [query, setQuery] = useState('');
   const loaded = useConversations((s) => s.loaded);
-  const chats = useChats();
   const onKeyDown = (e: KeyboardEvent) => {
     if (e.key !== 'Escape' || !query || e.defaultPrevented || e.nativeEvent.isComposing) return;
     e.preventDefault();
@@ -166,18 +177,7 @@ function Home() {
           onKeyDown={onSearchKey}
         />
         <Suggestion key={query} query={query} onUse={() => setQuery('')} />
-        {!loaded ? (
-          <Loading />
-        ) : query.trim() ? (
-          <SearchResults
-            query={query}
-            chats={filterByName(chats, query)}
-            hideEmpty={hasSuggestion(query)}
-            onOpen={(message) => openConversation(message.conversation, message.id)}
-          />
-        ) : (
-          <FilteredChats chats={chats} />
-        )}
+        {!loaded ? <Loading /> : query.trim() ? <Results query={query} /> : <FilteredChats />}
       </div>
     </>
   );
@@ -185,7 +185,7 @@ function Home() {
 
 function FolderPage({ folder }: { folder: 'archive' | 'requests' }) {
   const loaded = useConversations((s) => s.loaded);
-  const chats = useChats().filter((c) => folderOf(c) === folder);
+  const chats = useChatRows().filter((c) => folderOf(c) === folder);
   const text = t(`chats.${folder}Page.text`);
   return (
     <Page title={t(`chats.${folder}Page.title`)} onBack={goTo('chats')}>

@@ -1,19 +1,21 @@
 // The actions on a conversation that the list, the conversation's header and the details share.
 // prettier-ignore
 import {
-  Archive, ArchiveRestore, Bell, BellOff, CheckCheck, Eraser, Pin, PinOff,
+  Archive, ArchiveRestore, Bell, BellOff, CheckCheck, Eraser, MessageSquareDot, Pin, PinOff, Trash2,
 } from 'lucide-react';
 import { FOREVER, type Conversation } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';
 import { formatPeriod } from '../i18n/format';
-import { displayName } from '../state/peers';
+import { EMPTY_DRAFT, setDraft } from '../state/drafts';
+import { navigate, useView } from '../state/navigation';
+import { chatName, displayName } from '../state/peers';
 import { confirm } from '../ui/dialog';
 import type { MenuItem } from '../ui/Menu';
 import { isolate } from '../ui/text';
 import { showError, showToast } from '../ui/toast';
 import { chooseOption } from './forms';
-import { isMuted, isRequest } from './model';
+import { isMuted, isRequest, isUnread } from './model';
 
 const MUTE_SECONDS = [8 * 3600, 7 * 86400];
 
@@ -36,11 +38,35 @@ export async function toggleMute(c: Conversation): Promise<void> {
 export async function clearChat(c: Conversation): Promise<void> {
   const confirmed = await confirm({
     title: t('chats.clearTitle'),
-    text: t('chats.clearText', { name: isolate(displayName(c)) }),
+    text: t('chats.clearText', { name: isolate(chatName(c)) }),
     action: t('chats.clear'),
     danger: true,
   });
   if (confirmed) await engine.clearConversation({ conversation: c.id }).catch(showError);
+}
+
+function closeIfOpen({ id }: Conversation) {
+  if (useView.getState().conversation === id) navigate({ conversation: null, details: null });
+}
+
+export async function deleteChat(c: Conversation): Promise<void> {
+  const confirmed = await confirm({
+    title: t('chats.deleteChatTitle'),
+    text: t(c.isGroup && !c.left ? 'chats.deleteGroupText' : 'chats.deleteChatText'),
+    action: t('chats.deleteChat'),
+    danger: true,
+  });
+  if (!confirmed) return;
+  await engine.deleteConversation({ conversation: c.id }).then(() => {
+    closeIfOpen(c);
+    setDraft(c.id, EMPTY_DRAFT);
+  }, showError);
+}
+
+/** An open chat would lose the mark at once. */
+function markUnread(c: Conversation) {
+  closeIfOpen(c);
+  return engine.setUnread({ conversation: c.id, on: true });
 }
 
 /** Blocks an account after a confirmation, or unblocks it. */
@@ -65,10 +91,17 @@ export function conversationMenu(c: Conversation): (MenuItem | false)[] {
   const accepted = !isRequest(c);
   return [
     accepted &&
-      c.unread > 0 && {
+      isUnread(c) && {
         icon: CheckCheck,
         label: t('chats.markRead'),
         onSelect: () => engine.markRead({ conversation }).catch(showError),
+      },
+    accepted &&
+      !isUnread(c) &&
+      !c.hidden && {
+        icon: MessageSquareDot,
+        label: t('chats.markUnread'),
+        onSelect: () => markUnread(c).catch(showError),
       },
     accepted && {
       icon: c.pinned ? PinOff : Pin,
@@ -90,6 +123,12 @@ export function conversationMenu(c: Conversation): (MenuItem | false)[] {
       label: t('chats.clear'),
       danger: true,
       onSelect: () => clearChat(c),
+    },
+    accepted && {
+      icon: Trash2,
+      label: t('chats.deleteChat'),
+      danger: true,
+      onSelect: () => deleteChat(c),
     },
   ];
 }

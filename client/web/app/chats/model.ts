@@ -1,11 +1,14 @@
 // Selects and orders the conversations that the lists show.
 import { useDeferredValue, useMemo } from 'react';
 import { create } from 'zustand';
-import type { Conversation } from '../engine/api';
+import { useShallow } from 'zustand/react/shallow';
+import type { Conversation, Id } from '../engine/api';
 import { locale, t } from '../i18n';
 import { searchDigits } from '../i18n/phone';
-import { useConversations } from '../state/conversations';
-import { displayName } from '../state/peers';
+import { useConversation, useConversations } from '../state/conversations';
+import { useDraftIds } from '../state/drafts';
+import { useView } from '../state/navigation';
+import { chatName } from '../state/peers';
 import { getMe, useSession } from '../state/session';
 
 const CLOCK_MS = 60_000;
@@ -15,43 +18,58 @@ export const useClock = create(() => ({ now: Date.now() }));
 setInterval(() => useClock.setState({ now: Date.now() }), CLOCK_MS);
 
 export const isMuted = (c: Conversation) => c.mutedUntilMs > Date.now();
+export const isUnread = (c: Conversation) => c.unread > 0 || c.markedUnread;
 export const isRequest = (c: Conversation) => c.request || (c.invitation && !c.left);
 const isContact = (c: Conversation) =>
   !c.isGroup && c.id !== getMe() && (c.isContact || c.sent + c.pending > 0);
 
 export type Folder = 'chats' | 'archive' | 'requests';
 
-/** Returns the list that contains a conversation, or null if none does. */
+/** Returns the list that a conversation belongs to, even while it is hidden, or null. */
 export function folderOf(c: Conversation): Folder | null {
-  if (c.id === getMe()) return null;
   if (isRequest(c)) return c.last && !c.blocked ? 'requests' : null;
-  if (!c.last && (c.isGroup ? c.left : !isContact(c))) return null;
+  if (!c.last && c.left) return null;
   return c.archived || c.lapsed ? 'archive' : 'chats';
 }
 
 function nameOrder() {
   let collator: Intl.Collator;
   const names: Record<string, string> = {};
-  const nameOf = (c: Conversation) => (names[c.id] ??= displayName(c));
+  const nameOf = (c: Conversation) => (names[c.id] ??= chatName(c));
   return (a: Conversation, b: Conversation) =>
     (collator ??= new Intl.Collator(locale)).compare(nameOf(a), nameOf(b));
 }
 
-/** Returns the listed conversations: pinned ones first, then the most recent. */
-export function sortChats(all: Conversation[]): Conversation[] {
+/** Returns the chats, groups and contacts, and those of `keep`: pinned first, then the most recent. */
+export function sortChats(all: Conversation[], keep: Id[] = []): Conversation[] {
   const byName = nameOrder();
-  const time = (c: Conversation) => c.last?.timeMs ?? 0;
+  const time = (c: Conversation) => (c.reaction ?? c.last)?.timeMs ?? 0;
   return all
-    .filter(folderOf)
+    .filter((c) => folderOf(c) && (!c.hidden || c.isGroup || c.isContact || keep.includes(c.id)))
     .sort((a, b) => +b.pinned - +a.pinned || time(b) - time(a) || byName(a, b));
 }
 
-export function useChats(): Conversation[] {
+export function useChats(keep: Id[] = []): Conversation[] {
   const current = useConversations();
   // React renders a deferred update in slices, so that a sync of all chats does not block input.
   const deferred = useDeferredValue(current);
   const { byId } = deferred.loaded ? deferred : current;
-  return useMemo(() => sortChats(Object.values(byId)), [byId]);
+  return useMemo(() => sortChats(Object.values(byId), keep), [byId, keep.join()]);
+}
+
+/** Returns the rows of the chat list. A hidden chat has one while it is open or has a draft. */
+export function useChatRows(): Conversation[] {
+  const open = useView((view) => view.conversation);
+  const drafts = useDraftIds();
+  const ids = [...drafts, open ?? ''];
+  const keep = useConversations(useShallow(({ byId }) => ids.filter((id) => byId[id]?.hidden)));
+  return useChats(keep).filter((c) => !c.hidden || keep.includes(c.id));
+}
+
+/** Like useChats(), but always with the note to self. */
+export function useDestinations(): Conversation[] {
+  useConversation(getMe());
+  return useChats([getMe()]);
 }
 
 export const allConversations = () => Object.values(useConversations.getState().byId);
@@ -75,7 +93,7 @@ export function filterByName(list: Conversation[], query: string): Conversation[
   const wanted = fold(query.trim());
   const digits = searchDigits(query);
   const matches = (c: Conversation) =>
-    fold(displayName(c)).includes(wanted) ||
+    fold(chatName(c)).includes(wanted) ||
     fold(c.profileName).includes(wanted) ||
     (digits && c.number.replace(/\D/g, '').includes(digits));
   return wanted ? list.filter(matches) : list;

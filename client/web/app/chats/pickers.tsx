@@ -1,14 +1,14 @@
 // Choosing several contacts or chats from a searchable list.
 import { SearchX, X } from 'lucide-react';
 import { useState } from 'react';
-import { Avatar } from '../avatar/Avatar';
+import { ChatAvatar } from '../avatar/Avatar';
 import type { Conversation, Id } from '../engine/api';
 import { t } from '../i18n';
-import { displayName } from '../state/peers';
+import { chatName } from '../state/peers';
 import { Button, EmptyState, SearchField } from '../ui/controls';
 import { Dialog, showDialog } from '../ui/dialog';
 import { Highlight } from './Highlight';
-import { filterByName, isRequest, useChats, useContacts } from './model';
+import { filterByName, isRequest, useContacts, useDestinations } from './model';
 import { PhoneNumber } from './PhoneNumber';
 import { arrowToList, RovingList } from './RovingList';
 
@@ -16,12 +16,12 @@ const SELECTED_MAX = 256; // GROUPCHANGE_TARGETS_MAX
 
 export const ContactLabel = ({ contact, query }: { contact: Conversation; query: string }) => (
   <>
-    <Avatar id={contact.id} size={40} />
+    <ChatAvatar id={contact.id} size={40} />
     <span className="chats-contact">
       <bdi className="chats-name truncate">
-        <Highlight text={displayName(contact)} query={query} />
+        <Highlight text={chatName(contact)} query={query} />
       </bdi>
-      {contact.number && contact.number !== displayName(contact) && (
+      {contact.number && contact.number !== chatName(contact) && (
         <PhoneNumber number={contact.number} />
       )}
     </span>
@@ -56,8 +56,8 @@ export function Picker({ candidates, selected, onChange }: PickerProps) {
         <div className="chats-chosen">
           {chosen.map((c) => (
             <button key={c.id} type="button" className="chats-chip" onClick={() => toggle(c.id)}>
-              <Avatar id={c.id} size={24} />
-              <bdi className="truncate">{displayName(c)}</bdi>
+              <ChatAvatar id={c.id} size={24} />
+              <bdi className="truncate">{chatName(c)}</bdi>
               <X size={14} role="img" aria-label={t('chats.deselect')} />
             </button>
           ))}
@@ -121,7 +121,9 @@ const pick = (title: string, action: string, useCandidates: () => Conversation[]
 
 /** Asks for chats to send something to. Resolves to undefined if the user cancels. */
 export const pickConversations = (title: string, action: string) =>
-  pick(title, action, () => useChats().filter((c) => !c.blocked && !c.left && !isRequest(c)));
+  pick(title, action, () =>
+    useDestinations().filter((c) => !c.blocked && !c.left && !isRequest(c)),
+  );
 
 export const pickContacts = (title: string, action: string, except: Set<Id>) =>
   pick(title, action, () => useContacts().filter((c) => !except.has(c.id)));

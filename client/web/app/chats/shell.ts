@@ -23,7 +23,7 @@ function showTotal(total: number) {
 
 function countUnread() {
   const audible = allConversations().filter((c) => folderOf(c) === 'chats' && !isMuted(c));
-  showTotal(audible.reduce((sum, c) => sum + c.unread, 0));
+  showTotal(audible.reduce((sum, c) => sum + (c.unread || +c.markedUnread), 0));
 }
 
 const isVisible = (element: Element | null) => !!element?.getClientRects().length;

@@ -1,7 +1,7 @@
 // The details page of a one-to-one chat: the contact's names, common groups and actions.
 import { Ban, Pencil, UserMinus, UserPlus } from 'lucide-react';
 import { useEffect, useState } from 'react';
-import { Avatar } from '../avatar/Avatar';
+import { Avatar, ChatAvatar } from '../avatar/Avatar';
 import { toggleBlock } from '../chats/actions';
 import { editContact } from '../chats/contacts';
 import { allConversations, sortChats } from '../chats/model';
@@ -15,7 +15,7 @@ import { Row, Section } from '../ui/controls';
 import { confirm } from '../ui/dialog';
 import { isolate, plainName } from '../ui/text';
 import { showError } from '../ui/toast';
-import { ClearRow, MediaSection, Summary, Tile, TimerRow } from './parts';
+import { EraseRows, MediaSection, Summary, Tile, TimerRow } from './parts';
 import { SafetyRow } from './SafetyNumber';
 
 const GROUPS_SEARCHED = 100; // the most recent ones
@@ -66,6 +66,23 @@ async function removeContact(chat: Conversation) {
     await engine.setContact({ account: chat.id, name: null }).catch(showError);
 }
 
+export const NotesInfo = ({ chat }: { chat: Conversation }) => (
+  <>
+    <Summary
+      chat={chat}
+      picture={<ChatAvatar id={chat.id} size={112} />}
+      subtitle={t('details.notesText')}
+    />
+    <MediaSection chat={chat} />
+    <Section>
+      <TimerRow chat={chat} editable />
+    </Section>
+    <Section>
+      <EraseRows chat={chat} />
+    </Section>
+  </>
+);
+
 export function ContactInfo({ chat }: { chat: Conversation }) {
   return (
     <>
@@ -87,7 +104,7 @@ export function ContactInfo({ chat }: { chat: Conversation }) {
       </Section>
       <CommonGroups account={chat.id} />
       <Section>
-        <ClearRow chat={chat} />
+        <EraseRows chat={chat} />
         {chat.isContact && (
           <Row
             icon={UserMinus}

@@ -9,9 +9,10 @@ import { t } from '../i18n';
 import { useConversation } from '../state/conversations';
 import { navigate, openConversation, useJump } from '../state/navigation';
 import { useName } from '../state/peers';
+import { getMe } from '../state/session';
 import { EmptyState, Page, SearchField } from '../ui/controls';
 import { isolate } from '../ui/text';
-import { ContactInfo } from './ContactInfo';
+import { ContactInfo, NotesInfo } from './ContactInfo';
 import { GroupInfo } from './GroupInfo';
 
 const close = () => navigate({ details: null });
@@ -51,6 +52,12 @@ export function Details({ id, page }: { id: Id; page: string }) {
   const chat = useConversation(id);
   if (page === 'search') return <SearchPage id={id} />;
   if (!chat) return null;
+  if (id === getMe())
+    return (
+      <Page title={t('common.details')} onClose={close}>
+        <NotesInfo chat={chat} />
+      </Page>
+    );
   return (
     <Page title={t(chat.isGroup ? 'details.groupInfo' : 'details.contactInfo')} onClose={close}>
       {chat.isGroup ? <GroupInfo chat={chat} /> : <ContactInfo chat={chat} />}

@@ -16,7 +16,7 @@ import { Menu } from '../ui/Menu';
 import { isolate, plainName } from '../ui/text';
 import { showInviteLink } from './InviteLink';
 import { changeGroup, isAdmin, isAllowed, isOnlyAdmin, Members } from './Members';
-import { ClearRow, MediaSection, Summary, Tile, TimerRow } from './parts';
+import { EraseRows, MediaSection, Summary, Tile, TimerRow } from './parts';
 
 const RULES: Rule[] = ['send', 'info', 'add'];
 
@@ -147,7 +147,7 @@ export function GroupInfo({ chat }: { chat: Conversation }) {
         </>
       )}
       <Section>
-        <ClearRow chat={chat} />
+        <EraseRows chat={chat} />
         {group && (
           <Row icon={LogOut} title={t('details.leave')} danger onClick={() => leave(chat, group)} />
         )}

@@ -1,7 +1,7 @@
 // The parts that the details of contacts and of groups share.
-import { Bell, BellOff, Eraser, Search, Timer, type LucideIcon } from 'lucide-react';
+import { Bell, BellOff, Eraser, Search, Timer, Trash2, type LucideIcon } from 'lucide-react';
 import type { ReactNode } from 'react';
-import { clearChat, toggleMute } from '../chats/actions';
+import { clearChat, deleteChat, toggleMute } from '../chats/actions';
 import { chooseOption } from '../chats/forms';
 import { isMuted, useClock, whenOnline } from '../chats/model';
 import { PhoneNumber } from '../chats/PhoneNumber';
@@ -11,7 +11,7 @@ import { t } from '../i18n';
 import { formatDateTime, formatPeriod } from '../i18n/format';
 import { SharedMedia } from '../media/SharedMedia';
 import { navigate } from '../state/navigation';
-import { displayName } from '../state/peers';
+import { chatName } from '../state/peers';
 import { Row, Section } from '../ui/controls';
 
 const TIMER_SECONDS = [0, 30, 300, 3600, 86400, 7 * 86400, 28 * 86400];
@@ -36,7 +36,7 @@ interface SummaryProps {
   picture: ReactNode;
   subtitle: string;
   /** Further tiles. */
-  children: ReactNode;
+  children?: ReactNode;
 }
 
 export function Summary({ chat, picture, subtitle, children }: SummaryProps) {
@@ -45,8 +45,8 @@ export function Summary({ chat, picture, subtitle, children }: SummaryProps) {
   return (
     <div className="section details-summary">
       {picture}
-      <h3 dir="auto">{displayName(chat)}</h3>
-      {chat.number && chat.number !== displayName(chat) && <PhoneNumber number={chat.number} />}
+      <h3 dir="auto">{chatName(chat)}</h3>
+      {chat.number && chat.number !== chatName(chat) && <PhoneNumber number={chat.number} />}
       {subtitle && <p>{subtitle}</p>}
       <div className="details-tiles">
         {children}
@@ -107,6 +107,9 @@ export function TimerRow({ chat, editable }: { chat: Conversation; editable: boo
   );
 }
 
-export function ClearRow({ chat }: { chat: Conversation }) {
-  return <Row icon={Eraser} title={t('chats.clear')} danger onClick={() => clearChat(chat)} />;
-}
+export const EraseRows = ({ chat }: { chat: Conversation }) => (
+  <>
+    <Row icon={Eraser} title={t('chats.clear')} danger onClick={() => clearChat(chat)} />
+    <Row icon={Trash2} title={t('chats.deleteChat')} danger onClick={() => deleteChat(chat)} />
+  </>
+);

@@ -89,6 +89,8 @@ export type EngineEvent =
   | { type: 'timeline'; id: Id | null }
   /** These conversations, or any if `ids` is null, changed for any reason, even a local call. */
   | { type: 'conversations'; ids: Id[] | null }
+  /** Another account has reacted to a message of this one. See `reaction` of conversation `id`. */
+  | { type: 'reaction'; id: Id }
   /** The result of getPeer() or getGroup() changed. */
   | { type: 'peer'; id: Id }
   /** The result of getUploads() changed. */

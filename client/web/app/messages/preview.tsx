@@ -117,6 +117,20 @@ export function useSummary(message: Message): string {
   return summarize(message, (id) => names[ids.indexOf(id)]);
 }
 
+/** Describes another account's reaction to a message of this user. */
+export function describeReaction({ text, target }: Message, name: string, withExcerpt: boolean) {
+  const values = { name: isolate(name), emoji: isolate(text) };
+  // An excerpt does not say which of its IDs are mentions.
+  const excerpt =
+    withExcerpt && summarizeText(target!.excerpt, [], () => '').replace(MENTION, '@…');
+  return excerpt
+    ? t('chats.reactedTo', { ...values, text: isolate(excerpt) })
+    : t('chats.reacted', values);
+}
+
+export const useReactionSummary = (message: Message) =>
+  describeReaction(message, useNames([message.author])[0], true);
+
 function Summary({ message }: { message: Message }) {
   const files = message.attachments;
   const Icon = files.every(isVisual) ? Image : Paperclip;

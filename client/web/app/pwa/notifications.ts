@@ -4,11 +4,11 @@ import { engine, onEvent } from '../engine/client';
 import { describeAttachments } from '../files/describe';
 import { pictureUrl } from '../files/images';
 import { t } from '../i18n';
-import { summarizeText } from '../messages/preview';
+import { describeReaction, summarizeText } from '../messages/preview';
 import { mentionsOf } from '../messages/text';
 import { usePreferences } from '../preferences';
 import { useConversations } from '../state/conversations';
-import { openConversation } from '../state/navigation';
+import { openConversation, useView } from '../state/navigation';
 import { displayName, readPeer } from '../state/peers';
 import { isolate } from '../ui/text';
 import { notificationsEnabled } from './permission';
@@ -77,6 +77,24 @@ async function notify(id: Id, messages: Message[]) {
   await (await findNotificationWorker())?.showNotification(title, options);
 }
 
+async function notifyOfReaction(id: Id) {
+  const conversation = await engine.getConversation({ conversation: id });
+  const { reaction, blocked, request, invitation } = conversation;
+  if (!reaction?.target?.id || inUse() || isMuted(conversation) || blocked || request || invitation)
+    return;
+  const preview = usePreferences.getState().notificationPreview;
+  const { timerS } = await engine.getMessage({ message: reaction.target.id });
+  const body =
+    preview === 'all'
+      ? describeReaction(reaction, await nameOf(reaction.author), !timerS)
+      : t('notifications.reaction');
+  const data: Subject = { conversation: id, message: reaction.target.id };
+  const title = preview === 'none' ? 'Quipu' : displayName(conversation);
+  // Its own tag keeps it from replacing the notification of an unread message.
+  const options = { icon: 'icon-192.png', tag: `${id}/reaction`, body, data };
+  await (await findNotificationWorker())?.showNotification(title, options);
+}
+
 async function closeWhere(matches: (subject: Subject) => boolean) {
   if (!notificationsEnabled()) return;
   const shown = (await (await findNotificationWorker())?.getNotifications()) ?? [];
@@ -111,6 +129,16 @@ export function startNotifications(): void {
     if (notificationsEnabled()) queue = queue.then(step).catch(() => {});
   };
   onEvent('messages', ({ added, updated }) => enqueue(() => onMessages(added, updated)));
+
+  onEvent('reaction', ({ id }) => enqueue(() => notifyOfReaction(id)));
+  // A reaction is never unread, so its notification ends when its chat is seen.
+  const closeSeen = () => {
+    const open = useView.getState().conversation;
+    if (open && !useConversations.getState().byId[open]?.unread)
+      enqueue(() => closeWhere(({ conversation }) => conversation === open));
+  };
+  useView.subscribe(closeSeen);
+  addEventListener('focus', closeSeen);
 
   useConversations.subscribe(({ byId }, before) => {
     const all = Object.values(byId);

@@ -33,11 +33,12 @@ async function refresh(ids: Id[] | null) {
         ? engine.getConversations()
         : Promise.all(batch.map((conversation) => engine.getConversation({ conversation }))));
       const list = await Promise.all(read.map(withReadableName));
-      // The list omits a conversation whose last message is gone. Its preview must not remain.
+      // The list omits a conversation whose last message is gone. Its row must not remain as it was.
       const listed = new Set(list.map((c) => c.id));
       const cached = all ? Object.values(useConversations.getState().byId) : [];
-      const emptied = cached.filter((c) => c.last && !listed.has(c.id));
-      list.push(...emptied.map((c) => ({ ...c, last: null, unread: 0, firstUnread: 0 })));
+      const emptied = cached.filter((c) => !c.hidden && !listed.has(c.id));
+      for (const { id } of emptied)
+        list.push(await withReadableName(await engine.getConversation({ conversation: id })));
       useConversations.setState((s) => ({
         loaded: s.loaded || all,
         byId: { ...s.byId, ...Object.fromEntries(list.map((c) => [c.id, c])) },

@@ -1,5 +1,6 @@
 // The unsent text of each conversation. It is kept in the engine's encrypted storage.
 import { create } from 'zustand';
+import { useShallow } from 'zustand/react/shallow';
 import { EngineError, type Draft, type Id } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
 import { t } from '../i18n';
@@ -24,6 +25,10 @@ const useDrafts = create<Record<Id, ComposerState | undefined>>(() => ({}));
 
 export const getDraft = (id: Id) => useDrafts.getState()[id] ?? EMPTY_DRAFT;
 export const useDraft = (id: Id) => useDrafts((drafts) => drafts[id] ?? EMPTY_DRAFT);
+
+/** Returns the conversations that have unsent text. */
+export const useDraftIds = (): Id[] =>
+  useDrafts(useShallow((all) => Object.keys(all).filter((id) => all[id]?.text.trim())));
 
 /** Describes the unsent text or voice note of a conversation, for the chat list. */
 export function useDraftText(id: Id): string {

@@ -70,6 +70,10 @@ export function displayName(peer: Omit<Peer, 'picture'> | undefined): string {
   );
 }
 
+/** Like displayName(), but for the conversation with the account, which may be this one. */
+export const chatName = (peer: Omit<Peer, 'picture'>): string =>
+  peer.id === getMe() ? t('chats.noteToSelf') : displayName(peer);
+
 export const useName = (id: Id | null | undefined): string => displayName(usePeer(id));
 /** Like useName(), but returns "You" for this account. */
 export function useNameOrYou(id: Id): string {

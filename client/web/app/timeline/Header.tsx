@@ -1,6 +1,6 @@
 // The bar above a conversation: its name, presence and actions.
 import { EllipsisVertical, Info, Search, Timer } from 'lucide-react';
-import { Avatar } from '../avatar/Avatar';
+import { ChatAvatar } from '../avatar/Avatar';
 import { CallButtons } from '../calls/entries';
 import { conversationMenu } from '../chats/actions';
 import { useClock } from '../chats/model';
@@ -8,7 +8,7 @@ import type { Conversation } from '../engine/api';
 import { t } from '../i18n';
 import { formatList, formatPeriod, formatRecent } from '../i18n/format';
 import { navigate, useView } from '../state/navigation';
-import { displayName, useGroup, useName, useNames } from '../state/peers';
+import { chatName, useGroup, useName, useNames } from '../state/peers';
 import { usePresence, useTyping } from '../state/presence';
 import { useMe } from '../state/session';
 import { BackButton, IconButton } from '../ui/controls';
@@ -22,7 +22,7 @@ function useSubtitle({ id, isGroup, blocked }: Conversation): { text: string; li
   const me = useMe();
   const typing = useTyping(id);
   const typist = useName(typing[0]);
-  const presence = usePresence(isGroup || blocked ? null : id);
+  const presence = usePresence(isGroup || blocked || id === me ? null : id);
   const members = useGroup(isGroup ? id : null)?.members.map((member) => member.account) ?? [];
   const names = useNames(members.filter((account) => account !== me).slice(0, NAMED_MEMBERS_MAX));
   if (typing.length) {
@@ -54,11 +54,11 @@ export function Header({ conversation }: { conversation: Conversation }) {
         onClick={() => navigate({ conversation: null, details: null })}
       />
       <div className="timeline-identity">
-        <Avatar id={id} size={40} />
+        <ChatAvatar id={id} size={40} />
         <div>
           <h2>
             <button type="button" className="truncate" onClick={toggle('info')}>
-              <bdi>{displayName(conversation)}</bdi>
+              <bdi>{chatName(conversation)}</bdi>
             </button>
           </h2>
           {subtitle.text && (

@@ -90,6 +90,12 @@ export function useReading(conversation: Conversation, view: ReturnType<typeof u
     return () => (clearTimeout(first), clearInterval(timer));
   }, [unread, firstUnread, rows, following, seeking, attentive, marker]);
 
+  // Only opening the chat removes its mark, which another device may set while it is open here.
+  useEffect(() => {
+    if (conversation.markedUnread)
+      engine.setUnread({ conversation: id, on: false }).catch(() => {});
+  }, [id]);
+
   const answered = last?.delivery !== 'incoming' && !unread && last?.id;
   useEffect(() => {
     if (answered) setMarker({ message: 0, count: 0 });
