@@ -15,9 +15,23 @@ struct quipu;
 struct quipu_error;
 struct quipu_op;
 
+enum quipu_device_kind {
+	QUIPU_DEVICE_UNKNOWN,
+	QUIPU_DEVICE_PHONE,
+	QUIPU_DEVICE_TABLET,
+	QUIPU_DEVICE_COMPUTER,
+	QUIPU_DEVICE_TERMINAL,
+};
+
+/* The four fields after `id` are shared by the account's devices, and hidden from the server.
+ * Each is empty or 0 if it is not known. */
 struct quipu_device {
 	uint32_t id;
-	const char *name; /* given when it was linked; "" except on the primary device */
+	const char *name;
+	enum quipu_device_kind kind;
+	uint64_t added_ms; /* when it was registered or linked */
+	uint64_t
+		active_ms; /* when it was last online, by its own report; up to 6 hours too early */
 	bool primary, current;
 	uint8_t key[32]; /* public identity key */
 };
@@ -29,6 +43,15 @@ struct quipu_devices {
 int quipu_get_devices(struct quipu *q, struct quipu_devices **devices, struct quipu_error *error);
 /* Updates that list. On the primary device, this also drops the devices that have logged out. */
 int quipu_refresh_devices(struct quipu *q, struct quipu_op *op);
+
+/* Sets this device's kind, and its name unless it has one. Call it after registering or linking; a
+ * repetition has no effect. Error: QUIPU_ERR_INVALID. */
+int quipu_describe_device(struct quipu *q, const char *name, enum quipu_device_kind kind,
+			  struct quipu_error *error);
+/* Renames any device of this account. Changes of the descriptions cause QUIPU_EVENT_PROFILE for
+ * this account. Errors: QUIPU_ERR_INVALID, QUIPU_ERR_NOT_FOUND. */
+int quipu_rename_device(struct quipu *q, uint32_t device, const char *name,
+			struct quipu_error *error);
 
 /* Logs a device out for good, and replaces the keys of the account state and the profile.
  * Errors: QUIPU_ERR_NOT_FOUND; QUIPU_ERR_DENIED unless this is the primary device and `device` is

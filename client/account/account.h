@@ -30,6 +30,7 @@ struct account {
 	struct {
 		bool running;
 		uint64_t check_us; /* monotonic time of the next comparison with the server's */
+		uint64_t checksum; /* of their descriptions, as last reported */
 	} devices;
 };
 

@@ -2,6 +2,7 @@
  *
  * The primary device changes its local device list, and the session manager publishes it. Every
  * step is idempotent, so a failed operation can be repeated. */
+#include "client/account/device_info.h"
 #include "client/account/link_relay.h"
 #include "client/history/transfer.h"
 #include "client/quipu_devices.h"
@@ -45,17 +46,6 @@ static bool is_primary(struct quipu *q, struct sessions_peer_info *own)
 	return i >= 0 && own->device[i].primary;
 }
 
-static const char *read_name(struct quipu *q, uint32_t device, void *result)
-{
-	struct buf b = BUF_INIT;
-	const char *name = db_value_get(q->db, DB_VALUE_DEVICE_NAME, device, &b) ?
-				   "" :
-				   result_copy(result, b.data, b.len);
-
-	buf_release(&b);
-	return name;
-}
-
 int quipu_get_devices(struct quipu *q, struct quipu_devices **devices, struct quipu_error *error)
 {
 	struct sessions_peer_info own;
@@ -72,10 +62,10 @@ int quipu_get_devices(struct quipu *q, struct quipu_devices **devices, struct qu
 	items = result_alloc(result, DEVLIST_DEVICES_MAX * sizeof *items);
 	for (i = 0; i < own.devices; i++) {
 		items[i].id = own.device[i].device;
-		items[i].name = read_name(q, items[i].id, result);
 		items[i].primary = own.device[i].primary;
 		items[i].current = items[i].id == q->device;
 		memcpy(items[i].key, own.device[i].ik, sizeof items[i].key);
+		device_info_fill(q, result, &items[i]);
 	}
 	*result = (struct quipu_devices){ own.devices, items };
 	rv = runtime_leave(q, QUIPU_OK, error);
@@ -239,7 +229,6 @@ int quipu_remove_device(struct quipu *q, uint32_t device, struct quipu_op *user)
 	op->device = device;
 	snprintf(path, sizeof path, "/v1/devices/%u", device);
 	op->listed = find_device(&own, device) >= 0;
-	db_value_put(q->db, DB_VALUE_DEVICE_NAME, device, NULL, 0);
 	/* The list needs no consent of the server, and the request is not subject to its quotas. */
 	if (op->listed && sessions_remove_device(q->sessions, device, &e))
 		runtime_op_fail_err(&op->base.common, &e);
@@ -360,7 +349,6 @@ static void on_grant_failed(struct link_op *link, const struct runtime_response 
 		runtime_op_fail_response(&link->base.common, r, LISTED);
 		return;
 	}
-	db_value_put(q->db, DB_VALUE_DEVICE_NAME, op->device, NULL, 0);
 	account_await_publication(&link->base,
 				  "cannot link device: the new device keeps its access until this "
 				  "one has reached the server",
@@ -410,8 +398,6 @@ static void list_device(struct runtime_op *common, const struct runtime_response
 		return;
 	}
 	op->out->device = op->device;
-	db_value_put(common->q->db, DB_VALUE_DEVICE_NAME, op->device, op->out->device_name,
-		     strlen(op->out->device_name));
 	account_await_publication(&op->base, LISTED, upload_account_state);
 }
 
@@ -460,6 +446,9 @@ static void on_acceptance(struct link_op *link)
 	op->link.channel = link->channel;
 	op->out = ((struct device_op *)link)->out;
 	memcpy(op->proof, proof, sizeof proof);
+	/* This precedes the new list, so that it need not wait for the prekeys of the new device. */
+	device_info_on_linking(op->base.common.q, op->link.channel.request.ik,
+			       op->out->device_name);
 	/* A new account's first list may be unpublished, and the next one must extend it. */
 	account_await_publication(&op->base, NOT_PUBLISHED, allocate_device);
 }

@@ -2,6 +2,7 @@
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "client/account/account.h"
+#include "client/account/device_info.h"
 
 #include <stdlib.h>
 
@@ -22,6 +23,7 @@ static void poll_module(struct quipu *q)
 	monitor_poll(q);
 	if (!runtime_wants_connection(q) || !runtime_caught_up(q))
 		return;
+	device_info_poll(q);
 	devices_poll(q);
 	snapshot_poll(q);
 	settings_poll(q);

@@ -132,7 +132,6 @@ enum db_value_kind {
 	DB_VALUE_BLOCK_TIME = 18,      /* by account: likewise */
 	DB_VALUE_CONTACTS_EPOCH = 19,  /* ID 0: likewise */
 	DB_VALUE_SETTINGS = 20,
-	DB_VALUE_DEVICE_NAME = 21,   /* by device number, on the primary device */
 	DB_VALUE_FOUND_NUMBER = 22,  /* by the start of its tag: see client/account/monitor.tbl */
 	DB_VALUE_MONITOR = 23,	     /* ID 0: see client/account/monitor.tbl */
 	DB_VALUE_LIMITED_SINCE = 24, /* by group: see client/contacts/contact_list.c */

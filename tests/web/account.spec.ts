@@ -546,16 +546,15 @@ test('a primary browser links a terminal and, by QR code, another browser', asyn
     await finishLinking(phone.page);
     await button(phone.page, 'Not now').click();
     await expect(chatList(phone.page)).toContainText('From before the link');
-    await expect(button(page, /^Remove Device/)).toHaveCount(2);
+    await expect(button(page, /^Options for/)).toHaveCount(3);
     await checkScreen(page, 'settings-devices');
   });
 
   await test.step('one device is removed, and the other logs out', async () => {
-    await button(page, /^Remove Device/)
-      .first()
-      .click();
+    await button(page, /^Options for/).nth(1).click();
+    await page.getByRole('menuitem', { name: 'Remove' }).click();
     await button(page.getByRole('dialog'), 'Remove').click();
-    await expect(button(page, /^Remove Device/)).toHaveCount(1);
+    await expect(button(page, /^Options for/)).toHaveCount(2);
     expect(await laptop.spawn('send', 'Bob', 'Rejected').exited).not.toBe(0);
 
     await openSettings(phone.page, 'Log out');
@@ -563,7 +562,7 @@ test('a primary browser links a terminal and, by QR code, another browser', asyn
     await expect(heading(phone.page, 'Welcome to Quipu')).toBeVisible();
     await openSettings(page, 'Linked devices');
     await expect(page.getByText('This device', { exact: true })).toBeVisible();
-    await expect(button(page, /^Remove Device/)).toHaveCount(0);
+    await expect(button(page, /^Options for/)).toHaveCount(1);
   });
 
   await test.step('a device whose digits differ is not linked', async () => {

@@ -43,7 +43,10 @@ test('a number is enough to write, and shows who is writing', async ({ newUser, 
     await bobs.sidebar.getByRole('button', { name: 'Message requests' }).click();
     await bobs.row('~Alice').filter({ hasText: 'It is me' }).click();
     await expect(bobs.main).toContainText('No verified phone number');
-    await bobs.row('~Alice').filter({ hasText: spaced(alice) }).click();
+    await bobs
+      .row('~Alice')
+      .filter({ hasText: spaced(alice) })
+      .click();
     await expect(bobs.main.getByLabel('Message request')).toContainText(spaced(alice));
     await checkScreen(bob.page, 'people-request');
     await bobs.main.getByRole('button', { name: 'Accept' }).click();
@@ -68,7 +71,10 @@ test('a number is enough to write, and shows who is writing', async ({ newUser, 
   });
 
   await test.step('a new device verifies the number, and hiding it takes effect', async () => {
-    const [bob2, alice2] = [await link(bob, await newDevice()), await link(alice, await newDevice())];
+    const [bob2, alice2] = [
+      await link(bob, await newDevice()),
+      await link(alice, await newDevice()),
+    ];
     const numberOn = async (d: Device) => (await d.engine.getPeer({ id: alice.id })).number;
     await expect.poll(() => numberOn(bob2), POLL).toBe(alice.number);
     await screenOf(bob2.page).sidebar.getByRole('button', { name: 'New chat' }).click();
@@ -170,4 +176,27 @@ test('deleted chats, marks, mentions, reactions and notes reach all devices', as
     await second.row('Bob').click();
     await expect(second.main.getByRole('article')).toHaveText([/Are you there/]);
   });
+});
+
+test('devices have a name, a kind and dates on every device', async ({ newUser, newDevice }) => {
+  const userAgent = 'Mozilla/5.0 (Linux; Android 14) Chrome/130.0.0.0 Mobile Safari/537.36';
+  const alice = await newUser('Alice');
+  const phone = await link(alice, await newDevice({ userAgent }));
+  const [first, second] = [screenOf(alice.page), screenOf(phone.page)];
+  for (const { sidebar } of [first, second]) {
+    await sidebar.getByRole('button', { name: 'Settings' }).click();
+    await sidebar.getByRole('button', { name: 'Linked devices' }).click();
+  }
+  const device = ({ sidebar }: typeof first, kind: string) =>
+    sidebar.locator('.row').filter({ has: sidebar.page().getByLabel(kind, { exact: true }) });
+  await expect(device(first, 'Phone')).toContainText(/Second.*Linked on .*Last active: Today/);
+  await expect(device(second, 'Computer')).toContainText(/Chrome \(Linux\).*Primary/);
+
+  await device(second, 'Phone').getByRole('button').click();
+  await expect(phone.page.getByRole('menuitem')).toHaveText(['Rename']);
+  await second.choose('Rename');
+  await second.dialog.getByLabel('Name').fill('My phone');
+  await second.answer('Save');
+  await expect(device(first, 'Phone')).toContainText('My phone');
+  await checkScreen(alice.page, 'people-devices');
 });

@@ -126,7 +126,8 @@ static const struct cli_option options[] = {
 	  "List the incoming messages that the server still stores (default: the last 100).",
 	  FLAG(remote) },
 	{ "all", 'a', NULL, "Include control messages, such as edits and reactions.", FLAG(all) },
-	{ "all", 'a', NULL, "Include archived and deleted chats, and contacts without messages.", FLAG(all), .id = "all-chats" },
+	{ "all", 'a', NULL, "Include archived and deleted chats, and contacts without messages.",
+	  FLAG(all), .id = "all-chats" },
 	{ "all", 'a', NULL, "Cancel all waiting messages of the chat.", FLAG(all),
 	  .id = "all-waiting" },
 	{ "receipts", 0, NULL, "Send a delivery receipt for each message.", FLAG(receipts) },
@@ -149,11 +150,13 @@ static const struct cli_option options[] = {
 };
 
 /* Definitions of the common arguments, which the help of each command repeats. */
-#define ABOUT_CHAT "CHAT is the name or the 16-digit hex ID of a contact or a group, or a phone number."
+#define ABOUT_CHAT \
+	"CHAT is the name or the 16-digit hex ID of a contact or a group, or a phone number."
 #define ABOUT_FETCHED \
 	"The command shows what this device has fetched; `quipu chats --sync` fetches changes."
 #define ABOUT_GROUP "GROUP is a group's name or ID, as shown by \"quipu group list\"."
-#define ABOUT_CONTACT "CONTACT is a contact's name or phone number, or an account ID of 16 hex digits."
+#define ABOUT_CONTACT \
+	"CONTACT is a contact's name or phone number, or an account ID of 16 hex digits."
 #define ABOUT_DURATION "DURATION is a value such as 30s, 5m, 8h, 1d or 2w."
 #define ABOUT_RECOVERY                                                                      \
 	"This also recovers a device that has stopped, and keeps its messages. --name and " \
@@ -261,12 +264,14 @@ static const struct cli_command commands[] = {
 
 	{ "chats", "", "List your chats", RUN(cmd_chats), .section = "Chats",
 	  .options = "sync all-chats",
-	  .description = "Pinned chats come first, then the most recent ones. \"@\" marks an unread mention of you.",
+	  .description = "Pinned chats come first, then the most recent ones. \"@\" marks "
+			 "an unread mention of you.",
 	  .example = "quipu chats --sync" },
 	{ "chats delete", "CHAT", "Delete a chat on all your devices", RUN(cmd_chats_delete),
-	  .description = "Deletes the messages of the chat, up to the newest one on this device. The "
-			 "other participants keep theirs. The chat returns with its next "
-			 "message.\n" ABOUT_CHAT,
+	  .description =
+		  "Deletes the messages of the chat, up to the newest one on this device. The "
+		  "other participants keep theirs. The chat returns with its next "
+		  "message.\n" ABOUT_CHAT,
 	  .example = "quipu chats delete bob" },
 	{ "unread", "CHAT", "Mark a chat as unread on all your devices", RUN(cmd_unread),
 	  .description = "The mark stays until you read the chat.\n" ABOUT_CHAT,
@@ -388,10 +393,10 @@ static const struct cli_command commands[] = {
 	  RUN(cmd_contacts_add), .text_from = 1,
 	  .description = "NAME is the name by which other commands refer to the contact. "
 			 "ACCOUNT is an ID of 16 hex digits, which the contact can see with "
-			 "\"quipu whoami\". NUMBER is a phone number, with + and the country code unless it is of your own country.",
+			 "\"quipu whoami\". NUMBER is a phone number, with + and the "
+			 "country code unless it is of your own country.",
 	  .example = "quipu contacts add bob +4915112345678" },
-	{ "contacts remove", "NAME", "Remove a contact", RUN(cmd_contacts_remove),
-	  .text_from = 1,
+	{ "contacts remove", "NAME", "Remove a contact", RUN(cmd_contacts_remove), .text_from = 1,
 	  .description = "The account can still send you messages. To prevent that, use "
 			 "\"quipu block\".",
 	  .example = "quipu contacts remove bob" },
@@ -409,13 +414,15 @@ static const struct cli_command commands[] = {
 	  .example = "quipu profile picture me.jpg" },
 	{ "find", "NUMBER...", "Find accounts by phone number", RUN(cmd_find),
 	  .description = "Prints the account ID for each phone number that is registered and "
-			 "discoverable. Numbers of other countries need + and the country code. The server "
+			 "discoverable. Numbers of other countries need + and the "
+			 "country code. The server "
 			 "learns only those that are found.",
 	  .example = "quipu find +4915112345678" },
 	{ "accept", "CONTACT [NAME]", "Accept a message request", RUN(cmd_accept), .text_from = 2,
 	  .description = "Messages from a sender whom you have neither accepted nor written to "
 			 "arrive as message requests, and the server limits their number. This "
-			 "command makes the sender a contact, named NAME if that is given.\n" ABOUT_CONTACT,
+			 "command makes the sender a contact, named NAME if that is "
+			 "given.\n" ABOUT_CONTACT,
 	  .example = "quipu accept 3f2a9c0d51b7e846 carol" },
 	{ "block", "[CONTACT]", "Block a contact, or list blocked contacts", RUN(cmd_block),
 	  .description = "You no longer receive the contact's messages, and the contact is not "
@@ -473,7 +480,8 @@ static const struct cli_command commands[] = {
 			 "DEVICE is a number listed by \"quipu devices\".",
 	  .example = "quipu link history 2" },
 	{ "devices", "", "List, add or remove your devices", RUN(cmd_devices),
-	  .description = "Only the primary device knows the names of the devices.",
+	  .description = "Each device reports its own activity, at most every six hours. "
+			 "The server cannot read the names.",
 	  .example = "quipu devices" },
 	{ "devices add", "", "Link another device to your account", RUN(cmd_devices_add),
 	  .description =
@@ -484,6 +492,9 @@ static const struct cli_command commands[] = {
 		  "With --json, both devices print a \"confirm\" event and wait for the line "
 		  "\"yes\".",
 	  .example = "quipu devices add" },
+	{ "devices rename", "DEVICE NAME", "Rename one of your devices", RUN(cmd_devices_rename),
+	  .text_from = 2, .description = "DEVICE is a number listed by \"quipu devices\".",
+	  .example = "quipu devices rename 2 'Work laptop'" },
 	{ "devices remove", "DEVICE", "Log out and remove a device", RUN(cmd_devices_remove),
 	  .description = "The device loses access to your account and receives no more "
 			 "messages. Works only on the primary device. DEVICE is a number listed by "

@@ -115,6 +115,19 @@ static int refresh_devices(struct bridge_call *c)
 	return quipu_refresh_devices(c->q, bridge_op(c));
 }
 
+static int describe_device(struct bridge_call *c)
+{
+	return quipu_describe_device(c->q, param_string(c, "name"),
+				     (enum quipu_device_kind)param_enum(c, "kind", "device_kind"),
+				     &c->error);
+}
+
+static int rename_device(struct bridge_call *c)
+{
+	return quipu_rename_device(c->q, param_u32(c, "device"), param_string(c, "name"),
+				   &c->error);
+}
+
 static int remove_device(struct bridge_call *c)
 {
 	return quipu_remove_device(c->q, param_u32(c, "device"), bridge_op(c));
@@ -177,6 +190,8 @@ static const struct bridge_method methods[] = {
 	{ "setProfile", "name?string picture?bytes", set_profile, NULL },
 	{ "getDevices", "", get_devices, devices_result },
 	{ "refreshDevices", "", refresh_devices, NULL },
+	{ "describeDevice", "name:string kind:device_kind", describe_device, NULL },
+	{ "renameDevice", "device:u32 name:string", rename_device, NULL },
 	{ "removeDevice", "device:u32", remove_device, NULL },
 	{ "linkRequest", "deviceName:string", link_request, bridge_out_string },
 	{ "linkAwait", "", link_await, bridge_out_link },

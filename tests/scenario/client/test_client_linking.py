@@ -2,6 +2,7 @@
 
 import json
 import signal
+import socket
 
 import pytest
 
@@ -53,7 +54,12 @@ def test_primary_device_shows_the_name_and_links_only_after_a_yes(users):
     tablet.type("yes")
     primary.end()
     tablet.end()
-    assert [d["name"] for d in users.json("alice", "devices")] == ["", "tablet"]
+    users.run("alice", "--sync", "chats")
+    assert [(d["name"], d["kind"]) for d in users.json("alice", "devices")] == [
+        (socket.gethostname(), "terminal"), ("tablet", "terminal")]
+    users.run("alice", "devices", "rename", 1, "Old desk")
+    users.run("tablet", "--sync", "chats")
+    assert "Old desk" in users.run("tablet", "devices").stdout
     assert "already used" in users.run("alice", "devices", "add", stdin=f"{code}\n", want=1).stderr
 
 

@@ -11,7 +11,7 @@ static void step(void)
 {
 	struct device *d = random_device(NULL);
 	struct user *other = d ? random_user(d->user) : NULL;
-	uint64_t choice = random_below(5);
+	uint64_t choice = random_below(6);
 
 	if (!other)
 		return;
@@ -24,6 +24,8 @@ static void step(void)
 		CALL(d, quipu_set_label, other->id, one_in(2) ? "work" : "home", one_in(2));
 	else if (choice == 3)
 		CALL(d, quipu_set_unread, other->id, one_in(2));
+	else if (choice == 4)
+		CALL(d, quipu_rename_device, d->q->device, one_in(2) ? "desk" : "pocket");
 	else if (one_in(2))
 		account_name_contact(d, other);
 }
@@ -38,8 +40,9 @@ static void describe_conversation(struct device *d, const struct user *other, ch
 
 	for (size_t i = 0; i < view->n_labels; i++)
 		labels += xxh3(view->labels[i], strlen(view->labels[i]));
-	snprintf(out, 200, "name %s, pinned %d, unread %d, muted %d, labels %04x", view->name, view->pinned, view->marked_unread,
-		 view->muted_until_ms != 0, (unsigned)labels & 0xffff);
+	snprintf(out, 200, "name %s, pinned %d, unread %d, muted %d, labels %04x", view->name,
+		 view->pinned, view->marked_unread, view->muted_until_ms != 0,
+		 (unsigned)labels & 0xffff);
 	quipu_free(c);
 }
 
@@ -99,7 +102,8 @@ static void compare_device_lists(struct device *a, struct device *b)
 		    !quipu_get_devices(b->q, &on_b, NULL) && on_a->n == on_b->n;
 
 	for (size_t i = 0; same && i < on_a->n; i++)
-		same = on_a->items[i].id == on_b->items[i].id;
+		same = on_a->items[i].id == on_b->items[i].id &&
+		       !strcmp(on_a->items[i].name, on_b->items[i].name);
 	expect(same, "%s and %s list different devices", a->name, b->name);
 	quipu_free(on_a);
 	quipu_free(on_b);
@@ -112,8 +116,8 @@ static void expect_true_numbers(struct device *d)
 	FOR_USERS(u)
 		if (u->id && quipu_get_number(d->q, u->id, shown)) {
 			count("phone numbers shown");
-			expect(!strcmp(shown, u->number), "%s shows %s as the number of %c", d->name,
-			       shown, 'a' + u->index);
+			expect(!strcmp(shown, u->number), "%s shows %s as the number of %c",
+			       d->name, shown, 'a' + u->index);
 		}
 }
 

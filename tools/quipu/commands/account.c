@@ -173,6 +173,7 @@ int cmd_register(struct app *a, char **argv)
 	free(name);
 	if (rv)
 		return rv;
+	devices_describe(a, NULL);
 	show_account(a, "registered", "Registered");
 	fflush(stdout);
 	return app_sync(a);

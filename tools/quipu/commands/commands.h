@@ -12,7 +12,8 @@ command_fn cmd_chat;
 command_fn cmd_send, cmd_flush, cmd_outbox, cmd_cancel;
 command_fn cmd_reply, cmd_react, cmd_edit, cmd_delete, cmd_forward, cmd_prove;
 command_fn cmd_history, cmd_search, cmd_follow, cmd_ack, cmd_get;
-command_fn cmd_chats, cmd_chats_delete, cmd_read, cmd_unread, cmd_mute, cmd_pin, cmd_archive, cmd_label, cmd_timer;
+command_fn cmd_chats, cmd_chats_delete, cmd_read, cmd_unread, cmd_mute, cmd_pin, cmd_archive,
+	cmd_label, cmd_timer;
 command_fn cmd_group_create, cmd_group_list, cmd_group_members, cmd_group_add, cmd_group_remove,
 	cmd_group_leave, cmd_group_rename, cmd_group_timer, cmd_group_promote, cmd_group_demote,
 	cmd_group_rules, cmd_group_invite, cmd_group_join, cmd_group_invitations, cmd_group_accept,
@@ -22,7 +23,8 @@ command_fn cmd_contacts, cmd_contacts_add, cmd_contacts_remove, cmd_find, cmd_ac
 command_fn cmd_profile, cmd_profile_name, cmd_profile_picture, cmd_group_picture;
 command_fn cmd_register, cmd_login, cmd_whoami, cmd_server, cmd_token, cmd_lock, cmd_settings,
 	cmd_backup, cmd_restore;
-command_fn cmd_link, cmd_link_history, cmd_devices, cmd_devices_add, cmd_devices_remove;
+command_fn cmd_link, cmd_link_history, cmd_devices, cmd_devices_add, cmd_devices_rename,
+	cmd_devices_remove;
 command_fn cmd_safety, cmd_monitor, cmd_monitor_reset;
 
 /* ---- Shared by several commands ---- */
@@ -30,6 +32,9 @@ command_fn cmd_safety, cmd_monitor, cmd_monitor_reset;
 /* Opens the device for `command`, which is "register" or "link". The directory must be new, or
  * hold a stopped device, whose name and gateways are then the defaults. */
 int account_prepare(struct app *a, const char *command, bool needs_name);
+
+/* Calls quipu_describe_device(). NULL stands for the host name. */
+void devices_describe(struct app *a, const char *name);
 
 /* Calls quipu_set_contact(), except that an empty name keeps an existing one. Displays a notice if
  * another contact has the same name. */

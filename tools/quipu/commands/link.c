@@ -189,6 +189,7 @@ int cmd_devices_add(struct app *a, char **argv)
 		rv = ask_for_device(a, code, &link);
 	if (rv)
 		return rv;
+	devices_describe(a, NULL); /* a device that an operator has set up has no name yet */
 	if (!a->opt.json)
 		printf("Confirm on the new device if it shows these digits: %.3s %.3s\n",
 		       link.digits, link.digits + 3);
@@ -230,18 +231,28 @@ int cmd_link_history(struct app *a, char **argv)
 
 /* ---- New device -------------------------------------------------------------------------- */
 
+static const char *host_name(void)
+{
+	static char host[UV_MAXHOSTNAMESIZE];
+	size_t size = sizeof host;
+
+	return uv_os_gethostname(host, &size) || !size ? "Terminal" : host;
+}
+
+/* After a failure, the device is only listed without its name and kind. */
+void devices_describe(struct app *a, const char *name)
+{
+	quipu_describe_device(a->q, name ? name : host_name(), QUIPU_DEVICE_TERMINAL, NULL);
+}
+
 static int request_link(struct app *a, char **code)
 {
-	char host[UV_MAXHOSTNAMESIZE];
 	struct quipu_op op = app_op(a);
-	size_t size = sizeof host;
 	int rv = account_prepare(a, "link", false);
 
 	if (rv)
 		return rv;
-	if (uv_os_gethostname(host, &size) || !size)
-		snprintf(host, sizeof host, "Terminal");
-	quipu_link_request(a->q, a->opt.name ? a->opt.name : host, code, &op);
+	quipu_link_request(a->q, a->opt.name ? a->opt.name : host_name(), code, &op);
 	rv = await_step(a, &op);
 	if (rv)
 		return rv;
@@ -319,6 +330,7 @@ int cmd_link(struct app *a, char **argv)
 	rv = await_step(a, &op);
 	if (rv)
 		return rv;
+	devices_describe(a, link.device_name);
 	show_linked(a, &link);
 	return receive_history(a);
 }
@@ -364,7 +376,7 @@ int cmd_devices(struct app *a, char **argv)
 		return rv;
 	if (quipu_get_devices(a->q, &list, &e))
 		return app_report(a, &e);
-	table_init(&t, "device primary current key name");
+	table_init(&t, "device primary current key added active name");
 	for (const struct quipu_device *d = list->items; d < list->items + list->n; d++) {
 		char key[17];
 
@@ -375,6 +387,11 @@ int cmd_devices(struct app *a, char **argv)
 		table_cell(&t, "%s", d->primary ? "yes" : "no");
 		table_cell(&t, "%s", d->current ? "yes" : "no");
 		table_cell(&t, "%s", key);
+		table_cell(&t, "%s", d->added_ms ? view_time(d->added_ms) : "-");
+		table_cell(&t, "%s",
+			   d->current	? "now" :
+			   d->active_ms ? view_time(d->active_ms) :
+					  "-");
 		table_cell(&t, "%s", *d->name ? view_safe(d->name) : "-");
 	}
 	if (!a->opt.json)
@@ -382,6 +399,19 @@ int cmd_devices(struct app *a, char **argv)
 	table_drop(&t);
 	quipu_free(list);
 	return APP_OK;
+}
+
+int cmd_devices_rename(struct app *a, char **argv)
+{
+	struct quipu_error e;
+	uint32_t device = 0;
+	int rv = parse_device(argv[0], &device);
+
+	if (!rv)
+		rv = app_open(a);
+	if (rv)
+		return rv;
+	return quipu_rename_device(a->q, device, argv[1], &e) ? app_report(a, &e) : app_try_sync(a);
 }
 
 int cmd_devices_remove(struct app *a, char **argv)

@@ -6,26 +6,11 @@ import { engine } from '../engine/client';
 import { t } from '../i18n';
 import { Button, ErrorText, useAction } from '../ui/controls';
 import { QrCode } from '../ui/qr';
+import { describeBrowser } from './devices';
 import { explainFor } from './errors';
 import { installDevice } from './flow';
 import { Step } from './Frame';
 import { CopyField, Digits, HistoryProgress, refuseLink, useTransfers, Waiting } from './linking';
-
-// A user agent string also names the products that it imitates, so the first match counts.
-const BROWSERS = {
-  Edge: /Edg/,
-  Firefox: /Firefox|FxiOS/,
-  Chrome: /Chrome|CriOS/,
-  Safari: /Safari/,
-};
-const SYSTEMS = ['Android', 'iPhone', 'iPad', 'Windows', 'Mac', 'Linux'];
-
-function describeBrowser(): string {
-  const agent = navigator.userAgent;
-  const [browser] = Object.entries(BROWSERS).find(([, pattern]) => pattern.test(agent)) ?? [];
-  const system = SYSTEMS.find((name) => agent.includes(name));
-  return browser && system ? `${browser} (${system})` : t('account.link.deviceName');
-}
 
 export function LinkThisDevice({ onBack, onDone }: { onBack: () => void; onDone: () => void }) {
   const [{ code, link }, setProgress] = useState<{ code?: string; link?: Link }>({});

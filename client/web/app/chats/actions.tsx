@@ -14,7 +14,7 @@ import { confirm } from '../ui/dialog';
 import type { MenuItem } from '../ui/Menu';
 import { isolate } from '../ui/text';
 import { showError, showToast } from '../ui/toast';
-import { chooseOption } from './forms';
+import { chooseOption } from '../ui/forms';
 import { isMuted, isRequest, isUnread } from './model';
 
 const MUTE_SECONDS = [8 * 3600, 7 * 86400];

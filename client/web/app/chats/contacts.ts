@@ -3,7 +3,7 @@ import type { Conversation } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';
 import { plainName } from '../ui/text';
-import { askText } from './forms';
+import { askText } from '../ui/forms';
 
 /** Asks for the name of a new or existing contact. Resolves to true if it was saved. */
 export const editContact = (peer: Conversation) =>

@@ -157,7 +157,7 @@ function FindDialog({ close }: { close: () => void }) {
         {t('chats.find.action')}
       </Button>
       <ErrorText error={error} />
-      <ul className="chats-flush chats-found" aria-label={t('chats.results')} aria-live="polite">
+      <ul className="dialog-flush chats-found" aria-label={t('chats.results')} aria-live="polite">
         {entries.map((entry) => (
           <li key={entry.number}>
             <Result entry={entry} single={entries.length === 1} open={open} />

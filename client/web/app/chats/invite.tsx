@@ -9,7 +9,7 @@ import { Button, EmptyState, ErrorText, useAction } from '../ui/controls';
 import { Dialog, showDialog } from '../ui/dialog';
 import { isolate, plainName } from '../ui/text';
 import { showError } from '../ui/toast';
-import { askText } from './forms';
+import { askText } from '../ui/forms';
 import { whenOnline } from './model';
 
 const FRAGMENT = '#join=';

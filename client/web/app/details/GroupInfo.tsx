@@ -2,7 +2,7 @@
 import { Camera, Image, Link, LogOut, Pencil, Trash2, UserPlus } from 'lucide-react';
 import { useState } from 'react';
 import { Avatar } from '../avatar/Avatar';
-import { askText } from '../chats/forms';
+import { askText } from '../ui/forms';
 import { whenOnline } from '../chats/model';
 import { pickContacts } from '../chats/pickers';
 import type { Conversation, Group, Id, Rule } from '../engine/api';

@@ -2,7 +2,7 @@
 import { Bell, BellOff, Eraser, Search, Timer, Trash2, type LucideIcon } from 'lucide-react';
 import type { ReactNode } from 'react';
 import { clearChat, deleteChat, toggleMute } from '../chats/actions';
-import { chooseOption } from '../chats/forms';
+import { chooseOption } from '../ui/forms';
 import { isMuted, useClock, whenOnline } from '../chats/model';
 import { PhoneNumber } from '../chats/PhoneNumber';
 import { FOREVER, type Conversation } from '../engine/api';

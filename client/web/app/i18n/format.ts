@@ -16,6 +16,7 @@ export const startOfDay = (ms: number): number => new Date(ms).setHours(0, 0, 0,
 const daysAgo = (ms: number) => Math.round((startOfDay(Date.now()) - startOfDay(ms)) / DAY_MS);
 
 export const formatTime = (ms: number) => formatDate(ms, { timeStyle: 'short' });
+export const formatFullDate = (ms: number) => formatDate(ms, { dateStyle: 'medium' });
 export const formatDateTime = (ms: number) =>
   formatDate(ms, { dateStyle: 'medium', timeStyle: 'short' });
 

@@ -21,7 +21,8 @@ import { usePeer } from '../state/peers';
 import { useMe } from '../state/session';
 import { Page, Row, Section } from '../ui/controls';
 import { plainName } from '../ui/text';
-import { Devices, Pin, Privacy, Profile } from './account';
+import { Pin, Privacy, Profile } from './account';
+import { Devices } from './LinkedDevices';
 import { About, Appearance, Install, Notifications, Storage } from './device';
 
 const PAGES = {

@@ -1,18 +1,15 @@
 // The pages for the settings that belong to the account, and so to all of its devices.
-import { KeyRound, Laptop, MonitorSmartphone, Plus, ShieldCheck, Star } from 'lucide-react';
+import { KeyRound, ShieldCheck } from 'lucide-react';
 import { useEffect, useState } from 'react';
 import { isPrimary } from '../account/devices';
 import { isValidName, NameField, PictureButton, useNewPin } from '../account/fields';
-import { resetKeyLog } from '../account/keyLog';
 import { CopyField } from '../account/linking';
-import { linkOtherDevice } from '../account/LinkOtherDevice';
 import { readNumber } from '../account/number';
 import { hasPin, setPin } from '../account/pin';
 import { Avatar } from '../avatar/Avatar';
-import type { Device, Id } from '../engine/api';
-import { engine, onEvent } from '../engine/client';
+import type { Id } from '../engine/api';
+import { engine } from '../engine/client';
 import { t } from '../i18n';
-import { formatNumber } from '../i18n/format';
 import { usePreferences } from '../preferences';
 import { displayName, usePeer } from '../state/peers';
 import { useMe } from '../state/session';
@@ -172,84 +169,6 @@ export function Pin() {
           <Hint>{t('settings.pin.primaryOnly')}</Hint>
         </Section>
       )}
-    </>
-  );
-}
-
-export function Devices() {
-  const me = useMe();
-  const { value: devices, reload, fallback } = useLoaded(() => engine.getDevices());
-  useEffect(() => {
-    const abort = new AbortController();
-    engine.refreshDevices(undefined, abort.signal).then(reload, () => {});
-    const unsubscribe = onEvent('security', ({ id }) => id === me && reload());
-    return () => {
-      abort.abort();
-      unsubscribe();
-    };
-  }, [me]);
-  const nameOf = (device: Device) =>
-    [t('settings.devices.name', { n: formatNumber(device.id) }), device.name]
-      .filter(Boolean)
-      .join(' · ');
-  async function remove(device: Device) {
-    const confirmed = await confirm({
-      title: t('settings.devices.removeTitle', { name: nameOf(device) }),
-      text: t('settings.devices.removeText'),
-      action: t('settings.devices.remove'),
-      danger: true,
-    });
-    if (confirmed) await engine.removeDevice({ device: device.id }).then(reload, showError);
-  }
-  if (!devices) return fallback;
-  const primary = isPrimary(devices);
-  return (
-    <>
-      <Intro
-        icon={MonitorSmartphone}
-        text={t(primary ? 'settings.devices.text' : 'settings.devices.primaryOnly')}
-      >
-        {primary && (
-          <Button variant="primary" onClick={() => linkOtherDevice().then(reload, showError)}>
-            <Plus size={18} aria-hidden />
-            {t('settings.devices.link')}
-          </Button>
-        )}
-      </Intro>
-      <Section title={t('settings.devices.list')}>
-        {!devices.length && <Hint>{t('settings.devices.none')}</Hint>}
-        {devices.map((device) => (
-          <Row
-            key={device.id}
-            leading={
-              <span className="settings-device">
-                {device.primary ? <Star size={20} aria-hidden /> : <Laptop size={20} aria-hidden />}
-              </span>
-            }
-            title={nameOf(device)}
-            detail={t(device.primary ? 'settings.devices.primary' : 'settings.devices.linked')}
-            trailing={
-              device.current ? (
-                <span className="tag">{t('settings.devices.current')}</span>
-              ) : (
-                primary && (
-                  <Button
-                    variant="text"
-                    data-danger
-                    aria-label={t('settings.devices.removeName', { name: nameOf(device) })}
-                    onClick={() => remove(device)}
-                  >
-                    {t('settings.devices.remove')}
-                  </Button>
-                )
-              )
-            }
-          />
-        ))}
-      </Section>
-      <Section>
-        <Row title={t('account.keyLog.open')} onClick={resetKeyLog} />
-      </Section>
     </>
   );
 }

@@ -1,8 +1,8 @@
 // Dialogs that ask for one value. They stay open, and show the error, if `submit` fails.
 import { useId, useState, type ReactNode } from 'react';
 import { t } from '../i18n';
-import { Button, ChoiceRow, ErrorText, Field, Form, useAction } from '../ui/controls';
-import { Dialog, showDialog } from '../ui/dialog';
+import { Button, ChoiceRow, ErrorText, Field, Form, useAction } from './controls';
+import { Dialog, showDialog } from './dialog';
 
 interface Question<T> {
   title: string;
@@ -33,7 +33,7 @@ function FormDialog<T>(
         </>
       }
     >
-      {text && <p className="chats-note">{text}</p>}
+      {text && <p className="dialog-note">{text}</p>}
       <Form id={id} onSubmit={() => run(() => submit(value).then(() => close(true)))}>
         {control(value, setValue)}
         <ErrorText error={error} />
@@ -62,7 +62,7 @@ export const chooseOption = (
   form: Question<number> & { options: { value: number; label: string }[] },
 ) =>
   showForm(form, (value, set) => (
-    <div role="radiogroup" aria-label={form.title} className="chats-flush">
+    <div role="radiogroup" aria-label={form.title} className="dialog-flush">
       {form.options.map((option) => (
         <ChoiceRow
           key={option.value}

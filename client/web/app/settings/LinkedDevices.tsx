@@ -1,0 +1,158 @@
+// The page that lists, renames, links and removes the account's devices.
+// prettier-ignore
+import {
+  EllipsisVertical, Laptop, MonitorSmartphone, Pencil, Plus, Smartphone, SquareTerminal, Tablet, Trash2,
+} from 'lucide-react';
+import { useEffect } from 'react';
+import { isPrimary } from '../account/devices';
+import { resetKeyLog } from '../account/keyLog';
+import { linkOtherDevice } from '../account/LinkOtherDevice';
+import type { Device } from '../engine/api';
+import { engine, onEvent } from '../engine/client';
+import { t } from '../i18n';
+import { formatDay, formatFullDate, formatNumber } from '../i18n/format';
+import { useMe } from '../state/session';
+import { Button, IconButton, Row, Section } from '../ui/controls';
+import { confirm } from '../ui/dialog';
+import { askText } from '../ui/forms';
+import { Menu } from '../ui/Menu';
+import { isolate, plainName } from '../ui/text';
+import { showError } from '../ui/toast';
+import { Hint, Intro, useLoaded } from './parts';
+
+const ICONS = {
+  unknown: MonitorSmartphone,
+  phone: Smartphone,
+  tablet: Tablet,
+  computer: Laptop,
+  terminal: SquareTerminal,
+};
+
+const nameOf = (device: Device) =>
+  plainName(device.name) || t('settings.devices.name', { n: formatNumber(device.id) });
+
+const rename = (device: Device) =>
+  askText({
+    title: t('settings.devices.renameTitle'),
+    text: t('settings.devices.renameText'),
+    label: t('chats.name'),
+    initial: nameOf(device),
+    submit: (name) => engine.renameDevice({ device: device.id, name: plainName(name) }),
+  });
+
+async function remove(device: Device) {
+  const confirmed = await confirm({
+    title: t('settings.devices.removeTitle', { name: isolate(nameOf(device)) }),
+    text: t('settings.devices.removeText'),
+    action: t('settings.devices.remove'),
+    danger: true,
+  });
+  if (confirmed) await engine.removeDevice({ device: device.id });
+}
+
+function describeOrigin({ primary, addedMs }: Device) {
+  if (primary) return t('settings.devices.primary');
+  return addedMs
+    ? t('settings.devices.linkedOn', { date: formatFullDate(addedMs) })
+    : t('settings.devices.linked');
+}
+
+function DeviceRow(props: { device: Device; removable: boolean; onChange: () => void }) {
+  const { device, removable, onChange } = props;
+  const Icon = ICONS[device.kind];
+  const run = (action: (device: Device) => Promise<unknown>) => () =>
+    action(device).then(onChange, showError);
+  const activity = device.current
+    ? t('settings.devices.current')
+    : device.activeMs > 0 && t('settings.devices.active', { day: formatDay(device.activeMs) });
+  return (
+    <Row
+      leading={
+        <span
+          className="settings-device"
+          role="img"
+          aria-label={t(`settings.devices.kind.${device.kind}`)}
+        >
+          <Icon size={20} aria-hidden />
+        </span>
+      }
+      title={<bdi>{nameOf(device)}</bdi>}
+      detail={
+        <>
+          <span className="settings-line">{describeOrigin(device)}</span>
+          {activity && (
+            <span className="settings-line" data-current={device.current}>
+              {activity}
+            </span>
+          )}
+        </>
+      }
+      trailing={
+        <Menu
+          items={[
+            { icon: Pencil, label: t('details.rename'), onSelect: run(rename) },
+            removable && {
+              icon: Trash2,
+              label: t('settings.devices.remove'),
+              danger: true,
+              onSelect: run(remove),
+            },
+          ]}
+        >
+          <IconButton
+            icon={EllipsisVertical}
+            label={t('settings.devices.options', { name: isolate(nameOf(device)) })}
+          />
+        </Menu>
+      }
+    />
+  );
+}
+
+export function Devices() {
+  const me = useMe();
+  const { value: devices, reload, fallback } = useLoaded(() => engine.getDevices());
+  useEffect(() => {
+    const abort = new AbortController();
+    engine.refreshDevices(undefined, abort.signal).then(reload, () => {});
+    const subscriptions = [
+      onEvent('security', ({ id }) => id === me && reload()),
+      onEvent('peer', ({ id }) => id === me && reload()),
+    ];
+    return () => {
+      abort.abort();
+      subscriptions.forEach((unsubscribe) => unsubscribe());
+    };
+  }, [me]);
+  if (!devices) return fallback;
+  const primary = isPrimary(devices);
+  return (
+    <>
+      <Intro
+        icon={MonitorSmartphone}
+        text={t(primary ? 'settings.devices.text' : 'settings.devices.primaryOnly')}
+      >
+        {primary && (
+          <Button variant="primary" onClick={() => linkOtherDevice().then(reload, showError)}>
+            <Plus size={18} aria-hidden />
+            {t('settings.devices.link')}
+          </Button>
+        )}
+      </Intro>
+      <Section title={t('settings.devices.list')}>
+        {!devices.length && <Hint>{t('settings.devices.none')}</Hint>}
+        {devices.map((device) => (
+          <DeviceRow
+            key={device.id}
+            device={device}
+            removable={primary && !device.current}
+            onChange={reload}
+          />
+        ))}
+      </Section>
+      <Section>
+        <Row title={t('account.keyLog.open')} onClick={resetKeyLog} />
+      </Section>
+    </>
+  );
+}
