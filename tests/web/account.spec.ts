@@ -476,8 +476,10 @@ test('a primary browser links a terminal and, by QR code, another browser', asyn
 
   await test.step('the terminal runs the command, and its code is pasted', async () => {
     await button(page, 'Link a device').click();
-    const command = await page.getByLabel('Command for a terminal').inputValue();
+    await expect(page.getByLabel('Command for a terminal')).toBeHidden();
     await checkScreen(page, 'account-add-device');
+    await button(page, 'Link a terminal instead').click();
+    const command = await page.getByLabel('Command for a terminal').inputValue();
     const script = `quipu() { exec '${BUILD}/quipu' --home '${laptop.home}' "$@"; }; ${command}`;
     const linking = server.spawn('/bin/sh', ['-c', script]);
     const [code] = await linking.waitFor(/quipu:link\S+(?=\n)/);
@@ -551,7 +553,9 @@ test('a primary browser links a terminal and, by QR code, another browser', asyn
   });
 
   await test.step('one device is removed, and the other logs out', async () => {
-    await button(page, /^Options for/).nth(1).click();
+    await button(page, /^Options for/)
+      .nth(1)
+      .click();
     await page.getByRole('menuitem', { name: 'Remove' }).click();
     await button(page.getByRole('dialog'), 'Remove').click();
     await expect(button(page, /^Options for/)).toHaveCount(2);

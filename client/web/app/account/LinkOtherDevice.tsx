@@ -86,6 +86,7 @@ function Approval({ code, link, close }: Scan & { close: () => void }) {
 
 function Instructions({ close }: { close: () => void }) {
   const [scanned, setScanned] = useState<Scan>();
+  const [terminal, setTerminal] = useState(false);
   const { busy, error, run } = useAction();
   async function scan() {
     const code = await scanCode(t('account.link.scanCode'));
@@ -100,10 +101,7 @@ function Instructions({ close }: { close: () => void }) {
   return (
     <Dialog title={t('settings.devices.link')} onClose={close}>
       <ol className="account-instructions">
-        <li>
-          {t('account.link.addStep1')}
-          <CopyField label={t('account.link.command')} text={linkCommand()} />
-        </li>
+        <li>{t('account.link.addStep1')}</li>
         <li>
           {t('account.link.addStep2')}
           <Button variant="primary" busy={busy} onClick={scan} data-autofocus>
@@ -113,6 +111,13 @@ function Instructions({ close }: { close: () => void }) {
           <ErrorText error={error} />
         </li>
       </ol>
+      {terminal ? (
+        <CopyField label={t('account.link.command')} text={linkCommand()} />
+      ) : (
+        <Button variant="text" onClick={() => setTerminal(true)}>
+          {t('account.link.terminal')}
+        </Button>
+      )}
     </Dialog>
   );
 }

@@ -90,9 +90,7 @@ export function LinkThisDevice({ onBack, onDone }: { onBack: () => void; onDone:
   return (
     <Step icon={MonitorSmartphone} title={t('account.link.title')} onBack={goBack}>
       <ol className="account-instructions">
-        <li>
-          {t('account.link.step1')} {t('account.link.terminalHint')}
-        </li>
+        <li>{t('account.link.step1')}</li>
         <li>{t('account.link.codeText')}</li>
       </ol>
       {code ? (
