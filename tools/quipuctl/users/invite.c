@@ -6,6 +6,7 @@
 #include "base/os/file.h"
 #include "base/rand.h"
 #include "client/quipu.h"
+#include "client/quipu_identity.h"
 #include "client/quipu_devices.h"
 #include "gateway/auth/token.h"
 #include "tools/quipuctl/common/module.h"
