@@ -446,7 +446,7 @@ static void on_acceptance(struct link_op *link)
 	op->link.channel = link->channel;
 	op->out = ((struct device_op *)link)->out;
 	memcpy(op->proof, proof, sizeof proof);
-	/* This precedes the new list, so that it need not wait for the prekeys of the new device. */
+	/* This precedes the new list, so that it need not wait for the new device's prekeys. */
 	device_info_on_linking(op->base.common.q, op->link.channel.request.ik,
 			       op->out->device_name);
 	/* A new account's first list may be unpublished, and the next one must extend it. */

@@ -1,6 +1,6 @@
 /* This device's copy of the server's list of accepted and blocked accounts (/v1/contacts).
  *
- * Every saved contact should be accepted unless it is blocked. The holder compares the contacts with
+ * Every saved contact should be accepted unless it is blocked. The holder compares them with
  * the copy, and accepts the missing accounts in the background. That also restores the server's
  * list after a new registration, which keeps only the blocks. */
 #ifndef QUIPU_CLIENT_CONTACTS_CONTACT_LIST_H

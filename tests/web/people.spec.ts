@@ -2,6 +2,7 @@
 import { checkScreen, expect, introduce, POLL, test, type Device } from './lib';
 import { write } from './lib/chat';
 import { screenOf } from './lib/chats';
+import { notificationsOf } from './lib/push';
 
 /** "+12025550123" as "+1 202 555 0123", and as "(202) 555-0123". */
 const spaced = ({ number }: Device) => number.replace(/^(\+1)(...)(...)/, '$1 $2 $3 ');
@@ -199,4 +200,21 @@ test('devices have a name, a kind and dates on every device', async ({ newUser, 
   await second.answer('Save');
   await expect(device(first, 'Phone')).toContainText('My phone');
   await checkScreen(alice.page, 'people-devices');
+});
+
+test('a reaction to my message notifies until its chat is opened', async ({ newUser }) => {
+  const [alice, bob] = await Promise.all([
+    newUser('Alice', { persistent: true, permissions: ['notifications'] }),
+    newUser('Bob'),
+  ]);
+  await introduce(alice, bob);
+  await alice.page.evaluate(() => (document.hasFocus = () => false));
+  await alice.send(bob, 'Lunch?');
+  const last = async () => (await bob.engine.getConversation({ conversation: alice.id })).last;
+  await expect.poll(last, POLL).toBeTruthy();
+  await bob.engine.react({ message: (await last())!.id, emoji: '👍' });
+  const shown = () => notificationsOf(alice.page);
+  await expect.poll(shown, POLL).toEqual([expect.stringMatching(/^Bob: .*reacted .*👍.*Lunch/)]);
+  await screenOf(alice.page).row('Bob').click();
+  await expect.poll(shown, POLL).toEqual([]);
 });

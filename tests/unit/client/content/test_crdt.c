@@ -43,21 +43,27 @@ struct operation {
 static struct operation operations[SENDS * 2];
 static unsigned n_operations;
 
+static const struct {
+	enum crdt_type type;
+	size_t key_len;
+} tables[CRDT_TABLES] = {
+#define X(num, NAME, type, key) [num] = { CRDT_TYPE_##type, key },
+#include "client/content/crdt.tbl"
+};
+
 static bool is_maximum(unsigned table)
 {
-	return table == CRDT_READ || table == CRDT_PROFILE || table == CRDT_INVITATION ||
-	       table == CRDT_DECLINED || table == CRDT_CHOSEN || table == CRDT_UNBLOCKED ||
-	       table == CRDT_REBLOCKED;
+	return tables[table].type == CRDT_TYPE_MAX;
 }
 static bool is_or_set(unsigned table)
 {
-	return table == CRDT_LABEL;
+	return tables[table].type == CRDT_TYPE_ORSET;
 }
 
 static struct bytes key_in(unsigned table, uint8_t key[12], unsigned id)
 {
 	put_be64(key, id);
-	return bytes_of(key, table == CRDT_UNBLOCKED || table == CRDT_REBLOCKED ? 12 : 8);
+	return bytes_of(key, tables[table].key_len ? tables[table].key_len : 8);
 }
 
 static void random_operation(struct crdt *change, const struct crdt *own, unsigned send,
