@@ -294,7 +294,7 @@ static void test_unknown_tables_are_preserved(void **state)
 {
 	static const char both[] = "a30001"
 				   "01a1" KEY "05"
-				   "14a1"
+				   "183fa1"
 				   "4101"
 				   "07";
 	struct buf b = BUF_INIT, out = BUF_INIT;
@@ -307,7 +307,7 @@ static void test_unknown_tables_are_preserved(void **state)
 	assert_int_equal(crdt_decode(&d, b.data, b.len, &e), 0);
 	buf_clear(&b);
 	hex_put(&b, "a20001"
-		    "14a1"
+		    "183fa1"
 		    "4101"
 		    "06");
 	assert_int_equal(crdt_apply(&d, b.data, b.len, 1, 1, b.data, &e), 0);
@@ -316,13 +316,13 @@ static void test_unknown_tables_are_preserved(void **state)
 	/* If the values of an unknown table differ in type, a fixed precedence picks the winner. */
 	buf_clear(&b);
 	hex_put(&b, "a20001"
-		    "14a1"
+		    "183fa1"
 		    "4101"
 		    "83000040");
 	assert_int_equal(crdt_apply(&d, b.data, b.len, 1, 1, b.data, &e), 0);
 	buf_clear(&b);
 	hex_put(&b, "a20001"
-		    "14a1"
+		    "183fa1"
 		    "4101"
 		    "08");
 	assert_int_equal(crdt_apply(&d, b.data, b.len, 1, 1, b.data, &e), 0);
@@ -331,7 +331,7 @@ static void test_unknown_tables_are_preserved(void **state)
 	assert_true(hex_equals(out.data, out.len,
 			       "a30001"
 			       "01a1" KEY "05"
-			       "14a1"
+			       "183fa1"
 			       "4101"
 			       "83010140"));
 	crdt_release(&d);
