@@ -586,6 +586,7 @@ struct quipu_message {
 	bool composed;	  /* a user wrote it, so it can be answered, reacted to and deleted */
 	bool resent;	  /* it was undecryptable, until its author sent it again */
 	bool request;	  /* from a non-contact, and not yet accepted by saving or answering it */
+	bool played;	  /* see quipu_mark_played() */
 	bool invitation;  /* arrived while its group was a pending invitation */
 	bool mentions_me; /* this account is among `mentions` */
 	uint64_t deleted_by; /* the author or a group admin; 0 unless deleted for everyone */
@@ -695,6 +696,7 @@ enum quipu_query_flags {
 	QUIPU_QUERY_OUTGOING = 8,
 	QUIPU_QUERY_OLDEST = 16, /* without `before` and `after`, start at the oldest message */
 	QUIPU_QUERY_GAPS = 32,	 /* include gaps, as a query of all conversations always does */
+	QUIPU_QUERY_CALLS = 64,	 /* only the records of calls; see quipu_calls.h */
 };
 
 /* Selects one page of the timeline. By default that is its newest messages. */
@@ -711,6 +713,8 @@ struct quipu_query {
 	uint64_t around;
 	/* Each side of the page also ends once its texts have this many bytes; 0 for no limit. */
 	size_t text_budget;
+	/* Without a cursor, start at the first message of this Unix time or later; 0 for none. */
+	uint64_t since_ms;
 };
 struct quipu_page {
 	size_t n;
@@ -780,6 +784,11 @@ int quipu_mark_read(struct quipu *q, uint64_t conversation, const uint64_t *seen
 		    bool send_receipts, struct quipu_error *error);
 /* Marks a conversation as unread, until the next quipu_mark_read(). Other accounts cannot tell. */
 int quipu_set_unread(struct quipu *q, uint64_t conversation, bool on, struct quipu_error *error);
+/* Records that the user has played the voice note in a message, which also becomes read. Its author
+ * is not told. This account's own messages and imported history count as played from the start.
+ * Error: QUIPU_ERR_NOT_FOUND. */
+int quipu_mark_played(struct quipu *q, uint64_t message, bool send_receipts,
+		      struct quipu_error *error);
 int quipu_set_muted(struct quipu *q, uint64_t conversation, uint64_t until_ms,
 		    struct quipu_error *error);
 int quipu_set_pinned(struct quipu *q, uint64_t conversation, bool on, struct quipu_error *error);

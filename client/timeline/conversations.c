@@ -11,6 +11,7 @@
 #include "client/contacts/group_info.h"
 #include "client/sessions/account_state.h"
 #include "client/timeline/erase.h"
+#include "client/timeline/exchange/read_times.h"
 #include "client/timeline/exchange/receipts.h"
 #include "client/timeline/expiry.h"
 #include "client/timeline/model/consent.h"
@@ -18,6 +19,7 @@
 #include "client/timeline/model/message.h"
 #include "client/timeline/query.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 
 #define SHARE_INTERVAL_US 1000000
@@ -94,7 +96,7 @@ static void read_range(struct quipu *q, struct summary *s, const struct reading 
 	}
 	if (r->local)
 		db_exec(q->db,
-			"INSERT INTO due_read_times SELECT NULL, author, mid, ?7 FROM messages"
+			"INSERT INTO due_read_times SELECT NULL, author, mid, ?7, 0 FROM messages"
 			" INDEXED BY messages_unread WHERE" IN_RANGE " AND" TIMER_WAITS,
 			"iiiiiii", RANGE_VALUES(s, r), r->at_ms);
 	db_exec(q->db,
@@ -172,6 +174,26 @@ int quipu_mark_read(struct quipu *q, uint64_t conversation, const uint64_t *seen
 	if (!rv && marked)
 		rv = quipu_set_unread(q, conversation, false, error);
 	return rv == QUIPU_ERR_STOPPED ? QUIPU_OK : rv;
+}
+
+int quipu_mark_played(struct quipu *q, uint64_t message, bool send_receipts,
+		      struct quipu_error *error)
+{
+	struct msgrow row;
+	int rv = expiry_enter(q, RUNTIME_ACCOUNT, error);
+
+	if (rv)
+		return rv;
+	db_write(q->db);
+	if (!msgrow_get(q, message, &row) || !msgrow_is_chat(&row)) {
+		rv = runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+				  "cannot mark message %" PRIu64 " as played: no such message",
+				  message);
+		return runtime_leave(q, rv, error);
+	}
+	read_times_play(q, &row);
+	rv = runtime_leave(q, QUIPU_OK, error);
+	return rv ? rv : quipu_mark_read(q, row.conversation, &message, 1, send_receipts, error);
 }
 
 static void adopt_markers(struct quipu *q, uint64_t at_ms)

@@ -9,6 +9,7 @@
 #include <inttypes.h>
 
 #define PAGE_DEFAULT 50
+#define SCAN_CALLS (1u << LANE_HIDDEN) /* among the lanes of a scan: only the records of calls */
 
 /* ---- Scans ------------------------------------------------------------------------------- */
 
@@ -17,6 +18,8 @@ enum { COL_POSITION, COL_AUTHOR, COL_ID, COL_CONVERSATION, COL_MID, COL_KIND, CO
 #define SELECT "SELECT position, author, id, conversation, mid, kind, flags, body FROM messages "
 #define IN_ALL SELECT "INDEXED BY messages_order WHERE ?1 = 0"
 #define IN_ONE SELECT "INDEXED BY messages_conversation WHERE conversation = ?1"
+#define CALLS SELECT "INDEXED BY messages_calls WHERE kind = 11 AND ?1 IN (0, conversation)"
+_Static_assert(QUIPU_MESSAGE_CALL == 11, "the index messages_calls has this number");
 #define OLDER                                                      \
 	" AND lane = ?2 AND (position, author, id) < (?3, ?4, ?5)" \
 	" ORDER BY position DESC, author DESC, id DESC"
@@ -38,8 +41,9 @@ static void advance_lane(struct scan *s, int lane)
 void scan_open(struct scan *s, struct quipu *q, uint64_t conversation, unsigned lanes,
 	       const struct timeline_cursor *from, bool ascending)
 {
-	static const char *const sql[2][2] = { { IN_ALL OLDER, IN_ALL NEWER },
-					       { IN_ONE OLDER, IN_ONE NEWER } };
+	static const char *const sql[3][2] = { { IN_ALL OLDER, IN_ALL NEWER },
+					       { IN_ONE OLDER, IN_ONE NEWER },
+					       { CALLS OLDER, CALLS NEWER } };
 	const struct timeline_cursor end = { .position = ascending ? 0 : INT64_MAX };
 	int lane;
 
@@ -50,8 +54,9 @@ void scan_open(struct scan *s, struct quipu *q, uint64_t conversation, unsigned 
 
 		if (!(lanes >> lane & 1))
 			continue;
-		s->lanes[lane] = db_query(q->db, sql[only != 0][ascending], "iiiii", only, lane,
-					  from->position, from->author, from->id);
+		s->lanes[lane] = db_query(q->db, sql[lanes & SCAN_CALLS ? 2 : only != 0][ascending],
+					  "iiiii", only, lane, from->position, from->author,
+					  from->id);
 		advance_lane(s, lane);
 	}
 }
@@ -171,6 +176,8 @@ static void reverse(struct quipu_message *items, size_t n)
 
 static unsigned lanes_of(const struct quipu_query *query)
 {
+	if (query->flags & QUIPU_QUERY_CALLS)
+		return 1u << LANE_VISIBLE | SCAN_CALLS;
 	return 1u << LANE_VISIBLE | (query->flags & QUIPU_QUERY_CONTROL ? 1u << LANE_CONTROL : 0) |
 	       (!query->conversation || query->flags & QUIPU_QUERY_GAPS ? 1u << LANE_GAP : 0);
 }
@@ -211,12 +218,39 @@ static void read_side(struct reader *r, const struct timeline_cursor *from, bool
 	r->page->n += n;
 }
 
+/* Returns the place before the first message of `time_ms` or later. It bisects the positions,
+ * because the times rise with them, apart from the differences between the servers' clocks. */
+static struct timeline_cursor find_time(struct quipu *q, uint64_t conversation, uint64_t time_ms)
+{
+	uint64_t low = 0, high = INT64_MAX;
+
+	while (low < high) {
+		struct timeline_cursor middle = { .position = low + (high - low) / 2 }, at;
+		struct msgrow row;
+		struct scan scan;
+
+		scan_open(&scan, q, conversation, 1u << LANE_VISIBLE, &middle, true);
+		if (scan_next(&scan, &at) && msgrow_get(q, at.id, &row) && row.time_ms < time_ms)
+			low = at.position + 1;
+		else
+			high = middle.position;
+		scan_close(&scan);
+	}
+	return (struct timeline_cursor){ .position = low };
+}
+
 /* `row` is the message that the query's cursor names, or NULL. A scan excludes its starting point,
  * so starting at the adjacent ID includes the row. */
 static void read_sides(struct reader *r, const struct msgrow *row, size_t limit)
 {
 	struct timeline_cursor at, below, above;
 
+	if (!row && r->query->since_ms) {
+		at = find_time(r->q, r->query->conversation, r->query->since_ms);
+		read_side(r, &at, false, 0);
+		read_side(r, &at, true, limit);
+		return;
+	}
 	if (!row) {
 		read_side(r, NULL, r->query->flags & QUIPU_QUERY_OLDEST, limit);
 		return;

@@ -9,6 +9,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <time.h>
 
 #define TTL_MAX_S (30 * 86400) /* the server's maximum retention time */
 #define THREADS_NEEDED 5       /* libuv's pool, and one DNS lookup */
@@ -42,6 +43,19 @@ static int parse_from(void *settings, const char *value, struct err *e)
 
 	o->has_from = true;
 	return cli_parse_number(value, 0, UINT64_MAX, &o->from, e);
+}
+
+static int parse_since(void *settings, const char *value, struct err *e)
+{
+	struct options *o = settings;
+	struct tm day = { .tm_isdst = -1 };
+	const char *end = strptime(value, "%Y-%m-%d", &day);
+	time_t start = end && !*end ? mktime(&day) : 0;
+
+	if (start <= 0)
+		return err_set(e, ERR_INVALID, "expected a date such as 2030-01-31");
+	o->since_ms = (uint64_t)start * 1000;
+	return 0;
 }
 
 static int add_file(void *settings, const char *value, struct err *e)
@@ -105,6 +119,10 @@ static const struct cli_option options[] = {
 
 	{ "count", 'n', "N", "Show only the last N messages.", NUMBER(count) },
 	{ "count", 'n', "N", "Exit after N messages.", NUMBER(count), .id = "follow-count" },
+	{ "since", 0, "DATE",
+	  "Start at the first message of this day, such as 2030-01-31, in the local time zone. "
+	  "--count then selects the first N messages.",
+	  CLI_CUSTOM(parse_since) },
 	{ "from", 'f', "N",
 	  "First print the messages stored on this device, starting at inbox number N "
 	  "(the \"n\" field of the --json output).",
@@ -206,11 +224,15 @@ static const struct cli_command commands[] = {
 			 "--message to forward an earlier one.\n" ABOUT_CHAT,
 	  .example = "quipu forward bob trip" },
 	{ "history", "[CHAT]", "Show past messages", RUN(cmd_history),
-	  .options = "count sync remote all",
+	  .options = "count since sync remote all",
 	  .description = "Prints the messages stored on this device, oldest first. Without "
 			 "CHAT, prints those of all chats. Works offline unless --sync or "
 			 "--remote is given.\n" ABOUT_CHAT,
 	  .example = "quipu history bob --sync --count 10" },
+	{ "calls", "[CHAT]", "Show past calls", RUN(cmd_calls), .options = "count sync",
+	  .description = "Prints the calls with CHAT, or with everyone, oldest first. Works "
+			 "offline unless --sync is given.",
+	  .example = "quipu calls --count 10" },
 	{ "search", "TEXT...", "Search the messages on this device", RUN(cmd_search),
 	  .text_from = 1, .options = "count",
 	  .description = "Prints the messages of all chats whose text or file names contain "

@@ -2,14 +2,17 @@
  *
  * The read marker cannot do that: it has no time, and stays below a message that was skipped. The
  * reading device therefore queues each such message in `due_read_times`, and the holder sends them
- * in CONTENT_READ_TIMES. An entry is the author (u64), the message ID, and the milliseconds since
- * it was read (u64), which do not depend on the sender's clock being right. `read_times` keeps the
- * entries whose message has yet to be decrypted. */
+ * in CONTENT_READ_TIMES. A voice note that was played takes the same path.
+ *
+ * An entry is the author (u64), the message ID, the milliseconds since it was read (u64), which do
+ * not depend on the sender's clock being right, and flags (u8), of which a reader ignores unknown
+ * ones. `read_times` keeps the entries whose message has yet to be decrypted. */
 #include "base/minmax.h"
 #include "client/timeline/exchange/read_times.h"
 
-#define ENTRY_LEN (8 + CONTENT_MID_LEN + 8)
-#define ENTRIES_MAX 1024 /* per message */
+#define ENTRY_LEN (8 + CONTENT_MID_LEN + 8 + 1)
+#define ENTRY_PLAYED 1
+#define ENTRIES_MAX 960 /* per message */
 
 void read_times_apply(struct msgrow *row, uint64_t read_ms)
 {
@@ -23,25 +26,50 @@ void read_times_apply(struct msgrow *row, uint64_t read_ms)
 
 void read_times_adopt(struct quipu *q, struct msgrow *row)
 {
-	uint64_t read_ms;
+	sqlite3_stmt *s;
 
-	if (row->timer_s &&
-	    (read_ms = db_scalar(q->db, "SELECT time_ms FROM read_times WHERE key = ?", "i",
-				 msgrow_key(q, row->author, row->mid))))
-		read_times_apply(row, read_ms);
+	if (!row->timer_s && !row->n_attachments)
+		return;
+	s = db_query(q->db, "SELECT time_ms, played FROM read_times WHERE key = ?", "i",
+		     msgrow_key(q, row->author, row->mid));
+	while (db_step(q->db, s)) {
+		read_times_apply(row, db_u64(s, 0));
+		row->flags |= db_u64(s, 1) ? ROW_PLAYED : 0;
+	}
 }
 
-static void receive_entry(struct quipu *q, uint64_t author, const uint8_t *mid, uint64_t read_ms)
+static void set_played(struct quipu *q, struct msgrow *row)
+{
+	row->flags |= ROW_PLAYED;
+	row->updated = counter_add(q, COUNTER_CHANGES, 1);
+}
+
+void read_times_play(struct quipu *q, struct msgrow *row)
+{
+	if (row->author == q->account || row->flags & ROW_PLAYED)
+		return;
+	set_played(q, row);
+	msgrow_update(q, row);
+	db_exec(q->db,
+		"INSERT INTO due_read_times SELECT NULL, author, mid, ?, 1 FROM messages"
+		" WHERE id = ?",
+		"ii", clock_wall_ms(q->clock), row->id);
+}
+
+static void receive_entry(struct quipu *q, uint64_t author, const uint8_t *mid, uint64_t read_ms,
+			  bool played)
 {
 	struct msgrow row;
 
 	if (!msgrow_find(q, author, mid, &row) || row.kind == QUIPU_MESSAGE_UNDECRYPTABLE) {
 		db_exec(q->db,
-			"INSERT INTO read_times VALUES(?1, ?2)"
-			" ON CONFLICT DO UPDATE SET time_ms = min(time_ms, ?2)",
-			"ii", msgrow_key(q, author, mid), read_ms);
+			"INSERT INTO read_times VALUES(?1, ?2, ?3) ON CONFLICT DO UPDATE"
+			" SET time_ms = min(time_ms, ?2), played = played OR ?3",
+			"iii", msgrow_key(q, author, mid), read_ms, played);
 	} else if (row.lane == LANE_VISIBLE) {
 		read_times_apply(&row, read_ms);
+		if (played)
+			set_played(q, &row);
 		msgrow_update(q, &row);
 		runtime_emit_change(q, QUIPU_EVENT_CONVERSATION, row.conversation);
 	}
@@ -58,7 +86,8 @@ void read_times_on_received(struct quipu *q, const struct client_record *r, cons
 		const uint8_t *entry = c->data.data + at;
 
 		receive_entry(q, get_be64(entry), entry + 8,
-			      sent_ms - min_u64(sent_ms, get_be64(entry + 8 + CONTENT_MID_LEN)));
+			      sent_ms - min_u64(sent_ms, get_be64(entry + 8 + CONTENT_MID_LEN)),
+			      entry[ENTRY_LEN - 1] & ENTRY_PLAYED);
 	}
 }
 
@@ -88,6 +117,7 @@ static void send_batch(struct quipu *q)
 		put_be64(entry, db_u64(s, 1));
 		memcpy(entry + 8, mid.data, mid.len);
 		put_be64(entry + 8 + mid.len, now_ms - min_u64(now_ms, db_u64(s, 3)));
+		entry[ENTRY_LEN - 1] = db_u64(s, 4) ? ENTRY_PLAYED : 0;
 		buf_put(&data, entry, sizeof entry);
 	}
 	c.data = buf_bytes(&data);

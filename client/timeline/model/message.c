@@ -201,6 +201,7 @@ void message_fill_metadata(struct quipu *q, const struct msgrow *row, struct qui
 		.notice = message_kind(row->kind).notice,
 		.composed = message_kind(row->kind).composed,
 		.resent = row->flags & ROW_RESENT,
+		.played = row->author == q->account || row->flags & (ROW_PLAYED | ROW_IMPORTED),
 		.request = row->flags & ROW_REQUEST && !is_group_id(row->conversation),
 		.invitation = row->flags & ROW_REQUEST && is_group_id(row->conversation) &&
 			      row->kind != QUIPU_MESSAGE_GROUP_CHANGE,

@@ -83,6 +83,7 @@ enum row_flag {
 	ROW_REPORTED_DELETED = 524288, /* a placeholder that has got a deletion answer */
 	ROW_RECALLED = 1048576,	       /* it must return from the outbox to the queue */
 	ROW_MENTIONS_ME = 2097152,
+	ROW_PLAYED = 16777216, /* see quipu_mark_played() */
 };
 
 /* The rows that other accounts cause without the user's consent or knowledge (pools.c). */

@@ -96,7 +96,9 @@ static int get_messages(struct bridge_call *c)
 		.search = param_string(c, "search"),
 		.limit = param_u32(c, "limit"),
 		.text_budget = param_u32(c, "textBudget"),
-		.flags = param_bool(c, "attachmentsOnly") ? QUIPU_QUERY_ATTACHMENTS : 0,
+		.since_ms = param_uint(c, "sinceMs"),
+		.flags = (param_bool(c, "attachmentsOnly") ? QUIPU_QUERY_ATTACHMENTS : 0) |
+			 (param_bool(c, "callsOnly") ? QUIPU_QUERY_CALLS : 0),
 	};
 
 	return quipu_get_messages(c->q, &query, (struct quipu_page **)&c->out, &c->error);
@@ -125,6 +127,11 @@ static int mark_read(struct bridge_call *c)
 	const uint64_t *seen = param_uints(c, "seen", &n);
 
 	return quipu_mark_read(c->q, param_id(c, "conversation"), seen, n, true, &c->error);
+}
+
+static int mark_played(struct bridge_call *c)
+{
+	return quipu_mark_played(c->q, param_uint(c, "message"), true, &c->error);
 }
 
 static int set_muted(struct bridge_call *c)
@@ -195,7 +202,7 @@ static const struct bridge_method methods[] = {
 	{ "pendingCount", "", NULL, pending_count_result },
 	{ "getMessages",
 	  "conversation?id before?string after?string around?uint search?string "
-	  "attachmentsOnly?bool limit?u32 textBudget?u32",
+	  "attachmentsOnly?bool callsOnly?bool sinceMs?uint limit?u32 textBudget?u32",
 	  get_messages, bridge_out_page },
 	{ "getMessage", "message:uint", get_message, bridge_out_message },
 	{ "getConversations", "", get_conversations, conversations_result },
@@ -204,6 +211,7 @@ static const struct bridge_method methods[] = {
 	/* See quipu_mark_read(). Sends read receipts if the privacy settings allow it. */
 	{ "markRead", "conversation:id seen?uints", mark_read, NULL },
 	{ "setUnread", "conversation:id on:bool", set_unread, NULL },
+	{ "markPlayed", "message:uint", mark_played, NULL },
 	{ "setMuted", "conversation:id untilMs:uint", set_muted, NULL },
 	{ "setPinned", "conversation:id on:bool", set_pinned, NULL },
 	{ "setArchived", "conversation:id on:bool", set_archived, NULL },

@@ -5,6 +5,16 @@
 
 #define BURST_MAX 40 /* exceeds the engine's send window */
 
+/* The library accepts any message as a voice note, and reports it to the linked devices. */
+static void play_last_message(struct device *d, const struct user *with)
+{
+	struct quipu_conversation *c = NULL;
+
+	if (!CALL(d, quipu_get_conversation, with->id, &c) && c->last && c->last->composed)
+		CALL(d, quipu_mark_played, c->last->id, true);
+	quipu_free(c);
+}
+
 static void step(void)
 {
 	struct device *d = random_device(NULL);
@@ -13,7 +23,10 @@ static void step(void)
 	if (!to)
 		return;
 	if (one_in(5)) {
-		CALL(d, quipu_mark_read, to->id, NULL, 0, true);
+		if (one_in(4))
+			play_last_message(d, to);
+		else
+			CALL(d, quipu_mark_read, to->id, NULL, 0, true);
 		return;
 	}
 	for (uint64_t n = 1 + random_below(one_in(30) ? BURST_MAX : 2); n && device_is_up(d); n--)

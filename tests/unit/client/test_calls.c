@@ -351,6 +351,37 @@ static void test_encoding_matches_expected_bytes(void **state)
 			"a6011818" HEADER "056178068207" ZERO_ID);
 }
 
+static size_t count_calls(struct quipu_query query)
+{
+	struct quipu_page *page;
+	size_t n;
+
+	query.flags |= QUIPU_QUERY_CALLS;
+	assert_int_equal(quipu_get_messages(f.q, &query, &page, NULL), QUIPU_OK);
+	for (n = 0; n < page->n; n++)
+		assert_int_equal(page->items[n].kind, QUIPU_MESSAGE_CALL);
+	quipu_free(page);
+	return n;
+}
+
+static void test_query_lists_only_calls(void **state)
+{
+	uint64_t between;
+
+	(void)state;
+	deliver_record(f.now_ms, 0);
+	deliver(BOB, CONTENT_CALL_STATUS, QUIPU_OUTCOME_MISSED, 0);
+	runtime_fixture_deliver(
+		&f, runtime_fixture_record(&f, BOB, ME),
+		&(struct content){ .kind = CONTENT_TEXT, .text = bytes_text("hi") });
+	between = db_scalar(f.db, "SELECT max(id) FROM messages", "");
+	deliver_record(f.now_ms, 0);
+	assert_int_equal(count_calls((struct quipu_query){ 0 }), 2);
+	assert_int_equal(count_calls((struct quipu_query){ .conversation = BOB }), 2);
+	assert_int_equal(count_calls((struct quipu_query){ .conversation = BOB + 1 }), 0);
+	assert_int_equal(count_calls((struct quipu_query){ .before = between }), 1);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -386,6 +417,7 @@ int main(void)
 						release),
 		cmocka_unit_test_setup_teardown(test_record_disappears_with_the_timer, reset,
 						release),
+		cmocka_unit_test_setup_teardown(test_query_lists_only_calls, reset, release),
 		cmocka_unit_test_setup_teardown(test_encoding_matches_expected_bytes, reset,
 						release),
 	};

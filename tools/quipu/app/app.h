@@ -46,7 +46,7 @@ struct options {
 	bool force;		 /* a group may lose its only admin */
 	/* Options of the commands that display messages. */
 	const char *consumer;
-	uint64_t from, count;
+	uint64_t from, count, since_ms;
 	bool has_from, auto_ack, all, sync, remote, receipts, no_receipts;
 };
 

@@ -110,7 +110,7 @@ int messages_print(struct app *a, struct quipu_query query, uint64_t count, stru
 	struct messages it = { .query = query };
 	const struct quipu_message *m;
 
-	if (count)
+	if (count && !query.since_ms)
 		seek_back(a, &it, count);
 	it.query.flags |= QUIPU_QUERY_OLDEST;
 	for (uint64_t n = 0; (!count || n < count) && !ferror(stdout); n++) {

@@ -30,6 +30,7 @@ int messages_end(struct messages *it);
 bool messages_id_matches(const struct quipu_message *m, const char *prefix);
 
 /* Prints the newest `count` messages that match `query`, or all if `count` is 0, oldest first.
+ * With `since_ms` in the query, it prints the first `count` instead.
  * Appends their IDs to `printed`, unless that is NULL. */
 int messages_print(struct app *a, struct quipu_query query, uint64_t count, struct buf *printed);
 

@@ -1,4 +1,4 @@
-/* `quipu history` and `quipu search`. They connect only with --sync or --remote. */
+/* `quipu history`, `quipu calls` and `quipu search`. They connect only with --sync or --remote. */
 #include "tools/quipu/app/compose.h"
 #include "tools/quipu/app/messages.h"
 #include "tools/quipu/app/view.h"
@@ -29,14 +29,25 @@ static int print_remote(struct app *a, struct quipu_query query)
 int cmd_history(struct app *a, char **argv)
 {
 	struct quipu_query query = { .flags = a->opt.all ? QUIPU_QUERY_CONTROL : 0 };
-	int rv = app_open_chat(a, argv[0], &query.conversation);
+	int rv = a->opt.remote && a->opt.since_ms ?
+			 cli_usage_error("--since and --remote exclude each other") :
+			 app_open_chat(a, argv[0], &query.conversation);
 
 	if (rv)
 		return rv;
 	if (a->opt.remote)
 		return print_remote(a, query);
 	query.flags |= QUIPU_QUERY_GAPS;
+	query.since_ms = a->opt.since_ms;
 	return messages_print(a, query, a->opt.count, NULL);
+}
+
+int cmd_calls(struct app *a, char **argv)
+{
+	struct quipu_query query = { .flags = QUIPU_QUERY_CALLS };
+	int rv = app_open_chat(a, argv[0], &query.conversation);
+
+	return rv ? rv : messages_print(a, query, a->opt.count, NULL);
 }
 
 int cmd_search(struct app *a, char **argv)

@@ -107,6 +107,26 @@ static void page_reports_exactly_whether_more_messages_match(void **state)
 			 QUIPU_ERR_INVALID);
 }
 
+static void page_starts_at_a_time(void **state)
+{
+	uint64_t start_ms = f.now_ms;
+
+	(void)state;
+	assert_page("", .conversation = BOB, .since_ms = start_ms);
+	for (const char *text = "a\0b\0c\0"; *text; text += 2) {
+		receive(text);
+		receive_record_as(runtime_fixture_record(&f, CAROL, CAROL), "x");
+		runtime_fixture_advance(&f, 1000);
+	}
+	assert_page("a b c", .conversation = BOB, .since_ms = 1);
+	assert_page("<b c", .conversation = BOB, .since_ms = start_ms + 1);
+	assert_page("<b>", .conversation = BOB, .since_ms = start_ms + 1000, .limit = 1);
+	assert_page("<c x", .since_ms = start_ms + 1001);
+	assert_page("<", .conversation = BOB, .since_ms = start_ms + 2001);
+	runtime_fixture_send(&f, BOB, "pending");
+	assert_page("<pending", .conversation = BOB, .since_ms = start_ms + 2001);
+}
+
 static void first_unread_follows_the_marker_and_deletions(void **state)
 {
 	uint64_t b, c;
@@ -239,6 +259,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		T(page_reports_exactly_whether_more_messages_match),
+		T(page_starts_at_a_time),
 		T(first_unread_follows_the_marker_and_deletions),
 		T(locally_deleted_message_does_not_return),
 		T(clearing_keeps_pending_messages_and_other_conversations),

@@ -292,7 +292,7 @@ static void read_time_applies_whether_it_arrives_before_or_after_its_message(voi
 	struct runtime_fixture *f = *state;
 	struct client_record r[2] = { runtime_fixture_record(f, BOB, BOB),
 				      runtime_fixture_record(f, BOB, BOB) };
-	uint8_t entries[2][32];
+	uint8_t entries[2][33] = { 0 };
 
 	for (unsigned i = 0; i < 2; i++) {
 		put_be64(entries[i], BOB);

@@ -135,6 +135,65 @@ static void reading_a_placeholder_does_not_read_its_text(void **state)
 	assert_false(timer_runs(id));
 }
 
+static uint64_t receive_voice_note(struct client_record r)
+{
+	struct content c = { .kind = CONTENT_TEXT, .attachments_n = 1 };
+
+	c.attachments[0] = (struct attachment){ .len = 1, .type = bytes_text("audio/webm") };
+	runtime_fixture_deliver(&f, r, &c);
+	return db_scalar(f.db, "SELECT max(id) FROM messages", "");
+}
+
+static bool is_played(uint64_t id)
+{
+	struct quipu_message *m;
+	bool played;
+
+	assert_int_equal(quipu_get_message(f.q, id, &m, NULL), 0);
+	played = m->played;
+	quipu_free(m);
+	return played;
+}
+
+static void playing_reads_a_message_but_reading_does_not_play_it(void **state)
+{
+	uint64_t seen = receive_voice_note(from_bob()), heard = receive_voice_note(from_bob());
+
+	(void)state;
+	mark_seen(seen);
+	for (unsigned i = 0; i < 2; i++)
+		assert_int_equal(quipu_mark_played(f.q, heard, false, NULL), 0);
+	assert_true(is_played(heard) && !is_played(seen));
+	assert_unread(0, 0);
+	assert_int_equal(db_scalar(f.db, "SELECT count(*) FROM due_read_times", ""), 1);
+	assert_int_equal(quipu_mark_played(f.q, heard + 100, false, NULL), QUIPU_ERR_NOT_FOUND);
+}
+
+static void report_played(uint64_t from, const struct client_record *r)
+{
+	uint8_t entry[33] = { [32] = 1 };
+
+	put_be64(entry, BOB);
+	memcpy(entry + 8, r->mid, sizeof r->mid);
+	runtime_fixture_deliver(&f, runtime_fixture_record(&f, from, RUNTIME_FIXTURE_ACCOUNT),
+				&(struct content){ .kind = CONTENT_READ_TIMES,
+						   .data = bytes_of(entry, sizeof entry) });
+}
+
+static void only_a_linked_device_reports_playing_before_or_after_the_message(void **state)
+{
+	struct client_record early = from_bob(), late = from_bob();
+	uint64_t id = receive_voice_note(early);
+
+	(void)state;
+	report_played(BOB, &early);
+	assert_false(is_played(id));
+	report_played(RUNTIME_FIXTURE_ACCOUNT, &early);
+	report_played(RUNTIME_FIXTURE_ACCOUNT, &late);
+	assert_true(is_played(id));
+	assert_true(is_played(receive_voice_note(late)));
+}
+
 /* Runs the consumer once without acknowledging anything, and returns the last cursor. */
 static uint64_t expect_unacknowledged(const char *events)
 {
@@ -177,6 +236,8 @@ int main(void)
 		T(reading_skips_neither_later_nor_disappearing_messages),
 		T(late_message_that_sorts_earlier_is_unread),
 		T(reading_a_placeholder_does_not_read_its_text),
+		T(playing_reads_a_message_but_reading_does_not_play_it),
+		T(only_a_linked_device_reports_playing_before_or_after_the_message),
 		T(only_an_acknowledgement_advances_a_consumer),
 	};
 
