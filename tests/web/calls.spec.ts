@@ -300,6 +300,134 @@ test('calls without a relay', async ({ newUser, newDevice, newTerminalUser }) =>
   });
 });
 
+test('a call follows its devices, shares the screen, and is listed', async ({
+  newUser,
+  newTerminalUser,
+}) => {
+  const [alice, bob, dave] = await Promise.all([
+    newUser('Alice', MEDIA),
+    newUser('Bob', MEDIA),
+    newTerminalUser('Dave'),
+  ]);
+  const { page } = alice;
+  const button = (name: string | RegExp) => page.getByRole('button', { name, exact: true });
+  const sent = ({ page }: Device, kind: string) =>
+    page.evaluate(
+      (kind) =>
+        window.connections
+          .at(-1)!
+          .getSenders()
+          .find((s) => s.track?.kind === kind)?.track!.label,
+      kind,
+    );
+  await introduce(alice, bob, dave);
+  await observe(alice, bob);
+  await alice.openChat(bob);
+
+  await test.step('a user without a microphone answers, and plugs one in', async () => {
+    const plugIn = await bob.page.evaluateHandle(() => {
+      const devices = navigator.mediaDevices;
+      const open = devices.getUserMedia;
+      devices.getUserMedia = (wanted) =>
+        wanted!.audio ? Promise.reject(new DOMException('', 'NotFoundError')) : open(wanted);
+      return () => (
+        (devices.getUserMedia = open),
+        devices.dispatchEvent(new Event('devicechange'))
+      );
+    });
+    await dial(alice, 'Video call');
+    await answer(bob);
+    await expect(screen(bob).getByRole('alert')).toContainText('cannot hear you. No microphone');
+    await expect(screen(alice)).toContainText('is muted');
+    await checkScreen(bob.page, 'call-unheard');
+    await plugIn.evaluate((plugIn) => plugIn());
+    await expect(screen(bob).getByRole('alert')).toBeHidden();
+    await expectMedia([alice], ['energy', 'frames']);
+  });
+
+  await test.step('another microphone and speaker take over', async () => {
+    const speaker = await page.evaluateHandle(() => {
+      const used = { id: '' };
+      const { setSinkId } = HTMLMediaElement.prototype;
+      HTMLMediaElement.prototype.setSinkId = function (id) {
+        return setSinkId.call(this, id).then(() => void (used.id = id));
+      };
+      return used;
+    });
+    await press(alice, 'Audio and video');
+    await page.getByLabel('Microphone').selectOption({ label: 'Fake Audio Input 2' });
+    const [id] = await page.getByLabel('Speaker').selectOption({ label: 'Fake Audio Output 2' });
+    await expect.poll(() => sent(alice, 'audio')).toBe('Fake Audio Input 2');
+    await expect.poll(() => speaker.evaluate((used) => used.id)).toBe(id);
+    await checkScreen(page, 'call-devices');
+    await page.goBack();
+    await expect(page.getByLabel('Microphone')).toBeHidden();
+    expect(await liveTracks(alice)).toBe(2);
+  });
+
+  await test.step('the screen replaces the camera for a while', async () => {
+    expect(await page.evaluate('document.featurePolicy.allowsFeature("display-capture")')).toBe(
+      true,
+    );
+    // The browser's dialog cannot be automated.
+    await page.evaluate(() => {
+      const canvas = Object.assign(document.createElement('canvas'), { width: 320, height: 180 });
+      setInterval(() => canvas.getContext('2d')!.fillRect(0, 0, 9, 9), 200);
+      navigator.mediaDevices.getDisplayMedia = async () => canvas.captureStream();
+    });
+    await press(alice, 'Share screen');
+    await expect(screen(bob)).toContainText('is sharing their screen');
+    await expect(screen(bob).getByLabel(/^Video from/)).toHaveJSProperty('videoWidth', 320);
+    expect(await liveTracks(alice)).toBe(1);
+    await checkScreen(page, 'call-sharing');
+    await press(alice, 'Stop sharing');
+    await expect(screen(bob).getByLabel(/^Video from/)).toHaveJSProperty('videoWidth', 160);
+  });
+
+  await test.step('back minimizes the call to a video that floats', async () => {
+    await page.goBack();
+    const video = page.getByRole('region', { name: /^Call with/ }).getByLabel(/^Video from/);
+    await checkScreen(page, 'call-floating');
+    await video.hover();
+    await page.mouse.down();
+    await page.mouse.move(200, 600);
+    await page.mouse.up();
+    await expect.poll(async () => (await video.boundingBox())!.x).toBe(12);
+    await button('Picture in picture').click();
+    await expect.poll(() => page.evaluate('!!document.pictureInPictureElement')).toBe(true);
+    await button('End call').click();
+    await expect.poll(() => page.evaluate('!!document.pictureInPictureElement')).toBe(false);
+    await expectEnded(bob);
+  });
+
+  await test.step('the choice is remembered, and the list calls back', async () => {
+    await page.goBack();
+    await page.reload();
+    await button('Settings').click();
+    await button('Audio and video').click();
+    await expect(page.getByLabel('Microphone').locator(':checked')).toHaveText(/Input 2/);
+    await checkScreen(page, 'settings-media');
+    for (let i = 0; i < 2; i++) await page.getByRole('navigation').getByLabel('Back').click();
+    await alice.send(dave, 'May I call?');
+    await alice.openChat(dave);
+    await dial(alice, 'Voice call');
+    await expect(screen(alice)).toContainText('Calling');
+    expect(await page.evaluate('tracks.at(-1).label')).toBe('Fake Audio Input 2');
+    await press(alice, 'End call');
+    await expectEnded(alice);
+    await page.goBack();
+    await button('Calls').click();
+    const rows = page.getByRole('list', { name: 'Calls' }).getByRole('listitem');
+    await expect(rows).toHaveText([/Dave.*Outgoing · No answer/, /Bob.*Outgoing · \d+:\d\d/]);
+    await checkScreen(page, 'call-list');
+    await button(/^Call .?Bob.? with video/).click();
+    await press(bob, 'Decline');
+    await expect(rows.first()).toContainText('Declined');
+    await expect.poll(() => dave.run('calls', '--sync'), POLL).toContain('[voice call: missed]');
+    expect(await dave.run('calls')).not.toContain('May I call?');
+  });
+});
+
 /** Starts coturn on the server's loopback address. It may relay to loopback only in a test. */
 async function startCoturn(server: Server, secret: string) {
   const program = server.spawn('/usr/bin/turnserver', [

@@ -6,7 +6,11 @@ import {
   MicOff,
   Phone,
   PhoneOff,
+  PictureInPicture2,
   RotateCw,
+  ScreenShare,
+  ScreenShareOff,
+  Settings2,
   SwitchCamera,
   TriangleAlert,
   Video,
@@ -14,7 +18,7 @@ import {
   X,
   type LucideIcon,
 } from 'lucide-react';
-import { useEffect, useLayoutEffect, useMemo, useReducer, useRef } from 'react';
+import { useEffect, useLayoutEffect, useMemo, useReducer, useRef, useState } from 'react';
 import { Avatar, hueOf } from '../avatar/Avatar';
 import { t } from '../i18n';
 import { formatClock } from '../i18n/format';
@@ -23,11 +27,17 @@ import { useSession } from '../state/session';
 import { IconButton } from '../ui/controls';
 import { useModal } from '../ui/dialog';
 import { isolate } from '../ui/text';
+import { showError } from '../ui/toast';
 import './calls.css';
+import { chooseDevices } from './DeviceChoice';
+import { canShareScreen, useDevices } from './devices';
+import { enterPictureInPicture, hasPictureInPicture, shownVideo } from './pictureInPicture';
 import {
   answerCall,
   endCall,
+  shareScreen,
   startCall,
+  stopSharing,
   switchCamera,
   toggleCamera,
   toggleMute,
@@ -38,6 +48,9 @@ import {
 import { playTone } from './tones';
 
 type Props = CallState & { call: CallView };
+
+/** A shorter drag is a click. */
+const DRAG_MIN_PX = 8;
 
 const minimize = (minimized: boolean) => useCall.setState({ minimized });
 
@@ -84,12 +97,12 @@ function Stream({
   ...rest
 }: {
   stream: MediaStream;
-  className: string;
+  className?: string;
   'aria-label': string;
 }) {
   const ref = useRef<HTMLVideoElement>(null);
   useEffect(() => void (ref.current!.srcObject = stream), [stream]);
-  return <video ref={ref} autoPlay playsInline muted disablePictureInPicture {...rest} />;
+  return <video ref={ref} autoPlay playsInline muted {...rest} />;
 }
 
 function SelfView({ camera }: { camera: MediaStreamTrack }) {
@@ -127,7 +140,8 @@ function Control({ icon: Icon, name, tone, disabled, onClick }: ControlProps) {
   );
 }
 
-function Controls({ call, waiting, muted, camera, cameras, minimized }: Props) {
+function Controls({ call, waiting, muted, unheard, camera, screen, minimized }: Props) {
+  const cameras = useDevices((devices) => devices.camera);
   if (call.state === 'ended') return null;
   if (call.state === 'preparing' && !waiting)
     return (
@@ -165,7 +179,7 @@ function Controls({ call, waiting, muted, camera, cameras, minimized }: Props) {
   return (
     <>
       <Control
-        icon={muted ? MicOff : Mic}
+        icon={muted || unheard ? MicOff : Mic}
         name={muted ? 'unmute' : 'mute'}
         tone={muted ? 'on' : undefined}
         onClick={toggleMute}
@@ -181,19 +195,35 @@ function Controls({ call, waiting, muted, camera, cameras, minimized }: Props) {
       {camera && cameras.length > 1 && !minimized && (
         <Control icon={SwitchCamera} name="switchCamera" onClick={switchCamera} />
       )}
+      {screen ? (
+        <Control icon={ScreenShareOff} name="stopSharing" tone="on" onClick={stopSharing} />
+      ) : (
+        canShareScreen() &&
+        call.state === 'active' &&
+        !minimized && <Control icon={ScreenShare} name="share" onClick={shareScreen} />
+      )}
       <Control icon={PhoneOff} name="end" tone="end" onClick={endCall} />
     </>
   );
 }
 
-function Notes({ call, problem, peerMedia, startedAt }: Props) {
+function Notes({ call, problem, unheard, screen, peerMedia, startedAt }: Props) {
   const name = isolate(useName(call.peer));
   return (
     <div className="call-notes" aria-live="polite">
-      {problem && (
-        <p className="call-note call-problem" role="alert">
-          <TriangleAlert size={18} aria-hidden />
-          {problem}
+      {[unheard && t('calls.unheard', { name, reason: t(unheard) }), problem].map(
+        (text) =>
+          text && (
+            <p key={text} className="call-note call-problem" role="alert">
+              <TriangleAlert size={18} aria-hidden />
+              {text}
+            </p>
+          ),
+      )}
+      {(screen || peerMedia.screen) && (
+        <p className="call-note">
+          <ScreenShare size={16} aria-hidden />
+          {screen ? t('calls.sharing') : t('calls.peerSharing', { name })}
         </p>
       )}
       {peerMedia.muted && (
@@ -212,11 +242,20 @@ function Notes({ call, problem, peerMedia, startedAt }: Props) {
   );
 }
 
+const PictureInPictureButton = () =>
+  hasPictureInPicture() && (
+    <IconButton
+      icon={PictureInPicture2}
+      label={t('calls.pictureInPicture')}
+      onClick={() => enterPictureInPicture().catch(showError)}
+    />
+  );
+
 function Screen(props: Props) {
-  const { call, camera, peerVideo, peerMedia, startedAt, connected } = props;
+  const { call, camera, connected } = props;
   const name = useName(call.peer);
   const ref = useModal();
-  const video = startedAt && peerMedia.camera ? peerVideo : null;
+  const video = shownVideo(props);
   const leave = () => (call.state === 'ended' || !call.id ? endCall() : minimize(true));
   // No button has the focus, so that a user who is typing neither answers nor hangs up.
   useLayoutEffect(() => ref.current!.focus(), [call.state]);
@@ -247,6 +286,16 @@ function Screen(props: Props) {
           <LockKeyhole size={13} aria-hidden />
           {t('calls.encrypted')}
         </span>
+        <span className="call-tools">
+          {video && <PictureInPictureButton />}
+          {call.state !== 'ended' && (
+            <IconButton
+              icon={Settings2}
+              label={t('settings.media.title')}
+              onClick={chooseDevices}
+            />
+          )}
+        </span>
       </div>
       <div className="call-identity">
         <span className="call-avatar">
@@ -266,8 +315,40 @@ function Screen(props: Props) {
   );
 }
 
+/** The peer's video while the user chats. Dragging moves it to another corner. */
+function FloatingVideo({ stream, name }: { stream: MediaStream; name: string }) {
+  const [corner, setCorner] = useState({ left: document.dir === 'rtl', top: true });
+  const [drag, setDrag] = useState<{ x: number; y: number; dx: number; dy: number }>();
+  return (
+    <div
+      className="call-floating"
+      data-left={corner.left}
+      data-top={corner.top}
+      style={drag && { translate: `${drag.dx}px ${drag.dy}px` }}
+      onPointerDown={({ target, currentTarget, pointerId, clientX: x, clientY: y }) => {
+        if (!(target instanceof HTMLVideoElement)) return;
+        currentTarget.setPointerCapture(pointerId);
+        setDrag({ x, y, dx: 0, dy: 0 });
+      }}
+      onPointerMove={(e) =>
+        drag && setDrag({ ...drag, dx: e.clientX - drag.x, dy: e.clientY - drag.y })
+      }
+      onPointerUp={({ clientX: x, clientY: y }) => {
+        if (!drag) return;
+        if (Math.hypot(x - drag.x, y - drag.y) < DRAG_MIN_PX) minimize(false);
+        else setCorner({ left: x < innerWidth / 2, top: y < innerHeight / 2 });
+      }}
+      onLostPointerCapture={(e) => e.target === e.currentTarget && setDrag(undefined)}
+    >
+      <Stream stream={stream} aria-label={t('calls.peerView', { name: isolate(name) })} />
+      <PictureInPictureButton />
+    </div>
+  );
+}
+
 function Bar(props: Props) {
-  const { call, peerVideo, peerMedia } = props;
+  const { call } = props;
+  const video = shownVideo(props);
   const name = useName(call.peer);
   return (
     <section className="call-bar" aria-label={t('calls.with', { name: isolate(name) })}>
@@ -278,19 +359,12 @@ function Bar(props: Props) {
         onClick={() => minimize(false)}
       >
         <span className="visually-hidden">{t('calls.return')}</span>
-        {peerVideo && peerMedia.camera ? (
-          <Stream
-            stream={peerVideo}
-            className="call-thumbnail"
-            aria-label={t('calls.peerView', { name: isolate(name) })}
-          />
-        ) : (
-          <Avatar id={call.peer} size={36} />
-        )}
+        <Avatar id={call.peer} size={36} />
         <bdi className="truncate">{name}</bdi>
         <Status {...props} />
       </button>
       <Controls {...props} />
+      {video && <FloatingVideo stream={video} name={name} />}
     </section>
   );
 }

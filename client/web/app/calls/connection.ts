@@ -13,7 +13,9 @@ const GIVE_UP_MS = 30_000;
 
 export interface PeerMedia {
   muted: boolean;
+  /** The peer sends video, which shows its screen if `screen` is set. */
   camera: boolean;
+  screen: boolean;
 }
 
 type Signal =
@@ -72,10 +74,15 @@ export class Connection {
   }
 
   /** Sends these tracks from now on. The caller remains their owner. */
-  setMedia(audio: MediaStreamTrack | null, video: MediaStreamTrack | null): void {
+  setMedia(audio: MediaStreamTrack | null, video: MediaStreamTrack | null, screen: boolean): void {
     this.tracks = { audio, video };
     this.enqueue(() => this.attachTracks());
-    this.send({ type: 'media', muted: !audio?.enabled, camera: !!video });
+    this.send({ type: 'media', muted: !audio?.enabled, camera: !!video, screen });
+  }
+
+  /** "" is the system's default. If the device cannot be used, the previous one remains. */
+  setSpeaker(id: string): void {
+    this.speaker.setSinkId?.(id).catch(() => {});
   }
 
   /** Handles untrusted text from the peer. Anything malformed is ignored. */
@@ -126,7 +133,12 @@ export class Connection {
   private async handle(signal: Signal) {
     const { isCaller } = this.options;
     if (signal.type === 'media') {
-      this.options.onPeerMedia({ muted: signal.muted === true, camera: signal.camera === true });
+      const { muted, camera, screen } = signal;
+      this.options.onPeerMedia({
+        muted: muted === true,
+        camera: camera === true,
+        screen: screen === true,
+      });
     } else if (signal.type === 'candidate') {
       await this.pc.addIceCandidate(signal.candidate);
     } else if (signal.type === 'restart' && isCaller) {

@@ -19,7 +19,7 @@ export function CallButtons({ conversation }: { conversation: Conversation }) {
   );
 }
 
-const isMissed = ({ call, delivery }: Message) =>
+export const isMissed = ({ call, delivery }: Message) =>
   delivery === 'incoming' && (call?.outcome === 'missed' || call?.outcome === 'busy');
 
 export function describeCall(message: Message): string {
@@ -28,14 +28,21 @@ export function describeCall(message: Message): string {
   return t(video ? 'calls.video' : 'calls.voice');
 }
 
+export function iconOfCall(message: Message) {
+  if (isMissed(message)) return PhoneMissed;
+  return message.delivery === 'incoming' ? PhoneIncoming : PhoneOutgoing;
+}
+
+export const describeOutcome = ({ durationMs, outcome }: NonNullable<Message['call']>) =>
+  durationMs ? formatClock(durationMs) : t(`calls.outcome.${outcome}`);
+
 /** The content of the bubble of a call record. */
 export function CallEntry({ message }: { message: Message }) {
   const { call, conversation } = message;
   const blocked = usePeer(conversation)?.blocked;
   if (!call) return null;
   const missed = isMissed(message);
-  const direction = message.delivery === 'incoming' ? PhoneIncoming : PhoneOutgoing;
-  const Icon = call.video ? Video : missed ? PhoneMissed : direction;
+  const Icon = call.video ? Video : iconOfCall(message);
   return (
     <button
       type="button"
@@ -50,13 +57,7 @@ export function CallEntry({ message }: { message: Message }) {
       </span>
       <span className="call-entry-text">
         <strong>{describeCall(message)}</strong>
-        <span className="muted">
-          {missed
-            ? t('calls.callBack')
-            : call.durationMs
-              ? formatClock(call.durationMs)
-              : t(`calls.outcome.${call.outcome}`)}
-        </span>
+        <span className="muted">{missed ? t('calls.callBack') : describeOutcome(call)}</span>
       </span>
     </button>
   );

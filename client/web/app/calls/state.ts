@@ -7,7 +7,17 @@ import { t } from '../i18n';
 import { describeError } from '../i18n/format';
 import { usePreferences } from '../preferences';
 import { Connection, type PeerMedia } from './connection';
-import { CallProblem, listCameras, openCamera, openMicrophone } from './devices';
+import {
+  CallProblem,
+  chosenDevice,
+  listDevices,
+  onDeviceChange,
+  openCamera,
+  openMicrophone,
+  openScreen,
+  useDevices,
+  type DeviceKind,
+} from './devices';
 
 const RELAY_TIMEOUT_MS = 4000;
 /** The peer can cause renewals, so they must not outpace the gateway's rate limit. */
@@ -23,9 +33,12 @@ export interface CallState {
   /** The devices are being opened. */
   waiting: boolean;
   microphone: MediaStreamTrack | null;
+  /** The translation key of the reason why there is no microphone, or "". */
+  unheard: string;
   muted: boolean;
   camera: MediaStreamTrack | null;
-  cameras: string[];
+  /** Is sent instead of the camera, which is off meanwhile. */
+  screen: MediaStreamTrack | null;
   peerVideo: MediaStream | null;
   peerMedia: PeerMedia;
   connected: boolean;
@@ -40,11 +53,12 @@ const IDLE: CallState = {
   call: null,
   waiting: false,
   microphone: null,
+  unheard: '',
   muted: false,
   camera: null,
-  cameras: [],
+  screen: null,
   peerVideo: null,
-  peerMedia: { muted: false, camera: false },
+  peerMedia: { muted: false, camera: false, screen: false },
   connected: false,
   startedAt: 0,
   minimized: false,
@@ -56,6 +70,10 @@ const { getState: get, setState: set } = useCall;
 
 /** Increases when a call is released, which invalidates the work that is still pending for it. */
 let generation = 0;
+/** prepare() has succeeded for this call. */
+let prepared = false;
+/** The camera was on when the user began to share the screen. */
+let resumeCamera = false;
 let connection: Connection | null = null;
 let configuration: RTCConfiguration = {};
 /** The latest credentials of this call. */
@@ -67,8 +85,10 @@ function release(next: Partial<CallState> = {}) {
   generation++;
   connection?.close();
   connection = credentials = null;
+  prepared = false;
   get().microphone?.stop();
   get().camera?.stop();
+  get().screen?.stop();
   set({ ...IDLE, ...next });
 }
 
@@ -94,43 +114,68 @@ async function fetchConfiguration(): Promise<RTCConfiguration> {
   };
 }
 
+/** The latest request for each device. An earlier one can take longer. */
+const opening = { microphone: 0, camera: 0 };
+
 /** Replaces a device's track, unless the call ends while the browser asks for permission. */
 async function openDevice(device: 'microphone' | 'camera', open: () => Promise<MediaStreamTrack>) {
-  const started = generation;
+  const [started, request] = [generation, ++opening[device]];
+  const current = () => started === generation && request === opening[device];
+  // Many phones cannot open two devices of a kind at once.
+  get()[device]?.stop();
   try {
     const track = await open();
-    if (started !== generation) return track.stop();
-    get()[device]?.stop();
+    if (!current()) return track.stop();
     if (device === 'microphone') track.enabled = !get().muted;
-    // The device was unplugged, or the permission was revoked. Another microphone may exist.
-    track.onended = () => {
-      set({ [device]: null });
-      if (device === 'microphone') void openDevice(device, open);
-    };
-    set({ [device]: track });
-    if (device === 'camera') void listCameras().then((cameras) => set({ cameras }));
+    // The device was unplugged, or the permission was revoked. Another microphone may exist, but
+    // another camera could show what the user does not expect.
+    track.onended = () =>
+      device === 'microphone'
+        ? void openDevice(device, open)
+        : set({ camera: null, problem: t('calls.problem.cameraLost') });
+    set(device === 'microphone' ? { microphone: track, unheard: '' } : { camera: track });
+    await listDevices();
   } catch (error) {
-    if (started === generation) showProblem(error);
+    if (!current()) return;
+    set({ [device]: null });
+    if (device === 'microphone') set({ unheard: (error as CallProblem).message });
+    else showProblem(error);
   }
 }
 
-/** Returns true if the call can go ahead. It can without a camera. */
+/** Changes when a call should move to another device. The default microphone is listed first. */
+const identify = (kind: DeviceKind) =>
+  chosenDevice(kind) || (kind === 'microphone' ? useDevices.getState()[kind][0]?.groupId : '');
+
+function followDevices(changed: (kind: DeviceKind) => boolean) {
+  if (!prepared) return;
+  if (changed('microphone')) void openDevice('microphone', openMicrophone);
+  if (changed('camera') && get().camera) void openDevice('camera', openCamera);
+  if (changed('speaker')) connection?.setSpeaker(chosenDevice('speaker'));
+}
+
+/**
+ * Returns true if the call can go ahead. It can without any device, except that a caller first gets
+ * the chance to repair a microphone that is blocked or in use.
+ */
 async function prepare(video: boolean): Promise<boolean> {
   const started = generation;
   const current = () => started === generation;
+  const repairable = () =>
+    !get().call?.id && !['', 'calls.problem.microphoneMissing'].includes(get().unheard);
   set({ waiting: true, problem: '' });
   const fetched = fetchConfiguration().catch((error) => void (current() && showProblem(error)));
   // A call that needs the relay opens no device until it has one. Other calls do both at once.
   const possible = !usePreferences.getState().relayCalls || (await fetched);
   if (current() && possible) await openDevice('microphone', openMicrophone);
-  if (current() && video && get().microphone) await openDevice('camera', openCamera);
+  if (current() && possible && video && !repairable()) await openDevice('camera', openCamera);
   const result = await fetched;
   if (!current()) return false;
-  if (result && get().microphone) {
+  if (result && !repairable()) {
     configuration = result;
-    return true;
+    return (prepared = true);
   }
-  release({ call: get().call, problem: get().problem });
+  release({ call: get().call, problem: get().problem || t(get().unheard) });
   return false;
 }
 
@@ -182,19 +227,42 @@ export function toggleMute(): void {
 }
 
 export function toggleCamera(): void {
-  const { camera } = get();
+  const { camera, screen } = get();
+  opening.camera++;
   camera?.stop();
-  set({ camera: null, problem: '' });
+  screen?.stop();
+  set({ camera: null, screen: null, problem: '' });
   if (!camera) void openDevice('camera', openCamera);
 }
 
+/** Applies only to this call, so that the next one does not begin with a phone's rear camera. */
 export function switchCamera(): void {
-  const { camera, cameras } = get();
-  const next = cameras.indexOf(camera?.getSettings().deviceId ?? '') + 1;
-  // Many phones cannot open two cameras at once.
-  camera?.stop();
-  set({ camera: null });
+  const cameras = useDevices.getState().camera.map(({ deviceId }) => deviceId);
+  const next = cameras.indexOf(get().camera?.getSettings().deviceId ?? '') + 1;
   void openDevice('camera', () => openCamera(cameras[next % cameras.length]));
+}
+
+export async function shareScreen(): Promise<void> {
+  const started = generation;
+  const screen = await openScreen().catch((error) => started === generation && showProblem(error));
+  if (!screen) return;
+  if (started !== generation || get().screen) return screen.stop();
+  screen.onended = stopSharing; // The browser has a button of its own.
+  resumeCamera = !!get().camera;
+  opening.camera++;
+  get().camera?.stop();
+  set({ screen, camera: null, problem: '' });
+}
+
+export function stopSharing(): void {
+  get().screen?.stop();
+  set({ screen: null });
+  if (resumeCamera) void openDevice('camera', openCamera);
+}
+
+function sendMedia() {
+  const { microphone, camera, screen } = get();
+  connection?.setMedia(microphone, screen ?? camera, !!screen);
 }
 
 function connect({ id, outgoing }: Call) {
@@ -213,7 +281,8 @@ function connect({ id, outgoing }: Call) {
       if (startedAt) showEnded({ ...call!, state: 'ended', outcome: 'answered' });
     },
   });
-  connection.setMedia(get().microphone, get().camera);
+  sendMedia();
+  connection.setSpeaker(chosenDevice('speaker'));
 }
 
 function showEnded(call: CallView) {
@@ -223,7 +292,7 @@ function showEnded(call: CallView) {
 }
 
 function onCall(call: Call) {
-  const { call: shown, microphone, waiting } = get();
+  const { call: shown, waiting } = get();
   if (call.state === 'ended') {
     // The screen may already show the next call, which the engine does not know yet.
     if (!shown?.id || shown.state === 'ended') return;
@@ -236,7 +305,7 @@ function onCall(call: Call) {
     return;
   }
   // The user gave up while the engine was starting or answering the call.
-  if (!shown || shown.state === 'ended' || !(microphone || connection))
+  if (!shown || shown.state === 'ended' || !prepared)
     return void engine.endCall({ id: call.id }).catch(() => {});
   set({ call, waiting: false });
   try {
@@ -249,8 +318,17 @@ function onCall(call: Call) {
 onEvent('call', ({ call }) => onCall(call));
 onEvent('callData', ({ id, text }) => id === get().call?.id && connection?.receive(text));
 useCall.subscribe((now, before) => {
-  if ((['microphone', 'camera', 'muted'] as const).some((key) => now[key] !== before[key]))
-    connection?.setMedia(now.microphone, now.camera);
+  if (
+    (['microphone', 'camera', 'screen', 'muted'] as const).some((key) => now[key] !== before[key])
+  )
+    sendMedia();
+});
+usePreferences.subscribe((now, before) => followDevices((kind) => now[kind] !== before[kind]));
+onDeviceChange(async () => {
+  const before = { microphone: identify('microphone'), camera: identify('camera') };
+  await listDevices();
+  followDevices((kind) => kind === 'speaker' || identify(kind) !== before[kind]);
+  if (prepared && get().unheard) void openDevice('microphone', openMicrophone);
 });
 useRuntime.subscribe(({ phase }) => phase !== 'ready' && release());
 // A page that only rings must not decline for the other devices.

@@ -13,6 +13,11 @@ export interface Preferences {
   /** Takes effect only with the browser's permission. */
   notifications: boolean;
   notificationPreview: 'all' | 'name' | 'none';
+  sounds: boolean;
+  /** The IDs of the chosen devices, or "" for the system's default. */
+  microphone: string;
+  camera: string;
+  speaker: string;
 }
 
 export const usePreferences = create<Preferences>()(
@@ -24,6 +29,10 @@ export const usePreferences = create<Preferences>()(
       relayCalls: false,
       notifications: true,
       notificationPreview: 'all',
+      sounds: true,
+      microphone: '',
+      camera: '',
+      speaker: '',
     }),
     {
       name: `quipu/${profile}/preferences`,

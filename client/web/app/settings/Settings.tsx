@@ -9,12 +9,14 @@ import {
   KeyRound,
   Lock,
   LogOut,
+  Mic,
   MonitorSmartphone,
   Palette,
   User,
 } from 'lucide-react';
 import { logOut } from '../account/logout';
 import { Avatar } from '../avatar/Avatar';
+import { DeviceChoice } from '../calls/DeviceChoice';
 import { t } from '../i18n';
 import { navigate } from '../state/navigation';
 import { usePeer } from '../state/peers';
@@ -31,6 +33,7 @@ const PAGES = {
   pin: { icon: KeyRound, Content: Pin },
   devices: { icon: MonitorSmartphone, Content: Devices },
   notifications: { icon: Bell, Content: Notifications },
+  media: { icon: Mic, Content: DeviceChoice },
   appearance: { icon: Palette, Content: Appearance },
   storage: { icon: HardDrive, Content: Storage },
   install: { icon: Download, Content: Install },
@@ -40,7 +43,7 @@ type Name = keyof typeof PAGES;
 
 const GROUPS: Name[][] = [
   ['privacy', 'pin', 'devices'],
-  ['notifications', 'appearance', 'storage', 'install', 'about'],
+  ['notifications', 'media', 'appearance', 'storage', 'install', 'about'],
 ];
 
 const open = (name: Name) => navigate({ sidebar: `settings/${name}` });
