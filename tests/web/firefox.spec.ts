@@ -46,7 +46,7 @@ test('a message wakes the closed app through its push subscription', async ({
   });
 
   await test.step('turning notifications off ends the subscription', async () => {
-    await page.getByRole('switch').uncheck();
+    await page.getByRole('switch', { name: /^Show notifications/ }).uncheck();
     await expect.poll(() => service.subscriptions.size, POLL).toBe(0);
   });
 });

@@ -288,7 +288,7 @@ test('notifications appear while the app is hidden or closed', async ({
     await show(page, 'settings/notifications');
     await expect(page.getByText('You are also notified')).toBeVisible();
     const removed = page.waitForResponse((r) => r.request().method() === 'DELETE');
-    await page.getByRole('switch').uncheck();
+    await page.getByRole('switch', { name: /^Show notifications/ }).uncheck();
     expect((await removed).status()).toBe(204);
     const scopes = await page.evaluate(async () =>
       (await navigator.serviceWorker.getRegistrations()).map(

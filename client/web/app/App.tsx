@@ -8,7 +8,9 @@ import { useShell } from './chats/shell';
 import { Sidebar } from './chats/Sidebar';
 import { Welcome } from './chats/Welcome';
 import { Details } from './details/Details';
-import { t } from './i18n';
+import { locale, t } from './i18n';
+import { useTimeZone } from './i18n/format';
+import { PlayerBar } from './media/AudioPlayer';
 import { Settings } from './settings/Settings';
 import { useView } from './state/navigation';
 import { ConversationView } from './timeline/ConversationView';
@@ -22,6 +24,7 @@ function Panes() {
   return (
     <div className="app">
       <Banners />
+      <PlayerBar />
       <div className="panes" data-conversation={!!conversation}>
         <nav className="pane pane-sidebar" aria-label={t('common.chats')}>
           {sidebar.startsWith('settings') ? (
@@ -44,11 +47,12 @@ function Panes() {
 }
 
 export function App() {
-  const { language } = useTranslation().i18n;
+  useTranslation(); // Renders again when `locale` changes.
+  const timeZone = useTimeZone();
   return (
     <>
       <Gate>
-        <Panes key={language} />
+        <Panes key={locale + timeZone} />
       </Gate>
       {/* The microphone is never on without the controls of its call. */}
       <Boundary input={useCall((s) => !!s.call)} onError={() => endCall()}>

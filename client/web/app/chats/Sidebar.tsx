@@ -2,7 +2,8 @@
 import './chats.css';
 // prettier-ignore
 import {
-  Archive, CheckCheck, EllipsisVertical, Inbox, Keyboard, Link, MessagesSquare, SquarePen, Users,
+  Archive, CheckCheck, EllipsisVertical, Inbox, Keyboard, Link, MessagesSquare, Phone, SquarePen,
+  Users,
 } from 'lucide-react';
 import { useState, type KeyboardEvent } from 'react';
 import { Avatar } from '../avatar/Avatar';
@@ -13,7 +14,9 @@ import { useConversations } from '../state/conversations';
 import { navigate, openConversation, useView } from '../state/navigation';
 import { useMe } from '../state/session';
 import { Button, EmptyState, IconButton, Page, Row, SearchField, Spinner } from '../ui/controls';
+import { useLayer } from '../ui/layers';
 import { Menu } from '../ui/Menu';
+import { CallList } from './CallList';
 import { ChatRow } from './ChatRow';
 import { askForInvite } from './invite';
 import { filterByName, folderOf, isUnread, useChatRows, useDestinations } from './model';
@@ -57,6 +60,7 @@ function Header() {
     <header className="pane-header chats-header">
       <img src="icon.svg" alt="" width={30} height={30} />
       <h1>Quipu</h1>
+      <IconButton icon={Phone} label={t('calls.list')} onClick={goTo('calls')} />
       <IconButton icon={SquarePen} label={t('chats.newChat')} onClick={goTo('new-chat')} />
       <Menu items={items}>
         <IconButton icon={EllipsisVertical} label={t('chats.menu')} />
@@ -158,6 +162,7 @@ function Results({ query }: { query: string }) {
 
 function Home() {
   const [query, setQuery] = useState('');
+  useLayer(!!query, () => setQuery(''));
   const loaded = useConversations((s) => s.loaded);
   const onKeyDown = (e: KeyboardEvent) => {
     if (e.key !== 'Escape' || !query || e.defaultPrevented || e.nativeEvent.isComposing) return;
@@ -208,6 +213,7 @@ function FolderPage({ folder }: { folder: 'archive' | 'requests' }) {
 }
 
 export function Sidebar({ page }: { page: string }) {
+  if (page === 'calls') return <CallList />;
   if (page === 'new-chat') return <NewChat />;
   if (page === 'new-group') return <NewGroup />;
   if (page === 'archive' || page === 'requests') return <FolderPage key={page} folder={page} />;

@@ -4,6 +4,7 @@ import { create } from 'zustand';
 import { useShallow } from 'zustand/react/shallow';
 import type { Conversation, Id } from '../engine/api';
 import { locale, t } from '../i18n';
+import { checkTimeZone } from '../i18n/format';
 import { searchDigits } from '../i18n/phone';
 import { useConversation, useConversations } from '../state/conversations';
 import { useDraftIds } from '../state/drafts';
@@ -11,11 +12,16 @@ import { useView } from '../state/navigation';
 import { chatName } from '../state/peers';
 import { getMe, useSession } from '../state/session';
 
-const CLOCK_MS = 60_000;
+const CLOCK_POLL_MS = 1000;
+
+/** The local time, to the minute. */
+const readClock = () => `${Math.floor(Date.now() / 60_000)} ${new Date().getTimezoneOffset()}`;
 
 /** Changes every minute, so that components notice midnight and the end of a mute. */
-export const useClock = create(() => ({ now: Date.now() }));
-setInterval(() => useClock.setState({ now: Date.now() }), CLOCK_MS);
+export const useClock = create<string>(readClock);
+// A timer for the next minute would be late after the device has slept, or its clock was set.
+setInterval(() => useClock.setState(readClock(), true), CLOCK_POLL_MS);
+useClock.subscribe(checkTimeZone);
 
 export const isMuted = (c: Conversation) => c.mutedUntilMs > Date.now();
 export const isUnread = (c: Conversation) => c.unread > 0 || c.markedUnread;

@@ -1,30 +1,15 @@
-// Behaviour that does not depend on the visible page: the unread total, the focus and shortcuts.
+// Behaviour that does not depend on the visible page: the unread total, the focus, shortcuts and
+// stray files.
 import { useEffect } from 'react';
-import { formatNumber } from '../i18n/format';
 import { useConversations } from '../state/conversations';
 import { useView } from '../state/navigation';
 import { watchInviteLinks } from './invite';
-import { allConversations, folderOf, isMuted, useClock } from './model';
+import { useClock } from './model';
 import { focusList } from './RovingList';
 import { handleShortcut } from './shortcuts';
+import { countUnread, showTotal } from './tab';
 
-const TITLE = document.title;
 const CONTROLS = 'button:enabled, input, textarea';
-
-let shownTotal = -1;
-
-function showTotal(total: number) {
-  if (total === shownTotal) return;
-  shownTotal = total;
-  document.title = total ? `(${formatNumber(total)}) ${TITLE}` : TITLE;
-  // Browsers refuse this unless the app is installed.
-  navigator.setAppBadge?.(total).catch(() => {});
-}
-
-function countUnread() {
-  const audible = allConversations().filter((c) => folderOf(c) === 'chats' && !isMuted(c));
-  showTotal(audible.reduce((sum, c) => sum + (c.unread || +c.markedUnread), 0));
-}
 
 const isVisible = (element: Element | null) => !!element?.getClientRects().length;
 
@@ -65,6 +50,23 @@ function watchFocus(): () => void {
   });
 }
 
+/** Moves the focus to the composer before the browser inserts a character or pastes. */
+function redirectTyping(e: KeyboardEvent) {
+  const command = (e.ctrlKey || e.metaKey) && !e.getModifierState('AltGraph');
+  // The space bar presses buttons. "Dead" and "Process" begin a composed character.
+  const writes = command ? e.code === 'KeyV' : /^(\S|Dead|Process)$/u.test(e.key);
+  const keepsKeys = 'input:not([type=range]), textarea, select, [role=menu], [role=dialog], dialog';
+  if (!writes || e.defaultPrevented || document.activeElement?.closest(keepsKeys)) return;
+  document.querySelector<HTMLElement>('.pane-main textarea')?.focus();
+}
+
+/** The browser would replace the app with a file that is dropped outside a chat. */
+function refuseFiles(e: DragEvent) {
+  if (e.defaultPrevented || !e.dataTransfer?.types.includes('Files')) return;
+  e.preventDefault();
+  e.dataTransfer.dropEffect = 'none';
+}
+
 export function useShell(): void {
   useEffect(() => {
     const subscriptions = [
@@ -73,11 +75,16 @@ export function useShell(): void {
       watchFocus(),
       watchInviteLinks(),
     ];
-    addEventListener('keydown', handleShortcut);
+    const stop = new AbortController();
+    const { signal } = stop;
+    addEventListener('keydown', handleShortcut, { signal });
+    addEventListener('keydown', redirectTyping, { signal });
+    addEventListener('dragover', refuseFiles, { signal });
+    addEventListener('drop', refuseFiles, { signal });
     countUnread();
     return () => {
       subscriptions.forEach((unsubscribe) => unsubscribe());
-      removeEventListener('keydown', handleShortcut);
+      stop.abort();
       showTotal(0);
     };
   }, []);

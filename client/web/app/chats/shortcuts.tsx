@@ -1,7 +1,7 @@
 // The keyboard shortcuts that work everywhere, and the dialog that lists them.
 import { flushSync } from 'react-dom';
 import { t } from '../i18n';
-import { navigate, openConversation, useView } from '../state/navigation';
+import { closePage, navigate, openConversation, useView } from '../state/navigation';
 import { Dialog, showDialog } from '../ui/dialog';
 import { allConversations, folderOf, sortChats } from './model';
 
@@ -42,8 +42,8 @@ function openDetails(page: string) {
 function goBack() {
   const { sidebar, conversation, details } = useView.getState();
   if (sidebar !== 'chats' && (!conversation || document.activeElement?.closest('.pane-sidebar')))
-    navigate({ sidebar: sidebar.split('/').slice(0, -1).join('/') || 'chats' });
-  else navigate(details ? { details: null } : { conversation: null });
+    closePage('sidebar');
+  else closePage(details ? 'details' : 'conversation');
 }
 
 /** Entries without `run` are handled by the component that has the focus. */

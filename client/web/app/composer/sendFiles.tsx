@@ -10,6 +10,7 @@ import { t } from '../i18n';
 import { describeError, formatList, formatSize } from '../i18n/format';
 import { FileName, Preview, useUnloadWarning } from '../media/parts';
 import { toEngineDraft, type ComposerState } from '../state/drafts';
+import { useView } from '../state/navigation';
 import { Button, IconButton, Spinner } from '../ui/controls';
 import { confirm, Dialog, showDialog } from '../ui/dialog';
 import { isolate } from '../ui/text';
@@ -138,6 +139,9 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
   const selected = entries.find((entry) => entry.key === selectedKey) ?? entries[0];
   useEffect(() => () => closed.abort(), []);
   useUnloadWarning(busy);
+  // A notification can open another chat. The files then wait until the user returns.
+  const [origin] = useState(() => useView.getState().conversation);
+  const away = useView((view) => ![origin, conversation].includes(view.conversation));
 
   /** Queues the files in messages of ten. The first one has the caption. */
   async function queue() {
@@ -176,6 +180,7 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
   }
 
   const attach = (added: FileList | File[]) => busy || add([...added]);
+  if (away) return null;
   return (
     <Dialog
       title={t('media.sendTitle', { count: entries.length || 1 })}

@@ -1,4 +1,5 @@
 // Dates, numbers and lists in the user's locale.
+import { create } from 'zustand';
 import { EngineError, type Problem } from '../engine/api';
 import { hasTranslation, locale, t } from '.';
 
@@ -12,6 +13,18 @@ function formatDate(ms: number, options: Intl.DateTimeFormatOptions): string {
   return Number.isNaN(new Date(ms).getTime()) ? '' : dateFormats.get(key)!.format(ms);
 }
 
+const readTimeZone = () => new Intl.DateTimeFormat().resolvedOptions().timeZone;
+/** The zone in which times are formatted. It changes only in checkTimeZone(). */
+export const useTimeZone = create<string>(readTimeZone);
+
+/** A formatter keeps the zone in which it was constructed, and no event reports a new one. */
+export function checkTimeZone(): void {
+  const zone = readTimeZone();
+  if (zone === useTimeZone.getState()) return;
+  dateFormats.clear();
+  useTimeZone.setState(zone, true);
+}
+
 export const startOfDay = (ms: number): number => new Date(ms).setHours(0, 0, 0, 0);
 const daysAgo = (ms: number) => Math.round((startOfDay(Date.now()) - startOfDay(ms)) / DAY_MS);
 
@@ -19,6 +32,8 @@ export const formatTime = (ms: number) => formatDate(ms, { timeStyle: 'short' })
 export const formatFullDate = (ms: number) => formatDate(ms, { dateStyle: 'medium' });
 export const formatDateTime = (ms: number) =>
   formatDate(ms, { dateStyle: 'medium', timeStyle: 'short' });
+
+export const formatMonth = (ms: number) => formatDate(ms, { month: 'long', year: 'numeric' });
 
 /** Returns "Today", "Yesterday", a weekday or a date. */
 export function formatDay(ms: number, dateStyle: 'long' | 'short' = 'long'): string {

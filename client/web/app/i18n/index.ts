@@ -52,6 +52,7 @@ export async function startTranslation(): Promise<void> {
     interpolation: { escape: (value) => value.replace(/{(?={)/g, '{\u2060') },
   });
   usePreferences.subscribe((now, before) => now.language !== before.language && applyLanguage());
+  addEventListener('languagechange', applyLanguage);
   await applyLanguage();
 }
 

@@ -37,6 +37,10 @@ export function prepareInstallation(): void {
     useInstall.setState({ prompt: e as InstallPrompt }),
   );
   addEventListener('appinstalled', () => useInstall.setState({ installed: true }));
+  // A tab can be moved into the installed app's window, and back.
+  matchMedia('(display-mode: standalone)').addEventListener('change', ({ matches }) =>
+    useInstall.setState({ installed: matches }),
+  );
   linkManifest();
   updateThemeColor();
   usePreferences.subscribe(updateThemeColor);

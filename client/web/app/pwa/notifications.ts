@@ -73,7 +73,8 @@ async function notify(id: Id, messages: Message[]) {
   if (!message || conversation.blocked || !(conversation.unread || message.call)) return;
   const { title, ...content } = await compose(message, conversation);
   const data: Subject = { conversation: id, message: message.id };
-  const options = { icon: 'icon-192.png', tag: id, renotify: true, data, ...content };
+  const silent = !usePreferences.getState().sounds && message.call?.outcome !== 'ringing';
+  const options = { icon: 'icon-192.png', tag: id, renotify: true, silent, data, ...content };
   await (await findNotificationWorker())?.showNotification(title, options);
 }
 
@@ -91,7 +92,8 @@ async function notifyOfReaction(id: Id) {
   const data: Subject = { conversation: id, message: reaction.target.id };
   const title = preview === 'none' ? 'Quipu' : displayName(conversation);
   // Its own tag keeps it from replacing the notification of an unread message.
-  const options = { icon: 'icon-192.png', tag: `${id}/reaction`, body, data };
+  const silent = !usePreferences.getState().sounds;
+  const options = { icon: 'icon-192.png', tag: `${id}/reaction`, silent, body, data };
   await (await findNotificationWorker())?.showNotification(title, options);
 }
 

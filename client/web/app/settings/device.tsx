@@ -22,7 +22,21 @@ import { Hint, Intro, useLoaded } from './parts';
 
 const set = usePreferences.setState;
 
-export function Notifications() {
+export const Notifications = () => (
+  <>
+    <Section>
+      <ChoiceRow
+        title={t('settings.notifications.sounds')}
+        detail={t('settings.notifications.soundsText')}
+        checked={usePreferences((p) => p.sounds)}
+        onChange={(sounds) => set({ sounds })}
+      />
+    </Section>
+    <SystemNotifications />
+  </>
+);
+
+function SystemNotifications() {
   const { notifications, notificationPreview } = usePreferences();
   const permission = useNotificationPermission();
   const push = usePushState();

@@ -1,20 +1,19 @@
-// The visible panes. They are kept in the browser's history, so that the back button of a phone
-// closes them and a reload restores them.
+// The visible panes. The system's back button closes them, and a reload restores them.
 import { create } from 'zustand';
 import type { Id } from '../engine/api';
+import { addLayer, readSaved, save } from '../ui/layers';
 
 export interface View {
   /** The page of the first pane, such as "chats", "new-group" or "settings/privacy". */
   sidebar: string;
   conversation: Id | null;
-  /** The page of the third pane: "info", "search", or null if it is closed. */
+  /** The page of the third pane: such as "info" or "info/media", or null if it is closed. */
   details: string | null;
 }
 
 const HOME: View = { sidebar: 'chats', conversation: null, details: null };
-const stored = (): View => ({ ...HOME, ...history.state?.view });
 
-export const useView = create<View>(stored);
+export const useView = create<View>(() => ({ ...HOME, ...(readSaved() as View) }));
 
 /** The message to scroll to. Each request is a new object, so that it can be repeated. */
 export const useJump = create<{ to: { conversation: Id; message: number } | null }>(() => ({
@@ -24,8 +23,13 @@ export const useJump = create<{ to: { conversation: Id; message: number } | null
 export function navigate(change: Partial<View>): void {
   const view = { ...useView.getState(), ...change };
   if (JSON.stringify(view) === JSON.stringify(useView.getState())) return;
-  history.pushState({ view }, '');
   useView.setState(view);
+}
+
+/** Returns a pane to its parent page, as from "settings/privacy" to "settings", or closes it. */
+export function closePage(pane: keyof View): void {
+  const parent = useView.getState()[pane]?.split('/').slice(0, -1).join('/') || HOME[pane];
+  navigate({ [pane]: parent, ...(pane === 'conversation' && { details: null }) });
 }
 
 export function openConversation(conversation: Id, message?: number): void {
@@ -44,4 +48,16 @@ export function clearFragment(): void {
   history.replaceState(history.state, '', location.pathname + location.search);
 }
 
-addEventListener('popstate', () => useView.setState(stored()));
+/** For each pane, the functions that remove the layers of its pages. */
+const layers: Record<keyof View, (() => void)[]> = { sidebar: [], conversation: [], details: [] };
+
+function updateLayers(view: View) {
+  for (const pane of ['sidebar', 'conversation', 'details'] as const) {
+    const pages = view[pane] === HOME[pane] ? 0 : view[pane]!.split('/').length;
+    while (layers[pane].length > pages) layers[pane].pop()!();
+    while (layers[pane].length < pages) layers[pane].push(addLayer(() => closePage(pane)));
+  }
+  save(view);
+}
+updateLayers(useView.getState());
+useView.subscribe(updateLayers);

@@ -69,6 +69,15 @@ const INITIAL: ScrollerState = {
   error: null,
 };
 
+/** The first visible message of a chat, and how many pixels of its row are above the list. */
+interface Place {
+  message: number;
+  offset: number;
+}
+
+/** Where the user is in each chat that is not scrolled to its end. */
+const places = new Map<Id, Place>();
+
 class Scroller {
   private state = INITIAL;
   private messages: MessageWindow;
@@ -77,9 +86,10 @@ class Scroller {
   private settleTimer?: ReturnType<typeof setTimeout>;
   private trimTimer?: ReturnType<typeof setTimeout>;
   private highlighted = NEWEST;
+  private offset = -UNREAD_OFFSET_PX;
 
   constructor(
-    conversation: Id,
+    private conversation: Id,
     private element: HTMLElement,
     private list: { current: VirtualizerHandle | null },
     private render: (state: ScrollerState) => void,
@@ -104,8 +114,9 @@ class Scroller {
     clearTimeout(this.settleTimer);
   }
 
-  seek(target: number, highlight = false) {
+  seek(target: number, highlight = false, offset = -UNREAD_OFFSET_PX) {
     clearTimeout(this.trimTimer);
+    this.offset = offset;
     this.highlighted = highlight ? target : NEWEST;
     this.messages.seek(target);
   }
@@ -128,6 +139,7 @@ class Scroller {
     else if (nearEnd) this.update({ following: true });
     const first = this.visibleRows()[0]?.message;
     this.update({ nearEnd, day: first && !this.state.following ? startOfDay(first.timeMs) : 0 });
+    this.rememberPlace();
     this.loadMore();
   }
 
@@ -177,7 +189,16 @@ class Scroller {
     const nearEnd = this.distanceToEnd() < END_WITHIN_PX;
     const atEnd = this.state.seeking ? nearEnd : this.distanceToEnd() < 2;
     this.update({ seeking: false, nearEnd, following: this.state.following || atEnd });
+    this.rememberPlace();
     this.loadMore();
+  }
+
+  /** This cannot wait until the chat closes, when the list has left the document. */
+  private rememberPlace() {
+    const row = this.state.following ? undefined : this.visibleRows().find((row) => row.message);
+    if (!row?.message) return void places.delete(this.conversation);
+    const top = this.list.current!.getItemOffset(this.state.rows!.indexOf(row));
+    places.set(this.conversation, { message: row.key, offset: this.element.scrollTop - top });
   }
 
   private loadMore() {
@@ -227,8 +248,10 @@ class Scroller {
 
   private scrollTo(index: number | undefined) {
     const rows = this.state.rows!;
-    if (index === undefined && rows.at(-1)?.key === 'end')
+    if (index === undefined && rows.at(-1)?.key === 'end') {
+      places.delete(this.conversation);
       return this.update({ following: true, seeking: false, day: 0 });
+    }
     index ??= rows.length >> 1; // The target has disappeared, and its neighbours remain.
     const message = this.highlighted;
     const highlight = message === rows[index]?.key ? { message } : null;
@@ -236,7 +259,7 @@ class Scroller {
     const tall = this.list.current!.getItemSize(index) > this.element.clientHeight;
     this.list.current!.scrollToIndex(
       index,
-      highlight && !tall ? { align: 'center' } : { align: 'start', offset: -UNREAD_OFFSET_PX },
+      highlight && !tall ? { align: 'center' } : { align: 'start', offset: this.offset },
     );
   }
 }
@@ -245,10 +268,11 @@ useView.subscribe(({ conversation: id }, before) => {
   const conversation = id && id !== before.conversation && useConversations.getState().byId[id];
   if (!conversation) return;
   const { to } = useJump.getState();
-  prefetch(id, to?.conversation === id ? to.message : conversation.firstUnread);
+  const start = places.get(id)?.message ?? conversation.firstUnread;
+  prefetch(id, to?.conversation === id ? to.message : start);
 });
 
-/** Opens at the message that useJump names, or else at `firstUnread`, or else at the end. */
+/** Opens at the first of: the message that useJump names, the last place, `firstUnread`, the end. */
 export function useScroller(conversation: Id, firstUnread: number) {
   const element = useRef<HTMLDivElement>(null);
   const list = useRef<VirtualizerHandle>(null);
@@ -268,7 +292,8 @@ export function useScroller(conversation: Id, firstUnread: number) {
       created.seek(to.message, true);
       return true;
     }
-    if (!takeJump()) created.seek(firstUnread);
+    const place = places.get(conversation);
+    if (!takeJump()) created.seek(place?.message ?? firstUnread, false, place?.offset);
     const unsubscribe = useJump.subscribe(takeJump);
     return () => {
       unsubscribe();

@@ -1,7 +1,8 @@
 // The pop-up menu of actions that the web app's screens share.
 import * as Dropdown from '@radix-ui/react-dropdown-menu';
 import type { LucideIcon } from 'lucide-react';
-import { useRef, type ReactElement } from 'react';
+import { useRef, useState, type ReactElement } from 'react';
+import { useLayer } from './layers';
 
 export interface MenuItem {
   icon: LucideIcon;
@@ -39,9 +40,16 @@ export function MenuItems(props: Pick<MenuProps, 'items'> & { beforeSelect?: () 
 
 export function Menu({ children, items, ...state }: MenuProps) {
   const trigger = useRef<HTMLButtonElement>(null);
+  const [ownOpen, setOwnOpen] = useState(false);
+  const { open = ownOpen, onOpenChange = setOwnOpen } = state;
+  useLayer(open, () => onOpenChange(false));
   // A modal menu would inject a style element, which the Content Security Policy forbids.
   return (
-    <Dropdown.Root modal={false} dir={document.dir === 'rtl' ? 'rtl' : 'ltr'} {...state}>
+    <Dropdown.Root
+      modal={false}
+      dir={document.dir === 'rtl' ? 'rtl' : 'ltr'}
+      {...{ open, onOpenChange }}
+    >
       <Dropdown.Trigger ref={trigger} asChild>
         {children}
       </Dropdown.Trigger>

@@ -6,6 +6,7 @@ import { useRuntime } from '../engine/client';
 import { t } from '../i18n';
 import { Boundary } from './Boundary';
 import { Button, IconButton } from './controls';
+import { useLayer } from './layers';
 import { showError } from './toast';
 
 interface DialogProps {
@@ -24,6 +25,8 @@ export function useModal() {
     dialog.showModal();
     return () => dialog.close();
   }, []);
+  // The back button has the effect of Escape.
+  useLayer(true, () => ref.current?.dispatchEvent(new Event('cancel')));
   return ref;
 }
 
