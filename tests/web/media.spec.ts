@@ -136,13 +136,27 @@ test('photos, videos and voice notes lose their metadata and play', async ({
     await expect(viewer).toBeHidden();
   });
 
+  await test.step('the viewer replies, forwards and shows the message', async () => {
+    const act = async (name: string) => {
+      await button(log(page), /^Photo: .*rotated/).click();
+      await button(viewer, name).click();
+    };
+    await act('Reply');
+    await expect(page.getByRole('textbox', { name: 'Message', exact: true })).toBeFocused();
+    await button(page, 'Cancel reply').click();
+    await act('Forward');
+    await button(page.getByRole('dialog', { name: 'Forward to' }), 'Cancel').click();
+    await act('Show in chat');
+    await expect(page.locator('.timeline-flash')).toContainText('From the trip');
+  });
+
   await test.step('pasted and dropped files are sent', async () => {
     await transfer(page, 'paste', PORTRAIT);
     await page.getByRole('textbox', { name: 'Add a caption' }).press('Enter');
     await expect(fullImage(button(log(page), /^Photo: .*grace/))).toBeVisible();
     await transfer(page, 'drop', SOUND);
     await confirmSend(page);
-    await expect(log(page).getByRole('group', { name: /^alarm-clock/ })).toBeVisible();
+    await expect(log(page).getByRole('group', { name: /^alarm-clock/ })).toContainText('0:06');
     const [sound] = await receive(alice, bob, 6);
     expect(fs.readFileSync(sound).equals(fs.readFileSync(SOUND))).toBe(true);
   });
@@ -181,6 +195,13 @@ test('photos, videos and voice notes lose their metadata and play', async ({
     await expect(button(lastMessage(page), /^Video/)).toContainText('0:08');
     await checkScreen(page, 'media-timeline');
     await button(page, 'Chat info').click();
+    await button(page, 'Media and files').click();
+    await button(page, 'Files').click();
+    await expect(
+      page.getByRole('complementary').getByRole('group', { name: /^alarm/ }),
+    ).toBeVisible();
+    await checkScreen(page, 'media-shared-files');
+    await button(page, 'Media').click();
     await expect(button(page.getByRole('complementary'), /^(Photo|GIF|Video)/)).toHaveCount(7);
     await checkScreen(page, 'media-shared');
   });
@@ -400,7 +421,7 @@ test('downloads use the CDN, and fall back to the gateway', async ({
   cdn.close();
 });
 
-test('leaving the chat or a call ends a recording, and keeps the voice note', async ({
+test('leaving the chat or a call pauses a recording, and keeps the voice note', async ({
   newUser,
 }) => {
   const options = { permissions: ['microphone'] };
@@ -442,5 +463,69 @@ test('leaving the chat or a call ends a recording, and keeps the voice note', as
     await button(alice.page, 'Log out').click();
     await button(alice.page.getByRole('dialog'), 'Log out').click();
     await expect(alice.page.getByRole('heading', { name: 'Welcome to Quipu' })).toBeVisible();
+  });
+});
+
+test('voice notes pause, play in turn and in other chats, and are marked', async ({
+  newUser,
+  newDevice,
+}) => {
+  const [alice, bob, tablet] = await Promise.all([
+    newUser('Alice', { permissions: ['microphone'] }),
+    newUser('Bob'),
+    newDevice(),
+  ]);
+  const { page } = alice;
+  const unplayed = ({ page }: Device) => log(page).getByRole('img', { name: 'Not played yet' });
+  const code = await tablet.engine.linkRequest({ deviceName: 'Tablet' });
+  const accepted = tablet.engine.linkAwait().then(() => tablet.engine.linkAccept());
+  await Promise.all([accepted, bob.engine.linkApprove({ code })]);
+  await tablet.engine.connect();
+  await tablet.waitUntilOnline();
+  await introduce(alice, bob);
+  await Promise.all([alice.openChat(bob), bob.openChat(alice), tablet.openChat(alice)]);
+
+  await test.step('a paused recording can be heard and continued', async () => {
+    const tracks = await page.evaluateHandle(() => {
+      const tracks: MediaStreamTrack[] = [];
+      const open = navigator.mediaDevices.getUserMedia.bind(navigator.mediaDevices);
+      navigator.mediaDevices.getUserMedia = (wanted) =>
+        open(wanted).then((stream) => (tracks.push(...stream.getTracks()), stream));
+      return tracks;
+    });
+    await button(page, 'Record a voice message').click();
+    await expect(page.getByRole('timer')).toHaveText(/0:(?!0[01])/);
+    await button(page, 'Pause the recording').click();
+    expect(await tracks.evaluate((all) => all.map((t) => t.readyState))).toEqual(['ended']);
+    await button(page, 'Listen to the recording').click();
+    await expect(page.getByRole('slider')).not.toHaveValue('0');
+    await checkScreen(page, 'media-recorder-paused');
+    const firstMs = Number(await page.getByRole('slider').getAttribute('max'));
+    await button(page, 'Continue the recording').click();
+    const seconds = async () => Number((await page.getByRole('timer').innerText()).slice(2));
+    await expect.poll(seconds).toBeGreaterThan(firstMs / 1000 + 2);
+    const totalMs = 1000 * (await seconds());
+    await button(page, 'Send the voice message').click();
+    await expect(unplayed(bob)).toHaveCount(1);
+    const { last } = await bob.engine.getConversation({ conversation: alice.id });
+    expect(last!.attachments[0].durationMs).toBeGreaterThan(Math.max(firstMs, totalMs - 1500));
+    await alice.engine.forward({
+      message: (await alice.engine.getConversation({ conversation: bob.id })).last!.id,
+      conversation: bob.id,
+    });
+  });
+
+  await test.step('both notes play while the chat is closed', async () => {
+    for (const device of [bob, tablet]) await expect(unplayed(device)).toHaveCount(2);
+    await checkScreen(bob.page, 'media-unplayed');
+    await button(log(bob.page), 'Play').first().click();
+    await bob.page.goBack();
+    const bar = bob.page.getByRole('region', { name: 'Now playing' });
+    await button(bar, 'Pause').click();
+    await expect(bob.page.locator('.chats-preview .lucide-mic')).toBeVisible();
+    await checkScreen(bob.page, 'media-player-bar');
+    await button(bar, 'Play').click();
+    await expect(unplayed(tablet)).toHaveCount(0);
+    await expect(bar).toBeHidden();
   });
 });

@@ -97,7 +97,7 @@ export function ContactInfo({ chat }: { chat: Conversation }) {
           onClick={() => editContact(chat)}
         />
       </Summary>
-      <MediaSection chat={chat} />
+      <MediaSection />
       <Section>
         <TimerRow chat={chat} editable={!chat.blocked && !chat.request} />
         <SafetyRow account={chat.id} />

@@ -6,8 +6,9 @@ import { arrowToList } from '../chats/RovingList';
 import { SearchResults } from '../chats/search';
 import type { Id, Message } from '../engine/api';
 import { t } from '../i18n';
+import { SharedMedia } from '../media/SharedMedia';
 import { useConversation } from '../state/conversations';
-import { navigate, openConversation, useJump } from '../state/navigation';
+import { closePage, navigate, openConversation, useJump } from '../state/navigation';
 import { useName } from '../state/peers';
 import { getMe } from '../state/session';
 import { EmptyState, Page, SearchField } from '../ui/controls';
@@ -51,6 +52,12 @@ function SearchPage({ id }: { id: Id }) {
 export function Details({ id, page }: { id: Id; page: string }) {
   const chat = useConversation(id);
   if (page === 'search') return <SearchPage id={id} />;
+  if (page === 'info/media')
+    return (
+      <Page key={page} title={t('details.media')} onBack={() => closePage('details')}>
+        <SharedMedia conversation={id} />
+      </Page>
+    );
   if (!chat) return null;
   if (id === getMe())
     return (

@@ -118,7 +118,7 @@ export function GroupInfo({ chat }: { chat: Conversation }) {
           <Tile icon={Pencil} label={t('details.rename')} onClick={() => rename(chat)} />
         )}
       </Summary>
-      <MediaSection chat={chat} />
+      <MediaSection />
       {group && (
         <>
           <Section>

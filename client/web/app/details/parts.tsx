@@ -1,5 +1,15 @@
 // The parts that the details of contacts and of groups share.
-import { Bell, BellOff, Eraser, Search, Timer, Trash2, type LucideIcon } from 'lucide-react';
+import {
+  Bell,
+  BellOff,
+  ChevronRight,
+  Eraser,
+  Images,
+  Search,
+  Timer,
+  Trash2,
+  type LucideIcon,
+} from 'lucide-react';
 import type { ReactNode } from 'react';
 import { clearChat, deleteChat, toggleMute } from '../chats/actions';
 import { chooseOption } from '../ui/forms';
@@ -9,7 +19,6 @@ import { FOREVER, type Conversation } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';
 import { formatDateTime, formatPeriod } from '../i18n/format';
-import { SharedMedia } from '../media/SharedMedia';
 import { navigate } from '../state/navigation';
 import { chatName } from '../state/peers';
 import { Row, Section } from '../ui/controls';
@@ -72,9 +81,14 @@ export function Summary({ chat, picture, subtitle, children }: SummaryProps) {
   );
 }
 
-export const MediaSection = ({ chat }: { chat: Conversation }) => (
-  <Section title={t('details.media')}>
-    <SharedMedia conversation={chat.id} />
+export const MediaSection = () => (
+  <Section>
+    <Row
+      icon={Images}
+      title={t('details.media')}
+      trailing={<ChevronRight size={18} className="directional" aria-hidden />}
+      onClick={() => navigate({ details: 'info/media' })}
+    />
   </Section>
 );
 

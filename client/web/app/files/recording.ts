@@ -1,5 +1,6 @@
 // Records a voice note from the microphone.
 import type { OutgoingFile } from '../engine/api';
+import { usePreferences } from '../preferences';
 import { VOICE_NOTE_NAME } from './describe';
 import { toBase64 } from './images';
 import { plainFile } from './prepare';
@@ -29,71 +30,95 @@ async function drawWaveform(levels: number[]) {
   return picture.size <= 4096 ? toBase64(picture) : '';
 }
 
-export interface Recording {
-  /** Releases the microphone. */
-  stop(): void;
-  /** Stops, and returns the voice note. May be repeated. */
-  finish(): Promise<OutgoingFile>;
-}
+/**
+ * A voice note that can be paused and continued. The recorder reads a node of an audio graph, rather
+ * than the microphone, so that a pause can release the microphone.
+ */
+export class Recording {
+  private readonly context = new AudioContext();
+  private readonly analyser = new AnalyserNode(this.context, { fftSize: 4096 });
+  private readonly recorder: MediaRecorder;
+  private readonly parts: Blob[] = [];
+  private readonly levels: number[] = [];
+  private elapsedMs = 0;
+  /** Is aborted by the next pause. */
+  private take?: AbortController;
 
-/** `onLevel` receives the recent loudness, from 0 to 1, until the recording stops. */
-export async function record(
-  onLevel: (level: number, elapsedMs: number) => void,
-  onStop: () => void,
-): Promise<Recording> {
-  const stream = await navigator.mediaDevices.getUserMedia({ audio: { channelCount: 1 } });
-  try {
-    return recordStream(stream, onLevel, onStop);
-  } catch (error) {
-    stream.getTracks().forEach((track) => track.stop());
-    throw error;
+  /** `onLevel` receives the recent loudness, from 0 to 1, until the next `onPause`. */
+  constructor(
+    private readonly onLevel: (level: number, elapsedMs: number) => void,
+    private readonly onPause: () => void,
+  ) {
+    const sink = new MediaStreamAudioDestinationNode(this.context, { channelCount: 1 });
+    this.analyser.connect(sink);
+    const mimeType = TYPES.find((type) => MediaRecorder.isTypeSupported(type));
+    this.recorder = new MediaRecorder(sink.stream, {
+      mimeType,
+      audioBitsPerSecond: BITS_PER_SECOND,
+    });
+    this.recorder.ondataavailable = ({ data }) => this.parts.push(data);
   }
-}
 
-function recordStream(
-  stream: MediaStream,
-  onLevel: (level: number, elapsedMs: number) => void,
-  onStop: () => void,
-): Recording {
-  const mimeType = TYPES.find((type) => MediaRecorder.isTypeSupported(type));
-  const recorder = new MediaRecorder(stream, { mimeType, audioBitsPerSecond: BITS_PER_SECOND });
-  recorder.start();
-  const context = new AudioContext();
-  const analyser = new AnalyserNode(context, { fftSize: 4096 });
-  context.createMediaStreamSource(stream).connect(analyser);
-  const samples = new Float32Array(analyser.fftSize);
-  const levels: number[] = [];
-  const parts: Blob[] = [];
-  const started = performance.now();
-  let elapsedMs = 0;
+  /** Opens the microphone, and appends to the recording. Fails as getUserMedia() does. */
+  async resume(): Promise<void> {
+    this.take?.abort();
+    const { signal } = (this.take = new AbortController());
+    void this.context.resume();
+    const deviceId = usePreferences.getState().microphone || undefined;
+    const stream = await navigator.mediaDevices.getUserMedia({
+      audio: { channelCount: 1, deviceId },
+    });
+    const [track] = stream.getTracks();
+    if (signal.aborted) return track.stop();
+    signal.addEventListener('abort', () => track.stop());
+    track.onended = () => this.pause(); // It was unplugged, or the permission was revoked.
+    const source = this.context.createMediaStreamSource(stream);
+    source.connect(this.analyser);
+    if (this.recorder.state === 'paused') this.recorder.resume();
+    else this.recorder.start();
+    const started = performance.now() - this.elapsedMs;
+    const timer = setInterval(() => this.measure(started), LEVEL_INTERVAL_MS);
+    signal.addEventListener('abort', () => {
+      clearInterval(timer);
+      this.recorder.pause();
+      source.disconnect();
+    });
+  }
 
-  const stop = () => recorder.state !== 'inactive' && recorder.stop();
-  const timer = setInterval(() => {
-    analyser.getFloatTimeDomainData(samples);
+  private measure(started: number) {
+    const samples = new Float32Array(this.analyser.fftSize);
+    this.analyser.getFloatTimeDomainData(samples);
     const power = samples.reduce((sum, sample) => sum + sample * sample, 0) / samples.length;
-    levels.push(Math.min(1, 2 * power ** 0.25));
-    elapsedMs = Math.round(performance.now() - started);
-    onLevel(levels.at(-1)!, elapsedMs);
-    if (elapsedMs >= DURATION_MAX_MS) stop();
-  }, LEVEL_INTERVAL_MS);
-  recorder.ondataavailable = ({ data }) => parts.push(data);
-  // The recorder also stops by itself, for example when the microphone is unplugged.
-  const stopped = new Promise((resolve) => (recorder.onstop = resolve)).then(() => {
-    clearInterval(timer);
-    stream.getTracks().forEach((track) => track.stop());
-    void context.close();
-    onStop();
-  });
+    this.levels.push(Math.min(1, 2 * power ** 0.25));
+    this.elapsedMs = Math.round(performance.now() - started);
+    this.onLevel(this.levels.at(-1)!, this.elapsedMs);
+    if (this.elapsedMs >= DURATION_MAX_MS) this.pause();
+  }
 
-  async function finish() {
-    stop();
-    await stopped;
-    const raw = new Blob(parts, { type: parts[0]?.type.split(';')[0] || 'audio/webm' });
+  /** Releases the microphone. */
+  pause(): void {
+    this.take?.abort();
+    this.onPause();
+  }
+
+  /** Pauses, and returns the voice note so far. */
+  async read(): Promise<OutgoingFile> {
+    this.pause();
+    await new Promise((resolve) => {
+      this.recorder.addEventListener('dataavailable', resolve, { once: true });
+      this.recorder.requestData();
+    });
+    const raw = new Blob(this.parts, { type: this.parts[0].type.split(';')[0] || 'audio/webm' });
     // MediaRecorder writes neither a duration nor an index, without which players cannot seek.
     const indexed = await remux(raw).catch(() => undefined);
-    const { data, durationMs } = indexed ?? { data: raw, durationMs: elapsedMs };
-    const thumbnail = await drawWaveform(levels);
+    const { data, durationMs } = indexed ?? { data: raw, durationMs: this.elapsedMs };
+    const thumbnail = await drawWaveform(this.levels);
     return { ...plainFile(data, VOICE_NOTE_NAME, data.type, true), durationMs, thumbnail };
   }
-  return { stop, finish };
+
+  close(): void {
+    this.take?.abort();
+    this.recorder.stop();
+    void this.context.close();
+  }
 }

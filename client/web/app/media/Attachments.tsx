@@ -5,8 +5,8 @@ import type { Attachment, Message } from '../engine/api';
 import { isVisual, kindOf } from '../files/describe';
 import { AudioPlayer } from './AudioPlayer';
 import { FileCard } from './FileCard';
+import { openViewer } from './store';
 import { Tile } from './Tile';
-import { openViewer } from './Viewer';
 
 const ALBUM_WIDTH = 330;
 
@@ -19,13 +19,17 @@ function singleSize({ width, height }: Attachment): CSSProperties {
   return { width: Math.round(Math.min(natural, 360 * ratio)), aspectRatio: ratio };
 }
 
-export function Card({ file }: { file: Attachment }) {
+/** `message` is absent while the file is being uploaded. */
+export function Card({ file, message }: { file: Attachment; message?: Message }) {
   const isAudio = ['voice', 'audio'].includes(kindOf(file));
-  return isAudio && file.id ? <AudioPlayer file={file} /> : <FileCard file={file} />;
+  return isAudio && message ? (
+    <AudioPlayer message={message} file={file} />
+  ) : (
+    <FileCard file={file} />
+  );
 }
 
-export function Files(props: { files: Attachment[]; onOpen?: (file: Attachment) => void }) {
-  const { files, onOpen } = props;
+export function Files({ files, message }: { files: Attachment[]; message?: Message }) {
   const visual = files.filter(isVisual);
   return (
     <div className="media-attachments">
@@ -36,15 +40,15 @@ export function Files(props: { files: Attachment[]; onOpen?: (file: Attachment) 
           style={visual.length > 1 ? { width: ALBUM_WIDTH } : singleSize(visual[0])}
         >
           {visual.map((file, i) => (
-            <Tile key={i} file={file} onOpen={onOpen && (() => onOpen(file))} />
+            <Tile key={i} file={file} onOpen={message && (() => openViewer(message, file))} />
           ))}
         </div>
       )}
-      {files.map((file, i) => !isVisual(file) && <Card key={i} file={file} />)}
+      {files.map((file, i) => !isVisual(file) && <Card key={i} file={file} message={message} />)}
     </div>
   );
 }
 
 export function Attachments({ message }: { message: Message }) {
-  return <Files files={message.attachments} onOpen={(file) => openViewer(message, file)} />;
+  return <Files files={message.attachments} message={message} />;
 }

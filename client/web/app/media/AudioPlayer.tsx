@@ -1,13 +1,16 @@
 // Voice notes and other audio. One shared element plays them, so that playback continues while the
-// message is scrolled out of view, and only one plays at a time.
+// message is scrolled out of view or another chat is open, and only one plays at a time.
 import { ArrowDownToLine, Pause, Play, X } from 'lucide-react';
-import type { CSSProperties } from 'react';
+import { useEffect, useState, type CSSProperties } from 'react';
 import { create } from 'zustand';
-import type { Attachment } from '../engine/api';
+import { isInCall, useCall } from '../calls/state';
+import type { Attachment, Base64, Message } from '../engine/api';
+import { engine } from '../engine/client';
 import { kindOf, safeName } from '../files/describe';
 import { t } from '../i18n';
 import { formatClock, formatNumber, formatSize } from '../i18n/format';
-import { useView } from '../state/navigation';
+import { Author } from '../messages/Author';
+import { openConversation, useView } from '../state/navigation';
 import { useSession } from '../state/session';
 import { IconButton } from '../ui/controls';
 import { isolate } from '../ui/text';
@@ -16,9 +19,13 @@ import { FileName, Ring, useThumbnail } from './parts';
 import { describeObstacle, load, retain, save, unload, useContent, useContents } from './store';
 
 const SPEEDS = [1, 1.5, 2];
+/** A larger file of unknown length is not decrypted only to measure it. */
+const MEASURED_BYTES_MAX = 16 << 20;
 
 const IDLE = { id: 0, playing: false, positionMs: 0, durationMs: 0 };
 const usePlayer = create(() => IDLE);
+/** The file that usePlayer describes. */
+let source: { message: Message; file: Attachment } | undefined;
 const useSpeed = create(() => ({ speed: 1 }));
 
 const audio = new Audio();
@@ -29,7 +36,7 @@ export function stopAudio() {
   audio.removeAttribute('src');
   audio.load();
   release();
-  release = undefined;
+  release = source = undefined;
   usePlayer.setState(IDLE);
 }
 
@@ -43,15 +50,36 @@ function synchronize() {
 }
 
 audio.onplay = audio.onpause = audio.ontimeupdate = audio.ondurationchange = synchronize;
-audio.onended = stopAudio;
+audio.onplaying = () => {
+  const { message, file } = source!;
+  if (isVoiceNote(file) && !message.played)
+    engine.markPlayed({ message: message.id }).catch(() => {});
+};
+audio.onended = () => playNext().catch(stopAudio);
 audio.onerror = () => (stopAudio(), showError(new Error(t('media.noPlay'))));
-useView.subscribe((now, before) => now.conversation !== before.conversation && stopAudio());
+useCall.subscribe((now, before) => isInCall(now) && !isInCall(before) && audio.pause());
 useSession.subscribe(({ status }) => status || stopAudio());
 // The content is unloaded when its message is deleted.
 useContents.subscribe((contents) => contents[usePlayer.getState().id] || stopAudio());
 
-async function start(file: Attachment, positionMs: number, play: boolean) {
+const isVoiceNote = (file: Attachment) => kindOf(file) === 'voice';
+const nameOf = (file: Attachment) =>
+  isVoiceNote(file) ? t('media.kind.voice') : safeName(file.name);
+
+/** Continues with the next message if both are voice notes. */
+async function playNext() {
+  const ended = source!;
+  const { conversation, id } = ended.message;
+  const [next] = (await engine.getMessages({ conversation, after: String(id), limit: 1 })).items;
+  if (source !== ended) return;
+  const file = isVoiceNote(ended.file) && next?.attachments.find(isVoiceNote);
+  if (file) await start(next, file, 0, true);
+  else stopAudio();
+}
+
+async function start(message: Message, file: Attachment, positionMs: number, play: boolean) {
   stopAudio();
+  source = { message, file };
   const loading = load(file);
   const own = (release = retain(file.id));
   usePlayer.setState({ id: file.id, positionMs });
@@ -70,33 +98,105 @@ function nextSpeed() {
   audio.playbackRate = speed;
 }
 
-export function AudioPlayer({ file }: { file: Attachment }) {
-  const content = useContent(file, false);
+const togglePause = () => (audio.paused ? audio.play().catch(() => {}) : audio.pause());
+
+/** Returns the length of the audio at `url`, or 0 while it is unknown. */
+function useMeasuredDuration(url: string | undefined) {
+  const [durationMs, setDurationMs] = useState(0);
+  useEffect(() => {
+    if (!url) return;
+    const probe = Object.assign(new Audio(), { preload: 'metadata', src: url });
+    probe.ondurationchange = () =>
+      Number.isFinite(probe.duration) && setDurationMs(probe.duration * 1000);
+    return () => (probe.removeAttribute('src'), probe.load());
+  }, [url]);
+  return durationMs;
+}
+
+interface SeekProps {
+  /** A picture of the waveform, or "". */
+  thumbnail: Base64;
+  positionMs: number;
+  durationMs: number;
+  onSeek: (positionMs: number) => void;
+}
+
+export function Seek({ thumbnail, positionMs, durationMs, onSeek }: SeekProps) {
+  const waveform = useThumbnail(thumbnail);
+  const played = `${durationMs && Math.min(100, (100 * positionMs) / durationMs)}%`;
+  return (
+    <span className="media-seek" style={{ '--played': played } as CSSProperties}>
+      <span
+        data-waveform={!!waveform}
+        style={waveform ? { maskImage: `url("${waveform}")` } : undefined}
+      />
+      <input
+        type="range"
+        aria-label={t('media.position')}
+        aria-valuetext={formatClock(positionMs)}
+        max={Math.round(durationMs)}
+        min={0}
+        step={durationMs > 20_000 ? 1000 : 100}
+        value={Math.round(positionMs)}
+        disabled={!durationMs}
+        onChange={(e) => onSeek(e.target.valueAsNumber)}
+      />
+    </span>
+  );
+}
+
+/** Controls the playback while its chat is not open. */
+export function PlayerBar() {
+  const { id, playing, positionMs } = usePlayer();
+  const open = useView((view) => view.conversation);
+  if (!id || !source || source.message.conversation === open) return null;
+  const { message, file } = source;
+  return (
+    <section className="media-bar" aria-label={t('media.player')}>
+      <IconButton
+        icon={playing ? Pause : Play}
+        label={t(playing ? 'media.pause' : 'media.play')}
+        onClick={togglePause}
+      />
+      <button type="button" onClick={() => openConversation(message.conversation, message.id)}>
+        <strong className="truncate">
+          <Author id={message.author} />
+        </strong>
+        <bdi className="truncate">{nameOf(file)}</bdi>
+        <span className="muted">{formatClock(positionMs)}</span>
+      </button>
+      <IconButton icon={X} label={t('media.stop')} onClick={stopAudio} />
+    </section>
+  );
+}
+
+export function AudioPlayer({ message, file }: { message: Message; file: Attachment }) {
+  const measures = !file.durationMs && file.state === 'stored' && file.size <= MEASURED_BYTES_MAX;
+  const content = useContent(file, measures);
+  const measuredMs = useMeasuredDuration(
+    measures && content?.state === 'ready' ? content.url : undefined,
+  );
   const player = usePlayer((state) => (state.id === file.id ? state : IDLE));
   const { speed } = useSpeed();
-  // The thumbnail of a voice note is a picture of its waveform.
-  const waveform = useThumbnail(file.thumbnail);
-  const isVoice = kindOf(file) === 'voice';
-  const durationMs = player.durationMs || file.durationMs;
+  const isVoice = isVoiceNote(file);
+  const durationMs = player.durationMs || file.durationMs || measuredMs;
   const loading = !!player.id && content?.state === 'loading';
   const obstacle = describeObstacle(file, content);
   const Icon = loading ? X : player.playing ? Pause : Play;
 
   function toggle() {
     if (loading) unload(file.id);
-    else if (!player.id) void start(file, 0, true);
-    else if (player.playing) audio.pause();
-    else audio.play().catch(() => {});
+    else if (!player.id) void start(message, file, 0, true);
+    else void togglePause();
   }
   function seek(positionMs: number) {
-    if (!player.id) return void start(file, positionMs, false);
+    if (!player.id) return void start(message, file, positionMs, false);
     usePlayer.setState({ positionMs });
     audio.currentTime = positionMs / 1000;
   }
 
-  const played = `${durationMs && Math.min(100, (100 * player.positionMs) / durationMs)}%`;
   const shownMs = player.positionMs || durationMs;
-  const name = isVoice ? t('media.kind.voice') : safeName(file.name);
+  const name = nameOf(file);
   return (
     <div className="media-card media-audio" role="group" aria-label={name}>
       <button
@@ -110,29 +210,23 @@ export function AudioPlayer({ file }: { file: Attachment }) {
       </button>
       <div className="media-card-text">
         {!isVoice && <FileName name={file.name} />}
-        <span className="media-seek" style={{ '--played': played } as CSSProperties}>
-          <span
-            data-waveform={isVoice && !!waveform}
-            style={isVoice && waveform ? { maskImage: `url("${waveform}")` } : undefined}
-          />
-          <input
-            type="range"
-            aria-label={t('media.position')}
-            aria-valuetext={formatClock(player.positionMs)}
-            max={Math.round(durationMs)}
-            min={0}
-            step={durationMs > 20_000 ? 1000 : 100}
-            value={Math.round(player.positionMs)}
-            disabled={!durationMs}
-            onChange={(e) => seek(e.target.valueAsNumber)}
-          />
-        </span>
+        <Seek
+          thumbnail={isVoice ? file.thumbnail : ''}
+          positionMs={player.positionMs}
+          durationMs={durationMs}
+          onSeek={seek}
+        />
         {obstacle ? (
           <span className="error-text" role="alert">
             {obstacle}
           </span>
         ) : (
-          <span className="muted">{shownMs ? formatClock(shownMs) : formatSize(file.size)}</span>
+          <span className="muted">
+            {shownMs ? formatClock(shownMs) : formatSize(file.size)}
+            {isVoice && !message.played && (
+              <span className="media-unplayed" role="img" aria-label={t('media.unplayed')} />
+            )}
+          </span>
         )}
       </div>
       {isVoice ? (

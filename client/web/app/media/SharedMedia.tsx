@@ -1,75 +1,87 @@
-// The gallery of attachments in the details of a conversation.
-import { useEffect, useState } from 'react';
-import type { Id, Page } from '../engine/api';
-import { engine, onEvent } from '../engine/client';
+// The attachments of a conversation, by kind and newest first.
+import { FileText, Images, Mic, TriangleAlert } from 'lucide-react';
+import { useState } from 'react';
+import type { Attachment, Id } from '../engine/api';
 import { isVisual, kindOf } from '../files/describe';
 import { t } from '../i18n';
-import { describeError } from '../i18n/format';
-import { Button, ErrorText, Spinner } from '../ui/controls';
+import { formatMonth } from '../i18n/format';
+import { useMatches } from '../messages/useMatches';
+import { Button, EmptyState, Section, Spinner } from '../ui/controls';
 import { Card } from './Attachments';
-import { onRemoval } from './store';
+import { openViewer, type Item } from './store';
 import { Tile } from './Tile';
-import { openViewer } from './Viewer';
 
-/** In messages. The number doubles with each "Show more", up to QUIPU_PAGE_MAX. */
-const FIRST_LIMIT = 9;
-const LIMIT_MAX = 1000;
+const TABS = { media: Images, files: FileText, voice: Mic };
+type Tab = keyof typeof TABS;
 
-/** The photos, videos and files of a conversation, newest first. */
-export function SharedMedia({ conversation }: { conversation: Id }) {
-  const [limit, setLimit] = useState(FIRST_LIMIT);
-  const [page, setPage] = useState<Page>();
-  const [error, setError] = useState('');
+const tabOf = (file: Attachment): Tab =>
+  isVisual(file) ? 'media' : kindOf(file) === 'voice' ? 'voice' : 'files';
 
-  function read() {
-    engine.getMessages({ conversation, attachmentsOnly: true, limit }).then(
-      (result) => (setPage(result), setError('')),
-      (cause) => setError(describeError(cause)),
+function List({ conversation, tab }: { conversation: Id; tab: Tab }) {
+  const belongs = (file: Attachment) => tabOf(file) === tab;
+  const { items, hasMore, error, more } = useMatches(
+    { conversation, attachmentsOnly: true },
+    (message) => message.attachments.some(belongs),
+  );
+  if (error)
+    return (
+      <EmptyState icon={TriangleAlert} title={error}>
+        <Button onClick={more}>{t('common.retry')}</Button>
+      </EmptyState>
     );
-  }
-  useEffect(() => {
-    read();
-    const subscriptions = [
-      onRemoval(read),
-      onEvent('messages', ({ added }) => {
-        if (added.some((m) => m.conversation === conversation && m.attachments.length)) read();
-      }),
-    ];
-    return () => subscriptions.forEach((unsubscribe) => unsubscribe());
-  }, [conversation, limit]);
-
-  const items = (page?.items ?? [])
-    .toReversed()
-    .flatMap((message) => message.attachments.map((file) => ({ message, file })))
-    .filter(({ file }) => kindOf(file) !== 'voice');
-  const visual = items.filter(({ file }) => isVisual(file));
-  return (
-    <div className="media-shared">
-      {error ? (
-        <>
-          <ErrorText error={error} />
-          <Button variant="text" onClick={read}>
-            {t('common.retry')}
-          </Button>
-        </>
-      ) : !page ? (
+  if (!items)
+    return (
+      <div className="empty-state">
         <Spinner />
-      ) : (
-        !items.length && !page.older && <p className="muted">{t('media.nothingShared')}</p>
-      )}
-      {visual.length > 0 && (
-        <div className="media-shared-grid">
-          {visual.map(({ message, file }) => (
-            <Tile key={file.id} file={file} small onOpen={() => openViewer(message, file)} />
-          ))}
-        </div>
-      )}
-      {items.map(({ file }) => !isVisual(file) && <Card key={file.id} file={file} />)}
-      {page?.older && limit < LIMIT_MAX && (
-        <Button variant="text" onClick={() => setLimit(Math.min(2 * limit, LIMIT_MAX))}>
+      </div>
+    );
+  if (!items.length) return <EmptyState icon={TABS[tab]} title={t(`media.none.${tab}`)} />;
+  const months: Record<string, Item[]> = {};
+  for (const message of items)
+    for (const file of message.attachments.filter(belongs))
+      (months[formatMonth(message.timeMs)] ??= []).push({ message, file });
+  return (
+    <>
+      {Object.entries(months).map(([month, list]) => (
+        <Section key={month} title={month}>
+          <div className="media-shared" data-grid={tab === 'media'}>
+            {list.map(({ message, file }) =>
+              tab === 'media' ? (
+                <Tile key={file.id} file={file} small onOpen={() => openViewer(message, file)} />
+              ) : (
+                <Card key={file.id} file={file} message={message} />
+              ),
+            )}
+          </div>
+        </Section>
+      ))}
+      {hasMore && (
+        <Button variant="text" onClick={more}>
           {t('media.showMore')}
         </Button>
       )}
-    </div>
+    </>
+  );
+}
+
+export function SharedMedia({ conversation }: { conversation: Id }) {
+  const [tab, setTab] = useState<Tab>('media');
+  return (
+    <>
+      <div className="chats-filters" role="group" aria-label={t('details.media')}>
+        {(Object.keys(TABS) as Tab[]).map((name) => (
+          <button
+            key={name}
+            type="button"
+            className="chats-chip"
+            aria-pressed={name === tab}
+            onClick={() => setTab(name)}
+          >
+            {t(`media.tab.${name}`)}
+          </button>
+        ))}
+      </div>
+      <List key={tab} conversation={conversation} tab={tab} />
+    </>
   );
 }

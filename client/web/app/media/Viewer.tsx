@@ -9,20 +9,22 @@ import {
   ZoomOut,
 } from 'lucide-react';
 import { useEffect, useLayoutEffect, useState, type KeyboardEvent } from 'react';
+import { createPortal, flushSync } from 'react-dom';
 import { Avatar } from '../avatar/Avatar';
-import type { Attachment, Message } from '../engine/api';
+import type { Message } from '../engine/api';
 import { engine } from '../engine/client';
 import { isVisual, kindOf, safeName } from '../files/describe';
 import { t } from '../i18n';
 import { formatDateTime } from '../i18n/format';
 import { useSummary } from '../messages/preview';
 import { useNameOrYou } from '../state/peers';
-import { useSession } from '../state/session';
+import { Boundary } from '../ui/Boundary';
 import { Button, EmptyState, IconButton } from '../ui/controls';
-import { showDialog, useModal } from '../ui/dialog';
+import { useModal } from '../ui/dialog';
+import type { MenuItem } from '../ui/Menu';
 import { stopAudio } from './AudioPlayer';
 import { Ring, useThumbnail } from './parts';
-import { load, onRemoval, save, useContent } from './store';
+import { load, onRemoval, save, useContent, useViewer, type Item } from './store';
 import { useZoom } from './useZoom';
 import './viewer.css';
 
@@ -31,10 +33,10 @@ const NEARBY_MESSAGES = 100;
 const ZOOM_STEP = 1.5;
 const PAN_PIXELS = 80;
 
-interface Item {
-  message: Message;
-  file: Attachment;
-}
+/** Returns what the user can do with a message. False entries are skipped. */
+type Actions = (message: Message) => (MenuItem | false)[];
+
+const onClose = () => useViewer.setState(null, true);
 
 const itemsOf = (message: Message): Item[] =>
   message.attachments.filter(isVisual).map((file) => ({ message, file }));
@@ -65,7 +67,7 @@ function useNearby(message: Message, onGone: () => void) {
   return items;
 }
 
-function Viewer({ first, onClose }: { first: Item; onClose: () => void }) {
+function Screen({ first, actions }: { first: Item; actions: Actions }) {
   const [{ message, file }, setItem] = useState(first);
   const items = useNearby(message, onClose);
   const index = items.findIndex((item) => item.file.id === file.id);
@@ -83,7 +85,6 @@ function Viewer({ first, onClose }: { first: Item; onClose: () => void }) {
 
   const ref = useModal();
   useLayoutEffect(() => ref.current!.focus(), []);
-  useEffect(() => useSession.subscribe(({ status }) => status || onClose()), []);
 
   function step(by: number) {
     if (!items[index + by]) return;
@@ -98,7 +99,7 @@ function Viewer({ first, onClose }: { first: Item; onClose: () => void }) {
     if (event.target instanceof HTMLVideoElement || event.ctrlKey || event.metaKey) return;
     const sideways = (by: number) =>
       zoom.scale > 1 ? zoom.pan(-by * PAN_PIXELS, 0) : step(by * forward);
-    const actions: Record<string, () => void> = {
+    const keys: Record<string, () => void> = {
       ArrowLeft: () => sideways(-1),
       ArrowRight: () => sideways(1),
       ArrowUp: () => zoom.pan(0, PAN_PIXELS),
@@ -108,9 +109,9 @@ function Viewer({ first, onClose }: { first: Item; onClose: () => void }) {
       '-': () => zoom.zoom(1 / ZOOM_STEP),
       '0': zoom.reset,
     };
-    if (!actions[event.key]) return;
+    if (!keys[event.key]) return;
     event.preventDefault();
-    actions[event.key]();
+    keys[event.key]();
   }
 
   function renderContent() {
@@ -211,10 +212,36 @@ function Viewer({ first, onClose }: { first: Item; onClose: () => void }) {
       <p className="media-viewer-caption" dir="auto">
         {message.text && caption}
       </p>
+      <div className="media-viewer-actions">
+        {actions(message).map(
+          (action) =>
+            action && (
+              // The page cannot take the focus until the viewer has closed.
+              <Button
+                key={action.label}
+                variant="text"
+                onClick={() => (flushSync(onClose), action.onSelect())}
+              >
+                <action.icon size={18} className="directional" aria-hidden />
+                {action.label}
+              </Button>
+            ),
+        )}
+      </div>
     </dialog>
   );
 }
 
-export function openViewer(message: Message, file: Attachment) {
-  void showDialog((close) => <Viewer first={{ message, file }} onClose={() => close()} />);
+/** Belongs to the open conversation, and closes with it. openViewer() shows it. */
+export function Viewer({ actions }: { actions: Actions }) {
+  const first = useViewer();
+  useEffect(() => onClose, []);
+  if (!first) return null;
+  // The details of the conversation can hide its pane.
+  return createPortal(
+    <Boundary onError={onClose}>
+      <Screen first={first} actions={actions} />
+    </Boundary>,
+    document.body,
+  );
 }

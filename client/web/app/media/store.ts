@@ -1,7 +1,7 @@
 // The state of transfers, and the decrypted attachments that are in memory.
 import { useEffect } from 'react';
 import { create } from 'zustand';
-import { EngineError, type Attachment, type Upload } from '../engine/api';
+import { EngineError, type Attachment, type Message, type Upload } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
 import { kindOf, safeName } from '../files/describe';
 import { measure } from '../files/images';
@@ -29,6 +29,16 @@ export function clearProgress(key: string) {
 }
 
 export const useUploads = create<{ uploads: Upload[] }>(() => ({ uploads: [] }));
+
+export interface Item {
+  message: Message;
+  file: Attachment;
+}
+
+/** The photo or video at which the viewer has opened, or null if it is closed. */
+export const useViewer = create<Item | null>(() => null);
+export const openViewer = (message: Message, file: Attachment) =>
+  useViewer.setState({ message, file }, true);
 
 export type Content =
   | { state: 'loading' }

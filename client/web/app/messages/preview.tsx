@@ -7,11 +7,12 @@ import {
   CircleCheckBig,
   Clock3,
   Image,
+  Mic,
   Paperclip,
 } from 'lucide-react';
 import { describeCall } from '../calls/entries';
 import type { GroupChange, Id, Message } from '../engine/api';
-import { describeAttachments, isVisual } from '../files/describe';
+import { describeAttachments, isVisual, kindOf } from '../files/describe';
 import { t } from '../i18n';
 import { formatList, formatNumber, formatPeriod } from '../i18n/format';
 import { useNames } from '../state/peers';
@@ -133,7 +134,8 @@ export const useReactionSummary = (message: Message) =>
 
 function Summary({ message }: { message: Message }) {
   const files = message.attachments;
-  const Icon = files.every(isVisual) ? Image : Paperclip;
+  const isVoice = files.every((file) => kindOf(file) === 'voice');
+  const Icon = isVoice ? Mic : files.every(isVisual) ? Image : Paperclip;
   return (
     <bdi className="message-preview truncate">
       {files.length > 0 && <Icon size={14} aria-hidden />}

@@ -3,15 +3,16 @@
 import { create } from 'zustand';
 import type { Id } from '../engine/api';
 import { engine, isLoggedOut } from '../engine/client';
-import { record, type Recording } from '../files/recording';
+import { Recording } from '../files/recording';
 import { t } from '../i18n';
+import { showError } from '../ui/toast';
 
 const LEVELS_MAX = 120;
 /** A shorter recording is an accidental double click. */
 const DURATION_MIN_MS = 300;
 
 export interface VoiceNote {
-  recording: Promise<Recording>;
+  recording: Recording;
   /** Newest first. */
   levels: number[];
   elapsedMs: number;
@@ -28,36 +29,38 @@ function update(id: Id, change: Partial<VoiceNote>) {
   useVoiceNotes.setState((notes) => ({ [id]: notes[id] && { ...notes[id], ...change } }));
 }
 
-export function startVoiceNote(id: Id) {
-  // A discarded recording stops asynchronously, and must not change its successor.
-  function report(change: Partial<VoiceNote>) {
-    if (useVoiceNotes.getState()[id]?.recording === recording) update(id, change);
+/** Begins the conversation's voice note, or continues it after a pause. */
+export async function startVoiceNote(id: Id) {
+  const note = () => useVoiceNotes.getState()[id];
+  try {
+    if (!note()) {
+      const recording = new Recording(
+        (level, elapsedMs) =>
+          update(id, { levels: [level, ...note()!.levels.slice(0, LEVELS_MAX)], elapsedMs }),
+        () => update(id, { live: false }),
+      );
+      useVoiceNotes.setState({ [id]: { recording, levels: [], elapsedMs: 0 } });
+    }
+    update(id, { live: true });
+    await note()!.recording.resume();
+  } catch (cause) {
+    const denied = (cause as Error).name === 'NotAllowedError';
+    const error = t(denied ? 'media.microphoneDenied' : 'media.noMicrophone');
+    note()?.recording.pause();
+    if (!note() || hasSound(note())) showError(new Error(error));
+    else update(id, { error });
   }
-  let levels: number[] = [];
-  const recording = record(
-    (level, elapsedMs) => {
-      levels = [level, ...levels.slice(0, LEVELS_MAX)];
-      report({ levels, elapsedMs, live: true });
-    },
-    () => report({ live: false }),
-  );
-  recording.catch(({ name }: Error) =>
-    report({
-      error: t(name === 'NotAllowedError' ? 'media.microphoneDenied' : 'media.noMicrophone'),
-    }),
-  );
-  useVoiceNotes.setState({ [id]: { recording, levels, elapsedMs: 0 } });
 }
 
 /** Releases the microphone. The note remains if it is long enough to be sent. */
-export function stopVoiceNote(id: Id) {
+export function pauseVoiceNote(id: Id) {
   const note = useVoiceNotes.getState()[id];
-  note?.recording.then(({ stop }) => stop()).catch(() => {});
-  if (!hasSound(note)) useVoiceNotes.setState({ [id]: undefined });
+  if (hasSound(note)) note!.recording.pause();
+  else discardVoiceNote(id);
 }
 
 export function discardVoiceNote(id: Id) {
-  stopVoiceNote(id);
+  useVoiceNotes.getState()[id]?.recording.close();
   useVoiceNotes.setState({ [id]: undefined });
 }
 
@@ -66,7 +69,7 @@ export async function sendVoiceNote(conversation: Id, replyTo?: number) {
   const { recording } = useVoiceNotes.getState()[conversation]!;
   update(conversation, { sending: true });
   try {
-    const files = [await (await recording).finish()];
+    const files = [await recording.read()];
     await engine.sendFiles({ conversation, replyTo, text: '', files });
     discardVoiceNote(conversation);
   } finally {
