@@ -24,9 +24,10 @@ import {
   submit,
 } from './actions';
 import './composer.css';
-import { EmojiButton } from './emoji';
+import { EmojiButton, useEmojiCompletion } from './emoji';
 import { isComposing, isSendKey, isTouchDevice } from './keys';
 import { useMentions } from './mentions';
+import { useSuggestions } from './suggestions';
 
 const TEXT_MAX = 32768; // bytes; QUIPU_TEXT_MAX
 
@@ -105,16 +106,28 @@ function InputRow({ id, isGroup }: { id: Id; isGroup: boolean }) {
       insert(`@${label} `, length, { ...draft.labels, [account]: label });
     },
   );
+  const before = draft.text.slice(0, caret);
+  const emoji = useEmojiCompletion(before, insert);
+  const suggestions = useSuggestions(
+    before,
+    t(emoji.length ? 'composer.emoji.title' : 'composer.mentions'),
+    [...emoji, ...mentions],
+  );
 
   // The parent keeps its height during the measurement, so that the timeline does not move.
   useLayoutEffect(() => {
     const field = input.current!;
     if (CSS.supports('field-sizing', 'content')) return;
-    const { style } = field.parentElement!;
-    style.minHeight = `${field.offsetHeight}px`;
-    field.style.height = '0';
-    field.style.height = `${field.scrollHeight}px`;
-    style.minHeight = '';
+    function fit() {
+      const { style } = field.parentElement!;
+      style.minHeight = `${field.offsetHeight}px`;
+      field.style.height = '0';
+      field.style.height = `${field.scrollHeight}px`;
+      style.minHeight = '';
+    }
+    fit();
+    addEventListener('resize', fit);
+    return () => removeEventListener('resize', fit);
   }, [draft.text]);
   useEffect(() => {
     const field = input.current!;
@@ -128,7 +141,7 @@ function InputRow({ id, isGroup }: { id: Id; isGroup: boolean }) {
   function onKeyDown(event: KeyboardEvent) {
     if (isComposing(event)) return;
     const { key, altKey, ctrlKey, metaKey } = event;
-    if (mentions.handleKey(event)) return event.preventDefault();
+    if (suggestions.handleKey(event)) return event.preventDefault();
     if (isSendKey(event)) {
       if (sendable) void submit(id);
     } else if (key === 'Escape' && (draft.edit || draft.replyTo)) {
@@ -147,7 +160,7 @@ function InputRow({ id, isGroup }: { id: Id; isGroup: boolean }) {
         </p>
       )}
       <div className="composer-row">
-        {mentions.list}
+        {suggestions.list}
         <div className="composer-field">
           <EmojiButton onPick={insert} />
           <textarea
@@ -159,7 +172,7 @@ function InputRow({ id, isGroup }: { id: Id; isGroup: boolean }) {
             aria-label={t('composer.message')}
             aria-invalid={size > TEXT_MAX}
             placeholder={t('composer.placeholder')}
-            {...mentions.inputProps}
+            {...suggestions.inputProps}
             onKeyDown={onKeyDown}
             onSelect={(event) => setCaret(event.currentTarget.selectionEnd)}
             onChange={({ target }) => {

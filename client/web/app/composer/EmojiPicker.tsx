@@ -1,11 +1,37 @@
 // The searchable emoji picker, which emoji.tsx loads on first use.
 import { defaultEmojiDataResolver, EmojiPicker, type EmojiPickerListComponents } from 'frimousse';
-import { Search } from 'lucide-react';
+// prettier-ignore
+import {
+  Flag, Hand, Hash, Lightbulb, PawPrint, Pizza, Plane, Search, Smile, Volleyball, type LucideIcon,
+} from 'lucide-react';
+import { useRef, useState } from 'react';
 import { t } from '../i18n';
-import { Spinner } from '../ui/controls';
+import { IconButton, Spinner } from '../ui/controls';
+import { rememberEmoji, useRecentEmoji } from './recentEmoji';
 
 // vite.config.ts copies the data of these languages. Emojibase has no Arabic.
 const DATA_LANGUAGES = ['en', 'es', 'zh'];
+
+// In the order of Emojibase's groups.
+const CATEGORIES: Record<string, LucideIcon> = {
+  smileys: Smile,
+  people: Hand,
+  nature: PawPrint,
+  food: Pizza,
+  travel: Plane,
+  activities: Volleyball,
+  objects: Lightbulb,
+  symbols: Hash,
+  flags: Flag,
+};
+
+function dataLanguage() {
+  const { lang } = document.documentElement;
+  return DATA_LANGUAGES.includes(lang) ? lang : 'en';
+}
+
+export const loadEmoji = async () =>
+  (await defaultEmojiDataResolver(dataLanguage(), { emojibaseUrl: 'emoji' })).emojis;
 
 // The library counts rows and columns from 0, but ARIA counts from 1.
 const fromOne = (index?: number) => (index === undefined ? undefined : index + 1);
@@ -30,12 +56,23 @@ const COMPONENTS: Partial<EmojiPickerListComponents> = {
 };
 
 export function Picker(props: { onPick: (emoji: string) => void; onError: () => void }) {
-  const { lang } = document.documentElement;
+  const recent = useRecentEmoji();
+  const viewport = useRef<HTMLDivElement>(null);
+  const [searching, setSearching] = useState(false);
+  const [current, setCurrent] = useState(0);
+  const pick = (emoji: string) => (rememberEmoji(emoji), props.onPick(emoji));
+  // The library renders an element for every category, even while it is out of view.
+  const offsets = () =>
+    [
+      ...viewport.current!.querySelectorAll<HTMLElement>(
+        '[frimousse-list-sizer] > [frimousse-category]',
+      ),
+    ].map((category) => category.offsetTop);
   return (
     <EmojiPicker.Root
       className="composer-emoji-root"
       columns={8}
-      locale={DATA_LANGUAGES.includes(lang) ? lang : 'en'}
+      locale={dataLanguage()}
       emojibaseUrl="emoji"
       resolveEmojiData={async (locale, options) => {
         try {
@@ -45,7 +82,7 @@ export function Picker(props: { onPick: (emoji: string) => void; onError: () => 
           throw error;
         }
       }}
-      onEmojiSelect={({ emoji }) => props.onPick(emoji)}
+      onEmojiSelect={({ emoji }) => pick(emoji)}
     >
       <div className="composer-emoji-bar">
         <label className="search-field">
@@ -53,6 +90,7 @@ export function Picker(props: { onPick: (emoji: string) => void; onError: () => 
           <EmojiPicker.Search
             aria-label={t('composer.emoji.search')}
             placeholder={t('composer.emoji.search')}
+            onChange={(e) => setSearching(!!e.target.value.trim())}
             autoFocus={!matchMedia('(pointer: coarse)').matches}
           />
         </label>
@@ -61,8 +99,31 @@ export function Picker(props: { onPick: (emoji: string) => void; onError: () => 
           aria-label={t('composer.emoji.skinTone')}
         />
       </div>
+      {!searching && recent.length > 0 && (
+        <div className="composer-emoji-recent" role="group" aria-label={t('composer.emoji.recent')}>
+          <div className="composer-emoji-category">{t('composer.emoji.recent')}</div>
+          {recent.map((emoji) => (
+            <button
+              key={emoji}
+              type="button"
+              className="composer-emoji-cell"
+              onClick={() => pick(emoji)}
+            >
+              {emoji}
+            </button>
+          ))}
+        </div>
+      )}
       {/* The arrow keys of the picker assume left-to-right rows. */}
-      <EmojiPicker.Viewport className="composer-emoji-viewport" dir="ltr" tabIndex={0}>
+      <EmojiPicker.Viewport
+        ref={viewport}
+        className="composer-emoji-viewport"
+        dir="ltr"
+        tabIndex={0}
+        onScrollCapture={(e) =>
+          setCurrent(offsets().findLastIndex((top) => top <= e.currentTarget.scrollTop + 1))
+        }
+      >
         <EmojiPicker.Loading className="composer-emoji-state">
           <Spinner />
         </EmojiPicker.Loading>
@@ -71,6 +132,19 @@ export function Picker(props: { onPick: (emoji: string) => void; onError: () => 
         </EmojiPicker.Empty>
         <EmojiPicker.List components={COMPONENTS} aria-label={t('composer.emoji.title')} />
       </EmojiPicker.Viewport>
+      {!searching && (
+        <div className="composer-emoji-tabs">
+          {Object.entries(CATEGORIES).map(([name, icon], i) => (
+            <IconButton
+              key={name}
+              icon={icon}
+              label={t(`composer.emoji.category.${name}`)}
+              aria-current={i === current}
+              onClick={() => viewport.current!.scrollTo({ top: offsets()[i] })}
+            />
+          ))}
+        </div>
+      )}
     </EmojiPicker.Root>
   );
 }

@@ -1,11 +1,19 @@
-// The two ways to open the emoji picker, which is loaded on first use.
+// The two ways to open the emoji picker, and the completion of ":name". Each loads it on first use.
 import * as Popover from '@radix-ui/react-popover';
+import type { EmojiDetails } from 'frimousse';
 import { Smile } from 'lucide-react';
-import { useEffect, useState } from 'react';
+import { useEffect, useMemo, useState } from 'react';
+import { fold } from '../chats/model';
 import { t } from '../i18n';
 import { IconButton, Spinner } from '../ui/controls';
 import { Dialog, showDialog } from '../ui/dialog';
+import { useLayer } from '../ui/layers';
 import { focusComposer } from './actions';
+import { rememberEmoji } from './recentEmoji';
+import type { Suggestion } from './suggestions';
+
+// Neither a time such as 10:30 nor a face such as :D starts a completion.
+const QUERY = /(?<!\S):(\p{L}[\p{L}_]{1,30}|\p{sc=Han})$/u;
 
 type OnPick = (emoji: string) => void;
 
@@ -39,6 +47,7 @@ export const pickEmoji = () =>
 
 export function EmojiButton({ onPick }: { onPick: OnPick }) {
   const [open, setOpen] = useState(false);
+  useLayer(open, () => setOpen(false));
   return (
     <Popover.Root open={open} onOpenChange={setOpen}>
       <Popover.Trigger asChild>
@@ -67,4 +76,38 @@ export function EmojiButton({ onPick }: { onPick: OnPick }) {
       </Popover.Portal>
     </Popover.Root>
   );
+}
+
+/** `onPick` receives the emoji, and the length of the end of `before` that it replaces. */
+export function useEmojiCompletion(
+  before: string,
+  onPick: (emoji: string, length: number) => void,
+): Suggestion[] {
+  const match = QUERY.exec(before.slice(-40));
+  const [all, setAll] = useState<EmojiDetails[]>();
+  const missing = !!match && !all;
+  useEffect(() => {
+    if (missing)
+      import('./EmojiPicker').then((module) => module.loadEmoji()).then(setAll, () => {});
+  }, [missing]);
+  // A space precedes each word, so that a query matches only the start of one.
+  const index = useMemo(
+    () => (all ?? []).map((e) => ({ ...e, words: fold(` ${e.label} ${e.tags.join(' ')}`) })),
+    [all],
+  );
+  if (!match) return [];
+  const query = ` ${fold(match[1]).replaceAll('_', ' ')}`;
+  return index
+    .filter(({ words }) => words.includes(query))
+    .sort((a, b) => a.words.indexOf(query) - b.words.indexOf(query))
+    .map(({ emoji, label }) => ({
+      key: emoji,
+      content: (
+        <>
+          <span className="composer-suggested-emoji">{emoji}</span>
+          <bdi className="truncate">{label}</bdi>
+        </>
+      ),
+      pick: () => (rememberEmoji(emoji), onPick(emoji, match[0].length)),
+    }));
 }
