@@ -103,14 +103,6 @@ async function answer(device: Device) {
   console.log(`    connected ${Math.round(ms)} ms after the answer`);
 }
 
-async function link(primary: Device, device: Device) {
-  const code = await device.engine.linkRequest({ deviceName: 'Laptop' });
-  const accepted = device.engine.linkAwait().then(() => device.engine.linkAccept());
-  await Promise.all([accepted, primary.engine.linkApprove({ code })]);
-  await device.engine.connect();
-  await device.waitUntilOnline();
-}
-
 test('a call rings after a wake-up on dead connections', async ({ newUser, server }) => {
   const network = await new Link(server).open();
   const [alice, bob] = await Promise.all([
@@ -139,7 +131,7 @@ test('calls without a relay', async ({ newUser, newDevice, newTerminalUser }) =>
     newTerminalUser('Dave'),
   ]);
   await introduce(alice, bob, dave);
-  await link(bob, tablet);
+  await tablet.linkTo(bob);
   await observe(alice, bob, carol, tablet);
   await Promise.all([alice.openChat(bob), bob.openChat(alice), carol.openChat(bob)]);
   const unreadOn = async (device: Device, peer: Device) =>

@@ -477,11 +477,7 @@ test('voice notes pause, play in turn and in other chats, and are marked', async
   ]);
   const { page } = alice;
   const unplayed = ({ page }: Device) => log(page).getByRole('img', { name: 'Not played yet' });
-  const code = await tablet.engine.linkRequest({ deviceName: 'Tablet' });
-  const accepted = tablet.engine.linkAwait().then(() => tablet.engine.linkAccept());
-  await Promise.all([accepted, bob.engine.linkApprove({ code })]);
-  await tablet.engine.connect();
-  await tablet.waitUntilOnline();
+  await tablet.linkTo(bob);
   await introduce(alice, bob);
   await Promise.all([alice.openChat(bob), bob.openChat(alice), tablet.openChat(alice)]);
 

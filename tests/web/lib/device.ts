@@ -50,6 +50,15 @@ export class Device {
     return Object.assign(this, { name, number, id: (await this.engine.getStatus()).account });
   }
 
+  /** Becomes a linked device without the linking screens, and waits until it is online. */
+  async linkTo(primary: Device): Promise<void> {
+    const code = await this.engine.linkRequest({ deviceName: 'Laptop' });
+    const accepted = this.engine.linkAwait().then(() => this.engine.linkAccept());
+    await Promise.all([accepted, primary.engine.linkApprove({ code })]);
+    await this.engine.connect();
+    await this.waitUntilOnline();
+  }
+
   async waitUntilOnline(): Promise<void> {
     await expect.poll(async () => (await this.engine.getStatus()).state, POLL).toBe('online');
   }

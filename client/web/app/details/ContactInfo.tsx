@@ -73,7 +73,7 @@ export const NotesInfo = ({ chat }: { chat: Conversation }) => (
       picture={<ChatAvatar id={chat.id} size={112} />}
       subtitle={t('details.notesText')}
     />
-    <MediaSection chat={chat} />
+    <MediaSection />
     <Section>
       <TimerRow chat={chat} editable />
     </Section>

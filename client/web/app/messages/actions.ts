@@ -49,7 +49,7 @@ export const canCancel = (message: Message) =>
 /** Cancels a pending message after a confirmation, or deletes it if it has been sent meanwhile. */
 export async function cancel({ id }: Message) {
   const question = {
-    title: t('timeline.delete.title'),
+    title: t('timeline.delete.title', { count: 1 }),
     text: t('timeline.delete.pending'),
     action: t('timeline.action.delete'),
     decline: t('timeline.delete.keep'),

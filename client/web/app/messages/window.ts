@@ -34,7 +34,8 @@ const toRange = ({ items, older, newer }: Page): Range => ({
   hasNewer: newer !== null,
 });
 
-const byOrder = (a: Message, b: Message) => (a.order < b.order ? -1 : a.order > b.order ? 1 : 0);
+export const byOrder = (a: Message, b: Message) =>
+  a.order < b.order ? -1 : a.order > b.order ? 1 : 0;
 
 /** Replaces, moves, adds or removes the changed messages, according to their current order. */
 function merge(range: Range, changes: Map<number, Message>): Range {

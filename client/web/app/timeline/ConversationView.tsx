@@ -1,24 +1,51 @@
 // The main pane: the header, the timeline and the composer of one conversation.
-import { FileUp } from 'lucide-react';
+import { FileUp, Forward, MessageSquareText, Reply } from 'lucide-react';
 import { useState, type DragEvent } from 'react';
-import { attachFiles } from '../composer/actions';
+import { attachFiles, startReply } from '../composer/actions';
 import { Composer } from '../composer/Composer';
 import { useRestriction } from '../composer/restriction';
-import type { Conversation, Id } from '../engine/api';
+import type { Conversation, Id, Message } from '../engine/api';
 import { t } from '../i18n';
+import { Viewer } from '../media/Viewer';
 import { VoiceRecorder } from '../media/VoiceRecorder';
+import { canAnswer, canForward } from '../messages/actions';
 import { useConversation } from '../state/conversations';
+import { navigate, openConversation } from '../state/navigation';
 import { useVoiceNotes } from '../state/voiceNotes';
+import { showError } from '../ui/toast';
 import { Header } from './Header';
 import './message.css';
+import { forward } from './MessageMenu';
+import { useSelection } from './selection';
+import { SelectionBar } from './SelectionBar';
 import { Timeline } from './Timeline';
 import './timeline.css';
 
 const carriesFiles = (event: DragEvent) => event.dataTransfer.types.includes('Files');
 
+const viewerActions = (message: Message, canSend: boolean) => [
+  canSend &&
+    canAnswer(message) && {
+      icon: Reply,
+      label: t('timeline.action.reply'),
+      onSelect: () => (navigate({ details: null }), startReply(message)),
+    },
+  canForward(message) && {
+    icon: Forward,
+    label: t('timeline.action.forward'),
+    onSelect: () => forward(message).catch(showError),
+  },
+  {
+    icon: MessageSquareText,
+    label: t('timeline.action.show'),
+    onSelect: () => openConversation(message.conversation, message.id),
+  },
+];
+
 function Chat({ conversation }: { conversation: Conversation }) {
   const restriction = useRestriction(conversation);
   const hasVoiceNote = useVoiceNotes((notes) => !!notes[conversation.id]);
+  const selected = useSelection((all) => all[conversation.id]);
   const [dragging, setDragging] = useState(false);
   return (
     <div
@@ -39,7 +66,11 @@ function Chat({ conversation }: { conversation: Conversation }) {
         if (!restriction) void attachFiles(conversation.id, [...event.dataTransfer.files]);
       }}
     >
-      <Header conversation={conversation} />
+      {selected ? (
+        <SelectionBar messages={selected} canSend={!restriction} />
+      ) : (
+        <Header conversation={conversation} />
+      )}
       <Timeline conversation={conversation} canSend={!restriction} />
       {restriction && hasVoiceNote && (
         <div className="composer">
@@ -47,6 +78,7 @@ function Chat({ conversation }: { conversation: Conversation }) {
         </div>
       )}
       {restriction ?? <Composer id={conversation.id} isGroup={conversation.isGroup} />}
+      <Viewer actions={(message) => viewerActions(message, !restriction)} />
       {dragging && (
         <div className="timeline-drop">
           <FileUp size={40} aria-hidden />

@@ -1,17 +1,20 @@
 // The bar above a conversation: its name, presence and actions.
-import { EllipsisVertical, Info, Search, Timer } from 'lucide-react';
+import { CalendarDays, EllipsisVertical, Info, Search, Timer } from 'lucide-react';
 import { ChatAvatar } from '../avatar/Avatar';
 import { CallButtons } from '../calls/entries';
 import { conversationMenu } from '../chats/actions';
 import { useClock } from '../chats/model';
-import type { Conversation } from '../engine/api';
+import type { Conversation, Id } from '../engine/api';
+import { engine } from '../engine/client';
 import { t } from '../i18n';
 import { formatList, formatPeriod, formatRecent } from '../i18n/format';
-import { navigate, useView } from '../state/navigation';
+import { NEWEST } from '../messages/window';
+import { navigate, useJump, useView } from '../state/navigation';
 import { chatName, useGroup, useName, useNames } from '../state/peers';
 import { usePresence, useTyping } from '../state/presence';
 import { useMe } from '../state/session';
 import { BackButton, IconButton } from '../ui/controls';
+import { askDate } from '../ui/forms';
 import { Menu } from '../ui/Menu';
 import { isolate } from '../ui/text';
 
@@ -37,6 +40,22 @@ function useSubtitle({ id, isGroup, blocked }: Conversation): { text: string; li
   const everyone = names.filter(Boolean).map(isolate);
   if (members.includes(me)) everyone.push(t('common.you'));
   return { text: formatList(everyone), live: false };
+}
+
+/** Shows the first message of a day, or else the next one. */
+function goToDate(conversation: Id) {
+  const localNow = new Date(Date.now() - new Date().getTimezoneOffset() * 60_000);
+  void askDate({
+    title: t('timeline.date.title'),
+    label: t('timeline.date.label'),
+    action: t('timeline.date.action'),
+    initial: localNow.toISOString().slice(0, 10),
+    async submit(date) {
+      const sinceMs = Math.max(1, new Date(`${date}T00:00`).getTime());
+      const [first] = (await engine.getMessages({ conversation, sinceMs, limit: 1 })).items;
+      useJump.setState({ to: { conversation, message: first?.id ?? NEWEST } });
+    },
+  });
 }
 
 export function Header({ conversation }: { conversation: Conversation }) {
@@ -81,6 +100,7 @@ export function Header({ conversation }: { conversation: Conversation }) {
         items={[
           { ...info, onSelect: () => navigate({ details: 'info' }) },
           { ...search, onSelect: () => navigate({ details: 'search' }) },
+          { icon: CalendarDays, label: t('timeline.date.title'), onSelect: () => goToDate(id) },
           ...conversationMenu(conversation),
         ]}
       >

@@ -1,13 +1,14 @@
 // The actions of a message. One menu serves all rows, and opens at a point.
 import * as Dropdown from '@radix-ui/react-dropdown-menu';
-import { Copy, Forward, Info, Pencil, Plus, Reply, Trash2 } from 'lucide-react';
+import { CircleCheck, Copy, Forward, Info, Pencil, Plus, Reply, Trash2 } from 'lucide-react';
 import { useRef, useState } from 'react';
 import { pickConversations } from '../chats/pickers';
 import { startEdit, startReply } from '../composer/actions';
 import { pickEmoji } from '../composer/emoji';
-import type { Message } from '../engine/api';
+import type { Id, Message } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';
+import { formatDateTime } from '../i18n/format';
 import {
   canAnswer,
   canCancel,
@@ -25,10 +26,12 @@ import { getMe } from '../state/session';
 import { copyText } from '../ui/clipboard';
 import { Button } from '../ui/controls';
 import { Dialog, showDialog } from '../ui/dialog';
+import { useLayer } from '../ui/layers';
 import { MenuItems, type MenuItem } from '../ui/Menu';
 import { withoutBidiControls } from '../ui/text';
 import { showError, showToast } from '../ui/toast';
 import { MessageInfo } from './MessageInfo';
+import { toggleSelected } from './selection';
 
 const QUICK_REACTIONS = ['👍', '❤️', '😂', '😮', '😢', '🙏'];
 
@@ -43,23 +46,51 @@ export interface MenuRequest {
   byKeyboard?: boolean;
 }
 
-async function copy(message: Message) {
+async function textOf(message: Message) {
   let { text } = message;
   for (const id of mentionsOf(message)) text = text.split(`@${id}`).join(`@${await nameOf(id)}`);
-  await copyText(withoutBidiControls(text));
+  return withoutBidiControls(text);
 }
 
-async function forward({ id }: Message) {
+export const canCopy = (message: Message) => hasContent(message) && !!message.text;
+
+/** Of several messages, each is copied with its time and its author. */
+export async function copy(...messages: Message[]) {
+  const lines = messages.map(async (m) =>
+    messages.length > 1
+      ? `[${formatDateTime(m.timeMs)}] ${await nameOf(m.author)}: ${await textOf(m)}`
+      : textOf(m),
+  );
+  await copyText((await Promise.all(lines)).join('\n'));
+  return true;
+}
+
+/** Resolves to false if the user cancels, as does remove(). */
+export async function forward(...messages: Message[]) {
   const targets = await pickConversations(t('timeline.forwardTitle'), t('timeline.action.forward'));
-  if (!targets?.length) return;
-  await Promise.all(targets.map((conversation) => engine.forward({ message: id, conversation })));
-  showToast(t('timeline.forwardDone'));
+  if (!targets?.length) return false;
+  // The engine runs calls in order.
+  await Promise.all(
+    messages.flatMap(({ id }) =>
+      targets.map((conversation) => engine.forward({ message: id, conversation })),
+    ),
+  );
+  showToast(t('timeline.forwardDone', { count: messages.length }));
+  return true;
 }
 
-async function remove({ id }: Message, forEveryone: boolean) {
+/** Returns a test of whether the user may delete a message of this conversation for everyone. */
+export function useMayRetract(conversation: Id, canSend: boolean) {
+  const isAdmin = useGroup(conversation)?.role === 'admin';
+  return (message: Message) =>
+    canSend && canAnswer(message) && (message.author === getMe() || isAdmin);
+}
+
+export async function remove(messages: Message[], forEveryone: boolean) {
+  const count = messages.length;
   const method = await showDialog<'deleteLocally' | 'deleteForEveryone'>((close) => (
     <Dialog
-      title={t('timeline.delete.title')}
+      title={t('timeline.delete.title', { count })}
       onClose={() => close()}
       actions={
         <div className="timeline-choices">
@@ -80,10 +111,11 @@ async function remove({ id }: Message, forEveryone: boolean) {
         </div>
       }
     >
-      <p>{t(forEveryone ? 'timeline.delete.choice' : 'timeline.delete.text')}</p>
+      <p>{t(forEveryone ? 'timeline.delete.choice' : 'timeline.delete.text', { count })}</p>
     </Dialog>
   ));
-  if (method) await engine[method]({ message: id });
+  if (method) await Promise.all(messages.map(({ id }) => engine[method]({ message: id })));
+  return !!method;
 }
 
 async function reactWithPicker(message: Message) {
@@ -98,9 +130,9 @@ export function MessageMenu(props: {
 }) {
   const { message, x, y, width, height, reactionsOnly, byKeyboard } = props.request;
   const [closed, setClosed] = useState<MenuRequest>();
-  const role = useGroup(message.conversation)?.role;
+  useLayer(closed !== props.request, () => setClosed(props.request));
+  const mayRetract = useMayRetract(message.conversation, props.canSend);
   const answerable = props.canSend && canAnswer(message);
-  const forEveryone = answerable && (message.author === getMe() || role === 'admin');
 
   // An action runs after the menu has closed, so that it can take the focus.
   const chosen = useRef<(message: Message) => unknown>(null);
@@ -127,15 +159,16 @@ export function MessageMenu(props: {
   });
   const items = [
     answerable && item(Reply, 'timeline.action.reply', startReply),
-    hasContent(message) && !!message.text && item(Copy, 'common.copy', copy),
+    canCopy(message) && item(Copy, 'common.copy', copy),
     canForward(message) && item(Forward, 'timeline.action.forward', forward),
     answerable && canEdit(message) && item(Pencil, 'timeline.action.edit', startEdit),
+    item(CircleCheck, 'timeline.action.select', toggleSelected),
     item(Info, 'timeline.action.info', () =>
       showDialog((close) => <MessageInfo initial={message} onClose={close} />),
     ),
     canCancel(message) && item(Trash2, 'timeline.action.cancel', cancel),
     message.delivery !== 'pending' &&
-      item(Trash2, 'timeline.action.delete', () => remove(message, forEveryone)),
+      item(Trash2, 'timeline.action.delete', () => remove([message], mayRetract(message))),
   ];
 
   return (

@@ -28,6 +28,7 @@ import { showError } from '../ui/toast';
 import { Bubble } from './Bubble';
 import type { MenuRequest } from './MessageMenu';
 import { Reactions } from './Reactions';
+import { toggleSelected, useSelection } from './selection';
 
 const GROUP_WITHIN_MS = 5 * 60_000;
 const FLASH_MS = 1600;
@@ -135,7 +136,12 @@ function Entry({ message, previous, next, isGroup, canSend, unread, selected, on
   const answerable = canSend && canAnswer(message);
   // Most rows are never pointed at. The menu has the same actions.
   const [visited, setVisited] = useState(false);
-  const longPress = useLongPress((x, y) => onMenu({ message, x, y }));
+  // Undefined unless the user is selecting messages.
+  const checked = useSelection((all) =>
+    all[message.conversation]?.some((m) => m.id === message.id),
+  );
+  const selecting = checked !== undefined;
+  const longPress = useLongPress((x, y) => selecting || onMenu({ message, x, y }));
   function openBelow(element: Element, options?: Partial<MenuRequest>) {
     const { x, y, width, height } = element.getBoundingClientRect();
     // The menu needs room above or below the element.
@@ -150,10 +156,13 @@ function Entry({ message, previous, next, isGroup, canSend, unread, selected, on
       data-first={first}
       data-last={!joins(message, next)}
       data-selected={selected}
+      data-checked={checked}
       tabIndex={-1}
       onKeyDown={(event) => {
-        if (event.key !== 'Enter' || event.target !== event.currentTarget) return;
+        const acts = event.key === 'Enter' || (selecting && event.key === ' ');
+        if (!acts || event.target !== event.currentTarget) return;
         event.preventDefault();
+        if (selecting) return toggleSelected(message);
         openBelow(event.currentTarget.querySelector('.timeline-bubble')!, { byKeyboard: true });
       }}
       onPointerEnter={() => setVisited(true)}
@@ -162,10 +171,23 @@ function Entry({ message, previous, next, isGroup, canSend, unread, selected, on
         // Links and selected text keep the browser's own menu.
         if ((event.target as Element).closest('a') || getSelection()?.toString()) return;
         event.preventDefault();
-        if (!selected) onMenu({ message, x: event.clientX, y: event.clientY });
+        if (!selected && !selecting) onMenu({ message, x: event.clientX, y: event.clientY });
       }}
       {...longPress}
     >
+      {selecting && (
+        // It covers the row, so that a click selects instead of opening a link or a photo.
+        <label className="timeline-check">
+          <input
+            type="checkbox"
+            tabIndex={-1}
+            aria-label={t('timeline.action.select')}
+            checked={checked}
+            onChange={() => toggleSelected(message)}
+            onFocus={(event) => event.target.closest('article')!.focus({ preventScroll: true })}
+          />
+        </label>
+      )}
       {labelled && (
         <span className="timeline-avatar">{first && <Avatar id={message.author} size={30} />}</span>
       )}

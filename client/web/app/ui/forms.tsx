@@ -58,6 +58,18 @@ export const askText = ({ label, ...form }: Question<string> & { label: string }
     />
   ));
 
+/** The value is a local date such as "2030-01-31", and at most `initial`. */
+export const askDate = ({ label, ...form }: Question<string> & { label: string }) =>
+  showForm(form, (value, set) => (
+    <Field
+      type="date"
+      label={label}
+      value={value}
+      max={form.initial}
+      onChange={(e) => set(e.target.value)}
+    />
+  ));
+
 export const chooseOption = (
   form: Question<number> & { options: { value: number; label: string }[] },
 ) =>
