@@ -48,6 +48,7 @@ test('a number is enough to write, and shows who is writing', async ({ newUser, 
       .row('~Alice')
       .filter({ hasText: spaced(alice) })
       .click();
+    await expect(bobs.list.getByLabel('Verified phone number')).toHaveCount(1);
     await expect(bobs.main.getByLabel('Message request')).toContainText(spaced(alice));
     await checkScreen(bob.page, 'people-request');
     await bobs.main.getByRole('button', { name: 'Accept' }).click();

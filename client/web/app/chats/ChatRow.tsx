@@ -17,7 +17,7 @@ import { isolate, plainName } from '../ui/text';
 import { conversationMenu } from './actions';
 import { Highlight } from './Highlight';
 import { isMuted, isUnread, useClock } from './model';
-import { PhoneNumber } from './PhoneNumber';
+import { VerifiedNumber } from './PhoneNumber';
 
 const COUNT_MAX = 999;
 const DRAFT_CHARS = 200;
@@ -115,7 +115,7 @@ export const ChatRow = memo(function ChatRow({ chat, tabIndex, query }: Props) {
           </span>
           {chat.request && chat.number && chat.profileName && (
             <span className="chats-line">
-              <PhoneNumber number={chat.number} />
+              <VerifiedNumber number={chat.number} />
             </span>
           )}
           <span className="chats-line">

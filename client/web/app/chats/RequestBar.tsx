@@ -1,4 +1,4 @@
-import { BadgeCheck, CircleHelp } from 'lucide-react';
+import { CircleHelp } from 'lucide-react';
 import type { Conversation } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';
@@ -9,7 +9,7 @@ import { confirm } from '../ui/dialog';
 import { isolate } from '../ui/text';
 import { toggleBlock } from './actions';
 import { whenOnline } from './model';
-import { PhoneNumber } from './PhoneNumber';
+import { VerifiedNumber } from './PhoneNumber';
 
 async function accept(c: Conversation) {
   if (c.isGroup) await engine.answerInvitation({ group: c.id, accept: true });
@@ -32,12 +32,9 @@ async function discard(c: Conversation) {
 
 function Sender({ number }: { number: string }) {
   return (
-    <div className="chats-sender" data-verified={!!number}>
+    <div className="chats-sender">
       {number ? (
-        <>
-          <BadgeCheck size={18} role="img" aria-label={t('chats.verifiedNumber')} />
-          <PhoneNumber number={number} />
-        </>
+        <VerifiedNumber number={number} />
       ) : (
         <>
           <CircleHelp size={18} aria-hidden />

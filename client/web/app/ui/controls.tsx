@@ -101,7 +101,15 @@ export function SearchField({ label, ...rest }: ComponentProps<'input'> & { labe
   return (
     <label className="search-field">
       <Search size={17} aria-hidden />
-      <input type="search" aria-label={label} placeholder={label} autoComplete="off" {...rest} />
+      <input
+        type="search"
+        aria-label={label}
+        placeholder={label}
+        autoComplete="off"
+        // A right-to-left field would reverse the groups of a phone number.
+        dir={rest.value ? 'auto' : undefined}
+        {...rest}
+      />
     </label>
   );
 }
