@@ -56,7 +56,7 @@ extern "C" {
 #define QUIPU_LABEL_MAX 120	 /* bytes in a label */
 #define QUIPU_PICTURE_MAX 12288	 /* bytes in the picture of a profile or group */
 #define QUIPU_ATTACHMENTS_MAX 10 /* files in a message */
-#define QUIPU_MENTIONS_MAX 64	 /* accounts mentioned in a message */
+#define QUIPU_RANGES_MAX 256	 /* formatted ranges and mentions in a message */
 #define QUIPU_PAGE_MAX 1000	 /* messages in a page */
 #define QUIPU_KEY_MAX 256	 /* bytes in the key of an application value */
 #define QUIPU_VALUE_MAX 262144	 /* bytes in an application value */
@@ -554,6 +554,25 @@ struct quipu_receipt {
 	bool read; /* false if only delivered */
 };
 
+/* The values are those of the content format. */
+enum quipu_style {
+	QUIPU_STYLE_MENTION = 1,
+	QUIPU_STYLE_BOLD,
+	QUIPU_STYLE_ITALIC,
+	QUIPU_STYLE_STRIKETHROUGH,
+	QUIPU_STYLE_CODE,
+};
+/* A part of a text that is formatted, or mentions an account.
+ *
+ * The ranges of a message are sorted by start, and consist of whole characters. Two of one style
+ * never overlap, and none starts or ends inside a mention. The text of a mention is "@" and the
+ * account ID in 16 hex digits; show the reader's name for the account instead. */
+struct quipu_range {
+	enum quipu_style style;
+	uint32_t start, length; /* in bytes */
+	uint64_t account;	/* of a mention; otherwise 0 */
+};
+
 /* A message in its current form, with all edits, reactions and deletions applied. */
 struct quipu_message {
 	uint64_t id; /* local and stable; increases in the order of storing */
@@ -577,8 +596,7 @@ struct quipu_message {
 	uint64_t time_ms;    /* by the server's clock, or the local one while pending */
 	uint64_t expires_ms; /* when it disappears; 0 if no timer is running */
 	uint32_t timer_s;
-	/* Each mention appears in the text as "@" and the account ID in 16 hex digits. */
-	const char *text;
+	const char *text; /* to be shown with its `ranges`; it has no formatting markers */
 	size_t text_size; /* in bytes; the text may contain NUL */
 	bool edited, forwarded;
 	bool control;	  /* only QUIPU_QUERY_CONTROL lists it, whatever its kind */
@@ -588,16 +606,18 @@ struct quipu_message {
 	bool request;	  /* from a non-contact, and not yet accepted by saving or answering it */
 	bool played;	  /* see quipu_mark_played() */
 	bool invitation;  /* arrived while its group was a pending invitation */
-	bool mentions_me; /* this account is among `mentions` */
+	bool mentions_me; /* a range mentions this account, and it is not forwarded */
 	uint64_t deleted_by; /* the author or a group admin; 0 unless deleted for everyone */
 	struct {
 		uint64_t author; /* 0 if there is no target */
 		uint8_t mid[16];
 		uint64_t id;	     /* 0 if the target is not on this device */
 		const char *excerpt; /* the start of its text, or its first file name */
-	} target;		     /* of a reply or a control message */
-	size_t n_mentions, n_attachments, n_reactions, n_receipts;
-	const uint64_t *mentions;
+		size_t n_ranges;
+		const struct quipu_range *ranges; /* of the excerpt */
+	} target;				  /* of a reply or a control message */
+	size_t n_ranges, n_attachments, n_reactions, n_receipts;
+	const struct quipu_range *ranges;
 	const struct quipu_attachment *attachments;
 	const struct quipu_reaction *reactions; /* at most one per account */
 	const struct quipu_receipt *receipts;	/* of an outgoing group message */
@@ -613,15 +633,20 @@ struct quipu_message {
 enum quipu_send_flags {
 	QUIPU_SEND_ORIGINAL = 1, /* see quipu_send_files() */
 	QUIPU_SEND_DETACHED = 2, /* likewise */
+	/* Turns *bold*, _italic_, ~strikethrough~, `code` and ```blocks``` into ranges. A marker
+	 * counts only at the edge of a word, and not after a backslash. Without this flag, the text
+	 * arrives as it is. */
+	QUIPU_SEND_MARKUP = 4,
 };
 
 struct quipu_draft {
 	const char *text;
 	size_t text_size;  /* 0 means strlen(text) */
 	uint64_t reply_to; /* ID of a message in the same conversation, or 0 */
-	/* The text must contain each of these accounts as "@" and 16 lowercase hex digits. */
-	const uint64_t *mentions;
-	size_t n_mentions;
+	/* In any order. A mention may cover any text, such as "@Ann". That text is replaced and not
+	 * sent, so the name that this user has for the account stays private. */
+	const struct quipu_range *ranges;
+	size_t n_ranges;
 	/* Makes the message disappear this long after it is sent, at most 30 days. With 0 the
 	 * conversation's timer applies. */
 	uint32_t ttl_s;
@@ -638,9 +663,9 @@ struct quipu_sent {
 
 /* Queues a message. It is delivered exactly once and in order, across crashes and outages, and
  * QUIPU_EVENT_SETTLED reports the outcome. `sent` may be NULL. Errors: QUIPU_ERR_INVALID if the
- * text is empty, too long or not UTF-8; QUIPU_ERR_NOT_FOUND for `reply_to`; QUIPU_ERR_STOPPED.
- * A message to an unknown account is queued and then rejected. One to this account is a note to
- * self, which reaches its other devices.
+ * text is empty, too long or not UTF-8, or a range does not fit it; QUIPU_ERR_NOT_FOUND for
+ * `reply_to`; QUIPU_ERR_STOPPED. A message to an unknown account is queued and then rejected. One
+ * to this account is a note to self, which reaches its other devices.
  *
  * A group message can settle before the keys that decrypt it are sent. A program that exits after
  * sending should therefore wait for quipu_sync(). */
@@ -651,11 +676,11 @@ int quipu_send(struct quipu *q, uint64_t conversation, const struct quipu_draft 
  * `message` does not exist or was deleted, and QUIPU_ERR_DENIED if it does not allow the action. */
 
 /* Sends a copy of a message, with its attachments, marked as forwarded. Copying a rejected message
- * to its own conversation is a retry, which adds no mark and keeps mentions, reply and TTL. Files
+ * to its own conversation is a retry, which adds no mark and keeps the reply and the TTL. Files
  * that the server has deleted are uploaded again afterwards, which quipu_sync() waits for. */
 int quipu_forward(struct quipu *q, uint64_t message, uint64_t conversation, struct quipu_sent *sent,
 		  struct quipu_error *error);
-/* Replaces the text and mentions of this account's message, within 24 hours of sending it. */
+/* Replaces the text and ranges of this account's message, within 24 hours of sending it. */
 int quipu_edit(struct quipu *q, uint64_t message, const struct quipu_draft *draft,
 	       struct quipu_sent *sent, struct quipu_error *error);
 /* Sets this account's reaction to a message, or removes it if `emoji` is NULL or empty. */
@@ -665,6 +690,12 @@ int quipu_react(struct quipu *q, uint64_t message, const char *emoji, struct qui
  * pending message is cancelled instead, and `sent` then identifies that message itself. */
 int quipu_delete(struct quipu *q, uint64_t message, struct quipu_sent *sent,
 		 struct quipu_error *error);
+
+/* Returns the draft with which a user starts to edit a message. Passing it to quipu_edit() changes
+ * nothing. It has QUIPU_SEND_MARKUP and only the ranges of mentions, unless markers cannot express
+ * the formatting. Error: QUIPU_ERR_NOT_FOUND. */
+int quipu_get_edit_draft(struct quipu *q, uint64_t message, struct quipu_draft **draft,
+			 struct quipu_error *error);
 
 /* Cancels a pending message, with its edits and reactions. A text leaves the timeline at once.
  *

@@ -4,6 +4,7 @@
 #include "base/codec/utf8.h"
 #include "base/minmax.h"
 #include "client/api/json.h"
+#include "client/content/ranges.h"
 #include "client/quipu_json.h"
 #include "client/runtime/runtime.h"
 #include "client/timeline/model/kinds.h"
@@ -69,6 +70,7 @@ const char *quipu_call_outcome_name(enum quipu_call_outcome outcome)
 
 #define json_from_boolean json_boolean
 #define json_from_id json_id
+#define json_from_utf16_units json_from_number
 
 json_t *json_from_text(const char *text, size_t size)
 {
@@ -139,6 +141,33 @@ static json_t *json_from_rules(uint32_t bits)
 	return array;
 }
 
+static uint32_t count_utf16_units(const char *text, size_t size)
+{
+	uint32_t units = 0;
+
+	for (size_t i = 0; i < size; i++)
+		units += utf16_units_of_byte((uint8_t)text[i]);
+	return units;
+}
+
+/* JSON strings are indexed like those of JavaScript. */
+static json_t *json_from_ranges(const char *text, const struct quipu_range *ranges, size_t n)
+{
+	json_t *array = json_array();
+	uint32_t bytes = 0, units = 0;
+
+	for (size_t i = 0; i < n; i++) {
+		struct quipu_range r = ranges[i];
+
+		units += count_utf16_units(text + bytes, r.start - bytes);
+		bytes = r.start;
+		r.start = units;
+		r.length = count_utf16_units(text + bytes, r.length);
+		json_array_append_new(array, json_from_text_range(&r));
+	}
+	return array;
+}
+
 /* Comparing these strings sorts messages into the order of the timeline. */
 static json_t *json_from_order(const struct quipu_message *m)
 {
@@ -151,6 +180,7 @@ static json_t *json_from_preview(const struct quipu_message *m)
 {
 	struct quipu_attachment attachments[QUIPU_ATTACHMENTS_MAX];
 	struct quipu_message preview = *m;
+	struct ranges ranges;
 	size_t size = 0;
 
 	for (unsigned i = 0; i < PREVIEW_CHARACTERS && size < m->text_size; i++) {
@@ -163,7 +193,11 @@ static json_t *json_from_preview(const struct quipu_message *m)
 		attachments[i] = m->attachments[i];
 		attachments[i].thumbnail.size = 0;
 	}
-	preview.text_size = size;
+	for (ranges.n = 0; ranges.n < m->n_ranges; ranges.n++)
+		ranges.items[ranges.n] = m->ranges[ranges.n];
+	preview.text_size = ranges_clip(&ranges, size);
+	preview.ranges = ranges.items;
+	preview.n_ranges = ranges.n;
 	preview.attachments = attachments;
 	return json_from_message(&preview);
 }

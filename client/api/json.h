@@ -16,6 +16,12 @@
 
 #define SAFE_INTEGER_MAX ((1ull << 53) - 1) /* the largest exact integer of JavaScript */
 
+/* Returns the UTF-16 code units of the character that a byte of UTF-8 starts, or 0. */
+static inline unsigned utf16_units_of_byte(uint8_t byte)
+{
+	return byte >= 0xf0 ? 2 : (byte & 0xc0) != 0x80;
+}
+
 /* Saturates at SAFE_INTEGER_MAX. */
 json_t *json_from_number(uint64_t value);
 /* These two replace each byte that is not valid UTF-8 with U+FFFD. NULL is an empty string. */

@@ -386,11 +386,11 @@ static void set_draft(struct sending *s, uint64_t to, const struct content *c,
 					     .detached = draft->flags & QUIPU_SEND_DETACHED };
 	memcpy(s->upload.mid, c->mid, sizeof c->mid);
 	memcpy(s->upload.reply_mid, c->ref.mid, sizeof c->ref.mid);
-	buf_reserve(&s->storage, c->text.len + c->mentions.len + 1);
+	buf_reserve(&s->storage, c->text.len + c->ranges.len + 1);
 	buf_put(&s->storage, c->text.data, c->text.len);
-	buf_put(&s->storage, c->mentions.data, c->mentions.len);
+	buf_put(&s->storage, c->ranges.data, c->ranges.len);
 	s->upload.text = bytes_of(s->storage.data, c->text.len);
-	s->upload.mentions = bytes_of(s->storage.data + c->text.len, c->mentions.len);
+	s->upload.ranges = bytes_of(s->storage.data + c->text.len, c->ranges.len);
 }
 
 struct sending *sending_new(struct runtime_op *op, uint64_t to, const struct quipu_draft *draft,

@@ -12,8 +12,8 @@ static void encode_options(struct buf *out, const struct pending_upload *upload)
 		fields_put_uint(out, 5, upload->reply_author);
 		fields_put_bytes(out, 6, upload->reply_mid, sizeof upload->reply_mid);
 	}
-	if (upload->mentions.len)
-		fields_put_bytes(out, 7, upload->mentions.data, upload->mentions.len);
+	if (upload->ranges.len)
+		fields_put_bytes(out, 7, upload->ranges.data, upload->ranges.len);
 	if (upload->timer_s)
 		fields_put_uint(out, 8, upload->timer_s);
 	if (upload->ttl_s)
@@ -31,7 +31,7 @@ void pending_upload_encode(struct buf *out, const struct pending_upload *upload)
 	unsigned i;
 
 	cbor_put_head(out, CBOR_MAP,
-		      4 + 2 * !!upload->reply_author + !!upload->mentions.len + !!upload->timer_s +
+		      4 + 2 * !!upload->reply_author + !!upload->ranges.len + !!upload->timer_s +
 			      !!upload->ttl_s + upload->original + upload->detached +
 			      !!upload->after);
 	fields_put_uint(out, 1, upload->to);
@@ -90,8 +90,8 @@ static void decode_options(struct fields *m, struct pending_upload *upload)
 		fields_exact(m, upload->reply_mid, sizeof upload->reply_mid);
 	}
 	if (fields_take(m, 7)) {
-		upload->mentions = fields_bytes(m, 8 * CONTENT_MENTIONS_MAX);
-		m->c->bad |= upload->mentions.len == 0 || upload->mentions.len % 8;
+		upload->ranges = fields_bytes(m, CONTENT_RANGES_LEN_MAX);
+		m->c->bad |= upload->ranges.len == 0 || upload->ranges.len % CONTENT_RANGE_LEN;
 	}
 	upload->timer_s = (uint32_t)decode_option(m, 8, UINT32_MAX);
 	upload->ttl_s = (uint32_t)decode_option(m, 9, UINT32_MAX);
@@ -134,7 +134,7 @@ void pending_upload_content(struct content *c, const struct pending_upload *uplo
 	c->conversation = upload->to;
 	memcpy(c->mid, upload->mid, sizeof c->mid);
 	c->text = upload->text;
-	c->mentions = upload->mentions;
+	c->ranges = upload->ranges;
 	c->ref.sender = upload->reply_author;
 	memcpy(c->ref.mid, upload->reply_mid, sizeof c->ref.mid);
 	c->timer_s = upload->timer_s;
@@ -168,7 +168,7 @@ static bool same_bytes(struct bytes a, struct bytes b)
 bool pending_upload_same(const struct pending_upload *a, const struct pending_upload *b)
 {
 	if (a->to != b->to || a->n != b->n || a->ttl_s != b->ttl_s || a->original != b->original ||
-	    !same_bytes(a->text, b->text) || !same_bytes(a->mentions, b->mentions) ||
+	    !same_bytes(a->text, b->text) || !same_bytes(a->ranges, b->ranges) ||
 	    a->reply_author != b->reply_author ||
 	    memcmp(a->reply_mid, b->reply_mid, sizeof a->reply_mid) != 0)
 		return false;

@@ -10,7 +10,7 @@
  *
  * The row is CBOR (notation in client/e2ee/fields.h): {1 to u, 2 message ID b16, 3 text s, 4
  * files [{1 attachment pointer, 2 created u, 3 source path b, 4 size u, 5 mtime in ns u}], 5
- * author replied to u, 6 message replied to b16, 7 mentions b, 8 timer u, 9 TTL u, 10 original
+ * author replied to u, 6 message replied to b16, 7 ranges b, 8 timer u, 9 TTL u, 10 original
  * u, 11 detached u, 12 after u}. The text and the path may be empty. Fields 5 to 12 are omitted
  * when zero or empty. */
 #ifndef QUIPU_CLIENT_ATTACHMENTS_UPLOAD_H
@@ -35,7 +35,7 @@ struct pending_upload {
 	uint64_t after;		      /* see struct quipu_upload */
 	uint64_t to;		      /* account or group */
 	uint8_t mid[CONTENT_MID_LEN]; /* message ID */
-	struct bytes text, mentions;  /* as in struct content */
+	struct bytes text, ranges;    /* as in struct content */
 	uint64_t reply_author;	      /* 0 unless the message is a reply */
 	uint8_t reply_mid[CONTENT_MID_LEN];
 	uint32_t timer_s, ttl_s;

@@ -68,7 +68,7 @@ static uint64_t nonempty_fields(const struct content *c)
 {
 	return (c->text.len ? F(TEXT) : 0) | (c->ref.sender ? F(REF) : 0) |
 	       (c->attachments_n ? F(ATTACHMENTS) : 0) | (c->timer_s ? F(TIMER) : 0) |
-	       (c->mentions.len ? F(MENTIONS) : 0) | (c->messages.len ? F(MESSAGES) : 0) |
+	       (c->ranges.len ? F(RANGES) : 0) | (c->messages.len ? F(MESSAGES) : 0) |
 	       (c->data.len ? F(DATA) : 0) | (c->reason ? F(REASON) : 0) |
 	       (c->flags ? F(FLAGS) : 0) | (c->forwarded ? F(FORWARDED) : 0) |
 	       (c->head.len ? F(HEAD) : 0) | (c->profile_version ? F(PROFILE) : 0) |
@@ -124,8 +124,8 @@ static const char *validation_error(const struct content *c)
 		return "the table key has the wrong length";
 	if (c->recipient.len && c->recipient.len != GROUP_IDENTITY_LEN)
 		return "the recipient has the wrong length";
-	if (c->mentions.len % 8 || content_mention_count(c) > CONTENT_MENTIONS_MAX)
-		return "too many mentions";
+	if (c->ranges.len % CONTENT_RANGE_LEN || c->ranges.len > CONTENT_RANGES_LEN_MAX)
+		return "too many ranges";
 	if (c->messages.len % CONTENT_MID_LEN || content_message_count(c) > CONTENT_MESSAGES_MAX)
 		return "too many message IDs";
 	if (c->flags & ~allowed_flags(c->kind))
@@ -166,8 +166,8 @@ static void encode_fields(struct buf *b, const struct content *c, uint64_t prese
 	}
 	if (present & F(TIMER))
 		fields_put_uint(b, CONTENT_F_TIMER, c->timer_s);
-	if (present & F(MENTIONS))
-		fields_put_bytes(b, CONTENT_F_MENTIONS, c->mentions.data, c->mentions.len);
+	if (present & F(RANGES))
+		fields_put_bytes(b, CONTENT_F_RANGES, c->ranges.data, c->ranges.len);
 	if (present & F(MESSAGES))
 		fields_put_bytes(b, CONTENT_F_MESSAGES, c->messages.data, c->messages.len);
 	if (present & F(DATA))
@@ -308,8 +308,8 @@ static uint64_t decode_fields(struct fields *f, struct content *c, uint64_t know
 	}
 	if (TAKE(TIMER))
 		c->timer_s = (uint32_t)fields_uint(f, UINT32_MAX);
-	if (TAKE(MENTIONS))
-		c->mentions = fields_bytes(f, 8 * CONTENT_MENTIONS_MAX);
+	if (TAKE(RANGES))
+		c->ranges = fields_bytes(f, CONTENT_RANGES_LEN_MAX);
 	if (TAKE(MESSAGES))
 		c->messages = fields_bytes(f, CONTENT_MID_LEN * CONTENT_MESSAGES_MAX);
 	if (TAKE(DATA))

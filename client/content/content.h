@@ -13,8 +13,7 @@
  *    6 reference       [sender u, mid b16]: the message replied to, changed or requested
  *    7 attachments     array of attachment pointers (attachment.h)
  *    8 timer u         seconds from reading until the message disappears; 0 disables it
- *    9 mentions b      account IDs, 8 bytes each, big-endian; each appears in the text as
- *                      "@" and 16 hex digits
+ *    9 ranges b        the formatting and the mentions of the text (ranges.h)
  *   10 messages b      message IDs, 16 bytes each
  *   11 data b          sender key (sender_key.h), state delta (crdt.h), history (archive.h),
  *                      the key of a group title (title.h) or the content of a resent message
@@ -61,7 +60,8 @@ enum {
 	CONTENT_PICTURE_MAX = 12288,
 	CONTENT_PROFILE_KEY_LEN = 16,
 	CONTENT_ATTACHMENTS_MAX = 10,
-	CONTENT_MENTIONS_MAX = 64,
+	CONTENT_RANGE_LEN = 5,
+	CONTENT_RANGES_LEN_MAX = 256 * CONTENT_RANGE_LEN,
 	CONTENT_MESSAGES_MAX = 256,
 	CONTENT_OUTCOME_MAX = 5, /* see enum quipu_call_outcome */
 	/* Raise this when the decoder accepts more without a new kind or field, for example after
@@ -78,7 +78,7 @@ enum content_field {
 	CONTENT_F_REF,
 	CONTENT_F_ATTACHMENTS,
 	CONTENT_F_TIMER,
-	CONTENT_F_MENTIONS,
+	CONTENT_F_RANGES,
 	CONTENT_F_MESSAGES,
 	CONTENT_F_DATA,
 	CONTENT_F_REASON,
@@ -129,7 +129,7 @@ struct content {
 	unsigned attachments_n;
 	struct attachment attachments[CONTENT_ATTACHMENTS_MAX];
 	uint32_t timer_s;
-	struct bytes mentions; /* read with content_mention() */
+	struct bytes ranges;   /* read with ranges_decode() */
 	struct bytes messages; /* read with content_message() */
 	struct bytes data;
 	uint32_t reason, flags, forwarded;
@@ -187,14 +187,6 @@ unsigned content_resent_class(const struct content *answer, const struct content
 bool content_fits_class(const struct content *c, unsigned cls);
 const char *content_kind_name(enum content_kind kind); /* for example "TEXT" */
 
-static inline size_t content_mention_count(const struct content *c)
-{
-	return c->mentions.len / 8;
-}
-static inline uint64_t content_mention(const struct content *c, size_t i)
-{
-	return get_be64(c->mentions.data + 8 * i);
-}
 static inline size_t content_message_count(const struct content *c)
 {
 	return c->messages.len / CONTENT_MID_LEN;

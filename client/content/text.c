@@ -302,3 +302,45 @@ void text_compose(struct buf *out, struct bytes text)
 	utf8proc_decompose(text.data, (utf8proc_ssize_t)text.len, points, n, NFC);
 	out->len = (size_t)utf8proc_reencode(points, n, NFC);
 }
+
+/* ---- Word boundaries --------------------------------------------------------------------- */
+
+enum text_class text_classify(struct bytes text, size_t *len)
+{
+	const utf8proc_property_t *property;
+	int32_t c;
+
+	*len = decode(text.data, text.len, &c);
+	property = utf8proc_get_property(c);
+	if (is_space(c))
+		return TEXT_SPACE;
+	if (property->ignorable)
+		return TEXT_IGNORABLE;
+	/* That range adds flags, skin tones, and emoji that are newer than utf8proc. */
+	if (property->boundclass == UTF8PROC_BOUNDCLASS_EXTENDED_PICTOGRAPHIC ||
+	    (c >= 0x1f000 && c <= 0x1faff))
+		return TEXT_EMOJI;
+	switch (property->category) {
+	case UTF8PROC_CATEGORY_LU:
+	case UTF8PROC_CATEGORY_LL:
+	case UTF8PROC_CATEGORY_LT:
+	case UTF8PROC_CATEGORY_LO:
+	case UTF8PROC_CATEGORY_ND:
+	case UTF8PROC_CATEGORY_NL:
+	case UTF8PROC_CATEGORY_NO:
+		return TEXT_LETTER;
+	case UTF8PROC_CATEGORY_PS:
+	case UTF8PROC_CATEGORY_PI:
+	case UTF8PROC_CATEGORY_SC:
+		return c < 0x80 ? TEXT_OTHER : TEXT_OPENING;
+	case UTF8PROC_CATEGORY_PE:
+	case UTF8PROC_CATEGORY_PF:
+	case UTF8PROC_CATEGORY_PD:
+	case UTF8PROC_CATEGORY_PO:
+		if (c == 0xa1 || c == 0xbf) /* the inverted marks of Spanish */
+			return TEXT_OPENING;
+		return c < 0x80 ? TEXT_OTHER : TEXT_PUNCTUATION;
+	default:
+		return TEXT_OTHER;
+	}
+}

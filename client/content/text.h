@@ -31,4 +31,17 @@ void text_compose(struct buf *out, struct bytes text);
  * clusters (Unicode Standard Annex #29). */
 size_t text_prefix(struct bytes text, size_t max);
 
+/* What a character means for the boundaries of words. */
+enum text_class {
+	TEXT_OTHER, /* including marks, symbols and all ASCII punctuation */
+	TEXT_SPACE,
+	TEXT_LETTER, /* or digit */
+	TEXT_EMOJI,
+	TEXT_OPENING,	  /* it precedes a word: a bracket, a quotation mark or a currency sign */
+	TEXT_PUNCTUATION, /* any other */
+	TEXT_IGNORABLE,	  /* invisible, such as a joiner or a direction mark */
+};
+/* Classifies the first character of a nonempty text, and sets *len to its length in bytes. */
+enum text_class text_classify(struct bytes text, size_t *len);
+
 #endif

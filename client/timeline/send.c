@@ -1,20 +1,19 @@
 /* The libquipu calls that queue a message. They reject everything that a recipient could not
  * decode, so that a message is never reported as sent and then lost. */
 #include "base/codec/utf8.h"
+#include "client/content/markup.h"
 #include "client/timeline/cancel.h"
 #include "client/timeline/exchange/queue.h"
 #include "client/timeline/expiry.h"
 #include "client/timeline/model/controls.h"
-#include "client/timeline/model/current.h"
+#include "client/timeline/model/message.h"
 #include "client/timeline/send.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 
 #define TTL_MAX_S (30 * 86400)
 
 _Static_assert(QUIPU_TEXT_MAX == CONTENT_TEXT_MAX && QUIPU_REACTION_MAX == CONTENT_REACTION_MAX &&
-		       QUIPU_MENTIONS_MAX == CONTENT_MENTIONS_MAX &&
 		       QUIPU_ATTACHMENTS_MAX == CONTENT_ATTACHMENTS_MAX,
 	       "the limits of the API are those of the content format");
 
@@ -37,46 +36,59 @@ static int reject(struct quipu_error *error, const char *cause)
 	return runtime_fail(error, QUIPU_ERR_INVALID, "invalid", "cannot send: %s", cause);
 }
 
-static int set_mentions(const struct quipu_draft *draft, struct content *c, struct buf *storage,
+static int check_ranges(const struct quipu_draft *draft, struct bytes text,
 			struct quipu_error *error)
 {
-	uint8_t *p;
-	char token[18];
-	size_t i;
-
-	if (!draft->n_mentions)
-		return QUIPU_OK;
-	if (draft->n_mentions > QUIPU_MENTIONS_MAX)
+	if (draft->n_ranges > QUIPU_RANGES_MAX)
 		return runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
-				    "cannot send: the message has %zu mentions, the limit is %d",
-				    draft->n_mentions, QUIPU_MENTIONS_MAX);
-	p = buf_extend(storage, 8 * draft->n_mentions);
-	c->mentions = bytes_of(p, 8 * draft->n_mentions);
-	for (i = 0; i < draft->n_mentions; i++) {
-		snprintf(token, sizeof token, "@%016" PRIx64, draft->mentions[i]);
-		if (!draft->mentions[i] || is_group_id(draft->mentions[i]))
+				    "cannot send: the message has %zu ranges, the limit is %d",
+				    draft->n_ranges, QUIPU_RANGES_MAX);
+	for (size_t i = 0; i < draft->n_ranges; i++) {
+		const struct quipu_range *r = &draft->ranges[i];
+
+		if (!range_fits(r, text))
+			return reject(error, "a range has an unknown style, or does not consist of "
+					     "whole characters of the text");
+		if (r->style != QUIPU_STYLE_MENTION)
+			continue;
+		if (!r->account || is_group_id(r->account))
 			return reject(error, "only accounts can be mentioned");
-		if (!memmem(c->text.data, c->text.len, token, sizeof token - 1))
-			return runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
-					    "cannot send: the text does not contain the mention %s",
-					    token);
-		put_be64(p + 8 * i, draft->mentions[i]);
+		for (const struct quipu_range *other = draft->ranges; other < r; other++)
+			if (other->style == r->style && other->start < range_end(r) &&
+			    r->start < range_end(other))
+				return reject(error, "two mentions overlap");
 	}
 	return QUIPU_OK;
 }
 
+/* Sets the text and the ranges of the content, which then point into the empty `storage`. */
 static int set_text(const struct quipu_draft *draft, bool has_files, struct content *c,
 		    struct buf *storage, struct quipu_error *error)
 {
 	const char *text = draft->text ? draft->text : "";
+	struct rich_text rich;
 
 	c->text = bytes_of(text, draft->text && draft->text_size ? draft->text_size : strlen(text));
 	if (!c->text.len && !has_files)
 		return runtime_fail(error, QUIPU_ERR_INVALID, "empty",
 				    "cannot send: the message is empty");
-	if (check_text("message", c->text, QUIPU_TEXT_MAX, error))
+	if (check_text("message", c->text, QUIPU_TEXT_MAX, error) ||
+	    check_ranges(draft, c->text, error))
 		return QUIPU_ERR_INVALID;
-	return set_mentions(draft, c, storage, error);
+	if (!draft->n_ranges && !(draft->flags & QUIPU_SEND_MARKUP))
+		return QUIPU_OK;
+	rich_text_init(&rich, c->text, draft->ranges, draft->n_ranges);
+	markup_hide_names(&rich);
+	ranges_normalize(&rich.ranges);
+	if (draft->flags & QUIPU_SEND_MARKUP)
+		markup_parse(&rich);
+	buf_reserve(storage, rich.text.len + CONTENT_RANGES_LEN_MAX);
+	buf_put(storage, rich.text.data, rich.text.len);
+	ranges_encode(storage, &rich.ranges);
+	c->text = bytes_of(storage->data, rich.text.len);
+	c->ranges = bytes_of(storage->data + c->text.len, storage->len - c->text.len);
+	prim_wipe_buf(&rich.text);
+	return check_text("message", c->text, QUIPU_TEXT_MAX, error);
 }
 
 static int check_options(uint64_t to, const struct quipu_draft *draft, struct quipu_error *error)
@@ -228,7 +240,7 @@ int quipu_send(struct quipu *q, uint64_t conversation, const struct quipu_draft 
 	rv = timeline_compose(q, conversation, draft, false, &c, &storage, &result, error);
 	if (!rv && !result.duplicate)
 		rv = queue_content(q, conversation, &c, draft->ttl_s, &result.id, error);
-	buf_release(&storage);
+	prim_wipe_buf(&storage);
 	return leave(q, rv, result, sent, error);
 }
 
@@ -338,14 +350,13 @@ int quipu_forward(struct quipu *q, uint64_t message, uint64_t conversation, stru
 		rv = reject(error, "the conversation ID is 0");
 	else
 		rv = check_text("message", source->text, QUIPU_TEXT_MAX, error);
-	/* Only a retry keeps the mentions, which would otherwise notify those accounts again. */
 	a.content.kind = CONTENT_TEXT;
 	a.content.text = source->text;
+	a.content.ranges = source->ranges;
 	a.content.attachments_n = source->attachments_n;
 	memcpy(a.content.attachments, source->attachments, sizeof a.content.attachments);
 	a.content.forwarded = source->forwarded;
 	if (a.target.flags & ROW_REJECTED && a.target.conversation == conversation) {
-		a.content.mentions = source->mentions;
 		a.content.timer_s = a.target.timer_s;
 		a.ttl_s = a.target.flags & ROW_TTL ? a.target.timer_s : 0;
 		if (source->kind == CONTENT_REPLY) {
@@ -383,7 +394,43 @@ int quipu_edit(struct quipu *q, uint64_t message, const struct quipu_draft *draf
 		rv = set_mid(q, a.target.conversation, draft->idempotency_key, &a.content, &a.sent,
 			     error);
 	rv = end_action(q, &a, rv, a.target.conversation, sent, error);
-	buf_release(&storage);
+	prim_wipe_buf(&storage);
+	return rv;
+}
+
+static struct quipu_draft *new_edit_draft(const struct content *c)
+{
+	struct quipu_draft *draft = result_new(sizeof *draft);
+	struct rich_text rich;
+	struct ranges ranges;
+
+	ranges_decode(&ranges, c);
+	rich_text_init(&rich, c->text, ranges.items, ranges.n);
+	draft->flags = markup_write(&rich) ? QUIPU_SEND_MARKUP : 0;
+	draft->text = result_copy(draft, rich.text.data, rich.text.len);
+	draft->text_size = rich.text.len;
+	draft->ranges = message_copy_ranges(draft, &rich.ranges, &draft->n_ranges);
+	prim_wipe_buf(&rich.text);
+	return draft;
+}
+
+int quipu_get_edit_draft(struct quipu *q, uint64_t message, struct quipu_draft **draft,
+			 struct quipu_error *error)
+{
+	struct current current;
+	struct msgrow row;
+	int rv = expiry_enter(q, RUNTIME_ACCOUNT, error);
+
+	*draft = NULL;
+	if (rv)
+		return rv;
+	rv = load_target(q, "edit", message, &row, &current, error);
+	if (rv)
+		return runtime_leave(q, rv, error);
+	rv = runtime_leave(q, rv, error);
+	if (!rv)
+		*draft = new_edit_draft(&current.content);
+	current_release(&current);
 	return rv;
 }
 

@@ -4,9 +4,10 @@
 
 #include "client/timeline/model/rows.h"
 
-/* Validates a draft and builds its content, without attachments, borrowing from the draft. The
- * message ID is derived from any idempotency key, and is otherwise random. If that message exists,
- * sets sent->duplicate and sent->id. Returns QUIPU_OK or an error of quipu_send(). */
+/* Validates a draft and builds its content, without attachments, which points into the draft and
+ * into `storage`, an empty buffer that the caller wipes. The message ID is derived from any
+ * idempotency key, and is otherwise random. If that message exists, sets sent->duplicate and
+ * sent->id. Returns QUIPU_OK or an error of quipu_send(). */
 int timeline_compose(struct quipu *q, uint64_t to, const struct quipu_draft *draft, bool has_files,
 		     struct content *c, struct buf *storage, struct quipu_sent *sent,
 		     struct quipu_error *error);

@@ -2,7 +2,8 @@
  * contact controls. Re-encoding accepted input may only drop unknown fields and flags, and its
  * stored form must be read as the same kind. */
 #include "base/assert.h"
-#include "client/content/content.h"
+#include "base/codec/utf8.h"
+#include "client/content/ranges.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -19,6 +20,18 @@ static void check_reencoding(const struct content *c, size_t size)
 	buf_release(&twice);
 }
 
+static void check_ranges(const struct content *c)
+{
+	struct ranges ranges;
+
+	ranges_decode(&ranges, c);
+	for (const struct quipu_range *r = ranges.items; r < ranges.items + ranges.n; r++) {
+		AN(range_end(r) <= c->text.len && utf8_valid(c->text.data + r->start, r->length));
+		AN((r->style == QUIPU_STYLE_MENTION) == (r->account != 0));
+		AN(r == ranges.items || r[-1].start <= r->start);
+	}
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	static const struct content_format format;
@@ -31,6 +44,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		check_reencoding(&c, size);
 	if (!content_read(&c, &format, bytes_of(data, size)))
 		return 0;
+	check_ranges(&c);
 	content_encode_for_storage(bytes_of(data, size), c.conversation, c.mid, &stored);
 	AN(content_read(&d, &format, bytes_of(stored.data, stored.len)));
 	AN(rv || (d.kind == c.kind && d.text.len == c.text.len));

@@ -1,7 +1,9 @@
 /* Fuzzes the functions that process text from other users. Folding must agree with utf8proc's
- * general algorithm, and escaped text must contain no control characters. */
+ * general algorithm, escaped text must contain no control characters, and parsing markers must
+ * yield valid ranges. */
 #include "base/assert.h"
 #include "base/codec/utf8.h"
+#include "client/content/markup.h"
 #include "client/content/text.h"
 #include "tools/lib/display.h"
 
@@ -27,12 +29,27 @@ static void check_folding(struct buf *b, struct bytes text)
 	free(want);
 }
 
+static void check_markup(struct bytes text)
+{
+	struct rich_text t;
+
+	rich_text_init(&t, text, NULL, 0);
+	markup_parse(&t);
+	AN(t.text.len <= text.len && utf8_valid(t.text.data, t.text.len));
+	for (size_t i = 0; i < t.ranges.n; i++)
+		AN(range_fits(&t.ranges.items[i], buf_bytes(&t.text)));
+	markup_write(&t);
+	buf_release(&t.text);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct bytes text = bytes_of(data, size);
 	struct buf b = BUF_INIT;
 
 	check_folding(&b, text);
+	if (size <= QUIPU_TEXT_MAX && utf8_valid(data, size))
+		check_markup(text);
 	if (text_normalize_name(&b, text, 128, NULL) == 0)
 		AN(b.len && b.len <= 128 && strlen((char *)b.data) == b.len);
 	AN(text_prefix(text, size / 2) <= size / 2);

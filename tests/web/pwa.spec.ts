@@ -201,7 +201,11 @@ test('notifications appear while the app is hidden or closed', async ({
     await bob.send(group, 'Muted');
     await bob.send(alice, 'Hello');
     await expectShown('Bob: Hello');
-    await bob.engine.send({ conversation: group, text: `@${alice.id} look`, mentions: [alice.id] });
+    await bob.engine.send({
+      conversation: group,
+      text: '@Alice look',
+      ranges: [{ style: 'mention', start: 0, length: 6, account: alice.id }],
+    });
     await stranger.run('send', alice.id, 'Buy now');
     await expectShown('Bob: Hello', 'Quipu: New message request', 'Trip: Bob: @Alice look');
     for (const conversation of [group, stranger.id]) await alice.engine.markRead({ conversation });

@@ -99,6 +99,8 @@ static const struct cli_option options[] = {
 	  FLAG(original) },
 	{ "local", 0, NULL, "Delete the message from this device only.", FLAG(local) },
 	{ "multiline", 0, NULL, "Send all of standard input as one message.", FLAG(multiline) },
+	{ "verbatim", 0, NULL, "Send the text as it is, without formatting or mentions.",
+	  FLAG(verbatim) },
 	{ "id", 'i', "KEY",
 	  "Idempotency key. Repeating the command with the same KEY sends no duplicates.",
 	  STRING(id) },
@@ -182,22 +184,24 @@ static const struct cli_option options[] = {
 
 static const struct cli_command commands[] = {
 	{ "chat", "CHAT", "Chat interactively", RUN(cmd_chat), .section = "Messages",
-	  .options = "count ttl original no-receipts",
+	  .options = "count ttl original verbatim no-receipts",
 	  .description = "Shows the last 20 messages, or all unread ones, then sends each line "
 			 "that you type. Type "
 			 "/help for commands and /quit to exit.\n" ABOUT_CHAT,
 	  .example = "quipu chat bob" },
 	{ "send", "CHAT [TEXT...]", "Send a message or files", RUN(cmd_send), .text_from = 2,
-	  .options = "file original multiline id ttl",
-	  .description = "Without TEXT or --file, sends each line of standard input as a "
-			 "message. Exits when the server has acknowledged all messages. In a "
-			 "group, @NAME mentions a member.\n" ABOUT_CHAT,
+	  .options = "file original multiline verbatim id ttl",
+	  .description =
+		  "Without TEXT or --file, sends each line of standard input as a "
+		  "message. Exits when the server has acknowledged all messages. In a "
+		  "group, @NAME mentions a member. TEXT may contain *bold*, _italic_, "
+		  "~strikethrough~ and `code`; standard input is not formatted.\n" ABOUT_CHAT,
 	  .example = "quipu send bob 'See you at 8'\n"
 		     "quipu send me 'A note to self'\n"
 		     "quipu send --file beach.jpg bob 'Our view'\n"
 		     "quipu send -- \"$CHAT\" \"$TEXT\"" },
 	{ "reply", "CHAT TEXT...", "Reply to the last message received", RUN(cmd_reply),
-	  .text_from = 2, .options = "message",
+	  .text_from = 2, .options = "message verbatim",
 	  .description = "Use --message to reply to another message.\n" ABOUT_CHAT,
 	  .example = "quipu reply bob 'Sounds good'" },
 	{ "react", "CHAT [EMOJI]", "React to the last message received", RUN(cmd_react),
@@ -206,7 +210,7 @@ static const struct cli_command commands[] = {
 			 "another message.\n" ABOUT_CHAT,
 	  .example = "quipu react bob 👍" },
 	{ "edit", "CHAT TEXT...", "Edit your last message", RUN(cmd_edit), .text_from = 2,
-	  .options = "message",
+	  .options = "message verbatim",
 	  .description = "A message can be edited for 24 hours after it was sent. Use "
 			 "--message to edit an earlier one.\n" ABOUT_CHAT,
 	  .example = "quipu edit bob 'See you at 9'" },

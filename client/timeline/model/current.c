@@ -33,7 +33,7 @@ static void apply_edit(struct quipu *q, const struct msgrow *row, struct current
 	c->edited = msgrow_get(q, controls_latest(q, row, EFFECT_EDIT, row->author), &edit);
 	if (c->edited && read_content(q, &edit, &c->edit, &content)) {
 		c->content.text = content.text;
-		c->content.mentions = content.mentions;
+		c->content.ranges = content.ranges;
 	}
 }
 

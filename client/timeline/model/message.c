@@ -45,24 +45,29 @@ static void fill_attachments(struct quipu *q, void *result, const struct msgrow 
 	m->n_attachments = c->attachments_n;
 }
 
-static void fill_mentions(struct quipu *q, void *result, const struct content *c,
-			  struct quipu_message *m)
+const struct quipu_range *message_copy_ranges(void *result, const struct ranges *ranges, size_t *n)
 {
-	uint64_t *all = result_alloc(result, c->mentions.len);
-	size_t i;
+	size_t size = ranges->n * sizeof ranges->items[0];
 
-	for (i = 0; i < content_mention_count(c); i++) {
-		all[i] = content_mention(c, i);
-		m->mentions_me = m->mentions_me || all[i] == q->account;
-	}
-	m->mentions = all;
-	m->n_mentions = i;
+	*n = ranges->n;
+	return size ? memcpy(result_alloc(result, size), ranges->items, size) : NULL;
+}
+
+static void fill_ranges(struct quipu *q, void *result, const struct content *c,
+			struct quipu_message *m)
+{
+	struct ranges ranges;
+
+	ranges_decode(&ranges, c);
+	m->ranges = message_copy_ranges(result, &ranges, &m->n_ranges);
+	m->mentions_me = ranges_mention(c, q->account);
 }
 
 static void fill_target(struct quipu *q, void *result, const struct content *c,
 			struct quipu_message *m)
 {
 	struct current current;
+	struct ranges ranges;
 	struct bytes text;
 	struct msgrow target;
 
@@ -75,8 +80,11 @@ static void fill_target(struct quipu *q, void *result, const struct content *c,
 	current_load(q, &target, &current);
 	text = current.content.text.len ? current.content.text :
 					  current.content.attachments[0].name;
-	if (text.len > EXCERPT_MAX)
-		text.len = text_prefix(text, EXCERPT_MAX);
+	ranges_decode(&ranges, &current.content);
+	text.len = text_prefix(text, EXCERPT_MAX);
+	/* The excerpt has no size, so its ranges must end where its string does. */
+	text.len = ranges_clip(&ranges, text.len ? strnlen((const char *)text.data, text.len) : 0);
+	m->target.ranges = message_copy_ranges(result, &ranges, &m->target.n_ranges);
 	m->target.excerpt = copy_text(result, text);
 	current_release(&current);
 }
@@ -225,8 +233,8 @@ static void fill_content(struct quipu *q, void *result, const struct msgrow *row
 		call_records_fill(q, result, row, c, m);
 	if (c->attachments_n)
 		fill_attachments(q, result, row, c, m);
-	if (c->mentions.len)
-		fill_mentions(q, result, c, m);
+	if (c->ranges.len)
+		fill_ranges(q, result, c, m);
 	if (c->ref.sender)
 		fill_target(q, result, c, m);
 	if (row->flags & ROW_TARGETED)

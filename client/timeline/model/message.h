@@ -2,11 +2,14 @@
 #ifndef QUIPU_CLIENT_TIMELINE_MODEL_MESSAGE_H
 #define QUIPU_CLIENT_TIMELINE_MODEL_MESSAGE_H
 
+#include "client/content/ranges.h"
 #include "client/timeline/model/current.h"
 
 /* Fills *m with memory of `result`. message_fill_metadata() reads nothing from the database. */
 void message_fill(struct quipu *q, void *result, const struct msgrow *row, struct quipu_message *m);
 void message_fill_metadata(struct quipu *q, const struct msgrow *row, struct quipu_message *m);
+/* Returns a copy of the ranges in `result`, and sets *n to their number. */
+const struct quipu_range *message_copy_ranges(void *result, const struct ranges *ranges, size_t *n);
 /* Decodes an attachment's pointer, whose ranges then point into `storage`, which the caller wipes.
  * Returns false if there is no such attachment. */
 bool timeline_get_attachment(struct quipu *q, uint64_t id, struct attachment *a,

@@ -1,5 +1,6 @@
 /* Reads and writes a device's message rows, and the counts of their conversations. See rows.h. */
 #include "base/minmax.h"
+#include "client/content/ranges.h"
 #include "client/sessions/account_state.h"
 #include "client/timeline/model/resend_rows.h"
 #include "client/timeline/model/rows.h"
@@ -433,9 +434,8 @@ static bool describe_content(const struct quipu *q, struct msgrow *r, const stru
 	r->lane = LANE_VISIBLE;
 	r->timer_s = unknown && cls != CLASS_MESSAGE ? 0 : c->timer_s;
 	r->n_attachments = c->attachments_n;
-	for (size_t i = 0; i < content_mention_count(c); i++)
-		if (content_mention(c, i) == q->account)
-			r->flags |= ROW_MENTIONS_ME;
+	if (ranges_mention(c, q->account))
+		r->flags |= ROW_MENTIONS_ME;
 	if (cls == CLASS_CONTROL && !message_kind(r->kind).notice)
 		set_target(q, r, c);
 	return true;
@@ -468,7 +468,7 @@ int msgrow_set_content(const struct quipu *q, struct msgrow *r, const struct con
 	/* The fields that concern only the transmission are not stored. */
 	stored.head.len = stored.profile_version = stored.number = 0;
 	/* Growing the buffer would leave copies of the plaintext in freed memory. */
-	buf_reserve(body, c->attachments_n ? 2 * CONTENT_MAX : c->text.len + c->mentions.len + 256);
+	buf_reserve(body, c->attachments_n ? 2 * CONTENT_MAX : c->text.len + c->ranges.len + 256);
 	return content_encode(&stored, body, e);
 }
 

@@ -60,6 +60,12 @@ static int edit(struct bridge_call *c)
 	return quipu_edit(c->q, param_uint(c, "message"), param_draft(c), NULL, &c->error);
 }
 
+static int get_edit_draft(struct bridge_call *c)
+{
+	return quipu_get_edit_draft(c->q, param_uint(c, "message"), (struct quipu_draft **)&c->out,
+				    &c->error);
+}
+
 static int react(struct bridge_call *c)
 {
 	return quipu_react(c->q, param_uint(c, "message"), param_string(c, "emoji"), NULL,
@@ -192,6 +198,7 @@ static const struct bridge_method methods[] = {
 	{ "send", "conversation:id " DRAFT_PARAMS, send_text, sent_result },
 	{ "forward", "message:uint conversation:id", forward, sent_result },
 	{ "edit", "message:uint " DRAFT_PARAMS, edit, NULL },
+	{ "getEditDraft", "message:uint", get_edit_draft, bridge_out_edit_draft },
 	{ "react", "message:uint emoji:string", react, NULL },
 	/* This and the next cancel a message that is still pending. */
 	{ "deleteForEveryone", "message:uint", delete_for_everyone, NULL },

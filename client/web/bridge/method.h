@@ -42,8 +42,8 @@ struct bridge_method {
 	const char *name;
 	/* The parameters, which are validated before run(): "name:type" if required and "name?type"
 	 * if it may be absent or null, separated by spaces. The types are id, string (without NUL),
-	 * bool, u32, uint (up to 2^53 - 1), bytes (standard base64), any, the arrays ids, strings
-	 * and uints, and those of client/api/json_enums.tbl. */
+	 * bool, u32, uint (up to 2^53 - 1), bytes (standard base64), any, the arrays ids, strings,
+	 * uints and ranges, and those of client/api/json_enums.tbl. */
 	const char *params;
 	/* Returns QUIPU_OK, or an error that is described by c->error or by bridge_op(c). NULL if
 	 * result() does all the work. */
@@ -90,7 +90,7 @@ const char *const *param_strings(struct bridge_call *c, const char *name, size_t
 /* Returns QUIPU_OK if the parameters are as `declaration` requires; see struct bridge_method. */
 int params_validate(struct bridge_call *c, const char *declaration);
 
-#define DRAFT_PARAMS "text:string replyTo?uint mentions?ids"
+#define DRAFT_PARAMS "text:string replyTo?uint ranges?ranges markup?bool"
 const struct quipu_draft *param_draft(struct bridge_call *c);
 
 /* ---- Values. Each returns a new reference. ----------------------------------------------- */

@@ -59,6 +59,27 @@ static bool is_array_of(const json_t *array, bool (*check)(const json_t *v))
 	return json_is_array(array);
 }
 
+/* Returns false unless `v` is a TextRange. Its offsets stay in UTF-16 code units. */
+static bool to_range(const json_t *v, struct quipu_range *r)
+{
+	const json_t *name = json_object_get(v, "style"), *start = json_object_get(v, "start"),
+		     *length = json_object_get(v, "length");
+	int style;
+
+	if (!is_string(name) || !json_parse_enum("style", json_string_value(name), &style) ||
+	    !is_u32(start) || !is_u32(length))
+		return false;
+	*r = (struct quipu_range){ (enum quipu_style)style, (uint32_t)json_number_value(start),
+				   (uint32_t)json_number_value(length),
+				   to_id(json_object_get(v, "account")) };
+	return true;
+}
+
+static bool is_range(const json_t *v)
+{
+	return to_range(v, &(struct quipu_range){ 0 });
+}
+
 static bool has_type(const json_t *v, const char *type, size_t n)
 {
 	static const struct {
@@ -71,6 +92,7 @@ static bool has_type(const json_t *v, const char *type, size_t n)
 		{ "bool", is_bool, false },	{ "uint", is_uint, false },
 		{ "u32", is_u32, false },	{ "bytes", is_bytes, false },
 		{ "any", is_any, false },	{ "uints", is_uint, true },
+		{ "ranges", is_range, true },
 	};
 	char name[32];
 	int constant;
@@ -182,12 +204,39 @@ const char *const *param_strings(struct bridge_call *c, const char *name, size_t
 	return strings;
 }
 
+/* Converts an offset in UTF-16 code units. One that is past the end, or inside a surrogate pair,
+ * becomes an offset that the library rejects. */
+static uint32_t to_bytes(const char *text, uint64_t offset)
+{
+	uint64_t units = 0;
+	uint32_t at = 0;
+
+	while (text[at] && (units < offset || !utf16_units_of_byte((uint8_t)text[at])))
+		units += utf16_units_of_byte((uint8_t)text[at++]);
+	return units == offset ? at : UINT32_MAX;
+}
+
+static void read_ranges(struct bridge_call *c, struct quipu_draft *draft)
+{
+	const json_t *array = json_object_get(c->params, "ranges");
+	struct quipu_range *r = result_alloc(c, json_array_size(array) * sizeof *r);
+
+	draft->ranges = r;
+	for (; to_range(json_array_get(array, draft->n_ranges), r); r++, draft->n_ranges++) {
+		uint32_t end = to_bytes(draft->text, (uint64_t)r->start + r->length);
+
+		r->start = to_bytes(draft->text, r->start);
+		r->length = end - r->start;
+	}
+}
+
 const struct quipu_draft *param_draft(struct bridge_call *c)
 {
 	struct quipu_draft *draft = result_alloc(c, sizeof *draft);
 
 	draft->text = param_string(c, "text");
 	draft->reply_to = param_uint(c, "replyTo");
-	draft->mentions = param_ids(c, "mentions", &draft->n_mentions);
+	draft->flags = param_bool(c, "markup") ? QUIPU_SEND_MARKUP : 0;
+	read_ranges(c, draft);
 	return draft;
 }

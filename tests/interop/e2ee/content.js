@@ -4,11 +4,11 @@
 // Decoded content is an object of this form, without the fields that the message lacks:
 //
 //   {kind: 'TEXT', conversation: BigInt, mid, sent, text, reference: {sender, mid},
-//    attachments: [pointer], timer, mentions: [BigInt], messages: [mid], data,
+//    attachments: [pointer], timer, ranges: [[style, start, length]], messages: [mid], data,
 //    reason, flags, forwarded, head, profile: {version, key},
 //    group: BigInt, picture, version: BigInt, hash, tableKey, recipient, identity: BigInt}
 
-import { bigEndian, concat, isBytes, same } from './bytes.js';
+import { concat, isBytes, same } from './bytes.js';
 import { decode, encode, isUint } from './cbor.js';
 import { fail } from './error.js';
 
@@ -16,11 +16,11 @@ const MAX = 511 * 128 - 1; // the largest content that fits a 64 KiB body once e
 
 // KINDS maps a name to [number, record class, required fields, optional fields].
 // base/proto/message_class.h names the classes.
-const BODY = ['attachments', 'timer', 'mentions', 'flags', 'profile'];
+const BODY = ['attachments', 'timer', 'ranges', 'flags', 'profile'];
 const KINDS = {
   TEXT: [1, 1, [], ['text', ...BODY, 'forwarded']],
   REPLY: [2, 1, ['reference'], ['text', ...BODY]],
-  EDIT: [3, 3, ['text', 'reference'], ['mentions']],
+  EDIT: [3, 3, ['text', 'reference'], ['ranges']],
   REACTION: [4, 3, ['text', 'reference'], []],
   DELETE: [5, 3, ['reference'], []],
   DELIVERED: [6, 2, ['messages'], []],
@@ -68,7 +68,6 @@ const packedList = (length, max, put, get) => ({
   get: (v) => Array.from({ length: v.length / length },
     (_, i) => get(v.slice(i * length, (i + 1) * length))),
 });
-const toId = (idBytes) => idBytes.reduce((value, byte) => value << 8n | BigInt(byte), 0n);
 
 /** A CBOR map with integer keys, represented as an object with named properties. */
 const map = (fields, required) => ({
@@ -115,7 +114,10 @@ const FIELDS = {
     put: (v) => v.map(pointer.put),
     get: (v) => v.map(pointer.get),
   }],
-  8: ['timer', number(0)], 9: ['mentions', packedList(8, 64, (v) => bigEndian(v, 8), toId)],
+  8: ['timer', number(0)],
+  9: ['ranges', packedList(5, 256,
+    ([style, start, length]) => Uint8Array.of(style, start >> 8, start, length >> 8, length),
+    (v) => [v[0], v[1] << 8 | v[2], v[3] << 8 | v[4]])],
   10: ['messages', packedList(16, 256, (v) => v, (v) => v)], 11: ['data', bytes()],
   12: ['reason', number(1)], 13: ['flags', number(1)], 14: ['forwarded', number(1)],
   16: ['head', bytes(116)],

@@ -243,11 +243,29 @@ def test_mentions_are_shown_with_the_readers_names(group):
     group.run("alice", "contacts", "add", "Bob Ross", group.account("bob"))
     group.run("alice", "send", "Поход в горы", "@bob ROSS, ask x@carol or @carolyn")
     (message,) = messages(group, "bob", "--sync", "history")
-    assert message["mentions"] == [group.account("bob")] and message["mentionsMe"]
+    assert message["mentionsMe"] and "ROSS" not in message["text"]
+    assert message["ranges"] == [
+        {"style": "mention", "start": 0, "length": 17, "account": group.account("bob")}]
     assert ": @bob, ask x@carol or @carolyn" in group.run("carol", "--sync", "history").stdout
     terminal = Terminal(group.args("bob", "history"))
     terminal.end()
-    assert b"(mentions you): \x1b[1;7m@bob\x1b[0m, ask" in terminal.output
+    assert b"(mentions you): \x1b[7m@bob\x1b[27m, ask" in terminal.output
+
+
+def test_arguments_are_formatted_but_not_input_or_verbatim_text(group):
+    text = "😀 *_very_ good* ^_^ ~old~"
+    group.run("alice", "send", "Поход в горы", text)
+    group.run("alice", "send", "--verbatim", "Поход в горы", text)
+    group.run("alice", "send", "Поход в горы", stdin=text)
+    formatted, *plain = messages(group, "bob", "--sync", "history")
+    assert formatted["text"] == "😀 very good ^_^ old"
+    assert [(r["style"], r["start"], r["length"]) for r in formatted["ranges"]] == [
+        ("bold", 3, 9), ("italic", 3, 4), ("strikethrough", 17, 3)]
+    assert [(m["text"], m["ranges"]) for m in plain] == [(text, [])] * 2
+    assert group.run("bob", "history").stdout.count(text) == 3
+    terminal = Terminal(group.args("bob", "history"))
+    terminal.end()
+    assert b"\x1b[1m\x1b[3mvery\x1b[23m good\x1b[22m ^_^ \x1b[9mold\x1b[29m" in terminal.output
 
 
 def test_only_admins_delete_the_messages_of_others(group):

@@ -18,7 +18,7 @@ static void on_open(struct device *d, struct runtime_config *config)
 {
 	if (old_devices & BIT(d) && !d->user->scripted)
 		config->format = (struct content_format){ 1ull << CONTENT_REPLY,
-							  1ull << CONTENT_F_MENTIONS };
+							  1ull << CONTENT_F_RANGES };
 }
 
 /* Returns the ID on `d` of the latest message that `d` has sent to the user, or 0. */
@@ -37,6 +37,7 @@ static void step(void)
 	struct device *d = random_device(NULL);
 	struct user *to = d ? random_user(d->user) : NULL;
 	struct quipu_draft draft = { 0 };
+	struct quipu_range mention;
 	struct quipu_sent sent;
 	struct message *m;
 
@@ -49,8 +50,10 @@ static void step(void)
 	is_reply[m->number - 1] = draft.reply_to;
 	m->mentions = !draft.reply_to || one_in(2);
 	draft.text = message_text(m);
-	draft.mentions = &to->id;
-	draft.n_mentions = m->mentions;
+	mention = (struct quipu_range){ QUIPU_STYLE_MENTION, (uint32_t)strcspn(draft.text, "@"), 17,
+					to->id };
+	draft.ranges = &mention;
+	draft.n_ranges = m->mentions;
 	count(draft.reply_to ? "messages of a newer kind" : "messages with a newer field");
 	message_queued(m, CALL(d, quipu_send, to->id, &draft, &sent), &sent);
 }
@@ -102,6 +105,22 @@ static void check_old_devices(void)
 	}
 }
 
+static void check_mention(struct device *d, const struct quipu_message *row)
+{
+	FOR_MESSAGES(m)
+		if (m->mentions && row->text_size && !row->edited &&
+		    row->author == m->from->user->id && !memcmp(row->mid, m->mid, sizeof m->mid))
+			expect(row->n_ranges == 1 && row->ranges[0].account == m->conversation,
+			       "%s shows m%u without its mention", d->name, m->number);
+}
+
+static void check_mentions(void)
+{
+	FOR_DEVICES(d)
+		if (device_is_active(d) && device_is_up(d))
+			device_each_message(d, check_mention);
+}
+
 static void finish(void)
 {
 	uint32_t upgraded = old_devices;
@@ -115,6 +134,7 @@ static void finish(void)
 		device_switch_off(d);
 		device_start(d);
 	}
+	eventually(check_mentions);
 }
 
 const struct workload formats_workload = {

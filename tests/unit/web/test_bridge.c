@@ -122,7 +122,11 @@ static void malformed_calls_fail_as_invalid(void **state)
 		{ "send", "{" WITH_BOB "}" },
 		{ "send", "{\"conversation\":\"200\",\"text\":\"x\"}" },
 		{ "send", "{" WITH_BOB ",\"text\":\"a\\u0000b\"}" },
-		{ "send", "{" WITH_BOB ",\"text\":\"x\",\"mentions\":[1]}" },
+		{ "send", "{" WITH_BOB ",\"text\":\"x\",\"ranges\":[1]}" },
+		{ "send", "{" WITH_BOB ",\"text\":\"😀\","
+			  "\"ranges\":[{\"style\":\"bold\",\"start\":0,\"length\":1}]}" },
+		{ "send", "{" WITH_BOB ",\"text\":\"x\","
+			  "\"ranges\":[{\"style\":\"bold\",\"start\":0,\"length\":2}]}" },
 		{ "getMessage", "{\"message\":-1}" },
 		{ "getMessages", "{\"limit\":4294967296}" },
 		{ "setProfile", "{\"picture\":\"*\"}" },

@@ -10,7 +10,7 @@ CLIENT = Path(__file__).resolve().parents[3] / "client"
 
 # The types that client/api/json.c converts by hand.
 BUILT_IN = {"boolean": "boolean", "number": "number", "string": "string", "text": "string",
-            "picture": "Base64", "rules": "Rule[]"}
+            "picture": "Base64", "rules": "Rule[]", "ranges": "TextRange[]"}
 ALIASES = """\
 /** An account or group ID as 16 hex digits. A conversation has the ID of its peer. */
 export type Id = string;
@@ -18,6 +18,8 @@ export type Id = string;
 export type Base64 = string;
 /** Binary data in hex digits. */
 export type Hex = string;
+/** An offset or a length in a text, in UTF-16 code units. */
+export type Utf16Units = number;
 /** An opaque position in a timeline. */
 export type Cursor = string;
 /** Sorts the messages of a conversation into timeline order when compared as strings. */

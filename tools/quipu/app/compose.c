@@ -32,48 +32,46 @@ static uint64_t match_member(struct app *a, const struct quipu_group *group, con
 	return 0;
 }
 
-/* Returns false if the message already has the maximum number of mentions. */
-static bool add_mention(struct composition *c, uint64_t account)
+static void find_mentions(struct app *a, struct composition *c, uint64_t conversation)
 {
-	for (size_t i = 0; i < c->draft.n_mentions; i++)
-		if (c->mentions[i] == account)
-			return true;
-	if (c->draft.n_mentions == QUIPU_MENTIONS_MAX)
-		return false;
-	c->mentions[c->draft.n_mentions++] = account;
-	return true;
+	const char *text = c->draft.text;
+	size_t n = c->draft.text_size, len;
+	struct quipu_group *group = NULL;
+
+	if (quipu_is_group(conversation) && n <= QUIPU_TEXT_MAX && memchr(text, '@', n))
+		quipu_get_group(a->q, conversation, &group, NULL);
+	for (size_t i = 0; group && i < n && c->draft.n_ranges < QUIPU_RANGES_MAX; i++) {
+		uint64_t account;
+
+		/* The "@" of an email address follows a word, and that of a URL a slash. */
+		if (text[i] != '@' || (i && (is_word_character(text[i - 1]) || text[i - 1] == '/')))
+			continue;
+		account = match_member(a, group, text + i + 1, &len);
+		if (!account)
+			continue;
+		c->mentions[c->draft.n_ranges++] = (struct quipu_range){
+			QUIPU_STYLE_MENTION, (uint32_t)i, (uint32_t)len + 1, account
+		};
+		i += len;
+	}
+	quipu_free(group);
 }
 
 void compose_draft(struct app *a, struct composition *c, uint64_t conversation, const char *text,
 		   size_t n)
 {
-	struct quipu_group *group = NULL;
-	size_t start = 0, len;
-
-	c->draft = (struct quipu_draft){ .mentions = c->mentions,
+	buf_clear(&c->text);
+	buf_put(&c->text, text, n);
+	*buf_reserve(&c->text, 1) = 0;
+	c->draft = (struct quipu_draft){ .text = (const char *)c->text.data,
+					 .text_size = n,
+					 .ranges = c->mentions,
 					 .ttl_s = a->opt.ttl_s,
 					 .flags = a->opt.original ? QUIPU_SEND_ORIGINAL : 0 };
-	buf_clear(&c->text);
-	if (quipu_is_group(conversation) && n <= QUIPU_TEXT_MAX && memchr(text, '@', n))
-		quipu_get_group(a->q, conversation, &group, NULL);
-	for (size_t i = 0; group && i < n; i++) {
-		uint64_t account;
-
-		/* The "@" of an email address follows a word. */
-		if (text[i] != '@' || i < start || (i && is_word_character(text[i - 1])))
-			continue;
-		account = match_member(a, group, text + i + 1, &len);
-		if (!account || !add_mention(c, account))
-			continue;
-		buf_put(&c->text, text + start, i - start);
-		buf_printf(&c->text, "@%016" PRIx64, account);
-		start = i + 1 + len;
-	}
-	quipu_free(group);
-	buf_put(&c->text, text + start, n - start);
-	*buf_reserve(&c->text, 1) = 0;
-	c->draft.text = (const char *)c->text.data;
-	c->draft.text_size = c->text.len;
+	if (a->opt.verbatim)
+		return;
+	c->draft.flags |= c->piped ? 0 : QUIPU_SEND_MARKUP;
+	find_mentions(a, c, conversation);
 }
 
 int compose_check_input(const struct input_item *item, struct quipu_error *error)

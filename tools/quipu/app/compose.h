@@ -8,10 +8,11 @@
 struct composition {
 	struct quipu_draft draft; /* points into the other fields */
 	struct buf text;
-	uint64_t mentions[QUIPU_MENTIONS_MAX];
+	struct quipu_range mentions[QUIPU_RANGES_MAX];
+	bool piped; /* the text is the output of a program, and so has no formatting markers */
 };
 
-/* Builds c->draft from n bytes of text and from --ttl and --original. In a group, "@"
+/* Builds c->draft from n bytes of text and from --ttl, --original and --verbatim. In a group, "@"
  * followed by a member's name becomes a mention. `c` is zeroed or was used before; the caller
  * releases c->text. */
 void compose_draft(struct app *a, struct composition *c, uint64_t conversation, const char *text,

@@ -8,11 +8,11 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <time.h>
 #include <unistd.h>
 
 #define EXCERPT_MAX 40 /* bytes */
-#define MENTION_LEN 17 /* "@" and an account ID in hex */
 
 static const char *as_string(struct buf *b)
 {
@@ -231,51 +231,80 @@ bool view_is_local(struct app *a, const struct quipu_message *m)
 	       m->device == me->device;
 }
 
-/* Returns the account that the mention at `text` refers to, or 0. If `m` is not NULL, the
- * account must be among its mentions. */
-static uint64_t parse_mention(const char *text, const struct quipu_message *m)
-{
-	char hex[MENTION_LEN] = "";
-	uint64_t id;
+/* A text with its ranges. An excerpt is one line without styles. */
+struct styled_text {
+	const char *text;
+	size_t size;
+	const struct quipu_range *ranges;
+	size_t n_ranges;
+	bool excerpt;
+};
 
-	if (text[0] != '@' || strspn(text + 1, "0123456789abcdef") < MENTION_LEN - 1)
-		return 0;
-	memcpy(hex, text + 1, MENTION_LEN - 1);
-	id = strtoull(hex, NULL, 16);
-	for (size_t i = 0; m && i < m->n_mentions; i++)
-		if (m->mentions[i] == id)
-			return id;
-	return m ? 0 : id;
+/* A terminal gets SGR sequences (ECMA-48), and other output the markers that a user would type. */
+static void put_style(struct buf *b, enum quipu_style style, bool on)
+{
+	static const struct {
+		const char *marker, *on, *off;
+	} styles[] = {
+		[QUIPU_STYLE_MENTION] = { "", "", "" },
+		[QUIPU_STYLE_BOLD] = { "*", "\033[1m", "\033[22m" },
+		[QUIPU_STYLE_ITALIC] = { "_", "\033[3m", "\033[23m" },
+		[QUIPU_STYLE_STRIKETHROUGH] = { "~", "\033[9m", "\033[29m" },
+		[QUIPU_STYLE_CODE] = { "`", "\033[36m", "\033[39m" },
+	};
+
+	if (view_is_terminal())
+		buf_puts(b, on ? styles[style].on : styles[style].off);
+	else
+		buf_puts(b, styles[style].marker);
 }
 
-/* Appends escaped text with its mentions replaced by names. `m` is NULL for an excerpt. */
-static void put_text(struct app *a, struct buf *b, const char *text, size_t n,
-		     const struct quipu_message *m)
+static void put_mention(struct app *a, struct buf *b, uint64_t account, bool excerpt)
 {
-	size_t start = 0;
+	const struct quipu_account *me = quipu_account(a->q);
 
-	for (size_t i = 0; i + MENTION_LEN <= n; i++) {
-		uint64_t id = parse_mention(text + i, m);
-		bool is_me = id && id == quipu_account(a->q)->id;
-		bool highlight = is_me && m && view_is_terminal();
+	if (account != me->id)
+		buf_printf(b, "@%s", view_name(a, account));
+	else
+		buf_printf(b, !excerpt && view_is_terminal() ? "\033[7m@%s\033[27m" : "@%s",
+			   view_safe(me->name));
+}
 
-		if (!id)
-			continue;
-		view_escape(b, text + start, i - start, m);
-		buf_printf(b, highlight ? "\033[1;7m@%s\033[0m" : "@%s",
-			   is_me ? view_safe(quipu_account(a->q)->name) : view_name(a, id));
-		start = i + MENTION_LEN;
+/* Appends the escaped text, with names for its mentions. */
+static void put_text(struct app *a, struct buf *b, struct styled_text t)
+{
+	for (size_t at = 0, next; at < t.size; at = next) {
+		const struct quipu_range *r;
+		uint64_t account = 0;
+
+		next = t.size;
+		for (size_t i = 0; i < t.n_ranges; i++) {
+			r = &t.ranges[i];
+			if (r->start == at && r->account)
+				account = r->account;
+			if (r->start == at && !t.excerpt)
+				put_style(b, r->style, true);
+			if (r->start + r->length > at)
+				next = MIN(next, r->start > at ? r->start : r->start + r->length);
+		}
+		if (account)
+			put_mention(a, b, account, t.excerpt);
+		else
+			view_escape(b, t.text + at, next - at, !t.excerpt);
+		for (size_t i = t.n_ranges; i-- && !t.excerpt;)
+			if (t.ranges[i].start + t.ranges[i].length == next)
+				put_style(b, t.ranges[i].style, false);
 	}
-	view_escape(b, text + start, n - start, m);
 }
 
-static void put_excerpt(struct app *a, struct buf *b, const char *text, size_t size)
+static void put_excerpt(struct app *a, struct buf *b, const char *text, size_t size,
+			const struct quipu_range *ranges, size_t n_ranges)
 {
 	size_t n = size < EXCERPT_MAX ? size : EXCERPT_MAX;
 
 	while (n < size && n && (text[n] & 0xc0) == 0x80)
 		n--;
-	put_text(a, b, text, n, NULL);
+	put_text(a, b, (struct styled_text){ text, n, ranges, n_ranges, true });
 	if (n < size)
 		buf_puts(b, "…");
 }
@@ -323,7 +352,9 @@ static void put_content(struct app *a, struct buf *b, const struct quipu_message
 	}
 	switch (m->kind) {
 	case QUIPU_MESSAGE_TEXT:
-		put_text(a, b, m->text, m->text_size, m);
+		put_text(a, b,
+			 (struct styled_text){ m->text, m->text_size, m->ranges, m->n_ranges,
+					       false });
 		put_attachments(b, m);
 		break;
 	case QUIPU_MESSAGE_TIMER:
@@ -337,7 +368,11 @@ static void put_content(struct app *a, struct buf *b, const struct quipu_message
 		buf_puts(b, "[the stored copy of this message is corrupt]");
 		break;
 	case QUIPU_MESSAGE_EDIT:
-		buf_printf(b, "[edit: %s]", view_safe(m->text));
+		buf_puts(b, "[edit: ");
+		put_text(a, b,
+			 (struct styled_text){ m->text, m->text_size, m->ranges, m->n_ranges,
+					       true });
+		buf_u8(b, ']');
 		break;
 	case QUIPU_MESSAGE_REACTION:
 		buf_printf(b, "[reaction: %s]", m->text_size ? view_safe(m->text) : "none");
@@ -377,7 +412,7 @@ const char *view_excerpt(struct app *a, struct buf *b, const struct quipu_messag
 	if (m->kind != QUIPU_MESSAGE_TEXT || m->deleted_by)
 		put_content(a, b, m);
 	else if (m->text_size || !m->n_attachments)
-		put_excerpt(a, b, m->text, m->text_size);
+		put_excerpt(a, b, m->text, m->text_size, m->ranges, m->n_ranges);
 	else
 		buf_puts(b, *m->attachments[0].name ? view_safe(m->attachments[0].name) : "file");
 	return as_string(b);
@@ -429,7 +464,8 @@ static void put_heading(struct app *a, struct buf *b, const struct quipu_message
 		buf_printf(b, " in %s", view_name(a, m->conversation));
 	if (is_reply && *m->target.excerpt) {
 		buf_puts(b, ", replying to \"");
-		put_excerpt(a, b, m->target.excerpt, strlen(m->target.excerpt));
+		put_excerpt(a, b, m->target.excerpt, strlen(m->target.excerpt), m->target.ranges,
+			    m->target.n_ranges);
 		buf_u8(b, '"');
 	} else if (is_reply) {
 		buf_puts(b, ", replying to an earlier message");

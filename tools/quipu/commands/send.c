@@ -260,8 +260,10 @@ static int queue_messages(struct app *a, char **words)
 {
 	char *text = compose_join(words);
 	struct quipu_error e;
+	struct sender *s = a->arg;
 	int rv;
 
+	s->composition.piped = !words[0];
 	if (a->opt.n_files)
 		rv = queue_files(a, text);
 	else if (words[0])

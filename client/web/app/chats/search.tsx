@@ -6,7 +6,8 @@ import type { Conversation, Cursor, Id, Message } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
 import { t } from '../i18n';
 import { describeError, formatRecent } from '../i18n/format';
-import { useNameOrYou, useNames } from '../state/peers';
+import { usePlainText } from '../messages/actions';
+import { useNameOrYou } from '../state/peers';
 import { EmptyState, Spinner } from '../ui/controls';
 import { AuthorPrefix, ChatRow } from './ChatRow';
 import { excerptAround, Highlight } from './Highlight';
@@ -76,11 +77,10 @@ function useMessageSearch(search: string, conversation?: Id) {
   return { ...matches, more: () => matches.older && !matches.loading && load(matches.older) };
 }
 
-function useSearchableText({ text, mentions, attachments }: Message): string {
-  const names = useNames(mentions);
-  const named = mentions.reduce((s, id, i) => s.replaceAll(`@${id}`, () => `@${names[i]}`), text);
-  return [named, ...attachments.map(({ name }) => name)].filter(Boolean).join(' · ');
-}
+const useSearchableText = (message: Message) =>
+  [usePlainText(message), ...message.attachments.map(({ name }) => name)]
+    .filter(Boolean)
+    .join(' · ');
 
 interface MatchProps {
   message: Message;

@@ -9,7 +9,15 @@ import { VoiceRecorder } from '../media/VoiceRecorder';
 import { useMessage } from '../messages/actions';
 import { Author } from '../messages/Author';
 import { MessagePreview } from '../messages/preview';
-import { getDraft, setDraft, toEngineDraft, useDraft } from '../state/drafts';
+import {
+  getDraft,
+  setDraft,
+  splice,
+  spliceMention,
+  toEngineDraft,
+  useDraft,
+  withText,
+} from '../state/drafts';
 import { startVoiceNote, useVoiceNotes } from '../state/voiceNotes';
 import { IconButton } from '../ui/controls';
 import { showError } from '../ui/toast';
@@ -19,7 +27,6 @@ import {
   editLast,
   focusComposer,
   INPUT_ID,
-  labelFor,
   showNewest,
   submit,
 } from './actions';
@@ -92,18 +99,20 @@ function InputRow({ id, isGroup }: { id: Id; isGroup: boolean }) {
   const sendable = size > 0 && size <= TEXT_MAX;
 
   /** Replaces the selection, and the `length` code units before it. */
-  function insert(text: string, length = 0, labels = draft.labels) {
+  function insert(text: string, length = 0) {
     const field = input.current!;
-    field.setRangeText(text, field.selectionStart - length, field.selectionEnd, 'end');
-    setDraft(id, { ...draft, text: field.value, labels });
+    const [from, to] = [field.selectionStart - length, field.selectionEnd];
+    field.setRangeText(text, from, to, 'end');
+    setDraft(id, splice(getDraft(id), from, to, text));
     setCaret(field.selectionEnd);
   }
   const mentions = useMentions(
     isGroup ? id : null,
     draft.text.slice(0, caret),
     (account, name, length) => {
-      const label = labelFor(account, name, draft.labels);
-      insert(`@${label} `, length, { ...draft.labels, [account]: label });
+      const from = input.current!.selectionStart - length;
+      insert(`@${name} `, length);
+      setDraft(id, spliceMention(getDraft(id), from, from + name.length + 1, account, name));
     },
   );
   const before = draft.text.slice(0, caret);
@@ -176,7 +185,7 @@ function InputRow({ id, isGroup }: { id: Id; isGroup: boolean }) {
             onKeyDown={onKeyDown}
             onSelect={(event) => setCaret(event.currentTarget.selectionEnd)}
             onChange={({ target }) => {
-              setDraft(id, { ...getDraft(id), text: target.value });
+              setDraft(id, withText(getDraft(id), target));
               setCaret(target.selectionEnd);
               if (target.value && !draft.edit) engine.typing({ conversation: id }).catch(() => {});
             }}

@@ -3,7 +3,15 @@ import type { Id, Message } from '../engine/api';
 import { engine } from '../engine/client';
 import { canEdit, nameOf } from '../messages/actions';
 import { NEWEST } from '../messages/window';
-import { EMPTY_DRAFT, getDraft, setDraft, toEngineDraft } from '../state/drafts';
+import {
+  EMPTY_DRAFT,
+  getDraft,
+  setDraft,
+  splice,
+  spliceMention,
+  toEngineDraft,
+  type ComposerState,
+} from '../state/drafts';
 import { useJump } from '../state/navigation';
 import { showError } from '../ui/toast';
 import { sendFiles } from './sendFiles';
@@ -14,12 +22,6 @@ export const focusComposer = () => document.getElementById(INPUT_ID)?.focus();
 export const showNewest = (conversation: Id) =>
   useJump.setState({ to: { conversation, message: NEWEST } });
 
-/** Returns a label for the mention of an account that no other account in the draft has. */
-export function labelFor(account: Id, name: string, labels: Record<Id, string> = {}): string {
-  const taken = Object.entries(labels).some(([id, label]) => id !== account && label === name);
-  return taken ? `${name} (${account.slice(-4)})` : name;
-}
-
 /** Returns the draft of a new message, which is set aside during an edit. */
 const ordinaryDraft = (id: Id) => getDraft(id).edit?.saved ?? getDraft(id);
 
@@ -29,19 +31,19 @@ export function startReply({ conversation, id }: Message): void {
 }
 
 export async function startEdit(message: Message): Promise<void> {
-  const { conversation, id, mentions } = message;
-  let { text } = message;
-  const labels: Record<Id, string> = {};
-  for (const account of mentions) {
-    labels[account] = labelFor(account, await nameOf(account), labels);
-    text = text.split(`@${account}`).join(`@${labels[account]}`);
-  }
+  const { conversation, id } = message;
+  const stored = await engine.getEditDraft({ message: id }).catch(showError);
+  if (!stored) return;
+  let draft: ComposerState = { text: stored.text, ranges: stored.ranges, verbatim: !stored.markup };
+  for (const { start, length, account } of stored.ranges.toReversed())
+    if (account)
+      draft = spliceMention(draft, start, start + length, account, await nameOf(account));
   const edit = {
     message: id,
     disappears: message.timerS > 0 || message.expiresMs > 0,
     saved: ordinaryDraft(conversation),
   };
-  setDraft(conversation, { text, labels, edit });
+  setDraft(conversation, { ...draft, edit });
   focusComposer();
 }
 
@@ -70,13 +72,11 @@ export async function submit(conversation: Id): Promise<void> {
     await stored;
   } catch (error) {
     const since = getDraft(conversation);
+    const failed = since.text ? `${draft.text}\n` : draft.text;
+    const { text, ranges } = splice(since, 0, 0, failed);
     const restored = draft.edit
       ? { ...draft, edit: { ...draft.edit, saved: since } }
-      : {
-          ...draft,
-          text: [draft.text, since.text].filter(Boolean).join('\n'),
-          labels: { ...draft.labels, ...since.labels },
-        };
+      : { ...draft, text, ranges: [...(draft.ranges ?? []), ...ranges] };
     setDraft(conversation, restored);
     showError(error);
   }

@@ -9,7 +9,7 @@ import { prepare, type Prepared } from '../files/prepare';
 import { t } from '../i18n';
 import { describeError, formatList, formatSize } from '../i18n/format';
 import { FileName, Preview, useUnloadWarning } from '../media/parts';
-import { toEngineDraft, type ComposerState } from '../state/drafts';
+import { EMPTY_DRAFT, toEngineDraft, withText, type ComposerState } from '../state/drafts';
 import { useView } from '../state/navigation';
 import { Button, IconButton, Spinner } from '../ui/controls';
 import { confirm, Dialog, showDialog } from '../ui/dialog';
@@ -131,7 +131,7 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
   const [error, setError] = useState('');
   const { entries, add, remove } = useEntries(files, setError);
   const [selectedKey, select] = useState<number>();
-  const [text, setText] = useState(caption.text);
+  const [written, setWritten] = useState(caption);
   const [busy, setBusy] = useState(false);
   const replyTo = useRef(caption.replyTo);
   const [closed] = useState(() => new AbortController());
@@ -150,14 +150,14 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
     if (entries.some((entry) => entry.stop.signal.aborted)) return;
     const originals = entries.map((entry) => entry.file!).filter((file) => file.unsanitized);
     if (originals.length && !(await confirmOriginals(originals))) return;
-    let draft = toEngineDraft({ ...caption, text });
+    let draft = toEngineDraft(written);
     for (let i = 0; i < entries.length; i += FILES_PER_MESSAGE) {
       const batch = entries.slice(i, i + FILES_PER_MESSAGE);
       const message = { conversation, ...draft, replyTo: replyTo.current };
       await engine.sendFiles({ ...message, files: batch.map((e) => e.file!) }, closed.signal);
       onQueued();
       remove(batch);
-      setText('');
+      setWritten(EMPTY_DRAFT);
       draft = { text: '' };
       replyTo.current = undefined;
     }
@@ -233,11 +233,11 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
           <textarea
             aria-label={t('media.caption')}
             placeholder={t('media.caption')}
-            dir={text ? 'auto' : undefined}
+            dir={written.text ? 'auto' : undefined}
             rows={1}
-            value={text}
+            value={written.text}
             readOnly={busy}
-            onChange={(e) => setText(e.target.value)}
+            onChange={(e) => setWritten(withText(written, e.target))}
             onKeyDown={onKeyDown}
           />
           <Button variant="primary" busy={busy} disabled={!entries.length} onClick={submit}>

@@ -13,6 +13,7 @@ import type {
   Message,
   Problem,
   State,
+  TextRange,
   Upload,
 } from '../../../../build/web-types';
 
@@ -54,7 +55,9 @@ export interface Peer {
 export interface Draft {
   text: string;
   replyTo?: number;
-  mentions?: Id[];
+  ranges?: TextRange[];
+  /** QUIPU_SEND_MARKUP */
+  markup?: boolean;
 }
 
 export type Query = Parameters<Engine['getMessages']>[0];

@@ -5,8 +5,7 @@ import { engine } from '../engine/client';
 import { describeAttachments } from '../files/describe';
 import { locale, t } from '../i18n';
 import { describeProblem } from '../i18n/format';
-import { MENTION } from '../messages/text';
-import { useNames } from '../state/peers';
+import { usePlainText } from '../messages/actions';
 import { useSession } from '../state/session';
 import { ErrorText, IconButton } from '../ui/controls';
 import { isolate, withoutBidiControls } from '../ui/text';
@@ -15,11 +14,10 @@ import { Files } from './Attachments';
 import { useProgress, useUploads } from './store';
 
 function Bubble({ upload: { id, message, failure: problem } }: { upload: Upload }) {
-  const { text, attachments: files } = message;
+  const files = message.attachments;
+  const text = usePlainText(message);
   const fraction = useProgress((all) => all[`upload/${id}`]) ?? 0;
   const online = useSession((s) => ['online', 'syncing'].includes(s.status?.state ?? ''));
-  const mentions = [...text.matchAll(MENTION)].map((match) => match[1]);
-  const names = useNames(mentions);
   const label = t('media.uploading', { name: isolate(describeAttachments(files)) });
   return (
     <div
@@ -34,10 +32,7 @@ function Bubble({ upload: { id, message, failure: problem } }: { upload: Upload 
           <Files files={files} />
           {text && (
             <p className="media-upload-text" dir="auto">
-              {withoutBidiControls(text).replace(
-                MENTION,
-                (_, m) => `@${names[mentions.indexOf(m)]}`,
-              )}
+              {withoutBidiControls(text)}
             </p>
           )}
           <div className="media-upload-status">

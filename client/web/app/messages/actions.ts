@@ -4,10 +4,11 @@ import type { Message } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
 import { hasTranslation, t } from '../i18n';
 import { describeProblem } from '../i18n/format';
-import { displayName } from '../state/peers';
+import { displayName, useNames } from '../state/peers';
 import { getMe } from '../state/session';
 import { confirm } from '../ui/dialog';
 import { showError } from '../ui/toast';
+import { mentionsOf, plainText, type RichText } from './text';
 
 const EDIT_WINDOW_MS = 24 * 3_600_000;
 
@@ -36,6 +37,19 @@ export const toggleReaction = (message: Message, emoji: string) =>
     .catch(showError);
 
 export const nameOf = async (id: string) => displayName(await engine.getPeer({ id }));
+
+/** Returns the text with names for its mentions, for use outside a component. */
+export async function readPlainText(text: RichText): Promise<string> {
+  const accounts = mentionsOf(text);
+  const names = await Promise.all(accounts.map(nameOf));
+  return plainText(text, (id) => names[accounts.indexOf(id)]);
+}
+
+export function usePlainText(text: RichText): string {
+  const accounts = mentionsOf(text);
+  const names = useNames(accounts);
+  return plainText(text, (id) => names[accounts.indexOf(id)]);
+}
 
 /** Queues a copy of a rejected message, and then deletes the original. */
 export async function resend({ id, conversation }: Message) {

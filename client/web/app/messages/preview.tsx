@@ -19,9 +19,9 @@ import { useNames } from '../state/peers';
 import { getMe } from '../state/session';
 import { Boundary } from '../ui/Boundary';
 import { isolate, plainName } from '../ui/text';
-import { describeDelay } from './actions';
+import { describeDelay, usePlainText } from './actions';
 import './preview.css';
-import { MENTION, mentionsOf, withoutFormatting } from './text';
+import { clip, excerptOf, mentionsOf, plainText, type RichText } from './text';
 
 const PREVIEW_CHARS = 200;
 const NAMED_TARGETS_MAX = 4;
@@ -67,10 +67,8 @@ function describeChange({ action, value, targets }: GroupChange, message: Messag
 }
 
 /** Replaces the account IDs of mentions with names, and flattens the text to one line. */
-export const summarizeText = (text: string, mentions: Id[], nameOf: NameOf) =>
-  plainName(withoutFormatting(text.slice(0, PREVIEW_CHARS))).replace(MENTION, (token, id) =>
-    mentions.includes(id) ? `@${nameOf(id)}` : token,
-  );
+export const summarizeText = (text: RichText, nameOf: NameOf) =>
+  plainName(plainText(clip(text, PREVIEW_CHARS), nameOf));
 
 /** The switch has no default, so that a kind without a summary fails to compile. */
 function summarize(message: Message, nameOf: NameOf): string {
@@ -80,7 +78,7 @@ function summarize(message: Message, nameOf: NameOf): string {
   switch (message.kind) {
     case 'text':
       return (
-        summarizeText(message.text, mentionsOf(message), nameOf) ||
+        summarizeText(message, nameOf) ||
         (message.attachments.length ? describeAttachments(message.attachments) : '')
       );
     case 'call':
@@ -118,19 +116,16 @@ export function useSummary(message: Message): string {
   return summarize(message, (id) => names[ids.indexOf(id)]);
 }
 
-/** Describes another account's reaction to a message of this user. */
-export function describeReaction({ text, target }: Message, name: string, withExcerpt: boolean) {
+/** Describes another account's reaction to a message of this user. `quoted` may be empty. */
+export function describeReaction({ text }: Message, name: string, quoted: string) {
   const values = { name: isolate(name), emoji: isolate(text) };
-  // An excerpt does not say which of its IDs are mentions.
-  const excerpt =
-    withExcerpt && summarizeText(target!.excerpt, [], () => '').replace(MENTION, '@…');
-  return excerpt
-    ? t('chats.reactedTo', { ...values, text: isolate(excerpt) })
+  return quoted
+    ? t('chats.reactedTo', { ...values, text: isolate(quoted) })
     : t('chats.reacted', values);
 }
 
 export const useReactionSummary = (message: Message) =>
-  describeReaction(message, useNames([message.author])[0], true);
+  describeReaction(message, useNames([message.author])[0], usePlainText(excerptOf(message)));
 
 function Summary({ message }: { message: Message }) {
   const files = message.attachments;

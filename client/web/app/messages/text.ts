@@ -1,15 +1,9 @@
-// Parses the text of a message into links, mentions and formatting. The text is untrusted.
+// Prepares the text of a message for display, with links, mentions and formatting. The text is
+// untrusted, but the engine has validated its ranges.
 import { find } from 'linkifyjs';
-import type { Id, Message } from '../engine/api';
+import type { Id, Message, Style, TextRange } from '../engine/api';
+import { withoutBidiControls, withoutMarkFloods } from '../ui/text';
 
-export const MENTION = /@([0-9a-f]{16})/g;
-const MENTIONS_MAX = 64;
-
-const CODE = /```\n?([^`]+?)\n?```|`([^`\n]+)`/g;
-// A span cannot contain its own marker, which bounds both backtracking and nesting.
-const EMPHASIS =
-  /(?<![\p{sc=Latin}\p{N}])([*_~])(?=\S)((?:(?!\1).)+)(?<=\S)\1(?![\p{sc=Latin}\p{N}])/gu;
-const TAGS = { '*': 'strong', _: 'em', '~': 's' } as const;
 const PROTOCOLS = ['http:', 'https:', 'mailto:'];
 
 // The two properties overlap. As alternatives, they would make backtracking exponential.
@@ -20,36 +14,58 @@ const EMOJI =
   `${PICTOGRAPH}(?:\\u200d${PICTOGRAPH})*[\\u{e0020}-\\u{e007f}]*)`;
 const FEW_EMOJI = new RegExp(`^(?:${EMOJI} ?){1,3}$`, 'u');
 
-export type Span =
-  | string
-  | { tag: 'strong' | 'em' | 's' | 'code'; children: Span[] }
-  | { href: string; text: string }
-  | { mention: Id };
+/** Code units that can hold the longest run of marks that withoutMarkFloods() permits. */
+const MARKS_CONTEXT = 16;
 
-/** A part of the text in which formatting markers have no meaning. */
-interface Atom {
-  start: number;
-  end: number;
-  span: Span;
+export interface RichText {
+  text: string;
+  ranges: TextRange[];
 }
 
-/** Returns the accounts named in a text that has lost its list of mentions. */
-export const findMentions = (text: string): Id[] =>
-  [...text.matchAll(MENTION)].slice(0, MENTIONS_MAX).map((match) => match[1]);
+/** A part of a text that looks the same throughout. */
+export interface Span {
+  text: string;
+  styles: Style[];
+  account?: Id;
+  href?: string;
+}
 
-/** The sender can list any number. 0 is not an ID, and the highest bit marks a group. */
-export const mentionsOf = ({ forwarded, text, mentions }: Message) =>
-  (forwarded ? findMentions(text) : mentions).filter((id) => /^(?!0+$)[0-7]/.test(id));
+interface Extent {
+  start: number;
+  length: number;
+}
+const endOf = ({ start, length }: Extent) => start + length;
+
+/** Returns the start of the message that a reply or a reaction refers to. */
+export const excerptOf = ({ target }: Message): RichText => ({
+  text: target!.excerpt,
+  ranges: target!.ranges,
+});
+
+export const mentionsOf = ({ ranges }: RichText): Id[] => ranges.flatMap((r) => r.account ?? []);
+
+/** Returns the text without formatting, and with names for its mentions. */
+export function plainText({ text, ranges }: RichText, nameOf: (account: Id) => string): string {
+  for (const range of ranges.toReversed())
+    if (range.account)
+      text = `${text.slice(0, range.start)}@${nameOf(range.account)}${text.slice(endOf(range))}`;
+  return text;
+}
 
 export const isFewEmoji = (text: string) => text.length <= 48 && FEW_EMOJI.test(text);
 
-export const withoutFormatting = (text: string) =>
-  text.replace(CODE, '$1$2').replace(EMPHASIS, '$2');
-
-/** Returns the start of `text`, with at most the given numbers of code units and lines. */
-export function clip(text: string, chars: number, lines: number): string {
-  const start = text.slice(0, chars).split('\n', lines).join('\n');
-  return start.length < text.length ? start.replace(/[\ud800-\udbff]$/, '') : text;
+/** Returns the start of a text, with at most the given numbers of code units and lines. */
+export function clip({ text, ranges }: RichText, chars: number, lines?: number): RichText {
+  let end = text.slice(0, chars).split('\n', lines).join('\n').length;
+  if (end === text.length) return { text, ranges };
+  if (/[\ud800-\udbff]/.test(text[end - 1])) end--;
+  end = ranges.find((r) => r.account && r.start < end && end < endOf(r))?.start ?? end;
+  return {
+    text: text.slice(0, end),
+    ranges: ranges
+      .filter((r) => r.start < end)
+      .map((r) => ({ ...r, length: Math.min(r.length, end - r.start) })),
+  };
 }
 
 /** Returns null for other protocols, and for addresses such as "https://bank.com@evil.com". */
@@ -62,51 +78,53 @@ function safeHref(href: string): string | null {
   }
 }
 
-function findAtoms(text: string, mentions: Id[], clipped: boolean): Atom[] {
-  const atoms: Atom[] = [];
-  const add = ({ index, 0: token }: RegExpExecArray, span: Span) =>
-    atoms.push({ start: index, end: index + token.length, span });
-  for (const m of text.matchAll(CODE)) add(m, { tag: 'code', children: [m[1] ?? m[2]] });
-  for (const m of text.matchAll(MENTION)) if (mentions.includes(m[1])) add(m, { mention: m[1] });
-  for (const { start, end, href, value } of find(text, { defaultProtocol: 'https' })) {
+/** Returns the offsets at which any of the extents starts or ends, and those of the text itself. */
+const edgesOf = (text: string, extents: Extent[]) =>
+  [...new Set([0, text.length, ...extents.flatMap((e) => [e.start, endOf(e)])])].sort(
+    (a, b) => a - b,
+  );
+
+/** Removes bidirectional overrides and floods of marks, also those that span several ranges. */
+function sanitize({ text, ranges }: RichText): RichText {
+  const moved = new Map<number, number>();
+  let [safe, done] = ['', 0];
+  for (const edge of edgesOf(text, ranges)) {
+    const context = safe.slice(-MARKS_CONTEXT);
+    const part = withoutBidiControls(text.slice(done, edge));
+    safe += withoutMarkFloods(context + part).slice(context.length);
+    moved.set((done = edge), safe.length);
+  }
+  const move = (r: TextRange) => {
+    const start = moved.get(r.start)!;
+    return { ...r, start, length: moved.get(endOf(r))! - start };
+  };
+  return { text: safe, ranges: ranges.map(move) };
+}
+
+function findLinks({ text, ranges }: RichText, clipped: boolean) {
+  const opaque = ranges.filter((r) => r.account || r.style === 'code');
+  return find(text, { defaultProtocol: 'https' }).flatMap(({ start, end, href }) => {
     const safe = safeHref(href);
     // A part of an address would lead somewhere else.
     const partial = text.endsWith('://', start) || (clipped && !/\s/.test(text.slice(end)));
-    if (safe && !partial) atoms.push({ start, end, span: { href: safe, text: value } });
-  }
-  let end = 0;
-  return atoms
-    .sort((a, b) => a.start - b.start)
-    .filter((atom) => atom.start >= end && (end = atom.end));
+    const hidden = opaque.some((r) => r.start < end && start < endOf(r));
+    return safe && !partial && !hidden ? { start, length: end - start, href: safe } : [];
+  });
 }
 
-/** `clipped` states that `text` is only the start of the message. */
-export function parse(text: string, mentions: Id[], clipped: boolean): Span[] {
-  const atoms = findAtoms(text, mentions, clipped);
-  let masked = '';
-  for (const { start, end } of atoms)
-    masked += text.slice(masked.length, start) + '\ufffc'.repeat(end - start);
-  masked += text.slice(masked.length);
-
-  // Ranges are visited from left to right, so that each atom is taken once.
-  let next = 0;
-  function addPlain(spans: Span[], from: number, to: number) {
-    for (; next < atoms.length && atoms[next].start < to; from = atoms[next++].end)
-      spans.push(text.slice(from, atoms[next].start), atoms[next].span);
-    spans.push(text.slice(from, to));
-  }
-  function parseRange(from: number, to: number): Span[] {
-    const spans: Span[] = [];
-    let done = from;
-    for (const match of masked.slice(from, to).matchAll(EMPHASIS)) {
-      const start = from + match.index;
-      addPlain(spans, done, start);
-      done = start + match[0].length;
-      const tag = TAGS[match[1] as keyof typeof TAGS];
-      spans.push({ tag, children: parseRange(start + 1, done - 1) });
-    }
-    addPlain(spans, done, to);
-    return spans;
-  }
-  return parseRange(0, text.length);
+/** `clipped` states that `shown` is only the start of the message. */
+export function toSpans(shown: RichText, clipped: boolean): Span[] {
+  const { text, ranges } = sanitize(shown);
+  const links = findLinks({ text, ranges }, clipped);
+  const edges = edgesOf(text, [...ranges, ...links]);
+  return edges.slice(0, -1).map((start, i) => {
+    const covers = (extent: Extent) => extent.start <= start && start < endOf(extent);
+    const active = ranges.filter(covers);
+    return {
+      text: text.slice(start, edges[i + 1]),
+      styles: active.map((r) => r.style),
+      account: active.find((r) => r.account)?.account ?? undefined,
+      href: links.find(covers)?.href,
+    };
+  });
 }

@@ -4,7 +4,9 @@
 // read is therefore applied after it, and cannot be overwritten by an older copy in the page.
 import type { Id, Message, Page, Query } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
+import { clip } from './text';
 
+const EXCERPT_CHARS = 120;
 const PAGE = 60;
 const PAGE_TEXT_BYTES = 256 << 10; // The time to decrypt a page depends on its size.
 const KEPT_PER_SIDE = 120; // messages on each side of the visible ones, after trimming
@@ -50,8 +52,9 @@ function merge(range: Range, changes: Map<number, Message>): Range {
     .map((message) => {
       const quoted = message.target && changes.get(message.target.id);
       if (!quoted) return message;
-      const excerpt = quoted.text || (quoted.attachments[0]?.name ?? '');
-      return { ...message, target: { ...message.target!, excerpt } };
+      const { text, ranges } = clip(quoted, EXCERPT_CHARS);
+      const excerpt = text || (quoted.attachments[0]?.name ?? '');
+      return { ...message, target: { ...message.target!, excerpt, ranges } };
     });
   return { ...range, items: merged.sort(byOrder) };
 }

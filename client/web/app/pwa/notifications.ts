@@ -4,8 +4,9 @@ import { engine, onEvent } from '../engine/client';
 import { describeAttachments } from '../files/describe';
 import { pictureUrl } from '../files/images';
 import { t } from '../i18n';
+import { readPlainText } from '../messages/actions';
 import { describeReaction, summarizeText } from '../messages/preview';
-import { mentionsOf } from '../messages/text';
+import { excerptOf, mentionsOf } from '../messages/text';
 import { usePreferences } from '../preferences';
 import { useConversations } from '../state/conversations';
 import { openConversation, useView } from '../state/navigation';
@@ -27,10 +28,10 @@ const nameOf = async (id: Id) => displayName(await engine.getPeer({ id }));
 const isMuted = (conversation: Conversation) => conversation.mutedUntilMs > Date.now();
 
 async function summarize(message: Message): Promise<string> {
-  const { text, attachments } = message;
+  const { attachments } = message;
   const mentions = mentionsOf(message);
   const names = await Promise.all(mentions.map(nameOf));
-  const summary = summarizeText(text, mentions, (id) => names[mentions.indexOf(id)]);
+  const summary = summarizeText(message, (id) => names[mentions.indexOf(id)]);
   return summary || (attachments.length ? describeAttachments(attachments) : '');
 }
 
@@ -87,7 +88,11 @@ async function notifyOfReaction(id: Id) {
   const { timerS } = await engine.getMessage({ message: reaction.target.id });
   const body =
     preview === 'all'
-      ? describeReaction(reaction, await nameOf(reaction.author), !timerS)
+      ? describeReaction(
+          reaction,
+          await nameOf(reaction.author),
+          timerS ? '' : await readPlainText(excerptOf(reaction)),
+        )
       : t('notifications.reaction');
   const data: Subject = { conversation: id, message: reaction.target.id };
   const title = preview === 'none' ? 'Quipu' : displayName(conversation);

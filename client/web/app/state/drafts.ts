@@ -1,7 +1,7 @@
 // The unsent text of each conversation. It is kept in the engine's encrypted storage.
 import { create } from 'zustand';
 import { useShallow } from 'zustand/react/shallow';
-import { EngineError, type Draft, type Id } from '../engine/api';
+import { EngineError, type Draft, type Id, type TextRange } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
 import { t } from '../i18n';
 import { onSignIn } from './session';
@@ -10,10 +10,12 @@ import { useVoiceNotes } from './voiceNotes';
 const PREFIX = 'draft/';
 
 export interface ComposerState {
-  /** As the user sees it: a mention is "@" and a label. */
+  /** As the user sees it: a mention is "@" and a name. */
   text: string;
-  /** The label of each account that was mentioned. */
-  labels?: Record<Id, string>;
+  /** The mentions that were picked. Change the text with splice() or withText(), which move them. */
+  ranges?: TextRange[];
+  /** Markers have no effect, and `ranges` has the formatting of the message that is edited. */
+  verbatim?: boolean;
   replyTo?: number;
   /** Set while a message is edited. `saved` is restored afterwards. */
   edit?: { message: number; disappears: boolean; saved: ComposerState };
@@ -67,16 +69,60 @@ export function setDraft(id: Id, draft: ComposerState): void {
   void save();
 }
 
-/** Converts the labels of mentions to the account IDs that the engine expects. */
-export function toEngineDraft({ text, labels = {}, replyTo }: ComposerState): Draft {
-  const mentions: Id[] = [];
-  // Longest first, because one name can be the start of another.
-  for (const [id, label] of Object.entries(labels).sort((a, b) => b[1].length - a[1].length)) {
-    if (!text.includes(`@${label}`)) continue;
-    text = text.replaceAll(`@${label}`, `@${id}`);
-    mentions.push(id);
-  }
-  return { text: text.trim().replace(/\0/g, ''), mentions, replyTo };
+/** Replaces the text from `from` to `to`. A mention whose own text changes becomes plain text. */
+export function splice(draft: ComposerState, from: number, to: number, inserted: string) {
+  const after = (offset: number) => from + inserted.length + Math.max(0, offset - to);
+  const ranges = (draft.ranges ?? []).flatMap((range) => {
+    const end = range.start + range.length;
+    if (end <= from) return range;
+    if (range.account && range.start < to) return [];
+    const start = range.start <= from && range.start < to ? range.start : after(range.start);
+    const length = (end >= to ? after(end) : from) - start;
+    return length > 0 ? { ...range, start, length } : [];
+  });
+  return { ...draft, text: draft.text.slice(0, from) + inserted + draft.text.slice(to), ranges };
+}
+
+/** Replaces the text from `from` to `to` with a mention. */
+export function spliceMention(
+  draft: ComposerState,
+  from: number,
+  to: number,
+  account: Id,
+  name: string,
+) {
+  const next = splice(draft, from, to, `@${name}`);
+  next.ranges.push({ style: 'mention', start: from, length: name.length + 1, account });
+  return next;
+}
+
+/**
+ * Adopts the new value of a field. The caret is at the end of the change, which tells where text
+ * was typed or deleted if it resembles its surroundings.
+ */
+export function withText(draft: ComposerState, field: HTMLTextAreaElement) {
+  const [old, now] = [draft.text, field.value];
+  const shorter = Math.min(old.length, now.length);
+  const suffixMax = Math.min(shorter, now.length - field.selectionEnd);
+  let [prefix, suffix] = [0, 0];
+  while (suffix < suffixMax && old.at(-1 - suffix) === now.at(-1 - suffix)) suffix++;
+  while (prefix < shorter - suffix && old[prefix] === now[prefix]) prefix++;
+  // An undo can leave the caret elsewhere.
+  while (suffix < shorter - prefix && old.at(-1 - suffix) === now.at(-1 - suffix)) suffix++;
+  // Two emoji can have one of their two code units in common.
+  if (/[\ud800-\udbff]/.test(now.charAt(prefix - 1))) prefix--;
+  if (/[\udc00-\udfff]/.test(now.charAt(now.length - suffix))) suffix--;
+  return splice(draft, prefix, old.length - suffix, now.slice(prefix, now.length - suffix));
+}
+
+/** Removes surrounding white space, and NUL, which the engine does not accept. */
+export function toEngineDraft(draft: ComposerState): Draft {
+  draft = splice(draft, draft.text.trimEnd().length, draft.text.length, '');
+  draft = splice(draft, 0, draft.text.length - draft.text.trimStart().length, '');
+  for (const { index, 0: run } of [...draft.text.matchAll(/\0+/g)].reverse())
+    draft = splice(draft, index, index + run.length, '');
+  const { text, ranges, replyTo, verbatim } = draft;
+  return { text, ranges, replyTo, markup: !verbatim };
 }
 
 /** An edit holds a copy of its message, which must not outlive a disappearing one. */

@@ -7,20 +7,18 @@ import { describeAttachments, isVisual } from '../files/describe';
 import { t } from '../i18n';
 import { formatDateTime, formatTime } from '../i18n/format';
 import { Attachments } from '../media/Attachments';
-import { useMessage } from '../messages/actions';
+import { useMessage, usePlainText } from '../messages/actions';
 import { Author } from '../messages/Author';
-import { summarizeText, Ticks, useSummary } from '../messages/preview';
-import { findMentions, isFewEmoji } from '../messages/text';
+import { Ticks, useSummary } from '../messages/preview';
+import { excerptOf, isFewEmoji } from '../messages/text';
 import { useJump } from '../state/navigation';
-import { useNames } from '../state/peers';
+import { plainName } from '../ui/text';
 import { showToast } from '../ui/toast';
 import { MessageText } from './MessageText';
 
 function Quote({ message }: { message: Message }) {
-  const { id, author, excerpt } = message.target!;
-  const mentions = findMentions(excerpt);
-  const names = useNames(mentions);
-  const text = summarizeText(excerpt, mentions, (account) => names[mentions.indexOf(account)]);
+  const { id, author } = message.target!;
+  const text = plainName(usePlainText(excerptOf(message)));
   const quoted = useMessage(id);
   const files = quoted?.text ? [] : (quoted?.attachments ?? []);
   function jump() {

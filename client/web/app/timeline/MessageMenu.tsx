@@ -18,9 +18,9 @@ import {
   hasContent,
   nameOf,
   ownReaction,
+  readPlainText,
   toggleReaction,
 } from '../messages/actions';
-import { mentionsOf } from '../messages/text';
 import { useGroup } from '../state/peers';
 import { getMe } from '../state/session';
 import { copyText } from '../ui/clipboard';
@@ -46,11 +46,7 @@ export interface MenuRequest {
   byKeyboard?: boolean;
 }
 
-async function textOf(message: Message) {
-  let { text } = message;
-  for (const id of mentionsOf(message)) text = text.split(`@${id}`).join(`@${await nameOf(id)}`);
-  return withoutBidiControls(text);
-}
+const textOf = async (message: Message) => withoutBidiControls(await readPlainText(message));
 
 export const canCopy = (message: Message) => hasContent(message) && !!message.text;
 

@@ -2,16 +2,23 @@
 import { Fragment, memo, useState, type ReactNode } from 'react';
 import type { Id, Message } from '../engine/api';
 import { t } from '../i18n';
-import { clip, mentionsOf, parse, type Span } from '../messages/text';
+import { clip, toSpans, type Span } from '../messages/text';
 import { openConversation } from '../state/navigation';
 import { useName } from '../state/peers';
 import { useMe } from '../state/session';
-import { withoutBidiControls, withoutMarkFloods } from '../ui/text';
 
 // Each "Read more" multiplies both limits, which bounds the cost of layout until the user asks.
 const CHARS = 900;
 const LINES = 16;
 const GROWTH = 4;
+
+const TAGS = {
+  mention: Fragment,
+  bold: 'strong',
+  italic: 'em',
+  strikethrough: 's',
+  code: 'code',
+} as const;
 
 function Mention({ account }: { account: Id }) {
   const name = <bdi>@{useName(account)}</bdi>;
@@ -23,29 +30,31 @@ function Mention({ account }: { account: Id }) {
   );
 }
 
-function renderSpan(span: Span): ReactNode {
-  if (typeof span === 'string') return span;
-  if ('mention' in span) return <Mention account={span.mention} />;
-  if ('tag' in span) return <span.tag>{renderSpans(span.children)}</span.tag>;
+function renderContent({ text, account, href }: Span): ReactNode {
+  if (account) return <Mention account={account} />;
+  if (!href) return text;
   return (
-    <a href={span.href} title={span.href} target="_blank" rel="noopener noreferrer" dir="ltr">
-      {span.text}
+    <a href={href} title={href} target="_blank" rel="noopener noreferrer" dir="ltr">
+      {text}
     </a>
   );
 }
 
-const renderSpans = (spans: Span[]) =>
-  spans.map((span, i) => <Fragment key={i}>{renderSpan(span)}</Fragment>);
+const renderSpan = (span: Span) =>
+  span.styles.reduceRight((children, style) => {
+    const Tag = TAGS[style];
+    return <Tag>{children}</Tag>;
+  }, renderContent(span));
 
 export const MessageText = memo(({ message }: { message: Message }) => {
-  const { text } = message;
   const [scale, setScale] = useState(1);
-  const shown = clip(text, CHARS * scale, LINES * scale);
-  const clipped = shown.length < text.length;
-  const spans = parse(withoutMarkFloods(withoutBidiControls(shown)), mentionsOf(message), clipped);
+  const shown = clip(message, CHARS * scale, LINES * scale);
+  const clipped = shown.text.length < message.text.length;
   return (
     <div className="timeline-text" dir="auto">
-      {renderSpans(spans)}
+      {toSpans(shown, clipped).map((span, i) => (
+        <Fragment key={i}>{renderSpan(span)}</Fragment>
+      ))}
       {clipped && (
         <>
           {'… '}

@@ -18,7 +18,7 @@ test('content of every kind matches the golden vectors', () => {
     key: fromHex(fields.key), digest: fromHex(fields.digest),
     ...fields.thumbnail && { thumbnail: fromHex(fields.thumbnail) } });
   const converters = {
-    conversation: id, mid: fromHex, mentions: (v) => v.map(id), data: fromHex,
+    conversation: id, mid: fromHex, data: fromHex,
     reference: ([sender, m]) => ({ sender: id(sender), mid: fromHex(m) }),
     messages: (v) => v.map(fromHex), attachments: (v) => v.map(pointer),
     head: fromHex, profile: ([version, key]) => ({ version, key: fromHex(key) }), group: id,
@@ -55,7 +55,7 @@ test('content that violates the rules of its kind is rejected', () => {
   const bad = [
     { text: '' }, { text: undefined }, { text: 'x'.repeat(32769) }, { mid: undefined },
     { reason: 1 }, { kind: 'EDIT' }, { kind: 'TIMER' }, { forwarded: 0 }, { flags: 2 },
-    { mentions: [] },
+    { ranges: [] },
   ];
   for (const change of bad) {
     assert.throws(() => encodeContent({ ...sample, ...change }), { code: 'malformed' });

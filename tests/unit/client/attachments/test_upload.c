@@ -33,7 +33,7 @@ static void make_upload(struct pending_upload *upload, uint64_t to)
 	upload->text = bytes_text("the secret trip");
 	upload->reply_author = 3;
 	upload->reply_mid[0] = 4;
-	upload->mentions = bytes_of("\0\0\0\0\0\0\0\3", 8);
+	upload->ranges = bytes_of("\2\0\4\0\6", 5);
 	upload->ttl_s = 60;
 	upload->original = true;
 	upload->n = 2;

@@ -17,7 +17,6 @@
 #include <cmocka.h>
 
 static const uint8_t three_ids[48] = { 1, [16] = 2, [32] = 3 };
-static const uint8_t two_accounts[16] = { 0x4f, 0x0c, [15] = 9 };
 
 /* Returns content of the given kind with only its required fields. */
 static struct content minimal_content(enum content_kind kind)
@@ -118,7 +117,7 @@ static void assert_round_trip(const struct content *c)
 	assert_true(content_matches_envelope(&d, c->conversation, c->mid));
 	assert_true(d.sent_ms == c->sent_ms && d.timer_s == c->timer_s);
 	assert_true(bytes_equal(d.text, c->text) && bytes_equal(d.data, c->data));
-	assert_true(bytes_equal(d.messages, c->messages) && bytes_equal(d.mentions, c->mentions));
+	assert_true(bytes_equal(d.messages, c->messages) && bytes_equal(d.ranges, c->ranges));
 	assert_true(d.ref.sender == c->ref.sender && d.reason == c->reason);
 	assert_int_equal(d.attachments_n, c->attachments_n);
 	assert_int_equal(content_encode(&d, &twice, &e), 0);
@@ -162,16 +161,13 @@ static void test_optional_fields_round_trip(void **state)
 	c.attachments[1].duration_ms = 1500;
 	c.attachments[1].blurhash = bytes_text("LEHV6nWB2yk8pyo0adR*.7kCMdnj");
 	c.attachments_n = 2;
-	c.mentions = bytes_of(two_accounts, sizeof two_accounts);
+	c.ranges = bytes_of("\2\0\0\0\1\3\0\0\0\1", 2 * CONTENT_RANGE_LEN);
 	c.timer_s = 86400;
 	c.flags = CONTENT_VIEW_ONCE;
 	c.forwarded = 3;
 	c.profile_version = 1765000000;
 	c.profile_key[15] = 1;
 	assert_round_trip(&c);
-	assert_int_equal(content_mention_count(&c), 2);
-	assert_true(content_mention(&c, 0) == 0x4f0c000000000000);
-	assert_true(content_mention(&c, 1) == 9);
 }
 
 /* The expected bytes are hand-written deterministic CBOR, which every implementation must match. */

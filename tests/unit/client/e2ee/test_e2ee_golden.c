@@ -163,10 +163,14 @@ static json_t *content_json(const struct content *c)
 	}
 	if (c->timer_s || c->kind == CONTENT_TIMER)
 		SET(o, "timer", json_integer(c->timer_s));
-	if (c->mentions.len) {
-		SET(o, "mentions", list = json_array());
-		for (i = 0; i < content_mention_count(c); i++)
-			json_array_append_new(list, id(content_mention(c, i)));
+	if (c->ranges.len) {
+		SET(o, "ranges", list = json_array());
+		for (i = 0; i < c->ranges.len; i += CONTENT_RANGE_LEN) {
+			const uint8_t *p = c->ranges.data + i;
+
+			json_array_append_new(
+				list, json_pack("[iii]", p[0], p[1] << 8 | p[2], p[3] << 8 | p[4]));
+		}
 	}
 	if (c->messages.len) {
 		SET(o, "messages", list = json_array());
@@ -204,7 +208,7 @@ static json_t *content_json(const struct content *c)
 
 static void test_content_matches_golden(void **state)
 {
-	static const uint8_t mentions[] = { 0x4f, 0x0c, 0x9a, 0x1b, 0xe2, 0xd3, 0x77, 0x15 };
+	static const uint8_t ranges[] = { 2, 0, 0, 0, 5, 1, 0, 6, 0, 17 };
 	static const uint8_t mids[32] = { 1, 2, [16] = 3, 4 };
 	struct content base = { .conversation = 0x8000000000000001,
 				.mid = { 0x60, 0x7c, 0xea, 0xd6 },
@@ -221,7 +225,7 @@ static void test_content_matches_golden(void **state)
 		switch (kind) {
 		case CONTENT_TEXT:
 			c.text = bytes_text("Hallo @4f0c9a1be2d37715 \xe2\x98\x95");
-			c.mentions = bytes_of(mentions, sizeof mentions);
+			c.ranges = bytes_of(ranges, sizeof ranges);
 			c.timer_s = 604800;
 			c.flags = CONTENT_VIEW_ONCE;
 			c.forwarded = 1;

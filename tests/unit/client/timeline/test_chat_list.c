@@ -128,15 +128,13 @@ static void deletion_by_another_device_erases_what_that_device_had(void **state)
 
 static void reading_removes_the_marks(void **state)
 {
-	uint8_t me[8];
-
 	(void)state;
-	put_be64(me, ME);
 	receive(from_bob(), "a");
 	assert_false(chat()->mentioned);
-	deliver(from_bob(), (struct content){ .kind = CONTENT_TEXT,
-					      .text = bytes_text("@0000000000000100"),
-					      .mentions = bytes_of(me, sizeof me) });
+	deliver(from_bob(),
+		(struct content){ .kind = CONTENT_TEXT,
+				  .text = bytes_text("@0000000000000100"),
+				  .ranges = bytes_of("\1\0\0\0\21", CONTENT_RANGE_LEN) });
 	assert_int_equal(quipu_set_unread(f.q, BOB, true, NULL), 0);
 	assert_true(chat()->mentioned && chat()->marked_unread);
 	assert_int_equal(quipu_mark_read(f.q, BOB, NULL, 0, false, NULL), 0);

@@ -328,7 +328,9 @@ static void sender_rejects_what_a_recipient_would_drop(void **state)
 		{ .text = "caf\xe9" },
 		{ .text = "" },
 		{ .text = NULL },
-		{ .text = "no token", .mentions = &(uint64_t){ BOB }, .n_mentions = 1 },
+		{ .text = "short",
+		  .ranges = &(struct quipu_range){ QUIPU_STYLE_BOLD, 1, 5, 0 },
+		  .n_ranges = 1 },
 		{ .text = memset(big, 'x', sizeof big - 1) },
 	};
 	struct runtime_fixture *f = *state;
@@ -414,7 +416,7 @@ static void forwarding_copies_the_edited_text_and_the_files(void **state)
 	struct quipu_message *m;
 	struct attachment a;
 
-	edit.content.mentions = bytes_of("\0\0\0\0\0\0\1\0", 8);
+	edit.content.ranges = bytes_of("\1\0\0\0\21", 5);
 	deliver(f, with_file(in, "b.txt"));
 	deliver(f, edit);
 	assert_true(newest(f)->mentions_me);
@@ -425,7 +427,8 @@ static void forwarding_copies_the_edited_text_and_the_files(void **state)
 	assert_true(timeline_get_attachment(f->q, 4, &a, &storage));
 	assert_true(a.key[0] == 9 && memcmp(a.name.data, "b.txt", 5) == 0);
 	assert_int_equal(quipu_get_attachment_message(f->q, 3, &m, NULL), 0);
-	assert_true(m->forwarded && m->conversation == CAROL && m->n_mentions == 0);
+	assert_true(m->forwarded && m->conversation == CAROL && !m->mentions_me);
+	assert_true(m->n_ranges == 1 && m->ranges[0].account == ME);
 	assert_string_equal(m->text, "@0000000000000100");
 	quipu_free(m);
 	buf_release(&storage);
@@ -434,9 +437,9 @@ static void forwarding_copies_the_edited_text_and_the_files(void **state)
 static void forwarding_a_rejected_message_to_its_conversation_retries_it(void **state)
 {
 	struct runtime_fixture *f = *state;
-	const uint64_t mention = 0x100;
+	const struct quipu_range mention = { QUIPU_STYLE_MENTION, 0, 17, ME };
 	struct quipu_draft draft = {
-		.text = "@0000000000000100", .mentions = &mention, .n_mentions = 1, .ttl_s = 60
+		.text = "@0000000000000100", .ranges = &mention, .n_ranges = 1, .ttl_s = 60
 	};
 	struct quipu_sent sent;
 
@@ -446,7 +449,7 @@ static void forwarding_a_rejected_message_to_its_conversation_retries_it(void **
 	runtime_fixture_settle(f, sent.id, "no-prekeys");
 	assert_int_equal(quipu_forward(f->q, sent.id, BOB, NULL, NULL), 0);
 	assert_true(newest(f)->id != sent.id && !newest(f)->forwarded);
-	assert_true(newest(f)->n_mentions == 1 && newest(f)->target.id == draft.reply_to);
+	assert_true(newest(f)->mentions_me && newest(f)->target.id == draft.reply_to);
 	runtime_fixture_settle(f, newest(f)->id, NULL);
 	assert_int_not_equal(newest(f)->expires_ms, 0);
 	assert_int_equal(quipu_forward(f->q, sent.id, CAROL, NULL, NULL), 0);

@@ -1,0 +1,88 @@
+// Formatting, mentions and search.
+import type { Page } from '@playwright/test';
+import { checkScreen, expect, introduce, message, test, timeline, write } from './lib';
+
+const input = (page: Page) => page.getByRole('textbox', { name: 'Message', exact: true });
+const lastText = (page: Page) => timeline(page).locator('.timeline-text').last();
+const chatList = (page: Page) => page.getByRole('list', { name: 'Chat list' });
+
+async function choose(page: Page, text: string, action: string) {
+  await message(page, text).first().getByRole('time').click({ button: 'right' });
+  await page.getByRole('menuitem', { name: action, exact: true }).click();
+}
+
+test('what was written is what arrives', async ({ newUser }) => {
+  const [alice, ann] = await Promise.all([newUser('Alice'), newUser('Ann')]);
+  const [a, b] = [alice.page, ann.page];
+  await introduce(alice, ann);
+  await alice.engine.setContact({ account: ann.id, name: 'Annie' });
+  const group = await alice.engine.groupCreate({ title: 'Trip', members: [ann.id] });
+  await Promise.all([alice.openChat(group), ann.openChat(group)]);
+
+  await test.step('punctuation, and a text from the API, are not formatted', async () => {
+    await write(a, '好的~明天见~ ^_^ отчёт_за_май ^_^ \\*stars*');
+    await expect(lastText(b)).toHaveText('好的~明天见~ ^_^ отчёт_за_май ^_^ *stars*');
+    await alice.send(group, '*verbatim*');
+    await expect(lastText(b)).toHaveText('*verbatim*');
+  });
+
+  await test.step('only the mention that was picked is one, wherever it moves', async () => {
+    await input(a).pressSequentially('@An\nor office@Annie.example');
+    await input(a).press('Home');
+    await input(a).pressSequentially('@Annie 😀 *ask ');
+    await input(a).press('End');
+    await input(a).pressSequentially(' today* \\_ok_');
+    await expect
+      .poll(async () => JSON.stringify(await alice.engine.getValues({ prefix: 'draft/' })))
+      .toContain('_ok_');
+    await a.reload();
+    await expect(input(a)).toHaveValue(/_ok_$/);
+    await input(a).press('Enter');
+    await expect(lastText(b)).toHaveText('@Annie 😀 ask @Ann or office@Annie.example today _ok_');
+    await expect(lastText(b).locator('strong mark')).toHaveText('@Ann');
+    await expect(chatList(b)).toContainText('ask @Ann or');
+  });
+
+  await test.step('an edit starts with the markers and keeps the mention', async () => {
+    await input(a).press('ArrowUp');
+    await expect(input(a)).toHaveValue(
+      '@Annie 😀 *ask @Annie or office@Annie.example today* \\_ok_',
+    );
+    await input(a).pressSequentially(' `now`\n');
+    await expect(lastText(b).getByRole('code')).toHaveText('now');
+    await expect(lastText(b).locator('strong mark')).toHaveText('@Ann');
+  });
+
+  await test.step('a quote and a forwarded copy show the name', async () => {
+    await choose(b, 'office', 'Reply');
+    await write(b, 'Will do');
+    await expect(message(a, 'Will do')).toContainText('ask @Annie or');
+    await choose(a, 'office@Annie.example today _ok_ now', 'Edit');
+    await expect(input(a)).toHaveValue(/now`$/);
+    await input(a).press('Home');
+    await input(a).pressSequentially('Hey \n');
+    await expect(message(b, 'Will do')).toContainText('Hey @Annie 😀 ask @Ann or');
+    await checkScreen(a, 'text-formatting');
+    const { items } = await alice.engine.getMessages({ search: 'office' });
+    await alice.engine.forward({ message: items[0].id, conversation: group });
+    await expect(message(b, 'Forwarded').locator('strong mark')).toHaveText('@Ann');
+  });
+
+  await test.step('a mention whose name is changed becomes text', async () => {
+    await input(a).pressSequentially('@An\n');
+    for (const key of ['Backspace', 'Backspace', 'x', 'Enter']) await input(a).press(key);
+    await expect(lastText(b)).toHaveText('@Annix');
+  });
+
+  await test.step('an edit keeps formatting that markers cannot express', async () => {
+    const ranges = [{ style: 'bold' as const, start: 2, length: 6, account: null }];
+    await alice.engine.send({ conversation: group, text: 'unbelievable', ranges });
+    await expect(lastText(a)).toHaveText('unbelievable');
+    await input(a).press('ArrowUp');
+    await expect(input(a)).toHaveValue('unbelievable');
+    await input(a).press('Home');
+    await input(a).pressSequentially('So \n');
+    await expect(lastText(b)).toHaveText('So unbelievable');
+    await expect(lastText(b).getByRole('strong')).toHaveText('believ');
+  });
+});
