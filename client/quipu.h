@@ -735,8 +735,8 @@ struct quipu_query {
 	uint64_t conversation; /* 0 for all */
 	uint64_t before;       /* a page's `older`: continue with the messages before that page */
 	uint64_t after;	       /* a page's `newer` */
-	/* Only messages whose text or file names contain this, ignoring case and Unicode
-	 * normalization. NULL for all. */
+	/* Only messages whose text or file names contain each of these words, in any order and also
+	 * inside longer words, ignoring case and Unicode normalization. NULL for all. */
 	const char *search;
 	unsigned limit; /* at most QUIPU_PAGE_MAX; 0 means 50 */
 	unsigned flags; /* enum quipu_query_flags */
@@ -756,6 +756,10 @@ struct quipu_page {
 /* Reads a page. All devices show the same order. Error: QUIPU_ERR_INVALID. */
 int quipu_get_messages(struct quipu *q, const struct quipu_query *query, struct quipu_page **page,
 		       struct quipu_error *error);
+/* Completes the search index, which takes seconds after a large import. A connected device does
+ * that in the background, so only a program that exits within seconds needs this call. A search
+ * finds the same messages without it, but has to decrypt those that the index lacks. */
+int quipu_update_search_index(struct quipu *q, struct quipu_error *error);
 /* Error: QUIPU_ERR_NOT_FOUND. */
 int quipu_get_message(struct quipu *q, uint64_t id, struct quipu_message **message,
 		      struct quipu_error *error);

@@ -1,6 +1,6 @@
 /* Folds text for searching, and validates names.
  *
- * Searching folds every stored message, and utf8proc's general algorithm is too slow for that.
+ * Indexing folds every stored message, and utf8proc's general algorithm is too slow for that.
  * Text is therefore split into segments that normalize independently: a base character and the
  * combining characters after it. A segment of one character, by far the most common kind, is
  * folded through a cache. */
@@ -178,12 +178,29 @@ void text_fold(struct buf *out, struct bytes text)
 	terminate(out);
 }
 
-bool text_contains(struct bytes text, const struct buf *needle, struct buf *scratch)
+bool text_next_word(struct bytes *rest, struct bytes *word)
 {
-	if (!needle->len)
-		return true;
-	text_fold(scratch, text);
-	return memmem(scratch->data, scratch->len, needle->data, needle->len) != NULL;
+	size_t start = 0, end;
+
+	while (start < rest->len && rest->data[start] <= ' ')
+		start++;
+	if (start == rest->len)
+		return false;
+	for (end = start; end < rest->len && rest->data[end] > ' ';)
+		end++;
+	*word = bytes_of(rest->data + start, end - start);
+	*rest = bytes_of(rest->data + end, rest->len - end);
+	return true;
+}
+
+bool text_contains(struct bytes text, struct bytes needle)
+{
+	struct bytes word;
+
+	while (text_next_word(&needle, &word))
+		if (!memmem(text.data, text.len, word.data, word.len))
+			return false;
+	return true;
 }
 
 /* ---- Names ------------------------------------------------------------------------------- */

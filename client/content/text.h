@@ -13,9 +13,13 @@
  * out->len excludes. */
 void text_fold(struct buf *out, struct bytes text);
 
-/* Returns true if `text` contains `needle`, a result of text_fold(). `scratch` is reused between
- * calls, and the caller wipes it. */
-bool text_contains(struct bytes text, const struct buf *needle, struct buf *scratch);
+/* Takes the next word from a result of text_fold(), in which a byte up to that of a space separates
+ * words. Returns false if there is none. */
+bool text_next_word(struct bytes *rest, struct bytes *word);
+
+/* Returns true if `text` contains each word of `needle`, in any order and also as a part of a
+ * longer word. Both are results of text_fold(). */
+bool text_contains(struct bytes text, struct bytes needle);
 
 /* Replaces the content of `out` with the NUL-terminated canonical form of the name of a contact,
  * profile or group: NFC, without surrounding white space. Returns ERR_INVALID, with the cause, if

@@ -78,6 +78,14 @@ static const char timeline_tables[] =
 	"CREATE TABLE timeline_counters(id INTEGER PRIMARY KEY, value INT);"
 	"CREATE TABLE consumers(name BLOB PRIMARY KEY, position INT) WITHOUT ROWID;";
 
+/* The search index. client/timeline/model/search_index.c explains the columns. */
+static const char search_tables[] =
+	"CREATE TABLE search_segments(id INTEGER PRIMARY KEY, first_position INT, first_author INT,"
+	" first_id INT, last_position INT, last_author INT, last_id INT, is_full INT);"
+	"CREATE INDEX search_first ON search_segments(first_position, first_author, first_id);"
+	"CREATE INDEX search_last ON search_segments(last_position, last_author, last_id);"
+	"CREATE TABLE search_parts(id INTEGER PRIMARY KEY, data BLOB);";
+
 /* Attachments. client/attachments/ explains the columns. */
 static const char attachment_tables[] =
 	"CREATE TABLE files(id INTEGER PRIMARY KEY, fingerprint BLOB UNIQUE, size INT, stored INT,"
@@ -98,4 +106,5 @@ static const char attachment_tables[] =
 	"CREATE TABLE attachment_budgets(day INT, budget INT, account INT, bytes INT,"
 	" PRIMARY KEY(day, budget, account)) WITHOUT ROWID;";
 
-const char *const db_schema[] = { engine_tables, timeline_tables, attachment_tables, NULL };
+const char *const db_schema[] = { engine_tables, timeline_tables, search_tables, attachment_tables,
+				  NULL };

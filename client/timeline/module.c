@@ -16,6 +16,7 @@
 #include "client/timeline/exchange/resend_answers.h"
 #include "client/timeline/exchange/unsupported.h"
 #include "client/timeline/expiry.h"
+#include "client/timeline/indexer.h"
 #include "client/timeline/model/consent.h"
 #include "client/timeline/model/resend_rows.h"
 #include "client/timeline/model/state.h"
@@ -28,7 +29,10 @@ static void on_open(struct quipu *q)
 	q->timeline = runtime_alloc(q, sizeof *q->timeline);
 	vault_derive(q->vault, "quipu/1 message key", q->timeline->key_secret,
 		     sizeof q->timeline->key_secret);
+	vault_derive(q->vault, "quipu/1 search index", q->timeline->search_secret,
+		     sizeof q->timeline->search_secret);
 	events_open(q);
+	indexer_open(q);
 	receipts_open(q);
 	invitations_open(q);
 }
@@ -171,6 +175,7 @@ static void on_committed(struct quipu *q)
 		if (expiry_enter(q, 0, NULL) == QUIPU_OK)
 			runtime_leave(q, QUIPU_OK, NULL);
 	}
+	indexer_run(q);
 	events_deliver(q);
 }
 
@@ -182,7 +187,7 @@ static uint64_t deadline_us(struct quipu *q)
 		return expiry;
 	if (queue_can_drain(q) || can_check_deletions(q))
 		return 0;
-	return min_u64(min_u64(expiry, receipts_check_us(q)),
+	return min_u64(min_u64(min_u64(expiry, indexer_deadline_us(q)), receipts_check_us(q)),
 		       min_u64(receipts_deadline_us(q), resend_deadline_us(q)));
 }
 

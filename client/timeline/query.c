@@ -1,9 +1,10 @@
 /* Pages of the timeline. A page is a range of an index, so its cost does not depend on the size of
- * the history. A search decrypts and scans the messages, because an index would reveal them. */
+ * the history. A search decrypts the candidates of the search index, and the messages it lacks. */
 #include "client/content/text.h"
 #include "client/timeline/expiry.h"
 #include "client/timeline/model/current.h"
 #include "client/timeline/model/message.h"
+#include "client/timeline/model/search_index.h"
 #include "client/timeline/query.h"
 
 #include <inttypes.h>
@@ -38,13 +39,18 @@ static void advance_lane(struct scan *s, int lane)
 		s->lanes[lane] = NULL;
 }
 
+static struct timeline_cursor first_cursor(bool ascending)
+{
+	return (struct timeline_cursor){ .position = ascending ? 0 : INT64_MAX };
+}
+
 void scan_open(struct scan *s, struct quipu *q, uint64_t conversation, unsigned lanes,
 	       const struct timeline_cursor *from, bool ascending)
 {
 	static const char *const sql[3][2] = { { IN_ALL OLDER, IN_ALL NEWER },
 					       { IN_ONE OLDER, IN_ONE NEWER },
 					       { CALLS OLDER, CALLS NEWER } };
-	const struct timeline_cursor end = { .position = ascending ? 0 : INT64_MAX };
+	const struct timeline_cursor end = first_cursor(ascending);
 	int lane;
 
 	*s = (struct scan){ .q = q, .ascending = ascending, .current = -1 };
@@ -61,13 +67,6 @@ void scan_open(struct scan *s, struct quipu *q, uint64_t conversation, unsigned 
 	}
 }
 
-static bool is_before(const struct timeline_cursor *a, const struct timeline_cursor *b)
-{
-	if (a->position != b->position)
-		return a->position < b->position;
-	return a->author != b->author ? a->author < b->author : a->id < b->id;
-}
-
 bool scan_next(struct scan *s, struct timeline_cursor *at)
 {
 	int lane;
@@ -78,7 +77,7 @@ bool scan_next(struct scan *s, struct timeline_cursor *at)
 	for (lane = 0; lane < LANE_HIDDEN; lane++)
 		if (s->lanes[lane] &&
 		    (s->current < 0 ||
-		     is_before(&s->heads[lane], &s->heads[s->current]) == s->ascending))
+		     cursor_is_before(&s->heads[lane], &s->heads[s->current]) == s->ascending))
 			s->current = lane;
 	if (s->current >= 0)
 		*at = s->heads[s->current];
@@ -96,36 +95,28 @@ void scan_close(struct scan *s)
 /* ---- Filters ----------------------------------------------------------------------------- */
 
 struct filter {
-	unsigned flags;	   /* enum quipu_query_flags */
-	struct buf needle; /* empty unless searching */
-	struct buf body, scratch;
+	unsigned flags;		    /* enum quipu_query_flags */
+	struct search_query search; /* empty unless searching */
+	struct buf needle, body, words, scratch;
 	struct msgrow row; /* the columns that decrypting a body needs */
 };
 
 static bool content_matches(struct filter *f, const struct content *c)
 {
-	unsigned i;
-
 	if (f->flags & QUIPU_QUERY_ATTACHMENTS && !c->attachments_n)
 		return false;
-	if (!f->needle.len || (c->text.len && text_contains(c->text, &f->needle, &f->scratch)))
+	if (!f->search.n)
 		return true;
-	for (i = 0; i < c->attachments_n; i++)
-		if (c->attachments[i].name.len &&
-		    text_contains(c->attachments[i].name, &f->needle, &f->scratch))
-			return true;
-	return false;
+	search_words(c, &f->words, &f->scratch);
+	return text_contains(buf_bytes(&f->words), buf_bytes(&f->needle));
 }
 
-static bool current_matches(struct quipu *q, struct filter *f, uint64_t id)
+static bool current_matches(struct quipu *q, struct filter *f, const struct msgrow *row)
 {
 	struct current current;
-	struct msgrow row;
 	bool matches;
 
-	if (!msgrow_get(q, id, &row))
-		return false;
-	current_load(q, &row, &current);
+	current_load(q, row, &current);
 	matches = current.readable && content_matches(f, &current.content);
 	current_release(&current);
 	return matches;
@@ -146,18 +137,22 @@ static bool body_matches(struct scan *s, struct filter *f, const struct timeline
 	row->author = at->author;
 	row->flags = (unsigned)db_u64(st, COL_FLAGS);
 	if (row->flags & ROW_TARGETED || s->current != LANE_VISIBLE || mid.len != sizeof row->mid)
-		return current_matches(s->q, f, at->id);
+		return msgrow_get(s->q, at->id, row) && current_matches(s->q, f, row);
 	memcpy(row->mid, mid.data, sizeof row->mid);
 	buf_clear(&f->body);
 	return msgrow_decrypt_body(s->q, row, db_blob(st, COL_BODY), &f->body) &&
 	       msgrow_decode_body(s->q, row, &f->body, &c) && content_matches(f, &c);
 }
 
+static bool author_matches(const struct quipu *q, const struct filter *f, uint64_t author)
+{
+	return !(f->flags & (author == q->account ? QUIPU_QUERY_INCOMING : QUIPU_QUERY_OUTGOING));
+}
+
 static bool row_matches(struct scan *s, struct filter *f, const struct timeline_cursor *at)
 {
-	if (f->flags & (at->author == s->q->account ? QUIPU_QUERY_INCOMING : QUIPU_QUERY_OUTGOING))
-		return false;
-	return (!f->needle.len && !(f->flags & QUIPU_QUERY_ATTACHMENTS)) || body_matches(s, f, at);
+	return author_matches(s->q, f, at->author) &&
+	       ((!f->search.n && !(f->flags & QUIPU_QUERY_ATTACHMENTS)) || body_matches(s, f, at));
 }
 
 /* ---- Pages ------------------------------------------------------------------------------- */
@@ -190,32 +185,106 @@ struct reader {
 	struct quipu_message *items;
 };
 
+/* The messages on one side of a query's cursor, nearest first. */
+struct side {
+	struct reader *reader;
+	bool ascending;
+	struct timeline_cursor done; /* the rows up to here have been examined */
+	size_t limit, n, text_size;
+	bool has_more;
+};
+
+static bool is_beyond(const struct side *s, const struct timeline_cursor *a,
+		      const struct timeline_cursor *b)
+{
+	return s->ascending ? cursor_is_before(b, a) : cursor_is_before(a, b);
+}
+
+static void add_match(struct side *s, uint64_t id)
+{
+	struct reader *r = s->reader;
+	struct quipu_message *m = r->items + r->page->n + s->n;
+	struct msgrow row;
+
+	s->has_more = s->n == s->limit ||
+		      (r->query->text_budget && s->text_size >= r->query->text_budget);
+	if (s->has_more || !msgrow_get(r->q, id, &row))
+		return;
+	message_fill(r->q, r->page, &row, m);
+	s->text_size += m->text_size;
+	s->n++;
+}
+
+/* Examines each row before `end`, or all of the rest if that is NULL. */
+static void scan_rows(struct side *s, const struct timeline_cursor *end)
+{
+	struct reader *r = s->reader;
+	struct timeline_cursor at;
+	struct scan scan;
+
+	scan_open(&scan, r->q, r->query->conversation, lanes_of(r->query), &s->done, s->ascending);
+	while (!s->has_more && scan_next(&scan, &at) && (!end || is_beyond(s, end, &at)))
+		if (row_matches(&scan, &r->filter, &at))
+			add_match(s, at.id);
+	scan_close(&scan);
+}
+
+static void check_candidates(struct side *s, const struct buf *ids)
+{
+	struct reader *r = s->reader;
+	struct timeline_cursor at;
+	struct msgrow row;
+
+	for (size_t i = 0; i < ids->len && !s->has_more; i += 8) {
+		if (!msgrow_get(r->q, get_u64(ids->data + (s->ascending ? i : ids->len - 8 - i)),
+				&row))
+			continue;
+		at = msgrow_cursor(&row);
+		if (is_beyond(s, &at, &s->done) && author_matches(r->q, &r->filter, row.author) &&
+		    (!r->query->conversation || row.conversation == r->query->conversation) &&
+		    current_matches(r->q, &r->filter, &row))
+			add_match(s, row.id);
+	}
+}
+
+/* Examines the rows up to the last segment of the index. A corrupt segment is scanned. */
+static void search_segments(struct side *s)
+{
+	struct reader *r = s->reader;
+	struct timeline_cursor passed = s->done;
+	struct search_segment segment;
+	struct buf ids = BUF_INIT;
+
+	while (!s->has_more && search_segment_next(r->q, &passed, s->ascending, &segment)) {
+		passed = s->ascending ? segment.last : segment.first;
+		if (!search_lookup(r->q, segment.id, &r->filter.search, &ids))
+			continue;
+		scan_rows(s, s->ascending ? &segment.first : &segment.last);
+		check_candidates(s, &ids);
+		s->done = passed;
+	}
+	buf_release(&ids);
+}
+
 /* Appends up to `limit` matching messages next to `from`, oldest first, and records whether there
  * are more in that direction. */
 static void read_side(struct reader *r, const struct timeline_cursor *from, bool ascending,
 		      size_t limit)
 {
-	bool *has_more = ascending ? &r->page->has_newer : &r->page->has_older;
-	struct quipu_message *items = r->items + r->page->n;
-	struct timeline_cursor at;
-	struct scan scan;
-	struct msgrow row;
-	size_t n = 0, text_size = 0, budget = r->query->text_budget;
+	struct side s = { r, ascending, from ? *from : first_cursor(ascending), .limit = limit };
+	sqlite3_stmt *snapshot = NULL;
 
-	scan_open(&scan, r->q, r->query->conversation, lanes_of(r->query), from, ascending);
-	while (!*has_more && scan_next(&scan, &at)) {
-		if (!row_matches(&scan, &r->filter, &at))
-			continue;
-		*has_more = n == limit || (budget && text_size >= budget);
-		if (*has_more || !msgrow_get(r->q, at.id, &row))
-			continue;
-		message_fill(r->q, r->page, &row, &items[n]);
-		text_size += items[n++].text_size;
+	/* The index covers neither control messages nor calls. */
+	if (r->filter.search.n && !(r->query->flags & (QUIPU_QUERY_CONTROL | QUIPU_QUERY_CALLS))) {
+		snapshot = db_snapshot(r->q->db);
+		search_segments(&s);
 	}
-	scan_close(&scan);
+	scan_rows(&s, NULL);
+	db_done(snapshot);
 	if (!ascending)
-		reverse(items, n);
-	r->page->n += n;
+		reverse(r->items + r->page->n, s.n);
+	r->page->n += s.n;
+	*(ascending ? &r->page->has_newer : &r->page->has_older) = s.has_more;
 }
 
 /* Returns the place before the first message of `time_ms` or later. It bisects the positions,
@@ -255,7 +324,7 @@ static void read_sides(struct reader *r, const struct msgrow *row, size_t limit)
 		read_side(r, NULL, r->query->flags & QUIPU_QUERY_OLDEST, limit);
 		return;
 	}
-	at = below = above = (struct timeline_cursor){ row->position, row->author, row->id };
+	at = below = above = msgrow_cursor(row);
 	below.id--;
 	above.id++;
 	if (r->query->after) {
@@ -276,13 +345,18 @@ static void read_page(struct quipu *q, const struct quipu_query *query, const st
 
 	page->items = r.items = result_alloc(page, (limit + 1) * sizeof *r.items);
 	f->flags = query->flags;
-	if (query->search)
+	if (query->search) {
 		text_fold(&f->needle, bytes_text(query->search));
+		search_query_init(&f->search, buf_bytes(&f->needle), query->conversation);
+		buf_reserve(&f->words, CONTENT_MAX);
+	}
 	if (query->search || query->flags & QUIPU_QUERY_ATTACHMENTS)
 		buf_reserve(&f->body, 2 * CONTENT_MAX);
 	read_sides(&r, row, limit);
 	prim_wipe_buf(&f->needle);
+	prim_wipe(&f->search, sizeof f->search);
 	prim_wipe_buf(&f->body);
+	prim_wipe_buf(&f->words);
 	prim_wipe_buf(&f->scratch);
 	page->older = page->n ? r.items[0].id : 0;
 	page->newer = page->n ? r.items[page->n - 1].id : 0;

@@ -4,12 +4,6 @@
 
 #include "client/timeline/model/rows.h"
 
-/* A place in the order of the timeline. All zeros means after the newest message. It can be
- * stored, and stays valid whatever is added or erased. */
-struct timeline_cursor {
-	uint64_t position, author, id;
-};
-
 /* Iterates over the rows of several lanes in the order of the timeline. */
 struct scan {
 	struct quipu *q;

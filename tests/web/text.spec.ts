@@ -86,3 +86,25 @@ test('what was written is what arrives', async ({ newUser }) => {
     await expect(lastText(b).getByRole('strong')).toHaveText('believ');
   });
 });
+
+test('a search finds its words in any order, also in indexed messages', async ({
+  newUser,
+  newTerminalUser,
+}) => {
+  const [alice, bob] = await Promise.all([newUser('Alice'), newTerminalUser('Bob')]);
+  const { page } = alice;
+  await introduce(alice, bob);
+  const sender = bob.spawn('send', 'Alice');
+  sender.writeLine('Hi, Bob here, is this you? 明天见');
+  for (let i = 0; i < 300; i++) sender.writeLine(`Thank you ${i}`);
+  await sender.finish();
+  await expect(chatList(page)).toContainText('Thank you 299');
+  await alice.engine.updateSearchIndex();
+  await page.getByRole('searchbox').fill('天 you  BOB');
+  const results = page.getByRole('list', { name: 'Search results' }).getByRole('listitem');
+  await expect(results).toHaveCount(1);
+  await expect(results.locator('mark')).toHaveText(['Bob', 'you', '天']);
+  await alice.engine.setContact({ account: bob.id, name: 'Robert van Dijk' });
+  await page.getByRole('searchbox').fill('dijk rob');
+  await expect(results).toHaveText([/Robert van Dijk/]);
+});

@@ -240,7 +240,7 @@ static const struct cli_command commands[] = {
 	{ "search", "TEXT...", "Search the messages on this device", RUN(cmd_search),
 	  .text_from = 1, .options = "count",
 	  .description = "Prints the messages of all chats whose text or file names contain "
-			 "TEXT, ignoring case. Works offline.",
+			 "all words of TEXT, in any order and ignoring case. Works offline.",
 	  .example = "quipu search dinner" },
 	{ "follow", "", "Print messages as they arrive", RUN(cmd_follow),
 	  .options = "follow-count from consumer auto-ack follow-sync all receipts",

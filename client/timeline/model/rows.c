@@ -4,6 +4,7 @@
 #include "client/sessions/account_state.h"
 #include "client/timeline/model/resend_rows.h"
 #include "client/timeline/model/rows.h"
+#include "client/timeline/model/search_index.h"
 #include "client/timeline/model/state.h"
 
 /* The vault table of message bodies. It differs from all tables of the key store and the
@@ -214,6 +215,11 @@ static void set_counts(struct quipu *q, struct msgrow *r, unsigned counts)
 	" deleted_by, attachment, target, effect, settled, updated, problem, pool,"        \
 	" identity, length(body) FROM messages "
 
+static uint64_t place_of(const struct msgrow *r)
+{
+	return r->lane == LANE_VISIBLE ? r->position : 0;
+}
+
 /* Reads the first row of a SELECT_ROW statement. */
 static bool read_row(struct quipu *q, sqlite3_stmt *s, struct msgrow *r)
 {
@@ -256,6 +262,7 @@ static bool read_row(struct quipu *q, sqlite3_stmt *s, struct msgrow *r)
 	r->identity = db_u64(s, i++);
 	r->bytes = r->pooled = (uint32_t)db_u64(s, i) + ROW_OVERHEAD_BYTES;
 	r->counted = counts_of(q, r);
+	r->placed = place_of(r);
 	db_done(s);
 	return true;
 }
@@ -513,6 +520,8 @@ void msgrow_insert(struct quipu *q, struct msgrow *r, struct bytes body)
 		DB_BLOB(r->mid, sizeof r->mid), r->key, STATE_VALUES(r),
 		DB_BLOB(stored.data, stored.len));
 	buf_release(&stored);
+	r->placed = place_of(r);
+	search_index_invalidate(q, r, r->placed);
 	r->counted = 0;
 	set_counts(q, r, counts_of(q, r));
 	if (r->n_attachments)
@@ -521,6 +530,13 @@ void msgrow_insert(struct quipu *q, struct msgrow *r, struct bytes body)
 
 void msgrow_update(struct quipu *q, struct msgrow *r)
 {
+	bool moved = r->placed != place_of(r);
+
+	/* A control message can change its target without moving. */
+	search_index_invalidate(q, r, moved ? r->placed : 0);
+	r->placed = place_of(r);
+	if (moved)
+		search_index_invalidate(q, r, r->placed);
 	set_pool(q, r, pool_of(q, r));
 	db_exec(q->db,
 		"UPDATE messages SET kind = ?, lane = ?, flags = ?, position = ?, lamport = ?,"
@@ -545,6 +561,7 @@ static void delete_unused_request(struct quipu *q, uint64_t account)
 void msgrow_delete(struct quipu *q, struct msgrow *r)
 {
 	db_exec(q->db, "DELETE FROM messages WHERE id = ?", "i", r->id);
+	search_index_invalidate(q, r, r->placed);
 	set_counts(q, r, 0);
 	if (r->flags & ROW_REQUEST && !is_group_id(r->conversation))
 		delete_unused_request(q, r->conversation);
@@ -556,6 +573,7 @@ void msgrow_delete(struct quipu *q, struct msgrow *r)
 void msgrow_erase_body(struct quipu *q, struct msgrow *r)
 {
 	db_exec(q->db, "UPDATE messages SET body = NULL WHERE id = ?", "i", r->id);
+	search_index_invalidate(q, r, r->placed);
 	db_mark_scrub(q->db);
 	q->attachment_hooks->remove(q, r);
 	r->attachment = 0;

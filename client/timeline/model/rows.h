@@ -5,8 +5,8 @@
  * signed group change.
  *
  * The functions that write a message row also maintain the counts of its conversation, so that no
- * query has to count messages. Unless noted, every function of the timeline that writes expects
- * that the caller has begun the write transaction. */
+ * query has to count messages, and they invalidate the search index. Unless noted, every function
+ * of the timeline that writes expects that the caller has begun the write transaction. */
 #ifndef QUIPU_CLIENT_TIMELINE_MODEL_ROWS_H
 #define QUIPU_CLIENT_TIMELINE_MODEL_ROWS_H
 
@@ -35,6 +35,20 @@ static inline uint64_t position_of(uint64_t lamport)
 static inline uint64_t position_end(uint64_t position)
 {
 	return position | 0xff;
+}
+
+/* A place in the order of the timeline. All zeros means after the newest message. It can be
+ * stored, and stays valid whatever is added or erased. */
+struct timeline_cursor {
+	uint64_t position, author, id;
+};
+
+static inline bool cursor_is_before(const struct timeline_cursor *a,
+				    const struct timeline_cursor *b)
+{
+	if (a->position != b->position)
+		return a->position < b->position;
+	return a->author != b->author ? a->author < b->author : a->id < b->id;
 }
 
 /* The numbers of the following enums are stored, and some appear in SQL text. */
@@ -121,7 +135,13 @@ struct msgrow {
 	uint32_t bytes;		/* the size of the encrypted body, plus ROW_OVERHEAD_BYTES */
 	enum row_pool pool;	/* the pool that includes the stored row, with `pooled` bytes */
 	uint32_t pooled;
+	uint64_t placed; /* the position of the stored row if it is visible, or else 0 */
 };
+
+static inline struct timeline_cursor msgrow_cursor(const struct msgrow *r)
+{
+	return (struct timeline_cursor){ r->position, r->author, r->id };
+}
 
 static inline bool msgrow_is_pending(const struct msgrow *r)
 {
@@ -231,7 +251,9 @@ enum timeline_counter {
 	COUNTER_PENDING = 3,
 	/* The lowest content_format_level() that has failed to decode a ROW_KEPT, or 0. */
 	COUNTER_FORMAT = 4,
-	COUNTER_CHECKED = 5, /* the last `settled` that receipts_check_unconfirmed() has passed */
+	COUNTER_CHECKED = 5,  /* the last `settled` that receipts_check_unconfirmed() has passed */
+	COUNTER_SEGMENTS = 6, /* of the search index */
+	COUNTER_INDEXED = 7,  /* COUNTER_CHANGES when that index was complete, or 0 */
 };
 uint64_t counter_get(struct quipu *q, enum timeline_counter counter);
 void counter_set(struct quipu *q, enum timeline_counter counter, uint64_t value);

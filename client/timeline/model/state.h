@@ -6,10 +6,11 @@
 #include "client/runtime/runtime.h"
 
 struct timeline {
-	uint8_t key_secret[16]; /* see msgrow_key() */
-	bool format_checked;	/* see unsupported_decode() */
-	bool querying_server;	/* quipu_get_server_messages() is in progress */
-	uint64_t expiry_us;	/* earliest time of the next background expiry */
+	uint8_t key_secret[16];	   /* see msgrow_key() */
+	uint8_t search_secret[16]; /* see search_index.c */
+	bool format_checked;	   /* see unsupported_decode() */
+	bool querying_server;	   /* quipu_get_server_messages() is in progress */
+	uint64_t expiry_us;	   /* earliest time of the next background expiry */
 	/* The earliest time of a resend request, as steady time, and of an answer. 0 means now or
 	 * unknown, and UINT64_MAX that there is none. */
 	uint64_t requests_ms, answers_us;
@@ -20,6 +21,7 @@ struct timeline {
 
 	/* Private to the files of these names. */
 	struct message_events *events;
+	struct indexer *indexer;
 	struct receipts *receipts;
 	struct invitations *invitations;
 };

@@ -110,6 +110,11 @@ static int get_messages(struct bridge_call *c)
 	return quipu_get_messages(c->q, &query, (struct quipu_page **)&c->out, &c->error);
 }
 
+static int update_search_index(struct bridge_call *c)
+{
+	return quipu_update_search_index(c->q, &c->error);
+}
+
 static int get_message(struct bridge_call *c)
 {
 	return quipu_get_message(c->q, param_uint(c, "message"), (struct quipu_message **)&c->out,
@@ -211,6 +216,7 @@ static const struct bridge_method methods[] = {
 	  "conversation?id before?string after?string around?uint search?string "
 	  "attachmentsOnly?bool callsOnly?bool sinceMs?uint limit?u32 textBudget?u32",
 	  get_messages, bridge_out_page },
+	{ "updateSearchIndex", "", update_search_index, NULL },
 	{ "getMessage", "message:uint", get_message, bridge_out_message },
 	{ "getConversations", "", get_conversations, conversations_result },
 	/* Returns an empty conversation if there is none with this ID yet. */

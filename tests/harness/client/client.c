@@ -3,8 +3,8 @@
  *
  * Carol and Dave exchange a few messages, whose bytes on the wire are counted. Alice sends the
  * backlog to Bob, who is offline and has never replied, so that every message carries the
- * handshake. Bob receives and searches it, and Alice links a tablet. Alice and Bob then converse
- * until they have the large history. A sixth device stays connected and idle throughout. */
+ * handshake. Bob receives it, and Alice links a tablet. Alice and Bob then converse until they have
+ * the large history, which Bob searches. A sixth device stays connected and idle throughout. */
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/minmax.h"
@@ -392,31 +392,47 @@ static int measure_backlog(struct client_run *run, struct err *e)
 	return 0;
 }
 
-/* No message matches, so all are examined. The first search starts with a cold page cache. */
-static int measure_search(struct client_run *run, struct err *e)
+static int time_search(struct client_run *run, const char *text, uint64_t *us, struct err *e)
 {
-	const struct quipu_query query = { .search = "Zwölf Boxkämpfer" };
-	struct person *bob = &run->people[BOB];
+	const struct quipu_query query = { .search = text };
+	uint64_t begin_us = bench_now_us();
 	struct quipu_error error;
 	struct quipu_page *page;
-	struct hist us = { 0 };
-	unsigned i;
+	int rv = quipu_get_messages(run->people[BOB].device->q, &query, &page, &error);
 
-	if (pool_open_device(&bob->pool, 0, e))
+	quipu_free(page);
+	*us = bench_now_us() - begin_us;
+	return pool_check(rv, &error, e);
+}
+
+/* Reports the median time of the slowest query. The first search starts with a cold page cache. */
+static int measure_search(struct client_run *run, struct err *e)
+{
+	static const char *const queries[] = { "Zwölf Boxkämpfer",    "e",	   "you the",
+					       "tomorrow sorry call", "theandyou", "鑫",
+					       "明天 见面",	      "привет",	   "مرحبا" };
+	struct person *bob = &run->people[BOB];
+	uint64_t us = bench_now_us(), slowest_us = 0;
+	struct quipu_error error;
+
+	if (pool_check(quipu_update_search_index(bob->device->q, &error), &error, e))
 		return e->code;
-	for (i = 0; i <= RUNS; i++) {
-		uint64_t begin_us = bench_now_us();
+	report_real(&run->report, "search_index_s", seconds_since(us));
+	close_and_measure(bob);
+	if (pool_open_device(&bob->pool, 0, e) || time_search(run, queries[0], &us, e))
+		return e->code;
+	report_real(&run->report, "search_cold_ms", (double)us / 1000);
+	for (size_t i = 0; i < sizeof queries / sizeof queries[0]; i++) {
+		struct hist times = { 0 };
 
-		if (pool_check(quipu_get_messages(bob->device->q, &query, &page, &error), &error,
-			       e))
-			return e->code;
-		quipu_free(page);
-		if (i == 0)
-			report_real(&run->report, "search_cold_ms", seconds_since(begin_us) * 1000);
-		else
-			hist_add(&us, bench_now_us() - begin_us);
+		for (unsigned repeat = 0; repeat < RUNS; repeat++) {
+			if (time_search(run, queries[i], &us, e))
+				return e->code;
+			hist_add(&times, us);
+		}
+		slowest_us = max_u64(slowest_us, hist_percentile(&times, 0.5));
 	}
-	report_target(run, "search_ms", (double)hist_percentile(&us, 0.5) / 1000, UNDER, 200);
+	report_target(run, "search_ms", (double)slowest_us / 1000, UNDER, 200);
 	return 0;
 }
 
@@ -489,7 +505,7 @@ static int measure_large_history(struct client_run *run, struct err *e)
 	if (exchange(alice, bob, (more + 1) / 2, e))
 		return e->code;
 	pool_close_device(&alice->pool, 0);
-	return measure_open(run, bob, "large", e);
+	return measure_search(run, e) ? e->code : measure_open(run, bob, "large", e);
 }
 
 /* ---- Running the benchmark --------------------------------------------------------------- */
@@ -561,7 +577,8 @@ static int measure_all(struct client_run *run, struct err *e)
 	byte_counter_take(idle->wire);
 	start_background(idle);
 	failed = measure_wire(run, e) || measure_small_history(run, e) || measure_backlog(run, e) ||
-		 measure_search(run, e) || measure_linking(run, e) || measure_large_history(run, e);
+		 pool_open_device(&run->people[BOB].pool, 0, e) || measure_linking(run, e) ||
+		 measure_large_history(run, e);
 	stop_background(idle);
 	if (failed)
 		return e->code;

@@ -144,6 +144,31 @@ async function measureSwitching({ page }: Device) {
   });
 }
 
+/** Reports the slowest of several queries, after any indexing that is left has finished. */
+async function measureSearch({ engine, page }: Device) {
+  const queries = ['Zwölf Boxkämpfer', 'e', 'you the', 'tomorrow sorry call', 'theandyou'].concat(
+    '鑫',
+    '明天 见面',
+    'привет',
+    'مرحبا',
+  );
+  const begin = Date.now();
+  await engine.updateSearchIndex();
+  report('search_index_s', (Date.now() - begin) / 1000);
+  const app = await appOf(page);
+  await sample('search', 5, 200, () =>
+    app.evaluate(async ({ engine }, queries) => {
+      let slowest = 0;
+      for (const search of queries) {
+        const start = performance.now();
+        await engine.getMessages({ search, limit: 40 });
+        slowest = Math.max(slowest, performance.now() - start);
+      }
+      return slowest;
+    }, queries),
+  );
+}
+
 async function openAtEnd(device: Device, id: string) {
   await device.openChat(id);
   await device.page.getByRole('log').press('End');
@@ -251,6 +276,7 @@ test('targets', async ({ startServer, newDevice }) => {
   await installProbe(page);
   await measureFirstLoad(alice);
   await measureLinking(alice, home);
+  await measureSearch(alice);
   await noteHeap();
 
   const chats = await alice.engine.getConversations();

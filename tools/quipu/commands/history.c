@@ -55,8 +55,11 @@ int cmd_search(struct app *a, char **argv)
 	char *text = compose_join(argv);
 	int rv = *text ? app_open(a) : cli_usage_error("the search text is empty");
 
-	if (!rv)
+	if (!rv) {
+		/* If this fails, as on a full disk, the search is only slower. */
+		quipu_update_search_index(a->q, NULL);
 		rv = messages_print(a, (struct quipu_query){ .search = text }, a->opt.count, NULL);
+	}
 	free(text);
 	return rv;
 }

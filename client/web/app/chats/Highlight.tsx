@@ -4,16 +4,16 @@ import { withoutBidiControls } from '../ui/text';
 const CONTEXT_CHARS = 24; // kept before the first match
 const EXCERPT_CHARS = 240;
 
-const patternOf = (query: string) =>
-  new RegExp(
-    `(${query
-      .trim()
-      .normalize()
-      .replace(/[\\^$.*+?()[\]{}|/]/g, '\\$&')})`,
-    'iu',
-  );
+/** Matches any word of the query. The longest is tried first, because it may contain another. */
+function patternOf(query: string) {
+  const words = query.trim().normalize().split(/\s+/);
+  const escaped = words
+    .sort((a, b) => b.length - a.length)
+    .map((word) => word.replace(/[\\^$.*+?()[\]{}|/]/g, '\\$&'));
+  return new RegExp(`(${escaped.join('|')})`, 'iu');
+}
 
-/** Returns one line of `text` that starts shortly before the first occurrence of `query`. */
+/** Returns one line of `text` that starts shortly before the first word of `query` in it. */
 export function excerptAround(text: string, query: string): string {
   const line = withoutBidiControls(text).normalize().replace(/\s+/g, ' ');
   const at = Math.max(0, line.search(patternOf(query)));

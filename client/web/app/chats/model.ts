@@ -94,13 +94,13 @@ export function useContacts(): Conversation[] {
 
 export const fold = (text: string) => text.normalize('NFKD').replace(/\p{M}/gu, '').toLowerCase();
 
-/** Keeps the conversations with `query` in a name, ignoring case and accents, or in the number. */
+/** Keeps the conversations with the words of `query` in a name, or its digits in the number. */
 export function filterByName(list: Conversation[], query: string): Conversation[] {
   const wanted = fold(query.trim());
+  const words = wanted.split(/\s+/);
   const digits = searchDigits(query);
   const matches = (c: Conversation) =>
-    fold(chatName(c)).includes(wanted) ||
-    fold(c.profileName).includes(wanted) ||
+    [chatName(c), c.profileName].map(fold).some((name) => words.every((w) => name.includes(w))) ||
     (digits && c.number.replace(/\D/g, '').includes(digits));
   return wanted ? list.filter(matches) : list;
 }

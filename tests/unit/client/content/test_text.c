@@ -15,7 +15,8 @@ static bool finds(const char *query, const char *text)
 	bool found;
 
 	text_fold(&needle, bytes_text(query));
-	found = text_contains(bytes_text(text), &needle, &scratch);
+	text_fold(&scratch, bytes_text(text));
+	found = text_contains(buf_bytes(&scratch), buf_bytes(&needle));
 	buf_release(&needle);
 	buf_release(&scratch);
 	return found;
