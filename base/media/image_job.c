@@ -108,6 +108,11 @@ int image_job_start(struct child_pool *pool, struct image_job *job)
 		*a++ = "--edge";
 		*a++ = job->edge_text;
 	}
+	if (job->area) {
+		snprintf(job->area_text, sizeof job->area_text, "%u", job->area);
+		*a++ = "--area";
+		*a++ = job->area_text;
+	}
 	if (job->thumb)
 		*a++ = "--thumb";
 	if (job->still)

@@ -23,6 +23,7 @@ struct image_job {
 	const char *type;     /* the declared media type, or NULL to accept any */
 	const char *format;   /* output format: "keep" (or NULL), "jpeg", "png" or "webp" */
 	uint32_t edge;	      /* limit of the longer side in pixels, or 0 for no limit */
+	uint32_t area;	      /* see `quipu-image --area`; 0 for no limit */
 	bool thumb;	      /* also create a thumbnail */
 	bool still;	      /* keep only the first frame of an animation */
 	bool require_sandbox; /* fail if the kernel cannot provide the full sandbox */
@@ -47,7 +48,7 @@ struct image_job {
 	/* Private to image_job.c. */
 	struct child child;
 	const char *argv[IMAGE_ARGS_MAX];
-	char edge_text[12];
+	char edge_text[12], area_text[12];
 };
 
 /* Returns true if the helper is installed. */

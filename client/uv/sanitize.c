@@ -21,7 +21,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#define SENT_IMAGE_EDGE 2560 /* pixels on the longer side; enough for viewing on a screen */
+#define SENT_IMAGE_AREA (2560 * 1920) /* pixels; enough for viewing on a screen */
 #define TOO_MANY "too many files are being processed"
 
 /* ---- Results ----------------------------------------------------------------------------- */
@@ -130,7 +130,7 @@ static int start_image(struct sanitizer *s, struct err *e)
 		return err_set(e, ERR_NOT_FOUND,
 			       "cannot remove metadata: quipu-image is not installed");
 	s->image = (struct image_job){ .fd = s->file->fd,
-				       .edge = SENT_IMAGE_EDGE,
+				       .area = SENT_IMAGE_AREA,
 				       .thumb = true,
 				       .done = on_image_done,
 				       .arg = s };

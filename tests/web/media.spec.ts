@@ -97,7 +97,7 @@ test('photos, videos and voice notes lose their metadata and play', async ({
     for (const name of names) expect(fs.readFileSync(sample(name)).includes(SECRET)).toBe(true);
     for (const file of files) expect(fs.readFileSync(file).includes(SECRET), file).toBe(false);
     expect(files.slice(0, 3).map(inspectImage)).toEqual([
-      [2560, 1280, 1, 0],
+      [3135, 1568, 1, 0],
       [128, 150, 3, 0],
       [128, 150, 3, 0],
     ]);
@@ -109,7 +109,7 @@ test('photos, videos and voice notes lose their metadata and play', async ({
   await test.step('the viewer zooms, steps, seeks and saves', async () => {
     await button(log(page), /^Photo: .*rotated/).click();
     const photo = viewer.getByRole('img', { name: 'rotated.jpg' });
-    await expect(photo).toHaveJSProperty('naturalWidth', 2560);
+    await expect(photo).toHaveJSProperty('naturalWidth', 3135);
     await checkScreen(page, 'media-viewer');
     await page.keyboard.press('+');
     await expect(photo).toHaveCSS('scale', '1.5');
@@ -524,4 +524,39 @@ test('voice notes pause, play in turn and in other chats, and are marked', async
     await expect(unplayed(tablet)).toHaveCount(0);
     await expect(bar).toBeHidden();
   });
+});
+
+test('a long picture stays readable, and originals are sent unchanged', async ({
+  newUser,
+  newTerminalUser,
+}) => {
+  const [alice, bob] = await Promise.all([newUser('Alice'), newTerminalUser('Bob')]);
+  const { page } = alice;
+  await introduce(alice, bob);
+  await alice.openChat(bob);
+
+  await attach(page, [sample('long.jpg')]);
+  await expect(sendDialog(page)).toContainText('camera details are removed');
+  await confirmSend(page);
+  await button(log(page), /^Photo: .*long/).click();
+  const photo = viewerOf(page).getByRole('img', { name: 'long.jpg' });
+  const shownWidth = async () => (await photo.boundingBox())!.width;
+  await expect(photo).toHaveJSProperty('naturalWidth', 1080);
+  await photo.dblclick();
+  await expect.poll(shownWidth).toBeCloseTo(1080, -1.5);
+  for (let i = 0; i < 3; i++) await page.keyboard.press('+');
+  await expect.poll(shownWidth).toBeCloseTo(2160, -1.5);
+  await page.keyboard.press('Escape');
+
+  const names = ['rotated.jpg', 'clip.mov'];
+  await attach(page, names.map(sample));
+  await sendDialog(page).getByRole('switch', { name: 'Send originals' }).check();
+  await expect(sendDialog(page)).toContainText('including any location');
+  await expect(sendDialog(page).getByRole('img', { name: 'Loading' })).toHaveCount(0);
+  await checkScreen(page, 'media-send-originals');
+  await confirmSend(page);
+  await expect(button(log(page), /^Video: .*clip\.mov/)).toBeVisible();
+  const files = await receive(alice, bob, 2, 3);
+  for (const [i, name] of names.entries())
+    expect(fs.readFileSync(files[i]).equals(fs.readFileSync(sample(name))), name).toBe(true);
 });

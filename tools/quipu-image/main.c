@@ -112,6 +112,10 @@ static const struct cli_option option_table[] = {
 	  CLI_CUSTOM(parse_format) },
 	{ "edge", 0, "N", "Scale the image down so that its longer side has at most N pixels.",
 	  CLI_NUMBER(struct options, transcode.edge, 1, 65535) },
+	{ "area", 0, "N",
+	  "Scale the image down to N pixels. A long image keeps 1080 pixels on its shorter side, "
+	  "as long as that takes at most three times N.",
+	  CLI_NUMBER(struct options, transcode.area, 1, UINT32_MAX) },
 	{ "thumb", 0, NULL, "Also write a WebP thumbnail of at most 4096 bytes.",
 	  CLI_FLAG(struct options, transcode.thumb) },
 	{ "still", 0, NULL, "Keep only the first frame of an animation.",

@@ -9,6 +9,7 @@
 #include "base/codec/sniff.h"
 
 #include <dlfcn.h>
+#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,6 +19,9 @@
 #define THUMB_EDGE 160 /* pixels; reduced until the thumbnail fits its size limit */
 #define HASH_EDGE 32
 #define QUALITY 85
+/* These keep the text of a long screenshot readable, as in client/web/app/files/prepare.ts. */
+#define SHORT_EDGE_MIN 1080.0
+#define LONG_AREA_FACTOR 3.0
 
 struct format {
 	const char *name, *type;
@@ -198,7 +202,8 @@ static int validate_type(const struct transcode_options *options, const void *in
 
 struct header {
 	bool icc, alpha;
-	int frames; /* number of frames to decode */
+	int width, height; /* of one frame */
+	int frames;	   /* number of frames to decode */
 };
 
 static int validate_header(const struct transcode_options *options, const void *in, size_t n,
@@ -214,6 +219,8 @@ static int validate_header(const struct transcode_options *options, const void *
 	pages = vips_image_get_n_pages(im);
 	width = vips_image_get_width(im);
 	height = vips_image_get_height(im);
+	h->width = width;
+	h->height = height;
 	h->icc = vips_image_get_typeof(im, VIPS_META_ICC_NAME) != 0;
 	h->alpha = vips_image_hasalpha(im);
 	g_object_unref(im);
@@ -271,6 +278,16 @@ static void strip_metadata(VipsImage *im)
 		if (!g_strv_contains(kept_fields, *f))
 			vips_image_remove(im, *f); /* has no effect on built-in fields */
 	g_strfreev(fields);
+}
+
+/* Returns the longer side that the limit on the area permits. */
+static int edge_for_area(const struct header *h, unsigned area)
+{
+	double scale = sqrt(area / ((double)h->width * h->height));
+	double readable = SHORT_EDGE_MIN / MIN(h->width, h->height);
+
+	scale = CLAMP(readable, scale, scale * sqrt(LONG_AREA_FACTOR));
+	return (int)MAX(1, MIN(scale, 1) * MAX(h->width, h->height) + 0.5);
 }
 
 static VipsImage *decode_image(const void *in, size_t n, int edge, const struct header *h)
@@ -392,6 +409,8 @@ int transcode_image(const struct transcode_options *options, const void *in, siz
 		f = find_format("webp");
 	edge = options->edge && options->edge < (unsigned)f->edge_max ? (int)options->edge :
 									f->edge_max;
+	if (options->area)
+		edge = MIN(edge, edge_for_area(&h, options->area));
 	im = decode_image(in, n, edge, &h);
 	if (im && !f->alpha)
 		im = flatten_alpha(im);

@@ -15,6 +15,7 @@ struct transcode_options {
 	const char *type;    /* declared media type to verify, or NULL */
 	const char *format;  /* output format: "keep", "jpeg", "png" or "webp" */
 	unsigned edge;	     /* limit of the longer side in pixels, or 0 for none */
+	unsigned area;	     /* see --area, or 0 for no limit */
 	uint64_t max_pixels; /* limit of the input, summed over all frames */
 	bool thumb;	     /* also produce a WebP thumbnail */
 	bool still;	     /* keep only the first frame */

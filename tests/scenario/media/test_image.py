@@ -233,6 +233,14 @@ def test_images_are_scaled_down_and_thumbnails_are_bounded(work_dir):
     assert max(decode_image(result["preview"]).size) == 160
     assert run(data, "--edge", 5000)["width"] == 960    # never scaled up
     assert run(encode_image(quadrant_image(3, 640), "PNG"), "--edge", 64, "--thumb")["width"] == 1
+
+
+@pytest.mark.parametrize("size, expected", [
+    ((3200, 2400), (2560, 1920)), ((2000, 1500), (2000, 1500)), ((9000, 1440), (6750, 1080)),
+    ((700, 9000), (700, 9000)), ((1000, 23040), (800, 18432))])
+def test_area_limit_keeps_long_images_readable(size, expected):
+    result = run(encode_image(Image.new("L", size), "PNG"), "--area", 2560 * 1920)
+    assert (result["width"], result["height"]) == expected
     # Noise is the worst case for the size of the thumbnail.
     noise = Image.frombytes("RGB", (640, 480), os.urandom(640 * 480 * 3))
     small = run(encode_image(noise, "PNG"), "--thumb")["preview"]

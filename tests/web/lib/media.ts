@@ -33,6 +33,7 @@ earth.resize((1600, 3200)).save(out + '/rotated.jpg', exif=exif)
 frames = [portrait.resize((128, 150)).rotate(a) for a in (0, 10, 20)]
 for name, metadata in (('moving.gif', {'comment': secret}), ('moving.webp', {'exif': exif})):
     frames[0].save(out + '/' + name, save_all=True, append_images=frames[1:], loop=0, **metadata)
+earth.resize((1200, 12000)).save(out + '/long.jpg')
 Image.new('1', (12000, 12000)).save(out + '/bomb.png')`,
     ...[EARTH, PORTRAIT, dir, SECRET],
   );

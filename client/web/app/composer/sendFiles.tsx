@@ -11,7 +11,7 @@ import { describeError, formatList, formatSize } from '../i18n/format';
 import { FileName, Preview, useUnloadWarning } from '../media/parts';
 import { EMPTY_DRAFT, toEngineDraft, withText, type ComposerState } from '../state/drafts';
 import { useView } from '../state/navigation';
-import { Button, IconButton, Spinner } from '../ui/controls';
+import { Button, ChoiceRow, IconButton, Spinner } from '../ui/controls';
 import { confirm, Dialog, showDialog } from '../ui/dialog';
 import { isolate } from '../ui/text';
 import { showError } from '../ui/toast';
@@ -132,6 +132,7 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
   const { entries, add, remove } = useEntries(files, setError);
   const [selectedKey, select] = useState<number>();
   const [written, setWritten] = useState(caption);
+  const [asOriginals, setAsOriginals] = useState(false);
   const [busy, setBusy] = useState(false);
   const replyTo = useRef(caption.replyTo);
   const [closed] = useState(() => new AbortController());
@@ -149,12 +150,16 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
     // Preparing a file has failed and shown its error, or the dialog was closed.
     if (entries.some((entry) => entry.stop.signal.aborted)) return;
     const originals = entries.map((entry) => entry.file!).filter((file) => file.unsanitized);
-    if (originals.length && !(await confirmOriginals(originals))) return;
+    if (originals.length && !asOriginals && !(await confirmOriginals(originals))) return;
     let draft = toEngineDraft(written);
     for (let i = 0; i < entries.length; i += FILES_PER_MESSAGE) {
       const batch = entries.slice(i, i + FILES_PER_MESSAGE);
       const message = { conversation, ...draft, replyTo: replyTo.current };
-      await engine.sendFiles({ ...message, files: batch.map((e) => e.file!) }, closed.signal);
+      const files = batch.map((entry) => {
+        const { original, ...prepared } = entry.file!;
+        return (asOriginals && original) || prepared;
+      });
+      await engine.sendFiles({ ...message, files }, closed.signal);
       onQueued();
       remove(batch);
       setWritten(EMPTY_DRAFT);
@@ -224,6 +229,15 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
             onClick={() => void chooseFiles({ multiple: true }).then(attach)}
           />
         </div>
+        {(asOriginals || entries.some(({ file }) => file?.original)) && (
+          <ChoiceRow
+            title={t('media.asOriginals')}
+            detail={t(asOriginals ? 'media.metadataKept' : 'media.metadataRemoved')}
+            checked={asOriginals}
+            disabled={busy}
+            onChange={setAsOriginals}
+          />
+        )}
         {error && (
           <p className="error-text" role="alert">
             {error}

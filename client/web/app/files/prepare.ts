@@ -4,10 +4,15 @@ import { engine } from '../engine/client';
 import type { OutgoingFile } from '../engine/api';
 import { stripAnimatedWebp, stripGif } from './animation';
 import { safeName, splitName } from './describe';
-import { decode, makePreview, scale, toBase64 } from './images';
+import { decode, makePreview, scale, toBase64, type Size } from './images';
 import { remux } from './remux';
 
-const PHOTO_EDGE = 2560;
+const PHOTO_AREA = 2560 * 1920;
+/** A long image keeps this shorter side, within LONG_AREA_MAX, so that its text stays readable. */
+const SHORT_EDGE_MIN = 1080;
+const LONG_AREA_MAX = 3 * PHOTO_AREA;
+const CANVAS_EDGE_MAX = 32767;
+const WEBP_EDGE_MAX = 16383;
 const PHOTO_QUALITY = 0.85;
 /** A larger PNG file is probably a photo, and is compressed with loss. */
 const LOSSLESS_BYTES_MAX = 1.5e6;
@@ -25,6 +30,8 @@ const EXTENSIONS: Record<string, string> = {
 export interface Prepared extends OutgoingFile {
   /** The file may contain metadata that could not be removed. */
   unsanitized?: boolean;
+  /** The photo or video as the user chose it, with its metadata. */
+  original?: OutgoingFile;
 }
 
 /** Returns a file without previews. With `rename`, its extension is derived from its type. */
@@ -44,10 +51,19 @@ async function stripAnimation(file: File, type: string) {
   return type === 'image/gif' ? stripGif(bytes) : stripAnimatedWebp(bytes);
 }
 
+/** Returns the longer side of a photo as it is sent. */
+function photoEdge({ width, height }: Size): number {
+  const scaleTo = (area: number) => Math.sqrt(area / (width * height));
+  const readable = Math.min(SHORT_EDGE_MIN / Math.min(width, height), scaleTo(LONG_AREA_MAX));
+  const factor = Math.max(scaleTo(PHOTO_AREA), readable);
+  return Math.min(factor * Math.max(width, height), CANVAS_EDGE_MAX);
+}
+
 async function encodePhoto(canvas: OffscreenCanvas, sourceType: string) {
   const lossy = (type: string) => canvas.convertToBlob({ type, quality: PHOTO_QUALITY });
   if (sourceType === 'image/jpeg' || sourceType === 'image/heic') return lossy('image/jpeg');
   // The other formats may be transparent, or hold a screenshot.
+  if (Math.max(canvas.width, canvas.height) > WEBP_EDGE_MAX) return canvas.convertToBlob();
   const png = sourceType === 'image/png' && (await canvas.convertToBlob());
   return png && png.size <= LOSSLESS_BYTES_MAX ? png : lossy('image/webp');
 }
@@ -55,12 +71,14 @@ async function encodePhoto(canvas: OffscreenCanvas, sourceType: string) {
 async function preparePhoto(file: File, type: string): Promise<Prepared> {
   const bitmap = await decode(file);
   try {
-    const canvas = scale(bitmap, bitmap, PHOTO_EDGE);
+    const canvas = scale(bitmap, bitmap, photoEdge(bitmap));
     const animation = await stripAnimation(file, type);
     const data = animation ?? (await encodePhoto(canvas, type));
     const { width, height } = animation ? bitmap : canvas;
     const preview = await makePreview(canvas);
-    return { ...plainFile(data, file.name, data.type, true), width, height, ...preview };
+    const size = { width: bitmap.width, height: bitmap.height };
+    const original = { ...plainFile(file, file.name, type), ...size, ...preview };
+    return { ...plainFile(data, file.name, data.type, true), width, height, ...preview, original };
   } finally {
     bitmap.close();
   }
@@ -86,10 +104,12 @@ async function makePoster(data: Blob, durationMs: number) {
   }
 }
 
-async function prepareVideo(file: File, signal: AbortSignal): Promise<Prepared> {
+async function prepareVideo(file: File, type: string, signal: AbortSignal): Promise<Prepared> {
   const video = await remux(file, signal);
   const poster = await makePoster(video.data, video.durationMs).catch(() => ({}));
-  return { ...plainFile(video.data, file.name, video.data.type, true), ...video, ...poster };
+  const original = { ...plainFile(file, file.name, type), ...video, ...poster, data: file };
+  const remuxed = plainFile(video.data, file.name, video.data.type, true);
+  return { ...remuxed, ...video, ...poster, original };
 }
 
 /** Fails only if the file cannot be read. */
@@ -100,7 +120,9 @@ export async function prepare(file: File, signal: AbortSignal): Promise<Prepared
   const original = plainFile(file, name, nameType);
   if (kind === 'other') return original;
   try {
-    return await (kind === 'image' ? preparePhoto(file, contentType) : prepareVideo(file, signal));
+    return await (kind === 'image'
+      ? preparePhoto(file, contentType)
+      : prepareVideo(file, contentType, signal));
   } catch {
     return { ...original, unsanitized: true };
   }

@@ -1,7 +1,9 @@
 // Zooming and panning with the wheel, the mouse and two fingers, and swiping when not zoomed in.
 import { useRef, useState, type MouseEvent, type PointerEvent, type WheelEvent } from 'react';
 
+/** Any picture can be zoomed this far, and a larger one until each pixel is PIXEL_SIZE_MAX wide. */
 const SCALE_MAX = 8;
+const PIXEL_SIZE_MAX = 2;
 const DOUBLE_CLICK_SCALE = 2.5;
 const SWIPE_PIXELS = 60;
 
@@ -24,13 +26,29 @@ export function useZoom(enabled: boolean, onSwipe: (to: 'left' | 'right' | 'down
     return { x: clientX - left - width / 2, y: clientY - top - height / 2 };
   }
 
+  /** Returns the highest scale, and the one at which a long picture is comfortable to read. */
+  function scales() {
+    const stage = ref.current;
+    const image = stage?.querySelector('img');
+    if (!stage || !image?.width || !image.height)
+      return { max: SCALE_MAX, reading: DOUBLE_CLICK_SCALE };
+    const natural =
+      Math.max(image.naturalWidth, image.naturalHeight) / Math.max(image.width, image.height);
+    const filling = Math.max(stage.offsetWidth / image.width, stage.offsetHeight / image.height);
+    return {
+      max: Math.max(SCALE_MAX, natural * PIXEL_SIZE_MAX),
+      reading: Math.max(DOUBLE_CLICK_SCALE, Math.min(natural, filling)),
+    };
+  }
+
   /** Scales around `centre`, then moves, but never past the edges of the picture. */
   function change(factor: number, centre = ORIGIN, move = ORIGIN) {
     const stage = ref.current;
     const child = stage?.firstElementChild as HTMLElement | null;
     if (!enabled || !stage || !child) return;
+    const { max } = scales();
     setView((old) => {
-      const scale = Math.min(Math.max(old.scale * factor, 1), SCALE_MAX);
+      const scale = Math.min(Math.max(old.scale * factor, 1), max);
       const along = (axis: keyof Point, size: 'offsetWidth' | 'offsetHeight') => {
         const limit = Math.max(0, (child[size] * scale - stage[size]) / 2);
         const offset = centre[axis] + ((old[axis] - centre[axis]) * scale) / old.scale + move[axis];
@@ -73,7 +91,7 @@ export function useZoom(enabled: boolean, onSwipe: (to: 'left' | 'right' | 'down
 
   return {
     scale: view.scale,
-    canZoomIn: enabled && view.scale < SCALE_MAX,
+    canZoomIn: enabled && (view.scale < SCALE_MAX || view.scale < scales().max),
     zoom: (factor: number) => change(factor),
     pan: (x: number, y: number) => change(1, ORIGIN, { x, y }),
     reset: () => setView(HOME),
@@ -86,7 +104,7 @@ export function useZoom(enabled: boolean, onSwipe: (to: 'left' | 'right' | 'down
       onPointerCancel: onPointerUp,
       onWheel: (event: WheelEvent) => change(2 ** (-event.deltaY / 400), locate(event)),
       onDoubleClick: (event: MouseEvent) =>
-        view.scale > 1 ? setView(HOME) : change(DOUBLE_CLICK_SCALE, locate(event)),
+        view.scale > 1 ? setView(HOME) : change(scales().reading, locate(event)),
     },
   };
 }
