@@ -23,7 +23,7 @@
 # Longer tests:
 #   make verify         the longer checks, once each; resumable (ONLY='tidy asan')
 #   make test-scale     resharding and large clusters, with real processes (ONLY=split)
-#   make test-web       the web app in Chromium and Firefox (ONLY=core)
+#   make test-web       the web app in Chromium, Firefox and WebKitGTK (ONLY=core)
 #   make test-web-soak  browsers and terminals chat while nodes fail (MESSAGES=2000)
 #   make fuzz           run each fuzz target (FUZZ_SECONDS=120, ONLY=frame)
 #   make fuzz-api       send boundary values to a sanitized cluster (MINUTES=30, SEED=n)

@@ -40,9 +40,9 @@ test('a script cannot export the key that protects the database key', async ({ n
   const outcome = await page.evaluate(async () => {
     const resultOf = <T>(request: IDBRequest<T>) =>
       new Promise<T>((resolve) => (request.onsuccess = () => resolve(request.result)));
-    const { name } = (await indexedDB.databases()).find((db) => db.name!.endsWith('keys'))!;
+    const { name } = (await indexedDB.databases()).find((db) => db.name!.endsWith('device'))!;
     const store = (await resultOf(indexedDB.open(name!))).transaction('keys').objectStore('keys');
-    const { wrappingKey } = await resultOf(store.get('database'));
+    const { wrappingKey } = (await resultOf(store.get('database'))).key;
     return crypto.subtle.exportKey('raw', wrappingKey).then(
       () => 'exported',
       (error) => error.name,

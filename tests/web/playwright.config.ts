@@ -19,7 +19,11 @@ export default defineConfig({
   projects: [
     {
       name: 'chromium',
-      testIgnore: ['firefox.spec.ts', ...(process.env.QUIPU_SOAK_MESSAGES ? [] : ['soak.spec.ts'])],
+      testIgnore: [
+        'firefox.spec.ts',
+        'webkit.spec.ts',
+        ...(process.env.QUIPU_SOAK_MESSAGES ? [] : ['soak.spec.ts']),
+      ],
       use: {
         launchOptions: {
           executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium',
@@ -43,5 +47,7 @@ export default defineConfig({
         launchOptions: { executablePath: process.env.FIREFOX ?? '/usr/bin/firefox-esr' },
       },
     },
+    // It starts its own browser: see lib/webkit.ts.
+    { name: 'webkitgtk', testMatch: 'webkit.spec.ts' },
   ],
 });

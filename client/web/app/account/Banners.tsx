@@ -2,6 +2,7 @@
 import {
   CircleArrowUp,
   CloudOff,
+  EyeOff,
   HardDrive,
   History,
   RefreshCw,
@@ -13,7 +14,7 @@ import {
 } from 'lucide-react';
 import { useEffect, useState, type ReactNode } from 'react';
 import type { Problem } from '../engine/api';
-import { engine, onEvent } from '../engine/client';
+import { engine, onEvent, useRuntime } from '../engine/client';
 import { hasTranslation, t } from '../i18n';
 import { describeProblem } from '../i18n/format';
 import { reload, useUpdateReady } from '../pwa/update';
@@ -199,17 +200,34 @@ function NoticeBanner({
   );
 }
 
+function PrivateWindow() {
+  const [dismissed, setDismissed] = useState(false);
+  if (!useRuntime((s) => s.ephemeral) || dismissed) return null;
+  return (
+    <Banner
+      icon={EyeOff}
+      tone="warning"
+      title={t('account.private.title')}
+      text={t('account.private.text')}
+      onDismiss={() => setDismissed(true)}
+    />
+  );
+}
+
 export function Banners() {
   const status = useSession((s) => s.status);
   const notices = Object.entries(useNotices());
   const transfer = useTransfers((all) => Object.values(all).find(({ complete }) => !complete));
   const updateReady = useUpdateReady();
+  const full = useRuntime((s) => s.full);
   if (!status) return null;
   const isAlarm = ([, notice]: [string, Notice]) => Number(notice.problem.name === 'alarm');
   return (
     <section className="account-banners" aria-label={t('account.banner.label')}>
       {status.state === 'stopped' ? (
         <Stopped reason={status.reason} />
+      ) : full ? (
+        <StorageBanner />
       ) : (
         status.state !== 'online' && <Disconnected />
       )}
@@ -219,6 +237,7 @@ export function Banners() {
         .map(([key, notice]) => (
           <NoticeBanner key={key} notice={notice} onDismiss={() => dismissNotice(key)} />
         ))}
+      <PrivateWindow />
       {transfer && (
         <Banner
           icon={History}

@@ -1,6 +1,7 @@
 // The layout of the screens that come before the chats.
-import { ChevronDown, Globe, type LucideIcon } from 'lucide-react';
+import { ChevronDown, EyeOff, Globe, type LucideIcon } from 'lucide-react';
 import { useEffect, useRef, type CSSProperties, type ReactNode } from 'react';
+import { useRuntime } from '../engine/client';
 import { LANGUAGES, t } from '../i18n';
 import { usePreferences } from '../preferences';
 import { BackButton, Form } from '../ui/controls';
@@ -69,6 +70,7 @@ function LanguageChoice() {
 }
 
 export function Frame({ children }: { children: ReactNode }) {
+  const ephemeral = useRuntime((s) => s.ephemeral);
   return (
     <main className="account-frame">
       <div className="account-card">
@@ -78,6 +80,14 @@ export function Frame({ children }: { children: ReactNode }) {
         </div>
         <div className="account-content">
           {children}
+          {ephemeral && (
+            <p className="account-note account-private" role="status" data-warning>
+              <EyeOff size={16} aria-hidden />
+              <span>
+                <strong>{t('account.private.title')}</strong> {t('account.private.text')}
+              </span>
+            </p>
+          )}
           <LanguageChoice />
         </div>
       </div>

@@ -8,10 +8,10 @@ import {
 } from 'libphonenumber-js/min';
 import { ChevronDown } from 'lucide-react';
 import { useId, useMemo, useState } from 'react';
-import { locale, t } from '../i18n';
+import { browserLanguages, locale, t } from '../i18n';
 
 function guessCountry(): CountryCode {
-  const region = new Intl.Locale(navigator.language).maximize().region ?? '';
+  const region = new Intl.Locale(browserLanguages()[0] ?? 'en').maximize().region ?? '';
   return isSupportedCountry(region) ? region : 'US';
 }
 

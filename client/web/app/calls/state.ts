@@ -163,6 +163,10 @@ async function prepare(video: boolean): Promise<boolean> {
   const current = () => started === generation;
   const repairable = () =>
     !get().call?.id && !['', 'calls.problem.microphoneMissing'].includes(get().unheard);
+  if (!window.RTCPeerConnection) {
+    release({ call: get().call, problem: t('calls.problem.unsupported') });
+    return false;
+  }
   set({ waiting: true, problem: '' });
   const fetched = fetchConfiguration().catch((error) => void (current() && showProblem(error)));
   // A call that needs the relay opens no device until it has one. Other calls do both at once.
@@ -311,7 +315,7 @@ function onCall(call: Call) {
   try {
     if (call.state === 'active' && !connection) connect(call);
   } catch {
-    endCall(true); // the browser has no WebRTC, or rejects the server's URLs
+    endCall(true); // the browser rejects the server's URLs
   }
 }
 

@@ -5,7 +5,7 @@
 import { create } from 'zustand';
 import { EngineError, type Engine, type EngineEvent, type Problem, type Status } from './api';
 import { accountMarker } from './marker';
-import { canceled, PendingCalls, storagePrefix, toProblem } from './protocol';
+import { canceled, DISK_FULL, PendingCalls, storagePrefix, toProblem } from './protocol';
 import type { EndPhase, Report, Request } from './protocol';
 import { deleteStorage } from './storage';
 
@@ -28,8 +28,17 @@ export interface Runtime {
    */
   phase: 'starting' | 'ready' | 'other-tab' | EndPhase;
   problem: Problem | null;
+  /** This is known to be a private window, whose data the browser deletes when it closes. */
+  ephemeral: boolean;
+  /** The worker refuses all writes until the storage has space. */
+  full: boolean;
 }
-export const useRuntime = create<Runtime>(() => ({ phase: 'starting', problem: null }));
+export const useRuntime = create<Runtime>(() => ({
+  phase: 'starting',
+  problem: null,
+  ephemeral: false,
+  full: false,
+}));
 
 const setPhase = (phase: Runtime['phase'], problem: Problem | null = null) =>
   useRuntime.setState({ phase, problem });
@@ -110,7 +119,7 @@ function noteAccount({ account }: Status) {
   signedIn = true;
   marker.set();
   // Asks the browser not to evict the storage. It may refuse.
-  navigator.storage.persist?.().catch(() => {});
+  navigator.storage?.persist?.().catch(() => {});
 }
 
 // ---- The worker
@@ -120,6 +129,8 @@ function onReport(report: Report) {
     dispatch(report.event);
   } else if ('id' in report) {
     pending.settle(report);
+  } else if ('full' in report) {
+    useRuntime.setState(report);
   } else if ('ready' in report) {
     if (current?.onEnd) return;
     current!.ready = true;
@@ -127,9 +138,12 @@ function onReport(report: Report) {
     for (const request of waiting.values()) post(request);
     waiting.clear();
     engine.getStatus().then(noteAccount, () => {});
-    setPhase('ready');
+    useRuntime.setState({ phase: 'ready', problem: null, ephemeral: report.ephemeral });
   } else if (current?.onEnd || report.end === 'closed') {
     terminateWorker();
+  } else if (report.end === 'lost') {
+    terminateWorker(report.missingBytes ? DISK_FULL : INTERRUPTED);
+    startWorker(report.missingBytes, signedIn);
   } else if (report.end === 'replaced') {
     // Another tab has logged out. This page's memory and waiting calls belong to that account.
     fatal = canceled().problem;
@@ -137,11 +151,12 @@ function onReport(report: Report) {
     history.replaceState(null, '');
     location.reload();
   } else {
-    fail(report.end, report.problem);
+    fail(report.end, report.problem ?? null);
   }
 }
 
-function startWorker() {
+function startWorker(missingBytes = 0, hadAccount = false) {
+  useRuntime.setState({ phase: 'starting', problem: null, full: missingBytes > 0 });
   const worker = new Worker(new URL('../worker/worker.ts', import.meta.url), { type: 'module' });
   current = { worker, ready: false };
   signedIn = false;
@@ -156,17 +171,18 @@ function startWorker() {
     type: 'start',
     profile,
     baseUrl,
-    hadAccount: marker.isSet(),
+    hadAccount: hadAccount || marker.isSet(),
     storageId,
+    missingBytes,
   };
   worker.postMessage(request);
 }
 
-function terminateWorker() {
+function terminateWorker(problem = INTERRUPTED) {
   const ended = current;
   current = null;
   ended?.worker.terminate();
-  pending.failAll(fatal ?? INTERRUPTED, (id) => !fatal && waiting.has(id));
+  pending.failAll(fatal ?? problem, (id) => !fatal && waiting.has(id));
   ended?.onEnd?.();
 }
 
@@ -226,10 +242,7 @@ function claimLock(steal: boolean, onGranted: () => void) {
 
 function start(steal: boolean) {
   if (fatal) return;
-  claimLock(steal, () => {
-    setPhase('starting');
-    startWorker();
-  });
+  claimLock(steal, () => startWorker());
 }
 
 /** Asks the owning tab to close the engine, and starts it in this tab. */
@@ -289,9 +302,7 @@ function resume() {
 
 function isSupported() {
   try {
-    return (
-      'getDirectory' in navigator.storage && !!(navigator.locks && WebAssembly && localStorage)
-    );
+    return !!(navigator.locks && WebAssembly && localStorage && indexedDB);
   } catch {
     return false; // The context is not secure, or the user has blocked site data.
   }

@@ -8,6 +8,8 @@ export interface StartOptions {
   hadAccount: boolean;
   /** Of the storage that this page has used before, or "". */
   storageId: string;
+  /** From the report with which the previous worker ended, or 0. */
+  missingBytes: number;
 }
 
 export type Request =
@@ -28,12 +30,18 @@ export interface Outcome {
 
 export type EndPhase = 'unsupported' | 'evicted' | 'failed';
 
+export type End =
+  | { end: EndPhase | 'closed' | 'replaced'; problem?: Problem }
+  /** The engine's state is ahead of the storage, which lacks this much space. */
+  | { end: 'lost'; missingBytes: number };
+
 /** The worker posts arrays of these. After `end`, the main thread terminates it. */
 export type Report =
   | Outcome
   | { event: EngineEvent }
-  | { ready: true; storageId: string }
-  | { end: EndPhase | 'closed' | 'replaced'; problem: Problem | null };
+  | { ready: true; storageId: string; ephemeral: boolean }
+  | { full: false }
+  | End;
 
 /** Starts the names of all of a profile's locks, databases, caches and localStorage keys. */
 export const storagePrefix = (profile: string) => `quipu/${profile}/`;
@@ -43,11 +51,16 @@ export const engineError = (code: ErrorCode, name: string, message: string) =>
 
 export const canceled = () => engineError('canceled', 'canceled', 'the operation was canceled');
 
+export const DISK_FULL: Problem = {
+  code: 'storage',
+  name: 'disk-full',
+  message: "the browser's storage is full",
+};
+
 export function toProblem(error: unknown): Problem {
   if (error instanceof EngineError) return error.problem;
   if (error instanceof DOMException && error.name === 'AbortError') return canceled().problem;
-  if (error instanceof DOMException && error.name === 'QuotaExceededError')
-    return { code: 'storage', name: 'disk-full', message: "the browser's storage is full" };
+  if (error instanceof DOMException && error.name === 'QuotaExceededError') return DISK_FULL;
   return { code: 'stopped', name: 'crashed', message: String(error) };
 }
 

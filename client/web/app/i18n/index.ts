@@ -22,11 +22,21 @@ async function load(language: string) {
 /** The BCP 47 tag for Intl: the language of the app, with the browser's region if it has one. */
 export let locale = 'en';
 
+/** WebKitGTK passes on the name of the system's locale, such as "C", which Intl rejects. */
+export const browserLanguages = () =>
+  navigator.languages.filter((tag) => {
+    try {
+      return new Intl.Locale(tag);
+    } catch {
+      return false;
+    }
+  });
+
 /** Applies the most preferred language whose catalogue loads. Offline, not all may be cached. */
 async function applyLanguage() {
   const base = (tag: string) => tag.split('-')[0];
   const chosen = usePreferences.getState().language;
-  const names = [chosen, ...navigator.languages, 'en'].map(base);
+  const names = [chosen, ...browserLanguages(), 'en'].map(base);
   for (const language of new Set(names.filter((name) => Object.hasOwn(LANGUAGES, name)))) {
     try {
       await load(language);
@@ -35,7 +45,7 @@ async function applyLanguage() {
     }
     // A later choice may have loaded sooner.
     if (chosen !== usePreferences.getState().language) return;
-    locale = navigator.languages.find((tag) => base(tag) === language) ?? language;
+    locale = browserLanguages().find((tag) => base(tag) === language) ?? language;
     document.documentElement.lang = language;
     document.documentElement.dir = i18next.dir(language);
     return void (await i18next.changeLanguage(language));

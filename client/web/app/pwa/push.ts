@@ -85,6 +85,7 @@ async function synchronize() {
     return;
   }
   const { pushManager } = await registerWorker();
+  if (!pushManager) return usePushState.setState('failed');
   if (state !== 'online' || usePushState.getState() === 'on') return;
   // A browser that cannot reach its push service can take minutes to fail.
   subscribe(pushManager).then(

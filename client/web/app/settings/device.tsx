@@ -9,7 +9,7 @@ import {
   ShieldCheck,
 } from 'lucide-react';
 import { Logo } from '../account/Frame';
-import { engine } from '../engine/client';
+import { engine, useRuntime } from '../engine/client';
 import { LANGUAGES, t } from '../i18n';
 import { formatSize } from '../i18n/format';
 import { usePreferences } from '../preferences';
@@ -133,12 +133,13 @@ export function Appearance() {
 
 export function Storage() {
   const { value, reload, fallback } = useLoaded(async () => ({
-    ...(await navigator.storage.estimate()),
-    persisted: await navigator.storage.persisted(),
+    ...(await navigator.storage?.estimate?.()),
+    persisted: await navigator.storage?.persisted?.(),
     attachments: await engine.getStorage(),
   }));
   if (!value) return fallback;
-  const { usage = 0, persisted, attachments } = value;
+  const { persisted, attachments, usage = attachments.bytes } = value;
+  const { ephemeral } = useRuntime.getState();
   const persist = async () =>
     (await navigator.storage.persist()) ? reload() : showToast(t('settings.storage.refused'));
   return (
@@ -160,10 +161,14 @@ export function Storage() {
           icon={persisted ? ShieldCheck : ShieldAlert}
           title={t(persisted ? 'settings.storage.protected' : 'settings.storage.unprotected')}
           detail={t(
-            persisted ? 'settings.storage.protectedText' : 'settings.storage.unprotectedText',
+            ephemeral
+              ? 'account.private.text'
+              : persisted
+                ? 'settings.storage.protectedText'
+                : 'settings.storage.unprotectedText',
           )}
         />
-        {!persisted && (
+        {persisted === false && !ephemeral && (
           <div className="settings-form">
             <Button onClick={persist}>{t('settings.storage.protect')}</Button>
           </div>

@@ -12,21 +12,21 @@ const INERT_TYPES =
 const [NOT_READY, UNREADABLE] = [-1, -2];
 
 /** Returns a function that fills its argument with the next bytes, as `source_read` does. */
-function createSource(blob: Blob, onReady: () => void) {
+function createSource(blob: Blob, { wasm, backend }: Host) {
   let part = new Uint8Array();
   let offset = 0;
   let state: 'idle' | 'reading' | 'failed' = 'idle';
   return (out: Uint8Array): number => {
     if (!part.length && offset < blob.size) {
       if (state === 'idle')
-        blob
-          .slice(offset, offset + PART_SIZE)
-          .arrayBuffer()
+        backend
+          .written()
+          .then(() => blob.slice(offset, offset + PART_SIZE).arrayBuffer())
           .then(
             (data) => ((part = new Uint8Array(data)), (offset += PART_SIZE), (state = 'idle')),
             () => (state = 'failed'),
           )
-          .then(onReady);
+          .then(wasm.wake);
       if (state === 'failed') return UNREADABLE;
       state = 'reading';
       return NOT_READY;
@@ -73,7 +73,7 @@ export function createAttachments(host: Host): { imports: WasmFunctions; methods
     methods: {
       async sendFiles(params: { files: OutgoingFile[] }, signal) {
         const files = params.files.map(({ data, ...description }) => {
-          sources.set(++lastId, createSource(data, wasm.wake));
+          sources.set(++lastId, createSource(data, host));
           return { ...description, size: data.size, source: lastId };
         });
         try {

@@ -1,7 +1,6 @@
-// The file imports of client/web/wasm/host/files.c, on the directory "attachments" in the origin
-// private file system.
+// The file imports of client/web/wasm/host/files.c, on the profile's backend.
 import type { Host, WasmFunctions } from './host';
-import { whenReleased, type SyncFile } from '../engine/storage';
+import { noise, type Backend, type SyncFile } from './storage/backend';
 
 const Result = { ok: 0, again: -1, notFound: -2, full: -3, short: -4, failed: -5 };
 const ESTIMATE_AGE_MS = 1000;
@@ -24,7 +23,7 @@ function toResult(error: unknown): number {
   return name === 'QuotaExceededError' ? Result.full : Result.failed;
 }
 
-const fileName = (name: bigint) => name.toString(16).padStart(16, '0');
+const pathOf = (name: bigint) => `attachments/${name.toString(16).padStart(16, '0')}`;
 
 /** The browser reports its estimate asynchronously, so the runtime gets the previous one. */
 function createEstimate() {
@@ -32,20 +31,14 @@ function createEstimate() {
   let readAt = -Infinity;
   const refresh = async () => {
     readAt = performance.now();
-    const { quota, usage = 0 } = await navigator.storage.estimate().catch(() => estimate);
+    const { quota, usage = 0 } =
+      (await navigator.storage?.estimate?.().catch(() => estimate)) ?? {};
     // Chromium hides the free space, and reports the usage plus a whole number of GiB instead.
     if (quota && (quota - usage) % 2 ** 30) Object.assign(estimate, { quota, usage });
     else Object.assign(estimate, { quota: Number.MAX_SAFE_INTEGER, usage: 0 });
   };
   const get = () => (performance.now() - readAt > ESTIMATE_AGE_MS && refresh(), estimate);
   return { get, refresh };
-}
-
-async function openHandle(directory: FileSystemDirectoryHandle, name: string, create: boolean) {
-  const entry = (await directory.getFileHandle(name, { create })) as unknown as {
-    createSyncAccessHandle(): Promise<SyncFile>;
-  };
-  return whenReleased(() => entry.createSyncAccessHandle());
 }
 
 /** Browsers report a full disk with various errors, or with a wrong count. */
@@ -60,16 +53,17 @@ function write(handle: SyncFile, data: Uint8Array, at: number) {
  * A file that exists while attachments are being written. Whether they fit or not, deleting it then
  * leaves space for the database, without relying on the estimate.
  */
-function createReserve(directory: FileSystemDirectoryHandle) {
+function createReserve(backend: Backend) {
   let held = false;
   return {
     async hold() {
       if (held) return;
-      const block = crypto.getRandomValues(new Uint8Array(65536)); // zeros may take no space
-      const handle = await openHandle(directory, RESERVE, true);
+      const block = noise(65536);
+      const handle = await backend.open(RESERVE, true);
       try {
         for (let at = 0; at < RESERVE_BYTES; at += block.length) write(handle, block, at);
-        held = true;
+        await backend.written();
+        held = handle.getSize() > 0; // throws if a write has failed meanwhile
       } finally {
         if (!held) handle.truncate(0);
         handle.close();
@@ -77,16 +71,16 @@ function createReserve(directory: FileSystemDirectoryHandle) {
     },
     async release() {
       held = false;
-      await directory.removeEntry(RESERVE).catch(() => {});
+      await backend.remove(RESERVE).catch(() => {});
     },
   };
 }
 
-export function fileImports({ wasm, directory: parent }: Host): WasmFunctions {
+export function fileImports({ wasm, backend }: Host): WasmFunctions {
   const files = new Map<number, OpenFile>();
   const removals = new Map<bigint, number>();
   const estimate = createEstimate();
-  const reserve = createReserve(parent);
+  const reserve = createReserve(backend);
   let lastId = 0;
   // A file can have one handle at a time, so opening, closing and deleting keep their order.
   let queue: Promise<unknown> = estimate.refresh().then(reserve.release);
@@ -103,12 +97,8 @@ export function fileImports({ wasm, directory: parent }: Host): WasmFunctions {
     return result;
   }
 
-  function enqueue(
-    task: (directory: FileSystemDirectoryHandle) => Promise<void>,
-    report: (result: number) => void,
-  ) {
+  function enqueue(task: () => Promise<void>, report: (result: number) => void) {
     queue = queue
-      .then(() => parent.getDirectoryHandle('attachments', { create: true }))
       .then(task)
       .then(() => Result.ok, onError)
       .then((result) => (report(result), wasm.wake()));
@@ -130,9 +120,9 @@ export function fileImports({ wasm, directory: parent }: Host): WasmFunctions {
       files.set(id, file);
       if (file.write) clearTimeout(linger);
       enqueue(
-        async (directory) => {
+        async () => {
           if (file.write) await reserve.hold();
-          file.handle = await openHandle(directory, fileName(name), file.write);
+          file.handle = await backend.open(pathOf(name), file.write);
           if (!files.has(id)) file.handle.close();
         },
         (result) => (file.result = result),
@@ -149,7 +139,12 @@ export function fileImports({ wasm, directory: parent }: Host): WasmFunctions {
         ? Result.full
         : withHandle(id, (handle) => write(handle, wasm.bytes(pointer, size), at)),
     file_clear: (id) => withHandle(id, (handle) => handle.truncate(0)),
-    file_sync: (id) => withHandle(id, (handle) => handle.flush()),
+    file_sync: (id) =>
+      withHandle(id, (handle) => {
+        if (!handle.flush()) return Result.ok;
+        backend.afterWrites(wasm.wake);
+        return Result.again;
+      }),
     file_close(id) {
       withHandle(id, (handle) => handle.close());
       const writers = [...files.keys()].filter((other) => files.get(other)!.write);
@@ -163,7 +158,7 @@ export function fileImports({ wasm, directory: parent }: Host): WasmFunctions {
       else if (!removals.has(name)) {
         removals.set(name, Result.again);
         enqueue(
-          (directory) => directory.removeEntry(fileName(name)).then(estimate.refresh),
+          () => backend.remove(pathOf(name)).then(estimate.refresh),
           (result) => removals.set(name, result),
         );
       }

@@ -1,4 +1,5 @@
 // The interface for worker code that complements the C code in client/web/wasm/host/.
+import type { Backend } from './storage/backend';
 
 /* WebAssembly functions take and return numbers, or BigInt for 64-bit integers. */
 export type WasmFunctions = Record<string, (...args: any[]) => any>;
@@ -27,8 +28,8 @@ export interface Host {
   wasm: Wasm;
   /** The URL of the app and of the gateway, with a trailing slash. */
   baseUrl: string;
-  /** The profile's directory in the origin private file system. wipe() deletes all of it. */
-  directory: FileSystemDirectoryHandle;
+  /** The profile's files. wipe() deletes all of them. */
+  backend: Backend;
   /** Runs a method of the bridge. Rejects with an EngineError. */
   call<T>(method: string, params?: unknown, signal?: AbortSignal): Promise<T>;
 }

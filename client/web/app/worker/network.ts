@@ -12,13 +12,14 @@ const SLOWEST_BYTES_PER_MS = 16;
 const POOL_SIZE = 6;
 const FLUSH_TIMEOUT_MS = 2000;
 
-export function createSocket({ wasm, baseUrl }: Host) {
+export function createSocket({ wasm, baseUrl, backend }: Host) {
   let socket: WebSocket | null = null;
+  let heldBytes = 0;
 
   function close() {
     if (!socket) return;
     socket.onopen = socket.onmessage = socket.onclose = null;
-    socket.close(1000);
+    backend.afterWrites(socket.close.bind(socket, 1000));
     socket = null;
   }
 
@@ -40,9 +41,14 @@ export function createSocket({ wasm, baseUrl }: Host) {
       };
     },
     socket_send(pointer, size) {
-      if (socket?.readyState === WebSocket.OPEN) socket.send(wasm.bytes(pointer, size));
+      const [target, message] = [socket, wasm.bytes(pointer, size).slice()];
+      heldBytes += size;
+      backend.afterWrites(() => {
+        heldBytes -= size;
+        if (target?.readyState === WebSocket.OPEN) target.send(message);
+      });
     },
-    socket_unsent: () => socket?.bufferedAmount ?? 0,
+    socket_unsent: () => heldBytes + (socket?.bufferedAmount ?? 0),
     socket_close: close,
   };
   return { imports, drop: () => end(ABNORMAL_CLOSURE) };
@@ -106,7 +112,7 @@ async function exchange(
   }
 }
 
-export function fetchImports({ wasm, baseUrl }: Host): WasmFunctions {
+export function fetchImports({ wasm, baseUrl, backend }: Host): WasmFunctions {
   const active = new Map<number, AbortController>();
   let flushing = false;
   return {
@@ -132,7 +138,8 @@ export function fetchImports({ wasm, baseUrl }: Host): WasmFunctions {
       };
       active.set(handle, controller);
       const url = baseUrl + wasm.text(path).slice(1);
-      void exchange(wasm, url, init, limit, controller).then((report) => {
+      backend.afterWrites(async () => {
+        const report = await exchange(wasm, url, init, limit, controller);
         // After an abort, another request may have the same address.
         if (active.get(handle) !== controller) return;
         active.delete(handle);

@@ -16,17 +16,19 @@ interface Stream {
   /** These two throw if the runtime does not accept the response. */
   onHeader(header: string): void;
   onBody(part: Uint8Array): void;
+  /** Resolves when the storage has caught up with the body. */
+  written(): Promise<void>;
 }
 
 /** The browser does not pass the token on to a CDN or an object store. */
-async function download({ url, headers, signal, onHeader, onBody }: Stream) {
+async function download({ url, headers, signal, onHeader, onBody, written }: Stream) {
   const request = (url: string) => fetch(url, { headers, signal, cache: 'no-store' });
   let response = url.includes('?') ? undefined : await request(url).catch(() => undefined);
   if (!response || (response.redirected && !response.ok))
     response = await request(`${url.split('?')[0]}?direct=1`);
   onHeader(formatHeader(response));
   const reader = response.body?.getReader();
-  for (let part; (part = (await reader?.read())?.value);) onBody(part);
+  for (let part; (part = (await reader?.read())?.value); await written()) onBody(part);
 }
 
 /** Unlike fetch(), XMLHttpRequest reports the progress of a request's body. */
@@ -43,7 +45,7 @@ async function upload({ url, method, headers, body, signal, onSent, onHeader, on
   onBody(new Uint8Array(xhr.response));
 }
 
-export function streamImports({ wasm, baseUrl }: Host): WasmFunctions {
+export function streamImports({ wasm, baseUrl, backend }: Host): WasmFunctions {
   const active = new Map<number, AbortController>();
   // Browsers open six HTTP/1.1 connections to a server, so the parts of all uploads take turns on
   // two. Small files have their own, and so never wait behind the parts of a large one.
@@ -80,8 +82,10 @@ export function streamImports({ wasm, baseUrl }: Host): WasmFunctions {
         onSent: (size) => (extendTimeout(), report((exports) => exports.stream_sent(handle, size))),
         onHeader: (header) => pass('stream_header', header),
         onBody: (part) => pass('stream_body', part),
+        written: backend.written,
       };
       const request = async () => {
+        await backend.written();
         controller.signal.throwIfAborted();
         extendTimeout();
         await (stream.method === 'GET' ? download : upload)(stream);

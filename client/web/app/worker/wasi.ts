@@ -1,8 +1,8 @@
-// The WASI calls that libquipu makes (https://wasi.dev, preview 1), on a fixed set of files in the
-// origin private file system. Opening such a file is asynchronous, so all of them are opened in
-// advance, and an empty file stands for one that does not exist.
-import type { SyncFile } from '../engine/storage';
+// The WASI calls that libquipu makes (https://wasi.dev, preview 1), on a fixed set of files.
+// Opening a file is asynchronous in a browser, so all of them are opened in advance, and an empty
+// file stands for one that does not exist.
 import type { Wasm, WasmFunctions } from './host';
+import type { SyncFile } from './storage/backend';
 
 const MOUNT_POINT = '/data';
 const MOUNT_FD = 3;
@@ -111,7 +111,7 @@ export function wasiImports(
         if (file.write(data, { at: Number(at) }) !== data.length) return ENOSPC;
         setU32(out, data.length);
       }),
-    fd_sync: (fd) => withFile(fd, (file) => file.flush()),
+    fd_sync: (fd) => withFile(fd, (file) => void file.flush()),
     fd_close: () => 0,
   };
   // The C library links further calls that libquipu never makes.

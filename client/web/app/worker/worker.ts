@@ -6,8 +6,8 @@ import type { Host, Methods, WasmFunctions } from './host';
 import { Instance } from './instance';
 import { createSocket, fetchImports } from './network';
 import { engineError, PendingCalls, toProblem } from '../engine/protocol';
-import type { EndPhase, Outcome, Report, Request, StartOptions } from '../engine/protocol';
-import { DeviceStorage } from '../engine/storage';
+import type { End, Outcome, Report, Request, StartOptions } from '../engine/protocol';
+import { DeviceStorage } from './storage/device';
 import { wasiImports } from './wasi';
 
 const SLEEP_POLL_MS = 3000;
@@ -17,7 +17,7 @@ const ERR_VERSION = -7; // of enum quipu_status
 /** The main thread's calls have lower IDs. */
 const FIRST_OWN_ID = 2 ** 30;
 
-const instance = new Instance((error) => end('failed', crashProblem(error)));
+const instance = new Instance((error) => end({ end: 'failed', problem: crashProblem(error) }));
 const ownCalls = new PendingCalls(FIRST_OWN_ID);
 const workerCalls = new Map<number, AbortController>();
 let methods: Methods = {};
@@ -30,12 +30,16 @@ let stderr = '';
 
 let reports: Report[] = [];
 
+const afterWrites = (action: () => void) =>
+  storage ? storage.backend.afterWrites(action) : action();
+
 /** Reports that arise in one task share a message, so that the page renders once for them. */
 function report(item: Report) {
   if (reports.push(item) > 1) return;
   queueMicrotask(() => {
-    postMessage(reports);
+    const batch = reports;
     reports = [];
+    afterWrites(() => postMessage(batch));
   });
 }
 
@@ -51,14 +55,20 @@ function crashProblem(error: unknown): Problem {
   return { ...problem, message: stderr.trim() || problem.message };
 }
 
-function end(phase: EndPhase | 'closed' | 'replaced', problem: Problem | null = null) {
+function end(reason: End) {
   if (state === 'ended') return;
   state = 'ended';
   instance.halt();
   socket?.imports.socket_close();
-  report({ end: phase, problem });
+  report(reason);
   // In Chromium, closing a file that was deleted blocks. Terminating the worker also closes it.
-  if (phase === 'closed') storage?.close();
+  if (reason.end === 'closed') afterWrites(() => storage?.close());
+}
+
+/** Ends without waiting for writes that will never complete. */
+function abandon(reason: End) {
+  end(reason);
+  postMessage([reason]);
 }
 
 // ---- Calls
@@ -90,11 +100,11 @@ async function callWorker(id: number, method: string, params: unknown) {
 
 // ---- Starting
 
-function createImports(baseUrl: string, { directory, files }: DeviceStorage) {
+function createImports(baseUrl: string, { backend }: DeviceStorage) {
   const host: Host = {
     wasm: instance,
     baseUrl,
-    directory,
+    backend,
     call: (method, params, signal) =>
       ownCalls.add((id) => callBridge(id, method, params), cancelBridge, signal),
   };
@@ -108,7 +118,7 @@ function createImports(baseUrl: string, { directory, files }: DeviceStorage) {
     ...attachments.imports,
   };
   const log = (text: string) => (stderr = (stderr + text).slice(-400));
-  return { host: own, wasi_snapshot_preview1: wasiImports(instance, files, log) };
+  return { host: own, wasi_snapshot_preview1: wasiImports(instance, backend.database, log) };
 }
 
 async function createKey(storage: DeviceStorage): Promise<Uint8Array> {
@@ -140,25 +150,24 @@ async function compile(): Promise<WebAssembly.Module> {
   }
 }
 
-async function start({ profile, baseUrl, hadAccount, storageId }: StartOptions) {
-  // Private windows of some browsers have the API, but deny access.
-  const root = await navigator.storage.getDirectory().catch(() => null);
-  if (!root || !('createSyncAccessHandle' in FileSystemFileHandle.prototype))
-    return end('unsupported');
+async function start(options: StartOptions) {
   const [module, opened] = await Promise.all([
     compile(),
-    DeviceStorage.open(root, profile, !hadAccount),
+    DeviceStorage.open(options, {
+      onDeleted: () => abandon({ end: 'evicted' }),
+      onLost: (missingBytes) => abandon({ end: 'lost', missingBytes }),
+      onSpace: () => report({ full: false }),
+    }),
   ]);
-  if (!opened) return end('evicted');
+  if (!opened) return end({ end: 'evicted' });
   storage = opened;
-  storage.onDeleted(() => end('evicted'));
+  const { id, ephemeral } = storage.layout;
+  if (options.storageId && options.storageId !== id) return end({ end: 'replaced' });
   const key = await storage.loadKey();
-  if (hadAccount && !storage.hasDatabase()) return end('evicted');
-  if (storageId && storageId !== storage.id) return end('replaced');
-  await instance.load(module, createImports(baseUrl, storage));
+  await instance.load(module, createImports(options.baseUrl, storage));
   openDevice(key ?? (await createKey(storage)));
   state = 'ready';
-  report({ ready: true, storageId: storage.id });
+  report({ ready: true, storageId: id, ephemeral });
   instance.start();
   watchForSleep();
 }
@@ -190,12 +199,13 @@ function handle(request: Request) {
       return socket?.drop();
     case 'close':
       instance.enter((exports) => exports.close());
-      return end('closed');
+      return end({ end: 'closed' });
   }
 }
 
 onmessage = ({ data: request }: MessageEvent<Request>) => {
-  if (request.type === 'start') start(request).catch((e) => end('failed', crashProblem(e)));
+  if (request.type === 'start')
+    start(request).catch((e) => end({ end: 'failed', problem: crashProblem(e) }));
   else if (state === 'ready') handle(request);
-  else if (request.type === 'close') end('closed');
+  else if (request.type === 'close') end({ end: 'closed' });
 };
