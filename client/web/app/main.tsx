@@ -3,6 +3,7 @@ import './trusted-types';
 import './ui/theme.css';
 import './ui/ui.css';
 import { createRoot } from 'react-dom/client';
+import { startAutomaticLock } from './account/automaticLock';
 import { startDemo } from './account/demo';
 import { App } from './App';
 import { startTranslation } from './i18n';
@@ -12,4 +13,5 @@ void startTranslation().then(() => {
   startDemo();
   createRoot(document.getElementById('root')!).render(<App />);
   startPwa();
+  startAutomaticLock();
 });

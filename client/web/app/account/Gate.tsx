@@ -15,6 +15,7 @@ import { useSetupOpen } from './flow';
 import { Frame, Logo, Step } from './Frame';
 import { deleteLocalData } from './logout';
 import { Setup } from './Setup';
+import { Unlock } from './Unlock';
 
 /** The logo fades in after a delay, so that a fast start shows no intermediate screen. */
 const Splash = () => (
@@ -75,6 +76,8 @@ function Phase({ children }: { children: ReactNode }) {
           </Button>
         </Obstacle>
       );
+    case 'locked':
+      return <Unlock />;
     case 'unsupported':
       return (
         <Obstacle icon={MonitorX} name={isSecureContext ? 'unsupported' : 'insecure'}>

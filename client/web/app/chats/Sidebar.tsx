@@ -2,12 +2,13 @@
 import './chats.css';
 // prettier-ignore
 import {
-  Archive, CheckCheck, EllipsisVertical, Inbox, Keyboard, Link, MessagesSquare, Phone, SquarePen,
-  Users,
+  Archive, CheckCheck, EllipsisVertical, Inbox, Keyboard, Link, LockKeyhole, MessagesSquare,
+  Phone, SquarePen, Users,
 } from 'lucide-react';
 import { useState, type KeyboardEvent } from 'react';
 import { Avatar } from '../avatar/Avatar';
 import type { Conversation } from '../engine/api';
+import { lock, useRuntime } from '../engine/client';
 import { t } from '../i18n';
 import { formatNumber } from '../i18n/format';
 import { useConversations } from '../state/conversations';
@@ -56,6 +57,8 @@ function Header() {
     { icon: Inbox, label: t('chats.requestsPage.title'), onSelect: goTo('requests') },
     { icon: Keyboard, label: t('chats.keys.title'), onSelect: showShortcuts },
   ];
+  if (useRuntime((s) => s.hasLock))
+    items.push({ icon: LockKeyhole, label: t('settings.lock.now'), onSelect: lock });
   return (
     <header className="pane-header chats-header">
       <img src="icon.svg" alt="" width={30} height={30} />

@@ -133,4 +133,9 @@ export interface Engine extends Omit<BridgeMethods<Results>, 'sendData' | 'readA
    * the Blob is derived from the content, and is never one that a browser can execute.
    */
   download(params: { attachment: number }, signal?: AbortSignal): Promise<Blob>;
+  /**
+   * Replaces the passphrase that encrypts the database key. An empty one means no app lock. Fails
+   * with the code "passphrase" if `current` is wrong.
+   */
+  setAppLock(params: { current: string; passphrase: string }): Promise<void>;
 }

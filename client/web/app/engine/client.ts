@@ -6,7 +6,7 @@ import { create } from 'zustand';
 import { EngineError, type Engine, type EngineEvent, type Problem, type Status } from './api';
 import { accountMarker } from './marker';
 import { canceled, DISK_FULL, PendingCalls, storagePrefix, toProblem } from './protocol';
-import type { EndPhase, Report, Request } from './protocol';
+import type { EndPhase, Report, Request, StartOptions } from './protocol';
 import { deleteStorage } from './storage';
 
 const CLOSE_TIMEOUT_MS = 2000;
@@ -22,22 +22,26 @@ export const profile = isProfileValid ? requestedProfile : '.invalid';
 export interface Runtime {
   /**
    * "other-tab": another tab owns the engine; this one starts when that one closes.
+   * "locked": the engine waits for unlock(). "locking": the page is about to reload.
    * "unsupported": the browser or the context lacks a required feature.
    * "evicted": the browser deleted the storage of an account that was set up here.
    * "failed": the database cannot be opened, or the engine crashed.
    */
-  phase: 'starting' | 'ready' | 'other-tab' | EndPhase;
+  phase: 'starting' | 'ready' | 'other-tab' | 'locked' | 'locking' | EndPhase;
   problem: Problem | null;
   /** This is known to be a private window, whose data the browser deletes when it closes. */
   ephemeral: boolean;
   /** The worker refuses all writes until the storage has space. */
   full: boolean;
+  /** The app lock is on, and this page has been unlocked. */
+  hasLock: boolean;
 }
 export const useRuntime = create<Runtime>(() => ({
   phase: 'starting',
   problem: null,
   ephemeral: false,
   full: false,
+  hasLock: false,
 }));
 
 const setPhase = (phase: Runtime['phase'], problem: Problem | null = null) =>
@@ -61,10 +65,11 @@ let claim: AbortController | null = null;
 /** The rejection of all calls after the engine has ended in this tab. */
 let fatal: Problem | null = null;
 
-/** Whether the page is about to reload because its account's data was deleted. */
+/** Whether the page is about to reload because it is locked, or its data was deleted. */
 export const isLoggedOut = () => fatal?.code === 'canceled';
 let signedIn = false;
 let storageId = '';
+let unlockedKey: StartOptions['unlockedKey'] = null;
 
 // Logging out cancels every call, including those of background tasks that expect no failure.
 addEventListener('unhandledrejection', (event) => {
@@ -131,6 +136,13 @@ function onReport(report: Report) {
     pending.settle(report);
   } else if ('full' in report) {
     useRuntime.setState(report);
+  } else if ('locked' in report) {
+    // A page that another tab has turned the lock on for still has messages in its memory.
+    if (storageId) void lock();
+    else if (!current?.onEnd) setPhase('locked', report.problem);
+  } else if ('unlockedKey' in report) {
+    unlockedKey = report.unlockedKey;
+    useRuntime.setState({ hasLock: !!unlockedKey });
   } else if ('ready' in report) {
     if (current?.onEnd) return;
     current!.ready = true;
@@ -174,6 +186,7 @@ function startWorker(missingBytes = 0, hadAccount = false) {
     hadAccount: hadAccount || marker.isSet(),
     storageId,
     missingBytes,
+    unlockedKey,
   };
   worker.postMessage(request);
 }
@@ -248,6 +261,22 @@ function start(steal: boolean) {
 /** Asks the owning tab to close the engine, and starts it in this tab. */
 export function takeOver(): void {
   if (useRuntime.getState().phase === 'other-tab') void closeWorker().then(() => start(true));
+}
+
+/** In the phase "locked". A wrong passphrase replaces the problem. */
+export function unlock(passphrase: string): void {
+  current?.worker.postMessage({ type: 'unlock', passphrase } satisfies Request);
+}
+
+/** Closes the engine, and reloads the page, which discards the key and all decrypted data. */
+export async function lock(): Promise<void> {
+  if (isLoggedOut()) return;
+  fatal = canceled().problem;
+  setPhase('locking');
+  await closeWorker();
+  // Closing a menu or a dialog goes back in the history, which can cancel a reload.
+  addEventListener('popstate', () => location.reload());
+  location.reload();
 }
 
 /** Closes the engine, deletes all data of this profile and reloads the page with `fragment`. */

@@ -10,12 +10,15 @@ export interface StartOptions {
   storageId: string;
   /** From the report with which the previous worker ended, or 0. */
   missingBytes: number;
+  /** From the previous worker's report, so that a restart does not ask for the passphrase. */
+  unlockedKey: Uint8Array<ArrayBuffer> | null;
 }
 
 export type Request =
   | ({ type: 'start' } & StartOptions)
   | { type: 'call'; id: number; method: string; params: unknown }
   | { type: 'cancel'; id: number }
+  | { type: 'unlock'; passphrase: string }
   /** See quipu_check_connection(). */
   | { type: 'check-connection' }
   /** The network is gone, so the connection is probably dead. */
@@ -41,6 +44,10 @@ export type Report =
   | { event: EngineEvent }
   | { ready: true; storageId: string; ephemeral: boolean }
   | { full: false }
+  /** The worker waits for an `unlock` request. The problem is that of the previous one. */
+  | { locked: true; problem: Problem | null }
+  /** The database key if the app lock is on, and otherwise null. */
+  | Pick<StartOptions, 'unlockedKey'>
   | End;
 
 /** Starts the names of all of a profile's locks, databases, caches and localStorage keys. */

@@ -31,6 +31,8 @@ const useSpeed = create(() => ({ speed: 1 }));
 const audio = new Audio();
 let release: (() => void) | undefined;
 
+export const isAudioPlaying = () => usePlayer.getState().playing;
+
 export function stopAudio() {
   if (!release) return;
   audio.removeAttribute('src');

@@ -18,6 +18,8 @@ export interface Preferences {
   microphone: string;
   camera: string;
   speaker: string;
+  /** The inactivity after which the app lock closes, if it is on. */
+  lockAfterS: number;
 }
 
 export const usePreferences = create<Preferences>()(
@@ -33,6 +35,7 @@ export const usePreferences = create<Preferences>()(
       microphone: '',
       camera: '',
       speaker: '',
+      lockAfterS: 300,
     }),
     {
       name: `quipu/${profile}/preferences`,

@@ -8,6 +8,7 @@ import {
   Info,
   KeyRound,
   Lock,
+  LockKeyhole,
   LogOut,
   Mic,
   MonitorSmartphone,
@@ -25,12 +26,14 @@ import { Page, Row, Section } from '../ui/controls';
 import { plainName } from '../ui/text';
 import { Pin, Privacy, Profile } from './account';
 import { Devices } from './LinkedDevices';
+import { AppLock } from './AppLock';
 import { About, Appearance, Install, Notifications, Storage } from './device';
 
 const PAGES = {
   profile: { icon: User, Content: Profile },
   privacy: { icon: Lock, Content: Privacy },
   pin: { icon: KeyRound, Content: Pin },
+  lock: { icon: LockKeyhole, Content: AppLock },
   devices: { icon: MonitorSmartphone, Content: Devices },
   notifications: { icon: Bell, Content: Notifications },
   media: { icon: Mic, Content: DeviceChoice },
@@ -42,7 +45,7 @@ const PAGES = {
 type Name = keyof typeof PAGES;
 
 const GROUPS: Name[][] = [
-  ['privacy', 'pin', 'devices'],
+  ['privacy', 'pin', 'lock', 'devices'],
   ['notifications', 'media', 'appearance', 'storage', 'install', 'about'],
 ];
 

@@ -4,6 +4,7 @@ import type { EngineEvent, Problem } from '../engine/api';
 import { createAttachments } from './attachments';
 import type { Host, Methods, WasmFunctions } from './host';
 import { Instance } from './instance';
+import { DatabaseKey } from './key';
 import { createSocket, fetchImports } from './network';
 import { engineError, PendingCalls, toProblem } from '../engine/protocol';
 import type { End, Outcome, Report, Request, StartOptions } from '../engine/protocol';
@@ -12,7 +13,6 @@ import { wasiImports } from './wasi';
 
 const SLEEP_POLL_MS = 3000;
 const SLEEP_MIN_MS = 10_000;
-const KEY_FILE_MAX = 256;
 const ERR_VERSION = -7; // of enum quipu_status
 /** The main thread's calls have lower IDs. */
 const FIRST_OWN_ID = 2 ** 30;
@@ -22,6 +22,7 @@ const ownCalls = new PendingCalls(FIRST_OWN_ID);
 const workerCalls = new Map<number, AbortController>();
 let methods: Methods = {};
 let storage: DeviceStorage | undefined;
+let databaseKey: DatabaseKey | undefined;
 let socket: ReturnType<typeof createSocket> | undefined;
 let state: 'starting' | 'ready' | 'ended' = 'starting';
 let stderr = '';
@@ -110,7 +111,10 @@ function createImports(baseUrl: string, { backend }: DeviceStorage) {
   };
   socket = createSocket(host);
   const attachments = createAttachments(host);
-  methods = attachments.methods;
+  methods = {
+    ...attachments.methods,
+    setAppLock: ({ current, passphrase }) => databaseKey!.setPassphrase(current, passphrase),
+  };
   const own: WasmFunctions = {
     output: onBridgeOutput,
     ...socket.imports,
@@ -119,17 +123,6 @@ function createImports(baseUrl: string, { backend }: DeviceStorage) {
   };
   const log = (text: string) => (stderr = (stderr + text).slice(-400));
   return { host: own, wasi_snapshot_preview1: wasiImports(instance, backend.database, log) };
-}
-
-async function createKey(storage: DeviceStorage): Promise<Uint8Array> {
-  const key = instance.enter((exports) =>
-    instance.lend(new Uint8Array(KEY_FILE_MAX), (pointer, capacity) => {
-      const size = exports.create_key(pointer, capacity);
-      return instance.bytes(pointer, size).slice();
-    }),
-  );
-  await storage.saveKey(key);
-  return key;
 }
 
 function openDevice(key: Uint8Array) {
@@ -163,9 +156,11 @@ async function start(options: StartOptions) {
   storage = opened;
   const { id, ephemeral } = storage.layout;
   if (options.storageId && options.storageId !== id) return end({ end: 'replaced' });
-  const key = await storage.loadKey();
   await instance.load(module, createImports(options.baseUrl, storage));
-  openDevice(key ?? (await createKey(storage)));
+  databaseKey = new DatabaseKey(instance, storage, report);
+  const key = await databaseKey.obtain(options.unlockedKey);
+  if (state === 'ended') return;
+  openDevice(key);
   state = 'ready';
   report({ ready: true, storageId: id, ephemeral });
   instance.start();
@@ -207,5 +202,6 @@ onmessage = ({ data: request }: MessageEvent<Request>) => {
   if (request.type === 'start')
     start(request).catch((e) => end({ end: 'failed', problem: crashProblem(e) }));
   else if (state === 'ready') handle(request);
+  else if (request.type === 'unlock') databaseKey?.onPassphrase?.(request.passphrase);
   else if (request.type === 'close') end({ end: 'closed' });
 };

@@ -26,8 +26,11 @@ WASM_IMPORT(socket_send) void js_socket_send(const void *p, size_t n);
 WASM_IMPORT(socket_close) void js_socket_close(void);
 WASM_IMPORT(socket_unsent) size_t js_socket_unsent(void);
 
-/* Writes the contents of a new key file, and returns their size. */
-WASM_EXPORT(create_key) size_t web_create_key(uint8_t *out, size_t capacity);
+/* Replaces a key file of `size` bytes with one that has the passphrase `to` instead of `from`. An
+ * empty passphrase means none, and an empty file a new key. Returns the new size, 0 if `from` is
+ * wrong, or -1. web_open_error() explains both failures. */
+WASM_EXPORT(convert_key)
+int web_convert_key(uint8_t *file, size_t size, size_t capacity, const char *from, const char *to);
 /* Returns 0, or an enum quipu_status that web_open_error() explains. */
 WASM_EXPORT(open) int web_open(const uint8_t *key, size_t size);
 WASM_EXPORT(open_error) const char *web_open_error(void);
@@ -166,22 +169,36 @@ static const struct runtime_host_ops host_ops = {
 	.pump = pump,
 };
 
-size_t web_create_key(uint8_t *out, size_t capacity)
+int web_convert_key(uint8_t *file, size_t size, size_t capacity, const char *from, const char *to)
 {
-	struct buf file = BUF_INIT;
+	/* RFC 9106, section 4, second option. WebAssembly never returns memory, and phones have
+	 * little. */
+	const struct key_wrap_cost cost = { .passes = 3, .memory_kib = 64 * 1024 };
+	const struct bytes old_passphrase = bytes_text(from), new_passphrase = bytes_text(to);
+	struct buf converted = BUF_INIT;
 	struct vault *vault;
-	size_t size;
+	struct err e;
+	int rv = 0, result;
 
 	prim_init();
-	vault = vault_new(&rand_real);
-	AZ(vault_export_key(vault, NULL, (struct key_wrap_cost){ 0 }, &rand_real, &file, NULL));
+	if (size)
+		rv = vault_import_key(&vault, file, size, *from ? &old_passphrase : NULL, &e);
+	else
+		vault = vault_new(&rand_real);
+	if (!rv)
+		rv = vault_export_key(vault, *to ? &new_passphrase : NULL, cost, &rand_real,
+				      &converted, &e);
 	vault_free(vault);
-	size = file.len;
-	AN(size <= capacity);
-	memcpy(out, file.data, size);
-	prim_wipe(file.data, size);
-	buf_release(&file);
-	return size;
+	if (rv) {
+		runtime_fail(&host.open_error, QUIPU_ERR_STORAGE, "store", "%s", e.msg);
+		result = rv == ERR_PERM ? 0 : -1;
+	} else {
+		AN(converted.len <= capacity);
+		memcpy(file, converted.data, converted.len);
+		result = (int)converted.len;
+	}
+	prim_wipe_buf(&converted);
+	return result;
 }
 
 int web_open(const uint8_t *key, size_t size)

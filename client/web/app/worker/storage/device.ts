@@ -25,6 +25,8 @@ interface WrappedKey {
   wrappingKey: CryptoKey;
   iv: Uint8Array<ArrayBuffer>;
   ciphertext: ArrayBuffer;
+  /** The key file is itself encrypted, with the passphrase of the app lock. */
+  hasPassphrase: boolean;
 }
 
 type Listeners = Pick<Options, 'onLost' | 'onSpace'> & { onDeleted(): void };
@@ -85,6 +87,10 @@ export class DeviceStorage {
     return new DeviceStorage(db, layout, backend, stored?.key);
   }
 
+  get hasPassphrase(): boolean {
+    return !!this.key?.hasPassphrase;
+  }
+
   async loadKey(): Promise<Uint8Array<ArrayBuffer> | null> {
     if (!this.key) return null;
     const { wrappingKey, iv, ciphertext } = this.key;
@@ -94,14 +100,14 @@ export class DeviceStorage {
   }
 
   /** Returns once the key is on disk. */
-  async saveKey(file: Uint8Array<ArrayBuffer>): Promise<void> {
+  async saveKey(file: Uint8Array<ArrayBuffer>, hasPassphrase: boolean): Promise<void> {
     const wrappingKey = await crypto.subtle.generateKey({ name: 'AES-GCM', length: 256 }, false, [
       'encrypt',
       'decrypt',
     ]);
     const iv = crypto.getRandomValues(new Uint8Array(12));
     const ciphertext = await crypto.subtle.encrypt({ name: 'AES-GCM', iv }, wrappingKey, file);
-    const record = { layout: this.layout, key: { wrappingKey, iv, ciphertext } };
+    const record = { layout: this.layout, key: { wrappingKey, iv, ciphertext, hasPassphrase } };
     // add() fails if another tab has created the profile meanwhile.
     await update(this.db, KEY_STORE, (store) => store[this.key ? 'put' : 'add'](record, KEY_ID));
     this.key = record.key;
