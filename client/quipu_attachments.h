@@ -16,6 +16,7 @@ extern "C" {
 #endif
 
 struct quipu;
+struct quipu_attachment;
 struct quipu_draft;
 struct quipu_error;
 struct quipu_message;
@@ -99,6 +100,34 @@ struct quipu_storage {
 	bool low; /* automatic downloads are paused, or being retried, for lack of space */
 };
 int quipu_get_storage(struct quipu *q, struct quipu_storage *storage, struct quipu_error *error);
+
+struct quipu_conversation_usage {
+	uint64_t conversation;
+	uint64_t files, bytes; /* a forwarded file counts in each of its conversations */
+};
+struct quipu_stored_file {
+	uint64_t conversation, message; /* the first that has the file */
+	const struct quipu_attachment *attachment;
+};
+#define QUIPU_LARGEST_MAX 50
+/* Both lists are ordered by descending size. */
+struct quipu_usage {
+	size_t n_conversations, n_largest;
+	const struct quipu_conversation_usage *conversations;
+	const struct quipu_stored_file *largest; /* at most QUIPU_LARGEST_MAX */
+};
+/* Describes the attachments that are on this device: those of a conversation, or all if that is
+ * 0. */
+int quipu_get_usage(struct quipu *q, uint64_t conversation, struct quipu_usage **usage,
+		    struct quipu_error *error);
+/* Deletes this device's copy of one attachment, or of all attachments of a conversation. The other
+ * argument must be 0. Sets *freed to the number of bytes. Forwarded copies share a file, and lose
+ * it together. Files that are still being sent are kept.
+ *
+ * The messages stay, and quipu_read_attachment() downloads a file again if the server or another
+ * device still has it. Errors: QUIPU_ERR_INVALID, QUIPU_ERR_NOT_FOUND. */
+int quipu_remove_local_copies(struct quipu *q, uint64_t conversation, uint64_t attachment,
+			      uint64_t *freed, struct quipu_error *error);
 
 /* Scales an image file down to a picture for a profile or group, without its metadata. Needs no
  * network. Errors: QUIPU_ERR_INVALID; QUIPU_ERR_DENIED if quipu-image is not installed. */

@@ -69,9 +69,14 @@ void files_assign(struct quipu *q, uint64_t file, const struct attachment *a, ui
 }
 
 /* Names are random, because a counter would repeat after a rollback. */
+static uint64_t new_name(struct quipu *q)
+{
+	return 1 + rand_below(q->rand, INT64_MAX);
+}
+
 uint64_t files_create(struct quipu *q, const struct attachment *a)
 {
-	uint64_t file = 1 + rand_below(q->rand, INT64_MAX);
+	uint64_t file = new_name(q);
 
 	if (a)
 		files_assign(q, file, a, 0);
@@ -97,6 +102,17 @@ void files_release_upload(struct quipu *q, uint64_t upload)
 		" WHERE upload <> 0 AND upload = ?",
 		"i", upload);
 	attachments_wake(q);
+}
+
+uint64_t files_discard_content(struct quipu *q, uint64_t file)
+{
+	uint64_t empty = new_name(q);
+
+	db_exec(q->db, "UPDATE files SET id = ?, stored = 0 WHERE id = ?", "ii", empty, file);
+	db_exec(q->db, "UPDATE attachments SET file = ? WHERE file = ?", "ii", empty, file);
+	insert_unused(q, file);
+	attachments_wake(q);
+	return empty;
 }
 
 /* ---- Open files -------------------------------------------------------------------------- */

@@ -18,6 +18,9 @@ void files_assign(struct quipu *q, uint64_t file, const struct attachment *a, ui
 /* Give up a file, or those of a pending upload, unless a message refers to them. */
 void files_release(struct quipu *q, uint64_t file);
 void files_release_upload(struct quipu *q, uint64_t upload);
+/* Replaces a file with an empty one for the same object, and returns that. The old one is deleted
+ * like any unused file. */
+uint64_t files_discard_content(struct quipu *q, uint64_t file);
 /* Deletes some of the unused files. Call it outside a transaction. Returns true to be called
  * again. */
 bool files_collect(struct quipu *q);

@@ -222,6 +222,10 @@ bool reading_poll(struct reading *r)
 			fail_missing(r);
 		return false;
 	}
+	if (r->file != row.file) { /* the user has removed the local copy */
+		local_file_close(&r->source);
+		r->file = row.file;
+	}
 	if (!row.stored) {
 		obtain(r, &row);
 		return false;

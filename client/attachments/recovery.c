@@ -301,6 +301,14 @@ void recovery_on_forward(struct quipu *q, const struct msgrow *message, const st
 	add_resend(q, FORWARD, &ref);
 }
 
+bool recovery_is_forwarding(struct quipu *q, uint64_t file)
+{
+	return db_scalar(q->db,
+			 "SELECT 1 FROM attachment_resends WHERE account = ?"
+			 " AND fingerprint = (SELECT fingerprint FROM files WHERE id = ?)",
+			 "ii", FORWARD, file);
+}
+
 void recovery_on_fetch_ended(struct quipu *q, uint64_t file)
 {
 	db_exec(q->db,

@@ -14,6 +14,8 @@ void recovery_on_expired(struct quipu *q, struct attachment_row *row);
 void recovery_on_wrong_data(struct quipu *q, struct attachment_row *row);
 /* Makes sure that the server has a forwarded attachment. */
 void recovery_on_forward(struct quipu *q, const struct msgrow *message, const struct attachment *a);
+/* Returns true if a forward of this device may still have to upload the file. */
+bool recovery_is_forwarding(struct quipu *q, uint64_t file);
 /* Resumes the answers that wait for the download of a file. */
 void recovery_on_fetch_ended(struct quipu *q, uint64_t file);
 bool recovery_has_other_devices(struct quipu *q);

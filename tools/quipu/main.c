@@ -272,6 +272,18 @@ static const struct cli_command commands[] = {
 			 "your other devices.\n" ABOUT_CHAT,
 	  .example = "quipu get bob\n"
 		     "quipu get 3 --output ~/Downloads" },
+	{ "storage", "[CHAT]", "Show the space that attachments use", RUN(cmd_storage),
+	  .description = "Lists the chats that have attachments on this device, and the 50 "
+			 "largest files.\n" ABOUT_CHAT,
+	  .example = "quipu storage" },
+	{ "storage remove", "CHAT|NUMBER", "Remove attachments from this device",
+	  RUN(cmd_storage_remove),
+	  .description = "Removes all files of CHAT, or the one with NUMBER, also where they "
+			 "were forwarded. The messages stay. \"quipu get\" downloads a file "
+			 "again if the server or another device still has it. Files that are "
+			 "still being sent are kept.",
+	  .example = "quipu storage remove bob\n"
+		     "quipu storage remove 3" },
 	{ "flush", "", "Send the messages that are waiting in the outbox", RUN(cmd_flush),
 	  .description = "The outbox is a queue on this device. It holds the messages that the "
 			 "server has not acknowledged yet, for example because you were "

@@ -163,6 +163,26 @@ static int get_storage(struct bridge_call *c)
 	return quipu_get_storage(c->q, c->out, &c->error);
 }
 
+static int get_usage(struct bridge_call *c)
+{
+	struct quipu_usage *usage;
+	int rv = quipu_get_usage(c->q, param_id(c, "conversation"), &usage, &c->error);
+
+	c->out = usage;
+	return rv;
+}
+
+static int remove_local_copies(struct bridge_call *c)
+{
+	return quipu_remove_local_copies(c->q, param_id(c, "conversation"),
+					 param_uint(c, "attachment"), &c->value, &c->error);
+}
+
+static json_t *freed_bytes(struct bridge_call *c)
+{
+	return json_integer((json_int_t)c->value);
+}
+
 /* ---- Events ------------------------------------------------------------------------------ */
 
 static void flush(struct quipu *q)
@@ -193,6 +213,9 @@ static const struct bridge_method methods[] = {
 	/* Returns those of the attachments whose message was deleted or has expired. */
 	{ "missingAttachments", "attachments:uints", find_missing, state_result },
 	{ "getStorage", "", get_storage, bridge_out_storage },
+	{ "getUsage", "conversation?id", get_usage, bridge_out_usage },
+	{ "removeLocalCopies", "conversation?id attachment?uint", remove_local_copies,
+	  freed_bytes },
 	{ 0 },
 };
 

@@ -14,6 +14,7 @@ command_fn cmd_reply, cmd_react, cmd_edit, cmd_delete, cmd_forward, cmd_prove;
 command_fn cmd_chats, cmd_chats_delete, cmd_read, cmd_unread, cmd_mute, cmd_pin, cmd_archive,
 	cmd_label, cmd_timer;
 command_fn cmd_history, cmd_calls, cmd_search, cmd_follow, cmd_ack, cmd_get;
+command_fn cmd_storage, cmd_storage_remove;
 command_fn cmd_group_create, cmd_group_list, cmd_group_members, cmd_group_add, cmd_group_remove,
 	cmd_group_leave, cmd_group_rename, cmd_group_timer, cmd_group_promote, cmd_group_demote,
 	cmd_group_rules, cmd_group_invite, cmd_group_join, cmd_group_invitations, cmd_group_accept,

@@ -1,5 +1,6 @@
 /* `quipu get`: lists and downloads attachments. An attachment is selected by its number in the
- * list, or by the object ID that --json prints. Listing works offline. */
+ * list, or by the object ID that --json prints. Listing works offline.
+ * `quipu storage` shows and removes the copies on this device. */
 #include "base/codec/hex.h"
 #include "client/quipu_attachments.h"
 #include "tools/lib/table.h"
@@ -148,4 +149,84 @@ int cmd_get(struct app *a, char **argv)
 		rv = status ? status : rv;
 	}
 	return rv ? rv : *argv ? a->status : APP_OK;
+}
+
+static void print_usage_json(const struct quipu_usage *usage)
+{
+	for (size_t i = 0; i < usage->n_conversations; i++) {
+		const struct quipu_conversation_usage *c = &usage->conversations[i];
+
+		view_event("usage", "{s:o,s:I,s:I}", "conversation", view_id(c->conversation),
+			   "files", (json_int_t)c->files, "bytes", (json_int_t)c->bytes);
+	}
+	for (size_t i = 0; i < usage->n_largest; i++) {
+		const struct quipu_stored_file *f = &usage->largest[i];
+
+		view_event("stored", "{s:o,s:I,s:o,s:I}", "conversation", view_id(f->conversation),
+			   "number", (json_int_t)f->attachment->id, "name",
+			   view_string(f->attachment->name), "size",
+			   (json_int_t)f->attachment->size);
+	}
+}
+
+static void print_usage_tables(struct app *a, const struct quipu_usage *usage)
+{
+	struct table t;
+
+	table_init(&t, "chat files size");
+	for (size_t i = 0; i < usage->n_conversations; i++) {
+		table_cell(&t, "%s", view_name(a, usage->conversations[i].conversation));
+		table_cell(&t, "%" PRIu64, usage->conversations[i].files);
+		table_cell(&t, "%s", view_size(usage->conversations[i].bytes));
+	}
+	table_print(&t, stdout);
+	putchar('\n');
+	table_init(&t, "number chat name size");
+	for (size_t i = 0; i < usage->n_largest; i++) {
+		const struct quipu_attachment *f = usage->largest[i].attachment;
+
+		table_cell(&t, "%" PRIu64, f->id);
+		table_cell(&t, "%s", view_name(a, usage->largest[i].conversation));
+		table_cell(&t, "%s", *f->name ? view_safe(f->name) : "file");
+		table_cell(&t, "%s", view_size(f->size));
+	}
+	table_print(&t, stdout);
+}
+
+int cmd_storage(struct app *a, char **argv)
+{
+	struct quipu_usage *usage;
+	struct quipu_error e;
+	uint64_t conversation;
+	int rv = app_open_chat(a, argv[0], &conversation);
+
+	if (rv)
+		return rv;
+	if (quipu_get_usage(a->q, conversation, &usage, &e))
+		return app_report(a, &e);
+	if (a->opt.json)
+		print_usage_json(usage);
+	else if (usage->n_conversations)
+		print_usage_tables(a, usage);
+	else
+		app_notice(a, "no attachments are stored on this device");
+	quipu_free(usage);
+	return APP_OK;
+}
+
+int cmd_storage_remove(struct app *a, char **argv)
+{
+	uint64_t conversation, number = 0, freed;
+	struct quipu_error e;
+	int rv = app_open_chat(a, parse_number(argv[0], &number) ? NULL : argv[0], &conversation);
+
+	if (rv)
+		return rv;
+	if (quipu_remove_local_copies(a->q, conversation, number, &freed, &e))
+		return app_report(a, &e);
+	if (a->opt.json)
+		view_event("removed", "{s:I}", "bytes", (json_int_t)freed);
+	else
+		app_notice(a, "freed %s", view_size(freed));
+	return APP_OK;
 }

@@ -116,6 +116,7 @@ interface Results {
   inspectFile: FileType;
   getUploads: Upload[];
   missingAttachments: number[];
+  removeLocalCopies: number;
 }
 
 /**

@@ -27,7 +27,8 @@ import { plainName } from '../ui/text';
 import { Pin, Privacy, Profile } from './account';
 import { Devices } from './LinkedDevices';
 import { AppLock } from './AppLock';
-import { About, Appearance, Install, Notifications, Storage } from './device';
+import { About, Appearance, Install, Notifications } from './device';
+import { Storage } from './Storage';
 
 const PAGES = {
   profile: { icon: User, Content: Profile },

@@ -1,23 +1,13 @@
 // The pages for the settings that apply only to this browser.
-import {
-  BellOff,
-  CircleCheck,
-  Download,
-  HardDrive,
-  Paperclip,
-  ShieldAlert,
-  ShieldCheck,
-} from 'lucide-react';
+import { BellOff, CircleCheck, Download } from 'lucide-react';
 import { Logo } from '../account/Frame';
-import { engine, useRuntime } from '../engine/client';
 import { LANGUAGES, t } from '../i18n';
-import { formatSize } from '../i18n/format';
 import { usePreferences } from '../preferences';
 import { install, useInstall } from '../pwa/install';
 import { enableNotifications, useNotificationPermission } from '../pwa/permission';
 import { usePushState } from '../pwa/push';
 import { Button, ChoiceRow, Row, Section } from '../ui/controls';
-import { showError, showToast } from '../ui/toast';
+import { showError } from '../ui/toast';
 import { Hint, Intro, useLoaded } from './parts';
 
 const set = usePreferences.setState;
@@ -126,53 +116,6 @@ export function Appearance() {
           checked={enterSends}
           onChange={(enterSends) => set({ enterSends })}
         />
-      </Section>
-    </>
-  );
-}
-
-export function Storage() {
-  const { value, reload, fallback } = useLoaded(async () => ({
-    ...(await navigator.storage?.estimate?.()),
-    persisted: await navigator.storage?.persisted?.(),
-    attachments: await engine.getStorage(),
-  }));
-  if (!value) return fallback;
-  const { persisted, attachments, usage = attachments.bytes } = value;
-  const { ephemeral } = useRuntime.getState();
-  const persist = async () =>
-    (await navigator.storage.persist()) ? reload() : showToast(t('settings.storage.refused'));
-  return (
-    <>
-      <Intro
-        icon={HardDrive}
-        title={t('settings.storage.used', { size: formatSize(usage) })}
-        text={t('settings.storage.hint')}
-      />
-      <Section>
-        <Row
-          icon={Paperclip}
-          title={t('settings.storage.attachments', { size: formatSize(attachments.bytes) })}
-          detail={t(
-            attachments.low ? 'account.banner.storageLowText' : 'settings.storage.attachmentsText',
-          )}
-        />
-        <Row
-          icon={persisted ? ShieldCheck : ShieldAlert}
-          title={t(persisted ? 'settings.storage.protected' : 'settings.storage.unprotected')}
-          detail={t(
-            ephemeral
-              ? 'account.private.text'
-              : persisted
-                ? 'settings.storage.protectedText'
-                : 'settings.storage.unprotectedText',
-          )}
-        />
-        {persisted === false && !ephemeral && (
-          <div className="settings-form">
-            <Button onClick={persist}>{t('settings.storage.protect')}</Button>
-          </div>
-        )}
       </Section>
     </>
   );

@@ -250,6 +250,75 @@ static void a_file_is_shared_only_by_pointers_with_its_key(void **state)
 	assert_int_equal(f.files.files.len, 0);
 }
 
+static void usage_counts_a_shared_file_once_in_each_conversation(void **state)
+{
+	struct file shared = new_file(32), own = new_file(32), remote = new_file(64 * MIB);
+	uint64_t first = store(BOB, &shared, 0);
+	struct quipu_usage *usage;
+
+	(void)state;
+	receive(CAROL, &shared, 0);
+	receive(CAROL, &shared, 0);
+	store(CAROL, &own, 0);
+	receive(MALLORY, &remote, 0);
+	AZ(quipu_get_usage(f.q, 0, &usage, NULL));
+	assert_true(usage->n_conversations == 2 && usage->n_largest == 2);
+	assert_int_equal(usage->conversations[0].conversation, CAROL);
+	assert_int_equal(usage->conversations[0].bytes, 2 * attachment_encrypted_len(32));
+	assert_int_equal(usage->largest[0].attachment->id, first);
+	quipu_free(usage);
+	AZ(quipu_get_usage(f.q, BOB, &usage, NULL));
+	assert_true(usage->n_conversations == 1 && usage->n_largest == 1);
+	quipu_free(usage);
+}
+
+static bool count_bytes(void *arg, const void *data, size_t size)
+{
+	(void)data;
+	*(size_t *)arg += size;
+	return true;
+}
+
+static void a_removed_copy_is_downloaded_again_only_for_a_reader(void **state)
+{
+	struct file file = new_file(32), other = new_file(32);
+	uint64_t id = store(BOB, &file, 0), kept = store(CAROL, &other, 0), freed;
+	struct quipu_op op = { 0 };
+	size_t n = 0;
+
+	(void)state;
+	assert_int_equal(quipu_remove_local_copies(f.q, 0, 0, &freed, NULL), QUIPU_ERR_INVALID);
+	AZ(quipu_remove_local_copies(f.q, BOB, 0, &freed, NULL));
+	assert_int_equal(freed, attachment_encrypted_len(32));
+	run();
+	assert_null(transfer_of(&file));
+	assert_int_equal(attachments_state(f.q, id), QUIPU_ATTACHMENT_REMOTE);
+	assert_int_equal(attachments_state(f.q, kept), QUIPU_ATTACHMENT_STORED);
+	assert_int_equal(f.files.files.len, 1);
+
+	/* This reader has started before the removal. */
+	AZ(quipu_read_attachment(f.q, kept, count_bytes, &n, &op));
+	AZ(quipu_remove_local_copies(f.q, 0, kept, &freed, NULL));
+	run();
+	serve(&other, 200);
+	assert_true(n == 32 && op.error.code == QUIPU_OK);
+	assert_int_equal(f.files.files.len, 1);
+}
+
+static void the_file_of_an_unsent_forward_is_not_removed(void **state)
+{
+	struct file file = new_file(32);
+	uint64_t id = store(BOB, &file, 0), freed;
+	struct attachment_row row;
+
+	(void)state;
+	assert_true(catalog_get(f.q, id, &row));
+	AZ(quipu_forward(f.q, row.message, CAROL, NULL, NULL));
+	AZ(quipu_remove_local_copies(f.q, 0, id, &freed, NULL));
+	assert_int_equal(freed, 0);
+	assert_int_equal(attachments_state(f.q, id), QUIPU_ATTACHMENT_STORED);
+}
+
 static void a_file_disappears_with_its_message(void **state)
 {
 	struct file file = new_file(32);
@@ -401,6 +470,9 @@ int main(void)
 		T(short_storage_pauses_downloads_with_a_warning_and_deletes_nothing),
 		T(an_object_with_another_digest_is_not_stored),
 		T(a_file_is_shared_only_by_pointers_with_its_key),
+		T(usage_counts_a_shared_file_once_in_each_conversation),
+		T(a_removed_copy_is_downloaded_again_only_for_a_reader),
+		T(the_file_of_an_unsent_forward_is_not_removed),
 		T(a_file_disappears_with_its_message),
 		T(a_deletion_that_was_interrupted_is_completed_by_the_next_run),
 		T(only_the_author_and_this_account_can_name_another_object),
