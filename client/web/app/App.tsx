@@ -7,6 +7,7 @@ import { endCall, useCall } from './calls/state';
 import { useShell } from './chats/shell';
 import { Sidebar } from './chats/Sidebar';
 import { Welcome } from './chats/Welcome';
+import { useSharing } from './composer/sharing';
 import { Details } from './details/Details';
 import { locale, t } from './i18n';
 import { useTimeZone } from './i18n/format';
@@ -21,6 +22,7 @@ import { Toasts } from './ui/toast';
 function Panes() {
   const { sidebar, conversation, details } = useView();
   useShell();
+  useSharing();
   return (
     <div className="app">
       <Banners />

@@ -1,5 +1,6 @@
 // The service worker that lets the app open offline. It serves only the files of the build, from
 // one cache per version, and leaves all other requests, such as those to the API, to the browser.
+// It also receives what other apps share with this one.
 //
 // A new version is downloaded completely and then waits until the user accepts it, or until all
 // tabs are closed. A page therefore never combines the files of two versions.
@@ -11,6 +12,8 @@ const SCOPE = self.registration.scope;
 const PREFIX = `quipu-app ${SCOPE} `;
 const CACHE = PREFIX + BUILD.version;
 const FILES = BUILD.files;
+const SHARE_LIFETIME_MS = 30_000;
+const SHARED_TEXT_MAX = 32_768;
 
 /** The name of a file under assets/ has the hash of its content, so any version's copy will do. */
 const isHashed = (path: string) => path.startsWith('assets/');
@@ -59,10 +62,32 @@ async function respond(event: FetchEvent, path: string): Promise<Response> {
 async function manifestFor(profile: string, response: Promise<Response>): Promise<Response> {
   const manifest = await (await response).json();
   const name = `${manifest.name} (${profile})`;
-  const start_url = `./?${new URLSearchParams({ profile })}`;
-  return new Response(JSON.stringify({ ...manifest, name, short_name: name, start_url }), {
+  const query = `?${new URLSearchParams({ profile })}`;
+  manifest.start_url += query;
+  manifest.share_target.action += query;
+  return new Response(JSON.stringify({ ...manifest, name, short_name: name }), {
     headers: { 'content-type': 'application/manifest+json' },
   });
+}
+
+/** The latest share. It is not encrypted, so it stays in memory until the page takes it. */
+let share: { text: string; files: File[] } | null = null;
+
+async function receiveShare(event: FetchEvent, query: string): Promise<Response> {
+  const form = await event.request.formData().catch(() => new FormData());
+  const [title, text, url] = ['title', 'text', 'url'].map((name) => `${form.get(name) ?? ''}`);
+  const files = form.getAll('files').filter((file): file is File => !!(file as File).name);
+  // Apps often repeat the title and the link in the text. For files, the title is a file name.
+  const isNew = (part: string) => !text.includes(part);
+  const parts = [!files.length && isNew(title) && title, text, isNew(url) && url];
+  const received = (share = {
+    text: parts.filter(Boolean).join('\n').slice(0, SHARED_TEXT_MAX),
+    files,
+  });
+  // The browser may stop a worker that has nothing to wait for.
+  const expiry = new Promise((resolve) => setTimeout(resolve, SHARE_LIFETIME_MS));
+  event.waitUntil(expiry.then(() => share === received && (share = null)));
+  return Response.redirect(`${SCOPE}${query}#share`, 303);
 }
 
 self.addEventListener('install', (event) => {
@@ -72,9 +97,14 @@ self.addEventListener('install', (event) => {
 self.addEventListener('activate', (event) => event.waitUntil(self.clients.claim()));
 
 // "activate" accepts this version. A list has the URLs that a page loaded before this worker could
-// see its requests. "complete" downloads the remaining files.
+// see its requests. "complete" downloads the remaining files. "take-share" is from
+// composer/sharing.ts.
 self.addEventListener('message', (event) => {
   if (event.data === 'activate') event.waitUntil(self.skipWaiting());
+  if (event.data === 'take-share') {
+    event.ports[0].postMessage(share);
+    share = null;
+  }
   if (Array.isArray(event.data))
     event.waitUntil(storeAll(FILES.filter((path) => event.data.includes(SCOPE + path))));
   if (event.data === 'complete')
@@ -82,7 +112,9 @@ self.addEventListener('message', (event) => {
 });
 
 self.addEventListener('fetch', (event) => {
-  const { origin, pathname, searchParams } = new URL(event.request.url);
+  const { origin, pathname, search, searchParams } = new URL(event.request.url);
+  if (event.request.method === 'POST' && origin + pathname === `${SCOPE}share`)
+    return event.respondWith(receiveShare(event, search));
   if (event.request.method !== 'GET' || !(origin + pathname).startsWith(SCOPE)) return;
   const path = (origin + pathname).slice(SCOPE.length).replace(/^index\.html$/, '');
   if (!isHashed(path) && !FILES.includes(path)) return;
