@@ -325,5 +325,9 @@ def test_bystanders_can_send_during_every_attack_of_the_benchmark(fresh_node):
         capture_output=True, text=True, timeout=6 * WAIT_S)
     results = [json.loads(line) for line in process.stdout.splitlines()]
     assert len(results) == 10, process.stderr
+    assert process.returncode == (0 if all(result["ok"] for result in results) else 1)
     for result in results:
         assert result["attacker_bytes"] > 10_000 and result["bystander_failures"] == 0, result
+        # Latency and memory are for the benchmark to judge: they depend on the load and the build.
+        assert all(failure.startswith(("ack p99", "memory growth"))
+                   for failure in result.get("failures", [])), result
