@@ -1,5 +1,5 @@
 /* libquipu: the client library of the Quipu messenger. docs/writing-a-client.md is the tutorial.
- * Identities, linked devices, attachments, calls and JSON have their own headers next to this one.
+ * Identities, linked devices, backups, attachments, calls and JSON have their own headers.
  *
  * A struct quipu is one device of one account. It keeps the keys and the message history in an
  * encrypted database, and does the following without help from the application: reconnecting,
@@ -277,8 +277,9 @@ int quipu_register_start(struct quipu *q, const char *number, const char *answer
 
 /* Creates the account, or takes it over from the number's earlier devices, and publishes this
  * device's keys. `name` becomes the profile name. Errors: QUIPU_ERR_INVALID for a wrong code;
- * QUIPU_ERR_PIN if the number has a registration lock and `pin` is NULL or wrong. After either,
- * the call may be repeated. */
+ * QUIPU_ERR_PIN if the number has a registration lock and `pin` is NULL or wrong; QUIPU_ERR_EXISTS
+ * with the name "backup-exists" until quipu_register_restore() is called (quipu_backup.h). After
+ * each of these, the call may be repeated. */
 int quipu_register_finish(struct quipu *q, const char *code, const char *pin, const char *name,
 			  struct quipu_op *op);
 
@@ -297,6 +298,18 @@ int quipu_check_login(struct quipu *q, struct quipu_op *op);
  * and its other devices remain. After the primary device has logged out, no device can link or
  * remove others until the number is registered again. */
 int quipu_logout(struct quipu *q, struct quipu_op *op);
+
+/* Erases the account on the server for good, with its backup, and releases its phone number. All
+ * its devices stop, and keep their data until the application deletes it. Error: QUIPU_ERR_DENIED
+ * unless this is the primary device. */
+int quipu_delete_account(struct quipu *q, struct quipu_op *op);
+
+/* Move the account to another phone number, in the same two steps as a registration. Its contacts,
+ * groups, keys and backup stay. Errors: as for those steps; QUIPU_ERR_DENIED unless this is the
+ * primary device; QUIPU_ERR_EXISTS with the name "number-taken" if another account has it. */
+int quipu_change_number_start(struct quipu *q, const char *number, const char *answer,
+			      struct quipu_op *op);
+int quipu_change_number_finish(struct quipu *q, const char *code, struct quipu_op *op);
 
 /* Obtains an access token for the application's own requests to the REST API. */
 int quipu_access_token(struct quipu *q, char **token, struct quipu_op *op);
@@ -847,18 +860,18 @@ void quipu_set_foreground(struct quipu *q, bool foreground);
  * in groups of more than 16 members. The server forwards it only to this account's contacts. */
 void quipu_typing(struct quipu *q, uint64_t conversation);
 
-/* ---- Backup ------------------------------------------------------------------------------ */
+/* ---- Export and import ------------------------------------------------------------------- */
 
 /* Writes the history, contact names and conversation settings to a new file, encrypted with a key
- * derived from `passphrase`. Encryption keys and disappearing messages are not included.
- * `messages` may be NULL. Errors: QUIPU_ERR_EXISTS; QUIPU_ERR_PASSPHRASE if it is empty. */
-int quipu_backup(struct quipu *q, const char *path, const char *passphrase, uint64_t *messages,
+ * derived from `passphrase`. Encryption keys, attachments and disappearing messages are not
+ * included. `messages` may be NULL. Errors: QUIPU_ERR_EXISTS; QUIPU_ERR_PASSPHRASE if it is empty. */
+int quipu_export(struct quipu *q, const char *path, const char *passphrase, uint64_t *messages,
 		 struct quipu_error *error);
-/* Merges a backup of the same account into this device, and counts the messages that were new.
+/* Merges an export of the same account into this device, and counts the messages that were new.
  * Errors: QUIPU_ERR_PASSPHRASE; QUIPU_ERR_VERIFY for a damaged file; QUIPU_ERR_VERSION;
- * QUIPU_ERR_DENIED for another account's backup. */
-int quipu_restore(struct quipu *q, const char *path, const char *passphrase, uint64_t *messages,
-		  struct quipu_error *error);
+ * QUIPU_ERR_DENIED for another account's file. */
+int quipu_import(struct quipu *q, const char *path, const char *passphrase, uint64_t *messages,
+		 struct quipu_error *error);
 
 /* ---- Events ------------------------------------------------------------------------------ */
 
@@ -900,6 +913,7 @@ enum quipu_event_type {
 	/* The state of an attachment of message `id`, or of any if that is 0, may have changed.
 	 * Only the process that made the change gets this event. */
 	QUIPU_EVENT_ATTACHMENT,
+	QUIPU_EVENT_BACKUP, /* the result of quipu_get_backup() changed, in this process */
 };
 
 enum quipu_phase { QUIPU_PHASE_ENCRYPT, QUIPU_PHASE_UPLOAD, QUIPU_PHASE_DOWNLOAD };

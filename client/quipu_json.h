@@ -11,6 +11,7 @@ extern "C" {
 #endif
 
 struct quipu;
+struct quipu_backup;
 struct quipu_conversation;
 struct quipu_device;
 struct quipu_event;
@@ -24,6 +25,7 @@ struct quipu_settings;
 char *quipu_event_json(struct quipu *q, const struct quipu_event *event);
 
 char *quipu_settings_json(const struct quipu_settings *value);
+char *quipu_backup_json(const struct quipu_backup *value);
 char *quipu_device_json(const struct quipu_device *value);
 char *quipu_link_json(const struct quipu_link *value);
 char *quipu_safety_number_json(const struct quipu_safety_number *value);

@@ -176,6 +176,7 @@ static int open_http_server(struct gateway *g, struct err *e)
 	rest_add_messages(g->http, g->session_env.auto_accept);
 	rest_add_account(g->http, &g->registration);
 	rest_add_register(g->http, &g->registration);
+	rest_add_backup(g->http);
 	rest_add_replay(g->http);
 	rest_add_tokens(g->http);
 	rest_add_jwks(g->http);

@@ -23,6 +23,7 @@
 #define SIGN_DEVICE_LIST "quipu/1 device-list"
 #define SIGN_DEVICE "quipu/1 device"
 #define SIGN_SUCCESSION "quipu/1 succession"
+#define SIGN_RECOVERY "quipu/1 recovery"
 #define SIGN_LINK_GRANT "quipu/1 link-grant"
 #define SIGN_SPK "quipu/1 spk"
 #define SIGN_KEM_PREKEY "quipu/1 kem-prekey"

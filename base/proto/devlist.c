@@ -202,6 +202,39 @@ void devlist_prove(uint8_t proof[SIGN_LEN], uint64_t account, const uint8_t aik[
 	buf_release(&b);
 }
 
+struct recovery_body {
+	uint8_t list_hash[SHA256_LEN], identity[SIGN_PUBLIC_LEN], auth[SIGN_PUBLIC_LEN];
+};
+
+static struct recovery_body recovery_body(const struct devlist *l, const uint8_t *identity,
+					  const uint8_t *auth)
+{
+	struct recovery_body body;
+
+	memcpy(body.list_hash, l->hash, sizeof body.list_hash);
+	memcpy(body.identity, identity, sizeof body.identity);
+	memcpy(body.auth, auth, sizeof body.auth);
+	return body;
+}
+
+void devlist_prove_recovery(uint8_t proof[SIGN_LEN], const struct devlist *l,
+			    const uint8_t identity[SIGN_PUBLIC_LEN],
+			    const uint8_t auth[SIGN_PUBLIC_LEN], const struct sign_key *aik)
+{
+	const struct recovery_body body = recovery_body(l, identity, auth);
+
+	sign_message(proof, SIGN_RECOVERY, &body, sizeof body, aik);
+}
+
+bool devlist_recovery_valid(const uint8_t proof[SIGN_LEN], const struct devlist *l,
+			    const uint8_t identity[SIGN_PUBLIC_LEN],
+			    const uint8_t auth[SIGN_PUBLIC_LEN])
+{
+	const struct recovery_body body = recovery_body(l, identity, auth);
+
+	return sign_verify(proof, SIGN_RECOVERY, &body, sizeof body, l->aik);
+}
+
 /* Includes the hash of the previous list, so that the signature cannot be replayed later. */
 static void build_succession_body(struct buf *b, const struct devlist *l, const uint8_t *old_aik)
 {

@@ -15,6 +15,7 @@
  *   signature   AIK      "quipu/1 device-list"  the CBOR
  *   proof       IK       "quipu/1 device"       account u64 | AIK | auth key
  *   succession  old AIK  "quipu/1 succession"   account u64 | old AIK | new AIK | previous hash
+ *   recovery    AIK      "quipu/1 recovery"     hash of the latest list | IK | auth key
  *
  * The hash of a list is the SHA-256 of its encoding, including the signature.
  *
@@ -83,12 +84,22 @@ void devlist_sign_succession(struct devlist *l, const struct sign_key *old_aik);
 /* Sets the signature and hash. Call it after all other fields are final. */
 void devlist_sign(struct devlist *l, const struct sign_key *aik);
 
+/* Shows the server that a registering device holds the AIK of `l`, and will sign its successor. */
+void devlist_prove_recovery(uint8_t proof[SIGN_LEN], const struct devlist *l,
+			    const uint8_t identity[SIGN_PUBLIC_LEN],
+			    const uint8_t auth[SIGN_PUBLIC_LEN], const struct sign_key *aik);
+
 /* ---- Verification ------------------------------------------------------------------------ */
 
 /* Verifies a device's public keys and its proof from devlist_prove(). */
 bool devlist_proof_valid(const uint8_t proof[SIGN_LEN], uint64_t account,
 			 const uint8_t aik[SIGN_PUBLIC_LEN], const uint8_t auth[SIGN_PUBLIC_LEN],
 			 const uint8_t identity[SIGN_PUBLIC_LEN]);
+
+/* Verifies a proof from devlist_prove_recovery(). */
+bool devlist_recovery_valid(const uint8_t proof[SIGN_LEN], const struct devlist *l,
+			    const uint8_t identity[SIGN_PUBLIC_LEN],
+			    const uint8_t auth[SIGN_PUBLIC_LEN]);
 
 /* Verifies only that the AIK has signed the list. */
 bool devlist_signature_valid(const struct devlist *l);

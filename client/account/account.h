@@ -102,6 +102,8 @@ bool monitor_get_number(struct quipu *q, char e164[QUIPU_NUMBER_SIZE]);
 
 /* Makes the next audit start from the beginning. `number` is the account's, or empty. */
 void monitor_restart(struct quipu *q, const char *number);
+/* Audits another number from now on. */
+void monitor_change_number(struct quipu *q, const char *number);
 /* Call it for the proof of each lookup, so that the audits can report when it no longer holds.
  * `account` is 0 if the number is not listed. */
 void monitor_on_number_proven(struct quipu *q, const uint8_t tag[16], uint64_t account,
@@ -128,6 +130,10 @@ bool account_shares_presence(struct quipu *q);
 
 /* Returns the number that is being registered, or an empty string. */
 const char *registration_number(const struct account *a);
+/* Does the work of quipu_register_restore(). If `key` is not NULL, *choice is then valid until the
+ * registration continues. */
+int registration_choose_backup(struct quipu *q, const char *key,
+			       const struct backup_choice **choice, struct quipu_error *error);
 /* registration.c and link.c: wipe and free the state of an unfinished setup. */
 void registration_discard(struct account *a);
 void link_discard(struct account *a);

@@ -95,6 +95,11 @@ void monitor_restart(struct quipu *q, const char *number)
 	restart(q, number, (struct monitor_state){ 0 });
 }
 
+void monitor_change_number(struct quipu *q, const char *number)
+{
+	restart(q, number, (struct monitor_state){ .keys = load_state(q).keys });
+}
+
 /* ---- One label's history ----------------------------------------------------------------- */
 
 static bool audits_keys(const struct audit_op *op)

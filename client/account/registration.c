@@ -1,9 +1,11 @@
-/* Registration by phone number, and the registration lock (docs/reference/protocol.md).
+/* Registration by phone number, changing the number, and the registration lock
+ * (docs/reference/protocol.md).
  *
  * The server sends a verification code by SMS. Once it has accepted the code, this device posts its
  * public keys, which creates the account or takes it over. A number with a registration lock also
- * requires the PIN. Nothing is stored until the account exists; after a crash before that, the user
- * simply registers again. */
+ * requires the PIN. If the account has a backup, the server first returns its root, and changes
+ * nothing until the user has opened or declined it. Nothing is stored until the account exists;
+ * after a crash before that, the user simply registers again. */
 #include "base/alloc.h"
 #include "client/account/account.h"
 #include "client/e2ee/key_wrap.h"
@@ -32,10 +34,15 @@ struct registration {
 	/* Repeated attempts send the same keys, and so obtain the same device. */
 	struct device_identity identity;
 	uint8_t refresh[32];
+	enum { BACKUP_UNKNOWN, BACKUP_OFFERED, BACKUP_DECLINED, BACKUP_CHOSEN } backup;
+	uint64_t account;      /* of the backup */
+	struct buf root, list; /* as the server has offered them */
+	struct backup_choice choice;
 };
 
 struct register_op {
 	struct account_op base;
+	void (*on_verified)(struct register_op *op);
 	bool auditing;
 	char answer[ANSWER_MAX + 1], pin[PIN_MAX + 1], name[QUIPU_NAME_MAX + 1];
 	bool sent_pin;
@@ -45,6 +52,8 @@ void registration_discard(struct account *a)
 {
 	if (!a->registration)
 		return;
+	buf_release(&a->registration->root);
+	buf_release(&a->registration->list);
 	prim_wipe(a->registration, sizeof *a->registration);
 	free(a->registration);
 	a->registration = NULL;
@@ -79,11 +88,17 @@ static bool is_ascii_word(const char *s, size_t min, size_t max)
 
 static int check_can_register(struct quipu *q, struct quipu_op *user)
 {
-	const struct registration *reg = q->account_module->registration;
 	struct quipu_error error;
 
 	if (runtime_check_replaceable(q, &error))
 		return runtime_op_reject(user, error.code, error.name, "%s", error.message);
+	return QUIPU_OK;
+}
+
+static int check_idle(struct quipu *q, struct quipu_op *user)
+{
+	const struct registration *reg = q->account_module->registration;
+
 	if (reg && reg->running)
 		return runtime_op_reject(user, QUIPU_ERR_BUSY, "busy",
 					 "cannot register: a registration is in progress");
@@ -160,8 +175,8 @@ static void begin_registration(struct register_op *op, const char number[QUIPU_N
 	runtime_op_request(&op->base.common, &request, on_verification_created);
 }
 
-int quipu_register_start(struct quipu *q, const char *number, const char *answer,
-			 struct quipu_op *user)
+static int start_verification(struct quipu *q, const char *number, const char *answer,
+			      struct quipu_op *user)
 {
 	static const struct runtime_op_type type = { .size = sizeof(struct register_op),
 						     .release = release_op };
@@ -170,7 +185,7 @@ int quipu_register_start(struct quipu *q, const char *number, const char *answer
 	struct quipu_error error;
 	struct register_op *op;
 
-	if (check_can_register(q, user))
+	if (check_idle(q, user))
 		return user->error.code;
 	if (quipu_normalize_number(number, e164, &error))
 		return runtime_op_reject(user, error.code, error.name, "%s", error.message);
@@ -191,6 +206,150 @@ int quipu_register_start(struct quipu *q, const char *number, const char *answer
 		begin_registration(op, e164);
 	q->account_module->registration->running = true;
 	return QUIPU_OK;
+}
+
+int quipu_register_start(struct quipu *q, const char *number, const char *answer,
+			 struct quipu_op *user)
+{
+	return check_can_register(q, user) ? user->error.code :
+					     start_verification(q, number, answer, user);
+}
+
+/* ---- Submitting the code ----------------------------------------------------------------- */
+
+static int check_code(struct quipu *q, const char *code, struct quipu_op *user)
+{
+	const struct registration *reg = q->account_module->registration;
+
+	if (check_idle(q, user))
+		return user->error.code;
+	if (!reg || !*reg->verification)
+		return runtime_op_reject(
+			user, QUIPU_ERR_INVALID, "code",
+			"cannot register: no verification code has been requested");
+	if (strlen(code) != CODE_DIGITS || strspn(code, "0123456789") != CODE_DIGITS)
+		return runtime_op_reject(user, QUIPU_ERR_INVALID, "code",
+					 "the verification code must have six digits");
+	return QUIPU_OK;
+}
+
+static void on_code_checked(struct runtime_op *op, const struct runtime_response *r)
+{
+	if (r->ok) {
+		registration_of(op)->verified = true;
+		((struct register_op *)op)->on_verified((struct register_op *)op);
+	} else if (r->status == 422) {
+		runtime_op_fail(op, QUIPU_ERR_INVALID, "wrong-code",
+				"cannot register: wrong-code: the verification code is incorrect");
+	} else {
+		runtime_op_fail_response(op, r, "cannot register");
+	}
+}
+
+static void submit_code(struct register_op *op, const char *code,
+			void (*on_verified)(struct register_op *op))
+{
+	struct registration *reg = registration_of(&op->base.common);
+
+	reg->running = true;
+	op->on_verified = on_verified;
+	if (reg->verified)
+		on_verified(op);
+	else
+		send_code_request(&op->base.common, "PUT", json_pack("{s:s}", "code", code),
+				  on_code_checked);
+}
+
+/* ---- The account's backup ---------------------------------------------------------------- */
+
+static void on_backup_offered(struct runtime_op *op, const json_t *problem)
+{
+	struct registration *reg = registration_of(op);
+
+	buf_clear(&reg->root);
+	buf_clear(&reg->list);
+	if (!runtime_parse_id(json_string_value(json_object_get(problem, "account")),
+			      &reg->account) ||
+	    !json_get_buf(json_object_get(problem, "root"), &reg->root) ||
+	    !json_get_buf(json_object_get(problem, "list"), &reg->list)) {
+		runtime_op_fail(op, QUIPU_ERR_SERVER, "register",
+				"cannot register: the response has no valid backup");
+		return;
+	}
+	reg->backup = BACKUP_OFFERED;
+	runtime_op_fail(op, QUIPU_ERR_EXISTS, "backup-exists",
+			"This number has a backup. Enter its recovery key to restore it.");
+}
+
+/* Contacts have pinned the lists up to the root's, so they would ignore the successor of an earlier
+ * one. A key that another has replaced can never return. */
+static bool can_keep_identity(const struct registration *reg, struct backup_choice *choice)
+{
+	struct devlist *l = &choice->list;
+	struct sign_key aik;
+	bool same;
+
+	if (!reg->list.len || devlist_decode(l, reg->list.data, reg->list.len, NULL) ||
+	    devlist_verify(l, NULL))
+		return false;
+	sign_key_from_seed(&aik, choice->root.aik_seed);
+	same = memcmp(aik.public, l->aik, sizeof l->aik) == 0;
+	sign_key_wipe(&aik);
+	return same && l->account == reg->account && l->epoch >= choice->root.list_epoch;
+}
+
+static int open_backup(struct registration *reg, const char *key, struct quipu_error *error)
+{
+	static const char action[] = "cannot open the backup";
+	struct backup_choice *choice = &reg->choice;
+	struct backup_keys keys;
+	int rv;
+
+	if (!recovery_key_parse(choice->key, key))
+		return runtime_fail(error, QUIPU_ERR_INVALID, "recovery-key", "%s: %s", action,
+				    quipu_explain("recovery-key"));
+	backup_derive_keys(&keys, choice->key);
+	rv = backup_decrypt_root(&keys, reg->account, buf_bytes(&reg->root), &choice->root);
+	prim_wipe(&keys, sizeof keys);
+	if (rv == ERR_PERM)
+		return runtime_fail(error, QUIPU_ERR_PASSPHRASE, "other-backup",
+				    "%s: this recovery key belongs to another backup", action);
+	if (rv)
+		return runtime_fail(error, QUIPU_ERR_VERIFY, "backup-damaged",
+				    "%s: it is truncated or altered", action);
+	choice->keeps_identity = can_keep_identity(reg, choice);
+	return QUIPU_OK;
+}
+
+int registration_choose_backup(struct quipu *q, const char *key,
+			       const struct backup_choice **choice, struct quipu_error *error)
+{
+	struct registration *reg = q->account_module->registration;
+	int rv;
+
+	if (!reg || reg->backup == BACKUP_UNKNOWN || reg->running)
+		return runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+				    "cannot open the backup: no registration is waiting for one");
+	rv = key ? open_backup(reg, key, error) : QUIPU_OK;
+	reg->backup = rv ? BACKUP_OFFERED : key ? BACKUP_CHOSEN : BACKUP_DECLINED;
+	*choice = &reg->choice;
+	return rv;
+}
+
+static void add_backup_fields(json_t *body, const struct registration *reg)
+{
+	uint8_t proof[SIGN_LEN];
+	struct sign_key aik;
+
+	if (reg->backup <= BACKUP_OFFERED)
+		json_object_set_new(body, "offer_backup", json_true());
+	if (reg->backup != BACKUP_CHOSEN || !reg->choice.keeps_identity)
+		return;
+	sign_key_from_seed(&aik, reg->choice.root.aik_seed);
+	devlist_prove_recovery(proof, &reg->choice.list, reg->identity.ik.public,
+			       reg->identity.auth.public, &aik);
+	sign_key_wipe(&aik);
+	json_object_set_new(body, "recovery", json_bytes(proof, sizeof proof));
 }
 
 /* ---- Creating the account ---------------------------------------------------------------- */
@@ -240,13 +399,14 @@ static void install_account(struct register_op *op, const json_t *response)
 		.token = json_string_value(json_object_get(response, "token")),
 		.seal = json_string_value(json_object_get(response, "seal")),
 		.refresh = reg->refresh,
-		.identity = &reg->identity
+		.identity = &reg->identity,
+		.backup = reg->backup == BACKUP_CHOSEN ? &reg->choice : NULL
 	};
 	struct quipu_error error;
 
 	if (!account || !runtime_parse_id(account, &d.account) || quipu_is_group(d.account) ||
-	    device <= 0 || device > UINT32_MAX || !d.token ||
-	    !is_ascii_word(d.token, 1, DELIVERY_TOKEN_MAX)) {
+	    (d.backup && d.account != reg->account) || device <= 0 || device > UINT32_MAX ||
+	    !d.token || !is_ascii_word(d.token, 1, DELIVERY_TOKEN_MAX)) {
 		runtime_op_fail(
 			common, QUIPU_ERR_SERVER, "register",
 			"cannot register: the response has no valid account, device or token");
@@ -290,12 +450,21 @@ static void on_locked(struct register_op *op, const json_t *problem)
 
 static void on_account_created(struct runtime_op *op, const struct runtime_response *r)
 {
-	if (r->ok)
+	struct registration *reg = registration_of(op);
+
+	if (r->ok) {
 		install_account((struct register_op *)op, r->json);
-	else if (r->status == 423)
+	} else if (r->status == 423) {
 		on_locked((struct register_op *)op, r->json);
-	else
+	} else if (strcmp(r->problem, "backup-exists") == 0) {
+		on_backup_offered(op, r->json);
+	} else if (strcmp(r->problem, "signature") == 0 && reg->backup == BACKUP_CHOSEN) {
+		reg->backup = BACKUP_UNKNOWN;
+		runtime_op_fail(op, QUIPU_ERR_BUSY, "busy",
+				"cannot register: the account's devices have changed; try again");
+	} else {
 		runtime_op_fail_response(op, r, "cannot register");
+	}
 }
 
 static void create_account(struct register_op *op)
@@ -312,24 +481,12 @@ static void create_account(struct register_op *op)
 				 json_bytes(reg->identity.ik.public, PRIM_KEY), "auth_key",
 				 json_bytes(reg->identity.auth.public, PRIM_KEY), "refresh",
 				 json_bytes(hash, sizeof hash));
+	add_backup_fields(request.json, reg);
 	op->sent_pin = reg->locked && *op->pin;
 	if (op->sent_pin && !add_lock(common, request.json, op->pin, reg->salt))
 		json_decref(request.json);
 	else
 		runtime_op_request(common, &request, on_account_created);
-}
-
-static void on_code_checked(struct runtime_op *op, const struct runtime_response *r)
-{
-	if (r->ok) {
-		registration_of(op)->verified = true;
-		create_account((struct register_op *)op);
-	} else if (r->status == 422) {
-		runtime_op_fail(op, QUIPU_ERR_INVALID, "wrong-code",
-				"cannot register: wrong-code: the verification code is incorrect");
-	} else {
-		runtime_op_fail_response(op, r, "cannot register");
-	}
 }
 
 int quipu_register_finish(struct quipu *q, const char *code, const char *pin, const char *name,
@@ -339,19 +496,11 @@ int quipu_register_finish(struct quipu *q, const char *code, const char *pin, co
 						     .needs = RUNTIME_DEVICE,
 						     .poll = poll_registration,
 						     .release = release_op };
-	struct registration *reg = q->account_module->registration;
 	char checked_name[QUIPU_NAME_MAX + 1];
 	struct register_op *op;
 
-	if (check_can_register(q, user))
+	if (check_can_register(q, user) || check_code(q, code, user))
 		return user->error.code;
-	if (!reg || !*reg->verification)
-		return runtime_op_reject(
-			user, QUIPU_ERR_INVALID, "code",
-			"cannot register: no verification code has been requested");
-	if (strlen(code) != CODE_DIGITS || strspn(code, "0123456789") != CODE_DIGITS)
-		return runtime_op_reject(user, QUIPU_ERR_INVALID, "code",
-					 "the verification code must have six digits");
 	if (pin && !is_ascii_word(pin, PIN_MIN, PIN_MAX))
 		return runtime_op_reject(user, QUIPU_ERR_PIN, "pin", PIN_RULE, PIN_MIN, PIN_MAX);
 	if (account_copy_name(q, checked_name, name, user))
@@ -359,14 +508,73 @@ int quipu_register_finish(struct quipu *q, const char *code, const char *pin, co
 	op = runtime_op_start(q, &type, user);
 	if (!op)
 		return user->error.code;
-	reg->running = true;
 	memcpy(op->name, checked_name, sizeof op->name);
 	snprintf(op->pin, sizeof op->pin, "%s", pin ? pin : "");
-	if (reg->verified)
-		create_account(op);
-	else
-		send_code_request(&op->base.common, "PUT", json_pack("{s:s}", "code", code),
-				  on_code_checked);
+	submit_code(op, code, create_account);
+	return QUIPU_OK;
+}
+
+/* ---- Changing the number ----------------------------------------------------------------- */
+
+/* The server would refuse only after it has sent the code. */
+int quipu_change_number_start(struct quipu *q, const char *number, const char *answer,
+			      struct quipu_op *user)
+{
+	struct quipu_error error;
+	int rv = runtime_enter(q, RUNTIME_ACTIVE | RUNTIME_DEVICE, &error);
+
+	if (!rv && (!q->sessions || !sessions_is_primary(q->sessions)))
+		rv = runtime_leave(q,
+				   runtime_fail(&error, QUIPU_ERR_DENIED, "forbidden",
+						"only the primary device can change the number"),
+				   &error);
+	else if (!rv)
+		rv = runtime_leave(q, QUIPU_OK, &error);
+	return rv ? runtime_op_reject(user, rv, error.name, "%s", error.message) :
+		    start_verification(q, number, answer, user);
+}
+
+static void on_number_changed(struct runtime_op *op, const struct runtime_response *r)
+{
+	if (r->ok) {
+		runtime_keep_seal(op->q, r->json);
+		monitor_change_number(op->q, registration_of(op)->number);
+		registration_discard(op->q->account_module);
+		runtime_op_succeed(op);
+	} else if (strcmp(r->problem, "exists") == 0) {
+		runtime_op_fail(op, QUIPU_ERR_EXISTS, "number-taken",
+				"cannot change the number: another account has %s; delete that "
+				"account first",
+				registration_of(op)->number);
+	} else {
+		runtime_op_fail_response(op, r, "cannot change the number");
+	}
+}
+
+static void change_number(struct register_op *op)
+{
+	const struct runtime_request request = {
+		.method = "PUT",
+		.path = "/v1/accounts/me/number",
+		.json = json_pack("{s:s}", "verification",
+				  registration_of(&op->base.common)->verification),
+		.sign = true
+	};
+
+	runtime_op_request(&op->base.common, &request, on_number_changed);
+}
+
+int quipu_change_number_finish(struct quipu *q, const char *code, struct quipu_op *user)
+{
+	static const struct runtime_op_type type = { .size = sizeof(struct register_op),
+						     .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE,
+						     .release = release_op };
+	struct register_op *op = check_code(q, code, user) ? NULL :
+							     runtime_op_start(q, &type, user);
+
+	if (!op)
+		return user->error.code;
+	submit_code(op, code, change_number);
 	return QUIPU_OK;
 }
 

@@ -257,6 +257,7 @@ char *quipu_event_json(struct quipu *q, const struct quipu_event *event)
 		return to_result(json_from_##type(value));          \
 	}
 EXPORT(settings)
+EXPORT(backup)
 EXPORT(device)
 EXPORT(link)
 EXPORT(safety_number)

@@ -8,6 +8,7 @@
 
 #include "client/quipu.h"
 #include "client/quipu_attachments.h"
+#include "client/quipu_backup.h"
 #include "client/quipu_calls.h"
 #include "client/quipu_devices.h"
 #include "client/quipu_identity.h"

@@ -59,6 +59,17 @@ void catalog_set_step(struct quipu *q, struct attachment_row *row, enum fetch_st
 		recovery_on_fetch_ended(q, row->file);
 }
 
+void catalog_set_object(struct quipu *q, struct attachment_row *row, const uint8_t object[16],
+			bool wanted)
+{
+	bool needed = wanted || row->step != FETCH_NONE;
+
+	memcpy(row->object, object, sizeof row->object);
+	row->wanted |= wanted;
+	catalog_set_step(q, row, needed ? FETCH_QUEUED : FETCH_NONE, 0);
+	downloads_on_queued(q);
+}
+
 static void announce_file(struct quipu *q, uint64_t file)
 {
 	sqlite3_stmt *s = db_query(q->db, "SELECT message FROM attachments WHERE file = ?", "i",

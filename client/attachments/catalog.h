@@ -31,6 +31,9 @@ bool catalog_get(struct quipu *q, uint64_t id, struct attachment_row *row);
 /* Writes the row, and tells the application. */
 void catalog_set_step(struct quipu *q, struct attachment_row *row, enum fetch_step step,
 		      uint64_t due_ms);
+/* Names another object with the same bytes, and queues its download if the file is `wanted`. */
+void catalog_set_object(struct quipu *q, struct attachment_row *row, const uint8_t object[16],
+			bool wanted);
 /* Records that a file is complete and durable, or that it has turned out to be damaged. */
 void catalog_set_stored(struct quipu *q, uint64_t file, bool stored);
 

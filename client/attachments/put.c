@@ -1,4 +1,4 @@
-/* Uploads the file of one attachment: performs the requests that tus.c asks for, one at a time. */
+/* Uploads one object: performs the requests that tus.c asks for, one at a time. */
 #include "client/attachments/files.h"
 #include "client/attachments/put.h"
 #include "client/attachments/transfers.h"
@@ -13,6 +13,20 @@ void put_start(struct put *p, uint64_t file, const struct attachment *a, const u
 	tus_init(&p->tus, attachment_encrypted_len(a->len), a->digest, object, p->q->rand);
 }
 
+/* A random idempotency key keeps a delayed deletion from hitting a later copy of the object. */
+void put_start_backup(struct put *p, uint64_t file, const uint8_t *data, uint64_t size,
+		      const uint8_t digest[SHA256_LEN], const uint8_t *object)
+{
+	uint8_t random[16];
+
+	put_stop(p);
+	*p = (struct put){ .q = p->q, .file = file, .data = data };
+	tus_init(&p->tus, size, digest, object, p->q->rand);
+	rand_fill(p->q->rand, random, sizeof random);
+	tus_replace(&p->tus, random);
+	p->tus.backup = true;
+}
+
 void put_stop(struct put *p)
 {
 	stream_cancel(p->q, &p->request);
@@ -24,7 +38,10 @@ static bool read_body(void *arg, void *out, size_t n)
 {
 	struct put *p = arg;
 
-	p->unreadable = local_file_read(p->source, p->offset, out, n, NULL) != 0;
+	if (p->file)
+		p->unreadable = local_file_read(p->source, p->offset, out, n, NULL) != 0;
+	else
+		memcpy(out, p->data + p->offset, n);
 	p->offset += n;
 	stream_on_progress(p->q, &p->request);
 	if (p->unreadable)
@@ -56,7 +73,8 @@ static void on_response(void *arg, const struct client_response *response, const
 	} else if (!p->tus.wait_ms) {
 		p->warned = false;
 		on_sent(p, 0);
-	} else if (!p->warned && !locked && !p->unreadable && p->tus.state != TUS_REJECTED) {
+	} else if (!p->warned && !locked && !p->unreadable && !p->tus.backup &&
+		   p->tus.state != TUS_REJECTED) {
 		p->warned = true;
 		runtime_warn(p->q, QUIPU_ERR_NETWORK, "upload-interrupted",
 			     "upload interrupted (%s); trying again",
@@ -114,7 +132,7 @@ int put_poll(struct put *p, struct quipu_error *error)
 		return runtime_fail(error, QUIPU_ERR_SERVER, p->tus.problem, "%s",
 				    quipu_explain(p->tus.problem));
 	if (!p->unreadable && attachments_may_retry(p->q, &p->retry) &&
-	    (p->tus.state != TUS_SEND || open_source(p)))
+	    (p->tus.state != TUS_SEND || !p->file || open_source(p)))
 		send_request(p);
 	if (p->unreadable)
 		return runtime_fail(error, QUIPU_ERR_STORAGE, "damaged",

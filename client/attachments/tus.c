@@ -53,7 +53,7 @@ static void build_create_request(struct tus *t, struct client_request *request)
 	 * return the discarded upload. */
 	snprintf(t->key, sizeof t->key, "upload%s-%u", t->replaces, t->restarts);
 	*request = (struct client_request){ .method = "POST",
-					    .path = TUS_PATH,
+					    .path = t->backup ? TUS_PATH "?backup=1" : TUS_PATH,
 					    .headers = t->headers,
 					    .idempotency_key = t->key,
 					    .body = "" };

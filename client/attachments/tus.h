@@ -38,6 +38,7 @@ struct tus {
 	uint64_t wait_ms;	    /* delay before the next request */
 	char problem[48];	    /* problem name of the last error response */
 	char replaces[34];	    /* see tus_replace() */
+	bool backup;		    /* the object is part of the account's backup */
 	struct rand *rand;
 	unsigned tries, restarts;
 	char path[64], headers[320], key[64]; /* storage for the current request */

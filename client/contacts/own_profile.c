@@ -373,12 +373,12 @@ static void on_invalidate(struct quipu *q)
 }
 
 /* A registration's name becomes the profile. Its version is 1, so that any profile on the server or
- * in a backup replaces it. */
+ * in an export replaces it. A backup brings its own, which publishing this one would supersede. */
 static void on_new_device(struct quipu *q, const struct runtime_new_device *d)
 {
 	struct buf text = BUF_INIT;
 
-	if (d->identity && !d->grant && d->name && !profile_version(q, d->account) &&
+	if (d->identity && !d->grant && !d->backup && d->name && !profile_version(q, d->account) &&
 	    text_normalize_name(&text, bytes_text(d->name), QUIPU_NAME_MAX, NULL) == 0)
 		profile_put(q, d->account,
 			    &(struct user_profile){ .version = 1, .name = buf_bytes(&text) });

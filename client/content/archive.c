@@ -130,6 +130,12 @@ int archive_unpack(struct bytes block, struct buf *records)
 	return complete && cursor_done(&c) ? 0 : ERR_FORMAT;
 }
 
+void archive_put(struct buf *records, enum archive_kind kind, struct bytes data)
+{
+	buf_u8(records, (uint8_t)kind);
+	buf_lv(records, data.data, data.len);
+}
+
 bool archive_next(struct cursor *c, struct archive_record *r)
 {
 	if (c->bad || cursor_left(c) == 0)

@@ -25,8 +25,9 @@ enum archive_kind {
 	ARCHIVE_MESSAGE = 1,   /* a chat message (client/timeline/export.h) */
 	ARCHIVE_TIMELINE = 2,  /* another record of the timeline, such as an edit */
 	ARCHIVE_CONTACT = 3,   /* a pin, a profile or a group's title; see contacts_export() */
-	ARCHIVE_STATE = 4,     /* the account state (crdt.h); only in backups */
+	ARCHIVE_STATE = 4,     /* the account state (crdt.h); not in history transfers */
 	ARCHIVE_CONTINUED = 5, /* the start of the next chunk's first record; only in chunks */
+	ARCHIVE_MANIFEST = 6,  /* the chunks of a backup (backup.h) */
 };
 
 struct archive_record {
@@ -48,6 +49,8 @@ void archive_finish(struct archive_writer *w, struct buf *out);
 /* Replaces the content of `records`, which the caller wipes, with the decompressed block. Returns
  * ERR_FORMAT if the block or the framing of its records is malformed, or if it is too large. */
 int archive_unpack(struct bytes block, struct buf *records);
+/* Appends a record in the form that archive_unpack() returns. */
+void archive_put(struct buf *records, enum archive_kind kind, struct bytes data);
 /* Decodes the next record of an unpacked block. Returns false at the end. */
 bool archive_next(struct cursor *c, struct archive_record *r);
 

@@ -50,6 +50,7 @@ struct quipu {
 	struct member_profiles *member_profiles;
 	struct calls *calls;
 	struct attachments *attachments;
+	struct backup *backup;
 	const struct attachment_hooks *attachment_hooks; /* see client/timeline/model/rows.h */
 };
 
@@ -337,7 +338,8 @@ struct runtime_new_device {
 	const char *seal;	/* likewise */
 	const uint8_t *refresh; /* 32 bytes */
 	const struct device_identity *identity;
-	const struct linking_grant *grant; /* NULL after registration */
+	const struct linking_grant *grant;  /* NULL after registration */
+	const struct backup_choice *backup; /* NULL unless a registration restores it */
 };
 /* Makes this database that of a newly registered or linked device, atomically and durably, and
  * starts the session manager. The caller holds RUNTIME_DEVICE. A stopped device keeps its history,

@@ -1,4 +1,5 @@
-/* Gives a device its account after registration, linking or quipu_login(), and logs it out. */
+/* Gives a device its account after registration, linking or quipu_login(), and logs it out or
+ * deletes the account. */
 #include "base/codec/base64.h"
 #include "client/content/text.h"
 #include "client/runtime/credentials_impl.h"
@@ -98,7 +99,7 @@ int runtime_install_device(struct quipu *q, const struct runtime_new_device *d,
 		return rv;
 	config = dispatch_sessions_config(q);
 	/* This ends with the commit that makes the new device durable. */
-	if (sessions_import_identity(&config, d->identity, d->grant, &e)) {
+	if (sessions_import_identity(&config, d->identity, d->grant, d->backup, &e)) {
 		if (db_error(q->db))
 			return runtime_commit(q, false, error);
 		db_rollback(q->db);
@@ -210,5 +211,62 @@ int quipu_logout(struct quipu *q, struct quipu_op *user)
 		poll_logout(op);
 	else
 		runtime_op_request(op, &request, on_logout_response);
+	return QUIPU_OK;
+}
+
+static void on_deletion_response(struct runtime_op *op, const struct runtime_response *r)
+{
+	if (r->ok)
+		on_logout_response(op, r);
+	else if (strcmp(r->problem, "forbidden") == 0)
+		runtime_op_fail(op, QUIPU_ERR_DENIED, "forbidden",
+				"only the primary device can delete the account");
+	else
+		runtime_op_fail_response(op, r, "cannot delete the account");
+}
+
+/* Erasure also removes this device, which it may notice before the response. Only a registration of
+ * the number at that very moment could have the same effect on a primary device, so the first
+ * request makes sure that it was still there. */
+struct deletion_op {
+	struct runtime_op common;
+	bool requested;
+};
+
+static void poll_deletion(struct runtime_op *op)
+{
+	const struct quipu_error *stop = stop_cause(op->q);
+
+	if (stop && ((struct deletion_op *)op)->requested && stop_is_removal(stop->name))
+		runtime_op_succeed(op);
+	else if (stop)
+		runtime_op_fail(op, stop->code, stop->name, "cannot delete the account: %s",
+				stop->message);
+}
+
+static void request_deletion(struct runtime_op *op, const struct runtime_response *r)
+{
+	const struct runtime_request request = { .method = "DELETE",
+						 .path = "/v1/accounts/me",
+						 .sign = true };
+
+	((struct deletion_op *)op)->requested = r->ok;
+	if (r->ok)
+		runtime_op_request(op, &request, on_deletion_response);
+	else
+		runtime_op_fail_response(op, r, "cannot delete the account");
+}
+
+int quipu_delete_account(struct quipu *q, struct quipu_op *user)
+{
+	static const struct runtime_op_type type = { .size = sizeof(struct deletion_op),
+						     .needs = RUNTIME_ACCOUNT | RUNTIME_DEVICE,
+						     .poll = poll_deletion };
+	const struct runtime_request request = { .method = "GET", .path = "/v1/account" };
+	struct runtime_op *op = runtime_op_start(q, &type, user);
+
+	if (!op)
+		return user->error.code;
+	runtime_op_request(op, &request, request_deletion);
 	return QUIPU_OK;
 }

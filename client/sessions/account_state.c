@@ -417,14 +417,27 @@ static void clamp_timestamps(const struct session_manager *m, struct crdt *snaps
 	}
 }
 
+int account_state_merge(struct session_manager *m, struct crdt *other, struct err *e)
+{
+	struct client_store *store = m->cfg.store;
+	int rv, commit_rv;
+
+	clamp_timestamps(m, other);
+	crdt_merge(&m->account->merged, other);
+	delivery_advance_clock(m->engine, crdt_max_lamport(other));
+	store->ops->begin(store);
+	rv = store_or_revert(m, e);
+	commit_rv = store->ops->commit(store, rv ? NULL : e);
+	return rv ? rv : commit_rv;
+}
+
 int account_state_merge_snapshot(struct session_manager *m, const void *encrypted, size_t n,
 				 bool *needs_upload, struct err *e)
 {
-	struct client_store *store = m->cfg.store;
 	struct buf b = BUF_INIT;
 	uint8_t key[PRIM_KEY];
 	struct crdt other;
-	int rv, commit_rv;
+	int rv;
 
 	crdt_init(&other);
 	derive_snapshot_key(m, key);
@@ -437,13 +450,7 @@ int account_state_merge_snapshot(struct session_manager *m, const void *encrypte
 	else
 		rv = crdt_decode(&other, b.data, b.len, e);
 	if (!rv) {
-		clamp_timestamps(m, &other);
-		crdt_merge(&m->account->merged, &other);
-		delivery_advance_clock(m->engine, crdt_max_lamport(&other));
-		store->ops->begin(store);
-		rv = store_or_revert(m, e);
-		commit_rv = store->ops->commit(store, rv ? NULL : e);
-		rv = rv ? rv : commit_rv;
+		rv = account_state_merge(m, &other, e);
 		report_read_markers(m, sessions_now_ms(m));
 		*needs_upload = !equals_local_state(m, &b);
 	}

@@ -20,6 +20,10 @@
  * its size limit, or an error of sessions_send(). */
 int account_state_update(struct session_manager *m, const struct crdt *delta, struct err *e);
 
+/* Merges entries under their own timestamps, on this device only. It lowers implausible timestamps
+ * in `other`. Returns ERR_FULL or an error of the store. */
+int account_state_merge(struct session_manager *m, struct crdt *other, struct err *e);
+
 /* Returns the state including pending deltas. It is valid until the next call into the engine
  * or the session manager. */
 const struct crdt *account_state_get(struct session_manager *m);

@@ -290,25 +290,27 @@ void key_log_list_due(const struct session_manager *m, struct buf *labels)
 
 static const struct keylog_label number_key_label = { .kind = KEYLOG_OPRF_KEY };
 
-void key_log_export(const struct session_manager *m, struct linking_grant *g)
+size_t key_log_export(const struct session_manager *m, uint8_t out[LINKING_KEY_LOG_MAX])
 {
 	const struct keylog_label_state state = load_label(m, number_key_label);
 	const struct granted_key_log granted = { m->log->row,
 						 make_label_row(&number_key_label, &state) };
 	struct buf b = BUF_INIT;
+	size_t len;
 
 	granted_key_log_put(&b, &granted);
-	AN(b.len <= sizeof g->key_log); /* directory.c limits the witnesses */
-	memcpy(g->key_log, b.data, b.len);
-	g->key_log_len = b.len;
+	len = b.len;
+	AN(len <= LINKING_KEY_LOG_MAX); /* directory.c limits the witnesses */
+	memcpy(out, b.data, len);
 	buf_release(&b);
+	return len;
 }
 
-bool key_log_import(struct session_manager *m, const struct linking_grant *g)
+bool key_log_import(struct session_manager *m, struct bytes exported)
 {
 	struct granted_key_log granted;
 
-	if (!granted_key_log_get(&granted, g->key_log, g->key_log_len))
+	if (!granted_key_log_get(&granted, exported.data, exported.len))
 		return false;
 	if (key_log_load(m) == 0 && m->log->row.pinned)
 		return true;

@@ -28,11 +28,12 @@ int key_log_load(struct session_manager *m);
 /* Discards everything, so that the next log is trusted on first use. */
 void key_log_reset(struct session_manager *m);
 
-/* Adds the pinned log, and the state of its key for phone numbers, to a grant. */
-void key_log_export(const struct session_manager *m, struct linking_grant *g);
+/* Adds the pinned log, and the state of its key for phone numbers, to a grant or a backup.
+ * Returns its length. */
+size_t key_log_export(const struct session_manager *m, uint8_t out[LINKING_KEY_LOG_MAX]);
 /* Adopts them, unless this device has pinned a log before it was linked again. Returns false if
  * they are malformed. */
-bool key_log_import(struct session_manager *m, const struct linking_grant *g);
+bool key_log_import(struct session_manager *m, struct bytes exported);
 
 /* Returns the pinned head and sets *key to the log's public key, or returns NULL. */
 const struct keylog_head *key_log_head(const struct session_manager *m, const uint8_t **key);

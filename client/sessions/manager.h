@@ -22,6 +22,7 @@
 #define QUIPU_CLIENT_SESSIONS_MANAGER_H
 
 #include "base/proto/group_rules.h"
+#include "client/content/backup.h"
 #include "client/content/content.h"
 #include "client/delivery/engine.h"
 #include "client/e2ee/account/linking.h"
@@ -165,10 +166,15 @@ void sessions_replay(struct session_manager *m, const struct client_record *r,
 uint64_t sessions_local_time(const struct session_manager *m, uint64_t server_ms, uint64_t sent_ms);
 
 /* Initializes an empty store with the keys used for registration (g is NULL) or linking. Call
- * it before sessions_open(). Returns ERR_SIGNATURE if the granted list is not correctly signed
- * or lacks this device. */
+ * it before sessions_open(). A registration may continue the identity of a `backup`, which is
+ * otherwise NULL. Returns ERR_SIGNATURE if the granted list is not correctly signed or lacks this
+ * device. */
 int sessions_import_identity(const struct sessions_config *cfg, const struct device_identity *id,
-			     const struct linking_grant *g, struct err *e);
+			     const struct linking_grant *g, const struct backup_choice *backup,
+			     struct err *e);
+/* Sets the last four fields of a backup's root. Returns false unless this is the primary device,
+ * and the server has one of its device lists. */
+bool sessions_export_identity(const struct session_manager *m, struct backup_root *root);
 
 /* Signs a POST /v1/tokens/refresh request with the device's auth key. `current` is the current
  * refresh secret, and `next` the SHA-256 of its successor. */

@@ -14,7 +14,8 @@ enum {
 	FIRST_EPOCH_ROW,
 	REMOVAL_EPOCH_ROW,
 	REPLAY_EPOCH_ROW,
-	LAST_DEVICE_ROW /* the highest device number that this device has ever listed */
+	LAST_DEVICE_ROW, /* the highest device number that this device has ever listed */
+	RECOVERED_ROW	 /* own->recovered_s */
 };
 #define EARLIER_LISTS_MAX 256
 
@@ -53,11 +54,25 @@ void sessions_set_first_epoch(struct session_manager *m, uint32_t epoch)
 	store_epoch(m, FIRST_EPOCH_ROW, epoch);
 }
 
+/* Makes this device the only one of a list that has the account and its identity key. */
+static void list_only_this_device(const struct session_manager *m, struct devlist *l)
+{
+	struct devlist_device *d = &l->devices[0];
+
+	memset(l->devices, 0, sizeof l->devices);
+	l->n = 1;
+	d->device = m->cfg.device;
+	d->flags = DEVLIST_PRIMARY;
+	memcpy(d->identity, m->own->self.ik.public, sizeof d->identity);
+	memcpy(d->auth, m->own->self.auth.public, sizeof d->auth);
+	d->suites[0] = SUITE_HYBRID;
+	devlist_prove(d->proof, l->account, l->aik, d->auth, &m->own->self.ik);
+}
+
 void sessions_create_own_list(struct session_manager *m, const struct devlist *before)
 {
 	struct sessions_peer *peer = peers_find_or_add(m, m->cfg.account);
 	struct devlist *l = &peer->list;
-	struct devlist_device *d = &l->devices[0];
 	uint8_t previous[SHA256_LEN] = { 0 };
 	uint32_t epoch = before ? before->epoch + 1 : 1;
 
@@ -69,13 +84,7 @@ void sessions_create_own_list(struct session_manager *m, const struct devlist *b
 	memcpy(l->previous, previous, sizeof l->previous);
 	l->day = (uint32_t)(sessions_now_ms(m) / DAY_MS);
 	memcpy(l->aik, m->own->aik.public, sizeof l->aik);
-	l->n = 1;
-	d->device = m->cfg.device;
-	d->flags = DEVLIST_PRIMARY;
-	memcpy(d->identity, m->own->self.ik.public, sizeof d->identity);
-	memcpy(d->auth, m->own->self.auth.public, sizeof d->auth);
-	d->suites[0] = SUITE_HYBRID;
-	devlist_prove(d->proof, l->account, l->aik, d->auth, &m->own->self.ik);
+	list_only_this_device(m, l);
 	devlist_sign(l, &m->own->aik);
 	peer->has_list = true;
 	peers_store_entry(m, peer);
@@ -165,6 +174,7 @@ int sessions_load_own_keys(struct session_manager *m, struct err *e)
 	m->own->published_epoch = load_epoch(m, PUBLISHED_EPOCH_ROW);
 	m->own->removal_epoch = load_epoch(m, REMOVAL_EPOCH_ROW);
 	m->own->replay_epoch = load_epoch(m, REPLAY_EPOCH_ROW);
+	m->own->recovered_s = load_epoch(m, RECOVERED_ROW);
 	return rv;
 }
 
@@ -225,6 +235,25 @@ static int sign_next_list(struct session_manager *m, struct sessions_peer *own_a
 	memcpy(l->previous, own_account->list.hash, sizeof l->previous);
 	rv = sign_list(m, l, e);
 	return rv ? rv : store_list(m, own_account, l, e);
+}
+
+/* To contacts and groups, this is a primary device that adds one device and removes all others. */
+int sessions_recover_account(struct session_manager *m, const uint8_t aik_seed[SIGN_SEED_LEN],
+			     const struct devlist *latest, struct err *e)
+{
+	struct sessions_peer *own_account = peers_find_or_add(m, m->cfg.account);
+	struct devlist l = *latest;
+
+	sign_key_from_seed(&m->own->aik, aik_seed);
+	m->own->primary = true;
+	sessions_row_put(m, KEYSTORE_ACCOUNT_KEY, 0, 0, aik_seed, SIGN_SEED_LEN);
+	store_epoch(m, RECOVERED_ROW, (uint32_t)(sessions_now_ms(m) / 1000 + 1));
+	m->own->published_epoch = latest->epoch;
+	store_epoch(m, PUBLISHED_EPOCH_ROW, latest->epoch);
+	sessions_set_first_epoch(m, latest->epoch + 1);
+	peers_set_list(own_account, latest);
+	list_only_this_device(m, &l);
+	return sign_next_list(m, own_account, &l, e);
 }
 
 static bool load_earlier_list(const struct session_manager *m, uint32_t epoch, struct devlist *l)

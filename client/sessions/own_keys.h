@@ -9,6 +9,8 @@ struct own_keys {
 	struct device_identity self;
 	struct sign_key aik; /* account identity key; primary device only */
 	bool primary;
+	/* When it took the identity and the inbox of an earlier primary device (Unix time), or 0. */
+	uint32_t recovered_s;
 	struct keyring keyring;
 	uint32_t first_epoch;	  /* of the first list that has this device, or 0 until then */
 	uint32_t published_epoch; /* of the latest list that the server has ever accepted */
@@ -71,5 +73,9 @@ void sessions_on_inactive_devices(struct session_manager *m, const uint32_t *dev
 void sessions_store_identity(struct session_manager *m);
 /* Generates the account identity key, assuming that this is the account's first device. */
 void sessions_create_account(struct session_manager *m);
+/* Adopts the identity key of the server's latest list instead, and signs a successor that has only
+ * this device. Returns 0 or an error of the store. */
+int sessions_recover_account(struct session_manager *m, const uint8_t aik_seed[SIGN_SEED_LEN],
+			     const struct devlist *latest, struct err *e);
 
 #endif

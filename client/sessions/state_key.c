@@ -51,7 +51,7 @@ bool sessions_make_grant(const struct session_manager *m, const uint8_t ik[32],
 		return false;
 	g->list = own_account->list;
 	derive_wrapping_key(m, ik, g->wrapping_key);
-	key_log_export(m, g);
+	g->key_log_len = key_log_export(m, g->key_log);
 	return true;
 }
 

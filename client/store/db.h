@@ -137,6 +137,7 @@ enum db_value_kind {
 	DB_VALUE_LIMITED_SINCE = 24, /* by group: see client/contacts/contact_list.c */
 	DB_VALUE_NUMBER = 25,	     /* by account: see client/contacts/number_store.tbl */
 	DB_VALUE_HISTORY_TRANSFER = 30,
+	DB_VALUE_BACKUP = 31,	   /* ID 0: see client/backup/state.tbl */
 	DB_VALUE_CALL = 35,	   /* ID 0: see client/calls/calls.c */
 	DB_VALUE_APPLICATION = 50, /* see client/runtime/values.c */
 };

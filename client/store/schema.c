@@ -106,5 +106,12 @@ static const char attachment_tables[] =
 	"CREATE TABLE attachment_budgets(day INT, budget INT, account INT, bytes INT,"
 	" PRIMARY KEY(day, budget, account)) WITHOUT ROWID;";
 
-const char *const db_schema[] = { engine_tables, timeline_tables, search_tables, attachment_tables,
-				  NULL };
+/* The objects of the account's backup. See client/backup/objects.h. */
+static const char backup_tables[] =
+	"CREATE TABLE backup_objects(id BLOB PRIMARY KEY, digest BLOB, size INT, complete INT,"
+	" name BLOB, listed INT, used INT, rooted INT) WITHOUT ROWID;"
+	"CREATE INDEX backup_objects_digest ON backup_objects(digest);"
+	"CREATE INDEX backup_objects_name ON backup_objects(name) WHERE name NOT NULL;";
+
+const char *const db_schema[] = { engine_tables,     timeline_tables, search_tables,
+				  attachment_tables, backup_tables,   NULL };

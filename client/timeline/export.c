@@ -73,11 +73,26 @@ static void encode_receipts(struct quipu *q, const struct msgrow *row, struct bu
 	}
 }
 
+/* Leaves out what an import would drop, so that a restored device exports the same bytes. */
+static bool read_body(struct quipu *q, const struct msgrow *row, struct buf *out)
+{
+	struct buf stored = BUF_INIT;
+	bool intact;
+
+	if (row->kind == QUIPU_MESSAGE_GROUP_CHANGE)
+		return msgrow_read_body(q, row, out);
+	intact = msgrow_read_body(q, row, &stored);
+	if (intact)
+		content_encode_for_storage(buf_bytes(&stored), row->conversation, row->mid, out);
+	prim_wipe_buf(&stored);
+	return intact;
+}
+
 /* Returns false if the body is corrupt. */
 static bool encode_record(struct quipu *q, const struct msgrow *row, struct buf *out)
 {
 	struct buf body = BUF_INIT;
-	bool intact = row->deleted_by || msgrow_read_body(q, row, &body);
+	bool intact = row->deleted_by || read_body(q, row, &body);
 
 	buf_clear(out);
 	buf_reserve(out, TIMELINE_RECORD_MAX + 256);

@@ -128,10 +128,13 @@ paths:
                 properties:
                   registration:
                     type: boolean
+                  backup:
+                    type: boolean
                   development:
                     type: boolean
                 required:
                 - registration
+                - backup
                 - development
         '400':
           $ref: '#/components/responses/bad-request'
@@ -453,6 +456,11 @@ paths:
                 lock:
                   type: string
                   pattern: ^[A-Za-z0-9_-]*$
+                offer_backup:
+                  type: boolean
+                recovery:
+                  type: string
+                  pattern: ^[A-Za-z0-9_-]*$
               required:
               - verification
               - identity
@@ -480,7 +488,7 @@ paths:
         '404':
           $ref: '#/components/responses/not-found-limited'
         '409':
-          $ref: '#/components/responses/exists-or-not-verified-or-superseded-limited'
+          $ref: '#/components/responses/backup-exists-or-exists-or-not-verified-or-superseded-limited'
         '410':
           $ref: '#/components/responses/gone-limited'
         '411':
@@ -489,6 +497,8 @@ paths:
           $ref: '#/components/responses/too-large-limited'
         '415':
           $ref: '#/components/responses/media-type-limited'
+        '422':
+          $ref: '#/components/responses/signature-limited'
         '423':
           $ref: '#/components/responses/registration-lock-limited'
         '429':
@@ -727,6 +737,294 @@ paths:
           $ref: '#/components/responses/internal-limited'
         '503':
           $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-or-wrong-key-limited'
+        '431':
+          description: The request header is too large
+  /v1/backup:
+    put:
+      summary: Replace the encrypted root of the account's backup
+      operationId: putBackup
+      security:
+      - token: []
+      parameters:
+      - name: Quipu-Signature
+        in: header
+        required: false
+        description: The challenge and the device's signature (protocol.md, Signed requests). Omit
+          it to obtain a challenge
+        schema:
+          type: string
+          pattern: ^[A-Za-z0-9_-]*$
+          minLength: 107
+          maxLength: 107
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                root:
+                  type: string
+                  pattern: ^[A-Za-z0-9_-]*$
+              required:
+              - root
+            example:
+              root: n4bQgYhMfWWaL-qgxVrQFaO_TxsrC4Is0V1sFbDwCgg
+      responses:
+        '204':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
+        '403':
+          $ref: '#/components/responses/device-removed-or-forbidden-or-no-device-key-or-signature-required-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/backup-quota-or-too-large-limited'
+        '415':
+          $ref: '#/components/responses/media-type-limited'
+        '422':
+          $ref: '#/components/responses/signature-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+    get:
+      summary: Get the encrypted root of the account's backup
+      operationId: getBackup
+      security:
+      - token: []
+      parameters: []
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  root:
+                    type: string
+                    pattern: ^[A-Za-z0-9_-]*$
+                required:
+                - root
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
+        '403':
+          $ref: '#/components/responses/device-removed-limited'
+        '404':
+          $ref: '#/components/responses/not-found-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+    delete:
+      summary: Delete the root of the account's backup
+      operationId: deleteBackup
+      security:
+      - token: []
+      parameters:
+      - name: Quipu-Signature
+        in: header
+        required: false
+        description: The challenge and the device's signature (protocol.md, Signed requests). Omit
+          it to obtain a challenge
+        schema:
+          type: string
+          pattern: ^[A-Za-z0-9_-]*$
+          minLength: 107
+          maxLength: 107
+      responses:
+        '204':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
+        '403':
+          $ref: '#/components/responses/device-removed-or-forbidden-or-no-device-key-or-signature-required-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '422':
+          $ref: '#/components/responses/signature-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+  /v1/backup/objects:
+    get:
+      summary: List the media objects of the backup; `next` is the `after` of the next page
+      operationId: getBackupObjects
+      security:
+      - token: []
+      parameters:
+      - name: after
+        in: query
+        required: false
+        schema:
+          type: string
+      responses:
+        '200':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  quota:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  next:
+                    type: string
+                  objects:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        id:
+                          type: string
+                        size:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        digest:
+                          type: string
+                          pattern: ^[A-Za-z0-9_-]*$
+                        complete:
+                          type: boolean
+                      required:
+                      - id
+                      - size
+                      - digest
+                      - complete
+                required:
+                - quota
+                - objects
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
+        '403':
+          $ref: '#/components/responses/device-removed-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/device-lost-or-draining-or-unavailable-limited'
+        '431':
+          description: The request header is too large
+  /v1/backup/delete:
+    post:
+      summary: Delete up to 256 media objects of the backup
+      description: Repeating this request has no further effect.
+      operationId: postBackupDelete
+      security:
+      - token: []
+      parameters:
+      - name: Quipu-Signature
+        in: header
+        required: false
+        description: The challenge and the device's signature (protocol.md, Signed requests). Omit
+          it to obtain a challenge
+        schema:
+          type: string
+          pattern: ^[A-Za-z0-9_-]*$
+          minLength: 107
+          maxLength: 107
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                objects:
+                  type: array
+                  items:
+                    type: string
+              required:
+              - objects
+            example:
+              objects:
+              - 3f0c1d52a7e64b8e9d2a7c51f08b6e44
+      responses:
+        '204':
+          description: Success
+          headers:
+            RateLimit-Policy:
+              $ref: '#/components/headers/RateLimit-Policy'
+            RateLimit:
+              $ref: '#/components/headers/RateLimit'
+        '400':
+          $ref: '#/components/responses/bad-request-limited'
+        '401':
+          $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
+        '403':
+          $ref: '#/components/responses/device-removed-or-forbidden-or-no-device-key-or-signature-required-limited'
+        '411':
+          $ref: '#/components/responses/length-required-limited'
+        '413':
+          $ref: '#/components/responses/too-large-limited'
+        '415':
+          $ref: '#/components/responses/media-type-limited'
+        '422':
+          $ref: '#/components/responses/signature-limited'
+        '429':
+          $ref: '#/components/responses/rate-limited'
+        '500':
+          $ref: '#/components/responses/internal-limited'
+        '503':
+          $ref: '#/components/responses/device-lost-or-disk-full-or-draining-or-unavailable-limited'
         '431':
           description: The request header is too large
   /v1/accounts/replay:
@@ -5253,13 +5551,21 @@ paths:
         '431':
           description: The request header is too large
     post:
-      summary: Create an upload; with `ticket`, the returned Location needs no token
+      summary: Create an upload; with `ticket`, the returned Location needs no token; with `backup`,
+        it is part of the backup
       description: Repeating this request with the same Idempotency-Key returns the same result.
       operationId: postMedia
       security:
       - token: []
       parameters:
       - name: ticket
+        in: query
+        required: false
+        schema:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
+      - name: backup
         in: query
         required: false
         schema:
@@ -5314,7 +5620,7 @@ paths:
         '401':
           $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed-limited'
+          $ref: '#/components/responses/device-removed-or-forbidden-limited'
         '404':
           $ref: '#/components/responses/no-media-limited'
         '410':
@@ -5324,7 +5630,7 @@ paths:
         '412':
           $ref: '#/components/responses/tus-version-limited'
         '413':
-          $ref: '#/components/responses/media-quota-or-too-large-limited'
+          $ref: '#/components/responses/backup-quota-or-media-quota-or-too-large-limited'
         '415':
           $ref: '#/components/responses/media-type-limited'
         '422':
@@ -5623,7 +5929,7 @@ paths:
         '401':
           $ref: '#/components/responses/token-expired-or-token-invalid-or-token-missing-limited'
         '403':
-          $ref: '#/components/responses/device-removed-limited'
+          $ref: '#/components/responses/device-removed-or-forbidden-limited'
         '404':
           $ref: '#/components/responses/no-media-or-not-found-limited'
         '411':
@@ -5898,6 +6204,63 @@ components:
           examples:
             ahead:
               $ref: '#/components/examples/ahead'
+    backup-exists-or-exists-or-not-verified-or-superseded-limited:
+      description: '`backup-exists`: The account has a backup; `exists`: Already exists; `not-verified`:
+        The phone number has not been verified; `superseded`: The phone number has a newer registration'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            backup-exists:
+              $ref: '#/components/examples/backup-exists'
+            exists:
+              $ref: '#/components/examples/exists'
+            not-verified:
+              $ref: '#/components/examples/not-verified'
+            superseded:
+              $ref: '#/components/examples/superseded'
+    backup-quota-or-media-quota-or-too-large-limited:
+      description: '`backup-quota`: The upload exceeds the account''s backup quota; `media-quota`:
+        The upload exceeds the account''s media quota; `too-large`: Too large'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            backup-quota:
+              $ref: '#/components/examples/backup-quota'
+            media-quota:
+              $ref: '#/components/examples/media-quota'
+            too-large:
+              $ref: '#/components/examples/too-large'
+    backup-quota-or-too-large-limited:
+      description: '`backup-quota`: The upload exceeds the account''s backup quota; `too-large`: Too
+        large'
+      headers:
+        RateLimit-Policy:
+          $ref: '#/components/headers/RateLimit-Policy'
+        RateLimit:
+          $ref: '#/components/headers/RateLimit'
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/Problem'
+          examples:
+            backup-quota:
+              $ref: '#/components/examples/backup-quota'
+            too-large:
+              $ref: '#/components/examples/too-large'
     bad-request:
       description: '`bad-request`: Malformed request'
       content:
@@ -6729,25 +7092,6 @@ components:
               $ref: '#/components/examples/exists'
             not-verified:
               $ref: '#/components/examples/not-verified'
-    exists-or-not-verified-or-superseded-limited:
-      description: '`exists`: Already exists; `not-verified`: The phone number has not been verified;
-        `superseded`: The phone number has a newer registration'
-      headers:
-        RateLimit-Policy:
-          $ref: '#/components/headers/RateLimit-Policy'
-        RateLimit:
-          $ref: '#/components/headers/RateLimit'
-      content:
-        application/problem+json:
-          schema:
-            $ref: '#/components/schemas/Problem'
-          examples:
-            exists:
-              $ref: '#/components/examples/exists'
-            not-verified:
-              $ref: '#/components/examples/not-verified'
-            superseded:
-              $ref: '#/components/examples/superseded'
     forbidden:
       description: '`forbidden`: This device is not allowed to perform the operation'
       content:
@@ -7704,6 +8048,16 @@ components:
         type: /problems/contacts-full
         title: Contact limit reached
         status: 409
+    backup-exists:
+      value:
+        type: /problems/backup-exists
+        title: The account has a backup
+        status: 409
+    backup-quota:
+      value:
+        type: /problems/backup-quota
+        title: The upload exceeds the account's backup quota
+        status: 413
     media-quota:
       value:
         type: /problems/media-quota

@@ -114,7 +114,7 @@ routes:
     response: {keys: [{"*": text}]}
   GET /v1/server:
     summary: Get the features of this server that a client needs before it has an account
-    response: {registration: bool, development: bool}
+    response: {registration: bool, backup: bool, development: bool}
   POST /v1/demo:
     summary: Get the latest verification code of a demo number (only with web.development)
     retry: Changes nothing
@@ -152,11 +152,12 @@ routes:
   POST /v1/accounts:
     summary: Register an account for a verified number
     retry: Returns the same account and device if the keys and verification are the same
-    body: {verification: text, identity: bytes, auth_key: bytes, refresh: bytes, "lock?": bytes}
+    body: {verification: text, identity: bytes, auth_key: bytes, refresh: bytes, "lock?": bytes,
+           "offer_backup?": bool, "recovery?": bytes}
     example: {verification: $verification, identity: $identity, auth_key: $auth_key, refresh: $refresh}
     status: 201
     response: Token
-    errors: [not-found, rate, not-verified, superseded, exists, gone, registration-lock, wrong-key]
+    errors: [not-found, rate, not-verified, superseded, exists, gone, registration-lock, backup-exists, signature, wrong-key]
   POST /v1/tokens/refresh:
     summary: Get a new access token and rotate the refresh token
     retry: Returns another access token, until the next refresh token has been used
@@ -176,6 +177,31 @@ routes:
     example: {verification: $other_verification}
     response: {"seal?": bytes}
     errors: [forbidden, not-found, not-verified, exists, wrong-key]
+  PUT /v1/backup:
+    summary: Replace the encrypted root of the account's backup
+    body: {root: bytes}
+    example: {root: $hash}
+    status: 204
+    errors: [forbidden, not-found, too-large, backup-quota]
+  GET /v1/backup:
+    summary: Get the encrypted root of the account's backup
+    response: {root: bytes}
+    errors: [not-found]
+  GET /v1/backup/objects:
+    summary: List the media objects of the backup; `next` is the `after` of the next page
+    query: {after: text}
+    response: {quota: u53, "next?": text, objects: [{id: text, size: u53, digest: bytes, complete: bool}]}
+  POST /v1/backup/delete:
+    summary: Delete up to 256 media objects of the backup
+    retry: Has no further effect
+    body: {objects: [text]}
+    example: {objects: [3f0c1d52a7e64b8e9d2a7c51f08b6e44]}
+    status: 204
+    errors: [forbidden]
+  DELETE /v1/backup:
+    summary: Delete the root of the account's backup
+    status: 204
+    errors: [forbidden]
   POST /v1/accounts/replay:
     summary: Return a registration that a restore may have lost
     retry: Has no further effect
@@ -556,16 +582,16 @@ routes:
     response_headers: [Tus-Version, Tus-Extension, Tus-Max-Size, Tus-Checksum-Algorithm]
     errors: [no-media]
   POST /v1/media:
-    summary: "Create an upload; with `ticket`, the returned Location needs no token"
+    summary: "Create an upload; with `ticket`, the returned Location needs no token; with `backup`, it is part of the backup"
     retry: key
-    query: {ticket: u32}
+    query: {ticket: u32, backup: u32}
     headers:
       Tus-Resumable: 1.0.0
       Upload-Length: "5"
       Upload-Metadata: digest LPJNul+wow4m6DsqxbninhsWHlwfp0JecwQzYpOLmCQ=
     status: 201
     response_headers: [Location, Upload-Offset, Upload-Expires]
-    errors: [no-media, gone, tus-version, length-required, too-large, media-type, media-quota, upload-locked, digest, checksum, rate, disk-full]
+    errors: [no-media, gone, tus-version, length-required, too-large, media-type, media-quota, backup-quota, forbidden, upload-locked, digest, checksum, rate, disk-full]
   PATCH /v1/media/{media}:
     summary: Append bytes at Upload-Offset
     alt_auth: a ticket
@@ -599,7 +625,7 @@ routes:
   DELETE /v1/media/{media}:
     summary: Delete one of the account's uploads or objects
     status: 204
-    errors: [no-media, not-found]
+    errors: [no-media, not-found, forbidden]
 
   POST /v1/pictures:
     summary: "Store a public image, re-encoded without its metadata"

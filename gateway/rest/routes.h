@@ -20,6 +20,7 @@ void rest_add_websocket(struct http *h, struct gateway_loops *loops);
 void rest_add_messages(struct http *h, struct auto_accept *auto_accept);
 void rest_add_contacts(struct http *h, struct auto_accept *auto_accept);
 void rest_add_account(struct http *h, struct registration *registration);
+void rest_add_backup(struct http *h);
 void rest_add_replay(struct http *h);
 void rest_add_register(struct http *h, struct registration *registration);
 void rest_add_discovery(struct http *h, struct registration *registration);

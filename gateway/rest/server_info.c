@@ -20,6 +20,7 @@ static void get_server(struct http_req *r)
 
 	http_begin_json(r);
 	json_put_bool(&r->json, "registration", reg->sms);
+	json_put_bool(&r->json, "backup", reg->sms && r->env->conf->media.backup_quota);
 	json_put_bool(&r->json, "development", in_development_mode(r));
 	http_reply_json(r, 200);
 }

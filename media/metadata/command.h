@@ -9,12 +9,15 @@
  *   media_drop, media_sweep     -> PENDING_DELETE
  *   media_mark_deleted          -> ORIGIN_DELETE, and then no row
  *
+ * The objects of an account's backup have their own quota, do not expire, and stay out of the CDN.
+ *
  * A row lives in its owner's shard. Object IDs are chosen to hash to the same slot (routing hash
  * bucket) as the owner's account ID, so the ID alone locates the row. */
 #ifndef QUIPU_MEDIA_METADATA_COMMAND_H
 #define QUIPU_MEDIA_METADATA_COMMAND_H
 
 #include "base/crypto/hash.h"
+#include "base/proto/backup.h"
 #include "media/store/object_id.h"
 #include "services/operation.h"
 
@@ -54,7 +57,8 @@ struct media_row {
 	uint64_t expires_ms; /* 0 means immediately */
 	uint8_t digest[SHA256_LEN];
 	uint32_t state;		 /* enum media_state */
-	uint32_t location;	 /* enum media_location */
+	uint16_t location;	 /* enum media_location */
+	uint16_t backup;	 /* 1 if it is part of the account's backup */
 	uint64_t queue_position; /* in the origin queue, or 0 */
 } PACKED;
 

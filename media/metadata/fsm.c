@@ -1,12 +1,14 @@
 /* The state machine of the media service (see command.h). Besides the object rows, it maintains
  * usage totals per account and per shard, for quotas, and indexes by owner and by expiry time,
  * for the garbage collector. When a slot moves, the target rebuilds these from the object rows. */
+#include "base/clock.h"
 #include "base/codec/big_endian.h"
 #include "base/cluster/slot.h"
 #include "media/metadata/command.h"
 #include "media/metadata/fsm.h"
 #include "services/account/account_fsm.h"
 #include "services/audit/consumer_fsm.h"
+#include "services/auth/auth_fsm.h"
 #include "services/events.h"
 
 #define HOLD_RECHECK_MS 86400000ull /* recheck interval for objects under an audit hold */
@@ -18,22 +20,30 @@ struct usage_row {
 	uint32_t rows;	  /* including objects that await garbage collection */
 } PACKED;
 
-static struct usage_row *get_usage_row(struct fsm *m, uint64_t account)
+/* Usage and the index by owner are keyed by an owner: an account, or its backup. */
+#define BACKUP_OWNER (1ull << 63) /* no account ID has this bit */
+
+static uint64_t owner_of(const struct media_row *row)
 {
-	return row_get_id(m->store, T_MEDIA_USAGE, account, NULL);
+	return row->account | (row->backup ? BACKUP_OWNER : 0);
 }
 
-/* Updates the usage of the account and the shard's total, which is stored as account 0. */
-static void update_usage(struct fsm *m, uint64_t account, int64_t bytes, int objects, int rows)
+static struct usage_row *get_usage_row(struct fsm *m, uint64_t owner)
 {
-	struct usage_row *row = row_put_id(m->store, T_MEDIA_USAGE, account, sizeof *row);
+	return row_get_id(m->store, T_MEDIA_USAGE, owner, NULL);
+}
+
+/* Updates the usage of the owner and the shard's total, which is stored as owner 0. */
+static void update_usage(struct fsm *m, uint64_t owner, int64_t bytes, int objects, int rows)
+{
+	struct usage_row *row = row_put_id(m->store, T_MEDIA_USAGE, owner, sizeof *row);
 
 	row->bytes += (uint64_t)bytes;
 	row->objects += (uint32_t)objects;
 	row->rows += (uint32_t)rows;
 	if (!row->rows)
-		row_del_id(m->store, T_MEDIA_USAGE, account);
-	if (account)
+		row_del_id(m->store, T_MEDIA_USAGE, owner);
+	if (owner)
 		update_usage(m, 0, bytes, objects, rows);
 }
 
@@ -90,28 +100,34 @@ static uint32_t account_flags(struct fsm *m, uint64_t account)
 
 /* Applying a command must not scan tables. Erasing an account therefore only inserts this
  * marker at the front of the expiry index, and the garbage collector's query lists the
- * account's objects. */
-static void make_erasure_key(uint8_t key[16], uint64_t account)
+ * owner's objects. */
+static void make_erasure_key(uint8_t key[16], uint64_t owner)
 {
 	put_be64(key, 0);
-	put_be64(key + 8, account);
+	put_be64(key + 8, owner);
+}
+
+static void mark_erased(struct fsm *m, uint64_t owner)
+{
+	uint8_t key[16];
+
+	if (!get_usage_row(m, owner))
+		return;
+	make_erasure_key(key, owner);
+	put_u64(row_put(m->store, T_MEDIA_BY_EXPIRY, key, 16, 8), owner & ~BACKUP_OWNER);
 }
 
 static void on_account_erased(struct fsm *m, uint64_t account)
 {
-	uint8_t key[16];
-
-	if (!get_usage_row(m, account))
-		return;
-	make_erasure_key(key, account);
-	put_u64(row_put(m->store, T_MEDIA_BY_EXPIRY, key, 16, 8), account);
+	mark_erased(m, account);
+	mark_erased(m, account | BACKUP_OWNER);
 }
 
 /* ---- Commands ---------------------------------------------------------------------------- */
 
-static void make_owner_key(uint8_t key[8 + MEDIA_ID], uint64_t account, const uint8_t *id)
+static void make_owner_key(uint8_t key[8 + MEDIA_ID], uint64_t owner, const uint8_t *id)
 {
-	put_be64(key, account);
+	put_be64(key, owner);
 	memcpy(key + 8, id, MEDIA_ID);
 }
 
@@ -119,14 +135,14 @@ static void make_owner_key(uint8_t key[8 + MEDIA_ID], uint64_t account, const ui
 static void index_object(struct fsm *m, const uint8_t *id, int sign)
 {
 	const struct media_row *row = media_get_row(m, id);
-	uint64_t account = row->account, size = row->size;
+	uint64_t owner = owner_of(row), size = row->size;
 	uint32_t state = row->state;
 	int charged = state < MEDIA_PENDING_DELETE ? sign : 0;
 	uint8_t key[8 + MEDIA_ID];
 
 	if (state == MEDIA_ORIGIN_DELETE)
 		return;
-	make_owner_key(key, account, id);
+	make_owner_key(key, owner, id);
 	if (sign > 0) {
 		insert_expiry(m, id, row->expires_ms);
 		put_u64(row_put(m->store, T_MEDIA_BY_OWNER, key, sizeof key, 8), size);
@@ -134,34 +150,38 @@ static void index_object(struct fsm *m, const uint8_t *id, int sign)
 		remove_expiry(m, id);
 		row_del(m->store, T_MEDIA_BY_OWNER, key, sizeof key);
 	}
-	update_usage(m, account, charged * (int64_t)size, charged, sign);
+	update_usage(m, owner, charged * (int64_t)size, charged, sign);
 }
 
 OP_HANDLER(media_create)
 {
-	struct media_row *row = media_get_row(m, req->id);
+	uint64_t owner = req->caller.account | (req->backup ? BACKUP_OWNER : 0), bytes;
 	const struct usage_row *usage;
-	uint64_t bytes;
+	struct media_row *row;
 
 	if (!media_id_matches_slot(req->id, req->caller.account))
 		return ST_BAD_REQUEST;
+	if (req->backup && auth_is_linked(m, &req->caller))
+		return ST_FORBIDDEN;
+	row = media_get_row(m, req->id);
 	if (row) { /* a retry, or an ID collision */
 		res->dup = true;
 		res->expires_ms = row->expires_ms;
-		return row->account == req->caller.account && row->size == req->size &&
+		return owner_of(row) == owner && row->size == req->size &&
 				       !memcmp(row->digest, req->digest, SHA256_LEN) ?
 			       ST_OK :
 			       ST_EXISTS;
 	}
-	usage = get_usage_row(m, req->caller.account);
+	usage = get_usage_row(m, owner);
 	bytes = usage ? usage->bytes : 0;
 	if (bytes > req->quota_bytes || req->size > req->quota_bytes - bytes ||
 	    (usage ? usage->objects : 0) >= req->quota_objects) {
 		res->remaining_bytes = req->quota_bytes > bytes ? req->quota_bytes - bytes : 0;
-		return ST_MEDIA_QUOTA;
+		return req->backup ? ST_BACKUP_QUOTA : ST_MEDIA_QUOTA;
 	}
 	row = row_put(m->store, T_MEDIA, req->id, MEDIA_ID, sizeof *row);
 	row->account = req->caller.account;
+	row->backup = req->backup;
 	row->size = req->size;
 	row->created_ms = m->time_ms;
 	memcpy(row->digest, req->digest, SHA256_LEN);
@@ -182,9 +202,10 @@ OP_HANDLER(media_finish)
 		return ST_NOT_FOUND;
 	switch (row->state) {
 	case MEDIA_PENDING:
-		res->expires_ms = m->time_ms + ttl;
+		res->expires_ms = row->backup ? CLOCK_UNIX_MAX_MS : m->time_ms + ttl;
 		set_state(m, req->id, MEDIA_FINAL);
-		origin_fsm_enqueue(m, req->id);
+		if (!media_get_row(m, req->id)->backup)
+			origin_fsm_enqueue(m, req->id);
 		update_expiry(m, req->id, res->expires_ms);
 		return ST_OK;
 	case MEDIA_FINAL:
@@ -199,15 +220,15 @@ OP_HANDLER(media_finish)
 static void mark_for_deletion(struct fsm *m, const uint8_t *id)
 {
 	const struct media_row *row = media_get_row(m, id);
-	uint64_t account = row->account, size = row->size;
-	uint32_t state = row->state;
+	uint64_t owner = owner_of(row), size = row->size;
+	bool published = row->state == MEDIA_FINAL && !row->backup;
 
-	if (state >= MEDIA_PENDING_DELETE)
+	if (row->state >= MEDIA_PENDING_DELETE)
 		return;
-	origin_fsm_dequeue(m, id, state == MEDIA_FINAL ? LOCATION_ORIGIN : LOCATION_STORE);
+	origin_fsm_dequeue(m, id, published ? LOCATION_ORIGIN : LOCATION_STORE);
 	set_state(m, id, MEDIA_PENDING_DELETE);
 	update_expiry(m, id, 0);
-	update_usage(m, account, -(int64_t)size, -1, 0);
+	update_usage(m, owner, -(int64_t)size, -1, 0);
 }
 
 OP_HANDLER(media_drop)
@@ -216,7 +237,22 @@ OP_HANDLER(media_drop)
 
 	if (!row || row->account != req->caller.account)
 		return ST_NOT_FOUND;
+	if (row->backup) /* a stolen access token must not suffice */
+		return ST_FORBIDDEN;
 	mark_for_deletion(m, req->id);
+	return ST_OK;
+}
+
+OP_HANDLER(media_drop_backup)
+{
+	if (auth_is_linked(m, &req->caller))
+		return ST_FORBIDDEN;
+	for (const uint8_t *id = req->ids.data; id < req->ids.data + req->ids.len; id += MEDIA_ID) {
+		const struct media_row *row = media_get_row(m, id);
+
+		if (row && owner_of(row) == (req->caller.account | BACKUP_OWNER))
+			mark_for_deletion(m, id);
+	}
 	return ST_OK;
 }
 
@@ -246,12 +282,12 @@ static bool sweep_object(struct fsm *m, const uint8_t *id)
 /* Removes the index entries of an object that has been deleted from the main store. */
 static void unindex_object(struct fsm *m, const uint8_t *id)
 {
-	uint64_t account = media_get_row(m, id)->account;
+	uint64_t owner = owner_of(media_get_row(m, id));
 	uint8_t key[16];
 
 	index_object(m, id, -1);
-	if (!get_usage_row(m, account) && account_flags(m, account) & ACCOUNT_ERASED) {
-		make_erasure_key(key, account);
+	if (!get_usage_row(m, owner) && account_flags(m, owner & ~BACKUP_OWNER) & ACCOUNT_ERASED) {
+		make_erasure_key(key, owner);
 		row_del(m->store, T_MEDIA_BY_EXPIRY, key, 16);
 	}
 }
@@ -320,9 +356,9 @@ OP_HANDLER(media_get)
 struct listing {
 	struct fsm *fsm;
 	struct buf *out;
-	const uint8_t *after;	  /* the exclusive start key */
-	uint64_t now_ms, account; /* the walk stops after this expiry time, or this owner */
-	uint64_t erased;	  /* the account of an erasure marker, if one was found */
+	const uint8_t *after;	/* the exclusive start key */
+	uint64_t now_ms, owner; /* the walk stops after this expiry time, or this owner */
+	uint64_t erased;	/* the owner of an erasure marker, if one was found */
 	unsigned n;
 };
 
@@ -348,7 +384,7 @@ static bool on_expiry_row(void *arg, const void *key, unsigned klen, const void 
 	if (!fsm_key_readable(l->fsm, get_u64(val)))
 		return true;
 	if (klen == 16) {
-		l->erased = get_u64(val);
+		l->erased = get_be64((const uint8_t *)key + 8);
 		return false;
 	}
 	buf_put(l->out, (const uint8_t *)key + 8, MEDIA_ID);
@@ -361,7 +397,7 @@ static bool on_owner_row(void *arg, const void *key, unsigned klen, const void *
 
 	(void)val;
 	(void)len;
-	if (klen != 8 + MEDIA_ID || get_be64(key) != l->account)
+	if (klen != 8 + MEDIA_ID || get_be64(key) != l->owner)
 		return false;
 	buf_put(l->out, (const uint8_t *)key + 8, MEDIA_ID);
 	return ++l->n < MEDIA_IDS_MAX;
@@ -377,12 +413,43 @@ OP_HANDLER(media_get_expired)
 		return ST_OK;
 	rv = row_walk(m->store, T_MEDIA_BY_EXPIRY, on_expiry_row, &l, ctx->err);
 	if (!rv && l.erased && l.n < MEDIA_IDS_MAX) {
-		l.account = l.erased;
-		from = __builtin_bswap64(l.account);
+		l.owner = l.erased;
+		from = __builtin_bswap64(l.owner);
 		rv = row_walk_from(m->store, T_MEDIA_BY_OWNER, &from, 8, on_owner_row, &l,
 				   ctx->err);
 	}
 	res->ids = buf_bytes(l.out);
+	return rv;
+}
+
+OP_HANDLER(media_list_backup)
+{
+	struct buf ids = BUF_INIT;
+	struct listing l = { .out = &ids, .owner = req->caller.account | BACKUP_OWNER };
+	uint8_t from[8 + MEDIA_ID];
+	int rv;
+
+	_Static_assert(MEDIA_IDS_MAX <= BACKUP_PAGE_MAX, "a walk must fit into a page");
+	make_owner_key(from, l.owner, req->after);
+	rv = row_walk_from(m->store, T_MEDIA_BY_OWNER, from, sizeof from, on_owner_row, &l,
+			   ctx->err);
+	for (size_t at = 0; at < ids.len; at += MEDIA_ID) {
+		const struct media_row *row = media_get_row(m, ids.data + at);
+		struct media_backup_object object;
+
+		if (!row || row->state >= MEDIA_PENDING_DELETE ||
+		    !memcmp(ids.data + at, req->after, MEDIA_ID))
+			continue;
+		object.size = row->size;
+		object.complete = row->state == MEDIA_FINAL;
+		memcpy(object.id, ids.data + at, MEDIA_ID);
+		memcpy(object.digest, row->digest, SHA256_LEN);
+		media_backup_object_put(&ctx->scratch, &object);
+	}
+	if (l.n == MEDIA_IDS_MAX)
+		memcpy(res->next, ids.data + ids.len - MEDIA_ID, MEDIA_ID);
+	res->objects = buf_bytes(&ctx->scratch);
+	buf_release(&ids);
 	return rv;
 }
 
@@ -449,7 +516,7 @@ static uint32_t object_slot(const uint8_t *key, unsigned key_len)
 /* Erasure markers are the only part of the expiry index that cannot be rebuilt. */
 static uint32_t erasure_marker_slot(const uint8_t *key, unsigned key_len)
 {
-	return key_len == 16 ? row_slot_by_id(key + 8, 8) : SLOT_NONE;
+	return key_len == 16 ? slot_of_key(get_be64(key + 8) & ~BACKUP_OWNER) : SLOT_NONE;
 }
 
 static void purge_object(struct fsm *m, const struct moved_row *row)

@@ -15,6 +15,8 @@
 #ifndef QUIPU_SERVICES_AUTH_AUTH_H
 #define QUIPU_SERVICES_AUTH_AUTH_H
 
+#include "base/crypto/sign.h"
+#include "base/proto/backup.h"
 #include "services/operation.h"
 
 #define AUTH_CODE_MS 600000u /* lifetime of a code, and of a completed verification */

@@ -19,6 +19,7 @@
 #include "services/auth/rows.h"
 #include "services/auth/verification.h"
 #include "services/contact/contact_fsm.h"
+#include "services/contact/encrypted_state.h"
 
 #define DAY_MS 86400000ull
 
@@ -65,6 +66,7 @@ static void on_account_erased(struct fsm *m, uint64_t account)
 	row_del_id(m->store, T_REGISTRATION, account);
 	row_del_id(m->store, T_DISCOVERY_LIMIT, account);
 	row_del_id(m->store, T_INBOX_START, account);
+	row_del_id(m->store, T_BACKUP_ROOT, account);
 }
 
 /* Returns how long the account is known to have been unused, in milliseconds. */
@@ -162,14 +164,15 @@ static int repeat_registration(struct fsm *m, const struct auth_row *row,
 	return ST_OK;
 }
 
-static void remove_all_devices(struct fsm *m, uint64_t account)
+/* `kept` is a device that stays, or 0. */
+static void remove_devices(struct fsm *m, uint64_t account, uint32_t kept)
 {
 	unsigned i;
 
 	for (i = 0; i < DEVICES_MAX; i++) {
 		uint32_t device = account_get_row(m, account)->devices[i];
 
-		if (device)
+		if (device && device != kept)
 			AZ(account_revoke_device(m, account, device));
 	}
 }
@@ -179,21 +182,81 @@ static void replace_devices(struct fsm *m, uint64_t account, uint32_t epoch, uin
 			    uint32_t *device)
 {
 	account_create(m, account);
-	remove_all_devices(m, account);
+	remove_devices(m, account, 0);
 	AZ(account_add_device(m, account, epoch, origin, device));
+}
+
+static void set_cursor(struct fsm *m, uint64_t account, uint32_t device, uint64_t cursor)
+{
+	struct device_row *d = account_get_device_row(m, account, device);
+
+	d->cursor = cursor;
+	row_dirty(m->store, d);
+	account_update_floor(m, account);
 }
 
 /* Hides what belongs to the number's previous owner, up to this inbox number, from the device. */
 static void start_afresh(struct fsm *m, uint64_t account, uint32_t device, uint64_t inbox_start)
 {
-	struct device_row *d;
-
 	put_u64(row_put_id(m->store, T_INBOX_START, account, 8), inbox_start);
-	d = account_get_device_row(m, account, device);
-	d->cursor = inbox_start;
-	row_dirty(m->store, d);
-	account_update_floor(m, account);
+	set_cursor(m, account, device, inbox_start);
 	contact_reset_account(m, account);
+}
+
+static struct bytes backup_root(struct fsm *m, uint64_t account)
+{
+	uint32_t len;
+	const uint8_t *row = row_get_id(m->store, T_BACKUP_ROOT, account, &len);
+
+	return bytes_of(row, row ? len : 0);
+}
+
+static int offer_backup(struct fsm *m, uint64_t account, struct buf *scratch,
+			struct auth_register_response *res)
+{
+	const struct bytes root = backup_root(m, account);
+	const uint8_t *list;
+	uint32_t len;
+
+	if (!root.len)
+		return ST_OK;
+	buf_put(scratch, root.data, root.len); /* the next lookup invalidates the row */
+	res->backup_root = buf_bytes(scratch);
+	list = device_list_latest(m, account, &len);
+	res->list = bytes_of(list, list ? len : 0);
+	return ST_BACKUP_EXISTS;
+}
+
+/* Returns the primary device of the latest list if the request proves the identity key of that
+ * list, and otherwise 0. */
+static uint32_t recovered_device(struct fsm *m, const struct auth_register_request *req)
+{
+	uint32_t len;
+	const uint8_t *encoded = device_list_latest(m, req->account, &len);
+	struct devlist l;
+
+	if (!encoded || devlist_decode(&l, encoded, len, NULL) ||
+	    !devlist_recovery_valid(req->recovery_proof, &l, req->identity, req->auth_key))
+		return 0;
+	for (uint32_t i = 0; i < l.n; i++)
+		if (l.devices[i].flags & DEVLIST_PRIMARY)
+			return l.devices[i].device;
+	return l.devices[0].device;
+}
+
+/* Makes a new device the only one, and gives it the records that `recovered` has not acknowledged,
+ * so that it can ask their senders for them. Removing that device last keeps them in the inbox.
+ * The contacts stay, but the new device cannot decrypt the profile and the account state. */
+static void take_over(struct fsm *m, uint64_t account, uint32_t recovered, uint64_t origin,
+		      struct auth_register_response *res)
+{
+	const struct device_row *row = account_get_device_row(m, account, recovered);
+	uint64_t cursor = row ? row->cursor : 0;
+
+	remove_devices(m, account, recovered);
+	replace_devices(m, account, res->epoch, origin, &res->device);
+	set_cursor(m, account, res->device, max_u64(cursor, account_get_row(m, account)->floor));
+	encrypted_state_clear(m, account);
 }
 
 OP_HANDLER(auth_register)
@@ -203,6 +266,7 @@ OP_HANDLER(auth_register)
 	struct auth_row *row;
 	const struct account_row *existing = account_get_row(m, account);
 	uint64_t latest_origin = existing ? existing->latest_rank.origin : 0, origin = 0;
+	uint32_t recovered = 0;
 	int st;
 
 	if (existing && existing->flags & ACCOUNT_ERASED)
@@ -224,9 +288,17 @@ OP_HANDLER(auth_register)
 		    latest_origin < device_order(account_new_device_epoch(m), 0))
 			origin = latest_origin;
 	}
+	if (req->offer_backup && offer_backup(m, account, &ctx->scratch, res))
+		return ST_BACKUP_EXISTS;
+	if (!auth_is_zero(req->recovery_proof, SIGN_LEN) && !(recovered = recovered_device(m, req)))
+		return ST_SIGNATURE;
 	res->epoch = account_new_device_epoch(m);
-	replace_devices(m, account, res->epoch, origin, &res->device);
-	start_afresh(m, account, res->device, account_inbox_end(m, account));
+	if (recovered) {
+		take_over(m, account, recovered, origin, res);
+	} else {
+		replace_devices(m, account, res->epoch, origin, &res->device);
+		start_afresh(m, account, res->device, account_inbox_end(m, account));
+	}
 	store_credentials(m, account, res->device, req->auth_key, req->refresh_hash, no_link_id,
 			  req->cluster_epoch);
 	row = change_row(m, account);
@@ -239,13 +311,13 @@ OP_HANDLER(auth_register)
 	if (lock_expired)
 		memset(row->pin_hash, 0, 32);
 	row_dirty(m->store, row);
-	chat_notify_new_identity(m, account, device_list_epoch(m, account) + 1);
+	if (!recovered)
+		chat_notify_new_identity(m, account, device_list_epoch(m, account) + 1);
 	res->registration = describe(m, account, res->device);
 	return ST_OK;
 }
 
-/* Returns false for the primary device, and for a device that an operator created. */
-static bool is_linked(struct fsm *m, const struct caller *caller)
+bool auth_is_linked(struct fsm *m, const struct caller *caller)
 {
 	const struct credentials_row *credentials = credentials_row(m, caller->account,
 								    caller->device);
@@ -264,7 +336,7 @@ OP_HANDLER(auth_set_lock)
 {
 	struct auth_row *row;
 
-	if (is_linked(m, &req->caller))
+	if (auth_is_linked(m, &req->caller))
 		return ST_FORBIDDEN;
 	if (is_overtaken(m, &req->caller, req->counter))
 		return ST_CHANGED;
@@ -278,6 +350,30 @@ OP_HANDLER(auth_set_lock)
 	return ST_OK;
 }
 
+/* Only a registration can fetch the root for a new device, so a backup needs a phone number. */
+OP_HANDLER(auth_set_backup)
+{
+	uint64_t account = req->caller.account;
+
+	if (auth_is_linked(m, &req->caller))
+		return ST_FORBIDDEN;
+	if (is_overtaken(m, &req->caller, req->counter))
+		return ST_CHANGED;
+	if (req->root.len && !auth_row(m, account))
+		return ST_NOT_FOUND;
+	row_del_id(m->store, T_BACKUP_ROOT, account);
+	if (req->root.len)
+		memcpy(row_put_id(m->store, T_BACKUP_ROOT, account, (uint32_t)req->root.len),
+		       req->root.data, req->root.len);
+	return ST_OK;
+}
+
+OP_HANDLER(auth_get_backup)
+{
+	res->root = backup_root(m, req->caller.account);
+	return res->root.len ? ST_OK : ST_NOT_FOUND;
+}
+
 /* Also assigns the first number of an account that an operator created.
  *
  * The number is only as trustworthy as the device. A lost seal may outrank a device from before the
@@ -286,7 +382,7 @@ OP_HANDLER(auth_change_number)
 {
 	struct auth_row *row;
 
-	if (is_linked(m, &req->caller))
+	if (auth_is_linked(m, &req->caller))
 		return ST_FORBIDDEN;
 	row = change_row(m, req->caller.account);
 	memcpy(row->tag, req->tag, 16);
@@ -530,7 +626,7 @@ OP_HANDLER(auth_link_device)
 	unsigned i;
 	int st;
 
-	if (is_linked(m, &req->caller))
+	if (auth_is_linked(m, &req->caller))
 		return ST_FORBIDDEN;
 	for (i = 0; i < DEVICES_MAX; i++) {
 		uint32_t device = account_get_row(m, req->caller.account)->devices[i];
@@ -636,7 +732,7 @@ OP_HANDLER(auth_get_account)
 
 	if (row)
 		memcpy(res->tag, row->tag, 16);
-	res->linked = is_linked(m, &req->caller);
+	res->linked = auth_is_linked(m, &req->caller);
 	return ST_OK;
 }
 

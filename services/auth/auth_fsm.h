@@ -10,6 +10,9 @@
  * verifies the signatures. */
 bool auth_endorses_list(struct fsm *m, const struct devlist *list);
 
+/* Returns false for the primary device, and for a device that an operator created. */
+bool auth_is_linked(struct fsm *m, const struct caller *caller);
+
 /* Adds a linked device again, for which account_inactive_status() is ST_DEVICE_LOST. */
 void auth_restore_device(struct fsm *m, uint64_t account, const struct devlist_device *d);
 

@@ -22,19 +22,19 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	static const char expected[] = "\1\5Hello\1\5Hello";
 	static struct buf records;
 	struct buf bytes = { (uint8_t *)(uintptr_t)data, size, size };
-	const struct backup_file file = memory_file(&bytes);
-	struct backup_stream s = { .file = &file };
+	const struct export_file file = memory_file(&bytes);
+	struct export_stream s = { .file = &file };
 	unsigned blocks = 0;
 	bool end = false;
 
 	if (is_expensive(data, size))
 		return 0;
 	prim_init();
-	if (backup_stream_open(&s, bytes_text("correct horse"), NULL) == 0)
-		for (; backup_stream_next(&s, &records, &end, NULL) == 0 && !end; blocks++)
+	if (export_stream_open(&s, bytes_text("correct horse"), NULL) == 0)
+		for (; export_stream_next(&s, &records, &end, NULL) == 0 && !end; blocks++)
 			AN(records.len == sizeof expected - 1 &&
 			   memcmp(records.data, expected, records.len) == 0);
 	AN(!end || blocks == 1);
-	backup_stream_release(&s);
+	export_stream_release(&s);
 	return 0;
 }

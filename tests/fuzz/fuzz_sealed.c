@@ -1,9 +1,8 @@
-/* Fuzzes safety number codes, encrypted blobs and recovery data; the first byte selects one. The
+/* Fuzzes safety number codes, encrypted blobs and the parts of a backup; the first byte selects one. The
  * last two are encrypted here with the correct key, as a compromised device of the account could
  * do, so that the fuzzer reaches the plaintext parsers. */
 #include "base/assert.h"
-#include "client/content/blob.h"
-#include "client/e2ee/account/recovery.h"
+#include "client/content/backup.h"
 #include "client/e2ee/account/safety.h"
 
 #include <string.h>
@@ -56,24 +55,34 @@ static void fuzz_blob(const uint8_t *p, size_t n, struct rand *r)
 	buf_release(&out);
 }
 
-/* Checks that accepted recovery data survives a round trip. */
-static void fuzz_recovery(const uint8_t *p, size_t n, struct rand *r)
+/* Checks that an accepted root survives a round trip, and passes the input to the other parsers. */
+static void fuzz_backup(const uint8_t *p, size_t n, struct rand *r)
 {
-	struct key_wrap_cost cheap = { 1, 8 };
-	struct recovery s, decoded;
-	struct buf wrapped = BUF_INIT;
-	struct err e;
+	static const struct backup_keys keys;
+	static struct backup_root root, decoded;
+	struct buf b = BUF_INIT, records = BUF_INIT;
+	uint8_t key[RECOVERY_KEY_LEN];
 
-	if (n > KEY_WRAP_SECRET_MAX)
+	if (n > BLOB_MAX)
 		return;
-	AZ(key_wrap_encrypt(&wrapped, "quipu/1 recovery", PASSPHRASE, cheap, p, n, r, &e));
-	if (!recovery_decrypt(&s, wrapped.data, wrapped.len, PASSPHRASE, &e)) {
-		buf_clear(&wrapped);
-		AZ(recovery_encrypt(&s, PASSPHRASE, cheap, r, &wrapped, &e));
-		AZ(recovery_decrypt(&decoded, wrapped.data, wrapped.len, PASSPHRASE, &e));
-		AZ(memcmp(&s, &decoded, sizeof s));
+	buf_put(&b, keys.id, sizeof keys.id);
+	blob_encrypt(keys.root, 1, p, n, r, &b);
+	AZ(backup_decrypt_chunk(&keys, 1, keys.name,
+				bytes_of(b.data + sizeof keys.id, b.len - sizeof keys.id),
+				&records));
+	if (!backup_decrypt_root(&keys, 1, buf_bytes(&b), &root)) {
+		buf_clear(&b);
+		backup_encrypt_root(&keys, 1, &root, r, &b);
+		AN(b.len <= BACKUP_ROOT_MAX);
+		AZ(backup_decrypt_root(&keys, 1, buf_bytes(&b), &decoded));
+		AZ(memcmp(&root, &decoded, sizeof root));
 	}
-	buf_release(&wrapped);
+	buf_clear(&b);
+	buf_put(&b, p, n);
+	buf_u8(&b, 0);
+	recovery_key_parse(key, (const char *)b.data);
+	buf_release(&b);
+	buf_release(&records);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -91,7 +100,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		fuzz_blob(data + 1, size - 1, &r);
 		break;
 	case 2:
-		fuzz_recovery(data + 1, size - 1, &r);
+		fuzz_backup(data + 1, size - 1, &r);
 		break;
 	}
 	return 0;

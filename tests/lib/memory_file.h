@@ -3,7 +3,7 @@
 #define QUIPU_TESTS_LIB_MEMORY_FILE_H
 
 #include "base/minmax.h"
-#include "client/history/backup_stream.h"
+#include "client/history/export_stream.h"
 
 static inline int memory_file_append(void *arg, const void *p, size_t n, struct err *e)
 {
@@ -24,9 +24,9 @@ static inline int memory_file_read(void *arg, uint64_t offset, void *p, size_t n
 	return 0;
 }
 
-static inline struct backup_file memory_file(struct buf *bytes)
+static inline struct export_file memory_file(struct buf *bytes)
 {
-	return (struct backup_file){ memory_file_append, memory_file_read, bytes };
+	return (struct export_file){ memory_file_append, memory_file_read, bytes };
 }
 
 #endif

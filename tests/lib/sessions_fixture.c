@@ -213,7 +213,7 @@ void fixture_link_device(struct sessions_fixture *f, unsigned i, unsigned primar
 	devlist_prove(proof, a->account, own_account.aik, id.auth.public, &id.ik);
 	AZ(sessions_add_device(a->sessions, b->device, id.ik.public, id.auth.public, proof, NULL));
 	AN(sessions_make_grant(a->sessions, id.ik.public, &g));
-	AZ(sessions_import_identity(&cfg, &id, &g, NULL));
+	AZ(sessions_import_identity(&cfg, &id, &g, NULL, NULL));
 	b->ik = id.ik;
 	identity_release(&id);
 	fixture_open_device(f, i);

@@ -167,7 +167,8 @@ static struct cmd next_command(const struct uploader *u)
 	switch (u->op) {
 	case OP_CREATE:
 		return OP_CMD(media_create, caller, { BYTES_16(id) }, u->current->size,
-			      MEDIA_TTL_MAX_S, QUOTA_BYTES, QUOTA_OBJECTS, { BYTES_32(digest) });
+			      MEDIA_TTL_MAX_S, QUOTA_BYTES, QUOTA_OBJECTS, { BYTES_32(digest) },
+			      .backup = false);
 	case OP_FINISH:
 		return OP_CMD(media_finish, u->account, { BYTES_16(id) }, MEDIA_TTL_MAX_S);
 	case OP_DROP:

@@ -1,5 +1,6 @@
 /* Sets up devices as a user does: by following the steps of quipu.h, and by trying again after an
  * error or a crash. */
+#include "client/quipu_backup.h"
 #include "client/quipu_devices.h"
 #include "services/command.h"
 #include "tests/lib/operation.h"
@@ -46,11 +47,17 @@ static void mark_joined(struct device *d)
 /* Returns the result of quipu_register_finish(), or QUIPU_ERR_NO_ACCOUNT if it was not called. */
 static int request_and_submit_code(struct device *d)
 {
+	struct quipu_found_backup found;
 	char code[8];
+	int rv;
 
 	if (AWAIT(d, quipu_register_start, d->user->number, NULL))
 		return QUIPU_ERR_NO_ACCOUNT;
 	server_read_sms(d->user->number, code);
+	rv = AWAIT(d, quipu_register_finish, code, NULL, d->name);
+	if (rv != QUIPU_ERR_EXISTS ||
+	    CALL(d, quipu_register_restore, d->user->recovery_key, &found))
+		return rv;
 	return AWAIT(d, quipu_register_finish, code, NULL, d->name);
 }
 
@@ -73,6 +80,8 @@ void account_register(struct device *d)
 			  d->name);
 	u->id = quipu_account(d->q)->id;
 	u->primary = d;
+	if (!u->recovery_key)
+		u->profile_name = d->name;
 	d->linked_by = NULL;
 	mark_joined(d);
 }
@@ -90,6 +99,7 @@ struct device *account_new_scripted(bool with_prekeys)
 	request_and_submit_code(d);
 	d->user->id = quipu_account(d->q)->id;
 	d->user->primary = d;
+	d->user->profile_name = d->name;
 	AN(d->user->id);
 	return d;
 }

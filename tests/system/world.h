@@ -39,18 +39,20 @@
 struct user {
 	unsigned index;
 	char number[QUIPU_NUMBER_SIZE];
-	uint64_t id;		/* 0 until the account is registered */
-	struct device *primary; /* NULL until then */
+	uint64_t id;		  /* 0 until the account is registered */
+	struct device *primary;	  /* NULL until then */
+	const char *profile_name; /* that of the device that has registered its identity */
 	/* Only the workload that created this user acts for it, and its devices are not checked. */
 	bool scripted;
-	bool busy;		/* a task is changing the account's devices */
-	bool erased;		/* its erasure has begun */
-	bool lost_device;	/* one of its devices has been retired */
-	bool unknown_to_server; /* a restore has lost the account, so its number is free */
-	bool reregistering;	/* a new device is taking over the account */
-	uint32_t group_mates;	/* users with whom it may have shared a group */
-	uint32_t accepted;	/* users whom this user has tried to name, answer or write to */
-	uint32_t blocked;	/* users whom it has ever tried to block */
+	bool busy;		  /* a task is changing the account's devices */
+	bool erased;		  /* its erasure has begun */
+	bool lost_device;	  /* one of its devices has been retired */
+	bool unknown_to_server;	  /* a restore has lost the account, so its number is free */
+	bool reregistering;	  /* a new device is taking over the account */
+	const char *recovery_key; /* with which that device restores the backup, or NULL */
+	uint32_t group_mates;	  /* users with whom it may have shared a group */
+	uint32_t accepted;	  /* users whom this user has tried to name, answer or write to */
+	uint32_t blocked;	  /* users whom it has ever tried to block */
 	uint32_t friends; /* contacts in both directions since the setup, whom it never blocks */
 };
 

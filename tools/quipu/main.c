@@ -116,8 +116,7 @@ static const struct cli_option options[] = {
 	  STRING(output) },
 	{ "save", 0, "FILE", "Write the picture, usually WebP, to the new file FILE.",
 	  STRING(save) },
-	{ "force", 0, NULL, "Proceed although the group will never have an admin again.",
-	  FLAG(force) },
+	{ "force", 0, NULL, "Proceed although that cannot be undone.", FLAG(force) },
 
 	{ "count", 'n', "N", "Show only the last N messages.", NUMBER(count) },
 	{ "count", 'n', "N", "Exit after N messages.", NUMBER(count), .id = "follow-count" },
@@ -163,7 +162,7 @@ static const struct cli_option options[] = {
 	{ "pin-file", 0, "FILE", "Read the PIN from the first line of FILE instead of prompting.",
 	  STRING(secret_file) },
 	{ "passphrase-file", 0, "FILE",
-	  "Read the backup's passphrase from the first line of FILE instead of prompting.",
+	  "Read the passphrase from the first line of FILE instead of prompting.",
 	  STRING(secret_file) },
 	{ "qr", 0, NULL, "Print the QR code even if the output is not a terminal.", FLAG(qr) },
 	{ 0 },
@@ -479,10 +478,11 @@ static const struct cli_command commands[] = {
 		     "quipu safety bob verified" },
 
 	{ "register", "+NUMBER", "Create an account with your phone number", RUN(cmd_register),
-	  .section = "Account and devices", .options = "name gateway ca pin-file",
+	  .section = "Account and devices", .options = "name gateway ca pin-file force",
 	  .description = "Requires --name and --gateway, and prompts for the code sent by SMS. "
 			 "Write the number in international format. This device becomes the "
-			 "account's primary device.\n" ABOUT_RECOVERY,
+			 "account's primary device. If the account has a backup, it also prompts "
+			 "for the recovery key, or the word \"skip\".\n" ABOUT_RECOVERY,
 	  .example = "quipu register +4915112345678 -N alice -g wss://chat.example.org:443" },
 	{ "login", "[FILE]", "Log in with a profile file or an access token", RUN(cmd_login),
 	  .options = "token name gateway ca",
@@ -552,16 +552,38 @@ static const struct cli_command commands[] = {
 			 "requests; if off, anyone is treated as accepted) or \"discovery\" "
 			 "(being found by phone number).",
 	  .example = "quipu settings presence off" },
-	{ "backup", "FILE", "Save your message history in an encrypted file", RUN(cmd_backup),
+	{ "change-number", "+NUMBER", "Move your account to another phone number",
+	  RUN(cmd_change_number),
+	  .description = "Prompts for the code sent to the new number. Your contacts, groups, keys "
+			 "and backup stay. Works only on the primary device.",
+	  .example = "quipu change-number +4915187654321" },
+	{ "delete-account", "", "Erase your account on the server", RUN(cmd_delete_account),
+	  .options = "force",
+	  .description =
+		  "Removes all your devices, your undelivered messages, your profile and your "
+		  "backup, and releases your phone number. Works only on the primary device.",
+	  .example = "quipu delete-account --force" },
+	{ "backup", "[on|off|now|key|new-key]", "Manage the automatic encrypted backup",
+	  RUN(cmd_backup), .options = "force",
+	  .description =
+		  "Without an argument, shows the age and size of the backup. \"on\" starts it "
+		  "and prints the recovery key, which \"quipu register\" needs on a new device. "
+		  "The backup holds your messages, attachments, contacts, groups and identity "
+		  "key, but no disappearing messages. The primary device updates it while a "
+		  "command such as \"quipu chat\" stays connected; \"now\" does so at once, or "
+		  "continues a restore. \"key\" prints the recovery key, and \"new-key\" replaces "
+		  "it. \"off\" deletes the backup from the server.",
+	  .example = "quipu backup on" },
+	{ "export", "FILE", "Save your message history in an encrypted file", RUN(cmd_export),
 	  .options = "passphrase-file",
-	  .description = "Prompts for a passphrase. The backup also holds contact names and chat "
-			 "settings, but no encryption keys or disappearing messages.",
-	  .example = "quipu backup history.qbk" },
-	{ "restore", "FILE", "Add the messages of a backup to this device", RUN(cmd_restore),
+	  .description = "Prompts for a passphrase. The file also holds contact names and chat "
+			 "settings, but no encryption keys, attachments or disappearing messages.",
+	  .example = "quipu export history.quipu" },
+	{ "import", "FILE", "Add the messages of an exported file to this device", RUN(cmd_import),
 	  .options = "passphrase-file",
-	  .description = "Prompts for the backup's passphrase. Register or link this device first, "
-			 "with the account that made the backup.",
-	  .example = "quipu restore history.qbk" },
+	  .description = "Prompts for the file's passphrase. Register or link this device first, "
+			 "with the account that exported it.",
+	  .example = "quipu import history.quipu" },
 	{ "monitor", "", "Audit your account in the key transparency log", RUN(cmd_monitor),
 	  .description =
 		  "The server records each change to an account's devices and keys in a "

@@ -564,13 +564,13 @@ static enum delivery_decrypt_result decrypt_from_device(struct session_manager *
 }
 
 /* The sender omits a listed device that has no prekeys. A device that was linked later is not meant
- * to get the message. */
+ * to get the message, but one that was restored from a backup stands in for the lost device. */
 static enum delivery_decrypt_result handle_missing_key(struct session_manager *m,
 						       const struct delivery_in_envelope *envelope)
 {
 	uint32_t first_epoch = m->own->first_epoch;
 
-	if (first_epoch && envelope->list_epoch >= first_epoch)
+	if (m->own->recovered_s || (first_epoch && envelope->list_epoch >= first_epoch))
 		return sessions_on_unreadable(m, &envelope->record,
 					      "it was not encrypted for this device");
 	if (envelope->record.cls == CLASS_STATE && envelope->record.from == m->cfg.account)

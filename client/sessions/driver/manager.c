@@ -109,7 +109,7 @@ static int join_account(struct session_manager *m, const struct linking_grant *g
 	struct buf list = BUF_INIT;
 	int rv;
 
-	if (!key_log_import(m, g))
+	if (!key_log_import(m, bytes_of(g->key_log, g->key_log_len)))
 		return err_set(e, ERR_FORMAT,
 			       "cannot link device: the granted key log is malformed");
 	state_key_store_wrapping_key(m, g->wrapping_key);
@@ -122,16 +122,41 @@ static int join_account(struct session_manager *m, const struct linking_grant *g
 		    0;
 }
 
+static int recover_account(struct session_manager *m, const struct backup_choice *backup,
+			   struct err *e)
+{
+	if (!key_log_import(m, bytes_of(backup->root.key_log, backup->root.key_log_len)))
+		return err_set(e, ERR_FORMAT,
+			       "cannot restore the backup: its key log is malformed");
+	return sessions_recover_account(m, backup->root.aik_seed, &backup->list, e);
+}
+
+bool sessions_export_identity(const struct session_manager *m, struct backup_root *root)
+{
+	struct devlist published;
+
+	if (!m->own->primary || !m->own->published_epoch || !sessions_published_list(m, &published))
+		return false;
+	memcpy(root->aik_seed, m->own->aik.secret, sizeof root->aik_seed);
+	root->list_epoch = published.epoch;
+	root->key_log_len = key_log_export(m, root->key_log);
+	return true;
+}
+
 int sessions_import_identity(const struct sessions_config *cfg, const struct device_identity *id,
-			     const struct linking_grant *g, struct err *e)
+			     const struct linking_grant *g, const struct backup_choice *backup,
+			     struct err *e)
 {
 	struct session_manager *m = new_manager(cfg);
-	int rv = g ? sessions_load_rows(m, e) : 0; /* a device that is linked again has kept some */
+	bool recovers = backup && backup->keeps_identity;
+	int rv = g || recovers ? sessions_load_rows(m, e) : 0; /* a stopped device has kept some */
 
 	m->own->self = *id;
 	sessions_store_identity(m);
 	if (!rv && g)
 		rv = join_account(m, g, e);
+	else if (!rv && recovers)
+		rv = recover_account(m, backup, e);
 	else if (!rv)
 		sessions_create_account(m);
 	if (!rv)

@@ -9,6 +9,7 @@
 #include "client/sessions/groups/received_keys.h"
 #include "client/sessions/groups/rights.h"
 #include "client/sessions/inbound.h"
+#include "client/sessions/own_keys.h"
 #include "client/sessions/removals.h"
 #include "client/sessions/unreadable.h"
 
@@ -163,10 +164,11 @@ static enum delivery_decrypt_result decrypt_in_epoch(struct session_manager *m,
 		   groupstate_unapproved(&g->state, m->cfg.account)))
 		return rec->cls == CLASS_MESSAGE ? DELIVERY_DECRYPT_FAILED :
 						   DELIVERY_DECRYPT_SILENT;
-	if (rv == ERR_NO_SESSION)
+	/* The key for an earlier message went to the lost device, so waiting cannot help. */
+	if (rv == ERR_NO_SESSION && rec->time_ms / 1000 >= m->own->recovered_s)
 		return missing_keys_await(m, g, envelope);
 	/* A key that was resent starts after the messages that its sender had encrypted by then. */
-	if (rv == ERR_REPEATED || rv == ERR_TOO_LARGE)
+	if (rv == ERR_NO_SESSION || rv == ERR_REPEATED || rv == ERR_TOO_LARGE)
 		return sessions_on_unreadable(m, rec, "this device lacks the key for it");
 	return drop(m);
 }

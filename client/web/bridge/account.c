@@ -73,6 +73,22 @@ static int logout(struct bridge_call *c)
 	return quipu_logout(c->q, bridge_op(c));
 }
 
+static int delete_account(struct bridge_call *c)
+{
+	return quipu_delete_account(c->q, bridge_op(c));
+}
+
+static int change_number_start(struct bridge_call *c)
+{
+	return quipu_change_number_start(c->q, param_string(c, "number"), param_string(c, "answer"),
+					 bridge_op(c));
+}
+
+static int change_number_finish(struct bridge_call *c)
+{
+	return quipu_change_number_finish(c->q, param_string(c, "code"), bridge_op(c));
+}
+
 static int access_token(struct bridge_call *c)
 {
 	return quipu_access_token(c->q, (char **)&c->out, bridge_op(c));
@@ -181,6 +197,9 @@ static const struct bridge_method methods[] = {
 	{ "registerFinish", "code:string pin?string name:string", register_finish, NULL },
 	/* Ends this device's access on the server. The caller then wipes the local storage. */
 	{ "logout", "", logout, NULL },
+	{ "deleteAccount", "", delete_account, NULL },
+	{ "changeNumberStart", "number:string answer?string", change_number_start, NULL },
+	{ "changeNumberFinish", "code:string", change_number_finish, NULL },
 	{ "accessToken", "", access_token, bridge_out_string },
 	{ "setRegistrationLock", "pin?string", set_registration_lock, NULL },
 	{ "getPrivacy", "", get_privacy, bridge_out_settings },

@@ -6,13 +6,8 @@
 #define CALLS_MAX 1024 /* operations in progress */
 
 static const struct bridge_module *const modules[] = {
-	&bridge_account,
-	&bridge_contacts,
-	&bridge_messages,
-	&bridge_events,
-	&bridge_attachments,
-	&bridge_calls,
-	NULL,
+	&bridge_account,     &bridge_contacts, &bridge_messages, &bridge_events,
+	&bridge_attachments, &bridge_backup,   &bridge_calls,	 NULL,
 };
 #define FOR_EACH_MODULE(m) for (const struct bridge_module *const *m = modules; *m; m++)
 

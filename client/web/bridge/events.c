@@ -138,6 +138,7 @@ static void on_event(struct quipu *q, const struct quipu_event *e)
 	case QUIPU_EVENT_WARNING:
 	case QUIPU_EVENT_PROGRESS:
 	case QUIPU_EVENT_HISTORY:
+	case QUIPU_EVENT_BACKUP:
 	case QUIPU_EVENT_CALL:
 	case QUIPU_EVENT_CALL_DATA:
 		bridge_forward(q, e);

@@ -61,7 +61,7 @@ struct bridge_module {
 };
 
 extern const struct bridge_module bridge_account, bridge_contacts, bridge_messages, bridge_events;
-extern const struct bridge_module bridge_attachments, bridge_calls;
+extern const struct bridge_module bridge_attachments, bridge_backup, bridge_calls;
 
 /* Returns the argument for the one operation that run() may start. The call ends with it. */
 struct quipu_op *bridge_op(struct bridge_call *c);

@@ -154,7 +154,7 @@ static void on_objects_to_retry(void *arg, const struct media_list_response *res
 		const struct media_row *row = (const void *)(res->objects.data + at + MEDIA_ID);
 
 		memcpy(scan->last, res->objects.data + at, MEDIA_ID);
-		if (row->state == MEDIA_FINAL)
+		if (row->state == MEDIA_FINAL && !row->backup)
 			memcpy(scan->ids + scan->n++ * MEDIA_ID, scan->last, MEDIA_ID);
 	}
 	retry_page(r, res->status, res->objects.len);

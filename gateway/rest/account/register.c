@@ -336,6 +336,11 @@ static void on_registered(void *arg, const struct auth_register_response *res)
 		json_put_base64url(&r->json, "salt", res->pin_salt, sizeof res->pin_salt);
 		json_put_u64(&r->json, "wait", (res->lock_remaining_ms + 999) / 1000);
 		http_problem_extended(r, res->status);
+	} else if (res->status == ST_BACKUP_EXISTS) {
+		json_put_id(http_begin_json(r), "account", s->req.account);
+		json_put_base64url(&r->json, "root", res->backup_root.data, res->backup_root.len);
+		json_put_base64url(&r->json, "list", res->list.data, res->list.len);
+		http_problem_extended(r, res->status);
 	} else if (res->status == ST_RATE) {
 		http_rate_limited(r, "pin-attempts", res->retry_ms);
 	} else if (res->status) {
@@ -391,7 +396,10 @@ static void post_account(struct http_req *r)
 	    rest_get_fixed(r, o, "identity", s->req.identity, 32) &&
 	    rest_get_fixed(r, o, "auth_key", s->req.auth_key, 32) &&
 	    rest_get_fixed(r, o, "refresh", s->req.refresh_hash, 32) &&
-	    (!json_object_get(o, "lock") || rest_get_fixed(r, o, "lock", lock, 32))) {
+	    (!json_object_get(o, "lock") || rest_get_fixed(r, o, "lock", lock, 32)) &&
+	    (!json_object_get(o, "recovery") ||
+	     rest_get_fixed(r, o, "recovery", s->req.recovery_proof, SIGN_LEN))) {
+		s->req.offer_backup = json_is_true(json_object_get(o, "offer_backup"));
 		memcpy(s->req.tag, s->token.tag, 16);
 		memcpy(s->req.mask, s->token.mask, 8);
 		if (json_object_get(o, "lock"))

@@ -11,6 +11,7 @@
  * Objects are immutable, so caches may keep them indefinitely. Attachments are ciphertext, and
  * browsers are instructed to save rather than display them. */
 #include "base/codec/hex.h"
+#include "base/server/logf.h"
 #include "base/server/metric.h"
 #include "gateway/rest/media/media.h"
 #include "gateway/rest/rest.h"
@@ -254,10 +255,12 @@ static void on_head(struct media_store_call *c, int status, const struct err *e)
 	struct http_req *r = c->arg;
 	struct download *d = download_of(r);
 
-	(void)e;
 	d->in_flight = false;
+	/* A retry would not help, whereas a client can replace or skip a missing object. */
+	if (status == ERR_CORRUPT)
+		log_event(LOG_WARN, "download_failed", "reason=%s", log_quote(e->msg));
 	if (status) {
-		if (status == ERR_NOT_FOUND)
+		if (status == ERR_NOT_FOUND || status == ERR_CORRUPT)
 			http_problem_status(r, ST_NOT_FOUND);
 		else
 			rest_store_unavailable(r);

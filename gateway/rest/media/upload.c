@@ -13,6 +13,8 @@
  * POST with ?ticket=1 returns a signed URL, so that a background process can upload without an
  * access token. The URL permits only this upload, whose length and digest are fixed.
  *
+ * POST with ?backup=1 adds the object to the account's backup (gateway/rest/account/backup.c).
+ *
  * download.c serves the requests that are not tus requests. */
 #include "base/alloc.h"
 #include "base/assert.h"
@@ -35,6 +37,7 @@
 #include <strings.h>
 
 static const struct rate_limit create_limit = { "attachments", 50, 1200 };
+static const struct rate_limit backup_limit = { "backup-objects", 1000, 20 };
 
 enum tus_step { OPENING, RECEIVING, SYNCING, TRUNCATING, FINISHING, UNLOCKING };
 
@@ -46,6 +49,7 @@ struct tus_request {
 	uint64_t offset;     /* Upload-Offset of the request */
 	struct tus_checksum checksum;
 	bool has_checksum;
+	bool backup;		 /* the new object is part of the backup */
 	unsigned success_status; /* HTTP status on success */
 	bool offset_only;	 /* the request only queries the offset */
 	enum tus_step step;
@@ -487,8 +491,13 @@ static void create_upload(struct http_req *r)
 					    .size = tus->size,
 					    .ttl_s = conf->media.upload_ttl_s,
 					    .quota_bytes = conf->media.quota,
-					    .quota_objects = (uint32_t)conf->media.objects };
+					    .quota_objects = (uint32_t)conf->media.objects,
+					    .backup = tus->backup };
 
+	if (req.backup) {
+		req.quota_bytes = conf->media.backup_quota;
+		req.quota_objects = req.quota_bytes ? BACKUP_OBJECTS_MAX : 0;
+	}
 	media_id_format(tus->name, tus->id);
 	memcpy(req.id, tus->id, MEDIA_ID);
 	memcpy(req.digest, tus->digest, SHA256_LEN);
@@ -522,6 +531,7 @@ static void post_media(struct http_req *r)
 		return;
 	tus = tus_of(r);
 	tus->success_status = 201;
+	tus->backup = http_query_param(r, "backup") != NULL;
 	if (!length || !tus_parse_number(length, UINT64_MAX, &tus->size))
 		rest_bad_request(r, "Upload-Length is required and must be a number of bytes");
 	else if (tus->size > r->env->conf->media.max)
@@ -536,7 +546,7 @@ static void post_media(struct http_req *r)
 	else if (!media_service_has_space(api->service))
 		http_problem_status(r, ST_DISK_FULL);
 	if (r->status || (r->length && !check_body_headers(r)) ||
-	    !rest_limit_account(r, &create_limit))
+	    !rest_limit_account(r, tus->backup ? &backup_limit : &create_limit))
 		return;
 	if (key)
 		media_id_derive(tus->id, r->claims.account, key, tus->digest);

@@ -1,5 +1,5 @@
 // Encryption at rest: rows under a master key, and secrets under a passphrase. The formats are
-// specified in client/e2ee/vault.h, key_wrap.h and recovery.h.
+// specified in client/e2ee/vault.h and key_wrap.h.
 //
 //   row          nonce (24) | XChaCha20-Poly1305 ciphertext; the associated data binds the
 //                table, row key and version, so rows cannot be swapped
@@ -17,7 +17,7 @@ const VERSION = 1;
 
 /** Argon2id cost parameters. `memory` is in KiB. */
 export const INTERACTIVE = { passes: 2, memory: 65536 }; // suitable for a browser
-export const SENSITIVE = { passes: 4, memory: 1048576 }; // for account recovery
+export const SENSITIVE = { passes: 4, memory: 1048576 }; // the highest that is accepted
 
 // ---- rows
 
@@ -82,18 +82,4 @@ export function importMasterKey(file, passphrase) {
     fail('malformed', 'the key file is corrupt');
   }
   return key;
-}
-
-/** Encrypts {account: BigInt, aikSeed, stateKey}, which the server stores so that the account
- * can be recovered after all its devices are lost. */
-export function encryptRecovery(secrets, passphrase, cost = SENSITIVE, random = randomBytes) {
-  const { account, aikSeed, stateKey } = secrets;
-  const plaintext = encode({ 1: account, 2: aikSeed, 3: stateKey });
-  return encode(wrapSecret('quipu/1 recovery', passphrase, cost, plaintext, random));
-}
-
-export function decryptRecovery(wrapped, passphrase) {
-  const { 1: account, 2: aikSeed, 3: stateKey } =
-    decode(unwrapSecret('quipu/1 recovery', passphrase, decode(wrapped)));
-  return { account: BigInt(account), aikSeed, stateKey };
 }

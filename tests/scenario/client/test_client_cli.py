@@ -320,18 +320,18 @@ def test_pictures_are_set_saved_and_removed(group, work_dir):
     assert group.json("alice", "group", "picture", "Поход в горы", "off")[0]["pictureSize"] == 0
 
 
-def test_backup_passphrase_comes_from_a_prompt_or_a_file(users, work_dir):
+def test_export_passphrase_comes_from_a_prompt_or_a_file(users, work_dir):
     users.run("alice", "send", "bob", "keep this")
-    terminal = Terminal(users.args("alice", "backup", work_dir / "backup"))
+    terminal = Terminal(users.args("alice", "export", work_dir / "backup"))
     for prompt in ("New passphrase: ", "Confirm passphrase: "):
         terminal.expect(prompt)
         terminal.type("open sesame")
     terminal.end()
     assert "Saved 1 message" in terminal.text() and "sesame" not in terminal.text()
-    assert "passphrase" in users.run("alice", "restore", work_dir / "backup", stdin="wrong\n",
+    assert "passphrase" in users.run("alice", "import", work_dir / "backup", stdin="wrong\n",
                                      want=1).stderr
     (work_dir / "secret").write_text("open sesame\n")
-    (event,) = users.json("alice", "restore", "--passphrase-file", work_dir / "secret",
+    (event,) = users.json("alice", "import", "--passphrase-file", work_dir / "secret",
                           work_dir / "backup")
     assert event["messages"] == 0 and len(users.json("alice", "history")) == 1
 

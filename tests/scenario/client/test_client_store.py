@@ -153,17 +153,17 @@ def test_directory_of_another_version_keeps_its_server(node, work_dir):
     assert profile.read_text() == before
 
 
-def test_golden_backup_is_restored_in_full_and_other_versions_not_at_all(node, work_dir):
+def test_golden_export_is_imported_in_full_and_other_versions_not_at_all(node, work_dir):
     """The file has every type of timeline record. Readers skip unknown types, so a change that
-    breaks this test needs a new version in client/history/backup_stream.c."""
-    golden = ROOT / "tests/golden/format/history-backup.bin"
+    breaks this test needs a new version in client/history/export_stream.c."""
+    golden = ROOT / "tests/golden/format/history-export.bin"
     account = node.admin("account-add", id="00000000000000a1")["id"]
     token = node.token(account, node.admin("device-add", account=account)["device"])
     users = Users(node, work_dir / "users", names=())
     users.run("alice", "login", "--name", "alice", "--gateway", f"ws://{node.address}",
               "--token", token)
     (work_dir / "passphrase").write_text("golden passphrase\n")
-    command = "restore", "--passphrase-file", work_dir / "passphrase"
+    command = "import", "--passphrase-file", work_dir / "passphrase"
     data, other = bytearray(golden.read_bytes()), work_dir / "other"
     for version in 3, 5:
         data[11] = version

@@ -1,4 +1,4 @@
-"""Tests how the history leaves a device: by transfer to a linked device, and in a backup."""
+"""Tests how the history leaves a device: by transfer to a linked device, and in a file."""
 
 import itertools
 import os
@@ -142,14 +142,14 @@ def test_lost_phone_is_restored_after_registering_again(node, work_dir):
     expected, chats = timeline(users, "alice"), settings(users, "alice")
     follower = users.start("alice", "--json", "follow")
     follower.wait_event(event="state", state="online")
-    (saved,) = with_passphrase(users, "alice", "backup", path)
+    (saved,) = with_passphrase(users, "alice", "export", path)
     follower.kill()
     assert path.stat().st_mode & 0o777 == 0o600 and saved["messages"] == len(expected)
 
     shutil.rmtree(users.home / "alice")
     users.register("alice", number)
     # The new phone's keyboard decomposes the accent.
-    (restored,) = with_passphrase(users, "alice", "restore", path, "se\u0301same")
+    (restored,) = with_passphrase(users, "alice", "import", path, "se\u0301same")
     assert restored["messages"] == len(expected)
     assert timeline(users, "alice", "--sync") == expected and settings(users, "alice") == chats
 
@@ -157,30 +157,30 @@ def test_lost_phone_is_restored_after_registering_again(node, work_dir):
     users.run("alice", "pin", "bob", "off")
     users.run("alice", "label", "bob", "work", "off")
     chats = settings(users, "alice")
-    assert with_passphrase(users, "alice", "restore", path)[0]["messages"] == 0
+    assert with_passphrase(users, "alice", "import", path)[0]["messages"] == 0
     assert timeline(users, "alice") == expected and settings(users, "alice") == chats
     users.run("alice", "send", "bob", "I am back")
     assert timeline(users, "bob", "--sync")[-1]["text"] == "I am back"
 
 
-def test_failed_backup_or_restore_changes_nothing(node, work_dir):
+def test_failed_export_or_import_changes_nothing(node, work_dir):
     users = GroupUsers(node, work_dir / "users")
     path = work_dir / "backups" / "alice"
     path.parent.mkdir()
     shutil.copytree(users.home / "alice", users.home / "empty")
     send_corpus(users, "alice", "bob", 100)
-    with_passphrase(users, "alice", "backup", path)
+    with_passphrase(users, "alice", "export", path)
     good = path.read_bytes()
 
     def error(name, command, passphrase="sésame"):
         return str(with_passphrase(users, name, command, path, passphrase, want=1))
-    assert "already exists" in error("alice", "backup")
+    assert "already exists" in error("alice", "export")
     assert os.listdir(path.parent) == ["alice"] and path.read_bytes() == good
-    assert "passphrase is wrong" in error("empty", "restore", "sesame")
-    assert "backup of account" in error("bob", "restore")
-    for data, cause in (good[:-20], "truncated"), (b"hello", "not a Quipu backup"):
+    assert "passphrase is wrong" in error("empty", "import", "sesame")
+    assert "export of account" in error("bob", "import")
+    for data, cause in (good[:-20], "truncated"), (b"hello", "not a Quipu export"):
         path.write_bytes(data)
-        assert cause in error("empty", "restore")
+        assert cause in error("empty", "import")
     assert timeline(users, "empty") == []
 
 
@@ -202,10 +202,10 @@ def register_pair(node, work_dir):
 def replace_phone(users, name, number):
     """Registers the number with a new identity key, and restores the history."""
     path = users.home / f"{name}.backup"
-    with_passphrase(users, name, "backup", path)
+    with_passphrase(users, name, "export", path)
     shutil.rmtree(users.home / name)
     users.register(name, number)
-    with_passphrase(users, name, "restore", path)
+    with_passphrase(users, name, "import", path)
 
 
 def test_new_identity_cannot_alter_the_history_of_a_linked_device(node, work_dir):

@@ -472,8 +472,7 @@ static bool consent_may_be_missing(const struct group *g, const struct user *u)
 	return was_removed(g->admitted_by[u->index]) && !(info && info->flags & GROUP_CHOSEN);
 }
 
-/* Profile keys are exchanged only with the current title, and with their owner's consent. A profile
- * is named after its device. */
+/* Profile keys are exchanged only with the current title, and with their owner's consent. */
 static void check_names(const struct group *g, const struct device *d)
 {
 	FOR_USERS(u) {
@@ -483,7 +482,7 @@ static void check_names(const struct group *g, const struct device *d)
 		    title_may_be_lost(g))
 			continue;
 		quipu_get_profile(d->q, u->id, &profile, NULL);
-		expect(profile && !strcmp(profile->name, u->primary->name),
+		expect(profile && !strcmp(profile->name, u->profile_name),
 		       "%s lacks the name of %c, a member of group %016" PRIx64, d->name,
 		       'a' + u->index, g->id);
 		quipu_free(profile);

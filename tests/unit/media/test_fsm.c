@@ -15,7 +15,7 @@ static struct media_create_response create_upload(uint64_t account, const uint8_
 						  uint64_t size)
 {
 	return RUN(media_create, { account, 1, 1 }, { BYTES_16(id) }, size, 60, 1000, 3,
-		   { BYTES_32(digest) });
+		   { BYTES_32(digest) }, .backup = false);
 }
 
 static struct media_finish_response finish(uint64_t account, const uint8_t *id)
@@ -419,6 +419,68 @@ static void test_malformed_commands_are_rejected(void **state)
 	assert_int_equal(RUN(media_sweep, { ids, sizeof ids }).status, ST_BAD_REQUEST);
 }
 
+/* ---- backups ----------------------------------------------------------------------------- */
+
+/* Starts an upload to Bob's backup, under a quota of 1000 bytes and 1000 objects. */
+static unsigned create_in_backup(uint8_t id[16], uint64_t size)
+{
+	media_id_generate(id, BOB, &rng);
+	return RUN(media_create, { BOB, 1, 1 }, { BYTES_16(id) }, size, 60, 1000, 1000,
+		   { BYTES_32(digest) }, .backup = true)
+		.status;
+}
+
+static void test_backup_has_its_own_quota_and_lasts_until_the_erasure(void **state)
+{
+	uint8_t id[16], other[16];
+
+	(void)state;
+	assert_int_equal(create_in_backup(id, 900), ST_OK);
+	assert_int_equal(create_in_backup(other, 101), ST_BACKUP_QUOTA);
+	assert_usage(BOB, 0, 0, 0);
+	assert_usage(0, 900, 1, 1);
+	assert_int_equal(finish(BOB, id).status, ST_OK);
+	assert_int_equal(n_rows(T_ORIGIN_QUEUE), 0);
+	assert_int_equal(drop(BOB, id).status, ST_FORBIDDEN);
+	assert_int_equal(RUN(media_drop_backup, { ALICE, 1, 1 }, { id, MEDIA_ID }).status, ST_OK);
+	assert_int_equal(RUN(media_get_expired, fx->time_ms + 36500 * DAY_MS).ids.len, 0);
+	assert_false(sweep(id));
+
+	assert_int_equal(RUN(account_erase, .account = BOB).status, ST_OK);
+	assert_int_equal(count_expired(), 1);
+	assert_true(sweep(id));
+	assert_int_equal(mark_deleted(id, 1).status, ST_OK);
+	assert_tables_empty();
+}
+
+static void test_backup_is_listed_in_pages_without_its_deleted_objects(void **state)
+{
+	const unsigned n = MEDIA_IDS_MAX + 10;
+	struct buf one = BUF_INIT;
+	uint8_t id[16], after[16] = { 0 };
+	size_t listed = 0;
+
+	(void)state;
+	for (unsigned i = 0; i < n; i++) {
+		assert_int_equal(create_in_backup(id, 1), ST_OK);
+		if (i % 2)
+			assert_int_equal(
+				RUN(media_drop_backup, { BOB, 1, 1 }, { id, MEDIA_ID }).status,
+				ST_OK);
+	}
+	do {
+		const struct media_list_backup_response page = RUN(media_list_backup, { BOB, 1, 1 },
+								   { BYTES_16(after) });
+
+		listed += page.objects.len;
+		memcpy(after, page.next, sizeof after);
+	} while (memcmp(after, (uint8_t[16]){ 0 }, sizeof after) != 0);
+	media_backup_object_put(&one, &(struct media_backup_object){ .size = 1 });
+	assert_int_equal(listed, n / 2 * one.len);
+	assert_int_equal(RUN(media_list_backup, .caller = { ALICE, 1, 1 }).objects.len, 0);
+	buf_release(&one);
+}
+
 #undef T
 #define T(name) cmocka_unit_test_setup_teardown(test_##name, media_setup, teardown)
 
@@ -435,6 +497,8 @@ int main(void)
 		T(account_erasure_expires_its_objects),
 		T(listing_pages_in_id_order),
 		T(malformed_commands_are_rejected),
+		T(backup_has_its_own_quota_and_lasts_until_the_erasure),
+		T(backup_is_listed_in_pages_without_its_deleted_objects),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

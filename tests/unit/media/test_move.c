@@ -59,7 +59,7 @@ static int create(uint8_t id[MEDIA_ID])
 	media_id_generate(id, OWNER, &rng);
 	return propose_media(owner_of(OWNER),
 			     OP_CMD(media_create, { OWNER, 1, 1 }, { BYTES_16(id) }, SIZE, 3600,
-				    QUOTA, 10, { BYTES_32(digest) }));
+				    QUOTA, 10, { BYTES_32(digest) }, .backup = false));
 }
 
 static void finish(const uint8_t *id, uint64_t ttl_s)

@@ -1,4 +1,5 @@
-/* `quipu register`, `login`, `whoami`, `token`, `lock`, `settings`, `backup` and `restore`. */
+/* `quipu register`, `change-number`, `delete-account`, `login`,
+ * `whoami`, `token`, `lock` and `settings`. */
 #include "base/alloc.h"
 #include "base/os/file.h"
 #include "tools/lib/table.h"
@@ -104,7 +105,7 @@ int account_prepare(struct app *a, const char *command, bool needs_name)
 }
 
 /* Requests the SMS. The server may first ask the user to solve a challenge. */
-static int request_code(struct app *a, const char *number)
+static int request_code(struct app *a, const char *number, bool changes)
 {
 	char answer[INPUT_ANSWER_SIZE];
 
@@ -112,7 +113,8 @@ static int request_code(struct app *a, const char *number)
 		struct quipu_op op = app_op(a);
 		int rv;
 
-		quipu_register_start(a->q, number, answered ? answer : NULL, &op);
+		(changes ? quipu_change_number_start :
+			   quipu_register_start)(a->q, number, answered ? answer : NULL, &op);
 		if (app_await(a, &op))
 			return a->status;
 		if (op.error.code != QUIPU_ERR_CHALLENGE || a->opt.json)
@@ -124,19 +126,35 @@ static int request_code(struct app *a, const char *number)
 	}
 }
 
-/* Submits the code, and asks for the PIN if the number has a registration lock. */
+static int ask_code(struct app *a, const char *number, bool changes, char code[INPUT_ANSWER_SIZE])
+{
+	int rv = request_code(a, number, changes);
+
+	if (!rv && !a->opt.json && isatty(STDIN_FILENO))
+		printf("Enter the code sent to %s: ", number);
+	return rv ? rv : input_ask(a, "verification code", code);
+}
+
+/* Submits the code, and asks for the PIN if the number has a registration lock, and for the
+ * recovery key if it has a backup. */
 static int create_account(struct app *a, const char *code, const char *name,
-			  char pin[INPUT_ANSWER_SIZE])
+			  char pin[INPUT_ANSWER_SIZE], bool *restores)
 {
 	bool can_retry = !a->opt.secret_file && isatty(STDIN_FILENO);
 
-	for (bool has_pin = false;; has_pin = true) {
+	for (bool has_pin = false;;) {
 		struct quipu_op op = app_op(a);
 		int rv;
 
 		quipu_register_finish(a->q, code, has_pin ? pin : NULL, name, &op);
 		if (app_await(a, &op))
 			return a->status;
+		if (strcmp(op.error.name, "backup-exists") == 0) {
+			rv = backup_ask_key(a, restores);
+			if (rv)
+				return rv;
+			continue;
+		}
 		if (op.error.code != QUIPU_ERR_PIN || (has_pin && !can_retry))
 			return op.error.code ? app_report(a, &op.error) : APP_OK;
 		if (has_pin)
@@ -146,6 +164,7 @@ static int create_account(struct app *a, const char *code, const char *name,
 		rv = input_ask_secret(a, "PIN", false, pin);
 		if (rv)
 			return rv;
+		has_pin = true;
 	}
 }
 
@@ -153,6 +172,7 @@ int cmd_register(struct app *a, char **argv)
 {
 	char number[QUIPU_NUMBER_SIZE], code[INPUT_ANSWER_SIZE], pin[INPUT_ANSWER_SIZE];
 	struct quipu_error e;
+	bool restores = false;
 	char *name;
 	int rv;
 
@@ -162,13 +182,9 @@ int cmd_register(struct app *a, char **argv)
 	if (rv)
 		return rv;
 	name = xstrdup(a->opt.name ? a->opt.name : quipu_account(a->q)->name);
-	rv = request_code(a, number);
-	if (!rv && !a->opt.json && isatty(STDIN_FILENO))
-		printf("Enter the code sent to %s: ", number);
+	rv = ask_code(a, number, false, code);
 	if (!rv)
-		rv = input_ask(a, "verification code", code);
-	if (!rv)
-		rv = create_account(a, code, name, pin);
+		rv = create_account(a, code, name, pin, &restores);
 	explicit_bzero(pin, sizeof pin);
 	free(name);
 	if (rv)
@@ -176,7 +192,57 @@ int cmd_register(struct app *a, char **argv)
 	devices_describe(a, NULL);
 	show_account(a, "registered", "Registered");
 	fflush(stdout);
-	return app_sync(a);
+	rv = restores ? backup_await_restore(a) : APP_OK;
+	return rv ? rv : app_sync(a);
+}
+
+int cmd_change_number(struct app *a, char **argv)
+{
+	char number[QUIPU_NUMBER_SIZE], code[INPUT_ANSWER_SIZE];
+	struct quipu_op op = app_op(a);
+	struct quipu_error e;
+	int rv;
+
+	if (quipu_normalize_number(argv[0], number, &e))
+		return cli_usage_error("cannot change the number to \"%s\": %s", argv[0],
+				       e.message);
+	rv = app_open(a);
+	if (!rv)
+		rv = ask_code(a, number, true, code);
+	if (rv)
+		return rv;
+	quipu_change_number_finish(a->q, code, &op);
+	rv = app_wait(a, &op);
+	if (!rv && a->opt.json)
+		view_event("number", "{s:s}", "number", number);
+	else if (!rv)
+		printf("Your number is now %s.\n", number);
+	return rv ? rv : app_sync(a);
+}
+
+int cmd_delete_account(struct app *a, char **argv)
+{
+	struct quipu_op op = app_op(a);
+	int rv;
+
+	(void)argv;
+	if (!a->opt.force)
+		return cli_usage_error(
+			"deleting the account cannot be undone, and requires --force");
+	rv = app_open(a);
+	if (rv)
+		return rv;
+	quipu_delete_account(a->q, &op);
+	if (app_await(a, &op))
+		return a->status;
+	if (op.error.code)
+		return app_report(a, &op.error);
+	if (a->opt.json)
+		view_event("account-deleted", "{}");
+	else
+		printf("The account is deleted. Its messages stay in %s until you remove that.\n",
+		       a->opt.home);
+	return APP_OK;
 }
 
 /* ---- Access tokens ----------------------------------------------------------------------- */
@@ -372,39 +438,4 @@ int cmd_settings(struct app *a, char **argv)
 	else if (!rv)
 		show_settings(all);
 	return rv;
-}
-
-/* ---- Backup ------------------------------------------------------------------------------ */
-
-static int copy_history(struct app *a, const char *path, bool backup)
-{
-	char passphrase[INPUT_ANSWER_SIZE];
-	struct quipu_error e;
-	uint64_t n = 0;
-	int rv = app_open(a);
-
-	if (!rv)
-		rv = input_ask_secret(a, "passphrase", backup, passphrase);
-	app_disconnect(a); /* lets a signal end the long call that follows */
-	if (!rv && (backup ? quipu_backup : quipu_restore)(a->q, path, passphrase, &n, &e))
-		rv = app_report(a, &e);
-	explicit_bzero(passphrase, sizeof passphrase);
-	if (!rv && a->opt.json)
-		view_event(backup ? "backup" : "restore", "{s:o,s:I}", "path", view_string(path),
-			   "messages", (json_int_t)n);
-	else if (!rv && !a->opt.quiet)
-		printf(backup ? "Saved %" PRIu64 " message(s) in %s\n" :
-				"Restored %" PRIu64 " message(s) from %s\n",
-		       n, path);
-	return rv;
-}
-
-int cmd_backup(struct app *a, char **argv)
-{
-	return copy_history(a, argv[0], true);
-}
-
-int cmd_restore(struct app *a, char **argv)
-{
-	return copy_history(a, argv[0], false);
 }

@@ -23,7 +23,7 @@ command_fn cmd_contacts, cmd_contacts_add, cmd_contacts_remove, cmd_find, cmd_ac
 	cmd_unblock;
 command_fn cmd_profile, cmd_profile_name, cmd_profile_picture, cmd_group_picture;
 command_fn cmd_register, cmd_login, cmd_whoami, cmd_server, cmd_token, cmd_lock, cmd_settings,
-	cmd_backup, cmd_restore;
+	cmd_change_number, cmd_delete_account, cmd_backup, cmd_export, cmd_import;
 command_fn cmd_link, cmd_link_history, cmd_devices, cmd_devices_add, cmd_devices_rename,
 	cmd_devices_remove;
 command_fn cmd_safety, cmd_monitor, cmd_monitor_reset;
@@ -56,5 +56,10 @@ int outbox_cancel(struct app *a, uint64_t conversation, const char *prefix);
 
 /* Prints the disappearing-message timer of a conversation. */
 int conversation_show_timer(struct app *a, uint64_t conversation);
+
+/* backup.c: the steps of `quipu register` for a number that has a backup. The first sets *restores
+ * unless the user declines. */
+int backup_ask_key(struct app *a, bool *restores);
+int backup_await_restore(struct app *a);
 
 #endif

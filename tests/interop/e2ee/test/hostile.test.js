@@ -16,7 +16,7 @@ import { AUTHENTICATED, HYBRID_KEY_EXCHANGE, MESSAGE, read } from '../protobuf.j
 import { checkQr } from '../safety.js';
 import { decodeDistribution } from '../sender_key.js';
 import { decodeState } from '../account_state.js';
-import { importMasterKey, decryptRecovery } from '../vault.js';
+import { importMasterKey } from '../vault.js';
 import { fromHex, golden } from './golden.js';
 import { createDevice } from './devices.js';
 
@@ -45,7 +45,6 @@ const READERS = {
     [fromHex(golden('safety').codeOfTheFirst)]],
   'key file': [(bytes) => importMasterKey(bytes, 'x'), hex([golden('vault')], 'keyFile')],
   'account state': [decodeState, [fromHex(golden('crdt').document)]],
-  recovery: [(bytes) => decryptRecovery(bytes, 'x'), hex([golden('vault').recovery], 'box')],
 };
 
 /** Overwrites, deletes or duplicates some bytes. */
@@ -82,7 +81,7 @@ function mutateType(bytes, seed) {
 }
 
 const CBOR_FORMATS = ['content', 'device list', 'group change', 'sender key', 'link request',
-  'key file', 'account state', 'recovery'];
+  'key file', 'account state'];
 
 for (const [name, [reader, inputs]] of Object.entries(READERS)) {
   test(`mutated input raises only E2eeError: ${name}`, () => {

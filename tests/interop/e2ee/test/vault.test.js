@@ -1,10 +1,10 @@
-// Tests the encryption of stored rows, key files and recovery backups.
+// Tests the encryption of stored rows and key files.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { toHex, utf8 } from '../bytes.js';
 import { randomBytes } from '../primitives.js';
 import * as vault from '../vault.js';
-import { fixedRandom, fromHex, golden, id } from './golden.js';
+import { fixedRandom, fromHex, golden } from './golden.js';
 
 const CHEAP = { passes: 1, memory: 8 };
 
@@ -33,9 +33,9 @@ test('a key file decrypts only with the right passphrase', () => {
   assert.throws(() => vault.importMasterKey(file, 'a'), { code: 'malformed' });
 });
 
-test('rows, key files and recovery backups match the golden vectors', () => {
+test('rows and key files match the golden vectors', () => {
   const vector = golden('vault');
-  const { passphrase, recovery } = vector;
+  const { passphrase } = vector;
   const key = fromHex(vector.masterKey);
   const context = { ...vector.row, row: fromHex(vector.row.row) };
   const encrypted = vault.encryptRow(key, context, fromHex(vector.row.data),
@@ -43,8 +43,4 @@ test('rows, key files and recovery backups match the golden vectors', () => {
   assert.equal(toHex(encrypted), vector.row.sealed);
   assert.equal(toHex(vault.exportMasterKey(key, null)), vector.keyFile);
   assert.deepEqual(vault.importMasterKey(fromHex(vector.keyFileLocked), passphrase), key);
-  assert.deepEqual(vault.decryptRecovery(fromHex(recovery.box), passphrase), {
-    account: id(recovery.account), aikSeed: fromHex(recovery.aikSeed),
-    stateKey: fromHex(recovery.stateKey),
-  });
 });

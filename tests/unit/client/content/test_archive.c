@@ -1,6 +1,6 @@
 /* Tests the containers of the message history: compressed blocks, the header of a transferred
- * chunk, and the encrypted stream of a backup. */
-#include "client/history/backup_stream.h"
+ * chunk, and the encrypted stream of an export file. */
+#include "client/history/export_stream.h"
 #include "tests/lib/hex.h"
 #include "tests/lib/memory_file.h"
 
@@ -102,33 +102,33 @@ static void test_chunk_header_matches_expected_bytes(void **state)
 
 static void write_backup(struct buf *bytes, struct bytes record, unsigned n)
 {
-	const struct backup_file file = memory_file(bytes);
-	struct backup_stream s = { .file = &file };
+	const struct export_file file = memory_file(bytes);
+	struct export_stream s = { .file = &file };
 	struct rand r;
 
 	rand_seeded(&r, 1);
-	assert_int_equal(backup_stream_create(&s, ACCOUNT, PASSPHRASE, cheap, &r, NULL), 0);
+	assert_int_equal(export_stream_create(&s, ACCOUNT, PASSPHRASE, cheap, &r, NULL), 0);
 	while (n--)
-		assert_int_equal(backup_stream_add(&s, ARCHIVE_MESSAGE, record, NULL), 0);
-	assert_int_equal(backup_stream_finish(&s, NULL), 0);
-	backup_stream_release(&s);
+		assert_int_equal(export_stream_add(&s, ARCHIVE_MESSAGE, record, NULL), 0);
+	assert_int_equal(export_stream_finish(&s, NULL), 0);
+	export_stream_release(&s);
 }
 
 /* Returns the error, or appends all unpacked blocks to `all`, which may be NULL. */
 static int read_backup(struct buf *bytes, struct bytes passphrase, struct buf *all)
 {
-	const struct backup_file file = memory_file(bytes);
-	struct backup_stream s = { .file = &file };
+	const struct export_file file = memory_file(bytes);
+	struct export_stream s = { .file = &file };
 	struct buf records = BUF_INIT;
 	bool end = false;
-	int rv = backup_stream_open(&s, passphrase, NULL);
+	int rv = export_stream_open(&s, passphrase, NULL);
 
 	assert_true(rv || s.account == ACCOUNT);
-	while (!rv && !end && !(rv = backup_stream_next(&s, &records, &end, NULL)))
+	while (!rv && !end && !(rv = export_stream_next(&s, &records, &end, NULL)))
 		if (all)
 			buf_put(all, records.data, records.len);
 	buf_release(&records);
-	backup_stream_release(&s);
+	export_stream_release(&s);
 	return rv;
 }
 

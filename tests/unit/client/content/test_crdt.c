@@ -273,7 +273,7 @@ static void test_decoder_rejects_invalid_documents(void **state)
 				false),
 			 ERR_FORMAT); /* wrong key length */
 	assert_int_equal(decode("a2000101a2" KEY "05" KEY "05", false), ERR_FORMAT);
-	assert_int_equal(decode("a2000101a1" KEY "f5", false), ERR_FORMAT); /* wrong value type */
+	assert_int_equal(decode("a2000101a1" KEY "f5", false), ERR_FORMAT);   /* wrong value type */
 	assert_int_equal(decode("a20001183fa1" KEY "f5", false), ERR_FORMAT); /* no such type */
 	/* Timestamps and new tags must be zero in a change, and nonzero in a document. */
 	assert_int_equal(decode("a2000102a1" KEY "83000040", true), 0);

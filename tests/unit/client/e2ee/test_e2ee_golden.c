@@ -9,7 +9,6 @@
 #include "client/content/blob.h"
 #include "client/content/content.h"
 #include "client/content/crdt.h"
-#include "client/e2ee/account/recovery.h"
 #include "client/e2ee/account/safety.h"
 #include "client/e2ee/group/invitation.h"
 #include "client/e2ee/group/sender_key.h"
@@ -480,7 +479,6 @@ static void test_invitation_matches_golden(void **state)
 static void test_vault_matches_golden(void **state)
 {
 	struct vault_context at = { 3, bytes_text("row"), 7 };
-	struct recovery r = { 0x4f0c9a1be2d37715, { 1 }, { 2 } };
 	static const struct key_wrap_cost min_cost = { 1, 8 };
 	struct bytes passphrase = bytes_text("korrekt Pferd Batterie \xc3\xbc");
 	struct vault *v = vault_new(&recorder.r);
@@ -500,10 +498,6 @@ static void test_vault_matches_golden(void **state)
 	SET(o, "passphrase", text(passphrase));
 	assert_int_equal(vault_export_key(v, &passphrase, min_cost, &recorder.r, &b, &e), 0);
 	SET(o, "keyFileLocked", hex_and_release(&b));
-	assert_int_equal(recovery_encrypt(&r, passphrase, min_cost, &recorder.r, &b, &e), 0);
-	SET(o, "recovery",
-	    json_pack("{so so so so}", "account", id(r.account), "aikSeed", hex(r.aik_seed, 32),
-		      "stateKey", hex(r.state_key, 32), "box", hex_and_release(&b)));
 	vault_free(v);
 	check_golden("vault", o);
 }

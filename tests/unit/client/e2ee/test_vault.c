@@ -2,7 +2,6 @@
  * blobs that the server stores for an account. */
 #include "base/assert.h"
 #include "client/content/blob.h"
-#include "client/e2ee/account/recovery.h"
 #include "client/e2ee/vault.h"
 
 #include <setjmp.h>
@@ -113,9 +112,9 @@ static void test_master_key_export_and_import(void **state)
 	buf_release(&locked);
 }
 
-static void test_recovery_requires_passphrase_and_bounded_cost(void **state)
+static void test_wrapped_key_needs_room_its_purpose_and_a_bounded_cost(void **state)
 {
-	struct recovery r = { 0x4f0c9a1be2d37715, { 1, 2 }, { 3, 4 } }, restored;
+	static const uint8_t r[64];
 	struct bytes passphrase = bytes_text("tausend Sterne sind ein Dom");
 	struct buf wrapped = BUF_INIT, expensive = BUF_INIT;
 	struct cursor c;
@@ -124,21 +123,12 @@ static void test_recovery_requires_passphrase_and_bounded_cost(void **state)
 	size_t n;
 
 	(void)state;
-	assert_int_equal(recovery_encrypt(&r, passphrase, min_cost, &rng, &wrapped, &e), 0);
-	assert_int_equal(recovery_decrypt(&restored, wrapped.data, wrapped.len, passphrase, &e), 0);
-	assert_memory_equal(&restored, &r, sizeof r);
-	assert_int_equal(
-		recovery_decrypt(&restored, wrapped.data, wrapped.len, bytes_text("t"), &e),
-		ERR_PERM);
-	assert_true(prim_is_zero(&restored, sizeof restored));
-	buf_u8(&wrapped, 0);
-	assert_int_equal(recovery_decrypt(&restored, wrapped.data, wrapped.len, passphrase, &e),
-			 ERR_FORMAT);
-	assert_true(prim_is_zero(&restored, sizeof restored));
+	assert_int_equal(key_wrap_encrypt(&wrapped, "one", passphrase, min_cost, r, 64, &rng, &e),
+			 0);
 
 	/* Unwrapping fails if the output buffer is too small or the purpose label differs. */
 	c = cursor_of(wrapped.data, wrapped.len);
-	assert_int_equal(key_wrap_decrypt(&c, "quipu/1 recovery", passphrase, secret, 32, &n, &e),
+	assert_int_equal(key_wrap_decrypt(&c, "one", passphrase, secret, 32, &n, &e),
 			 ERR_FORMAT); /* the secret is longer than 32 bytes */
 	buf_clear(&wrapped);
 	assert_int_equal(key_wrap_encrypt(&wrapped, "one", passphrase, min_cost, "x", 1, &rng, &e),
@@ -146,7 +136,7 @@ static void test_recovery_requires_passphrase_and_bounded_cost(void **state)
 	c = cursor_of(wrapped.data, wrapped.len);
 	assert_int_equal(key_wrap_decrypt(&c, "other", passphrase, secret, 32, &n, &e), ERR_PERM);
 
-	/* A malicious server cannot make the client run Argon2 with 64 GiB of memory. */
+	/* A malicious file cannot make the client run Argon2 with 64 GiB of memory. */
 	cbor_put_head(&expensive, CBOR_MAP, 6);
 	fields_put_uint(&expensive, 1, 1);
 	fields_put_uint(&expensive, 2, 4);
@@ -154,7 +144,8 @@ static void test_recovery_requires_passphrase_and_bounded_cost(void **state)
 	fields_put_bytes(&expensive, 4, &r, 16);
 	fields_put_bytes(&expensive, 5, &r, 24);
 	fields_put_bytes(&expensive, 6, &r, 32);
-	assert_int_equal(recovery_decrypt(&restored, expensive.data, expensive.len, passphrase, &e),
+	c = cursor_of(expensive.data, expensive.len);
+	assert_int_equal(key_wrap_decrypt(&c, "one", passphrase, secret, 32, &n, &e),
 			 ERR_TOO_LARGE);
 	buf_release(&expensive);
 	buf_release(&wrapped);
@@ -197,7 +188,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_rows_are_bound_to_key_and_context),
 		cmocka_unit_test(test_master_key_export_and_import),
-		cmocka_unit_test(test_recovery_requires_passphrase_and_bounded_cost),
+		cmocka_unit_test(test_wrapped_key_needs_room_its_purpose_and_a_bounded_cost),
 		cmocka_unit_test(test_blobs_are_bound_to_kind_and_account),
 	};
 

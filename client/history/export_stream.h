@@ -1,4 +1,4 @@
-/* The encrypted stream of a backup file (docs/reference/disk-format.md). Integers are big-endian.
+/* The encrypted stream of an export file (docs/reference/disk-format.md). Integers are big-endian.
  *
  *   file    "QUIPUBAK" | version (4) = 4 | length (4) | wrapped secret | frame... | empty frame
  *   secret  file key (32) | account (8), wrapped with the passphrase (client/e2ee/key_wrap.h)
@@ -9,23 +9,23 @@
  * has no plaintext, which makes truncation evident.
  *
  * Functions that return int return 0, an error of the callback or one of those listed. */
-#ifndef QUIPU_CLIENT_HISTORY_BACKUP_STREAM_H
-#define QUIPU_CLIENT_HISTORY_BACKUP_STREAM_H
+#ifndef QUIPU_CLIENT_HISTORY_EXPORT_STREAM_H
+#define QUIPU_CLIENT_HISTORY_EXPORT_STREAM_H
 
 #include "client/content/archive.h"
 #include "client/e2ee/key_wrap.h"
 
 /* The host's access to the file. Each callback returns 0 or an error code. */
-struct backup_file {
+struct export_file {
 	int (*append)(void *arg, const void *p, size_t n, struct err *e);
 	/* Sets *got to less than n only at the end of the file. */
 	int (*read)(void *arg, uint64_t offset, void *p, size_t n, size_t *got, struct err *e);
 	void *arg;
 };
 
-/* The caller zeroes it and sets `file`, and finally calls backup_stream_release(). */
-struct backup_stream {
-	const struct backup_file *file;
+/* The caller zeroes it and sets `file`, and finally calls export_stream_release(). */
+struct export_stream {
+	const struct export_file *file;
 	uint64_t account;
 	uint8_t key[PRIM_KEY];
 	uint64_t frames;	       /* number of the next frame */
@@ -33,21 +33,21 @@ struct backup_stream {
 	struct archive_writer *block;  /* when writing */
 	struct buf frame;
 };
-void backup_stream_release(struct backup_stream *s);
+void export_stream_release(struct export_stream *s);
 
 /* Writes the header. The passphrase is as in key_wrap_encrypt(), whose errors this returns. */
-int backup_stream_create(struct backup_stream *s, uint64_t account, struct bytes passphrase,
+int export_stream_create(struct export_stream *s, uint64_t account, struct bytes passphrase,
 			 struct key_wrap_cost cost, struct rand *r, struct err *e);
 /* Adds a record of at most ARCHIVE_RAW_MAX - 16 bytes. */
-int backup_stream_add(struct backup_stream *s, enum archive_kind kind, struct bytes data,
+int export_stream_add(struct export_stream *s, enum archive_kind kind, struct bytes data,
 		      struct err *e);
-int backup_stream_finish(struct backup_stream *s, struct err *e);
+int export_stream_finish(struct export_stream *s, struct err *e);
 
-/* Reads the header and sets s->account. Returns ERR_VERSION if the file is not a backup of a
+/* Reads the header and sets s->account. Returns ERR_VERSION if the file is not an export of a
  * supported version, ERR_PERM for a wrong passphrase, ERR_CORRUPT or ERR_NOMEM. */
-int backup_stream_open(struct backup_stream *s, struct bytes passphrase, struct err *e);
+int export_stream_open(struct export_stream *s, struct bytes passphrase, struct err *e);
 /* Unpacks the next block as archive_unpack() does, or sets *end after the last one and returns
  * to the first. Returns ERR_CORRUPT if the file is damaged, truncated or extended. */
-int backup_stream_next(struct backup_stream *s, struct buf *records, bool *end, struct err *e);
+int export_stream_next(struct export_stream *s, struct buf *records, bool *end, struct err *e);
 
 #endif

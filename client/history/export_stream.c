@@ -1,6 +1,6 @@
-/* Writes and reads the encrypted stream of a user's backup file. See backup_stream.h. */
+/* Writes and reads the encrypted stream of an export file. See export_stream.h. */
 #include "base/assert.h"
-#include "client/history/backup_stream.h"
+#include "client/history/export_stream.h"
 
 #include <inttypes.h>
 
@@ -21,7 +21,7 @@ static void make_nonce(uint8_t nonce[PRIM_AEAD_NONCE], uint64_t frame)
 	put_be64(nonce + PRIM_AEAD_NONCE - 8, frame);
 }
 
-void backup_stream_release(struct backup_stream *s)
+void export_stream_release(struct export_stream *s)
 {
 	if (s->block)
 		archive_finish(s->block, &s->frame);
@@ -32,7 +32,7 @@ void backup_stream_release(struct backup_stream *s)
 /* ---- Writing ----------------------------------------------------------------------------- */
 
 /* Writes s->frame, preceded by its length. */
-static int write_sized(struct backup_stream *s, struct err *e)
+static int write_sized(struct export_stream *s, struct err *e)
 {
 	uint8_t length[4];
 	int rv;
@@ -46,7 +46,7 @@ static int write_sized(struct backup_stream *s, struct err *e)
 }
 
 /* Writes the current block as a frame, or an empty frame if there is none. */
-static int write_frame(struct backup_stream *s, struct err *e)
+static int write_frame(struct export_stream *s, struct err *e)
 {
 	uint8_t nonce[PRIM_AEAD_NONCE];
 
@@ -60,7 +60,7 @@ static int write_frame(struct backup_stream *s, struct err *e)
 	return write_sized(s, e);
 }
 
-int backup_stream_create(struct backup_stream *s, uint64_t account, struct bytes passphrase,
+int export_stream_create(struct export_stream *s, uint64_t account, struct bytes passphrase,
 			 struct key_wrap_cost cost, struct rand *r, struct err *e)
 {
 	uint8_t head[MAGIC_SIZE + 4] = MAGIC, secret[SECRET_SIZE];
@@ -79,7 +79,7 @@ int backup_stream_create(struct backup_stream *s, uint64_t account, struct bytes
 	return rv ? rv : write_sized(s, e);
 }
 
-int backup_stream_add(struct backup_stream *s, enum archive_kind kind, struct bytes data,
+int export_stream_add(struct export_stream *s, enum archive_kind kind, struct bytes data,
 		      struct err *e)
 {
 	int rv;
@@ -93,7 +93,7 @@ int backup_stream_add(struct backup_stream *s, enum archive_kind kind, struct by
 	return 0;
 }
 
-int backup_stream_finish(struct backup_stream *s, struct err *e)
+int export_stream_finish(struct export_stream *s, struct err *e)
 {
 	int rv = s->block ? write_frame(s, e) : 0;
 
@@ -102,12 +102,12 @@ int backup_stream_finish(struct backup_stream *s, struct err *e)
 
 /* ---- Reading ----------------------------------------------------------------------------- */
 
-static int fail_damaged(const struct backup_stream *s, struct err *e)
+static int fail_damaged(const struct export_stream *s, struct err *e)
 {
 	return err_set(e, ERR_CORRUPT, "the file is damaged before byte %" PRIu64, s->offset);
 }
 
-static int read_exactly(struct backup_stream *s, void *p, size_t n, struct err *e)
+static int read_exactly(struct export_stream *s, void *p, size_t n, struct err *e)
 {
 	size_t got;
 	int rv = s->file->read(s->file->arg, s->offset, p, n, &got, e);
@@ -119,7 +119,7 @@ static int read_exactly(struct backup_stream *s, void *p, size_t n, struct err *
 }
 
 /* Reads a length, and then that many bytes into s->frame. */
-static int read_sized(struct backup_stream *s, size_t max, struct err *e)
+static int read_sized(struct export_stream *s, size_t max, struct err *e)
 {
 	uint8_t length[4];
 	int rv = read_exactly(s, length, sizeof length, e);
@@ -134,7 +134,7 @@ static int read_sized(struct backup_stream *s, size_t max, struct err *e)
 	return read_exactly(s, buf_extend(&s->frame, n), n, e);
 }
 
-static int unwrap_secret(struct backup_stream *s, struct bytes passphrase, struct err *e)
+static int unwrap_secret(struct export_stream *s, struct bytes passphrase, struct err *e)
 {
 	struct cursor c = cursor_of(s->frame.data, s->frame.len);
 	uint8_t secret[SECRET_SIZE];
@@ -155,13 +155,13 @@ static int unwrap_secret(struct backup_stream *s, struct bytes passphrase, struc
 	return rv;
 }
 
-int backup_stream_open(struct backup_stream *s, struct bytes passphrase, struct err *e)
+int export_stream_open(struct export_stream *s, struct bytes passphrase, struct err *e)
 {
 	uint8_t head[MAGIC_SIZE + 4];
 	int rv = read_exactly(s, head, sizeof head, e);
 
 	if (rv == ERR_CORRUPT || (!rv && memcmp(head, MAGIC, MAGIC_SIZE) != 0))
-		return err_set(e, ERR_VERSION, "the file is not a Quipu backup");
+		return err_set(e, ERR_VERSION, "the file is not a Quipu export");
 	if (rv)
 		return rv;
 	if (get_be32(head + MAGIC_SIZE) != VERSION)
@@ -173,7 +173,7 @@ int backup_stream_open(struct backup_stream *s, struct bytes passphrase, struct 
 	return rv ? rv : unwrap_secret(s, passphrase, e);
 }
 
-int backup_stream_next(struct backup_stream *s, struct buf *records, bool *end, struct err *e)
+int export_stream_next(struct export_stream *s, struct buf *records, bool *end, struct err *e)
 {
 	uint8_t nonce[PRIM_AEAD_NONCE], byte;
 	int rv = read_sized(s, BLOCK_MAX + PRIM_AEAD_TAG, e);

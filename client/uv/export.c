@@ -1,8 +1,8 @@
-/* Implements quipu_backup() and quipu_restore() on files. client/history/backup.c produces and
+/* Implements quipu_export() and quipu_import() on files. client/history/export_file.c produces and
  * consumes their content. */
 #include "base/alloc.h"
 #include "base/os/file.h"
-#include "client/history/backup.h"
+#include "client/history/export_file.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -36,14 +36,14 @@ static int read_from_file(void *arg, uint64_t offset, void *p, size_t n, size_t 
 static int fail_exists(const char *path, struct quipu_error *error)
 {
 	return runtime_fail(error, QUIPU_ERR_EXISTS, "exists",
-			    "cannot write the backup %s: the file already exists", path);
+			    "cannot export to %s: the file already exists", path);
 }
 
-int quipu_backup(struct quipu *q, const char *path, const char *passphrase, uint64_t *messages,
+int quipu_export(struct quipu *q, const char *path, const char *passphrase, uint64_t *messages,
 		 struct quipu_error *error)
 {
 	int fd, rv;
-	const struct backup_file file = { .append = append_to_file, .arg = &fd };
+	const struct export_file file = { .append = append_to_file, .arg = &fd };
 	struct stat st;
 	struct err e;
 	char *temp;
@@ -53,9 +53,9 @@ int quipu_backup(struct quipu *q, const char *path, const char *passphrase, uint
 	temp = xasprintf("%s.XXXXXX", path);
 	fd = mkostemp(temp, O_CLOEXEC); /* with mode 0600 */
 	if (fd < 0) {
-		rv = runtime_fail(error, QUIPU_ERR_STORAGE, "file",
-				  "cannot write the backup %s: %s", path, strerror(errno));
-	} else if ((rv = history_backup(q, &file, path, passphrase, messages, error))) {
+		rv = runtime_fail(error, QUIPU_ERR_STORAGE, "file", "cannot export to %s: %s", path,
+				  strerror(errno));
+	} else if ((rv = history_export(q, &file, path, passphrase, messages, error))) {
 		close(fd);
 		unlink(temp);
 	} else if (file_install(fd, temp, path, FILE_NO_REPLACE, &e)) {
@@ -67,18 +67,18 @@ int quipu_backup(struct quipu *q, const char *path, const char *passphrase, uint
 	return rv;
 }
 
-int quipu_restore(struct quipu *q, const char *path, const char *passphrase, uint64_t *messages,
-		  struct quipu_error *error)
+int quipu_import(struct quipu *q, const char *path, const char *passphrase, uint64_t *messages,
+		 struct quipu_error *error)
 {
 	/* A FIFO must fail when it is read, rather than block here. */
 	int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC), rv;
-	const struct backup_file file = { .read = read_from_file, .arg = &fd };
+	const struct export_file file = { .read = read_from_file, .arg = &fd };
 
 	if (fd < 0)
 		return runtime_fail(error,
 				    errno == ENOENT ? QUIPU_ERR_NOT_FOUND : QUIPU_ERR_STORAGE,
-				    "file", "cannot restore %s: %s", path, strerror(errno));
-	rv = history_restore(q, &file, path, passphrase, messages, error);
+				    "file", "cannot import %s: %s", path, strerror(errno));
+	rv = history_import(q, &file, path, passphrase, messages, error);
 	close(fd);
 	return rv;
 }
