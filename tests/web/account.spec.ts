@@ -120,6 +120,8 @@ test('registration, settings, takeover with the PIN and logout', async ({
     await checkScreen(page, 'account-pin');
     await page.getByLabel('Repeat the PIN').fill('2468');
     await button(page, 'Set PIN').click();
+    await expect(heading(page, 'Keep your chats safe')).toBeVisible();
+    await button(page, 'Not now').click();
     await expect(heading(page, 'Never miss a message')).toBeVisible();
     await checkScreen(page, 'account-notify');
     await button(page, 'Not now').click();
@@ -219,7 +221,10 @@ test('registration, settings, takeover with the PIN and logout', async ({
     await checkScreen(second.page, 'account-lock');
     await second.page.getByLabel('PIN').fill('2468');
     await button(second.page, 'Next').click();
-    await button(second.page, 'Not now').click();
+    for (const offer of ['Keep your chats safe', 'Never miss a message']) {
+      await expect(heading(second.page, offer)).toBeVisible();
+      await button(second.page, 'Not now').click();
+    }
     await expect(banners(page)).toContainText('This device was removed');
 
     await openSettings(second.page, 'Account PIN');

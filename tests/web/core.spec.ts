@@ -10,7 +10,7 @@ async function register({ page, server }: Device, name: string): Promise<string>
   await page.getByRole('textbox', { name: 'Your name' }).fill(name);
   await page.getByRole('button', { name: 'Next' }).click();
   await page.getByRole('textbox', { name: /code/i }).fill(await server.smsCode(number));
-  // The offers of a PIN and of notifications.
+  // The offers of a PIN, a backup and notifications.
   await expect(async () => {
     const decline = page.getByRole('button', { name: 'Not now' });
     if (await decline.isVisible()) await decline.click({ timeout: 2000 });

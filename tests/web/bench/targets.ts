@@ -1,6 +1,7 @@
 // Measures the web app against its targets (docs/internals/benchmarks.md). Alice's browser is linked
 // to a device with a large history, and Bob's is new. Both have their profiles on disk.
 import type { Page } from '@playwright/test';
+import crypto from 'node:crypto';
 import fs from 'node:fs';
 import path from 'node:path';
 import { appOf, expect, introduce, POLL, ROOT, test, type Device, type Server } from '../lib';
@@ -10,6 +11,7 @@ const MESSAGES = Number(process.env.QUIPU_BENCH_MESSAGES ?? 100_000);
 const CHATS = Math.max(10, Math.round(MESSAGES / 200));
 const BACKLOG = Math.ceil(MESSAGES / 50);
 const CORPUS = path.resolve(ROOT, process.env.CORPUS ?? '');
+const BACKUP_FILES = Math.ceil(MESSAGES / 100); // of 1 MB each
 const PHOTOS = 8;
 const PATIENTLY = { intervals: [250], timeout: 600_000 };
 
@@ -307,4 +309,106 @@ test('targets', async ({ startServer, newDevice }) => {
   await measureCalls(bob.page, page);
   report('heap_peak_mb', heap / 1e6, 150);
   report('targets_missed', missed);
+});
+
+// ---- Restoring a backup
+
+/** Gives the terminal profile a number, files and a backup. Returns the recovery key. */
+async function createBackup(server: Server, home: string, number: string): Promise<string> {
+  const quipu = (...args: string[]) => server.spawn('quipu', ['--home', home, '--json', ...args]);
+  const change = quipu('change-number', number);
+  change.writeLine(await server.smsCode(number));
+  await change.finish();
+  for (let sent = 0; sent < BACKUP_FILES; sent += 100) {
+    const count = Math.min(100, BACKUP_FILES - sent);
+    const files = Array.from({ length: count }, (_, i) => path.join(server.dir, `${i}.bin`));
+    for (const file of files) fs.writeFileSync(file, crypto.randomBytes(1e6));
+    await quipu('send', ...files.flatMap((file) => ['--file', file]), 'Contact 1').finish();
+  }
+  return JSON.parse((await quipu('backup', 'on').finish()).split('\n')[0]).key;
+}
+
+/** Returns a hash of all messages, and the number of their files that the device lacks. */
+async function summarize({ page }: Device) {
+  return (await appOf(page)).evaluate(async ({ engine }) => {
+    const lines: string[] = [];
+    let missing = 0;
+    for (const { id } of await engine.getConversations()) {
+      let before: string | null = null;
+      do {
+        const page: Awaited<ReturnType<typeof engine.getMessages>> = await engine.getMessages({
+          conversation: id,
+          before,
+          limit: 1000,
+        });
+        for (const m of page.items) {
+          lines.push(JSON.stringify([id, m.mid, m.timeMs, m.text, m.attachments.length]));
+          missing += m.attachments.filter(({ state }) => state !== 'stored').length;
+        }
+        before = page.older;
+      } while (before);
+    }
+    const hash = await self.crypto.subtle.digest(
+      'SHA-256',
+      new TextEncoder().encode(`${lines.sort()}`),
+    );
+    return { messages: lines.length, hash: `${new Uint8Array(hash)}`, missing };
+  });
+}
+
+/** Returns the seconds until a chat shows messages, until all are there, and until all files are. */
+async function restore(device: Device, number: string, key: string, bytes: number) {
+  const { engine, page, server } = device;
+  await engine.registerStart({ number });
+  const params = { code: await server.smsCode(number), name: 'Alice' };
+  await expect(engine.registerFinish(params)).rejects.toThrow('has a backup');
+  await engine.registerRestore({ key });
+  const begin = Date.now();
+  const seconds = () => (Date.now() - begin) / 1000;
+  await engine.registerFinish(params);
+  await engine.connect();
+  await chatRows(page)
+    .filter({ hasText: /\.bin|Text|files/i })
+    .first()
+    .click(PATIENTLY);
+  await expect(page.getByRole('article').first()).toBeVisible();
+  const usable = seconds();
+  await expect.poll(async () => (await engine.getBackup()).state, PATIENTLY).toBe('on');
+  const messages = seconds();
+  await expect
+    .poll(async () => (await engine.getStorage()).bytes, PATIENTLY)
+    .toBeGreaterThan(bytes);
+  await expect.poll(async () => (await summarize(device)).missing, PATIENTLY).toBe(0);
+  return { usable, messages, files: seconds() };
+}
+
+test('restore', async ({ startServer, newDevice }) => {
+  const server = await startServer({ ...UNLIMITED, 'media.objects': 100_000 });
+  const number = server.newNumber();
+  const key = await createBackup(server, await createHistory(server), number);
+  const lost = await newDevice({ server, persistent: true });
+  await restore(lost, number, key, BACKUP_FILES * 1e6);
+  await lost.engine.runBackup();
+
+  const [{ id }] = await lost.engine.getConversations();
+  await sendTexts(lost, { id } as Device, 100);
+  let uploaded = 0;
+  lost.context.on('request', (request) => {
+    const length = request.headers()['upload-length'] ?? request.postDataBuffer()?.length ?? 0;
+    if (request.method() !== 'PATCH') uploaded += Number(length);
+  });
+  const begin = Date.now();
+  await lost.engine.runBackup();
+  report('backup_s', (Date.now() - begin) / 1000);
+  expect(uploaded).toBeGreaterThan(0);
+  report('backup_upload_kb', uploaded / 1000, 1000);
+  const expected = await summarize(lost);
+  await lost.context.close();
+
+  const fresh = await newDevice({ server, persistent: true });
+  const times = await restore(fresh, number, key, BACKUP_FILES * 1e6);
+  report('restore_usable_s', times.usable, 30);
+  report('restore_messages_s', times.messages);
+  report('restore_files_s', times.files);
+  expect(await summarize(fresh)).toEqual(expected);
 });

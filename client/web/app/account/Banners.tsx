@@ -1,6 +1,7 @@
 // The bars above the panes, for conditions that concern the whole app.
 import {
   CircleArrowUp,
+  CloudAlert,
   CloudOff,
   EyeOff,
   HardDrive,
@@ -24,6 +25,7 @@ import { useMe, useSession } from '../state/session';
 import { Button, IconButton } from '../ui/controls';
 import { isolate } from '../ui/text';
 import { showError } from '../ui/toast';
+import { describeRestore, useBackup } from './backup';
 import { openSetup } from './flow';
 import { resetKeyLog } from './keyLog';
 import { describeTransfer, useTransfers } from './linking';
@@ -32,6 +34,7 @@ import { dismissNotice, useNotices, type Notice } from './notices';
 
 const CONNECTION_DELAY_MS = 1500; // shorter interruptions, as at startup, are not shown
 const STORAGE_POLL_MS = 2000;
+const BACKUP_OVERDUE_MS = 2 * 86_400_000;
 const NOTICES_SHOWN = 2;
 const RETRYABLE_STOPS = ['device-removed', 'device-unknown', 'token', 'ahead', 'elsewhere'];
 
@@ -214,6 +217,41 @@ function PrivateWindow() {
   );
 }
 
+/** A failing backup is reported once it is overdue, unless only the user can end the failure. */
+function BackupBanner() {
+  const backup = useBackup();
+  const [dismissed, setDismissed] = useState('');
+  if (!backup || backup.state === dismissed) return null;
+  const { state, problem, timeMs } = backup;
+  const onDismiss = () => setDismissed(state);
+  if (state === 'restoring' && !problem) {
+    return (
+      <Banner
+        icon={History}
+        title={describeRestore(backup)}
+        text={t('account.history.keepOpen')}
+        onDismiss={onDismiss}
+      />
+    );
+  }
+  const urgent = state !== 'on' || problem?.name === 'backup-quota';
+  if (!problem || !backup.key || (!urgent && Date.now() - timeMs < BACKUP_OVERDUE_MS)) return null;
+  return (
+    <Banner
+      icon={CloudAlert}
+      tone="warning"
+      title={t(state === 'on' ? 'backup.failed' : 'backup.incomplete')}
+      text={describeProblem(problem)}
+      onDismiss={onDismiss}
+    >
+      <Action
+        name="account.banner.details"
+        onClick={() => navigate({ sidebar: 'settings/backup', conversation: null })}
+      />
+    </Banner>
+  );
+}
+
 export function Banners() {
   const status = useSession((s) => s.status);
   const notices = Object.entries(useNotices());
@@ -246,6 +284,7 @@ export function Banners() {
           onDismiss={() => useTransfers.setState({}, true)}
         />
       )}
+      {status.state !== 'stopped' && <BackupBanner />}
       {updateReady && (
         <Banner
           icon={CircleArrowUp}

@@ -9,7 +9,7 @@ import { formatClock } from '../i18n/format';
 import { useServerInfo } from '../state/server';
 import { Button, ErrorText, Field, useAction } from '../ui/controls';
 import { showError, showToast } from '../ui/toast';
-import { errorCode, explainFor } from './errors';
+import { errorCode, errorName, explainFor } from './errors';
 import {
   isValidName,
   NameField,
@@ -22,6 +22,7 @@ import { installDevice } from './flow';
 import { Step } from './Frame';
 import { rememberNumber } from './number';
 import { rememberPin } from './pin';
+import { BackupOffer, RestoreBackup } from './RestoreBackup';
 
 const CODE_DIGITS = 6;
 const RESEND_DELAY_MS = 30_000;
@@ -97,7 +98,7 @@ function PinOffer({ onDone }: { onDone: () => void }) {
   );
 }
 
-type Screen = 'number' | 'challenge' | 'profile' | 'code' | 'lock' | 'offer';
+type Screen = 'number' | 'challenge' | 'profile' | 'code' | 'lock' | 'restore' | 'offer' | 'backup';
 
 export function Register({ onBack, onDone }: { onBack: () => void; onDone: () => void }) {
   const [screen, setScreen] = useState<Screen>('number');
@@ -110,6 +111,8 @@ export function Register({ onBack, onDone }: { onBack: () => void; onDone: () =>
     pin: '',
   });
   const development = useServerInfo((info) => info?.development);
+  const canBackUp = useServerInfo((info) => info?.backup !== false);
+  const [restored, setRestored] = useState<boolean>();
   const [challenge, setChallenge] = useState('');
   const [sentMs, setSentMs] = useState(0);
   const { busy, error, run } = useAction();
@@ -129,25 +132,31 @@ export function Register({ onBack, onDone }: { onBack: () => void; onDone: () =>
       }
       if (screen === 'code') showToast(t('account.code.resent'));
       setSentMs(Date.now());
-      edit({ code: '', answer: '' });
+      edit({ code: '', answer: '', pin: '' });
       setScreen(isValidName(form.name) ? 'code' : 'profile');
     });
 
-  const finish = (code: string, pin?: string) =>
-    run(async () => {
-      try {
-        await installDevice(() => engine.registerFinish({ code, pin, name: form.name.trim() }));
-      } catch (error) {
-        if (errorCode(error) === 'pin' && !pin) return setScreen('lock');
-        edit(pin ? { pin: '' } : { code: '' });
-        explainFor('code')(error);
-      }
-      await rememberPin(!!pin);
-      await rememberNumber(form.number).catch(showError);
-      if (form.picture) await engine.setProfile({ picture: form.picture }).catch(showError);
-      if (pin) onDone();
-      else setScreen('offer');
-    });
+  /** `restores` is the user's choice about the number's backup, if it has one. */
+  async function register(code: string, pin?: string, restores?: boolean) {
+    try {
+      await installDevice(() => engine.registerFinish({ code, pin, name: form.name.trim() }));
+    } catch (error) {
+      if (errorCode(error) === 'pin' && !pin) return setScreen('lock');
+      if (errorName(error) === 'backup-exists') return setScreen('restore');
+      if (restores === undefined) edit(pin ? { pin: '' } : { code: '' });
+      explainFor('code')(error);
+    }
+    await rememberPin(!!pin);
+    await rememberNumber(form.number).catch(showError);
+    if (form.picture && !restores)
+      await engine.setProfile({ picture: form.picture }).catch(showError);
+    setRestored(restores);
+    if (pin) offerBackup(restores);
+    else setScreen('offer');
+  }
+  const finish = (code: string, pin?: string) => run(() => register(code, pin));
+  const offerBackup = (restores?: boolean) =>
+    restores || !canBackUp ? onDone() : setScreen('backup');
 
   const next = (enabled: unknown, label = t('common.next')) => (
     <Button type="submit" variant="primary" busy={busy} disabled={!enabled}>
@@ -267,7 +276,16 @@ export function Register({ onBack, onDone }: { onBack: () => void; onDone: () =>
           {next(form.pin)}
         </Step>
       );
+    case 'restore':
+      return (
+        <RestoreBackup
+          onBack={backTo('number')}
+          onChosen={(restores) => register(form.code, form.pin || undefined, restores)}
+        />
+      );
     case 'offer':
-      return <PinOffer onDone={onDone} />;
+      return <PinOffer onDone={() => offerBackup(restored)} />;
+    case 'backup':
+      return <BackupOffer replaces={restored === false} onDone={onDone} />;
   }
 }

@@ -6,6 +6,7 @@ import { t } from '../i18n';
 import { clearFragment } from '../state/navigation';
 import { onSignIn } from '../state/session';
 import { showError, showToast } from '../ui/toast';
+import { errorName } from './errors';
 import { rememberNumber } from './number';
 
 const ALICE = { name: 'Alice', number: '+12025550101' };
@@ -54,7 +55,13 @@ async function signIn(key: string): Promise<void> {
   if (account && (await settledState()) !== 'stopped') return;
   await engine.setValue({ key: 'demo/key', value: key });
   await engine.registerStart({ number: me!.number });
-  await engine.registerFinish({ code: (await fetchCode(key)) ?? '', name: me!.name });
+  const params = { code: (await fetchCode(key)) ?? '', name: me!.name };
+  await engine.registerFinish(params).catch(async (error) => {
+    // The link cannot ask for a recovery key, so it leaves any backup unused.
+    if (errorName(error) !== 'backup-exists') throw error;
+    await engine.registerRestore({});
+    await engine.registerFinish(params);
+  });
   await rememberNumber(me!.number);
   await engine.connect();
   if ((await stored())['demo/introduced']) return;

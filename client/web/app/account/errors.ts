@@ -3,6 +3,7 @@ import { EngineError } from '../engine/api';
 import { hasTranslation, t } from '../i18n';
 
 export const errorCode = (error: unknown) => error instanceof EngineError && error.problem.code;
+export const errorName = (error: unknown) => error instanceof EngineError && error.problem.name;
 
 /**
  * Returns a rejection handler that rewords an error for one step. For example, "not-found" means

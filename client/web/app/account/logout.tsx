@@ -1,12 +1,13 @@
 // Logging out, which deletes everything that this profile has stored in the browser.
-import { TriangleAlert } from 'lucide-react';
 import { useState } from 'react';
 import { engine, wipe } from '../engine/client';
 import { t } from '../i18n';
+import { formatDateTime } from '../i18n/format';
 import { removeNotificationWorker } from '../pwa/push';
 import { useSession } from '../state/session';
 import { Button, ErrorText, useAction } from '../ui/controls';
 import { Dialog, showDialog } from '../ui/dialog';
+import { useBackup, Warning } from './backup';
 import { isPrimary } from './devices';
 
 const LOGOUT_TIMEOUT_MS = 10_000;
@@ -47,10 +48,7 @@ function Logout({ warnings, close }: { warnings: string[]; close: () => void }) 
     >
       <p>{t('account.logout.text')}</p>
       {[...warnings, ...(unreachable ? [t('account.logout.unreachable')] : [])].map((warning) => (
-        <p key={warning} className="account-note" role="alert" data-warning>
-          <TriangleAlert size={16} aria-hidden />
-          {warning}
-        </p>
+        <Warning key={warning}>{warning}</Warning>
       ))}
       <ErrorText error={error} />
     </Dialog>
@@ -64,6 +62,13 @@ export async function logOut(): Promise<void> {
   const devices = await engine.getDevices().catch(() => []);
   const warnings: string[] = [];
   if (count) warnings.push(t('account.logout.unsent', { count }));
-  if (!isStopped() && isPrimary(devices)) warnings.push(t('account.logout.primary'));
+  const backupMs = useBackup.getState()?.timeMs;
+  if (!isStopped() && isPrimary(devices)) {
+    warnings.push(
+      backupMs
+        ? t('backup.logout', { date: formatDateTime(backupMs) })
+        : t('account.logout.primary'),
+    );
+  }
   await showDialog((close) => <Logout warnings={warnings} close={() => close()} />);
 }

@@ -84,7 +84,7 @@ export const FOREVER = Number.MAX_SAFE_INTEGER;
 
 export type EngineEvent =
   | Extract<LibraryEvent, { type: 'presence' | 'typing' | 'security' | 'warning' }>
-  | Extract<LibraryEvent, { type: 'progress' | 'history' | 'call' | 'callData' }>
+  | Extract<LibraryEvent, { type: 'progress' | 'history' | 'backup' | 'call' | 'callData' }>
   | { type: 'state'; status: Status }
   /** Messages that are new, and messages that changed. Excludes control messages. */
   | { type: 'messages'; added: Message[]; updated: Message[] }
@@ -104,6 +104,8 @@ interface Results {
   getStatus: Status;
   getValues: Record<string, string>;
   getDevices: Device[];
+  exportHistory: Base64;
+  importHistory: number;
   getPeer: Peer;
   getContacts: Omit<Peer, 'picture'>[];
   find: (Id | null)[];

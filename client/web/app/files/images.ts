@@ -61,8 +61,14 @@ export function scale(source: CanvasImageSource, { width, height }: Size, edge: 
   return canvas;
 }
 
-export async function toBase64(blob: Blob): Promise<Base64> {
-  return btoa(String.fromCharCode(...new Uint8Array(await blob.arrayBuffer())));
+export function toBase64(blob: Blob): Promise<Base64> {
+  return new Promise((resolve, reject) => {
+    const reader = new FileReader();
+    reader.onload = () => resolve((reader.result as string).split(',')[1] ?? '');
+    reader.onerror = () => reject(reader.error);
+    // Without a type, the only comma of the URL is the one before the data.
+    reader.readAsDataURL(blob.slice());
+  });
 }
 
 /** Lowers the quality, and then the size, until the image fits into `maxBytes`. */

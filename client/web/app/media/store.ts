@@ -8,6 +8,7 @@ import { measure } from '../files/images';
 import { t } from '../i18n';
 import { describeError } from '../i18n/format';
 import { onSignIn } from '../state/session';
+import { saveFile } from '../ui/save';
 import { showError } from '../ui/toast';
 
 /** Limits of the attachments that are kept although they are not on the screen. */
@@ -15,7 +16,6 @@ const IDLE_BYTES_MAX = 48 << 20;
 const IDLE_FILES_MAX = 60;
 /** A decoded pixel takes four bytes. */
 const PIXELS_MAX = 32e6;
-const SAVE_URL_MS = 60_000;
 const PROBLEMS = new Map([
   ['gone', 'media.gone'],
   ['not-accepted', 'media.notAccepted'],
@@ -154,9 +154,7 @@ export async function save(file: Attachment) {
   const content = await load(file);
   if (content?.state === 'failed') showError(new Error(content.error));
   if (content?.state !== 'ready') return;
-  const href = URL.createObjectURL(new Blob([content.blob], { type: 'application/octet-stream' }));
-  Object.assign(document.createElement('a'), { href, download: safeName(file.name) }).click();
-  setTimeout(() => URL.revokeObjectURL(href), SAVE_URL_MS);
+  saveFile(content.blob, safeName(file.name));
 }
 
 /** Calls `listener` when messages may have been deleted or have expired. */

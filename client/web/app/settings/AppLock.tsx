@@ -37,7 +37,7 @@ function PassphraseDialog({ change, close }: { change: Change; close: () => void
   );
   return (
     <Dialog title={t(`settings.lock.${change}`)} onClose={close}>
-      <Form className="settings-passphrase" onSubmit={submit}>
+      <Form className="settings-dialog-form" onSubmit={submit}>
         {change !== 'enable' && field('current')}
         {change !== 'disable' && (
           <>

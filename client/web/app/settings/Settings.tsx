@@ -3,6 +3,7 @@ import './settings.css';
 import {
   Bell,
   ChevronRight,
+  CloudUpload,
   Download,
   HardDrive,
   Info,
@@ -14,6 +15,7 @@ import {
   MonitorSmartphone,
   Palette,
   User,
+  UserCog,
 } from 'lucide-react';
 import { logOut } from '../account/logout';
 import { Avatar } from '../avatar/Avatar';
@@ -27,7 +29,9 @@ import { plainName } from '../ui/text';
 import { Pin, Privacy, Profile } from './account';
 import { Devices } from './LinkedDevices';
 import { AppLock } from './AppLock';
+import { BackupPage } from './backup';
 import { About, Appearance, Install, Notifications } from './device';
+import { Ownership } from './ownership';
 import { Storage } from './Storage';
 
 const PAGES = {
@@ -36,6 +40,8 @@ const PAGES = {
   pin: { icon: KeyRound, Content: Pin },
   lock: { icon: LockKeyhole, Content: AppLock },
   devices: { icon: MonitorSmartphone, Content: Devices },
+  backup: { icon: CloudUpload, Content: BackupPage },
+  account: { icon: UserCog, Content: Ownership },
   notifications: { icon: Bell, Content: Notifications },
   media: { icon: Mic, Content: DeviceChoice },
   appearance: { icon: Palette, Content: Appearance },
@@ -46,7 +52,7 @@ const PAGES = {
 type Name = keyof typeof PAGES;
 
 const GROUPS: Name[][] = [
-  ['privacy', 'pin', 'lock', 'devices'],
+  ['privacy', 'pin', 'lock', 'devices', 'backup', 'account'],
   ['notifications', 'media', 'appearance', 'storage', 'install', 'about'],
 ];
 

@@ -4,6 +4,8 @@ import { create } from 'zustand';
 export interface ServerInfo {
   /** False if the operator has disabled registration by phone number. */
   registration: boolean;
+  /** False if the operator has disabled backups. */
+  backup: boolean;
   /** The server sends no SMS, and writes the codes to sms.log in its data directory. */
   development: boolean;
 }
