@@ -11,7 +11,7 @@ WASM_SRC := build/deps/src
 .PHONY: web-engine wasm wasm-test
 $(WASM)/.sources: tools/dev/deps tools/dev/packages | build/.setup
 	$(Q)tools/dev/setup wasm
-	$(Q)tools/dev/deps --source sqlite3 libsodium bearssl jansson utf8proc zlib
+	$(Q)CC='$(lastword $(CC))' tools/dev/deps --source sqlite3 libsodium bearssl jansson utf8proc zlib
 	@mkdir -p $(@D) && touch $@
 # The second make sees the unpacked sources.
 web-engine: $(WASM)/.sources
