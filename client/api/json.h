@@ -11,6 +11,7 @@
 #include "client/quipu_backup.h"
 #include "client/quipu_calls.h"
 #include "client/quipu_devices.h"
+#include "client/quipu_conversations.h"
 #include "client/quipu_identity.h"
 
 #include <jansson.h>

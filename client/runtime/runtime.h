@@ -10,6 +10,7 @@
 
 #include "base/list.h"
 #include "client/content/crdt.h"
+#include "client/quipu_conversations.h"
 #include "client/quipu_identity.h"
 #include "client/runtime/host.h"
 #include "client/sessions/manager.h"

@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "base/assert.h"
 #include "base/minmax.h"
+#include "client/quipu_conversations.h"
 #include "client/quipu_devices.h"
 #include "tests/harness/client/byte_counter.h"
 #include "tests/harness/common/commands.h"

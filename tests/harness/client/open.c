@@ -1,6 +1,7 @@
 /* `quipu-harness open`: does what an application does when it starts, and reports the time and
  * the peak memory. `quipu-harness client` runs it as a child process. */
 #include "client/quipu.h"
+#include "client/quipu_conversations.h"
 #include "tests/harness/common/commands.h"
 #include "tools/quipu-bench/generator/fleet.h"
 #include "tools/quipu-bench/generator/report.h"
