@@ -499,6 +499,8 @@ enum quipu_message_kind {
 	QUIPU_MESSAGE_IDENTITY_CHANGE,
 	QUIPU_MESSAGE_CALL,	   /* see `call` */
 	QUIPU_MESSAGE_CALL_STATUS, /* a control message that updates a call */
+	QUIPU_MESSAGE_PIN,	   /* control messages; see quipu_pin_message() */
+	QUIPU_MESSAGE_UNPIN,
 };
 
 enum quipu_delivery {
@@ -618,9 +620,11 @@ struct quipu_message {
 	bool resent;	  /* it was undecryptable, until its author sent it again */
 	bool request;	  /* from a non-contact, and not yet accepted by saving or answering it */
 	bool played;	  /* see quipu_mark_played() */
+	bool starred;	  /* see quipu_star_message() */
 	bool invitation;  /* arrived while its group was a pending invitation */
 	bool mentions_me; /* a range mentions this account, and it is not forwarded */
 	uint64_t deleted_by; /* the author or a group admin; 0 unless deleted for everyone */
+	uint64_t pinned_by;  /* 0 unless it is pinned; see quipu_pin_message() */
 	struct {
 		uint64_t author; /* 0 if there is no target */
 		uint8_t mid[16];
@@ -741,6 +745,10 @@ enum quipu_query_flags {
 	QUIPU_QUERY_OLDEST = 16, /* without `before` and `after`, start at the oldest message */
 	QUIPU_QUERY_GAPS = 32,	 /* include gaps, as a query of all conversations always does */
 	QUIPU_QUERY_CALLS = 64,	 /* only the records of calls; see quipu_calls.h */
+	QUIPU_QUERY_STARRED = 128,
+	QUIPU_QUERY_PINNED = 256, /* finds nothing without a conversation */
+	/* For copies that leave the device: omit disappearing messages, and quotations of them. */
+	QUIPU_QUERY_LASTING = 512,
 };
 
 /* Selects one page of the timeline. By default that is its newest messages. */
@@ -811,7 +819,7 @@ enum quipu_event_type {
 	 * message causes another one, with the same ID and `resent`, when it becomes readable. */
 	QUIPU_EVENT_MESSAGE,
 	QUIPU_EVENT_SETTLED, /* `message`, queued on this device, is now sent or rejected */
-	/* `message` was edited, deleted or reacted to, or has a new receipt. */
+	/* `message` was edited, deleted, pinned, unpinned or reacted to, or has a new receipt. */
 	QUIPU_EVENT_UPDATED,
 	QUIPU_EVENT_EXPIRED,  /* messages of conversation `id` expired or were deleted locally */
 	QUIPU_EVENT_PROFILE,  /* the profile, number or verification of `id` changed */
@@ -835,7 +843,7 @@ enum quipu_event_type {
 	/* The next two concern conversation `id`, or any if that is 0. Only the process that made
 	 * or received the change gets them. */
 	QUIPU_EVENT_CONVERSATION, /* its name, settings, block or read marker changed */
-	QUIPU_EVENT_TIMELINE,	  /* messages were imported, or moved without another event */
+	QUIPU_EVENT_TIMELINE,	  /* messages were imported, starred, or moved without an event */
 	QUIPU_EVENT_CALL,	  /* the state of call `id` changed; see quipu_calls.h */
 	QUIPU_EVENT_CALL_DATA,	  /* `name` is text from the other device of call `id` */
 	/* The state of an attachment of message `id`, or of any if that is 0, may have changed.

@@ -17,6 +17,8 @@ struct quipu_message;
 struct quipu_sent;
 
 #define QUIPU_FOREVER UINT64_MAX
+#define QUIPU_STARS_MAX 10000 /* messages that an account has ever starred */
+#define QUIPU_PINS_MAX 10     /* pinned messages per conversation */
 
 struct quipu_conversation {
 	uint64_t id;
@@ -70,6 +72,17 @@ int quipu_set_archived(struct quipu *q, uint64_t conversation, bool on, struct q
 /* Error: QUIPU_ERR_INVALID. */
 int quipu_set_label(struct quipu *q, uint64_t conversation, const char *label, bool on,
 		    struct quipu_error *error);
+
+/* Stars a message, or removes its star. Other accounts cannot tell. Errors: QUIPU_ERR_NOT_FOUND;
+ * QUIPU_ERR_DENIED with the name "stars-full". */
+int quipu_star_message(struct quipu *q, uint64_t message, bool on, struct quipu_error *error);
+
+/* Queues a message like quipu_send(), which pins `message` for everyone in its conversation, or
+ * unpins it. Only the latest QUIPU_PINS_MAX pins count. While a group has QUIPU_RULE_INFO or
+ * QUIPU_RULE_SEND, only the pins of its present admins count. Errors: QUIPU_ERR_NOT_FOUND;
+ * QUIPU_ERR_DENIED. */
+int quipu_pin_message(struct quipu *q, uint64_t message, bool on, struct quipu_sent *sent,
+		      struct quipu_error *error);
 
 /* Makes the future messages of both parties disappear `seconds` after they are read; 0 keeps them.
  * Error: QUIPU_ERR_INVALID for a group, which uses quipu_group_set_timer(). */

@@ -25,6 +25,7 @@ static const char timeline_tables[] =
 	"CREATE INDEX messages_unread ON messages(conversation, position) WHERE flags & 32768;"
 	"CREATE INDEX messages_mentions ON messages(conversation) WHERE flags & 2129920 = 2129920;"
 	"CREATE INDEX messages_calls ON messages(lane, position, author) WHERE kind = 11;"
+	"CREATE INDEX messages_pins ON messages(conversation, position, author) WHERE effect = 5;"
 	"CREATE INDEX messages_task ON messages(task, conversation) WHERE task <> 0;"
 	"CREATE INDEX messages_expiry ON messages(expires_ms) WHERE expires_ms <> 0;"
 	"CREATE INDEX messages_attachment ON messages(attachment) WHERE attachment <> 0;"

@@ -16,6 +16,7 @@
 #include "client/timeline/expiry.h"
 #include "client/timeline/model/consent.h"
 #include "client/timeline/model/current.h"
+#include "client/timeline/model/marks.h"
 #include "client/timeline/model/message.h"
 #include "client/timeline/query.h"
 
@@ -32,6 +33,7 @@ struct conversations {
 	uint64_t share_us; /* earliest time of the next update of the account state */
 	bool has_checksum;
 	uint64_t checksum;		  /* of the names and settings, as last reported */
+	uint64_t stars;			  /* the same for CRDT_STAR */
 	uint64_t deletions, last_checked; /* the checksum of CRDT_DELETED, and the last row's ID */
 };
 
@@ -345,6 +347,39 @@ int quipu_set_label(struct quipu *q, uint64_t conversation, const char *label, b
 	return leave_settings(q, &delta, error);
 }
 
+/* A removed star keeps its entry, and the other settings must still fit in the account state. */
+static bool has_room_for_star(const struct crdt *state, struct bytes key)
+{
+	size_t last = crdt_first(state, CRDT_STAR) + QUIPU_STARS_MAX - 1;
+
+	return last >= state->n || state->entries[last]->table != CRDT_STAR ||
+	       crdt_find(state, CRDT_STAR, key);
+}
+
+int quipu_star_message(struct quipu *q, uint64_t message, bool on, struct quipu_error *error)
+{
+	uint8_t key[STAR_KEY_LEN];
+	struct msgrow row;
+	struct crdt delta;
+	int rv = expiry_enter(q, RUNTIME_ACCOUNT | RUNTIME_ACTIVE | RUNTIME_DEVICE, error);
+
+	if (rv)
+		return rv;
+	if (!msgrow_get(q, message, &row) || !msgrow_is_chat(&row) ||
+	    !message_kind(row.kind).composed || row.deleted_by)
+		rv = runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
+				  "cannot star message %" PRIu64 ": no such message", message);
+	else if (!has_room_for_star(runtime_account_state(q), marks_star_key(key, &row)))
+		rv = runtime_fail(error, QUIPU_ERR_DENIED, "stars-full",
+				  "cannot star the message: the limit is %d messages per account",
+				  QUIPU_STARS_MAX);
+	if (rv)
+		return runtime_leave(q, rv, error);
+	crdt_init(&delta);
+	crdt_write(&delta, CRDT_STAR, bytes_of(key, sizeof key), bytes_of("\1", on));
+	return leave_settings(q, &delta, error);
+}
+
 /* ---- Describing conversations ------------------------------------------------------------ */
 
 static void fill_labels(void *result, const struct crdt *state, struct quipu_conversation *c)
@@ -598,6 +633,9 @@ static void report_settings(struct quipu *q)
 		checksum = checksum * 31 + runtime_account_state(q)->checksums[tables[i]];
 	if (c->has_checksum && checksum != c->checksum)
 		runtime_emit_change(q, QUIPU_EVENT_CONVERSATION, 0);
+	if (c->has_checksum && runtime_account_state(q)->checksums[CRDT_STAR] != c->stars)
+		runtime_emit_change(q, QUIPU_EVENT_TIMELINE, 0);
+	c->stars = runtime_account_state(q)->checksums[CRDT_STAR];
 	c->has_checksum = true;
 	c->checksum = checksum;
 }

@@ -3,6 +3,7 @@
 #include "client/content/text.h"
 #include "client/timeline/expiry.h"
 #include "client/timeline/model/current.h"
+#include "client/timeline/model/marks.h"
 #include "client/timeline/model/message.h"
 #include "client/timeline/model/search_index.h"
 #include "client/timeline/query.h"
@@ -10,6 +11,7 @@
 #include <inttypes.h>
 
 #define PAGE_DEFAULT 50
+#define QUERY_MARKS (QUIPU_QUERY_STARRED | QUIPU_QUERY_PINNED)
 #define SCAN_CALLS (1u << LANE_HIDDEN) /* among the lanes of a scan: only the records of calls */
 
 /* ---- Scans ------------------------------------------------------------------------------- */
@@ -181,6 +183,7 @@ struct reader {
 	struct quipu *q;
 	const struct quipu_query *query;
 	struct filter filter;
+	struct buf marked; /* with QUERY_MARKS, the IDs of the only candidates */
 	struct quipu_page *page;
 	struct quipu_message *items;
 };
@@ -200,17 +203,29 @@ static bool is_beyond(const struct side *s, const struct timeline_cursor *a,
 	return s->ascending ? cursor_is_before(b, a) : cursor_is_before(a, b);
 }
 
+static bool disappears(const struct msgrow *row)
+{
+	return msgrow_is_chat(row) && row->timer_s;
+}
+
 static void add_match(struct side *s, uint64_t id)
 {
 	struct reader *r = s->reader;
 	struct quipu_message *m = r->items + r->page->n + s->n;
+	bool lasting = r->query->flags & QUIPU_QUERY_LASTING;
 	struct msgrow row;
 
+	if (!msgrow_get(r->q, id, &row) || (lasting && disappears(&row)))
+		return;
 	s->has_more = s->n == s->limit ||
 		      (r->query->text_budget && s->text_size >= r->query->text_budget);
-	if (s->has_more || !msgrow_get(r->q, id, &row))
+	if (s->has_more)
 		return;
 	message_fill(r->q, r->page, &row, m);
+	if (lasting && msgrow_get(r->q, m->target.id, &row) && disappears(&row)) {
+		m->target.excerpt = "";
+		m->target.id = m->target.n_ranges = 0;
+	}
 	s->text_size += m->text_size;
 	s->n++;
 }
@@ -275,11 +290,15 @@ static void read_side(struct reader *r, const struct timeline_cursor *from, bool
 	sqlite3_stmt *snapshot = NULL;
 
 	/* The index covers neither control messages nor calls. */
-	if (r->filter.search.n && !(r->query->flags & (QUIPU_QUERY_CONTROL | QUIPU_QUERY_CALLS))) {
+	if (r->filter.search.n &&
+	    !(r->query->flags & (QUIPU_QUERY_CONTROL | QUIPU_QUERY_CALLS | QUERY_MARKS))) {
 		snapshot = db_snapshot(r->q->db);
 		search_segments(&s);
 	}
-	scan_rows(&s, NULL);
+	if (r->query->flags & QUERY_MARKS)
+		check_candidates(&s, &r->marked);
+	else
+		scan_rows(&s, NULL);
 	db_done(snapshot);
 	if (!ascending)
 		reverse(r->items + r->page->n, s.n);
@@ -352,7 +371,10 @@ static void read_page(struct quipu *q, const struct quipu_query *query, const st
 	}
 	if (query->search || query->flags & QUIPU_QUERY_ATTACHMENTS)
 		buf_reserve(&f->body, 2 * CONTENT_MAX);
+	if (query->flags & QUERY_MARKS)
+		marks_list(q, query->conversation, query->flags, &r.marked);
 	read_sides(&r, row, limit);
+	buf_release(&r.marked);
 	prim_wipe_buf(&f->needle);
 	prim_wipe(&f->search, sizeof f->search);
 	prim_wipe_buf(&f->body);

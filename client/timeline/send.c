@@ -6,6 +6,7 @@
 #include "client/timeline/exchange/queue.h"
 #include "client/timeline/expiry.h"
 #include "client/timeline/model/controls.h"
+#include "client/timeline/model/marks.h"
 #include "client/timeline/model/message.h"
 #include "client/timeline/send.h"
 
@@ -446,6 +447,21 @@ int quipu_react(struct quipu *q, uint64_t message, const char *emoji, struct qui
 	rv = begin_control(&a, CONTENT_REACTION, error);
 	if (!rv)
 		rv = check_text("reaction", a.content.text, QUIPU_REACTION_MAX, error);
+	return end_action(q, &a, rv, a.target.conversation, sent, error);
+}
+
+int quipu_pin_message(struct quipu *q, uint64_t message, bool on, struct quipu_sent *sent,
+		      struct quipu_error *error)
+{
+	struct action a;
+	int rv = begin_action(q, &a, on ? "pin" : "unpin", message, error);
+
+	if (rv)
+		return rv;
+	if (marks_may_pin(q, a.target.conversation))
+		rv = begin_control(&a, on ? CONTENT_PIN : CONTENT_UNPIN, error);
+	else
+		rv = deny(&a, "only the admins of this group can", error);
 	return end_action(q, &a, rv, a.target.conversation, sent, error);
 }
 

@@ -280,7 +280,7 @@ static bool is_explained(const struct message *m)
 
 static uint64_t hash_state(const struct quipu_message *row)
 {
-	uint64_t hash = xxh3(row->text, row->text_size) + (row->deleted_by != 0);
+	uint64_t hash = xxh3(row->text, row->text_size) + (row->deleted_by != 0) + row->pinned_by;
 
 	for (size_t i = 0; i < row->n_reactions; i++)
 		hash += row->reactions[i].account *
@@ -322,6 +322,7 @@ static void check_row(struct device *d, const struct quipu_message *row)
 	m->on[d->index].time_ms = row->time_ms;
 	m->on[d->index].has_text = !row->deleted_by;
 	m->on[d->index].state = hash_state(row);
+	m->on[d->index].starred = row->starred;
 	/* A message that arrived before a restore, and was cancelled after it, keeps its place. */
 	if (row->delivery == QUIPU_DELIVERY_PENDING || row->delivery == QUIPU_DELIVERY_REJECTED ||
 	    (m->predates_restore && m->delivery == QUIPU_DELIVERY_REJECTED && m->withdrawn))

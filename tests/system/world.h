@@ -86,11 +86,12 @@ struct device {
 
 /* What one device shows of a message. */
 struct sighting {
-	unsigned rows;	   /* in its timeline, at the latest check */
-	uint64_t time_ms;  /* in that timeline */
-	bool placeholder;  /* that timeline has it as undecryptable */
-	bool unaccepted;   /* and will request it only if the user accepts the conversation */
-	bool has_text;	   /* that row is not deleted */
+	unsigned rows;	  /* in its timeline, at the latest check */
+	uint64_t time_ms; /* in that timeline */
+	bool placeholder; /* that timeline has it as undecryptable */
+	bool unaccepted;  /* and will request it only if the user accepts the conversation */
+	bool has_text;	  /* that row is not deleted */
+	bool starred;
 	unsigned rank;	   /* in the order of that timeline */
 	uint64_t state;	   /* hash of its text, reactions and deletion there */
 	uint64_t id;	   /* on this device, or 0 */

@@ -236,6 +236,20 @@ static const struct cli_command commands[] = {
 	  .description = "Prints the calls with CHAT, or with everyone, oldest first. Works "
 			 "offline unless --sync is given.",
 	  .example = "quipu calls --count 10" },
+	{ "stars", "[CHAT]", "Show your starred messages", RUN(cmd_stars), .options = "count sync",
+	  .description = "Stars appear on all your devices, and on no one else's.\n" ABOUT_CHAT,
+	  .example = "quipu stars" },
+	{ "stars add", "CHAT", "Star the last message of a chat", RUN(cmd_stars_add),
+	  .options = "message", .example = "quipu stars add bob" },
+	{ "stars remove", "CHAT", "Remove the star of the last starred message of a chat",
+	  RUN(cmd_stars_remove), .options = "message", .example = "quipu stars remove bob" },
+	{ "pins", "CHAT", "Show the pinned messages of a chat", RUN(cmd_pins), .options = "sync",
+	  .description = "Everyone in the chat sees the same pins, at most ten.\n" ABOUT_CHAT,
+	  .example = "quipu pins trip" },
+	{ "pins add", "CHAT", "Pin the last message of a chat for everyone", RUN(cmd_pins_add),
+	  .options = "message", .example = "quipu pins add trip" },
+	{ "pins remove", "CHAT", "Unpin the last pinned message of a chat", RUN(cmd_pins_remove),
+	  .options = "message", .example = "quipu pins remove trip" },
 	{ "search", "TEXT...", "Search the messages on this device", RUN(cmd_search),
 	  .text_from = 1, .options = "count",
 	  .description = "Prints the messages of all chats whose text or file names contain "
@@ -310,6 +324,12 @@ static const struct cli_command commands[] = {
 		  "other participants keep theirs. The chat returns with its next "
 		  "message.\n" ABOUT_CHAT,
 	  .example = "quipu chats delete bob" },
+	{ "chats export", "CHAT DIR", "Save a chat as plain text, with its files",
+	  RUN(cmd_chats_export), .options = "sync",
+	  .description = "Creates DIR with the file chat.txt and the attachments that are on this "
+			 "device. Nothing in it is encrypted. Disappearing messages are left "
+			 "out.\n" ABOUT_CHAT,
+	  .example = "quipu chats export bob bob-2030" },
 	{ "unread", "CHAT", "Mark a chat as unread on all your devices", RUN(cmd_unread),
 	  .description = "The mark stays until you read the chat.\n" ABOUT_CHAT,
 	  .example = "quipu unread bob" },

@@ -13,6 +13,7 @@ enum row_effect {
 	EFFECT_REACTION = 2,
 	EFFECT_DELETE = 3,
 	EFFECT_CALL_STATUS = 4,
+	EFFECT_PIN = 5,
 };
 
 struct message_kind {

@@ -3,6 +3,7 @@
 #include "client/timeline/model/call_records.h"
 #include "client/timeline/model/consent.h"
 #include "client/timeline/model/current.h"
+#include "client/timeline/model/marks.h"
 #include "client/timeline/model/message.h"
 #include "client/timeline/model/resend_rows.h"
 
@@ -229,6 +230,8 @@ static void fill_content(struct quipu *q, void *result, const struct msgrow *row
 	m->text = copy_text(result, c->text);
 	m->text_size = c->text.len;
 	m->forwarded = c->forwarded > 0;
+	m->starred = marks_is_starred(q, row);
+	m->pinned_by = marks_pinned_by(q, row);
 	if (c->kind == CONTENT_CALL)
 		call_records_fill(q, result, row, c, m);
 	if (c->attachments_n)

@@ -72,6 +72,17 @@ static int react(struct bridge_call *c)
 			   &c->error);
 }
 
+static int star(struct bridge_call *c)
+{
+	return quipu_star_message(c->q, param_uint(c, "message"), param_bool(c, "on"), &c->error);
+}
+
+static int pin(struct bridge_call *c)
+{
+	return quipu_pin_message(c->q, param_uint(c, "message"), param_bool(c, "on"), NULL,
+				 &c->error);
+}
+
 static int delete_for_everyone(struct bridge_call *c)
 {
 	return quipu_delete(c->q, param_uint(c, "message"), NULL, &c->error);
@@ -104,7 +115,10 @@ static int get_messages(struct bridge_call *c)
 		.text_budget = param_u32(c, "textBudget"),
 		.since_ms = param_uint(c, "sinceMs"),
 		.flags = (param_bool(c, "attachmentsOnly") ? QUIPU_QUERY_ATTACHMENTS : 0) |
-			 (param_bool(c, "callsOnly") ? QUIPU_QUERY_CALLS : 0),
+			 (param_bool(c, "callsOnly") ? QUIPU_QUERY_CALLS : 0) |
+			 (param_bool(c, "starredOnly") ? QUIPU_QUERY_STARRED : 0) |
+			 (param_bool(c, "pinnedOnly") ? QUIPU_QUERY_PINNED : 0) |
+			 (param_bool(c, "lastingOnly") ? QUIPU_QUERY_LASTING : 0),
 	};
 
 	return quipu_get_messages(c->q, &query, (struct quipu_page **)&c->out, &c->error);
@@ -205,6 +219,8 @@ static const struct bridge_method methods[] = {
 	{ "edit", "message:uint " DRAFT_PARAMS, edit, NULL },
 	{ "getEditDraft", "message:uint", get_edit_draft, bridge_out_edit_draft },
 	{ "react", "message:uint emoji:string", react, NULL },
+	{ "starMessage", "message:uint on:bool", star, NULL },
+	{ "pinMessage", "message:uint on:bool", pin, NULL },
 	/* This and the next cancel a message that is still pending. */
 	{ "deleteForEveryone", "message:uint", delete_for_everyone, NULL },
 	{ "deleteLocally", "message:uint", delete_locally, NULL },
@@ -214,7 +230,8 @@ static const struct bridge_method methods[] = {
 	{ "pendingCount", "", NULL, pending_count_result },
 	{ "getMessages",
 	  "conversation?id before?string after?string around?uint search?string "
-	  "attachmentsOnly?bool callsOnly?bool sinceMs?uint limit?u32 textBudget?u32",
+	  "attachmentsOnly?bool callsOnly?bool starredOnly?bool pinnedOnly?bool sinceMs?uint "
+	  "lastingOnly?bool limit?u32 textBudget?u32",
 	  get_messages, bridge_out_page },
 	{ "updateSearchIndex", "", update_search_index, NULL },
 	{ "getMessage", "message:uint", get_message, bridge_out_message },

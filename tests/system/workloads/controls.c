@@ -1,5 +1,5 @@
-/* Friends edit, react to and delete recent messages, from any of their devices. All devices that
- * were addressed must end up showing the same. */
+/* Friends edit, react to, pin, star and delete recent messages, from any of their devices. All
+ * devices that were addressed must end up showing the same. */
 #include "tests/system/world.h"
 
 #define RECENT 20 /* messages */
@@ -26,7 +26,13 @@ static void step(void)
 		return;
 	trace("%s: changes m%u", d->name, m->number);
 	snprintf(text, sizeof text, "m%u edited at %llu", m->number, (unsigned long long)now_us());
-	if (d->user == m->to || one_in(3)) {
+	if (one_in(5)) {
+		count("pins");
+		CALL(d, quipu_pin_message, id, one_in(2), NULL);
+	} else if (one_in(5)) {
+		count("stars");
+		CALL(d, quipu_star_message, id, !one_in(3));
+	} else if (d->user == m->to || one_in(3)) {
 		count("reactions");
 		CALL(d, quipu_react, id, emoji[random_below(3)], NULL);
 	} else if (one_in(3)) {
@@ -51,8 +57,8 @@ static void check(void)
 				continue;
 			first = first ? first : d;
 			expect(m->on[d->index].state == m->on[first->index].state,
-			       "%s and %s show different edits or reactions of m%u", first->name,
-			       d->name, m->number);
+			       "%s and %s show different edits, reactions or pins of m%u",
+			       first->name, d->name, m->number);
 		}
 	}
 }

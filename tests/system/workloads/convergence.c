@@ -72,6 +72,9 @@ static void compare_order(const struct device *a, const struct device *b)
 	FOR_MESSAGES(m) {
 		if (!has_agreed_place(m, a, b))
 			continue;
+		expect(m->on[a->index].starred == m->on[b->index].starred ||
+			       !m->on[a->index].has_text || !m->on[b->index].has_text,
+		       "only one of %s and %s has a star on m%u", a->name, b->name, m->number);
 		for (const struct message *k = world.messages; k < m; k++)
 			if (has_agreed_place(k, a, b) &&
 			    conversation_of(k, a->user) == conversation_of(m, a->user))

@@ -59,7 +59,8 @@ const struct quipu_message *messages_next_with_uploads(struct app *a, struct mes
 		return NULL;
 	}
 	m = messages_next(a, it);
-	if (!it->uploads->n || it->query.flags & QUIPU_QUERY_INCOMING)
+	if (!it->uploads->n ||
+	    it->query.flags & (QUIPU_QUERY_INCOMING | QUIPU_QUERY_STARRED | QUIPU_QUERY_PINNED))
 		return m;
 	u = &it->uploads->items[it->uploads->n - 1];
 	if (m && was_written_after(a, m, u))

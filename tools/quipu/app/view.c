@@ -387,6 +387,13 @@ static void put_content(struct app *a, struct buf *b, const struct quipu_message
 	case QUIPU_MESSAGE_CALL_STATUS:
 		buf_puts(b, "[call status]");
 		break;
+	case QUIPU_MESSAGE_PIN:
+	case QUIPU_MESSAGE_UNPIN:
+		buf_puts(b, m->kind == QUIPU_MESSAGE_PIN ? "[pinned: " : "[unpinned: ");
+		put_excerpt(a, b, m->target.excerpt, strlen(m->target.excerpt), m->target.ranges,
+			    m->target.n_ranges);
+		buf_u8(b, ']');
+		break;
 	case QUIPU_MESSAGE_IDENTITY_CHANGE:
 		buf_puts(b, "[safety number changed]");
 		break;
@@ -490,11 +497,30 @@ static void put_message(struct app *a, struct buf *b, const struct quipu_message
 	put_content(a, b, m);
 	if (m->edited && !m->deleted_by)
 		buf_puts(b, " (edited)");
+	if (m->starred)
+		buf_puts(b, " (starred)");
+	if (m->pinned_by)
+		buf_printf(b, " (pinned by %s)", name_or_you(a, m->pinned_by));
 	if (m->invitation && is_pending_invitation(a, m->conversation))
 		buf_puts(b, " (invitation; see `quipu group invitations`)");
 	for (size_t i = 0; i < m->n_reactions; i++)
 		buf_printf(b, " [%s]", view_safe(m->reactions[i].emoji));
 	put_delivery(a, b, m);
+}
+
+const char *view_line(struct app *a, struct buf *b, const struct quipu_message *m)
+{
+	if (m->kind == QUIPU_MESSAGE_GAP) {
+		put_content(a, b, m);
+	} else if (m->kind == QUIPU_MESSAGE_IDENTITY_CHANGE) {
+		buf_printf(b, "[your safety number with %s changed]", view_name(a, m->author));
+	} else if (m->change) {
+		buf_printf(b, "in %s: ", view_name(a, m->conversation));
+		view_change(a, b, m);
+	} else {
+		put_message(a, b, m);
+	}
+	return as_string(b);
 }
 
 void view_message(struct app *a, const char *event, const struct quipu_message *m)
@@ -506,16 +532,6 @@ void view_message(struct app *a, const char *event, const struct quipu_message *
 		return;
 	}
 	buf_printf(&b, "%s ", view_time(m->time_ms));
-	if (m->kind == QUIPU_MESSAGE_GAP) {
-		put_content(a, &b, m);
-	} else if (m->kind == QUIPU_MESSAGE_IDENTITY_CHANGE) {
-		buf_printf(&b, "[your safety number with %s changed]", view_name(a, m->author));
-	} else if (m->change) {
-		buf_printf(&b, "in %s: ", view_name(a, m->conversation));
-		view_change(a, &b, m);
-	} else {
-		put_message(a, &b, m);
-	}
-	puts(as_string(&b));
+	puts(view_line(a, &b, m));
 	buf_release(&b);
 }

@@ -39,6 +39,9 @@ const char *view_excerpt(struct app *a, struct buf *b, const struct quipu_messag
 /* Appends an outgoing message as "14:03 to bob: hello", and returns the content of `b`. */
 const char *view_outgoing(struct app *a, struct buf *b, const struct quipu_message *m);
 
+/* Appends a message as "bob: hello", and returns the content of `b`. */
+const char *view_line(struct app *a, struct buf *b, const struct quipu_message *m);
+
 /* Prints a message as "14:03 bob: hello", or with --json as an event of the given name. A
  * notice is always the event "notice", so that no script mistakes it for a message to answer. */
 void view_message(struct app *a, const char *event, const struct quipu_message *m);

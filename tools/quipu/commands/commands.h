@@ -11,9 +11,10 @@ typedef int command_fn(struct app *a, char **argv);
 command_fn cmd_chat;
 command_fn cmd_send, cmd_flush, cmd_outbox, cmd_cancel;
 command_fn cmd_reply, cmd_react, cmd_edit, cmd_delete, cmd_forward, cmd_prove;
+command_fn cmd_stars, cmd_stars_add, cmd_stars_remove, cmd_pins, cmd_pins_add, cmd_pins_remove;
 command_fn cmd_chats, cmd_chats_delete, cmd_read, cmd_unread, cmd_mute, cmd_pin, cmd_archive,
 	cmd_label, cmd_timer;
-command_fn cmd_history, cmd_calls, cmd_search, cmd_follow, cmd_ack, cmd_get;
+command_fn cmd_history, cmd_calls, cmd_search, cmd_follow, cmd_ack, cmd_get, cmd_chats_export;
 command_fn cmd_storage, cmd_storage_remove;
 command_fn cmd_group_create, cmd_group_list, cmd_group_members, cmd_group_add, cmd_group_remove,
 	cmd_group_leave, cmd_group_rename, cmd_group_timer, cmd_group_promote, cmd_group_demote,

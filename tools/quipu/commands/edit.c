@@ -1,4 +1,4 @@
-/* `quipu reply`, `react`, `edit`, `delete`, `forward` and `prove`, which refer to a message. */
+/* The commands that act on one message, such as `quipu reply`, `edit`, `delete` and `forward`. */
 #include "base/codec/hex.h"
 #include "tools/quipu/app/compose.h"
 #include "tools/quipu/app/messages.h"
@@ -140,6 +140,52 @@ int cmd_react(struct app *a, char **argv)
 	if (quipu_react(a->q, target, argv[1], &sent, &e))
 		return app_report(a, &e);
 	return await_outcome(a, conversation, sent.id, false);
+}
+
+static int set_star(struct app *a, const char *chat, bool on)
+{
+	uint64_t conversation, target;
+	struct quipu_error e;
+	int rv = open_target(a, chat, on ? 0 : QUIPU_QUERY_STARRED, 0, &conversation, &target,
+			     NULL);
+
+	if (rv)
+		return rv;
+	return quipu_star_message(a->q, target, on, &e) ? app_report(a, &e) : app_try_sync(a);
+}
+
+int cmd_stars_add(struct app *a, char **argv)
+{
+	return set_star(a, argv[0], true);
+}
+
+int cmd_stars_remove(struct app *a, char **argv)
+{
+	return set_star(a, argv[0], false);
+}
+
+static int set_pin(struct app *a, const char *chat, bool on)
+{
+	uint64_t conversation, target;
+	struct quipu_sent sent;
+	struct quipu_error e;
+	int rv = open_target(a, chat, on ? 0 : QUIPU_QUERY_PINNED, 0, &conversation, &target, NULL);
+
+	if (rv)
+		return rv;
+	if (quipu_pin_message(a->q, target, on, &sent, &e))
+		return app_report(a, &e);
+	return await_outcome(a, conversation, sent.id, false);
+}
+
+int cmd_pins_add(struct app *a, char **argv)
+{
+	return set_pin(a, argv[0], true);
+}
+
+int cmd_pins_remove(struct app *a, char **argv)
+{
+	return set_pin(a, argv[0], false);
 }
 
 int cmd_delete(struct app *a, char **argv)

@@ -1,4 +1,5 @@
-/* `quipu history`, `quipu calls` and `quipu search`. They connect only with --sync or --remote. */
+/* `quipu history`, `calls`, `stars`, `pins` and `search`. They connect only with --sync or
+ * --remote. */
 #include "tools/quipu/app/compose.h"
 #include "tools/quipu/app/messages.h"
 #include "tools/quipu/app/view.h"
@@ -42,12 +43,27 @@ int cmd_history(struct app *a, char **argv)
 	return messages_print(a, query, a->opt.count, NULL);
 }
 
-int cmd_calls(struct app *a, char **argv)
+static int print_matches(struct app *a, const char *chat, enum quipu_query_flags flag)
 {
-	struct quipu_query query = { .flags = QUIPU_QUERY_CALLS };
-	int rv = app_open_chat(a, argv[0], &query.conversation);
+	struct quipu_query query = { .flags = flag };
+	int rv = app_open_chat(a, chat, &query.conversation);
 
 	return rv ? rv : messages_print(a, query, a->opt.count, NULL);
+}
+
+int cmd_calls(struct app *a, char **argv)
+{
+	return print_matches(a, argv[0], QUIPU_QUERY_CALLS);
+}
+
+int cmd_stars(struct app *a, char **argv)
+{
+	return print_matches(a, argv[0], QUIPU_QUERY_STARRED);
+}
+
+int cmd_pins(struct app *a, char **argv)
+{
+	return print_matches(a, argv[0], QUIPU_QUERY_PINNED);
 }
 
 int cmd_search(struct app *a, char **argv)

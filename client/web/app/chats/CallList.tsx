@@ -1,5 +1,5 @@
 // The page of the first pane that lists the calls of all chats.
-import { Phone, TriangleAlert, Video } from 'lucide-react';
+import { Phone, Video } from 'lucide-react';
 import { Avatar } from '../avatar/Avatar';
 import { describeCall, describeOutcome, iconOfCall, isMissed } from '../calls/entries';
 import { startCall } from '../calls/state';
@@ -7,12 +7,12 @@ import type { Message } from '../engine/api';
 import { t } from '../i18n';
 import { formatDateTime, formatRecent } from '../i18n/format';
 import { useMatches } from '../messages/useMatches';
-import { closePage, openConversation } from '../state/navigation';
+import { openConversation } from '../state/navigation';
 import { displayName, usePeer } from '../state/peers';
-import { EmptyState, IconButton, Page, Spinner } from '../ui/controls';
+import { EmptyState, IconButton } from '../ui/controls';
 import { isolate } from '../ui/text';
+import { MatchesPage } from './MatchesPage';
 import { useClock } from './model';
-import { RovingList } from './RovingList';
 
 function CallRow({ message, tabIndex }: { message: Message; tabIndex: number }) {
   const { conversation, timeMs } = message;
@@ -58,28 +58,11 @@ function CallRow({ message, tabIndex }: { message: Message; tabIndex: number }) 
   );
 }
 
-export function CallList() {
-  const { items, hasMore, error, more } = useMatches({ callsOnly: true }, (m) => !!m.call);
-  return (
-    <Page title={t('calls.list')} onBack={() => closePage('sidebar')}>
-      {error ? (
-        <EmptyState icon={TriangleAlert} title={t('timeline.loadFailed')} text={error} />
-      ) : !items ? (
-        <div className="chats-center">
-          <Spinner />
-        </div>
-      ) : items.length ? (
-        <RovingList
-          label={t('calls.list')}
-          items={items}
-          keyOf={(message) => message.id}
-          onEnd={hasMore ? more : undefined}
-        >
-          {(message, tabIndex) => <CallRow message={message} tabIndex={tabIndex} />}
-        </RovingList>
-      ) : (
-        <EmptyState icon={Phone} title={t('calls.none')} text={t('calls.noneText')} />
-      )}
-    </Page>
-  );
-}
+export const CallList = () => (
+  <MatchesPage
+    title={t('calls.list')}
+    matches={useMatches({ callsOnly: true }, (m) => !!m.call)}
+    empty={<EmptyState icon={Phone} title={t('calls.none')} text={t('calls.noneText')} />}
+    row={CallRow}
+  />
+);

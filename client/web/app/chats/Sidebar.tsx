@@ -3,7 +3,7 @@ import './chats.css';
 // prettier-ignore
 import {
   Archive, CheckCheck, EllipsisVertical, Inbox, Keyboard, Link, LockKeyhole, MessagesSquare,
-  Phone, SquarePen, Users,
+  Phone, SquarePen, Star, Users,
 } from 'lucide-react';
 import { useState, type KeyboardEvent } from 'react';
 import { Avatar } from '../avatar/Avatar';
@@ -26,6 +26,7 @@ import { NewGroup } from './NewGroup';
 import { RovingList } from './RovingList';
 import { SearchResults } from './search';
 import { showShortcuts } from './shortcuts';
+import { StarredList } from './StarredList';
 
 const FILTERS = ['all', 'unread', 'groups'] as const;
 type Filter = (typeof FILTERS)[number];
@@ -53,6 +54,7 @@ function Header() {
   const items = [
     { icon: Users, label: t('chats.newGroup'), onSelect: goTo('new-group') },
     { icon: Link, label: t('chats.join.withLink'), onSelect: askForInvite },
+    { icon: Star, label: t('marks.stars'), onSelect: goTo('starred') },
     { icon: Archive, label: t('chats.archivePage.title'), onSelect: goTo('archive') },
     { icon: Inbox, label: t('chats.requestsPage.title'), onSelect: goTo('requests') },
     { icon: Keyboard, label: t('chats.keys.title'), onSelect: showShortcuts },
@@ -217,6 +219,7 @@ function FolderPage({ folder }: { folder: 'archive' | 'requests' }) {
 
 export function Sidebar({ page }: { page: string }) {
   if (page === 'calls') return <CallList />;
+  if (page === 'starred') return <StarredList />;
   if (page === 'new-chat') return <NewChat />;
   if (page === 'new-group') return <NewGroup />;
   if (page === 'archive' || page === 'requests') return <FolderPage key={page} folder={page} />;

@@ -71,7 +71,7 @@ export const summarizeText = (text: RichText, nameOf: NameOf) =>
   plainName(plainText(clip(text, PREVIEW_CHARS), nameOf));
 
 /** The switch has no default, so that a kind without a summary fails to compile. */
-function summarize(message: Message, nameOf: NameOf): string {
+export function summarize(message: Message, nameOf: NameOf): string {
   const { deletedBy, author } = message;
   if (deletedBy === getMe()) return t('timeline.deletedByYou');
   if (deletedBy) return t(deletedBy === author ? 'timeline.deleted' : 'timeline.deletedByAdmin');
@@ -104,14 +104,21 @@ function summarize(message: Message, nameOf: NameOf): string {
     case 'reaction':
     case 'delete':
     case 'call_status':
+    case 'pin':
+    case 'unpin':
       return t('timeline.unsupported');
   }
 }
 
+/** Returns the accounts whose names summarize() needs. */
+export function namedIn(message: Message): Id[] {
+  const targets = message.change?.targets.slice(0, NAMED_TARGETS_MAX) ?? [];
+  return [message.author, ...targets, ...mentionsOf(message)];
+}
+
 /** Returns one line that summarizes any kind of message. */
 export function useSummary(message: Message): string {
-  const targets = message.change?.targets.slice(0, NAMED_TARGETS_MAX) ?? [];
-  const ids = [message.author, ...targets, ...mentionsOf(message)];
+  const ids = namedIn(message);
   const names = useNames(ids);
   return summarize(message, (id) => names[ids.indexOf(id)]);
 }

@@ -16,6 +16,7 @@ export function useMatches(query: Query, matches: (message: Message) => boolean)
   const [state, setState] = useState<{ items?: Message[]; hasMore?: boolean; error?: string }>({});
   useEffect(() => {
     let latest = 0;
+    const listed = new Set<number>();
     async function read() {
       const own = ++latest;
       const items: Message[] = [];
@@ -24,6 +25,7 @@ export function useMatches(query: Query, matches: (message: Message) => boolean)
         do {
           const page: Page = await engine.getMessages({ ...query, before, limit: PAGE });
           if (own !== latest) return;
+          for (const { id } of page.items) listed.add(id);
           items.push(...page.items.filter(matches).reverse());
           before = page.older ?? undefined;
         } while (before && items.length < wanted);
@@ -33,7 +35,8 @@ export function useMatches(query: Query, matches: (message: Message) => boolean)
       }
     }
     const concerns = (m: Message) =>
-      (query?.conversation ?? m.conversation) === m.conversation && (m.deletedBy || matches(m));
+      (query?.conversation ?? m.conversation) === m.conversation &&
+      (listed.has(m.id) || matches(m));
     const subscriptions = [
       onEvent('timeline', read),
       onEvent('messages', ({ added, updated }) => [...added, ...updated].some(concerns) && read()),

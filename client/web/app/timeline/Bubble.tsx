@@ -1,5 +1,5 @@
 // The content of one message.
-import { Ban, CircleAlert, Forward, Hourglass, Timer } from 'lucide-react';
+import { Ban, CircleAlert, Forward, Hourglass, Star, Timer } from 'lucide-react';
 import { hueOf } from '../avatar/Avatar';
 import { CallEntry } from '../calls/entries';
 import type { Message } from '../engine/api';
@@ -51,6 +51,9 @@ function Placeholder({ message }: { message: Message }) {
 function Meta({ message }: { message: Message }) {
   return (
     <span className="timeline-meta">
+      {message.starred && (
+        <Star size={12} fill="currentColor" role="img" aria-label={t('marks.starred')} />
+      )}
       {message.edited && !message.deletedBy && <span>{t('timeline.edited')}</span>}
       {(message.timerS > 0 || message.expiresMs > 0) && (
         <Timer size={12} role="img" aria-label={t('timeline.disappears')} />

@@ -16,6 +16,7 @@ import { showError } from '../ui/toast';
 import { Header } from './Header';
 import './message.css';
 import { forward } from './MessageMenu';
+import { PinnedBar } from './PinnedBar';
 import { useSelection } from './selection';
 import { SelectionBar } from './SelectionBar';
 import { Timeline } from './Timeline';
@@ -71,6 +72,7 @@ function Chat({ conversation }: { conversation: Conversation }) {
       ) : (
         <Header conversation={conversation} />
       )}
+      <PinnedBar conversation={conversation.id} canSend={!restriction} />
       <Timeline conversation={conversation} canSend={!restriction} />
       {restriction && hasVoiceNote && (
         <div className="composer">

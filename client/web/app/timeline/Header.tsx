@@ -1,5 +1,5 @@
 // The bar above a conversation: its name, presence and actions.
-import { CalendarDays, EllipsisVertical, Info, Search, Timer } from 'lucide-react';
+import { CalendarDays, Download, EllipsisVertical, Info, Search, Timer } from 'lucide-react';
 import { ChatAvatar } from '../avatar/Avatar';
 import { CallButtons } from '../calls/entries';
 import { conversationMenu } from '../chats/actions';
@@ -17,6 +17,7 @@ import { BackButton, IconButton } from '../ui/controls';
 import { askDate } from '../ui/forms';
 import { Menu } from '../ui/Menu';
 import { isolate } from '../ui/text';
+import { exportChat } from './exportChat';
 
 const NAMED_MEMBERS_MAX = 12; // more than fit on the line
 
@@ -101,6 +102,7 @@ export function Header({ conversation }: { conversation: Conversation }) {
           { ...info, onSelect: () => navigate({ details: 'info' }) },
           { ...search, onSelect: () => navigate({ details: 'search' }) },
           { icon: CalendarDays, label: t('timeline.date.title'), onSelect: () => goToDate(id) },
+          { icon: Download, label: t('export.title'), onSelect: () => exportChat(conversation) },
           ...conversationMenu(conversation),
         ]}
       >

@@ -1,6 +1,9 @@
 // The actions of a message. One menu serves all rows, and opens at a point.
 import * as Dropdown from '@radix-ui/react-dropdown-menu';
-import { CircleCheck, Copy, Forward, Info, Pencil, Plus, Reply, Trash2 } from 'lucide-react';
+// prettier-ignore
+import {
+  CircleCheck, Copy, Forward, Info, Pencil, Pin, PinOff, Plus, Reply, Star, StarOff, Trash2,
+} from 'lucide-react';
 import { useRef, useState } from 'react';
 import { pickConversations } from '../chats/pickers';
 import { startEdit, startReply } from '../composer/actions';
@@ -31,6 +34,7 @@ import { MenuItems, type MenuItem } from '../ui/Menu';
 import { withoutBidiControls } from '../ui/text';
 import { showError, showToast } from '../ui/toast';
 import { MessageInfo } from './MessageInfo';
+import { useMayPin } from './PinnedBar';
 import { toggleSelected } from './selection';
 
 const QUICK_REACTIONS = ['👍', '❤️', '😂', '😮', '😢', '🙏'];
@@ -129,6 +133,8 @@ export function MessageMenu(props: {
   useLayer(closed !== props.request, () => setClosed(props.request));
   const mayRetract = useMayRetract(message.conversation, props.canSend);
   const answerable = props.canSend && canAnswer(message);
+  const mayPin = useMayPin(message.conversation);
+  const { id, starred, pinnedBy } = message;
 
   // An action runs after the menu has closed, so that it can take the focus.
   const chosen = useRef<(message: Message) => unknown>(null);
@@ -158,6 +164,15 @@ export function MessageMenu(props: {
     canCopy(message) && item(Copy, 'common.copy', copy),
     canForward(message) && item(Forward, 'timeline.action.forward', forward),
     answerable && canEdit(message) && item(Pencil, 'timeline.action.edit', startEdit),
+    hasContent(message) &&
+      item(starred ? StarOff : Star, starred ? 'marks.unstar' : 'marks.star', () =>
+        engine.starMessage({ message: id, on: !starred }),
+      ),
+    answerable &&
+      mayPin &&
+      item(pinnedBy ? PinOff : Pin, pinnedBy ? 'marks.unpin' : 'marks.pin', () =>
+        engine.pinMessage({ message: id, on: !pinnedBy }),
+      ),
     item(CircleCheck, 'timeline.action.select', toggleSelected),
     item(Info, 'timeline.action.info', () =>
       showDialog((close) => <MessageInfo initial={message} onClose={close} />),

@@ -36,6 +36,8 @@ static struct content minimal_content(enum content_kind kind)
 		c.text = bytes_text("\xf0\x9f\x91\x8d");
 		/* fall through */
 	case CONTENT_DELETE:
+	case CONTENT_PIN:
+	case CONTENT_UNPIN:
 		c.ref.sender = 7;
 		break;
 	case CONTENT_CALL_STATUS:
