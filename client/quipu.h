@@ -800,7 +800,8 @@ int quipu_get_server_messages(struct quipu *q, const struct quipu_query *query,
 
 /* Writes the history, contact names and conversation settings to a new file, encrypted with a key
  * derived from `passphrase`. Encryption keys, attachments and disappearing messages are not
- * included. `messages` may be NULL. Errors: QUIPU_ERR_EXISTS; QUIPU_ERR_PASSPHRASE if it is empty. */
+ * included. `messages` may be NULL. Errors: QUIPU_ERR_EXISTS; QUIPU_ERR_PASSPHRASE if it is
+ * empty. */
 int quipu_export(struct quipu *q, const char *path, const char *passphrase, uint64_t *messages,
 		 struct quipu_error *error);
 /* Merges an export of the same account into this device, and counts the messages that were new.

@@ -20,8 +20,8 @@ void objects_list(struct backup_run *run, void (*next)(struct backup_run *run));
 /* Deletes the unused objects from the server, and calls `next`. With `spare_root`, it keeps those
  * that the server's root may refer to. */
 void objects_sweep(struct backup_run *run, bool spare_root, void (*next)(struct backup_run *run));
-/* Records that the root refers to the used chunks. Unless that is `certain`, it may also still refer
- * to the earlier ones. */
+/* Records that the root refers to the used chunks. Unless that is `certain`, it may also still
+ * refer to the earlier ones. */
 void objects_set_root(struct quipu *q, bool certain);
 
 /* These mark an object as used, and return false if there is none. */

@@ -9,7 +9,7 @@ struct own_keys {
 	struct device_identity self;
 	struct sign_key aik; /* account identity key; primary device only */
 	bool primary;
-	/* When it took the identity and the inbox of an earlier primary device (Unix time), or 0. */
+	/* When it took the identity and the inbox of a former primary device (Unix time), or 0. */
 	uint32_t recovered_s;
 	struct keyring keyring;
 	uint32_t first_epoch;	  /* of the first list that has this device, or 0 until then */

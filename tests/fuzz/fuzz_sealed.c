@@ -1,6 +1,6 @@
-/* Fuzzes safety number codes, encrypted blobs and the parts of a backup; the first byte selects one. The
- * last two are encrypted here with the correct key, as a compromised device of the account could
- * do, so that the fuzzer reaches the plaintext parsers. */
+/* Fuzzes safety number codes, encrypted blobs and the parts of a backup; the first byte selects
+ * one. The last two are encrypted here with the correct key, as a compromised device of the account
+ * could do, so that the fuzzer reaches the plaintext parsers. */
 #include "base/assert.h"
 #include "client/content/backup.h"
 #include "client/e2ee/account/safety.h"

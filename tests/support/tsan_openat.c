@@ -4,9 +4,9 @@
  * a thread opens a file that gets the socket's number, TSan therefore reports each use of the file
  * as a race with the creation of the socket.
  *
- * This version takes the number from open(), which TSan records as a new descriptor. That has the cost of
- * any open(): all files share one synchronization object in TSan, so I/O on two of them orders their
- * threads, which can hide a race elsewhere. */
+ * This version takes the number from open(), which TSan records as a new descriptor. That has the
+ * cost of any open(): all files share one synchronization object in TSan, so I/O on two of them
+ * orders their threads, which can hide a race elsewhere. */
 #include <fcntl.h>
 #include <stdarg.h>
 #include <sys/syscall.h>

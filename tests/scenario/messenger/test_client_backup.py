@@ -114,7 +114,8 @@ def test_new_device_has_the_history_the_groups_and_the_identity(start):
     a.run("alice", "group", "create", "trip", "bob")
     for name, *command in (("alice", "send", "trip", "in the group"),
                            ("bob", "send", "alice", "from bob"), ("alice", "react", "bob", "👍"),
-                           ("alice", "send", "bob", "a typo"), ("alice", "edit", "bob", "corrected"),
+                           ("alice", "send", "bob", "a typo"),
+                           ("alice", "edit", "bob", "corrected"),
                            ("alice", "pin", "bob"), ("alice", "read", "bob")):
         a.run(name, "--sync", "history")
         a.run(name, *command)
@@ -340,7 +341,8 @@ def test_only_the_primary_device_s_key_can_destroy_a_backup(start):
     link(a.users, a.node, "alice", "tablet")
     objects = a.objects()
     victim = next(iter(objects))
-    for method, path, body in (("DELETE", "/v1/backup", None), ("PUT", "/v1/backup", {"root": "AA"}),
+    for method, path, body in (("DELETE", "/v1/backup", None),
+                               ("PUT", "/v1/backup", {"root": "AA"}),
                                ("POST", "/v1/backup/delete", {"objects": [victim]}),
                                ("DELETE", f"/v1/media/{victim}", None)):
         assert a.call("alice", method, path, body).status == 403
