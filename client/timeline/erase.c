@@ -12,13 +12,11 @@
 #include "client/timeline/erase.h"
 #include "client/timeline/expiry.h"
 #include "client/timeline/model/controls.h"
+#include "client/timeline/model/deletions.h"
 
 #include <inttypes.h>
 
 #define CLOCK_ERROR_MS 60000 /* between the shards, and in the estimate of their time */
-
-/* The last byte of a key of CRDT_DELETED. */
-enum limit { LIMIT_INCOMING, LIMIT_OUTGOING, LIMIT_TIME, LIMITS };
 
 static void erase_row(struct quipu *q, struct msgrow *row)
 {
@@ -88,46 +86,25 @@ int quipu_clear_conversation(struct quipu *q, uint64_t conversation, struct quip
 
 /* ---- Conversations ----------------------------------------------------------------------- */
 
-static struct bytes limit_key(uint8_t key[9], uint64_t conversation, enum limit limit)
-{
-	put_be64(key, conversation);
-	key[8] = (uint8_t)limit;
-	return bytes_of(key, 9);
-}
-
-static uint64_t get_limit(struct quipu *q, uint64_t conversation, enum limit limit)
-{
-	uint8_t key[9];
-	const struct crdt_entry *entry = crdt_find(runtime_account_state(q), CRDT_DELETED,
-						   limit_key(key, conversation, limit));
-
-	return entry ? entry->number : 0;
-}
-
-static uint64_t highest_limit(struct quipu *q, uint64_t conversation)
-{
-	return min_u64(LAMPORT_MAX, max_u64(get_limit(q, conversation, LIMIT_INCOMING),
-					    get_limit(q, conversation, LIMIT_OUTGOING)));
-}
-
 bool erase_is_deleted(struct quipu *q, const struct summary *s)
 {
-	return get_limit(q, s->id, LIMIT_TIME) && summary_newest(s) <= highest_limit(q, s->id);
+	return deletion_limit(q, s->id, LIMIT_TIME) &&
+	       summary_newest(s) <= deletion_highest_lamport(q, s->id);
 }
 
 /* Each device has its own notices of identity changes, with its own times. */
 static bool is_covered(struct quipu *q, const struct msgrow *row)
 {
 	if (row->lane != LANE_VISIBLE || row->position >= POSITION_PENDING ||
-	    !get_limit(q, row->conversation, LIMIT_TIME))
+	    !deletion_limit(q, row->conversation, LIMIT_TIME))
 		return false;
 	if (row->kind == QUIPU_MESSAGE_IDENTITY_CHANGE)
-		return row->lamport < highest_limit(q, row->conversation) ||
-		       row->time_ms <= get_limit(q, row->conversation, LIMIT_TIME);
-	return row->time_ms <= get_limit(q, row->conversation, LIMIT_TIME) &&
+		return row->lamport < deletion_highest_lamport(q, row->conversation) ||
+		       row->time_ms <= deletion_limit(q, row->conversation, LIMIT_TIME);
+	return row->time_ms <= deletion_limit(q, row->conversation, LIMIT_TIME) &&
 	       row->lamport <=
-		       get_limit(q, row->conversation,
-				 row->author == q->account ? LIMIT_OUTGOING : LIMIT_INCOMING);
+		       deletion_limit(q, row->conversation,
+				      row->author == q->account ? LIMIT_OUTGOING : LIMIT_INCOMING);
 }
 
 static void list_candidates(struct quipu *q, uint64_t last_id, struct buf *ids)
@@ -139,7 +116,7 @@ static void list_candidates(struct quipu *q, uint64_t last_id, struct buf *ids)
 		s = db_query(q->db, "SELECT id, conversation FROM messages WHERE id > ?", "i",
 			     last_id);
 		while (db_step(q->db, s))
-			if (get_limit(q, db_u64(s, 1), LIMIT_TIME))
+			if (deletion_limit(q, db_u64(s, 1), LIMIT_TIME))
 				buf_u64(ids, db_u64(s, 0));
 		return;
 	}
@@ -153,7 +130,7 @@ static void list_candidates(struct quipu *q, uint64_t last_id, struct buf *ids)
 			     "SELECT id FROM messages INDEXED BY messages_conversation"
 			     " WHERE conversation = ? AND lane = ? AND position <= ?",
 			     "iii", conversation, LANE_VISIBLE,
-			     position_end(position_of(highest_limit(q, conversation))));
+			     position_end(position_of(deletion_highest_lamport(q, conversation))));
 		while (db_step(q->db, s))
 			buf_u64(ids, db_u64(s, 0));
 	}
@@ -184,17 +161,19 @@ void erase_apply_deletions(struct quipu *q, uint64_t *last_id)
 	buf_release(&ids);
 }
 
-/* Tombstones count, because other devices may have the messages that this one has cleared. */
+/* Tombstones count, because other devices may have the messages that this one has cleared. They may
+ * also have older ones that this device never got. Only a message of another account that follows
+ * the imported history can be in transit and unseen, so the other limits cover both directions. */
 static void find_limits(struct quipu *q, uint64_t conversation, uint64_t limits[LIMITS])
 {
 	sqlite3_stmt *st =
 		db_query(q->db,
-			 "SELECT author = ?, max(lamport), max(time_ms) FROM messages"
-			 " INDEXED BY messages_conversation"
+			 "SELECT author = ? AND flags & ? = 0, max(lamport), max(time_ms)"
+			 " FROM messages INDEXED BY messages_conversation"
 			 " WHERE conversation = ? AND position < ? AND flags & ? = 0 AND kind <> ?"
 			 " GROUP BY 1",
-			 "iiiii", q->account, conversation, POSITION_PENDING, ROW_REJECTED,
-			 QUIPU_MESSAGE_IDENTITY_CHANGE);
+			 "iiiiii", q->account, ROW_IMPORTED, conversation, POSITION_PENDING,
+			 ROW_REJECTED, QUIPU_MESSAGE_IDENTITY_CHANGE);
 	uint64_t now_ms = runtime_server_time_ms(q), newest_ms = 0;
 	struct summary s;
 
@@ -205,8 +184,8 @@ static void find_limits(struct quipu *q, uint64_t conversation, uint64_t limits[
 	summary_get(q, conversation, &s);
 	if (!limits[LIMIT_INCOMING])
 		limits[LIMIT_INCOMING] = is_group_id(s.id) ? 0 : max_u64(s.accepted, s.requested);
-	if (summary_newest(&s) > limits[LIMIT_INCOMING])
-		limits[LIMIT_OUTGOING] = max_u64(limits[LIMIT_OUTGOING], summary_newest(&s));
+	limits[LIMIT_OUTGOING] = max_u64(max_u64(limits[LIMIT_OUTGOING], limits[LIMIT_INCOMING]),
+					 summary_newest(&s));
 	limits[LIMIT_TIME] = newest_ms ? min_u64(newest_ms, now_ms + CLOCK_ERROR_MS) : now_ms;
 }
 
@@ -228,8 +207,8 @@ int quipu_delete_conversation(struct quipu *q, uint64_t conversation, struct qui
 	db_write(q->db);
 	find_limits(q, conversation, limits);
 	crdt_init(&delta);
-	for (enum limit limit = 0; limit < LIMITS; limit++)
-		crdt_raise(&delta, CRDT_DELETED, limit_key(key, conversation, limit),
+	for (enum deletion_limit limit = 0; limit < LIMITS; limit++)
+		crdt_raise(&delta, CRDT_DELETED, deletion_key(key, conversation, limit),
 			   limits[limit]);
 	for (size_t i = 0; i < sizeof settings / sizeof *settings; i++)
 		if (crdt_find(runtime_account_state(q), settings[i], bytes_of(key, 8)))

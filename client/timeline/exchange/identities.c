@@ -1,6 +1,8 @@
 /* Adds the notices of changed identity keys to the timeline. See identities.h. */
+#include "base/minmax.h"
 #include "client/contacts/names.h"
 #include "client/timeline/exchange/identities.h"
+#include "client/timeline/model/deletions.h"
 
 /* Returns the notice that follows a position. Its key names the former identity, and is that of no
  * message, because no author has the ID 0. */
@@ -27,15 +29,17 @@ static void insert_notice(struct quipu *q, struct msgrow *notice)
 	msgrow_insert(q, notice, bytes_of(NULL, 0));
 }
 
-/* A stranger or a fellow group member gets no conversation only for this notice. */
+/* A stranger or a fellow group member gets no conversation only for this notice. It follows the
+ * messages that were deleted with the conversation, or it would be erased with them. */
 void identities_on_change(struct quipu *q, uint64_t account, uint64_t former)
 {
 	uint64_t last = msgrow_last_position(q, account);
-	struct msgrow notice = make_notice(q, account, former, last, clock_wall_ms(q->clock));
+	uint64_t position = max_u64(last, position_of(deletion_highest_lamport(q, account)));
+	struct msgrow notice = make_notice(q, account, former, position, clock_wall_ms(q->clock));
 	struct summary s;
 
 	summary_get(q, account, &s);
-	if (last || s.n_pending || contacts_is_saved(q, account))
+	if (last || s.n_pending || s.answered || contacts_is_saved(q, account))
 		insert_notice(q, &notice);
 }
 

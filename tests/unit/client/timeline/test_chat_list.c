@@ -126,6 +126,23 @@ static void deletion_by_another_device_erases_what_that_device_had(void **state)
 	assert_string_equal(page(BOB), "b");
 }
 
+static void deletion_covers_own_messages_that_this_device_lacked(void **state)
+{
+	struct client_record mine = runtime_fixture_record(&f, ME, BOB), later;
+	struct content c = { .kind = CONTENT_TEXT,
+			     .conversation = BOB,
+			     .text = bytes_text("mine") };
+
+	(void)state;
+	receive(from_bob(), "seen");
+	assert_int_equal(quipu_delete_conversation(f.q, BOB, NULL), 0);
+	later = runtime_fixture_record(&f, ME, BOB);
+	deliver(mine, c);
+	c.text = bytes_text("later");
+	deliver(later, c);
+	assert_string_equal(page(BOB), "later");
+}
+
 static void reading_removes_the_marks(void **state)
 {
 	(void)state;
@@ -195,6 +212,7 @@ int main(void)
 		T(only_a_deleted_or_unused_chat_is_hidden),
 		T(deletion_covers_late_history_but_no_message_in_transit),
 		T(deletion_by_another_device_erases_what_that_device_had),
+		T(deletion_covers_own_messages_that_this_device_lacked),
 		T(reading_removes_the_marks),
 		T(reaction_to_my_message_shows_until_it_is_removed_or_followed),
 		T(notes_without_another_device_are_kept_in_order),

@@ -308,6 +308,21 @@ static void flood_of_strangers_does_not_hide_a_change_of_identity(void **state)
 	assert_int_equal(notices_after_forgetting(NEW), 1);
 }
 
+static void deleted_chat_still_shows_a_change_of_identity(void **state)
+{
+	(void)state;
+	post(&f, record_of(OLD, BOB), "hello");
+	runtime_fixture_settle(&f, runtime_fixture_send(&f, BOB, "hi"), NULL);
+	assert_int_equal(quipu_delete_conversation(f.q, BOB, NULL), 0);
+	runtime_fixture_advance(&f, 10);
+	pin(NEW, SESSIONS_EV_IDENTITY);
+	runtime_fixture_advance(&f, 10);
+	assert_int_equal(db_scalar(f.db,
+				   "SELECT count(*) FROM messages WHERE kind = ? AND lane = ?",
+				   "ii", QUIPU_MESSAGE_IDENTITY_CHANGE, LANE_VISIBLE),
+			 1);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -323,6 +338,7 @@ int main(void)
 		T(false_deletion_does_not_spread_by_export),
 		T(one_notice_follows_the_imported_messages_of_each_former_identity),
 		T(flood_of_strangers_does_not_hide_a_change_of_identity),
+		T(deleted_chat_still_shows_a_change_of_identity),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
