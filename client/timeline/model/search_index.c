@@ -8,6 +8,7 @@
 #include "base/cursor.h"
 #include "client/content/ranges.h"
 #include "client/content/text.h"
+#include "client/timeline/model/controls.h"
 #include "client/timeline/model/search_index.h"
 #include "client/timeline/model/state.h"
 
@@ -143,6 +144,16 @@ static void invalidate_position(struct quipu *q, uint64_t position)
 		search_segment_delete(q, s.id);
 }
 
+/* Rebuilding a segment is expensive, so a control message without effect must not cause that.
+ * Another account's deletion erases its target, which invalidates the segment itself. */
+static bool may_change_text(const struct quipu *q, const struct msgrow *r,
+			    const struct msgrow *target)
+{
+	return r->author == q->account ||
+	       (r->kind == QUIPU_MESSAGE_EDIT && r->author == target->author &&
+		!target->deleted_by && r->time_ms < target->time_ms + EDIT_WINDOW_MS);
+}
+
 void search_index_invalidate(struct quipu *q, const struct msgrow *r, uint64_t position)
 {
 	enum row_effect effect = message_kind(r->kind).effect;
@@ -151,7 +162,8 @@ void search_index_invalidate(struct quipu *q, const struct msgrow *r, uint64_t p
 	if (message_kind(r->kind).searchable)
 		invalidate_position(q, position);
 	if ((effect == EFFECT_EDIT || effect == EFFECT_DELETE) && r->target &&
-	    msgrow_find_key(q, r->conversation, r->target, &target))
+	    msgrow_find_key(q, r->conversation, r->target, &target) &&
+	    may_change_text(q, r, &target))
 		invalidate_position(q, target.placed);
 }
 

@@ -205,6 +205,28 @@ static void index_follows_edits_and_their_rejection(void **state)
 	assert_found("first", .search = "first");
 }
 
+static void controls_without_effect_keep_the_index(void **state)
+{
+	struct client_record old = receive(BOB, "old"), deleted = receive(BOB, "deleted");
+	struct client_record mine = runtime_fixture_record(&f, RUNTIME_FIXTURE_ACCOUNT, BOB);
+	struct content forged = { .kind = CONTENT_EDIT, .text = bytes_text("forged") };
+
+	(void)state;
+	deliver(mine, (struct content){ .kind = CONTENT_TEXT,
+					.conversation = BOB,
+					.text = bytes_text("mine") });
+	receive_control(CONTENT_DELETE, deleted, "");
+	receive_filler(FILLER);
+	update_index(1);
+	forged.ref.sender = mine.from;
+	memcpy(forged.ref.mid, mine.mid, sizeof mine.mid);
+	deliver(runtime_fixture_record(&f, BOB, BOB), forged);
+	receive_control(CONTENT_DELETE, deleted, "");
+	f.now_ms += 25 * 3600000;
+	receive_control(CONTENT_EDIT, old, "too late");
+	assert_int_equal(segments(), 1);
+}
+
 static void message_that_sorts_into_a_segment_is_found(void **state)
 {
 	uint64_t pending = runtime_fixture_send(&f, CAROL, "pending");
@@ -307,6 +329,7 @@ int main(void)
 		TEST(holder_indexes_in_the_background_after_a_pause),
 		TEST(erasing_a_message_erases_its_segment),
 		TEST(index_follows_edits_and_their_rejection),
+		TEST(controls_without_effect_keep_the_index),
 		TEST(message_that_sorts_into_a_segment_is_found),
 		TEST(corrupt_segment_is_scanned),
 		TEST(pages_are_the_same_across_segments_and_holes),
