@@ -2,6 +2,7 @@
 import { isInCall, useCall } from '../calls/state';
 import { lock, useRuntime } from '../engine/client';
 import { isAudioPlaying } from '../media/AudioPlayer';
+import { hasUnsavedWork } from '../media/parts';
 import { usePreferences } from '../preferences';
 import { findNotificationWorker } from '../pwa/push';
 import { useVoiceNotes } from '../state/voiceNotes';
@@ -12,13 +13,15 @@ const INPUT_EVENTS = ['pointerdown', 'pointermove', 'keydown', 'input', 'wheel']
 /** By the wall clock, because the monotonic one stops while the system sleeps. */
 let lastActive = Date.now();
 
-/** A call that only rings does not count, because another account can cause it. */
+/** Another account can cause ringing, and a call that could not start stays on the screen. */
 const isCalling = () =>
-  isInCall(useCall.getState()) && useCall.getState().call?.state !== 'ringing';
+  isInCall(useCall.getState()) &&
+  !['ringing', 'preparing'].includes(useCall.getState().call?.state ?? '');
 
 const isBusy = () =>
   isCalling() ||
   isAudioPlaying() ||
+  hasUnsavedWork() ||
   Object.values(useVoiceNotes.getState()).some((note) => note?.live) ||
   [...document.querySelectorAll<HTMLMediaElement>('audio, video')].some(
     (media) => !media.paused && !media.loop,

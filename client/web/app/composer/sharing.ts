@@ -35,8 +35,11 @@ async function offer(share: Share | null) {
     if (files.length) {
       await sendFiles(id, files, { ...EMPTY_DRAFT, text });
     } else {
-      const draft = getDraft(id).edit?.saved ?? getDraft(id);
-      setDraft(id, { ...draft, text: [draft.text, text].filter(Boolean).join('\n') });
+      const draft = getDraft(id);
+      const { edit } = draft;
+      const unsent = edit?.saved ?? draft;
+      const saved = { ...unsent, text: [unsent.text, text].filter(Boolean).join('\n') };
+      setDraft(id, edit ? { ...draft, edit: { ...edit, saved } } : saved);
     }
   }
 }

@@ -58,12 +58,19 @@ export function FileName({ name }: { name: string }) {
   );
 }
 
+let unsaved = 0;
+export const hasUnsavedWork = () => unsaved > 0;
+
 /** Makes the browser ask before it closes a page with work that is not saved yet. */
 export function useUnloadWarning(active: boolean) {
   useEffect(() => {
     if (!active) return;
     const warn = (event: Event) => event.preventDefault();
     addEventListener('beforeunload', warn);
-    return () => removeEventListener('beforeunload', warn);
+    unsaved++;
+    return () => {
+      unsaved--;
+      removeEventListener('beforeunload', warn);
+    };
   }, [active]);
 }
