@@ -145,7 +145,7 @@ static void give_up(struct download *d)
 {
 	struct attachment_row row;
 
-	if (begin_update(d, &row))
+	if (begin_update(d, &row) && !recovery_try_other_copy(d->op.q, &row, d->first_attempt))
 		recovery_on_wrong_data(d->op.q, &row);
 	stop(&d->op);
 }
@@ -159,7 +159,8 @@ static void on_expired(struct download *d)
 		row.wanted |= reading_find_op(q, row.file) != NULL;
 		if (d->first_attempt)
 			row.answers = 0;
-		recovery_on_expired(q, &row);
+		if (!recovery_try_other_copy(q, &row, d->first_attempt))
+			recovery_on_expired(q, &row);
 	}
 	stop(&d->op);
 }

@@ -26,6 +26,10 @@ struct attachments {
 	struct uploads *uploads;
 	/* The items of these lists are private to files.c, sending.c and reading.c. */
 	struct list files, sendings, readings;
+	/* Set by the backup module. Replaces `object`, whose download has failed, with another one
+	 * that may have the file, or returns false. With `retry`, that may have failed before. */
+	bool (*find_other_copy)(struct quipu *q, const struct attachment *a, bool retry,
+				uint8_t object[16]);
 
 	/* attachments_wake() sets these, and each part clears its own. */
 	bool collect_due;   /* there may be unused files */

@@ -138,6 +138,21 @@ static bool may_query_author(struct quipu *q, const struct attachment_row *row)
 	return row->author != q->account && row->answers < AUTHOR_ANSWERS_MAX;
 }
 
+bool recovery_try_other_copy(struct quipu *q, struct attachment_row *row, bool retry)
+{
+	uint8_t object[sizeof row->object];
+	struct attachment a;
+	bool found;
+
+	memcpy(object, row->object, sizeof object);
+	found = load_pointer(q, row->id, &a) &&
+		q->attachments->find_other_copy(q, &a, retry, object);
+	prim_wipe(&a, sizeof a);
+	if (found)
+		catalog_set_object(q, row, object, false);
+	return found;
+}
+
 void recovery_on_expired(struct quipu *q, struct attachment_row *row)
 {
 	bool may_query = may_query_author(q, row) ||

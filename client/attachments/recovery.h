@@ -8,6 +8,9 @@
 struct recovery *recovery_new(void);
 
 void recovery_on_record(struct quipu *q, const struct client_record *r, const struct content *c);
+/* After a failed download, switches to the copy in the account's backup, or from that copy to the
+ * sender's object. Returns false if there is none. With `retry`, it may have failed before. */
+bool recovery_try_other_copy(struct quipu *q, struct attachment_row *row, bool retry);
 /* Writes the row of an attachment whose object the server does not have. */
 void recovery_on_expired(struct quipu *q, struct attachment_row *row);
 /* The same for an object that does not have the digest of its pointer. */

@@ -2,6 +2,7 @@
 #include "base/backoff.h"
 #include "base/minmax.h"
 #include "client/account/account.h"
+#include "client/attachments/module.h"
 #include "client/backup/objects.h"
 #include "client/timeline/model/rows.h"
 
@@ -389,6 +390,7 @@ int quipu_run_backup(struct quipu *q, struct quipu_op *user)
 static void on_open(struct quipu *q)
 {
 	q->backup = runtime_alloc(q, sizeof *q->backup);
+	q->attachments->find_other_copy = objects_find_other_copy;
 }
 
 static void on_started(struct quipu *q)

@@ -1,7 +1,6 @@
 /* Keeps the `backup_objects` table and the server's objects in step. See objects.h. */
 #include "client/backup/objects.h"
 #include "base/codec/hex.h"
-#include "client/content/attachment.h"
 
 #include <stdio.h>
 
@@ -14,7 +13,7 @@
 static void store(struct quipu *q, const struct backup_object *o, bool used)
 {
 	db_exec(q->db,
-		"INSERT INTO backup_objects VALUES(?1, ?2, ?3, ?4, NULL, 1, ?5, ?4 AND NOT ?5)"
+		"INSERT INTO backup_objects VALUES(?1, ?2, ?3, ?4, NULL, 1, ?5, ?4 AND NOT ?5, 0)"
 		" ON CONFLICT DO UPDATE SET complete = ?4, listed = 1, used = ?5",
 		"bbiii", ID(o->id), DB_BLOB(o->digest, sizeof o->digest), o->size, o->complete,
 		used);
@@ -47,15 +46,43 @@ static bool use(struct quipu *q, sqlite3_stmt *s, struct backup_object *o)
 	return found;
 }
 
-bool objects_use_file(struct quipu *q, const uint8_t digest[SHA256_LEN], struct backup_object *o)
+bool objects_use_file(struct quipu *q, const uint8_t digest[SHA256_LEN], bool replaceable,
+		      struct backup_object *o)
 {
 	memcpy(o->digest, digest, sizeof o->digest);
 	return use(q,
 		   db_query(q->db,
 			    "SELECT id, size, complete FROM backup_objects WHERE digest = ?"
-			    " ORDER BY complete DESC, id",
-			    "b", DB_BLOB(digest, SHA256_LEN)),
+			    " AND NOT (damaged AND ?) ORDER BY complete DESC, damaged, id",
+			    "bi", DB_BLOB(digest, SHA256_LEN), replaceable),
 		   o);
+}
+
+/* The digest must match too, because a sender can name any object in its pointer. */
+bool objects_find_other_copy(struct quipu *q, const struct attachment *a, bool retry,
+			     uint8_t object[BACKUP_OBJECT_LEN])
+{
+	struct bytes id;
+	sqlite3_stmt *s;
+	bool found;
+
+	if (db_scalar(q->db,
+		      "UPDATE backup_objects SET damaged = 1 WHERE id = ? AND digest = ?"
+		      " RETURNING 1",
+		      "bb", ID(object), DB_BLOB(a->digest, sizeof a->digest))) {
+		found = memcmp(object, a->object, sizeof a->object) != 0;
+		memcpy(object, a->object, sizeof a->object);
+		return found;
+	}
+	s = db_query(q->db,
+		     "SELECT id FROM backup_objects WHERE digest = ? AND complete"
+		     " AND (? OR NOT damaged)",
+		     "bi", DB_BLOB(a->digest, sizeof a->digest), retry);
+	found = db_step(q->db, s) && (id = db_blob(s, 0)).len == BACKUP_OBJECT_LEN;
+	if (found)
+		memcpy(object, id.data, id.len);
+	db_done(s);
+	return found;
 }
 
 bool objects_use_chunk(struct quipu *q, struct backup_ref *ref)
@@ -77,6 +104,21 @@ void objects_set_root(struct quipu *q, bool certain)
 {
 	db_exec(q->db, "UPDATE backup_objects SET rooted = used AND name NOT NULL OR rooted AND ?",
 		"i", !certain);
+}
+
+/* A device that has written or restored a root knows the names of all its chunks. Without this, a
+ * stolen access token could fill the quota with objects that are spared for ever. */
+void objects_release_unknown(const struct backup_run *run)
+{
+	struct db *db = run->op.q->db;
+
+	if (run->other_key ||
+	    (run->root.sequence &&
+	     (run->root.sequence != run->state.sequence ||
+	      !db_scalar(db, "SELECT 1 FROM backup_objects WHERE id = ? AND name NOT NULL", "b",
+			 ID(run->root.manifest.object)))))
+		return;
+	db_exec(db, "UPDATE backup_objects SET rooted = 0 WHERE name IS NULL", "");
 }
 
 uint64_t objects_count_remote_files(struct quipu *q)

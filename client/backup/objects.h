@@ -7,6 +7,7 @@
 #define QUIPU_CLIENT_BACKUP_OBJECTS_H
 
 #include "client/backup/run.h"
+#include "client/content/attachment.h"
 
 struct backup_object {
 	uint8_t id[BACKUP_OBJECT_LEN];
@@ -24,8 +25,17 @@ void objects_sweep(struct backup_run *run, bool spare_root, void (*next)(struct 
  * refer to the earlier ones. */
 void objects_set_root(struct quipu *q, bool certain);
 
-/* These mark an object as used, and return false if there is none. */
-bool objects_use_file(struct quipu *q, const uint8_t digest[SHA256_LEN], struct backup_object *o);
+/* Records that the root refers to no unknown object, if run->root shows that. */
+void objects_release_unknown(const struct backup_run *run);
+
+/* The find_other_copy hook of client/attachments/module.h. It records a failed object as damaged. */
+bool objects_find_other_copy(struct quipu *q, const struct attachment *a, bool retry,
+			     uint8_t object[BACKUP_OBJECT_LEN]);
+
+/* These mark an object as used, and return false if there is none. A damaged file does not count if
+ * it is `replaceable`, because this device has its content. */
+bool objects_use_file(struct quipu *q, const uint8_t digest[SHA256_LEN], bool replaceable,
+		      struct backup_object *o);
 bool objects_use_chunk(struct quipu *q, struct backup_ref *ref); /* sets ref->object */
 
 /* Records a complete upload, as used. */

@@ -8,15 +8,19 @@
  *
  * Reading everything each time needs no record of what has changed, so no change can be missed, and
  * a deleted message leaves the backup too. */
+#include "base/minmax.h"
 #include "client/attachments/catalog.h"
 #include "client/attachments/put.h"
 #include "client/backup/objects.h"
 #include "client/history/contact_records.h"
 #include "client/timeline/export.h"
 #include "client/timeline/model/message.h"
+#include "client/timeline/model/pools.h"
 
 #define SLICE_RECORDS 250 /* per runtime_run(), so that messages wait for a few milliseconds */
 #define RESERVED_PART 10  /* attachments leave this fraction of the quota to the chunks */
+#define UNWANTED_PART 100 /* the fraction for rows that the user has not consented to */
+#define UPLOAD_TRIES 4	  /* failed requests in a row, after which the run fails */
 
 enum step { STEP_WAITING, STEP_CHUNKS, STEP_MANIFEST, STEP_FILES };
 
@@ -25,6 +29,7 @@ struct saving {
 	enum step step;
 	uint64_t changes, time_ms; /* when the export began */
 	uint64_t messages;
+	uint64_t unwanted;   /* bytes; see UNWANTED_PART */
 	struct buf contacts; /* their records, of which the first `contacts_read` bytes are done */
 	size_t contacts_read;
 	struct timeline_cursor cursor;
@@ -64,37 +69,32 @@ static void release(struct runtime_op *op)
 /* ---- Attachments ------------------------------------------------------------------------- */
 
 /* Returns false if the attachment is gone. Sets `o->complete` only if the backup has the file. */
-static bool find_file(struct quipu *q, uint64_t attachment, struct backup_object *o, bool *found)
+static bool find_file(struct quipu *q, const struct attachment_row *row, struct backup_object *o,
+		      bool *found)
 {
 	struct buf storage = BUF_INIT;
 	struct attachment a;
-	bool exists = timeline_get_attachment(q, attachment, &a, &storage);
+	bool exists = timeline_get_attachment(q, row->id, &a, &storage);
 
 	*o = (struct backup_object){ 0 };
-	*found = exists && objects_use_file(q, a.digest, o);
+	*found = exists && objects_use_file(q, a.digest, row->stored, o);
 	prim_wipe(&a, sizeof a);
 	prim_wipe_buf(&storage);
 	return exists;
 }
 
 /* A file stays in the backup as long as its message, even if the device no longer has it. */
-static void note_files(struct saving *s, uint64_t message)
+static void note_files(struct saving *s, const struct msgrow *message)
 {
 	struct quipu *q = s->run.op.q;
-	uint64_t id = db_scalar(q->db, "SELECT attachment FROM messages WHERE id = ?", "i",
-				message);
 	struct attachment_row row;
 	struct backup_object o;
 	bool found;
 
-	for (; id && catalog_get(q, id, &row) && row.message == message; id++) {
-		if (!find_file(q, id, &o, &found))
-			continue;
-		if (row.stored && !o.complete)
+	for (uint64_t id = message->attachment;
+	     id && catalog_get(q, id, &row) && row.message == message->id; id++)
+		if (find_file(q, &row, &o, &found) && row.stored && !o.complete)
 			buf_u64(&s->files, id);
-		else if (!row.stored && o.complete && memcmp(row.object, o.id, sizeof o.id) != 0)
-			catalog_set_object(q, &row, o.id, false);
-	}
 }
 
 static void start_file(struct saving *s, uint64_t attachment)
@@ -105,7 +105,7 @@ static void start_file(struct saving *s, uint64_t attachment)
 	bool begun;
 
 	if (!catalog_get(q, attachment, &row) || !row.stored ||
-	    !find_file(q, attachment, &s->object, &begun) || s->object.complete)
+	    !find_file(q, &row, &s->object, &begun) || s->object.complete)
 		return;
 	if (!begun && s->size + row.size > quota - quota / RESERVED_PART) {
 		s->omitted++;
@@ -245,11 +245,21 @@ static void add_record(struct saving *s, enum archive_kind kind, struct bytes re
 		end_chunk(s);
 }
 
+/* Strangers must not be able to fill the quota. */
+static bool fits_share(struct saving *s, const struct msgrow *row)
+{
+	if (!pools_may_discard(s->run.op.q, row))
+		return true;
+	s->unwanted += s->record.len;
+	return s->unwanted <= s->run.state.quota / UNWANTED_PART;
+}
+
 /* The contacts end their chunk, so that a new message does not upload their pictures again. */
 static void add_next_record(struct saving *s)
 {
 	struct quipu *q = s->run.op.q;
 	enum timeline_record type;
+	struct msgrow row;
 
 	if (s->contacts_read < s->contacts.len) {
 		struct cursor c = cursor_of(s->contacts.data + s->contacts_read,
@@ -260,8 +270,10 @@ static void add_next_record(struct saving *s)
 		s->contacts_read = s->contacts.len - cursor_left(&c);
 		add_record(s, ARCHIVE_CONTACT, contact.data, !cursor_left(&c));
 	} else if ((type = timeline_export(q, &s->cursor, 0, &s->record))) {
+		if (!msgrow_get(q, s->cursor.id, &row) || !fits_share(s, &row))
+			return;
 		s->messages += type == TIMELINE_RECORD_MESSAGE;
-		note_files(s, s->cursor.id);
+		note_files(s, &row);
 		add_record(s, type == TIMELINE_RECORD_MESSAGE ? ARCHIVE_MESSAGE : ARCHIVE_TIMELINE,
 			   buf_bytes(&s->record), false);
 	} else if (!db_error(q->db)) { /* an error must not pass for the end of the history */
@@ -287,11 +299,14 @@ static void collect_contact(void *contacts, struct bytes record)
 	archive_put(contacts, ARCHIVE_CONTACT, record);
 }
 
+/* The server's root is ahead if the response to its upload was lost. */
 static void begin_export(struct backup_run *run)
 {
 	struct saving *s = (struct saving *)run;
 	struct quipu *q = run->op.q;
 
+	objects_release_unknown(run);
+	run->state.sequence = max_u64(run->state.sequence, run->root.sequence);
 	s->step = STEP_CHUNKS;
 	s->time_ms = clock_wall_ms(q->clock);
 	s->changes = counter_get(q, COUNTER_CHANGES);
@@ -319,17 +334,32 @@ static void on_uploaded(struct saving *s)
 	on_chunk_done(s);
 }
 
+/* Waiting for the upload would hide the cause from the user, and delay the next backup. */
+static void report_failing_upload(struct saving *s)
+{
+	const char *problem = s->put.tus.problem;
+
+	if (*problem)
+		runtime_op_fail(&s->run.op, QUIPU_ERR_SERVER, problem, "%s: an upload fails: %s",
+				s->run.action, quipu_explain(problem));
+	else
+		runtime_op_fail(&s->run.op, QUIPU_ERR_NETWORK, "upload-interrupted",
+				"%s: an upload is interrupted again and again", s->run.action);
+}
+
 static void poll_upload(struct saving *s)
 {
 	struct quipu_error error;
 	int rv = put_poll(&s->put, &error);
 
-	if (rv == QUIPU_ERR_BUSY)
+	if (rv == QUIPU_ERR_BUSY && s->put.tus.tries < UPLOAD_TRIES)
 		return;
 	s->uploading = false;
 	put_stop(&s->put);
 	if (!rv) {
 		on_uploaded(s);
+	} else if (rv == QUIPU_ERR_BUSY) {
+		report_failing_upload(s);
 	} else if (s->step == STEP_FILES) {
 		s->omitted++;
 	} else if (strcmp(error.name, "backup-quota") == 0) {
@@ -355,12 +385,9 @@ static void poll_saving(struct runtime_op *op)
 		runtime_wake(op->q);
 }
 
-/* The server's root is ahead if the response to its upload was lost. */
 static void on_root_fetched(struct backup_run *run)
 {
-	if (run->root.sequence >= run->state.sequence)
-		run->state.sequence = run->root.sequence;
-	else
+	if (run->root.sequence < run->state.sequence)
 		runtime_warn(run->op.q, QUIPU_ERR_VERIFY, "backup-outdated", "%s",
 			     quipu_explain("backup-outdated"));
 	objects_list(run, begin_export);

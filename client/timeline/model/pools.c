@@ -48,14 +48,21 @@ static void forget_group_change(struct quipu *q, const struct msgrow *row)
 	resend_discard_floors(q, row->conversation, row->id);
 }
 
-/* The rows of an accepted conversation leave the pool only here, when they are about to go. */
-static void discard_request(struct quipu *q, struct msgrow *row)
+bool pools_may_discard(struct quipu *q, const struct msgrow *row)
 {
 	struct summary s;
 
+	if (row->pool != POOL_REQUESTS)
+		return row->pool != POOL_NONE;
 	summary_get(q, row->conversation, &s);
-	if (timeline_is_accepted(q, s.id) ||
-	    (!(row->flags & ROW_UNPLACED) && !message_is_request(q, &s, row->lamport))) {
+	return !timeline_is_accepted(q, s.id) &&
+	       (row->flags & ROW_UNPLACED || message_is_request(q, &s, row->lamport));
+}
+
+/* The rows of an accepted conversation leave the pool only here, when they are about to go. */
+static void discard_request(struct quipu *q, struct msgrow *row)
+{
+	if (!pools_may_discard(q, row)) {
 		row->flags |= ROW_ACCEPTED;
 		msgrow_update(q, row);
 		return;

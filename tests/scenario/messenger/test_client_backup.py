@@ -5,14 +5,17 @@ import itertools
 import os
 import shutil
 import signal
+from contextlib import closing
 
 import pytest
 
 from support import corpus
 from support.api.http_client import call
 from support.api.phones import code_reader
+from support.api.tus import Upload
 from support.client.users import GroupUsers, link
 from support.host.terminal import Terminal
+from support.mocks.proxy import Proxy
 from support.server import Node
 from support.waiting import until
 
@@ -317,6 +320,58 @@ def test_deleting_a_file_makes_room_in_a_full_backup(start):
     a.run("alice", "delete", "--local", "--message", file["mid"], "bob")
     a.run("alice", "backup", "now", want=1)  # this attempt deletes the file
     assert a.status("alice", "now")["messages"] == 20
+
+
+def test_objects_from_a_stolen_token_do_not_keep_the_quota_full(start):
+    a = start("media.backup_quota=1MiB")
+    a.turn_on()
+    junk = Upload(a.node.address, a.users.token("alice"), os.urandom(1_000_000))
+    junk.url = junk.call("POST", "/v1/media?backup=1", Upload_Length=len(junk.data),
+                         Upload_Metadata=junk.metadata()).headers["Location"]
+    assert junk.patch().status == 204
+    a.send_noise("alice", 10)
+    a.run("alice", "backup", "now", want=1)
+    assert a.status("alice", "now")["messages"] == 10
+
+
+def test_unanswered_requests_take_only_a_share_of_the_quota(start):
+    a = start("media.backup_quota=1MiB")
+    a.users.register("carol", next(NUMBERS))
+    a.run("carol", "send", a.users.account("alice"), stdin="\n".join(["x" * 4000] * 5))
+    assert len(a.texts("alice")) == 5
+    a.turn_on()
+    assert a.status("alice")["messages"] == 2
+    a.run("alice", "accept", a.users.account("carol"), "carol")
+    assert a.status("alice", "now")["messages"] == 5
+
+
+def test_upload_that_keeps_failing_is_reported(start):
+    a = start()
+    with closing(Proxy(a.node.address)) as proxy:
+        a.users.register("carol", next(NUMBERS), gateway=f"ws://{proxy.address}")
+        proxy.drops = lambda path: path.startswith("/v1/media")
+        assert "interrupted again" in a.run("carol", "backup", "on", want=1).stderr
+        proxy.drops = lambda path: False
+        assert a.status("carol", "now")["problem"] is None
+
+
+def test_damaged_file_is_fetched_elsewhere_and_replaced(start):
+    a = start()
+    path = a.send_file("report.bin", 300_000)
+    key = a.turn_on()
+    victim = max(a.objects(), key=a.objects().get)
+    a.stored(victim).write_bytes(os.urandom(a.objects()[victim]))
+    a.restore("phone", key)
+    (file,) = [m["attachments"][0] for m in a.json("phone", "history") if m.get("attachments")]
+    a.run("phone", "get", "--output", a.work_dir / "first", file["id"])
+    a.status("phone", "now")
+    assert victim not in a.objects("phone")
+
+    # The new copy serves a download at once, when neither the device nor the sender has the file.
+    assert a.call("phone", "DELETE", f"/v1/media/{file['object']}").status == 204
+    a.run("phone", "storage", "remove", "bob")
+    a.run("phone", "get", "--output", a.work_dir / "second", file["id"])
+    assert (a.work_dir / "second" / path.name).read_bytes() == path.read_bytes()
 
 
 def test_device_notices_that_the_server_has_gone_back_to_an_older_backup(start):
