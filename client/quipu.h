@@ -1,5 +1,5 @@
 /* libquipu: the client library of the Quipu messenger. docs/writing-a-client.md is the tutorial.
- * Conversations, identities, devices, backups, attachments, calls and JSON have their own headers.
+ * The headers beside this one cover further topics, such as devices, attachments, polls and calls.
  *
  * A struct quipu is one device of one account. It keeps the keys and the message history in an
  * encrypted database, and does the following without help from the application: reconnecting,
@@ -501,6 +501,14 @@ enum quipu_message_kind {
 	QUIPU_MESSAGE_CALL_STATUS, /* a control message that updates a call */
 	QUIPU_MESSAGE_PIN,	   /* control messages; see quipu_pin_message() */
 	QUIPU_MESSAGE_UNPIN,
+	/* quipu_kinds.h describes the rest. The last three are control messages. */
+	QUIPU_MESSAGE_POLL,
+	QUIPU_MESSAGE_LOCATION,
+	QUIPU_MESSAGE_CARD,
+	QUIPU_MESSAGE_VIEW_ONCE,
+	QUIPU_MESSAGE_VOTE,
+	QUIPU_MESSAGE_POLL_CLOSE,
+	QUIPU_MESSAGE_OPENED,
 };
 
 enum quipu_delivery {
@@ -640,6 +648,10 @@ struct quipu_message {
 	const struct quipu_receipt *receipts;	/* of an outgoing group message */
 	const struct quipu_group_change *change;
 	const struct quipu_call_record *call; /* see quipu_calls.h */
+	const struct quipu_tally *poll;	      /* this and the next three: see quipu_kinds.h */
+	const struct quipu_location *location;
+	const struct quipu_card *card;
+	const struct quipu_view_once *view_once;
 	/* Positions in the server's logs, for auditing; 0 if unknown. */
 	uint64_t inbox_number, gap_end; /* in this account's inbox */
 	uint64_t seq;			/* among the messages of the author's device */
@@ -654,6 +666,7 @@ enum quipu_send_flags {
 	 * counts only at the edge of a word, and not after a backslash. Without this flag, the text
 	 * arrives as it is. */
 	QUIPU_SEND_MARKUP = 4,
+	QUIPU_SEND_VIEW_ONCE = 8, /* see quipu_kinds.h */
 };
 
 struct quipu_draft {
@@ -692,8 +705,8 @@ int quipu_send(struct quipu *q, uint64_t conversation, const struct quipu_draft 
 /* The next four calls queue a message like quipu_send(). They return QUIPU_ERR_NOT_FOUND if
  * `message` does not exist or was deleted, and QUIPU_ERR_DENIED if it does not allow the action. */
 
-/* Sends a copy of a message, with its attachments, marked as forwarded. Copying a rejected message
- * to its own conversation is a retry, which adds no mark and keeps the reply and the TTL. Files
+/* Sends a copy of a text, location or card, marked as forwarded. Copying a rejected one or poll to
+ * its own conversation is a retry, which adds no mark and keeps the reply and the TTL. Attachments
  * that the server has deleted are uploaded again afterwards, which quipu_sync() waits for. */
 int quipu_forward(struct quipu *q, uint64_t message, uint64_t conversation, struct quipu_sent *sent,
 		  struct quipu_error *error);

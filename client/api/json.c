@@ -69,6 +69,7 @@ const char *quipu_call_outcome_name(enum quipu_call_outcome outcome)
  * ----------- */
 
 #define json_from_boolean json_boolean
+#define json_from_degrees json_real
 #define json_from_id json_id
 #define json_from_utf16_units json_from_number
 

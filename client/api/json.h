@@ -10,6 +10,7 @@
 #include "client/quipu_attachments.h"
 #include "client/quipu_backup.h"
 #include "client/quipu_calls.h"
+#include "client/quipu_kinds.h"
 #include "client/quipu_devices.h"
 #include "client/quipu_conversations.h"
 #include "client/quipu_identity.h"

@@ -510,7 +510,7 @@ static struct download *start(struct quipu *q, const struct attachment_row *row,
 						     .release = stop };
 	struct buf storage = BUF_INIT;
 	struct attachment a;
-	struct download *d = timeline_get_attachment(q, row->id, &a, &storage) ?
+	struct download *d = timeline_get_any_attachment(q, row->id, &a, &storage) ?
 				     runtime_op_start(q, &type, NULL) :
 				     NULL;
 

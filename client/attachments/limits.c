@@ -48,15 +48,11 @@ void limits_pause_downloads(struct quipu *q, uint64_t ms)
 	q->attachments->limits->full_until_us = attachments_after_ms(q, ms);
 }
 
-static bool has_type(const struct attachment *a, const char *prefix)
-{
-	return a->type.len >= strlen(prefix) && memcmp(a->type.data, prefix, strlen(prefix)) == 0;
-}
-
 bool limits_is_automatic(const struct attachment *a)
 {
-	return a->len <=
-	       (has_type(a, "image/") || has_type(a, "audio/") ? MEDIA_BYTES_MAX : OTHER_BYTES_MAX);
+	return a->len <= (attachment_has_type(a, "image/") || attachment_has_type(a, "audio/") ?
+				  MEDIA_BYTES_MAX :
+				  OTHER_BYTES_MAX);
 }
 
 bool limits_has_consent(struct quipu *q, uint64_t conversation, uint64_t account)

@@ -11,6 +11,9 @@
 #include "client/attachments/reading.h"
 #include "client/attachments/recovery.h"
 #include "client/attachments/transfers.h"
+#include "client/quipu_kinds.h"
+#include "client/timeline/exchange/queue.h"
+#include "client/timeline/exchange/read_times.h"
 #include "client/timeline/model/message.h"
 
 #include <inttypes.h>
@@ -62,8 +65,9 @@ static void fail_missing(struct reading *r)
 			r->attachment);
 }
 
-struct reading *reading_new(struct runtime_op *op, uint64_t attachment,
-			    bool (*write)(void *arg, const void *data, size_t size), void *arg)
+static struct reading *start_reading(struct runtime_op *op, uint64_t attachment, bool view_once,
+				     bool (*write)(void *arg, const void *data, size_t size),
+				     void *arg)
 {
 	struct reading *r = xmalloc(sizeof *r);
 	struct buf storage = BUF_INIT;
@@ -72,7 +76,8 @@ struct reading *reading_new(struct runtime_op *op, uint64_t attachment,
 
 	*r = (struct reading){ .op = op, .attachment = attachment, .write = write, .arg = arg };
 	list_append(&op->q->attachments->readings, &r->link);
-	if (timeline_get_attachment(op->q, attachment, &a, &storage) &&
+	if ((view_once ? timeline_get_any_attachment : timeline_get_attachment)(op->q, attachment,
+										&a, &storage) &&
 	    catalog_get(op->q, attachment, &row)) {
 		r->file = row.file;
 		r->len = a.len;
@@ -83,6 +88,12 @@ struct reading *reading_new(struct runtime_op *op, uint64_t attachment,
 	prim_wipe(&a, sizeof a);
 	prim_wipe_buf(&storage);
 	return r;
+}
+
+struct reading *reading_new(struct runtime_op *op, uint64_t attachment,
+			    bool (*write)(void *arg, const void *data, size_t size), void *arg)
+{
+	return start_reading(op, attachment, false, write, arg);
 }
 
 void reading_free(struct reading *r)
@@ -211,6 +222,15 @@ static void on_damaged(struct reading *r)
 	catalog_set_stored(r->op->q, r->file, false);
 }
 
+static void fail_decryption(struct reading *r, int rv, const struct err *e)
+{
+	runtime_op_fail(r->op, QUIPU_ERR_STORAGE, "file", "cannot read attachment %" PRIu64 ": %s",
+			r->attachment,
+			rv == ERR_CLOSED  ? "the application did not accept the data" :
+			rv == ERR_CORRUPT ? "the file is damaged" :
+					    e->msg);
+}
+
 bool reading_poll(struct reading *r)
 {
 	struct attachment_row row;
@@ -234,10 +254,7 @@ bool reading_poll(struct reading *r)
 	if (rv == ERR_CORRUPT || rv == ERR_NOT_FOUND)
 		on_damaged(r);
 	else if (rv && rv != ERR_AGAIN)
-		runtime_op_fail(r->op, QUIPU_ERR_STORAGE, "file",
-				"cannot read attachment %" PRIu64 ": %s", r->attachment,
-				rv == ERR_CLOSED ? "the application did not accept the data" :
-						   e.msg);
+		fail_decryption(r, rv, &e);
 	return rv == 0;
 }
 
@@ -270,5 +287,107 @@ int quipu_read_attachment(struct quipu *q, uint64_t attachment,
 	if (!op)
 		return user->error.code;
 	op->reading = reading_new(&op->op, attachment, write, arg);
+	return QUIPU_OK;
+}
+
+/* ---- View-once messages ------------------------------------------------------------------ */
+
+/* The first pass discards the data, so that a failed download or a damaged file does not use the
+ * message up. The second has the key only in memory, and the file only because it is still open. */
+struct open_op {
+	struct read_op read;
+	uint64_t message;
+	bool (*write)(void *arg, const void *data, size_t size);
+	bool erased;
+};
+
+static bool discard(void *arg, const void *data, size_t size)
+{
+	(void)arg, (void)data, (void)size;
+	return true;
+}
+
+/* Loads the message. Fails the operation and returns false if it cannot be opened. */
+static bool load_unopened(struct open_op *o, struct msgrow *row)
+{
+	struct quipu *q = o->read.op.q;
+	bool found = msgrow_get(q, o->message, row) && row->kind == QUIPU_MESSAGE_VIEW_ONCE &&
+		     row->lane == LANE_VISIBLE && !msgrow_has_expired(q, row);
+	const char *cause = !found		      ? "no such view-once message" :
+			    row->author == q->account ? "only its recipients can" :
+			    row->flags & ROW_PLAYED   ? "it has been opened already" :
+			    msgrow_is_spent(row)      ? "only a device that has received it can" :
+							NULL;
+
+	if (db_error(q->db))
+		runtime_op_fail_err(&o->read.op, db_error(q->db));
+	else if (cause)
+		runtime_op_fail(&o->read.op, found ? QUIPU_ERR_DENIED : QUIPU_ERR_NOT_FOUND,
+				found ? "denied" : "not-found",
+				"cannot open message %" PRIu64 ": %s", o->message, cause);
+	return !o->read.op.finished;
+}
+
+/* The write lock decides between several operations and processes. */
+static bool erase_durably(struct open_op *o)
+{
+	struct content notice = { .kind = CONTENT_OPENED };
+	struct quipu *q = o->read.op.q;
+	struct msgrow row;
+	uint64_t id;
+
+	if (db_write(q->db) && load_unopened(o, &row)) {
+		read_times_apply(&row, clock_wall_ms(q->clock));
+		read_times_play(q, &row);
+		notice.ref.sender = row.author;
+		memcpy(notice.ref.mid, row.mid, sizeof row.mid);
+		if (limits_has_consent(q, row.conversation, row.author))
+			queue_content(q, row.conversation, &notice, 0, &id, NULL);
+		runtime_flush_now(q);
+	}
+	if (db_error(q->db))
+		runtime_op_fail_err(&o->read.op, db_error(q->db));
+	return !o->read.op.finished;
+}
+
+static void poll_open(struct runtime_op *op)
+{
+	struct open_op *o = (struct open_op *)op;
+	struct reading *r = o->read.reading;
+	struct msgrow row;
+	struct err e;
+	int rv;
+
+	if (!o->erased) {
+		if (!load_unopened(o, &row) || !reading_poll(r) || !erase_durably(o))
+			return;
+		o->erased = true;
+		r->write = o->write;
+		r->chunk = 0;
+	}
+	rv = decrypt(r, &e);
+	if (!rv)
+		runtime_op_succeed(op);
+	else if (rv != ERR_AGAIN)
+		fail_decryption(r, rv, &e);
+}
+
+int quipu_open_once(struct quipu *q, uint64_t message,
+		    bool (*write)(void *arg, const void *data, size_t size), void *arg,
+		    struct quipu_op *user)
+{
+	static const struct runtime_op_type type = { .size = sizeof(struct open_op),
+						     .needs = RUNTIME_ACCOUNT,
+						     .poll = poll_open,
+						     .release = release_op };
+	struct open_op *o = runtime_op_start(q, &type, user);
+	struct msgrow row;
+
+	if (!o)
+		return user->error.code;
+	o->message = message;
+	o->write = write;
+	if (load_unopened(o, &row))
+		o->read.reading = start_reading(&o->read.op, row.attachment, true, discard, arg);
 	return QUIPU_OK;
 }

@@ -382,6 +382,7 @@ static void set_draft(struct sending *s, uint64_t to, const struct content *c,
 					     .reply_author = c->ref.sender,
 					     .timer_s = c->timer_s,
 					     .ttl_s = draft->ttl_s,
+					     .view_once = c->kind == CONTENT_VIEW_ONCE,
 					     .original = draft->flags & QUIPU_SEND_ORIGINAL,
 					     .detached = draft->flags & QUIPU_SEND_DETACHED };
 	memcpy(s->upload.mid, c->mid, sizeof c->mid);
@@ -455,8 +456,13 @@ void sending_stage(struct sending *s, const struct quipu_file *files, size_t n,
 
 	s->upload.n = (unsigned)n;
 	s->uninspected = uninspected;
-	for (size_t i = 0; i < n; i++)
-		s->upload.file[i].attachment = describe(&files[i]);
+	for (size_t i = 0; i < n; i++) {
+		struct attachment *a = &s->upload.file[i].attachment;
+
+		*a = describe(&files[i]);
+		if (s->upload.view_once)
+			a->name = a->blurhash = a->thumb = bytes_text("");
+	}
 	if (pending_upload_check(&s->upload, &e))
 		runtime_op_fail(s->op, QUIPU_ERR_INVALID, "invalid", "%s", e.msg);
 	if (s->op->finished || !check_capacity(s))

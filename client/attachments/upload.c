@@ -24,6 +24,8 @@ static void encode_options(struct buf *out, const struct pending_upload *upload)
 		fields_put_uint(out, 11, 1);
 	if (upload->after)
 		fields_put_uint(out, 12, upload->after);
+	if (upload->view_once)
+		fields_put_uint(out, 13, 1);
 }
 
 void pending_upload_encode(struct buf *out, const struct pending_upload *upload)
@@ -33,7 +35,7 @@ void pending_upload_encode(struct buf *out, const struct pending_upload *upload)
 	cbor_put_head(out, CBOR_MAP,
 		      4 + 2 * !!upload->reply_author + !!upload->ranges.len + !!upload->timer_s +
 			      !!upload->ttl_s + upload->original + upload->detached +
-			      !!upload->after);
+			      !!upload->after + upload->view_once);
 	fields_put_uint(out, 1, upload->to);
 	fields_put_bytes(out, 2, upload->mid, sizeof upload->mid);
 	fields_put_text(out, 3, upload->text);
@@ -98,6 +100,7 @@ static void decode_options(struct fields *m, struct pending_upload *upload)
 	upload->original = decode_option(m, 10, 1);
 	upload->detached = decode_option(m, 11, 1);
 	upload->after = decode_option(m, 12, UINT64_MAX);
+	upload->view_once = decode_option(m, 13, 1);
 }
 
 int pending_upload_decode(struct pending_upload *upload, uint64_t id, const void *p, size_t n)
@@ -131,6 +134,8 @@ void pending_upload_content(struct content *c, const struct pending_upload *uplo
 
 	memset(c, 0, sizeof *c);
 	c->kind = upload->reply_author ? CONTENT_REPLY : CONTENT_TEXT;
+	if (upload->view_once)
+		c->kind = CONTENT_VIEW_ONCE;
 	c->conversation = upload->to;
 	memcpy(c->mid, upload->mid, sizeof c->mid);
 	c->text = upload->text;
@@ -169,7 +174,7 @@ bool pending_upload_same(const struct pending_upload *a, const struct pending_up
 {
 	if (a->to != b->to || a->n != b->n || a->ttl_s != b->ttl_s || a->original != b->original ||
 	    !same_bytes(a->text, b->text) || !same_bytes(a->ranges, b->ranges) ||
-	    a->reply_author != b->reply_author ||
+	    a->view_once != b->view_once || a->reply_author != b->reply_author ||
 	    memcmp(a->reply_mid, b->reply_mid, sizeof a->reply_mid) != 0)
 		return false;
 	for (unsigned i = 0; i < a->n; i++) {

@@ -11,8 +11,8 @@
  * The row is CBOR (notation in client/e2ee/fields.h): {1 to u, 2 message ID b16, 3 text s, 4
  * files [{1 attachment pointer, 2 created u, 3 source path b, 4 size u, 5 mtime in ns u}], 5
  * author replied to u, 6 message replied to b16, 7 ranges b, 8 timer u, 9 TTL u, 10 original
- * u, 11 detached u, 12 after u}. The text and the path may be empty. Fields 5 to 12 are omitted
- * when zero or empty. */
+ * u, 11 detached u, 12 after u, 13 view once u}. The text and the path may be empty. Fields 5 to 13
+ * are omitted when zero or empty. */
 #ifndef QUIPU_CLIENT_ATTACHMENTS_UPLOAD_H
 #define QUIPU_CLIENT_ATTACHMENTS_UPLOAD_H
 
@@ -41,7 +41,8 @@ struct pending_upload {
 	uint32_t timer_s, ttl_s;
 	bool original; /* the files keep their metadata */
 	bool detached; /* see QUIPU_SEND_DETACHED */
-	unsigned n;    /* number of files, 1 to CONTENT_ATTACHMENTS_MAX */
+	bool view_once;
+	unsigned n; /* number of files, 1 to CONTENT_ATTACHMENTS_MAX */
 	struct pending_upload_file file[CONTENT_ATTACHMENTS_MAX];
 };
 

@@ -47,6 +47,12 @@ struct attachment {
 /* Returns ERR_INVALID if a field exceeds the limits above or contains invalid characters. */
 int attachment_check(const struct attachment *a, struct err *e);
 
+/* Returns true if the media type starts with `prefix`, such as "image/". */
+static inline bool attachment_has_type(const struct attachment *a, const char *prefix)
+{
+	return a->type.len >= strlen(prefix) && memcmp(a->type.data, prefix, strlen(prefix)) == 0;
+}
+
 /* Appends the encoded pointer. `a` must have passed attachment_check(). */
 void attachment_encode(struct buf *b, const struct attachment *a);
 

@@ -10,6 +10,7 @@
 #define ALWAYS_REQUIRED (F(KIND) | F(CONVERSATION) | F(MID) | F(SENT))
 #define ALWAYS_ALLOWED F(HEAD)
 #define TRANSMISSION_ONLY (F(HEAD) | F(PROFILE) | F(NUMBER))
+#define PHONE_MAX 999999999999999ull /* E.164 allows 15 digits */
 
 _Static_assert(CONTENT_KINDS <= 64 && CONTENT_FIELDS <= 64, "kinds and fields are bits of a mask");
 
@@ -55,6 +56,22 @@ const char *content_kind_name(enum content_kind kind)
 	return rules[kind].name;
 }
 
+bool content_is_forwardable(enum content_kind kind)
+{
+	return kind == CONTENT_REPLY || rules[kind].optional & F(FORWARDED);
+}
+
+bool content_next_option(struct bytes *rest, struct bytes *option)
+{
+	const uint8_t *end = rest->len ? memchr(rest->data, '\n', rest->len) : NULL;
+
+	if (!end)
+		return false;
+	*option = bytes_of(rest->data, (size_t)(end - rest->data));
+	*rest = bytes_of(end + 1, rest->len - option->len - 1);
+	return true;
+}
+
 bool content_matches_envelope(const struct content *c, uint64_t to,
 			      const uint8_t mid[CONTENT_MID_LEN])
 {
@@ -77,13 +94,19 @@ static uint64_t nonempty_fields(const struct content *c)
 	       (c->call.outcome ? F(CALL) : 0) | (c->table_key.len ? F(TABLE_KEY) : 0) |
 	       (c->recipient.len ? F(RECIPIENT) : 0) | (c->identity ? F(IDENTITY) : 0) |
 	       (c->lamport ? F(LAMPORT) : 0) | (c->time_ms ? F(TIME) : 0) |
-	       (c->cls ? F(CLASS) : 0) | (c->number ? F(NUMBER) : 0);
+	       (c->cls ? F(CLASS) : 0) | (c->number ? F(NUMBER) : 0) |
+	       (c->options.len ? F(OPTIONS) : 0) | (c->choices ? F(CHOICES) : 0) |
+	       (c->position.present ? F(POSITION) : 0) | (c->phone ? F(PHONE) : 0);
 }
 
 static size_t text_max(enum content_kind kind)
 {
 	if (kind == CONTENT_GROUP || kind == CONTENT_GROUP_ANSWER)
 		return CONTENT_TITLE_MAX;
+	if (kind == CONTENT_POLL)
+		return CONTENT_QUESTION_MAX;
+	if (kind == CONTENT_LOCATION || kind == CONTENT_CARD)
+		return CONTENT_OPTION_MAX;
 	return kind == CONTENT_REACTION ? CONTENT_REACTION_MAX : CONTENT_TEXT_MAX;
 }
 
@@ -91,7 +114,42 @@ static uint32_t allowed_flags(enum content_kind kind)
 {
 	if (kind == CONTENT_CALL_STATUS)
 		return CONTENT_WITHDRAWN;
-	return kind == CONTENT_CALL ? CONTENT_VIDEO : CONTENT_VIEW_ONCE;
+	return kind == CONTENT_CALL ? CONTENT_VIDEO : CONTENT_MULTIPLE;
+}
+
+static bool options_are_valid(struct bytes rest)
+{
+	struct bytes option;
+	unsigned n = 0;
+
+	if (!utf8_valid(rest.data, rest.len))
+		return false;
+	for (; content_next_option(&rest, &option); n++)
+		if (!option.len || option.len > CONTENT_OPTION_MAX)
+			return false;
+	return !rest.len && n >= 2 && n <= CONTENT_OPTIONS_MAX;
+}
+
+static bool is_bare_media(const struct attachment *a)
+{
+	return !a->name.len && !a->blurhash.len && !a->thumb.len &&
+	       (attachment_has_type(a, "image/") || attachment_has_type(a, "video/") ||
+		attachment_has_type(a, "audio/"));
+}
+
+static const char *kind_error(const struct content *c)
+{
+	if (c->kind == CONTENT_POLL && !options_are_valid(c->options))
+		return "a poll needs 2 to 12 options, each one line of 1 to 256 bytes in UTF-8";
+	if (c->position.latitude > 180u * CONTENT_UNITS_PER_DEGREE ||
+	    c->position.longitude > 360u * CONTENT_UNITS_PER_DEGREE)
+		return "the coordinates are out of range";
+	if (c->phone > PHONE_MAX)
+		return "the phone number is too long";
+	if (c->kind == CONTENT_VIEW_ONCE &&
+	    (c->attachments_n != 1 || !is_bare_media(c->attachments)))
+		return "a view-once message must be one photo, video or audio file";
+	return NULL;
 }
 
 /* Returns a description of the first violated rule, or NULL. The callers validate individual
@@ -108,7 +166,7 @@ static const char *validation_error(const struct content *c)
 	if (r->required & ~may_be_empty & ~present)
 		return "a required field is missing";
 	if (r->class == CLASS_MESSAGE && c->kind != CONTENT_CALL &&
-	    !(present & (F(TEXT) | F(ATTACHMENTS))))
+	    !(present & (F(TEXT) | F(ATTACHMENTS) | F(POSITION))))
 		return "the message has neither text nor an attachment";
 	if (c->text.len > text_max(c->kind))
 		return "the text is too long";
@@ -132,7 +190,7 @@ static const char *validation_error(const struct content *c)
 		return "an unknown flag is set";
 	if (c->call.outcome > CONTENT_OUTCOME_MAX)
 		return "the outcome of the call is unknown";
-	return NULL;
+	return kind_error(c);
 }
 
 /* ---- encoding ---------------------------------------------------------------------------- */
@@ -144,6 +202,15 @@ static void encode_pair(struct buf *b, unsigned key, uint64_t v, const void *p, 
 	cbor_put_head(b, CBOR_ARRAY, 2);
 	cbor_put_head(b, CBOR_UINT, v);
 	cbor_put_bytes(b, CBOR_BYTES, p, n);
+}
+
+static void encode_triple(struct buf *b, unsigned key, uint32_t x, uint32_t y, uint32_t z)
+{
+	cbor_put_head(b, CBOR_UINT, key);
+	cbor_put_head(b, CBOR_ARRAY, 3);
+	cbor_put_head(b, CBOR_UINT, x);
+	cbor_put_head(b, CBOR_UINT, y);
+	cbor_put_head(b, CBOR_UINT, z);
 }
 
 static void encode_fields(struct buf *b, const struct content *c, uint64_t present)
@@ -178,13 +245,9 @@ static void encode_fields(struct buf *b, const struct content *c, uint64_t prese
 		fields_put_uint(b, CONTENT_F_FLAGS, c->flags);
 	if (present & F(FORWARDED))
 		fields_put_uint(b, CONTENT_F_FORWARDED, c->forwarded);
-	if (present & F(CALL)) {
-		cbor_put_head(b, CBOR_UINT, CONTENT_F_CALL);
-		cbor_put_head(b, CBOR_ARRAY, 3);
-		cbor_put_head(b, CBOR_UINT, c->call.outcome);
-		cbor_put_head(b, CBOR_UINT, c->call.device);
-		cbor_put_head(b, CBOR_UINT, c->call.duration_ms);
-	}
+	if (present & F(CALL))
+		encode_triple(b, CONTENT_F_CALL, c->call.outcome, c->call.device,
+			      c->call.duration_ms);
 	if (present & F(HEAD))
 		fields_put_bytes(b, CONTENT_F_HEAD, c->head.data, c->head.len);
 	if (present & F(PROFILE))
@@ -212,6 +275,15 @@ static void encode_fields(struct buf *b, const struct content *c, uint64_t prese
 		fields_put_uint(b, CONTENT_F_CLASS, c->cls);
 	if (present & F(NUMBER))
 		fields_put_uint(b, CONTENT_F_NUMBER, c->number);
+	if (present & F(OPTIONS))
+		fields_put_text(b, CONTENT_F_OPTIONS, c->options);
+	if (present & F(CHOICES))
+		fields_put_uint(b, CONTENT_F_CHOICES, c->choices);
+	if (present & F(POSITION))
+		encode_triple(b, CONTENT_F_POSITION, c->position.latitude, c->position.longitude,
+			      c->position.accuracy_m);
+	if (present & F(PHONE))
+		fields_put_uint(b, CONTENT_F_PHONE, c->phone);
 }
 
 int content_encode(const struct content *c, struct buf *out, struct err *e)
@@ -257,13 +329,13 @@ static uint64_t decode_pair(struct fields *f, void *p, size_t n)
 	return v;
 }
 
-static void decode_call(struct fields *f, struct content *c)
+static void decode_triple(struct fields *f, uint32_t *x, uint32_t *y, uint32_t *z)
 {
 	if (cbor_expect(f->c, CBOR_ARRAY) != 3)
 		f->c->bad = true;
-	c->call.outcome = (uint32_t)fields_uint(f, UINT32_MAX);
-	c->call.device = (uint32_t)fields_uint(f, UINT32_MAX);
-	c->call.duration_ms = (uint32_t)fields_uint(f, UINT32_MAX);
+	*x = (uint32_t)fields_uint(f, UINT32_MAX);
+	*y = (uint32_t)fields_uint(f, UINT32_MAX);
+	*z = (uint32_t)fields_uint(f, UINT32_MAX);
 }
 
 /* Returns true if the field is next and is one of `known`. The caller then reads its value. */
@@ -321,7 +393,7 @@ static uint64_t decode_fields(struct fields *f, struct content *c, uint64_t know
 	if (TAKE(FORWARDED))
 		c->forwarded = (uint32_t)fields_uint(f, UINT32_MAX);
 	if (TAKE(CALL))
-		decode_call(f, c);
+		decode_triple(f, &c->call.outcome, &c->call.device, &c->call.duration_ms);
 	if (TAKE(HEAD))
 		c->head = fields_bytes(f, KEYLOG_GOSSIP_LEN);
 	if (TAKE(PROFILE))
@@ -348,6 +420,16 @@ static uint64_t decode_fields(struct fields *f, struct content *c, uint64_t know
 		c->cls = fields_uint(f, UINT64_MAX);
 	if (TAKE(NUMBER))
 		c->number = fields_uint(f, UINT64_MAX);
+	if (TAKE(OPTIONS))
+		c->options = fields_text(f, CONTENT_MAX);
+	if (TAKE(CHOICES))
+		c->choices = (uint32_t)fields_uint(f, UINT32_MAX);
+	c->position.present = TAKE(POSITION);
+	if (c->position.present)
+		decode_triple(f, &c->position.latitude, &c->position.longitude,
+			      &c->position.accuracy_m);
+	if (TAKE(PHONE))
+		c->phone = fields_uint(f, UINT64_MAX);
 #undef TAKE
 	fields_skip_rest(f, CONTENT_FIELDS - 1);
 	return present;

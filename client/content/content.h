@@ -18,7 +18,7 @@
  *   11 data b          sender key (sender_key.h), state delta (crdt.h), history (archive.h),
  *                      the key of a group title (title.h) or the content of a resent message
  *   12 reason u        reason for a retry request
- *   13 flags u         1: view once; 2: video call; 4: call withdrawn for a simultaneous one
+ *   13 flags u         1: multiple choice; 2: video call; 4: call withdrawn for another one
  *   14 forwarded u     number of times that the message was forwarded
  *   15 call            [outcome u, device u, duration u]: the state of a call. The device is the
  *                      one selected to answer, or 0 if the call has ended. The duration is in ms.
@@ -38,6 +38,11 @@
  *   26 time u          the server's Unix time in ms of that message
  *   27 class u         the record class of that message, whose kind the reader may not know
  *   28 number u        the E.164 digits of the sender's phone number, which the reader must verify
+ *   29 options s       the options of a poll, each followed by a line feed
+ *   30 choices u       bit i is set if the sender votes for option i
+ *   31 position        [latitude u, longitude u, accuracy u]: WGS 84, in units of 10^-7 degrees
+ *                      from 90 degrees south and 180 degrees west. The accuracy is in meters, or 0.
+ *   32 phone u         the E.164 digits of the number on a contact card
  *
  * A reader skips the fields and flags that it does not know. In a kind that it does not know, it
  * still reads fields 2 to 4, 6, 8, 16 and 17, which mean the same in all kinds. See "Formats that
@@ -64,6 +69,10 @@ enum {
 	CONTENT_RANGES_LEN_MAX = 256 * CONTENT_RANGE_LEN,
 	CONTENT_MESSAGES_MAX = 256,
 	CONTENT_OUTCOME_MAX = 5, /* see enum quipu_call_outcome */
+	CONTENT_QUESTION_MAX = 1024,
+	CONTENT_OPTIONS_MAX = 12,
+	CONTENT_OPTION_MAX = 256, /* also the label of a location, and the name on a card */
+	CONTENT_UNITS_PER_DEGREE = 10000000,
 	/* Raise this when the decoder accepts more without a new kind or field, for example after
 	 * a limit was raised. See content_format_level(). */
 	CONTENT_REVISION = 1
@@ -98,6 +107,10 @@ enum content_field {
 	CONTENT_F_TIME,
 	CONTENT_F_CLASS,
 	CONTENT_F_NUMBER,
+	CONTENT_F_OPTIONS,
+	CONTENT_F_CHOICES,
+	CONTENT_F_POSITION,
+	CONTENT_F_PHONE,
 	CONTENT_FIELDS
 };
 
@@ -109,7 +122,7 @@ enum content_kind {
 	CONTENT_KINDS
 };
 
-enum { CONTENT_VIEW_ONCE = 1, CONTENT_VIDEO = 2, CONTENT_WITHDRAWN = 4 };
+enum { CONTENT_MULTIPLE = 1, CONTENT_VIDEO = 2, CONTENT_WITHDRAWN = 4 };
 
 /* What a CONTENT_RETRY asks for. */
 enum content_reason { CONTENT_UNDECRYPTABLE = 1, CONTENT_NO_SENDER_KEY, CONTENT_MISSED };
@@ -142,6 +155,13 @@ struct content {
 		uint32_t outcome; /* 0 if the field is absent */
 		uint32_t device, duration_ms;
 	} call;
+	struct bytes options; /* read with content_next_option() */
+	uint32_t choices;
+	struct {
+		bool present;
+		uint32_t latitude, longitude, accuracy_m;
+	} position;
+	uint64_t phone;
 };
 
 /* Appends the encoding to `out`. If the content is invalid for its kind or exceeds a limit,
@@ -186,6 +206,11 @@ unsigned content_resent_class(const struct content *answer, const struct content
 /* Returns true if a record of this class may carry the content, as any may CONTENT_UNKNOWN. */
 bool content_fits_class(const struct content *c, unsigned cls);
 const char *content_kind_name(enum content_kind kind); /* for example "TEXT" */
+/* Returns true if a user may send a copy of such content to another conversation. */
+bool content_is_forwardable(enum content_kind kind);
+
+/* Takes the next of a poll's options from *rest. Returns false if there is none. */
+bool content_next_option(struct bytes *rest, struct bytes *option);
 
 static inline size_t content_message_count(const struct content *c)
 {

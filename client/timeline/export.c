@@ -6,6 +6,9 @@
  *   n varint, n x { account u64, read u8 }: the receipts of a group message,
  *   the body (rows.h) with a varint length, which is empty if the message was deleted
  *
+ * In place of the body, a view-once message has one byte, which is 1 if it was opened. Its record
+ * makes the importing device ignore any copy that arrives later.
+ *
  * A reader ignores unknown types and flags, and anything after the body. */
 #include "client/timeline/exchange/group_changes.h"
 #include "client/timeline/exchange/identities.h"
@@ -13,6 +16,7 @@
 #include "client/timeline/exchange/receive.h"
 #include "client/timeline/export.h"
 #include "client/timeline/model/controls.h"
+#include "client/timeline/model/view_once.h"
 #include "client/timeline/query.h"
 
 enum record_type {
@@ -20,6 +24,7 @@ enum record_type {
 	RECORD_DELETED,
 	RECORD_GROUP_CHANGE,
 	RECORD_CONTROL, /* content of CLASS_CONTROL */
+	RECORD_VIEW_ONCE,
 	RECORD_TYPES
 };
 
@@ -81,6 +86,10 @@ static bool read_body(struct quipu *q, const struct msgrow *row, struct buf *out
 
 	if (row->kind == QUIPU_MESSAGE_GROUP_CHANGE)
 		return msgrow_read_body(q, row, out);
+	if (row->kind == QUIPU_MESSAGE_VIEW_ONCE) {
+		buf_u8(out, (row->flags & ROW_PLAYED) != 0);
+		return true;
+	}
 	intact = msgrow_read_body(q, row, &stored);
 	if (intact)
 		content_encode_for_storage(buf_bytes(&stored), row->conversation, row->mid, out);
@@ -98,6 +107,7 @@ static bool encode_record(struct quipu *q, const struct msgrow *row, struct buf 
 	buf_reserve(out, TIMELINE_RECORD_MAX + 256);
 	buf_u8(out, row->kind == QUIPU_MESSAGE_GROUP_CHANGE ? RECORD_GROUP_CHANGE :
 		    row->deleted_by			    ? RECORD_DELETED :
+		    row->kind == QUIPU_MESSAGE_VIEW_ONCE    ? RECORD_VIEW_ONCE :
 		    msgrow_is_chat(row)			    ? RECORD_CHAT :
 							      RECORD_CONTROL);
 	buf_u8(out, row->flags & RECORD_FLAGS);
@@ -202,7 +212,13 @@ static bool set_body(struct quipu *q, struct record *r, struct buf *encoded)
 		r->body.data = NULL;
 		return r->body.len == 0;
 	}
-	if (!r->type || !content_read(&c, &q->format, r->body) ||
+	if (r->type == RECORD_VIEW_ONCE) {
+		r->row.kind = QUIPU_MESSAGE_VIEW_ONCE;
+		r->row.flags |= r->body.len && r->body.data[0] ? ROW_PLAYED : 0;
+		r->body = bytes_of(NULL, 0);
+		return true;
+	}
+	if (!r->type || !content_read(&c, &q->format, r->body) || c.kind == CONTENT_VIEW_ONCE ||
 	    !content_matches_envelope(&c, r->row.conversation, r->row.mid) ||
 
 	    !msgrow_set_received(q, &r->row, &c, r->body,
@@ -223,11 +239,12 @@ static void merge_state(struct quipu *q, const struct record *r, struct msgrow *
 		for (i = 0; i < r->receipts.len; i += 9)
 			receipts_add(q, row, get_u64(r->receipts.data + i),
 				     r->receipts.data[i + 8]);
-	row->flags |= r->row.flags & (ROW_DELIVERED | ROW_READ);
+	row->flags |= r->row.flags & (ROW_DELIVERED | ROW_READ | ROW_PLAYED);
 	if (r->row.deleted_by && controls_may_alter(row, r->row.deleted_by, r->row.identity))
 		controls_delete(q, row, r->row.deleted_by);
 	else if (row->flags != before)
 		msgrow_update(q, row);
+	view_once_erase_if_opened(q, row);
 }
 
 static enum timeline_record import_message(struct quipu *q, const struct record *r)

@@ -3,7 +3,8 @@
  * A record holds one message with its delivery state, its attachment pointers and the fact of its
  * deletion; or one edit, reaction, timer change or verified group change. Records can be imported
  * in any order and any number of times. Pending, rejected, undecryptable and disappearing messages
- * are not exported; unsupported ones are. export.c describes the encoding.
+ * are not exported; unsupported ones are, and view-once messages without their content. export.c
+ * describes the encoding.
  *
  * Both functions work in any process, inside a local call or a hook of a module. */
 #ifndef QUIPU_CLIENT_TIMELINE_EXPORT_H

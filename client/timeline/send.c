@@ -2,15 +2,18 @@
  * decode, so that a message is never reported as sent and then lost. */
 #include "base/codec/utf8.h"
 #include "client/content/markup.h"
+#include "client/quipu_identity.h"
 #include "client/timeline/cancel.h"
 #include "client/timeline/exchange/queue.h"
 #include "client/timeline/expiry.h"
 #include "client/timeline/model/controls.h"
 #include "client/timeline/model/marks.h"
 #include "client/timeline/model/message.h"
+#include "client/timeline/model/polls.h"
 #include "client/timeline/send.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 
 #define TTL_MAX_S (30 * 86400)
 
@@ -63,14 +66,14 @@ static int check_ranges(const struct quipu_draft *draft, struct bytes text,
 }
 
 /* Sets the text and the ranges of the content, which then point into the empty `storage`. */
-static int set_text(const struct quipu_draft *draft, bool has_files, struct content *c,
+static int set_text(const struct quipu_draft *draft, bool may_be_empty, struct content *c,
 		    struct buf *storage, struct quipu_error *error)
 {
 	const char *text = draft->text ? draft->text : "";
 	struct rich_text rich;
 
 	c->text = bytes_of(text, draft->text && draft->text_size ? draft->text_size : strlen(text));
-	if (!c->text.len && !has_files)
+	if (!c->text.len && !may_be_empty)
 		return runtime_fail(error, QUIPU_ERR_INVALID, "empty",
 				    "cannot send: the message is empty");
 	if (check_text("message", c->text, QUIPU_TEXT_MAX, error) ||
@@ -139,7 +142,8 @@ static int set_reply(struct quipu *q, uint64_t to, uint64_t id, struct content *
 				    "cannot reply to message %" PRIu64
 				    ": no such message in this conversation",
 				    id);
-	c->kind = CONTENT_REPLY;
+	if (c->kind == CONTENT_TEXT)
+		c->kind = CONTENT_REPLY;
 	set_reference(c, &target);
 	return QUIPU_OK;
 }
@@ -189,23 +193,36 @@ static int set_mid(struct quipu *q, uint64_t to, const char *key, struct content
 	return QUIPU_OK;
 }
 
-int timeline_compose(struct quipu *q, uint64_t to, const struct quipu_draft *draft, bool has_files,
-		     struct content *c, struct buf *storage, struct quipu_sent *sent,
-		     struct quipu_error *error)
+/* Completes content whose kind and own fields are set. */
+static int apply_draft(struct quipu *q, uint64_t to, const struct quipu_draft *draft,
+		       bool may_be_empty, struct content *c, struct buf *storage,
+		       struct quipu_sent *sent, struct quipu_error *error)
 {
 	int rv;
 
-	memset(c, 0, sizeof *c);
-	*sent = (struct quipu_sent){ 0 };
-	c->kind = CONTENT_TEXT;
 	/* The timer that the user saw applies, however long the message then waits. */
 	c->timer_s = draft->ttl_s ? draft->ttl_s : conversation_timer_s(q, to);
-	if (check_options(to, draft, error) || set_text(draft, has_files, c, storage, error))
+	if (check_options(to, draft, error) || set_text(draft, may_be_empty, c, storage, error))
 		return QUIPU_ERR_INVALID;
 	rv = set_mid(q, to, draft->idempotency_key, c, sent, error);
 	if (rv || sent->duplicate || !draft->reply_to)
 		return rv;
 	return set_reply(q, to, draft->reply_to, c, error);
+}
+
+int timeline_compose(struct quipu *q, uint64_t to, const struct quipu_draft *draft, bool has_files,
+		     struct content *c, struct buf *storage, struct quipu_sent *sent,
+		     struct quipu_error *error)
+{
+	bool once = draft->flags & QUIPU_SEND_VIEW_ONCE;
+
+	*c = (struct content){ .kind = once ? CONTENT_VIEW_ONCE : CONTENT_TEXT };
+	*sent = (struct quipu_sent){ 0 };
+	if (once && (!has_files || (draft->text && *draft->text)))
+		return reject(error, "a view-once message has one file and no text");
+	if (once && to == q->account)
+		return reject(error, "a note to self cannot be a view-once message");
+	return apply_draft(q, to, draft, has_files, c, storage, sent, error);
 }
 
 /* ---- Queuing ----------------------------------------------------------------------------- */
@@ -243,6 +260,86 @@ int quipu_send(struct quipu *q, uint64_t conversation, const struct quipu_draft 
 		rv = queue_content(q, conversation, &c, draft->ttl_s, &result.id, error);
 	prim_wipe_buf(&storage);
 	return leave(q, rv, result, sent, error);
+}
+
+/* Sends one of the kinds of quipu_kinds.h, whose texts have no ranges. */
+static int send_kind(struct quipu *q, uint64_t to, const struct quipu_draft *draft,
+		     struct content *c, struct quipu_sent *sent, struct quipu_error *error)
+{
+	struct quipu_draft plain = *draft;
+	struct quipu_sent result = { 0 };
+	int rv = enter(q, error);
+
+	if (rv)
+		return rv;
+	plain.n_ranges = plain.flags = 0;
+	rv = apply_draft(q, to, &plain, c->kind == CONTENT_LOCATION, c, NULL, &result, error);
+	if (!rv && !result.duplicate)
+		rv = queue_content(q, to, c, draft->ttl_s, &result.id, error);
+	return leave(q, rv, result, sent, error);
+}
+
+int quipu_send_poll(struct quipu *q, uint64_t conversation, const struct quipu_draft *draft,
+		    const char *const *options, size_t n, bool multiple, struct quipu_sent *sent,
+		    struct quipu_error *error)
+{
+	struct content c = { .kind = CONTENT_POLL, .flags = multiple ? CONTENT_MULTIPLE : 0 };
+	struct buf lines = BUF_INIT;
+	int rv = QUIPU_OK;
+
+	if (n < 2 || n > QUIPU_OPTIONS_MAX)
+		return runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
+				    "cannot send: the poll has %zu options, and needs 2 to %d", n,
+				    QUIPU_OPTIONS_MAX);
+	buf_reserve(&lines,
+		    n * (QUIPU_OPTION_MAX + 1) + 1); /* growing would leave unwiped copies */
+	for (size_t i = 0; i < n && !rv; i++) {
+		rv = strchr(options[i], '\n') ?
+			     reject(error, "an option has several lines") :
+			     check_text("option", bytes_text(options[i]), QUIPU_OPTION_MAX, error);
+		if (!rv)
+			buf_printf(&lines, "%s\n", options[i]);
+	}
+	c.options = buf_bytes(&lines);
+	if (!rv)
+		rv = send_kind(q, conversation, draft, &c, sent, error);
+	prim_wipe_buf(&lines);
+	return rv;
+}
+
+static uint32_t to_position_units(double degrees)
+{
+	return (uint32_t)(degrees * CONTENT_UNITS_PER_DEGREE + 0.5);
+}
+
+int quipu_send_location(struct quipu *q, uint64_t conversation, const struct quipu_draft *draft,
+			const struct quipu_location *location, struct quipu_sent *sent,
+			struct quipu_error *error)
+{
+	double north = location->latitude + 90, east = location->longitude + 180;
+	struct content c = { .kind = CONTENT_LOCATION, .position.present = true };
+
+	if (!(north >= 0 && north <= 180 && east >= 0 && east <= 360)) /* also rejects NaN */
+		return reject(error,
+			      "the latitude must be from -90 to 90 degrees, and the longitude "
+			      "from -180 to 180");
+	c.position.latitude = to_position_units(north);
+	c.position.longitude = to_position_units(east);
+	c.position.accuracy_m = location->accuracy_m;
+	return send_kind(q, conversation, draft, &c, sent, error);
+}
+
+int quipu_send_card(struct quipu *q, uint64_t conversation, const struct quipu_draft *draft,
+		    const char *number, struct quipu_sent *sent, struct quipu_error *error)
+{
+	struct content c = { .kind = CONTENT_CARD };
+	char e164[QUIPU_NUMBER_SIZE];
+	int rv = quipu_complete_number(q, number, e164, error);
+
+	if (rv)
+		return rv;
+	c.phone = strtoull(e164 + 1, NULL, 10);
+	return send_kind(q, conversation, draft, &c, sent, error);
 }
 
 int quipu_set_timer(struct quipu *q, uint64_t account, uint32_t seconds, struct quipu_sent *sent,
@@ -336,36 +433,32 @@ int quipu_forward(struct quipu *q, uint64_t message, uint64_t conversation, stru
 	struct action a;
 	const struct content *source = &a.current.content;
 	int rv = begin_action(q, &a, "forward", message, error);
+	bool is_retry;
 
 	if (rv)
 		return rv;
+	is_retry = a.target.flags & ROW_REJECTED && a.target.conversation == conversation;
 	if (!a.current.readable)
 		rv = deny(&a, "it is unreadable", error);
-	else if (a.target.kind != QUIPU_MESSAGE_TEXT)
-		rv = deny(&a, "it is not a text message", error);
+	else if (a.target.kind == QUIPU_MESSAGE_VIEW_ONCE)
+		rv = deny(&a, "it may be viewed only once", error);
+	else if (!is_retry && !content_is_forwardable(source->kind))
+		rv = deny(&a, "it belongs to its conversation", error);
 	else if (a.target.flags & ROW_NOT_UPLOADED)
 		rv = deny(&a, "its upload has failed; attach the files again", error);
-	else if (source->flags & CONTENT_VIEW_ONCE)
-		rv = deny(&a, "it may be viewed only once", error);
 	else if (!conversation)
 		rv = reject(error, "the conversation ID is 0");
 	else
 		rv = check_text("message", source->text, QUIPU_TEXT_MAX, error);
-	a.content.kind = CONTENT_TEXT;
-	a.content.text = source->text;
-	a.content.ranges = source->ranges;
-	a.content.attachments_n = source->attachments_n;
-	memcpy(a.content.attachments, source->attachments, sizeof a.content.attachments);
-	a.content.forwarded = source->forwarded;
-	if (a.target.flags & ROW_REJECTED && a.target.conversation == conversation) {
-		a.content.timer_s = a.target.timer_s;
+	a.content = *source;
+	memset(a.content.mid, 0, sizeof a.content.mid);
+	a.content.timer_s = is_retry ? a.target.timer_s : 0;
+	if (is_retry) {
 		a.ttl_s = a.target.flags & ROW_TTL ? a.target.timer_s : 0;
-		if (source->kind == CONTENT_REPLY) {
-			a.content.kind = CONTENT_REPLY;
-			a.content.ref = source->ref;
-		}
-	} else if (a.content.forwarded < UINT32_MAX) {
-		a.content.forwarded++;
+	} else {
+		a.content.kind = source->kind == CONTENT_REPLY ? CONTENT_TEXT : source->kind;
+		a.content.ref.sender = 0;
+		a.content.forwarded += source->forwarded < UINT32_MAX;
 	}
 	if (!a.content.timer_s)
 		a.content.timer_s = conversation_timer_s(q, conversation);
@@ -462,6 +555,45 @@ int quipu_pin_message(struct quipu *q, uint64_t message, bool on, struct quipu_s
 		rv = begin_control(&a, on ? CONTENT_PIN : CONTENT_UNPIN, error);
 	else
 		rv = deny(&a, "only the admins of this group can", error);
+	return end_action(q, &a, rv, a.target.conversation, sent, error);
+}
+
+static int begin_poll_control(struct quipu *q, struct action *a, enum content_kind kind,
+			      struct quipu_error *error)
+{
+	if (a->target.kind != QUIPU_MESSAGE_POLL)
+		return deny(a, "it is not a poll", error);
+	if (polls_closing(q, &a->target))
+		return deny(a, "the poll is closed", error);
+	return begin_control(a, kind, error);
+}
+
+int quipu_vote(struct quipu *q, uint64_t message, uint32_t choices, struct quipu_sent *sent,
+	       struct quipu_error *error)
+{
+	struct action a;
+	int rv = begin_action(q, &a, "vote on", message, error);
+
+	if (rv)
+		return rv;
+	rv = begin_poll_control(q, &a, CONTENT_VOTE, error);
+	if (!rv && !polls_allows(&a.current.content, choices))
+		rv = runtime_fail(error, QUIPU_ERR_INVALID, "invalid",
+				  "cannot vote: the poll lacks such an option, or allows only one");
+	a.content.choices = choices;
+	return end_action(q, &a, rv, a.target.conversation, sent, error);
+}
+
+int quipu_close_poll(struct quipu *q, uint64_t message, struct quipu_sent *sent,
+		     struct quipu_error *error)
+{
+	struct action a;
+	int rv = begin_action(q, &a, "close", message, error);
+
+	if (rv)
+		return rv;
+	rv = a.target.author == q->account ? begin_poll_control(q, &a, CONTENT_POLL_CLOSE, error) :
+					     deny(&a, "only its author can", error);
 	return end_action(q, &a, rv, a.target.conversation, sent, error);
 }
 

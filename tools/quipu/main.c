@@ -97,6 +97,9 @@ static const struct cli_option options[] = {
 	{ "file", 'F', "PATH", "Attach a file. May be repeated.", CLI_CUSTOM(add_file) },
 	{ "original", 0, NULL, "Send images and videos unchanged, including any location metadata.",
 	  FLAG(original) },
+	{ "once", 0, NULL, "Let each recipient open the photo, video or audio file only once.",
+	  FLAG(once) },
+	{ "multiple", 0, NULL, "Let each voter choose several options.", FLAG(multiple) },
 	{ "local", 0, NULL, "Delete the message from this device only.", FLAG(local) },
 	{ "multiline", 0, NULL, "Send all of standard input as one message.", FLAG(multiline) },
 	{ "verbatim", 0, NULL, "Send the text as it is, without formatting or mentions.",
@@ -189,7 +192,7 @@ static const struct cli_command commands[] = {
 			 "/help for commands and /quit to exit.\n" ABOUT_CHAT,
 	  .example = "quipu chat bob" },
 	{ "send", "CHAT [TEXT...]", "Send a message or files", RUN(cmd_send), .text_from = 2,
-	  .options = "file original multiline verbatim id ttl",
+	  .options = "file original once multiline verbatim id ttl",
 	  .description =
 		  "Without TEXT or --file, sends each line of standard input as a "
 		  "message. Exits when the server has acknowledged all messages. In a "
@@ -226,6 +229,40 @@ static const struct cli_command commands[] = {
 	  .description = "Sends a copy of the message, with its attachments, to the chat TO. Use "
 			 "--message to forward an earlier one.\n" ABOUT_CHAT,
 	  .example = "quipu forward bob trip" },
+	{ "poll", "", "Create polls and vote",
+	  .description = "\"quipu history\" shows a poll with its numbered options, and who "
+			 "has voted for each.",
+	  .example = "quipu poll create trip 'Which day?' Friday Saturday\n"
+		     "quipu poll vote trip 2" },
+	{ "poll create", "CHAT QUESTION OPTION...", "Send a poll", RUN(cmd_poll_create),
+	  .text_from = 2, .options = "multiple",
+	  .description = "A poll has 2 to 12 options. Everyone in the chat sees who votes for "
+			 "which.\n" ABOUT_CHAT,
+	  .example = "quipu poll create --multiple trip 'Which days?' Friday Saturday Sunday" },
+	{ "poll vote", "CHAT [NUMBER...]", "Vote on the last poll", RUN(cmd_poll_vote),
+	  .options = "message",
+	  .description = "Replaces your vote with the options that have these numbers, or "
+			 "retracts it. Use --message to vote on an earlier poll.\n" ABOUT_CHAT,
+	  .example = "quipu poll vote trip 1 3" },
+	{ "poll close", "CHAT", "Close your last poll", RUN(cmd_poll_close), .options = "message",
+	  .description =
+		  "Later votes do not count. Use --message to close an earlier poll.\n" ABOUT_CHAT,
+	  .example = "quipu poll close trip" },
+	{ "location", "CHAT POSITION [LABEL...]", "Send a location", RUN(cmd_location),
+	  .text_from = 2,
+	  .description = "POSITION is LATITUDE,LONGITUDE in degrees, optionally followed by a "
+			 "comma and the accuracy in meters.\n" ABOUT_CHAT,
+	  .example = "quipu location bob 48.8583,2.2944 'Eiffel Tower'" },
+	{ "card", "CHAT NUMBER NAME...", "Send a contact card", RUN(cmd_card), .text_from = 2,
+	  .description = "Sends a phone number with a name. The recipient can use the number "
+			 "as the CHAT of any command.\n" ABOUT_CHAT,
+	  .example = "quipu card bob +12025550123 Carol" },
+	{ "open", "CHAT", "Open the last unopened view-once message", RUN(cmd_open),
+	  .options = "message sync",
+	  .description = "Erases the message on all your devices, and writes its photo, video "
+			 "or audio to standard output, which must be a pipe. The sender sees "
+			 "that you have opened it.\n" ABOUT_CHAT,
+	  .example = "quipu open bob | mpv -" },
 	{ "history", "[CHAT]", "Show past messages", RUN(cmd_history),
 	  .options = "count since sync remote all",
 	  .description = "Prints the messages stored on this device, oldest first. Without "

@@ -14,6 +14,7 @@
 #include "client/timeline/model/controls.h"
 #include "client/timeline/model/resend_rows.h"
 #include "client/timeline/model/state.h"
+#include "client/timeline/model/view_once.h"
 
 #include <stdio.h>
 
@@ -163,7 +164,10 @@ static void settle(struct quipu *q, struct msgrow *row, const struct client_sett
 	if (message_kind(row->kind).expires && row->timer_s)
 		row->expires_ms = start_ms + row->timer_s * 1000ull;
 	msgrow_update(q, row);
-	controls_apply(q, row, !accepted);
+	view_once_erase_if_opened(q, row);
+	/* The places of votes and closings decide which votes count. */
+	controls_apply(q, row,
+		       !accepted || row->effect == EFFECT_VOTE || row->effect == EFFECT_POLL_CLOSE);
 	place_rejected(q, row);
 	if (cancelled_text && accepted) {
 		delete_for_everyone(q, row);

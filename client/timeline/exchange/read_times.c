@@ -2,13 +2,14 @@
  *
  * The read marker cannot do that: it has no time, and stays below a message that was skipped. The
  * reading device therefore queues each such message in `due_read_times`, and the holder sends them
- * in CONTENT_READ_TIMES. A voice note that was played takes the same path.
+ * in CONTENT_READ_TIMES. A played voice note or an opened view-once message takes the same path.
  *
  * An entry is the author (u64), the message ID, the milliseconds since it was read (u64), which do
  * not depend on the sender's clock being right, and flags (u8), of which a reader ignores unknown
  * ones. `read_times` keeps the entries whose message has yet to be decrypted. */
 #include "base/minmax.h"
 #include "client/timeline/exchange/read_times.h"
+#include "client/timeline/model/view_once.h"
 
 #define ENTRY_LEN (8 + CONTENT_MID_LEN + 8 + 1)
 #define ENTRY_PLAYED 1
@@ -42,6 +43,7 @@ static void set_played(struct quipu *q, struct msgrow *row)
 {
 	row->flags |= ROW_PLAYED;
 	row->updated = counter_add(q, COUNTER_CHANGES, 1);
+	view_once_erase_if_opened(q, row);
 }
 
 void read_times_play(struct quipu *q, struct msgrow *row)

@@ -10,6 +10,7 @@
 #include "client/timeline/model/controls.h"
 #include "client/timeline/model/current.h"
 #include "client/timeline/model/pools.h"
+#include "client/timeline/model/view_once.h"
 
 #include <stdio.h>
 
@@ -148,6 +149,7 @@ static void insert_and_apply(struct quipu *q, struct msgrow *row, struct bytes b
 					 row->flags & ~(unsigned)ROW_ORPHAN;
 	msgrow_insert(q, row, body);
 	controls_adopt(q, row);
+	view_once_erase_if_opened(q, row);
 	controls_apply(q, row, announce);
 	pools_trim_controls(q, row);
 	pools_trim(q, row->pool, row->author);

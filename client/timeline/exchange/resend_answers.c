@@ -161,7 +161,9 @@ static bool is_owed(struct quipu *q, const struct msgrow *row, uint64_t account)
 	bool rejected = account == q->account ? msgrow_never_left(row) : row->flags & ROW_REJECTED;
 
 	return row->kind != QUIPU_MESSAGE_GROUP_CHANGE && !msgrow_is_pending(row) && !rejected &&
-	       !is_withdrawn(q, row) && was_meant_for(q, row, account);
+	       !is_withdrawn(q, row) && was_meant_for(q, row, account) &&
+	       !(row->kind == QUIPU_MESSAGE_VIEW_ONCE &&
+		 controls_latest(q, row, EFFECT_OPENED, account));
 }
 
 /* Reports messages that were resent after a restore (`sent_in` is their group) as undelivered, if

@@ -4,8 +4,8 @@
  * the target: a reader looks up the latest of each in the order of the timeline. The result
  * therefore does not depend on the order of arrival, and a rejected edit needs no undoing.
  *
- * An author's control message, other than a reaction, has an effect only if the identity key that
- * authenticated it has also authenticated its target.
+ * An author's control message, except for EFFECTS_OF_ANYONE, has an effect only if the identity key
+ * that authenticated it has also authenticated its target.
  *
  * A deletion erases the target and its edits and reactions. That is irreversible, so a deletion
  * from this device only conceals its target until the server has accepted it. */
@@ -14,6 +14,7 @@
 #include "client/timeline/model/current.h"
 #include "client/timeline/model/pools.h"
 #include "client/timeline/model/resend_rows.h"
+#include "client/timeline/model/view_once.h"
 
 #include <stdio.h>
 
@@ -75,7 +76,7 @@ void controls_apply(struct quipu *q, struct msgrow *control, bool announce)
 	}
 	if (!msgrow_is_chat(&target))
 		return;
-	if (control->effect != EFFECT_REACTION &&
+	if (!(1u << control->effect & EFFECTS_OF_ANYONE) &&
 	    !controls_may_alter(&target, control->author, control->identity)) {
 		control->effect = EFFECT_NONE;
 		msgrow_update(q, control);
@@ -103,6 +104,7 @@ void controls_apply(struct quipu *q, struct msgrow *control, bool announce)
 		target.updated = counter_add(q, COUNTER_CHANGES, 1);
 	target.flags |= ROW_TARGETED;
 	call_records_update_flags(q, &target);
+	view_once_erase_if_opened(q, &target);
 	if (control->effect == EFFECT_DELETE && control->task == TASK_NONE)
 		controls_delete(q, &target, control->author);
 	else
@@ -144,9 +146,9 @@ void controls_adopt(struct quipu *q, struct msgrow *target)
 		db_exec(q->db,
 			"UPDATE messages SET effect = 0 WHERE id IN"
 			" (SELECT id" OF_TARGET
-			" AND effect <> ? AND author = ? AND identity <> ?)",
-			"iiiii", target->conversation, target->key, EFFECT_REACTION, target->author,
-			target->identity);
+			" AND (1 << effect) & ? = 0 AND author = ? AND identity <> ?)",
+			"iiiii", target->conversation, target->key, EFFECTS_OF_ANYONE,
+			target->author, target->identity);
 	adopt_orphans(q, target);
 	/* The edits now share the lifetime of their target; see limit_orphaned_edit(). */
 	if (msgrow_has_known_timer(target))

@@ -49,7 +49,7 @@ void current_load(struct quipu *q, const struct msgrow *row, struct current *c)
 	c->corrupt = row->kind == QUIPU_MESSAGE_CORRUPT;
 	if (c->deleted_by || row->lane == LANE_HIDDEN || !message_kind(row->kind).has_content)
 		return;
-	c->readable = read_content(q, row, &c->body, &c->content);
+	c->readable = msgrow_is_spent(row) || read_content(q, row, &c->body, &c->content);
 	c->corrupt = !c->readable;
 	if (c->corrupt)
 		memset(&c->content, 0, sizeof c->content);

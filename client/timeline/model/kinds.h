@@ -14,7 +14,12 @@ enum row_effect {
 	EFFECT_DELETE = 3,
 	EFFECT_CALL_STATUS = 4,
 	EFFECT_PIN = 5,
+	EFFECT_VOTE = 6,
+	EFFECT_POLL_CLOSE = 7,
+	EFFECT_OPENED = 8,
 };
+/* One bit for each effect that needs no authority over the target. */
+#define EFFECTS_OF_ANYONE (1u << EFFECT_REACTION | 1u << EFFECT_VOTE | 1u << EFFECT_OPENED)
 
 struct message_kind {
 	const char *name; /* in JSON; NULL for a number that is not a kind */

@@ -5,7 +5,12 @@
 #include "client/timeline/model/current.h"
 #include "client/timeline/model/marks.h"
 #include "client/timeline/model/message.h"
+#include "client/timeline/model/polls.h"
 #include "client/timeline/model/resend_rows.h"
+#include "client/timeline/model/view_once.h"
+
+#include <inttypes.h>
+#include <stdio.h>
 
 #define EXCERPT_MAX 120 /* bytes */
 /* Reactions and receipts per message. Former members count too, so this is not a natural limit. */
@@ -177,6 +182,27 @@ static void fill_change(struct quipu *q, void *result, const struct msgrow *row,
 	buf_release(&body);
 }
 
+static const struct quipu_location *describe_location(void *result, const struct content *c)
+{
+	struct quipu_location *l = result_alloc(result, sizeof *l);
+	const double units = CONTENT_UNITS_PER_DEGREE;
+
+	l->latitude = (c->position.latitude - 90 * units) / units;
+	l->longitude = (c->position.longitude - 180 * units) / units;
+	l->accuracy_m = c->position.accuracy_m;
+	return l;
+}
+
+static const struct quipu_card *describe_card(void *result, const struct content *c)
+{
+	struct quipu_card *card = result_alloc(result, sizeof *card);
+	char number[24];
+
+	snprintf(number, sizeof number, "+%" PRIu64, c->phone);
+	card->number = copy_text(result, bytes_text(number));
+	return card;
+}
+
 static enum quipu_delivery delivery_of(struct quipu *q, const struct msgrow *row)
 {
 	return row->author != q->account  ? QUIPU_DELIVERY_INCOMING :
@@ -234,7 +260,15 @@ static void fill_content(struct quipu *q, void *result, const struct msgrow *row
 	m->pinned_by = marks_pinned_by(q, row);
 	if (c->kind == CONTENT_CALL)
 		call_records_fill(q, result, row, c, m);
-	if (c->attachments_n)
+	if (c->kind == CONTENT_POLL)
+		m->poll = polls_tally(q, result, row, c);
+	if (c->kind == CONTENT_LOCATION)
+		m->location = describe_location(result, c);
+	if (c->kind == CONTENT_CARD)
+		m->card = describe_card(result, c);
+	if (row->kind == QUIPU_MESSAGE_VIEW_ONCE)
+		m->view_once = view_once_describe(q, result, row, c);
+	else if (c->attachments_n)
 		fill_attachments(q, result, row, c, m);
 	if (c->ranges.len)
 		fill_ranges(q, result, c, m);
@@ -293,9 +327,9 @@ struct quipu_message *timeline_preview(struct quipu *q, void *result, const stru
 	struct msgrow row = { .conversation = c->conversation,
 			      .author = q->account,
 			      .device = q->device,
-			      .kind = QUIPU_MESSAGE_TEXT,
 			      .task = TASK_QUEUED };
 
+	message_kind_of_content(c->kind, &row.kind);
 	memcpy(row.mid, c->mid, sizeof row.mid);
 	message_fill_metadata(q, &row, m);
 	fill_content(q, result, &row, c, m);
@@ -304,8 +338,8 @@ struct quipu_message *timeline_preview(struct quipu *q, void *result, const stru
 
 /* ---- Attachments -------------------------------------------------------------------------- */
 
-bool message_find_attachment(struct quipu *q, uint64_t id, struct msgrow *row,
-			     struct current *current)
+static bool find_attachment(struct quipu *q, uint64_t id, bool view_once, struct msgrow *row,
+			    struct current *current)
 {
 	if (!msgrow_get(
 		    q,
@@ -314,7 +348,7 @@ bool message_find_attachment(struct quipu *q, uint64_t id, struct msgrow *row,
 			      " WHERE attachment <> 0 AND attachment <= ? ORDER BY attachment DESC",
 			      "i", id),
 		    row) ||
-	    msgrow_has_expired(q, row))
+	    msgrow_has_expired(q, row) || (row->kind == QUIPU_MESSAGE_VIEW_ONCE && !view_once))
 		return false;
 	current_load(q, row, current);
 	if (id - row->attachment < current->content.attachments_n)
@@ -323,13 +357,19 @@ bool message_find_attachment(struct quipu *q, uint64_t id, struct msgrow *row,
 	return false;
 }
 
-bool timeline_get_attachment(struct quipu *q, uint64_t id, struct attachment *a,
-			     struct buf *storage)
+bool message_find_attachment(struct quipu *q, uint64_t id, struct msgrow *row,
+			     struct current *current)
+{
+	return find_attachment(q, id, false, row, current);
+}
+
+static bool get_attachment(struct quipu *q, uint64_t id, bool view_once, struct attachment *a,
+			   struct buf *storage)
 {
 	struct current current;
 	struct msgrow row;
 
-	if (!message_find_attachment(q, id, &row, &current))
+	if (!find_attachment(q, id, view_once, &row, &current))
 		return false;
 	*a = current.content.attachments[id - row.attachment];
 	prim_wipe_buf(storage);
@@ -337,4 +377,16 @@ bool timeline_get_attachment(struct quipu *q, uint64_t id, struct attachment *a,
 	buf_init(&current.body);
 	current_release(&current);
 	return true;
+}
+
+bool timeline_get_attachment(struct quipu *q, uint64_t id, struct attachment *a,
+			     struct buf *storage)
+{
+	return get_attachment(q, id, false, a, storage);
+}
+
+bool timeline_get_any_attachment(struct quipu *q, uint64_t id, struct attachment *a,
+				 struct buf *storage)
+{
+	return get_attachment(q, id, true, a, storage);
 }

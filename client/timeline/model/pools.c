@@ -3,11 +3,13 @@
  * oldest row, and a full pool takes from the sender that has the most, so a flood displaces itself
  * first. The chat messages of accepted conversations are in no pool. */
 #include "client/timeline/model/consent.h"
+#include "client/timeline/model/polls.h"
 #include "client/timeline/model/pools.h"
 #include "client/timeline/model/resend_rows.h"
 #include "client/timeline/model/state.h"
 
-/* Edits or reactions of one account to one message. Only the latest has an effect. */
+/* Control messages of one kind, from one account to one message. Only one has an effect: the
+ * latest, or polls_decisive_control(), which is kept in addition. */
 #define CONTROLS_MAX 32
 
 static const struct {
@@ -126,14 +128,18 @@ static void charge_superseded_edits(struct quipu *q, const struct msgrow *edit)
 void pools_trim_controls(struct quipu *q, const struct msgrow *control)
 {
 	struct msgrow row;
+	uint64_t kept;
 
 	if (!control->target || control->author == q->account)
 		return;
+	kept = polls_decisive_control(q, control);
 	while (msgrow_get(q,
-			  db_scalar(q->db, "SELECT id" SIMILAR_CONTROLS " LIMIT 1 OFFSET ?",
-				    "iiiiii", control->conversation, control->target,
+			  db_scalar(q->db,
+				    "SELECT id FROM (SELECT id" SIMILAR_CONTROLS
+				    " LIMIT 2 OFFSET ?) WHERE id <> ?",
+				    "iiiiiii", control->conversation, control->target,
 				    control->effect, control->author, control->identity,
-				    CONTROLS_MAX),
+				    CONTROLS_MAX, kept),
 			  &row)) {
 		msgrow_erase_body(q, &row);
 		msgrow_delete(q, &row);

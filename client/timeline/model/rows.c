@@ -440,7 +440,10 @@ static bool describe_content(const struct quipu *q, struct msgrow *r, const stru
 	r->flags = unknown ? r->flags | ROW_KEPT : r->flags & ~(unsigned)ROW_KEPT;
 	r->lane = LANE_VISIBLE;
 	r->timer_s = unknown && cls != CLASS_MESSAGE ? 0 : c->timer_s;
-	r->n_attachments = c->attachments_n;
+	/* No device of its author keeps or downloads the file of a view-once message. */
+	r->n_attachments = c->kind == CONTENT_VIEW_ONCE && r->author == q->account ?
+				   0 :
+				   c->attachments_n;
 	if (ranges_mention(c, q->account))
 		r->flags |= ROW_MENTIONS_ME;
 	if (cls == CLASS_CONTROL && !message_kind(r->kind).notice)
@@ -475,7 +478,8 @@ int msgrow_set_content(const struct quipu *q, struct msgrow *r, const struct con
 	/* The fields that concern only the transmission are not stored. */
 	stored.head.len = stored.profile_version = stored.number = 0;
 	/* Growing the buffer would leave copies of the plaintext in freed memory. */
-	buf_reserve(body, c->attachments_n ? 2 * CONTENT_MAX : c->text.len + c->ranges.len + 256);
+	buf_reserve(body, c->attachments_n ? 2 * CONTENT_MAX :
+					     c->text.len + c->ranges.len + c->options.len + 256);
 	return content_encode(&stored, body, e);
 }
 

@@ -97,7 +97,7 @@ enum row_flag {
 	ROW_REPORTED_DELETED = 524288, /* a placeholder that has got a deletion answer */
 	ROW_RECALLED = 1048576,	       /* it must return from the outbox to the queue */
 	ROW_MENTIONS_ME = 2097152,
-	ROW_PLAYED = 16777216, /* see quipu_mark_played() */
+	ROW_PLAYED = 16777216, /* see quipu_mark_played(); a view-once message was opened */
 };
 
 /* The rows that other accounts cause without the user's consent or knowledge (pools.c). */
@@ -161,6 +161,12 @@ static inline bool msgrow_never_left(const struct msgrow *r)
 static inline bool msgrow_has_known_timer(const struct msgrow *r)
 {
 	return r->flags & ROW_KEPT ? r->lane == LANE_VISIBLE : message_kind(r->kind).composed;
+}
+
+/* Returns true for a view-once message whose content this device has erased, or never had. */
+static inline bool msgrow_is_spent(const struct msgrow *r)
+{
+	return r->kind == QUIPU_MESSAGE_VIEW_ONCE && r->bytes <= ROW_OVERHEAD_BYTES;
 }
 
 /* An expired row keeps its body until the next batch of erasures, or longer on a full disk. */

@@ -44,6 +44,12 @@ void search_words(const struct content *c, struct buf *out, struct buf *scratch)
 		buf_u8(scratch, ' ');
 		buf_put(scratch, c->attachments[i].name.data, c->attachments[i].name.len);
 	}
+	if (c->options.len) {
+		buf_u8(scratch, ' ');
+		buf_put(scratch, c->options.data, c->options.len);
+	}
+	if (c->phone)
+		buf_printf(scratch, " +%llu", (unsigned long long)c->phone);
 	text_fold(out, buf_bytes(scratch));
 }
 

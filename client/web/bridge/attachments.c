@@ -87,7 +87,7 @@ static int send_data(struct bridge_call *c)
 	struct quipu_file files[QUIPU_ATTACHMENTS_MAX];
 	struct quipu_draft draft = *param_draft(c);
 
-	draft.flags |= QUIPU_SEND_DETACHED;
+	draft.flags |= QUIPU_SEND_DETACHED | (param_bool(c, "viewOnce") ? QUIPU_SEND_VIEW_ONCE : 0);
 	for (size_t i = 0; i < json_array_size(json) && i < QUIPU_ATTACHMENTS_MAX; i++)
 		files[i] = parse_file(c, json_array_get(json, i));
 	return quipu_send_data(c->q, param_id(c, "conversation"), &draft, files,
@@ -136,6 +136,12 @@ static int read_attachment(struct bridge_call *c)
 {
 	return quipu_read_attachment(c->q, param_uint(c, "attachment"), write_sink,
 				     (void *)(uintptr_t)param_u32(c, "sink"), bridge_op(c));
+}
+
+static int read_once(struct bridge_call *c)
+{
+	return quipu_open_once(c->q, param_uint(c, "message"), write_sink,
+			       (void *)(uintptr_t)param_u32(c, "sink"), bridge_op(c));
 }
 
 static int find_missing(struct bridge_call *c)
@@ -204,12 +210,13 @@ static void on_close(struct quipu *q)
 static const struct bridge_method methods[] = {
 	/* `header` is the first 4,096 bytes of the file. */
 	{ "inspectFile", "name:string header:bytes", NULL, inspect_file },
-	{ "sendData", "conversation:id files:any " DRAFT_PARAMS, send_data, NULL },
+	{ "sendData", "conversation:id files:any viewOnce?bool " DRAFT_PARAMS, send_data, NULL },
 	{ "getUploads", "", get_uploads, state_result },
 	/* A failed upload is also tried again when the engine starts. */
 	{ "retryUpload", "upload:id", retry_upload, NULL },
 	{ "cancelUpload", "upload:id", cancel_upload, NULL },
 	{ "readAttachment", "attachment:uint sink:u32", read_attachment, NULL },
+	{ "readOnce", "message:uint sink:u32", read_once, NULL },
 	/* Returns those of the attachments whose message was deleted or has expired. */
 	{ "missingAttachments", "attachments:uints", find_missing, state_result },
 	{ "getStorage", "", get_storage, bridge_out_storage },

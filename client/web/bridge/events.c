@@ -85,7 +85,8 @@ static void on_message(struct quipu *q, const struct quipu_event *event)
 		if (m->author != q->account && m->target.author == q->account && m->text_size)
 			add_id(&pending.reactions, m->conversation);
 	} else if (event->type == QUIPU_EVENT_SETTLED && m->delivery == QUIPU_DELIVERY_REJECTED &&
-		   m->kind != QUIPU_MESSAGE_CALL_STATUS && strcmp(m->problem, "cancelled") != 0) {
+		   m->kind != QUIPU_MESSAGE_CALL_STATUS && m->kind != QUIPU_MESSAGE_OPENED &&
+		   strcmp(m->problem, "cancelled") != 0) {
 		runtime_fail(&error, QUIPU_ERR_SERVER, m->problem, "cannot change the message: %s",
 			     quipu_explain(m->problem));
 		bridge_forward(

@@ -48,6 +48,43 @@ static int send_text(struct bridge_call *c)
 	return quipu_send(c->q, param_id(c, "conversation"), param_draft(c), c->out, &c->error);
 }
 
+static int send_poll(struct bridge_call *c)
+{
+	size_t n;
+	const char *const *options = param_strings(c, "options", &n);
+
+	return quipu_send_poll(c->q, param_id(c, "conversation"), param_draft(c), options, n,
+			       param_bool(c, "multiple"), NULL, &c->error);
+}
+
+static int vote(struct bridge_call *c)
+{
+	return quipu_vote(c->q, param_uint(c, "message"), param_u32(c, "choices"), NULL, &c->error);
+}
+
+static int close_poll(struct bridge_call *c)
+{
+	return quipu_close_poll(c->q, param_uint(c, "message"), NULL, &c->error);
+}
+
+static int send_location(struct bridge_call *c)
+{
+	const struct quipu_location location = {
+		.latitude = json_number_value(json_object_get(c->params, "latitude")),
+		.longitude = json_number_value(json_object_get(c->params, "longitude")),
+		.accuracy_m = param_u32(c, "accuracyM"),
+	};
+
+	return quipu_send_location(c->q, param_id(c, "conversation"), param_draft(c), &location,
+				   NULL, &c->error);
+}
+
+static int send_card(struct bridge_call *c)
+{
+	return quipu_send_card(c->q, param_id(c, "conversation"), param_draft(c),
+			       param_string(c, "number"), NULL, &c->error);
+}
+
 static int forward(struct bridge_call *c)
 {
 	c->out = result_new(sizeof(struct quipu_sent));
@@ -215,6 +252,14 @@ static int typing(struct bridge_call *c)
 static const struct bridge_method methods[] = {
 	/* Returns the ID of the message, once it is durably queued. */
 	{ "send", "conversation:id " DRAFT_PARAMS, send_text, sent_result },
+	{ "sendPoll", "conversation:id options:strings multiple?bool " DRAFT_PARAMS, send_poll,
+	  NULL },
+	{ "vote", "message:uint choices:u32", vote, NULL },
+	{ "closePoll", "message:uint", close_poll, NULL },
+	{ "sendLocation",
+	  "conversation:id latitude:number longitude:number accuracyM?u32 " DRAFT_PARAMS,
+	  send_location, NULL },
+	{ "sendCard", "conversation:id number:string " DRAFT_PARAMS, send_card, NULL },
 	{ "forward", "message:uint conversation:id", forward, sent_result },
 	{ "edit", "message:uint " DRAFT_PARAMS, edit, NULL },
 	{ "getEditDraft", "message:uint", get_edit_draft, bridge_out_edit_draft },

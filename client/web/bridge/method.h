@@ -42,8 +42,8 @@ struct bridge_method {
 	const char *name;
 	/* The parameters, which are validated before run(): "name:type" if required and "name?type"
 	 * if it may be absent or null, separated by spaces. The types are id, string (without NUL),
-	 * bool, u32, uint (up to 2^53 - 1), bytes (standard base64), any, the arrays ids, strings,
-	 * uints and ranges, and those of client/api/json_enums.tbl. */
+	 * bool, number, u32, uint (up to 2^53 - 1), bytes (standard base64), any, the arrays ids,
+	 * strings, uints and ranges, and those of client/api/json_enums.tbl. */
 	const char *params;
 	/* Returns QUIPU_OK, or an error that is described by c->error or by bridge_op(c). NULL if
 	 * result() does all the work. */

@@ -27,6 +27,11 @@ static bool is_bool(const json_t *v)
 	return json_is_boolean(v);
 }
 
+static bool is_number(const json_t *v)
+{
+	return json_is_number(v);
+}
+
 static bool is_uint(const json_t *v)
 {
 	return json_is_number(v) && json_number_value(v) >= 0 && json_number_value(v) < 0x1p53;
@@ -92,7 +97,7 @@ static bool has_type(const json_t *v, const char *type, size_t n)
 		{ "bool", is_bool, false },	{ "uint", is_uint, false },
 		{ "u32", is_u32, false },	{ "bytes", is_bytes, false },
 		{ "any", is_any, false },	{ "uints", is_uint, true },
-		{ "ranges", is_range, true },
+		{ "ranges", is_range, true },	{ "number", is_number, false },
 	};
 	char name[32];
 	int constant;

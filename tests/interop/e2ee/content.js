@@ -5,7 +5,7 @@
 //
 //   {kind: 'TEXT', conversation: BigInt, mid, sent, text, reference: {sender, mid},
 //    attachments: [pointer], timer, ranges: [[style, start, length]], messages: [mid], data,
-//    reason, flags, forwarded, head, profile: {version, key},
+//    reason, forwarded, head, profile: {version, key},
 //    group: BigInt, picture, version: BigInt, hash, tableKey, recipient, identity: BigInt}
 
 import { concat, isBytes, same } from './bytes.js';
@@ -16,7 +16,7 @@ const MAX = 511 * 128 - 1; // the largest content that fits a 64 KiB body once e
 
 // KINDS maps a name to [number, record class, required fields, optional fields].
 // base/proto/message_class.h names the classes.
-const BODY = ['attachments', 'timer', 'ranges', 'flags', 'profile'];
+const BODY = ['attachments', 'timer', 'ranges', 'profile'];
 const KINDS = {
   TEXT: [1, 1, [], ['text', ...BODY, 'forwarded']],
   REPLY: [2, 1, ['reference'], ['text', ...BODY]],
@@ -25,7 +25,7 @@ const KINDS = {
   DELETE: [5, 3, ['reference'], []],
   DELIVERED: [6, 2, ['messages'], []],
   READ: [7, 2, ['messages'], []],
-  PLAYED: [8, 2, ['messages'], []],
+  OPENED: [8, 3, ['reference'], []],
   TYPING: [9, 0, [], []],
   TIMER: [10, 3, ['timer'], []],
   RETRY: [11, 4, ['reason'], ['messages', 'reference']],
@@ -119,7 +119,7 @@ const FIELDS = {
     ([style, start, length]) => Uint8Array.of(style, start >> 8, start, length >> 8, length),
     (v) => [v[0], v[1] << 8 | v[2], v[3] << 8 | v[4]])],
   10: ['messages', packedList(16, 256, (v) => v, (v) => v)], 11: ['data', bytes()],
-  12: ['reason', number(1)], 13: ['flags', number(1)], 14: ['forwarded', number(1)],
+  12: ['reason', number(1)], 14: ['forwarded', number(1)],
   16: ['head', bytes(116)],
   17: ['profile', pair('version', 'key', 16)], 18: ['group', positive],
   19: ['picture', plain((v) => isBytes(v) && v.length > 0 && v.length <= 12288)],
@@ -142,7 +142,6 @@ function validationError(content) {
   if (missing) return `the field ${missing} is missing`;
   if (body === '' && !required.includes('text')) return 'the text is empty';
   if (content.timer === 0 && !required.includes('timer')) return 'the timer is zero';
-  if (content.flags > 1) return 'an unknown flag is set';
   if (data && data.length === 0) return 'the data is empty';
   if (recordClass === 1 && !body && attachments.length === 0) return 'no text or attachment';
   if (body && new TextEncoder().encode(body).length > max) return 'the text is too long';
@@ -170,8 +169,7 @@ export function decodeContent(encoded) {
   const known = Object.entries(FIELDS).filter(([, [name]]) => fieldsOf(kind).includes(name));
   const read = readMap(Object.fromEntries(known), ALWAYS_REQUIRED, value) ??
     fail('malformed', `invalid field in ${kind} message`);
-  const { flags, ...content } = { ...read, kind };
-  if (flags & 1) content.flags = 1; // unknown flags are ignored
+  const content = { ...read, kind };
   const error = validationError(content);
   if (error) fail('malformed', `invalid ${kind} message: ${error}`);
   return content;

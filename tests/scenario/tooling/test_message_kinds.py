@@ -1,4 +1,4 @@
-"""Checks that the build rejects an incomplete message kind, with the poll of CONTRIBUTING.md."""
+"""Checks that the build rejects an incomplete message kind, with the example of CONTRIBUTING.md."""
 
 import os
 import re
@@ -9,8 +9,8 @@ import pytest
 
 from support.testenv import ROOT, WAIT_S
 
-# Renamed, so that it does not collide with a real poll.
-GUIDE = (ROOT / "CONTRIBUTING.md").read_text().replace("POLL", "EXAMPLE")
+# Renamed, so that it does not collide with a real kind.
+GUIDE = (ROOT / "CONTRIBUTING.md").read_text().replace("STICKER", "EXAMPLE")
 CONTENT_ROW, KIND_ROW = re.findall(r"X\(.*EXAMPLE.*", GUIDE)
 # For each file, a line and the text before which it is inserted.
 PARTS = {

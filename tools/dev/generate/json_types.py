@@ -10,7 +10,7 @@ CLIENT = Path(__file__).resolve().parents[3] / "client"
 
 # The types that client/api/json.c converts by hand.
 BUILT_IN = {"boolean": "boolean", "number": "number", "string": "string", "text": "string",
-            "picture": "Base64", "rules": "Rule[]", "ranges": "TextRange[]"}
+            "degrees": "number", "picture": "Base64", "rules": "Rule[]", "ranges": "TextRange[]"}
 ALIASES = """\
 /** An account or group ID as 16 hex digits. A conversation has the ID of its peer. */
 export type Id = string;

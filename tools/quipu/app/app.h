@@ -36,7 +36,7 @@ struct options {
 	unsigned n_gateways;
 	/* Options of send and chat. */
 	const char *id; /* idempotency key */
-	bool multiline, verbatim, original, local;
+	bool multiline, verbatim, original, local, once, multiple;
 	uint32_t ttl_s;
 	const char *file[OPTIONS_FILES_MAX];
 	unsigned n_files;

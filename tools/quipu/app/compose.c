@@ -67,7 +67,8 @@ void compose_draft(struct app *a, struct composition *c, uint64_t conversation, 
 					 .text_size = n,
 					 .ranges = c->mentions,
 					 .ttl_s = a->opt.ttl_s,
-					 .flags = a->opt.original ? QUIPU_SEND_ORIGINAL : 0 };
+					 .flags = (a->opt.original ? QUIPU_SEND_ORIGINAL : 0) |
+						  (a->opt.once ? QUIPU_SEND_VIEW_ONCE : 0) };
 	if (a->opt.verbatim)
 		return;
 	c->draft.flags |= c->piped ? 0 : QUIPU_SEND_MARKUP;

@@ -2,6 +2,7 @@
 #include "tools/quipu/app/view.h"
 #include "base/clock.h"
 #include "client/quipu_calls.h"
+#include "client/quipu_kinds.h"
 #include "tools/lib/display.h"
 #include "tools/lib/duration.h"
 
@@ -341,6 +342,56 @@ static void put_call(struct buf *b, const struct quipu_call_record *call)
 	buf_u8(b, ']');
 }
 
+static void put_accounts(struct app *a, struct buf *b, const uint64_t *accounts, size_t n)
+{
+	for (size_t i = 0; i < n; i++)
+		buf_printf(b, "%s%s", i ? ", " : "", name_or_you(a, accounts[i]));
+}
+
+/* Appends "[poll] Lunch? [1. Pizza: bob, you] [2. 'Hot soup']". */
+static void put_poll(struct app *a, struct buf *b, const struct quipu_message *m)
+{
+	buf_printf(b, "[%spoll%s] %s", m->poll->closed ? "closed " : "",
+		   m->poll->multiple ? ", multiple choice" : "", view_safe(m->text));
+	for (size_t i = 0; i < m->poll->n_options; i++) {
+		const struct quipu_tally_option *o = &m->poll->options[i];
+
+		/* Quoting sets the author's text apart from the names of the voters. */
+		buf_printf(b, " [%zu. %s%s", i + 1, view_quote(view_safe(o->text)),
+			   o->n_voters ? ": " : "");
+		put_accounts(a, b, o->voters, o->n_voters);
+		buf_u8(b, ']');
+	}
+}
+
+/* Appends a geo URI (RFC 5870), which many terminals can open. */
+static void put_location(struct buf *b, const struct quipu_message *m)
+{
+	buf_printf(b, "[location geo:%.7f,%.7f", m->location->latitude, m->location->longitude);
+	if (m->location->accuracy_m)
+		buf_printf(b, ";u=%u", m->location->accuracy_m);
+	buf_printf(b, "]%s%s", m->text_size ? " " : "", view_safe(m->text));
+}
+
+static void put_view_once(struct app *a, struct buf *b, const struct quipu_message *m)
+{
+	static const char *const media[] = { [QUIPU_MEDIA_UNKNOWN] = "message",
+					     [QUIPU_MEDIA_PHOTO] = "photo",
+					     [QUIPU_MEDIA_VIDEO] = "video",
+					     [QUIPU_MEDIA_AUDIO] = "audio" };
+	const struct quipu_view_once *v = m->view_once;
+
+	buf_printf(b, "[view-once %s", media[v->media]);
+	if (v->state == QUIPU_VIEW_OPENED)
+		buf_puts(b, v->n_opened_by ? ": opened by " : ": opened");
+	else if (v->state == QUIPU_VIEW_ELSEWHERE)
+		buf_puts(b, ": not on this device");
+	else if (m->delivery == QUIPU_DELIVERY_INCOMING)
+		buf_puts(b, ": see `quipu open`");
+	put_accounts(a, b, v->opened_by, v->n_opened_by);
+	buf_u8(b, ']');
+}
+
 static void put_content(struct app *a, struct buf *b, const struct quipu_message *m)
 {
 	if (m->deleted_by) {
@@ -356,6 +407,31 @@ static void put_content(struct app *a, struct buf *b, const struct quipu_message
 			 (struct styled_text){ m->text, m->text_size, m->ranges, m->n_ranges,
 					       false });
 		put_attachments(b, m);
+		break;
+	case QUIPU_MESSAGE_POLL:
+		if (m->poll)
+			put_poll(a, b, m);
+		break;
+	case QUIPU_MESSAGE_LOCATION:
+		if (m->location)
+			put_location(b, m);
+		break;
+	case QUIPU_MESSAGE_CARD:
+		if (m->card)
+			buf_printf(b, "[contact card %s] %s", m->card->number, view_safe(m->text));
+		break;
+	case QUIPU_MESSAGE_VIEW_ONCE:
+		if (m->view_once)
+			put_view_once(a, b, m);
+		break;
+	case QUIPU_MESSAGE_VOTE:
+		buf_puts(b, "[vote]");
+		break;
+	case QUIPU_MESSAGE_POLL_CLOSE:
+		buf_puts(b, "[closing of a poll]");
+		break;
+	case QUIPU_MESSAGE_OPENED:
+		buf_puts(b, "[opened a view-once message]");
 		break;
 	case QUIPU_MESSAGE_TIMER:
 		buf_printf(b, "[%s]", duration_describe_timer(m->timer_s));
@@ -416,7 +492,7 @@ static void put_content(struct app *a, struct buf *b, const struct quipu_message
 
 const char *view_excerpt(struct app *a, struct buf *b, const struct quipu_message *m)
 {
-	if (m->kind != QUIPU_MESSAGE_TEXT || m->deleted_by)
+	if ((m->kind != QUIPU_MESSAGE_TEXT && !m->poll) || m->deleted_by)
 		put_content(a, b, m);
 	else if (m->text_size || !m->n_attachments)
 		put_excerpt(a, b, m->text, m->text_size, m->ranges, m->n_ranges);
@@ -464,7 +540,7 @@ static void put_delivery(struct app *a, struct buf *b, const struct quipu_messag
 /* Appends the part before the colon in a line such as: bob, replying to "Who drives?": I do */
 static void put_heading(struct app *a, struct buf *b, const struct quipu_message *m)
 {
-	bool is_reply = m->kind == QUIPU_MESSAGE_TEXT && m->target.author && !m->deleted_by;
+	bool is_reply = m->composed && m->target.author && !m->deleted_by;
 
 	buf_puts(b, view_name(a, m->author));
 	if (quipu_is_group(m->conversation))

@@ -222,7 +222,8 @@ static void on_updated(struct chat *c, const struct quipu_message *m)
 	else if (m->conversation != c->peer ||
 		 (m->delivery == QUIPU_DELIVERY_PENDING && !m->edited))
 		return; /* a notice explains a wait */
-	else if (!has_receipt || m->edited || m->deleted_by || m->n_reactions)
+	else if (!has_receipt || m->edited || m->deleted_by || m->n_reactions || m->poll ||
+		 m->view_once)
 		show_message(c, "updated", m);
 	else if (m->id > c->receipt_id && (!quipu_is_group(c->peer) || is_read_by_all(c, m)))
 		c->receipt_id = m->id;

@@ -12,6 +12,7 @@ command_fn cmd_chat;
 command_fn cmd_send, cmd_flush, cmd_outbox, cmd_cancel;
 command_fn cmd_reply, cmd_react, cmd_edit, cmd_delete, cmd_forward, cmd_prove;
 command_fn cmd_stars, cmd_stars_add, cmd_stars_remove, cmd_pins, cmd_pins_add, cmd_pins_remove;
+command_fn cmd_poll_create, cmd_poll_vote, cmd_poll_close, cmd_location, cmd_card, cmd_open;
 command_fn cmd_chats, cmd_chats_delete, cmd_read, cmd_unread, cmd_mute, cmd_pin, cmd_archive,
 	cmd_label, cmd_timer;
 command_fn cmd_history, cmd_calls, cmd_search, cmd_follow, cmd_ack, cmd_get, cmd_chats_export;
@@ -47,6 +48,10 @@ void contacts_show_status(struct app *a, uint64_t account, bool blocked);
 
 /* Opens the device and resolves the name of a group. */
 int group_open(struct app *a, const char *name, uint64_t *group);
+
+/* Waits for the outcome of a message that has just been queued. With `with_files`, it also waits
+ * for files that must be uploaded again, unless another process holds the connection. */
+int await_outcome(struct app *a, uint64_t conversation, uint64_t id, bool with_files);
 
 struct messages;
 /* Returns the next older waiting message that can be cancelled on its own, or NULL. */

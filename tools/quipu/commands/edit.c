@@ -71,9 +71,7 @@ static void on_event(struct app *a, const struct quipu_event *ev)
 				 app_explain(a, ev->message->conversation, ev->message->problem));
 }
 
-/* Waits for the outcome of a message that has just been queued. With `with_files`, it also waits
- * for files that must be uploaded again, unless another process holds the connection. */
-static int await_outcome(struct app *a, uint64_t conversation, uint64_t id, bool with_files)
+int await_outcome(struct app *a, uint64_t conversation, uint64_t id, bool with_files)
 {
 	struct awaited awaited = { .id = id, .settled = !id };
 	int rv;

@@ -38,7 +38,24 @@ static struct content minimal_content(enum content_kind kind)
 	case CONTENT_DELETE:
 	case CONTENT_PIN:
 	case CONTENT_UNPIN:
+	case CONTENT_OPENED:
+	case CONTENT_VOTE:
+	case CONTENT_POLL_CLOSE:
 		c.ref.sender = 7;
+		break;
+	case CONTENT_POLL:
+		c.text = bytes_text("A");
+		c.options = bytes_text("B\nC\n");
+		break;
+	case CONTENT_LOCATION:
+		c.position.present = true;
+		break;
+	case CONTENT_CARD:
+		c.text = bytes_text("A");
+		c.phone = 12025550123;
+		break;
+	case CONTENT_VIEW_ONCE:
+		c.attachments[c.attachments_n++].type = bytes_text("audio/ogg");
 		break;
 	case CONTENT_CALL_STATUS:
 		c.call.outcome = 5;
@@ -53,7 +70,6 @@ static struct content minimal_content(enum content_kind kind)
 		break;
 	case CONTENT_DELIVERED:
 	case CONTENT_READ:
-	case CONTENT_PLAYED:
 		c.messages = bytes_of(three_ids, sizeof three_ids);
 		break;
 	case CONTENT_RESEND:
@@ -165,7 +181,6 @@ static void test_optional_fields_round_trip(void **state)
 	c.attachments_n = 2;
 	c.ranges = bytes_of("\2\0\0\0\1\3\0\0\0\1", 2 * CONTENT_RANGE_LEN);
 	c.timer_s = 86400;
-	c.flags = CONTENT_VIEW_ONCE;
 	c.forwarded = 3;
 	c.profile_version = 1765000000;
 	c.profile_key[15] = 1;
@@ -227,7 +242,7 @@ static void test_encoder_rejects_invalid_content(void **state)
 	c = minimal_content(CONTENT_READ);
 	c.messages.len = 47;
 	assert_encode_fails(&c, "message IDs");
-	c = minimal_content(CONTENT_TEXT);
+	c = minimal_content(CONTENT_POLL);
 	c.flags = 2;
 	assert_encode_fails(&c, "flag");
 	c = minimal_content(CONTENT_TEXT);
@@ -383,6 +398,33 @@ static void test_decoder_rejects_invalid_content(void **state)
 	assert_int_equal(content_decode(&c, NULL, 0, &e), ERR_FORMAT);
 }
 
+static void test_decoder_checks_the_rules_of_each_kind(void **state)
+{
+#define POLL "a6011821" COMMON_FIELDS "056141181d"
+#define LOCATION "a5011824" COMMON_FIELDS "181f83"
+#define CARD "a6011825" COMMON_FIELDS "0561411820"
+	struct content once = minimal_content(CONTENT_VIEW_ONCE);
+	struct buf b = BUF_INIT;
+
+	(void)state;
+	assert_int_equal(decode_hex(POLL "64420a430a"), 0);
+	assert_int_equal(decode_hex(POLL "62420a"), ERR_FORMAT);       /* one option */
+	assert_int_equal(decode_hex(POLL "63420a0a"), ERR_FORMAT);     /* an empty one */
+	assert_int_equal(decode_hex(POLL "65420a430a44"), ERR_FORMAT); /* an unterminated one */
+	assert_int_equal(
+		decode_hex(POLL "781a410a410a410a410a410a410a410a410a410a410a410a410a410a"),
+		ERR_FORMAT);
+	assert_int_equal(decode_hex(LOCATION "1a6b49d2001ad693a40000"), 0); /* 90 north, 180 east */
+	assert_int_equal(decode_hex(LOCATION "1a6b49d2011ad693a40000"), ERR_FORMAT);
+	assert_int_equal(decode_hex(LOCATION "1a6b49d2001ad693a40100"), ERR_FORMAT);
+	assert_int_equal(decode_hex(CARD "1b00038d7ea4c67fff"), 0); /* 15 digits */
+	assert_int_equal(decode_hex(CARD "1b00038d7ea4c68000"), ERR_FORMAT);
+	once.attachments[0].thumb = bytes_text("preview");
+	assert_int_equal(content_encode(&once, &b, NULL), ERR_INVALID);
+	once.attachments[0] = (struct attachment){ .type = bytes_text("application/pdf") };
+	assert_int_equal(content_encode(&once, &b, NULL), ERR_INVALID);
+}
+
 static struct content read_hex(const char *hex, struct content_format format, struct buf *b)
 {
 	struct content c;
@@ -401,10 +443,12 @@ static void test_unknown_fields_and_flags_are_skipped(void **state)
 
 	(void)state;
 	/* A field of other kinds (12), flags 1 and 64, and the keys 60 and 1000. */
-	c = read_hex("a90101" COMMON_FIELDS "0561410c010d1841183c82a10102401903e8f5", all, &b);
-	assert_int_equal(c.kind, CONTENT_TEXT);
+	c = read_hex("aa011821" COMMON_FIELDS
+		     "0561410c010d1841181d64420a430a183c82a10102401903e8f5",
+		     all, &b);
+	assert_int_equal(c.kind, CONTENT_POLL);
 	assert_true(bytes_equal(c.text, bytes_text("A")));
-	assert_int_equal(c.flags, CONTENT_VIEW_ONCE);
+	assert_int_equal(c.flags, CONTENT_MULTIPLE);
 	assert_int_equal(c.reason, 0);
 	/* Unknown keys must ascend too, and cannot hide a known one. */
 	assert_int_equal(decode_hex("a70101" COMMON_FIELDS "056141183d00183c00"), ERR_FORMAT);
@@ -499,6 +543,7 @@ int main(void)
 		cmocka_unit_test(test_largest_profile_fits_the_server_and_needs_its_key),
 		cmocka_unit_test(test_holder_of_the_profile_key_cannot_write_a_profile),
 		cmocka_unit_test(test_decoder_rejects_invalid_content),
+		cmocka_unit_test(test_decoder_checks_the_rules_of_each_kind),
 		cmocka_unit_test(test_unknown_fields_and_flags_are_skipped),
 		cmocka_unit_test(test_content_of_a_later_version_yields_the_common_fields),
 		cmocka_unit_test(test_stored_form_keeps_unknown_fields),

@@ -226,7 +226,6 @@ static void test_content_matches_golden(void **state)
 			c.text = bytes_text("Hallo @4f0c9a1be2d37715 \xe2\x98\x95");
 			c.ranges = bytes_of(ranges, sizeof ranges);
 			c.timer_s = 604800;
-			c.flags = CONTENT_VIEW_ONCE;
 			c.forwarded = 1;
 			break;
 		case CONTENT_REPLY:
@@ -264,11 +263,11 @@ static void test_content_matches_golden(void **state)
 			c.hash = bytes_of(mids, sizeof mids);
 			/* fall through */
 		case CONTENT_DELETE:
+		case CONTENT_OPENED:
 			c.ref.sender = 7;
 			break;
 		case CONTENT_DELIVERED:
 		case CONTENT_READ:
-		case CONTENT_PLAYED:
 			c.messages = bytes_of(mids, sizeof mids);
 			break;
 		case CONTENT_GROUP:

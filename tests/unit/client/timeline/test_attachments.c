@@ -1,11 +1,15 @@
 /* Tests the limits on automatic downloads, the sharing and deletion of files, and which requests
  * for expired files are accepted. The simulator and the scenarios cover the transfers. */
+#include "base/proto/message_class.h"
 #include "client/api/modules.h"
 #include "client/attachments/catalog.h"
 #include "client/attachments/files.h"
 #include "client/attachments/limits.h"
 #include "client/attachments/module.h"
 #include "client/attachments/tus.h"
+#include "client/quipu_kinds.h"
+#include "client/timeline/exchange/receive.h"
+#include "client/timeline/export.h"
 #include "tests/lib/runtime_fixture.h"
 
 #include <setjmp.h>
@@ -459,6 +463,204 @@ static void unknown_field_of_a_pointer_is_harmless_at_any_depth(void **state)
 			    "x x x x x x x ! ! !");
 }
 
+/* ---- View-once messages ------------------------------------------------------------------ */
+
+struct once {
+	struct file file;
+	struct client_record record;
+	uint64_t id;
+	size_t shown; /* bytes */
+};
+
+static struct once new_once(uint64_t from)
+{
+	return (struct once){ .file = new_file(32),
+			      .record = runtime_fixture_record(&f, from, from) };
+}
+
+static void deliver_once(struct once *o)
+{
+	struct content c = { .kind = CONTENT_VIEW_ONCE,
+			     .conversation = o->record.from == ME ? BOB : ME,
+			     .attachments_n = 1,
+			     .attachments = { o->file.pointer } };
+	struct msgrow row;
+
+	runtime_fixture_deliver(&f, o->record, &c);
+	assert_true(msgrow_find(f.q, o->record.from, o->record.mid, &row));
+	o->id = row.id;
+	run();
+}
+
+static void deliver_opened(const struct once *o, uint64_t from)
+{
+	struct content c = { .kind = CONTENT_OPENED,
+			     .conversation = BOB,
+			     .ref.sender = o->record.from };
+
+	memcpy(c.ref.mid, o->record.mid, sizeof c.ref.mid);
+	runtime_fixture_deliver(&f, runtime_fixture_record(&f, from, from), &c);
+	run();
+}
+
+static bool has_key(const struct once *o)
+{
+	return db_scalar(f.db, "SELECT length(body) FROM messages WHERE id = ?", "i", o->id);
+}
+
+/* A crash at this moment must not allow another view. */
+static bool show(void *arg, const void *data, size_t size)
+{
+	struct once *o = arg;
+
+	(void)data;
+	assert_false(db_in_transaction(f.db) || has_key(o));
+	o->shown += size;
+	return true;
+}
+
+static int open_once(struct once *o)
+{
+	struct quipu_op op = { 0 };
+
+	quipu_open_once(f.q, o->id, show, o, &op);
+	run();
+	assert_true(op.finished);
+	return op.error.code;
+}
+
+static enum quipu_view_state view_state(const struct once *o)
+{
+	enum quipu_view_state state;
+	struct quipu_message *m;
+
+	AZ(quipu_get_message(f.q, o->id, &m, NULL));
+	assert_int_equal(m->n_attachments, 0);
+	state = m->view_once->state;
+	quipu_free(m);
+	return state;
+}
+
+static void a_view_once_message_opens_once_and_is_erased_first(void **state)
+{
+	struct once o = new_once(BOB);
+	struct quipu_op first = { 0 }, second = { 0 };
+
+	(void)state;
+	deliver_once(&o);
+	quipu_open_once(f.q, o.id, show, &o, &first);
+	quipu_open_once(f.q, o.id, show, &o, &second);
+	run();
+	assert_int_equal(view_state(&o), QUIPU_VIEW_UNOPENED);
+	serve(&o.file, 200);
+	assert_true(first.finished && second.finished && !first.error.code != !second.error.code);
+	assert_int_equal(f.files.files.len, 0);
+	assert_int_equal(quipu_pending_count(f.q), 1); /* the notice for its sender */
+	AZ(quipu_react(f.q, o.id, "!", NULL, NULL));
+	runtime_fixture_restart(&f, 0);
+	deliver_once(&o);
+	assert_int_equal(view_state(&o), QUIPU_VIEW_OPENED);
+	assert_int_equal(open_once(&o), QUIPU_ERR_DENIED);
+	assert_int_equal(o.shown, 32);
+}
+
+static void a_view_once_file_is_not_an_attachment(void **state)
+{
+	struct once o = new_once(BOB);
+	struct quipu_message *m;
+	struct quipu_op op = { 0 };
+	unsigned requests;
+	uint64_t id;
+
+	(void)state;
+	runtime_fixture_go_live(&f);
+	deliver_once(&o);
+	serve(&o.file, 200);
+	id = db_scalar(f.db, "SELECT max(id) FROM attachments", "");
+	quipu_read_attachment(f.q, id, show, &o, &op);
+	run();
+	assert_int_equal(op.error.code, QUIPU_ERR_NOT_FOUND);
+	assert_int_equal(quipu_get_attachment_message(f.q, id, &m, NULL), QUIPU_ERR_NOT_FOUND);
+	assert_int_equal(quipu_forward(f.q, o.id, CAROL, NULL, NULL), QUIPU_ERR_DENIED);
+	assert_string_equal(
+		runtime_fixture_page(f.q, (struct quipu_query){ .flags = QUIPU_QUERY_ATTACHMENTS }),
+		"");
+	memcpy(o.file.mid, o.record.mid, sizeof o.file.mid);
+	requests = f.requests;
+	deliver_about(ME, CONTENT_ATTACHMENT_QUERY, BOB, &o.file, NULL);
+	assert_int_equal(f.requests, requests);
+	assert_int_equal(open_once(&o), QUIPU_OK);
+}
+
+static void opening_on_another_device_erases_it_in_any_order(void **state)
+{
+	struct once stored = new_once(BOB), late = new_once(BOB), unreadable = new_once(BOB);
+	struct once request = new_once(STRANGER);
+	uint8_t entry[33] = { [32] = 1 }; /* see read_times.c */
+	struct msgrow row;
+
+	(void)state;
+	deliver_once(&stored);
+	serve(&stored.file, 200);
+	deliver_opened(&stored, BOB);
+	assert_true(has_key(&stored));
+	deliver_opened(&stored, ME);
+	deliver_opened(&late, ME);
+	deliver_once(&late);
+	unreadable.record.form = CLIENT_UNREADABLE;
+	unreadable.record.cls = CLASS_MESSAGE;
+	AZ(runtime_enter(f.q, 0, NULL));
+	assert_true(db_write(f.db) && receive_placeholder(f.q, &unreadable.record, "", &row));
+	AZ(runtime_leave(f.q, 0, NULL));
+	deliver_opened(&unreadable, ME);
+	unreadable.id = row.id;
+	put_be64(entry, STRANGER);
+	memcpy(entry + 8, request.record.mid, sizeof request.record.mid);
+	deliver_once(&request);
+	runtime_fixture_deliver(&f, runtime_fixture_record(&f, ME, ME),
+				&(struct content){ .kind = CONTENT_READ_TIMES,
+						   .data = bytes_of(entry, sizeof entry) });
+	run();
+	assert_false(has_key(&stored) || has_key(&late) || has_key(&request));
+	assert_int_equal(view_state(&unreadable), QUIPU_VIEW_OPENED);
+	assert_int_equal(f.files.files.len, 0);
+}
+
+static void its_sender_cannot_open_it_and_forgets_the_key(void **state)
+{
+	struct once o = new_once(ME);
+
+	(void)state;
+	deliver_once(&o);
+	assert_null(transfer_of(&o.file));
+	assert_int_equal(open_once(&o), QUIPU_ERR_DENIED);
+	deliver_opened(&o, MALLORY);
+	assert_int_equal(view_state(&o), QUIPU_VIEW_UNOPENED);
+	deliver_opened(&o, BOB);
+	assert_int_equal(view_state(&o), QUIPU_VIEW_OPENED);
+	assert_false(has_key(&o));
+}
+
+static void a_backup_lacks_the_key_and_stops_a_replay(void **state)
+{
+	struct timeline_cursor cursor = { 0 };
+	struct once o = new_once(BOB);
+	struct buf record = BUF_INIT;
+
+	deliver_once(&o);
+	assert_int_equal(timeline_export(f.q, &cursor, 0, &record), TIMELINE_RECORD_MESSAGE);
+	assert_null(memmem(record.data, record.len, o.file.pointer.key, sizeof o.file.pointer.key));
+	teardown(state);
+	setup(state);
+	AZ(runtime_enter(f.q, 0, NULL));
+	assert_int_equal(timeline_import(f.q, buf_bytes(&record)), TIMELINE_RECORD_MESSAGE);
+	AZ(runtime_leave(f.q, 0, NULL));
+	deliver_once(&o);
+	assert_int_equal(view_state(&o), QUIPU_VIEW_ELSEWHERE);
+	assert_int_equal(open_once(&o), QUIPU_ERR_DENIED);
+	buf_release(&record);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -480,6 +682,11 @@ int main(void)
 		T(members_of_groups_cannot_spend_the_budget_of_contacts),
 		T(queries_are_accepted_only_from_the_conversation_and_within_a_limit),
 		T(unknown_field_of_a_pointer_is_harmless_at_any_depth),
+		T(a_view_once_message_opens_once_and_is_erased_first),
+		T(a_view_once_file_is_not_an_attachment),
+		T(opening_on_another_device_erases_it_in_any_order),
+		T(its_sender_cannot_open_it_and_forgets_the_key),
+		T(a_backup_lacks_the_key_and_stops_a_replay),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -5,6 +5,7 @@
 #include "client/sessions/group_table.h"
 #include "client/sessions/key_log.h"
 #include "client/sessions/peers.h"
+#include "client/timeline/exchange/queue.h"
 #include "client/timeline/model/rows.h"
 #include "tests/lib/group_signer.h"
 #include "tests/lib/runtime_fixture.h"
@@ -220,6 +221,25 @@ static void receipt_of_one_member_does_not_affect_another(void **state)
 	change_group(GROUPCHANGE_ADD, BOB);
 	id = sent(GROUP, "text");
 	confirm(2, id);
+	assert_true(request(BOB, id));
+}
+
+static void opened_view_once_message_is_not_resent(void **state)
+{
+	struct content c = { .kind = CONTENT_VIEW_ONCE, .attachments_n = 1 };
+	struct content opened = { .kind = CONTENT_OPENED, .ref.sender = ME };
+	uint64_t id;
+
+	(void)state;
+	change_group(GROUPCHANGE_ADD, BOB);
+	c.attachments[0].type = bytes_text("image/png");
+	AZ(runtime_enter(f.q, 0, NULL));
+	AZ(timeline_queue(f.q, GROUP, &c, 0, &id, NULL));
+	AZ(runtime_leave(f.q, 0, NULL));
+	runtime_fixture_settle(&f, id, NULL);
+	memcpy(opened.ref.mid, c.mid, sizeof c.mid);
+	runtime_fixture_deliver(&f, runtime_fixture_record(&f, EVE, GROUP), &opened);
+	assert_false(request(EVE, id));
 	assert_true(request(BOB, id));
 }
 
@@ -848,6 +868,7 @@ int main(void)
 		T(receipt_counts_while_its_message_is_being_cancelled),
 		T(receipt_without_an_acknowledgement_keeps_a_message_from_later_devices),
 		T(receipt_of_one_member_does_not_affect_another),
+		T(opened_view_once_message_is_not_resent),
 		T(message_id_depends_on_a_secret_of_the_device),
 		T(new_identity_gets_only_the_messages_that_were_still_pending),
 		T(text_without_a_receipt_is_unconfirmed_once_the_identity_changes),
