@@ -229,7 +229,7 @@ static void cancel_upload(struct device *d)
 	if (device_is_up(d) && CALL(d, quipu_get_uploads, 0, &list) == QUIPU_OK && list->n) {
 		const struct quipu_upload *u = &list->items[random_below(list->n)];
 
-		if (CALL(d, quipu_cancel_upload, u->id) == QUIPU_OK) {
+		if (u->message->n_attachments && CALL(d, quipu_cancel_upload, u->id) == QUIPU_OK) {
 			count("uploads cancelled");
 			files[strtoul(u->message->attachments->name, NULL, 10)].cancelled = true;
 		}
@@ -421,6 +421,8 @@ static void check(void)
 			n += c->on[d->index].id && !shown[c->file];
 			shown[c->file] |= c->on[d->index].id != 0;
 		}
+		n += db_scalar(d->db, "SELECT count(*) FROM messages WHERE kind = ? AND attachment",
+			       "i", QUIPU_MESSAGE_VIEW_ONCE);
 		expect(d->files.files.len <= n, "%s has %zu files for %zu attachments", d->name,
 		       d->files.files.len, n);
 	}

@@ -48,6 +48,16 @@ static void set_field(struct content *c, enum content_field field, const struct 
 		c->recipient = bytes_of(junk, GROUP_IDENTITY_LEN);
 	} else if (field == CONTENT_F_CALL) {
 		c->call.outcome = 1 + (uint32_t)random_below(CONTENT_OUTCOME_MAX);
+	} else if (field == CONTENT_F_OPTIONS) {
+		c->options = bytes_text("?\n?\n");
+	} else if (field == CONTENT_F_CHOICES) {
+		c->choices = (uint32_t)PICK(1, UINT32_MAX);
+	} else if (field == CONTENT_F_POSITION) {
+		c->position.present = true;
+	} else if (field == CONTENT_F_PHONE) {
+		c->phone = strtoull(m->from->user->number, NULL, 10);
+	} else if (field == CONTENT_F_ATTACHMENTS && c->kind == CONTENT_VIEW_ONCE) {
+		c->attachments[c->attachments_n++].type = bytes_text("image/png");
 	} else if (field == CONTENT_F_PROFILE) {
 		c->profile_version = PICK(1, UINT32_MAX);
 	}
