@@ -33,8 +33,8 @@ static const char content_policy[] =
 	"connect-src 'self' blob: data:";
 
 static const char permissions_policy[] =
-	"camera=(self), microphone=(self), display-capture=(self), geolocation=(), payment=(), "
-	"usb=()";
+	"camera=(self), microphone=(self), display-capture=(self), geolocation=(self), "
+	"payment=(), usb=()";
 
 static const char missing_page[] =
 	"<!doctype html>\n<html lang=\"en\">\n<title>Quipu</title>\n"

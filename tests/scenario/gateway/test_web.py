@@ -122,6 +122,7 @@ def test_the_app_is_confined_and_the_api_is_inert(node):
     assert headers["Referrer-Policy"] == "no-referrer"
     assert headers["Cross-Origin-Opener-Policy"] == "same-origin"
     assert "camera=(self)" in headers["Permissions-Policy"]
+    assert "geolocation=(self)" in headers["Permissions-Policy"]
     for path in "/v1/server", "/v1/media/" + "0" * 32, "/missing.html":
         assert "sandbox" in get(node, path)[3]["Content-Security-Policy"]
 

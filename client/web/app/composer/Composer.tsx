@@ -1,10 +1,26 @@
 // The input row below a timeline. Its state is the conversation's draft.
-import { Check, Mic, Paperclip, Pencil, Reply, SendHorizontal, X } from 'lucide-react';
-import { useEffect, useLayoutEffect, useRef, useState, type KeyboardEvent } from 'react';
+import {
+  ChartBar,
+  Check,
+  Contact,
+  MapPin,
+  Mic,
+  Paperclip,
+  Pencil,
+  Plus,
+  Reply,
+  SendHorizontal,
+  X,
+} from 'lucide-react';
+import { useEffect, useLayoutEffect, useRef, useState, type FC, type KeyboardEvent } from 'react';
 import type { Id } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';
 import { formatSize } from '../i18n/format';
+import { CardForm } from '../kinds/Card';
+import type { FormProps } from '../kinds/parts';
+import { LocationForm } from '../kinds/Location';
+import { PollForm } from '../kinds/Poll';
 import { VoiceRecorder } from '../media/VoiceRecorder';
 import { useMessage } from '../messages/actions';
 import { Author } from '../messages/Author';
@@ -20,14 +36,16 @@ import {
 } from '../state/drafts';
 import { startVoiceNote, useVoiceNotes } from '../state/voiceNotes';
 import { IconButton } from '../ui/controls';
+import { showDialog } from '../ui/dialog';
+import { Menu } from '../ui/Menu';
 import { showError } from '../ui/toast';
 import {
   attachFiles,
   cancelContext,
   editLast,
+  finishReply,
   focusComposer,
   INPUT_ID,
-  showNewest,
   submit,
 } from './actions';
 import './composer.css';
@@ -88,6 +106,25 @@ function AttachButton({ conversation }: { conversation: Id }) {
         }}
       />
     </>
+  );
+}
+
+function KindsButton({ conversation }: { conversation: Id }) {
+  async function compose(Form: FC<FormProps>) {
+    const destination = { conversation, replyTo: getDraft(conversation).replyTo };
+    if (await showDialog<true>((close) => <Form {...{ destination, close }} />))
+      finishReply(conversation);
+  }
+  return (
+    <Menu
+      items={[
+        { icon: ChartBar, label: t('kinds.name.poll'), onSelect: () => compose(PollForm) },
+        { icon: MapPin, label: t('kinds.name.location'), onSelect: () => compose(LocationForm) },
+        { icon: Contact, label: t('kinds.name.card'), onSelect: () => compose(CardForm) },
+      ]}
+    >
+      <IconButton icon={Plus} label={t('kinds.menu')} />
+    </Menu>
   );
 }
 
@@ -198,6 +235,7 @@ function InputRow({ id, isGroup }: { id: Id; isGroup: boolean }) {
               void attachFiles(id, [...files]);
             }}
           />
+          {!draft.edit && !draft.text && <KindsButton conversation={id} />}
           {!draft.edit && <AttachButton conversation={id} />}
         </div>
         {size > 0 || draft.edit ? (
@@ -233,15 +271,11 @@ export function Composer({ id, isGroup }: { id: Id; isGroup: boolean }) {
   const { edit, replyTo } = useDraft(id);
   const recording = useVoiceNotes((notes) => !!notes[id]);
   const target = edit?.message ?? replyTo;
-  function onSent() {
-    setDraft(id, { ...getDraft(id), replyTo: undefined });
-    showNewest(id);
-  }
   return (
     <div className="composer">
       {target && <Context key={target} conversation={id} message={target} editing={!!edit} />}
       {recording ? (
-        <VoiceRecorder conversation={id} replyTo={replyTo} onSent={onSent} />
+        <VoiceRecorder conversation={id} replyTo={replyTo} onSent={() => finishReply(id)} />
       ) : (
         <InputRow id={id} isGroup={isGroup} />
       )}

@@ -82,12 +82,20 @@ export async function submit(conversation: Id): Promise<void> {
   }
 }
 
+/** Updates the composer after a message that has used only the draft's reply. */
+export function finishReply(conversation: Id): void {
+  setDraft(conversation, { ...getDraft(conversation), replyTo: undefined });
+  showNewest(conversation);
+}
+
 /** Offers the draft as the caption of `files`. */
 export async function attachFiles(conversation: Id, files: File[]): Promise<void> {
   if (!files.length) return;
   const draft = getDraft(conversation);
   const caption = draft.edit ? EMPTY_DRAFT : draft;
-  if (!(await sendFiles(conversation, files, caption).catch(showError))) return;
-  if (!draft.edit && getDraft(conversation) === draft) setDraft(conversation, EMPTY_DRAFT);
+  const queued = await sendFiles(conversation, files, caption).catch(showError);
+  if (!queued) return;
+  if (!draft.edit && getDraft(conversation) === draft)
+    setDraft(conversation, queued.viewOnce ? { ...draft, replyTo: undefined } : EMPTY_DRAFT);
   showNewest(conversation);
 }

@@ -11,6 +11,7 @@ import { describeError, formatList, formatSize } from '../i18n/format';
 import { FileName, Preview, useUnloadWarning } from '../media/parts';
 import { EMPTY_DRAFT, toEngineDraft, withText, type ComposerState } from '../state/drafts';
 import { useView } from '../state/navigation';
+import { getMe } from '../state/session';
 import { Button, ChoiceRow, IconButton, Spinner } from '../ui/controls';
 import { confirm, Dialog, showDialog } from '../ui/dialog';
 import { isolate } from '../ui/text';
@@ -122,8 +123,8 @@ interface SendProps {
   conversation: Id;
   files: File[];
   caption: ComposerState;
-  /** Called when the caption has been queued. */
-  onQueued: () => void;
+  /** Called when a message has been queued. A view-once message leaves the caption unused. */
+  onQueued: (viewOnce: boolean) => void;
   onClose: () => void;
 }
 
@@ -133,6 +134,9 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
   const [selectedKey, select] = useState<number>();
   const [written, setWritten] = useState(caption);
   const [asOriginals, setAsOriginals] = useState(false);
+  const [viewOnce, setViewOnce] = useState(false);
+  const onlyOne = entries.length === 1 && entries[0].file;
+  const canBeOnce = !!onlyOne && kindOf(onlyOne) !== 'file' && conversation !== getMe();
   const [busy, setBusy] = useState(false);
   const replyTo = useRef(caption.replyTo);
   const [closed] = useState(() => new AbortController());
@@ -151,7 +155,7 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
     if (entries.some((entry) => entry.stop.signal.aborted)) return;
     const originals = entries.map((entry) => entry.file!).filter((file) => file.unsanitized);
     if (originals.length && !asOriginals && !(await confirmOriginals(originals))) return;
-    let draft = toEngineDraft(written);
+    let draft = viewOnce ? { text: '' } : toEngineDraft(written);
     for (let i = 0; i < entries.length; i += FILES_PER_MESSAGE) {
       const batch = entries.slice(i, i + FILES_PER_MESSAGE);
       const message = { conversation, ...draft, replyTo: replyTo.current };
@@ -159,8 +163,8 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
         const { original, ...prepared } = entry.file!;
         return (asOriginals && original) || prepared;
       });
-      await engine.sendFiles({ ...message, files }, closed.signal);
-      onQueued();
+      await engine.sendFiles({ ...message, files, viewOnce }, closed.signal);
+      onQueued(viewOnce);
       remove(batch);
       setWritten(EMPTY_DRAFT);
       draft = { text: '' };
@@ -184,7 +188,7 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
     void submit();
   }
 
-  const attach = (added: FileList | File[]) => busy || add([...added]);
+  const attach = (added: FileList | File[]) => busy || viewOnce || add([...added]);
   if (away) return null;
   return (
     <Dialog
@@ -225,7 +229,7 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
           <IconButton
             icon={Plus}
             label={t('media.addFiles')}
-            disabled={busy}
+            disabled={busy || viewOnce}
             onClick={() => void chooseFiles({ multiple: true }).then(attach)}
           />
         </div>
@@ -236,6 +240,15 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
             checked={asOriginals}
             disabled={busy}
             onChange={setAsOriginals}
+          />
+        )}
+        {canBeOnce && (
+          <ChoiceRow
+            title={t('kinds.once.toggle')}
+            detail={t('kinds.once.explanation')}
+            checked={viewOnce}
+            disabled={busy}
+            onChange={setViewOnce}
           />
         )}
         {error && (
@@ -249,7 +262,8 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
             placeholder={t('media.caption')}
             dir={written.text ? 'auto' : undefined}
             rows={1}
-            value={written.text}
+            value={viewOnce ? '' : written.text}
+            disabled={viewOnce}
             readOnly={busy}
             onChange={(e) => setWritten(withText(written, e.target))}
             onKeyDown={onKeyDown}
@@ -267,13 +281,13 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
   );
 }
 
-/** Previews files and asks for a caption. Resolves to true once they are durably queued. */
+/** Previews files and asks for a caption. Resolves once they are durably queued, or to null. */
 export async function sendFiles(conversation: Id, files: File[], caption: ComposerState) {
-  let queued = false;
+  let queued = null as { viewOnce: boolean } | null;
   const closedByUser = await showDialog<boolean>((close) => (
     <SendDialog
       {...{ conversation, files, caption }}
-      onQueued={() => (queued = true)}
+      onQueued={(viewOnce) => (queued = { viewOnce })}
       onClose={() => close(true)}
     />
   ));

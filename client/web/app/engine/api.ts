@@ -122,13 +122,16 @@ interface Results {
 }
 
 /**
- * The methods in the tables of client/web/bridge/, of which the worker wraps two. Each takes at most
+ * The methods in the tables of client/web/bridge/, of which the worker wraps three. Each takes at most
  * one object. An AbortSignal makes one that needs the server fail with the code "canceled".
  */
-export interface Engine extends Omit<BridgeMethods<Results>, 'sendData' | 'readAttachment'> {
+export interface Engine extends Omit<
+  BridgeMethods<Results>,
+  'sendData' | 'readAttachment' | 'readOnce'
+> {
   /** Encrypts the files, and resolves once the upload is durably queued. */
   sendFiles(
-    params: { conversation: Id; files: OutgoingFile[] } & Draft,
+    params: { conversation: Id; files: OutgoingFile[]; viewOnce?: boolean } & Draft,
     signal?: AbortSignal,
   ): Promise<void>;
   /**
@@ -136,6 +139,8 @@ export interface Engine extends Omit<BridgeMethods<Results>, 'sendData' | 'readA
    * the Blob is derived from the content, and is never one that a browser can execute.
    */
   download(params: { attachment: number }, signal?: AbortSignal): Promise<Blob>;
+  /** Like download(), for a view-once message. The message is erased before this resolves. */
+  openOnce(params: { message: number }, signal?: AbortSignal): Promise<Blob>;
   /**
    * Replaces the passphrase that encrypts the database key. An empty one means no app lock. Fails
    * with the code "passphrase" if `current` is wrong.

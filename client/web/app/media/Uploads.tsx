@@ -6,6 +6,7 @@ import { describeAttachments } from '../files/describe';
 import { locale, t } from '../i18n';
 import { describeProblem } from '../i18n/format';
 import { usePlainText } from '../messages/actions';
+import { describeViewOnce } from '../messages/preview';
 import { useSession } from '../state/session';
 import { ErrorText, IconButton } from '../ui/controls';
 import { isolate, withoutBidiControls } from '../ui/text';
@@ -18,7 +19,11 @@ function Bubble({ upload: { id, message, failure: problem } }: { upload: Upload 
   const text = usePlainText(message);
   const fraction = useProgress((all) => all[`upload/${id}`]) ?? 0;
   const online = useSession((s) => ['online', 'syncing'].includes(s.status?.state ?? ''));
-  const label = t('media.uploading', { name: isolate(describeAttachments(files)) });
+  const label = t('media.uploading', {
+    name: isolate(
+      message.viewOnce ? describeViewOnce(message.viewOnce) : describeAttachments(files),
+    ),
+  });
   return (
     <div
       className="timeline-message"
@@ -29,7 +34,11 @@ function Bubble({ upload: { id, message, failure: problem } }: { upload: Upload 
     >
       <div className="timeline-stack">
         <div className="timeline-bubble media-upload">
-          <Files files={files} />
+          {message.viewOnce ? (
+            <p className="media-upload-once">{describeViewOnce(message.viewOnce)}</p>
+          ) : (
+            <Files files={files} />
+          )}
           {text && (
             <p className="media-upload-text" dir="auto">
               {withoutBidiControls(text)}

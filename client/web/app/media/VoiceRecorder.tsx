@@ -1,15 +1,17 @@
-import { Mic, MicOff, Pause, Play, SendHorizontal, Trash2, X } from 'lucide-react';
+import { Flame, Mic, MicOff, Pause, Play, SendHorizontal, Trash2, X } from 'lucide-react';
 import { useEffect, useRef, useState } from 'react';
 import { isInCall, useCall } from '../calls/state';
 import type { Id, OutgoingFile } from '../engine/api';
 import type { Recording } from '../files/recording';
 import { t } from '../i18n';
 import { formatClock } from '../i18n/format';
+import { getMe } from '../state/session';
 import {
   discardVoiceNote,
   hasSound,
   pauseVoiceNote,
   sendVoiceNote,
+  setViewOnce,
   startVoiceNote,
   useVoiceNotes,
 } from '../state/voiceNotes';
@@ -83,7 +85,7 @@ export function VoiceRecorder({ conversation, replyTo, onSent }: VoiceRecorderPr
   }, [inCall, conversation]);
 
   if (!note) return null;
-  const { recording, levels, elapsedMs, live, sending, error } = note;
+  const { recording, levels, elapsedMs, live, viewOnce, sending, error } = note;
   const canSend = !!onSent && hasSound(note) && !sending;
   const send = () => canSend && sendVoiceNote(conversation, replyTo).then(onSent, showError);
   const discard = () => discardVoiceNote(conversation);
@@ -122,6 +124,16 @@ export function VoiceRecorder({ conversation, replyTo, onSent }: VoiceRecorderPr
               </>
             )}
           </div>
+          {onSent && conversation !== getMe() && (
+            <IconButton
+              icon={Flame}
+              label={t('kinds.once.toggle')}
+              className="media-once"
+              aria-pressed={!!viewOnce}
+              disabled={sending}
+              onClick={() => setViewOnce(conversation, !viewOnce)}
+            />
+          )}
           {onSent && (
             <IconButton
               icon={live ? Pause : Mic}

@@ -15,7 +15,7 @@ import { showError } from '../ui/toast';
 const IDLE_BYTES_MAX = 48 << 20;
 const IDLE_FILES_MAX = 60;
 /** A decoded pixel takes four bytes. */
-const PIXELS_MAX = 32e6;
+export const PIXELS_MAX = 32e6;
 const PROBLEMS = new Map([
   ['gone', 'media.gone'],
   ['not-accepted', 'media.notAccepted'],

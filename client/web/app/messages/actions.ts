@@ -18,7 +18,8 @@ export const hasContent = (message: Message) => message.composed && !message.del
 export const canAnswer = (message: Message) =>
   hasContent(message) && (message.delivery !== 'rejected' || message.problem === 'outcome-unknown');
 
-export const canForward = (message: Message) => canAnswer(message) && message.kind === 'text';
+export const canForward = (message: Message) =>
+  canAnswer(message) && ['text', 'location', 'card'].includes(message.kind);
 
 export const canEdit = (message: Message) =>
   canAnswer(message) &&

@@ -11,7 +11,7 @@ import {
   Paperclip,
 } from 'lucide-react';
 import { describeCall } from '../calls/entries';
-import type { GroupChange, Id, Message } from '../engine/api';
+import type { GroupChange, Id, Message, ViewOnce } from '../engine/api';
 import { describeAttachments, isVisual, kindOf } from '../files/describe';
 import { t } from '../i18n';
 import { formatList, formatNumber, formatPeriod } from '../i18n/format';
@@ -67,8 +67,10 @@ function describeChange({ action, value, targets }: GroupChange, message: Messag
 }
 
 /** Replaces the account IDs of mentions with names, and flattens the text to one line. */
-export const summarizeText = (text: RichText, nameOf: NameOf) =>
+const summarizeText = (text: RichText, nameOf: NameOf) =>
   plainName(plainText(clip(text, PREVIEW_CHARS), nameOf));
+
+export const describeViewOnce = ({ media }: ViewOnce) => t(`kinds.once.media.${media}`);
 
 /** The switch has no default, so that a kind without a summary fails to compile. */
 export function summarize(message: Message, nameOf: NameOf): string {
@@ -81,6 +83,14 @@ export function summarize(message: Message, nameOf: NameOf): string {
         summarizeText(message, nameOf) ||
         (message.attachments.length ? describeAttachments(message.attachments) : '')
       );
+    case 'poll':
+    case 'location':
+    case 'card': {
+      const [kind, text] = [t(`kinds.name.${message.kind}`), summarizeText(message, nameOf)];
+      return text ? t('kinds.summary', { kind, text: isolate(text) }) : kind;
+    }
+    case 'view_once':
+      return describeViewOnce(message.viewOnce!);
     case 'call':
       return describeCall(message);
     case 'timer':
@@ -106,6 +116,9 @@ export function summarize(message: Message, nameOf: NameOf): string {
     case 'call_status':
     case 'pin':
     case 'unpin':
+    case 'vote':
+    case 'poll_close':
+    case 'opened':
       return t('timeline.unsupported');
   }
 }

@@ -1,11 +1,10 @@
 // System notifications for the messages and calls that arrive while the app is open but not in use.
 import type { Conversation, Id, Message } from '../engine/api';
 import { engine, onEvent } from '../engine/client';
-import { describeAttachments } from '../files/describe';
 import { pictureUrl } from '../files/images';
 import { t } from '../i18n';
 import { readPlainText } from '../messages/actions';
-import { describeReaction, summarizeText } from '../messages/preview';
+import { describeReaction, summarize } from '../messages/preview';
 import { excerptOf, mentionsOf } from '../messages/text';
 import { usePreferences } from '../preferences';
 import { useConversations } from '../state/conversations';
@@ -27,12 +26,10 @@ const inUse = () => !document.hidden && document.hasFocus();
 const nameOf = async (id: Id) => displayName(await engine.getPeer({ id }));
 const isMuted = (conversation: Conversation) => conversation.mutedUntilMs > Date.now();
 
-async function summarize(message: Message): Promise<string> {
-  const { attachments } = message;
+async function readSummary(message: Message): Promise<string> {
   const mentions = mentionsOf(message);
   const names = await Promise.all(mentions.map(nameOf));
-  const summary = summarizeText(message, (id) => names[mentions.indexOf(id)]);
-  return summary || (attachments.length ? describeAttachments(attachments) : '');
+  return summarize(message, (id) => names[mentions.indexOf(id)] ?? '');
 }
 
 async function compose(message: Message, conversation: Conversation) {
@@ -51,7 +48,7 @@ async function compose(message: Message, conversation: Conversation) {
   if (preview === 'none') return { title: 'Quipu', body, requireInteraction: ringing };
   // The system's notification history would outlive a disappearing message.
   if (preview === 'all' && !message.call && !message.timerS && !message.expiresMs) {
-    body = await summarize(message);
+    body = await readSummary(message);
     if (conversation.isGroup)
       body = t('notifications.inGroup', {
         name: isolate(await nameOf(message.author)),

@@ -17,6 +17,7 @@ export interface VoiceNote {
   levels: number[];
   elapsedMs: number;
   live?: boolean;
+  viewOnce?: boolean;
   sending?: boolean;
   error?: string;
 }
@@ -28,6 +29,8 @@ export const hasSound = (note?: VoiceNote) => !!note && note.elapsedMs >= DURATI
 function update(id: Id, change: Partial<VoiceNote>) {
   useVoiceNotes.setState((notes) => ({ [id]: notes[id] && { ...notes[id], ...change } }));
 }
+
+export const setViewOnce = (id: Id, viewOnce: boolean) => update(id, { viewOnce });
 
 /** Begins the conversation's voice note, or continues it after a pause. */
 export async function startVoiceNote(id: Id) {
@@ -66,11 +69,11 @@ export function discardVoiceNote(id: Id) {
 
 /** After a failure the note remains, and can be sent again. */
 export async function sendVoiceNote(conversation: Id, replyTo?: number) {
-  const { recording } = useVoiceNotes.getState()[conversation]!;
+  const { recording, viewOnce } = useVoiceNotes.getState()[conversation]!;
   update(conversation, { sending: true });
   try {
     const files = [await recording.read()];
-    await engine.sendFiles({ conversation, replyTo, text: '', files });
+    await engine.sendFiles({ conversation, replyTo, text: '', files, viewOnce });
     discardVoiceNote(conversation);
   } finally {
     update(conversation, { sending: false });

@@ -6,10 +6,14 @@ import type { Message } from '../engine/api';
 import { describeAttachments, isVisual } from '../files/describe';
 import { t } from '../i18n';
 import { formatDateTime, formatTime } from '../i18n/format';
+import { CardEntry } from '../kinds/Card';
+import { LocationEntry } from '../kinds/Location';
+import { PollEntry } from '../kinds/Poll';
+import { ViewOnceEntry } from '../kinds/ViewOnce';
 import { Attachments } from '../media/Attachments';
-import { useMessage, usePlainText } from '../messages/actions';
+import { hasContent, useMessage, usePlainText } from '../messages/actions';
 import { Author } from '../messages/Author';
-import { Ticks, useSummary } from '../messages/preview';
+import { MessagePreview, Ticks, useSummary } from '../messages/preview';
 import { excerptOf, isFewEmoji } from '../messages/text';
 import { useJump } from '../state/navigation';
 import { plainName } from '../ui/text';
@@ -30,9 +34,13 @@ function Quote({ message }: { message: Message }) {
       <span className="timeline-quote-author tinted truncate">
         <Author id={author} />
       </span>
-      <bdi className="message-preview truncate">
-        {files.length ? describeAttachments(files) : text || <i>{t('timeline.quoteMissing')}</i>}
-      </bdi>
+      {quoted?.composed && quoted.kind !== 'text' ? (
+        <MessagePreview message={quoted} />
+      ) : (
+        <bdi className="message-preview truncate">
+          {files.length ? describeAttachments(files) : text || <i>{t('timeline.quoteMissing')}</i>}
+        </bdi>
+      )}
     </button>
   );
 }
@@ -64,11 +72,31 @@ function Meta({ message }: { message: Message }) {
   );
 }
 
+function Content({ message }: { message: Message }) {
+  if (message.deletedBy) return <Placeholder message={message} />;
+  switch (message.kind) {
+    case 'text':
+      return message.text && <MessageText message={message} />;
+    case 'call':
+      return <CallEntry message={message} />;
+    case 'poll':
+      return <PollEntry message={message} />;
+    case 'location':
+      return <LocationEntry message={message} />;
+    case 'card':
+      return <CardEntry message={message} />;
+    case 'view_once':
+      return <ViewOnceEntry message={message} />;
+    default:
+      return <Placeholder message={message} />;
+  }
+}
+
 export function Bubble({ message, showAuthor }: { message: Message; showAuthor: boolean }) {
   const { text, target, forwarded } = message;
-  const readable = message.kind === 'text' && !message.deletedBy;
+  const readable = hasContent(message);
   const hasMedia = readable && message.attachments.length > 0;
-  const bare = readable && !target && !forwarded && !hasMedia;
+  const bare = readable && message.kind === 'text' && !target && !forwarded && !hasMedia;
   return (
     <div
       className="timeline-bubble"
@@ -91,13 +119,7 @@ export function Bubble({ message, showAuthor }: { message: Message; showAuthor: 
       {readable && target && <Quote message={message} />}
       {hasMedia && <Attachments message={message} />}
       <div className="timeline-body">
-        {readable ? (
-          text && <MessageText message={message} />
-        ) : message.kind === 'call' && !message.deletedBy ? (
-          <CallEntry message={message} />
-        ) : (
-          <Placeholder message={message} />
-        )}
+        <Content message={message} />
         <Meta message={message} />
       </div>
     </div>

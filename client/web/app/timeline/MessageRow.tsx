@@ -16,7 +16,14 @@ import { showSafetyNumber } from '../details/SafetyNumber';
 import type { Message } from '../engine/api';
 import { t } from '../i18n';
 import { describeProblem, formatDateTime, formatDay, startOfDay } from '../i18n/format';
-import { canAnswer, canCancel, cancel, describeDelay, resend } from '../messages/actions';
+import {
+  canAnswer,
+  canCancel,
+  cancel,
+  describeDelay,
+  hasContent,
+  resend,
+} from '../messages/actions';
 import { Author } from '../messages/Author';
 import { useSummary } from '../messages/preview';
 import { isFewEmoji } from '../messages/text';
@@ -106,7 +113,7 @@ function Rejection({ message, canSend }: { message: Message; canSend: boolean })
   return (
     <p className="timeline-rejection">
       <CircleAlert size={14} aria-hidden /> {text}{' '}
-      {canSend && message.kind === 'text' && !message.deletedBy && (
+      {canSend && hasContent(message) && !message.viewOnce && (
         <button type="button" className="timeline-more" disabled={busy} onClick={retry}>
           {t('common.retry')}
         </button>

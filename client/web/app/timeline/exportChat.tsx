@@ -32,9 +32,23 @@ async function* readMessages(conversation: Id, signal: AbortSignal) {
 /** The number makes the name unique in the archive. */
 const pathOf = (file: Attachment) => `${file.id}-${safeName(file.name)}`;
 
+const votersOf = ({ poll }: Message) => poll?.options.flatMap(({ voters }) => voters) ?? [];
+
+/** Returns the lines that the summary of a poll, a location or a card leaves out. */
+function detailsOf({ poll, location, card }: Message, name: (id: Id) => string) {
+  if (location) return [`geo:${location.latitude.toFixed(7)},${location.longitude.toFixed(7)}`];
+  if (card) return [card.number];
+  return (
+    poll?.options.map(({ text, voters }) =>
+      `- ${text} (${voters.length}) ${voters.map(name).join(', ')}`.trim(),
+    ) ?? []
+  );
+}
+
 /** All lines but the first are indented, so that a text cannot imitate another message. */
 async function describe(message: Message, names: Map<Id, string>, withFiles: boolean) {
-  for (const id of namedIn(message)) if (!names.has(id)) names.set(id, await nameOf(id));
+  for (const id of [...namedIn(message), ...votersOf(message)])
+    if (!names.has(id)) names.set(id, await nameOf(id));
   const name = (id: Id) => names.get(id)!;
   const files = message.attachments.map((file) =>
     withFiles && file.state === 'stored'
@@ -46,7 +60,8 @@ async function describe(message: Message, names: Map<Id, string>, withFiles: boo
   const author = message.notice ? '' : `${name(message.author)}: `;
   const unsent = ['pending', 'rejected'].includes(message.delivery);
   const state = unsent ? `(${t('timeline.delivery.rejected')})` : '';
-  const body = author + [text, ...files, state].filter(Boolean).join('\n');
+  const body =
+    author + [text, ...detailsOf(message, name), ...files, state].filter(Boolean).join('\n');
   const line = `[${formatDateTime(message.timeMs)}] ${withoutBidiControls(body)}`;
   return `${line.replace(LINE_BREAK, '\n    ')}\n`;
 }

@@ -1,4 +1,4 @@
-// Implements sendFiles() and download(), which pass Blobs to the library and back.
+// Implements sendFiles(), download() and openOnce(), which pass Blobs to the library and back.
 import type { FileType, OutgoingFile } from '../engine/api';
 import type { Host, Methods, WasmFunctions } from './host';
 import { fileImports } from './files';
@@ -63,6 +63,19 @@ export function createAttachments(host: Host): { imports: WasmFunctions; methods
   const sinks = new Map<number, Sink>();
   let lastId = 0;
 
+  async function read(method: string, params: object, signal: AbortSignal) {
+    const [id, sink] = [++lastId, new Sink()];
+    sinks.set(id, sink);
+    try {
+      await host.call(method, { ...params, sink: id }, signal);
+    } finally {
+      sinks.delete(id);
+    }
+    const { header } = sink;
+    const { contentType } = await host.call<FileType>('inspectFile', { name: '', header });
+    return sink.finish(INERT_TYPES.test(contentType) ? contentType : 'application/octet-stream');
+  }
+
   return {
     imports: {
       ...fileImports(host),
@@ -82,20 +95,8 @@ export function createAttachments(host: Host): { imports: WasmFunctions; methods
           for (const { source } of files) sources.delete(source);
         }
       },
-      async download({ attachment }, signal) {
-        const [id, sink] = [++lastId, new Sink()];
-        sinks.set(id, sink);
-        try {
-          await host.call('readAttachment', { attachment, sink: id }, signal);
-        } finally {
-          sinks.delete(id);
-        }
-        const { header } = sink;
-        const { contentType } = await host.call<FileType>('inspectFile', { name: '', header });
-        return sink.finish(
-          INERT_TYPES.test(contentType) ? contentType : 'application/octet-stream',
-        );
-      },
+      download: (params, signal) => read('readAttachment', params, signal),
+      openOnce: (params, signal) => read('readOnce', params, signal),
     },
   };
 }
