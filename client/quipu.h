@@ -269,11 +269,12 @@ const struct quipu_account *quipu_account(struct quipu *q);
 int quipu_normalize_number(const char *number, char e164[QUIPU_NUMBER_SIZE],
 			   struct quipu_error *error);
 
-/* Asks the server to send a verification code to `number` by SMS. Errors: QUIPU_ERR_INVALID;
+/* Asks the server to send a verification code to `number` by SMS. `language` is the user's BCP 47
+ * tag, such as "pt-BR"; NULL or an unknown one means English. Errors: QUIPU_ERR_INVALID;
  * QUIPU_ERR_EXISTS if the device has an account and is not stopped; QUIPU_ERR_CHALLENGE, in which
  * case show the error message and repeat the call with the user's `answer` (otherwise NULL). */
-int quipu_register_start(struct quipu *q, const char *number, const char *answer,
-			 struct quipu_op *op);
+int quipu_register_start(struct quipu *q, const char *number, const char *language,
+			 const char *answer, struct quipu_op *op);
 
 /* Creates the account, or takes it over from the number's earlier devices, and publishes this
  * device's keys. `name` becomes the profile name. Errors: QUIPU_ERR_INVALID for a wrong code;
@@ -307,8 +308,8 @@ int quipu_delete_account(struct quipu *q, struct quipu_op *op);
 /* Move the account to another phone number, in the same two steps as a registration. Its contacts,
  * groups, keys and backup stay. Errors: as for those steps; QUIPU_ERR_DENIED unless this is the
  * primary device; QUIPU_ERR_EXISTS with the name "number-taken" if another account has it. */
-int quipu_change_number_start(struct quipu *q, const char *number, const char *answer,
-			      struct quipu_op *op);
+int quipu_change_number_start(struct quipu *q, const char *number, const char *language,
+			      const char *answer, struct quipu_op *op);
 int quipu_change_number_finish(struct quipu *q, const char *code, struct quipu_op *op);
 
 /* Obtains an access token for the application's own requests to the REST API. */

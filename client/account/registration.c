@@ -17,6 +17,7 @@
 
 #define VERIFICATION_MAX 600 /* characters in a verification ID */
 #define ANSWER_MAX 2048
+#define LANGUAGE_MAX 35 /* RFC 5646, section 4.4.1 */
 #define CODE_DIGITS 6
 #define PIN_MIN 4
 #define PIN_MAX 64
@@ -45,6 +46,7 @@ struct register_op {
 	void (*on_verified)(struct register_op *op);
 	bool auditing;
 	char answer[ANSWER_MAX + 1], pin[PIN_MAX + 1], name[QUIPU_NAME_MAX + 1];
+	char language[LANGUAGE_MAX + 1];
 	bool sent_pin;
 };
 
@@ -133,7 +135,7 @@ static void on_code_requested(struct runtime_op *op, const struct runtime_respon
 
 static void request_code(struct register_op *op)
 {
-	json_t *body = json_pack("{s:s}", "locale", "en");
+	json_t *body = json_pack("{s:s}", "locale", op->language);
 
 	if (*op->answer)
 		json_object_set_new(body, "answer", json_string(op->answer));
@@ -175,8 +177,8 @@ static void begin_registration(struct register_op *op, const char number[QUIPU_N
 	runtime_op_request(&op->base.common, &request, on_verification_created);
 }
 
-static int start_verification(struct quipu *q, const char *number, const char *answer,
-			      struct quipu_op *user)
+static int start_verification(struct quipu *q, const char *number, const char *language,
+			      const char *answer, struct quipu_op *user)
 {
 	static const struct runtime_op_type type = { .size = sizeof(struct register_op),
 						     .release = release_op };
@@ -199,6 +201,8 @@ static int start_verification(struct quipu *q, const char *number, const char *a
 	if (!op)
 		return user->error.code;
 	snprintf(op->answer, sizeof op->answer, "%s", answer ? answer : "");
+	snprintf(op->language, sizeof op->language, "%s",
+		 language && is_ascii_word(language, 1, LANGUAGE_MAX) ? language : "en");
 	/* A challenge belongs to the verification for which it was issued. */
 	if (answer && reg && *reg->verification && strcmp(reg->number, e164) == 0)
 		request_code(op);
@@ -208,11 +212,11 @@ static int start_verification(struct quipu *q, const char *number, const char *a
 	return QUIPU_OK;
 }
 
-int quipu_register_start(struct quipu *q, const char *number, const char *answer,
-			 struct quipu_op *user)
+int quipu_register_start(struct quipu *q, const char *number, const char *language,
+			 const char *answer, struct quipu_op *user)
 {
 	return check_can_register(q, user) ? user->error.code :
-					     start_verification(q, number, answer, user);
+					     start_verification(q, number, language, answer, user);
 }
 
 /* ---- Submitting the code ----------------------------------------------------------------- */
@@ -517,8 +521,8 @@ int quipu_register_finish(struct quipu *q, const char *code, const char *pin, co
 /* ---- Changing the number ----------------------------------------------------------------- */
 
 /* The server would refuse only after it has sent the code. */
-int quipu_change_number_start(struct quipu *q, const char *number, const char *answer,
-			      struct quipu_op *user)
+int quipu_change_number_start(struct quipu *q, const char *number, const char *language,
+			      const char *answer, struct quipu_op *user)
 {
 	struct quipu_error error;
 	int rv = runtime_enter(q, RUNTIME_ACTIVE | RUNTIME_DEVICE, &error);
@@ -531,7 +535,7 @@ int quipu_change_number_start(struct quipu *q, const char *number, const char *a
 	else if (!rv)
 		rv = runtime_leave(q, QUIPU_OK, &error);
 	return rv ? runtime_op_reject(user, rv, error.name, "%s", error.message) :
-		    start_verification(q, number, answer, user);
+		    start_verification(q, number, language, answer, user);
 }
 
 static void on_number_changed(struct runtime_op *op, const struct runtime_response *r)

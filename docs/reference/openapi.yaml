@@ -290,7 +290,7 @@ paths:
           description: The request header is too large
   /v1/verification/{verification}/code:
     post:
-      summary: Send a verification code by SMS
+      summary: Send a verification code by SMS, in the language of `locale`
       description: Repeating this request sends a new code, which replaces the previous one and counts
         toward the rate limit.
       operationId: postVerificationVerificationCode

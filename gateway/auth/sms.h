@@ -29,7 +29,7 @@ struct sms {
 	char to[PHONE_E164_SIZE]; /* in E.164 format */
 	char locale[16];	  /* such as "pt-BR"; empty if unknown */
 	char code[8];		  /* the verification code */
-	char text[120];		  /* the message, which contains the code */
+	char text[3 * 70 + 1];	  /* the message in UTF-8, which contains the code */
 	char ref[33];		  /* verification ID, unchanged when the code is resent */
 	/* Solution to a challenge, without spaces, quotes or backslashes. */
 	char solution[SMS_SOLUTION_MAX + 1];
@@ -38,6 +38,10 @@ struct sms {
 	void *arg;
 	void *request; /* private to the provider */
 };
+
+/* Sets m->text from m->code, in the language with the longest tag that is a prefix of m->locale
+ * (RFC 4647, section 3.4), or else in English. */
+void sms_set_text(struct sms *m);
 
 struct conf;
 struct io_context;

@@ -136,7 +136,7 @@ routes:
     response: {id: text, country: text, expires_in: u32}
     errors: [not-found, rate, wrong-key]
   POST /v1/verification/{verification}/code:
-    summary: Send a verification code by SMS
+    summary: Send a verification code by SMS, in the language of `locale`
     retry: Sends a new code, which replaces the previous one and counts toward the rate limit
     body: {"locale?": text, "answer?": text}
     example: {locale: en}

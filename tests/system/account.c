@@ -51,7 +51,7 @@ static int request_and_submit_code(struct device *d)
 	char code[8];
 	int rv;
 
-	if (AWAIT(d, quipu_register_start, d->user->number, NULL))
+	if (AWAIT(d, quipu_register_start, d->user->number, NULL, NULL))
 		return QUIPU_ERR_NO_ACCOUNT;
 	server_read_sms(d->user->number, code);
 	rv = AWAIT(d, quipu_register_finish, code, NULL, d->name);

@@ -209,12 +209,13 @@ test('registration, settings, takeover with the PIN and logout', async ({
     await expect(button(page, 'Settings')).toBeVisible();
   });
 
-  const second = await newDevice();
+  const second = await newDevice({ locale: 'th' }); // The app has no such catalogue.
   await test.step('registering the number again needs the PIN', async () => {
     await button(second.page, 'Continue with phone number').click();
     await enterNumber(second.page, number);
     await enterName(second.page, 'Alice');
     await second.page.getByLabel('Verification code').fill(await server.smsCode(number));
+    expect(await server.smsCode(number, 'text')).toContain('รหัส');
     await second.page.getByLabel('PIN').fill('1357');
     await button(second.page, 'Next').click();
     await expect(second.page.getByRole('alert')).toHaveText('That PIN is not correct.');

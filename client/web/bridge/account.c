@@ -58,8 +58,8 @@ static int normalize_number(struct bridge_call *c)
 
 static int register_start(struct bridge_call *c)
 {
-	return quipu_register_start(c->q, param_string(c, "number"), param_string(c, "answer"),
-				    bridge_op(c));
+	return quipu_register_start(c->q, param_string(c, "number"), param_string(c, "language"),
+				    param_string(c, "answer"), bridge_op(c));
 }
 
 static int register_finish(struct bridge_call *c)
@@ -80,7 +80,8 @@ static int delete_account(struct bridge_call *c)
 
 static int change_number_start(struct bridge_call *c)
 {
-	return quipu_change_number_start(c->q, param_string(c, "number"), param_string(c, "answer"),
+	return quipu_change_number_start(c->q, param_string(c, "number"),
+					 param_string(c, "language"), param_string(c, "answer"),
 					 bridge_op(c));
 }
 
@@ -193,12 +194,13 @@ static const struct bridge_method methods[] = {
 	{ "setValue", "key:string value:string", set_value, NULL },
 	{ "getValues", "prefix:string", get_values, values_result },
 	{ "normalizeNumber", "number:string", normalize_number, bridge_out_string },
-	{ "registerStart", "number:string answer?string", register_start, NULL },
+	{ "registerStart", "number:string language?string answer?string", register_start, NULL },
 	{ "registerFinish", "code:string pin?string name:string", register_finish, NULL },
 	/* Ends this device's access on the server. The caller then wipes the local storage. */
 	{ "logout", "", logout, NULL },
 	{ "deleteAccount", "", delete_account, NULL },
-	{ "changeNumberStart", "number:string answer?string", change_number_start, NULL },
+	{ "changeNumberStart", "number:string language?string answer?string", change_number_start,
+	  NULL },
 	{ "changeNumberFinish", "code:string", change_number_finish, NULL },
 	{ "accessToken", "", access_token, bridge_out_string },
 	{ "setRegistrationLock", "pin?string", set_registration_lock, NULL },

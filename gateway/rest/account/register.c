@@ -248,7 +248,7 @@ static void post_code(struct http_req *r)
 	if (!valid)
 		return;
 	snprintf(m->code, sizeof m->code, "%06" PRIu64, rand_below(r->env->io->rand, 1000000));
-	snprintf(m->text, sizeof m->text, "%s is your Quipu code. Do not share it.", m->code);
+	sms_set_text(m);
 	hex_encode(m->ref, t.id, 16);
 	memcpy(req.tag, t.tag, 16);
 	memcpy(req.verification_id, t.id, 16);

@@ -176,7 +176,7 @@ static int signup_begin(struct signup *s, struct device_pool *pool, struct err *
 	if (pool_open_device(pool, s->primary, e))
 		return e->code;
 	snprintf(number, sizeof number, "+%" PRIu64, s->number);
-	quipu_register_start(pool->devices[s->primary].q, number, NULL, &s->op);
+	quipu_register_start(pool->devices[s->primary].q, number, NULL, NULL, &s->op);
 	s->state = SIGNUP_VERIFYING;
 	return 0;
 }

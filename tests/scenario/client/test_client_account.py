@@ -3,6 +3,7 @@ stays stopped until the user sets it up again in the same directory."""
 
 import asyncio
 import itertools
+import json
 import os
 import shutil
 
@@ -12,6 +13,7 @@ from support.api.device import Device
 from support.api.http_client import call
 from support.api.phones import Phone, code_reader
 from support.client.accounts import SETTINGS, People, replace_token_key
+from support.client.users import Users
 from support.ctl.backup import restore
 from support.host.shim import Shim
 from support.host.terminal import Terminal
@@ -29,6 +31,12 @@ def node(tmp_path_factory):
     node = Node(tmp_path_factory.mktemp("account") / "data", SETTINGS).start()
     yield node
     node.finish()
+
+
+def test_code_arrives_in_the_language_of_the_terminal(node, work_dir, monkeypatch):
+    monkeypatch.setenv("LC_ALL", "zh_TW.UTF-8")
+    Users(node, work_dir / "users", names=()).register("carol", "+46705579001")
+    assert "驗證碼" in json.loads((node.data / "sms.log").read_text().splitlines()[-1])["text"]
 
 
 # ---- Rejected tokens ---------------------------------------------------------------------

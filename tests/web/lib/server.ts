@@ -173,14 +173,14 @@ export class Server {
   }
 
   /** Waits for a verification code for `number`, and returns the latest one. */
-  async smsCode(number: string): Promise<string> {
+  async smsCode(number: string, field: 'code' | 'text' = 'code'): Promise<string> {
     const latest = () =>
       this.smsLogs()
         .flatMap((file) => fs.readFileSync(file, 'utf8').split('\n'))
         .filter((line) => line.includes(`"${number}"`))
         .map((line) => JSON.parse(line))
         .sort((a, b) => a.time - b.time)
-        .at(-1)?.code;
+        .at(-1)?.[field];
     await expect.poll(latest, POLL).toBeDefined();
     return latest();
   }

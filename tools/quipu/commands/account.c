@@ -104,17 +104,34 @@ int account_prepare(struct app *a, const char *command, bool needs_name)
 	return rv;
 }
 
+/* Converts the locale of messages, such as "pt_BR.UTF-8", to a BCP 47 tag. It need not be installed,
+ * so setlocale() would not report it. */
+static void get_language(char *tag, size_t size)
+{
+	static const char *const variables[] = { "LC_ALL", "LC_MESSAGES", "LANG" };
+	const char *name = "";
+
+	for (size_t i = 0; i < sizeof variables / sizeof *variables && !*name; i++)
+		name = getenv(variables[i]) ? getenv(variables[i]) : "";
+	snprintf(tag, size, "%.*s", (int)strcspn(name, ".@"), name);
+	if (strchr(tag, '_'))
+		*strchr(tag, '_') = '-';
+	if (strcmp(tag, "C") == 0 || strcmp(tag, "POSIX") == 0)
+		*tag = 0;
+}
+
 /* Requests the SMS. The server may first ask the user to solve a challenge. */
 static int request_code(struct app *a, const char *number, bool changes)
 {
-	char answer[INPUT_ANSWER_SIZE];
+	char answer[INPUT_ANSWER_SIZE], language[16];
 
+	get_language(language, sizeof language);
 	for (bool answered = false;; answered = true) {
 		struct quipu_op op = app_op(a);
 		int rv;
 
-		(changes ? quipu_change_number_start :
-			   quipu_register_start)(a->q, number, answered ? answer : NULL, &op);
+		(changes ? quipu_change_number_start : quipu_register_start)(
+			a->q, number, language, answered ? answer : NULL, &op);
 		if (app_await(a, &op))
 			return a->status;
 		if (op.error.code != QUIPU_ERR_CHALLENGE || a->opt.json)

@@ -4,7 +4,7 @@ import { Info, KeyRound, MessageSquareText, ShieldQuestion, Smartphone, Smile } 
 import { lazy, Suspense, useEffect, useState } from 'react';
 import type { EngineError } from '../engine/api';
 import { engine } from '../engine/client';
-import { t } from '../i18n';
+import { t, userLanguage } from '../i18n';
 import { formatClock } from '../i18n/format';
 import { useServerInfo } from '../state/server';
 import { Button, ErrorText, Field, useAction } from '../ui/controls';
@@ -122,7 +122,7 @@ export function Register({ onBack, onDone }: { onBack: () => void; onDone: () =>
   const requestCode = (answer?: string) =>
     run(async () => {
       try {
-        await engine.registerStart({ number: form.number, answer });
+        await engine.registerStart({ number: form.number, language: userLanguage(), answer });
       } catch (error) {
         if (errorCode(error) !== 'challenge') explainFor('number')(error);
         setChallenge((error as EngineError).message.replace(/^challenge-required: /, ''));

@@ -32,6 +32,12 @@ export const browserLanguages = () =>
     }
   });
 
+/** The user's first choice, even if the app has no catalogue for it. */
+export const userLanguage = (): string | undefined => {
+  const { language } = usePreferences.getState();
+  return Object.hasOwn(LANGUAGES, language) ? language : browserLanguages()[0];
+};
+
 /** Applies the most preferred language whose catalogue loads. Offline, not all may be cached. */
 async function applyLanguage() {
   const base = (tag: string) => tag.split('-')[0];

@@ -9,7 +9,7 @@ import { deleteLocalData } from '../account/logout';
 import { readNumber, rememberNumber } from '../account/number';
 import type { EngineError } from '../engine/api';
 import { engine } from '../engine/client';
-import { t } from '../i18n';
+import { t, userLanguage } from '../i18n';
 import { Button, ChoiceRow, ErrorText, Field, Form, Row, Section, useAction } from '../ui/controls';
 import { Dialog, showDialog } from '../ui/dialog';
 import { showToast } from '../ui/toast';
@@ -28,7 +28,7 @@ function ChangeNumber({ close }: { close: () => void }) {
     const answer = step === 'challenge' ? entered.trim() : undefined;
     setEntered('');
     try {
-      await engine.changeNumberStart({ number, answer });
+      await engine.changeNumberStart({ number, language: userLanguage(), answer });
       setStep('code');
     } catch (error) {
       if (errorCode(error) !== 'challenge') explainFor('number')(error);
