@@ -456,7 +456,7 @@ static void test_backup_has_its_own_quota_and_lasts_until_the_erasure(void **sta
 static void test_backup_is_listed_in_pages_without_its_deleted_objects(void **state)
 {
 	const unsigned n = MEDIA_IDS_MAX + 10;
-	struct buf one = BUF_INIT;
+	struct media_backup_object object;
 	uint8_t id[16], after[16] = { 0 };
 	size_t listed = 0;
 
@@ -471,14 +471,14 @@ static void test_backup_is_listed_in_pages_without_its_deleted_objects(void **st
 	do {
 		const struct media_list_backup_response page = RUN(media_list_backup, { BOB, 1, 1 },
 								   { BYTES_16(after) });
+		struct bytes objects = page.objects;
 
-		listed += page.objects.len;
+		while (media_backup_object_next(&objects, &object))
+			listed++;
 		memcpy(after, page.next, sizeof after);
 	} while (memcmp(after, (uint8_t[16]){ 0 }, sizeof after) != 0);
-	media_backup_object_put(&one, &(struct media_backup_object){ .size = 1 });
-	assert_int_equal(listed, n / 2 * one.len);
+	assert_int_equal(listed, n / 2);
 	assert_int_equal(RUN(media_list_backup, .caller = { ALICE, 1, 1 }).objects.len, 0);
-	buf_release(&one);
 }
 
 #undef T

@@ -60,7 +60,7 @@ static bool is_or_set(unsigned table)
 	return tables[table].type == CRDT_TYPE_ORSET;
 }
 
-static struct bytes key_in(unsigned table, uint8_t key[12], unsigned id)
+static struct bytes key_in(unsigned table, uint8_t key[CRDT_KEY_MAX], unsigned id)
 {
 	put_be64(key, id);
 	return bytes_of(key, tables[table].key_len ? tables[table].key_len : 8);
@@ -70,7 +70,7 @@ static void random_operation(struct crdt *change, const struct crdt *own, unsign
 			     struct rand *r)
 {
 	struct operation *d = &operations[n_operations++];
-	uint8_t key_buf[12] = { 0 };
+	uint8_t key_buf[CRDT_KEY_MAX] = { 0 };
 	struct bytes key;
 	size_t i;
 
@@ -117,7 +117,7 @@ static bool was_removed(const struct operation *added, const uint8_t mid[CRDT_TA
 static void check_against_model(const struct crdt *doc, const struct sent *sent)
 {
 	unsigned table, key, i;
-	uint8_t key_buf[12] = { 0 };
+	uint8_t key_buf[CRDT_KEY_MAX] = { 0 };
 
 	for (table = 1; table < CRDT_TABLES; table++)
 		for (key = 0; key < KEYS; key++) {
