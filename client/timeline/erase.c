@@ -92,15 +92,15 @@ bool erase_is_deleted(struct quipu *q, const struct summary *s)
 	       summary_newest(s) <= deletion_highest_lamport(q, s->id);
 }
 
-/* Each device has its own notices of identity changes, with its own times. */
+/* A notice of an identity change goes only if a deleted message follows it. The server chooses the
+ * times, so they must not be able to suppress later notices. */
 static bool is_covered(struct quipu *q, const struct msgrow *row)
 {
 	if (row->lane != LANE_VISIBLE || row->position >= POSITION_PENDING ||
 	    !deletion_limit(q, row->conversation, LIMIT_TIME))
 		return false;
 	if (row->kind == QUIPU_MESSAGE_IDENTITY_CHANGE)
-		return row->lamport < deletion_highest_lamport(q, row->conversation) ||
-		       row->time_ms <= deletion_limit(q, row->conversation, LIMIT_TIME);
+		return row->lamport < deletion_highest_lamport(q, row->conversation);
 	return row->time_ms <= deletion_limit(q, row->conversation, LIMIT_TIME) &&
 	       row->lamport <=
 		       deletion_limit(q, row->conversation,

@@ -314,7 +314,7 @@ static void deleted_chat_still_shows_a_change_of_identity(void **state)
 	post(&f, record_of(OLD, BOB), "hello");
 	runtime_fixture_settle(&f, runtime_fixture_send(&f, BOB, "hi"), NULL);
 	assert_int_equal(quipu_delete_conversation(f.q, BOB, NULL), 0);
-	runtime_fixture_advance(&f, 10);
+	f.clock_error_ms = -3600000;
 	pin(NEW, SESSIONS_EV_IDENTITY);
 	runtime_fixture_advance(&f, 10);
 	assert_int_equal(db_scalar(f.db,
