@@ -85,9 +85,16 @@ static void read_pins(struct quipu *q, uint64_t conversation, struct pins *pins)
 
 uint64_t marks_pinned_by(struct quipu *q, const struct msgrow *row)
 {
+	uint64_t account = 0;
 	struct pins pins;
 
-	if (!(row->flags & ROW_TARGETED) || !controls_next_account(q, row, EFFECT_PIN, 0))
+	if (!(row->flags & ROW_TARGETED))
+		return 0;
+	/* Pins that do not count must not cause a scan for each message of a page. */
+	while ((account = controls_next_account(q, row, EFFECT_PIN, account)) &&
+	       !may_pin(group_of(q, row->conversation), account))
+		;
+	if (!account)
 		return 0;
 	read_pins(q, row->conversation, &pins);
 	for (size_t i = 0; i < pins.n; i++)

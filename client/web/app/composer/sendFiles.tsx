@@ -143,7 +143,8 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
   const staged = useProgress((all) => all.staging);
   const selected = entries.find((entry) => entry.key === selectedKey) ?? entries[0];
   useEffect(() => () => closed.abort(), []);
-  useUnloadWarning(busy);
+  const [asking, setAsking] = useState(false);
+  useUnloadWarning(busy && !asking);
   // A notification can open another chat. The files then wait until the user returns.
   const [origin] = useState(() => useView.getState().conversation);
   const away = useView((view) => ![origin, conversation].includes(view.conversation));
@@ -154,7 +155,10 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
     // Preparing a file has failed and shown its error, or the dialog was closed.
     if (entries.some((entry) => entry.stop.signal.aborted)) return;
     const originals = entries.map((entry) => entry.file!).filter((file) => file.unsanitized);
-    if (originals.length && !asOriginals && !(await confirmOriginals(originals))) return;
+    if (originals.length && !asOriginals) {
+      setAsking(true);
+      if (!(await confirmOriginals(originals).finally(() => setAsking(false)))) return;
+    }
     let draft = viewOnce ? { text: '' } : toEngineDraft(written);
     for (let i = 0; i < entries.length; i += FILES_PER_MESSAGE) {
       const batch = entries.slice(i, i + FILES_PER_MESSAGE);
