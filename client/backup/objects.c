@@ -13,10 +13,11 @@
 static void store(struct quipu *q, const struct backup_object *o, bool used)
 {
 	db_exec(q->db,
-		"INSERT INTO backup_objects VALUES(?1, ?2, ?3, ?4, NULL, 1, ?5, ?4 AND NOT ?5, 0)"
-		" ON CONFLICT DO UPDATE SET complete = ?4, listed = 1, used = ?5",
-		"bbiii", ID(o->id), DB_BLOB(o->digest, sizeof o->digest), o->size, o->complete,
-		used);
+		"INSERT INTO backup_objects VALUES(?1, ?2, ?3, ?4, NULL, 1, ?5, ?4 AND NOT ?5, 0, ?6)"
+		" ON CONFLICT DO UPDATE SET complete = ?4, listed = 1, used = ?5,"
+		" attachment = coalesce(nullif(?6, 0), attachment)",
+		"bbiiii", ID(o->id), DB_BLOB(o->digest, sizeof o->digest), o->size, o->complete,
+		used, o->attachment);
 }
 
 void objects_add(struct quipu *q, const struct backup_object *o)
@@ -42,19 +43,21 @@ static bool use(struct quipu *q, sqlite3_stmt *s, struct backup_object *o)
 	}
 	db_done(s);
 	if (found)
-		db_exec(q->db, "UPDATE backup_objects SET used = 1 WHERE id = ?", "b", ID(o->id));
+		db_exec(q->db, "UPDATE backup_objects SET used = 1, attachment = ? WHERE id = ?", "ib",
+			o->attachment, ID(o->id));
 	return found;
 }
 
-bool objects_use_file(struct quipu *q, const uint8_t digest[SHA256_LEN], bool replaceable,
-		      struct backup_object *o)
+bool objects_use_file(struct quipu *q, const uint8_t digest[SHA256_LEN],
+		      const struct attachment_row *row, struct backup_object *o)
 {
+	o->attachment = row->id;
 	memcpy(o->digest, digest, sizeof o->digest);
 	return use(q,
 		   db_query(q->db,
 			    "SELECT id, size, complete FROM backup_objects WHERE digest = ?"
 			    " AND NOT (damaged AND ?) ORDER BY complete DESC, damaged, id",
-			    "bi", DB_BLOB(digest, SHA256_LEN), replaceable),
+			    "bi", DB_BLOB(digest, SHA256_LEN), row->stored),
 		   o);
 }
 
@@ -87,7 +90,7 @@ bool objects_find_other_copy(struct quipu *q, const struct attachment *a, bool r
 
 bool objects_use_chunk(struct quipu *q, struct backup_ref *ref)
 {
-	struct backup_object o;
+	struct backup_object o = { 0 };
 
 	if (!use(q,
 		 db_query(q->db,
@@ -124,8 +127,8 @@ void objects_release_unknown(const struct backup_run *run)
 uint64_t objects_count_remote_files(struct quipu *q)
 {
 	return db_scalar(q->db,
-			 "SELECT count(*) FROM attachments a JOIN backup_objects o ON o.id = object"
-			 " WHERE NOT EXISTS (SELECT 1 FROM files WHERE id = a.file AND stored)",
+			 "SELECT count(*) FROM backup_objects JOIN attachments a ON a.id = attachment"
+			 " JOIN files f ON f.id = a.file WHERE complete AND NOT stored",
 			 "");
 }
 

@@ -6,6 +6,7 @@
 #ifndef QUIPU_CLIENT_BACKUP_OBJECTS_H
 #define QUIPU_CLIENT_BACKUP_OBJECTS_H
 
+#include "client/attachments/catalog.h"
 #include "client/backup/run.h"
 #include "client/content/attachment.h"
 
@@ -13,6 +14,7 @@ struct backup_object {
 	uint8_t id[BACKUP_OBJECT_LEN];
 	uint8_t digest[SHA256_LEN];
 	uint64_t size;
+	uint64_t attachment; /* one that has this file, or 0 */
 	bool complete; /* otherwise its upload can be resumed */
 };
 
@@ -28,14 +30,14 @@ void objects_set_root(struct quipu *q, bool certain);
 /* Records that the root refers to no unknown object, if run->root shows that. */
 void objects_release_unknown(const struct backup_run *run);
 
-/* The find_other_copy hook of client/attachments/module.h. It records a failed object as damaged. */
+/* The find_other_copy hook of client/attachments/module.h. It marks `object` as damaged. */
 bool objects_find_other_copy(struct quipu *q, const struct attachment *a, bool retry,
 			     uint8_t object[BACKUP_OBJECT_LEN]);
 
 /* These mark an object as used, and return false if there is none. A damaged file does not count if
- * it is `replaceable`, because this device has its content. */
-bool objects_use_file(struct quipu *q, const uint8_t digest[SHA256_LEN], bool replaceable,
-		      struct backup_object *o);
+ * this device has its content, and so can replace it. */
+bool objects_use_file(struct quipu *q, const uint8_t digest[SHA256_LEN],
+		      const struct attachment_row *row, struct backup_object *o);
 bool objects_use_chunk(struct quipu *q, struct backup_ref *ref); /* sets ref->object */
 
 /* Records a complete upload, as used. */

@@ -44,7 +44,7 @@ static void queue_files(struct quipu *q, struct bytes record)
 		struct attachment a;
 
 		if (timeline_get_attachment(q, id, &a, &storage) &&
-		    objects_use_file(q, a.digest, false, &o) && o.complete && !row.stored)
+		    objects_use_file(q, a.digest, &row, &o) && o.complete && !row.stored)
 			catalog_set_object(q, &row, o.id, true);
 		prim_wipe(&a, sizeof a);
 		prim_wipe_buf(&storage);

@@ -77,7 +77,7 @@ static bool find_file(struct quipu *q, const struct attachment_row *row, struct 
 	bool exists = timeline_get_attachment(q, row->id, &a, &storage);
 
 	*o = (struct backup_object){ 0 };
-	*found = exists && objects_use_file(q, a.digest, row->stored, o);
+	*found = exists && objects_use_file(q, a.digest, row, o);
 	prim_wipe(&a, sizeof a);
 	prim_wipe_buf(&storage);
 	return exists;
@@ -230,7 +230,7 @@ static void end_chunk(struct saving *s)
 		   backup_encrypt_chunk(&s->run.keys, q->account, records, q->rand, &s->chunk)) {
 		report_too_large(s);
 	} else {
-		s->object.size = s->chunk.len;
+		s->object = (struct backup_object){ .size = s->chunk.len };
 		sha256(s->chunk.data, s->chunk.len, s->object.digest);
 		s->uploading = true;
 		put_start_backup(&s->put, 0, s->chunk.data, s->chunk.len, s->object.digest, NULL);

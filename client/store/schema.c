@@ -110,7 +110,8 @@ static const char attachment_tables[] =
 /* The objects of the account's backup. See client/backup/objects.h. */
 static const char backup_tables[] =
 	"CREATE TABLE backup_objects(id BLOB PRIMARY KEY, digest BLOB, size INT, complete INT,"
-	" name BLOB, listed INT, used INT, rooted INT, damaged INT) WITHOUT ROWID;"
+	" name BLOB, listed INT, used INT, rooted INT, damaged INT,"
+	" attachment INT) WITHOUT ROWID;"
 	"CREATE INDEX backup_objects_digest ON backup_objects(digest);"
 	"CREATE INDEX backup_objects_name ON backup_objects(name) WHERE name NOT NULL;";
 

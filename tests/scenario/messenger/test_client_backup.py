@@ -370,6 +370,7 @@ def test_damaged_file_is_fetched_elsewhere_and_replaced(start):
     # The new copy serves a download at once, when neither the device nor the sender has the file.
     assert a.call("phone", "DELETE", f"/v1/media/{file['object']}").status == 204
     a.run("phone", "storage", "remove", "bob")
+    assert "--force" in a.run("phone", "backup", "off", want=1).stderr
     a.run("phone", "get", "--output", a.work_dir / "second", file["id"])
     assert (a.work_dir / "second" / path.name).read_bytes() == path.read_bytes()
 

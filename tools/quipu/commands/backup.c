@@ -78,12 +78,15 @@ static int set_backup(struct app *a, bool on, bool new_key)
 		quipu_new_recovery_key(a->q, b->key);
 	if (!rv && (b->state >= QUIPU_BACKUP_RESTORING || (!on && b->remote_files)) &&
 	    !a->opt.force) {
+		bool restoring = b->state >= QUIPU_BACKUP_RESTORING;
+
 		quipu_free(b);
 		return app_fail(
 			a, "restoring",
-			"cannot %s the backup: it is not fully restored; run \"quipu backup "
-			"now\", or give up the rest with --force",
-			on ? "replace" : "delete");
+			"cannot %s the backup: %s, or give up the rest with --force",
+			on ? "replace" : "delete",
+			restoring ? "it is not fully restored; run \"quipu backup now\"" :
+				    "it has files that this device lacks; run \"quipu get\"");
 	}
 	if (!rv)
 		rv = quipu_set_backup(a->q, on ? b->key : NULL, &e);
