@@ -62,7 +62,7 @@ int quipu_mark_read(struct quipu *q, uint64_t conversation, const uint64_t *seen
 int quipu_set_unread(struct quipu *q, uint64_t conversation, bool on, struct quipu_error *error);
 /* Records that the user has played the voice note in a message, which also becomes read. Its author
  * is not told. This account's own messages and imported history count as played from the start.
- * Error: QUIPU_ERR_NOT_FOUND. */
+ * Error: QUIPU_ERR_NOT_FOUND, also for a view-once message. */
 int quipu_mark_played(struct quipu *q, uint64_t message, bool send_receipts,
 		      struct quipu_error *error);
 int quipu_set_muted(struct quipu *q, uint64_t conversation, uint64_t until_ms,

@@ -187,7 +187,8 @@ int quipu_mark_played(struct quipu *q, uint64_t message, bool send_receipts,
 	if (rv)
 		return rv;
 	db_write(q->db);
-	if (!msgrow_get(q, message, &row) || !msgrow_is_chat(&row)) {
+	if (!msgrow_get(q, message, &row) || !msgrow_is_chat(&row) ||
+	    row.kind == QUIPU_MESSAGE_VIEW_ONCE) {
 		rv = runtime_fail(error, QUIPU_ERR_NOT_FOUND, "not-found",
 				  "cannot mark message %" PRIu64 " as played: no such message",
 				  message);

@@ -19,7 +19,10 @@ enum row_effect {
 	EFFECT_OPENED = 8,
 };
 /* One bit for each effect that needs no authority over the target. */
-#define EFFECTS_OF_ANYONE (1u << EFFECT_REACTION | 1u << EFFECT_VOTE | 1u << EFFECT_OPENED)
+#define EFFECTS_OF_ANYONE \
+	(1u << EFFECT_REACTION | 1u << EFFECT_VOTE | 1u << EFFECT_OPENED | 1u << EFFECT_PIN)
+/* The reversible effects whose content is only a reference and a number. */
+#define EFFECTS_WITHOUT_TEXT (1u << EFFECT_VOTE | 1u << EFFECT_POLL_CLOSE | 1u << EFFECT_PIN)
 
 struct message_kind {
 	const char *name; /* in JSON; NULL for a number that is not a kind */

@@ -130,7 +130,9 @@ void pools_trim_controls(struct quipu *q, const struct msgrow *control)
 	struct msgrow row;
 	uint64_t kept;
 
-	if (!control->target || control->author == q->account)
+	/* An export is within the limit, and its order hides which vote is decisive. */
+	if (!control->target || control->author == q->account ||
+	    (control->flags & ROW_IMPORTED && control->effect != EFFECT_EDIT))
 		return;
 	kept = polls_decisive_control(q, control);
 	while (msgrow_get(q,

@@ -11,6 +11,7 @@
  * database's values. */
 #define VAULT_TABLE_MESSAGES 0x6d736773u
 #define CONTROL_BYTES_MAX (ROW_OVERHEAD_BYTES + 1024) /* see pool_of() */
+#define TEXTLESS_BODY_MAX 512 /* bytes, which stay below that limit when encrypted */
 
 static void copy_blob(void *out, size_t size, struct bytes blob)
 {
@@ -462,6 +463,9 @@ bool msgrow_set_received(const struct quipu *q, struct msgrow *r, const struct c
 	if (!describe_content(q, r, c, cls))
 		return false;
 	content_encode_for_storage(encoded, r->conversation, r->mid, body);
+	/* A padded row can be evicted from its pool, which would undo its effect. */
+	if (EFFECTS_WITHOUT_TEXT >> r->effect & 1 && body->len > TEXTLESS_BODY_MAX)
+		r->effect = EFFECT_NONE;
 	return true;
 }
 

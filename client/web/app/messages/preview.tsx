@@ -67,26 +67,26 @@ function describeChange({ action, value, targets }: GroupChange, message: Messag
 }
 
 /** Replaces the account IDs of mentions with names, and flattens the text to one line. */
-const summarizeText = (text: RichText, nameOf: NameOf) =>
-  plainName(plainText(clip(text, PREVIEW_CHARS), nameOf));
+const summarizeText = (text: RichText, nameOf: NameOf, limit = PREVIEW_CHARS) =>
+  plainName(plainText(clip(text, limit), nameOf));
 
 export const describeViewOnce = ({ media }: ViewOnce) => t(`kinds.once.media.${media}`);
 
 /** The switch has no default, so that a kind without a summary fails to compile. */
-export function summarize(message: Message, nameOf: NameOf): string {
+export function summarize(message: Message, nameOf: NameOf, limit?: number): string {
   const { deletedBy, author } = message;
   if (deletedBy === getMe()) return t('timeline.deletedByYou');
   if (deletedBy) return t(deletedBy === author ? 'timeline.deleted' : 'timeline.deletedByAdmin');
   switch (message.kind) {
     case 'text':
       return (
-        summarizeText(message, nameOf) ||
+        summarizeText(message, nameOf, limit) ||
         (message.attachments.length ? describeAttachments(message.attachments) : '')
       );
     case 'poll':
     case 'location':
     case 'card': {
-      const [kind, text] = [t(`kinds.name.${message.kind}`), summarizeText(message, nameOf)];
+      const [kind, text] = [t(`kinds.name.${message.kind}`), summarizeText(message, nameOf, limit)];
       return text ? t('kinds.summary', { kind, text: isolate(text) }) : kind;
     }
     case 'view_once':

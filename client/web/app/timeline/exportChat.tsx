@@ -56,7 +56,7 @@ async function describe(message: Message, names: Map<Id, string>, withFiles: boo
       : t('export.fileOmitted', { name: safeName(file.name) }),
   );
   const isText = message.kind === 'text' && !message.deletedBy;
-  const text = isText ? plainText(message, name) : summarize(message, name);
+  const text = isText ? plainText(message, name) : summarize(message, name, Infinity);
   const author = message.notice ? '' : `${name(message.author)}: `;
   const unsent = ['pending', 'rejected'].includes(message.delivery);
   const state = unsent ? `(${t('timeline.delivery.rejected')})` : '';

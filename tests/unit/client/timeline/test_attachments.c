@@ -548,6 +548,7 @@ static void a_view_once_message_opens_once_and_is_erased_first(void **state)
 
 	(void)state;
 	deliver_once(&o);
+	assert_int_equal(quipu_mark_played(f.q, o.id, false, NULL), QUIPU_ERR_NOT_FOUND);
 	quipu_open_once(f.q, o.id, show, &o, &first);
 	quipu_open_once(f.q, o.id, show, &o, &second);
 	run();

@@ -119,6 +119,22 @@ static void every_order_of_arrival_gives_the_same_tally(void **state)
 	}
 }
 
+/* Adds a field of 2,000 bytes that no version knows. */
+static void deliver_padded(struct sent s)
+{
+	struct buf b = BUF_INIT;
+
+	s.content.conversation = GROUP;
+	memcpy(s.content.mid, s.record.mid, sizeof s.content.mid);
+	AZ(content_encode(&s.content, &b, NULL));
+	b.data[0]++; /* the number of entries of the CBOR map */
+	buf_put(&b, "\x18\xc8\x59\x07\xd0", 5);
+	memset(buf_extend(&b, 2000), 0, 2000);
+	s.record.cls = CLASS_CONTROL;
+	runtime_fixture_deliver_encoded(&f, s.record, buf_bytes(&b));
+	buf_release(&b);
+}
+
 static void forged_votes_and_closings_have_no_effect(void **state)
 {
 	struct sent poll = new_poll(0), forged;
@@ -140,6 +156,7 @@ static void forged_votes_and_closings_have_no_effect(void **state)
 	forged = closing(&poll, BOB); /* by the next owner of the author's number */
 	forged.record.identity = 2;
 	deliver(forged);
+	deliver_padded(vote(&poll, CAROL, 2));
 	assert_string_equal(tally(GROUP), "c||");
 }
 
@@ -231,6 +248,8 @@ static void the_tally_survives_an_export_and_goes_with_its_poll(void **state)
 	deliver(vote(&poll, CAROL, 2));
 	deliver(closing(&poll, BOB));
 	deliver(vote(&poll, MALLORY, 1));
+	for (int i = 0; i < 40; i++)
+		deliver(vote(&poll, CAROL, 4));
 	runtime_fixture_init(&other, 2);
 	AZ(runtime_enter(other.q, 0, NULL));
 	while (timeline_export(own, &cursor, 0, &record))
