@@ -218,7 +218,8 @@ def test_development_mode_is_hidden_from_other_sites_and_proxies(node, name, val
 
 def test_development_mode_and_the_app_can_be_off(start, work_dir):
     node = start("registration.provider=log", "web.enabled=no")
-    assert json.loads(get(node, "/v1/server")[2]) == {"registration": True, "development": False}
+    assert json.loads(get(node, "/v1/server")[2]) == {"registration": True, "backup": True,
+                                                      "development": False}
     assert demo(node, "0" * 32) == 404
     assert not (node.data / "demo.key").exists()
     assert get(node, "/")[:2] == (404, "application/problem+json")

@@ -564,7 +564,7 @@ def test_verify_reports_missing_and_corrupt_objects(tmp_path):
         assert "1 missing, 2 corrupt" in result.stdout
         assert all(path(u).name in result.stdout for u in (missing, truncated, overwritten))
         assert path(intact).name not in result.stdout
-        assert missing.get().status == 404 and truncated.get().status == 503
+        assert missing.get().status == truncated.get().status == 404
         (tmp_path / "elsewhere").rename(path(missing))      # its row was not deleted
         assert missing.get().content == missing.data
         assert ctl(node, "gc").returncode == 0

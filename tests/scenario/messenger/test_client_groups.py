@@ -87,7 +87,8 @@ def test_contact_names_reach_linked_devices(users, node):
     users.run("alice", "send", "борис a\u0308", "found in another case and normalization")
     users.run("alice", "contacts", "add", "БОРИС Ä", "00000000000000aa")
     users.receive("tablet")
-    assert users.contacts("tablet") == {"БОРИС Ä": "00000000000000aa"}
+    assert users.contacts("tablet") == {f"Борис Ä ({bob})": bob,
+                                        "БОРИС Ä (00000000000000aa)": "00000000000000aa"}
     for name in "ME", "ｍｅ", "00000000000000AB", "a\u202eb":
         error = users.json("alice", "contacts", "add", name, bob, want=1)[-1]
         assert "invalid contact name" in error["detail"]
@@ -192,7 +193,8 @@ def test_members_see_the_names_of_those_who_are_offline(users, node):
 
 
 def test_profile_name_is_displayed_but_is_not_an_argument(users):
-    users.register_again("carol", next(NUMBERS), "alice")
+    number = next(NUMBERS)
+    users.register_again("carol", number, "alice")
     carol = users.account("carol")
     users.run("alice", "contacts", "add", "carol", carol)
     group_command(users, "alice", "create", "team", "bob", "carol")
@@ -200,7 +202,7 @@ def test_profile_name_is_displayed_but_is_not_an_argument(users):
     users.receive("carol")
     users.run("carol", "send", "team", "to all")
     users.run("carol", "send", users.account("bob"), "to you")
-    label = f"~alice [1] ({carol})"
+    label = f"~alice [1] ({number})"
     until(lambda: label in users.run("bob", "chats", "--sync").stdout, "the profile name")
     assert f"{label} in team: to all" in users.run("bob", "history", "team").stdout
     members = users.run("bob", "group", "members", "team").stdout

@@ -110,7 +110,7 @@ class ExampleValues:
             return self.auditor
         if path == "/v1/tokens" or path.startswith("/v1/invitations"):
             return self.bob.token
-        uses_phone = path.startswith(("/v1/accounts/", "/v1/devices/link"))
+        uses_phone = path.startswith(("/v1/accounts/", "/v1/devices/link", "/v1/backup"))
         return self.phone.token if uses_phone else self.alice.token
 
     def record_response(self, method, path, response, fields={}):
