@@ -43,8 +43,8 @@ static bool use(struct quipu *q, sqlite3_stmt *s, struct backup_object *o)
 	}
 	db_done(s);
 	if (found)
-		db_exec(q->db, "UPDATE backup_objects SET used = 1, attachment = ? WHERE id = ?", "ib",
-			o->attachment, ID(o->id));
+		db_exec(q->db, "UPDATE backup_objects SET used = 1, attachment = ? WHERE id = ?",
+			"ib", o->attachment, ID(o->id));
 	return found;
 }
 
@@ -126,10 +126,11 @@ void objects_release_unknown(const struct backup_run *run)
 
 uint64_t objects_count_remote_files(struct quipu *q)
 {
-	return db_scalar(q->db,
-			 "SELECT count(*) FROM backup_objects JOIN attachments a ON a.id = attachment"
-			 " JOIN files f ON f.id = a.file WHERE complete AND NOT stored",
-			 "");
+	return db_scalar(
+		q->db,
+		"SELECT count(*) FROM backup_objects JOIN attachments a ON a.id = attachment"
+		" JOIN files f ON f.id = a.file WHERE complete AND NOT stored",
+		"");
 }
 
 uint64_t objects_size(struct quipu *q)

@@ -415,8 +415,10 @@ test('a call follows its devices, shares the screen, and is listed', async ({
     await button(/^Call .?Bob.? with video/).click();
     await press(bob, 'Decline');
     await expect(rows.first()).toContainText('Declined');
-    await expect.poll(() => dave.run('calls', '--sync'), POLL).toContain('[voice call: missed]');
-    expect(await dave.run('calls')).not.toContain('May I call?');
+    await expect
+      .poll(() => dave.run('chats', 'calls', '--sync'), POLL)
+      .toContain('[voice call: missed]');
+    expect(await dave.run('chats', 'calls')).not.toContain('May I call?');
   });
 });
 

@@ -96,7 +96,7 @@ test('locations and contact cards are sent and opened', async ({ newUser, newTer
   await checkScreen(page, 'kinds-location-form');
   await answer('Send');
   await expect.poll(history, POLL).toContain('[location geo:48.8583000,2.2944000;u=12] Tower');
-  await bob.run('location', 'Alice', '-33.8568,151.2153,30', 'Opera');
+  await bob.run('share', 'location', 'Alice', '-33.8568,151.2153,30', 'Opera');
   await expect(message(page, 'Opera').getByRole('link').first()).toHaveAttribute(
     'href',
     'geo:-33.8568,151.2153;u=30',
@@ -108,7 +108,7 @@ test('locations and contact cards are sent and opened', async ({ newUser, newTer
   await checkScreen(page, 'kinds-card-form');
   await answer('Send');
   await expect.poll(history, POLL).toContain('[contact card +12025550199] Dentist');
-  await bob.run('card', 'Alice', carol.number, 'Your bank');
+  await bob.run('share', 'card', 'Alice', carol.number, 'Your bank');
   await expect(message(page, 'Your bank')).toBeVisible();
   await checkScreen(page, 'kinds-entries');
   expect(await exportChat(page)).toMatch(

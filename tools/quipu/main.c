@@ -248,15 +248,17 @@ static const struct cli_command commands[] = {
 	  .description =
 		  "Later votes do not count. Use --message to close an earlier poll.\n" ABOUT_CHAT,
 	  .example = "quipu poll close trip" },
-	{ "location", "CHAT POSITION [LABEL...]", "Send a location", RUN(cmd_location),
+	{ "share", "", "Send a location or a contact card",
+	  .example = "quipu share location bob 48.8583,2.2944" },
+	{ "share location", "CHAT POSITION [LABEL...]", "Send a location", RUN(cmd_location),
 	  .text_from = 2,
 	  .description = "POSITION is LATITUDE,LONGITUDE in degrees, optionally followed by a "
 			 "comma and the accuracy in meters.\n" ABOUT_CHAT,
-	  .example = "quipu location bob 48.8583,2.2944 'Eiffel Tower'" },
-	{ "card", "CHAT NUMBER NAME...", "Send a contact card", RUN(cmd_card), .text_from = 2,
+	  .example = "quipu share location bob 48.8583,2.2944 'Eiffel Tower'" },
+	{ "share card", "CHAT NUMBER NAME...", "Send a contact card", RUN(cmd_card), .text_from = 2,
 	  .description = "Sends a phone number with a name. The recipient can use the number "
 			 "as the CHAT of any command.\n" ABOUT_CHAT,
-	  .example = "quipu card bob +12025550123 Carol" },
+	  .example = "quipu share card bob +12025550123 Carol" },
 	{ "open", "CHAT", "Open the last unopened view-once message", RUN(cmd_open),
 	  .options = "message sync",
 	  .description = "Erases the message on all your devices, and writes its photo, video "
@@ -269,10 +271,6 @@ static const struct cli_command commands[] = {
 			 "CHAT, prints those of all chats. Works offline unless --sync or "
 			 "--remote is given.\n" ABOUT_CHAT,
 	  .example = "quipu history bob --sync --count 10" },
-	{ "calls", "[CHAT]", "Show past calls", RUN(cmd_calls), .options = "count sync",
-	  .description = "Prints the calls with CHAT, or with everyone, oldest first. Works "
-			 "offline unless --sync is given.",
-	  .example = "quipu calls --count 10" },
 	{ "stars", "[CHAT]", "Show your starred messages", RUN(cmd_stars), .options = "count sync",
 	  .description = "Stars appear on all your devices, and on no one else's.\n" ABOUT_CHAT,
 	  .example = "quipu stars" },
@@ -350,8 +348,8 @@ static const struct cli_command commands[] = {
 			 "have stored it already, it is deleted for everyone instead.\n" ABOUT_CHAT,
 	  .example = "quipu cancel --all bob" },
 
-	{ "chats", "", "List your chats", RUN(cmd_chats), .section = "Chats",
-	  .options = "sync all-chats",
+	{ "chats", "", "List, mute, pin, archive, export or delete your chats", RUN(cmd_chats),
+	  .section = "Chats", .options = "sync all-chats",
 	  .description = "Pinned chats come first, then the most recent ones. \"@\" marks "
 			 "an unread mention of you.",
 	  .example = "quipu chats --sync" },
@@ -367,31 +365,35 @@ static const struct cli_command commands[] = {
 			 "device. Nothing in it is encrypted. Disappearing messages are left "
 			 "out.\n" ABOUT_CHAT,
 	  .example = "quipu chats export bob bob-2030" },
-	{ "unread", "CHAT", "Mark a chat as unread on all your devices", RUN(cmd_unread),
+	{ "chats calls", "[CHAT]", "Show past calls", RUN(cmd_calls), .options = "count sync",
+	  .description = "Prints the calls with CHAT, or with everyone, oldest first. Works "
+			 "offline unless --sync is given.",
+	  .example = "quipu chats calls --count 10" },
+	{ "chats unread", "CHAT", "Mark a chat as unread on all your devices", RUN(cmd_unread),
 	  .description = "The mark stays until you read the chat.\n" ABOUT_CHAT,
-	  .example = "quipu unread bob" },
-	{ "read", "CHAT", "Mark a chat as read on all your devices", RUN(cmd_read),
-	  .description = ABOUT_CHAT, .example = "quipu read bob" },
-	{ "mute", "CHAT [DURATION|off]", "Mute or unmute a chat", RUN(cmd_mute),
+	  .example = "quipu chats unread bob" },
+	{ "chats read", "CHAT", "Mark a chat as read on all your devices", RUN(cmd_read),
+	  .description = ABOUT_CHAT, .example = "quipu chats read bob" },
+	{ "chats mute", "CHAT [DURATION|off]", "Mute or unmute a chat", RUN(cmd_mute),
 	  .description = "\"quipu chat\" shows no notices about new messages in a muted chat. "
 			 "Without DURATION, the chat stays muted until you unmute it with "
 			 "\"off\".\n" ABOUT_CHAT " " ABOUT_DURATION,
-	  .example = "quipu mute trip 8h" },
-	{ "pin", "CHAT [off]", "Pin a chat to the top of the chat list", RUN(cmd_pin),
+	  .example = "quipu chats mute trip 8h" },
+	{ "chats pin", "CHAT [off]", "Pin a chat to the top of the chat list", RUN(cmd_pin),
 	  .description = "\"quipu chats\" lists pinned chats first. Add \"off\" to unpin the "
 			 "chat.\n" ABOUT_CHAT,
-	  .example = "quipu pin bob" },
-	{ "archive", "CHAT [off]", "Hide a chat from the chat list", RUN(cmd_archive),
+	  .example = "quipu chats pin bob" },
+	{ "chats archive", "CHAT [off]", "Hide a chat from the chat list", RUN(cmd_archive),
 	  .description = "\"quipu chats\" lists archived chats only with --all. Add \"off\" to "
 			 "unarchive the chat.\n" ABOUT_CHAT,
-	  .example = "quipu archive trip" },
-	{ "label", "CHAT [LABEL] [off]", "Show, add or remove the labels of a chat", RUN(cmd_label),
-	  .text_from = 2,
+	  .example = "quipu chats archive trip" },
+	{ "chats label", "CHAT [LABEL] [off]", "Show, add or remove the labels of a chat",
+	  RUN(cmd_label), .text_from = 2,
 	  .description = "A label is a tag of your choice that \"quipu chats\" shows on all "
 			 "your devices. Without LABEL, shows the labels. Add \"off\" to remove "
 			 "LABEL.\n" ABOUT_CHAT,
-	  .example = "quipu label bob work\n"
-		     "quipu label bob work off" },
+	  .example = "quipu chats label bob work\n"
+		     "quipu chats label bob work off" },
 	{ "timer", "CHAT [DURATION|off]", "Show or set the disappearing-message timer",
 	  RUN(cmd_timer),
 	  .description = "New messages disappear DURATION after they are read, and \"off\" "
@@ -609,18 +611,20 @@ static const struct cli_command commands[] = {
 			 "requests; if off, anyone is treated as accepted) or \"discovery\" "
 			 "(being found by phone number).",
 	  .example = "quipu settings presence off" },
-	{ "change-number", "+NUMBER", "Move your account to another phone number",
+	{ "account", "", "Change your phone number, or erase your account",
+	  .example = "quipu account number +4915187654321" },
+	{ "account number", "+NUMBER", "Move your account to another phone number",
 	  RUN(cmd_change_number),
 	  .description = "Prompts for the code sent to the new number. Your contacts, groups, keys "
 			 "and backup stay. Works only on the primary device.",
-	  .example = "quipu change-number +4915187654321" },
-	{ "delete-account", "", "Erase your account on the server", RUN(cmd_delete_account),
+	  .example = "quipu account number +4915187654321" },
+	{ "account delete", "", "Erase your account on the server", RUN(cmd_delete_account),
 	  .options = "force",
 	  .description =
 		  "Removes all your devices, your undelivered messages, your profile and your "
 		  "backup, and releases your phone number. Works only on the primary device.",
-	  .example = "quipu delete-account --force" },
-	{ "backup", "[on|off|now|key|new-key]", "Manage the automatic encrypted backup",
+	  .example = "quipu account delete --force" },
+	{ "backup", "[on|off|now|key|new-key]", "Manage the automatic backup, and export files",
 	  RUN(cmd_backup), .options = "force",
 	  .description =
 		  "Without an argument, shows the age and size of the backup. \"on\" starts it "
@@ -631,16 +635,16 @@ static const struct cli_command commands[] = {
 		  "continues a restore. \"key\" prints the recovery key, and \"new-key\" replaces "
 		  "it. \"off\" deletes the backup from the server.",
 	  .example = "quipu backup on" },
-	{ "export", "FILE", "Save your message history in an encrypted file", RUN(cmd_export),
-	  .options = "passphrase-file",
+	{ "backup export", "FILE", "Save your message history in an encrypted file",
+	  RUN(cmd_export), .options = "passphrase-file",
 	  .description = "Prompts for a passphrase. The file also holds contact names and chat "
 			 "settings, but no encryption keys, attachments or disappearing messages.",
-	  .example = "quipu export history.quipu" },
-	{ "import", "FILE", "Add the messages of an exported file to this device", RUN(cmd_import),
-	  .options = "passphrase-file",
+	  .example = "quipu backup export history.quipu" },
+	{ "backup import", "FILE", "Add the messages of an exported file to this device",
+	  RUN(cmd_import), .options = "passphrase-file",
 	  .description = "Prompts for the file's passphrase. Register or link this device first, "
 			 "with the account that exported it.",
-	  .example = "quipu import history.quipu" },
+	  .example = "quipu backup import history.quipu" },
 	{ "monitor", "", "Audit your account in the key transparency log", RUN(cmd_monitor),
 	  .description =
 		  "The server records each change to an account's devices and keys in a "

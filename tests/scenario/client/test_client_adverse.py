@@ -67,7 +67,7 @@ def test_history_can_be_read_and_backed_up_on_an_unwritable_disk(users, follower
     result = run(["unshare", "-rm", "sh", "-ec", f"""
         mount -t tmpfs -o size=8m none "$1"; cd "$1"; cp -R "$2/copy/." .; {fault}
         {quipu} history
-        {quipu} backup --passphrase-file "$2/passphrase" "$2/backup"
+        {quipu} backup export --passphrase-file "$2/passphrase" "$2/backup"
         """, "sh", home, work_dir], None, 0)
     assert "bob: first" in result.stdout and (work_dir / "backup").stat().st_size
 

@@ -46,7 +46,7 @@ def pipe(users, name, data, *args):
 @pytest.mark.parametrize("line", [
     "send bob --file=/etc/passwd", "send bob --file /etc/passwd hi", "send bob use grep -q there",
     "send bob secret --ttl 5m", "reply bob -m 12 yes", "edit bob --home=/x", "react bob --json",
-    "label bob -q", "accept 00000000000000aa --quiet", "safety bob --qr", "search --json",
+    "chats label bob -q", "accept 00000000000000aa --quiet", "safety bob --qr", "search --json",
     "group create --json a b", "group rename trip -j", "group join --quiet",
     "contacts add --json 00000000000000aa", "contacts remove -q", "profile name --home=/x",
 ])
@@ -70,7 +70,7 @@ def test_text_is_never_parsed_as_options(users):
     users.run("alice", "edit", "bob", "--", "--json")
     assert [m["text"] for m in users.json("alice", "search", "--", "--json")] == ["--json"]
     assert [m["text"] for m in users.json("alice", "search", "-5")] == ["-5 degrees"]
-    assert users.json("alice", "label", "bob", "-x")[0]["labels"] == ["-x"]
+    assert users.json("alice", "chats", "label", "bob", "-x")[0]["labels"] == ["-x"]
 
 
 def test_unsendable_text_is_refused_with_a_reason(users):
@@ -322,16 +322,16 @@ def test_pictures_are_set_saved_and_removed(group, work_dir):
 
 def test_export_passphrase_comes_from_a_prompt_or_a_file(users, work_dir):
     users.run("alice", "send", "bob", "keep this")
-    terminal = Terminal(users.args("alice", "export", work_dir / "backup"))
+    terminal = Terminal(users.args("alice", "backup", "export", work_dir / "backup"))
     for prompt in ("New passphrase: ", "Confirm passphrase: "):
         terminal.expect(prompt)
         terminal.type("open sesame")
     terminal.end()
     assert "Saved 1 message" in terminal.text() and "sesame" not in terminal.text()
-    assert "passphrase" in users.run("alice", "import", work_dir / "backup", stdin="wrong\n",
+    assert "passphrase" in users.run("alice", "backup", "import", work_dir / "backup", stdin="wrong\n",
                                      want=1).stderr
     (work_dir / "secret").write_text("open sesame\n")
-    (event,) = users.json("alice", "import", "--passphrase-file", work_dir / "secret",
+    (event,) = users.json("alice", "backup", "import", "--passphrase-file", work_dir / "secret",
                           work_dir / "backup")
     assert event["messages"] == 0 and len(users.json("alice", "history")) == 1
 

@@ -163,7 +163,7 @@ def test_golden_export_is_imported_in_full_and_other_versions_not_at_all(node, w
     users.run("alice", "login", "--name", "alice", "--gateway", f"ws://{node.address}",
               "--token", token)
     (work_dir / "passphrase").write_text("golden passphrase\n")
-    command = "import", "--passphrase-file", work_dir / "passphrase"
+    command = "backup", "import", "--passphrase-file", work_dir / "passphrase"
     data, other = bytearray(golden.read_bytes()), work_dir / "other"
     for version in 3, 5:
         data[11] = version

@@ -119,7 +119,7 @@ def test_new_device_has_the_history_the_groups_and_the_identity(start):
                            ("bob", "send", "alice", "from bob"), ("alice", "react", "bob", "👍"),
                            ("alice", "send", "bob", "a typo"),
                            ("alice", "edit", "bob", "corrected"),
-                           ("alice", "pin", "bob"), ("alice", "read", "bob")):
+                           ("alice", "chats", "pin", "bob"), ("alice", "chats", "read", "bob")):
         a.run(name, "--sync", "history")
         a.run(name, *command)
     path = a.send_file("report.bin", 300_000)
@@ -413,7 +413,7 @@ def test_changed_number_leads_to_the_account_and_its_backup(start):
     a.users.register("carol", taken)
     a.number = next(NUMBERS)
     for number, want, text in (taken, 1, "another account"), (a.number, 0, "is now"):
-        terminal = Terminal(a.users.args("alice", "change-number", number))
+        terminal = Terminal(a.users.args("alice", "account", "number", number))
         terminal.expect("Enter the code sent to ")
         terminal.type(code_reader(a.node)(number))
         terminal.end(want)
@@ -430,9 +430,9 @@ def test_deleting_the_account_deletes_its_backup_and_frees_its_number(start):
     a.turn_on()
     link(a.users, a.node, "alice", "tablet")
     paths = [a.stored(object_id) for object_id in a.objects()]
-    assert "--force" in a.run("alice", "delete-account", want=2).stderr
-    assert "primary" in a.run("tablet", "delete-account", "--force", want=1).stderr
-    assert "is deleted" in a.run("alice", "delete-account", "--force").stdout
+    assert "--force" in a.run("alice", "account", "delete", want=2).stderr
+    assert "primary" in a.run("tablet", "account", "delete", "--force", want=1).stderr
+    assert "is deleted" in a.run("alice", "account", "delete", "--force").stdout
     until(lambda: not any(path.exists() for path in paths), "the deletion of the backup")
     a.run("tablet", "--sync", "history", want=1)
     a.users.register("phone", a.number)
@@ -442,5 +442,5 @@ def test_deleting_the_account_deletes_its_backup_and_frees_its_number(start):
 def test_replaced_device_does_not_claim_to_have_deleted_the_account(start):
     a = start()
     a.users.register("phone", a.number)
-    a.run("alice", "delete-account", "--force", want=1)
+    a.run("alice", "account", "delete", "--force", want=1)
     a.run("phone", "send", a.users.account("bob"), "still here")

@@ -122,7 +122,7 @@ def with_passphrase(users, name, command, path, passphrase="sésame", want=0):
     secret = users.home / "passphrase"
     secret.touch(0o600)
     secret.write_text(passphrase + "\n")
-    return users.json(name, "--passphrase-file", secret, command, path, want=want)
+    return users.json(name, "--passphrase-file", secret, "backup", command, path, want=want)
 
 
 def settings(users, name):
@@ -137,7 +137,7 @@ def test_lost_phone_is_restored_after_registering_again(node, work_dir):
     users.run("alice", "accept", users.account("bob"), "bob")
     users.run("bob", "accept", users.account("alice"), "alice")
     converse(users)
-    for command in ("pin", "bob"), ("label", "bob", "work"), ("read", "bob"), ("archive", "Друзья"):
+    for command in ("chats", "pin", "bob"), ("chats", "label", "bob", "work"), ("chats", "read", "bob"), ("chats", "archive", "Друзья"):
         users.run("alice", *command)
     expected, chats = timeline(users, "alice"), settings(users, "alice")
     follower = users.start("alice", "--json", "follow")
@@ -154,8 +154,8 @@ def test_lost_phone_is_restored_after_registering_again(node, work_dir):
     assert timeline(users, "alice", "--sync") == expected and settings(users, "alice") == chats
 
     # Restoring again neither duplicates messages nor reverts newer settings.
-    users.run("alice", "pin", "bob", "off")
-    users.run("alice", "label", "bob", "work", "off")
+    users.run("alice", "chats", "pin", "bob", "off")
+    users.run("alice", "chats", "label", "bob", "work", "off")
     chats = settings(users, "alice")
     assert with_passphrase(users, "alice", "import", path)[0]["messages"] == 0
     assert timeline(users, "alice") == expected and settings(users, "alice") == chats

@@ -39,7 +39,7 @@ def test_reading_and_sending_work_while_another_process_holds_the_device(users):
     follower.wait_event(text="hello")
     (sent,) = users.json("bob", "send", "alice", "hi")
     assert is_acknowledged(sent)
-    users.run("bob", "read", "alice")
+    users.run("bob", "chats", "read", "alice")
     assert [c["unread"] for c in users.json("bob", "chats") if c["name"] == "alice"] == [0]
     users.run("alice", "edit", "bob", "hello again")
     until(lambda: users.json("bob", "history", "alice")[0].get("edited"), "the edit")

@@ -25,9 +25,9 @@ def synced_state(users, name):
 
 
 def test_offline_changes_converge(users, node):
-    (muted,) = users.json("alice", "mute", "bob", "8h")
+    (muted,) = users.json("alice", "chats", "mute", "bob", "8h")
     assert 0 < muted["mutedUntilMs"] < 2**53 - 1
-    users.run("alice", "label", "bob", "an unusual word")
+    users.run("alice", "chats", "label", "bob", "an unusual word")
     link(users, node, "alice", "tablet")
     # The new device gets the existing state from the server, without the old device's help.
     bob = chats(users, "tablet")["bob"]
@@ -36,13 +36,13 @@ def test_offline_changes_converge(users, node):
     urls = [f"ws://{node.address}"]
     for name in ("alice", "tablet"):
         users.gateways(name, UNREACHABLE)
-    users.run("alice", "-q", "pin", "carol")
-    users.run("tablet", "-q", "pin", "carol", "off")
-    users.run("tablet", "-q", "mute", "bob", "off")
-    users.run("tablet", "-q", "archive", "bob")
-    users.run("alice", "-q", "label", "bob", "an unusual word", "off")
-    users.run("tablet", "-q", "label", "bob", "bike")
-    users.run("alice", "-q", "label", "bob", "work")
+    users.run("alice", "-q", "chats", "pin", "carol")
+    users.run("tablet", "-q", "chats", "pin", "carol", "off")
+    users.run("tablet", "-q", "chats", "mute", "bob", "off")
+    users.run("tablet", "-q", "chats", "archive", "bob")
+    users.run("alice", "-q", "chats", "label", "bob", "an unusual word", "off")
+    users.run("tablet", "-q", "chats", "label", "bob", "bike")
+    users.run("alice", "-q", "chats", "label", "bob", "work")
     # While offline, each device sees only its own changes.
     assert chats(users, "alice")["carol"]["pinned"]
     assert chats(users, "alice")["bob"]["mutedUntilMs"]
@@ -74,7 +74,7 @@ def test_read_position_is_shared_between_devices(users, node):
     assert synced_state(users, "tablet")["bob"]["unread"] == 0
     assert synced_state(users, "alice")["bob"]["unread"] == 0
     assert synced_state(users, "alice")["carol"]["unread"] == 1
-    users.run("alice", "read", "carol")
+    users.run("alice", "chats", "read", "carol")
     users.run("bob", "send", "alice", "four")
     assert {c["unread"] for c in synced_state(users, "tablet").values()} == {0, 1}
     assert synced_state(users, "alice")["bob"]["unread"] == 1
@@ -84,5 +84,5 @@ def test_read_position_is_shared_between_devices(users, node):
 def test_invalid_arguments_are_reported(users):
     for args, message in ((("mute", "bob", "soon"), "8h"), (("pin", "bob", "on"), "off"),
                           (("label", "bob", ""), "label"), (("read",), "CHAT")):
-        assert message in users.run("alice", *args, want=2).stderr
-    assert "no contact named" in users.run("alice", "pin", "unknown", want=1).stderr
+        assert message in users.run("alice", "chats", *args, want=2).stderr
+    assert "no contact named" in users.run("alice", "chats", "pin", "unknown", want=1).stderr

@@ -38,7 +38,7 @@ def test_conversation_timer_applies_to_both_sides(users, node):
     assert texts(users, "alice", "--sync") == ["before", long]
     assert texts(users, "tablet", "--sync") == ["before", long]
     before = {name: stored_bytes(users, name) for name in ("alice", "tablet")}
-    users.run("tablet", "read", users.json("bob", "whoami")[0]["account"])
+    users.run("tablet", "chats", "read", users.json("bob", "whoami")[0]["account"])
     for name in ("tablet", "alice"):
         until(lambda n=name: texts(users, n, "--sync") == ["before"], f"expiry on {name}")
         assert stored_bytes(users, name) < before[name] - len(long) // 2

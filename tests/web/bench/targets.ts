@@ -316,7 +316,7 @@ test('targets', async ({ startServer, newDevice }) => {
 /** Gives the terminal profile a number, files and a backup. Returns the recovery key. */
 async function createBackup(server: Server, home: string, number: string): Promise<string> {
   const quipu = (...args: string[]) => server.spawn('quipu', ['--home', home, '--json', ...args]);
-  const change = quipu('change-number', number);
+  const change = quipu('account', 'number', number);
   change.writeLine(await server.smsCode(number));
   await change.finish();
   for (let sent = 0; sent < BACKUP_FILES; sent += 100) {

@@ -1,4 +1,4 @@
-/* `quipu register`, `change-number`, `delete-account`, `login`,
+/* `quipu register`, `account`, `login`,
  * `whoami`, `token`, `lock` and `settings`. */
 #include "base/alloc.h"
 #include "base/os/file.h"

@@ -1,4 +1,4 @@
-/* `quipu backup`, `export` and `import`, and the restore within `quipu register`. */
+/* `quipu backup` with its export files, and the restore within `quipu register`. */
 #include "client/quipu_backup.h"
 #include "client/quipu_json.h"
 #include "tools/quipu/app/input.h"
@@ -81,12 +81,12 @@ static int set_backup(struct app *a, bool on, bool new_key)
 		bool restoring = b->state >= QUIPU_BACKUP_RESTORING;
 
 		quipu_free(b);
-		return app_fail(
-			a, "restoring",
-			"cannot %s the backup: %s, or give up the rest with --force",
-			on ? "replace" : "delete",
-			restoring ? "it is not fully restored; run \"quipu backup now\"" :
-				    "it has files that this device lacks; run \"quipu get\"");
+		return app_fail(a, "restoring",
+				"cannot %s the backup: %s, or give up the rest with --force",
+				on ? "replace" : "delete",
+				restoring ?
+					"it is not fully restored; run \"quipu backup now\"" :
+					"it has files that this device lacks; run \"quipu get\"");
 	}
 	if (!rv)
 		rv = quipu_set_backup(a->q, on ? b->key : NULL, &e);

@@ -1,4 +1,4 @@
-/* `quipu history`, `calls`, `stars`, `pins` and `search`. They connect only with --sync or
+/* `quipu history`, `chats calls`, `stars`, `pins` and `search`. They connect only with --sync or
  * --remote. */
 #include "tools/quipu/app/compose.h"
 #include "tools/quipu/app/messages.h"

@@ -1,4 +1,4 @@
-/* `quipu poll`, `location`, `card` and `open`: the kinds of messages in client/quipu_kinds.h. */
+/* `quipu poll`, `share` and `open`: the kinds of messages in client/quipu_kinds.h. */
 #include "client/quipu_kinds.h"
 #include "tools/quipu/app/compose.h"
 #include "tools/quipu/app/messages.h"
