@@ -13,6 +13,7 @@
 #include "client/quipu_kinds.h"
 #include "client/quipu_devices.h"
 #include "client/quipu_conversations.h"
+#include "client/quipu_groups.h"
 #include "client/quipu_identity.h"
 
 #include <jansson.h>

@@ -1,10 +1,11 @@
-/* The "Groups" section of client/quipu.h. The session manager signs and submits the changes, and
+/* Implements client/quipu_groups.h. The session manager signs and submits the changes, and
  * info_sync.c distributes titles and pictures. */
 #include "client/contacts/group_info.h"
 #include "client/contacts/names.h"
 #include "client/content/text.h"
 #include "client/groups/info_sync.h"
 #include "client/groups/member_profiles.h"
+#include "client/quipu_groups.h"
 #include "client/runtime/if_match.h"
 #include "client/timeline/exchange/invitations.h"
 
@@ -34,6 +35,7 @@ static bool needs_approval(struct quipu *q, const struct groupstate *s, uint32_t
 static void describe_group(struct quipu *q, void *result, struct quipu_group *g,
 			   const struct group_info *info, const struct groupstate *s)
 {
+	struct quipu_picture *shown = result_alloc(result, sizeof *shown);
 	struct quipu_member *members;
 	struct buf picture = BUF_INIT;
 	struct group_details d = { 0 };
@@ -43,9 +45,9 @@ static void describe_group(struct quipu *q, void *result, struct quipu_group *g,
 	if (info)
 		group_info_get(q, info, &d, &picture);
 	if (d.picture.len)
-		g->picture = (struct quipu_picture){
-			result_copy(result, d.picture.data, d.picture.len), d.picture.len
-		};
+		*shown = (struct quipu_picture){ result_copy(result, d.picture.data, d.picture.len),
+						 d.picture.len };
+	g->picture = shown;
 	prim_wipe_buf(&picture);
 	if (!s)
 		return;

@@ -16,6 +16,7 @@
 
 #include "base/proto/wire.h"
 #include "base/server/conf.h"
+#include "client/quipu_groups.h"
 #include "client/runtime/runtime.h"
 #include "tests/lib/media_store_sim.h"
 #include "tests/lib/memory_files.h"

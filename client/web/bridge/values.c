@@ -40,7 +40,7 @@ json_t *json_peer(struct quipu *q, uint64_t id, bool with_picture)
 	char number[QUIPU_NUMBER_SIZE];
 
 	if (quipu_is_group(id) && quipu_get_group(q, id, &group, NULL) == QUIPU_OK)
-		shown = (struct quipu_profile){ group->title, group->picture };
+		shown = (struct quipu_profile){ group->title, *group->picture };
 	else if (!quipu_is_group(id) && quipu_get_profile(q, id, &profile, NULL) == QUIPU_OK)
 		shown = *profile;
 	quipu_get_number(q, id, number);

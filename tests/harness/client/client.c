@@ -10,6 +10,7 @@
 #include "base/minmax.h"
 #include "client/quipu_conversations.h"
 #include "client/quipu_devices.h"
+#include "client/quipu_groups.h"
 #include "tests/harness/client/byte_counter.h"
 #include "tests/harness/common/commands.h"
 #include "tests/harness/common/device_pool.h"

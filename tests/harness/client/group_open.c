@@ -7,6 +7,7 @@
 #include "base/alloc.h"
 #include "base/minmax.h"
 #include "client/quipu_devices.h"
+#include "client/quipu_groups.h"
 #include "client/runtime/runtime.h"
 #include "tests/harness/common/commands.h"
 #include "tests/harness/common/device_pool.h"

@@ -2,6 +2,7 @@
  * including their in-memory databases and their system calls. The sender and the other members are
  * pools of which only one runs at a time. */
 #include "base/minmax.h"
+#include "client/quipu_groups.h"
 #include "tests/harness/common/commands.h"
 #include "tests/harness/common/device_pool.h"
 #include "tools/quipu-bench/generator/fleet.h"

@@ -9,6 +9,7 @@
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/map.h"
+#include "client/quipu_groups.h"
 #include "tests/harness/common/commands.h"
 #include "tests/harness/common/device_pool.h"
 #include "tests/harness/correctness/corpus_encrypted.h"

@@ -9,6 +9,7 @@
 #include "base/map.h"
 #include "client/quipu.h"
 #include "client/quipu_conversations.h"
+#include "client/quipu_groups.h"
 #include "client/quipu_identity.h"
 #include "tools/lib/cli.h"
 #include "tools/lib/progress.h"

@@ -136,7 +136,7 @@ int cmd_group_picture(struct app *a, char **argv)
 		return rv;
 	if (quipu_get_group(a->q, id, &group, &e))
 		return app_report(a, &e);
-	rv = show(a, id, group->title, &group->picture);
+	rv = show(a, id, group->title, group->picture);
 	quipu_free(group);
 	return rv;
 }
