@@ -438,7 +438,7 @@ enum quipu_group_action {
 	QUIPU_GROUP_REMOVE,
 	QUIPU_GROUP_LEAVE,
 	QUIPU_GROUP_ROLE,   /* `value` is the enum quipu_role of the targets */
-	QUIPU_GROUP_INFO,   /* the title or the picture */
+	QUIPU_GROUP_INFO,   /* the title, the picture or the description */
 	QUIPU_GROUP_TIMER,  /* `value` is in seconds */
 	QUIPU_GROUP_RULES,  /* `value` has the enum quipu_rule bits */
 	QUIPU_GROUP_INVITE, /* `value` is 1 if a code was created and 0 if it was revoked */

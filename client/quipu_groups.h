@@ -15,12 +15,14 @@ struct quipu_error;
 struct quipu_op;
 struct quipu_picture;
 
+#define QUIPU_DESCRIPTION_MAX 2048 /* bytes */
+
 enum quipu_role { QUIPU_ROLE_NONE, QUIPU_ROLE_MEMBER, QUIPU_ROLE_ADMIN };
 
 /* The actions that a group reserves for its admins. */
 enum quipu_rule {
 	QUIPU_RULE_ADD = 1,  /* adding and approving members */
-	QUIPU_RULE_INFO = 2, /* changing the title, picture or timer */
+	QUIPU_RULE_INFO = 2, /* changing the title, picture, description or timer */
 	QUIPU_RULE_SEND = 4, /* sending messages */
 };
 
@@ -33,10 +35,11 @@ struct quipu_group {
 	uint64_t id;
 	const char *title;		     /* empty until another member has supplied it */
 	const struct quipu_picture *picture; /* never NULL */
-	uint32_t epoch;			     /* number of changes so far */
-	uint32_t rules;			     /* enum quipu_rule bits */
-	uint32_t timer_s;		     /* see quipu_set_timer() */
-	enum quipu_role role;		     /* of this account */
+	const char *description;
+	uint32_t epoch;	      /* number of changes so far */
+	uint32_t rules;	      /* enum quipu_rule bits */
+	uint32_t timer_s;     /* see quipu_set_timer() */
+	enum quipu_role role; /* of this account */
 	bool has_invitation;
 	size_t n_members;
 	const struct quipu_member *members;
@@ -74,9 +77,11 @@ int quipu_group_set_role(struct quipu *q, uint64_t group, uint64_t account, enum
 int quipu_group_set_rule(struct quipu *q, uint64_t group, enum quipu_rule rule, bool admins_only,
 			 struct quipu_op *op);
 int quipu_group_set_timer(struct quipu *q, uint64_t group, uint32_t seconds, struct quipu_op *op);
-/* A NULL argument keeps that part. */
+/* A NULL argument keeps that part, and an empty picture or description removes it. Error:
+ * QUIPU_ERR_BUSY if the title is kept, but this device has not received the current info yet. */
 int quipu_group_set_info(struct quipu *q, uint64_t group, const char *title,
-			 const struct quipu_picture *picture, struct quipu_op *op);
+			 const struct quipu_picture *picture, const char *description,
+			 struct quipu_op *op);
 /* Admits the current identity key of a member that has registered again, or was added before it had
  * keys. The number may belong to another person now, so let the user compare safety numbers. */
 int quipu_group_approve(struct quipu *q, uint64_t group, uint64_t account, struct quipu_op *op);

@@ -1,11 +1,12 @@
-/* Stores and verifies the titles and pictures of groups. See group_info.h.
+/* Stores and verifies the info of groups. See group_info.h.
  *
  * DB_VALUE_GROUP_INFO holds flags u8, suffix u8, queries u8, query_ms u64, source u64, author u64,
  * inviter u64, its identity and device u32, profiles_ms u64, profile_checks u8, table_list_epoch
- * u32, rekey salt (32), key (32), picture hash (32), table key (32) and the title.
- * DB_VALUE_GROUP_PICTURE holds the picture. */
+ * u32, rekey salt (32), key (32), extras hash (32), table key (32) and the title.
+ * DB_VALUE_GROUP_EXTRAS holds the picture, with a varint length, and the description. */
 #include "base/alloc.h"
 #include "base/assert.h"
+#include "base/codec/utf8.h"
 #include "client/contacts/group_info.h"
 #include "client/content/text.h"
 #include "client/e2ee/group/title.h"
@@ -83,7 +84,7 @@ static void load_record(void *arg, uint64_t id, struct bytes value)
 	info->table_list_epoch = cursor_u32(&c);
 	cursor_copy(&c, info->rekey_salt, sizeof info->rekey_salt);
 	cursor_copy(&c, info->key, sizeof info->key);
-	cursor_copy(&c, info->picture_hash, sizeof info->picture_hash);
+	cursor_copy(&c, info->extras_hash, sizeof info->extras_hash);
 	cursor_copy(&c, info->table_key, sizeof info->table_key);
 	set_title(info, bytes_of(value.data + FIXED_LEN, value.len - FIXED_LEN));
 }
@@ -108,7 +109,7 @@ void group_info_save(struct quipu *q, struct group_info *info)
 	buf_u32(&b, info->table_list_epoch);
 	buf_put(&b, info->rekey_salt, sizeof info->rekey_salt);
 	buf_put(&b, info->key, sizeof info->key);
-	buf_put(&b, info->picture_hash, sizeof info->picture_hash);
+	buf_put(&b, info->extras_hash, sizeof info->extras_hash);
 	buf_put(&b, info->table_key, sizeof info->table_key);
 	buf_put(&b, info->signed_title, info->signed_len);
 	sha256(b.data, b.len, hash);
@@ -157,7 +158,7 @@ void group_table_check_profiles(struct quipu *q)
 void group_info_delete(struct quipu *q, uint64_t group)
 {
 	db_value_put(q->db, DB_VALUE_GROUP_INFO, group, NULL, 0);
-	db_value_put(q->db, DB_VALUE_GROUP_PICTURE, group, NULL, 0);
+	db_value_put(q->db, DB_VALUE_GROUP_EXTRAS, group, NULL, 0);
 	db_value_put(q->db, DB_VALUE_GROUP_PROFILES, group, NULL, 0);
 	group_table_clear(q);
 }
@@ -193,13 +194,18 @@ bool group_info_is_joined(struct quipu *q, const struct group_info *info)
 	return s ? groupstate_role(s, q->account) != GROUP_ROLE_NONE : info->flags & GROUP_REFETCH;
 }
 
-/* ---- Title and picture ------------------------------------------------------------------- */
+/* ---- Title and extras -------------------------------------------------------------------- */
 
-static const uint8_t *hash_picture(uint8_t hash[SHA256_LEN], struct bytes picture)
+static const uint8_t *hash_extras(uint8_t hash[SHA256_LEN], const struct group_details *d)
 {
-	if (!picture.len)
+	uint8_t picture_hash[SHA256_LEN];
+	const struct hash_part parts[] = { { picture_hash, sizeof picture_hash },
+					   { d->description.data, d->description.len } };
+
+	if (!d->picture.len && !d->description.len)
 		return NULL;
-	sha256(picture.data, picture.len, hash);
+	sha256(d->picture.data, d->picture.len, picture_hash);
+	sha256_parts(parts, 2, hash);
 	return hash;
 }
 
@@ -209,7 +215,7 @@ bool group_info_is_current(const struct group_info *info, const struct groupstat
 
 	return title_matches(s->title, s->title_len, &key, info->id,
 			     bytes_of(info->signed_title, info->signed_len),
-			     info->flags & GROUP_HAS_PICTURE ? info->picture_hash : NULL);
+			     info->flags & GROUP_HAS_EXTRAS ? info->extras_hash : NULL);
 }
 
 bool group_details_match(const struct group_details *d, const struct groupstate *s)
@@ -217,7 +223,7 @@ bool group_details_match(const struct group_details *d, const struct groupstate 
 	uint8_t hash[SHA256_LEN];
 
 	return title_matches(s->title, s->title_len, &d->key, s->group, d->title,
-			     hash_picture(hash, d->picture));
+			     hash_extras(hash, d));
 }
 
 static bool is_table_key(const struct groupstate *s, const uint8_t key[PRIM_KEY])
@@ -247,35 +253,47 @@ void group_details_encrypt(const struct group_details *d, uint64_t group, struct
 {
 	uint8_t hash[SHA256_LEN];
 
-	title_encrypt(d->key.data, group, d->title, hash_picture(hash, d->picture), out);
+	title_encrypt(d->key.data, group, d->title, hash_extras(hash, d), out);
 }
 
 void group_info_replace(struct quipu *q, struct group_info *info, const struct group_details *d)
 {
+	struct buf extras = BUF_INIT;
+
 	set_title(info, d->title);
 	group_table(q)->generation++;
-	info->flags &= (uint8_t)~(GROUP_HAS_KEY | GROUP_HAS_PICTURE);
+	info->flags &= (uint8_t)~(GROUP_HAS_KEY | GROUP_HAS_EXTRAS);
 	if (d->key.len == PRIM_KEY) {
 		info->flags |= GROUP_HAS_KEY;
 		memcpy(info->key, d->key.data, PRIM_KEY);
 	}
-	if (hash_picture(info->picture_hash, d->picture))
-		info->flags |= GROUP_HAS_PICTURE;
-	db_value_put(q->db, DB_VALUE_GROUP_PICTURE, info->id, d->picture.data, d->picture.len);
+	if (hash_extras(info->extras_hash, d)) {
+		info->flags |= GROUP_HAS_EXTRAS;
+		buf_reserve(&extras, CONTENT_PICTURE_MAX + CONTENT_DESCRIPTION_MAX + 2);
+		buf_lv(&extras, d->picture.data, d->picture.len);
+		buf_put(&extras, d->description.data, d->description.len);
+	}
+	db_value_put(q->db, DB_VALUE_GROUP_EXTRAS, info->id, extras.data, extras.len);
+	prim_wipe_buf(&extras);
 	group_info_save(q, info);
 	runtime_emit_change(q, QUIPU_EVENT_PROFILE, info->id);
 }
 
 void group_info_get(struct quipu *q, const struct group_info *info, struct group_details *d,
-		    struct buf *picture)
+		    struct buf *extras)
 {
+	struct cursor c;
+
 	memset(d, 0, sizeof *d);
 	if (info->flags & GROUP_HAS_KEY)
 		d->key = bytes_of(info->key, PRIM_KEY);
 	d->title = bytes_of(info->signed_title, info->signed_len);
-	if (info->flags & GROUP_HAS_PICTURE &&
-	    db_value_get(q->db, DB_VALUE_GROUP_PICTURE, info->id, picture) == 0)
-		d->picture = bytes_of(picture->data, picture->len);
+	if (!(info->flags & GROUP_HAS_EXTRAS) ||
+	    db_value_get(q->db, DB_VALUE_GROUP_EXTRAS, info->id, extras))
+		return;
+	c = cursor_of(extras->data, extras->len);
+	d->picture.data = cursor_lv(&c, CONTENT_PICTURE_MAX, &d->picture.len);
+	d->description = bytes_of(c.p, cursor_left(&c));
 }
 
 void group_details_encode(const struct group_details *d, struct buf *out)
@@ -283,6 +301,7 @@ void group_details_encode(const struct group_details *d, struct buf *out)
 	buf_lv(out, d->key.data, d->key.len);
 	buf_lv(out, d->title.data, d->title.len);
 	buf_lv(out, d->picture.data, d->picture.len);
+	buf_lv(out, d->description.data, d->description.len);
 }
 
 bool group_details_decode(struct group_details *d, struct bytes bytes)
@@ -292,5 +311,7 @@ bool group_details_decode(struct group_details *d, struct bytes bytes)
 	d->key.data = cursor_lv(&c, PRIM_KEY, &d->key.len);
 	d->title.data = cursor_lv(&c, CONTENT_TITLE_MAX, &d->title.len);
 	d->picture.data = cursor_lv(&c, CONTENT_PICTURE_MAX, &d->picture.len);
-	return !c.bad && (d->key.len == 0 || d->key.len == PRIM_KEY);
+	d->description.data = cursor_lv(&c, CONTENT_DESCRIPTION_MAX, &d->description.len);
+	return !c.bad && (d->key.len == 0 || d->key.len == PRIM_KEY) &&
+	       utf8_valid(d->description.data, d->description.len);
 }

@@ -1,4 +1,5 @@
-/* The titles and pictures of groups, together called their info, as stored in the database.
+/* The titles, pictures and descriptions of groups, together called their info, as stored in the
+ * database. The last two are the extras, which are loaded only when they are needed.
  *
  * The signed group state holds only a ciphertext that commits to the info
  * (client/e2ee/group/title.h). The info itself arrives in encrypted messages, and is accepted if it
@@ -12,12 +13,12 @@
 /* Info as it is sent. The ranges are borrowed. */
 struct group_details {
 	struct bytes key; /* PRIM_KEY bytes, or empty for the title of an invitation */
-	struct bytes title, picture;
+	struct bytes title, picture, description;
 };
 
 enum group_info_flags {
 	GROUP_HAS_KEY = 1,
-	GROUP_HAS_PICTURE = 2,
+	GROUP_HAS_EXTRAS = 2,
 	GROUP_ANNOUNCE = 4, /* this device must send the info to the group */
 	GROUP_REFETCH = 8,  /* this device may have missed changes */
 	/* The server has refused them: a change that it cannot see has removed this account. */
@@ -27,7 +28,7 @@ enum group_info_flags {
 	GROUP_CHOSEN = 128,	 /* the user shares the profile here; see group_was_chosen() */
 };
 
-/* The record of a group that this account is or was a member of. The picture is stored apart. */
+/* The record of a group that this account is or was a member of. The extras are stored apart. */
 struct group_info {
 	uint64_t id;
 	uint8_t flags;	   /* enum group_info_flags */
@@ -44,7 +45,7 @@ struct group_info {
 	/* The epoch of this account's earliest device list whose devices may know the table key. */
 	uint32_t table_list_epoch;
 	uint8_t rekey_salt[SHA256_LEN]; /* the hash that precedes this account's last rekey */
-	uint8_t key[PRIM_KEY], picture_hash[SHA256_LEN];
+	uint8_t key[PRIM_KEY], extras_hash[SHA256_LEN];
 	uint8_t table_key[PRIM_KEY]; /* of the last rekey that this device knows the key of */
 	size_t signed_len;
 	uint8_t signed_title[CONTENT_TITLE_MAX];
@@ -76,7 +77,7 @@ struct group_info *group_info_find(struct quipu *q, uint64_t group);
 struct group_info *group_info_find_or_add(struct quipu *q, uint64_t group);
 /* Stores a record, and clears `checked` and `profiles_waiting`. */
 void group_info_save(struct quipu *q, struct group_info *info);
-/* Deletes a record with its picture and profile keys, and drops the cache. */
+/* Deletes a record with its extras and profile keys, and drops the cache. */
 void group_info_delete(struct quipu *q, uint64_t group);
 
 /* Return true if the stored or the given info is the one that the signed state commits to. */
@@ -94,11 +95,11 @@ void group_details_encrypt(const struct group_details *d, uint64_t group, struct
 void group_info_replace(struct quipu *q, struct group_info *info, const struct group_details *d);
 /* Yields an empty title if the text is not a valid name. */
 void group_title_normalize(char title[QUIPU_NAME_MAX + 1], struct bytes text);
-/* The ranges of *d point into `info` and into `picture`, which the caller wipes. */
+/* The ranges of *d point into `info` and into `extras`, which the caller wipes. */
 void group_info_get(struct quipu *q, const struct group_info *info, struct group_details *d,
-		    struct buf *picture);
+		    struct buf *extras);
 
-/* The encoding is the three ranges, each with a varint length. The decoder ignores anything after
+/* The encoding is the four ranges, each with a varint length. The decoder ignores anything after
  * them, and returns false if the input is malformed or exceeds a limit. */
 void group_details_encode(const struct group_details *d, struct buf *out);
 bool group_details_decode(struct group_details *d, struct bytes bytes);

@@ -96,7 +96,8 @@ static uint64_t nonempty_fields(const struct content *c)
 	       (c->lamport ? F(LAMPORT) : 0) | (c->time_ms ? F(TIME) : 0) |
 	       (c->cls ? F(CLASS) : 0) | (c->number ? F(NUMBER) : 0) |
 	       (c->options.len ? F(OPTIONS) : 0) | (c->choices ? F(CHOICES) : 0) |
-	       (c->position.present ? F(POSITION) : 0) | (c->phone ? F(PHONE) : 0);
+	       (c->position.present ? F(POSITION) : 0) | (c->phone ? F(PHONE) : 0) |
+	       (c->description.len ? F(DESCRIPTION) : 0);
 }
 
 static size_t text_max(enum content_kind kind)
@@ -174,6 +175,8 @@ static const char *validation_error(const struct content *c)
 		return "too many attachments";
 	if (c->picture.len > CONTENT_PICTURE_MAX)
 		return "the picture is too large";
+	if (c->description.len > CONTENT_DESCRIPTION_MAX)
+		return "the description is too long";
 	if (c->head.len && c->head.len != KEYLOG_GOSSIP_LEN)
 		return "the tree head has the wrong length";
 	if (c->hash.len && c->hash.len != SHA256_LEN)
@@ -284,6 +287,8 @@ static void encode_fields(struct buf *b, const struct content *c, uint64_t prese
 			      c->position.accuracy_m);
 	if (present & F(PHONE))
 		fields_put_uint(b, CONTENT_F_PHONE, c->phone);
+	if (present & F(DESCRIPTION))
+		fields_put_text(b, CONTENT_F_DESCRIPTION, c->description);
 }
 
 int content_encode(const struct content *c, struct buf *out, struct err *e)
@@ -295,7 +300,8 @@ int content_encode(const struct content *c, struct buf *out, struct err *e)
 
 	AN(c->kind > 0 && c->kind < CONTENT_KINDS);
 	error = validation_error(c);
-	if (!error && !utf8_valid(c->text.data, c->text.len))
+	if (!error && !(utf8_valid(c->text.data, c->text.len) &&
+			utf8_valid(c->description.data, c->description.len)))
 		error = "the text is not valid UTF-8";
 	if (error)
 		return err_set(e, ERR_INVALID, "cannot encode message: %s", error);
@@ -430,6 +436,8 @@ static uint64_t decode_fields(struct fields *f, struct content *c, uint64_t know
 			      &c->position.accuracy_m);
 	if (TAKE(PHONE))
 		c->phone = fields_uint(f, UINT64_MAX);
+	if (TAKE(DESCRIPTION))
+		c->description = fields_text(f, CONTENT_DESCRIPTION_MAX);
 #undef TAKE
 	fields_skip_rest(f, CONTENT_FIELDS - 1);
 	return present;

@@ -43,6 +43,7 @@
  *   31 position        [latitude u, longitude u, accuracy u]: WGS 84, in units of 10^-7 degrees
  *                      from 90 degrees south and 180 degrees west. The accuracy is in meters, or 0.
  *   32 phone u         the E.164 digits of the number on a contact card
+ *   33 description s   the group's description
  *
  * A reader skips the fields and flags that it does not know. In a kind that it does not know, it
  * still reads fields 2 to 4, 6, 8, 16 and 17, which mean the same in all kinds. See "Formats that
@@ -63,6 +64,7 @@ enum {
 	CONTENT_REACTION_MAX = 64, /* enough for one emoji sequence */
 	CONTENT_TITLE_MAX = TITLE_MAX,
 	CONTENT_PICTURE_MAX = 12288,
+	CONTENT_DESCRIPTION_MAX = 2048,
 	CONTENT_PROFILE_KEY_LEN = 16,
 	CONTENT_ATTACHMENTS_MAX = 10,
 	CONTENT_RANGE_LEN = 5,
@@ -111,6 +113,7 @@ enum content_field {
 	CONTENT_F_CHOICES,
 	CONTENT_F_POSITION,
 	CONTENT_F_PHONE,
+	CONTENT_F_DESCRIPTION,
 	CONTENT_FIELDS
 };
 
@@ -150,7 +153,7 @@ struct content {
 	uint64_t profile_version; /* 0 if there is no profile */
 	uint8_t profile_key[CONTENT_PROFILE_KEY_LEN];
 	uint64_t group, version, identity, lamport, time_ms, cls, number;
-	struct bytes picture, hash, table_key, recipient;
+	struct bytes picture, description, hash, table_key, recipient;
 	struct {
 		uint32_t outcome; /* 0 if the field is absent */
 		uint32_t device, duration_ms;

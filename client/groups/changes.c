@@ -1,5 +1,6 @@
 /* Implements client/quipu_groups.h. The session manager signs and submits the changes, and
- * info_sync.c distributes titles and pictures. */
+ * info_sync.c distributes the groups' info. */
+#include "base/codec/utf8.h"
 #include "client/contacts/group_info.h"
 #include "client/contacts/names.h"
 #include "client/content/text.h"
@@ -17,6 +18,7 @@
 
 _Static_assert((int)QUIPU_ROLE_ADMIN == GROUP_ROLE_ADMIN && (int)QUIPU_RULE_SEND == GROUPRULES_SEND,
 	       "the API uses the values of the group change format");
+_Static_assert(QUIPU_DESCRIPTION_MAX == CONTENT_DESCRIPTION_MAX, "both limit a description");
 
 /* ---- Reading ----------------------------------------------------------------------------- */
 
@@ -37,18 +39,21 @@ static void describe_group(struct quipu *q, void *result, struct quipu_group *g,
 {
 	struct quipu_picture *shown = result_alloc(result, sizeof *shown);
 	struct quipu_member *members;
-	struct buf picture = BUF_INIT;
+	struct buf extras = BUF_INIT;
 	struct group_details d = { 0 };
 	uint32_t i;
 
 	g->title = info ? result_copy(result, info->title, strlen(info->title)) : "";
 	if (info)
-		group_info_get(q, info, &d, &picture);
+		group_info_get(q, info, &d, &extras);
 	if (d.picture.len)
 		*shown = (struct quipu_picture){ result_copy(result, d.picture.data, d.picture.len),
 						 d.picture.len };
 	g->picture = shown;
-	prim_wipe_buf(&picture);
+	g->description = d.description.len ?
+				 result_copy(result, d.description.data, d.description.len) :
+				 "";
+	prim_wipe_buf(&extras);
 	if (!s)
 		return;
 	g->epoch = s->epoch;
@@ -296,12 +301,13 @@ static int change(struct quipu *q, uint64_t group, const struct sessions_group_r
 	return QUIPU_OK;
 }
 
-/* ---- Title and picture ------------------------------------------------------------------- */
+/* ---- Group info -------------------------------------------------------------------------- */
 
 /* Validates the arguments, which may be NULL, and normalizes the title into `text`. */
-static int check_info(const char *title, const struct quipu_picture *picture, struct buf *text,
-		      struct quipu_op *user)
+static int check_info(const char *title, const struct quipu_picture *picture,
+		      const char *description, struct buf *text, struct quipu_op *user)
 {
+	size_t len = description ? strlen(description) : 0;
 	struct err e;
 
 	if (title && text_normalize_name(text, bytes_text(title), QUIPU_NAME_MAX, &e))
@@ -312,10 +318,18 @@ static int check_info(const char *title, const struct quipu_picture *picture, st
 			user, QUIPU_ERR_INVALID, "picture",
 			"cannot change the group: the picture is %zu bytes, the limit is %d",
 			picture->size, QUIPU_PICTURE_MAX);
+	if (len > QUIPU_DESCRIPTION_MAX)
+		return runtime_op_reject(
+			user, QUIPU_ERR_INVALID, "description",
+			"cannot change the group: the description is %zu bytes, the limit is %d",
+			len, QUIPU_DESCRIPTION_MAX);
+	if (!utf8_valid(description, len))
+		return runtime_op_reject(user, QUIPU_ERR_INVALID, "invalid",
+					 "cannot change the group: the description is not UTF-8");
 	return QUIPU_OK;
 }
 
-/* Submits a change that commits to the title and picture of `d` under a new key. */
+/* Submits a change that commits to the info in `d` under a new key. */
 static void submit_info(struct change_op *c, struct sessions_group_request request,
 			struct group_details d)
 {
@@ -342,7 +356,7 @@ int quipu_group_create(struct quipu *q, const char *title, const struct quipu_pi
 	struct change_op *c = NULL;
 	struct buf text = BUF_INIT;
 
-	if (check_info(title ? title : "", picture, &text, user) == QUIPU_OK)
+	if (check_info(title ? title : "", picture, NULL, &text, user) == QUIPU_OK)
 		c = start_change(q, NEW_GROUP, members, n, user);
 	if (c) {
 		struct group_details d = { .title = { text.data, text.len } };
@@ -358,15 +372,16 @@ int quipu_group_create(struct quipu *q, const char *title, const struct quipu_pi
 }
 
 int quipu_group_set_info(struct quipu *q, uint64_t group, const char *title,
-			 const struct quipu_picture *picture, struct quipu_op *user)
+			 const struct quipu_picture *picture, const char *description,
+			 struct quipu_op *user)
 {
-	struct buf text = BUF_INIT, old_picture = BUF_INIT;
+	struct buf text = BUF_INIT, old_extras = BUF_INIT;
 	const struct group_info *info;
 	struct group_details d = { 0 };
 	const struct groupstate *s;
 	struct change_op *c = NULL;
 
-	if (check_info(title, picture, &text, user) == QUIPU_OK)
+	if (check_info(title, picture, description, &text, user) == QUIPU_OK)
 		c = start_change(q, group, NULL, 0, user);
 	if (!c) {
 		prim_wipe_buf(&text);
@@ -375,19 +390,20 @@ int quipu_group_set_info(struct quipu *q, uint64_t group, const char *title,
 	s = sessions_group_state(q->sessions, group);
 	info = group_info_find(q, group);
 	if (info)
-		group_info_get(q, info, &d, &old_picture);
+		group_info_get(q, info, &d, &old_extras);
 	if (title)
 		d.title = buf_bytes(&text);
 	if (picture)
 		d.picture = bytes_of(picture->data, picture->size);
+	if (description)
+		d.description = bytes_text(description);
 	if (!title && !(info && s && (!s->title_len || group_info_is_current(info, s))))
-		runtime_op_fail(
-			&c->op, QUIPU_ERR_BUSY, "group-info",
-			"cannot change the picture: the group's name has not been received yet");
+		runtime_op_fail(&c->op, QUIPU_ERR_BUSY, "group-info",
+				"cannot change the group: its name has not been received yet");
 	else
 		submit_info(c, (struct sessions_group_request){ .action = GROUPCHANGE_TITLE }, d);
 	prim_wipe_buf(&text);
-	prim_wipe_buf(&old_picture);
+	prim_wipe_buf(&old_extras);
 	return QUIPU_OK;
 }
 

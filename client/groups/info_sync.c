@@ -1,4 +1,4 @@
-/* The groups module: gets each group's title, picture and table key (group_info.h) to every
+/* The groups module: gets each group's info and table key (group_info.h) to every
  * member's devices.
  *
  * The device that sets the info, or adds members, announces it in a CONTENT_GROUP message. A device
@@ -31,8 +31,8 @@
 #define QUERY_TARGETS_MAX 3 /* members per round */
 #define EAGER_QUERIES 3	    /* rounds that a member's message can bring forward */
 #define QUERY_TTL_S (7 * 86400)
-/* A picture is not announced if there are more than this many members for each new one. */
-#define PICTURE_FANOUT_MAX 32
+/* Info with extras is not announced if there are more than this many members for each new one. */
+#define EXTRAS_FANOUT_MAX 32
 
 #define QUERIES_MAX 512		    /* received queries that wait or are remembered */
 #define SENDER_QUERIES_MAX 32	    /* those of one account */
@@ -73,21 +73,22 @@ static bool may_read(const struct groupstate *s, uint64_t account)
 }
 
 /* Adds those parts of the info to a message that are current, and returns false if there are none.
- * Without `picture`, which the caller wipes, it adds only the table key. */
+ * Without `extras`, which the caller wipes, it adds only the table key. */
 static bool attach_info(struct quipu *q, const struct groupstate *s, struct content *c,
-			struct buf *picture)
+			struct buf *extras)
 {
 	const struct group_info *info = group_info_find(q, s->group);
 	struct group_details d;
 
 	if (info && group_info_table_key(info, s) == info->table_key)
 		c->table_key = bytes_of(info->table_key, sizeof info->table_key);
-	if (!info || !picture || !group_info_is_current(info, s))
+	if (!info || !extras || !group_info_is_current(info, s))
 		return c->table_key.len;
-	group_info_get(q, info, &d, picture);
+	group_info_get(q, info, &d, extras);
 	c->text = d.title;
 	c->data = d.key;
 	c->picture = d.picture;
+	c->description = d.description;
 	return true;
 }
 
@@ -120,19 +121,19 @@ static void apply_draft(struct quipu *q, struct group_info *info, const struct g
 static void announce(struct quipu *q, struct group_info *info, const struct groupstate *s)
 {
 	struct content c = { .kind = CONTENT_GROUP };
-	struct buf picture = BUF_INIT;
+	struct buf extras = BUF_INIT;
 	struct announcement *a;
 	uint64_t seq;
 
 	runtime_prepare_outgoing(q, info->id, &c);
 	if (may_read(s, q->account) &&
-	    attach_info(q, s, &c, info->flags & GROUP_ANNOUNCE ? &picture : NULL) &&
+	    attach_info(q, s, &c, info->flags & GROUP_ANNOUNCE ? &extras : NULL) &&
 	    sessions_send(q->sessions, info->id, &c, 0, &seq, NULL) == 0) {
 		a = xcalloc(1, sizeof *a);
 		a->seq = seq;
 		free(map_put(&q->groups->announcements, info->id, a));
 	}
-	prim_wipe_buf(&picture);
+	prim_wipe_buf(&extras);
 	info->flags &= (uint8_t)~(GROUP_ANNOUNCE | GROUP_ANNOUNCE_KEY);
 	group_info_save(q, info);
 }
@@ -257,7 +258,7 @@ static void on_member_active(struct quipu *q, uint64_t group, uint64_t sender)
 /* The signed state authorizes the info, so it does not matter which member supplies it. */
 static void on_info(struct quipu *q, uint64_t group, const struct content *c)
 {
-	const struct group_details d = { c->data, c->text, c->picture };
+	const struct group_details d = { c->data, c->text, c->picture, c->description };
 	const struct groupstate *s = sessions_group_state(q->sessions, group);
 	struct group_info *info = group_info_find(q, group);
 
@@ -315,13 +316,13 @@ static bool take_answer_token(struct quipu *q, const struct content *answer)
 static void send_answer(struct quipu *q, const struct query *query, const struct groupstate *s)
 {
 	struct content c = { .kind = CONTENT_GROUP_ANSWER, .group = s->group };
-	struct buf picture = BUF_INIT;
+	struct buf extras = BUF_INIT;
 	uint64_t seq;
 
-	if (attach_info(q, s, &c, &picture) &&
+	if (attach_info(q, s, &c, &extras) &&
 	    (query->account == q->account || take_answer_token(q, &c)))
 		sessions_send(q->sessions, query->account, &c, 0, &seq, NULL);
-	prim_wipe_buf(&picture);
+	prim_wipe_buf(&extras);
 }
 
 /* Returns false if the query must wait. It may have overtaken the change that added its sender. */
@@ -383,7 +384,7 @@ static void on_change(struct quipu *q, const struct groupchange *c)
 	case GROUPCHANGE_ADD:
 	case GROUPCHANGE_APPROVE:
 		if (own && c->device == q->device &&
-		    (!(info->flags & GROUP_HAS_PICTURE) || s->n <= c->n * PICTURE_FANOUT_MAX))
+		    (!(info->flags & GROUP_HAS_EXTRAS) || s->n <= c->n * EXTRAS_FANOUT_MAX))
 			info->flags |= GROUP_ANNOUNCE;
 		if (targeted && c->action == GROUPCHANGE_ADD)
 			info->author = c->actor;

@@ -1,4 +1,4 @@
-/* Distributes a group's title and picture to its members, for libquipu's group operations. */
+/* Distributes a group's info to its members, for libquipu's group operations. */
 #ifndef QUIPU_CLIENT_GROUPS_INFO_SYNC_H
 #define QUIPU_CLIENT_GROUPS_INFO_SYNC_H
 

@@ -33,7 +33,7 @@ static bool encode_group(struct quipu *q, uint64_t group, struct buf *out)
 {
 	const struct group_info *info = group_info_find(q, group);
 	const struct groupstate *s = runtime_group_state(q, group);
-	struct buf picture = BUF_INIT;
+	struct buf extras = BUF_INIT;
 	struct group_details d;
 	struct summary summary;
 	bool member, invited;
@@ -41,7 +41,7 @@ static bool encode_group(struct quipu *q, uint64_t group, struct buf *out)
 	if (!info)
 		return false;
 	summary_get(q, group, &summary);
-	group_info_get(q, info, &d, &picture);
+	group_info_get(q, info, &d, &extras);
 	buf_u8(out, EXPORTED_GROUP);
 	buf_u64(out, group);
 	buf_u8(out, info->suffix);
@@ -51,7 +51,7 @@ static bool encode_group(struct quipu *q, uint64_t group, struct buf *out)
 	if (invited)
 		buf_u64(out, summary.requested);
 	group_details_encode(&d, out);
-	prim_wipe_buf(&picture);
+	prim_wipe_buf(&extras);
 	return true;
 }
 

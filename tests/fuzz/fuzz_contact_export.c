@@ -20,7 +20,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		AN(out.len < size && memcmp(out.data, data + size - out.len, out.len) == 0);
 	} else if (r.type == EXPORTED_GROUP) {
 		AN(r.details.title.len <= CONTENT_TITLE_MAX &&
-		   r.details.picture.len <= CONTENT_PICTURE_MAX);
+		   r.details.picture.len <= CONTENT_PICTURE_MAX &&
+		   r.details.description.len <= CONTENT_DESCRIPTION_MAX);
 	}
 	buf_release(&out);
 	return 0;

@@ -421,6 +421,11 @@ static const struct cli_command commands[] = {
 	  .description = ABOUT_GROUP, .example = "quipu group leave trip" },
 	{ "group rename", "GROUP NAME...", "Rename a group for all members", RUN(cmd_group_rename),
 	  .text_from = 2, .description = ABOUT_GROUP, .example = "quipu group rename trip rome" },
+	{ "group describe", "GROUP TEXT...", "Set or remove the group's description",
+	  RUN(cmd_group_describe), .text_from = 2,
+	  .description = "The TEXT \"off\" removes the description. \"quipu group members\" shows "
+			 "it.\n" ABOUT_GROUP,
+	  .example = "quipu group describe trip 'Rome, 3 to 9 May'" },
 	{ "group picture", "GROUP [FILE|off]", "Show, set or remove the group's picture",
 	  RUN(cmd_group_picture), .options = "save",
 	  .description =
@@ -440,7 +445,7 @@ static const struct cli_command commands[] = {
 	  "Choose which members may perform an action", RUN(cmd_group_rules),
 	  .description = "Allows ACTION to all members (\"everyone\") or only to the admins "
 			 "(\"admins\"). ACTION is \"write\" (send messages), \"add\" (add "
-			 "members) or \"name\" (change the group's name and "
+			 "members) or \"name\" (change the group's name, picture, description and "
 			 "disappearing-message timer).\n" ABOUT_GROUP,
 	  .example = "quipu group rules trip write admins" },
 	{ "group invite", "GROUP [new|off]", "Show, replace or revoke the invitation code",

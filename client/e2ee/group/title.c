@@ -12,7 +12,7 @@ _Static_assert(TITLE_MAX / PAD_BLOCK * PAD_BLOCK + PAD_BLOCK + PRIM_AEAD_TAG <=
 	       "an encrypted title must fit in a group change");
 
 void title_encrypt(const uint8_t key[PRIM_KEY], uint64_t group, struct bytes text,
-		   const uint8_t *picture_hash, struct buf *out)
+		   const uint8_t *extras_hash, struct buf *out)
 {
 	static const uint8_t nonce[PRIM_AEAD_NONCE];
 	size_t padded = text.len / PAD_BLOCK * PAD_BLOCK + PAD_BLOCK;
@@ -25,21 +25,21 @@ void title_encrypt(const uint8_t key[PRIM_KEY], uint64_t group, struct bytes tex
 	data[text.len] = 0x80;
 	memcpy(ad, AD_LABEL, sizeof AD_LABEL);
 	put_be64(ad + sizeof AD_LABEL, group);
-	if (picture_hash)
-		memcpy(ad + AD_LEN, picture_hash, SHA256_LEN);
-	prim_aead_encrypt(data, key, nonce, ad, picture_hash ? sizeof ad : AD_LEN, data, padded);
+	if (extras_hash)
+		memcpy(ad + AD_LEN, extras_hash, SHA256_LEN);
+	prim_aead_encrypt(data, key, nonce, ad, extras_hash ? sizeof ad : AD_LEN, data, padded);
 }
 
 /* Encryption is deterministic, so comparing ciphertexts is sufficient. */
 bool title_matches(const void *ciphertext, size_t n, const struct bytes *key, uint64_t group,
-		   struct bytes text, const uint8_t *picture_hash)
+		   struct bytes text, const uint8_t *extras_hash)
 {
 	struct buf b = BUF_INIT;
 	bool same;
 
 	if (key->len != PRIM_KEY || text.len > TITLE_MAX)
 		return false;
-	title_encrypt(key->data, group, text, picture_hash, &b);
+	title_encrypt(key->data, group, text, extras_hash, &b);
 	same = b.len == n && memcmp(b.data, ciphertext, n) == 0;
 	buf_release(&b);
 	return same;

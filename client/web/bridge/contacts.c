@@ -165,7 +165,8 @@ static int group_set_timer(struct bridge_call *c)
 static int group_set_info(struct bridge_call *c)
 {
 	return quipu_group_set_info(c->q, param_id(c, "group"), param_string(c, "title"),
-				    param_bytes(c, "picture"), bridge_op(c));
+				    param_bytes(c, "picture"), param_string(c, "description"),
+				    bridge_op(c));
 }
 
 static int group_approve(struct bridge_call *c)
@@ -233,7 +234,8 @@ static const struct bridge_method methods[] = {
 	{ "groupSetRole", "group:id account:id role:role", group_set_role, NULL },
 	{ "groupSetRule", "group:id rule:rule adminsOnly:bool", group_set_rule, NULL },
 	{ "groupSetTimer", "group:id seconds:u32", group_set_timer, NULL },
-	{ "groupSetInfo", "group:id title?string picture?bytes", group_set_info, NULL },
+	{ "groupSetInfo", "group:id title?string picture?bytes description?string", group_set_info,
+	  NULL },
 	{ "groupApprove", "group:id account:id", group_approve, NULL },
 	{ "groupInvite", "group:id replace:bool", group_invite, bridge_out_string },
 	{ "groupRevokeInvite", "group:id", group_revoke_invite, NULL },

@@ -6,7 +6,8 @@
 //   {kind: 'TEXT', conversation: BigInt, mid, sent, text, reference: {sender, mid},
 //    attachments: [pointer], timer, ranges: [[style, start, length]], messages: [mid], data,
 //    reason, forwarded, head, profile: {version, key},
-//    group: BigInt, picture, version: BigInt, hash, tableKey, recipient, identity: BigInt}
+//    group: BigInt, picture, version: BigInt, hash, tableKey, recipient, identity: BigInt,
+//    description}
 
 import { concat, isBytes, same } from './bytes.js';
 import { decode, encode, isUint } from './cbor.js';
@@ -31,11 +32,11 @@ const KINDS = {
   RETRY: [11, 4, ['reason'], ['messages', 'reference']],
   RESEND: [12, 4, ['reference', 'data'], ['version', 'hash', 'identity']],
   SENDER_KEY: [13, 4, ['data'], ['recipient']],
-  GROUP: [14, 3, ['text'], ['data', 'picture', 'profile', 'tableKey']],
+  GROUP: [14, 3, ['text'], ['data', 'picture', 'description', 'profile', 'tableKey']],
   STATE: [15, 6, ['data'], []],
   HISTORY: [16, 6, ['data'], []],
   GROUP_QUERY: [17, 4, ['group', 'version'], []],
-  GROUP_ANSWER: [18, 4, ['group'], ['text', 'data', 'picture', 'tableKey']],
+  GROUP_ANSWER: [18, 4, ['group'], ['text', 'data', 'picture', 'description', 'tableKey']],
   TIMER_QUERY: [19, 4, ['timer'], ['version']],
 };
 const ALWAYS_REQUIRED = ['kind', 'conversation', 'mid', 'sent'];
@@ -124,7 +125,7 @@ const FIELDS = {
   17: ['profile', pair('version', 'key', 16)], 18: ['group', positive],
   19: ['picture', plain((v) => isBytes(v) && v.length > 0 && v.length <= 12288)],
   20: ['version', positive], 21: ['hash', bytes(32)], 22: ['tableKey', bytes(32)],
-  23: ['recipient', bytes(20)], 24: ['identity', positive],
+  23: ['recipient', bytes(20)], 24: ['identity', positive], 29: ['description', text(2048)],
 };
 
 // ---- validation

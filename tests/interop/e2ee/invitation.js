@@ -49,16 +49,18 @@ export const hashMismatch = (invitation, { action, data, hash }) =>
   !same(hash.subarray(0, TITLE - HASH), invitation.changeHash);
 
 /** Returns the `data` of a title change. Members receive the key, the title and the optional
- * picture in a GROUP message. */
-export function encryptTitle(key, group, title, picture) {
+ * picture and description in a GROUP message. */
+export function encryptTitle(key, group, title, picture = new Uint8Array(), description = '') {
+  const extras = picture.length || description
+    ? sha256(concat(sha256(picture), utf8(description))) : [];
   const text = utf8(title);
   const padded = new Uint8Array(Math.floor(text.length / PAD_BLOCK) * PAD_BLOCK + PAD_BLOCK);
   padded.set(text);
   padded[text.length] = 0x80;
   return aeadEncrypt(key, NONCE, padded,
-    concat(utf8('quipu/1 group-title'), [0], bigEndian(group, 8), picture ? sha256(picture) : []));
+    concat(utf8('quipu/1 group-title'), [0], bigEndian(group, 8), extras));
 }
 
-/** Returns true if `encrypted` is the encryption of `title` and `picture`. */
-export const titleMatches = (encrypted, key, group, title, picture) =>
-  same(encrypted, encryptTitle(key, group, title, picture));
+/** Returns true if `encrypted` is the encryption of `title`, `picture` and `description`. */
+export const titleMatches = (encrypted, key, group, title, picture, description) =>
+  same(encrypted, encryptTitle(key, group, title, picture, description));

@@ -4,7 +4,7 @@ invitations, and which members may change them."""
 import pytest
 
 from support.client.groups import assert_refused, group_command, roles, texts
-from support.client.users import GroupUsers, read_by
+from support.client.users import GroupUsers, link, read_by
 
 
 @pytest.fixture
@@ -196,3 +196,30 @@ def test_message_shows_delivery_and_read_counts(users):
     ids = {name: users.json(name, "whoami")[0]["account"] for name in ("bob", "carol")}
     assert {r["account"] for r in message["receipts"]} == set(ids.values())
     assert read_by(message) == [ids["bob"]]
+
+
+def test_description_reaches_members_and_later_devices_but_not_the_server(users, node):
+    def description(name, group="friends"):
+        users.run(name, "-q", "follow", "--sync")
+        return group_command(users, name, "members", group)["description"]
+
+    text = "Secret plans\nbob  admin\x1b[2J"
+    users.run("bob", "group", "describe", "friends", text)
+    users.run("alice", "-q", "follow", "--sync")
+    users.run("alice", "group", "rename", "friends", "friends")
+    users.run("alice", "group", "add", "friends", users.account("dave"))
+    link(users, node, "alice", "tablet")
+    assert description("carol") == description("tablet") == text
+    assert description("dave", "friends-group") == text
+    shown = users.run("carol", "group", "members", "friends").stdout
+    assert shown.startswith("> Secret plans\n> bob  admin") and "\x1b" not in shown
+    assert "bob changed the group's name, picture or description" in users.run(
+        "carol", "history", "friends").stdout
+    assert not [path for path in node.data.rglob("*")
+                if path.is_file() and b"Secret plans" in path.read_bytes()]
+
+    assert_refused(users, "alice", "description", "describe", "friends", "x" * 2049)
+    users.run("alice", "group", "rules", "friends", "name", "admins")
+    assert_refused(users, "carol", "role", "describe", "friends", "mine")
+    users.run("alice", "group", "describe", "friends", "off")
+    assert description("carol") == ""

@@ -245,7 +245,7 @@ static void set_title(struct group *g, struct device *d)
 	snprintf(title, sizeof title, "title %" PRIu64, now_us());
 	g->titled_by = d;
 	g->titled_us = now_us();
-	AWAIT(d, quipu_group_set_info, g->id, title, NULL);
+	AWAIT(d, quipu_group_set_info, g->id, title, NULL, one_in(2) ? title : NULL);
 }
 
 static void change_group(void *arg)
@@ -532,6 +532,9 @@ static void check_group(const struct group *g)
 		       ", but %s has %u and \"%s\"",
 		       d->name, view->epoch, view->title, g->id, first->name, agreed->epoch,
 		       agreed->title);
+		expect(title_may_be_lost(g) || !strcmp(view->description, agreed->description),
+		       "%s and %s show different descriptions of group %016" PRIx64, d->name,
+		       first->name, g->id);
 		quipu_free(view);
 	}
 	quipu_free(agreed);

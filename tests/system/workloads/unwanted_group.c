@@ -20,7 +20,7 @@ static void setup(void)
 
 static void step(void)
 {
-	if (group && !AWAIT(stranger, quipu_group_set_info, group, "still unwanted", NULL))
+	if (group && !AWAIT(stranger, quipu_group_set_info, group, "still unwanted", NULL, NULL))
 		count("unwanted groups renamed");
 }
 

@@ -189,7 +189,7 @@ const char *view_change(struct app *a, struct buf *b, const struct quipu_message
 		buf_puts(b, c->value == QUIPU_ROLE_ADMIN ? " an admin" : " a regular member");
 		break;
 	case QUIPU_GROUP_INFO:
-		buf_puts(b, "changed the group's name or picture");
+		buf_puts(b, "changed the group's name, picture or description");
 		break;
 	case QUIPU_GROUP_TIMER:
 		buf_printf(b, "changed the timer: %s", duration_describe_timer(c->value));

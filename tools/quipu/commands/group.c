@@ -42,8 +42,18 @@ static void print_group_json(struct app *a, const struct quipu_group *g)
 
 static void print_group_text(struct app *a, const struct quipu_group *g)
 {
+	struct buf text = BUF_INIT;
 	struct table t;
 
+	/* The prefix keeps a description from passing for the lines below it. */
+	for (const char *line = g->description; *line; line += *line == '\n') {
+		size_t n = strcspn(line, "\n");
+
+		buf_clear(&text);
+		printf("> %s\n", view_escape(&text, line, n, false));
+		line += n;
+	}
+	buf_release(&text);
 	table_init(&t, "member role");
 	for (const struct quipu_member *m = g->members; m < g->members + g->n_members; m++) {
 		table_cell(&t, "%s", view_name(a, m->account));
@@ -184,8 +194,21 @@ int cmd_group_rename(struct app *a, char **argv)
 	if (!rv)
 		rv = check_unused(a, title, c.group);
 	if (!rv)
-		quipu_group_set_info(a->q, c.group, title, NULL, &c.op);
+		quipu_group_set_info(a->q, c.group, title, NULL, NULL, &c.op);
 	free(title);
+	return rv ? rv : complete(a, &c);
+}
+
+int cmd_group_describe(struct app *a, char **argv)
+{
+	char *text = compose_join(argv + 1);
+	struct change c;
+	int rv = prepare(a, &c, argv[0], NULL);
+
+	if (!rv)
+		quipu_group_set_info(a->q, c.group, NULL, NULL, strcmp(text, "off") ? text : "",
+				     &c.op);
+	free(text);
 	return rv ? rv : complete(a, &c);
 }
 

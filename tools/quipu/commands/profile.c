@@ -128,7 +128,7 @@ int cmd_group_picture(struct app *a, char **argv)
 	if (!rv && argv[1])
 		rv = load_picture(a, argv[1], &picture);
 	if (!rv && argv[1]) {
-		quipu_group_set_info(a->q, id, NULL, picture ? picture : &no_picture, &op);
+		quipu_group_set_info(a->q, id, NULL, picture ? picture : &no_picture, NULL, &op);
 		rv = app_wait(a, &op);
 	}
 	quipu_free(picture);

@@ -1,5 +1,6 @@
 /* Tests group changes made by clients: roles, rules, titles and invite links, including attempts
  * by a malicious server to make a user join a different group. */
+#include "client/contacts/group_info.h"
 #include "client/e2ee/group/invitation.h"
 #include "client/e2ee/group/title.h"
 #include "client/sessions/manager_impl.h"
@@ -198,6 +199,32 @@ static void title_is_encrypted_and_verifiable(void **state)
 	request = (struct sessions_group_request){ .action = GROUPCHANGE_TIMER, .number = 3600 };
 	assert_string_equal(request_change(f, 2, &request), "");
 	assert_int_equal(group_state_on(f, 1)->timer, 3600);
+}
+
+/* Any member can pass the info on, so it must be unable to change a part of it. */
+static void change_commits_to_the_description(void **state)
+{
+	static const uint8_t key[PRIM_KEY] = { 7 };
+	const struct group_details signed_info = { bytes_of(key, sizeof key), bytes_text("Trip"),
+						   bytes_text("ab"), bytes_text("cd") };
+	static const char *const forged[][2] = {
+		{ "ab", "ce" }, { "ab", "" }, { "abc", "d" }, { "", "" }
+	};
+	struct sessions_group_request request = { .action = GROUPCHANGE_TITLE };
+	struct sessions_fixture *f = *state;
+	struct group_details d = signed_info;
+	struct buf b = BUF_INIT;
+
+	group_details_encrypt(&signed_info, f->group, &b);
+	request.data = buf_bytes(&b);
+	assert_string_equal(request_change(f, 1, &request), "");
+	assert_true(group_details_match(&signed_info, group_state_on(f, 2)));
+	for (size_t i = 0; i < sizeof forged / sizeof *forged; i++) {
+		d.picture = bytes_text(forged[i][0]);
+		d.description = bytes_text(forged[i][1]);
+		assert_false(group_details_match(&d, group_state_on(f, 2)));
+	}
+	buf_release(&b);
 }
 
 /* The client receives the notification of its own change, but not the HTTP response. */
@@ -413,6 +440,7 @@ int main(void)
 		T(removal_by_an_unknown_signer_is_applied),
 		T(concurrent_rule_changes_both_apply),
 		T(title_is_encrypted_and_verifiable),
+		T(change_commits_to_the_description),
 		T(change_is_applied_once_when_the_response_is_lost),
 		T(invite_link_works_until_revoked),
 		T(removed_member_needs_a_new_invite_link),
