@@ -33,7 +33,8 @@ struct quipu_device {
 	uint64_t
 		active_ms; /* when it was last online, by its own report; up to 6 hours too early */
 	bool primary, current;
-	uint8_t key[32]; /* public identity key */
+	bool next_primary; /* see quipu_transfer_primary() */
+	uint8_t key[32];   /* public identity key */
 };
 struct quipu_devices {
 	size_t n;
@@ -57,6 +58,17 @@ int quipu_rename_device(struct quipu *q, uint32_t device, const char *name,
  * Errors: QUIPU_ERR_NOT_FOUND; QUIPU_ERR_DENIED unless this is the primary device and `device` is
  * another one. */
 int quipu_remove_device(struct quipu *q, uint32_t device, struct quipu_op *op);
+
+/* Makes a linked device the primary one, and this one a linked device. The safety number stays. The
+ * other device continues the backup under the same recovery key, and this one deletes that key and
+ * the account's identity key. Both devices must be connected.
+ *
+ * Errors: QUIPU_ERR_DENIED unless this is the primary device; QUIPU_ERR_NOT_FOUND; QUIPU_ERR_BUSY
+ * while a backup is being restored or deleted, or the history is being sent to the device.
+ * QUIPU_ERR_TIMEOUT with the name "device-offline" means that nothing has changed. With the name
+ * "transfer-pending", the device is `next_primary`, and takes the role when it connects. Until
+ * then, the only possible change of the devices is its removal, after which the role stays here. */
+int quipu_transfer_primary(struct quipu *q, uint32_t device, struct quipu_op *op);
 
 /* Linking adds a device to an account. The user carries one code, and confirms on both devices:
  *

@@ -35,9 +35,10 @@
 #define DEVLIST_FINGERPRINT_LEN 16
 #define DEVLIST_STATE_KEY_LEN 72
 
-/* Device flags. A primary device may link further devices to the account. Unknown bits are
- * preserved and ignored. */
-enum { DEVLIST_PRIMARY = 1 };
+/* Device flags. A primary device may link further devices to the account. The next primary device
+ * is to sign the next list, and has no other rights until then. Unknown bits are preserved and
+ * ignored. */
+enum { DEVLIST_PRIMARY = 1, DEVLIST_NEXT_PRIMARY = 2 };
 
 struct devlist_device {
 	uint32_t device; /* Non-zero ID, assigned by the server and never reused. */

@@ -10,6 +10,7 @@ struct account {
 	struct registration *registration; /* between quipu_register_start() and its completion */
 	struct pending_link *pending_link; /* between the steps of linking this device */
 	bool changing_devices;		   /* a device is being added or removed */
+	bool offering_role;		   /* quipu_transfer_primary() is in progress */
 	struct {
 		bool running;
 		uint64_t check_us; /* monotonic time of the next check whether it is due */
@@ -78,8 +79,13 @@ void snapshot_sync(struct account_op *op, void (*next)(struct account_op *op));
 void snapshot_poll(struct quipu *q);
 void snapshot_on_restore(struct quipu *q);
 
-/* devices.c: call it only while the device is connected. */
+/* devices.c */
+
+/* Call it only while the device is connected. */
 void devices_poll(struct quipu *q);
+/* Fails with QUIPU_ERR_DENIED unless this is the primary device, and with QUIPU_ERR_BUSY if it has
+ * offered its role, because the offer would lack a later change. `action` is a verb phrase. */
+int devices_require_primary(struct quipu *q, const char *action, struct quipu_error *error);
 
 /* find.c: starts a background lookup of a number that an account has claimed. Returns false if it
  * could not; otherwise numbers_on_check_ended() follows. */
@@ -104,6 +110,9 @@ bool monitor_get_number(struct quipu *q, char e164[QUIPU_NUMBER_SIZE]);
 void monitor_restart(struct quipu *q, const char *number);
 /* Audits another number from now on. */
 void monitor_change_number(struct quipu *q, const char *number);
+/* Pass the audits of this account to the next primary device. */
+void monitor_export(struct quipu *q, struct buf *out);
+void monitor_import(struct quipu *q, struct bytes exported);
 /* Call it for the proof of each lookup, so that the audits can report when it no longer holds.
  * `account` is 0 if the number is not listed. */
 void monitor_on_number_proven(struct quipu *q, const uint8_t tag[16], uint64_t account,

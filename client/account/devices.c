@@ -46,6 +46,17 @@ static bool is_primary(struct quipu *q, struct sessions_peer_info *own)
 	return i >= 0 && own->device[i].primary;
 }
 
+int devices_require_primary(struct quipu *q, const char *action, struct quipu_error *error)
+{
+	if (!q->sessions || !sessions_is_primary(q->sessions))
+		return runtime_fail(error, QUIPU_ERR_DENIED, "forbidden",
+				    "only the primary device can %s", action);
+	if (q->account_module->offering_role || sessions_next_primary(q->sessions))
+		return runtime_fail(error, QUIPU_ERR_BUSY, "transfer-pending", "cannot %s: %s",
+				    action, quipu_explain("transfer-pending"));
+	return QUIPU_OK;
+}
+
 int quipu_get_devices(struct quipu *q, struct quipu_devices **devices, struct quipu_error *error)
 {
 	struct sessions_peer_info own;
@@ -63,6 +74,7 @@ int quipu_get_devices(struct quipu *q, struct quipu_devices **devices, struct qu
 	for (i = 0; i < own.devices; i++) {
 		items[i].id = own.device[i].device;
 		items[i].primary = own.device[i].primary;
+		items[i].next_primary = own.device[i].next_primary;
 		items[i].current = items[i].id == q->device;
 		memcpy(items[i].key, own.device[i].ik, sizeof items[i].key);
 		device_info_fill(q, result, &items[i]);
@@ -171,9 +183,12 @@ static bool note_active_devices(struct runtime_op *op, const struct runtime_resp
 				"cannot fetch the account's devices: malformed server response");
 		return false;
 	}
-	/* A server that has lost lists has not removed their devices. */
+	/* A server that has lost lists has not removed their devices. A later list may be that of
+	 * the next primary device. */
 	runtime_read_keys(op->q, op->q->account, &own);
-	if (epoch && json_integer_value(epoch) < own.epoch)
+	if (json_integer_value(epoch) > own.epoch)
+		sessions_lookup(op->q->sessions, op->q->account);
+	if (epoch && json_integer_value(epoch) != own.epoch)
 		return true;
 	json_array_foreach(list, i, v)
 		active[n++] = (uint32_t)json_integer_value(json_object_get(v, "device"));
@@ -208,6 +223,35 @@ static void on_device_revoked(struct runtime_op *common, const struct runtime_re
 		runtime_op_fail_response(common, r, action);
 }
 
+static void unlist_next_primary(struct runtime_op *common, const struct runtime_response *r)
+{
+	struct device_op *op = (struct device_op *)common;
+	struct sessions_peer_info own;
+	struct err e;
+
+	if (!r->ok)
+		runtime_op_fail_response(common, r, "cannot fetch the account's devices");
+	else if (!is_primary(common->q, &own) ||
+		 json_integer_value(json_object_get(r->json, "epoch")) > own.epoch)
+		runtime_op_fail(common, QUIPU_ERR_DENIED, "forbidden",
+				"cannot remove device %u: it has become the primary device",
+				op->device);
+	else if (sessions_remove_device(common->q->sessions, op->device, &e))
+		runtime_op_fail_err(common, &e);
+	else
+		on_device_revoked(common, r);
+}
+
+/* The next primary device may sign a list at any time, and two lists for one epoch would be a fork.
+ * The server therefore logs it out first, and then shows whether it has published one. */
+static void on_next_primary_revoked(struct runtime_op *op, const struct runtime_response *r)
+{
+	if (r->ok || r->status == 404)
+		fetch_active_devices(op, unlist_next_primary);
+	else
+		runtime_op_fail_response(op, r, "cannot remove the next primary device");
+}
+
 int quipu_remove_device(struct quipu *q, uint32_t device, struct quipu_op *user)
 {
 	struct device_op *op = start_change(q, "cannot remove device", user);
@@ -229,8 +273,10 @@ int quipu_remove_device(struct quipu *q, uint32_t device, struct quipu_op *user)
 	op->device = device;
 	snprintf(path, sizeof path, "/v1/devices/%u", device);
 	op->listed = find_device(&own, device) >= 0;
+	if (op->listed && device == sessions_next_primary(q->sessions))
+		runtime_op_request(&op->base.common, &request, on_next_primary_revoked);
 	/* The list needs no consent of the server, and the request is not subject to its quotas. */
-	if (op->listed && sessions_remove_device(q->sessions, device, &e))
+	else if (op->listed && sessions_remove_device(q->sessions, device, &e))
 		runtime_op_fail_err(&op->base.common, &e);
 	else
 		runtime_op_request(&op->base.common, &request, on_device_revoked);
@@ -531,6 +577,17 @@ static bool prepare_offer(struct quipu *q, struct linking_offer *offer)
 	return true;
 }
 
+static bool has_next_primary(struct quipu *q)
+{
+	struct sessions_peer_info own;
+	bool found = false;
+
+	runtime_read_keys(q, q->account, &own);
+	for (unsigned i = 0; i < own.devices; i++)
+		found |= own.device[i].next_primary;
+	return found;
+}
+
 static int fetch_request(struct quipu *q, const char *code, bool approved, struct quipu_link *link,
 			 struct quipu_op *user)
 {
@@ -554,6 +611,9 @@ static int fetch_request(struct quipu *q, const char *code, bool approved, struc
 		runtime_op_fail(
 			&op->base.common, QUIPU_ERR_DENIED, "forbidden",
 			"cannot link device: only the primary device can link other devices");
+	else if (has_next_primary(q))
+		runtime_op_fail(&op->base.common, QUIPU_ERR_BUSY, "transfer-pending",
+				"cannot link device: %s", quipu_explain("transfer-pending"));
 	else
 		runtime_op_request(&op->base.common, &request, on_request_fetched);
 	return QUIPU_OK;

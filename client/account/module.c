@@ -45,6 +45,8 @@ static void on_new_device(struct quipu *q, const struct runtime_new_device *d)
 
 static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 {
+	if (ev->type == SESSIONS_EV_RESIGNED)
+		monitor_change_number(q, "");
 	if (ev->type != SESSIONS_EV_RESTORED)
 		return;
 	monitor_on_new_log(q);

@@ -1,5 +1,5 @@
-/* Monitors this account's labels in the key transparency log: its device lists, and on the device
- * that registered it, its phone number. Contacts accept whatever the log has for those, so only the
+/* Monitors this account's labels in the key transparency log: its device lists, and on the primary
+ * device, its phone number. Contacts accept whatever the log has for those, so only the
  * account itself can notice a forgery.
  *
  * An audit reads every version since the previous audit, and so also finds one that was withdrawn.
@@ -98,6 +98,26 @@ void monitor_restart(struct quipu *q, const char *number)
 void monitor_change_number(struct quipu *q, const char *number)
 {
 	restart(q, number, (struct monitor_state){ .keys = load_state(q).keys });
+}
+
+void monitor_export(struct quipu *q, struct buf *out)
+{
+	const struct monitor_state state = load_state(q);
+
+	monitor_state_put(out, &state);
+}
+
+/* Reading the device lists again lets this device keep them for a restore. */
+void monitor_import(struct quipu *q, struct bytes exported)
+{
+	struct monitor_state old;
+
+	if (monitor_state_get(&old, exported.data, exported.len))
+		restart(q, old.number,
+			(struct monitor_state){ .evaluated = old.evaluated,
+						.keys.baseline = old.keys.baseline,
+						.directory = old.directory,
+						.listed = old.listed });
 }
 
 /* ---- One label's history ----------------------------------------------------------------- */

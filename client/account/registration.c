@@ -527,13 +527,9 @@ int quipu_change_number_start(struct quipu *q, const char *number, const char *l
 	struct quipu_error error;
 	int rv = runtime_enter(q, RUNTIME_ACTIVE | RUNTIME_DEVICE, &error);
 
-	if (!rv && (!q->sessions || !sessions_is_primary(q->sessions)))
-		rv = runtime_leave(q,
-				   runtime_fail(&error, QUIPU_ERR_DENIED, "forbidden",
-						"only the primary device can change the number"),
+	if (!rv)
+		rv = runtime_leave(q, devices_require_primary(q, "change the number", &error),
 				   &error);
-	else if (!rv)
-		rv = runtime_leave(q, QUIPU_OK, &error);
 	return rv ? runtime_op_reject(user, rv, error.name, "%s", error.message) :
 		    start_verification(q, number, language, answer, user);
 }
@@ -575,10 +571,14 @@ int quipu_change_number_finish(struct quipu *q, const char *code, struct quipu_o
 						     .release = release_op };
 	struct register_op *op = check_code(q, code, user) ? NULL :
 							     runtime_op_start(q, &type, user);
+	struct quipu_error error;
 
 	if (!op)
 		return user->error.code;
-	submit_code(op, code, change_number);
+	if (devices_require_primary(q, "change the number", &error))
+		account_op_fail(&op->base.common, &error);
+	else
+		submit_code(op, code, change_number);
 	return QUIPU_OK;
 }
 

@@ -104,6 +104,8 @@ static void store_outcome(struct quipu *q, const struct quipu_error *error)
 	struct backup_state state;
 
 	load_state(q, &state);
+	if (state.state == QUIPU_BACKUP_OFF)
+		return;
 	state.error_code = (uint8_t)-error->code;
 	snprintf(state.error_name, sizeof state.error_name, "%s", error->name);
 	snprintf(state.error_message, sizeof state.error_message, "%s", error->message);
@@ -246,6 +248,32 @@ static void request_run(struct quipu *q)
 	runtime_wake(q);
 }
 
+bool backup_export(struct quipu *q, struct buf *out)
+{
+	struct backup_state state;
+	bool settled;
+
+	load_state(q, &state);
+	settled = state.state == QUIPU_BACKUP_ON || state.state == QUIPU_BACKUP_OFF;
+	buf_reserve(out, 2 * sizeof state);
+	backup_state_put(out, &state);
+	prim_wipe(&state, sizeof state);
+	return settled;
+}
+
+/* Only the other device knows the names of the chunks, so the next backup replaces them all. */
+void backup_import(struct quipu *q, struct bytes exported)
+{
+	struct backup_state state;
+
+	if (backup_state_get(&state, exported.data, exported.len)) {
+		state.finished_ms = 0;
+		store_state(q, &state);
+		check_after(q, START_DELAY_MS);
+	}
+	prim_wipe(&state, sizeof state);
+}
+
 /* ---- The API ----------------------------------------------------------------------------- */
 
 void quipu_new_recovery_key(struct quipu *q, char text[QUIPU_RECOVERY_KEY_SIZE])
@@ -264,13 +292,11 @@ int quipu_set_backup(struct quipu *q, const char *key, struct quipu_error *error
 
 	if (rv)
 		return rv;
-	if (!q->sessions || !sessions_is_primary(q->sessions)) {
-		rv = runtime_fail(error, QUIPU_ERR_DENIED, "forbidden",
-				  "cannot change the backup: only the primary device makes it");
-	} else if (key && !recovery_key_parse(state.key, key)) {
+	rv = devices_require_primary(q, "change the backup", error);
+	if (!rv && key && !recovery_key_parse(state.key, key)) {
 		rv = runtime_fail(error, QUIPU_ERR_INVALID, "recovery-key",
 				  "cannot start the backup: %s", quipu_explain("recovery-key"));
-	} else {
+	} else if (!rv) {
 		cancel_run(q);
 		store_state(q, &state);
 		request_run(q);
@@ -420,11 +446,16 @@ static void on_new_device(struct quipu *q, const struct runtime_new_device *d)
 	prim_wipe(&state, sizeof state);
 }
 
-/* The server may have lost the latest root, objects that it refers to, or a deletion. */
+/* After a restore, the server may have lost the latest root, objects that it refers to, or a
+ * deletion. */
 static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 {
 	struct backup_state state;
 
+	if (ev->type == SESSIONS_EV_RESIGNED) {
+		cancel_run(q);
+		on_new_device(q, &(struct runtime_new_device){ 0 });
+	}
 	if (ev->type != SESSIONS_EV_RESTORED)
 		return;
 	load_state(q, &state);

@@ -27,7 +27,8 @@
  *   17 profile         [version u, key b16] of the sender's profile (profile.h)
  *   18 group u         the group that a one-to-one message is about
  *   19 picture b       the group's picture
- *   20 version u       the sender's epoch of that group, or the Lamport timestamp of its timer
+ *   20 version u       the sender's epoch of that group, the Lamport timestamp of its timer, or
+ *                      the number of an offer of the primary role
  *   21 hash b32        identifies an attachment
  *   22 table key b32   encrypts the profile keys of the group's members (profile_key.h)
  *   23 recipient b20   the identity and device list (group_change.h) for which a sender key is

@@ -509,6 +509,16 @@ void history_transfer_start(struct quipu *q, uint32_t device)
 	runtime_wake(q);
 }
 
+bool history_transfer_is_pending(struct quipu *q, uint32_t device)
+{
+	const struct history_transfer *t = load_senders(q);
+
+	for (const struct sender *s = t->senders; s < t->senders + t->n; s++)
+		if (s->device == device)
+			return !is_finished(s) || s->late;
+	return false;
+}
+
 int quipu_send_history(struct quipu *q, uint32_t device, struct quipu_error *error)
 {
 	int rv = runtime_enter(q, RUNTIME_ACTIVE | RUNTIME_DEVICE, error);

@@ -6,5 +6,7 @@
 
 /* Starts sending the history to a newly linked device. Only in the holder. */
 void history_transfer_start(struct quipu *q, uint32_t device);
+/* Returns true until the server has all of it. */
+bool history_transfer_is_pending(struct quipu *q, uint32_t device);
 
 #endif

@@ -264,9 +264,9 @@ bool runtime_stop_if_removed(struct quipu *q, unsigned status, const char *probl
 {
 	if (status == 403 && strcmp(problem, "device-removed") == 0)
 		credentials_stop(q, "device-removed");
-	/* A linked device waits until the primary device has added it again. */
+	/* A device that was linked waits until the one that linked it has added it again. */
 	else if (strcmp(problem, "device-lost") == 0 && !credentials_replay(q) && q->sessions &&
-		 sessions_is_primary(q->sessions))
+		 sessions_is_primary(q->sessions) && !sessions_is_later_primary(q->sessions))
 		credentials_stop(q, "device-unknown");
 	else
 		return false;

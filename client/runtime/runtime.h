@@ -52,6 +52,7 @@ struct quipu {
 	struct calls *calls;
 	struct attachments *attachments;
 	struct backup *backup;
+	struct primary_role *primary_role;
 	const struct attachment_hooks *attachment_hooks; /* see client/timeline/model/rows.h */
 };
 

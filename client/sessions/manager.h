@@ -52,6 +52,7 @@ enum sessions_event_type {
 	SESSIONS_EV_UNLISTED,
 	/* After a restore, another device list has taken the place of this primary device's. */
 	SESSIONS_EV_DISPLACED,
+	SESSIONS_EV_RESIGNED, /* the next primary device has taken over from this one */
 	/* A device list lookup completed, whether or not it found a list. */
 	SESSIONS_EV_LOOKED_UP,
 	SESSIONS_EV_CAUGHT_UP, /* deferred work completed; see sessions_pending_count() */
@@ -256,6 +257,27 @@ bool sessions_lacks_prekeys(const struct session_manager *m, uint32_t device);
 
 /* Returns true if this device holds the account identity key. */
 bool sessions_is_primary(const struct session_manager *m);
+/* Returns true if that key has come from another device, in a transfer of the role. */
+bool sessions_is_later_primary(const struct session_manager *m);
+/* Returns the device that this account's list names as the next primary device, or 0. */
+uint32_t sessions_next_primary(const struct session_manager *m);
+
+/* The steps of a transfer of the primary role (docs/internals/encryption.md).
+ *
+ * On the primary device, sessions_offer_role() signs the list that names `device` as the next one.
+ * It appends an offer with the identity key and `secrets`, which only that device can decrypt, and
+ * only with that list. Nothing has changed until sessions_commit_offer() stores the list for
+ * publication; it fails with ERR_INVALID if another list has come first. Otherwise the list must be
+ * wiped. */
+int sessions_offer_role(struct session_manager *m, uint32_t device, struct bytes secrets,
+			struct devlist *l, struct buf *offer, struct err *e);
+int sessions_commit_offer(struct session_manager *m, const struct devlist *l, struct err *e);
+/* On the next primary device: takes the role, and signs the list that completes the transfer. It
+ * passes the secrets to `adopt` in the same transaction. Returns false, and changes nothing, if the
+ * offer does not belong to the current list. */
+bool sessions_take_role(struct session_manager *m, struct bytes offer,
+			void (*adopt)(void *arg, struct bytes secrets), void *arg);
+
 /* Returns true if this account has another device that is not known to be removed. */
 bool sessions_has_other_devices(const struct session_manager *m);
 
@@ -402,7 +424,7 @@ struct sessions_peer_info {
 	struct {
 		uint32_t device;
 		uint8_t ik[32]; /* public identity key of the device */
-		bool primary;
+		bool primary, next_primary;
 	} device[6];
 };
 /* Describes an account, which may be the device's own. */

@@ -1,5 +1,7 @@
 /* Manages this device's keys and the account's device list, which the primary device signs. */
+#include "base/assert.h"
 #include "base/minmax.h"
+#include "client/content/blob.h"
 #include "client/sessions/own_keys.h"
 #include "client/sessions/peers.h"
 #include "client/sessions/removals.h"
@@ -15,7 +17,8 @@ enum {
 	REMOVAL_EPOCH_ROW,
 	REPLAY_EPOCH_ROW,
 	LAST_DEVICE_ROW, /* the highest device number that this device has ever listed */
-	RECOVERED_ROW	 /* own->recovered_s */
+	RECOVERED_ROW,	 /* own->recovered_s */
+	TAKEOVER_EPOCH_ROW
 };
 #define EARLIER_LISTS_MAX 256
 
@@ -91,15 +94,28 @@ void sessions_create_own_list(struct session_manager *m, const struct devlist *b
 	sessions_set_first_epoch(m, epoch);
 }
 
+static void store_account_key(struct session_manager *m, const uint8_t seed[SIGN_SEED_LEN])
+{
+	sign_key_from_seed(&m->own->aik, seed);
+	m->own->primary = true;
+	sessions_row_put(m, KEYSTORE_ACCOUNT_KEY, 0, 0, seed, SIGN_SEED_LEN);
+}
+
+static void delete_account_key(struct session_manager *m)
+{
+	sign_key_wipe(&m->own->aik);
+	m->own->primary = false;
+	sessions_row_put(m, KEYSTORE_ACCOUNT_KEY, 0, 0, NULL, 0);
+}
+
 void sessions_resign_primary(struct session_manager *m)
 {
 	struct sessions_peer *own_account = peers_find_or_add(m, m->cfg.account);
 
-	sessions_row_put(m, KEYSTORE_ACCOUNT_KEY, 0, 0, NULL, 0);
+	delete_account_key(m);
 	sessions_row_put(m, KEYSTORE_PEER, m->cfg.account, 0, NULL, 0);
 	sessions_set_first_epoch(m, 0);
-	sign_key_wipe(&m->own->aik);
-	m->own->primary = own_account->has_list = false;
+	own_account->has_list = false;
 	sessions_lookup(m, m->cfg.account);
 }
 
@@ -174,15 +190,38 @@ int sessions_load_own_keys(struct session_manager *m, struct err *e)
 	m->own->published_epoch = load_epoch(m, PUBLISHED_EPOCH_ROW);
 	m->own->removal_epoch = load_epoch(m, REMOVAL_EPOCH_ROW);
 	m->own->replay_epoch = load_epoch(m, REPLAY_EPOCH_ROW);
+	m->own->takeover_epoch = load_epoch(m, TAKEOVER_EPOCH_ROW);
 	m->own->recovered_s = load_epoch(m, RECOVERED_ROW);
 	return rv;
 }
 
 /* ---- adding and removing devices --------------------------------------------------------- */
 
+static uint32_t next_primary_of(const struct devlist *l)
+{
+	for (unsigned i = 0; i < l->n; i++)
+		if (l->devices[i].flags & DEVLIST_NEXT_PRIMARY)
+			return l->devices[i].device;
+	return 0;
+}
+
+/* Signs `l`, a changed copy of the current list, as its successor. If the current list names the
+ * next primary device, that one signs the successor, unless the successor removes it. */
 static int sign_list(struct session_manager *m, struct devlist *l, struct err *e)
 {
-	state_key_distribute(m, &peers_find(m, m->cfg.account)->list, l);
+	const struct devlist *current = &peers_find(m, m->cfg.account)->list;
+
+	if (next_primary_of(current) && next_primary_of(l))
+		return err_set(e, ERR_FULL,
+			       "cannot change the device list: device %u is becoming the primary "
+			       "device; connect it, or remove it",
+			       next_primary_of(current));
+	if (l->epoch > m->own->published_epoch + EARLIER_LISTS_MAX)
+		return err_set(e, ERR_FULL,
+			       "cannot change the device list: too many changes are unpublished");
+	l->epoch++;
+	memcpy(l->previous, current->hash, sizeof l->previous);
+	state_key_distribute(m, current, l);
 	l->has_succession = false;
 	l->day = (uint32_t)(sessions_now_ms(m) / DAY_MS);
 	devlist_sign(l, &m->own->aik);
@@ -226,14 +265,8 @@ static int store_list(struct session_manager *m, struct sessions_peer *own_accou
 static int sign_next_list(struct session_manager *m, struct sessions_peer *own_account,
 			  struct devlist *l, struct err *e)
 {
-	int rv;
+	int rv = sign_list(m, l, e);
 
-	if (l->epoch > m->own->published_epoch + EARLIER_LISTS_MAX)
-		return err_set(e, ERR_FULL,
-			       "cannot change the device list: too many changes are unpublished");
-	l->epoch++;
-	memcpy(l->previous, own_account->list.hash, sizeof l->previous);
-	rv = sign_list(m, l, e);
 	return rv ? rv : store_list(m, own_account, l, e);
 }
 
@@ -244,9 +277,7 @@ int sessions_recover_account(struct session_manager *m, const uint8_t aik_seed[S
 	struct sessions_peer *own_account = peers_find_or_add(m, m->cfg.account);
 	struct devlist l = *latest;
 
-	sign_key_from_seed(&m->own->aik, aik_seed);
-	m->own->primary = true;
-	sessions_row_put(m, KEYSTORE_ACCOUNT_KEY, 0, 0, aik_seed, SIGN_SEED_LEN);
+	store_account_key(m, aik_seed);
 	store_epoch(m, RECOVERED_ROW, (uint32_t)(sessions_now_ms(m) / 1000 + 1));
 	m->own->published_epoch = latest->epoch;
 	store_epoch(m, PUBLISHED_EPOCH_ROW, latest->epoch);
@@ -271,7 +302,7 @@ void sessions_keep_predecessor(struct session_manager *m, struct bytes list)
 	struct devlist l, kept;
 
 	if (m->own->primary && list.len && !devlist_decode(&l, list.data, list.len, NULL) &&
-	    l.epoch < m->own->first_epoch &&
+	    l.epoch < max_u64(m->own->first_epoch, m->own->takeover_epoch) &&
 	    m->own->published_epoch - l.epoch < EARLIER_LISTS_MAX &&
 	    !load_earlier_list(m, l.epoch, &kept))
 		keep_earlier_list(m, &l);
@@ -283,6 +314,8 @@ bool sessions_disowns_list(const struct session_manager *m, const struct devlist
 	struct devlist kept;
 
 	if (!m->own->primary || !own_account || !own_account->has_list)
+		return false;
+	if (l->epoch > own_account->list.epoch && sessions_next_primary(m))
 		return false;
 	if (l->epoch >= own_account->list.epoch)
 		kept = own_account->list;
@@ -313,7 +346,7 @@ void sessions_next_own_list(struct session_manager *m, struct devlist *l)
 
 void sessions_replay_lists(struct session_manager *m, uint32_t epoch)
 {
-	m->own->replay_epoch = m->own->primary && epoch <= m->own->published_epoch ? epoch : 0;
+	m->own->replay_epoch = epoch <= m->own->published_epoch ? epoch : 0;
 	store_epoch(m, REPLAY_EPOCH_ROW, m->own->replay_epoch);
 }
 
@@ -367,8 +400,9 @@ bool sessions_has_unpublished_list(const struct session_manager *m)
 {
 	const struct sessions_peer *own_account = peers_find(m, m->cfg.account);
 
-	return m->own->primary && own_account &&
-	       (m->own->replay_epoch || m->own->published_epoch < own_account->list.epoch);
+	return own_account &&
+	       (m->own->replay_epoch ||
+		(m->own->primary && m->own->published_epoch < own_account->list.epoch));
 }
 
 bool sessions_is_primary(const struct session_manager *m)
@@ -457,7 +491,8 @@ int sessions_remove_unregistered_devices(struct session_manager *m, struct err *
 	if (!m->own->primary || !mask)
 		return 0;
 	remove_devices(m, &l, mask);
-	return sign_next_list(m, own_account, &l, e);
+	/* The next primary device will remove them. */
+	return next_primary_of(&l) ? 0 : sign_next_list(m, own_account, &l, e);
 }
 
 void sessions_encode_own_list(const struct session_manager *m, struct buf *out)
@@ -466,4 +501,137 @@ void sessions_encode_own_list(const struct session_manager *m, struct buf *out)
 
 	if (own_account && own_account->has_list)
 		devlist_encode(out, &own_account->list);
+}
+
+/* ---- transferring the primary role ------------------------------------------------------- */
+
+/* An offer is a blob (client/content/blob.h) of: the AIK's seed, the highest device number so far
+ * (u32), the removal epoch (u32), and the caller's secrets. The list's hash covers its signature,
+ * so the key is unknown until the primary device releases that list. */
+static bool derive_offer_key(const struct session_manager *m, const struct devlist *l,
+			     uint8_t key[PRIM_KEY])
+{
+	static const char label[] = "quipu/1 primary-offer";
+	uint8_t wrapping_key[PRIM_KEY];
+
+	if (!state_key_wrapping_key(m, devlist_device(l, next_primary_of(l)), wrapping_key))
+		return false;
+	AZ(prim_hkdf(key, PRIM_KEY, l->hash, sizeof l->hash, wrapping_key, sizeof wrapping_key,
+		     label, sizeof label - 1));
+	prim_wipe(wrapping_key, sizeof wrapping_key);
+	return true;
+}
+
+uint32_t sessions_next_primary(const struct session_manager *m)
+{
+	const struct sessions_peer *own_account = peers_find(m, m->cfg.account);
+
+	return own_account && own_account->has_list ? next_primary_of(&own_account->list) : 0;
+}
+
+bool sessions_is_later_primary(const struct session_manager *m)
+{
+	return m->own->primary && m->own->takeover_epoch;
+}
+
+int sessions_offer_role(struct session_manager *m, uint32_t device, struct bytes secrets,
+			struct devlist *l, struct buf *offer, struct err *e)
+{
+	struct buf plain = BUF_INIT;
+	uint8_t key[PRIM_KEY];
+	int rv;
+
+	*l = peers_find(m, m->cfg.account)->list;
+	if (!m->own->primary || device == m->cfg.device || !devlist_device(l, device))
+		return err_set(e, ERR_INVALID,
+			       "cannot transfer the primary role: device %u is not a linked device",
+			       device);
+	l->devices[devlist_device(l, device) - l->devices].flags |= DEVLIST_NEXT_PRIMARY;
+	rv = sign_list(m, l, e);
+	if (rv)
+		return rv;
+	buf_reserve(&plain, SIGN_SEED_LEN + 8 + secrets.len);
+	buf_put(&plain, m->own->aik.secret, SIGN_SEED_LEN);
+	buf_u32(&plain, load_epoch(m, LAST_DEVICE_ROW));
+	buf_u32(&plain, m->own->removal_epoch);
+	buf_put(&plain, secrets.data, secrets.len);
+	AN(derive_offer_key(m, l, key));
+	blob_encrypt(key, m->cfg.account, plain.data, plain.len, m->cfg.rand, offer);
+	prim_wipe(key, sizeof key);
+	prim_wipe_buf(&plain);
+	return 0;
+}
+
+int sessions_commit_offer(struct session_manager *m, const struct devlist *l, struct err *e)
+{
+	struct sessions_peer *own_account = peers_find(m, m->cfg.account);
+
+	if (memcmp(l->previous, own_account->list.hash, sizeof l->previous) != 0)
+		return err_set(e, ERR_INVALID,
+			       "cannot transfer the primary role: the device list has changed "
+			       "meanwhile");
+	return store_list(m, own_account, l, e);
+}
+
+static void take_role(struct session_manager *m, const uint8_t *seed, uint32_t last_device,
+		      uint32_t removal_epoch)
+{
+	struct sessions_peer *own_account = peers_find(m, m->cfg.account);
+	struct devlist l = own_account->list;
+
+	store_account_key(m, seed);
+	store_epoch(m, LAST_DEVICE_ROW, last_device);
+	m->own->removal_epoch = removal_epoch;
+	m->own->takeover_epoch = l.epoch + 1;
+	store_epoch(m, TAKEOVER_EPOCH_ROW, m->own->takeover_epoch);
+	m->own->published_epoch = l.epoch;
+	store_epoch(m, PUBLISHED_EPOCH_ROW, l.epoch);
+	own_account->flags &= (uint8_t)~PEER_FLAG_RESTORED;
+	for (struct devlist_device *d = l.devices; d < l.devices + l.n; d++) {
+		d->flags &= ~(uint32_t)(DEVLIST_PRIMARY | DEVLIST_NEXT_PRIMARY);
+		d->flags |= d->device == m->cfg.device ? DEVLIST_PRIMARY : 0;
+	}
+	if (!sign_next_list(m, own_account, &l, NULL))
+		sessions_emit(m, SESSIONS_EV_DEVICES, m->cfg.account,
+			      "this is now the primary device");
+}
+
+bool sessions_take_role(struct session_manager *m, struct bytes offer,
+			void (*adopt)(void *arg, struct bytes secrets), void *arg)
+{
+	enum { FIXED_LEN = SIGN_SEED_LEN + 8 };
+	struct buf plain = BUF_INIT;
+	uint8_t key[PRIM_KEY];
+	bool valid = sessions_next_primary(m) == m->cfg.device &&
+		     derive_offer_key(m, &peers_find(m, m->cfg.account)->list, key) &&
+		     !blob_decrypt(key, m->cfg.account, offer.data, offer.len, &plain) &&
+		     plain.len >= FIXED_LEN;
+
+	if (valid) {
+		adopt(arg, bytes_of(plain.data + FIXED_LEN, plain.len - FIXED_LEN));
+		take_role(m, plain.data, get_u32(plain.data + SIGN_SEED_LEN),
+			  get_u32(plain.data + SIGN_SEED_LEN + 4));
+	}
+	prim_wipe(key, sizeof key);
+	prim_wipe_buf(&plain);
+	return valid;
+}
+
+/* The earlier lists stay. After a restore, this device may be the only one that can return them. */
+void sessions_check_takeover(struct session_manager *m, const struct devlist *l)
+{
+	const struct sessions_peer *own_account = peers_find(m, m->cfg.account);
+	const struct devlist *current = &own_account->list;
+	uint8_t key[PRIM_KEY];
+
+	if (!m->own->primary || !sessions_next_primary(m) || l->epoch <= current->epoch ||
+	    memcmp(l->aik, current->aik, sizeof l->aik) != 0)
+		return;
+	state_key_wrapping_key(m, devlist_device(current, m->cfg.device), key);
+	state_key_store_wrapping_key(m, key);
+	prim_wipe(key, sizeof key);
+	keep_earlier_list(m, current);
+	sessions_on_list_published(m, current->epoch);
+	delete_account_key(m);
+	sessions_emit(m, SESSIONS_EV_RESIGNED, m->cfg.account, NULL);
 }

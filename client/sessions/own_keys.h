@@ -13,6 +13,7 @@ struct own_keys {
 	uint32_t recovered_s;
 	struct keyring keyring;
 	uint32_t first_epoch;	  /* of the first list that has this device, or 0 until then */
+	uint32_t takeover_epoch;  /* of the list with which it has taken over the role, or 0 */
 	uint32_t published_epoch; /* of the latest list that the server has ever accepted */
 	uint32_t replay_epoch;	  /* of the next accepted list to publish again, or 0 */
 	bool rewound; /* the server has reported lost lists since the start or the last reset */
@@ -62,7 +63,8 @@ bool sessions_published_list(const struct session_manager *m, struct devlist *l)
 /* Decodes the oldest unpublished device list. The server accepts lists only in order. */
 void sessions_next_own_list(struct session_manager *m, struct devlist *l);
 /* Publishes the accepted lists from `epoch` on again; 0 stops that. They are never signed anew,
- * because contacts have pinned them. Does nothing on a linked device. */
+ * because contacts have pinned them. A linked device has only the lists from its time as the
+ * primary one, if any. */
 void sessions_replay_lists(struct session_manager *m, uint32_t epoch);
 void sessions_on_list_published(struct session_manager *m, uint32_t epoch);
 /* Handles the rejection of that list because it names devices that the server has removed. A
@@ -77,5 +79,8 @@ void sessions_create_account(struct session_manager *m);
  * this device. Returns 0 or an error of the store. */
 int sessions_recover_account(struct session_manager *m, const uint8_t aik_seed[SIGN_SEED_LEN],
 			     const struct devlist *latest, struct err *e);
+/* Call it with each verified list of this account, before that is pinned. If the next primary
+ * device has signed it, this device deletes the identity key, and continues as a linked device. */
+void sessions_check_takeover(struct session_manager *m, const struct devlist *l);
 
 #endif

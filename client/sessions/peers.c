@@ -315,6 +315,7 @@ static void describe_peer(const struct sessions_peer *peer, struct sessions_peer
 		out->device[i].device = peer->list.devices[i].device;
 		memcpy(out->device[i].ik, peer->list.devices[i].identity, 32);
 		out->device[i].primary = peer->list.devices[i].flags & DEVLIST_PRIMARY;
+		out->device[i].next_primary = peer->list.devices[i].flags & DEVLIST_NEXT_PRIMARY;
 	}
 }
 

@@ -55,6 +55,14 @@ bool sessions_make_grant(const struct session_manager *m, const uint8_t ik[32],
 	return true;
 }
 
+bool state_key_wrapping_key(const struct session_manager *m, const struct devlist_device *d,
+			    uint8_t key[PRIM_KEY])
+{
+	if (m->own->primary)
+		derive_wrapping_key(m, d->identity, key);
+	return m->own->primary || load_key(m, WRAPPING_KEY_ROW, key);
+}
+
 void state_key_store_wrapping_key(struct session_manager *m, const uint8_t key[PRIM_KEY])
 {
 	sessions_row_put(m, KEYSTORE_STATE_KEY, WRAPPING_KEY_ROW, 0, key, PRIM_KEY);
@@ -93,11 +101,7 @@ static bool decrypt_own_entry(const struct session_manager *m, const struct devl
 	uint8_t wrapping_key[PRIM_KEY];
 	int rv;
 
-	if (!d || !d->has_state_key)
-		return false;
-	if (m->own->primary)
-		derive_wrapping_key(m, d->identity, wrapping_key);
-	else if (!load_key(m, WRAPPING_KEY_ROW, wrapping_key))
+	if (!d || !d->has_state_key || !state_key_wrapping_key(m, d, wrapping_key))
 		return false;
 	rv = prim_aead_decrypt(key, wrapping_key, d->state_key, NULL, 0,
 			       d->state_key + PRIM_AEAD_NONCE, PRIM_KEY + PRIM_AEAD_TAG);

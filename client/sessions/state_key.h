@@ -25,6 +25,10 @@ void state_key_distribute(struct session_manager *m, const struct devlist *curre
 /* Stores the state key of a verified list of this account, in the transaction that pins it. */
 void state_key_adopt(struct session_manager *m, const struct devlist *l);
 
+/* Returns the wrapping key of a listed device. A linked device has only its own, and returns false
+ * if that is lost. */
+bool state_key_wrapping_key(const struct session_manager *m, const struct devlist_device *d,
+			    uint8_t key[PRIM_KEY]);
 void state_key_store_wrapping_key(struct session_manager *m, const uint8_t key[PRIM_KEY]);
 
 #endif

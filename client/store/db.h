@@ -137,9 +137,10 @@ enum db_value_kind {
 	DB_VALUE_LIMITED_SINCE = 24, /* by group: see client/contacts/contact_list.c */
 	DB_VALUE_NUMBER = 25,	     /* by account: see client/contacts/number_store.tbl */
 	DB_VALUE_HISTORY_TRANSFER = 30,
-	DB_VALUE_BACKUP = 31,	   /* ID 0: see client/backup/state.tbl */
-	DB_VALUE_CALL = 35,	   /* ID 0: see client/calls/calls.c */
-	DB_VALUE_APPLICATION = 50, /* see client/runtime/values.c */
+	DB_VALUE_BACKUP = 31,	    /* ID 0: see client/backup/state.tbl */
+	DB_VALUE_PRIMARY_ROLE = 32, /* see client/backup/primary_role.c */
+	DB_VALUE_CALL = 35,	    /* ID 0: see client/calls/calls.c */
+	DB_VALUE_APPLICATION = 50,  /* see client/runtime/values.c */
 };
 /* Appends the plaintext to `out`, which the caller wipes. Returns 0, ERR_NOT_FOUND,
  * ERR_CHECKSUM for a corrupt row, or the sticky error. */

@@ -3,8 +3,9 @@
  *
  * A tag is the pseudonym under which a phone number is stored. Each claim of a verified number has
  * a higher generation, which orders registrations. The registration lock is a PIN that a
- * later registration must present. The primary device is the one that was not added by linking. A
- * device epoch is the counter in a device's access token, and changes on revocation.
+ * later registration must present. The primary device is the one that the latest device list
+ * names, or without an entry there, the one that was not added by linking. A device epoch is
+ * the counter in a device's access token, and changes on revocation.
  *
  * Rate limits are token buckets, stored as the time at which they are full again (full_ms).
  * fsm_checked_deadline() returns a stored time, or 0 (long past) if it lies so far in the future
@@ -107,7 +108,7 @@ static int check_registration_lock(struct fsm *m, struct auth_row *row, const ui
 	return ST_LOCKED;
 }
 
-/* Describes the registration, as it concerns an active device that was not linked. */
+/* Describes the registration, as it concerns the primary device. */
 static struct auth_registration describe(struct fsm *m, uint64_t account, uint32_t device)
 {
 	struct auth_registration r = { .account = account,
@@ -227,15 +228,21 @@ static int offer_backup(struct fsm *m, uint64_t account, struct buf *scratch,
 	return ST_BACKUP_EXISTS;
 }
 
+static bool load_latest_list(struct fsm *m, uint64_t account, struct devlist *l)
+{
+	uint32_t len;
+	const uint8_t *encoded = device_list_latest(m, account, &len);
+
+	return encoded && !devlist_decode(l, encoded, len, NULL);
+}
+
 /* Returns the primary device of the latest list if the request proves the identity key of that
  * list, and otherwise 0. */
 static uint32_t recovered_device(struct fsm *m, const struct auth_register_request *req)
 {
-	uint32_t len;
-	const uint8_t *encoded = device_list_latest(m, req->account, &len);
 	struct devlist l;
 
-	if (!encoded || devlist_decode(&l, encoded, len, NULL) ||
+	if (!load_latest_list(m, req->account, &l) ||
 	    !devlist_recovery_valid(req->recovery_proof, &l, req->identity, req->auth_key))
 		return 0;
 	for (uint32_t i = 0; i < l.n; i++)
@@ -319,9 +326,14 @@ OP_HANDLER(auth_register)
 
 bool auth_is_linked(struct fsm *m, const struct caller *caller)
 {
-	const struct credentials_row *credentials = credentials_row(m, caller->account,
-								    caller->device);
+	const struct credentials_row *credentials;
+	const struct devlist_device *listed;
+	struct devlist l;
 
+	if (load_latest_list(m, caller->account, &l) &&
+	    (listed = devlist_device(&l, caller->device)))
+		return !(listed->flags & DEVLIST_PRIMARY);
+	credentials = credentials_row(m, caller->account, caller->device);
 	return credentials && !auth_is_zero(credentials->link_id, 16);
 }
 
@@ -677,8 +689,6 @@ OP_HANDLER(auth_get_signer)
 	const struct devlist_device *listed = NULL;
 	struct devlist list;
 	const struct credentials_row *row;
-	const uint8_t *encoded;
-	uint32_t len;
 
 	res->counter =
 		account_get_device_row(m, req->caller.account, req->caller.device)->signed_count;
@@ -688,8 +698,7 @@ OP_HANDLER(auth_get_signer)
 		res->has_key = true;
 		return ST_OK;
 	}
-	encoded = device_list_latest(m, req->caller.account, &len);
-	if (encoded && !devlist_decode(&list, encoded, len, NULL))
+	if (load_latest_list(m, req->caller.account, &list))
 		listed = devlist_device(&list, req->caller.device);
 	if (listed)
 		memcpy(res->auth_key, listed->auth, SIGN_PUBLIC_LEN);

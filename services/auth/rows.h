@@ -53,7 +53,7 @@ struct auth_row {
 struct credentials_row {
 	uint8_t auth_key[32];
 	uint8_t refresh_hash[32]; /* of the current refresh token */
-	uint8_t link_id[16];	  /* zeros for the primary device */
+	uint8_t link_id[16];	  /* zeros unless the device was linked */
 	uint32_t cluster_epoch;	  /* in which refresh_hash was stored */
 } PACKED;
 

@@ -79,7 +79,7 @@ void account_register(struct device *d)
 		violation("%s has registered the number again, and obtained another account",
 			  d->name);
 	u->id = quipu_account(d->q)->id;
-	u->primary = d;
+	u->primary = u->registered = d;
 	if (!u->recovery_key)
 		u->profile_name = d->name;
 	d->linked_by = NULL;

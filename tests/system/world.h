@@ -40,9 +40,10 @@
 struct user {
 	unsigned index;
 	char number[QUIPU_NUMBER_SIZE];
-	uint64_t id;		  /* 0 until the account is registered */
-	struct device *primary;	  /* NULL until then */
-	const char *profile_name; /* that of the device that has registered its identity */
+	uint64_t id;		   /* 0 until the account is registered */
+	struct device *primary;	   /* NULL until then */
+	struct device *registered; /* the first primary device since the latest registration */
+	const char *profile_name;  /* that of the device that has registered its identity */
 	/* Only the workload that created this user acts for it, and its devices are not checked. */
 	bool scripted;
 	bool busy;		  /* a task is changing the account's devices */

@@ -571,7 +571,7 @@ static const struct cli_command commands[] = {
 	{ "link", "", "Link this device to an existing account", RUN(cmd_link),
 	  .options = "name gateway ca qr",
 	  .description =
-		  "Shows a code for your primary device, the one that created the account. "
+		  "Shows a code for your primary device. "
 		  "Enter it there with \"quipu devices add\", or scan it in the web app. Both "
 		  "devices then ask for confirmation, and your message history is "
 		  "transferred. --name defaults to the host name.\n" ABOUT_RECOVERY,
@@ -602,6 +602,14 @@ static const struct cli_command commands[] = {
 			 "messages. Works only on the primary device. DEVICE is a number listed by "
 			 "\"quipu devices\".",
 	  .example = "quipu devices remove 2" },
+	{ "devices primary", "DEVICE", "Make a linked device the primary one",
+	  RUN(cmd_devices_primary),
+	  .description = "Run this on your primary device, which stays linked. DEVICE is a number "
+			 "listed by \"quipu devices\". That device must be connected, as with "
+			 "\"quipu follow\". It "
+			 "continues your backup with the same recovery key. Your safety numbers do "
+			 "not change.",
+	  .example = "quipu devices primary 2" },
 	{ "lock", "[off]", "Set or remove the registration lock PIN", RUN(cmd_lock),
 	  .options = "pin-file",
 	  .description = "Prompts for a PIN, which is then required to register your phone "

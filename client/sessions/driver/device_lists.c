@@ -144,6 +144,8 @@ int device_lists_accept(struct session_manager *m, struct sessions_peer *peer, c
 			      "sign");
 		return ERR_SIGNATURE;
 	}
+	if (peer->account == m->cfg.account)
+		sessions_check_takeover(m, &l);
 	/* Lists are never signed anew, so this device's cannot return. The restore is only the
 	 * server's claim, and does not excuse the other keys. */
 	if (peer->account == m->cfg.account && m->own->replay_refused &&

@@ -118,16 +118,17 @@ static enum sessions_call next_peer_call(struct session_manager *m, struct sessi
 	return CALL_CLAIM_PREKEYS;
 }
 
-/* Builds the request body and returns true if the primary device has a list to publish. */
+/* Builds the request body and returns true if this device has a list to publish. */
 static bool prepare_list_upload(struct session_manager *m)
 {
 	const struct sessions_peer *own_account = peers_find(m, m->cfg.account);
 	struct buf list = BUF_INIT;
 	struct devlist next;
 
-	if (!m->own->primary || !own_account || !own_account->has_list)
+	if (!own_account || !own_account->has_list)
 		return false;
-	if (own_account->removed_mask && m->own->published_epoch == own_account->list.epoch)
+	if (m->own->primary && own_account->removed_mask &&
+	    m->own->published_epoch == own_account->list.epoch)
 		sessions_prune_own_list(m);
 	if (!sessions_has_unpublished_list(m))
 		return false;

@@ -221,15 +221,15 @@ static void on_claim_response(struct session_manager *m, struct sessions_peer *p
 }
 
 /* Handles the rejection of a list by a server that may have lost earlier ones. Returns true if the
- * next request needs no backoff. */
+ * next request needs no backoff. An earlier primary device may be publishing its lists too. */
 static bool on_list_rejected(struct session_manager *m, unsigned status, const char *body, size_t n)
 {
 	bool replaying = m->own->replay_epoch, first = !m->own->rewound;
 	uint32_t epoch;
 
 	if (status == 409 && directory_parse_list_epoch(body, n, &epoch) == 0 &&
-	    epoch < m->own->published_epoch && epoch + 1 < m->request->last &&
-	    epoch + 1 != m->own->replay_epoch) {
+	    epoch < m->own->published_epoch && epoch + 1 != m->own->replay_epoch &&
+	    (epoch + 1 < m->request->last || epoch < m->own->takeover_epoch)) {
 		sessions_replay_lists(m, epoch + 1);
 		m->own->rewound = true;
 		return first;

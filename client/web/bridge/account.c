@@ -150,6 +150,11 @@ static int remove_device(struct bridge_call *c)
 	return quipu_remove_device(c->q, param_u32(c, "device"), bridge_op(c));
 }
 
+static int transfer_primary(struct bridge_call *c)
+{
+	return quipu_transfer_primary(c->q, param_u32(c, "device"), bridge_op(c));
+}
+
 static int link_request(struct bridge_call *c)
 {
 	return quipu_link_request(c->q, param_string(c, "deviceName"), (char **)&c->out,
@@ -214,6 +219,7 @@ static const struct bridge_method methods[] = {
 	{ "describeDevice", "name:string kind:device_kind", describe_device, NULL },
 	{ "renameDevice", "device:u32 name:string", rename_device, NULL },
 	{ "removeDevice", "device:u32", remove_device, NULL },
+	{ "transferPrimary", "device:u32", transfer_primary, NULL },
 	{ "linkRequest", "deviceName:string", link_request, bridge_out_string },
 	{ "linkAwait", "", link_await, bridge_out_link },
 	{ "linkAccept", "", link_accept, bridge_out_link },

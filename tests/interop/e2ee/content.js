@@ -125,7 +125,7 @@ const FIELDS = {
   17: ['profile', pair('version', 'key', 16)], 18: ['group', positive],
   19: ['picture', plain((v) => isBytes(v) && v.length > 0 && v.length <= 12288)],
   20: ['version', positive], 21: ['hash', bytes(32)], 22: ['tableKey', bytes(32)],
-  23: ['recipient', bytes(20)], 24: ['identity', positive], 29: ['description', text(2048)],
+  23: ['recipient', bytes(20)], 24: ['identity', positive], 33: ['description', text(2048)],
 };
 
 // ---- validation

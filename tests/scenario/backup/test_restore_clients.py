@@ -11,7 +11,7 @@ from support.api.group import CREATE, REMOVE, TIMER, Group
 from support.api.http_client import call
 from support.api.keyring import Keyring, b64, rest
 from support.api.phones import Phone, code_reader
-from support.client.users import Users, link, security_alerts
+from support.client.users import Users, link, security_alerts, transfer_primary
 from support.mocks.proxy import Proxy
 from support.programs import QUIPU, ctl, json_lines, run
 from support.server import Node, Process
@@ -111,6 +111,24 @@ def test_account_that_linked_a_device_after_the_backup_stays_reachable(site):
     link(users, site.node, "bob", "laptop")
     assert users.json("laptop", "whoami")[0]["device"] == 3
     site.delivers("alice", "bob", "laptop", "new device")
+
+
+@pytest.mark.parametrize("linked_before", [False, True])
+def test_transfer_of_the_primary_role_returns(site, linked_before):
+    users = site.users
+    if not linked_before:
+        site.back_up()
+    link(users, site.node, "bob", "tablet")
+    if linked_before:
+        site.back_up()
+    transfer_primary(users, "bob", "tablet", 2)
+    site.delivers("alice", "bob", "tablet", "before")
+
+    # Only a device that the backup lacks needs the former primary device.
+    site.restore(*(() if linked_before else ("bob",)), "tablet", "alice")
+    assert site.epochs("tablet") == [1, 2, 3, 4]
+    site.delivers("alice", "bob", "bob", "after")
+    users.run("tablet", "devices", "remove", 1)
 
 
 def test_audit_after_a_restore_waits_until_the_lost_lists_are_published(site):

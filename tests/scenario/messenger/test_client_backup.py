@@ -13,7 +13,7 @@ from support import corpus
 from support.api.http_client import call
 from support.api.phones import code_reader
 from support.api.tus import Upload
-from support.client.users import GroupUsers, link
+from support.client.users import GroupUsers, link, security_alerts, transfer_primary
 from support.host.terminal import Terminal
 from support.mocks.proxy import Proxy
 from support.server import Node
@@ -444,3 +444,42 @@ def test_replaced_device_does_not_claim_to_have_deleted_the_account(start):
     a.users.register("phone", a.number)
     a.run("alice", "account", "delete", "--force", want=1)
     a.run("phone", "send", a.users.account("bob"), "still here")
+
+
+def test_new_primary_device_has_all_rights_and_continues_the_backup(start):
+    a = start()
+    a.run("alice", "send", "bob", "first")
+    key = a.turn_on()
+    safety = a.json("bob", "safety", "alice")[-1]["digits"]
+    link(a.users, a.node, "alice", "laptop")
+    transfer_primary(a.users, "alice", "laptop", 2)
+
+    assert a.status("alice")["state"] == "off"
+    for command in (("backup", "on"), ("devices", "remove", 2), ("devices", "primary", 2),
+                    ("lock", "off"), ("delete-account", "--force")):
+        assert "primary device" in a.run("alice", *command, want=1).stderr
+    a.run("laptop", "lock", "off")
+    link(a.users, a.node, "laptop", "tablet")
+    a.run("alice", "send", "bob", "second")
+    for name in ("alice", "laptop"):
+        assert not security_alerts(a.run(name, "monitor"))
+    assert a.number in a.run("laptop", "monitor").stdout
+
+    transfer_primary(a.users, "laptop", "alice", 1)
+    transfer_primary(a.users, "alice", "tablet", 3)
+    a.run("tablet", "devices", "remove", 1)
+    assert a.status("tablet", "now")["messages"] == 2
+    a.restore("phone", key)
+    assert a.texts("phone") == ["first", "second"]
+    assert a.json("bob", "safety", "alice")[-1]["digits"] == safety
+
+
+def test_offer_to_an_absent_device_changes_nothing(start):
+    a = start()
+    link(a.users, a.node, "alice", "laptop")
+    a.run("alice", "--timeout", 3, "devices", "primary", 2, want=3)
+    a.run("laptop", "--sync", "follow")
+    a.run("alice", "--sync", "follow")
+    assert [(d["primary"], d["nextPrimary"]) for d in a.json("laptop", "devices")] == [
+        (True, False), (False, False)]
+    transfer_primary(a.users, "alice", "laptop", 2)

@@ -234,3 +234,12 @@ def remove_a_device(users, node, url):
 
 def security_alerts(result):
     return [line for line in result.stderr.splitlines() if "security alert" in line]
+
+
+def transfer_primary(users, name, new, number):
+    """Makes the linked device `new`, which has this device number, the primary one."""
+    follower = users.start(new, "--json", "follow")
+    try:
+        assert users.json(name, "devices", "primary", number)[-1]["event"] == "primary"
+    finally:
+        follower.kill()

@@ -10,7 +10,7 @@
 static struct {
 	uint64_t confirmed; /* the sender has received their receipts */
 	uint64_t entitled;  /* it had not, when it received some request */
-	/* The recipient's primary device at the acknowledgement, unless that was being replaced. */
+	/* The recipient's registered device at the acknowledgement, unless the user was busy. */
 	const struct device *identity;
 } facts[MESSAGES_MAX + 1];
 
@@ -34,7 +34,7 @@ static void check_answer(const struct quipu *q, const struct message *m, uint32_
 
 	if (q->account != m->to->id)
 		violation("m%u was resent to another account", m->number);
-	if (identity && identity != m->to->primary && q == m->to->primary->q)
+	if (identity && identity != m->to->registered && q == m->to->primary->q)
 		violation("m%u was resent to a new identity", m->number);
 	if ((answerer == m->from_number || !is_deletion) &&
 	    (facts[m->number].confirmed & ~facts[m->number].entitled) >> q->device & 1)
@@ -97,7 +97,7 @@ static void on_event(struct device *d, const struct quipu_event *event)
 								       NULL;
 
 	if (m && m->to && m->from == d && !m->to->busy && !facts[m->number].identity)
-		facts[m->number].identity = m->to->primary;
+		facts[m->number].identity = m->to->registered;
 }
 
 static void step(void)

@@ -27,7 +27,7 @@ command_fn cmd_profile, cmd_profile_name, cmd_profile_picture, cmd_group_picture
 command_fn cmd_register, cmd_login, cmd_whoami, cmd_server, cmd_token, cmd_lock, cmd_settings,
 	cmd_change_number, cmd_delete_account, cmd_backup, cmd_export, cmd_import;
 command_fn cmd_link, cmd_link_history, cmd_devices, cmd_devices_add, cmd_devices_rename,
-	cmd_devices_remove;
+	cmd_devices_remove, cmd_devices_primary;
 command_fn cmd_safety, cmd_monitor, cmd_monitor_reset;
 
 /* ---- Shared by several commands ---- */

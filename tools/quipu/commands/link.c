@@ -384,7 +384,7 @@ int cmd_devices(struct app *a, char **argv)
 		if (a->opt.json)
 			view_print_event("device", view_parse(quipu_device_json(d)));
 		table_cell(&t, "%u", d->id);
-		table_cell(&t, "%s", d->primary ? "yes" : "no");
+		table_cell(&t, "%s", d->primary ? "yes" : d->next_primary ? "next" : "no");
 		table_cell(&t, "%s", d->current ? "yes" : "no");
 		table_cell(&t, "%s", key);
 		table_cell(&t, "%s", d->added_ms ? view_time(d->added_ms) : "-");
@@ -437,5 +437,24 @@ int cmd_devices_remove(struct app *a, char **argv)
 	rv = app_sync(a); /* publishes the profile under its new key */
 	if (rv || a->warned)
 		app_notice(a, "the removal of device %u is in effect nevertheless", device);
+	return rv;
+}
+
+int cmd_devices_primary(struct app *a, char **argv)
+{
+	struct quipu_op op = app_op(a);
+	uint32_t device = 0;
+	int rv = parse_device(argv[0], &device);
+
+	if (!rv)
+		rv = app_open(a);
+	if (rv)
+		return rv;
+	quipu_transfer_primary(a->q, device, &op);
+	rv = app_wait(a, &op);
+	if (!rv && a->opt.json)
+		view_event("primary", "{s:I}", "device", (json_int_t)device);
+	else if (!rv)
+		printf("Device %u is now your primary device.\n", device);
 	return rv;
 }

@@ -72,6 +72,12 @@ static struct content minimal_content(enum content_kind kind)
 	case CONTENT_READ:
 		c.messages = bytes_of(three_ids, sizeof three_ids);
 		break;
+	case CONTENT_PRIMARY_OFFER:
+		c.data = bytes_of("\x01\x02", 2);
+		/* fall through */
+	case CONTENT_PRIMARY_READY:
+		c.version = 3;
+		break;
 	case CONTENT_RESEND:
 		c.ref.sender = 7;
 		/* fall through */
