@@ -431,7 +431,8 @@ enum quipu_delivery {
 	QUIPU_DELIVERY_READ, /* in a group, by at least one member; see `receipts` */
 };
 
-/* The values of `action` are those of the group change format (docs/reference/protocol.md). */
+/* The values of `action` are those of the group change format (docs/reference/protocol.md). A
+ * join, leave, approve or remove with `value` 1 makes, withdraws, grants or denies a request. */
 enum quipu_group_action {
 	QUIPU_GROUP_CREATE = 1,
 	QUIPU_GROUP_ADD,

@@ -24,6 +24,7 @@ enum quipu_rule {
 	QUIPU_RULE_ADD = 1,  /* adding and approving members */
 	QUIPU_RULE_INFO = 2, /* changing the title, picture, description or timer */
 	QUIPU_RULE_SEND = 4, /* sending messages */
+	QUIPU_RULE_JOIN = 8, /* admitting the accounts that use the invitation code */
 };
 
 struct quipu_member {
@@ -39,16 +40,19 @@ struct quipu_group {
 	uint32_t epoch;	      /* number of changes so far */
 	uint32_t rules;	      /* enum quipu_rule bits */
 	uint32_t timer_s;     /* see quipu_set_timer() */
-	enum quipu_role role; /* of this account */
+	enum quipu_role role; /* of this account; QUIPU_ROLE_NONE while it is waiting */
+	bool waiting;	      /* this account has asked to join; see quipu_group_join() */
 	bool has_invitation;
 	size_t n_members;
-	const struct quipu_member *members;
+	const struct quipu_member *members; /* none while this account is waiting */
+	size_t n_requests;
+	const uint64_t *requests; /* the accounts that are waiting; at most 64 */
 };
 struct quipu_groups {
 	size_t n;
 	const struct quipu_group *items;
 };
-/* Lists the groups that this account belongs to. */
+/* Lists the groups that this account belongs to, or has asked to join. */
 int quipu_get_groups(struct quipu *q, struct quipu_groups **groups, struct quipu_error *error);
 /* Error: QUIPU_ERR_NOT_FOUND. */
 int quipu_get_group(struct quipu *q, uint64_t id, struct quipu_group **group,
@@ -91,7 +95,14 @@ int quipu_group_approve(struct quipu *q, uint64_t group, uint64_t account, struc
 int quipu_group_invite(struct quipu *q, uint64_t group, bool replace, char **code,
 		       struct quipu_op *op);
 int quipu_group_revoke_invite(struct quipu *q, uint64_t group, struct quipu_op *op);
+/* Under QUIPU_RULE_JOIN, this only asks to join, and shows this account's profile to the admins.
+ * quipu_group.waiting is then set until one of them answers, or quipu_group_leave() withdraws the
+ * request. Error: QUIPU_ERR_INVALID with the name "group-full", also if too many are waiting. */
 int quipu_group_join(struct quipu *q, const char *code, uint64_t *group, struct quipu_op *op);
+/* Grants or denies a request to join. Only an admin may. A denied account can ask again, until the
+ * code is replaced. Error: QUIPU_ERR_INVALID with the name "no-target" if it is not waiting. */
+int quipu_group_answer_request(struct quipu *q, uint64_t group, uint64_t account, bool approve,
+			       struct quipu_op *op);
 
 /* A group that a non-contact added this account to. Only its first few messages are delivered
  * until the invitation is accepted. */

@@ -255,7 +255,8 @@ static const char *validate_fields(const struct groupchange *g)
 	    (g->action == GROUPCHANGE_INVITE && g->data_len % SIGN_PUBLIC_LEN) ||
 	    (g->action == GROUPCHANGE_REKEY && g->data_len != SHA256_LEN))
 		return "wrong data length for the action";
-	if ((g->role != 0) != s->role || (g->number && !s->number))
+	if ((g->role != 0) != s->role ||
+	    (g->number && !s->number && !groupchange_concerns_request(g)))
 		return "the role or number field does not match the action";
 	return NULL;
 }

@@ -19,19 +19,22 @@
  *   action           targets   role  data                 number             signed by
  *   1 create         0 to 256        encrypted title                         device
  *   2 add            1 to 256                                                device
- *   3 remove         1 to 256                                                device
- *   4 leave                                                                  device
+ *   3 remove         1 to 256                             request            device
+ *   4 leave                                               request            device
  *   5 role           1         new                                           device
  *   6 title                          encrypted title                         device
  *   7 timer                                               seconds            device
  *   8 rules                                               GROUPRULES_*       device
  *   9 invite                         invite key or empty                     device
- *   10 join                                                                  device, invite key
+ *   10 join                                               request            device, invite key
  *   11 device                                             device list epoch
  *   12 evicted
  *   13 reregistered                                       device list epoch
- *   14 approve       1                                                       device
+ *   14 approve       1                                    request            device
  *   15 rekey                         hash of a table key                     device
+ *
+ * With the number GROUPCHANGE_REQUEST, a join makes a request to join, a leave withdraws it, an
+ * approve grants it, and a remove denies it.
  *
  * The epoch is 1 for create and increases by one with each change. Signatures are Ed25519 over
  * the CBOR, with the label "quipu/1 group-change". An invitation carries the seed of the invite
@@ -56,6 +59,8 @@
 #define GROUPCHANGE_SEAL_LEN 16
 /* The epoch of a leave that continues no history. The shard issues an eviction in its place. */
 #define GROUPCHANGE_ANY_EPOCH UINT32_MAX
+
+#define GROUPCHANGE_REQUEST 1
 
 /* The top bit distinguishes group IDs from account IDs. */
 static inline bool is_group_id(uint64_t id)
@@ -172,6 +177,14 @@ static inline bool groupchange_is_departure(const struct groupchange *c)
 {
 	return c->action == GROUPCHANGE_REMOVE || c->action == GROUPCHANGE_LEAVE ||
 	       c->action == GROUPCHANGE_EVICTED || c->action == GROUPCHANGE_REREGISTERED;
+}
+
+/* Returns true if the change makes, withdraws, grants or denies a request to join. */
+static inline bool groupchange_concerns_request(const struct groupchange *c)
+{
+	return c->number == GROUPCHANGE_REQUEST &&
+	       (c->action == GROUPCHANGE_JOIN || c->action == GROUPCHANGE_LEAVE ||
+		c->action == GROUPCHANGE_APPROVE || c->action == GROUPCHANGE_REMOVE);
 }
 
 /* Returns true for the actions that bind their targets to identities. */

@@ -52,6 +52,16 @@ bool groupstate_unapproved(const struct groupstate *s, uint64_t account)
 	return groupstate_role(s, account) && !groupstate_identity(s, account).list_epoch;
 }
 
+bool groupstate_is_waiting(const struct groupstate *s, uint64_t account)
+{
+	return groupstate_role(s, account) && s->waiting[member_index(s, account)];
+}
+
+bool groupstate_has_joined(const struct groupstate *s, uint64_t account)
+{
+	return groupstate_role(s, account) && !groupstate_is_waiting(s, account);
+}
+
 bool groupstate_may_send(const struct groupstate *s, uint64_t account, unsigned message_class)
 {
 	bool admins_only = message_class == CLASS_MESSAGE && s->rules & GROUPRULES_SEND;
@@ -71,12 +81,20 @@ static void admit(struct groupstate *s, uint64_t account, struct group_identity 
 		memmove(&s->roles[i + 1], &s->roles[i], after);
 		memmove(&s->identities[i + 1], &s->identities[i], after * sizeof identity);
 		memmove(&s->admitted[i + 1], &s->admitted[i], after * sizeof *s->admitted);
+		memmove(&s->waiting[i + 1], &s->waiting[i], after * sizeof *s->waiting);
 		s->n++;
 	}
 	s->members[i] = account;
 	s->roles[i] = GROUP_ROLE_MEMBER;
 	s->identities[i] = identity;
 	s->admitted[i] = identity.list_epoch;
+	s->waiting[i] = false;
+}
+
+static void add_waiting(struct groupstate *s, uint64_t account)
+{
+	admit(s, account, no_identity);
+	s->waiting[member_index(s, account)] = true;
 }
 
 static void remove_member(struct groupstate *s, uint64_t account)
@@ -87,11 +105,13 @@ static void remove_member(struct groupstate *s, uint64_t account)
 	memmove(&s->roles[i], &s->roles[i + 1], after);
 	memmove(&s->identities[i], &s->identities[i + 1], after * sizeof *s->identities);
 	memmove(&s->admitted[i], &s->admitted[i + 1], after * sizeof *s->admitted);
+	memmove(&s->waiting[i], &s->waiting[i + 1], after * sizeof *s->waiting);
 	s->n--;
 	s->members[s->n] = 0; /* Clear the unused slot, so that states can be compared bytewise. */
 	s->roles[s->n] = 0;
 	s->identities[s->n] = no_identity;
 	s->admitted[s->n] = 0;
+	s->waiting[s->n] = false;
 }
 
 static void set_role(struct groupstate *s, uint64_t account, enum group_member_role role)
@@ -139,12 +159,34 @@ static bool targets_actor(const struct groupchange *c)
 static enum group_verdict check_targets(const struct groupstate *s, const struct groupchange *c)
 {
 	for (uint32_t i = 0; i < c->n; i++)
-		if (groupstate_role(s, c->targets[i]) == GROUP_ROLE_NONE)
+		if (groupstate_role(s, c->targets[i]) == GROUP_ROLE_NONE ||
+		    groupstate_is_waiting(s, c->targets[i]) != groupchange_concerns_request(c))
 			return GROUP_NO_TARGET;
 	if (groupstate_role(s, c->actor) != GROUP_ROLE_ADMIN ||
 	    (c->action != GROUPCHANGE_ROLE && targets_actor(c)))
 		return GROUP_FORBIDDEN;
 	return GROUP_ACCEPTED;
+}
+
+static enum group_verdict check_join(const struct groupstate *s, const struct groupchange *c)
+{
+	enum group_verdict v = groupstate_unapproved(s, c->actor) ?
+				       GROUP_ACCEPTED :
+				       check_new_members(s, &c->actor, 1);
+	uint32_t waiting = 0;
+
+	if (!memcmp(s->invite_key, zeros, sizeof zeros) ||
+	    !groupchange_verify_invite(c, s->invite_key))
+		return GROUP_BAD_INVITE;
+	if (v != GROUP_ACCEPTED)
+		return v;
+	if (!groupchange_concerns_request(c))
+		return s->rules & GROUPRULES_JOIN ? GROUP_FORBIDDEN : GROUP_ACCEPTED;
+	if (groupstate_is_waiting(s, c->actor))
+		return GROUP_ALREADY_MEMBER;
+	for (uint32_t i = 0; i < s->n; i++)
+		waiting += s->waiting[i];
+	return waiting < GROUPSTATE_WAITING_MAX ? GROUP_ACCEPTED : GROUP_FULL;
 }
 
 /* Returns the minimum role that the actor needs for this change. */
@@ -189,6 +231,8 @@ static enum group_verdict validate_change(const struct groupstate *s, const stru
 		return GROUP_FORKED;
 	if (actor < required)
 		return actor == GROUP_ROLE_NONE ? GROUP_NOT_MEMBER : GROUP_FORBIDDEN;
+	if (c->action == GROUPCHANGE_LEAVE && groupchange_concerns_request(c))
+		return groupstate_is_waiting(s, c->actor) ? GROUP_ACCEPTED : GROUP_FORBIDDEN;
 	if (by_member && !group_identity_owns(&identity, &c->list))
 		return GROUP_FORBIDDEN;
 	if (by_member && c->list.epoch < identity.list_epoch)
@@ -199,12 +243,10 @@ static enum group_verdict validate_change(const struct groupstate *s, const stru
 	case GROUPCHANGE_ADD:
 		return check_new_members(s, c->targets, c->n);
 	case GROUPCHANGE_JOIN:
-		if (!memcmp(s->invite_key, zeros, sizeof zeros) ||
-		    !groupchange_verify_invite(c, s->invite_key))
-			return GROUP_BAD_INVITE;
-		return groupstate_unapproved(s, c->actor) ? GROUP_ACCEPTED :
-							    check_new_members(s, &c->actor, 1);
+		return check_join(s, c);
 	case GROUPCHANGE_APPROVE:
+		if (groupchange_concerns_request(c) || groupstate_is_waiting(s, c->targets[0]))
+			return check_targets(s, c);
 		return groupstate_unapproved(s, c->targets[0]) ? GROUP_ACCEPTED :
 								 check_targets(s, c);
 	case GROUPCHANGE_REMOVE:
@@ -235,12 +277,16 @@ static void apply_change(struct groupstate *s, const struct groupchange *c)
 	case GROUPCHANGE_APPROVE:
 		return;
 	case GROUPCHANGE_JOIN:
-		admit(s, c->actor, group_identity_of(&c->list));
+		if (groupchange_concerns_request(c))
+			add_waiting(s, c->actor);
+		else
+			admit(s, c->actor, group_identity_of(&c->list));
 		return;
 	case GROUPCHANGE_REMOVE:
 		for (i = 0; i < c->n; i++)
 			remove_member(s, c->targets[i]);
-		memset(s->invite_key, 0, sizeof s->invite_key);
+		if (!groupchange_concerns_request(c))
+			memset(s->invite_key, 0, sizeof s->invite_key);
 		return;
 	case GROUPCHANGE_LEAVE:
 	case GROUPCHANGE_EVICTED:
@@ -258,7 +304,8 @@ static void apply_change(struct groupstate *s, const struct groupchange *c)
 	case GROUPCHANGE_REREGISTERED:
 		if (groupstate_role(s, c->actor) >= GROUP_ROLE_ADMIN)
 			memset(s->invite_key, 0, sizeof s->invite_key);
-		admit(s, c->actor, no_identity);
+		if (!groupstate_is_waiting(s, c->actor))
+			admit(s, c->actor, no_identity);
 		return;
 	case GROUPCHANGE_INVITE:
 		memset(s->invite_key, 0, sizeof s->invite_key);
@@ -345,7 +392,7 @@ void groupstate_encode(struct buf *out, const struct groupstate *s)
 	buf_varint(out, s->n);
 	for (i = 0; i < s->n; i++) {
 		buf_u64(out, s->members[i]);
-		buf_u8(out, s->roles[i]);
+		buf_u8(out, s->waiting[i] ? 0 : s->roles[i]);
 		group_identity_put(out, &s->identities[i]);
 		buf_u32(out, s->admitted[i]);
 	}
@@ -360,10 +407,13 @@ static void get_members(struct cursor *c, struct groupstate *s)
 	for (i = 0; i < n && !c->bad; i++) {
 		s->members[i] = cursor_u64(c);
 		s->roles[i] = cursor_u8(c);
+		s->waiting[i] = !s->roles[i];
+		if (s->waiting[i])
+			s->roles[i] = GROUP_ROLE_MEMBER;
 		group_identity_get(c, &s->identities[i]);
 		s->admitted[i] = cursor_u32(c);
 		if (s->members[i] <= (i ? s->members[i - 1] : 0) || s->members[i] >> 63 ||
-		    s->roles[i] < GROUP_ROLE_MEMBER ||
+		    (s->waiting[i] && s->identities[i].list_epoch) ||
 		    s->roles[i] >
 			    (s->identities[i].list_epoch ? GROUP_ROLE_ADMIN : GROUP_ROLE_MEMBER))
 			c->bad = true;

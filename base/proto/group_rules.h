@@ -14,7 +14,8 @@
  *   role           Admin, for any approved member.
  *   leave, evicted Member.
  *   rekey          Member.
- *   join           None, but the change must be signed with the invite key.
+ *   join           None, but the change must be signed with the invite key. It must be a request
+ *                  under GROUPRULES_JOIN.
  *   reregistered   Member. The actor loses its identity and its role.
  *
  * A member without an identity is unapproved. It has no rights and gets no keys until it is
@@ -22,17 +23,24 @@
  * others. A group may therefore have no admin. The invite key ends with the last admin, and when an
  * admin is re-registered.
  *
+ * A request to join makes its actor a waiting member, which is also unapproved. Only an admin may
+ * grant or deny it, and a denial keeps the invite key. A withdrawal needs no identity, because it
+ * does no more than an eviction.
+ *
  * The state is encoded with little-endian integers:
  *
  *   group u64, epoch u32, hash[32], rules u32, timer u32, invite key[32],
  *   table key hash[32], departed u8, length-prefixed title,
- *   n varint, n x { account u64 (ascending), role u8, identity, admitted u32 } */
+ *   n varint, n x { account u64 (ascending), role u8, identity, admitted u32 }
+ *
+ * The role of a waiting member is encoded as 0. */
 #ifndef QUIPU_BASE_PROTO_GROUP_RULES_H
 #define QUIPU_BASE_PROTO_GROUP_RULES_H
 
 #include "base/proto/group_change.h"
 
 #define GROUPSTATE_MEMBERS_MAX 1024
+#define GROUPSTATE_WAITING_MAX 64 /* of those members */
 #define GROUPSTATE_BYTES_MAX \
 	(117 + 2 + GROUPCHANGE_DATA_MAX + 2 + GROUPSTATE_MEMBERS_MAX * (13 + GROUP_IDENTITY_LEN))
 
@@ -41,7 +49,8 @@ enum {
 	GROUPRULES_ADD = 1,  /* Adding members. */
 	GROUPRULES_INFO = 2, /* Changing the title or the timer. */
 	GROUPRULES_SEND = 4, /* Sending chat messages. */
-	GROUPRULES_ALL = 7
+	GROUPRULES_JOIN = 8, /* Admitting the holders of the invite key. */
+	GROUPRULES_ALL = 15
 };
 
 struct groupstate {
@@ -62,6 +71,7 @@ struct groupstate {
 	uint8_t roles[GROUPSTATE_MEMBERS_MAX];	  /* enum group_member_role values. */
 	struct group_identity identities[GROUPSTATE_MEMBERS_MAX];
 	uint32_t admitted[GROUPSTATE_MEMBERS_MAX]; /* The list epoch at the admission. */
+	bool waiting[GROUPSTATE_MEMBERS_MAX];
 };
 
 /* The results of applying a change, each with the problem type returned to the client. */
@@ -106,6 +116,10 @@ struct group_identity groupstate_identity(const struct groupstate *s, uint64_t a
 bool groupstate_admitted_before(const struct groupstate *s, uint64_t account, uint32_t list_epoch);
 /* Returns whether the account is a member without an identity. */
 bool groupstate_unapproved(const struct groupstate *s, uint64_t account);
+/* Returns whether it is such a member because it has asked to join. */
+bool groupstate_is_waiting(const struct groupstate *s, uint64_t account);
+/* Returns whether the account is a member that is not waiting. */
+bool groupstate_has_joined(const struct groupstate *s, uint64_t account);
 
 /* Returns whether the account is approved, and may send messages of a class (message_class.h). */
 bool groupstate_may_send(const struct groupstate *s, uint64_t account, unsigned message_class);

@@ -37,11 +37,17 @@ static void signal_typing(struct quipu *q, uint64_t to)
 {
 	uint32_t ttl_s = typing_interval_s(q, to) + TYPING_GRACE_S;
 	const struct groupstate *s = is_group_id(to) ? runtime_group_state(q, to) : NULL;
+	uint64_t members[DELIVERY_SIGNAL_MAX];
+	uint32_t n = 0;
 
 	if (!is_group_id(to))
 		delivery_signal(q->engine, to, "typing", ttl_s);
-	else if (s && s->n <= DELIVERY_SIGNAL_MAX && groupstate_role(s, q->account))
-		delivery_signal_group(q->engine, to, s->members, s->n, "typing", ttl_s);
+	if (!s || s->n > DELIVERY_SIGNAL_MAX || !groupstate_has_joined(s, q->account))
+		return;
+	for (uint32_t i = 0; i < s->n; i++)
+		if (!s->waiting[i])
+			members[n++] = s->members[i];
+	delivery_signal_group(q->engine, to, members, n, "typing", ttl_s);
 }
 
 static void on_poll(struct quipu *q)
@@ -60,7 +66,7 @@ static bool is_group_member(struct quipu *q, uint64_t group, uint64_t account)
 {
 	const struct groupstate *s = is_group_id(group) ? runtime_group_state(q, group) : NULL;
 
-	return s && groupstate_role(s, account) != GROUP_ROLE_NONE;
+	return s && groupstate_has_joined(s, account);
 }
 
 static void on_ephemeral(struct quipu *q, const struct delivery_ephemeral *signal)

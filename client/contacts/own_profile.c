@@ -432,7 +432,8 @@ static void on_sessions(struct quipu *q, const struct sessions_event *ev)
 static void on_outgoing(struct quipu *q, uint64_t to, struct content *c)
 {
 	(void)to;
-	if (content_class(c->kind) != CLASS_MESSAGE && c->kind != CONTENT_GROUP)
+	if (content_class(c->kind) != CLASS_MESSAGE && c->kind != CONTENT_GROUP &&
+	    c->kind != CONTENT_INTRODUCTION)
 		return;
 	load_own(q);
 	c->profile_version = q->own_profile->version;

@@ -256,6 +256,7 @@ static bool may_fetch(struct quipu *q, struct peer *peer, const struct client_re
 /* A delayed message can announce an old key, which decrypts nothing. The next one corrects that. */
 static void on_announcement(struct quipu *q, const struct client_record *r, const struct content *c)
 {
+	bool direct = !r->group && c->kind != CONTENT_INTRODUCTION;
 	uint64_t account = r->from;
 	struct profiles *p = q->profiles;
 	struct profile_key k;
@@ -265,7 +266,7 @@ static void on_announcement(struct quipu *q, const struct client_record *r, cons
 	if (p->peers.len - p->n_pending >= PEERS_MAX)
 		clear_peers(p);
 	peer = find_peer(p, account);
-	if (peer->version == c->profile_version && (r->group || peer->direct) &&
+	if (peer->version == c->profile_version && (!direct || peer->direct) &&
 	    clock_us(q->clock) < peer->recheck_us)
 		return;
 	profile_key_get(q, account, &k);
@@ -277,7 +278,7 @@ static void on_announcement(struct quipu *q, const struct client_record *r, cons
 	}
 	peer->version = c->profile_version;
 	peer->recheck_us = clock_us(q->clock) + RECHECK_US;
-	peer->direct = !r->group;
+	peer->direct = direct;
 	k.direct |= peer->direct;
 	if (c->profile_version > stored || !k.version) {
 		memcpy(k.key, c->profile_key, sizeof k.key);

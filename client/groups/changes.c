@@ -16,7 +16,7 @@
 #define INVITATIONS_MAX 256    /* the server's limit */
 #define NEW_GROUP (1ull << 63) /* stands for an ID that is yet to be derived */
 
-_Static_assert((int)QUIPU_ROLE_ADMIN == GROUP_ROLE_ADMIN && (int)QUIPU_RULE_SEND == GROUPRULES_SEND,
+_Static_assert((int)QUIPU_ROLE_ADMIN == GROUP_ROLE_ADMIN && (int)QUIPU_RULE_JOIN == GROUPRULES_JOIN,
 	       "the API uses the values of the group change format");
 _Static_assert(QUIPU_DESCRIPTION_MAX == CONTENT_DESCRIPTION_MAX, "both limit a description");
 
@@ -39,6 +39,7 @@ static void describe_group(struct quipu *q, void *result, struct quipu_group *g,
 {
 	struct quipu_picture *shown = result_alloc(result, sizeof *shown);
 	struct quipu_member *members;
+	uint64_t *requests;
 	struct buf extras = BUF_INIT;
 	struct group_details d = { 0 };
 	uint32_t i;
@@ -59,14 +60,21 @@ static void describe_group(struct quipu *q, void *result, struct quipu_group *g,
 	g->epoch = s->epoch;
 	g->rules = s->rules;
 	g->timer_s = s->timer;
-	if (!info || !(info->flags & GROUP_DENIED))
-		g->role = (enum quipu_role)groupstate_role(s, q->account);
+	if (!info || !(info->flags & GROUP_DENIED)) {
+		g->waiting = groupstate_is_waiting(s, q->account);
+		g->role = g->waiting ? QUIPU_ROLE_NONE :
+				       (enum quipu_role)groupstate_role(s, q->account);
+	}
 	g->has_invitation = !prim_is_zero(s->invite_key, sizeof s->invite_key);
-	g->n_members = s->n;
 	g->members = members = result_alloc(result, (s->n + 1) * sizeof *members);
-	for (i = 0; i < s->n; i++)
-		members[i] = (struct quipu_member){ s->members[i], (enum quipu_role)s->roles[i],
-						    needs_approval(q, s, i) };
+	g->requests = requests = result_alloc(result, (s->n + 1) * sizeof *requests);
+	for (i = 0; i < s->n && !g->waiting; i++)
+		if (s->waiting[i])
+			requests[g->n_requests++] = s->members[i];
+		else
+			members[g->n_members++] = (struct quipu_member){
+				s->members[i], (enum quipu_role)s->roles[i], needs_approval(q, s, i)
+			};
 }
 
 int quipu_get_groups(struct quipu *q, struct quipu_groups **groups, struct quipu_error *error)
@@ -133,7 +141,8 @@ struct change_op {
 	struct runtime_op op;
 	uint64_t group;
 	bool submitted, applied, leaves;
-	char **code;			      /* receives the invitation, if not NULL */
+	bool introduces; /* it is a join, after which the admins may need the profile */
+	char **code;	 /* receives the invitation, if not NULL */
 	char title[INVITATION_TITLE_MAX + 1]; /* of the invitation that is being joined */
 	bool accepts;			      /* of quipu_answer_invitation() */
 	char headers[IF_MATCH_SIZE];	      /* the condition of that answer */
@@ -150,7 +159,8 @@ static const struct problem {
 	  "you have become the only admin; promote another member first" },
 	{ "no-target", QUIPU_ERR_INVALID, "that account is not a member of the group" },
 	{ "member", QUIPU_ERR_INVALID, "that account is already a member of the group" },
-	{ "group-full", QUIPU_ERR_INVALID, "the group has reached its member limit" },
+	{ "group-full", QUIPU_ERR_INVALID,
+	  "the group has reached its limit of members or of requests to join" },
 	{ "link", QUIPU_ERR_DENIED, "this invitation is no longer valid; ask for a new one" },
 	{ "exists", QUIPU_ERR_EXISTS,
 	  "the group has an invitation code, which only the device that created it can show" },
@@ -215,6 +225,9 @@ static void poll_change(struct runtime_op *op)
 	const struct groupstate *s;
 	struct group_info *info;
 
+	if (c->applied && c->introduces)
+		groups_introduce(op->q, c->group);
+	c->introduces &= !c->applied;
 	if (!c->applied || groups_announcing(op->q, c->group))
 		return;
 	info = group_info_find(op->q, c->group);
@@ -442,6 +455,18 @@ int quipu_group_approve(struct quipu *q, uint64_t group, uint64_t account, struc
 	return change_members(q, group, GROUPCHANGE_APPROVE, &account, 1, user);
 }
 
+int quipu_group_answer_request(struct quipu *q, uint64_t group, uint64_t account, bool approve,
+			       struct quipu_op *user)
+{
+	const struct sessions_group_request request = { .action = approve ? GROUPCHANGE_APPROVE :
+									    GROUPCHANGE_REMOVE,
+							.accounts = &account,
+							.n = 1,
+							.number = GROUPCHANGE_REQUEST };
+
+	return change(q, group, &request, user);
+}
+
 int quipu_group_leave(struct quipu *q, uint64_t group, struct quipu_op *user)
 {
 	const struct sessions_group_request request = { .action = GROUPCHANGE_LEAVE };
@@ -529,6 +554,7 @@ int quipu_group_join(struct quipu *q, const char *code, uint64_t *group, struct 
 		c = start_change(q, invite.group, NULL, 0, user);
 	if (c) {
 		*group = invite.group;
+		c->introduces = true;
 		memcpy(c->title, invite.title, sizeof c->title);
 		submit(c, &(struct sessions_group_request){ .action = GROUPCHANGE_JOIN,
 							    .invite = &invite });

@@ -34,6 +34,8 @@
 /* Info with extras is not announced if there are more than this many members for each new one. */
 #define EXTRAS_FANOUT_MAX 32
 
+#define INTRODUCTIONS_MAX 16 /* admins that get the profile of an account that asks to join */
+
 #define QUERIES_MAX 512		    /* received queries that wait or are remembered */
 #define SENDER_QUERIES_MAX 32	    /* those of one account */
 #define OUTSIDER_QUERIES_MAX 64	    /* the queue takes no more from accounts that are not members */
@@ -117,22 +119,49 @@ static void apply_draft(struct quipu *q, struct group_info *info, const struct g
 	prim_wipe_buf(&b);
 }
 
+static void track_announcement(struct quipu *q, uint64_t group, uint64_t seq)
+{
+	struct announcement *a = xcalloc(1, sizeof *a);
+
+	a->seq = seq;
+	free(map_put(&q->groups->announcements, group, a));
+}
+
+void groups_introduce(struct quipu *q, uint64_t group)
+{
+	const struct groupstate *s = sessions_group_state(q->sessions, group);
+	unsigned sent = 0;
+	uint64_t seq;
+
+	if (!s || !groupstate_is_waiting(s, q->account))
+		return;
+	for (uint32_t i = 0; i < s->n && sent < INTRODUCTIONS_MAX; i++) {
+		struct content c = { .kind = CONTENT_INTRODUCTION };
+
+		if (s->roles[i] != GROUP_ROLE_ADMIN || contacts_is_blocked(q, s->members[i]))
+			continue;
+		runtime_prepare_outgoing(q, s->members[i], &c);
+		if (!c.profile_version ||
+		    sessions_send(q->sessions, s->members[i], &c, 0, &seq, NULL))
+			continue;
+		track_announcement(q, group, seq);
+		sent++;
+	}
+	runtime_wake(q);
+}
+
 /* If the outbox is full, the members fall back on queries. */
 static void announce(struct quipu *q, struct group_info *info, const struct groupstate *s)
 {
 	struct content c = { .kind = CONTENT_GROUP };
 	struct buf extras = BUF_INIT;
-	struct announcement *a;
 	uint64_t seq;
 
 	runtime_prepare_outgoing(q, info->id, &c);
 	if (may_read(s, q->account) &&
 	    attach_info(q, s, &c, info->flags & GROUP_ANNOUNCE ? &extras : NULL) &&
-	    sessions_send(q->sessions, info->id, &c, 0, &seq, NULL) == 0) {
-		a = xcalloc(1, sizeof *a);
-		a->seq = seq;
-		free(map_put(&q->groups->announcements, info->id, a));
-	}
+	    sessions_send(q->sessions, info->id, &c, 0, &seq, NULL) == 0)
+		track_announcement(q, info->id, seq);
 	prim_wipe_buf(&extras);
 	info->flags &= (uint8_t)~(GROUP_ANNOUNCE | GROUP_ANNOUNCE_KEY);
 	group_info_save(q, info);
@@ -400,7 +429,7 @@ static void on_change(struct quipu *q, const struct groupchange *c)
 			info->source = c->action == GROUPCHANGE_DEVICE ? q->account : 0;
 		if (about_self)
 			schedule_query(q, info, 0);
-		if (c->action == GROUPCHANGE_REREGISTERED &&
+		if (c->action == GROUPCHANGE_REREGISTERED && !groupstate_is_waiting(s, c->actor) &&
 		    sessions_group_has_this_device(q->sessions, c->group))
 			report_unapproved(q, c);
 		break;

@@ -39,8 +39,8 @@ bool groups_share_accepted(const struct session_manager *m, uint64_t account)
 	MAP_FOREACH(slot, &m->groups) {
 		const struct sessions_group *g = slot->val;
 
-		if (groupstate_role(&g->state, account) &&
-		    groupstate_role(&g->state, m->cfg.account) &&
+		if (groupstate_has_joined(&g->state, account) &&
+		    groupstate_has_joined(&g->state, m->cfg.account) &&
 		    inbound_group_is_accepted(m, g->group))
 			return true;
 	}
@@ -60,6 +60,12 @@ enum origin groups_origin(const struct session_manager *m, const struct sessions
 {
 	return g->pending || inbound_group_is_accepted(m, g->group) ? ORIGIN_MEMBER :
 								      ORIGIN_STRANGER;
+}
+
+bool groups_awaits_new_approval(const struct session_manager *m, const struct sessions_group *g)
+{
+	return groupstate_unapproved(&g->state, m->cfg.account) &&
+	       !groupstate_is_waiting(&g->state, m->cfg.account);
 }
 
 void groups_request_changes(struct sessions_group *g)

@@ -144,6 +144,9 @@ bool groups_list_is_withheld(const struct session_manager *m, const struct sessi
 			     const struct sessions_peer *peer);
 /* Returns the origin to which the group's requests and lookups are charged. */
 enum origin groups_origin(const struct session_manager *m, const struct sessions_group *g);
+/* Returns true if this account is unapproved, and so has no claim to the messages so far. One that
+ * has asked to join may still lack some from an earlier membership. */
+bool groups_awaits_new_approval(const struct session_manager *m, const struct sessions_group *g);
 void groups_request_changes(struct sessions_group *g);
 void groups_set_behind(struct session_manager *m, struct sessions_group *g, bool behind);
 /* Requests a fetch, and before it a replay (groups/replay.h). */

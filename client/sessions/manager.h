@@ -306,7 +306,7 @@ struct sessions_group_request {
 	const uint64_t *accounts; /* in any order */
 	unsigned n;
 	enum group_member_role role;
-	uint32_t number;	 /* the timer in seconds, or the GROUPRULES_* bits */
+	uint32_t number; /* the timer in seconds, GROUPRULES_* bits, or GROUPCHANGE_REQUEST */
 	uint32_t preserve_rules; /* for rules: bits to preserve, which must be clear in `number` */
 	struct bytes data;	 /* the encrypted title (client/e2ee/group/title.h) */
 	/* To create an invite: an invitation with a new random seed, or NULL to revoke the

@@ -414,7 +414,7 @@ routes:
     errors: [clock, storage-quota, forbidden, unknown-recipient, list-epoch, exists, member, group-full, signature, rate]
   GET /v1/groups/{group}:
     summary: Get a group's state (members only)
-    response: {group: id, gepoch: u32, rules: u32, timer: u32, hash: bytes, title: bytes, members: [{account: id, role: text, "unapproved?": bool}]}
+    response: {group: id, gepoch: u32, rules: u32, timer: u32, hash: bytes, title: bytes, members: [{account: id, role: text, "unapproved?": bool, "waiting?": bool}]}
     errors: [not-found]
   POST /v1/groups/{group}/changes:
     summary: Append a signed change to a group

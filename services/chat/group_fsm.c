@@ -47,7 +47,8 @@ int chat_group_check_send(struct fsm *m, const struct cmd_send *s, struct send_r
 		store_report_missing_row(m->store, T_GROUP);
 		return ST_NOT_MEMBER; /* the batch fails, and the replica is repaired */
 	}
-	if (s->cls == CLASS_MESSAGE && role < GROUP_ROLE_ADMIN && row->rules & GROUPRULES_SEND)
+	if (role == GROUP_MEMBER_WAITING ||
+	    (s->cls == CLASS_MESSAGE && role < GROUP_ROLE_ADMIN && row->rules & GROUPRULES_SEND))
 		return ST_ROLE;
 	if (s->group_epoch != row->epoch || row->has_postponed) {
 		r->group_epoch = row->epoch;
@@ -439,7 +440,8 @@ OP_HANDLER(chat_put_profile_keys)
 
 OP_HANDLER(chat_get_profile_keys)
 {
-	if (!is_visible(m, req->group, req->requester))
+	if (!is_visible(m, req->group, req->requester) ||
+	    group_member_role(m, req->group, req->requester) == GROUP_MEMBER_WAITING)
 		return ST_NOT_FOUND;
 	res->epoch = group_row(m, req->group)->epoch;
 	res->position = group_profiles_get(m, req->group, req->after, &ctx->scratch);

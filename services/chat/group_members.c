@@ -8,6 +8,7 @@
  * shard, because ended memberships do not move. */
 #include "services/chat/group_members.h"
 #include "base/assert.h"
+#include "base/proto/message_class.h"
 #include "services/chat/fanin.h"
 #include "services/chat/group.h"
 #include "services/chat/group_fsm.h"
@@ -82,6 +83,8 @@ static bool entry_covers(const struct member_entry *entry, const struct record *
 {
 	uint64_t start = entry->since >> 8, until = entry->until;
 
+	if (entry->since & GROUP_MEMBER_WAITING && rec->cls != CLASS_EVENT)
+		return false;
 	if (start & START_IS_SEQUENCE ? rec->n < start - START_IS_SEQUENCE : initial < start)
 		return false;
 	/* A moved record precedes every change in this shard. */
@@ -138,6 +141,11 @@ static void write_member(struct buf *b, uint64_t account, uint64_t since, uint64
 	buf_u64(b, until);
 }
 
+static uint8_t stored_role(const struct groupstate *state, unsigned i)
+{
+	return state->waiting[i] ? GROUP_MEMBER_WAITING : state->roles[i];
+}
+
 bool group_members_update(struct fsm *m, const struct groupstate *state, uint64_t offset,
 			  uint64_t n)
 {
@@ -156,8 +164,8 @@ bool group_members_update(struct fsm *m, const struct groupstate *state, uint64_
 
 		if (!entry ||
 		    (new_i < state->n && state->members[new_i] < account)) { /* a new member */
-			write_member(&b, state->members[new_i], start << 8 | state->roles[new_i],
-				     0);
+			write_member(&b, state->members[new_i],
+				     start << 8 | stored_role(state, new_i), 0);
 			new_i++;
 			continue;
 		}
@@ -168,7 +176,11 @@ bool group_members_update(struct fsm *m, const struct groupstate *state, uint64_
 			if (until > fanout_done)
 				write_member(&b, account, since, until);
 		} else if (new_i < state->n && state->members[new_i] == account) {
-			write_member(&b, account, (since & ~0xffull) | state->roles[new_i], 0);
+			/* An approved account must not receive the earlier messages either. */
+			if (since & GROUP_MEMBER_WAITING && !state->waiting[new_i])
+				since = start << 8;
+			write_member(&b, account, (since & ~0xffull) | stored_role(state, new_i),
+				     0);
 			new_i++;
 		} else {
 			write_member(&b, account, since, offset + 1);

@@ -6,7 +6,10 @@
 #include "base/proto/group_rules.h"
 #include "services/service.h"
 
-/* Returns the account's role, or 0 if it is not a member. */
+/* In place of the role of a member that has asked to join. It receives only the group's changes. */
+#define GROUP_MEMBER_WAITING 0x80u
+
+/* Returns the account's role, GROUP_MEMBER_WAITING, or 0 if it is not a member. */
 unsigned group_member_role(struct fsm *m, uint64_t group, uint64_t account);
 
 /* Returns true if the account was a member when the group record `rec` was appended. A membership

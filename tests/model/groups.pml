@@ -1,9 +1,10 @@
-/* A model of one honest device's view of a group in which only admins may add members. It follows
+/* A model of one honest device's view of a group in which only admins may add members, and must
+ * approve those who use the invite link. It follows
  * base/proto/group_rules.c and client/sessions/groups/rights.c.
  *
  * The server is hostile. It chooses which changes, statements, notices, device lists and messages the
- * device sees, and when. It has the keys of MEMBER and OUTSIDER, and those that the honest CREATOR has
- * revoked. Signatures and hashes are assumed to be perfect.
+ * device sees, and when. It has the keys of MEMBER and OUTSIDER, those that the honest CREATOR has
+ * revoked, and the invite key. Signatures and hashes are assumed to be perfect.
  *
  * Each BUG_ macro plants a fault that an assertion must catch. */
 #define EPOCHS 6
@@ -15,7 +16,7 @@
 #define ACCOUNTS 3
 
 #define NONE 0
-#define UNAPPROVED 1
+#define UNAPPROVED 1	/* or waiting, which is the same if only admins approve */
 #define PLAIN 2
 #define ADMIN 3
 
@@ -36,6 +37,7 @@ byte enforced;					/* the creator's earlier lists are revoked */
 /* Only the assertions read these. */
 byte settled_key = 1, settled_list = 1;		/* pinned before the last complete fetch */
 byte last_as_member[ACCOUNTS];			/* an epoch, or 0 */
+bool admitted_outsider;				/* an admin has signed that */
 bool entrusted;	/* the creator, or a key not known to be revoked, has made the attacker an admin */
 
 /* The choices of one step. */
@@ -72,6 +74,7 @@ inline next_epoch() {
 /* The attacker names any identity for the creator's account. */
 inline admit() {
 	role[target] = PLAIN;
+	admitted_outsider = admitted_outsider || target == OUTSIDER;
 	if
 	:: target == CREATOR ->
 		select (group_key : 1 .. key);
@@ -100,6 +103,16 @@ inline signed_change() {
 		next_epoch()
 	:: else
 	fi
+}
+
+/* The target signs a join with the invite key. Its withdrawal has the effect of an eviction. */
+inline join() {
+#ifdef BUG_OPEN_LINK
+	role[target] = PLAIN;
+#else
+	role[target] = UNAPPROVED;
+#endif
+	next_epoch()
 }
 
 inline statement() {
@@ -156,9 +169,11 @@ init {
 		:: notified < epoch -> notified++
 		:: epoch < EPOCHS -> signed_change()
 		:: epoch < EPOCHS && role[target] != NONE -> statement()
+		:: epoch < EPOCHS && target != CREATOR && role[target] < PLAIN -> join()
 		:: true -> complete_fetch()	/* unguarded, its else would cover these options */
 		:: message()
 		fi;
+		assert(role[OUTSIDER] < PLAIN || admitted_outsider);
 		actor = 0; target = 0; signer_key = 0; signer_list = 0; number = 0
 	}
 	od

@@ -446,7 +446,8 @@ static const struct cli_command commands[] = {
 	  .description = "Allows ACTION to all members (\"everyone\") or only to the admins "
 			 "(\"admins\"). ACTION is \"write\" (send messages), \"add\" (add "
 			 "members) or \"name\" (change the group's name, picture, description and "
-			 "disappearing-message timer).\n" ABOUT_GROUP,
+			 "disappearing-message timer). With \"join admins\", those who use the "
+			 "invitation code wait until an admin approves them.\n" ABOUT_GROUP,
 	  .example = "quipu group rules trip write admins" },
 	{ "group invite", "GROUP [new|off]", "Show, replace or revoke the invitation code",
 	  RUN(cmd_group_invite), .options = "qr",
@@ -478,15 +479,21 @@ static const struct cli_command commands[] = {
 	  .description = "Stops the delivery of the group's messages and leaves the group. "
 			 "\"quipu group invitations\" lists the pending groups.\n" ABOUT_GROUP,
 	  .example = "quipu group decline trip-group" },
-	{ "group approve", "GROUP CONTACT", "Approve a re-registered member",
+	{ "group approve", "GROUP CONTACT", "Approve a request to join, or a re-registered member",
 	  RUN(cmd_group_approve),
 	  .description =
-		  "Lets a member read and write again after its phone number was registered "
+		  "An admin can approve the requests that \"quipu group members\" lists.\n"
+		  "Also lets a member read and write again after its phone number was registered "
 		  "again. Any member who may add others can do this. The number may now belong "
 		  "to another person, so compare \"quipu safety\" with the member "
 		  "first.\n" ABOUT_GROUP " " ABOUT_CONTACT,
 	  .example = "quipu safety bob verified\n"
 		     "quipu group approve trip bob" },
+	{ "group deny", "GROUP CONTACT", "Deny a request to join", RUN(cmd_group_deny),
+	  .description =
+		  "The account can ask again until you replace the invitation code.\n" ABOUT_GROUP
+		  " " ABOUT_CONTACT,
+	  .example = "quipu group deny trip 4f0c9a1be2d37715" },
 
 	{ "contacts", "", "List, add or remove contacts", RUN(cmd_contacts), .section = "Contacts",
 	  .example = "quipu contacts" },

@@ -4,7 +4,8 @@
  *
  * A user who joins by invite cannot read the group's changes yet. The first attempt, signed
  * with the invite key, therefore conflicts on purpose, and the response names the latest
- * change. After joining, the device fetches and verifies all changes. */
+ * change. If the group's rules forbid the join, the next attempt is a request to join. After
+ * joining, the device fetches and verifies all changes. */
 #include "base/alloc.h"
 #include "base/backoff.h"
 #include "client/sessions/directory.h"
@@ -41,7 +42,9 @@ static bool change_already_applied(const struct session_manager *m, const struct
 		return true;
 	switch (c->action) {
 	case GROUPCHANGE_JOIN: /* require the invite key too, to rule out a substituted group */
-		return !g->not_found && sessions_group_has_member(m, g->group, m->cfg.account) &&
+		return !g->not_found &&
+		       (sessions_group_has_member(m, g->group, m->cfg.account) ||
+			(c->number && groupstate_is_waiting(s, m->cfg.account))) &&
 		       sessions_group_invite(m, g->group, &known);
 	case GROUPCHANGE_ROLE:
 		return groupstate_role(s, c->targets[0]) == c->role;
@@ -68,14 +71,16 @@ static bool awaits_list(const struct session_manager *m, uint64_t account)
 	return peer && peer->want_list && peer->tries < OUTAGE_TRIES;
 }
 
-/* Returns true if the group would accept this device's signature on its next change. */
+/* Returns true if the group would accept this device's signature on its next change. That of a
+ * waiting member can only be a withdrawal. */
 static bool can_sign(const struct session_manager *m, const struct sessions_group *g)
 {
 	const struct group_identity own = groupstate_identity(&g->state, m->cfg.account);
 	const struct devlist *list = &peers_find(m, m->cfg.account)->list;
 
 	return !g->invalid_history && !sessions_has_unpublished_list(m) &&
-	       group_identity_owns(&own, list) && own.list_epoch <= list->epoch;
+	       ((g->pending && groupstate_is_waiting(&g->state, m->cfg.account)) ||
+		(group_identity_owns(&own, list) && own.list_epoch <= list->epoch));
 }
 
 static bool is_promotion(const struct groupchange *c)
@@ -178,6 +183,8 @@ static bool sign_pending_change(struct session_manager *m, struct sessions_group
 		if (c.action != GROUPCHANGE_CREATE)
 			memcpy(c.previous, g->state.hash, sizeof c.previous);
 		c.number |= g->state.rules & g->pending->preserve_rules;
+		if (c.action == GROUPCHANGE_LEAVE && groupstate_is_waiting(&g->state, c.actor))
+			c.number = GROUPCHANGE_REQUEST;
 		groupchange_sign(&c, &m->own->self.ik, NULL);
 		after = xmalloc(sizeof *after);
 		*after = g->state;
@@ -366,6 +373,9 @@ static void on_pending_change_response(struct session_manager *m, struct session
 			groups_request_changes(g);
 		else
 			groups_on_change_committed(m, g);
+	} else if (join && !g->pending->change.number &&
+		   strcmp(problem, group_verdict_name(GROUP_FORBIDDEN)) == 0) {
+		g->pending->change.number = GROUPCHANGE_REQUEST;
 	} else if (status == 409 && ++g->pending->conflicts > SESSIONS_TRIES_MAX) {
 		/* Sends and a leave wait for this change, so it must not last for ever. */
 		groups_finish_change(m, g,

@@ -160,8 +160,7 @@ static enum delivery_decrypt_result decrypt_in_epoch(struct session_manager *m,
 		return validate_content(m, envelope, content);
 	prim_wipe_buf(content);
 	/* The key was withheld on purpose, so do not wait for it or request it. */
-	if (rv && (from->gepoch < g->rights.readable_from ||
-		   groupstate_unapproved(&g->state, m->cfg.account)))
+	if (rv && (from->gepoch < g->rights.readable_from || groups_awaits_new_approval(m, g)))
 		return rec->cls == CLASS_MESSAGE ? DELIVERY_DECRYPT_FAILED :
 						   DELIVERY_DECRYPT_SILENT;
 	/* The key for an earlier message went to the lost device, so waiting cannot help. */

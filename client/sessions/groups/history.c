@@ -209,7 +209,7 @@ static uint32_t apply_change(struct session_manager *m, struct sessions_group *g
 			     struct bytes encoded, bool verified)
 {
 	bool member = groupstate_role(&g->state, m->cfg.account) != GROUP_ROLE_NONE;
-	bool was_unapproved = groupstate_unapproved(&g->state, m->cfg.account);
+	bool was_unapproved = groups_awaits_new_approval(m, g);
 	bool was_revoking = upkeep_must_revoke_invite(m, g);
 	struct groupchange c;
 

@@ -188,6 +188,8 @@ static bool ensure_device_lists(struct session_manager *m, const struct sessions
 	for (i = 0; i < g->state.n; i++) {
 		struct sessions_peer *peer = peers_touch(m, g->state.members[i], ORIGIN_MEMBER);
 
+		if (g->state.waiting[i]) /* a stranger must not delay the group */
+			continue;
 		seek_list(peer, &g->state.identities[i]);
 		if (!peer->has_list && !peer->not_found && !peer->want_list)
 			sessions_lookup(m, peer->account);
@@ -296,6 +298,8 @@ static enum delivery_encrypt_result check_may_send(struct session_manager *m,
 	else if (g->not_found ||
 		 (g->state.epoch && groupstate_role(&g->state, m->cfg.account) == GROUP_ROLE_NONE))
 		*problem = "not-member";
+	else if (groupstate_is_waiting(&g->state, m->cfg.account))
+		*problem = "waiting";
 	else if (g->state.epoch && !sessions_group_has_member(m, g->group, m->cfg.account))
 		*problem = "unapproved";
 	else if (g->state.epoch && !groupstate_may_send(&g->state, m->cfg.account, cls))

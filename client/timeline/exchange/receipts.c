@@ -77,7 +77,7 @@ static bool is_recipient(struct quipu *q, uint64_t conversation, uint64_t accoun
 	if (!is_group_id(conversation))
 		return account == conversation;
 	state = runtime_group_state(q, conversation);
-	return !state || groupstate_role(state, account) != GROUP_ROLE_NONE;
+	return !state || groupstate_has_joined(state, account);
 }
 
 /* Only a recipient can confirm a message. One that is being cancelled is hidden, but returns if the

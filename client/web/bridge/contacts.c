@@ -175,6 +175,12 @@ static int group_approve(struct bridge_call *c)
 				   bridge_op(c));
 }
 
+static int group_answer_request(struct bridge_call *c)
+{
+	return quipu_group_answer_request(c->q, param_id(c, "group"), param_id(c, "account"),
+					  param_bool(c, "approve"), bridge_op(c));
+}
+
 static int group_invite(struct bridge_call *c)
 {
 	return quipu_group_invite(c->q, param_id(c, "group"), param_bool(c, "replace"),
@@ -237,6 +243,7 @@ static const struct bridge_method methods[] = {
 	{ "groupSetInfo", "group:id title?string picture?bytes description?string", group_set_info,
 	  NULL },
 	{ "groupApprove", "group:id account:id", group_approve, NULL },
+	{ "groupAnswerRequest", "group:id account:id approve:bool", group_answer_request, NULL },
 	{ "groupInvite", "group:id replace:bool", group_invite, bridge_out_string },
 	{ "groupRevokeInvite", "group:id", group_revoke_invite, NULL },
 	/* The title is claimed by the author of the code. Only groupJoin() checks that it works. */

@@ -49,7 +49,8 @@ json_t *json_peer(struct quipu *q, uint64_t id, bool with_picture)
 			 "number", number, "contactName", contact_name, "profileName",
 			 json_from_string(shown.name), "blocked", contacts_is_blocked(q, id),
 			 "left",
-			 group ? !group->role : quipu_is_group(id) && groups_is_denied(q, id));
+			 group ? !group->role && !group->waiting :
+				 quipu_is_group(id) && groups_is_denied(q, id));
 	if (with_picture)
 		json_object_set_new(peer, "picture", json_from_picture(&shown.picture));
 	quipu_free(profile);

@@ -300,6 +300,8 @@ static void on_state_loaded(void *arg, const struct chat_get_group_response *res
 		json_put_string(w, "role", roles[gs.roles[i]]);
 		if (!gs.identities[i].list_epoch)
 			json_put_bool(w, "unapproved", true);
+		if (gs.waiting[i])
+			json_put_bool(w, "waiting", true);
 		json_end(w);
 	}
 	http_reply_json(r, 200);

@@ -3,6 +3,7 @@ invitations, and which members may change them."""
 
 import pytest
 
+from support.api.http_client import call
 from support.client.groups import assert_refused, group_command, roles, texts
 from support.client.users import GroupUsers, link, read_by
 
@@ -223,3 +224,40 @@ def test_description_reaches_members_and_later_devices_but_not_the_server(users,
     assert_refused(users, "carol", "role", "describe", "friends", "mine")
     users.run("alice", "group", "describe", "friends", "off")
     assert description("carol") == ""
+
+
+def test_joiner_waits_for_an_admin(users, node):
+    def requests():
+        users.run("alice", "-q", "follow", "--sync")
+        return group_command(users, "alice", "members", "friends")
+
+    dave = users.account("dave")
+    users.run("dave", "profile", "name", "David")
+    users.run("alice", "group", "rules", "friends", "join", "admins")
+    invitation = users.json("alice", "group", "invite", "friends")[0]["invitation"]
+    assert "Asked to join" in users.run("dave", "group", "join", invitation).stdout
+    state = requests()
+    assert (state["requests"], state["requestProfileNames"]) == ([dave], ["David"])
+    assert len(state["members"]) == 3
+
+    users.run("bob", "send", "friends", "not for dave")
+    assert "has yet to approve" in users.run("dave", "send", "friends-group", "hi", want=1).stderr
+    assert call(node.address, "GET", f"/v1/groups/{state['id']}/profile-keys",
+                token=users.token("dave")).status == 404
+    assert_refused(users, "bob", "role", "approve", "friends", dave)
+    users.run("dave", "group", "leave", "friends-group")
+    assert not requests()["requests"]
+    assert group_command(users, "dave", "join", invitation)["waiting"]
+    users.run("alice", "group", "deny", "friends", dave)
+    users.run("dave", "-q", "follow", "--sync")
+    assert not group_command(users, "dave", "members", "friends-group")["waiting"]
+
+    users.run("dave", "group", "join", invitation)
+    assert requests()["requests"] == [dave]
+    users.run("alice", "group", "approve", "friends", dave)
+    users.run("bob", "send", "friends", "welcome")
+    assert [text for author, text in texts(users, "dave", "friends-group")
+            if author != "me"] == ["welcome"]
+    history = users.run("carol", "history", "--sync", "friends").stdout
+    for notice in ("asked to join", "withdrew the request", "denied the", "approved the request"):
+        assert notice in history

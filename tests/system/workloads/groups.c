@@ -26,6 +26,7 @@ static struct group {
 	uint32_t replaced; /* users whose new identity needs approval */
 	uint32_t unasked;  /* users whom a non-contact has approved, which shows no invitation */
 	uint32_t invite_known; /* the creator's devices that existed when its link was created */
+	uint32_t asked;	       /* users who may be waiting for approval */
 	uint32_t promoted;     /* users whom the creator has tried to promote */
 	/* For each device, the users that it did not list as members at the latest restore. */
 	uint32_t unlisted[WORLD_DEVICES_MAX];
@@ -178,6 +179,46 @@ static void add_member(struct group *g, struct device *d, struct user *u)
 	complete_joining(g, u, signer);
 }
 
+/* The ledger reports any message that reaches the joiner before begin_joining(). */
+static void join_by_request(struct group *g, struct device *d, struct device *joiner)
+{
+	struct user *u = joiner->user;
+	struct signer signer = signer_of(d);
+	char *code = NULL;
+	uint64_t id;
+	int rv;
+
+	g->invite_known = 0;
+	if (AWAIT(d, quipu_group_set_rule, g->id, QUIPU_RULE_JOIN, true) ||
+	    AWAIT(d, quipu_group_invite, g->id, true, &code))
+		return;
+	FOR_USERS(other)
+		if (g->possible & BIT(other)) {
+			other->group_mates |= BIT(u);
+			u->group_mates |= BIT(other);
+		}
+	g->asked |= BIT(u);
+	rv = AWAIT(joiner, quipu_group_join, code, &id);
+	quipu_free(code);
+	task_sleep(random_below(5 * SECONDS));
+	if (rv || u->erased || u->reregistering || !device_is_active(joiner) || one_in(4))
+		return;
+	if (one_in(3)) {
+		rv = one_in(2) ? AWAIT(joiner, quipu_group_leave, g->id) :
+				 AWAIT(d, quipu_group_answer_request, g->id, u->id, false);
+		g->asked &= rv ? UINT32_MAX : ~BIT(u);
+		count("requests to join withdrawn or denied");
+		return;
+	}
+	begin_joining(g, u);
+	g->admitted_by[u->index] = signer;
+	if (AWAIT(d, quipu_group_answer_request, g->id, u->id, true))
+		g->doubtful |= BIT(u);
+	g->asked &= ~BIT(u) | g->doubtful;
+	g->members |= BIT(u) & ~g->doubtful;
+	count("requests to join approved");
+}
+
 static void join_by_code(struct group *g, struct device *d, struct device *joiner)
 {
 	struct user *u = joiner ? joiner->user : NULL;
@@ -185,7 +226,8 @@ static void join_by_code(struct group *g, struct device *d, struct device *joine
 	uint64_t id;
 
 	g->invite_known = 0;
-	if (!joiner || AWAIT(d, quipu_group_invite, g->id, true, &code) || u->erased)
+	if (!joiner || AWAIT(d, quipu_group_set_rule, g->id, QUIPU_RULE_JOIN, false) ||
+	    AWAIT(d, quipu_group_invite, g->id, true, &code) || u->erased)
 		return;
 	g->invite_known = devices_of(g->creator);
 	begin_joining(g, u);
@@ -254,7 +296,8 @@ static void change_group(void *arg)
 	struct device *d = random_device(g->creator);
 	struct user *u = random_user(g->creator);
 
-	if (knows_group(d, g) && !u->erased && !(g->departed & BIT(g->creator))) {
+	if (knows_group(d, g) && !u->erased && !(g->asked & BIT(u)) &&
+	    !(g->departed & BIT(g->creator))) {
 		trace("%s: changes group %016" PRIx64 " for %c", d->name, g->id, 'a' + u->index);
 		if (g->replaced & BIT(u))
 			approve(g, d, u);
@@ -266,6 +309,8 @@ static void change_group(void *arg)
 			set_title(g, d);
 		else if (g->possible & BIT(u))
 			remove_member(g, d, u);
+		else if (one_in(3) && devices_of(u))
+			join_by_request(g, d, u->primary);
 		else if (one_in(3))
 			join_by_code(g, d, random_device(u));
 		else
@@ -423,6 +468,9 @@ static void check_view(const struct group *g, const struct device *d,
 
 	for (size_t i = 0; i < view->n_members; i++)
 		listed |= BIT(user_of(view->members[i].account));
+	for (size_t i = 0; i < view->n_requests; i++)
+		expect(g->asked & BIT(user_of(view->requests[i])),
+		       "%s shows a request to join %016" PRIx64 " that has ended", d->name, g->id);
 	FOR_USERS(u)
 		expect(u->erased ?
 			       !(listed & BIT(u)) :

@@ -114,6 +114,33 @@ static const struct step {
 	{ "an admin replaces an identity", GROUPCHANGE_APPROVE, 1, .targets = { 2 } },
 	{ "approve a non-member", GROUPCHANGE_APPROVE, 1, .want = GROUP_NO_TARGET,
 	  .targets = { 9 } },
+	/* Under the rule 8, the link only allows a request, which an admin answers. */
+	{ "a link for requests", GROUPCHANGE_INVITE, 1, .data = "4" },
+	{ "admins admit", GROUPCHANGE_RULES, 1, .number = GROUPRULES_JOIN },
+	{ "join without asking", GROUPCHANGE_JOIN, 7, .invite = 52, .want = GROUP_FORBIDDEN },
+	{ "ask by another link", GROUPCHANGE_JOIN, 7, .number = 1, .invite = 51,
+	  .want = GROUP_BAD_INVITE },
+	{ "ask", GROUPCHANGE_JOIN, 7, .number = 1, .invite = 52 },
+	{ "ask again", GROUPCHANGE_JOIN, 7, .number = 1, .invite = 52,
+	  .want = GROUP_ALREADY_MEMBER },
+	{ "waiting: join", GROUPCHANGE_JOIN, 7, .invite = 52, .want = GROUP_FORBIDDEN },
+	{ "waiting: timer", GROUPCHANGE_TIMER, 7, .want = GROUP_FORBIDDEN },
+	{ "waiting: grant", GROUPCHANGE_APPROVE, 7, .number = 1, .want = GROUP_FORBIDDEN,
+	  .targets = { 7 } },
+	{ "a member grants", GROUPCHANGE_APPROVE, 6, .number = 1, .want = GROUP_FORBIDDEN,
+	  .targets = { 7 } },
+	{ "the waiting one re-registers", GROUPCHANGE_REREGISTERED, 7, .number = 2 },
+	{ "and is still waiting", GROUPCHANGE_APPROVE, 6, .want = GROUP_NO_TARGET,
+	  .targets = { 7 } },
+	{ "deny a member", GROUPCHANGE_REMOVE, 1, .number = 1, .want = GROUP_NO_TARGET,
+	  .targets = { 6 } },
+	{ "a member withdraws", GROUPCHANGE_LEAVE, 6, .number = 1, .want = GROUP_FORBIDDEN },
+	{ "deny, and the link stays", GROUPCHANGE_REMOVE, 1, .number = 1, .targets = { 7 } },
+	{ "ask after the denial", GROUPCHANGE_JOIN, 7, .number = 1, .invite = 52 },
+	{ "withdraw", GROUPCHANGE_LEAVE, 7, .number = 1 },
+	{ "ask after the withdrawal", GROUPCHANGE_JOIN, 7, .number = 1, .invite = 52 },
+	{ "grant", GROUPCHANGE_APPROVE, 1, .number = 1, .targets = { 7 } },
+	{ "granted: leave", GROUPCHANGE_LEAVE, 7, .want = GROUP_ACCEPTED },
 	/* A group without an admin cannot be joined. */
 	{ "remove two", GROUPCHANGE_REMOVE, 1, .targets = { 2, 6 } },
 	{ "link once more", GROUPCHANGE_INVITE, 1, .data = "3" },
@@ -235,6 +262,25 @@ static struct groupstate *new_group(void)
 	assert_int_equal(groupstate_apply(s, c), GROUP_ACCEPTED);
 	free(c);
 	return s;
+}
+
+static void test_requests_to_join_are_limited(void **state)
+{
+	struct step step = { "", GROUPCHANGE_INVITE, 1, .data = "2" };
+	struct groupchange *c = xmalloc(sizeof *c);
+	struct groupstate *s = new_group();
+
+	(void)state;
+	build_change(&step, s, c);
+	assert_int_equal(groupstate_apply(s, c), GROUP_ACCEPTED);
+	for (uint8_t i = 0; i <= GROUPSTATE_WAITING_MAX; i++) {
+		step = (struct step){ "", GROUPCHANGE_JOIN, 10 + i, .number = 1, .invite = 50 };
+		build_change(&step, s, c);
+		assert_int_equal(groupstate_apply(s, c),
+				 i < GROUPSTATE_WAITING_MAX ? GROUP_ACCEPTED : GROUP_FULL);
+	}
+	free(c);
+	free(s);
 }
 
 static int encode_and_decode(const struct groupchange *c)
@@ -633,6 +679,7 @@ int main(void)
 		cmocka_unit_test(test_forged_signatures_are_rejected),
 		cmocka_unit_test(test_change_must_extend_the_current_state),
 		cmocka_unit_test(test_member_and_size_limits),
+		cmocka_unit_test(test_requests_to_join_are_limited),
 		cmocka_unit_test(test_random_changes_preserve_invariants),
 		cmocka_unit_test(test_malformed_states_are_rejected),
 		cmocka_unit_test(test_send_permission_follows_membership_and_rules),

@@ -132,6 +132,7 @@ const struct view_rule view_rules[VIEW_RULES] = {
 	{ QUIPU_RULE_SEND, "write", "only admins can send messages" },
 	{ QUIPU_RULE_ADD, "add", "only admins can add members" },
 	{ QUIPU_RULE_INFO, "name", "only admins can change the name and timer" },
+	{ QUIPU_RULE_JOIN, "join", "an admin must approve those who join by invitation" },
 };
 
 static const char *name_or_you(struct app *a, uint64_t account)
@@ -179,10 +180,10 @@ const char *view_change(struct app *a, struct buf *b, const struct quipu_message
 		put_targets(a, b, "added", c);
 		break;
 	case QUIPU_GROUP_REMOVE:
-		put_targets(a, b, "removed", c);
+		put_targets(a, b, c->value ? "denied the request of" : "removed", c);
 		break;
 	case QUIPU_GROUP_APPROVE:
-		put_targets(a, b, "approved", c);
+		put_targets(a, b, c->value ? "approved the request of" : "approved", c);
 		break;
 	case QUIPU_GROUP_ROLE:
 		put_targets(a, b, "made", c);
@@ -201,10 +202,10 @@ const char *view_change(struct app *a, struct buf *b, const struct quipu_message
 		buf_puts(b, c->value ? "created an invitation" : "revoked the invitation");
 		break;
 	case QUIPU_GROUP_JOIN:
-		buf_puts(b, "joined by invitation");
+		buf_puts(b, c->value ? "asked to join" : "joined by invitation");
 		break;
 	case QUIPU_GROUP_LEAVE:
-		buf_puts(b, "left");
+		buf_puts(b, c->value ? "withdrew the request to join" : "left");
 		break;
 	case QUIPU_GROUP_EVICTED:
 		buf_printf(b, "%s removed by the server",

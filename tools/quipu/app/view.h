@@ -49,8 +49,8 @@ void view_message(struct app *a, const char *event, const struct quipu_message *
 /* Returns true if this device queued the message. */
 bool view_is_local(struct app *a, const struct quipu_message *m);
 
-/* The rules of a group. `name` is the action in `quipu group rules`; the last rule has none. */
-#define VIEW_RULES 3
+/* The rules of a group. `name` is the action in `quipu group rules`. */
+#define VIEW_RULES 4
 extern const struct view_rule {
 	enum quipu_rule bit;
 	const char *name, *text;

@@ -20,7 +20,7 @@ command_fn cmd_storage, cmd_storage_remove;
 command_fn cmd_group_create, cmd_group_list, cmd_group_members, cmd_group_add, cmd_group_remove,
 	cmd_group_leave, cmd_group_rename, cmd_group_timer, cmd_group_promote, cmd_group_demote,
 	cmd_group_rules, cmd_group_invite, cmd_group_join, cmd_group_invitations, cmd_group_accept,
-	cmd_group_decline, cmd_group_approve, cmd_group_describe;
+	cmd_group_decline, cmd_group_approve, cmd_group_describe, cmd_group_deny;
 command_fn cmd_contacts, cmd_contacts_add, cmd_contacts_remove, cmd_find, cmd_accept, cmd_block,
 	cmd_unblock;
 command_fn cmd_profile, cmd_profile_name, cmd_profile_picture, cmd_group_picture;

@@ -26,6 +26,7 @@ static const char *const role_names[] = { "", "member", "admin" };
 static void print_group_json(struct app *a, const struct quipu_group *g)
 {
 	json_t *o = view_parse(quipu_group_json(g)), *members = json_object_get(o, "members");
+	json_t *names = json_array();
 
 	for (size_t i = 0; i < g->n_members; i++) {
 		json_t *member = json_array_get(members, i);
@@ -37,6 +38,14 @@ static void print_group_json(struct app *a, const struct quipu_group *g)
 				    view_string(profile ? profile->name : ""));
 		quipu_free(profile);
 	}
+	for (size_t i = 0; i < g->n_requests; i++) {
+		struct quipu_profile *profile;
+
+		quipu_get_profile(a->q, g->requests[i], &profile, NULL);
+		json_array_append_new(names, view_string(profile ? profile->name : ""));
+		quipu_free(profile);
+	}
+	json_object_set_new(o, "requestProfileNames", names);
 	view_print_event("group", view_add_name(a, o, "name", g->id));
 }
 
@@ -45,6 +54,11 @@ static void print_group_text(struct app *a, const struct quipu_group *g)
 	struct buf text = BUF_INIT;
 	struct table t;
 
+	if (g->waiting) {
+		puts("waiting until an admin approves your request to join; "
+		     "`quipu group leave` withdraws it");
+		return;
+	}
 	/* The prefix keeps a description from passing for the lines below it. */
 	for (const char *line = g->description; *line; line += *line == '\n') {
 		size_t n = strcspn(line, "\n");
@@ -60,12 +74,17 @@ static void print_group_text(struct app *a, const struct quipu_group *g)
 		table_cell(&t, "%s%s", role_names[m->role],
 			   m->unapproved ? " (awaiting approval)" : "");
 	}
+	for (size_t i = 0; i < g->n_requests; i++) {
+		table_cell(&t, "%s", view_name(a, g->requests[i]));
+		table_cell(&t, "asks to join");
+	}
 	table_print(&t, stdout);
 	for (size_t i = 0; i < VIEW_RULES; i++)
 		if (g->rules & view_rules[i].bit)
 			puts(view_rules[i].text);
 	if (g->has_invitation)
-		puts("anyone with the invitation can join");
+		printf("anyone with the invitation can %sjoin\n",
+		       g->rules & QUIPU_RULE_JOIN ? "ask to " : "");
 }
 
 static int show_group(struct app *a, uint64_t id)
@@ -234,6 +253,31 @@ int cmd_group_remove(struct app *a, char **argv)
 	return complete(a, &c);
 }
 
+static bool is_waiting(struct app *a, uint64_t group, uint64_t account)
+{
+	struct quipu_group *g;
+	bool waiting;
+
+	if (quipu_get_group(a->q, group, &g, NULL))
+		return false;
+	waiting = g->waiting && account == quipu_account(a->q)->id;
+	for (size_t i = 0; i < g->n_requests; i++)
+		waiting |= g->requests[i] == account;
+	quipu_free(g);
+	return waiting;
+}
+
+int cmd_group_deny(struct app *a, char **argv)
+{
+	struct change c;
+	int rv = prepare(a, &c, argv[0], argv + 1);
+
+	if (rv)
+		return rv;
+	quipu_group_answer_request(a->q, c.group, c.accounts[0], false, &c.op);
+	return complete(a, &c);
+}
+
 int cmd_group_approve(struct app *a, char **argv)
 {
 	struct change c;
@@ -241,7 +285,10 @@ int cmd_group_approve(struct app *a, char **argv)
 
 	if (rv)
 		return rv;
-	quipu_group_approve(a->q, c.group, c.accounts[0], &c.op);
+	if (is_waiting(a, c.group, c.accounts[0]))
+		quipu_group_answer_request(a->q, c.group, c.accounts[0], true, &c.op);
+	else
+		quipu_group_approve(a->q, c.group, c.accounts[0], &c.op);
 	if (app_await_online(a, &c.op))
 		return a->status;
 	if (strcmp(c.op.error.name, "identity-changed") != 0)
@@ -350,7 +397,7 @@ int cmd_group_rules(struct app *a, char **argv)
 	for (const struct view_rule *r = view_rules; r < view_rules + VIEW_RULES; r++)
 		if (strcmp(argv[1], r->name) == 0)
 			return set_rule(a, argv[0], r->bit, argv[2]);
-	return cli_usage_error("invalid action \"%s\": expected write, add or name", argv[1]);
+	return cli_usage_error("invalid action \"%s\": expected write, add, name or join", argv[1]);
 }
 
 int cmd_group_timer(struct app *a, char **argv)
@@ -442,7 +489,9 @@ int cmd_group_join(struct app *a, char **argv)
 	rv = app_wait(a, &c.op);
 	/* The local name can differ from the title. */
 	if (!rv && !a->opt.quiet && !a->opt.json)
-		printf("Joined. The group is saved as %s\n", view_name(a, c.group));
+		printf("%s. The group is saved as %s\n",
+		       is_waiting(a, c.group, quipu_account(a->q)->id) ? "Asked to join" : "Joined",
+		       view_name(a, c.group));
 	return rv ? rv : complete(a, &c);
 }
 

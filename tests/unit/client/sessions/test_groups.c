@@ -351,6 +351,35 @@ static void invite_link_works_until_revoked(void **state)
 	assert_int_equal(f->devices[3].alarms, 0);
 }
 
+/* The fixture's server copies every message to a waiting member, as a hostile one would. */
+static void waiting_member_gets_no_key_until_an_admin_approves_it(void **state)
+{
+	struct sessions_fixture *f = *state;
+	const struct sessions_group_request rule = { .action = GROUPCHANGE_RULES,
+						     .number = GROUPRULES_JOIN };
+	const struct sessions_group_request grant = { .action = GROUPCHANGE_APPROVE,
+						      .accounts = &f->devices[3].account,
+						      .n = 1,
+						      .number = GROUPCHANGE_REQUEST };
+	struct invitation i;
+
+	assert_string_equal(request_change(f, 0, &rule), "");
+	assert_string_equal(invite(f, 0, &i), "");
+	assert_string_equal(join(f, 3, &i), "");
+	assert_string_equal(join(f, 3, &i), "");
+	fixture_crash_device(f, 1, SIZE_MAX);
+	assert_true(groupstate_is_waiting(group_state_on(f, 1), f->devices[3].account));
+	fixture_send_group_text(f, 1, f->group, "secret");
+	fixture_send_group_text(f, 3, f->group, "let me in");
+	fixture_advance_ms(f, 200000);
+	assert_string_equal(f->devices[3].problem, "waiting");
+	assert_string_equal(request_change(f, 1, &grant), "role");
+	assert_string_equal(request_change(f, 0, &grant), "");
+	fixture_send_group_text(f, 1, f->group, "welcome");
+	fixture_advance_ms(f, 200000);
+	assert_string_equal(received_text(&f->devices[3]), "?\nwelcome\n");
+}
+
 /* Removing a member revokes the link, which that member may know. A new link allows rejoining. */
 static void removed_member_needs_a_new_invite_link(void **state)
 {
@@ -443,6 +472,7 @@ int main(void)
 		T(change_commits_to_the_description),
 		T(change_is_applied_once_when_the_response_is_lost),
 		T(invite_link_works_until_revoked),
+		T(waiting_member_gets_no_key_until_an_admin_approves_it),
 		T(removed_member_needs_a_new_invite_link),
 		T(history_from_a_group_member_is_rejected),
 		T(malformed_chat_message_is_delivered_as_such),
