@@ -227,3 +227,34 @@ test('members who do not know each other see their names', async ({ newUser }) =
   for (const name of ['Carol', 'Dan'])
     await expect(page.getByRole('option', { name })).toBeVisible();
 });
+
+test('a description is shown as plain text, and follows the rule for the info', async ({
+  newUser,
+}) => {
+  const [alice, bob] = await Promise.all([newUser('Alice'), newUser('Bob')]);
+  await introduce(alice, bob);
+  const group = await alice.engine.groupCreate({ title: 'Hikers', members: [bob.id] });
+  const [alices, bobs] = [screenOf(alice.page), screenOf(bob.page)];
+  for (const screen of [alices, bobs]) {
+    await screen.row('Hikers').click();
+    await screen.main.getByRole('button', { name: 'Chat info' }).click();
+  }
+  await alices.details.getByRole('button', { name: 'Add a description' }).click();
+  await alices.dialog.getByRole('textbox').fill('x'.repeat(2049));
+  await alices.answer('Save');
+  await expect(alices.dialog.getByRole('alert')).toHaveText('The description is too long.');
+  await alices.dialog.getByRole('textbox').fill(`Sundays at nine\n${MARKUP}`);
+  await checkScreen(alice.page, 'groups-description-edit');
+  await alices.answer('Save');
+  await expect(bobs.details).toContainText('Sundays at nine');
+  await bobs.expectInert();
+  await expect(bobs.main).toContainText('changed the group name, picture or description');
+  await checkScreen(bob.page, 'groups-description');
+
+  await alice.engine.groupSetRule({ group, rule: 'info', adminsOnly: true });
+  await expect(bobs.details.getByRole('button', { name: 'Edit description' })).toBeHidden();
+  await alices.details.getByRole('button', { name: 'Edit description' }).click();
+  await alices.dialog.getByRole('textbox').fill('');
+  await alices.answer('Save');
+  await expect(bobs.details).not.toContainText('Description');
+});

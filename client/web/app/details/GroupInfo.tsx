@@ -1,8 +1,8 @@
-// The details page of a group: its title, picture, members and rules.
+// The details page of a group: its info, members and rules.
 import { Camera, Image, Link, LogOut, Pencil, Trash2, UserPlus } from 'lucide-react';
 import { useState } from 'react';
 import { Avatar } from '../avatar/Avatar';
-import { askText } from '../ui/forms';
+import { askLines, askText } from '../ui/forms';
 import { whenOnline } from '../chats/model';
 import { pickContacts } from '../chats/pickers';
 import type { Conversation, Group, Id, Rule } from '../engine/api';
@@ -83,6 +83,34 @@ const rename = (chat: Conversation) =>
       whenOnline(() => engine.groupSetInfo({ group: chat.id, title: plainName(title) })),
   });
 
+function Description({ group, editable }: { group: Group; editable: boolean }) {
+  const { id, description } = group;
+  const action = t(description ? 'description.edit' : 'description.add');
+  const edit = () =>
+    askLines({
+      title: action,
+      text: t('description.text'),
+      label: t('description.title'),
+      initial: description,
+      optional: true,
+      submit: async (text) => {
+        if (text.trim() !== description)
+          await whenOnline(() => engine.groupSetInfo({ group: id, description: text.trim() }));
+      },
+    });
+  if (!description && !editable) return null;
+  return (
+    <Section title={t('description.title')}>
+      {description && (
+        <p className="details-description" dir="auto">
+          {description}
+        </p>
+      )}
+      {editable && <Row icon={Pencil} title={action} onClick={edit} />}
+    </Section>
+  );
+}
+
 async function addMembers({ id, members }: Group) {
   const present = new Set(members.map(({ account }) => account));
   const accounts = await pickContacts(t('details.addMembers'), t('chats.add'), present);
@@ -118,6 +146,7 @@ export function GroupInfo({ chat }: { chat: Conversation }) {
           <Tile icon={Pencil} label={t('details.rename')} onClick={() => rename(chat)} />
         )}
       </Summary>
+      {group && <Description group={group} editable={editable} />}
       <MediaSection />
       {group && (
         <>

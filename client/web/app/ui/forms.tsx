@@ -9,6 +9,8 @@ interface Question<T> {
   text?: string;
   action?: string;
   initial: T;
+  /** An empty text can be submitted. */
+  optional?: boolean;
   submit: (value: T) => Promise<unknown>;
 }
 type Control<T> = (value: T, set: (value: T) => void) => ReactNode;
@@ -27,7 +29,13 @@ function FormDialog<T>(
       actions={
         <>
           <Button onClick={() => close()}>{t('common.cancel')}</Button>
-          <Button variant="primary" type="submit" form={id} busy={busy} disabled={value === ''}>
+          <Button
+            variant="primary"
+            type="submit"
+            form={id}
+            busy={busy}
+            disabled={value === '' && !props.optional}
+          >
             {action}
           </Button>
         </>
@@ -56,6 +64,20 @@ export const askText = ({ label, ...form }: Question<string> & { label: string }
       onFocus={(e) => e.target.select()}
       onChange={(e) => set(e.target.value)}
     />
+  ));
+
+/** Like askText(), for a text of several lines. */
+export const askLines = ({ label, ...form }: Question<string> & { label: string }) =>
+  showForm(form, (value, set) => (
+    <div className="field">
+      <textarea
+        aria-label={label}
+        rows={6}
+        value={value}
+        dir="auto"
+        onChange={(e) => set(e.target.value)}
+      />
+    </div>
   ));
 
 /** The value is a local date such as "2030-01-31", and at most `initial`. */
