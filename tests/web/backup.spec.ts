@@ -209,3 +209,39 @@ test('the number is changed, and the account is deleted', async ({ server, newUs
   await expect(page.getByRole('heading', { name: 'Welcome to Quipu' })).toBeVisible();
   await expect.poll(found, POLL).toEqual([null, null]);
 });
+
+test('a linked device becomes the primary one, and continues the backup', async ({
+  newUser,
+  newDevice,
+}) => {
+  const [phone, bob, laptop] = await Promise.all([newUser('Alice'), newUser('Bob'), newDevice()]);
+  await introduce(phone, bob);
+  await phone.send(bob.id, 'Before');
+  await bob.engine.refreshKeys({ account: phone.id });
+  const safety = await bob.engine.getSafetyNumber({ account: phone.id });
+  await openSettings(phone.page, /^Backup/);
+  await button(phone.page, 'Turn on backup').click();
+  await acceptKey(phone.page);
+  await expect.poll(async () => (await phone.engine.getBackup()).timeMs, POLL).toBeGreaterThan(0);
+  const { key } = await phone.engine.getBackup();
+  await laptop.linkTo(phone);
+  await phone.engine.renameDevice({ device: 2, name: 'Work laptop' });
+
+  await openSettings(phone.page, /^Linked devices/);
+  await phone.page.getByRole('button', { name: /Work laptop/ }).click();
+  await phone.page.getByRole('menuitem', { name: 'Make primary device' }).click();
+  await checkScreen(phone.page, 'primary-transfer');
+  await button(phone.page.getByRole('dialog'), 'Make primary device').click();
+  await expect(phone.page.getByText(/is now your primary device/)).toBeVisible();
+  await expect(button(phone.page, 'Link a device')).toBeHidden();
+  expect(await phone.engine.getBackup()).toMatchObject({ state: 'off', key: '' });
+
+  await laptop.engine.runBackup();
+  expect(await laptop.engine.getBackup()).toMatchObject({ state: 'on', key, problem: null });
+  await openSettings(laptop.page, /^Linked devices/);
+  await expect(button(laptop.page, 'Link a device')).toBeVisible();
+  await openSettings(laptop.page, /PIN/);
+  await expect(laptop.page.getByText(/previous primary device still applies/)).toBeVisible();
+  await bob.engine.refreshKeys({ account: phone.id });
+  expect(await bob.engine.getSafetyNumber({ account: phone.id })).toEqual(safety);
+});

@@ -8,8 +8,10 @@ export async function rememberNumber(number: string): Promise<void> {
   await engine.setValue({ key: await ownKey(), value: await engine.normalizeNumber({ number }) });
 }
 
-/** Returns undefined on a linked device. */
+/** The engine has the number too, once the primary device has been online with it. */
 export async function readNumber(): Promise<string | undefined> {
   const key = await ownKey();
-  return (await engine.getValues({ prefix: key }))[key];
+  const { account } = await engine.getStatus();
+  const shared = (await engine.getPeer({ id: account! })).number;
+  return shared || (await engine.getValues({ prefix: key }))[key];
 }

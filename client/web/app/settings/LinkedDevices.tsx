@@ -1,9 +1,10 @@
 // The page that lists, renames, links and removes the account's devices.
 // prettier-ignore
 import {
-  EllipsisVertical, Laptop, MonitorSmartphone, Pencil, Plus, Smartphone, SquareTerminal, Tablet, Trash2,
+  EllipsisVertical, KeyRound, Laptop, MonitorSmartphone, Pencil, Plus, Smartphone, SquareTerminal,
+  Tablet, Trash2,
 } from 'lucide-react';
-import { useEffect } from 'react';
+import { useEffect, useState } from 'react';
 import { isPrimary } from '../account/devices';
 import { resetKeyLog } from '../account/keyLog';
 import { linkOtherDevice } from '../account/LinkOtherDevice';
@@ -12,12 +13,12 @@ import { engine, onEvent } from '../engine/client';
 import { t } from '../i18n';
 import { formatDay, formatFullDate, formatNumber } from '../i18n/format';
 import { useMe } from '../state/session';
-import { Button, IconButton, Row, Section } from '../ui/controls';
-import { confirm } from '../ui/dialog';
+import { Button, ErrorText, IconButton, Row, Section, useAction } from '../ui/controls';
+import { confirm, Dialog, showDialog } from '../ui/dialog';
 import { askText } from '../ui/forms';
 import { Menu } from '../ui/Menu';
 import { isolate, plainName } from '../ui/text';
-import { showError } from '../ui/toast';
+import { showError, showToast } from '../ui/toast';
 import { Hint, Intro, useLoaded } from './parts';
 
 const ICONS = {
@@ -50,7 +51,42 @@ async function remove(device: Device) {
   if (confirmed) await engine.removeDevice({ device: device.id });
 }
 
-function describeOrigin({ primary, addedMs }: Device) {
+function TransferDialog({ device, close }: { device: Device; close: () => void }) {
+  const { busy, error, run } = useAction();
+  const [abort] = useState(() => new AbortController());
+  const name = isolate(nameOf(device));
+  const cancel = () => (abort.abort(), close());
+  async function transfer() {
+    await engine.transferPrimary({ device: device.id }, abort.signal);
+    showToast(t('primary.done', { name }));
+    close();
+  }
+  return (
+    <Dialog
+      title={t('primary.title', { name })}
+      onClose={cancel}
+      actions={
+        <>
+          <Button onClick={cancel} data-autofocus>
+            {t('common.cancel')}
+          </Button>
+          <Button variant="primary" busy={busy} onClick={() => run(transfer)}>
+            {t('primary.make')}
+          </Button>
+        </>
+      }
+    >
+      <p>{t('primary.text')}</p>
+      <ErrorText error={error} />
+    </Dialog>
+  );
+}
+
+const makePrimary = (device: Device) =>
+  showDialog((close) => <TransferDialog device={device} close={() => close()} />);
+
+function describeOrigin({ primary, nextPrimary, addedMs }: Device) {
+  if (nextPrimary) return t('primary.next');
   if (primary) return t('settings.devices.primary');
   return addedMs
     ? t('settings.devices.linkedOn', { date: formatFullDate(addedMs) })
@@ -91,6 +127,12 @@ function DeviceRow(props: { device: Device; removable: boolean; onChange: () => 
         <Menu
           items={[
             { icon: Pencil, label: t('details.rename'), onSelect: run(rename) },
+            removable &&
+              !device.nextPrimary && {
+                icon: KeyRound,
+                label: t('primary.make'),
+                onSelect: run(makePrimary),
+              },
             removable && {
               icon: Trash2,
               label: t('settings.devices.remove'),

@@ -148,17 +148,18 @@ export function Pin() {
     await setPin(null).then(() => report('settings.pin.removed'), showError);
   }
   if (!value) return fallback;
+  const known = value.locked ? 'settings.pin.on' : 'settings.pin.off';
   return (
     <>
       <Intro
         icon={value.locked ? ShieldCheck : KeyRound}
-        title={value.primary ? t(value.locked ? 'settings.pin.on' : 'settings.pin.off') : ''}
+        title={value.primary ? t(value.locked === undefined ? 'primary.pinUnknown' : known) : ''}
         text={t('account.pin.text')}
       />
       {value.primary ? (
         <Form className="settings-form" onSubmit={submit}>
           {fields}
-          {value.locked && (
+          {value.locked !== false && (
             <Button variant="text" data-danger onClick={remove}>
               {t('settings.pin.remove')}
             </Button>
