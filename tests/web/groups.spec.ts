@@ -258,3 +258,42 @@ test('a description is shown as plain text, and follows the rule for the info', 
   await alices.answer('Save');
   await expect(bobs.details).not.toContainText('Description');
 });
+
+test('a joiner waits until an admin answers', async ({ newUser }) => {
+  const [alice, bob] = await Promise.all([newUser('Alice'), newUser('Bob')]);
+  const group = await alice.engine.groupCreate({ title: 'Hikers', members: [] });
+  const code = await alice.engine.groupInvite({ group, replace: false });
+  const [alices, bobs] = [screenOf(alice.page), screenOf(bob.page)];
+  await alices.row('Hikers').click();
+  await alices.main.getByRole('button', { name: 'Chat info' }).click();
+  await alices.details.getByRole('switch', { name: 'Admins approve who joins by link' }).check();
+  await expect(alices.main).toContainText('You changed');
+  const withdraw = bobs.main.getByRole('button', { name: 'Withdraw request' });
+  const ask = async () => {
+    await bob.page.evaluate((code) => (location.hash = `#join=${code}`), code);
+    await bobs.dialog.getByRole('button', { name: /^Join/ }).click();
+    await expect(withdraw).toBeVisible();
+    await expect(alices.main).toContainText('Requests to join: 1');
+  };
+
+  await ask();
+  await checkScreen(bob.page, 'groups-waiting');
+  await withdraw.click();
+  await expect(alices.main).toContainText('withdrew the request to join');
+  await expect(alices.details).not.toContainText('Requests to join');
+
+  await ask();
+  await expect(alices.details.getByRole('button', { name: /Approve .*Bob/ })).toBeVisible();
+  await checkScreen(alice.page, 'groups-requests');
+  await alices.details.getByRole('button', { name: /Deny .*Bob/ }).click();
+  await expect(bobs.main).toContainText('An admin denied your request');
+
+  await ask();
+  await alice.send(group, 'Too early');
+  await alices.details.getByRole('button', { name: /Approve .*Bob/ }).click();
+  await expect(bobs.main.getByRole('textbox')).toBeVisible();
+  await alice.send(group, 'Welcome');
+  await expect(bobs.main).toContainText('Welcome');
+  const { items } = await bob.engine.getMessages({ conversation: group });
+  expect(items.filter((m) => !m.change).map((m) => m.text)).toEqual(['Welcome']);
+});

@@ -1,6 +1,7 @@
 // The reasons why a user cannot write in a conversation.
 import type { ReactElement } from 'react';
 import { RequestBar } from '../chats/RequestBar';
+import { WaitingNotice } from '../details/Requests';
 import { showSafetyNumber, useSafetyNumber } from '../details/SafetyNumber';
 import type { Conversation } from '../engine/api';
 import { t } from '../i18n';
@@ -21,6 +22,7 @@ export function useRestriction(conversation: Conversation): ReactElement | null 
       {action}
     </div>
   );
+  if (group?.waiting) return <WaitingNotice group={id} />;
   if (conversation.left || group?.role === 'none') return notice('left');
   if (request || invitation || blocked) return <RequestBar conversation={conversation} />;
   if (group?.members.some((m) => m.account === me && m.unapproved)) return notice('unapproved');

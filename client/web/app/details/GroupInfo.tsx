@@ -17,8 +17,9 @@ import { isolate, plainName } from '../ui/text';
 import { showInviteLink } from './InviteLink';
 import { changeGroup, isAdmin, isAllowed, isOnlyAdmin, Members } from './Members';
 import { EraseRows, MediaSection, Summary, Tile, TimerRow } from './parts';
+import { Requests } from './Requests';
 
-const RULES: Rule[] = ['send', 'info', 'add'];
+const RULES: Rule[] = ['send', 'info', 'add', 'join'];
 
 function GroupPicture({ id, editable }: { id: Id; editable: boolean }) {
   const present = !!usePeer(id)?.picture;
@@ -134,7 +135,7 @@ export function GroupInfo({ chat }: { chat: Conversation }) {
   const editable = isAllowed(group, 'info');
   const subtitle = group
     ? t('details.memberCount', { count: group.members.length })
-    : t(known ? 'details.notMember' : 'details.groupPending');
+    : t(known?.waiting ? 'joining.waiting' : known ? 'details.notMember' : 'details.groupPending');
   return (
     <>
       <Summary
@@ -146,6 +147,7 @@ export function GroupInfo({ chat }: { chat: Conversation }) {
           <Tile icon={Pencil} label={t('details.rename')} onClick={() => rename(chat)} />
         )}
       </Summary>
+      {group && <Requests group={group} />}
       {group && <Description group={group} editable={editable} />}
       <MediaSection />
       {group && (

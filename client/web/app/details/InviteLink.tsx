@@ -48,7 +48,9 @@ function InviteDialog({ group, close }: { group: Group; close: () => void }) {
 
   return (
     <Dialog title={t('details.invite.title')} className="details-dialog" onClose={close}>
-      <p className="dialog-note">{t('details.invite.text')}</p>
+      <p className="dialog-note">
+        {t(group.rules.includes('join') ? 'joining.linkText' : 'details.invite.text')}
+      </p>
       {link && (
         <>
           <QrCode text={link} label={t('details.invite.qr')} />

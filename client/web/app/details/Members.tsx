@@ -22,7 +22,7 @@ import { showSafetyNumber } from './SafetyNumber';
 
 const FIRST_PAGE = 12;
 const PAGE = 100;
-const ID_DIGITS = 6;
+export const ID_DIGITS = 6;
 const RANK: Record<Role, number> = { none: 0, member: 1, admin: 2 };
 
 type Member = Group['members'][number];

@@ -27,6 +27,8 @@ const PREVIEW_CHARS = 200;
 const NAMED_TARGETS_MAX = 4;
 // The `value` of a role change is an enum quipu_role (client/quipu.h).
 const ROLE_ADMIN = 2;
+// With a `value`, these concern a request to join.
+const REQUEST_ACTIONS = ['join', 'leave', 'approve', 'remove'];
 
 type NameOf = (id: Id) => string;
 
@@ -45,6 +47,10 @@ function describeChange({ action, value, targets }: GroupChange, message: Messag
   if (count) names.push(t('timeline.others', { number: formatNumber(count) }));
   const values = { name: isolate(nameOf(message.author)), targets: formatList(names) };
   const aboutMe = targets.includes(getMe());
+  if (value && REQUEST_ACTIONS.includes(action)) {
+    const person = aboutMe ? 'toYou' : message.author === getMe() ? 'byYou' : 'byOther';
+    return t(`joining.${person}.${action}`, values);
+  }
   switch (action) {
     case 'add':
     case 'remove':

@@ -4,6 +4,7 @@ import { useState, type DragEvent } from 'react';
 import { attachFiles, startReply } from '../composer/actions';
 import { Composer } from '../composer/Composer';
 import { useRestriction } from '../composer/restriction';
+import { RequestsBar } from '../details/Requests';
 import type { Conversation, Id, Message } from '../engine/api';
 import { t } from '../i18n';
 import { Viewer } from '../media/Viewer';
@@ -73,6 +74,7 @@ function Chat({ conversation }: { conversation: Conversation }) {
         <Header conversation={conversation} />
       )}
       <PinnedBar conversation={conversation.id} canSend={!restriction} />
+      {conversation.isGroup && <RequestsBar id={conversation.id} />}
       <Timeline conversation={conversation} canSend={!restriction} />
       {restriction && hasVoiceNote && (
         <div className="composer">
