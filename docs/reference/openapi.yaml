@@ -3619,6 +3619,8 @@ paths:
                           type: string
                         unapproved:
                           type: boolean
+                        waiting:
+                          type: boolean
                       required:
                       - account
                       - role
