@@ -88,13 +88,18 @@ static void admit(struct groupstate *s, uint64_t account, struct group_identity 
 	s->roles[i] = GROUP_ROLE_MEMBER;
 	s->identities[i] = identity;
 	s->admitted[i] = identity.list_epoch;
-	s->waiting[i] = false;
+	s->waiting[i] = 0;
 }
 
-static void add_waiting(struct groupstate *s, uint64_t account)
+static uint64_t requester_tag(const uint8_t fingerprint[DEVLIST_FINGERPRINT_LEN])
 {
-	admit(s, account, no_identity);
-	s->waiting[member_index(s, account)] = true;
+	return get_u64(fingerprint) | 1;
+}
+
+static void add_waiting(struct groupstate *s, const struct groupchange *request)
+{
+	admit(s, request->actor, no_identity);
+	s->waiting[member_index(s, request->actor)] = requester_tag(request->list.fingerprint);
 }
 
 static void remove_member(struct groupstate *s, uint64_t account)
@@ -111,7 +116,7 @@ static void remove_member(struct groupstate *s, uint64_t account)
 	s->roles[s->n] = 0;
 	s->identities[s->n] = no_identity;
 	s->admitted[s->n] = 0;
-	s->waiting[s->n] = false;
+	s->waiting[s->n] = 0;
 }
 
 static void set_role(struct groupstate *s, uint64_t account, enum group_member_role role)
@@ -168,6 +173,16 @@ static enum group_verdict check_targets(const struct groupstate *s, const struct
 	return GROUP_ACCEPTED;
 }
 
+static enum group_verdict check_grant(const struct groupstate *s, const struct groupchange *c)
+{
+	enum group_verdict v = check_targets(s, c);
+
+	if (v == GROUP_ACCEPTED && s->waiting[member_index(s, c->targets[0])] !=
+					   requester_tag(c->identities[0].fingerprint))
+		return GROUP_NO_TARGET;
+	return v;
+}
+
 static enum group_verdict check_join(const struct groupstate *s, const struct groupchange *c)
 {
 	enum group_verdict v = groupstate_unapproved(s, c->actor) ?
@@ -185,7 +200,7 @@ static enum group_verdict check_join(const struct groupstate *s, const struct gr
 	if (groupstate_is_waiting(s, c->actor))
 		return GROUP_ALREADY_MEMBER;
 	for (uint32_t i = 0; i < s->n; i++)
-		waiting += s->waiting[i];
+		waiting += s->waiting[i] != 0;
 	return waiting < GROUPSTATE_WAITING_MAX ? GROUP_ACCEPTED : GROUP_FULL;
 }
 
@@ -246,7 +261,7 @@ static enum group_verdict validate_change(const struct groupstate *s, const stru
 		return check_join(s, c);
 	case GROUPCHANGE_APPROVE:
 		if (groupchange_concerns_request(c) || groupstate_is_waiting(s, c->targets[0]))
-			return check_targets(s, c);
+			return check_grant(s, c);
 		return groupstate_unapproved(s, c->targets[0]) ? GROUP_ACCEPTED :
 								 check_targets(s, c);
 	case GROUPCHANGE_REMOVE:
@@ -278,7 +293,7 @@ static void apply_change(struct groupstate *s, const struct groupchange *c)
 		return;
 	case GROUPCHANGE_JOIN:
 		if (groupchange_concerns_request(c))
-			add_waiting(s, c->actor);
+			add_waiting(s, c);
 		else
 			admit(s, c->actor, group_identity_of(&c->list));
 		return;
@@ -395,6 +410,8 @@ void groupstate_encode(struct buf *out, const struct groupstate *s)
 		buf_u8(out, s->waiting[i] ? 0 : s->roles[i]);
 		group_identity_put(out, &s->identities[i]);
 		buf_u32(out, s->admitted[i]);
+		if (s->waiting[i])
+			buf_u64(out, s->waiting[i]);
 	}
 }
 
@@ -407,11 +424,13 @@ static void get_members(struct cursor *c, struct groupstate *s)
 	for (i = 0; i < n && !c->bad; i++) {
 		s->members[i] = cursor_u64(c);
 		s->roles[i] = cursor_u8(c);
-		s->waiting[i] = !s->roles[i];
-		if (s->waiting[i])
-			s->roles[i] = GROUP_ROLE_MEMBER;
 		group_identity_get(c, &s->identities[i]);
 		s->admitted[i] = cursor_u32(c);
+		if (!s->roles[i]) {
+			s->roles[i] = GROUP_ROLE_MEMBER;
+			s->waiting[i] = cursor_u64(c);
+			c->bad |= !s->waiting[i];
+		}
 		if (s->members[i] <= (i ? s->members[i - 1] : 0) || s->members[i] >> 63 ||
 		    (s->waiting[i] && s->identities[i].list_epoch) ||
 		    s->roles[i] >

@@ -24,8 +24,8 @@
  * admin is re-registered.
  *
  * A request to join makes its actor a waiting member, which is also unapproved. Only an admin may
- * grant or deny it, and a denial keeps the invite key. A withdrawal needs no identity, because it
- * does no more than an eviction.
+ * grant or deny it. A grant admits only the identity that has asked, and a denial keeps the invite
+ * key. A withdrawal needs no identity, because it does no more than an eviction.
  *
  * The state is encoded with little-endian integers:
  *
@@ -33,7 +33,7 @@
  *   table key hash[32], departed u8, length-prefixed title,
  *   n varint, n x { account u64 (ascending), role u8, identity, admitted u32 }
  *
- * The role of a waiting member is encoded as 0. */
+ * The role of a waiting member is encoded as 0, and its entry ends with `waiting` (u64). */
 #ifndef QUIPU_BASE_PROTO_GROUP_RULES_H
 #define QUIPU_BASE_PROTO_GROUP_RULES_H
 
@@ -41,8 +41,9 @@
 
 #define GROUPSTATE_MEMBERS_MAX 1024
 #define GROUPSTATE_WAITING_MAX 64 /* of those members */
-#define GROUPSTATE_BYTES_MAX \
-	(117 + 2 + GROUPCHANGE_DATA_MAX + 2 + GROUPSTATE_MEMBERS_MAX * (13 + GROUP_IDENTITY_LEN))
+#define GROUPSTATE_BYTES_MAX                                                                       \
+	(117 + 2 + GROUPCHANGE_DATA_MAX + 2 + GROUPSTATE_MEMBERS_MAX * (13 + GROUP_IDENTITY_LEN) + \
+	 GROUPSTATE_WAITING_MAX * 8)
 
 /* Bits of groupstate.rules. Each restricts an operation to admins. */
 enum {
@@ -71,7 +72,8 @@ struct groupstate {
 	uint8_t roles[GROUPSTATE_MEMBERS_MAX];	  /* enum group_member_role values. */
 	struct group_identity identities[GROUPSTATE_MEMBERS_MAX];
 	uint32_t admitted[GROUPSTATE_MEMBERS_MAX]; /* The list epoch at the admission. */
-	bool waiting[GROUPSTATE_MEMBERS_MAX];
+	/* Of a waiting member, a nonzero prefix of the fingerprint that signed its request. */
+	uint64_t waiting[GROUPSTATE_MEMBERS_MAX];
 };
 
 /* The results of applying a change, each with the problem type returned to the client. */

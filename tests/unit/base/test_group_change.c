@@ -37,6 +37,7 @@ static const struct step {
 	uint8_t invite; /* seed of the invite key that signs a join */
 	enum group_verdict want;
 	uint64_t targets[4];
+	bool other_key; /* the first target is admitted with an identity other than its own */
 } scenario[] = {
 	/* Creating the group and adding members. */
 	{ "to an empty shard", GROUPCHANGE_ADD, 1, .want = GROUP_UNKNOWN, .targets = { 2 } },
@@ -139,6 +140,8 @@ static const struct step {
 	{ "ask after the denial", GROUPCHANGE_JOIN, 7, .number = 1, .invite = 52 },
 	{ "withdraw", GROUPCHANGE_LEAVE, 7, .number = 1 },
 	{ "ask after the withdrawal", GROUPCHANGE_JOIN, 7, .number = 1, .invite = 52 },
+	{ "grant to another key", GROUPCHANGE_APPROVE, 1, .number = 1, .want = GROUP_NO_TARGET,
+	  .targets = { 7 }, .other_key = true },
 	{ "grant", GROUPCHANGE_APPROVE, 1, .number = 1, .targets = { 7 } },
 	{ "granted: leave", GROUPCHANGE_LEAVE, 7, .want = GROUP_ACCEPTED },
 	/* A group without an admin cannot be joined. */
@@ -179,6 +182,13 @@ static void build_change(const struct step *p, const struct groupstate *s, struc
 		memcpy(c->data, p->data, c->data_len = (uint16_t)strlen(p->data));
 	}
 	sign_change(c, p->invite);
+	if (p->other_key) {
+		const struct sign_key key = group_signer_key(c->actor);
+		const struct devlist other = group_signer_list(99);
+
+		c->identities[0] = group_identity_of(&other);
+		groupchange_sign(c, &key, NULL);
+	}
 }
 
 static json_t *step_to_json(const struct step *p, const struct groupchange *c,
@@ -519,6 +529,10 @@ static void test_member_and_size_limits(void **state)
 
 	/* The largest state and the largest change encode to exactly their size limits. */
 	s->title_len = sizeof s->title;
+	for (uint32_t i = s->n - GROUPSTATE_WAITING_MAX; i < s->n; i++) {
+		s->identities[i] = (struct group_identity){ 0 };
+		s->waiting[i] = 1;
+	}
 	groupstate_encode(&b, s);
 	assert_int_equal(b.len, GROUPSTATE_BYTES_MAX);
 	assert_int_equal(groupstate_decode(got, b.data, b.len, NULL), 0);
