@@ -10,6 +10,7 @@
 #include "services/account/account_fsm.h"
 #include "base/codec/big_endian.h"
 #include "base/minmax.h"
+#include "base/proto/devlist.h"
 #include "services/account/device_list_rows.h"
 #include "services/account/fanout_queue.h"
 #include "services/account/removal.h"
@@ -105,7 +106,7 @@ uint64_t account_version_epoch(uint64_t version)
 
 bool account_is_from_later_restore(struct fsm *m, uint32_t epoch, uint64_t version)
 {
-	return epoch > account_new_device_epoch(m) ||
+	return (epoch > account_new_device_epoch(m) && epoch < DEVICE_LINKED_EPOCH) ||
 	       account_version_epoch(version) > fsm_last_restore(m).epoch;
 }
 
@@ -295,8 +296,23 @@ OP_HANDLER(device_add)
 	return status;
 }
 
+static bool may_remove_others(struct fsm *m, uint64_t account, uint32_t device)
+{
+	uint32_t len;
+	const uint8_t *encoded = device_list_latest(m, account, &len);
+	const struct devlist_device *listed;
+	struct devlist l;
+
+	return !encoded ||
+	       (!devlist_decode(&l, encoded, len, NULL) && (listed = devlist_device(&l, device)) &&
+		listed->flags & DEVLIST_PRIMARY);
+}
+
+/* The role is checked here, because it may move to the very device that is being removed. */
 OP_HANDLER(device_remove)
 {
+	if (req->by && !may_remove_others(m, req->account, req->by))
+		return ST_FORBIDDEN;
 	return account_remove_device(m, req->account, req->device);
 }
 

@@ -432,7 +432,9 @@ static int replayed_device_status(struct fsm *m, const struct auth_registration 
 		return ST_SIGNATURE;
 	if (account_caller_active(m, &caller))
 		return ST_OK;
-	if (!r->account || !r->device || !r->epoch || !fsm_last_restore(m).epoch)
+	/* A linked device has a seal if it became the primary one. It returns by another route. */
+	if (!r->account || !r->device || !r->epoch || r->epoch >= DEVICE_LINKED_EPOCH ||
+	    !fsm_last_restore(m).epoch)
 		return ST_DEVICE_REMOVED;
 	device = account_get_device_row(m, r->account, r->device);
 	if (device && (device->epoch == DEVICE_ANY_EPOCH || device->epoch == r->epoch))

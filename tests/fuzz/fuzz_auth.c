@@ -127,7 +127,7 @@ static struct cmd next_command(struct cursor *in)
 
 	switch (op % 16) {
 	case 0:
-		return op & 16 ? OP_CMD(device_remove, account, device) :
+		return op & 16 ? OP_CMD(device_remove, account, .device = device) :
 				 OP_CMD(device_add, account);
 	case 1:
 		return OP_CMD(auth_store_code, { tag }, { id }, { y }, n, m);

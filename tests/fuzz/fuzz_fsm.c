@@ -360,7 +360,7 @@ static void add_other(struct script *s, uint8_t kind, uint8_t arg)
 		*c = OP_CMD_IN(b, device_add, account);
 		break;
 	case 2:
-		*c = OP_CMD_IN(b, device_remove, account, arg >> 4);
+		*c = OP_CMD_IN(b, device_remove, account, .device = arg >> 4);
 		break;
 	default:
 		cursor = arg >> 5 ? s->model.account[account].last_n - (arg >> 5) + 2 :

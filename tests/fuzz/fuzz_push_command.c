@@ -113,7 +113,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		} else if (op % 8 == 5) {
 			assert_int_equal(apply_one(send_seq(++m.seq)).status, ST_OK);
 		} else if (op % 16 == 6) {
-			assert_int_equal(RUN(device_remove, BOB, device).status,
+			assert_int_equal(RUN(device_remove, BOB, .device = device).status,
 					 m.active[device] ? ST_OK : ST_NOT_FOUND);
 			m.active[device] = m.has_endpoint[device] = false;
 		} else if (op % 16 == 14) {

@@ -126,7 +126,7 @@ void admin_device_remove(struct admin_req *r)
 
 	if (!require_device(r))
 		return;
-	req = (struct device_remove_request){ r->account, request_of(r)->device };
+	req = (struct device_remove_request){ r->account, request_of(r)->device, 0 };
 	lost = (struct removal_repeat_request){ .account = req.account, .device = req.device };
 	if (!json_is_true(json_object_get(r->in, "lost")))
 		propose_command(r, device_remove(&req, on_device_removed));

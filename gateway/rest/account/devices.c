@@ -163,42 +163,23 @@ static void on_device_removed(void *arg, const struct device_remove_response *re
 		http_reply(r, 204, NULL);
 }
 
-/* True if the caller may remove other devices. If the account has no list yet, every device
- * may. */
-static bool is_primary(const struct http_req *r, const uint8_t *list, size_t n)
-{
-	const struct devlist_device *d;
-	struct devlist l;
-	struct err e;
-
-	if (!n)
-		return true;
-	if (devlist_decode(&l, list, n, &e))
-		return false;
-	d = devlist_device(&l, r->claims.device);
-	return d && d->flags & DEVLIST_PRIMARY;
-}
-
 static void on_devices_for_removal(void *arg, const struct keys_get_devices_response *res)
 {
 	struct http_req *r = arg;
 	uint32_t device = HTTP_STATE(r, device_removal)->device;
 	struct keys_device d = { 0 };
-	struct device_remove_request req = { r->claims.account, device };
+	struct device_remove_request req = { r->claims.account, device,
+					     device == r->claims.device ? 0 : r->claims.device };
 
 	if (rest_failed(r, res->status))
 		return;
 	for (struct bytes devices = res->devices; keys_device_next(&devices, &d);)
 		if (d.device == device)
 			break;
-	if (d.device != device) {
+	if (d.device != device)
 		http_problem_status(r, ST_NOT_FOUND);
-	} else if (device != r->claims.device && !is_primary(r, res->list.data, res->list.len)) {
-		http_problem(r, 403, "forbidden", status_title(ST_FORBIDDEN),
-			     "only a primary device may remove another device");
-	} else {
+	else
 		rest_call(r, device_remove(&req, on_device_removed));
-	}
 }
 
 static void delete_device(struct http_req *r)

@@ -161,7 +161,7 @@ static void on_device_removed(void *arg, const struct device_remove_response *re
 
 static void delete_tokens(struct http_req *r)
 {
-	struct device_remove_request req = { r->claims.account, r->claims.device };
+	struct device_remove_request req = { r->claims.account, r->claims.device, 0 };
 
 	rest_call(r, device_remove(&req, on_device_removed));
 }

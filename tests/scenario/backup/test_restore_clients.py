@@ -564,6 +564,21 @@ def test_new_identity_returns_with_the_lists_before_it(site):
         users.run(name, "--sync", "follow", want=1)
 
 
+def test_lock_of_a_device_that_became_the_primary_one_returns(site):
+    users = site.users
+    users.register("dave", NUMBER)
+    link(users, site.node, "dave", "tablet")
+    transfer_primary(users, "dave", "tablet", 2)
+    site.back_up()
+    (site.dir / "pin").write_text("123456")
+    users.run("tablet", "--pin-file", site.dir / "pin", "lock")
+
+    site.restore("tablet")
+    thief = site.phone(NUMBER)
+    thief.verify(site.node.address)
+    assert thief.create_account(site.node.address).problem == "registration-lock"
+
+
 def test_lock_and_latest_settings_return(site):
     users = site.users
     users.register("dave", NUMBER)

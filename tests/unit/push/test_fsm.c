@@ -122,7 +122,7 @@ static void test_device_removal_deletes_endpoint_and_retries(void **state)
 		ST_OK);
 	assert_backlog(0, 1, 1);
 	assert_int_equal(dead_letter(2, 1, "refused"), ST_OK);
-	assert_int_equal(RUN(device_remove, BOB, 1).status, ST_OK);
+	assert_int_equal(RUN(device_remove, BOB, .device = 1).status, ST_OK);
 	assert_backlog(0, 1, 0);
 	assert_null(push_fsm_endpoint(&fx->m, BOB, 1, &len));
 	assert_int_equal(device_state(1).device, 0);

@@ -98,7 +98,7 @@ static void test_device_numbers_are_never_reused(void **state)
 		assert_int_equal(r.epoch, 1);
 	}
 	assert_int_equal(RUN(device_add, BOB).status, ST_TOO_MANY_DEVICES);
-	assert_int_equal(RUN(device_remove, BOB, 2).status, ST_OK);
+	assert_int_equal(RUN(device_remove, BOB, .device = 2).status, ST_OK);
 	assert_int_equal(RUN(device_add, BOB).device, DEVICES_MAX + 1);
 	assert_int_equal(query_account(BOB, 0).n_devices, DEVICES_MAX);
 }
@@ -126,12 +126,12 @@ static void test_low_and_high_device_numbers_are_listed(void **state)
 		}
 		/* Keep devices 1-3 and 31-33 at first, then replace some with higher numbers. */
 		if ((d > 3 && d < 31) || (d > 33 && d < 70))
-			assert_int_equal(RUN(device_remove, BOB, d).status, ST_OK);
+			assert_int_equal(RUN(device_remove, BOB, .device = d).status, ST_OK);
 		if (d == 33)
-			assert_int_equal(RUN(device_remove, BOB, 3).status, ST_OK);
+			assert_int_equal(RUN(device_remove, BOB, .device = 3).status, ST_OK);
 		if (d == 69) {
-			assert_int_equal(RUN(device_remove, BOB, 31).status, ST_OK);
-			assert_int_equal(RUN(device_remove, BOB, 32).status, ST_OK);
+			assert_int_equal(RUN(device_remove, BOB, .device = 31).status, ST_OK);
+			assert_int_equal(RUN(device_remove, BOB, .device = 32).status, ST_OK);
 		}
 	}
 	r = query_account(BOB, 0);
@@ -147,16 +147,16 @@ static void test_device_removal_increments_device_epoch(void **state)
 	add_users();
 	assert_int_equal(query_account(BOB, 1).epoch, 1);
 	assert_int_equal(query_account(BOB, 1).status, ST_OK);
-	assert_int_equal(RUN(device_remove, BOB, 9).status, ST_NOT_FOUND);
-	assert_int_equal(RUN(device_remove, BOB, 0).status, ST_NOT_FOUND);
-	assert_int_equal(RUN(device_remove, UNKNOWN_ACCOUNT, 1).status, ST_NOT_FOUND);
+	assert_int_equal(RUN(device_remove, BOB, .device = 9).status, ST_NOT_FOUND);
+	assert_int_equal(RUN(device_remove, BOB, .device = 0).status, ST_NOT_FOUND);
+	assert_int_equal(RUN(device_remove, UNKNOWN_ACCOUNT, .device = 1).status, ST_NOT_FOUND);
 	assert_false(fx->m.events & EVENT_DEVICE_REMOVED);
-	assert_int_equal(RUN(device_remove, BOB, 1).status, ST_OK);
+	assert_int_equal(RUN(device_remove, BOB, .device = 1).status, ST_OK);
 	assert_true(fx->m.events & EVENT_DEVICE_REMOVED);
 	r = query_account(BOB, 1);
 	assert_int_equal(r.status, ST_DEVICE_REMOVED);
 	assert_int_equal(r.epoch, 2);
-	assert_int_equal(RUN(device_remove, BOB, 1).status, ST_NOT_FOUND);
+	assert_int_equal(RUN(device_remove, BOB, .device = 1).status, ST_NOT_FOUND);
 	assert_int_equal(query_account(BOB, 1).epoch, 2);
 	assert_int_equal(query_account(BOB, 7).status, ST_NOT_FOUND);
 }
@@ -180,7 +180,7 @@ static void test_cursor_only_advances_within_the_inbox(void **state)
 	assert_int_equal(query_account(BOB, 1).cursor, 2);
 	assert_int_equal(apply_one(cursor_to(BOB, 9, 1)).status, ST_NOT_FOUND);
 	assert_int_equal(apply_one(cursor_to(UNKNOWN_ACCOUNT, 1, 0)).status, ST_NOT_FOUND);
-	assert_int_equal(RUN(device_remove, BOB, 1).status, ST_OK);
+	assert_int_equal(RUN(device_remove, BOB, .device = 1).status, ST_OK);
 	assert_int_equal(apply_one(cursor_to(BOB, 1, 2)).status, ST_DEVICE_REMOVED);
 	assert_int_equal(n_records(), 2); /* only the two sends appended records */
 	assert_int_equal(shard_clock(), 2);

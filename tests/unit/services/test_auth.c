@@ -333,7 +333,7 @@ static void test_delayed_command_does_not_link_a_removed_device_again(void **sta
 	assert_int_equal(RUN_REQUEST(auth_link_device, &link).device, 2);
 	assert_int_equal(RUN(auth_count_signed, alice, 1, 8).status, ST_OK);
 	assert_true(RUN_REQUEST(auth_link_device, &link).dup);
-	assert_int_equal(RUN(device_remove, ALICE, 2).status, ST_OK);
+	assert_int_equal(RUN(device_remove, ALICE, .device = 2).status, ST_OK);
 	assert_int_equal(RUN_REQUEST(auth_link_device, &link).status, ST_CHANGED);
 }
 
@@ -402,7 +402,7 @@ static void test_registration_outranks_earlier_seals_after_its_removal(void **st
 	assert_int_equal(replay(3, 10), ST_DEVICE_REMOVED);
 	assert_int_equal(replay(5, 1), ST_DEVICE_REMOVED);
 	assert_int_equal(register_account(ALICE, 20, 2).device, 2);
-	assert_int_equal(RUN(device_remove, ALICE, 2).status, ST_OK);
+	assert_int_equal(RUN(device_remove, ALICE, .device = 2).status, ST_OK);
 	assert_int_equal(replay(5, 10), ST_DEVICE_REMOVED);
 	assert_int_equal(replay(2, 20), ST_DEVICE_REMOVED);
 }
@@ -515,7 +515,7 @@ static void test_repeated_removal_spares_the_devices_that_have_survived_it(void 
 	(void)state;
 	assert_int_equal(register_account(BOB, 10, 1).status, ST_OK);
 	assert_int_equal(RUN(device_add, BOB).device, 2);
-	assert_int_equal(RUN(device_remove, BOB, 2).status, ST_OK);
+	assert_int_equal(RUN(device_remove, BOB, .device = 2).status, ST_OK);
 	fsm_inherit_restore(&fx->m, 20);
 	repeat_removal_for(ALICE);
 	assert_int_equal(replay(2, 1), ST_DEVICE_REMOVED);
@@ -528,7 +528,7 @@ static void test_repeated_removal_of_the_last_device_outranks_earlier_seals(void
 	(void)state;
 	fsm_inherit_restore(&fx->m, 10);
 	assert_int_equal(register_account(BOB, 10, 1).status, ST_OK);
-	assert_int_equal(RUN(device_remove, BOB, 1).status, ST_OK);
+	assert_int_equal(RUN(device_remove, BOB, .device = 1).status, ST_OK);
 	fsm_inherit_restore(&fx->m, 20);
 	repeat_removal_for(ALICE);
 	assert_int_equal(replay(2, 1), ST_DEVICE_REMOVED);

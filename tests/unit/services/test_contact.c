@@ -200,7 +200,7 @@ static void test_only_current_devices_have_access(void **state)
 			 ST_DEVICE_REMOVED);
 	assert_int_equal(RUN(contact_set_settings, .caller = { BOB, 1, 2 }).status,
 			 ST_DEVICE_REMOVED);
-	assert_int_equal(RUN(device_remove, BOB, 1).status, ST_OK);
+	assert_int_equal(RUN(device_remove, BOB, .device = 1).status, ST_OK);
 	assert_int_equal(RUN(contact_set_settings, .caller = { BOB, 1, 1 }).status,
 			 ST_DEVICE_REMOVED);
 	assert_int_equal(RUN(contact_get_settings, bob).status, ST_DEVICE_REMOVED);

@@ -188,7 +188,7 @@ static void a_paused_subscriber_receives_nothing_until_it_resumes(void **state)
 static void a_removed_device_does_not_receive_the_rest_of_the_entry(void **state)
 {
 	(void)state;
-	propose(OP_CMD(device_remove, BOB, 2));
+	propose(OP_CMD(device_remove, BOB, .device = 2));
 	send_message();
 	run();
 	assert_int_equal(readers[1].end_status, ERR_PERM);

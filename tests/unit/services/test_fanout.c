@@ -547,7 +547,7 @@ static void test_removed_device_is_reported_once_after_member_and_group_moved(vo
 	start_group(3);
 	c = OP_CMD(device_add, residents[1]);
 	c = OP_CMD(device_remove, c.account,
-		   RESPONSE_OF(device_add, *request(c.account, &c)).device);
+		   .device = RESPONSE_OF(device_add, *request(c.account, &c)).device);
 	move_key(c.account, shards[2]);
 	move_key(GROUP, shards[3]);
 	assert_int_equal(request(c.account, &c)->status, ST_OK);

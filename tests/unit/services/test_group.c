@@ -369,17 +369,17 @@ static void test_device_removal_increments_the_group_epoch(void **state)
 	(void)state;
 	add_users();
 	/* No notice is needed while the account is in no group. */
-	apply_one(OP_CMD(device_remove, ALICE, 1));
+	apply_one(OP_CMD(device_remove, ALICE, .device = 1));
 	assert_false(chat_fanout_pending(&fx->m, &committed, &end));
 	apply_one(OP_CMD(device_add, ALICE));
 	apply_one(copy_cmd(1, no_predecessor, &alice, 1, 7));
-	apply_one(OP_CMD(device_remove, ALICE, 2));
+	apply_one(OP_CMD(device_remove, ALICE, .device = 2));
 	assert_true(chat_fanout_pending(&fx->m, &committed, &end));
 	assert_int_equal(record_at(committed).msg_flags, CHAT_FLAG_NOTICE);
 	assert_int_equal(record_at(committed).n, 0);
 	apply_one(copy_cmd(2, no_predecessor, &leaves, 1, 7));
 	apply_one(OP_CMD(device_add, ALICE));
-	apply_one(OP_CMD(device_remove, ALICE, 3));
+	apply_one(OP_CMD(device_remove, ALICE, .device = 3));
 	assert_true(chat_fanout_pending(&fx->m, &committed, &end));
 	assert_int_equal(end, committed + 1);
 

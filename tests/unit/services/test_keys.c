@@ -260,7 +260,7 @@ static void test_only_devices_of_the_account_are_listed(void **state)
 	assert_int_equal(RUN(device_add, BOB).device, 3);
 	assert_int_equal(put_list(&k, 1, &list).status, ST_OK);
 	bob = k;
-	assert_int_equal(RUN(device_remove, BOB, 2).status, ST_OK);
+	assert_int_equal(RUN(device_remove, BOB, .device = 2).status, ST_OK);
 	assert_int_equal(publish_list(&k, 1), ST_DEVICE_MISMATCH);
 	keychain_remove(&bob, 2);
 	assert_int_equal(publish_list(&bob, 2), ST_DEVICE_REMOVED);
@@ -283,10 +283,10 @@ static void test_new_identity_requires_removal_of_old_devices(void **state)
 	new_identity.list = bob.list;
 	keychain_add(&new_identity, 3);
 	assert_int_equal(publish_list(&new_identity, 3), ST_IDENTITY);
-	assert_int_equal(RUN(device_remove, BOB, 1).status, ST_OK);
+	assert_int_equal(RUN(device_remove, BOB, .device = 1).status, ST_OK);
 	new_identity.list = bob.list;
 	assert_int_equal(publish_list(&new_identity, 3), ST_IDENTITY);
-	assert_int_equal(RUN(device_remove, BOB, 2).status, ST_OK);
+	assert_int_equal(RUN(device_remove, BOB, .device = 2).status, ST_OK);
 	new_identity.list = bob.list;
 	assert_int_equal(publish_list(&new_identity, 3), ST_OK);
 }
@@ -581,7 +581,7 @@ static void test_device_removal_deletes_its_prekeys(void **state)
 	before = count_key_rows();
 	assert_int_equal(publish(&bob, 2, 90, 20), ST_OK);
 	claim(make_claim(1));
-	assert_int_equal(RUN(device_remove, BOB, 2).status, ST_OK);
+	assert_int_equal(RUN(device_remove, BOB, .device = 2).status, ST_OK);
 	assert_int_equal(count_key_rows(), before);
 	assert_int_equal(publish(&bob, 2, 10, 1), ST_NOT_LISTED);
 	t.n_devices = 1;
@@ -671,7 +671,7 @@ static void test_send_must_address_exactly_the_listed_devices(void **state)
 	plain.send.headers_len = 2;
 	assert_int_equal(apply_one(plain).status, ST_BAD_REQUEST);
 	/* A removed device that is still on the list is reported as stale. */
-	assert_int_equal(RUN(device_remove, BOB, 2).status, ST_OK);
+	assert_int_equal(RUN(device_remove, BOB, .device = 2).status, ST_OK);
 	r = send_to(3, BOB, both, 2);
 	assert_int_equal(r.status, ST_DEVICE_STALE);
 	x = mismatch(&r);

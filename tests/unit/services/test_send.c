@@ -133,7 +133,7 @@ static void test_window_survives_time_and_device_removal(void **state)
 	for (seq = 1; seq <= DEDUPE_SET_MAX + 5; seq++)
 		assert_int_equal(apply_one(send_seq(seq)).status, ST_OK);
 	fx->time_ms += 365ull * 86400 * 1000; /* the window does not expire */
-	assert_int_equal(RUN(device_remove, ALICE, 1).status, ST_OK);
+	assert_int_equal(RUN(device_remove, ALICE, .device = 1).status, ST_OK);
 	assert_int_equal(apply_one(send_seq(5)).status, ST_SETTLED);
 	assert_true(apply_one(send_seq(6)).send.dup);
 }
