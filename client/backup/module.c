@@ -261,15 +261,21 @@ bool backup_export(struct quipu *q, struct buf *out)
 	return settled;
 }
 
-/* Only the other device knows the names of the chunks, so the next backup replaces them all. */
+/* The backup may have messages and files that this device lacks, and that its own first backup
+ * would delete. It is therefore restored first, from the root with that sequence or a later one. */
 void backup_import(struct quipu *q, struct bytes exported)
 {
 	struct backup_state state;
 
 	if (backup_state_get(&state, exported.data, exported.len)) {
 		state.finished_ms = 0;
+		q->backup->restore_due = state.state == QUIPU_BACKUP_ON && state.sequence;
+		if (q->backup->restore_due) {
+			state.state = QUIPU_BACKUP_RESTORING;
+			state.sequence--;
+		}
 		store_state(q, &state);
-		check_after(q, START_DELAY_MS);
+		check_after(q, 0);
 	}
 	prim_wipe(&state, sizeof state);
 }
@@ -482,7 +488,7 @@ static uint64_t deadline_us(struct quipu *q)
 	return runtime_is_polling(q) && may_start(q) ? q->backup->check_us : UINT64_MAX;
 }
 
-static bool is_busy(struct quipu *q)
+bool backup_is_restoring(struct quipu *q)
 {
 	return q->files && q->backup->restore_due;
 }
@@ -496,5 +502,5 @@ const struct runtime_module backup_module = {
 	.on_sessions = on_sessions,
 	.poll = on_poll,
 	.deadline_us = deadline_us,
-	.busy = is_busy,
+	.busy = backup_is_restoring,
 };

@@ -13,7 +13,8 @@
 static void store(struct quipu *q, const struct backup_object *o, bool used)
 {
 	db_exec(q->db,
-		"INSERT INTO backup_objects VALUES(?1, ?2, ?3, ?4, NULL, 1, ?5, ?4 AND NOT ?5, 0, ?6)"
+		"INSERT INTO backup_objects VALUES(?1, ?2, ?3, ?4, NULL, 1, ?5,"
+		" ?4 AND NOT ?5, 0, ?6)"
 		" ON CONFLICT DO UPDATE SET complete = ?4, listed = 1, used = ?5,"
 		" attachment = coalesce(nullif(?6, 0), attachment)",
 		"bbiiii", ID(o->id), DB_BLOB(o->digest, sizeof o->digest), o->size, o->complete,

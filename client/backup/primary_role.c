@@ -135,6 +135,9 @@ static void report_timeout(struct transfer *t)
 		runtime_op_fail(&t->op, QUIPU_ERR_BUSY, "history-pending",
 				"cannot " ACTION ": the history is still being sent to device %u",
 				t->device);
+	else if (!t->version && backup_is_restoring(t->op.q))
+		runtime_op_fail(&t->op, QUIPU_ERR_BUSY, "backup-busy",
+				"cannot " ACTION ": the backup is still being restored");
 	else
 		runtime_op_fail(&t->op, QUIPU_ERR_TIMEOUT, name, "cannot " ACTION "%s: %s",
 				t->committed ? " yet" : "", quipu_explain(name));
@@ -155,7 +158,7 @@ static void poll_transfer(struct runtime_op *op)
 		commit(t);
 	else if (clock_us(op->q->clock) >= t->deadline_us)
 		report_timeout(t);
-	else if (!t->version && runtime_caught_up(op->q) &&
+	else if (!t->version && runtime_caught_up(op->q) && !backup_is_restoring(op->q) &&
 		 !history_transfer_is_pending(op->q, t->device) &&
 		 sessions_reach_device(m, t->device))
 		make_offer(t);

@@ -44,6 +44,9 @@ void backup_store_state(struct backup_run *run);
  * there is none that the recovery key opens. run->other_key tells that another key would. */
 void backup_fetch_root(struct backup_run *run, void (*next)(struct backup_run *run));
 
+/* Returns true while a restore is neither finished nor failing. */
+bool backup_is_restoring(struct quipu *q);
+
 /* Pass the backup to the next primary device. The export returns false if a backup
  * is being restored or deleted. */
 bool backup_export(struct quipu *q, struct buf *out);

@@ -456,7 +456,7 @@ def test_new_primary_device_has_all_rights_and_continues_the_backup(start):
 
     assert a.status("alice")["state"] == "off"
     for command in (("backup", "on"), ("devices", "remove", 2), ("devices", "primary", 2),
-                    ("lock", "off"), ("delete-account", "--force")):
+                    ("lock", "off"), ("account", "delete", "--force")):
         assert "primary device" in a.run("alice", *command, want=1).stderr
     a.run("laptop", "lock", "off")
     link(a.users, a.node, "laptop", "tablet")
@@ -472,6 +472,21 @@ def test_new_primary_device_has_all_rights_and_continues_the_backup(start):
     a.restore("phone", key)
     assert a.texts("phone") == ["first", "second"]
     assert a.json("bob", "safety", "alice")[-1]["digits"] == safety
+
+
+def test_new_primary_device_keeps_what_only_the_backup_has(start):
+    a = start()
+    a.run("alice", "send", "bob", "first")
+    (a.work_dir / "secret").write_text("secret\n")
+    file = "--passphrase-file", a.work_dir / "secret", a.work_dir / "export"
+    a.run("alice", "backup", "export", *file)
+    a.users.register("phone", a.number)
+    link(a.users, a.node, "phone", "laptop")
+    a.run("phone", "backup", "import", *file)
+    a.run("phone", "backup", "on")
+    assert a.texts("laptop") == []
+    transfer_primary(a.users, "phone", "laptop", a.json("laptop", "whoami")[0]["device"])
+    assert a.texts("laptop") == ["first"] and a.status("laptop", "now")["messages"] == 1
 
 
 def test_offer_to_an_absent_device_changes_nothing(start):

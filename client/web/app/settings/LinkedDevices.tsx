@@ -55,7 +55,13 @@ function TransferDialog({ device, close }: { device: Device; close: () => void }
   const { busy, error, run } = useAction();
   const [abort] = useState(() => new AbortController());
   const name = isolate(nameOf(device));
-  const cancel = () => (abort.abort(), close());
+  async function cancel() {
+    abort.abort();
+    close();
+    // Once the device list names the next primary device, only its removal stops the transfer.
+    const devices = await engine.getDevices().catch(() => []);
+    if (devices.some((d) => d.nextPrimary)) showError(new Error(t('errors.name.transfer-pending')));
+  }
   async function transfer() {
     await engine.transferPrimary({ device: device.id }, abort.signal);
     showToast(t('primary.done', { name }));
