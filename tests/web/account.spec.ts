@@ -202,7 +202,12 @@ test('registration, settings, takeover with the PIN and logout', async ({
   });
 
   await test.step('a screen that fails to render offers a reload', async () => {
-    await (await appOf(page)).evaluate((app) => app.navigate({ sidebar: null! }));
+    await (
+      await appOf(page)
+    ).evaluate((app) => {
+      // Only rendering calls this method.
+      app.navigate({ sidebar: Object.assign(new String('page'), { startsWith: null }) as never });
+    });
     await expect(heading(page, 'Something went wrong')).toBeVisible();
     await checkScreen(page, 'account-crashed');
     await button(page, 'Reload').click();

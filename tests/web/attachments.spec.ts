@@ -108,6 +108,5 @@ test('a photo in a message request is not downloaded until that is accepted', as
   await expect(tile).toContainText('kB');
   expect(await storedFiles(alice.page)).toEqual([]);
   await alice.page.getByRole('button', { name: 'Accept', exact: true }).click();
-  await alice.page.getByRole('textbox', { name: 'Name' }).press('Enter');
   await expect(tile.locator('img[src^="blob:"]')).toBeVisible();
 });

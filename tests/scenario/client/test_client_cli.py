@@ -328,8 +328,8 @@ def test_export_passphrase_comes_from_a_prompt_or_a_file(users, work_dir):
         terminal.type("open sesame")
     terminal.end()
     assert "Saved 1 message" in terminal.text() and "sesame" not in terminal.text()
-    assert "passphrase" in users.run("alice", "backup", "import", work_dir / "backup", stdin="wrong\n",
-                                     want=1).stderr
+    assert "passphrase" in users.run("alice", "backup", "import", work_dir / "backup",
+                                     stdin="wrong\n", want=1).stderr
     (work_dir / "secret").write_text("open sesame\n")
     (event,) = users.json("alice", "backup", "import", "--passphrase-file", work_dir / "secret",
                           work_dir / "backup")

@@ -137,7 +137,8 @@ def test_lost_phone_is_restored_after_registering_again(node, work_dir):
     users.run("alice", "accept", users.account("bob"), "bob")
     users.run("bob", "accept", users.account("alice"), "alice")
     converse(users)
-    for command in ("chats", "pin", "bob"), ("chats", "label", "bob", "work"), ("chats", "read", "bob"), ("chats", "archive", "Друзья"):
+    for command in (("chats", "pin", "bob"), ("chats", "label", "bob", "work"),
+                    ("chats", "read", "bob"), ("chats", "archive", "Друзья")):
         users.run("alice", *command)
     expected, chats = timeline(users, "alice"), settings(users, "alice")
     follower = users.start("alice", "--json", "follow")

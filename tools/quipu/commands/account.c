@@ -104,8 +104,8 @@ int account_prepare(struct app *a, const char *command, bool needs_name)
 	return rv;
 }
 
-/* Converts the locale of messages, such as "pt_BR.UTF-8", to a BCP 47 tag. It need not be installed,
- * so setlocale() would not report it. */
+/* Converts the locale of messages, such as "pt_BR.UTF-8", to a BCP 47 tag. It need not be
+ * installed, so setlocale() would not report it. */
 static void get_language(char *tag, size_t size)
 {
 	static const char *const variables[] = { "LC_ALL", "LC_MESSAGES", "LANG" };
