@@ -92,7 +92,9 @@ static void replace_devices(struct user *u, struct device *d)
 	if (sender && u->accepted & BIT(sender->user) && !(u->blocked & BIT(sender->user)))
 		missed = message_send(sender, u);
 	task_sleep(random_below(10 * SECONDS));
-	if (missed && missed->delivery == QUIPU_DELIVERY_SENT && !sender->linked_by)
+	/* A sender does not resend to an account that it has blocked. */
+	if (missed && missed->delivery == QUIPU_DELIVERY_SENT && !sender->linked_by &&
+	    !(sender->user->blocked & BIT(u)))
 		owed[missed->number] |= BIT(d);
 	registered_us[u->index] = UINT64_MAX;
 	u->recovery_key = keys[u->index];

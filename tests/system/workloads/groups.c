@@ -456,7 +456,8 @@ static bool explains(const struct message *m)
 	const struct group *g = group_of(m);
 
 	return g && g->departed & BIT(m->from->user) &&
-	       (!strcmp(m->problem, "not-member") || !strcmp(m->problem, "unapproved"));
+	       (!strcmp(m->problem, "not-member") || !strcmp(m->problem, "unapproved") ||
+		!strcmp(m->problem, "waiting"));
 }
 
 /* ---- Convergence ------------------------------------------------------------------------- */
