@@ -287,7 +287,7 @@ test('the chat list, by mouse, touch and keyboard', async ({ newUser }) => {
     await expect(sidebar).toContainText('No results');
     await checkScreen(page, 'chats-search-empty');
     await search.fill('CAFÉ (');
-    await expect(results.locator('mark')).toHaveText(['café (']);
+    await expect(results.locator('mark')).toHaveText(['café', '(']);
     await results.getByRole('button').click();
     await expect(main.getByRole('log').getByText('the old one')).toBeInViewport();
     await search.press('Escape');

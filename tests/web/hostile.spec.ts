@@ -78,8 +78,13 @@ test('a hostile contact cannot freeze, blank or mislead the app', async ({ newUs
   await test.step('a failed recording releases the microphone', async () => {
     const failing = await page.evaluateHandle(() => {
       const seen: { track?: MediaStreamTrack } = {};
-      MediaRecorder.prototype.start = function () {
-        seen.track = this.stream.getTracks()[0];
+      const { getUserMedia } = MediaDevices.prototype;
+      MediaDevices.prototype.getUserMedia = async function (constraints) {
+        const stream = await getUserMedia.call(this, constraints);
+        seen.track ??= stream.getTracks()[0];
+        return stream;
+      };
+      MediaRecorder.prototype.start = () => {
         throw new Error('cannot record');
       };
       return seen;
