@@ -11,6 +11,7 @@ import { useDraftIds } from '../state/drafts';
 import { useView } from '../state/navigation';
 import { chatName } from '../state/peers';
 import { getMe, useSession } from '../state/session';
+import { useVoiceNotes } from '../state/voiceNotes';
 
 const CLOCK_POLL_MS = 1000;
 
@@ -67,7 +68,8 @@ export function useChats(keep: Id[] = []): Conversation[] {
 export function useChatRows(): Conversation[] {
   const open = useView((view) => view.conversation);
   const drafts = useDraftIds();
-  const ids = [...drafts, open ?? ''];
+  const notes = useVoiceNotes(useShallow((all) => Object.keys(all).filter((id) => all[id])));
+  const ids = [...new Set([...drafts, ...notes, open ?? ''])];
   const keep = useConversations(useShallow(({ byId }) => ids.filter((id) => byId[id]?.hidden)));
   return useChats(keep).filter((c) => !c.hidden || keep.includes(c.id));
 }
