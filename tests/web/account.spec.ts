@@ -5,7 +5,18 @@ import http from 'node:http';
 import type { AddressInfo } from 'node:net';
 import path from 'node:path';
 import { json } from 'node:stream/consumers';
-import { appOf, BUILD, checkScreen, expect, introduce, POLL, ROOT, Terminal, test } from './lib';
+import {
+  appOf,
+  breakRendering,
+  BUILD,
+  checkScreen,
+  expect,
+  introduce,
+  POLL,
+  ROOT,
+  Terminal,
+  test,
+} from './lib';
 import type { Device, DeviceOptions } from './lib';
 import { timeline, write } from './lib/chat';
 
@@ -202,12 +213,7 @@ test('registration, settings, takeover with the PIN and logout', async ({
   });
 
   await test.step('a screen that fails to render offers a reload', async () => {
-    await (
-      await appOf(page)
-    ).evaluate((app) => {
-      // Only rendering calls this method.
-      app.navigate({ sidebar: Object.assign(new String('page'), { startsWith: null }) as never });
-    });
+    await breakRendering(page);
     await expect(heading(page, 'Something went wrong')).toBeVisible();
     await checkScreen(page, 'account-crashed');
     await button(page, 'Reload').click();

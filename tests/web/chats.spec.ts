@@ -308,11 +308,11 @@ test('the chat list, by mouse, touch and keyboard', async ({ newUser }) => {
     await expect(composer).toBeFocused();
 
     await keyboard.press('Control+Shift+F');
-    await keyboard.type('box 3.');
-    await expect(details.locator('mark')).toHaveText(['box 3.']);
+    await keyboard.type('box 13.');
+    await expect(details.locator('mark')).toHaveText(['box', '13.']);
     await keyboard.press('ArrowDown');
     await keyboard.press('Enter');
-    await expect(main.getByRole('log').getByText('box 3.')).toBeInViewport();
+    await expect(main.getByRole('log').getByText('box 13.')).toBeInViewport();
     await checkScreen(page, 'details-search');
     await keyboard.press('Escape');
     await expect(composer).toBeFocused();

@@ -3,7 +3,7 @@ import type { Page } from '@playwright/test';
 import { execFileSync } from 'node:child_process';
 import fs from 'node:fs';
 import path from 'node:path';
-import { appOf, Device, expect, introduce, message, POLL, test, write } from './lib';
+import { breakRendering, Device, expect, introduce, message, POLL, test, write } from './lib';
 
 const input = (page: Page) => page.getByRole('textbox', { name: 'Message', exact: true });
 const button = (page: Page, name: string) => page.getByRole('button', { name, exact: true });
@@ -118,7 +118,7 @@ test('a hostile contact cannot freeze, blank or mislead the app', async ({ newUs
   });
 
   await test.step('a call keeps its controls when the rest of the app fails', async () => {
-    await (await appOf(page)).evaluate((app) => app.navigate({ sidebar: null! }));
+    await breakRendering(page);
     await expect(page.getByText('Something went wrong')).toBeAttached();
     await button(page, 'End call').click();
     await expect(button(eve.page, 'End call')).toBeHidden();

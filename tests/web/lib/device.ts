@@ -13,6 +13,14 @@ export function appOf(page: Page): Promise<JSHandle<typeof Automation>> {
   return page.evaluateHandle(`import(new URL('assets/${file}', location.href))`);
 }
 
+/** Opens a page whose name lacks a method that only rendering calls. */
+export async function breakRendering(page: Page) {
+  const app = await appOf(page);
+  await app.evaluate(({ navigate }) =>
+    navigate({ sidebar: Object.assign(new String('page'), { startsWith: null }) as never }),
+  );
+}
+
 /** Returns a proxy for the page's engine. Arguments and results must be JSON values. */
 export function engineOf(page: Page): Engine {
   const call = async (method: string, params: unknown) =>
