@@ -96,6 +96,12 @@ static uint64_t requester_tag(const uint8_t fingerprint[DEVLIST_FINGERPRINT_LEN]
 	return get_u64(fingerprint) | 1;
 }
 
+bool groupstate_has_asked(const struct groupstate *s, uint64_t account, const struct devlist *l)
+{
+	return groupstate_role(s, account) &&
+	       s->waiting[member_index(s, account)] == requester_tag(l->fingerprint);
+}
+
 static void add_waiting(struct groupstate *s, const struct groupchange *request)
 {
 	admit(s, request->actor, no_identity);
@@ -197,8 +203,9 @@ static enum group_verdict check_join(const struct groupstate *s, const struct gr
 		return v;
 	if (!groupchange_concerns_request(c))
 		return s->rules & GROUPRULES_JOIN ? GROUP_FORBIDDEN : GROUP_ACCEPTED;
-	if (groupstate_is_waiting(s, c->actor))
-		return GROUP_ALREADY_MEMBER;
+	if (groupstate_is_waiting(s, c->actor)) /* a new identity replaces the request */
+		return groupstate_has_asked(s, c->actor, &c->list) ? GROUP_ALREADY_MEMBER :
+								     GROUP_ACCEPTED;
 	for (uint32_t i = 0; i < s->n; i++)
 		waiting += s->waiting[i] != 0;
 	return waiting < GROUPSTATE_WAITING_MAX ? GROUP_ACCEPTED : GROUP_FULL;

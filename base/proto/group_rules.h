@@ -120,6 +120,8 @@ bool groupstate_admitted_before(const struct groupstate *s, uint64_t account, ui
 bool groupstate_unapproved(const struct groupstate *s, uint64_t account);
 /* Returns whether it is such a member because it has asked to join. */
 bool groupstate_is_waiting(const struct groupstate *s, uint64_t account);
+/* Likewise, if the request was signed with the identity key of this list. */
+bool groupstate_has_asked(const struct groupstate *s, uint64_t account, const struct devlist *l);
 /* Returns whether the account is a member that is not waiting. */
 bool groupstate_has_joined(const struct groupstate *s, uint64_t account);
 

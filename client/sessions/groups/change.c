@@ -35,6 +35,7 @@
 static bool change_already_applied(const struct session_manager *m, const struct sessions_group *g)
 {
 	const struct groupchange *c = &g->pending->change;
+	const struct sessions_peer *own = peers_find(m, m->cfg.account);
 	const struct groupstate *s = &g->state;
 	struct invitation known;
 
@@ -44,7 +45,8 @@ static bool change_already_applied(const struct session_manager *m, const struct
 	case GROUPCHANGE_JOIN: /* require the invite key too, to rule out a substituted group */
 		return !g->not_found &&
 		       (sessions_group_has_member(m, g->group, m->cfg.account) ||
-			(c->number && groupstate_is_waiting(s, m->cfg.account))) &&
+			(c->number && own &&
+			 groupstate_has_asked(s, m->cfg.account, &own->list))) &&
 		       sessions_group_invite(m, g->group, &known);
 	case GROUPCHANGE_ROLE:
 		return groupstate_role(s, c->targets[0]) == c->role;

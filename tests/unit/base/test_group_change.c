@@ -506,6 +506,27 @@ static void test_change_must_extend_the_current_state(void **state)
 
 /* ---- limits and invariants ---------------------------------------------------------- */
 
+static void test_new_identity_replaces_a_request_to_join(void **state)
+{
+	const struct devlist first = group_signer_list(7), second = group_signer_list(99);
+	const struct sign_key invite = group_signer_key(52);
+	struct groupchange *c = xmalloc(sizeof *c);
+	struct groupstate *s = new_group();
+
+	(void)state;
+	memcpy(s->invite_key, invite.public, sizeof s->invite_key);
+	for (int i = 0; i < 2; i++) {
+		groupstate_init_change(s, c, GROUPCHANGE_JOIN, 7, 1);
+		c->number = GROUPCHANGE_REQUEST;
+		c->list = i ? second : first;
+		groupchange_sign(c, &invite, &invite);
+		assert_int_equal(groupstate_apply(s, c), GROUP_ACCEPTED);
+	}
+	assert_true(groupstate_has_asked(s, 7, &second) && !groupstate_has_asked(s, 7, &first));
+	free(c);
+	free(s);
+}
+
 static void test_member_and_size_limits(void **state)
 {
 	struct groupstate *s = new_group(), *got = xmalloc(sizeof *got);
@@ -693,6 +714,7 @@ int main(void)
 		cmocka_unit_test(test_forged_signatures_are_rejected),
 		cmocka_unit_test(test_change_must_extend_the_current_state),
 		cmocka_unit_test(test_member_and_size_limits),
+		cmocka_unit_test(test_new_identity_replaces_a_request_to_join),
 		cmocka_unit_test(test_requests_to_join_are_limited),
 		cmocka_unit_test(test_random_changes_preserve_invariants),
 		cmocka_unit_test(test_malformed_states_are_rejected),
