@@ -262,7 +262,7 @@ bool backup_export(struct quipu *q, struct buf *out)
 }
 
 /* The backup may have messages and files that this device lacks, and that its own first backup
- * would delete. It is therefore restored first, from the root with that sequence or a later one. */
+ * would delete. It is therefore restored first, from whichever root the server has. */
 void backup_import(struct quipu *q, struct bytes exported)
 {
 	struct backup_state state;
@@ -272,7 +272,7 @@ void backup_import(struct quipu *q, struct bytes exported)
 		q->backup->restore_due = state.state == QUIPU_BACKUP_ON && state.sequence;
 		if (q->backup->restore_due) {
 			state.state = QUIPU_BACKUP_RESTORING;
-			state.sequence--;
+			state.manifest = (struct backup_ref){ 0 };
 		}
 		store_state(q, &state);
 		check_after(q, 0);

@@ -3,6 +3,7 @@
  * Each chunk is merged in the transaction that records the progress, so an interrupted restore
  * continues with the next one. A chunk that is missing or damaged is skipped, and reported at the
  * end. Attachments enter the queue of downloads as their messages arrive. */
+#include "base/minmax.h"
 #include "client/attachments/catalog.h"
 #include "client/attachments/tus.h"
 #include "client/backup/objects.h"
@@ -168,14 +169,22 @@ static void fetch_manifest(struct backup_run *run)
 	request_chunk(r, 0);
 }
 
-/* The former device may have replaced the backup after the user had chosen it. */
+/* The former device may have replaced the backup after the user had chosen it. After a transfer
+ * of the primary role no manifest is known, and a restore of the server may have lost the root. */
 static void on_root_fetched(struct backup_run *run)
 {
 	struct backup_state *state = &run->state;
-	bool replaced = run->root.sequence > state->sequence;
+	bool inherited = prim_is_zero(&state->manifest, sizeof state->manifest);
+	bool replaced = inherited || run->root.sequence > state->sequence;
 
+	if (inherited && !run->root.sequence) {
+		state->state = QUIPU_BACKUP_ON;
+		backup_store_state(run);
+		runtime_op_succeed(&run->op);
+		return;
+	}
 	if (replaced) {
-		state->sequence = run->root.sequence;
+		state->sequence = max_u64(state->sequence, run->root.sequence);
 		state->time_ms = run->root.time_ms;
 		state->messages = run->root.messages;
 		state->manifest = run->root.manifest;

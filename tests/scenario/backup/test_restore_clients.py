@@ -579,6 +579,18 @@ def test_lock_of_a_device_that_became_the_primary_one_returns(site):
     assert thief.create_account(site.node.address).problem == "registration-lock"
 
 
+def test_backup_that_the_restore_has_lost_continues_on_a_new_primary_device(site):
+    users = site.users
+    users.register("dave", NUMBER)
+    link(users, site.node, "dave", "tablet")
+    site.back_up()
+    users.run("dave", "backup", "on")
+
+    site.restore("dave", "tablet")
+    transfer_primary(users, "dave", "tablet", 2)
+    assert users.json("tablet", "backup", "now")[-1]["state"] == "on"
+
+
 def test_lock_and_latest_settings_return(site):
     users = site.users
     users.register("dave", NUMBER)
