@@ -301,7 +301,8 @@ void group_details_encode(const struct group_details *d, struct buf *out)
 	buf_lv(out, d->key.data, d->key.len);
 	buf_lv(out, d->title.data, d->title.len);
 	buf_lv(out, d->picture.data, d->picture.len);
-	buf_lv(out, d->description.data, d->description.len);
+	if (d->description.len)
+		buf_lv(out, d->description.data, d->description.len);
 }
 
 bool group_details_decode(struct group_details *d, struct bytes bytes)
@@ -311,7 +312,9 @@ bool group_details_decode(struct group_details *d, struct bytes bytes)
 	d->key.data = cursor_lv(&c, PRIM_KEY, &d->key.len);
 	d->title.data = cursor_lv(&c, CONTENT_TITLE_MAX, &d->title.len);
 	d->picture.data = cursor_lv(&c, CONTENT_PICTURE_MAX, &d->picture.len);
-	d->description.data = cursor_lv(&c, CONTENT_DESCRIPTION_MAX, &d->description.len);
+	d->description = bytes_text("");
+	if (cursor_left(&c))
+		d->description.data = cursor_lv(&c, CONTENT_DESCRIPTION_MAX, &d->description.len);
 	return !c.bad && (d->key.len == 0 || d->key.len == PRIM_KEY) &&
 	       utf8_valid(d->description.data, d->description.len);
 }

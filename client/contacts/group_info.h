@@ -99,8 +99,9 @@ void group_title_normalize(char title[QUIPU_NAME_MAX + 1], struct bytes text);
 void group_info_get(struct quipu *q, const struct group_info *info, struct group_details *d,
 		    struct buf *extras);
 
-/* The encoding is the four ranges, each with a varint length. The decoder ignores anything after
- * them, and returns false if the input is malformed or exceeds a limit. */
+/* The encoding is the four ranges, each with a varint length. An empty description is omitted. The
+ * decoder ignores anything after them, and returns false if the input is malformed or exceeds a
+ * limit. */
 void group_details_encode(const struct group_details *d, struct buf *out);
 bool group_details_decode(struct group_details *d, struct bytes bytes);
 
