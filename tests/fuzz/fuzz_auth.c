@@ -139,7 +139,7 @@ static struct cmd next_command(struct cursor *in)
 		return OP_CMD(auth_release_number, { tag }, n);
 	case 5:
 		return OP_CMD(auth_register, account, { tag }, n, { x }, { y }, { x }, { y }, 1,
-			      { 0 });
+			      .offer_backup = false);
 	case 6:
 		return OP_CMD(auth_set_lock, caller, { id }, { y }, m - 1);
 	case 7:

@@ -9,8 +9,6 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static const struct bytes PASSPHRASE = { (const uint8_t *)"correct horse", 13 };
-
 /* Checks a scanned code as bytes and as text. Only the exact expected bytes may match. */
 static void fuzz_safety_code(const uint8_t *p, size_t n)
 {
