@@ -7,7 +7,8 @@
 //   change    {group: BigInt, epoch, previous, action, targets: [BigInt], role,
 //              actor: BigInt, device, data, number, identities, list}
 //   state     {group, epoch, hash, rules, timer, title, link, members: [member]}
-//   member    {account, role, identity, admitted: the list epoch when the identity was set}
+//   member    {account, role, identity, admitted: the list epoch when the identity was set,
+//              request: while it waits, 8 bytes that identify the key that has asked to join}
 //   identity  fingerprint (16) | device list epoch (4)
 //
 // `identities` concatenates those of the targets, and `list` is the actor's encoded device list.
@@ -20,9 +21,10 @@ import { fail } from './error.js';
 import { sha256, sign, verify, ZEROS } from './primitives.js';
 
 export const [NON_MEMBER, MEMBER, ADMIN] = [0, 1, 2];
-export const ONLY_ADMINS = { ADD: 1, INFO: 2, SEND: 4 }; // bits of `rules`
+export const ONLY_ADMINS = { ADD: 1, INFO: 2, SEND: 4, JOIN: 8 }; // bits of `rules`
 
 const MEMBERS_MAX = 1024;
+const WAITING_MAX = 64;
 const TARGETS_MAX = 256;
 const DATA_MAX = 512;
 const BYTES_MAX = 9722;
@@ -37,22 +39,23 @@ const UNAPPROVED = new Uint8Array(IDENTITY);
 const ACTIONS = {
   create: { code: 1, targets: [0, TARGETS_MAX], identities: true, data: DATA_MAX },
   add: { code: 2, targets: [1, TARGETS_MAX], identities: true },
-  remove: { code: 3, targets: [1, TARGETS_MAX] },
-  leave: { code: 4 },
+  remove: { code: 3, targets: [1, TARGETS_MAX], request: true },
+  leave: { code: 4, request: true },
   role: { code: 5, targets: [1, 1], role: true },
   title: { code: 6, data: DATA_MAX },
   timer: { code: 7, number: true },
   rules: { code: 8, number: true },
   link: { code: 9, data: 32 },
-  join: { code: 10 },
+  join: { code: 10, request: true },
   device: { code: 11, number: true, statement: true },
   evicted: { code: 12, statement: true },
   reregistered: { code: 13, number: true, statement: true },
-  approve: { code: 14, targets: [1, 1], identities: true },
+  approve: { code: 14, targets: [1, 1], identities: true, request: true },
   rekey: { code: 15, data: 32 },
 };
 /** Statements are unsigned changes made by the server. They can only revoke access. */
 export const isStatement = ({ action }) => ACTIONS[action].statement === true;
+const concernsRequest = ({ action, number }) => ACTIONS[action].request === true && number === 1;
 
 // ---- identities
 
@@ -111,7 +114,8 @@ function wellFormed(map, shape) {
     (data === undefined || isData(data, shape.data ?? 0) &&
       (shape !== ACTIONS.link || data.length === 32)) &&
     (shape !== ACTIONS.rekey || data?.length === 32) &&
-    (number === undefined || shape.number === true && isCount(number));
+    (number === undefined || shape.number === true && isCount(number) ||
+      shape.request === true && number === 1);
 }
 
 /** Decodes a change and adds `signed`, `signature`, `linkSignature` and `hash`. The caller must
@@ -170,6 +174,8 @@ export const roleOf = (state, account) => memberOf(state, account)?.role ?? NON_
 /** Only approved members may be given sender keys. */
 export const isApproved = (state, account) => !same(identityOf(state, account), UNAPPROVED);
 const awaitsApproval = (state, account) => memberOf(state, account) && !isApproved(state, account);
+const requestOf = (state, account) => memberOf(state, account)?.request;
+const requestTag = (identity) => concat([identity[0] | 1], identity.subarray(1, 8));
 export const maySend = (state, account, recordClass) => isApproved(state, account) &&
   roleOf(state, account) >= (recordClass === 1 && state.rules & ONLY_ADMINS.SEND ? ADMIN : MEMBER);
 
@@ -191,10 +197,29 @@ function checkCanAdd(state, accounts) {
 }
 
 /** Checks that an admin acts on members. Only a role change may name the actor. */
-function checkTargets(state, { action, actor, targets }) {
-  if (targets.some((account) => roleOf(state, account) === NON_MEMBER)) return 'no-target';
+function checkTargets(state, change) {
+  const { action, actor, targets } = change;
+  if (targets.some((account) => roleOf(state, account) === NON_MEMBER ||
+    !!requestOf(state, account) !== concernsRequest(change))) return 'no-target';
   if (roleOf(state, actor) !== ADMIN) return 'role';
   return action !== 'role' && targets.includes(actor) ? 'role' : 'ok';
+}
+
+function checkGrant(state, change) {
+  const verdict = checkTargets(state, change);
+  if (verdict !== 'ok') return verdict;
+  const asked = same(requestOf(state, change.targets[0]), requestTag(change.identities));
+  return asked ? 'ok' : 'no-target';
+}
+
+function checkJoin(state, change) {
+  const { actor, signer } = change;
+  const verdict = checkCanAdd(state, awaitsApproval(state, actor) ? [] : [actor]);
+  if (verdict !== 'ok') return verdict;
+  if (!concernsRequest(change)) return state.rules & ONLY_ADMINS.JOIN ? 'role' : 'ok';
+  const earlier = requestOf(state, actor);
+  if (earlier) return same(earlier, requestTag(signer)) ? 'member' : 'ok';
+  return state.members.filter(({ request }) => request).length < WAITING_MAX ? 'ok' : 'group-full';
 }
 
 function validateChange(state, change) {
@@ -205,22 +230,27 @@ function validateChange(state, change) {
   if (epoch !== state.epoch + 1) return 'group-epoch';
   if (action !== 'create' && !same(previous, state.hash)) return 'group-history';
   if (actor < requiredRole(state, action)) return actor === NON_MEMBER ? 'not-member' : 'role';
+  if (action === 'leave' && concernsRequest(change)) {
+    return requestOf(state, change.actor) ? 'ok' : 'role';
+  }
   if (!isStatement(change) && action !== 'create' && action !== 'join') {
     const identity = identityOf(state, change.actor);
     if (!hasFingerprint(signer, identity)) return 'role';
     if (hasOlderList(signer, identity)) return 'list-epoch';
   }
-  const exceptUnapproved = (account) => (awaitsApproval(state, account) ? [] : [account]);
   const hasValidInvite = () => state.link &&
     verify(state.link, change.linkSignature, LABEL, change.signed);
   const verdicts = {
     create: () => (targets.includes(change.actor) ? 'member' : 'ok'),
     add: () => checkCanAdd(state, targets),
-    join: () => (hasValidInvite() ? checkCanAdd(state, exceptUnapproved(change.actor)) : 'link'),
+    join: () => (hasValidInvite() ? checkJoin(state, change) : 'link'),
     remove: () => checkTargets(state, change),
-    approve: () => (awaitsApproval(state, targets[0]) ? 'ok' : checkTargets(state, change)),
+    approve() {
+      if (concernsRequest(change) || requestOf(state, targets[0])) return checkGrant(state, change);
+      return awaitsApproval(state, targets[0]) ? 'ok' : checkTargets(state, change);
+    },
     role: () => (awaitsApproval(state, targets[0]) ? 'role' : checkTargets(state, change)),
-    rules: () => (number > 7 ? 'rules' : 'ok'),
+    rules: () => (number > 15 ? 'rules' : 'ok'),
   };
   return verdicts[action]?.() ?? 'ok';
 }
@@ -245,23 +275,28 @@ function raiseListEpoch(state, account, epoch) {
 }
 
 /** Returns the state fields that a valid change modifies. */
-function effect(state, { action, actor, signer, group, targets, identities, role, data, number }) {
+function effect(state, change) {
+  const { action, actor, signer, group, targets, identities, role, data, number } = change;
   const members = raiseListEpoch(state, actor, signer ? listEpoch(signer) : number);
   const effects = {
     create: () => ({ group, title: data,
       members: putMembers(putMembers([], [actor], signer, ADMIN), targets, identities) }),
     add: () => ({ members: putMembers(members, targets, identities) }),
     approve: () => effects.add(),
-    join: () => ({ members: putMembers(members, [actor], signer) }),
+    join: () => ({ members: !concernsRequest(change) ? putMembers(members, [actor], signer) :
+      putMembers(members, [actor], UNAPPROVED).map((member) =>
+        (member.account === actor ? { ...member, request: requestTag(signer) } : member)) }),
     // A removed member may know the invite link, so revoke it.
-    remove: () => ({ members: removeMembers(members, targets), link: null }),
+    remove: () => ({ members: removeMembers(members, targets),
+      link: concernsRequest(change) ? state.link : null }),
     leave: () => ({ members: removeMembers(members, [actor]) }),
     evicted: () => effects.leave(),
     role: () => ({ members: setRole(members, targets[0], role) }),
     title: () => ({ title: data, tableKeyHash: ZEROS, departed: false }),
     timer: () => ({ timer: number }),
     rules: () => ({ rules: number }),
-    reregistered: () => ({ members: putMembers(members, [actor], UNAPPROVED),
+    reregistered: () => ({
+      members: requestOf(state, actor) ? members : putMembers(members, [actor], UNAPPROVED),
       link: roleOf(state, actor) >= ADMIN ? null : state.link }),
     link: () => ({ link: data.length ? data : null }),
     device: () => ({}), // only the epochs change, which rotates sender keys

@@ -13,8 +13,8 @@ const encodeState = ({ members, title, ...state }) => toHex(concat(littleEndian(
   littleEndian(state.epoch, 4), state.hash, littleEndian(state.rules, 4),
   littleEndian(state.timer, 4), state.link ?? ZEROS, state.tableKeyHash, [Number(state.departed)],
   [title.length], title, [members.length],
-  ...members.flatMap(({ account, role, identity, admitted }) =>
-    [littleEndian(account, 8), [role], identity, littleEndian(admitted, 4)])));
+  ...members.flatMap(({ account, role, identity, admitted, request }) => [littleEndian(account, 8),
+    [request ? 0 : role], identity, littleEndian(admitted, 4), request ?? []])));
 const readVerified = (bytes) => group.verifyChange(group.readChange(bytes));
 
 test('group changes produce the golden verdicts and states', () => {
