@@ -147,7 +147,7 @@ static const char *kind_error(const struct content *c)
 		return "the coordinates are out of range";
 	if (c->phone > PHONE_MAX)
 		return "the phone number is too long";
-	if (c->kind == CONTENT_VIEW_ONCE &&
+	if (c->kind == CONTENT_VIEW_ONCE && c->attachments_n &&
 	    (c->attachments_n != 1 || !is_bare_media(c->attachments)))
 		return "a view-once message must be one photo, video or audio file";
 	return NULL;
@@ -166,7 +166,7 @@ static const char *validation_error(const struct content *c)
 		return "a field is not allowed in this kind of message";
 	if (r->required & ~may_be_empty & ~present)
 		return "a required field is missing";
-	if (r->class == CLASS_MESSAGE && c->kind != CONTENT_CALL &&
+	if (r->class == CLASS_MESSAGE && c->kind != CONTENT_CALL && c->kind != CONTENT_VIEW_ONCE &&
 	    !(present & (F(TEXT) | F(ATTACHMENTS) | F(POSITION))))
 		return "the message has neither text nor an attachment";
 	if (c->text.len > text_max(c->kind))

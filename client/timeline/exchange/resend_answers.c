@@ -150,9 +150,16 @@ static bool is_withdrawn(struct quipu *q, const struct msgrow *row)
 
 	if (row->kind == QUIPU_MESSAGE_EDIT)
 		target.key = row->target;
-	return row->lane == LANE_HIDDEN || row->bytes <= ROW_OVERHEAD_BYTES ||
+	return row->lane == LANE_HIDDEN || row->deleted_by ||
 	       (row->expires_ms && clock_wall_ms(q->clock) >= row->expires_ms) ||
 	       controls_latest(q, &target, EFFECT_DELETE, q->account);
+}
+
+/* The author's devices cannot open a view-once message, so they get it without its file. */
+static bool omits_file(struct quipu *q, const struct msgrow *row, uint64_t account)
+{
+	return row->kind == QUIPU_MESSAGE_VIEW_ONCE && row->author == q->account &&
+	       account == q->account;
 }
 
 /* A message of unknown outcome has arrived if another device of this account asks for it. */
@@ -162,6 +169,7 @@ static bool is_owed(struct quipu *q, const struct msgrow *row, uint64_t account)
 
 	return row->kind != QUIPU_MESSAGE_GROUP_CHANGE && !msgrow_is_pending(row) && !rejected &&
 	       !is_withdrawn(q, row) && was_meant_for(q, row, account) &&
+	       (row->bytes > ROW_OVERHEAD_BYTES || omits_file(q, row, account)) &&
 	       !(row->kind == QUIPU_MESSAGE_VIEW_ONCE &&
 		 controls_latest(q, row, EFFECT_OPENED, account));
 }
@@ -586,6 +594,17 @@ static bool encode_original(struct quipu *q, const struct msgrow *row, struct bu
 	return intact;
 }
 
+static bool encode_without_file(const struct msgrow *row, struct buf *out)
+{
+	struct content c = { .kind = CONTENT_VIEW_ONCE,
+			     .conversation = row->conversation,
+			     .sent_ms = row->time_ms,
+			     .timer_s = row->timer_s };
+
+	memcpy(c.mid, row->mid, sizeof c.mid);
+	return !content_encode(&c, out, NULL);
+}
+
 static bool find_deleted(struct quipu *q, const struct msgrow *deletion, struct msgrow *target)
 {
 	return deletion->effect == EFFECT_DELETE &&
@@ -634,7 +653,8 @@ static bool send_answer(struct quipu *q, uint64_t account, const struct msgrow *
 	memcpy(answer.ref.mid, row->mid, sizeof row->mid);
 	if (needs_user_to_vouch(q, row, account) ?
 		    encode_deletion_answer(q, row, answer.ref.mid, &body) :
-		    encode_original(q, row, &body)) {
+	    omits_file(q, row, account) ? encode_without_file(row, &body) :
+					  encode_original(q, row, &body)) {
 		answer.data = buf_bytes(&body);
 		rv = sessions_send(q->sessions, account, &answer, answer_ttl_s(q, row), entry,
 				   NULL);

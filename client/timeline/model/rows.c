@@ -462,6 +462,8 @@ bool msgrow_set_received(const struct quipu *q, struct msgrow *r, const struct c
 {
 	if (!describe_content(q, r, c, cls))
 		return false;
+	if (c->kind == CONTENT_VIEW_ONCE && !c->attachments_n)
+		return true; /* it is spent */
 	content_encode_for_storage(encoded, r->conversation, r->mid, body);
 	/* A padded row can be evicted from its pool, which would undo its effect. */
 	if (EFFECTS_WITHOUT_TEXT >> r->effect & 1 && body->len > TEXTLESS_BODY_MAX)

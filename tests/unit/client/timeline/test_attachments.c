@@ -642,6 +642,17 @@ static void its_sender_cannot_open_it_and_forgets_the_key(void **state)
 	assert_false(has_key(&o));
 }
 
+static void a_view_once_message_without_its_file_cannot_be_opened(void **state)
+{
+	struct once o = new_once(BOB);
+
+	(void)state;
+	runtime_fixture_deliver(&f, o.record, &(struct content){ .kind = CONTENT_VIEW_ONCE });
+	deliver_once(&o);
+	assert_int_equal(view_state(&o), QUIPU_VIEW_ELSEWHERE);
+	assert_int_equal(open_once(&o), QUIPU_ERR_DENIED);
+}
+
 static void a_backup_lacks_the_key_and_stops_a_replay(void **state)
 {
 	struct timeline_cursor cursor = { 0 };
@@ -685,6 +696,7 @@ int main(void)
 		T(unknown_field_of_a_pointer_is_harmless_at_any_depth),
 		T(a_view_once_message_opens_once_and_is_erased_first),
 		T(a_view_once_file_is_not_an_attachment),
+		T(a_view_once_message_without_its_file_cannot_be_opened),
 		T(opening_on_another_device_erases_it_in_any_order),
 		T(its_sender_cannot_open_it_and_forgets_the_key),
 		T(a_backup_lacks_the_key_and_stops_a_replay),

@@ -243,6 +243,27 @@ static void opened_view_once_message_is_not_resent(void **state)
 	assert_true(request(BOB, id));
 }
 
+static void own_device_gets_a_view_once_message_whose_key_is_erased(void **state)
+{
+	struct content c = { .kind = CONTENT_VIEW_ONCE, .attachments_n = 1 };
+	struct content opened = { .kind = CONTENT_OPENED, .ref.sender = ME };
+	struct msgrow row;
+	uint64_t id;
+
+	(void)state;
+	c.attachments[0].type = bytes_text("image/png");
+	AZ(runtime_enter(f.q, 0, NULL));
+	AZ(timeline_queue(f.q, BOB, &c, 0, &id, NULL));
+	AZ(runtime_leave(f.q, 0, NULL));
+	runtime_fixture_settle(&f, id, NULL);
+	memcpy(opened.ref.mid, c.mid, sizeof c.mid);
+	runtime_fixture_deliver(&f, runtime_fixture_record(&f, BOB, BOB), &opened);
+	row = row_of(id);
+	assert_true(msgrow_is_spent(&row));
+	assert_false(request(BOB, id));
+	assert_true(request(ME, id));
+}
+
 static void message_id_depends_on_a_secret_of_the_device(void **state)
 {
 	const struct quipu_draft draft = { .text = "text", .idempotency_key = "invoice-17" };
@@ -869,6 +890,7 @@ int main(void)
 		T(receipt_without_an_acknowledgement_keeps_a_message_from_later_devices),
 		T(receipt_of_one_member_does_not_affect_another),
 		T(opened_view_once_message_is_not_resent),
+		T(own_device_gets_a_view_once_message_whose_key_is_erased),
 		T(message_id_depends_on_a_secret_of_the_device),
 		T(new_identity_gets_only_the_messages_that_were_still_pending),
 		T(text_without_a_receipt_is_unconfirmed_once_the_identity_changes),
