@@ -8,6 +8,7 @@
 #include "client/timeline/model/polls.h"
 
 #define VOTERS_MAX GROUPSTATE_MEMBERS_MAX /* former members count too */
+#define CLOCK_SKEW_MS 10000		  /* between the shards that accept a vote and a closing */
 
 _Static_assert(QUIPU_QUESTION_MAX == CONTENT_QUESTION_MAX &&
 		       QUIPU_OPTIONS_MAX == CONTENT_OPTIONS_MAX &&
@@ -32,12 +33,23 @@ uint64_t polls_closing(struct quipu *q, const struct msgrow *poll)
 		"iiii", poll->conversation, poll->key, EFFECT_POLL_CLOSE, poll->author);
 }
 
-/* Returns the position from which votes are too late. */
-static uint64_t end_of(struct quipu *q, const struct msgrow *poll)
+/* The position and the server's time from which votes are too late. In a one-to-one conversation,
+ * the vote of a device that has not seen the closing can precede it, however much later it is sent. */
+struct end {
+	uint64_t position, time_ms;
+};
+
+static struct end end_of(struct quipu *q, const struct msgrow *poll)
 {
+	struct end end = { INT64_MAX, INT64_MAX };
 	struct msgrow closing;
 
-	return msgrow_get(q, polls_closing(q, poll), &closing) ? closing.position : INT64_MAX;
+	if (!msgrow_get(q, polls_closing(q, poll), &closing))
+		return end;
+	end.position = closing.position;
+	if (!msgrow_is_pending(&closing))
+		end.time_ms = closing.time_ms + CLOCK_SKEW_MS;
+	return end;
 }
 
 struct vote {
@@ -46,13 +58,14 @@ struct vote {
 };
 
 static struct vote counted_vote(struct quipu *q, const struct msgrow *poll, const struct content *c,
-				uint64_t account, uint64_t end)
+				uint64_t account, struct end end)
 {
-	sqlite3_stmt *s =
-		db_query(q->db,
-			 "SELECT id" OF_TARGET " AND effect = ? AND author = ? AND position < ?"
-			 " ORDER BY position DESC, id DESC",
-			 "iiiii", poll->conversation, poll->key, EFFECT_VOTE, account, end);
+	sqlite3_stmt *s = db_query(q->db,
+				   "SELECT id" OF_TARGET
+				   " AND effect = ? AND author = ? AND position < ?"
+				   " AND time_ms < ? ORDER BY position DESC, id DESC",
+				   "iiiiii", poll->conversation, poll->key, EFFECT_VOTE, account,
+				   end.position, end.time_ms);
 	struct vote vote = { 0 };
 	struct current current;
 	struct msgrow row;
@@ -96,11 +109,12 @@ const struct quipu_tally *polls_tally(struct quipu *q, void *result, const struc
 	struct quipu_tally_option *options = result_alloc(result,
 							  CONTENT_OPTIONS_MAX * sizeof *options);
 	struct buf voters[CONTENT_OPTIONS_MAX] = { 0 };
-	uint64_t end = end_of(q, poll), account = 0;
+	const struct end end = end_of(q, poll);
+	uint64_t account = 0;
 	struct bytes rest = c->options, text;
 
 	*tally = (struct quipu_tally){ .multiple = c->flags & CONTENT_MULTIPLE,
-				       .closed = end != INT64_MAX,
+				       .closed = end.position != INT64_MAX,
 				       .options = options };
 	while (content_next_option(&rest, &text))
 		options[tally->n_options++].text = result_copy(result, text.data, text.len);

@@ -176,6 +176,20 @@ static void a_flood_after_the_closing_changes_nothing(void **state)
 	assert_in_range(db_scalar(f.db, "SELECT count(*) FROM messages", ""), 1, 2 + 2 * 33);
 }
 
+static void a_late_vote_with_an_early_timestamp_does_not_count(void **state)
+{
+	struct sent poll = deliver(new_poll(0));
+	struct sent racing = vote(&poll, CAROL, 1), late = vote(&poll, CAROL, 2);
+	uint64_t closed_ms = deliver(closing(&poll, BOB)).record.time_ms;
+
+	(void)state;
+	racing.record.time_ms = closed_ms + 1000;
+	late.record.time_ms = closed_ms + 60000;
+	deliver(racing);
+	deliver(late);
+	assert_string_equal(tally(GROUP), "c||.");
+}
+
 static uint64_t send_poll(void)
 {
 	struct quipu_sent sent;
@@ -326,6 +340,7 @@ int main(void)
 		TEST(every_order_of_arrival_gives_the_same_tally),
 		TEST(forged_votes_and_closings_have_no_effect),
 		TEST(a_flood_after_the_closing_changes_nothing),
+		TEST(a_late_vote_with_an_early_timestamp_does_not_count),
 		TEST(own_votes_count_unless_they_are_rejected_or_late),
 		TEST(a_poll_needs_valid_options_and_can_be_retried),
 		TEST(the_tally_survives_an_export_and_goes_with_its_poll),
