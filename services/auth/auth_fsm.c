@@ -128,6 +128,7 @@ static struct auth_registration describe(struct fsm *m, uint64_t account, uint32
 	r.version = row->version;
 	r.inherits_until_ms = row->inherits_until_ms;
 	r.generation = row->generation;
+	r.recovered = row->recovered;
 	memcpy(r.tag, row->tag, sizeof r.tag);
 	memcpy(r.mask, row->mask, sizeof r.mask);
 	memcpy(r.pin_salt, row->pin_salt, sizeof r.pin_salt);
@@ -236,6 +237,14 @@ static bool load_latest_list(struct fsm *m, uint64_t account, struct devlist *l)
 	return encoded && !devlist_decode(l, encoded, len, NULL);
 }
 
+static uint32_t primary_of(const struct devlist *l)
+{
+	for (uint32_t i = 0; i < l->n; i++)
+		if (l->devices[i].flags & DEVLIST_PRIMARY)
+			return l->devices[i].device;
+	return l->devices[0].device;
+}
+
 /* Returns the primary device of the latest list if the request proves the identity key of that
  * list, and otherwise 0. */
 static uint32_t recovered_device(struct fsm *m, const struct auth_register_request *req)
@@ -245,24 +254,21 @@ static uint32_t recovered_device(struct fsm *m, const struct auth_register_reque
 	if (!load_latest_list(m, req->account, &l) ||
 	    !devlist_recovery_valid(req->recovery_proof, &l, req->identity, req->auth_key))
 		return 0;
-	for (uint32_t i = 0; i < l.n; i++)
-		if (l.devices[i].flags & DEVLIST_PRIMARY)
-			return l.devices[i].device;
-	return l.devices[0].device;
+	return primary_of(&l);
 }
 
 /* Makes a new device the only one, and gives it the records that `recovered` has not acknowledged,
  * so that it can ask their senders for them. Removing that device last keeps them in the inbox.
  * The contacts stay, but the new device cannot decrypt the profile and the account state. */
-static void take_over(struct fsm *m, uint64_t account, uint32_t recovered, uint64_t origin,
-		      struct auth_register_response *res)
+static void take_over(struct fsm *m, uint64_t account, uint32_t recovered, uint32_t epoch,
+		      uint64_t origin, uint32_t *device)
 {
 	const struct device_row *row = account_get_device_row(m, account, recovered);
 	uint64_t cursor = row ? row->cursor : 0;
 
 	remove_devices(m, account, recovered);
-	replace_devices(m, account, res->epoch, origin, &res->device);
-	set_cursor(m, account, res->device, max_u64(cursor, account_get_row(m, account)->floor));
+	replace_devices(m, account, epoch, origin, device);
+	set_cursor(m, account, *device, max_u64(cursor, account_get_row(m, account)->floor));
 	encrypted_state_clear(m, account);
 }
 
@@ -301,7 +307,7 @@ OP_HANDLER(auth_register)
 		return ST_SIGNATURE;
 	res->epoch = account_new_device_epoch(m);
 	if (recovered) {
-		take_over(m, account, recovered, origin, res);
+		take_over(m, account, recovered, res->epoch, origin, &res->device);
 	} else {
 		replace_devices(m, account, res->epoch, origin, &res->device);
 		start_afresh(m, account, res->device, account_inbox_end(m, account));
@@ -315,6 +321,7 @@ OP_HANDLER(auth_register)
 	row->generation = req->generation;
 	row->seen_ms = m->time_ms;
 	row->device = res->device;
+	row->recovered = recovered != 0;
 	if (lock_expired)
 		memset(row->pin_hash, 0, 32);
 	row_dirty(m->store, row);
@@ -480,6 +487,17 @@ static void drop_later_number(struct fsm *m, const struct auth_registration *r,
 	row_del_id(m->store, T_REGISTRATION, r->account);
 }
 
+/* As recovered_device(). The restored account may still belong to the number's previous owner. */
+static uint32_t replayed_recovered_device(struct fsm *m, const struct auth_registration *r)
+{
+	struct devlist l;
+
+	if (!r->recovered || !load_latest_list(m, r->account, &l) ||
+	    !auth_equal(l.aik, r->identity, sizeof l.aik))
+		return 0;
+	return primary_of(&l);
+}
+
 /* Groups get no notice: their members replay the original one, and the device's list causes
  * another. Cluster epoch 0 marks the refresh token as unknown; see refresh_effect(). */
 OP_HANDLER(auth_replay)
@@ -487,20 +505,23 @@ OP_HANDLER(auth_replay)
 	const struct auth_registration *r = &req->registration;
 	bool registered = !auth_is_zero(r->auth_key, sizeof r->auth_key);
 	int st = replayed_device_status(m, r);
-	uint32_t device = r->device;
+	uint32_t device = r->device, recovered = replayed_recovered_device(m, r);
 	struct auth_row *row;
 
 	if (st == ST_OK ? is_outdated(m, r) : st != ST_DEVICE_LOST)
 		return st;
-	if (st == ST_DEVICE_LOST) {
+	if (st == ST_DEVICE_LOST && recovered) {
+		take_over(m, r->account, recovered, r->epoch, r->origin, &device);
+	} else if (st == ST_DEVICE_LOST) {
 		replace_devices(m, r->account, r->epoch, r->origin, &device);
 		contact_ensure_row(m, r->account); /* as quipuctl invite does */
 		if (!r->version)
 			drop_later_number(m, r, res);
 	}
 	if (registered && !credentials_row(m, r->account, device)) {
-		start_afresh(m, r->account, device,
-			     min_u64(r->inbox_start, account_inbox_end(m, r->account)));
+		if (!recovered)
+			start_afresh(m, r->account, device,
+				     min_u64(r->inbox_start, account_inbox_end(m, r->account)));
 		store_credentials(m, r->account, device, r->auth_key, no_token, no_link_id, 0);
 	}
 	if (!r->version)
@@ -515,6 +536,7 @@ OP_HANDLER(auth_replay)
 	memcpy(row->identity, r->identity, 32);
 	row->device = registered ? device : 0;
 	row->generation = r->generation;
+	row->recovered = r->recovered;
 	row->version = r->version;
 	row->inherits_until_ms = r->inherits_until_ms;
 	/* A repetition is no activity, or the holder of a seal could keep the lock alive. */

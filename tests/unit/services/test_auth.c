@@ -6,8 +6,11 @@
 #include "services/account/account_fsm.h"
 #include "services/account/quota_fsm.h"
 #include "services/auth/auth.h"
+#include "services/contact/contact_fsm.h"
 #include "services/events.h"
+#include "services/keys/keys.h"
 #include "tests/lib/fsm_fixture.h"
+#include "tests/lib/keychain.h"
 
 #define VERIFICATION(t, id) .tag = REPEAT(16, t), .verification_id = REPEAT(16, id)
 
@@ -357,6 +360,58 @@ static void restore_alice(void)
 	assert_int_equal(register_account(ALICE, 10, 1).status, ST_OK);
 	assert_int_equal(replay(2, 1), ST_DEVICE_REMOVED);
 	fsm_inherit_restore(&fx->m, 20);
+}
+
+/* Replays a registration that names the identity key of Alice's list, or another one. Returns true
+ * if she still accepts Bob. */
+static bool replay_keeps_contacts(uint32_t device, bool recovered, bool same_identity)
+{
+	struct auth_registration r = { ALICE,
+				       device,
+				       1,
+				       .issued_ms = fx->time_ms,
+				       .auth_key = { 1 },
+				       .recovered = recovered };
+	struct auth_register_request first = registration(10, 1);
+	struct buf list = BUF_INIT;
+	struct keychain k;
+	uint32_t settings;
+	uint64_t seen_ms;
+
+	keychain_init(&k, ALICE);
+	keychain_add(&k, 1);
+	keychain_list(&k, &list);
+	memcpy(first.identity, k.list.aik, sizeof first.identity);
+	memcpy(first.auth_key, k.list.devices[0].auth, sizeof first.auth_key);
+	assert_int_equal(RUN_REQUEST(auth_register, &first).status, ST_OK);
+	assert_int_equal(RUN(keys_store_list, ALICE, 1, .list = buf_bytes(&list)).status, ST_OK);
+	assert_int_equal(RUN(contact_set, { ALICE, 1, 1 }, BOB, CONTACT_ACCEPTED, 0, 0).status,
+			 ST_OK);
+	buf_release(&list);
+	fsm_inherit_restore(&fx->m, 20);
+	memcpy(r.identity, k.list.aik, sizeof r.identity);
+	r.identity[0] ^= !same_identity;
+	assert_int_equal(RUN(auth_replay, r).status, ST_OK);
+	assert_true(is_active(device, 1) && !is_active(1, 1));
+	return contact_lookup(&fx->m, ALICE, BOB, &settings, &seen_ms) & CONTACT_ACCEPTED;
+}
+
+static void test_replayed_recovery_keeps_the_contacts(void **state)
+{
+	(void)state;
+	assert_true(replay_keeps_contacts(2, true, true));
+}
+
+static void test_replay_without_proof_of_the_identity_starts_afresh(void **state)
+{
+	(void)state;
+	assert_false(replay_keeps_contacts(2, false, true));
+}
+
+static void test_replayed_recovery_of_a_later_owner_starts_afresh(void **state)
+{
+	(void)state;
+	assert_false(replay_keeps_contacts(2, true, false));
 }
 
 static void test_seal_takes_its_number_from_a_linked_device(void **state)
@@ -789,6 +844,9 @@ int main(void)
 		T(first_refresh_after_a_restore_signs_the_epoch),
 		T(delayed_command_does_not_restore_an_earlier_lock),
 		T(delayed_command_does_not_link_a_removed_device_again),
+		T(replayed_recovery_keeps_the_contacts),
+		T(replay_without_proof_of_the_identity_starts_afresh),
+		T(replayed_recovery_of_a_later_owner_starts_afresh),
 		T(seal_takes_its_number_from_a_linked_device),
 		T(seals_are_ordered_by_epoch_and_then_number),
 		T(registration_outranks_earlier_seals_after_its_removal),
