@@ -19,8 +19,9 @@ struct group_details {
 enum group_info_flags {
 	GROUP_HAS_KEY = 1,
 	GROUP_HAS_EXTRAS = 2,
-	GROUP_ANNOUNCE = 4, /* this device must send the info to the group */
-	GROUP_REFETCH = 8,  /* this device may have missed changes */
+	/* This device must send the info to the group, or its introduction if it has asked to join. */
+	GROUP_ANNOUNCE = 4,
+	GROUP_REFETCH = 8, /* this device may have missed changes */
 	/* The server has refused them: a change that it cannot see has removed this account. */
 	GROUP_DENIED = 16,
 	GROUP_ANNOUNCE_KEY = 32, /* this device must send its new table key to the group */

@@ -141,8 +141,7 @@ struct change_op {
 	struct runtime_op op;
 	uint64_t group;
 	bool submitted, applied, leaves;
-	bool introduces; /* it is a join, after which the admins may need the profile */
-	char **code;	 /* receives the invitation, if not NULL */
+	char **code;			      /* receives the invitation, if not NULL */
 	char title[INVITATION_TITLE_MAX + 1]; /* of the invitation that is being joined */
 	bool accepts;			      /* of quipu_answer_invitation() */
 	char headers[IF_MATCH_SIZE];	      /* the condition of that answer */
@@ -225,9 +224,6 @@ static void poll_change(struct runtime_op *op)
 	const struct groupstate *s;
 	struct group_info *info;
 
-	if (c->applied && c->introduces)
-		groups_introduce(op->q, c->group);
-	c->introduces &= !c->applied;
 	if (!c->applied || groups_announcing(op->q, c->group))
 		return;
 	info = group_info_find(op->q, c->group);
@@ -554,7 +550,6 @@ int quipu_group_join(struct quipu *q, const char *code, uint64_t *group, struct 
 		c = start_change(q, invite.group, NULL, 0, user);
 	if (c) {
 		*group = invite.group;
-		c->introduces = true;
 		memcpy(c->title, invite.title, sizeof c->title);
 		submit(c, &(struct sessions_group_request){ .action = GROUPCHANGE_JOIN,
 							    .invite = &invite });

@@ -127,14 +127,12 @@ static void track_announcement(struct quipu *q, uint64_t group, uint64_t seq)
 	free(map_put(&q->groups->announcements, group, a));
 }
 
-void groups_introduce(struct quipu *q, uint64_t group)
+/* Sends this account's profile key to the admins, whose approval it is waiting for. */
+static void introduce(struct quipu *q, const struct groupstate *s)
 {
-	const struct groupstate *s = sessions_group_state(q->sessions, group);
 	unsigned sent = 0;
 	uint64_t seq;
 
-	if (!s || !groupstate_is_waiting(s, q->account))
-		return;
 	for (uint32_t i = 0; i < s->n && sent < INTRODUCTIONS_MAX; i++) {
 		struct content c = { .kind = CONTENT_INTRODUCTION };
 
@@ -144,10 +142,9 @@ void groups_introduce(struct quipu *q, uint64_t group)
 		if (!c.profile_version ||
 		    sessions_send(q->sessions, s->members[i], &c, 0, &seq, NULL))
 			continue;
-		track_announcement(q, group, seq);
+		track_announcement(q, s->group, seq);
 		sent++;
 	}
-	runtime_wake(q);
 }
 
 /* If the outbox is full, the members fall back on queries. */
@@ -158,6 +155,8 @@ static void announce(struct quipu *q, struct group_info *info, const struct grou
 	uint64_t seq;
 
 	runtime_prepare_outgoing(q, info->id, &c);
+	if (s && groupstate_is_waiting(s, q->account))
+		introduce(q, s);
 	if (may_read(s, q->account) &&
 	    attach_info(q, s, &c, info->flags & GROUP_ANNOUNCE ? &extras : NULL) &&
 	    sessions_send(q->sessions, info->id, &c, 0, &seq, NULL) == 0)
@@ -425,6 +424,9 @@ static void on_change(struct quipu *q, const struct groupchange *c)
 	case GROUPCHANGE_JOIN:
 	case GROUPCHANGE_DEVICE:
 	case GROUPCHANGE_REREGISTERED:
+		if (c->action == GROUPCHANGE_JOIN && own && c->device == q->device &&
+		    groupstate_is_waiting(s, q->account))
+			info->flags |= GROUP_ANNOUNCE;
 		if (about_self && (c->action == GROUPCHANGE_DEVICE || info->source == q->account))
 			info->source = c->action == GROUPCHANGE_DEVICE ? q->account : 0;
 		if (about_self)

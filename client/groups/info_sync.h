@@ -8,9 +8,6 @@
  * members, when that change is applied, even if the process restarts in between. */
 void groups_save_draft(struct quipu *q, uint64_t group, const struct group_details *d);
 
-/* Sends this account's profile key to the admins, if it is waiting for their approval. */
-void groups_introduce(struct quipu *q, uint64_t group);
-
 /* Returns true until the server has the group's announcement and the keys that decrypt it, or the
  * introductions. */
 bool groups_announcing(struct quipu *q, uint64_t group);
