@@ -373,11 +373,27 @@ static void remove_devices(const struct session_manager *m, struct devlist *l, u
 	l->n = n;
 }
 
+/* The next primary device may have signed lists before it was logged out. Removing it from this
+ * device's list would fork them, so a lookup must follow that news. */
+static bool may_have_been_succeeded(struct session_manager *m,
+				    const struct sessions_peer *own_account)
+{
+	bool gone = own_account->removed_mask &
+		    peers_device_bit(own_account, sessions_next_primary(m));
+
+	if (gone && !m->own->next_primary_gone)
+		sessions_lookup(m, m->cfg.account);
+	m->own->next_primary_gone = gone;
+	return gone && sessions_lookup_pending(m, m->cfg.account);
+}
+
 void sessions_prune_own_list(struct session_manager *m)
 {
 	struct sessions_peer *own_account = peers_find_or_add(m, m->cfg.account);
 	struct devlist l = own_account->list;
 
+	if (may_have_been_succeeded(m, own_account))
+		return;
 	remove_devices(m, &l, own_account->removed_mask);
 	if (l.n == own_account->list.n)
 		own_account->removed_mask = 0;

@@ -18,6 +18,7 @@ struct own_keys {
 	uint32_t replay_epoch;	  /* of the next accepted list to publish again, or 0 */
 	bool rewound; /* the server has reported lost lists since the start or the last reset */
 	bool replay_refused;	  /* the server has refused to take those lists back */
+	bool next_primary_gone;	  /* the server has logged it out, and a lookup has followed */
 	bool lists_name_inactive; /* the unpublished ones; see sessions_on_inactive_devices() */
 	uint32_t removal_epoch; /* of the latest list from which this device has dropped another */
 	/* The server has refused an envelope for this epoch of that list. Encrypting it again is

@@ -1,6 +1,7 @@
 /* Tests the transfer of the primary role in the session manager. Device 0 is the primary device,
  * devices 1 and 2 are linked to it, and device 3 is a contact. */
 #include "client/sessions/manager_impl.h"
+#include "client/sessions/own_keys.h"
 #include "tests/lib/sessions_fixture.h"
 
 #include <setjmp.h>
@@ -142,12 +143,41 @@ static void only_the_removal_of_the_next_primary_device_ends_its_turn(void **sta
 	assert_int_equal(sessions_remove_device(SESSIONS(0), f->devices[2].device, NULL), 0);
 }
 
+static void former_primary_device_does_not_fork_the_lists_of_a_successor_that_is_gone(void **state)
+{
+	struct sessions_fixture *f = *state;
+
+	make_offer(f, 0, 1, offers);
+	commit(f, 0, offers);
+	assert_true(take(f, 1, offers));
+	fixture_advance_ms(f, 10000);
+	assert_true(sessions_is_primary(SESSIONS(0)));
+	sessions_on_inactive_devices(SESSIONS(0), &f->devices[1].device, 1);
+	spread_list(f);
+	assert_false(sessions_is_primary(SESSIONS(0)));
+	assert_int_equal(f->devices[0].alarms, 0);
+}
+
+static void next_primary_device_that_logs_out_first_is_dropped(void **state)
+{
+	struct sessions_fixture *f = *state;
+
+	make_offer(f, 0, 1, offers);
+	commit(f, 0, offers);
+	sessions_on_inactive_devices(SESSIONS(0), &f->devices[1].device, 1);
+	fixture_advance_ms(f, 10000);
+	assert_true(sessions_is_primary(SESSIONS(0)) && sessions_published(SESSIONS(0)));
+	assert_int_equal(sessions_next_primary(SESSIONS(0)), 0);
+}
+
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		T(role_moves_with_the_identity_although_both_devices_crash),
+		T(former_primary_device_does_not_fork_the_lists_of_a_successor_that_is_gone),
+		T(next_primary_device_that_logs_out_first_is_dropped),
 		T(offer_opens_only_with_its_own_list_and_on_its_device),
 		T(offer_is_obsolete_after_another_list),
 		T(only_the_removal_of_the_next_primary_device_ends_its_turn),
