@@ -22,6 +22,8 @@
 #define PIN_MIN 4
 #define PIN_MAX 64
 #define SALT_SIZE 16
+#define CHANGE_TRIES 5 /* requests to change the number, whose outcome is unknown */
+#define CHANGE_RETRY_MS 1000
 
 #define PIN_RULE "a PIN must be %d to %d ASCII characters, without spaces"
 
@@ -48,6 +50,7 @@ struct register_op {
 	char answer[ANSWER_MAX + 1], pin[PIN_MAX + 1], name[QUIPU_NAME_MAX + 1];
 	char language[LANGUAGE_MAX + 1];
 	bool sent_pin;
+	unsigned change_tries;
 };
 
 void registration_discard(struct account *a)
@@ -534,8 +537,13 @@ int quipu_change_number_start(struct quipu *q, const char *number, const char *l
 		    start_verification(q, number, language, answer, user);
 }
 
+static void change_number(struct register_op *op);
+
+/* The request is idempotent. Only a response tells this device which number the account has. */
 static void on_number_changed(struct runtime_op *op, const struct runtime_response *r)
 {
+	bool unknown = !r->status || r->status >= 500;
+
 	if (r->ok) {
 		runtime_keep_seal(op->q, r->json);
 		monitor_change_number(op->q, registration_of(op)->number);
@@ -546,6 +554,11 @@ static void on_number_changed(struct runtime_op *op, const struct runtime_respon
 				"cannot change the number: another account has %s; delete that "
 				"account first",
 				registration_of(op)->number);
+	} else if (unknown && ((struct register_op *)op)->change_tries < CHANGE_TRIES) {
+		change_number((struct register_op *)op);
+	} else if (unknown) {
+		runtime_op_fail(op, QUIPU_ERR_NETWORK, "number-unconfirmed", "%s",
+				quipu_explain("number-unconfirmed"));
 	} else {
 		runtime_op_fail_response(op, r, "cannot change the number");
 	}
@@ -558,9 +571,11 @@ static void change_number(struct register_op *op)
 		.path = "/v1/accounts/me/number",
 		.json = json_pack("{s:s}", "verification",
 				  registration_of(&op->base.common)->verification),
-		.sign = true
+		.sign = true,
+		.delay_ms = op->change_tries * CHANGE_RETRY_MS
 	};
 
+	op->change_tries++;
 	runtime_op_request(&op->base.common, &request, on_number_changed);
 }
 
