@@ -248,6 +248,12 @@ static void request_run(struct quipu *q)
 	runtime_wake(q);
 }
 
+void backup_continue_with_next_run(struct backup_run *run)
+{
+	request_run(run->op.q);
+	cancel_run(run->op.q);
+}
+
 bool backup_export(struct quipu *q, struct buf *out)
 {
 	struct backup_state state;

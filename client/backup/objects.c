@@ -14,11 +14,11 @@ static void store(struct quipu *q, const struct backup_object *o, bool used)
 {
 	db_exec(q->db,
 		"INSERT INTO backup_objects VALUES(?1, ?2, ?3, ?4, NULL, 1, ?5,"
-		" ?4 AND NOT ?5, 0, ?6)"
+		" ?4 AND NOT ?5, 0, (SELECT fingerprint FROM files WHERE id = ?6))"
 		" ON CONFLICT DO UPDATE SET complete = ?4, listed = 1, used = ?5,"
-		" attachment = coalesce(nullif(?6, 0), attachment)",
+		" fingerprint = coalesce(excluded.fingerprint, fingerprint)",
 		"bbiiii", ID(o->id), DB_BLOB(o->digest, sizeof o->digest), o->size, o->complete,
-		used, o->attachment);
+		used, o->file);
 }
 
 void objects_add(struct quipu *q, const struct backup_object *o)
@@ -44,15 +44,17 @@ static bool use(struct quipu *q, sqlite3_stmt *s, struct backup_object *o)
 	}
 	db_done(s);
 	if (found)
-		db_exec(q->db, "UPDATE backup_objects SET used = 1, attachment = ? WHERE id = ?",
-			"ib", o->attachment, ID(o->id));
+		db_exec(q->db,
+			"UPDATE backup_objects SET used = 1,"
+			" fingerprint = (SELECT fingerprint FROM files WHERE id = ?) WHERE id = ?",
+			"ib", o->file, ID(o->id));
 	return found;
 }
 
 bool objects_use_file(struct quipu *q, const uint8_t digest[SHA256_LEN],
 		      const struct attachment_row *row, struct backup_object *o)
 {
-	o->attachment = row->id;
+	o->file = row->file;
 	memcpy(o->digest, digest, sizeof o->digest);
 	return use(q,
 		   db_query(q->db,
@@ -127,11 +129,10 @@ void objects_release_unknown(const struct backup_run *run)
 
 uint64_t objects_count_remote_files(struct quipu *q)
 {
-	return db_scalar(
-		q->db,
-		"SELECT count(*) FROM backup_objects JOIN attachments a ON a.id = attachment"
-		" JOIN files f ON f.id = a.file WHERE complete AND NOT stored",
-		"");
+	return db_scalar(q->db,
+			 "SELECT count(*) FROM backup_objects JOIN files USING(fingerprint)"
+			 " WHERE complete AND NOT stored AND NOT unused",
+			 "");
 }
 
 uint64_t objects_size(struct quipu *q)

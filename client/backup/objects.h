@@ -14,8 +14,8 @@ struct backup_object {
 	uint8_t id[BACKUP_OBJECT_LEN];
 	uint8_t digest[SHA256_LEN];
 	uint64_t size;
-	uint64_t attachment; /* one that has this file, or 0 */
-	bool complete;	     /* otherwise its upload can be resumed */
+	uint64_t file; /* in the `files` table, or 0 */
+	bool complete; /* otherwise its upload can be resumed */
 };
 
 /* Updates the table and run->state.quota, marks all objects as unused, and calls `next`. */

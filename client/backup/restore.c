@@ -69,6 +69,31 @@ static bool merge_chunk(struct restoring *r)
 	return !counts.invalid;
 }
 
+/* Merging the other records could bring back what the user has removed since. */
+static bool repair_from_chunk(struct restoring *r)
+{
+	struct cursor c = cursor_of(r->records.data, r->records.len);
+	struct archive_record record;
+	struct msgrow row;
+
+	while (archive_next(&c, &record)) {
+		r->run.state.restored += record.kind == ARCHIVE_MESSAGE;
+		if ((record.kind == ARCHIVE_MESSAGE || record.kind == ARCHIVE_TIMELINE) &&
+		    timeline_find_record(r->run.op.q, record.data, &row))
+			timeline_import(r->run.op.q, record.data);
+	}
+	return true;
+}
+
+/* The next backup replaces any chunk that was damaged. */
+static void finish_repairing(struct backup_run *run)
+{
+	run->state.state = QUIPU_BACKUP_ON;
+	run->state.repairing = false;
+	backup_store_state(run);
+	backup_continue_with_next_run(run);
+}
+
 static void finish(struct restoring *r)
 {
 	struct backup_state *state = &r->run.state;
@@ -102,7 +127,10 @@ static void fetch_next(struct restoring *r)
 	size_t at = r->run.state.next_chunk * sizeof r->ref;
 
 	if (at >= r->refs.len) {
-		finish(r);
+		if (r->run.state.repairing)
+			finish_repairing(&r->run);
+		else
+			finish(r);
 		return;
 	}
 	memcpy(&r->ref, r->refs.data + at, sizeof r->ref);
@@ -140,7 +168,9 @@ static void on_chunk(struct runtime_op *op, const struct runtime_response *respo
 		backup_decrypt_chunk(&r->run.keys, op->q->account, r->ref.name,
 				     bytes_of(client_response_body(http), (size_t)http->length),
 				     &r->records) &&
-		(is_manifest ? read_manifest(r) : merge_chunk(r));
+		(is_manifest		? read_manifest(r) :
+		 r->run.state.repairing ? repair_from_chunk(r) :
+					  merge_chunk(r));
 	if (valid)
 		objects_name_chunk(op->q, &r->ref);
 	r->run.state.damaged_chunks += !valid;
@@ -169,8 +199,8 @@ static void fetch_manifest(struct backup_run *run)
 	request_chunk(r, 0);
 }
 
-/* The former device may have replaced the backup after the user had chosen it. After a transfer
- * of the primary role no manifest is known, and a restore of the server may have lost the root. */
+/* The former device may have replaced the backup after the user had chosen it. For a repair, or after a transfer
+ * of the primary role, no manifest is known, and a restore of the server may have lost the root. */
 static void on_root_fetched(struct backup_run *run)
 {
 	struct backup_state *state = &run->state;
@@ -179,6 +209,7 @@ static void on_root_fetched(struct backup_run *run)
 
 	if (inherited && !run->root.sequence) {
 		state->state = QUIPU_BACKUP_ON;
+		state->repairing = false;
 		backup_store_state(run);
 		runtime_op_succeed(&run->op);
 		return;

@@ -37,6 +37,9 @@ void backup_release_run(struct runtime_op *op);
 void backup_never_resume(struct runtime_op *op);
 #define BACKUP_RUN_TYPE .needs = RUNTIME_ACTIVE | RUNTIME_DEVICE, .resume = backup_never_resume
 
+/* Ends the run without an outcome, and starts the one that the stored state calls for. */
+void backup_continue_with_next_run(struct backup_run *run);
+
 /* Writes run->state in the current transaction, and tells the application. */
 void backup_store_state(struct backup_run *run);
 

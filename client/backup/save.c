@@ -29,6 +29,7 @@ struct saving {
 	enum step step;
 	uint64_t changes, time_ms; /* when the export began */
 	uint64_t messages;
+	uint64_t corrupt;    /* see timeline_export_checked() */
 	uint64_t unwanted;   /* bytes; see UNWANTED_PART */
 	struct buf contacts; /* their records, of which the first `contacts_read` bytes are done */
 	size_t contacts_read;
@@ -269,7 +270,7 @@ static void add_next_record(struct saving *s)
 		archive_next(&c, &contact);
 		s->contacts_read = s->contacts.len - cursor_left(&c);
 		add_record(s, ARCHIVE_CONTACT, contact.data, !cursor_left(&c));
-	} else if ((type = timeline_export(q, &s->cursor, 0, &s->record))) {
+	} else if ((type = timeline_export_checked(q, &s->cursor, 0, &s->record, &s->corrupt))) {
 		if (!msgrow_get(q, s->cursor.id, &row) || !fits_share(s, &row))
 			return;
 		s->messages += type == TIMELINE_RECORD_MESSAGE;
@@ -282,9 +283,28 @@ static void add_next_record(struct saving *s)
 	}
 }
 
+/* The previous backup may have the only intact copy of a message that has become corrupt. */
+static bool repair_first(struct saving *s)
+{
+	struct backup_state *state = &s->run.state;
+	bool repair = s->corrupt && s->corrupt != state->corrupt && s->run.root.sequence;
+
+	state->corrupt = s->corrupt;
+	if (!repair)
+		return false;
+	state->state = QUIPU_BACKUP_RESTORING;
+	state->repairing = true;
+	state->manifest = (struct backup_ref){ 0 };
+	backup_store_state(&s->run);
+	backup_continue_with_next_run(&s->run);
+	return true;
+}
+
 static void add_records(struct saving *s)
 {
 	for (unsigned n = 0; n < SLICE_RECORDS && !s->uploading && !s->run.op.finished; n++) {
+		if (s->exported && repair_first(s))
+			return;
 		if (s->exported) {
 			s->step = STEP_MANIFEST;
 			add_record(s, ARCHIVE_MANIFEST, buf_bytes(&s->refs), true);

@@ -111,7 +111,7 @@ static const char attachment_tables[] =
 static const char backup_tables[] =
 	"CREATE TABLE backup_objects(id BLOB PRIMARY KEY, digest BLOB, size INT, complete INT,"
 	" name BLOB, listed INT, used INT, rooted INT, damaged INT,"
-	" attachment INT) WITHOUT ROWID;"
+	" fingerprint BLOB) WITHOUT ROWID;"
 	"CREATE INDEX backup_objects_digest ON backup_objects(digest);"
 	"CREATE INDEX backup_objects_name ON backup_objects(name) WHERE name NOT NULL;";
 

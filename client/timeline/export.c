@@ -126,8 +126,9 @@ static bool encode_record(struct quipu *q, const struct msgrow *row, struct buf 
 	return intact && out->len <= TIMELINE_RECORD_MAX;
 }
 
-enum timeline_record timeline_export(struct quipu *q, struct timeline_cursor *cursor,
-				     uint64_t since_ms, struct buf *record)
+enum timeline_record timeline_export_checked(struct quipu *q, struct timeline_cursor *cursor,
+					     uint64_t since_ms, struct buf *record,
+					     uint64_t *corrupt)
 {
 	enum timeline_record result = TIMELINE_RECORD_NONE;
 	struct timeline_cursor from = *cursor;
@@ -137,16 +138,27 @@ enum timeline_record timeline_export(struct quipu *q, struct timeline_cursor *cu
 	if (!from.id || from.position > POSITION_PENDING)
 		from = (struct timeline_cursor){ .position = POSITION_PENDING };
 	scan_open(&scan, q, 0, 1u << LANE_VISIBLE | 1u << LANE_CONTROL, &from, false);
-	while (!result && scan_next(&scan, cursor))
-		if (msgrow_get(q, cursor->id, &row) &&
-		    (row.time_ms >= since_ms || row.deleted_by) && is_exported(q, &row) &&
-		    encode_record(q, &row, record))
+	while (!result && scan_next(&scan, cursor)) {
+		if (!msgrow_get(q, cursor->id, &row) || (row.time_ms < since_ms && !row.deleted_by))
+			continue;
+		if (!is_exported(q, &row))
+			*corrupt += row.kind == QUIPU_MESSAGE_CORRUPT ? row.id : 0;
+		else if (!encode_record(q, &row, record))
+			*corrupt += row.id;
+		else
 			result = msgrow_is_chat(&row) ? TIMELINE_RECORD_MESSAGE :
 							TIMELINE_RECORD_OTHER;
+	}
 	scan_close(&scan);
 	if (!result)
 		buf_clear(record);
 	return result;
+}
+
+enum timeline_record timeline_export(struct quipu *q, struct timeline_cursor *cursor,
+				     uint64_t since_ms, struct buf *record)
+{
+	return timeline_export_checked(q, cursor, since_ms, record, &(uint64_t){ 0 });
 }
 
 /* ---- Import ------------------------------------------------------------------------------ */

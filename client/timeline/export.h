@@ -27,6 +27,10 @@ enum timeline_record {
  * TIMELINE_RECORD_NONE, so check db_error(). */
 enum timeline_record timeline_export(struct quipu *q, struct timeline_cursor *cursor,
 				     uint64_t since_ms, struct buf *record);
+/* The same, but adds the IDs of the corrupt rows that it skips to the checksum *corrupt. */
+enum timeline_record timeline_export_checked(struct quipu *q, struct timeline_cursor *cursor,
+					     uint64_t since_ms, struct buf *record,
+					     uint64_t *corrupt);
 
 /* Validates a record and merges it in the open transaction, without causing message events. It
  * replaces an undecryptable or corrupt copy of the message, and never restores a deleted one. */

@@ -5,6 +5,7 @@ import itertools
 import os
 import shutil
 import signal
+import sqlite3
 from contextlib import closing
 
 import pytest
@@ -192,6 +193,21 @@ def test_later_backups_upload_only_changes_and_drop_what_was_deleted(start):
     a.users.register("third", a.number)
 
 
+def test_corrupt_message_is_repaired_before_the_backup_is_replaced(start):
+    a = start()
+    for text in "first", "second":
+        a.run("alice", "send", "bob", text)
+    key = a.turn_on()
+    a.run("alice", "send", "bob", "third")
+    with closing(sqlite3.connect(a.users.home / "alice" / "device.db")) as db, db:
+        db.execute("UPDATE messages SET body = zeroblob(length(body)) WHERE length(body)")
+    assert "first" not in a.texts("alice")
+    assert a.status("alice", "now")["messages"] == 2
+    assert a.texts("alice")[:2] == ["first", "second"]
+    a.restore("phone", key)
+    assert a.texts("phone") == ["first", "second"]
+
+
 def test_wrong_key_changes_nothing_and_skipping_keeps_the_backup(start):
     a = start()
     a.run("alice", "send", "bob", "one")
@@ -355,6 +371,17 @@ def test_upload_that_keeps_failing_is_reported(start):
         assert a.status("carol", "now")["problem"] is None
 
 
+def test_file_of_two_messages_counts_as_only_in_the_backup_while_either_remains(start):
+    a = start()
+    a.send_file("report.bin", 300_000)
+    (original,) = [m["mid"] for m in a.json("alice", "history") if m.get("attachments")]
+    a.run("alice", "forward", "--message", original, "bob", "bob")
+    a.turn_on()
+    a.run("alice", "storage", "remove", "bob")
+    a.run("alice", "delete", "--local", "--message", original, "bob")
+    assert "--force" in a.run("alice", "backup", "off", want=1).stderr
+
+
 def test_damaged_file_is_fetched_elsewhere_and_replaced(start):
     a = start()
     path = a.send_file("report.bin", 300_000)
@@ -423,6 +450,19 @@ def test_changed_number_leads_to_the_account_and_its_backup(start):
     assert a.number in a.run("alice", "monitor").stdout
     a.restore("phone", key)
     assert a.texts("phone") == ["hello"]
+
+
+def test_change_of_number_is_repeated_until_it_is_confirmed(start):
+    a = start()
+    number = next(NUMBERS)
+    with closing(Proxy(a.node.address)) as proxy:
+        a.users.register("carol", next(NUMBERS), gateway=f"ws://{proxy.address}")
+        proxy.drops = lambda path: path.endswith("/number") and len(proxy.dropped) < 2
+        terminal = Terminal(a.users.args("carol", "account", "number", number))
+        terminal.expect("Enter the code sent to ")
+        terminal.type(code_reader(a.node)(number))
+        terminal.end(0)
+        assert len(proxy.dropped) == 2 and number in a.run("carol", "monitor").stdout
 
 
 def test_deleting_the_account_deletes_its_backup_and_frees_its_number(start):
