@@ -1,16 +1,16 @@
 // The Vite configuration that builds the web app.
 import { readFileSync } from 'node:fs';
 import { defineConfig, type Plugin } from 'vite';
+import { LANGUAGES } from './app/i18n/languages';
 import { about } from './plugins/about';
 import { serviceWorkers } from './plugins/service-workers';
 
 // The fonts of Debian 12 end at this version, and the picker mistakes a blank glyph for an emoji.
 const EMOJI_VERSION_MAX = 15.1;
 
-const EMOJI_FILES = ['en', 'es', 'zh'].flatMap((language) => [
-  `${language}/data.json`,
-  `${language}/messages.json`,
-]);
+const EMOJI_FILES = Object.entries(LANGUAGES).flatMap(([language, { emoji }]) =>
+  emoji ? [`${language}/data.json`, `${language}/messages.json`] : [],
+);
 
 function readEmojiData(file: string): string {
   const path = new URL(`node_modules/emojibase-data/${file}`, import.meta.url);

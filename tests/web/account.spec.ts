@@ -189,7 +189,7 @@ test('registration, settings, takeover with the PIN and logout', async ({
       await expect(page.getByText(text)).toBeVisible();
       await checkScreen(page, `settings-${name.split(' ').at(-1)!.toLowerCase()}`);
     }
-    await page.getByText('Third-party licences').click();
+    await page.getByText('Third-party licenses').click();
     await page.getByText('libsodium', { exact: true }).click();
     await expect(page.getByText(/ISC License/).filter({ visible: true })).toBeVisible();
   });

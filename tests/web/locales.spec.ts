@@ -3,6 +3,7 @@ import { expect, test } from '@playwright/test';
 import { readdirSync, readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { LANGUAGES } from '../../client/web/app/i18n/languages';
 
 const APP = fileURLToPath(new URL('../../client/web/app', import.meta.url));
 const PLURAL = /_(zero|one|two|few|many|other)$/;
@@ -60,6 +61,10 @@ for (const language of readdirSync(join(APP, 'locales'))) {
     expect(problems).toEqual([]);
   });
 }
+
+test('the app offers exactly the languages that have a catalogue', () => {
+  expect(Object.keys(LANGUAGES).sort()).toEqual(readdirSync(join(APP, 'locales')).sort());
+});
 
 test('the source uses exactly the keys of the catalogues', () => {
   const source = filesIn(APP)

@@ -36,3 +36,26 @@ test('an Arabic browser gets a mirrored layout, Arabic dates and plurals', async
     }
   });
 });
+
+test('a browser downloads only its own language, and marks it as not reviewed', async ({
+  newDevice,
+}) => {
+  const { page } = await newDevice({ locale: 'ur-PK', viewport: PHONE });
+  await expect(page.locator('html')).toHaveAttribute('dir', 'rtl');
+  await expect(page.getByText('اہل زبان نے اس ترجمے کا جائزہ نہیں لیا ہے۔')).toBeVisible();
+  await checkScreen(page, 'urdu-welcome');
+  const loaded = () =>
+    page.evaluate(() =>
+      performance
+        .getEntriesByType('resource')
+        .flatMap(({ name }) => name.match(/assets\/(\w\w)-[\w-]+\.js$/)?.[1] ?? []),
+    );
+  expect(await loaded()).toEqual(['ur']);
+
+  await page.getByRole('combobox').selectOption('de');
+  await expect(page.getByText('nicht von Muttersprachlern geprüft')).toBeVisible();
+  await page.getByRole('combobox').selectOption('en');
+  await expect(page.getByText('Stay close. Stay private.')).toBeAttached();
+  await expect(page.getByText('native speakers')).toHaveCount(0);
+  expect(await loaded()).toEqual(['ur', 'de', 'en']);
+});

@@ -3,9 +3,9 @@ import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { transformWithEsbuild, type Plugin, type Rollup } from 'vite';
 
-const ESSENTIAL_ASSET = /\.(wasm|woff2)$|^assets\/worker-/;
+const ESSENTIAL_ASSET = /\.wasm$|^assets\/(worker|inter-latin-wght)-/;
 
-/** Returns the files that every start needs. Catalogues are cached as a page loads them. */
+/** Returns the files that every start needs. The others are cached as a page loads them. */
 function essentialFiles(bundle: Rollup.OutputBundle, entry: string): Set<string> {
   const files = new Set(Object.keys(bundle).filter((name) => ESSENTIAL_ASSET.test(name)));
   const add = (chunk: Rollup.OutputChunk) => {

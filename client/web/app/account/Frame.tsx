@@ -2,7 +2,8 @@
 import { ChevronDown, EyeOff, Globe, type LucideIcon } from 'lucide-react';
 import { useEffect, useRef, type CSSProperties, type ReactNode } from 'react';
 import { useRuntime } from '../engine/client';
-import { LANGUAGES, t } from '../i18n';
+import { t, translationNotice } from '../i18n';
+import { LANGUAGES } from '../i18n/languages';
 import { usePreferences } from '../preferences';
 import { BackButton, Form } from '../ui/controls';
 
@@ -58,7 +59,7 @@ function LanguageChoice() {
         defaultValue={document.documentElement.lang}
         onChange={(e) => usePreferences.setState({ language: e.target.value })}
       >
-        {Object.entries(LANGUAGES).map(([code, name]) => (
+        {Object.entries(LANGUAGES).map(([code, { name }]) => (
           <option key={code} value={code} lang={code}>
             {name}
           </option>
@@ -71,6 +72,7 @@ function LanguageChoice() {
 
 export function Frame({ children }: { children: ReactNode }) {
   const ephemeral = useRuntime((s) => s.ephemeral);
+  const notice = translationNotice();
   return (
     <main className="account-frame">
       <div className="account-card">
@@ -88,6 +90,7 @@ export function Frame({ children }: { children: ReactNode }) {
               </span>
             </p>
           )}
+          {notice && <p className="account-translation">{notice}</p>}
           <LanguageChoice />
         </div>
       </div>

@@ -6,11 +6,9 @@ import {
 } from 'lucide-react';
 import { useRef, useState } from 'react';
 import { t } from '../i18n';
+import { LANGUAGES } from '../i18n/languages';
 import { IconButton, Spinner } from '../ui/controls';
 import { rememberEmoji, useRecentEmoji } from './recentEmoji';
-
-// vite.config.ts copies the data of these languages. Emojibase has no Arabic.
-const DATA_LANGUAGES = ['en', 'es', 'zh'];
 
 // In the order of Emojibase's groups.
 const CATEGORIES: Record<string, LucideIcon> = {
@@ -27,7 +25,7 @@ const CATEGORIES: Record<string, LucideIcon> = {
 
 function dataLanguage() {
   const { lang } = document.documentElement;
-  return DATA_LANGUAGES.includes(lang) ? lang : 'en';
+  return LANGUAGES[lang].emoji ? lang : 'en';
 }
 
 export const loadEmoji = async () =>

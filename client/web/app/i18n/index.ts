@@ -3,13 +3,7 @@
 import i18next from 'i18next';
 import { initReactI18next } from 'react-i18next';
 import { usePreferences } from '../preferences';
-
-export const LANGUAGES: Record<string, string> = {
-  en: 'English',
-  es: 'Español',
-  zh: '中文',
-  ar: 'العربية',
-};
+import { LANGUAGES } from './languages';
 
 const catalogues = import.meta.glob<object>('../locales/*/*.json', { import: 'default' });
 
@@ -75,3 +69,7 @@ export async function startTranslation(): Promise<void> {
 /** Components may call this directly, because a change of language remounts the panes. */
 export const t = (key: string, values?: Record<string, unknown>): string => i18next.t(key, values);
 export const hasTranslation = (key: string): boolean => i18next.exists(key);
+
+/** Returns the notice that the current translation needs, if any. */
+export const translationNotice = () =>
+  LANGUAGES[i18next.language].reviewed ? undefined : t('settings.unreviewed');

@@ -1,7 +1,8 @@
 // The pages for the settings that apply only to this browser.
 import { BellOff, CircleCheck, Download } from 'lucide-react';
 import { Logo } from '../account/Frame';
-import { LANGUAGES, t } from '../i18n';
+import { t, translationNotice } from '../i18n';
+import { LANGUAGES } from '../i18n/languages';
 import { usePreferences } from '../preferences';
 import { install, useInstall } from '../pwa/install';
 import { enableNotifications, useNotificationPermission } from '../pwa/permission';
@@ -96,18 +97,20 @@ export function Appearance() {
         </div>
       </Section>
       <Section title={t('settings.language')}>
-        {Object.entries({ '': t('settings.appearance.browserLanguage'), ...LANGUAGES }).map(
-          ([code, name]) => (
-            <ChoiceRow
-              key={code}
-              type="radio"
-              name="language"
-              title={<bdi lang={code || undefined}>{name}</bdi>}
-              checked={language === code}
-              onChange={() => set({ language: code })}
-            />
-          ),
-        )}
+        {Object.entries({
+          '': { name: t('settings.appearance.browserLanguage') },
+          ...LANGUAGES,
+        }).map(([code, { name }]) => (
+          <ChoiceRow
+            key={code}
+            type="radio"
+            name="language"
+            title={<bdi lang={code || undefined}>{name}</bdi>}
+            detail={language === code && translationNotice()}
+            checked={language === code}
+            onChange={() => set({ language: code })}
+          />
+        ))}
       </Section>
       <Section>
         <ChoiceRow
