@@ -11,7 +11,9 @@ const MESSAGES = Number(process.env.QUIPU_BENCH_MESSAGES ?? 100_000);
 const CHATS = Math.max(10, Math.round(MESSAGES / 200));
 const BACKLOG = Math.ceil(MESSAGES / 50);
 const CORPUS = path.resolve(ROOT, process.env.CORPUS ?? '');
-const BACKUP_FILES = Math.ceil(MESSAGES / 100); // of 1 MB each
+// The server accepts about one upload a second, so smaller files would only prolong the set-up.
+const BACKUP_FILES = Math.ceil(MESSAGES / 500);
+const FILE_BYTES = 5e6;
 const PHOTOS = 8;
 const PATIENTLY = { intervals: [250], timeout: 600_000 };
 
@@ -319,10 +321,10 @@ async function createBackup(server: Server, home: string, number: string): Promi
   const change = quipu('account', 'number', number);
   change.writeLine(await server.smsCode(number));
   await change.finish();
-  for (let sent = 0; sent < BACKUP_FILES; sent += 100) {
-    const count = Math.min(100, BACKUP_FILES - sent);
+  for (let sent = 0; sent < BACKUP_FILES; sent += 20) {
+    const count = Math.min(20, BACKUP_FILES - sent);
     const files = Array.from({ length: count }, (_, i) => path.join(server.dir, `${i}.bin`));
-    for (const file of files) fs.writeFileSync(file, crypto.randomBytes(1e6));
+    for (const file of files) fs.writeFileSync(file, crypto.randomBytes(FILE_BYTES));
     await quipu('send', ...files.flatMap((file) => ['--file', file]), 'Contact 1').finish();
   }
   return JSON.parse((await quipu('backup', 'on').finish()).split('\n')[0]).key;
@@ -387,7 +389,7 @@ test('restore', async ({ startServer, newDevice }) => {
   const number = server.newNumber();
   const key = await createBackup(server, await createHistory(server), number);
   const lost = await newDevice({ server, persistent: true });
-  await restore(lost, number, key, BACKUP_FILES * 1e6);
+  await restore(lost, number, key, BACKUP_FILES * FILE_BYTES);
   await lost.engine.runBackup();
 
   const [{ id }] = await lost.engine.getConversations();
@@ -406,7 +408,7 @@ test('restore', async ({ startServer, newDevice }) => {
   await lost.context.close();
 
   const fresh = await newDevice({ server, persistent: true });
-  const times = await restore(fresh, number, key, BACKUP_FILES * 1e6);
+  const times = await restore(fresh, number, key, BACKUP_FILES * FILE_BYTES);
   report('restore_usable_s', times.usable, 30);
   report('restore_messages_s', times.messages);
   report('restore_files_s', times.files);
