@@ -457,6 +457,13 @@ unsigned msgrow_class(const struct msgrow *r)
 	return msgrow_is_chat(r) ? CLASS_MESSAGE : CLASS_CONTROL;
 }
 
+static bool is_supported(const struct quipu *q, const struct buf *body)
+{
+	struct content c;
+
+	return content_read(&c, &q->format, buf_bytes(body)) && c.kind != CONTENT_UNKNOWN;
+}
+
 bool msgrow_set_received(const struct quipu *q, struct msgrow *r, const struct content *c,
 			 struct bytes encoded, unsigned cls, struct buf *body)
 {
@@ -465,6 +472,12 @@ bool msgrow_set_received(const struct quipu *q, struct msgrow *r, const struct c
 	if (c->kind == CONTENT_VIEW_ONCE && !c->attachments_n)
 		return true; /* it is spent */
 	content_encode_for_storage(encoded, r->conversation, r->mid, body);
+	/* Only a field that storage omits was malformed. The rest has passed no check of its kind
+	 * or class, and an import would reject it. */
+	if (r->flags & ROW_KEPT && is_supported(q, body)) {
+		r->flags &= ~(unsigned)ROW_KEPT;
+		prim_wipe_buf(body);
+	}
 	/* A padded row can be evicted from its pool, which would undo its effect. */
 	if (EFFECTS_WITHOUT_TEXT >> r->effect & 1 && body->len > TEXTLESS_BODY_MAX)
 		r->effect = EFFECT_NONE;

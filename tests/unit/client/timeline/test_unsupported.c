@@ -1,5 +1,7 @@
 /* Tests that a device keeps the messages that need a newer version, and decodes them after an
  * upgrade. The older version is this one, without some kinds and a field. */
+#include "base/proto/message_class.h"
+#include "client/e2ee/fields.h"
 #include "client/timeline/export.h"
 #include "tests/lib/runtime_fixture.h"
 
@@ -199,6 +201,38 @@ static void history_passes_through_older_devices_unchanged(void **state)
 	free(third);
 }
 
+/* Storage omits the tree head, so a short one must not hide what the rest of the content is. */
+static void content_that_only_storage_would_repair_does_not_spoil_the_history(void **state)
+{
+	struct runtime_fixture *f = *state, *second = malloc(sizeof *f);
+	const struct content contents[] = {
+		{ .kind = CONTENT_TEXT, .text = bytes_text("hidden") },
+		{ .kind = CONTENT_DELETE, .ref.sender = BOB },
+		{ .kind = CONTENT_TYPING },
+	};
+
+	receive(f, BOB, CONTENT_TEXT, "question", NULL, 0);
+	for (size_t i = 0; i < 2 * sizeof contents / sizeof *contents; i++) {
+		struct client_record r = runtime_fixture_record(f, BOB, BOB);
+		struct content c = contents[i / 2];
+		struct buf body = BUF_INIT;
+
+		r.cls = i % 2 ? CLASS_CONTROL : CLASS_MESSAGE;
+		assert_int_equal(content_encode(&c, &body, NULL), 0);
+		body.data[0]++; /* the number of fields */
+		fields_put_bytes(&body, CONTENT_F_HEAD, "x", 1);
+		runtime_fixture_deliver_encoded(f, r, buf_bytes(&body));
+		buf_release(&body);
+	}
+	runtime_fixture_init(second, 2);
+	transfer(f, second);
+	assert_page(second, "question");
+	upgrade(f);
+	assert_page(f, "question ! ! !");
+	runtime_fixture_release(second);
+	free(second);
+}
+
 static void unsupported_message_cannot_be_forwarded(void **state)
 {
 	struct runtime_fixture *f = *state;
@@ -222,6 +256,7 @@ int main(void)
 		T(upgrade_shows_a_field_that_was_skipped),
 		T(unsupported_messages_disappear_and_can_be_deleted),
 		T(history_passes_through_older_devices_unchanged),
+		T(content_that_only_storage_would_repair_does_not_spoil_the_history),
 		T(unsupported_message_cannot_be_forwarded),
 	};
 
