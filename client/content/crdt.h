@@ -68,6 +68,10 @@ void crdt_release(struct crdt *d);
 
 /* ---- keys */
 
+/* The last byte of a key of CRDT_DELETED. The first two are Lamport timestamps, and the third is a
+ * Unix time in ms. */
+enum deletion_limit { LIMIT_INCOMING, LIMIT_OUTGOING, LIMIT_TIME, LIMITS };
+
 static inline struct bytes crdt_conversation_key(uint8_t key[8], uint64_t id)
 {
 	put_be64(key, id);

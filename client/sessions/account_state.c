@@ -15,6 +15,8 @@ _Static_assert(CRDT_MAX <= CHUNK_SIZE * CHUNKS_MAX, "the largest document must f
 
 #define NOTICES_MAX 32 /* per run; the daily synchronization covers the rest */
 
+#define DELETION_LEAD_MS 120000 /* exceeds the clock error that timeline/erase.c allows for */
+
 /* Pending deltas get provisional timestamps above all real ones. */
 #define PENDING_LAMPORT_BASE (1ull << 62)
 
@@ -171,13 +173,37 @@ static int store_or_revert(struct session_manager *m, struct err *e)
 	return rv;
 }
 
-static int merge_delta(struct session_manager *m, struct bytes delta, uint64_t lamport,
-		       uint32_t device, const uint8_t mid[CRDT_TAG], struct err *e)
+static uint64_t latest_time_ms(const struct session_manager *m)
 {
+	return max_u64(sessions_now_ms(m), delivery_server_time_ms(m->engine));
+}
+
+/* A maximum cannot be lowered. A stolen device could otherwise have all future messages of a
+ * conversation erased, also after its removal. */
+static void clamp_deletions(struct crdt *update, uint64_t time_ms)
+{
+	for (size_t i = 0; i < update->n; i++) {
+		struct crdt_entry *en = update->entries[i];
+
+		if (en->table == CRDT_DELETED && en->key.data[8] == LIMIT_TIME)
+			en->number = min_u64(en->number, time_ms + DELETION_LEAD_MS);
+	}
+}
+
+/* The delta was written at `time_ms` or earlier. */
+static int merge_delta(struct session_manager *m, struct bytes delta, uint64_t lamport,
+		       uint64_t time_ms, uint32_t device, const uint8_t mid[CRDT_TAG],
+		       struct err *e)
+{
+	struct crdt update;
 	int rv;
 
 	lamport += lamport == 0; /* the decoder rejects a timestamp of 0 */
-	rv = crdt_apply(&m->account->merged, delta.data, delta.len, lamport, device, mid, e);
+	crdt_init(&update);
+	rv = crdt_apply(&update, delta.data, delta.len, lamport, device, mid, e);
+	clamp_deletions(&update, time_ms);
+	crdt_merge(&m->account->merged, &update);
+	crdt_release(&update);
 	return rv ? rv : store_or_revert(m, e);
 }
 
@@ -190,7 +216,7 @@ static int merge_local_delta(struct session_manager *m, struct bytes delta,
 
 	now += now == 0;
 	delivery_advance_clock(m->engine, now);
-	return merge_delta(m, delta, now, m->cfg.device, mid, e);
+	return merge_delta(m, delta, now, latest_time_ms(m), m->cfg.device, mid, e);
 }
 
 uint64_t sessions_local_time(const struct session_manager *m, uint64_t server_ms, uint64_t sent_ms)
@@ -229,7 +255,7 @@ void account_state_on_received(struct session_manager *m, const struct client_re
 		account_state_request_snapshot(m);
 		return;
 	}
-	merge_delta(m, c->data, r->lamport, r->device, r->mid, NULL);
+	merge_delta(m, c->data, r->lamport, r->time_ms, r->device, r->mid, NULL);
 	report_read_markers(m, sessions_local_time(m, r->time_ms, c->sent_ms));
 }
 
@@ -241,7 +267,8 @@ void account_state_on_settled(struct session_manager *m, const struct client_set
 		const struct bytes delta = bytes_of(b.data + CRDT_TAG, b.len - CRDT_TAG);
 
 		if (d->outcome == CLIENT_ACKED)
-			merge_delta(m, delta, d->lamport, m->cfg.device, b.data, NULL);
+			merge_delta(m, delta, d->lamport, latest_time_ms(m), m->cfg.device, b.data,
+				    NULL);
 		else if (d->to == m->cfg.account)
 			merge_local_delta(m, delta, b.data, NULL);
 		m->account->view_stale = true;
@@ -355,7 +382,7 @@ void account_state_on_timer(struct session_manager *m, const struct client_recor
 	if (!sessions_may_respond(m, r))
 		return;
 	encode_timer_delta(&b, r->from == m->cfg.account ? c->conversation : r->from, c->timer_s);
-	merge_delta(m, buf_bytes(&b), r->lamport, r->device, r->mid, NULL);
+	merge_delta(m, buf_bytes(&b), r->lamport, r->time_ms, r->device, r->mid, NULL);
 	buf_release(&b);
 }
 
@@ -423,6 +450,7 @@ int account_state_merge(struct session_manager *m, struct crdt *other, struct er
 	int rv, commit_rv;
 
 	clamp_timestamps(m, other);
+	clamp_deletions(other, latest_time_ms(m));
 	crdt_merge(&m->account->merged, other);
 	delivery_advance_clock(m->engine, crdt_max_lamport(other));
 	store->ops->begin(store);

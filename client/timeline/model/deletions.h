@@ -2,10 +2,8 @@
 #ifndef QUIPU_CLIENT_TIMELINE_MODEL_DELETIONS_H
 #define QUIPU_CLIENT_TIMELINE_MODEL_DELETIONS_H
 
+#include "client/content/crdt.h"
 #include "client/timeline/model/rows.h"
-
-/* The last byte of a key. The first two are Lamport timestamps, and the third is a Unix time. */
-enum deletion_limit { LIMIT_INCOMING, LIMIT_OUTGOING, LIMIT_TIME, LIMITS };
 
 /* Writes a key of CRDT_DELETED, and returns it. */
 struct bytes deletion_key(uint8_t key[9], uint64_t conversation, enum deletion_limit limit);

@@ -1,5 +1,6 @@
 /* Tests deleted conversations, the marks in the chat list, and notes to self. */
 #include "client/sessions/account_state.h"
+#include "client/timeline/model/deletions.h"
 #include "tests/lib/runtime_fixture.h"
 
 #include <setjmp.h>
@@ -143,6 +144,39 @@ static void deletion_covers_own_messages_that_this_device_lacked(void **state)
 	assert_string_equal(page(BOB), "later");
 }
 
+/* A stolen device can write any limits, and they outlive its removal. */
+static void deletion_cannot_cover_later_messages(void **state)
+{
+	struct client_record r = runtime_fixture_record(&f, ME, ME);
+	struct content c = { .kind = CONTENT_STATE };
+	struct buf encoded = BUF_INIT;
+	struct crdt forged;
+	uint8_t key[9];
+
+	(void)state;
+	crdt_init(&forged);
+	for (enum deletion_limit limit = 0; limit < LIMITS; limit++)
+		crdt_raise(&forged, CRDT_DELETED, deletion_key(key, BOB, limit), INT64_MAX);
+	crdt_encode(&forged, &encoded);
+	c.data = buf_bytes(&encoded);
+	assert_int_equal(runtime_enter(f.q, 0, NULL), 0);
+	assert_int_equal(account_state_merge(f.q->sessions, &forged, NULL), 0);
+	assert_int_equal(runtime_leave(f.q, 0, NULL), 0);
+	runtime_fixture_advance(&f, 600000);
+	receive(from_bob(), "a");
+	assert_string_equal(page(BOB), "a");
+
+	/* This device reads the update long after the server has accepted it. */
+	assert_int_equal(runtime_enter(f.q, 0, NULL), 0);
+	account_state_on_received(f.q->sessions, &r, &c);
+	assert_int_equal(runtime_leave(f.q, 0, NULL), 0);
+	runtime_fixture_restart(&f, 0);
+	receive(from_bob(), "b");
+	assert_string_equal(page(BOB), "a b");
+	crdt_release(&forged);
+	buf_release(&encoded);
+}
+
 static void reading_removes_the_marks(void **state)
 {
 	(void)state;
@@ -213,6 +247,7 @@ int main(void)
 		T(deletion_covers_late_history_but_no_message_in_transit),
 		T(deletion_by_another_device_erases_what_that_device_had),
 		T(deletion_covers_own_messages_that_this_device_lacked),
+		T(deletion_cannot_cover_later_messages),
 		T(reading_removes_the_marks),
 		T(reaction_to_my_message_shows_until_it_is_removed_or_followed),
 		T(notes_without_another_device_are_kept_in_order),
