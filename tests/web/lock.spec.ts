@@ -1,5 +1,7 @@
 // The app lock.
 import type { Page } from '@playwright/test';
+import fs from 'node:fs';
+import path from 'node:path';
 import { appOf, checkScreen, expect, introduce, message, POLL, test } from './lib';
 import { notificationsOf } from './lib/push';
 
@@ -142,4 +144,30 @@ test('a passphrase locks the app and its key', async ({ newDevice, newTerminalUs
     await button(page, 'Delete data').click();
     await expect(button(page, 'Continue with phone number')).toBeVisible();
   });
+});
+
+test("the browser's saved session has no draft", async ({ newUser, newTerminalUser }) => {
+  const [alice, bob] = await Promise.all([
+    newUser('Alice', { persistent: true }),
+    newTerminalUser('Bob'),
+  ]);
+  const [draft, control] = [`unsent${bob.id}`, `control${bob.id}`];
+  await introduce(alice, bob);
+  await alice.openChat(bob);
+  await alice.page.getByRole('textbox', { name: 'Message', exact: true }).fill(draft);
+  // An ordinary field shows when the browser has saved the state of the page.
+  await alice.page.evaluate(() => {
+    document.body.prepend(Object.assign(document.createElement('textarea'), { id: 'control' }));
+  });
+  await alice.page.locator('#control').fill(control);
+  const { dir } = alice.server;
+  const filesWith = (text: string) =>
+    fs
+      .readdirSync(dir)
+      .map((name) => path.join(dir, name, 'Default/Sessions'))
+      .filter(fs.existsSync)
+      .flatMap((sessions) => fs.readdirSync(sessions).map((name) => path.join(sessions, name)))
+      .filter((file) => fs.readFileSync(file, 'latin1').replaceAll('\0', '').includes(text));
+  await expect.poll(() => filesWith(control), POLL).not.toEqual([]);
+  expect(filesWith(draft)).toEqual([]);
 });

@@ -12,7 +12,13 @@ export function CopyField({ label, text }: { label: string; text: string }) {
     <div className="account-copy">
       <label>
         <span className="muted">{label}</span>
-        <input readOnly dir="ltr" value={text} onFocus={(e) => e.target.select()} />
+        <input
+          readOnly
+          autoComplete="off"
+          dir="ltr"
+          value={text}
+          onFocus={(e) => e.target.select()}
+        />
       </label>
       <IconButton icon={Copy} label={t('common.copy')} onClick={() => copyText(text)} />
     </div>

@@ -129,6 +129,7 @@ function FindDialog({ close }: { close: () => void }) {
       <div className="field">
         <label htmlFor={id}>{t('chats.find.label')}</label>
         <textarea
+          autoComplete="off"
           ref={input}
           id={id}
           className="chats-numbers"

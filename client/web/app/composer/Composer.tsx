@@ -210,6 +210,7 @@ function InputRow({ id, isGroup }: { id: Id; isGroup: boolean }) {
         <div className="composer-field">
           <EmojiButton onPick={insert} />
           <textarea
+            autoComplete="off"
             ref={input}
             id={INPUT_ID}
             rows={1}

@@ -262,6 +262,7 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
         )}
         <div className="media-send-caption">
           <textarea
+            autoComplete="off"
             aria-label={t('media.caption')}
             placeholder={t('media.caption')}
             dir={written.text ? 'auto' : undefined}

@@ -55,6 +55,7 @@ export function CardForm({ destination, close }: FormProps) {
         <div className="field">
           <label htmlFor={id}>{t('kinds.card.choose')}</label>
           <select
+            autoComplete="off"
             id={id}
             value={contacts.some((c) => c.number === number) ? number : ''}
             onChange={(e) => choose(e.target.value)}

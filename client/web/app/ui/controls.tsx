@@ -80,12 +80,19 @@ export const ErrorText = ({ error }: { error: string }) =>
   );
 
 type FieldProps = ComponentProps<'input'> & { label: string; hint?: string; error?: string };
+/** Without autoComplete="off", browsers save the text of a field to disk, unencrypted. */
 export function Field({ label, hint, error, ...rest }: FieldProps) {
   const id = useId();
   return (
     <div className="field">
       <label htmlFor={id}>{label}</label>
-      <input id={id} aria-invalid={!!error} aria-describedby={`${id}-note`} {...rest} />
+      <input
+        id={id}
+        autoComplete="off"
+        aria-invalid={!!error}
+        aria-describedby={`${id}-note`}
+        {...rest}
+      />
       <p
         id={`${id}-note`}
         className={error ? 'error-text' : 'muted'}

@@ -71,6 +71,7 @@ export const askLines = ({ label, ...form }: Question<string> & { label: string 
   showForm(form, (value, set) => (
     <div className="field">
       <textarea
+        autoComplete="off"
         aria-label={label}
         rows={6}
         value={value}
