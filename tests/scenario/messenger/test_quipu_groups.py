@@ -242,6 +242,7 @@ def test_joiner_waits_for_an_admin(users, node):
 
     users.run("bob", "send", "friends", "not for dave")
     assert "has yet to approve" in users.run("dave", "send", "friends-group", "hi", want=1).stderr
+    assert "no admin" not in users.run("dave", "group", "invite", "friends-group", want=1).stderr
     assert call(node.address, "GET", f"/v1/groups/{state['id']}/profile-keys",
                 token=users.token("dave")).status == 404
     assert_refused(users, "bob", "role", "approve", "friends", dave)

@@ -22,10 +22,11 @@
 static bool lacks_admin(struct app *a, uint64_t group)
 {
 	struct quipu_group *g;
-	bool lacks = true;
+	bool lacks;
 
 	if (!quipu_is_group(group) || quipu_get_group(a->q, group, &g, NULL))
 		return false;
+	lacks = !g->waiting; /* a waiting account gets no list of members */
 	for (size_t i = 0; i < g->n_members; i++)
 		lacks &= g->members[i].role != QUIPU_ROLE_ADMIN;
 	quipu_free(g);
