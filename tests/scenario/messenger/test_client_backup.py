@@ -472,7 +472,8 @@ def test_deleting_the_account_deletes_its_backup_and_frees_its_number(start):
     paths = [a.stored(object_id) for object_id in a.objects()]
     assert "--force" in a.run("alice", "account", "delete", want=2).stderr
     assert "primary" in a.run("tablet", "account", "delete", "--force", want=1).stderr
-    assert "is deleted" in a.run("alice", "account", "delete", "--force").stdout
+    deletion = a.run("alice", "account", "delete", "--force")
+    assert "is deleted" in deletion.stdout and "another device" not in deletion.stderr
     until(lambda: not any(path.exists() for path in paths), "the deletion of the backup")
     a.run("tablet", "--sync", "history", want=1)
     a.users.register("phone", a.number)

@@ -254,6 +254,7 @@ int cmd_delete_account(struct app *a, char **argv)
 		return a->status;
 	if (op.error.code)
 		return app_report(a, &op.error);
+	a->stop_reported = true; /* the deletion has removed this device */
 	if (a->opt.json)
 		view_event("account-deleted", "{}");
 	else
