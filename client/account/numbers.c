@@ -81,7 +81,8 @@ static bool own_number_is_hidden(struct quipu *q, bool listed)
 		account_state_update(q->sessions, &delta, NULL);
 		crdt_release(&delta);
 	}
-	return max_u64(local, shared) & 1;
+	/* A stolen device can write any version, so only the server can reveal the number again. */
+	return (local | max_u64(local, shared)) & 1;
 }
 
 static void check_own_number(struct quipu *q)

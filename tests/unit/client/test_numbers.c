@@ -13,6 +13,9 @@
 /* cmocka needs the headers above. */
 #include <cmocka.h>
 
+#define TABLE "client/account/settings.tbl"
+#include "base/codec/schema_declare.inc"
+
 enum { ME = RUNTIME_FIXTURE_ACCOUNT, BOB = 0x200, CAROL = 0x300 };
 #define GROUP (1ull << 63 | 0x400)
 #define FIRST "+491713920001"
@@ -194,6 +197,21 @@ static void own_number_goes_to_no_group_and_only_while_discoverable(void **state
 	assert_int_equal(revealed_to(BOB), 0);
 }
 
+static void another_device_cannot_reveal_a_number_that_the_server_hides(void **state)
+{
+	struct buf cache = BUF_INIT;
+
+	(void)state;
+	settings_cache_put(&cache, &(struct settings_cache){ .version = 2, .time_ms = f.now_ms });
+	AZ(runtime_enter(f.q, 0, NULL));
+	db_value_put(f.db, DB_VALUE_SETTINGS, 0, cache.data, cache.len);
+	AZ(runtime_leave(f.q, 0, NULL));
+	buf_release(&cache);
+	share_number(ME, FIRST);
+	share_visibility(1ull << 60, false);
+	assert_int_equal(revealed_to(BOB), 0);
+}
+
 static void contact_needs_no_name(void **state)
 {
 	struct quipu_conversation *c;
@@ -241,6 +259,7 @@ int main(void)
 		T(changed_hidden_and_reassigned_numbers_disappear),
 		T(number_expires_if_the_server_refuses_new_proofs),
 		T(own_number_goes_to_no_group_and_only_while_discoverable),
+		T(another_device_cannot_reveal_a_number_that_the_server_hides),
 		T(contact_needs_no_name),
 		T(shared_name_refers_to_neither_contact),
 	};
