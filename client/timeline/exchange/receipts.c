@@ -215,6 +215,16 @@ void receipts_on_copy(struct quipu *q, struct msgrow *row)
 
 /* ---- Messages that no recipient confirms ------------------------------------------------- */
 
+/* Anyone with the link can ask to join, so the accounts that are waiting do not count. */
+static bool has_receipts(const struct groupstate *s)
+{
+	unsigned members = 0;
+
+	for (uint32_t i = 0; i < s->n && members <= MEMBERS_MAX; i++)
+		members += !s->waiting[i];
+	return members > 1 && members <= MEMBERS_MAX;
+}
+
 static bool expects_receipt(struct quipu *q, const struct msgrow *row)
 {
 	const struct groupstate *state;
@@ -225,7 +235,7 @@ static bool expects_receipt(struct quipu *q, const struct msgrow *row)
 	if (!is_group_id(row->conversation))
 		return row->conversation != q->account;
 	state = runtime_group_state(q, row->conversation);
-	return state && state->n > 1 && state->n <= MEMBERS_MAX;
+	return state && has_receipts(state);
 }
 
 void receipts_mark_unconfirmed(struct quipu *q, struct msgrow *row)
@@ -323,7 +333,7 @@ static bool may_send_receipt(struct quipu *q, const struct msgrow *row)
 	if (!is_group_id(row->conversation))
 		return s.answered || contacts_is_saved(q, row->author);
 	state = runtime_group_state(q, row->conversation);
-	if (!state || state->n > MEMBERS_MAX || message_is_request(q, &s, s.requested) ||
+	if (!state || !has_receipts(state) || message_is_request(q, &s, s.requested) ||
 	    groupstate_role(state, row->author) == GROUP_ROLE_NONE ||
 	    groupstate_role(state, q->account) == GROUP_ROLE_NONE)
 		return false;

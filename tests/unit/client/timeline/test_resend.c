@@ -6,6 +6,7 @@
 #include "client/sessions/key_log.h"
 #include "client/sessions/peers.h"
 #include "client/timeline/exchange/queue.h"
+#include "client/timeline/exchange/receipts.h"
 #include "client/timeline/model/rows.h"
 #include "tests/lib/group_signer.h"
 #include "tests/lib/runtime_fixture.h"
@@ -303,6 +304,22 @@ static void text_without_a_receipt_is_unconfirmed_once_the_identity_changes(void
 	assert_string_equal(row_of(lost).problem, "unconfirmed");
 	assert_string_equal(row_of(confirmed).problem, "");
 	assert_string_equal(row_of(other).problem, "");
+}
+
+static void account_that_has_only_asked_to_join_owes_no_receipt(void **state)
+{
+	struct groupstate *s = &groups_find_or_add(f.q->sessions, GROUP)->state;
+	struct msgrow row = row_of(sent(GROUP, "text"));
+
+	(void)state;
+	AZ(runtime_enter(f.q, 0, NULL));
+	s->waiting[1] = 1; /* Eve */
+	receipts_mark_unconfirmed(f.q, &row);
+	assert_string_equal(row.problem, "");
+	s->waiting[1] = 0;
+	receipts_mark_unconfirmed(f.q, &row);
+	assert_string_equal(row.problem, "unconfirmed");
+	AZ(runtime_leave(f.q, 0, NULL));
 }
 
 static void new_member_gets_only_the_messages_that_were_still_pending(void **state)
@@ -894,6 +911,7 @@ int main(void)
 		T(message_id_depends_on_a_secret_of_the_device),
 		T(new_identity_gets_only_the_messages_that_were_still_pending),
 		T(text_without_a_receipt_is_unconfirmed_once_the_identity_changes),
+		T(account_that_has_only_asked_to_join_owes_no_receipt),
 		T(new_member_gets_only_the_messages_that_were_still_pending),
 		T(member_that_joined_during_an_absence_gets_no_earlier_message),
 		T(waiting_answer_is_cancelled_by_a_deletion_or_a_removal),
