@@ -67,7 +67,7 @@ test('a passphrase locks the app and its key', async ({ newDevice, newTerminalUs
     await button(page, 'Back').first().click();
     await page.evaluate(() => (document.hasFocus = () => false));
     await bob.run('send', 'Alice', 'A secret');
-    await expect.poll(() => notificationsOf(page), POLL).toEqual(['Bob: A secret']);
+    await expect.poll(() => notificationsOf(page), POLL).toEqual(['Quipu: New message']);
     await button(page, 'Main menu').click();
     await Promise.all([
       page.waitForEvent('load'),

@@ -24,6 +24,8 @@ function PassphraseDialog({ change, close }: { change: Change; close: () => void
         throw new Error(t('settings.lock.short', { limit: PASSPHRASE_MIN }));
       if (passphrase !== repeated) throw new Error(t('settings.lock.mismatch'));
       await engine.setAppLock({ current, passphrase });
+      // Browsers keep notifications in their own files, unencrypted.
+      if (change === 'enable') usePreferences.setState({ notificationPreview: 'none' });
       close();
     });
   const field = (name: keyof typeof values) => (
