@@ -560,3 +560,21 @@ test('a long picture stays readable, and originals are sent unchanged', async ({
   for (const [i, name] of names.entries())
     expect(fs.readFileSync(files[i]).equals(fs.readFileSync(sample(name))), name).toBe(true);
 });
+
+test('a voice note is recorded with the chosen microphone', async ({ newUser }) => {
+  const alice = await newUser('Alice', { permissions: ['microphone'] });
+  const { page } = alice;
+  const used = await page.evaluateHandle(() => {
+    const used = { label: '' };
+    const open = navigator.mediaDevices.getUserMedia.bind(navigator.mediaDevices);
+    navigator.mediaDevices.getUserMedia = (wanted) =>
+      open(wanted).then((stream) => ((used.label = stream.getTracks()[0].label), stream));
+    return used;
+  });
+  await alice.openChat(alice);
+  await button(page, 'Settings').click();
+  await button(page, 'Audio and video').click();
+  await page.getByLabel('Microphone').selectOption({ label: 'Fake Audio Input 2' });
+  await button(page, 'Record a voice message').click();
+  await expect.poll(() => used.evaluate(({ label }) => label)).toBe('Fake Audio Input 2');
+});

@@ -1,6 +1,6 @@
 // Records a voice note from the microphone.
+import { chosenDevice, listDevices } from '../calls/devices';
 import type { OutgoingFile } from '../engine/api';
-import { usePreferences } from '../preferences';
 import { VOICE_NOTE_NAME } from './describe';
 import { toBase64 } from './images';
 import { plainFile } from './prepare';
@@ -64,9 +64,11 @@ export class Recording {
     this.take?.abort();
     const { signal } = (this.take = new AbortController());
     void this.context.resume();
-    const deviceId = usePreferences.getState().microphone || undefined;
+    await listDevices();
+    // Chromium ignores a device ID that is not exact.
+    const exact = chosenDevice('microphone');
     const stream = await navigator.mediaDevices.getUserMedia({
-      audio: { channelCount: 1, deviceId },
+      audio: { channelCount: 1, deviceId: exact ? { exact } : undefined },
     });
     const [track] = stream.getTracks();
     if (signal.aborted) return track.stop();
