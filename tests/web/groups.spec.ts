@@ -1,5 +1,5 @@
 // Creating, joining, managing and leaving groups.
-import { checkScreen, expect, introduce, test } from './lib';
+import { checkScreen, expect, introduce, POLL, test } from './lib';
 import { MARKUP, REVERSED, screenOf } from './lib/chats';
 
 test('the life of a group', async ({ newUser, newDevice }) => {
@@ -296,4 +296,17 @@ test('a joiner waits until an admin answers', async ({ newUser }) => {
   await expect(bobs.main).toContainText('Welcome');
   const { items } = await bob.engine.getMessages({ conversation: group });
   expect(items.filter((m) => !m.change).map((m) => m.text)).toEqual(['Welcome']);
+});
+
+test('a group that the user has left keeps its title on a new device', async ({
+  newUser,
+  newDevice,
+}) => {
+  const [alice, laptop] = await Promise.all([newUser('Alice'), newDevice()]);
+  const group = await alice.engine.groupCreate({ title: 'Old flat', members: [] });
+  await alice.send(group, 'Goodbye');
+  await expect.poll(() => alice.engine.pendingCount(), POLL).toBe(0);
+  await alice.engine.groupLeave({ group });
+  await laptop.linkTo(alice);
+  await expect(laptop.page.getByRole('list', { name: 'Chat list' })).toContainText('Old flat');
 });

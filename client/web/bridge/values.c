@@ -43,6 +43,8 @@ json_t *json_peer(struct quipu *q, uint64_t id, bool with_picture)
 		shown = (struct quipu_profile){ group->title, *group->picture };
 	else if (!quipu_is_group(id) && quipu_get_profile(q, id, &profile, NULL) == QUIPU_OK)
 		shown = *profile;
+	else if (quipu_is_group(id) && groups_is_denied(q, id)) /* only an import has its info */
+		shown.name = group_info_find(q, id)->title;
 	quipu_get_number(q, id, number);
 	peer = json_pack("{s:o, s:b, s:b, s:s, s:o, s:o, s:b, s:b}", "id", json_id(id), "isGroup",
 			 quipu_is_group(id), "isContact", q->account && contacts_is_saved(q, id),
