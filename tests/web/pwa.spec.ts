@@ -199,7 +199,9 @@ test('notifications appear while the app is hidden or closed', async ({
       .toMatchObject({ profileName: 'Trip' });
     await alice.engine.setMuted({ conversation: group, untilMs: Date.now() + 3_600_000 });
     await bob.send(group, 'Muted');
-    await bob.send(alice, 'Hello');
+    const mistake = await bob.send(alice, 'Wrong chat');
+    await expectShown('Bob: Wrong chat');
+    await bob.engine.edit({ message: mistake, text: 'Hello' });
     await expectShown('Bob: Hello');
     await bob.engine.send({
       conversation: group,

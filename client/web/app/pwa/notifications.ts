@@ -65,14 +65,14 @@ async function compose(message: Message, conversation: Conversation) {
 }
 
 /** Shows the newest message that deserves it, in place of the conversation's earlier one. */
-async function notify(id: Id, messages: Message[]) {
+async function notify(id: Id, messages: Message[], renotify = true) {
   const conversation = await engine.getConversation({ conversation: id });
   const message = messages.findLast((m) => m.mentionsMe || !isMuted(conversation));
   if (!message || conversation.blocked || !(conversation.unread || message.call)) return;
   const { title, ...content } = await compose(message, conversation);
   const data: Subject = { conversation: id, message: message.id };
   const silent = !usePreferences.getState().sounds && message.call?.outcome !== 'ringing';
-  const options = { icon: 'icon-192.png', tag: id, renotify: true, silent, data, ...content };
+  const options = { icon: 'icon-192.png', tag: id, renotify, silent, data, ...content };
   await (await findNotificationWorker())?.showNotification(title, options);
 }
 
@@ -99,10 +99,18 @@ async function notifyOfReaction(id: Id) {
   await (await findNotificationWorker())?.showNotification(title, options);
 }
 
+const listShown = async () => (await (await findNotificationWorker())?.getNotifications()) ?? [];
+
 async function closeWhere(matches: (subject: Subject) => boolean) {
   if (!notificationsEnabled()) return;
-  const shown = (await (await findNotificationWorker())?.getNotifications()) ?? [];
-  for (const notification of shown) if (matches(notification.data ?? {})) notification.close();
+  for (const shown of await listShown()) if (matches(shown.data ?? {})) shown.close();
+}
+
+/** Replaces the text in the notification of an edited message, without another alert. */
+async function showEdit(message: Message) {
+  const { id, conversation } = message;
+  if ((await listShown()).some(({ tag, data }) => tag === conversation && data?.message === id))
+    await notify(conversation, [message], false);
 }
 
 const ringing = new Set<number>(); // the IDs of the call records
@@ -118,6 +126,7 @@ async function onMessages(added: Message[], updated: Message[]) {
   );
   for (const m of news) if (m.call?.outcome === 'ringing') ringing.add(m.id);
   if (obsolete.length) await closeWhere(({ message }) => obsolete.some((m) => m.id === message));
+  for (const m of updated) if (m.edited && !m.deletedBy) await showEdit(m);
   if (inUse()) return;
   for (const id of [...new Set(news.map((m) => m.conversation))].slice(-BURST_MAX))
     await notify(
