@@ -1,6 +1,7 @@
 // Formatting, mentions and search.
 import type { Page } from '@playwright/test';
 import { checkScreen, expect, introduce, message, test, timeline, write } from './lib';
+import type { Device, Terminal } from './lib';
 
 const input = (page: Page) => page.getByRole('textbox', { name: 'Message', exact: true });
 const lastText = (page: Page) => timeline(page).locator('.timeline-text').last();
@@ -107,4 +108,29 @@ test('a search finds its words in any order, also in indexed messages', async ({
   await alice.engine.setContact({ account: bob.id, name: 'Robert van Dijk' });
   await page.getByRole('searchbox').fill('dijk rob');
   await expect(results).toHaveText([/Robert van Dijk/]);
+});
+
+/** Opens a group of Alice and Bob in Alice's browser. */
+async function openGroup(alice: Device, bob: Terminal) {
+  await introduce(alice, bob);
+  const group = await alice.engine.groupCreate({ title: 'Trip', members: [bob.id] });
+  await alice.openChat(group);
+  await expect(alice.page.getByRole('main')).toContainText('Bob');
+  return group;
+}
+
+test('a draft that has become a caption leaves the composer', async ({
+  newUser,
+  newTerminalUser,
+}) => {
+  const [alice, bob] = await Promise.all([newUser('Alice'), newTerminalUser('Bob')]);
+  const { page } = alice;
+  await openGroup(alice, bob);
+  await input(page).pressSequentially('For @Bo\n');
+  await page
+    .locator('.composer input[type=file]')
+    .setInputFiles({ name: 'plan.txt', mimeType: 'text/plain', buffer: Buffer.from('plan') });
+  await page.getByRole('dialog').getByRole('button', { name: 'Send' }).click();
+  await expect(lastText(page).getByRole('button')).toHaveText('@Bob');
+  await expect(input(page)).toHaveValue('');
 });

@@ -95,7 +95,9 @@ export async function attachFiles(conversation: Id, files: File[]): Promise<void
   const caption = draft.edit ? EMPTY_DRAFT : draft;
   const queued = await sendFiles(conversation, files, caption).catch(showError);
   if (!queued) return;
-  if (!draft.edit && getDraft(conversation) === draft)
+  // The field can report its unchanged text when the dialog takes the focus.
+  const now = getDraft(conversation);
+  if (!draft.edit && !now.edit && now.text === draft.text)
     setDraft(conversation, queued.viewOnce ? { ...draft, replyTo: undefined } : EMPTY_DRAFT);
   showNewest(conversation);
 }
