@@ -134,3 +134,10 @@ test('a draft that has become a caption leaves the composer', async ({
   await expect(lastText(page).getByRole('button')).toHaveText('@Bob');
   await expect(input(page)).toHaveValue('');
 });
+
+test('a full-width at sign starts a mention', async ({ newUser, newTerminalUser }) => {
+  const [alice, bob] = await Promise.all([newUser('Alice'), newTerminalUser('Bob')]);
+  await openGroup(alice, bob);
+  await input(alice.page).pressSequentially('明日＠ｂｏ\n\n');
+  await expect(lastText(alice.page)).toHaveText('明日@Bob');
+});

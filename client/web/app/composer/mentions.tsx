@@ -6,7 +6,8 @@ import { useGroup, useNames } from '../state/peers';
 import { useMe } from '../state/session';
 import type { Suggestion } from './suggestions';
 
-const QUERY = /(?<![\p{sc=Latin}\p{N}])@([^\s@]{0,40})$/u;
+// A Japanese input method types the full-width sign.
+const QUERY = /(?<![\p{sc=Latin}\p{N}])[@＠]([^\s@＠]{0,40})$/u;
 
 /**
  * `before` is the text before the caret. `onPick` receives the member, and the length of the end
