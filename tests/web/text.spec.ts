@@ -141,3 +141,19 @@ test('a full-width at sign starts a mention', async ({ newUser, newTerminalUser 
   await input(alice.page).pressSequentially('明日＠ｂｏ\n\n');
   await expect(lastText(alice.page)).toHaveText('明日@Bob');
 });
+
+test('an edit keeps a mention that follows a carriage return', async ({
+  newUser,
+  newTerminalUser,
+}) => {
+  const [alice, bob] = await Promise.all([newUser('Alice'), newTerminalUser('Bob')]);
+  const { page } = alice;
+  const conversation = await openGroup(alice, bob);
+  const ranges = [{ style: 'mention' as const, start: 4, length: 2, account: bob.id }];
+  await alice.engine.send({ conversation, text: 'Hi\r\n@B there', ranges });
+  await choose(page, 'there', 'Edit');
+  await expect(input(page)).toHaveValue('Hi\n@Bob there');
+  await input(page).pressSequentially('!\n');
+  await expect(lastText(page)).toContainText('there!');
+  await expect(lastText(page).getByRole('button')).toHaveText('@Bob');
+});

@@ -63,6 +63,9 @@ async function save() {
 }
 
 export function setDraft(id: Id, draft: ComposerState): void {
+  // A text field has only line feeds, and its offsets must be those of the draft.
+  for (const { index } of [...draft.text.matchAll(/\r\n?/g)].reverse())
+    draft = splice(draft, index, index + 1, draft.text[index + 1] === '\n' ? '' : '\n');
   useDrafts.setState({ [id]: draft });
   unsaved.add(id);
   unconfirmed.add(id);
