@@ -119,7 +119,7 @@ async function openGroup(alice: Device, bob: Terminal) {
   return group;
 }
 
-test('a draft that has become a caption leaves the composer', async ({
+test('a draft becomes a caption, which an edit can remove', async ({
   newUser,
   newTerminalUser,
 }) => {
@@ -133,6 +133,12 @@ test('a draft that has become a caption leaves the composer', async ({
   await page.getByRole('dialog').getByRole('button', { name: 'Send' }).click();
   await expect(lastText(page).getByRole('button')).toHaveText('@Bob');
   await expect(input(page)).toHaveValue('');
+
+  await choose(page, 'For @Bob', 'Edit');
+  await expect(input(page)).toHaveValue('For @Bob');
+  await write(page, '');
+  await expect(message(page, 'plan')).toContainText('edited');
+  await expect(message(page, 'plan')).not.toContainText('For');
 });
 
 test('a full-width at sign starts a mention', async ({ newUser, newTerminalUser }) => {

@@ -133,7 +133,7 @@ function InputRow({ id, isGroup }: { id: Id; isGroup: boolean }) {
   const input = useRef<HTMLTextAreaElement>(null);
   const [caret, setCaret] = useState(0);
   const size = new TextEncoder().encode(toEngineDraft(draft).text).length;
-  const sendable = size > 0 && size <= TEXT_MAX;
+  const sendable = (size > 0 || !!draft.edit?.isCaption) && size <= TEXT_MAX;
 
   /** Replaces the selection, and the `length` code units before it. */
   function insert(text: string, length = 0) {

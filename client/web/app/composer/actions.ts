@@ -41,6 +41,7 @@ export async function startEdit(message: Message): Promise<void> {
   const edit = {
     message: id,
     disappears: message.timerS > 0 || message.expiresMs > 0,
+    isCaption: message.attachments.length > 0,
     saved: ordinaryDraft(conversation),
   };
   setDraft(conversation, { ...draft, edit });

@@ -18,7 +18,7 @@ export interface ComposerState {
   verbatim?: boolean;
   replyTo?: number;
   /** Set while a message is edited. `saved` is restored afterwards. */
-  edit?: { message: number; disappears: boolean; saved: ComposerState };
+  edit?: { message: number; disappears: boolean; isCaption: boolean; saved: ComposerState };
 }
 
 export const EMPTY_DRAFT: ComposerState = { text: '' };
