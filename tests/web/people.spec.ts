@@ -162,6 +162,10 @@ test('deleted chats, marks, mentions, reactions and notes reach all devices', as
     await checkScreen(alice.page, 'people-marks');
     await second.row('Bob').click();
     await expect(first.row('Bob').getByLabel('Marked as unread')).toBeHidden();
+    await alice.engine.setUnread({ conversation: bob.id, on: true });
+    await expect(second.row('Bob').getByLabel('Marked as unread')).toBeVisible();
+    await second.main.getByRole('textbox').pressSequentially('At noon\n');
+    await expect(first.row('Bob').getByLabel('Marked as unread')).toBeHidden();
     await act('Trip', 'Mark as read');
     await expect(second.row('Trip').getByLabel('You were mentioned')).toBeHidden();
     await second.row('Note to self').click();

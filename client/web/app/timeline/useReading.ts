@@ -90,15 +90,18 @@ export function useReading(conversation: Conversation, view: ReturnType<typeof u
     return () => (clearTimeout(first), clearInterval(timer));
   }, [unread, firstUnread, rows, following, seeking, attentive, marker]);
 
-  // Only opening the chat removes its mark, which another device may set while it is open here.
-  useEffect(() => {
+  // Opening or answering the chat removes its mark, which another device may set while it is open.
+  function unmark() {
     if (conversation.markedUnread)
       engine.setUnread({ conversation: id, on: false }).catch(() => {});
-  }, [id]);
+  }
+  useEffect(unmark, [id]);
 
   const answered = last?.delivery !== 'incoming' && !unread && last?.id;
   useEffect(() => {
-    if (answered) setMarker({ message: 0, count: 0 });
+    if (!answered) return;
+    setMarker({ message: 0, count: 0 });
+    if (attentive) unmark();
   }, [answered]);
   return marker;
 }
