@@ -178,6 +178,67 @@ void text_fold(struct buf *out, struct bytes text)
 	terminate(out);
 }
 
+/* Returns the character that replaces the folded `c` in a search, or 0 if it is omitted. The result
+ * is never longer in UTF-8. fold() in client/web/app/chats/model.ts has the same rules. */
+static int32_t base_letter(int32_t c)
+{
+	const utf8proc_property_t *property;
+	int32_t parts[EXPANSION_MAX];
+
+	if (c == 0x2018 || c == 0x2019)
+		return '\'';
+	if (c == 0x640 || c == 0x93c) /* tatweel and nukta */
+		return 0;
+	if (c >= 0x700 && (c < 0x1e00 || c > 0x1fff))
+		return c;
+	property = utf8proc_get_property(c);
+	if (property->category == UTF8PROC_CATEGORY_MN)
+		return 0;
+	if (property->decomp_seqindex != UINT16_MAX &&
+	    utf8proc_decompose_char(c, parts, EXPANSION_MAX, UTF8PROC_DECOMPOSE, NULL) > 0)
+		c = parts[0];
+	switch (c) {
+	case 0xf8: /* o with stroke */
+		return 'o';
+	case 0x111: /* d with stroke */
+		return 'd';
+	case 0x131: /* dotless i */
+		return 'i';
+	case 0x142: /* l with stroke */
+		return 'l';
+	case 0x6a9: /* the kaf of Persian and Urdu keyboards */
+		return 0x643;
+	case 0x649: /* alef maksura */
+	case 0x6cc: /* the yeh of those keyboards */
+		return 0x64a;
+	default:
+		return c;
+	}
+}
+
+void text_fold_for_search(struct buf *out, struct bytes text)
+{
+	uint8_t *to, *end;
+
+	text_fold(out, text);
+	to = out->data;
+	end = to + out->len;
+	for (const uint8_t *p = to; p < end;) {
+		int32_t c;
+
+		if (*p < 0x80) {
+			*to++ = *p++;
+			continue;
+		}
+		p += decode(p, (size_t)(end - p), &c);
+		c = base_letter(c);
+		if (c)
+			to += utf8proc_encode_char(c, to);
+	}
+	memset(to, 0, (size_t)(end - to));
+	out->len = (size_t)(to - out->data);
+}
+
 bool text_next_word(struct bytes *rest, struct bytes *word)
 {
 	size_t start = 0, end;

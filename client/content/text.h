@@ -8,10 +8,15 @@
 
 #include <stdbool.h>
 
-/* Replaces the content of `out` with the form of `text` in which it is searched: NFKC_Casefold
+/* Replaces the content of `out` with the form of `text` in which it is compared: NFKC_Casefold
  * (Unicode Standard Annex #44). Invalid bytes become U+FFFD. The result is NUL-terminated, which
  * out->len excludes. */
 void text_fold(struct buf *out, struct bytes text);
+
+/* Like text_fold(), but also removes the differences that writers often ignore: the accents of
+ * Latin, Greek and Cyrillic letters, the vowel points of Hebrew and Arabic, the nukta of
+ * Devanagari, and the variants of a few letters and of the apostrophe. */
+void text_fold_for_search(struct buf *out, struct bytes text);
 
 /* Takes the next word from a result of text_fold(), in which a byte up to that of a space separates
  * words. Returns false if there is none. */

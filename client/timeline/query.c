@@ -365,7 +365,7 @@ static void read_page(struct quipu *q, const struct quipu_query *query, const st
 	page->items = r.items = result_alloc(page, (limit + 1) * sizeof *r.items);
 	f->flags = query->flags;
 	if (query->search) {
-		text_fold(&f->needle, bytes_text(query->search));
+		text_fold_for_search(&f->needle, bytes_text(query->search));
 		search_query_init(&f->search, buf_bytes(&f->needle), query->conversation);
 		buf_reserve(&f->words, CONTENT_MAX);
 	}

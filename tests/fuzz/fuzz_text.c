@@ -19,6 +19,8 @@ static void check_folding(struct buf *b, struct bytes text)
 	char input[UNSPLIT_MAX + 1] = "";
 	uint8_t *want;
 
+	text_fold_for_search(b, text);
+	AN(utf8_valid(b->data, b->len) && b->data[b->len] == 0);
 	text_fold(b, text);
 	AN(utf8_valid(b->data, b->len) && b->data[b->len] == 0);
 	if (!text.len || text.len > UNSPLIT_MAX || memchr(text.data, 0, text.len) ||

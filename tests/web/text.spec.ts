@@ -163,3 +163,15 @@ test('an edit keeps a mention that follows a carriage return', async ({
   await expect(lastText(page)).toContainText('there!');
   await expect(lastText(page).getByRole('button')).toHaveText('@Bob');
 });
+
+test('a search ignores accents, and shows the part that matches', async ({ newUser }) => {
+  const alice = await newUser('Alice');
+  const { page } = alice;
+  const marks = page.getByRole('list', { name: 'Search results' }).locator('mark');
+  await alice.engine.groupCreate({ title: 'Οδοστρωτήρας Işık', members: [] });
+  await alice.send(alice, `${'Lorem ipsum. '.repeat(30)}Lucía, İzmir, Straße, مَرْحَبًا, ﾃﾞｰﾀ`);
+  await page.getByRole('searchbox').fill('lucia izmir strasse مرحبا データ');
+  await expect(marks).toHaveText(['Lucía', 'İzmir', 'Straße', 'مَرْحَبًا', 'ﾃﾞｰﾀ']);
+  await page.getByRole('searchbox').fill('ΟΔΟΣ ışık');
+  await expect(marks).toHaveText(['Οδοσ', 'Işık']);
+});

@@ -50,7 +50,7 @@ void search_words(const struct content *c, struct buf *out, struct buf *scratch)
 	}
 	if (c->phone)
 		buf_printf(scratch, " +%llu", (unsigned long long)c->phone);
-	text_fold(out, buf_bytes(scratch));
+	text_fold_for_search(out, buf_bytes(scratch));
 }
 
 /* Moves the next character of a nonempty word into the gram, which keeps the last three. */

@@ -94,7 +94,18 @@ export function useContacts(): Conversation[] {
   );
 }
 
-export const fold = (text: string) => text.normalize('NFKD').replace(/\p{M}/gu, '').toLowerCase();
+const OMITTED = /(?=[\u0300-\u06ff])\p{Mn}|[\u0640\u093c\p{Default_Ignorable_Code_Point}]/gu;
+const [VARIANTS, BASES] = ['øđłς‘’\u06a9\u0649\u06cc', "odlσ''\u0643\u064a\u064a"];
+const VARIANT = new RegExp(`[${VARIANTS}]`, 'g');
+
+/** Removes the same differences as text_fold_for_search() in client/content/text.h. */
+export const fold = (text: string) =>
+  text
+    .normalize('NFKD')
+    .replace(OMITTED, '')
+    .toUpperCase()
+    .toLowerCase()
+    .replace(VARIANT, (letter) => BASES[VARIANTS.indexOf(letter)]);
 
 /** Keeps the conversations with the words of `query` in a name, or its digits in the number. */
 export function filterByName(list: Conversation[], query: string): Conversation[] {

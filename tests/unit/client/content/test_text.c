@@ -39,6 +39,32 @@ static void search_ignores_case_and_normalization(void **state)
 	assert_false(finds("x", ""));
 }
 
+static void search_ignores_accents_and_optional_marks(void **state)
+{
+	static const char *const cases[][2] = {
+		{ "Lucía", "lucia" },
+		{ "İSTANBUL ışık", "istanbul isik" },
+		{ "Łódź Đà Nẵng", "lodz da nang" },
+		{ "Ёлка", "елка" },
+		{ "Καλημέρα", "καλημερα" },
+		{ "أَحْمَــد", "احمد" },
+		{ "کتابی", "كتابي" },
+		{ "שָׁלוֹם", "שלום" },
+		{ "don’t", "don't" },
+		{ "ज़रूर", "जरूर" },
+		{ "がっこう 한글 สวัสดี", "がっこう 한글 สวัสดี" },
+	};
+	struct buf out = BUF_INIT;
+
+	(void)state;
+	for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+		text_fold_for_search(&out, bytes_text(cases[i][0]));
+		assert_string_equal((char *)out.data, cases[i][1]);
+		assert_int_equal(out.len, strlen(cases[i][1]));
+	}
+	buf_release(&out);
+}
+
 static void names_are_trimmed_composed_and_validated(void **state)
 {
 	static const char *const invalid[] = {
@@ -71,6 +97,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(search_ignores_case_and_normalization),
+		cmocka_unit_test(search_ignores_accents_and_optional_marks),
 		cmocka_unit_test(names_are_trimmed_composed_and_validated),
 		cmocka_unit_test(prefix_ends_between_grapheme_clusters),
 	};
