@@ -201,12 +201,15 @@ static void start_deleting(struct quipu *q)
 		runtime_op_request(op, &request, on_root_deleted);
 }
 
-/* A backup from the future counts as old. */
+/* A backup from the future counts as old. A new timer cannot wait, because a device that restores
+ * the former one would send its first messages with that. */
 static bool is_due(struct quipu *q, const struct backup_state *state)
 {
 	uint64_t age_ms = clock_wall_ms(q->clock) - state->finished_ms;
 
 	return age_ms >= INTERVAL_MAX_MS || state->error_code ||
+	       (runtime_account_state(q)->checksums[CRDT_TIMER] != state->timers &&
+		age_ms >= CHECK_INTERVAL_MS) ||
 	       (counter_get(q, COUNTER_CHANGES) != state->changes &&
 		age_ms >= max_u64(INTERVAL_MIN_MS, state->chunks * INTERVAL_PER_CHUNK_MS));
 }

@@ -27,7 +27,7 @@ enum step { STEP_WAITING, STEP_CHUNKS, STEP_MANIFEST, STEP_FILES };
 struct saving {
 	struct backup_run run;
 	enum step step;
-	uint64_t changes, time_ms; /* when the export began */
+	uint64_t changes, timers, time_ms; /* when the export began */
 	uint64_t messages;
 	uint64_t corrupt;    /* see timeline_export_checked() */
 	uint64_t unwanted;   /* bytes; see UNWANTED_PART */
@@ -130,6 +130,7 @@ static void upload_files(struct saving *s)
 		return;
 	state->finished_ms = s->time_ms;
 	state->changes = s->changes;
+	state->timers = s->timers;
 	state->chunks = (uint32_t)(s->refs.len / sizeof s->ref);
 	state->omitted_files = s->omitted;
 	backup_store_state(&s->run);
@@ -330,6 +331,7 @@ static void begin_export(struct backup_run *run)
 	s->step = STEP_CHUNKS;
 	s->time_ms = clock_wall_ms(q->clock);
 	s->changes = counter_get(q, COUNTER_CHANGES);
+	s->timers = runtime_account_state(q)->checksums[CRDT_TIMER];
 	buf_reserve(&s->records, ARCHIVE_RAW_MAX);
 	buf_reserve(&s->record, CRDT_MAX);
 	contacts_export(q, collect_contact, &s->contacts);

@@ -14,7 +14,7 @@ from support import corpus
 from support.api.http_client import call
 from support.api.phones import code_reader
 from support.api.tus import Upload
-from support.client.users import GroupUsers, link, security_alerts, transfer_primary
+from support.client.users import GroupUsers, Program, link, security_alerts, transfer_primary
 from support.host.terminal import Terminal
 from support.mocks.proxy import Proxy
 from support.server import Node
@@ -284,6 +284,23 @@ def test_restore_keeps_timers_but_does_not_undo_a_later_change(start):
         a.texts("bob"), a.texts("third")
     assert [chat["timerS"] for name in ("bob", "third")
             for chat in a.json(name, "chats")] == [3600, 3600]
+
+
+def test_new_timer_is_backed_up_before_the_hour_is_over(start):
+    a = start()
+    a.turn_on()
+    a.run("alice", "timer", "bob", "7d")
+    token = a.users.token("alice")  # a later command would take the connection from the follower
+
+    def root():
+        return call(a.node.address, "GET", "/v1/backup", token=token).json
+
+    before = root()
+    follower = Program(a.users.args_with_clock("alice", "+11m", "--json", "follow"))
+    try:
+        until(lambda: root() != before, "the next backup", timeout=90, interval=0.5)
+    finally:
+        follower.kill()
 
 
 def test_new_backup_that_does_not_fit_leaves_the_unrestored_one_intact(start):

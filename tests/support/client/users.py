@@ -87,12 +87,14 @@ class Users:
     def run(self, name, *args, stdin=None, want=0):
         return run(self.args(name, *args), stdin, want)
 
-    def run_with_clock(self, name, offset, *args, check=True):
+    def args_with_clock(self, name, offset, *args):
         if BUILD.name != "release" or not LIBFAKETIME:
             pytest.skip("needs libfaketime, which conflicts with sanitizers")
-        return subprocess.run(self.args(name, *args),
-                              env={**os.environ, "LD_PRELOAD": LIBFAKETIME[0], "FAKETIME": offset,
-                                   "FAKETIME_DONT_FAKE_MONOTONIC": "1"},
+        return ["env", f"LD_PRELOAD={LIBFAKETIME[0]}", f"FAKETIME={offset}",
+                "FAKETIME_DONT_FAKE_MONOTONIC=1", *self.args(name, *args)]
+
+    def run_with_clock(self, name, offset, *args, check=True):
+        return subprocess.run(self.args_with_clock(name, offset, *args),
                               text=True, capture_output=True, timeout=WAIT_S, check=check)
 
     def json(self, name, *args, stdin=None, want=0):
