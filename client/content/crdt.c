@@ -108,13 +108,20 @@ bool crdt_has(const struct crdt *d, enum crdt_table table, struct bytes key)
 	return false;
 }
 
+bool crdt_is_timestamp(const struct crdt_entry *entry)
+{
+	return entry->type == CRDT_TYPE_LWW || entry->table == CRDT_READ ||
+	       entry->table == CRDT_INVITATION || entry->table == CRDT_DECLINED ||
+	       (entry->table == CRDT_DELETED && entry->key.data[8] != LIMIT_TIME);
+}
+
 uint64_t crdt_max_lamport(const struct crdt *d)
 {
 	uint64_t last = 0;
 	size_t i;
 
 	for (i = 0; i < d->n; i++)
-		if (d->entries[i]->type == CRDT_TYPE_LWW && d->entries[i]->number > last)
+		if (crdt_is_timestamp(d->entries[i]) && d->entries[i]->number > last)
 			last = d->entries[i]->number;
 	return last;
 }

@@ -90,7 +90,9 @@ bool crdt_has(const struct crdt *d, enum crdt_table table, struct bytes key);
  * the index is below d->n and the table matches, and skip removed entries. */
 size_t crdt_first(const struct crdt *d, enum crdt_table table);
 
-/* Returns the greatest Lamport timestamp in the document, or 0. */
+/* Returns true if the entry's number is a Lamport timestamp. */
+bool crdt_is_timestamp(const struct crdt_entry *entry);
+/* Returns the highest of those, or 0. */
 uint64_t crdt_max_lamport(const struct crdt *d);
 
 /* ---- building a delta in `d`, which starts empty ----------------------------------------- */

@@ -178,16 +178,29 @@ static uint64_t latest_time_ms(const struct session_manager *m)
 	return max_u64(sessions_now_ms(m), delivery_server_time_ms(m->engine));
 }
 
-/* A maximum cannot be lowered. A stolen device could otherwise have all future messages of a
- * conversation erased, also after its removal. */
-static void clamp_deletions(struct crdt *update, uint64_t time_ms)
+/* The server rejects Lamport timestamps above a ceiling of about 2,048 per millisecond since
+ * 1970. Half that rate stays below the ceiling even if this device's clock is decades fast. */
+#define CLAMP_LAMPORT_PER_MS 1024
+
+/* Limits the values of an update that was written at `lamport` and `time_ms` or earlier, and advances
+ * the clock past them. They come from another device, which may have been stolen, and a maximum
+ * cannot be lowered. All future messages could otherwise be erased or marked as read, and a
+ * timestamp above the server's ceiling would make every later send fail. */
+static void clamp(struct session_manager *m, struct crdt *update, uint64_t lamport,
+		  uint64_t time_ms)
 {
+	uint64_t limit = max_u64(max_u64(sessions_now_ms(m) * CLAMP_LAMPORT_PER_MS + 1, lamport),
+				 delivery_lamport(m->engine));
+
 	for (size_t i = 0; i < update->n; i++) {
 		struct crdt_entry *en = update->entries[i];
 
-		if (en->table == CRDT_DELETED && en->key.data[8] == LIMIT_TIME)
+		if (crdt_is_timestamp(en))
+			en->number = min_u64(en->number, limit);
+		else if (en->table == CRDT_DELETED)
 			en->number = min_u64(en->number, time_ms + DELETION_LEAD_MS);
 	}
+	delivery_advance_clock(m->engine, crdt_max_lamport(update));
 }
 
 /* The delta was written at `time_ms` or earlier. */
@@ -201,7 +214,7 @@ static int merge_delta(struct session_manager *m, struct bytes delta, uint64_t l
 	lamport += lamport == 0; /* the decoder rejects a timestamp of 0 */
 	crdt_init(&update);
 	rv = crdt_apply(&update, delta.data, delta.len, lamport, device, mid, e);
-	clamp_deletions(&update, time_ms);
+	clamp(m, &update, lamport, time_ms);
 	crdt_merge(&m->account->merged, &update);
 	crdt_release(&update);
 	return rv ? rv : store_or_revert(m, e);
@@ -388,10 +401,6 @@ void account_state_on_timer(struct session_manager *m, const struct client_recor
 
 /* ---- the snapshot ---------------------------------------------------------------------- */
 
-/* The server rejects Lamport timestamps above a ceiling of about 2,048 per millisecond since
- * 1970. Half that rate stays below the ceiling even if this device's clock is decades fast. */
-#define SNAPSHOT_LAMPORT_PER_MS 1024
-
 static void derive_snapshot_key(struct session_manager *m, uint8_t key[PRIM_KEY])
 {
 	uint8_t state_key[PRIM_KEY];
@@ -427,32 +436,13 @@ static bool equals_local_state(const struct session_manager *m, const struct buf
 	return same;
 }
 
-/* The timestamps in a snapshot come from another device, not from the server. Adopting one
- * above the server's Lamport ceiling would make every later send fail. */
-static void clamp_timestamps(const struct session_manager *m, struct crdt *snapshot)
-{
-	uint64_t limit = sessions_now_ms(m) * SNAPSHOT_LAMPORT_PER_MS + 1;
-	size_t i;
-
-	if (limit < delivery_lamport(m->engine))
-		limit = delivery_lamport(m->engine);
-	for (i = 0; i < snapshot->n; i++) {
-		struct crdt_entry *en = snapshot->entries[i];
-
-		if (en->type == CRDT_TYPE_LWW && en->number > limit)
-			en->number = limit;
-	}
-}
-
 int account_state_merge(struct session_manager *m, struct crdt *other, struct err *e)
 {
 	struct client_store *store = m->cfg.store;
 	int rv, commit_rv;
 
-	clamp_timestamps(m, other);
-	clamp_deletions(other, latest_time_ms(m));
+	clamp(m, other, 0, latest_time_ms(m));
 	crdt_merge(&m->account->merged, other);
-	delivery_advance_clock(m->engine, crdt_max_lamport(other));
 	store->ops->begin(store);
 	rv = store_or_revert(m, e);
 	commit_rv = store->ops->commit(store, rv ? NULL : e);

@@ -177,6 +177,31 @@ static void deletion_cannot_cover_later_messages(void **state)
 	buf_release(&encoded);
 }
 
+static void forged_read_marker_does_not_cover_the_answer_to_a_later_message(void **state)
+{
+	struct client_record r = runtime_fixture_record(&f, ME, ME);
+	struct content c = { .kind = CONTENT_STATE };
+	struct buf encoded = BUF_INIT;
+	struct crdt forged;
+	uint8_t key[8];
+
+	(void)state;
+	crdt_init(&forged);
+	crdt_raise(&forged, CRDT_READ, crdt_conversation_key(key, BOB), INT64_MAX);
+	crdt_encode(&forged, &encoded);
+	c.data = buf_bytes(&encoded);
+	assert_int_equal(runtime_enter(f.q, 0, NULL), 0);
+	account_state_on_received(f.q->sessions, &r, &c);
+	assert_int_equal(runtime_leave(f.q, 0, NULL), 0);
+	runtime_fixture_restart(&f, 0);
+	r = from_bob();
+	r.lamport = delivery_lamport(f.q->engine) + 1;
+	receive(r, "answer");
+	assert_int_equal(chat()->n_unread, 1);
+	crdt_release(&forged);
+	buf_release(&encoded);
+}
+
 static void reading_removes_the_marks(void **state)
 {
 	(void)state;
@@ -248,6 +273,7 @@ int main(void)
 		T(deletion_by_another_device_erases_what_that_device_had),
 		T(deletion_covers_own_messages_that_this_device_lacked),
 		T(deletion_cannot_cover_later_messages),
+		T(forged_read_marker_does_not_cover_the_answer_to_a_later_message),
 		T(reading_removes_the_marks),
 		T(reaction_to_my_message_shows_until_it_is_removed_or_followed),
 		T(notes_without_another_device_are_kept_in_order),
