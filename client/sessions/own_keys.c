@@ -384,7 +384,8 @@ static bool may_have_been_succeeded(struct session_manager *m,
 	if (gone && !m->own->next_primary_gone)
 		sessions_lookup(m, m->cfg.account);
 	m->own->next_primary_gone = gone;
-	return gone && sessions_lookup_pending(m, m->cfg.account);
+	return gone && (sessions_lookup_pending(m, m->cfg.account) ||
+			sessions_lookup_failed(m, m->cfg.account));
 }
 
 void sessions_prune_own_list(struct session_manager *m)
