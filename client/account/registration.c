@@ -556,7 +556,7 @@ static void on_number_changed(struct runtime_op *op, const struct runtime_respon
 				registration_of(op)->number);
 	} else if (unknown && ((struct register_op *)op)->change_tries < CHANGE_TRIES) {
 		change_number((struct register_op *)op);
-	} else if (unknown) {
+	} else if (((struct register_op *)op)->change_tries > 1) {
 		runtime_op_fail(op, QUIPU_ERR_NETWORK, "number-unconfirmed", "%s",
 				quipu_explain("number-unconfirmed"));
 	} else {
