@@ -141,6 +141,25 @@ test('a draft becomes a caption, which an edit can remove', async ({
   await expect(message(page, 'plan')).not.toContainText('For');
 });
 
+test('a caption completes mentions and emoji', async ({ newUser, newTerminalUser }) => {
+  const [alice, bob] = await Promise.all([newUser('Alice'), newTerminalUser('Bob')]);
+  const { page } = alice;
+  await openGroup(alice, bob);
+  await page
+    .locator('.composer input[type=file]')
+    .setInputFiles({ name: 'plan.txt', mimeType: 'text/plain', buffer: Buffer.from('plan') });
+  const caption = page.getByRole('textbox', { name: 'Add a caption' });
+  await caption.pressSequentially('For @Bo');
+  await checkScreen(page, 'caption-mention');
+  await caption.press('Escape');
+  await expect(page.getByRole('listbox')).toBeHidden();
+  await caption.pressSequentially('b\n:thumbs');
+  await page.getByRole('option', { name: /Thumbs up/ }).click();
+  await caption.press('Enter');
+  await expect(lastText(page)).toContainText('For @Bob 👍');
+  await expect(lastText(page).getByRole('button')).toHaveText('@Bob');
+});
+
 test('a full-width at sign starts a mention', async ({ newUser, newTerminalUser }) => {
   const [alice, bob] = await Promise.all([newUser('Alice'), newTerminalUser('Bob')]);
   await openGroup(alice, bob);

@@ -12,7 +12,7 @@ import {
   SendHorizontal,
   X,
 } from 'lucide-react';
-import { useEffect, useLayoutEffect, useRef, useState, type FC, type KeyboardEvent } from 'react';
+import { useEffect, useLayoutEffect, useRef, type FC, type KeyboardEvent } from 'react';
 import type { Id } from '../engine/api';
 import { engine } from '../engine/client';
 import { t } from '../i18n';
@@ -25,15 +25,7 @@ import { VoiceRecorder } from '../media/VoiceRecorder';
 import { useMessage } from '../messages/actions';
 import { Author } from '../messages/Author';
 import { MessagePreview } from '../messages/preview';
-import {
-  getDraft,
-  setDraft,
-  splice,
-  spliceMention,
-  toEngineDraft,
-  useDraft,
-  withText,
-} from '../state/drafts';
+import { getDraft, setDraft, toEngineDraft, useDraft } from '../state/drafts';
 import { startVoiceNote, useVoiceNotes } from '../state/voiceNotes';
 import { IconButton } from '../ui/controls';
 import { showDialog } from '../ui/dialog';
@@ -48,11 +40,10 @@ import {
   INPUT_ID,
   submit,
 } from './actions';
+import { useCompletion } from './completion';
 import './composer.css';
-import { EmojiButton, useEmojiCompletion } from './emoji';
+import { EmojiButton } from './emoji';
 import { isComposing, isSendKey, isTouchDevice } from './keys';
-import { useMentions } from './mentions';
-import { useSuggestions } from './suggestions';
 
 const TEXT_MAX = 32768; // bytes; QUIPU_TEXT_MAX
 
@@ -128,36 +119,13 @@ function KindsButton({ conversation }: { conversation: Id }) {
   );
 }
 
-function InputRow({ id, isGroup }: { id: Id; isGroup: boolean }) {
+function InputRow({ id }: { id: Id }) {
   const draft = useDraft(id);
   const input = useRef<HTMLTextAreaElement>(null);
-  const [caret, setCaret] = useState(0);
   const size = new TextEncoder().encode(toEngineDraft(draft).text).length;
   const sendable = (size > 0 || !!draft.edit?.isCaption) && size <= TEXT_MAX;
-
-  /** Replaces the selection, and the `length` code units before it. */
-  function insert(text: string, length = 0) {
-    const field = input.current!;
-    const [from, to] = [field.selectionStart - length, field.selectionEnd];
-    field.setRangeText(text, from, to, 'end');
-    setDraft(id, splice(getDraft(id), from, to, text));
-    setCaret(field.selectionEnd);
-  }
-  const mentions = useMentions(
-    isGroup ? id : null,
-    draft.text.slice(0, caret),
-    (account, name, length) => {
-      const from = input.current!.selectionStart - length;
-      insert(`@${name} `, length);
-      setDraft(id, spliceMention(getDraft(id), from, from + name.length + 1, account, name));
-    },
-  );
-  const before = draft.text.slice(0, caret);
-  const emoji = useEmojiCompletion(before, insert);
-  const suggestions = useSuggestions(
-    before,
-    t(emoji.length ? 'composer.emoji.title' : 'composer.mentions'),
-    [...emoji, ...mentions],
+  const completion = useCompletion(id, input, draft.text, (change) =>
+    setDraft(id, change(getDraft(id))),
   );
 
   // The parent keeps its height during the measurement, so that the timeline does not move.
@@ -187,7 +155,7 @@ function InputRow({ id, isGroup }: { id: Id; isGroup: boolean }) {
   function onKeyDown(event: KeyboardEvent) {
     if (isComposing(event)) return;
     const { key, altKey, ctrlKey, metaKey } = event;
-    if (suggestions.handleKey(event)) return event.preventDefault();
+    if (completion.handleKey(event)) return event.preventDefault();
     if (isSendKey(event)) {
       if (sendable) void submit(id);
     } else if (key === 'Escape' && (draft.edit || draft.replyTo)) {
@@ -206,9 +174,9 @@ function InputRow({ id, isGroup }: { id: Id; isGroup: boolean }) {
         </p>
       )}
       <div className="composer-row">
-        {suggestions.list}
+        {completion.list}
         <div className="composer-field">
-          <EmojiButton onPick={insert} />
+          <EmojiButton onPick={completion.insert} />
           <textarea
             autoComplete="off"
             ref={input}
@@ -219,13 +187,13 @@ function InputRow({ id, isGroup }: { id: Id; isGroup: boolean }) {
             aria-label={t('composer.message')}
             aria-invalid={size > TEXT_MAX}
             placeholder={t('composer.placeholder')}
-            {...suggestions.inputProps}
+            {...completion.inputProps}
             onKeyDown={onKeyDown}
-            onSelect={(event) => setCaret(event.currentTarget.selectionEnd)}
-            onChange={({ target }) => {
-              setDraft(id, withText(getDraft(id), target));
-              setCaret(target.selectionEnd);
-              if (target.value && !draft.edit) engine.typing({ conversation: id }).catch(() => {});
+            onSelect={completion.onSelect}
+            onChange={(event) => {
+              completion.onChange(event);
+              if (event.target.value && !draft.edit)
+                engine.typing({ conversation: id }).catch(() => {});
             }}
             onPaste={(event) => {
               const { files, types } = event.clipboardData;
@@ -268,7 +236,7 @@ function InputRow({ id, isGroup }: { id: Id; isGroup: boolean }) {
   );
 }
 
-export function Composer({ id, isGroup }: { id: Id; isGroup: boolean }) {
+export function Composer({ id }: { id: Id }) {
   const { edit, replyTo } = useDraft(id);
   const recording = useVoiceNotes((notes) => !!notes[id]);
   const target = edit?.message ?? replyTo;
@@ -278,7 +246,7 @@ export function Composer({ id, isGroup }: { id: Id; isGroup: boolean }) {
       {recording ? (
         <VoiceRecorder conversation={id} replyTo={replyTo} onSent={() => finishReply(id)} />
       ) : (
-        <InputRow id={id} isGroup={isGroup} />
+        <InputRow id={id} />
       )}
     </div>
   );

@@ -9,14 +9,15 @@ import { prepare, type Prepared } from '../files/prepare';
 import { t } from '../i18n';
 import { describeError, formatList, formatSize } from '../i18n/format';
 import { FileName, Preview, useUnloadWarning } from '../media/parts';
-import { EMPTY_DRAFT, toEngineDraft, withText, type ComposerState } from '../state/drafts';
+import { EMPTY_DRAFT, toEngineDraft, type ComposerState } from '../state/drafts';
 import { useView } from '../state/navigation';
 import { getMe } from '../state/session';
 import { Button, ChoiceRow, IconButton, Spinner } from '../ui/controls';
 import { confirm, Dialog, showDialog } from '../ui/dialog';
 import { isolate } from '../ui/text';
 import { showError } from '../ui/toast';
-import { isSendKey } from './keys';
+import { useCompletion } from './completion';
+import { isComposing, isSendKey } from './keys';
 import './sendFiles.css';
 import { clearProgress, useProgress } from '../media/store';
 
@@ -135,6 +136,10 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
   const [written, setWritten] = useState(caption);
   const [asOriginals, setAsOriginals] = useState(false);
   const [viewOnce, setViewOnce] = useState(false);
+  const input = useRef<HTMLTextAreaElement>(null);
+  const completion = useCompletion(conversation, input, viewOnce ? '' : written.text, (change) =>
+    setWritten(change(written)),
+  );
   const onlyOne = entries.length === 1 && entries[0].file;
   const canBeOnce = !!onlyOne && kindOf(onlyOne) !== 'file' && conversation !== getMe();
   const [busy, setBusy] = useState(false);
@@ -187,6 +192,7 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
   }
 
   function onKeyDown(event: KeyboardEvent) {
+    if (!isComposing(event) && completion.handleKey(event)) return event.preventDefault();
     if (!isSendKey(event)) return;
     event.preventDefault();
     void submit();
@@ -261,7 +267,9 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
           </p>
         )}
         <div className="media-send-caption">
+          {!busy && completion.list}
           <textarea
+            ref={input}
             autoComplete="off"
             aria-label={t('media.caption')}
             placeholder={t('media.caption')}
@@ -270,7 +278,9 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
             value={viewOnce ? '' : written.text}
             disabled={viewOnce}
             readOnly={busy}
-            onChange={(e) => setWritten(withText(written, e.target))}
+            {...completion.inputProps}
+            onSelect={completion.onSelect}
+            onChange={completion.onChange}
             onKeyDown={onKeyDown}
           />
           <Button variant="primary" busy={busy} disabled={!entries.length} onClick={submit}>

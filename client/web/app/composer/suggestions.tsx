@@ -1,8 +1,7 @@
-// The list above the composer that completes the word before the caret.
-import { useState, type KeyboardEvent, type ReactNode } from 'react';
+// The list above a text field that completes the word before the caret.
+import { useId, useState, type KeyboardEvent, type ReactNode } from 'react';
 
 const SUGGESTIONS_MAX = 6;
-const LIST_ID = 'composer-suggestions';
 
 export interface Suggestion {
   key: string;
@@ -12,6 +11,7 @@ export interface Suggestion {
 
 /** Shows the first of `all`. The selection and a dismissal last until `before` changes. */
 export function useSuggestions(before: string, label: string, all: Suggestion[]) {
+  const id = useId();
   const [state, setState] = useState({ before, index: 0, dismissed: false });
   if (state.before !== before) setState({ before, index: 0, dismissed: false });
   const options = state.dismissed ? [] : all.slice(0, SUGGESTIONS_MAX);
@@ -30,11 +30,11 @@ export function useSuggestions(before: string, label: string, all: Suggestion[])
   }
 
   const list = open && (
-    <ul id={LIST_ID} className="menu composer-suggestions" role="listbox" aria-label={label}>
+    <ul id={id} className="menu composer-suggestions" role="listbox" aria-label={label}>
       {options.map(({ key, content, pick }, i) => (
         <li
           key={key}
-          id={`${LIST_ID}-${i}`}
+          id={`${id}-${i}`}
           className="menu-item"
           role="option"
           aria-selected={i === index}
@@ -48,8 +48,8 @@ export function useSuggestions(before: string, label: string, all: Suggestion[])
   );
   const inputProps = open && {
     'aria-autocomplete': 'list' as const,
-    'aria-controls': LIST_ID,
-    'aria-activedescendant': `${LIST_ID}-${index}`,
+    'aria-controls': id,
+    'aria-activedescendant': `${id}-${index}`,
   };
   return { list, inputProps, handleKey };
 }

@@ -81,7 +81,7 @@ function Chat({ conversation }: { conversation: Conversation }) {
           <VoiceRecorder conversation={conversation.id} />
         </div>
       )}
-      {restriction ?? <Composer id={conversation.id} isGroup={conversation.isGroup} />}
+      {restriction ?? <Composer id={conversation.id} />}
       <Viewer actions={(message) => viewerActions(message, !restriction)} />
       {dragging && (
         <div className="timeline-drop">
