@@ -1,5 +1,5 @@
 // Checks that the fixtures notice the problems for which they fail other tests.
-import { expect, test } from './lib';
+import { clippedInPseudoLocale, expect, test } from './lib';
 
 test('errors, policy violations and third-party requests are noticed', async ({
   newDevice,
@@ -29,4 +29,16 @@ test('a local image that starts to load as the page is left is no violation', as
     addEventListener('beforeunload', () => urls.forEach((url) => (new Image().src = url)));
   });
   await page.reload();
+});
+
+test('the pseudo-locale finds a button that only fits English', async ({ newDevice }) => {
+  const { page } = await newDevice();
+  const button = page.getByRole('button').filter({ hasText: /\w/ }).first();
+  await expect(button).toBeVisible();
+  expect(await clippedInPseudoLocale(page)).toEqual([]);
+  await button.evaluate(({ style }) => (style.width = 'max-content'));
+  await button.evaluate((e: HTMLElement) => {
+    Object.assign(e.style, { width: `${e.offsetWidth}px`, whiteSpace: 'nowrap' });
+  });
+  expect(await clippedInPseudoLocale(page)).toHaveLength(1);
 });

@@ -135,12 +135,17 @@ async function translate(page: Page, language: string) {
   };
 }
 
-async function checkPseudoLocale(page: Page, name: string): Promise<void> {
-  if ((await page.evaluate('document.documentElement.lang')) !== 'en') return;
+/** Describes the English texts of the page that a longer translation would cut off. */
+export async function clippedInPseudoLocale(page: Page): Promise<string[]> {
+  if ((await page.evaluate('document.documentElement.lang')) !== 'en') return [];
   const { clipped, restore } = await translate(page, PSEUDO_LOCALE);
   await restore();
   await settle(page);
-  expect.soft(clipped, `longer texts on ${name}`).toEqual([]);
+  return clipped;
+}
+
+async function checkPseudoLocale(page: Page, name: string): Promise<void> {
+  expect.soft(await clippedInPseudoLocale(page), `longer texts on ${name}`).toEqual([]);
 }
 
 /** Checks the current screen with axe and for clipped text. README.md describes its screenshots. */
