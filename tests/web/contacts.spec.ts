@@ -31,7 +31,7 @@ test('a number is enough to write, and shows who is writing', async ({ newUser, 
     await field.fill('(202) 555-0199');
     await field.press('Enter');
     await expect(alices.sidebar.getByRole('alert')).toContainText('Not on Quipu');
-    await checkScreen(alice.page, 'people-not-found');
+    await checkScreen(alice.page, 'contacts-not-found');
     await field.fill(national(bob));
     await field.press('Enter');
     await expect(alices.main.getByRole('heading', { name: spaced(bob) })).toBeVisible();
@@ -50,7 +50,7 @@ test('a number is enough to write, and shows who is writing', async ({ newUser, 
       .click();
     await expect(bobs.list.getByLabel('Verified phone number')).toHaveCount(1);
     await expect(bobs.main.getByLabel('Message request')).toContainText(spaced(alice));
-    await checkScreen(bob.page, 'people-request');
+    await checkScreen(bob.page, 'contacts-request');
     await bobs.main.getByRole('button', { name: 'Accept' }).click();
     await write(bob.page, 'Hello, Alice');
     await expect(alices.row('~Bob')).toContainText('Hello, Alice');
@@ -64,7 +64,7 @@ test('a number is enough to write, and shows who is writing', async ({ newUser, 
     await bobs.dialog.getByLabel('Name').fill('Sam');
     await bobs.answer('Save');
     await expect(bobs.row('Sam')).toHaveCount(2);
-    await checkScreen(bob.page, 'people-contact');
+    await checkScreen(bob.page, 'contacts-contact');
     const results = bob.page.getByRole('list', { name: 'Search results' }).locator('.chats-row');
     await bobs.sidebar.getByRole('searchbox').fill(national(alice));
     await expect(results).toHaveText([/Hello, Alice/]);
@@ -81,7 +81,7 @@ test('a number is enough to write, and shows who is writing', async ({ newUser, 
     await expect.poll(() => numberOn(bob2), POLL).toBe(alice.number);
     await screenOf(bob2.page).sidebar.getByRole('button', { name: 'New chat' }).click();
     await expect(screenOf(bob2.page).sidebar).toContainText(spaced(alice));
-    await checkScreen(bob2.page, 'people-contacts');
+    await checkScreen(bob2.page, 'contacts-contacts');
     await hide(alice);
     // The linked device claims the number until the setting has reached it.
     await expect.poll(() => alice2.send(bob, 'Hi').then(() => numberOn(bob2)), POLL).toBe('');
@@ -135,8 +135,12 @@ test('deleted chats, marks, mentions, reactions and notes reach all devices', as
     await write(alice2.page, 'And bread');
     await write(alice.page, 'And eggs');
     for (const { main } of [first, second]) await expect(main.getByRole('article')).toHaveCount(3);
+    await first.main.getByText('And eggs').click({ button: 'right' });
+    await first.choose('Delete');
+    await first.answer('Delete on all my devices');
+    await expect(second.main).not.toContainText('And eggs');
     await first.main.getByRole('button', { name: 'Chat info' }).click();
-    await checkScreen(alice.page, 'people-notes');
+    await checkScreen(alice.page, 'contacts-notes');
     await first.details.getByRole('button', { name: 'Close' }).click();
   });
 
@@ -159,7 +163,7 @@ test('deleted chats, marks, mentions, reactions and notes reach all devices', as
     await expect(first.row('Bob')).toContainText(/Bob. reacted .👍. to “.Lunch\?.”/);
     await act('Bob', 'Mark as unread');
     await expect(second.row('Bob').getByLabel('Marked as unread')).toBeVisible();
-    await checkScreen(alice.page, 'people-marks');
+    await checkScreen(alice.page, 'contacts-marks');
     await second.row('Bob').click();
     await expect(first.row('Bob').getByLabel('Marked as unread')).toBeHidden();
     await alice.engine.setUnread({ conversation: bob.id, on: true });
@@ -174,7 +178,7 @@ test('deleted chats, marks, mentions, reactions and notes reach all devices', as
   await test.step('a deleted chat returns with its next message only', async () => {
     for (const chat of ['Trip', 'Bob']) {
       await act(chat, 'Delete chat');
-      if (chat === 'Trip') await checkScreen(alice.page, 'people-delete');
+      if (chat === 'Trip') await checkScreen(alice.page, 'contacts-delete');
       await first.answer('Delete chat');
       for (const { row } of [first, second]) await expect(row(chat)).toBeHidden();
     }
@@ -204,7 +208,7 @@ test('devices have a name, a kind and dates on every device', async ({ newUser, 
   await second.dialog.getByLabel('Name').fill('My phone');
   await second.answer('Save');
   await expect(device(first, 'Phone')).toContainText('My phone');
-  await checkScreen(alice.page, 'people-devices');
+  await checkScreen(alice.page, 'contacts-devices');
 });
 
 test('a reaction to my message notifies until its chat is opened', async ({ newUser }) => {

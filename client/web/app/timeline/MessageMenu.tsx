@@ -88,6 +88,7 @@ export function useMayRetract(conversation: Id, canSend: boolean) {
 
 export async function remove(messages: Message[], forEveryone: boolean) {
   const count = messages.length;
+  const areNotes = messages[0].conversation === getMe();
   const method = await showDialog<'deleteLocally' | 'deleteForEveryone'>((close) => (
     <Dialog
       title={t('timeline.delete.title', { count })}
@@ -96,14 +97,14 @@ export async function remove(messages: Message[], forEveryone: boolean) {
         <div className="timeline-choices">
           {forEveryone && (
             <Button variant="danger" onClick={() => close('deleteForEveryone')}>
-              {t('timeline.delete.forEveryone')}
+              {t(areNotes ? 'timeline.delete.allDevices' : 'timeline.delete.forEveryone')}
             </Button>
           )}
           <Button
             variant={forEveryone ? 'secondary' : 'danger'}
             onClick={() => close('deleteLocally')}
           >
-            {t('timeline.delete.forMe')}
+            {t(areNotes ? 'timeline.delete.thisDevice' : 'timeline.delete.forMe')}
           </Button>
           <Button variant="text" onClick={() => close()} data-autofocus>
             {t('common.cancel')}
@@ -111,7 +112,9 @@ export async function remove(messages: Message[], forEveryone: boolean) {
         </div>
       }
     >
-      <p>{t(forEveryone ? 'timeline.delete.choice' : 'timeline.delete.text', { count })}</p>
+      {!areNotes && (
+        <p>{t(forEveryone ? 'timeline.delete.choice' : 'timeline.delete.text', { count })}</p>
+      )}
     </Dialog>
   ));
   if (method) await Promise.all(messages.map(({ id }) => engine[method]({ message: id })));
