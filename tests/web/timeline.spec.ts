@@ -184,11 +184,11 @@ test('two people write, reply, react, edit, forward and delete', async ({ newUse
     await expect(button(a, 'Send')).toBeDisabled();
     await input(a).fill('');
 
-    const doomed = await alice.send(bob, 'Doomed');
-    await expect(message(a, 'Doomed').getByRole('img', { name: 'Read' })).toBeVisible();
-    await choose(message(a, 'Doomed'), 'Edit');
-    await expect(input(a)).toHaveValue('Doomed');
-    await alice.engine.deleteLocally({ message: doomed });
+    const obsolete = await alice.send(bob, 'Obsolete');
+    await expect(message(a, 'Obsolete').getByRole('img', { name: 'Read' })).toBeVisible();
+    await choose(message(a, 'Obsolete'), 'Edit');
+    await expect(input(a)).toHaveValue('Obsolete');
+    await alice.engine.deleteLocally({ message: obsolete });
     await write(a, 'Worth keeping');
     await expect(a.getByRole('alert')).toBeVisible();
     await expect(input(a)).toHaveValue('Worth keeping');
@@ -205,7 +205,7 @@ test('two people write, reply, react, edit, forward and delete', async ({ newUse
     await bob.openChat(alice);
     await expect(message(b, 'Secret').getByRole('img', { name: 'Disappearing' })).toBeVisible();
     for (const page of [a, b]) await expect(message(page, 'Secret')).toHaveCount(0);
-    await expect(message(b, 'Doomed')).toBeInViewport();
+    await expect(message(b, 'Obsolete')).toBeInViewport();
   });
 });
 

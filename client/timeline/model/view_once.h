@@ -5,7 +5,7 @@
 #include "client/quipu_kinds.h"
 #include "client/timeline/model/rows.h"
 
-/* Erases the content of a stored view-once message that nobody may need any more, and writes the
+/* Erases the content of a stored view-once message that no device needs any more, and writes the
  * row. Call it for any row after it is inserted or settled, or gets ROW_PLAYED or a control. */
 void view_once_erase_if_opened(struct quipu *q, struct msgrow *row);
 /* Returns the description in memory of `result`. `c` is empty if the row is spent. */

@@ -19,7 +19,7 @@ export function RestoreBackup(props: {
   const [choice, setChoice] = useState<FoundBackup | 'skip'>();
   const { busy, error, run } = useAction();
   const show = (next?: 'skip') => () => busy || run(async () => setChoice(next));
-  // This step stays only if the server has offered the backup anew, which needs a new choice.
+  // This step stays only if the server has offered the backup again, which needs a new choice.
   const proceed = (restores: boolean) => props.onChosen(restores).then(() => setChoice(undefined));
 
   if (!choice) {

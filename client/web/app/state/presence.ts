@@ -6,7 +6,7 @@ import { engine, onEvent } from '../engine/client';
 import { getMe, onSignIn } from './session';
 
 const TYPING_MAX_MS = 15_000;
-const NOBODY: Id[] = [];
+const NO_TYPISTS: Id[] = [];
 
 /** The failure of a best-effort call needs no report. */
 const ignore = () => {};
@@ -15,7 +15,8 @@ const useTypists = create<Record<Id, Id[] | undefined>>(() => ({}));
 const typingTimers = new Map<string, ReturnType<typeof setTimeout>>();
 
 /** The accounts that are typing in a conversation. */
-export const useTyping = (conversation: Id): Id[] => useTypists((s) => s[conversation] ?? NOBODY);
+export const useTyping = (conversation: Id): Id[] =>
+  useTypists((s) => s[conversation] ?? NO_TYPISTS);
 
 function setTyping(conversation: Id, account: Id, durationMs: number) {
   const key = conversation + account;
