@@ -47,13 +47,14 @@ int chat_group_check_send(struct fsm *m, const struct cmd_send *s, struct send_r
 		store_report_missing_row(m->store, T_GROUP);
 		return ST_NOT_MEMBER; /* the batch fails, and the replica is repaired */
 	}
-	if (role == GROUP_MEMBER_WAITING ||
-	    (s->cls == CLASS_MESSAGE && role < GROUP_ROLE_ADMIN && row->rules & GROUPRULES_SEND))
-		return ST_ROLE;
+	/* A sender with the current state knows its role, and can tell its user the exact cause. */
 	if (s->group_epoch != row->epoch || row->has_postponed) {
 		r->group_epoch = row->epoch;
 		return ST_GROUP_EPOCH;
 	}
+	if (role == GROUP_MEMBER_WAITING ||
+	    (s->cls == CLASS_MESSAGE && role < GROUP_ROLE_ADMIN && row->rules & GROUPRULES_SEND))
+		return ST_ROLE;
 	return ST_OK;
 }
 
