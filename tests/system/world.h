@@ -64,9 +64,10 @@ struct device {
 	char name[8];
 	struct quipu *q;     /* NULL while the application is not running */
 	unsigned generation; /* changes when the application starts, and when it ends or crashes */
-	bool crashed; /* `q` is about to be closed; nothing that it does now has any effect */
-	bool joined;  /* registration or linking has completed */
-	bool retired; /* its removal has begun, so that nothing more is expected of it */
+	bool crashed;  /* `q` is about to be closed; nothing that it does now has any effect */
+	bool joined;   /* registration or linking has completed */
+	bool restored; /* it has registered with a recovery key */
+	bool retired;  /* its removal has begun, so that nothing more is expected of it */
 	bool missed_messages; /* it was retired once, or away for longer than the TTL */
 	bool switched_off;    /* the application does not restart */
 	bool offline;	      /* connections and requests fail at once */

@@ -96,9 +96,14 @@ static struct copy *copy_of(const struct quipu_message *row, const struct quipu_
 
 static bool is_unasked(const struct device *d, const struct copy *c, uint64_t conversation)
 {
+	uint32_t asking = BIT(d);
+
+	/* A backup has the files that the user has opened on an earlier device. */
+	FOR_DEVICES(other)
+		asking |= d->restored && other->user == d->user ? BIT(other) : 0;
 	return c->author != d->user && !quipu_is_group(conversation) &&
 	       !(d->user->accepted & BIT(c->author)) && !files[c->file].forwarded &&
-	       !(files[c->file].opened & BIT(d));
+	       !(files[c->file].opened & asking);
 }
 
 static void observe(struct device *d, const struct quipu_message *row)

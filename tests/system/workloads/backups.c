@@ -98,6 +98,7 @@ static void replace_devices(struct user *u, struct device *d)
 		owed[missed->number] |= BIT(d);
 	registered_us[u->index] = UINT64_MAX;
 	u->recovery_key = keys[u->index];
+	d->restored = true;
 	account_register(d);
 	u->recovery_key = NULL;
 	registered_us[u->index] = now_us();

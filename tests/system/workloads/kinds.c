@@ -1,5 +1,6 @@
 /* Friends send polls, locations, contact cards and view-once messages, and vote, close and open
- * them on any device. An outsider that knows the IDs votes too.
+ * them on any device, in their chats and in a group of two. An outsider that knows the IDs votes
+ * too.
  *
  * All devices must end with the same tally, which has only choices that their voters have made. No
  * device may show a view-once message twice, also across crashes, and an opened one must be erased
@@ -31,6 +32,10 @@ static struct item {
 } items[ITEMS_MAX];
 static unsigned n_items, n_acting;
 static struct device *outsider;
+static struct {
+	uint64_t id;
+	uint32_t members;
+} group;
 
 #define FOR_ITEMS(it) for (struct item *it = items; it < items + n_items; it++)
 
@@ -105,17 +110,20 @@ static int send_kind(struct device *d, enum quipu_message_kind kind, struct user
 	static const char *const options[OPTIONS] = { "a", "b", "c" };
 	const struct quipu_draft draft = { .text = "k" }, once = { .flags = QUIPU_SEND_VIEW_ONCE };
 	size_t left = FILE_SIZE;
+	uint64_t chat = group.members == (BIT(d->user) | BIT(to)) && one_in(2) ? group.id : to->id;
 	const struct quipu_file file = { .media_type = "image/png",
 					 .read = read_zeros,
 					 .arg = &left };
 
+	if (chat == group.id)
+		count("messages of other kinds in a group");
 	if (kind == QUIPU_MESSAGE_POLL)
-		return CALL(d, quipu_send_poll, to->id, &draft, options, OPTIONS, one_in(2), sent);
+		return CALL(d, quipu_send_poll, chat, &draft, options, OPTIONS, one_in(2), sent);
 	if (kind == QUIPU_MESSAGE_LOCATION)
-		return CALL(d, quipu_send_location, to->id, &draft, &place, sent);
+		return CALL(d, quipu_send_location, chat, &draft, &place, sent);
 	if (kind == QUIPU_MESSAGE_CARD)
-		return CALL(d, quipu_send_card, to->id, &draft, to->number, sent);
-	return AWAIT(d, quipu_send_data, to->id, &once, &file, 1, sent);
+		return CALL(d, quipu_send_card, chat, &draft, to->number, sent);
+	return AWAIT(d, quipu_send_data, chat, &once, &file, 1, sent);
 }
 
 static void send_item(struct device *d)
@@ -225,7 +233,15 @@ static void step(void)
 
 static void setup(void)
 {
+	struct user *a = random_user(NULL), *b = random_user(a);
+
 	outsider = account_new_scripted(true);
+	if (!b || !(b->friends & BIT(a)))
+		return;
+	a->group_mates |= BIT(b);
+	b->group_mates |= BIT(a);
+	if (!AWAIT(a->primary, quipu_group_create, "kinds", NULL, &b->id, 1, &group.id))
+		group.members = BIT(a) | BIT(b);
 }
 
 static bool is_idle(void *arg)
@@ -263,9 +279,13 @@ static void check_item(const struct item *it)
 		expect(it->on[d->index].id, "%s does not show k%td", d->name, it - items);
 		expect(it->on[d->index].state == it->on[first->index].state,
 		       "%s and %s show different states of k%td", first->name, d->name, it - items);
-		if (it->shown_on && msgrow_get(d->q, it->on[d->index].id, &row))
-			expect(msgrow_is_spent(&row) && !row.attachment,
-			       "k%td was opened, but %s has its content", it - items, d->name);
+		if (!it->shown_on || !msgrow_get(d->q, it->on[d->index].id, &row))
+			continue;
+		/* In a group, the author keeps the key for resends to other members. */
+		expect(!row.attachment &&
+			       (msgrow_is_spent(&row) ||
+				(d->user == it->from && quipu_is_group(row.conversation))),
+		       "k%td was opened, but %s has its content", it - items, d->name);
 	}
 }
 
