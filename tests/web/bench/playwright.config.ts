@@ -6,5 +6,4 @@ export default defineConfig({
   projects: tests.projects!.filter(({ name }) => name === 'chromium'),
   testMatch: 'targets.ts',
   outputDir: '../../../build/web-tests',
-  timeout: 1_200_000,
 });

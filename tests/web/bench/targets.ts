@@ -15,7 +15,8 @@ const CORPUS = path.resolve(ROOT, process.env.CORPUS ?? '');
 const BACKUP_FILES = Math.ceil(MESSAGES / 500);
 const FILE_BYTES = 5e6;
 const PHOTOS = 8;
-const PATIENTLY = { intervals: [250], timeout: 600_000 };
+const PATIENTLY = { intervals: [250], timeout: Math.max(600_000, 3 * MESSAGES) };
+test.setTimeout(2 * PATIENTLY.timeout);
 
 const UNLIMITED = Object.fromEntries(
   ['sends.burst', 'sends.non_contact_burst', 'quota.write_rate', 'quota.storage']
