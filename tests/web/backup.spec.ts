@@ -226,6 +226,8 @@ test('a linked device becomes the primary one, and continues the backup', async 
   const { key } = await phone.engine.getBackup();
   await laptop.linkTo(phone);
   await phone.engine.renameDevice({ device: 2, name: 'Work laptop' });
+  await openSettings(laptop.page, /^Backup/);
+  await expect(laptop.page.getByText(/Your primary device makes the/)).toBeVisible();
 
   await openSettings(phone.page, /^Linked devices/);
   await phone.page.getByRole('button', { name: /Work laptop/ }).click();
@@ -236,6 +238,7 @@ test('a linked device becomes the primary one, and continues the backup', async 
   await expect(button(phone.page, 'Link a device')).toBeHidden();
   expect(await phone.engine.getBackup()).toMatchObject({ state: 'off', key: '' });
 
+  await expect(button(laptop.page, 'Back up now')).toBeVisible();
   await laptop.engine.runBackup();
   expect(await laptop.engine.getBackup()).toMatchObject({ state: 'on', key, problem: null });
   await openSettings(laptop.page, /^Linked devices/);

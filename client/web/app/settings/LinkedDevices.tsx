@@ -9,17 +9,16 @@ import { isPrimary } from '../account/devices';
 import { resetKeyLog } from '../account/keyLog';
 import { linkOtherDevice } from '../account/LinkOtherDevice';
 import type { Device } from '../engine/api';
-import { engine, onEvent } from '../engine/client';
+import { engine } from '../engine/client';
 import { t } from '../i18n';
 import { formatDay, formatFullDate, formatNumber } from '../i18n/format';
-import { useMe } from '../state/session';
 import { Button, ErrorText, IconButton, Row, Section, useAction } from '../ui/controls';
 import { confirm, Dialog, showDialog } from '../ui/dialog';
 import { askText } from '../ui/forms';
 import { Menu } from '../ui/Menu';
 import { isolate, plainName } from '../ui/text';
 import { showError, showToast } from '../ui/toast';
-import { Hint, Intro, useLoaded } from './parts';
+import { Hint, Intro, useLoadedWithDevices } from './parts';
 
 const ICONS = {
   unknown: MonitorSmartphone,
@@ -158,20 +157,12 @@ function DeviceRow(props: { device: Device; removable: boolean; onChange: () => 
 }
 
 export function Devices() {
-  const me = useMe();
-  const { value: devices, reload, fallback } = useLoaded(() => engine.getDevices());
+  const { value: devices, reload, fallback } = useLoadedWithDevices(() => engine.getDevices());
   useEffect(() => {
     const abort = new AbortController();
     engine.refreshDevices(undefined, abort.signal).then(reload, () => {});
-    const subscriptions = [
-      onEvent('security', ({ id }) => id === me && reload()),
-      onEvent('peer', ({ id }) => id === me && reload()),
-    ];
-    return () => {
-      abort.abort();
-      subscriptions.forEach((unsubscribe) => unsubscribe());
-    };
-  }, [me]);
+    return () => abort.abort();
+  }, []);
   if (!devices) return fallback;
   const primary = isPrimary(devices);
   return (

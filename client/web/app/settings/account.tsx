@@ -17,7 +17,7 @@ import { Button, ChoiceRow, ErrorText, Form, Row, Section, useAction } from '../
 import { confirm } from '../ui/dialog';
 import { isolate } from '../ui/text';
 import { showError, showToast } from '../ui/toast';
-import { Hint, Intro, useLoaded } from './parts';
+import { Hint, Intro, useLoaded, useLoadedWithDevices } from './parts';
 
 const PRIVACY_SWITCHES = ['receipts', 'presence', 'requests', 'discovery'] as const;
 
@@ -131,7 +131,7 @@ export function Privacy() {
 }
 
 export function Pin() {
-  const { value, reload, fallback } = useLoaded(async () => ({
+  const { value, reload, fallback } = useLoadedWithDevices(async () => ({
     primary: isPrimary(await engine.getDevices()),
     locked: await hasPin(),
   }));

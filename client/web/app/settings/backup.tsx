@@ -29,7 +29,7 @@ import { Button, ErrorText, Field, Form, Row, Section, useAction } from '../ui/c
 import { confirm, Dialog, showDialog } from '../ui/dialog';
 import { saveFile } from '../ui/save';
 import { showError, showToast } from '../ui/toast';
-import { Hint, Intro, useLoaded } from './parts';
+import { Hint, Intro, useLoadedWithDevices } from './parts';
 
 const PASSPHRASE_MIN = 8;
 
@@ -201,7 +201,7 @@ const askPassphrase = (file?: File) =>
 
 export function BackupPage() {
   const backup = useBackup();
-  const { value: devices, fallback } = useLoaded(() => engine.getDevices());
+  const { value: devices, fallback } = useLoadedWithDevices(() => engine.getDevices());
   if (!devices || !backup) return fallback;
   return (
     <>

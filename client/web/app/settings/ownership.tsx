@@ -13,7 +13,7 @@ import { t, userLanguage } from '../i18n';
 import { Button, ChoiceRow, ErrorText, Field, Form, Row, Section, useAction } from '../ui/controls';
 import { Dialog, showDialog } from '../ui/dialog';
 import { showToast } from '../ui/toast';
-import { Intro, useLoaded } from './parts';
+import { Intro, useLoadedWithDevices } from './parts';
 
 const PhoneField = lazy(() => import('../account/PhoneField'));
 
@@ -120,7 +120,7 @@ function DeleteAccount({ close }: { close: () => void }) {
 }
 
 export function Ownership() {
-  const { value, reload, fallback } = useLoaded(async () => ({
+  const { value, reload, fallback } = useLoadedWithDevices(async () => ({
     primary: isPrimary(await engine.getDevices()),
     number: await readNumber(),
   }));

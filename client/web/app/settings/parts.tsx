@@ -1,8 +1,10 @@
 // Parts that several settings pages share.
 import type { LucideIcon } from 'lucide-react';
 import { useEffect, useState, type ReactNode } from 'react';
+import { onEvent } from '../engine/client';
 import { t } from '../i18n';
 import { describeError } from '../i18n/format';
+import { useMe } from '../state/session';
 import { Button, Spinner } from '../ui/controls';
 
 /** Calls `load` when the page opens. `fallback` is the spinner or the error, if any. */
@@ -27,6 +29,15 @@ export function useLoaded<T>(load: () => Promise<T>) {
     </div>
   );
   return { value, setValue, reload, fallback };
+}
+
+/** Like useLoaded(), and loads again when the account's devices or their roles change. */
+export function useLoadedWithDevices<T>(load: () => Promise<T>) {
+  const me = useMe();
+  const loaded = useLoaded(load);
+  useEffect(() => onEvent('security', ({ id }) => id === me && loaded.reload()), [me]);
+  useEffect(() => onEvent('peer', ({ id }) => id === me && loaded.reload()), [me]);
+  return loaded;
 }
 
 /** The illustration and the explanation at the top of a page. */
