@@ -35,8 +35,7 @@ test('a group votes on a poll until its author closes it', async ({ newUser, new
   await alice.openChat(group);
   await compose(page, 'Poll');
   await field(page, 'Question').fill('Which days?');
-  for (const [i, day] of ['Friday', 'Saturday', 'Sunday'].entries())
-    await field(page, `Option ${i + 1}`).fill(day);
+  await page.keyboard.type('\nFriday\nSaturday\nSunday'); // Enter moves on, and does not send.
   await dialog.getByRole('switch').check();
   await checkScreen(page, 'kinds-poll-form');
   await answer('Send');

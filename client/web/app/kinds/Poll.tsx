@@ -1,6 +1,6 @@
 // A poll in the timeline, the list of its voters, and the form that creates one.
 import { ChartBar } from 'lucide-react';
-import { useEffect, useId, useState } from 'react';
+import { useEffect, useId, useState, type KeyboardEvent } from 'react';
 import { Avatar } from '../avatar/Avatar';
 import { isRequest } from '../chats/model';
 import type { Message } from '../engine/api';
@@ -126,6 +126,15 @@ export function PollEntry({ message }: { message: Message }) {
   );
 }
 
+/** A sent poll cannot get more options, so Enter submits the form only from an empty field. */
+function advanceOnEnter(event: KeyboardEvent<HTMLInputElement>) {
+  const field = event.currentTarget;
+  if (event.key !== 'Enter' || event.nativeEvent.isComposing || !field.value) return;
+  event.preventDefault();
+  const inputs = [...field.form!.querySelectorAll('input')];
+  inputs[inputs.indexOf(field) + 1]?.focus();
+}
+
 export function PollForm({ destination, close }: FormProps) {
   const [question, setQuestion] = useState('');
   const [fields, setFields] = useState(['', '']);
@@ -149,6 +158,7 @@ export function PollForm({ destination, close }: FormProps) {
         dir="auto"
         autoComplete="off"
         onChange={(e) => setQuestion(e.target.value)}
+        onKeyDown={advanceOnEnter}
       />
       {fields.map((field, i) => (
         <Field
@@ -159,6 +169,7 @@ export function PollForm({ destination, close }: FormProps) {
           dir="auto"
           autoComplete="off"
           onChange={(e) => change(i, e.target.value)}
+          onKeyDown={advanceOnEnter}
         />
       ))}
       <div className="dialog-flush">
