@@ -447,6 +447,7 @@ def test_only_the_primary_device_s_key_can_destroy_a_backup(start):
                                ("DELETE", f"/v1/media/{victim}", None)):
         assert a.call("alice", method, path, body).status == 403
     assert "primary" in a.run("tablet", "backup", "off", want=1).stderr
+    assert "primary device makes the backup" in a.run("tablet", "backup").stdout
     assert a.objects() == objects and a.objects("bob") == {}
 
 

@@ -114,6 +114,18 @@ static bool is_stopped(struct app *a, struct quipu_error *reason)
 	return a->q && quipu_state(a->q, reason) == QUIPU_STATE_STOPPED;
 }
 
+bool app_is_linked_device(struct app *a)
+{
+	struct quipu_devices *list;
+	bool linked = false;
+
+	quipu_get_devices(a->q, &list, NULL);
+	for (size_t i = 0; list && i < list->n; i++)
+		linked |= list->items[i].current && !list->items[i].primary;
+	quipu_free(list);
+	return linked;
+}
+
 /* Returns the commands that make a stopped device work again. */
 static const char *describe_recovery(struct app *a, const char *cause)
 {

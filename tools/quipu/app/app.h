@@ -144,6 +144,8 @@ int app_flush_group_keys(struct app *a, uint64_t conversation);
 /* Returns true if the device has stopped, after asking the server if it is reachable. Reports
  * nothing. */
 bool app_probe_stopped(struct app *a);
+/* Returns true if the stored device list has this device, but not as the primary one. */
+bool app_is_linked_device(struct app *a);
 
 /* ---- Errors and notices ---- */
 

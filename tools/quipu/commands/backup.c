@@ -60,6 +60,8 @@ static int show_backup(struct app *a, bool with_key)
 		printf("Recovery key: %s\nKeep it away from this device. Without it, nobody can "
 		       "restore the backup.\n",
 		       b->key);
+	else if (app_is_linked_device(a))
+		puts("Your primary device makes the backup. Run \"quipu backup\" there.");
 	else
 		print_status(b);
 	fflush(stdout);

@@ -156,16 +156,7 @@ static int ask_for_device(struct app *a, char code[INPUT_ANSWER_SIZE], struct qu
 /* Uses the stored device list, so that the user is not asked for a code in vain. */
 static int require_primary(struct app *a)
 {
-	struct quipu_devices *list;
-	struct quipu_error e;
-	bool linked = false;
-
-	if (quipu_get_devices(a->q, &list, &e))
-		return app_report(a, &e);
-	for (size_t i = 0; i < list->n; i++)
-		linked |= list->items[i].current && !list->items[i].primary;
-	quipu_free(list);
-	if (!linked)
+	if (!app_is_linked_device(a))
 		return APP_OK;
 	return app_fail(a, "forbidden",
 			"cannot link device: only the primary device can link other devices");
