@@ -461,7 +461,7 @@ static const struct cli_command commands[] = {
 	{ "group join", "INVITATION", "Join a group with an invitation code", RUN(cmd_group_join),
 	  .text_from = 1,
 	  .description = "INVITATION is the code that an admin gets from \"quipu group "
-			 "invite\".",
+			 "invite\", or an invite link of the web app.",
 	  .example = "quipu group join \"$INVITATION\"" },
 	{ "group invitations", "", "List the groups that non-contacts added you to",
 	  RUN(cmd_group_invitations),

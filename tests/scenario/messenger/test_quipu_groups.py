@@ -253,7 +253,7 @@ def test_joiner_waits_for_an_admin(users, node):
     users.run("dave", "-q", "follow", "--sync")
     assert not group_command(users, "dave", "members", "friends-group")["waiting"]
 
-    users.run("dave", "group", "join", invitation)
+    users.run("dave", "group", "join", f"https://chat.example.org/#join={invitation}")
     assert requests()["requests"] == [dave]
     users.run("alice", "group", "approve", "friends", dave)
     users.run("bob", "send", "friends", "welcome")

@@ -478,14 +478,18 @@ int cmd_group_invite(struct app *a, char **argv)
 	return rv;
 }
 
+#define WEB_INVITE_FRAGMENT "#join=" /* precedes the code in an invite link of the web app */
+
 int cmd_group_join(struct app *a, char **argv)
 {
+	const char *fragment = strstr(argv[0], WEB_INVITE_FRAGMENT);
+	const char *code = fragment ? fragment + strlen(WEB_INVITE_FRAGMENT) : argv[0];
 	struct change c;
 	int rv = prepare(a, &c, NULL, NULL);
 
 	if (rv)
 		return rv;
-	quipu_group_join(a->q, argv[0], &c.group, &c.op);
+	quipu_group_join(a->q, code, &c.group, &c.op);
 	rv = app_wait(a, &c.op);
 	/* The local name can differ from the title. */
 	if (!rv && !a->opt.quiet && !a->opt.json)
