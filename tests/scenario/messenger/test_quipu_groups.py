@@ -262,3 +262,4 @@ def test_joiner_waits_for_an_admin(users, node):
     history = users.run("carol", "history", "--sync", "friends").stdout
     for notice in ("asked to join", "withdrew the request", "denied the", "approved the request"):
         assert notice in history
+    assert "approved your request" in users.run("dave", "history", "friends-group").stdout

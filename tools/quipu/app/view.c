@@ -151,6 +151,16 @@ static void put_targets(struct app *a, struct buf *b, const char *verb,
 	}
 }
 
+static void put_answer(struct app *a, struct buf *b, const char *verb,
+		       const struct quipu_group_change *c)
+{
+	buf_printf(b, "%s ", verb);
+	if (c->n_targets == 1 && c->targets[0] == quipu_account(a->q)->id)
+		buf_puts(b, "your request");
+	else
+		put_targets(a, b, "the request of", c);
+}
+
 static void put_rules(struct buf *b, uint32_t bits)
 {
 	const char *separator = "";
@@ -180,10 +190,16 @@ const char *view_change(struct app *a, struct buf *b, const struct quipu_message
 		put_targets(a, b, "added", c);
 		break;
 	case QUIPU_GROUP_REMOVE:
-		put_targets(a, b, c->value ? "denied the request of" : "removed", c);
+		if (c->value)
+			put_answer(a, b, "denied", c);
+		else
+			put_targets(a, b, "removed", c);
 		break;
 	case QUIPU_GROUP_APPROVE:
-		put_targets(a, b, c->value ? "approved the request of" : "approved", c);
+		if (c->value)
+			put_answer(a, b, "approved", c);
+		else
+			put_targets(a, b, "approved", c);
 		break;
 	case QUIPU_GROUP_ROLE:
 		put_targets(a, b, "made", c);
