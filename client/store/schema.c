@@ -53,6 +53,7 @@ static const char timeline_tables[] =
 	" read INT, hour INT);"
 	"CREATE INDEX early_receipts_mid ON early_receipts(mid);"
 	"CREATE TABLE due_receipts(id INTEGER PRIMARY KEY, account INT, read INT, mid BLOB);"
+	"CREATE TABLE withheld_receipts(id INTEGER PRIMARY KEY, account INT, read INT, mid BLOB);"
 	"CREATE TABLE due_read_times(id INTEGER PRIMARY KEY, author INT, mid BLOB, time_ms INT,"
 	" played INT);"
 	"CREATE TABLE read_times(key INTEGER PRIMARY KEY, time_ms INT, played INT);"

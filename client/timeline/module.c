@@ -42,7 +42,7 @@ static void on_invalidate(struct quipu *q)
 	struct timeline *t = q->timeline;
 
 	t->format_checked = t->answers_checked = t->invitations_checked = false;
-	t->recalls_checked = false;
+	t->recalls_checked = t->withheld_checked = false;
 	t->requests_ms = t->answers_us = 0;
 	events_invalidate(q);
 	receipts_invalidate(q);

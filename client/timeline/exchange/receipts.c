@@ -3,7 +3,8 @@
  *
  * Receipts reveal when the user is active, so they are sent only to contacts, to accounts that the
  * user has written to, and to the members of trusted groups: those that this account created or
- * posted in, or that a contact added it to. */
+ * posted in, or that a contact added it to. The receipts for a message request are withheld until
+ * the user accepts it. */
 #include "base/minmax.h"
 #include "base/token_bucket.h"
 #include "client/contacts/contact_list.h"
@@ -16,6 +17,7 @@
 
 #define QUEUE_MAX 4096 /* receipts are best effort; any excess is dropped */
 #define EARLY_MAX 1024 /* receipts that wait for their messages; the oldest are dropped */
+#define WITHHELD_MAX 1024 /* the oldest are dropped */
 #define HOUR_MS 3600000ull
 #define RETENTION_HOURS (30 * 24) /* the longest time for which a server keeps a message */
 #define CHECK_BATCH 1024
@@ -320,18 +322,27 @@ void receipts_check_unconfirmed(struct quipu *q)
 
 /* ---- Sending ----------------------------------------------------------------------------- */
 
-static bool may_send_receipt(struct quipu *q, const struct msgrow *row)
+static bool takes_receipt(struct quipu *q, const struct msgrow *row)
+{
+	return (message_kind(row->kind).composed || row->flags & ROW_KEPT) &&
+	       row->lane == LANE_VISIBLE && row->author != q->account &&
+	       !contacts_is_blocked(q, row->author);
+}
+
+static bool trusts_account(struct quipu *q, uint64_t account)
+{
+	struct summary s;
+
+	summary_get(q, account, &s);
+	return s.answered || contacts_is_saved(q, account);
+}
+
+static bool trusts_group_of(struct quipu *q, const struct msgrow *row)
 {
 	const struct groupstate *state;
 	struct summary s;
 
-	if ((!message_kind(row->kind).composed && !(row->flags & ROW_KEPT)) ||
-	    row->lane != LANE_VISIBLE || row->author == q->account ||
-	    contacts_is_blocked(q, row->author))
-		return false;
 	summary_get(q, row->conversation, &s);
-	if (!is_group_id(row->conversation))
-		return s.answered || contacts_is_saved(q, row->author);
 	state = runtime_group_state(q, row->conversation);
 	if (!state || !has_receipts(state) || message_is_request(q, &s, s.requested) ||
 	    groupstate_role(state, row->author) == GROUP_ROLE_NONE ||
@@ -347,15 +358,63 @@ static uint64_t queue_length(struct quipu *q)
 	return db_scalar(q->db, "SELECT max(id) FROM due_receipts", "");
 }
 
+static void withhold(struct quipu *q, const struct msgrow *row, bool read)
+{
+	db_exec(q->db, "INSERT INTO withheld_receipts VALUES(NULL, ?, ?, ?)", "iib", row->author,
+		read, DB_BLOB(row->mid, sizeof row->mid));
+	db_exec(q->db,
+		"DELETE FROM withheld_receipts"
+		" WHERE id <= (SELECT max(id) FROM withheld_receipts) - ?",
+		"i", WITHHELD_MAX);
+}
+
 bool receipts_enqueue(struct quipu *q, const struct msgrow *row, bool read)
 {
-	if (!may_send_receipt(q, row))
+	bool in_group = is_group_id(row->conversation);
+
+	if (!takes_receipt(q, row) || (in_group && !trusts_group_of(q, row)))
 		return true;
+	if (!in_group && !trusts_account(q, row->author)) {
+		withhold(q, row, read);
+		return true;
+	}
 	if (queue_length(q) >= QUEUE_MAX)
 		return false;
 	db_exec(q->db, "INSERT INTO due_receipts VALUES(NULL, ?, ?, ?)", "iib", row->author, read,
 		DB_BLOB(row->mid, sizeof row->mid));
 	return true;
+}
+
+/* A message that the user has deleted meanwhile gets no receipt. */
+static void release(struct quipu *q, uint64_t account)
+{
+	sqlite3_stmt *s = db_query(
+		q->db, "SELECT read, mid FROM withheld_receipts WHERE account = ? ORDER BY id", "i",
+		account);
+	struct msgrow row;
+
+	while (db_step(q->db, s))
+		if (db_blob(s, 1).len == CONTENT_MID_LEN &&
+		    msgrow_find(q, account, db_blob(s, 1).data, &row))
+			receipts_enqueue(q, &row, db_u64(s, 0));
+	db_exec(q->db, "DELETE FROM withheld_receipts WHERE account = ?", "i", account);
+}
+
+static void release_withheld(struct quipu *q)
+{
+	struct buf trusted = BUF_INIT;
+	sqlite3_stmt *s;
+
+	if (q->timeline->withheld_checked)
+		return;
+	q->timeline->withheld_checked = true;
+	s = db_query(q->db, "SELECT DISTINCT account FROM withheld_receipts", "");
+	while (db_step(q->db, s))
+		if (trusts_account(q, db_u64(s, 0)))
+			buf_u64(&trusted, db_u64(s, 0));
+	for (size_t at = 0; at < trusted.len && db_write(q->db); at += 8)
+		release(q, get_u64(trusted.data + at));
+	buf_release(&trusted);
 }
 
 bool receipts_due(struct quipu *q)
@@ -403,6 +462,7 @@ void receipts_send(struct quipu *q)
 	sqlite3_stmt *s;
 	size_t n = 0;
 
+	release_withheld(q);
 	if (clock_us(q->clock) < receipts_deadline_us(q) || !db_write(q->db))
 		return;
 	schedule_next_batch(q);

@@ -60,6 +60,6 @@ void timeline_on_consent(struct quipu *q, uint64_t conversation)
 	if (db_scalar(q->db, "SELECT 1 FROM resend_missed WHERE due_ms = 0", ""))
 		db_exec(q->db, "UPDATE resend_missed SET due_ms = 1 WHERE due_ms = 0", "");
 	q->timeline->requests_ms = 0;
-	q->timeline->invitations_checked = false;
+	q->timeline->invitations_checked = q->timeline->withheld_checked = false;
 	resend_recheck_answers(q);
 }

@@ -183,7 +183,7 @@ static void set_counts(struct quipu *q, struct msgrow *r, unsigned counts)
 	unsigned added = counts & ~r->counted, removed = r->counted & ~counts;
 	struct summary s;
 	uint64_t *newest = r->flags & ROW_REQUEST ? &s.requested : &s.accepted;
-	bool was_accepted;
+	bool was_accepted, was_answered;
 
 	r->counted = counts;
 	if ((added | removed) & COUNT_ANY_PENDING)
@@ -192,6 +192,7 @@ static void set_counts(struct quipu *q, struct msgrow *r, unsigned counts)
 		return;
 	summary_get(q, r->conversation, &s);
 	was_accepted = shows_consent(&s);
+	was_answered = s.answered;
 	adjust(&s.n_received, COUNT_RECEIVED, added, removed);
 	adjust(&s.n_sent, COUNT_SENT, added, removed);
 	adjust(&s.n_pending, COUNT_PENDING, added, removed);
@@ -204,7 +205,7 @@ static void set_counts(struct quipu *q, struct msgrow *r, unsigned counts)
 	if (added & (COUNT_SENT | COUNT_PENDING) && is_group_id(s.id))
 		s.accepted = max_u64(s.accepted, added & COUNT_SENT ? r->lamport : s.requested);
 	store_counts(q, &s);
-	if (was_accepted != shows_consent(&s))
+	if (was_accepted != shows_consent(&s) || was_answered != s.answered)
 		timeline_on_consent(q, s.id);
 }
 

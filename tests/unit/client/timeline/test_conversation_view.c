@@ -202,7 +202,27 @@ static void answering_a_stranger_enables_receipts(void **state)
 	assert_int_equal(db_scalar(f.db, "SELECT count(*) FROM due_receipts", ""), 0);
 	runtime_fixture_settle(&f, runtime_fixture_send(&f, BOB, "answer"), NULL);
 	receive("thanks");
-	assert_int_equal(db_scalar(f.db, "SELECT count(*) FROM due_receipts", ""), 1);
+	runtime_fixture_advance(&f, 0);
+	assert_int_equal(db_scalar(f.db, "SELECT count(*) FROM due_receipts", ""), 2);
+}
+
+static void accepting_a_request_releases_the_receipts_of_the_remaining_messages(void **state)
+{
+	(void)state;
+	receive("deleted");
+	assert_int_equal(
+		quipu_delete_locally(f.q, db_scalar(f.db, "SELECT max(id) FROM messages", ""), NULL),
+		0);
+	receive("read");
+	assert_int_equal(quipu_mark_read(f.q, BOB, NULL, 0, true, NULL), 0);
+	receive("unread");
+	runtime_fixture_restart(&f, 0);
+	runtime_fixture_advance(&f, 0);
+	assert_int_equal(db_scalar(f.db, "SELECT count(*) FROM due_receipts", ""), 0);
+	assert_int_equal(quipu_set_contact(f.q, BOB, "bob", NULL), 0);
+	runtime_fixture_advance(&f, 0);
+	assert_int_equal(db_scalar(f.db, "SELECT count(DISTINCT mid) FROM due_receipts", ""), 2);
+	assert_int_equal(db_scalar(f.db, "SELECT sum(read) FROM due_receipts", ""), 1);
 }
 
 static uint64_t typing_conversation(uint64_t group)
@@ -265,6 +285,7 @@ int main(void)
 		T(clearing_keeps_pending_messages_and_other_conversations),
 		T(identity_change_is_a_durable_notice_in_existing_conversations),
 		T(answering_a_stranger_enables_receipts),
+		T(accepting_a_request_releases_the_receipts_of_the_remaining_messages),
 		T(typing_in_a_group_is_ignored_from_a_non_member),
 		T(values_are_durable_and_selected_by_prefix),
 	};
