@@ -15,8 +15,8 @@
 
 #include <stdio.h>
 
-#define QUEUE_MAX 4096 /* receipts are best effort; any excess is dropped */
-#define EARLY_MAX 1024 /* receipts that wait for their messages; the oldest are dropped */
+#define QUEUE_MAX 4096	  /* receipts are best effort; any excess is dropped */
+#define EARLY_MAX 1024	  /* receipts that wait for their messages; the oldest are dropped */
 #define WITHHELD_MAX 1024 /* the oldest are dropped */
 #define HOUR_MS 3600000ull
 #define RETENTION_HOURS (30 * 24) /* the longest time for which a server keeps a message */

@@ -224,8 +224,7 @@ const char *view_change(struct app *a, struct buf *b, const struct quipu_message
 		buf_puts(b, c->value ? "withdrew the request to join" : "left");
 		break;
 	case QUIPU_GROUP_EVICTED:
-		buf_printf(b, "%s removed by the server",
-			   m->author == quipu_account(a->q)->id ? "were" : "was");
+		buf_puts(b, "left, according to the server");
 		break;
 	case QUIPU_GROUP_REREGISTERED:
 		buf_puts(b, "re-registered, according to the server, and lost any admin role");

@@ -210,9 +210,9 @@ static void accepting_a_request_releases_the_receipts_of_the_remaining_messages(
 {
 	(void)state;
 	receive("deleted");
-	assert_int_equal(
-		quipu_delete_locally(f.q, db_scalar(f.db, "SELECT max(id) FROM messages", ""), NULL),
-		0);
+	assert_int_equal(quipu_delete_locally(
+				 f.q, db_scalar(f.db, "SELECT max(id) FROM messages", ""), NULL),
+			 0);
 	receive("read");
 	assert_int_equal(quipu_mark_read(f.q, BOB, NULL, 0, true, NULL), 0);
 	receive("unread");
