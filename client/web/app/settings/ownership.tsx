@@ -7,6 +7,7 @@ import { errorCode, explainFor } from '../account/errors';
 import { toAsciiDigits } from '../account/fields';
 import { deleteLocalData } from '../account/logout';
 import { readNumber, rememberNumber } from '../account/number';
+import { PhoneNumber } from '../chats/PhoneNumber';
 import type { EngineError } from '../engine/api';
 import { engine } from '../engine/client';
 import { t, userLanguage } from '../i18n';
@@ -131,7 +132,7 @@ export function Ownership() {
       <Row
         icon={Smartphone}
         title={t('settings.account.changeNumber')}
-        detail={value.number && <bdi dir="ltr">{value.number}</bdi>}
+        detail={value.number && <PhoneNumber number={value.number} />}
         onClick={() => showDialog((close) => <ChangeNumber close={() => close()} />).then(reload)}
       />
       <Row
