@@ -28,8 +28,9 @@ struct quipu_conversation {
 	const struct quipu_message *last; /* NULL if there are no messages */
 	/* The latest reaction of another account to a message of this one, if it follows `last`. */
 	const struct quipu_message *reaction;
-	bool mentioned;	    /* an unread message mentions this account */
-	bool marked_unread; /* see quipu_set_unread() */
+	bool mentioned;		  /* an unread message mentions this account */
+	bool marked_unread;	  /* see quipu_set_unread() */
+	unsigned n_join_requests; /* that this account can answer as an admin */
 	bool hidden; /* it does not belong in a list of chats: it was deleted, or has not begun */
 	bool request, invitation;		/* as in struct quipu_message */
 	bool blocked, pinned, archived, lapsed; /* lapsed: a declined or withdrawn invitation */

@@ -483,6 +483,18 @@ static bool has_unread_mention(struct quipu *q, uint64_t conversation)
 			 "i", conversation);
 }
 
+static unsigned count_join_requests(struct quipu *q, uint64_t group)
+{
+	const struct groupstate *state = runtime_group_state(q, group);
+	unsigned n = 0;
+
+	if (!state || groupstate_role(state, q->account) != GROUP_ROLE_ADMIN)
+		return 0;
+	for (uint32_t i = 0; i < state->n; i++)
+		n += state->waiting[i] != 0;
+	return n;
+}
+
 static void fill_conversation(struct quipu *q, void *result, uint64_t id,
 			      struct quipu_conversation *c)
 {
@@ -507,6 +519,7 @@ static void fill_conversation(struct quipu *q, void *result, uint64_t id,
 	c->last = last_message(q, result, id);
 	c->reaction = c->last ? last_reaction(q, result, c->last) : NULL;
 	c->mentioned = s.n_unread && has_unread_mention(q, id);
+	c->n_join_requests = is_group_id(id) ? count_join_requests(q, id) : 0;
 	fill_settings(q, result, c);
 	c->hidden = !c->last && !c->pinned &&
 		    (erase_is_deleted(q, &s) || (!is_group_id(id) && !summary_newest(&s)));

@@ -284,9 +284,11 @@ test('a joiner waits until an admin answers', async ({ newUser }) => {
 
   await ask();
   await expect(alices.details.getByRole('button', { name: /Approve .*Bob/ })).toBeVisible();
+  await expect(alices.row('Hikers').getByLabel('Requests to join')).toBeVisible();
   await checkScreen(alice.page, 'groups-requests');
   await alices.details.getByRole('button', { name: /Deny .*Bob/ }).click();
   await expect(bobs.main).toContainText('An admin denied your request');
+  await expect(alices.row('Hikers').getByLabel('Requests to join')).toBeHidden();
 
   await ask();
   await alice.send(group, 'Too early');

@@ -19,6 +19,8 @@ static void put_item(struct buf *b, const char *text, const char *value)
 /* Fills the empty `b` with a text such as "pinned, muted #work", and returns it. */
 static const char *describe_state(struct buf *b, const struct quipu_conversation *c)
 {
+	if (c->n_join_requests)
+		put_item(b, "has requests to join", "");
 	if (c->marked_unread)
 		put_item(b, "marked as unread", "");
 	if (c->pinned)

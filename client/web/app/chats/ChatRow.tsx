@@ -1,5 +1,5 @@
 // One conversation in the chat list or the search results, with its preview and unread count.
-import { AtSign, Ban, BellOff, ChevronDown, Pin } from 'lucide-react';
+import { AtSign, Ban, BellOff, ChevronDown, Pin, UserPlus } from 'lucide-react';
 import { memo, useState } from 'react';
 import { ChatAvatar } from '../avatar/Avatar';
 import type { Conversation, Id, Message } from '../engine/api';
@@ -126,6 +126,14 @@ export const ChatRow = memo(function ChatRow({ chat, tabIndex, query }: Props) {
               {chat.blocked && <Ban size={15} role="img" aria-label={t('chats.blocked')} />}
               {muted && <BellOff size={15} role="img" aria-label={t('chats.muted')} />}
               {chat.pinned && <Pin size={15} role="img" aria-label={t('chats.pinned')} />}
+              {chat.joinRequests > 0 && (
+                <UserPlus
+                  className="chats-accent"
+                  size={18}
+                  role="img"
+                  aria-label={t('joining.requests')}
+                />
+              )}
               {chat.mentioned && (
                 <AtSign
                   className="chats-accent"
