@@ -263,3 +263,13 @@ def test_joiner_waits_for_an_admin(users, node):
     for notice in ("asked to join", "withdrew the request", "denied the", "approved the request"):
         assert notice in history
     assert "approved your request" in users.run("dave", "history", "friends-group").stdout
+
+
+def test_chat_votes_on_the_last_poll(users):
+    users.run("alice", "poll", "create", "--multiple", "bob", "When?", "Fri", "Sat", "Sun")
+    users.run("bob", "-q", "follow", "--sync")
+    chat = users.run("bob", "chat", "alice", stdin="/vote two\n/vote 1 3\n/quit\n")
+    assert "/vote takes the numbers" in chat.stdout + chat.stderr
+    users.run("bob", "flush")
+    (poll,) = (m["poll"] for m in users.json("alice", "history", "--sync", "bob") if m.get("poll"))
+    assert [len(option["voters"]) for option in poll["options"]] == [1, 0, 1]

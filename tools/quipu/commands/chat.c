@@ -8,6 +8,7 @@
 #include "base/map.h"
 #include "base/minmax.h"
 #include "client/quipu_attachments.h"
+#include "client/quipu_kinds.h"
 #include "tools/lib/display.h"
 #include "tools/lib/duration.h"
 #include "tools/quipu/app/compose.h"
@@ -447,12 +448,32 @@ static void cancel_last_message(struct chat *c)
 	messages_end(&it);
 }
 
+static void vote(struct chat *c, const char *numbers)
+{
+	struct messages it = { .query.conversation = c->peer };
+	const struct quipu_message *m;
+	struct quipu_sent sent;
+	struct quipu_error e;
+	uint32_t choices = 0;
+
+	while ((m = messages_next(c->app, &it)) && !poll_takes_votes(m))
+		;
+	if (!poll_add_choices(&choices, numbers))
+		show_notice(c, "Nothing was sent: /vote takes the numbers of options");
+	else if (!m)
+		show_notice(c, "This chat has no poll");
+	else if (quipu_vote(c->app->q, m->id, choices, &sent, &e))
+		app_report(c->app, &e);
+	messages_end(&it);
+}
+
 static void show_help(struct chat *c, bool requested)
 {
 	if (!requested)
 		show_notice(c, "Unknown command; nothing was sent");
 	show_notice(c, "Commands: /file [--original] PATH sends a file, /get [NUMBER] "
 		       "downloads one, /cancel withdraws the last message that is still waiting, "
+		       "/vote [NUMBER...] votes on the last poll, "
 		       "/accept [NAME] accepts a message request, /block and "
 		       "/unblock apply to this contact, /status shows the connection state, "
 		       "/quit exits. Type // to start a message with a slash");
@@ -472,6 +493,8 @@ static void run_slash_command(struct chat *c, const char *line)
 		send_file(c, args);
 	else if ((args = skip_word(line, "/get")))
 		get_file(c, args);
+	else if ((args = skip_word(line, "/vote")))
+		vote(c, args);
 	else if ((args = skip_word(line, "/accept")))
 		accept_request(c, args);
 	else if (strcmp(line, "/block") == 0 || strcmp(line, "/unblock") == 0)

@@ -36,14 +36,14 @@ static int find_message(struct app *a, const char *chat, const char *what,
 
 /* ---- Polls ------------------------------------------------------------------------------- */
 
-static bool is_poll(const struct quipu_message *m)
+bool poll_takes_votes(const struct quipu_message *m)
 {
 	return m->poll && m->delivery != QUIPU_DELIVERY_REJECTED;
 }
 
 static bool is_own_poll(const struct quipu_message *m)
 {
-	return is_poll(m) && m->delivery != QUIPU_DELIVERY_INCOMING;
+	return poll_takes_votes(m) && m->delivery != QUIPU_DELIVERY_INCOMING;
 }
 
 int cmd_poll_create(struct app *a, char **argv)
@@ -65,21 +65,31 @@ int cmd_poll_create(struct app *a, char **argv)
 	return await_outcome(a, to, sent.id, false);
 }
 
+bool poll_add_choices(uint32_t *choices, const char *text)
+{
+	for (char *end; *(text += strspn(text, " ")); text = end) {
+		long number = strtol(text, &end, 10);
+
+		if (number < 1 || number > QUIPU_OPTIONS_MAX)
+			return false;
+		*choices |= 1u << (number - 1);
+	}
+	return true;
+}
+
 int cmd_poll_vote(struct app *a, char **argv)
 {
-	uint64_t conversation, poll, number;
+	uint64_t conversation, poll;
 	struct quipu_sent sent;
 	struct quipu_error e;
 	uint32_t choices = 0;
 	int rv;
 
-	for (char **word = argv + 1; *word; word++) {
-		if (cli_parse_number(*word, 1, QUIPU_OPTIONS_MAX, &number, NULL))
+	for (char **word = argv + 1; *word; word++)
+		if (!**word || !poll_add_choices(&choices, *word))
 			return cli_usage_error("expected the numbers of options, from 1 to %d",
 					       QUIPU_OPTIONS_MAX);
-		choices |= 1u << (number - 1);
-	}
-	rv = find_message(a, argv[0], "poll", is_poll, &conversation, &poll);
+	rv = find_message(a, argv[0], "poll", poll_takes_votes, &conversation, &poll);
 	if (rv)
 		return rv;
 	if (quipu_vote(a->q, poll, choices, &sent, &e))
