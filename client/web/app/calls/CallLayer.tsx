@@ -30,7 +30,7 @@ import { isolate } from '../ui/text';
 import { showError } from '../ui/toast';
 import './calls.css';
 import { chooseDevices } from './DeviceChoice';
-import { canShareScreen, useDevices } from './devices';
+import { canShareScreen, useDevices } from '../preferences/mediaDevices';
 import { enterPictureInPicture, hasPictureInPicture, shownVideo } from './pictureInPicture';
 import {
   answerCall,

@@ -11,7 +11,7 @@ import {
   openMicrophone,
   useDevices,
   type DeviceKind,
-} from './devices';
+} from '../preferences/mediaDevices';
 
 /** Chromium also lists the system's default devices under these IDs. */
 const ALIASES = ['default', 'communications'];

@@ -17,7 +17,7 @@ import {
   openScreen,
   useDevices,
   type DeviceKind,
-} from './devices';
+} from '../preferences/mediaDevices';
 
 const RELAY_TIMEOUT_MS = 4000;
 /** The peer can cause renewals, so they must not outpace the gateway's rate limit. */

@@ -1,5 +1,5 @@
 // Records a voice note from the microphone.
-import { chosenDevice, listDevices } from '../calls/devices';
+import { chosenDevice, listDevices } from '../preferences/mediaDevices';
 import type { OutgoingFile } from '../engine/api';
 import { VOICE_NOTE_NAME } from './describe';
 import { toBase64 } from './images';

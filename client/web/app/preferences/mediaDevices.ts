@@ -1,6 +1,6 @@
 // Lists, chooses and opens the microphones, cameras and speakers.
 import { create } from 'zustand';
-import { usePreferences } from '../preferences';
+import { usePreferences } from '.';
 
 /** Its message is a translation key, such as "calls.problem.microphoneDenied". */
 export class CallProblem extends Error {}
