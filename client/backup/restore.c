@@ -199,8 +199,9 @@ static void fetch_manifest(struct backup_run *run)
 	request_chunk(r, 0);
 }
 
-/* The former device may have replaced the backup after the user had chosen it. For a repair, or after a transfer
- * of the primary role, no manifest is known, and a restore of the server may have lost the root. */
+/* The former device may have replaced the backup after the user had chosen it. For a repair, or
+ * after a transfer of the primary role, no manifest is known, and a restore of the server may have
+ * lost the root. */
 static void on_root_fetched(struct backup_run *run)
 {
 	struct backup_state *state = &run->state;

@@ -19,7 +19,7 @@ struct group_details {
 enum group_info_flags {
 	GROUP_HAS_KEY = 1,
 	GROUP_HAS_EXTRAS = 2,
-	/* This device must send the info to the group, or its introduction if it has asked to join. */
+	/* This device must send the info to the group, or its introduction while it waits. */
 	GROUP_ANNOUNCE = 4,
 	GROUP_REFETCH = 8, /* this device may have missed changes */
 	/* The server has refused them: a change that it cannot see has removed this account. */

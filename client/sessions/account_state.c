@@ -182,9 +182,9 @@ static uint64_t latest_time_ms(const struct session_manager *m)
  * 1970. Half that rate stays below the ceiling even if this device's clock is decades fast. */
 #define CLAMP_LAMPORT_PER_MS 1024
 
-/* Limits the values of an update that was written at `lamport` and `time_ms` or earlier, and advances
- * the clock past them. They come from another device, which may have been stolen, and a maximum
- * cannot be lowered. All future messages could otherwise be erased or marked as read, and a
+/* Limits the values of an update that was written at `lamport` and `time_ms` or earlier, and
+ * advances the clock past them. They come from another device, which may have been stolen, and a
+ * maximum cannot be lowered. All future messages could otherwise be erased or marked as read, and a
  * timestamp above the server's ceiling would make every later send fail. */
 static void clamp(struct session_manager *m, struct crdt *update, uint64_t lamport,
 		  uint64_t time_ms)

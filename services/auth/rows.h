@@ -47,7 +47,7 @@ struct auth_row {
 	/* A device from before a restore has set the number. Until this time, a registration
 	 * therefore inherits the origin of the account's rank. */
 	uint64_t inherits_until_ms;
-	uint8_t recovered; /* the registration has proven `identity`, and so continued the account */
+	uint8_t recovered; /* the registration proved `identity`, and continued the account */
 } PACKED;
 
 /* T_DEVICE_CREDENTIALS: the credentials of a device. */

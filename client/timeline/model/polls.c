@@ -34,7 +34,7 @@ uint64_t polls_closing(struct quipu *q, const struct msgrow *poll)
 }
 
 /* The position and the server's time from which votes are too late. In a one-to-one conversation,
- * the vote of a device that has not seen the closing can precede it, however much later it is sent. */
+ * the vote of a device that has not seen the closing can precede it, however late it is sent. */
 struct end {
 	uint64_t position, time_ms;
 };
