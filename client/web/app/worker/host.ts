@@ -10,6 +10,8 @@ export interface Wasm {
    * be used from within an import. A trap ends the engine.
    */
   enter<T>(action: (exports: WasmFunctions) => T): T;
+  /** True once the engine has ended. The outcomes of its requests must then be dropped. */
+  readonly halted: boolean;
   /** Schedules runtime_run(). May be used from within an import. */
   readonly wake: () => void;
   /** Returns a view of the instance's memory, which is valid until the next call into it. */

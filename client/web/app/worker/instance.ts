@@ -41,6 +41,10 @@ export class Instance implements Wasm {
     this.exports = null;
   }
 
+  get halted(): boolean {
+    return !this.exports;
+  }
+
   enter<T>(action: (exports: WasmFunctions) => T): T {
     this.wake();
     return this.guard(action);

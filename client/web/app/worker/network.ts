@@ -141,7 +141,7 @@ export function fetchImports({ wasm, baseUrl, backend }: Host): WasmFunctions {
       backend.afterWrites(async () => {
         const report = await exchange(wasm, url, init, limit, controller);
         // After an abort, another request may have the same address.
-        if (active.get(handle) !== controller) return;
+        if (active.get(handle) !== controller || wasm.halted) return;
         active.delete(handle);
         wasm.enter((exports) => report(exports, handle));
       });

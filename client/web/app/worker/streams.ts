@@ -62,7 +62,7 @@ export function streamImports({ wasm, baseUrl, backend }: Host): WasmFunctions {
       active.set(handle, controller);
       // After an abort, another request may have the same address.
       const report = <T>(action: (exports: WasmFunctions) => T) =>
-        active.get(handle) === controller && wasm.enter(action);
+        active.get(handle) === controller && !wasm.halted && wasm.enter(action);
       let timer = 0;
       const extendTimeout = () => {
         clearTimeout(timer);
