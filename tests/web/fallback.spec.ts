@@ -9,6 +9,18 @@ const COUNT_FRAMES = `self.frames = 0;
   self.WebSocket = class extends WebSocket {
     constructor(...args) { super(...args); this.addEventListener('message', () => frames++); }
   }`;
+/** Once a block of a file has not fit, nothing else that this worker writes does. */
+const STAY_FULL = `{
+  let full = false;
+  for (const method of ['put', 'delete']) {
+    const original = IDBObjectStore.prototype[method];
+    IDBObjectStore.prototype[method] = function (value, ...rest) {
+      if (full) throw new DOMException('full', 'QuotaExceededError');
+      if (value?.size > 100000) this.transaction.addEventListener('abort', () => (full = true));
+      return original.call(this, value, ...rest);
+    };
+  }
+}`;
 // Chromium does not count a patched script as local, and would block its WebSocket.
 const OPTIONS = {
   path: null,
@@ -52,6 +64,10 @@ async function textsOf(page: Page, peer: Device): Promise<string[]> {
 /** A call fails if the engine restarts meanwhile. */
 const expectTexts = (page: Page, peer: Device, texts: string[]) =>
   expect.poll(() => textsOf(page, peer).catch(String), { ...POLL, timeout: 40_000 }).toEqual(texts);
+
+/** A file that has filled the quota may have restarted the engine, which then waits for space. */
+const sendWhenPossible = (from: Device, to: Device, text: string) =>
+  expect(() => from.send(to, text)).toPass({ timeout: 40_000 });
 
 async function openTab({ context }: Device): Promise<Page> {
   const page = await context.newPage();
@@ -216,6 +232,19 @@ test('attachments of several blocks are sent, received and deleted', async ({ al
 test.describe(() => {
   test.use({ quota: 14_000_000 });
 
+  test('a restarted engine deletes the file that has filled the quota', async ({ alice, bob }) => {
+    const { page } = alice;
+    await patchWorker(alice, `${NO_FILE_SYSTEM}; ${STAY_FULL}`);
+    await page.reload();
+    await alice.send(bob, 'before');
+    const restarted = page.waitForEvent('worker');
+    expect(await sendFile(page, bob, 20_000_000)).toBe('storage');
+    await alice.send(bob, 'lost').catch(() => {});
+    await restarted;
+    await sendWhenPossible(alice, bob, 'after');
+    await expectTexts(bob.page, alice, ['before', 'after']);
+  });
+
   test('a full quota is an error, and loses nothing', async ({ alice, bob, server }) => {
     const { page } = alice;
     const sent: string[] = [];
@@ -225,7 +254,7 @@ test.describe(() => {
 
     await test.step('a file that does not fit leaves room for messages', async () => {
       expect(await sendFile(page, bob, 20_000_000)).toBe('storage');
-      await alice.send(bob, 'small');
+      await sendWhenPossible(alice, bob, 'small');
       sent.push('small');
     });
 
@@ -263,7 +292,7 @@ test.describe(() => {
       await expect(page.getByText(/can’t save data/)).toBeVisible();
       await expect(page.getByRole('textbox', { name: 'Message' })).toHaveValue('refused');
       await page.reload();
-      await expect(message(page, `${sent.at(-1)} x`)).toBeVisible();
+      await expect(message(page, sent.at(-1)!)).toBeVisible();
     });
 
     await test.step('both sides converge when space returns', async () => {
