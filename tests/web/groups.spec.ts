@@ -285,6 +285,7 @@ test('a joiner waits until an admin answers', async ({ newUser }) => {
   await ask();
   await expect(alices.details.getByRole('button', { name: /Approve .*Bob/ })).toBeVisible();
   await expect(alices.row('Hikers').getByLabel('Requests to join')).toBeVisible();
+  await alices.details.getByRole('button', { name: /Approve .*Bob/ }).scrollIntoViewIfNeeded();
   await checkScreen(alice.page, 'groups-requests');
   await alices.details.getByRole('button', { name: /Deny .*Bob/ }).click();
   await expect(bobs.main).toContainText('An admin denied your request');
