@@ -29,6 +29,7 @@ import { getDraft, setDraft, toEngineDraft, useDraft } from '../state/drafts';
 import { startVoiceNote, useVoiceNotes } from '../state/voiceNotes';
 import { IconButton } from '../ui/controls';
 import { showDialog } from '../ui/dialog';
+import { isComposing } from '../ui/ime';
 import { Menu } from '../ui/Menu';
 import { showError } from '../ui/toast';
 import {
@@ -43,7 +44,7 @@ import {
 import { useCompletion } from './completion';
 import './composer.css';
 import { EmojiButton } from './emoji';
-import { isComposing, isSendKey, isTouchDevice } from './keys';
+import { isSendKey, isTouchDevice } from './keys';
 
 const TEXT_MAX = 32768; // bytes; QUIPU_TEXT_MAX
 

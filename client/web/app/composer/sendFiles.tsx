@@ -14,10 +14,11 @@ import { useView } from '../state/navigation';
 import { getMe } from '../state/session';
 import { Button, ChoiceRow, IconButton, Spinner } from '../ui/controls';
 import { confirm, Dialog, showDialog } from '../ui/dialog';
+import { isComposing } from '../ui/ime';
 import { isolate } from '../ui/text';
 import { showError } from '../ui/toast';
 import { useCompletion } from './completion';
-import { isComposing, isSendKey } from './keys';
+import { isSendKey } from './keys';
 import './sendFiles.css';
 import { clearProgress, useProgress } from '../media/store';
 
@@ -192,7 +193,7 @@ function SendDialog({ conversation, files, caption, onQueued, onClose }: SendPro
   }
 
   function onKeyDown(event: KeyboardEvent) {
-    if (!isComposing(event) && completion.handleKey(event)) return event.preventDefault();
+    if (!busy && !isComposing(event) && completion.handleKey(event)) return event.preventDefault();
     if (!isSendKey(event)) return;
     event.preventDefault();
     void submit();

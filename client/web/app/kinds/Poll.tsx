@@ -13,6 +13,7 @@ import { useConversation } from '../state/conversations';
 import { useMe } from '../state/session';
 import { Button, ChoiceRow, Field, Row } from '../ui/controls';
 import { confirm, Dialog, showDialog } from '../ui/dialog';
+import { isComposing } from '../ui/ime';
 import { isolate, plainName } from '../ui/text';
 import { showError } from '../ui/toast';
 import { Heading, LINE_MAX, SendDialog, type FormProps } from './parts';
@@ -129,7 +130,7 @@ export function PollEntry({ message }: { message: Message }) {
 /** A sent poll cannot get more options, so Enter submits the form only from an empty field. */
 function advanceOnEnter(event: KeyboardEvent<HTMLInputElement>) {
   const field = event.currentTarget;
-  if (event.key !== 'Enter' || event.nativeEvent.isComposing || !field.value) return;
+  if (event.key !== 'Enter' || isComposing(event) || !field.value) return;
   event.preventDefault();
   const inputs = [...field.form!.querySelectorAll('input')];
   inputs[inputs.indexOf(field) + 1]?.focus();
