@@ -15,6 +15,7 @@
 #define INTERVAL_PER_CHUNK_MS 600000ull
 #define INTERVAL_MIN_MS 3600000ull
 #define INTERVAL_MAX_MS 86400000ull /* also without new messages, for settings and contacts */
+#define TIMER_SPEEDUP 6
 #define CHECK_INTERVAL_MS 600000
 #define START_DELAY_MS 20000 /* a process that only sends a message does not start a backup */
 #define RETRY_MIN_MS 2000
@@ -201,17 +202,18 @@ static void start_deleting(struct quipu *q)
 		runtime_op_request(op, &request, on_root_deleted);
 }
 
-/* A backup from the future counts as old. A new timer cannot wait, because a device that restores
- * the former one would send its first messages with that. */
+/* A backup from the future counts as old. A new timer is urgent, because a device that restores
+ * the former one would send its first messages with that. Any contact can change one, though. */
 static bool is_due(struct quipu *q, const struct backup_state *state)
 {
 	uint64_t age_ms = clock_wall_ms(q->clock) - state->finished_ms;
+	uint64_t interval_ms = min_u64(
+		max_u64(INTERVAL_MIN_MS, state->chunks * INTERVAL_PER_CHUNK_MS), INTERVAL_MAX_MS);
 
 	return age_ms >= INTERVAL_MAX_MS || state->error_code ||
 	       (runtime_account_state(q)->checksums[CRDT_TIMER] != state->timers &&
-		age_ms >= CHECK_INTERVAL_MS) ||
-	       (counter_get(q, COUNTER_CHANGES) != state->changes &&
-		age_ms >= max_u64(INTERVAL_MIN_MS, state->chunks * INTERVAL_PER_CHUNK_MS));
+		age_ms >= interval_ms / TIMER_SPEEDUP) ||
+	       (counter_get(q, COUNTER_CHANGES) != state->changes && age_ms >= interval_ms);
 }
 
 static bool may_start(struct quipu *q)
