@@ -182,6 +182,11 @@ static uint64_t latest_time_ms(const struct session_manager *m)
  * 1970. Half that rate stays below the ceiling even if this device's clock is decades fast. */
 #define CLAMP_LAMPORT_PER_MS 1024
 
+uint64_t account_state_lamport_limit(const struct session_manager *m)
+{
+	return max_u64(sessions_now_ms(m) * CLAMP_LAMPORT_PER_MS + 1, delivery_lamport(m->engine));
+}
+
 /* Limits the values of an update that was written at `lamport` and `time_ms` or earlier, and
  * advances the clock past them. They come from another device, which may have been stolen, and a
  * maximum cannot be lowered. All future messages could otherwise be erased or marked as read, and a
@@ -189,8 +194,7 @@ static uint64_t latest_time_ms(const struct session_manager *m)
 static void clamp(struct session_manager *m, struct crdt *update, uint64_t lamport,
 		  uint64_t time_ms)
 {
-	uint64_t limit = max_u64(max_u64(sessions_now_ms(m) * CLAMP_LAMPORT_PER_MS + 1, lamport),
-				 delivery_lamport(m->engine));
+	uint64_t limit = max_u64(account_state_lamport_limit(m), lamport);
 
 	for (size_t i = 0; i < update->n; i++) {
 		struct crdt_entry *en = update->entries[i];

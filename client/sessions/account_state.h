@@ -20,6 +20,9 @@
  * its size limit, or an error of sessions_send(). */
 int account_state_update(struct session_manager *m, const struct crdt *delta, struct err *e);
 
+/* Returns the highest plausible Lamport timestamp. Updates lower those above it. */
+uint64_t account_state_lamport_limit(const struct session_manager *m);
+
 /* Merges entries under their own timestamps, on this device only. It lowers implausible timestamps
  * in `other`. Returns ERR_FULL or an error of the store. */
 int account_state_merge(struct session_manager *m, struct crdt *other, struct err *e);

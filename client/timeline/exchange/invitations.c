@@ -107,6 +107,9 @@ void timeline_answer_invitation(struct quipu *q, uint64_t group, bool accept)
 	summary_get(q, group, &s);
 	if (s.requested <= invitation_answered_until(q, table, group))
 		return;
+	/* An answer that cannot cover the timestamp of a forged import would be repeated. */
+	s.requested = min_u64(s.requested, account_state_lamport_limit(q->sessions));
+	summary_put(q, &s);
 	if (accept)
 		apply_acceptance(q, &s);
 	runtime_emit_change(q, QUIPU_EVENT_CONVERSATION, group);
