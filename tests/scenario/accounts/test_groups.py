@@ -176,6 +176,25 @@ def test_each_action_requires_its_role(node):
     assert role_of(rest(node, creator, "GET", group.path)[1], creator) == "member"
 
 
+def test_sender_learns_of_a_change_before_its_role_is_rejected(node):
+    [alice], [bob] = new_accounts(node, 2)
+    keys, group = publish_devices(node, [alice]), Group()
+    publish_devices(node, [bob])
+    group.apply(node, alice, keys, CREATE, [bob])
+    group.apply(node, alice, keys, RULES, number=ONLY_ADMINS_SEND)
+
+    async def scenario():
+        await bob.connect(node.address)
+        for gepoch, problem in (1, "group-epoch"), (2, "role"):
+            bob.seq = bob.after[group.id] = 0
+            with pytest.raises(RequestError) as rejected:
+                await bob.send(group.id, b"hello", gepoch=gepoch)
+            assert rejected.value.name == problem
+        await bob.close()
+
+    run(scenario())
+
+
 def test_admission_must_name_the_latest_list(node):
     [alice], [bob] = new_accounts(node, 2)
     keys, bobs = publish_devices(node, [alice]), publish_devices(node, [bob])
