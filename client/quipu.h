@@ -319,9 +319,9 @@ int quipu_access_token(struct quipu *q, char **token, struct quipu_op *op);
  * NULL. Errors: QUIPU_ERR_INVALID; QUIPU_ERR_DENIED unless this is the primary device. */
 int quipu_set_registration_lock(struct quipu *q, const char *pin, struct quipu_op *op);
 
-/* Privacy settings. The server enforces them for all devices of the account. */
+/* Privacy settings. They apply to all devices of the account. */
 struct quipu_settings {
-	bool receipts;	/* send and receive receipts */
+	bool receipts;	/* send and see read receipts; delivery is always confirmed */
 	bool presence;	/* share and see online status and typing */
 	bool requests;	/* treat messages from non-contacts as requests */
 	bool discovery; /* be found by phone number, and show it in one-to-one messages */

@@ -17,6 +17,7 @@ struct account {
 	} snapshot;
 	struct {
 		bool checked;	   /* this process has inspected the cache */
+		bool receipts;	   /* in the account state, at that time */
 		bool wanted;	   /* the cache is empty or old */
 		bool lost;	   /* a restore may have lost the cached settings */
 		bool repairing;	   /* an operation is comparing them with the server's */

@@ -1,8 +1,10 @@
-/* The privacy settings. The server stores and enforces them. This device caches them, so that it
- * does not send typing signals that the user has turned off, and can return them after a restore.
- * Their version decides between the copies of several devices. */
+/* The privacy settings. The server stores them, and enforces all but the read receipts. This device
+ * caches them, so that it does not send typing signals that the user has turned off, and can return
+ * them after a restore. Their version decides between the copies of several devices. */
 #include "client/account/account.h"
 #include "client/runtime/if_match.h"
+#include "client/sessions/account_state.h"
+#include "client/timeline/model/consent.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -32,6 +34,12 @@ static void release_op(struct runtime_op *op)
 static const struct runtime_op_type settings_type = {
 	.size = sizeof(struct settings_op),
 	.needs = RUNTIME_ACTIVE,
+	.release = release_op,
+};
+
+static const struct runtime_op_type saving_type = {
+	.size = sizeof(struct settings_op),
+	.needs = RUNTIME_ACTIVE | RUNTIME_DEVICE,
 	.release = release_op,
 };
 
@@ -66,6 +74,20 @@ static json_t *encode(const struct quipu_settings *s)
 			 "requests", s->requests, "discovery", s->discovery);
 }
 
+static void share_receipts(struct quipu *q, bool on)
+{
+	struct crdt delta;
+	uint8_t key[8];
+
+	if (!q->sessions || on == allows_read_receipts(q))
+		return;
+	crdt_init(&delta);
+	crdt_write(&delta, CRDT_NO_READ_RECEIPTS, crdt_conversation_key(key, q->account),
+		   bytes_of("\1", !on));
+	account_state_update(q->sessions, &delta, NULL);
+	crdt_release(&delta);
+}
+
 static void finish_op(struct settings_op *op, const struct runtime_response *r)
 {
 	struct quipu *q = op->common.q;
@@ -74,6 +96,7 @@ static void finish_op(struct settings_op *op, const struct runtime_response *r)
 	write_cache(q, &(struct settings_cache){ s->receipts, s->presence, s->requests,
 						 s->discovery, if_match_version(r),
 						 clock_wall_ms(q->clock), false });
+	share_receipts(q, s->receipts);
 	if (op->out)
 		*op->out = op->settings;
 	runtime_op_succeed(&op->common);
@@ -172,7 +195,7 @@ static void on_saved(struct runtime_op *common, const struct runtime_response *r
 
 int quipu_set_settings(struct quipu *q, const struct quipu_settings *s, struct quipu_op *user)
 {
-	struct settings_op *op = runtime_op_start(q, &settings_type, user);
+	struct settings_op *op = runtime_op_start(q, &saving_type, user);
 
 	if (!op)
 		return user->error.code;
@@ -224,11 +247,14 @@ void settings_poll(struct quipu *q)
 {
 	struct account *a = q->account_module;
 
-	if (!a->settings.checked) {
+	if (!a->settings.checked || a->settings.receipts != allows_read_receipts(q)) {
 		const struct settings_cache cache = read_cache(q);
 
 		/* Fill an empty cache early, so that the first keystroke is not ignored. */
 		a->settings.wanted |= !cache.time_ms;
+		/* The server decides, because the device that has changed this may be stolen. */
+		a->settings.receipts = allows_read_receipts(q);
+		a->settings.wanted |= cache.receipts != a->settings.receipts;
 		a->settings.lost = cache.lost;
 		a->settings.checked = true;
 	}
@@ -236,11 +262,13 @@ void settings_poll(struct quipu *q)
 	    clock_us(q->clock) >= a->settings.retry_us) {
 		a->settings.retry_us = clock_us(q->clock) + FETCH_INTERVAL_US;
 		a->settings.repairing = start_fetch(q, NULL, NULL) && a->settings.lost;
+		a->settings.wanted = false;
 	}
-	a->settings.wanted = false;
 }
 
 uint64_t settings_deadline_us(struct quipu *q)
 {
-	return q->account_module->settings.lost ? q->account_module->settings.retry_us : UINT64_MAX;
+	const struct account *a = q->account_module;
+
+	return a->settings.lost || a->settings.wanted ? a->settings.retry_us : UINT64_MAX;
 }

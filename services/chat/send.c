@@ -176,8 +176,7 @@ static struct treatment treatment_of(struct fsm *m, const struct cmd_send *s)
 	uint64_t seen_ms;
 	uint32_t settings, flags = contact_lookup(m, s->to, s->from, &settings, &seen_ms);
 
-	treatment.dropped = flags & CONTACT_BLOCKED ||
-			    (s->cls == CLASS_RECEIPT && settings & SETTING_NO_RECEIPTS);
+	treatment.dropped = flags & CONTACT_BLOCKED;
 	if (flags & CONTACT_ACCEPTED)
 		return treatment;
 	treatment.pool = non_contact_pool(s->cls);

@@ -34,7 +34,7 @@
 #define CONTACT_TIME_MAX_S (CONTACT_TIME_MIN_S + (UINT32_MAX >> CONTACT_TIME_SHIFT))
 
 enum contact_setting {
-	SETTING_NO_RECEIPTS = 1,    /* receipts are neither sent nor delivered */
+	SETTING_NO_RECEIPTS = 1,    /* clients neither send nor show read receipts */
 	SETTING_HIDE_PRESENCE = 2,  /* presence is neither shared nor received */
 	SETTING_OPEN = 4,	    /* messages from non-contacts are not marked as requests */
 	SETTING_UNDISCOVERABLE = 8, /* the account is hidden from phone number discovery */

@@ -71,7 +71,7 @@ static void apply_send(struct model *m, uint8_t peer, uint8_t cls)
 	r = apply_one(c);
 	assert_int_equal(r.status, ST_OK);
 	m->seq[peer]++;
-	hidden = !cls || flags & CONTACT_BLOCKED || (cls == 2 && m->settings & SETTING_NO_RECEIPTS);
+	hidden = !cls || flags & CONTACT_BLOCKED;
 	assert_int_equal(r.send.n, hidden ? 0 : ++m->n);
 	if (m->filtering && !hidden && !(flags & CONTACT_ACCEPTED) && !(m->settings & SETTING_OPEN))
 		expected_flags = CONTACT_REQUEST;

@@ -163,7 +163,8 @@ static void keep_early(struct quipu *q, const struct receipt *r, const uint8_t *
 
 void receipts_on_received(struct quipu *q, const struct client_record *r, const struct content *c)
 {
-	const struct receipt receipt = { r->from, r->device, c->kind == CONTENT_READ };
+	const struct receipt receipt = { r->from, r->device,
+					 c->kind == CONTENT_READ && allows_read_receipts(q) };
 	enum { UNCHECKED, KEEP, DROP } early = UNCHECKED; /* the check scans the groups */
 	struct msgrow row;
 
@@ -372,7 +373,8 @@ bool receipts_enqueue(struct quipu *q, const struct msgrow *row, bool read)
 {
 	bool in_group = is_group_id(row->conversation);
 
-	if (!takes_receipt(q, row) || (in_group && !trusts_group_of(q, row)))
+	if ((read && !allows_read_receipts(q)) || !takes_receipt(q, row) ||
+	    (in_group && !trusts_group_of(q, row)))
 		return true;
 	if (!in_group && !trusts_account(q, row->author)) {
 		withhold(q, row, read);
@@ -468,9 +470,9 @@ void receipts_send(struct quipu *q)
 	schedule_next_batch(q);
 	/* A read receipt implies delivery. */
 	s = db_query(q->db,
-		     "SELECT account, max(read), mid FROM due_receipts WHERE length(mid) = 16"
+		     "SELECT account, max(read) AND ?, mid FROM due_receipts WHERE length(mid) = 16"
 		     " GROUP BY account, mid ORDER BY 1, 2, min(id)",
-		     "");
+		     "i", allows_read_receipts(q));
 	while (db_step(q->db, s)) {
 		if (n && (n == sizeof mids || to != db_u64(s, 0) || read != db_u64(s, 1))) {
 			send_batch(q, to, read, bytes_of(mids, n));

@@ -9,7 +9,7 @@ import pytest
 from support.api.http_client import call
 from support.api.keyring import b64
 from support.api.phones import Phone, code_reader
-from support.client.users import GroupUsers, Users, read_by
+from support.client.users import GroupUsers, Users, link, read_by
 from support.host.terminal import Terminal
 from support.programs import ctl, run
 from support.server import Node
@@ -172,6 +172,30 @@ def test_group_of_a_non_contact_gets_no_read_receipts(contacts):
     chat = users.start("alice", "--json", "chat", "trip-group")
     until(lambda: readers() == {"it is me": [alice]}, "the read receipt")
     chat.end()
+
+
+def test_no_device_sends_or_shows_read_receipts_while_they_are_off(node, contacts):
+    users = contacts[0]
+    link(users, node, "alice", "tablet")
+
+    def delivery(sender, reader, peer, text):
+        """Returns the state of a message once its reader has sent all receipts."""
+        users.run(sender, "send", "bob" if peer == "alice" else "alice", text)
+        chat = users.start(reader, "--json", "chat", peer)
+        chat.wait_event(event="message", text=text)
+        until(lambda: not any(c["unread"] for c in users.json(reader, "chats")), "the read mark")
+        chat.end()
+        users.run(reader, "-q", "--sync", "follow")
+        users.run(reader, "flush")
+        return until(lambda: [m["delivery"] for m in users.json(sender, "--sync", "history")
+                              if m["text"] == text and m["delivery"] != "sent"], "a receipt")[0]
+
+    users.run("alice", "settings", "receipts", "off")
+    assert delivery("bob", "tablet", "bob", "not reported") == "delivered"
+    assert delivery("alice", "bob", "alice", "not shown") == "delivered"
+    users.run("alice", "settings", "receipts", "on")
+    assert delivery("bob", "tablet", "bob", "reported") == "read"
+    assert delivery("alice", "bob", "alice", "shown") == "read"
 
 
 def test_non_contact_cannot_set_the_disappearing_message_timer(contacts):

@@ -82,8 +82,7 @@ static void test_blocked_sender_is_acked_but_not_delivered(void **state)
 	assert_int_equal(set_contact(ALICE, CONTACT_ACCEPTED).status, ST_OK);
 	assert_send(5, 1, 2, 0); /* inbox numbers remain consecutive */
 	assert_int_equal(RUN(contact_set_settings, bob, SETTING_NO_RECEIPTS, 0, 0).status, ST_OK);
-	assert_send(6, 2, 0, 0);
-	assert_send(7, 1, 3, 0);
+	assert_send(6, 2, 3, 0); /* it may be a delivery receipt */
 }
 
 static void test_notes_to_self_cannot_be_blocked(void **state)

@@ -448,7 +448,8 @@ int cmd_settings(struct app *a, char **argv)
 		*changed->value = strcmp(argv[1], "on") == 0;
 		quipu_set_settings(a->q, &values, &set);
 		rv = app_wait(a, &set);
-		if (!rv && changed->value == &values.discovery)
+		if (!rv &&
+		    (changed->value == &values.discovery || changed->value == &values.receipts))
 			rv = app_try_sync(a); /* for the other devices */
 	}
 	if (!rv && a->opt.json)
