@@ -18,7 +18,8 @@ enum {
 	REPLAY_EPOCH_ROW,
 	LAST_DEVICE_ROW, /* the highest device number that this device has ever listed */
 	RECOVERED_ROW,	 /* own->recovered_s */
-	TAKEOVER_EPOCH_ROW
+	TAKEOVER_EPOCH_ROW,
+	LOOKUP_DUE_ROW /* 1 from a notice about the own list until its lookup */
 };
 #define EARLIER_LISTS_MAX 256
 
@@ -49,6 +50,17 @@ static uint32_t load_epoch(const struct session_manager *m, uint64_t row)
 
 	buf_release(&b);
 	return epoch;
+}
+
+bool sessions_own_lookup_is_due(const struct session_manager *m)
+{
+	return load_epoch(m, LOOKUP_DUE_ROW);
+}
+
+void sessions_set_own_lookup_due(struct session_manager *m, bool due)
+{
+	if (due != sessions_own_lookup_is_due(m))
+		store_epoch(m, LOOKUP_DUE_ROW, due);
 }
 
 void sessions_set_first_epoch(struct session_manager *m, uint32_t epoch)

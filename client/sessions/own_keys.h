@@ -63,6 +63,10 @@ void sessions_resign_primary(struct session_manager *m);
 bool sessions_published_list(const struct session_manager *m, struct devlist *l);
 /* Decodes the oldest unpublished device list. The server accepts lists only in order. */
 void sessions_next_own_list(struct session_manager *m, struct devlist *l);
+/* The server sends a notice about this account's list only once, so the need for a lookup is
+ * stored with the inbox cursor. */
+void sessions_set_own_lookup_due(struct session_manager *m, bool due);
+bool sessions_own_lookup_is_due(const struct session_manager *m);
 /* Publishes the accepted lists from `epoch` on again; 0 stops that. They are never signed anew,
  * because contacts have pinned them. A linked device has only the lists from its time as the
  * primary one, if any. */

@@ -89,7 +89,7 @@ int sessions_open(struct session_manager **out, const struct sessions_config *cf
 		account_state_load(m);
 	m->own->publish_due = true;
 	m->own->unlisted = !peers_find_or_add(m, cfg->account)->has_list;
-	if (m->own->unlisted)
+	if (m->own->unlisted || sessions_own_lookup_is_due(m))
 		sessions_lookup(m, cfg->account);
 	if (!l.rv && cfg->store->ops->sync(cfg->store, e))
 		l.rv = e ? e->code : ERR_IO;

@@ -484,6 +484,7 @@ void sessions_caught_up(struct session_manager *m)
 
 void sessions_refresh(struct session_manager *m)
 {
+	sessions_set_own_lookup_due(m, true);
 	sessions_lookup(m, m->cfg.account);
 	m->own->prekeys_counted = false;
 	in_flight_outdate(m, CALL_COUNT_PREKEYS, m->cfg.account);

@@ -173,6 +173,8 @@ static void on_list_response(struct session_manager *m, struct sessions_peer *pe
 		return;
 	}
 	peer->want_list = false;
+	if (peer->account == m->cfg.account && !peer->list_outdated)
+		sessions_set_own_lookup_due(m, false);
 	sessions_emit(m, SESSIONS_EV_LOOKED_UP, peer->account, NULL);
 	retry_deferred(m, peer);
 	m->count_strangers |= (peer->flags & PEER_FLAG_STRANGER) != 0;

@@ -108,6 +108,21 @@ static void role_moves_with_the_identity_although_both_devices_crash(void **stat
 	assert_int_equal(f->devices[0].alarms + f->devices[1].alarms + f->devices[3].alarms, 0);
 }
 
+static void notice_of_a_new_list_survives_a_restart_before_its_lookup(void **state)
+{
+	struct sessions_fixture *f = *state;
+
+	make_offer(f, 0, 1, offers);
+	assert_int_equal(sessions_commit_offer(SESSIONS(0), &offers->list, NULL), 0);
+	fixture_advance_ms(f, 10000);
+	assert_int_equal(sessions_next_primary(SESSIONS(1)), 0);
+	sessions_refresh(SESSIONS(1));
+	fixture_crash_device(f, 1, SIZE_MAX);
+	fixture_advance_ms(f, 10000);
+	assert_true(take(f, 1, offers));
+	assert_false(sessions_own_lookup_is_due(SESSIONS(1)));
+}
+
 static void offer_opens_only_with_its_own_list_and_on_its_device(void **state)
 {
 	struct sessions_fixture *f = *state;
@@ -178,6 +193,7 @@ int main(void)
 		T(role_moves_with_the_identity_although_both_devices_crash),
 		T(former_primary_device_does_not_fork_the_lists_of_a_successor_that_is_gone),
 		T(next_primary_device_that_logs_out_first_is_dropped),
+		T(notice_of_a_new_list_survives_a_restart_before_its_lookup),
 		T(offer_opens_only_with_its_own_list_and_on_its_device),
 		T(offer_is_obsolete_after_another_list),
 		T(only_the_removal_of_the_next_primary_device_ends_its_turn),
