@@ -321,12 +321,13 @@ int quipu_set_registration_lock(struct quipu *q, const char *pin, struct quipu_o
 
 /* Privacy settings. They apply to all devices of the account. */
 struct quipu_settings {
-	bool receipts;	/* send and see read receipts; delivery is always confirmed */
+	bool receipts; /* send read receipts, and see new ones */
 	bool presence;	/* share and see online status and typing */
 	bool requests;	/* treat messages from non-contacts as requests */
 	bool discovery; /* be found by phone number, and show it in one-to-one messages */
 };
 int quipu_get_settings(struct quipu *q, struct quipu_settings *settings, struct quipu_op *op);
+/* Takes the device lock. Other devices apply `receipts` once this one has connected. */
 int quipu_set_settings(struct quipu *q, const struct quipu_settings *settings, struct quipu_op *op);
 
 /* A small image, usually WebP. See quipu_make_picture(). */

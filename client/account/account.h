@@ -20,7 +20,7 @@ struct account {
 		bool receipts;	   /* in the account state, at that time */
 		bool wanted;	   /* the cache is empty or old */
 		bool lost;	   /* a restore may have lost the cached settings */
-		bool repairing;	   /* an operation is comparing them with the server's */
+		bool fetching;	   /* a background request is in progress */
 		uint64_t retry_us; /* no background request starts before this time */
 	} settings;
 	struct {

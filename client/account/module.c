@@ -61,7 +61,7 @@ static bool is_busy(struct quipu *q)
 	unsigned status;
 
 	return q->account_module->snapshot.running || q->account_module->monitor.running ||
-	       runtime_is_replaying(q) || q->account_module->settings.repairing ||
+	       runtime_is_replaying(q) || q->account_module->settings.fetching ||
 	       monitor_deadline_us(q) <= clock_us(q->clock) || q->account_module->devices.running ||
 	       (m && !sessions_published(m) && !sessions_unlisted(m) &&
 		!sessions_publish_failures(m, &status));

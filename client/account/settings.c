@@ -2,9 +2,9 @@
  * caches them, so that it does not send typing signals that the user has turned off, and can return
  * them after a restore. Their version decides between the copies of several devices. */
 #include "client/account/account.h"
+#include "client/contacts/settings_cache.h"
 #include "client/runtime/if_match.h"
 #include "client/sessions/account_state.h"
-#include "client/timeline/model/consent.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -12,22 +12,18 @@
 #define CACHE_LIFETIME_MS 600000
 #define FETCH_INTERVAL_US (60ull * 1000000) /* between background requests */
 
-#define TABLE "client/account/settings.tbl"
-#include "base/codec/schema_declare.inc"
-#define TABLE "client/account/settings.tbl"
-#include "base/codec/schema_define.inc"
-
 struct settings_op {
 	struct runtime_op common;
 	struct quipu_settings settings;
 	struct quipu_settings *out; /* may be NULL */
 	unsigned conflicts;
+	bool saves;
 	uint64_t replayed; /* the version that it has returned to the server, or 0 */
 };
 
 static void release_op(struct runtime_op *op)
 {
-	op->q->account_module->settings.repairing = false;
+	op->q->account_module->settings.fetching = false;
 	runtime_wake(op->q);
 }
 
@@ -44,18 +40,6 @@ static const struct runtime_op_type saving_type = {
 };
 
 static const struct runtime_request get_settings = { .method = "GET", .path = "/v1/settings" };
-
-static struct settings_cache read_cache(struct quipu *q)
-{
-	struct settings_cache cache;
-	struct buf b = BUF_INIT;
-
-	if (db_value_get(q->db, DB_VALUE_SETTINGS, 0, &b) ||
-	    !settings_cache_get(&cache, b.data, b.len))
-		cache = (struct settings_cache){ 0 };
-	buf_release(&b);
-	return cache;
-}
 
 static void write_cache(struct quipu *q, const struct settings_cache *cache)
 {
@@ -74,13 +58,12 @@ static json_t *encode(const struct quipu_settings *s)
 			 "requests", s->requests, "discovery", s->discovery);
 }
 
+/* After a failure, the other devices learn of the change when their copies become old. */
 static void share_receipts(struct quipu *q, bool on)
 {
 	struct crdt delta;
 	uint8_t key[8];
 
-	if (!q->sessions || on == allows_read_receipts(q))
-		return;
 	crdt_init(&delta);
 	crdt_write(&delta, CRDT_NO_READ_RECEIPTS, crdt_conversation_key(key, q->account),
 		   bytes_of("\1", !on));
@@ -96,7 +79,9 @@ static void finish_op(struct settings_op *op, const struct runtime_response *r)
 	write_cache(q, &(struct settings_cache){ s->receipts, s->presence, s->requests,
 						 s->discovery, if_match_version(r),
 						 clock_wall_ms(q->clock), false });
-	share_receipts(q, s->receipts);
+	/* The shared value may be outdated, so a save always replaces it. */
+	if (op->saves || (q->sessions && s->receipts != settings_shared_receipts(q)))
+		share_receipts(q, s->receipts);
 	if (op->out)
 		*op->out = op->settings;
 	runtime_op_succeed(&op->common);
@@ -127,11 +112,12 @@ static void replay(struct settings_op *op, const struct settings_cache *c)
 
 static void on_fetched(struct runtime_op *common, const struct runtime_response *r)
 {
-	const struct settings_cache cache = read_cache(common->q);
+	const struct settings_cache cache = settings_cache_read(common->q);
 	struct settings_op *op = (struct settings_op *)common;
 	int receipts, presence, requests, discovery;
 
 	if (!r->ok) {
+		common->q->account_module->settings.wanted |= !op->out;
 		runtime_op_fail_response(common, r, "cannot fetch the settings");
 	} else if (!r->json || json_unpack((json_t *)r->json, "{s:b,s:b,s:b,s:b}", "receipts",
 					   &receipts, "presence", &presence, "requests", &requests,
@@ -200,13 +186,14 @@ int quipu_set_settings(struct quipu *q, const struct quipu_settings *s, struct q
 	if (!op)
 		return user->error.code;
 	op->settings = *s;
+	op->saves = true;
 	runtime_op_request(&op->common, &get_settings, on_version_fetched);
 	return QUIPU_OK;
 }
 
 bool settings_get_discovery(struct quipu *q, bool *discovery, uint64_t *version)
 {
-	const struct settings_cache cache = read_cache(q);
+	const struct settings_cache cache = settings_cache_read(q);
 
 	*discovery = cache.discovery;
 	*version = cache.version;
@@ -215,7 +202,7 @@ bool settings_get_discovery(struct quipu *q, bool *discovery, uint64_t *version)
 
 bool account_shares_presence(struct quipu *q)
 {
-	const struct settings_cache cache = read_cache(q);
+	const struct settings_cache cache = settings_cache_read(q);
 	struct account *a = q->account_module;
 
 	/* The difference wraps, and so counts as old, if the clock was set back. */
@@ -228,7 +215,7 @@ bool account_shares_presence(struct quipu *q)
 
 void settings_on_restore(struct quipu *q)
 {
-	struct settings_cache cache = read_cache(q);
+	struct settings_cache cache = settings_cache_read(q);
 
 	cache.lost = true;
 	write_cache(q, &cache);
@@ -237,7 +224,7 @@ void settings_on_restore(struct quipu *q)
 
 void settings_on_replay(struct quipu *q, json_t *request)
 {
-	const struct settings_cache cache = read_cache(q);
+	const struct settings_cache cache = settings_cache_read(q);
 
 	if (cache.version)
 		json_object_set_new(request, "discovery", json_boolean(cache.discovery));
@@ -247,13 +234,13 @@ void settings_poll(struct quipu *q)
 {
 	struct account *a = q->account_module;
 
-	if (!a->settings.checked || a->settings.receipts != allows_read_receipts(q)) {
-		const struct settings_cache cache = read_cache(q);
+	if (!a->settings.checked || a->settings.receipts != settings_shared_receipts(q)) {
+		const struct settings_cache cache = settings_cache_read(q);
 
 		/* Fill an empty cache early, so that the first keystroke is not ignored. */
 		a->settings.wanted |= !cache.time_ms;
 		/* The server decides, because the device that has changed this may be stolen. */
-		a->settings.receipts = allows_read_receipts(q);
+		a->settings.receipts = settings_shared_receipts(q);
 		a->settings.wanted |= cache.receipts != a->settings.receipts;
 		a->settings.lost = cache.lost;
 		a->settings.checked = true;
@@ -261,7 +248,7 @@ void settings_poll(struct quipu *q)
 	if ((a->settings.wanted || a->settings.lost) &&
 	    clock_us(q->clock) >= a->settings.retry_us) {
 		a->settings.retry_us = clock_us(q->clock) + FETCH_INTERVAL_US;
-		a->settings.repairing = start_fetch(q, NULL, NULL) && a->settings.lost;
+		a->settings.fetching = start_fetch(q, NULL, NULL);
 		a->settings.wanted = false;
 	}
 }

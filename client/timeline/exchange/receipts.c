@@ -9,6 +9,7 @@
 #include "base/token_bucket.h"
 #include "client/contacts/contact_list.h"
 #include "client/contacts/names.h"
+#include "client/contacts/settings_cache.h"
 #include "client/timeline/exchange/receipts.h"
 #include "client/timeline/model/consent.h"
 #include "client/timeline/model/state.h"
@@ -163,8 +164,9 @@ static void keep_early(struct quipu *q, const struct receipt *r, const uint8_t *
 
 void receipts_on_received(struct quipu *q, const struct client_record *r, const struct content *c)
 {
-	const struct receipt receipt = { r->from, r->device,
-					 c->kind == CONTENT_READ && allows_read_receipts(q) };
+	const struct receipt receipt = {
+		r->from, r->device, c->kind == CONTENT_READ && settings_allow_read_receipts(q)
+	};
 	enum { UNCHECKED, KEEP, DROP } early = UNCHECKED; /* the check scans the groups */
 	struct msgrow row;
 
@@ -373,7 +375,7 @@ bool receipts_enqueue(struct quipu *q, const struct msgrow *row, bool read)
 {
 	bool in_group = is_group_id(row->conversation);
 
-	if ((read && !allows_read_receipts(q)) || !takes_receipt(q, row) ||
+	if ((read && !settings_allow_read_receipts(q)) || !takes_receipt(q, row) ||
 	    (in_group && !trusts_group_of(q, row)))
 		return true;
 	if (!in_group && !trusts_account(q, row->author)) {
@@ -472,7 +474,7 @@ void receipts_send(struct quipu *q)
 	s = db_query(q->db,
 		     "SELECT account, max(read) AND ?, mid FROM due_receipts WHERE length(mid) = 16"
 		     " GROUP BY account, mid ORDER BY 1, 2, min(id)",
-		     "i", allows_read_receipts(q));
+		     "i", settings_allow_read_receipts(q));
 	while (db_step(q->db, s)) {
 		if (n && (n == sizeof mids || to != db_u64(s, 0) || read != db_u64(s, 1))) {
 			send_batch(q, to, read, bytes_of(mids, n));

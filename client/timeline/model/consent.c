@@ -14,15 +14,6 @@ uint64_t invitation_answered_until(struct quipu *q, enum crdt_table table, uint6
 	return entry ? entry->number : 0;
 }
 
-bool allows_read_receipts(struct quipu *q)
-{
-	uint8_t key[8];
-	const struct crdt_entry *entry = crdt_find(runtime_account_state(q), CRDT_NO_READ_RECEIPTS,
-						   crdt_conversation_key(key, q->account));
-
-	return !entry || !entry->value.len;
-}
-
 bool invitations_lacks_consent(struct quipu *q, const struct summary *s, uint64_t lamport)
 {
 	return lamport > s->accepted && !s->n_pending &&

@@ -19,8 +19,6 @@ bool timeline_is_accepted(struct quipu *q, uint64_t conversation);
  * secret depends on it. The user must have accepted, joined, changed or written to the group, or
  * have named or written to its inviter. May start a lookup of that account. */
 bool group_was_chosen(struct quipu *q, const struct group_info *info);
-/* Returns false if the user has turned read receipts off, and so neither sends nor sees them. */
-bool allows_read_receipts(struct quipu *q);
 /* Returns the timestamp up to which a group is accepted (CRDT_INVITATION) or declined. */
 uint64_t invitation_answered_until(struct quipu *q, enum crdt_table table, uint64_t group);
 

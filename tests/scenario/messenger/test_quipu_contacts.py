@@ -194,6 +194,7 @@ def test_no_device_sends_or_shows_read_receipts_while_they_are_off(node, contact
     assert delivery("bob", "tablet", "bob", "not reported") == "delivered"
     assert delivery("alice", "bob", "alice", "not shown") == "delivered"
     users.run("alice", "settings", "receipts", "on")
+    users.run("tablet", "-q", "--sync", "follow")  # the server must confirm this direction
     assert delivery("bob", "tablet", "bob", "reported") == "read"
     assert delivery("alice", "bob", "alice", "shown") == "read"
 

@@ -1,5 +1,6 @@
 /* Tests which phone numbers a device shows and reveals, and contacts without unique names. The
  * fixture has no server, so the tests report the results of lookups themselves. */
+#include "client/contacts/settings_cache.h"
 #include "client/account/account.h"
 #include "client/api/modules.h"
 #include "client/contacts/number_store.h"
@@ -12,9 +13,6 @@
 #include <stdint.h>
 /* cmocka needs the headers above. */
 #include <cmocka.h>
-
-#define TABLE "client/account/settings.tbl"
-#include "base/codec/schema_declare.inc"
 
 enum { ME = RUNTIME_FIXTURE_ACCOUNT, BOB = 0x200, CAROL = 0x300 };
 #define GROUP (1ull << 63 | 0x400)
