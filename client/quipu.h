@@ -321,7 +321,7 @@ int quipu_set_registration_lock(struct quipu *q, const char *pin, struct quipu_o
 
 /* Privacy settings. They apply to all devices of the account. */
 struct quipu_settings {
-	bool receipts; /* send read receipts, and see new ones */
+	bool receipts;	/* send read receipts, and see new ones */
 	bool presence;	/* share and see online status and typing */
 	bool requests;	/* treat messages from non-contacts as requests */
 	bool discovery; /* be found by phone number, and show it in one-to-one messages */
