@@ -195,7 +195,8 @@ test('the number is changed, and the account is deleted', async ({ server, newUs
   await page.getByLabel('Verification code').waitFor();
   await page.getByLabel('Verification code').fill(await server.smsCode(number));
   await button(page, 'Next').click();
-  await expect(button(page, /^Change number/)).toContainText(number);
+  const spaced = number.replace(/^(\+1)(...)(...)/, '$1 $2 $3 ');
+  await expect(button(page, /^Change number/)).toContainText(spaced);
   await checkScreen(page, 'settings-account');
   const found = () => bob.engine.find({ numbers: [alice.number, number] });
   await expect.poll(found, POLL).toEqual([null, alice.id]);
