@@ -58,7 +58,7 @@ static json_t *encode(const struct quipu_settings *s)
 			 "requests", s->requests, "discovery", s->discovery);
 }
 
-/* After a failure, the other devices learn of the change when their copies become old. */
+/* If the update fails, each other device keeps its setting until it next fetches the settings. */
 static void share_receipts(struct quipu *q, bool on)
 {
 	struct crdt delta;
@@ -234,14 +234,14 @@ void settings_poll(struct quipu *q)
 {
 	struct account *a = q->account_module;
 
-	if (!a->settings.checked || a->settings.receipts != settings_shared_receipts(q)) {
+	if (!a->settings.checked || a->settings.shared_receipts != settings_shared_receipts(q)) {
 		const struct settings_cache cache = settings_cache_read(q);
 
 		/* Fill an empty cache early, so that the first keystroke is not ignored. */
 		a->settings.wanted |= !cache.time_ms;
 		/* The server decides, because the device that has changed this may be stolen. */
-		a->settings.receipts = settings_shared_receipts(q);
-		a->settings.wanted |= cache.receipts != a->settings.receipts;
+		a->settings.shared_receipts = settings_shared_receipts(q);
+		a->settings.wanted |= cache.receipts != a->settings.shared_receipts;
 		a->settings.lost = cache.lost;
 		a->settings.checked = true;
 	}

@@ -15,7 +15,7 @@
 #define INTERVAL_PER_CHUNK_MS 600000ull
 #define INTERVAL_MIN_MS 3600000ull
 #define INTERVAL_MAX_MS 86400000ull /* also without new messages, for settings and contacts */
-#define TIMER_SPEEDUP 6
+#define TIMER_SPEEDUP 6 /* divides the interval after a change of a disappearing-message timer */
 #define CHECK_INTERVAL_MS 600000
 #define START_DELAY_MS 20000 /* a process that only sends a message does not start a backup */
 #define RETRY_MIN_MS 2000
@@ -203,7 +203,8 @@ static void start_deleting(struct quipu *q)
 }
 
 /* A backup from the future counts as old. A new timer is urgent, because a device that restores
- * the former one would send its first messages with that. Any contact can change one, though. */
+ * the former one would send its first messages with that. The interval still applies in part,
+ * because any contact can change a timer. */
 static bool is_due(struct quipu *q, const struct backup_state *state)
 {
 	uint64_t age_ms = clock_wall_ms(q->clock) - state->finished_ms;

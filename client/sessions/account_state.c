@@ -191,8 +191,8 @@ uint64_t account_state_lamport_limit(const struct session_manager *m)
  * advances the clock past them. They come from another device, which may have been stolen, and a
  * maximum cannot be lowered. All future messages could otherwise be erased or marked as read, and a
  * timestamp above the server's ceiling would make every later send fail. */
-static void clamp(struct session_manager *m, struct crdt *update, uint64_t lamport,
-		  uint64_t time_ms)
+static void clamp_and_advance_clock(struct session_manager *m, struct crdt *update,
+				    uint64_t lamport, uint64_t time_ms)
 {
 	uint64_t limit = max_u64(account_state_lamport_limit(m), lamport);
 
@@ -218,7 +218,7 @@ static int merge_delta(struct session_manager *m, struct bytes delta, uint64_t l
 	lamport += lamport == 0; /* the decoder rejects a timestamp of 0 */
 	crdt_init(&update);
 	rv = crdt_apply(&update, delta.data, delta.len, lamport, device, mid, e);
-	clamp(m, &update, lamport, time_ms);
+	clamp_and_advance_clock(m, &update, lamport, time_ms);
 	crdt_merge(&m->account->merged, &update);
 	crdt_release(&update);
 	return rv ? rv : store_or_revert(m, e);
@@ -445,7 +445,7 @@ int account_state_merge(struct session_manager *m, struct crdt *other, struct er
 	struct client_store *store = m->cfg.store;
 	int rv, commit_rv;
 
-	clamp(m, other, 0, latest_time_ms(m));
+	clamp_and_advance_clock(m, other, 0, latest_time_ms(m));
 	crdt_merge(&m->account->merged, other);
 	store->ops->begin(store);
 	rv = store_or_revert(m, e);

@@ -18,7 +18,7 @@
 
 #define QUEUE_MAX 4096	  /* receipts are best effort; any excess is dropped */
 #define EARLY_MAX 1024	  /* receipts that wait for their messages; the oldest are dropped */
-#define WITHHELD_MAX 1024 /* the oldest are dropped */
+#define WITHHELD_MAX 1024 /* receipts for unaccepted requests; the oldest are dropped */
 #define HOUR_MS 3600000ull
 #define RETENTION_HOURS (30 * 24) /* the longest time for which a server keeps a message */
 #define CHECK_BATCH 1024
@@ -390,7 +390,7 @@ bool receipts_enqueue(struct quipu *q, const struct msgrow *row, bool read)
 }
 
 /* A message that the user has deleted meanwhile gets no receipt. */
-static void release(struct quipu *q, uint64_t account)
+static void enqueue_withheld(struct quipu *q, uint64_t account)
 {
 	sqlite3_stmt *s = db_query(
 		q->db, "SELECT read, mid FROM withheld_receipts WHERE account = ? ORDER BY id", "i",
@@ -417,7 +417,7 @@ static void release_withheld(struct quipu *q)
 		if (trusts_account(q, db_u64(s, 0)))
 			buf_u64(&trusted, db_u64(s, 0));
 	for (size_t at = 0; at < trusted.len && db_write(q->db); at += 8)
-		release(q, get_u64(trusted.data + at));
+		enqueue_withheld(q, get_u64(trusted.data + at));
 	buf_release(&trusted);
 }
 

@@ -17,7 +17,7 @@ struct timeline {
 	bool answers_checked;	  /* see resend_recheck_answers() */
 	bool recalls_checked;	  /* the engine has withdrawn each ROW_RECALLED */
 	bool invitations_checked; /* invitations_poll() has nothing to do */
-	bool withheld_checked;	  /* no withheld receipt may be sent yet */
+	bool withheld_checked;	  /* all withheld receipts still lack the user's consent */
 	bool warned_of_requests;  /* that message requests are being discarded */
 
 	/* Private to the files of these names. */

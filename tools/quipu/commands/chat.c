@@ -456,7 +456,7 @@ static void vote(struct chat *c, const char *numbers)
 	struct quipu_error e;
 	uint32_t choices = 0;
 
-	while ((m = messages_next(c->app, &it)) && !poll_takes_votes(m))
+	while ((m = messages_next(c->app, &it)) && !is_unrejected_poll(m))
 		;
 	if (!poll_add_choices(&choices, numbers))
 		show_notice(c, "Nothing was sent: /vote takes the numbers of options");

@@ -61,7 +61,7 @@ const struct quipu_message *outbox_next_waiting(struct app *a, struct messages *
 int outbox_cancel(struct app *a, uint64_t conversation, const char *prefix);
 
 /* Returns true for a poll, unless it could not be sent. */
-bool poll_takes_votes(const struct quipu_message *m);
+bool is_unrejected_poll(const struct quipu_message *m);
 /* Sets the bits of the options whose numbers, from 1, are in `text`, separated by spaces. Returns
  * false if it has anything else. */
 bool poll_add_choices(uint32_t *choices, const char *text);

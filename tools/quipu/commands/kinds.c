@@ -36,14 +36,14 @@ static int find_message(struct app *a, const char *chat, const char *what,
 
 /* ---- Polls ------------------------------------------------------------------------------- */
 
-bool poll_takes_votes(const struct quipu_message *m)
+bool is_unrejected_poll(const struct quipu_message *m)
 {
 	return m->poll && m->delivery != QUIPU_DELIVERY_REJECTED;
 }
 
 static bool is_own_poll(const struct quipu_message *m)
 {
-	return poll_takes_votes(m) && m->delivery != QUIPU_DELIVERY_INCOMING;
+	return is_unrejected_poll(m) && m->delivery != QUIPU_DELIVERY_INCOMING;
 }
 
 int cmd_poll_create(struct app *a, char **argv)
@@ -89,7 +89,7 @@ int cmd_poll_vote(struct app *a, char **argv)
 		if (!**word || !poll_add_choices(&choices, *word))
 			return cli_usage_error("expected the numbers of options, from 1 to %d",
 					       QUIPU_OPTIONS_MAX);
-	rv = find_message(a, argv[0], "poll", poll_takes_votes, &conversation, &poll);
+	rv = find_message(a, argv[0], "poll", is_unrejected_poll, &conversation, &poll);
 	if (rv)
 		return rv;
 	if (quipu_vote(a->q, poll, choices, &sent, &e))
