@@ -292,7 +292,7 @@ test.describe(() => {
       await expect(page.getByText(/can’t save data/)).toBeVisible();
       await expect(page.getByRole('textbox', { name: 'Message' })).toHaveValue('refused');
       await page.reload();
-      await expect(message(page, `${sent.at(-1)} x`)).toBeVisible();
+      await expect(message(page, sent.at(-1)!)).toBeVisible();
     });
 
     await test.step('both sides converge when space returns', async () => {
