@@ -248,14 +248,15 @@ test.describe(() => {
   test('a full quota is an error, and loses nothing', async ({ alice, bob, server }) => {
     const { page } = alice;
     const sent: string[] = [];
+    const long = (label: string) => `${label} `.padEnd(30_000, 'x');
     const session = await alice.context.newCDPSession(page);
     const setQuota = (quotaSize: number) =>
       session.send('Storage.overrideQuotaForOrigin', { origin: server.url, quotaSize });
 
     await test.step('a file that does not fit leaves room for messages', async () => {
       expect(await sendFile(page, bob, 20_000_000)).toBe('storage');
-      await sendWhenPossible(alice, bob, 'small');
-      sent.push('small');
+      await sendWhenPossible(alice, bob, long('first'));
+      sent.push('first');
     });
 
     await test.step('a message that does not fit is refused, and is not transmitted', async () => {
@@ -274,7 +275,7 @@ test.describe(() => {
       for (let error; !error;) {
         const label = `a${sent.length}`;
         expect(sent.length).toBeLessThan(200);
-        await alice.send(bob, `${label} `.padEnd(30_000, 'x')).then(
+        await alice.send(bob, long(label)).then(
           () => sent.push(label),
           (cause) => expect((error = cause).message).toMatch(/full|space/),
         );
@@ -292,7 +293,7 @@ test.describe(() => {
       await expect(page.getByText(/can’t save data/)).toBeVisible();
       await expect(page.getByRole('textbox', { name: 'Message' })).toHaveValue('refused');
       await page.reload();
-      await expect(message(page, sent.at(-1)!)).toBeVisible();
+      await expect(message(page, `${sent.at(-1)} x`)).toBeVisible();
     });
 
     await test.step('both sides converge when space returns', async () => {
