@@ -326,9 +326,18 @@ struct quipu_settings {
 	bool requests;	/* treat messages from non-contacts as requests */
 	bool discovery; /* be found by phone number, and show it in one-to-one messages */
 };
+/* Fetches the settings. `receipts` is the value that this device has last synchronized. */
 int quipu_get_settings(struct quipu *q, struct quipu_settings *settings, struct quipu_op *op);
-/* Takes the device lock. Other devices apply `receipts` once this one has connected. */
-int quipu_set_settings(struct quipu *q, const struct quipu_settings *settings, struct quipu_op *op);
+
+enum quipu_setting {
+	QUIPU_SETTING_RECEIPTS,
+	QUIPU_SETTING_PRESENCE,
+	QUIPU_SETTING_REQUESTS,
+	QUIPU_SETTING_DISCOVERY,
+};
+/* Changes one setting, and keeps what other devices have set for the rest. Takes the device lock.
+ * The other devices learn `receipts` from a message, so this one must connect afterwards. */
+int quipu_set_setting(struct quipu *q, enum quipu_setting setting, bool on, struct quipu_op *op);
 
 /* A small image, usually WebP. See quipu_make_picture(). */
 struct quipu_picture {

@@ -16,12 +16,11 @@ struct account {
 		uint64_t check_us; /* monotonic time of the next check whether it is due */
 	} snapshot;
 	struct {
-		bool checked;	      /* this process has inspected the cache */
-		bool shared_receipts; /* settings_shared_receipts() at that inspection */
-		bool wanted;	      /* the cache is empty or old */
-		bool lost;	      /* a restore may have lost the cached settings */
-		bool fetching;	      /* a background request is in progress */
-		uint64_t retry_us;    /* no background request starts before this time */
+		bool checked;	   /* this process has inspected the cache */
+		bool wanted;	   /* a background request is due */
+		bool lost;	   /* a restore may have lost the cached settings */
+		bool fetching;	   /* a background request is in progress */
+		uint64_t retry_us; /* no background request starts before this time */
 	} settings;
 	struct {
 		bool running;

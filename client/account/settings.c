@@ -1,6 +1,7 @@
-/* The privacy settings. The server stores them, and enforces all but the read receipts. This device
- * caches them, so that it does not send typing signals that the user has turned off, and can return
- * them after a restore. Their version decides between the copies of several devices. */
+/* The privacy settings. The server stores them, and enforces all but the read receipts, which the
+ * account state decides (settings_cache.h). This device caches them, so that it does not send
+ * typing signals that the user has turned off, and can return them after a restore. Their version
+ * decides between the copies of several devices. */
 #include "client/account/account.h"
 #include "client/contacts/settings_cache.h"
 #include "client/runtime/if_match.h"
@@ -17,13 +18,16 @@ struct settings_op {
 	struct quipu_settings settings;
 	struct quipu_settings *out; /* may be NULL */
 	unsigned conflicts;
-	bool saves;
+	bool *changed; /* the member of `settings` that becomes `value`; NULL for a fetch */
+	bool value;
+	bool background;
 	uint64_t replayed; /* the version that it has returned to the server, or 0 */
 };
 
 static void release_op(struct runtime_op *op)
 {
-	op->q->account_module->settings.fetching = false;
+	if (((struct settings_op *)op)->background)
+		op->q->account_module->settings.fetching = false;
 	runtime_wake(op->q);
 }
 
@@ -58,32 +62,36 @@ static json_t *encode(const struct quipu_settings *s)
 			 "requests", s->requests, "discovery", s->discovery);
 }
 
-/* If the update fails, each other device keeps its setting until it next fetches the settings. */
-static void share_receipts(struct quipu *q, bool on)
+static int share_receipts(struct quipu *q, bool on, struct err *e)
 {
 	struct crdt delta;
 	uint8_t key[8];
+	int rv;
 
 	crdt_init(&delta);
 	crdt_write(&delta, CRDT_NO_READ_RECEIPTS, crdt_conversation_key(key, q->account),
 		   bytes_of("\1", !on));
-	account_state_update(q->sessions, &delta, NULL);
+	rv = account_state_update(q->sessions, &delta, e);
 	crdt_release(&delta);
+	return rv;
 }
 
 static void finish_op(struct settings_op *op, const struct runtime_response *r)
 {
 	struct quipu *q = op->common.q;
-	const struct quipu_settings *s = &op->settings;
+	struct quipu_settings *s = &op->settings;
+	struct err e;
 
 	write_cache(q, &(struct settings_cache){ s->receipts, s->presence, s->requests,
 						 s->discovery, if_match_version(r),
 						 clock_wall_ms(q->clock), false });
-	/* The shared value may be outdated, so a save always replaces it. */
-	if (op->saves || (q->sessions && s->receipts != settings_shared_receipts(q)))
-		share_receipts(q, s->receipts);
+	if (op->changed == &s->receipts && share_receipts(q, s->receipts, &e)) {
+		runtime_op_fail_err(&op->common, &e);
+		return;
+	}
+	s->receipts = settings_allow_read_receipts(q);
 	if (op->out)
-		*op->out = op->settings;
+		*op->out = *s;
 	runtime_op_succeed(&op->common);
 }
 
@@ -110,26 +118,61 @@ static void replay(struct settings_op *op, const struct settings_cache *c)
 		on_replayed);
 }
 
+static void on_saved(struct runtime_op *common, const struct runtime_response *r)
+{
+	struct settings_op *op = (struct settings_op *)common;
+
+	if (r->ok)
+		finish_op(op, r);
+	else if (r->status == 412 && ++op->conflicts < IF_MATCH_CONFLICTS_MAX)
+		runtime_op_request(common, &get_settings, on_fetched);
+	else
+		runtime_op_fail_response(common, r, "cannot save the settings");
+}
+
+static void save(struct settings_op *op, const struct runtime_response *fetched)
+{
+	char headers[IF_MATCH_SIZE];
+	struct runtime_request request = { .method = "PUT",
+					   .path = "/v1/settings",
+					   .headers = headers };
+
+	*op->changed = op->value;
+	if_match_headers(headers, fetched);
+	request.json = encode(&op->settings);
+	runtime_op_request(&op->common, &request, on_saved);
+}
+
+static bool decode(struct quipu_settings *s, const json_t *json)
+{
+	int receipts, presence, requests, discovery;
+
+	if (!json ||
+	    json_unpack((json_t *)json, "{s:b,s:b,s:b,s:b}", "receipts", &receipts, "presence",
+			&presence, "requests", &requests, "discovery", &discovery))
+		return false;
+	*s = (struct quipu_settings){ receipts, presence, requests, discovery };
+	return true;
+}
+
 static void on_fetched(struct runtime_op *common, const struct runtime_response *r)
 {
 	const struct settings_cache cache = settings_cache_read(common->q);
 	struct settings_op *op = (struct settings_op *)common;
-	int receipts, presence, requests, discovery;
+	bool valid = r->ok && decode(&op->settings, r->json);
 
-	if (!r->ok) {
-		common->q->account_module->settings.wanted |= !op->out;
+	common->q->account_module->settings.wanted |= op->background && !valid;
+	if (!r->ok)
 		runtime_op_fail_response(common, r, "cannot fetch the settings");
-	} else if (!r->json || json_unpack((json_t *)r->json, "{s:b,s:b,s:b,s:b}", "receipts",
-					   &receipts, "presence", &presence, "requests", &requests,
-					   "discovery", &discovery)) {
+	else if (!valid)
 		runtime_op_fail(common, QUIPU_ERR_SERVER, "settings",
 				"cannot fetch the settings: malformed server response");
-	} else if (if_match_version(r) < cache.version && op->replayed != cache.version) {
+	else if (if_match_version(r) < cache.version && op->replayed != cache.version)
 		replay(op, &cache);
-	} else {
-		op->settings = (struct quipu_settings){ receipts, presence, requests, discovery };
+	else if (op->changed)
+		save(op, r);
+	else
 		finish_op(op, r);
-	}
 }
 
 static bool start_fetch(struct quipu *q, struct quipu_settings *settings, struct quipu_op *user)
@@ -139,6 +182,7 @@ static bool start_fetch(struct quipu *q, struct quipu_settings *settings, struct
 	if (!op)
 		return false;
 	op->out = settings;
+	op->background = !user;
 	runtime_op_request(&op->common, &get_settings, on_fetched);
 	return true;
 }
@@ -148,46 +192,34 @@ int quipu_get_settings(struct quipu *q, struct quipu_settings *settings, struct 
 	return start_fetch(q, settings, user) ? QUIPU_OK : user->error.code;
 }
 
-static void on_saved(struct runtime_op *common, const struct runtime_response *r);
-
-static void on_version_fetched(struct runtime_op *common, const struct runtime_response *r)
+static bool *find_member(struct quipu_settings *s, enum quipu_setting setting)
 {
-	const struct quipu_settings *s = &((struct settings_op *)common)->settings;
-	char headers[IF_MATCH_SIZE];
-	struct runtime_request request = { .method = "PUT",
-					   .path = "/v1/settings",
-					   .headers = headers };
-
-	if (!r->ok) {
-		runtime_op_fail_response(common, r, "cannot save the settings");
-		return;
+	switch (setting) {
+	case QUIPU_SETTING_RECEIPTS:
+		return &s->receipts;
+	case QUIPU_SETTING_PRESENCE:
+		return &s->presence;
+	case QUIPU_SETTING_REQUESTS:
+		return &s->requests;
+	case QUIPU_SETTING_DISCOVERY:
+		return &s->discovery;
 	}
-	if_match_headers(headers, r);
-	request.json = encode(s);
-	runtime_op_request(common, &request, on_saved);
+	return NULL;
 }
 
-static void on_saved(struct runtime_op *common, const struct runtime_response *r)
+int quipu_set_setting(struct quipu *q, enum quipu_setting setting, bool on, struct quipu_op *user)
 {
-	struct settings_op *op = (struct settings_op *)common;
+	struct settings_op *op;
 
-	if (r->ok)
-		finish_op(op, r);
-	else if (r->status == 412 && ++op->conflicts < IF_MATCH_CONFLICTS_MAX)
-		runtime_op_request(common, &get_settings, on_version_fetched);
-	else
-		runtime_op_fail_response(common, r, "cannot save the settings");
-}
-
-int quipu_set_settings(struct quipu *q, const struct quipu_settings *s, struct quipu_op *user)
-{
-	struct settings_op *op = runtime_op_start(q, &saving_type, user);
-
+	if (!find_member(&(struct quipu_settings){ 0 }, setting))
+		return runtime_op_reject(user, QUIPU_ERR_INVALID, "invalid",
+					 "cannot change setting %d: no such setting", (int)setting);
+	op = runtime_op_start(q, &saving_type, user);
 	if (!op)
 		return user->error.code;
-	op->settings = *s;
-	op->saves = true;
-	runtime_op_request(&op->common, &get_settings, on_version_fetched);
+	op->changed = find_member(&op->settings, setting);
+	op->value = on;
+	runtime_op_request(&op->common, &get_settings, on_fetched);
 	return QUIPU_OK;
 }
 
@@ -234,14 +266,11 @@ void settings_poll(struct quipu *q)
 {
 	struct account *a = q->account_module;
 
-	if (!a->settings.checked || a->settings.shared_receipts != settings_shared_receipts(q)) {
+	if (!a->settings.checked) {
 		const struct settings_cache cache = settings_cache_read(q);
 
 		/* Fill an empty cache early, so that the first keystroke is not ignored. */
 		a->settings.wanted |= !cache.time_ms;
-		/* The server decides, because the device that has changed this may be stolen. */
-		a->settings.shared_receipts = settings_shared_receipts(q);
-		a->settings.wanted |= cache.receipts != a->settings.shared_receipts;
 		a->settings.lost = cache.lost;
 		a->settings.checked = true;
 	}

@@ -16,18 +16,15 @@ struct settings_cache settings_cache_read(struct quipu *q)
 	return cache;
 }
 
-bool settings_shared_receipts(struct quipu *q)
+bool settings_allow_read_receipts(struct quipu *q)
 {
 	uint8_t key[8];
 	const struct crdt_entry *entry = crdt_find(runtime_account_state(q), CRDT_NO_READ_RECEIPTS,
 						   crdt_conversation_key(key, q->account));
+	struct settings_cache cache;
 
-	return !entry || !entry->value.len;
-}
-
-bool settings_allow_read_receipts(struct quipu *q)
-{
-	const struct settings_cache cache = settings_cache_read(q);
-
-	return (cache.receipts || !cache.time_ms) && settings_shared_receipts(q);
+	if (entry)
+		return !entry->value.len;
+	cache = settings_cache_read(q);
+	return cache.receipts || !cache.time_ms;
 }

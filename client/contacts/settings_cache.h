@@ -9,10 +9,9 @@
 
 /* Returns all zeros if the settings have never been fetched. */
 struct settings_cache settings_cache_read(struct quipu *q);
-/* Returns the setting for read receipts that the account's devices have last shared. */
-bool settings_shared_receipts(struct quipu *q);
-/* Returns false if that or this device's copy has read receipts off. The user then neither sends
- * nor sees new ones. */
+/* Returns false if the user neither sends read receipts nor sees new ones. The account state
+ * decides, so that the server cannot change the setting. The server's copy applies while that has
+ * no value: after a registration without a backup, or until a new device has the snapshot. */
 bool settings_allow_read_receipts(struct quipu *q);
 
 #endif

@@ -4612,7 +4612,7 @@ paths:
             schema:
               $ref: '#/components/schemas/Settings'
             example:
-              receipts: false
+              presence: false
       responses:
         '204':
           description: Success

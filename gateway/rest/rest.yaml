@@ -497,7 +497,7 @@ routes:
     summary: Replace the privacy settings; omitted ones default to true
     query: {replay: u53}
     body: Settings
-    example: {receipts: false}
+    example: {presence: false}
     status: 204
     etag: true
   GET /v1/settings:

@@ -22,8 +22,7 @@ async function link(primary: Device, device: Device): Promise<Device> {
 test('a number is enough to write, and shows who is writing', async ({ newUser, newDevice }) => {
   const [alice, bob, eve] = await Promise.all(['Alice', 'Bob', 'Alice'].map((n) => newUser(n)));
   const [alices, bobs] = [screenOf(alice.page), screenOf(bob.page)];
-  const hide = async (user: Device) =>
-    user.engine.setPrivacy({ ...(await user.engine.getPrivacy()), discovery: false });
+  const hide = (user: Device) => user.engine.setPrivacy({ setting: 'discovery', on: false });
 
   await test.step('a national number and Enter open the chat', async () => {
     await alices.sidebar.getByRole('button', { name: 'New chat' }).click();

@@ -108,12 +108,8 @@ static int get_privacy(struct bridge_call *c)
 
 static int set_privacy(struct bridge_call *c)
 {
-	const struct quipu_settings settings = { .receipts = param_bool(c, "receipts"),
-						 .presence = param_bool(c, "presence"),
-						 .requests = param_bool(c, "requests"),
-						 .discovery = param_bool(c, "discovery") };
-
-	return quipu_set_settings(c->q, &settings, bridge_op(c));
+	return quipu_set_setting(c->q, (enum quipu_setting)param_enum(c, "setting", "setting"),
+				 param_bool(c, "on"), bridge_op(c));
 }
 
 static int set_profile(struct bridge_call *c)
@@ -210,8 +206,7 @@ static const struct bridge_method methods[] = {
 	{ "accessToken", "", access_token, bridge_out_string },
 	{ "setRegistrationLock", "pin?string", set_registration_lock, NULL },
 	{ "getPrivacy", "", get_privacy, bridge_out_settings },
-	{ "setPrivacy", "receipts:bool presence:bool requests:bool discovery:bool", set_privacy,
-	  NULL },
+	{ "setPrivacy", "setting:setting on:bool", set_privacy, NULL },
 	/* An absent field keeps that part, and an empty picture removes it. */
 	{ "setProfile", "name?string picture?bytes", set_profile, NULL },
 	{ "getDevices", "", get_devices, devices_result },

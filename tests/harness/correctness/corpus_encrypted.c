@@ -115,14 +115,13 @@ static void on_event(void *arg, size_t device, const struct quipu_event *ev)
  * the corpus write hundreds at once. */
 static int disable_requests(struct encrypted_run *run, struct err *e)
 {
-	const struct quipu_settings settings = { .receipts = true, .presence = true };
 	int rv = 0;
 
 	for (uint32_t i = 0; !rv && i < run->plan.n_accounts; i++) {
 		uint32_t device = run->plan.first_device[i];
 		struct quipu_op op = { 0 };
 
-		quipu_set_settings(run->pool.devices[device].q, &settings, &op);
+		quipu_set_setting(run->pool.devices[device].q, QUIPU_SETTING_REQUESTS, false, &op);
 		rv = pool_wait_op(&run->pool, device, &op, e);
 	}
 	return rv;

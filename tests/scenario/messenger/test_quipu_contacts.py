@@ -193,10 +193,16 @@ def test_no_device_sends_or_shows_read_receipts_while_they_are_off(node, contact
     users.run("alice", "settings", "receipts", "off")
     assert delivery("bob", "tablet", "bob", "not reported") == "delivered"
     assert delivery("alice", "bob", "alice", "not shown") == "delivered"
+    # Neither the server's copy nor a change of another setting turns them on.
+    assert call(node.address, "PUT", "/v1/settings", {"receipts": True},
+                users.token("alice")).status == 204
+    assert not users.json("tablet", "settings", "presence", "off")[0]["receipts"]
+    assert delivery("bob", "tablet", "bob", "still not reported") == "delivered"
     users.run("alice", "settings", "receipts", "on")
-    users.run("tablet", "-q", "--sync", "follow")  # the server must confirm this direction
     assert delivery("bob", "tablet", "bob", "reported") == "read"
     assert delivery("alice", "bob", "alice", "shown") == "read"
+    users.run("alice", "settings", "receipts", "off")
+    assert not users.json("tablet", "settings")[0]["receipts"]
 
 
 def test_non_contact_cannot_set_the_disappearing_message_timer(contacts):

@@ -343,13 +343,13 @@ static void replace_cluster(struct disk_sim **disks)
 static void change_account(void)
 {
 	struct device *d = random_device(world.users), *primary = world.users[0].primary;
-	const struct quipu_settings settings = { true, one_in(2), true, true };
+	bool on = one_in(2);
 	static bool failed; /* the request may still take effect at any time */
 
 	if (d && !failed) {
-		failed = AWAIT(d, quipu_set_settings, &settings);
+		failed = AWAIT(d, quipu_set_setting, QUIPU_SETTING_PRESENCE, on);
 		presence_setter = d;
-		presence = failed ? UNKNOWN : settings.presence ? ON : OFF;
+		presence = failed ? UNKNOWN : on ? ON : OFF;
 	}
 	/* Hashing a PIN takes real time. */
 	if (lock != ON && one_in(4) && !AWAIT(primary, quipu_set_registration_lock, "123456"))

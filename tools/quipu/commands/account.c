@@ -405,7 +405,8 @@ int cmd_lock(struct app *a, char **argv)
 
 struct setting {
 	const char *name;
-	bool *value;
+	enum quipu_setting id;
+	const bool *value;
 };
 
 static void show_settings(const struct setting *all)
@@ -424,10 +425,10 @@ static void show_settings(const struct setting *all)
 int cmd_settings(struct app *a, char **argv)
 {
 	struct quipu_settings values;
-	const struct setting all[] = { { "receipts", &values.receipts },
-				       { "presence", &values.presence },
-				       { "requests", &values.requests },
-				       { "discovery", &values.discovery },
+	const struct setting all[] = { { "receipts", QUIPU_SETTING_RECEIPTS, &values.receipts },
+				       { "presence", QUIPU_SETTING_PRESENCE, &values.presence },
+				       { "requests", QUIPU_SETTING_REQUESTS, &values.requests },
+				       { "discovery", QUIPU_SETTING_DISCOVERY, &values.discovery },
 				       { 0 } },
 			     *changed = all;
 	struct quipu_op get = app_op(a), set = app_op(a);
@@ -442,15 +443,18 @@ int cmd_settings(struct app *a, char **argv)
 	rv = app_open(a);
 	if (rv)
 		return rv;
-	quipu_get_settings(a->q, &values, &get);
-	rv = app_wait(a, &get);
-	if (!rv && argv[0]) {
-		*changed->value = strcmp(argv[1], "on") == 0;
-		quipu_set_settings(a->q, &values, &set);
+	if (argv[0]) {
+		quipu_set_setting(a->q, changed->id, strcmp(argv[1], "on") == 0, &set);
 		rv = app_wait(a, &set);
-		if (!rv &&
-		    (changed->value == &values.discovery || changed->value == &values.receipts))
-			rv = app_try_sync(a); /* for the other devices */
+	}
+	/* The devices exchange `receipts` and `discovery` as messages. */
+	if (!rv && argv[0])
+		rv = app_try_sync(a);
+	else if (!rv)
+		app_sync_briefly(a);
+	if (!rv) {
+		quipu_get_settings(a->q, &values, &get);
+		rv = app_wait(a, &get);
 	}
 	if (!rv && a->opt.json)
 		view_print_event("settings", view_parse(quipu_settings_json(&values)));

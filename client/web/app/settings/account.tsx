@@ -93,11 +93,11 @@ export function Privacy() {
   const [saving, setSaving] = useState(false);
   const relayCalls = usePreferences((p) => p.relayCalls);
   async function change(name: (typeof PRIVACY_SWITCHES)[number], on: boolean) {
-    // Each request sets all four values, so two at a time could undo each other.
+    // Two requests for one setting could finish in the wrong order.
     if (saving || !value) return;
     setSaving(true);
     setValue({ ...value, [name]: on });
-    await engine.setPrivacy({ ...value, [name]: on }).catch((error) => {
+    await engine.setPrivacy({ setting: name, on }).catch((error) => {
       setValue(value);
       showError(error);
     });
