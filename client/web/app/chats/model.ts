@@ -61,7 +61,7 @@ export function useChats(keep: Id[] = []): Conversation[] {
   // React renders a deferred update in slices, so that a sync of all chats does not block input.
   const deferred = useDeferredValue(current);
   const { byId } = deferred.loaded ? deferred : current;
-  return useMemo(() => sortChats(Object.values(byId), keep), [byId, keep.join()]);
+  return useMemo(() => sortChats([...byId.values()], keep), [byId, keep.join()]);
 }
 
 /** Returns the rows of the chat list. A hidden chat has one while it is open or has a draft. */
@@ -70,7 +70,7 @@ export function useChatRows(): Conversation[] {
   const drafts = useDraftIds();
   const notes = useVoiceNotes(useShallow((all) => Object.keys(all).filter((id) => all[id])));
   const ids = [...new Set([...drafts, ...notes, open ?? ''])];
-  const keep = useConversations(useShallow(({ byId }) => ids.filter((id) => byId[id]?.hidden)));
+  const keep = useConversations(useShallow(({ byId }) => ids.filter((id) => byId.get(id)?.hidden)));
   return useChats(keep).filter((c) => !c.hidden || keep.includes(c.id));
 }
 
@@ -80,16 +80,11 @@ export function useDestinations(): Conversation[] {
   return useChats([getMe()]);
 }
 
-export const allConversations = () => Object.values(useConversations.getState().byId);
-
 /** Returns the contacts and the other people that the user has written to, unless blocked. */
 export function useContacts(): Conversation[] {
   const byId = useConversations((s) => s.byId);
   return useMemo(
-    () =>
-      Object.values(byId)
-        .filter((c) => isContact(c) && !c.blocked)
-        .sort(nameOrder()),
+    () => [...byId.values()].filter((c) => isContact(c) && !c.blocked).sort(nameOrder()),
     [byId],
   );
 }

@@ -1,9 +1,10 @@
 // The keyboard shortcuts that work everywhere, and the dialog that lists them.
 import { flushSync } from 'react-dom';
 import { t } from '../i18n';
+import { allConversations } from '../state/conversations';
 import { closePage, navigate, openConversation, useView } from '../state/navigation';
 import { Dialog, showDialog } from '../ui/dialog';
-import { allConversations, folderOf, sortChats } from './model';
+import { folderOf, sortChats } from './model';
 
 const APPLE = /Mac|iPhone|iPad/.test(navigator.userAgent);
 const KEY_LABELS: Record<string, string> = {

@@ -1,7 +1,8 @@
 // The unread total, in the tab's title and icon and on the icon of the installed app.
 import type { Conversation } from '../engine/api';
 import { formatNumber } from '../i18n/format';
-import { allConversations, folderOf, isMuted, isUnread } from './model';
+import { allConversations } from '../state/conversations';
+import { folderOf, isMuted, isUnread } from './model';
 
 const TITLE = document.title;
 const link = document.querySelector<HTMLLinkElement>('link[rel=icon]')!;

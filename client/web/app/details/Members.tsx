@@ -117,7 +117,7 @@ function MemberRow({ group, member }: { group: Group; member: Member }) {
 /** Orders this account first, then members that need approval, admins, contacts and the rest. */
 function sortMembers(members: Member[]): Member[] {
   const { compare } = new Intl.Collator(locale);
-  const name = (m: Member) => useConversations.getState().byId[m.account]?.contactName ?? '';
+  const name = (m: Member) => useConversations.getState().byId.get(m.account)?.contactName ?? '';
   const priority = (m: Member) =>
     m.account === getMe() ? Infinity : m.unapproved ? RANK.admin + 1 : RANK[m.role];
   return members.toSorted(

@@ -147,15 +147,15 @@ export function startNotifications(): void {
   // A reaction is never unread, so its notification ends when its chat is seen.
   const closeSeen = () => {
     const open = useView.getState().conversation;
-    if (open && !useConversations.getState().byId[open]?.unread)
+    if (open && !useConversations.getState().byId.get(open)?.unread)
       enqueue(() => closeWhere(({ conversation }) => conversation === open));
   };
   useView.subscribe(closeSeen);
   addEventListener('focus', closeSeen);
 
   useConversations.subscribe(({ byId }, before) => {
-    const all = Object.values(byId);
-    const read = all.filter((c) => !c.unread && before.byId[c.id]?.unread).map((c) => c.id);
+    const all = [...byId.values()];
+    const read = all.filter((c) => !c.unread && before.byId.get(c.id)?.unread).map((c) => c.id);
     if (read.length) enqueue(() => closeWhere(({ conversation }) => read.includes(conversation!)));
   });
 

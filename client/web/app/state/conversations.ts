@@ -8,12 +8,16 @@ import { withReadableName } from './peers';
 import { onSignIn } from './session';
 
 const REREAD_ALL_ABOVE = 50; // changed conversations
-const REREAD_ALL_PAUSE_MS = 300;
+const REREAD_ALL_PAUSE_MIN_MS = 300;
+const REREAD_ALL_PAUSE_MAX_MS = 3000;
+const REREAD_ALL_PAUSE_FACTOR = 4; // times the duration of the read
 
-export const useConversations = create<{ loaded: boolean; byId: Record<Id, Conversation> }>(() => ({
-  loaded: false,
-  byId: {},
-}));
+/** Every change copies `byId`. With thousands of entries, a Map copies far faster than an object. */
+export const useConversations = create<{ loaded: boolean; byId: ReadonlyMap<Id, Conversation> }>(
+  () => ({ loaded: false, byId: new Map() }),
+);
+
+export const allConversations = () => [...useConversations.getState().byId.values()];
 
 let stale: Set<Id> | 'all' = new Set();
 let reading = false;
@@ -29,23 +33,29 @@ async function refresh(ids: Id[] | null) {
       const batch = stale === 'all' ? [] : [...stale];
       const all = stale === 'all' || batch.length > REREAD_ALL_ABOVE;
       stale = new Set();
+      const begin = performance.now();
       const read = await (all
         ? engine.getConversations()
         : Promise.all(batch.map((conversation) => engine.getConversation({ conversation }))));
+      const readMs = performance.now() - begin;
       const list = await Promise.all(read.map(withReadableName));
       // The list omits a conversation whose last message is gone. Its row must not remain as it was.
       const listed = new Set(list.map((c) => c.id));
-      const cached = all ? Object.values(useConversations.getState().byId) : [];
+      const cached = all ? allConversations() : [];
       const emptied = cached.filter((c) => !c.hidden && !listed.has(c.id));
       for (const { id } of emptied)
         list.push(await withReadableName(await engine.getConversation({ conversation: id })));
-      useConversations.setState((s) => ({
-        loaded: s.loaded || all,
-        byId: { ...s.byId, ...Object.fromEntries(list.map((c) => [c.id, c])) },
-      }));
+      const { loaded, byId } = useConversations.getState();
+      const updated = new Map(byId);
+      for (const c of list) updated.set(c.id, c);
+      useConversations.setState({ loaded: loaded || all, byId: updated });
       // During a long sync, reading the whole list continuously would slow both threads down.
-      if (all && (stale as Set<Id> | 'all') === 'all')
-        await new Promise((resolve) => setTimeout(resolve, REREAD_ALL_PAUSE_MS));
+      if (all && (stale as Set<Id> | 'all') === 'all') {
+        const pauseMs = Math.max(REREAD_ALL_PAUSE_MIN_MS, REREAD_ALL_PAUSE_FACTOR * readMs);
+        await new Promise((resolve) =>
+          setTimeout(resolve, Math.min(pauseMs, REREAD_ALL_PAUSE_MAX_MS)),
+        );
+      }
     }
   } catch (error) {
     showError(error);
@@ -55,7 +65,7 @@ async function refresh(ids: Id[] | null) {
 }
 
 export function useConversation(id: Id): Conversation | undefined {
-  const conversation = useConversations((s) => s.byId[id]);
+  const conversation = useConversations((s) => s.byId.get(id));
   useEffect(() => {
     if (!conversation) void refresh([id]);
   }, [id, conversation]);

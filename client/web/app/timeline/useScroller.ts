@@ -265,7 +265,7 @@ class Scroller {
 }
 
 useView.subscribe(({ conversation: id }, before) => {
-  const conversation = id && id !== before.conversation && useConversations.getState().byId[id];
+  const conversation = id && id !== before.conversation && useConversations.getState().byId.get(id);
   if (!conversation) return;
   const { to } = useJump.getState();
   const start = places.get(id)?.message ?? conversation.firstUnread;
