@@ -666,7 +666,8 @@ static void on_accepted(struct runtime_op *op, const struct runtime_response *r)
 		return;
 	}
 	if (!r->ok)
-		runtime_warn(op->q, QUIPU_ERR_SERVER, "contacts",
+		runtime_warn(op->q, QUIPU_ERR_SERVER,
+			     strcmp(r->problem, "contacts-full") == 0 ? r->problem : "contacts",
 			     "cannot add contact %016" PRIx64 " on the server: %s", c->account,
 			     *r->detail ? r->detail : r->problem);
 	c->conflicts = 0;
