@@ -326,7 +326,8 @@ struct quipu_settings {
 	bool requests;	/* treat messages from non-contacts as requests */
 	bool discovery; /* be found by phone number, and show it in one-to-one messages */
 };
-/* Fetches the settings. `receipts` is the value that this device has last synchronized. */
+/* Fetches the settings. `receipts` is the value that the account's devices have exchanged, and the
+ * server's only as long as this device has received none. */
 int quipu_get_settings(struct quipu *q, struct quipu_settings *settings, struct quipu_op *op);
 
 enum quipu_setting {

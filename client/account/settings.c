@@ -12,6 +12,7 @@
 
 #define CACHE_LIFETIME_MS 600000
 #define FETCH_INTERVAL_US (60ull * 1000000) /* between background requests */
+#define SAVE_FAILED "cannot save the settings"
 
 struct settings_op {
 	struct runtime_op common;
@@ -127,7 +128,7 @@ static void on_saved(struct runtime_op *common, const struct runtime_response *r
 	else if (r->status == 412 && ++op->conflicts < IF_MATCH_CONFLICTS_MAX)
 		runtime_op_request(common, &get_settings, on_fetched);
 	else
-		runtime_op_fail_response(common, r, "cannot save the settings");
+		runtime_op_fail_response(common, r, SAVE_FAILED);
 }
 
 static void save(struct settings_op *op, const struct runtime_response *fetched)
@@ -159,14 +160,15 @@ static void on_fetched(struct runtime_op *common, const struct runtime_response 
 {
 	const struct settings_cache cache = settings_cache_read(common->q);
 	struct settings_op *op = (struct settings_op *)common;
+	const char *failure = op->changed ? SAVE_FAILED : "cannot fetch the settings";
 	bool valid = r->ok && decode(&op->settings, r->json);
 
 	common->q->account_module->settings.wanted |= op->background && !valid;
 	if (!r->ok)
-		runtime_op_fail_response(common, r, "cannot fetch the settings");
+		runtime_op_fail_response(common, r, failure);
 	else if (!valid)
 		runtime_op_fail(common, QUIPU_ERR_SERVER, "settings",
-				"cannot fetch the settings: malformed server response");
+				"%s: malformed server response", failure);
 	else if (if_match_version(r) < cache.version && op->replayed != cache.version)
 		replay(op, &cache);
 	else if (op->changed)

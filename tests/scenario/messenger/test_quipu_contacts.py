@@ -14,7 +14,7 @@ from support.host.terminal import Terminal
 from support.programs import ctl, run
 from support.server import Node
 from support.testenv import BUILD
-from support.waiting import until
+from support.waiting import at_once, until
 
 
 def account(users, name):
@@ -203,6 +203,16 @@ def test_no_device_sends_or_shows_read_receipts_while_they_are_off(node, contact
     assert delivery("alice", "bob", "alice", "shown") == "read"
     users.run("alice", "settings", "receipts", "off")
     assert not users.json("tablet", "settings")[0]["receipts"]
+
+
+def test_simultaneous_changes_of_different_settings_are_all_kept(node, contacts):
+    users = contacts[0]
+    link(users, node, "alice", "tablet")
+    for state in ("off", "on") * 3:
+        at_once((users.run, "alice", "settings", "presence", state),
+                (users.run, "tablet", "settings", "requests", state))
+        [shown] = users.json("alice", "settings")
+        assert shown["presence"] == shown["requests"] == (state == "on")
 
 
 def test_non_contact_cannot_set_the_disappearing_message_timer(contacts):

@@ -246,6 +246,15 @@ static void shared_name_refers_to_neither_contact(void **state)
 	assert_int_equal(quipu_set_contact(f.q, CAROL, FIRST, NULL), QUIPU_ERR_INVALID);
 }
 
+static void unknown_setting_is_rejected(void **state)
+{
+	struct quipu_op op = { 0 };
+
+	(void)state;
+	assert_int_equal(quipu_set_setting(f.q, QUIPU_SETTING_DISCOVERY + 1, true, &op),
+			 QUIPU_ERR_INVALID);
+}
+
 #define T(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
 
 int main(void)
@@ -258,6 +267,7 @@ int main(void)
 		T(number_expires_if_the_server_refuses_new_proofs),
 		T(own_number_goes_to_no_group_and_only_while_discoverable),
 		T(another_device_cannot_reveal_a_number_that_the_server_hides),
+		T(unknown_setting_is_rejected),
 		T(contact_needs_no_name),
 		T(shared_name_refers_to_neither_contact),
 	};

@@ -448,9 +448,10 @@ int cmd_settings(struct app *a, char **argv)
 		rv = app_wait(a, &set);
 	}
 	/* The devices exchange `receipts` and `discovery` as messages. */
-	if (!rv && argv[0])
+	if (!rv && argv[0] &&
+	    (changed->id == QUIPU_SETTING_RECEIPTS || changed->id == QUIPU_SETTING_DISCOVERY))
 		rv = app_try_sync(a);
-	else if (!rv)
+	else if (!rv && !argv[0])
 		app_sync_briefly(a);
 	if (!rv) {
 		quipu_get_settings(a->q, &values, &get);
