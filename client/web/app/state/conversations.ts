@@ -8,9 +8,7 @@ import { withReadableName } from './peers';
 import { onSignIn } from './session';
 
 const REREAD_ALL_ABOVE = 50; // changed conversations
-const REREAD_ALL_PAUSE_MIN_MS = 300;
-const REREAD_ALL_PAUSE_MAX_MS = 3000;
-const REREAD_ALL_PAUSE_FACTOR = 4; // times the duration of the read
+const REREAD_ALL_PAUSE_MS = 300;
 
 /** Every change copies `byId`. With thousands of entries, a Map copies far faster than an object. */
 export const useConversations = create<{ loaded: boolean; byId: ReadonlyMap<Id, Conversation> }>(
@@ -21,6 +19,7 @@ export const allConversations = () => [...useConversations.getState().byId.value
 
 let stale: Set<Id> | 'all' = new Set();
 let reading = false;
+const needsFullRead = () => stale === 'all' || stale.size > REREAD_ALL_ABOVE;
 
 /** Rereads conversations. One read runs at a time, so that bursts of changes are coalesced. */
 async function refresh(ids: Id[] | null) {
@@ -31,13 +30,11 @@ async function refresh(ids: Id[] | null) {
   try {
     while (stale === 'all' || stale.size) {
       const batch = stale === 'all' ? [] : [...stale];
-      const all = stale === 'all' || batch.length > REREAD_ALL_ABOVE;
+      const all = needsFullRead();
       stale = new Set();
-      const begin = performance.now();
       const read = await (all
         ? engine.getConversations()
         : Promise.all(batch.map((conversation) => engine.getConversation({ conversation }))));
-      const readMs = performance.now() - begin;
       const list = await Promise.all(read.map(withReadableName));
       // The list omits a conversation whose last message is gone. Its row must not remain as it was.
       const listed = new Set(list.map((c) => c.id));
@@ -50,12 +47,8 @@ async function refresh(ids: Id[] | null) {
       for (const c of list) updated.set(c.id, c);
       useConversations.setState({ loaded: loaded || all, byId: updated });
       // During a long sync, reading the whole list continuously would slow both threads down.
-      if (all && (stale as Set<Id> | 'all') === 'all') {
-        const pauseMs = Math.max(REREAD_ALL_PAUSE_MIN_MS, REREAD_ALL_PAUSE_FACTOR * readMs);
-        await new Promise((resolve) =>
-          setTimeout(resolve, Math.min(pauseMs, REREAD_ALL_PAUSE_MAX_MS)),
-        );
-      }
+      if (all && needsFullRead())
+        await new Promise((resolve) => setTimeout(resolve, REREAD_ALL_PAUSE_MS));
     }
   } catch (error) {
     showError(error);
