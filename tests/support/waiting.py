@@ -1,10 +1,9 @@
-"""Helpers that wait for a condition, or for several concurrent calls."""
+"""Helpers that poll a condition until it holds or a timeout expires."""
 
 import asyncio
 import functools
 import inspect
 import time
-from concurrent.futures import ThreadPoolExecutor
 
 from support.testenv import WAIT_S
 
@@ -21,12 +20,6 @@ def until(condition, what, timeout=WAIT_S, interval=POLL_INTERVAL_S):
         if time.monotonic() > deadline:
             raise AssertionError(f"timed out after {timeout} s waiting for: {what}")
         time.sleep(interval)
-
-
-def at_once(*calls):
-    """Runs each (function, arguments...) in a thread, and returns the results."""
-    with ThreadPoolExecutor(len(calls)) as pool:
-        return [future.result() for future in [pool.submit(*call) for call in calls]]
 
 
 def retry_if_file_vanishes(scan):

@@ -12,13 +12,14 @@ import stat
 import struct
 import subprocess
 import termios
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from support.client.accounts import People, replace_token_key
 from support.client.users import Users
 from support.programs import ctl
-from support.waiting import at_once, until
+from support.waiting import until
 
 ROUNDS = int(os.environ.get("PROCESS_ROUNDS", 6))
 
@@ -26,6 +27,12 @@ ROUNDS = int(os.environ.get("PROCESS_ROUNDS", 6))
 @pytest.fixture
 def users(node, work_dir):
     return Users(node, work_dir / "users")
+
+
+def at_once(*calls):
+    """Runs each (function, arguments...) in a thread, and returns the results."""
+    with ThreadPoolExecutor(len(calls)) as pool:
+        return [future.result() for future in [pool.submit(*call) for call in calls]]
 
 
 def texts(events):

@@ -11,10 +11,11 @@ from support.api.keyring import b64
 from support.api.phones import Phone, code_reader
 from support.client.users import GroupUsers, Users, link, read_by
 from support.host.terminal import Terminal
+from support.mocks.proxy import Proxy
 from support.programs import ctl, run
 from support.server import Node
 from support.testenv import BUILD
-from support.waiting import at_once, until
+from support.waiting import until
 
 
 def account(users, name):
@@ -205,14 +206,19 @@ def test_no_device_sends_or_shows_read_receipts_while_they_are_off(node, contact
     assert not users.json("tablet", "settings")[0]["receipts"]
 
 
-def test_simultaneous_changes_of_different_settings_are_all_kept(node, contacts):
+def test_change_of_a_setting_keeps_a_simultaneous_change_of_another(node, contacts):
     users = contacts[0]
-    link(users, node, "alice", "tablet")
-    for state in ("off", "on") * 3:
-        at_once((users.run, "alice", "settings", "presence", state),
-                (users.run, "tablet", "settings", "requests", state))
-        [shown] = users.json("alice", "settings")
-        assert shown["presence"] == shown["requests"] == (state == "on")
+    proxy, token = Proxy(node.address), users.token("alice")
+
+    def change_between_get_and_put(path):
+        if path == "/v1/settings" and proxy.paths.count(path) == 2:
+            call(node.address, "PUT", path, {"requests": False}, token)
+
+    proxy.on_request = change_between_get_and_put
+    users.gateways("alice", [f"ws://{proxy.address}"])
+    [shown] = users.json("alice", "settings", "presence", "off")
+    proxy.close()
+    assert not shown["presence"] and not shown["requests"]
 
 
 def test_non_contact_cannot_set_the_disappearing_message_timer(contacts):

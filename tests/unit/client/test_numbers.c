@@ -1,5 +1,5 @@
-/* Tests which phone numbers a device shows and reveals, and contacts without unique names. The
- * fixture has no server, so the tests report the results of lookups themselves. */
+/* Tests which phone numbers a device shows and reveals, the settings for that, and contacts without
+ * unique names. The fixture has no server, so the tests report the results of lookups. */
 #include "client/contacts/settings_cache.h"
 #include "client/account/account.h"
 #include "client/api/modules.h"

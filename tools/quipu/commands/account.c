@@ -451,7 +451,7 @@ int cmd_settings(struct app *a, char **argv)
 	if (!rv && argv[0] &&
 	    (changed->id == QUIPU_SETTING_RECEIPTS || changed->id == QUIPU_SETTING_DISCOVERY))
 		rv = app_try_sync(a);
-	else if (!rv && !argv[0])
+	else if (!rv)
 		app_sync_briefly(a);
 	if (!rv) {
 		quipu_get_settings(a->q, &values, &get);
