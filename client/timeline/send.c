@@ -511,7 +511,7 @@ static struct quipu_draft *new_edit_draft(const struct content *c)
 int quipu_get_edit_draft(struct quipu *q, uint64_t message, struct quipu_draft **draft,
 			 struct quipu_error *error)
 {
-	struct current current;
+	struct current current = { 0 };
 	struct msgrow row;
 	int rv = expiry_enter(q, RUNTIME_ACCOUNT, error);
 

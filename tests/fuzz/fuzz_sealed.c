@@ -73,6 +73,8 @@ static void fuzz_backup(const uint8_t *p, size_t n, struct rand *r)
 		backup_encrypt_root(&keys, 1, &root, r, &b);
 		AN(b.len <= BACKUP_ROOT_MAX);
 		AZ(backup_decrypt_root(&keys, 1, buf_bytes(&b), &decoded));
+		/* The decoder zeroes the padding.
+		 * NOLINTNEXTLINE(bugprone-suspicious-memory-comparison) */
 		AZ(memcmp(&root, &decoded, sizeof root));
 	}
 	buf_clear(&b);

@@ -111,8 +111,11 @@ static void get_language(char *tag, size_t size)
 	static const char *const variables[] = { "LC_ALL", "LC_MESSAGES", "LANG" };
 	const char *name = "";
 
-	for (size_t i = 0; i < sizeof variables / sizeof *variables && !*name; i++)
-		name = getenv(variables[i]) ? getenv(variables[i]) : "";
+	for (size_t i = 0; i < sizeof variables / sizeof *variables && !*name; i++) {
+		const char *value = getenv(variables[i]);
+
+		name = value ? value : "";
+	}
 	snprintf(tag, size, "%.*s", (int)strcspn(name, ".@"), name);
 	if (strchr(tag, '_'))
 		*strchr(tag, '_') = '-';
