@@ -52,7 +52,7 @@ paths:
         '500':
           $ref: '#/components/responses/internal'
         '503':
-          $ref: '#/components/responses/degraded-or-disk-rejected-or-draining-or-no-leader-or-worker-refused-or-wrong-key'
+          $ref: '#/components/responses/degraded-or-disk-rejected-or-draining-or-no-leader-or-unavailable-or-worker-refused-or-wrong-key'
         '431':
           description: The request header is too large
   /metrics:
@@ -6448,11 +6448,12 @@ components:
           examples:
             contacts-full:
               $ref: '#/components/examples/contacts-full'
-    degraded-or-disk-rejected-or-draining-or-no-leader-or-worker-refused-or-wrong-key:
+    degraded-or-disk-rejected-or-draining-or-no-leader-or-unavailable-or-worker-refused-or-wrong-key:
       description: '`degraded`: The node is much slower than the others; `disk-rejected`: Peers have
         rejected this node''s disk; `draining`: The server is shutting down; `no-leader`: The process
-        is starting, or reaches no shard leader; `worker-refused`: The log nodes refuse this worker;
-        `wrong-key`: The server has a wrong key file'
+        is starting, or reaches no shard leader; `unavailable`: The shard or a required service is
+        unavailable; `worker-refused`: The log nodes refuse this worker; `wrong-key`: The server has
+        a wrong key file'
       headers:
         Retry-After:
           $ref: '#/components/headers/Retry-After'
@@ -6469,6 +6470,8 @@ components:
               $ref: '#/components/examples/draining'
             no-leader:
               $ref: '#/components/examples/no-leader'
+            unavailable:
+              $ref: '#/components/examples/unavailable'
             worker-refused:
               $ref: '#/components/examples/worker-refused'
             wrong-key:

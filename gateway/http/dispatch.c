@@ -229,6 +229,21 @@ static bool reject_while_starting(struct http_req *r, const char *path)
 	return true;
 }
 
+/* Only /readyz receives the error. Other requests end without a response, because a proxy then
+ * tries another gateway, but would pass a 503 on to its client. */
+static bool reject_over_limit(struct http_req *r, const char *path)
+{
+	if (!r->conn->over_limit || !strcmp(path, "/livez") || !strcmp(path, "/metrics"))
+		return false;
+	http_problem(r, 503, "unavailable", "The server is full",
+		     "this process has reached gateway.max_connections");
+	if (strcmp(path, "/readyz") != 0) {
+		metric_add(M_CONNECTIONS_REJECTED, 1);
+		r->conn->transport->shutdown(r->conn);
+	}
+	return true;
+}
+
 /* Probes, scrapes and the files of the web app are not traced. */
 static void sample_request(struct http_req *r)
 {
@@ -259,12 +274,12 @@ void http_process_header(struct http_req *r)
 		http_problem(r, 400, "bad-request", "Malformed request header", reason);
 		return;
 	}
-	if (!http_admit_proxied(r, url))
+	if (reject_over_limit(r, url) || !http_admit_proxied(r, url))
 		return;
 	r->route = find_route(r, r->method, url);
 	if (!r->route) {
-		r->conn->close = http_header(r, "Content-Length") ||
-				 http_header(r, "Transfer-Encoding");
+		r->conn->close |= http_header(r, "Content-Length") ||
+				  http_header(r, "Transfer-Encoding");
 		reject_unmatched(r, url);
 		return;
 	}

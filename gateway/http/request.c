@@ -93,6 +93,7 @@ void http_conn_init(struct http_conn *conn, struct http *h, const struct http_tr
 	list_append(&h->conns->list, &conn->link);
 	h->conns->count++;
 	io_socket_opened(io);
+	conn->over_limit = io_slots_used(io) > io->max_slots;
 }
 
 void http_conn_release(struct http_conn *conn)
@@ -121,7 +122,7 @@ struct http_req *http_request_begin(struct http_conn *conn, const char *target)
 	struct http_req *r = &open->req;
 
 	conn->req = r;
-	conn->close = false;
+	conn->close = conn->over_limit;
 	conn->upgraded = NULL;
 	open->magic = REQUEST_MAGIC;
 	list_init(&open->timer.link);

@@ -343,9 +343,9 @@ int http_open(struct http **out, const struct http_env *env, struct err *e)
 		MHD_OPTION_CLIENT_DISCIPLINE_LVL, 1, MHD_OPTION_URI_LOG_CALLBACK, on_target, h,
 		MHD_OPTION_NOTIFY_COMPLETED, on_completed, h, MHD_OPTION_NOTIFY_CONNECTION,
 		on_connection, h, MHD_OPTION_CONNECTION_LIMIT,
-		(unsigned)h->env->conf->gateway.max_connections, MHD_OPTION_CONNECTION_TIMEOUT,
-		(unsigned)MHD_IDLE_S, MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)HTTP_CONN_MEMORY,
-		MHD_OPTION_END);
+		(unsigned)h->env->conf->gateway.max_connections + IO_PROBE_SLOTS,
+		MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)MHD_IDLE_S,
+		MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)HTTP_CONN_MEMORY, MHD_OPTION_END);
 	if (!h->daemon->mhd) {
 		free(h->daemon);
 		free(h);

@@ -16,6 +16,10 @@
 #define IO_BODY_TIMEOUT_MS 30000   /* for the body of a request or response */
 #define IO_TIMER_MS 250		   /* resolution of these timeouts */
 
+/* Connections beyond gateway.max_connections, for one liveness probe or scrape each. Without them,
+ * a supervisor would restart a full gateway, and its clients would fill the next one. */
+#define IO_PROBE_SLOTS 8
+
 struct io_context {
 	uv_loop_t *loop;
 	struct clock *clock;

@@ -65,8 +65,9 @@ static void on_accepted(struct listener *l, int fd, const struct sockaddr *sa)
 {
 	struct sockaddr_in6 peer = { .sin6_family = AF_INET6,
 				     .sin6_addr = ipaddr_from_sockaddr(sa) };
+	uint64_t spare = ipaddr_is_private(&peer.sin6_addr) ? l->config.spare_slots : 0;
 
-	if (io_slots_used(l->io) >= l->io->max_slots)
+	if (io_slots_used(l->io) >= l->io->max_slots + spare)
 		reject_socket(fd);
 	else if (l->config.proxy_protocol &&
 		 cidr_list_contains(&l->admit->trusted, &peer.sin6_addr))

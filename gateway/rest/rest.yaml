@@ -106,7 +106,7 @@ routes:
   GET /readyz:
     summary: Check that the node can serve clients
     type: text/plain
-    errors: [no-leader, degraded, disk-rejected, draining, worker-refused, wrong-key]
+    errors: [no-leader, degraded, disk-rejected, draining, worker-refused, wrong-key, unavailable]
   GET /metrics: {summary: Get Prometheus metrics (loopback and private networks only), type: text/plain, errors: [forbidden]}
   GET /.well-known/jwks.json:
     summary: Get the public keys that verify access tokens

@@ -6,6 +6,7 @@
 #include "base/os/process.h"
 #include "base/server/logf.h"
 #include "consensus/transport/peer.h"
+#include "gateway/net/io.h"
 #include "tools/quipud/platform.h"
 
 #include <errno.h>
@@ -156,8 +157,8 @@ static uint64_t reserved_descriptors(const struct conf *c, uint64_t shards)
 			   (c->n_peers ? WORKERS_MAX + PEER_ACCEPTING_MAX : 0) +
 			   (*c->admin.listen ? FDS_ADMIN_PORT : 0);
 
-	return FDS_OTHER + conf_gateway_loops(c) * FDS_PER_LOOP +
-	       (conf_has_role(c, ROLE_LOG) ? for_log : 0);
+	return FDS_OTHER + IO_PROBE_SLOTS * FDS_PER_TLS_CLIENT +
+	       conf_gateway_loops(c) * FDS_PER_LOOP + (conf_has_role(c, ROLE_LOG) ? for_log : 0);
 }
 
 void platform_raise_descriptor_limit(const struct conf *c, uint64_t shards)

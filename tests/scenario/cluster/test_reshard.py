@@ -141,6 +141,7 @@ def test_added_shards_lower_the_connection_limit(small):
     ctl_json(small, "shard", "split", 1, "--wait")
     limit = int(until(lambda: re.search(r"descriptor_limit_low limit=400 .* now=(\d+)",
                                         small.process.log), "the warning").group(1))
+    limit += 8  # the slots for probes
     host, port = small.address.rsplit(":", 1)
     with ExitStack() as stack:
         # The gateway would close some connections early if one address had many.

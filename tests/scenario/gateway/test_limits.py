@@ -4,12 +4,15 @@ handling of persistent HTTP connections."""
 import asyncio
 import contextlib
 import json
+import select
 import socket
+import ssl
 import subprocess
 from pathlib import Path
 
 import pytest
 
+from support import certs
 from support.api.device import Stream, new_accounts
 from support.server import Node
 from support.testenv import BUILD, SANITIZED, WAIT_S
@@ -38,6 +41,39 @@ def closed_within(s, timeout):
     return True
 
 
+@pytest.mark.parametrize("tls", [False, True])
+def test_full_gateway_is_alive_but_not_ready(work_dir, tls):
+    settings = ["gateway.max_connections=5"]
+    if tls:
+        certs.ca(work_dir)
+        certs.leaf(work_dir, "web", "localhost", addresses=["127.0.0.1"])
+        settings += [f"gateway.tls_cert={work_dir}/web.crt", f"gateway.tls_key={work_dir}/web.key"]
+        context = ssl.create_default_context(cafile=work_dir / "ca.crt")
+    node = Node(work_dir / "data", settings).start()
+
+    def request(path):
+        s = stack.enter_context(context.wrap_socket(connect(node), server_hostname="localhost")
+                                if tls else connect(node))
+        return s, int(get(s, path).split()[1])
+
+    try:
+        with contextlib.ExitStack() as stack:
+            until(lambda: node.admin("stats")["stats"]["connections"] == 0, "no connections")
+            clients = [request(b"/readyz") for _ in range(5)]
+            assert [status for _, status in clients] == [200] * 5
+            for path, status in [(b"/livez", 200), (b"/metrics", 200), (b"/readyz", 503)] * 5:
+                probe, actual = request(path)
+                assert actual == status and closed_within(probe, WAIT_S)
+                probe.close()
+            assert get(clients[0][0], b"/readyz").startswith(b"HTTP/1.1 200")
+            until(lambda: node.admin("stats")["stats"]["connections"] == 5, "the probes' end")
+            # Only eight connections may exceed the limit, so the last one is closed at once.
+            silent = [stack.enter_context(connect(node)) for _ in range(9)]
+            assert select.select(silent, [], [], WAIT_S)[0] == silent[-1:]
+    finally:
+        node.finish()
+
+
 def test_connection_count_is_limited(work_dir):
     node = Node(work_dir / "data", ["gateway.max_connections=5"]).start()
     try:
@@ -45,17 +81,14 @@ def test_connection_count_is_limited(work_dir):
         for s in sockets:
             assert get(s).startswith(b"HTTP/1.1 200")
         with connect(node) as excess:
-            excess.settimeout(20)
-            try:
-                assert get(excess) == b""
-            except (ConnectionResetError, BrokenPipeError):
-                pass
+            with contextlib.suppress(ConnectionError):
+                assert get(excess, b"/v1/account") == b""
         sockets.pop().close()
 
         def is_served():
             with connect(node) as s:
                 try:
-                    return get(s).startswith(b"HTTP/1.1 200")
+                    return get(s, b"/readyz").startswith(b"HTTP/1.1 200")
                 except (ConnectionResetError, BrokenPipeError):
                     return False
         until(is_served, "a free connection slot")
