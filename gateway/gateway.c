@@ -344,6 +344,7 @@ struct gateway_info gateway_info(const struct gateway *g)
 		.http_connections = http_connections(g->http),
 		.media_transfers = http_transfers(g->http),
 		.stuck_loops = gateway_loops_stuck(g->loops),
+		.full = io_is_full(&g->io),
 		.cert_expires_s = expires_s > 0 ? (uint64_t)expires_s : 0,
 	};
 }

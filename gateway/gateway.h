@@ -69,6 +69,7 @@ struct gateway_info {
 	uint64_t sessions; /* established WebSocket sessions */
 	uint32_t http_connections, media_transfers;
 	uint32_t stuck_loops;	 /* see gateway_loops_stuck() */
+	bool full;		 /* at gateway.max_connections, so that /readyz fails */
 	uint64_t cert_expires_s; /* Unix time; 0 without a certificate */
 };
 

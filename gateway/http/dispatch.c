@@ -229,8 +229,8 @@ static bool reject_while_starting(struct http_req *r, const char *path)
 	return true;
 }
 
-/* Only /readyz receives the error. Other requests end without a response, because a proxy then
- * tries another gateway, but would pass a 503 on to its client. */
+/* Only /readyz receives the error. Other requests end without a response, as at the listener,
+ * so that a proxy can try another gateway. It would pass a 503 on to its client. */
 static bool reject_over_limit(struct http_req *r, const char *path)
 {
 	if (!r->conn->over_limit || !strcmp(path, "/livez") || !strcmp(path, "/metrics"))
@@ -274,7 +274,7 @@ void http_process_header(struct http_req *r)
 		http_problem(r, 400, "bad-request", "Malformed request header", reason);
 		return;
 	}
-	if (reject_over_limit(r, url) || !http_admit_proxied(r, url))
+	if (!http_admit_proxied(r, url))
 		return;
 	r->route = find_route(r, r->method, url);
 	if (!r->route) {
@@ -284,7 +284,7 @@ void http_process_header(struct http_req *r)
 		return;
 	}
 	sample_request(r);
-	if (reject_while_starting(r, url) || !check_body_headers(r))
+	if (reject_over_limit(r, url) || reject_while_starting(r, url) || !check_body_headers(r))
 		r->conn->close = true;
 	else if (http_is_token_route(r->route) && !http_authenticate(r))
 		/* Do not read the body of an unauthenticated request. */

@@ -92,8 +92,9 @@ void http_conn_init(struct http_conn *conn, struct http *h, const struct http_tr
 	http_set_deadline(conn, clock_ms(io->clock) + IO_HEADER_TIMEOUT_MS);
 	list_append(&h->conns->list, &conn->link);
 	h->conns->count++;
+	conn->over_limit = io_is_full(io);
+	io->n_unadmitted += conn->over_limit;
 	io_socket_opened(io);
-	conn->over_limit = io_slots_used(io) > io->max_slots;
 }
 
 void http_conn_release(struct http_conn *conn)
@@ -106,6 +107,7 @@ void http_conn_release(struct http_conn *conn)
 	list_remove(&conn->timer.link);
 	sched_remove(&h->env->io->sched, &conn->sched);
 	h->conns->count--;
+	h->env->io->n_unadmitted -= conn->over_limit;
 	io_socket_closed(h->env->io);
 }
 

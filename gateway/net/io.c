@@ -25,3 +25,8 @@ uint32_t io_slots_used(const struct io_context *io)
 {
 	return io_connections(io) + io->reserved_fds;
 }
+
+bool io_is_full(const struct io_context *io)
+{
+	return io_slots_used(io) - io->n_unadmitted >= io->max_slots;
+}

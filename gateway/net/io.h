@@ -26,6 +26,7 @@ struct io_context {
 	struct rand *rand;
 	struct scheduler sched;
 	uint32_t n_sockets;	       /* open client connections */
+	uint32_t n_unadmitted;	       /* of those, in the PROXY or TLS layer, or over the limit */
 	atomic_uint n_on_other_loops;  /* open connections that were passed to gateway loops */
 	uint32_t reserved_fds;	       /* other descriptors held for clients, such as media files */
 	uint32_t max_slots;	       /* limit of io_slots_used(); may fall at any time */
@@ -46,5 +47,8 @@ uint32_t io_connections(const struct io_context *io);
 /* Returns how much of gateway.max_connections is in use. Reserved descriptors count too,
  * because that limit also keeps descriptors free for storage. */
 uint32_t io_slots_used(const struct io_context *io);
+/* Returns true if the admitted connections alone reach the limit. The others do not count, or
+ * a burst of handshakes would prevent each of them from being admitted. */
+bool io_is_full(const struct io_context *io);
 
 #endif

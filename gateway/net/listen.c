@@ -48,6 +48,11 @@ static void admit_socket(void *arg, int fd, const struct sockaddr_in6 *sa)
 	const struct in6_addr *client = &sa->sin6_addr;
 	int one = 1, unsent_max = KERNEL_UNSENT_MAX;
 
+	/* A PROXY header may have revealed that a spare slot went to a public client. */
+	if (io_is_full(l->io) && !ipaddr_is_private(client)) {
+		reject_socket(fd);
+		return;
+	}
 	/* For a client behind a proxy, http_admit_proxied() applies the limit once a request
 	 * identifies the client. */
 	if (!admit_is_shared_address(l->admit, client) && admit_limits_apply(l->admit, client) &&

@@ -55,6 +55,7 @@ static int detach_socket(struct pending *p)
 	list_remove(&p->link);
 	buf_release(&p->header);
 	uv_close((uv_handle_t *)&p->poll, on_closed);
+	p->reader->io->n_unadmitted--;
 	io_socket_closed(p->reader->io);
 	return p->fd;
 }
@@ -106,6 +107,7 @@ void proxy_read_header(struct proxy_reader *reader, int fd)
 	p->fd = fd;
 	p->deadline_ms = clock_ms(reader->io->clock) + IO_HEADER_TIMEOUT_MS;
 	list_append(&reader->pending, &p->link);
+	reader->io->n_unadmitted++;
 	io_socket_opened(reader->io);
 	AZ(uv_poll_init(reader->io->loop, &p->poll, fd));
 	p->poll.data = p;

@@ -102,11 +102,20 @@ static void close_after(struct proxy_conn *c, uint64_t ms)
 	timer_wheel_arm(&c->proxy->deadlines, &c->deadline, clock_ms(c->proxy->io->clock) + ms);
 }
 
+static void take_slot(struct proxy_conn *c)
+{
+	c->counted = true;
+	c->proxy->io->n_unadmitted++;
+	io_socket_opened(c->proxy->io);
+}
+
 static void release_slot(struct proxy_conn *c)
 {
-	if (c->counted)
-		io_socket_closed(c->proxy->io);
+	if (!c->counted)
+		return;
 	c->counted = false;
+	c->proxy->io->n_unadmitted--;
+	io_socket_closed(c->proxy->io);
 }
 
 static void close_conn(struct proxy_conn *c)
@@ -350,8 +359,7 @@ void tls_proxy_accept(struct tls_proxy *proxy, int fd, const struct sockaddr_in6
 	}
 	c->addr = *client;
 	list_init(&c->deadline.link);
-	c->counted = true;
-	io_socket_opened(proxy->io);
+	take_slot(c);
 	close_after(c, IO_HEADER_TIMEOUT_MS);
 	list_append(&proxy->conns, &c->link);
 	sched_add(&proxy->io->sched, &c->sched, &proxy_sched_ops,
@@ -411,8 +419,7 @@ void tls_proxy_backend_closed(struct tls_proxy *proxy, int backend_fd)
 
 	if (!c)
 		return;
-	c->counted = true;
-	io_socket_opened(proxy->io);
+	take_slot(c);
 	if (list_empty(&c->deadline.link))
 		close_after(c, IO_BODY_TIMEOUT_MS);
 }

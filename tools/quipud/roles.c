@@ -218,7 +218,7 @@ static void update_gauges(void *arg)
 	struct node_info ni;
 	unsigned cut = 0;
 
-	gauges_update(r->env.node, r->env.conf, is_ready(arg));
+	gauges_update(r->env.node, r->env.conf, is_ready(arg) && !gi.full);
 	metric_set(M_STUCK_LOOPS, gi.stuck_loops);
 	metric_set(M_PEER_CERT_SECONDS, seconds_until_expiry(peer_cert_expiry(r), now_s));
 	metric_set(M_GATEWAY_CERT_SECONDS, seconds_until_expiry(gi.cert_expires_s, now_s));

@@ -43,7 +43,7 @@ def closed_within(s, timeout):
 
 @pytest.mark.parametrize("tls", [False, True])
 def test_full_gateway_is_alive_but_not_ready(work_dir, tls):
-    settings = ["gateway.max_connections=5"]
+    settings = ["gateway.max_connections=5", "gateway.reject_delay=10s"]
     if tls:
         certs.ca(work_dir)
         certs.leaf(work_dir, "web", "localhost", addresses=["127.0.0.1"])
@@ -51,22 +51,39 @@ def test_full_gateway_is_alive_but_not_ready(work_dir, tls):
         context = ssl.create_default_context(cafile=work_dir / "ca.crt")
     node = Node(work_dir / "data", settings).start()
 
-    def request(path):
-        s = stack.enter_context(context.wrap_socket(connect(node), server_hostname="localhost")
-                                if tls else connect(node))
+    def request(path, s=None):
+        s = s or connect(node)
+        s = stack.enter_context(context.wrap_socket(s, server_hostname="localhost") if tls else s)
         return s, int(get(s, path).split()[1])
+
+    def wait_for_connections(count):
+        until(lambda: node.admin("stats")["stats"]["connections"] == count, f"{count} connections")
 
     try:
         with contextlib.ExitStack() as stack:
-            until(lambda: node.admin("stats")["stats"]["connections"] == 0, "no connections")
-            clients = [request(b"/readyz") for _ in range(5)]
+            wait_for_connections(0)
+            # Connections in the spare slots do not displace the earlier ones.
+            burst = [stack.enter_context(connect(node)) for _ in range(13)]
+            wait_for_connections(13)
+            clients = [request(b"/readyz", s) for s in burst[:5]]
+            for s in burst[5:]:
+                s.close()
+            wait_for_connections(5)
             assert [status for _, status in clients] == [200] * 5
             for path, status in [(b"/livez", 200), (b"/metrics", 200), (b"/readyz", 503)] * 5:
                 probe, actual = request(path)
                 assert actual == status and closed_within(probe, WAIT_S)
                 probe.close()
             assert get(clients[0][0], b"/readyz").startswith(b"HTTP/1.1 200")
-            until(lambda: node.admin("stats")["stats"]["connections"] == 5, "the probes' end")
+            assert node.admin("stats")["stats"]["ready"] == 0
+            # Rejections beyond the hundredth are normally delayed, which would occupy the slots.
+            for _ in range(200):
+                with pytest.raises((IndexError, OSError)):  # there is no response
+                    request(b"/v1/account")
+                probe, status = request(b"/livez")
+                assert status == 200 and closed_within(probe, WAIT_S)
+                probe.close()
+            wait_for_connections(5)
             # Only eight connections may exceed the limit, so the last one is closed at once.
             silent = [stack.enter_context(connect(node)) for _ in range(9)]
             assert select.select(silent, [], [], WAIT_S)[0] == silent[-1:]
@@ -110,7 +127,7 @@ def test_clients_cannot_exhaust_the_file_descriptors(work_dir):
     # A checkpoint that cannot open a file is fatal, so descriptors are reserved for storage.
     node = Node(work_dir / "data", ["shards.count=1", "checkpoint.age=1s",
                                     "store.segment_size=64KiB", "journal.file_size=64MiB"],
-                wrap=["sh", "-c", 'ulimit -n 300; exec "$@"', "sh"]).start()
+                wrap=["sh", "-c", 'ulimit -n 324; exec "$@"', "sh"]).start()
     sockets = []
 
     def checkpoints():
@@ -122,7 +139,7 @@ def test_clients_cannot_exhaust_the_file_descriptors(work_dir):
 
         async def scenario():
             await a.connect(node.address)
-            for _ in range(320):
+            for _ in range(340):
                 sockets.append(socket.create_connection((node.host, node.port), 30))
             before = checkpoints()
             for _ in range(100):
@@ -132,10 +149,10 @@ def test_clients_cannot_exhaust_the_file_descriptors(work_dir):
 
         before = run(scenario())
         until(lambda: checkpoints() > before, "a checkpoint")
-        assert len(list(files.iterdir())) < 300
+        assert len(list(files.iterdir())) < 324
         assert len(list((work_dir / "data/shards/0000-1/seg").glob("*.seg"))) > 3
         # The oldest silent connections are evicted, and the newest were refused.
-        assert get(sockets[64]).startswith(b"HTTP/1.1 200")
+        assert get(sockets[64], b"/readyz").startswith(b"HTTP/1.1 200")
     finally:
         for s in sockets:
             s.close()
