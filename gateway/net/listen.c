@@ -49,7 +49,7 @@ static void admit_socket(void *arg, int fd, const struct sockaddr_in6 *sa)
 	int one = 1, unsent_max = KERNEL_UNSENT_MAX;
 
 	/* A PROXY header may have revealed that a spare slot went to a public client. */
-	if (io_is_full(l->io) && !ipaddr_is_private(client)) {
+	if (io_slots_used(l->io) >= l->io->max_slots && !ipaddr_is_private(client)) {
 		reject_socket(fd);
 		return;
 	}

@@ -77,12 +77,14 @@ def test_full_gateway_is_alive_but_not_ready(work_dir, tls):
             assert get(clients[0][0], b"/readyz").startswith(b"HTTP/1.1 200")
             assert node.admin("stats")["stats"]["ready"] == 0
             # Rejections beyond the hundredth are normally delayed, which would occupy the slots.
-            for _ in range(200):
+            for i in range(200):
                 with pytest.raises((IndexError, OSError)):  # there is no response
                     request(b"/v1/account")
                 probe, status = request(b"/livez")
                 assert status == 200 and closed_within(probe, WAIT_S)
                 probe.close()
+                # An idle connection would time out on a slow machine.
+                assert get(clients[i % 5][0]).startswith(b"HTTP/1.1 200")
             wait_for_connections(5)
             # Only eight connections may exceed the limit, so the last one is closed at once.
             silent = [stack.enter_context(connect(node)) for _ in range(9)]

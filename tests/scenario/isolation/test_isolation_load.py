@@ -262,7 +262,7 @@ def test_one_address_cannot_keep_all_connection_slots(start, connect):
         read_response(sockets[-1])
     until(lambda: len(readable(sockets)) >= 20, "free connection slots", 15)
     assert not readable([own])
-    assert read_response(connect(node, header("GET /livez")))[0] == 200
+    assert read_response(connect(node, header("GET /readyz")))[0] == 200
 
 
 def test_silent_connections_are_evicted(start, connect):

@@ -200,6 +200,15 @@ def test_the_proxy_protocol_supplies_the_client_address(start, tls):
     node.process.wait_line("event=proxy_header_invalid")
 
 
+def test_public_clients_behind_a_proxy_get_no_probe_slot(start):
+    node = start("gateway.proxy_protocol=yes", "gateway.max_connections=1")
+    with connect(node) as first:
+        first.sendall(proxy_header("8.8.8.8"))
+        assert request(first, "/readyz")[0] == 200
+        assert get(node, "/livez", prefix=proxy_header("8.8.4.4")) == CLOSED
+        assert get(node, "/livez", prefix=proxy_header("10.1.1.1")) == 200
+
+
 def test_a_proxy_header_may_arrive_in_pieces(start):
     node = start("gateway.proxy_protocol=yes")
     header = proxy_header("10.1.1.1")
