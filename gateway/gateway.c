@@ -269,7 +269,7 @@ int gateway_listen(struct gateway *g, struct err *e)
 	struct listener_config config = { .setting = "gateway.listen",
 					  .address = text,
 					  .proxy_protocol = g->conf->gateway.proxy_protocol,
-					  .spare_slots = IO_PROBE_SLOTS };
+					  .probe_slots = IO_PROBE_SLOTS };
 	int rv = listener_open(&g->listener, &g->io, &config, &g->admit, on_accepted, g, e);
 
 	if (rv)

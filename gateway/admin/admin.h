@@ -51,7 +51,7 @@ struct admin_env {
 	int (*rotate_audit_key)(void *arg, struct err *e);
 	void (*stop)(void *arg);
 	bool (*is_stopping)(void *arg);
-	bool (*is_ready)(void *arg); /* as in /readyz */
+	bool (*is_ready)(void *arg); /* as in /readyz, but ignoring gateway.max_connections */
 	void (*update_gauges)(void *arg);
 	void *arg;
 };

@@ -253,8 +253,8 @@ uint64_t http_rejection_delay_ms(struct http_req *r)
 	uint64_t client = http_client(r), now_ms = http_now_ms(r);
 	uint64_t delay_ms = r->env->conf->gateway.reject_delay_ms;
 
-	/* The few slots over the limit must become free for the next probe. */
-	if (r->reservation->delayed || !delay_ms || r->conn->over_limit ||
+	/* The few probe slots must become free for the next probe. */
+	if (r->reservation->delayed || !delay_ms || r->conn->in_probe_slot ||
 	    !rate_limit_take(r->env->limits, &prompt_rejections, &client, sizeof client, now_ms,
 			     NULL))
 		return 0;

@@ -230,10 +230,11 @@ static bool reject_while_starting(struct http_req *r, const char *path)
 }
 
 /* Only /readyz receives the error. Other requests end without a response, as at the listener,
- * so that a proxy can try another gateway. It would pass a 503 on to its client. */
-static bool reject_over_limit(struct http_req *r, const char *path)
+ * so that a proxy can try another gateway. It would pass a 503 on to its client. The metrics
+ * still record the 503, because the request has failed. */
+static bool reject_in_probe_slot(struct http_req *r, const char *path)
 {
-	if (!r->conn->over_limit || !strcmp(path, "/livez") || !strcmp(path, "/metrics"))
+	if (!r->conn->in_probe_slot || !strcmp(path, "/livez") || !strcmp(path, "/metrics"))
 		return false;
 	http_problem(r, 503, "unavailable", "The server is full",
 		     "this process has reached gateway.max_connections");
@@ -284,7 +285,7 @@ void http_process_header(struct http_req *r)
 		return;
 	}
 	sample_request(r);
-	if (reject_over_limit(r, url) || reject_while_starting(r, url) || !check_body_headers(r))
+	if (reject_in_probe_slot(r, url) || reject_while_starting(r, url) || !check_body_headers(r))
 		r->conn->close = true;
 	else if (http_is_token_route(r->route) && !http_authenticate(r))
 		/* Do not read the body of an unauthenticated request. */

@@ -92,8 +92,8 @@ void http_conn_init(struct http_conn *conn, struct http *h, const struct http_tr
 	http_set_deadline(conn, clock_ms(io->clock) + IO_HEADER_TIMEOUT_MS);
 	list_append(&h->conns->list, &conn->link);
 	h->conns->count++;
-	conn->over_limit = io_is_full(io);
-	io->n_unadmitted += conn->over_limit;
+	conn->in_probe_slot = io_is_full(io);
+	io->n_unadmitted += conn->in_probe_slot;
 	io_socket_opened(io);
 }
 
@@ -107,7 +107,7 @@ void http_conn_release(struct http_conn *conn)
 	list_remove(&conn->timer.link);
 	sched_remove(&h->env->io->sched, &conn->sched);
 	h->conns->count--;
-	h->env->io->n_unadmitted -= conn->over_limit;
+	h->env->io->n_unadmitted -= conn->in_probe_slot;
 	io_socket_closed(h->env->io);
 }
 
@@ -124,7 +124,7 @@ struct http_req *http_request_begin(struct http_conn *conn, const char *target)
 	struct http_req *r = &open->req;
 
 	conn->req = r;
-	conn->close = conn->over_limit;
+	conn->close = conn->in_probe_slot;
 	conn->upgraded = NULL;
 	open->magic = REQUEST_MAGIC;
 	list_init(&open->timer.link);

@@ -44,7 +44,7 @@ struct http_conn {
 	int fd;		      /* the socket, or -1 if the transport does not allow direct I/O */
 	struct in6_addr peer; /* the TCP peer, or the source in the PROXY header */
 	bool charged;	      /* http_admit_proxied() has counted it against a client's limit */
-	bool over_limit;      /* it occupies one of IO_PROBE_SLOTS */
+	bool in_probe_slot;   /* it arrived when the gateway was full; see IO_PROBE_SLOTS */
 	uint64_t deadline_ms; /* when the connection times out, or UINT64_MAX */
 	struct wheel_timer timer;
 	struct http_req *req;	   /* the open request, or NULL */

@@ -26,7 +26,7 @@ struct io_context {
 	struct rand *rand;
 	struct scheduler sched;
 	uint32_t n_sockets;	       /* open client connections */
-	uint32_t n_unadmitted;	       /* of those, in the PROXY or TLS layer, or over the limit */
+	uint32_t n_unadmitted;	       /* of those, in the PROXY or TLS layer or in a probe slot */
 	atomic_uint n_on_other_loops;  /* open connections that were passed to gateway loops */
 	uint32_t reserved_fds;	       /* other descriptors held for clients, such as media files */
 	uint32_t max_slots;	       /* limit of io_slots_used(); may fall at any time */

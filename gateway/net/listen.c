@@ -48,7 +48,7 @@ static void admit_socket(void *arg, int fd, const struct sockaddr_in6 *sa)
 	const struct in6_addr *client = &sa->sin6_addr;
 	int one = 1, unsent_max = KERNEL_UNSENT_MAX;
 
-	/* A PROXY header may have revealed that a spare slot went to a public client. */
+	/* A PROXY header may have revealed that a probe slot went to a public client. */
 	if (io_slots_used(l->io) >= l->io->max_slots && !ipaddr_is_private(client)) {
 		reject_socket(fd);
 		return;
@@ -70,9 +70,9 @@ static void on_accepted(struct listener *l, int fd, const struct sockaddr *sa)
 {
 	struct sockaddr_in6 peer = { .sin6_family = AF_INET6,
 				     .sin6_addr = ipaddr_from_sockaddr(sa) };
-	uint64_t spare = ipaddr_is_private(&peer.sin6_addr) ? l->config.spare_slots : 0;
+	uint64_t probe_slots = ipaddr_is_private(&peer.sin6_addr) ? l->config.probe_slots : 0;
 
-	if (io_slots_used(l->io) >= l->io->max_slots + spare)
+	if (io_slots_used(l->io) >= l->io->max_slots + probe_slots)
 		reject_socket(fd);
 	else if (l->config.proxy_protocol &&
 		 cidr_list_contains(&l->admit->trusted, &peer.sin6_addr))

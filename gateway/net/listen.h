@@ -12,7 +12,7 @@ struct listener_config {
 	const char *setting;  /* the name of the setting, for error messages */
 	const char *address;  /* its value: host:port */
 	bool proxy_protocol;  /* trusted proxies send a PROXY header */
-	uint32_t spare_slots; /* beyond the connection limit, for peers in private networks */
+	uint32_t probe_slots; /* beyond the connection limit, for peers in private networks */
 };
 
 /* Starts listening and passes each admitted socket to `next`. Borrows `io` and `admit` until

@@ -41,56 +41,89 @@ def closed_within(s, timeout):
     return True
 
 
-@pytest.mark.parametrize("tls", [False, True])
-def test_full_gateway_is_alive_but_not_ready(work_dir, tls):
-    settings = ["gateway.max_connections=5", "gateway.reject_delay=10s"]
-    if tls:
+class SmallGateway:
+    """Opens connections to a node that admits five, and closes them with `stack`."""
+
+    LIMIT, PROBE_SLOTS = 5, 8
+
+    def __init__(self, node, tls, stack):
+        self.node, self.tls, self.stack = node, tls, stack
+
+    def open_silent(self, count):
+        return [self.stack.enter_context(connect(self.node)) for _ in range(count)]
+
+    def request(self, path, s=None):
+        """Returns the socket, and the status of the response or None if there is no response."""
+        s = s or self.open_silent(1)[0]
+        if self.tls and not isinstance(s, ssl.SSLSocket):
+            s = self.stack.enter_context(self.tls.wrap_socket(s, server_hostname="localhost"))
+        try:
+            response = get(s, path)
+        except (ConnectionError, ssl.SSLEOFError):
+            return s, None
+        return s, int(response.split()[1]) if response else None
+
+    def probe(self, path):
+        """Returns the status of a request, after which the server must close the connection."""
+        s, status = self.request(path)
+        with s:
+            assert status is None or closed_within(s, WAIT_S)
+        return status
+
+    def wait_for_connections(self, count):
+        until(lambda: self.node.admin("stats")["stats"]["connections"] == count,
+              f"{count} connections")
+
+    def fill(self):
+        clients = [self.request(b"/readyz") for _ in range(self.LIMIT)]
+        assert [status for _, status in clients] == [200] * self.LIMIT
+        return [s for s, _ in clients]
+
+
+@pytest.fixture(params=["plain", "tls"])
+def small(request, work_dir):
+    settings = [f"gateway.max_connections={SmallGateway.LIMIT}", "gateway.reject_delay=10s"]
+    tls = None
+    if request.param == "tls":
         certs.ca(work_dir)
         certs.leaf(work_dir, "web", "localhost", addresses=["127.0.0.1"])
         settings += [f"gateway.tls_cert={work_dir}/web.crt", f"gateway.tls_key={work_dir}/web.key"]
-        context = ssl.create_default_context(cafile=work_dir / "ca.crt")
+        tls = ssl.create_default_context(cafile=work_dir / "ca.crt")
     node = Node(work_dir / "data", settings).start()
+    with contextlib.ExitStack() as stack:
+        stack.callback(node.finish)
+        gateway = SmallGateway(node, tls, stack)
+        gateway.wait_for_connections(0)
+        yield gateway
 
-    def request(path, s=None):
-        s = s or connect(node)
-        s = stack.enter_context(context.wrap_socket(s, server_hostname="localhost") if tls else s)
-        return s, int(get(s, path).split()[1])
 
-    def wait_for_connections(count):
-        until(lambda: node.admin("stats")["stats"]["connections"] == count, f"{count} connections")
+def test_full_gateway_is_alive_but_not_ready(small):
+    clients = small.fill()
+    assert [small.probe(path) for path in (b"/livez", b"/metrics", b"/readyz")] == [200, 200, 503]
+    assert small.node.admin("stats")["stats"]["ready"] == 0
+    assert small.request(b"/readyz", clients[0])[1] == 200
 
-    try:
-        with contextlib.ExitStack() as stack:
-            wait_for_connections(0)
-            # Connections in the spare slots do not displace the earlier ones.
-            burst = [stack.enter_context(connect(node)) for _ in range(13)]
-            wait_for_connections(13)
-            clients = [request(b"/readyz", s) for s in burst[:5]]
-            for s in burst[5:]:
-                s.close()
-            wait_for_connections(5)
-            assert [status for _, status in clients] == [200] * 5
-            for path, status in [(b"/livez", 200), (b"/metrics", 200), (b"/readyz", 503)] * 5:
-                probe, actual = request(path)
-                assert actual == status and closed_within(probe, WAIT_S)
-                probe.close()
-            assert get(clients[0][0], b"/readyz").startswith(b"HTTP/1.1 200")
-            assert node.admin("stats")["stats"]["ready"] == 0
-            # Rejections beyond the hundredth are normally delayed, which would occupy the slots.
-            for i in range(200):
-                with pytest.raises((IndexError, OSError)):  # there is no response
-                    request(b"/v1/account")
-                probe, status = request(b"/livez")
-                assert status == 200 and closed_within(probe, WAIT_S)
-                probe.close()
-                # An idle connection would time out on a slow machine.
-                assert get(clients[i % 5][0]).startswith(b"HTTP/1.1 200")
-            wait_for_connections(5)
-            # Only eight connections may exceed the limit, so the last one is closed at once.
-            silent = [stack.enter_context(connect(node)) for _ in range(9)]
-            assert select.select(silent, [], [], WAIT_S)[0] == silent[-1:]
-    finally:
-        node.finish()
+
+def test_connections_in_probe_slots_do_not_displace_earlier_ones(small):
+    burst = small.open_silent(small.LIMIT + small.PROBE_SLOTS)
+    small.wait_for_connections(len(burst))
+    assert [small.request(b"/readyz", s)[1] for s in burst[:small.LIMIT]] == [200] * small.LIMIT
+
+
+def test_refused_requests_do_not_occupy_the_probe_slots(small):
+    clients = small.fill()
+    # Rejections beyond the hundredth are normally delayed.
+    for i in range(200):
+        assert small.probe(b"/v1/account") is None
+        assert small.probe(b"/livez") == 200
+        # An idle connection would time out on a slow machine.
+        assert small.request(b"/livez", clients[i % small.LIMIT])[1] == 200
+
+
+def test_probe_slots_are_limited(small):
+    small.fill()
+    silent = small.open_silent(small.PROBE_SLOTS + 1)
+    assert select.select(silent, [], [], WAIT_S)[0] == silent[-1:]
 
 
 def test_connection_count_is_limited(work_dir):

@@ -269,6 +269,7 @@ def test_silent_connections_are_evicted(start, connect):
     node = start("gateway.max_connections=160")
     sockets = [connect(node) for _ in range(160)]
     until(lambda: len(readable(sockets)) >= 20, "free connection slots", 15)
+    assert read_response(connect(node, header("GET /readyz")))[0] == 200
     metrics = read_response(connect(node, header("GET /metrics")))[1]
     assert b'quipu_connections_evicted_total{resource="connections"}' in metrics
 
