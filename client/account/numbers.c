@@ -18,7 +18,7 @@
 #define MINUTE_US (60 * 1000000ull)
 #define HOUR_MS 3600000ull
 #define RECHECK_MS (7 * 24 * HOUR_MS)
-#define REPEAT_MS (24 * HOUR_MS) /* before a refuted claim causes another lookup */
+#define REPEAT_MS (24 * HOUR_MS) /* before a message's refuted claim causes another lookup */
 #define ACCOUNT_BURST 3		 /* lookups that one account can cause; one more per hour */
 
 /* The causes of lookups, most urgent first. Their rates leave most of the server's daily limit of
@@ -114,20 +114,25 @@ static bool is_correspondent(struct quipu *q, uint64_t account)
 	return s.answered || contacts_is_saved(q, account);
 }
 
-/* A claim of no number causes a lookup of the proven one. Returns true if *r has changed. */
-static bool note_claim(struct quipu *q, struct number_record *r, uint64_t number)
+static uint64_t valid_number(uint64_t number)
 {
 	char e164[QUIPU_NUMBER_SIZE];
 
-	if (!number_format(e164, number))
-		number = 0;
-	if (number == r->claimed && (r->pending || number == r->proven ||
-				     clock_wall_ms(q->clock) - r->checked_ms < REPEAT_MS))
-		return false;
+	return number_format(e164, number) ? number : 0;
+}
+
+/* A claim of no number causes a lookup of the proven one. */
+static void set_claim(struct quipu *q, struct number_record *r, uint64_t number)
+{
 	r->claimed = number;
 	r->pending = number != r->proven;
 	q->numbers->scan_us = 0;
-	return true;
+}
+
+static bool repeats_claim(struct quipu *q, const struct number_record *r, uint64_t number)
+{
+	return number == r->claimed && (r->pending || number == r->proven ||
+					clock_wall_ms(q->clock) - r->checked_ms < REPEAT_MS);
 }
 
 static uint64_t number_to_check(const struct number_record *r)
@@ -203,7 +208,9 @@ static void adopt_shared_numbers(struct quipu *q)
 		if (account == q->account || is_group_id(account) || shared == r.shared)
 			continue;
 		r.shared = shared;
-		note_claim(q, &r, shared);
+		/* Even a refuted claim awaits a new lookup before inspect_record() overwrites it.
+		 * Otherwise, devices with different results would overwrite each other for ever. */
+		set_claim(q, &r, valid_number(shared));
 		number_record_store(q, account, &r);
 	}
 	buf_release(&accounts);
@@ -308,6 +315,7 @@ static void on_delivery(struct quipu *q, const struct delivery_event *ev, const 
 {
 	struct numbers *n = q->numbers;
 	struct number_record r;
+	uint64_t number;
 
 	if (ev->type == DELIVERY_EV_STATE && ev->state == DELIVERY_LIVE)
 		n->backoff.until_us = 0;
@@ -318,8 +326,11 @@ static void on_delivery(struct quipu *q, const struct delivery_event *ev, const 
 	n->last_sender = ev->record->from;
 	n->last_claim = c->number;
 	r = number_record_load(q, n->last_sender);
-	if (note_claim(q, &r, c->number))
-		number_record_store(q, n->last_sender, &r);
+	number = valid_number(c->number);
+	if (repeats_claim(q, &r, number))
+		return;
+	set_claim(q, &r, number);
+	number_record_store(q, n->last_sender, &r);
 }
 
 static void on_sessions(struct quipu *q, const struct sessions_event *ev)

@@ -138,6 +138,37 @@ static void number_from_another_device_is_only_a_claim(void **state)
 	assert_string_equal(shown(BOB), "");
 }
 
+/* Another device keeps writing `theirs`, while each lookup of FIRST here leads to `holder`. */
+static void disagree_about_bob(const char *theirs, uint64_t holder)
+{
+	assert_int_equal(quipu_set_contact(f.q, BOB, "", NULL), 0);
+	quipu_connect(f.q);
+	runtime_fixture_go_live(&f);
+	answer_lookup(FIRST, holder, 0);
+	runtime_fixture_advance(&f, 1);
+	for (unsigned round = 0; round < 3; round++) {
+		share_number(BOB, theirs);
+		assert_int_equal(number_in_account_state(f.q, BOB), number_parse(theirs));
+		answer_lookup(FIRST, holder, BOB);
+		numbers_on_check_ended(f.q, false);
+		runtime_fixture_advance(&f, 1);
+		assert_int_equal(number_in_account_state(f.q, BOB),
+				 holder ? number_parse(FIRST) : 0);
+	}
+}
+
+static void shared_number_is_withdrawn_only_after_a_lookup(void **state)
+{
+	(void)state;
+	disagree_about_bob(FIRST, 0);
+}
+
+static void withdrawn_number_is_shared_again_only_after_a_lookup(void **state)
+{
+	(void)state;
+	disagree_about_bob("", BOB);
+}
+
 static void changed_hidden_and_reassigned_numbers_disappear(void **state)
 {
 	(void)state;
@@ -263,6 +294,8 @@ int main(void)
 		T(claimed_number_is_shown_only_after_its_proof),
 		T(invalid_claims_and_those_in_groups_are_ignored),
 		T(number_from_another_device_is_only_a_claim),
+		T(shared_number_is_withdrawn_only_after_a_lookup),
+		T(withdrawn_number_is_shared_again_only_after_a_lookup),
 		T(changed_hidden_and_reassigned_numbers_disappear),
 		T(number_expires_if_the_server_refuses_new_proofs),
 		T(own_number_goes_to_no_group_and_only_while_discoverable),
