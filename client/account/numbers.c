@@ -91,7 +91,10 @@ static void check_own_number(struct quipu *q)
 	char e164[QUIPU_NUMBER_SIZE];
 	bool listed = monitor_get_number(q, e164);
 
-	registered = sessions_is_primary(q->sessions) ? number_parse(e164) : 0;
+	/* Once a transfer of the role has begun, the next device may have changed the number. */
+	registered = sessions_is_primary(q->sessions) && !sessions_next_primary(q->sessions) ?
+			     number_parse(e164) :
+			     0;
 	if (registered && registered != number)
 		write_shared(q, q->account, number = registered);
 	q->numbers->own_claim = number && !own_number_is_hidden(q, listed) ? number : 0;

@@ -226,6 +226,34 @@ static void own_number_goes_to_no_group_and_only_while_discoverable(void **state
 	assert_int_equal(revealed_to(BOB), 0);
 }
 
+static void primary_device_stops_sharing_its_number_when_it_hands_over_the_role(void **state)
+{
+	struct buf offer = BUF_INIT;
+	struct sessions_peer_info own;
+	struct device_identity next;
+	struct devlist list;
+	uint8_t proof[64];
+
+	(void)state;
+	identity_generate(&next, SUITES_ALL, &f.rand);
+	AZ(runtime_enter(f.q, 0, NULL));
+	monitor_restart(f.q, FIRST);
+	sessions_get_peer(f.q->sessions, ME, &own);
+	devlist_prove(proof, ME, own.aik, next.auth.public, &next.ik);
+	AZ(sessions_add_device(f.q->sessions, 2, next.ik.public, next.auth.public, proof, NULL));
+	AZ(runtime_leave(f.q, 0, NULL));
+	share_number(ME, SECOND);
+	assert_string_equal(shown(ME), FIRST);
+
+	AZ(runtime_enter(f.q, 0, NULL));
+	AZ(sessions_offer_role(f.q->sessions, 2, bytes_text(""), &list, &offer, NULL));
+	AZ(sessions_commit_offer(f.q->sessions, &list, NULL));
+	AZ(runtime_leave(f.q, 0, NULL));
+	share_number(ME, SECOND);
+	assert_string_equal(shown(ME), SECOND);
+	buf_release(&offer);
+}
+
 static void another_device_cannot_reveal_a_number_that_the_server_hides(void **state)
 {
 	struct buf cache = BUF_INIT;
@@ -299,6 +327,7 @@ int main(void)
 		T(changed_hidden_and_reassigned_numbers_disappear),
 		T(number_expires_if_the_server_refuses_new_proofs),
 		T(own_number_goes_to_no_group_and_only_while_discoverable),
+		T(primary_device_stops_sharing_its_number_when_it_hands_over_the_role),
 		T(another_device_cannot_reveal_a_number_that_the_server_hides),
 		T(unknown_setting_is_rejected),
 		T(contact_needs_no_name),
