@@ -151,6 +151,13 @@ const struct crdt *account_state_get(struct session_manager *m)
 
 /* ---- merging --------------------------------------------------------------------------- */
 
+static int fail_full(struct err *e)
+{
+	return err_set(e, ERR_FULL,
+		       "cannot update account state: the size limit for labels and "
+		       "conversation settings is reached");
+}
+
 /* Stores the merged document, or reverts the merge if the document has become too large. */
 static int store_or_revert(struct session_manager *m, struct err *e)
 {
@@ -162,9 +169,7 @@ static int store_or_revert(struct session_manager *m, struct err *e)
 	if (b.len > CRDT_MAX) {
 		crdt_release(&m->account->merged);
 		load_document(&m->account->merged, &m->rows, m->cfg.vault, NULL);
-		rv = err_set(e, ERR_FULL,
-			     "cannot update account state: the size limit for labels and "
-			     "conversation settings is reached");
+		rv = fail_full(e);
 	} else {
 		store_document(m, &b);
 	}
@@ -325,6 +330,27 @@ static int send_delta(struct session_manager *m, uint64_t to, struct content *c,
 	return rv ? rv : commit_rv;
 }
 
+/* A delta that does not fit would be visible only until it is settled. The user's change would then
+ * vanish, and a module that maintains an entry would send it again for ever. */
+static bool delta_fits(const struct session_manager *m, struct bytes delta)
+{
+	const uint8_t mid[CRDT_TAG] = { 0 };
+	struct buf b = BUF_INIT;
+	struct crdt trial;
+	bool fits;
+
+	crdt_init(&trial);
+	crdt_merge(&trial, &m->account->merged);
+	crdt_apply(&trial, delta.data, delta.len, delivery_lamport(m->engine) + 1, m->cfg.device,
+		   mid, NULL);
+	buf_reserve(&b, 4096);
+	crdt_encode(&trial, &b);
+	fits = b.len <= CRDT_MAX;
+	prim_wipe_buf(&b);
+	crdt_release(&trial);
+	return fits;
+}
+
 int account_state_update(struct session_manager *m, const struct crdt *delta, struct err *e)
 {
 	struct client_store *store = m->cfg.store;
@@ -346,7 +372,8 @@ int account_state_update(struct session_manager *m, const struct crdt *delta, st
 		rv = rv ? rv : commit_rv;
 	} else {
 		c.data = buf_bytes(&b);
-		rv = send_delta(m, m->cfg.account, &c, c.data, &seq, e);
+		rv = delta_fits(m, c.data) ? send_delta(m, m->cfg.account, &c, c.data, &seq, e) :
+					     fail_full(e);
 	}
 	if (!rv)
 		report_read_markers(m, sessions_now_ms(m));

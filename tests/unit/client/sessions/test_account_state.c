@@ -197,6 +197,34 @@ static void large_document_is_written_atomically(void **state)
 	}
 }
 
+static void change_that_does_not_fit_is_rejected_before_it_is_sent(void **state)
+{
+	struct sessions_fixture *f = *state;
+	struct session_manager *m = f->devices[0].sessions;
+	char text[CRDT_KEY_MAX + 1];
+	unsigned added = 0, batch = 256;
+	struct crdt c;
+
+	while (batch) {
+		crdt_init(&c);
+		for (unsigned i = 0; i < batch; i++) {
+			snprintf(text, sizeof text, "%0*u", CRDT_KEY_MAX, added + i);
+			crdt_add(&c, CRDT_LABEL, bytes_text(text));
+		}
+		if (account_state_update(m, &c, NULL) == ERR_FULL) {
+			assert_int_equal(delivery_outbox_len(f->devices[0].client), 0);
+			batch /= 2;
+		} else {
+			added += batch;
+		}
+		crdt_release(&c);
+		fixture_advance_ms(f, 1000);
+		assert_int_equal(account_state_get(m)->n, added);
+	}
+	assert_in_range(added, CRDT_MAX / (2 * CRDT_KEY_MAX), CRDT_MAX / CRDT_KEY_MAX);
+	assert_same_state(f, 0, 1);
+}
+
 static void random_change(struct sessions_fixture *f, unsigned i, struct rand *rng)
 {
 	char text[2] = { (char)('a' + rand_below(rng, 3)), 0 };
@@ -354,6 +382,8 @@ int main(void)
 			single_device_state_is_local_until_a_device_is_linked, setup, teardown),
 		cmocka_unit_test_setup_teardown(large_document_is_written_atomically, setup,
 						teardown),
+		cmocka_unit_test_setup_teardown(
+			change_that_does_not_fit_is_rejected_before_it_is_sent, setup, teardown),
 		cmocka_unit_test_setup_teardown(state_converges_despite_crashes_and_lost_acks,
 						setup, teardown),
 		cmocka_unit_test_setup_teardown(a_snapshot_cannot_exhaust_the_clock, setup,
