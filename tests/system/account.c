@@ -79,9 +79,9 @@ void account_register(struct device *d)
 		violation("%s has registered the number again, and obtained another account",
 			  d->name);
 	u->id = quipu_account(d->q)->id;
-	u->primary = u->registered = d;
+	u->primary = d;
 	if (!u->recovery_key)
-		u->profile_name = d->name;
+		u->registered = d;
 	d->linked_by = NULL;
 	mark_joined(d);
 }
@@ -98,8 +98,7 @@ struct device *account_new_scripted(bool with_prekeys)
 	}
 	request_and_submit_code(d);
 	d->user->id = quipu_account(d->q)->id;
-	d->user->primary = d;
-	d->user->profile_name = d->name;
+	d->user->primary = d->user->registered = d;
 	AN(d->user->id);
 	return d;
 }

@@ -42,8 +42,7 @@ struct user {
 	char number[QUIPU_NUMBER_SIZE];
 	uint64_t id;		   /* 0 until the account is registered */
 	struct device *primary;	   /* NULL until then */
-	struct device *registered; /* the first primary device since the latest registration */
-	const char *profile_name;  /* that of the device that has registered its identity */
+	struct device *registered; /* it has created the current identity, which a restore keeps */
 	/* Only the workload that created this user acts for it, and its devices are not checked. */
 	bool scripted;
 	bool busy;		  /* a task is changing the account's devices */
