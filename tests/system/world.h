@@ -40,9 +40,10 @@
 struct user {
 	unsigned index;
 	char number[QUIPU_NUMBER_SIZE];
-	uint64_t id;		   /* 0 until the account is registered */
-	struct device *primary;	   /* NULL until then */
-	struct device *registered; /* it has created the current identity, which a restore keeps */
+	uint64_t id;		/* 0 until the account is registered */
+	struct device *primary; /* NULL until then */
+	/* It has created the current identity. Restoring the account's backup does not change that. */
+	struct device *registered;
 	/* Only the workload that created this user acts for it, and its devices are not checked. */
 	bool scripted;
 	bool busy;		  /* a task is changing the account's devices */
@@ -119,6 +120,7 @@ struct message {
 	bool cancelled; /* quipu_cancel_message() has succeeded */
 	bool predates_restore;
 	bool pending_at_restore; /* so its sender may repeat it with another time */
+	bool repetition_lost;	 /* it was repeated after that, and a further restore followed */
 	bool withdrawn;	   /* the sender has cancelled or deleted it, so its text may be gone */
 	bool control_lost; /* a control message for it was reported as not resent, with cause */
 	/* The latest state that the sender has seen. */

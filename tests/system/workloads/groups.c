@@ -95,6 +95,7 @@ static void begin_leaving(struct group *g, struct user *u)
 {
 	g->members &= ~BIT(u);
 	g->departed |= BIT(u);
+	g->join_lost &= ~BIT(u);
 	FOR_MESSAGES(m)
 		if (group_of(m) == g && m->delivery == QUIPU_DELIVERY_PENDING)
 			m->departed |= BIT(u);
