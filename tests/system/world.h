@@ -42,7 +42,7 @@ struct user {
 	char number[QUIPU_NUMBER_SIZE];
 	uint64_t id;		/* 0 until the account is registered */
 	struct device *primary; /* NULL until then */
-	/* It has created the current identity. Restoring the account's backup does not change that. */
+	/* It has created the current identity, which survives in the account's backup. */
 	struct device *registered;
 	/* Only the workload that created this user acts for it, and its devices are not checked. */
 	bool scripted;
