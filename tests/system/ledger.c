@@ -348,11 +348,10 @@ bool message_may_keep_first_place(const struct message *m, const struct device *
 	return m->predates_restore && d->user->blocked & BIT(m->from->user);
 }
 
-/* A former member of a group does not get the message that its sender repeats after a restore.
- * If a further restore loses the repetition, the resent copy does not move the first one. */
+/* A former member of a group does not get the message that its sender repeats after a restore. */
 static bool may_keep_first_time(const struct message *m, const struct device *d)
 {
-	return message_may_keep_first_place(m, d) || m->repetition_lost ||
+	return message_may_keep_first_place(m, d) ||
 	       (m->pending_at_restore && m->departed & BIT(d->user));
 }
 

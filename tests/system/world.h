@@ -120,7 +120,6 @@ struct message {
 	bool cancelled; /* quipu_cancel_message() has succeeded */
 	bool predates_restore;
 	bool pending_at_restore; /* so its sender may repeat it with another time */
-	bool repetition_lost;	 /* it was repeated after that, and a further restore followed */
 	bool withdrawn;	   /* the sender has cancelled or deleted it, so its text may be gone */
 	bool control_lost; /* a control message for it was reported as not resent, with cause */
 	/* The latest state that the sender has seen. */

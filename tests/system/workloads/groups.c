@@ -28,8 +28,6 @@ static struct group {
 	uint32_t invite_known; /* the creator's devices that existed when its link was created */
 	uint32_t asked;	       /* users who may be waiting for approval */
 	uint32_t promoted;     /* users whom the creator has tried to promote */
-	uint32_t join_lost;    /* users whose admission a restore may have lost */
-	uint64_t joined_us[USERS_MAX];
 	/* For each device, the users that it did not list as members at the latest restore. */
 	uint32_t unlisted[WORLD_DEVICES_MAX];
 	/* For each user who was admitted without being asked, the device that has signed that. */
@@ -41,12 +39,6 @@ static struct device *visitor;	 /* joins once, and is then erased */
 static uint32_t reregistrations; /* since the creation of a group has begun */
 
 #define FOR_GROUPS(g) for (struct group *g = groups; g < groups + n_groups; g++)
-
-static void mark_member(struct group *g, const struct user *u)
-{
-	g->members |= BIT(u) & ~g->doubtful;
-	g->joined_us[u->index] = now_us();
-}
 
 static struct group *group_of(const struct message *m)
 {
@@ -95,7 +87,6 @@ static void begin_leaving(struct group *g, struct user *u)
 {
 	g->members &= ~BIT(u);
 	g->departed |= BIT(u);
-	g->join_lost &= ~BIT(u);
 	FOR_MESSAGES(m)
 		if (group_of(m) == g && m->delivery == QUIPU_DELIVERY_PENDING)
 			m->departed |= BIT(u);
@@ -127,7 +118,7 @@ static void approve(struct group *g, struct device *d, struct user *u)
 	g->replaced &= ~BIT(u);
 	g->admitted_by[u->index] = signer;
 	g->unasked |= u->friends & BIT(g->creator) ? 0 : BIT(u);
-	mark_member(g, u);
+	g->members |= BIT(u) & ~g->doubtful;
 }
 
 struct membership {
@@ -172,7 +163,7 @@ static void complete_joining(struct group *g, struct user *u, struct signer invi
 		count("invitations accepted");
 	}
 	if (!rv || rv == QUIPU_ERR_NOT_FOUND)
-		mark_member(g, u);
+		g->members |= BIT(u) & ~g->doubtful;
 }
 
 static void add_member(struct group *g, struct device *d, struct user *u)
@@ -224,7 +215,7 @@ static void join_by_request(struct group *g, struct device *d, struct device *jo
 	if (AWAIT(d, quipu_group_answer_request, g->id, u->id, true))
 		g->doubtful |= BIT(u);
 	g->asked &= ~BIT(u) | g->doubtful;
-	mark_member(g, u);
+	g->members |= BIT(u) & ~g->doubtful;
 	count("requests to join approved");
 }
 
@@ -244,7 +235,7 @@ static void join_by_code(struct group *g, struct device *d, struct device *joine
 		g->doubtful |= BIT(u);
 	} else {
 		count("members joined by code");
-		mark_member(g, u);
+		g->members |= BIT(u) & ~g->doubtful;
 	}
 	quipu_free(code);
 }
@@ -409,30 +400,15 @@ static void on_send(struct message *m)
 				~g->unlisted[m->from->index];
 }
 
-/* The same holds for an admission. The message then precedes it in the group's history. */
-static void on_event(struct device *d, const struct quipu_event *event)
-{
-	struct message *m = event->type == QUIPU_EVENT_SETTLED ? message_of(event->message) : NULL;
-	const struct group *g = m && m->from == d ? group_of(m) : NULL;
-	uint32_t missing = g && g->join_lost ? g->join_lost & ~listed_users(d, g) : 0;
-
-	FOR_USERS(u)
-		if (missing & BIT(u) && u != d->user)
-			message_exempt(m, devices_of(u), "a restore has lost the admission");
-}
-
 static uint64_t restored_us; /* of the latest restore */
 
 static void on_restore(uint64_t backup_us)
 {
+	(void)backup_us;
 	restored_us = now_us();
-	FOR_GROUPS(g) {
+	FOR_GROUPS(g)
 		FOR_DEVICES(d)
 			g->unlisted[d->index] = ~listed_users(d, g);
-		FOR_USERS(u)
-			if (!(g->members & BIT(u)) || g->joined_us[u->index] >= backup_us)
-				g->join_lost |= g->possible & BIT(u);
-	}
 	FOR_MESSAGES(m)
 		if (m->delivery == QUIPU_DELIVERY_PENDING)
 			on_send(m);
@@ -657,7 +633,6 @@ const struct workload groups_workload = {
 	.before_check = exempt_former_members,
 	.on_reregistering = on_reregistering,
 	.on_send = on_send,
-	.on_event = on_event,
 	.on_restore = on_restore,
 	.explains = explains,
 };

@@ -336,8 +336,6 @@ static void replace_cluster(struct disk_sim **disks)
 		if (m->queued_us > backup.started_us && m->delivery >= QUIPU_DELIVERY_SENT)
 			count("messages lost by a restore");
 		m->predates_restore = true;
-		m->repetition_lost |= m->pending_at_restore &&
-				      m->delivery != QUIPU_DELIVERY_PENDING;
 		m->pending_at_restore |= m->delivery == QUIPU_DELIVERY_PENDING;
 	}
 }
